@@ -35,7 +35,7 @@ use ottla::protocol::messages::{
 };
 
 /// The served APIs and version ranges. Each range ends before the flexible versions.
-const SERVED: [(ApiKey, i16, i16); 6] = [
+const SERVED_APIS: [(ApiKey, i16, i16); 6] = [
     (ApiKey::Produce, 3, 7),
     (ApiKey::Fetch, 4, 10),
     (ApiKey::ListOffsets, 1, 5),
@@ -60,7 +60,7 @@ struct PartitionLog {
     index: Vec<(i64, u64)>,
 }
 
-struct Floor {
+struct BaselineServer {
     port: u16,
     dir: PathBuf,
     partitions: i32,
@@ -87,7 +87,7 @@ fn main() -> anyhow::Result<()> {
     let [port, dir, rest @ ..] = &words[..] else { anyhow::bail!("floor PORT DIR [PARTITIONS [FOLLOWER_PORT ...]]") };
     let partitions = rest.first().map_or(Ok(6), |word| word.parse())?;
     std::fs::create_dir_all(dir)?;
-    let floor = Arc::new(Floor {
+    let floor = Arc::new(BaselineServer {
         port: port.parse()?,
         dir: dir.into(),
         partitions,
@@ -104,9 +104,9 @@ fn main() -> anyhow::Result<()> {
 }
 
 /// Reads the fields of a request with a fixed layout.
-struct Fields<'a>(&'a mut [u8]);
+struct FieldReader<'a>(&'a mut [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     fn take(&mut self, len: usize) -> io::Result<&'a mut [u8]> {
         let bytes = std::mem::take(&mut self.0);
         let (taken, rest) = bytes.split_at_mut_checked(len).ok_or(io::ErrorKind::UnexpectedEof)?;
@@ -138,7 +138,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-impl Floor {
+impl BaselineServer {
     fn serve(&self, mut stream: TcpStream) {
         if let Err(error) = stream.set_nodelay(true).and_then(|()| self.requests(&mut stream))
             && !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
@@ -177,7 +177,7 @@ impl Floor {
     }
 
     fn produce(&self, stream: &mut TcpStream, frame: &mut [u8], followers: &mut [Follower]) -> io::Result<()> {
-        let mut request = Fields(&mut *frame);
+        let mut request = FieldReader(&mut *frame);
         let (_, version, correlation_id) = (request.i16()?, request.i16()?, request.i32()?);
         let (_client_id, _transactional_id) = (request.string()?, request.string()?);
         let (acks, _timeout_ms) = (request.i16()?, request.i32()?);
@@ -216,7 +216,7 @@ impl Floor {
     }
 
     fn fetch(&self, stream: &mut TcpStream, frame: &mut [u8]) -> io::Result<()> {
-        let mut request = Fields(frame);
+        let mut request = FieldReader(frame);
         let (_, version, correlation_id) = (request.i16()?, request.i16()?, request.i32()?);
         let (_client_id, _replica_id, max_wait_ms) = (request.string()?, request.i32()?, request.i32()?);
         let (_min_bytes, max_bytes, _isolation) = (request.i32()?, request.i32()?, request.take(1)?);
@@ -311,7 +311,7 @@ impl Floor {
                     ..ApiVersion::default()
                 };
                 let code = if version > 3 { ErrorCode::UnsupportedVersion } else { ErrorCode::None };
-                let api_keys = SERVED.into_iter().map(range).collect();
+                let api_keys = SERVED_APIS.into_iter().map(range).collect();
                 let response = ApiVersionsResponse { error_code: code.code(), api_keys, ..ApiVersionsResponse::default() };
                 encode_response(id, key, &response, if version > 3 { 0 } else { version })
             }

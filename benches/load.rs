@@ -50,7 +50,7 @@ use serde_json::{Value, json};
 
 /// The newest versions that the client uses. They are the last ones that contain a topic's name
 /// instead of its id, and every broker here supports them or earlier ones.
-const NEWEST: [(ApiKey, i16); 4] = [(ApiKey::Produce, 12), (ApiKey::Fetch, 12), (ApiKey::Metadata, 12), (ApiKey::CreateTopics, 7)];
+const MAX_API_VERSIONS: [(ApiKey, i16); 4] = [(ApiKey::Produce, 12), (ApiKey::Fetch, 12), (ApiKey::Metadata, 12), (ApiKey::CreateTopics, 7)];
 /// At a high rate, all records that are due within this time are sent together. With a separate
 /// request for every few records, the client itself would be too slow on two processors.
 const SEND_EVERY: Duration = Duration::from_micros(200);
@@ -92,7 +92,7 @@ impl Connection {
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
         let mut connection = Connection { stream, versions: HashMap::new(), buffer: Bytes::new() };
         let served = connection.call_version(&ApiVersionsRequest::default(), 0)?;
-        connection.versions = NEWEST
+        connection.versions = MAX_API_VERSIONS
             .into_iter()
             .filter_map(|(key, newest)| {
                 let served = served.api_keys.iter().find(|api| api.api_key == key.code())?;
@@ -151,7 +151,7 @@ fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-fn refused(code: i16) -> anyhow::Result<()> {
+fn check_error_code(code: i16) -> anyhow::Result<()> {
     ensure!(code == 0, "{}", ErrorCode::from_code(code).name());
     Ok(())
 }
@@ -212,12 +212,12 @@ fn fetch_request(topic: &str, offsets: &[i64], max_wait_ms: i32) -> FetchRequest
 
 /// Reads the response to a [`fetch_request`], advances `offsets`, and passes each complete batch to
 /// `seen`. Returns the size of the records in bytes.
-fn fetched(connection: &mut Connection, offsets: &mut [i64], mut seen: impl FnMut(&BatchHeader, &[u8])) -> anyhow::Result<usize> {
+fn read_fetch_response(connection: &mut Connection, offsets: &mut [i64], mut seen: impl FnMut(&BatchHeader, &[u8])) -> anyhow::Result<usize> {
     let response = connection.receive_as::<FetchRequest>()?;
-    refused(response.error_code)?;
+    check_error_code(response.error_code)?;
     let mut total = 0;
     for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
-        refused(partition.error_code)?;
+        check_error_code(partition.error_code)?;
         let Some(mut rest) = partition.records.as_ref().and_then(Records::as_bytes).map(|bytes| &bytes[..]) else { continue };
         total += rest.len();
         let offset = &mut offsets[usize::try_from(partition.partition_index)?];
@@ -316,7 +316,7 @@ impl Load<'_> {
         let response = connection.call(&CreateTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() })?;
         let (old, new): (Vec<_>, Vec<_>) =
             response.topics.iter().map(|topic| topic.error_code).partition(|code| *code == ErrorCode::TopicAlreadyExists.code());
-        new.into_iter().try_for_each(refused)?;
+        new.into_iter().try_for_each(check_error_code)?;
         Ok(old.is_empty())
     }
 
@@ -339,7 +339,7 @@ impl Load<'_> {
             connection.stream.write_all(&frame)?;
             while sent - answered >= depth || (sent == requests && answered < requests) {
                 for partition in connection.receive_as::<ProduceRequest>()?.responses.iter().flat_map(|topic| &topic.partition_responses) {
-                    refused(partition.error_code)?;
+                    check_error_code(partition.error_code)?;
                 }
                 answered += 1;
             }
@@ -360,7 +360,7 @@ impl Load<'_> {
             loop {
                 connection.send(&fetch_request(&self.topic(), &offsets, 0))?;
                 requests += 1;
-                match fetched(&mut connection, &mut offsets, |_, _| {})? {
+                match read_fetch_response(&mut connection, &mut offsets, |_, _| {})? {
                     0 if start.elapsed() < length => offsets.fill(0),
                     0 => return Ok((bytes, requests)),
                     more => bytes += more as u64,
@@ -405,7 +405,7 @@ impl Load<'_> {
         while start.elapsed() < length && requests < at_most {
             for (connection, frame) in &mut open {
                 for partition in connection.receive_as::<ProduceRequest>()?.responses.iter().flat_map(|topic| &topic.partition_responses) {
-                    refused(partition.error_code)?;
+                    check_error_code(partition.error_code)?;
                 }
                 requests += 1;
                 connection.stream.write_all(frame)?;
@@ -424,7 +424,7 @@ impl Load<'_> {
         let leader = metadata.brokers.iter().find(|broker| broker.node_id == found.leader_id).context("the partition has no leader")?;
         let mut connection = Connection::open(&format!("{}:{}", leader.host, leader.port))?;
         let response = connection.call(request)?;
-        response.responses.iter().flat_map(|topic| &topic.partition_responses).try_for_each(|it| refused(it.error_code))?;
+        response.responses.iter().flat_map(|topic| &topic.partition_responses).try_for_each(|it| check_error_code(it.error_code))?;
         Ok(connection)
     }
 
@@ -493,7 +493,7 @@ impl Load<'_> {
         let mut offsets = vec![0; partitions];
         loop {
             consumer.send(&fetch_request(&topic, &offsets, 0))?;
-            if fetched(&mut consumer, &mut offsets, |_, _| {})? == 0 {
+            if read_fetch_response(&mut consumer, &mut offsets, |_, _| {})? == 0 {
                 break;
             }
         }
@@ -513,7 +513,7 @@ impl Load<'_> {
                 while let Ok(response) = answers.receive_as::<ProduceRequest>() {
                     answered.try_recv().context("a response without a request")?;
                     for partition in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
-                        refused(partition.error_code).inspect_err(|_| was_refused.store(true, Ordering::Relaxed))?;
+                        check_error_code(partition.error_code).inspect_err(|_| was_refused.store(true, Ordering::Relaxed))?;
                     }
                 }
                 Ok(())
@@ -523,7 +523,7 @@ impl Load<'_> {
                 while count < total && !was_refused.load(Ordering::Relaxed) {
                     consumer.send(&fetch_request(&topic, &offsets, 500))?;
                     let mut batches = Vec::new();
-                    fetched(&mut consumer, &mut offsets, |_, batch| batches.push(batch.to_vec()))?;
+                    read_fetch_response(&mut consumer, &mut offsets, |_, batch| batches.push(batch.to_vec()))?;
                     let now = u64::try_from(start.elapsed().as_micros())?;
                     for batch in batches {
                         for due in due_times(&batch)? {
@@ -614,7 +614,7 @@ impl Load<'_> {
                 connection.stream.write_all(&request)?;
             }
             for connection in &mut open {
-                fetched(connection, &mut offsets, |_, _| {})?;
+                read_fetch_response(connection, &mut offsets, |_, _| {})?;
                 requests += 1;
             }
         }
@@ -672,7 +672,7 @@ fn keep_producing(connection: &mut Connection, frame: &[u8], depth: usize, end: 
         }
         let Some(oldest) = sent.pop_front() else { return Ok(latencies) };
         for partition in connection.receive_as::<ProduceRequest>()?.responses.iter().flat_map(|topic| &topic.partition_responses) {
-            refused(partition.error_code)?;
+            check_error_code(partition.error_code)?;
         }
         latencies.push(u64::try_from(oldest.elapsed().as_micros())?);
     }

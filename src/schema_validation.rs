@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_node::internal::schema_validation::{Attempt, Rule, Rules, Strategy, TopicValidator, Validator, SchemaCheck};
+use ottla_node::internal::schema_validation::{ValidationAttempt, Rule, ValidationRules, Strategy, TopicValidator, Validator, SchemaCheck};
 use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::validation as serdes;
 use ottla_wire::protocol::batch::{BatchError, BatchView};
@@ -17,8 +17,8 @@ pub(crate) fn open(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Resul
 struct BrokerAdapter<T>(T);
 
 impl Validator for BrokerAdapter<serdes::Validator> {
-    fn for_topic(&self, topic: &str, rules: Rules) -> Box<dyn TopicValidator> {
-        Box::new(BrokerAdapter(self.0.for_topic(topic, rules.key.map(rule), rules.value.map(rule))))
+    fn for_topic(&self, topic: &str, rules: ValidationRules) -> Box<dyn TopicValidator> {
+        Box::new(BrokerAdapter(self.0.for_topic(topic, rules.key.map(to_serdes_rule), rules.value.map(to_serdes_rule))))
     }
 
     fn lookups(&self) -> (u64, u64) {
@@ -26,7 +26,7 @@ impl Validator for BrokerAdapter<serdes::Validator> {
     }
 }
 
-fn rule(Rule { strategy, is_full }: Rule) -> serdes::Rule {
+fn to_serdes_rule(Rule { strategy, is_full }: Rule) -> serdes::Rule {
     let strategy = match strategy {
         Strategy::TopicName => SubjectNameStrategy::TopicName,
         Strategy::RecordName => SubjectNameStrategy::RecordName,
@@ -36,8 +36,8 @@ fn rule(Rule { strategy, is_full }: Rule) -> serdes::Rule {
 }
 
 impl TopicValidator for BrokerAdapter<serdes::TopicValidator> {
-    fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<SchemaCheck, BatchError> {
-        let &Attempt { arrived, limits, max_errors, is_brief, may_wait } = attempt;
+    fn check(&self, batch: &BatchView<'_>, attempt: &ValidationAttempt) -> Result<SchemaCheck, BatchError> {
+        let &ValidationAttempt { arrived, limits, max_errors, is_brief, may_wait } = attempt;
         Ok(match self.0.check(batch, &serdes::Attempt { arrived, limits, max_errors, is_brief, may_wait })? {
             serdes::BatchValidity::Valid => SchemaCheck::Valid,
             serdes::BatchValidity::Invalid { count, errors } => SchemaCheck::Invalid { count, errors },

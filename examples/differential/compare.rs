@@ -47,14 +47,14 @@ const KEYS: &[&str] = &[
 ];
 
 /// The broker-specific values (port and directory) to normalize in responses.
-pub(crate) struct Names {
+pub(crate) struct BrokerNormalizer {
     port: u16,
     directory: String,
 }
 
-impl Names {
-    pub(crate) fn new(port: u16, directory: &str) -> Names {
-        Names { port, directory: directory.to_owned() }
+impl BrokerNormalizer {
+    pub(crate) fn new(port: u16, directory: &str) -> BrokerNormalizer {
+        BrokerNormalizer { port, directory: directory.to_owned() }
     }
 
     /// Returns the response with this broker's names replaced by common ones, and with ids marked
@@ -114,12 +114,12 @@ fn sort(value: &mut Value) {
 
 /// The pairs of ids in our responses and in Apache's that mean the same.
 #[derive(Clone, Default)]
-pub(crate) struct Pairs {
+pub(crate) struct IdMapping {
     ours: HashMap<String, String>,
     apache: HashMap<String, String>,
 }
 
-impl Pairs {
+impl IdMapping {
     /// Returns whether the strings are equal up to paired ids. New ids become pairs.
     fn same(&mut self, ours: &str, apache: &str) -> bool {
         if MARKED_ID.replace_all(ours, "<id>") != MARKED_ID.replace_all(apache, "<id>") {
@@ -154,13 +154,13 @@ pub(crate) struct Difference {
 }
 
 /// Returns every field in which the renamed responses differ.
-pub(crate) fn differences(ours: &Value, apache: &Value, pairs: &mut Pairs) -> Vec<Difference> {
+pub(crate) fn differences(ours: &Value, apache: &Value, pairs: &mut IdMapping) -> Vec<Difference> {
     let mut found = Vec::new();
-    walk(String::new(), Some(ours), Some(apache), pairs, &mut found);
+    collect_differences(String::new(), Some(ours), Some(apache), pairs, &mut found);
     found
 }
 
-fn walk(path: String, ours: Option<&Value>, apache: Option<&Value>, pairs: &mut Pairs, found: &mut Vec<Difference>) {
+fn collect_differences(path: String, ours: Option<&Value>, apache: Option<&Value>, pairs: &mut IdMapping, found: &mut Vec<Difference>) {
     match (ours, apache) {
         (Some(Value::String(ours)), Some(Value::String(apache))) if pairs.same(ours, apache) => {}
         (Some(ours), Some(apache)) if ours == apache && !ours.is_string() && !ours.is_array() && !ours.is_object() => {}
@@ -168,7 +168,7 @@ fn walk(path: String, ours: Option<&Value>, apache: Option<&Value>, pairs: &mut 
             let fields: BTreeSet<&String> = ours.keys().chain(apache.keys()).collect();
             for field in fields {
                 let dot = if path.is_empty() { "" } else { "." };
-                walk(format!("{path}{dot}{field}"), ours.get(field), apache.get(field), pairs, found);
+                collect_differences(format!("{path}{dot}{field}"), ours.get(field), apache.get(field), pairs, found);
             }
         }
         (Some(Value::Array(ours)), Some(Value::Array(apache))) => {
@@ -176,13 +176,13 @@ fn walk(path: String, ours: Option<&Value>, apache: Option<&Value>, pairs: &mut 
             let (ours, apache) = match (by_key(ours), by_key(apache)) {
                 (Some(ours), Some(apache)) => (ours, apache),
                 _ => {
-                    paired = pair_up(ours, apache, pairs);
+                    paired = align_elements(ours, apache, pairs);
                     (by_position(ours), by_position(&paired))
                 }
             };
             let keys: BTreeSet<&String> = ours.keys().chain(apache.keys()).collect();
             for key in keys {
-                walk(format!("{path}[{key}]"), ours.get(key).copied(), apache.get(key).copied(), pairs, found);
+                collect_differences(format!("{path}[{key}]"), ours.get(key).copied(), apache.get(key).copied(), pairs, found);
             }
         }
         _ => found.push(Difference { path, ours: ours.cloned(), apache: apache.cloned() }),
@@ -191,7 +191,7 @@ fn walk(path: String, ours: Option<&Value>, apache: Option<&Value>, pairs: &mut 
 
 /// Returns Apache's elements in the order of ours. Elements that are equal, except for ids that
 /// could be pairs, get the same position.
-fn pair_up(ours: &[Value], apache: &[Value], pairs: &Pairs) -> Vec<Value> {
+fn align_elements(ours: &[Value], apache: &[Value], pairs: &IdMapping) -> Vec<Value> {
     let mut left: Vec<&Value> = apache.iter().collect();
     let mut places: Vec<Option<Value>> = vec![None; ours.len()];
     let mut known = pairs.clone();
@@ -226,7 +226,7 @@ fn by_position(elements: &[Value]) -> BTreeMap<String, &Value> {
 }
 
 /// The contents of `differences.txt`: the differences that are allowed, and why.
-pub(crate) struct Listed {
+pub(crate) struct AllowedDifferences {
     entries: Vec<Entry>,
 }
 
@@ -241,14 +241,14 @@ struct Entry {
     seen: usize,
 }
 
-impl Listed {
+impl AllowedDifferences {
     /// Reads the `differences.txt` of each folder.
-    pub(crate) fn read(folders: &[PathBuf]) -> Result<Listed, String> {
+    pub(crate) fn read(folders: &[PathBuf]) -> Result<AllowedDifferences, String> {
         let mut entries = Vec::new();
         for folder in folders {
-            entries.extend(Listed::entries(&folder.join("differences.txt"))?);
+            entries.extend(AllowedDifferences::entries(&folder.join("differences.txt"))?);
         }
-        Ok(Listed { entries })
+        Ok(AllowedDifferences { entries })
     }
 
     /// Reads lines of the form `API [SECTION] | path | ours | apache | reason`, with `*` for any

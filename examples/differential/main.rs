@@ -40,25 +40,25 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use compare::{Difference, Listed, Pairs, differences, show};
+use compare::{Difference, AllowedDifferences, IdMapping, differences, show};
 use message::Messages;
 use ottla::protocol::api_key::Api;
 use scenario::{Action, Request, Step, VersionChoice};
 use serde_json::Value;
-use side::{Side, api_key};
+use side::{BrokerUnderTest, api_key};
 
 /// How long to wait for a coordinator.
-const LOADING: Duration = Duration::from_secs(20);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait until the responses are equal.
-const VISIBLE: Duration = Duration::from_secs(3);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The errors COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR.
 const LOADING_ERRORS: &[i64] = &[14, 15, 16];
 /// Errors about something that was created just before: UNKNOWN_TOPIC_OR_PARTITION,
 /// LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, CONCURRENT_TRANSACTIONS, UNKNOWN_TOPIC_ID,
 /// INCONSISTENT_TOPIC_ID.
-const EARLY_ERRORS: &[i64] = &[3, 5, 6, 51, 100, 103];
+const PROPAGATION_ERRORS: &[i64] = &[3, 5, 6, 51, 100, 103];
 /// The name prefixes of read-only requests.
-const QUESTIONS: &[&str] = &[
+const READ_ONLY_API_PREFIXES: &[&str] = &[
     "Describe",
     "Heartbeat",
     "List",
@@ -93,19 +93,19 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         }
     }
     let [ours, apache] = &places[..] else { return Err("expected two PORT=DIRECTORY arguments: ours, then Apache's".into()) };
-    let folder = message::in_checkout("tests/interop/differential");
+    let folder = message::repo_path("tests/interop/differential");
     let is_secured = !users.is_empty();
     let messages = Messages::read()?;
-    let apache = Side::new(&messages, apache, is_secured)?;
+    let apache = BrokerUnderTest::new(&messages, apache, is_secured)?;
     let release = folder.join(if apache.served.contains_key(&Api::UnregisterController.code()) { "4.4" } else { "4.3" });
     let folders = if is_secured { vec![folder.join("authorizer"), folder, release] } else { vec![folder, release] };
     let mut test = Test {
-        ours: Side::new(&messages, ours, is_secured)?,
+        ours: BrokerUnderTest::new(&messages, ours, is_secured)?,
         apache,
-        listed: Listed::read(&folders)?,
+        listed: AllowedDifferences::read(&folders)?,
         asked: BTreeMap::new(),
         under_way: BTreeMap::new(),
-        pairs: Pairs::default(),
+        pairs: IdMapping::default(),
         unknown: BTreeSet::new(),
         users,
         refused: 0,
@@ -142,14 +142,14 @@ fn scenario_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 struct Test<'a> {
-    ours: Side<'a>,
-    apache: Side<'a>,
-    listed: Listed,
+    ours: BrokerUnderTest<'a>,
+    apache: BrokerUnderTest<'a>,
+    listed: AllowedDifferences,
     /// The tested versions of each API key.
     asked: BTreeMap<i16, BTreeSet<i16>>,
     /// For each connection, the request whose response was not read yet.
     under_way: BTreeMap<String, (String, i16)>,
-    pairs: Pairs,
+    pairs: IdMapping,
     /// Errors from unset variables whose source API one of the brokers does not serve.
     unknown: BTreeSet<String>,
     /// The users with limited permissions, and the number of denied requests.
@@ -218,7 +218,7 @@ impl Test<'_> {
             return Ok(self.without_answer(connection));
         }
         let mut answers = (self.ours.receive(connection)?, self.apache.receive(connection)?);
-        while !now && begin.elapsed() < LOADING {
+        while !now && begin.elapsed() < COORDINATOR_TIMEOUT {
             let again = (has_error(&answers.0, LOADING_ERRORS), has_error(&answers.1, LOADING_ERRORS));
             if again == (false, false) {
                 break;
@@ -227,9 +227,9 @@ impl Test<'_> {
             self.again(connection, api, version, body, again, &mut answers)?;
         }
         let begin = Instant::now();
-        while !now && begin.elapsed() < VISIBLE && !self.unlisted(step, api, &answers, false).is_empty() {
-            let early = (has_error(&answers.0, EARLY_ERRORS), has_error(&answers.1, EARLY_ERRORS));
-            let again = match is_question(api) {
+        while !now && begin.elapsed() < CONVERGENCE_TIMEOUT && !self.unlisted(step, api, &answers, false).is_empty() {
+            let early = (has_error(&answers.0, PROPAGATION_ERRORS), has_error(&answers.1, PROPAGATION_ERRORS));
+            let again = match is_read_only(api) {
                 true => (true, true),
                 false if early.0 != early.1 => early,
                 false => break,
@@ -250,7 +250,7 @@ impl Test<'_> {
                 if find(&answer, path).is_some_and(|found| !found.is_null()) {
                     break;
                 }
-                if begin.elapsed() > LOADING {
+                if begin.elapsed() > COORDINATOR_TIMEOUT {
                     return Err(format!("no {path} in {answer}"));
                 }
                 std::thread::sleep(Duration::from_millis(40));
@@ -368,8 +368,8 @@ impl Test<'_> {
     }
 }
 
-fn is_question(api: &str) -> bool {
-    QUESTIONS.iter().any(|question| api.starts_with(question))
+fn is_read_only(api: &str) -> bool {
+    READ_ONLY_API_PREFIXES.iter().any(|question| api.starts_with(question))
 }
 
 fn has_no_response(request: &Request) -> bool {

@@ -21,7 +21,7 @@ type Result<T> = std::result::Result<T, String>;
 
 /// Returns a path below the root of the checkout. `.ci/examples` compiles this program too, so the
 /// package is not always that root.
-pub(crate) fn in_checkout(path: &str) -> PathBuf {
+pub(crate) fn repo_path(path: &str) -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.ancestors().find(|folder| folder.join("Cargo.lock").exists()).unwrap_or(package).join(path)
 }
@@ -31,7 +31,7 @@ pub(crate) struct Messages(BTreeMap<String, Message>);
 
 impl Messages {
     pub(crate) fn read() -> Result<Messages> {
-        let folder = in_checkout("crates/base/wire/src/protocol/definitions");
+        let folder = repo_path("crates/base/wire/src/protocol/definitions");
         Ok(Messages(definition::read(&folder)?.into_iter().map(|message| (message.name.clone(), message)).collect()))
     }
 
@@ -53,13 +53,13 @@ impl Messages {
         if let Some(unknown) = given.keys().find(|key| !fields.iter().any(|field| json_name(field) == **key)) {
             return Err(format!("{} has no field {unknown}", message.name));
         }
-        let flexible = within(message.flexible, version);
+        let flexible = includes_version(message.flexible, version);
         let mut tagged = Vec::new();
-        for field in fields.iter().filter(|field| within(field.versions, version)) {
+        for field in fields.iter().filter(|field| includes_version(field.versions, version)) {
             let default = default_of(field, &message.structs);
             let value = given.get(&json_name(field)).unwrap_or(&default);
             let compact = flexible && !field.never_flexible;
-            match field.tag.filter(|(_, versions)| within(*versions, version)) {
+            match field.tag.filter(|(_, versions)| includes_version(*versions, version)) {
                 Some((tag, _)) if *value != default => {
                     let mut inner = Writer::new();
                     self.encode_value(message, &field.type_, nullable_struct(field, version), compact, version, value, &mut inner)?;
@@ -138,12 +138,12 @@ impl Messages {
     }
 
     fn decode_fields(&self, message: &Message, fields: &[Field], version: i16, reader: &mut Reader) -> Result<Value> {
-        let flexible = within(message.flexible, version);
+        let flexible = includes_version(message.flexible, version);
         let mut map = Map::new();
         let mut tagged = BTreeMap::new();
-        for field in fields.iter().filter(|field| within(field.versions, version)) {
+        for field in fields.iter().filter(|field| includes_version(field.versions, version)) {
             let compact = flexible && !field.never_flexible;
-            match field.tag.filter(|(_, versions)| within(*versions, version)) {
+            match field.tag.filter(|(_, versions)| includes_version(*versions, version)) {
                 Some((tag, _)) => {
                     map.insert(json_name(field), default_of(field, &message.structs));
                     tagged.insert(tag, (field, compact));
@@ -210,7 +210,7 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-fn within(versions: Versions, version: i16) -> bool {
+fn includes_version(versions: Versions, version: i16) -> bool {
     (versions.min..=versions.max).contains(&version)
 }
 
@@ -220,7 +220,7 @@ fn structure<'a>(message: &'a Message, name: &str) -> Result<&'a [Field]> {
 
 /// Returns whether the structure is nullable, and so is preceded by a presence byte.
 fn nullable_struct(field: &Field, version: i16) -> bool {
-    matches!(field.type_, Type::Struct(_)) && within(field.nullable, version)
+    matches!(field.type_, Type::Struct(_)) && includes_version(field.nullable, version)
 }
 
 /// Returns the field's name in JSON, for example `topicId` for `TopicId`.

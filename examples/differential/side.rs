@@ -12,20 +12,20 @@ use ottla::protocol::frame;
 use ottla::protocol::messages::RequestHeader;
 use serde_json::{Value, json};
 
-use crate::compare::Names;
+use crate::compare::BrokerNormalizer;
 use crate::message::Messages;
 use crate::scenario;
 
 /// The time limit for a response. It is so long that only a broker that hangs reaches it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) struct Side<'a> {
+pub(crate) struct BrokerUnderTest<'a> {
     messages: &'a Messages,
     port: u16,
     needs_login: bool,
     connections: BTreeMap<String, Connection>,
     pub(crate) variables: BTreeMap<String, Value>,
-    pub(crate) names: Names,
+    pub(crate) names: BrokerNormalizer,
     /// The lowest and the highest version of each API key, from ApiVersions.
     pub(crate) served: BTreeMap<i16, (i16, i16)>,
 }
@@ -36,18 +36,18 @@ struct Connection {
     waiting: Option<(Api, i16)>,
 }
 
-impl<'a> Side<'a> {
+impl<'a> BrokerUnderTest<'a> {
     /// Connects to a broker on this host. `place` has the form `PORT=DIRECTORY`.
-    pub(crate) fn new(messages: &'a Messages, place: &str, needs_login: bool) -> Result<Side<'a>, String> {
+    pub(crate) fn new(messages: &'a Messages, place: &str, needs_login: bool) -> Result<BrokerUnderTest<'a>, String> {
         let (port, directory) = place.split_once('=').ok_or("PORT=DIRECTORY is wanted")?;
         let port = port.parse().map_err(|_| format!("not a port: {port}"))?;
-        let mut side = Side {
+        let mut side = BrokerUnderTest {
             messages,
             port,
             needs_login,
             connections: BTreeMap::new(),
             variables: BTreeMap::new(),
-            names: Names::new(port, directory),
+            names: BrokerNormalizer::new(port, directory),
             served: BTreeMap::new(),
         };
         let answer = side.ask("main", "ApiVersions", 0, &json!({}))?;

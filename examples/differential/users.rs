@@ -5,7 +5,7 @@
 //! that change nothing go out as every user. All responses are compared.
 
 use crate::scenario::{Request, Step};
-use crate::{Test, has_error, has_no_response, is_question};
+use crate::{Test, has_error, has_no_response, is_read_only};
 
 /// The errors whose names end in AUTHORIZATION_FAILED.
 const AUTHORIZATION_ERRORS: &[i64] = &[29, 30, 31, 53, 65];
@@ -29,7 +29,7 @@ impl Test<'_> {
                 Step { connection: format!("{user}@{}", step.connection), place: format!("{} as {user}", step.place), ..step.clone() };
             let answers = self.ask(&step, request, version, now)?;
             let is_refused = has_error(&answers.0, AUTHORIZATION_ERRORS) || has_error(&answers.1, AUTHORIZATION_ERRORS);
-            let is_done = !is_refused && !is_question(&request.api);
+            let is_done = !is_refused && !is_read_only(&request.api);
             if !is_done {
                 step.captures.clear();
             }

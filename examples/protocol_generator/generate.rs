@@ -18,13 +18,13 @@ pub(crate) fn generate(definitions: &Path) -> Result<Vec<(String, String)>, Stri
         ("messages/registry.rs".to_owned(), registry(&messages)),
     ];
     for message in &messages {
-        files.push((format!("messages/{}.rs", snake(&message.name)), message_file(message)));
+        files.push((format!("messages/{}.rs", to_snake_case(&message.name)), message_file(message)));
     }
     Ok(files)
 }
 
 /// Converts `ClusterId` to `cluster_id`. A Rust keyword gets an underscore at its end.
-fn snake(name: &str) -> String {
+fn to_snake_case(name: &str) -> String {
     let chars: Vec<char> = name.replace("KRaft", "Kraft").chars().collect();
     let mut result = String::new();
     for (i, &c) in chars.iter().enumerate() {
@@ -42,7 +42,7 @@ fn snake(name: &str) -> String {
 }
 
 /// Returns the field's name in Kafka's JSON form.
-fn camel(name: &str) -> String {
+fn to_camel_case(name: &str) -> String {
     if name.chars().all(|c| c.is_ascii_uppercase()) {
         return name.to_ascii_lowercase();
     }
@@ -99,11 +99,11 @@ fn module_list(messages: &[Message]) -> String {
          #![allow(clippy::all, unused_qualifications, reason = \"generated code favours sameness\")]\n\npub mod registry;\n\n",
     );
     for message in messages {
-        let _ = writeln!(out, "pub mod {};", snake(&message.name));
+        let _ = writeln!(out, "pub mod {};", to_snake_case(&message.name));
     }
     out.push('\n');
     for message in messages {
-        let _ = writeln!(out, "pub use {}::{};", snake(&message.name), message.name);
+        let _ = writeln!(out, "pub use {}::{};", to_snake_case(&message.name), message.name);
     }
     out
 }
@@ -210,7 +210,7 @@ impl Context<'_> {
     }
 
     fn is_default(&self, field: &Field) -> String {
-        let name = format!("self.{}", snake(&field.name));
+        let name = format!("self.{}", to_snake_case(&field.name));
         let default = self.default_value(field);
         match (&field.type_, default.as_str()) {
             (_, "None") => format!("{name}.is_none()"),
@@ -265,13 +265,13 @@ impl Context<'_> {
         for field in fields {
             let type_ = self.rust_type(&field.type_);
             let type_ = if self.is_option(field) { format!("Option<{type_}>") } else { type_ };
-            let _ = writeln!(out, "    pub {}: {type_},", snake(&field.name));
+            let _ = writeln!(out, "    pub {}: {type_},", to_snake_case(&field.name));
         }
         out.push_str("    pub unknown_tagged_fields: TaggedFields,\n}\n\n");
 
         let _ = writeln!(out, "impl Default for {name} {{\n    fn default() -> {name} {{\n        {name} {{");
         for field in fields {
-            let _ = writeln!(out, "            {}: {},", snake(&field.name), self.default_value(field));
+            let _ = writeln!(out, "            {}: {},", to_snake_case(&field.name), self.default_value(field));
         }
         out.push_str("            unknown_tagged_fields: TaggedFields::default(),\n        }\n    }\n}\n\n");
 
@@ -318,7 +318,7 @@ impl Context<'_> {
         out.push_str("        let mut this = Self::default();\n");
         for field in fields.iter().filter(|field| self.untagged(field)) {
             let read = self.read(field, "reader", "flexible", true);
-            let target = format!("this.{}", snake(&field.name));
+            let target = format!("this.{}", to_snake_case(&field.name));
             match self.untagged_condition(field) {
                 None => {
                     let _ = writeln!(out, "        {target} = {read};");
@@ -343,7 +343,7 @@ impl Context<'_> {
                     let _ = writeln!(
                         out,
                         "                    {tag}{guard} => this.{} = {},",
-                        snake(&field.name),
+                        to_snake_case(&field.name),
                         self.read(field, "reader", "true", false)
                     );
                 }
@@ -393,7 +393,7 @@ impl Context<'_> {
 
     fn read(&self, field: &Field, reader: &str, flexible: &str, untagged: bool) -> String {
         let flexible = if field.never_flexible { "false" } else { flexible };
-        let name = snake(&field.name);
+        let name = to_snake_case(&field.name);
         if !self.is_option(field) {
             return self.read_value(&field.type_, reader, flexible, &name);
         }
@@ -450,7 +450,7 @@ impl Context<'_> {
             let _ = writeln!(out, "        let flexible = {flexible};");
         }
         for field in fields {
-            let name = snake(&field.name);
+            let name = to_snake_case(&field.name);
             if self.untagged(field) {
                 let write = self.write(field, "flexible", true);
                 match self.untagged_condition(field) {
@@ -498,7 +498,7 @@ impl Context<'_> {
     /// Returns the statements that write a field.
     fn write(&self, field: &Field, flexible: &str, untagged: bool) -> String {
         let flexible = if field.never_flexible { "false" } else { flexible };
-        let name = snake(&field.name);
+        let name = to_snake_case(&field.name);
         let value = format!("self.{name}");
         if !self.is_option(field) {
             return self.write_value(&field.type_, &value, flexible, false);
@@ -553,14 +553,14 @@ impl Context<'_> {
         let _ = writeln!(out, "    {visibility}fn to_json(&self, {}: i16) -> Value {{", if uses_version { "version" } else { "_version" });
         let _ = writeln!(out, "        {}map = Map::new();", if fields.is_empty() { "let " } else { "let mut " });
         for field in fields {
-            let value = format!("self.{}", snake(&field.name));
+            let value = format!("self.{}", to_snake_case(&field.name));
             let text = if self.is_option(field) {
                 let inner = self.json_value(&field.type_, "value", true);
                 format!("{value}.as_ref().map_or(Value::Null, |value| {inner})")
             } else {
                 self.json_value(&field.type_, &value, false)
             };
-            let insert = format!("map.insert(\"{}\".to_owned(), {text});", camel(&field.name));
+            let insert = format!("map.insert(\"{}\".to_owned(), {text});", to_camel_case(&field.name));
             let mut conditions: Vec<String> = self.condition(field.versions, self.message.versions).into_iter().collect();
             if field.tag.is_some() {
                 conditions.push(format!("!({})", self.is_default(field)));
@@ -581,7 +581,7 @@ impl Context<'_> {
         }
         let _ = writeln!(out, "\n    {visibility}fn each_error_code(&self, visit: &mut dyn FnMut(i16)) {{");
         for field in fields {
-            let name = snake(&field.name);
+            let name = to_snake_case(&field.name);
             match &field.type_ {
                 _ if is_error_code(field) => {
                     let _ = writeln!(out, "        visit(self.{name});");

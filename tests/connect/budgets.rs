@@ -16,11 +16,11 @@ use test_support::wait::eventually;
 use crate::fixture::{Broker, Worker, wait_for_lines};
 use crate::scripted::Harness;
 
-fn sink(file: &Path, tasks: usize) -> Value {
+fn sink_config(file: &Path, tasks: usize) -> Value {
     json!({"connector.class": "FileStreamSink", "file": file, "topics": "in", "tasks.max": tasks.to_string()})
 }
 
-fn in_state<'a>(status: &'a Value, state: &'a str) -> impl Iterator<Item = &'a Value> {
+fn tasks_in_state<'a>(status: &'a Value, state: &'a str) -> impl Iterator<Item = &'a Value> {
     status["tasks"].as_array().into_iter().flatten().filter(move |task| task["state"] == state)
 }
 
@@ -32,16 +32,16 @@ fn tasks_beyond_the_budget_fail_and_leave_room_for_other_connectors() {
     for worker in [Worker::standalone(&broker, &limits), Worker::distributed(&broker, &limits)] {
         let await_tasks = |name, running, failed| {
             worker.wait_for_status(name, |status| {
-                [in_state(status, "RUNNING").count(), in_state(status, "FAILED").count()] == [running, failed]
+                [tasks_in_state(status, "RUNNING").count(), tasks_in_state(status, "FAILED").count()] == [running, failed]
             })
         };
-        worker.put("greedy", &sink(&worker.path("greedy"), 20));
+        worker.put("greedy", &sink_config(&worker.path("greedy"), 20));
         let status = await_tasks("greedy", 4, 16);
-        assert!(in_state(&status, "FAILED").all(|task| task["trace"].as_str().unwrap().contains("worker.tasks.max")), "{status}");
-        worker.put("modest", &sink(&worker.path("modest"), 3));
+        assert!(tasks_in_state(&status, "FAILED").all(|task| task["trace"].as_str().unwrap().contains("worker.tasks.max")), "{status}");
+        worker.put("modest", &sink_config(&worker.path("modest"), 3));
         await_tasks("modest", 2, 1);
 
-        worker.put("endless", &sink(&worker.path("endless"), 10_000));
+        worker.put("endless", &sink_config(&worker.path("endless"), 10_000));
         let status = worker.wait_for_status("endless", |status| status["connector"]["state"] == "FAILED");
         assert!(status["connector"]["trace"].as_str().unwrap().contains("connector.tasks.max"), "{status}");
         worker.ask("DELETE", "/connectors/greedy", None);
@@ -55,11 +55,11 @@ fn a_failed_task_frees_its_slot() {
     broker.produce("in", &["a"]);
     let worker = Worker::standalone(&broker, &["worker.tasks.max=3", "errors.restart.enable=false"]);
     for name in ["first", "second"] {
-        worker.put(name, &sink(&worker.path("missing/file"), 1));
-        worker.wait_for_status(name, |status| in_state(status, "FAILED").count() == 1);
+        worker.put(name, &sink_config(&worker.path("missing/file"), 1));
+        worker.wait_for_status(name, |status| tasks_in_state(status, "FAILED").count() == 1);
     }
-    worker.put("sound", &sink(&worker.path("sound"), 2));
-    worker.wait_for_status("sound", |status| in_state(status, "RUNNING").count() == 2);
+    worker.put("sound", &sink_config(&worker.path("sound"), 2));
+    worker.wait_for_status("sound", |status| tasks_in_state(status, "RUNNING").count() == 2);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_sink_waits_for_the_reader_of_a_named_pipe_and_stops_without_one() {
     let mut worker = Worker::standalone(&broker, &["task.shutdown.graceful.timeout.ms=3600000"]);
     for name in ["read", "unread"] {
         assert!(Command::new("mkfifo").arg(worker.path(name)).status().expect("it runs").success());
-        worker.put(name, &sink(&worker.path(name), 1));
+        worker.put(name, &sink_config(&worker.path(name), 1));
         worker.wait_for_status(name, |status| status["tasks"][0]["last_error"].to_string().contains("has no reader"));
     }
     let mut line = [0; 2];
@@ -79,14 +79,14 @@ fn a_sink_waits_for_the_reader_of_a_named_pipe_and_stops_without_one() {
 }
 
 #[test]
-fn a_chain_of_routers_cannot_fill_the_memory() {
+fn chained_router_transforms_cannot_exhaust_memory() {
     let broker = Broker::start();
     broker.produce("in", &["a"]);
     let worker = Worker::standalone(&broker, &[]);
     let regex = [("type", "org.apache.kafka.connect.transforms.RegexRouter"), ("regex", ".+"), ("replacement", "$0$0")];
     let timestamp = [("type", "org.apache.kafka.connect.transforms.TimestampRouter"), ("topic.format", "${topic}${topic}")];
     for (name, router) in [("regex", &regex[..]), ("timestamp", &timestamp)] {
-        let (mut config, aliases) = (sink(&worker.path(name), 1), Vec::from_iter((0..20).map(|number| format!("r{number}"))));
+        let (mut config, aliases) = (sink_config(&worker.path(name), 1), Vec::from_iter((0..20).map(|number| format!("r{number}"))));
         config["transforms"] = json!(aliases.join(","));
         for (alias, (key, value)) in aliases.iter().flat_map(|alias| router.iter().map(move |setting| (alias, setting))) {
             config[format!("transforms.{alias}.{key}")] = json!(value);
@@ -106,14 +106,14 @@ fn no_error_of_a_sink_repeats_a_password_of_its_config() {
 }
 
 /// A source whose task injects the fault in its `harm` config while the file `armed` exists.
-struct Harmful(String);
+struct FaultySource(String);
 
-impl Connector for Harmful {}
+impl Connector for FaultySource {}
 
 #[async_trait]
-impl SourceConnector for Harmful {
+impl SourceConnector for FaultySource {
     async fn start_task(&self, config: &Config, _: Context, _: Offsets) -> Result<Box<dyn SourceTask>> {
-        Ok(Box::new(Harmful(config.string("harm").to_owned())))
+        Ok(Box::new(FaultySource(config.string("harm").to_owned())))
     }
 }
 
@@ -122,7 +122,7 @@ fn recurse(depth: u64) -> u64 {
 }
 
 #[async_trait]
-impl SourceTask for Harmful {
+impl SourceTask for FaultySource {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let block = || {
             std::fs::write("blocked", "yes\n").expect("written");
@@ -152,32 +152,32 @@ impl SourceTask for Harmful {
 const ARGUMENTS: &str = "OTTLA_TEST_WORKER";
 
 /// A worker with the faulty source, run by re-executing this test binary.
-struct OwnWorker {
+struct FaultyWorker {
     process: Process,
     url: String,
 }
 
-impl OwnWorker {
+impl FaultyWorker {
     /// Becomes the worker, if this process was started as one.
     fn run_if_asked() {
         let Ok(arguments) = std::env::var(ARGUMENTS) else { return };
         let none = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
         rustix::process::setrlimit(rustix::process::Resource::Core, none).expect("no core dumps");
         let keys = || ConfigDef::new(&[ConfigKey::new("harm", ConfigType::String, "What it does.")]);
-        let plugins = vec![Plugin::source("test.HarmfulConnector", keys, || Box::new(Harmful(String::new())))];
+        let plugins = vec![Plugin::source("test.HarmfulConnector", keys, || Box::new(FaultySource(String::new())))];
         let exit = ottla_connect_start::main("worker", arguments.split(' ').map(Into::into).collect(), plugins);
         std::process::exit(i32::from(exit != std::process::ExitCode::SUCCESS));
     }
 
     /// Returns a worker without a URL if it has ended before it was ready.
-    fn start(broker: &Broker, dir: &Path, threads: &str) -> OwnWorker {
+    fn start(broker: &Broker, dir: &Path, threads: &str) -> FaultyWorker {
         let properties = "state.dir=. session.timeout.ms=3000 heartbeat.interval.ms=100 task.shutdown.graceful.timeout.ms=200";
         let overrides: String = properties.split(' ').map(|property| format!(" --override {property}")).collect();
         let mut command = Command::new(std::env::current_exe().expect("this program"));
         command.args(["--exact", std::thread::current().name().expect("the test's name"), "--nocapture"]);
         command.env(ARGUMENTS, format!("--bootstrap-server {} --port 0{overrides}", broker.address)).env("TOKIO_WORKER_THREADS", threads);
         let (process, url) = Process::try_start(command.current_dir(dir).env("KAFKA_LOG", "off").stdin(Stdio::null()), "connect ready on ");
-        OwnWorker { process, url: url.unwrap_or_default() }
+        FaultyWorker { process, url: url.unwrap_or_default() }
     }
 
     fn create(&self, harm: &str) {
@@ -196,14 +196,14 @@ impl OwnWorker {
 /// Crashes the worker twice through `end`, and checks that only the faulty connector is blamed.
 #[cfg(target_os = "linux")]
 fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path, usize)) {
-    OwnWorker::run_if_asked();
+    FaultyWorker::run_if_asked();
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    let mut worker = OwnWorker::start(&broker, dir.path(), "2");
+    let mut worker = FaultyWorker::start(&broker, dir.path(), "2");
     ["none", harm].iter().for_each(|harm| worker.create(harm));
     std::fs::write(dir.path().join("armed"), "").expect("written");
     for ends in 1..=2 {
         end(&mut worker.process, dir.path(), ends);
-        worker = OwnWorker::start(&broker, dir.path(), "2");
+        worker = FaultyWorker::start(&broker, dir.path(), "2");
     }
     let task = worker.await_task(harm, "FAILED");
     assert!(task["trace"].as_str().is_some_and(|trace| trace.contains("set aside") && trace.contains(reason)), "{task}");
@@ -217,13 +217,13 @@ fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path
 #[test]
 #[cfg(target_os = "linux")]
 fn a_connector_that_aborts_twice_is_quarantined_until_restarted() {
-    assert_quarantined("abort", "it aborted", |process, _, _| _ = process.await_end());
+    assert_quarantined("abort", "it aborted", |process, _, _| _ = process.wait_for_exit());
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn a_connector_whose_stack_overflows_twice_is_quarantined() {
-    assert_quarantined("overflow", "it aborted", |process, _, _| _ = process.await_end());
+    assert_quarantined("overflow", "it aborted", |process, _, _| _ = process.wait_for_exit());
 }
 
 #[test]
@@ -240,13 +240,13 @@ fn a_connector_that_runs_out_of_memory_twice_is_quarantined() {
 
 #[test]
 fn an_external_kill_is_not_blamed_on_a_connector() {
-    OwnWorker::run_if_asked();
+    FaultyWorker::run_if_asked();
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    let mut worker = OwnWorker::start(&broker, dir.path(), "2");
+    let mut worker = FaultyWorker::start(&broker, dir.path(), "2");
     worker.create("none");
     for signal in [Signal::KILL, Signal::KILL, Signal::ABORT, Signal::ABORT] {
         assert_eq!(worker.process.end(signal), None);
-        worker = OwnWorker::start(&broker, dir.path(), "2");
+        worker = FaultyWorker::start(&broker, dir.path(), "2");
         worker.await_task("none", "RUNNING");
     }
     assert!(!dir.path().join("ottla-marks").exists());
@@ -254,9 +254,9 @@ fn an_external_kill_is_not_blamed_on_a_connector() {
 
 #[test]
 fn a_task_that_blocks_for_ever_holds_up_neither_requests_nor_the_stop() {
-    OwnWorker::run_if_asked();
+    FaultyWorker::run_if_asked();
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    let mut worker = OwnWorker::start(&broker, dir.path(), "1");
+    let mut worker = FaultyWorker::start(&broker, dir.path(), "1");
     worker.create("block");
     std::fs::write(dir.path().join("armed"), "").expect("written");
     wait_for_lines(&dir.path().join("blocked"), 1);

@@ -51,7 +51,7 @@ fn a_worker_needs_no_config_file_and_persists_its_connectors() {
 }
 
 #[test]
-fn kafkas_launchers_take_kafkas_command_lines() {
+fn compatible_scripts_accept_kafkas_arguments() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
     write_pipeline(dir.path());
     let properties = format!("bootstrap.servers={}\nlisteners=http://127.0.0.1:0\noffset.storage.file.filename=offsets", broker.address);
@@ -140,7 +140,7 @@ fn the_worker_of_a_secure_node_needs_tls_and_a_login_and_its_tasks_have_both() {
     assert_eq!(wait_for_lines(&dir.path().join("out"), 2), ["a", "b"]);
 }
 
-fn action(worker: &Worker, words: &[&str]) -> Command {
+fn connect_command(worker: &Worker, words: &[&str]) -> Command {
     let mut command = ottla(&["connect"]);
     command.args(words).args(["--url", &worker.url]).current_dir(worker.path(""));
     command
@@ -151,20 +151,20 @@ fn subcommands_validate_before_changing_anything() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
     write_pipeline(&worker.path(""));
-    let run = |words: &[&str]| output_of(&mut action(&worker, words));
+    let run = |words: &[&str]| output_of(&mut connect_command(&worker, words));
     std::fs::write(worker.path("typo.properties"), "name=typo\nconnector.class=FileStreamSink\ntopics=a\nfiel=b").expect("written");
-    assert_refused(&mut action(&worker, &["create", "sink.json", "typo.properties"]), "Did you mean file?");
+    assert_refused(&mut connect_command(&worker, &["create", "sink.json", "typo.properties"]), "Did you mean file?");
     assert_eq!(run(&["apply", "sink.json", "--dry-run"]), "Would create connector sink.\n");
     assert_eq!(worker.get("/connectors"), json!([]));
 
     run(&["create", "sink.json", "source.properties"]);
-    assert_refused(&mut action(&worker, &["create", "sink.json"]), "'ottla connect apply' replaces");
+    assert_refused(&mut connect_command(&worker, &["create", "sink.json"]), "'ottla connect apply' replaces");
     std::fs::write(worker.path("read.json"), run(&["show", "sink"])).expect("written");
     assert_eq!(run(&["apply", "read.json"]), "Connector sink has this config already.\n");
     std::fs::write(worker.path("other.properties"), "name=sink\nconnector.class=FileStreamSource\ntopic=a\nfile=in").expect("written");
-    assert_refused(&mut action(&worker, &["apply", "other.properties"]), "--yes");
-    assert_refused(&mut action(&worker, &["delete", "sink"]), "--yes");
-    assert_refused(&mut action(&worker, &["delete", "sink", "sourse", "--yes"]), "did you mean 'source'?");
+    assert_refused(&mut connect_command(&worker, &["apply", "other.properties"]), "--yes");
+    assert_refused(&mut connect_command(&worker, &["delete", "sink"]), "--yes");
+    assert_refused(&mut connect_command(&worker, &["delete", "sink", "sourse", "--yes"]), "did you mean 'source'?");
     assert_eq!(worker.get("/connectors/sink")["type"], "sink");
 
     let profile = |words: &[&str]| {
@@ -188,11 +188,11 @@ fn the_status_has_state_lag_and_last_error() {
     broker.produce("in", &["a", "b", "c"]);
     worker.put("good", &json!({"connector.class": "FileStreamSink", "topics.regex": "i.", "file": "out"}));
     worker.put("bad", &json!({"connector.class": "FileStreamSink", "topics": "in", "file": "out2", "value.converter": "JsonConverter"}));
-    let status = |broker: &Broker| json_of(&mut action(&worker, &["status", "--bootstrap-server", &broker.address]));
+    let status = |broker: &Broker| json_of(&mut connect_command(&worker, &["status", "--bootstrap-server", &broker.address]));
     let rows = eventually("both have settled", || Some(status(&broker)).filter(|rows| rows[0]["state"] == "FAILED" && rows[1]["lag"] == 0));
     assert!(rows[0]["lag"] == 3 && rows[0]["last_error"].to_string().contains("offset 0 of in-0"), "{rows}");
     assert_eq!(status(&Broker::start())[1]["lag"], Value::Null, "the offsets of another cluster mean nothing");
-    output_of(&mut action(&worker, &["pause", "good"]));
+    output_of(&mut connect_command(&worker, &["pause", "good"]));
     eventually("it pauses", || (status(&broker)[1]["state"] == "PAUSED").then_some(()));
 
     let other = Broker::start();
@@ -200,7 +200,7 @@ fn the_status_has_state_lag_and_last_error() {
     assert_eq!(status(&broker)[0]["lag"], Value::Null, "nor do these for a sink that reads another");
 }
 
-fn with_dead_letters(broker: &Broker, worker: &Worker, name: &str, topic: &str, more: &Value) {
+fn create_sink_with_dlq(broker: &Broker, worker: &Worker, name: &str, topic: &str, more: &Value) {
     let mut config = json!({
         "connector.class": "FileStreamSink", "topics": topic, "file": name,
         "value.converter": "JsonConverter", "value.converter.schemas.enable": "false",
@@ -213,7 +213,7 @@ fn with_dead_letters(broker: &Broker, worker: &Worker, name: &str, topic: &str, 
 }
 
 /// Lets the connector `a` read strings. Its old task works on for a moment after the answer.
-fn change_to_strings(worker: &Worker) {
+fn switch_to_string_converter(worker: &Worker) {
     let stops = || worker.log().matches("task a-0 has stopped").count();
     let (before, strings) = (stops(), json!({"value.converter": "StringConverter", "value.converter.schemas.enable": null}));
     worker.ask("PATCH", "/connectors/a/config", Some(&strings));
@@ -224,10 +224,10 @@ fn change_to_strings(worker: &Worker) {
 fn dead_letters_are_listed_by_cause_and_sent_again_once() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
-    with_dead_letters(&broker, &worker, "a", "in", &json!({}));
-    with_dead_letters(&broker, &worker, "neighbour", "other", &json!({}));
+    create_sink_with_dlq(&broker, &worker, "a", "in", &json!({}));
+    create_sink_with_dlq(&broker, &worker, "neighbour", "other", &json!({}));
     broker.consume("dead", 6);
-    let on_a = |verb: &str, more: &[&str]| action(&worker, &[&[verb, "a", "--bootstrap-server", &broker.address], more].concat());
+    let on_a = |verb: &str, more: &[&str]| connect_command(&worker, &[&[verb, "a", "--bootstrap-server", &broker.address], more].concat());
     let counts = |more: &[&str]| -> Vec<Value> {
         json_of(&mut on_a("dead-letters", more)).as_array().expect("a list").iter().map(|cause| cause["count"].clone()).collect()
     };
@@ -242,7 +242,7 @@ fn dead_letters_are_listed_by_cause_and_sent_again_once() {
     eventually("only the new ones wait", || (counts(&[]) == [2, 1]).then_some(()));
     assert_eq!(counts(&["--all"]), [4, 2]);
 
-    change_to_strings(&worker);
+    switch_to_string_converter(&worker);
     assert_eq!(output_of(&mut on_a("resend", &["--yes"])), "Sent 3 to in.\n");
     assert_eq!(wait_for_lines(&worker.path("a"), 4), ["1", "{", "{ ", "oops"]);
     eventually("none waits", || counts(&[]).is_empty().then_some(()));
@@ -264,17 +264,17 @@ fn a_record_with_two_dead_letters_is_sent_once() {
     broker.produce("in", &["oops", "oops", "1"]);
     worker.put("a", &config);
     broker.consume("dead", 1);
-    let resend = || action(&worker, &["resend", "a", "--yes", "--bootstrap-server", &broker.address]);
+    let resend = || connect_command(&worker, &["resend", "a", "--yes", "--bootstrap-server", &broker.address]);
     assert_refused(&mut resend(), "reads a bad record again by itself");
 
     config["errors.tolerance"] = json!("all");
     worker.put("a", &config);
     wait_for_lines(&worker.path("a"), 1);
     broker.consume("dead", 3);
-    change_to_strings(&worker);
+    switch_to_string_converter(&worker);
     assert_eq!(output_of(&mut resend()), "Sent 2 to in.\n");
     assert_eq!(wait_for_lines(&worker.path("a"), 3), ["1", "oops", "oops"]);
-    let waiting = || json_of(&mut action(&worker, &["dead-letters", "a", "--bootstrap-server", &broker.address]));
+    let waiting = || json_of(&mut connect_command(&worker, &["dead-letters", "a", "--bootstrap-server", &broker.address]));
     eventually("none waits", || (waiting() == json!([])).then_some(()));
     assert_eq!(output_of(&mut resend()), "");
 }
@@ -283,9 +283,9 @@ fn a_record_with_two_dead_letters_is_sent_once() {
 fn unsafe_dead_letter_resends_are_rejected() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
-    with_dead_letters(&broker, &worker, "a", "in", &json!({"topics": "in,retry,compacted"}));
+    create_sink_with_dlq(&broker, &worker, "a", "in", &json!({"topics": "in,retry,compacted"}));
     broker.consume("dead", 3);
-    let resend = |more: &[&str]| action(&worker, &[&["resend", "a", "--yes", "--bootstrap-server", &broker.address], more].concat());
+    let resend = |more: &[&str]| connect_command(&worker, &[&["resend", "a", "--yes", "--bootstrap-server", &broker.address], more].concat());
     broker.tool(&["consumer-groups", "--group", "billing", "--topic", "in", "--reset-offsets", "--to-latest", "--execute"]);
     assert_refused(&mut resend(&[]), "billing would get these records too");
     broker.tool(&["topics", "--create", "--if-not-exists", "--topic", "compacted"]);

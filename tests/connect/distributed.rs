@@ -14,16 +14,16 @@ use test_support::wait::eventually;
 use crate::fixture::{Broker, Worker};
 
 /// Two files, each followed by a source that has its name and writes to a topic of that name.
-struct Sources {
+struct FileSources {
     dir: TempDir,
     lines: Vec<String>,
 }
 
 const NAMES: [&str; 2] = ["a", "b"];
 
-impl Sources {
-    fn create(worker: &Worker) -> Sources {
-        let mut sources = Sources { dir: tempfile::tempdir().expect("a directory"), lines: Vec::new() };
+impl FileSources {
+    fn create(worker: &Worker) -> FileSources {
+        let mut sources = FileSources { dir: tempfile::tempdir().expect("a directory"), lines: Vec::new() };
         sources.append(3);
         NAMES.iter().for_each(|name| worker.put(name, &source(name, &sources.path(name))));
         sources
@@ -70,7 +70,7 @@ fn wait_for_tasks_on(workers: &[&Worker]) {
 fn tasks_are_shared_and_fail_over_without_duplicates() {
     let broker = Broker::start();
     let (mut first, second) = (Worker::distributed(&broker, &[]), Worker::distributed(&broker, &[]));
-    let mut sources = Sources::create(&second);
+    let mut sources = FileSources::create(&second);
     wait_for_tasks_on(&[&first, &second]);
     sources.assert_each_line_arrives_once(&broker);
     sources.append(500);
@@ -83,7 +83,7 @@ fn tasks_are_shared_and_fail_over_without_duplicates() {
 fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
     let (broker, exactly_once) = (Broker::start(), ["exactly.once.source.support=enabled", "session.timeout.ms=1500"]);
     let (first, mut second) = (Worker::distributed(&broker, &exactly_once), Worker::distributed(&broker, &exactly_once));
-    let mut sources = Sources::create(&second);
+    let mut sources = FileSources::create(&second);
     wait_for_tasks_on(&[&first, &second]);
     // The zombie is the leader. When it resumes, its task has not read these lines yet.
     sources.append(1000);
@@ -100,10 +100,10 @@ fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
 }
 
 #[test]
-fn either_worker_takes_every_request() {
+fn any_worker_serves_any_rest_request() {
     let broker = Broker::start();
     let workers = [Worker::distributed(&broker, &[]), Worker::distributed(&broker, &[])];
-    let sources = Sources::create(&workers[1]);
+    let sources = FileSources::create(&workers[1]);
     wait_for_tasks_on(&[&workers[0], &workers[1]]);
     for (worker, name) in workers.iter().zip(NAMES) {
         let at = |path: &str| format!("/connectors/{name}/{path}");
@@ -140,7 +140,7 @@ fn either_worker_takes_every_request() {
 fn the_rebalance_delay_keeps_tasks_for_a_returning_worker() {
     let (broker, delay) = (Broker::start(), ["scheduled.rebalance.max.delay.ms=600000"]);
     let (first, mut second) = (Worker::distributed(&broker, &delay), Worker::distributed(&broker, &delay));
-    let sources = Sources::create(&first);
+    let sources = FileSources::create(&first);
     wait_for_tasks_on(&[&first, &second]);
     second.process.end(Signal::TERM);
     // A new connector starts at once, and its rebalances would have assigned the others too.
@@ -154,7 +154,7 @@ fn the_rebalance_delay_keeps_tasks_for_a_returning_worker() {
 fn a_worker_that_loses_the_brokers_stops_its_tasks_until_they_return() {
     let broker = Broker::start();
     let worker = Worker::distributed(&broker, &["exactly.once.source.support=enabled", "session.timeout.ms=1500"]);
-    let mut sources = Sources::create(&worker);
+    let mut sources = FileSources::create(&worker);
     wait_for_tasks_on(&[&worker]);
     broker.process.signal(Signal::STOP);
     eventually("the worker is unhealthy", || (worker.call("GET", "/health", None).0 == 500).then_some(()));
@@ -185,7 +185,7 @@ fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
 fn a_task_that_hangs_in_its_stop_holds_up_neither_requests_nor_other_tasks() {
     let broker = Broker::start();
     let worker = Worker::distributed(&broker, &["task.shutdown.graceful.timeout.ms=600000"]);
-    let mut sources = Sources::create(&worker);
+    let mut sources = FileSources::create(&worker);
     wait_for_tasks_on(&[&worker]);
     // The sink fills a pipe that is open, but that nobody reads.
     let pipe = sources.path("pipe");

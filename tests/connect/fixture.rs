@@ -12,7 +12,7 @@ use test_support::process::Process;
 use test_support::programs::{self, ottla, output_of};
 use test_support::wait::{TIMEOUT, eventually};
 
-pub(crate) const STRINGS: &str = "org.apache.kafka.connect.storage.StringConverter";
+pub(crate) const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 pub(crate) struct Broker {
     pub(crate) process: Process,
@@ -22,11 +22,11 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts a broker with no initial rebalance delay, which allows short session timeouts.
     pub(crate) fn start() -> Broker {
-        Broker::with(&[])
+        Broker::start_with(&[])
     }
 
     /// `properties` are `KEY=VALUE`.
-    pub(crate) fn with(properties: &[&str]) -> Broker {
+    pub(crate) fn start_with(properties: &[&str]) -> Broker {
         let quick = ["group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=100"];
         let broker = test_support::broker::Broker::with_properties(properties.iter().chain(&quick));
         Broker { address: broker.address.to_string(), process: broker.process }
@@ -83,7 +83,7 @@ impl Worker {
 
     fn start(broker: &Broker, dir: TempDir, properties: &[&str]) -> Worker {
         let defaults = format!(
-            "bootstrap.servers={}\nlisteners=http://127.0.0.1:0\nkey.converter={STRINGS}\nvalue.converter={STRINGS}\n\
+            "bootstrap.servers={}\nlisteners=http://127.0.0.1:0\nkey.converter={STRING_CONVERTER}\nvalue.converter={STRING_CONVERTER}\n\
              offset.flush.interval.ms=100",
             broker.address
         );

@@ -26,7 +26,7 @@ fn config(role: &str, mut keys: Value) -> Value {
 }
 
 /// Waits until a query has these rows, each with `|` between its values. Its table may come later.
-fn expect(database: &Connection, query: &str, expected: &[&str]) {
+fn wait_for_rows(database: &Connection, query: &str, expected: &[&str]) {
     let text = |cell| match cell {
         Cell::Null => String::new(),
         Cell::Integer(number) => number.to_string(),
@@ -55,9 +55,9 @@ fn a_table_is_copied_with_its_types_and_its_new_columns() {
     });
     worker.put("out", &config("Sink", keys));
     let first = "-5|é|1.25|1|2024-02-29|2024-02-29 10:00:00.5|[0, 255]";
-    expect(&database, "SELECT * FROM orders_copy", &[first]);
+    wait_for_rows(&database, "SELECT * FROM orders_copy", &[first]);
     database.execute_batch("ALTER TABLE orders ADD weight REAL; INSERT INTO orders (id, weight) VALUES (2, 0.1)").unwrap();
-    expect(&database, "SELECT * FROM orders_copy", &[&format!("{first}|"), "2|||||||0.1"]);
+    wait_for_rows(&database, "SELECT * FROM orders_copy", &[&format!("{first}|"), "2|||||||0.1"]);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn only_invalid_rows_are_skipped_and_a_missing_table_loses_nothing() {
     assert!(worker.wait_for_failure("out").contains("cannot write to counts: the table does not exist"));
     database.execute_batch("CREATE TABLE counts (t, p, o, n INTEGER CHECK (n > 0))").unwrap();
     worker.ask("POST", "/connectors/out/restart?includeTasks=true", None);
-    expect(&database, "SELECT * FROM counts", &["counts|0|0|1", "counts|0|2|2", "counts|0|5|3"]);
+    wait_for_rows(&database, "SELECT * FROM counts", &["counts|0|0|1", "counts|0|2|2", "counts|0|5|3"]);
     assert_eq!(broker.consume("dead", 3), bad);
 }
 
@@ -99,7 +99,7 @@ fn the_debezium_sink_reads_envelopes_and_the_short_class_name_is_confluents() {
         "truncate.single.source.tables": "a_pages",
     });
     worker.put("out", &keys);
-    expect(&database, "SELECT * FROM a_pages", &["2|long|4", "3||"]);
+    wait_for_rows(&database, "SELECT * FROM a_pages", &["2|long|4", "3||"]);
     let entry = eventually("the ledger has an entry", || worker.get("/connectors/out/status")["connector"]["ledger"].get(0).cloned());
     assert_eq!([&entry["kind"], &entry["column"], &entry["first"]["offset"]], ["unavailable-value", "body", "a.pages-0@4"]);
     keys["connector.class"] = "JdbcSinkConnector".into();
@@ -129,7 +129,7 @@ fn a_source_continues_after_equal_timestamps() {
 }
 
 #[test]
-fn a_source_waits_out_second_timestamps_and_rejects_microseconds() {
+fn a_source_waits_for_the_current_second_to_end_and_rejects_microseconds() {
     let (broker, worker, database) = start(
         "CREATE TABLE events (id INTEGER, at INTEGER NOT NULL);
          INSERT INTO events VALUES (1, unixepoch() - 9000), (9, unixepoch()), (8, unixepoch() + 9000);",
@@ -169,7 +169,7 @@ fn a_source_and_a_sink_follow_a_file_that_is_replaced() {
     }
     replace("shop.db", "PRAGMA journal_mode = WAL");
     replace("in.db", "INSERT INTO t VALUES (1), (2)");
-    expect(&Connection::open(worker.path("shop.db")).unwrap(), "SELECT * FROM t", &["2"]);
+    wait_for_rows(&Connection::open(worker.path("shop.db")).unwrap(), "SELECT * FROM t", &["2"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use test_support::process::Process;
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::fixture::{Broker, STRINGS, Worker, lines_of};
+use crate::fixture::{Broker, STRING_CONVERTER, Worker, lines_of};
 
 type Config = Map<String, Value>;
 
@@ -17,7 +17,7 @@ struct Validation(Value);
 
 impl Validation {
     /// The invalid `tasks.max` keeps a connector from connecting anywhere.
-    fn of(worker: &Worker, config: &Config) -> Validation {
+    fn run(worker: &Worker, config: &Config) -> Validation {
         let mut config = config.clone();
         config.insert("tasks.max".to_owned(), "0".into());
         let path = format!("/connector-plugins/{}/config/validate", config["connector.class"].as_str().expect("a class"));
@@ -51,7 +51,7 @@ fn items(list: &Value) -> &[Value] {
 }
 
 /// Applies the fix that a message suggests for a key, and returns the added settings.
-fn follow(config: &mut Config, prefix: &str, key: &str, message: &str) -> Config {
+fn apply_hint(config: &mut Config, prefix: &str, key: &str, message: &str) -> Config {
     let value = config.remove(key).expect("the message is about a key of the config");
     let after = |words: &str| message.split_once(words).map(|(_, rest)| rest.trim_end_matches('.').replace(", and set", ""));
     let mut added = Config::new();
@@ -67,7 +67,7 @@ fn follow(config: &mut Config, prefix: &str, key: &str, message: &str) -> Config
 }
 
 /// Returns a config that has a plugin, and the prefix of the plugin's keys.
-fn with_plugin(plugin: &Value) -> Option<(Config, &'static str)> {
+fn config_with_plugin(plugin: &Value) -> Option<(Config, &'static str)> {
     let (class, sink) = (plugin["class"].as_str()?, "connector.class=FileStreamSink");
     match plugin["type"].as_str()? {
         "source" | "sink" => Some((config(&format!("connector.class={class}")), "")),
@@ -83,21 +83,21 @@ fn each_java_connector_key_gets_a_working_hint() {
     let worker = Worker::standalone(&broker, &[]);
     let mut followed = 0;
     for plugin in items(&worker.get("/connector-plugins?connectorsOnly=false")) {
-        let Some((base, prefix)) = with_plugin(plugin) else { continue };
+        let Some((base, prefix)) = config_with_plugin(plugin) else { continue };
         let class = plugin["class"].as_str().expect("a class");
         for (name, value) in ottla_connect::samples_of_original_keys(class) {
             let (key, mut config) = (format!("{prefix}{name}"), base.clone());
             config.insert(key.clone(), value.into());
-            let before = Validation::of(&worker, &config);
+            let before = Validation::run(&worker, &config);
             let Some(message) = before.remark(&key) else {
                 assert!(before.info(&key)["definition"].is_object(), "{class} says nothing about {key}");
                 continue;
             };
-            let added = follow(&mut config, prefix, &key, message);
+            let added = apply_hint(&mut config, prefix, &key, message);
             if added.is_empty() {
                 continue;
             }
-            let after = Validation::of(&worker, &config);
+            let after = Validation::run(&worker, &config);
             assert!(after.warnings().is_empty(), "{class}: {message} {:?}", after.warnings());
             for (new, given) in &added {
                 assert!(after.info(new)["definition"].is_object(), "{class} lacks {new}: {message}");
@@ -120,16 +120,16 @@ fn a_config_of_debezium_1_keeps_its_defaults_when_the_advice_is_followed() {
          database.history.producer.key.serializer=S database.useSSL=false value.converter=io.confluent.connect.avro.AvroConverter \
          value.converter.schema.registry.url=http://127.0.0.1:1 transforms=t transforms.t.type=io.debezium.transforms.UnwrapFromEnvelope",
     );
-    let before = Validation::of(&worker, &config);
+    let before = Validation::run(&worker, &config);
     assert_eq!((before.0["error_count"].as_u64(), before.warnings().len()), (Some(1), 6), "{:?}", before.warnings());
-    before.warnings().into_iter().for_each(|(key, message)| drop(follow(&mut config, "", key, message)));
-    let after = Validation::of(&worker, &config);
+    before.warnings().into_iter().for_each(|(key, message)| drop(apply_hint(&mut config, "", key, message)));
+    let after = Validation::run(&worker, &config);
     assert_eq!((after.0["error_count"].as_u64(), after.warnings()), (Some(1), vec![]));
     let kept = ["topic.prefix", "schema.name.adjustment.mode", "field.name.adjustment.mode", "transforms.t.delete.tombstone.handling.mode"];
     assert_eq!(kept.map(|key| config[key].as_str()), ["shop", "avro", "avro", "drop"].map(Some));
 
     config.insert("column.mask.hash.SHA-256.with.salt.x".to_owned(), "a.b.card".into());
-    assert_eq!(Validation::of(&worker, &config).0["error_count"], 2);
+    assert_eq!(Validation::run(&worker, &config).0["error_count"], 2);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn the_variables_of_debeziums_image_start_a_worker() {
         ("BOOTSTRAP_SERVERS", broker.address.as_str()),
         ("CONFIG_STORAGE_TOPIC", "my-configs"),
         ("OFFSET_STORAGE_TOPIC", "my-offsets"),
-        ("KEY_CONVERTER", STRINGS),
+        ("KEY_CONVERTER", STRING_CONVERTER),
         ("CONNECT_LISTENERS", "http://127.0.0.1:0"),
         ("CONNECT_OFFSET_STORAGE_PARTITIONS", "1"),
         ("CONNECT_REST_EXTENSION_CLASSES", "io.debezium.kcrestextension.DebeziumConnectRestExtension"),

@@ -23,7 +23,7 @@ fn sink(more: &[(&str, &str)]) -> Value {
     usual.iter().chain(more).copied().collect()
 }
 
-fn act(url: &str, words: &[&str]) -> Output {
+fn run_subcommand(url: &str, words: &[&str]) -> Output {
     ottla(&["connect", "--url", url]).args(words).output().expect("it runs")
 }
 
@@ -76,7 +76,7 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
         worker.wait_for_status("a", |status| status["connector"]["ledger"][0]["count"] == 2);
         let table = output_of(&mut ottla(&["connect", "ledger", "a", "in", "--url", &worker.url]));
         assert!(table.lines().count() == 2 && table.contains(advice), "{table}");
-        let notice = String::from_utf8(act(&worker.url, &["status"]).stderr).expect("text");
+        let notice = String::from_utf8(run_subcommand(&worker.url, &["status"]).stderr).expect("text");
         assert!(notice.contains("'a' has changed or missed data in in.credit; see ottla connect ledger a"), "{notice}");
         let metrics = worker.get("/metrics");
         assert!(
@@ -85,12 +85,12 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
         );
         assert_eq!(worker.ask("DELETE", "/connectors/a/ledger?table=other", None), json!({"cleared": 0}));
         assert_eq!(worker.call("DELETE", "/connectors/a/ledger?tables=other", None).0, 400);
-        assert!(act(&worker.url, &["ledger", "a", "--clear", "--yes"]).status.success());
+        assert!(run_subcommand(&worker.url, &["ledger", "a", "--clear", "--yes"]).status.success());
         config.push((suggested_fix, "false"));
     }
     assert_eq!(ledger(&worker), Value::Null);
     assert_eq!(output_of(&mut ottla(&["connect", "ledger", "a", "--url", &worker.url, "--output", "json"])).trim(), "[]");
-    let refusal = act(&worker.url, &["snapshot", "a", "t"]);
+    let refusal = run_subcommand(&worker.url, &["snapshot", "a", "t"]);
     assert!(!refusal.status.success() && String::from_utf8_lossy(&refusal.stderr).contains("cannot read a table again"));
 }
 
@@ -119,7 +119,7 @@ fn a_ledger_has_a_limit_and_shows_no_secret() {
 }
 
 #[test]
-fn a_request_for_a_snapshot_reaches_each_task_until_it_has_ended() {
+fn a_snapshot_request_is_redelivered_to_tasks_until_done() {
     for properties in [&[][..], &[("group.id", "g")]] {
         let stage = Harness::new(properties);
         let first = source(&stage);
@@ -144,7 +144,7 @@ fn a_request_for_a_snapshot_reaches_each_task_until_it_has_ended() {
 
         stage.ask("POST", "/snapshots", Some(&json!({"tables": ["a", "b"]})));
         let open = second.snapshot_requests();
-        let cancel = |tables: &[&str]| act(&stage.url, &[&["snapshot", "c", "--cancel"][..], tables].concat());
+        let cancel = |tables: &[&str]| run_subcommand(&stage.url, &[&["snapshot", "c", "--cancel"][..], tables].concat());
         assert!(String::from_utf8_lossy(&cancel(&["a", "good"]).stderr).contains("No snapshot of good"));
         assert_eq!(String::from_utf8_lossy(&cancel(&["a"]).stdout), "Cancelled the snapshot of a by c.\n");
         assert_eq!((second.cancelled_snapshots(), second.snapshot_requests()), (vec![open[0].id.clone()], open[1..].to_vec()));

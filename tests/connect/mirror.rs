@@ -13,11 +13,11 @@ use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker, lines_of};
 
-const QUICK: &str = "clusters=A,B\nA->B.enabled=true\nsync.group.offsets.enabled=true\nsync.group.offsets.interval.seconds=0\n\
+const SHORT_INTERVALS: &str = "clusters=A,B\nA->B.enabled=true\nsync.group.offsets.enabled=true\nsync.group.offsets.interval.seconds=0\n\
                      emit.checkpoints.interval.seconds=0\nrefresh.topics.interval.seconds=0\nrefresh.groups.interval.seconds=0\n\
                      sync.topic.configs.interval.seconds=0\noffset.storage.partitions=1\nstatus.storage.partitions=1\n\
                      B.heartbeat.interval.ms=100";
-const IDENTITY: &str = "replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
+const IDENTITY_POLICY: &str = "replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
 
 /// Two clusters and a MirrorMaker config file. A failing test prints the log.
 struct Mirror {
@@ -30,7 +30,7 @@ impl Mirror {
     fn new(lines: &[&str]) -> Mirror {
         let mirror = Mirror { a: Broker::start(), b: Broker::start(), dir: tempfile::tempdir().expect("a directory") };
         let servers = format!("A.bootstrap.servers={}\nB.bootstrap.servers={}", mirror.a.address, mirror.b.address);
-        std::fs::write(mirror.dir.path().join("mm2.properties"), [&[QUICK, &servers], lines].concat().join("\n")).expect("written");
+        std::fs::write(mirror.dir.path().join("mm2.properties"), [&[SHORT_INTERVALS, &servers], lines].concat().join("\n")).expect("written");
         mirror
     }
 
@@ -121,13 +121,13 @@ fn committed(broker: &Broker, group: &str) -> Option<i64> {
 }
 
 /// Returns the sum of a topic's end offsets.
-fn total(broker: &Broker, topic: &str) -> i64 {
+fn sum_end_offsets(broker: &Broker, topic: &str) -> i64 {
     let ends = broker.tool(&["get-offsets", "--topic", topic]);
     ends.lines().filter_map(|line| line.rsplit(':').next()?.parse::<i64>().ok()).sum()
 }
 
 /// Writes each list of values to `t` in a transaction, and aborts those that begin with "aborted".
-fn transact(broker: &Broker, transactions: &[&[&str]]) {
+fn produce_transactions(broker: &Broker, transactions: &[&[&str]]) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
         let config =
             ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", &broker.address).flag("transactional.id", "test");
@@ -146,7 +146,7 @@ fn transact(broker: &Broker, transactions: &[&[&str]]) {
 }
 
 #[test]
-fn topics_and_groups_follow_the_source() {
+fn topics_and_group_offsets_are_mirrored() {
     let mirror = Mirror::new(&["topcs=t"]);
     let (a, b) = (&mirror.a, &mirror.b);
     a.tool(&["topics", "--create", "--topic", "t", "--config", "retention.ms=123456789", "--config", "min.insync.replicas=1"]);
@@ -186,12 +186,12 @@ fn exactly_once_survives_a_kill_and_leaves_out_aborted_records() {
         "listeners=http://127.0.0.1:0",
     ]);
     mirror.a.tool(&["topics", "--create", "--topic", "t"]);
-    transact(&mirror.a, &[&["a", "b"], &["aborted", "aborted"], &["c"]]);
+    produce_transactions(&mirror.a, &[&["a", "b"], &["aborted", "aborted"], &["c"]]);
     let mut first = mirror.start();
     assert_eq!(mirror.copies("A.t", 3), ["a", "b", "c"]);
     let _second = mirror.start();
     first.end(Signal::KILL);
-    transact(&mirror.a, &[&["d", "e"]]);
+    produce_transactions(&mirror.a, &[&["d", "e"]]);
     assert_eq!(mirror.copies("A.t", 5), ["a", "b", "c", "d", "e"]);
     // The source has a, b, a marker, two aborted records, a marker, c, a marker, d, e and a marker.
     for (offset, next) in [(1, "b"), (3, "c"), (7, "d"), (9, "e")] {
@@ -201,7 +201,7 @@ fn exactly_once_survives_a_kill_and_leaves_out_aborted_records() {
 }
 
 #[test]
-fn records_that_were_copied_without_syncs_are_compared() {
+fn records_are_compared_when_offset_syncs_are_missing() {
     let mirror = Mirror::new(&[]);
     let (file, key) = (mirror.dir.path().join("mm2.properties"), "emit.offset-syncs.enabled");
     let with_syncs = std::fs::read_to_string(&file).expect("read");
@@ -278,10 +278,10 @@ fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
     let _process = mirror.start();
     eventually("a new copy", || {
         produce(a, "t", 100..101);
-        (total(b, "A.t") > 100).then_some(())
+        (sum_end_offsets(b, "A.t") > 100).then_some(())
     });
     // Each sync round commits its groups in name order.
-    commit(a, "current", "t", total(a, "t"));
+    commit(a, "current", "t", sum_end_offsets(a, "t"));
     eventually("the new copy has a sync", || committed(b, "current").filter(|offset| *offset > 100));
     assert_eq!(committed(b, "behind"), Some(20));
 }
@@ -310,7 +310,7 @@ fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
         mirror.copies("A.a", round * PARTITIONS as usize);
         mirror.copies("A.t", PARTITIONS as usize);
         assert_eq!(process.end(Signal::TERM), Some(0));
-        assert_eq!(total(&mirror.b, "A.t"), i64::from(PARTITIONS));
+        assert_eq!(sum_end_offsets(&mirror.b, "A.t"), i64::from(PARTITIONS));
         assert!(!mirror.log().contains("has lost records"));
         mirror.a.tool(&["topics", "--delete", "--topic", "a"]);
     }
@@ -322,7 +322,7 @@ fn a_group_is_not_translated_by_the_syncs_of_another_flow() {
     let mirror = Mirror::new(&["B->A.enabled=true", "B->A.offset-syncs.topic.location=target"]);
     let (a, b) = (&mirror.a, &mirror.b);
     a.tool(&["topics", "--create", "--topic", "t"]);
-    transact(a, &[&["aborted", "aborted", "aborted"], &["a", "b", "c", "d", "e", "f", "g"]]);
+    produce_transactions(a, &[&["aborted", "aborted", "aborted"], &["a", "b", "c", "d", "e", "f", "g"]]);
     let mut process = mirror.start();
     assert_eq!(mirror.copies("A.t", 7).len(), 7);
     assert_eq!(process.end(Signal::TERM), Some(0));
@@ -344,7 +344,7 @@ fn a_replication_loop_is_rejected() {
     let mirror = Mirror::new(&[]);
     produce(&mirror.a, "t", 0..1);
     let same = format!("B.bootstrap.servers={}", mirror.a.address);
-    for (overrides, reason) in [(&[same.as_str()][..], "are the same cluster"), (&[IDENTITY, "B->A.enabled=true"], "in a circle")] {
+    for (overrides, reason) in [(&[same.as_str()][..], "are the same cluster"), (&[IDENTITY_POLICY, "B->A.enabled=true"], "in a circle")] {
         let mut command = ottla(&["mirror-maker", "mm2.properties"]);
         let output = command.args(overrides.iter().flat_map(|it| ["--override", it])).current_dir(&mirror.dir).output().expect("it runs");
         let said = String::from_utf8_lossy(&output.stderr);
@@ -380,7 +380,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
     let (a, source) = (&mirror.a, |name: &str| format!("mirror_mirrorsourceconnector_{name}"));
     let of_t = r#"source="A",target="B",topic="A.t",partition="0""#;
     a.tool(&["topics", "--create", "--topic", "t", "--config", "max.message.bytes=5000"]);
-    transact(a, &[&["a", "bc"], &["aborted"]]);
+    produce_transactions(a, &[&["a", "bc"], &["aborted"]]);
     commit(a, "readers", "t", 1);
     let mut process = mirror.start();
     for (name, expected) in [("record_count", 2.0), ("byte_count", 3.0), ("lag", 0.0), ("lost_offsets", 0.0)] {
@@ -478,7 +478,7 @@ fn a_deleted_trailing_transaction_marker_is_not_reported_as_loss() {
     let (keys, values) = (format!("key.converter={bytes}"), format!("value.converter={bytes}"));
     let worker = Worker::standalone(&b, &[&keys, &values, "offset.flush.interval.ms=100"]);
     a.tool(&["topics", "--create", "--topic", "t"]);
-    transact(&a, &[&["a", "b"]]);
+    produce_transactions(&a, &[&["a", "b"]]);
     let config =
         json!({"connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "source.cluster.bootstrap.servers": a.address});
     worker.put("m", &config);

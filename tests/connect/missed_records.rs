@@ -7,7 +7,7 @@ use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker, wait_for_lines};
 
-const LONG_AGO: i64 = 1_000_000_000_000;
+const OLD_TIMESTAMP_MS: i64 = 1_000_000_000_000;
 
 /// Writes each value to `in` with its time. With `in_transactions`, a marker follows each.
 fn produce(broker: &Broker, values: &[(&str, Option<i64>)], in_transactions: bool) {
@@ -35,7 +35,7 @@ fn produce(broker: &Broker, values: &[(&str, Option<i64>)], in_transactions: boo
 }
 
 /// Returns the kind and the last place of each entry in a ledger.
-fn entries(worker: &Worker, name: &str) -> Vec<String> {
+fn ledger_entries(worker: &Worker, name: &str) -> Vec<String> {
     let ledger = worker.get(&format!("/connectors/{name}/status"))["connector"]["ledger"].take();
     let line = |it: &Value| format!("{} {}", it["kind"], it["last"]["offset"]).replace('"', "");
     let mut lines: Vec<String> = ledger.as_array().into_iter().flatten().map(line).collect();
@@ -63,12 +63,12 @@ fn a_sink_reports_retention_loss_but_not_transaction_gaps() {
     produce(&broker, &[("a", None), ("b", None)], true);
     for name in sinks {
         wait_for_offset(name, 4);
-        assert_eq!(entries(&worker, name), [""; 0]);
+        assert_eq!(ledger_entries(&worker, name), [""; 0]);
         worker.ask("PUT", &format!("/connectors/{name}/stop"), None);
         worker.wait_for_state(name, "STOPPED", 0);
         eventually("the task has ended", || worker.log().contains(&format!("task {name}-0 has stopped")).then_some(()));
     }
-    produce(&broker, &[("lost", None), ("lost", None), ("old", Some(LONG_AGO)), ("new", None)], false);
+    produce(&broker, &[("lost", None), ("lost", None), ("old", Some(OLD_TIMESTAMP_MS)), ("new", None)], false);
     let cut = worker.path("cut.json");
     std::fs::write(&cut, json!({"version": 1, "partitions": [{"topic": "in", "partition": 0, "offset": 6}]}).to_string()).expect("written");
     broker.tool(&["delete-records", "--offset-json-file", cut.to_str().expect("UTF-8")]);
@@ -79,7 +79,7 @@ fn a_sink_reports_retention_loss_but_not_transaction_gaps() {
         wait_for_offset(name, 8);
         let mut expected = vec!["deleted-before-read in-0@4-5".to_owned()];
         expected.extend(skipped.map(|offsets| format!("skipped-by-reset in-0@{offsets}")));
-        assert_eq!((wait_for_lines(&worker.path(name), 2).join(" ").as_str(), entries(&worker, name)), (lines, expected));
+        assert_eq!((wait_for_lines(&worker.path(name), 2).join(" ").as_str(), ledger_entries(&worker, name)), (lines, expected));
     }
 }
 
@@ -90,7 +90,7 @@ fn old_and_oversized_records_can_be_dead_lettered() {
     broker.tool(&["topics", "--create", "--topic", "in", "--config", "retention.ms=-1", "--config", "max.message.bytes=3000000"]);
     broker.tool(&["topics", "--create", "--topic", "small"]);
     let large = "x".repeat(1_100_000);
-    produce(&broker, &[("old", Some(LONG_AGO)), (&large, None), ("1", None)], false);
+    produce(&broker, &[("old", Some(OLD_TIMESTAMP_MS)), (&large, None), ("1", None)], false);
     for name in ["made", "small"] {
         let config = json!({
             "connector.class": "FileStreamSink", "topics": "in", "file": name, "errors.tolerance": "all",
@@ -104,7 +104,7 @@ fn old_and_oversized_records_can_be_dead_lettered() {
     }
     assert!(broker.consume("made", 2) == ["old", &large]);
     assert_eq!(broker.consume("small", 2), ["old", "null"]);
-    assert_eq!(entries(&worker, "small")[0], "dead-letter-without-record in-0@1");
+    assert_eq!(ledger_entries(&worker, "small")[0], "dead-letter-without-record in-0@1");
     let times = |topic: &str| -> Vec<i64> {
         broker.tool(&["consume", topic, "--format", "%T\\n"]).lines().map(|time| time.parse().expect("a time")).collect()
     };
@@ -117,7 +117,7 @@ fn old_and_oversized_records_can_be_dead_lettered() {
     };
     let [sent, said] = resend("small");
     assert!(sent == "Sent 1 to in.\n" && said.contains("ottla consume in --partition 0 --offset 1 --max-messages 1"), "{sent}{said}");
-    assert_eq!(times("in")[3..], [LONG_AGO]);
+    assert_eq!(times("in")[3..], [OLD_TIMESTAMP_MS]);
     let [sent, said] = resend("made");
     assert_eq!(sent, "Sent 2 to in.\n", "{said}");
 }
@@ -138,7 +138,7 @@ fn an_oversized_dead_letter_gets_a_substitute_in_a_compacted_dlq() {
 
 #[test]
 fn a_sink_recreates_a_deleted_dlq() {
-    let broker = Broker::with(&["auto.create.topics.enable=false"]);
+    let broker = Broker::start_with(&["auto.create.topics.enable=false"]);
     let worker = Worker::standalone(&broker, &["value.converter=JsonConverter", "value.converter.schemas.enable=false"]);
     broker.tool(&["topics", "--create", "--topic", "in"]);
     let config = json!({
@@ -160,7 +160,7 @@ fn a_sink_recreates_a_deleted_dlq() {
 
 #[test]
 fn a_sink_reports_a_recreated_topic() {
-    let broker = Broker::with(&["auto.create.topics.enable=false"]);
+    let broker = Broker::start_with(&["auto.create.topics.enable=false"]);
     let worker = Worker::standalone(&broker, &["consumer.metadata.max.age.ms=200"]);
     broker.tool(&["topics", "--create", "--topic", "in"]);
     broker.produce("in", &["a", "b"]);
@@ -177,7 +177,7 @@ fn a_sink_reports_a_recreated_topic() {
 
 #[test]
 fn a_recreated_topic_is_not_reported_again_after_a_rebalance() {
-    let broker = Broker::with(&["auto.create.topics.enable=false"]);
+    let broker = Broker::start_with(&["auto.create.topics.enable=false"]);
     let eager = "consumer.partition.assignment.strategy=org.apache.kafka.clients.consumer.RangeAssignor";
     let worker = Worker::standalone(&broker, &["consumer.metadata.max.age.ms=200", eager]);
     worker.put("s", &json!({"connector.class": "FileStreamSink", "topics.regex": "in.*", "file": "out"}));

@@ -9,16 +9,16 @@ use test_support::wait::eventually;
 use crate::fixture::{Broker, Worker, metric};
 use crate::scripted::{Harness, Step, batch};
 
-const LONG_AGO: i64 = 1_000_000_000_000;
+const OLD_TIMESTAMP_MS: i64 = 1_000_000_000_000;
 
-fn of_task(stage: &Harness, name: &str) -> Option<f64> {
+fn task_metric(stage: &Harness, name: &str) -> Option<f64> {
     metric(&stage.url, &format!(r#"{name}{{connector="c",task="0"}}"#))
 }
 
 #[test]
 fn the_lag_of_a_sink_grows_while_it_is_stuck() {
     let stage = Harness::new(&[]);
-    let wait_for_lag = |lag: f64| eventually("the lag", || of_task(&stage, "sink_task_sink_record_lag_max").filter(|now| *now == lag));
+    let wait_for_lag = |lag: f64| eventually("the lag", || task_metric(&stage, "sink_task_sink_record_lag_max").filter(|now| *now == lag));
     stage.script().judge = Some(Box::new(|_| Err(ConnectError::retriable("away"))));
     stage.broker.produce("in", &["a"]);
     stage.create(json!({"topics": "in", "errors.retry.delay.max.ms": "200"}));
@@ -26,7 +26,7 @@ fn the_lag_of_a_sink_grows_while_it_is_stuck() {
     stage.broker.produce("in", &["b", "c"]);
     wait_for_lag(3.0);
     assert_eq!(metric(&stage.url, r#"sink_task_partition_lag{connector="c",task="0",topic="in",partition="0"}"#), Some(3.0));
-    let times = || ["task_last_commit_timestamp_seconds", "task_last_record_age_seconds"].map(|name| of_task(&stage, name).is_some());
+    let times = || ["task_last_commit_timestamp_seconds", "task_last_record_age_seconds"].map(|name| task_metric(&stage, name).is_some());
     assert_eq!(times(), [false; 2]);
     stage.script().judge = None;
     wait_for_lag(0.0);
@@ -46,7 +46,7 @@ fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
         producer.send(record).await.expect("sent").wait().await.expect("written");
         producer
     });
-    let wait_for_lag = |lag: f64| eventually("the lag", || of_task(&stage, "sink_task_sink_record_lag").filter(|now| *now == lag));
+    let wait_for_lag = |lag: f64| eventually("the lag", || task_metric(&stage, "sink_task_sink_record_lag").filter(|now| *now == lag));
     stage.create(json!({"topics": "in", "consumer.override.isolation.level": "read_committed"}));
     wait_for_lag(1.0);
     runtime.block_on(producer.abort_transaction()).expect("aborted");
@@ -57,14 +57,14 @@ fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
 fn source_lag_is_the_age_of_its_last_record() {
     let stage = Harness::new(&[]);
     let mut old = batch(&["a"], Some(1));
-    old.records[0].timestamp = Some(LONG_AGO);
+    old.records[0].timestamp = Some(OLD_TIMESTAMP_MS);
     stage.script().steps.push_back(Step::Batch(old));
     stage.create(json!({}));
-    let now = eventually("the commit", || of_task(&stage, "task_last_commit_timestamp_seconds"));
-    let age = now - LONG_AGO as f64 / 1000.0;
+    let now = eventually("the commit", || task_metric(&stage, "task_last_commit_timestamp_seconds"));
+    let age = now - OLD_TIMESTAMP_MS as f64 / 1000.0;
     let is_about_the_age = |seconds: f64| (seconds / age - 1.0).abs() < 0.001;
-    assert!(of_task(&stage, "task_last_record_age_seconds").is_some_and(is_about_the_age));
-    assert!(of_task(&stage, "source_task_milliseconds_behind_source").is_some_and(|ms| is_about_the_age(ms / 1000.0)));
+    assert!(task_metric(&stage, "task_last_record_age_seconds").is_some_and(is_about_the_age));
+    assert!(task_metric(&stage, "source_task_milliseconds_behind_source").is_some_and(|ms| is_about_the_age(ms / 1000.0)));
 }
 
 #[test]

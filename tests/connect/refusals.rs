@@ -58,7 +58,7 @@ fn good_records_in_a_rejected_batch_arrive_without_a_restart() {
 }
 
 #[test]
-fn a_source_that_fails_right_after_a_tolerated_record_restarts_behind_it() {
+fn a_failed_source_resumes_after_the_last_tolerated_record() {
     let stage = Harness::new(&[("offset.flush.timeout.ms", "60000")]);
     stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "cleanup.policy=compact"]);
     let mut mixed = batch(&["a", "no key", "b"], Some(3));
@@ -75,7 +75,7 @@ fn a_source_that_fails_right_after_a_tolerated_record_restarts_behind_it() {
 #[test]
 fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
     let a = Broker::start();
-    let b = Broker::with(&[
+    let b = Broker::start_with(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ]);
@@ -112,7 +112,7 @@ fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
 
 #[test]
 fn an_unauthorized_source_resumes_once_it_gets_an_acl() {
-    let broker = Broker::with(&[
+    let broker = Broker::start_with(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ]);
@@ -132,7 +132,7 @@ fn an_unauthorized_source_resumes_once_it_gets_an_acl() {
 
 #[test]
 fn a_low_volume_source_reports_records_blocked_on_a_deleted_topic() {
-    let broker = Broker::with(&["auto.create.topics.enable=false"]);
+    let broker = Broker::start_with(&["auto.create.topics.enable=false"]);
     let worker = Worker::standalone(&broker, &["producer.request.timeout.ms=2000"]);
     broker.tool(&["topics", "--create", "--topic", "out"]);
     std::fs::write(worker.path("in"), "a\n").expect("a file");

@@ -13,7 +13,7 @@ fn sink(file: &str) -> Value {
 }
 
 #[test]
-fn browser_pages_cannot_read_or_change_anything() {
+fn cross_site_browser_requests_are_rejected() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &["access.control.allow.origin=https://console.example"]);
     let body = json!({"name": "a", "config": sink("out")});

@@ -15,7 +15,7 @@ use test_support::http::http;
 use test_support::wait::eventually;
 use tokio::runtime::Runtime;
 
-use crate::fixture::{Broker, STRINGS};
+use crate::fixture::{Broker, STRING_CONVERTER};
 
 /// Decides the result of a `put`. Values are written unless it rejects them or fails.
 pub(crate) type PutHandler = Box<dyn FnMut(&[String]) -> Result<Vec<Rejection>> + Send>;
@@ -48,9 +48,9 @@ pub(crate) struct Script {
 }
 
 #[derive(Clone, Default)]
-struct Scripted(Arc<Mutex<Script>>);
+struct ScriptedPlugin(Arc<Mutex<Script>>);
 
-impl Scripted {
+impl ScriptedPlugin {
     fn script(&self) -> MutexGuard<'_, Script> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -71,14 +71,14 @@ fn position(offsets: &Offsets) -> Option<i64> {
 }
 
 #[async_trait]
-impl Connector for Scripted {
+impl Connector for ScriptedPlugin {
     async fn task_configs(&mut self, config: &Config, _: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
         Ok(vec![config.originals().clone(); max_tasks])
     }
 }
 
 #[async_trait]
-impl SourceConnector for Scripted {
+impl SourceConnector for ScriptedPlugin {
     async fn start_task(&self, _: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let mut script = self.script();
         (script.starts, script.started_at, script.context) = (script.starts + 1, position(&offsets), Some(context));
@@ -95,7 +95,7 @@ impl SourceConnector for Scripted {
 }
 
 #[async_trait]
-impl SourceTask for Scripted {
+impl SourceTask for ScriptedPlugin {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let step = self.script().steps.pop_front();
         match step {
@@ -119,7 +119,7 @@ impl SourceTask for Scripted {
 }
 
 #[async_trait]
-impl SinkConnector for Scripted {
+impl SinkConnector for ScriptedPlugin {
     async fn start_task(&self, _: &Config, _: Context) -> Result<Box<dyn SinkTask>> {
         self.script().starts += 1;
         Ok(Box::new(self.clone()))
@@ -127,7 +127,7 @@ impl SinkConnector for Scripted {
 }
 
 #[async_trait]
-impl SinkTask for Scripted {
+impl SinkTask for ScriptedPlugin {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let values: Vec<String> = records.iter().map(|record| record.record.value.value.to_string()).collect();
         let mut script = self.script();
@@ -158,7 +158,7 @@ impl SinkTask for Scripted {
 pub(crate) struct Harness {
     _runtime: Runtime,
     _server: Server,
-    scripted: Scripted,
+    scripted: ScriptedPlugin,
     pub(crate) url: String,
     pub(crate) broker: Broker,
     pub(crate) dir: TempDir,
@@ -167,14 +167,14 @@ pub(crate) struct Harness {
 impl Harness {
     /// Starts a worker that is distributed if `properties` have a `group.id`.
     pub(crate) fn new(properties: &[(&str, &str)]) -> Harness {
-        let (broker, dir, scripted) = (Broker::start(), tempfile::tempdir().expect("a directory"), Scripted::default());
+        let (broker, dir, scripted) = (Broker::start(), tempfile::tempdir().expect("a directory"), ScriptedPlugin::default());
         let is_standalone = properties.iter().all(|(key, _)| *key != "group.id");
         let offsets = dir.path().join("offsets").display().to_string();
         let usual = [
             ("bootstrap.servers", broker.address.as_str()),
             ("listeners", "http://127.0.0.1:0"),
-            ("key.converter", STRINGS),
-            ("value.converter", STRINGS),
+            ("key.converter", STRING_CONVERTER),
+            ("value.converter", STRING_CONVERTER),
             ("offset.flush.interval.ms", "20"),
             ("errors.restart.delay.max.ms", "20"),
             ("offset.storage.file.filename", &offsets),

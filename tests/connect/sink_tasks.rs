@@ -9,11 +9,11 @@ use test_support::wait::eventually;
 use crate::fixture::{Broker, Worker, lines_of, wait_for_lines};
 use crate::scripted::{PutHandler, Harness};
 
-fn refuses_batches_with_bad() -> PutHandler {
+fn fail_batch_handler() -> PutHandler {
     Box::new(|values| if values.iter().any(|value| value.starts_with("bad")) { Err(ConnectError::data("no room")) } else { Ok(Vec::new()) })
 }
 
-fn rejects_bad() -> PutHandler {
+fn reject_record_handler() -> PutHandler {
     Box::new(|values| {
         let bad = values.iter().enumerate().filter(|(_, value)| value.starts_with("bad"));
         Ok(bad.map(|(index, _)| Rejection { index, error: ConnectError::data("no room") }).collect())
@@ -27,7 +27,7 @@ fn wait_for_commit(stage: &Harness, offset: i64) {
 #[test]
 fn only_the_bad_records_of_a_batch_become_dead_letters() {
     let stage = Harness::new(&[]);
-    stage.script().judge = Some(refuses_batches_with_bad());
+    stage.script().judge = Some(fail_batch_handler());
     stage.broker.produce("in", &[r#""a""#, r#""bad 1""#, r#""b""#, "{no json", r#""c""#, r#""bad 2""#]);
     stage.create(json!({
         "topics": "in", "value.converter": "Json", "value.converter.schemas.enable": "false", "errors.tolerance": "all",
@@ -48,7 +48,7 @@ fn only_the_bad_records_of_a_batch_become_dead_letters() {
 #[test]
 fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
     let stage = Harness::new(&[]);
-    stage.script().judge = Some(rejects_bad());
+    stage.script().judge = Some(reject_record_handler());
     stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "max.message.bytes=10"]);
     stage.broker.produce("in", &["bad", "a"]);
     stage.create(
@@ -62,7 +62,7 @@ fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
 fn restarts_after_a_dlq_failure_do_not_keep_duplicating_records() {
     for bad in [r#""bad""#, "{no json"] {
         let stage = Harness::new(&[]);
-        stage.script().judge = Some(rejects_bad());
+        stage.script().judge = Some(reject_record_handler());
         // A compacted topic rejects a dead-letter record without a key. A size limit would be racy:
         // if lifted between a record and its smaller substitute, it would admit the substitute.
         stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "cleanup.policy=compact"]);
@@ -82,7 +82,7 @@ fn restarts_after_a_dlq_failure_do_not_keep_duplicating_records() {
 
 #[test]
 fn restarts_after_a_bad_record_do_not_keep_duplicating_records() {
-    for (judge, before, after) in [(refuses_batches_with_bad(), "a", "a bad b"), (rejects_bad(), "a b", "a b bad b")] {
+    for (judge, before, after) in [(fail_batch_handler(), "a", "a bad b"), (reject_record_handler(), "a b", "a b bad b")] {
         let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
         stage.script().judge = Some(judge);
         stage.broker.produce("in", &["a", "bad", "b"]);
@@ -145,7 +145,7 @@ fn a_sink_that_began_at_the_latest_offset_misses_nothing_of_a_quiet_partition() 
 }
 
 #[test]
-fn each_commit_renews_the_offset_of_a_quiet_partition() {
+fn idle_partition_offsets_are_recommitted() {
     let stage = Harness::new(&[]);
     let commits_of_quiet = || {
         let formatter = "org.apache.kafka.tools.consumer.OffsetsMessageFormatter";
@@ -168,7 +168,7 @@ fn each_commit_renews_the_offset_of_a_quiet_partition() {
 #[test]
 fn a_task_stays_in_its_group_while_it_slowly_looks_for_bad_records() {
     let stage = Harness::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
-    let mut judge = refuses_batches_with_bad();
+    let mut judge = fail_batch_handler();
     stage.script().judge = Some(Box::new(move |values| {
         std::thread::sleep(std::time::Duration::from_millis(100));
         judge(values)
@@ -218,7 +218,7 @@ fn a_task_stays_in_its_group_while_it_retries() {
 }
 
 #[test]
-fn a_pause_commits_and_a_stopped_sink_takes_new_offsets() {
+fn pausing_commits_and_a_stopped_sinks_offsets_can_be_altered() {
     let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
     stage.broker.produce("in", &["a", "b"]);
     stage.create(json!({"topics": "in"}));
@@ -282,7 +282,7 @@ fn a_task_that_retries_can_be_paused_and_skips_nothing() {
 #[test]
 fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
     let stage = Harness::new(&[]);
-    stage.script().judge = Some(rejects_bad());
+    stage.script().judge = Some(reject_record_handler());
     // A compacted topic rejects a dead-letter record without a key, and no substitute is sent.
     stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "cleanup.policy=compact"]);
     stage.broker.produce("in", &["a"]);
@@ -297,7 +297,7 @@ fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
 #[test]
 fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
     let stage = Harness::new(&[]);
-    stage.script().judge = Some(rejects_bad());
+    stage.script().judge = Some(reject_record_handler());
     stage.broker.produce("in", &["bad 1", "bad 2"]);
     stage.broker.produce("other", &["a"]);
     stage.create(json!({"topics": "in,other", "errors.tolerance": "all"}));
@@ -306,7 +306,7 @@ fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
         [0, 1].map(|index| all["offsets"][index]["offset"]["kafka_offset"].as_i64())
     };
     assert_eq!(eventually("both commits", || Some(offsets()).filter(|offsets| offsets[1].is_some())), [Some(0), Some(1)]);
-    stage.script().judge = Some(Box::new(|values| rejects_bad()(values).map(|all| all.into_iter().take(1).collect())));
+    stage.script().judge = Some(Box::new(|values| reject_record_handler()(values).map(|all| all.into_iter().take(1).collect())));
     stage.ask("POST", "/tasks/0/restart", None);
     eventually("a record that is taken ends the wait", || (offsets()[0] == Some(2)).then_some(()));
     assert_eq!(stage.script().written, ["a", "bad 2"]);
@@ -315,7 +315,7 @@ fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
 #[test]
 fn a_tombstone_does_not_prove_that_the_value_config_works() {
     let stage = Harness::new(&[]);
-    stage.script().judge = Some(rejects_bad());
+    stage.script().judge = Some(reject_record_handler());
     stage.broker.produce("in", &[r#""bad""#, "null"]);
     stage.create(json!({"topics": "in", "value.converter": "Json", "value.converter.schemas.enable": "false", "errors.tolerance": "all"}));
     eventually("the tombstone is put", || (stage.script().written.len() == 1).then_some(()));

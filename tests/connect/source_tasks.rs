@@ -8,14 +8,14 @@ use crate::scripted::{Harness, Step, batch};
 
 const EXACTLY_ONCE: [(&str, &str); 2] = [("group.id", "g"), ("exactly.once.source.support", "enabled")];
 
-fn play(stage: &Harness, batches: &[(&[&str], Option<i64>)]) {
+fn enqueue_batches(stage: &Harness, batches: &[(&[&str], Option<i64>)]) {
     stage.script().steps.extend(batches.iter().map(|(values, position)| Step::Batch(batch(values, *position))));
 }
 
 #[test]
 fn a_panicked_task_resumes_after_the_delivered_records() {
     let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
-    play(&stage, &[(&["a", "b"], Some(2))]);
+    enqueue_batches(&stage, &[(&["a", "b"], Some(2))]);
     stage.script().steps.push_back(Step::Panic);
     stage.create(json!({"topic.creation.default.partitions": "3", "topic.creation.default.replication.factor": "1"}));
     stage.wait_until("it has restarted", |script| script.starts == 2);
@@ -28,7 +28,7 @@ fn a_panicked_task_resumes_after_the_delivered_records() {
 #[test]
 fn only_the_initial_source_offset_is_stored_immediately() {
     let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
-    play(&stage, &[(&["definition"], None), (&[], Some(1)), (&[], Some(2)), (&["a"], Some(3)), (&[], Some(4)), (&["b"], Some(5))]);
+    enqueue_batches(&stage, &[(&["definition"], None), (&[], Some(1)), (&[], Some(2)), (&["a"], Some(3)), (&[], Some(4)), (&["b"], Some(5))]);
     stage.create(json!({}));
     assert_eq!(stage.broker.consume("out", 3), ["definition", "a", "b"]);
     assert_eq!(stage.offset(), json!({"position": 1}));
@@ -39,13 +39,13 @@ fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
     let stage = Harness::new(&[]);
     stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "max.message.bytes=500"]);
     let large = "x".repeat(1000);
-    play(&stage, &[(&["a"], Some(1)), (&[&large], Some(2)), (&["b"], Some(3))]);
+    enqueue_batches(&stage, &[(&["a"], Some(1)), (&[&large], Some(2)), (&["b"], Some(3))]);
     stage.create(json!({}));
     assert!(stage.trace().ends_with("it does not restart by itself, because each try would write the same records again"));
     assert_eq!(stage.offset(), json!({"position": 1}));
 
     stage.script().places.clear();
-    play(&stage, &[(&[&large, "c"], Some(4))]);
+    enqueue_batches(&stage, &[(&[&large, "c"], Some(4))]);
     stage.create(json!({"errors.tolerance": "all"}));
     stage.wait_until("it is skipped", |script| script.committed == Some(4));
     assert!(matches!(stage.script().places[..], [.., None, Some(Written { partition: 0, .. })]));
@@ -54,7 +54,7 @@ fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
 #[test]
 fn error_tolerance_does_not_skip_records_on_config_errors() {
     let stage = Harness::new(&[("errors.restart.enable", "false")]);
-    play(&stage, &[(&["a"], Some(1))]);
+    enqueue_batches(&stage, &[(&["a"], Some(1))]);
     stage.create(json!({
         "errors.tolerance": "all", "transforms": "r", "transforms.r.type": "RegexRouter", "transforms.r.regex": "out",
         "transforms.r.replacement": "my topic",
@@ -74,7 +74,7 @@ fn error_tolerance_does_not_skip_records_on_config_errors() {
         "max.message.bytes=4000000",
     ]);
     let half = "x".repeat(600_000);
-    play(&stage, &[(&[&half, &half], Some(2))]);
+    enqueue_batches(&stage, &[(&[&half, &half], Some(2))]);
     stage.create(json!({
         "errors.tolerance": "all", "producer.override.batch.size": "1500000", "producer.override.max.request.size": "4000000",
         "producer.override.linger.ms": "1000",
@@ -90,16 +90,16 @@ fn a_hung_task_is_abandoned() {
     stage.create(json!({}));
     stage.wait_until("it hangs", |script| script.steps.is_empty());
     stage.ask("POST", "/tasks/0/restart", None);
-    play(&stage, &[(&["a"], Some(1))]);
+    enqueue_batches(&stage, &[(&["a"], Some(1))]);
     stage.wait_until("a new task works", |script| script.committed == Some(1));
 }
 
 #[test]
 fn a_transaction_ends_only_where_offsets_cover_its_records() {
     let stage = Harness::new(&EXACTLY_ONCE);
-    play(&stage, &[(&["a"], None), (&["b"], Some(2)), (&["lost"], None), (&[], None)]);
+    enqueue_batches(&stage, &[(&["a"], None), (&["b"], Some(2)), (&["lost"], None), (&[], None)]);
     stage.script().steps.push_back(Step::Panic);
-    play(&stage, &[(&["c"], Some(3))]);
+    enqueue_batches(&stage, &[(&["c"], Some(3))]);
     stage.create(json!({}));
     stage.wait_until("the second task commits", |script| script.committed == Some(3));
     assert_eq!(stage.broker.consume("out", 3), ["a", "b", "c"]);
@@ -112,7 +112,7 @@ fn a_transaction_ends_only_where_offsets_cover_its_records() {
 fn a_transaction_with_a_bad_record_is_not_tried_again() {
     let stage = Harness::new(&[EXACTLY_ONCE[0], EXACTLY_ONCE[1], ("offset.flush.timeout.ms", "600000")]);
     stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "max.message.bytes=500"]);
-    play(&stage, &[(&[&"x".repeat(1000)], Some(1))]);
+    enqueue_batches(&stage, &[(&[&"x".repeat(1000)], Some(1))]);
     stage.create(json!({}));
     let trace = stage.trace();
     assert!(trace.contains("raise the topic's max.message.bytes") && trace.contains("it does not restart by itself"), "{trace}");
@@ -139,7 +139,7 @@ fn a_connector_ends_its_transactions_and_may_have_its_own_topic_of_offsets() {
 fn a_failing_tasks_offsets_are_copied_to_the_worker_offsets_topic() {
     for support in ["enabled", "disabled"] {
         let stage = Harness::new(&[("group.id", "g"), ("exactly.once.source.support", support), ("offset.flush.interval.ms", "600000")]);
-        play(&stage, &[(&["a"], Some(1))]);
+        enqueue_batches(&stage, &[(&["a"], Some(1))]);
         stage.script().steps.push_back(Step::Panic);
         stage.create(json!({"transaction.boundary": "interval", "offsets.storage.topic": "own"}));
         stage.wait_until("it has restarted", |script| script.starts == 2);
@@ -150,7 +150,7 @@ fn a_failing_tasks_offsets_are_copied_to_the_worker_offsets_topic() {
 #[test]
 fn another_address_of_the_same_cluster_writes_no_offset_outside_a_transaction() {
     let stage = Harness::new(&EXACTLY_ONCE);
-    play(&stage, &[(&["a"], Some(1)), (&["b"], Some(2))]);
+    enqueue_batches(&stage, &[(&["a"], Some(1)), (&["b"], Some(2))]);
     stage.create(json!({"producer.override.bootstrap.servers": stage.broker.address.replace("127.0.0.1", "localhost")}));
     stage.wait_until("the last commit", |script| script.committed == Some(2));
     assert_eq!(stage.broker.consume("offsets", 2), [r#"{"position":1}"#, r#"{"position":2}"#]);
@@ -159,22 +159,22 @@ fn another_address_of_the_same_cluster_writes_no_offset_outside_a_transaction() 
 #[test]
 fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
     let stage = Harness::new(&EXACTLY_ONCE);
-    play(&stage, &[(&["a"], Some(1))]);
+    enqueue_batches(&stage, &[(&["a"], Some(1))]);
     stage.create(json!({"transaction.boundary": "interval", "transaction.boundary.interval.ms": "10"}));
     stage.wait_until("the first commit", |script| script.committed == Some(1));
     stage.broker.tool(&["transactions", "forceTerminateTransaction", "--transactionalId", "g-c-0"]);
-    play(&stage, &[(&["fenced"], Some(2))]);
+    enqueue_batches(&stage, &[(&["fenced"], Some(2))]);
     stage.wait_until("it has restarted", |script| script.starts == 2);
     assert_eq!(stage.script().started_at, Some(1));
-    play(&stage, &[(&["b"], Some(2))]);
+    enqueue_batches(&stage, &[(&["b"], Some(2))]);
     assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
 }
 
 #[test]
-fn a_poll_is_repeated_whatever_the_retry_timeout_says() {
+fn polls_are_retried_regardless_of_the_retry_timeout() {
     let stage = Harness::new(&[]);
     stage.script().steps.extend([(); 3].map(|()| Step::Fail(ConnectError::retriable("away"))));
-    play(&stage, &[(&["a"], Some(1))]);
+    enqueue_batches(&stage, &[(&["a"], Some(1))]);
     stage.create(json!({"errors.retry.timeout": "0", "errors.retry.delay.max.ms": "10"}));
     stage.wait_until("it goes on", |script| script.committed == Some(1));
     assert_eq!(stage.script().starts, 1);
@@ -208,7 +208,7 @@ fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
 #[test]
 fn transactional_offsets_stay_in_one_partition_with_any_partitioner() {
     let stage = Harness::new(&EXACTLY_ONCE);
-    play(&stage, &[(&[], Some(1)), (&[], Some(2)), (&[], Some(3))]);
+    enqueue_batches(&stage, &[(&[], Some(1)), (&[], Some(2)), (&[], Some(3))]);
     stage.create(json!({"producer.override.partitioner.class": "org.apache.kafka.clients.producer.RoundRobinPartitioner"}));
     stage.wait_until("the last commit", |script| script.committed == Some(3));
     let ends = stage.broker.tool(&["get-offsets", "--topic", "offsets"]);

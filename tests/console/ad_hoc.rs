@@ -24,7 +24,7 @@ fn run(browser: &Browser, sql: &str) -> QueryResult {
 }
 
 #[track_caller]
-fn expect(browser: &Browser, sql: &str, origin: &str, rows: Value) -> QueryResult {
+fn assert_query(browser: &Browser, sql: &str, origin: &str, rows: Value) -> QueryResult {
     let answer = run(browser, sql);
     assert_eq!((&answer.last["origin"], &answer.last["isLast"], &answer.rows), (&json!(origin), &json!(true), &rows), "{}", answer.last);
     answer
@@ -37,7 +37,7 @@ fn produce(browser: &Browser, topic: &str, values: &[&str]) {
     }
 }
 
-fn with_orders(services: &str) -> (Process, Browser) {
+fn start_with_orders(services: &str) -> (Process, Browser) {
     let serve = Process::serve(&["--ephemeral", "--with", services, "--override", "ui.allow.connectors=true"]);
     let browser = Browser::open(&serve, None);
     produce(&browser, "orders", &[r#"{"id": 1, "amount": 250}"#, r#"{"id": 2, "amount": 40}"#]);
@@ -46,28 +46,28 @@ fn with_orders(services: &str) -> (Process, Browser) {
 
 #[test]
 fn queries_work_without_a_server_even_in_read_only_mode() {
-    let (serve, owner) = with_orders("ui");
+    let (serve, owner) = start_with_orders("ui");
     let console = Process::start(&mut ottla(&["ui", "--port", "0", "--read-only", "--bootstrap-server", &serve.broker()]));
     let browser = Browser::open(&console, None);
-    assert_eq!(expect(&browser, README, "topics", json!([["2", "40"]])).warnings, "[]");
-    expect(&browser, "WITH o AS (SELECT * FROM orders) SELECT id FROM o ORDER BY amount; -- last", "topics", json!([["2"], ["1"]]));
-    expect(&browser, "SHOW TOPICS", "topics", json!([["orders"]]));
+    assert_eq!(assert_query(&browser, README, "topics", json!([["2", "40"]])).warnings, "[]");
+    assert_query(&browser, "WITH o AS (SELECT * FROM orders) SELECT id FROM o ORDER BY amount; -- last", "topics", json!([["2"], ["1"]]));
+    assert_query(&browser, "SHOW TOPICS", "topics", json!([["orders"]]));
 
     // A query sees a partition that was added since the previous query.
     owner.change("topic/partitions", json!({"topic": "orders", "partitions": 2}));
     owner.change("records/produce", json!({"topic": "orders", "partition": 1, "value": {"text": r#"{"id": 3}"#}}));
-    expect(&browser, "SELECT COUNT(*) FROM orders", "topics", json!([["3"]]));
+    assert_query(&browser, "SELECT COUNT(*) FROM orders", "topics", json!([["3"]]));
 
     for topic in ["app.orders-eu", "select", "a--b", "7"] {
         produce(&owner, topic, &[r#"{"n": 1}"#]);
         let offered = owner.ask("topic", json!({"topic": topic}))["query"].take();
-        expect(&browser, offered.as_str().expect("a query"), "topics", json!([["1"]]));
+        assert_query(&browser, offered.as_str().expect("a query"), "topics", json!([["1"]]));
     }
-    expect(&browser, "DESCRIBE app.orders-eu", "topics", json!([["N", "BIGINT", null]]));
+    assert_query(&browser, "DESCRIBE app.orders-eu", "topics", json!([["N", "BIGINT", null]]));
 
     produce(&owner, "lines", &["1,ann"]);
     let declaration = "CREATE STREAM s (n INT, name STRING) WITH (kafka_topic='lines', value_format='DELIMITED');";
-    expect(&browser, &format!("{declaration} SELECT name FROM s"), "topics", json!([["ann"]]));
+    assert_query(&browser, &format!("{declaration} SELECT name FROM s"), "topics", json!([["ann"]]));
     assert_eq!(run(&browser, "SELECT name FROM s").last["problem"]["kind"], "invalid");
     let creates = "CREATE STREAM s (n INT) WITH (kafka_topic='new', partitions=1, value_format='JSON'); SELECT * FROM s";
     assert_eq!(run(&owner, creates).last["problem"]["kind"], "invalid");
@@ -77,19 +77,19 @@ fn queries_work_without_a_server_even_in_read_only_mode() {
 
 #[test]
 fn queries_use_the_server_for_its_sources_and_topics_otherwise() {
-    let (serve, browser) = with_orders("all");
-    expect(&browser, README, "topics", json!([["2", "40"]]));
+    let (serve, browser) = start_with_orders("all");
+    assert_query(&browser, README, "topics", json!([["2", "40"]]));
     browser.change(
         "sql/execute",
         json!({"sql": "CREATE STREAM orders (id INT, amount DOUBLE) WITH (kafka_topic='orders', value_format='JSON');"}),
     );
-    expect(&browser, README, "server", json!([["2", "40.0"]]));
-    expect(&browser, "SELECT amount FROM orders ORDER BY amount", "standIn", json!([["40.0"], ["250.0"]]));
+    assert_query(&browser, README, "server", json!([["2", "40.0"]]));
+    assert_query(&browser, "SELECT amount FROM orders ORDER BY amount", "standIn", json!([["40.0"], ["250.0"]]));
 
     browser.change("topic/create", json!({"topic": "typed", "partitions": 1}));
     browser.change("subject/register", record_schema(json!([{"name": "n", "type": "long"}])));
     browser.change("records/produce", json!({"topic": "typed", "value": {"text": r#"{"n": 2}"#, "as": "schema"}}));
-    expect(&browser, "SELECT amount FROM typed JOIN orders ON n = id", "standIn", json!([["40.0"]]));
+    assert_query(&browser, "SELECT amount FROM typed JOIN orders ON n = id", "standIn", json!([["40.0"]]));
 
     let map_key = "CREATE STREAM m (k MAP<STRING, INT> KEY, v INT) WITH (kafka_topic='orders', format='JSON');";
     let refusal = browser.post("sql/execute", &json!({"sql": map_key})).body;
@@ -98,18 +98,18 @@ fn queries_use_the_server_for_its_sources_and_topics_otherwise() {
     let (closed, _held) = closed_address();
     let console =
         Process::start(&mut ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker(), "--sql", &format!("http://{closed}")]));
-    let answer = expect(&Browser::open(&console, None), README, "topics", json!([["2", "40"]]));
+    let answer = assert_query(&Browser::open(&console, None), README, "topics", json!([["2", "40"]]));
     assert!(answer.warnings.contains("does not answer"), "{}", answer.warnings);
 }
 
 #[test]
 fn results_keep_precision_and_report_omissions() {
-    let (_serve, browser) = with_orders("ui");
+    let (_serve, browser) = start_with_orders("ui");
     let odd = format!(r#"{{"n": 9223372036854775807, "list": [9007199254740993], "note": {}}}"#, json!(MARKUP));
     produce(&browser, "odd", &[&odd]);
     let sql = "SELECT n, list, CAST(n AS DECIMAL(30, 2)) + 0.01, note, NULLIF(n, n) FROM odd";
     let note = r"<img src=x onerror=alert(1)>\u202e\u001b[2J";
-    expect(&browser, sql, "topics", json!([["9223372036854775807", "[9007199254740993]", "9223372036854775807.01", note, null]]));
+    assert_query(&browser, sql, "topics", json!([["9223372036854775807", "[9007199254740993]", "9223372036854775807.01", note, null]]));
 
     produce(&browser, "names", &[r#"{"a\u202e": 1}"#]);
     for sql in ["SELECT * FROM names", "SELECT nope FROM names"] {
@@ -118,7 +118,7 @@ fn results_keep_precision_and_report_omissions() {
     }
 
     let declaration = "CREATE STREAM s (note INT) WITH (kafka_topic='odd', value_format='JSON');";
-    let answer = expect(&browser, &format!("{declaration} SELECT note FROM s"), "topics", json!([]));
+    let answer = assert_query(&browser, &format!("{declaration} SELECT note FROM s"), "topics", json!([]));
     assert!(answer.warnings.contains("the result is incomplete") && !answer.warnings.contains('\u{202e}'), "{}", answer.warnings);
 
     let size = |sql: &str| {
@@ -147,7 +147,7 @@ fn results_keep_precision_and_report_omissions() {
 
 #[test]
 fn a_query_cannot_see_or_guess_the_secrets_of_services() {
-    let (_serve, browser) = with_orders("ui");
+    let (_serve, browser) = start_with_orders("ui");
     let url = format!("jdbc:x://ann:{SECRET}@db/shop");
     let config = json!({"properties": {"connector.class": "Sink", "pin": SECRET}}).to_string();
     let offset_key = json!(["source", {"url": url}]).to_string();
@@ -159,14 +159,14 @@ fn a_query_cannot_see_or_guess_the_secrets_of_services() {
         assert!(answer.warnings.contains("[hidden]"), "{}", answer.warnings);
         let raw = format!("CREATE STREAM raw (k STRING KEY, v STRING) WITH (kafka_topic='{topic}', format='KAFKA');");
         let guess = |text: &str| format!("{raw} SELECT COUNT(*) FROM raw WHERE k || v LIKE '%{text}%'");
-        expect(&browser, &guess(&SECRET[..4]), "topics", json!([["0"]]));
-        expect(&browser, &guess("hidden"), "topics", json!([["1"]]));
+        assert_query(&browser, &guess(&SECRET[..4]), "topics", json!([["0"]]));
+        assert_query(&browser, &guess("hidden"), "topics", json!([["1"]]));
     }
 }
 
 #[test]
 fn queries_queue_and_a_closed_page_releases_its_permit() {
-    let (_serve, browser) = with_orders("ui");
+    let (_serve, browser) = start_with_orders("ui");
     let endless = json!({"sql": format!("{NUMBERS} SELECT COUNT(*) FROM n a, n b, n c, n d, n e")});
     let mut running = [(); 2].map(|()| browser.follow("sql/query", &endless));
     for events in &mut running {

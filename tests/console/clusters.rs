@@ -7,7 +7,7 @@ use serde_json::json;
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{SECRET, admin_file, guarded, password_in};
+use crate::examples::{SECRET, admin_file, authenticated_routes, read_password};
 use crate::fixture::{Browser, Process};
 
 fn create_profile(home: &Path, words: &[&str]) {
@@ -42,7 +42,7 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
         .map(|it| it.ask("session", json!({})))
         .map(|it| json!([it["cluster"], it["isReadOnly"], it["services"]["registry"]]));
     assert_eq!(json!(facts), json!([["dev", false, true], ["test", false, false], ["view", true, false]]));
-    for (route, request) in guarded().filter(|(route, _)| route.kind() == Kind::Change) {
+    for (route, request) in authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change) {
         assert_eq!(view.post(route.name, &request).problem(), "readOnly", "{}", route.name);
     }
 
@@ -56,12 +56,12 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
 }
 
 #[test]
-fn a_login_holds_for_one_profile_and_no_user_takes_all_live_views() {
+fn logins_are_per_profile_and_live_views_are_limited_per_user() {
     let (servers, home) = ([(); 2].map(|()| Process::serve(&["--secure", "--data", "data"])), tempfile::tempdir().expect("a folder"));
     let passwords = [("one", &servers[0]), ("two", &servers[1])].map(|(name, serve)| {
         let (broker, file) = (serve.broker(), admin_file(serve.folder.path()).expect("the administrator's file"));
         create_profile(home.path(), &[name, "--bootstrap-server", &broker, "--command-config", file.to_str().expect("text")]);
-        password_in(&file)
+        read_password(&file)
     });
     let console = Process::start(
         ottla(&["ui", "--port", "0", "--login", "--profile", "two", "--profile", "one"]).env("XDG_CONFIG_HOME", home.path()),
@@ -76,7 +76,7 @@ fn a_login_holds_for_one_profile_and_no_user_takes_all_live_views() {
     let admin = log_in("one", "admin", &passwords[0]).expect("admitted");
     let mut elsewhere = admin.clone();
     elsewhere.cluster = "two";
-    for (route, request) in guarded() {
+    for (route, request) in authenticated_routes() {
         assert_eq!(elsewhere.post(route.name, &request).problem(), "login", "{}", route.name);
     }
 

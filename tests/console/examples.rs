@@ -64,7 +64,7 @@ pub(crate) fn example(route: &Route) -> Value {
 }
 
 /// Returns the routes that need a session, each with its example.
-pub(crate) fn guarded() -> impl Iterator<Item = (&'static Route, Value)> {
+pub(crate) fn authenticated_routes() -> impl Iterator<Item = (&'static Route, Value)> {
     ROUTES.iter().filter(|route| route.kind() != Kind::Entry).map(|route| (route, example(route)))
 }
 
@@ -85,7 +85,7 @@ impl Harness {
         ];
         let serve = Process::serve(&[&acls[..], &["--ephemeral", "--with", "all", "--override", "ui.allow.connectors=true"]].concat());
         let owner = Browser::open(&serve, None);
-        fill(&owner);
+        create_example_resources(&owner);
         serve.tool(&["consumer-groups", "--reset-offsets", "--group", MARKUP, "--topic", "orders", "--to-earliest", "--execute"]);
         serve.transaction("open", "doomed", "open", None);
         Harness { serve, ksql: Ksql::start(false), owner }
@@ -119,7 +119,7 @@ impl Harness {
 }
 
 /// Creates the resources that the example requests use.
-pub(crate) fn fill(owner: &Browser) {
+pub(crate) fn create_example_resources(owner: &Browser) {
     for topic in ["orders", "doomed", "in"] {
         owner.change("topic/create", json!({"topic": topic, "partitions": 1}));
         let record =
@@ -146,7 +146,7 @@ pub(crate) fn fill(owner: &Browser) {
 }
 
 /// Returns the password in a client's file that `--secure` has made.
-pub(crate) fn password_in(file: &std::path::Path) -> String {
+pub(crate) fn read_password(file: &std::path::Path) -> String {
     let own = ottla::common::properties::parse(&std::fs::read_to_string(file).expect("readable")).expect("valid");
     own["sasl.jaas.config"].split("password=\"").nth(1).and_then(|rest| rest.split('"').next()).expect("a password").to_owned()
 }

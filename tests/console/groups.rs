@@ -24,7 +24,7 @@ fn expired_records_of_one_group_do_not_hide_the_time_lag_of_others() {
 }
 
 #[test]
-fn a_first_visit_does_not_say_that_no_group_is_stalled() {
+fn the_first_page_load_does_not_rule_out_stalled_groups() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     create_lagging_group(&serve, &browser, "stuck");

@@ -9,7 +9,7 @@ use crate::fixture::{Browser, Process};
 
 const COMMANDS: &str = "_confluent-ksql-default__command_topic";
 
-fn changes_of(topic: &str) -> [(&'static str, Value); 6] {
+fn mutating_requests(topic: &str) -> [(&'static str, Value); 6] {
     [
         ("records/produce", json!({"topic": topic, "key": {"text": "connector-c"}})),
         ("records/import", json!({"topic": topic, "lines": r#"{"key":"target-state-c","value":"{}"}"#})),
@@ -39,18 +39,18 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
     // This console has no snapshot yet, and the topic no record.
     let sql = "CREATE STREAM s (k STRING KEY, v STRING) WITH (kafka_topic='ottla-connect-offsets', format='KAFKA');";
     assert_eq!(browser.post("sql/execute", &json!({"sql": sql})).problem(), "readOnly");
-    for (route, request) in changes_of("workers") {
+    for (route, request) in mutating_requests("workers") {
         assert_eq!(browser.post(route, &request).problem(), "readOnly", "{route}");
     }
     for (topic, keeper) in [("workers", "Kafka Connect"), ("ottla-connect-offsets", "Kafka Connect"), ("_schemas", "The schema registry")] {
         // The brokers delete no records of a compacted topic.
-        for (route, mut request) in changes_of(topic).into_iter().filter(|(route, _)| *route != "topic/truncate" || topic == "workers") {
+        for (route, mut request) in mutating_requests(topic).into_iter().filter(|(route, _)| *route != "topic/truncate" || topic == "workers") {
             request["preview"] = true.into();
             let preview = owner.ask(route, request);
             assert!(preview["confirm"] == topic && preview["warnings"][0].as_str().is_some_and(|it| it.starts_with(keeper)), "{preview}");
         }
     }
-    for (route, request) in &changes_of(COMMANDS)[..2] {
+    for (route, request) in &mutating_requests(COMMANDS)[..2] {
         assert_eq!(owner.post(route, request).problem(), "readOnly", "{route}");
     }
     for sql in [

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{MARKUP, SECRET, Harness, admin_file, guarded, password_in, record_schema};
+use crate::examples::{MARKUP, SECRET, Harness, admin_file, authenticated_routes, read_password, record_schema};
 use crate::fixture::{Browser, Process, closed_address};
 
 fn names(list: &Value) -> Vec<&str> {
@@ -86,7 +86,7 @@ fn the_command_of_a_change_runs_in_a_shell() {
     let need_more = ["records/import", "user/set", "subject/register", "sql/execute"];
     let tools = r#"for tool in $TOOLS; do alias "kafka-$tool=\"$OTTLA\" $tool --yes"; done; ottla() { "$OTTLA" "$@" --yes; }"#;
     for (route, mut request) in
-        guarded().filter(|(route, _)| route.kind() == ottla_console::Kind::Change && !need_more.contains(&route.name))
+        authenticated_routes().filter(|(route, _)| route.kind() == ottla_console::Kind::Change && !need_more.contains(&route.name))
     {
         request["preview"] = true.into();
         let command = browser.ask(route.name, request)["command"].as_str().expect("a command").to_owned();
@@ -104,7 +104,7 @@ fn the_command_of_a_change_runs_in_a_shell() {
 }
 
 #[test]
-fn everyday_changes_show_the_short_commands() {
+fn common_changes_preview_the_short_cli_command() {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
     let (browser, to) = (Browser::open(&serve, None), format!(" --bootstrap-server {}", serve.broker()));
     let run = |route: &str, mut request: Value| {
@@ -144,7 +144,7 @@ fn refreshes_do_not_repeat_denied_requests() {
             (browser.log_in(&json!({"user": user, "password": password})).status == 200).then_some(browser.clone())
         })
     };
-    let admin = log_in("admin", &password_in(&file));
+    let admin = log_in("admin", &read_password(&file));
     admin.change("user/set", json!({"user": "ann", "mechanism": "SCRAM-SHA-256", "password": SECRET}));
     admin.change("user/set", json!({"user": "ann", "mechanism": "SCRAM-SHA-512", "password": SECRET}));
     let acl = |type_| json!({"principal": "User:ann", "resourceType": type_, "name": "t", "pattern": "PREFIXED", "operation": "DESCRIBE", "permission": "ALLOW"});

@@ -1,17 +1,17 @@
 //! Property tests for cursors, filters and redaction.
 
-use ottla_console::internal::{cursor, finds, shown};
+use ottla_console::internal::{round_trip_cursor, filter_matches, redact_record};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::examples::SECRET;
 
-fn compares(path: &str, is: &str, typed: &str, value: &Value) -> Result<bool, String> {
-    finds(&json!({"field": {"path": path, "is": is, "value": typed}}), b"", value.to_string().as_bytes())
+fn matches_comparison(path: &str, is: &str, typed: &str, value: &Value) -> Result<bool, String> {
+    filter_matches(&json!({"field": {"path": path, "is": is, "value": typed}}), b"", value.to_string().as_bytes())
 }
 
 fn text_of(topic: &str, key: &str, value: &Value) -> String {
-    String::from_utf8_lossy(&shown(topic, key.as_bytes(), value.to_string().as_bytes()).concat()).into_owned()
+    String::from_utf8_lossy(&redact_record(topic, key.as_bytes(), value.to_string().as_bytes()).concat()).into_owned()
 }
 
 proptest! {
@@ -21,14 +21,14 @@ proptest! {
     fn a_cursor_is_taken_only_if_its_offsets_ascend(places in prop::collection::btree_map(0..i32::MAX, [0..i64::MAX, 0..i64::MAX, 0..i64::MAX], 1..3)) {
         let parts: Vec<String> = places.iter().map(|(partition, [start, edge, end])| format!("{partition}:{start}:{edge}:{end}")).collect();
         let text = format!("id,{}", parts.join(","));
-        prop_assert_eq!(cursor(&text), places.values().all(|offsets| offsets.is_sorted()).then(|| text.clone()));
-        prop_assert_eq!(cursor(&format!("{text},{}", parts[0])), None);
+        prop_assert_eq!(round_trip_cursor(&text), places.values().all(|offsets| offsets.is_sorted()).then(|| text.clone()));
+        prop_assert_eq!(round_trip_cursor(&format!("{text},{}", parts[0])), None);
     }
 
     #[test]
     fn a_damaged_cursor_is_refused_or_reads_back(text in "i?(,[-+]?[0-9]{0,2}(:-?[0-9]{1,20}){2,4}){0,2}") {
-        if let Some(written) = cursor(&text) {
-            prop_assert!(!written.contains('-') && cursor(&written).as_ref() == Some(&written));
+        if let Some(written) = round_trip_cursor(&text) {
+            prop_assert!(!written.contains('-') && round_trip_cursor(&written).as_ref() == Some(&written));
         }
     }
 
@@ -36,12 +36,12 @@ proptest! {
     fn filter_names_and_values_are_compared_literally(name in r#"[a-z0-9"\\()\[\]|$é]{1,8}"#, text in r#"[a-z0-9 "\\()|.\n\u{202e}]{0,8}"#) {
         let (record, quoted) = (json!({"in": {name.as_str(): text}}), Value::from(text.as_str()).to_string());
         let path = format!("in.{name}");
-        prop_assert_eq!(compares(&path, "==", &quoted, &record), Ok(true));
-        prop_assert_eq!(compares(&path, "contains", &text, &record), Ok(true));
-        prop_assert_eq!(compares(&path, "==", &format!("{text}!"), &record), Ok(false));
-        prop_assert_eq!(compares(&format!("{path}x"), "contains", &text, &record), Ok(false));
+        prop_assert_eq!(matches_comparison(&path, "==", &quoted, &record), Ok(true));
+        prop_assert_eq!(matches_comparison(&path, "contains", &text, &record), Ok(true));
+        prop_assert_eq!(matches_comparison(&path, "==", &format!("{text}!"), &record), Ok(false));
+        prop_assert_eq!(matches_comparison(&format!("{path}x"), "contains", &text, &record), Ok(false));
         if !text.contains('"') {
-            prop_assert_eq!(compares(&path, "==", &text, &record), Ok(true));
+            prop_assert_eq!(matches_comparison(&path, "==", &text, &record), Ok(true));
         }
     }
 
@@ -51,14 +51,14 @@ proptest! {
         for record in [json!({"a": [{"n": stored}]}), json!({"a": {"0": {"n": stored.to_string()}}})] {
             let all = [("==", stored == typed), ("!=", stored != typed), ("<", stored < typed), ("<=", stored <= typed), (">", stored > typed)];
             let (is, holds) = all[chosen];
-            prop_assert_eq!(compares("a.0.n", is, &typed.to_string(), &record), Ok(holds), "{} {}", is, record);
+            prop_assert_eq!(matches_comparison("a.0.n", is, &typed.to_string(), &record), Ok(holds), "{} {}", is, record);
             let (path, is) = [("a.0.absent", "<"), ("a.0", ">")][chosen % 2];
-            prop_assert_eq!(compares(path, is, &typed.to_string(), &record), Ok(false));
+            prop_assert_eq!(matches_comparison(path, is, &typed.to_string(), &record), Ok(false));
         }
     }
 
     #[test]
-    fn a_config_shows_no_value_of_a_key_that_is_not_known(name in "x[a-z.]{0,12}", key in "connector-.{0,5}|task-.{0,5}-[0-9]{1,3}") {
+    fn unknown_config_keys_are_redacted(name in "x[a-z.]{0,12}", key in "connector-.{0,5}|task-.{0,5}-[0-9]{1,3}") {
         let config = json!({"properties": {"task.class": "Task", "file": "${file:/a:b}", name.as_str(): SECRET}});
         for value in [json!({"schema": null, "payload": config}), config] {
             let text = text_of("any", &key, &value);
@@ -71,7 +71,7 @@ proptest! {
 fn a_path_may_have_indexes_in_brackets() {
     let record = json!({"items": [{"sku": "a"}, {"sku": "b"}], "grid": [[1, 2]], "odd[0]": 3});
     for (path, typed) in [("items[1].sku", "b"), ("grid[0][1]", "2"), ("odd[0]", "3"), ("grid.[0].[0]", "1")] {
-        assert_eq!([typed, "9"].map(|typed| compares(path, "==", typed, &record)), [Ok(true), Ok(false)], "{path}");
+        assert_eq!([typed, "9"].map(|typed| matches_comparison(path, "==", typed, &record)), [Ok(true), Ok(false)], "{path}");
     }
 }
 
@@ -79,7 +79,7 @@ fn a_path_may_have_indexes_in_brackets() {
 fn a_path_may_end_with_a_name_that_has_dots() {
     let record = json!({"http.status": 1, "spans": [{"db.system.name": "a"}], "a": {"b": 2}, "a.b": 3});
     for (path, typed) in [("http.status", "1"), ("spans[0].db.system.name", "a"), ("a.b", "2")] {
-        assert_eq!([typed, "3"].map(|typed| compares(path, "==", typed, &record)), [Ok(true), Ok(false)], "{path}");
+        assert_eq!([typed, "3"].map(|typed| matches_comparison(path, "==", typed, &record)), [Ok(true), Ok(false)], "{path}");
     }
 }
 

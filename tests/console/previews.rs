@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{Harness, guarded};
+use crate::examples::{Harness, authenticated_routes};
 use crate::fixture::{Browser, Process, closed_address};
 
 /// Sends a request directly to the registry.
@@ -35,7 +35,7 @@ fn a_script_deletes_no_topic_that_its_preview_cannot_name() {
 }
 
 #[test]
-fn what_a_schema_wants_encrypted_is_not_written_in_the_clear() {
+fn fields_with_an_encryption_rule_are_never_produced_in_plaintext() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     for (topic, is_disabled, problem) in [("ENCRYPT", false, "unsupported"), ("CEL", false, "unsupported"), ("ENCRYPT_PAYLOAD", true, "")] {
@@ -91,7 +91,7 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
 fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
     let stage = Harness::start();
     let ((_console, browser), before) = (stage.console(&["--allow-connectors"]), stage.state());
-    for (route, mut request) in guarded().filter(|(route, _)| route.kind() == Kind::Change) {
+    for (route, mut request) in authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change) {
         let topics: &[&str] = match route.name {
             "topic/partitions" | "topic/truncate" | "topic/delete" => &["doomed"],
             "configs/alter" | "records/produce" | "records/resend" | "records/import" | "group/reset" | "brokers/reassign" => &["orders"],
@@ -117,7 +117,7 @@ fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
 }
 
 #[test]
-fn a_preview_does_not_outlive_its_topic() {
+fn deleting_a_topic_invalidates_its_preview() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     let declare = |topic: &str| {

@@ -8,7 +8,7 @@ use crate::examples::record_schema;
 use crate::fixture::{Browser, Process};
 
 /// librdkafka's partitions (of six) for `user-0`, `user-1`, ..., computed with `zlib.crc32`.
-const BY_CRC32: [i32; 11] = [2, 2, 4, 0, 3, 3, 3, 3, 0, 0, 4];
+const CRC32_PARTITIONS: [i32; 11] = [2, 2, 4, 0, 3, 3, 3, 3, 0, 0, 4];
 
 fn start(topic: &str, partitions: i32) -> (Process, Browser) {
     let serve = Process::serve(&["--ephemeral", "--with", "schema-registry,ui"]);
@@ -17,7 +17,7 @@ fn start(topic: &str, partitions: i32) -> (Process, Browser) {
     (serve, browser)
 }
 
-fn fill(browser: &Browser, topic: &str, records: impl IntoIterator<Item = (String, i32)>) {
+fn produce_keys(browser: &Browser, topic: &str, records: impl IntoIterator<Item = (String, i32)>) {
     let line = |(key, partition)| format!("{}\n", json!({"key": key, "value": "old", "partition": partition}));
     browser.change(
         "records/import",
@@ -32,9 +32,9 @@ fn partitions_of(browser: &Browser, topic: &str, key: &str) -> Vec<Value> {
 #[test]
 fn existing_keys_keep_their_partition_and_new_keys_use_the_same_partitioner() {
     let (_serve, browser) = start("t", 6);
-    fill(&browser, "t", (0..10).map(|at| (format!("user-{at}"), BY_CRC32[at])));
+    produce_keys(&browser, "t", (0..10).map(|at| (format!("user-{at}"), CRC32_PARTITIONS[at])));
     browser.change("topic/create", json!({"topic": "other", "partitions": 1}));
-    fill(&browser, "other", [("user-2".to_owned(), 0)]);
+    produce_keys(&browser, "other", [("user-2".to_owned(), 0)]);
     for (at, route, request, records) in [
         (0, "records/produce", json!({"topic": "t", "key": {"text": "user-0"}, "value": null}), 2),
         (4, "records/import", json!({"topic": "t", "lines": r#"{"key":"user-4","value":"new"}"#}), 2),
@@ -42,12 +42,12 @@ fn existing_keys_keep_their_partition_and_new_keys_use_the_same_partitioner() {
         (10, "records/produce", json!({"topic": "t", "key": {"text": "user-10"}, "value": {"text": "v"}}), 1),
     ] {
         let key = format!("user-{at}");
-        assert_ne!(partition_for_key(key.as_bytes(), 6), BY_CRC32[at]);
+        assert_ne!(partition_for_key(key.as_bytes(), 6), CRC32_PARTITIONS[at]);
         assert!(browser.change(route, request)["warnings"].to_string().contains("partition"), "{key}");
-        assert_eq!(partitions_of(&browser, "t", &key), vec![BY_CRC32[at]; records], "{key}");
+        assert_eq!(partitions_of(&browser, "t", &key), vec![CRC32_PARTITIONS[at]; records], "{key}");
     }
-    let elsewhere = json!({"topic": "t", "key": {"text": "user-3"}, "value": null, "partition": (BY_CRC32[3] + 1) % 6});
-    assert!(browser.warnings("records/produce", elsewhere).contains(&format!("lies in partition {}", BY_CRC32[3])));
+    let elsewhere = json!({"topic": "t", "key": {"text": "user-3"}, "value": null, "partition": (CRC32_PARTITIONS[3] + 1) % 6});
+    assert!(browser.warnings("records/produce", elsewhere).contains(&format!("lies in partition {}", CRC32_PARTITIONS[3])));
     assert!(browser.warnings("records/produce", json!({"topic": "t", "key": {"text": "usre-3"}})).contains("may delete nothing"));
 }
 
@@ -119,10 +119,10 @@ fn protobuf_groups_and_unknown_fields_cause_warnings() {
 #[test]
 fn a_tombstone_reaches_each_partition_of_its_key_and_keeps_to_its_preview() {
     let (_serve, browser) = start("t", 4);
-    fill(&browser, "t", [1, 3].map(|partition| ("k".to_owned(), partition)));
+    produce_keys(&browser, "t", [1, 3].map(|partition| ("k".to_owned(), partition)));
     let mut request = json!({"topic": "t", "key": {"text": "k"}, "value": null, "preview": true});
     request["pinned"] = browser.ask("records/produce", request.clone())["pinned"].take();
-    fill(&browser, "t", [("k".to_owned(), 2)]);
+    produce_keys(&browser, "t", [("k".to_owned(), 2)]);
     browser.change("records/produce", request);
     assert_eq!(partitions_of(&browser, "t", "k"), [1, 1, 2, 3, 3]);
     browser.change("records/produce", json!({"topic": "t", "key": {"text": "k"}, "value": null}));
@@ -130,7 +130,7 @@ fn a_tombstone_reaches_each_partition_of_its_key_and_keeps_to_its_preview() {
 }
 
 #[test]
-fn each_way_to_write_follows_the_schema_or_warns() {
+fn every_produce_route_uses_the_schema_or_warns() {
     let (serve, browser) = start("typed", 1);
     browser.change("subject/register", record_schema(json!([{"name": "n", "type": "long"}])));
     browser.change("subject/register", json!({"subject": "else", "type": "AVRO", "text": r#""int""#}));

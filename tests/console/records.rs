@@ -99,7 +99,7 @@ fn aborted_and_open_records_are_marked_and_are_in_no_table_or_file() {
 }
 
 #[test]
-fn records_keep_their_bytes_and_their_digits() {
+fn record_bytes_and_numeric_precision_are_preserved() {
     let (serve, browser) = start("typed", 1);
     let produce =
         |key: &str, value: Value| browser.change("records/produce", json!({"topic": "typed", "key": {"text": key}, "value": value}));
@@ -166,7 +166,7 @@ fn a_change_destroys_no_more_than_its_preview_has_shown() {
 }
 
 #[test]
-fn a_group_that_waits_at_a_marker_has_the_age_of_the_next_record() {
+fn time_lag_skips_transaction_markers() {
     let (serve, browser) = start("t", 1);
     for _ in 0..2 {
         serve.transaction("a", "t", &"x".repeat(3000), Some(true));
@@ -196,7 +196,7 @@ fn a_reset_uses_the_previewed_offsets_clamped_to_the_log_start() {
 }
 
 #[test]
-fn a_dead_letter_that_arrives_after_the_preview_stays() {
+fn dead_letters_newer_than_the_preview_are_not_replayed() {
     let stage = Harness::start();
     let browser = &stage.owner;
     let preview = browser.ask("connector/replay", json!({"connector": "sink", "preview": true}));

@@ -7,16 +7,16 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{MARKUP, SECRET, Harness, acl, admin_file, example, fill, guarded, password_in};
+use crate::examples::{MARKUP, SECRET, Harness, acl, admin_file, example, create_example_resources, authenticated_routes, read_password};
 use crate::fixture::{Browser, Ksql, Process};
 
-fn with(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
+fn with_field(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
     request[field] = value.into();
     request
 }
 
 /// Starts a console without a cluster, for requests that are rejected before they need one.
-fn lone_console() -> (Process, Browser) {
+fn start_without_cluster() -> (Process, Browser) {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
     let browser = Browser::open(&serve, None);
     (serve, browser)
@@ -34,12 +34,12 @@ fn the_page_has_a_function_for_each_route_and_no_other() {
 }
 
 #[test]
-fn rule_1_a_filter_reaches_nothing_but_its_record_and_ends() {
-    let (_serve, browser) = lone_console();
+fn rule_1_filters_are_sandboxed_and_terminate() {
+    let (_serve, browser) = start_without_cluster();
     browser.change("topic/create", json!({"topic": "orders"}));
     browser.change("records/produce", json!({"topic": "orders", "key": {"text": "k"}, "value": {"text": r#"{"a":"found"}"#}}));
-    for (route, request) in guarded().filter(|(route, _)| route.fields().any(|field| field == "filter")) {
-        let filtered = |filter: Value| browser.post(route.name, &with(request.clone(), "filter", filter));
+    for (route, request) in authenticated_routes().filter(|(route, _)| route.fields().any(|field| field == "filter")) {
+        let filtered = |filter: Value| browser.post(route.name, &with_field(request.clone(), "filter", filter));
         let field = |path: &str, is: &str, value: &str| json!({"field": {"path": path, "is": is, "value": value}});
         assert!(filtered(field("a", "==", "found")).body.contains("found\\\"}"), "{}", route.name);
         for code in
@@ -69,10 +69,10 @@ fn rule_1_a_filter_reaches_nothing_but_its_record_and_ends() {
 fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
     let stage = Harness::start();
     let ((_console, browser), before) = (stage.console(&[]), stage.state());
-    for (route, request) in guarded() {
+    for (route, request) in authenticated_routes() {
         for word in ["address", "bootstrap", "file", "path", "properties", "url"] {
             assert!(route.fields().all(|field| !field.to_lowercase().contains(word)), "{}", route.name);
-            assert_eq!(browser.post(route.name, &with(request.clone(), word, "x")).problem(), "invalid", "{}", route.name);
+            assert_eq!(browser.post(route.name, &with_field(request.clone(), word, "x")).problem(), "invalid", "{}", route.name);
         }
         if request.to_string().contains("CONNECTOR")
             || (route.name.starts_with("connector") && route.fields().any(|field| field == "changes"))
@@ -101,9 +101,9 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
 
 #[test]
 fn rule_3_nothing_is_open_without_both_halves_of_a_session() {
-    let (serve, browser) = lone_console();
+    let (serve, browser) = start_without_cluster();
     let mut other = Browser::open(&serve, None);
-    for (route, request) in guarded() {
+    for (route, request) in authenticated_routes() {
         for headers in
             [&[("Cookie", ""), ("X-Ottla-Key", "")][..], &[("Cookie", "")], &[("X-Ottla-Key", "")], &[("X-Ottla-Key", &other.key)]]
         {
@@ -129,13 +129,13 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
     let serve = Process::serve(&["--secure", "--data", "data", "--with", "all", "--override", "ui.allow.connectors=true"]);
     serve.address("ui");
     let file = admin_file(serve.folder.path()).expect("the administrator's file");
-    let password = password_in(&file);
+    let password = read_password(&file);
     let authority = file.with_file_name("ca.pem");
     let authority = authority.to_str().expect("text");
     let mut admin = Browser::open(&serve, Some(authority.as_ref()));
     let cookie = admin.log_in(&json!({"user": "admin", "password": password})).header("set-cookie").map(str::to_owned);
     assert!(cookie.expect("a session").ends_with("; HttpOnly; SameSite=Strict; Secure"));
-    fill(&admin);
+    create_example_resources(&admin);
     admin.change("sql/execute", json!({"sql": "CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='JSON');"}));
 
     // This console has the administrator's file, and must not use the login in it.
@@ -154,12 +154,12 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
         assert!(admin.ask("topics", json!({})).to_string().contains("orders"));
         let ad_hoc = ann.post("sql/query", &json!({"sql": "SELECT * FROM orders"}));
         assert!(!ad_hoc.body.contains(&record), "{}", ad_hoc.body);
-        for (route, request) in guarded() {
+        for (route, request) in authenticated_routes() {
             let preview =
-                if route.kind() == Kind::Change { ann.post(route.name, &with(request.clone(), "preview", true)).json() } else { json!({}) };
+                if route.kind() == Kind::Change { ann.post(route.name, &with_field(request.clone(), "preview", true)).json() } else { json!({}) };
             let reply = ann.post(
                 route.name,
-                &if preview["confirm"].is_string() { with(request, "confirm", preview["confirm"].clone()) } else { request },
+                &if preview["confirm"].is_string() { with_field(request, "confirm", preview["confirm"].clone()) } else { request },
             );
             let (problem, name) = (reply.problem(), route.name);
             // These routes need no permission, or return an empty list to this user.
@@ -206,7 +206,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
     assert_eq!(live.next().expect("an event")["isLast"], false);
     admin.change("user/delete", json!({"user": "ann", "mechanism": "SCRAM-SHA-256"}));
     assert_eq!(live.take(10).last().expect("an event")["problem"]["kind"], "login");
-    for (route, request) in guarded() {
+    for (route, request) in authenticated_routes() {
         assert_eq!(ann.post(route.name, &request).problem(), "login", "{}", route.name);
     }
 }
@@ -222,12 +222,12 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
     let by_profile = Process::start(command.env("XDG_CONFIG_HOME", home.path()));
     let ((_by_flag, browser), before) = (stage.console(&["--read-only"]), stage.state());
     for browser in [browser, Browser::open(&by_profile, None)] {
-        for (route, request) in guarded() {
+        for (route, request) in authenticated_routes() {
             let reply = browser.post(route.name, &request);
             let changes = route.kind() == Kind::Change || route.name == "connector/validate";
             assert_eq!(reply.problem(), if changes { "readOnly" } else { "" }, "{}: {}", route.name, reply.body);
             if request.get("topic").is_some() {
-                assert_ne!(browser.post(route.name, &with(request, "topic", "absent")).problem(), "", "{}", route.name);
+                assert_ne!(browser.post(route.name, &with_field(request, "topic", "absent")).problem(), "", "{}", route.name);
             }
         }
         for sql in ["INSERT INTO s (a) VALUES (1);", "SHOW STREAMS; INSERT INTO s SELECT * FROM t;"] {
@@ -238,8 +238,8 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
 }
 
 #[test]
-fn rule_6_other_sites_get_nothing() {
-    let (_serve, browser) = lone_console();
+fn rule_6_cross_site_requests_are_rejected() {
+    let (_serve, browser) = start_without_cluster();
     let own = format!("http://{}", browser.address);
     for route in ROUTES {
         let (path, body) = (format!("/api/{}", route.name), example(route).to_string());
@@ -261,10 +261,10 @@ fn rule_6_other_sites_get_nothing() {
 }
 
 #[test]
-fn rule_7_records_are_hostile_text() {
+fn rule_7_record_content_is_treated_as_untrusted() {
     let stage = Harness::start();
     let (_console, browser) = stage.console(&["--read-only"]);
-    let replies = guarded().map(|(route, request)| (Some(route), browser.post(route.name, &request)));
+    let replies = authenticated_routes().map(|(route, request)| (Some(route), browser.post(route.name, &request)));
     for (route, reply) in replies.chain(["/", "/api.js", "/absent"].map(|path| (None, browser.send(&format!("GET {path}"), &[], "")))) {
         let policy = reply.header("content-security-policy").expect("a policy");
         for part in ["default-src 'none'", "script-src 'self'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"] {
@@ -293,7 +293,7 @@ fn rule_7_records_are_hostile_text() {
 
 #[test]
 fn rule_8_everything_has_a_limit() {
-    let (_serve, browser) = lone_console();
+    let (_serve, browser) = start_without_cluster();
     for route in ROUTES {
         let send = |body: String| browser.send(&format!("POST /api/{}", route.name), &[], &body).problem();
         assert_eq!(
@@ -306,8 +306,8 @@ fn rule_8_everything_has_a_limit() {
         assert_eq!(send("[".repeat(5000)), "invalid", "{}", route.name);
     }
     browser.change("topic/create", json!({"topic": "orders"}));
-    for (route, request) in guarded().filter(|(route, _)| route.fields().any(|field| field == "limit")) {
-        assert_ne!(browser.post(route.name, &with(request, "limit", 100_001)).problem(), "", "{}", route.name);
+    for (route, request) in authenticated_routes().filter(|(route, _)| route.fields().any(|field| field == "limit")) {
+        assert_ne!(browser.post(route.name, &with_field(request, "limit", 100_001)).problem(), "", "{}", route.name);
     }
     let follow = || {
         let mut events = browser.follow("records/scan", &json!({"topic": "orders", "from": "live"}));
@@ -324,17 +324,17 @@ fn rule_8_everything_has_a_limit() {
 fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown() {
     let stage = Harness::start();
     let ((console, browser), before) = (stage.console(&["--allow-connectors"]), stage.state());
-    for (route, request) in guarded().filter(|(route, _)| route.kind() == Kind::Change) {
-        let preview = browser.ask(route.name, with(request.clone(), "preview", true));
+    for (route, request) in authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change) {
+        let preview = browser.ask(route.name, with_field(request.clone(), "preview", true));
         assert!(preview["isDone"] == false && preview["sentences"][0].is_string() && !preview.to_string().contains(SECRET), "{preview}");
         assert!(["kafka-", "ottla "].iter().any(|tool| preview["command"].as_str().is_some_and(|it| it.contains(tool))), "{preview}");
         if route.name.ends_with("delete") {
-            assert_eq!(browser.post(route.name, &with(request, "confirm", "something")).problem(), "invalid", "{}", route.name);
+            assert_eq!(browser.post(route.name, &with_field(request, "confirm", "something")).problem(), "invalid", "{}", route.name);
         }
     }
     assert_eq!(stage.state(), before);
     assert!(!console.read("log").contains("principal"));
-    for (route, request) in guarded() {
+    for (route, request) in authenticated_routes() {
         let answer = if route.kind() == Kind::Change { browser.change(route.name, request) } else { browser.ask(route.name, request) };
         assert!(!answer.to_string().contains(SECRET), "{}", route.name);
         assert_eq!(
@@ -342,10 +342,10 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
             route.kind() == Kind::Change
         );
     }
-    for (route, request) in guarded().filter(|(route, _)| route.name.starts_with("record") && route.kind() != Kind::Change) {
+    for (route, request) in authenticated_routes().filter(|(route, _)| route.name.starts_with("record") && route.kind() != Kind::Change) {
         for offset in 0..if request.get("offset").is_some() { 5 } else { 1 } {
-            let request = if request.get("offset").is_some() { with(request.clone(), "offset", offset) } else { request.clone() };
-            let reply = browser.post(route.name, &with(request, "topic", "ottla-connect-configs"));
+            let request = if request.get("offset").is_some() { with_field(request.clone(), "offset", offset) } else { request.clone() };
+            let reply = browser.post(route.name, &with_field(request, "topic", "ottla-connect-configs"));
             assert!(!reply.body.contains(SECRET), "{}: {}", route.name, reply.body);
         }
     }

@@ -9,11 +9,11 @@ use serde_json::json;
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::guarded;
+use crate::examples::authenticated_routes;
 use crate::fixture::{Browser, Process};
 
 #[test]
-fn it_asks_the_cluster_nothing_without_a_visitor() {
+fn an_unused_console_sends_no_requests_to_the_cluster() {
     let cluster = TcpListener::bind("127.0.0.1:0").expect("a port");
     cluster.set_nonblocking(true).expect("set");
     let address = cluster.local_addr().expect("bound").to_string();
@@ -43,7 +43,7 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
     browser.post("group", &json!({"group": "wakes the sampler"}));
     eventually("the list says why it is old", || (browser.ask("topics", json!({}))["stale"]["kind"] == "unreachable").then_some(()));
     let late = Browser::open(&unvisited, None);
-    for (route, request) in guarded().filter(|(route, _)| route.kind() != Kind::Change && route.name != "sql/kind") {
+    for (route, request) in authenticated_routes().filter(|(route, _)| route.kind() != Kind::Change && route.name != "sql/kind") {
         let problem = late.post(route.name, &request).json()["problem"].clone();
         assert!(
             ["unreachable", "absent"].iter().any(|kind| problem["kind"] == *kind) && problem["advice"] != "",
@@ -54,7 +54,7 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
 }
 
 #[test]
-fn all_starts_each_service_and_stops_during_a_live_view() {
+fn serve_with_all_starts_each_service_and_stops_during_a_live_view() {
     let mut serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     let services = browser.ask("session", json!({}))["services"].clone();

@@ -6,7 +6,7 @@ use test_support::wait::eventually;
 use crate::fixture::{Browser, Process};
 
 #[test]
-fn a_topic_shows_what_its_bucket_has_and_lacks() {
+fn the_topic_page_shows_uploaded_and_pending_data() {
     let serve = Process::serve(&["--data", "data", "--remote", "store", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     browser.change("topic/create", json!({"topic": "t", "partitions": 1, "configs": {"internal.segment.bytes": "1500"}}));

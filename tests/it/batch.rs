@@ -22,7 +22,7 @@ fn unhex(text: &str) -> Vec<u8> {
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-fn by_codec() -> [(Compression, Vec<u8>); 5] {
+fn golden_batch_per_codec() -> [(Compression, Vec<u8>); 5] {
     [
         (Compression::None, golden!("create_time_none")),
         (Compression::Gzip, golden!("create_time_gzip")),
@@ -74,7 +74,7 @@ fn append_all(mut builder: BatchBuilder, records: &[Record]) -> Bytes {
 
 #[test]
 fn every_codec_of_kafka_is_read() {
-    for (compression, bytes) in by_codec() {
+    for (compression, bytes) in golden_batch_per_codec() {
         let batch = only_batch(&bytes);
         let header = batch.header();
         assert_eq!(header.compression(), Ok(compression));
@@ -202,7 +202,7 @@ fn old_message_formats_are_told_apart_from_corruption() {
 }
 
 #[test]
-fn stamping_gives_the_batch_a_leader_writes() {
+fn assigning_offsets_matches_the_batch_a_kafka_leader_writes() {
     // Stamping a producer's batch must give the bytes that Kafka's leader writes.
     let mut bytes = golden!("create_time_none");
     let mut batch = BatchViewMut::parse(&mut bytes).unwrap();
@@ -254,7 +254,7 @@ fn a_torn_batch_is_found_at_every_length() {
 }
 
 #[test]
-fn any_changed_bit_behind_the_crc_is_noticed() {
+fn any_bit_flip_covered_by_the_crc_is_detected() {
     let bytes = golden!("create_time_none");
     for position in 17..bytes.len() {
         for bit in 0..8 {
@@ -289,7 +289,7 @@ fn invalid_client_batches_are_rejected_with_kafkas_messages() {
 }
 
 /// Returns the batch with another record count and a matching CRC.
-fn with_count(bytes: &[u8], count: i32) -> Vec<u8> {
+fn with_record_count(bytes: &[u8], count: i32) -> Vec<u8> {
     let mut changed = bytes.to_vec();
     changed[57..61].copy_from_slice(&count.to_be_bytes());
     changed
@@ -322,19 +322,19 @@ fn first_error(bytes: &[u8], limits: DecompressionLimits) -> Option<BatchError> 
 
 #[test]
 fn a_wrong_record_count_is_noticed() {
-    for (compression, bytes) in by_codec() {
+    for (compression, bytes) in golden_batch_per_codec() {
         let limits = DecompressionLimits::default();
         assert_eq!(first_error(&bytes, limits), None);
-        let left_over = first_error(&with_count(&bytes, 4), limits);
+        let left_over = first_error(&with_record_count(&bytes, 4), limits);
         assert!(matches!(left_over, Some(BatchError::InvalidRecord { index: 3, .. })), "{compression}: {left_over:?}");
         for count in [6, i32::MAX] {
-            let missing = first_error(&with_count(&bytes, count), limits);
+            let missing = first_error(&with_record_count(&bytes, count), limits);
             assert!(matches!(missing, Some(BatchError::InvalidRecord { index: 5, .. })), "{compression}: {missing:?}");
         }
         for count in [-1, i32::MIN] {
-            assert!(matches!(first_error(&with_count(&bytes, count), limits), Some(BatchError::InvalidBatch(_))));
+            assert!(matches!(first_error(&with_record_count(&bytes, count), limits), Some(BatchError::InvalidBatch(_))));
         }
-        assert_eq!(first_error(&with_count(&bytes, 0), limits), None);
+        assert_eq!(first_error(&with_record_count(&bytes, 0), limits), None);
     }
 }
 
@@ -406,7 +406,7 @@ fn lengths_inside_a_record_are_not_trusted() {
 }
 
 #[test]
-fn what_cannot_be_written_is_an_error_and_leaves_the_batch_alone() {
+fn a_failed_append_leaves_the_batch_unchanged() {
     let mut builder = BatchBuilder::new(Compression::None).base_offset(10);
     assert!(builder.append(-2, None, None, &[]).is_err());
     assert!(builder.append_with_offset(9, 0, None, None, &[]).is_err());

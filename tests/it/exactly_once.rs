@@ -17,7 +17,7 @@ use test_support::broker::Broker;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-const NUMBERS: i64 = 400;
+const RECORD_COUNT: i64 = 400;
 const PARTITIONS: i32 = 3;
 
 /// How many steps a client takes before it dies.
@@ -46,7 +46,7 @@ fn config(kind: ClientKind, servers: &str, properties: &[(&str, &str)]) -> Clien
 }
 
 /// Runs one instance of the application until it crashes.
-pub(crate) async fn application(servers: String, group: Vec<(&'static str, &'static str)>, life: Arc<CrashCountdown>) {
+pub(crate) async fn run_application(servers: String, group: Vec<(&'static str, &'static str)>, life: Arc<CrashCountdown>) {
     loop {
         match copy(&servers, &group, &life).await {
             Ok(never) => never,
@@ -97,7 +97,7 @@ async fn copy(servers: &str, group: &[(&str, &str)], life: &CrashCountdown) -> R
         };
         tokio::select! {
             biased;
-            committed = producer.commit_transaction() => committed?,
+            committed_output = producer.commit_transaction() => committed_output?,
             () = dies_during_the_commit => {}
         }
     }
@@ -122,7 +122,7 @@ pub(crate) async fn write_input(servers: &str, numbers: RangeInclusive<i64>) {
 }
 
 /// All of `out` that is committed now, in numerical order.
-pub(crate) async fn committed(servers: &str) -> Vec<i64> {
+pub(crate) async fn committed_output(servers: &str) -> Vec<i64> {
     let consumer = Consumer::new(&config(ClientKind::Consumer, servers, &[("isolation.level", "read_committed")])).await.expect("connects");
     let partitions: Vec<TopicPartition> = (0..PARTITIONS).map(|partition| TopicPartition::new("out", partition)).collect();
     consumer.assign(partitions.clone());
@@ -154,7 +154,7 @@ async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, 
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
     let mut broker = Broker::start_with(&options);
     create_topics(&broker.address.to_string()).await;
-    write_input(&broker.address.to_string(), 1..=NUMBERS).await;
+    write_input(&broker.address.to_string(), 1..=RECORD_COUNT).await;
     let mut random = Random::new(seed);
     for life in 0..12 {
         if life == 6 {
@@ -162,25 +162,25 @@ async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, 
             broker = Broker::start_with(&options);
         }
         let life = CrashCountdown::new(random.below(60) as i64);
-        let running = tokio::spawn(application(broker.address.to_string(), group.clone(), Arc::clone(&life)));
+        let running = tokio::spawn(run_application(broker.address.to_string(), group.clone(), Arc::clone(&life)));
         life.over.notified().await;
         running.abort();
         assert!(running.await.is_err_and(|error| error.is_cancelled()));
     }
     let servers = broker.address.to_string();
-    let running = tokio::spawn(application(servers.clone(), group, CrashCountdown::new(i64::MAX)));
-    until_copied(&servers, &running).await;
+    let running = tokio::spawn(run_application(servers.clone(), group, CrashCountdown::new(i64::MAX)));
+    wait_until_copied(&servers, &running).await;
     running.abort();
-    assert_eq!(committed(&servers).await, doubles(NUMBERS), "seed {seed}");
+    assert_eq!(committed_output(&servers).await, expected_output(RECORD_COUNT), "seed {seed}");
 }
 
 /// Returns the expected output for the numbers up to `count`.
-pub(crate) fn doubles(count: i64) -> Vec<i64> {
+pub(crate) fn expected_output(count: i64) -> Vec<i64> {
     (1..=count).map(|number| 2 * number).collect()
 }
 
 /// Waits until the application has copied all input that there is now, and readers can see the copies.
-pub(crate) async fn until_copied<T>(servers: &str, running: &JoinHandle<T>) {
+pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>) {
     let admin = Admin::connect(&config(ClientKind::Admin, servers, &[])).await.expect("connects");
     let inputs: Vec<TopicPartition> = (0..PARTITIONS).map(|partition| TopicPartition::new("in", partition)).collect();
     let specs = inputs.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();

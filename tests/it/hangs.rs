@@ -2,13 +2,13 @@
 
 use std::process::{Command, Stdio};
 
-use test_support::process::{default_signals, hang_up_ends};
+use test_support::process::{default_signals, exits_on_sighup};
 use test_support::watchdog::{LIMIT_VARIABLE, watch};
 
 #[test]
-fn a_child_gets_back_the_signal_that_nohup_ignores() {
-    assert!(!hang_up_ends(&mut Command::new("nohup")));
-    assert_eq!(hang_up_ends(Command::new("nohup").arg("env").args(default_signals())), !default_signals().is_empty());
+fn sighup_is_restored_for_child_processes() {
+    assert!(!exits_on_sighup(&mut Command::new("nohup")));
+    assert_eq!(exits_on_sighup(Command::new("nohup").arg("env").args(default_signals())), !default_signals().is_empty());
 }
 
 #[test]

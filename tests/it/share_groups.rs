@@ -43,7 +43,7 @@ fn start(dir: &Path) -> Broker {
 }
 
 /// Creates a one-partition topic with `records` records, and a group that starts at the earliest.
-fn prepare(broker: &Broker, records: usize) -> Connection {
+fn create_topic_and_group(broker: &Broker, records: usize) -> Connection {
     let mut connection = broker.connect();
     // Creates `__consumer_offsets`.
     connection.call(&FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() }, 3);
@@ -85,7 +85,7 @@ impl Member {
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut topics = Some(vec!["t".to_owned()]);
         while member.topic_id == Uuid::ZERO {
-            let response = member.beat(member.member_epoch, topics.take());
+            let response = member.send_heartbeat(member.member_epoch, topics.take());
             // Only a member's own heartbeat tells it of its assignment.
             match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => member.member_epoch = response.member_epoch,
@@ -101,7 +101,7 @@ impl Member {
         member
     }
 
-    fn beat(&mut self, member_epoch: i32, topics: Option<Vec<String>>) -> ShareGroupHeartbeatResponse {
+    fn send_heartbeat(&mut self, member_epoch: i32, topics: Option<Vec<String>>) -> ShareGroupHeartbeatResponse {
         let request = ShareGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
             member_id: self.member_id.to_owned(),
@@ -114,7 +114,7 @@ impl Member {
 
     fn leave(mut self) {
         assert_eq!(self.acknowledge_in(-1, 0, -1, &[]), Vec::new());
-        assert_eq!(self.beat(-1, None).error_code, 0);
+        assert_eq!(self.send_heartbeat(-1, None).error_code, 0);
     }
 
     fn fetch_request(&mut self, max_records: i32) -> ShareFetchRequest {
@@ -140,7 +140,7 @@ impl Member {
     /// Waits for up to `max_records`. Returns (first offset, last offset, delivery count) ranges.
     fn fetch(&mut self, max_records: i32) -> Vec<(i64, i64, i16)> {
         let request = self.fetch_request(max_records);
-        acquired(&self.fetched(&request))
+        acquired_ranges(&self.fetched(&request))
     }
 
     fn fetched(&mut self, request: &ShareFetchRequest) -> PartitionData {
@@ -175,7 +175,7 @@ impl Member {
     }
 }
 
-fn acquired(data: &PartitionData) -> Vec<(i64, i64, i16)> {
+fn acquired_ranges(data: &PartitionData) -> Vec<(i64, i64, i16)> {
     data.acquired_records.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
 }
 
@@ -225,7 +225,7 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
 fn members_share_the_records_of_one_partition() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    let mut connection = prepare(&broker, 10);
+    let mut connection = create_topic_and_group(&broker, 10);
     let (mut a, mut b) = (Member::join(&broker, "a"), Member::join(&broker, "b"));
     assert_eq!(a.fetch(4), [(0, 3, 1)]);
     assert_eq!(b.fetch(4), [(4, 7, 1)]);
@@ -241,7 +241,7 @@ fn members_share_the_records_of_one_partition() {
 fn a_group_that_begins_at_the_end_keeps_that_place_without_an_acknowledgement() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    let mut connection = prepare(&broker, 2);
+    let mut connection = create_topic_and_group(&broker, 2);
     set_group_config(&mut connection, "share.auto.offset.reset", "latest");
     let mut a = Member::join(&broker, "a");
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -259,27 +259,27 @@ fn a_group_that_begins_at_the_end_keeps_that_place_without_an_acknowledgement() 
 fn a_fetch_waits_for_new_or_released_records() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    let mut connection = prepare(&broker, 3);
+    let mut connection = create_topic_and_group(&broker, 3);
     let (mut a, mut b) = (Member::join(&broker, "a"), Member::join(&broker, "b"));
     assert_eq!(a.fetch(10), [(0, 2, 1)]);
     let request = b.fetch_request(10);
     b.connection.send(&request, 2);
     assert_eq!(a.acknowledge(0, 2, RELEASE), ErrorCode::None);
     let response = b.connection.receive::<ShareFetchRequest>(2).expect("an answer");
-    assert_eq!(acquired(&response.responses[0].partitions[0]), [(0, 2, 2)]);
+    assert_eq!(acquired_ranges(&response.responses[0].partitions[0]), [(0, 2, 2)]);
 
     let request = a.fetch_request(10);
     a.connection.send(&request, 2);
     assert_eq!(connection.produce("t", 0, batch(&["one more"]), -1).error_code, 0);
     let response = a.connection.receive::<ShareFetchRequest>(2).expect("an answer");
-    assert_eq!(acquired(&response.responses[0].partitions[0]), [(3, 3, 1)]);
+    assert_eq!(acquired_ranges(&response.responses[0].partitions[0]), [(3, 3, 1)]);
 }
 
 #[test]
 fn records_of_a_departed_member_are_redelivered() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    prepare(&broker, 5);
+    create_topic_and_group(&broker, 5);
     let (mut a, mut b) = (Member::join(&broker, "a"), Member::join(&broker, "b"));
     assert_eq!(a.fetch(10), [(0, 4, 1)]);
     drop(a.connection);
@@ -290,7 +290,7 @@ fn records_of_a_departed_member_are_redelivered() {
 fn a_member_that_needs_longer_renews_its_locks() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    prepare(&broker, 5);
+    create_topic_and_group(&broker, 5);
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 4, 1)]);
     assert_eq!(a.acknowledge(0, 4, RENEW), ErrorCode::InvalidRequest, "the request does not say that it renews");
@@ -307,7 +307,7 @@ fn a_member_that_needs_longer_renews_its_locks() {
 fn acknowledgements_survive_a_crash() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    prepare(&broker, 10);
+    create_topic_and_group(&broker, 10);
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 9, 1)]);
     assert_eq!(a.acknowledge(0, 4, ACCEPT), ErrorCode::None);
@@ -329,7 +329,7 @@ fn acknowledgements_survive_a_crash() {
 fn a_group_that_reads_committed_records_acquires_no_others() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    let mut connection = prepare(&broker, 2);
+    let mut connection = create_topic_and_group(&broker, 2);
     set_group_config(&mut connection, "share.isolation.level", "read_committed");
     let mut producer = Producer::new(&mut connection, "a-transaction", true);
     // Records are at offsets 2, 4 and 6, and transaction markers at 3 and 5.
@@ -350,7 +350,7 @@ fn a_group_that_reads_committed_records_acquires_no_others() {
     a.connection.send(&request, 2);
     producer.finish(true);
     let response = a.connection.receive::<ShareFetchRequest>(2).expect("an answer");
-    let first = acquired(&response.responses[0].partitions[0]).remove(0);
+    let first = acquired_ranges(&response.responses[0].partitions[0]).remove(0);
     assert_eq!((first.0, first.2), (6, 1));
 }
 
@@ -358,7 +358,7 @@ fn a_group_that_reads_committed_records_acquires_no_others() {
 fn sessions_are_counted() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    prepare(&broker, 1);
+    create_topic_and_group(&broker, 1);
     let mut a = Member::join(&broker, "a");
     let mut request = a.fetch_request(10);
     request.share_session_epoch = 5;
@@ -375,7 +375,7 @@ fn sessions_are_counted() {
 fn offsets_of_a_group_are_set_and_deleted_while_it_is_empty() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    let mut connection = prepare(&broker, 10);
+    let mut connection = create_topic_and_group(&broker, 10);
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 9, 1)]);
     assert_eq!(a.acknowledge(0, 9, ACCEPT), ErrorCode::None);
@@ -403,7 +403,7 @@ fn offsets_of_a_group_are_set_and_deleted_while_it_is_empty() {
 fn a_group_is_described_and_deleted() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
-    let mut connection = prepare(&broker, 1);
+    let mut connection = create_topic_and_group(&broker, 1);
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 0, 1)]);
     let describe_request = ShareGroupDescribeRequest { group_ids: vec![GROUP.to_owned()], ..Default::default() };

@@ -38,7 +38,7 @@ fn describe(connection: &mut Connection) -> streams_group_describe_response::Des
     connection.call(&request, 0).groups.swap_remove(0)
 }
 
-fn joining() -> StreamsGroupHeartbeatRequest {
+fn join_request() -> StreamsGroupHeartbeatRequest {
     let subtopology = Subtopology {
         subtopology_id: "0".to_owned(),
         source_topics: vec!["in".to_owned()],
@@ -58,8 +58,8 @@ fn joining() -> StreamsGroupHeartbeatRequest {
     }
 }
 
-pub(crate) fn living(member_epoch: i32) -> StreamsGroupHeartbeatRequest {
-    StreamsGroupHeartbeatRequest { member_epoch, rebalance_timeout_ms: -1, topology: None, process_id: None, ..joining() }
+pub(crate) fn heartbeat_request(member_epoch: i32) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest { member_epoch, rebalance_timeout_ms: -1, topology: None, process_id: None, ..join_request() }
 }
 
 /// Commits offset 7 of the second partition.
@@ -78,23 +78,23 @@ pub(crate) fn commit(connection: &mut Connection, epoch: i32) -> i16 {
 
 /// Joins and waits for tasks. Returns the last answer.
 pub(crate) fn join(connection: &mut Connection) -> StreamsGroupHeartbeatResponse {
-    let joined = connection.call(&joining(), 0);
+    let joined = connection.call(&join_request(), 0);
     assert_eq!((joined.error_code, joined.member_epoch), (0, 2));
     assert_eq!(joined.status.expect("statuses")[0].status_code, 3, "the changelog is missing");
-    let mut answer = connection.call(&living(2), 0);
+    let mut answer = connection.call(&heartbeat_request(2), 0);
     for _ in 0..100_000 {
         if answer.active_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
             break;
         }
         std::thread::yield_now();
-        answer = connection.call(&living(answer.member_epoch), 0);
+        answer = connection.call(&heartbeat_request(answer.member_epoch), 0);
         assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
     }
     answer
 }
 
 pub(crate) fn leave(connection: &mut Connection) {
-    assert_eq!(connection.call(&living(-1), 0).error_code, 0);
+    assert_eq!(connection.call(&heartbeat_request(-1), 0).error_code, 0);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_keeps_them_over_a_kill() {
     let (_keep, dir) = data_dir();
     let broker = start_in(&dir);
     let mut connection = connect(&broker);
-    let refused = connection.call(&StreamsGroupHeartbeatRequest { instance_id: Some(String::new()), ..joining() }, 0);
+    let refused = connection.call(&StreamsGroupHeartbeatRequest { instance_id: Some(String::new()), ..join_request() }, 0);
     assert_eq!(refused.error_code, ErrorCode::InvalidRequest.code());
     connection.create_topic("in", 2);
 
@@ -121,7 +121,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_keeps_them_over_a_kill() {
     assert_eq!((after.group_state, after.group_epoch, after.members), (before.group_state, before.group_epoch, before.members));
     let listed = list_groups(&mut connection, &ListGroupsRequest { types_filter: vec!["Streams".to_owned()], ..Default::default() }, 5);
     assert_eq!((listed.len(), listed[0].group_type.as_str()), (1, "streams"));
-    let quiet = connection.call(&StreamsGroupHeartbeatRequest { active_tasks: Some(vec![tasks]), ..living(epoch) }, 0);
+    let quiet = connection.call(&StreamsGroupHeartbeatRequest { active_tasks: Some(vec![tasks]), ..heartbeat_request(epoch) }, 0);
     assert_eq!((quiet.error_code, quiet.member_epoch, quiet.active_tasks), (0, epoch, None));
     assert_eq!(commit(&mut connection, epoch - 2), ErrorCode::StaleMemberEpoch.code());
     leave(&mut connection);

@@ -5,12 +5,12 @@ use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord, RecordHea
 use crate::shell::TestEnv;
 
 /// More records than schema inference samples.
-const MANY: usize = 21_000;
+const RECORD_COUNT: usize = 21_000;
 const MIDDLE: usize = 15_000;
 
 /// Creates a topic of usual records, with some others in its middle.
-fn with_middle(place: &TestEnv, topic: &str, usual: &str, middle: &[&str]) {
-    let mut records = vec![usual; MANY];
+fn create_topic_with_outliers(place: &TestEnv, topic: &str, usual: &str, middle: &[&str]) {
+    let mut records = vec![usual; RECORD_COUNT];
     records[MIDDLE..][..middle.len()].copy_from_slice(middle);
     place.topic(topic, 1, &records);
 }
@@ -32,9 +32,9 @@ fn produce(place: &TestEnv, topic: &str, records: &[(i32, i64, Option<&str>)]) {
 
 #[test]
 fn records_outside_the_sample_decide_the_types_too() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     let usual = r#"{"n":1,"r":null,"t":"2024-01-01T10:00:00","o":{"x":1}}"#;
-    with_middle(&place, "t", usual, &[r#"{"n":2.0,"r":9,"late":5,"o":{"x":1,"y":2}}"#, r#"{"r":10,"t":"soon"}"#]);
+    create_topic_with_outliers(&place, "t", usual, &[r#"{"n":2.0,"r":9,"late":5,"o":{"x":1,"y":2}}"#, r#"{"r":10,"t":"soon"}"#]);
     assert_eq!(place.rows("SELECT MAX(r) r, COUNT(late) l, SUM(o.y) y FROM t"), ["{R:10,L:1,Y:2}"]);
     assert_eq!(place.rows("SELECT SUM(y) y FROM (SELECT o.* FROM t) fields"), ["{Y:2}"]);
     assert_eq!(place.rows("SELECT MIN(n / 2) h FROM t"), ["{H:0.5}"]);
@@ -43,7 +43,7 @@ fn records_outside_the_sample_decide_the_types_too() {
 
     // The first rows are due long before the middle is read.
     let rows = place.rows("SELECT n FROM t");
-    assert_eq!((rows.len(), &*rows[0]), (MANY, "{N:1.0}"));
+    assert_eq!((rows.len(), &*rows[0]), (RECORD_COUNT, "{N:1.0}"));
     let ran = place.ask("SELECT n FROM t LIMIT 20000");
     assert_eq!((ran.code, ran.out.lines().count()), (Some(1), 20_000), "{}", ran.err);
     assert!(ran.err.contains("offset 15000") && ran.err.contains("N DOUBLE") && ran.err.contains("incomplete"), "{}", ran.err);
@@ -53,8 +53,8 @@ fn records_outside_the_sample_decide_the_types_too() {
 
 #[test]
 fn a_field_that_a_query_does_not_name_does_not_matter() {
-    let place = TestEnv::with(&["schema-registry"]);
-    with_middle(&place, "t", r#"{"n":1,"b":1,"o":{"x":1,"y":1}}"#, &[r#"{"n":1,"b":"s","c":1,"o":{"x":1,"y":"s"}}"#]);
+    let place = TestEnv::start_with(&["schema-registry"]);
+    create_topic_with_outliers(&place, "t", r#"{"n":1,"b":1,"o":{"x":1,"y":1}}"#, &[r#"{"n":1,"b":"s","c":1,"o":{"x":1,"y":"s"}}"#]);
     let ran = place.ask("SELECT n, o.x FROM t LIMIT 20000");
     assert_eq!((ran.code, &*ran.err), (Some(0), ""));
 
@@ -74,8 +74,8 @@ fn a_field_that_a_query_does_not_name_does_not_matter() {
 
 #[test]
 fn mixed_numbers_and_strings_are_not_compared_silently() {
-    let place = TestEnv::with(&[]);
-    with_middle(&place, "t", r#"{"p":"N/A"}"#, &[r#"{"p":9}"#, r#"{"p":10}"#]);
+    let place = TestEnv::start_with(&[]);
+    create_topic_with_outliers(&place, "t", r#"{"p":"N/A"}"#, &[r#"{"p":9}"#, r#"{"p":10}"#]);
     let ran = place.ask("SELECT MIN(p) p FROM t");
     assert!(ran.err.contains("P of t mixes numbers") && ran.err.contains("TRY_CAST(P AS DOUBLE)"), "{ran:?}");
     let ran = place.ask("SELECT MIN(TRY_CAST(p AS DOUBLE)) p FROM t");
@@ -84,7 +84,7 @@ fn mixed_numbers_and_strings_are_not_compared_silently() {
 
 #[test]
 fn blank_values_are_ignored_and_invalid_ones_reported() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     place.topic("blanks", 1, &[r#"{"a": 1}"#, "", r#"{"a": 1}"#, "  ", r#"{"a": 2}"#]);
     assert_eq!(place.rows("SELECT a, COUNT(*) n FROM blanks GROUP BY a"), ["{A:1,N:2}", "{A:2,N:1}"]);
     assert_eq!(place.rows("SELECT a FROM blanks EMIT CHANGES LIMIT 3"), ["{A:1}", "{A:1}", "{A:2}"]);
@@ -98,7 +98,7 @@ fn blank_values_are_ignored_and_invalid_ones_reported() {
 
 #[test]
 fn lines_of_csv_get_a_declaration_that_works() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     place.topic("lines", 1, &["ann;1", "bob;2"]);
     assert!(place.ask("SELECT name FROM lines").err.contains("DELIMITED"));
     let hint = place.ask("SELECT * FROM lines").err;
@@ -108,7 +108,7 @@ fn lines_of_csv_get_a_declaration_that_works() {
 
 #[test]
 fn bounds_prune_reads_without_losing_out_of_order_records() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     place.ok("ottla topics create t --partitions 2 --config retention.ms=-1");
     // A query that reads the junk exits with 1.
     let [junk, a, b, c] = ["junk", r#"{"n": 1}"#, r#"{"n": 2}"#, r#"{"n": 3000}"#].map(Some);
@@ -124,8 +124,8 @@ fn bounds_prune_reads_without_losing_out_of_order_records() {
 
 #[test]
 fn records_that_are_deleted_ahead_of_a_query_are_not_lost_in_silence() {
-    let place = TestEnv::with(&[]);
-    place.topic("t", 1, &vec!["x".repeat(1_000); MANY]);
+    let place = TestEnv::start_with(&[]);
+    place.topic("t", 1, &vec!["x".repeat(1_000); RECORD_COUNT]);
     // The query waits for its pipe, far from the end of the topic, until the records are gone.
     let ran = place.run(
         r#"echo '{"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 20900}]}' >offsets.json
@@ -135,13 +135,13 @@ fn records_that_are_deleted_ahead_of_a_query_are_not_lost_in_silence() {
             wc -l
         }"#,
     );
-    assert!(ran.out.trim().parse::<usize>().unwrap() < MANY - 1 && ran.err.contains("were deleted while the query ran"), "{ran:?}");
+    assert!(ran.out.trim().parse::<usize>().unwrap() < RECORD_COUNT - 1 && ran.err.contains("were deleted while the query ran"), "{ran:?}");
     assert_eq!(place.ask("SELECT COUNT(*) FROM t").err, "");
 }
 
 #[test]
 fn a_table_has_the_last_record_of_each_key_whatever_the_bounds() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     place.ok("ottla topics create t --partitions 1 --config retention.ms=-1");
     let ask = |rest: &str| {
         place.rows(&format!(
@@ -156,7 +156,7 @@ fn a_table_has_the_last_record_of_each_key_whatever_the_bounds() {
 
 #[test]
 fn a_script_may_have_standard_sql_and_a_server_points_to_the_topics_for_it() {
-    let place = TestEnv::with(&["sql"]);
+    let place = TestEnv::start_with(&["sql"]);
     place.topic("app.orders-eu", 1, &[r#"{"n": 2}"#, r#"{"n": 1}"#]);
     let script = "CREATE TYPE word AS STRING; WITH o AS (SELECT * FROM app.orders-eu) SELECT CAST(n AS word) w FROM o ORDER BY n LIMIT 1;";
     assert_eq!(place.ask(script).out, "{\"W\":\"1\"}\n");

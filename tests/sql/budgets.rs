@@ -42,7 +42,7 @@ fn assert_fails(server: &Server, query: &str, words: &str) {
 }
 
 #[test]
-fn a_row_is_limited_in_each_step_that_makes_one() {
+fn every_operator_enforces_the_row_size_limit() {
     const LIMIT: &str = "ksql.query.row.max.bytes";
     let broker = Broker::start();
     let server = server_with_a_row(&broker, &["ksql.query.row.max.bytes=100000", "ksql.query.retry.backoff.initial.ms=60000"]);
@@ -168,7 +168,7 @@ fn large_rows_that_wait_for_their_readers_share_a_limit() {
 }
 
 /// Each of its columns makes four million calls.
-fn costly(from: &str) -> String {
+fn expensive_query(from: &str) -> String {
     format!(
         "SELECT {} FROM {from};",
         list(150, "REDUCE(GENERATE_SERIES(n, 2000), 0, (a, b) => REDUCE(GENERATE_SERIES(n, 2000), 0, (c, d) => d)) c#")
@@ -178,18 +178,18 @@ fn costly(from: &str) -> String {
 #[test]
 fn pull_queries_and_rows_have_time_limits() {
     let broker = Broker::start();
-    assert_fails(&server_with_a_row(&broker, &["ksql.query.pull.timeout.ms=200"]), &costly("t"), "ksql.query.pull.timeout.ms");
-    assert_fails(&broker.server(&["ksql.query.row.timeout.ms=200"]), &costly("s EMIT CHANGES"), "ksql.query.row.timeout.ms");
+    assert_fails(&server_with_a_row(&broker, &["ksql.query.pull.timeout.ms=200"]), &expensive_query("t"), "ksql.query.pull.timeout.ms");
+    assert_fails(&broker.server(&["ksql.query.row.timeout.ms=200"]), &expensive_query("s EMIT CHANGES"), "ksql.query.row.timeout.ms");
 }
 
 #[test]
-fn the_only_thread_for_requests_answers_beside_a_costly_look_up() {
+fn an_expensive_lookup_does_not_block_the_only_request_thread() {
     let broker = Broker::start();
     let mut command = broker.server_command(&["ksql.query.pull.timeout.ms=3600000", "ksql.query.row.timeout.ms=3600000"]);
     let server = Server::start(command.env("TOKIO_WORKER_THREADS", "1"));
     server.run(SOURCE);
     server.await_rows("SELECT n FROM t WHERE k = 'a';", &json!([[1]]));
-    let (before, body) = (server.metric("ottla_sql_pull_queries_total"), json!({ "sql": costly("t WHERE k = 'a'") }).to_string());
+    let (before, body) = (server.metric("ottla_sql_pull_queries_total"), json!({ "sql": expensive_query("t WHERE k = 'a'") }).to_string());
     let mut asker = server.connect();
     write!(asker, "POST /query-stream HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
     eventually("the look-up", || (server.metric("ottla_sql_pull_queries_total") > before).then_some(()));
@@ -200,7 +200,7 @@ fn the_only_thread_for_requests_answers_beside_a_costly_look_up() {
 }
 
 #[test]
-fn queries_keep_within_the_open_files() {
+fn queries_respect_the_open_file_limit() {
     const LIMIT: &str = "ksql.max.open.files";
     let broker = Broker::start();
     let server = server_with_a_row(&broker, &["ksql.max.open.files=10"]);
@@ -218,8 +218,8 @@ fn queries_keep_within_the_open_files() {
 
 /// Returns the number of non-empty files below a folder.
 #[cfg(target_os = "linux")]
-fn marks_in(folder: &Path) -> usize {
-    let count = |path: &Path| if path.is_dir() { marks_in(path) } else { usize::from(path.metadata().is_ok_and(|file| file.len() > 0)) };
+fn count_nonempty_files(folder: &Path) -> usize {
+    let count = |path: &Path| if path.is_dir() { count_nonempty_files(path) } else { usize::from(path.metadata().is_ok_and(|file| file.len() > 0)) };
     std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| count(&entry.path())).sum()
 }
 
@@ -233,10 +233,10 @@ fn a_query_that_runs_out_of_memory_twice_is_quarantined_until_resumed() {
     server.run("CREATE STREAM rare (n INT) WITH (KAFKA_TOPIC='rare', VALUE_FORMAT='JSON', PARTITIONS=1);");
     // It takes a gigabyte, and then computes for a long time.
     let memory = list(25, "GENERATE_SERIES(n, 1000000) m#");
-    let id = create(&server, &costly("rare").replace("SELECT ", &format!("CREATE STREAM greedy AS SELECT {memory}, ")));
+    let id = create(&server, &expensive_query("rare").replace("SELECT ", &format!("CREATE STREAM greedy AS SELECT {memory}, ")));
     server.run("INSERT INTO rare VALUES (1);");
     for ends in 1..=2 {
-        eventually("the mark", || (marks_in(&marks) == ends).then_some(()));
+        eventually("the mark", || (count_nonempty_files(&marks) == ends).then_some(()));
         drop(server);
         server = broker.server(if ends == 1 { &lax } else { &[] });
     }

@@ -61,10 +61,10 @@ impl Broker {
     }
 
     /// The error of a server that must not start.
-    pub(crate) fn refused_server(&self, properties: &[&str]) -> String {
+    pub(crate) fn server_startup_error(&self, properties: &[&str]) -> String {
         let mut process =
             Process::spawn(self.server_command(properties).arg("--until-stdin-ends").stdin(Stdio::piped()).stderr(Stdio::piped()));
-        assert_ne!(process.await_end(), Some(0));
+        assert_ne!(process.wait_for_exit(), Some(0));
         std::io::read_to_string(process.stderr.take().unwrap()).unwrap()
     }
 }

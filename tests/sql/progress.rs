@@ -40,7 +40,7 @@ fn a_time_far_ahead_is_counted_like_any_other() {
 }
 
 #[test]
-fn a_query_that_a_record_has_stopped_names_it_and_has_a_lag() {
+fn a_stuck_query_reports_the_blocking_record_and_its_lag() {
     let broker = Broker::start();
     let server = broker.server(&["processing.guarantee=exactly_once_v2", "ksql.query.retry.backoff.max.ms=500"]);
     broker.tool("topics --create --topic strict --partitions 1", "");

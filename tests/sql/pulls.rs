@@ -72,7 +72,7 @@ fn a_description_says_which_row_would_close_the_next_window() {
 }
 
 #[test]
-fn a_look_up_that_waits_for_the_registry_in_its_own_process_leaves_it_a_thread() {
+fn a_lookup_does_not_starve_an_in_process_registry() {
     let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--with", "schema-registry,sql"]);
     let server = Server::start(command.env("TOKIO_WORKER_THREADS", "1"));
     server.run("CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', FORMAT='AVRO', PARTITIONS=1);");

@@ -72,7 +72,7 @@ fn readers_that_do_not_read_hold_up_no_other_query_and_lose_no_row() {
 }
 
 /// Returns the payload of the next DATA frame of HTTP/2 on stream 1 that has one.
-fn data(stream: &mut impl Read) -> Value {
+fn read_data_frame(stream: &mut impl Read) -> Value {
     loop {
         let mut head = [0; 9];
         stream.read_exact(&mut head).unwrap();
@@ -98,7 +98,7 @@ fn http_2_and_websockets_carry_rows_as_they_come() {
     let mut upgraded = server.send("POST /query-stream", &offer, &json!({ "sql": PUSH }).to_string());
     assert_eq!(upgraded.status, 101);
     upgraded.stream.get_mut().write_all(PREFACE).unwrap();
-    assert_eq!(data(&mut upgraded.stream)["columnNames"], json!(["NAME", "N"]));
+    assert_eq!(read_data_frame(&mut upgraded.stream)["columnNames"], json!(["NAME", "N"]));
 
     let offer = ["Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="];
     let mut socket =
@@ -116,8 +116,8 @@ fn http_2_and_websockets_carry_rows_as_they_come() {
     let headers = frame(1, 4, b"\x83\x86\x04\x0f/inserts-stream\x01\x09localhost");
     let mut direct = server.connect();
     direct.write_all(&[PREFACE, &headers, &frame(0, 0, b"{\"target\":\"clicks\"}\n{\"name\":\"a\",\"n\":7}\n")].concat()).unwrap();
-    assert_eq!(data(&mut direct), json!({ "status": "ok", "seq": 0 }));
-    assert_eq!(data(&mut upgraded.stream), json!(["a", 7]));
+    assert_eq!(read_data_frame(&mut direct), json!({ "status": "ok", "seq": 0 }));
+    assert_eq!(read_data_frame(&mut upgraded.stream), json!(["a", 7]));
     assert_eq!((message(), message().0), ((1, "{\"row\":{\"columns\":[7]}}".to_owned()), 8));
 }
 

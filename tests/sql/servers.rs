@@ -10,7 +10,7 @@ use crate::fixture::{Broker, CLICKS, TOTALS};
 const SHORT_SESSIONS: [&str; 2] = ["group.streams.session.timeout.ms=3000", "group.streams.heartbeat.interval.ms=100"];
 
 #[test]
-fn of_two_statements_that_exclude_each_other_one_wins_on_both_servers() {
+fn both_servers_agree_on_the_winner_of_conflicting_statements() {
     let broker = Broker::start();
     let servers = [broker.server(&[]), broker.server(&[])];
     for round in 0..10 {

@@ -26,7 +26,7 @@ pub(crate) struct RunOutput {
 }
 
 impl TestEnv {
-    pub(crate) fn with(services: &[&str]) -> TestEnv {
+    pub(crate) fn start_with(services: &[&str]) -> TestEnv {
         TestEnv::started(services, &[])
     }
 
@@ -91,7 +91,7 @@ impl TestEnv {
 
 #[test]
 fn the_commands_of_the_first_page_print_what_it_shows() {
-    let place = TestEnv::with(&["sql"]);
+    let place = TestEnv::start_with(&["sql"]);
     let page = include_str!("../../docs/sql/first-steps.md").replace("http://localhost:8088", &place.server);
     let blocks: Vec<&str> = page.split("```").skip(1).step_by(2).collect();
     for (index, block) in blocks.iter().enumerate() {
@@ -115,14 +115,14 @@ fn the_commands_of_the_first_page_print_what_it_shows() {
 
 #[test]
 fn a_server_that_lacks_a_source_points_to_the_topic() {
-    let place = TestEnv::with(&["sql"]);
+    let place = TestEnv::start_with(&["sql"]);
     let ran = place.run(&format!("ottla sql {} 'SELECT * FROM orders'", place.server));
     assert!(ran.code == Some(1) && ran.err.contains("ORDERS does not exist. Declare it with CREATE STREAM"), "{ran:?}");
 }
 
 #[test]
 fn the_functions_of_ad_hoc_queries_are_listed() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     let listed = place.rows("SHOW FUNCTIONS").concat();
     assert!(["UCASE", "DATE_TRUNC", "MEDIAN", "ROW_NUMBER"].iter().all(|name| listed.contains(name)), "{listed}");
     assert!(place.rows("DESCRIBE FUNCTION median").concat().contains("Functions in ad-hoc queries"));
@@ -130,7 +130,7 @@ fn the_functions_of_ad_hoc_queries_are_listed() {
 
 #[test]
 fn a_column_outside_the_sample_can_be_excluded() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     let mut records = vec![r#"{"t": 1}"#; 20_002];
     records[10_000] = r#"{"t": 2, "rare": 5}"#;
     place.topic("many", 1, &records);
@@ -139,8 +139,8 @@ fn a_column_outside_the_sample_can_be_excluded() {
 }
 
 #[test]
-fn a_total_of_no_records_has_a_row() {
-    let place = TestEnv::with(&[]);
+fn an_aggregate_over_no_records_returns_one_row() {
+    let place = TestEnv::start_with(&[]);
     place.topic("one", 1, &[r#"{"n": 1}"#]);
     assert_eq!(place.rows("SELECT COUNT(*) + 1 a, COUNT_DISTINCT(n) b, AVG(n) c FROM one WHERE n > 1"), ["{A:1,B:0,C:null}"]);
     for rest in ["WHERE n > 1 GROUP BY n", "HAVING COUNT(*) = 0", "WHERE n > 1 LIMIT 0"] {
@@ -150,7 +150,7 @@ fn a_total_of_no_records_has_a_row() {
 
 #[test]
 fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     let records: Vec<_> = (0..2_000).map(|n| format!(r#"{{"n": {n}, "same": 1, "text": "{n:01000}"}}"#)).collect();
     place.topic("wide", 1, &records);
     place.topic("one", 1, &[r#"{"same": 1}"#]);
@@ -171,7 +171,7 @@ fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
 
 #[test]
 fn print_shows_avro_without_the_names_of_its_branches() {
-    let place = TestEnv::with(&["schema-registry", "sql"]);
+    let place = TestEnv::start_with(&["schema-registry", "sql"]);
     let create = "CREATE STREAM s (n INT, d DECIMAL(4, 2)) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO', PARTITIONS=1);";
     let out = place.ok(&format!(r#"ottla sql $SERVER "{create} INSERT INTO s VALUES (1, 23.41); PRINT 's' FROM BEGINNING LIMIT 1""#));
     assert!(out.contains(r#"{"N":1,"D":"#) && out.contains("23.41"), "{out}");
@@ -179,7 +179,7 @@ fn print_shows_avro_without_the_names_of_its_branches() {
 
 #[test]
 fn a_changed_sign_and_an_unknown_field_of_protobuf_are_warned_of() {
-    let place = TestEnv::with(&["schema-registry", "sql"]);
+    let place = TestEnv::start_with(&["schema-registry", "sql"]);
     place.ok("echo 'message M { optional uint64 n = 1; }' >m.proto; ottla schemas register m.proto --subject t-value");
     // The record has the largest uint64, and then a field 2.
     let record = r"\0\0\0\0\1\0\10\377\377\377\377\377\377\377\377\377\1\20\1";
@@ -192,7 +192,7 @@ fn a_changed_sign_and_an_unknown_field_of_protobuf_are_warned_of() {
 
 #[test]
 fn a_continuous_ad_hoc_query_reads_new_partitions() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     place.topic("grows", 1, &[r#"a|{"n": 0}"#]);
     let mut command = place.command("exec ottla sql --output json --query-timeout 60000 'SELECT n FROM grows EMIT CHANGES LIMIT 9'");
     let mut asking = Process::spawn(command.stdout(Stdio::piped()));
@@ -207,7 +207,7 @@ fn a_continuous_ad_hoc_query_reads_new_partitions() {
 
 #[test]
 fn a_declaration_without_a_server_may_state_the_partitions() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     place.topic("three", 3, &[r#"a|{"n": 1}"#]);
     let ask = |count: u32| {
         format!("CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='three', PARTITIONS={count}, VALUE_FORMAT='JSON'); SELECT n FROM s;")
@@ -220,7 +220,7 @@ fn a_declaration_without_a_server_may_state_the_partitions() {
 fn a_query_skips_aborted_records_and_reports_an_open_transaction() {
     use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     place.ok("ottla topics create paid --partitions 1");
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let _entered = runtime.enter();
@@ -252,7 +252,7 @@ fn a_query_skips_aborted_records_and_reports_an_open_transaction() {
 
 #[test]
 fn a_query_uses_the_latest_columns_and_reports_omitted_fields() {
-    let place = TestEnv::with(&["schema-registry"]);
+    let place = TestEnv::start_with(&["schema-registry"]);
     for (fields, value) in [("string old = 1;", "old"), ("string new = 1; int32 n = 2;", "new"), ("string old = 1;", "old")] {
         std::fs::write(place.home.path().join("m.proto"), format!("syntax = \"proto3\"; message M {{ {fields} }}")).unwrap();
         place.ok(&format!(r#"echo '{{"{value}": "x"}}' | ottla produce renamed --create --value-schema m.proto"#));
@@ -264,7 +264,7 @@ fn a_query_uses_the_latest_columns_and_reports_omitted_fields() {
 
 #[test]
 fn a_field_of_a_protobuf_key_is_read_beside_the_value_of_its_name() {
-    let place = TestEnv::with(&["schema-registry"]);
+    let place = TestEnv::start_with(&["schema-registry"]);
     for (file, message) in [("k.proto", "K { string id = 1; }"), ("v.proto", "V { string id = 1; int32 n = 2; }")] {
         std::fs::write(place.home.path().join(file), format!("syntax = \"proto3\"; message {message}")).unwrap();
     }
@@ -276,7 +276,7 @@ fn a_field_of_a_protobuf_key_is_read_beside_the_value_of_its_name() {
 
 #[test]
 fn a_query_never_silently_omits_fields_of_a_key_or_open_schema() {
-    let place = TestEnv::with(&["schema-registry"]);
+    let place = TestEnv::start_with(&["schema-registry"]);
     let keys: Vec<_> = (0..1_300).map(|n| if n == 650 { r#"{"id":1,"r":"us"}|{"n":1}"# } else { r#"{"id":1}|{"n":1}"# }).collect();
     place.topic("keyed", 1, &keys);
     let rows = place.rows("SELECT rowkey, COUNT(*) n FROM keyed GROUP BY rowkey");
@@ -302,7 +302,7 @@ fn a_query_never_silently_omits_fields_of_a_key_or_open_schema() {
 
 #[test]
 fn a_guessed_column_never_changes_a_value() {
-    let place = TestEnv::with(&[]);
+    let place = TestEnv::start_with(&[]);
     let around = |odd: &str, usual: &str, before: usize| {
         [vec![usual.to_owned(); before], vec![odd.to_owned()], vec![usual.to_owned(); 600]].concat()
     };
@@ -326,7 +326,7 @@ fn a_guessed_column_never_changes_a_value() {
 
 #[test]
 fn a_query_is_read_only_and_complete_regardless_of_time_or_partitioning() {
-    let place = TestEnv::with(&["schema-registry"]);
+    let place = TestEnv::start_with(&["schema-registry"]);
     place.topic(
         "clicks",
         3,
@@ -367,7 +367,7 @@ fn a_query_is_read_only_and_complete_regardless_of_time_or_partitioning() {
 
 #[test]
 fn ksql_runs_scripts_and_prints_ksqldbs_tables() {
-    let place = TestEnv::with(&["sql"]);
+    let place = TestEnv::start_with(&["sql"]);
     let script = "CREATE STREAM ${name} (id BIGINT, cost DECIMAL(20, 2)) WITH (KAFKA_TOPIC='t', PARTITIONS=1, VALUE_FORMAT='JSON');
         INSERT INTO s VALUES (9007199254740993, 123456789012345678.10);";
     std::fs::write(place.home.path().join("app.sql"), format!("\u{feff}{}", script.replace('\n', "\r\n"))).unwrap();
@@ -391,8 +391,8 @@ fn ksql_runs_scripts_and_prints_ksqldbs_tables() {
 }
 
 #[test]
-fn a_print_that_the_server_breaks_off_has_failed() {
-    let place = TestEnv::with(&["sql"]);
+fn print_fails_if_the_server_aborts_it() {
+    let place = TestEnv::start_with(&["sql"]);
     place.topic("notes", 1, &["hello"]);
     let ran = place.run(&format!(
         "ottla sql $SERVER 'PRINT notes FROM BEGINNING' >printed &
@@ -466,7 +466,7 @@ mod on_a_terminal {
 
     #[test]
     fn a_long_query_shows_that_it_works_and_ends_at_ctrl_c() {
-        let place = TestEnv::with(&[]);
+        let place = TestEnv::start_with(&[]);
         place.topic("n", 1, &Vec::from_iter((0..1_000).map(|n| format!(r#"{{"n": {n}}}"#))));
         let shell = Terminal::start(&place, "ottla sql");
         shell.type_until("", "sql>");
@@ -477,7 +477,7 @@ mod on_a_terminal {
 
     #[test]
     fn the_shell_has_completion_push_queries_and_history() {
-        let place = TestEnv::with(&["sql"]);
+        let place = TestEnv::start_with(&["sql"]);
         place.topic("notes", 1, &[format!(r#"{{"headline": "\u001b[2J{}"}}"#, "x".repeat(60))]);
         let mut shell = Terminal::start(&place, "ottla sql");
         shell.type_until("", "sql>");

@@ -24,7 +24,7 @@ fn an_invalid_statement_reports_its_position_and_changes_nothing() {
 }
 
 #[test]
-fn a_restart_keeps_the_queries_with_their_state_and_no_id_comes_again() {
+fn a_restart_keeps_queries_and_state_and_reuses_no_query_id() {
     let broker = Broker::start();
     let server = broker.server(&[]);
     server.run(&format!("{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1); INSERT INTO clicks VALUES ('a', 2);"));
@@ -77,11 +77,11 @@ fn a_command_topic_that_is_gone_or_foreign_is_refused_and_left_alone() {
     assert!(server.refusal("CREATE TYPE t AS INT;").contains("DEGRADED"));
     server.run("INSERT INTO clicks VALUES ('a', 1);");
     server.await_rows("SELECT * FROM totals;", &json!([["a", 1]]));
-    assert!(broker.refused_server(&[]).contains("would inherit that state"));
+    assert!(broker.server_startup_error(&[]).contains("would inherit that state"));
     assert!(!broker.tool("topics --list", "").contains(COMMANDS));
     let theirs = "_confluent-ksql-java_command_topic";
     broker.tool(&format!("console-producer --topic {theirs}"), "{\"statement\":\"CREATE TYPE T AS INT;\",\"version\":15}\n");
-    assert!(broker.refused_server(&["ksql.service.id=java"]).contains("a statement of ksqlDB at offset 0"));
+    assert!(broker.server_startup_error(&["ksql.service.id=java"]).contains("a statement of ksqlDB at offset 0"));
     assert_eq!(broker.tool(&format!("get-offsets --topic {theirs}"), ""), format!("{theirs}:0:1\n"));
 }
 
@@ -125,7 +125,7 @@ fn a_queries_file_runs_without_a_port_and_a_wrong_one_changes_nothing() {
     let file = broker.dir.path().join("queries.sql");
     let property = format!("ksql.queries.file={}", file.display());
     std::fs::write(&file, format!("{CLICKS}\nDROP STREAM clicks;")).unwrap();
-    assert!(broker.refused_server(&[&property]).contains("the statement at line 2"));
+    assert!(broker.server_startup_error(&[&property]).contains("the statement at line 2"));
     assert_eq!(broker.tool("topics --list", "").trim(), "");
     std::fs::write(&file, format!("\u{feff}{CLICKS}\r\nDEFINE k='2';\r\nCREATE STREAM twice AS SELECT name, n * ${{k}} n FROM clicks;"))
         .unwrap();
@@ -134,7 +134,7 @@ fn a_queries_file_runs_without_a_port_and_a_wrong_one_changes_nothing() {
     assert_eq!(broker.tool("console-consumer --topic TWICE --from-beginning --max-messages 1", ""), "{\"N\":8}\n");
     let queries = "CREATE STREAM new AS SELECT * FROM clicks; CREATE STREAM twice AS SELECT name, n * 2 n FROM clicks;";
     std::fs::write(&file, format!("{CLICKS} {queries}")).unwrap();
-    assert!(broker.refused_server(&[&property]).contains("the query CSAS_TWICE_1 has changed its place"));
+    assert!(broker.server_startup_error(&[&property]).contains("the query CSAS_TWICE_1 has changed its place"));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn an_insert_of_a_queries_file_does_not_take_the_group_of_another() {
     broker.tool("console-producer --topic a", "x\n");
     assert_eq!(broker.tool("console-consumer --topic merged --from-beginning --max-messages 1", ""), "x\n");
     std::fs::write(&file, format!("{streams} INSERT INTO merged SELECT * FROM b;")).unwrap();
-    assert!(broker.refused_server(&[&property]).contains("INSERTQUERY_0 stands in the place of one that read a,"));
+    assert!(broker.server_startup_error(&[&property]).contains("INSERTQUERY_0 stands in the place of one that read a,"));
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn a_query_that_began_at_the_end_of_an_empty_topic_misses_nothing_while_it_is_do
 #[test]
 fn a_property_is_applied_or_rejected_under_each_alias() {
     let broker = Broker::start();
-    assert!(broker.refused_server(&["auto.offset.reset=erliest"]).contains("earliest, latest"));
+    assert!(broker.server_startup_error(&["auto.offset.reset=erliest"]).contains("earliest, latest"));
     let server = broker.server(&["ksql.properties.overrides.denylist=max.request.size,cache.max.bytes.buffering"]);
     for name in ["ksql.streams.producer.max.request.size", "statestore.cache.max.bytes"] {
         assert!(server.refusal(&format!("SET '{name}'='1';")).contains("prohibited"), "{name}");
@@ -206,7 +206,7 @@ fn a_property_is_applied_or_rejected_under_each_alias() {
 }
 
 #[test]
-fn a_short_request_cannot_ask_for_an_endless_answer() {
+fn a_small_request_cannot_cause_an_unbounded_response() {
     let broker = Broker::start();
     let script = format!("DEFINE a='{}'; {}", "x".repeat(900_000), "SHOW VARIABLES;".repeat(40));
     assert!(broker.server(&[]).refusal(&script).contains("This statement and the later ones have not run"));
@@ -228,6 +228,6 @@ fn a_server_runs_no_command_for_a_secret() {
     let broker = Broker::start();
     let trace = broker.dir.path().join("ran");
     let command = format!("sasl.password.command=touch {}", trace.display());
-    let error = broker.refused_server(&["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=u", &command]);
+    let error = broker.server_startup_error(&["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=u", &command]);
     assert!(error.contains("runs no commands") && !trace.exists(), "{error}");
 }

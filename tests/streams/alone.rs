@@ -6,7 +6,7 @@ use ottla::client::admin::{ListGroupsFilter, NewPartitions};
 use ottla::streams::prelude::*;
 use tokio::sync::mpsc;
 
-use crate::fixture::{Fixture, WORDS, assert_says, failure, running};
+use crate::fixture::{Fixture, WORDS, assert_contains, run_until_error, start_and_wait};
 
 #[tokio::test]
 async fn it_repartitions_in_memory_stops_at_the_end_and_leaves_nothing() {
@@ -34,7 +34,7 @@ async fn it_starts_at_the_latest_record_pauses_and_finds_new_partitions() {
     let (sender, mut words) = mpsc::unbounded_channel();
     let streams = kafka.streams(|app| app.stream(WORDS).for_each(move |(), word, _| drop(sender.send(word)))).without_group();
     let quick = streams.property("metadata.max.age.ms", 20).property("repartition.purge.interval.ms", 20);
-    let app = running(quick.property("auto.offset.reset", "latest")).await;
+    let app = start_and_wait(quick.property("auto.offset.reset", "latest")).await;
     app.pause();
     kafka.say("new").await;
     kafka.read("words", 2).await;
@@ -48,7 +48,7 @@ async fn it_starts_at_the_latest_record_pauses_and_finds_new_partitions() {
     assert_eq!(words.recv().await.as_deref(), Some("there"));
 
     let missing = kafka.streams(|app| app.stream(Topic::<(), String>::new("nowhere")).for_each(|(), _, _| {})).without_group();
-    assert_says(&failure(missing).await, "the topic nowhere does not exist");
+    assert_contains(&run_until_error(missing).await, "the topic nowhere does not exist");
 }
 
 /// Counts the keys of `other` together with the values of `words`, and returns the last counts.

@@ -5,7 +5,7 @@ use ottla::streams::prelude::*;
 use ottla::streams::{RunningStreams, TaskRole};
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_says, error_of, running};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_contains, wait_for_error, start_and_wait};
 
 fn at_least_once(kafka: &Fixture, topology: impl FnOnce(&Topology)) -> Streams {
     kafka.streams(topology).property("processing.guarantee", "at_least_once")
@@ -29,9 +29,9 @@ async fn a_changelog_never_gets_ahead_of_the_results() {
     kafka.say("a").await;
     let app = at_least_once(&kafka, firsts).start().await.expect("started");
     wait_until_async("the refusal", async || app.error().is_some() || app.counters().processed == 1).await;
-    assert_says(&app.stop().await.expect_err("a has not been passed").to_string(), "max.message.bytes is 200");
+    assert_contains(&app.stop().await.expect_err("a has not been passed").to_string(), "max.message.bytes is 200");
     kafka.configure("firsts", "max.message.bytes", "1000").await;
-    let _app = running(at_least_once(&kafka, firsts)).await;
+    let _app = start_and_wait(at_least_once(&kafka, firsts)).await;
     assert_eq!(kafka.texts("firsts", 1).await, ["a".repeat(300)]);
 }
 
@@ -43,7 +43,7 @@ fn final_counts(app: &Topology) {
 #[tokio::test]
 async fn a_window_that_was_open_at_the_last_commit_keeps_its_records() {
     let kafka = Fixture::new(1).await;
-    let app = running(at_least_once(&kafka, final_counts)).await;
+    let app = start_and_wait(at_least_once(&kafka, final_counts)).await;
     kafka.send_words_at(&app, &[("a", 1), ("a", 2)]).await;
     let earlier = kafka.committed().await;
     kafka.send_words_at(&app, &[("a", 3), ("b", 100)]).await;
@@ -52,7 +52,7 @@ async fn a_window_that_was_open_at_the_last_commit_keeps_its_records() {
     kafka.admin.alter_group_offsets("app", &earlier).await.into_values().for_each(|set| set.expect("set"));
     at_least_once(&kafka, final_counts).clean_up().expect("deleted");
 
-    let app = running(at_least_once(&kafka, final_counts)).await;
+    let app = start_and_wait(at_least_once(&kafka, final_counts)).await;
     wait_until_async("the repeated records", async || app.counters().processed == 2).await;
     assert_eq!(kafka.counts(1).await, "a3 a4");
 }
@@ -61,9 +61,9 @@ async fn a_window_that_was_open_at_the_last_commit_keeps_its_records() {
 async fn a_standby_keeps_a_window_until_its_end_is_committed() {
     let kafka = Fixture::new(1).await;
     let instance = || at_least_once(&kafka, final_counts).property("num.standby.replicas", 1);
-    let first = running(instance()).await;
+    let first = start_and_wait(instance()).await;
     kafka.send_words_at(&first, &[("a", 1), ("a", 2)]).await;
-    let second = running(instance()).await;
+    let second = start_and_wait(instance()).await;
     // What the first process has logged before a commit that it never finishes.
     let key = [&b"b"[..], &100_i64.to_be_bytes(), &[0; 4]].concat();
     let row = ProducerRecord { topic: "app-counts-changelog", key: Some(&key), value: Some(&[0; 8]), ..Default::default() };
@@ -85,14 +85,14 @@ async fn a_session_is_not_deleted_before_the_one_that_has_merged_it_is_logged() 
         };
         at_least_once(&kafka, sessions).property("topic.max.message.bytes", limit)
     };
-    let app = running(streams(1000)).await;
+    let app = start_and_wait(streams(1000)).await;
     kafka.send_words_at(&app, &[("a", 1), ("a", 2)]).await;
     let bytes = Some(&b"a"[..]);
     kafka.send([ProducerRecord { topic: "words", key: bytes, value: bytes, timestamp: Some(3), ..Default::default() }]).await;
-    assert_says(&error_of(&app).await, "too large");
+    assert_contains(&wait_for_error(&app).await, "too large");
 
     kafka.configure(CHANGELOG, "max.message.bytes", "2000").await;
-    let app = running(streams(2000)).await;
+    let app = start_and_wait(streams(2000)).await;
     wait_until_async("the repeated record", async || app.counters().processed == 1).await;
     let sessions = app.store::<String, String>("counts").expect("restored").all_windows(..).expect("sessions");
     assert_eq!(sessions.map(|session| session.expect("read").value.len()).collect::<Vec<_>>(), [1200]);

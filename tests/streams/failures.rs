@@ -13,7 +13,7 @@ use test_support::ports::free_address;
 use test_support::programs::program;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{COUNTS, Fixture, QUICK, WORDS, assert_says, failure, running, word_count};
+use crate::fixture::{COUNTS, Fixture, FAST_REBALANCE, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
 use crate::group::count_by_key;
 use crate::proxy::{Fault, broker_behind_proxy};
 
@@ -22,8 +22,8 @@ const DEAD_LETTERS: &str = "errors.dead.letter.queue.topic.name";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
     let loses = Arc::new(Mutex::new(Fault::Nothing));
-    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
-    let app = running(kafka.streams(count_by_key).property("max.block.ms", 500)).await;
+    let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 1).await;
+    let app = start_and_wait(kafka.streams(count_by_key).property("max.block.ms", 500)).await;
     for (round, lost) in (1..).zip([Fault::Responses, Fault::Requests]) {
         *loses.lock().expect("a lock") = lost;
         kafka.say("a").await;
@@ -40,9 +40,9 @@ async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_whose_assignment_is_lost_runs_all_the_same() {
     let loses = Arc::new(Mutex::new(Fault::Nothing));
-    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 2).await;
-    let first = running(kafka.streams(count_by_key)).await;
-    let second = running(kafka.streams(count_by_key)).await;
+    let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 2).await;
+    let first = start_and_wait(kafka.streams(count_by_key)).await;
+    let second = start_and_wait(kafka.streams(count_by_key)).await;
     wait_until_async("a task each", async || [&first, &second].iter().all(|app| app.tasks().len() == 1)).await;
     *loses.lock().expect("a lock") = Fault::Assignment;
     second.stop().await.expect("stopped");
@@ -55,10 +55,10 @@ async fn a_task_whose_assignment_is_lost_runs_all_the_same() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
     let loses = Arc::new(Mutex::new(Fault::Nothing));
-    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 3).await;
+    let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 3).await;
     let mut apps = Vec::new();
     for port in 1..=3 {
-        apps.push(running(kafka.streams(count_by_key).property("application.server", format!("host:{port}"))).await);
+        apps.push(start_and_wait(kafka.streams(count_by_key).property("application.server", format!("host:{port}"))).await);
     }
     wait_until_async("a task each", async || apps.iter().all(|app| app.tasks().len() == 1)).await;
     *loses.lock().expect("a lock") = Fault::Endpoints;
@@ -79,8 +79,8 @@ async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_transactions_a_late_answer_does_not_prove_that_a_member_has_its_tasks() {
     let loses = Arc::new(Mutex::new(Fault::Nothing));
-    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
-    let app = running(kafka.streams(count_by_key).property("processing.guarantee", "at_least_once")).await;
+    let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 1).await;
+    let app = start_and_wait(kafka.streams(count_by_key).property("processing.guarantee", "at_least_once")).await;
     kafka.say("a").await;
     wait_until_async("the first commit", async || app.counters().processed == 1).await;
     *loses.lock().expect("a lock") = Fault::Time(0);
@@ -93,7 +93,7 @@ async fn without_transactions_a_late_answer_does_not_prove_that_a_member_has_its
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_that_cannot_fetch_is_not_idle() {
     let loses = Arc::new(Mutex::new(Fault::Nothing));
-    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
+    let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 1).await;
     let (cuts, is_first) = (Arc::clone(&loses), AtomicBool::new(true));
     let final_counts = move |app: &Topology| {
         let words = app.stream(Topic::<String, String>::new("words")).inspect(move |_, _| {
@@ -104,7 +104,7 @@ async fn a_task_that_cannot_fetch_is_not_idle() {
         let counts = words.group_by_key().window(Tumbling::of(10.millis()).close_after_idle(1.second())).count("counts").when_closed();
         counts.changes().flat_map(|count| count).key_by_with_key(|window, _| window.key).to(COUNTS);
     };
-    let app = running(kafka.streams(final_counts).property("fetch.max.wait.ms", 20)).await;
+    let app = start_and_wait(kafka.streams(final_counts).property("fetch.max.wait.ms", 20)).await;
     kafka.send_words_at(&app, &[("a", 1)]).await;
     // The wait outlasts the idle time. The second record comes while the task cannot see it.
     tokio::time::sleep(Duration::from_millis(1500)).await;
@@ -114,7 +114,7 @@ async fn a_task_that_cannot_fetch_is_not_idle() {
 }
 
 /// Counts by key, and stops once at the word `wait` until the returned sender is dropped.
-fn waiting_once() -> (impl FnOnce(&Topology), mpsc::Sender<()>, Arc<AtomicBool>) {
+fn blocking_count_topology() -> (impl FnOnce(&Topology), mpsc::Sender<()>, Arc<AtomicBool>) {
     let (go_on, waits) = mpsc::channel::<()>();
     let (waits, is_waiting) = (Mutex::new(waits), Arc::new(AtomicBool::new(false)));
     let tell = Arc::clone(&is_waiting);
@@ -133,8 +133,8 @@ fn waiting_once() -> (impl FnOnce(&Topology), mpsc::Sender<()>, Arc<AtomicBool>)
 #[tokio::test]
 async fn a_member_that_was_stuck_while_another_took_its_task_commits_nothing() {
     let kafka = Fixture::new(1).await;
-    let (topology, go_on, is_waiting) = waiting_once();
-    let stuck = running(kafka.streams(topology).property("max.poll.interval.ms", 500)).await;
+    let (topology, go_on, is_waiting) = blocking_count_topology();
+    let stuck = start_and_wait(kafka.streams(topology).property("max.poll.interval.ms", 500)).await;
     kafka.say("a wait a").await;
     wait_until_async("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
     let other = kafka.streams(count_by_key).start().await.expect("started");
@@ -150,8 +150,8 @@ async fn a_member_that_was_stuck_while_another_took_its_task_commits_nothing() {
 async fn without_transactions_a_member_that_was_stuck_logs_no_old_rows() {
     let kafka = Fixture::new(1).await;
     let at_least_once = |streams: Streams| streams.property("processing.guarantee", "at_least_once");
-    let (topology, go_on, is_waiting) = waiting_once();
-    let stuck = running(at_least_once(kafka.streams(topology)).property("max.poll.interval.ms", 500)).await;
+    let (topology, go_on, is_waiting) = blocking_count_topology();
+    let stuck = start_and_wait(at_least_once(kafka.streams(topology)).property("max.poll.interval.ms", 500)).await;
     kafka.say("wait").await;
     wait_until_async("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
     kafka.say("wait wait").await;
@@ -168,9 +168,9 @@ async fn without_transactions_a_member_that_was_stuck_logs_no_old_rows() {
 #[tokio::test]
 async fn a_transaction_that_times_out_under_a_slow_closure_is_repeated() {
     let kafka = Fixture::new(1).await;
-    let (topology, go_on, is_waiting) = waiting_once();
+    let (topology, go_on, is_waiting) = blocking_count_topology();
     let streams = kafka.streams(topology).property("transaction.timeout.ms", 1000).property("commit.interval.ms", 990);
-    let _app = running(streams).await;
+    let _app = start_and_wait(streams).await;
     kafka.say("a").await;
     kafka.counts(1).await;
     // The results of such a long word do not wait for the commit, so they open the transaction.
@@ -192,7 +192,7 @@ async fn a_closure_that_is_always_slower_than_the_timeout_makes_progress() {
         let words = app.stream(Topic::<String, String>::new("words")).inspect(|_, _| std::thread::sleep(Duration::from_millis(700)));
         words.group_by_key().count("counts").to(COUNTS);
     };
-    let _app = running(kafka.streams(slow).property("transaction.timeout.ms", 500)).await;
+    let _app = start_and_wait(kafka.streams(slow).property("transaction.timeout.ms", 500)).await;
     assert_eq!(kafka.counts(2).await, "a1 a2");
 }
 
@@ -203,8 +203,8 @@ async fn a_result_that_is_too_large_fails_or_goes_to_the_handler() {
     // Too large for the topic, and too large for the producer.
     kafka.say("1 5000 2000000 2").await;
     let streams = || kafka.streams(|app| app.stream(WORDS).map(|size| "x".repeat(size.parse().unwrap_or(0))).to(Topic::new("small")));
-    assert_says(&failure(streams()).await, "cannot write the result of");
-    let app = running(streams().on_error(Stage::Production, |_| Response::Resume)).await;
+    assert_contains(&run_until_error(streams()).await, "cannot write the result of");
+    let app = start_and_wait(streams().on_error(Stage::Production, |_| Response::Resume)).await;
     assert_eq!(kafka.texts("small", 2).await, ["x", "xx"]);
     app.stop().await.expect("stopped");
     assert_eq!(app.counters().unwritten, 2);
@@ -214,7 +214,7 @@ async fn a_result_that_is_too_large_fails_or_goes_to_the_handler() {
         drop(app.stream(WORDS).group_by(|_| 0).fold("rows", String::new(), |row, _| *row += &"x".repeat(600_000)))
     });
     let kept = kept.bootstrap(kafka.broker.address()).property("state.dir", kafka.state.path().display());
-    assert_says(&failure(kept.property("production.exception.handler", "resume")).await, "cannot write to kept-rows-changelog");
+    assert_contains(&run_until_error(kept.property("production.exception.handler", "resume")).await, "cannot write to kept-rows-changelog");
 }
 
 #[tokio::test]
@@ -238,7 +238,7 @@ async fn the_dead_letter_of_a_global_table_can_be_read() {
     kafka.create("dead", 1, &[]).await;
     kafka.say("no-number").await;
     let streams = kafka.streams(|app| drop(app.global_table(Topic::<String, i64>::new("words"), "numbers")));
-    let app = running(streams.property("deserialization.exception.handler", "resume").property(DEAD_LETTERS, "dead")).await;
+    let app = start_and_wait(streams.property("deserialization.exception.handler", "resume").property(DEAD_LETTERS, "dead")).await;
     app.stop().await.expect("stopped");
     assert_eq!(kafka.texts("dead", 1).await, ["no-number"]);
 }
@@ -254,7 +254,7 @@ async fn a_property_that_would_be_ignored_or_would_loop_is_refused() {
         ("restore.consumer.max.poll.interval.ms", "1000"),
     ] {
         let error = kafka.streams(word_count).property(name, value).start().await.err();
-        assert_says(&error.map(|error| error.to_string()).unwrap_or_default(), name);
+        assert_contains(&error.map(|error| error.to_string()).unwrap_or_default(), name);
     }
 }
 
@@ -271,7 +271,7 @@ async fn an_unreachable_dependency_is_retried_until_the_task_timeout() {
         };
         kafka.streams(|app| app.stream(WORDS).try_map(ask).group_by(|word| word.clone()).count("counts").to(COUNTS))
     };
-    assert_says(&failure(streams(true).property("task.timeout.ms", 0)).await, "longer than task.timeout.ms: the registry is down");
+    assert_contains(&run_until_error(streams(true).property("task.timeout.ms", 0)).await, "longer than task.timeout.ms: the registry is down");
     let _app = streams(false).start().await.expect("started");
     assert_eq!(kafka.counts(1).await, "a1");
 }
@@ -290,18 +290,18 @@ async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_erro
     let secured = free_address().port();
     let listeners = format!("PLAINTEXT://127.0.0.1:0,SASL_SSL://localhost:{secured}");
     let own = [("listeners", listeners.as_str()), ("super.users", "User:admin;User:ANONYMOUS")];
-    let all: Vec<_> = server.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(own).chain(QUICK).collect();
-    let kafka = Fixture::on(TemporaryBroker::start_with(&all).expect("a broker"), 1).await;
+    let all: Vec<_> = server.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(own).chain(FAST_REBALANCE).collect();
+    let kafka = Fixture::from_broker(TemporaryBroker::start_with(&all).expect("a broker"), 1).await;
     let of = |user: &str| {
         kafka.streams(word_count).properties(file(&format!("users/{user}/client.properties"))).bootstrap(format!("localhost:{secured}"))
     };
 
-    assert_says(&failure(of("alice")).await.to_lowercase(), "authoriz");
+    assert_contains(&run_until_error(of("alice")).await.to_lowercase(), "authoriz");
     let wrong = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="not-this";"#;
-    let error = failure(of("admin").property("sasl.jaas.config", wrong)).await;
-    assert_says(&error, "password");
+    let error = run_until_error(of("admin").property("sasl.jaas.config", wrong)).await;
+    assert_contains(&error, "password");
     assert!(!error.contains("not-this"));
-    let _app = running(of("admin")).await;
+    let _app = start_and_wait(of("admin")).await;
     kafka.say("a a").await;
     assert_eq!(kafka.counts(2).await, "a1 a2");
 }

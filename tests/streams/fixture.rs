@@ -20,7 +20,7 @@ pub(crate) const COUNTS: Topic<String, i64> = Topic::new("counts");
 pub(crate) const CHANGELOG: &str = "app-counts-changelog";
 
 /// Settings that make a group start and rebalance immediately.
-pub(crate) const QUICK: [(&str, &str); 7] = [
+pub(crate) const FAST_REBALANCE: [(&str, &str); 7] = [
     ("group.streams.initial.rebalance.delay.ms", "0"),
     ("group.streams.assignment.interval.ms", "0"),
     ("group.streams.min.heartbeat.interval.ms", "50"),
@@ -44,10 +44,10 @@ pub(crate) struct Fixture {
 impl Fixture {
     /// Starts a broker that has `words` and `counts` with this many partitions.
     pub(crate) async fn new(partitions: i32) -> Fixture {
-        Fixture::on(TemporaryBroker::start_with(&QUICK).expect("a broker"), partitions).await
+        Fixture::from_broker(TemporaryBroker::start_with(&FAST_REBALANCE).expect("a broker"), partitions).await
     }
 
-    pub(crate) async fn on(broker: TemporaryBroker, partitions: i32) -> Fixture {
+    pub(crate) async fn from_broker(broker: TemporaryBroker, partitions: i32) -> Fixture {
         let fixture = Fixture::without_topics(broker).await;
         for topic in ["words", "counts"] {
             fixture.create(topic, partitions, &[]).await;
@@ -183,25 +183,25 @@ fn text(bytes: &Option<ottla::client::Bytes>) -> String {
 }
 
 /// Starts an application, and waits until its tasks are at work.
-pub(crate) async fn running(streams: Streams) -> RunningStreams {
+pub(crate) async fn start_and_wait(streams: Streams) -> RunningStreams {
     let app = streams.start().await.expect("started");
     tokio::time::timeout(Duration::from_secs(60), app.running()).await.expect("tasks in time").expect("running");
     app
 }
 
 /// Returns the error with which an application does not start, or ends.
-pub(crate) async fn failure(streams: Streams) -> String {
+pub(crate) async fn run_until_error(streams: Streams) -> String {
     match streams.start().await {
-        Ok(app) => error_of(&app).await,
+        Ok(app) => wait_for_error(&app).await,
         Err(error) => error.to_string(),
     }
 }
 
-pub(crate) async fn error_of(app: &RunningStreams) -> String {
+pub(crate) async fn wait_for_error(app: &RunningStreams) -> String {
     tokio::time::timeout(Duration::from_secs(60), app.ended()).await.expect("an end in time").expect_err("a failure").to_string()
 }
 
 #[track_caller]
-pub(crate) fn assert_says(error: &str, words: &str) {
+pub(crate) fn assert_contains(error: &str, words: &str) {
     assert!(error.contains(words), "{error:?} does not say {words:?}");
 }

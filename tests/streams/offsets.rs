@@ -8,13 +8,13 @@ use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_says, failure, running, word_count};
+use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
 use crate::group::count_by_key;
 use crate::topics::grow;
 
 const GUARANTEES: [&str; 2] = ["exactly_once_v2", "at_least_once"];
 
-async fn with_output(partitions: i32) -> Fixture {
+async fn fixture_with_output(partitions: i32) -> Fixture {
     let kafka = Fixture::new(partitions).await;
     kafka.create("out", 1, &[]).await;
     kafka
@@ -24,11 +24,11 @@ fn copy(app: &Topology) {
     app.stream(WORDS).to(Topic::new("out"));
 }
 
-fn latest(kafka: &Fixture, topology: impl FnOnce(&Topology)) -> Streams {
+fn streams_from_latest(kafka: &Fixture, topology: impl FnOnce(&Topology)) -> Streams {
     kafka.streams(topology).property("auto.offset.reset", "latest")
 }
 
-async fn say_in(kafka: &Fixture, partition: i32, word: &str) {
+async fn send_to_partition(kafka: &Fixture, partition: i32, word: &str) {
     kafka.send([ProducerRecord { topic: "words", partition: Some(partition), value: Some(word.as_bytes()), ..Default::default() }]).await;
 }
 
@@ -50,16 +50,16 @@ async fn without_the_groups_offsets_each_record_still_counts_once() {
     for (guarantee, reset) in GUARANTEES.into_iter().zip(["earliest", "latest"]) {
         let kafka = Fixture::new(1).await;
         let streams = || kafka.streams(word_count).property("processing.guarantee", guarantee).property("auto.offset.reset", reset);
-        let app = running(streams()).await;
+        let app = start_and_wait(streams()).await;
         kafka.say("a a").await;
         kafka.counts(2).await;
         app.stop().await.expect("stopped");
         delete_group(&kafka).await;
         kafka.say("b").await;
 
-        assert_says(&failure(streams().property("auto.offset.reset", "none")).await, "no committed offset for words-0");
-        let app = running(streams()).await;
-        assert_says(&warnings(&app), "at this process's copy of them: words-0 at 2");
+        assert_contains(&run_until_error(streams().property("auto.offset.reset", "none")).await, "no committed offset for words-0");
+        let app = start_and_wait(streams()).await;
+        assert_contains(&warnings(&app), "at this process's copy of them: words-0 at 2");
         kafka.say("c").await;
         assert_eq!(kafka.counts(4).await, "a1 a2 b1 c1", "{reset}");
     }
@@ -67,22 +67,22 @@ async fn without_the_groups_offsets_each_record_still_counts_once() {
 
 #[tokio::test]
 async fn without_the_groups_offsets_a_program_without_state_starts_over_and_says_so() {
-    let kafka = with_output(1).await;
-    let app = running(kafka.streams(copy)).await;
+    let kafka = fixture_with_output(1).await;
+    let app = start_and_wait(kafka.streams(copy)).await;
     kafka.say("a").await;
     kafka.texts("out", 1).await;
     app.stop().await.expect("stopped");
     delete_group(&kafka).await;
     kafka.say("b").await;
-    let app = running(kafka.streams(copy)).await;
-    assert_says(&warnings(&app), "resuming from words-0 at 0. This process had committed words-0 at 1");
+    let app = start_and_wait(kafka.streams(copy)).await;
+    assert_contains(&warnings(&app), "resuming from words-0 at 0. This process had committed words-0 at 1");
     assert_eq!(kafka.texts("out", 3).await, ["a", "a", "b"]);
 }
 
 #[tokio::test]
 async fn an_application_whose_internal_topics_are_gone_too_starts_over() {
     let kafka = Fixture::new(1).await;
-    let app = running(kafka.streams(word_count)).await;
+    let app = start_and_wait(kafka.streams(word_count)).await;
     kafka.say("a").await;
     kafka.counts(1).await;
     app.stop().await.expect("stopped");
@@ -90,50 +90,50 @@ async fn an_application_whose_internal_topics_are_gone_too_starts_over() {
     for topic in [CHANGELOG, "app-counts-repartition"] {
         kafka.delete(topic).await;
     }
-    let _app = running(kafka.streams(word_count)).await;
+    let _app = start_and_wait(kafka.streams(word_count)).await;
     assert_eq!(kafka.counts(2).await, "a1 a1");
 }
 
 #[tokio::test]
 async fn a_program_that_gets_its_first_store_starts_over_when_its_group_is_deleted() {
-    let kafka = with_output(1).await;
-    let app = running(kafka.streams(copy)).await;
+    let kafka = fixture_with_output(1).await;
+    let app = start_and_wait(kafka.streams(copy)).await;
     kafka.say("a").await;
     kafka.texts("out", 1).await;
     app.stop().await.expect("stopped");
     delete_group(&kafka).await;
     kafka.say("b").await;
-    let _app = running(kafka.streams(word_count)).await;
+    let _app = start_and_wait(kafka.streams(word_count)).await;
     assert_eq!(kafka.counts(2).await, "a1 b1");
 }
 
 #[tokio::test]
 async fn a_task_that_has_state_and_finds_its_offsets_nowhere_says_so() {
     let kafka = Fixture::new(1).await;
-    let app = running(kafka.streams(count_by_key)).await;
+    let app = start_and_wait(kafka.streams(count_by_key)).await;
     kafka.say("a").await;
     kafka.counts(1).await;
     assert_eq!(warnings(&app), "");
     app.stop().await.expect("stopped");
     delete_group(&kafka).await;
     kafka.streams(count_by_key).clean_up().expect("deleted");
-    assert_says(&warnings(&running(kafka.streams(count_by_key)).await), "has state but no committed offset");
+    assert_contains(&warnings(&start_and_wait(kafka.streams(count_by_key)).await), "has state but no committed offset");
 }
 
 #[tokio::test]
 async fn latest_skips_nothing_of_a_partition_that_was_added_while_the_application_was_down() {
     for guarantee in GUARANTEES {
-        let kafka = with_output(1).await;
-        let streams = || latest(&kafka, copy).property("processing.guarantee", guarantee);
+        let kafka = fixture_with_output(1).await;
+        let streams = || streams_from_latest(&kafka, copy).property("processing.guarantee", guarantee);
         kafka.say("old").await;
-        let app = running(streams()).await;
+        let app = start_and_wait(streams()).await;
         await_offsets(&kafka, 1).await;
         app.stop().await.expect("stopped");
         streams().clean_up().expect("deleted");
         grow(&kafka, "words").await;
-        say_in(&kafka, 1, "new").await;
-        let _app = running(streams()).await;
-        say_in(&kafka, 1, "newer").await;
+        send_to_partition(&kafka, 1, "new").await;
+        let _app = start_and_wait(streams()).await;
+        send_to_partition(&kafka, 1, "newer").await;
         await_offsets(&kafka, 2).await;
         assert_eq!(kafka.texts("out", 2).await, ["new", "newer"], "{guarantee}");
     }
@@ -145,48 +145,48 @@ async fn the_copy_of_the_offsets_also_tells_which_partitions_were_added() {
         app.stream(Topic::<String, String>::new("known")).group_by_key().count("seen");
         copy(app);
     }
-    let kafka = with_output(1).await;
+    let kafka = fixture_with_output(1).await;
     kafka.create("known", 1, &[]).await;
-    let app = running(latest(&kafka, copy_with_store)).await;
+    let app = start_and_wait(streams_from_latest(&kafka, copy_with_store)).await;
     wait_until_async("the first offset", async || kafka.committed().await.contains_key(&TopicPartition::new("words", 0))).await;
     app.stop().await.expect("stopped");
     delete_group(&kafka).await;
     grow(&kafka, "words").await;
-    say_in(&kafka, 1, "new").await;
-    let _app = running(latest(&kafka, copy_with_store)).await;
-    say_in(&kafka, 1, "newer").await;
+    send_to_partition(&kafka, 1, "new").await;
+    let _app = start_and_wait(streams_from_latest(&kafka, copy_with_store)).await;
+    send_to_partition(&kafka, 1, "newer").await;
     assert_eq!(kafka.texts("out", 2).await, ["new", "newer"]);
 }
 
 #[tokio::test]
 async fn latest_skips_nothing_of_an_input_that_was_created_again_while_the_application_was_down() {
-    let kafka = with_output(1).await;
-    let app = running(latest(&kafka, copy)).await;
+    let kafka = fixture_with_output(1).await;
+    let app = start_and_wait(streams_from_latest(&kafka, copy)).await;
     await_offsets(&kafka, 1).await;
     app.stop().await.expect("stopped");
     kafka.delete("words").await;
     wait_until_async("the end of the offsets", async || kafka.committed().await.is_empty()).await;
     kafka.create("words", 1, &[]).await;
     kafka.say("new").await;
-    let _app = running(latest(&kafka, copy)).await;
+    let _app = start_and_wait(streams_from_latest(&kafka, copy)).await;
     assert_eq!(kafka.texts("out", 1).await, ["new"]);
 }
 
 #[tokio::test]
 async fn a_partition_behind_the_offsets_of_another_program_counts_as_added() {
-    let kafka = with_output(2).await;
+    let kafka = fixture_with_output(2).await;
     let offsets = [(TopicPartition::new("words", 0), 0.into())].into();
     kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
-    say_in(&kafka, 1, "new").await;
-    let _app = running(latest(&kafka, copy)).await;
+    send_to_partition(&kafka, 1, "new").await;
+    let _app = start_and_wait(streams_from_latest(&kafka, copy)).await;
     assert_eq!(kafka.texts("out", 1).await, ["new"]);
 }
 
 #[tokio::test]
 async fn latest_still_holds_for_a_partition_whose_task_starts_after_the_others() {
-    let kafka = with_output(2).await;
-    say_in(&kafka, 1, "old").await;
-    let app = running(latest(&kafka, copy)).await;
+    let kafka = fixture_with_output(2).await;
+    send_to_partition(&kafka, 1, "old").await;
+    let app = start_and_wait(streams_from_latest(&kafka, copy)).await;
     await_offsets(&kafka, 2).await;
     app.stop().await.expect("stopped");
     // This is what the second process of a first start finds.
@@ -196,19 +196,19 @@ async fn latest_still_holds_for_a_partition_whose_task_starts_after_the_others()
     kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
     kafka.streams(copy).clean_up().expect("deleted");
 
-    let _app = running(latest(&kafka, copy)).await;
-    say_in(&kafka, 1, "new").await;
+    let _app = start_and_wait(streams_from_latest(&kafka, copy)).await;
+    send_to_partition(&kafka, 1, "new").await;
     assert_eq!(kafka.texts("out", 1).await, ["new"]);
 }
 
 #[tokio::test]
 async fn latest_skips_nothing_of_a_topic_that_is_created_while_the_application_runs() {
-    let kafka = with_output(1).await;
+    let kafka = fixture_with_output(1).await;
     kafka.create("in-1", 1, &[]).await;
     kafka.send_words_to("in-1", "old").await;
-    let streams = latest(&kafka, |app| app.stream(Topic::<(), String>::pattern("in-.*")).to(Topic::new("out")));
+    let streams = streams_from_latest(&kafka, |app| app.stream(Topic::<(), String>::pattern("in-.*")).to(Topic::new("out")));
     // The application looks so seldom that the record is there before it.
-    let _app = running(streams.property("metadata.max.age.ms", 2000)).await;
+    let _app = start_and_wait(streams.property("metadata.max.age.ms", 2000)).await;
     kafka.create("in-2", 1, &[]).await;
     kafka.send_words_to("in-2", "new").await;
     assert_eq!(kafka.texts("out", 1).await, ["new"]);
@@ -221,9 +221,9 @@ async fn latest_skips_nothing_of_a_topic_that_is_created_while_the_application_r
 
 #[tokio::test]
 async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_open() {
-    let kafka = with_output(1).await;
+    let kafka = fixture_with_output(1).await;
     kafka.create("more", 1, &[]).await;
-    let app = running(kafka.streams(copy)).await;
+    let app = start_and_wait(kafka.streams(copy)).await;
     kafka.send_words_at(&app, &[("old", 1)]).await;
     app.stop().await.expect("stopped");
     wait_until_async("the offset", async || kafka.committed().await.values().any(|committed| committed.offset == 1)).await;
@@ -249,7 +249,7 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
         tokio::time::sleep(Duration::from_secs(1)).await;
         slow.commit_transaction().await.expect("committed");
     };
-    let (_app, ()) = tokio::join!(running(kafka.streams(copy_both)), commit_late);
+    let (_app, ()) = tokio::join!(start_and_wait(kafka.streams(copy_both)), commit_late);
     kafka.say("new").await;
     assert_eq!(kafka.texts("out", 2).await, ["old", "new"]);
 }

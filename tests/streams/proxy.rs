@@ -11,7 +11,7 @@ use test_support::ports::free_address;
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::fixture::QUICK;
+use crate::fixture::FAST_REBALANCE;
 
 /// How late the response to a commit of offsets is.
 const DELAY: Duration = Duration::from_millis(1100);
@@ -57,10 +57,10 @@ pub(crate) fn broker_behind_proxy(loses: Arc<Mutex<Fault>>) -> TemporaryBroker {
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let loses = Arc::clone(&loses);
-            tokio::spawn(async move { pass_on(client, TcpStream::connect(target).await?, &loses).await });
+            tokio::spawn(async move { forward_traffic(client, TcpStream::connect(target).await?, &loses).await });
         }
     });
-    TemporaryBroker::start_with(&[&QUICK[..], &[("listeners", &listeners), ("advertised.listeners", &announced)]].concat())
+    TemporaryBroker::start_with(&[&FAST_REBALANCE[..], &[("listeners", &listeners), ("advertised.listeners", &announced)]].concat())
         .expect("a broker")
 }
 
@@ -71,7 +71,7 @@ async fn frame(from: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Fault>) -> io::Result<()> {
+async fn forward_traffic(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Fault>) -> io::Result<()> {
     client.set_nodelay(true)?;
     loop {
         let request = frame(&mut client).await?;
@@ -90,7 +90,7 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Fau
         }
         broker.write_all(&request).await?;
         let mut response = frame(&mut broker).await?;
-        if lost == Fault::Responses || key == STREAMS_GROUP_HEARTBEAT && loses_heartbeat(&request, &mut response, version, loses) {
+        if lost == Fault::Responses || key == STREAMS_GROUP_HEARTBEAT && should_drop_heartbeat(&request, &mut response, version, loses) {
             return Ok(());
         }
         let is_late = match (key, &mut *loses.lock().expect("a lock")) {
@@ -108,7 +108,7 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Fau
 }
 
 /// Returns whether to drop a heartbeat response. Otherwise strips the parts to be lost.
-fn loses_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: &Mutex<Fault>) -> bool {
+fn should_drop_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: &Mutex<Fault>) -> bool {
     let mut body = StreamsGroupHeartbeatResponse::from_bytes(response[HEADER_BYTES..].to_vec().into(), version).expect("a response");
     let is_joining = request.windows(JOIN_TAG.len()).any(|bytes| bytes == JOIN_TAG);
     let mut loses = loses.lock().expect("a lock");

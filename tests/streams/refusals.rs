@@ -7,7 +7,7 @@ use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, Fixture, TEXTS, WORDS, assert_says, failure, running, word_count};
+use crate::fixture::{CHANGELOG, Fixture, TEXTS, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
 
 const GUARANTEES: [&str; 2] = ["exactly_once_v2", "at_least_once"];
 const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
@@ -18,7 +18,7 @@ fn now_ms() -> i64 {
 }
 
 /// Writes words with their timestamps. The word `keyless` has no key, and each other is its own.
-async fn say(kafka: &Fixture, words: &[(&str, i64)]) {
+async fn send_timestamped(kafka: &Fixture, words: &[(&str, i64)]) {
     let records = words.iter().map(|(word, time)| {
         let value = Some(word.as_bytes());
         ProducerRecord { topic: "words", key: value.filter(|_| *word != "keyless"), value, timestamp: Some(*time), ..Default::default() }
@@ -27,7 +27,7 @@ async fn say(kafka: &Fixture, words: &[(&str, i64)]) {
 }
 
 /// Starts a broker whose topic `words` accepts any timestamp.
-async fn with_free_input() -> Fixture {
+async fn fixture_with_any_timestamp() -> Fixture {
     let kafka = Fixture::new(1).await;
     kafka.configure("words", MAX_AHEAD, &i64::MAX.to_string()).await;
     kafka
@@ -44,30 +44,30 @@ fn copy(app: &Topology) {
 
 #[tokio::test]
 async fn internal_topics_accept_any_timestamp() {
-    let kafka = with_free_input().await;
+    let kafka = fixture_with_any_timestamp().await;
     kafka.configure("counts", MAX_AHEAD, &i64::MAX.to_string()).await;
-    say(&kafka, &[("a", now_ms()), ("b", now_ms() + DAY_MS), ("a", now_ms())]).await;
-    let _app = running(kafka.streams(word_count)).await;
+    send_timestamped(&kafka, &[("a", now_ms()), ("b", now_ms() + DAY_MS), ("a", now_ms())]).await;
+    let _app = start_and_wait(kafka.streams(word_count)).await;
     assert_eq!(kafka.counts(3).await, "a1 a2 b1");
 
     // The limit may come back, as it does with a topic that is created again.
-    let kafka = with_free_input().await;
-    let app = running(kafka.streams(|app| drop(app.stream(TEXTS).group_by_key().count("counts")))).await;
+    let kafka = fixture_with_any_timestamp().await;
+    let app = start_and_wait(kafka.streams(|app| drop(app.stream(TEXTS).group_by_key().count("counts")))).await;
     kafka.say("a").await;
     await_commit(&app, 1).await;
     kafka.configure(CHANGELOG, MAX_AHEAD, "1000").await;
-    say(&kafka, &[("b", now_ms() + DAY_MS)]).await;
+    send_timestamped(&kafka, &[("b", now_ms() + DAY_MS)]).await;
     await_commit(&app, 2).await;
     assert_eq!(kafka.read(CHANGELOG, 2).await.len(), 2);
 }
 
 #[tokio::test]
 async fn a_changelog_that_must_keep_its_limit_loses_no_record() {
-    let kafka = with_free_input().await;
-    say(&kafka, &[("a", now_ms() + DAY_MS)]).await;
+    let kafka = fixture_with_any_timestamp().await;
+    send_timestamped(&kafka, &[("a", now_ms() + DAY_MS)]).await;
     let streams = kafka.streams(|app| drop(app.stream(TEXTS).group_by_key().count("counts")));
     let streams = streams.property(format!("topic.{MAX_AHEAD}"), 60_000).property("production.exception.handler", "resume");
-    assert_says(&failure(streams).await, "cannot write to app-counts-changelog for the record at offset 0 of words-0");
+    assert_contains(&run_until_error(streams).await, "cannot write to app-counts-changelog for the record at offset 0 of words-0");
 }
 
 #[tokio::test]
@@ -80,17 +80,17 @@ async fn each_topic_limit_reports_the_source_record_to_the_error_handler() {
         (("max.message.bytes", "1000"), (large.as_str(), now_ms())),
     ];
     for (guarantee, (config, odd)) in GUARANTEES.into_iter().flat_map(|guarantee| cases.map(|case| (guarantee, case))) {
-        let kafka = with_free_input().await;
+        let kafka = fixture_with_any_timestamp().await;
         kafka.create("out", 1, &[config]).await;
         kafka.create("dead", 1, &[]).await;
-        say(&kafka, &[odd, ("a", now_ms()), odd, ("b", now_ms())]).await;
+        send_timestamped(&kafka, &[odd, ("a", now_ms()), odd, ("b", now_ms())]).await;
         let streams = || kafka.streams(copy).property("processing.guarantee", guarantee);
-        let error = failure(streams()).await;
-        assert_says(&error, "cannot write the result of the record at offset 0 of words-0");
-        assert_says(&error, config.0);
+        let error = run_until_error(streams()).await;
+        assert_contains(&error, "cannot write the result of the record at offset 0 of words-0");
+        assert_contains(&error, config.0);
 
         let skipping = streams().property("production.exception.handler", "resume");
-        let app = running(skipping.property("errors.dead.letter.queue.topic.name", "dead")).await;
+        let app = start_and_wait(skipping.property("errors.dead.letter.queue.topic.name", "dead")).await;
         await_commit(&app, 4).await;
         assert_eq!(kafka.texts("out", 2).await, ["a", "b"], "{guarantee} {config:?}");
         assert_eq!(kafka.texts("dead", 2).await, [odd.0, odd.0]);
@@ -111,13 +111,13 @@ async fn a_broker_side_rejection_loses_no_other_record() {
         };
         let streams = kafka.streams(unique).property("processing.guarantee", guarantee).property("batch.size", 2000);
         let streams = streams.property("production.exception.handler", "resume").property("errors.dead.letter.queue.topic.name", "dead");
-        let app = running(streams).await;
+        let app = start_and_wait(streams).await;
         kafka.say("0").await;
         await_commit(&app, 1).await;
         // The application has read the topic's configs by now.
         kafka.configure("out", "cleanup.policy", "compact").await;
         let words = Vec::from_iter((1..=2000).map(|at| if at % 10 == 3 { "keyless".to_owned() } else { at.to_string() }));
-        say(&kafka, &Vec::from_iter(words.iter().map(|word| (word.as_str(), now_ms())))).await;
+        send_timestamped(&kafka, &Vec::from_iter(words.iter().map(|word| (word.as_str(), now_ms())))).await;
         await_commit(&app, 2001).await;
 
         assert_eq!(app.counters().unwritten, 200, "{guarantee}");
@@ -144,12 +144,12 @@ async fn a_failing_dynamic_output_topic_does_not_affect_the_others() {
         };
         let streams = kafka.streams(route).property("processing.guarantee", guarantee);
         let streams = streams.property("production.exception.handler", "resume").property("errors.dead.letter.queue.topic.name", "dead");
-        let app = running(streams).await;
+        let app = start_and_wait(streams).await;
         kafka.say("0 1 2").await;
         await_commit(&app, 3).await;
 
         kafka.configure("out-1", "cleanup.policy", "compact").await;
-        say(&kafka, &["4", "5", "keyless", "3", "7", "8", "9"].map(|word| (word, now_ms()))).await;
+        send_timestamped(&kafka, &["4", "5", "keyless", "3", "7", "8", "9"].map(|word| (word, now_ms()))).await;
         await_commit(&app, 10).await;
         assert_eq!(kafka.texts("out-0", 3).await, ["0", "4", "8"], "{guarantee}");
         let (mut compacted, mut dead) = (kafka.texts("out-1", 3).await, kafka.texts("dead", 3).await);
@@ -173,7 +173,7 @@ async fn the_broker_judges_the_size_of_compressed_results() {
         kafka.say("1 5000 900000 2 900000 900000 3").await;
         let long = |app: &Topology| app.stream(WORDS).map(|size| "x".repeat(size.parse().unwrap_or(0))).to(Topic::new("out"));
         let streams = kafka.streams(long).property("processing.guarantee", guarantee).property("compression.type", "lz4");
-        let app = running(streams.on_error(Stage::Production, |failure| match (failure.record.topic(), failure.record.offset()) {
+        let app = start_and_wait(streams.on_error(Stage::Production, |failure| match (failure.record.topic(), failure.record.offset()) {
             ("words", 2 | 4 | 5) => Response::Resume,
             _ => Response::Fail,
         }))

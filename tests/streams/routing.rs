@@ -3,7 +3,7 @@
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{COUNTS, Fixture, TEXTS, assert_says, error_of, running};
+use crate::fixture::{COUNTS, Fixture, TEXTS, assert_contains, wait_for_error, start_and_wait};
 
 fn count_matching(app: &Topology) {
     app.stream(Topic::<String, String>::pattern("in-.*|app-.*")).group_by_key().count("counts").to(COUNTS);
@@ -19,7 +19,7 @@ async fn a_pattern_follows_topics_that_come_and_go_and_counts_each_record_once()
     assert_eq!(kafka.counts(2).await, "a1 b1");
 
     // This process learns of a change later than the first, which has to wait for it.
-    let second = running(streams(2000)).await;
+    let second = start_and_wait(streams(2000)).await;
     kafka.create("in-wider", 5, &[]).await;
     kafka.send_words_to("in-wider", "a b c").await;
     assert_eq!(kafka.counts(5).await, "a1 a2 b1 b2 c1");
@@ -39,30 +39,30 @@ async fn without_a_group_a_pattern_takes_new_topics_as_it_runs() {
     kafka.send_words_to("in-1", "a").await;
     // A member looks for new partitions as often as it purges.
     let streams = kafka.streams(count_matching).without_group().property("repartition.purge.interval.ms", 50);
-    let app = running(streams.property("metadata.max.age.ms", 200)).await;
+    let app = start_and_wait(streams.property("metadata.max.age.ms", 200)).await;
     assert_eq!(kafka.counts(1).await, "a1");
     kafka.create("in-2", 3, &[]).await;
     kafka.send_words_to("in-2", "a b c d").await;
     assert_eq!(kafka.counts(5).await, "a1 a2 b1 c1 d1");
     kafka.delete("in-1").await;
-    assert_says(&error_of(&app).await, "in-1");
+    assert_contains(&wait_for_error(&app).await, "in-1");
 }
 
 #[tokio::test]
-async fn a_chosen_topic_that_is_missing_is_not_created_and_goes_to_the_handler() {
+async fn a_missing_dynamic_topic_is_not_created_and_calls_the_error_handler() {
     let kafka = Fixture::new(1).await;
     for topic in ["out-a", "out-b", "rejected"] {
         kafka.create(topic, 2, &[]).await;
     }
     let streams = || kafka.streams(|app| app.stream(TEXTS).route(|word| Topic::named(format!("out-{word}"))));
-    let app = running(streams()).await;
+    let app = start_and_wait(streams()).await;
     kafka.say("a b a").await;
     assert_eq!((kafka.texts("out-a", 2).await.concat(), kafka.texts("out-b", 1).await.concat()), ("aa".into(), "b".into()));
     kafka.say("c b").await;
-    assert_says(&error_of(&app).await, "the topic out-c, which does not exist");
+    assert_contains(&wait_for_error(&app).await, "the topic out-c, which does not exist");
 
     let skipping = streams().property("production.exception.handler", "resume");
-    let _app = running(skipping.property("errors.dead.letter.queue.topic.name", "rejected")).await;
+    let _app = start_and_wait(skipping.property("errors.dead.letter.queue.topic.name", "rejected")).await;
     assert_eq!((kafka.texts("rejected", 1).await.concat(), kafka.texts("out-b", 2).await.concat()), ("c".into(), "bb".into()));
     assert!(!kafka.topics().await.contains(&"out-c".to_owned()));
 }
@@ -71,7 +71,7 @@ async fn a_chosen_topic_that_is_missing_is_not_created_and_goes_to_the_handler()
 async fn a_query_by_key_finds_the_partition_that_a_partitioner_has_chosen() {
     let kafka = Fixture::new(4).await;
     let by_length = Partitioner::new(|word: &String| word.len() as u32);
-    let app = running(kafka.streams(|app| {
+    let app = start_and_wait(kafka.streams(|app| {
         let words = app.stream(TEXTS).repartition_by("placed", &by_length, Some(3));
         words.group_by_key().count("counts").to(COUNTS.partitioner(&by_length));
     }))
@@ -93,7 +93,7 @@ async fn a_pattern_does_not_read_the_internal_topics_of_an_earlier_version() {
     for topic in ["app-in", "app-renamed-changelog", "app-renamed-repartition"] {
         kafka.create(topic, 1, &[]).await;
     }
-    let app = running(kafka.streams(count_matching)).await;
+    let app = start_and_wait(kafka.streams(count_matching)).await;
     let inputs = Vec::from_iter(app.tasks().into_iter().flat_map(|task| task.inputs).map(|input| input.topic));
     assert_eq!(inputs, ["app-in", "app-counts-repartition"]);
 }

@@ -8,7 +8,7 @@ use test_support::wait::wait_until_async;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::fixture::{Fixture, assert_says, failure, running};
+use crate::fixture::{Fixture, assert_contains, run_until_error, start_and_wait};
 use crate::group::count_by_key;
 use crate::proxy::{Fault, broker_behind_proxy};
 
@@ -25,7 +25,7 @@ async fn get(address: &str, path: &str) -> String {
 #[tokio::test]
 async fn metrics_and_probes_are_served_until_the_application_ends() {
     let (kafka, address) = (Fixture::new(1).await, free_address().to_string());
-    let app = running(kafka.streams(count_by_key).metrics_listener(&address)).await;
+    let app = start_and_wait(kafka.streams(count_by_key).metrics_listener(&address)).await;
     kafka.say("a a").await;
     wait_until_async("the commit", async || app.counters().processed == 2).await;
     for probe in ["/health", "/serving", "/ready"] {
@@ -40,28 +40,28 @@ async fn metrics_and_probes_are_served_until_the_application_ends() {
         r#"ottla_streams_lag{application="app",role="restoring"} 0.0"#,
         r#"ottla_streams_last_commit_timestamp_seconds{application="app"} "#,
     ] {
-        assert_says(&metrics, sample);
+        assert_contains(&metrics, sample);
     }
     let manual = include_str!("../../docs/rust/streams-running.md");
     for name in metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ottla_streams_")?.split(' ').next()) {
         assert!(manual.contains(&format!("`{name}")), "the manual lacks {name}");
     }
 
-    assert_says(&failure(kafka.streams(count_by_key).metrics_listener(&address)).await, "cannot serve metrics at");
-    assert_says(&failure(kafka.streams(count_by_key).metrics_listener("9404")).await, "must be HOST:PORT");
+    assert_contains(&run_until_error(kafka.streams(count_by_key).metrics_listener(&address)).await, "cannot serve metrics at");
+    assert_contains(&run_until_error(kafka.streams(count_by_key).metrics_listener("9404")).await, "must be HOST:PORT");
     app.stop().await.expect("stopped");
-    running(kafka.streams(count_by_key).metrics_listener(&address)).await;
+    start_and_wait(kafka.streams(count_by_key).metrics_listener(&address)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_that_hangs_is_a_stall_with_a_lag() {
     let (loses, address) = (Arc::new(Mutex::new(Fault::Nothing)), free_address().to_string());
-    let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
-    let app = running(kafka.streams(count_by_key).property("max.block.ms", 600_000).metrics_listener(&address)).await;
+    let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 1).await;
+    let app = start_and_wait(kafka.streams(count_by_key).property("max.block.ms", 600_000).metrics_listener(&address)).await;
     *loses.lock().expect("a lock") = Fault::Responses;
     kafka.say("a a").await;
     wait_until_async("the stall", async || app.state() == StreamsState::Stalled && app.lag() == 2).await;
-    assert_says(&get(&address, "/ready").await, "503 a commit has been waiting");
+    assert_contains(&get(&address, "/ready").await, "503 a commit has been waiting");
     assert_eq!(get(&address, "/health").await, "200 ok");
     *loses.lock().expect("a lock") = Fault::Nothing;
     wait_until_async("the stall's end", async || app.state() == StreamsState::Running && app.lag() == 0).await;
@@ -72,7 +72,7 @@ async fn a_deleted_output_does_not_wait_for_the_timeouts_of_the_producer() {
     for guarantee in ["exactly_once_v2", "at_least_once"] {
         let kafka = Fixture::new(1).await;
         let streams = kafka.streams(count_by_key).property("processing.guarantee", guarantee);
-        let app = running(streams.property("max.block.ms", 600_000).property("delivery.timeout.ms", 600_000)).await;
+        let app = start_and_wait(streams.property("max.block.ms", 600_000).property("delivery.timeout.ms", 600_000)).await;
         kafka.send_words_at(&app, &[("a", 1)]).await;
         kafka.delete("counts").await;
         kafka.send_words_at(&app, &[("a", 2)]).await;

@@ -11,7 +11,7 @@ use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPar
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_says, error_of, failure, running};
+use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_contains, wait_for_error, run_until_error, start_and_wait};
 use crate::group::count_by_key;
 
 pub(crate) async fn grow(kafka: &Fixture, topic: &str) {
@@ -39,17 +39,17 @@ fn gated_copy() -> (impl FnOnce(&Topology), Arc<AtomicBool>, Arc<AtomicBool>) {
 #[tokio::test]
 async fn a_missing_input_stops_the_application_with_its_name_in_the_error() {
     let kafka = Fixture::new(1).await;
-    let app = running(kafka.streams(count_by_key)).await;
+    let app = start_and_wait(kafka.streams(count_by_key)).await;
     kafka.delete("words").await;
-    assert_says(&error_of(&app).await, "words");
-    assert_says(&failure(kafka.streams(count_by_key)).await, "Create them");
+    assert_contains(&wait_for_error(&app).await, "words");
+    assert_contains(&run_until_error(kafka.streams(count_by_key)).await, "Create them");
 }
 
 #[tokio::test]
 async fn a_recreated_input_is_read_from_its_start() {
     let kafka = Fixture::new(1).await;
     // The application waits for a missing topic for two heartbeats.
-    let _app = running(kafka.streams(count_by_key).property("group.streams.heartbeat.interval.ms", 5000)).await;
+    let _app = start_and_wait(kafka.streams(count_by_key).property("group.streams.heartbeat.interval.ms", 5000)).await;
     kafka.say("a a").await;
     kafka.counts(2).await;
     kafka.delete("words").await;
@@ -59,12 +59,12 @@ async fn a_recreated_input_is_read_from_its_start() {
 }
 
 #[tokio::test]
-async fn an_offset_that_is_committed_after_its_topic_was_made_again_skips_nothing_there() {
+async fn a_late_commit_skips_no_record_of_a_recreated_topic() {
     let kafka = Fixture::new(1).await;
     kafka.create("out", 1, &[]).await;
     let (copy, entered, gate) = gated_copy();
     gate.store(true, Ordering::SeqCst);
-    let app = running(kafka.streams(copy).property("group.streams.heartbeat.interval.ms", 5000)).await;
+    let app = start_and_wait(kafka.streams(copy).property("group.streams.heartbeat.interval.ms", 5000)).await;
     kafka.send_words_at(&app, &[("old", 1)]).await;
     // The group lists its first offset only once the marker of the transaction has reached it.
     wait_until_async("the offset", async || !kafka.committed().await.is_empty()).await;
@@ -92,7 +92,7 @@ async fn an_offset_that_is_committed_after_its_topic_was_made_again_skips_nothin
 #[tokio::test]
 async fn a_store_whose_changelog_is_deleted_starts_empty_here_as_it_would_elsewhere() {
     let kafka = Fixture::new(1).await;
-    let app = running(kafka.streams(count_by_key)).await;
+    let app = start_and_wait(kafka.streams(count_by_key)).await;
     kafka.say("a").await;
     kafka.counts(1).await;
     let count = || app.store::<String, i64>("counts").and_then(|rows| rows.get(&"a".into()));
@@ -108,13 +108,13 @@ async fn a_store_whose_changelog_is_deleted_starts_empty_here_as_it_would_elsewh
 async fn a_grown_input_gets_more_tasks_unless_state_is_partitioned_by_it() {
     let kafka = Fixture::new(1).await;
     kafka.create("out", 1, &[]).await;
-    let counts = running(kafka.streams(count_by_key)).await;
+    let counts = start_and_wait(kafka.streams(count_by_key)).await;
     let copy = Streams::new("copy", |app| app.stream(WORDS).to(Topic::new("out")));
-    let _copy = running(copy.bootstrap(kafka.broker.address()).property("state.dir", kafka.state.path().display())).await;
+    let _copy = start_and_wait(copy.bootstrap(kafka.broker.address()).property("state.dir", kafka.state.path().display())).await;
     grow(&kafka, "words").await;
     kafka.send([ProducerRecord { topic: "words", partition: Some(1), value: Some(b"new"), ..Default::default() }]).await;
     assert_eq!(kafka.texts("out", 1).await, ["new"]);
-    assert_says(&error_of(&counts).await, "If an input topic has grown");
+    assert_contains(&wait_for_error(&counts).await, "If an input topic has grown");
 }
 
 #[tokio::test]
@@ -124,7 +124,7 @@ async fn latest_skips_nothing_of_a_partition_that_is_added_while_the_application
     kafka.say("old").await;
     // The closure holds the thread, so that the record is written before its task is opened.
     let (copy, entered, gate) = gated_copy();
-    let _app = running(kafka.streams(copy).property("auto.offset.reset", "latest")).await;
+    let _app = start_and_wait(kafka.streams(copy).property("auto.offset.reset", "latest")).await;
     kafka.say("first").await;
     wait_until_async("the closure", async || entered.load(Ordering::SeqCst)).await;
     grow(&kafka, "words").await;
@@ -138,7 +138,7 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
     let kafka = Fixture::new(1).await;
     kafka.say("old").await;
     // The place where `latest` started is committed before any record comes.
-    let app = running(kafka.streams(count_by_key).property("auto.offset.reset", "latest")).await;
+    let app = start_and_wait(kafka.streams(count_by_key).property("auto.offset.reset", "latest")).await;
     let committed =
         async || kafka.admin.list_group_offsets("app", None, true).await.expect("listed").into_values().flatten().flatten().next();
     wait_until_async("the commit", async || committed().await.is_some_and(|it| it.offset == 1)).await;
@@ -146,9 +146,9 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
 
     kafka.say("gone kept").await;
     kafka.admin.delete_records(&BTreeMap::from([(TopicPartition::new("words", 0), 2)])).await;
-    let error = failure(kafka.streams(count_by_key).property("auto.offset.reset", "none")).await;
-    assert_says(&error, "the committed offset 1 of words-0 is outside its offsets 2 to 3");
-    let _app = running(kafka.streams(count_by_key)).await;
+    let error = run_until_error(kafka.streams(count_by_key).property("auto.offset.reset", "none")).await;
+    assert_contains(&error, "the committed offset 1 of words-0 is outside its offsets 2 to 3");
+    let _app = start_and_wait(kafka.streams(count_by_key)).await;
     assert_eq!(kafka.counts(1).await, "kept1");
 }
 
@@ -157,7 +157,7 @@ async fn an_input_whose_log_was_truncated_goes_on_where_it_was_cut() {
     for guarantee in ["exactly_once_v2", "at_least_once"] {
         let kafka = Fixture::new(1).await;
         let streams = || kafka.streams(count_by_key).property("processing.guarantee", guarantee);
-        let app = running(streams()).await;
+        let app = start_and_wait(streams()).await;
         kafka.send_words_at(&app, &[("a", 1), ("a", 2)]).await;
         app.stop().await.expect("stopped");
         // As if three more records of that leader had been processed, and then lost.
@@ -165,9 +165,9 @@ async fn an_input_whose_log_was_truncated_goes_on_where_it_was_cut() {
         offsets.values_mut().for_each(|committed| committed.offset += 3);
         kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
 
-        let error = failure(streams().property("auto.offset.reset", "none")).await;
-        assert_says(&error, "the log of words-0 was truncated to 2, below the committed offset 5");
-        let _app = running(streams()).await;
+        let error = run_until_error(streams().property("auto.offset.reset", "none")).await;
+        assert_contains(&error, "the log of words-0 was truncated to 2, below the committed offset 5");
+        let _app = start_and_wait(streams()).await;
         kafka.say("b").await;
         assert_eq!(kafka.counts(3).await, "a1 a2 b1", "{guarantee}");
     }

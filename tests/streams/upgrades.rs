@@ -9,13 +9,13 @@ use ottla::streams::StreamsState;
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, WORDS, assert_says, failure, running, word_count};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
 use crate::group::count_by_key;
 
 const REPARTITION: &str = "app-counts-repartition";
 
 /// Returns the error of an application that must fail to start.
-async fn refusal(streams: Streams) -> String {
+async fn startup_error(streams: Streams) -> String {
     streams.start().await.expect("started").running().await.expect_err("a refusal").to_string()
 }
 
@@ -25,7 +25,7 @@ async fn changelog_retention_grows_with_the_window_and_never_shrinks() {
     let kafka = Fixture::new(1).await;
     for (grace, kept) in [(0, 2), (9, 11), (1, 11)] {
         let windows = Tumbling::of(1.day()).grace(grace.days());
-        let app = running(kafka.streams(|app| drop(app.stream(WORDS).group_by(String::clone).window(windows).count("counts")))).await;
+        let app = start_and_wait(kafka.streams(|app| drop(app.stream(WORDS).group_by(String::clone).window(windows).count("counts")))).await;
         app.stop().await.expect("stopped");
         let wanted = (kept * DAY_MS).to_string();
         wait_until_async("the retention", async || kafka.config(CHANGELOG, "retention.ms").await == wanted).await;
@@ -40,21 +40,21 @@ async fn a_window_that_a_longer_grace_opens_again_has_its_old_records() {
         let streams = kafka.streams(|app| drop(app.stream(TEXTS).group_by_key().window(windows).count("counts")));
         streams.property("statestore.memory.max.bytes", 1)
     };
-    let app = running(streams(0)).await;
+    let app = start_and_wait(streams(0)).await;
     kafka.send_words_at(&app, &[("a", 1), ("a", 2), ("b", 100)]).await;
     app.stop().await.expect("stopped");
-    let app = running(streams(1000)).await;
+    let app = start_and_wait(streams(1000)).await;
     kafka.send_words_at(&app, &[("a", 3)]).await;
     let windows = app.store::<String, i64>("counts").expect("restored").all_windows(..).expect("windows");
     assert_eq!(windows.map(|window| window.expect("read").value).collect::<Vec<_>>(), [3, 1]);
 }
 
 #[tokio::test]
-async fn a_history_that_the_changelog_cannot_be_made_to_keep_is_refused() {
+async fn startup_fails_if_the_changelog_cannot_retain_the_store_history() {
     let kafka = Fixture::new(1).await;
     kafka.create(CHANGELOG, 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")]).await;
     let streams = kafka.streams(|app| drop(app.table_in(TEXTS, Store::named("counts").versioned(1.day()))));
-    assert_says(&refusal(streams).await, "needs min.compaction.lag.ms=172800000 instead of 0; set that with kafka-configs");
+    assert_contains(&startup_error(streams).await, "needs min.compaction.lag.ms=172800000 instead of 0; set that with kafka-configs");
 }
 
 #[tokio::test]
@@ -68,25 +68,25 @@ async fn a_changelog_that_deletes_what_its_store_needs_gets_a_warning() {
         words.window(Tumbling::of(10.millis())).count("old");
         words.window(Tumbling::of(10.millis())).count(Store::named("kept").retention(100_000.days()));
     });
-    let app = running(streams.property("repartition.purge.interval.ms", 20)).await;
+    let app = start_and_wait(streams.property("repartition.purge.interval.ms", 20)).await;
     kafka.send_words_at(&app, &[("a", 1)]).await;
     let warnings = || app.tasks().into_iter().flat_map(|task| task.warnings).collect::<Vec<_>>();
     wait_until_async("the warnings", async || warnings().len() >= 2).await;
     let [table, windows] = &warnings()[..] else { panic!("{:?}", warnings()) };
-    assert_says(table, "app-counts-changelog deletes records 604800000 ms after their timestamps. Set its cleanup.policy to compact");
-    assert_says(windows, "a restore of old may lose rows");
+    assert_contains(table, "app-counts-changelog deletes records 604800000 ms after their timestamps. Set its cleanup.policy to compact");
+    assert_contains(windows, "a restore of old may lose rows");
 }
 
 #[tokio::test]
 async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
     let kafka = Fixture::new(1).await;
-    let app = running(kafka.streams(word_count)).await;
+    let app = start_and_wait(kafka.streams(word_count)).await;
     app.stop().await.expect("stopped");
     // The group has no offset for this record's partition.
     kafka.send_words_to(REPARTITION, "a").await;
-    assert_says(&refusal(kafka.streams(count_by_key)).await, "app-counts-repartition-0 has records from offset 0 on");
+    assert_contains(&startup_error(kafka.streams(count_by_key)).await, "app-counts-repartition-0 has records from offset 0 on");
 
-    let app = running(kafka.streams(word_count)).await;
+    let app = start_and_wait(kafka.streams(word_count)).await;
     assert_eq!(kafka.counts(1).await, "a1");
     app.stop().await.expect("stopped");
     // An aborted record and a marker are lag, but nothing to process.
@@ -98,7 +98,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
     zombie.send(record).await.expect("accepted").wait().await.expect("delivered");
     zombie.abort_transaction().await.expect("aborted");
     wait_until_async("the marker", async || kafka.offset(REPARTITION, 0, OffsetSpec::Latest).await == 3).await;
-    let _app = running(kafka.streams(count_by_key)).await;
+    let _app = start_and_wait(kafka.streams(count_by_key)).await;
     kafka.say("a").await;
     assert_eq!(kafka.counts(2).await, "a1 a2");
 }
@@ -111,9 +111,9 @@ async fn records_that_a_group_without_a_topology_has_left_are_given_up_by_deleti
     kafka.send_words_to(REPARTITION, "a b").await;
     let offsets = [(TopicPartition::new(REPARTITION, 0), 1.into())].into();
     kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
-    assert_says(&refusal(kafka.streams(count_by_key)).await, "from offset 1 on");
+    assert_contains(&startup_error(kafka.streams(count_by_key)).await, "from offset 1 on");
     kafka.delete(REPARTITION).await;
-    running(kafka.streams(count_by_key)).await;
+    start_and_wait(kafka.streams(count_by_key)).await;
 }
 
 #[tokio::test]
@@ -128,12 +128,12 @@ async fn a_row_that_outgrows_its_changelog_is_named_and_higher_limits_let_it_go_
     kafka.say("big big").await;
     let larger = || streams().property("max.request.size", 2_000_000);
     for streams in [streams(), larger()] {
-        let error = failure(streams).await;
+        let error = run_until_error(streams).await;
         for words in ["the key \"big\"", CHANGELOG, "max.request.size", "topic.max.message.bytes"] {
-            assert_says(&error, words);
+            assert_contains(&error, words);
         }
     }
-    let _app = running(larger().property("topic.max.message.bytes", 2_000_000)).await;
+    let _app = start_and_wait(larger().property("topic.max.message.bytes", 2_000_000)).await;
     assert_eq!(kafka.counts(2).await, "big600000 big1200000");
 }
 
@@ -142,7 +142,7 @@ async fn the_handler_skips_exactly_the_results_that_the_topic_refuses_now() {
     let kafka = Fixture::new(1).await;
     kafka.create("small", 1, &[("max.message.bytes", "1000")]).await;
     let streams = kafka.streams(|app| app.stream(WORDS).map(|size| "x".repeat(size.parse().unwrap_or(0))).to(Topic::new("small")));
-    let app = running(streams.on_error(Stage::Production, |_| Response::Resume)).await;
+    let app = start_and_wait(streams.on_error(Stage::Production, |_| Response::Resume)).await;
     let say = async |sizes: &str, processed: u64| {
         kafka.say(sizes).await;
         wait_until_async("the commit", async || app.error().is_some() || app.counters().processed == processed).await;
@@ -156,7 +156,7 @@ async fn the_handler_skips_exactly_the_results_that_the_topic_refuses_now() {
 }
 
 #[tokio::test]
-async fn records_whose_commit_is_under_way_are_not_taken_for_unprocessed() {
+async fn records_with_an_in_flight_commit_do_not_count_as_unprocessed() {
     let kafka = Fixture::new(1).await;
     kafka.create(REPARTITION, 1, &[]).await;
     kafka.send_words_to(REPARTITION, "a b").await;

@@ -8,7 +8,7 @@ use ottla::streams::prelude::*;
 use ottla::streams::{StreamsPool, StreamsState};
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{Fixture, TEXTS, WORDS, assert_says, failure, running, word_count};
+use crate::fixture::{Fixture, TEXTS, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
 
 const OUT: Topic<(), String> = Topic::new("out");
 
@@ -17,7 +17,7 @@ async fn counts_go_on_after_a_restart_with_either_guarantee() {
     let kafka = Fixture::new(2).await;
     let streams = |guarantee| kafka.streams(word_count).property("processing.guarantee", guarantee).property("num.stream.threads", 2);
     for (round, guarantee) in ["exactly_once_v2", "at_least_once", "exactly_once_v2"].into_iter().enumerate() {
-        let app = running(streams(guarantee)).await;
+        let app = start_and_wait(streams(guarantee)).await;
         kafka.say("a d a").await;
         kafka.counts(3 * (round + 1)).await;
         app.stop().await.expect("stopped");
@@ -30,7 +30,7 @@ async fn counts_go_on_after_a_restart_with_either_guarantee() {
 #[tokio::test]
 async fn processed_records_of_a_repartition_topic_are_deleted() {
     let kafka = Fixture::new(1).await;
-    let app = running(kafka.streams(word_count).property("repartition.purge.interval.ms", 20)).await;
+    let app = start_and_wait(kafka.streams(word_count).property("repartition.purge.interval.ms", 20)).await;
     kafka.say("a b c").await;
     wait_until_async("the purge", async || kafka.offset("app-counts-repartition", 0, OffsetSpec::Earliest).await >= 3).await;
     assert_eq!(kafka.counts(3).await, "a1 b1 c1");
@@ -62,7 +62,7 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
     let merged = |app: &Topology| app.stream(WORDS).merge(&app.stream(Topic::new("other"))).merge(&app.stream(Topic::new("empty"))).to(OUT);
     // Each fetch has one batch, and a broker would hold back a fetch of the empty topic for minutes.
     let streams = kafka.streams(merged).property("max.partition.fetch.bytes", 1).property("fetch.max.wait.ms", 600_000);
-    let _app = running(streams).await;
+    let _app = start_and_wait(streams).await;
     assert_eq!(kafka.texts("out", numbers.len()).await, numbers);
 }
 
@@ -77,7 +77,7 @@ async fn a_record_does_not_overtake_a_row_that_was_written_while_the_task_was_no
         let found = app.stream(TEXTS).left_join("joined", &known, |word, row| format!("{word} {}", row.is_some()));
         found.to(Topic::new("out"));
     };
-    let app = running(kafka.streams(joined)).await;
+    let app = start_and_wait(kafka.streams(joined)).await;
     // The task takes more records at once after this.
     kafka.say(&"x ".repeat(100)).await;
     kafka.read("out", 100).await;
@@ -103,7 +103,7 @@ async fn a_global_table_is_complete_before_the_first_record_and_stays_up_to_date
         app.stream(WORDS).join_global(&known, |(), word| Some(word.clone()), |_, known| known.to_uppercase()).to(OUT);
     };
     let streams = || kafka.streams(joined).property("statestore.memory.max.bytes", 1);
-    let app = running(streams()).await;
+    let app = start_and_wait(streams()).await;
     assert_eq!(kafka.texts("out", 3).await, ["A", "B", "C"]);
     kafka.send_words_to("known", "x").await;
     wait_until_async("the new row", async || {
@@ -114,7 +114,7 @@ async fn a_global_table_is_complete_before_the_first_record_and_stays_up_to_date
 
     assert!(kafka.file("global").exists());
     kafka.say("x a").await;
-    let app = running(streams()).await;
+    let app = start_and_wait(streams()).await;
     assert_eq!(kafka.texts("out", 5).await, ["A", "B", "C", "X", "A"]);
     app.stop().await.expect("stopped");
     assert_eq!(app.counters().processed, 2, "the table came from its file");
@@ -136,7 +136,7 @@ async fn results_of_asynchronous_calls_keep_their_order_and_a_stop_waits_for_the
         app.stream(WORDS).map_async(4, call).to(OUT);
     };
     kafka.say("150 1 60").await;
-    let app = running(kafka.streams(slow)).await;
+    let app = start_and_wait(kafka.streams(slow)).await;
     for _ in 0..3 {
         has_begun.recv().await;
     }
@@ -156,7 +156,7 @@ async fn applications_in_a_pool_read_one_topic_independently() {
     };
     let mut apps = Vec::new();
     for number in 0..4 {
-        apps.push(running(copy(number)).await);
+        apps.push(start_and_wait(copy(number)).await);
     }
     kafka.say("a").await;
     kafka.read("out", 4).await;
@@ -166,7 +166,7 @@ async fn applications_in_a_pool_read_one_topic_independently() {
     let mut copies = kafka.texts("out", 7).await;
     copies.sort();
     assert_eq!(copies, ["a0", "a1", "a2", "a3", "b1", "b2", "b3"]);
-    assert_says(&failure(copy(9).property("request.timeout.ms", 1)).await, "request.timeout.ms belongs to the connections");
+    assert_contains(&run_until_error(copy(9).property("request.timeout.ms", 1)).await, "request.timeout.ms belongs to the connections");
 }
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn a_quiet_task_keeps_committing_so_that_its_offsets_do_not_expire() {
     for guarantee in ["exactly_once_v2", "at_least_once"] {
         let kafka = Fixture::new(1).await;
         let streams = kafka.streams(word_count).property("processing.guarantee", guarantee);
-        let _app = running(streams.property("max.poll.interval.ms", 500)).await;
+        let _app = start_and_wait(streams.property("max.poll.interval.ms", 500)).await;
         wait_until_async("the offsets of both tasks", async || kafka.committed().await.len() == 2).await;
         let written = async || kafka.offset("__consumer_offsets", 0, OffsetSpec::Latest).await;
         // More records than the commit in progress can still write.
@@ -190,7 +190,7 @@ async fn a_short_run_without_records_commits_its_offsets_again() {
         let streams = kafka.streams(|app| drop(app.stream(WORDS).group_by(|word| word.clone()).count("counts")));
         streams.property("processing.guarantee", "at_least_once").property("repartition.purge.interval.ms", 50)
     };
-    let app = running(streams()).await;
+    let app = start_and_wait(streams()).await;
     kafka.say("a").await;
     wait_until_async("the commit of both tasks", async || app.counters().processed == 2).await;
     app.stop().await.expect("stopped");
@@ -198,6 +198,6 @@ async fn a_short_run_without_records_commits_its_offsets_again() {
     let bare = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
     kafka.admin.alter_group_offsets("app", &bare).await.into_values().for_each(|set| set.expect("set"));
 
-    let _app = running(streams()).await;
+    let _app = start_and_wait(streams()).await;
     wait_until_async("the next commit", async || kafka.committed().await.values().all(|committed| !committed.metadata.is_empty())).await;
 }

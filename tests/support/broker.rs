@@ -50,7 +50,7 @@ impl Broker {
     }
 
     pub fn connect(&self) -> Connection {
-        Connection::to(self.address)
+        Connection::open(self.address)
     }
 
     /// Returns a field of `/proc/PID/status`.

@@ -57,18 +57,18 @@ pub struct Cluster {
 impl Cluster {
     /// Formats and starts three nodes.
     pub fn start() -> Cluster {
-        Cluster::planned().started()
+        Cluster::new_unformatted().started()
     }
 
     /// Like [`Cluster::start`], with more lines of properties for every node.
     pub fn start_with(properties: &str) -> Cluster {
-        let cluster = Cluster::planned();
+        let cluster = Cluster::new_unformatted();
         cluster.nodes.iter().for_each(|node| node.add_properties(properties));
         cluster.started()
     }
 
     /// Writes the properties of three nodes, and does not format them yet.
-    pub fn planned() -> Cluster {
+    pub fn new_unformatted() -> Cluster {
         let dir = tempfile::tempdir().expect("a directory");
         let ports = [(); 6].map(|()| free_address().port());
         let voters: Vec<String> = (1..=3).map(|id| format!("{id}@127.0.0.1:{}", ports[id + 2])).collect();
@@ -105,11 +105,11 @@ impl Cluster {
 
     /// Starts these nodes concurrently, and waits until all running brokers see them as ready.
     pub fn start_nodes(&mut self, ids: &[u16]) {
-        self.start_nodes_by(ids, Node::command);
+        self.start_nodes_with(ids, Node::command);
     }
 
     /// Like [`Cluster::start_nodes`], with other commands.
-    pub fn start_nodes_by(&mut self, ids: &[u16], command: impl Fn(&Node) -> Command) {
+    pub fn start_nodes_with(&mut self, ids: &[u16], command: impl Fn(&Node) -> Command) {
         std::thread::scope(|scope| {
             for node in self.nodes.iter_mut().filter(|node| ids.contains(&node.id)) {
                 let mut command = command(node);

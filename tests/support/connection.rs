@@ -29,7 +29,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn to(address: SocketAddr) -> Connection {
+    pub fn open(address: SocketAddr) -> Connection {
         let stream = TcpStream::connect(address).expect("a connection");
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         stream.set_nodelay(true).expect("no delay");

@@ -76,7 +76,7 @@ impl Process {
 
     /// Waits until the process exits by itself, and returns its exit code.
     #[track_caller]
-    pub fn await_end(&mut self) -> Option<i32> {
+    pub fn wait_for_exit(&mut self) -> Option<i32> {
         eventually("the process exits", || self.child.try_wait().expect("a status")).code()
     }
 
@@ -120,11 +120,11 @@ pub fn default_signals() -> &'static [&'static str] {
     if *CAN_RESET {
         return &[RESET];
     }
-    assert!(hang_up_ends(&mut Command::new("env")), "SIGHUP is ignored, and this `env` has no {RESET}; run the tests without nohup");
+    assert!(exits_on_sighup(&mut Command::new("env")), "SIGHUP is ignored, and this `env` has no {RESET}; run the tests without nohup");
     &[]
 }
 
 /// Returns whether SIGHUP ends a program that `starter` runs.
-pub fn hang_up_ends(starter: &mut Command) -> bool {
+pub fn exits_on_sighup(starter: &mut Command) -> bool {
     !starter.args(["sh", "-c", "kill -HUP $$"]).output().expect("it runs").status.success()
 }

@@ -20,17 +20,17 @@ const LIMIT_SECONDS: u64 = 600;
 
 /// Starts the watchdog, and tells it that the calling test has begun.
 pub fn watch() {
-    static BEGUN: LazyLock<Sender<String>> = LazyLock::new(|| {
+    static TEST_STARTS: LazyLock<Sender<String>> = LazyLock::new(|| {
         let seconds = std::env::var(LIMIT_VARIABLE).map_or(LIMIT_SECONDS, |text| text.parse().expect("a number of seconds"));
         let (sender, receiver) = mpsc::channel();
-        std::thread::spawn(move || end_after_silence(&receiver, Duration::from_secs(seconds)));
+        std::thread::spawn(move || exit_after_inactivity(&receiver, Duration::from_secs(seconds)));
         sender
     });
     // Each test runs on a thread that has its name.
-    let _ = BEGUN.send(std::thread::current().name().unwrap_or_default().to_owned());
+    let _ = TEST_STARTS.send(std::thread::current().name().unwrap_or_default().to_owned());
 }
 
-fn end_after_silence(begun: &Receiver<String>, limit: Duration) {
+fn exit_after_inactivity(begun: &Receiver<String>, limit: Duration) {
     let mut known = BTreeSet::new();
     let mut deadline = Instant::now() + limit;
     // Only a test's first call counts, because a loop that never ends may start processes too.

@@ -3,27 +3,27 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_console::internal::{cursor, finds, shown};
+use ottla_console::internal::{round_trip_cursor, filter_matches, redact_record};
 
 fuzz_target!(|bytes: &[u8]| {
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');
     let [first, key, value] = [(); 3].map(|()| lines.next().unwrap_or_default());
     let text = String::from_utf8_lossy(first);
-    if let Some(written) = cursor(&text) {
-        assert_eq!(cursor(&written).as_ref(), Some(&written));
+    if let Some(written) = round_trip_cursor(&text) {
+        assert_eq!(round_trip_cursor(&written).as_ref(), Some(&written));
     }
     let mut filter = text.parse().unwrap_or_default();
-    let _ = finds(&filter, key, value);
+    let _ = filter_matches(&filter, key, value);
     if let Some((path, operand)) = text.split_once(' ').filter(|_| text.len() < 40) {
         filter = Default::default();
         for is in ["==", "<", "contains"] {
             for (name, text) in [("path", path), ("is", is), ("value", operand)] {
                 filter["field"][name] = text.into();
             }
-            finds(&filter, key, value).expect("a comparison is data");
+            filter_matches(&filter, key, value).expect("a comparison is data");
         }
     }
     for topic in ["t", "_confluent-ksql-default__command_topic"] {
-        shown(topic, key, value);
+        redact_record(topic, key, value);
     }
 });

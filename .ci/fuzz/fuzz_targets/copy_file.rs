@@ -3,4 +3,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| ottla_record_tools::relay::examine(data));
+fuzz_target!(|data: &[u8]| ottla_record_tools::relay::fuzz_archive(data));

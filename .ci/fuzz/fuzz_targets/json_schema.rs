@@ -8,7 +8,7 @@ use ottla_schema::{CodecOptions, Dependency, SchemaType, Strictness, parse};
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let mut parts = text.splitn(3, '\0');
     let [old, new, record] = [(); 3].map(|()| parts.next().unwrap_or("{}"));
-    let _ = ottla_schema::json::links::Links::of(old);
+    let _ = ottla_schema::json::links::Links::parse(old);
     let Ok(writer) = parse(SchemaType::Json, old, &[], Strictness::New) else { return };
     let again = parse(SchemaType::Json, writer.canonical(), &[], Strictness::Stored).expect("the canonical text is JSON");
     assert_eq!(again.canonical(), writer.canonical());

@@ -22,7 +22,7 @@ use crate::pool::Use;
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// The last version of Fetch that has a topic's name instead of its id.
-const LAST_BY_NAME: i16 = 12;
+const MAX_TOPIC_NAME_VERSION: i16 = 12;
 /// How long a broker may take beyond the wait that a fetch asks for.
 const FETCH_GRACE: Duration = Duration::from_secs(10);
 
@@ -197,11 +197,11 @@ impl CompactedTopic {
             return Err(ReadError::Broken("was deleted and created again".to_owned()));
         }
         let connection = self.cluster.connection(leader, use_).await?;
-        let newest = if self.id.is_zero() { LAST_BY_NAME } else { i16::MAX };
+        let newest = if self.id.is_zero() { MAX_TOPIC_NAME_VERSION } else { i16::MAX };
         let version = connection.version_up_to::<FetchRequest>(newest).map_err(ClientError::from)?;
-        let last_fetched_epoch = if version >= LAST_BY_NAME { wanted.last_fetched_epoch } else { -1 };
+        let last_fetched_epoch = if version >= MAX_TOPIC_NAME_VERSION { wanted.last_fetched_epoch } else { -1 };
         let partitions = vec![FetchPartition { current_leader_epoch, last_fetched_epoch, ..wanted }];
-        let topic = match version > LAST_BY_NAME {
+        let topic = match version > MAX_TOPIC_NAME_VERSION {
             true => FetchTopic { topic_id: self.id, partitions, ..Default::default() },
             false => FetchTopic { topic: name.clone(), partitions, ..Default::default() },
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::conn::{ConnectError, reason};
+use super::conn::{ConnectError, io_error_text};
 
 /// Returns the addresses of a host in the order that the system gives them.
 pub(super) async fn resolve(host: &str, port: u16, limit: Duration) -> Result<Vec<SocketAddr>, ConnectError> {
@@ -17,7 +17,7 @@ pub(super) async fn resolve(host: &str, port: u16, limit: Duration) -> Result<Ve
     }
     match timeout(limit, tokio::net::lookup_host((host, port))).await {
         Err(_) => Err(ConnectError::Resolve(format!("no answer within {} ms", limit.as_millis()))),
-        Ok(Err(error)) => Err(ConnectError::Resolve(reason(&error))),
+        Ok(Err(error)) => Err(ConnectError::Resolve(io_error_text(&error))),
         Ok(Ok(found)) => {
             let found: Vec<SocketAddr> = found.collect();
             if found.is_empty() { Err(ConnectError::Resolve("the host name has no address".to_owned())) } else { Ok(found) }

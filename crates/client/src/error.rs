@@ -23,7 +23,7 @@ pub enum ClientError {
     #[error(transparent)]
     Api(#[from] ApiError),
     /// The call timed out. `last` is the most recent retriable error.
-    #[error("{call} did not finish within {} ms{}", timeout.as_millis(), Cause(last.as_deref()))]
+    #[error("{call} did not finish within {} ms{}", timeout.as_millis(), DisplayCause(last.as_deref()))]
     TimedOut { call: &'static str, timeout: Duration, last: Option<Box<ClientError>> },
     /// A transaction cannot continue, or the call is not allowed in its current state.
     #[error(transparent)]
@@ -33,9 +33,9 @@ pub enum ClientError {
     Closed(&'static str),
 }
 
-struct Cause<'a>(Option<&'a ClientError>);
+struct DisplayCause<'a>(Option<&'a ClientError>);
 
-impl fmt::Display for Cause<'_> {
+impl fmt::Display for DisplayCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.map_or(Ok(()), |cause| write!(f, ": {cause}"))
     }
@@ -91,7 +91,7 @@ pub enum TransactionError {
     /// A newer producer has the same transactional id, so this one can only be closed.
     #[error(
         "Producer with transactionalId '{transactional_id}' and {} has been fenced by another producer with the same transactionalId",
-        Holder(*producer)
+        DisplayProducerId(*producer)
     )]
     Fenced { transactional_id: String, producer: Option<(i64, i16)> },
     /// The transaction can only be aborted; after that the next one may begin.
@@ -119,9 +119,9 @@ impl TransactionError {
     }
 }
 
-struct Holder(Option<(i64, i16)>);
+struct DisplayProducerId(Option<(i64, i16)>);
 
-impl fmt::Display for Holder {
+impl fmt::Display for DisplayProducerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (id, epoch) = self.0.unwrap_or((-1, -1));
         write!(f, "ProducerIdAndEpoch(producerId={id}, epoch={epoch})")

@@ -41,7 +41,7 @@ impl ChangeGuard {
     /// Calls `meet` with the cluster's id and the addresses of its nodes whenever the client has
     /// fetched them, which it does before its first change.
     #[doc(hidden)]
-    pub fn meeting(self, meet: impl Fn(Option<&str>, Vec<String>) + Send + Sync + 'static) -> ChangeGuard {
+    pub fn with_cluster_observer(self, meet: impl Fn(Option<&str>, Vec<String>) + Send + Sync + 'static) -> ChangeGuard {
         ChangeGuard { meet: Some(Arc::new(meet)), ..self }
     }
 
@@ -50,7 +50,7 @@ impl ChangeGuard {
     }
 
     /// Reports the connected cluster to the guard. Returns the API and the reason if it is denied.
-    pub(crate) fn meets(&self, cluster_id: Option<&str>, nodes: impl Iterator<Item = String>) -> Result<(), (ApiKey, String)> {
+    pub(crate) fn report_cluster(&self, cluster_id: Option<&str>, nodes: impl Iterator<Item = String>) -> Result<(), (ApiKey, String)> {
         let Some(meet) = &self.meet else { return Ok(()) };
         meet(cluster_id, nodes.collect());
         self.purpose.map_or(Ok(()), |api| self.allows(api).map_err(|reason| (api, reason)))
@@ -64,14 +64,14 @@ impl ChangeGuard {
     /// Returns an error if this request must not be sent.
     pub(crate) fn check<R: Request>(&self, request: &R, version: i16) -> Result<(), String> {
         // The constant keeps the compiler from generating `to_json` for all other requests.
-        if only_reads(R::API) || (const { may_only_validate(R::API) } && only_validates(request, version)) {
+        if is_read_only(R::API) || (const { has_validate_only_flag(R::API) } && is_validate_only(request, version)) {
             return Ok(());
         }
         (self.ask)(R::API)
     }
 }
 
-fn only_reads(api: Api) -> bool {
+fn is_read_only(api: Api) -> bool {
     matches!(
         api,
         Api::ApiVersions
@@ -111,7 +111,7 @@ fn only_reads(api: Api) -> bool {
 }
 
 /// Returns whether requests of this kind have a field for a dry run.
-const fn may_only_validate(api: Api) -> bool {
+const fn has_validate_only_flag(api: Api) -> bool {
     matches!(
         api,
         Api::AlterClientQuotas
@@ -123,7 +123,7 @@ const fn may_only_validate(api: Api) -> bool {
     )
 }
 
-fn only_validates<R: Request>(request: &R, version: i16) -> bool {
+fn is_validate_only<R: Request>(request: &R, version: i16) -> bool {
     request.to_json(version).get("validateOnly").and_then(serde_json::Value::as_bool) == Some(true)
 }
 

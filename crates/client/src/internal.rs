@@ -13,16 +13,16 @@ pub use crate::config::bootstrap::with_default_port;
 pub use crate::config::choices::properties;
 pub use crate::config::connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 pub use crate::config::is_property_of;
-pub use crate::conn::login::prepare as prepare_login;
+pub use crate::conn::login::prefetch_credentials as prepare_login;
 use crate::conn::{ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::offsets::fetch_committed;
 pub use crate::consumer::partition_reader::{Batches, PartitionReader, PartitionPoll};
-pub use crate::consumer::peek::{Peek, Peeked, fetch_existing, peek};
+pub use crate::consumer::peek::{PeekRequest, PeekedBatches, fetch_existing, peek};
 use crate::error::ClientError;
 pub use crate::fetch_order::FetchOrder;
 pub use crate::group::WakeReason;
-pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, NextStep};
-pub use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, refused};
+pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep};
+pub use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, classify_heartbeat_error};
 pub use crate::reachability::{Reachability, UnreachableListeners};
 use crate::{Consumer, TopicPartition};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
@@ -44,7 +44,7 @@ pub async fn connect(
         .await
         .inspect_err(|failures| cluster.note_failure(&servers[0], failures))?;
     if let Err(error) = cluster.check_cluster_id(&connection, options.setup_timeout).await {
-        let failure = ConnectFailure { server: crate::pool::text(&servers[0]), address: Some(connection.peer()), error };
+        let failure = ConnectFailure { server: crate::pool::format_address(&servers[0]), address: Some(connection.peer()), error };
         return Err(ConnectFailures { failures: vec![failure] });
     }
     Ok(connection)
@@ -60,12 +60,12 @@ pub fn observe_fetches(consumer: &Consumer, observer: impl Fn(&TopicPartition, i
 /// Returns whether one of these ACLs has a CIDR host, and the cluster supports CIDR matching.
 pub async fn matches_networks(admin: &Admin, acls: &[AclBinding]) -> Result<bool, ClientError> {
     /// The level 4.4-IV1 of metadata.version.
-    const FIRST_WITH_NETWORKS: i16 = 32;
+    const MIN_VERSION_WITH_CIDR: i16 = 32;
     if !acls.iter().any(|acl| acl.entry.host.contains('/')) {
         return Ok(false);
     }
     let levels = admin.describe_features(None).await?.finalized;
-    Ok(levels.get("metadata.version").is_some_and(|level| level.max >= FIRST_WITH_NETWORKS))
+    Ok(levels.get("metadata.version").is_some_and(|level| level.max >= MIN_VERSION_WITH_CIDR))
 }
 
 pub mod lag {

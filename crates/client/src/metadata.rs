@@ -105,7 +105,7 @@ impl Metadata {
     pub(super) fn updated(&self, response: &MetadataResponse, version: i16, all: bool) -> Metadata {
         let mut next = Metadata {
             cluster_id: response.cluster_id.clone().or_else(|| self.cluster_id.clone()),
-            controller_id: known(response.controller_id),
+            controller_id: non_negative(response.controller_id),
             brokers: BTreeMap::new(),
             topics: if all { BTreeMap::new() } else { self.topics.clone() },
             names: HashMap::new(),
@@ -143,7 +143,7 @@ impl Metadata {
     /// Applies a leader hint from a response about `topic_id`, if it is new. An epoch of a deleted
     /// topic would block all later metadata of the recreated one, so a hint with another id is
     /// ignored, and one without an id changes the leader but not the epoch.
-    pub(super) fn with_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> Option<Metadata> {
+    pub(super) fn with_leader_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> Option<Metadata> {
         if !topic_id.is_zero() {
             return self.with_leader(partition, leader, leader_epoch).filter(|_| self.names.get(&topic_id) == Some(&partition.topic));
         }
@@ -197,7 +197,7 @@ impl Metadata {
 const RELIABLE_EPOCHS_VERSION: i16 = 9;
 
 /// Maps the protocol's negative "unknown" value to `None`.
-fn known(number: i32) -> Option<i32> {
+fn non_negative(number: i32) -> Option<i32> {
     (number >= 0).then_some(number)
 }
 
@@ -205,8 +205,8 @@ pub(super) fn partition_metadata(partition: &MetadataResponsePartition) -> Parti
     PartitionMetadata {
         partition: partition.partition_index,
         error: ErrorCode::from_code(partition.error_code),
-        leader: known(partition.leader_id),
-        leader_epoch: known(partition.leader_epoch),
+        leader: non_negative(partition.leader_id),
+        leader_epoch: non_negative(partition.leader_epoch),
         replicas: partition.replica_nodes.clone(),
         isr: partition.isr_nodes.clone(),
         offline_replicas: partition.offline_replicas.clone(),

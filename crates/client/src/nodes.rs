@@ -92,7 +92,7 @@ impl NodeConnections {
 
     async fn connect(&self, server: (String, u16)) -> Result<Connection, ConnectFailures> {
         let credentials = self.credentials.borrow().clone().map_err(|error| {
-            let failure = ConnectFailure { server: pool::text(&server), address: None, error: ConnectError::Io(error.0) };
+            let failure = ConnectFailure { server: pool::format_address(&server), address: None, error: ConnectError::Io(error.0) };
             self.warned(ConnectFailures { failures: vec![failure] })
         })?;
         match connect_any(std::slice::from_ref(&server), &self.options, &credentials).await {

@@ -8,9 +8,9 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::time::Instant;
 
 /// Shorter outages are not logged, because the nodes of a cluster never start simultaneously.
-const GRACE: Duration = Duration::from_secs(3);
+const MIN_LOGGED_OUTAGE: Duration = Duration::from_secs(3);
 /// The maximum number of causes logged per node, because a cause may contain data from that node.
-const MAX_CAUSES: usize = 16;
+const MAX_LOGGED_CAUSES: usize = 16;
 
 #[derive(Debug)]
 struct Outage {
@@ -27,7 +27,7 @@ impl OutageLog {
     pub fn failed(&self, (host, port): (&str, u16), warning: String) {
         let mut all = self.0.lock();
         let trouble = all.entry(format!("{host}:{port}")).or_insert_with(|| Outage { since: Instant::now(), logged: BTreeSet::new() });
-        let is_new = trouble.since.elapsed() >= GRACE && trouble.logged.len() < MAX_CAUSES && trouble.logged.insert(warning.clone());
+        let is_new = trouble.since.elapsed() >= MIN_LOGGED_OUTAGE && trouble.logged.len() < MAX_LOGGED_CAUSES && trouble.logged.insert(warning.clone());
         drop(all);
         if is_new {
             tracing::warn!("{warning}; it keeps trying");

@@ -43,11 +43,11 @@ pub enum Use {
 }
 
 /// The delay before the next address is tried concurrently (Happy Eyeballs).
-const STAGGER: Duration = Duration::from_millis(250);
+const CONNECT_STAGGER_DELAY: Duration = Duration::from_millis(250);
 
 /// The attempts to connect since the last one that succeeded.
 #[derive(Default)]
-struct Attempts {
+struct ConnectAttempts {
     failures: u32,
     /// The number of consecutive connection timeouts.
     timeouts: u32,
@@ -64,7 +64,7 @@ struct Slot {
     /// When an earlier connection, or an attempt to connect, last timed out.
     timed_out_at: Option<Instant>,
     /// Locked for the duration of an attempt.
-    attempts: Arc<tokio::sync::Mutex<Attempts>>,
+    attempts: Arc<tokio::sync::Mutex<ConnectAttempts>>,
 }
 
 impl Slot {
@@ -177,7 +177,7 @@ impl Pool {
 
     /// Closes the connections to addresses that these brokers have left. A producer holds on to its
     /// connections, and does not ask the pool again until they end.
-    pub(super) fn close_moved<'a>(&self, brokers: impl Iterator<Item = &'a Broker>) {
+    pub(super) fn close_stale_addresses<'a>(&self, brokers: impl Iterator<Item = &'a Broker>) {
         let slots = self.slots.lock();
         for broker in brokers {
             for slot in [Use::General, Use::Coordinator, Use::Fetch].iter().filter_map(|use_| slots.get(&(broker.id, *use_))) {
@@ -186,7 +186,7 @@ impl Pool {
         }
     }
 
-    fn attempts(&self, broker: i32, use_: Use) -> Arc<tokio::sync::Mutex<Attempts>> {
+    fn attempts(&self, broker: i32, use_: Use) -> Arc<tokio::sync::Mutex<ConnectAttempts>> {
         Arc::clone(&self.slots.lock().entry((broker, use_)).or_default().attempts)
     }
 
@@ -215,14 +215,14 @@ impl Pool {
             Ok((connection, _)) => match check(connection.clone(), options.setup_timeout).await {
                 Ok(()) => Ok(connection),
                 Err(error) => Err(ConnectFailures {
-                    failures: vec![ConnectFailure { server: text(&server), address: Some(connection.peer()), error }],
+                    failures: vec![ConnectFailure { server: format_address(&server), address: Some(connection.peer()), error }],
                 }),
             },
             Err(failures) => Err(failures),
         };
         match outcome {
             Ok(connection) => {
-                *attempts = Attempts::default();
+                *attempts = ConnectAttempts::default();
                 self.keep((broker, use_), &server, connection.clone());
                 Ok(connection)
             }
@@ -234,7 +234,7 @@ impl Pool {
                 if timed_out {
                     self.slots.lock().entry((broker, use_)).or_default().timed_out_at = Some(Instant::now());
                 }
-                self.losses.lost(&text(&server), &failures);
+                self.losses.lost(&format_address(&server), &failures);
                 Err(failures)
             }
         }
@@ -245,13 +245,13 @@ impl Pool {
         let attempts = self.attempts(broker, Use::General);
         let mut attempts = attempts.lock().await;
         if self.open(broker, Use::General, host, port.into()).is_none() {
-            *attempts = Attempts::default();
+            *attempts = ConnectAttempts::default();
             self.keep((broker, Use::General), &(host.to_owned(), port), connection);
         }
     }
 
     fn keep(&self, place: (i32, Use), server: &(String, u16), connection: Connection) {
-        self.losses.found(&text(server));
+        self.losses.found(&format_address(server));
         let ended = connection.watch_close(self.max_idle);
         let (losses, slots) = (Arc::clone(&self.losses), Arc::downgrade(&self.slots));
         tokio::spawn(async move {
@@ -273,7 +273,7 @@ impl Pool {
 
     /// Ranks a broker. Closes its general connection if that is suspect, because reconnecting shows
     /// quickly whether the broker responds.
-    pub(super) fn standing(&self, broker: i32) -> BrokerRank {
+    pub(super) fn rank_broker(&self, broker: i32) -> BrokerRank {
         let contact = self.slots.contact(broker);
         if let Some(general) = contact.close_if_suspect(Use::General) {
             return if general.throttled_until().is_some() { BrokerRank::Throttling } else { BrokerRank::InUse(general.in_flight()) };
@@ -309,7 +309,7 @@ impl Drop for Pool {
 }
 
 /// Returns the result of the first attempt that succeeds, or all errors. Each attempt starts when
-/// the one before has failed, or has not succeeded within [`STAGGER`].
+/// the one before has failed, or has not succeeded within [`CONNECT_STAGGER_DELAY`].
 pub(super) async fn first_success<T, E, F>(attempts: impl IntoIterator<Item = F>) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>> + Send + 'static,
@@ -335,7 +335,7 @@ where
                 if let Some(attempt) = waiting.next() {
                     running.spawn(attempt);
                 }
-                launch = Instant::now() + STAGGER;
+                launch = Instant::now() + CONNECT_STAGGER_DELAY;
             }
             else => return Err(errors),
         }
@@ -386,7 +386,7 @@ pub(super) fn connect_any_except<'a>(
                                 waiting.retain(|(other, _, _)| *other != index);
                                 failures.retain(|(other, _, _)| *other != index);
                             }
-                            failures.push((index, rank, ConnectFailure { server: text(&servers[index]), address: Some(address), error }));
+                            failures.push((index, rank, ConnectFailure { server: format_address(&servers[index]), address: Some(address), error }));
                             launch = Instant::now();
                         }
                         Some(Err(_)) | None => {}
@@ -399,7 +399,7 @@ pub(super) fn connect_any_except<'a>(
                             waiting.extend(found.enumerate().map(|(rank, address)| (index, rank, address)));
                         }
                         Some(Ok((index, Err(error)))) => {
-                            let server = text(&credentials.address_map.actual(&servers[index]));
+                            let server = format_address(&credentials.address_map.actual(&servers[index]));
                             failures.push((index, 0, ConnectFailure { server, address: None, error }));
                         }
                         Some(Err(_)) | None => {}
@@ -420,7 +420,7 @@ pub(super) fn connect_any_except<'a>(
                             (index, rank, address, outcome)
                         });
                     }
-                    launch = Instant::now() + STAGGER;
+                    launch = Instant::now() + CONNECT_STAGGER_DELAY;
                 }
                 else => {
                     failures.shared_sort_by_key(|(index, rank, _)| (*index, *rank));
@@ -442,7 +442,7 @@ pub(super) async fn await_address(servers: &[(String, u16)], limit: Duration, pa
                 let Err(error) = resolve(&server.0, server.1, limit.saturating_sub(start.elapsed())).await else { return Ok(()) };
                 sleep(pause.min(limit.saturating_sub(start.elapsed()))).await;
                 if start.elapsed() >= limit {
-                    return Err(ConnectFailure { server: text(&server), address: None, error });
+                    return Err(ConnectFailure { server: format_address(&server), address: None, error });
                 }
             }
         });
@@ -451,6 +451,6 @@ pub(super) async fn await_address(servers: &[(String, u16)], limit: Duration, pa
 }
 
 /// Returns `host:port`, with brackets around an IPv6 address.
-pub(super) fn text((host, port): &(String, u16)) -> String {
+pub(super) fn format_address((host, port): &(String, u16)) -> String {
     super::config::BootstrapServer::new(host.clone(), *port).to_string()
 }

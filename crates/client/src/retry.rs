@@ -15,7 +15,7 @@ use super::conn::RequestError;
 use super::error::ClientError;
 
 /// The cap on timeouts such as `Duration::MAX`, so that adding one to an instant cannot overflow.
-pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
+pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
 /// What has to happen before another attempt can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +130,7 @@ pub struct Attempts<'a> {
 
 impl<'a> Attempts<'a> {
     pub fn new(call: &'static str, timeout: Duration, backoff: &'a Backoff) -> Attempts<'a> {
-        Attempts { call, timeout, deadline: Instant::now() + timeout.min(LONGEST_WAIT), retries: u32::MAX, backoff, failures: 0 }
+        Attempts { call, timeout, deadline: Instant::now() + timeout.min(MAX_TIMEOUT), retries: u32::MAX, backoff, failures: 0 }
     }
 
     /// Caps the retries at `retries`, and the deadline at `deadline`.

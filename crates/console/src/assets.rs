@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
-const TYPES: [(&str, &str); 5] = [
+const MEDIA_TYPES: [(&str, &str); 5] = [
     (".html", "text/html; charset=utf-8"),
     (".js", "text/javascript; charset=utf-8"),
     (".mjs", "text/javascript; charset=utf-8"),
@@ -18,7 +18,7 @@ const TYPES: [(&str, &str); 5] = [
 /// Returns the media type and the content of the file at a request's path.
 pub(crate) fn file(path: &str) -> Option<(&'static str, Bytes)> {
     let name = if path == "/" { "index.html" } else { path.strip_prefix('/')? };
-    let (_, media_type) = TYPES.iter().find(|(ending, _)| name.ends_with(ending))?;
+    let (_, media_type) = MEDIA_TYPES.iter().find(|(ending, _)| name.ends_with(ending))?;
     // This variable serves the files from disk, so that they can be edited without recompiling.
     #[cfg(debug_assertions)]
     if let Some(folder) = std::env::var_os("OTTLA_CONSOLE_ASSETS") {
@@ -29,7 +29,7 @@ pub(crate) fn file(path: &str) -> Option<(&'static str, Bytes)> {
 }
 
 /// Returns the Content Security Policy. The import map is the only inline script allowed.
-pub(crate) fn policy(page: &[u8]) -> String {
+pub(crate) fn content_security_policy(page: &[u8]) -> String {
     let map = str::from_utf8(page).ok().and_then(|page| page.split_once("<script type=\"importmap\">")?.1.split_once("</script>"));
     let hash = map.map(|(map, _)| format!(" 'sha256-{}'", STANDARD.encode(Sha256::digest(map)))).unwrap_or_default();
     format!(

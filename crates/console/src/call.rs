@@ -22,22 +22,22 @@ use crate::snapshot::Sampler;
 /// An event stream is closed if the browser reads nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Call {
+pub(crate) struct ApiCall {
     pub(crate) body: Value,
     pub(crate) sampler: Arc<Sampler>,
     /// The id that each topic had when this call first asked for it.
     first_ids: Mutex<BTreeMap<String, String>>,
 }
 
-impl Fields for Call {
+impl Fields for ApiCall {
     fn value(&self, field: &str) -> &Value {
         &self.body[field]
     }
 }
 
-impl Call {
-    pub(crate) fn new(body: Value, sampler: Arc<Sampler>) -> Call {
-        Call { body, sampler, first_ids: Mutex::default() }
+impl ApiCall {
+    pub(crate) fn new(body: Value, sampler: Arc<Sampler>) -> ApiCall {
+        ApiCall { body, sampler, first_ids: Mutex::default() }
     }
 
     pub(crate) fn clients(&self) -> &Clients {
@@ -102,9 +102,9 @@ impl Call {
 }
 
 /// Server-sent events.
-pub(crate) struct Events(pub(crate) mpsc::Sender<Bytes>);
+pub(crate) struct EventStream(pub(crate) mpsc::Sender<Bytes>);
 
-impl Events {
+impl EventStream {
     /// Returns whether an event can be sent without waiting.
     pub(crate) fn has_capacity(&self) -> bool {
         self.0.capacity() > 0

@@ -12,13 +12,13 @@ use ottla_client::conn::AuthenticationError;
 use ottla_client::{Admin, ChangeGuard, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Cluster, Consumer, Producer, Profile};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Registry, RegistryConfig, URL, USER_INFO};
-use ottla_service::cluster_users::{LOGIN_CACHE_TTL, mechanisms, with_login};
+use ottla_service::cluster_users::{LOGIN_CACHE_TTL, mechanisms, with_user_credentials};
 use ottla_sql_topics::consumer_config;
 use ottla_wire::common::clock::SystemClock;
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
 use crate::problem::{Cause, Problem, Result};
-use crate::rest::{WriteAccess, Rest};
+use crate::rest::{WriteAccess, RestClient};
 use crate::settings::{Credentials, Properties, Service, Settings};
 
 const CLIENT_ID: &str = "ottla-console";
@@ -38,9 +38,9 @@ pub(crate) struct Clients {
     admin: OnceCell<Admin>,
     login_checked: Mutex<Instant>,
     is_revoked: Arc<AtomicBool>,
-    registry: Option<(Registry, Rest)>,
-    connect: Option<Rest>,
-    sql: Option<Rest>,
+    registry: Option<(Registry, RestClient)>,
+    connect: Option<RestClient>,
+    sql: Option<RestClient>,
 }
 
 pub(crate) fn registry_client(service: &Service, login: Option<&Credentials>) -> std::result::Result<Registry, SerdesError> {
@@ -55,20 +55,20 @@ pub(crate) fn registry_client(service: &Service, login: Option<&Credentials>) ->
 
 impl Clients {
     /// Returns the console's own clients. They connect when they are first used.
-    pub(crate) fn own(settings: &Arc<Settings>) -> Clients {
+    pub(crate) fn new_for_console(settings: &Arc<Settings>) -> Clients {
         Clients::new(settings, None, settings.client.clone(), settings.registry.as_ref().map(|(own, _)| own.clone()))
     }
 
     /// Returns a user's clients, before anybody has checked the password.
-    pub(crate) fn of_user(settings: &Arc<Settings>, login: &Credentials, mechanism: &str) -> Result<Clients> {
+    pub(crate) fn from_credentials(settings: &Arc<Settings>, login: &Credentials, mechanism: &str) -> Result<Clients> {
         let of_user =
             |(own, service): &(Registry, Service)| registry_client(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()));
         let registry = settings.registry.as_ref().map(of_user).transpose()?;
-        Ok(Clients::new(settings, Some(login.clone()), with_login(&settings.client, &login.user, &login.password, mechanism), registry))
+        Ok(Clients::new(settings, Some(login.clone()), with_user_credentials(&settings.client, &login.user, &login.password, mechanism), registry))
     }
 
     fn new(settings: &Arc<Settings>, login: Option<Credentials>, properties: Properties, registry: Option<Registry>) -> Clients {
-        let rest = |name, service: &Service| Rest::new(name, service, login.as_ref().or(service.own_login.as_ref()));
+        let rest = |name, service: &Service| RestClient::new(name, service, login.as_ref().or(service.own_login.as_ref()));
         Clients {
             registry: registry.zip(settings.registry.as_ref().map(|(_, service)| rest("the schema registry", service))),
             connect: settings.connect.as_ref().map(|service| rest("Kafka Connect", service)),
@@ -87,7 +87,7 @@ impl Clients {
     pub(crate) async fn log_in(settings: &Arc<Settings>, login: &Credentials) -> Result<Clients> {
         let mut refusal = None;
         for mechanism in mechanisms(&settings.client) {
-            let mut clients = Clients::of_user(settings, login, mechanism)?;
+            let mut clients = Clients::from_credentials(settings, login, mechanism)?;
             let error = match Cluster::connect(&clients.config(ClientKind::Admin, &[])?, CLIENT_ID).await {
                 Ok(cluster) => {
                     clients.admin = OnceCell::from(Admin::new(cluster));
@@ -186,10 +186,10 @@ impl Clients {
 
     /// Returns the registry for reading.
     pub(crate) fn registry(&self) -> Result<&Registry> {
-        self.registry.as_ref().map(|(registry, _)| registry).ok_or_else(|| absent("a schema registry", "schema-registry"))
+        self.registry.as_ref().map(|(registry, _)| registry).ok_or_else(|| service_not_configured("a schema registry", "schema-registry"))
     }
 
-    pub(crate) async fn registry_to_change(&self) -> Result<&Registry> {
+    pub(crate) async fn writable_registry(&self) -> Result<&Registry> {
         self.allow_service_change().await?;
         if let Some((_, rest)) = self.registry.as_ref().filter(|_| self.login.is_some()) {
             rest.require_login_at("/subjects").await?;
@@ -197,22 +197,22 @@ impl Clients {
         self.registry()
     }
 
-    pub(crate) async fn connect(&self) -> Result<&Rest> {
-        self.admitted(self.connect.as_ref().ok_or_else(|| absent("Kafka Connect", "connect"))?, "/connectors").await
+    pub(crate) async fn connect(&self) -> Result<&RestClient> {
+        self.require_access(self.connect.as_ref().ok_or_else(|| service_not_configured("Kafka Connect", "connect"))?, "/connectors").await
     }
 
-    pub(crate) async fn sql(&self) -> Result<&Rest> {
-        self.admitted(self.sql.as_ref().ok_or_else(|| absent("an SQL server", "sql"))?, "/status").await
+    pub(crate) async fn sql(&self) -> Result<&RestClient> {
+        self.require_access(self.sql.as_ref().ok_or_else(|| service_not_configured("an SQL server", "sql"))?, "/status").await
     }
 
-    async fn admitted<'a>(&self, rest: &'a Rest, probe: &str) -> Result<&'a Rest> {
+    async fn require_access<'a>(&self, rest: &'a RestClient, probe: &str) -> Result<&'a RestClient> {
         if self.login.is_some() {
             rest.require_login_at(probe).await?;
         }
         Ok(rest)
     }
 
-    pub(crate) async fn changing<'a>(&self, rest: &'a Rest) -> Result<WriteAccess<'a>> {
+    pub(crate) async fn write_access<'a>(&self, rest: &'a RestClient) -> Result<WriteAccess<'a>> {
         self.allow_service_change().await?;
         Ok(WriteAccess(rest))
     }
@@ -232,7 +232,7 @@ impl Drop for Clients {
     }
 }
 
-fn absent(what: &str, flag: &str) -> Problem {
+fn service_not_configured(what: &str, flag: &str) -> Problem {
     let advice = format!("run 'ottla serve --with all', or start 'ottla ui' with --{flag} URL");
     Cause::Absent.because(format!("this console was started without {what}")).advise(advice)
 }

@@ -3,7 +3,7 @@
 use anyhow::bail;
 use ottla_cli::exit::one_line;
 use ottla_serdes::internal::RULES_DISABLED;
-use ottla_service::colocated::{ColocatedService, Running, ServiceContext};
+use ottla_service::colocated::{ColocatedService, RunningService, ServiceContext};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;
 use ottla_service::rest_config::keys::Keys;
@@ -23,7 +23,7 @@ pub const SERVICE: ColocatedService = ColocatedService {
 };
 
 #[inline(never)]
-fn start_boxed(context: ServiceContext) -> Pending<'static, Result<Running, String>> {
+fn start_boxed(context: ServiceContext) -> Pending<'static, Result<RunningService, String>> {
     Box::pin(async {
         start(context).await.map_err(|error| match error.downcast_ref() {
             Some(BindError::InUse(_)) => format!("{error}; stop it, or choose another port with --with ui=PORT"),
@@ -32,7 +32,7 @@ fn start_boxed(context: ServiceContext) -> Pending<'static, Result<Running, Stri
     })
 }
 
-async fn start(context: ServiceContext) -> anyhow::Result<Running> {
+async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
     let ServiceContext { bootstrap_servers, listen, security, properties, token, .. } = context.clone();
     let mut keys = Keys(properties);
     if keys.is_empty("read.only") {
@@ -51,7 +51,7 @@ async fn start(context: ServiceContext) -> anyhow::Result<Running> {
     client.insert("bootstrap.servers".to_owned(), bootstrap_servers);
     let sibling = |name: &str| {
         let url = context.sibling(name)?;
-        Some(Service::new(&url, settings::trust_in(&client, ""), None))
+        Some(Service::new(&url, settings::truststore_properties(&client, ""), None))
     };
     let registry = sibling("schema-registry").transpose()?;
     let ignores_rules = keys.boolean(RULES_DISABLED)?.unwrap_or(false);

@@ -23,8 +23,8 @@ use ottla_service::signals::StopSignals;
 use crate::server;
 use crate::settings::{self, CALL_TIMEOUT, Credentials, DEFAULT_PORT, Login, Properties, Service, ServiceGuard, Settings};
 
-const CONNECT: [&str; 4] = ["connect", "connect-user", "connect-password-file", "connect-ca"];
-const SQL: [&str; 4] = ["sql", "sql-user", "sql-password-file", "sql-ca"];
+const CONNECT_FLAGS: [&str; 4] = ["connect", "connect-user", "connect-password-file", "connect-ca"];
+const SQL_FLAGS: [&str; 4] = ["sql", "sql-user", "sql-password-file", "sql-ca"];
 
 fn service_args([url, user, password, authority]: [&'static str; 4], what: &'static str) -> [Arg; 4] {
     [
@@ -55,8 +55,8 @@ pub fn command() -> Command {
         ])
         .args(connection_args())
         .args(schema_registry::args())
-        .args(service_args(CONNECT, "Kafka Connect URL"))
-        .args(service_args(SQL, "URL of an ottla SQL or ksqlDB server"))
+        .args(service_args(CONNECT_FLAGS, "Kafka Connect URL"))
+        .args(service_args(SQL_FLAGS, "URL of an ottla SQL or ksqlDB server"))
         .arg(args::wait_limit("Request timeout [default: 10000]").help_heading("Connection"))
         .after_help(
             "Examples:\n  \
@@ -72,14 +72,14 @@ pub fn command() -> Command {
 }
 
 pub fn main(words: Vec<OsString>) -> ExitCode {
-    let mut session = Session::of_process("ottla ui".to_owned(), Exit(2));
+    let mut session = Session::from_process("ottla ui".to_owned(), Exit(2));
     let result = run(&mut session, words);
     session.conclude(result).into()
 }
 
 fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
-    let mut words = args::utf8(words)?;
-    session.hide_secrets_of(&words);
+    let mut words = args::args_to_utf8(words)?;
+    session.redact_secrets_in(&words);
     // Changes are confirmed in the browser, not on this terminal.
     words.insert(0, "--yes".to_owned());
     let options = Options::parse(command(), &words, false)?;
@@ -105,7 +105,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     for words in args_per_cluster(session, &options, words)? {
         let own = Options::parse(command(), &words, false)?;
         session.choose(&own);
-        let settings = read(session, &own, words)?;
+        let settings = read_settings(session, &own, words)?;
         settings.check("--login with --tls-config FILE", "--no-login").map_err(|error| Usage(error.to_string()))?;
         others.push(settings);
     }
@@ -143,7 +143,7 @@ fn args_per_cluster(session: &Session, options: &Options, words: Vec<String>) ->
     if session.variable(VARIABLE).is_some_and(|url| !url.trim().is_empty()) {
         return Err(Usage(format!("{VARIABLE} names the registry of one cluster; unset it, and write --schema-registry PROFILE=URL")));
     }
-    let of_one = [&["bootstrap-server", "command-config", "connect-to"][..], &schema_registry::FLAGS, &CONNECT, &SQL].concat();
+    let of_one = [&["bootstrap-server", "command-config", "connect-to"][..], &schema_registry::FLAGS, &CONNECT_FLAGS, &SQL_FLAGS].concat();
     let mut lines: Vec<Vec<String>> = profiles.iter().map(|name| vec![format!("--profile={name}")]).collect();
     for word in options.given() {
         match word.trim_start_matches('-').split_once('=') {
@@ -160,8 +160,8 @@ fn args_per_cluster(session: &Session, options: &Options, words: Vec<String>) ->
     Ok(lines)
 }
 
-fn read(session: &mut Session, options: &Options, words: Vec<String>) -> anyhow::Result<Settings> {
-    options.conflict("login", &["no-login", CONNECT[1], SQL[1], "schema-registry-user"])?;
+fn read_settings(session: &mut Session, options: &Options, words: Vec<String>) -> anyhow::Result<Settings> {
+    options.conflict("login", &["no-login", CONNECT_FLAGS[1], SQL_FLAGS[1], "schema-registry-user"])?;
     options.conflict("listen", &["port"])?;
     options.conflict("read-only", &["allow-connectors"])?;
     let listen = match options.value("listen")? {
@@ -175,14 +175,14 @@ fn read(session: &mut Session, options: &Options, words: Vec<String>) -> anyhow:
     if tls.as_ref().is_some_and(Properties::is_empty) {
         return Err(Usage::new("the --tls-config file has no properties").into());
     }
-    let Profile { name, properties: client, guard, .. } = cluster(session, options)?;
+    let Profile { name, properties: client, guard, .. } = resolve_profile(session, options)?;
     let entry = Profiles::load(session)?.profiles.remove(&name).unwrap_or_default();
     let registry = match schema_registry::find(session, options, &Properties::new())? {
         None => None,
         Some(own) => {
-            let mut trust = settings::trust_in(&schema_registry::flag_properties(options)?, "schema.registry.");
+            let mut trust = settings::truststore_properties(&schema_registry::flag_properties(options)?, "schema.registry.");
             if trust.is_empty() && options.has("login") {
-                trust = settings::trust_in(&client, "schema.registry.");
+                trust = settings::truststore_properties(&client, "schema.registry.");
             }
             let url = own.url().to_string();
             Some((own, Service::new(&url, trust, None)?))
@@ -202,8 +202,8 @@ fn read(session: &mut Session, options: &Options, words: Vec<String>) -> anyhow:
         asks_first: entry.ask_first,
         is_read_only: options.has("read-only") || entry.read_only,
         allows_connectors: options.has("allow-connectors"),
-        connect: service(options, CONNECT)?,
-        sql: service(options, SQL)?,
+        connect: read_service_options(options, CONNECT_FLAGS)?,
+        sql: read_service_options(options, SQL_FLAGS)?,
         registry,
         client,
         guard,
@@ -211,11 +211,11 @@ fn read(session: &mut Session, options: &Options, words: Vec<String>) -> anyhow:
 }
 
 /// Returns the profile with the properties of all sources, in the tools' order of precedence.
-fn cluster(session: &mut Session, options: &Options) -> anyhow::Result<Profile> {
+fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Result<Profile> {
     const SERVERS: &str = "bootstrap.servers";
     let mut given = options.value("command-config")?.map(|path| connect::properties_file(session, path)).transpose()?.unwrap_or_default();
     given.extend(options.value("bootstrap-server")?.map(|servers| (SERVERS.to_owned(), servers.to_owned())));
-    let variable = connect::environment_unless_compat(session).filter(|servers| !servers.trim().is_empty());
+    let variable = connect::env_servers_unless_compat(session).filter(|servers| !servers.trim().is_empty());
     let mut profile = connect::profile(session)?(given.get(SERVERS).map(String::as_str), variable.as_deref()).map_err(Failure::new)?;
     if options.profile().is_none() || !profile.properties.contains_key(SERVERS) {
         profile.properties.extend(variable.map(|servers| (SERVERS.to_owned(), servers)));
@@ -236,9 +236,9 @@ fn service_guard(session: &Session, words: Vec<String>) -> ServiceGuard {
     })
 }
 
-fn service(options: &Options, [url, user, password, authority]: [&str; 4]) -> anyhow::Result<Option<Service>> {
+fn read_service_options(options: &Options, [url, user, password, authority]: [&str; 4]) -> anyhow::Result<Option<Service>> {
     for flag in [user, password, authority] {
-        options.only_with(flag, &[url])?;
+        options.require_used_with(flag, &[url])?;
     }
     let Some(address) = options.value(url)? else { return Ok(None) };
     let login = match (options.value(user)?, options.value(password)?) {

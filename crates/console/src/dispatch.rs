@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Request, Response};
 use ottla_cli::exit::excerpt;
-use ottla_connect_cli::internal::encoded;
+use ottla_connect_cli::internal::encode_segment;
 use ottla_service::caller::Caller;
 use ottla_service::cluster_users::LOGIN_CACHE_TTL;
 use ottla_service::streamed::continue_body;
@@ -14,21 +14,21 @@ use ottla_wire::common::escape;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use crate::call::{Call, Events};
+use crate::call::{ApiCall, EventStream};
 use crate::fields::Fields;
 use crate::pins;
-use crate::plan::Plan;
+use crate::plan::ChangePlan;
 use crate::problem::{Cause, Problem, Result};
 use crate::routes::{Handler, Route};
-use crate::sessions::{Sessions, Visitor};
+use crate::sessions::{Sessions, SessionUser};
 use crate::settings::Login;
 use crate::permits::{PermitOwner, Permits};
-use crate::work::{Local, Work};
+use crate::work::{LocalFuture, ThreadSpawner};
 
 /// A file of 16 MB grows when it becomes a string of JSON.
 pub(crate) const MAX_BODY_BYTES: usize = 24 << 20;
 /// The maximum number of JSON values in a request. Each takes far more memory than its text.
-const MAX_ITEMS: usize = 50_000;
+const MAX_JSON_VALUES: usize = 50_000;
 const MAX_REQUESTS: usize = 32;
 const MAX_STREAMS: usize = 16;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Dispatcher {
     /// The sessions of each cluster. The first cluster is the default.
     clusters: Vec<Sessions>,
-    work: Work,
+    work: ThreadSpawner,
     requests: Permits,
     scans: Permits,
     /// Live views have a separate limit, because they never end by themselves.
@@ -54,14 +54,14 @@ fn response(body: impl Into<Bytes>, headers: &[(HeaderName, &str)]) -> Response<
     response
 }
 
-pub(crate) fn refusal(problem: &Problem) -> Response<Bytes> {
+pub(crate) fn error_response(problem: &Problem) -> Response<Bytes> {
     let mut response = response(json!({"problem": problem.to_json()}).to_string(), &[]);
     *response.status_mut() = problem.status();
     response
 }
 
 /// Returns the number of commas and brackets outside strings.
-fn items_of(json: &[u8]) -> usize {
+fn count_json_items(json: &[u8]) -> usize {
     let (mut items, mut in_string, mut is_escaped) = (0, false, false);
     for &byte in json {
         items += usize::from(!in_string && matches!(byte, b',' | b'[' | b'{'));
@@ -72,8 +72,8 @@ fn items_of(json: &[u8]) -> usize {
 }
 
 fn parse(route: &Route, body: &[u8]) -> Result<Value> {
-    if body.len() > route.body_bytes || items_of(body) > MAX_ITEMS {
-        return Err(Cause::Limit.because(format!("the request has more than {} bytes or {MAX_ITEMS} items", route.body_bytes)));
+    if body.len() > route.body_bytes || count_json_items(body) > MAX_JSON_VALUES {
+        return Err(Cause::Limit.because(format!("the request has more than {} bytes or {MAX_JSON_VALUES} items", route.body_bytes)));
     }
     let body: Value = serde_json::from_slice(body).map_err(|error| Cause::Invalid.because(format!("the request is not JSON: {error}")))?;
     let fields = body.as_object().ok_or_else(|| Cause::Invalid.because("the request is not an object"))?;
@@ -84,20 +84,20 @@ fn parse(route: &Route, body: &[u8]) -> Result<Value> {
 }
 
 impl Dispatcher {
-    pub(crate) fn new(clusters: Vec<Sessions>, work: Work) -> Dispatcher {
+    pub(crate) fn new(clusters: Vec<Sessions>, work: ThreadSpawner) -> Dispatcher {
         let (scans, live_views) = (Permits::new(MAX_STREAMS, "scans"), Permits::new(MAX_STREAMS, "live views and SQL queries"));
         Dispatcher { clusters, work, requests: Permits::new(MAX_REQUESTS, "requests"), scans, live_views }
     }
 
     fn cluster(&self, headers: &HeaderMap) -> Result<&Sessions> {
         let named = headers.get("x-ottla-cluster").filter(|name| !name.is_empty());
-        let found = self.clusters.iter().find(|it| named.is_none_or(|named| *named == encoded(it.settings.name())));
+        let found = self.clusters.iter().find(|it| named.is_none_or(|named| *named == encode_segment(it.settings.name())));
         found.ok_or_else(|| Cause::NotFound.because("this console has no such cluster").advise("open its address without ?cluster="))
     }
 
     pub(crate) async fn answer(&self, route: &'static Route, request: Request<Bytes>) -> Result<Response<Bytes>> {
         let sessions = self.cluster(request.headers())?;
-        let (visitor, caller) = (sessions.visitor(request.headers()), Caller::of(&request));
+        let (visitor, caller) = (sessions.visitor(request.headers()), Caller::from_request(&request));
         if let Some(login) = visitor.as_ref().and_then(|visitor| visitor.sampler.clients.login.as_ref()) {
             caller.set_user(&login.user);
         }
@@ -106,7 +106,7 @@ impl Dispatcher {
         }
         let visitor = visitor.ok_or_else(|| not_logged_in(sessions))?;
         visitor.sampler.clients.check_login().await?;
-        let call = Call::new(parse(route, request.body())?, visitor.sampler);
+        let call = ApiCall::new(parse(route, request.body())?, visitor.sampler);
         let taker = permit_owner(&call, &caller, request.headers());
         drop(request);
         if let Handler::Stream(stream) = route.handler {
@@ -114,7 +114,7 @@ impl Dispatcher {
             let turn = turns.take(&taker).map_err(|problem| problem.advise("stop one of yours or close its tab, and try again"))?;
             let mut response =
                 response("", &[(header::CONTENT_TYPE, "text/event-stream"), (HeaderName::from_static("x-accel-buffering"), "no")]);
-            let events = Events(continue_body(&mut response));
+            let events = EventStream(continue_body(&mut response));
             self.work.start(Box::new(move || {
                 Box::pin(async move {
                     let _turn = turn;
@@ -142,7 +142,7 @@ impl Dispatcher {
         let turn = turn.or_else(|_| self.requests.take(&taker)).map_err(|problem| problem.advise("try again"))?;
         let (mut answer, answered) = oneshot::channel();
         let is_change = matches!(route.handler, Handler::Change(_));
-        let make = Box::new(move || -> Local<'static, ()> {
+        let make = Box::new(move || -> LocalFuture<'static, ()> {
             Box::pin(async move {
                 let _turn = turn;
                 let result = tokio::select! {
@@ -165,12 +165,12 @@ impl Dispatcher {
         sessions: &Sessions,
         route: &Route,
         request: &Request<Bytes>,
-        visitor: Option<Visitor>,
+        visitor: Option<SessionUser>,
     ) -> Result<Response<Bytes>> {
         let body = parse(route, request.body())?;
         Ok(match route.name {
             "login" => {
-                let ticket = sessions.log_in(&body, &Caller::of(request)).await?;
+                let ticket = sessions.log_in(&body, &Caller::from_request(request)).await?;
                 let mut session = self.session(sessions, Some(&ticket.visitor));
                 session["key"] = ticket.key.into();
                 response(session.to_string(), &[(header::SET_COOKIE, &ticket.set_cookie)])
@@ -181,7 +181,7 @@ impl Dispatcher {
     }
 
     /// Describes the session. An unauthenticated user gets only the cluster names.
-    fn session(&self, sessions: &Sessions, visitor: Option<&Visitor>) -> Value {
+    fn session(&self, sessions: &Sessions, visitor: Option<&SessionUser>) -> Value {
         let (settings, is_in) = (&sessions.settings, visitor.is_some());
         let has_choice = self.clusters.len() > 1;
         let told = |text: &str| if is_in { text.to_owned() } else { String::new() };
@@ -214,7 +214,7 @@ fn not_logged_in(sessions: &Sessions) -> Problem {
     if sessions.settings.login == Login::Token { problem.advise("open the link that ottla printed at its start") } else { problem }
 }
 
-fn permit_owner(call: &Call, caller: &Caller, headers: &HeaderMap) -> PermitOwner {
+fn permit_owner(call: &ApiCall, caller: &Caller, headers: &HeaderMap) -> PermitOwner {
     let settings = &call.clients().settings;
     // The session key is verified only in token mode.
     let key = headers.get("x-ottla-key").filter(|_| settings.login == Login::Token).and_then(|key| key.to_str().ok());
@@ -224,7 +224,7 @@ fn permit_owner(call: &Call, caller: &Caller, headers: &HeaderMap) -> PermitOwne
     }
 }
 
-async fn run(route: &Route, call: &Call, caller: &Caller) -> Result<Response<Bytes>> {
+async fn run(route: &Route, call: &ApiCall, caller: &Caller) -> Result<Response<Bytes>> {
     match route.handler {
         Handler::Read(read) => Ok(response(read(call).await?.to_string(), &[])),
         Handler::Download(download) => {
@@ -241,13 +241,13 @@ async fn run(route: &Route, call: &Call, caller: &Caller) -> Result<Response<Byt
         Handler::Change(plan) => {
             call.clients().require_writable()?;
             pins::check_cluster(call).await?;
-            Ok(response(change(route, call, caller, plan(call).await?).await?.to_string(), &[]))
+            Ok(response(preview_or_apply(route, call, caller, plan(call).await?).await?.to_string(), &[]))
         }
         Handler::Entry | Handler::Stream(_) => Err(Cause::Failed.because("this route has no JSON response")),
     }
 }
 
-async fn change(route: &Route, call: &Call, caller: &Caller, mut plan: Plan<'_>) -> Result<Value> {
+async fn preview_or_apply(route: &Route, call: &ApiCall, caller: &Caller, mut plan: ChangePlan<'_>) -> Result<Value> {
     let settings = &call.clients().settings;
     plan.confirm = plan.confirm.or_else(|| settings.profile.clone().filter(|_| settings.asks_first));
     let mut effect = plan.to_json();
@@ -267,7 +267,7 @@ async fn change(route: &Route, call: &Call, caller: &Caller, mut plan: Plan<'_>)
     let line =
         format!("{profile}{} by {principal}, {outcome}: {} (from {})", route.name, excerpt(plan.sentences.join(" ")), caller.address());
     tracing::info!("{}", escape::line(&line));
-    call.sampler.notice_change().await;
+    call.sampler.mark_changed().await;
     (effect["sentences"], effect["warnings"], effect["isDone"]) = (json!([done?]), json!([]), true.into());
     Ok(effect)
 }

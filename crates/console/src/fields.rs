@@ -10,7 +10,7 @@ use crate::problem::{Cause, Problem, Result};
 /// The longest string that the Kafka protocol allows.
 const MAX_NAME_BYTES: usize = i16::MAX as usize;
 
-pub(crate) fn wrong(field: &str, expected: &str) -> Problem {
+pub(crate) fn invalid_field(field: &str, expected: &str) -> Problem {
     Cause::Invalid.because(format!("'{}' must be {expected}", excerpt(field)))
 }
 
@@ -20,50 +20,50 @@ pub(crate) trait Fields {
     fn maybe_text(&self, field: &str) -> Result<Option<&str>> {
         match self.value(field) {
             Value::Null => Ok(None),
-            value => value.as_str().map(Some).ok_or_else(|| wrong(field, "text")),
+            value => value.as_str().map(Some).ok_or_else(|| invalid_field(field, "text")),
         }
     }
 
     fn text(&self, field: &str) -> Result<&str> {
-        self.maybe_text(field)?.ok_or_else(|| wrong(field, "given"))
+        self.maybe_text(field)?.ok_or_else(|| invalid_field(field, "given"))
     }
 
     fn maybe_name(&self, field: &str) -> Result<Option<&str>> {
         match self.maybe_text(field)? {
-            Some(name) if name.is_empty() || name.len() > MAX_NAME_BYTES => Err(wrong(field, "a name of 1 to 32,767 bytes")),
+            Some(name) if name.is_empty() || name.len() > MAX_NAME_BYTES => Err(invalid_field(field, "a name of 1 to 32,767 bytes")),
             name => Ok(name),
         }
     }
 
     fn name(&self, field: &str) -> Result<&str> {
-        self.maybe_name(field)?.ok_or_else(|| wrong(field, "given"))
+        self.maybe_name(field)?.ok_or_else(|| invalid_field(field, "given"))
     }
 
     /// Reads a whole number, which may come as text.
     fn maybe_long(&self, field: &str) -> Result<Option<i64>> {
         match self.value(field) {
             Value::Null => Ok(None),
-            value => value.as_i64().or_else(|| value.as_str()?.trim().parse().ok()).map(Some).ok_or_else(|| wrong(field, "a whole number")),
+            value => value.as_i64().or_else(|| value.as_str()?.trim().parse().ok()).map(Some).ok_or_else(|| invalid_field(field, "a whole number")),
         }
     }
 
     /// Reads an offset or a time.
     fn offset(&self, field: &str) -> Result<i64> {
-        self.maybe_long(field)?.filter(|offset| *offset >= 0).ok_or_else(|| wrong(field, "a number from 0 on"))
+        self.maybe_long(field)?.filter(|offset| *offset >= 0).ok_or_else(|| invalid_field(field, "a number from 0 on"))
     }
 
     fn maybe_int(&self, field: &str) -> Result<Option<i32>> {
-        let int = |long| i32::try_from(long).ok().filter(|int| *int >= 0).ok_or_else(|| wrong(field, "a number from 0 to 2,147,483,647"));
+        let int = |long| i32::try_from(long).ok().filter(|int| *int >= 0).ok_or_else(|| invalid_field(field, "a number from 0 to 2,147,483,647"));
         self.maybe_long(field)?.map(int).transpose()
     }
 
     fn int(&self, field: &str) -> Result<i32> {
-        self.maybe_int(field)?.ok_or_else(|| wrong(field, "given"))
+        self.maybe_int(field)?.ok_or_else(|| invalid_field(field, "given"))
     }
 
     fn count(&self, field: &str, default: usize, most: usize) -> Result<usize> {
         match self.maybe_int(field)?.map_or(default, |count| count as usize) {
-            count if count > most => Err(wrong(field, &format!("at most {most}"))),
+            count if count > most => Err(invalid_field(field, &format!("at most {most}"))),
             count => Ok(count),
         }
     }
@@ -71,7 +71,7 @@ pub(crate) trait Fields {
     fn flag(&self, field: &str) -> Result<bool> {
         match self.value(field) {
             Value::Null => Ok(false),
-            value => value.as_bool().ok_or_else(|| wrong(field, "true or false")),
+            value => value.as_bool().ok_or_else(|| invalid_field(field, "true or false")),
         }
     }
 
@@ -79,7 +79,7 @@ pub(crate) trait Fields {
     fn choice(&self, field: &str, words: &[&'static str]) -> Result<&'static str> {
         let given = self.maybe_text(field)?;
         let found = words.iter().find(|word| given.is_none_or(|given| given == **word));
-        found.copied().ok_or_else(|| wrong(field, &format!("one of {}", words.join(", "))))
+        found.copied().ok_or_else(|| invalid_field(field, &format!("one of {}", words.join(", "))))
     }
 
     /// Like `choice`, but the field is required.
@@ -91,12 +91,12 @@ pub(crate) trait Fields {
     fn items(&self, field: &str) -> Result<&[Value]> {
         match self.value(field) {
             Value::Null => Ok(&[]),
-            value => value.as_array().map(Vec::as_slice).ok_or_else(|| wrong(field, "a list")),
+            value => value.as_array().map(Vec::as_slice).ok_or_else(|| invalid_field(field, "a list")),
         }
     }
 
     fn ints(&self, field: &str) -> Result<Vec<i32>> {
-        let int = |item: &Value| item.as_u64().and_then(|it| i32::try_from(it).ok()).ok_or_else(|| wrong(field, "a list of numbers"));
+        let int = |item: &Value| item.as_u64().and_then(|it| i32::try_from(it).ok()).ok_or_else(|| invalid_field(field, "a list of numbers"));
         self.items(field)?.iter().map(int).collect()
     }
 
@@ -110,7 +110,7 @@ pub(crate) trait Fields {
                     pairs.insert(name.clone(), object.maybe_text(name)?.map(str::to_owned));
                 }
             }
-            _ => return Err(wrong(field, "an object")),
+            _ => return Err(invalid_field(field, "an object")),
         }
         Ok(pairs)
     }
@@ -123,16 +123,16 @@ impl Fields for Value {
 }
 
 /// Returns the JSON string, or "" for any other value.
-pub(crate) fn text_in(value: &Value) -> &str {
+pub(crate) fn str_or_empty(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
 /// Returns the JSON array's items, or none for any other value.
-pub(crate) fn items_in(value: &Value) -> &[Value] {
+pub(crate) fn array_or_empty(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Returns a number as text, because JavaScript would round it.
-pub(crate) fn long(number: impl Into<Option<i64>>) -> Value {
+pub(crate) fn long_as_string(number: impl Into<Option<i64>>) -> Value {
     number.into().map(|number| number.to_string()).into()
 }

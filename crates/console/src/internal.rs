@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
-use ottla_record_tools::lens::Lens;
+use ottla_record_tools::lens::RecordInspector;
 use ottla_wire::protocol::batch::TimestampType;
 use serde_json::Value;
 
@@ -25,18 +25,18 @@ fn record(topic: &str, key: &[u8], value: &[u8]) -> ConsumerRecord {
 }
 
 /// Parses a cursor and formats it again.
-pub fn cursor(text: &str) -> Option<String> {
+pub fn round_trip_cursor(text: &str) -> Option<String> {
     Cursor::parse(text).map(|cursor| cursor.to_string())
 }
 
 /// Returns whether a filter matches a record, or why the filter is invalid.
-pub fn finds(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, String> {
-    let (searches, record) = (filter::searches(filter, Format::AUTO).map_err(|problem| problem.message)?, record("t", key, value));
-    Ok(searches.iter().all(|search| Lens::new(None, Some(search)).finds(&record)))
+pub fn filter_matches(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, String> {
+    let (searches, record) = (filter::parse_searches(filter, Format::AUTO).map_err(|problem| problem.message)?, record("t", key, value));
+    Ok(searches.iter().all(|search| RecordInspector::new(None, Some(search)).matches_search(&record)))
 }
 
 /// Returns the redacted key and value of a record.
-pub fn shown(topic: &str, key: &[u8], value: &[u8]) -> [Vec<u8>; 2] {
+pub fn redact_record(topic: &str, key: &[u8], value: &[u8]) -> [Vec<u8>; 2] {
     let record = record(topic, key, value);
     let record = secrets::hidden(&record).unwrap_or(record);
     [record.key, record.value].map(|part| part.unwrap_or_default().into())

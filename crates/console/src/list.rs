@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use crate::call::Call;
-use crate::fields::{Fields, wrong};
+use crate::call::ApiCall;
+use crate::fields::{Fields, invalid_field};
 use crate::problem::Result;
 
 pub(crate) const DEFAULT_ROWS: usize = 50;
@@ -21,7 +21,7 @@ pub(crate) enum SortKey<'a> {
 }
 
 impl SortKey<'_> {
-    pub(crate) fn of(number: Option<f64>) -> SortKey<'static> {
+    pub(crate) fn from_number(number: Option<f64>) -> SortKey<'static> {
         number.filter(|number| !number.is_nan()).map_or(SortKey::Unknown, SortKey::Number)
     }
 
@@ -31,7 +31,7 @@ impl SortKey<'_> {
 }
 
 /// Returns a row's sort key for a column, or `None` if the column is not sortable.
-pub(crate) type Keys<T> = for<'a> fn(&'a T, &str) -> Option<SortKey<'a>>;
+pub(crate) type SortKeyFn<T> = for<'a> fn(&'a T, &str) -> Option<SortKey<'a>>;
 
 pub(crate) struct Page<'a, T> {
     pub(crate) rows: Vec<&'a T>,
@@ -39,14 +39,14 @@ pub(crate) struct Page<'a, T> {
 }
 
 /// `rows` are in their default order, and the search looks at their field `name`.
-pub(crate) fn page<'a, T>(call: &Call, mut rows: Vec<&'a T>, key: Keys<T>) -> Result<Page<'a, T>> {
+pub(crate) fn paginate<'a, T>(call: &ApiCall, mut rows: Vec<&'a T>, key: SortKeyFn<T>) -> Result<Page<'a, T>> {
     if let Some(search) = call.maybe_text("search")?.map(|search| search.trim().to_lowercase()).filter(|search| !search.is_empty()) {
         rows.retain(|row| matches!(key(row, "name"), Some(SortKey::Text(name)) if name.to_lowercase().contains(&search)));
     }
     let is_descending = call.flag("descending")?;
     if let Some(field) = call.maybe_text("sort")? {
         let keyed = rows.iter().map(|row| Some((key(row, field)?, *row))).collect::<Option<Vec<_>>>();
-        let mut keyed = keyed.ok_or_else(|| wrong("sort", "a column of the list"))?;
+        let mut keyed = keyed.ok_or_else(|| invalid_field("sort", "a column of the list"))?;
         keyed.shared_sort_by(|(one, _), (other, _)| {
             let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
             (*one == SortKey::Unknown).cmp(&(*other == SortKey::Unknown)).then(if is_descending { order.reverse() } else { order })

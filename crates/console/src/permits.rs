@@ -1,6 +1,6 @@
 //! Limits how much work of one kind runs at once.
 //!
-//! Invariant: each user can always get [`GUARANTEED`] permits, so nobody can starve the others.
+//! Invariant: each user can always get [`GUARANTEED_PER_USER`] permits, so nobody can starve the others.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,9 +10,9 @@ use tokio::sync::watch;
 
 use crate::problem::{Cause, Result};
 
-const GUARANTEED: usize = 2;
+const GUARANTEED_PER_USER: usize = 2;
 /// How many users' guaranteed permits may exceed a limit. It equals a cluster's user limit.
-const VISITORS: usize = 32;
+const MAX_GUARANTEED_USERS: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PermitOwner {
@@ -24,17 +24,17 @@ pub(crate) enum PermitOwner {
     Anybody(IpAddr),
 }
 
-type Held = watch::Sender<BTreeMap<PermitOwner, usize>>;
+type HeldPermits = watch::Sender<BTreeMap<PermitOwner, usize>>;
 
 pub(crate) struct Permits {
     most: usize,
     /// The plural noun for the limited work, for error messages.
     what: &'static str,
-    held: Arc<Held>,
+    held: Arc<HeldPermits>,
 }
 
 /// A permit, released on drop.
-pub(crate) struct Permit(Arc<Held>, PermitOwner);
+pub(crate) struct Permit(Arc<HeldPermits>, PermitOwner);
 
 impl Permits {
     pub(crate) fn new(most: usize, what: &'static str) -> Permits {
@@ -46,7 +46,7 @@ impl Permits {
         self.held.send_if_modified(|held| {
             let (own, all) = (held.get(taker).copied().unwrap_or(0), held.values().sum::<usize>());
             let most_own = if matches!(taker, PermitOwner::User(..)) { most / 2 } else { *most };
-            if own >= most_own || all >= most + if own < GUARANTEED { GUARANTEED * VISITORS } else { 0 } {
+            if own >= most_own || all >= most + if own < GUARANTEED_PER_USER { GUARANTEED_PER_USER * MAX_GUARANTEED_USERS } else { 0 } {
                 refusal = Some(format!("too many {what} are running: {all} in total, and {own} of yours"));
             } else {
                 held.insert(taker.clone(), own + 1);
@@ -85,7 +85,7 @@ mod tests {
         let turns = Permits::new(16, "scans");
         let all_of = |name: &str| std::iter::from_fn(|| turns.take(&PermitOwner::User("c".to_owned(), name.to_owned())).ok()).collect::<Vec<_>>();
         let held = ["ann", "bob", "cy", "dee"].map(all_of);
-        assert_eq!(held.each_ref().map(Vec::len), [8, 8, GUARANTEED, GUARANTEED]);
+        assert_eq!(held.each_ref().map(Vec::len), [8, 8, GUARANTEED_PER_USER, GUARANTEED_PER_USER]);
         drop(held);
         assert_eq!(all_of("dee").len(), 8);
     }

@@ -5,17 +5,17 @@
 use std::collections::BTreeSet;
 
 use ottla_client::TopicPartition;
-use ottla_tools::internal::keeper::Keeper;
+use ottla_tools::internal::keeper::TopicOwner;
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
-use crate::fields::long;
-use crate::problem::{Result, sentence};
-use crate::work::Local;
+use crate::fields::long_as_string;
+use crate::problem::{Result, to_sentence};
+use crate::work::LocalFuture;
 
 const MAX_ROWS: usize = 1000;
 
-pub(crate) struct Plan<'a> {
+pub(crate) struct ChangePlan<'a> {
     /// The description. It is logged, so it must not contain secrets or record contents.
     pub(crate) sentences: Vec<String>,
     warnings: Vec<String>,
@@ -27,61 +27,61 @@ pub(crate) struct Plan<'a> {
     /// The topics that must not be recreated between preview and apply (see `pins`).
     pub(crate) topics: BTreeSet<String>,
     /// Applies the change and returns a summary.
-    pub(crate) apply: Local<'a, Result<String>>,
+    pub(crate) apply: LocalFuture<'a, Result<String>>,
 }
 
-impl<'a> Plan<'a> {
-    pub(crate) fn new(effect: String, command: String, apply: Local<'a, Result<String>>) -> Plan<'a> {
+impl<'a> ChangePlan<'a> {
+    pub(crate) fn new(effect: String, command: String, apply: LocalFuture<'a, Result<String>>) -> ChangePlan<'a> {
         let (sentences, topics) = (vec![effect], BTreeSet::new());
-        Plan { sentences, warnings: Vec::new(), command, confirm: None, table: Value::Null, pinned: json!({}), topics, apply }
+        ChangePlan { sentences, warnings: Vec::new(), command, confirm: None, table: Value::Null, pinned: json!({}), topics, apply }
     }
 
-    pub(crate) fn warn(mut self, warnings: impl IntoIterator<Item = impl AsRef<str>>) -> Plan<'a> {
-        self.warnings.extend(warnings.into_iter().take(20).map(|warning| sentence(warning.as_ref())));
+    pub(crate) fn warn(mut self, warnings: impl IntoIterator<Item = impl AsRef<str>>) -> ChangePlan<'a> {
+        self.warnings.extend(warnings.into_iter().take(20).map(|warning| to_sentence(warning.as_ref())));
         self
     }
 
-    pub(crate) fn confirmed_by<'n>(self, name: impl Into<Option<&'n str>>) -> Plan<'a> {
-        Plan { confirm: name.into().map(str::to_owned), ..self }
+    pub(crate) fn require_confirmation<'n>(self, name: impl Into<Option<&'n str>>) -> ChangePlan<'a> {
+        ChangePlan { confirm: name.into().map(str::to_owned), ..self }
     }
 
     /// Pins the change to the ids of these topics.
-    pub(crate) fn about<'t>(mut self, topics: impl IntoIterator<Item = &'t str>) -> Plan<'a> {
+    pub(crate) fn about<'t>(mut self, topics: impl IntoIterator<Item = &'t str>) -> ChangePlan<'a> {
         self.topics.extend(topics.into_iter().map(str::to_owned));
         self
     }
 
     /// Pins the change to a topic. An internal topic adds a leading warning and needs confirmation.
-    pub(crate) fn touching(mut self, topic: &str, keeper: Option<Keeper>) -> Plan<'a> {
+    pub(crate) fn pin_topic(mut self, topic: &str, keeper: Option<TopicOwner>) -> ChangePlan<'a> {
         if let Some(keeper) = keeper {
-            self.warnings.insert(0, sentence(&keeper.warning(topic)));
+            self.warnings.insert(0, to_sentence(&keeper.warning(topic)));
             self.confirm.get_or_insert_with(|| topic.to_owned());
         }
         self.about([topic])
     }
 
-    pub(crate) fn with_table(mut self, columns: &[&str], mut rows: Vec<Vec<String>>) -> Plan<'a> {
+    pub(crate) fn with_table(mut self, columns: &[&str], mut rows: Vec<Vec<String>>) -> ChangePlan<'a> {
         if rows.len() > MAX_ROWS {
             self.sentences.push(format!("The table has the first {MAX_ROWS} of {} rows.", rows.len()));
             rows.truncate(MAX_ROWS);
         }
-        Plan { table: json!({"columns": columns, "rows": rows}), ..self }
+        ChangePlan { table: json!({"columns": columns, "rows": rows}), ..self }
     }
 
     /// Pins the previewed offsets. The browser sends them back, and `Call::pinned` reads them.
-    pub(crate) fn pinning(self, offsets: Vec<(TopicPartition, i64)>) -> Plan<'a> {
-        let pinned = offsets.iter().map(|(partition, offset)| (partition.to_string(), long(*offset))).collect();
-        Plan { pinned, ..self }.about(offsets.iter().map(|(partition, _)| partition.topic.as_str()))
+    pub(crate) fn pin_offsets(self, offsets: Vec<(TopicPartition, i64)>) -> ChangePlan<'a> {
+        let pinned = offsets.iter().map(|(partition, offset)| (partition.to_string(), long_as_string(*offset))).collect();
+        ChangePlan { pinned, ..self }.about(offsets.iter().map(|(partition, _)| partition.topic.as_str()))
     }
 
     /// Pins another previewed value that may change before the plan is applied.
-    pub(crate) fn pinning_value(mut self, name: &str, value: impl Into<Value>) -> Plan<'a> {
+    pub(crate) fn pin_value(mut self, name: &str, value: impl Into<Value>) -> ChangePlan<'a> {
         self.pinned[name] = value.into();
         self
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        let Plan { sentences, warnings, command, confirm, table, pinned, .. } = self;
+        let ChangePlan { sentences, warnings, command, confirm, table, pinned, .. } = self;
         json!({
             "sentences": sentences, "warnings": warnings, "command": command, "confirm": confirm, "table": table, "pinned": pinned, "isDone": false,
         })
@@ -100,6 +100,6 @@ pub(crate) fn pluralize(count: impl ToString, noun: &str) -> String {
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
-pub(crate) fn joined(items: impl IntoIterator<Item = impl ToString>) -> String {
+pub(crate) fn join_with_commas(items: impl IntoIterator<Item = impl ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
 }

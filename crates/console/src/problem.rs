@@ -44,7 +44,7 @@ impl Cause {
     }
 
     pub(crate) fn because(self, message: impl AsRef<str>) -> Problem {
-        Problem { cause: self, message: sentence(message.as_ref()), advice: self.details().2.to_owned(), place: None }
+        Problem { cause: self, message: to_sentence(message.as_ref()), advice: self.details().2.to_owned(), place: None }
     }
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Problem {
 }
 
 /// Turns a CLI error into a sentence. A first word that may be a name keeps its case.
-pub(crate) fn sentence(clause: &str) -> String {
+pub(crate) fn to_sentence(clause: &str) -> String {
     let mut text: String = clause.trim().chars().take(2000).collect();
     if text.split([' ', ',', ';']).next().is_some_and(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase())) {
         text[..1].make_ascii_uppercase();
@@ -76,12 +76,12 @@ impl Problem {
     }
 
     pub(crate) fn advise(self, advice: impl AsRef<str>) -> Problem {
-        Problem { advice: sentence(advice.as_ref()), ..self }
+        Problem { advice: to_sentence(advice.as_ref()), ..self }
     }
 
     /// Prefixes the message with the data that is missing because of this error.
     pub(crate) fn of(self, missing: &str) -> Problem {
-        Problem { message: format!("{} {}", sentence(missing), self.message), ..self }
+        Problem { message: format!("{} {}", to_sentence(missing), self.message), ..self }
     }
 
     pub(crate) fn status(&self) -> StatusCode {
@@ -181,12 +181,12 @@ fn client_error<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a 
 }
 
 /// Extracts the only result of an admin call.
-pub(crate) fn only<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<T> {
+pub(crate) fn single_result<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<T> {
     Ok(results.into_values().next().ok_or_else(|| Cause::Failed.because("the brokers' response has no result for this request"))??)
 }
 
 /// Fails if a call has failed for one of its items, and says whether others have succeeded.
-pub(crate) fn all<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<()> {
+pub(crate) fn require_all_ok<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<()> {
     let (total, mut errors) = (results.len(), results.into_values().filter_map(|result| result.err()));
     let Some(first) = errors.next().map(Problem::from) else { return Ok(()) };
     match total - 1 - errors.count() {

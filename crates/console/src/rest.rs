@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
-use crate::fields::text_in;
+use crate::fields::str_or_empty;
 use crate::problem::{Cause, Problem, Result};
 use crate::settings::{Credentials, Service};
 
@@ -23,7 +23,7 @@ const LIMITS: Limits =
 /// The maximum retries of a request that Connect rejects during a rebalance.
 const REBALANCE_RETRIES: usize = 25;
 
-pub(crate) struct Rest {
+pub(crate) struct RestClient {
     /// The service's display name, for messages.
     name: &'static str,
     service: Service,
@@ -33,7 +33,7 @@ pub(crate) struct Rest {
 }
 
 /// A handle for mutating requests. Only `Clients` creates it.
-pub(crate) struct WriteAccess<'a>(pub(crate) &'a Rest);
+pub(crate) struct WriteAccess<'a>(pub(crate) &'a RestClient);
 
 impl WriteAccess<'_> {
     pub(crate) async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
@@ -42,15 +42,15 @@ impl WriteAccess<'_> {
 }
 
 /// A response that arrives in lines. Dropping it closes its connection.
-pub(crate) struct Lines {
+pub(crate) struct LineStream {
     body: Incoming,
     rest: Vec<u8>,
 }
 
-impl Rest {
-    pub(crate) fn new(name: &'static str, service: &Service, login: Option<&Credentials>) -> Rest {
+impl RestClient {
+    pub(crate) fn new(name: &'static str, service: &Service, login: Option<&Credentials>) -> RestClient {
         let authorization = login.map(|it| format!("Basic {}", STANDARD.encode(format!("{}:{}", it.user, it.password.expose()))));
-        Rest {
+        RestClient {
             name,
             service: service.clone(),
             http: HttpClient::new(service.tls.clone(), LIMITS),
@@ -103,7 +103,7 @@ impl Rest {
             }
             let answer = answer.unwrap_or_default();
             retries += 1;
-            if status != StatusCode::CONFLICT || text_in(&answer["message"]).contains("already exists") || retries > REBALANCE_RETRIES {
+            if status != StatusCode::CONFLICT || str_or_empty(&answer["message"]).contains("already exists") || retries > REBALANCE_RETRIES {
                 return Err(self.refusal(status, &answer));
             }
             sleep(Duration::from_millis(200)).await;
@@ -130,20 +130,20 @@ impl Rest {
     }
 
     /// Posts a request that changes nothing, and whose response may never end.
-    pub(crate) async fn stream(&self, path: &str, accept: &str, body: &Value) -> Result<Lines> {
+    pub(crate) async fn stream(&self, path: &str, accept: &str, body: &Value) -> Result<LineStream> {
         let request = self.request(Method::POST, format!("{}{path}", self.url()), accept).body(Bytes::from(body.to_string()));
         let response =
             self.http.open(request.map_err(|error| self.unreachable(&error))?).await.map_err(|error| self.unreachable(&error))?;
         let (status, body) = (response.status(), response.into_body());
         if status.is_success() {
-            return Ok(Lines { body, rest: Vec::new() });
+            return Ok(LineStream { body, rest: Vec::new() });
         }
         let text = timeout(LIMITS.connect_timeout, Limited::new(body, 1 << 20).collect()).await.ok().and_then(|body| body.ok());
         Err(self.refusal(status, &text.and_then(|text| serde_json::from_slice(&text.to_bytes()).ok()).unwrap_or_default()))
     }
 }
 
-impl Lines {
+impl LineStream {
     /// Returns the next complete lines, or `None` at the end. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while let Some(frame) = self.body.frame().await {

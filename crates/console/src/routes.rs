@@ -7,10 +7,10 @@ use ottla_service::routes::{self, MAY_CHANGE, NoRoute, READS};
 use serde_json::Value;
 
 use crate::api::{access, brokers, configs, connect, groups, overview, produce, records, schemas, sql, topics, transactions};
-use crate::call::{Call, Download, Events};
-use crate::plan::Plan;
+use crate::call::{ApiCall, Download, EventStream};
+use crate::plan::ChangePlan;
 use crate::problem::Result;
-use crate::work::Local;
+use crate::work::LocalFuture;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -25,10 +25,10 @@ pub enum Kind {
 #[derive(Clone, Copy)]
 pub(crate) enum Handler {
     Entry,
-    Read(for<'a> fn(&'a Call) -> Local<'a, Result<Value>>),
-    Stream(for<'a> fn(&'a Call, &'a Events) -> Local<'a, Result<()>>),
-    Download(for<'a> fn(&'a Call) -> Local<'a, Result<Download>>),
-    Change(for<'a> fn(&'a Call) -> Local<'a, Result<Plan<'a>>>),
+    Read(for<'a> fn(&'a ApiCall) -> LocalFuture<'a, Result<Value>>),
+    Stream(for<'a> fn(&'a ApiCall, &'a EventStream) -> LocalFuture<'a, Result<()>>),
+    Download(for<'a> fn(&'a ApiCall) -> LocalFuture<'a, Result<Download>>),
+    Change(for<'a> fn(&'a ApiCall) -> LocalFuture<'a, Result<ChangePlan<'a>>>),
 }
 
 pub struct Route {
@@ -62,7 +62,7 @@ impl Route {
     }
 
     /// Raises the body size limit, for requests with records, schemas or many offsets.
-    const fn large(self) -> Route {
+    const fn with_large_body(self) -> Route {
         Route { body_bytes: 24 << 20, ..self }
     }
 }
@@ -102,7 +102,7 @@ pub static ROUTES: &[Route] = &[
     route!(Read "overview", overview::overview, ""),
     route!(Read "find", overview::find, "text"),
     route!(Read "topics", topics::list, "PAGING internal"),
-    route!(Read "topic", topics::one, "topic"),
+    route!(Read "topic", topics::details, "topic"),
     route!(Read "topic/producers", topics::producers, "topic"),
     route!(Read "topic/subjects", produce::subjects, "topic"),
     route!(Change "topic/create", topics::create, "topic partitions replicas configs"),
@@ -112,18 +112,18 @@ pub static ROUTES: &[Route] = &[
     route!(Read "configs", configs::list, "resource name"),
     route!(Change "configs/alter", configs::alter, "resource name changes"),
     route!(Stream "records/scan", records::scan, "topic partition from offset time filter FORMATS limit cursor"),
-    route!(Stream "records/table", records::table, "topic filter FORMATS offset limit"),
-    route!(Read "record", records::one, "topic partition offset FORMATS"),
+    route!(Stream "records/table", records::latest_by_key, "topic filter FORMATS offset limit"),
+    route!(Read "record", records::details, "topic partition offset FORMATS"),
     route!(Download "records/export", records::export, "topic partition from offset time filter FORMATS limit cursor as"),
-    route!(Change "records/produce", produce::one, "topic partition key value headers").large(),
-    route!(Change "records/resend", produce::resend, "topic partition offset to key value headers keepsBytes").large(),
-    route!(Change "records/import", produce::import, "topic lines keepsPartitions keepsBytes").large(),
+    route!(Change "records/produce", produce::single_record, "topic partition key value headers").with_large_body(),
+    route!(Change "records/resend", produce::resend, "topic partition offset to key value headers keepsBytes").with_large_body(),
+    route!(Change "records/import", produce::import, "topic lines keepsPartitions keepsBytes").with_large_body(),
     route!(Read "groups", groups::list, "PAGING type internal"),
-    route!(Read "group", groups::one, "group"),
-    route!(Change "group/reset", groups::reset, "group topic partitions to value").large(),
+    route!(Read "group", groups::details, "group"),
+    route!(Change "group/reset", groups::reset, "group topic partitions to value").with_large_body(),
     route!(Change "group/delete", groups::delete, "group"),
     route!(Read "brokers", brokers::list, ""),
-    route!(Change "brokers/elect", brokers::elect, "type topic partition").large(),
+    route!(Change "brokers/elect", brokers::elect, "type topic partition").with_large_body(),
     route!(Change "brokers/reassign", brokers::reassign, "moves"),
     route!(Read "transactions", transactions::list, ""),
     route!(Change "transaction/abort", transactions::abort, "id topic partition start"),
@@ -137,22 +137,22 @@ pub static ROUTES: &[Route] = &[
     route!(Read "quotas", access::quotas, ""),
     route!(Change "quotas/alter", access::alter_quotas, "entity changes"),
     route!(Read "subjects", schemas::list, "PAGING"),
-    route!(Read "subject", schemas::one, "subject version"),
+    route!(Read "subject", schemas::details, "subject version"),
     route!(Read "subject/diff", schemas::diff, "subject from to"),
     route!(Read "subject/check", schemas::check, "subject type text references"),
     route!(Change "subject/register", schemas::register, "subject type text references"),
     route!(Change "subject/level", schemas::set_level, "subject level"),
     route!(Change "subject/delete", schemas::delete, "subject version"),
     route!(Read "connectors", connect::list, "PAGING"),
-    route!(Read "connector", connect::one, "connector"),
+    route!(Read "connector", connect::details, "connector"),
     route!(Read "connectors/plugins", connect::plugins, ""),
     route!(Read "connector/validate", connect::validate, "connector changes"),
     route!(Change "connector/configure", connect::configure, "connector changes isNew"),
-    route!(Change "connector/control", connect::control, "connector action task"),
+    route!(Change "connector/control", connect::change_state, "connector action task"),
     route!(Read "connector/dead-letters", connect::dead_letters, "connector"),
     route!(Change "connector/replay", connect::replay, "connector"),
     route!(Read "sql/catalog", sql::catalog, ""),
-    route!(Read "sql/kind", sql::kind, "sql"),
+    route!(Read "sql/kind", sql::script_kind, "sql"),
     route!(Stream "sql/query", sql::query, "sql fromStart"),
     route!(Change "sql/execute", sql::execute, "sql fromStart"),
 ];

@@ -8,8 +8,8 @@ use hyper::{Method, Request, Response, StatusCode, Uri};
 use ottla_client::ClientKind;
 use ottla_security::secret::Secret;
 use ottla_service::browsers::{AllowedHosts, Pages};
-use ottla_service::colocated::{Ready, Running};
-use ottla_service::endpoint::{self, Failure, Monitored, Pending};
+use ottla_service::colocated::{ReadyInfo, RunningService};
+use ottla_service::endpoint::{self, Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format};
 use ottla_service::http_server::{self, Api, Limits, Listener, Options};
 use ottla_service::routes::{NoRoute, READS, Rules};
@@ -17,12 +17,12 @@ use tokio::sync::oneshot;
 
 use crate::assets;
 use crate::clients::Clients;
-use crate::dispatch::{Dispatcher, MAX_BODY_BYTES, refusal};
+use crate::dispatch::{Dispatcher, MAX_BODY_BYTES, error_response};
 use crate::problem::{Cause, Problem, Result};
 use crate::routes;
 use crate::sessions::{self, Sessions};
 use crate::settings::{Credentials, Login, Settings};
-use crate::work::Work;
+use crate::work::ThreadSpawner;
 
 struct Console {
     dispatcher: Dispatcher,
@@ -30,12 +30,12 @@ struct Console {
 
 /// Starts listening, even if the cluster is down. `others` are additional clusters, and `token` is
 /// the login link's token, if one has been printed already.
-pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: Option<Secret>) -> anyhow::Result<Running> {
+pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: Option<Secret>) -> anyhow::Result<RunningService> {
     let socket = http_server::bind(&settings.endpoint.host, settings.endpoint.port, &settings.endpoint.url()).await?;
     settings.endpoint.port = socket.local_addr()?.port();
-    let (settings, work) = (Arc::new(settings), Work::default());
-    let token = token.map_or_else(sessions::random, Ok).map_err(|problem| anyhow::Error::msg(problem.message))?;
-    let sessions = sessions_of(&settings, others, &work, &token)?;
+    let (settings, work) = (Arc::new(settings), ThreadSpawner::default());
+    let token = token.map_or_else(sessions::random_secret, Ok).map_err(|problem| anyhow::Error::msg(problem.message))?;
+    let sessions = create_sessions(&settings, others, &work, &token)?;
     let url = settings.endpoint.url();
     let line = match settings.login {
         Login::Token => format!("ui ready on {url}/#token={}", token.expose()),
@@ -53,7 +53,7 @@ pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: 
         work.stop().await;
         let _ = serving.await;
     });
-    Ok(Running::until_stopped(Ready { line, url, topics: Vec::new(), token: Some(token) }, stop))
+    Ok(RunningService::until_stopped(ReadyInfo { line, url, topics: Vec::new(), token: Some(token) }, stop))
 }
 
 /// Returns the HTTP options. Other ports of localhost count as foreign origins.
@@ -67,7 +67,7 @@ fn options(Settings { endpoint, origins, login, .. }: &Settings) -> Options {
     Options { name: "ui", names, logins: None, cors: None, limits }
 }
 
-fn sessions_of(first: &Arc<Settings>, others: Vec<Settings>, work: &Work, token: &Secret) -> anyhow::Result<Vec<Sessions>> {
+fn create_sessions(first: &Arc<Settings>, others: Vec<Settings>, work: &ThreadSpawner, token: &Secret) -> anyhow::Result<Vec<Sessions>> {
     let (mut all, is_alone) = (Vec::new(), others.is_empty());
     let others = others.into_iter().map(|mut other| {
         other.endpoint.port = first.endpoint.port;
@@ -84,7 +84,7 @@ fn sessions_of(first: &Arc<Settings>, others: Vec<Settings>, work: &Work, token:
 /// Validates the client properties at startup.
 fn check_client(settings: &Arc<Settings>) -> Result<()> {
     let anybody = Credentials { user: "user".to_owned(), password: Secret::new("password") };
-    let clients = if settings.login == Login::Password { Clients::of_user(settings, &anybody, "PLAIN")? } else { Clients::own(settings) };
+    let clients = if settings.login == Login::Password { Clients::from_credentials(settings, &anybody, "PLAIN")? } else { Clients::new_for_console(settings) };
     clients.config(ClientKind::Admin, &[]).map(drop)
 }
 
@@ -98,21 +98,21 @@ impl Console {
             Err(NoRoute::Path) => {}
         }
         let (media_type, content) =
-            assets::file(path).filter(|_| matches!(*request.method(), Method::GET | Method::HEAD)).ok_or_else(unknown)?;
+            assets::file(path).filter(|_| matches!(*request.method(), Method::GET | Method::HEAD)).ok_or_else(not_found)?;
         let mut response = Response::new(content);
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
         Ok(response)
     }
 }
 
-fn unknown() -> Problem {
+fn not_found() -> Problem {
     Cause::NotFound.because("the console has nothing at this path").advise("open the console's home page")
 }
 
 /// Adds the headers that every response has.
 fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
     let is_page = response.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
-    let policy = HeaderValue::try_from(assets::policy(if is_page { &response.body()[..] } else { &[] }));
+    let policy = HeaderValue::try_from(assets::content_security_policy(if is_page { &response.body()[..] } else { &[] }));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_SECURITY_POLICY, policy.unwrap_or(HeaderValue::from_static("default-src 'none'")));
     for (name, value) in [
@@ -129,7 +129,7 @@ fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
 
 impl Api for Console {
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
-        Box::pin(async move { with_security_headers(self.route(request).await.unwrap_or_else(|problem| refusal(&problem))) })
+        Box::pin(async move { with_security_headers(self.route(request).await.unwrap_or_else(|problem| error_response(&problem))) })
     }
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
@@ -138,7 +138,7 @@ impl Api for Console {
             413 | 429 | 503 => Cause::Limit,
             _ => Cause::Failed,
         };
-        let mut response = refusal(&cause.because(message));
+        let mut response = error_response(&cause.because(message));
         *response.status_mut() = status;
         with_security_headers(response)
     }
@@ -153,7 +153,7 @@ impl Api for Console {
     }
 }
 
-impl Monitored for Console {
+impl MonitoredServer for Console {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         Box::pin(async move { Exposition::new(format).into_text() })
     }

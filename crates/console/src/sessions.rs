@@ -22,18 +22,18 @@ use crate::fields::Fields;
 use crate::problem::{Cause, Result};
 use crate::settings::{Credentials, Login, Settings};
 use crate::snapshot::Sampler;
-use crate::work::Work;
+use crate::work::ThreadSpawner;
 
 const MAX_SESSIONS: usize = 256;
 /// The session limit per principal. Another login evicts the least recently used session.
-const MAX_OWN_SESSIONS: usize = 32;
+const MAX_SESSIONS_PER_USER: usize = 32;
 /// Limited because each user has a cluster snapshot in memory.
 const MAX_USERS: usize = 32;
-const EXPIRES_AFTER: Duration = Duration::from_secs(12 * 3600);
+const SESSION_TTL: Duration = Duration::from_secs(12 * 3600);
 
 /// An authenticated user.
 #[derive(Clone)]
-pub(crate) struct Visitor {
+pub(crate) struct SessionUser {
     pub(crate) sampler: Arc<Sampler>,
     /// Closes when the session ends.
     pub(crate) session: Option<watch::Receiver<()>>,
@@ -54,21 +54,21 @@ impl Session {
     }
 
     fn holds(&self) -> bool {
-        self.used.elapsed() < EXPIRES_AFTER && !self.sampler.clients.is_revoked()
+        self.used.elapsed() < SESSION_TTL && !self.sampler.clients.is_revoked()
     }
 }
 
 /// What a login hands to the browser.
-pub(crate) struct Ticket {
+pub(crate) struct LoginTokens {
     pub(crate) set_cookie: String,
     pub(crate) key: String,
-    pub(crate) visitor: Visitor,
+    pub(crate) visitor: SessionUser,
 }
 
 pub(crate) struct Sessions {
     pub(crate) settings: Arc<Settings>,
     token: Secret,
-    work: Work,
+    work: ThreadSpawner,
     /// Includes the port, so that two consoles do not overwrite each other's cookie.
     cookie_name: String,
     /// The console's own principal, unless users log in.
@@ -77,7 +77,7 @@ pub(crate) struct Sessions {
     throttle: Throttle,
 }
 
-pub(crate) fn random() -> Result<Secret> {
+pub(crate) fn random_secret() -> Result<Secret> {
     let mut bytes = [0; 20];
     getrandom::fill(&mut bytes).map_err(|error| Cause::Failed.because(format!("failed to get random bytes from the system: {error}")))?;
     Ok(Secret::new(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()))
@@ -85,12 +85,12 @@ pub(crate) fn random() -> Result<Secret> {
 
 impl Sessions {
     /// `number` is the cluster's index in this console. Clusters share only the token.
-    pub(crate) fn new(settings: Arc<Settings>, work: Work, token: Secret, number: usize) -> Result<Sessions> {
+    pub(crate) fn new(settings: Arc<Settings>, work: ThreadSpawner, token: Secret, number: usize) -> Result<Sessions> {
         let number = if number == 0 { String::new() } else { format!("-{number}") };
         Ok(Sessions {
             token,
             cookie_name: format!("ottla-session-{}{number}", settings.endpoint.port),
-            own: (settings.login != Login::Password).then(|| Sampler::new(Clients::own(&settings), work.clone())),
+            own: (settings.login != Login::Password).then(|| Sampler::new(Clients::new_for_console(&settings), work.clone())),
             open: Mutex::default(),
             throttle: Throttle::default(),
             settings,
@@ -98,25 +98,25 @@ impl Sessions {
         })
     }
 
-    fn is_named(&self, session: &Session, headers: &HeaderMap) -> bool {
+    fn matches_headers(&self, session: &Session, headers: &HeaderMap) -> bool {
         let cookies = headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
         let mut own = cookies.filter_map(|cookie| cookie.trim_ascii().strip_prefix(self.cookie_name.as_bytes())?.strip_prefix(b"="));
         headers.get("x-ottla-key").is_some_and(|key| session.key.matches(key.as_bytes()))
             && own.any(|cookie| session.cookie.matches(cookie))
     }
 
-    pub(crate) fn visitor(&self, headers: &HeaderMap) -> Option<Visitor> {
+    pub(crate) fn visitor(&self, headers: &HeaderMap) -> Option<SessionUser> {
         if self.settings.login == Login::None {
-            return self.own.clone().map(|sampler| Visitor { sampler, session: None });
+            return self.own.clone().map(|sampler| SessionUser { sampler, session: None });
         }
         let mut open = self.open.lock();
         open.retain(Session::holds);
-        let session = open.iter_mut().find(|session| self.is_named(session, headers))?;
+        let session = open.iter_mut().find(|session| self.matches_headers(session, headers))?;
         session.used = Instant::now();
-        Some(Visitor { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) })
+        Some(SessionUser { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) })
     }
 
-    pub(crate) async fn log_in(&self, request: &Value, caller: &Caller) -> Result<Ticket> {
+    pub(crate) async fn log_in(&self, request: &Value, caller: &Caller) -> Result<LoginTokens> {
         let text = |name: &str| request[name].as_str().unwrap_or_default();
         // Ignore `user` in token mode, or varying it would bypass the login throttle.
         let (user, secret) = if self.own.is_some() { ("", text("token")) } else { (text("user"), text("password")) };
@@ -125,11 +125,11 @@ impl Sessions {
         }
         let admitted = self.throttle.attempt(caller.address(), (user.as_bytes(), secret.as_bytes()), self.admit(request)).await;
         let sampler = admitted.inspect_err(|problem| caller.refused(&problem.message))?;
-        let session = Session { cookie: random()?, key: random()?, used: Instant::now(), sampler, alive: watch::Sender::new(()) };
-        let ticket = Ticket {
+        let session = Session { cookie: random_secret()?, key: random_secret()?, used: Instant::now(), sampler, alive: watch::Sender::new(()) };
+        let ticket = LoginTokens {
             set_cookie: self.cookie(session.cookie.expose()),
             key: session.key.expose().to_owned(),
-            visitor: Visitor { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) },
+            visitor: SessionUser { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) },
         };
         let mut open = self.open.lock();
         open.retain(Session::holds);
@@ -137,7 +137,7 @@ impl Sessions {
         let own: Vec<usize> = (0..open.len()).filter(|at| open[*at].user() == session.user()).collect();
         let users = (0..open.len()).filter(|at| !open[..*at].iter().any(|it| it.user() == open[*at].user())).count();
         match own.first() {
-            Some(oldest) if own.len() >= MAX_OWN_SESSIONS || open.len() >= MAX_SESSIONS => drop(open.remove(*oldest)),
+            Some(oldest) if own.len() >= MAX_SESSIONS_PER_USER || open.len() >= MAX_SESSIONS => drop(open.remove(*oldest)),
             None if users >= MAX_USERS || open.len() >= MAX_SESSIONS => {
                 return Err(Cause::Limit
                     .because("too many users are logged in")
@@ -172,7 +172,7 @@ impl Sessions {
 
     /// Ends a session, and returns the `Set-Cookie` that removes its cookie.
     pub(crate) fn log_out(&self, headers: &HeaderMap) -> String {
-        self.open.lock().retain(|session| !self.is_named(session, headers));
+        self.open.lock().retain(|session| !self.matches_headers(session, headers));
         self.cookie("; Max-Age=0")
     }
 

@@ -139,7 +139,7 @@ pub(crate) fn endpoint(listen: &str, tls: Properties) -> anyhow::Result<Endpoint
 }
 
 /// Returns the `ssl.truststore.*` properties that begin with `prefix`, without it.
-pub(crate) fn trust_in(properties: &Properties, prefix: &str) -> Properties {
+pub(crate) fn truststore_properties(properties: &Properties, prefix: &str) -> Properties {
     let own = properties.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
     own.filter(|(key, _)| key.starts_with("ssl.truststore.")).collect()
 }

@@ -11,14 +11,14 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 /// A boxed future that need not be `Send`.
-pub(crate) type Local<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+pub(crate) type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
-type MakeFuture = Box<dyn FnOnce() -> Local<'static, ()> + Send>;
+type MakeFuture = Box<dyn FnOnce() -> LocalFuture<'static, ()> + Send>;
 
 #[derive(Clone, Default)]
-pub(crate) struct Work(watch::Sender<bool>);
+pub(crate) struct ThreadSpawner(watch::Sender<bool>);
 
-impl Work {
+impl ThreadSpawner {
     /// Starts work that ends when the console stops.
     pub(crate) fn start(&self, make: MakeFuture) {
         let mut stopping = self.0.subscribe();

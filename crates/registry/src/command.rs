@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
-use ottla_service::colocated::{ColocatedService, Running, ServiceContext};
+use ottla_service::colocated::{ColocatedService, RunningService, ServiceContext};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;
 use ottla_service::loggers::{self, LogFormat};
@@ -26,7 +26,7 @@ use crate::config::{BOOTSTRAP_SERVERS, Config, DEFAULT_PORT, JAVA_OPTIONS};
 use crate::server;
 
 const NAME: &str = "schema-registry";
-const VARIABLES: &str = "SCHEMA_REGISTRY_";
+const ENV_PREFIX: &str = "SCHEMA_REGISTRY_";
 
 /// The registry for `ottla serve --with`.
 pub const SERVICE: ColocatedService = ColocatedService {
@@ -40,7 +40,7 @@ pub const SERVICE: ColocatedService = ColocatedService {
 };
 
 #[inline(never)]
-fn start_boxed(context: ServiceContext) -> Pending<'static, Result<Running, String>> {
+fn start_boxed(context: ServiceContext) -> Pending<'static, Result<RunningService, String>> {
     Box::pin(async { start_colocated(context).await.map_err(|error| with_port_hint(&error, "--with schema-registry=PORT")) })
 }
 
@@ -138,10 +138,10 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
         all = file.properties;
     }
     if matches.get_flag("from-environment") {
-        securing::overlay(&mut all, variables::properties(VARIABLES))?;
+        securing::overlay(&mut all, variables::properties(ENV_PREFIX))?;
     }
-    securing::overlay(&mut all, securing::of_java_options(|_| false)?)?;
-    let on_port = matches.get_one::<u16>("port").map(|port| listeners::on_port(&all, *port));
+    securing::overlay(&mut all, securing::java_option_properties(|_| false)?)?;
+    let on_port = matches.get_one::<u16>("port").map(|port| listeners::localhost_listener(&all, *port));
     all.extend(matches.get_one("listeners").cloned().or(on_port).map(|urls| ("listeners".to_owned(), urls)));
     let servers = matches.get_one::<String>("bootstrap-server").map(|servers| ottla_client::internal::with_default_port(servers));
     all.extend(servers.map(|servers| (BOOTSTRAP_SERVERS.to_owned(), servers)));
@@ -150,12 +150,12 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
         securing::overlay(&mut all, [(key.trim().to_owned(), value.to_owned())].into())?;
     }
     if !matches.get_flag("from-environment") {
-        securing::check_unread_variables(VARIABLES, &all, "add --from-environment")?;
+        securing::check_unread_variables(ENV_PREFIX, &all, "add --from-environment")?;
     }
     Ok(all)
 }
 
-async fn start_colocated(context: ServiceContext) -> anyhow::Result<Running> {
+async fn start_colocated(context: ServiceContext) -> anyhow::Result<RunningService> {
     let mut all = BTreeMap::from([
         (BOOTSTRAP_SERVERS.to_owned(), context.bootstrap_servers.clone()),
         ("listeners".to_owned(), context.listener()),
@@ -164,7 +164,7 @@ async fn start_colocated(context: ServiceContext) -> anyhow::Result<Running> {
         all.extend(security.client.into_iter().map(|(key, value)| (format!("kafkastore.{key}"), value)));
         all.extend(security.tls);
     }
-    for above in [context.variables(NAME, VARIABLES)?, securing::of_java_options(|_| false)?, context.properties.clone()] {
+    for above in [context.variables(NAME, ENV_PREFIX)?, securing::java_option_properties(|_| false)?, context.properties.clone()] {
         securing::overlay(&mut all, above)?;
     }
     server::start(Config::new(all, false, context.users()?)?).await

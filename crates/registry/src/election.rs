@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::cluster::CoordinatorKind;
-use ottla_client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, NextStep};
+use ottla_client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep};
 use ottla_client::{ClientError, Cluster, ErrorCode};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, error, info};
 
 /// Why there is no leader while it is [`Leader::Pending`].
-pub(crate) const ELECTING: &str = "the instances are electing their leader; if this lasts, check that the topic __consumer_offsets is \
+pub(crate) const ELECTION_PENDING_REASON: &str = "the instances are electing their leader; if this lasts, check that the topic __consumer_offsets is \
                                    available, which needs as many brokers as offsets.topic.replication.factor says";
 /// The error of an assignment if two members have the same URL.
 const DUPLICATE_URLS: i64 = 1;
@@ -144,7 +144,7 @@ impl Candidate {
         cluster.send_to(coordinator, &LeaveGroupRequest { group_id, members, ..Default::default() }).await.map(drop)
     }
 
-    fn announce(&mut self, leader: Leader) {
+    fn publish_leader(&mut self, leader: Leader) {
         self.identity.is_leader = matches!(leader, Leader::This { .. });
         if self.leader.send_replace(leader.clone()) != leader {
             match leader {
@@ -156,7 +156,7 @@ impl Candidate {
         }
     }
 
-    fn duplicate(&self) -> Leader {
+    fn duplicate_url_state(&self) -> Leader {
         let group = &self.settings.group_id;
         Leader::Nobody(format!("two instances in the group {group} have the same URL; give each its own host.name, and restart it"))
     }
@@ -192,7 +192,7 @@ impl GroupProtocol for Candidate {
         &'a mut self,
         _group: &'a mut Group,
         response: &'a JoinGroupResponse,
-    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, Interruption>> {
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, JoinInterruption>> {
         let identity = |metadata: &[u8]| Identity::from_json(&serde_json::from_slice(metadata).ok()?);
         let members: Vec<_> = response.members.iter().filter_map(|it| Some((it.member_id.as_str(), identity(&it.metadata)?))).collect();
         let assignment = Bytes::from(elect(&members, self.is_sticky).to_string());
@@ -206,12 +206,12 @@ impl GroupProtocol for Candidate {
         _group: &'a mut Group,
         _name: &'a str,
         assignment: Bytes,
-    ) -> BoxFuture<'a, Result<(), Interruption>> {
+    ) -> BoxFuture<'a, Result<(), JoinInterruption>> {
         let assignment: Value = serde_json::from_slice(&assignment).unwrap_or_default();
         self.term += 1;
         // Compare URLs, because a rejoined static member's assignment has its old member id.
-        self.announce(match Identity::from_json(&assignment["master_identity"]).map(|leader| leader.url()) {
-            _ if assignment["error"] == DUPLICATE_URLS => self.duplicate(),
+        self.publish_leader(match Identity::from_json(&assignment["master_identity"]).map(|leader| leader.url()) {
+            _ if assignment["error"] == DUPLICATE_URLS => self.duplicate_url_state(),
             Some(url) if url == self.identity.url() => Leader::This { term: self.term },
             Some(url) => Leader::Other { url },
             None => Leader::Nobody("no instance has leader.eligibility=true".to_owned()),
@@ -224,18 +224,18 @@ impl GroupProtocol for Candidate {
     }
 
     fn on_lost(&mut self) {
-        self.announce(Leader::Pending);
+        self.publish_leader(Leader::Pending);
     }
 
     fn on_error(&mut self, error: ClientError) {
         let advice = match error.code() {
-            Some(ErrorCode::FencedInstanceId) => return self.announce(self.duplicate()),
+            Some(ErrorCode::FencedInstanceId) => return self.publish_leader(self.duplicate_url_state()),
             Some(ErrorCode::GroupAuthorizationFailed) => "; allow this user Read on the group",
             Some(ErrorCode::InconsistentGroupProtocol) => "; other programs use the group, so set schema.registry.group.id",
             _ => "",
         };
         let error = error.to_string();
-        self.announce(Leader::Nobody(format!("cannot join the group {}: {}{advice}", self.settings.group_id, error.trim_end_matches('.'))));
+        self.publish_leader(Leader::Nobody(format!("cannot join the group {}: {}{advice}", self.settings.group_id, error.trim_end_matches('.'))));
     }
 }
 

@@ -12,8 +12,8 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::backend::{Backend, Record, WriteLock, WriteError};
-use crate::election::{ELECTING, Leader};
-use crate::rules::plan::Plan;
+use crate::election::{ELECTION_PENDING_REASON, Leader};
+use crate::rules::plan::WritePlan;
 use crate::store::Store;
 use crate::topic::{EpochSequence, Topic};
 use crate::writer::{NOOP_INTERVAL, Writer};
@@ -21,7 +21,7 @@ use crate::writer::{NOOP_INTERVAL, Writer};
 /// How long a change waits for an election and for the changes before it.
 const WRITE_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a request is sent again to a leader that could not be reached.
-const FORWARD_PAUSE: Duration = Duration::from_millis(250);
+const FORWARD_BACKOFF: Duration = Duration::from_millis(250);
 /// How long a leader may skip catching up. It is below the session timeout, so a leader that was
 /// paused and replaced catches up before it responds.
 const CAUGHT_UP_TTL: Duration = Duration::from_millis(500);
@@ -62,7 +62,7 @@ impl Instance {
         loop {
             let leads = matches!(*leader.borrow_and_update(), Leader::This { .. });
             if leads && let Ok(mut turn) = self.acquire_write_lock().await {
-                let marks = Plan::default().into_records(&self.topic.store.read());
+                let marks = WritePlan::default().into_records(&self.topic.store.read());
                 let _ = turn.write(marks).await;
             }
             if let Ok(Err(_)) = timeout(NOOP_INTERVAL, leader.changed()).await {
@@ -83,12 +83,12 @@ impl Instance {
             Some(Leader::Other { url }) => return Err(WriteError::NotLeader(url)),
             Some(_) => return Err(WriteError::UnknownLeader),
             None => {
-                tracing::warn!("a write failed because {ELECTING}");
+                tracing::warn!("a write failed because {ELECTION_PENDING_REASON}");
                 return Err(WriteError::UnknownLeader);
             }
         };
         let mut writer = timeout_at(deadline, self.writer.lock()).await.map_err(|_| WriteError::Timeout)?;
-        let stamp = writer.settle(&self.topic, term).await?;
+        let stamp = writer.catch_up_and_fence(&self.topic, term).await?;
         Ok(HeldWriteLock { topic: &self.topic, writer, stamp })
     }
 
@@ -97,7 +97,7 @@ impl Instance {
     }
 
     /// Returns whether the request comes from an instance of another registry.
-    pub(crate) fn is_misdirected(&self, request: &Request<Bytes>) -> bool {
+    pub(crate) fn is_from_other_registry(&self, request: &Request<Bytes>) -> bool {
         request.headers().get(TOPIC_HEADER).is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
     }
 
@@ -122,7 +122,7 @@ impl Instance {
                     return Err(format!("{url}: {error}"));
                 }
             }
-            if let Ok(Err(_)) = timeout(FORWARD_PAUSE, leader.changed()).await {
+            if let Ok(Err(_)) = timeout(FORWARD_BACKOFF, leader.changed()).await {
                 return Err("this instance has left the group".to_owned());
             }
             match &*leader.borrow_and_update() {

@@ -10,8 +10,8 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_client::Cluster;
 use ottla_security::internal::http_client::HttpClient;
-use ottla_service::colocated::{Ready, Running};
-use ottla_service::endpoint::{Failure, Monitored, Pending};
+use ottla_service::colocated::{ReadyInfo, RunningService};
+use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::http_server::{self, Api, Listener};
 use ottla_service::rest_config::listeners::Endpoint;
@@ -22,16 +22,16 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use crate::config::{BOOTSTRAP_SERVERS, Config};
-use crate::election::{Candidate, ELECTING, Identity, Leader};
+use crate::election::{Candidate, ELECTION_PENDING_REASON, Identity, Leader};
 use crate::instance::Instance;
 use crate::rest;
 use crate::topic::Topic;
 use crate::writer::Writer;
 
-const CONNECT_PAUSE: Duration = Duration::from_millis(250);
+const CONNECT_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Returns when the instance has read the topic and answers look-ups. The election may take longer.
-pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
+pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> {
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
     // Bind the ports first, so that a failed start creates no topic.
     let mut listeners = Vec::new();
@@ -57,7 +57,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
     let schemas = topic.store.read().counts().schemas;
     let plural = if schemas == 1 { "" } else { "s" };
     let line = format!("schema-registry ready on {} ({schemas} schema{plural} in the topic {})", urls.join(","), topic.name());
-    let ready = Ready { line, url: urls[0].clone(), topics: vec![topic.name().to_owned()], token: None };
+    let ready = ReadyInfo { line, url: urls[0].clone(), topics: vec![topic.name().to_owned()], token: None };
 
     let (elected, leader) = watch::channel(Leader::Pending);
     let instance = Arc::new(Instance {
@@ -91,7 +91,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         let _ = electing.await;
         cluster.close();
     });
-    Ok(Running::until_stopped(ready, stop))
+    Ok(RunningService::until_stopped(ready, stop))
 }
 
 /// Waits for the brokers, which often start at the same time. A refused login ends the wait.
@@ -107,7 +107,7 @@ async fn connect(config: &Config) -> anyhow::Result<Cluster> {
             Err(error) if !std::mem::replace(&mut has_warned, true) => {
                 warn!("{error}; trying again for up to {} ms", config.init_timeout.as_millis());
             }
-            Err(_) => sleep(CONNECT_PAUSE).await,
+            Err(_) => sleep(CONNECT_BACKOFF).await,
         }
     }
 }
@@ -132,7 +132,7 @@ impl Api for Registry {
 
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
         Box::pin(async move {
-            if self.instance.is_misdirected(&request) {
+            if self.instance.is_from_other_registry(&request) {
                 let message = "The leader keeps its schemas in another topic; give each registry its own schema.registry.group.id, and \
                                each instance its own host.name";
                 return self.refusal(StatusCode::INTERNAL_SERVER_ERROR, message);
@@ -152,7 +152,7 @@ impl Api for Registry {
     }
 }
 
-impl Monitored for Registry {
+impl MonitoredServer for Registry {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         let topic = &self.instance.topic;
         let counts = topic.store.read().counts();
@@ -188,7 +188,7 @@ impl Monitored for Registry {
     fn unready(&self) -> Option<String> {
         let fetch_error = self.instance.topic.progress.borrow().fetch_error.clone();
         fetch_error.or_else(|| match &*self.instance.leader.borrow() {
-            Leader::Pending => Some(ELECTING.to_owned()),
+            Leader::Pending => Some(ELECTION_PENDING_REASON.to_owned()),
             Leader::Nobody(reason) => Some(reason.clone()),
             Leader::This { .. } | Leader::Other { .. } => None,
         })

@@ -1,6 +1,6 @@
 //! Creates and checks the `_schemas` topic, and applies its records to the store.
 //!
-//! Invariant: the store has a record before [`Progress`] counts it.
+//! Invariant: the store has a record before [`ReaderProgress`] counts it.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -26,7 +26,7 @@ pub(crate) const PRODUCER_ID: i64 = 0x6f74_746c_6100_0000;
 const FETCH_MAX_WAIT: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// After an attempt to catch up has timed out, look-ups do not wait for another for this long.
-const CATCH_UP_PAUSE: Duration = Duration::from_secs(5);
+const CATCH_UP_BACKOFF: Duration = Duration::from_secs(5);
 /// The number of recent batches kept so that a writer can verify its own write.
 const REMEMBERED_BATCHES: usize = 16;
 /// Further skipped records are only counted, so that a topic full of them does not flood the log.
@@ -41,7 +41,7 @@ pub(crate) struct EpochSequence {
 
 /// The topic reader's position and status.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct ReaderProgress {
     /// The offset of the next record.
     pub(crate) offset: i64,
     /// The epoch and sequence that follow the last batch of [`PRODUCER_ID`].
@@ -64,7 +64,7 @@ pub(crate) struct Topic {
     pub(crate) cluster: Cluster,
     pub(crate) log: CompactedTopic,
     pub(crate) store: RwLock<Store>,
-    pub(crate) progress: watch::Sender<Progress>,
+    pub(crate) progress: watch::Sender<ReaderProgress>,
     pub(crate) skipped: AtomicU64,
     /// The result of the last catch-up, shared by all callers that arrived before this time.
     caught_up: Mutex<(Instant, bool)>,
@@ -82,7 +82,7 @@ impl Topic {
         if log.is_new {
             info!("created the topic {name} with the replication factor {}; ids begin at 1", log.replication_factor);
         } else if config.validates_topic {
-            check(&log).await?;
+            check_topic_config(&log).await?;
         }
         if let Some(wanted) = config.topic.replication_factor.filter(|wanted| usize::from(wanted.unsigned_abs()) > log.replication_factor) {
             let replicas = log.replication_factor;
@@ -199,18 +199,18 @@ impl Topic {
     }
 
     /// Waits until the store has all records before `offset`, or the reader has stopped.
-    pub(crate) async fn reach(&self, offset: i64) {
+    pub(crate) async fn wait_for_offset(&self, offset: i64) {
         let _ = self.progress.subscribe().wait_for(|progress| progress.offset >= offset || progress.is_broken).await;
     }
 
     /// Waits until the store has all records that are committed now.
-    pub(crate) async fn reach_end(&self) -> Result<(), ReadError> {
+    pub(crate) async fn wait_for_end(&self) -> Result<(), ReadError> {
         let offset = self.progress.borrow().offset;
-        self.reach(self.log.end(offset).await?).await;
+        self.wait_for_offset(self.log.end(offset).await?).await;
         Ok(())
     }
 
-    /// Like [`Topic::reach_end`], but brief and shared by callers. Returns `true` on success.
+    /// Like [`Topic::wait_for_end`], but brief and shared by callers. Returns `true` on success.
     pub(crate) async fn catch_up(&self) -> bool {
         let called = Instant::now();
         if self.progress.borrow().fetch_error.is_some() {
@@ -219,9 +219,9 @@ impl Topic {
         let mut last = self.caught_up.lock().await;
         if last.0 <= called {
             let began = Instant::now();
-            *last = match timeout(CATCH_UP_TIMEOUT, self.reach_end()).await {
+            *last = match timeout(CATCH_UP_TIMEOUT, self.wait_for_end()).await {
                 Ok(reached) => (began, reached.is_ok()),
-                Err(_) => (Instant::now() + CATCH_UP_PAUSE, false),
+                Err(_) => (Instant::now() + CATCH_UP_BACKOFF, false),
             };
         }
         last.1
@@ -229,7 +229,7 @@ impl Topic {
 }
 
 /// Refuses a topic that would lose schemas.
-async fn check(log: &CompactedTopic) -> anyhow::Result<()> {
+async fn check_topic_config(log: &CompactedTopic) -> anyhow::Result<()> {
     let name = &log.partition.topic;
     if log.partitions != 1 {
         bail!(

@@ -35,7 +35,7 @@ use crate::topic::{PRODUCER_ID, EpochSequence, Topic, digest};
 
 pub(crate) const NOOP_INTERVAL: Duration = Duration::from_secs(600);
 /// The last version of Produce that has a topic's name instead of its id.
-const LAST_BY_NAME: i16 = 12;
+const LAST_PRODUCE_WITH_NAMES: i16 = 12;
 
 pub(crate) struct Writer {
     timeout: Duration,
@@ -43,7 +43,7 @@ pub(crate) struct Writer {
     settled: Option<(u64, Instant)>,
 }
 
-enum Outcome {
+enum AppendOutcome {
     Written,
     /// Another batch has already used this sequence number.
     Overtaken,
@@ -57,7 +57,7 @@ impl Writer {
     }
 
     /// Catches up and fences in-flight writes. Returns the epoch and sequence for the next write.
-    pub(crate) async fn settle(&mut self, topic: &Topic, term: u64) -> Result<EpochSequence, WriteError> {
+    pub(crate) async fn catch_up_and_fence(&mut self, topic: &Topic, term: u64) -> Result<EpochSequence, WriteError> {
         if self.settled.is_none_or(|(settled, at)| settled != term || at.elapsed() >= NOOP_INTERVAL) {
             self.settled = None;
             timeout(self.timeout, fence(topic, self.timeout)).await.map_err(|_| timeout_error(topic))??;
@@ -70,7 +70,7 @@ impl Writer {
     pub(crate) async fn write(&mut self, topic: &Topic, stamp: &mut EpochSequence, records: &[Record]) -> Result<(), WriteError> {
         let settled = self.settled.take();
         match timeout(self.timeout, append(topic, *stamp, records, self.timeout)).await.map_err(|_| timeout_error(topic))?? {
-            Outcome::Written => {
+            AppendOutcome::Written => {
                 stamp.sequence = increment_sequence(stamp.sequence, i32::try_from(records.len()).unwrap_or(i32::MAX));
                 self.settled = settled.map(|(term, _)| (term, Instant::now()));
                 Ok(())
@@ -93,12 +93,12 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
     loop {
         let known = topic.progress.borrow().next_stamp;
         match append(topic, stamp, &noop, limit).await? {
-            Outcome::Written => return Ok(()),
-            Outcome::Overtaken => {}
-            Outcome::Refused => {
+            AppendOutcome::Written => return Ok(()),
+            AppendOutcome::Overtaken => {}
+            AppendOutcome::Refused => {
                 // The pause lets a batch that the broker has appended be committed.
                 sleep(topic.cluster.backoff().pause(0)).await;
-                if topic.reach_end().await.is_err() {
+                if topic.wait_for_end().await.is_err() {
                     continue;
                 }
             }
@@ -110,8 +110,8 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
 }
 
 /// Sends a batch until the broker answers, and reads the topic up to the offset in the answer.
-async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: Duration) -> Result<Outcome, WriteError> {
-    let batch = batch(stamp, records).map_err(|error| WriteError::TooLarge(error.to_string()))?;
+async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: Duration) -> Result<AppendOutcome, WriteError> {
+    let batch = build_batch(stamp, records).map_err(|error| WriteError::TooLarge(error.to_string()))?;
     let mut failures = 0;
     let offset = loop {
         if let Some(broken) = topic.broken() {
@@ -127,7 +127,7 @@ async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: 
                 | ErrorCode::DuplicateSequenceNumber
                 | ErrorCode::InvalidProducerEpoch
                 | ErrorCode::UnknownProducerId,
-            ) => return Ok(Outcome::Refused),
+            ) => return Ok(AppendOutcome::Refused),
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
                 return Err(WriteError::TooLarge(format!("{} bytes exceed max.message.bytes of the topic {}", batch.len(), topic.name())));
             }
@@ -137,15 +137,15 @@ async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: 
         sleep(topic.cluster.backoff().pause(failures)).await;
         failures += 1;
     };
-    topic.reach(offset + 1).await;
+    topic.wait_for_offset(offset + 1).await;
     if let Some(broken) = topic.broken() {
         return Err(WriteError::Failed(broken));
     }
     let own = (offset, digest(records.iter().map(|record| (record.key.as_slice(), record.value.as_deref()))));
-    Ok(if topic.progress.borrow().batches.contains(&own) { Outcome::Written } else { Outcome::Overtaken })
+    Ok(if topic.progress.borrow().batches.contains(&own) { AppendOutcome::Written } else { AppendOutcome::Overtaken })
 }
 
-fn batch(stamp: EpochSequence, records: &[Record]) -> Result<Bytes, BatchError> {
+fn build_batch(stamp: EpochSequence, records: &[Record]) -> Result<Bytes, BatchError> {
     let mut builder = BatchBuilder::new(Compression::None).producer(PRODUCER_ID, stamp.epoch, stamp.sequence);
     let now = SystemClock::new().now_ms();
     for record in records {
@@ -158,9 +158,9 @@ fn batch(stamp: EpochSequence, records: &[Record]) -> Result<Bytes, BatchError> 
 async fn produce(topic: &Topic, batch: Bytes, limit: Duration) -> Result<i64, ClientError> {
     let (leader, _) = topic.cluster.leader(&topic.log.partition).await?;
     let connection = topic.cluster.connection(leader, Use::General).await?;
-    let version = connection.version_up_to::<ProduceRequest>(if topic.log.id.is_zero() { LAST_BY_NAME } else { i16::MAX })?;
+    let version = connection.version_up_to::<ProduceRequest>(if topic.log.id.is_zero() { LAST_PRODUCE_WITH_NAMES } else { i16::MAX })?;
     let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.into()), ..Default::default() }];
-    let data = match version > LAST_BY_NAME {
+    let data = match version > LAST_PRODUCE_WITH_NAMES {
         true => TopicProduceData { topic_id: topic.log.id, partition_data, ..Default::default() },
         false => TopicProduceData { name: topic.name().to_owned(), partition_data, ..Default::default() },
     };

@@ -9,10 +9,10 @@ use anyhow::{Context, Result, ensure};
 use clap::{Arg, ArgAction, Command, value_parser};
 
 use crate::faults::{FAULTS, Fault, TIER_FAULTS};
-use crate::history::{ROUNDS, histories_for_all_pairs};
+use crate::history::{ROUNDS, runs_for_all_fault_pairs};
 use crate::kernel::tracee::exec_traced;
-use crate::load::Task;
-use crate::runs::{self, Options, Seeds, Tiered};
+use crate::load::ClientTask;
+use crate::runs::{self, Options, Seeds, TieredRuns};
 use crate::world::Programs;
 
 fn command() -> Command {
@@ -24,7 +24,7 @@ fn command() -> Command {
     Command::new("ottla-simulator").about(env!("CARGO_PKG_DESCRIPTION")).args([
         path("ottla", "The program to test [default: the ottla beside this one]"),
         number("seed", "The first seed [default: 0]".to_owned()),
-        number("histories", format!("The number of histories [default: {}, for every pair of faults]", histories_for_all_pairs())),
+        number("histories", format!("The number of histories [default: {}, for every pair of faults]", runs_for_all_fault_pairs())),
         number("seeds", "Plays these seeds, which commas separate".to_owned())
             .value_delimiter(',')
             .conflicts_with_all(["seed", "histories"]),
@@ -55,7 +55,7 @@ fn command() -> Command {
 }
 
 /// Returns whether a build has tiered storage, which came with the flag `--remote`.
-fn can_tier(ottla: &Path) -> Result<bool> {
+fn supports_tiered_storage(ottla: &Path) -> Result<bool> {
     let help = std::process::Command::new(ottla).args(["serve", "--help"]).output().with_context(|| ottla.display().to_string())?;
     Ok(String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("--remote"))
 }
@@ -65,7 +65,7 @@ pub fn run() -> Result<bool> {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     match &arguments[1..] {
         [command, rest @ ..] if command == "launch" => return exec_traced(rest).map(|()| true),
-        [command, task] if command == "load" => return serde_json::from_str::<Task>(&task.to_string_lossy())?.run().map(|()| true),
+        [command, task] if command == "load" => return serde_json::from_str::<ClientTask>(&task.to_string_lossy())?.run().map(|()| true),
         _ => {}
     }
     let matches = command().get_matches_from(arguments);
@@ -75,17 +75,17 @@ pub fn run() -> Result<bool> {
     let ottla = ottla.canonicalize().with_context(|| format!("{}; build it, or name it with --ottla", ottla.display()))?;
     let focus: Option<Fault> = matches.get_one("fault").copied();
     let needs_tiers = matches.get_flag("tiered") || focus.is_some_and(|fault| TIER_FAULTS.contains(&fault));
-    let mut tiered = if needs_tiers { Tiered::Always } else { Tiered::EveryThird };
-    if matches.contains_id("ottla") && !can_tier(&ottla)? {
+    let mut tiered = if needs_tiers { TieredRuns::Always } else { TieredRuns::EveryThird };
+    if matches.contains_id("ottla") && !supports_tiered_storage(&ottla)? {
         ensure!(!needs_tiers, "{} has no tiered storage; name a later release with --ottla", ottla.display());
         writeln!(std::io::stderr(), "{} has no tiered storage, so no history has tiered topics", ottla.display())?;
-        tiered = Tiered::Never;
+        tiered = TieredRuns::Never;
     }
     let seeds = match matches.get_many("seeds") {
         Some(seeds) => Seeds::Listed(seeds.copied().collect()),
         None => Seeds::Consecutive {
             first: number("seed").unwrap_or(0),
-            count: number("histories").or(number("seconds").map(|_| u64::from(u32::MAX))).unwrap_or_else(histories_for_all_pairs),
+            count: number("histories").or(number("seconds").map(|_| u64::from(u32::MAX))).unwrap_or_else(runs_for_all_fault_pairs),
         },
     };
     runs::run(&Options {

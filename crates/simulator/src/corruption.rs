@@ -11,8 +11,8 @@ use anyhow::{Context, Result};
 
 use crate::chance::pick;
 use crate::damage::{self, Damage, FileKind};
-use crate::checker::Key;
-use crate::checker::segments::list;
+use crate::checker::PartitionKey;
+use crate::checker::segments::list_dir;
 use crate::world::World;
 
 /// The maximum number of tries, since a random corruption may change no relevant byte.
@@ -23,14 +23,14 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
 }
 
 /// Returns the files with these extensions in a log, except those of its last segment.
-fn old_files(directory: &Path, extensions: &[&str]) -> Vec<PathBuf> {
-    let mut files = list(directory);
+fn closed_segment_files(directory: &Path, extensions: &[&str]) -> Vec<PathBuf> {
+    let mut files = list_dir(directory);
     let active = files.iter().rfind(|path| has_extension(path, &["log"])).cloned().unwrap_or_default();
     files.retain(|path| has_extension(path, extensions) && path.file_stem() < active.file_stem());
     files
 }
 
-fn offsets_in(segment: &Path) -> Option<RangeInclusive<i64>> {
+fn segment_offset_range(segment: &Path) -> Option<RangeInclusive<i64>> {
     let batches = damage::batches(&std::fs::read(segment).ok()?);
     Some(*batches.first()?.1.start()..=*batches.last()?.1.end())
 }
@@ -43,18 +43,18 @@ impl World<'_> {
         let mut replicas = machine.log_dirs().into_iter().map(|log_dir| log_dir.join(format!("{topic}-{partition}")));
         let directory = if part == FileKind::Metadata { Some(machine.metadata_log()) } else { replicas.find(|it| it.exists()) };
         let Some(directory) = directory else { return Ok(false) };
-        let with = |extension| list(&directory).into_iter().filter(move |path| has_extension(path, &[extension]));
+        let with = |extension| list_dir(&directory).into_iter().filter(move |path| has_extension(path, &[extension]));
         let mut files: Vec<PathBuf> = match part {
             // Corrupt one replica only: with two, repairability depends on the node's logic.
             _ if part.is_segment() && self.damaged_segment(key).is_some() => Vec::new(),
-            FileKind::Segment | FileKind::CoordinatorSegment => old_files(&directory, &["log"]),
-            FileKind::Index => old_files(&directory, &["index", "timeindex", "txnindex"]),
+            FileKind::Segment | FileKind::CoordinatorSegment => closed_segment_files(&directory, &["log"]),
+            FileKind::Index => closed_segment_files(&directory, &["index", "timeindex", "txnindex"]),
             FileKind::ProducerSnapshot => with("snapshot").next_back().into_iter().collect(),
             FileKind::Checkpoint => {
-                let all = list(&directory).into_iter().chain(directory.parent().map(list).unwrap_or_default());
+                let all = list_dir(&directory).into_iter().chain(directory.parent().map(list_dir).unwrap_or_default());
                 all.filter(|path| path.to_string_lossy().ends_with("-checkpoint")).collect()
             }
-            FileKind::Metadata => old_files(&directory, &["log"]).pop().into_iter().chain(with("checkpoint").next_back()).collect(),
+            FileKind::Metadata => closed_segment_files(&directory, &["log"]).pop().into_iter().chain(with("checkpoint").next_back()).collect(),
         };
         files.retain(|path| path.metadata().is_ok_and(|it| it.len() > 0) && machine.damage.iter().all(|damage| damage.path != *path));
         let log: Vec<u8> = with("log").flat_map(|path| std::fs::read(path).unwrap_or_default()).collect();
@@ -64,14 +64,14 @@ impl World<'_> {
                 let offsets = damage.offsets.as_ref().map(|(_, offsets)| offsets);
                 self.log_event("fault", &format!("{} is damaged, for the offsets {offsets:?}", damage.path.display()));
                 self.overwrite(&damage.path, &damage.damaged)?;
-                self.checker.reach("damaged files");
+                self.checker.record_coverage("damaged files");
                 let machine = &mut self.machines[index];
                 machine.damage.push(Rc::new(damage));
                 machine.life.iter_mut().for_each(|life| life.damage.extend(machine.damage.last().cloned()));
                 if part == FileKind::Metadata {
                     self.checker.stopped_cleanly.remove(&machine.id());
                 } else if part.is_segment() {
-                    self.checker.harms_replica(machine.id(), topic, partition);
+                    self.checker.mark_replica_damaged(machine.id(), topic, partition);
                 }
                 return Ok(true);
             }
@@ -79,18 +79,18 @@ impl World<'_> {
         Ok(false)
     }
 
-    fn choose_damage(&mut self, part: FileKind, key: Key, path: PathBuf, log: &[u8]) -> Result<Option<Damage>> {
+    fn choose_damage(&mut self, part: FileKind, key: PartitionKey, path: PathBuf, log: &[u8]) -> Result<Option<Damage>> {
         let mut sound = std::fs::read(&path)?;
         let has_checksums = has_extension(&path, &["log", "snapshot", "checkpoint"]);
         let mut damaged = damage::corrupt(&sound, log, has_checksums, &mut self.random);
         let mut offsets = None;
         if has_extension(&path, &["log", "checkpoint"]) {
-            let Some((end, hit)) = damage::extent(&sound, &damaged) else { return Ok(None) };
+            let Some((end, hit)) = damage::damaged_range(&sound, &damaged) else { return Ok(None) };
             sound.truncate(end);
             damaged.truncate(end);
             offsets = part.is_segment().then_some((key, hit));
         } else if part == FileKind::Index {
-            offsets = offsets_in(&path.with_extension("log")).map(|all| (key, all));
+            offsets = segment_offset_range(&path.with_extension("log")).map(|all| (key, all));
         }
         let is_committed = offsets.as_ref().is_none_or(|(_, offsets)| self.checker.is_committed(key, *offsets.end()));
         Ok((sound != damaged && is_committed).then_some(Damage { part, path, sound, damaged, offsets }))
@@ -102,9 +102,9 @@ impl World<'_> {
     }
 
     /// Returns a partition's unrepaired segment corruption, with the index of its machine.
-    pub(crate) fn damaged_segment(&self, key: Key) -> Option<(usize, &Damage)> {
+    pub(crate) fn damaged_segment(&self, key: PartitionKey) -> Option<(usize, &Damage)> {
         let all = self.machines.iter().enumerate().flat_map(|(index, machine)| machine.damage.iter().map(move |it| (index, &**it)));
-        all.filter(|(_, it)| it.part.is_segment() && it.offsets.as_ref().is_some_and(|(of, _)| *of == key)).find(|(_, it)| it.is_there())
+        all.filter(|(_, it)| it.part.is_segment() && it.offsets.as_ref().is_some_and(|(of, _)| *of == key)).find(|(_, it)| it.is_still_on_disk())
     }
 
     /// Returns whether a machine can repair its corrupt segment from one of the `sources`.
@@ -127,7 +127,7 @@ impl World<'_> {
         for index in 0..self.machines.len() {
             let (chosen, left): (Vec<_>, Vec<_>) = self.machines[index].damage.iter().cloned().partition(|it| is_chosen(self, index, it));
             self.machines[index].damage = left;
-            for damage in chosen.into_iter().filter(|damage| damage.is_there()) {
+            for damage in chosen.into_iter().filter(|damage| damage.is_still_on_disk()) {
                 self.log_event("cure", &format!("{} is put back", damage.path.display()));
                 self.overwrite(&damage.path, &damage.sound)?;
                 let needs_restart = damage.part.is_segment();

@@ -45,7 +45,7 @@ pub(crate) struct Damage {
 }
 
 impl Damage {
-    pub(crate) fn is_there(&self) -> bool {
+    pub(crate) fn is_still_on_disk(&self) -> bool {
         std::fs::read(&self.path).is_ok_and(|content| self.is_in(&content))
     }
 
@@ -102,13 +102,13 @@ pub(crate) fn batches(segment: &[u8]) -> Vec<(Range<usize>, RangeInclusive<i64>)
 
 /// Returns where the last damaged batch of a segment ends, and the offsets of the damaged ones.
 /// Returns `None` if the first differs in nothing but its offset or its leader epoch.
-pub(crate) fn extent(sound: &[u8], damaged: &[u8]) -> Option<(usize, RangeInclusive<i64>)> {
+pub(crate) fn damaged_range(sound: &[u8], damaged: &[u8]) -> Option<(usize, RangeInclusive<i64>)> {
     const LENGTH: Range<usize> = 8..12;
-    const MAGIC_AT: usize = 16;
+    const MAGIC_POSITION: usize = 16;
     let hit: Vec<_> = batches(sound).into_iter().filter(|(place, _)| sound[place.clone()] != damaged[place.clone()]).collect();
     let ((first, from), (last, to)) = (hit.first()?, hit.last()?);
     let (was, is) = (&sound[first.clone()], &damaged[first.clone()]);
-    (was[LENGTH] != is[LENGTH] || was[MAGIC_AT..] != is[MAGIC_AT..]).then(|| (last.end, *from.start()..=*to.end()))
+    (was[LENGTH] != is[LENGTH] || was[MAGIC_POSITION..] != is[MAGIC_POSITION..]).then(|| (last.end, *from.start()..=*to.end()))
 }
 
 #[cfg(test)]
@@ -127,7 +127,7 @@ mod tests {
         };
         let sound: Vec<u8> = (0..10).flat_map(batch).collect();
         let spoiled = (0..500).map(|seed| corrupt(&sound, &sound, true, &mut Random::new(seed)));
-        let made: Vec<_> = spoiled.filter_map(|content| Some((extent(&sound, &content)?, content))).collect();
+        let made: Vec<_> = spoiled.filter_map(|content| Some((damaged_range(&sound, &content)?, content))).collect();
         assert!(made.len() > 300, "{}", made.len());
         for ((end, offsets), mut content) in made {
             let valid = Batches::new(&content).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok());

@@ -6,19 +6,19 @@
 use anyhow::Result;
 use ottla_wire::internal::SharedSort;
 
-use crate::trigger::{FaultTrigger, Work};
+use crate::trigger::{FaultTrigger, NodeActivity};
 use crate::chance::pick;
 use crate::damage::FileKind;
-use crate::kernel::disk::{Health, Image};
+use crate::kernel::disk::{Health, DiskImage};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
-use crate::load::{INPUT, OFFSETS, REMOTE_METADATA, Role, TIERING_TOPICS};
-use crate::operator::{WIDE_TOPIC, Format, TierMode, is_disposable};
+use crate::load::{INPUT_TOPIC, OFFSETS_TOPIC, REMOTE_METADATA, Role, TIERING_TOPICS};
+use crate::operator::{WIDE_TOPIC, FormatMode, TierMode, may_delete_records};
 use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS};
 use crate::service;
 use crate::store::{StoreFault, ActiveFault, STORE};
 use crate::checker::DataLoss;
-use crate::world::{World, registered, topics};
+use crate::world::{World, find_registered_machine, topics};
 
 /// How long a service manager waits for a node to stop.
 pub(crate) const STOP_TIMEOUT_NS: u64 = 20 * SECOND;
@@ -36,7 +36,7 @@ pub(crate) enum Fault {
     PowerCutAll,
     /// A node is started and stopped again, whether or not it was ready.
     ShortLife,
-    Ambush(Work),
+    Ambush(NodeActivity),
     /// A second machine with the same `node.id` starts.
     Twin,
     /// A broker freezes, and a new machine takes its `node.id`.
@@ -107,15 +107,15 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::KillAll,
     Fault::PowerCutAll,
     Fault::ShortLife,
-    Fault::Ambush(Work::Start),
-    Fault::Ambush(Work::Stop),
-    Fault::Ambush(Work::Roll),
-    Fault::Ambush(Work::Truncation),
-    Fault::Ambush(Work::Compaction),
-    Fault::Ambush(Work::Deletion),
-    Fault::Ambush(Work::Move),
-    Fault::Ambush(Work::Snapshot),
-    Fault::Ambush(Work::Installation),
+    Fault::Ambush(NodeActivity::Start),
+    Fault::Ambush(NodeActivity::Stop),
+    Fault::Ambush(NodeActivity::Roll),
+    Fault::Ambush(NodeActivity::Truncation),
+    Fault::Ambush(NodeActivity::Compaction),
+    Fault::Ambush(NodeActivity::Deletion),
+    Fault::Ambush(NodeActivity::Move),
+    Fault::Ambush(NodeActivity::Snapshot),
+    Fault::Ambush(NodeActivity::Installation),
     Fault::Twin,
     Fault::Successor,
     Fault::Disk(Health::Full(300)),
@@ -169,9 +169,9 @@ pub(crate) const TIER_FAULTS: &[Fault] = &[
     Fault::Store(StoreFault::LostAnswers),
     Fault::Store(StoreFault::LostWrites),
     Fault::Store(StoreFault::NoDeletes),
-    Fault::Ambush(Work::Upload),
-    Fault::Ambush(Work::Expiry),
-    Fault::Ambush(Work::Rebuild),
+    Fault::Ambush(NodeActivity::Upload),
+    Fault::Ambush(NodeActivity::Expiry),
+    Fault::Ambush(NodeActivity::Rebuild),
     Fault::Tiering,
     Fault::Copying,
     Fault::RetentionBytes,
@@ -200,11 +200,11 @@ pub(crate) const BACKGROUND_FAULTS: &[Fault] = &[
 ];
 
 /// The action that reverts a fault. Disks are identified by machine index and disk index.
-pub(crate) enum Revert {
+pub(crate) enum RevertAction {
     Start(usize),
     Resume(ProcessId),
     Repair(usize, usize),
-    Mount(usize, usize, Image),
+    Mount(usize, usize, DiskImage),
     List(usize, usize),
     /// Puts back the damaged files of a metadata log.
     Restore(usize),
@@ -215,20 +215,20 @@ pub(crate) enum Revert {
 }
 
 /// The faults of one round.
-pub(crate) struct Round {
+pub(crate) struct FaultRound {
     victim: usize,
     topic: &'static str,
     partition: i32,
     /// An earlier content of each disk.
-    old_disks: Vec<Image>,
-    pub(crate) reverts: Vec<Revert>,
+    old_disks: Vec<DiskImage>,
+    pub(crate) reverts: Vec<RevertAction>,
 }
 
-impl Round {
-    pub(crate) fn new(world: &mut World<'_>, old_disks: Vec<Image>) -> Round {
+impl FaultRound {
+    pub(crate) fn new(world: &mut World<'_>, old_disks: Vec<DiskImage>) -> FaultRound {
         let topic = &TOPICS[world.random.below(TOPICS.len() as u64) as usize];
         let partition = world.random.below(topic.partitions as u64) as i32;
-        let mut round = Round { victim: 0, topic: topic.name, partition, old_disks, reverts: Vec::new() };
+        let mut round = FaultRound { victim: 0, topic: topic.name, partition, old_disks, reverts: Vec::new() };
         round.victim = round.pick_machine(world);
         round
     }
@@ -240,7 +240,7 @@ impl Round {
             2 => active_controller(world),
             _ => None,
         };
-        let all = in_service(world);
+        let all = active_machines(world);
         chosen.filter(|index| all.contains(index)).unwrap_or_else(|| pick(&mut world.random, &all))
     }
 
@@ -248,20 +248,20 @@ impl Round {
         let mut index = if world.random.one_in(4) { self.pick_machine(world) } else { self.victim };
         // Only the active controller can have an uncommitted metadata tail to truncate, and only a
         // controller can bootstrap another cluster.
-        if matches!(fault, Fault::Ambush(Work::Truncation | Work::Installation) | Fault::MissingDisk) && world.random.one_in(2) {
+        if matches!(fault, Fault::Ambush(NodeActivity::Truncation | NodeActivity::Installation) | Fault::MissingDisk) && world.random.one_in(2) {
             index = active_controller(world).unwrap_or(index);
         }
         // Only a leader writes to the store.
-        if let Fault::Ambush(work @ (Work::Upload | Work::Expiry)) = fault {
-            index = leader_of(world, self.tiered_partition(world, work == Work::Expiry)).unwrap_or(index);
+        if let Fault::Ambush(work @ (NodeActivity::Upload | NodeActivity::Expiry)) = fault {
+            index = leader_of(world, self.tiered_partition(world, work == NodeActivity::Expiry)).unwrap_or(index);
         }
         let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
         world.log_event("fault", &format!("{fault:?} at node {host}, {}-{}", self.topic, self.partition));
-        let mut everybody = in_service(world);
+        let mut everybody = active_machines(world);
         world.random.shuffle(&mut everybody);
         everybody.shared_sort_by_key(|&other| other == index);
         let client = world.random.below(world.clients.len() as u64) as usize;
-        let topic = if is_disposable(self.topic) { self.topic } else { pick(&mut world.random, &["compacted", "plain", "single"]) };
+        let topic = if may_delete_records(self.topic) { self.topic } else { pick(&mut world.random, &["compacted", "plain", "single"]) };
         match fault {
             Fault::Kill | Fault::Stop | Fault::PowerCut => {
                 self.bring_down(world, fault, index)?;
@@ -283,7 +283,7 @@ impl Round {
             Fault::ShortLife => {
                 self.bring_down(world, Fault::Stop, index)?;
                 world.start(index)?;
-                linger(world)?;
+                wait_random_time(world)?;
                 world.stop(index, STOP_TIMEOUT_NS)?;
             }
             Fault::Ambush(work) => self.trigger(world, index, work)?,
@@ -306,24 +306,24 @@ impl Round {
             Fault::Firewall => {
                 let pairs: Vec<_> = world.plan.controllers.iter().map(|&controller| (controller, host)).collect();
                 world.kernel.network.rejecting.extend(&pairs);
-                self.reverts.push(Revert::Connect(host, pairs));
+                self.reverts.push(RevertAction::Connect(host, pairs));
             }
             Fault::SilentConnections | Fault::LateAnswers | Fault::LateRequests => self.stall(world, fault, host, client),
             Fault::Reassignment => {
-                let topic = pick(&mut world.random, &[self.topic, self.topic, self.topic, OFFSETS, "__transaction_state"]);
+                let topic = pick(&mut world.random, &[self.topic, self.topic, self.topic, OFFSETS_TOPIC, "__transaction_state"]);
                 let topic = if world.plan.tiering.is_some() && world.random.one_in(6) { REMOTE_METADATA } else { topic };
                 world.reassign(topic, if topic == self.topic { self.partition } else { 0 }, node_id)?;
             }
             Fault::Move => self.move_replicas(world, index)?,
-            Fault::Compaction => drop(world.toggle(topic, "cleanup.policy", "compact")?),
-            Fault::Retention => drop(world.toggle(topic, "retention.ms", "2000")?),
+            Fault::Compaction => drop(world.toggle_topic_config(topic, "cleanup.policy", "compact")?),
+            Fault::Retention => drop(world.toggle_topic_config(topic, "retention.ms", "2000")?),
             Fault::DeleteRecords => world.delete_records(topic, 0, false)?,
             Fault::TopicMadeAgain => {
                 let tool = world.delete(topic)?;
                 world.run_until(2 * SECOND, |world| !world.kernel.is_running(tool))?;
                 TOPICS.iter().filter(|it| it.name == topic).try_for_each(|it| world.create(it).map(drop))?;
             }
-            Fault::Churn => drop(world.churn()?),
+            Fault::Churn => drop(world.toggle_large_topic()?),
             Fault::Crowd => self.crowd(world, index)?,
             Fault::PreferredElection | Fault::UncleanElection => drop(world.elect(fault == Fault::UncleanElection)?),
             Fault::ClientKill => {
@@ -338,22 +338,22 @@ impl Round {
             Fault::Tiering => switch_tiering(world, topic)?,
             Fault::Copying => {
                 let (topic, _) = self.tiered_partition(world, false);
-                let mode = if world.is_on(topic, "remote.log.copy.disable") { TierMode::On } else { TierMode::ReadOnly };
+                let mode = if world.is_config_enabled(topic, "remote.log.copy.disable") { TierMode::On } else { TierMode::ReadOnly };
                 world.tier(topic, mode)?;
             }
             Fault::RetentionBytes | Fault::DeleteRemoteRecords => self.expire(world, fault)?,
             Fault::StaleLeader => {
                 let (topic, partition) = self.tiered_partition(world, false);
-                self.elect_stale(world, topic, partition)?;
+                self.elect_stale_replica(world, topic, partition)?;
             }
             Fault::Laggards => {
                 let readers: Vec<_> = world.clients.iter().filter(|it| it.role != Role::Writer).map(|it| it.process).collect();
                 readers.into_iter().for_each(|process| self.pause(world, process));
-                await_offload(world, (INPUT, 0))?;
+                await_offload(world, (INPUT_TOPIC, 0))?;
             }
             Fault::StaleList => {
                 let topic = pick(&mut world.random, &TIERING_TOPICS);
-                self.elect_stale(world, topic, 0)?;
+                self.elect_stale_replica(world, topic, 0)?;
             }
         }
         Ok(())
@@ -361,7 +361,7 @@ impl Round {
 
     /// Returns the round's partition if it is tiered, or else one that usually is.
     fn tiered_partition(&self, world: &World<'_>, loses_records: bool) -> (&'static str, i32) {
-        let fits = world.is_on(self.topic, "remote.storage.enable") && (is_disposable(self.topic) || !loses_records);
+        let fits = world.is_config_enabled(self.topic, "remote.storage.enable") && (may_delete_records(self.topic) || !loses_records);
         if fits { (self.topic, self.partition) } else { ("plain", 0) }
     }
 
@@ -369,8 +369,8 @@ impl Round {
     fn expire(&self, world: &mut World<'_>, how: Fault) -> Result<()> {
         let (topic, partition) = self.tiered_partition(world, true);
         match how {
-            Fault::Retention => world.toggle(topic, "retention.ms", "12000").map(drop),
-            Fault::RetentionBytes => world.toggle(topic, "retention.bytes", "4000").map(drop),
+            Fault::Retention => world.toggle_topic_config(topic, "retention.ms", "12000").map(drop),
+            Fault::RetentionBytes => world.toggle_topic_config(topic, "retention.bytes", "4000").map(drop),
             _ => world.delete_records(topic, partition, true),
         }
     }
@@ -381,7 +381,7 @@ impl Round {
         world.log_event("fault", &format!("{illness:?}"));
         world.store.illnesses.push(illness);
         world.checker.store_was_disturbed = true;
-        self.reverts.push(Revert::Store(illness));
+        self.reverts.push(RevertAction::Store(illness));
         match store_fault {
             StoreFault::NoDeletes => self.expire(world, Fault::DeleteRemoteRecords),
             StoreFault::LostAnswers | StoreFault::LostWrites => Ok(()),
@@ -390,7 +390,7 @@ impl Round {
     }
 
     /// Keeps a broker down until records that it lacks exist only in remote storage.
-    fn leave_behind(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
+    fn lag_behind_remote_storage(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
         self.bring_down(world, Fault::Kill, index)?;
         let partition = self.tiered_partition(world, false);
         await_offload(world, partition)
@@ -398,7 +398,7 @@ impl Round {
 
     /// Once or twice, elects a replica that lags behind remote storage. The partition is first
     /// reduced to two replicas, so that the quorum survives losing each in turn.
-    fn elect_stale(&mut self, world: &mut World<'_>, topic: &str, partition: i32) -> Result<()> {
+    fn elect_stale_replica(&mut self, world: &mut World<'_>, topic: &str, partition: i32) -> Result<()> {
         let mut pair = world.plan.brokers.clone();
         world.random.shuffle(&mut pair);
         pair.shared_sort_by_key(|id| world.plan.controllers.contains(id));
@@ -407,10 +407,10 @@ impl Round {
         world.set(topic, "min.insync.replicas=1")?;
         world.run_for(2 * SECOND)?;
         let image = world.checker.image();
-        let machines: Vec<usize> = pair.iter().filter_map(|&id| registered(&world.machines, &image, id.into())).collect();
+        let machines: Vec<usize> = pair.iter().filter_map(|&id| find_registered_machine(&world.machines, &image, id.into())).collect();
         let [mut stale, mut fresh] = machines[..] else { return Ok(()) };
         for _ in 0..=world.random.below(2) {
-            self.leave_behind(world, stale)?;
+            self.lag_behind_remote_storage(world, stale)?;
             self.bring_down(world, Fault::Kill, fresh)?;
             world.start(stale)?;
             world.run_until(10 * SECOND, |world| world.machines[stale].is_ready() && leader_of(world, (topic, partition)).is_none())?;
@@ -424,8 +424,8 @@ impl Round {
     /// Checks the cluster's availability while the current faults persist.
     pub(crate) fn watch(&self, world: &mut World<'_>, duration_ns: u64) -> Result<()> {
         let suspects: Vec<Host> =
-            self.reverts.iter().filter_map(|suggested_fix| if let Revert::Connect(host, _) = suggested_fix { Some(*host) } else { None }).collect();
-        service::watch(world, &suspects, duration_ns)
+            self.reverts.iter().filter_map(|suggested_fix| if let RevertAction::Connect(host, _) = suggested_fix { Some(*host) } else { None }).collect();
+        service::probe_availability(world, &suspects, duration_ns)
     }
 
     /// Corrupts a file, and usually makes the cluster read it.
@@ -433,14 +433,14 @@ impl Round {
         let image = world.checker.image();
         let (mut topic, mut partition) = (self.topic, self.partition);
         if part == FileKind::CoordinatorSegment {
-            let mut all = vec![(OFFSETS, 0), (OFFSETS, 1), ("__transaction_state", 0), ("__share_group_state", 0), (REMOTE_METADATA, 0)];
+            let mut all = vec![(OFFSETS_TOPIC, 0), (OFFSETS_TOPIC, 1), ("__transaction_state", 0), ("__share_group_state", 0), (REMOTE_METADATA, 0)];
             all.retain(|(name, _)| image.topics.topic(name).is_some());
             if !all.is_empty() {
                 (topic, partition) = pick(&mut world.random, &all);
             }
         }
         let Some(state) = image.topics.topic(topic).and_then(|it| it.partition(partition)) else { return Ok(()) };
-        let machine_of = |id: &i32| registered(&world.machines, &image, *id);
+        let machine_of = |id: &i32| find_registered_machine(&world.machines, &image, *id);
         let leader = machine_of(&state.leader);
         let heir = state.replicas.iter().find(|id| **id != state.leader && state.isr.contains(id)).and_then(machine_of);
         let hands_over = part != FileKind::Metadata && world.random.one_in(2);
@@ -450,7 +450,7 @@ impl Round {
             if world.machines[index].is_retired || !world.damage(index, part, topic, partition)? {
                 continue;
             }
-            self.reverts.extend((part == FileKind::Metadata).then_some(Revert::Restore(index)));
+            self.reverts.extend((part == FileKind::Metadata).then_some(RevertAction::Restore(index)));
             // Otherwise startup or the scrubber nearly always detects it before a consumer.
             if part.is_segment() && leader == Some(index) && !world.random.one_in(3) {
                 self.watch(world, 0)?;
@@ -478,14 +478,14 @@ impl Round {
             world.run_until(2 * SECOND, |world| leader(world).is_some())?;
         }
         self.watch(world, 0)?;
-        match leader(world).and_then(|id| registered(&world.machines, &world.checker.image(), id)) {
+        match leader(world).and_then(|id| find_registered_machine(&world.machines, &world.checker.image(), id)) {
             Some(index) if world.random.one_in(2) => self.bring_down(world, Fault::Stop, index),
             _ => Ok(()),
         }
     }
 
     fn bring_down(&mut self, world: &mut World<'_>, how: Fault, index: usize) -> Result<()> {
-        self.reverts.push(Revert::Start(index));
+        self.reverts.push(RevertAction::Start(index));
         match how {
             Fault::Stop => world.stop(index, STOP_TIMEOUT_NS)?,
             Fault::PowerCut => world.cut_power(index)?,
@@ -496,44 +496,44 @@ impl Round {
 
     fn pause(&mut self, world: &mut World<'_>, process: Option<ProcessId>) {
         process.into_iter().for_each(|process| world.kernel.set_paused(process, true));
-        self.reverts.extend(process.map(Revert::Resume));
+        self.reverts.extend(process.map(RevertAction::Resume));
     }
 
     /// Arms a fault trigger, and makes the node start the work that fires it.
-    fn trigger(&mut self, world: &mut World<'_>, index: usize, work: Work) -> Result<()> {
+    fn trigger(&mut self, world: &mut World<'_>, index: usize, work: NodeActivity) -> Result<()> {
         let trigger = FaultTrigger::new(index, work, &mut world.random);
         world.triggers.push(trigger);
         match work {
-            Work::Start | Work::Stop => {
+            NodeActivity::Start | NodeActivity::Stop => {
                 let how =
-                    if work == Work::Stop { Fault::Stop } else { pick(&mut world.random, &[Fault::Stop, Fault::Kill, Fault::PowerCut]) };
+                    if work == NodeActivity::Stop { Fault::Stop } else { pick(&mut world.random, &[Fault::Stop, Fault::Kill, Fault::PowerCut]) };
                 self.bring_down(world, how, index)?;
             }
-            Work::Truncation | Work::Installation => {
+            NodeActivity::Truncation | NodeActivity::Installation => {
                 // The clients still reach it, so a leader appends what the others never get.
                 self.cut(world, world.machines[index].host, world.machines.iter().map(|machine| machine.host).collect(), true);
                 // The leader chooses between truncating a divergent tail and a snapshot.
-                if work == Work::Truncation {
-                    world.triggers.push(FaultTrigger::new(index, Work::Installation, &mut world.random));
+                if work == NodeActivity::Truncation {
+                    world.triggers.push(FaultTrigger::new(index, NodeActivity::Installation, &mut world.random));
                 }
                 if world.random.one_in(4) {
-                    world.churn()?;
+                    world.toggle_large_topic()?;
                 } else {
                     world.run_once(Role::Provisioner(world.machines[index].id()), Vec::new())?;
                 }
                 world.run_for(6 * SECOND)?;
             }
-            Work::Move => self.move_replicas(world, index)?,
-            Work::Snapshot => drop(world.churn()?),
-            Work::Expiry => {
+            NodeActivity::Move => self.move_replicas(world, index)?,
+            NodeActivity::Snapshot => drop(world.toggle_large_topic()?),
+            NodeActivity::Expiry => {
                 let how = pick(&mut world.random, &[Fault::Retention, Fault::RetentionBytes, Fault::DeleteRemoteRecords]);
                 self.expire(world, how)?;
             }
-            Work::Rebuild => {
-                self.leave_behind(world, index)?;
+            NodeActivity::Rebuild => {
+                self.lag_behind_remote_storage(world, index)?;
                 world.start(index)?;
             }
-            Work::Roll | Work::Compaction | Work::Deletion | Work::Upload => {}
+            NodeActivity::Roll | NodeActivity::Compaction | NodeActivity::Deletion | NodeActivity::Upload => {}
         }
         Ok(())
     }
@@ -549,9 +549,9 @@ impl Round {
     fn duplicate(&mut self, world: &mut World<'_>, index: usize, replaces: bool) -> Result<()> {
         let is_free = |&other: &usize| {
             let id = world.machines[other].node_id;
-            !world.plan.controllers.contains(&id) && in_service(world).iter().filter(|&&it| world.machines[it].node_id == id).count() == 1
+            !world.plan.controllers.contains(&id) && active_machines(world).iter().filter(|&&it| world.machines[it].node_id == id).count() == 1
         };
-        let Some(index) = [index].into_iter().chain(in_service(world)).find(is_free) else { return Ok(()) };
+        let Some(index) = [index].into_iter().chain(active_machines(world)).find(is_free) else { return Ok(()) };
         if replaces {
             self.pause(world, world.machines[index].process());
             world.run_for(4 * SECOND)?;
@@ -572,7 +572,7 @@ impl Round {
     fn fail_disk(&mut self, world: &mut World<'_>, index: usize, health: Health) {
         let place = self.disk(world, index);
         world.fail_disk(index, place, health);
-        self.reverts.push(Revert::Repair(index, place));
+        self.reverts.push(RevertAction::Repair(index, place));
     }
 
     /// Changes what a disk holds while its node is down.
@@ -601,29 +601,29 @@ impl Round {
                 let places = if world.random.one_in(2) { 0..world.machines[index].disks.len() } else { place..place + 1 };
                 for place in places {
                     let disk = &mut world.kernel.disks[world.machines[index].disks[place]];
-                    self.reverts.push(Revert::Mount(index, place, disk.image()?));
-                    disk.restore(&Image::default())?;
+                    self.reverts.push(RevertAction::Mount(index, place, disk.image()?));
+                    disk.restore(&DiskImage::default())?;
                     world.machines[index].missing_disks.insert(place);
                 }
                 world.checker.stopped_cleanly.remove(&id);
             }
             Fault::UnlistedDisk => {
-                world.checker.unlists_disk(id);
+                world.checker.on_log_dir_removed(id);
                 world.machines[index].data_disks.retain(|&other| other != place);
                 world.configure(index)?;
-                self.reverts.push(Revert::List(index, place));
+                self.reverts.push(RevertAction::List(index, place));
             }
             Fault::EmptyDisk => {
                 world.checker.note_data_loss(id, DataLoss::Noticed);
-                world.kernel.disks[disk].restore(&Image::default())?;
-                world.format(index, Format::Joining)?;
+                world.kernel.disks[disk].restore(&DiskImage::default())?;
+                world.format(index, FormatMode::Joining)?;
             }
             Fault::OldDisk => {
                 world.checker.note_data_loss(id, DataLoss::Noticed);
                 world.kernel.disks[disk].restore(&self.old_disks[disk])?;
             }
             _ => {
-                world.checker.harms_replica(id, self.topic, self.partition);
+                world.checker.mark_replica_damaged(id, self.topic, self.partition);
                 world.checker.stopped_cleanly.remove(&id);
                 let directory = world.kernel.disks[disk].root.join(format!("data/{}-{}", self.topic, self.partition));
                 if directory.exists() {
@@ -642,7 +642,7 @@ impl Round {
         let pairs: Vec<_> =
             others.flat_map(|other| [(host, other), (other, host)].into_iter().take(1 + usize::from(is_both_ways))).collect();
         world.kernel.network.cut.extend(&pairs);
-        self.reverts.push(Revert::Connect(host, pairs));
+        self.reverts.push(RevertAction::Connect(host, pairs));
     }
 
     fn stall(&mut self, world: &mut World<'_>, fault: Fault, host: Host, client: usize) {
@@ -667,7 +667,7 @@ impl Round {
             }
         }
         if fault == Fault::LateAnswers && world.random.one_in(2) {
-            self.reverts.push(Revert::Reset(chosen));
+            self.reverts.push(RevertAction::Reset(chosen));
         }
     }
 
@@ -677,22 +677,22 @@ impl Round {
             return Ok(());
         }
         match self.reverts.swap_remove(world.random.below(self.reverts.len() as u64) as usize) {
-            Revert::Start(index) => world.start(index)?,
-            Revert::Resume(process) => {
+            RevertAction::Start(index) => world.start(index)?,
+            RevertAction::Resume(process) => {
                 world.log_event("cure", "a paused process wakes up");
                 world.kernel.set_paused(process, false);
             }
-            Revert::Repair(index, place) => {
+            RevertAction::Repair(index, place) => {
                 world.log_event("cure", &format!("disk {place} of node {} works again", world.machines[index].host));
                 world.kernel.set_health(world.machines[index].disks[place], Health::Good);
             }
-            Revert::Mount(index, place, image) => {
+            RevertAction::Mount(index, place, image) => {
                 self.bring_down(world, Fault::Stop, index)?;
                 world.log_event("cure", &format!("disk {place} of node {} is mounted", world.machines[index].host));
                 world.kernel.disks[world.machines[index].disks[place]].restore(&image)?;
                 world.machines[index].missing_disks.remove(&place);
             }
-            Revert::List(index, place) => {
+            RevertAction::List(index, place) => {
                 self.bring_down(world, Fault::Stop, index)?;
                 world.log_event("cure", &format!("disk {place} of node {} is in log.dirs again", world.machines[index].host));
                 world.machines[index].data_disks.push(place);
@@ -700,19 +700,19 @@ impl Round {
                 world.checker.stopped_cleanly.remove(&world.machines[index].id());
                 world.configure(index)?;
             }
-            Revert::Restore(index) => world.undo_damage(|_, of, damage| of == index && damage.part == FileKind::Metadata)?,
-            Revert::Connect(_, pairs) => {
+            RevertAction::Restore(index) => world.undo_damage(|_, of, damage| of == index && damage.part == FileKind::Metadata)?,
+            RevertAction::Connect(_, pairs) => {
                 world.log_event("cure", "a link works again");
                 for pair in pairs {
                     world.kernel.network.cut.remove(&pair);
                     world.kernel.network.rejecting.remove(&pair);
                 }
             }
-            Revert::Store(illness) => {
+            RevertAction::Store(illness) => {
                 world.log_event("cure", &format!("the store is rid of {:?}", illness.store_fault));
                 world.store.illnesses.retain(|other| *other != illness);
             }
-            Revert::Reset(connections) => connections.into_iter().for_each(|connection| world.kernel.network.reset(connection)),
+            RevertAction::Reset(connections) => connections.into_iter().for_each(|connection| world.kernel.network.reset(connection)),
         }
         Ok(())
     }
@@ -726,12 +726,12 @@ impl Round {
         world.log_event("fault", &format!("the voter {} gets new disks", world.machines[index].host));
         world.checker.note_data_loss(world.machines[index].id(), DataLoss::Noticed);
         let is_mistaken = world.plan.dynamic_quorum.is_some() && world.random.one_in(2);
-        for format in [Format::Standalone, Format::Joining].into_iter().skip(usize::from(!is_mistaken)) {
+        for format in [FormatMode::Standalone, FormatMode::Joining].into_iter().skip(usize::from(!is_mistaken)) {
             world.kill(index);
             // The other voters need all committed records before this empty one votes.
             world.run_for(8 * SECOND)?;
-            world.machines[index].disks.iter().try_for_each(|&disk| world.kernel.disks[disk].restore(&Image::default()))?;
-            world.machines[index].is_misformatted = format == Format::Standalone;
+            world.machines[index].disks.iter().try_for_each(|&disk| world.kernel.disks[disk].restore(&DiskImage::default()))?;
+            world.machines[index].is_misformatted = format == FormatMode::Standalone;
             world.format(index, format)?;
             world.start(index)?;
             world.run_for(6 * SECOND)?;
@@ -748,22 +748,22 @@ fn await_offload(world: &mut World<'_>, (topic, partition): (&str, i32)) -> Resu
 }
 
 fn switch_tiering(world: &mut World<'_>, topic: &str) -> Result<()> {
-    if world.is_on(topic, "remote.storage.enable") {
+    if world.is_config_enabled(topic, "remote.storage.enable") {
         world.tier(topic, TierMode::Off)?;
         if world.random.one_in(3) {
             return Ok(());
         }
     } else if topic == "compacted" {
         // A tiered topic cannot be compacted, but it can have the gaps of a former compaction.
-        world.toggle(topic, "cleanup.policy", "compact")?;
+        world.toggle_topic_config(topic, "cleanup.policy", "compact")?;
     }
-    linger(world)?;
+    wait_random_time(world)?;
     world.tier(topic, TierMode::On).map(drop)
 }
 
 fn leader_of(world: &World<'_>, (topic, partition): (&str, i32)) -> Option<usize> {
     let image = world.checker.image();
-    registered(&world.machines, &image, image.topics.topic(topic)?.partition(partition)?.leader)
+    find_registered_machine(&world.machines, &image, image.topics.topic(topic)?.partition(partition)?.leader)
 }
 
 fn active_controller(world: &World<'_>) -> Option<usize> {
@@ -771,12 +771,12 @@ fn active_controller(world: &World<'_>) -> Option<usize> {
 }
 
 /// Returns the indexes of the machines that belong to the cluster.
-pub(crate) fn in_service(world: &World<'_>) -> Vec<usize> {
+pub(crate) fn active_machines(world: &World<'_>) -> Vec<usize> {
     (0..world.machines.len()).filter(|&index| !world.machines[index].is_retired).collect()
 }
 
 /// Waits either briefly or for longer than a session timeout.
-pub(crate) fn linger(world: &mut World<'_>) -> Result<()> {
+pub(crate) fn wait_random_time(world: &mut World<'_>) -> Result<()> {
     let most_ms = pick(&mut world.random, &[10, 300, 1500, 4000, 8000]);
     let duration_ns = world.random.below(most_ms * MILLISECOND);
     world.run_for(duration_ns)

@@ -15,17 +15,17 @@ use anyhow::{Result, ensure};
 
 use crate::chance::pick;
 use crate::damage::FileKind;
-use crate::faults::{Revert, FAULTS, Fault, BACKGROUND_FAULTS, Round, STOP_TIMEOUT_NS, TIER_FAULTS, in_service, linger};
-use crate::kernel::disk::{Health, Image};
+use crate::faults::{RevertAction, FAULTS, Fault, BACKGROUND_FAULTS, FaultRound, STOP_TIMEOUT_NS, TIER_FAULTS, active_machines, wait_random_time};
+use crate::kernel::disk::{Health, DiskImage};
 use crate::kernel::{MILLISECOND, SECOND};
-use crate::load::{INPUT, OUTPUT, Role};
+use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, Role};
 use crate::operator::{WIDE_TOPIC, TierMode};
 use crate::plan::TOPICS;
 use crate::service;
 use crate::violation::{Violation, require};
-use crate::checker::balancer::throttle;
-use crate::checker::segments::list;
-use crate::world::{Client, World, registered, topics};
+use crate::checker::balancer::find_throttle;
+use crate::checker::segments::list_dir;
+use crate::world::{Client, World, find_registered_machine, topics};
 
 pub(crate) const ROUNDS: u64 = 5;
 
@@ -36,20 +36,20 @@ const RECOVERY_TIMEOUT_NS: u64 = 60 * SECOND;
 const LONG_OUTAGE_NS: u64 = 20 * SECOND;
 
 /// Returns the number of histories that go through every pair of faults once.
-pub(crate) fn histories_for_all_pairs() -> u64 {
+pub(crate) fn runs_for_all_fault_pairs() -> u64 {
     (FAULTS.len() as u64).pow(2).div_ceil(ROUNDS)
 }
 
-pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<Fault>) -> Result<()> {
+pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<Fault>) -> Result<()> {
     bootstrap(world)?;
     let mut old_disks = copy_disks(world)?;
     let habits: Vec<_> = (0..world.random.below(4)).map(|_| pick(&mut world.random, BACKGROUND_FAULTS)).collect();
     let answers_late = world.random.one_in(3);
     for number in 0..rounds {
-        let mut round = Round::new(world, old_disks.clone());
+        let mut round = FaultRound::new(world, old_disks.clone());
         if world.random.one_in(12) {
             round.replace_voter(world)?;
-            settle(world)?;
+            recover_and_verify(world)?;
         }
         // A stride coprime to the number of fault pairs visits all, and varies consecutive ones.
         let pair = ((seed % (1 << 32) * ROUNDS + number) * 2081) as usize % FAULTS.len().pow(2);
@@ -68,7 +68,7 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
                 world.run_for(SECOND)?;
             }
             round.inject(world, fault)?;
-            linger(world)?;
+            wait_random_time(world)?;
             match fault {
                 // Threads block on a hung disk gradually until a timeout, so watch longer.
                 Fault::Disk(Health::Hung) => round.watch(world, 6 * SECOND)?,
@@ -91,14 +91,14 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
             // Prefer long network partitions, because an isolated node serves stale data, and long
             // object store faults, which must outlast retention and grace periods.
             if let [last] = &round.reverts[..]
-                && world.random.one_in(if matches!(last, Revert::Connect(..) | Revert::Store(_)) { 2 } else { 10 })
+                && world.random.one_in(if matches!(last, RevertAction::Connect(..) | RevertAction::Store(_)) { 2 } else { 10 })
             {
                 world.run_for(LONG_OUTAGE_NS)?;
             }
             round.revert_one(world)?;
-            linger(world)?;
+            wait_random_time(world)?;
         }
-        settle(world)?;
+        recover_and_verify(world)?;
         if world.random.one_in(2) {
             old_disks = copy_disks(world)?;
         }
@@ -106,7 +106,7 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
     final_checks(world)
 }
 
-fn copy_disks(world: &World<'_>) -> Result<Vec<Image>> {
+fn copy_disks(world: &World<'_>) -> Result<Vec<DiskImage>> {
     world.kernel.disks.iter().map(|disk| Ok(disk.image()?)).collect()
 }
 
@@ -118,14 +118,14 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
     for host in hosts {
         world.add_machine(host, host)?;
     }
-    settle(world)?;
+    recover_and_verify(world)?;
     if world.plan.first_offset > 0 {
-        for index in in_service(world) {
+        for index in active_machines(world) {
             world.kill(index);
             for disk in world.machines[index].disks.clone() {
                 let log_dir = world.kernel.disks[disk].root.join("data");
                 for (topic, partitions) in topics() {
-                    (0..partitions).try_for_each(|it| begin_at(&log_dir.join(format!("{topic}-{it}")), world.plan.first_offset))?;
+                    (0..partitions).try_for_each(|it| set_log_start(&log_dir.join(format!("{topic}-{it}")), world.plan.first_offset))?;
                 }
                 let image = world.kernel.disks[disk].image()?;
                 world.kernel.disks[disk].restore(&image)?;
@@ -135,28 +135,28 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
     let roles = world.plan.clients.clone();
     let starts_at_ns = Some(world.kernel.now_ns);
     world.clients.extend((101..).zip(roles).map(|(host, role)| Client { role, host, process: None, starts_at_ns }));
-    settle(world)?;
+    recover_and_verify(world)?;
     world.run_for(3 * SECOND)?;
     for topic in world.plan.tiering.clone().filter(|tiering| tiering.has_backlog).into_iter().flat_map(|tiering| tiering.topics) {
         let tool = world.tier(topic, TierMode::On)?;
-        let failure = world.failure_of(tool)?;
+        let failure = world.wait_for_tool_error(tool)?;
         ensure!(failure.is_none(), "{topic} cannot be tiered: {failure:?}");
     }
     Ok(())
 }
 
 /// Makes an empty log look like one whose records up to an offset were deleted.
-fn begin_at(directory: &Path, offset: i64) -> Result<()> {
+fn set_log_start(directory: &Path, offset: i64) -> Result<()> {
     if directory.exists() {
         let is_segment = |path: &std::path::PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('0'));
-        list(directory).into_iter().filter(is_segment).try_for_each(std::fs::remove_file)?;
+        list_dir(directory).into_iter().filter(is_segment).try_for_each(std::fs::remove_file)?;
         std::fs::write(directory.join(format!("{offset:020}.log")), "")?;
     }
     Ok(())
 }
 
 /// Runs an operator's recovery steps, waits for convergence, and checks the invariants.
-fn settle(world: &mut World<'_>) -> Result<()> {
+fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
     if !world.triggers.is_empty() {
         world.run_until(4 * SECOND, |world| world.triggers.is_empty())?;
         world.triggers.clear();
@@ -167,7 +167,7 @@ fn settle(world: &mut World<'_>) -> Result<()> {
     }
     retire_duplicate_nodes(world);
     world.undo_damage(|_, _, damage| damage.part == FileKind::Metadata)?;
-    for index in in_service(world) {
+    for index in active_machines(world) {
         // A log directory that has failed comes back only with a restart, as in Kafka.
         if world.machines[index].life.as_ref().is_some_and(|life| !life.bad_disks.is_empty() || life.had_damaged_metadata()) {
             world.stop(index, STOP_TIMEOUT_NS)?;
@@ -175,48 +175,48 @@ fn settle(world: &mut World<'_>) -> Result<()> {
         world.start(index)?;
     }
     world.log_event("cure", "all faults have ended");
-    world.checker.clear_served();
+    world.checker.reset_client_progress();
     let deadline_ns = world.kernel.now_ns + RECOVERY_TIMEOUT_NS;
     while let Some((invariant, detail)) = pending_violation(world)? {
         if world.kernel.now_ns > deadline_ns {
-            world.checker.check_suspicions()?;
+            world.checker.check_suspected_violations()?;
             return Err(Violation { invariant, detail }.into());
         }
         let is_idle = world.tools.values().all(|(end, _)| end.is_some());
         let image = world.checker.image();
         if let Some(topic) = TOPICS.iter().find(|topic| image.topics.topic(topic.name).is_none())
             && is_idle
-            && in_service(world).iter().all(|&index| world.machines[index].is_ready())
+            && active_machines(world).iter().all(|&index| world.machines[index].is_ready())
         {
             world.create(topic)?;
         }
-        if is_idle && in_service(world).iter().all(|&index| world.machines[index].is_ready()) {
+        if is_idle && active_machines(world).iter().all(|&index| world.machines[index].is_ready()) {
             world.reclaim_bucket()?;
         }
         world.run_for(100 * MILLISECOND)?;
     }
-    // Before the clients begin, the logs must stay empty for `begin_at`.
+    // Before the clients begin, the logs must stay empty for `set_log_start`.
     if !world.clients.is_empty() {
-        service::watch(world, &[], 0)?;
+        service::probe_availability(world, &[], 0)?;
     }
     world.log_event("cure", "the cluster is calm");
-    judge(world)?;
+    check_invariants(world)?;
     world.undo_damage(|_, _, _| true)?;
     let image = world.checker.image();
     world.machines.iter_mut().filter_map(|machine| machine.life.as_mut()).for_each(|life| life.converged_image = Some(image.clone()));
     // Delete the large topic, whose many partitions would slow down the rest of the run.
     if image.topics.topic(WIDE_TOPIC).is_some() {
         let tool = world.delete(WIDE_TOPIC)?;
-        world.failure_of(tool)?;
+        world.wait_for_tool_error(tool)?;
     }
     Ok(())
 }
 
 /// Restores unrepairable segments. Returns the invariant that does not hold yet, and why.
 fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, String)>> {
-    let all_run = in_service(world).iter().all(|&index| world.machines[index].life.is_some());
+    let all_run = active_machines(world).iter().all(|&index| world.machines[index].life.is_some());
     world.undo_damage(|world, index, damage| damage.part.is_segment() && all_run && !world.can_repair(index, damage, |_| true))?;
-    for index in in_service(world) {
+    for index in active_machines(world) {
         if world.machines[index].life.as_ref().is_some_and(|life| life.needs_restart) {
             world.stop(index, STOP_TIMEOUT_NS)?;
             world.start(index)?;
@@ -224,11 +224,11 @@ fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, Stri
     }
     let mut damage = world.machines.iter().flat_map(|machine| &machine.damage);
     let left =
-        damage.find(|damage| damage.part.is_segment() && damage.is_there()).map(|it| format!("{} is still damaged", it.path.display()));
+        damage.find(|damage| damage.part.is_segment() && damage.is_still_on_disk()).map(|it| format!("{} is still damaged", it.path.display()));
     Ok(why_not_converged(world).map(|detail| ("a_healed_cluster_serves", detail)).or(left.map(|detail| ("damage_is_mended", detail))))
 }
 
-fn judge(world: &mut World<'_>) -> Result<()> {
+fn check_invariants(world: &mut World<'_>) -> Result<()> {
     let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
     world.checker.calm(&nodes)
 }
@@ -236,8 +236,8 @@ fn judge(world: &mut World<'_>) -> Result<()> {
 /// Of two machines with the same node ID, shuts down the one that is not registered.
 fn retire_duplicate_nodes(world: &mut World<'_>) {
     let image = world.checker.image();
-    for index in in_service(world) {
-        if registered(&world.machines, &image, world.machines[index].id()).is_some_and(|it| it != index && !world.machines[it].is_retired) {
+    for index in active_machines(world) {
+        if find_registered_machine(&world.machines, &image, world.machines[index].id()).is_some_and(|it| it != index && !world.machines[it].is_retired) {
             world.kill(index);
             world.machines[index].is_retired = true;
         }
@@ -266,7 +266,7 @@ fn why_not_converged(world: &World<'_>) -> Option<String> {
             }
         }
     }
-    if let Some(throttle) = throttle(&image) {
+    if let Some(throttle) = find_throttle(&image) {
         return Some(format!("the balancer keeps {throttle}"));
     }
     if let Some((_, (_, output))) = world.tools.iter().find(|(_, (end, _))| end.is_none()) {
@@ -277,22 +277,22 @@ fn why_not_converged(world: &World<'_>) -> Option<String> {
         if image.topics.topic(topic.name).is_none() {
             return Some(format!("the topic {} cannot be created", topic.name));
         }
-        if is_written && topic.name != OUTPUT && !world.checker.has_acknowledged(topic.name) {
+        if is_written && topic.name != OUTPUT_TOPIC && !world.checker.has_acknowledged(topic.name) {
             return Some(format!("{} acknowledges nothing", topic.name));
         }
     }
     let is_shared = world.clients.iter().any(|client| client.role == Role::Sharer);
-    (is_shared && !world.checker.has_shared()).then(|| "the share group accepts nothing".to_owned())
+    (is_shared && !world.checker.has_share_progress()).then(|| "the share group accepts nothing".to_owned())
 }
 
 /// Waits until the bucket has all closed segments, and nothing else.
-fn examine_bucket(world: &mut World<'_>) -> Result<()> {
+fn verify_bucket(world: &mut World<'_>) -> Result<()> {
     let deadline_ns = world.kernel.now_ns + RECOVERY_TIMEOUT_NS;
     loop {
         world.reclaim_bucket()?;
         let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
         match world.checker.unfinished_tiering(&nodes) {
-            None => return judge(world),
+            None => return check_invariants(world),
             Some(violation) if world.kernel.now_ns > deadline_ns => return Err(violation.into()),
             Some(_) => world.run_for(SECOND)?,
         }
@@ -309,22 +309,22 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
         require!(left.is_none(), "exactly_once", "the copiers never copy {left:?}");
         world.run_for(SECOND)?;
     }
-    world.run_until(RECOVERY_TIMEOUT_NS, |world| world.checker.not_shared().is_none())?;
-    let left = world.checker.not_shared();
-    require!(left.is_none(), "share_groups_skip_nothing", "the share group never gets {left:?} of {INPUT}");
+    world.run_until(RECOVERY_TIMEOUT_NS, |world| world.checker.find_undelivered_share_record().is_none())?;
+    let left = world.checker.find_undelivered_share_record();
+    require!(left.is_none(), "share_groups_skip_nothing", "the share group never gets {left:?} of {INPUT_TOPIC}");
     (0..world.clients.len()).for_each(|index| world.kill_client(index));
     world.clients = vec![Client { role: Role::Auditor, host: 110, process: None, starts_at_ns: Some(world.kernel.now_ns) }];
     let has_read =
         world.run_until(RECOVERY_TIMEOUT_NS, |world| world.clients[0].process.is_none() && world.clients[0].starts_at_ns.is_none())?;
     require!(has_read, "a_healed_cluster_serves", "the auditor cannot read all topics");
-    judge(world)?;
-    world.checker.conclude(&topics())?;
+    check_invariants(world)?;
+    world.checker.run_final_checks(&topics())?;
     if world.plan.tiering.is_some() {
-        examine_bucket(world)?;
+        verify_bucket(world)?;
     }
 
     let (mut directories, mut killed) = (Vec::new(), Vec::new());
-    for index in in_service(world) {
+    for index in active_machines(world) {
         let deadline_ns = world.kernel.now_ns + STOP_TIMEOUT_NS;
         world.stop(index, STOP_TIMEOUT_NS)?;
         let machine = &world.machines[index];
@@ -332,7 +332,7 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
         directories.extend((0..machine.disks.len()).map(|place| format!("host{}/disk{place}/data", machine.host)));
     }
     let tool = world.tool(world.root.clone(), &format!("check {}", directories.join(" ")))?;
-    let output = world.failure_of(tool)?.unwrap_or_default();
+    let output = world.wait_for_tool_error(tool)?.unwrap_or_default();
     // No file says that a topic was compacted before this replica copied it.
     let is_old_gap =
         |line: &str| line.contains("not compacted") && world.checker.ever_compacted().any(|it| line.contains(&format!("/{it}-")));

@@ -6,10 +6,10 @@ use ottla_log::metadata::image::ConfigResource;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use crate::chance::{pick, within};
+use crate::chance::{pick, random_in};
 use crate::kernel::ProcessId;
 use crate::kernel::network::Host;
-use crate::load::{INPUT, OUTPUT, REMOTE_OWNER};
+use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, REMOTE_OWNER_TOPIC};
 use crate::machine::Machine;
 use crate::plan::Topic;
 use crate::world::World;
@@ -21,7 +21,7 @@ const WIDE_PARTITIONS: usize = 260;
 
 /// How a controller of a dynamic quorum is formatted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
+pub(crate) enum FormatMode {
     Bootstrapping,
     Joining,
     Standalone,
@@ -36,8 +36,8 @@ pub(crate) enum TierMode {
 }
 
 /// Returns whether the operator may remove records of a topic.
-pub(crate) fn is_disposable(topic: &str) -> bool {
-    topic != INPUT && topic != OUTPUT && !topic.starts_with("__")
+pub(crate) fn may_delete_records(topic: &str) -> bool {
+    topic != INPUT_TOPIC && topic != OUTPUT_TOPIC && !topic.starts_with("__")
 }
 
 impl World<'_> {
@@ -52,7 +52,7 @@ impl World<'_> {
         self.machines.push(Machine { host, node_id, directory, disks, data_disks, ..Default::default() });
         let index = self.machines.len() - 1;
         self.configure(index)?;
-        self.format(index, Format::Bootstrapping)?;
+        self.format(index, FormatMode::Bootstrapping)?;
         Ok(index)
     }
 
@@ -65,19 +65,19 @@ impl World<'_> {
     }
 
     /// Formats the empty disks of a machine.
-    pub(crate) fn format(&mut self, index: usize, format: Format) -> Result<()> {
+    pub(crate) fn format(&mut self, index: usize, format: FormatMode) -> Result<()> {
         let machine = &self.machines[index];
         let mut command = format!("storage format --ignore-formatted --config server.properties --cluster-id={}", self.plan.cluster_id);
         command.extend(self.plan.features.iter().map(|feature| format!(" --feature {feature}")));
         if self.plan.dynamic_quorum.is_some() && self.plan.controllers.contains(&machine.node_id) {
             command += &match format {
-                Format::Bootstrapping => format!(" --initial-controllers {}", self.plan.voters()),
-                Format::Joining => " --no-initial-controllers".to_owned(),
-                Format::Standalone => " --standalone".to_owned(),
+                FormatMode::Bootstrapping => format!(" --initial-controllers {}", self.plan.voters()),
+                FormatMode::Joining => " --no-initial-controllers".to_owned(),
+                FormatMode::Standalone => " --standalone".to_owned(),
             };
         }
         let tool = self.tool(machine.directory.clone(), &command)?;
-        if let Some(output) = self.failure_of(tool)? {
+        if let Some(output) = self.wait_for_tool_error(tool)? {
             bail!("a machine cannot be formatted: {output}");
         }
         Ok(())
@@ -113,7 +113,7 @@ impl World<'_> {
     }
 
     /// Creates or deletes a topic with many partitions, which fills the metadata log.
-    pub(crate) fn churn(&mut self) -> Result<ProcessId> {
+    pub(crate) fn toggle_large_topic(&mut self) -> Result<ProcessId> {
         match self.checker.image().topics.topic("wide") {
             Some(_) => self.delete("wide"),
             None => self.create(&Topic { name: "wide", partitions: 20, replication_factor: 2, config: None }),
@@ -130,7 +130,7 @@ impl World<'_> {
     }
 
     /// Sets a config of a topic, or removes it if it is set.
-    pub(crate) fn toggle(&mut self, topic: &str, name: &str, value: &str) -> Result<ProcessId> {
+    pub(crate) fn toggle_topic_config(&mut self, topic: &str, name: &str, value: &str) -> Result<ProcessId> {
         let change = match self.checker.image().configs.value(&ConfigResource::topic(topic), name) {
             Some(_) => format!("--delete-config {name}"),
             None => format!("--add-config {name}={value}"),
@@ -138,7 +138,7 @@ impl World<'_> {
         self.ask("configs", &format!("--alter --topic {topic} {change}"))
     }
 
-    pub(crate) fn is_on(&self, topic: &str, name: &str) -> bool {
+    pub(crate) fn is_config_enabled(&self, topic: &str, name: &str) -> bool {
         self.checker.image().configs.value(&ConfigResource::topic(topic), name) == Some("true")
     }
 
@@ -156,9 +156,9 @@ impl World<'_> {
     /// token. This must be necessary only after a permitted data loss.
     pub(crate) fn reclaim_bucket(&mut self) -> Result<()> {
         if let Some(config) = self.takeover.take()
-            && self.checker.permitted_losses().contains(&format!("{REMOTE_OWNER}-0"))
+            && self.checker.permitted_losses().contains(&format!("{REMOTE_OWNER_TOPIC}-0"))
         {
-            self.checker.reach("takeovers of the store");
+            self.checker.record_coverage("takeovers of the store");
             self.ask("configs", &format!("--alter --entity-type brokers --entity-default --add-config {config}"))?;
         }
         Ok(())
@@ -173,7 +173,7 @@ impl World<'_> {
         let of_all = self.random.below(2) == 0;
         let Some(key) = self.checker.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
         let offset = match self.checker.offloaded().remove(&key).filter(|_| is_in_store) {
-            Some(offsets) => Some(within(&mut self.random, offsets)),
+            Some(offsets) => Some(random_in(&mut self.random, offsets)),
             None => self.checker.offset_after(key, of_all),
         };
         if let Some(offset) = offset {

@@ -6,7 +6,7 @@ use ottla_wire::common::uuid::Uuid;
 
 use crate::chance::pick;
 use crate::kernel::network::{Host, address_of};
-use crate::load::{DELIVERY_COUNT_LIMIT, INPUT, OUTPUT, Role, SMALL_FETCH_BYTES};
+use crate::load::{DELIVERY_COUNT_LIMIT, INPUT_TOPIC, OUTPUT_TOPIC, Role, SMALL_FETCH_BYTES};
 use crate::store::{STORE, STORE_PORT};
 
 pub(crate) const BROKER_PORT: u16 = 9092;
@@ -23,8 +23,8 @@ pub(crate) struct Topic {
 }
 
 pub(crate) const TOPICS: [Topic; 6] = [
-    Topic { name: INPUT, partitions: 2, replication_factor: 3, config: None },
-    Topic { name: OUTPUT, partitions: 2, replication_factor: 3, config: None },
+    Topic { name: INPUT_TOPIC, partitions: 2, replication_factor: 3, config: None },
+    Topic { name: OUTPUT_TOPIC, partitions: 2, replication_factor: 3, config: None },
     Topic { name: "compacted", partitions: 1, replication_factor: 3, config: Some("cleanup.policy=compact") },
     Topic { name: "synced", partitions: 1, replication_factor: 3, config: Some("flush.messages=1") },
     Topic { name: "plain", partitions: 1, replication_factor: 3, config: None },
@@ -50,7 +50,7 @@ impl Tiering {
         // A cache that keeps everything would hide the faults of the store.
         let cache_ms = pick(random, &["3000", "3000", "600000"]);
         Tiering {
-            topics: [INPUT, OUTPUT, "plain"].into_iter().chain(["synced", "single"].into_iter().filter(|_| random.one_in(2))).collect(),
+            topics: [INPUT_TOPIC, OUTPUT_TOPIC, "plain"].into_iter().chain(["synced", "single"].into_iter().filter(|_| random.one_in(2))).collect(),
             // The name of a segment does not say where a tiered log begins.
             has_backlog: random.one_in(5) || first_offset > 0,
             local_retention: pick(random, &[("local.retention.ms", 1), ("local.retention.ms", 2000), ("local.retention.bytes", 1000)]),
@@ -72,7 +72,7 @@ impl Tiering {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Plan {
+pub(crate) struct ClusterPlan {
     pub(crate) cluster_id: Uuid,
     /// The IDs of the nodes, which are their hosts too.
     pub(crate) controllers: Vec<Host>,
@@ -99,15 +99,15 @@ pub(crate) struct Plan {
     settings: Vec<(&'static str, u64)>,
 }
 
-impl Plan {
-    pub(crate) fn new(random: &mut Random) -> Plan {
+impl ClusterPlan {
+    pub(crate) fn new(random: &mut Random) -> ClusterPlan {
         let layouts: [(&[Host], &[Host]); 5] =
             [(&[1], &[1, 2, 3]), (&[1, 2, 3], &[1, 2, 3]), (&[1, 2, 3], &[1, 2, 3, 4]), (&[9], &[1, 2, 3]), (&[7, 8, 9], &[1, 2, 3])];
         let (controllers, brokers) = pick(random, &layouts);
         let checkpoint_ms = pick(random, &[3000, 20_000, 60_000]);
         let mut clients = CLIENTS[..pick(random, &[1, 2, 4, 4])].to_vec();
         clients.extend(random.one_in(3).then_some(Role::Sharer));
-        Plan {
+        ClusterPlan {
             cluster_id: Uuid::random(random),
             dynamic_quorum: random.one_in(2).then(|| controllers.iter().map(|_| Uuid::random(random)).collect()),
             controllers: controllers.to_vec(),

@@ -19,7 +19,7 @@ use crate::world::{Programs, World};
 
 /// Which simulation runs use tiered storage.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tiered {
+pub(crate) enum TieredRuns {
     Never,
     /// The seeds 1, 4, 7 and so on.
     EveryThird,
@@ -47,7 +47,7 @@ pub(crate) struct Options {
     pub(crate) rounds: u64,
     /// A fault to inject in every round, in addition to the others.
     pub(crate) focus: Option<Fault>,
-    pub(crate) tiered: Tiered,
+    pub(crate) tiered: TieredRuns,
     /// No history begins after this time.
     pub(crate) time_limit: Duration,
     pub(crate) jobs: usize,
@@ -70,14 +70,14 @@ struct Outcome {
     reached: BTreeMap<&'static str, u64>,
 }
 
-fn play(seed: u64, options: &Options) -> Result<Outcome> {
+fn run_seed(seed: u64, options: &Options) -> Result<Outcome> {
     // The disks are in memory if possible. Their paths are equally long in every run.
     let memory = Path::new("/dev/shm");
     let parent = options.keep.clone().unwrap_or_else(|| if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() });
     let root = tempfile::Builder::new().prefix("ottla-").disable_cleanup(options.keep.is_some()).tempdir_in(parent.canonicalize()?)?;
-    let is_tiered = options.tiered == Tiered::Always || (options.tiered == Tiered::EveryThird && seed % 3 == 1);
+    let is_tiered = options.tiered == TieredRuns::Always || (options.tiered == TieredRuns::EveryThird && seed % 3 == 1);
     let mut world = World::new(seed, is_tiered, &options.programs, root.path());
-    let failure = history::play(&mut world, seed, options.rounds, options.focus).err().map(|error| match error.downcast::<Violation>() {
+    let failure = history::run_simulation(&mut world, seed, options.rounds, options.focus).err().map(|error| match error.downcast::<Violation>() {
         Ok(Violation { invariant, detail }) => (invariant, detail),
         Err(error) => ("the simulator failed", format!("{error:#}")),
     });
@@ -110,9 +110,9 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
             && !is_stopped.load(Ordering::Relaxed)
             && started.elapsed() < options.time_limit
         {
-            let mut outcome = play(seed, options)?;
+            let mut outcome = run_seed(seed, options)?;
             if options.repeats && outcome.failure.is_none() {
-                let again = play(seed, options)?;
+                let again = run_seed(seed, options)?;
                 outcome.failure = (again != outcome).then(|| ("the simulator failed", format!("{outcome:?} became {again:?}")));
             }
             if let Some((invariant, detail)) = &outcome.failure {

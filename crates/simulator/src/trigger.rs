@@ -13,14 +13,14 @@ use crate::kernel::{FileOperation, MILLISECOND};
 use crate::store::Operation;
 
 /// How many times a repeating trigger re-arms.
-const REPEATS: u64 = 8;
+const MAX_REARMS: u64 = 8;
 
 /// What a node logs before a rebuild, whose first file operations look like those of a truncation.
-pub(crate) const REBUILD_BEGINS: &str = "continuing the log after its remote segments";
+pub(crate) const REBUILD_LOG_MESSAGE: &str = "continuing the log after its remote segments";
 
 /// A multi-step file or object store activity that a fault trigger can interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Work {
+pub(crate) enum NodeActivity {
     Start,
     Stop,
     Roll,
@@ -38,27 +38,27 @@ pub(crate) enum Work {
     Rebuild,
 }
 
-impl Work {
+impl NodeActivity {
     /// Returns the work that a file operation belongs to, where its path shows that.
-    pub(crate) fn of(operation: FileOperation, path: &Path) -> Option<Work> {
+    pub(crate) fn from_file_operation(operation: FileOperation, path: &Path) -> Option<NodeActivity> {
         let name = path.file_name()?.to_str()?;
         Some(match operation {
-            FileOperation::Create if name.starts_with("log-start-offset-checkpoint") => Work::Expiry,
-            FileOperation::Create if name.ends_with(".part") => Work::Snapshot,
-            FileOperation::Create if name.ends_with(".cleaned") => Work::Compaction,
-            FileOperation::Create if name.ends_with("-future") => Work::Move,
-            FileOperation::Create if name.ends_with(".log") => Work::Roll,
-            FileOperation::Truncate if name.ends_with(".log") => Work::Truncation,
-            FileOperation::Rename if name.ends_with(".deleted") || name.ends_with("-delete") => Work::Deletion,
+            FileOperation::Create if name.starts_with("log-start-offset-checkpoint") => NodeActivity::Expiry,
+            FileOperation::Create if name.ends_with(".part") => NodeActivity::Snapshot,
+            FileOperation::Create if name.ends_with(".cleaned") => NodeActivity::Compaction,
+            FileOperation::Create if name.ends_with("-future") => NodeActivity::Move,
+            FileOperation::Create if name.ends_with(".log") => NodeActivity::Roll,
+            FileOperation::Truncate if name.ends_with(".log") => NodeActivity::Truncation,
+            FileOperation::Rename if name.ends_with(".deleted") || name.ends_with("-delete") => NodeActivity::Deletion,
             _ => return None,
         })
     }
 
     /// Returns the work that a request to the store belongs to.
-    pub(crate) fn of_request(operation: Operation, key: &str) -> Option<Work> {
+    pub(crate) fn from_store_request(operation: Operation, key: &str) -> Option<NodeActivity> {
         match operation {
-            Operation::Put if key.ends_with(".log") => Some(Work::Upload),
-            Operation::Delete => Some(Work::Expiry),
+            Operation::Put if key.ends_with(".log") => Some(NodeActivity::Upload),
+            Operation::Delete => Some(NodeActivity::Expiry),
             _ => None,
         }
     }
@@ -77,7 +77,7 @@ pub(crate) enum TriggerAction {
 #[derive(Debug)]
 pub(crate) struct FaultTrigger {
     pub(crate) machine: usize,
-    pub(crate) work: Work,
+    pub(crate) work: NodeActivity,
     pub(crate) blow: TriggerAction,
     /// How many occurrences of the work to skip, and then how many operations, before firing.
     spared: u64,
@@ -91,42 +91,42 @@ pub(crate) struct FaultTrigger {
 }
 
 impl FaultTrigger {
-    pub(crate) fn new(machine: usize, work: Work, random: &mut Random) -> FaultTrigger {
+    pub(crate) fn new(machine: usize, work: NodeActivity, random: &mut Random) -> FaultTrigger {
         let (spared, most_operations) = match work {
-            Work::Roll | Work::Deletion => (random.below(6), 12),
-            Work::Upload | Work::Expiry => (random.below(2), pick(random, &[4, 16])),
-            Work::Rebuild => (0, pick(random, &[10, 40])),
-            Work::Start | Work::Stop | Work::Move => (0, 80),
-            Work::Truncation | Work::Compaction | Work::Snapshot | Work::Installation => (0, pick(random, &[10, 20])),
+            NodeActivity::Roll | NodeActivity::Deletion => (random.below(6), 12),
+            NodeActivity::Upload | NodeActivity::Expiry => (random.below(2), pick(random, &[4, 16])),
+            NodeActivity::Rebuild => (0, pick(random, &[10, 40])),
+            NodeActivity::Start | NodeActivity::Stop | NodeActivity::Move => (0, 80),
+            NodeActivity::Truncation | NodeActivity::Compaction | NodeActivity::Snapshot | NodeActivity::Installation => (0, pick(random, &[10, 20])),
         };
         let delay_ns = if random.one_in(4) { random.below(5000 * MILLISECOND) } else { 0 };
         let operations = random.below(most_operations);
         let disk = TriggerAction::Disk(pick(random, &[Health::Broken, Health::Broken, Health::ReadOnly, Health::Full(0)]));
         let blow = pick(random, &[TriggerAction::Kill, TriggerAction::PowerCut, disk]);
-        let blow = if matches!(work, Work::Upload | Work::Expiry | Work::Rebuild) && random.one_in(3) { TriggerAction::Pause } else { blow };
+        let blow = if matches!(work, NodeActivity::Upload | NodeActivity::Expiry | NodeActivity::Rebuild) && random.one_in(3) { TriggerAction::Pause } else { blow };
         let once = FaultTrigger { machine, work, blow, spared, operations, counted: None, repeats: 0, delay_ns, strikes_at_ns: None };
         match blow {
             TriggerAction::Kill | TriggerAction::PowerCut if random.one_in(2) => {
-                FaultTrigger { operations: operations.saturating_sub(REPEATS), repeats: REPEATS, delay_ns: 0, ..once }
+                FaultTrigger { operations: operations.saturating_sub(MAX_REARMS), repeats: MAX_REARMS, delay_ns: 0, ..once }
             }
             _ => once,
         }
     }
 
     /// Returns the re-armed trigger to use after this one has fired.
-    pub(crate) fn again(&self) -> Option<FaultTrigger> {
+    pub(crate) fn rearm(&self) -> Option<FaultTrigger> {
         let repeats = self.repeats.checked_sub(1)?;
         Some(FaultTrigger { operations: self.operations + 1, counted: None, repeats, strikes_at_ns: None, ..*self })
     }
 
-    pub(crate) fn begins(&mut self, work: Work) {
+    pub(crate) fn on_activity_start(&mut self, work: NodeActivity) {
         if work == self.work {
             self.counted = self.counted.or((self.spared == 0).then_some(0));
             self.spared = self.spared.saturating_sub(1);
         }
     }
 
-    pub(crate) fn counts_operation(&mut self, now_ns: u64) {
+    pub(crate) fn count_operation(&mut self, now_ns: u64) {
         if self.counted == Some(self.operations) {
             self.strikes_at_ns = Some(now_ns + self.delay_ns);
         }
@@ -138,6 +138,6 @@ impl FaultTrigger {
 mod tests {
     #[test]
     fn a_log_announces_its_rebuild() {
-        assert!(include_str!("../../server/log/src/storage/log/continuation.rs").contains(super::REBUILD_BEGINS));
+        assert!(include_str!("../../server/log/src/storage/log/continuation.rs").contains(super::REBUILD_LOG_MESSAGE));
     }
 }

@@ -11,21 +11,21 @@ use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
-use crate::trigger::{FaultTrigger, TriggerAction, REBUILD_BEGINS, Work};
+use crate::trigger::{FaultTrigger, TriggerAction, REBUILD_LOG_MESSAGE, NodeActivity};
 use crate::exit_reasons::{ExitCause, EXIT_MESSAGES};
 use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
 use crate::kernel::tracee::Program;
 use crate::kernel::{ProcessExit, Event, FileOperation, Kernel, MILLISECOND, ProcessId, SECOND, WALL_OFFSET_NS};
-use crate::load::{Role, Task};
+use crate::load::{Role, ClientTask};
 use crate::machine::{Incarnation, Machine};
-use crate::plan::{BROKER_PORT, Plan, TOPICS, servers};
-use crate::store::{Exchange, Operation, STORE, STORE_PORT, Store};
+use crate::plan::{BROKER_PORT, ClusterPlan, TOPICS, servers};
+use crate::store::{CompletedRequest, Operation, STORE, STORE_PORT, Store};
 use crate::violation::require;
 use crate::checker::{DataLoss, InvariantChecker, files};
 
 /// The host on which the operator runs tools.
-pub(crate) const OPERATOR: Host = 100;
+pub(crate) const OPERATOR_HOST: Host = 100;
 
 /// The executables that a simulation runs.
 pub(crate) struct Programs {
@@ -46,7 +46,7 @@ pub(crate) struct World<'a> {
     pub(crate) kernel: Kernel,
     pub(crate) store: Store,
     pub(crate) checker: InvariantChecker,
-    pub(crate) plan: Plan,
+    pub(crate) plan: ClusterPlan,
     pub(crate) random: Random,
     pub(crate) machines: Vec<Machine>,
     pub(crate) clients: Vec<Client>,
@@ -66,7 +66,7 @@ pub(crate) fn topics() -> Vec<(String, i32)> {
 }
 
 /// Returns the index of the machine whose process is registered as this broker.
-pub(crate) fn registered(machines: &[Machine], image: &MetadataImage, id: i32) -> Option<usize> {
+pub(crate) fn find_registered_machine(machines: &[Machine], image: &MetadataImage, id: i32) -> Option<usize> {
     let host = &image.cluster.broker(id)?.listeners.first()?.host;
     machines.iter().position(|machine| address_of(machine.host).to_string() == *host)
 }
@@ -74,7 +74,7 @@ pub(crate) fn registered(machines: &[Machine], image: &MetadataImage, id: i32) -
 impl<'a> World<'a> {
     pub(crate) fn new(seed: u64, is_tiered: bool, programs: &'a Programs, root: &Path) -> World<'a> {
         let mut random = Random::new(seed);
-        let mut plan = Plan::new(&mut random);
+        let mut plan = ClusterPlan::new(&mut random);
         plan.balances = seed.is_multiple_of(2);
         let mut kernel = Kernel::new(Random::new(random.next_u64()));
         kernel.network.max_latency_ns = [1, 1, 10][random.below(3) as usize] * MILLISECOND;
@@ -113,13 +113,13 @@ impl<'a> World<'a> {
     /// Starts one of ottla's tools in a directory.
     pub(crate) fn tool(&mut self, directory: PathBuf, command: &str) -> Result<ProcessId> {
         self.log_event("operator", command);
-        let process = self.spawn(OPERATOR, &self.programs.ottla, directory, command.split(' ').map(str::to_owned).collect(), 4096)?;
+        let process = self.spawn(OPERATOR_HOST, &self.programs.ottla, directory, command.split(' ').map(str::to_owned).collect(), 4096)?;
         self.tools.insert(process, (None, String::new()));
         Ok(process)
     }
 
     /// Waits for a tool, and returns its output if it has failed.
-    pub(crate) fn failure_of(&mut self, tool: ProcessId) -> Result<Option<String>> {
+    pub(crate) fn wait_for_tool_error(&mut self, tool: ProcessId) -> Result<Option<String>> {
         self.run_until(120 * SECOND, |world| world.tools[&tool].0.is_some())?;
         self.kernel.kill(tool);
         let (end, output) = &self.tools[&tool];
@@ -163,13 +163,13 @@ impl<'a> World<'a> {
         self.log_event(&format!("node {host}"), "is started");
         let arguments = ["serve", "--config", "server.properties"].map(str::to_owned).to_vec();
         let process = self.spawn(host, &self.programs.ottla, directory, arguments, self.plan.max_open_files)?;
-        let damage = self.machines[index].damage.iter().filter(|damage| damage.is_there()).cloned().collect();
+        let damage = self.machines[index].damage.iter().filter(|damage| damage.is_still_on_disk()).cloned().collect();
         let saw_full_disk =
             self.machines.iter().flat_map(|it| &it.disks).any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
         self.machines[index].life =
             Some(Incarnation { process, bad_disks: self.bad_disks(index), saw_full_disk, damage, ..Default::default() });
-        self.machines[index].node().iter().for_each(|node| self.checker.starts(node));
-        self.begins(index, Work::Start);
+        self.machines[index].node().iter().for_each(|node| self.checker.on_node_start(node));
+        self.on_activity_start(index, NodeActivity::Start);
         Ok(())
     }
 
@@ -198,7 +198,7 @@ impl<'a> World<'a> {
             let process = life.process;
             self.log_event(&format!("node {}", self.machines[index].host), "is sent SIGTERM");
             self.kernel.terminate(process)?;
-            self.begins(index, Work::Stop);
+            self.on_activity_start(index, NodeActivity::Stop);
             self.run_until(timeout_ns, |world| world.machines[index].process() != Some(process))?;
         }
         self.kill(index);
@@ -209,7 +209,7 @@ impl<'a> World<'a> {
         self.started_clients += 1;
         let (name, group_protocol) = (format!("c{}", self.started_clients), self.plan.group_protocol.to_owned());
         self.log_event(&format!("{role:?}"), &format!("is started as {name} on {host}"));
-        let task = Task { role, name, servers: self.bootstrap_servers(), topics, group_protocol };
+        let task = ClientTask { role, name, servers: self.bootstrap_servers(), topics, group_protocol };
         let arguments = vec!["load".to_owned(), serde_json::to_string(&task)?];
         self.spawn(host, &self.programs.simulator, self.root.clone(), arguments, 4096)
     }
@@ -222,7 +222,7 @@ impl<'a> World<'a> {
 
     /// Starts a client that runs once and may fail, like a tool.
     pub(crate) fn run_once(&mut self, role: Role, topics: Vec<(String, i32)>) -> Result<()> {
-        let process = self.spawn_client(role, OPERATOR, topics)?;
+        let process = self.spawn_client(role, OPERATOR_HOST, topics)?;
         self.tools.insert(process, (None, String::new()));
         Ok(())
     }
@@ -233,8 +233,8 @@ impl<'a> World<'a> {
         self.clients[index].process.take().into_iter().for_each(|process| self.kernel.kill(process));
     }
 
-    fn begins(&mut self, index: usize, work: Work) {
-        self.triggers.iter_mut().filter(|trigger| trigger.machine == index).for_each(|trigger| trigger.begins(work));
+    fn on_activity_start(&mut self, index: usize, work: NodeActivity) {
+        self.triggers.iter_mut().filter(|trigger| trigger.machine == index).for_each(|trigger| trigger.on_activity_start(work));
     }
 
     /// Runs until a condition holds, and returns whether it did in time.
@@ -252,12 +252,12 @@ impl<'a> World<'a> {
     pub(crate) fn run_for(&mut self, duration_ns: u64) -> Result<()> {
         let deadline_ns = self.kernel.now_ns + duration_ns;
         loop {
-            let starts = self.machines.iter().map(|it| it.starts_at_ns).chain(self.clients.iter().map(|it| it.starts_at_ns));
+            let on_node_start = self.machines.iter().map(|it| it.starts_at_ns).chain(self.clients.iter().map(|it| it.starts_at_ns));
             let blows = self.triggers.iter().map(|it| it.strikes_at_ns).chain(self.machines.iter().map(|it| it.life.as_ref()?.wakes_at_ns));
-            let due_ns = starts.chain(blows).chain([self.store.next_due_ns()]).flatten().fold(deadline_ns, u64::min);
+            let due_ns = on_node_start.chain(blows).chain([self.store.next_due_ns()]).flatten().fold(deadline_ns, u64::min);
             let event = self.kernel.run_until(due_ns)?;
             if self.plan.tiering.is_some() {
-                self.checker.time_passes(((WALL_OFFSET_NS + self.kernel.now_ns) / MILLISECOND) as i64);
+                self.checker.advance_time(((WALL_OFFSET_NS + self.kernel.now_ns) / MILLISECOND) as i64);
             }
             match event {
                 Some(event) => self.handle(event)?,
@@ -274,9 +274,9 @@ impl<'a> World<'a> {
             let trigger = self.triggers.remove(index);
             self.log_event("fault", &format!("{trigger:?}"));
             match trigger.work {
-                Work::Upload => self.checker.reach("crash points in uploads"),
-                Work::Expiry => self.checker.reach("crash points in expiries"),
-                Work::Rebuild => self.checker.reach("crash points in rebuilds"),
+                NodeActivity::Upload => self.checker.record_coverage("crash points in uploads"),
+                NodeActivity::Expiry => self.checker.record_coverage("crash points in expiries"),
+                NodeActivity::Rebuild => self.checker.record_coverage("crash points in rebuilds"),
                 _ => {}
             }
             match trigger.blow {
@@ -295,10 +295,10 @@ impl<'a> World<'a> {
                     return Ok(());
                 }
             }
-            let again = trigger.again();
-            let most_ns = if again.is_some() { 100 * MILLISECOND } else { 3 * SECOND };
+            let rearm = trigger.rearm();
+            let most_ns = if rearm.is_some() { 100 * MILLISECOND } else { 3 * SECOND };
             self.machines[trigger.machine].starts_at_ns = Some(now_ns + self.random.below(most_ns));
-            self.triggers.extend(again);
+            self.triggers.extend(rearm);
         } else if let Some(index) = self.machines.iter().position(|machine| is_due(machine.starts_at_ns)) {
             self.start(index)?;
         } else if let Some(index) = self.clients.iter().position(|client| is_due(client.starts_at_ns)) {
@@ -314,23 +314,23 @@ impl<'a> World<'a> {
     }
 
     /// Passes an executed object store request to the invariant checker and the fault triggers.
-    fn on_store_request(&mut self, Exchange { from, operation, keys, store_fault, status }: Exchange) {
+    fn on_store_request(&mut self, CompletedRequest { from, operation, keys, store_fault, status }: CompletedRequest) {
         let ill = store_fault.map_or(String::new(), |store_fault| format!(", {store_fault:?}"));
         self.log_event("store", &format!("{operation:?} {} from node {from}: {status:?}{ill}", keys.join(" ")));
         if store_fault.is_some() {
-            self.checker.reach("requests that met a fault of the store");
+            self.checker.record_coverage("requests that met a fault of the store");
         }
         for key in keys.iter().filter(|_| matches!(operation, Operation::Put | Operation::Delete)) {
             self.checker.object_changed(key, self.store.object(key));
         }
         if let Some(index) = self.machines.iter().position(|machine| machine.host == from && machine.life.is_some()) {
-            self.operates(index, keys.first().and_then(|key| Work::of_request(operation, key)));
+            self.on_node_operation(index, keys.first().and_then(|key| NodeActivity::from_store_request(operation, key)));
         }
     }
 
-    fn operates(&mut self, index: usize, work: Option<Work>) {
-        work.into_iter().for_each(|work| self.begins(index, work));
-        self.triggers.iter_mut().filter(|it| it.machine == index).for_each(|it| it.counts_operation(self.kernel.now_ns));
+    fn on_node_operation(&mut self, index: usize, work: Option<NodeActivity>) {
+        work.into_iter().for_each(|work| self.on_activity_start(index, work));
+        self.triggers.iter_mut().filter(|it| it.machine == index).for_each(|it| it.count_operation(self.kernel.now_ns));
     }
 
     fn machine_of(&self, process: ProcessId) -> Option<usize> {
@@ -345,20 +345,20 @@ impl<'a> World<'a> {
                 let index = self.machine_of(process);
                 let node = index.and_then(|index| self.machines[index].node());
                 if self.checker.sent(node.as_ref(), connection, is_server, &bytes)? {
-                    index.into_iter().for_each(|index| self.begins(index, Work::Installation));
+                    index.into_iter().for_each(|index| self.on_activity_start(index, NodeActivity::Installation));
                 }
                 let machines = &self.machines;
                 let running =
-                    |image: &MetadataImage, id| Some(&machines[registered(machines, image, id)?]).filter(|it| it.is_ready())?.node();
-                self.checker.check_joined(running);
+                    |image: &MetadataImage, id| Some(&machines[find_registered_machine(machines, image, id)?]).filter(|it| it.is_ready())?.node();
+                self.checker.check_new_isr_members(running);
             }
             Event::Changed { process, operation, path } => {
                 let Some(index) = self.machine_of(process) else { return Ok(()) };
                 self.on_file_change(index, operation, &path)?;
-                self.operates(index, Work::of(operation, &path));
+                self.on_node_operation(index, NodeActivity::from_file_operation(operation, &path));
             }
-            Event::Printed { process, is_error, line } => self.printed(process, is_error, line)?,
-            Event::Ended { process, end } => self.ended(process, end)?,
+            Event::Printed { process, is_error, line } => self.on_process_output(process, is_error, line)?,
+            Event::Ended { process, end } => self.on_process_exit(process, end)?,
         }
         Ok(())
     }
@@ -378,39 +378,39 @@ impl<'a> World<'a> {
         );
         match operation {
             _ if self.plan.tiering.is_none() => {}
-            FileOperation::Write if has_suffix(".log") => self.checker.measure(path),
+            FileOperation::Write if has_suffix(".log") => self.checker.record_segment_stats(path),
             FileOperation::Rename if has_suffix(".log.deleted") => self.checker.segment_removed(&node, path),
             FileOperation::Remove if has_suffix(".log") => self.checker.segment_removed(&node, path),
             FileOperation::Create if has_suffix(".log") => self.checker.segment_created(&node, path),
             _ => {}
         }
         match operation {
-            FileOperation::SyncAll => self.checker.reach("syncs of a whole file system"),
+            FileOperation::SyncAll => self.checker.record_coverage("syncs of a whole file system"),
             FileOperation::Rename if has_suffix("-delete") => {
                 let disks = machine.disks.iter().map(|&disk| &self.kernel.disks[disk]);
                 let failed: Vec<_> = disks.filter(|disk| disk.health == Health::Broken).map(|disk| disk.root.clone()).collect();
-                self.checker.discarded(&node, path, &failed)?;
+                self.checker.check_discarded_dir(&node, path, &failed)?;
             }
             FileOperation::Rename => self.checker.renamed(&node, path)?,
             // A repair writes into an old segment.
             FileOperation::Write if machine.life.iter().flat_map(|life| &life.damage).any(|damage| damage.path == path) => {}
-            FileOperation::Write if has_suffix(".log") => files::appended(&node, path)?,
+            FileOperation::Write if has_suffix(".log") => files::check_append(&node, path)?,
             FileOperation::Truncate | FileOperation::Remove if has_suffix(".log") && machine.is_starting() => {
-                self.checker.recovered(&node, path);
+                self.checker.check_recovered_segment(&node, path);
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn printed(&mut self, process: ProcessId, is_error: bool, line: String) -> Result<()> {
+    fn on_process_output(&mut self, process: ProcessId, is_error: bool, line: String) -> Result<()> {
         let role = self.clients.iter().find(|client| client.process == Some(process)).map(|client| client.role);
         let index = self.machine_of(process);
         let who = index.map(|index| format!("node {}", self.machines[index].host)).or(role.map(|role| format!("{role:?}")));
         // Strip the node's timestamp, which duplicates the simulator's.
         self.log_event(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
         require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
-        index.filter(|_| line.contains(REBUILD_BEGINS)).into_iter().for_each(|index| self.begins(index, Work::Rebuild));
+        index.filter(|_| line.contains(REBUILD_LOG_MESSAGE)).into_iter().for_each(|index| self.on_activity_start(index, NodeActivity::Rebuild));
         if line.contains("another cluster with the same id") {
             self.takeover = line.split(' ').find(|word| word.starts_with("remote.log.storage.takeover=")).map(str::to_owned);
         }
@@ -421,12 +421,12 @@ impl<'a> World<'a> {
         } else if let Some((_, output)) = self.tools.get_mut(&process) {
             *output += &(line + "\n");
         } else if let Some(role) = role.filter(|_| !is_error) {
-            self.checker.reported(role, serde_json::from_str(&line).context("a client's report")?)?;
+            self.checker.on_client_report(role, serde_json::from_str(&line).context("a client's report")?)?;
         }
         Ok(())
     }
 
-    fn ended(&mut self, process: ProcessId, end: ProcessExit) -> Result<()> {
+    fn on_process_exit(&mut self, process: ProcessId, end: ProcessExit) -> Result<()> {
         require!(end != ProcessExit::Signal(Signal::SIGXCPU), "nothing_spins", "a program loops without a system call");
         let again_ns = Some(self.kernel.now_ns + SECOND);
         if let Some((tool, _)) = self.tools.get_mut(&process) {

@@ -30,7 +30,7 @@ struct Slot {
 
 impl Slot {
     /// False for a key created and deleted since the last commit, as sessions often are.
-    fn matters(&self) -> bool {
+    fn needs_write(&self) -> bool {
         self.committed || self.value.is_some()
     }
 }
@@ -57,17 +57,17 @@ impl Buffer {
     }
 
     /// As `find`, without a hash if the key is the one that was found last.
-    fn find_again(&self, key: &[u8]) -> Option<usize> {
+    fn find_cached(&self, key: &[u8]) -> Option<usize> {
         let at = self.found.get();
         if self.slots.get(at).is_some_and(|slot| *slot.key == *key) { Some(at) } else { self.find(key) }
     }
 
     fn replace(&mut self, at: usize, value: Option<Blob>) -> Option<Blob> {
         let slot = &mut self.slots[at];
-        let mattered = slot.matters();
+        let mattered = slot.needs_write();
         let previous = std::mem::replace(&mut slot.value, value);
         if let Some(ordered) = &mut self.ordered
-            && mattered != slot.matters()
+            && mattered != slot.needs_write()
         {
             if mattered {
                 ordered.remove(&slot.key)
@@ -164,7 +164,7 @@ impl State {
         let buffer = &mut self.buffers[store];
         let size = |value: &Option<Blob>| value.as_ref().map_or(0, |value| value.len());
         self.written_bytes += size(&value);
-        if let Some(at) = buffer.find_again(key) {
+        if let Some(at) = buffer.find_cached(key) {
             let value = buffer.replace(at, value);
             self.written_bytes = self.written_bytes.saturating_sub(size(&value));
             self.journal.push(Undo::Replaced { store, at, value });
@@ -177,7 +177,7 @@ impl State {
         let (at, slot) = (buffer.slots.len(), Slot { key: key.into(), value, committed: may_exist, held: None });
         self.written_bytes += key.len() + size_of::<Slot>() + 64;
         buffer.by_key.insert(slot.key.clone(), at);
-        if let Some(ordered) = buffer.ordered.as_mut().filter(|_| slot.matters()) {
+        if let Some(ordered) = buffer.ordered.as_mut().filter(|_| slot.needs_write()) {
             ordered.insert(slot.key.clone(), at);
         }
         buffer.slots.push(slot);
@@ -209,7 +209,7 @@ impl State {
     }
 
     /// Whether any store may have cached changes.
-    pub(crate) fn is_holding(&self) -> bool {
+    pub(crate) fn has_cached_changes(&self) -> bool {
         self.buffers.iter().any(|buffer| !buffer.holding.is_empty())
     }
 
@@ -230,7 +230,7 @@ impl State {
         }
         let Buffer { slots, ordered, .. } = &mut self.buffers[store];
         let ordered = ordered.get_or_insert_with(|| {
-            slots.iter().enumerate().filter(|(_, slot)| slot.matters()).map(|(at, slot)| (slot.key.clone(), at)).collect()
+            slots.iter().enumerate().filter(|(_, slot)| slot.needs_write()).map(|(at, slot)| (slot.key.clone(), at)).collect()
         });
         let mut range = ordered.range::<[u8], _>(bounds(&span.from, span.to.as_deref()));
         let mut written =
@@ -290,7 +290,7 @@ impl State {
         let take = |(store, buffer): (usize, &mut Buffer)| {
             let slots = std::mem::take(buffer).slots;
             buffer.expected = slots.len();
-            let mut writes: Vec<_> = slots.into_iter().filter(Slot::matters).map(|slot| (slot.key, slot.value)).collect();
+            let mut writes: Vec<_> = slots.into_iter().filter(Slot::needs_write).map(|slot| (slot.key, slot.value)).collect();
             writes.sort_unstable_by(|a, b| a.0.cmp(&b.0));
             StoreWrites { store, writes }
         };

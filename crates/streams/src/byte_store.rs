@@ -18,7 +18,7 @@ pub(crate) struct StoreWrites {
 }
 
 /// Gets each entry of a scan, and returns whether it wants the next. It never calls the store.
-pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
+pub(crate) type ScanVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
 
 /// One ordered map for each store of a task. `store` is an index into `Description::stores`; a
 /// store that was never written is empty. A task only reads: it hands its writes to its owner.
@@ -27,7 +27,7 @@ pub(crate) trait ByteStore: Send + Sync {
 
     /// Visits the keys with `from <= key < to`, in ascending order unless `reverse`. Callers see to
     /// it that `from < to`.
-    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError>;
+    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError>;
 }
 
 /// The bounds of a scan, as `BTreeMap::range` takes them.
@@ -69,7 +69,7 @@ impl ByteStore for MemoryStore {
         Ok(self.0.read().get(store).and_then(|map| map.get(key).cloned()))
     }
 
-    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError> {
+    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError> {
         if let Some(map) = self.0.read().get(store) {
             let mut range = map.range::<[u8], _>(bounds(from, to));
             while let Some((key, value)) = if reverse { range.next_back() } else { range.next() }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::BoxError;
-use crate::format::{Format, Shape, Windowed};
+use crate::format::{Format, KeyWindowing, Windowed};
 use crate::order::Order;
 
 /// A type that defines its own serialization. For JSON, implement [`Json`] instead.
@@ -85,7 +85,7 @@ pub trait Data: Clone + Send + Sync + 'static {
     }
 
     #[doc(hidden)]
-    fn format_with(_: Shape) -> Option<Format<Self>> {
+    fn format_with(_: KeyWindowing) -> Option<Format<Self>> {
         Self::format()
     }
 }
@@ -94,7 +94,7 @@ pub trait Data: Clone + Send + Sync + 'static {
 impl<T: Codec + Clone + Send + Sync + 'static> Data for T {
     fn format() -> Option<Format<T>> {
         let mut format = Format::new(|_, value: &T, out| value.encode(out), |_, bytes| T::decode(bytes));
-        format.order = Order::of::<T>();
+        format.order = Order::for_type::<T>();
         Some(format)
     }
 }
@@ -119,14 +119,14 @@ impl<T: Data> Data for Option<T> {
         self.as_ref().is_none_or(T::is_null)
     }
 
-    fn format_with(shape: Shape) -> Option<Format<Self>> {
+    fn format_with(shape: KeyWindowing) -> Option<Format<Self>> {
         T::format_with(shape).map(Format::nullable)
     }
 }
 
 impl<K: Data> Data for Windowed<K> {
-    fn format_with(shape: Shape) -> Option<Format<Self>> {
-        K::format().filter(|_| shape != Shape::Plain).map(|format| format.shaped(shape))
+    fn format_with(shape: KeyWindowing) -> Option<Format<Self>> {
+        K::format().filter(|_| shape != KeyWindowing::Plain).map(|format| format.shaped(shape))
     }
 }
 

@@ -14,17 +14,17 @@ use crate::codec::Data;
 use crate::context::Flow;
 use crate::error::BoxError;
 use crate::format::Format;
-use crate::layout::{Fields, put_escaped};
+use crate::layout::{FieldReader, put_escaped};
 
 const END: u8 = 0;
 const NULL: u8 = 1;
 const PRESENT: u8 = 2;
 
-fn foreign() -> BoxError {
+fn malformed_error() -> BoxError {
     "invalid encoding of a tuple or collection; if the data is JSON, wrap the type in AsJson".into()
 }
 
-fn put<T: 'static>(format: &Format<T>, topic: &str, element: &T, out: &mut Vec<u8>) -> Flow {
+fn write_element<T: 'static>(format: &Format<T>, topic: &str, element: &T, out: &mut Vec<u8>) -> Flow {
     match format.encode(topic, element)? {
         None => out.push(NULL),
         Some(mut bytes) if format.order.width().is_some() => {
@@ -40,23 +40,23 @@ fn put<T: 'static>(format: &Format<T>, topic: &str, element: &T, out: &mut Vec<u
     Ok(())
 }
 
-fn take<T: 'static>(format: &Format<T>, topic: &str, fields: &mut Fields<'_>) -> Flow<T> {
+fn read_element<T: 'static>(format: &Format<T>, topic: &str, fields: &mut FieldReader<'_>) -> Flow<T> {
     let bytes = match (fields.array(), format.order.width()) {
         (Ok([NULL]), _) => None,
-        (Ok([PRESENT]), None) => Some(fields.escaped().map_err(|_| foreign())?),
+        (Ok([PRESENT]), None) => Some(fields.escaped().map_err(|_| malformed_error())?),
         (Ok([PRESENT]), Some(width)) => {
-            let mut bytes = fields.take(width).map_err(|_| foreign())?.to_vec();
+            let mut bytes = fields.take(width).map_err(|_| malformed_error())?.to_vec();
             format.order.restore(&mut bytes);
             Some(bytes)
         }
-        _ => return Err(foreign()),
+        _ => return Err(malformed_error()),
     };
-    format.decode(topic, bytes.as_deref())?.ok_or_else(foreign)
+    format.decode(topic, bytes.as_deref())?.ok_or_else(malformed_error)
 }
 
 /// Reads entries up to the end of the bytes.
-fn take_all<C: FromIterator<T>, T>(bytes: &[u8], mut take: impl FnMut(&mut Fields<'_>) -> Flow<T>) -> Flow<C> {
-    let mut fields = Fields(bytes);
+fn read_entries<C: FromIterator<T>, T>(bytes: &[u8], mut take: impl FnMut(&mut FieldReader<'_>) -> Flow<T>) -> Flow<C> {
+    let mut fields = FieldReader(bytes);
     std::iter::from_fn(|| (fields.0 != [END]).then(|| take(&mut fields))).collect()
 }
 
@@ -80,11 +80,11 @@ where
     let (written, read) = (T::format()?, T::format()?);
     Some(Format::new(
         move |topic, list: &C, out| {
-            list.into_iter().try_for_each(|element| put(&written, topic, element, out))?;
+            list.into_iter().try_for_each(|element| write_element(&written, topic, element, out))?;
             out.push(END);
             Ok(())
         },
-        move |topic, bytes| take_all(bytes, |fields| take(&read, topic, fields)),
+        move |topic, bytes| read_entries(bytes, |fields| read_element(&read, topic, fields)),
     ))
 }
 
@@ -94,8 +94,8 @@ where
 {
     let (written, read) = (T::format()?, T::format()?);
     Some(Format::new(
-        move |topic, set: &C, out| put_sorted(set, out, |element, out| put(&written, topic, element, out)),
-        move |topic, bytes| take_all(bytes, |fields| take(&read, topic, fields)),
+        move |topic, set: &C, out| put_sorted(set, out, |element, out| write_element(&written, topic, element, out)),
+        move |topic, bytes| read_entries(bytes, |fields| read_element(&read, topic, fields)),
     ))
 }
 
@@ -107,9 +107,9 @@ where
     let read = written.clone();
     Some(Format::new(
         move |topic, map: &C, out| {
-            put_sorted(map, out, |(key, value), out| put(&written.0, topic, key, out).and_then(|()| put(&written.1, topic, value, out)))
+            put_sorted(map, out, |(key, value), out| write_element(&written.0, topic, key, out).and_then(|()| write_element(&written.1, topic, value, out)))
         },
-        move |topic, bytes| take_all(bytes, |fields| Ok((take(&read.0, topic, fields)?, take(&read.1, topic, fields)?))),
+        move |topic, bytes| read_entries(bytes, |fields| Ok((read_element(&read.0, topic, fields)?, read_element(&read.1, topic, fields)?))),
     ))
 }
 
@@ -158,14 +158,14 @@ macro_rules! tuples {
                 let read = written.clone();
                 Some(Format::new(
                     move |topic, tuple: &Self, out| {
-                        $(put(&written.$at, topic, &tuple.$at, out)?;)*
+                        $(write_element(&written.$at, topic, &tuple.$at, out)?;)*
                         out.push(END);
                         Ok(())
                     },
                     move |topic, bytes| {
-                        let mut fields = Fields(bytes);
-                        let tuple = ($(take(&read.$at, topic, &mut fields)?,)*);
-                        if fields.0 == [END] { Ok(tuple) } else { Err(foreign()) }
+                        let mut fields = FieldReader(bytes);
+                        let tuple = ($(read_element(&read.$at, topic, &mut fields)?,)*);
+                        if fields.0 == [END] { Ok(tuple) } else { Err(malformed_error()) }
                     },
                 ))
             }

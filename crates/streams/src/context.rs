@@ -15,42 +15,42 @@ use crate::buffer::{KeyRange, State};
 use crate::byte_store::{Blob, ByteStore};
 use crate::description::{Changelog, Description, StoreKind};
 use crate::error::{BoxError, Stage, StreamsError, Unavailable};
-use crate::layout::{logged_key, unstamped};
+use crate::layout::{changelog_key, split_timestamp};
 use crate::queue::SourceBytes;
 use crate::record::{Destination, Outputs, Placement, RecordContext, headers};
 use crate::settings::{Counters, Failure, Response, Settings};
 
 pub(crate) type Flow<T = ()> = Result<T, BoxError>;
-pub(crate) type Work = Box<dyn FnOnce(&mut Cx) -> Flow + Send>;
+pub(crate) type DeferredWork = Box<dyn FnOnce(&mut Cx) -> Flow + Send>;
 
 /// The maximum stored rows emitted per step. The rest is deferred, to bound memory.
-pub(crate) const BURST: usize = 1024;
+pub(crate) const MAX_ROWS_PER_STEP: usize = 1024;
 
 /// Deferred emission of stored rows, which the task finishes before its next record.
 pub(crate) struct Deferred {
     pub record: RecordContext,
     /// False if the remaining work can be recovered from the stores after a restart.
     pub blocks_commit: bool,
-    pub work: Work,
+    pub work: DeferredWork,
 }
 
 /// A future of `map_async` that has not been started.
-pub(crate) struct Call {
+pub(crate) struct PendingAsyncCall {
     pub queue: usize,
     pub limit: usize,
     pub record: RecordContext,
     pub source: SourceBytes,
-    pub future: Pin<Box<dyn Future<Output = Work> + Send>>,
+    pub future: Pin<Box<dyn Future<Output = DeferredWork> + Send>>,
 }
 
 /// Marks the error of a source, which goes to the deserialization handler.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Unreadable(pub BoxError);
+pub(crate) struct DeserializeError(pub BoxError);
 
 #[cold]
-fn negative(timestamp: i64) -> BoxError {
-    Unreadable(format!("record timestamp {timestamp} is negative").into()).into()
+fn negative_timestamp_error(timestamp: i64) -> BoxError {
+    DeserializeError(format!("record timestamp {timestamp} is negative").into()).into()
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +75,7 @@ pub(crate) struct Cx {
     pub global: Option<Arc<dyn ByteStore>>,
     pub outputs: Outputs,
     pub deferred: VecDeque<Deferred>,
-    pub calls: Vec<Call>,
+    pub calls: Vec<PendingAsyncCall>,
     pub counters: Counters,
     pub now_ms: i64,
     pub stream_time: i64,
@@ -107,7 +107,7 @@ impl Cx {
             settings,
             subtopology,
             partition,
-            record: RecordContext::of_timer(partition, -1),
+            record: RecordContext::for_timer(partition, -1),
             source: SourceBytes::default(),
             global,
             outputs: Outputs::default(),
@@ -129,7 +129,7 @@ impl Cx {
     #[inline]
     pub(crate) fn arrive(&mut self, timestamp: i64) -> Flow {
         if timestamp < 0 {
-            return Err(negative(timestamp));
+            return Err(negative_timestamp_error(timestamp));
         }
         (self.record.timestamp, self.arrived) = (timestamp, timestamp);
         if timestamp > self.stream_time {
@@ -157,11 +157,11 @@ impl Cx {
     /// Stops the task if the work on one record has passed the host's limit.
     #[inline]
     pub(crate) fn check_memory(&mut self) -> Result<(), StreamsError> {
-        if self.outputs.size_bytes() + self.state.written_bytes <= self.settings.max_held_bytes { Ok(()) } else { self.exceed_memory() }
+        if self.outputs.size_bytes() + self.state.written_bytes <= self.settings.max_held_bytes { Ok(()) } else { self.fail_memory_limit() }
     }
 
     #[cold]
-    fn exceed_memory(&mut self) -> Result<(), StreamsError> {
+    fn fail_memory_limit(&mut self) -> Result<(), StreamsError> {
         let Some((name, bytes)) = self.settings.host.as_ref().map(|host| host.memory_limit()) else { return Ok(()) };
         let RecordContext { topic, partition, offset, .. } = &self.record;
         let place = format!("the record at offset {offset} of {topic}-{partition}");
@@ -206,14 +206,14 @@ impl Cx {
         if !self.settings.logged || !matches!(description.changelog, Changelog::Own(_)) {
             return Ok(());
         }
-        let row = stored.map(unstamped).transpose()?;
+        let row = stored.map(split_timestamp).transpose()?;
         let (mut timestamp, mut version) = (row.map_or(self.record.timestamp, |row| row.0), None);
         if description.kind == StoreKind::Suppression {
             timestamp = self.now_ms;
             version = row.and_then(|_| headers(vec![RecordHeader { key: "v".into(), value: Some(Bytes::from_static(&[3])) }]));
         }
         let to = (Destination::Changelog(store), Placement::Exact(self.partition));
-        self.outputs.push(to, Some(&logged_key(description.kind, key)?), row.map(|row| row.1), timestamp, version, self.record.origin());
+        self.outputs.push(to, Some(&changelog_key(description.kind, key)?), row.map(|row| row.1), timestamp, version, self.record.origin());
         Ok(())
     }
 
@@ -292,7 +292,7 @@ impl Cx {
         self.deferred.truncate(mark.2);
         self.calls.truncate(mark.3);
         (self.record.timestamp, self.record.headers) = (timestamp, headers);
-        match error.downcast::<Unreadable>() {
+        match error.downcast::<DeserializeError>() {
             Ok(unreadable) => self.handle(Stage::Deserialization, row, &unreadable.0),
             Err(error) => self.handle(Stage::Processing, row, &error),
         }

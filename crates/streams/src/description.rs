@@ -6,7 +6,7 @@ use std::fmt;
 use ottla_wire::common::pattern::Pattern;
 
 use crate::error::StreamsError;
-use crate::format::Shape;
+use crate::format::KeyWindowing;
 use crate::partitioner::AnyPartitioner;
 
 /// The sub-topologies, topics and stores of an application. All topic names are complete.
@@ -47,7 +47,7 @@ pub(crate) struct TopicDescription {
     /// The number of partitions that the user gave a repartition topic.
     pub partitions: Option<i32>,
     /// The kind of window in the topic's keys.
-    pub shape: Shape,
+    pub shape: KeyWindowing,
     /// An input's custom partitioner. `None` means murmur2.
     pub partitioner: Option<AnyPartitioner>,
 }
@@ -83,7 +83,7 @@ impl Subtopology {
 
 impl TopicDescription {
     /// A user topic with the default partitioner.
-    pub(crate) fn external(name: &str, shape: Shape) -> TopicDescription {
+    pub(crate) fn external(name: &str, shape: KeyWindowing) -> TopicDescription {
         TopicDescription { name: name.to_owned(), naming: Naming::Fixed, internal: false, partitions: None, shape, partitioner: None }
     }
 

@@ -16,7 +16,7 @@ use crate::byte_store::{ByteStore, MemoryStore};
 use crate::codec::Data;
 use crate::description::{Changelog, TopicDescription};
 use crate::error::{Stage, StreamsError};
-use crate::format::{Format, Shape};
+use crate::format::{Format, KeyWindowing};
 use crate::partitioner::partition_for_number;
 use crate::plan::Plan;
 use crate::query::StoreReader;
@@ -72,7 +72,7 @@ struct Queue {
     committed: Option<(i64, String)>,
 }
 
-struct Slot {
+struct TaskSlot {
     subtopology: usize,
     partition: i32,
     store: Arc<MemoryStore>,
@@ -96,7 +96,7 @@ pub struct TestDriver {
     commit_every: usize,
     now_ms: i64,
     topics: BTreeMap<String, Log>,
-    slots: Vec<Slot>,
+    slots: Vec<TaskSlot>,
     queues: Vec<Queue>,
     /// The queues that have records, as the heap in Java's `PartitionGroup` has them.
     heap: Vec<usize>,
@@ -213,7 +213,7 @@ impl TestDriver {
     /// [`crash_and_restore`](Self::crash_and_restore).
     #[doc(alias = "pipeInput")]
     pub fn pipe(&mut self, topic: &str, mut record: RawRecord) -> Result<(), StreamsError> {
-        self.guarded(|driver| driver.subscribe(topic))?;
+        self.run_recording_error(|driver| driver.subscribe(topic))?;
         let partitions = self.partitions_in(topic);
         let Some(ignored) = self.input(topic).map(|input| input.shape.size_bytes()) else {
             return Err(StreamsError::Topology(format!("the topology does not read the topic {topic}")));
@@ -224,7 +224,7 @@ impl TestDriver {
             return Err(StreamsError::Config(format!("{topic} has no partition {partition}")));
         }
         self.append(topic, record);
-        self.guarded(TestDriver::work)
+        self.run_recording_error(TestDriver::work)
     }
 
     /// Moves the clock on, and fires the timers that are due.
@@ -233,7 +233,7 @@ impl TestDriver {
     pub fn advance_clock(&mut self, by: Duration) {
         or_panic(self.commit());
         self.now_ms = self.now_ms.saturating_add(millis(by));
-        or_panic(self.guarded(|driver| (0..driver.slots.len()).try_for_each(|task| driver.run(task))));
+        or_panic(self.run_recording_error(|driver| (0..driver.slots.len()).try_for_each(|task| driver.run(task))));
         or_panic(self.commit());
     }
 
@@ -244,14 +244,14 @@ impl TestDriver {
         or_panic(self.commit());
         for turn in 0..self.plan.endings {
             let end = |driver: &mut TestDriver, task: usize| driver.slots[task].task.end_input(turn).and_then(|()| driver.run(task));
-            or_panic(self.guarded(|driver| (0..driver.slots.len()).try_for_each(|task| end(driver, task))));
+            or_panic(self.run_recording_error(|driver| (0..driver.slots.len()).try_for_each(|task| end(driver, task))));
             or_panic(self.commit());
         }
     }
 
     /// Commits and processes the resulting records, until none are left.
     pub fn commit(&mut self) -> Result<(), StreamsError> {
-        self.guarded(|driver| {
+        self.run_recording_error(|driver| {
             driver.commit_once()?;
             while !driver.heap.is_empty() {
                 driver.work()?;
@@ -266,7 +266,7 @@ impl TestDriver {
     #[track_caller]
     pub fn crash_and_restore(&mut self) {
         self.failure = None;
-        or_panic(self.guarded(TestDriver::restart));
+        or_panic(self.run_recording_error(TestDriver::restart));
     }
 
     /// The last value of each key in a topic. A tombstone removes its key.
@@ -337,7 +337,7 @@ impl TestDriver {
     #[track_caller]
     fn formats<K: Data, V: Data>(&self, topic: &Topic<K, V>) -> (Format<K>, Format<V>) {
         let written = self.plan.description.sinks.iter().find(|sink| sink.name == topic.name());
-        let (key, value) = topic.formats(written.map_or(Shape::Plain, |sink| sink.shape));
+        let (key, value) = topic.formats(written.map_or(KeyWindowing::Plain, |sink| sink.shape));
         or_panic(key.zip(value).ok_or_else(|| format!("the topic {} lacks a format", topic.name())))
     }
 
@@ -363,7 +363,7 @@ impl TestDriver {
     }
 
     /// Starts the tasks if need be, runs `work`, and remembers its error.
-    fn guarded(&mut self, work: impl FnOnce(&mut TestDriver) -> Result<(), StreamsError>) -> Result<(), StreamsError> {
+    fn run_recording_error(&mut self, work: impl FnOnce(&mut TestDriver) -> Result<(), StreamsError>) -> Result<(), StreamsError> {
         self.failure.clone().map_or(Ok(()), Err)?;
         let started = if self.slots.is_empty() { self.start() } else { Ok(()) };
         started.and_then(|()| work(self)).inspect_err(|error| self.failure = Some(error.clone()))
@@ -393,7 +393,7 @@ impl TestDriver {
             for partition in 0..subtopology.inputs.iter().map(|topic| self.partitions_in(&topic.name)).max().unwrap_or(0) as i32 {
                 let store = if subtopology.global { self.global.clone() } else { Arc::default() };
                 let (task, queues) = (self.new_task(id, partition, &store), vec![None; subtopology.inputs.len()]);
-                self.slots.push(Slot { subtopology: id, partition, store, task, queues });
+                self.slots.push(TaskSlot { subtopology: id, partition, store, task, queues });
             }
             for (input, topic) in subtopology.inputs.iter().enumerate() {
                 self.topics.entry(topic.name.clone()).or_default().queues = Some(self.queues.len());
@@ -412,7 +412,7 @@ impl TestDriver {
         self.uncommitted.clear();
         self.heap.clear();
         for at in 0..self.slots.len() {
-            let Slot { subtopology, partition, .. } = self.slots[at];
+            let TaskSlot { subtopology, partition, .. } = self.slots[at];
             let store = if description.subtopologies[subtopology].global { self.global.clone() } else { Arc::default() };
             let mut task = self.new_task(subtopology, partition, &store);
             self.resubscribe(at, &mut task);
@@ -511,7 +511,7 @@ impl TestDriver {
         loop {
             let steps = self.slots[at].task.process(self.now_ms, usize::MAX);
             self.collect(at);
-            let Slot { task, queues, .. } = &self.slots[at];
+            let TaskSlot { task, queues, .. } = &self.slots[at];
             match steps? {
                 0 if (0..queues.len()).all(|input| task.queued(input) == 0) => return Ok(()),
                 0 if task.is_waiting() => std::thread::park(),

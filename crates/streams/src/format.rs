@@ -16,13 +16,13 @@ type Read<T> = dyn Fn(&str, Option<&[u8]>) -> Result<Option<T>, BoxError> + Send
 pub struct Format<T> {
     write: Arc<Write<T>>,
     read: Arc<Read<T>>,
-    pub(crate) shape: Shape,
+    pub(crate) shape: KeyWindowing,
     pub(crate) order: Order,
 }
 
 /// The window suffix of a serialized key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum KeyWindowing {
     Plain,
     /// `start:8`, for windows of this size.
     Time(i64),
@@ -30,12 +30,12 @@ pub enum Shape {
     Session,
 }
 
-impl Shape {
+impl KeyWindowing {
     pub(crate) fn size_bytes(self) -> usize {
         match self {
-            Shape::Plain => 0,
-            Shape::Time(_) => 8,
-            Shape::Session => 16,
+            KeyWindowing::Plain => 0,
+            KeyWindowing::Time(_) => 8,
+            KeyWindowing::Session => 16,
         }
     }
 }
@@ -78,7 +78,7 @@ impl<T: 'static> Format<T> {
         write: impl Fn(&str, &T, &mut Vec<u8>) -> Result<bool, BoxError> + Send + Sync + 'static,
         read: impl Fn(&str, Option<&[u8]>) -> Result<Option<T>, BoxError> + Send + Sync + 'static,
     ) -> Format<T> {
-        Format { write: Arc::new(write), read: Arc::new(read), shape: Shape::Plain, order: Order::Bytes }
+        Format { write: Arc::new(write), read: Arc::new(read), shape: KeyWindowing::Plain, order: Order::Bytes }
     }
 
     /// Adapts the format to another type. Windowed keys are still partitioned by the key alone.
@@ -102,19 +102,19 @@ impl<T: 'static> Format<T> {
 
     /// The format of keys in tumbling, hopping or sliding windows of this size.
     pub fn windowed(self, size: Duration) -> Format<Windowed<T>> {
-        self.shaped(Shape::Time(millis(size)))
+        self.shaped(KeyWindowing::Time(millis(size)))
     }
 
     /// The format of keys in sessions.
     pub fn sessions(self) -> Format<Windowed<T>> {
-        self.shaped(Shape::Session)
+        self.shaped(KeyWindowing::Session)
     }
 
-    pub(crate) fn shaped(self, shape: Shape) -> Format<Windowed<T>> {
+    pub(crate) fn shaped(self, shape: KeyWindowing) -> Format<Windowed<T>> {
         let Format { write, read, .. } = self;
         let write = move |topic: &str, key: &Windowed<T>, out: &mut Vec<u8>| {
             let present = write(topic, &key.key, out)?;
-            if shape == Shape::Session {
+            if shape == KeyWindowing::Session {
                 out.extend(key.end.to_be_bytes());
             }
             out.extend(key.start.to_be_bytes());
@@ -126,7 +126,7 @@ impl<T: 'static> Format<T> {
             let (rest, start) = bytes.split_last_chunk().ok_or_else(short)?;
             let start = i64::from_be_bytes(*start);
             let (rest, end) = match shape {
-                Shape::Time(size) => (rest, start.saturating_add(size)),
+                KeyWindowing::Time(size) => (rest, start.saturating_add(size)),
                 _ => rest.split_last_chunk().map(|(rest, end)| (rest, i64::from_be_bytes(*end))).ok_or_else(short)?,
             };
             Ok(read(topic, Some(rest))?.map(|key| Windowed { key, start, end }))

@@ -5,7 +5,7 @@
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 use crate::buffer::KeyRange;
-use crate::layout::{INDEX, prefixed, rows_of};
+use crate::layout::{INDEX, prefix_range, row_prefix};
 use crate::order::{Order, SIGN};
 
 #[derive(Clone)]
@@ -20,7 +20,7 @@ type KeyBound = Bound<Vec<u8>>;
 impl Order {
     /// Returns the byte ranges for a key range, in key order. An unbounded range is in byte order.
     pub(crate) fn scan_ranges(self, from: KeyBound, to: KeyBound, versioned: bool) -> Vec<ScanRange> {
-        let stretch = |(from, to, reverse)| ScanRange { span: span(from, to, versioned), reverse };
+        let stretch = |(from, to, reverse)| ScanRange { span: to_key_range(from, to, versioned), reverse };
         self.split_at_zero(from, to).into_iter().map(stretch).filter(|stretch| !stretch.span.is_empty()).collect()
     }
 
@@ -48,8 +48,8 @@ impl Order {
     }
 }
 
-fn span(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
-    let rows = |key: Vec<u8>| if versioned { prefixed(rows_of(&key)) } else { KeyRange { to: Some([&key[..], &[0]].concat()), from: key } };
+fn to_key_range(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
+    let rows = |key: Vec<u8>| if versioned { prefix_range(row_prefix(&key)) } else { KeyRange { to: Some([&key[..], &[0]].concat()), from: key } };
     let from = match from {
         Included(key) => rows(key).from,
         Excluded(key) => rows(key).to.unwrap_or_default(),
@@ -64,7 +64,7 @@ fn span(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
 }
 
 /// Serializes a key bound.
-pub(crate) fn encoded<K, E>(bound: Bound<&K>, encode: impl FnOnce(&K) -> Result<Vec<u8>, E>) -> Result<KeyBound, E> {
+pub(crate) fn encode_bound<K, E>(bound: Bound<&K>, encode: impl FnOnce(&K) -> Result<Vec<u8>, E>) -> Result<KeyBound, E> {
     Ok(match bound {
         Included(key) => Included(encode(key)?),
         Excluded(key) => Excluded(encode(key)?),

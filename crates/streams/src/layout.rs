@@ -13,7 +13,7 @@ pub(crate) const ROW: u8 = 0;
 pub(crate) const INDEX: u8 = 1;
 
 /// Reads big-endian fields. Each method fails on bytes that end too early.
-pub(crate) struct Fields<'a>(pub &'a [u8]);
+pub(crate) struct FieldReader<'a>(pub &'a [u8]);
 
 pub(crate) fn malformed() -> StreamsError {
     StreamsError::State(
@@ -22,7 +22,7 @@ pub(crate) fn malformed() -> StreamsError {
     )
 }
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], StreamsError> {
         self.0.split_off(..count).ok_or_else(malformed)
     }
@@ -71,7 +71,7 @@ pub(crate) fn put_sized(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 }
 
 /// A time whose bytes sort as the number does.
-pub(crate) fn sortable(time: i64) -> [u8; 8] {
+pub(crate) fn sortable_time(time: i64) -> [u8; 8] {
     (time ^ i64::MIN).to_be_bytes()
 }
 
@@ -85,17 +85,17 @@ pub(crate) fn put_escaped(out: &mut Vec<u8>, key: &[u8]) {
     out.extend([0, 0]);
 }
 
-pub(crate) fn stamped(timestamp: i64, value: &[u8]) -> Blob {
+pub(crate) fn prepend_timestamp(timestamp: i64, value: &[u8]) -> Blob {
     [&timestamp.to_be_bytes(), value].concat().into()
 }
 
-pub(crate) fn unstamped(stored: &[u8]) -> Result<(i64, &[u8]), StreamsError> {
-    let mut fields = Fields(stored);
+pub(crate) fn split_timestamp(stored: &[u8]) -> Result<(i64, &[u8]), StreamsError> {
+    let mut fields = FieldReader(stored);
     Ok((fields.i64()?, fields.0))
 }
 
 /// All keys that start with `prefix`.
-pub(crate) fn prefixed(prefix: Vec<u8>) -> KeyRange {
+pub(crate) fn prefix_range(prefix: Vec<u8>) -> KeyRange {
     let to = prefix.iter().rposition(|byte| *byte != 0xff).map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
     KeyRange { from: prefix, to }
 }
@@ -112,18 +112,18 @@ pub(crate) struct TimedKey<B = Vec<u8>> {
 
 impl<B: AsRef<[u8]>> TimedKey<B> {
     pub(crate) fn row(&self) -> Vec<u8> {
-        let mut out = rows_of(self.key.as_ref());
-        out.extend(sortable(self.time));
-        out.extend(sortable(self.extra));
+        let mut out = row_prefix(self.key.as_ref());
+        out.extend(sortable_time(self.time));
+        out.extend(sortable_time(self.extra));
         out
     }
 
     pub(crate) fn index(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.key.as_ref().len() + 32);
         out.push(INDEX);
-        out.extend(sortable(self.time));
+        out.extend(sortable_time(self.time));
         put_escaped(&mut out, self.key.as_ref());
-        out.extend(sortable(self.extra));
+        out.extend(sortable_time(self.extra));
         out
     }
 
@@ -137,7 +137,7 @@ impl<B: AsRef<[u8]>> TimedKey<B> {
 impl TimedKey {
     /// Reads the key of a row or of an index entry.
     pub(crate) fn parse(stored: &[u8]) -> Result<TimedKey, StreamsError> {
-        let mut fields = Fields(stored);
+        let mut fields = FieldReader(stored);
         if fields.array()? == [ROW] {
             Ok(TimedKey { key: fields.escaped()?, time: fields.time()?, extra: fields.time()? })
         } else {
@@ -147,8 +147,8 @@ impl TimedKey {
 }
 
 impl<'a> TimedKey<&'a [u8]> {
-    pub(crate) fn from_logged(kind: StoreKind, logged: &'a [u8]) -> Result<Self, StreamsError> {
-        let mut fields = Fields(logged);
+    pub(crate) fn from_changelog_key(kind: StoreKind, logged: &'a [u8]) -> Result<Self, StreamsError> {
+        let mut fields = FieldReader(logged);
         let extra =
             if kind == StoreKind::Sessions { i64::from_be_bytes(fields.last()?) } else { i32::from_be_bytes(fields.last()?).into() };
         let time = i64::from_be_bytes(fields.last()?);
@@ -157,7 +157,7 @@ impl<'a> TimedKey<&'a [u8]> {
 }
 
 /// The common prefix of all rows of one key.
-pub(crate) fn rows_of(key: &[u8]) -> Vec<u8> {
+pub(crate) fn row_prefix(key: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(key.len() + 32);
     out.push(ROW);
     put_escaped(&mut out, key);
@@ -165,17 +165,17 @@ pub(crate) fn rows_of(key: &[u8]) -> Vec<u8> {
 }
 
 /// The keys that have a time from `first` to `last` after `prefix`.
-pub(crate) fn between(prefix: &[u8], first: i64, last: i64) -> KeyRange {
-    KeyRange { from: [prefix, &sortable(first)].concat(), to: prefixed([prefix, &sortable(last)].concat()).to }
+pub(crate) fn time_range(prefix: &[u8], first: i64, last: i64) -> KeyRange {
+    KeyRange { from: [prefix, &sortable_time(first)].concat(), to: prefix_range([prefix, &sortable_time(last)].concat()).to }
 }
 
 /// The time in a key that starts with one byte and a time.
 pub(crate) fn leading_time(stored: &[u8]) -> Result<i64, StreamsError> {
-    Fields(stored.get(1..).unwrap_or_default()).time()
+    FieldReader(stored.get(1..).unwrap_or_default()).time()
 }
 
 /// The changelog's key for the key of a row.
-pub(crate) fn logged_key(kind: StoreKind, stored: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, StreamsError> {
+pub(crate) fn changelog_key(kind: StoreKind, stored: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, StreamsError> {
     Ok(match kind {
         StoreKind::KeyValue => stored.into(),
         StoreKind::Suppression => stored[1..].into(),
@@ -204,7 +204,7 @@ mod tests {
             prop_assert_eq!(&TimedKey::parse(&a.index())?, &a);
             prop_assert_eq!(a.row().cmp(&b.row()), (&a.key, a.time, a.extra).cmp(&(&b.key, b.time, b.extra)));
             prop_assert_eq!(a.index().cmp(&b.index()), (a.time, &a.key, a.extra).cmp(&(b.time, &b.key, b.extra)));
-            prop_assert_eq!(a.row().starts_with(&rows_of(&b.key)), a.key == b.key);
+            prop_assert_eq!(a.row().starts_with(&row_prefix(&b.key)), a.key == b.key);
         }
     }
 }

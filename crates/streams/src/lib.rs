@@ -95,10 +95,10 @@ pub use self::topology::{Topology, TopologyDescription};
 /// Internals for the SQL server. Not a stable API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::dsl::shortcut::{Passage, shortcut};
+    pub use crate::dsl::shortcut::{FastPathContext, shortcut};
     pub use crate::host::Host;
     pub use crate::runtime::{hosted, stall_of};
-    pub use crate::settings::dropped;
+    pub use crate::settings::dropped_by_reason;
 }
 
 /// What most applications need: `use crate::prelude::*`.

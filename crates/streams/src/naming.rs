@@ -91,7 +91,7 @@ impl Description {
     }
 
     /// Checks that a record may be routed to this topic.
-    pub(crate) fn check_chosen(&self, topic: &str) -> Result<(), String> {
+    pub(crate) fn check_routed_topic(&self, topic: &str) -> Result<(), String> {
         topic_name::validate(topic).map_err(|cause| escape::line(&cause).to_string())?;
         if self.is_internal(topic) {
             Err(format!("cannot route a record to the internal topic {topic}"))

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::layout::{Fields, put_sized};
+use crate::layout::{FieldReader, put_sized};
 
 /// A partition time that marks metadata without stream times.
 const NO_TIMES: i64 = i64::MIN;
@@ -22,17 +22,17 @@ pub(crate) fn encode(partition_time: i64, numbers: &[(&str, i64)]) -> String {
 }
 
 /// Adds a named number to the metadata, whether or not it has stream times.
-pub(crate) fn with_number(metadata: &str, name: &str, number: i64) -> String {
+pub(crate) fn add_entry(metadata: &str, name: &str, number: i64) -> String {
     let (time, numbers) = parse(metadata).unwrap_or((NO_TIMES, Vec::new()));
     encode(time, &Vec::from_iter(numbers.iter().map(|(name, number)| (name.as_str(), *number)).chain([(name, number)])))
 }
 
-pub(crate) fn number(metadata: &str, name: &str) -> Option<i64> {
+pub(crate) fn get_entry(metadata: &str, name: &str) -> Option<i64> {
     parse(metadata)?.1.into_iter().find(|(known, _)| known == name).map(|(_, number)| number)
 }
 
 /// Turns metadata without times into that of a task which has seen no record.
-pub(crate) fn with_times(metadata: &str) -> String {
+pub(crate) fn init_stream_times(metadata: &str) -> String {
     let (_, numbers) = parse(metadata).unwrap_or_default();
     encode(-1, &Vec::from_iter(numbers.iter().map(|(name, number)| (name.as_str(), *number))))
 }
@@ -44,7 +44,7 @@ pub(crate) fn decode(metadata: &str) -> Option<(i64, Vec<(String, i64)>)> {
 
 fn parse(metadata: &str) -> Option<(i64, Vec<(String, i64)>)> {
     let bytes = STANDARD.decode(metadata).ok()?;
-    let mut fields = Fields(&bytes);
+    let mut fields = FieldReader(&bytes);
     let [1 | 2] = fields.array().ok()? else { return None };
     let (time, mut numbers) = (fields.i64().ok()?, Vec::new());
     for _ in 0..fields.i32().unwrap_or(0) {
@@ -70,10 +70,10 @@ mod tests {
 
     #[test]
     fn added_number_is_not_mistaken_for_stream_times() {
-        let bare = with_number("", "n", 3);
-        assert_eq!((decode(&bare), number(&bare, "n")), (None, Some(3)));
-        assert_eq!(with_times(&bare), encode(-1, &[("n", 3)]));
-        assert_eq!(with_number(&encode(5, &[("s", 7)]), "n", 3), encode(5, &[("s", 7), ("n", 3)]));
+        let bare = add_entry("", "n", 3);
+        assert_eq!((decode(&bare), get_entry(&bare, "n")), (None, Some(3)));
+        assert_eq!(init_stream_times(&bare), encode(-1, &[("n", 3)]));
+        assert_eq!(add_entry(&encode(5, &[("s", 7)]), "n", 3), encode(5, &[("s", 7), ("n", 3)]));
     }
 
     proptest! {

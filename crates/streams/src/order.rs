@@ -17,7 +17,7 @@ pub(crate) enum Order {
 
 impl Order {
     /// The order of the bytes that a type's `Codec` writes.
-    pub(crate) fn of<T: 'static>() -> Order {
+    pub(crate) fn for_type<T: 'static>() -> Order {
         let numbers = [
             (TypeId::of::<i8>(), Order::Signed(1)),
             (TypeId::of::<i16>(), Order::Signed(2)),

@@ -37,11 +37,11 @@ impl<K> fmt::Debug for Partitioner<K> {
     }
 }
 
-type Number = dyn Fn(&dyn Any) -> Option<u32> + Send + Sync;
+type PartitionFn = dyn Fn(&dyn Any) -> Option<u32> + Send + Sync;
 
 /// A partitioner without the type of its keys. It is equal only to its clones.
 #[derive(Clone)]
-pub(crate) struct AnyPartitioner(Arc<Number>);
+pub(crate) struct AnyPartitioner(Arc<PartitionFn>);
 
 impl AnyPartitioner {
     /// Returns `None` for a key of another type.

@@ -9,12 +9,12 @@ use crate::codec::Data;
 use crate::description::{Description, StoreKind};
 use crate::error::{BoxError, StreamsError};
 use crate::format::{Format, Windowed};
-use crate::key_range::{ScanRange, encoded};
-use crate::layout::{INDEX, ROW, TimedKey, between, leading_time, prefixed, rows_of, unstamped};
+use crate::key_range::{ScanRange, encode_bound};
+use crate::layout::{INDEX, ROW, TimedKey, time_range, leading_time, prefix_range, row_prefix, split_timestamp};
 use crate::topic::Store;
 
 /// The number of rows that an iterator reads at a time. No lock is held between pages.
-const PAGE: usize = 256;
+const PAGE_ROWS: usize = 256;
 
 /// A row of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
             return Err(self.wrong_kind("is not a key-value store; for a window store use windows or all_windows"));
         }
         let bytes = |key: &K| self.key_bytes(key).map(Option::unwrap_or_default);
-        let scan_ranges = self.key.order.scan_ranges(encoded(keys.start_bound(), bytes)?, encoded(keys.end_bound(), bytes)?, versioned);
+        let scan_ranges = self.key.order.scan_ranges(encode_bound(keys.start_bound(), bytes)?, encode_bound(keys.end_bound(), bytes)?, versioned);
         let scans: Vec<_> =
             self.parts.iter().flat_map(|part| scan_ranges.iter().map(move |stretch| (part.clone(), stretch.clone()))).collect();
         let reader = self.clone();
@@ -107,7 +107,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                         return reader.decode(partition, &key, &stored);
                     }
                     let key = TimedKey::parse(&key)?.key;
-                    let prefix = rows_of(&key);
+                    let prefix = row_prefix(&key);
                     let replaced = match reverse {
                         false => matches!(rows.peek(), Some(Ok((next, _))) if next.starts_with(&prefix)),
                         true => previous.replace(prefix) == previous,
@@ -122,17 +122,17 @@ impl<K: Data, V: Data> StoreReader<K, V> {
     /// The windows or sessions of one key that start in the range, oldest first.
     #[doc(alias = "fetch")]
     pub fn windows(&self, key: &K, starts: impl RangeBounds<i64>) -> Result<Entries<Windowed<K>, V>, StreamsError> {
-        let (first, last) = inclusive(&starts);
+        let (first, last) = inclusive_bounds(&starts);
         let Some(key) = self.key_bytes(key)? else { return Ok(Box::new(std::iter::empty())) };
         // Sessions are sorted by their ends.
-        self.read_windows(between(&rows_of(&key), first, if self.kind() == StoreKind::Sessions { i64::MAX } else { last }), first, last)
+        self.read_windows(time_range(&row_prefix(&key), first, if self.kind() == StoreKind::Sessions { i64::MAX } else { last }), first, last)
     }
 
     /// The windows or sessions of all keys that start in the range.
     #[doc(alias = "fetchAll")]
     pub fn all_windows(&self, starts: impl RangeBounds<i64>) -> Result<Entries<Windowed<K>, V>, StreamsError> {
-        let (first, last) = inclusive(&starts);
-        self.read_windows(prefixed(vec![ROW]), first, last)
+        let (first, last) = inclusive_bounds(&starts);
+        self.read_windows(prefix_range(vec![ROW]), first, last)
     }
 
     fn read_windows(&self, span: KeyRange, first: i64, last: i64) -> Result<Entries<Windowed<K>, V>, StreamsError> {
@@ -186,7 +186,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
     }
 
     fn decode(&self, partition: i32, key: &[u8], stored: &[u8]) -> Result<Option<Entry<K, V>>, StreamsError> {
-        let (topic, (timestamp, value)) = (&self.description.stores[self.store].format_topic, unstamped(stored)?);
+        let (topic, (timestamp, value)) = (&self.description.stores[self.store].format_topic, split_timestamp(stored)?);
         let key = self.key.decode(topic, Some(key)).map_err(|error| self.unreadable(&error))?;
         let value = self.value.decode(topic, Some(value)).map_err(|error| self.unreadable(&error))?;
         Ok(key.zip(value).map(|(key, value)| Entry { key, value, timestamp, partition }))
@@ -194,7 +194,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
 }
 
 /// The first and last number of a range.
-pub(crate) fn inclusive(range: &impl RangeBounds<i64>) -> (i64, i64) {
+pub(crate) fn inclusive_bounds(range: &impl RangeBounds<i64>) -> (i64, i64) {
     let end = |bound: Bound<&i64>, inward: i64, open: i64| match bound {
         Bound::Included(time) => *time,
         Bound::Excluded(time) => time.saturating_add(inward),
@@ -215,9 +215,9 @@ fn scan(
         let mut page: Vec<(Blob, Blob)> = Vec::new();
         let scanned = part.scan(store, &span.from, span.to.as_deref(), reverse, &mut |key, value| {
             page.push((key.into(), value.into()));
-            page.len() < PAGE
+            page.len() < PAGE_ROWS
         });
-        if let (Ok(()), Some((last, _))) = (&scanned, page.get(PAGE - 1)) {
+        if let (Ok(()), Some((last, _))) = (&scanned, page.get(PAGE_ROWS - 1)) {
             if reverse {
                 span.to = Some(last.to_vec());
             } else {

@@ -12,10 +12,10 @@ use crate::extent::{Extent, Pair};
 use crate::record::Headers;
 
 /// An empty queue frees buffers above this size.
-const IDLE_BYTES: usize = 4 << 10;
+const MAX_IDLE_BUFFER_BYTES: usize = 4 << 10;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Queued {
+pub(crate) struct QueuedRecord {
     pub offset: i64,
     pub timestamp: i64,
     pub extent: Extent,
@@ -24,7 +24,7 @@ pub(crate) struct Queued {
 
 #[derive(Default)]
 pub(crate) struct Queue {
-    records: VecDeque<Queued>,
+    records: VecDeque<QueuedRecord>,
     /// The headers of the queued records that have any.
     headers: VecDeque<Arc<[RecordHeader]>>,
     front: Arc<Vec<u8>>,
@@ -50,13 +50,13 @@ impl Queue {
     #[inline]
     pub(crate) fn push(&mut self, offset: i64, timestamp: i64, pair: Pair<'_>, headers: Headers) {
         let extent = Extent::append(&mut self.back, pair);
-        self.records.push_back(Queued { offset, timestamp, extent, has_headers: headers.is_some() });
+        self.records.push_back(QueuedRecord { offset, timestamp, extent, has_headers: headers.is_some() });
         if let Some(headers) = headers {
             self.headers.push_back(headers);
         }
     }
 
-    pub(crate) fn first(&self) -> Option<(&Queued, Pair<'_>)> {
+    pub(crate) fn first(&self) -> Option<(&QueuedRecord, Pair<'_>)> {
         let (record, buffer) = (self.records.front()?, if self.in_front > 0 { &*self.front } else { &self.back });
         Some((record, record.extent.of(buffer)))
     }
@@ -67,7 +67,7 @@ impl Queue {
 
     /// Takes the first record, whose bytes stay in [`Queue::front`] until the next call or `trim`.
     #[inline]
-    pub(crate) fn pop(&mut self) -> Option<(Queued, Headers)> {
+    pub(crate) fn pop(&mut self) -> Option<(QueuedRecord, Headers)> {
         let record = self.records.pop_front()?;
         if self.in_front > 0 {
             self.in_front -= 1;
@@ -96,7 +96,7 @@ impl Queue {
 
     /// Frees the large buffers of an empty queue, whose task may stay idle for long.
     pub(crate) fn trim(&mut self) {
-        if self.is_empty() && self.front.capacity().max(self.back.capacity()) > IDLE_BYTES {
+        if self.is_empty() && self.front.capacity().max(self.back.capacity()) > MAX_IDLE_BUFFER_BYTES {
             (self.front, self.back) = (Arc::default(), Vec::new());
         }
     }
@@ -155,7 +155,7 @@ mod tests {
             let (mut queue, mut model, mut shared) = (Queue::default(), VecDeque::new(), Vec::new());
             for (offset, (action, key, value)) in (0..).zip(turns) {
                 if action < 2 {
-                    let value = value.map(|value| value.repeat(if action == 0 { 1 } else { IDLE_BYTES }));
+                    let value = value.map(|value| value.repeat(if action == 0 { 1 } else { MAX_IDLE_BUFFER_BYTES }));
                     queue.push(offset, 0, (key.as_deref(), value.as_deref()), headers_of(offset));
                     model.push_back((offset, key, value));
                 } else if let Some((offset, key, value)) = model.pop_front() {
@@ -168,7 +168,7 @@ mod tests {
                     prop_assert_eq!(source.pair(), pair);
                     shared.extend((action == 2).then_some((source, key, value)));
                     queue.trim();
-                    prop_assert!(!queue.is_empty() || queue.front.capacity() + queue.back.capacity() <= 2 * IDLE_BYTES);
+                    prop_assert!(!queue.is_empty() || queue.front.capacity() + queue.back.capacity() <= 2 * MAX_IDLE_BUFFER_BYTES);
                 }
                 prop_assert_eq!(queue.len(), model.len());
             }

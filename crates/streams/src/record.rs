@@ -6,7 +6,7 @@ use ottla_client::producer::partition_for_key;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::extent::{Extent, Pair};
-use crate::format::Shape;
+use crate::format::KeyWindowing;
 use crate::partitioner::partition_for_number;
 
 /// The source position, timestamp and headers of the record that is being processed.
@@ -28,7 +28,7 @@ pub(crate) fn headers(list: Vec<RecordHeader>) -> Headers {
 
 impl RecordContext {
     /// The context of work that no record has caused.
-    pub(crate) fn of_timer(partition: i32, timestamp: i64) -> RecordContext {
+    pub(crate) fn for_timer(partition: i32, timestamp: i64) -> RecordContext {
         RecordContext { topic: "".into(), partition, offset: -1, timestamp, headers: None }
     }
 
@@ -99,7 +99,7 @@ pub(crate) enum Placement {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Route<'a> {
     /// The topic, with the window in its keys.
-    pub topic: Option<(&'a str, Shape)>,
+    pub topic: Option<(&'a str, KeyWindowing)>,
     /// A partitioner's number.
     pub number: Option<u32>,
 }
@@ -155,7 +155,7 @@ impl Envelope {
     }
 }
 
-struct Written {
+struct OutputRecord {
     envelope: usize,
     extent: Extent,
     timestamp: i64,
@@ -167,7 +167,7 @@ struct Written {
 #[derive(Default)]
 pub(crate) struct Outputs {
     bytes: Vec<u8>,
-    records: Vec<Written>,
+    records: Vec<OutputRecord>,
     envelopes: Vec<Envelope>,
 }
 
@@ -212,7 +212,7 @@ impl Outputs {
             let (chosen, headers, source) = (chosen.map(Box::from), headers.clone(), Arc::clone(origin.topic));
             self.envelopes.push(Envelope { destination, chosen, placement, headers, source });
         }
-        self.records.push(Written { envelope: self.envelopes.len() - 1, extent, timestamp, offset: origin.offset });
+        self.records.push(OutputRecord { envelope: self.envelopes.len() - 1, extent, timestamp, offset: origin.offset });
     }
 
     /// Adds a copy of another buffer's record.
@@ -233,7 +233,7 @@ impl Outputs {
 
     /// Returns whether most of its memory is unused.
     pub(crate) fn is_oversized(&self) -> bool {
-        let lists = self.records.capacity() * size_of::<Written>() + self.envelopes.capacity() * size_of::<Envelope>();
+        let lists = self.records.capacity() * size_of::<OutputRecord>() + self.envelopes.capacity() * size_of::<Envelope>();
         self.bytes.capacity() + lists > 4 * self.size_bytes()
     }
 

@@ -144,7 +144,7 @@ pub struct Counters {
 }
 
 /// Returns the numbers of the records that gave no result, by their reasons.
-pub fn dropped(counters: Counters) -> [(&'static str, u64); 5] {
+pub fn dropped_by_reason(counters: Counters) -> [(&'static str, u64); 5] {
     let Counters { unreadable, late, nulls, failed, unwritten, .. } = counters;
     [("unreadable", unreadable), ("late", late), ("null", nulls), ("failed", failed), ("unwritten", unwritten)]
 }

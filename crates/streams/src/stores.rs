@@ -6,10 +6,10 @@ use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
-use crate::context::{BURST, Cx};
+use crate::context::{MAX_ROWS_PER_STEP, Cx};
 use crate::description::StoreKind;
 use crate::error::StreamsError;
-use crate::layout::{Fields, INDEX, ROW, TimedKey, between, malformed, put_sized, rows_of, sortable, stamped, unstamped};
+use crate::layout::{FieldReader, INDEX, ROW, TimedKey, time_range, malformed, put_sized, row_prefix, sortable_time, prepend_timestamp, split_timestamp};
 use crate::record::{RecordContext, headers};
 
 type Result<T> = std::result::Result<T, StreamsError>;
@@ -49,15 +49,15 @@ impl Cursor {
 }
 
 /// Reads one bounded batch of entries. Also returns the remaining range, if there may be more.
-pub(crate) fn burst(cx: &mut Cx, store: usize, mut span: KeyRange) -> Result<(Page, Option<KeyRange>)> {
-    let page = cx.page(store, &span, false, BURST)?;
-    let Some((last, _)) = page.get(BURST - 1) else { return Ok((page, None)) };
+pub(crate) fn read_batch(cx: &mut Cx, store: usize, mut span: KeyRange) -> Result<(Page, Option<KeyRange>)> {
+    let page = cx.page(store, &span, false, MAX_ROWS_PER_STEP)?;
+    let Some((last, _)) = page.get(MAX_ROWS_PER_STEP - 1) else { return Ok((page, None)) };
     span.pass(last);
     Ok((page, Some(span)))
 }
 
 /// Rows with this time or an earlier one have expired, even if they are still there.
-pub(crate) fn expired(cx: &Cx, store: usize) -> i64 {
+pub(crate) fn expiry_cutoff(cx: &Cx, store: usize) -> i64 {
     let description = &cx.description.stores[store];
     let is_kept = description.kind == StoreKind::Versioned || description.kind == StoreKind::Sessions && !cx.settings.compat_in_memory;
     let slack_ms = if cx.settings.compat && !is_kept { 0 } else { description.slack_ms };
@@ -66,13 +66,13 @@ pub(crate) fn expired(cx: &Cx, store: usize) -> i64 {
 
 /// The live rows of one key, with a time from `first` to `last`.
 pub(crate) fn timed_rows(cx: &Cx, store: usize, key: &[u8], first: i64, last: i64) -> KeyRange {
-    between(&rows_of(key), first.max(expired(cx, store).saturating_add(1)), last)
+    time_range(&row_prefix(key), first.max(expiry_cutoff(cx, store).saturating_add(1)), last)
 }
 
 /// Advances the store's time and updates its index. Returns false for an expired row.
-fn admit(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, existed: Option<bool>, exists: bool) -> bool {
+fn index_if_live(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, existed: Option<bool>, exists: bool) -> bool {
     cx.state.raise(cx.description.stores[store].time, key.time);
-    let is_live = key.time > expired(cx, store);
+    let is_live = key.time > expiry_cutoff(cx, store);
     if is_live && existed != Some(exists) {
         index(cx, store, key, existed != Some(false), exists);
     }
@@ -89,17 +89,17 @@ fn index(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, may_exist: bool, exis
 /// A changelog that is ahead of the offsets must not move the store's time: the records that are
 /// processed again would find their windows gone.
 pub(crate) fn restored_key<'a>(cx: &mut Cx, store: usize, logged: &'a [u8]) -> Result<Option<TimedKey<&'a [u8]>>> {
-    let key = TimedKey::from_logged(cx.description.stores[store].kind, logged)?;
+    let key = TimedKey::from_changelog_key(cx.description.stores[store].kind, logged)?;
     if cx.settings.is_log_exact {
         cx.state.raise(cx.description.stores[store].time, key.time);
     }
-    Ok(Some(key).filter(|key| key.time > expired(cx, store)))
+    Ok(Some(key).filter(|key| key.time > expiry_cutoff(cx, store)))
 }
 
 /// As `Cx::write`, for windows, sessions and the records of a join. Java logs and forwards a row
 /// that is too old to be stored.
 pub(crate) fn write_timed(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, old: Option<Blob>, new: Option<Blob>) -> Result<bool> {
-    if admit(cx, store, key, Some(old.is_some()), new.is_some()) {
+    if index_if_live(cx, store, key, Some(old.is_some()), new.is_some()) {
         cx.write(store, &key.row(), old, new)
     } else {
         cx.log(store, &key.row(), new.as_deref()).map(|()| true)
@@ -108,24 +108,24 @@ pub(crate) fn write_timed(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, old:
 
 /// Deletes the rows that have expired. The changelog loses them by its own retention.
 pub(crate) fn expire(cx: &mut Cx, store: usize) -> Result<()> {
-    let (oldest, last) = (cx.description.stores[store].oldest, expired(cx, store));
+    let (oldest, last) = (cx.description.stores[store].oldest, expiry_cutoff(cx, store));
     let first = cx.state.register(oldest);
     if first > last {
         return Ok(());
     }
     cx.state.set(oldest, last.saturating_add(1));
-    expire_span(cx, store, between(&[INDEX], first, last))
+    expire_span(cx, store, time_range(&[INDEX], first, last))
 }
 
 fn expire_span(cx: &mut Cx, store: usize, span: KeyRange) -> Result<()> {
     // Final results that are still to come need their rows.
-    let (page, rest) = if cx.deferred.iter().any(|work| work.blocks_commit) { (Vec::new(), Some(span)) } else { burst(cx, store, span)? };
+    let (page, rest) = if cx.deferred.iter().any(|work| work.blocks_commit) { (Vec::new(), Some(span)) } else { read_batch(cx, store, span)? };
     for (index, _) in page {
         let key = TimedKey::parse(&index)?;
         cx.state.put(store, &index, None, true);
         if cx.description.stores[store].kind == StoreKind::Versioned {
             // This version is the oldest that a look-up can need. Only one can be left before it.
-            let older = between(&rows_of(&key.key), 0, key.time - 1);
+            let older = time_range(&row_prefix(&key.key), 0, key.time - 1);
             if let Some((row, _)) = cx.page(store, &older, true, 1)?.pop() {
                 cx.state.put(store, &row, None, true);
             }
@@ -143,20 +143,20 @@ fn expire_span(cx: &mut Cx, store: usize, span: KeyRange) -> Result<()> {
 
 /// The latest version of a key at `time`, with its timestamp. A tombstone's value is empty.
 fn last_version(cx: &mut Cx, store: usize, key: &[u8], time: i64) -> Result<Option<(i64, Blob)>> {
-    let last = cx.page(store, &between(&rows_of(key), 0, time), true, 1)?.pop();
+    let last = cx.page(store, &time_range(&row_prefix(key), 0, time), true, 1)?.pop();
     last.map(|(row, stored)| Ok((TimedKey::parse(&row)?.time, stored))).transpose()
 }
 
 /// A row of a versioned table as it was at `time`. Before the history only the latest row counts.
-pub(crate) fn version(cx: &mut Cx, store: usize, key: &[u8], time: i64) -> Result<Option<Blob>> {
-    let up_to = if time <= expired(cx, store) { i64::MAX } else { time };
+pub(crate) fn version_as_of(cx: &mut Cx, store: usize, key: &[u8], time: i64) -> Result<Option<Blob>> {
+    let up_to = if time <= expiry_cutoff(cx, store) { i64::MAX } else { time };
     Ok(last_version(cx, store, key, up_to)?.filter(|(since, stored)| *since <= time && !stored.is_empty()).map(|(_, stored)| stored))
 }
 
 /// Adds a version. Returns whether it is the latest, or `None` if it is older than the history.
 pub(crate) fn put_version(cx: &mut Cx, store: usize, key: &[u8], time: i64, stored: Option<Blob>) -> Result<Option<bool>> {
     let row = TimedKey { key, time, extra: 0 };
-    if !admit(cx, store, &row, None, true) {
+    if !index_if_live(cx, store, &row, None, true) {
         return Ok(None);
     }
     let latest = last_version(cx, store, key, i64::MAX)?.is_none_or(|(since, _)| since <= time);
@@ -166,7 +166,7 @@ pub(crate) fn put_version(cx: &mut Cx, store: usize, key: &[u8], time: i64, stor
 }
 
 /// A change that waits in a buffer: Java's `BufferValue`, and the time that its wait counts from.
-pub(crate) struct Buffered<'a> {
+pub(crate) struct BufferedChange<'a> {
     pub record: RecordContext,
     /// The value that was forwarded last.
     pub prior: Option<&'a [u8]>,
@@ -177,11 +177,11 @@ pub(crate) struct Buffered<'a> {
 
 const OLD_IS_PRIOR: i32 = -2;
 /// The key of a suppression buffer's number of rows and bytes.
-const TOTALS: [u8; 1] = [2];
+const TOTALS_KEY: [u8; 1] = [2];
 
-impl<'a> Buffered<'a> {
-    pub(crate) fn parse(stored: &'a [u8]) -> Result<Buffered<'a>> {
-        let mut fields = Fields(unstamped(stored)?.1);
+impl<'a> BufferedChange<'a> {
+    pub(crate) fn parse(stored: &'a [u8]) -> Result<BufferedChange<'a>> {
+        let mut fields = FieldReader(split_timestamp(stored)?.1);
         let (timestamp, offset) = (fields.i64()?, fields.i64()?);
         let topic = String::from_utf8_lossy(fields.sized()?.ok_or_else(malformed)?).into();
         let (partition, mut list) = (fields.i32()?, Vec::new());
@@ -192,7 +192,7 @@ impl<'a> Buffered<'a> {
         let prior = fields.sized()?;
         let old = if fields.0.starts_with(&OLD_IS_PRIOR.to_be_bytes()) { fields.sized().map(|_| prior)? } else { fields.sized()? };
         let record = RecordContext { topic, partition, offset, timestamp, headers: headers(list) };
-        Ok(Buffered { record, prior, old, new: fields.sized()?, time: fields.i64()? })
+        Ok(BufferedChange { record, prior, old, new: fields.sized()?, time: fields.i64()? })
     }
 
     pub(crate) fn stored(&self) -> Blob {
@@ -230,35 +230,35 @@ pub(crate) fn buffered_key(key: &[u8]) -> Vec<u8> {
 
 /// The number of rows in a suppression buffer, and their bytes.
 pub(crate) fn buffered_totals(cx: &mut Cx, store: usize) -> Result<(i64, i64)> {
-    let Some(totals) = cx.get(store, &TOTALS)? else { return Ok((0, 0)) };
-    let mut fields = Fields(&totals);
+    let Some(totals) = cx.get(store, &TOTALS_KEY)? else { return Ok((0, 0)) };
+    let mut fields = FieldReader(&totals);
     Ok((fields.i64()?, fields.i64()?))
 }
 
 /// Keeps the index and the totals of a suppression buffer, when a row goes from `old` to `new`.
-pub(crate) fn account(cx: &mut Cx, store: usize, key: &[u8], old: Option<&Buffered<'_>>, new: Option<&Buffered<'_>>) -> Result<()> {
+pub(crate) fn update_buffer_totals(cx: &mut Cx, store: usize, key: &[u8], old: Option<&BufferedChange<'_>>, new: Option<&BufferedChange<'_>>) -> Result<()> {
     let (mut rows, mut bytes) = buffered_totals(cx, store)?;
     let moves = old.map(|row| row.time) != new.map(|row| row.time);
     for (row, sign) in [(old, -1), (new, 1)] {
         let Some(row) = row else { continue };
         (rows, bytes) = (rows + sign, bytes + sign * row.size_bytes(key));
         if moves {
-            cx.state.put(store, &[&[INDEX], &sortable(row.time)[..], key].concat(), (sign > 0).then(Blob::default), sign < 0);
+            cx.state.put(store, &[&[INDEX], &sortable_time(row.time)[..], key].concat(), (sign > 0).then(Blob::default), sign < 0);
             cx.state.lower(cx.description.stores[store].oldest, row.time);
         }
     }
-    cx.state.put(store, &TOTALS, Some([rows, bytes].map(i64::to_be_bytes).concat().into()), true);
+    cx.state.put(store, &TOTALS_KEY, Some([rows, bytes].map(i64::to_be_bytes).concat().into()), true);
     Ok(())
 }
 
 /// The store key of an unmatched join record.
 pub(crate) fn unmatched_key(left: bool, timestamp: i64, key: &[u8]) -> Vec<u8> {
-    [&[u8::from(left)], &sortable(timestamp)[..], key].concat()
+    [&[u8::from(left)], &sortable_time(timestamp)[..], key].concat()
 }
 
 /// Applies a record of a changelog.
 pub(crate) fn restore(cx: &mut Cx, store: usize, key: &[u8], value: Option<&[u8]>, timestamp: i64) -> Result<()> {
-    let (kind, stored) = (cx.description.stores[store].kind, value.map(|value| stamped(timestamp, value)));
+    let (kind, stored) = (cx.description.stores[store].kind, value.map(|value| prepend_timestamp(timestamp, value)));
     match kind {
         StoreKind::KeyValue => drop(cx.state.put(store, key, stored, true)),
         StoreKind::Versioned => drop(put_version(cx, store, key, timestamp, stored)?),
@@ -270,14 +270,14 @@ pub(crate) fn restore(cx: &mut Cx, store: usize, key: &[u8], value: Option<&[u8]
             expire(cx, store)?;
         }
         StoreKind::Unmatched => {
-            let mut fields = Fields(key);
+            let mut fields = FieldReader(key);
             let (timestamp, [left]) = (fields.i64()?, fields.array()?);
             cx.state.put(store, &unmatched_key(left == 1, timestamp, fields.0), stored, true);
         }
         StoreKind::Suppression => {
             let old = cx.get(store, &buffered_key(key))?;
-            let (before, after) = (old.as_deref().map(Buffered::parse).transpose()?, stored.as_deref().map(Buffered::parse).transpose()?);
-            account(cx, store, key, before.as_ref(), after.as_ref())?;
+            let (before, after) = (old.as_deref().map(BufferedChange::parse).transpose()?, stored.as_deref().map(BufferedChange::parse).transpose()?);
+            update_buffer_totals(cx, store, key, before.as_ref(), after.as_ref())?;
             cx.state.put(store, &buffered_key(key), stored.clone(), old.is_some());
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A task does no I/O but to read its committed `ByteStore`. Its owner drives it like this:
 //!
-//! 1. `recall_times`, and `restore` each changelog record, with `take_writes` now and then. A standby
+//! 1. `load_store_times`, and `restore` each changelog record, with `take_writes` now and then. A standby
 //!    stays here.
 //! 2. `resume` each input from its committed offset's metadata.
 //! 3. `push` records, `set_lag`, call `process`, and send `outputs`; again and again.
@@ -23,13 +23,13 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use crate::byte_store::{ByteStore, StoreWrites};
-use crate::context::{Call, Cx, Flow, Panic, Work};
+use crate::context::{PendingAsyncCall, Cx, Flow, Panic, DeferredWork};
 use crate::description::{Changelog, Register, StoreDescription, StoreKind};
 use crate::error::{BoxError, Stage, StreamsError};
 use crate::extent::Pair;
-use crate::layout::{logged_key, unstamped};
+use crate::layout::{changelog_key, split_timestamp};
 use crate::plan::Plan;
-use crate::queue::{Queue, Queued, SourceBytes};
+use crate::queue::{Queue, QueuedRecord, SourceBytes};
 use crate::record::{Headers, Output, Outputs, RecordContext, headers};
 use crate::settings::{Counters, Settings};
 use crate::{background, offset_metadata, stores};
@@ -39,7 +39,7 @@ const OUTPUT_BYTES: usize = 1 << 20;
 /// How often the clock moves the time of an idle task.
 const IDLE_STEP_MS: i64 = 100;
 /// How many keys of a joined topic are checked against murmur2.
-const SAMPLE: u32 = 100;
+const PARTITIONING_SAMPLE_KEYS: u32 = 100;
 
 struct Input {
     topic: Arc<str>,
@@ -81,13 +81,13 @@ impl Input {
     }
 }
 
-struct Running {
+struct RunningCall {
     record: RecordContext,
     source: SourceBytes,
-    handle: JoinHandle<Work>,
+    handle: JoinHandle<DeferredWork>,
 }
 
-impl Drop for Running {
+impl Drop for RunningCall {
     fn drop(&mut self) {
         self.handle.abort();
     }
@@ -95,10 +95,10 @@ impl Drop for Running {
 
 /// The calls of one `map_async`, in the order of their records.
 #[derive(Default)]
-struct Calls {
+struct AsyncCalls {
     limit: usize,
-    running: VecDeque<Running>,
-    waiting: VecDeque<Call>,
+    running: VecDeque<RunningCall>,
+    waiting: VecDeque<PendingAsyncCall>,
 }
 
 /// What to commit for one input.
@@ -113,7 +113,7 @@ pub(crate) struct Task {
     subtopology: usize,
     cx: Cx,
     inputs: Vec<Input>,
-    calls: Vec<Calls>,
+    calls: Vec<AsyncCalls>,
     runtime: Option<Handle>,
     waker: Waker,
     started: bool,
@@ -175,7 +175,7 @@ impl Task {
         let meets_murmur2 = |group: &Vec<usize>| group.contains(&input) && group.iter().any(|other| subtopology.inputs[*other].internal);
         let topic = &subtopology.inputs[self.inputs[input].source];
         if partitions > 1 && !topic.internal && topic.partitioner.is_none() && subtopology.copartitioned.iter().any(meets_murmur2) {
-            (self.inputs[input].partitions, self.inputs[input].to_sample) = (partitions, SAMPLE);
+            (self.inputs[input].partitions, self.inputs[input].to_sample) = (partitions, PARTITIONING_SAMPLE_KEYS);
         }
     }
 
@@ -216,7 +216,7 @@ impl Task {
 
     /// Takes the times of the stores from an offset's metadata, so that a restore knows which rows
     /// have expired. A versioned store needs its old rows.
-    pub(crate) fn recall_times(&mut self, metadata: &str) {
+    pub(crate) fn load_store_times(&mut self, metadata: &str) {
         let description = &self.plan.description;
         for (name, time) in offset_metadata::decode(metadata).into_iter().flat_map(|(_, numbers)| numbers) {
             let is_named = |store: &&StoreDescription| description.registers[store.time.0].name.as_ref() == Some(&name);
@@ -271,7 +271,7 @@ impl Task {
     pub(crate) fn push_copy(&mut self, input: usize, offset: i64, timestamp: i64, (key, value): Pair<'_>, headers: Headers) {
         let shown = self.cx.settings.host.as_ref().and_then(|host| host.screen(key?, value?));
         if shown.is_some() {
-            self.warn_of_screening(input, offset);
+            self.warn_masked_record(input, offset);
         }
         let input = &mut self.inputs[input];
         (input.position, input.empty_since) = (Some(offset + 1), None);
@@ -279,7 +279,7 @@ impl Task {
     }
 
     #[cold]
-    fn warn_of_screening(&mut self, input: usize, offset: i64) {
+    fn warn_masked_record(&mut self, input: usize, offset: i64) {
         let topic = &self.inputs[input].topic;
         self.cx.warn_once(&format!("screened {topic}"), |cx| {
             format!(
@@ -363,7 +363,7 @@ impl Task {
             }
         }
         self.fire_timers(&plan, true)?;
-        self.pass_idle_time(&plan, steps > 0)?;
+        self.advance_idle_time(&plan, steps > 0)?;
         Ok(steps + usize::from(steps == 0 && limit > 0 && !self.cx.deferred.is_empty()))
     }
 
@@ -409,7 +409,7 @@ impl Task {
     /// Calls the production handler for a rejected output, and writes its dead-letter record. Never
     /// call it for changelog or dead-letter records, which must not be skipped.
     pub(crate) fn refused(&mut self, topic: &str, output: &Output<'_>, error: BoxError) -> Result<(), StreamsError> {
-        let record = RecordContext::of_timer(self.cx.partition, output.timestamp);
+        let record = RecordContext::for_timer(self.cx.partition, output.timestamp);
         let offset = output.origin.offset;
         let topic = if offset < 0 { topic.into() } else { Arc::clone(output.origin.topic) };
         self.cx.record = RecordContext { topic, offset, headers: headers(output.headers.to_vec()), ..record };
@@ -486,7 +486,7 @@ impl Task {
             if let Some((record, (key, value))) = input.queue.first() {
                 let time = *input.head_time.get_or_insert_with(|| {
                     let Some(read) = &plan.entries[self.subtopology].sources[input.source].time else { return record.timestamp };
-                    let Queued { offset, timestamp, .. } = *record;
+                    let QueuedRecord { offset, timestamp, .. } = *record;
                     let (topic, headers) = (Arc::clone(&input.topic), input.queue.first_headers());
                     let context = RecordContext { topic, partition: self.cx.partition, offset, timestamp, headers };
                     let read = std::panic::AssertUnwindSafe(|| read(&context, key, value));
@@ -507,7 +507,7 @@ impl Task {
 
     fn take_record(&mut self, plan: &Plan, at: usize) -> Result<(), StreamsError> {
         let input = &mut self.inputs[at];
-        let Some((Queued { offset, timestamp, extent, .. }, headers)) = input.queue.pop() else { return Ok(()) };
+        let Some((QueuedRecord { offset, timestamp, extent, .. }, headers)) = input.queue.pop() else { return Ok(()) };
         input.head_time = None;
         let record = &mut self.cx.record;
         if !Arc::ptr_eq(&record.topic, &input.topic) {
@@ -518,7 +518,7 @@ impl Task {
             && let (Some(key), _) = extent.of(input.queue.front())
         {
             input.to_sample -= 1;
-            check_placement(&mut self.cx, key, input.partitions);
+            check_key_partition(&mut self.cx, key, input.partitions);
         }
         self.cx.source.set(input.queue.front(), extent);
         self.cx.counters.processed += 1;
@@ -554,7 +554,7 @@ impl Task {
     }
 
     fn step_without_record(&mut self, timestamp: i64, work: impl FnOnce(&mut Cx) -> Flow) -> Result<(), StreamsError> {
-        (self.cx.record, self.cx.source) = (RecordContext::of_timer(self.cx.partition, timestamp), SourceBytes::default());
+        (self.cx.record, self.cx.source) = (RecordContext::for_timer(self.cx.partition, timestamp), SourceBytes::default());
         self.step(work)
     }
 
@@ -569,7 +569,7 @@ impl Task {
     fn start_calls(&mut self) -> Result<(), StreamsError> {
         for call in self.cx.calls.drain(..) {
             if self.calls.len() <= call.queue {
-                self.calls.resize_with(call.queue + 1, Calls::default);
+                self.calls.resize_with(call.queue + 1, AsyncCalls::default);
             }
             let calls = &mut self.calls[call.queue];
             calls.limit = call.limit;
@@ -577,10 +577,10 @@ impl Task {
         }
         for calls in &mut self.calls {
             while calls.running.len() < calls.limit
-                && let Some(Call { record, source, future, .. }) = calls.waiting.pop_front()
+                && let Some(PendingAsyncCall { record, source, future, .. }) = calls.waiting.pop_front()
             {
                 let runtime = self.runtime.as_ref().map_or_else(|| background::handle(), Ok)?;
-                calls.running.push_back(Running { record, source, handle: runtime.spawn(future) });
+                calls.running.push_back(RunningCall { record, source, handle: runtime.spawn(future) });
             }
         }
         Ok(())
@@ -598,7 +598,7 @@ impl Task {
             let Poll::Ready(result) = Pin::new(&mut polled).poll(&mut Context::from_waker(&self.waker)) else { continue };
             (self.cx.record, self.cx.source) = (first.record.clone(), first.source.clone());
             calls.running.pop_front();
-            let work: Work = match result.map_err(|error| error.try_into_panic()) {
+            let work: DeferredWork = match result.map_err(|error| error.try_into_panic()) {
                 Ok(work) => work,
                 Err(Ok(payload)) => Box::new(|_| Err(Panic::from_payload(payload).into())),
                 Err(Err(_)) => return Err(StreamsError::Unavailable("the runtime of map_async has shut down".into())),
@@ -626,7 +626,7 @@ impl Task {
         Ok(())
     }
 
-    fn pass_idle_time(&mut self, plan: &Plan, worked: bool) -> Result<(), StreamsError> {
+    fn advance_idle_time(&mut self, plan: &Plan, worked: bool) -> Result<(), StreamsError> {
         let has_input = |input: &Input| !input.queue.is_empty() || input.lag != Some(0);
         if worked || self.is_unfinished() || self.inputs.iter().any(has_input) {
             self.busy_at = self.cx.now_ms;
@@ -647,7 +647,7 @@ impl Task {
     /// Logs and forwards the changes that the cache holds. Those may fill the cache of another store.
     fn flush_cache(&mut self) -> Result<(), StreamsError> {
         let plan = self.plan.clone();
-        while self.cx.state.is_holding() {
+        while self.cx.state.has_cached_changes() {
             for &store in &plan.description.subtopologies[self.subtopology].stores {
                 let kind = plan.description.stores[store].kind;
                 for (key, held) in self.cx.state.release(store) {
@@ -658,8 +658,8 @@ impl Task {
                     self.cx.record = held.record;
                     self.cx.log(store, &key, new)?;
                     if let Some(forward) = &plan.stores[store].forward {
-                        let value = new.map(unstamped).transpose()?.map(|(_, value)| value);
-                        self.cx.attempt(Some((&logged_key(kind, &key)?, value)), |cx| forward(cx, &key, old, new))?;
+                        let value = new.map(split_timestamp).transpose()?.map(|(_, value)| value);
+                        self.cx.attempt(Some((&changelog_key(kind, &key)?, value)), |cx| forward(cx, &key, old, new))?;
                     }
                     self.finish_step()?;
                 }
@@ -670,7 +670,7 @@ impl Task {
     }
 }
 
-fn check_placement(cx: &mut Cx, key: &[u8], partitions: usize) {
+fn check_key_partition(cx: &mut Cx, key: &[u8], partitions: usize) {
     // A windowed key is placed without its last 8 or 16 bytes.
     let fits = |ignored: usize| key.len() >= ignored && partition_for_key(&key[..key.len() - ignored], partitions) == cx.partition;
     if ![0, 8, 16].into_iter().any(fits) {

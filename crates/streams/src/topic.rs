@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use crate::codec::Data;
 use crate::error::BoxError;
-use crate::format::{Format, Shape, Windowed};
+use crate::format::{Format, KeyWindowing, Windowed};
 use crate::partitioner::{AnyPartitioner, Partitioner};
 use crate::record::RecordContext;
 use crate::time::millis;
 
 /// Returns `None` if it needs the key, and the record has none.
 pub(crate) type Extractor<K, V> = Arc<dyn Fn(Option<&K>, Option<&V>, &RecordContext) -> Result<Option<i64>, BoxError> + Send + Sync>;
-pub(crate) type Preview = Arc<dyn Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync>;
+pub(crate) type RawTimestampExtractor = Arc<dyn Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync>;
 
 /// A topic with keys of type `K` and values of type `V`.
 ///
@@ -26,9 +26,9 @@ pub struct Topic<K, V> {
     name: Cow<'static, str>,
     pub(crate) key: Option<Format<K>>,
     pub(crate) value: Option<Format<V>>,
-    pub(crate) shape: Shape,
+    pub(crate) shape: KeyWindowing,
     pub(crate) extractor: Option<Extractor<K, V>>,
-    pub(crate) preview: Option<Preview>,
+    pub(crate) preview: Option<RawTimestampExtractor>,
     pub(crate) partitioner: Option<AnyPartitioner>,
     /// The name is a regular expression.
     pub(crate) is_pattern: bool,
@@ -37,10 +37,10 @@ pub struct Topic<K, V> {
 impl<K: Data, V: Data> Topic<K, V> {
     /// A topic that uses the default formats of its key and value types.
     pub const fn new(name: &'static str) -> Topic<K, V> {
-        Topic::shaped(name, Shape::Plain)
+        Topic::shaped(name, KeyWindowing::Plain)
     }
 
-    const fn shaped(name: &'static str, shape: Shape) -> Topic<K, V> {
+    const fn shaped(name: &'static str, shape: KeyWindowing) -> Topic<K, V> {
         let name = Cow::Borrowed(name);
         Topic { name, key: None, value: None, shape, extractor: None, preview: None, partitioner: None, is_pattern: false }
     }
@@ -100,8 +100,8 @@ impl<K: Data, V: Data> Topic<K, V> {
     }
 
     /// The formats. `shape` is that of the keys which are written, for a topic that names none.
-    pub(crate) fn formats(&self, shape: Shape) -> (Option<Format<K>>, Option<Format<V>>) {
-        let shape = if self.shape == Shape::Plain { shape } else { self.shape };
+    pub(crate) fn formats(&self, shape: KeyWindowing) -> (Option<Format<K>>, Option<Format<V>>) {
+        let shape = if self.shape == KeyWindowing::Plain { shape } else { self.shape };
         (self.key.clone().or_else(|| K::format_with(shape)), self.value.clone().or_else(V::format))
     }
 }
@@ -109,12 +109,12 @@ impl<K: Data, V: Data> Topic<K, V> {
 impl<K: Data, V: Data> Topic<Windowed<K>, V> {
     /// A topic with windowed keys. Readers need the size, because keys hold no window end.
     pub const fn windowed(name: &'static str, size: Duration) -> Self {
-        Topic::shaped(name, Shape::Time(millis(size)))
+        Topic::shaped(name, KeyWindowing::Time(millis(size)))
     }
 
     /// A topic with keys in sessions.
     pub const fn sessions(name: &'static str) -> Self {
-        Topic::shaped(name, Shape::Session)
+        Topic::shaped(name, KeyWindowing::Session)
     }
 }
 

@@ -165,7 +165,7 @@ impl Builder {
 
     /// Turns off the caches above a table that a join looks into. With them the join would see a row
     /// before its change, and its results would depend on the moment of each commit.
-    pub(crate) fn uncache(&mut self, node: usize) {
+    pub(crate) fn disable_upstream_caches(&mut self, node: usize) {
         self.ancestors(node, false).into_iter().for_each(|node| self.nodes[node].uncached = true);
     }
 
@@ -178,7 +178,7 @@ impl Builder {
     }
 
     /// Adds a register that resets to `initial` on restart.
-    pub(crate) fn volatile(&mut self, initial: i64) -> Register {
+    pub(crate) fn volatile_register(&mut self, initial: i64) -> Register {
         self.registers.push(RegisterDescription { name: None, initial });
         Register(self.registers.len() - 1)
     }
@@ -190,7 +190,7 @@ impl Builder {
     }
 
     /// Adds a committed register. Its name is hashed, because offset metadata is limited to 4 KB.
-    pub(crate) fn durable(&mut self, owner: &str, role: &str, initial: i64) -> Register {
+    pub(crate) fn durable_register(&mut self, owner: &str, role: &str, initial: i64) -> Register {
         self.named(format!("@{:08x}", murmur2(format!("{owner}/{role}").as_bytes())), initial)
     }
 
@@ -204,8 +204,8 @@ impl Builder {
             cached: false,
             retention_ms,
             slack_ms: i64::from(kind == StoreKind::Versioned),
-            time: self.durable(name, "store", -1),
-            oldest: self.volatile(i64::MIN),
+            time: self.durable_register(name, "store", -1),
+            oldest: self.volatile_register(i64::MIN),
         };
         self.stores.push(StoreSpec { node, description, used: Flag::new(true), problem: None, hooks: StoreHooks::default() });
         self.stores.len() - 1

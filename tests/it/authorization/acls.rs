@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn prefixed(right: Permission) -> AclCreation {
+fn prefixed_acl(right: Permission) -> AclCreation {
     AclCreation { resource_pattern_type: PatternType::Prefixed.code(), ..acl(right) }
 }
 
 /// The resource of each ACL that matches. A prefix ends with `+`.
-fn found(admin: &mut Connection, pattern_type: PatternType, name: Option<&str>) -> Vec<String> {
+fn matching_resources(admin: &mut Connection, pattern_type: PatternType, name: Option<&str>) -> Vec<String> {
     let request = request!(DescribeAclsRequest {
         resource_type_filter = ANY, pattern_type_filter = pattern_type.code(), resource_name_filter = name.map(str::to_owned),
         principal_filter = None, host_filter = None, operation = ANY, permission_type = ANY
@@ -19,14 +19,14 @@ fn found(admin: &mut Connection, pattern_type: PatternType, name: Option<&str>) 
 
 #[test]
 fn filters_find_and_delete_acls() {
-    let (node, _) = alice_with(&["*", "a", "ab", "ab"].map(|name| (Read, topic(name))));
+    let (node, _) = start_with_alice_acls(&["*", "a", "ab", "ab"].map(|name| (Read, topic(name))));
     let admin = &mut node.connect("admin");
-    assert_eq!(create_acls(admin, [acl((Read, topic("a"))), prefixed((Write, topic("a"))), prefixed((Read, topic("abc")))]), []);
-    assert_eq!(found(admin, PatternType::Any, None), ["*", "a", "a+", "ab", "abc+"]);
-    assert_eq!(found(admin, PatternType::Any, Some("a")), ["a", "a+"]);
-    assert_eq!(found(admin, PatternType::Match, Some("ab")), ["*", "a+", "ab"]);
-    assert_eq!(found(admin, PatternType::Literal, Some("a")), ["a"]);
-    assert_eq!(found(admin, PatternType::Prefixed, None), ["a+", "abc+"]);
+    assert_eq!(create_acls(admin, [acl((Read, topic("a"))), prefixed_acl((Write, topic("a"))), prefixed_acl((Read, topic("abc")))]), []);
+    assert_eq!(matching_resources(admin, PatternType::Any, None), ["*", "a", "a+", "ab", "abc+"]);
+    assert_eq!(matching_resources(admin, PatternType::Any, Some("a")), ["a", "a+"]);
+    assert_eq!(matching_resources(admin, PatternType::Match, Some("ab")), ["*", "a+", "ab"]);
+    assert_eq!(matching_resources(admin, PatternType::Literal, Some("a")), ["a"]);
+    assert_eq!(matching_resources(admin, PatternType::Prefixed, None), ["a+", "abc+"]);
     let filters = vec![
         DeleteAclsFilter { operation: Write.code(), ..any_acl() },
         DeleteAclsFilter { resource_name_filter: Some("a".to_owned()), ..any_acl() },
@@ -39,7 +39,7 @@ fn filters_find_and_delete_acls() {
     let results = admin.call(&request!(DeleteAclsRequest { filters = filters }), 3).filter_results;
     assert_eq!(results.iter().map(|it| it.matching_acls.len()).collect::<Vec<_>>(), [1, 2, 0, 0, 0, 0, 0]);
     assert_eq!(results[6].error_message.as_deref(), Some("Unknown entryFilter."));
-    assert_eq!(found(admin, PatternType::Any, None), ["*", "ab", "abc+"]);
+    assert_eq!(matching_resources(admin, PatternType::Any, None), ["*", "ab", "abc+"]);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn invalid_acls_and_too_many_at_once_are_refused() {
     assert_eq!(create_acls(admin, many(10_001)), vec![ErrorCode::PolicyViolation; 10_001]);
     assert_eq!(create_acls(admin, many(10_000)), []);
     assert_eq!(admin.errors(&request!(DeleteAclsRequest { filters = vec![any_acl()] }), 3), [ErrorCode::InvalidRequest]);
-    assert_eq!(found(admin, PatternType::Any, None).len(), 10_001);
+    assert_eq!(matching_resources(admin, PatternType::Any, None).len(), 10_001);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn super_users_cannot_be_changed_while_the_node_runs() {
 
 #[test]
 fn the_audit_log_has_one_line_for_each_decision_of_its_level() {
-    let (node, mut alice) = alice_with(&[(Read, topic("t"))]);
+    let (node, mut alice) = start_with_alice_acls(&[(Read, topic("t"))]);
     alice.fetch("t", 0, 0);
     alice.call(&request!(MetadataRequest { topics = None }), 12);
     alice.call(&request!(FetchRequest { topics[{ topic: "a\r\nb\x1b", partitions[{}, { partition = 1 }] }] }), 12);

@@ -17,7 +17,7 @@ const G: Resource = Resource { resource_type: ResourceType::Group, name: "g" };
 const X: Resource = Resource { resource_type: ResourceType::TransactionalId, name: "x" };
 
 /// Sends the request in a version, and returns the errors of the response.
-type Call = Box<dyn Fn(&mut Connection, i16) -> Vec<ErrorCode>>;
+type SendRequest = Box<dyn Fn(&mut Connection, i16) -> Vec<ErrorCode>>;
 
 pub(super) struct Case {
     pub(super) key: Api,
@@ -26,7 +26,7 @@ pub(super) struct Case {
     pub(super) rights: Vec<Permission>,
     /// The expected denial, if it differs from the resource type's usual error.
     pub(super) denial: Option<ErrorCode>,
-    pub(super) call: Call,
+    pub(super) call: SendRequest,
 }
 
 impl Case {
@@ -51,7 +51,7 @@ fn case<R: Request + 'static>(rights: &[Permission], request: R) -> Case {
 
 /// `id` is the id of the topic `t`.
 pub(super) fn all(id: Uuid) -> Vec<Case> {
-    [for_everybody(), of_nodes(id), of_operators(), of_configs(), of_topics(id), of_groups(id), of_transactions(id)]
+    [no_acl_cases(), inter_node_cases(id), admin_cases(), config_cases(), topic_cases(id), group_cases(id), transaction_cases(id)]
         .into_iter()
         .flatten()
         .collect()
@@ -63,7 +63,7 @@ pub(super) fn transactional_records(producer_id: i64) -> Option<Records> {
 
 /// Requests that need no ACL: lists are filtered, and tokens are restricted to their owners.
 #[rustfmt::skip]
-fn for_everybody() -> Vec<Case> {
+fn no_acl_cases() -> Vec<Case> {
     vec![
         case(&[], request!(ApiVersionsRequest {})),
         case(&[], request!(CreateDelegationTokenRequest {})),
@@ -81,7 +81,7 @@ fn for_everybody() -> Vec<Case> {
 }
 
 #[rustfmt::skip]
-fn of_nodes(id: Uuid) -> Vec<Case> {
+fn inter_node_cases(id: Uuid) -> Vec<Case> {
     vec![
         case(&[(ClusterAction, C)], request!(AllocateProducerIdsRequest {})),
         case(&[(ClusterAction, C)], request!(AlterPartitionRequest {})),
@@ -129,7 +129,7 @@ fn of_nodes(id: Uuid) -> Vec<Case> {
 }
 
 #[rustfmt::skip]
-fn of_operators() -> Vec<Case> {
+fn admin_cases() -> Vec<Case> {
     vec![
         case(&[(Alter, C)], request!(AddRaftVoterRequest {})),
         case(&[(Alter, C)], request!(RemoveRaftVoterRequest {})),
@@ -164,7 +164,7 @@ fn of_operators() -> Vec<Case> {
     ]
 }
 
-fn of_configs() -> Vec<Case> {
+fn config_cases() -> Vec<Case> {
     let resources = [(2, "t", T), (4, "1", C), (4, "", C), (8, "1", C), (16, "metrics", C), (32, "g", G)];
     let cases = resources.map(|(code, name, resource)| {
         let (describe, alter) = ([(DescribeConfigs, resource)], [(AlterConfigs, resource)]);
@@ -178,7 +178,7 @@ fn of_configs() -> Vec<Case> {
 }
 
 #[rustfmt::skip]
-fn of_topics(id: Uuid) -> Vec<Case> {
+fn topic_cases(id: Uuid) -> Vec<Case> {
     vec![
         case(&[(Write, T)], request!(ProduceRequest {
             acks = -1, topic_data[{ name: "t", topic_id = id, partition_data[{ records = Some(batch(&["x"]).into()) }] }]
@@ -202,7 +202,7 @@ fn of_topics(id: Uuid) -> Vec<Case> {
 }
 
 #[rustfmt::skip]
-fn of_groups(id: Uuid) -> Vec<Case> {
+fn group_cases(id: Uuid) -> Vec<Case> {
     vec![
         case(&[(Describe, G)], request!(FindCoordinatorRequest { key: "g" })).versions(0..=3),
         case(&[(Describe, G)], request!(FindCoordinatorRequest { coordinator_keys: "g" })).versions(4..=6),
@@ -252,7 +252,7 @@ fn of_groups(id: Uuid) -> Vec<Case> {
 }
 
 #[rustfmt::skip]
-fn of_transactions(id: Uuid) -> Vec<Case> {
+fn transaction_cases(id: Uuid) -> Vec<Case> {
     vec![
         case(&[(Describe, X)], request!(FindCoordinatorRequest { key_type = 1, key: "x" })).versions(1..=3),
         case(&[(IdempotentWrite, C)], request!(InitProducerIdRequest { transactional_id = None })),

@@ -8,14 +8,14 @@ const BROKER: &str = "process.roles=broker\nnode.id=2\nlisteners=CLIENTS://127.0
 
 /// A node that is only a controller, and a super user.
 fn controller(address: SocketAddr, properties: &str) -> Node {
-    Node::planned(address, "admin", &format!("{AUTHORIZER}process.roles=controller\nlisteners=CONTROLLER://{address}\n{properties}")).run()
+    Node::new_unstarted(address, "admin", &format!("{AUTHORIZER}process.roles=controller\nlisteners=CONTROLLER://{address}\n{properties}")).run()
 }
 
 /// The broker is a super user and has no authorizer, so only the controller can refuse.
 #[test]
 fn a_forwarded_request_is_authorized_as_its_original_principal() {
     let controller = controller(free_address(), "");
-    let broker = Node::planned(controller.controller, "admin", BROKER).run();
+    let broker = Node::new_unstarted(controller.controller, "admin", BROKER).run();
     let mut alice = broker.connect("alice");
     assert_eq!(create_acls(&mut alice, [acl((All, topic("*")))]), [CLUSTER_DENIED]);
     let from = |host: &str, name| AclCreation { host: host.to_owned(), ..acl((Create, topic(name))) };
@@ -33,7 +33,7 @@ fn a_broker_can_have_its_rights_from_acls() {
     let controller = controller(free_address(), "");
     let of_node = |operation| AclCreation { principal: "User:node".to_owned(), ..acl((operation, Resource::CLUSTER)) };
     assert_eq!(create_acls(&mut log_in(controller.controller, "admin"), [ClusterAction, Describe].map(of_node)), []);
-    let broker = Node::planned(controller.controller, "node", &format!("{AUTHORIZER}{BROKER}")).run();
+    let broker = Node::new_unstarted(controller.controller, "node", &format!("{AUTHORIZER}{BROKER}")).run();
     broker.allow(&[(All, topic("auto"))]);
     let mut alice = broker.connect("alice");
     wait_until("the topic is created", || alice.errors(&request!(MetadataRequest { topics[{ name: "auto" }] }), 12).is_empty());

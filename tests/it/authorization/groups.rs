@@ -10,7 +10,7 @@ fn read_group() -> Permission {
 
 #[test]
 fn lists_leave_out_hidden_groups_and_offsets() {
-    let (node, mut alice) = alice_with(&[read_group(), (Read, topic("t"))]);
+    let (node, mut alice) = start_with_alice_acls(&[read_group(), (Read, topic("t"))]);
     let commit =
         |group| request!(OffsetCommitRequest { group_id: group, topics[{ name: "t", partitions[{}] }, { name: "u", partitions[{}] }] });
     let offsets = |connection: &mut Connection| -> Vec<String> {
@@ -32,7 +32,7 @@ fn lists_leave_out_hidden_groups_and_offsets() {
 
 #[test]
 fn a_regular_expression_matches_only_visible_topics() {
-    let (node, mut alice) = alice_with(&[read_group(), (Describe, topic("t"))]);
+    let (node, mut alice) = start_with_alice_acls(&[read_group(), (Describe, topic("t"))]);
     let mut beat = request!(ConsumerGroupHeartbeatRequest {
         group_id: "g", member_id: "m", rebalance_timeout_ms = 60_000, subscribed_topic_regex: ".*", topic_partitions = Some(Vec::new())
     });
@@ -56,7 +56,7 @@ fn assert_hidden_with_its_topics(node: &Node, describe: &impl Request, version: 
 
 #[test]
 fn revoking_an_acl_affects_an_open_share_session() {
-    let (node, mut alice) = alice_with(&[read_group(), (Read, topic("t"))]);
+    let (node, mut alice) = start_with_alice_acls(&[read_group(), (Read, topic("t"))]);
     let id = node.topic_id("t");
     let mut beat = request!(ShareGroupHeartbeatRequest { group_id: "g", member_id: "m", subscribed_topic_names: "t" });
     wait_until("the member has an assignment", || {
@@ -81,7 +81,7 @@ fn revoking_an_acl_affects_an_open_share_session() {
 
 #[test]
 fn a_topology_cannot_give_its_topic_the_id_of_a_deleted_one() {
-    let (_node, mut alice) = alice_with(&[read_group(), (Describe, topic("*")), (Create, topic("store"))]);
+    let (_node, mut alice) = start_with_alice_acls(&[read_group(), (Describe, topic("*")), (Create, topic("store"))]);
     let topology = request!(streams_group_heartbeat_request::Topology {
         subtopologies[{
             subtopology_id: "0", source_topics: "t",
@@ -99,7 +99,7 @@ fn a_topology_cannot_give_its_topic_the_id_of_a_deleted_one() {
 #[test]
 fn streams_internal_topics_need_the_members_permission() {
     let rights = [read_group(), (Describe, topic("*")), (Create, topic("store"))];
-    let (node, mut alice) = alice_with(&rights[..2]);
+    let (node, mut alice) = start_with_alice_acls(&rights[..2]);
     let topology = request!(streams_group_heartbeat_request::Topology {
         subtopologies[{ subtopology_id: "0", source_topics: "t", state_changelog_topics[{ name: "store" }] }]
     });

@@ -48,7 +48,7 @@ struct Node {
 
 impl Node {
     /// A node that is not started yet. It logs in to other nodes as `user`.
-    fn planned(controller: SocketAddr, user: &str, properties: &str) -> Node {
+    fn new_unstarted(controller: SocketAddr, user: &str, properties: &str) -> Node {
         let dir = tempfile::tempdir().expect("a directory");
         let jaas = format!(
             "plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" \
@@ -87,7 +87,7 @@ impl Node {
 
     /// A sole node that is not a super user, with its coordinators and the topics `t` and `u`.
     fn start(properties: &str) -> Node {
-        let node = Node::planned(free_address(), "node", properties).run();
+        let node = Node::new_unstarted(free_address(), "node", properties).run();
         let mut admin = node.connect("admin");
         for topic in ["t", "u"] {
             admin.create_topic(topic, 1);
@@ -130,7 +130,7 @@ impl Node {
 }
 
 /// A node on which `alice` has these rights, and her connection.
-fn alice_with(rights: &[Permission]) -> (Node, Connection) {
+fn start_with_alice_acls(rights: &[Permission]) -> (Node, Connection) {
     let node = Node::start(AUTHORIZER);
     node.allow(rights);
     let alice = node.connect("alice");
@@ -138,7 +138,7 @@ fn alice_with(rights: &[Permission]) -> (Node, Connection) {
 }
 
 fn log_in(address: SocketAddr, user: &str) -> Connection {
-    let mut connection = Connection::to(address);
+    let mut connection = Connection::open(address);
     assert_eq!(connection.errors(&request!(SaslHandshakeRequest { mechanism: "PLAIN" }), 1), []);
     assert_eq!(connection.errors(&request!(SaslAuthenticateRequest { auth_bytes = format!("\0{user}\0secret").into() }), 2), []);
     connection

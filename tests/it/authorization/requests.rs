@@ -9,7 +9,7 @@ macro_rules! request {
     }};
     (@set $it:ident;) => { let _ = &$it; };
     (@set $it:ident; $field:ident: $text:expr $(, $($rest:tt)*)?) => {
-        $crate::authorization::requests::Text::set(&mut $it.$field, $text);
+        $crate::authorization::requests::StringField::set(&mut $it.$field, $text);
         request!(@set $it; $($($rest)*)?);
     };
     (@set $it:ident; $field:ident = $value:expr $(, $($rest:tt)*)?) => {
@@ -18,48 +18,48 @@ macro_rules! request {
     };
     (@set $it:ident; $field:ident[$({ $($item:tt)* }),*] $(, $($rest:tt)*)?) => {
         $(
-            let item = $crate::authorization::requests::List::add(&mut $it.$field);
+            let item = $crate::authorization::requests::ListField::add(&mut $it.$field);
             request!(@set item; $($item)*);
         )*
         request!(@set $it; $($($rest)*)?);
     };
 }
 
-pub(crate) trait Text {
+pub(crate) trait StringField {
     fn set(&mut self, text: &str);
 }
 
-impl Text for String {
+impl StringField for String {
     fn set(&mut self, text: &str) {
         text.clone_into(self);
     }
 }
 
 /// A list gets the words of the text.
-impl Text for Vec<String> {
+impl StringField for Vec<String> {
     fn set(&mut self, text: &str) {
         *self = text.split(' ').map(str::to_owned).collect();
     }
 }
 
-impl<T: Text + Default> Text for Option<T> {
+impl<T: StringField + Default> StringField for Option<T> {
     fn set(&mut self, text: &str) {
         self.get_or_insert_default().set(text);
     }
 }
 
-pub(crate) trait List<T> {
+pub(crate) trait ListField<T> {
     fn add(&mut self) -> &mut T;
 }
 
-impl<T: Default> List<T> for Vec<T> {
+impl<T: Default> ListField<T> for Vec<T> {
     fn add(&mut self) -> &mut T {
         self.push(T::default());
         self.last_mut().expect("just added")
     }
 }
 
-impl<T: Default> List<T> for Option<Vec<T>> {
+impl<T: Default> ListField<T> for Option<Vec<T>> {
     fn add(&mut self) -> &mut T {
         self.get_or_insert_default().add()
     }

@@ -10,7 +10,7 @@ const DENIED: i16 = 29;
 
 #[test]
 fn records_go_only_to_and_from_allowed_topics() {
-    let (node, mut alice) = alice_with(&[(Write, topic("t")), (Read, topic("u"))]);
+    let (node, mut alice) = start_with_alice_acls(&[(Write, topic("t")), (Read, topic("u"))]);
     let names = ["t", "u", "missing", "t"];
     let topic_data = names.iter().flat_map(|name| produce_request(name, 0, batch(&["x"]), -1).topic_data).collect();
     let produced = alice.call(&request!(ProduceRequest { acks = -1, topic_data = topic_data }), 9).responses;
@@ -26,7 +26,7 @@ fn records_go_only_to_and_from_allowed_topics() {
 
 #[test]
 fn revoking_an_acl_affects_open_connections_and_fetch_sessions() {
-    let (node, mut alice) = alice_with(&[(All, topic("t"))]);
+    let (node, mut alice) = start_with_alice_acls(&[(All, topic("t"))]);
     let session_id = alice.call(&FetchRequest { session_epoch: 0, ..fetch_request("t", 0, 1) }, 12).session_id;
     let next = |epoch| request!(FetchRequest { session_id = session_id, session_epoch = epoch });
     assert_eq!(alice.produce("t", 0, batch(&["second"]), -1).error_code, 0);
@@ -39,7 +39,7 @@ fn revoking_an_acl_affects_open_connections_and_fetch_sessions() {
 
 #[test]
 fn metadata_tells_nothing_about_hidden_topics() {
-    let (node, mut alice) = alice_with(&[(Read, topic("t"))]);
+    let (node, mut alice) = start_with_alice_acls(&[(Read, topic("t"))]);
     let (t, u, read_and_describe) = (node.topic_id("t"), node.topic_id("u"), 1 << 3 | 1 << 8);
     let mut ask = |request: MetadataRequest| -> Vec<_> {
         let topics = alice.call(&MetadataRequest { include_topic_authorized_operations: true, ..request }, 12).topics;
@@ -57,7 +57,7 @@ fn metadata_tells_nothing_about_hidden_topics() {
 
 #[test]
 fn the_operations_on_the_cluster_need_describe() {
-    let (node, mut alice) = alice_with(&[]);
+    let (node, mut alice) = start_with_alice_acls(&[]);
     for (operation, bits) in [(Create, 0), (Alter, 1 << 7 | 1 << 8)] {
         node.allow(&[(operation, Resource::CLUSTER)]);
         let cluster = alice.call(&request!(DescribeClusterRequest { include_cluster_authorized_operations = true }), 2);
@@ -68,7 +68,7 @@ fn the_operations_on_the_cluster_need_describe() {
 
 #[test]
 fn each_new_topic_is_authorized_separately() {
-    let (node, mut alice) = alice_with(&[(All, topic("a")), (Create, topic("b"))]);
+    let (node, mut alice) = start_with_alice_acls(&[(All, topic("a")), (Create, topic("b"))]);
     let topics = ["c", "twice", "a", "twice", "b"].iter().flat_map(|name| new_topic(name).topics).collect();
     let results = alice.call(&request!(CreateTopicsRequest { topics = topics }), 7).topics;
     let found = results.iter().map(|it| (&*it.name, it.error_code, it.topic_config_error_code, it.configs != Some(Vec::new())));
@@ -84,7 +84,7 @@ fn each_new_topic_is_authorized_separately() {
 
 #[test]
 fn no_form_of_deletion_reaches_a_denied_topic() {
-    let (node, mut alice) = alice_with(&[(Describe, topic("t")), (Describe, topic("gone"))]);
+    let (node, mut alice) = start_with_alice_acls(&[(Describe, topic("t")), (Describe, topic("gone"))]);
     let (t, u) = (node.topic_id("t"), node.topic_id("u"));
     let each = request!(DeleteTopicsRequest { topics[{ topic_id = t }, { topic_id = u }, { name: "gone" }, { name: "v" }, { name: "u" }] });
     let results = alice.call(&each, 6).responses;
@@ -100,9 +100,9 @@ fn no_form_of_deletion_reaches_a_denied_topic() {
 }
 
 #[test]
-fn a_transaction_takes_and_shows_only_allowed_topics() {
+fn transactions_add_and_describe_only_authorized_topics() {
     let id = Resource::transactional_id("x");
-    let (node, mut alice) = alice_with(&[(Write, id), (Write, topic("t"))]);
+    let (node, mut alice) = start_with_alice_acls(&[(Write, id), (Write, topic("t"))]);
     let producer = alice.call(&request!(InitProducerIdRequest { transactional_id: "x", transaction_timeout_ms = 600_000 }), 5).producer_id;
     let add = request!(AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: "x", v3_and_below_topics[{ name: "t", partitions = vec![0] }, { name: "u", partitions = vec![0] }]
@@ -124,7 +124,7 @@ fn a_transaction_takes_and_shows_only_allowed_topics() {
 
 #[test]
 fn a_name_that_a_request_repeats_is_logged_once() {
-    let (node, mut alice) = alice_with(&[]);
+    let (node, mut alice) = start_with_alice_acls(&[]);
     alice.call(&request!(ListOffsetsRequest { topics[{ name: "twice" }, { name: "twice" }] }), 7);
     assert_eq!(node.log().matches("Topic:LITERAL:twice").count(), 1);
 }

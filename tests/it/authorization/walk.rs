@@ -6,10 +6,10 @@ use ottla::protocol::acls::ResourceType;
 use super::cases::{self, Case};
 use super::*;
 
-const ID_DENIED: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
+const TXN_ID_DENIED: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
 /// Sends the request as `alice`, and returns the different errors.
-fn errors(node: &Node, case: &Case, version: i16) -> Vec<ErrorCode> {
+fn response_errors(node: &Node, case: &Case, version: i16) -> Vec<ErrorCode> {
     let mut alice = if case.is_on_brokers { node.connect("alice") } else { log_in(node.controller, "alice") };
     let mut errors = (case.call)(&mut alice, version);
     errors.dedup();
@@ -20,11 +20,11 @@ fn assert_denied(node: &Node, case: &Case, missing: Permission) {
     let denial = case.denial.unwrap_or(match missing.1.resource_type {
         ResourceType::Topic => TOPIC_DENIED,
         ResourceType::Group => GROUP_DENIED,
-        ResourceType::TransactionalId => ID_DENIED,
+        ResourceType::TransactionalId => TXN_ID_DENIED,
         _ => CLUSTER_DENIED,
     });
     for version in case.versions.clone() {
-        assert_eq!(errors(node, case, version), [denial], "{:?} {version} without {missing:?}", case.key);
+        assert_eq!(response_errors(node, case, version), [denial], "{:?} {version} without {missing:?}", case.key);
     }
 }
 
@@ -34,8 +34,8 @@ fn assert_served_as_without_authorizer(node: &Node, prepare: impl Fn(&Case)) {
     for (case, same) in cases::all(node.topic_id("t")).iter().zip(cases::all(open.topic_id("t"))) {
         prepare(case);
         let version = *case.versions.end();
-        let (found, expected) = (errors(node, case, version), errors(&open, &same, version));
-        let is_denied = found.iter().any(|error| [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, ID_DENIED].contains(error));
+        let (found, expected) = (response_errors(node, case, version), response_errors(&open, &same, version));
+        let is_denied = found.iter().any(|error| [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, TXN_ID_DENIED].contains(error));
         assert!(
             !is_denied && (found == expected || expected == [ErrorCode::SecurityDisabled]),
             "{:?}: {found:?}, not {expected:?}",
@@ -70,7 +70,7 @@ fn without_rights_everything_is_refused_and_nothing_changes() {
     for case in cases::all(node.topic_id("t")) {
         match case.rights.first() {
             Some(&first) => assert_denied(&node, &case, first),
-            None => drop(errors(&node, &case, *case.versions.end())),
+            None => drop(response_errors(&node, &case, *case.versions.end())),
         }
     }
     assert_eq!(node.connect("alice").call(&request!(DescribeLogDirsRequest { topics = None }), 1).results, []);
@@ -98,6 +98,6 @@ fn the_listed_acls_are_necessary_and_sufficient() {
 #[test]
 fn allow_all_acls_behave_like_no_authorizer() {
     let everything = [Resource::CLUSTER, topic("*"), Resource::group("*"), Resource::transactional_id("*")];
-    let (node, _) = alice_with(&everything.map(|resource| (All, resource)));
+    let (node, _) = start_with_alice_acls(&everything.map(|resource| (All, resource)));
     assert_served_as_without_authorizer(&node, |_| ());
 }

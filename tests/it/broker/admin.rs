@@ -246,7 +246,7 @@ fn broker_configs_change_while_the_broker_runs() {
 }
 
 #[test]
-fn producers_expire_by_the_config_that_is_in_force() {
+fn producer_expiration_uses_the_current_config() {
     let (_dir, path) = data_dir();
     let data = path.display().to_string();
     let start = || Broker::start_with(&["--data", &data, "--override", "producer.id.expiration.check.interval.ms=20"]);
@@ -304,7 +304,7 @@ fn compaction_does_not_wait_for_the_other_work_on_logs() {
 }
 
 #[test]
-fn altering_all_configs_unsets_what_is_not_named() {
+fn legacy_alter_configs_unsets_omitted_keys() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[("retention.ms", "5000"), ("segment.ms", "6000")]);

@@ -161,7 +161,7 @@ fn produce_and_fetch_work_at_every_version() {
 }
 
 #[test]
-fn produce_says_per_partition_what_is_wrong() {
+fn produce_returns_per_partition_errors() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[("max.message.bytes", "300")]);
@@ -259,7 +259,7 @@ fn an_idempotent_producer_is_appended_once() {
 }
 
 #[test]
-fn log_append_time_is_the_brokers() {
+fn log_append_time_uses_the_broker_clock() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[("message.timestamp.type", "LogAppendTime")]);
@@ -342,7 +342,7 @@ fn fetch_limits_hold_but_never_stop_a_reader() {
 }
 
 #[test]
-fn fetch_says_per_partition_what_is_wrong() {
+fn fetch_returns_per_partition_errors() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
@@ -395,7 +395,7 @@ fn a_fetch_session_returns_only_changed_partitions() {
     assert_eq!(code(connection.call(&next, 12).error_code), ErrorCode::FetchSessionIdNotFound);
 }
 
-fn list(connection: &mut Connection, topic: &str, timestamps: &[(i32, i64)], version: i16) -> Vec<ListOffsetsPartitionResponse> {
+fn list_offsets(connection: &mut Connection, topic: &str, timestamps: &[(i32, i64)], version: i16) -> Vec<ListOffsetsPartitionResponse> {
     let partitions =
         timestamps.iter().map(|&(partition_index, timestamp)| ListOffsetsPartition { partition_index, timestamp, ..Default::default() });
     let topic = ListOffsetsTopic { name: topic.to_owned(), partitions: partitions.collect(), ..Default::default() };
@@ -418,21 +418,21 @@ fn offsets_are_found_by_time() {
     }
     for version in 1..=11 {
         for (wanted, offset, timestamp) in [(-1, 3, -1), (-2, 0, -1), (1000, 0, 1000), (1001, 1, 3000), (3001, -1, -1)] {
-            let found = list(&mut connection, "t", &[(0, wanted)], version).remove(0);
+            let found = list_offsets(&mut connection, "t", &[(0, wanted)], version).remove(0);
             assert_eq!((code(found.error_code), found.offset, found.timestamp), (ErrorCode::None, offset, timestamp), "{wanted}");
         }
     }
-    let largest = list(&mut connection, "t", &[(0, -3)], 7).remove(0);
+    let largest = list_offsets(&mut connection, "t", &[(0, -3)], 7).remove(0);
     assert_eq!((largest.offset, largest.timestamp), (1, 3000));
-    assert_eq!(code(list(&mut connection, "t", &[(0, -3)], 6)[0].error_code), ErrorCode::UnsupportedVersion);
-    assert_eq!(code(list(&mut connection, "t", &[(0, -7)], 11)[0].error_code), ErrorCode::UnsupportedVersion);
-    assert_eq!(code(list(&mut connection, "t", &[(5, -1)], 5)[0].error_code), ErrorCode::UnknownTopicOrPartition);
-    let twice = list(&mut connection, "t", &[(0, -1), (0, -2)], 5);
+    assert_eq!(code(list_offsets(&mut connection, "t", &[(0, -3)], 6)[0].error_code), ErrorCode::UnsupportedVersion);
+    assert_eq!(code(list_offsets(&mut connection, "t", &[(0, -7)], 11)[0].error_code), ErrorCode::UnsupportedVersion);
+    assert_eq!(code(list_offsets(&mut connection, "t", &[(5, -1)], 5)[0].error_code), ErrorCode::UnknownTopicOrPartition);
+    let twice = list_offsets(&mut connection, "t", &[(0, -1), (0, -2)], 5);
     assert!(twice.iter().all(|partition| code(partition.error_code) == ErrorCode::InvalidRequest));
 }
 
 #[test]
-fn a_leader_epoch_ends_where_the_log_does() {
+fn the_current_leader_epoch_ends_at_the_log_end_offset() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
@@ -474,7 +474,7 @@ fn deleted_records_are_out_of_range() {
     assert_eq!(delete("kept", -1), (ErrorCode::None, 1), "the one way to free a topic that keeps everything");
     assert_eq!(delete("t", -1), (ErrorCode::None, 3));
     assert_eq!(code(connection.fetch("t", 0, 1).error_code), ErrorCode::OffsetOutOfRange);
-    assert_eq!(list(&mut connection, "t", &[(0, -2)], 5)[0].offset, 3);
+    assert_eq!(list_offsets(&mut connection, "t", &[(0, -2)], 5)[0].offset, 3);
 }
 
 #[test]

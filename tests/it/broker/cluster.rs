@@ -21,7 +21,7 @@ fn code(code: i16) -> ErrorCode {
 }
 
 #[test]
-fn the_quorum_is_this_node() {
+fn a_single_node_is_the_only_quorum_voter() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     let partition = describe_quorum_request::PartitionData::default();
@@ -49,7 +49,7 @@ fn the_quorum_is_this_node() {
     assert_eq!(code(connection.call(&request, 2).topics[0].partitions[0].error_code), ErrorCode::UnknownTopicOrPartition);
 }
 
-fn update(connection: &mut Connection, updates: &[(&str, i16, i8)], validate_only: bool) -> (ErrorCode, String) {
+fn update_features(connection: &mut Connection, updates: &[(&str, i16, i8)], validate_only: bool) -> (ErrorCode, String) {
     let update = |&(feature, max_version_level, upgrade_type): &(&str, i16, i8)| FeatureUpdateKey {
         feature: feature.to_owned(),
         max_version_level,
@@ -66,7 +66,7 @@ fn update(connection: &mut Connection, updates: &[(&str, i16, i8)], validate_onl
     (code(response.error_code), response.error_message.unwrap_or_default())
 }
 
-fn level(connection: &mut Connection, feature: &str) -> i16 {
+fn feature_level(connection: &mut Connection, feature: &str) -> i16 {
     let request =
         ApiVersionsRequest { client_software_name: "it".to_owned(), client_software_version: "1".to_owned(), ..Default::default() };
     let response = connection.call(&request, 4);
@@ -74,22 +74,22 @@ fn level(connection: &mut Connection, feature: &str) -> i16 {
 }
 
 #[test]
-fn feature_levels_go_up_and_down_as_far_as_they_may() {
+fn feature_upgrades_and_downgrades_respect_their_limits() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     const UPGRADE: i8 = 1;
     const SAFE: i8 = 2;
     const UNSAFE: i8 = 3;
-    let before = level(&mut connection, "group.version");
+    let before = feature_level(&mut connection, "group.version");
     assert_eq!(before, 1);
-    assert_eq!(update(&mut connection, &[("group.version", 0, SAFE)], true), (ErrorCode::None, String::new()));
-    assert_eq!(level(&mut connection, "group.version"), 1, "a dry run changes nothing");
-    assert_eq!(update(&mut connection, &[("group.version", 0, SAFE)], false), (ErrorCode::None, String::new()));
-    assert_eq!(level(&mut connection, "group.version"), 0);
-    assert_eq!(update(&mut connection, &[("group.version", 1, UPGRADE)], false), (ErrorCode::None, String::new()));
-    assert_eq!(level(&mut connection, "group.version"), 1);
+    assert_eq!(update_features(&mut connection, &[("group.version", 0, SAFE)], true), (ErrorCode::None, String::new()));
+    assert_eq!(feature_level(&mut connection, "group.version"), 1, "a dry run changes nothing");
+    assert_eq!(update_features(&mut connection, &[("group.version", 0, SAFE)], false), (ErrorCode::None, String::new()));
+    assert_eq!(feature_level(&mut connection, "group.version"), 0);
+    assert_eq!(update_features(&mut connection, &[("group.version", 1, UPGRADE)], false), (ErrorCode::None, String::new()));
+    assert_eq!(feature_level(&mut connection, "group.version"), 1);
     let mut refusal = |updates: &[(&str, i16, i8)]| {
-        let (code, text) = update(&mut connection, updates, false);
+        let (code, text) = update_features(&mut connection, updates, false);
         assert_eq!(code, ErrorCode::InvalidUpdateVersion);
         text.strip_prefix("The update failed for all features since the following feature had an error: ")
             .expect("Kafka's words")
@@ -192,7 +192,7 @@ fn elections_and_reassignments_of_one_node_are_not_needed_or_not_possible() {
 }
 
 #[test]
-fn what_needs_security_is_refused_as_kafka_refuses_it() {
+fn security_apis_fail_like_kafka_when_security_is_off() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     assert_eq!(code(connection.call(&DescribeAclsRequest::default(), 3).error_code), ErrorCode::SecurityDisabled);

@@ -27,7 +27,7 @@ pub(crate) fn node() -> (tempfile::TempDir, Broker, SocketAddr) {
 #[test]
 fn the_controller_advertises_itself_and_serves_admin_requests() {
     let (_dir, broker, address) = node();
-    let mut controller = Connection::to(address);
+    let mut controller = Connection::open(address);
     let described = controller.call(&DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1);
     let [node] = &described.brokers[..] else { panic!("{described:?}") };
     assert_eq!((node.broker_id, node.host.as_str(), node.port), (1, "127.0.0.1", i32::from(address.port())));
@@ -43,7 +43,7 @@ fn a_second_node_starts_with_the_same_properties_file() {
     let second =
         Broker::start_command(&mut command(&["--ephemeral", "--config", &dir.path().join("server.properties").display().to_string()]));
     second.connect().create_topic("of-the-second", 1);
-    let mut controller = Connection::to(address);
+    let mut controller = Connection::open(address);
     let described = controller.call(&DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1);
     assert_eq!(described.brokers[0].port, i32::from(address.port()), "the first still has it");
 }
@@ -55,7 +55,7 @@ fn each_listener_lists_and_serves_its_own_apis() {
         ApiVersionsRequest { client_software_name: "test".to_owned(), client_software_version: "1".to_owned(), ..Default::default() };
     let lists =
         |connection: &mut Connection, key: ApiKey| connection.call(&request, 4).api_keys.iter().any(|api| api.api_key == key.code());
-    let (mut controller, mut clients) = (Connection::to(address), broker.connect());
+    let (mut controller, mut clients) = (Connection::open(address), broker.connect());
     for (key, is_controllers) in [(ApiKey::DescribeQuorum, true), (ApiKey::UpdateFeatures, true), (ApiKey::Metadata, false)] {
         assert!(lists(&mut clients, key), "{key:?}");
         assert_eq!(lists(&mut controller, key), is_controllers, "{key:?}");

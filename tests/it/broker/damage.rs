@@ -53,7 +53,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-fn in_partition(dir: &Path, suffix: &str) -> Vec<PathBuf> {
+fn partition_files(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = files(&dir.join("t-0")).into_keys().filter(|path| path.display().to_string().ends_with(suffix)).collect();
     found.sort();
     found
@@ -89,7 +89,7 @@ fn offset_at(connection: &mut Connection, timestamp: i64) -> i64 {
 }
 
 /// Asserts that `ottla serve` rejects a directory without changing it. Returns the error.
-fn refused(dir: &Path) -> String {
+fn expect_startup_error(dir: &Path) -> String {
     let before = files(dir);
     let mut command = command(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
     let Output { status, stderr, .. } = command.env("KAFKA_LOG", "off").output().expect("it runs");
@@ -103,9 +103,9 @@ fn refused(dir: &Path) -> String {
 }
 
 #[test]
-fn of_a_torn_or_zeroed_log_everything_before_the_damage_is_served() {
+fn a_torn_or_zeroed_log_is_served_up_to_the_corruption() {
     let (_keep, dir) = killed_broker();
-    let logs = in_partition(&dir, ".log");
+    let logs = partition_files(&dir, ".log");
     assert_eq!(logs.len(), 2);
     for seed in 0..12 {
         let mut random = Random::new(seed);
@@ -140,7 +140,7 @@ fn all_files_except_the_log_are_rebuilt() {
         if clean {
             assert_eq!(Broker::start_in(&whole).terminate(), Some(0));
         }
-        let in_log = [".index", ".timeindex", ".snapshot", "leader-epoch-checkpoint"].map(|suffix| in_partition(&whole, suffix));
+        let in_log = [".index", ".timeindex", ".snapshot", "leader-epoch-checkpoint"].map(|suffix| partition_files(&whole, suffix));
         let of_dir = [
             "recovery-point-offset-checkpoint",
             "replication-offset-checkpoint",
@@ -187,7 +187,7 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
     drop(connection);
     assert_eq!(broker.terminate(), Some(0));
     // A transaction and its abort, as a log has them.
-    let log = in_partition(&dir, ".log").remove(0);
+    let log = partition_files(&dir, ".log").remove(0);
     let mut content = fs::read(&log).expect("read");
     let mut control = BatchBuilder::new(Compression::None).producer(7, 0, -1).transactional(true).control(true);
     control.append_control(1_700_000_000_000, &ControlRecord::end_transaction(false, 1)).expect("a marker");
@@ -197,12 +197,12 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
         content.extend(batch);
     }
     fs::write(&log, content).expect("written");
-    for name in in_partition(&dir, "index").into_iter().chain(in_partition(&dir, ".snapshot")) {
+    for name in partition_files(&dir, "index").into_iter().chain(partition_files(&dir, ".snapshot")) {
         fs::remove_file(name).expect("removed");
     }
     fs::remove_file(dir.join(".kafka_cleanshutdown")).expect("removed");
     assert_eq!(fetched(&dir), (1, 3));
-    for name in in_partition(&dir, ".txnindex") {
+    for name in partition_files(&dir, ".txnindex") {
         fs::remove_file(name).expect("removed");
     }
     assert_eq!(fetched(&dir), (1, 3));
@@ -225,7 +225,7 @@ fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
             fs::write(damaged.join("__cluster_metadata-0/00000000000000000000.log"), torn).expect("written");
             // A snapshot that was being written.
             fs::write(damaged.join("__cluster_metadata-0/00000000000000000009-0000000001.checkpoint.part"), b"half").expect("written");
-            let error = refused(&damaged);
+            let error = expect_startup_error(&damaged);
             assert!(error.contains("delete its file committed-offset"), "{error}");
             // Without that file the log looks as if the batch had been torn before its sync.
             fs::remove_file(damaged.join("__cluster_metadata-0/committed-offset")).expect("removed");
@@ -268,7 +268,7 @@ fn unrecoverable_files_are_reported_and_left_untouched() {
             copy_dir(&dir, &damaged);
             fs::remove_file(damaged.join(name)).expect("it was there");
             fs::write(damaged.join(name), content).expect("written");
-            let error = refused(&damaged);
+            let error = expect_startup_error(&damaged);
             assert!(error.contains(name), "{error}");
             fs::remove_dir_all(damaged).expect("removed");
         }

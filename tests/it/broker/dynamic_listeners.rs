@@ -47,7 +47,7 @@ fn a_new_listener_serves_clients_at_once_and_after_a_restart() {
         [("listener.security.protocol.map", SET, Some("PLAINTEXT:PLAINTEXT,EXT:PLAINTEXT")), ("listeners", SET, Some(&*listeners))];
     assert_eq!(alter(&mut connection, &changes).0, ErrorCode::None);
     let is_open = || TcpStream::connect(external).is_ok();
-    let serves_clients = || is_open() && advertised_ports(&mut Connection::to(external)) == [i32::from(external.port())];
+    let serves_clients = || is_open() && advertised_ports(&mut Connection::open(external)) == [i32::from(external.port())];
     wait_until("the new listener serves clients", serves_clients);
     assert_eq!(advertised_ports(&mut connection), [i32::from(broker.address.port())]);
     assert_eq!(broker.terminate(), Some(0));

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A scrape: each sample's value by name and sorted labels, as in `name{a="1",b="2"}`.
 #[derive(Debug, Default)]
-pub(super) struct Page {
+pub(super) struct Scrape {
     pub(super) samples: BTreeMap<String, f64>,
     /// Type by family.
     pub(super) families: BTreeMap<String, String>,
 }
 
 /// Returns the sample name suffixes of a metric type, except for OpenMetrics counters.
-fn endings(kind: &str) -> &'static [&'static str] {
+fn sample_suffixes(kind: &str) -> &'static [&'static str] {
     match kind {
         "histogram" => &["_bucket", "_sum", "_count"],
         "summary" => &["", "_sum", "_count"],
@@ -25,7 +25,7 @@ fn is_name(text: &str) -> bool {
 }
 
 /// `a="1",b="x\"y"` as sorted pairs; names occur once.
-fn labels(mut text: &str) -> BTreeMap<&str, String> {
+fn parse_labels(mut text: &str) -> BTreeMap<&str, String> {
     let mut labels = BTreeMap::new();
     while !text.is_empty() {
         let (name, rest) = text.split_once("=\"").unwrap_or_else(|| panic!("no label: {text}"));
@@ -50,15 +50,15 @@ fn labels(mut text: &str) -> BTreeMap<&str, String> {
     labels
 }
 
-impl Page {
+impl Scrape {
     /// Reads the text format 0.0.4, or OpenMetrics 1.0.
-    pub(super) fn parse(text: &str, is_open_metrics: bool) -> Page {
+    pub(super) fn parse(text: &str, is_open_metrics: bool) -> Scrape {
         let text = match is_open_metrics {
             true => text.strip_suffix("# EOF\n").expect("OpenMetrics ends with # EOF"),
             false => text,
         };
         assert!(text.ends_with('\n') && !text.contains("# EOF"), "no end of a line at the end");
-        let mut page = Page::default();
+        let mut page = Scrape::default();
         let mut family = String::new();
         let mut lines = text.lines().peekable();
         while let Some(line) = lines.next() {
@@ -75,10 +75,10 @@ impl Page {
             }
             let (series, value) = line.rsplit_once(' ').unwrap_or_else(|| panic!("no sample: {line}"));
             let (name, text) = series.split_once('{').unwrap_or((series, "}"));
-            let labels = labels(text.strip_suffix('}').unwrap_or_else(|| panic!("labels do not end: {line}")));
+            let labels = parse_labels(text.strip_suffix('}').unwrap_or_else(|| panic!("labels do not end: {line}")));
             let kind = &page.families[&family];
             let ending = name.strip_prefix(family.as_str()).unwrap_or_else(|| panic!("{name} stands among {family}"));
-            let allowed = if is_open_metrics && kind == "counter" { &["_total"][..] } else { endings(kind) };
+            let allowed = if is_open_metrics && kind == "counter" { &["_total"][..] } else { sample_suffixes(kind) };
             assert!(allowed.contains(&ending), "{name} is not a sample of the {kind} {family}");
             assert_eq!(kind == "summary" && ending.is_empty(), labels.contains_key("quantile"), "{line}");
             let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value:?}")).collect();

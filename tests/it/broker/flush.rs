@@ -12,7 +12,7 @@ use test_support::wait::TIMEOUT;
 use super::*;
 
 /// Reads the response to an earlier request than the last.
-fn produced(connection: &mut Connection, correlation_id: i32) -> PartitionProduceResponse {
+fn read_produce_response(connection: &mut Connection, correlation_id: i32) -> PartitionProduceResponse {
     let last = std::mem::replace(&mut connection.correlation_id, correlation_id);
     let mut response: ProduceResponse = connection.receive::<ProduceRequest>(9).expect("a response");
     connection.correlation_id = last;
@@ -40,7 +40,7 @@ fn requests_that_share_syncs_keep_their_order() {
     // It must find every record committed, although it was sent before any answer.
     connection.send(&fetch_request("synced", 0, 0), 12);
     for (correlation_id, offset) in expected {
-        assert_eq!(produced(&mut connection, correlation_id).base_offset, offset);
+        assert_eq!(read_produce_response(&mut connection, correlation_id).base_offset, offset);
     }
     assert_eq!(values(&only_partition(connection.receive::<FetchRequest>(12).expect("a response"))), appended);
 }
@@ -79,7 +79,7 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
     // Opening the pipe lets the sync go on, and a pipe cannot be synced.
     let _writer = std::fs::OpenOptions::new().write(true).open(&pipe).expect("opened");
     for correlation_id in 1..=5 {
-        let error = ErrorCode::from_code(produced(&mut connection, correlation_id).error_code);
+        let error = ErrorCode::from_code(read_produce_response(&mut connection, correlation_id).error_code);
         assert!(matches!(error, ErrorCode::KafkaStorageError | ErrorCode::NotLeaderOrFollower), "{error:?}");
     }
 }

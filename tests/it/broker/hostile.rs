@@ -87,7 +87,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
 }
 
 #[test]
-fn bytes_behind_a_request_are_ignored() {
+fn trailing_request_bytes_are_ignored() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     // Metadata v1 with three trailing bytes, like those that librdkafka 2.16 sends in v13.
@@ -97,7 +97,7 @@ fn bytes_behind_a_request_are_ignored() {
 }
 
 #[test]
-fn requests_may_come_in_any_pieces() {
+fn fragmented_requests_are_reassembled() {
     let broker = Broker::start();
     broker.connect().create_topic("pieces", 1);
     let values: Vec<String> = (0..8).map(|n| n.to_string().repeat(if n % 3 == 2 { 300_000 } else { 10 })).collect();

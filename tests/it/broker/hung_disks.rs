@@ -36,7 +36,7 @@ pub(crate) fn epoch_file(partition_dir: &Path) -> PathBuf {
 }
 
 /// Unblocks the append that waits on the FIFO. Keep the returned file open until it is done.
-fn thaw(pipe: &Path) -> File {
+fn unblock_fifo(pipe: &Path) -> File {
     let aside = pipe.with_extension("pipe");
     std::fs::rename(pipe, &aside).expect("renamed");
     std::fs::write(pipe, "0\n1\n0 0\n").expect("written");
@@ -90,18 +90,18 @@ impl Node {
     }
 
     fn last_words(self) -> String {
-        last_words(self.broker, &self.root.path().join("log"))
+        last_log_line(self.broker, &self.root.path().join("log"))
     }
 }
 
 /// Waits for a node to end by itself, and returns the last line of its log.
-pub(crate) fn last_words(mut broker: Broker, log: &Path) -> String {
+pub(crate) fn last_log_line(mut broker: Broker, log: &Path) -> String {
     wait_until("the node ends", || broker.process.try_wait().expect("a child").is_some());
     assert_eq!(broker.process.wait().expect("ended").code(), Some(1));
     std::fs::read_to_string(log).expect("read").lines().last().expect("a line").to_owned()
 }
 
-fn answer(connection: &mut Connection) -> i16 {
+fn read_error_code(connection: &mut Connection) -> i16 {
     connection.receive::<ProduceRequest>(9).expect("a response").responses[0].partition_responses[0].error_code
 }
 
@@ -111,7 +111,7 @@ fn delete(connection: &mut Connection, topic: &str) {
 }
 
 #[test]
-fn all_else_goes_on_while_a_disk_hangs_and_the_disk_catches_up_afterwards() {
+fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
     let node = Node::start(&["a", "b"], NEVER_MS, &[]);
     let mut client = node.broker.connect();
     client.create_topic("t", 8);
@@ -133,9 +133,9 @@ fn all_else_goes_on_while_a_disk_hangs_and_the_disk_catches_up_afterwards() {
     client.create_topic("new", 2);
     assert_eq!((node.partitions_on("b", "old"), node.partitions_on("b", "new")), (vec![], vec![0, 1]));
 
-    let _ends: Vec<File> = held_up.iter().map(|(_, pipe)| thaw(pipe)).collect();
+    let _ends: Vec<File> = held_up.iter().map(|(_, pipe)| unblock_fifo(pipe)).collect();
     // One that came after the stall was noticed may have been refused.
-    let answers: Vec<i16> = held_up.iter_mut().map(|(connection, _)| answer(connection)).collect();
+    let answers: Vec<i16> = held_up.iter_mut().map(|(connection, _)| read_error_code(connection)).collect();
     assert!(answers.contains(&0) && answers.iter().all(|code| [0, ErrorCode::KafkaStorageError.code()].contains(code)), "{answers:?}");
     // A refusal would have closed this connection.
     assert_eq!(unacknowledged.call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics.len(), 2);
@@ -154,8 +154,8 @@ fn a_disk_fails_after_the_limit_and_a_late_write_is_not_acknowledged() {
     node.await_gauge("offline");
     let offline = "kafka_server_replicamanager_offlinereplicacount";
     wait_until("its replicas are offline", || metrics::value(&node.endpoint, offline) == 2.0);
-    let _end = thaw(&pipe);
-    assert_eq!(answer(&mut late), ErrorCode::KafkaStorageError.code());
+    let _end = unblock_fifo(&pipe);
+    assert_eq!(read_error_code(&mut late), ErrorCode::KafkaStorageError.code());
     assert_eq!(client.produce("t", sound, batch(&["sound"]), -1).error_code, 0);
 }
 
@@ -188,7 +188,7 @@ fn the_other_disks_get_their_checkpoints_after_one_has_hung() {
 }
 
 #[test]
-fn a_stop_leaves_a_hung_disk_behind_and_closes_the_others() {
+fn shutdown_skips_a_hung_disk_and_closes_the_others() {
     let node = Node::start(&["a", "b"], NEVER_MS, &[]);
     node.broker.connect().create_topic("t", 2);
     let _held_up = node.hang("t", 0);
@@ -208,8 +208,8 @@ fn a_process_pause_does_not_count_as_a_disk_hang() {
     std::thread::sleep(Duration::from_secs(6));
     node.broker.signal(Signal::CONT);
     node.await_gauge("stalled");
-    let _end = thaw(&pipe);
-    assert_eq!(answer(&mut held_up), 0);
+    let _end = unblock_fifo(&pipe);
+    assert_eq!(read_error_code(&mut held_up), 0);
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn move_to(connection: &mut Connection, path: &str, partitions: &[i32]) -> Vec<E
 }
 
 /// Returns (directory, partition, is future replica) for each replica.
-fn placed(connection: &mut Connection) -> Vec<(String, i32, bool)> {
+fn replica_locations(connection: &mut Connection) -> Vec<(String, i32, bool)> {
     let response = connection.call(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
     let mut found = Vec::new();
     for dir in response.results {
@@ -44,12 +44,12 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
     for n in 0..50 {
         connection.produce("t", 0, batch(&[&format!("value {n}")]), -1);
     }
-    let (from, false) = (placed(&mut connection)[0].0.clone(), placed(&mut connection)[0].2) else { panic!("no move has begun") };
+    let (from, false) = (replica_locations(&mut connection)[0].0.clone(), replica_locations(&mut connection)[0].2) else { panic!("no move has begun") };
     let to = dirs.iter().find(|dir| **dir != from).expect("the other one").clone();
     assert_eq!(move_to(&mut connection, "/nowhere", &[0]), [ErrorCode::LogDirNotFound]);
     assert_eq!(move_to(&mut connection, &to, &[0, 7]), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
     let mut produced = 2100;
-    while placed(&mut connection) != [(to.clone(), 0, false)] {
+    while replica_locations(&mut connection) != [(to.clone(), 0, false)] {
         connection.produce("t", 0, batch(&[&format!("value {produced}")]), -1);
         produced += 1;
     }
@@ -60,7 +60,7 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
     broker.kill();
     let broker = Broker::start_with(&["--override", &option]);
     let mut connection = broker.connect();
-    assert_eq!(placed(&mut connection), [(to.clone(), 0, false)]);
+    assert_eq!(replica_locations(&mut connection), [(to.clone(), 0, false)]);
     assert_eq!(connection.everything("t"), all);
 }
 
@@ -71,14 +71,14 @@ fn a_new_replica_uses_the_log_dir_requested_in_advance() {
     let broker = Broker::start_with(&["--override", &format!("log.dirs={}", dirs.join(","))]);
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
-    let here = placed(&mut connection)[0].0.clone();
+    let here = replica_locations(&mut connection)[0].0.clone();
     // Without this, new partitions would alternate between the two directories.
     assert_eq!(move_to(&mut connection, &here, &[1, 3]), [ErrorCode::UnknownTopicOrPartition; 2]);
     let topics = vec![CreatePartitionsTopic { name: "t".to_owned(), count: 4, assignments: None, ..Default::default() }];
     let request = CreatePartitionsRequest { topics, timeout_ms: 30_000, ..Default::default() };
     assert_eq!(connection.call(&request, 3).results[0].error_code, 0);
     let there = dirs.iter().find(|dir| **dir != here).expect("the other one").clone();
-    let mut found = placed(&mut connection);
+    let mut found = replica_locations(&mut connection);
     found.sort_by_key(|(_, partition, _)| *partition);
     assert_eq!(found, [(here.clone(), 0, false), (here.clone(), 1, false), (there, 2, false), (here, 3, false)]);
 }
@@ -137,7 +137,7 @@ fn the_move_throttle_applies_to_large_records() {
     let limit = "replica.alter.log.dirs.io.max.bytes.per.second=1024";
     let server = broker.address.to_string();
     test_support::programs::tool("kafka-configs", &["--bootstrap-server", &server, "--alter", "--broker", "1", "--add-config", limit]);
-    let to = dirs.iter().find(|dir| **dir != placed(&mut connection)[0].0).expect("the other one");
+    let to = dirs.iter().find(|dir| **dir != replica_locations(&mut connection)[0].0).expect("the other one");
     assert_eq!(move_to(&mut connection, to, &[0]), [ErrorCode::None]);
     wait_until("the first batch is copied", || {
         let response = connection.call(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
@@ -145,5 +145,5 @@ fn the_move_throttle_applies_to_large_records() {
     });
     // The controller answers in order, so it would have heard of the new directory by now.
     ["u", "v", "w"].into_iter().for_each(|topic| connection.create_topic(topic, 1));
-    assert!(placed(&mut connection).contains(&(to.clone(), 0, true)));
+    assert!(replica_locations(&mut connection).contains(&(to.clone(), 0, true)));
 }

@@ -17,14 +17,14 @@ use super::*;
 const TOPICS: i32 = 10;
 const PARTITIONS: i32 = 100;
 /// The file descriptor limit. The logs and indexes of a tenth of the partitions would exhaust it.
-const DESCRIPTORS: usize = 200;
+const FD_LIMIT: usize = 200;
 
 fn start_with_few_descriptors(dir: &Path) -> Broker {
     // The test records' timestamps are older than the default retention.
     let keep = ["--override", "log.retention.ms=-1"];
     let serve = command(&[&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"], &keep[..]].concat());
     let mut limited = Command::new("sh");
-    limited.args(["-c", &format!("ulimit -n {DESCRIPTORS} && exec \"$0\" \"$@\"")]).arg(serve.get_program()).args(serve.get_args());
+    limited.args(["-c", &format!("ulimit -n {FD_LIMIT} && exec \"$0\" \"$@\"")]).arg(serve.get_program()).args(serve.get_args());
     limited.env("KAFKA_LOG", "error").stdin(Stdio::null());
     Broker::start_command(&mut limited)
 }
@@ -126,7 +126,7 @@ fn connections_leave_the_logs_enough_descriptors() {
     connection.create_topic("t", PARTITIONS);
     // Connect until the broker closes a connection in place of an answer.
     let mut others = Vec::new();
-    while others.len() < DESCRIPTORS {
+    while others.len() < FD_LIMIT {
         let mut other = broker.connect();
         other.send(&MetadataRequest { topics: Some(Vec::new()), ..Default::default() }, 9);
         if other.read_frame().is_none() {
@@ -134,7 +134,7 @@ fn connections_leave_the_logs_enough_descriptors() {
         }
         others.push(other);
     }
-    assert!((DESCRIPTORS / 2..DESCRIPTORS).contains(&others.len()), "{}", others.len());
+    assert!((FD_LIMIT / 2..FD_LIMIT).contains(&others.len()), "{}", others.len());
     for partition in 0..PARTITIONS {
         assert_eq!(connection.produce("t", partition, batch(&["a"]), -1).error_code, 0, "{partition}");
     }

@@ -12,7 +12,7 @@ use test_support::connection::Connection;
 use test_support::records::{batch, values, write_transaction};
 use test_support::wait::{TIMEOUT, wait_until};
 
-use super::exposition::Page;
+use super::exposition::Scrape;
 
 /// A broker with the `host:port` of its endpoint.
 fn start() -> (Broker, String) {
@@ -60,10 +60,10 @@ pub(crate) fn page_with_quorum(address: &str) -> String {
     page
 }
 
-fn metrics(address: &str) -> Page {
+fn metrics(address: &str) -> Scrape {
     let (status, body) = get(address, "GET /metrics");
     assert_eq!(status, "HTTP/1.1 200 OK");
-    Page::parse(&body, false)
+    Scrape::parse(&body, false)
 }
 
 /// The value of one series at the endpoint with this address.
@@ -80,7 +80,7 @@ fn metrics_reflect_client_activity() {
     assert_eq!(values(&client.fetch("metered", 0, 0)).len(), 3);
     assert_ne!(client.produce("absent", 0, batch(&["d"]), 1).error_code, 0);
 
-    let metrics = Page::parse(&page_with_quorum(&address), false);
+    let metrics = Scrape::parse(&page_with_quorum(&address), false);
     let value = |series: &str| metrics.value(series);
     assert_eq!(value("kafka_server_brokertopicmetrics_messagesin_total{topic=\"metered\"}"), 3.0);
     assert_eq!(value("kafka_server_brokertopicmetrics_messagesin_total"), 3.0);
@@ -130,7 +130,7 @@ fn the_format_is_the_one_that_the_client_accepts() {
     ] {
         let (head, body) = http(&address, "GET /metrics", accept.map(|accept| format!("Accept: {accept}")).as_deref());
         assert!(head.to_ascii_lowercase().contains(&format!("content-type: {content_type}; charset=utf-8")), "{accept:?}: {head}");
-        let page = Page::parse(&body, content_type.starts_with("application"));
+        let page = Scrape::parse(&body, content_type.starts_with("application"));
         assert_eq!(page.value("kafka_server_kafkaserver_brokerstate"), 3.0);
     }
 }
@@ -165,7 +165,7 @@ fn commit(client: &mut Connection, group: &str, topic: &str, offset: i64) {
 }
 
 #[tokio::test]
-async fn group_metrics_tell_records_from_markers_deletions_and_open_transactions() {
+async fn group_metrics_account_for_markers_deletions_and_open_transactions() {
     let (broker, address) = start();
     let (mut client, servers) = (broker.connect(), broker.address.to_string());
     client.create_topic("t", 1);
@@ -174,7 +174,7 @@ async fn group_metrics_tell_records_from_markers_deletions_and_open_transactions
     commit(&mut client, "done", "t", 3);
     commit(&mut client, "late", "t", 0);
     let figures = |group: &str| {
-        let page = Page::parse(&http(&address, "GET /metrics", None).1, false);
+        let page = Scrape::parse(&http(&address, "GET /metrics", None).1, false);
         let value = |name| page.value(&format!("kafka_consumergroup_{name}{{consumergroup=\"{group}\",topic=\"t\"}}"));
         ["lag_sum", "unread_records", "deleted_unread_records", "blocked_partitions"].map(value)
     };
@@ -195,7 +195,7 @@ fn dashboards_find_their_metrics() {
     client.create_topic("metered", 1);
     assert_eq!(client.produce("metered", 0, batch(&["a", "b", "c"]), 1).error_code, 0);
     commit(&mut client, "readers", "metered", 1);
-    let page = Page::parse(&page_with_quorum(&address), false);
+    let page = Scrape::parse(&page_with_quorum(&address), false);
     // A node that is its whole cluster holds no election.
     let wanted = include_str!("../../monitoring/wanted.txt").lines().filter(|line| !line.starts_with('#') && !line.contains("election_"));
     for line in wanted {

@@ -14,8 +14,8 @@ use test_support::records::batch;
 /// A user's home, and a disk with the data in `disk/data`.
 struct Machine(TempDir);
 
-const BY_FILE: &[&str] = &["--config", "server.properties"];
-const BY_OPTION: &[&str] = &["--data", "disk/data"];
+const CONFIG_FILE_ARGS: &[&str] = &["--config", "server.properties"];
+const CLI_OPTION_ARGS: &[&str] = &["--data", "disk/data"];
 
 impl Machine {
     fn new() -> Machine {
@@ -65,7 +65,7 @@ impl Machine {
 
 #[test]
 fn a_node_waits_for_its_disk_unless_a_new_cluster_is_asked_for() {
-    for options in [BY_FILE, BY_OPTION] {
+    for options in [CONFIG_FILE_ARGS, CLI_OPTION_ARGS] {
         let machine = Machine::new();
         let broker = machine.start(options);
         broker.connect().create_topic("t", 1);
@@ -96,14 +96,14 @@ fn a_directory_that_is_formatted_on_purpose_starts() {
                       PLAINTEXT:PLAINTEXT\nlisteners=PLAINTEXT://127.0.0.1:0,C://127.0.0.1:0\ncontroller.quorum.voters=1@127.0.0.1:0\n\
                       log.dirs=disk/data\n";
     fs::write(machine.path("server.properties"), properties).expect("written");
-    machine.start(BY_FILE).kill();
+    machine.start(CONFIG_FILE_ARGS).kill();
     machine.rename("disk", "unmounted");
-    machine.refuses(&[BY_FILE, &["--override", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2"]].concat(), "or format it with");
+    machine.refuses(&[CONFIG_FILE_ARGS, &["--override", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2"]].concat(), "or format it with");
     let mut storage = program("ottla");
     storage.args(["storage", "format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", "server.properties"]).current_dir(&machine.0);
     let format = storage.output().expect("it runs");
     assert!(format.status.success(), "{format:?}");
-    assert!(machine.start(BY_FILE).ready.contains("Mk3OEYBSD34fcwNTJENDM2"));
+    assert!(machine.start(CONFIG_FILE_ARGS).ready.contains("Mk3OEYBSD34fcwNTJENDM2"));
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn a_wiped_directory_is_formatted_again() {
     let machine = Machine::new();
     for wipe in ["true", "rm -rf disk", "rm -rf disk/data/* disk/more/*", "rm -rf disk/*; mkdir disk/data", "rm -rf disk home/.local"] {
         assert!(Command::new("sh").args(["-c", wipe]).current_dir(&machine.0).status().expect("it runs").success());
-        machine.start(BY_FILE).connect().create_topic("t", 1);
+        machine.start(CONFIG_FILE_ARGS).connect().create_topic("t", 1);
     }
 }
 
@@ -133,9 +133,9 @@ fn data_location_markers_follow_moves_and_do_not_accumulate() {
 fn a_node_starts_without_a_usable_home_for_its_marker() {
     let machine = Machine::new();
     fs::write(machine.path("home/.local"), "").expect("written");
-    machine.start(BY_OPTION).kill();
+    machine.start(CLI_OPTION_ARGS).kill();
     fs::remove_dir_all(machine.path("home")).expect("removed");
-    machine.start(BY_OPTION).kill();
+    machine.start(CLI_OPTION_ARGS).kill();
     assert!(!machine.path("home").exists());
     // The user of Debian's package has the data directory for a home.
     machine.start(&["--data", "home"]).kill();
@@ -145,7 +145,7 @@ fn a_node_starts_without_a_usable_home_for_its_marker() {
 
 #[test]
 fn no_ca_is_created_for_a_missing_disk_and_a_new_ca_is_announced() {
-    let (machine, options) = (Machine::new(), [BY_OPTION, &["--secure"]].concat());
+    let (machine, options) = (Machine::new(), [CLI_OPTION_ARGS, &["--secure"]].concat());
     let (is_ready, said) = machine.try_start(&options);
     assert!(is_ready && !said.contains("new authority"), "{said}");
     machine.rename("disk", "unmounted");
@@ -159,7 +159,7 @@ fn no_ca_is_created_for_a_missing_disk_and_a_new_ca_is_announced() {
 
 #[test]
 fn a_local_cluster_is_not_bootstrapped_while_its_disk_is_missing() {
-    let (machine, options) = (Machine::new(), [BY_OPTION, &["--nodes", "3"]].concat());
+    let (machine, options) = (Machine::new(), [CLI_OPTION_ARGS, &["--nodes", "3"]].concat());
     assert!(machine.try_start(&options).0);
     machine.rename("disk", "unmounted");
     machine.refuses(&options, "its data was moved or hidden");

@@ -76,7 +76,7 @@ fn quotas_are_set_described_and_taken_away_and_survive_a_restart() {
 }
 
 #[test]
-fn quotas_that_make_no_sense_are_refused_with_kafkas_words() {
+fn invalid_quotas_are_rejected_with_kafkas_messages() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     let mut refusal = |entity: Entity<'_>, key: &str, value: f64| {
@@ -180,7 +180,7 @@ fn the_controller_mutation_quota_rejects_in_strict_versions() {
 }
 
 #[test]
-fn topics_that_come_with_a_metadata_request_count_as_created() {
+fn auto_created_topics_count_toward_the_mutation_quota() {
     let broker = Broker::start();
     let mut admin = broker.connect();
     set(&mut admin, &[("user", Some("ANONYMOUS"))], "controller_mutation_rate", 1.0);

@@ -65,12 +65,12 @@ impl Node {
     /// Returns the startup error. Asserts that `ottla check --config` agrees and no file changes.
     pub(super) fn refuses(&self, more: &[&str]) -> String {
         let config = self.config(more);
-        let before = tree(self.root.path());
+        let before = snapshot_files(self.root.path());
         let (verdict, predicted) = check(&["--config", &config, "--override", "listeners=PLAINTEXT://127.0.0.1:0"]);
         let output = command(&["--config", &config, "--listen", "127.0.0.1:0"]).env("KAFKA_LOG", "off").output().expect("it runs");
         let said = String::from_utf8(output.stderr).expect("text");
         assert_eq!((output.status.code(), output.stdout.as_slice(), said.lines().count()), (Some(1), &b""[..], 1), "{said}");
-        let after = tree(self.root.path());
+        let after = snapshot_files(self.root.path());
         assert!(before == after, "changed: {:?}", before.iter().zip(&after).find(|(before, after)| before != after).map(|(it, _)| it.0));
         let said = said.trim_end().strip_prefix("ottla serve: ").expect("the program's name");
         let problem = predicted.lines().find(|line| line.starts_with("problem: "));
@@ -86,7 +86,7 @@ pub(super) fn check(words: &[&str]) -> (Option<i32>, String) {
 }
 
 /// Every file and directory with its content and when it was last changed.
-pub(super) fn tree(dir: &Path) -> BTreeMap<PathBuf, (std::time::SystemTime, Vec<u8>)> {
+pub(super) fn snapshot_files(dir: &Path) -> BTreeMap<PathBuf, (std::time::SystemTime, Vec<u8>)> {
     let mut found = BTreeMap::new();
     let mut left = vec![dir.to_owned()];
     while let Some(path) = left.pop() {

@@ -66,7 +66,7 @@ impl Cluster {
     }
 
     fn refused(&mut self, topic: &str, values: &[Vec<u8>]) -> Vec<i32> {
-        self.faults(topic, &of_values(Compression::None, values)).into_iter().map(|(index, _)| index).collect()
+        self.faults(topic, &batch_from_values(Compression::None, values)).into_iter().map(|(index, _)| index).collect()
     }
 
     fn end_offset(&mut self, topic: &str) -> i64 {
@@ -86,7 +86,7 @@ fn framed(id: i64, data: &[u8]) -> Vec<u8> {
     [&[0][..], &i32::try_from(id).expect("an id").to_be_bytes(), data].concat()
 }
 
-fn of_values(codec: Compression, values: &[Vec<u8>]) -> Bytes {
+fn batch_from_values(codec: Compression, values: &[Vec<u8>]) -> Bytes {
     build(BatchBuilder::new(codec), values)
 }
 
@@ -114,7 +114,7 @@ fn a_batch_with_a_wrong_id_is_refused_whole_and_names_its_records() {
     }
     assert_eq!((cluster.end_offset("orders"), cluster.metric("invalid_records_total{topic=\"orders\"}")), (0, 15.0));
     for (offset, codec) in (0..).zip(CODECS) {
-        assert_eq!(cluster.send("orders", &of_values(codec, &[framed(own, b"?")])).base_offset, offset);
+        assert_eq!(cluster.send("orders", &batch_from_values(codec, &[framed(own, b"?")])).base_offset, offset);
     }
 
     cluster.registry.call("PUT", "/config/orders-value", Some(&json!({"compatibility": "NONE"})));
@@ -145,7 +145,7 @@ fn keys_and_guids_in_headers_are_checked() {
 }
 
 #[tokio::test]
-async fn a_copy_that_is_refused_says_what_to_do() {
+async fn a_rejected_topic_copy_prints_a_hint() {
     let (mut cluster, state) = (Cluster::start(&[]), tempfile::tempdir().expect("a directory"));
     cluster.client.create_topic("plain", 1);
     cluster.client.create_topic_with("checked", 1, &[VALUES]);
@@ -157,7 +157,7 @@ async fn a_copy_that_is_refused_says_what_to_do() {
 }
 
 #[test]
-fn the_strategy_names_the_subject() {
+fn the_subject_name_strategy_is_applied() {
     let mut cluster = Cluster::start(&[]);
     let package = "io.confluent.kafka.serializers.subject";
     cluster.client.create_topic_with("a", 1, &[VALUES, (STRATEGY, &format!("{package}.RecordNameStrategy"))]);
@@ -199,18 +199,18 @@ fn full_mode_validates_the_payload() {
         cluster.client.create_topic_with(topic, 1, &[VALUES, FULL]);
         let id = cluster.registry.register(&format!("{topic}-value"), topic, schema);
         for codec in [Compression::None, Compression::Lz4] {
-            let faults = cluster.faults(topic, &of_values(codec, &[framed(id, good), framed(id, bad)]));
+            let faults = cluster.faults(topic, &batch_from_values(codec, &[framed(id, good), framed(id, bad)]));
             assert!(matches!(&faults[..], [(1, reason)] if reason.contains(place)), "{faults:?}");
-            assert_eq!(cluster.faults(topic, &of_values(codec, &[framed(id, good)])), []);
+            assert_eq!(cluster.faults(topic, &batch_from_values(codec, &[framed(id, good)])), []);
         }
     }
 
     // The broker streams a batch that inflates to more than a mebibyte.
     let id = cluster.registry.register("AVRO-value", "AVRO", ORDER);
     let mut values = vec![framed(id, &[&b"\x80\x80\x01"[..], &[b'a'; 8192]].concat()); 200];
-    assert_eq!(cluster.faults("AVRO", &of_values(Compression::Zstd, &values)), []);
+    assert_eq!(cluster.faults("AVRO", &batch_from_values(Compression::Zstd, &values)), []);
     values[199].push(0);
-    assert!(matches!(cluster.faults("AVRO", &of_values(Compression::Zstd, &values))[..], [(199, _)]));
+    assert!(matches!(cluster.faults("AVRO", &batch_from_values(Compression::Zstd, &values))[..], [(199, _)]));
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn a_request_does_not_overtake_one_that_waits_for_the_registry() {
 }
 
 #[test]
-fn configs_that_would_not_do_what_they_say_are_refused() {
+fn ineffective_validation_configs_are_rejected() {
     let mut cluster = Cluster::start(&[]);
     cluster.client.create_topic("t", 1);
     let mut set = |topic, (name, value)| alter(&mut cluster.client, (TOPIC, topic), name, SET, Some(value));
@@ -323,7 +323,7 @@ fn a_broker_without_a_registry_refuses_the_config_or_else_the_records() {
 
     let (name, value) = url.split_once('=').expect("a property");
     let embedded = TemporaryBroker::start_with(&[("log.dirs", data), (name, value)]).expect("started");
-    let mut client = Connection::to(embedded.address().parse().expect("an address"));
+    let mut client = Connection::open(embedded.address().parse().expect("an address"));
     let response = client.produce("t", 0, batch(&["text"]), -1);
     assert_eq!(code(&response), ErrorCode::NotEnoughReplicas);
     assert!(response.error_message.is_some_and(|message| message.contains("has no schema registry")));

@@ -168,7 +168,7 @@ fn a_path_with_shell_syntax_is_rejected_unless_it_exists() {
 }
 
 #[test]
-fn a_misspelt_log_level_is_named_with_the_levels() {
+fn an_invalid_log_level_error_lists_the_valid_levels() {
     let dir = tempfile::tempdir().expect("a directory");
     for filter in ["debgu", "info,ottla::broker=debgu"] {
         let (has_started, log) = run(dir.path(), "", filter);

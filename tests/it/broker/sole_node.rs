@@ -11,12 +11,12 @@ use super::refusals::{Node, voter};
 use super::*;
 
 /// Separates the cause from the hint in a startup error.
-const ADVICE: &str = "; ";
+const HINT_SEPARATOR: &str = "; ";
 const QUORUM_STATE: &str = "a/__cluster_metadata-0/quorum-state";
 
 /// Extracts the cause from a startup error.
-fn found(said: &str) -> &str {
-    said.split_once(ADVICE).unwrap_or_else(|| panic!("{said}")).0
+fn error_cause(said: &str) -> &str {
+    said.split_once(HINT_SEPARATOR).unwrap_or_else(|| panic!("{said}")).0
 }
 
 /// Reformats `a` like Kafka 4.3's `kafka-storage format`, without the files of a running node.
@@ -34,7 +34,7 @@ fn format(node: &Node, kraft_version: i16, voters: Option<VoterSet>, id: Uuid) {
 }
 
 #[test]
-fn properties_of_a_cluster_of_several_leave_old_and_new_directories_alone() {
+fn multi_node_properties_leave_old_and_new_directories_untouched() {
     let node = Node::new(&["a"]);
     let new = format!("log.dirs={}", node.path("new").display());
     for line in
@@ -70,7 +70,7 @@ fn a_quorum_state_with_other_nodes_is_refused() {
              \"data_version\":0}}"
         );
         std::fs::write(node.path(QUORUM_STATE), state).expect("written");
-        assert_eq!(found(&node.refuses(&[])), format!("DIR/{QUORUM_STATE} {said}, and this is node 1"));
+        assert_eq!(error_cause(&node.refuses(&[])), format!("DIR/{QUORUM_STATE} {said}, and this is node 1"));
     }
 }
 
@@ -79,15 +79,15 @@ fn directories_formatted_for_several_controllers_are_refused() {
     let node = Node::new(&["a"]);
     let id: Uuid = "Ag6enxK0Mem8InHHPBxIlQ".parse().expect("an id");
     format(&node, 1, Some(VoterSet::new([voter(1, id), voter(2, Uuid::from_u128(1 << 100))])), id);
-    assert_eq!(found(&node.refuses(&[])), "the metadata log in DIR/a names nodes 1, 2 as voters, and this is node 1");
+    assert_eq!(error_cause(&node.refuses(&[])), "the metadata log in DIR/a names nodes 1, 2 as voters, and this is node 1");
     format(&node, 1, None, id);
     let said = "DIR/a was formatted without controllers, to join those of a cluster";
-    assert_eq!(found(&node.refuses(&[])), said);
+    assert_eq!(error_cause(&node.refuses(&[])), said);
     // Kafka leaves this directory after waiting in vain for the other controllers.
     std::fs::create_dir(node.path("a/__cluster_metadata-0")).expect("created");
     let waiting = r#"{"clusterId":"","leaderId":-1,"leaderEpoch":0,"votedId":-1,"appliedOffset":0,"currentVoters":[],"data_version":0}"#;
     std::fs::write(node.path(QUORUM_STATE), waiting).expect("written");
-    assert_eq!(found(&node.refuses(&[])), said);
+    assert_eq!(error_cause(&node.refuses(&[])), said);
     // The same files are valid for a controller with a static quorum in its properties.
     let broker = Broker::start_with(&["--config", &node.config(&["controller.quorum.voters=1@localhost:9093"])]);
     assert_eq!(broker.terminate(), Some(0));
@@ -99,7 +99,7 @@ fn directories_formatted_for_several_controllers_are_refused() {
 fn a_metadata_log_with_other_voters_or_brokers_is_refused() {
     let node = Node::new(&["a"]);
     node.append(RegisterBrokerRecord { broker_id: 2, fenced: false, ..Default::default() });
-    assert_eq!(found(&node.refuses(&[])), "the metadata log in DIR/a also registers node 2");
+    assert_eq!(error_cause(&node.refuses(&[])), "the metadata log in DIR/a also registers node 2");
 
     let node = Node::new(&["a"]);
     let meta = std::fs::read_to_string(node.path("a/meta.properties")).expect("read");
@@ -108,7 +108,7 @@ fn a_metadata_log_with_other_voters_or_brokers_is_refused() {
         let voters = VoterSet::new([voter(1, id), voter(2, Uuid::from_u128(1 << 100))]);
         control_batch(offset, epoch, 1_700_000_000_000, &[RaftRecord::Voters(voters)]).expect("a batch")
     });
-    assert_eq!(found(&node.refuses(&[])), "the metadata log in DIR/a names nodes 1, 2 as voters, and this is node 1");
+    assert_eq!(error_cause(&node.refuses(&[])), "the metadata log in DIR/a names nodes 1, 2 as voters, and this is node 1");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn the_last_election_of_a_static_quorum_names_its_voters() {
     // Operators remove this file when they shrink a static quorum by hand.
     std::fs::remove_file(node.path(QUORUM_STATE)).expect("removed");
     let said = node.refuses(&["controller.quorum.voters=1@localhost:9093"]);
-    assert_eq!(found(&said), "the metadata log in DIR/a names nodes 1, 2, 3 as voters, and this is node 1");
+    assert_eq!(error_cause(&said), "the metadata log in DIR/a names nodes 1, 2, 3 as voters, and this is node 1");
 }
 
 #[test]

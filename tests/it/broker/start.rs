@@ -9,7 +9,7 @@ use test_support::ports::free_address;
 use test_support::records::batch;
 
 /// Runs `ottla serve` where it must fail, and gives what it said.
-fn fails(options: &[&str]) -> String {
+fn expect_startup_error(options: &[&str]) -> String {
     let Output { status, stdout, stderr } = command(options).env("KAFKA_LOG", "off").output().expect("it runs");
     let stderr = String::from_utf8(stderr).expect("text");
     assert_eq!(status.code(), Some(1), "{stderr}");
@@ -22,7 +22,7 @@ fn fails(options: &[&str]) -> String {
 fn a_port_in_use_is_reported() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("its address").to_string();
-    let error = fails(&["--ephemeral", "--listen", &address]);
+    let error = expect_startup_error(&["--ephemeral", "--listen", &address]);
     assert!(error.contains(&address) && error.contains("in use"), "{error}");
 }
 
@@ -30,10 +30,10 @@ fn a_port_in_use_is_reported() {
 fn localhost_is_refused_when_another_broker_has_one_of_its_addresses() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("its address").port();
-    let error = fails(&["--ephemeral", "--listen", &format!("localhost:{port}")]);
+    let error = expect_startup_error(&["--ephemeral", "--listen", &format!("localhost:{port}")]);
     assert!(error.contains("in use (by another broker?)"), "{error}");
     let metrics = format!("metrics.listener=localhost:{port}");
-    let error = fails(&["--ephemeral", "--listen", "127.0.0.1:0", "--override", &metrics]);
+    let error = expect_startup_error(&["--ephemeral", "--listen", "127.0.0.1:0", "--override", &metrics]);
     assert!(error.contains("in use (by another broker?)"), "{error}");
 }
 
@@ -41,13 +41,13 @@ fn localhost_is_refused_when_another_broker_has_one_of_its_addresses() {
 fn two_listeners_of_one_node_cannot_share_a_port() {
     let free = free_address();
     let metrics = format!("metrics.listener={free}");
-    let error = fails(&["--ephemeral", "--listen", &free.to_string(), "--override", &metrics]);
+    let error = expect_startup_error(&["--ephemeral", "--listen", &free.to_string(), "--override", &metrics]);
     assert!(error.contains("this node's listener PLAINTEXT has the port already"), "{error}");
 }
 
 #[test]
 fn a_non_local_address_is_reported() {
-    let error = fails(&["--ephemeral", "--listen", "192.0.2.1:0"]);
+    let error = expect_startup_error(&["--ephemeral", "--listen", "192.0.2.1:0"]);
     assert_eq!(error, "ottla serve: cannot listen on 192.0.2.1:0: this machine has no address 192.0.2.1\n");
 }
 
@@ -63,7 +63,7 @@ fn a_properties_file_of_an_old_editor_is_read() {
 
 #[test]
 fn quotes_around_a_number_are_reported() {
-    let error = fails(&["--ephemeral", "--override", "node.id=\"7\""]);
+    let error = expect_startup_error(&["--ephemeral", "--override", "node.id=\"7\""]);
     assert!(error.ends_with("Not a number of type INT; write node.id without the quotes\n"), "{error}");
 }
 
@@ -71,7 +71,7 @@ fn quotes_around_a_number_are_reported() {
 fn a_directory_in_use_is_reported() {
     let (_keep, dir) = data_dir();
     let _broker = Broker::start_in(&dir);
-    let error = fails(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
+    let error = expect_startup_error(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
     assert!(error.contains(&dir.display().to_string()) && error.contains("another process"), "{error}");
 }
 
@@ -79,7 +79,7 @@ fn a_directory_in_use_is_reported() {
 fn a_directory_of_another_node_is_reported() {
     let (_keep, dir) = data_dir();
     assert_eq!(Broker::start_in(&dir).terminate(), Some(0));
-    let error = fails(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0", "--override", "node.id=7"]);
+    let error = expect_startup_error(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0", "--override", "node.id=7"]);
     assert!(error.contains("node"), "{error}");
 }
 
@@ -89,10 +89,10 @@ fn a_malformed_properties_file_is_named_with_its_line() {
     std::fs::create_dir_all(&dir).expect("a directory");
     let file = dir.join("server.properties");
     std::fs::write(&file, "node.id=1\nbroken=\\uZZZZ\n").expect("written");
-    let error = fails(&["--ephemeral", "--config", &file.display().to_string()]);
+    let error = expect_startup_error(&["--ephemeral", "--config", &file.display().to_string()]);
     assert!(error.contains("server.properties") && error.contains("line 2"), "{error}");
     std::fs::write(&file, "num.partitions=many\n").expect("written");
-    let error = fails(&["--ephemeral", "--config", &file.display().to_string()]);
+    let error = expect_startup_error(&["--ephemeral", "--config", &file.display().to_string()]);
     assert!(error.contains("num.partitions") && error.contains("many"), "{error}");
 }
 
@@ -100,7 +100,7 @@ fn a_malformed_properties_file_is_named_with_its_line() {
 fn a_directory_that_cannot_be_created_is_reported() {
     let (_keep, dir) = data_dir();
     std::fs::write(&dir, "a file, not a directory").expect("written");
-    let error = fails(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
+    let error = expect_startup_error(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
     assert!(error.contains(&dir.display().to_string()), "{error}");
 }
 
@@ -109,7 +109,7 @@ fn a_file_in_place_of_the_directory_is_named_once() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let path = file.path().display().to_string();
     for data in [path.clone(), format!("{path}/below")] {
-        let error = fails(&["--data", &data, "--listen", "127.0.0.1:0"]);
+        let error = expect_startup_error(&["--data", &data, "--listen", "127.0.0.1:0"]);
         assert_eq!(error, format!("ottla serve: {path} is a file, and the data needs a directory; choose another with --data DIR\n"));
     }
 }

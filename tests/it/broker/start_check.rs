@@ -7,7 +7,7 @@ use ottla::protocol::messages::ConfigRecord;
 use serde_json::{Value, json};
 use test_support::broker::{Broker, command};
 
-use super::refusals::{Node, check, tree};
+use super::refusals::{Node, check, snapshot_files};
 use super::*;
 
 const ANY_PORT: &str = "listeners=PLAINTEXT://127.0.0.1:0";
@@ -28,9 +28,9 @@ fn start(config: &str) -> (bool, String) {
 /// Asserts that the check and a real start agree, and that both print `words`.
 fn assert_agree(node: &Node, lines: &str, starts: bool, words: &str) {
     let config = node.config(&[ANY_PORT, lines]);
-    let before = tree(&node.path(""));
+    let before = snapshot_files(&node.path(""));
     let (code, said) = check(&["--config", &config]);
-    assert!(tree(&node.path("")) == before, "{lines}: a file has changed");
+    assert!(snapshot_files(&node.path("")) == before, "{lines}: a file has changed");
     assert_eq!(code, Some(i32::from(!starts)), "{lines}: {said}");
     let severity = if starts { "warning: " } else { "problem: " };
     assert!(said.lines().any(|line| line.starts_with(severity) && line.contains(words) && line.contains("; ")), "{lines}: {said}");

@@ -24,7 +24,7 @@ fn should_retry(error: ErrorCode) -> bool {
 }
 
 /// Builds a one-record batch with the current time, so that retention does not delete it.
-fn batch_of_now(mut builder: BatchBuilder, value: &str) -> Bytes {
+fn batch_with_current_time(mut builder: BatchBuilder, value: &str) -> Bytes {
     let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a clock that is set");
     builder.append(since_1970.as_millis() as i64, None, Some(value.as_bytes()), &[]).expect("a small record");
     builder.finish().expect("a batch")
@@ -79,7 +79,7 @@ impl<'a> Producer<'a> {
 
     /// Produces one record, again while the transaction before is being completed.
     pub(crate) fn send(&mut self, topic: &str, partition: i32, value: &str) -> ErrorCode {
-        self.send_built(topic, partition, &|builder| batch_of_now(builder, value))
+        self.send_built(topic, partition, &|builder| batch_with_current_time(builder, value))
     }
 
     /// Does as [`Producer::send`] with the batch that `fill` gives its one record.
@@ -175,7 +175,7 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
     (values, data.last_stable_offset)
 }
 
-fn latest(connection: &mut Connection, topic: &str, isolation_level: i8) -> i64 {
+fn latest_offset(connection: &mut Connection, topic: &str, isolation_level: i8) -> i64 {
     use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
     let partition = ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let topic = ListOffsetsTopic { name: topic.to_owned(), partitions: vec![partition], ..Default::default() };
@@ -204,7 +204,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
     for bumps_epoch in [false, true] {
         let mut producer = Producer::new(&mut connection, if bumps_epoch { "new" } else { "classic" }, bumps_epoch);
         let before = read(&mut reader, "t", READ_COMMITTED).0;
-        let end = latest(&mut reader, "t", READ_COMMITTED);
+        let end = latest_offset(&mut reader, "t", READ_COMMITTED);
         for (commit, value) in [(true, "kept"), (false, "dropped"), (true, "kept too")] {
             if !bumps_epoch {
                 while producer.add("t", &[0]) == [ErrorCode::ConcurrentTransactions] {}
@@ -212,8 +212,8 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
             let seen = read(&mut reader, "t", READ_COMMITTED);
             assert_eq!(producer.send("t", 0, value), ErrorCode::None);
             assert_eq!(read(&mut reader, "t", READ_COMMITTED), seen, "an open transaction is hidden");
-            assert_eq!(latest(&mut reader, "t", READ_COMMITTED), seen.1);
-            assert_eq!(latest(&mut reader, "t", 0), seen.1 + 1);
+            assert_eq!(latest_offset(&mut reader, "t", READ_COMMITTED), seen.1);
+            assert_eq!(latest_offset(&mut reader, "t", 0), seen.1 + 1);
             producer.finish(commit);
             producer.wait_for(if commit { "CompleteCommit" } else { "CompleteAbort" });
         }
@@ -271,7 +271,7 @@ fn records_outside_of_any_transaction_are_kept_out() {
     assert_eq!(errors, [0, ErrorCode::TransactionAbortable.code()]);
     // Without a transactional id nobody may write transactional records.
     let builder = BatchBuilder::new(Compression::None).producer(producer.producer_id, producer.epoch, 1).transactional(true);
-    let refused = producer.connection.produce("t", 0, batch_of_now(builder, "x"), -1);
+    let refused = producer.connection.produce("t", 0, batch_with_current_time(builder, "x"), -1);
     assert_eq!(refused.error_code, ErrorCode::TransactionalIdAuthorizationFailed.code());
 }
 
@@ -421,7 +421,7 @@ fn an_operator_ends_a_hanging_transaction() {
     assert_eq!(error(&mut connection, good), ErrorCode::None);
     assert_eq!(error(&mut connection, unknown), ErrorCode::UnknownTopicOrPartition);
     assert_eq!(error(&mut connection, zombie), ErrorCode::TransactionCoordinatorFenced);
-    assert_eq!(latest(&mut connection, "t", READ_COMMITTED), 2);
+    assert_eq!(latest_offset(&mut connection, "t", READ_COMMITTED), 2);
     assert_eq!(read(&mut connection, "t", READ_COMMITTED).0, Vec::<String>::new());
 }
 

@@ -26,7 +26,7 @@ use ottla::protocol::messages::{
     ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest,
 };
 
-use super::fake_broker::{Action, Bound, closed_port, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBrokerBuilder, closed_port, metadata, metadata_for};
 
 fn config(servers: &str) -> ClientConfig {
     let config = ClientConfig::builder(ClientKind::Admin)
@@ -40,19 +40,19 @@ async fn admin(servers: &str) -> Admin {
     Admin::connect(&config(servers)).await.expect("connects")
 }
 
-fn listed(group_id: &str) -> ListGroupsResponse {
+fn list_groups_response(group_id: &str) -> ListGroupsResponse {
     let group = ListedGroup { group_id: group_id.to_owned(), protocol_type: "consumer".to_owned(), ..Default::default() };
     ListGroupsResponse { groups: vec![group], ..Default::default() }
 }
 
 #[tokio::test]
 async fn a_dead_broker_does_not_hide_the_groups_of_the_others() {
-    let (bound, dead) = (Bound::new().await, closed_port().await);
+    let (bound, dead) = (FakeBrokerBuilder::new().await, closed_port().await);
     let port = bound.port();
     let broker = bound
         // The dead broker is listed first.
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(0, dead), (1, port)], &[], 0)))
-        .on::<ListGroupsRequest>(|_, _| Action::Answer(listed("g")))
+        .on::<ListGroupsRequest>(|_, _| Action::Answer(list_groups_response("g")))
         .start();
     let config = config(&broker.servers()).with_call_timeout(Duration::from_secs(1));
     let admin = Admin::connect(&config).await.expect("connects");
@@ -62,12 +62,12 @@ async fn a_dead_broker_does_not_hide_the_groups_of_the_others() {
 }
 
 #[tokio::test]
-async fn brokers_that_know_no_types_of_groups_list_those_of_consumers() {
-    let bound = Bound::new().await.versions(ApiKey::ListGroups, 0, 4);
+async fn brokers_without_group_types_list_consumer_groups() {
+    let bound = FakeBrokerBuilder::new().await.versions(ApiKey::ListGroups, 0, 4);
     let port = bound.port();
     let broker = bound
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))
-        .on::<ListGroupsRequest>(|_, _| Action::Answer(listed("g")))
+        .on::<ListGroupsRequest>(|_, _| Action::Answer(list_groups_response("g")))
         .start();
     let admin = admin(&broker.servers()).await;
     let filter = |types: &[GroupType]| ListGroupsFilter { types: types.to_vec(), ..Default::default() };
@@ -83,7 +83,7 @@ async fn brokers_that_know_no_types_of_groups_list_those_of_consumers() {
 
 #[tokio::test]
 async fn finding_the_controller_is_part_of_a_call() {
-    let (bound, dead) = (Bound::new().await, closed_port().await);
+    let (bound, dead) = (FakeBrokerBuilder::new().await, closed_port().await);
     let port = bound.port();
     let mut asked = 0;
     let broker = bound
@@ -104,7 +104,7 @@ async fn finding_the_controller_is_part_of_a_call() {
 
 #[tokio::test]
 async fn the_call_timeout_covers_in_flight_requests_and_is_sent_to_the_broker() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let broker = bound
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))
@@ -122,7 +122,7 @@ async fn the_call_timeout_covers_in_flight_requests_and_is_sent_to_the_broker() 
 
 #[tokio::test]
 async fn the_call_timeout_covers_bootstrapping() {
-    let broker = Bound::new().await.on::<MetadataRequest>(|_, _| Action::Silence).start();
+    let broker = FakeBrokerBuilder::new().await.on::<MetadataRequest>(|_, _| Action::Silence).start();
     let error = Admin::connect(&config(&broker.servers()).with_call_timeout(Duration::from_secs(4))).await.err().expect("no answer");
     let ClientError::Request(RequestError::TimedOut { timeout, .. }) = error else { panic!("{error}") };
     assert!(timeout <= Duration::from_secs(4), "{timeout:?}");
@@ -130,7 +130,7 @@ async fn the_call_timeout_covers_bootstrapping() {
 
 #[tokio::test]
 async fn one_partitions_failure_leaves_the_others_alone_and_a_moved_leader_is_asked() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let rounds = Arc::new(Mutex::new(0));
     let round = Arc::clone(&rounds);
@@ -169,7 +169,7 @@ async fn one_partitions_failure_leaves_the_others_alone_and_a_moved_leader_is_as
 
 #[tokio::test]
 async fn an_unsupported_query_is_not_sent_to_an_old_broker() {
-    let bound = Bound::new().await.versions(ApiKey::ListOffsets, 0, 5);
+    let bound = FakeBrokerBuilder::new().await.versions(ApiKey::ListOffsets, 0, 5);
     let port = bound.port();
     let broker = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0))).start();
     let specs = BTreeMap::from([(TopicPartition::new("t", 0), OffsetSpec::MaxTimestamp)]);
@@ -181,7 +181,7 @@ async fn an_unsupported_query_is_not_sent_to_an_old_broker() {
 
 #[tokio::test]
 async fn a_group_request_follows_a_moved_coordinator() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let mut moved = false;
     let broker = bound
@@ -219,7 +219,7 @@ async fn a_group_request_follows_a_moved_coordinator() {
 
 #[tokio::test]
 async fn topics_are_described_page_by_page() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let broker = bound
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))

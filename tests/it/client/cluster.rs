@@ -17,7 +17,7 @@ use ottla::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::fake_broker::{Action, Bound, FakeBroker, closed_port, metadata, metadata_for, non_kafka_server};
+use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, closed_port, metadata, metadata_for, non_kafka_server};
 use super::proxy::{ProxyMode, Proxy};
 
 async fn connect(servers: &str) -> Result<Cluster, ClientError> {
@@ -41,7 +41,7 @@ async fn every_address_is_reported_with_its_reason() {
 
 #[tokio::test]
 async fn one_live_server_among_dead_ones_is_enough() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let broker = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 3))).start();
     let cluster = connect(&format!("127.0.0.1:{},{}", closed_port().await, broker.servers())).await.expect("one is alive");
@@ -54,7 +54,7 @@ async fn one_live_server_among_dead_ones_is_enough() {
 
 #[tokio::test]
 async fn a_missing_topic_is_an_error_at_once_and_is_not_created() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let broker = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0))).start();
     let cluster = connect(&broker.servers()).await.expect("connects");
@@ -65,7 +65,7 @@ async fn a_missing_topic_is_an_error_at_once_and_is_not_created() {
 
 #[tokio::test]
 async fn a_topic_under_creation_is_waited_for() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let asked = Arc::new(Mutex::new(0));
     let count = Arc::clone(&asked);
@@ -83,8 +83,8 @@ async fn a_topic_under_creation_is_waited_for() {
     assert_eq!((topic.partitions.len(), *asked.lock().expect("no panic")), (1, 3));
 }
 
-async fn coordinated(versions: (i16, i16)) -> (Cluster, FakeBroker) {
-    let bound = Bound::new().await;
+async fn start_with_coordinator(versions: (i16, i16)) -> (Cluster, FakeBroker) {
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let broker = bound
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))
@@ -106,7 +106,7 @@ async fn coordinated(versions: (i16, i16)) -> (Cluster, FakeBroker) {
 #[tokio::test]
 async fn a_coordinator_is_found_once_until_it_moves() {
     for versions in [(0, 6), (0, 2)] {
-        let (cluster, broker) = coordinated(versions).await;
+        let (cluster, broker) = start_with_coordinator(versions).await;
         for _ in 0..2 {
             assert_eq!(cluster.coordinator(CoordinatorKind::Group, "g").await, Ok(5));
         }
@@ -119,7 +119,7 @@ async fn a_coordinator_is_found_once_until_it_moves() {
 }
 
 /// Starts a broker whose first metadata lists only broker 2 at `port`, and later only itself.
-fn names_another_then_itself(broker: Bound, port: i32) -> FakeBroker {
+fn start_redirecting_broker(broker: FakeBrokerBuilder, port: i32) -> FakeBroker {
     let (own_port, mut asked) = (broker.port(), 0);
     let broker = broker.on::<MetadataRequest>(move |request, _| {
         asked += 1;
@@ -131,8 +131,8 @@ fn names_another_then_itself(broker: Bound, port: i32) -> FakeBroker {
 
 #[tokio::test]
 async fn a_broker_can_require_a_rebootstrap() {
-    let (first, second) = (Bound::new().await, Bound::new().await);
-    let first = names_another_then_itself(first, second.port());
+    let (first, second) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+    let first = start_redirecting_broker(first, second.port());
     let second = second
         .on::<MetadataRequest>(|_, _| {
             Action::Answer(MetadataResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() })
@@ -147,7 +147,7 @@ async fn a_broker_can_require_a_rebootstrap() {
 
 #[tokio::test]
 async fn a_broker_that_knows_no_cluster_yet_is_waited_for() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let mut asked = 0;
     let broker = bound
@@ -163,7 +163,7 @@ async fn a_broker_that_knows_no_cluster_yet_is_waited_for() {
 
 #[tokio::test]
 async fn controllers_describe_each_other() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let controller = bound
         .on::<DescribeClusterRequest>(move |request, _| {
@@ -183,7 +183,7 @@ async fn controllers_describe_each_other() {
 async fn a_lost_broker_is_reported_until_it_returns() {
     let proxy = Proxy::start().await;
     let port = i32::from(proxy.address.port());
-    let broker = Bound::new().await.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0))).start();
+    let broker = FakeBrokerBuilder::new().await.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0))).start();
     proxy.forward_to(broker.address);
     let cluster = connect(&proxy.address.to_string()).await.expect("connects");
     let mut lost = cluster.lost_brokers();
@@ -197,7 +197,7 @@ async fn a_lost_broker_is_reported_until_it_returns() {
 
 #[tokio::test]
 async fn a_connection_that_nobody_uses_is_closed_and_made_again() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let broker = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0))).start();
     let config =
@@ -216,8 +216,8 @@ async fn a_connection_that_nobody_uses_is_closed_and_made_again() {
 #[tokio::test]
 async fn a_metadata_timeout_triggers_a_rebootstrap_unless_disabled() {
     for (strategy, starts_over) in [("rebootstrap", true), ("none", false)] {
-        let (first, second) = (Bound::new().await, Bound::new().await);
-        let first = names_another_then_itself(first, second.port());
+        let (first, second) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
+        let first = start_redirecting_broker(first, second.port());
         // It can be connected to, and then hangs.
         let _second = second.on::<MetadataRequest>(|_, _| Action::Silence).start();
         let config = ClientConfig::builder(ClientKind::Admin)
@@ -233,7 +233,7 @@ async fn a_metadata_timeout_triggers_a_rebootstrap_unless_disabled() {
 }
 
 #[tokio::test]
-async fn a_name_without_an_address_is_tried_for_the_resolve_timeout() {
+async fn dns_failures_are_retried_until_the_resolve_timeout() {
     let config = |servers: String| {
         let builder = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", servers);
         builder.property("bootstrap.resolve.timeout.ms", "300").build().expect("valid")

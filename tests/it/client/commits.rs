@@ -9,18 +9,18 @@ use ottla::common::uuid::Uuid;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{HeartbeatRequest, JoinGroupRequest, MetadataRequest, OffsetCommitRequest, OffsetCommitResponse};
 
-use super::consumer::{LONG, committed, consumer, coordinator, partition, read, rebalancing};
+use super::consumer::{LONG_TIMEOUT, commit_response, consumer, coordinator, partition, read, rebalancing_heartbeats};
 use super::fake_broker::{Action, FakeBroker, Gate, metadata, metadata_for};
 
-const BY_HAND: [(&str, &str); 2] = [("group.id", "g"), ("enable.auto.commit", "false")];
+const MANUAL_COMMIT_CONFIG: [(&str, &str); 2] = [("group.id", "g"), ("enable.auto.commit", "false")];
 
 /// Starts a fake coordinator that handles commits with `script`.
-async fn answering(script: impl FnMut(OffsetCommitRequest, i16) -> Action<OffsetCommitResponse> + Send + 'static) -> FakeBroker {
+async fn start_coordinator(script: impl FnMut(OffsetCommitRequest, i16) -> Action<OffsetCommitResponse> + Send + 'static) -> FakeBroker {
     coordinator(vec![vec![0]], |_| ErrorCode::None).await.on::<OffsetCommitRequest>(script).start()
 }
 
 async fn reader(broker: &FakeBroker, offset: i64) -> Consumer {
-    let consumer = consumer(broker, &BY_HAND).await;
+    let consumer = consumer(broker, &MANUAL_COMMIT_CONFIG).await;
     consumer.assign([partition()]);
     consumer.seek(&partition(), offset).expect("assigned");
     consumer
@@ -34,9 +34,9 @@ fn offsets(broker: &FakeBroker) -> Vec<i64> {
 #[tokio::test]
 async fn an_asynchronous_commit_is_not_retried_after_a_newer_one() {
     let mut loading = true;
-    let broker = answering(move |request, _| match std::mem::take(&mut loading) {
-        true => committed(&request, ErrorCode::CoordinatorLoadInProgress),
-        false => committed(&request, ErrorCode::None),
+    let broker = start_coordinator(move |request, _| match std::mem::take(&mut loading) {
+        true => commit_response(&request, ErrorCode::CoordinatorLoadInProgress),
+        false => commit_response(&request, ErrorCode::None),
     });
     let broker = broker.await;
     let consumer = reader(&broker, 5).await;
@@ -45,16 +45,16 @@ async fn an_asynchronous_commit_is_not_retried_after_a_newer_one() {
     consumer.commit_sync().await.expect("commits");
     let outcome = older.await.expect("no panic");
     assert_eq!(outcome.map_err(|error| error.code()), Err(Some(ErrorCode::CoordinatorLoadInProgress)));
-    consumer.close(LONG).await.expect("nothing is left to do");
+    consumer.close(LONG_TIMEOUT).await.expect("nothing is left to do");
     assert_eq!(offsets(&broker), [5, 10]);
 }
 
 #[tokio::test]
-async fn a_commit_that_is_waited_for_is_retried_before_later_ones() {
+async fn a_synchronous_commit_is_retried_before_later_ones() {
     let mut refusals = 2;
-    let broker = answering(move |request, _| {
+    let broker = start_coordinator(move |request, _| {
         refusals -= i32::from(refusals > 0);
-        committed(&request, if refusals > 0 { ErrorCode::CoordinatorLoadInProgress } else { ErrorCode::None })
+        commit_response(&request, if refusals > 0 { ErrorCode::CoordinatorLoadInProgress } else { ErrorCode::None })
     });
     let broker = broker.await;
     let consumer = reader(&broker, 5).await;
@@ -72,7 +72,7 @@ async fn a_commit_that_is_waited_for_is_retried_before_later_ones() {
 async fn closing_waits_for_the_commits_under_way() {
     let gate = Gate::new();
     let closed = gate.clone();
-    let broker = answering(move |request, _| match committed(&request, ErrorCode::None) {
+    let broker = start_coordinator(move |request, _| match commit_response(&request, ErrorCode::None) {
         Action::Answer(response) => Action::AnswerAfter(closed.clone(), response),
         other => other,
     });
@@ -83,14 +83,14 @@ async fn closing_waits_for_the_commits_under_way() {
         broker.wait_for::<OffsetCommitRequest>(1).await;
         gate.open();
     };
-    let (outcome, ()) = tokio::join!(consumer.close(LONG), opening);
+    let (outcome, ()) = tokio::join!(consumer.close(LONG_TIMEOUT), opening);
     assert_eq!(outcome, Ok(()));
     assert_eq!(commit.await.expect("no panic"), Ok(()));
 }
 
 #[tokio::test]
-async fn closing_says_which_commit_it_could_not_do() {
-    let broker = answering(|_, _| Action::Silence).await;
+async fn close_reports_the_failed_commit() {
+    let broker = start_coordinator(|_, _| Action::Silence).await;
     let consumer = reader(&broker, 5).await;
     drop(consumer.commit_async());
     let error = consumer.close(Duration::from_millis(200)).await.expect_err("the commit was not answered");
@@ -103,7 +103,7 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
     let has_joined = Arc::clone(&joined);
     let rebalance = Arc::new(AtomicBool::new(false));
     let is_rebalancing = Arc::clone(&rebalance);
-    let mut told = rebalancing(1);
+    let mut told = rebalancing_heartbeats(1);
     let bound = coordinator(vec![vec![0]], move |request: &HeartbeatRequest| match is_rebalancing.load(Ordering::SeqCst) {
         true => told(request),
         false => ErrorCode::None,
@@ -111,10 +111,10 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
     let bound = bound.await.on::<OffsetCommitRequest>(move |request, _| {
         rebalance.store(true, Ordering::SeqCst);
         let joined = has_joined.load(Ordering::SeqCst);
-        committed(&request, if joined { ErrorCode::IllegalGeneration } else { ErrorCode::CoordinatorLoadInProgress })
+        commit_response(&request, if joined { ErrorCode::IllegalGeneration } else { ErrorCode::CoordinatorLoadInProgress })
     });
     let broker = bound.start();
-    let properties = [BY_HAND[0], BY_HAND[1], ("auto.offset.reset", "earliest"), ("heartbeat.interval.ms", "5")];
+    let properties = [MANUAL_COMMIT_CONFIG[0], MANUAL_COMMIT_CONFIG[1], ("auto.offset.reset", "earliest"), ("heartbeat.interval.ms", "5")];
     let consumer = consumer(&broker, &properties).await;
     consumer.subscribe(["t"]).expect("a group");
     read(&consumer, 5).await;
@@ -153,7 +153,7 @@ async fn a_commit_for_a_topic_that_was_created_again_fails() {
     let bound = bound.on::<OffsetCommitRequest>(move |request, _| {
         replaced.store(true, Ordering::SeqCst);
         let code = if request.topics[0].topic_id == old { ErrorCode::UnknownTopicId } else { ErrorCode::None };
-        committed(&request, code)
+        commit_response(&request, code)
     });
     let broker = bound.start();
     let consumer = reader(&broker, 5).await;

@@ -10,14 +10,14 @@ use ottla::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, ListGroupsRequest, ListGroupsResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::fake_broker::{Action, Bound, Gate, metadata, non_kafka_server};
+use super::fake_broker::{Action, FakeBrokerBuilder, Gate, metadata, non_kafka_server};
 
 fn options() -> ConnectionOptions {
     let config = ClientConfig::with_servers(ClientKind::Admin, "127.0.0.1:1").expect("valid");
     ConnectionOptions::new(&config, "test")
 }
 
-async fn refused_as(says: &'static [u8], after_a_line: bool) -> ConnectError {
+async fn connect_error_for_reply(says: &'static [u8], after_a_line: bool) -> ConnectError {
     let address = non_kafka_server(says, after_a_line).await;
     Connection::connect(address, &options()).await.expect_err("no broker")
 }
@@ -25,18 +25,18 @@ async fn refused_as(says: &'static [u8], after_a_line: bool) -> ConnectError {
 #[tokio::test]
 async fn non_kafka_servers_are_recognized() {
     let disconnected = ConnectError::Disconnected;
-    assert_eq!(refused_as(b"HTTP/1.1 400 Bad Request\r\n\r\n", false).await, disconnected(Disconnect::AnswersHttp));
-    assert_eq!(refused_as(b"<!DOCTYPE HTML>", true).await, disconnected(Disconnect::AnswersHttp), "it waits for a line");
-    assert_eq!(refused_as(&[0x15, 3, 3, 0, 2, 2, 40], false).await, disconnected(Disconnect::AnswersTls));
-    assert_eq!(refused_as(b"", false).await, disconnected(Disconnect::ClosedAtOnce));
-    assert_eq!(refused_as(b"SSH-2.0-OpenSSH\r\n", false).await, disconnected(Disconnect::NotKafka));
-    assert_eq!(refused_as(&[0x7f, 0xff, 0xff, 0xff, 0, 0], false).await, disconnected(Disconnect::NotKafka));
-    assert_eq!(refused_as(&[0xff, 0xff, 0xff, 0xff, 0, 0], false).await, disconnected(Disconnect::NotKafka));
+    assert_eq!(connect_error_for_reply(b"HTTP/1.1 400 Bad Request\r\n\r\n", false).await, disconnected(Disconnect::AnswersHttp));
+    assert_eq!(connect_error_for_reply(b"<!DOCTYPE HTML>", true).await, disconnected(Disconnect::AnswersHttp), "it waits for a line");
+    assert_eq!(connect_error_for_reply(&[0x15, 3, 3, 0, 2, 2, 40], false).await, disconnected(Disconnect::AnswersTls));
+    assert_eq!(connect_error_for_reply(b"", false).await, disconnected(Disconnect::ClosedAtOnce));
+    assert_eq!(connect_error_for_reply(b"SSH-2.0-OpenSSH\r\n", false).await, disconnected(Disconnect::NotKafka));
+    assert_eq!(connect_error_for_reply(&[0x7f, 0xff, 0xff, 0xff, 0, 0], false).await, disconnected(Disconnect::NotKafka));
+    assert_eq!(connect_error_for_reply(&[0xff, 0xff, 0xff, 0xff, 0, 0], false).await, disconnected(Disconnect::NotKafka));
 }
 
 #[tokio::test]
 async fn an_old_broker_is_asked_in_old_versions() {
-    let bound = Bound::new().await.api_versions_up_to(2).versions(ApiKey::Metadata, 0, 7);
+    let bound = FakeBrokerBuilder::new().await.api_versions_up_to(2).versions(ApiKey::Metadata, 0, 7);
     let port = bound.port();
     let broker = bound.on::<MetadataRequest>(move |_, _| Action::Answer(metadata(&[(1, port)], &[], 0))).start();
     let connection = Connection::connect(broker.address, &options()).await.expect("connects");
@@ -48,7 +48,7 @@ async fn an_old_broker_is_asked_in_old_versions() {
 #[tokio::test]
 async fn a_throttled_connection_sends_nothing_unless_the_broker_has_waited_itself() {
     for (version, throttled) in [(5, false), (6, true)] {
-        let bound = Bound::new().await.versions(ApiKey::Metadata, 0, version);
+        let bound = FakeBrokerBuilder::new().await.versions(ApiKey::Metadata, 0, version);
         let port = bound.port();
         let throttle = move |_: MetadataRequest, _: i16| {
             Action::Answer(MetadataResponse { throttle_time_ms: 600_000, ..metadata(&[(1, port)], &[], 0) })
@@ -71,7 +71,7 @@ async fn a_throttled_connection_sends_nothing_unless_the_broker_has_waited_itsel
 
 #[tokio::test]
 async fn an_api_without_a_common_version_is_named() {
-    let broker = Bound::new().await.versions(ApiKey::ListGroups, 100, 101).start();
+    let broker = FakeBrokerBuilder::new().await.versions(ApiKey::ListGroups, 100, 101).start();
     let connection = Connection::connect(broker.address, &options()).await.expect("connects");
     for error in [
         connection.send(&ListGroupsRequest::default()).await.expect_err("too new"),
@@ -85,7 +85,7 @@ async fn an_api_without_a_common_version_is_named() {
 
 #[tokio::test]
 async fn a_request_that_an_old_version_cannot_carry_is_not_sent() {
-    let broker = Bound::new().await.versions(ApiKey::ListGroups, 0, 3).start();
+    let broker = FakeBrokerBuilder::new().await.versions(ApiKey::ListGroups, 0, 3).start();
     let connection = Connection::connect(broker.address, &options()).await.expect("connects");
     let request = ListGroupsRequest { states_filter: vec!["Stable".to_owned()], ..Default::default() };
     let error = connection.send(&request).await.expect_err("states came with version 4");
@@ -96,7 +96,7 @@ async fn a_request_that_an_old_version_cannot_carry_is_not_sent() {
 async fn pipelined_responses_reach_the_right_callers() {
     let gate = Gate::new();
     let held = gate.clone();
-    let broker = Bound::new()
+    let broker = FakeBrokerBuilder::new()
         .await
         .on::<ListGroupsRequest>(move |_, _| Action::AnswerAfter(held.clone(), ListGroupsResponse { error_code: 7, ..Default::default() }))
         .on::<DescribeClusterRequest>(|_, _| Action::Answer(DescribeClusterResponse { cluster_id: "c".to_owned(), ..Default::default() }))
@@ -113,7 +113,7 @@ async fn pipelined_responses_reach_the_right_callers() {
 
 #[tokio::test]
 async fn a_request_that_times_out_ends_the_connection() {
-    let broker = Bound::new().await.on::<ListGroupsRequest>(|_, _| Action::Silence).start();
+    let broker = FakeBrokerBuilder::new().await.on::<ListGroupsRequest>(|_, _| Action::Silence).start();
     let mut options = options();
     options.request_timeout = Duration::from_millis(50);
     let connection = Connection::connect(broker.address, &options).await.expect("connects");
@@ -127,7 +127,7 @@ async fn a_request_that_times_out_ends_the_connection() {
 
 #[tokio::test]
 async fn the_time_limit_holds_when_the_caller_has_stopped_waiting() {
-    let bound = Bound::new().await.on::<ListGroupsRequest>(|_, _| Action::Silence);
+    let bound = FakeBrokerBuilder::new().await.on::<ListGroupsRequest>(|_, _| Action::Silence);
     let broker = bound.on::<DescribeClusterRequest>(|_, _| Action::Answer(DescribeClusterResponse::default())).start();
     let connection = Connection::connect(broker.address, &options()).await.expect("connects");
     drop(connection.start(&DescribeClusterRequest::default()).expect("queued"));
@@ -148,7 +148,7 @@ async fn a_malformed_or_huge_answer_ends_the_connection() {
     let huge = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff]);
     let unasked = Bytes::from_static(&[0, 0, 0, 4, 0, 0, 0, 0]);
     for (raw, expected) in [(huge, Disconnect::ResponseTooLarge { size: 0x7fff_ffff, max: 512 << 20 }), (unasked, Disconnect::NotKafka)] {
-        let broker = Bound::new().await.on::<ListGroupsRequest>(move |_, _| Action::Raw(raw.clone())).start();
+        let broker = FakeBrokerBuilder::new().await.on::<ListGroupsRequest>(move |_, _| Action::Raw(raw.clone())).start();
         let connection = Connection::connect(broker.address, &options()).await.expect("connects");
         match connection.send(&ListGroupsRequest::default()).await {
             Err(RequestError::Disconnected { reason, .. }) => assert_eq!(reason, expected),
@@ -158,8 +158,8 @@ async fn a_malformed_or_huge_answer_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_broker_that_hangs_up_at_the_first_request_may_want_a_login() {
-    let broker = Bound::new().await.on::<ListGroupsRequest>(|_, _| Action::Close).start();
+async fn a_disconnect_on_the_first_request_suggests_authentication() {
+    let broker = FakeBrokerBuilder::new().await.on::<ListGroupsRequest>(|_, _| Action::Close).start();
     let connection = Connection::connect(broker.address, &options()).await.expect("connects");
     let error = connection.send(&ListGroupsRequest::default()).await.expect_err("closed");
     assert!(matches!(error, RequestError::Disconnected { reason: Disconnect::ClosedAtFirstRequest, .. }), "{error}");

@@ -25,9 +25,9 @@ use ottla::protocol::messages::{
     SyncGroupResponse,
 };
 
-use super::fake_broker::{Action, Bound, FakeBroker, Gate, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, Gate, metadata, metadata_for};
 
-pub(super) const LONG: Duration = Duration::from_secs(60);
+pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A batch of one-digit values, one a record.
 pub(super) fn batch(base_offset: i64, values: &[&'static str]) -> Bytes {
@@ -54,7 +54,7 @@ fn marker(offset: i64, producer_id: i64, committed: bool) -> Bytes {
 }
 
 /// An answer to a fetch of partition 0 of `t`.
-pub(super) fn fetched(request: &FetchRequest, data: impl Fn(i64) -> PartitionData) -> Action<FetchResponse> {
+pub(super) fn fetch_response(request: &FetchRequest, data: impl Fn(i64) -> PartitionData) -> Action<FetchResponse> {
     let responses = request.topics.iter().map(|topic| FetchableTopicResponse {
         topic: topic.topic.clone(),
         topic_id: topic.topic_id,
@@ -73,7 +73,7 @@ pub(super) fn from_log(log: &[(i64, i64, Bytes)], offset: i64) -> PartitionData 
 }
 
 /// A leader's answer to ListOffsets; `offset` finds the one for a timestamp.
-pub(super) fn list(request: &ListOffsetsRequest, offset: impl Fn(i64) -> i64) -> Action<ListOffsetsResponse> {
+pub(super) fn list_offsets_response(request: &ListOffsetsRequest, offset: impl Fn(i64) -> i64) -> Action<ListOffsetsResponse> {
     let topics = request.topics.iter().map(|topic| ListOffsetsTopicResponse {
         name: topic.name.clone(),
         partitions: topic
@@ -109,25 +109,25 @@ fn values(records: &[ConsumerRecord]) -> Vec<(i64, String)> {
 pub(super) async fn read(consumer: &Consumer, count: usize) -> Vec<(i64, String)> {
     let mut all = Vec::new();
     while all.len() < count {
-        all.extend(values(&consumer.poll(LONG).await.expect("records")));
+        all.extend(values(&consumer.poll(LONG_TIMEOUT).await.expect("records")));
     }
     all
 }
 
 /// A broker that leads partition 0 of `t` with a log of two batches.
-pub(super) async fn with_log() -> Bound {
-    let bound = Bound::new().await;
+pub(super) async fn broker_with_log() -> FakeBrokerBuilder {
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let log = [(0, 3, batch(0, &["a", "b", "c"])), (3, 5, batch(3, &["d", "e"]))];
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0)));
-    let bound = bound.on::<ListOffsetsRequest>(|request, _| list(&request, |timestamp| if timestamp == -2 { 0 } else { 5 }));
+    let bound = bound.on::<ListOffsetsRequest>(|request, _| list_offsets_response(&request, |timestamp| if timestamp == -2 { 0 } else { 5 }));
     bound.on::<FetchRequest>(move |request, _| match request.topics[0].partitions[0].fetch_offset {
         // No new records: simulate a long poll.
         5 => Action::Silence,
         offset if !(0..=5).contains(&offset) => {
-            fetched(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() })
+            fetch_response(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() })
         }
-        _ => fetched(&request, |offset| from_log(&log, offset)),
+        _ => fetch_response(&request, |offset| from_log(&log, offset)),
     })
 }
 
@@ -137,26 +137,26 @@ pub(super) fn partition() -> TopicPartition {
 
 #[tokio::test]
 async fn records_arrive_in_order_and_advance_the_position() {
-    let broker = with_log().await.start();
+    let broker = broker_with_log().await.start();
     let consumer = consumer(&broker, &[("auto.offset.reset", "earliest"), ("max.poll.records", "2")]).await;
     consumer.assign([partition()]);
-    assert_eq!(values(&consumer.poll(LONG).await.expect("records")), [(0, "a".to_owned()), (1, "b".to_owned())]);
+    assert_eq!(values(&consumer.poll(LONG_TIMEOUT).await.expect("records")), [(0, "a".to_owned()), (1, "b".to_owned())]);
     assert_eq!(consumer.position(&partition()).await, Ok(2));
     assert_eq!(read(&consumer, 3).await, [(2, "c".to_owned()), (3, "d".to_owned()), (4, "e".to_owned())]);
 }
 
 #[tokio::test]
 async fn a_batch_that_starts_before_the_position_is_trimmed() {
-    let broker = with_log().await.start();
+    let broker = broker_with_log().await.start();
     let consumer = consumer(&broker, &[]).await;
     consumer.assign([partition()]);
     consumer.seek(&partition(), 1).expect("assigned");
-    assert_eq!(values(&consumer.poll(LONG).await.expect("records"))[0], (1, "b".to_owned()));
+    assert_eq!(values(&consumer.poll(LONG_TIMEOUT).await.expect("records"))[0], (1, "b".to_owned()));
 }
 
 #[tokio::test]
 async fn a_position_out_of_range_is_reset_as_the_policy_says() {
-    let broker = with_log().await.start();
+    let broker = broker_with_log().await.start();
     let earliest = consumer(&broker, &[("auto.offset.reset", "earliest")]).await;
     earliest.assign([partition()]);
     earliest.seek(&partition(), 99).expect("assigned");
@@ -164,25 +164,25 @@ async fn a_position_out_of_range_is_reset_as_the_policy_says() {
 
     let none = consumer(&broker, &[("auto.offset.reset", "none")]).await;
     none.assign([partition()]);
-    assert_eq!(none.poll(LONG).await, Err(ConsumerError::NoOffsetForPartition(vec![partition()])));
+    assert_eq!(none.poll(LONG_TIMEOUT).await, Err(ConsumerError::NoOffsetForPartition(vec![partition()])));
     none.seek(&partition(), 99).expect("assigned");
-    assert_eq!(none.poll(LONG).await, Err(ConsumerError::OffsetOutOfRange { partition: partition(), offset: 99 }));
+    assert_eq!(none.poll(LONG_TIMEOUT).await, Err(ConsumerError::OffsetOutOfRange { partition: partition(), offset: 99 }));
 }
 
 #[tokio::test]
 async fn a_seek_clears_a_pending_no_offset_error() {
-    let broker = with_log().await.start();
+    let broker = broker_with_log().await.start();
     let consumer = consumer(&broker, &[("auto.offset.reset", "none")]).await;
     consumer.assign([partition()]);
     // The driver looks at the partition in the meantime.
     tokio::time::sleep(Duration::from_millis(50)).await;
     consumer.seek(&partition(), 1).expect("assigned");
-    assert_eq!(values(&consumer.poll(LONG).await.expect("records"))[0], (1, "b".to_owned()));
+    assert_eq!(values(&consumer.poll(LONG_TIMEOUT).await.expect("records"))[0], (1, "b".to_owned()));
 }
 
 #[tokio::test]
 async fn a_fetch_goes_to_the_new_leader() {
-    let (first, second) = (Bound::new().await, Bound::new().await);
+    let (first, second) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
     let brokers = [(1, first.port()), (2, second.port())];
     let mut asked = 0;
     let first = first.on::<MetadataRequest>(move |request, _| {
@@ -192,12 +192,12 @@ async fn a_fetch_goes_to_the_new_leader() {
         metadata_for(&request, metadata(&brokers, &[("t", &[leader])], epoch))
     });
     let first = first.on::<FetchRequest>(|request, _| {
-        fetched(&request, |_| PartitionData { error_code: ErrorCode::NotLeaderOrFollower.code(), ..Default::default() })
+        fetch_response(&request, |_| PartitionData { error_code: ErrorCode::NotLeaderOrFollower.code(), ..Default::default() })
     });
     let log = [(0, 1, batch(0, &["a"]))];
     let second = second.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers, &[("t", &[2])], 1)));
     let second = second.on::<FetchRequest>(move |request, _| match request.topics[0].partitions[0].fetch_offset {
-        0 => fetched(&request, |offset| from_log(&log, offset)),
+        0 => fetch_response(&request, |offset| from_log(&log, offset)),
         _ => Action::Silence,
     });
     let (first, _second) = (first.start(), second.start());
@@ -219,7 +219,7 @@ async fn aborted_transactions_and_markers_are_left_out_of_what_is_read_committed
         batch(6, &["c"]),
     ];
     let all: Bytes = parts.concat().into();
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0)));
     let bound = bound.on::<FetchRequest>(move |request, _| {
@@ -228,7 +228,7 @@ async fn aborted_transactions_and_markers_are_left_out_of_what_is_read_committed
         }
         let aborted =
             (request.isolation_level == 1).then(|| vec![AbortedTransaction { producer_id: 7, first_offset: 0, ..Default::default() }]);
-        fetched(&request, |_| PartitionData {
+        fetch_response(&request, |_| PartitionData {
             high_watermark: 7,
             last_stable_offset: 7,
             aborted_transactions: aborted.clone(),
@@ -254,7 +254,7 @@ pub(super) fn assignment(partitions: &[i32]) -> Bytes {
     writer.into_bytes()
 }
 
-async fn with_group(assignments: Vec<Vec<i32>>, heartbeat: impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static) -> FakeBroker {
+async fn broker_with_group(assignments: Vec<Vec<i32>>, heartbeat: impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static) -> FakeBroker {
     coordinator(assignments, heartbeat).await.start()
 }
 
@@ -262,8 +262,8 @@ async fn with_group(assignments: Vec<Vec<i32>>, heartbeat: impl FnMut(&Heartbeat
 pub(super) async fn coordinator(
     assignments: Vec<Vec<i32>>,
     mut heartbeat: impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static,
-) -> Bound {
-    let bound = with_log().await;
+) -> FakeBrokerBuilder {
+    let bound = broker_with_log().await;
     let port = bound.port();
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1, 1, 1])], 0)));
     let bound = bound.on::<FindCoordinatorRequest>(move |request, _| {
@@ -301,11 +301,11 @@ pub(super) async fn coordinator(
         let groups = request.groups.iter().map(|it| OffsetFetchResponseGroup { group_id: it.group_id.clone(), ..Default::default() });
         Action::Answer(OffsetFetchResponse { groups: groups.collect(), ..Default::default() })
     });
-    bound.on::<OffsetCommitRequest>(|request, _| committed(&request, ErrorCode::None))
+    bound.on::<OffsetCommitRequest>(|request, _| commit_response(&request, ErrorCode::None))
 }
 
 /// The same answer for all partitions of a commit.
-pub(super) fn committed(request: &OffsetCommitRequest, code: ErrorCode) -> Action<OffsetCommitResponse> {
+pub(super) fn commit_response(request: &OffsetCommitRequest, code: ErrorCode) -> Action<OffsetCommitResponse> {
     let partition = |partition_index: i32| OffsetCommitResponsePartition { partition_index, error_code: code.code(), ..Default::default() };
     let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
         name: topic.name.clone(),
@@ -345,7 +345,7 @@ pub(super) async fn await_events(consumer: &Consumer, events: &Events, count: us
 }
 
 /// Returns REBALANCE_IN_PROGRESS once for each of the first `generations` generations.
-pub(super) fn rebalancing(generations: i32) -> impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static {
+pub(super) fn rebalancing_heartbeats(generations: i32) -> impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static {
     let mut told = 0;
     move |request| {
         if request.generation_id > told && request.generation_id <= generations {
@@ -359,9 +359,9 @@ pub(super) fn rebalancing(generations: i32) -> impl FnMut(&HeartbeatRequest) -> 
 /// Returns a member whose group rebalances only after its first event, which would else be lost.
 async fn rebalancing_member(assignments: Vec<Vec<i32>>, assignor: &str) -> (FakeBroker, Consumer, Events) {
     let is_due = Arc::new(AtomicBool::new(false));
-    let (has_heard, mut told) = (Arc::clone(&is_due), rebalancing(1));
+    let (has_heard, mut told) = (Arc::clone(&is_due), rebalancing_heartbeats(1));
     let heartbeat = move |request: &HeartbeatRequest| if has_heard.load(Ordering::SeqCst) { told(request) } else { ErrorCode::None };
-    let broker = with_group(assignments, heartbeat).await;
+    let broker = broker_with_group(assignments, heartbeat).await;
     let (consumer, events) = member(&broker, assignor).await;
     await_events(&consumer, &events, 1).await;
     is_due.store(true, Ordering::SeqCst);
@@ -369,7 +369,7 @@ async fn rebalancing_member(assignments: Vec<Vec<i32>>, assignor: &str) -> (Fake
 }
 
 #[tokio::test]
-async fn an_eager_member_commits_and_gives_all_up_before_it_joins_again() {
+async fn an_eager_member_commits_and_revokes_all_before_rejoining() {
     let (broker, consumer, events) = rebalancing_member(vec![vec![0, 1], vec![1, 2]], "range").await;
     let expected = [
         RebalanceEvent::Assigned(partitions(&[0, 1])),
@@ -379,13 +379,13 @@ async fn an_eager_member_commits_and_gives_all_up_before_it_joins_again() {
     assert_eq!(await_events(&consumer, &events, 3).await, expected);
     assert_eq!(consumer.group_member(), Some(("m-1".to_owned(), 2)));
     let before = consumer.assignment();
-    consumer.close(LONG).await.expect("commits");
+    consumer.close(LONG_TIMEOUT).await.expect("commits");
     assert_eq!(before, partitions(&[1, 2]));
     assert_eq!(broker.requests::<LeaveGroupRequest>().len(), 1);
 }
 
 #[tokio::test]
-async fn a_cooperative_member_keeps_what_stays_its_own_and_joins_again_for_the_rest() {
+async fn a_cooperative_member_revokes_only_moved_partitions_and_rejoins() {
     let (_broker, consumer, events) = rebalancing_member(vec![vec![0, 1], vec![1], vec![1, 2]], "cooperative-sticky").await;
     let expected = [
         RebalanceEvent::Assigned(partitions(&[0, 1])),
@@ -402,7 +402,7 @@ async fn a_cooperative_member_keeps_what_stays_its_own_and_joins_again_for_the_r
 async fn after_heartbeat_error(error: ErrorCode) -> (Vec<RebalanceEvent>, usize) {
     let is_due = Arc::new(AtomicBool::new(false));
     let takes_turn = Arc::clone(&is_due);
-    let broker = with_group(vec![vec![0]], move |_| if takes_turn.swap(false, Ordering::SeqCst) { error } else { ErrorCode::None }).await;
+    let broker = broker_with_group(vec![vec![0]], move |_| if takes_turn.swap(false, Ordering::SeqCst) { error } else { ErrorCode::None }).await;
     let (consumer, events) = member(&broker, "range").await;
     await_events(&consumer, &events, 1).await;
     is_due.store(true, Ordering::SeqCst);
@@ -423,13 +423,13 @@ async fn a_member_of_an_old_generation_joins_again_under_its_id() {
     assert_eq!(without_id, 1, "the group would wait for the old id");
 }
 
-async fn assigned(consumer: &Consumer) {
+async fn wait_for_assignment(consumer: &Consumer) {
     let polling = async {
         while consumer.assignment().is_empty() {
             consumer.poll(Duration::from_millis(5)).await.expect("no error");
         }
     };
-    tokio::time::timeout(LONG, polling).await.expect("an assignment");
+    tokio::time::timeout(LONG_TIMEOUT, polling).await.expect("an assignment");
 }
 
 #[tokio::test]
@@ -446,7 +446,7 @@ async fn heartbeats_go_on_while_a_sync_is_under_way() {
         broker.wait_for::<HeartbeatRequest>(3).await;
         gate.open();
     };
-    tokio::join!(assigned(&consumer), opening);
+    tokio::join!(wait_for_assignment(&consumer), opening);
 }
 
 #[tokio::test]
@@ -455,13 +455,13 @@ async fn heartbeats_go_on_while_the_commit_before_a_rebalance_is_under_way() {
     let closed = gate.clone();
     let has_read = Arc::new(AtomicBool::new(false));
     let may_rebalance = Arc::clone(&has_read);
-    let mut told = rebalancing(1);
+    let mut told = rebalancing_heartbeats(1);
     let bound = coordinator(vec![vec![0]], move |request| match may_rebalance.load(Ordering::SeqCst) {
         true => told(request),
         false => ErrorCode::None,
     });
     let bound = bound.await.on::<OffsetCommitRequest>(move |request, _| {
-        let Action::Answer(answer) = committed(&request, ErrorCode::None) else { unreachable!("it answers") };
+        let Action::Answer(answer) = commit_response(&request, ErrorCode::None) else { unreachable!("it answers") };
         Action::AnswerAfter(closed.clone(), answer)
     });
     let broker = bound.start();
@@ -482,9 +482,9 @@ async fn heartbeats_go_on_while_the_commit_before_a_rebalance_is_under_way() {
 async fn a_fetch_that_a_broker_fails_to_serve_is_asked_for_again() {
     let mut refused = false;
     let log = [(0, 3, batch(0, &["a", "b", "c"]))];
-    let bound = with_log().await.on::<FetchRequest>(move |request, _| match std::mem::replace(&mut refused, true) {
+    let bound = broker_with_log().await.on::<FetchRequest>(move |request, _| match std::mem::replace(&mut refused, true) {
         false => Action::Answer(FetchResponse { error_code: ErrorCode::UnknownServerError.code(), ..Default::default() }),
-        true => fetched(&request, |offset| from_log(&log, offset)),
+        true => fetch_response(&request, |offset| from_log(&log, offset)),
     });
     let broker = bound.start();
     let consumer = consumer(&broker, &[]).await;
@@ -504,15 +504,15 @@ async fn sync_group_is_retried_after_a_lost_response() {
     let broker = bound.start();
     let consumer = consumer(&broker, &[("group.id", "g"), ("request.timeout.ms", "4000"), ("heartbeat.interval.ms", "10000")]).await;
     consumer.subscribe(["t"]).expect("a group");
-    assigned(&consumer).await;
+    wait_for_assignment(&consumer).await;
 }
 
 #[tokio::test]
 async fn positions_are_committed_when_the_consumer_closes() {
-    let broker = with_group(vec![vec![0]], |_| ErrorCode::None).await;
+    let broker = broker_with_group(vec![vec![0]], |_| ErrorCode::None).await;
     let (consumer, _events) = member(&broker, "range").await;
     assert_eq!(read(&consumer, 5).await.len(), 5);
-    consumer.close(LONG).await.expect("commits");
+    consumer.close(LONG_TIMEOUT).await.expect("commits");
     let commits = broker.requests::<OffsetCommitRequest>();
     let (_, last) = commits.last().expect("a commit");
     assert_eq!((last.member_id.as_str(), last.generation_id_or_member_epoch), ("m-1", 1));

@@ -13,8 +13,8 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::fetch_response::PartitionData;
 use ottla::protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataRequest};
 
-use super::consumer::{LONG, batch, consumer, fetched, from_log, list, partition, read, with_log};
-use super::fake_broker::{Action, Bound, metadata, metadata_for};
+use super::consumer::{LONG_TIMEOUT, batch, consumer, fetch_response, from_log, list_offsets_response, partition, read, broker_with_log};
+use super::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
 /// Looks up a timestamp in a log of offsets 0 to 4, where offset 2 has the highest one, 100.
 fn offset(timestamp: i64) -> i64 {
@@ -28,14 +28,14 @@ fn offset(timestamp: i64) -> i64 {
 
 #[tokio::test]
 async fn a_partition_without_a_leader_holds_up_no_other() {
-    let bound = with_log().await;
+    let bound = broker_with_log().await;
     let port = bound.port();
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1, -1])], 0)));
-    let broker = bound.on::<ListOffsetsRequest>(|request, _| list(&request, offset)).start();
+    let broker = bound.on::<ListOffsetsRequest>(|request, _| list_offsets_response(&request, offset)).start();
     let consumer = consumer(&broker, &[]).await;
     let leaderless = TopicPartition::new("t", 1);
     let specs = BTreeMap::from([(partition(), OffsetSpec::Latest), (leaderless.clone(), OffsetSpec::Latest)]);
-    let found = consumer.available_offsets(&specs, LONG).await;
+    let found = consumer.available_offsets(&specs, LONG_TIMEOUT).await;
     assert_eq!(found[&partition()].as_ref().map(|listed| listed.offset), Ok(5));
     assert_eq!(found[&leaderless].as_ref().map_err(|error| error.code()), Err(Some(ErrorCode::LeaderNotAvailable)));
 
@@ -46,7 +46,7 @@ async fn a_partition_without_a_leader_holds_up_no_other() {
 
 #[tokio::test]
 async fn a_seek_finds_the_offset_of_a_time_and_of_the_last_records() {
-    let broker = with_log().await.on::<ListOffsetsRequest>(|request, _| list(&request, offset)).start();
+    let broker = broker_with_log().await.on::<ListOffsetsRequest>(|request, _| list_offsets_response(&request, offset)).start();
     let consumer = consumer(&broker, &[]).await;
     consumer.assign([partition()]);
     for (time, offset) in [(7, 2), (101, 5)] {
@@ -61,20 +61,20 @@ async fn a_seek_finds_the_offset_of_a_time_and_of_the_last_records() {
 
 #[tokio::test]
 async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fails() {
-    let (leader, follower) = (Bound::new().await, Bound::new().await);
+    let (leader, follower) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
     let brokers = [(1, leader.port()), (2, follower.port())];
     let about_t = move |request: MetadataRequest, _| metadata_for(&request, metadata(&brokers, &[("t", &[1])], 0));
     let log = [(0, 3, batch(0, &["a", "b", "c"])), (3, 5, batch(3, &["d", "e"]))];
     let whole = log.clone();
     let leader = leader.on::<MetadataRequest>(about_t).on::<FetchRequest>(move |request, _| {
         match request.topics.first().map(|topic| topic.partitions[0].fetch_offset) {
-            Some(0) => fetched(&request, |_| PartitionData { high_watermark: 5, preferred_read_replica: 2, ..Default::default() }),
-            Some(3) => fetched(&request, |offset| from_log(&whole, offset)),
+            Some(0) => fetch_response(&request, |_| PartitionData { high_watermark: 5, preferred_read_replica: 2, ..Default::default() }),
+            Some(3) => fetch_response(&request, |offset| from_log(&whole, offset)),
             _ => Action::Silence,
         }
     });
     let follower = follower.on::<MetadataRequest>(about_t).on::<FetchRequest>(move |request, _| {
-        fetched(&request, |offset| match offset {
+        fetch_response(&request, |offset| match offset {
             0 => from_log(&log[..1], offset),
             _ => PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() },
         })
@@ -93,7 +93,7 @@ async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fail
 async fn a_topic_that_was_created_again_is_read_from_where_the_reset_policy_says() {
     let (old, new) = (Uuid::from_u128(7), Uuid::from_u128(8));
     let replaced = Arc::new(AtomicBool::new(false));
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let is_replaced = Arc::clone(&replaced);
     let bound = bound.on::<MetadataRequest>(move |request, _| {
@@ -107,14 +107,14 @@ async fn a_topic_that_was_created_again_is_read_from_where_the_reset_policy_says
         match (topic.topic_id == old, topic.partitions[0].fetch_offset) {
             (true, 3) => {
                 replaced.store(true, Ordering::SeqCst);
-                fetched(&request, |_| PartitionData { error_code: ErrorCode::UnknownTopicId.code(), ..Default::default() })
+                fetch_response(&request, |_| PartitionData { error_code: ErrorCode::UnknownTopicId.code(), ..Default::default() })
             }
-            (true, _) => fetched(&request, |offset| from_log(&first, offset)),
+            (true, _) => fetch_response(&request, |offset| from_log(&first, offset)),
             (false, 2) => Action::Silence,
-            (false, _) => fetched(&request, |offset| from_log(&second, offset)),
+            (false, _) => fetch_response(&request, |offset| from_log(&second, offset)),
         }
     });
-    let broker = bound.on::<ListOffsetsRequest>(|request, _| list(&request, offset)).start();
+    let broker = bound.on::<ListOffsetsRequest>(|request, _| list_offsets_response(&request, offset)).start();
     let consumer = consumer(&broker, &[("auto.offset.reset", "earliest")]).await;
     consumer.assign([partition()]);
     let values: Vec<(i64, String)> = read(&consumer, 5).await;
@@ -141,7 +141,7 @@ async fn messages_of_old_formats_are_read_among_batches() {
     Compression::Gzip.compress_into(None, &inner, &mut wrapped).expect("compressed");
     let all = [old_message(0, 0, b"a"), old_message(2, 1, &wrapped), batch(3, &["d"]).to_vec()].concat();
     let log = [(0, 4, all.into())];
-    let bound = with_log().await.on::<FetchRequest>(move |request, _| fetched(&request, |offset| from_log(&log, offset)));
+    let bound = broker_with_log().await.on::<FetchRequest>(move |request, _| fetch_response(&request, |offset| from_log(&log, offset)));
     let broker = bound.start();
     let consumer = consumer(&broker, &[]).await;
     consumer.assign([partition()]);
@@ -155,7 +155,7 @@ async fn messages_of_old_formats_are_read_among_batches() {
         let mut lent = String::new();
         while lent.len() < expected.len() {
             let visit = |record: &LentRecord<'_>| lent.push(char::from(record.record.value.expect("a value")[0]));
-            consumer.poll_visit(LONG, visit).await.expect("records");
+            consumer.poll_visit(LONG_TIMEOUT, visit).await.expect("records");
         }
         assert_eq!(lent, expected);
     }

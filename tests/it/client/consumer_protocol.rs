@@ -22,9 +22,9 @@ use ottla::protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse,
 };
 
-use super::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
 
-const LONG: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 const ID: Uuid = Uuid::from_u128(7);
 
 fn with_id(mut response: MetadataResponse) -> MetadataResponse {
@@ -36,7 +36,7 @@ fn with_id(mut response: MetadataResponse) -> MetadataResponse {
 async fn coordinator(
     mut heartbeat: impl FnMut(&ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse + Send + 'static,
 ) -> FakeBroker {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         let all = with_id(metadata(&[(1, port)], &[("t", &[1, 1, 1])], 0));
@@ -80,7 +80,7 @@ fn ok_response(epoch: i32, partitions: Option<&[i32]>) -> ConsumerGroupHeartbeat
     ConsumerGroupHeartbeatResponse { member_epoch: epoch, heartbeat_interval_ms: 5, assignment, ..Default::default() }
 }
 
-fn refused(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {
+fn error_response(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse { error_code: code.code(), ..Default::default() }
 }
 
@@ -112,7 +112,7 @@ async fn await_events(consumer: &Consumer, events: &Events, count: usize) -> Vec
     events.lock().expect("no panic").clone()
 }
 
-fn acknowledged(request: &ConsumerGroupHeartbeatRequest) -> Option<Vec<i32>> {
+fn owned_partitions(request: &ConsumerGroupHeartbeatRequest) -> Option<Vec<i32>> {
     request.topic_partitions.as_ref().map(|topics| topics.iter().flat_map(|topic| topic.partitions.clone()).collect())
 }
 
@@ -120,7 +120,7 @@ fn acknowledged(request: &ConsumerGroupHeartbeatRequest) -> Option<Vec<i32>> {
 async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_it() {
     let positioned = Arc::new(AtomicBool::new(false));
     let ready = Arc::clone(&positioned);
-    let broker = coordinator(move |request| match (request.member_epoch, acknowledged(request).as_deref()) {
+    let broker = coordinator(move |request| match (request.member_epoch, owned_partitions(request).as_deref()) {
         (0, _) => ok_response(1, Some(&[0, 1])),
         // Revoke one partition once the member has offsets to commit.
         (1, _) if ready.load(Ordering::Relaxed) => ok_response(2, Some(&[1])),
@@ -144,11 +144,11 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
     assert_eq!(await_events(&consumer, &events, 4).await, expected);
     assert_eq!(consumer.assignment(), partitions(&[1, 2]));
     let member = consumer.group_member().expect("in the group");
-    consumer.close(LONG).await.expect("commits");
+    consumer.close(LONG_TIMEOUT).await.expect("commits");
 
     let order: Vec<ApiKey> = broker.seen().into_iter().map(|seen| seen.key).collect();
     let heartbeats = broker.requests::<ConsumerGroupHeartbeatRequest>();
-    let gave_up = heartbeats.iter().position(|(_, it)| acknowledged(it) == Some(vec![1])).expect("acknowledged");
+    let gave_up = heartbeats.iter().position(|(_, it)| owned_partitions(it) == Some(vec![1])).expect("acknowledged");
     let at = order.iter().enumerate().filter(|(_, key)| **key == ApiKey::ConsumerGroupHeartbeat).nth(gave_up).expect("sent").0;
     assert!(order[..at].contains(&ApiKey::OffsetCommit), "committed before");
     for (_, commit) in broker.requests::<OffsetCommitRequest>() {
@@ -162,9 +162,9 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
 #[tokio::test]
 async fn a_fenced_member_loses_its_partitions_and_joins_again_under_its_id() {
     let mut told = false;
-    let broker = coordinator(move |request| match (request.member_epoch, acknowledged(request).as_deref()) {
+    let broker = coordinator(move |request| match (request.member_epoch, owned_partitions(request).as_deref()) {
         (0, _) => ok_response(4, Some(&[0])),
-        (4, Some([0])) if !std::mem::replace(&mut told, true) => refused(ErrorCode::FencedMemberEpoch),
+        (4, Some([0])) if !std::mem::replace(&mut told, true) => error_response(ErrorCode::FencedMemberEpoch),
         (epoch, _) => ok_response(epoch, None),
     });
     let broker = broker.await;
@@ -193,7 +193,7 @@ async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
             last += 1;
             ok_response(last, Some(&[0]))
         }
-        4 if is_fenced.load(Ordering::SeqCst) => refused(ErrorCode::FencedMemberEpoch),
+        4 if is_fenced.load(Ordering::SeqCst) => error_response(ErrorCode::FencedMemberEpoch),
         epoch => ok_response(epoch, None),
     });
     let broker = broker.await;
@@ -232,12 +232,12 @@ async fn subscribing_right_after_unsubscribing_joins_again() {
     await_events(&consumer, &events, 1).await;
     consumer.unsubscribe();
     consumer.subscribe(["t"]).expect("a group");
-    tokio::time::timeout(LONG, await_events(&consumer, &events, 2)).await.expect("another assignment");
+    tokio::time::timeout(LONG_TIMEOUT, await_events(&consumer, &events, 2)).await.expect("another assignment");
     assert_eq!(consumer.assignment(), partitions(&[0]));
 }
 
 #[tokio::test]
-async fn a_regular_expression_is_the_coordinators_to_resolve() {
+async fn the_coordinator_resolves_regex_subscriptions() {
     let broker = coordinator(|request| match request.member_epoch {
         0 => ok_response(1, Some(&[2])),
         epoch => ok_response(epoch, None),
@@ -259,7 +259,7 @@ async fn a_static_member_keeps_its_place_when_it_closes() {
     let (consumer, events) = consumer(&broker, &[("group.instance.id", "i")]).await;
     consumer.subscribe(["t"]).expect("a group");
     await_events(&consumer, &events, 1).await;
-    consumer.close(LONG).await.expect("closes");
+    consumer.close(LONG_TIMEOUT).await.expect("closes");
     let (_, last) = broker.requests::<ConsumerGroupHeartbeatRequest>().pop().expect("heartbeats");
     assert_eq!((last.member_epoch, last.instance_id.as_deref()), (-2, Some("i")));
 }
@@ -283,10 +283,10 @@ async fn unrecoverable_errors_are_returned_from_poll() {
     for code in
         [ErrorCode::UnsupportedAssignor, ErrorCode::UnreleasedInstanceId, ErrorCode::GroupMaxSizeReached, ErrorCode::UnsupportedVersion]
     {
-        let broker = coordinator(move |_| refused(code)).await;
+        let broker = coordinator(move |_| error_response(code)).await;
         let (consumer, _events) = consumer(&broker, &[]).await;
         consumer.subscribe(["t"]).expect("a group");
-        let error = consumer.poll(LONG).await.expect_err("refused");
+        let error = consumer.poll(LONG_TIMEOUT).await.expect_err("refused");
         assert_eq!(error.code(), Some(code), "{error}");
     }
 }
@@ -295,7 +295,7 @@ async fn unrecoverable_errors_are_returned_from_poll() {
 async fn a_moved_or_loading_coordinator_is_asked_again() {
     let mut codes = vec![ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress];
     let broker = coordinator(move |request| match codes.pop() {
-        Some(code) => refused(code),
+        Some(code) => error_response(code),
         None => ok_response(request.member_epoch.max(1), (request.member_epoch == 0).then_some(&[0])),
     });
     let broker = broker.await;

@@ -67,7 +67,7 @@ struct State {
 }
 
 /// A broker that is bound and not yet serving, so that its port can go into others' scripts.
-pub(crate) struct Bound {
+pub(crate) struct FakeBrokerBuilder {
     listener: TcpListener,
     state: State,
 }
@@ -85,21 +85,21 @@ impl Drop for FakeBroker {
     }
 }
 
-impl Bound {
-    pub(crate) async fn new() -> Bound {
+impl FakeBrokerBuilder {
+    pub(crate) async fn new() -> FakeBrokerBuilder {
         test_support::watchdog::watch();
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let state =
             State { scripts: BTreeMap::new(), versions: BTreeMap::new(), features: Vec::new(), api_versions_max: 4, seen: Vec::new() };
-        Bound { listener, state }
+        FakeBrokerBuilder { listener, state }
     }
 
     pub(crate) fn port(&self) -> i32 {
         i32::from(self.listener.local_addr().expect("bound").port())
     }
 
-    /// Answers an API, at all of its versions unless [`Bound::versions`] says otherwise.
-    pub(crate) fn on<R: Request>(mut self, mut script: impl FnMut(R, i16) -> Action<R::Response> + Send + 'static) -> Bound {
+    /// Answers an API, at all of its versions unless [`FakeBrokerBuilder::versions`] says otherwise.
+    pub(crate) fn on<R: Request>(mut self, mut script: impl FnMut(R, i16) -> Action<R::Response> + Send + 'static) -> FakeBrokerBuilder {
         let script: Script = Box::new(move |version, correlation_id, body| {
             let request = R::from_bytes(body, version).expect("a well-formed request");
             let encode = |response: &R::Response| encode_response(correlation_id, R::KEY, response, version).expect("encodes").to_bytes();
@@ -116,19 +116,19 @@ impl Bound {
         self
     }
 
-    pub(crate) fn versions(mut self, key: ApiKey, min: i16, max: i16) -> Bound {
+    pub(crate) fn versions(mut self, key: ApiKey, min: i16, max: i16) -> FakeBrokerBuilder {
         self.state.versions.insert(key.api(), VersionRange::new(min, max));
         self
     }
 
     /// Announces a finalized feature level.
-    pub(crate) fn feature(mut self, name: &'static str, level: i16) -> Bound {
+    pub(crate) fn feature(mut self, name: &'static str, level: i16) -> FakeBrokerBuilder {
         self.state.features.push((name, level));
         self
     }
 
     /// Knows ApiVersions up to this version only.
-    pub(crate) fn api_versions_up_to(mut self, max: i16) -> Bound {
+    pub(crate) fn api_versions_up_to(mut self, max: i16) -> FakeBrokerBuilder {
         self.state.api_versions_max = max;
         self
     }
@@ -198,7 +198,7 @@ async fn serve(stream: TcpStream, connection: usize, state: Arc<Mutex<State>>, c
         if reader.read_exact(&mut frame).await.is_err() {
             break;
         }
-        let action = answer(Bytes::from(frame), connection, &state);
+        let action = handle_request(Bytes::from(frame), connection, &state);
         counter.send_modify(|count| *count += 1);
         let close = matches!(action, Action::Close);
         if answers.send(action).is_err() || close {
@@ -209,7 +209,7 @@ async fn serve(stream: TcpStream, connection: usize, state: Arc<Mutex<State>>, c
     let _ = writing.await;
 }
 
-fn answer(frame: Bytes, connection: usize, state: &Mutex<State>) -> Action<Bytes> {
+fn handle_request(frame: Bytes, connection: usize, state: &Mutex<State>) -> Action<Bytes> {
     let mut state = state.lock().expect("no panic");
     let version = frame.slice(2..4).get_i16();
     let mut reader = Reader::new(frame);

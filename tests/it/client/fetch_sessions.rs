@@ -11,14 +11,14 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla::protocol::messages::{FetchRequest, FetchResponse, MetadataRequest};
 
-use super::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
 
 const SESSION: i32 = 9;
 
 /// Partitions 0 and 1 of `t`. Each fetch of partition 0 brings a record, up to offset 3; partition 1 is empty. The session is forgotten
 /// once, at the epoch `forget_at`.
 async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1, 1])], 0)));
     let mut offset = 0;

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption};
+use ottla::client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption};
 use ottla::client::{Admin, ClientError, Cluster};
 use ottla::protocol::messages::JoinGroupResponse;
 use test_support::broker::Broker;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::consumer::LONG;
+use super::consumer::LONG_TIMEOUT;
 
 const TASKS: [&str; 3] = ["t0", "t1", "t2"];
 
@@ -42,7 +42,7 @@ impl GroupProtocol for Worker {
         &'a mut self,
         _: &'a mut Group,
         response: &'a JoinGroupResponse,
-    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, Interruption>> {
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, JoinInterruption>> {
         let mut members = response.members.clone();
         members.sort_by(|a, b| a.metadata.cmp(&b.metadata));
         let mut assignments = Vec::new();
@@ -58,7 +58,7 @@ impl GroupProtocol for Worker {
         group: &'a mut Group,
         protocol_name: &'a str,
         assignment: Bytes,
-    ) -> BoxFuture<'a, Result<(), Interruption>> {
+    ) -> BoxFuture<'a, Result<(), JoinInterruption>> {
         self.tell(format!("generation {} with {protocol_name}: {}", group.generation(), String::from_utf8_lossy(&assignment)));
         Box::pin(async { Ok(()) })
     }
@@ -77,15 +77,15 @@ impl GroupProtocol for Worker {
 }
 
 /// A worker on its own task, which leaves the group when this is dropped.
-struct Running {
+struct RunningWorker {
     events: mpsc::UnboundedReceiver<String>,
     _stop: oneshot::Sender<()>,
 }
 
-impl Running {
-    async fn start(broker: &Broker, name: &'static str, protocols: &'static [&'static str]) -> Running {
+impl RunningWorker {
+    async fn start(broker: &Broker, name: &'static str, protocols: &'static [&'static str]) -> RunningWorker {
         // Only a LeaveGroup can end a session this long before the test gives up.
-        let settings = GroupSettings::new("g".to_owned(), Duration::from_millis(20), 10 * LONG, 10 * LONG);
+        let settings = GroupSettings::new("g".to_owned(), Duration::from_millis(20), 10 * LONG_TIMEOUT, 10 * LONG_TIMEOUT);
         let mut group = Group::new(connect(broker).await, settings);
         let ((told, events), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());
         tokio::spawn(async move {
@@ -97,11 +97,11 @@ impl Running {
             }
             group.leave("the worker stops").await;
         });
-        Running { events, _stop: stop }
+        RunningWorker { events, _stop: stop }
     }
 
     async fn next(&mut self) -> String {
-        timeout(LONG, self.events.recv()).await.expect("an event").expect("the worker runs")
+        timeout(LONG_TIMEOUT, self.events.recv()).await.expect("an event").expect("the worker runs")
     }
 }
 
@@ -113,10 +113,10 @@ async fn connect(broker: &Broker) -> Cluster {
 #[tokio::test]
 async fn members_of_another_protocol_type_get_their_leaders_assignments_and_rebalance_when_one_leaves() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]);
-    let mut first = Running::start(&broker, "b", &["new", "old"]).await;
+    let mut first = RunningWorker::start(&broker, "b", &["new", "old"]).await;
     assert_eq!(first.next().await, "generation 1 with new: t0 t1 t2 from b");
 
-    let mut second = Running::start(&broker, "a", &["old"]).await;
+    let mut second = RunningWorker::start(&broker, "a", &["old"]).await;
     assert_eq!(second.next().await, "generation 2 with old: t0 t2 from b");
     assert_eq!(first.next().await, "generation 2 with old: t1 from b");
     let described = Admin::new(connect(&broker).await).describe_classic_groups(&["g".to_owned()]).await;

@@ -15,16 +15,16 @@ use ottla::protocol::messages::{
 };
 use test_support::broker::Broker;
 
-use super::fake_broker::{Action, Bound, FakeBroker, closed_port, metadata};
+use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, closed_port, metadata};
 use super::proxy::{ProxyMode, Proxy};
 
 /// The Metadata response of fake brokers, which a test can change.
 #[derive(Clone)]
-struct View(Arc<Mutex<MetadataResponse>>);
+struct SharedMetadata(Arc<Mutex<MetadataResponse>>);
 
-impl View {
-    fn new(id: Option<&str>, brokers: &[(i32, i32)]) -> View {
-        View(Arc::new(Mutex::new(MetadataResponse { cluster_id: id.map(str::to_owned), ..metadata(brokers, &[], 0) })))
+impl SharedMetadata {
+    fn new(id: Option<&str>, brokers: &[(i32, i32)]) -> SharedMetadata {
+        SharedMetadata(Arc::new(Mutex::new(MetadataResponse { cluster_id: id.map(str::to_owned), ..metadata(brokers, &[], 0) })))
     }
 
     fn move_brokers(&self, brokers: &[(i32, i32)]) {
@@ -32,13 +32,13 @@ impl View {
     }
 
     /// A fake broker panics at any other request, such as one that changes something.
-    fn on(&self, bound: Bound) -> Bound {
+    fn on(&self, bound: FakeBrokerBuilder) -> FakeBrokerBuilder {
         let view = self.clone();
         bound.on::<MetadataRequest>(move |_, _| Action::Answer(view.0.lock().expect("no panic").clone()))
     }
 
     async fn start(&self) -> FakeBroker {
-        self.on(Bound::new().await).start()
+        self.on(FakeBrokerBuilder::new().await).start()
     }
 }
 
@@ -52,14 +52,14 @@ async fn connect(servers: &str, properties: &[(&str, &str)]) -> Cluster {
 }
 
 /// Connects to a bootstrap server of cluster `id` that advertises these brokers.
-async fn misled(id: Option<&str>, brokers: &[(i32, i32)], properties: &[(&str, &str)]) -> (View, FakeBroker, Cluster) {
-    let view = View::new(id, brokers);
+async fn connect_with_advertised(id: Option<&str>, brokers: &[(i32, i32)], properties: &[(&str, &str)]) -> (SharedMetadata, FakeBroker, Cluster) {
+    let view = SharedMetadata::new(id, brokers);
     let bootstrap = view.start().await;
     let cluster = connect(&bootstrap.servers(), properties).await;
     (view, bootstrap, cluster)
 }
 
-fn id_of(broker: &Broker) -> String {
+fn cluster_id_of(broker: &Broker) -> String {
     broker.connect().call(&MetadataRequest::default(), 12).cluster_id.expect("an id")
 }
 
@@ -88,10 +88,10 @@ fn assert_fatal(error: &ClientError, other_id: &str) {
 
 #[tokio::test]
 async fn no_connection_leads_to_another_cluster() {
-    let (new, old) = (Broker::start(), View::new(Some("theirs"), &[(1, 1)]).start().await);
-    for (address, other_id) in [(new.address, id_of(&new)), (old.address, "theirs".to_owned())] {
+    let (new, old) = (Broker::start(), SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await);
+    for (address, other_id) in [(new.address, cluster_id_of(&new)), (old.address, "theirs".to_owned())] {
         for properties in [&[][..], &[("metadata.cluster.check.enable", "true")], &[("metadata.recovery.strategy", "none")]] {
-            let (_, _bootstrap, cluster) = misled(Some("ours"), &[(1, port(address)), (2, closed_port().await)], properties).await;
+            let (_, _bootstrap, cluster) = connect_with_advertised(Some("ours"), &[(1, port(address)), (2, closed_port().await)], properties).await;
             assert_fatal(&cluster.any_connection().await.expect_err("rejected"), &other_id);
             assert_fatal(&cluster.controller().await.expect_err("rejected"), &other_id);
             for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
@@ -102,10 +102,10 @@ async fn no_connection_leads_to_another_cluster() {
 }
 
 #[tokio::test]
-async fn controllers_are_checked_too() {
+async fn controller_connections_check_the_cluster_id() {
     let (_dir, other, other_controller) = crate::broker::controller_listener::node();
     for address in [other_controller, other.address] {
-        let controller = Bound::new().await.on::<DescribeClusterRequest>(move |request, _| {
+        let controller = FakeBrokerBuilder::new().await.on::<DescribeClusterRequest>(move |request, _| {
             let node = DescribeClusterBroker { broker_id: 1, host: "127.0.0.1".to_owned(), port: port(address), ..Default::default() };
             let (cluster_id, endpoint_type) = ("ours".to_owned(), request.endpoint_type);
             Action::Answer(DescribeClusterResponse {
@@ -119,11 +119,11 @@ async fn controllers_are_checked_too() {
         let controller = controller.start();
         let config = ClientConfig::builder(ClientKind::Admin).property("bootstrap.controllers", controller.servers());
         let cluster = Cluster::connect(&config.build().expect("valid"), "test").await.expect("connects");
-        assert_fatal(&cluster.controller().await.expect_err("rejected"), &id_of(&other));
+        assert_fatal(&cluster.controller().await.expect_err("rejected"), &cluster_id_of(&other));
     }
     // A controller accepts any ids in ApiVersions, and would serve DeleteTopics.
-    let (_, _bootstrap, cluster) = misled(Some("ours"), &[(1, port(other_controller))], &[]).await;
-    assert_fatal(&cluster.controller().await.expect_err("rejected"), &id_of(&other));
+    let (_, _bootstrap, cluster) = connect_with_advertised(Some("ours"), &[(1, port(other_controller))], &[]).await;
+    assert_fatal(&cluster.controller().await.expect_err("rejected"), &cluster_id_of(&other));
 
     let proxy = Proxy::start().await;
     proxy.forward_to(other_controller);
@@ -134,9 +134,9 @@ async fn controllers_are_checked_too() {
 
 #[tokio::test]
 async fn the_address_of_a_coordinator_is_checked() {
-    let (bound, other) = (Bound::new().await, View::new(Some("theirs"), &[(1, 1)]).start().await);
+    let (bound, other) = (FakeBrokerBuilder::new().await, SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await);
     let port = port(other.address);
-    let broker = View::new(Some("ours"), &[(1, bound.port())]).on(bound).on::<FindCoordinatorRequest>(move |request, _| {
+    let broker = SharedMetadata::new(Some("ours"), &[(1, bound.port())]).on(bound).on::<FindCoordinatorRequest>(move |request, _| {
         let found =
             Coordinator { key: request.coordinator_keys[0].clone(), node_id: 2, host: "127.0.0.1".into(), port, ..Default::default() };
         Action::Answer(FindCoordinatorResponse { coordinators: vec![found], ..Default::default() })
@@ -152,9 +152,9 @@ async fn the_address_of_a_coordinator_is_checked() {
 
 #[tokio::test]
 async fn a_broker_whose_address_is_stale_counts_as_down() {
-    let (other, healthy) = (View::new(Some("theirs"), &[(1, 1)]).start().await, Bound::new().await);
+    let (other, healthy) = (SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await, FakeBrokerBuilder::new().await);
     let healthy_port = healthy.port();
-    let (view, bootstrap, cluster) = misled(Some("ours"), &[(1, port(other.address)), (2, healthy_port)], &[]).await;
+    let (view, bootstrap, cluster) = connect_with_advertised(Some("ours"), &[(1, port(other.address)), (2, healthy_port)], &[]).await;
     let _healthy = view.on(healthy).start();
     let error = cluster.connection(1, Use::General).await.expect_err("rejected");
     assert!(error.recovery().is_retriable() && error.to_string().contains("belongs to cluster theirs"), "{error}");
@@ -167,8 +167,8 @@ async fn a_broker_whose_address_is_stale_counts_as_down() {
 
 #[tokio::test]
 async fn the_client_finds_its_only_broker_at_a_new_address() {
-    let other = View::new(Some("theirs"), &[(1, 1)]).start().await;
-    let (view, bootstrap, cluster) = misled(Some("ours"), &[(1, port(other.address))], &[]).await;
+    let other = SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await;
+    let (view, bootstrap, cluster) = connect_with_advertised(Some("ours"), &[(1, port(other.address))], &[]).await;
     view.move_brokers(&[(1, port(bootstrap.address))]);
     let error = cluster.connection(1, Use::Fetch).await.expect_err("rejected");
     cluster.recover(&error, None, None).await;
@@ -177,8 +177,8 @@ async fn the_client_finds_its_only_broker_at_a_new_address() {
 
 #[tokio::test]
 async fn a_client_that_has_worked_waits_until_the_address_is_right_again() {
-    let (proxy, other) = (Proxy::start().await, View::new(Some("theirs"), &[(1, 1)]).start().await);
-    let (_, bootstrap, cluster) = misled(Some("ours"), &[(1, port(proxy.address))], &[]).await;
+    let (proxy, other) = (Proxy::start().await, SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await);
+    let (_, bootstrap, cluster) = connect_with_advertised(Some("ours"), &[(1, port(proxy.address))], &[]).await;
     proxy.forward_to(bootstrap.address);
     redirect(&proxy, &cluster, Some(&other)).await;
     assert!(cluster.connection(1, Use::General).await.expect_err("rejected").recovery().is_retriable());
@@ -192,7 +192,7 @@ async fn the_client_follows_a_cluster_that_is_recreated_at_its_bootstrap_address
     for strategy in ["rebootstrap", "none"] {
         let proxy = Proxy::start().await;
         let brokers = [(1, port(proxy.address))];
-        let (old, new) = (View::new(Some("old"), &brokers).start().await, View::new(Some("new"), &brokers).start().await);
+        let (old, new) = (SharedMetadata::new(Some("old"), &brokers).start().await, SharedMetadata::new(Some("new"), &brokers).start().await);
         proxy.forward_to(old.address);
         let servers = format!("127.0.0.1:{},{}", closed_port().await, proxy.address);
         let cluster = connect(&servers, &[("metadata.recovery.strategy", strategy)]).await;
@@ -208,8 +208,8 @@ async fn the_client_stays_with_its_cluster_if_another_takes_the_bootstrap_addres
     for is_advertised in [true, false] {
         let (proxy, healthy) = (Proxy::start().await, Proxy::start().await);
         let brokers = [(1, port(proxy.address)), (2, port(healthy.address))];
-        let ours = View::new(Some("ours"), &brokers[..1 + usize::from(is_advertised)]).start().await;
-        let other = View::new(Some("theirs"), &brokers[..1]).start().await;
+        let ours = SharedMetadata::new(Some("ours"), &brokers[..1 + usize::from(is_advertised)]).start().await;
+        let other = SharedMetadata::new(Some("theirs"), &brokers[..1]).start().await;
         proxy.forward_to(ours.address);
         let servers = if is_advertised { proxy.address.to_string() } else { format!("{},{}", proxy.address, healthy.address) };
         let cluster = connect(&servers, &[]).await;
@@ -222,8 +222,8 @@ async fn the_client_stays_with_its_cluster_if_another_takes_the_bootstrap_addres
 #[tokio::test]
 async fn a_bootstrap_server_of_another_cluster_is_not_used_during_an_outage() {
     let (proxy, stale) = (Proxy::start().await, Proxy::start().await);
-    let ours = View::new(Some("ours"), &[(1, port(proxy.address))]).start().await;
-    let other = View::new(Some("theirs"), &[(1, port(stale.address))]).start().await;
+    let ours = SharedMetadata::new(Some("ours"), &[(1, port(proxy.address))]).start().await;
+    let other = SharedMetadata::new(Some("theirs"), &[(1, port(stale.address))]).start().await;
     proxy.forward_to(ours.address);
     let cluster = connect(&format!("{},{}", stale.address, proxy.address), &[]).await;
     stale.forward_to(other.address);
@@ -239,18 +239,18 @@ async fn a_node_without_a_cluster_id_is_accepted() {
     for (own_id, other_id, max_version, requests) in
         [(Some("ours"), None, 12, 1), (Some("ours"), None, 1, 0), (None, Some("theirs"), 12, 0)]
     {
-        let node = View::new(other_id, &[(1, 1)]).on(Bound::new().await).versions(ApiKey::Metadata, 0, max_version).start();
-        let (_, _bootstrap, cluster) = misled(own_id, &[(1, port(node.address))], &[]).await;
+        let node = SharedMetadata::new(other_id, &[(1, 1)]).on(FakeBrokerBuilder::new().await).versions(ApiKey::Metadata, 0, max_version).start();
+        let (_, _bootstrap, cluster) = connect_with_advertised(own_id, &[(1, port(node.address))], &[]).await;
         cluster.connection(1, Use::General).await.expect("accepted");
         assert_eq!(node.requests::<MetadataRequest>().len(), requests);
     }
 }
 
 #[tokio::test]
-async fn the_check_takes_one_request_for_each_new_connection() {
+async fn the_cluster_id_check_costs_one_request_per_connection() {
     for (max_version, check) in [(5, Api::ApiVersions), (4, Api::Metadata)] {
-        let bound = Bound::new().await.versions(ApiKey::ApiVersions, 0, max_version).api_versions_up_to(max_version);
-        let broker = View::new(Some("ours"), &[(1, bound.port())]).on(bound).start();
+        let bound = FakeBrokerBuilder::new().await.versions(ApiKey::ApiVersions, 0, max_version).api_versions_up_to(max_version);
+        let broker = SharedMetadata::new(Some("ours"), &[(1, bound.port())]).on(bound).start();
         let cluster = connect(&broker.servers(), &[]).await;
         for use_ in [Use::General, Use::Fetch, Use::Fetch] {
             cluster.connection(1, use_).await.expect("connects");
@@ -263,15 +263,15 @@ async fn the_check_takes_one_request_for_each_new_connection() {
 #[tokio::test]
 async fn another_node_id_counts_as_a_proxy_unless_the_broker_has_moved_or_the_check_was_asked_for() {
     let node = Broker::start();
-    let (id, brokers) = (id_of(&node), [(77, port(node.address))]);
-    let (_, _bootstrap, cluster) = misled(Some(&id), &brokers, &[]).await;
+    let (id, brokers) = (cluster_id_of(&node), [(77, port(node.address))]);
+    let (_, _bootstrap, cluster) = connect_with_advertised(Some(&id), &brokers, &[]).await;
     for use_ in [Use::General, Use::Fetch] {
         cluster.connection(77, use_).await.expect("accepted");
     }
-    let (_, _bootstrap, cluster) = misled(Some(&id), &brokers, &[("metadata.cluster.check.enable", "true")]).await;
+    let (_, _bootstrap, cluster) = connect_with_advertised(Some(&id), &brokers, &[("metadata.cluster.check.enable", "true")]).await;
     cluster.connection(77, Use::General).await.expect_err("rejected");
 
-    let (view, bootstrap, cluster) = misled(Some(&id), &brokers, &[]).await;
+    let (view, bootstrap, cluster) = connect_with_advertised(Some(&id), &brokers, &[]).await;
     view.move_brokers(&[(77, port(bootstrap.address))]);
     let error = cluster.connection(77, Use::Fetch).await.expect_err("rejected");
     assert!(error.to_string().ends_with(&format!("is not broker 77 of cluster {id}")), "{error}");
@@ -279,8 +279,8 @@ async fn another_node_id_counts_as_a_proxy_unless_the_broker_has_moved_or_the_ch
 }
 
 #[tokio::test]
-async fn the_check_can_be_turned_off() {
+async fn the_cluster_id_check_can_be_disabled() {
     let other = Broker::start();
-    let (_, _bootstrap, cluster) = misled(Some("ours"), &[(1, port(other.address))], &[("metadata.cluster.check.enable", "false")]).await;
+    let (_, _bootstrap, cluster) = connect_with_advertised(Some("ours"), &[(1, port(other.address))], &[("metadata.cluster.check.enable", "false")]).await;
     cluster.connection(1, Use::General).await.expect("not checked");
 }

@@ -18,7 +18,7 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::produce_response::{LeaderIdAndEpoch, PartitionProduceResponse, TopicProduceResponse};
 use ottla::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, MetadataRequest, ProduceRequest, ProduceResponse};
 
-use super::fake_broker::{Action, Bound, FakeBroker, Gate, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, Gate, metadata, metadata_for};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct StoredBatch {
@@ -65,14 +65,14 @@ impl FakeLog {
 }
 
 /// Decides whether to reject a batch, given the request's index (from 0) and the batch header.
-type Refusal = Box<dyn FnMut(usize, &BatchHeader) -> Option<PartitionProduceResponse> + Send>;
+type RejectFn = Box<dyn FnMut(usize, &BatchHeader) -> Option<PartitionProduceResponse> + Send>;
 
 fn refuse(code: ErrorCode) -> Option<PartitionProduceResponse> {
     Some(PartitionProduceResponse { error_code: code.code(), base_offset: -1, log_start_offset: -1, ..Default::default() })
 }
 
 /// Answers a produce request for partitions of topic `t`, all of which are one log.
-fn produce(log: &Mutex<FakeLog>, request: &ProduceRequest, refusal: &mut Refusal) -> ProduceResponse {
+fn produce(log: &Mutex<FakeLog>, request: &ProduceRequest, refusal: &mut RejectFn) -> ProduceResponse {
     let mut log = log.lock().expect("no panic");
     let number = log.requests;
     log.requests += 1;
@@ -101,15 +101,15 @@ struct Fixture {
 }
 
 /// Topic ids are left out (Produce up to version 12), as on brokers before Kafka 4.1.
-async fn broker(leaders: &'static [i32], mut refusal: Refusal) -> Fixture {
+async fn broker(leaders: &'static [i32], mut refusal: RejectFn) -> Fixture {
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let (appending, bound) = (Arc::clone(&log), Bound::new().await);
+    let (appending, bound) = (Arc::clone(&log), FakeBrokerBuilder::new().await);
     let bound =
         with_metadata(bound, leaders).on::<ProduceRequest>(move |request, _| Action::Answer(produce(&appending, &request, &mut refusal)));
     Fixture { broker: bound.start(), log }
 }
 
-fn with_metadata(bound: Bound, leaders: &'static [i32]) -> Bound {
+fn with_metadata(bound: FakeBrokerBuilder, leaders: &'static [i32]) -> FakeBrokerBuilder {
     let port = bound.port();
     bound
         .versions(ApiKey::Produce, 3, 12)
@@ -187,7 +187,7 @@ async fn keys_choose_partitions_as_javas_do() {
 #[tokio::test]
 async fn order_survives_retries_with_five_requests_in_flight() {
     // The first two attempts fail retriably, so the in-flight batches after them are out of order.
-    let refusal: Refusal = Box::new(|number, _| if number < 2 { refuse(ErrorCode::NotEnoughReplicas) } else { None });
+    let refusal: RejectFn = Box::new(|number, _| if number < 2 { refuse(ErrorCode::NotEnoughReplicas) } else { None });
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[("batch.size", "1")]).await;
     let deliveries = send_all(&producer, 50).await;
@@ -199,7 +199,7 @@ async fn order_survives_retries_with_five_requests_in_flight() {
 
 #[tokio::test]
 async fn order_without_idempotence_takes_one_request_in_flight() {
-    let refusal: Refusal = Box::new(|number, _| if number % 3 == 0 { refuse(ErrorCode::NotEnoughReplicas) } else { None });
+    let refusal: RejectFn = Box::new(|number, _| if number % 3 == 0 { refuse(ErrorCode::NotEnoughReplicas) } else { None });
     let fixture = broker(&[1], refusal).await;
     let properties = [("batch.size", "1"), ("enable.idempotence", "false"), ("max.in.flight.requests.per.connection", "1")];
     let producer = producer(&fixture.broker.servers(), &properties).await;
@@ -209,11 +209,11 @@ async fn order_without_idempotence_takes_one_request_in_flight() {
 }
 
 #[tokio::test]
-async fn a_lost_answer_does_not_duplicate() {
+async fn a_lost_response_causes_no_duplicates() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
-    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        let mut none: Refusal = Box::new(|_, _| None);
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+        let mut none: RejectFn = Box::new(|_, _| None);
         let response = produce(&appending, &request, &mut none);
         let first = appending.lock().expect("no panic").requests == 1;
         if first { Action::Close } else { Action::Answer(response) }
@@ -229,11 +229,11 @@ async fn a_lost_answer_does_not_duplicate() {
 
 #[tokio::test]
 async fn a_new_leader_is_found() {
-    let (old, new) = (Bound::new().await, Bound::new().await);
+    let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let moved = Arc::new(Mutex::new(false));
-    let script = |bound: Bound, moved: &Arc<Mutex<bool>>| {
+    let script = |bound: FakeBrokerBuilder, moved: &Arc<Mutex<bool>>| {
         let moved = Arc::clone(moved);
         bound
             .versions(ApiKey::Produce, 3, 9)
@@ -246,11 +246,11 @@ async fn a_new_leader_is_found() {
     let (moving, unused, appending) = (Arc::clone(&moved), Arc::new(Mutex::new(FakeLog::default())), Arc::clone(&log));
     let old = script(old, &moved).on::<ProduceRequest>(move |request, _| {
         *moving.lock().expect("no panic") = true;
-        let mut refusal: Refusal = Box::new(|_, _| refuse(ErrorCode::NotLeaderOrFollower));
+        let mut refusal: RejectFn = Box::new(|_, _| refuse(ErrorCode::NotLeaderOrFollower));
         Action::Answer(produce(&unused, &request, &mut refusal))
     });
     let new = script(new, &moved).on::<ProduceRequest>(move |request, _| {
-        let mut none: Refusal = Box::new(|_, _| None);
+        let mut none: RejectFn = Box::new(|_, _| None);
         Action::Answer(produce(&appending, &request, &mut none))
     });
     let (old, _new) = (old.start(), new.start());
@@ -262,10 +262,10 @@ async fn a_new_leader_is_found() {
 
 #[tokio::test]
 async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
-    let (old, new) = (Bound::new().await, Bound::new().await);
+    let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let script = |bound: Bound| {
+    let script = |bound: FakeBrokerBuilder| {
         bound
             .versions(ApiKey::Produce, 3, 12)
             .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&ports, &[("t", &[1])], 5)))
@@ -273,14 +273,14 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
     };
     let (unused, appending) = (Arc::new(Mutex::new(FakeLog::default())), Arc::clone(&log));
     let old = script(old).on::<ProduceRequest>(move |request, _| {
-        let mut refusal: Refusal = Box::new(|_, _| {
+        let mut refusal: RejectFn = Box::new(|_, _| {
             let current_leader = LeaderIdAndEpoch { leader_id: 2, leader_epoch: 6, ..Default::default() };
             refuse(ErrorCode::NotLeaderOrFollower).map(|answer| PartitionProduceResponse { current_leader, ..answer })
         });
         Action::Answer(produce(&unused, &request, &mut refusal))
     });
     let new = script(new).on::<ProduceRequest>(move |request, _| {
-        let mut none: Refusal = Box::new(|_, _| None);
+        let mut none: RejectFn = Box::new(|_, _| None);
         Action::Answer(produce(&appending, &request, &mut none))
     });
     let (old, _new) = (old.start(), new.start());
@@ -291,11 +291,11 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
 #[tokio::test]
 async fn a_recreated_topic_uses_its_new_leader() {
     for newest_version in [12, 13] {
-        let (old, new) = (Bound::new().await, Bound::new().await);
+        let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
         let ports = [(1, old.port()), (2, new.port())];
         let (deleted, successor) = (Uuid::from_u128(7), Uuid::from_u128(8));
         let (is_replaced, answer_is_due) = (Arc::new(AtomicBool::new(false)), Gate::new());
-        let script = |bound: Bound| {
+        let script = |bound: FakeBrokerBuilder| {
             let is_replaced = Arc::clone(&is_replaced);
             bound.versions(ApiKey::Produce, 3, newest_version).on::<MetadataRequest>(move |request, _| {
                 let (id, leader, epoch) = if is_replaced.load(Ordering::SeqCst) { (successor, 2, 0) } else { (deleted, 1, 3) };
@@ -305,7 +305,7 @@ async fn a_recreated_topic_uses_its_new_leader() {
             })
         };
         let answer = |request: &ProduceRequest, refusal: Option<PartitionProduceResponse>| {
-            let mut response = produce(&Mutex::default(), request, &mut (Box::new(move |_, _: &_| refusal.clone()) as Refusal));
+            let mut response = produce(&Mutex::default(), request, &mut (Box::new(move |_, _: &_| refusal.clone()) as RejectFn));
             response.responses[0].topic_id = request.topic_data[0].topic_id;
             response
         };
@@ -334,7 +334,7 @@ async fn a_recreated_topic_uses_its_new_leader() {
 }
 
 #[tokio::test]
-async fn a_callback_that_panics_costs_no_other_record_its_result() {
+async fn a_panicking_callback_does_not_affect_other_records() {
     let fixture = broker(&[1], Box::new(|_, _| None)).await;
     let producer = producer(&fixture.broker.servers(), &[]).await;
     let record = ProducerRecord { topic: "t", value: Some(b"0"), ..Default::default() };
@@ -346,7 +346,7 @@ async fn a_callback_that_panics_costs_no_other_record_its_result() {
 
 #[tokio::test]
 async fn a_broker_that_forgot_the_producer_gets_a_new_epoch() {
-    let refusal: Refusal = Box::new(|number, _| match number {
+    let refusal: RejectFn = Box::new(|number, _| match number {
         1 => refuse(ErrorCode::UnknownProducerId).map(|answer| PartitionProduceResponse { log_start_offset: 1, ..answer }),
         _ => None,
     });
@@ -364,7 +364,7 @@ async fn a_broker_that_forgot_the_producer_gets_a_new_epoch() {
 #[tokio::test]
 async fn a_batch_that_is_too_large_is_split() {
     for (idempotent, most) in [("true", 3), ("false", 1)] {
-        let refusal: Refusal =
+        let refusal: RejectFn =
             Box::new(move |_, header| if header.record_count > most { refuse(ErrorCode::MessageTooLarge) } else { None });
         let fixture = broker(&[1], refusal).await;
         let properties =
@@ -387,7 +387,7 @@ async fn a_batch_that_is_too_large_is_split() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_delivered_in_time_fails_with_the_reason() {
+async fn a_delivery_timeout_reports_its_cause() {
     let fixture = broker(&[1], Box::new(|_, _| refuse(ErrorCode::NotEnoughReplicas))).await;
     let properties =
         [("delivery.timeout.ms", "4000"), ("request.timeout.ms", "4000"), ("retry.backoff.ms", "50"), ("retry.backoff.max.ms", "50")];
@@ -399,7 +399,7 @@ async fn what_cannot_be_delivered_in_time_fails_with_the_reason() {
 
 #[tokio::test]
 async fn a_non_retriable_error_fails_at_once_and_other_records_continue() {
-    let refusal: Refusal = Box::new(|number, _| if number == 0 { refuse(ErrorCode::TopicAuthorizationFailed) } else { None });
+    let refusal: RejectFn = Box::new(|number, _| if number == 0 { refuse(ErrorCode::TopicAuthorizationFailed) } else { None });
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[]).await;
     let error = send(&producer, "x").await.wait().await.expect_err("not allowed");
@@ -415,8 +415,8 @@ async fn a_full_buffer_holds_senders_back() {
     let held = gate.clone();
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
-    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
-        let mut none: Refusal = Box::new(|_, _| None);
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+        let mut none: RejectFn = Box::new(|_, _| None);
         Action::AnswerAfter(held.clone(), produce(&appending, &request, &mut none))
     });
     let broker = bound.start();
@@ -445,7 +445,7 @@ async fn a_record_beyond_the_largest_request_is_refused() {
 #[tokio::test]
 async fn closing_with_zero_timeout_fails_pending_records() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(|_, _| Action::Silence);
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(|_, _| Action::Silence);
     let broker = bound.start();
     let producer = producer(&broker.servers(), &[]).await;
     let called = Arc::clone(&log);
@@ -463,7 +463,7 @@ async fn closing_with_zero_timeout_fails_pending_records() {
 
 #[tokio::test]
 async fn a_producer_that_is_dropped_while_it_closes_sends_no_more() {
-    let broker = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(|_, _| Action::Silence).start();
+    let broker = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(|_, _| Action::Silence).start();
     let producer = producer(&broker.servers(), &[]).await;
     let delivery = producer.send(ProducerRecord { topic: "t", value: Some(b"x"), ..Default::default() }).await.expect("accepted");
     tokio::select! {
@@ -475,12 +475,12 @@ async fn a_producer_that_is_dropped_while_it_closes_sends_no_more() {
 }
 
 #[tokio::test]
-async fn without_acknowledgements_nothing_is_waited_for() {
+async fn acks_0_waits_for_no_response() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
-    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
         assert_eq!(request.acks, 0);
-        let mut none: Refusal = Box::new(|_, _| None);
+        let mut none: RejectFn = Box::new(|_, _| None);
         produce(&appending, &request, &mut none);
         Action::Silence
     });
@@ -496,13 +496,13 @@ async fn without_acknowledgements_nothing_is_waited_for() {
 async fn a_broker_of_kafka_2_1_is_spoken_to_in_its_versions() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
-    let bound = with_metadata(Bound::new().await, &[1])
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1])
         .api_versions_up_to(2)
         .versions(ApiKey::Produce, 0, 7)
         .versions(ApiKey::Metadata, 0, 7)
         .versions(ApiKey::InitProducerId, 0, 1)
         .on::<ProduceRequest>(move |request, _| {
-            let mut none: Refusal = Box::new(|_, _| None);
+            let mut none: RejectFn = Box::new(|_, _| None);
             Action::Answer(produce(&appending, &request, &mut none))
         });
     let broker = bound.start();
@@ -520,13 +520,13 @@ async fn a_broker_of_kafka_2_1_is_spoken_to_in_its_versions() {
 #[tokio::test]
 async fn the_delivery_timeout_holds_while_a_request_is_under_way() {
     let mut requests = 0;
-    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
         requests += 1;
         if requests > 1 {
             return Action::Silence;
         }
         let refusal = refuse(ErrorCode::NotEnoughReplicas);
-        Action::Answer(produce(&Mutex::default(), &request, &mut (Box::new(move |_, _: &BatchHeader| refusal.clone()) as Refusal)))
+        Action::Answer(produce(&Mutex::default(), &request, &mut (Box::new(move |_, _: &BatchHeader| refusal.clone()) as RejectFn)))
     });
     let broker = bound.start();
     // The retry starts 500 ms later, so its request timeout ends 500 ms after the record's.
@@ -540,7 +540,7 @@ async fn the_delivery_timeout_holds_while_a_request_is_under_way() {
 
 /// Stores the batch of a request as a healthy leader does.
 fn store(log: &Mutex<FakeLog>, request: &ProduceRequest) -> ProduceResponse {
-    produce(log, request, &mut (Box::new(|_, _: &BatchHeader| None) as Refusal))
+    produce(log, request, &mut (Box::new(|_, _: &BatchHeader| None) as RejectFn))
 }
 
 fn first_value(request: &ProduceRequest) -> String {
@@ -558,7 +558,7 @@ async fn hang_up(producer: &Producer, broker: i32) {
 async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, mut has_closed) = (Arc::clone(&log), false);
-    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
         let response = store(&appending, &request);
         match first_value(&request).as_str() {
             "expires" => Action::Silence,
@@ -584,7 +584,7 @@ async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
 async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_next() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, mut delayed) = (Arc::clone(&log), BTreeMap::new());
-    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
         let value = first_value(&request);
         if value == "expires" || (value == "younger" && !delayed.contains_key(&value)) {
             delayed.insert(value, request);
@@ -611,7 +611,7 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
 async fn with_ambiguous_first_write() -> (Fixture, Producer) {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, gate, mut has_doubted) = (Arc::clone(&log), Gate::new(), false);
-    let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
+    let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
         let value = first_value(&request);
         if has_doubted {
             gate.open();
@@ -620,7 +620,7 @@ async fn with_ambiguous_first_write() -> (Fixture, Producer) {
             return Action::Answer(produce(
                 &appending,
                 &request,
-                &mut (Box::new(|_, _: &BatchHeader| refuse(ErrorCode::InvalidRecord)) as Refusal),
+                &mut (Box::new(|_, _: &BatchHeader| refuse(ErrorCode::InvalidRecord)) as RejectFn),
             ));
         }
         let mut response = store(&appending, &request);
@@ -648,7 +648,7 @@ async fn a_refused_batch_does_not_duplicate_an_older_one_that_may_be_stored() {
 
 #[tokio::test]
 async fn a_renumbered_batch_that_is_out_of_order_gets_another_epoch() {
-    let refusal: Refusal =
+    let refusal: RejectFn =
         Box::new(|number, header| if number > 0 && header.producer_epoch < 2 { refuse(ErrorCode::OutOfOrderSequenceNumber) } else { None });
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[("request.timeout.ms", "20000"), ("delivery.timeout.ms", "20000")]).await;
@@ -659,7 +659,7 @@ async fn a_renumbered_batch_that_is_out_of_order_gets_another_epoch() {
 }
 
 /// Sends the values, and returns them in the order of their callbacks.
-async fn called_back(producer: &Producer, values: &[String]) -> Vec<String> {
+async fn callback_order(producer: &Producer, values: &[String]) -> Vec<String> {
     let order = Arc::new(Mutex::new(Vec::new()));
     for value in values {
         let record = ProducerRecord { topic: "t", value: Some(value.as_bytes()), ..Default::default() };
@@ -674,7 +674,7 @@ async fn called_back(producer: &Producer, values: &[String]) -> Vec<String> {
 async fn the_callbacks_of_a_partition_come_in_the_order_of_its_records() {
     let fixture = broker(&[1], Box::new(|_, _| None)).await;
     let producer = producer(&fixture.broker.servers(), &[("batch.size", "1")]).await;
-    assert_eq!(called_back(&producer, &numbers(500)).await, numbers(500));
+    assert_eq!(callback_order(&producer, &numbers(500)).await, numbers(500));
 }
 
 #[tokio::test]
@@ -682,16 +682,16 @@ async fn a_callback_waits_for_that_of_an_older_batch_which_is_sent_again() {
     for younger in ["younger", "invalid"] {
         let (_fixture, producer) = with_ambiguous_first_write().await;
         let values = ["older".to_owned(), younger.to_owned()];
-        assert_eq!(called_back(&producer, &values).await, values);
+        assert_eq!(callback_order(&producer, &values).await, values);
     }
 }
 
 #[tokio::test]
 async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer() {
-    let (old, new) = (Bound::new().await, Bound::new().await);
+    let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let script = |bound: Bound, is_old: bool| {
+    let script = |bound: FakeBrokerBuilder, is_old: bool| {
         let (watched, appending) = (Arc::clone(&log), Arc::clone(&log));
         let bound = with_metadata(bound, &[1]).on::<MetadataRequest>(move |request, _| {
             let (leader, epoch) = if watched.lock().expect("no panic").requests < 2 { (1, 0) } else { (2, 1) };

@@ -30,7 +30,7 @@ pub(crate) enum ProxyMode {
 }
 
 /// A request that came in: the code of its API, its version, and what follows the header.
-pub(crate) struct Recorded {
+pub(crate) struct RecordedRequest {
     pub(crate) api_key: i16,
     pub(crate) version: i16,
     pub(crate) body: Bytes,
@@ -39,7 +39,7 @@ pub(crate) struct Recorded {
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
     mood: watch::Sender<(ProxyMode, Option<SocketAddr>)>,
-    requests: Arc<Mutex<Vec<Recorded>>>,
+    requests: Arc<Mutex<Vec<RecordedRequest>>>,
     task: AbortHandle,
 }
 
@@ -67,7 +67,7 @@ impl Proxy {
         let address = listener.local_addr().expect("bound");
         let mood = watch::Sender::new((ProxyMode::Close, None));
         let moods = mood.clone();
-        let requests = Arc::<Mutex<Vec<Recorded>>>::default();
+        let requests = Arc::<Mutex<Vec<RecordedRequest>>>::default();
         let recorded = Arc::clone(&requests);
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -95,12 +95,12 @@ impl Proxy {
     }
 
     /// The requests since the last call.
-    pub(crate) fn take_requests(&self) -> Vec<Recorded> {
+    pub(crate) fn take_requests(&self) -> Vec<RecordedRequest> {
         std::mem::take(&mut *self.requests.lock().expect("no panic"))
     }
 }
 
-async fn serve(mut client: TcpStream, (mood, broker): (ProxyMode, Option<SocketAddr>), recorded: &Mutex<Vec<Recorded>>) {
+async fn serve(mut client: TcpStream, (mood, broker): (ProxyMode, Option<SocketAddr>), recorded: &Mutex<Vec<RecordedRequest>>) {
     if let ProxyMode::Say(words) = mood {
         let mut request = [0; 4];
         if client.read_exact(&mut request).await.is_ok() {
@@ -132,7 +132,7 @@ async fn serve(mut client: TcpStream, (mood, broker): (ProxyMode, Option<SocketA
 async fn record(
     from: &mut (impl AsyncRead + Unpin),
     to: &mut (impl AsyncWrite + Unpin),
-    recorded: &Mutex<Vec<Recorded>>,
+    recorded: &Mutex<Vec<RecordedRequest>>,
 ) -> io::Result<()> {
     loop {
         let mut frame = vec![0; from.read_u32().await? as usize];
@@ -140,7 +140,7 @@ async fn record(
         let frame = Bytes::from(frame);
         let mut reader = Reader::new(frame.clone());
         let header = decode_request_header(&mut reader).expect("a request header");
-        let request = Recorded { api_key: header.request_api_key, version: header.request_api_version, body: reader.into_rest() };
+        let request = RecordedRequest { api_key: header.request_api_key, version: header.request_api_version, body: reader.into_rest() };
         recorded.lock().expect("no panic").push(request);
         to.write_u32(frame.len() as u32).await?;
         to.write_all(&frame).await?;

@@ -9,11 +9,11 @@ use ottla::common::clock::SystemClock;
 use ottla::protocol::api_key::ApiKey;
 use ottla::protocol::messages::{MetadataRequest, ProduceRequest};
 
-use super::fake_broker::{Action, Bound, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
 #[tokio::test]
 async fn records_without_a_key_stay_in_the_rack_if_it_has_a_leader() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let mut all = metadata(&[(1, bound.port()), (2, bound.port())], &[("t", &[1, 2, 2])], 0);
     all.brokers[1].rack = Some("b".to_owned());
     let bound = bound.versions(ApiKey::Produce, 3, 12).on::<ProduceRequest>(|_, _| Action::Silence);

@@ -14,11 +14,11 @@ use ottla::protocol::messages::{FetchRequest, HeartbeatRequest, JoinGroupRequest
 use test_support::broker::Broker;
 use tokio::time::timeout;
 
-use super::consumer::{LONG, consumer, coordinator, partition, rebalancing};
+use super::consumer::{LONG_TIMEOUT, consumer, coordinator, partition, rebalancing_heartbeats};
 use super::fake_broker::FakeBroker;
-use crate::exactly_once::{committed, create_topics, write_input};
+use crate::exactly_once::{committed_output, create_topics, write_input};
 
-const MOMENT: Duration = Duration::from_millis(5);
+const SHORT_WAIT: Duration = Duration::from_millis(5);
 
 /// A hook that fails its first call for each event, after a few heartbeats. It seeks to offset 3.
 struct FailOnceHook<'a> {
@@ -30,7 +30,7 @@ struct FailOnceHook<'a> {
 impl FailOnceHook<'_> {
     async fn handle(&mut self, consumer: &Consumer, event: RebalanceEvent) -> Result<(), ConsumerError> {
         match event {
-            RebalanceEvent::Lost(_) => tokio::time::sleep(10 * MOMENT).await,
+            RebalanceEvent::Lost(_) => tokio::time::sleep(10 * SHORT_WAIT).await,
             _ => self.broker.wait_for::<HeartbeatRequest>(self.broker.requests::<HeartbeatRequest>().len() + 3).await,
         }
         let is_repeated = self.calls.last().is_some_and(|(last, ..)| *last == event);
@@ -42,7 +42,7 @@ impl FailOnceHook<'_> {
     async fn until(&mut self, consumer: &Consumer, calls: usize) -> Option<i64> {
         let mut first = None;
         while self.calls.len() < calls {
-            match consumer.poll_with_hook(MOMENT, self).await {
+            match consumer.poll_with_hook(SHORT_WAIT, self).await {
                 Ok(records) => first = first.or(records.first().map(|record| record.offset)),
                 Err(error) => assert_eq!(error, ConsumerError::NoGroup),
             }
@@ -72,7 +72,7 @@ impl RebalanceHook for FailOnceHook<'_> {
 async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
     for is_thrown_out in [false, true] {
         let changes = Arc::new(AtomicBool::new(false));
-        let (has_changed, mut told) = (Arc::clone(&changes), rebalancing(1));
+        let (has_changed, mut told) = (Arc::clone(&changes), rebalancing_heartbeats(1));
         let bound = coordinator(vec![vec![0]], move |request| match has_changed.load(Ordering::SeqCst) {
             true if is_thrown_out && request.generation_id == 1 => ErrorCode::IllegalGeneration,
             true => told(request),
@@ -84,7 +84,7 @@ async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
         let mut hook = FailOnceHook { broker: &broker, calls: Vec::new() };
         let mut first = hook.until(&consumer, 2).await;
         if first.is_none() {
-            first = consumer.poll_with_hook(LONG, &mut hook).await.expect("records").first().map(|record| record.offset);
+            first = consumer.poll_with_hook(LONG_TIMEOUT, &mut hook).await.expect("records").first().map(|record| record.offset);
         }
         assert_eq!(first, Some(3));
         assert_eq!(broker.requests::<FetchRequest>()[0].1.topics[0].partitions[0].fetch_offset, 3);
@@ -158,7 +158,7 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
     let (first, mut first_hook) = copier(&servers, protocol, "first").await;
     let mut copied = 0;
     while copied < 30 {
-        for record in first.poll_with_hook(LONG, &mut first_hook).await.expect("records") {
+        for record in first.poll_with_hook(LONG_TIMEOUT, &mut first_hook).await.expect("records") {
             let copy = ProducerRecord { topic: "out", value: record.value.as_deref(), ..Default::default() };
             first_hook.producer.send(copy).await.expect("accepted");
             first_hook.offsets.insert(TopicPartition::new("in", record.partition), (record.offset + 1).into());
@@ -167,28 +167,28 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
     }
     assert_eq!(first_hook.starts, [0, 0, 0]);
     let offsets = first_hook.offsets.clone();
-    let polling = tokio::spawn(async move { first.poll_with_hook(LONG, &mut first_hook).await });
+    let polling = tokio::spawn(async move { first.poll_with_hook(LONG_TIMEOUT, &mut first_hook).await });
 
     let (second, mut second_hook) = copier(&servers, protocol, "second").await;
     while second_hook.starts.is_empty() {
-        assert_eq!(second.poll_with_hook(MOMENT, &mut second_hook).await, Ok(Vec::new()));
+        assert_eq!(second.poll_with_hook(SHORT_WAIT, &mut second_hook).await, Ok(Vec::new()));
     }
     let ends: Vec<i64> = second.assignment().iter().map(|partition| offsets[partition].offset).collect();
     assert_eq!(second_hook.starts, ends);
     assert!(!polling.is_finished(), "the first member has read something again, or has failed");
     polling.abort();
     // The markers of the transaction reach the partitions one by one.
-    while committed(&servers).await.len() < 30 {
-        tokio::time::sleep(MOMENT).await;
+    while committed_output(&servers).await.len() < 30 {
+        tokio::time::sleep(SHORT_WAIT).await;
     }
-    assert_eq!(committed(&servers).await, (1..=30).collect::<Vec<_>>());
+    assert_eq!(committed_output(&servers).await, (1..=30).collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_that_the_hook_commits_is_where_the_next_member_starts() {
+async fn the_next_member_resumes_after_the_hooks_transaction() {
     let strategy = "partition.assignment.strategy";
     for protocol in [(strategy, "range"), (strategy, "cooperative-sticky"), ("group.protocol", "consumer")] {
-        timeout(LONG, hand_over_in_a_transaction(protocol)).await.unwrap_or_else(|_| panic!("{protocol:?} did not finish"));
+        timeout(LONG_TIMEOUT, hand_over_in_a_transaction(protocol)).await.unwrap_or_else(|_| panic!("{protocol:?} did not finish"));
     }
 }
 
@@ -227,10 +227,10 @@ async fn the_hook_is_called_for_an_empty_assignment() {
             consumer.subscribe([topic]).expect("a group");
             let polling = async {
                 while ends.0.last() != Some(&added) {
-                    consumer.poll_with_hook(MOMENT, &mut ends).await.expect("no error");
+                    consumer.poll_with_hook(SHORT_WAIT, &mut ends).await.expect("no error");
                 }
             };
-            timeout(LONG, polling).await.unwrap_or_else(|_| panic!("{value}: no end with {added} partitions"));
+            timeout(LONG_TIMEOUT, polling).await.unwrap_or_else(|_| panic!("{value}: no end with {added} partitions"));
         }
     }
 }

@@ -12,7 +12,7 @@ use ottla::protocol::messages::join_group_response::JoinGroupResponseMember;
 use ottla::protocol::messages::{ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, MetadataRequest};
 use tokio::time::{sleep, timeout};
 
-use super::consumer::{LONG, consumer, coordinator, await_events, member, partition, partitions, read};
+use super::consumer::{LONG_TIMEOUT, consumer, coordinator, await_events, member, partition, partitions, read};
 use super::fake_broker::{Action, metadata, metadata_for};
 
 #[tokio::test]
@@ -48,11 +48,11 @@ async fn subscribing_right_after_unsubscribing_joins_again() {
     await_events(&consumer, &events, 1).await;
     consumer.unsubscribe();
     consumer.subscribe(["t"]).expect("a group");
-    timeout(LONG, await_events(&consumer, &events, 2)).await.expect("another assignment");
+    timeout(LONG_TIMEOUT, await_events(&consumer, &events, 2)).await.expect("another assignment");
     assert_eq!((consumer.assignment(), broker.requests::<LeaveGroupRequest>().len()), (partitions(&[0]), 1));
 }
 
-fn reader_of(member_id: &str, topic: &str) -> JoinGroupResponseMember {
+fn member_with_subscription(member_id: &str, topic: &str) -> JoinGroupResponseMember {
     let mut writer = Writer::new();
     writer.i16(0);
     ConsumerProtocolSubscription { topics: vec![topic.to_owned()], ..Default::default() }.encode(&mut writer, 0).expect("encodes");
@@ -81,7 +81,7 @@ async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appear
                 protocol_name: Some("range".to_owned()),
                 leader: "m-1".to_owned(),
                 member_id: "m-1".to_owned(),
-                members: vec![reader_of("m-1", "t"), reader_of("m-2", "other")],
+                members: vec![member_with_subscription("m-1", "t"), member_with_subscription("m-2", "other")],
                 skip_assignment,
                 ..Default::default()
             })
@@ -94,7 +94,7 @@ async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appear
         changes.store(true, Ordering::SeqCst);
         tokio::select! {
             () = broker.wait_for::<JoinGroupRequest>(2) => {}
-            outcome = consumer.poll(LONG) => panic!("no rebalance, but {outcome:?}"),
+            outcome = consumer.poll(LONG_TIMEOUT) => panic!("no rebalance, but {outcome:?}"),
         }
     }
 }
@@ -107,7 +107,7 @@ async fn a_member_that_reads_by_a_pattern_never_has_a_topic_created() {
             protocol_name: Some(request.protocols[0].name.clone()),
             leader: "m-1".to_owned(),
             member_id: "m-1".to_owned(),
-            members: vec![reader_of("m-1", "t")],
+            members: vec![member_with_subscription("m-1", "t")],
             ..Default::default()
         })
     });

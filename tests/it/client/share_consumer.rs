@@ -11,7 +11,7 @@ use ottla::common::topic_partition::TopicPartition;
 use test_support::broker::Broker;
 use test_support::records::batch;
 
-use super::consumer::LONG;
+use super::consumer::LONG_TIMEOUT;
 
 /// A broker that assigns the partitions of share groups at once.
 pub(crate) fn start() -> Broker {
@@ -19,7 +19,7 @@ pub(crate) fn start() -> Broker {
 }
 
 /// Makes a share group begin with the first record of its topics.
-pub(crate) async fn begin_at_the_start(broker: &Broker, group: &str) {
+pub(crate) async fn set_reset_to_earliest(broker: &Broker, group: &str) {
     let config = ClientConfig::with_servers(ClientKind::Admin, &broker.address.to_string()).expect("valid");
     let admin = Admin::connect(&config).await.expect("a broker");
     let group = ConfigResource::new(ConfigResourceType::Group, group);
@@ -30,14 +30,14 @@ pub(crate) async fn begin_at_the_start(broker: &Broker, group: &str) {
 }
 
 /// A broker with a topic `t` and a group `g` that reads it from the beginning.
-async fn prepare(values: &[&str]) -> Broker {
+async fn start_with_topic(values: &[&str]) -> Broker {
     let broker = start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     if !values.is_empty() {
         assert_eq!(connection.produce("t", 0, batch(values), -1).error_code, 0);
     }
-    begin_at_the_start(&broker, "g").await;
+    set_reset_to_earliest(&broker, "g").await;
     broker
 }
 
@@ -52,52 +52,52 @@ async fn consumer(broker: &Broker, properties: &[(&str, &str)]) -> ShareConsumer
 
 const EXPLICIT: (&str, &str) = ("share.acknowledgement.mode", "explicit");
 
-fn shown(records: &[ShareRecord]) -> Vec<(i64, i16)> {
+fn delivery_counts(records: &[ShareRecord]) -> Vec<(i64, i16)> {
     records.iter().map(|it| (it.record.offset, it.delivery_count)).collect()
 }
 
 #[tokio::test]
 async fn records_are_accepted_by_the_next_poll_or_commit() {
-    let broker = prepare(&["a", "b", "c"]).await;
+    let broker = start_with_topic(&["a", "b", "c"]).await;
     let first = consumer(&broker, &[]).await;
     let (sender, settled) = mpsc::channel();
     first.set_acknowledgement_commit_callback(Some(Box::new(move |partition, offsets, outcome| {
         sender.send((partition.clone(), offsets.to_vec(), outcome.clone())).expect("somebody listens");
     })));
-    let records = first.poll(LONG).await.expect("records");
-    assert_eq!(shown(&records), [(0, 1), (1, 1), (2, 1)]);
+    let records = first.poll(LONG_TIMEOUT).await.expect("records");
+    assert_eq!(delivery_counts(&records), [(0, 1), (1, 1), (2, 1)]);
     assert_eq!(records[0].record.value.as_deref(), Some(&b"a"[..]));
     assert!(matches!(first.acknowledge(&records[0], AcknowledgeType::Accept), Err(ShareConsumerError::InvalidState(_))));
     let partition = TopicPartition::new("t", 0);
-    assert_eq!(first.commit_sync(LONG).await, [(partition.clone(), Ok(()))].into());
+    assert_eq!(first.commit_sync(LONG_TIMEOUT).await, [(partition.clone(), Ok(()))].into());
     assert_eq!(settled.try_recv().expect("told"), (partition, vec![(0, 2)], Ok(())));
-    assert_eq!(first.commit_sync(LONG).await, [].into(), "there is nothing left to commit");
+    assert_eq!(first.commit_sync(LONG_TIMEOUT).await, [].into(), "there is nothing left to commit");
     assert_eq!(broker.connect().produce("t", 0, batch(&["d"]), -1).error_code, 0);
-    assert_eq!(shown(&first.poll(LONG).await.expect("records")), [(3, 1)]);
+    assert_eq!(delivery_counts(&first.poll(LONG_TIMEOUT).await.expect("records")), [(3, 1)]);
     // Closing gives back what no poll or commit has accepted.
     first.close(CLOSE_TIMEOUT).await;
     let second = consumer(&broker, &[]).await;
-    assert_eq!(shown(&second.poll(LONG).await.expect("records")), [(3, 2)]);
+    assert_eq!(delivery_counts(&second.poll(LONG_TIMEOUT).await.expect("records")), [(3, 2)]);
     second.close(CLOSE_TIMEOUT).await;
 }
 
 #[tokio::test]
 async fn explicit_acknowledgements_control_redelivery() {
-    let broker = prepare(&["a", "b", "c", "d"]).await;
+    let broker = start_with_topic(&["a", "b", "c", "d"]).await;
     let consumer = consumer(&broker, &[EXPLICIT]).await;
-    let records = consumer.poll(LONG).await.expect("records");
+    let records = consumer.poll(LONG_TIMEOUT).await.expect("records");
     assert_eq!(records.len(), 4);
     consumer.acknowledge(&records[0], AcknowledgeType::Accept).expect("in flight");
-    let unfinished = consumer.poll(LONG).await.expect_err("three records have no acknowledgement");
+    let unfinished = consumer.poll(LONG_TIMEOUT).await.expect_err("three records have no acknowledgement");
     assert_eq!(unfinished.to_string(), "All records must be acknowledged in explicit acknowledgement mode.");
     consumer.acknowledge(&records[1], AcknowledgeType::Accept).expect("in flight");
     // The last acknowledgement wins.
     consumer.acknowledge(&records[1], AcknowledgeType::Release).expect("in flight");
     consumer.acknowledge(&records[2], AcknowledgeType::Reject).expect("in flight");
     consumer.acknowledge(&records[3], AcknowledgeType::Renew).expect("in flight");
-    assert_eq!(shown(&consumer.poll(LONG).await.expect("records")), [(3, 1)], "a renewed record is still this consumer's");
+    assert_eq!(delivery_counts(&consumer.poll(LONG_TIMEOUT).await.expect("records")), [(3, 1)], "a renewed record is still this consumer's");
     consumer.acknowledge(&records[3], AcknowledgeType::Accept).expect("in flight");
-    assert_eq!(shown(&consumer.poll(LONG).await.expect("records")), [(1, 2)]);
+    assert_eq!(delivery_counts(&consumer.poll(LONG_TIMEOUT).await.expect("records")), [(1, 2)]);
     let gone = consumer.acknowledge(&records[0], AcknowledgeType::Accept).expect_err("it is settled");
     assert_eq!(gone.to_string(), "The record cannot be acknowledged.");
     consumer.close(CLOSE_TIMEOUT).await;
@@ -105,7 +105,7 @@ async fn explicit_acknowledgements_control_redelivery() {
 
 #[tokio::test]
 async fn members_share_a_partition() {
-    let broker = prepare(&[]).await;
+    let broker = start_with_topic(&[]).await;
     let limited = [EXPLICIT, ("share.acquire.mode", "record_limit"), ("max.poll.records", "2")];
     let (a, b) = (consumer(&broker, &limited).await, consumer(&broker, &limited).await);
     for _ in 0..4 {

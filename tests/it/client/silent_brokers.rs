@@ -17,11 +17,11 @@ use ottla::protocol::messages::{
 };
 
 use super::consumer::{consumer, coordinator, read};
-use super::fake_broker::{Action, Bound, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
 #[tokio::test]
 async fn a_broker_that_left_a_fetch_unanswered_is_not_asked_for_metadata() {
-    let (frozen, healthy) = (Bound::new().await, Bound::new().await);
+    let (frozen, healthy) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
     let brokers = [(1, frozen.port()), (2, healthy.port())];
     let about = move |request: MetadataRequest, _| metadata_for(&request, metadata(&brokers, &[], 0));
     let frozen = frozen.on::<MetadataRequest>(about).on::<FetchRequest>(|_, _| Action::Silence).start();
@@ -37,7 +37,7 @@ async fn a_broker_that_left_a_fetch_unanswered_is_not_asked_for_metadata() {
 
 #[tokio::test]
 async fn a_fetch_that_times_out_ends_the_other_requests_to_its_broker() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let brokers = [(1, bound.port())];
     let bound = bound.on::<MetadataRequest>(move |request, _| match request.topics {
         Some(_) => metadata_for(&request, metadata(&brokers, &[], 0)),
@@ -53,11 +53,11 @@ async fn a_fetch_that_times_out_ends_the_other_requests_to_its_broker() {
 }
 
 #[tokio::test]
-async fn a_coordinator_that_is_silent_for_a_session_is_given_up_with_the_commits_that_wait_for_it() {
+async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_session_timeout() {
     let (old, new) = (coordinator(vec![vec![0]], |_| ErrorCode::None).await, coordinator(vec![vec![0]], |_| ErrorCode::None).await);
     let brokers = [(1, old.port()), (2, new.port())];
     let frozen = Arc::new(AtomicBool::new(false));
-    let script = |bound: Bound| {
+    let script = |bound: FakeBrokerBuilder| {
         let frozen = Arc::clone(&frozen);
         let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers, &[("t", &[2])], 0)));
         bound.on::<FindCoordinatorRequest>(move |_, _| {

@@ -18,8 +18,8 @@ use ottla::protocol::messages::{
     FetchRequest, MetadataRequest, OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 
-use super::consumer::{batch, consumer, coordinator, fetched, from_log, partition, read, with_log};
-use super::fake_broker::{Action, Bound, FakeBroker, Gate, metadata, metadata_for};
+use super::consumer::{batch, consumer, coordinator, fetch_response, from_log, partition, read, broker_with_log};
+use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, Gate, metadata, metadata_for};
 
 async fn connect(broker: &FakeBroker) -> Cluster {
     let config = ClientConfig::with_servers(ClientKind::Consumer, &broker.servers()).expect("valid");
@@ -32,7 +32,7 @@ async fn refresh(cluster: &Cluster) {
 
 #[tokio::test]
 async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() {
-    let (stale, healthy) = (Bound::new().await, Bound::new().await);
+    let (stale, healthy) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
     let brokers = [(1, stale.port()), (2, healthy.port())];
     let stale = stale.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers, &[("t", &[1])], 0))).start();
     let _healthy =
@@ -53,7 +53,7 @@ async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() 
 
 #[tokio::test]
 async fn connections_follow_a_broker_to_its_new_address() {
-    let (old, new) = (Bound::new().await, Bound::new().await);
+    let (old, new) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
     let (old_port, new_port) = (old.port(), new.port());
     let has_moved = Arc::new(AtomicBool::new(false));
     let answer = |has_moved: Arc<AtomicBool>| {
@@ -86,7 +86,7 @@ async fn connections_follow_a_broker_to_its_new_address() {
 
 #[tokio::test]
 async fn an_error_does_not_make_the_client_believe_older_metadata() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let brokers = [(1, bound.port())];
     let mut asked = 0;
     let bound = bound.on::<MetadataRequest>(move |request, _| {
@@ -104,7 +104,7 @@ async fn an_error_does_not_make_the_client_believe_older_metadata() {
 
 /// The group has committed offset 3 in leader epoch 1. The broker reports epoch 0, whose log ends
 /// earlier, until five metadata requests after the offset fetch.
-async fn behind_the_commit() -> FakeBroker {
+async fn broker_with_stale_epoch() -> FakeBroker {
     let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
     let port = bound.port();
     let since_told = Arc::new(AtomicUsize::new(0));
@@ -131,9 +131,9 @@ async fn behind_the_commit() -> FakeBroker {
     let bound = bound.on::<FetchRequest>(move |request, _| {
         let asked = &request.topics[0].partitions[0];
         match (asked.current_leader_epoch, asked.fetch_offset) {
-            (0, 3..) => fetched(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() }),
+            (0, 3..) => fetch_response(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() }),
             (0, 2) | (_, 5) => Action::Silence,
-            _ => fetched(&request, |offset| from_log(&log, offset)),
+            _ => fetch_response(&request, |offset| from_log(&log, offset)),
         }
     });
     bound.start()
@@ -142,7 +142,7 @@ async fn behind_the_commit() -> FakeBroker {
 #[tokio::test]
 async fn a_committed_offset_waits_for_metadata_that_is_as_new_as_its_epoch() {
     for policy in ["earliest", "none"] {
-        let broker = behind_the_commit().await;
+        let broker = broker_with_stale_epoch().await;
         let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", policy)]).await;
         consumer.subscribe(["t"]).expect("a group");
         assert_eq!(read(&consumer, 1).await[0].0, 3, "{policy}");
@@ -151,7 +151,7 @@ async fn a_committed_offset_waits_for_metadata_that_is_as_new_as_its_epoch() {
 
 #[tokio::test]
 async fn a_seek_without_an_epoch_waits_for_the_epoch_of_an_offset_that_the_caller_has_read() {
-    let broker = behind_the_commit().await;
+    let broker = broker_with_stale_epoch().await;
     let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", "earliest")]).await;
     let committed = consumer.committed(&[partition()]).await.expect("answered");
     consumer.assign([partition()]);
@@ -162,7 +162,7 @@ async fn a_seek_without_an_epoch_waits_for_the_epoch_of_an_offset_that_the_calle
 #[tokio::test]
 async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_known_one() {
     let (present, former) = (Uuid::from_u128(8), Uuid::from_u128(7));
-    let bound = with_log().await;
+    let bound = broker_with_log().await;
     let port = bound.port();
     let stale_answers = Arc::new(AtomicUsize::new(0));
     let is_stale = Arc::new(AtomicBool::new(false));
@@ -176,7 +176,7 @@ async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_know
     let log = [(0, 3, batch(0, &["a", "b", "c"])), (3, 5, batch(3, &["d", "e"]))];
     let bound = bound.on::<FetchRequest>(move |request, _| {
         let end = if stale_answers.load(Ordering::SeqCst) > 3 { 2 } else { 1 };
-        fetched(&request, |offset| from_log(&log[..end], offset))
+        fetch_response(&request, |offset| from_log(&log[..end], offset))
     });
     let broker = bound.start();
     let consumer = consumer(&broker, &[("auto.offset.reset", "earliest"), ("metadata.max.age.ms", "20")]).await;
@@ -188,10 +188,10 @@ async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_know
 
 #[tokio::test]
 async fn the_late_answer_of_a_former_leader_resets_nothing() {
-    let (old, new) = (with_log().await, with_log().await);
+    let (old, new) = (broker_with_log().await, broker_with_log().await);
     let brokers = [(1, old.port()), (2, new.port())];
     let moved = Arc::new(AtomicBool::new(false));
-    let script = |bound: Bound| {
+    let script = |bound: FakeBrokerBuilder| {
         let moved = Arc::clone(&moved);
         bound.on::<MetadataRequest>(move |request, _| {
             let epoch = i32::from(moved.load(Ordering::SeqCst));
@@ -200,7 +200,7 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
     };
     let after = |gate: &Gate, data: PartitionData| {
         let gate = gate.clone();
-        move |request: FetchRequest, _| match fetched(&request, |_| data.clone()) {
+        move |request: FetchRequest, _| match fetch_response(&request, |_| data.clone()) {
             Action::Answer(response) => Action::AnswerAfter(gate.clone(), response),
             other => other,
         }
@@ -223,11 +223,11 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
 }
 
 #[tokio::test]
-async fn the_late_answer_of_a_follower_that_was_given_up_resets_nothing() {
-    let (leader, follower) = (with_log().await, with_log().await);
+async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
+    let (leader, follower) = (broker_with_log().await, broker_with_log().await);
     let brokers = [(1, leader.port()), (2, follower.port())];
     let alive = Arc::new(AtomicUsize::new(2));
-    let script = |bound: Bound| {
+    let script = |bound: FakeBrokerBuilder| {
         let alive = Arc::clone(&alive);
         bound.on::<MetadataRequest>(move |request, _| {
             metadata_for(&request, metadata(&brokers[..alive.load(Ordering::SeqCst)], &[("t", &[1])], 0))
@@ -241,12 +241,12 @@ async fn the_late_answer_of_a_follower_that_was_given_up_resets_nothing() {
     let (gate, is_alive) = (later.clone(), Arc::clone(&alive));
     let log = [(0, 4, batch(0, &["a", "b", "c", "d"]))];
     let leader = script(leader).on::<FetchRequest>(move |request, _| match is_alive.load(Ordering::SeqCst) {
-        2 => fetched(&request, |_| PartitionData { high_watermark: 4, preferred_read_replica: 2, ..Default::default() }),
-        _ => after(&gate, fetched(&request, |offset| from_log(&log, offset))),
+        2 => fetch_response(&request, |_| PartitionData { high_watermark: 4, preferred_read_replica: 2, ..Default::default() }),
+        _ => after(&gate, fetch_response(&request, |offset| from_log(&log, offset))),
     });
     let gate = late.clone();
     let follower = script(follower).on::<FetchRequest>(move |request, _| {
-        after(&gate, fetched(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() }))
+        after(&gate, fetch_response(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() }))
     });
     let (leader, follower) = (leader.start(), follower.start());
     let consumer = consumer(&leader, &[("client.rack", "b"), ("auto.offset.reset", "earliest")]).await;

@@ -25,14 +25,14 @@ use ottla::protocol::messages::{
     ProduceResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
 
 /// The error codes that each API returns, in order. Later requests succeed.
 #[derive(Clone, Default)]
 struct Script(Arc<Mutex<BTreeMap<ApiKey, Vec<ErrorCode>>>>);
 
 impl Script {
-    fn of(answers: &[(ApiKey, &[ErrorCode])]) -> Script {
+    fn from_errors(answers: &[(ApiKey, &[ErrorCode])]) -> Script {
         Script(Arc::new(Mutex::new(answers.iter().map(|(key, codes)| (*key, codes.to_vec())).collect())))
     }
 
@@ -45,7 +45,7 @@ impl Script {
 
 /// Leads `t-0` and `t-1` and coordinates everything, with this level of `transaction.version`.
 async fn broker(level: i16, script: Script) -> FakeBroker {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let answers = |key: ApiKey| {
         let script = script.clone();
@@ -143,7 +143,7 @@ async fn producer(broker: &FakeBroker, properties: &[(&str, &str)]) -> Producer 
     Producer::start(&config, cluster, AutoCreate::Never, SystemClock::shared()).expect("starts")
 }
 
-async fn initialized(broker: &FakeBroker) -> Producer {
+async fn initialized_producer(broker: &FakeBroker) -> Producer {
     let producer = producer(broker, &[]).await;
     producer.init_transactions().await.expect("initialized");
     producer
@@ -159,7 +159,7 @@ fn offsets() -> BTreeMap<TopicPartition, OffsetAndMetadata> {
 }
 
 /// Returns (request version, epoch, base sequence, is transactional) for each produced batch.
-fn produced(broker: &FakeBroker) -> Vec<(i16, i16, i32, bool)> {
+fn produced_batches(broker: &FakeBroker) -> Vec<(i16, i16, i32, bool)> {
     let mut all = Vec::new();
     for (version, request) in broker.requests::<ProduceRequest>() {
         assert_eq!(request.transactional_id.as_deref(), Some("x"));
@@ -172,7 +172,7 @@ fn produced(broker: &FakeBroker) -> Vec<(i16, i16, i32, bool)> {
     all
 }
 
-fn keys(broker: &FakeBroker) -> Vec<ApiKey> {
+fn requested_apis(broker: &FakeBroker) -> Vec<ApiKey> {
     let of_transactions = [
         ApiKey::InitProducerId,
         ApiKey::AddPartitionsToTxn,
@@ -199,7 +199,7 @@ fn is_fenced(error: &ClientError) -> bool {
 #[tokio::test]
 async fn the_classic_protocol_adds_partitions_and_offsets_and_keeps_the_epoch() {
     let broker = broker(1, Script::default()).await;
-    let producer = initialized(&broker).await;
+    let producer = initialized_producer(&broker).await;
     for _ in 0..2 {
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
@@ -208,8 +208,8 @@ async fn the_classic_protocol_adds_partitions_and_offsets_and_keeps_the_epoch() 
         producer.commit_transaction().await.expect("committed");
     }
     let transaction = [ApiKey::AddPartitionsToTxn, ApiKey::Produce, ApiKey::AddOffsetsToTxn, ApiKey::TxnOffsetCommit, ApiKey::EndTxn];
-    assert_eq!(keys(&broker), [&[ApiKey::InitProducerId], &transaction[..], &transaction[..]].concat());
-    assert_eq!(produced(&broker), [(11, 0, 0, true), (11, 0, 1, true)], "one epoch, one sequence");
+    assert_eq!(requested_apis(&broker), [&[ApiKey::InitProducerId], &transaction[..], &transaction[..]].concat());
+    assert_eq!(produced_batches(&broker), [(11, 0, 0, true), (11, 0, 1, true)], "one epoch, one sequence");
     assert_eq!(broker.requests::<EndTxnRequest>().iter().map(|(version, _)| *version).collect::<Vec<_>>(), [4, 4]);
     assert_eq!(broker.requests::<TxnOffsetCommitRequest>()[0].0, 4);
     assert_eq!(broker.requests::<AddPartitionsToTxnRequest>()[0].0, 3);
@@ -217,7 +217,7 @@ async fn the_classic_protocol_adds_partitions_and_offsets_and_keeps_the_epoch() 
 
 #[tokio::test]
 async fn a_batch_that_is_too_large_is_halved_within_its_transaction() {
-    let broker = broker(2, Script::of(&[(ApiKey::Produce, &[ErrorCode::MessageTooLarge])])).await;
+    let broker = broker(2, Script::from_errors(&[(ApiKey::Produce, &[ErrorCode::MessageTooLarge])])).await;
     let producer = producer(&broker, &[("linger.ms", "60000"), ("delivery.timeout.ms", "120000")]).await;
     producer.init_transactions().await.expect("initialized");
     producer.begin_transaction().expect("begins");
@@ -225,13 +225,13 @@ async fn a_batch_that_is_too_large_is_halved_within_its_transaction() {
         send(&producer, 0).await.expect("accepted");
     }
     producer.commit_transaction().await.expect("committed");
-    assert_eq!(produced(&broker), [(12, 0, 0, true), (12, 0, 0, true), (12, 0, 100, true)]);
+    assert_eq!(produced_batches(&broker), [(12, 0, 0, true), (12, 0, 0, true), (12, 0, 100, true)]);
 }
 
 #[tokio::test]
 async fn transaction_version_2_leaves_the_adding_to_brokers_and_changes_the_epoch_each_time() {
     let broker = broker(2, Script::default()).await;
-    let producer = initialized(&broker).await;
+    let producer = initialized_producer(&broker).await;
     let group = ConsumerGroupMetadata { generation_id: 3, member_id: "m".to_owned(), ..ConsumerGroupMetadata::new("g") };
     for _ in 0..2 {
         producer.begin_transaction().expect("begins");
@@ -241,8 +241,8 @@ async fn transaction_version_2_leaves_the_adding_to_brokers_and_changes_the_epoc
         producer.commit_transaction().await.expect("committed");
     }
     let transaction = [ApiKey::Produce, ApiKey::TxnOffsetCommit, ApiKey::EndTxn];
-    assert_eq!(keys(&broker), [&[ApiKey::InitProducerId], &transaction[..], &transaction[..]].concat());
-    assert_eq!(produced(&broker), [(12, 0, 0, true), (12, 1, 0, true)]);
+    assert_eq!(requested_apis(&broker), [&[ApiKey::InitProducerId], &transaction[..], &transaction[..]].concat());
+    assert_eq!(produced_batches(&broker), [(12, 0, 0, true), (12, 1, 0, true)]);
     let ends: Vec<(i16, i16)> = broker.requests::<EndTxnRequest>().iter().map(|(version, end)| (*version, end.producer_epoch)).collect();
     assert_eq!(ends, [(5, 0), (5, 1)]);
     let (version, commit) = &broker.requests::<TxnOffsetCommitRequest>()[1];
@@ -253,11 +253,11 @@ async fn transaction_version_2_leaves_the_adding_to_brokers_and_changes_the_epoc
 async fn brokers_that_say_nothing_of_features_get_the_classic_protocol() {
     let script = Script::default();
     let bound = broker(0, script).await;
-    let producer = initialized(&bound).await;
+    let producer = initialized_producer(&bound).await;
     producer.begin_transaction().expect("begins");
     send(&producer, 1).await.expect("accepted");
     producer.commit_transaction().await.expect("committed");
-    assert_eq!(keys(&bound), [ApiKey::InitProducerId, ApiKey::AddPartitionsToTxn, ApiKey::Produce, ApiKey::EndTxn]);
+    assert_eq!(requested_apis(&bound), [ApiKey::InitProducerId, ApiKey::AddPartitionsToTxn, ApiKey::Produce, ApiKey::EndTxn]);
 }
 
 #[tokio::test]
@@ -269,13 +269,13 @@ async fn nothing_can_be_sent_before_or_between_transactions() {
     assert!(send(&producer, 0).await.expect_err("too early").to_string().contains("while in state READY"));
     producer.begin_transaction().expect("begins");
     producer.commit_transaction().await.expect("nothing to commit");
-    assert_eq!(keys(&broker), [ApiKey::InitProducerId]);
+    assert_eq!(requested_apis(&broker), [ApiKey::InitProducerId]);
 }
 
 #[tokio::test]
 async fn transient_coordinator_errors_are_retried() {
     let passing = [ErrorCode::CoordinatorNotAvailable, ErrorCode::CoordinatorLoadInProgress, ErrorCode::ConcurrentTransactions];
-    let script = Script::of(&[
+    let script = Script::from_errors(&[
         (ApiKey::FindCoordinator, &passing[..1]),
         (ApiKey::InitProducerId, &passing),
         (ApiKey::AddPartitionsToTxn, &passing),
@@ -284,7 +284,7 @@ async fn transient_coordinator_errors_are_retried() {
         (ApiKey::EndTxn, &passing),
     ]);
     let broker = broker(1, script).await;
-    let producer = initialized(&broker).await;
+    let producer = initialized_producer(&broker).await;
     producer.begin_transaction().expect("begins");
     send(&producer, 0).await.expect("accepted");
     producer.send_offsets_to_transaction(&offsets(), &ConsumerGroupMetadata::new("g")).await.expect("committed");
@@ -295,8 +295,8 @@ async fn transient_coordinator_errors_are_retried() {
 #[tokio::test]
 async fn a_fenced_producer_says_so_at_every_call() {
     for code in [ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch] {
-        let broker = broker(2, Script::of(&[(ApiKey::EndTxn, &[code])])).await;
-        let producer = initialized(&broker).await;
+        let broker = broker(2, Script::from_errors(&[(ApiKey::EndTxn, &[code])])).await;
+        let producer = initialized_producer(&broker).await;
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
         assert!(is_fenced(&producer.commit_transaction().await.expect_err("fenced")));
@@ -310,8 +310,8 @@ async fn a_fenced_producer_says_so_at_every_call() {
 #[tokio::test]
 async fn a_refused_record_makes_the_commit_fail_and_the_abort_possible() {
     for level in [1, 2] {
-        let broker = broker(level, Script::of(&[(ApiKey::Produce, &[ErrorCode::InvalidRecord])])).await;
-        let producer = initialized(&broker).await;
+        let broker = broker(level, Script::from_errors(&[(ApiKey::Produce, &[ErrorCode::InvalidRecord])])).await;
+        let producer = initialized_producer(&broker).await;
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
         producer.flush().await;
@@ -325,13 +325,13 @@ async fn a_refused_record_makes_the_commit_fail_and_the_abort_possible() {
         assert_eq!(ends, [false, true]);
         // Before transaction.version 2 the client itself asks for the new epoch.
         assert_eq!(broker.requests::<InitProducerIdRequest>().len(), if level == 1 { 2 } else { 1 });
-        assert_eq!(produced(&broker).last().map(|(_, epoch, sequence, _)| (*epoch, *sequence)), Some((1, 0)));
+        assert_eq!(produced_batches(&broker).last().map(|(_, epoch, sequence, _)| (*epoch, *sequence)), Some((1, 0)));
     }
 }
 
 #[tokio::test]
 async fn a_record_that_expires_in_a_transaction_makes_it_abortable() {
-    let broker = broker(2, Script::of(&[(ApiKey::Produce, &[ErrorCode::RequestTimedOut])])).await;
+    let broker = broker(2, Script::from_errors(&[(ApiKey::Produce, &[ErrorCode::RequestTimedOut])])).await;
     let properties = [("request.timeout.ms", "4000"), ("linger.ms", "0"), ("delivery.timeout.ms", "4000")];
     let producer = producer(&broker, &properties).await;
     producer.init_transactions().await.expect("initialized");
@@ -362,8 +362,8 @@ async fn after_a_fatal_error_only_close_works() {
         (ApiKey::EndTxn, ErrorCode::TransactionalIdAuthorizationFailed),
         (ApiKey::Produce, ErrorCode::ClusterAuthorizationFailed),
     ] {
-        let broker = broker(2, Script::of(&[(key, &[code])])).await;
-        let producer = initialized(&broker).await;
+        let broker = broker(2, Script::from_errors(&[(key, &[code])])).await;
+        let producer = initialized_producer(&broker).await;
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
         let error = producer.commit_transaction().await.expect_err("fatal");
@@ -374,10 +374,10 @@ async fn after_a_fatal_error_only_close_works() {
 }
 
 #[tokio::test]
-async fn a_group_that_has_moved_on_makes_the_transaction_abortable() {
+async fn a_stale_group_generation_makes_the_transaction_abortable() {
     for code in [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId, ErrorCode::FencedInstanceId] {
-        let broker = broker(2, Script::of(&[(ApiKey::TxnOffsetCommit, &[code])])).await;
-        let producer = initialized(&broker).await;
+        let broker = broker(2, Script::from_errors(&[(ApiKey::TxnOffsetCommit, &[code])])).await;
+        let producer = initialized_producer(&broker).await;
         producer.begin_transaction().expect("begins");
         let error = producer.send_offsets_to_transaction(&offsets(), &ConsumerGroupMetadata::new("g")).await.expect_err("refused");
         assert!(is_abortable(&error) && error.is(code), "{error}");
@@ -395,13 +395,13 @@ async fn records_that_were_not_sent_fail_with_the_abort() {
     let delivery = producer.send(record).await.expect("accepted");
     producer.abort_transaction().await.expect("aborted");
     assert_eq!(delivery.wait().await, Err(TransactionError::Aborted.into()));
-    assert_eq!(keys(&broker), [ApiKey::InitProducerId, ApiKey::EndTxn]);
+    assert_eq!(requested_apis(&broker), [ApiKey::InitProducerId, ApiKey::EndTxn]);
 }
 
 #[tokio::test]
-async fn closing_aborts_what_is_open() {
+async fn close_aborts_the_open_transaction() {
     let broker = broker(2, Script::default()).await;
-    let producer = initialized(&broker).await;
+    let producer = initialized_producer(&broker).await;
     producer.begin_transaction().expect("begins");
     send(&producer, 0).await.expect("accepted");
     assert!(producer.close(Duration::from_secs(60)).await);
@@ -413,7 +413,7 @@ async fn closing_aborts_what_is_open() {
 #[tokio::test]
 async fn a_call_that_times_out_can_be_repeated() {
     let many = [ErrorCode::ConcurrentTransactions; 200];
-    let broker = broker(2, Script::of(&[(ApiKey::InitProducerId, &many)])).await;
+    let broker = broker(2, Script::from_errors(&[(ApiKey::InitProducerId, &many)])).await;
     let producer = producer(&broker, &[("max.block.ms", "20")]).await;
     let error = producer.init_transactions().await.expect_err("takes longer");
     assert!(matches!(error, ClientError::TimedOut { call: "initTransactions", .. }), "{error}");
@@ -427,7 +427,7 @@ async fn a_call_that_times_out_can_be_repeated() {
 #[tokio::test]
 async fn the_sequence_of_a_batch_without_an_answer_is_not_used_again() {
     let attempt = async |level: i16, commits: bool| {
-        let broker = broker(level, Script::of(&[(ApiKey::Produce, &[ErrorCode::RequestTimedOut])])).await;
+        let broker = broker(level, Script::from_errors(&[(ApiKey::Produce, &[ErrorCode::RequestTimedOut])])).await;
         let producer = producer(&broker, &[("linger.ms", "0"), ("request.timeout.ms", "2000"), ("delivery.timeout.ms", "2000")]).await;
         producer.init_transactions().await.expect("initialized");
         producer.begin_transaction().expect("begins");
@@ -440,17 +440,17 @@ async fn the_sequence_of_a_batch_without_an_answer_is_not_used_again() {
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
         producer.commit_transaction().await.expect("committed");
-        let stamps: Vec<(i16, i32)> = produced(&broker).into_iter().map(|(_, epoch, sequence, _)| (epoch, sequence)).collect();
+        let stamps: Vec<(i16, i32)> = produced_batches(&broker).into_iter().map(|(_, epoch, sequence, _)| (epoch, sequence)).collect();
         assert_eq!(stamps, [(0, 0), (1, 0)], "version {level}; expired during the commit: {commits}");
     };
     tokio::join!(attempt(1, true), attempt(1, false), attempt(2, true), attempt(2, false));
 }
 
 #[tokio::test]
-async fn offsets_go_by_id_if_the_producer_knows_a_valid_one() {
+async fn offset_commits_use_the_topic_id_if_it_is_known() {
     let codes = [ErrorCode::None, ErrorCode::UnknownTopicId, ErrorCode::None, ErrorCode::StaleMemberEpoch];
-    let broker = broker(2, Script::of(&[(ApiKey::TxnOffsetCommit, &codes)])).await;
-    let producer = initialized(&broker).await;
+    let broker = broker(2, Script::from_errors(&[(ApiKey::TxnOffsetCommit, &codes)])).await;
+    let producer = initialized_producer(&broker).await;
     producer.begin_transaction().expect("begins");
     send(&producer, 0).await.expect("accepted");
     let (offsets, group) = (BTreeMap::from([(TopicPartition::new("t", 0), OffsetAndMetadata::from(5))]), ConsumerGroupMetadata::new("g"));

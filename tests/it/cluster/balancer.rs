@@ -11,9 +11,9 @@ use test_support::cluster::Cluster;
 use test_support::wait::wait_until;
 
 use super::damage::overwrite;
-use super::moves::{done, fill, refused};
-use super::placement::{ask, await_output, create};
-use super::probes::with_metrics;
+use super::moves::{run_ok, fill, assert_fails};
+use super::placement::{run_tool, await_output, create};
+use super::probes::enable_metrics;
 use super::rebalance::throttles;
 use crate::broker::metrics::get;
 
@@ -21,7 +21,7 @@ const SET: &str = "kafka-configs --alter --entity-type brokers --entity-default 
 const STATUS: &str = "ottla cluster balancer status --output json";
 
 /// Waits until the balancer's status satisfies `holds`, and returns it.
-fn status(cluster: &Cluster, holds: impl Fn(&Value) -> bool) -> Value {
+fn wait_for_status(cluster: &Cluster, holds: impl Fn(&Value) -> bool) -> Value {
     let found = std::cell::RefCell::new(Value::Null);
     await_output(cluster, STATUS, |said| {
         found.replace(serde_json::from_str(said).unwrap_or_default());
@@ -31,7 +31,7 @@ fn status(cluster: &Cluster, holds: impl Fn(&Value) -> bool) -> Value {
 }
 
 fn set(cluster: &Cluster, configs: &str) {
-    done(cluster, &format!("{SET} {configs}"));
+    run_ok(cluster, &format!("{SET} {configs}"));
 }
 
 fn await_no_throttles(cluster: &Cluster, topic: &str) {
@@ -53,18 +53,18 @@ fn the_balancer_moves_replicas_only_when_enabled_and_not_paused() {
     create(&cluster, "all", "1:2:3");
     create(&cluster, "two", "3:1");
     cluster.take(3).kill();
-    status(&cluster, |it| it["state"] == "waiting" && it["mode"] == "advise");
+    wait_for_status(&cluster, |it| it["state"] == "waiting" && it["mode"] == "advise");
     set(&cluster, "balancer.broker.failure.ms=1000");
-    let advised = status(&cluster, |it| it["state"] == "advising");
+    let advised = wait_for_status(&cluster, |it| it["state"] == "advising");
     assert_eq!((&advised["planned"][0]["topic"], &advised["planned"][0]["reason"]), (&json!("two"), &json!("brokerDown")), "{advised}");
 
-    assert!(done(&cluster, "ottla cluster balancer pause").starts_with("The balancer is paused"));
+    assert!(run_ok(&cluster, "ottla cluster balancer pause").starts_with("The balancer is paused"));
     set(&cluster, "balancer.mode=heal");
-    status(&cluster, |it| it["state"] == "paused" && it["mode"] == "heal" && it["plannedMoves"] != 0);
-    assert!(done(&cluster, "kafka-topics --describe --topic two").contains("Replicas: 3,1\t"));
+    wait_for_status(&cluster, |it| it["state"] == "paused" && it["mode"] == "heal" && it["plannedMoves"] != 0);
+    assert!(run_ok(&cluster, "kafka-topics --describe --topic two").contains("Replicas: 3,1\t"));
 
-    done(&cluster, "ottla cluster balancer resume");
-    status(&cluster, |it| it["state"] == "blocked" && it["moving"] == json!([]));
+    run_ok(&cluster, "ottla cluster balancer resume");
+    wait_for_status(&cluster, |it| it["state"] == "blocked" && it["moving"] == json!([]));
     await_output(&cluster, "kafka-topics --describe --topic two", |said| said.contains("Replicas: 2,1\t"));
     await_no_throttles(&cluster, "two");
     await_output(&cluster, "ottla cluster balancer", |said| {
@@ -75,8 +75,8 @@ fn the_balancer_moves_replicas_only_when_enabled_and_not_paused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttles() {
-    let mut cluster = Cluster::planned();
-    let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
+    let mut cluster = Cluster::new_unformatted();
+    let endpoints: Vec<String> = cluster.nodes.iter().map(enable_metrics).collect();
     // The throttle allows a fetch every ten seconds, so one batch per fetch takes minutes.
     cluster.nodes[2].add_properties("replica.fetch.max.bytes=1024");
     (1..=3).for_each(|id| cluster.format(id));
@@ -86,12 +86,12 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
     for _ in 0..4 {
         fill(&cluster, "large", 3).await;
     }
-    done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
-    done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
+    run_ok(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
+    run_ok(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
     set(&cluster, "balancer.mode=balance,balancer.skew.ms=1000,balancer.throttle.bytes.per.second=1024,balancer.exclude.topics=[x,pin.*]");
 
     let copies = |it: &Value| it["moving"].as_array().is_some_and(|moves| moves.iter().any(|it| it["bytes"] != 0));
-    let moving = status(&cluster, |it| copies(it) && it["notes"] != json!([]));
+    let moving = wait_for_status(&cluster, |it| copies(it) && it["notes"] != json!([]));
     assert!(moving["notes"][0].as_str().is_some_and(|it| it.starts_with("broker 1 has its own leader.")), "{moving}");
     await_output(&cluster, "kafka-configs --describe --broker 3", |said| said.contains("follower.replication.throttled.rate=0001024"));
     wait_until("a controller has the move in its metrics", || {
@@ -116,7 +116,7 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_names_the_partitions_whose_replicas_it_replaces() {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     // With one batch in each fetch, the throttle makes the copy take minutes.
     cluster.nodes[1].add_properties("replica.fetch.max.bytes=1024");
     (1..=3).for_each(|id| cluster.format(id));
@@ -131,7 +131,7 @@ async fn health_names_the_partitions_whose_replicas_it_replaces() {
 }
 
 #[test]
-fn a_setting_that_could_not_be_followed_is_refused() {
+fn an_unusable_balancer_setting_is_rejected() {
     let cluster = Cluster::start();
     for (config, words) in [
         ("balancer.mode=on", "expected off, advise, heal or balance"),
@@ -142,21 +142,21 @@ fn a_setting_that_could_not_be_followed_is_refused() {
         ("balancer.max.moves=0", "from 1 to 100"),
         ("balancer.exclude.topics=*", "balancer.exclude.topics=*"),
     ] {
-        refused(&cluster, &format!("{SET} {config}"), words);
+        assert_fails(&cluster, &format!("{SET} {config}"), words);
     }
-    refused(&cluster, "kafka-configs --alter --broker 1 --add-config balancer.mode=heal", "set it with --entity-default");
-    refused(&cluster, "ottla cluster balancer stop", "balancer takes status, pause or resume");
+    assert_fails(&cluster, "kafka-configs --alter --broker 1 --add-config balancer.mode=heal", "set it with --entity-default");
+    assert_fails(&cluster, "ottla cluster balancer stop", "balancer takes status, pause or resume");
     set(&cluster, "balancer.mode=off");
     await_output(&cluster, "kafka-configs --describe --entity-type brokers --entity-default", |said| said.contains("balancer.mode=off"));
     await_output(&cluster, "ottla cluster balancer", |said| said == "The balancer is off.\n");
     set(&cluster, "balancer.exclude.topic=a");
     await_output(&cluster, "ottla cluster balancer", |said| said.contains("is unknown, and probably means balancer.exclude.topics"));
-    assert!(ask(&cluster, "ottla cluster --help").1.contains("\n  balancer status        Show what"));
+    assert!(run_tool(&cluster, "ottla cluster --help").1.contains("\n  balancer status        Show what"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     // Keep the high watermark checkpoints stale, so that they are useless after the crash.
     cluster.nodes[2].add_properties("replica.high.watermark.checkpoint.interval.ms=3600000");
     (1..=3).for_each(|id| cluster.format(id));
@@ -171,7 +171,7 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
     cluster.take(2).kill();
     // Broker 3 becomes the only one with these records.
     for topic in ["lost", "trimmed"] {
-        done(
+        run_ok(
             &cluster,
             &format!("kafka-configs --alter --topic {topic} --add-config min.insync.replicas=1,unclean.leader.election.enable=true"),
         );
@@ -199,7 +199,7 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
         overwrite(&cluster.dir.path().join(format!("data-{id}/rotten-0/00000000000000000000.log")), 1000, b"y");
     }
     // Client quotas must not apply to brokers.
-    done(&cluster, "kafka-configs --alter --entity-type clients --entity-default --add-config consumer_byte_rate=1000");
+    run_ok(&cluster, "kafka-configs --alter --entity-type clients --entity-default --add-config consumer_byte_rate=1000");
     cluster.start_nodes(&[3]);
     let strays = || {
         let names = std::fs::read_dir(cluster.dir.path().join("data-3")).expect("listed").flatten().map(|it| it.file_name());
@@ -208,10 +208,10 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
     };
     // The status note counts only the strays that are kept.
     let all = |note: &str| note.starts_with("broker 3 has 20.") && note.ends_with("see balancer.delete.strays");
-    status(&cluster, |it| it["notes"][0].as_str().is_some_and(all));
+    wait_for_status(&cluster, |it| it["notes"][0].as_str().is_some_and(all));
     assert_eq!(strays().len(), 7);
     set(&cluster, "balancer.delete.strays=true");
-    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 14.")));
+    wait_for_status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 14.")));
     wait_until("only the last copies are left", || {
         strays() == ["beheaded", "differs", "lost", "rotten", "trimmed"].map(str::to_owned).into()
     });
@@ -219,8 +219,8 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
 
 /// Restarts broker 3, which compares the first of its stray's two chunks and is then throttled.
 async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
-    let mut cluster = Cluster::planned();
-    let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
+    let mut cluster = Cluster::new_unformatted();
+    let endpoints: Vec<String> = cluster.nodes.iter().map(enable_metrics).collect();
     for id in 1..=3 {
         cluster.nodes[id - 1].add_properties("balancer.mode=off");
         // Only the tests delete records.
@@ -233,7 +233,7 @@ async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
     cluster.take(3).kill();
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
     await_output(&cluster, "kafka-topics --describe --topic slow", |said| said.contains("Replicas: 2,1\t"));
-    status(&cluster, |it| it["moving"] == json!([]));
+    wait_for_status(&cluster, |it| it["moving"] == json!([]));
     meanwhile(&cluster).await;
     set(&cluster, "balancer.delete.strays=true,balancer.throttle.bytes.per.second=1024");
     cluster.start_nodes(&[3]);
@@ -250,7 +250,7 @@ async fn delete_first_piece(cluster: &Cluster) {
 /// Lets the comparison end, and waits until the status names the stray as one that stays.
 fn await_kept_stray(cluster: &Cluster) {
     set(cluster, "balancer.throttle.bytes.per.second=1000000000");
-    status(cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.")));
+    wait_for_status(cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -264,7 +264,7 @@ async fn a_stray_stays_if_the_leaders_log_loses_its_start_during_the_comparison(
 async fn a_stray_stays_if_a_retention_that_was_too_short_is_raised_during_the_comparison() {
     let retain = |cluster: &Cluster, ms: i64| {
         let config = format!("retention.ms={ms}");
-        done(cluster, &format!("kafka-configs --alter --topic slow --add-config {config}"));
+        run_ok(cluster, &format!("kafka-configs --alter --topic slow --add-config {config}"));
         await_output(cluster, "kafka-configs --describe --topic slow", |said| said.contains(&config));
     };
     let cluster = begin_comparison(async |cluster| {
@@ -285,15 +285,15 @@ async fn a_stray_is_compared_again_after_a_change_of_its_partition() {
     let file = cluster.dir.path().join("reorder.json");
     let reordered = json!({"version": 1, "partitions": [{"topic": "slow", "partition": 0, "replicas": [1, 2]}]});
     std::fs::write(&file, reordered.to_string()).expect("written");
-    done(&cluster, &format!("kafka-reassign-partitions --execute --reassignment-json-file {}", file.display()));
+    run_ok(&cluster, &format!("kafka-reassign-partitions --execute --reassignment-json-file {}", file.display()));
     await_kept_stray(&cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_comparison_stops_when_the_controllers_file_turns_the_balancer_off() {
     let cluster = begin_comparison(async |_| {}).await;
-    done(&cluster, "kafka-configs --alter --entity-type brokers --entity-default --delete-config balancer.mode");
-    status(&cluster, |it| it["state"] == "off");
+    run_ok(&cluster, "kafka-configs --alter --entity-type brokers --entity-default --delete-config balancer.mode");
+    wait_for_status(&cluster, |it| it["state"] == "off");
     // A comparison that went on would now end, and delete the stray.
     set(&cluster, "balancer.throttle.bytes.per.second=1000000000");
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
@@ -306,7 +306,7 @@ async fn a_comparison_stops_when_the_controllers_file_turns_the_balancer_off() {
 async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_unclean_election() {
     let mut cluster = Cluster::start();
     create(&cluster, "lost", "3:2");
-    done(&cluster, "kafka-configs --alter --topic lost --add-config min.insync.replicas=1,unclean.leader.election.enable=true");
+    run_ok(&cluster, "kafka-configs --alter --topic lost --add-config min.insync.replicas=1,unclean.leader.election.enable=true");
     cluster.take(2).kill();
     await_output(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Isr: 3\t"));
     fill(&cluster, "lost", 1).await;
@@ -322,5 +322,5 @@ async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_uncle
         said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
     });
     frozen.signal(Signal::CONT);
-    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.")));
+    wait_for_status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.")));
 }

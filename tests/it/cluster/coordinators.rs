@@ -12,16 +12,16 @@ use test_support::wait::TIMEOUT;
 
 use super::*;
 use crate::broker::transactions;
-use crate::exactly_once::{CrashCountdown, application, committed, create_topics, doubles, until_copied, write_input};
+use crate::exactly_once::{CrashCountdown, run_application, committed_output, create_topics, expected_output, wait_until_copied, write_input};
 
 /// Kills the coordinator of a group and that of a transaction while an application copies records.
-async fn copies_once(group: Vec<(&'static str, &'static str)>) {
+async fn assert_exactly_once(group: Vec<(&'static str, &'static str)>) {
     let mut cluster = Cluster::start();
     let servers = cluster.bootstrap();
     create_topics(&servers).await;
     write_input(&servers, 1..=100).await;
-    let running = tokio::spawn(application(servers.clone(), group, CrashCountdown::new(i64::MAX)));
-    until_copied(&servers, &running).await;
+    let running = tokio::spawn(run_application(servers.clone(), group, CrashCountdown::new(i64::MAX)));
+    wait_until_copied(&servers, &running).await;
     let mut count = 100;
     for (topic, key) in [("__consumer_offsets", "copiers"), ("__transaction_state", "copier")] {
         let leaders = cluster.whole(topic).await;
@@ -31,22 +31,22 @@ async fn copies_once(group: Vec<(&'static str, &'static str)>) {
         cluster.take(victim).kill();
         write_input(&servers, count + 301..=count + 400).await;
         count += 400;
-        until_copied(&servers, &running).await;
+        wait_until_copied(&servers, &running).await;
         cluster.start_nodes(&[u16::try_from(victim).expect("a small id")]);
     }
     running.abort();
-    assert_eq!(committed(&servers).await, doubles(count));
+    assert_eq!(committed_output(&servers).await, expected_output(count));
     cluster.stop_and_compare(&[]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_record_counts_once_with_a_classic_group() {
-    copies_once(vec![("group.instance.id", "one"), ("session.timeout.ms", "6000")]).await;
+    assert_exactly_once(vec![("group.instance.id", "one"), ("session.timeout.ms", "6000")]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_record_counts_once_with_a_consumer_group() {
-    copies_once(vec![("group.protocol", "consumer")]).await;
+    assert_exactly_once(vec![("group.protocol", "consumer")]).await;
 }
 
 /// Such a coordinator may have a successor, where the producer has a newer transaction or epoch.
@@ -84,7 +84,7 @@ async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
 }
 
 /// Sends numbers to all partitions of a topic in turn.
-async fn number(cluster: &Cluster, topic: &str, partitions: i32, numbers: std::ops::Range<i32>) {
+async fn produce_numbers(cluster: &Cluster, topic: &str, partitions: i32, numbers: std::ops::Range<i32>) {
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
     for number in numbers {
         send(&producer, topic, number % partitions, &number.to_string()).await;
@@ -106,7 +106,7 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
     consumer.subscribe(["shared"]);
     let (mut seen, end) = (BTreeSet::new(), Instant::now() + TIMEOUT);
     for round in 0..2 {
-        number(&cluster, "shared", PARTITIONS, 60 * round..60 * (round + 1)).await;
+        produce_numbers(&cluster, "shared", PARTITIONS, 60 * round..60 * (round + 1)).await;
         while seen.len() < 60 * (round as usize + 1) {
             assert!(Instant::now() < end, "{} records in round {round}", seen.len());
             for it in consumer.poll(Duration::from_millis(200)).await.expect("records") {

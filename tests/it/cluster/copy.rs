@@ -9,7 +9,7 @@ use test_support::cluster::Cluster;
 use test_support::programs::{program, tool};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_outlives_a_leader() {
+async fn copy_survives_a_leader_failure() {
     const BATCHES: usize = 300;
     let mut cluster = Cluster::start();
     let mut leaders = Vec::new();

@@ -30,13 +30,13 @@ pub(super) fn overwrite(path: &Path, position: u64, bytes: &[u8]) {
 }
 
 /// Runs a tool, and returns its exit code and JSON output.
-async fn json(line: &str) -> (Option<i32>, Value) {
+async fn run_tool_json(line: &str) -> (Option<i32>, Value) {
     let output = call(&format!("{line} --output json")).output().await;
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}")))
 }
 
 /// Returns a cluster with [`lines`] in `t-0`, which node 1 leads.
-async fn filled() -> Cluster {
+async fn start_with_records() -> Cluster {
     let cluster = Cluster::start();
     let servers = cluster.bootstrap();
     let create = ["--create", "--topic", "t", "--replica-assignment", "1:2:3", "--config", "segment.bytes=1048576"];
@@ -53,7 +53,7 @@ async fn filled() -> Cluster {
 
 #[tokio::test]
 async fn a_reader_gets_what_the_leader_has_lost_and_a_scrub_repairs_the_followers() {
-    let cluster = filled().await;
+    let cluster = start_with_records().await;
     let servers = cluster.bootstrap();
     let first = |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(0);
     // Two nodes have lost the same block, and the leader another one too.
@@ -64,14 +64,14 @@ async fn a_reader_gets_what_the_leader_has_lost_and_a_scrub_repairs_the_follower
         call(&format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end")).output().await;
     assert!(read.status.success() && read.stdout == lines().as_bytes(), "{}", String::from_utf8_lossy(&read.stderr));
     overwrite(&first(3), 800_000, &[0; 4096]);
-    let (code, outcome) = json(&format!("kafka-cluster scrub --bootstrap-server {servers}")).await;
+    let (code, outcome) = run_tool_json(&format!("kafka-cluster scrub --bootstrap-server {servers}")).await;
     assert_eq!((code, &outcome[2]["found"], &outcome[2]["repaired"]), (Some(0), &1.into(), &1.into()), "{outcome:#}");
     cluster.stop_and_compare(&["t"]);
 }
 
 #[tokio::test]
 async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
-    let cluster = filled().await;
+    let cluster = start_with_records().await;
     let (servers, leader) = (cluster.bootstrap(), cluster.whole("t").await[&0]);
     let data = cluster.dir.path().join(format!("data-{leader}"));
     // A repair must quarantine the corrupt bytes first. Block that with a conflicting file.
@@ -83,10 +83,10 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
         call(&format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end")).output().await;
     assert!(read.status.success() && read.stdout == lines().as_bytes(), "{}", String::from_utf8_lossy(&read.stderr));
     assert_ne!(cluster.whole("t").await[&0], leader);
-    let (code, report) = json(&format!("ottla health --bootstrap-server {servers}")).await;
+    let (code, report) = run_tool_json(&format!("ottla health --bootstrap-server {servers}")).await;
     assert!(code == Some(1) && report.to_string().contains("logDamaged"), "{report:#}");
     std::fs::remove_file(aside).expect("removed");
-    assert_eq!(json(&format!("ottla health --bootstrap-server {servers} --wait 60s")).await.0, Some(0));
+    assert_eq!(run_tool_json(&format!("ottla health --bootstrap-server {servers} --wait 60s")).await.0, Some(0));
     cluster.stop_and_compare(&["t"]);
 }
 
@@ -117,7 +117,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
         overwrite(&path, if is_first { names()[0] } else { names().pop().expect("a name") }, b"l");
     }
     assert_eq!(cluster.take(leader).terminate(), Some(0));
-    let (code, groups) = json(&format!("kafka-consumer-groups --bootstrap-server {servers} --describe --group readers")).await;
+    let (code, groups) = run_tool_json(&format!("kafka-consumer-groups --bootstrap-server {servers} --describe --group readers")).await;
     assert!(code == Some(0) && groups.to_string().contains(r#""currentOffset":2"#), "{groups:#}");
 }
 
@@ -139,8 +139,8 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
     assert_eq!((shared.status.code(), shared.stdout.len()), (Some(1), value.len() + 1), "{}", String::from_utf8_lossy(&shared.stderr));
     let health = format!("ottla health --bootstrap-server {}", broker.address);
     let advice = format!("ottla check --accept-loss t-0 {}", data.display());
-    wait_until_async("health gives advice", async || json(&health).await.1.to_string().contains(&advice)).await;
-    let (code, report) = json(&health).await;
+    wait_until_async("health gives advice", async || run_tool_json(&health).await.1.to_string().contains(&advice)).await;
+    let (code, report) = run_tool_json(&health).await;
     assert!(code == Some(1) && report.to_string().contains("offsets 1 to 1 cannot be read"), "{report:#}");
     assert_eq!(broker.terminate(), Some(0));
 

@@ -34,7 +34,7 @@ fn logs(cluster: &Cluster, ids: &[i32]) -> String {
 
 /// Waits until one of these nodes has logged a line with all the `parts`.
 #[track_caller]
-fn logged(cluster: &Cluster, ids: &[i32], parts: &[&str]) {
+fn wait_for_log_line(cluster: &Cluster, ids: &[i32], parts: &[&str]) {
     let what = std::fmt::from_fn(|f| write!(f, "a line with {parts:?} in\n{}", logs(cluster, ids)));
     wait_until(what, || logs(cluster, ids).lines().any(|line| parts.iter().all(|part| line.contains(part))));
 }
@@ -50,60 +50,60 @@ fn active_controller(cluster: &Cluster) -> i32 {
 }
 
 fn logging_cluster() -> Cluster {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     (1..=3).for_each(|id| cluster.format(id));
-    cluster.start_nodes_by(&[1, 2, 3], logging_command);
+    cluster.start_nodes_with(&[1, 2, 3], logging_command);
     cluster
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_logs_explain_a_series_of_failures() {
     let mut cluster = logging_cluster();
-    logged(&cluster, ALL, &["registered broker 2 with epoch", "the broker is new"]);
-    logged(&cluster, ALL, &["following node", "which leads the metadata quorum"]);
+    wait_for_log_line(&cluster, ALL, &["registered broker 2 with epoch", "the broker is new"]);
+    wait_for_log_line(&cluster, ALL, &["following node", "which leads the metadata quorum"]);
     cluster.create("t", 6).await;
     cluster.whole("t").await;
-    logged(&cluster, ALL, &["created topic t with 6 partitions and replication factor 3", "the request CreateTopics", "partitions=6"]);
+    wait_for_log_line(&cluster, ALL, &["created topic t with 6 partitions and replication factor 3", "the request CreateTopics", "partitions=6"]);
 
     cluster_tool(&cluster, "kafka-configs", "--alter --entity-type brokers --entity-default --add-config num.replica.fetchers=2");
-    logged(&cluster, ALL, &["set the config num.replica.fetchers of all brokers to 2"]);
-    logged(&cluster, &[1], &["WARN", "num.replica.fetchers=2 takes effect only after a restart"]);
+    wait_for_log_line(&cluster, ALL, &["set the config num.replica.fetchers of all brokers to 2"]);
+    wait_for_log_line(&cluster, &[1], &["WARN", "num.replica.fetchers=2 takes effect only after a restart"]);
     cluster_tool(
         &cluster,
         "kafka-configs",
         &format!("--alter --entity-type users --entity-name alice --add-config SCRAM-SHA-256=[password={SECRET}]"),
     );
-    logged(&cluster, ALL, &["set the password of alice for SCRAM-SHA-256"]);
+    wait_for_log_line(&cluster, ALL, &["set the password of alice for SCRAM-SHA-256"]);
     for (change, change_kind) in [("--add-config cordoned.log.dirs=*", "cordoned"), ("--delete-config cordoned.log.dirs", "reopened")] {
         cluster_tool(&cluster, "kafka-configs", &format!("--alter --entity-type brokers --entity-name 1 {change}"));
-        logged(&cluster, ALL, &[&format!("{change_kind} the log directory"), "of broker 1"]);
+        wait_for_log_line(&cluster, ALL, &[&format!("{change_kind} the log directory"), "of broker 1"]);
     }
 
     let paused = active_controller(&cluster) % 3 + 1;
     let process = cluster.take(paused);
     process.signal(Signal::STOP);
-    logged(&cluster, ALL, &["WARN", &format!(" fenced broker {paused}; "), "shrank the ISR of", "no heartbeat for 9000 ms"]);
+    wait_for_log_line(&cluster, ALL, &["WARN", &format!(" fenced broker {paused}; "), "shrank the ISR of", "no heartbeat for 9000 ms"]);
     process.signal(Signal::CONT);
     cluster.nodes[paused as usize - 1].process = Some(process);
-    logged(&cluster, &[paused], &["WARN", "this node was paused for at least"]);
-    logged(&cluster, &[paused], &["the controller has fenced this broker"]);
-    logged(&cluster, ALL, &["expanded the ISR of", "requested an ISR change"]);
+    wait_for_log_line(&cluster, &[paused], &["WARN", "this node was paused for at least"]);
+    wait_for_log_line(&cluster, &[paused], &["the controller has fenced this broker"]);
+    wait_for_log_line(&cluster, ALL, &["expanded the ISR of", "requested an ISR change"]);
     cluster.whole("t").await;
 
     let killed = active_controller(&cluster);
     cluster.take(killed).kill();
-    logged(&cluster, ALL, &["leading the metadata quorum", &format!("cause=\"node {killed} ")]);
-    logged(&cluster, ALL, &["WARN", &format!(" fenced broker {killed}")]);
-    logged(&cluster, ALL, &["WARN", "could not connect to", "refused"]);
-    cluster.start_nodes_by(&[killed as u16], logging_command);
-    logged(&cluster, &[killed], &["the controller has unfenced this broker"]);
-    logged(&cluster, ALL, &[&format!("registered broker {killed} "), "after an unclean stop"]);
+    wait_for_log_line(&cluster, ALL, &["leading the metadata quorum", &format!("cause=\"node {killed} ")]);
+    wait_for_log_line(&cluster, ALL, &["WARN", &format!(" fenced broker {killed}")]);
+    wait_for_log_line(&cluster, ALL, &["WARN", "could not connect to", "refused"]);
+    cluster.start_nodes_with(&[killed as u16], logging_command);
+    wait_for_log_line(&cluster, &[killed], &["the controller has unfenced this broker"]);
+    wait_for_log_line(&cluster, ALL, &[&format!("registered broker {killed} "), "after an unclean stop"]);
     cluster.whole("t").await;
 
     cluster_tool(&cluster, "kafka-topics", "--delete --topic t");
-    logged(&cluster, ALL, &["deleted topic t with 6 partitions"]);
+    wait_for_log_line(&cluster, ALL, &["deleted topic t with 6 partitions"]);
     assert_eq!(cluster.take(killed).terminate(), Some(0));
-    logged(&cluster, ALL, &["INFO", &format!(" fenced broker {killed}"), "the broker is stopping"]);
+    wait_for_log_line(&cluster, ALL, &["INFO", &format!(" fenced broker {killed}"), "the broker is stopping"]);
     let logs = logs(&cluster, ALL);
     assert!(!logs.contains(SECRET) && !logs.contains("has no effect") && !logs.contains("the ISR is"), "{logs}");
 }
@@ -120,17 +120,17 @@ fn an_uncommitted_decision_is_not_logged_as_done() {
     let topic = CreatableTopic { name: "ghost".to_owned(), num_partitions: 1, replication_factor: 1, ..Default::default() };
     let response = connection.call(&CreateTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() }, 7);
     assert_ne!(response.topics[0].error_code, 0);
-    logged(&cluster, &[leader], &["no longer leading the metadata quorum"]);
+    wait_for_log_line(&cluster, &[leader], &["no longer leading the metadata quorum"]);
     let log = logs(&cluster, &[leader]);
     assert!(!log.contains("created topic ghost"), "{log}");
 }
 
 #[test]
-fn a_node_of_another_cluster_says_so() {
-    let mut cluster = Cluster::planned();
+fn a_cluster_id_mismatch_is_logged() {
+    let mut cluster = Cluster::new_unformatted();
     (1..=2).for_each(|id| cluster.format(id));
     tool("kafka-storage", &["format", "-t", "AAAAAAAAAAAAAAAAAAAHCQ", "-c", &cluster.nodes[2].properties.display().to_string()]);
     let _stranger = Process::spawn(logging_command(&cluster.nodes[2]).stdout(Stdio::null()));
-    cluster.start_nodes_by(&[1, 2], logging_command);
-    logged(&cluster, &[3], &["cannot work with the controller at 127.0.0.1:", "it has another cluster.id"]);
+    cluster.start_nodes_with(&[1, 2], logging_command);
+    wait_for_log_line(&cluster, &[3], &["cannot work with the controller at 127.0.0.1:", "it has another cluster.id"]);
 }

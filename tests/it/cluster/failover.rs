@@ -29,7 +29,7 @@ async fn write(cluster: &Cluster, topic: &str, written: &AtomicU32, is_over: &At
     number
 }
 
-async fn until(written: &AtomicU32, rounds: u32) {
+async fn wait_for_count(written: &AtomicU32, rounds: u32) {
     let end = Instant::now() + TIMEOUT;
     let wanted = written.load(Ordering::SeqCst) + rounds;
     while written.load(Ordering::SeqCst) < wanted {
@@ -64,9 +64,9 @@ async fn nothing_is_lost_when_a_leader_is_killed_and_comes_back() {
     let victim = leaders[&0];
     let process = cluster.take(victim);
     let (count, ()) = tokio::join!(write(&cluster, "t", &written, &is_over), async {
-        until(&written, 20).await;
+        wait_for_count(&written, 20).await;
         process.kill();
-        until(&written, 20).await;
+        wait_for_count(&written, 20).await;
         is_over.store(true, Ordering::SeqCst);
     });
     cluster.start_nodes(&[u16::try_from(victim).expect("a small id")]);
@@ -91,9 +91,9 @@ async fn a_rolling_restart_loses_nothing() {
         let topic = format!("round-{id}");
         cluster.create(&topic, PARTITIONS).await;
         let (count, ()) = tokio::join!(write(&cluster, &topic, &written, &is_over), async {
-            until(&written, 10).await;
+            wait_for_count(&written, 10).await;
             assert_eq!(tokio::task::spawn_blocking(|| process.terminate()).await.expect("ended"), Some(0));
-            until(&written, 10).await;
+            wait_for_count(&written, 10).await;
             is_over.store(true, Ordering::SeqCst);
         });
         cluster.start_nodes(&[u16::try_from(id).expect("a small id")]);
@@ -127,11 +127,11 @@ async fn write_concurrently(config: &ClientConfig, partitions: &[i32], written: 
 /// With this many partitions, leadership moves in batches and followers interrupt long polls.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_with_many_partitions_loses_nothing() {
-    const MANY: i32 = 450;
+    const MANY_PARTITIONS: i32 = 450;
     let mut cluster = Cluster::start();
-    cluster.create("t", MANY).await;
+    cluster.create("t", MANY_PARTITIONS).await;
     cluster.whole("t").await;
-    let busy: Vec<i32> = (0..MANY).step_by(20).collect();
+    let busy: Vec<i32> = (0..MANY_PARTITIONS).step_by(20).collect();
     let (written, is_over) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicBool::new(false)));
     // On a thread of its own, because to stop or start a node blocks this one.
     let writer = {
@@ -139,10 +139,10 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
         let (busy, written, is_over) = (busy.clone(), Arc::clone(&written), Arc::clone(&is_over));
         std::thread::spawn(move || runtime.block_on(write_concurrently(&config, &busy, &written, &is_over)))
     };
-    until(&written, 2).await;
+    wait_for_count(&written, 2).await;
     for id in 1..=3_u16 {
         assert_eq!(cluster.take(i32::from(id)).terminate(), Some(0), "node {id}");
-        until(&written, 2).await;
+        wait_for_count(&written, 2).await;
         cluster.start_nodes(&[id]);
         cluster.whole("t").await;
     }

@@ -78,7 +78,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
 
 #[tokio::test]
 async fn one_brokers_config_does_not_make_another_safe_to_stop() {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     let outside = free_address().to_string();
     let text = std::fs::read_to_string(&cluster.nodes[0].properties).expect("text");
     let mut text = text.replace("\nlisteners=", &format!("\nlisteners=OUTSIDE://{outside},"));

@@ -8,16 +8,16 @@ use test_support::wait::wait_until;
 
 use super::placement::create;
 use super::*;
-use crate::broker::hung_disks::{epoch_file, last_words, make_pipe};
+use crate::broker::hung_disks::{epoch_file, last_log_line, make_pipe};
 
 fn started_with(settings: impl Fn(&Path, u16) -> String) -> Cluster {
-    let cluster = Cluster::planned();
+    let cluster = Cluster::new_unformatted();
     cluster.nodes.iter().for_each(|node| node.add_properties(&settings(cluster.dir.path(), node.id)));
     cluster.started()
 }
 
 /// Returns the leader and the sorted ISR of each partition of `t`.
-fn states(broker: &Broker) -> BTreeMap<i32, (i32, Vec<i32>)> {
+fn leaders_and_isrs(broker: &Broker) -> BTreeMap<i32, (i32, Vec<i32>)> {
     let topics = broker.connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
     let partitions = topics.into_iter().filter(|topic| topic.name.as_deref() == Some("t")).flat_map(|topic| topic.partitions);
     let sorted = |isr: Vec<i32>| isr.into_iter().collect::<std::collections::BTreeSet<_>>().into_iter().collect();
@@ -51,15 +51,15 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     });
     // Every replica must copy these, because none leaves an ISR for its lag.
     wait_until("the sound disk works beside the hung one", || is_acknowledged(&first, 1) && is_acknowledged(&second, 3));
-    wait_until("the hung disk is given up", || states(&second)[&0] == (2, vec![2, 3]) && states(&second)[&2] == (2, vec![2, 3]));
+    wait_until("the hung disk is given up", || leaders_and_isrs(&second)[&0] == (2, vec![2, 3]) && leaders_and_isrs(&second)[&2] == (2, vec![2, 3]));
     assert_eq!(held_up[1].receive::<ProduceRequest>(9).expect("a response").responses[0].partition_responses[0].error_code, 0);
     wait_until("all partitions work", || is_acknowledged(&first, 1) && [0, 2, 3].iter().all(|&it| is_acknowledged(&second, it)));
-    assert_eq!((&states(&first)[&1], &states(&first)[&3]), (&(1, vec![1, 2, 3]), &(2, vec![1, 2, 3])));
+    assert_eq!((&leaders_and_isrs(&first)[&1], &leaders_and_isrs(&first)[&3]), (&(1, vec![1, 2, 3]), &(2, vec![1, 2, 3])));
     assert_eq!(first.terminate(), Some(0));
 }
 
 /// Starts node 1 again, and returns it with its log.
-fn logged_first(cluster: &mut Cluster) -> (Broker, PathBuf) {
+fn restart_node_1_with_log(cluster: &mut Cluster) -> (Broker, PathBuf) {
     assert_eq!(cluster.take(1).terminate(), Some(0));
     let log = cluster.dir.path().join("log");
     let mut command = command(&["--config", &cluster.nodes[0].properties.display().to_string()]);
@@ -69,12 +69,12 @@ fn logged_first(cluster: &mut Cluster) -> (Broker, PathBuf) {
 #[test]
 fn a_node_exits_when_its_metadata_disk_times_out() {
     let mut cluster = started_with(|dir, id| format!("metadata.log.dir={}/metadata-{id}\nlog.dir.hang.timeout.ms=5000\n", dir.display()));
-    let (first, log) = logged_first(&mut cluster);
+    let (first, log) = restart_node_1_with_log(&mut cluster);
     make_pipe(&cluster.dir.path().join("metadata-1/__cluster_metadata-0/quorum-state.tmp"));
     // The next election has node 1 write that file.
     [2, 3].into_iter().for_each(|id| cluster.take(id).kill());
     cluster.start_nodes(&[2, 3]);
-    let line = last_words(first, &log);
+    let line = last_log_line(first, &log);
     assert!(line.contains("the metadata log directory") && line.ends_with("the disk has not answered for 5000 ms"), "{line}");
 }
 
@@ -82,7 +82,7 @@ fn a_node_exits_when_its_metadata_disk_times_out() {
 fn the_last_node_stops_without_waiting_for_a_controller() {
     let mut cluster = started_with(|dir, id| format!("log.dirs={0}/a-{id},{0}/b-{id}\nbroker.session.timeout.ms=9000\n", dir.display()));
     create(&cluster, "t", "1,1");
-    let (last, log) = logged_first(&mut cluster);
+    let (last, log) = restart_node_1_with_log(&mut cluster);
     let says = |words: &str| std::fs::read_to_string(&log).expect("read").contains(words);
     [2, 3].into_iter().for_each(|id| cluster.take(id).kill());
     // Fail a log directory, which the broker must report to the controller.

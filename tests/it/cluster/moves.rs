@@ -14,7 +14,7 @@ use test_support::process::Process;
 use test_support::programs::{program, tool};
 use test_support::wait::TIMEOUT;
 
-use super::placement::{ask, await_output, create};
+use super::placement::{run_tool, await_output, create};
 use super::send;
 
 /// Writes 3 MB to each partition. A 1 KiB/s throttle lets about a third through at once.
@@ -27,25 +27,25 @@ pub(super) async fn fill(cluster: &Cluster, topic: &str, partitions: i32) {
     }
 }
 
-pub(super) fn done(cluster: &Cluster, line: &str) -> String {
-    let said = ask(cluster, line);
+pub(super) fn run_ok(cluster: &Cluster, line: &str) -> String {
+    let said = run_tool(cluster, line);
     assert!(said.0, "{line}: {said:?}");
     said.1
 }
 
-pub(super) fn refused(cluster: &Cluster, line: &str, words: &str) {
-    let said = ask(cluster, line);
+pub(super) fn assert_fails(cluster: &Cluster, line: &str, words: &str) {
+    let said = run_tool(cluster, line);
     assert!(!said.0 && said.2.contains(words), "{line}: {said:?}");
 }
 
 /// An `ottla cluster` command that runs in the background until the test ends.
-pub(super) struct Running(Process);
+pub(super) struct BackgroundCommand(Process);
 
-impl Running {
-    pub(super) fn start(cluster: &Cluster, line: &str) -> Running {
+impl BackgroundCommand {
+    pub(super) fn start(cluster: &Cluster, line: &str) -> BackgroundCommand {
         let mut command = program("ottla");
         command.arg("cluster").args(line.split(' ')).args(["--bootstrap-server", &cluster.bootstrap()]);
-        Running(Process::spawn(command.stdout(Stdio::null()).stderr(Stdio::piped())))
+        BackgroundCommand(Process::spawn(command.stdout(Stdio::null()).stderr(Stdio::piped())))
     }
 
     pub(super) fn says(&mut self, words: &str) {
@@ -66,19 +66,19 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     create(&cluster, "large", "1:2,2:1,1:2");
     fill(&cluster, "large", 3).await;
     // Throttles that the operator has set, as opposed to the tool.
-    done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
-    done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
+    run_ok(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
+    run_ok(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
     await_output(&cluster, "kafka-configs --describe --broker 1", |said| said.contains("throttled.rate"));
 
-    let shown = done(&cluster, "kafka-cluster add-broker --id 3 --throttle 1m --dry-run --output json");
+    let shown = run_ok(&cluster, "kafka-cluster add-broker --id 3 --throttle 1m --dry-run --output json");
     let plan = &serde_json::from_str::<Value>(&shown).expect("JSON")["plan"];
     assert_eq!((plan["bytes"].as_u64().map(|bytes| bytes / 100_000), &plan["estimatedSeconds"]), (Some(60), &json!(6)), "{shown}");
     for broker in plan["brokers"].as_array().expect("brokers") {
         assert_eq!([&broker["after"]["replicas"], &broker["after"]["leaders"]], [2, 1], "{shown}");
     }
-    assert!(!ask(&cluster, "kafka-cluster add-broker --id 3 --dry-run").2.contains("acks=all"), "two replicas are enough");
-    refused(&cluster, "kafka-cluster add-broker --id 3", "add --yes");
-    refused(&cluster, "kafka-cluster add-broker --id 4 --yes", "the cluster has no broker 4");
+    assert!(!run_tool(&cluster, "kafka-cluster add-broker --id 3 --dry-run").2.contains("acks=all"), "two replicas are enough");
+    assert_fails(&cluster, "kafka-cluster add-broker --id 3", "add --yes");
+    assert_fails(&cluster, "kafka-cluster add-broker --id 4 --yes", "the cluster has no broker 4");
     let home = cluster.dir.path().display().to_string();
     let create_profile = format!("ottla profile create prod --bootstrap-server {} --read-only", cluster.bootstrap());
     assert!(call(&create_profile).variable("XDG_CONFIG_HOME", &home).output().await.status.success());
@@ -88,12 +88,12 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     }
 
     // The first run is killed while it copies, and the second one finishes its work.
-    let mut first = Running::start(&cluster, "add-broker --id 3 --throttle 1k --yes");
+    let mut first = BackgroundCommand::start(&cluster, "add-broker --id 3 --throttle 1k --yes");
     first.says(": 0 of ");
     drop(first);
-    assert!(done(&cluster, "kafka-reassign-partitions --list").contains("adding: 3"));
+    assert!(run_ok(&cluster, "kafka-reassign-partitions --list").contains("adding: 3"));
     await_output(&cluster, "kafka-configs --describe --broker 3", |said| said.contains("follower.replication.throttled.rate=1024 "));
-    assert_eq!(done(&cluster, "kafka-cluster add-broker --id 3 --throttle 1g --yes"), "Broker 3 has its share of the replicas.\n");
+    assert_eq!(run_ok(&cluster, "kafka-cluster add-broker --id 3 --throttle 1g --yes"), "Broker 3 has its share of the replicas.\n");
     let throttles = |said: &str| -> Vec<String> {
         said.split_whitespace().filter(|word| word.contains("throttled") && !word.contains("CONFIG:")).map(str::to_owned).collect()
     };
@@ -104,16 +104,16 @@ async fn a_broker_is_added_drained_and_decommissioned() {
         throttles(said) == ["leader.replication.throttled.rate=1073741824"]
     });
     await_output(&cluster, "kafka-topics --describe --topic large", |said| (1..=3).all(|id| said.contains(&format!("Leader: {id}"))));
-    assert_eq!(done(&cluster, "kafka-cluster add-broker --id 3 --dry-run"), "Nothing would change.\n");
+    assert_eq!(run_ok(&cluster, "kafka-cluster add-broker --id 3 --dry-run"), "Nothing would change.\n");
 
-    let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
+    let said = run_tool(&cluster, "kafka-cluster unregister --id 3 --dry-run");
     assert!(said.0 && said.2.contains("broker 3 still holds 2 replicas"), "{said:?}");
-    refused(&cluster, "kafka-cluster drain --id 2,3 --yes", "cannot have 2 replicas: not enough brokers (1 available)");
-    assert_eq!(done(&cluster, "kafka-cluster drain --id 3 --yes"), "Broker 3 holds no replicas.\n");
+    assert_fails(&cluster, "kafka-cluster drain --id 2,3 --yes", "cannot have 2 replicas: not enough brokers (1 available)");
+    assert_eq!(run_ok(&cluster, "kafka-cluster drain --id 3 --yes"), "Broker 3 holds no replicas.\n");
     await_output(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| said.contains("Would uncordon broker 3."));
-    refused(&cluster, "kafka-cluster drain --id 2 --yes", "broker 3 is cordoned");
+    assert_fails(&cluster, "kafka-cluster drain --id 2 --yes", "broker 3 is cordoned");
 
-    let mut last = Running::start(&cluster, "decommission --id 3 --yes");
+    let mut last = BackgroundCommand::start(&cluster, "decommission --id 3 --yes");
     last.says("broker 3 is empty; stop it now");
     assert_eq!(cluster.take(3).terminate(), Some(0));
     let said = std::io::read_to_string(last.0.stderr.take().expect("a pipe")).expect("text");
@@ -128,11 +128,11 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
     create(&cluster, "lost", "3");
     cluster.take(3).kill();
     await_output(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
-    refused(&cluster, "kafka-cluster unregister --id 3", "no other broker is in sync for lost-0");
-    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "lost-0 has no leader");
-    done(&cluster, "kafka-topics --delete --topic lost");
+    assert_fails(&cluster, "kafka-cluster unregister --id 3", "no other broker is in sync for lost-0");
+    assert_fails(&cluster, "kafka-cluster decommission --id 3 --yes", "lost-0 has no leader");
+    run_ok(&cluster, "kafka-topics --delete --topic lost");
     await_output(&cluster, "kafka-topics --list", |said| said == "kept\n");
-    assert_eq!(done(&cluster, "kafka-cluster decommission --id 3 --throttle 10m --yes"), "Broker 3 is no longer registered.\n");
+    assert_eq!(run_ok(&cluster, "kafka-cluster decommission --id 3 --throttle 10m --yes"), "Broker 3 is no longer registered.\n");
     await_output(&cluster, "kafka-topics --describe --topic kept", |said| !said.is_empty() && !said.contains("throttled"));
 }
 
@@ -141,13 +141,13 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
     let mut cluster = Cluster::start();
     create(&cluster, "large", "1:3");
     fill(&cluster, "large", 1).await;
-    let mut first = Running::start(&cluster, "decommission --id 3 --throttle 1k --yes");
+    let mut first = BackgroundCommand::start(&cluster, "decommission --id 3 --throttle 1k --yes");
     first.says(": 0 of ");
     drop(first);
     await_output(&cluster, "kafka-configs --describe --topic large", |said| said.contains("00:03"));
     cluster.take(3).kill();
     await_output(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
-    let said = ask(&cluster, "kafka-cluster decommission --id 3 --throttle 1g --yes");
+    let said = run_tool(&cluster, "kafka-cluster decommission --id 3 --throttle 1g --yes");
     assert!(said.0 && said.2.contains("its throttle rate remains but has no effect") && !said.2.contains("again when"), "{said:?}");
     let has_no_throttle = |said: &str| !said.is_empty() && !said.contains("throttled");
     await_output(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
@@ -155,8 +155,8 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
 
     // Simulate the throttle that a run leaves for a broker that is down. The next run removes it.
     await_output(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
-    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "the cluster has no broker 3");
-    done(&cluster, "kafka-configs --alter --topic large --add-config leader.replication.throttled.replicas=00:01");
+    assert_fails(&cluster, "kafka-cluster decommission --id 3 --yes", "the cluster has no broker 3");
+    run_ok(&cluster, "kafka-configs --alter --topic large --add-config leader.replication.throttled.replicas=00:01");
     for id in [1, 2] {
         let describe = ["--describe", "--topic", "large", "--bootstrap-server", &format!("127.0.0.1:{}", cluster.nodes[id - 1].port)];
         let end = Instant::now() + TIMEOUT;
@@ -164,13 +164,13 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
             assert!(Instant::now() < end, "broker {id} does not learn of the throttle");
         }
     }
-    done(&cluster, "kafka-cluster decommission --id 3 --yes");
+    run_ok(&cluster, "kafka-cluster decommission --id 3 --yes");
     await_output(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
 }
 
 /// Starts a cluster whose nodes with these ids have more properties.
 fn start_with(ids: &[u16], edit: &dyn Fn(String) -> String) -> Cluster {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     for node in &cluster.nodes {
         if ids.contains(&node.id) {
             let text = std::fs::read_to_string(&node.properties).expect("text");
@@ -216,7 +216,7 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
         format!("{text}{authorizer}{role}controller.quorum.voters={}\n", first("controller.quorum.voters="))
     });
     create(&cluster, "hidden", "3");
-    done(&cluster, "kafka-acls --add --allow-principal User:other --operation Describe --topic *");
+    run_ok(&cluster, "kafka-acls --add --allow-principal User:other --operation Describe --topic *");
     cluster.take(3).kill();
     // A broker that knows of the fencing knows the ACL too.
     for node in &cluster.nodes[..2] {
@@ -225,14 +225,14 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
             assert!(Instant::now() < end, "broker 3 is not fenced");
         }
     }
-    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "broker 3 does not report its replicas");
-    let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
+    assert_fails(&cluster, "kafka-cluster decommission --id 3 --yes", "broker 3 does not report its replicas");
+    let said = run_tool(&cluster, "kafka-cluster unregister --id 3 --dry-run");
     assert!(said.0 && said.2.contains("no permission to describe all topics"), "{said:?}");
 }
 
 #[test]
 fn the_active_controller_unregisters_its_own_former_broker() {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     let file = cluster.nodes[0].properties.display().to_string();
     let text = std::fs::read_to_string(&file).expect("text");
     let voter = text.lines().find_map(|line| line.strip_prefix("controller.quorum.voters=1@")?.split(',').next()).expect("a voter");
@@ -240,7 +240,7 @@ fn the_active_controller_unregisters_its_own_former_broker() {
     std::fs::write(&file, &combined).expect("written");
     cluster.format(1);
     cluster.start_nodes(&[1]);
-    done(&cluster, "kafka-topics --create --topic t --replica-assignment 1");
+    run_ok(&cluster, "kafka-topics --create --topic t --replica-assignment 1");
     assert_eq!(cluster.take(1).terminate(), Some(0));
 
     let combined = combined.replace("inter.broker.listener.name=PLAINTEXT\n", "");
@@ -253,15 +253,15 @@ fn the_active_controller_unregisters_its_own_former_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_throttle_holds_up_no_member_of_the_isr() {
+async fn in_sync_replicas_are_not_throttled() {
     let cluster = Cluster::start();
     create(&cluster, "busy", "1:2:3");
     create(&cluster, "large", "1");
     fill(&cluster, "large", 1).await;
-    done(&cluster, "kafka-configs --alter --topic busy --add-config follower.replication.throttled.replicas=*");
-    let said = ask(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --dry-run");
+    run_ok(&cluster, "kafka-configs --alter --topic busy --add-config follower.replication.throttled.replicas=*");
+    let said = run_tool(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --dry-run");
     assert!(said.0 && said.2.contains("large-0 will reject acks=all"), "{said:?}");
-    done(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes");
+    run_ok(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes");
     // With its first fetch, broker 2 uses up its limit for longer than replica.lag.time.max.ms.
     let (admin, end) = (cluster.admin().await, Instant::now() + TIMEOUT);
     loop {
@@ -273,7 +273,7 @@ async fn a_throttle_holds_up_no_member_of_the_isr() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     // This begins a leader epoch. If broker 2 were throttled now, it would drop out of the ISR.
-    done(&cluster, "kafka-reassign-partitions --execute --topic busy --remove-broker 3 --replication-factor 2 --additional --yes");
+    run_ok(&cluster, "kafka-reassign-partitions --execute --topic busy --remove-broker 3 --replication-factor 2 --additional --yes");
     await_output(&cluster, "kafka-topics --describe --topic busy", |said| said.contains("Replicas: 1,2\t"));
     let once = [("acks", "all"), ("retries", "0"), ("enable.idempotence", "false")];
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &once)).await.expect("connects");
@@ -283,5 +283,5 @@ async fn a_throttle_holds_up_no_member_of_the_isr() {
     // As in Kafka, the replica that is being added counts towards min.insync.replicas.
     let record = ProducerRecord { topic: "large", partition: Some(0), value: Some("one replica".as_bytes()), ..Default::default() };
     assert!(producer.send(record).await.expect("accepted").wait().await.is_err(), "one of two replicas has acknowledged a write");
-    assert!(done(&cluster, "kafka-reassign-partitions --list").contains("large-0"), "the move is still throttled");
+    assert!(run_ok(&cluster, "kafka-reassign-partitions --list").contains("large-0"), "the move is still throttled");
 }

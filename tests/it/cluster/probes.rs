@@ -13,7 +13,7 @@ use super::*;
 use crate::broker::metrics::{get, page_with_quorum};
 
 /// Gives a node an endpoint for metrics, and returns its address.
-pub(super) fn with_metrics(node: &Node) -> String {
+pub(super) fn enable_metrics(node: &Node) -> String {
     let address = free_address().to_string();
     node.add_properties(&format!("metrics.listener={address}"));
     address
@@ -21,9 +21,9 @@ pub(super) fn with_metrics(node: &Node) -> String {
 
 #[test]
 fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     (1..=3).for_each(|id| cluster.format(id));
-    let (metrics, clients) = (with_metrics(&cluster.nodes[0]), format!("127.0.0.1:{}", cluster.nodes[0].port));
+    let (metrics, clients) = (enable_metrics(&cluster.nodes[0]), format!("127.0.0.1:{}", cluster.nodes[0].port));
     let file = cluster.nodes[0].properties.display().to_string();
     let mut first = command(&["--config", &file]);
     let mut first = Process::spawn(first.env("KAFKA_LOG", "warn").stdout(Stdio::piped()).stderr(Stdio::piped()));
@@ -55,9 +55,9 @@ fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_lag_covers_the_partitions_of_all_leaders() {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     (1..=3).for_each(|id| cluster.format(id));
-    let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
+    let endpoints: Vec<String> = cluster.nodes.iter().map(enable_metrics).collect();
     cluster.start_nodes(&[1, 2, 3]);
     let servers = cluster.bootstrap();
     // The coordinator has no replica of two of them.

@@ -13,7 +13,7 @@ fn start(controllers: &str) -> Cluster {
 
 /// Also writes `renewal.pem`.
 fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> Cluster {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     let authority = Authority::new("CN=ca", Validity::days(1)).expect("an authority");
     let keystore = authority.issue("CN=node", &["127.0.0.1"], Validity::days(1)).expect("issued").keystore();
     let write = |name: &str, text: &str| {
@@ -46,7 +46,7 @@ fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> 
     cluster
 }
 
-async fn replicates(cluster: &Cluster) {
+async fn assert_replicates(cluster: &Cluster) {
     cluster.whole("t").await;
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
     for partition in 0..3 {
@@ -58,10 +58,10 @@ async fn replicates(cluster: &Cluster) {
 async fn controllers_know_each_other_by_their_certificates() {
     let mut cluster = start("SSL");
     cluster.create("t", 3).await;
-    replicates(&cluster).await;
+    assert_replicates(&cluster).await;
     cluster.take(1).kill();
     cluster.start_nodes(&[1]);
-    replicates(&cluster).await;
+    assert_replicates(&cluster).await;
     cluster.stop_and_compare(&[]);
 }
 
@@ -69,10 +69,10 @@ async fn controllers_know_each_other_by_their_certificates() {
 async fn controllers_log_in_by_scram_before_they_have_a_leader() {
     let mut cluster = start("SASL_SSL");
     cluster.create("t", 3).await;
-    replicates(&cluster).await;
+    assert_replicates(&cluster).await;
     (1..=3).for_each(|id| cluster.take(id).kill());
     cluster.start_nodes(&[1, 2, 3]);
-    replicates(&cluster).await;
+    assert_replicates(&cluster).await;
 }
 
 #[tokio::test]

@@ -150,7 +150,7 @@ fn read_everything(connection: &mut Connection, topic_id: Uuid) -> Vec<String> {
 }
 
 #[test]
-fn coordinators_answer_from_what_is_committed_while_a_replica_stands_still() {
+fn coordinators_serve_committed_state_while_a_replica_is_stalled() {
     let (mut cluster, mut connection) = start(
         "offsets.commit.timeout.ms=3000\nshare.coordinator.write.timeout.ms=3000\nrequest.timeout.ms=5000\n\
          group.consumer.session.timeout.ms=600000\ngroup.consumer.max.session.timeout.ms=600000\n\

@@ -8,7 +8,7 @@ use super::*;
 
 #[test]
 fn an_empty_directory_does_not_bootstrap_a_second_cluster() {
-    let cluster = Cluster::planned();
+    let cluster = Cluster::new_unformatted();
     let file = cluster.nodes[0].properties.display().to_string();
     let output = command(&["--config", &file]).output().expect("runs");
     let error = String::from_utf8_lossy(&output.stderr);
@@ -42,7 +42,7 @@ async fn the_last_node_describes_topics_without_a_controller() {
 
 #[test]
 fn a_node_that_waits_for_the_others_can_be_stopped() {
-    let cluster = Cluster::planned();
+    let cluster = Cluster::new_unformatted();
     cluster.format(1);
     let clean_stop = cluster.dir.path().join("data-1/.kafka_cleanshutdown");
     std::fs::write(&clean_stop, r#"{"version":0,"brokerEpoch":7}"#).expect("written");

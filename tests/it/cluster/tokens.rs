@@ -6,12 +6,12 @@ use test_support::cluster::Cluster;
 use test_support::connection::Connection;
 
 /// The broker listener requires SASL, and the controller listener does not.
-const LOGINS: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\ndelegation.token.secret.key=key\n\
+const SASL_PROPERTIES: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\ndelegation.token.secret.key=key\n\
     sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\nlistener.name.plaintext.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=p user_node=p user_alice=p;\n";
 
 fn log_in(port: u16, user: &str) -> Connection {
-    let mut connection = Connection::to(([127, 0, 0, 1], port).into());
+    let mut connection = Connection::open(([127, 0, 0, 1], port).into());
     connection.call(&SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() }, 1);
     connection.call(&SaslAuthenticateRequest { auth_bytes: format!("\0{user}\0p").into(), ..Default::default() }, 2);
     connection
@@ -19,8 +19,8 @@ fn log_in(port: u16, user: &str) -> Connection {
 
 #[test]
 fn every_broker_manages_tokens_for_its_client_at_every_version() {
-    let mut cluster = Cluster::planned();
-    cluster.nodes.iter().for_each(|node| node.add_properties(LOGINS));
+    let mut cluster = Cluster::new_unformatted();
+    cluster.nodes.iter().for_each(|node| node.add_properties(SASL_PROPERTIES));
     let client = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=node\nsasl.password=p";
     cluster.credentials = ottla::common::properties::parse(client).expect("properties");
     let cluster = cluster.started();

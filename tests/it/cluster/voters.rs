@@ -55,7 +55,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2]);
     let servers = cluster.bootstrap();

@@ -12,7 +12,7 @@ fn start_all(containers: &[Container]) -> Vec<Broker> {
 }
 
 #[test]
-fn only_a_sole_node_gets_one_replica() {
+fn only_a_single_node_defaults_to_replication_factor_1() {
     for (variables, is_sole) in [
         ("", true),
         ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093", true),
@@ -29,7 +29,7 @@ fn only_a_sole_node_gets_one_replica() {
 }
 
 #[test]
-fn a_container_that_cannot_join_the_others_refuses() {
+fn a_container_that_cannot_join_the_cluster_fails_to_start() {
     let (other, id) = (Container::new().controller, "sB2uZnh5TGWkQnRvM7cFWA");
     let old = || Container::new().with("KAFKA_LISTENERS=PLAINTEXT://{clients}");
     let zookeeper = || old().with("KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181");

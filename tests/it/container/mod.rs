@@ -174,7 +174,7 @@ fn an_unsupported_variable_is_rejected() {
 }
 
 #[test]
-fn one_variable_gives_the_node_a_bucket() {
+fn one_variable_configures_tiered_storage() {
     let container = Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller} OTTLA_REMOTE={dir}/store");
     let node = container.start();
     // The records of `batch` are older than the default retention.

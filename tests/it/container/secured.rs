@@ -11,14 +11,14 @@ fn with_listener(name: &str, protocol: &str) -> Container {
     ))
 }
 
-fn gets_in(container: &Container, properties: &str) -> bool {
+fn can_connect(container: &Container, properties: &str) -> bool {
     let file = container.mount("client.properties", &format!("{properties}\ndefault.api.timeout.ms=5000\nrequest.timeout.ms=5000"));
     let words = ["topics", "--list", "--bootstrap-server", &container.clients, "--command-config", &file];
     container.ottla(&words).output().expect("runs").status.success()
 }
 
-fn logs_in(container: &Container, mechanism: &str, user: &str, password: &str) -> bool {
-    gets_in(
+fn can_log_in(container: &Container, mechanism: &str, user: &str, password: &str) -> bool {
+    can_connect(
         container,
         &format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}"),
     )
@@ -34,8 +34,8 @@ fn bitnamis_users_log_in_and_its_default_user_does_not() {
     let _node = container.start();
     assert!(container.is_healthy());
     for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
-        assert!(logs_in(&container, mechanism, "bob", "two") && logs_in(&container, mechanism, "node", "a\"b,c]"), "{mechanism}");
-        assert!(!logs_in(&container, mechanism, "bob", "one") && !logs_in(&container, mechanism, "user", "bitnami"), "{mechanism}");
+        assert!(can_log_in(&container, mechanism, "bob", "two") && can_log_in(&container, mechanism, "node", "a\"b,c]"), "{mechanism}");
+        assert!(!can_log_in(&container, mechanism, "bob", "one") && !can_log_in(&container, mechanism, "user", "bitnami"), "{mechanism}");
     }
 }
 
@@ -48,7 +48,7 @@ fn a_password_may_have_dollars_and_braces() {
         .set("KAFKA_CLIENT_PASSWORDS", &users.map(|(_, password)| password).join(","));
     let _node = container.start();
     for (user, password) in users {
-        assert!(logs_in(&container, "PLAIN", user, password) && logs_in(&container, "SCRAM-SHA-256", user, password), "{password}");
+        assert!(can_log_in(&container, "PLAIN", user, password) && can_log_in(&container, "SCRAM-SHA-256", user, password), "{password}");
     }
 }
 
@@ -64,7 +64,7 @@ fn a_literal_config_reference_is_not_a_valid_scram_password() {
     with_password("${APP}").refuses("has not been replaced");
     let container = with_password("${env:APP}");
     let _node = container.start();
-    assert!(logs_in(&container, "SCRAM-SHA-256", "app", "real") && !logs_in(&container, "SCRAM-SHA-256", "app", "${env:APP}"));
+    assert!(can_log_in(&container, "SCRAM-SHA-256", "app", "real") && !can_log_in(&container, "SCRAM-SHA-256", "app", "${env:APP}"));
 }
 
 #[test]
@@ -98,8 +98,8 @@ fn bitnamis_certificates_keep_out_clients_without_one() {
         }
         container.mount("bitnami/certs/kafka.truststore.pem", authority.certificate());
         let _node = container.start();
-        assert!(gets_in(&container, &format!("{trusting}\nssl.keystore.type=PEM\nssl.keystore.location={store}")), "{variables}");
-        assert_eq!(gets_in(&container, trusting), !needs_certificate, "{variables}");
+        assert!(can_connect(&container, &format!("{trusting}\nssl.keystore.type=PEM\nssl.keystore.location={store}")), "{variables}");
+        assert_eq!(can_connect(&container, trusting), !needs_certificate, "{variables}");
     }
 }
 

@@ -9,9 +9,9 @@ use ottla::protocol::registry::Entry;
 use serde_json::Value;
 
 /// A structure of many fields takes one byte a field on the wire and up to 24 in memory, and a growing vector holds two copies.
-const MULTIPLE: u64 = 64;
+const MAX_ALLOCATION_FACTOR: u64 = 64;
 
-fn held_while_decoding(entry: &Entry, version: i16, bytes: &Bytes) -> u64 {
+fn peak_decode_bytes(entry: &Entry, version: i16, bytes: &Bytes) -> u64 {
     let bytes = bytes.clone();
     allocation_counter::measure(|| {
         // Only the allocations matter, not the result.
@@ -21,9 +21,9 @@ fn held_while_decoding(entry: &Entry, version: i16, bytes: &Bytes) -> u64 {
 }
 
 fn assert_small(entry: &Entry, version: i16, bytes: &Bytes) {
-    let held = held_while_decoding(entry, version, bytes);
+    let held = peak_decode_bytes(entry, version, bytes);
     assert!(
-        held <= MULTIPLE * bytes.len() as u64 + 1024,
+        held <= MAX_ALLOCATION_FACTOR * bytes.len() as u64 + 1024,
         "{} v{version}: {held} bytes held for {} bytes of input: {bytes:02x?}",
         entry.name,
         bytes.len()

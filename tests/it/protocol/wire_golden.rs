@@ -15,24 +15,24 @@ fn unhex(text: &str) -> Bytes {
 }
 
 /// Kafka's JSON writes integers and floats as JSON numbers; 1.0 and 1 are the same.
-fn same(ours: &Value, theirs: &Value) -> bool {
+fn is_same_json(ours: &Value, theirs: &Value) -> bool {
     match (ours, theirs) {
         (Value::Number(a), Value::Number(b)) => a == b || a.as_f64() == b.as_f64(),
-        (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b)),
-        (Value::Object(a), Value::Object(b)) => a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| same(a, b))),
+        (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_same_json(a, b)),
+        (Value::Object(a), Value::Object(b)) => a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| is_same_json(a, b))),
         (a, b) => a == b,
     }
 }
 
 /// The fields that have `as=` in their definitions: the message, our name and Kafka's.
-const RENAMED: [(&str, &str, &str); 3] = [
+const RENAMED_FIELDS: [(&str, &str, &str); 3] = [
     ("StreamsGroupHeartbeatResponse", "acceptableRecoveryLag", "acceptableRecoveryLagLegacy"),
     ("StreamsGroupHeartbeatResponse", "acceptableRecoveryLagV1", "acceptableRecoveryLag"),
     ("TxnOffsetCommitRequest", "generationId", "generationIdOrMemberEpoch"),
 ];
 
 fn with_kafkas_names(mut json: Value, message: &str) -> Value {
-    for (_, ours, kafkas) in RENAMED.into_iter().filter(|renamed| renamed.0 == message) {
+    for (_, ours, kafkas) in RENAMED_FIELDS.into_iter().filter(|renamed| renamed.0 == message) {
         if let Some(value) = json.as_object_mut().and_then(|fields| fields.remove(ours)) {
             json[kafkas] = value;
         }
@@ -48,7 +48,7 @@ fn check(entries: &BTreeMap<&str, &Entry>, sample: &Value) -> Result<(), String>
     let entry = entries.get(name).ok_or_else(|| format!("{name}: unknown message"))?;
     let message = (entry.decode)(bytes.clone(), version).map_err(|error| format!("{name} v{version}: {error}"))?;
     let json = with_kafkas_names(message.to_json(version), name);
-    if !same(&json, &sample["json"]) {
+    if !is_same_json(&json, &sample["json"]) {
         return Err(format!("{name} v{version}:\nours   {json}\ntheirs {}", sample["json"]));
     }
     let again = message.to_bytes(version).map_err(|error| format!("{name} v{version}: {error}"))?;

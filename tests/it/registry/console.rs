@@ -6,7 +6,7 @@ use test_support::call::{Call, call};
 use test_support::ports::free_address;
 
 use super::{Registry, start};
-use crate::client::share_consumer::{self, begin_at_the_start};
+use crate::client::share_consumer::{self, set_reset_to_earliest};
 
 const ORDER: &str =
     r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"},{"name":"note","type":["null","string"],"default":null}]}"#;
@@ -24,71 +24,71 @@ pub(super) async fn run(mut call: Call) -> (Option<i32>, String, String) {
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-pub(super) async fn done(call: Call) -> String {
+pub(super) async fn run_ok(call: Call) -> String {
     let (code, out, err) = run(call).await;
     assert_eq!(code, Some(0), "{err}");
     out
 }
 
-pub(super) async fn refused(call: Call, words: &[&str]) {
+pub(super) async fn assert_fails(call: Call, words: &[&str]) {
     let (code, _, err) = run(call).await;
     assert!(code == Some(1) && words.iter().all(|word| err.contains(word)), "{code:?}: {err}");
 }
 
 /// Writes two orders with keys to the topic `t`, and returns the id of their schema.
-async fn orders(broker: &Broker, registry: &Registry) -> i64 {
+async fn produce_orders(broker: &Broker, registry: &Registry) -> i64 {
     broker.connect().create_topic("t", 1);
     let id = registry.register("t-value", "AVRO", ORDER);
     registry.register("t-key", "AVRO", "\"string\"");
     let flags = "--key-subject t-key --value-subject t-value --reader-property parse.key=true";
     let producer = tool(broker, &format!("console-producer --topic t --schema-registry {} {flags}", registry.url));
-    done(producer.input(b"\"a\"\t{\"id\":9007199254740993,\"note\":\"x\"}\r\n\r\n\"b\"\t{\"id\":2}")).await;
+    run_ok(producer.input(b"\"a\"\t{\"id\":9007199254740993,\"note\":\"x\"}\r\n\r\n\"b\"\t{\"id\":2}")).await;
     id
 }
 
 #[tokio::test]
 async fn filters_and_formats_see_the_decoded_text() {
     let (broker, registry) = start();
-    let id = orders(&broker, &registry).await;
+    let id = produce_orders(&broker, &registry).await;
     let read = |rest: &str| tool(&broker, &format!("console-consumer --topic t --schema-registry {} {rest}", registry.url));
     let first = "{\"id\":9007199254740993,\"note\":\"x\"}";
-    assert_eq!(done(read(&format!("{ALL} --format %k=%s;"))).await, format!("\"a\"={first};\"b\"={{\"id\":2,\"note\":null}};"));
-    assert_eq!(done(read("--tail 1 --exit-at-end --filter-value note\":\"x")).await, format!("{first}\n"));
-    assert_eq!(done(read("--group g --from-beginning --max-messages 1")).await, format!("{first}\n"));
-    let line: Value = serde_json::from_str(&done(read(&format!("{ALL} --filter-key ^\"a\"$ --output json"))).await).expect("one record");
+    assert_eq!(run_ok(read(&format!("{ALL} --format %k=%s;"))).await, format!("\"a\"={first};\"b\"={{\"id\":2,\"note\":null}};"));
+    assert_eq!(run_ok(read("--tail 1 --exit-at-end --filter-value note\":\"x")).await, format!("{first}\n"));
+    assert_eq!(run_ok(read("--group g --from-beginning --max-messages 1")).await, format!("{first}\n"));
+    let line: Value = serde_json::from_str(&run_ok(read(&format!("{ALL} --filter-key ^\"a\"$ --output json"))).await).expect("one record");
     assert_eq!([&line["key"], &line["value"]["id"], &line["valueSchemaId"]], [&json!("a"), &json!(9_007_199_254_740_993_i64), &json!(id)]);
 }
 
 #[tokio::test]
 async fn a_registry_in_the_config_affects_neither_copies_nor_compatible_mode() {
     let (broker, registry) = start();
-    let id = orders(&broker, &registry).await;
+    let id = produce_orders(&broker, &registry).await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("client.properties");
     std::fs::write(&file, format!("schema.registry.url={}", registry.url)).expect("written");
     let plain = |rest: &str| tool(&broker, &format!("console-consumer --topic t {ALL}{rest}"));
     let read = |rest: &str| plain(&format!(" --command-config {}{rest}", file.display()));
-    assert!(done(read("")).await.ends_with("{\"id\":2,\"note\":null}\n"));
-    assert_eq!(done(read("").variable("KAFKA_CLI_COMPAT", "4.3")).await, done(plain("")).await);
-    assert_eq!(done(read(" --output json")).await, done(plain(" --output json")).await);
+    assert!(run_ok(read("")).await.ends_with("{\"id\":2,\"note\":null}\n"));
+    assert_eq!(run_ok(read("").variable("KAFKA_CLI_COMPAT", "4.3")).await, run_ok(plain("")).await);
+    assert_eq!(run_ok(read(" --output json")).await, run_ok(plain(" --output json")).await);
 
-    let decoded = done(read(" --output json --decode always")).await;
+    let decoded = run_ok(read(" --output json --decode always")).await;
     broker.connect().create_topic("copy", 1);
     let write = |rest: &str| tool(&broker, &format!("console-producer --topic copy --input json{rest}")).input(decoded.as_bytes());
-    refused(write(""), &["line 1: key: it was decoded"]).await;
-    done(write(&format!(" --command-config {} --key-subject t-key --value-schema-id {id}", file.display()))).await;
+    assert_fails(write(""), &["line 1: key: it was decoded"]).await;
+    run_ok(write(&format!(" --command-config {} --key-subject t-key --value-schema-id {id}", file.display()))).await;
     let copy = tool(&broker, &format!("console-consumer --topic copy {ALL} --format %k%s"));
-    assert_eq!(done(copy).await, done(plain(" --format %k%s")).await);
+    assert_eq!(run_ok(copy).await, run_ok(plain(" --format %k%s")).await);
 }
 
 #[tokio::test]
 async fn bad_records_are_reported_and_processing_continues() {
     let (broker, registry) = start();
-    orders(&broker, &registry).await;
+    produce_orders(&broker, &registry).await;
     let lines = format!("text\n{}", "\0\0\0\0\x63unknown\n".repeat(30));
-    done(tool(&broker, "console-producer --topic t").input(lines.as_bytes())).await;
+    run_ok(tool(&broker, "console-producer --topic t").input(lines.as_bytes())).await;
     let producer = tool(&broker, &format!("console-producer --topic t --schema-registry {}", registry.url));
-    refused(producer.input(b"{\"id\":3}\n{\"id\":\"four\"}\n{\"id\":5}\n"), &["line 2: the value does not fit its schema", "id"]).await;
+    assert_fails(producer.input(b"{\"id\":3}\n{\"id\":\"four\"}\n{\"id\":5}\n"), &["line 2: the value does not fit its schema", "id"]).await;
     let (code, out, err) = run(tool(&broker, &format!("console-consumer --topic t {ALL} --schema-registry {}", registry.url))).await;
     assert!(code == Some(0) && out.ends_with(&format!("{lines}{{\"id\":3,\"note\":null}}\n")), "{out}{err}");
     assert!(err.contains("offset 3 of t-0 is shown as bytes") && err.contains("no schema 99") && !err.contains("offset 2 of"), "{err}");
@@ -99,8 +99,8 @@ async fn bad_records_are_reported_and_processing_continues() {
 async fn no_group_loses_records_to_a_registry_that_is_down() {
     let broker = share_consumer::start();
     let registry = Registry::start(&broker, &[]);
-    orders(&broker, &registry).await;
-    begin_at_the_start(&broker, "workers").await;
+    produce_orders(&broker, &registry).await;
+    set_reset_to_earliest(&broker, "workers").await;
     let down = format!("http://{}", free_address());
     // A share group gives a record up after five deliveries.
     for (reader, runs, stop) in [
@@ -110,10 +110,10 @@ async fn no_group_loses_records_to_a_registry_that_is_down() {
         let read = |rest: &str| tool(&broker, &format!("{reader} --topic t --max-messages 1 --formatter-property max.retries=0{rest}"));
         for _ in 0..runs {
             for call in [read(&format!(" --schema-registry {down}")), read("").variable("KAFKA_SCHEMA_REGISTRY_URL", &down)] {
-                refused(call, &[stop, "cannot reach the schema registry"]).await;
+                assert_fails(call, &[stop, "cannot reach the schema registry"]).await;
             }
         }
-        assert!(done(read(&format!(" --schema-registry {}", registry.url))).await.contains("9007199254740993"), "{reader}");
+        assert!(run_ok(read(&format!(" --schema-registry {}", registry.url))).await.contains("9007199254740993"), "{reader}");
     }
 }
 
@@ -124,21 +124,21 @@ async fn the_producer_takes_no_schema_of_another_context() {
     registry.register(":.staging:t-value", "AVRO", ORDER);
     let write =
         |rest: &str| tool(&broker, &format!("console-producer --topic t --schema-registry {}{rest}", registry.url)).input(b"{\"id\":1}\n");
-    refused(write(""), &["has no version latest of subject t-value"]).await;
-    done(write(" --value-subject :.staging:t-value")).await;
-    done(write("/contexts/.staging")).await;
+    assert_fails(write(""), &["has no version latest of subject t-value"]).await;
+    run_ok(write(" --value-subject :.staging:t-value")).await;
+    run_ok(write("/contexts/.staging")).await;
 }
 
 #[tokio::test]
 async fn a_search_decodes_records_regardless_of_the_output_format() {
     let (broker, registry) = start();
-    orders(&broker, &registry).await;
+    produce_orders(&broker, &registry).await;
     let url = format!("--topic t {ALL} --schema-registry {}", registry.url);
-    let read = |rest: &str| done(tool(&broker, &format!("console-consumer {url} {rest}")));
+    let read = |rest: &str| run_ok(tool(&broker, &format!("console-consumer {url} {rest}")));
     assert_eq!(read("--key b --all-partitions").await, "{\"id\":2,\"note\":null}\n");
     assert_eq!(read("--where .id==9007199254740993 --select [$key,.id-1]").await, "[\"a\",9007199254740992]\n");
     assert!(read("--where .id==2 --value-deserializer hex").await.ends_with("0400\n"));
-    let confluents = done(tool(&broker, &format!("avro-console-consumer {url} --where .note==\"x\""))).await;
+    let confluents = run_ok(tool(&broker, &format!("avro-console-consumer {url} --where .note==\"x\""))).await;
     assert_eq!(confluents, "{\"id\":9007199254740993,\"note\":{\"string\":\"x\"}}\n");
 }
 
@@ -155,10 +155,10 @@ async fn local_files_need_no_registry() {
         std::fs::write(&file, text).expect("written");
         let flags = format!("--topic {topic} --value-schema {}{message}", file.display());
         for id in ["", " --value-schema-id 7"] {
-            done(tool(&broker, &format!("console-producer {flags}{id}")).input(format!("\u{feff}{line}").as_bytes())).await;
+            run_ok(tool(&broker, &format!("console-producer {flags}{id}")).input(format!("\u{feff}{line}").as_bytes())).await;
         }
-        assert_eq!(done(tool(&broker, &format!("console-consumer {ALL} {flags}"))).await, line.repeat(2));
-        let bytes = done(tool(&broker, &format!("console-consumer {ALL} --topic {topic}"))).await;
+        assert_eq!(run_ok(tool(&broker, &format!("console-consumer {ALL} {flags}"))).await, line.repeat(2));
+        let bytes = run_ok(tool(&broker, &format!("console-consumer {ALL} --topic {topic}"))).await;
         assert!(!bytes.starts_with('\0') && bytes.contains("\n\0\0\0\0\x07"), "{bytes:?}");
     }
 }
@@ -169,7 +169,7 @@ async fn protobuf_is_found_by_its_text_and_unknown_fields_are_counted() {
     broker.connect().create_topic("t", 1);
     registry.register("t-value", "PROTOBUF", "edition = '2023'; message M { string name = 1; int32 age = 2; }");
     let topic = format!("--topic t --schema-registry {}", registry.url);
-    done(tool(&broker, &format!("console-producer {topic}")).input(b"{\"name\":\"O'Brien\"}\n{\"age\":1}\n{\"age\":2}\n")).await;
+    run_ok(tool(&broker, &format!("console-producer {topic}")).input(b"{\"name\":\"O'Brien\"}\n{\"age\":1}\n{\"age\":2}\n")).await;
     let found = run(tool(&broker, &format!("console-consumer {ALL} {topic} --filter-value O'Brien"))).await;
     assert_eq!(found, (Some(0), "{\"name\":\"O'Brien\"}\n".to_owned(), String::new()));
 
@@ -201,18 +201,18 @@ async fn confluents_tools_take_its_properties_and_print_its_text() {
             producer.input(format!("5\t{value}\n").as_bytes())
         };
         let subject = format!("/subjects/{format}-value/versions/1");
-        refused(write(bad).argument("--property").argument(&format!("value.schema={schema}")), &["line 1"]).await;
+        assert_fails(write(bad).argument("--property").argument(&format!("value.schema={schema}")), &["line 1"]).await;
         assert_eq!(registry.call("GET", &subject, None).0, 404, "a bad line registers nothing");
-        done(write(good).argument("--property").argument(&format!("value.schema={schema}"))).await;
+        run_ok(write(good).argument("--property").argument(&format!("value.schema={schema}"))).await;
         let shown = "--property print.key=true --property print.schema.ids=true --key-deserializer long";
-        let printed = done(tool(&broker, &format!("{format}-console-consumer --topic {format} {ALL} {url} {shown}"))).await;
+        let printed = run_ok(tool(&broker, &format!("{format}-console-consumer --topic {format} {ALL} {url} {shown}"))).await;
         assert_eq!(printed, format!("5\t{good}\t{}\n", registry.get(&subject)["id"]));
     }
     let by_class = format!("console-consumer --topic avro {ALL} {url} --formatter io.confluent.kafka.formatter.AvroMessageFormatter");
-    assert_eq!(done(tool(&broker, &by_class)).await, "{\"id\":1,\"note\":{\"string\":\"x\"}}\n");
-    refused(tool(&broker, &format!("{by_class} --property rule.executors=x")), &["rule.executors is not supported"]).await;
+    assert_eq!(run_ok(tool(&broker, &by_class)).await, "{\"id\":1,\"note\":{\"string\":\"x\"}}\n");
+    assert_fails(tool(&broker, &format!("{by_class} --property rule.executors=x")), &["rule.executors is not supported"]).await;
     let reader = format!("console-producer --topic avro {url} --line-reader io.confluent.kafka.formatter.AvroMessageReader");
-    refused(tool(&broker, &reader), &["the value schema is missing"]).await;
+    assert_fails(tool(&broker, &reader), &["the value schema is missing"]).await;
 }
 
 #[tokio::test]
@@ -220,7 +220,7 @@ async fn an_id_of_another_context_is_not_written() {
     let (broker, registry) = start();
     let id = registry.register(":.staging:t-value", "AVRO", ORDER);
     let producer = tool(&broker, &format!("console-producer --topic t --schema-registry {} --value-schema-id {id}", registry.url));
-    refused(producer.input(b"{\"id\":1}"), &["':.staging:t-value' in another context"]).await;
+    assert_fails(producer.input(b"{\"id\":1}"), &["':.staging:t-value' in another context"]).await;
 }
 
 #[tokio::test]
@@ -245,23 +245,23 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
         ("--input json", r#"{"key": {"base64": "AAAAAAEEMTc="}, "value": 1}"#),
     ];
     for (flags, input) in ways {
-        done(write(flags, input)).await;
+        run_ok(write(flags, input)).await;
     }
-    done(write("--key 17 --plain-keys", "1")).await;
+    run_ok(write("--key 17 --plain-keys", "1")).await;
     let (code, _, err) = run(write("--input json", r#"{"offset": 0, "key": "17", "value": 1, "valueSchemaId": 2}"#)).await;
     assert!(code == Some(0) && err.contains("exported without a schema are sent as they are"), "{err}");
-    let keys = done(tool(&broker, &format!("console-consumer --topic t {ALL} --format %k;"))).await;
+    let keys = run_ok(tool(&broker, &format!("console-consumer --topic t {ALL} --format %k;"))).await;
     assert_eq!(keys, "\0\0\0\0\x01\x0417;".repeat(ways.len()) + "17;17;");
 
     registry.register("u-key", "AVRO", ORDER);
     let misfit = tool(&broker, &format!("console-producer --topic u --schema-registry {} --key u1 --tombstone", registry.url));
-    refused(misfit, &["the key does not fit its schema", "--plain-keys"]).await;
+    assert_fails(misfit, &["the key does not fit its schema", "--plain-keys"]).await;
 }
 
 #[tokio::test]
 async fn a_file_is_resolved_against_the_schema_that_wrote_each_record() {
     let (broker, registry) = start();
-    orders(&broker, &registry).await;
+    produce_orders(&broker, &registry).await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("newer.avsc");
     let fields = json!([{"name": "paid", "type": "boolean", "default": false}, {"name": "id", "type": "long"}]);

@@ -17,7 +17,7 @@ use test_support::wait::eventually;
 use super::{Registry, start};
 use test_support::broker;
 
-const QUICK: [&str; 2] = ["kafkagroup.session.timeout.ms=1000", "kafkagroup.heartbeat.interval.ms=100"];
+const SHORT_TIMEOUTS: [&str; 2] = ["kafkagroup.session.timeout.ms=1000", "kafkagroup.heartbeat.interval.ms=100"];
 
 fn quick_broker() -> Broker {
     Broker::start_with(&["--ephemeral", "--override", "group.min.session.timeout.ms=100"])
@@ -33,12 +33,12 @@ fn register(url: &str, name: &str) -> i64 {
     eventually("the schema has an id", || http(url, "POST", &format!("/subjects/{name}/versions"), &[], Some(&request))?.1["id"].as_i64())
 }
 
-fn leads(registry: &Registry) -> bool {
+fn is_leader(registry: &Registry) -> bool {
     registry.get("/metrics").as_str().expect("text").contains("\nschema_registry_leader 1")
 }
 
 /// Checks that a fresh instance agrees with all ids that were assigned.
-fn check(broker: &Broker, ids: &BTreeMap<String, i64>) {
+fn assert_ids_persisted(broker: &Broker, ids: &BTreeMap<String, i64>) {
     let fresh = Registry::start(broker, &["schema.registry.group.id=fresh"]);
     for (name, id) in ids {
         assert_eq!(fresh.get(&format!("/schemas/ids/{id}"))["schema"], schema(name), "{ids:?}");
@@ -48,12 +48,12 @@ fn check(broker: &Broker, ids: &BTreeMap<String, i64>) {
 #[test]
 fn a_follower_forwards_writes_and_reads_them_back_at_once() {
     let broker = quick_broker();
-    let leader = Registry::start(&broker, &QUICK);
-    let follower = Registry::start(&broker, &[QUICK[0], QUICK[1], "leader.eligibility=false"]);
+    let leader = Registry::start(&broker, &SHORT_TIMEOUTS);
+    let follower = Registry::start(&broker, &[SHORT_TIMEOUTS[0], SHORT_TIMEOUTS[1], "leader.eligibility=false"]);
     assert_eq!(register(&follower.url, "a"), 1);
     assert_eq!(register(&leader.url, "b"), 2);
     assert_eq!(follower.get("/subjects"), json!(["a", "b"]));
-    assert!(!leads(&follower));
+    assert!(!is_leader(&follower));
 
     assert_eq!(leader.terminate(), Some(0));
     eventually("nobody leads", || follower.call("GET", "/ready", None).1.as_str()?.contains("leader.eligibility").then_some(()));
@@ -82,16 +82,16 @@ fn a_killed_instance_takes_its_place_again_before_its_session_ends() {
 }
 
 #[test]
-fn a_leader_that_wakes_up_gives_no_id_twice() {
+fn a_resumed_zombie_leader_assigns_no_duplicate_id() {
     let broker = quick_broker();
-    let both = [Registry::start(&broker, &QUICK), Registry::start(&broker, &QUICK)];
+    let both = [Registry::start(&broker, &SHORT_TIMEOUTS), Registry::start(&broker, &SHORT_TIMEOUTS)];
     let mut ids = BTreeMap::from(["a", "b"].map(|name| (name.to_owned(), register(&both[usize::from(name == "b")].url, name))));
-    let index = eventually("one leads", || both.iter().position(leads));
+    let index = eventually("one leads", || both.iter().position(is_leader));
     let (old, new) = (&both[index], &both[1 - index]);
     old.signal(Signal::STOP);
     let url = old.url.clone();
     let waiting = std::thread::spawn(move || register(&url, "late"));
-    eventually("the other leads", || leads(new).then_some(()));
+    eventually("the other leads", || is_leader(new).then_some(()));
     ids.insert("c".to_owned(), register(&new.url, "c"));
     let mut asking = TcpStream::connect(old.url.trim_start_matches("http://")).expect("connected");
     asking.write_all(format!("GET /schemas/ids/{} HTTP/1.0\r\n\r\n", ids["c"]).as_bytes()).expect("sent");
@@ -99,11 +99,11 @@ fn a_leader_that_wakes_up_gives_no_id_twice() {
     let answer = std::io::read_to_string(asking).expect("a response");
     assert_eq!(answer.split(' ').nth(1), Some("200"), "{answer}");
     ids.insert("late".to_owned(), waiting.join().expect("an id"));
-    check(&broker, &ids);
+    assert_ids_persisted(&broker, &ids);
 }
 
 #[test]
-fn two_instances_that_both_lead_give_no_id_twice() {
+fn two_concurrent_leaders_assign_no_duplicate_id() {
     let broker = Broker::start();
     let both = ["one", "two"].map(|group| Registry::start(&broker, &[&format!("schema.registry.group.id={group}")]));
     let clients = [0, 1, 2, 3].map(|client| {
@@ -111,7 +111,7 @@ fn two_instances_that_both_lead_give_no_id_twice() {
         let names = (0..10).map(move |number| format!("s{client}_{number}"));
         std::thread::spawn(move || names.map(|name| (name.clone(), register(&url, &name))).collect::<Vec<_>>())
     });
-    check(&broker, &clients.into_iter().flat_map(|client| client.join().expect("ids")).collect());
+    assert_ids_persisted(&broker, &clients.into_iter().flat_map(|client| client.join().expect("ids")).collect());
 }
 
 #[test]
@@ -148,5 +148,5 @@ fn look_ups_continue_without_the_broker_and_changes_when_it_is_back() {
 
     let broker = serve();
     ids.extend(["c", "b"].map(|name| (name.to_owned(), register(&registry.url, name))));
-    check(&broker, &ids);
+    assert_ids_persisted(&broker, &ids);
 }

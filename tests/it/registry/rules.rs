@@ -2,20 +2,20 @@
 //! Connect's converters, SQL and the web console have such tests of their own.
 
 use ottla::serdes::{Deserializer, RegistryClient, Schema, SchemaChoice, Serializer};
-use ottla_service::loggers::warnings_of;
+use ottla_service::loggers::capture_warnings;
 use serde_json::{Value, json};
 
-use super::console::{ALL, done, refused, run, tool};
+use super::console::{ALL, run_ok, assert_fails, run, tool};
 use super::{Registry, start};
 
 const TEXT: &str = "\"string\"";
 const DISABLED: &str = "rule.executors._default_.disabled";
 
-fn encryption() -> Value {
+fn encryption_rules() -> Value {
     json!({"domainRules": [{"name": "hide", "kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD"}]})
 }
 
-fn tell(registry: &Registry, method: &str, path: &str, body: Value) -> Value {
+fn call_ok(registry: &Registry, method: &str, path: &str, body: Value) -> Value {
     let (status, answer) = registry.call(method, path, Some(&body));
     assert_eq!(status, 200, "{path}: {answer}");
     answer
@@ -30,14 +30,14 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
     let (file, url) = (file.display(), &registry.url);
     // The global config comes last, because it holds for the other topics too.
     for (topic, method, path, body) in [
-        ("own", "POST", "/subjects/own-value/versions", json!({"schema": TEXT, "ruleSet": encryption()})),
-        ("default", "PUT", "/config/default-value", json!({"defaultRuleSet": encryption()})),
-        ("global", "PUT", "/config", json!({"overrideRuleSet": encryption()})),
+        ("own", "POST", "/subjects/own-value/versions", json!({"schema": TEXT, "ruleSet": encryption_rules()})),
+        ("default", "PUT", "/config/default-value", json!({"defaultRuleSet": encryption_rules()})),
+        ("global", "PUT", "/config", json!({"overrideRuleSet": encryption_rules()})),
     ] {
         broker.connect().create_topic(topic, 1);
         // This version has no rule, and a look-up of the text finds it.
         let id = registry.register(&format!("{topic}-value"), "AVRO", TEXT);
-        tell(&registry, method, path, body);
+        call_ok(&registry, method, path, body);
         let write = |line: &str| tool(&broker, &format!("{line} --topic {topic} --schema-registry {url}")).input(b"\"SECRET\"\n");
         for line in [
             "console-producer".to_owned(),
@@ -49,7 +49,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
             format!("console-producer --tombstone --key-subject {topic}-value"),
             format!("avro-console-producer --reader-property value.schema={TEXT}"),
         ] {
-            refused(write(&line), &["the rule 'hide' (ENCRYPT)", "--ignore-rules"]).await;
+            assert_fails(write(&line), &["the rule 'hide' (ENCRYPT)", "--ignore-rules"]).await;
         }
         for choice in [SchemaChoice::Register, SchemaChoice::LookUp, SchemaChoice::Latest] {
             for disabled in ["false", "true"] {
@@ -59,14 +59,14 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
                 assert_eq!(written.is_err_and(|error| error.to_string().contains(DISABLED)), disabled == "false", "{topic}, {choice:?}");
             }
         }
-        let stored = || done(tool(&broker, &format!("console-consumer --topic {topic} {ALL}")));
+        let stored = || run_ok(tool(&broker, &format!("console-consumer --topic {topic} {ALL}")));
         assert_eq!(stored().await, "");
-        done(write("console-producer --ignore-rules")).await;
-        done(write(&format!("avro-console-producer --reader-property value.schema={TEXT} --reader-property {DISABLED}=true"))).await;
+        run_ok(write("console-producer --ignore-rules")).await;
+        run_ok(write(&format!("avro-console-producer --reader-property value.schema={TEXT} --reader-property {DISABLED}=true"))).await;
         assert_eq!(stored().await.matches("SECRET").count(), 2);
     }
     let unregistered = tool(&broker, &format!("console-producer --topic new --schema-registry {url} --value-schema {file}"));
-    refused(unregistered.input(b"\"SECRET\"\n"), &["the rule 'hide'"]).await;
+    assert_fails(unregistered.input(b"\"SECRET\"\n"), &["the rule 'hide'"]).await;
     assert_eq!(registry.call("GET", "/subjects/new-value/versions", None).0, 404);
     Ok(())
 }
@@ -75,11 +75,11 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
 async fn schema_rules_apply_under_any_subject_and_readers_warn_once() {
     let (broker, registry) = start();
     broker.connect().create_topic("t", 1);
-    let id = tell(&registry, "POST", "/subjects/other/versions", json!({"schema": TEXT, "ruleSet": encryption()}))["id"].clone();
+    let id = call_ok(&registry, "POST", "/subjects/other/versions", json!({"schema": TEXT, "ruleSet": encryption_rules()}))["id"].clone();
     let flags = format!("--topic t --schema-registry {}", registry.url);
     let write = |rest: &str| tool(&broker, &format!("console-producer {flags} --value-schema-id {id}{rest}")).input(b"\"a\"\n\"b\"\n");
-    refused(write(""), &[&format!("schema {id} has the rule 'hide'")]).await;
-    done(write(" --ignore-rules")).await;
+    assert_fails(write(""), &[&format!("schema {id} has the rule 'hide'")]).await;
+    run_ok(write(" --ignore-rules")).await;
     let (code, out, err) = run(tool(&broker, &format!("console-consumer {flags} {ALL} --where true"))).await;
     assert_eq!((code, &*out, err.matches("'hide' (ENCRYPT) for readers").count()), (Some(0), "\"a\"\n\"b\"\n", 1), "{err}");
 }
@@ -87,11 +87,11 @@ async fn schema_rules_apply_under_any_subject_and_readers_warn_once() {
 #[test]
 fn a_deserializer_logs_a_rule_of_readers_once() {
     let (_broker, registry) = start();
-    tell(&registry, "POST", "/subjects/t-value/versions", json!({"schema": TEXT, "ruleSet": encryption()}));
+    call_ok(&registry, "POST", "/subjects/t-value/versions", json!({"schema": TEXT, "ruleSet": encryption_rules()}));
     let (client, schema) = (RegistryClient::new(&registry.url).expect("a client"), Schema::avro(TEXT).expect("a schema"));
     let deserializer = Deserializer::<String>::avro(&client, &schema).expect("a deserializer");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let warnings = warnings_of(&mut || {
+    let warnings = capture_warnings(&mut || {
         for topic in ["t", "u"] {
             let read = runtime.block_on(deserializer.deserialize(topic, &[], Some(b"\0\0\0\0\x01\x02a".as_slice())));
             assert_eq!(read.expect("read").as_deref(), Some("a"));

@@ -18,7 +18,7 @@ use super::{Registry, command, start};
 use test_support::broker;
 
 /// Returns the one line with which a command fails.
-fn refusal(command: &mut Command) -> String {
+fn expect_error_line(command: &mut Command) -> String {
     let output = command.env("KAFKA_LOG", "off").stderr(Stdio::piped()).output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!((output.status.code(), output.stdout.len(), said.lines().count()), (Some(1), 0, 1), "{said}");
@@ -32,7 +32,7 @@ fn a_topic_that_would_lose_schemas_is_rejected_with_a_fix() {
     connection.create_topic_with("expiring", 1, &[("cleanup.policy", "compact,delete")]);
     connection.create_topic_with("split", 2, &[("cleanup.policy", "compact")]);
     for (topic, expected) in [("expiring", "--add-config cleanup.policy=compact"), ("split", "has 2 partitions")] {
-        let said = refusal(&mut command(&broker.address.to_string(), &[&format!("kafkastore.topic={topic}")]));
+        let said = expect_error_line(&mut command(&broker.address.to_string(), &[&format!("kafkastore.topic={topic}")]));
         assert!(said.contains(expected), "{said}");
     }
 }
@@ -120,7 +120,7 @@ fn the_registry_of_a_secure_node_is_not_open() {
 fn a_port_conflict_suggests_the_port_option() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let with = format!("schema-registry={}", taken.local_addr().expect("an address").port());
-    let said = refusal(&mut broker::command(&["--ephemeral", "--listen", "127.0.0.1:0", "--with", &with]));
+    let said = expect_error_line(&mut broker::command(&["--ephemeral", "--listen", "127.0.0.1:0", "--with", &with]));
     assert!(said.contains("another program listens on port") && said.contains("--with schema-registry=PORT"), "{said}");
 }
 

@@ -15,7 +15,7 @@ struct User {
 }
 
 impl User {
-    fn of(registry: &Registry) -> User {
+    fn new(registry: &Registry) -> User {
         User { folder: tempfile::tempdir().unwrap(), url: registry.url.clone() }
     }
 
@@ -65,7 +65,7 @@ fn order(names: &[&str]) -> String {
 #[test]
 fn schemas_are_registered_listed_shown_and_compared() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     user.write("one.avsc", &order(&["id"]));
     user.write("two.avsc", &order(&["id", "note?"]));
     user.says("register one.avsc --subject orders-value --dry-run", 0, "Would register one.avsc under the new subject");
@@ -94,9 +94,9 @@ fn schemas_are_registered_listed_shown_and_compared() {
 }
 
 #[test]
-fn check_says_which_field_breaks_whom_and_changes_nothing() {
+fn check_reports_incompatible_fields_and_changes_nothing() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     registry.register("orders-value", "AVRO", &order(&["id"]));
     registry.register("orders-value", "AVRO", &order(&["id", "email?"]));
     user.write("new.avsc", &order(&["id", "email"]));
@@ -146,7 +146,7 @@ fn check_against_a_file_needs_no_registry() {
 #[test]
 fn imports_become_references_unless_the_file_breaks_consumers() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     let money = |fields: &str| user.write("money.proto", &format!("syntax = \"proto3\"; message Money {{ {fields} }}"));
     let order =
         |fields: &str| user.write("order.proto", &format!("syntax = \"proto3\"; import \"money.proto\"; message Order {{ {fields} }}"));
@@ -194,7 +194,7 @@ fn check_against_resolves_each_versions_imports_separately() {
 #[test]
 fn other_include_folders_make_no_new_version() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     user.write("tree/shop/order.json", r#"{"properties": {"total": {"$ref": "money.json"}}}"#);
     user.write("tree/shop/money.json", r#"{"type": "integer"}"#);
     user.says("register tree/shop/order.json --subject a --include tree", 0, "Registered the import shop/money.json.");
@@ -206,7 +206,7 @@ fn other_include_folders_make_no_new_version() {
 #[test]
 fn a_saved_api_response_registers_the_schema_in_it() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     user.write("money.proto", r#"syntax = "proto3"; message Money { int64 cents = 1; }"#);
     user.write("order.proto", r#"syntax = "proto3"; import "money.proto"; message Order { Money total = 1; }"#);
     let id = user.json("register order.proto --subject a", 0)["id"].clone();
@@ -223,7 +223,7 @@ fn a_saved_api_response_registers_the_schema_in_it() {
 #[test]
 fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     let properties = |a: &str, b: &str| json!({"properties": {"a": {"$ref": a}, "b": {"$ref": b}}}).to_string();
     user.write("top.json", &properties("a/x.json", "b/x.json"));
     for (folder, kind) in [("a", "string"), ("b", "integer")] {
@@ -258,7 +258,7 @@ fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
 #[test]
 fn two_projects_may_each_have_a_common_json_without_an_id() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     for (project, types, import) in [
         ("shop", json!("string"), "common.json"),
         ("bank", json!("integer"), "bank:common.json"),
@@ -277,7 +277,7 @@ fn two_projects_may_each_have_a_common_json_without_an_id() {
 #[test]
 fn a_compatible_change_that_harms_records_is_a_warning_and_fails_with_strict() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     for (name, unit) in [("old.avsc", "timestamp-millis"), ("new.avsc", "timestamp-micros")] {
         let fields = json!([{"name": "at", "type": {"type": "long", "logicalType": unit}}]);
         user.write(name, &json!({"type": "record", "name": "Order", "fields": fields}).to_string());
@@ -300,7 +300,7 @@ fn a_compatible_change_that_harms_records_is_a_warning_and_fails_with_strict() {
 #[test]
 fn the_rules_of_a_version_do_not_go_unnoticed() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     let tagged = order(&["card"]).replace(r#""string""#, r#""string","confluent:tags":["PII"]"#);
     let rule = json!({"name": "hide", "kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD", "tags": ["PII"]});
     let request = json!({"schema": tagged, "ruleSet": {"domainRules": [rule]}, "metadata": {"properties": {"owner": "ada"}}});
@@ -329,7 +329,7 @@ fn a_misplaced_level_or_mode_argument_suggests_the_right_command() {
 #[test]
 fn a_hard_delete_needs_a_soft_delete_and_confirmation() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     registry.register("a", "AVRO", &order(&["id"]));
     registry.register("a", "AVRO", &order(&["id", "note?"]));
     registry.register("b", "AVRO", &order(&["id"]));
@@ -356,7 +356,7 @@ fn a_hard_delete_needs_a_soft_delete_and_confirmation() {
 #[test]
 fn a_subject_of_another_context_is_not_used_as_a_fallback() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     user.write("new.avsc", &order(&["id", "email"]));
     registry.register("a", "AVRO", &order(&["id"]));
     registry.register(":.staging:a", "AVRO", &order(&["id", "email"]));
@@ -372,7 +372,7 @@ fn a_subject_of_another_context_is_not_used_as_a_fallback() {
 #[test]
 fn imports_lie_in_the_context_of_their_schema_however_it_is_named() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     user.write("order.proto", r#"syntax = "proto3"; import "money.proto"; message Order { Money total = 1; }"#);
     user.write("money.proto", r#"syntax = "proto3"; message Money { string text = 1; }"#);
     assert_eq!(registry.call("PUT", "/config/far", Some(&json!({"alias": ":.staging:a"}))).0, 200);
@@ -387,7 +387,7 @@ fn imports_lie_in_the_context_of_their_schema_however_it_is_named() {
 #[test]
 fn another_name_for_a_subject_gets_the_same_warnings() {
     let (_broker, registry) = start();
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     registry.register("a", "AVRO", &order(&["id"]));
     assert_eq!(registry.call("PUT", "/config/nick", Some(&json!({"alias": "a"}))).0, 200);
     user.says("mode nick --set READONLY", 1, "is an alias of 'a'");
@@ -404,7 +404,7 @@ fn another_name_for_a_subject_gets_the_same_warnings() {
     staging.says("mode b --set IMPORT", 1, "--force");
     assert_eq!(staging.run("config", 0), "BACKWARD\n");
 
-    let user = User::of(&registry);
+    let user = User::new(&registry);
     user.says("mode :.staging --set IMPORT", 1, "--force");
     user.says("mode :.__GLOBAL: --set IMPORT", 1, ":.staging:b");
     user.says("mode :.::.staging:b --set IMPORT", 2, "two contexts");
@@ -420,6 +420,6 @@ fn a_subject_without_a_name_does_not_hide_the_others() {
     let (_broker, registry) = start();
     registry.register(":.:", "AVRO", &order(&["id"]));
     registry.register("a", "AVRO", &order(&["id"]));
-    let listed = User::of(&registry).json("list", 0);
+    let listed = User::new(&registry).json("list", 0);
     assert_eq!([&listed[0]["subject"], &listed[0]["id"], &listed[1]["id"]], [&json!(""), &Value::Null, &json!(1)]);
 }

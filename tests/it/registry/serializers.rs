@@ -11,25 +11,25 @@ use test_support::call::call;
 
 use super::{Registry, start};
 
-const FIRST: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [{"name": "item", "type": "string"}]}"#;
-const SECOND: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
+const SCHEMA_V1: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [{"name": "item", "type": "string"}]}"#;
+const SCHEMA_V2: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
     {"name": "quantity", "type": "long", "default": 1}, {"name": "item", "type": "string"}]}"#;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "Order")]
-struct First {
+struct RecordV1 {
     item: String,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "Order")]
-struct Second {
+struct RecordV2 {
     quantity: i64,
     item: String,
 }
 
-fn tea() -> First {
-    First { item: "tea".to_owned() }
+fn sample_record() -> RecordV1 {
+    RecordV1 { item: "tea".to_owned() }
 }
 
 fn avro(text: &str) -> Schema {
@@ -40,22 +40,22 @@ fn avro(text: &str) -> Schema {
 async fn each_version_reads_the_other_and_known_schemas_outlive_the_registry() -> anyhow::Result<()> {
     let (_broker, server) = start();
     let registry = RegistryClient::new(&server.url)?;
-    let serializer = Serializer::avro(&registry, &avro(FIRST))?;
-    let old = serializer.serialize("orders", &tea()).await?.bytes;
+    let serializer = Serializer::avro(&registry, &avro(SCHEMA_V1))?;
+    let old = serializer.serialize("orders", &sample_record()).await?.bytes;
     assert_eq!(old, b"\0\0\0\0\x01\x06tea");
-    let new = Serializer::avro(&registry, &avro(SECOND))?.serialize("orders", &Second { quantity: 2, item: tea().item }).await?.bytes;
+    let new = Serializer::avro(&registry, &avro(SCHEMA_V2))?.serialize("orders", &RecordV2 { quantity: 2, item: sample_record().item }).await?.bytes;
     assert_eq!(server.get("/subjects/orders-value/versions"), json!([1, 2]));
 
-    assert_eq!(Deserializer::avro(&registry, &avro(FIRST))?.deserialize("orders", &[], Some(&new)).await?, Some(tea()));
-    let deserializer = Deserializer::<Second>::avro(&registry, &avro(SECOND))?;
+    assert_eq!(Deserializer::avro(&registry, &avro(SCHEMA_V1))?.deserialize("orders", &[], Some(&new)).await?, Some(sample_record()));
+    let deserializer = Deserializer::<RecordV2>::avro(&registry, &avro(SCHEMA_V2))?;
     let read = async |bytes: Option<&[u8]>| deserializer.deserialize("orders", &[], bytes).await;
-    assert_eq!(read(Some(&old)).await?, Some(Second { quantity: 1, item: tea().item }));
+    assert_eq!(read(Some(&old)).await?, Some(RecordV2 { quantity: 1, item: sample_record().item }));
     assert_eq!(read(None).await?, None);
     assert!(read(Some(b"tea")).await.expect_err("text").to_string().starts_with("the value has no schema id"));
     assert_eq!(read(Some(&[0, 0, 0, 0, 99])).await.expect_err("an unknown id").error_code(), Some(40403));
 
     drop(server);
-    assert_eq!(serializer.serialize("orders", &tea()).await?.bytes, old);
+    assert_eq!(serializer.serialize("orders", &sample_record()).await?.bytes, old);
     assert!(read(Some(&old)).await.is_ok());
     Ok(())
 }
@@ -64,20 +64,20 @@ async fn each_version_reads_the_other_and_known_schemas_outlive_the_registry() -
 async fn the_options_choose_the_subject_the_version_and_the_place_of_the_id() -> anyhow::Result<()> {
     let (_broker, server) = start();
     let registry = RegistryClient::new(&server.url)?;
-    let first = || Serializer::<First>::avro(&registry, &avro(FIRST));
-    assert!(first()?.schema_choice(SchemaChoice::LookUp).serialize("t", &tea()).await.expect_err("not registered").is_not_found());
-    first()?.subject_name_strategy(SubjectNameStrategy::RecordName).serialize("t", &tea()).await?;
-    first()?.subject_name_strategy(SubjectNameStrategy::TopicRecordName).serialize("t", &tea()).await?;
-    let key = first()?.for_keys().id_in_header().serialize("t", &tea()).await?;
+    let first = || Serializer::<RecordV1>::avro(&registry, &avro(SCHEMA_V1));
+    assert!(first()?.schema_choice(SchemaChoice::LookUp).serialize("t", &sample_record()).await.expect_err("not registered").is_not_found());
+    first()?.subject_name_strategy(SubjectNameStrategy::RecordName).serialize("t", &sample_record()).await?;
+    first()?.subject_name_strategy(SubjectNameStrategy::TopicRecordName).serialize("t", &sample_record()).await?;
+    let key = first()?.for_keys().id_in_header().serialize("t", &sample_record()).await?;
     assert_eq!(server.get("/subjects"), json!(["shop.Order", "t-key", "t-shop.Order"]));
     assert_eq!((&key.bytes[..], &key.headers[0].key[..]), (&b"\x06tea"[..], &b"__key_schema_id"[..]));
-    let keys = Deserializer::avro(&registry, &avro(FIRST))?.for_keys();
-    assert_eq!(keys.deserialize("t", &key.headers, Some(&key.bytes)).await?, Some(tea()));
+    let keys = Deserializer::avro(&registry, &avro(SCHEMA_V1))?.for_keys();
+    assert_eq!(keys.deserialize("t", &key.headers, Some(&key.bytes)).await?, Some(sample_record()));
 
-    assert_eq!([server.register("old-value", "AVRO", FIRST), server.register("new-value", "AVRO", SECOND)], [1, 2]);
-    assert_eq!(first()?.schema_choice(SchemaChoice::Latest).serialize("new", &tea()).await?.bytes, b"\0\0\0\0\x02\x02\x06tea");
-    let second = Serializer::avro(&registry, &avro(SECOND))?.schema_choice(SchemaChoice::Latest);
-    let refusal = second.serialize("old", &Second { quantity: 2, item: tea().item }).await.expect_err("a field would be lost");
+    assert_eq!([server.register("old-value", "AVRO", SCHEMA_V1), server.register("new-value", "AVRO", SCHEMA_V2)], [1, 2]);
+    assert_eq!(first()?.schema_choice(SchemaChoice::Latest).serialize("new", &sample_record()).await?.bytes, b"\0\0\0\0\x02\x02\x06tea");
+    let second = Serializer::avro(&registry, &avro(SCHEMA_V2))?.schema_choice(SchemaChoice::Latest);
+    let refusal = second.serialize("old", &RecordV2 { quantity: 2, item: sample_record().item }).await.expect_err("a field would be lost");
     assert_eq!(refusal.to_string(), "the latest version: Order.quantity: the schema has no such field, so its value would be lost");
     Ok(())
 }
@@ -140,7 +140,7 @@ async fn a_json_schema_is_validated_with_the_files_that_it_refers_to() -> anyhow
     value.splice(5.., *br#"{"quantity": 0}"#);
     assert_eq!(Deserializer::json(&registry).deserialize("t", &[], Some(&value)).await?, Some(json!({"quantity": 0})));
     assert!(Deserializer::<Value>::validated_json(&registry).deserialize("t", &[], Some(&value)).await.is_err());
-    let refusal = Deserializer::<First>::avro(&registry, &avro(FIRST))?.deserialize("t", &[], Some(&value)).await.expect_err("not Avro");
+    let refusal = Deserializer::<RecordV1>::avro(&registry, &avro(SCHEMA_V1))?.deserialize("t", &[], Some(&value)).await.expect_err("not Avro");
     assert_eq!(refusal.to_string(), "schema 2: the schema is of type JSON, and not AVRO");
     Ok(())
 }
@@ -165,7 +165,7 @@ async fn a_secured_registry_needs_its_ca_and_credentials() -> anyhow::Result<()>
     ];
     let write = async |count: usize| {
         let registry = RegistryClient::from_properties(properties[..count].iter().copied())?;
-        Serializer::avro(&registry, &avro(FIRST))?.serialize("t", &tea()).await
+        Serializer::avro(&registry, &avro(SCHEMA_V1))?.serialize("t", &sample_record()).await
     };
     assert!(write(1).await.expect_err("an unknown authority").to_string().starts_with("cannot reach the schema registry at https://"));
     assert!(write(3).await.expect_err("no login").to_string().contains("asks for a login"));

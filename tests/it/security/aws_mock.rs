@@ -10,8 +10,8 @@ use ottla::protocol::messages::{
 };
 use ring::{digest, hmac};
 
-use super::web::{HttpRequest, Web};
-use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata};
+use super::web::{HttpRequest, MockHttpServer};
+use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata};
 
 /// The session token for key ids that start with `ASIA`. Every secret key is `s3cret/ID`.
 pub(super) const SESSION_TOKEN: &str = "s3cret+token/a=";
@@ -90,7 +90,7 @@ pub(super) struct Msk {
 impl Msk {
     /// Calls `at_login` before each answer to a login.
     pub(super) async fn start(session_lifetime_ms: i64, at_login: impl Fn() + Send + 'static) -> Msk {
-        let (bound, logins) = (Bound::new().await, Arc::new(Mutex::new(Vec::new())));
+        let (bound, logins) = (FakeBrokerBuilder::new().await, Arc::new(Mutex::new(Vec::new())));
         let (port, seen) = (bound.port(), Arc::clone(&logins));
         let bound = bound.on(|_: SaslHandshakeRequest, _| Action::Answer(SaslHandshakeResponse::default()));
         let bound = bound.on(move |_: MetadataRequest, _| Action::Answer(metadata(&[(1, port)], &[("orders", &[1])], 0)));
@@ -134,8 +134,8 @@ pub(super) fn verify_request(asked: &HttpRequest) -> Option<String> {
 }
 
 /// Starts an STS that gives role `…/NAME` the key id `ASIA-NAME`, and denies the role `denied`.
-pub(super) fn sts() -> Web {
-    Web::start(|asked| {
+pub(super) fn sts() -> MockHttpServer {
+    MockHttpServer::start(|asked| {
         let fields = fields(&asked.body);
         let role = fields.get("RoleArn").and_then(|arn| arn.rsplit('/').next()).unwrap_or_default();
         let is_known = verify_request(asked).is_some() || fields.get("WebIdentityToken").is_some_and(|token| token == "s3cret.jwt");

@@ -7,7 +7,7 @@ use serde_json::json;
 use test_support::call::call;
 
 use super::oauth::{Issuer, token};
-use super::{SECRET, Secured, fails, succeeds};
+use super::{SECRET, SecuredBroker, assert_fails, run_ok};
 
 /// A script that counts its runs.
 struct Script {
@@ -40,13 +40,13 @@ async fn first_message(client: &SaslClient, seconds: i64) -> Result<String, Stri
 
 #[tokio::test]
 async fn one_run_serves_all_connections_and_leaves_the_input_to_the_producer() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     node.configs("--alter --user alice --add-config SCRAM-SHA-512=[password=s3cret-a]").await.expect("added");
     let script = Script::new("cat > /dev/null; printf 's3cret-a\\r\\nlogin: alice\\n'");
-    succeeds(node.tool("SASL_SSL", &script.login("PLAIN"), "kafka-console-producer --topic t").input(b"one\n")).await;
+    run_ok(node.tool("SASL_SSL", &script.login("PLAIN"), "kafka-console-producer --topic t").input(b"one\n")).await;
     assert_eq!(script.runs(), 1);
     let consumer = "kafka-console-consumer --topic t --from-beginning --max-messages 1";
-    assert_eq!(succeeds(node.tool("SASL_SSL", &script.login("SCRAM-SHA-512"), consumer)).await, "one\n");
+    assert_eq!(run_ok(node.tool("SASL_SSL", &script.login("SCRAM-SHA-512"), consumer)).await, "one\n");
     assert_eq!(script.runs(), 2);
 
     // Typing a passphrase can exceed the connect timeout, and an agent keeps the pipes open.
@@ -61,8 +61,8 @@ async fn one_run_serves_all_connections_and_leaves_the_input_to_the_producer() {
 #[tokio::test]
 async fn the_tui_releases_the_terminal_for_a_password_prompt() {
     use crate::tools::screen::{Screen, is_normal, text};
-    let node = Secured::start("");
-    succeeds(node.tool("PLAINTEXT", "", "kafka-console-producer --topic t").input(b"hello\n")).await;
+    let node = SecuredBroker::start("");
+    run_ok(node.tool("PLAINTEXT", "", "kafka-console-producer --topic t").input(b"hello\n")).await;
     let script = Script::new("if [ -f ask ]; then rm ask; printf Passphrase: >/dev/tty; head -n 1 /dev/tty >typed; fi; echo s3cret-a");
     let login = script.login("PLAIN") + "\nsasl.login.command.reuse.ms=0";
     let mut screen = Screen::start(node.tool("SASL_PLAINTEXT", &login, "ottla browse"));
@@ -77,7 +77,7 @@ async fn the_tui_releases_the_terminal_for_a_password_prompt() {
 
 #[tokio::test]
 async fn a_failure_reports_the_program_and_its_error_but_no_secret() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     for (text, said) in [
         ("echo first >&2; echo 'please log in' >&2; exit 3", "sasl.password.command: \"sh\" failed with exit code 3: \"please log in\""),
         ("echo s3cret-a; echo 'cannot store s3cret-a' >&2; exit 1", "exit code 1: \"cannot store [hidden]\""),
@@ -87,7 +87,7 @@ async fn a_failure_reports_the_program_and_its_error_but_no_secret() {
         ("exec yes s3cret-a", "printed more than 1 MiB"),
     ] {
         let script = Script::new(text);
-        fails(node.tool("SASL_SSL", &script.login("PLAIN"), "kafka-topics --list"), said).await;
+        assert_fails(node.tool("SASL_SSL", &script.login("PLAIN"), "kafka-topics --list"), said).await;
         assert_eq!(script.runs(), 1, "{text}");
     }
     let login = "sasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password.command";
@@ -102,7 +102,7 @@ async fn a_failure_reports_the_program_and_its_error_but_no_secret() {
         ("=true\nsasl.mechanism=OAUTHBEARER", "sasl.password.command: needs sasl.mechanism=PLAIN"),
         ("=true\nsasl.oauthbearer.token.command=true", "token.command: needs sasl.mechanism=OAUTHBEARER"),
     ] {
-        fails(node.tool("SASL_SSL", &format!("{login}{more}"), "kafka-topics --list"), said).await;
+        assert_fails(node.tool("SASL_SSL", &format!("{login}{more}"), "kafka-topics --list"), said).await;
     }
 }
 
@@ -140,26 +140,26 @@ async fn a_profile_keeps_a_command_that_completion_never_runs() {
     let ottla = |line: &str| call(&format!("ottla {line}")).variable("KAFKA_CONFIG_DIR", &dir).variable("XDG_CACHE_HOME", &dir);
     let file = node.write("tls.properties", &node.properties("SASL_SSL", "").replace("security.protocol=SASL_SSL", ""));
     let create = |flag: &str, command: &str| ottla(&format!("profile create p --command-config {file} {flag}")).argument(command);
-    fails(create("--token-command", "./token"), "has a relative path").await;
-    fails(create("--password-command", "true"), "needs a mechanism").await;
-    succeeds(create("--token-command", &script.command())).await;
-    assert!(succeeds(ottla("profile show p")).await.contains("sasl.oauthbearer.token.command=sh [hidden]\n"));
+    assert_fails(create("--token-command", "./token"), "has a relative path").await;
+    assert_fails(create("--password-command", "true"), "needs a mechanism").await;
+    run_ok(create("--token-command", &script.command())).await;
+    assert!(run_ok(ottla("profile show p")).await.contains("sasl.oauthbearer.token.command=sh [hidden]\n"));
     assert!(ottla("complete topics").argument("kafka-topics --profile p --topic ").output().await.stdout.is_empty());
     assert_eq!(script.runs(), 0);
-    succeeds(ottla("topics --profile p --create --topic t")).await;
+    run_ok(ottla("topics --profile p --create --topic t")).await;
     assert_eq!(script.runs(), 1);
 
-    succeeds(ottla(&format!("profile create q --command-config {file} --token-command")).argument("'vault s3cret'")).await;
-    assert!(succeeds(ottla("profile show q")).await.contains("sasl.oauthbearer.token.command=vault [hidden]\n"));
+    run_ok(ottla(&format!("profile create q --command-config {file} --token-command")).argument("'vault s3cret'")).await;
+    assert!(run_ok(ottla("profile show q")).await.contains("sasl.oauthbearer.token.command=vault [hidden]\n"));
 
     let chatty = Script::new(&format!("echo '{}'", json!({"accessToken": SECRET})));
     let login = format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.command={}", chatty.command());
-    fails(node.tool("SASL_SSL", &login, "kafka-topics --list"), "printed neither a token alone nor JSON with an access_token").await;
+    assert_fails(node.tool("SASL_SSL", &login, "kafka-topics --list"), "printed neither a token alone nor JSON with an access_token").await;
 }
 
 #[tokio::test]
 async fn credential_commands_cannot_be_set_remotely() {
-    let (node, script) = (Secured::start(""), Script::new("echo s3cret-a"));
+    let (node, script) = (SecuredBroker::start(""), Script::new("echo s3cret-a"));
     let store = node.properties("SASL_SSL", &script.login("PLAIN")).replace('\n', "\nkafkastore.");
     let file = node.write("registry.properties", &format!("listeners=http://127.0.0.1:0\nkafkastore.{store}"));
     let output = call(&format!("ottla schema-registry {file}")).output().await;
@@ -179,5 +179,5 @@ async fn credential_commands_cannot_be_set_remotely() {
     assert!(built.expect_err("refused").to_string().contains("commands cannot come from a config provider"));
     assert_eq!(script.runs(), 0);
     // The variables of a shell are not references.
-    succeeds(node.tool("SASL_SSL", &login("sh -c 'echo ${WORD}'"), "kafka-topics --list").variable("WORD", "s3cret-a")).await;
+    run_ok(node.tool("SASL_SSL", &login("sh -c 'echo ${WORD}'"), "kafka-topics --list").variable("WORD", "s3cret-a")).await;
 }

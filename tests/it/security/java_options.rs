@@ -8,7 +8,7 @@ use test_support::programs::program;
 use super::*;
 
 /// Lists the topics over a listener, with these options in a variable.
-fn list(node: &Secured, protocol: &str, more: &str, variable: &str, options: &str) -> Output {
+fn list(node: &SecuredBroker, protocol: &str, more: &str, variable: &str, options: &str) -> Output {
     let file = node.write("client.properties", &node.properties(protocol, more));
     let mut tool = program("ottla");
     tool.args(["topics", "--list", "--command-config", &file]).env("XDG_CONFIG_HOME", "/nonexistent").env(variable, options);
@@ -23,7 +23,7 @@ fn assert_refused(output: &Output, reason: &str) {
 
 #[test]
 fn unsupported_options_stop_nodes_and_tools_in_any_variable() {
-    let node = Secured::start("ssl.client.auth=requested");
+    let node = SecuredBroker::start("ssl.client.auth=requested");
     let refused = [
         "com.sun.net.ssl.checkRevocation=true",
         "com.sun.security.enableCRLDP=true",
@@ -49,7 +49,7 @@ fn unsupported_options_stop_nodes_and_tools_in_any_variable() {
 
 #[test]
 fn a_tool_applies_the_supported_options() {
-    let node = Secured::start("ssl.enabled.protocols=TLSv1.3");
+    let node = SecuredBroker::start("ssl.enabled.protocols=TLSv1.3");
     node.write("other.pem", new_authority("CN=other").certificate());
     node.write("crl.pem", &node.authority.revoke(&[], Validity::days(1)).expect("a list"));
     let (no_truststore, token) =
@@ -81,14 +81,14 @@ fn a_tool_applies_the_supported_options() {
 
 #[tokio::test]
 async fn a_listener_without_a_truststore_takes_javas_and_not_the_systems() {
-    let (first, public) = (Secured::start("ssl.client.auth=required\nssl.truststore.location="), new_authority("CN=public"));
+    let (first, public) = (SecuredBroker::start("ssl.client.auth=required\nssl.truststore.location="), new_authority("CN=public"));
     let mut serve = command(&["server.properties", "--ephemeral"]);
     serve
         .env("JAVA_TOOL_OPTIONS", "-Djavax.net.ssl.trustStore=ca.pem")
         .env("SSL_CERT_FILE", first.write("system.pem", public.certificate()));
     first.broker.kill();
     let log = std::fs::File::create(first.dir.path().join("log")).expect("a file");
-    let node = Secured { broker: Broker::start_command(serve.current_dir(&first.dir).env("KAFKA_LOG", "info").stderr(log)), ..first };
+    let node = SecuredBroker { broker: Broker::start_command(serve.current_dir(&first.dir).env("KAFKA_LOG", "info").stderr(log)), ..first };
     for (authority, gets_in) in [(&node.authority, true), (&public, false)] {
         let keystore = node.write("client.pem", &authority.issue("CN=a", &[], Validity::days(1)).expect("issued").keystore());
         assert_eq!(node.connect("SSL", &format!("ssl.keystore.location={keystore}")).await.is_ok(), gets_in);

@@ -20,7 +20,7 @@ fn a_listener_that_cannot_be_secured_fails_startup() {
 /// Former releases, which had no TLS, started with such properties too.
 #[test]
 fn a_sole_node_starts_without_the_keys_of_its_controllers_listener() {
-    let node = Secured::start(
+    let node = SecuredBroker::start(
         "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL\n\
          ssl.keystore.location=missing.pem",
     );
@@ -30,7 +30,7 @@ fn a_sole_node_starts_without_the_keys_of_its_controllers_listener() {
 
 #[test]
 fn the_log_warns_of_ineffective_security_settings() {
-    let node = Secured::start("listener.name.SSL.ssl.keystore.type=PEM");
+    let node = SecuredBroker::start("listener.name.SSL.ssl.keystore.type=PEM");
     node.logged("listener.name.SSL.ssl.keystore.type has no effect");
     node.write("other-certificates", "");
     let mut open = command(&["server.properties", "--data", "other", "--listen", "127.0.0.1:0", "--until-stdin-ends"]);
@@ -44,7 +44,7 @@ fn the_log_warns_of_ineffective_security_settings() {
 
 #[tokio::test]
 async fn an_added_listener_opens_once_its_settings_are_fixed() {
-    let node = Secured::start("listeners=PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=GSSAPI");
+    let node = SecuredBroker::start("listeners=PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=GSSAPI");
     node.configs("--alter --broker 1 --add-config listeners=[PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0]").await.expect("added");
     node.logged("listener SASL_SSL stays closed");
     node.configs("--alter --broker 1 --add-config listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN").await.expect("mended");
@@ -55,7 +55,7 @@ async fn an_added_listener_opens_once_its_settings_are_fixed() {
 
 #[tokio::test]
 async fn a_dynamic_sasl_setting_that_would_break_a_restart_is_rejected() {
-    let node = Secured::start(
+    let node = SecuredBroker::start(
         "inter.broker.listener.name=SASL_PLAINTEXT\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
          listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
          username=\"alice\" password=\"s3cret-a\" user_alice=\"s3cret-a\";",
@@ -77,7 +77,7 @@ async fn a_dynamic_sasl_setting_that_would_break_a_restart_is_rejected() {
 #[tokio::test]
 async fn the_properties_secure_a_listener_whatever_an_old_dynamic_map_says() {
     let map = "listener.security.protocol.map";
-    let node = Secured::start(&format!("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0\n{map}=PLAINTEXT:PLAINTEXT,SSL:PLAINTEXT"));
+    let node = SecuredBroker::start(&format!("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0\n{map}=PLAINTEXT:PLAINTEXT,SSL:PLAINTEXT"));
     node.configs(&format!("--alter --broker 1 --add-config {map}=[PLAINTEXT:PLAINTEXT,SSL:PLAINTEXT]")).await.expect("set");
     let properties = std::fs::read_to_string(node.dir.path().join("server.properties")).expect("read");
     node.write("server.properties", &properties.replace("SSL:PLAINTEXT", "SSL:SSL"));
@@ -88,7 +88,7 @@ async fn the_properties_secure_a_listener_whatever_an_old_dynamic_map_says() {
 
 #[test]
 fn an_effective_setting_is_not_logged_as_ignored() {
-    let node = Secured::start(
+    let node = SecuredBroker::start(
         "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.expected.issuer=ours\nssl.keystore.location=\nssl.key.location=server.pem\n\
          listener.name.ssl.ssl.certificate.location=server.pem\nconnection.first.message.timeout.ms=9000\n\
          listener.name.sasl_ssl.oauthbearer.favourite.colour=blue",

@@ -28,8 +28,8 @@ fn log_in(connection: &mut Connection, user: &str) -> SaslAuthenticateResponse {
     connection.call(&SaslAuthenticateRequest { auth_bytes, ..Default::default() }, 2)
 }
 
-fn logged_in(node: &Secured, user: &str) -> Connection {
-    let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));
+fn logged_in(node: &SecuredBroker, user: &str) -> Connection {
+    let mut connection = Connection::open(node.address("SASL_PLAINTEXT"));
     assert_eq!(log_in(&mut connection, user).error_code, 0);
     connection
 }
@@ -39,13 +39,13 @@ pub(super) fn is_served(connection: &mut Connection) -> bool {
     !connection.is_closed()
 }
 
-pub(super) fn with_length(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn length_prefixed(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }
 
 #[tokio::test]
 async fn only_the_log_tells_an_unknown_user_from_a_wrong_password() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     node.configs("--alter --user alice --add-config SCRAM-SHA-512=[password=s3cret-a]").await.expect("a user");
     for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
         node.connect("SASL_SSL", &login(mechanism, "alice", "s3cret-a")).await.expect("accepted");
@@ -57,8 +57,8 @@ async fn only_the_log_tells_an_unknown_user_from_a_wrong_password() {
 }
 
 #[tokio::test]
-async fn a_wrong_mechanism_is_answered_with_the_right_ones() {
-    let node = Secured::start("listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN");
+async fn an_unsupported_mechanism_error_lists_the_enabled_ones() {
+    let node = SecuredBroker::start("listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN");
     let scram = login("SCRAM-SHA-256", "alice", "s3cret-a");
     node.refuses("SASL_SSL", &scram, "enabled mechanisms are [PLAIN]", "\"SCRAM-SHA-256\", but the listener offers PLAIN").await;
     node.refuses("SASL_SSL", "", "sasl.mechanism is not set; the broker offers PLAIN", "\"GSSAPI\"").await;
@@ -66,7 +66,7 @@ async fn a_wrong_mechanism_is_answered_with_the_right_ones() {
 
 #[tokio::test]
 async fn a_scram_password_changes_at_once_and_survives_a_restart() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     let [old, new] = ["s3cret-1", "s3cret-2"].map(|password| login("SCRAM-SHA-256", "carol", password));
     node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-1]").await.expect("a user");
     node.connect("SASL_PLAINTEXT", &old).await.expect("accepted");
@@ -80,32 +80,32 @@ async fn a_scram_password_changes_at_once_and_survives_a_restart() {
 
 #[test]
 fn no_api_is_served_before_the_login_is_complete() {
-    let node = Secured::start("connection.failed.authentication.delay.ms=0");
+    let node = SecuredBroker::start("connection.failed.authentication.delay.ms=0");
     let address = node.address("SASL_PLAINTEXT");
     for api in SERVED.iter().filter(|api| ![Api::ApiVersions, Api::SaslHandshake].contains(&api.api)) {
-        let mut connection = Connection::to(address);
-        connection.write(&with_length(&[&api.api.code().to_be_bytes()[..], &api.min.to_be_bytes(), &[0; 100]].concat()));
+        let mut connection = Connection::open(address);
+        connection.write(&length_prefixed(&[&api.api.code().to_be_bytes()[..], &api.min.to_be_bytes(), &[0; 100]].concat()));
         assert!(connection.is_closed());
         node.logged(&format!(": {} came before the login", api.api.name()));
     }
-    let mut halfway = Connection::to(address);
+    let mut halfway = Connection::open(address);
     assert_eq!(handshake(&mut halfway, "PLAIN", 1), ErrorCode::None);
     assert!(!is_served(&mut halfway));
-    let mut refused = Connection::to(address);
+    let mut refused = Connection::open(address);
     assert_eq!(log_in(&mut refused, "eve").error_code, ErrorCode::SaslAuthenticationFailed.code());
     assert!(!is_served(&mut refused));
-    let mut greedy = Connection::to(address);
+    let mut greedy = Connection::open(address);
     greedy.write(&600_000u32.to_be_bytes());
     node.logged("larger than sasl.server.max.receive.size=524288");
 }
 
 #[test]
 fn old_clients_can_send_raw_sasl_tokens() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     for (message, reply) in [("\0alice\0s3cret-a", Some(Bytes::new())), ("\0alice\0s3cret-b", None)] {
-        let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));
+        let mut connection = Connection::open(node.address("SASL_PLAINTEXT"));
         assert_eq!(handshake(&mut connection, "PLAIN", 0), ErrorCode::None);
-        connection.write(&with_length(message.as_bytes()));
+        connection.write(&length_prefixed(message.as_bytes()));
         assert_eq!(connection.read_frame(), reply);
         assert_eq!(is_served(&mut connection), reply.is_some());
     }
@@ -113,7 +113,7 @@ fn old_clients_can_send_raw_sasl_tokens() {
 
 #[test]
 fn a_session_is_renewed_only_by_the_same_user_in_the_same_way() {
-    let node = Secured::start("listener.name.sasl_plaintext.plain.connections.max.reauth.ms=600000");
+    let node = SecuredBroker::start("listener.name.sasl_plaintext.plain.connections.max.reauth.ms=600000");
     let mut same = logged_in(&node, "alice");
     assert_eq!(log_in(&mut same, "alice").session_lifetime_ms, 600_000);
     assert!(is_served(&mut same));
@@ -128,9 +128,9 @@ fn a_session_is_renewed_only_by_the_same_user_in_the_same_way() {
 
 #[test]
 fn a_session_ends_only_if_it_has_a_limit() {
-    let unlimited = Secured::start("");
+    let unlimited = SecuredBroker::start("");
     assert_eq!(handshake(&mut logged_in(&unlimited, "alice"), "PLAIN", 1), ErrorCode::IllegalSaslState);
-    let node = Secured::start("connections.max.reauth.ms=1");
+    let node = SecuredBroker::start("connections.max.reauth.ms=1");
     let mut connection = logged_in(&node, "alice");
     std::thread::sleep(Duration::from_millis(5));
     assert!(!is_served(&mut connection));
@@ -139,12 +139,12 @@ fn a_session_ends_only_if_it_has_a_limit() {
 
 #[test]
 fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
-    let node = Secured::start("connections.max.reauth.ms=3000");
+    let node = SecuredBroker::start("connections.max.reauth.ms=3000");
     let mut plain = node.broker.connect();
     plain.create_topic_with("t", 1, &[("flush.messages", "1")]);
     assert_eq!(plain.produce("t", 0, batch(&["before"]), -1).error_code, 0);
     assert_eq!(node.broker.terminate(), Some(0));
-    let node = Secured { broker: serve(&node.dir), ..node };
+    let node = SecuredBroker { broker: serve(&node.dir), ..node };
     // The first sync after a start opens partition.metadata, and waits there if that is a pipe.
     let pipe = node.dir.path().join("data/t-0/partition.metadata");
     std::fs::remove_file(&pipe).expect("removed");
@@ -162,7 +162,7 @@ fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
 
 #[tokio::test]
 async fn clients_renew_their_sessions_until_their_user_is_deleted() {
-    let node = Secured::start("connections.max.reauth.ms=1500");
+    let node = SecuredBroker::start("connections.max.reauth.ms=1500");
     node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret]").await.expect("a user");
     let carol = login("SCRAM-SHA-256", "carol", "s3cret");
     let admin = node.connect("SASL_SSL", &carol).await.expect("connects");
@@ -183,8 +183,8 @@ async fn clients_renew_their_sessions_until_their_user_is_deleted() {
 }
 
 #[tokio::test]
-async fn a_quota_follows_the_user() {
-    let node = Secured::start("");
+async fn quotas_apply_to_the_authenticated_user() {
+    let node = SecuredBroker::start("");
     node.broker.connect().create_topic("t", 1);
     node.configs("--alter --user alice --add-config producer_byte_rate=10").await.expect("a quota");
     let request = produce_request("t", 0, batch(&[&"x".repeat(10_000)]), 1);
@@ -192,8 +192,8 @@ async fn a_quota_follows_the_user() {
 }
 
 #[tokio::test]
-async fn no_secret_is_described() {
-    let node = Secured::start("delegation.token.secret.key=s3cret\nssl.keystore.pasword=s3cret");
+async fn describe_configs_hides_secrets() {
+    let node = SecuredBroker::start("delegation.token.secret.key=s3cret\nssl.keystore.pasword=s3cret");
     node.configs("--alter --broker 1 --add-config listener.name.later.ssl.key.password=s3cret").await.expect("set");
     let described = node.configs("--describe --broker 1 --all").await.expect("described");
     assert!(described.contains("listener.name.later.ssl.key.password=null") && !described.contains(SECRET), "{described}");
@@ -202,11 +202,11 @@ async fn no_secret_is_described() {
 
 #[test]
 fn only_the_first_message_of_a_login_has_a_short_time_limit() {
-    let node = Secured::start("connection.first.message.timeout.ms=2000");
-    let mut slow = Connection::to(node.address("SASL_PLAINTEXT"));
+    let node = SecuredBroker::start("connection.first.message.timeout.ms=2000");
+    let mut slow = Connection::open(node.address("SASL_PLAINTEXT"));
     assert_eq!(handshake(&mut slow, "PLAIN", 1), ErrorCode::None);
     // This connection is younger, so the limit has passed for the other when it is closed.
-    assert!(Connection::to(node.address("SASL_PLAINTEXT")).is_closed());
+    assert!(Connection::open(node.address("SASL_PLAINTEXT")).is_closed());
     let auth_bytes = Bytes::from_static(b"\0alice\0s3cret-a");
     assert_eq!(slow.call(&SaslAuthenticateRequest { auth_bytes, ..Default::default() }, 2).error_code, 0);
     assert!(is_served(&mut slow));
@@ -214,9 +214,9 @@ fn only_the_first_message_of_a_login_has_a_short_time_limit() {
 
 #[test]
 fn scram_accepts_gs2_flag_y_and_checks_the_repeated_header() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     for (header, binding, reason) in [("y,,", "eSws", "unknown user \"eve\""), ("n,,", "eSws", "did not repeat the GS2 header")] {
-        let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));
+        let mut connection = Connection::open(node.address("SASL_PLAINTEXT"));
         assert_eq!(handshake(&mut connection, "SCRAM-SHA-256", 1), ErrorCode::None);
         let mut say =
             |text: String| connection.call(&SaslAuthenticateRequest { auth_bytes: text.into(), ..Default::default() }, 2).auth_bytes;

@@ -34,20 +34,20 @@ const SECRET: &str = "s3cret";
 const ALICE: &str = "sasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password=s3cret-a";
 
 /// A broker with a listener for each protocol, named as the protocol. PLAIN knows alice and bob.
-struct Secured {
+struct SecuredBroker {
     /// Its address is that of the listener PLAINTEXT.
     broker: Broker,
     authority: Authority,
     dir: TempDir,
 }
 
-impl Secured {
+impl SecuredBroker {
     /// `more` are further lines of its properties.
-    fn start(more: &str) -> Secured {
-        Secured::with_certificate(more, |authority| server_certificate(authority, Validity::days(90)))
+    fn start(more: &str) -> SecuredBroker {
+        SecuredBroker::with_certificate(more, |authority| server_certificate(authority, Validity::days(90)))
     }
 
-    fn with_certificate(more: &str, issue: impl FnOnce(&Authority) -> Issued) -> Secured {
+    fn with_certificate(more: &str, issue: impl FnOnce(&Authority) -> Issued) -> SecuredBroker {
         let dir = tempfile::tempdir().expect("a directory");
         let authority = new_authority("CN=test ca");
         let users = "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"s3cret-a\" user_bob=\"s3cret-b\";";
@@ -62,12 +62,12 @@ impl Secured {
         for (name, text) in [("ca.pem", authority.certificate()), ("server.pem", &keystore), ("server.properties", &properties)] {
             std::fs::write(dir.path().join(name), text).expect("written");
         }
-        Secured { broker: serve(&dir), authority, dir }
+        SecuredBroker { broker: serve(&dir), authority, dir }
     }
 
-    fn restart(self) -> Secured {
+    fn restart(self) -> SecuredBroker {
         self.broker.kill();
-        Secured { broker: serve(&self.dir), ..self }
+        SecuredBroker { broker: serve(&self.dir), ..self }
     }
 
     /// Writes a file beside the broker's, and returns its path.
@@ -139,14 +139,14 @@ impl Secured {
 }
 
 /// Runs a call that must succeed, and returns its standard output.
-async fn succeeds(mut call: Call) -> String {
+async fn run_ok(mut call: Call) -> String {
     let output = call.output().await;
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
 /// Runs a call that must fail with these words in its one line, and with no secret.
-async fn fails(mut call: Call, words: &str) {
+async fn assert_fails(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);
     let lines = said.lines().filter(|line| !line.starts_with("Try '")).count();

@@ -6,8 +6,8 @@ use ottla::security::secret::Secret;
 use test_support::call::{Call, call};
 
 use super::aws_mock::{self, Msk, SESSION_TOKEN};
-use super::web::{HttpRequest, Web};
-use super::{fails, succeeds};
+use super::web::{HttpRequest, MockHttpServer};
+use super::{assert_fails, run_ok};
 
 /// The two client configs that AWS documents, up to the login module's options.
 const IAM: &str = "sasl.mechanism=AWS_MSK_IAM\nsasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMClientCallbackHandler\n\
@@ -32,7 +32,7 @@ const KEYS: &[(&str, &str)] = &[("AWS_ACCESS_KEY_ID", "variable"), ("AWS_SECRET_
 struct User {
     home: tempfile::TempDir,
     msk: Msk,
-    sts: Web,
+    sts: MockHttpServer,
 }
 
 impl User {
@@ -92,7 +92,7 @@ async fn credentials_come_in_the_order_of_the_sdk() {
     ];
     for (options, variables, who) in cases {
         for form in [IAM, OAUTH] {
-            assert_eq!(succeeds(user.list(form, options, variables)).await, "orders\n");
+            assert_eq!(run_ok(user.list(form, options, variables)).await, "orders\n");
             assert_eq!(user.msk.take(), [who], "{options} {variables:?}");
         }
     }
@@ -106,7 +106,7 @@ async fn credentials_come_in_the_order_of_the_sdk() {
 async fn roles_are_assumed() {
     let user = User::new().await;
     let check = async |options: &str, variables: &[(&str, &str)], who: &str, asked: &[&str]| {
-        succeeds(user.list(IAM, options, variables)).await;
+        run_ok(user.list(IAM, options, variables)).await;
         assert_eq!(user.msk.take(), [format!("ASIA-{who} eu-west-1")]);
         assert_eq!(user.asked(), asked);
     };
@@ -155,7 +155,7 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
         ("", &[("AWS_CONFIG_FILE", none)], "contains no AWS region: set AWS_REGION"),
     ];
     for (options, variables, said) in cases {
-        fails(user.list(IAM, options, variables), said).await;
+        assert_fails(user.list(IAM, options, variables), said).await;
         assert_eq!(user.msk.take(), [""; 0], "{options}");
     }
 }
@@ -167,7 +167,7 @@ async fn a_connection_logs_in_again_with_new_keys() {
     let rotate = move || std::fs::write(&file, "[default]\naws_access_key_id=new\naws_secret_access_key=s3cret/new").expect("written");
     // Each session has ended before its first request.
     user.msk = Msk::start(1, rotate).await;
-    assert_eq!(succeeds(user.list(IAM, "", &[])).await, "orders\n");
+    assert_eq!(run_ok(user.list(IAM, "", &[])).await, "orders\n");
     assert_eq!(user.msk.take(), ["default eu-west-1", "new eu-west-1"]);
     assert!(user.msk.broker.seen().iter().filter(|seen| seen.key == ApiKey::SaslAuthenticate && seen.connection == 0).count() > 1);
 }

@@ -11,7 +11,7 @@ use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 use test_support::wait::TIMEOUT;
 
-use super::{SECRET, Secured};
+use super::{SECRET, SecuredBroker};
 
 pub(super) struct Issuer {
     pub(super) url: String,
@@ -45,8 +45,8 @@ impl Issuer {
     }
 
     /// Starts a broker on which only the user `orders` has rights.
-    pub(super) fn broker(&self) -> Secured {
-        Secured::start(&format!(
+    pub(super) fn broker(&self) -> SecuredBroker {
+        SecuredBroker::start(&format!(
             "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys\n\
              sasl.oauthbearer.expected.audience=kafka\nsuper.users=User:orders\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -73,16 +73,16 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
 
 pub(super) fn token(key: u8, audience: &str, seconds_left: i64) -> String {
     let now = UNIX_EPOCH.elapsed().expect("a clock").as_secs().cast_signed();
-    signed(key, &json!({"sub": "orders", "aud": audience, "iat": 0, "exp": now + seconds_left}))
+    sign_token(key, &json!({"sub": "orders", "aud": audience, "iat": 0, "exp": now + seconds_left}))
 }
 
-pub(super) fn signed(key: u8, claims: &Value) -> String {
+pub(super) fn sign_token(key: u8, claims: &Value) -> String {
     let signed = [&json!({"alg": "EdDSA", "kid": key.to_string()}), claims].map(|part| encode(part.to_string())).join(".");
     format!("{signed}.{}", encode(key_pair(key).sign(signed.as_bytes())))
 }
 
 /// The properties of a client that has `token` in a file.
-pub(super) fn with_token_file(secured: &Secured, token: &str) -> String {
+pub(super) fn with_token_file(secured: &SecuredBroker, token: &str) -> String {
     format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}", secured.write("token", token))
 }
 
@@ -114,16 +114,16 @@ async fn any_audience_is_accepted_only_on_request() {
     let keys =
         format!("listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys", issuer.url);
     let (allowed, of_mail) = (format!("{keys}\nsasl.oauthbearer.allow.unverified.audience=true"), token(1, "mail", 3600));
-    let secured = Secured::start(&allowed);
+    let secured = SecuredBroker::start(&allowed);
     secured.connect("SASL_SSL", &with_token_file(&secured, &of_mail)).await.expect("logs in");
     for properties in [keys, format!("{allowed}\nsasl.oauthbearer.expected.audience=kafka")] {
-        let secured = Secured::start(&properties);
+        let secured = SecuredBroker::start(&properties);
         secured.refuses("SASL_SSL", &with_token_file(&secured, &of_mail), "invalid_token", "audience is \"mail\"").await;
     }
 }
 
 #[tokio::test]
-async fn the_broker_follows_the_issuer_to_a_new_key() {
+async fn the_broker_picks_up_a_rotated_issuer_key() {
     let issuer = Issuer::start();
     let secured = issuer.broker();
     let old = with_token_file(&secured, &token(1, "kafka", 3600));

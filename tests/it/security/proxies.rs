@@ -7,12 +7,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use ottla::security::internal::is_no_proxy_host;
 
 use super::oauth::Issuer;
-use super::web::Web;
-use super::{fails, succeeds};
+use super::web::MockHttpServer;
+use super::{assert_fails, run_ok};
 
 /// Starts a proxy that wants a login, and leads every tunnel to `target`.
-fn proxy(target: String) -> Web {
-    Web::serve(move |asked, mut client| {
+fn proxy(target: String) -> MockHttpServer {
+    MockHttpServer::serve(move |asked, mut client| {
         if asked.header("proxy-authorization") != format!("Basic {}", BASE64_STANDARD.encode("ann:s3cret@")) {
             return drop(client.write_all(b"HTTP/1.1 407 Who\r\n\r\n"));
         }
@@ -43,23 +43,23 @@ async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_wh
     let url = format!("http://ann:s3cret%40@{}/", proxy.address);
 
     // Only the handshake at the other end of the tunnel gives this advice.
-    fails(by_variable(&url.replace(&proxy.address, &to_stranger.address)), "ssl.* options for this URL").await;
-    fails(by_variable(&proxy.address), "through the proxy of HTTPS_PROXY: the proxy answered 407: give it a user").await;
+    assert_fails(by_variable(&url.replace(&proxy.address, &to_stranger.address)), "ssl.* options for this URL").await;
+    assert_fails(by_variable(&proxy.address), "through the proxy of HTTPS_PROXY: the proxy answered 407: give it a user").await;
     assert_eq!(tunnels()[0], format!("CONNECT {closed}"));
-    fails(by_variable("socks5://s3cret@127.0.0.1:0"), "SOCKS and TLS to a proxy are not supported").await;
-    fails(list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", &url), "refused").await;
-    fails(by_variable(&url).variable("no_proxy", "<-loopback>,127.0.0.0/8"), "refused").await;
+    assert_fails(by_variable("socks5://s3cret@127.0.0.1:0"), "SOCKS and TLS to a proxy are not supported").await;
+    assert_fails(list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", &url), "refused").await;
+    assert_fails(by_variable(&url).variable("no_proxy", "<-loopback>,127.0.0.0/8"), "refused").await;
     // No variable sends a secret through a proxy without TLS.
-    fails(list(&closed).variable("HTTP_PROXY", &url).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused").await;
+    assert_fails(list(&closed).variable("HTTP_PROXY", &url).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused").await;
 
     let options = format!("-Dhttp.proxyHost={} -Dhttp.proxyUser=ann", proxy.address.replace(':', " -Dhttp.proxyPort="));
-    succeeds(list(address).variable("KAFKA_OPTS", &options)).await;
+    run_ok(list(address).variable("KAFKA_OPTS", &options)).await;
     assert_eq!(tunnels(), [""; 0]);
-    succeeds(list(&closed).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword=s3cret@ -Dhttp.nonProxyHosts="))).await;
+    run_ok(list(&closed).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword=s3cret@ -Dhttp.nonProxyHosts="))).await;
     assert_eq!(tunnels(), [format!("CONNECT {closed}")]);
     // With Java's options the proxy is tried first, then a direct connection if it refuses.
     for password in ["s3cret@", "wrong"] {
-        succeeds(list(address).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword={password} -Dhttp.nonProxyHosts="))).await;
+        run_ok(list(address).variable("KAFKA_OPTS", &format!("{options} -Dhttp.proxyPassword={password} -Dhttp.nonProxyHosts="))).await;
         assert_eq!(tunnels(), [format!("CONNECT {address}")]);
     }
 }

@@ -14,7 +14,7 @@ async fn responses_never_reveal_config_provider_values() {
     {
         std::fs::write(format!("{folder}/{name}"), text).expect("written");
     }
-    let node = Secured::start(&format!(
+    let node = SecuredBroker::start(&format!(
         "config.providers=limited,all\nconfig.providers.limited.class={CLASS}\nconfig.providers.limited.param.allowed.paths={allowed}\n\
          config.providers.all.class={CLASS}"
     ));
@@ -47,13 +47,13 @@ async fn responses_never_reveal_config_provider_values() {
 
 #[tokio::test]
 async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     let keystore = node.write("new.pem", &server_certificate(&node.authority, Validity::days(300)).keystore());
     for (name, text) in [("path", &*keystore), ("word", SECRET), ("policy", "compact"), ("size", "4711")] {
         node.write(name, text);
     }
     let dir = node.dir.path().display().to_string();
-    let set = async |node: &Secured, configs: &str| {
+    let set = async |node: &SecuredBroker, configs: &str| {
         node.configs(&format!("--alter --broker 1 --add-config-file {}", node.write("changes", configs))).await
     };
     let provider = format!("config.providers=x\nconfig.providers.x.class={CLASS}");
@@ -66,7 +66,7 @@ async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
 
     // A number can be stored only while the node has a limited provider of its own.
     let properties = std::fs::read_to_string(format!("{dir}/server.properties")).expect("read");
-    let restart = |node: Secured, allowed: &str| {
+    let restart = |node: SecuredBroker, allowed: &str| {
         node.write("server.properties", &format!("{properties}\n{provider}\nconfig.providers.x.param.allowed.paths={allowed}"));
         node.restart()
     };

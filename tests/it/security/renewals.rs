@@ -10,9 +10,9 @@ use super::*;
 
 const PAST: Validity = Validity { from_ms: 1_577_836_800_000, to_ms: 1_580_000_000_000 };
 const FUTURE: Validity = Validity { from_ms: 7_258_118_400_000, to_ms: 7_260_000_000_000 };
-const BETWEEN_NODES: &str = "inter.broker.listener.name=SSL\nssl.client.auth=required";
+const INTER_NODE_CONFIG: &str = "inter.broker.listener.name=SSL\nssl.client.auth=required";
 const PROVIDER: &str = "config.providers=dir\nconfig.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider";
-const DAYS_LEFT: &str = "kafka_server_certificate_expiry_days{listener=\"SSL\",store=\"keystore\",subject=\"CN=broker\"}";
+const EXPIRY_METRIC: &str = "kafka_server_certificate_expiry_days{listener=\"SSL\",store=\"keystore\",subject=\"CN=broker\"}";
 
 /// Keystores with which other nodes could not work, each with a part of the reason.
 fn bad_keystores(authority: &Authority) -> Vec<(String, &'static str)> {
@@ -28,15 +28,15 @@ fn bad_keystores(authority: &Authority) -> Vec<(String, &'static str)> {
     ]
 }
 
-async fn force_reload(node: &Secured) {
+async fn force_reload(node: &SecuredBroker) {
     node.configs("--alter --broker 1 --add-config log.retention.ms=1000000").await.expect("set");
 }
 
-fn replace(node: &Secured, name: &str, text: &str) {
+fn replace(node: &SecuredBroker, name: &str, text: &str) {
     std::fs::rename(node.write("unfinished", text), node.dir.path().join(name)).expect("renamed");
 }
 
-fn holder(node: &Secured, issued: &Issued) -> String {
+fn holder(node: &SecuredBroker, issued: &Issued) -> String {
     format!("ssl.keystore.location={}", node.write("client.pem", &issued.keystore()))
 }
 
@@ -44,7 +44,7 @@ fn holder(node: &Secured, issued: &Issued) -> String {
 async fn every_reload_path_rejects_bad_keystores_and_accepts_good_ones() {
     let behind_provider = format!("{PROVIDER}\nssl.keystore.location=\nssl.keystore.key=${{dir:.:server.pem}}");
     for (way, more) in [("file", ""), ("provider", &*behind_provider), ("kafka-configs", "")] {
-        let node = Secured::start(&format!("{BETWEEN_NODES}\n{more}"));
+        let node = SecuredBroker::start(&format!("{INTER_NODE_CONFIG}\n{more}"));
         let offer = async |keystore: &str| {
             if way == "kafka-configs" {
                 node.write("new.pem", keystore);
@@ -59,11 +59,11 @@ async fn every_reload_path_rejects_bad_keystores_and_accepts_good_ones() {
                 Some(error) => assert!(error.contains(reason), "{way}: {error}"),
                 None => drop(node.logged(reason)),
             }
-            assert_eq!(node.metric(DAYS_LEFT).round(), 90.0, "{way}: {reason}");
+            assert_eq!(node.metric(EXPIRY_METRIC).round(), 90.0, "{way}: {reason}");
         }
         assert_eq!(offer(&server_certificate(&node.authority, Validity::days(300)).keystore()).await, None);
         node.logged("listener SSL uses its new certificates");
-        assert_eq!(node.metric(DAYS_LEFT).round(), 300.0, "{way}");
+        assert_eq!(node.metric(EXPIRY_METRIC).round(), 300.0, "{way}");
     }
 }
 
@@ -76,8 +76,8 @@ async fn a_renewal_needs_client_auth_where_nodes_show_certificates() {
     let dir = tempfile::tempdir().expect("a directory");
     let (key, file) = (golden["key"].as_str().expect("a key").replace('\n', " "), dir.path().join("chain.pem"));
     std::fs::write(&file, both).expect("written");
-    let node = Secured::start(&format!(
-        "{BETWEEN_NODES}\nssl.keystore.location=\nssl.key.pem={key}\nssl.certificate.location={}\nssl.truststore.location=\nssl.ca.pem={root}",
+    let node = SecuredBroker::start(&format!(
+        "{INTER_NODE_CONFIG}\nssl.keystore.location=\nssl.key.pem={key}\nssl.certificate.location={}\nssl.truststore.location=\nssl.ca.pem={root}",
         file.display()
     ));
     std::fs::write(&file, server_only).expect("written");
@@ -88,14 +88,14 @@ async fn a_renewal_needs_client_auth_where_nodes_show_certificates() {
 
 #[tokio::test]
 async fn the_ca_can_be_rotated_in_steps() {
-    let (node, next) = (Secured::start(BETWEEN_NODES), new_authority("CN=next ca"));
+    let (node, next) = (SecuredBroker::start(INTER_NODE_CONFIG), new_authority("CN=next ca"));
     replace(&node, "ca.pem", next.certificate());
     force_reload(&node).await;
     node.logged("listener SSL keeps its certificates: other brokers could no longer connect");
     replace(&node, "server.pem", &server_certificate(&next, Validity::days(300)).keystore());
     replace(&node, "ca.pem", &[node.authority.certificate(), next.certificate()].concat());
     let end = Instant::now() + TIMEOUT;
-    while node.metric(DAYS_LEFT).round() != 300.0 {
+    while node.metric(EXPIRY_METRIC).round() != 300.0 {
         assert!(Instant::now() < end, "the node does not take the new key");
         force_reload(&node).await;
     }
@@ -103,7 +103,7 @@ async fn the_ca_can_be_rotated_in_steps() {
 
 #[tokio::test]
 async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
-    let node = Secured::start("ssl.client.auth=required");
+    let node = SecuredBroker::start("ssl.client.auth=required");
     let [kept, left] = ["CN=kept", "CN=left"].map(|subject| node.authority.issue(subject, &[], Validity::days(1)).expect("issued"));
     let list = |revoked: &[&str], validity| node.authority.revoke(revoked, validity).expect("a list");
     node.write("crl.pem", &list(&[], Validity::days(9)));
@@ -135,7 +135,7 @@ async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
 
 #[tokio::test]
 async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
-    let (node, other) = (Secured::start("ssl.client.auth=required\nssl.crl.partial=true"), new_authority("CN=other ca"));
+    let (node, other) = (SecuredBroker::start("ssl.client.auth=required\nssl.crl.partial=true"), new_authority("CN=other ca"));
     let left = other.issue("CN=left", &[], Validity::days(1)).expect("issued");
     let own_list = node.authority.revoke(&[], Validity::days(9)).expect("a list");
     let both_lists = own_list.clone() + &other.revoke(&[&left.certificate], Validity::days(9)).expect("a list");
@@ -150,7 +150,7 @@ async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
     node.logged("listener SSL keeps its certificates: ssl.crl.location: the list of \"CN=other ca\" is missing");
     node.connect("SSL", &holder(&node, &left)).await.map(drop).expect_err("still revoked");
 
-    let Secured { broker, authority, dir } = node;
+    let SecuredBroker { broker, authority, dir } = node;
     broker.kill();
     let output = command(&["server.properties", "--data", "data", "--until-stdin-ends"]).current_dir(&dir).output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr);
@@ -163,7 +163,7 @@ async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
     serve(&dir).kill();
     std::fs::write(dir.path().join("ca.pem"), both_authorities).expect("written");
     std::fs::write(&note, noted.lines().filter(|line| !line.contains("other ca")).collect::<Vec<_>>().join("\n")).expect("written");
-    let node = Secured { broker: serve(&dir), authority, dir };
+    let node = SecuredBroker { broker: serve(&dir), authority, dir };
     node.connect("SSL", &holder(&node, &left)).await.expect("its authority may have no list");
 
     // A CRL from a CA outside the truststore may belong to an intermediate CA.
@@ -177,14 +177,14 @@ async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
 
 #[tokio::test]
 async fn a_tool_refuses_a_revoked_broker() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     let keystore = std::fs::read_to_string(node.dir.path().join("server.pem")).expect("read");
     let lists = node.write("crl.pem", &node.authority.revoke(&[&keystore], Validity::days(1)).expect("a list"));
     node.refuses("SSL", &format!("ssl.crl.location={lists}"), "\"CN=broker\" is revoked", "the TLS handshake failed").await;
 }
 
 #[test]
-fn a_node_that_the_others_must_refuse_does_not_start() {
+fn a_node_does_not_start_if_peers_would_reject_its_certificate() {
     let (dir, authority) = (tempfile::tempdir().expect("a directory"), new_authority("CN=test ca"));
     let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
     write("ca.pem", authority.certificate());
@@ -215,7 +215,7 @@ fn a_node_that_the_others_must_refuse_does_not_start() {
 }
 
 #[test]
-fn a_node_starts_if_the_others_may_accept_it() {
+fn a_node_starts_if_peers_may_accept_its_certificate() {
     let (own, others) = (new_authority("CN=own ca"), ["CN=second ca", "CN=third ca"].map(new_authority));
     let in_cluster = "controller.quorum.voters=1@127.0.0.1:0,2@127.0.0.1:0,3@127.0.0.1:0\nprocess.roles=broker,controller\nnode.id=1\n\
                       listeners=BROKER://127.0.0.1:0,CONTROLLER://127.0.0.1:0";

@@ -8,9 +8,9 @@ use ottla::security::sasl::{SaslClient, SaslServer};
 use ottla::security::settings::Settings;
 use serde_json::{Value, json};
 
-use super::oauth::{Issuer, with_token_file, signed, token};
-use super::web::Web;
-use super::{Secured, fails, succeeds};
+use super::oauth::{Issuer, with_token_file, sign_token, token};
+use super::web::MockHttpServer;
+use super::{SecuredBroker, assert_fails, run_ok};
 
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 const CLIENT: &str = "sasl.login.callback.handler.class=io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
@@ -27,7 +27,7 @@ fn settings(properties: &str) -> Settings {
 #[tokio::test]
 async fn each_credential_gives_the_request_that_strimzi_sends() {
     let node = Issuer::start().broker();
-    let web = Web::start(|_| (200, json!({"access_token": token(1, "kafka", 3600)}).to_string()));
+    let web = MockHttpServer::start(|_| (200, json!({"access_token": token(1, "kafka", 3600)}).to_string()));
     let (url, file) = (format!("http://{}/token", web.address), node.write("credential", "s3cret/file\n"));
     let assertion = "client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer&client_assertion";
     let stray = [("OAUTH_CLIENT_ID", "other"), ("OAUTH_ACCESS_TOKEN", "other")];
@@ -54,7 +54,7 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
     ];
     for (options, variables, login, grant) in cases {
         let call = node.tool("SASL_SSL", &client(&format!("oauth.client.id=id {options}")), "kafka-topics --list");
-        succeeds(variables.iter().fold(call.variable("OAUTH_TOKEN_ENDPOINT_URI", &url), |call, (name, value)| call.variable(name, value)))
+        run_ok(variables.iter().fold(call.variable("OAUTH_TOKEN_ENDPOINT_URI", &url), |call, (name, value)| call.variable(name, value)))
             .await;
         let [asked] = &web.take()[..] else { panic!("not one request for {options}") };
         let basic = BASE64_STANDARD.decode(asked.header("authorization").trim_start_matches("Basic ")).expect("base64");
@@ -64,12 +64,12 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
     let by_strimzis = client(&format!("oauth.token.endpoint.uri=\"{url}\" oauth.client.id=id oauth.client.secret=s3cret"));
     for login in [by_kafkas_names, by_strimzis] {
         let call = node.tool("SASL_SSL", &login, "kafka-topics --list").variable("OAUTH_ENABLE_METRICS", "true");
-        succeeds(stray.iter().fold(call, |call, (name, value)| call.variable(name, value))).await;
+        run_ok(stray.iter().fold(call, |call, (name, value)| call.variable(name, value))).await;
         assert_eq!(web.take()[0].header("authorization"), format!("Basic {}", BASE64_STANDARD.encode("id:s3cret")));
     }
     let token = token(1, "kafka", 3600);
     for options in [format!("oauth.access.token=\"{token}\""), format!("oauth.access.token.location=\"{}\"", node.write("token", &token))] {
-        succeeds(node.tool("SASL_SSL", &client(&options), "kafka-topics --list")).await;
+        run_ok(node.tool("SASL_SSL", &client(&options), "kafka-topics --list")).await;
     }
     for (options, said) in [
         ("oauth.client.secrte=s3cret", "oauth.client.secrte is not supported"),
@@ -77,14 +77,14 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
         ("oauth.refresh.token=s3cret", "oauth.client.id is missing"),
         ("oauth.client.id=id oauth.password.grant.username=u", "oauth.password.grant.password is missing"),
     ] {
-        fails(node.tool("SASL_SSL", &client(options), "kafka-topics --list").variable("OAUTH_TOKEN_ENDPOINT_URI", &url), said).await;
+        assert_fails(node.tool("SASL_SSL", &client(options), "kafka-topics --list").variable("OAUTH_TOKEN_ENDPOINT_URI", &url), said).await;
     }
 }
 
 #[tokio::test]
 async fn retries_expiry_and_extensions_follow_their_options() {
     let count = AtomicU8::new(0);
-    let web = Web::start(move |_| match count.fetch_add(1, Ordering::SeqCst) {
+    let web = MockHttpServer::start(move |_| match count.fetch_add(1, Ordering::SeqCst) {
         0..3 => (503, String::new()),
         count => (200, json!({"access_token": format!("t{count}"), "expires_in": 3600}).to_string()),
     });
@@ -102,7 +102,7 @@ async fn retries_expiry_and_extensions_follow_their_options() {
 async fn the_broker_checks_what_strimzis_validator_checks() {
     let issuer = Issuer::start();
     let prefix = "listener.name.sasl_ssl.oauthbearer";
-    let node = Secured::start(&format!(
+    let node = SecuredBroker::start(&format!(
         "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\n{prefix}.{VALIDATOR}\n{prefix}.{CLIENT}\n\
          {prefix}.sasl.jaas.config={MODULE} unsecuredLoginStringClaim_sub=unused oauth.jwks.endpoint.uri=\"{}/keys\" \
          oauth.valid.issuer.uri=me oauth.check.audience=true oauth.client.id=kafka oauth.username.claim=name \
@@ -114,10 +114,10 @@ async fn the_broker_checks_what_strimzis_validator_checks() {
     let with = |key: u8, claim: &str, value: Value| {
         let mut claims = json!({"iss": "me", "aud": ["a", "kafka"], "typ": "Bearer", "exp": now + 3600, "name": "ann", "client": "app"});
         claims[claim] = value;
-        with_token_file(&node, &signed(key, &claims))
+        with_token_file(&node, &sign_token(key, &claims))
     };
-    succeeds(node.tool("SASL_SSL", &with(1, "client", Value::Null), "kafka-topics --create --topic a")).await;
-    succeeds(node.tool("SASL_SSL", &with(1, "name", Value::Null), "kafka-topics --create --topic b")).await;
+    run_ok(node.tool("SASL_SSL", &with(1, "client", Value::Null), "kafka-topics --create --topic a")).await;
+    run_ok(node.tool("SASL_SSL", &with(1, "name", Value::Null), "kafka-topics --create --topic b")).await;
     let denied = node.tool("SASL_SSL", &with(1, "name", json!("bob")), "kafka-topics --create --topic c").output().await;
     assert!(!denied.status.success() && format!("{denied:?}").contains("uthoriz"), "{denied:?}");
     for (key, claim, value, reason) in [

@@ -9,17 +9,17 @@ use super::*;
 const PAST: Validity = Validity { from_ms: 1_577_836_800_000, to_ms: 1_580_000_000_000 };
 const FUTURE: Validity = Validity { from_ms: 7_258_118_400_000, to_ms: 7_260_000_000_000 };
 
-const DAYS_LEFT: &str = "kafka_server_certificate_expiry_days{listener=\"SSL\",store=\"keystore\",subject=\"CN=broker\"}";
+const EXPIRY_METRIC: &str = "kafka_server_certificate_expiry_days{listener=\"SSL\",store=\"keystore\",subject=\"CN=broker\"}";
 
 /// The properties of a client with a certificate.
-fn with_client_cert(node: &Secured, authority: &Authority, subject: &str, validity: Validity) -> String {
+fn with_client_cert(node: &SecuredBroker, authority: &Authority, subject: &str, validity: Validity) -> String {
     let keystore = node.write("client.pem", &authority.issue(subject, &[], validity).expect("issued").keystore());
     format!("ssl.keystore.type=PEM\nssl.keystore.location={keystore}")
 }
 
 #[tokio::test]
 async fn records_of_every_size_pass_every_protocol_unchanged() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     let sizes = [1, 4000, 4096, 16_383, 16_385, 131_072, 900_000, 7, 900_001];
     let line = |size: usize| (0..size).map(|at| b'a' + (at % 23) as u8).chain([b'\n']);
     let lines: Vec<u8> = sizes.into_iter().flat_map(line).collect();
@@ -33,7 +33,7 @@ async fn records_of_every_size_pass_every_protocol_unchanged() {
 
 #[tokio::test]
 async fn client_and_broker_report_a_protocol_mismatch() {
-    let node = Secured::start("");
+    let node = SecuredBroker::start("");
     node.refuses("SSL", "security.protocol=PLAINTEXT", "this port speaks TLS", "listener SSL: this port speaks TLS").await;
     node.refuses("PLAINTEXT", "security.protocol=SSL", "may not speak TLS", "this is a TLS handshake").await;
     node.refuses("SASL_SSL", "security.protocol=SSL", "may require a login", "Metadata came before the login").await;
@@ -44,19 +44,19 @@ async fn client_and_broker_report_a_protocol_mismatch() {
 async fn a_client_says_what_is_wrong_with_the_brokers_certificate() {
     let failed = "the TLS handshake failed";
     for (validity, told) in [(PAST, "expired on 2020-01-26"), (FUTURE, "2200-01-01")] {
-        Secured::with_certificate("", |authority| server_certificate(authority, validity)).refuses("SSL", "", told, failed).await;
+        SecuredBroker::with_certificate("", |authority| server_certificate(authority, validity)).refuses("SSL", "", told, failed).await;
     }
     let unchecked = "ssl.endpoint.identification.algorithm=";
-    let foreign = Secured::with_certificate("", |_| server_certificate(&new_authority("CN=other ca"), Validity::days(90)));
+    let foreign = SecuredBroker::with_certificate("", |_| server_certificate(&new_authority("CN=other ca"), Validity::days(90)));
     foreign.refuses("SSL", unchecked, "CN=other ca", failed).await;
-    let misnamed = Secured::with_certificate("", |authority| authority.issue("CN=b", &["broker-1"], Validity::days(90)).expect("issued"));
+    let misnamed = SecuredBroker::with_certificate("", |authority| authority.issue("CN=b", &["broker-1"], Validity::days(90)).expect("issued"));
     misnamed.refuses("SSL", "", "is for broker-1, not for 127.0.0.1", failed).await;
     misnamed.connect("SSL", unchecked).await.expect("only the name was wrong");
 }
 
 #[tokio::test]
 async fn a_clients_certificate_is_checked_and_names_its_principal() {
-    let node = Secured::start("ssl.client.auth=required\nssl.principal.mapping.rules=RULE:^CN=(.*),O=Example$/$1/L");
+    let node = SecuredBroker::start("ssl.client.auth=required\nssl.principal.mapping.rules=RULE:^CN=(.*),O=Example$/$1/L");
     let (subject, valid) = ("CN=Alice,O=Example", Validity::days(1));
     node.refuses("SSL", "", "requires a client certificate", "the TLS handshake failed").await;
     node.refuses("SSL", &with_client_cert(&node, &node.authority, subject, PAST), "expired", "expired on 2020-01-26").await;
@@ -72,22 +72,22 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
 }
 
 #[tokio::test]
-async fn a_replaced_file_is_used_once_it_is_whole() {
-    let node = Secured::with_certificate("", |authority| server_certificate(authority, Validity::days(10)));
+async fn a_replaced_keystore_is_loaded_once_fully_written() {
+    let node = SecuredBroker::with_certificate("", |authority| server_certificate(authority, Validity::days(10)));
     node.logged("listener SSL: the certificate \"CN=broker\" in its keystore expires within 10 days");
     let [new, other] = [(); 2].map(|()| server_certificate(&node.authority, Validity::days(200)));
     node.write("server.pem", &Issued { key: other.key, ..new.clone() }.keystore());
     node.logged("listener SSL keeps its certificates");
     node.connect("SSL", "").await.expect("the old certificate still serves");
-    assert_eq!(node.metric(DAYS_LEFT).round(), 10.0);
+    assert_eq!(node.metric(EXPIRY_METRIC).round(), 10.0);
     node.write("server.pem", &new.keystore());
     node.logged("listener SSL uses its new certificates");
-    assert_eq!(node.metric(DAYS_LEFT).round(), 200.0);
+    assert_eq!(node.metric(EXPIRY_METRIC).round(), 200.0);
 }
 
 #[tokio::test]
 async fn kafka_configs_replaces_a_keystore_for_good() {
-    let node = Secured::with_certificate("", |authority| server_certificate(authority, PAST));
+    let node = SecuredBroker::with_certificate("", |authority| server_certificate(authority, PAST));
     let set = async |config: &str| node.configs(&format!("--alter --broker 1 --add-config listener.name.ssl.{config}")).await;
     node.write("other.pem", &node.authority.issue("CN=other", &["127.0.0.1"], Validity::days(90)).expect("issued").keystore());
     for (config, reason) in [
@@ -111,7 +111,7 @@ async fn kafka_configs_replaces_a_keystore_for_good() {
 
 #[tokio::test]
 async fn the_brokers_listener_takes_no_certificate_that_other_brokers_would_refuse() {
-    let node = Secured::start("inter.broker.listener.name=SSL");
+    let node = SecuredBroker::start("inter.broker.listener.name=SSL");
     node.write("foreign.pem", &server_certificate(&new_authority("CN=other ca"), Validity::days(90)).keystore());
     let error =
         node.configs("--alter --broker 1 --add-config listener.name.ssl.ssl.keystore.location=foreign.pem").await.expect_err("refused");
@@ -121,10 +121,10 @@ async fn the_brokers_listener_takes_no_certificate_that_other_brokers_would_refu
 #[tokio::test]
 async fn clients_that_stall_hold_up_nobody_and_are_closed() {
     // All the memory for requests is less than what the stalled logins announce.
-    let node = Secured::start("socket.request.max.bytes=100000\nqueued.max.request.bytes=100000");
+    let node = SecuredBroker::start("socket.request.max.bytes=100000\nqueued.max.request.bytes=100000");
     let beginnings: [(&str, &[u8]); 3] = [("SSL", b""), ("SSL", &[0x16, 3, 1, 2, 0, 1]), ("SASL_PLAINTEXT", &[0, 1, 0x80, 0, 0])];
     let stall = |(protocol, bytes): &(&str, &[u8])| {
-        let mut connection = Connection::to(node.address(protocol));
+        let mut connection = Connection::open(node.address(protocol));
         connection.write(bytes);
         connection
     };

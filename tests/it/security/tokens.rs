@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ALICE, Secured};
+use super::{ALICE, SecuredBroker};
 
 const KEY: &str = "delegation.token.secret.key=s3cret-key";
 const BOB: &str = "sasl.mechanism=PLAIN\nsasl.username=bob\nsasl.password=s3cret-b";
@@ -20,7 +20,7 @@ fn hmac(token: &Value) -> &str {
     token[0]["hmac"].as_str().expect("an HMAC")
 }
 
-impl Secured {
+impl SecuredBroker {
     /// Runs the tool, and returns its JSON or its error.
     async fn tokens(&self, login: &str, words: &str) -> Result<Value, String> {
         let protocol = if login.is_empty() { "SSL" } else { "SASL_SSL" };
@@ -45,7 +45,7 @@ impl Secured {
 
 #[tokio::test]
 async fn a_token_logs_in_after_a_restart_and_until_it_is_expired() {
-    let secured = Secured::start(KEY);
+    let secured = SecuredBroker::start(KEY);
     let token = secured.tokens(ALICE, "--create --renewer-principal User:bob").await.expect("created");
     let secured = secured.restart();
     assert_eq!(secured.tokens(BOB, "--describe").await, Ok(token.clone()));
@@ -65,7 +65,7 @@ async fn a_token_logs_in_after_a_restart_and_until_it_is_expired() {
 
 #[tokio::test]
 async fn the_controller_removes_expired_tokens() {
-    let secured = Secured::start(&format!("{KEY}\ndelegation.token.expiry.check.interval.ms=10"));
+    let secured = SecuredBroker::start(&format!("{KEY}\ndelegation.token.expiry.check.interval.ms=10"));
     let lasting = secured.tokens(ALICE, "--create").await.expect("created");
     secured.tokens(ALICE, "--create --max-life-time-period 1").await.expect("created");
     secured.logged("removed expired delegation tokens");
@@ -74,7 +74,7 @@ async fn the_controller_removes_expired_tokens() {
 
 #[tokio::test]
 async fn there_are_no_tokens_without_a_key() {
-    let secured = Secured::start("");
+    let secured = SecuredBroker::start("");
     for words in ["--create", "--describe", "--renew --renew-time-period -1 --hmac aGk="] {
         secured.tokens_fail(ALICE, words, "not enabled").await;
     }
@@ -82,7 +82,7 @@ async fn there_are_no_tokens_without_a_key() {
 
 #[tokio::test]
 async fn acls_guard_the_tokens_of_others() {
-    let secured = Secured::start(&format!(
+    let secured = SecuredBroker::start(&format!(
         "{KEY}\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS"
     ));
     let own = secured.tokens(ALICE, "--create").await.expect("created");

@@ -30,23 +30,23 @@ impl HttpRequest {
     }
 }
 
-pub(super) struct Web {
+pub(super) struct MockHttpServer {
     pub(super) address: String,
     asked: Arc<Mutex<Vec<HttpRequest>>>,
 }
 
-impl Web {
-    pub(super) fn start(answer: impl Fn(&HttpRequest) -> (u16, String) + Send + 'static) -> Web {
-        Web::serve(move |asked, mut socket| {
+impl MockHttpServer {
+    pub(super) fn start(answer: impl Fn(&HttpRequest) -> (u16, String) + Send + 'static) -> MockHttpServer {
+        MockHttpServer::serve(move |asked, mut socket| {
             let (status, body) = answer(asked);
             let _ = write!(socket, "HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len());
         })
     }
 
     /// Hands each connection to `serve` once its request is read.
-    pub(super) fn serve(serve: impl Fn(&HttpRequest, TcpStream) + Send + 'static) -> Web {
+    pub(super) fn serve(serve: impl Fn(&HttpRequest, TcpStream) + Send + 'static) -> MockHttpServer {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let web = Web { address: listener.local_addr().expect("bound").to_string(), asked: Arc::default() };
+        let web = MockHttpServer { address: listener.local_addr().expect("bound").to_string(), asked: Arc::default() };
         let all = Arc::clone(&web.asked);
         std::thread::spawn(move || {
             for (asked, socket) in listener.incoming().flatten().filter_map(|socket| Some((HttpRequest::read(&socket)?, socket))) {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use test_support::wait::{TIMEOUT, eventually};
 
-use super::{Node, basic};
+use super::{Node, basic_auth_header};
 
 /// Each port, and a request that it answers with 200.
 const PORTS: [(&str, &str); 5] = [
@@ -67,7 +67,7 @@ fn no_port_reads_a_body_or_a_head_above_its_limit() {
 fn silent_and_slow_connections_keep_nobody_out_and_cost_the_broker_nothing() {
     let mut limited = Command::new("sh");
     limited.args(["-c", r#"ulimit -n 256 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_ottla")]);
-    let node = Node::start_by(limited, "all", &[]);
+    let node = Node::start_with_command(limited, "all", &[]);
     for (name, request) in PORTS {
         for beginning in ["", "GET / HT"] {
             let connect = |_| {
@@ -92,8 +92,8 @@ fn one_client_cannot_have_all_requests_in_progress() {
     let mut limited = Command::new("sh");
     limited.args(["-c", r#"ulimit -n 256 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_ottla")]);
     let file = format!("schema-registry.authentication.password.file={}", dir.path().join("users").display());
-    let node = Node::start_by(limited, "schema-registry", &["--override", &file]);
-    let [ann, bob] = ["ann:secret", "bob:secret"].map(|login| format!("Authorization: {}", basic(login)));
+    let node = Node::start_with_command(limited, "schema-registry", &["--override", &file]);
+    let [ann, bob] = ["ann:secret", "bob:secret"].map(|login| format!("Authorization: {}", basic_auth_header(login)));
     let begin = |_| {
         let mut stream = TcpStream::connect(node.address("schema-registry")).expect("connected");
         write!(stream, "POST /subjects/a HTTP/1.1\r\n{ann}\r\nContent-Length: 9\r\n\r\n").expect("sent");
@@ -113,7 +113,7 @@ fn every_port_logs_who_is_refused_and_who_changes_something() {
         .to_vec();
     overrides.extend(["--override=metrics.username=carla", "--override=metrics.password=carla-secret"].map(str::to_owned));
     let node = Node::start("all", &overrides.iter().map(String::as_str).collect::<Vec<_>>());
-    let [right, wrong] = ["carla:carla-secret", "carla:a-guess"].map(|login| format!("Authorization: {}", basic(login)));
+    let [right, wrong] = ["carla:carla-secret", "carla:a-guess"].map(|login| format!("Authorization: {}", basic_auth_header(login)));
     for (name, request) in PORTS.into_iter().filter(|(name, _)| *name != "ui") {
         assert_eq!([&[][..], &[&*wrong], &[&*right]].map(|login| node.status(name, request, login)), [401, 401, 200], "{name}");
         node.logs(&[&format!("{name}: refused User:carla at 127.0.0.1: {request}: wrong user or password")]);

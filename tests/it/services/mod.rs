@@ -32,11 +32,11 @@ struct Node {
 
 impl Node {
     fn start(with: &str, more: &[&str]) -> Node {
-        Node::start_by(program("ottla"), with, more)
+        Node::start_with_command(program("ottla"), with, more)
     }
 
     /// Starts a node through `command`, whose last word is the ottla executable.
-    fn start_by(mut command: Command, with: &str, more: &[&str]) -> Node {
+    fn start_with_command(mut command: Command, with: &str, more: &[&str]) -> Node {
         let (dir, metrics) = (tempfile::tempdir().expect("a directory"), free_address());
         let file = |name: &str| std::fs::File::create(dir.path().join(name)).expect("a file");
         command.args(["serve", "--listen", "127.0.0.1:0", "--with", with, "--data"]).arg(dir.path().join("data")).args(more);
@@ -106,6 +106,6 @@ impl Node {
 }
 
 /// Returns the value of `Authorization` for `USER:PASSWORD`.
-fn basic(login: &str) -> String {
+fn basic_auth_header(login: &str) -> String {
     format!("Basic {}", STANDARD.encode(login))
 }

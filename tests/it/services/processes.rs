@@ -13,13 +13,13 @@ use test_support::wait::eventually;
 
 use super::{Node, SERVICES};
 
-fn of_process(id: u32, file: &str) -> String {
+fn read_proc_file(id: u32, file: &str) -> String {
     String::from_utf8_lossy(&std::fs::read(format!("/proc/{id}/{file}")).unwrap_or_default()).into_owned()
 }
 
 /// Returns a field of `stat`, counted from the state.
 fn stat(id: u32, field: usize) -> String {
-    of_process(id, "stat").rsplit(") ").next().and_then(|rest| rest.split(' ').nth(field)).unwrap_or_default().to_owned()
+    read_proc_file(id, "stat").rsplit(") ").next().and_then(|rest| rest.split(' ').nth(field)).unwrap_or_default().to_owned()
 }
 
 fn is_gone(id: u32) -> bool {
@@ -35,13 +35,13 @@ impl Node {
         eventually(format!("{name} has a process"), || {
             let mut ids = std::fs::read_dir("/proc").ok()?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
             ids.find(|id| {
-                stat(*id, 1) == self.process.id().to_string() && of_process(*id, "cmdline") == format!("ottla\0service\0{name}\0")
+                stat(*id, 1) == self.process.id().to_string() && read_proc_file(*id, "cmdline") == format!("ottla\0service\0{name}\0")
             })
         })
     }
 
     /// Waits until `ottla health` has a finding of this kind about the service.
-    fn is_found(&self, kind: &str, name: &str) {
+    fn wait_for_finding(&self, kind: &str, name: &str) {
         eventually(format!("health finds {kind} for {name}"), || {
             let report: Value = serde_json::from_slice(&self.tool(&["health", "--output", "json"]).stdout).ok()?;
             let check = report["checks"].as_array()?.iter().find(|check| check["name"] == "services")?;
@@ -67,13 +67,13 @@ impl Node {
 }
 
 #[test]
-fn a_service_that_ends_comes_back_on_its_port_and_the_node_says_so() {
+fn an_exited_service_is_restarted_on_its_port_and_reported() {
     let node = Node::start("all", &[]);
     for (name, how) in SERVICES.into_iter().zip([Signal::KILL, Signal::TERM, Signal::ABORT, Signal::KILL]) {
         let first = node.process(name);
         assert!(stat(first, 16).parse::<i32>().unwrap() >= (stat(node.process.id(), 16).parse::<i32>().unwrap() + 5).min(19), "{name}");
         signal(first, how);
-        node.is_found("serviceRestarted", name);
+        node.wait_for_finding("serviceRestarted", name);
         assert_ne!(node.process(name), first);
         node.serves(name);
         node.has_metric(&format!("ottla_service_restarts_total{{service=\"{name}\"}} 1"));
@@ -94,7 +94,7 @@ fn a_service_that_cannot_start_again_is_down_until_it_can() {
     );
     std::fs::remove_file(&users).expect("removed");
     signal(node.process("schema-registry"), Signal::KILL);
-    node.is_found("serviceDown", "schema-registry");
+    node.wait_for_finding("serviceDown", "schema-registry");
     node.logs(&["the service schema-registry has stopped, and starts again in 400 ms", "users"]);
     std::fs::write(&users, "ann: secret").expect("written");
     node.serves("schema-registry");
@@ -105,7 +105,7 @@ fn a_frozen_service_is_reported_and_does_not_hold_up_the_stop() {
     let mut node = Node::start("all", &[]);
     let processes = SERVICES.map(|name| node.process(name));
     processes.iter().for_each(|id| signal(*id, Signal::STOP));
-    node.is_found("serviceSilent", "sql");
+    node.wait_for_finding("serviceSilent", "sql");
     node.has_metric("ottla_service_up{service=\"sql\"} 0");
     assert!(node.tool(&["topics", "create", "meanwhile"]).status.success());
     node.process.signal(Signal::TERM);
@@ -117,7 +117,7 @@ fn a_frozen_service_is_reported_and_does_not_hold_up_the_stop() {
 fn services_end_with_a_node_that_is_killed() {
     let node = Node::start("all", &["--secure", "--override", "sql.ksql.connect.basic.auth.user.info=ann:hunter2"]);
     let processes = SERVICES.map(|name| node.process(name));
-    assert!(processes.iter().all(|id| !of_process(*id, "environ").contains("hunter2")));
+    assert!(processes.iter().all(|id| !read_proc_file(*id, "environ").contains("hunter2")));
     signal(processes[0], Signal::STOP);
     node.process.signal(Signal::KILL);
     eventually("they have ended", || processes.into_iter().all(is_gone).then_some(()));
@@ -149,8 +149,8 @@ fn no_write_fails_while_each_service_is_flooded_overloaded_frozen_and_killed() {
     ottla_service::open_files::raise_limit();
     let mut limited = Command::new("sh");
     limited.args(["-c", r#"ulimit -n 1024 && ulimit -d 1000000 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_ottla")]);
-    let mut node = Node::start_by(limited, "all", &[]);
-    let mut producer = Connection::to(node.urls["ottla"].parse().expect("an address"));
+    let mut node = Node::start_with_command(limited, "all", &[]);
+    let mut producer = Connection::open(node.urls["ottla"].parse().expect("an address"));
     producer.create_topic("t", 1);
     let written = AtomicI64::new(0);
     let writes_go_on = || {

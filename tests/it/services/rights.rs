@@ -8,32 +8,32 @@ use ottla::security::tls::ClientTls;
 use serde_json::{Value, json};
 use test_support::wait::eventually;
 
-use super::{Node, basic};
+use super::{Node, basic_auth_header};
 
 const ANN: &str = "ann:ann-secret";
 const FILE_SOURCE: &str = "CREATE SOURCE CONNECTOR f WITH ('connector.class'='FileStreamSource', 'topic'='f', 'file'='/dev/null');";
 
-struct Secured {
+struct SecuredNode {
     node: Node,
     admin: String,
     client: HttpClient,
     runtime: tokio::runtime::Runtime,
 }
 
-impl Secured {
-    fn start(more: &[&str]) -> Secured {
+impl SecuredNode {
+    fn start(more: &[&str]) -> SecuredNode {
         let node = Node::start("all", &[&["--secure"], more].concat());
         let properties = node.read("data-certificates/users/admin/client.properties");
         let password = properties.split("password=\"").nth(1).and_then(|rest| rest.split('"').next()).expect("a password");
         let authority = node.path("data-certificates/server/ca.pem").display().to_string();
         let trust = [("ssl.truststore.type".to_owned(), "PEM".to_owned()), ("ssl.truststore.location".to_owned(), authority)];
         let client = HttpClient::new(Some(Arc::new(ClientTls::new(&trust.into_iter().collect()).expect("valid"))), Limits::default());
-        Secured { admin: format!("admin:{password}"), node, client, runtime: tokio::runtime::Runtime::new().expect("a runtime") }
+        SecuredNode { admin: format!("admin:{password}"), node, client, runtime: tokio::runtime::Runtime::new().expect("a runtime") }
     }
 
     /// Starts a node on which ann is a user of SCRAM without any ACL.
-    fn with_ann() -> Secured {
-        let secured = Secured::start(&[]);
+    fn with_ann() -> SecuredNode {
+        let secured = SecuredNode::start(&[]);
         secured.tool("configs --alter --entity-type users --entity-name ann --add-config SCRAM-SHA-256=[password=ann-secret]");
         eventually("ann can log in", || (secured.ask(ANN, "sql", "GET /info").0 == 200).then_some(()));
         secured
@@ -53,7 +53,7 @@ impl Secured {
         let mut parts = request.splitn(3, ' ');
         let builder =
             hyper::Request::builder().method(parts.next().unwrap()).uri(format!("{}{}", self.node.urls[name], parts.next().unwrap()));
-        let builder = builder.header("authorization", basic(login)).header("content-type", "application/json");
+        let builder = builder.header("authorization", basic_auth_header(login)).header("content-type", "application/json");
         builder.body(parts.next().unwrap_or_default().to_owned().into()).unwrap()
     }
 
@@ -87,7 +87,7 @@ fn register(subject: &str, schema: &Value, references: &[&str]) -> String {
 #[test]
 fn a_subject_uses_the_acls_of_its_topic() {
     const REGISTRY: &str = "schema-registry";
-    let secured = Secured::with_ann();
+    let secured = SecuredNode::with_ann();
     let record = |name: &str, field: &str| json!({ "type": "record", "name": name, "fields": [{ "name": "a", "type": field }] });
     secured.succeeds(&secured.admin, REGISTRY, &register("Shared", &record("Shared", "int"), &[]));
     secured.succeeds(&secured.admin, REGISTRY, &register("orders-value", &record("Order", "Shared"), &["Shared"]));
@@ -131,7 +131,7 @@ fn a_subject_uses_the_acls_of_its_topic() {
 
 #[test]
 fn connect_needs_rights_on_the_cluster_from_the_callers_own_address() {
-    let secured = Secured::with_ann();
+    let secured = SecuredNode::with_ann();
     let config = r#"{"connector.class": "FileStreamSource", "topic": "f", "file": "/dev/null"}"#;
     let create = &format!("PUT /connectors/f/config {config}");
     secured.allow("--operation Alter --cluster --allow-host 10.0.0.1");
@@ -153,7 +153,7 @@ fn connect_needs_rights_on_the_cluster_from_the_callers_own_address() {
 
 #[test]
 fn a_statement_needs_the_rights_on_its_topics() {
-    let secured = Secured::with_ann();
+    let secured = SecuredNode::with_ann();
     let declare =
         |name: &str| format!("CREATE STREAM {name} (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='AVRO', PARTITIONS=1);");
     let totals = "CREATE TABLE totals WITH (KAFKA_TOPIC='totals') AS SELECT k, SUM(n) AS n FROM pay GROUP BY k;";
@@ -218,7 +218,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
 fn a_sql_only_user_cannot_access_the_other_services() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("analysts"), "ann: ann-secret\n").expect("written");
-    let secured = Secured::start(&[&format!("--override=sql.authentication.password.file={}", dir.path().join("analysts").display())]);
+    let secured = SecuredNode::start(&[&format!("--override=sql.authentication.password.file={}", dir.path().join("analysts").display())]);
     let declare = |topic: &str, format: &str| {
         sql(&format!("CREATE STREAM `{topic}` (v STRING) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='{format}', PARTITIONS=1);"))
     };

@@ -7,7 +7,7 @@ use test_support::programs::program;
 use super::Node;
 
 /// Produces an unregistered schema id to a new validating topic, and returns the error.
-fn refusal(node: &Node, options: &[&str]) -> String {
+fn produce_invalid_record(node: &Node, options: &[&str]) -> String {
     let run = |words: &str, input: Stdio| -> Output {
         let mut command = program("ottla");
         command.args(words.split(' ')).args(["--bootstrap-server", &node.urls["ottla"]]).args(options);
@@ -25,14 +25,14 @@ fn refusal(node: &Node, options: &[&str]) -> String {
 fn a_secured_node_logs_in_to_its_own_registry() {
     let node = Node::start("schema-registry", &["--secure"]);
     let config = node.path("data-certificates/users/admin/client.properties").display().to_string();
-    let said = refusal(&node, &["--command-config", &config]);
+    let said = produce_invalid_record(&node, &["--command-config", &config]);
     assert!(said.contains("the registry has no schema 7"), "{said}");
 }
 
 #[test]
 fn the_nodes_of_a_cluster_learn_of_the_registry_from_their_parent() {
     let node = Node::start("schema-registry", &["--nodes", "2"]);
-    let said = refusal(&node, &[]);
+    let said = produce_invalid_record(&node, &[]);
     assert!(said.contains("the registry has no schema 7"), "{said}");
     let url = format!("confluent.schema.registry.url={}\n", node.urls["schema-registry"]);
     assert!(node.read("data/node-2/server.properties").contains(&url), "a node that is started again must know it too");

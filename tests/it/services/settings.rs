@@ -17,7 +17,7 @@ const SERVERS: [(&[&str], &str, &str, &str); 3] = [
 ];
 
 /// Returns the status of a request without a login, or the reason why the server does not start.
-fn outcome(command: &mut Command, path: &str) -> Result<u16, String> {
+fn anonymous_status(command: &mut Command, path: &str) -> Result<u16, String> {
     let mut child =
         command.env("KAFKA_LOG", "off").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
     let line = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok).next().unwrap_or_default();
@@ -39,7 +39,7 @@ fn authentication_settings_are_never_silently_ignored() {
             std::fs::write(dir.path().join("properties"), lines).expect("written");
             let mut command = program("ottla");
             command.args(words).args(["properties", "--port", "0", "--bootstrap-server", &broker.address.to_string()]).args(flags);
-            outcome(command.current_dir(dir.path()).env("HOME", dir.path()).env("TMPDIR", dir.path()).env(name, value), path)
+            anonymous_status(command.current_dir(dir.path()).env("HOME", dir.path()).env("TMPDIR", dir.path()).env(name, value), path)
         };
         let (variable, nothing) = (&*format!("{prefix}AUTHENTICATION_PASSWORD_FILE"), ("UNUSED", ""));
         assert_eq!(run("", &[], (java, &format!("-Xmx1g -D{FILE}"))), Ok(401), "{words:?}");
@@ -71,7 +71,7 @@ fn the_file_of_a_node_and_the_options_for_java_secure_its_services() {
     .expect("written");
     let mut command = program("ottla");
     command.env("KSQL_OPTS", format!("-Djava.security.auth.login.config={jaas} -Dauthentication.method=BASIC -Dauthentication.realm=R"));
-    let node = Node::start_by(command, "all", &["--config", &file]);
+    let node = Node::start_with_command(command, "all", &["--config", &file]);
     assert_eq!([("connect", "GET /connectors"), ("sql", "GET /info")].map(|(name, request)| node.status(name, request, &[])), [401; 2]);
     assert!(node.ask("ui", "POST /api/session {}", &[]).expect("a response").1.contains(r#""isReadOnly":true"#));
     node.logs(&["connect.group.id: no effect in the node's file"]);
@@ -90,7 +90,7 @@ fn a_node_says_why_a_service_does_not_start() {
     ] {
         let (mut command, data) = (program("ottla"), tempfile::tempdir().expect("a directory"));
         command.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(data.path().join("data")).arg("--with").args(flags);
-        let refused = outcome(command.current_dir(dir.path()).env("HOME", dir.path()).env("TMPDIR", dir.path()), "/");
+        let refused = anonymous_status(command.current_dir(dir.path()).env("HOME", dir.path()).env("TMPDIR", dir.path()), "/");
         assert!(refused.as_ref().is_err_and(|said| said.contains(reason)), "{flags:?}: {refused:?}");
     }
 }

@@ -14,7 +14,7 @@ use crate::broker::metrics;
 const REJECT: i8 = 3;
 const NAME: &str = "errors.deadletterqueue.topic.name";
 const COPY: &str = "errors.deadletterqueue.copy.record.enable";
-const IS_QUEUE: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
+const DLQ_TOPIC_CONFIG: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 
 /// A broker whose group names the queue `dlq.g`, which does not exist yet.
 struct Fixture {
@@ -38,13 +38,13 @@ impl Fixture {
     fn new(records: usize) -> Fixture {
         let (dir, metrics) = (tempfile::tempdir().expect("a directory"), free_address().to_string());
         let broker = launch(dir.path(), &metrics);
-        let mut it = Fixture { connection: prepare(&broker, records), broker, metrics, dir };
+        let mut it = Fixture { connection: create_topic_and_group(&broker, records), broker, metrics, dir };
         it.run("kafka-features", "upgrade --feature share.version=2");
         it.set(NAME, "dlq.g");
         it
     }
 
-    fn killed_and_started(self) -> Fixture {
+    fn kill_and_restart(self) -> Fixture {
         self.broker.kill();
         let broker = launch(self.dir.path(), &self.metrics);
         Fixture { connection: broker.connect(), broker, ..self }
@@ -106,12 +106,12 @@ fn headers(offset: usize, delivery_count: i16, message: &str) -> String {
     )
 }
 
-fn rejected(offset: usize, value: Option<&str>) -> (Option<String>, String) {
+fn rejected_dlq_record(offset: usize, value: Option<&str>) -> (Option<String>, String) {
     (value.map(str::to_owned), headers(offset, 1, "Offset rejected by client."))
 }
 
-fn uncopied(offset: usize, reason: &str) -> (Option<String>, String) {
-    (None, format!("{} ottla.dlq.copy.error={reason}", rejected(offset, None).1))
+fn uncopied_dlq_record(offset: usize, reason: &str) -> (Option<String>, String) {
+    (None, format!("{} ottla.dlq.copy.error={reason}", rejected_dlq_record(offset, None).1))
 }
 
 #[test]
@@ -132,20 +132,20 @@ fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
     let mut b = Member::join(&it.broker, "b");
     assert_eq!(b.fetch(1), [(4, 4, 2)]);
     let exceeded = |offset| (None, headers(offset, 2, "Offset delivery count exceeded the threshold."));
-    assert_eq!(it.letters(), [rejected(1, None), exceeded(2), exceeded(3), exceeded(4)]);
+    assert_eq!(it.letters(), [rejected_dlq_record(1, None), exceeded(2), exceeded(3), exceeded(4)]);
     it.assert_metric("kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total", 4);
 }
 
 #[test]
 fn copies_that_need_several_rounds_are_complete_and_in_order() {
     let mut it = Fixture::new(1);
-    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     it.set(COPY, "true");
     let values: Vec<String> = (1..1500).map(|number| format!("{number:2000}")).collect();
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
     assert_eq!(it.connection.produce("t", 0, batch_of(BatchBuilder::new(Compression::Lz4), &values), -1).error_code, 0);
     it.reject(1499);
-    let expected = ["value 0"].into_iter().chain(values).enumerate().map(|(offset, value)| rejected(offset, Some(value)));
+    let expected = ["value 0"].into_iter().chain(values).enumerate().map(|(offset, value)| rejected_dlq_record(offset, Some(value)));
     assert!(it.letters().into_iter().eq(expected));
 }
 
@@ -163,7 +163,7 @@ fn records_wait_until_their_queue_is_usable() {
     it.assert_metric("ottla_share_dead_letters_waiting", 2);
     assert_eq!(it.lag(), 2);
     it.run("kafka-configs", "--alter --topic dlq.g --delete-config cleanup.policy");
-    assert_eq!(it.letters(), [rejected(0, None), rejected(1, None)]);
+    assert_eq!(it.letters(), [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]);
     it.assert_metric("ottla_share_dead_letters_waiting", 0);
 }
 
@@ -173,7 +173,7 @@ fn waiting_records_survive_a_kill_and_their_deletion() {
     it.set(COPY, "true");
     it.reject(2);
     it.await_log("topic dlq.g does not exist");
-    let mut it = it.killed_and_started();
+    let mut it = it.kill_and_restart();
     assert_eq!(it.connection.produce("t", 0, batch(&["deleted", "kept"]), -1).error_code, 0);
     let plan = it.dir.path().join("plan.json");
     std::fs::write(&plan, r#"{"partitions": [{"topic": "t", "partition": 0, "offset": 4}], "version": 1}"#).expect("written");
@@ -181,35 +181,35 @@ fn waiting_records_survive_a_kill_and_their_deletion() {
     let mut b = Member::join(&it.broker, "b");
     assert_eq!(b.fetch(10), [(4, 4, 1)]);
     assert_eq!(b.acknowledge(4, 4, REJECT), ErrorCode::None);
-    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
-    let deleted = |offset| uncopied(offset, "the record was deleted from its topic");
-    assert_eq!(it.letters(), [deleted(0), deleted(1), deleted(2), rejected(4, Some("kept"))]);
+    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
+    let deleted = |offset| uncopied_dlq_record(offset, "the record was deleted from its topic");
+    assert_eq!(it.letters(), [deleted(0), deleted(1), deleted(2), rejected_dlq_record(4, Some("kept"))]);
 }
 
 #[test]
 fn an_oversized_record_gets_an_explanatory_dead_letter() {
     let mut it = Fixture::new(1);
-    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE, ("max.message.bytes", "1000")]);
+    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG, ("max.message.bytes", "1000")]);
     it.set(COPY, "true");
     assert_eq!(it.connection.produce("t", 0, batch(&[&"x".repeat(2000), &"x".repeat(990), "small"]), -1).error_code, 0);
     it.reject(3);
-    let alone = uncopied(1, "its 2000 bytes exceed the queue's max.message.bytes");
-    let with_headers = uncopied(2, "the queue refused the copy with MESSAGE_TOO_LARGE");
-    assert_eq!(it.letters(), [rejected(0, Some("value 0")), alone, with_headers, rejected(3, Some("small"))]);
+    let alone = uncopied_dlq_record(1, "its 2000 bytes exceed the queue's max.message.bytes");
+    let with_headers = uncopied_dlq_record(2, "the queue refused the copy with MESSAGE_TOO_LARGE");
+    assert_eq!(it.letters(), [rejected_dlq_record(0, Some("value 0")), alone, with_headers, rejected_dlq_record(3, Some("small"))]);
     it.assert_metric("ottla_share_dead_letters_uncopied_total", 2);
 }
 
 #[test]
 fn a_queue_validates_the_schemas_of_copies() {
     let mut it = Fixture::new(3);
-    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE, ("confluent.value.schema.validation", "true")]);
+    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG, ("confluent.value.schema.validation", "true")]);
     it.set(COPY, "true");
     it.reject(2);
-    assert_eq!(it.letters(), [0, 1, 2].map(|offset| uncopied(offset, "the queue refused the copy with INVALID_RECORD")));
+    assert_eq!(it.letters(), [0, 1, 2].map(|offset| uncopied_dlq_record(offset, "the queue refused the copy with INVALID_RECORD")));
 }
 
 #[test]
-fn an_operator_can_give_waiting_records_up() {
+fn an_operator_can_discard_pending_dead_letters() {
     let mut it = Fixture::new(2);
     it.reject(1);
     it.run("kafka-share-groups", "--group g --reset-offsets --topic t --to-earliest --execute");
@@ -239,14 +239,14 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
 #[tokio::test]
 async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
     let mut it = Fixture::new(3);
-    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     let words = "--topic t --group-id g --max-messages 4 --acknowledgement-mode sync --ack-pattern accept,renew,reject";
     let line = format!("kafka-verifiable-share-consumer --bootstrap-server {} {words}", it.broker.address);
     let events = String::from_utf8(test_support::call::call(&line).output().await.stdout).expect("text");
     assert!(events.contains(r#""ackTypeCounts":{"ACCEPT":1,"REJECT":1,"RENEW":1}"#), "{events}");
     let mut letters = it.letters();
     letters.sort();
-    assert_eq!(letters, [rejected(1, None), rejected(2, None)]);
+    assert_eq!(letters, [rejected_dlq_record(1, None), rejected_dlq_record(2, None)]);
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn pending_dead_letters_do_not_advance_a_recreated_group() {
     it.await_log("topic dlq.g does not exist");
     it.run("kafka-share-groups", "--group g --delete");
     it.run("kafka-share-groups", reset);
-    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     it.await_log("are dropped, because its offsets were reset or deleted");
     assert_eq!(Member::join(&it.broker, "b").fetch(3), [(0, 2, 1)]);
 }
@@ -266,18 +266,18 @@ fn pending_dead_letters_do_not_advance_a_recreated_group() {
 #[test]
 fn a_transaction_marker_is_not_dead_lettered() {
     let mut it = Fixture::new(1);
-    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     let mut producer = Producer::new(&mut it.connection, "a-transaction", true);
     assert_eq!(producer.send("t", 0, "committed"), ErrorCode::None);
     producer.finish(true);
     it.reject(2);
-    assert_eq!(it.letters(), [rejected(0, None), rejected(1, None)]);
+    assert_eq!(it.letters(), [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]);
 }
 
 #[test]
 fn a_record_deleted_while_acquired_is_dead_lettered() {
     let mut it = Fixture::new(2);
-    it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
+    it.connection.create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     let mut a = Member::join(&it.broker, "a");
     assert_eq!(a.fetch(1), [(0, 0, 1)]);
     it.run("kafka-delete-records", "--topic t --all --yes");
@@ -286,7 +286,7 @@ fn a_record_deleted_while_acquired_is_dead_lettered() {
     for offset in [0, 2] {
         assert_eq!(a.acknowledge(offset, offset, REJECT), ErrorCode::None);
     }
-    assert_eq!(it.letters(), [rejected(0, None), rejected(2, None)]);
+    assert_eq!(it.letters(), [rejected_dlq_record(0, None), rejected_dlq_record(2, None)]);
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn a_stale_session_does_not_advance_a_recreated_group() {
     let mut a = Member::join(&it.broker, "a");
     assert_eq!(a.fetch(2), [(0, 1, 1)]);
     assert_eq!(a.acknowledge(0, 1, ACCEPT), ErrorCode::None);
-    assert_eq!(a.beat(-1, None).error_code, 0);
+    assert_eq!(a.send_heartbeat(-1, None).error_code, 0);
     it.run("kafka-share-groups", "--group g --delete");
     it.run("kafka-share-groups", reset);
     assert_eq!(a.fetch(1), [(2, 2, 1)]);
@@ -317,7 +317,7 @@ fn a_session_that_outlives_its_member_keeps_no_records_from_a_group_that_was_res
         assert_eq!(member.acknowledge(0, 1, ACCEPT), ErrorCode::None);
         assert_eq!(member.fetch(1), [(2, 2, 1)]);
         assert_eq!(member.acknowledge(2, 2, ACCEPT), ErrorCode::None);
-        assert_eq!(member.beat(-1, None).error_code, 0);
+        assert_eq!(member.send_heartbeat(-1, None).error_code, 0);
         left.push(member);
         if deletes {
             it.run("kafka-share-groups", "--group g --delete");
@@ -338,10 +338,10 @@ fn a_reset_is_noticed_at_the_stored_start_offset_and_by_a_session_that_gains_the
             assert_eq!(member.connection.call(&request, 2).error_code, 0);
             request = ShareFetchRequest { topics, ..member.fetch_request(3) };
         }
-        assert_eq!(acquired(&member.fetched(&request)), [(0, 2, 1)], "member {name}");
+        assert_eq!(acquired_ranges(&member.fetched(&request)), [(0, 2, 1)], "member {name}");
         // A single write leaves the stored start offset at 0.
         assert_eq!(member.acknowledge(0, 2, ACCEPT), ErrorCode::None);
-        assert_eq!(member.beat(-1, None).error_code, 0);
+        assert_eq!(member.send_heartbeat(-1, None).error_code, 0);
         left.push(member);
         it.run("kafka-share-groups", "--group g --delete");
     }

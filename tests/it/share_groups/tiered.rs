@@ -4,13 +4,13 @@ use test_support::records::values;
 use test_support::wait::wait_until;
 
 use super::*;
-use crate::tiered::fixture::{EARLIEST_LOCAL, Tiered, value};
+use crate::tiered::fixture::{EARLIEST_LOCAL, TieredCluster, value};
 
 const REJECT: i8 = 3;
 
 #[test]
 fn a_group_begins_by_time_in_the_bucket_skips_aborted_records_and_copies_dead_letters() {
-    let tiered = Tiered::start(1, &["group.share.assignment.interval.ms=0"]);
+    let tiered = TieredCluster::start(1, &["group.share.assignment.interval.ms=0"]);
     tiered.create("t", "1", &[]);
     // These records have old timestamps.
     tiered.produce("t", 0..5);

@@ -30,11 +30,11 @@ struct Source {
 pub(crate) fn cycles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
     let sources = read(src, files);
     let edges: BTreeMap<&Module, BTreeSet<&Module>> =
-        sources.iter().map(|(module, source)| (module, used(&sources, module, source))).collect();
+        sources.iter().map(|(module, source)| (module, used_modules(&sources, module, source))).collect();
     let mut cycles = Vec::new();
     let mut rest = vec![edges.keys().copied().collect::<BTreeSet<_>>()];
     while let Some(modules) = rest.pop() {
-        for cycle in knots(&edges, &modules) {
+        for cycle in strongly_connected(&edges, &modules) {
             let outermost = cycle.iter().copied().min_by_key(|module| module.len()).expect("a cycle has files");
             if cycle.iter().all(|module| module.starts_with(outermost)) {
                 rest.push(cycle.iter().copied().filter(|&module| module != outermost).collect());
@@ -87,7 +87,7 @@ fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
     let (mut scope, mut globs) = (Scope::new(), Vec::new());
     static DECLARATION: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use ([^;]+);").expect("valid"));
     for found in DECLARATION.captures_iter(text) {
-        for import in expand(&found[1]) {
+        for import in expand_use_tree(&found[1]) {
             let (path, name) = import.split_once(" as ").unwrap_or((&import, ""));
             let mut names: Vec<String> = path.split("::").map(|name| name.trim().to_owned()).collect();
             if names.last().is_some_and(|last| last == "self") {
@@ -106,7 +106,7 @@ fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
 }
 
 /// Returns `a::b` and `a::c` for `a::{b, c}`.
-fn expand(tree: &str) -> Vec<String> {
+fn expand_use_tree(tree: &str) -> Vec<String> {
     let Some((before, rest)) = tree.split_once('{') else { return vec![tree.trim().to_owned()] };
     let inner = &rest[..rest.rfind('}').unwrap_or(rest.len())];
     let (mut depth, mut start, mut parts) = (0, 0, Vec::new());
@@ -123,11 +123,11 @@ fn expand(tree: &str) -> Vec<String> {
     }
     parts.push(&inner[start..]);
     let parts = parts.into_iter().filter(|part| !part.trim().is_empty());
-    parts.flat_map(expand).map(|part| format!("{}{part}", before.trim())).collect()
+    parts.flat_map(expand_use_tree).map(|part| format!("{}{part}", before.trim())).collect()
 }
 
 /// Returns the files that a file uses.
-fn used<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, source: &Source) -> BTreeSet<&'a Module> {
+fn used_modules<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, source: &Source) -> BTreeSet<&'a Module> {
     static IN_CODE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b[a-z_]\w*(?:::\w+)+").expect("valid"));
     static CHOSEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"((?:\w+::)+)\$").expect("valid"));
     let names = |path: &str| path.split("::").filter(|name| !name.is_empty()).map(str::to_owned).collect::<Vec<_>>();
@@ -146,8 +146,8 @@ fn used<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, source: &Sou
 /// Returns the file that a path seen from `module` leads to; `None` when that is in another crate.
 fn resolve<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, path: &[String], depth: usize) -> Option<&'a Module> {
     // A name that stands for itself would lead round for ever.
-    const DEEPEST: usize = 16;
-    let (first, mut rest) = path.split_first().filter(|_| depth < DEEPEST)?;
+    const MAX_DEPTH: usize = 16;
+    let (first, mut rest) = path.split_first().filter(|_| depth < MAX_DEPTH)?;
     let mut at = module.clone();
     match first.as_str() {
         "crate" => at.clear(),
@@ -181,7 +181,7 @@ fn resolve<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, path: &[S
 }
 
 /// Returns the sets of modules in which each uses every other, if only by way of others.
-fn knots<'a>(edges: &BTreeMap<&'a Module, BTreeSet<&'a Module>>, modules: &BTreeSet<&'a Module>) -> Vec<BTreeSet<&'a Module>> {
+fn strongly_connected<'a>(edges: &BTreeMap<&'a Module, BTreeSet<&'a Module>>, modules: &BTreeSet<&'a Module>) -> Vec<BTreeSet<&'a Module>> {
     // Few enough files for the simple way: what a file reaches, and which of these reach it.
     let reaches = |from: &'a Module| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![from]);

@@ -36,7 +36,7 @@ const MAY_CALL_CURRENT_EXE: &[(&str, &str)] = &[
 ];
 
 /// Checks that the files whose text passes the test are exactly those of the list.
-fn only_these(list: &[(&str, &str)], folders: &[&str], is_found: impl Fn(&str) -> bool, advice: &str) {
+fn assert_only_listed(list: &[(&str, &str)], folders: &[&str], is_found: impl Fn(&str) -> bool, advice: &str) {
     let (mut unused, mut unlisted) = (BTreeSet::from_iter(list.iter().map(|(place, _)| *place)), Vec::new());
     for file in folders.iter().flat_map(|folder| files_below(&root().join(folder), "rs")) {
         let path = file.strip_prefix(root()).expect("below the root");
@@ -55,13 +55,13 @@ fn only_these(list: &[(&str, &str)], folders: &[&str], is_found: impl Fn(&str) -
 fn only_listed_files_name_paths_of_linux() {
     let is_found = |text: &str| ["\"/proc\"", "\"/proc/", "\"/sys/", "\"/dev/shm", "\"/dev/full"].iter().any(|path| text.contains(path));
     let folders = ["src", "crates", "tests", "examples", "benches"];
-    only_these(MAY_NAME_LINUX_PATHS, &folders, is_found, "macOS lacks this path; give it a fallback, and add the file to the list");
+    assert_only_listed(MAY_NAME_LINUX_PATHS, &folders, is_found, "macOS lacks this path; give it a fallback, and add the file to the list");
 }
 
 #[test]
-fn the_program_finds_itself_in_one_place() {
+fn only_listed_files_call_current_exe() {
     let is_found = |text: &str| text.split("#[cfg(test)]\nmod tests {").next().is_some_and(|code| code.contains("current_exe()"));
-    only_these(MAY_CALL_CURRENT_EXE, &["src", "crates"], is_found, "call ottla_wire::internal::process::program");
+    assert_only_listed(MAY_CALL_CURRENT_EXE, &["src", "crates"], is_found, "call ottla_wire::internal::process::program");
 }
 
 #[test]

@@ -7,54 +7,54 @@ use test_support::files::copy_dir;
 use test_support::programs::program;
 use test_support::wait::{eventually, wait_until};
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredCluster, files};
 use super::replicas::{ALWAYS_SKIPS, KEEPS_ALL, await_isr, reassign, stop};
 
 const DELAY: &str = "remote.log.delete.delay.ms=3600000";
 const ONE_LIST: &str = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
 const LIST: &str = "__remote_log_metadata-0";
 const UNCLEAN: &str = "unclean.leader.election.enable=true";
-const SWITCH_OFF: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
+const DISABLE_TIERING: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
 
-fn break_store(tiered: &Tiered) {
+fn break_store(tiered: &TieredCluster) {
     std::fs::rename(tiered.store(), tiered.dir.path().join("away")).expect("renamed");
     std::fs::write(tiered.store(), "").expect("written");
 }
 
-fn repair_store(tiered: &Tiered) {
+fn repair_store(tiered: &TieredCluster) {
     std::fs::remove_file(tiered.store()).expect("removed");
     std::fs::rename(tiered.dir.path().join("away"), tiered.store()).expect("renamed");
 }
 
-fn lose(tiered: &Tiered, directories: &[&str]) {
+fn lose(tiered: &TieredCluster, directories: &[&str]) {
     directories.iter().for_each(|name| std::fs::remove_dir_all(tiered.data(1).join(name)).expect("removed"));
 }
 
 /// Creates a topic whose 35 records stay on the disk, and waits until 30 are uploaded.
-fn upload(tiered: &Tiered, topic: &str, configs: &[&str]) {
+fn upload(tiered: &TieredCluster, topic: &str, configs: &[&str]) {
     tiered.create(topic, "1", &[&[KEEPS_ALL], configs].concat());
     tiered.produce(topic, 0..35);
     tiered.await_offset(topic, LATEST_TIERED, 29);
 }
 
 /// Removes the segments from offset 20 on.
-fn lose_end(tiered: &Tiered, topic: &str) {
+fn remove_log_tail(tiered: &TieredCluster, topic: &str) {
     for (offset, suffix) in [20, 30].into_iter().flat_map(|offset| ["log", "index", "timeindex"].map(|suffix| (offset, suffix))) {
         std::fs::remove_file(tiered.data(1).join(format!("{topic}-0/{offset:020}.{suffix}"))).expect("removed");
     }
 }
 
-fn offsets(tiered: &Tiered, topic: &str) -> (i64, i64) {
+fn offsets(tiered: &TieredCluster, topic: &str) -> (i64, i64) {
     (tiered.offset(topic, EARLIEST), tiered.offset(topic, -1))
 }
 
-pub(super) fn stored_starts(tiered: &Tiered) -> Vec<i64> {
+pub(super) fn remote_log_starts(tiered: &TieredCluster) -> Vec<i64> {
     let names = files(&tiered.store().join("ottla/log-starts"));
     names.iter().filter_map(|path| path.file_name()?.to_str()?.split('-').nth(1)?.parse().ok()).collect()
 }
 
 /// Waits until the leader serves or reports waiting for the store. Returns `true` if it waits.
-fn refuses(tiered: &Tiered, topic: &str) -> bool {
+fn is_waiting_for_store(tiered: &TieredCluster, topic: &str) -> bool {
     let refuses = || tiered.node(1).connect().fetch(topic, 0, 0).error_code == ErrorCode::NotLeaderOrFollower.code();
     wait_until("the leader has decided", || tiered.log(1).contains("serves nobody until it knows the remote records") || !refuses());
     refuses()
@@ -62,7 +62,7 @@ fn refuses(tiered: &Tiered, topic: &str) -> bool {
 
 #[test]
 fn an_empty_leader_brings_no_deleted_record_back_and_reuses_no_offset() {
-    let mut tiered = Tiered::start(1, &[ONE_LIST]);
+    let mut tiered = TieredCluster::start(1, &[ONE_LIST]);
     for topic in ["cut", "expired", "gone"] {
         tiered.fill(topic, "1");
     }
@@ -87,7 +87,7 @@ fn an_empty_leader_brings_no_deleted_record_back_and_reuses_no_offset() {
 
 #[test]
 fn a_reader_of_the_bucket_skips_deleted_records() {
-    let tiered = Tiered::start(1, &[DELAY]);
+    let tiered = TieredCluster::start(1, &[DELAY]);
     tiered.fill("t", "1");
     for (start, numbers) in [(15, 15..30), (32, 0..0)] {
         assert_eq!(tiered.delete_records("t", start), ErrorCode::None);
@@ -100,21 +100,21 @@ fn a_reader_of_the_bucket_skips_deleted_records() {
 
 #[test]
 fn a_deletion_is_confirmed_only_when_the_store_knows_it() {
-    let tiered = Tiered::start(1, &[DELAY]);
+    let tiered = TieredCluster::start(1, &[DELAY]);
     tiered.fill("t", "1");
     assert_eq!(tiered.delete_records("t", 5), ErrorCode::None);
     break_store(&tiered);
     assert_eq!(tiered.delete_records("t", 15), ErrorCode::KafkaStorageError);
     assert_eq!(tiered.offset("t", EARLIEST), 15);
     repair_store(&tiered);
-    wait_until("the leader has told the store", || stored_starts(&tiered) == [15]);
+    wait_until("the leader has told the store", || remote_log_starts(&tiered) == [15]);
     tiered.tool("kafka-topics --delete --topic t");
-    wait_until("the start has gone with its topic", || stored_starts(&tiered).is_empty());
+    wait_until("the start has gone with its topic", || remote_log_starts(&tiered).is_empty());
 }
 
 #[test]
-fn an_unclean_leader_takes_the_deletions_that_it_has_missed_but_spares_its_own_records() {
-    let mut tiered = Tiered::start(3, &[DELAY]);
+fn an_unclean_leader_applies_missed_deletions_but_keeps_its_own_records() {
+    let mut tiered = TieredCluster::start(3, &[DELAY]);
     tiered.create("t", "1:2", &[UNCLEAN]);
     tiered.produce("t", 0..15);
     tiered.await_offset("t", EARLIEST_LOCAL, 10);
@@ -139,7 +139,7 @@ fn an_unclean_leader_takes_the_deletions_that_it_has_missed_but_spares_its_own_r
 #[test]
 fn an_empty_leader_distrusts_truncated_segment_metadata() {
     for is_store_down in [false, true] {
-        let mut tiered = Tiered::start(1, &[ONE_LIST]);
+        let mut tiered = TieredCluster::start(1, &[ONE_LIST]);
         tiered.fill("other", "1");
         stop(&mut tiered, 1);
         let earlier = tiered.dir.path().join("earlier");
@@ -149,12 +149,12 @@ fn an_empty_leader_distrusts_truncated_segment_metadata() {
         upload(&tiered, "short", &[]);
         stop(&mut tiered, 1);
         lose(&tiered, &["empty-0", LIST]);
-        lose_end(&tiered, "short");
+        remove_log_tail(&tiered, "short");
         copy_dir(&earlier, &tiered.data(1).join(LIST));
         if is_store_down {
             break_store(&tiered);
             tiered.start_node(1);
-            assert!(refuses(&tiered, "empty") && refuses(&tiered, "short"));
+            assert!(is_waiting_for_store(&tiered, "empty") && is_waiting_for_store(&tiered, "short"));
             // After this clean shutdown, only the logs themselves still record the loss.
             stop(&mut tiered, 1);
             repair_store(&tiered);
@@ -169,13 +169,13 @@ fn an_empty_leader_distrusts_truncated_segment_metadata() {
 
 #[test]
 fn an_empty_leader_does_not_take_the_wrong_bucket_for_an_empty_one() {
-    let mut tiered = Tiered::start(1, &[ONE_LIST]);
+    let mut tiered = TieredCluster::start(1, &[ONE_LIST]);
     tiered.fill("t", "1");
     stop(&mut tiered, 1);
     lose(&tiered, &["t-0", LIST]);
     tiered.configure(1, &["rsm.config.key.prefix=other/"]);
     tiered.start_node(1);
-    assert!(refuses(&tiered, "t"));
+    assert!(is_waiting_for_store(&tiered, "t"));
     stop(&mut tiered, 1);
     tiered.configure(1, &["rsm.config.key.prefix="]);
     tiered.start_node(1);
@@ -184,13 +184,13 @@ fn an_empty_leader_does_not_take_the_wrong_bucket_for_an_empty_one() {
 
 #[test]
 fn a_lost_log_tail_is_remembered_across_restarts_until_recovered() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     upload(&tiered, "t", &[]);
     stop(&mut tiered, 1);
-    lose_end(&tiered, "t");
+    remove_log_tail(&tiered, "t");
     break_store(&tiered);
     tiered.start_node(1);
-    assert!(refuses(&tiered, "t"));
+    assert!(is_waiting_for_store(&tiered, "t"));
     stop(&mut tiered, 1);
     repair_store(&tiered);
     tiered.start_node(1);
@@ -205,18 +205,18 @@ fn a_lost_log_tail_is_remembered_across_restarts_until_recovered() {
 
 #[test]
 fn a_lost_log_tail_is_detected_after_a_crash_before_the_first_checkpoint() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     upload(&tiered, "t", &[]);
     tiered.take(1).kill();
-    lose_end(&tiered, "t");
+    remove_log_tail(&tiered, "t");
     std::fs::write(tiered.data(1).join("recovery-point-offset-checkpoint"), "0\n0\n").expect("written");
     tiered.start_node(1);
     assert_eq!(offsets(&tiered, "t"), (0, 30));
 }
 
 #[test]
-fn the_only_replica_follows_the_store_when_its_disk_was_set_back() {
-    let mut tiered = Tiered::start(1, &[]);
+fn a_sole_replica_with_a_rolled_back_disk_follows_remote_storage() {
+    let mut tiered = TieredCluster::start(1, &[]);
     let topics = ["longer", "cut", "expired"];
     for (topic, records) in topics.into_iter().zip([15, 8, 15]) {
         tiered.create(topic, "1", &[KEEPS_ALL]);
@@ -250,7 +250,7 @@ fn the_only_replica_follows_the_store_when_its_disk_was_set_back() {
 
 #[test]
 fn the_only_replica_leads_after_a_crash_without_store_or_segment_metadata() {
-    let mut tiered = Tiered::start(2, &[ONE_LIST, "rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
+    let mut tiered = TieredCluster::start(2, &[ONE_LIST, "rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
     tiered.fill("first", "1");
     let lister = tiered.partition("__remote_log_metadata").expect("it exists").leader_id as usize;
     let other = 3 - lister;
@@ -279,15 +279,15 @@ fn a_replica_drains_even_if_the_disable_flag_was_removed_while_it_was_down() {
     });
 }
 
-fn elect_before_backfill(after_switch: impl Fn(&Tiered)) {
-    let mut tiered = Tiered::start(3, &[ALWAYS_SKIPS]);
+fn elect_before_backfill(after_switch: impl Fn(&TieredCluster)) {
+    let mut tiered = TieredCluster::start(3, &[ALWAYS_SKIPS]);
     upload(&tiered, "t", &[UNCLEAN]);
     assert_eq!(tiered.delete_records("t", 3), ErrorCode::None);
     reassign(&tiered, &[1, 2]);
     await_isr(&tiered, "t", &[1, 2]);
     assert!(tiered.local_segments(2, "t")[0] >= 30);
     stop(&mut tiered, 2);
-    tiered.alter("t", SWITCH_OFF);
+    tiered.alter("t", DISABLE_TIERING);
     wait_until("the leader has decided", || tiered.log(1).contains("may still need them") || tiered.remote_segments("t").is_empty());
     after_switch(&tiered);
     stop(&mut tiered, 1);
@@ -307,13 +307,13 @@ fn elect_before_backfill(after_switch: impl Fn(&Tiered)) {
 
 #[test]
 fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
-    let mut tiered = Tiered::start(3, &[]);
+    let mut tiered = TieredCluster::start(3, &[]);
     tiered.fill("t", "1:2");
     tiered.alter("t", UNCLEAN);
     wait_until("the follower has let go", || tiered.local_segments(2, "t") == [30]);
     stop(&mut tiered, 2);
     stop(&mut tiered, 1);
-    tiered.alter("t", SWITCH_OFF);
+    tiered.alter("t", DISABLE_TIERING);
     tiered.start_node(2);
     assert_eq!(offsets(&tiered, "t"), (0, 35));
     tiered.alter("t", "remote.storage.enable=true");
@@ -321,15 +321,15 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
     await_isr(&tiered, "t", &[2, 3]);
     wait_until("the lost replica is replaced", || tiered.partition("t").is_some_and(|it| it.replica_nodes == [2, 3]));
     tiered.assert_has("t", 0..35);
-    tiered.alter("t", SWITCH_OFF);
+    tiered.alter("t", DISABLE_TIERING);
     tiered.await_remote_segments("t", &[]);
     // The leader may have uploaded its active segment for the new replica.
     assert!(matches!(offsets(&tiered, "t"), (30 | 35, 35)));
 }
 
 #[test]
-fn a_paused_empty_leader_that_is_elected_again_continues_after_the_store() {
-    let mut tiered = Tiered::start(3, &[DELAY, "broker.session.timeout.ms=6000"]);
+fn a_reelected_paused_empty_leader_resumes_at_the_remote_end_offset() {
+    let mut tiered = TieredCluster::start(3, &[DELAY, "broker.session.timeout.ms=6000"]);
     tiered.fill("first", "1");
     tiered.create("t", "3:2", &[UNCLEAN]);
     assert_eq!(offsets(&tiered, "t"), (0, 0));
@@ -345,8 +345,8 @@ fn a_paused_empty_leader_that_is_elected_again_continues_after_the_store() {
 }
 
 #[test]
-fn a_replica_that_has_released_all_its_records_continues_after_the_store() {
-    let mut tiered = Tiered::start(3, &[DELAY]);
+fn a_fully_offloaded_replica_resumes_at_the_remote_end_offset() {
+    let mut tiered = TieredCluster::start(3, &[DELAY]);
     tiered.create("t", "2:3", &[UNCLEAN, "local.retention.ms=1"]);
     tiered.produce("t", 0..10);
     wait_until("the follower's disk is empty", || tiered.local_segments(3, "t") == [10]);
@@ -361,7 +361,7 @@ fn a_replica_that_has_released_all_its_records_continues_after_the_store() {
 
 #[test]
 fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_back() {
-    let mut tiered = Tiered::start(3, &[DELAY, "remote.backup.enable=true", "remote.backup.interval.ms=200"]);
+    let mut tiered = TieredCluster::start(3, &[DELAY, "remote.backup.enable=true", "remote.backup.interval.ms=200"]);
     // The first upload makes a topic that needs all brokers.
     tiered.fill("first", "1");
     tiered.create("t", "2:3", &[UNCLEAN, KEEPS_ALL]);
@@ -389,13 +389,13 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
 
 #[test]
 fn a_follower_with_a_kafka_log_backfills_after_the_disable_flag_is_removed() {
-    let mut tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
+    let mut tiered = TieredCluster::start(2, &[ALWAYS_SKIPS]);
     upload(&tiered, "t", &[]);
     reassign(&tiered, &[1, 2]);
     await_isr(&tiered, "t", &[1, 2]);
     assert!(tiered.local_segments(2, "t")[0] >= 30);
     stop(&mut tiered, 2);
-    tiered.alter("t", SWITCH_OFF);
+    tiered.alter("t", DISABLE_TIERING);
     tiered.tool("kafka-configs --alter --topic t --delete-config remote.log.delete.on.disable");
     std::fs::remove_file(tiered.data(2).join("t-0/tiered")).expect("removed");
     tiered.start_node(2);

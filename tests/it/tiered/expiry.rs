@@ -4,14 +4,14 @@ use ottla::protocol::error_code::ErrorCode;
 use rustix::process::Signal;
 use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredCluster};
 
-const SWITCH_OFF: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
+const DISABLE_TIERING: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
 const DELAY: &str = "remote.log.delete.delay.ms=3600000";
 
 #[test]
 fn a_roll_starts_the_upload_without_waiting_for_an_interval() {
-    let tiered = Tiered::start(2, &["remote.log.manager.task.interval.ms=3600000", "log.retention.check.interval.ms=3600000"]);
+    let tiered = TieredCluster::start(2, &["remote.log.manager.task.interval.ms=3600000", "log.retention.check.interval.ms=3600000"]);
     tiered.fill("t", "1:2");
     tiered.produce("t", 35..45);
     wait_until("both disks have let go", || [1, 2].iter().all(|&id| tiered.local_segments(id, "t") == [40]));
@@ -21,7 +21,7 @@ fn a_roll_starts_the_upload_without_waiting_for_an_interval() {
 
 #[test]
 fn kafka_16073_the_log_start_moves_first_and_objects_go_after_their_grace_time() {
-    let tiered = Tiered::start(1, &[DELAY]);
+    let tiered = TieredCluster::start(1, &[DELAY]);
     tiered.fill("t", "1");
     tiered.alter("t", "retention.bytes=20000");
     tiered.await_offset("t", EARLIEST, 10);
@@ -38,7 +38,7 @@ fn kafka_16073_the_log_start_moves_first_and_objects_go_after_their_grace_time()
 
 #[test]
 fn objects_stay_until_the_replicas_in_sync_know_the_new_start() {
-    let mut tiered = Tiered::formatted(2, &["broker.session.timeout.ms=600000", "replica.lag.time.max.ms=600000"]);
+    let mut tiered = TieredCluster::formatted(2, &["broker.session.timeout.ms=600000", "replica.lag.time.max.ms=600000"]);
     // Broker 1 alone has the topics of tiering, so they work while broker 2 is paused.
     tiered.configure(1, &["rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
     (0..=1).for_each(|id| tiered.start_node(id));
@@ -56,7 +56,7 @@ fn objects_stay_until_the_replicas_in_sync_know_the_new_start() {
 
 #[test]
 fn kafka_20732_and_16105_a_new_leader_neither_expires_nor_uploads_again() {
-    let mut tiered = Tiered::start(2, &[]);
+    let mut tiered = TieredCluster::start(2, &[]);
     tiered.create("t", "1:2", &["local.retention.bytes=-2", "retention.bytes=50000"]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -70,7 +70,7 @@ fn kafka_20732_and_16105_a_new_leader_neither_expires_nor_uploads_again() {
 
 #[test]
 fn kafka_15241_two_unclean_elections_leave_one_history() {
-    let mut tiered = Tiered::start(3, &[]);
+    let mut tiered = TieredCluster::start(3, &[]);
     tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
     tiered.produce("t", 0..15);
     tiered.await_offset("t", EARLIEST_LOCAL, 10);
@@ -94,7 +94,7 @@ fn kafka_15241_two_unclean_elections_leave_one_history() {
 
 #[test]
 fn an_unclean_leader_learns_the_log_start_from_the_deletions() {
-    let mut tiered = Tiered::start(3, &[]);
+    let mut tiered = TieredCluster::start(3, &[]);
     tiered.fill("t", "1:2");
     tiered.alter("t", "unclean.leader.election.enable=true");
     wait_until("the follower has let go", || tiered.local_segments(2, "t") == [30]);
@@ -109,11 +109,11 @@ fn an_unclean_leader_learns_the_log_start_from_the_deletions() {
 
 #[test]
 fn a_paused_leader_deletes_nothing_that_its_successor_needs() {
-    let mut tiered = Tiered::start(2, &["broker.session.timeout.ms=9000", "remote.log.delete.delay.ms=2500"]);
+    let mut tiered = TieredCluster::start(2, &["broker.session.timeout.ms=9000", "remote.log.delete.delay.ms=2500"]);
     tiered.create("t", "1:2", &["local.retention.bytes=-2"]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
-    tiered.alter("t", SWITCH_OFF);
+    tiered.alter("t", DISABLE_TIERING);
     tiered.await_offset("t", LATEST_TIERED, -1);
     let paused = tiered.take(1);
     paused.signal(Signal::STOP);
@@ -127,12 +127,12 @@ fn a_paused_leader_deletes_nothing_that_its_successor_needs() {
 
 #[test]
 fn tiering_is_switched_on_with_a_backlog_then_off_and_on() {
-    let tiered = Tiered::start(2, &[]);
+    let tiered = TieredCluster::start(2, &[]);
     tiered.create("t", "1:2", &["remote.storage.enable=false"]);
     tiered.produce("t", 0..35);
     tiered.alter("t", "remote.storage.enable=true");
     tiered.await_offset("t", EARLIEST_LOCAL, 30);
-    tiered.alter("t", SWITCH_OFF);
+    tiered.alter("t", DISABLE_TIERING);
     tiered.await_offset("t", EARLIEST, 30);
     tiered.await_remote_segments("t", &[]);
     tiered.produce("t", 35..55);
@@ -142,8 +142,8 @@ fn tiering_is_switched_on_with_a_backlog_then_off_and_on() {
 }
 
 #[test]
-fn without_copying_reads_and_expiry_go_on() {
-    let tiered = Tiered::start(1, &[]);
+fn reads_and_retention_continue_with_remote_copy_disabled() {
+    let tiered = TieredCluster::start(1, &[]);
     tiered.fill("t", "1");
     tiered.alter("t", "remote.log.copy.disable=true,local.retention.bytes=-2");
     tiered.produce("t", 35..55);
@@ -154,7 +154,7 @@ fn without_copying_reads_and_expiry_go_on() {
 
 #[test]
 fn the_copy_lag_and_the_quota_hold_uploads_back() {
-    let tiered = Tiered::start(1, &[]);
+    let tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &["local.retention.bytes=-2", "remote.copy.lag.ms=-1", "remote.copy.lag.bytes=20000"]);
     tiered.produce("t", 0..35);
     tiered.fill("other", "1");
@@ -170,7 +170,7 @@ fn the_copy_lag_and_the_quota_hold_uploads_back() {
 
 #[test]
 fn kafka_15313_a_topic_that_nobody_leads_goes_after_its_grace_time() {
-    let mut tiered = Tiered::start(2, &["remote.log.deleted.topic.retention.ms=3600000"]);
+    let mut tiered = TieredCluster::start(2, &["remote.log.deleted.topic.retention.ms=3600000"]);
     tiered.fill("t", "2");
     let old = tiered.objects("t");
     let foreign = tiered.store().join("t-e9zgLXAPQ4WIEAODV1D62g/0");
@@ -189,7 +189,7 @@ fn kafka_15313_a_topic_that_nobody_leads_goes_after_its_grace_time() {
 
 #[test]
 fn kafka_16711_uploads_go_on_after_a_move_between_disks() {
-    let mut tiered = Tiered::formatted(1, &[]);
+    let mut tiered = TieredCluster::formatted(1, &[]);
     let other = tiered.data(2).display().to_string();
     tiered.start_node(1);
     tiered.fill("t", "1");
@@ -211,9 +211,9 @@ fn kafka_16711_uploads_go_on_after_a_move_between_disks() {
 #[test]
 fn new_topics_are_tiered_by_default_and_a_protected_one_stays_so() {
     let tiered =
-        Tiered::start(1, &["log.remote.storage.enable=true", "topic.policy.protected.pattern=t", "topic.policy.name.pattern=[a-z]+"]);
+        TieredCluster::start(1, &["log.remote.storage.enable=true", "topic.policy.protected.pattern=t", "topic.policy.name.pattern=[a-z]+"]);
     tiered.fill("t", "1");
-    let refused = tiered.try_tool(&format!("kafka-configs --alter --topic t --add-config {SWITCH_OFF}"));
+    let refused = tiered.try_tool(&format!("kafka-configs --alter --topic t --add-config {DISABLE_TIERING}"));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("is protected"), "{refused:?}");
     for (name, config, is_tiered) in
         [("a", "segment.ms=9", true), ("b", "cleanup.policy=compact", false), ("c", "remote.storage.enable=false", false)]

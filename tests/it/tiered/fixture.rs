@@ -21,7 +21,7 @@ pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const EARLIEST_LOCAL: i64 = -4;
 pub(crate) const LATEST_TIERED: i64 = -5;
 
-/// A segment holds ten records of [`Tiered::produce`], and leaves the disk when it is uploaded.
+/// A segment holds ten records of [`TieredCluster::produce`], and leaves the disk when it is uploaded.
 const TOPIC: [&str; 4] = ["remote.storage.enable=true", "internal.segment.bytes=11000", "local.retention.bytes=1", "retention.ms=-1"];
 
 const NODE: &str = "controller.listener.names=CONTROLLER
@@ -46,27 +46,27 @@ broker.heartbeat.interval.ms=300
 ";
 
 /// One combined node, or controller 0 and brokers 1 to n, so that any broker can be stopped.
-pub(crate) struct Tiered {
+pub(crate) struct TieredCluster {
     /// Indexed by node id. Declared before `dir`, so that they are dropped first.
     processes: Vec<Option<Broker>>,
     pub(crate) dir: TempDir,
 }
 
-/// Returns the value that [`Tiered::produce`] writes for a number.
+/// Returns the value that [`TieredCluster::produce`] writes for a number.
 pub(crate) fn value(number: i64) -> String {
     format!("{number:01000}")
 }
 
-impl Tiered {
+impl TieredCluster {
     /// `settings` are lines of properties, which replace the fixture's.
-    pub(crate) fn start(brokers: usize, settings: &[&str]) -> Tiered {
-        let mut tiered = Tiered::formatted(brokers, settings);
+    pub(crate) fn start(brokers: usize, settings: &[&str]) -> TieredCluster {
+        let mut tiered = TieredCluster::formatted(brokers, settings);
         (usize::from(brokers == 1)..=brokers).for_each(|id| tiered.start_node(id));
         tiered
     }
 
-    pub(crate) fn formatted(brokers: usize, settings: &[&str]) -> Tiered {
-        let tiered = Tiered { processes: (0..=brokers).map(|_| None).collect(), dir: tempfile::tempdir().expect("a directory") };
+    pub(crate) fn formatted(brokers: usize, settings: &[&str]) -> TieredCluster {
+        let tiered = TieredCluster { processes: (0..=brokers).map(|_| None).collect(), dir: tempfile::tempdir().expect("a directory") };
         let (first, controller) = (usize::from(brokers == 1), free_address());
         for id in first..=brokers {
             let (roles, listeners) = match (id, brokers) {
@@ -103,7 +103,7 @@ impl Tiered {
     /// Changes a node's properties for its next start.
     pub(crate) fn configure(&self, id: usize, settings: &[&str]) {
         let old = std::fs::read_to_string(self.properties(id)).expect("read");
-        std::fs::write(self.properties(id), replaced(old.lines(), settings).join("\n")).expect("written");
+        std::fs::write(self.properties(id), merge_properties(old.lines(), settings).join("\n")).expect("written");
     }
 
     pub(crate) fn start_node(&mut self, id: usize) {
@@ -141,7 +141,7 @@ impl Tiered {
         program(name).args(words).args(["--bootstrap-server", &self.bootstrap()]).output().expect("runs")
     }
 
-    /// As [`Tiered::try_tool`], for a tool that must succeed. Returns what it prints.
+    /// As [`TieredCluster::try_tool`], for a tool that must succeed. Returns what it prints.
     pub(crate) fn tool(&self, line: &str) -> String {
         let output = self.try_tool(line);
         assert!(output.status.success(), "{line}: {output:?}");
@@ -150,7 +150,7 @@ impl Tiered {
 
     /// Creates a tiered topic. `assignment` is as for `kafka-topics`, such as `1:2`.
     pub(crate) fn create(&self, topic: &str, assignment: &str, configs: &[&str]) {
-        let configs = replaced(TOPIC.into_iter(), configs).join(" --config ");
+        let configs = merge_properties(TOPIC.into_iter(), configs).join(" --config ");
         self.tool(&format!("kafka-topics --create --topic {topic} --replica-assignment {assignment} --config {configs}"));
     }
 
@@ -257,7 +257,7 @@ impl Tiered {
     }
 }
 
-impl Drop for Tiered {
+impl Drop for TieredCluster {
     #[expect(clippy::print_stderr, reason = "a failed test shows what its nodes have logged")]
     fn drop(&mut self) {
         for id in (0..self.processes.len()).filter(|_| std::thread::panicking()) {
@@ -277,7 +277,7 @@ pub(crate) fn list_offset(broker: &mut Connection, topic: &str, timestamp: i64) 
 }
 
 /// Returns the `KEY=VALUE` of `new`, and those of `old` that have other keys.
-fn replaced<'a>(old: impl Iterator<Item = &'a str>, new: &[&'a str]) -> Vec<&'a str> {
+fn merge_properties<'a>(old: impl Iterator<Item = &'a str>, new: &[&'a str]) -> Vec<&'a str> {
     old.filter(|old| new.iter().all(|new| new.split('=').next() != old.split('=').next())).chain(new.iter().copied()).collect()
 }
 

@@ -41,7 +41,7 @@ impl Node {
     }
 
     pub(super) fn connect(&self) -> Connection {
-        Connection::to(self.broker.address().parse().expect("an address"))
+        Connection::open(self.broker.address().parse().expect("an address"))
     }
 
     /// Returns the exit code of a tool's command line, and all that it prints.
@@ -81,7 +81,7 @@ impl Node {
     }
 
     /// Returns a node whose partitions have the offsets below 30 in the bucket, and five more on disk.
-    pub(super) fn filled(partitions: i32, settings: &[(&str, &str)]) -> Node {
+    pub(super) fn start_with_records(partitions: i32, settings: &[(&str, &str)]) -> Node {
         let node = Node::start(settings);
         node.create(partitions);
         (0..partitions).for_each(|partition| node.produce(partition, 0..35));

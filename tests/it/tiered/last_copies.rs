@@ -3,10 +3,10 @@
 use ottla::protocol::error_code::ErrorCode;
 use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, LATEST_TIERED, Tiered, files};
+use super::fixture::{EARLIEST, LATEST_TIERED, TieredCluster, files};
 
-fn uploaded_and_on_disk(brokers: usize) -> Tiered {
-    let tiered = Tiered::start(brokers, &[]);
+fn uploaded_and_on_disk(brokers: usize) -> TieredCluster {
+    let tiered = TieredCluster::start(brokers, &[]);
     tiered.create("t", "1", &["local.retention.bytes=-2"]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -42,7 +42,7 @@ fn readers_wait_at_a_lost_segment_until_the_store_answers() {
 
 #[test]
 fn whitespace_does_not_bypass_the_check_on_disabling_tiering() {
-    let tiered = Tiered::start(1, &[]);
+    let tiered = TieredCluster::start(1, &[]);
     tiered.fill("t", "1");
     let file = tiered.dir.path().join("padded.properties");
     std::fs::write(&file, "remote.storage.enable=true \n").expect("written");

@@ -10,7 +10,7 @@ use test_support::ports::free_address;
 use test_support::records::batch;
 use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, Tiered};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, TieredCluster};
 
 const ONE_PARTITION: &str = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
 
@@ -38,7 +38,7 @@ fn a_segment_takes_less_than_150_bytes() {
 
 #[test]
 fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
-    let tiered = Tiered::start(1, &[]);
+    let tiered = TieredCluster::start(1, &[]);
     tiered.fill("t", "1");
     for topic in [METADATA_TOPIC, OWNER_TOPIC] {
         for line in [
@@ -57,8 +57,8 @@ fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
 }
 
 /// Returns a filled cluster whose controller, like Apache Kafka's, does not guard the topic.
-fn unguarded() -> Tiered {
-    let mut tiered = Tiered::start(2, &[ONE_PARTITION]);
+fn start_unprotected() -> TieredCluster {
+    let mut tiered = TieredCluster::start(2, &[ONE_PARTITION]);
     tiered.fill("t", "1:2");
     tiered.take(0).terminate();
     tiered.configure(0, &["remote.log.storage.system.enable=false"]);
@@ -66,7 +66,7 @@ fn unguarded() -> Tiered {
     tiered
 }
 
-fn assert_rebuilt(mut tiered: Tiered) {
+fn assert_rebuilt(mut tiered: TieredCluster) {
     tiered.await_log(1, "added 3 segments");
     tiered.produce("t", 35..45);
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
@@ -77,14 +77,14 @@ fn assert_rebuilt(mut tiered: Tiered) {
 
 #[test]
 fn a_deleted_topic_is_rebuilt_from_the_manifests() {
-    let tiered = unguarded();
+    let tiered = start_unprotected();
     tiered.tool(&format!("kafka-topics --delete --topic {METADATA_TOPIC}"));
     assert_rebuilt(tiered);
 }
 
 #[test]
 fn a_topic_that_retention_has_cut_is_rebuilt() {
-    let tiered = unguarded();
+    let tiered = start_unprotected();
     tiered.alter(METADATA_TOPIC, "retention.ms=1");
     wait_until("the topic is cut", || tiered.offset(METADATA_TOPIC, EARLIEST) > 0);
     tiered.alter(METADATA_TOPIC, "retention.ms=-1");
@@ -93,7 +93,7 @@ fn a_topic_that_retention_has_cut_is_rebuilt() {
 
 #[test]
 fn a_repartitioned_topic_is_rebuilt() {
-    let tiered = unguarded();
+    let tiered = start_unprotected();
     let description = tiered.tool("kafka-topics --describe --topic t");
     let id = description.split_whitespace().skip_while(|word| *word != "TopicId:").nth(1).expect("an id");
     let key = partitioning_key(id.parse().expect("an id"), 0);
@@ -104,7 +104,7 @@ fn a_repartitioned_topic_is_rebuilt() {
 
 #[test]
 fn empty_metadata_and_an_empty_store_do_not_move_the_log_start() {
-    let tiered = unguarded();
+    let tiered = start_unprotected();
     let (folder, aside) = (tiered.objects("t")[0].parent().expect("a folder").to_owned(), tiered.dir.path().join("aside"));
     std::fs::rename(&folder, &aside).expect("moved");
     tiered.tool(&format!("kafka-topics --delete --topic {METADATA_TOPIC}"));
@@ -116,7 +116,7 @@ fn empty_metadata_and_an_empty_store_do_not_move_the_log_start() {
 
 #[test]
 fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
-    let mut tiered = Tiered::start(2, &[]);
+    let mut tiered = TieredCluster::start(2, &[]);
     tiered.tool(&format!("kafka-topics --create --topic {METADATA_TOPIC} --replica-assignment 2 --config retention.ms=-1"));
     let mut apache = tiered.leader(METADATA_TOPIC);
     apache.client_id = "__remote_log_metadata_client_7_producer";
@@ -137,7 +137,7 @@ fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
 #[test]
 fn brokers_log_in_as_themselves_or_as_the_configured_client() {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required password=\"p\" user_node=\"p\" user_list=\"p\" username=";
-    let mut tiered = Tiered::formatted(
+    let mut tiered = TieredCluster::formatted(
         2,
         &[
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -8,18 +8,18 @@ use ottla_tiered_storage::{RemoteStorage, marker};
 use test_support::files::copy_dir;
 use test_support::wait::wait_until;
 
-use super::elections::stored_starts;
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files};
-use super::restore::fixture::{BACKUP, COMPACTED, Clients, await_backup, stated};
+use super::elections::remote_log_starts;
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredCluster, files};
+use super::restore::fixture::{BACKUP, COMPACTED, Clients, await_backup, reported_range};
 
 const RENEWS_SOON: &str = "remote.log.sweep.interval.ms=200";
 
-fn with_store_of(other: &Tiered) -> Tiered {
-    Tiered::formatted(1, &[&format!("rsm.config.storage.url={}", other.store().display())])
+fn start_sharing_store(other: &TieredCluster) -> TieredCluster {
+    TieredCluster::formatted(1, &[&format!("rsm.config.storage.url={}", other.store().display())])
 }
 
 /// Gives a cluster something to upload and to delete, and asserts that it leaves the store alone.
-fn assert_fenced(loser: &Tiered, owner: &Tiered, reason: &str) {
+fn assert_fenced(loser: &TieredCluster, owner: &TieredCluster, reason: &str) {
     let objects = owner.objects("t");
     loser.delete_records("t", 20);
     loser.produce("t", 35..55);
@@ -30,9 +30,9 @@ fn assert_fenced(loser: &Tiered, owner: &Tiered, reason: &str) {
 
 #[test]
 fn a_second_cluster_is_fenced_until_the_operator_gives_it_the_store() {
-    let first = Tiered::start(1, &[]);
+    let first = TieredCluster::start(1, &[]);
     first.fill("t", "1");
-    let mut second = with_store_of(&first);
+    let mut second = start_sharing_store(&first);
     second.start_node(1);
     second.create("t", "1", &[]);
     second.produce("t", 0..35);
@@ -45,10 +45,10 @@ fn a_second_cluster_is_fenced_until_the_operator_gives_it_the_store() {
 
 #[test]
 fn a_clone_is_fenced_by_the_original_that_kept_running() {
-    let mut original = Tiered::start(1, &[]);
+    let mut original = TieredCluster::start(1, &[]);
     original.fill("t", "1");
     original.take(1).terminate();
-    let mut clone = with_store_of(&original);
+    let mut clone = start_sharing_store(&original);
     std::fs::remove_dir_all(clone.data(1)).expect("removed");
     copy_dir(&original.data(1), &clone.data(1));
     original.start_node(1);
@@ -63,16 +63,16 @@ fn a_clone_is_fenced_by_the_original_that_kept_running() {
 
 #[tokio::test]
 async fn a_cluster_is_fenced_by_its_restored_successor() {
-    let old = Tiered::start(1, &[]);
+    let old = TieredCluster::start(1, &[]);
     old.fill("t", "1");
     let storage = RemoteStorage::from_url(&old.store().display().to_string(), &BTreeMap::new()).expect("a directory");
-    marker::hand_over(&storage, "successor").await.expect("written");
+    marker::transfer_ownership(&storage, "successor").await.expect("written");
     assert_fenced(&old, &old, "belongs to cluster successor");
 }
 
 #[test]
-fn a_copy_at_the_same_address_and_path_leaves_the_store_alone_until_the_operator_calls_it_a_move() {
-    let mut tiered = Tiered::start(1, &["remote.backup.enable=true", "remote.backup.interval.ms=200"]);
+fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
+    let mut tiered = TieredCluster::start(1, &["remote.backup.enable=true", "remote.backup.interval.ms=200"]);
     tiered.fill("t", "1");
     tiered.take(1).terminate();
     let original = tiered.dir.path().join("original");
@@ -101,11 +101,11 @@ fn a_copy_at_the_same_address_and_path_leaves_the_store_alone_until_the_operator
 
 #[test]
 fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
-    let mut tiered = Tiered::start(2, &[]);
+    let mut tiered = TieredCluster::start(2, &[]);
     tiered.fill("t", "1:2");
     for id in [1, 2] {
         tiered.take(id).terminate();
-        let places = |tiered: &Tiered| {
+        let places = |tiered: &TieredCluster| {
             let log = std::fs::read(tiered.data(3 - id).join("__remote_log_owner-0/00000000000000000000.log")).expect("read");
             String::from_utf8_lossy(&log).matches("broker places").count()
         };
@@ -124,7 +124,7 @@ fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
 
 #[test]
 fn a_broker_with_another_prefix_keeps_its_segments_and_uploads_none() {
-    let mut tiered = Tiered::formatted(2, &[]);
+    let mut tiered = TieredCluster::formatted(2, &[]);
     tiered.configure(2, &["rsm.config.key.prefix=other/"]);
     (0..=2).for_each(|id| tiered.start_node(id));
     tiered.fill("t", "1:2");
@@ -142,7 +142,7 @@ fn a_broker_with_another_prefix_keeps_its_segments_and_uploads_none() {
 
 #[test]
 fn a_missing_object_is_uploaded_again_before_local_deletion() {
-    let tiered = Tiered::start(2, &[]);
+    let tiered = TieredCluster::start(2, &[]);
     tiered.create("t", "1:2", &["local.retention.bytes=-2"]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -156,7 +156,7 @@ fn a_missing_object_is_uploaded_again_before_local_deletion() {
 
 #[test]
 fn leftovers_of_a_late_upload_are_swept() {
-    let tiered = Tiered::start(1, &[]);
+    let tiered = TieredCluster::start(1, &[]);
     tiered.fill("t", "1");
     std::fs::write(tiered.objects("t")[0].with_file_name("00000000000000000015-e9zgLXAPQ4WIEAODV1D62g.log"), "late").expect("written");
     tiered.alter_brokers("remote.log.sweep.interval.ms=1");
@@ -172,7 +172,7 @@ fn no_record_is_lost_while_an_encryption_key_is_missing() {
         )
     };
     let mut tiered =
-        Tiered::formatted(1, &["rsm.config.encryption.enabled=true", &file("old"), &file("new"), "remote.log.sweep.interval.ms=1"]);
+        TieredCluster::formatted(1, &["rsm.config.encryption.enabled=true", &file("old"), &file("new"), "remote.log.sweep.interval.ms=1"]);
     tiered.configure(1, &["rsm.config.encryption.key.pair.id=old", "rsm.config.encryption.key.pairs=old"]);
     tiered.start_node(1);
     tiered.create("t", "1", &[]);
@@ -191,7 +191,7 @@ fn no_record_is_lost_while_an_encryption_key_is_missing() {
 }
 
 /// Copies the node's directory, lets the node go on, and then starts the copy in its place.
-fn start_old_copy(tiered: &mut Tiered, go_on: impl Fn(&Tiered)) {
+fn start_old_copy(tiered: &mut TieredCluster, go_on: impl Fn(&TieredCluster)) {
     tiered.take(1).terminate();
     let copy = tiered.dir.path().join("copy");
     copy_dir(&tiered.data(1), &copy);
@@ -204,7 +204,7 @@ fn start_old_copy(tiered: &mut Tiered, go_on: impl Fn(&Tiered)) {
 }
 
 /// Sets the config that the log advises.
-pub(super) fn take_over(tiered: &Tiered) {
+pub(super) fn take_over(tiered: &TieredCluster) {
     tiered.await_log(1, "remote.log.storage.takeover=");
     let log = tiered.log(1);
     tiered.alter_brokers(log.split([' ', ';', '\n']).find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
@@ -213,7 +213,7 @@ pub(super) fn take_over(tiered: &Tiered) {
 #[test]
 fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
     for (records, uploaded) in [(35, 30), (5, 0)] {
-        let mut tiered = Tiered::start(1, &[]);
+        let mut tiered = TieredCluster::start(1, &[]);
         tiered.fill("first", "1");
         tiered.create("t", "1", &[]);
         tiered.produce("t", 0..records);
@@ -234,12 +234,12 @@ fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
 fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
     // The copy is shorter than the backup, or longer with other records.
     for (own, offset) in [(0..0, 6), (100..120, 12)] {
-        let mut tiered = Tiered::start(1, &[&BACKUP[..], &[RENEWS_SOON]].concat());
+        let mut tiered = TieredCluster::start(1, &[&BACKUP[..], &[RENEWS_SOON]].concat());
         tiered.fill("first", "1");
         tiered.create("state", "1", &COMPACTED);
-        let write = |tiered: &Tiered, numbers, end| {
-            Clients::of(tiered.bootstrap()).write("state", numbers, true);
-            await_backup(tiered, "", |it| stated(it, "state").end == end);
+        let write = |tiered: &TieredCluster, numbers, end| {
+            Clients::new(tiered.bootstrap()).write("state", numbers, true);
+            await_backup(tiered, "", |it| reported_range(it, "state").end == end);
         };
         write(&tiered, 0..5, 6);
         start_old_copy(&mut tiered, |tiered| {
@@ -247,7 +247,7 @@ fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
             await_renewal(tiered);
         });
         if !own.is_empty() {
-            Clients::of(tiered.bootstrap()).write("state", own, true);
+            Clients::new(tiered.bootstrap()).write("state", own, true);
         }
         take_over(&tiered);
         tiered.await_log(1, &format!("has continued state-0 in the store near offset {offset}"));
@@ -261,7 +261,7 @@ fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
 
 #[test]
 fn a_takeover_leaves_no_deletion_of_the_other_cluster_behind() {
-    let mut tiered = Tiered::start(1, &["remote.log.delete.delay.ms=3600000", RENEWS_SOON]);
+    let mut tiered = TieredCluster::start(1, &["remote.log.delete.delay.ms=3600000", RENEWS_SOON]);
     tiered.fill("t", "1");
     assert_eq!(tiered.delete_records("t", 5), ErrorCode::None);
     start_old_copy(&mut tiered, |tiered| {
@@ -270,14 +270,14 @@ fn a_takeover_leaves_no_deletion_of_the_other_cluster_behind() {
     });
     take_over(&tiered);
     tiered.await_log(1, "takes the store over");
-    assert_eq!(stored_starts(&tiered), [5]);
+    assert_eq!(remote_log_starts(&tiered), [5]);
     assert!(tiered.log(1).contains("the store had the log start 25, and gets this cluster's, 5"));
     tiered.produce("t", 35..45);
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
     tiered.assert_has("t", 5..45);
 }
 
-fn await_renewal(tiered: &Tiered) {
+fn await_renewal(tiered: &TieredCluster) {
     let marker = || std::fs::read(tiered.store().join("ottla/owner")).expect("read");
     let before = marker();
     wait_until("the token is renewed", || marker() != before);
@@ -285,7 +285,7 @@ fn await_renewal(tiered: &Tiered) {
 
 #[test]
 fn a_disk_image_at_the_same_path_is_fenced_by_an_idle_original() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     tiered.fill("t", "1");
     tiered.take(1).terminate();
     let image = tiered.dir.path().join("image");
@@ -305,14 +305,14 @@ fn a_disk_image_at_the_same_path_is_fenced_by_an_idle_original() {
 
 #[test]
 fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
-    let tiered = Tiered::start(1, &[]);
+    let tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..5);
     wait_until("the deletion is confirmed", || tiered.delete_records("t", 3) == ErrorCode::None);
 }
 
 /// Stops the brokers 1 and 2, and starts them without their logs.
-fn lose_all_logs(tiered: &mut Tiered, meanwhile: impl Fn(&mut Tiered)) {
+fn lose_all_logs(tiered: &mut TieredCluster, meanwhile: impl Fn(&mut TieredCluster)) {
     for id in [1, 2] {
         tiered.take(id).terminate();
         let folders = std::fs::read_dir(tiered.data(id)).expect("listed").map(|entry| entry.expect("an entry").path());
@@ -323,10 +323,10 @@ fn lose_all_logs(tiered: &mut Tiered, meanwhile: impl Fn(&mut Tiered)) {
 }
 
 #[test]
-fn brokers_that_have_lost_all_their_logs_keep_off_the_backup_of_the_groups() {
-    let mut tiered = Tiered::start(2, &[&BACKUP[..], &[RENEWS_SOON]].concat());
+fn wiped_brokers_do_not_overwrite_the_group_backup() {
+    let mut tiered = TieredCluster::start(2, &[&BACKUP[..], &[RENEWS_SOON]].concat());
     tiered.fill("t", "1");
-    Clients::of(tiered.bootstrap()).commit("g", "t", 20);
+    Clients::new(tiered.bootstrap()).commit("g", "t", 20);
     wait_until("the groups' backup", || {
         files(&tiered.store().join("ottla/backup/logs")).iter().any(|it| it.to_string_lossy().contains("-index-"))
     });
@@ -336,8 +336,8 @@ fn brokers_that_have_lost_all_their_logs_keep_off_the_backup_of_the_groups() {
 }
 
 #[test]
-fn empty_brokers_with_an_old_controller_give_no_offset_out_again() {
-    let mut tiered = Tiered::start(2, &[]);
+fn empty_brokers_with_an_old_controller_reuse_no_offset() {
+    let mut tiered = TieredCluster::start(2, &[]);
     tiered.fill("t", "1");
     let copy = tiered.dir.path().join("copy");
     tiered.take(0).terminate();
@@ -360,8 +360,8 @@ fn empty_brokers_with_an_old_controller_give_no_offset_out_again() {
 }
 
 #[test]
-fn brokers_that_have_lost_all_their_logs_take_their_store_back() {
-    let mut tiered = Tiered::start(2, &[]);
+fn wiped_brokers_reclaim_their_bucket() {
+    let mut tiered = TieredCluster::start(2, &[]);
     let topics = [("t", "1"), ("u", "2")];
     for (topic, broker) in topics {
         tiered.fill(topic, broker);
@@ -377,7 +377,7 @@ fn brokers_that_have_lost_all_their_logs_take_their_store_back() {
 
 #[test]
 fn a_deletion_does_not_hide_that_another_cluster_has_continued_a_partition() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     tiered.fill("t", "1");
     start_old_copy(&mut tiered, |tiered| {
         tiered.produce("t", 35..45);
@@ -390,7 +390,7 @@ fn a_deletion_does_not_hide_that_another_cluster_has_continued_a_partition() {
 
 #[test]
 fn a_takeover_does_not_guess_which_cluster_deleted_a_lost_logs_records() {
-    let mut tiered = Tiered::start(1, &["remote.log.delete.delay.ms=3600000"]);
+    let mut tiered = TieredCluster::start(1, &["remote.log.delete.delay.ms=3600000"]);
     tiered.fill("t", "1");
     start_old_copy(&mut tiered, |tiered| assert_eq!(tiered.delete_records("t", 25), ErrorCode::None));
     tiered.take(1).terminate();
@@ -398,7 +398,7 @@ fn a_takeover_does_not_guess_which_cluster_deleted_a_lost_logs_records() {
     tiered.start_node(1);
     take_over(&tiered);
     tiered.await_log(1, "which brings its deleted records back");
-    assert_eq!(stored_starts(&tiered), [25]);
+    assert_eq!(remote_log_starts(&tiered), [25]);
 
     let log = tiered.log(1);
     let folder = log.split([' ', ',']).find(|word| word.contains("log-starts/")).expect("the advice");

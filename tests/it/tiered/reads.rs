@@ -18,7 +18,7 @@ use test_support::connection::{Connection, fetch_request, only_partition};
 use test_support::records::{batch, values};
 use test_support::wait::{eventually, wait_until};
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, value};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredCluster, value};
 use super::in_memory::Node;
 use crate::broker::transactions::Producer;
 
@@ -56,7 +56,7 @@ fn batches(data: &PartitionData) -> Vec<(i64, u32, bool)> {
 }
 
 /// Asserts that all fetches return the same after `offload`. Returns the aborted batch count.
-fn assert_reads_stay(node: &Node, offload: impl FnOnce()) -> usize {
+fn assert_reads_unchanged(node: &Node, offload: impl FnOnce()) -> usize {
     let (mut connection, end) = (node.connect(), node.list(0, -1, 0).expect("an end").0);
     let mut read_all = || {
         let mut all = Vec::new();
@@ -98,7 +98,7 @@ fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() 
         let data = node.connect().fetch("t", 0, 0);
         data.last_stable_offset == data.high_watermark
     });
-    assert!(assert_reads_stay(&node, || node.offload(0..1, 80)) > 100);
+    assert!(assert_reads_unchanged(&node, || node.offload(0..1, 80)) > 100);
 }
 
 #[test]
@@ -120,15 +120,15 @@ fn with_aiven_manifests_the_marker_decides_a_transactions_outcome() {
 
 /// EndTxn is answered before its transaction is complete. A coordinator that stops in between writes the
 /// markers again at its next start.
-fn await_complete_transactions(tiered: &Tiered, count: usize) {
+fn await_complete_transactions(tiered: &TieredCluster, count: usize) {
     wait_until("the transactions are complete", || {
         let listed = tiered.node(1).connect().call(&ListTransactionsRequest::default(), 1).transaction_states;
         listed.iter().filter(|it| it.transaction_state.starts_with("Complete")).count() == count
     });
 }
 
-fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tiered)) {
-    let mut tiered = Tiered::start(1, &[]);
+fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&TieredCluster)) {
+    let mut tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[]);
     let mut connection = tiered.leader("t");
     let mut producer = Producer::new(&mut connection, "p", true);
@@ -157,8 +157,8 @@ fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tier
 }
 
 #[test]
-fn an_empty_leader_ends_the_open_transactions_as_they_had_ended() {
-    let mut tiered = Tiered::start(1, &[]);
+fn an_empty_leader_restores_the_outcomes_of_open_transactions() {
+    let mut tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[]);
     let [mut a, mut b] = [(); 2].map(|()| tiered.leader("t"));
     let mut producers = [Producer::new(&mut a, "a", true), Producer::new(&mut b, "b", true)];
@@ -189,7 +189,7 @@ fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
     node.alter("cleanup.policy=compact");
     wait_until("the log is compacted", || values(&connection.fetch("t", 0, 45))[0].0 == 49);
     node.alter("cleanup.policy=delete");
-    assert_reads_stay(&node, || node.offload(0..1, 50));
+    assert_reads_unchanged(&node, || node.offload(0..1, 50));
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn kafka_17995_a_huge_retention_keeps_every_record_readable() {
     node.create(1);
     node.produce(0, 0..35);
     node.alter(&format!("retention.ms={}", i64::MAX));
-    assert_reads_stay(&node, || node.offload(0..1, 30));
+    assert_reads_unchanged(&node, || node.offload(0..1, 30));
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn times_out_of_order_and_in_the_future_are_found_as_on_disk() {
 
 #[test]
 fn a_search_that_the_store_does_not_answer_fails_and_does_not_skip_to_the_disk() {
-    let node = Node::filled(1, &[("remote.list.offsets.request.timeout.ms", "50")]);
+    let node = Node::start_with_records(1, &[("remote.list.offsets.request.timeout.ms", "50")]);
     node.inject_fault(Operation::Get, ".log", Fault::Fail(ErrorKind::Unavailable));
     assert_eq!([0, MAX_TIMESTAMP].map(|time| node.list(0, time, 60_000)), [Err(ErrorCode::KafkaStorageError); 2]);
     node.inject_fault(Operation::Get, ".log", HANG);
@@ -240,7 +240,7 @@ fn a_search_that_the_store_does_not_answer_fails_and_does_not_skip_to_the_disk()
 }
 
 /// Waits until a fetch brings records or an error.
-fn outcome(connection: &mut Connection, offset: i64) -> Result<Vec<(i64, String)>, ErrorCode> {
+fn wait_for_fetch_result(connection: &mut Connection, offset: i64) -> Result<Vec<(i64, String)>, ErrorCode> {
     let data =
         eventually("an outcome", || Some(connection.fetch("t", 0, offset)).filter(|it| it.error_code != 0 || !values(it).is_empty()));
     ErrorCode::from_code(data.error_code).into_result().map(|()| values(&data))
@@ -248,7 +248,7 @@ fn outcome(connection: &mut Connection, offset: i64) -> Result<Vec<(i64, String)
 
 #[test]
 fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
-    let tiered = Tiered::start(1, &["remote.fetch.max.wait.ms=20"]);
+    let tiered = TieredCluster::start(1, &["remote.fetch.max.wait.ms=20"]);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..65);
     tiered.await_offset("t", EARLIEST_LOCAL, 60);
@@ -267,11 +267,11 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
     std::fs::write(&objects[4].1, "{").expect("written");
     let mut leader = tiered.leader("t");
     for offset in [0, 10, 20, 30].repeat(5) {
-        assert_eq!(outcome(&mut leader, offset), Err(ErrorCode::KafkaStorageError), "offset {offset}");
+        assert_eq!(wait_for_fetch_result(&mut leader, offset), Err(ErrorCode::KafkaStorageError), "offset {offset}");
     }
     let (log, name) = (tiered.log(1), objects[0].1.file_name().expect("a name").to_string_lossy());
     assert!(log.contains(&*name) && log.matches("cannot be read").count() < 4, "{log}");
-    assert_eq!(outcome(&mut leader, 40), Err(ErrorCode::KafkaStorageError));
+    assert_eq!(wait_for_fetch_result(&mut leader, 40), Err(ErrorCode::KafkaStorageError));
     tiered.assert_has("t", 50..65);
     objects.iter().for_each(|(bytes, path)| std::fs::write(path, bytes).expect("written"));
     tiered.assert_has("t", 0..65);
@@ -279,7 +279,7 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
 
 #[test]
 fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
-    let mut tiered = Tiered::start(1, &["remote.fetch.max.wait.ms=20"]);
+    let mut tiered = TieredCluster::start(1, &["remote.fetch.max.wait.ms=20"]);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", EARLIEST_LOCAL, 30);
@@ -298,14 +298,14 @@ fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
     tiered.start_node(1);
     tiered.assert_has("t", 20..35);
     tiered.assert_has("t", 0..10);
-    assert_eq!(outcome(&mut tiered.leader("t"), 10), Err(ErrorCode::KafkaStorageError));
+    assert_eq!(wait_for_fetch_result(&mut tiered.leader("t"), 10), Err(ErrorCode::KafkaStorageError));
     let health = String::from_utf8(tiered.try_tool("ottla health --output json").stdout).expect("text");
     assert!(health.contains("no segment for the offsets 10 to 19"), "{health}");
 }
 
 #[test]
 fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers() {
-    let (node, gets) = (Node::filled(1, &[SHORT_FETCH_WAIT]), Arc::new(Mutex::new(BTreeMap::<String, u32>::new())));
+    let (node, gets) = (Node::start_with_records(1, &[SHORT_FETCH_WAIT]), Arc::new(Mutex::new(BTreeMap::<String, u32>::new())));
     let counted = Arc::clone(&gets);
     node.store.set_faults(move |operation, key| {
         (operation == Operation::Get && key.starts_with("t-")).then(|| {
@@ -316,7 +316,7 @@ fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers()
     std::thread::scope(|scope| {
         for (first, mut connection) in (0..20).map(|reader| (reader % 10, node.connect())) {
             scope.spawn(move || {
-                let read = [first, 10, 20].into_iter().flat_map(|offset| outcome(&mut connection, offset).expect("records"));
+                let read = [first, 10, 20].into_iter().flat_map(|offset| wait_for_fetch_result(&mut connection, offset).expect("records"));
                 assert!(read.eq((first..30).map(|offset| (offset, value(offset)))));
             });
         }
@@ -340,14 +340,14 @@ fn fetch_all(offsets: &[i64], max_bytes: i32) -> FetchRequest {
 
 #[test]
 fn kafka_14915_one_request_reads_many_remote_partitions() {
-    let node = Node::filled(12, &[LONG_FETCH_WAIT]);
+    let node = Node::start_with_records(12, &[LONG_FETCH_WAIT]);
     let response = node.connect().call(&fetch_all(&[0, 5, 10, 29].repeat(3), 50 << 20), 12);
     assert_eq!(response.responses[0].partitions.iter().map(|it| values(it).len()).collect::<Vec<_>>(), [10, 5, 10, 1].repeat(3));
 }
 
 #[test]
 fn records_from_the_disk_overtake_a_remote_read_only_twice() {
-    let node = Node::filled(2, &[LONG_FETCH_WAIT]);
+    let node = Node::start_with_records(2, &[LONG_FETCH_WAIT]);
     node.inject_fault(Operation::Get, ".log", Fault::Delay(Duration::from_secs(1)));
     let mut connection = node.connect();
     // A read that ends while the third response is made goes with the fourth.
@@ -357,7 +357,7 @@ fn records_from_the_disk_overtake_a_remote_read_only_twice() {
 
 #[test]
 fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_none() {
-    let node = Node::filled(4, &[SHORT_FETCH_WAIT]);
+    let node = Node::start_with_records(4, &[SHORT_FETCH_WAIT]);
     node.inject_fault(Operation::Get, "/0/", HANG);
     // Partition 1 stays at its offset on the disk, so it always has enough to fill the response.
     let (mut connection, mut offsets, mut session) = (node.connect(), [0, 30, 0, 0], (0, 0));
@@ -395,14 +395,14 @@ fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget()
         wait_until("the read has ended", || reads() > offset as f64);
     }
     assert!(node.metric(MEMORY) > 0.0, "a response counts until it is sent");
-    assert_eq!(outcome(&mut connection, 50).expect("records")[0].0, 50);
+    assert_eq!(wait_for_fetch_result(&mut connection, 50).expect("records")[0].0, 50);
     drop(stuck);
     wait_until("the memory is free again", || node.metric(MEMORY) == 0.0);
 }
 
 #[test]
 fn records_on_the_disk_do_not_wait_for_a_store_that_hangs() {
-    let node = Node::filled(2, &[LONG_FETCH_WAIT]);
+    let node = Node::start_with_records(2, &[LONG_FETCH_WAIT]);
     node.inject_fault(Operation::Get, ".log", HANG);
     let mut connection = node.connect();
     connection.send(&fetch_all(&[0, 35], 1 << 20), 12);
@@ -419,18 +419,18 @@ fn records_on_the_disk_do_not_wait_for_a_store_that_hangs() {
 fn the_quota_holds_only_remote_reads_back() {
     let quota =
         [SHORT_FETCH_WAIT, ("remote.log.manager.fetch.max.bytes.per.second", "1"), ("remote.log.manager.fetch.quota.window.size.seconds", "100")];
-    let node = Node::filled(1, &quota);
+    let node = Node::start_with_records(1, &quota);
     let mut connection = node.connect();
-    assert_eq!(outcome(&mut connection, 0).expect("records").len(), 10);
+    assert_eq!(wait_for_fetch_result(&mut connection, 0).expect("records").len(), 10);
     assert!((0..10).all(|_| batches(&connection.fetch("t", 0, 10)).is_empty()) && node.metric("ottla_remote_fetch_throttle_ms") > 0.0);
     assert_eq!(values(&connection.fetch("t", 0, 30)).len(), 5);
     node.tool("kafka-configs --alter --broker 1 --add-config remote.log.manager.fetch.max.bytes.per.second=1000000");
-    assert_eq!(outcome(&mut connection, 10).expect("records").len(), 10);
+    assert_eq!(wait_for_fetch_result(&mut connection, 10).expect("records").len(), 10);
 }
 
 #[test]
 fn kafka_16073_a_reader_at_the_moving_local_start_is_never_out_of_range() {
-    let node = Node::filled(1, &[LONG_FETCH_WAIT]);
+    let node = Node::start_with_records(1, &[LONG_FETCH_WAIT]);
     let mut connection = node.connect();
     for first in (30..130).step_by(10) {
         node.produce(0, first + 5..first + 15);
@@ -443,11 +443,11 @@ fn kafka_16073_a_reader_at_the_moving_local_start_is_never_out_of_range() {
 
 #[test]
 fn a_consumer_reads_the_bucket_through_a_follower_and_a_follower_is_sent_there() {
-    let tiered = Tiered::start(2, &[]);
+    let tiered = TieredCluster::start(2, &[]);
     tiered.create("t", "1:2", &[]);
     tiered.produce("t", 0..25);
     wait_until("both disks have one segment", || [1, 2].iter().all(|id| tiered.local_segments(*id, "t") == [20]));
-    assert_eq!(outcome(&mut tiered.node(2).connect(), 9), Ok(vec![(9, value(9))]));
+    assert_eq!(wait_for_fetch_result(&mut tiered.node(2).connect(), 9), Ok(vec![(9, value(9))]));
     let moved = only_partition(tiered.leader("t").call(&FetchRequest { replica_id: 2, ..fetch_request("t", 0, 9) }, 12));
     assert_eq!((moved.error_code, moved.log_start_offset, moved.high_watermark), (ErrorCode::OffsetMovedToTieredStorage.code(), 0, 25));
 }

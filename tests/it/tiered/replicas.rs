@@ -4,33 +4,33 @@ use ottla::protocol::error_code::ErrorCode;
 use test_support::programs::program;
 use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredCluster};
 
 pub(super) const KEEPS_ALL: &str = "local.retention.bytes=-2";
 /// A follower waits for the store for a part of this time, and then copies from its leader.
 pub(super) const ALWAYS_SKIPS: &str = "replica.lag.time.max.ms=600000";
 
-pub(super) fn await_isr(tiered: &Tiered, topic: &str, isr: &[i32]) {
+pub(super) fn await_isr(tiered: &TieredCluster, topic: &str, isr: &[i32]) {
     let is_it = |found: Vec<i32>| found.len() == isr.len() && isr.iter().all(|id| found.contains(id));
     wait_until(format!("the ISR of {topic} is {isr:?}"), || tiered.partition(topic).is_some_and(|it| is_it(it.isr_nodes)));
 }
 
-fn await_offline(tiered: &Tiered, topic: &str, offline: &[i32]) {
+fn await_offline(tiered: &TieredCluster, topic: &str, offline: &[i32]) {
     wait_until(format!("{offline:?} of {topic} are offline"), || tiered.partition(topic).is_some_and(|it| it.offline_replicas == offline));
 }
 
-pub(super) fn reassign(tiered: &Tiered, replicas: &[i32]) {
+pub(super) fn reassign(tiered: &TieredCluster, replicas: &[i32]) {
     let path = tiered.dir.path().join("plan.json");
     std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":{replicas:?}}}]}}"#))
         .expect("written");
     tiered.tool(&format!("kafka-reassign-partitions --execute --reassignment-json-file {}", path.display()));
 }
 
-pub(super) fn stop(tiered: &mut Tiered, id: usize) {
+pub(super) fn stop(tiered: &mut TieredCluster, id: usize) {
     assert_eq!(tiered.take(id).terminate(), Some(0));
 }
 
-fn restart(tiered: &mut Tiered, id: usize, settings: &[&str]) {
+fn restart(tiered: &mut TieredCluster, id: usize, settings: &[&str]) {
     stop(tiered, id);
     tiered.configure(id, settings);
     tiered.start_node(id);
@@ -38,7 +38,7 @@ fn restart(tiered: &mut Tiered, id: usize, settings: &[&str]) {
 
 #[test]
 fn a_new_replica_continues_at_the_leaders_local_start_and_then_serves_all_epochs() {
-    let mut tiered = Tiered::start(2, &["follower.fetch.last.tiered.offset.enable=false"]);
+    let mut tiered = TieredCluster::start(2, &["follower.fetch.last.tiered.offset.enable=false"]);
     tiered.create("t", "1", &["local.retention.bytes=15000"]);
     tiered.produce("t", 0..20);
     // The local start will be the first offset of an epoch.
@@ -56,7 +56,7 @@ fn a_new_replica_continues_at_the_leaders_local_start_and_then_serves_all_epochs
 
 #[test]
 fn a_new_replica_skips_the_uploads_and_its_leader_uploads_the_rest() {
-    let tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
+    let tiered = TieredCluster::start(2, &[ALWAYS_SKIPS]);
     tiered.create("t", "1", &[KEEPS_ALL]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -68,7 +68,7 @@ fn a_new_replica_skips_the_uploads_and_its_leader_uploads_the_rest() {
 
 #[test]
 fn only_a_follower_that_is_far_behind_gives_up_its_records() {
-    let mut tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
+    let mut tiered = TieredCluster::start(2, &[ALWAYS_SKIPS]);
     tiered.create("t", "1:2", &[KEEPS_ALL]);
     tiered.produce("t", 0..18);
     tiered.await_offset("t", LATEST_TIERED, 9);
@@ -87,7 +87,7 @@ fn only_a_follower_that_is_far_behind_gives_up_its_records() {
 
 #[test]
 fn a_follower_copies_from_its_leader_when_the_store_fails() {
-    let tiered = Tiered::start(2, &[]);
+    let tiered = TieredCluster::start(2, &[]);
     tiered.create("t", "1", &[KEEPS_ALL]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -100,7 +100,7 @@ fn a_follower_copies_from_its_leader_when_the_store_fails() {
 
 #[test]
 fn kafka_15241_a_replica_follows_an_unclean_leader_from_below_its_local_start() {
-    let mut tiered = Tiered::start(3, &[]);
+    let mut tiered = TieredCluster::start(3, &[]);
     tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
     tiered.produce("t", 0..15);
     tiered.await_offset("t", LATEST_TIERED, 9);
@@ -119,7 +119,7 @@ fn kafka_15241_a_replica_follows_an_unclean_leader_from_below_its_local_start() 
 
 #[test]
 fn an_elected_empty_replica_resumes_at_the_remote_end_offset() {
-    let mut tiered = Tiered::start(3, &[]);
+    let mut tiered = TieredCluster::start(3, &[]);
     tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
     tiered.fill("other", "3");
     stop(&mut tiered, 2);
@@ -138,7 +138,7 @@ fn an_elected_empty_replica_resumes_at_the_remote_end_offset() {
 
 #[test]
 fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     tiered.create("empty", "1", &[]);
     for topic in ["t", "given-up"] {
         tiered.fill(topic, "1");
@@ -166,7 +166,7 @@ fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
 
 #[test]
 fn the_only_replica_resumes_at_the_remote_end_without_segment_metadata() {
-    let mut tiered = Tiered::start(1, &["rlmm.config.remote.log.metadata.topic.num.partitions=1", "remote.log.sweep.interval.ms=1"]);
+    let mut tiered = TieredCluster::start(1, &["rlmm.config.remote.log.metadata.topic.num.partitions=1", "remote.log.sweep.interval.ms=1"]);
     tiered.fill("t", "1");
     stop(&mut tiered, 1);
     for lost in ["t-0", "__remote_log_metadata-0"] {
@@ -180,8 +180,8 @@ fn the_only_replica_resumes_at_the_remote_end_without_segment_metadata() {
 }
 
 #[test]
-fn the_upload_interval_closes_a_quiet_segment() {
-    let tiered = Tiered::start(1, &[]);
+fn the_upload_interval_rolls_an_idle_segment() {
+    let tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[KEEPS_ALL]);
     tiered.produce("t", 0..2);
     tiered.alter("t", "remote.upload.interval.ms=100");
@@ -192,7 +192,7 @@ fn the_upload_interval_closes_a_quiet_segment() {
 
 #[test]
 fn lost_epochs_and_checkpoints_cost_no_remote_record() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &["local.retention.bytes=0"]);
     tiered.produce("t", 0..15);
     restart(&mut tiered, 1, &[]);
@@ -208,7 +208,7 @@ fn lost_epochs_and_checkpoints_cost_no_remote_record() {
 
 #[test]
 fn the_store_stands_in_for_a_damaged_segment_of_the_only_replica() {
-    let tiered = Tiered::start(1, &[]);
+    let tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[KEEPS_ALL]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -220,7 +220,7 @@ fn the_store_stands_in_for_a_damaged_segment_of_the_only_replica() {
 
 #[test]
 fn a_running_broker_without_the_store_refuses_only_tiered_partitions() {
-    let mut tiered = Tiered::start(2, &[]);
+    let mut tiered = TieredCluster::start(2, &[]);
     restart(&mut tiered, 2, &["remote.log.storage.system.enable=false"]);
     tiered.create("plain", "2", &["remote.storage.enable=false"]);
     tiered.create("later", "2:1", &["remote.storage.enable=false", KEEPS_ALL]);
@@ -247,7 +247,7 @@ fn a_running_broker_without_the_store_refuses_only_tiered_partitions() {
 
 #[test]
 fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &["local.retention.bytes=-2"]);
     tiered.create("plain", "1", &["remote.storage.enable=false", "retention.bytes=1"]);
     tiered.produce("t", 0..35);
@@ -267,8 +267,8 @@ fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
 }
 
 #[test]
-fn a_follower_leaves_its_gap_to_the_store_and_keeps_the_rest() {
-    let mut tiered = Tiered::start(2, &[]);
+fn a_follower_relies_on_remote_storage_for_a_gap_and_keeps_other_records() {
+    let mut tiered = TieredCluster::start(2, &[]);
     tiered.create("t", "1:2", &[KEEPS_ALL, "min.insync.replicas=2"]);
     tiered.produce("t", 0..45);
     tiered.await_offset("t", LATEST_TIERED, 39);
@@ -291,7 +291,7 @@ fn a_follower_leaves_its_gap_to_the_store_and_keeps_the_rest() {
 #[test]
 fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
     for is_away in [false, true] {
-        let mut tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
+        let mut tiered = TieredCluster::start(2, &[ALWAYS_SKIPS]);
         tiered.create("t", "1", &[KEEPS_ALL]);
         tiered.produce("t", 0..35);
         tiered.await_offset("t", LATEST_TIERED, 29);
@@ -318,7 +318,7 @@ fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
 
 #[test]
 fn check_drops_no_record_that_the_store_may_have() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[KEEPS_ALL]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -344,7 +344,7 @@ fn check_drops_no_record_that_the_store_may_have() {
 
 #[test]
 fn the_store_stands_in_for_segments_that_the_only_replica_has_lost() {
-    let mut tiered = Tiered::start(1, &[]);
+    let mut tiered = TieredCluster::start(1, &[]);
     for topic in ["middle", "end", "active"] {
         tiered.create(topic, "1", &[KEEPS_ALL]);
         tiered.produce(topic, 0..35);

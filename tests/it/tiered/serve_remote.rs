@@ -73,7 +73,7 @@ fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
 }
 
 #[test]
-fn a_store_can_be_added_and_given_up() {
+fn remote_storage_can_be_added_and_removed() {
     let dir = tempfile::tempdir().unwrap();
     assert_refuses(dir.path(), "--data data --remote data/store", "inside the data directory");
     assert_refuses(dir.path(), "--data data --remote s3:/bucket", "expected s3://BUCKET/PREFIX");
@@ -83,26 +83,26 @@ fn a_store_can_be_added_and_given_up() {
     }
 }
 
-const QUICK: &str = "--override remote.backup.interval.ms=100 --override log.remote.upload.interval.ms=1000";
+const SHORT_INTERVALS: &str = "--override remote.backup.interval.ms=100 --override log.remote.upload.interval.ms=1000";
 
 /// Returns both outputs of a tool, with one space between words.
-fn said(dir: &Path, line: &str) -> String {
+fn tool_output(dir: &Path, line: &str) -> String {
     let output = program("ottla").args(line.split(' ')).current_dir(dir).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn await_dry_run(dir: &Path, words: &str) {
-    wait_until(words, || said(dir, "restore --from store --dry-run").contains(words));
+    wait_until(words, || tool_output(dir, "restore --from store --dry-run").contains(words));
 }
 
 #[test]
 fn a_backup_that_vanishes_is_stored_again() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = start(dir, &format!("--data data --remote store {QUICK} --override remote.log.sweep.interval.ms=500"));
+    let node = start(dir, &format!("--data data --remote store {SHORT_INTERVALS} --override remote.log.sweep.interval.ms=500"));
     node.connect().create_topic_with("table", 1, &[("remote.storage.enable", "false"), ("min.compaction.lag.ms", "9000000000000")]);
     node.connect().produce("table", 0, batch(&["a"]), -1);
-    said(dir, &format!("configs --bootstrap-server {} --alter --topic table --add-config cleanup.policy=compact --yes", node.address));
+    tool_output(dir, &format!("configs --bootstrap-server {} --alter --topic table --add-config cleanup.policy=compact --yes", node.address));
     await_dry_run(dir, "table 0 0 1 0 backup");
     std::fs::rename(dir.join("store/ottla/backup"), dir.join("expired")).unwrap();
     await_dry_run(dir, "table 0 0 1 0 backup");
@@ -112,30 +112,30 @@ fn a_backup_that_vanishes_is_stored_again() {
 fn neither_a_long_name_nor_a_stray_file_stops_a_restore() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = start(dir, &format!("--data data --remote store {QUICK}"));
+    let node = start(dir, &format!("--data data --remote store {SHORT_INTERVALS}"));
     node.connect().create_topic(&"x".repeat(249), 1);
     node.connect().produce(&"x".repeat(249), 0, batch(&["a"]), -1);
     await_dry_run(dir, " 1 none");
     node.kill();
-    let before = said(dir, "restore --from store --dry-run");
+    let before = tool_output(dir, "restore --from store --dry-run");
     for file in files(&dir.join("store/ottla/backup")) {
         for folder in file.ancestors().skip(1).take(3) {
             [".DS_Store", "Thumbs.db"].iter().for_each(|name| std::fs::write(folder.join(name), "x").unwrap());
         }
     }
-    assert_eq!(said(dir, "restore --from store --dry-run"), before);
+    assert_eq!(tool_output(dir, "restore --from store --dry-run"), before);
 }
 
 #[test]
 fn a_restored_cluster_does_not_claim_a_mistyped_store() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = start(dir, &format!("--data data --remote store {QUICK}"));
+    let node = start(dir, &format!("--data data --remote store {SHORT_INTERVALS}"));
     await_dry_run(dir, "Would restore");
     node.kill();
-    assert!(said(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store"));
-    let node = start(dir, &format!("--data new --remote stor {QUICK}"));
-    wait_until("it is refused", || said(dir, &format!("health --bootstrap-server {}", node.address)).contains("restored from another"));
+    assert!(tool_output(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store"));
+    let node = start(dir, &format!("--data new --remote stor {SHORT_INTERVALS}"));
+    wait_until("it is refused", || tool_output(dir, &format!("health --bootstrap-server {}", node.address)).contains("restored from another"));
     assert!(!dir.join("stor/ottla").exists());
 }
 
@@ -143,8 +143,8 @@ fn a_restored_cluster_does_not_claim_a_mistyped_store() {
 fn a_restore_does_not_advise_to_open_a_secured_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = start(dir, &format!("--data data --secure --remote store {QUICK}"));
+    let node = start(dir, &format!("--data data --secure --remote store {SHORT_INTERVALS}"));
     await_dry_run(dir, "lets everybody in");
     node.kill();
-    assert!(said(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store --secure"));
+    assert!(tool_output(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store --secure"));
 }

@@ -23,7 +23,7 @@ fn start(store: &str, more: &[(&str, &str)]) -> (TemporaryBroker, Connection) {
         ("log.retention.ms", "-1"),
     ];
     let broker = TemporaryBroker::start_with(&[&settings[..], more].concat()).expect("started");
-    let connection = Connection::to(broker.address().parse().expect("an address"));
+    let connection = Connection::open(broker.address().parse().expect("an address"));
     (broker, connection)
 }
 
@@ -63,7 +63,7 @@ fn kafka_17062_failed_uploads_lose_nothing_and_failed_deletes_block_no_upload() 
 }
 
 #[test]
-fn a_new_leader_makes_the_sweep_that_the_last_one_had_planned() {
+fn a_new_leader_runs_its_predecessors_pending_orphan_cleanup() {
     let (store, (_dir, data)) = (Memory::named("unswept"), data_dir());
     let dirs = ("log.dirs", data.to_str().expect("text"));
     let (node, mut broker) = start("unswept", &[dirs]);

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use ottla::client::admin::IsolationLevel;
-use ottla::client::internal::{Peek, peek};
+use ottla::client::internal::{PeekRequest, peek};
 use ottla::client::{ClientConfig, ClientKind, Cluster};
 use ottla_object_storage::{ErrorKind, Fault, Operation};
 use serde_json::Value;
 use test_support::records::{batch, values};
 use test_support::wait::{eventually, wait_until};
 
-use super::fixture::{Tiered, value};
+use super::fixture::{TieredCluster, value};
 use super::in_memory::Node;
 
 const HEALTH: &str = "ottla health --output json";
@@ -28,23 +28,23 @@ fn finding(row: &Value, kind: &str) -> Option<String> {
     Some(row["findings"].as_array()?.iter().find(|finding| finding["kind"] == kind)?["message"].as_str()?.to_owned())
 }
 
-fn of_topic(node: &Node, name: &str) -> f64 {
+fn topic_metric(node: &Node, name: &str) -> f64 {
     node.metric(&format!("kafka_server_brokertopicmetrics_remote{name}{{topic=\"t\"}}"))
 }
 
 #[test]
-fn uploads_that_fail_show_with_their_cause_until_they_go_on() {
-    let (node, segment_bytes) = (Node::filled(1, &[]), 10.0 * batch(&[&value(0)]).len() as f64);
-    wait_until("three segments are counted", || of_topic(&node, "logmetadatacount") == 3.0);
-    assert_eq!(["logsizebytes", "copybytes_total"].map(|name| of_topic(&node, name)), [3.0 * segment_bytes; 2]);
+fn failed_uploads_are_reported_with_their_cause_until_they_recover() {
+    let (node, segment_bytes) = (Node::start_with_records(1, &[]), 10.0 * batch(&[&value(0)]).len() as f64);
+    wait_until("three segments are counted", || topic_metric(&node, "logmetadatacount") == 3.0);
+    assert_eq!(["logsizebytes", "copybytes_total"].map(|name| topic_metric(&node, name)), [3.0 * segment_bytes; 2]);
     assert!(node.run("ottla health").1.contains("2 topics with at least 1 replica"), "its own topics count as internal");
     let healthy = row(&node);
     assert!(healthy["summary"].as_str().is_some_and(|it| it.starts_with("5 records of 1 partition not uploaded yet")), "{healthy}");
 
     node.inject_fault(Operation::Put, ".log", Fault::Fail(ErrorKind::Denied));
     node.produce(0, 35..55);
-    wait_until("two segments wait", || of_topic(&node, "copylagsegments") == 2.0 && of_topic(&node, "copyerrors_total") > 0.0);
-    assert_eq!(of_topic(&node, "copylagbytes"), 2.0 * segment_bytes);
+    wait_until("two segments wait", || topic_metric(&node, "copylagsegments") == 2.0 && topic_metric(&node, "copyerrors_total") > 0.0);
+    assert_eq!(topic_metric(&node, "copylagbytes"), 2.0 * segment_bytes);
     let message = eventually("a finding", || finding(&row(&node), "tieringFailing"));
     assert!(message.contains("t-0 on broker 1 (26.12 KiB not uploaded)") && message.contains(".log"), "{message}");
     let gauges = || ["upload_stalled_seconds", "failing_partitions"].map(|name| node.metric(&format!("ottla_remote_{name}")) > 0.0);
@@ -55,22 +55,22 @@ fn uploads_that_fail_show_with_their_cause_until_they_go_on() {
 
 #[test]
 fn an_unreadable_object_is_a_problem_until_its_records_are_given_up() {
-    let node = Node::filled(1, &[("remote.fetch.max.wait.ms", "20")]);
+    let node = Node::start_with_records(1, &[("remote.fetch.max.wait.ms", "20")]);
     let key = node.store.objects().into_keys().find(|key| key.starts_with("t-") && key.ends_with(".log")).expect("an object");
     node.store.remove(&key);
     wait_until("the read fails", || node.connect().fetch("t", 0, 0).error_code != 0);
     let message = finding(&row(&node), "remoteReadFailing").expect("a finding");
     assert!(message.contains(&key) && message.contains("offsets 0 to 9"), "{message}");
-    assert!(of_topic(&node, "fetcherrors_total") > 0.0 && node.metric("ottla_remote_unreadable_partitions") == 1.0);
+    assert!(topic_metric(&node, "fetcherrors_total") > 0.0 && node.metric("ottla_remote_unreadable_partitions") == 1.0);
     node.tool("kafka-delete-records --topic t --before-offset 10 --yes");
     assert_eq!(finding(&row(&node), "remoteReadFailing"), None);
     wait_until("the next segment is read", || values(&node.connect().fetch("t", 0, 19)).len() == 1);
-    assert_eq!(of_topic(&node, "fetchbytes_total"), batch(&[&value(0)]).len() as f64);
+    assert_eq!(topic_metric(&node, "fetchbytes_total"), batch(&[&value(0)]).len() as f64);
 }
 
 #[test]
 fn a_backup_that_fails_shows_with_its_age() {
-    let node = Node::filled(1, &[("remote.backup.enable", "true"), ("remote.backup.interval.ms", "100")]);
+    let node = Node::start_with_records(1, &[("remote.backup.enable", "true"), ("remote.backup.interval.ms", "100")]);
     wait_until("the backup has an age", || row(&node)["summary"].as_str().is_some_and(|it| it.contains("the backup is")));
     node.inject_fault(Operation::Put, "backup", Fault::Fail(ErrorKind::Denied));
     node.connect().create_topic("new", 1);
@@ -82,7 +82,7 @@ fn a_backup_that_fails_shows_with_its_age() {
 
 #[test]
 fn a_broker_that_refuses_a_tiered_partition_is_a_problem() {
-    let mut tiered = Tiered::formatted(2, &[]);
+    let mut tiered = TieredCluster::formatted(2, &[]);
     tiered.configure(2, &["remote.log.storage.system.enable=false"]);
     (0..=2).for_each(|id| tiered.start_node(id));
     tiered.create("t", "1:2", &[]);
@@ -92,7 +92,7 @@ fn a_broker_that_refuses_a_tiered_partition_is_a_problem() {
 
 #[test]
 fn a_copy_counts_the_bytes_in_the_bucket_and_waits_for_a_slow_one() {
-    let node = Node::filled(1, &[("remote.fetch.max.wait.ms", "50")]);
+    let node = Node::start_with_records(1, &[("remote.fetch.max.wait.ms", "50")]);
     node.connect().create_topic_with("small", 1, &[("retention.bytes", "20000"), ("retention.ms", "-1")]);
     node.inject_fault(Operation::Get, ".log", Fault::Delay(Duration::from_millis(200)));
     let (_, text) = node.run("ottla copy t small --dry-run");
@@ -103,10 +103,10 @@ fn a_copy_counts_the_bytes_in_the_bucket_and_waits_for_a_slow_one() {
 
 #[test]
 fn the_browsers_get_a_remote_partition_that_is_asked_together_with_a_local_one() {
-    let node = Node::filled(2, &[("remote.fetch.max.wait.ms", "600000")]);
+    let node = Node::start_with_records(2, &[("remote.fetch.max.wait.ms", "600000")]);
     node.inject_fault(Operation::Get, ".log", Fault::Delay(Duration::from_millis(200)));
     let config = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", node.broker.address()).build().expect("valid");
-    let wanted = [(0, 5), (1, 32)].map(|(partition, offset)| Peek { partition, offset, max_bytes: 5000 });
+    let wanted = [(0, 5), (1, 32)].map(|(partition, offset)| PeekRequest { partition, offset, max_bytes: 5000 });
     let peeked = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let cluster = Cluster::connect(&config, "test").await.expect("connected");
         peek(&cluster, "t", &wanted, 1 << 20, IsolationLevel::ReadUncommitted).await.expect("records")

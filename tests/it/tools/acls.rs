@@ -13,13 +13,13 @@ use test_support::broker::Broker;
 use test_support::call::call;
 
 use super::session;
-use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
+use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
 
 /// A binding as a deletion reports it.
 type Binding = DeleteAclsMatchingAcl;
 
 /// Returns whether a filter selects the binding, by equality instead of pattern matching.
-fn selects(resource: (i8, &Option<String>), entry: (&Option<String>, i8), binding: &Binding) -> bool {
+fn filter_matches(resource: (i8, &Option<String>), entry: (&Option<String>, i8), binding: &Binding) -> bool {
     const ANY: i8 = 1;
     let is = |wanted: &Option<String>, actual: &str| wanted.as_ref().is_none_or(|wanted| wanted == actual);
     (resource.0 == ANY || resource.0 == binding.resource_type)
@@ -30,7 +30,7 @@ fn selects(resource: (i8, &Option<String>), entry: (&Option<String>, i8), bindin
 
 /// Starts a fake broker that stores ACLs.
 async fn broker() -> FakeBroker {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let kept: Arc<Mutex<Vec<Binding>>> = Arc::default();
     let (described, created, deleted) = (Arc::clone(&kept), Arc::clone(&kept), kept);
@@ -40,7 +40,7 @@ async fn broker() -> FakeBroker {
         .on::<DescribeAclsRequest>(move |it, _| {
             let kept = described.lock().expect("unharmed");
             let (resource, entry) = ((it.resource_type_filter, &it.resource_name_filter), (&it.principal_filter, it.operation));
-            let resources = kept.iter().filter(|binding| selects(resource, entry, binding)).map(|binding| DescribeAclsResource {
+            let resources = kept.iter().filter(|binding| filter_matches(resource, entry, binding)).map(|binding| DescribeAclsResource {
                 resource_type: binding.resource_type,
                 resource_name: binding.resource_name.clone(),
                 pattern_type: binding.pattern_type,
@@ -73,7 +73,7 @@ async fn broker() -> FakeBroker {
             let mut kept = deleted.lock().expect("unharmed");
             let filter_results = request.filters.iter().map(|it| {
                 let (resource, entry) = ((it.resource_type_filter, &it.resource_name_filter), (&it.principal_filter, it.operation));
-                let matching_acls = kept.extract_if(.., |binding| selects(resource, entry, binding)).collect();
+                let matching_acls = kept.extract_if(.., |binding| filter_matches(resource, entry, binding)).collect();
                 DeleteAclsFilterResult { matching_acls, ..Default::default() }
             });
             Action::Answer(DeleteAclsResponse { filter_results: filter_results.collect(), ..Default::default() })
@@ -82,7 +82,7 @@ async fn broker() -> FakeBroker {
 }
 
 /// Runs the commands in order, and returns their transcripts without the broker's address.
-async fn calls(broker: &FakeBroker, lines: &[&str]) -> String {
+async fn run_commands(broker: &FakeBroker, lines: &[&str]) -> String {
     let server = format!("--bootstrap-server {} ", broker.address);
     let mut transcripts = String::new();
     for line in lines {
@@ -98,7 +98,7 @@ async fn acls_are_added_and_removed() {
     let read = "(principal=User:a, host=*, operation=READ, permissionType=ALLOW)";
     let write = "(principal=User:a, host=*, operation=WRITE, permissionType=ALLOW)";
     assert_eq!(
-        calls(
+        run_commands(
             &broker,
             &[
                 "--add --allow-principal User:a --operation Read --topic t --dry-run",
@@ -145,16 +145,16 @@ async fn acls_are_added_and_removed() {
 #[tokio::test]
 async fn a_removal_of_some_acls_never_takes_all() {
     let broker = broker().await;
-    calls(&broker, &["--add --deny-principal User:b --operation Read --topic t"]).await;
+    run_commands(&broker, &["--add --deny-principal User:b --operation Read --topic t"]).await;
     for some in ["--operation Write", "--allow-host 127.0.0.1", "--deny-host 127.0.0.1", "--producer", "--consumer --group g"] {
         let line = format!("--remove --force --topic t {some}");
-        let said = calls(&broker, &[line.as_str(), "--list"]).await;
+        let said = run_commands(&broker, &[line.as_str(), "--list"]).await;
         assert!(said.contains("selects nothing without a principal") && said.contains("permissionType=DENY"), "{said}");
     }
     let said =
-        calls(&broker, &["--remove --force --topic t --deny-principal User:b --operation Read --allow-host 127.0.0.1", "--list"]).await;
+        run_commands(&broker, &["--remove --force --topic t --deny-principal User:b --operation Read --allow-host 127.0.0.1", "--list"]).await;
     assert!(said.contains("--allow-host has no effect") && said.contains("permissionType=DENY"), "{said}");
-    let said = calls(&broker, &["--remove --force --topic t --operation All", "--list"]).await;
+    let said = run_commands(&broker, &["--remove --force --topic t --operation All", "--list"]).await;
     assert!(said.ends_with("$ --list\n"), "{said}");
 }
 
@@ -185,10 +185,10 @@ async fn an_explanation_names_the_acls_that_nearly_match() {
         "--add --allow-principal User:alice --allow-host ::1 --allow-host 192.0.2.0/24 --allow-host 192.0.2.1 --topic orders-eu",
         "--add --allow-principal User:alice --operation Write --topic orders-eu",
     ];
-    calls(&broker, &mistakes).await;
+    run_commands(&broker, &mistakes).await;
     let question = "--explain --principal User:alice --operation Read --topic orders-eu";
     assert_eq!(
-        calls(&broker, &[question, &format!("{question} --host 192.0.2.1")]).await,
+        run_commands(&broker, &[question, &format!("{question} --host 192.0.2.1")]).await,
         format!(
             "$ {question}
 User:alice may not READ TOPIC orders-eu
@@ -224,7 +224,7 @@ User:alice may READ TOPIC orders-eu from 192.0.2.1
 #[tokio::test]
 async fn the_suggested_commands_grant_the_permission() {
     let broker = broker().await;
-    calls(&broker, &["--add --deny-principal User:* --deny-principal User:a --operation Read --topic t --resource-pattern-type prefixed"])
+    run_commands(&broker, &["--add --deny-principal User:* --deny-principal User:a --operation Read --topic t --resource-pattern-type prefixed"])
         .await;
     let line = format!("kafka-acls --bootstrap-server {} --explain --principal User:a --consumer --topic top --group g", broker.address);
     let answers = async || -> Vec<serde_json::Value> {
@@ -250,13 +250,13 @@ async fn an_incomplete_access_query_is_rejected() {
         ("--add --topic t --allow-principal User:a --host ::1", "--host works only with --explain"),
         ("-h", "Usage:"),
     ] {
-        let transcript = calls(&broker, &[line]).await;
+        let transcript = run_commands(&broker, &[line]).await;
         assert!(transcript.contains(expected), "{transcript}");
     }
 }
 
 #[tokio::test]
-async fn a_refused_tool_names_the_next_step() {
+async fn an_authorization_error_includes_a_hint() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = Broker::start_with(&["--override", authorizer, "--override", "super.users=User:admin"]);
     for tool in ["topics --describe", "topics --delete", "get-offsets", "configs --describe", "console-consumer --partition 0"] {

@@ -5,7 +5,7 @@ use test_support::call::call;
 const SERVER: &str = "--bootstrap-server localhost:1";
 
 #[tokio::test]
-async fn mistakes_are_one_line_and_a_pointer_to_the_help() {
+async fn usage_errors_are_one_line_plus_a_help_hint() {
     for (line, message) in [
         ("kafka-topics --lst", "unknown option --lst; did you mean --list?"),
         ("kafka-topics --list --topic", "--topic needs a value: --topic TOPIC"),
@@ -165,7 +165,7 @@ async fn links_run_the_tool_of_their_name() {
         let made = call("ottla links").argument(bin.to_str().expect("UTF-8")).transcript().await;
         assert!(made.contains("kafka-topics\n") && !made.contains("exit code"), "{made}");
         assert!(
-            made.ends_with("is not on your PATH; add it with: export PATH=BIN:\"$PATH\"\n".replace("BIN", &real(&bin)).as_str()),
+            made.ends_with("is not on your PATH; add it with: export PATH=BIN:\"$PATH\"\n".replace("BIN", &canonical_path(&bin)).as_str()),
             "{made}"
         );
     }
@@ -176,7 +176,7 @@ async fn links_run_the_tool_of_their_name() {
     }
 }
 
-fn real(path: &std::path::Path) -> String {
+fn canonical_path(path: &std::path::Path) -> String {
     path.canonicalize().expect("it exists").display().to_string()
 }
 
@@ -204,7 +204,7 @@ async fn commands_that_write_files_explain_themselves_and_write_none() {
 }
 
 #[tokio::test]
-async fn the_tour_runs_to_its_end() {
+async fn quickstart_runs_to_completion() {
     let said = call("ottla quickstart").transcript().await;
     for part in ["Created topic flights.\n", "UA\tUA1545 EWR-IAH, 2 min late\n", "B6\tB6507 EWR-FLL, 5 min early\n", "That was the tour."] {
         assert!(said.contains(part), "{part} is missing from {said}");

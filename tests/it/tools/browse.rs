@@ -11,24 +11,24 @@ use test_support::call::call;
 use test_support::programs::{self};
 
 use super::screen::{CLEAR, DOWN, ESC, Screen, UP, is_normal, text};
-use super::{at, done, produce, refused};
+use super::{call_at, run_ok, produce, assert_fails};
 use crate::client::proxy::{ProxyMode, Proxy};
 
 /// 2026-01-01T00:00:00Z.
 const NEW_YEAR: i64 = 1_767_225_600_000;
 /// Retention would delete records of that age.
-const KEPT: &[(&str, &str)] = &[("retention.ms", "-1")];
+const UNLIMITED_RETENTION: &[(&str, &str)] = &[("retention.ms", "-1")];
 
 /// Writes records that are given as the console producer's JSON lines.
 async fn write(broker: &Broker, topic: &str, records: impl IntoIterator<Item = Value>) {
     let lines: String = records.into_iter().map(|record| format!("{record}\n")).collect();
-    done(at(broker, &format!("kafka-console-producer|--topic|{topic}|--input|json")).input(lines.as_bytes())).await;
+    run_ok(call_at(broker, &format!("kafka-console-producer|--topic|{topic}|--input|json")).input(lines.as_bytes())).await;
 }
 
 /// Creates `orders` with a record for each second. Order `n` has the key `kn`, and partition 3 stays
 /// empty. The others get their records at different rates.
 async fn orders(broker: &Broker, count: i64) {
-    broker.connect().create_topic_with("orders", 4, KEPT);
+    broker.connect().create_topic_with("orders", 4, UNLIMITED_RETENTION);
     let order = |n: i64| {
         let (partition, value) =
             ([0, 1, 0, 2, 0, 0, 1][n as usize % 7], json!({"n": n, "item": if n % 100 == 42 { "Tea" } else { "milk" }}));
@@ -38,7 +38,7 @@ async fn orders(broker: &Broker, count: i64) {
 }
 
 async fn exported(broker: &Broker, topic: &str) -> Vec<String> {
-    let all = done(at(broker, &format!("kafka-console-consumer|--topic|{topic}|--from-beginning|--exit-at-end|--output|json"))).await;
+    let all = run_ok(call_at(broker, &format!("kafka-console-consumer|--topic|{topic}|--from-beginning|--exit-at-end|--output|json"))).await;
     sorted_lines(&all.replace(&format!("\"topic\":\"{topic}\""), ""))
 }
 
@@ -58,7 +58,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
     let records =
         [json!({"value": big}), json!({"value": {"base64": "AP9LYWZrYQ=="}}), json!({"headers": headers, "value": {"a": [1, "x"]}})];
     write(&broker, "audit", records).await;
-    let mut screen = Screen::start(at(&broker, "ottla browse").variable("KAFKA_LOG", "trace"));
+    let mut screen = Screen::start(call_at(&broker, "ottla browse").variable("KAFKA_LOG", "trace"));
     screen.shows(&[&broker.address.to_string(), " orders 4 50 ", " audit 1 3 ", "KiB", "2 topics", "? help"]).await;
     screen.keys("s").shows(&["by records"]).await.selects("orders").await;
     screen.keys("?").shows(&["jump to a time", "records at its offset"]).await.keys("x").lacks("jump to a time").await;
@@ -77,7 +77,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
 }
 
 /// Waits until the screen is idle and shows consecutive orders from `newest` down.
-async fn page_from(screen: &Screen, newest: i64) {
+async fn wait_for_page(screen: &Screen, newest: i64) {
     let keys =
         |screen: &vt100::Screen| -> Vec<i64> { text(screen).split(' ').filter_map(|word| word.strip_prefix('k')?.parse().ok()).collect() };
     screen
@@ -93,13 +93,13 @@ async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
     const COUNT: i64 = 2400;
     let broker = Broker::start();
     orders(&broker, COUNT).await;
-    let screen = Screen::start(at(&broker, "ottla browse|orders"));
+    let screen = Screen::start(call_at(&broker, "ottla browse|orders"));
     for page in (1..COUNT / 20).rev() {
-        page_from(&screen, page * 20 + 19).await;
+        wait_for_page(&screen, page * 20 + 19).await;
         screen.keys(" ");
     }
     for page in 0..COUNT / 20 {
-        page_from(&screen, page * 20 + 19).await;
+        wait_for_page(&screen, page * 20 + 19).await;
         screen.keys("b");
     }
     screen.keys("G").selects(" k0 ").await.keys(UP).selects(" k1 ").await;
@@ -126,9 +126,9 @@ async fn transactions_are_shown_by_the_isolation_level() {
         producer.send(record).await.expect("sent").wait().await.expect("stored");
         if value == "aborted" { producer.abort_transaction().await } else { producer.commit_transaction().await }.expect("ends");
     }
-    Screen::start(at(&broker, "ottla browse|t")).shows(&[" 0 4 - last ", " 0 2 - aborted ", " 0 0 - first "]).await;
+    Screen::start(call_at(&broker, "ottla browse|t")).shows(&[" 0 4 - last ", " 0 2 - aborted ", " 0 0 - first "]).await;
     // Following waits for the last marker, which the broker writes after its answer.
-    let screen = Screen::start(at(&broker, "ottla browse|t|--isolation-level|read_committed"));
+    let screen = Screen::start(call_at(&broker, "ottla browse|t|--isolation-level|read_committed"));
     screen.shows(&["VALUE"]).await.keys("f").shows(&[" last ", " first "]).await.lacks("aborted").await;
 }
 
@@ -136,7 +136,7 @@ async fn transactions_are_shown_by_the_isolation_level() {
 async fn searching_and_following() {
     let broker = Broker::start();
     orders(&broker, 1000).await;
-    let screen = Screen::start(at(&broker, "ottla browse|orders"));
+    let screen = Screen::start(call_at(&broker, "ottla browse|orders"));
     screen.selects(" k999 ").await.keys("/tea\r").shows(&["10 found in 1,000 records", " k42 "]).await.selects(" k942 ").await;
     screen.keys("/").keys(CLEAR).keys("TEA\r").shows(&["Nothing was found"]).await;
     screen.keys("w.n >\r").shows(&["Where: .n >"]).await;
@@ -150,7 +150,7 @@ async fn searching_and_following() {
     let burst = |n: i64| json!({"partition": 3, "key": format!("k{n}"), "value": "burst"});
     write(&broker, "orders", (10_000..10_300).map(burst)).await;
     for page in (0..15).rev() {
-        page_from(&screen, 10_000 + page * 20 + 19).await;
+        wait_for_page(&screen, 10_000 + page * 20 + 19).await;
         screen.keys(" ");
     }
     screen.shows(&["5001", "5000", " k999 "]).await.lacks("Following").await;
@@ -165,10 +165,10 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("orders.jsonl");
     let read = || std::fs::read_to_string(&file).expect("the file");
-    let screen = Screen::start(at(&broker, "ottla browse|orders").within(dir.path()));
+    let screen = Screen::start(call_at(&broker, "ottla browse|orders").within(dir.path()));
     screen.selects("0xff null").await.keys("e\r").shows(&["Exported 301 records to orders.jsonl"]).await;
-    broker.connect().create_topic_with("again", 4, KEPT);
-    done(at(&broker, "kafka-console-producer|--topic|again|--input|json").input(read().as_bytes())).await;
+    broker.connect().create_topic_with("again", 4, UNLIMITED_RETENTION);
+    run_ok(call_at(&broker, "kafka-console-producer|--topic|again|--input|json").input(read().as_bytes())).await;
     assert_eq!(exported(&broker, "again").await, exported(&broker, "orders").await);
 
     screen.keys("/Tea\r").shows(&["3 found in"]).await.keys("e\r").shows(&["Replace it?"]).await.keys("\r").lacks("Replace it?").await;
@@ -188,11 +188,11 @@ async fn groups_show_their_lag_and_lead_to_the_next_record() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]);
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", "a\nb\nc\nd\ne\n").await;
-    done(at(&broker, "kafka-consumer-groups|--group|slow|--topic|t|--reset-offsets|--to-offset|2|--execute")).await;
-    let mut member = at(&broker, "kafka-console-consumer|--topic|t|--group|live|--command-property|client.id=reader").command;
+    run_ok(call_at(&broker, "kafka-consumer-groups|--group|slow|--topic|t|--reset-offsets|--to-offset|2|--execute")).await;
+    let mut member = call_at(&broker, "kafka-console-consumer|--topic|t|--group|live|--command-property|client.id=reader").command;
     let _member =
         member.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null()).kill_on_drop(true).spawn().expect("starts");
-    let screen = Screen::start(at(&broker, "ottla browse"));
+    let screen = Screen::start(call_at(&broker, "ottla browse"));
     screen.shows(&["TOPIC"]).await.keys("\t").shows(&[" slow Empty 3 █"]).await;
     produce(&broker, "t", "f\ng\nh\n").await;
     screen.shows(&[" slow Empty 6 ▅", "▅█", " live Stable "]).await;
@@ -205,7 +205,7 @@ async fn it_only_reads_and_recovers_from_an_outage() {
     let (proxy, broker) = Proxy::with_broker(&[]).await;
     broker.connect().create_topic("orders", 1);
     produce(&broker, "orders", "before\n").await;
-    done(at(&broker, "kafka-consumer-groups|--group|g|--topic|orders|--reset-offsets|--to-earliest|--execute")).await;
+    run_ok(call_at(&broker, "kafka-consumer-groups|--group|g|--topic|orders|--reset-offsets|--to-earliest|--execute")).await;
     proxy.turn(ProxyMode::Record);
     let line = format!("ottla browse --bootstrap-server {}", proxy.address);
     let mut misspelt = Screen::start(call(&line).argument("order"));
@@ -228,7 +228,7 @@ async fn it_only_reads_and_recovers_from_an_outage() {
     assert!(sent.contains(&Fetch.code()) && sent.iter().all(|api| allowed.contains(api)), "{sent:?}");
     produce(&broker, "orders", "after\n").await;
     screen.selects("after").await;
-    assert_eq!(done(at(&broker, "kafka-topics|--list|--exclude-internal")).await, "orders\n");
+    assert_eq!(run_ok(call_at(&broker, "kafka-topics|--list|--exclude-internal")).await, "orders\n");
 }
 
 #[tokio::test]
@@ -236,9 +236,9 @@ async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", "earlier\n").await;
-    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    let screen = Screen::start(call_at(&broker, "ottla browse|t"));
     screen.selects("earlier").await;
-    done(at(&broker, "kafka-topics|--delete|--topic|t")).await;
+    run_ok(call_at(&broker, "kafka-topics|--delete|--topic|t")).await;
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", "first\nsecond\n").await;
     screen.keys(UP).shows(&[" 0 1 - second ", " 0 0 - first "]).await.lacks("earlier").await;
@@ -248,7 +248,7 @@ async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
 async fn stale_numbers_are_flagged_before_the_request_fails() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
-    let screen = Screen::start(at(&broker, "ottla browse|--timeout|600000"));
+    let screen = Screen::start(call_at(&broker, "ottla browse|--timeout|600000"));
     screen.shows(&[" t 1 0 "]).await;
     broker.signal(Signal::STOP);
     screen.shows(&["no answer for 3 s"]).await;
@@ -261,7 +261,7 @@ async fn a_lost_broker_does_not_hide_other_trouble() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", "1\n").await;
-    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    let screen = Screen::start(call_at(&broker, "ottla browse|t"));
     screen.shows(&["1 record in"]).await.keys("wlast(repeat(1))\r").shows(&["the condition was stopped"]).await;
     broker.terminate();
     screen.shows(&[" lost ", "the condition was stopped"]).await;
@@ -274,20 +274,20 @@ async fn a_partition_dropped_from_the_lag_does_not_count_as_progress() {
         broker.connect().create_topic(topic, 1);
         produce(&broker, topic, lines).await;
     }
-    done(at(&broker, "kafka-consumer-groups|--group|g|--topic|a|--topic|b|--reset-offsets|--to-earliest|--execute")).await;
-    let screen = Screen::start(at(&broker, "ottla browse"));
+    run_ok(call_at(&broker, "kafka-consumer-groups|--group|g|--topic|a|--topic|b|--reset-offsets|--to-earliest|--execute")).await;
+    let screen = Screen::start(call_at(&broker, "ottla browse"));
     screen.shows(&["TOPIC"]).await.keys("\t").shows(&[" g Empty 6 █"]).await;
-    done(at(&broker, "kafka-consumer-groups|--group|g|--topic|a|--delete-offsets")).await;
+    run_ok(call_at(&broker, "kafka-consumer-groups|--group|g|--topic|a|--delete-offsets")).await;
     screen.shows(&[" g Empty 1 █"]).await.lacks("▂").await;
 }
 
 #[tokio::test]
 async fn a_jump_keeps_the_order_of_equal_times() {
     let broker = Broker::start();
-    broker.connect().create_topic_with("t", 2, KEPT);
+    broker.connect().create_topic_with("t", 2, UNLIMITED_RETENTION);
     write(&broker, "t", [0, 1].map(|partition| json!({"partition": partition, "timestamp": NEW_YEAR, "value": "x"}))).await;
     let rows = " 1 0 - x \n 2026-01-01 00:00:00 0 0 - x ";
-    let screen = Screen::start(at(&broker, "ottla browse|t"));
+    let screen = Screen::start(call_at(&broker, "ottla browse|t"));
     screen.shows(&[rows]).await.keys("t2026-01-01\r").selects(" 0 0 - x ").await.shows(&[rows]).await;
 }
 
@@ -298,14 +298,14 @@ async fn a_denied_topic_shows_an_error_until_it_is_allowed() {
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", "secret\n").await;
     let allow =
-        |operation: &str| at(&broker, &format!("kafka-acls|--add|--allow-principal|User:ANONYMOUS|--topic|t|--operation|{operation}"));
-    done(allow("Describe")).await;
-    let screen = Screen::start(at(&broker, "ottla browse|t"));
+        |operation: &str| call_at(&broker, &format!("kafka-acls|--add|--allow-principal|User:ANONYMOUS|--topic|t|--operation|{operation}"));
+    run_ok(allow("Describe")).await;
+    let screen = Screen::start(call_at(&broker, "ottla browse|t"));
     screen.shows(&["the ACLs do not let you read topic 't'"]).await;
     // The search cannot end, so there is time to stop it and to go on.
     screen.keys("/sec\r").shows(&["0% 0 found"]).await.keys(ESC).shows(&["Stopped"]).await.lacks("ACLs").await;
     screen.keys(DOWN).shows(&["0% 0 found", "ACLs"]).await;
-    done(allow("Read")).await;
+    run_ok(allow("Read")).await;
     screen.selects("secret").await.lacks("ACLs").await;
 }
 
@@ -313,9 +313,9 @@ async fn a_denied_topic_shows_an_error_until_it_is_allowed() {
 async fn records_with_a_schema_are_decoded_and_searched() {
     let (broker, registry) = crate::registry::start();
     let id = registry.register("t-value", "AVRO", r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#);
-    let with_registry = |words: &str| at(&broker, &format!("{words}|--schema-registry|{}", registry.url));
+    let with_registry = |words: &str| call_at(&broker, &format!("{words}|--schema-registry|{}", registry.url));
     broker.connect().create_topic("t", 1);
-    done(with_registry("kafka-console-producer|--topic|t|--value-subject|t-value").input(b"{\"id\":9007199254740993}\n{\"id\":2}\n")).await;
+    run_ok(with_registry("kafka-console-producer|--topic|t|--value-subject|t-value").input(b"{\"id\":9007199254740993}\n{\"id\":2}\n")).await;
     let screen = Screen::start(with_registry("ottla browse|t"));
     screen.selects(r#"{"id":2}"#).await.keys("w.id > 2\r").shows(&["1 found in 2"]).await;
     screen.keys("\r").shows(&["\"id\": 9007199254740993", &format!("decoded by schema {id}")]).await;
@@ -330,8 +330,8 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
     let headers = json!([{"key": obeyed, "value": obeyed}]);
     write(&broker, "t", [json!({"key": "日本", "value": "語e\u{301}|"}), json!({"key": "abcd", "value": obeyed, "headers": headers})])
         .await;
-    done(at(&broker, &format!("kafka-consumer-groups|--group|{obeyed}|--topic|t|--reset-offsets|--to-earliest|--execute"))).await;
-    let mut screen = Screen::start(at(&broker, "ottla browse|t").variable("NO_COLOR", "1"));
+    run_ok(call_at(&broker, &format!("kafka-consumer-groups|--group|{obeyed}|--topic|t|--reset-offsets|--to-earliest|--execute"))).await;
+    let mut screen = Screen::start(call_at(&broker, "ottla browse|t").variable("NO_COLOR", "1"));
     screen.selects(r"abcd \u001b]0;title\u0007\u202ex\u009b2J").await.shows(&[" 日本 語e\u{301}| "]).await;
     let column =
         |screen: &vt100::Screen, row, first: &str| (0..80).find(|at| screen.cell(row, *at).is_some_and(|it| it.contents() == first));
@@ -353,9 +353,9 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
 }
 
 #[tokio::test]
-async fn no_key_is_left_unread() {
+async fn no_keystroke_is_left_unprocessed() {
     let broker = Broker::start();
-    let mut screen = Screen::start(at(&broker, "ottla browse"));
+    let mut screen = Screen::start(call_at(&broker, "ottla browse"));
     screen.shows(&["no topics"]).await.keys(&format!("{}?", "k".repeat(1500))).shows(&["Everywhere"]).await.keys("\x03");
     assert_eq!(screen.ends().await, Some(130));
 }
@@ -364,13 +364,13 @@ async fn no_key_is_left_unread() {
 async fn the_terminal_is_restored_however_it_ends() {
     let broker = Broker::start();
     for (signal, code) in [(Signal::TERM, 143), (Signal::HUP, 129), (Signal::QUIT, 131)] {
-        let mut screen = Screen::start(at(&broker, "ottla browse"));
+        let mut screen = Screen::start(call_at(&broker, "ottla browse"));
         screen.shows(&["no topics"]).await.signal(signal);
         assert_eq!(screen.ends().await, Some(code));
     }
     let mut shell = std::process::Command::new("sh");
     shell.arg("-i").env("PS1", "prompt>").env("XDG_CONFIG_HOME", "/nonexistent").env("OTTLA", programs::path("ottla")).env_remove("ENV");
-    let mut screen = Screen::of(&shell);
+    let mut screen = Screen::from_command(&shell);
     screen
         .shows(&["prompt>"])
         .await
@@ -396,7 +396,7 @@ async fn the_terminal_is_restored_however_it_ends() {
 
 #[tokio::test]
 async fn without_a_terminal_it_names_the_command_for_scripts() {
-    refused(call("ottla browse orders"), "this needs a terminal; 'ottla consume TOPIC' prints records without one").await;
+    assert_fails(call("ottla browse orders"), "this needs a terminal; 'ottla consume TOPIC' prints records without one").await;
     for line in ["ottla browse a b", "ottla browse --output json"] {
         assert_eq!(call(line).output().await.status.code(), Some(2), "{line}");
     }

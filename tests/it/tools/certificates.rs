@@ -22,7 +22,7 @@ fn settings(file: &Path) -> Settings {
 }
 
 #[tokio::test]
-async fn it_says_what_to_copy_and_keeps_secrets_to_the_owner() {
+async fn it_lists_the_files_to_copy_and_makes_secrets_owner_only() {
     let dir = tempfile::tempdir().expect("a directory");
     let said = certificates(dir.path(), "c --host kafka-1 --user alice").await;
     let said = said.replace(&dir.path().canonicalize().expect("a path").display().to_string(), "");

@@ -14,7 +14,7 @@ use test_support::files::data_dir;
 use test_support::records::batch;
 
 /// A stopped broker's directory: topic `t` with ten batches of two records.
-pub(super) fn stopped() -> (tempfile::TempDir, PathBuf) {
+pub(super) fn stopped_broker_dir() -> (tempfile::TempDir, PathBuf) {
     let (dir, data) = data_dir();
     let broker = Broker::start_in(&data);
     let mut connection = broker.connect();
@@ -64,7 +64,7 @@ pub(super) fn positions(log: &[u8]) -> Vec<usize> {
 
 #[tokio::test]
 async fn an_intact_directory_passes_and_is_not_modified() {
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let before = contents(&data);
     let (said, is_well) = check(&data, "").await;
     assert!(is_well && said.ends_with(": nothing is wrong\n"), "{said}");
@@ -74,7 +74,7 @@ async fn an_intact_directory_passes_and_is_not_modified() {
 
 #[tokio::test]
 async fn nothing_is_wrong_with_a_log_whose_beginning_was_deleted() {
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let broker = Broker::start_in(&data);
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 7, ..Default::default() }];
     let topics = vec![DeleteRecordsTopic { name: "t".to_owned(), partitions, ..Default::default() }];
@@ -90,7 +90,7 @@ async fn nothing_is_wrong_with_a_log_whose_beginning_was_deleted() {
 
 #[tokio::test]
 async fn files_pending_deletion_are_not_reported() {
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let left = data.join("t-0/00000000000000000000.log.deleted");
     fs::write(&left, b"old").expect("written");
     let (said, is_well) = check(&data, "").await;
@@ -102,7 +102,7 @@ async fn files_pending_deletion_are_not_reported() {
 
 #[tokio::test]
 async fn a_flipped_bit_is_found_with_its_place_and_what_a_repair_would_lose() {
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let log = data.join("t-0/00000000000000000000.log");
     let positions = positions(&fs::read(&log).expect("readable"));
     let (third, size) = (positions[3], fs::metadata(&log).expect("there").len() as usize);
@@ -131,7 +131,7 @@ async fn a_flipped_bit_is_found_with_its_place_and_what_a_repair_would_lose() {
 
 #[tokio::test]
 async fn derived_files_are_rebuilt_without_loss() {
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let file = |name: &str| data.join("t-0").join(name);
     let log = fs::read(file("00000000000000000000.log")).expect("readable");
     damage(&file("00000000000000000000.index"), |content| content[11] ^= 1);
@@ -159,7 +159,7 @@ async fn derived_files_are_rebuilt_without_loss() {
 
 #[tokio::test]
 async fn a_torn_tail_and_a_missing_committed_record_are_told_apart() {
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let log = data.join("t-0/00000000000000000000.log");
     let positions = positions(&fs::read(&log).expect("readable"));
     damage(&log, |content| content.truncate(positions[9] + 20));
@@ -201,7 +201,7 @@ fn remove_segment(data: &Path, offset: i64) {
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_found_and_what_is_behind_it_stays() {
+async fn a_missing_segment_is_detected_and_later_segments_are_kept() {
     let (_dir, data) = many_segments(&[]);
     remove_segment(&data, 6);
     let (said, is_well) = check(&data, "").await;
@@ -229,7 +229,7 @@ async fn a_compacted_log_is_repaired_without_losing_what_is_behind_the_gaps_of_c
 
 #[tokio::test]
 async fn a_partition_in_two_directories_is_found() {
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let (_other_dir, other) = data_dir();
     fs::create_dir_all(other.join("t-0")).expect("created");
     for name in ["meta.properties", "t-0/00000000000000000000.log", "t-0/partition.metadata"] {
@@ -247,7 +247,7 @@ async fn a_partition_in_two_directories_is_found() {
 
 #[tokio::test]
 async fn logs_are_checked_against_the_metadata() {
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let copy = |name: &str| {
         fs::create_dir(data.join(name)).expect("created");
         for file in fs::read_dir(data.join("t-0")).expect("readable") {
@@ -290,13 +290,13 @@ async fn a_directory_in_use_is_read_but_not_repaired() {
 #[tokio::test]
 async fn committed_records_that_a_follower_has_cut_are_found_and_restored() {
     use ottla::storage::log::{Log, LogOptions};
-    let (_dir, data) = stopped();
+    let (_dir, data) = stopped_broker_dir();
     let segment = data.join(format!("t-0/{:020}.log", 0));
     let whole = fs::read(&segment).expect("readable");
     let (name, clock) = (ottla::common::topic_partition::TopicPartition::new("t", 0), ottla::common::clock::SystemClock::shared());
     let log = Log::open(LogOptions::new(data.join("t-0"), name, Default::default(), clock)).expect("opened");
     log.update_high_watermark(20);
-    log.truncate_keeping_committed(6).expect("cut");
+    log.quarantine_and_truncate(6).expect("cut");
     drop(log);
     let (said, is_well) = check(&data, "").await;
     assert!(!is_well && said.contains("the committed offsets 6 to 19 of t-0 were cut"), "{said}");

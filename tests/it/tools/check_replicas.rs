@@ -7,7 +7,7 @@ use test_support::broker::Broker;
 use test_support::call::call;
 use test_support::files::copy_dir;
 
-use super::check::{damage, positions, stopped};
+use super::check::{damage, positions, stopped_broker_dir};
 
 /// The directories of three stopped nodes with equal replicas.
 struct Nodes {
@@ -18,7 +18,7 @@ struct Nodes {
 
 impl Nodes {
     fn new() -> Nodes {
-        let (dir, first) = stopped();
+        let (dir, first) = stopped_broker_dir();
         let nodes = Nodes { _dir: dir, first };
         for id in [2, 3] {
             copy_dir(&nodes.first, &nodes.data(id));

@@ -3,7 +3,7 @@
 use test_support::broker::Broker;
 use test_support::call::call;
 
-use super::{at, refused, session};
+use super::{call_at, assert_fails, session};
 use crate::broker::controller_listener::node;
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn the_last_replica_is_given_up_only_by_force() {
         ("add-broker|--id|1|--throttle|fast", "--throttle takes bytes per second"),
         ("add-broker|--id|1|--throttle|10MB", "can mean 10000000 or 10485760"),
     ] {
-        refused(at(&broker, &format!("kafka-cluster|{line}")), words).await;
+        assert_fails(call_at(&broker, &format!("kafka-cluster|{line}")), words).await;
     }
     assert_eq!(
         session(&broker, &["kafka-cluster unregister --id 1 --force --dry-run"]).await,
@@ -94,7 +94,7 @@ async fn the_last_replica_is_given_up_only_by_force() {
         )
     );
     let kafkas = |line: &str| call(&format!("kafka-cluster {line} --id 1 -b {}", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3");
-    refused(kafkas("drain"), "invalid choice: 'drain'").await;
+    assert_fails(kafkas("drain"), "invalid choice: 'drain'").await;
     // Kafka's tool sends the request without checking. Only a single-node cluster rejects it.
     let said = kafkas("unregister").transcript().await;
     assert!(said.ends_with("exit code 1\n") && !said.contains("still holds"), "{said}");

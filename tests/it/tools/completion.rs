@@ -18,7 +18,7 @@ use super::session;
 const CASES: &str = include_str!("../../golden/completion.json");
 
 /// Returns those of the shells that are installed.
-pub(super) fn installed(shells: &[&'static str]) -> Vec<&'static str> {
+pub(super) fn installed_shells(shells: &[&'static str]) -> Vec<&'static str> {
     let is_installed = |shell: &&str| {
         let runs = std::process::Command::new(shell).arg("--version").stdout(Stdio::null()).status().is_ok();
         if !runs {
@@ -90,7 +90,7 @@ impl User {
         }
     }
 
-    fn has_run_a_name(&self) -> bool {
+    fn has_executed_injection(&self) -> bool {
         self.home.path().join("ran").exists()
     }
 }
@@ -222,7 +222,7 @@ async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
         ("ottla consume missing -p ", ""),
     ])
     .await;
-    assert!(!user.has_run_a_name(), "a completion has run a command of the line");
+    assert!(!user.has_executed_injection(), "a completion has run a command of the line");
     assert!(!session(&user.broker, &["kafka-topics --list"]).await.contains("missing"), "a completion has created a topic");
 }
 
@@ -234,7 +234,7 @@ async fn tab_inserts_a_name_and_runs_nothing() {
     // A completion waits only briefly for a busy machine, and then uses the cache that this fills.
     user.expect(&[("ottla consume ", "orders"), ("ottla lag ni", "night shift"), ("ottla consume orders -p ", "0")]).await;
     let cases = [golden::<Vec<(String, String)>>("released"), golden("cases")].concat();
-    for name in installed(&["bash"]) {
+    for name in installed_shells(&["bash"]) {
         // Each program only notes its last argument. The variables are not exported.
         let setup = format!(
             "source <(ottla completion bash)\nBROKERS={}\nOPTIONS='--describe --profile production'\n\
@@ -253,7 +253,7 @@ async fn tab_inserts_a_name_and_runs_nothing() {
         let got = std::fs::read_to_string(user.home.path().join("got")).unwrap_or_default();
         let expected: Vec<&str> = cases.iter().map(|(_, expected)| expected.as_str()).chain(["orders"]).collect();
         assert_eq!(got.lines().collect::<Vec<_>>(), expected, "{shown}");
-        assert!(!user.has_run_a_name());
+        assert!(!user.has_executed_injection());
     }
 }
 

@@ -8,7 +8,7 @@ use test_support::call::call;
 use super::session;
 
 #[tokio::test]
-async fn configs_of_topics_are_set_shown_and_taken_back() {
+async fn topic_configs_are_set_described_and_deleted() {
     let broker = Broker::start();
     assert_eq!(
         session(

@@ -20,10 +20,10 @@ use tokio::process::{Child, ChildStdout};
 use tokio::sync::mpsc;
 
 use super::session;
-use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
+use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
 
 /// Returns two records with all fields set, and these timestamps.
-fn rich(first: i64, second: i64) -> Bytes {
+fn batch_with_all_fields(first: i64, second: i64) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     let header = |key: &'static [u8], value: Option<&'static [u8]>| RecordHeader {
         key: Bytes::from_static(key),
@@ -47,7 +47,7 @@ fn broker_with(topic: &str, partitions: i32, batches: &[(i32, Bytes)]) -> Broker
 
 #[tokio::test]
 async fn records_are_printed_as_kafka_does() {
-    let broker = broker_with("t", 1, &[(0, rich(1_700_000_000_000, 1_700_000_000_001))]);
+    let broker = broker_with("t", 1, &[(0, batch_with_all_fields(1_700_000_000_000, 1_700_000_000_001))]);
     let all = "--formatter-property print.timestamp=true --formatter-property print.partition=true --formatter-property print.offset=true \
                --formatter-property print.epoch=true --formatter-property print.headers=true --formatter-property print.key=true";
     assert_eq!(
@@ -146,7 +146,7 @@ async fn reading_starts_and_ends_where_it_is_told() {
 }
 
 #[tokio::test]
-async fn filters_choose_and_a_template_prints() {
+async fn filters_select_records_and_a_template_formats_them() {
     let orders = |records: &[(&str, &str, &str)]| {
         let mut builder = BatchBuilder::new(Compression::None);
         for (at, (key, value, state)) in records.iter().enumerate() {
@@ -266,7 +266,7 @@ async fn read_errors_are_reported_and_nothing_is_created() {
 
 #[tokio::test]
 async fn compat_restores_kafkas_streams_and_exit_codes() {
-    let broker = broker_with("t", 1, &[(0, rich(1_700_000_000_000, 1_700_000_000_001))]);
+    let broker = broker_with("t", 1, &[(0, batch_with_all_fields(1_700_000_000_000, 1_700_000_000_001))]);
     let call = |rest: &str| {
         call(&format!("kafka-console-consumer --bootstrap-server {} {rest}", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3")
     };
@@ -285,16 +285,16 @@ async fn compat_restores_kafkas_streams_and_exit_codes() {
 }
 
 /// A consumer that goes on running, and its lines.
-struct Running {
+struct RunningConsumer {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
-fn start(broker: &Broker, rest: &str) -> Running {
+fn start(broker: &Broker, rest: &str) -> RunningConsumer {
     let mut command = call(&format!("kafka-console-consumer --bootstrap-server {} {rest}", broker.address)).command;
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
     let lines = BufReader::new(child.stdout.take().expect("a piped stdout")).lines();
-    Running { child, lines }
+    RunningConsumer { child, lines }
 }
 
 fn interrupt(child: &Child) {
@@ -344,8 +344,8 @@ async fn a_topic_that_does_not_exist_yet_is_waited_for_and_read_from_its_first_r
 }
 
 /// A broker that leads partition 0 of `t`, with one record, while partition 1 has no leader.
-async fn without_a_leader() -> FakeBroker {
-    let bound = Bound::new().await;
+async fn leaderless_broker() -> FakeBroker {
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1, -1])], 0)));
     let bound = bound.on::<ListOffsetsRequest>(|request, _| {
@@ -386,7 +386,7 @@ async fn without_a_leader() -> FakeBroker {
 
 #[tokio::test]
 async fn a_partition_without_a_leader_keeps_nobody_from_reading_the_others() {
-    let broker = without_a_leader().await;
+    let broker = leaderless_broker().await;
     for start in ["--from-beginning", "--tail 1", "--from 1970-01-01", "--from-beginning --to 2100-01-01"] {
         let line = format!("kafka-console-consumer --bootstrap-server {} --topic t {start} --max-messages 1", broker.address);
         let transcript = tokio::time::timeout(TIMEOUT, call(&line).transcript()).await.expect("it ends");
@@ -423,7 +423,7 @@ async fn an_interrupt_commits_what_was_printed() {
 }
 
 /// Waits until this many members share three partitions; a member has one or none.
-async fn shared_by(broker: &Broker, members: usize) {
+async fn wait_for_members(broker: &Broker, members: usize) {
     let describe = async |what: &str| {
         let line =
             format!("kafka-consumer-groups --bootstrap-server {} --describe --group x {what} --quiet --output plain", broker.address);
@@ -451,7 +451,7 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
     let mut members = Vec::new();
     for number in 0..4 {
         let quick = "--command-property heartbeat.interval.ms=100";
-        let Running { child, lines: mut printed } =
+        let RunningConsumer { child, lines: mut printed } =
             start(&broker, &format!("--topic t --group x --from-beginning {quick} --formatter-property print.partition=true"));
         members.push(child);
         let sender = sender.clone();
@@ -461,7 +461,7 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
             }
         });
     }
-    shared_by(&broker, 4).await;
+    wait_for_members(&broker, 4).await;
     let mut connection = broker.connect();
     let mut round = async |value: &str| {
         for partition in 0..3 {
@@ -484,7 +484,7 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
     assert_eq!(idle.len(), 1, "each partition has a member of its own: {first:?}");
     interrupt(&members[first[0]]);
     assert_eq!(exit_code(&mut members[first[0]]).await, Some(130));
-    shared_by(&broker, 3).await;
+    wait_for_members(&broker, 3).await;
     let second = round("two").await;
     let remaining: Vec<usize> = (0..4).filter(|member| *member != first[0]).collect();
     assert_eq!(second, remaining, "the idle member takes over");

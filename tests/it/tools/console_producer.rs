@@ -55,7 +55,7 @@ async fn each_line_is_a_record_and_nothing_is_printed() {
 }
 
 #[tokio::test]
-async fn a_template_takes_lines_apart() {
+async fn a_template_parses_input_lines() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 2);
     let input = b"1 k a=1,b = v = w\n0 l  = x\n";

@@ -4,7 +4,7 @@ use test_support::call::call;
 use test_support::records::batch;
 
 use super::session;
-use crate::client::share_consumer::{begin_at_the_start, start};
+use crate::client::share_consumer::{set_reset_to_earliest, start};
 
 #[tokio::test]
 async fn records_are_accepted_rejected_or_released() {
@@ -13,7 +13,7 @@ async fn records_are_accepted_rejected_or_released() {
     connection.create_topic("t", 1);
     assert_eq!(connection.produce("t", 0, batch(&["a", "b"]), -1).error_code, 0);
     for group in ["accepts", "rejects", "releases"] {
-        begin_at_the_start(&broker, group).await;
+        set_reset_to_earliest(&broker, group).await;
     }
     let delivery = "--formatter-property print.delivery=true --formatter-property print.offset=true";
     let read = |rest: &str| format!("kafka-console-share-consumer --topic t {rest}");
@@ -79,7 +79,7 @@ async fn several_consumers_are_measured_together() {
     let broker = start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
-    begin_at_the_start(&broker, "perf-share-consumer").await;
+    set_reset_to_earliest(&broker, "perf-share-consumer").await;
     for _ in 0..10 {
         assert_eq!(connection.produce("t", 0, batch(&["0123456789"; 10]), -1).error_code, 0);
     }

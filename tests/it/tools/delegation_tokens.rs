@@ -10,7 +10,7 @@ use test_support::broker::Broker;
 use test_support::call::call;
 
 use super::session;
-use crate::client::fake_broker::{Action, Bound, metadata, metadata_for};
+use crate::client::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
 #[tokio::test]
 async fn unauthenticated_clients_get_no_token() {
@@ -35,7 +35,7 @@ async fn unauthenticated_clients_get_no_token() {
 
 #[tokio::test]
 async fn a_token_is_created_shown_and_ended() {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let broker = bound
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))

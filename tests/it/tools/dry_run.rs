@@ -24,15 +24,15 @@ use test_support::call::call;
 use test_support::records::batch;
 
 use crate::broker::transactions::Producer;
-use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
-use crate::client::proxy::{ProxyMode, Proxy, Recorded};
-use crate::client::share_consumer::begin_at_the_start;
+use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
+use crate::client::proxy::{ProxyMode, Proxy, RecordedRequest};
+use crate::client::share_consumer::set_reset_to_earliest;
 use crate::streams;
 
 /// A broker with the topics `a.b` and `axb` and the groups `g` and `h`, each with an offset of 4 of 10 in `a.b`. It knows no request that
 /// changes anything but the creation and deletion of topics, which it only records.
 async fn broker() -> FakeBroker {
-    let bound = Bound::new().await;
+    let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let topics = move || metadata(&[(1, port)], &[("a.b", &[1]), ("axb", &[1])], 0);
     bound
@@ -120,7 +120,7 @@ async fn broker() -> FakeBroker {
         .start()
 }
 
-fn asked(broker: &FakeBroker, key: Api) -> bool {
+fn was_requested(broker: &FakeBroker, key: Api) -> bool {
     broker.seen().iter().any(|seen| seen.api == key)
 }
 
@@ -151,12 +151,12 @@ async fn a_pattern_deletes_nothing_without_a_yes() {
         "! These topics match and will be deleted (2):\n!   a.b\n!   axb\n\
          ! kafka-topics: confirmation required; add --yes to proceed\nexit code 1\n"
     );
-    assert!(!asked(&broker, DeleteTopicsRequest::API));
+    assert!(!was_requested(&broker, DeleteTopicsRequest::API));
     assert_eq!(
         run(&broker, "kafka-topics --delete --topic a.+ --yes").await,
         "! These topics match and will be deleted (2):\n!   a.b\n!   axb\n"
     );
-    assert!(asked(&broker, DeleteTopicsRequest::API));
+    assert!(was_requested(&broker, DeleteTopicsRequest::API));
 }
 
 #[tokio::test]
@@ -191,12 +191,12 @@ async fn a_dry_run_changes_nothing() {
         assert_eq!(run(&broker, line).await, expected, "{line}");
     }
     // The broker would have panicked at a request of any other kind.
-    assert!(!asked(&broker, DeleteTopicsRequest::API));
+    assert!(!was_requested(&broker, DeleteTopicsRequest::API));
     assert!(broker.requests::<CreateTopicsRequest>().iter().all(|(_, request)| request.validate_only));
 }
 
 /// Every command that can change [`prepare`]'s cluster, without `--dry-run`.
-const CHANGES: &[&str] = &[
+const MUTATING_COMMANDS: &[&str] = &[
     "kafka-acls --add --allow-principal User:a --operation Read --topic t",
     "kafka-acls --remove --allow-principal User:a --operation Read --topic t",
     "kafka-client-metrics --alter --name m --interval 60000",
@@ -253,7 +253,7 @@ const CHANGES: &[&str] = &[
 ];
 
 /// Returns whether the request is a mutation. Unknown APIs count as mutations.
-fn changes(request: &Recorded) -> bool {
+fn is_mutation(request: &RecordedRequest) -> bool {
     let api = Api::from_code(request.api_key).expect("a known API");
     let name = api.name();
     let reads = name.starts_with("Describe") || name.starts_with("List") || name.ends_with("Describe");
@@ -285,7 +285,7 @@ async fn no_tools_dry_run_sends_a_change() {
     // The records are years old, and the calls can last until the broker first applies retention.
     connection.create_topic_with("t", 1, &[("retention.ms", "-1")]);
     assert_eq!(connection.produce("t", 0, batch(&["a"]), -1).error_code, 0);
-    begin_at_the_start(&broker, "workers").await;
+    set_reset_to_earliest(&broker, "workers").await;
     for line in [
         "kafka-client-metrics --alter --name m --interval 30000",
         "kafka-console-share-consumer --topic t --group workers --max-messages 1",
@@ -315,17 +315,17 @@ async fn no_tools_dry_run_sends_a_change() {
     let voter = quorum.split_once("\"directoryId\": \"").expect("a voter").1[..22].to_owned();
 
     proxy.turn(ProxyMode::Record);
-    for change in CHANGES {
+    for change in MUTATING_COMMANDS {
         let line = change.replace("TOPICS", &topics).replace("PLAN", &plan).replace("CONTROLLER", &controller).replace("DIRECTORY", &voter);
         let (is_done, output) = run(&format!("{line} --dry-run")).await;
         assert!(is_done || output.contains("No Authorizer is configured"), "{line}: {output}");
         let requests = proxy.take_requests();
         assert!(!requests.is_empty(), "{line} asks the cluster");
-        let sent: Vec<&str> = requests.iter().filter(|it| changes(it)).map(|it| Api::from_code(it.api_key).map_or("", Api::name)).collect();
+        let sent: Vec<&str> = requests.iter().filter(|it| is_mutation(it)).map(|it| Api::from_code(it.api_key).map_or("", Api::name)).collect();
         assert!(sent.is_empty(), "{line} sends {sent:?}");
     }
     assert!(run("kafka-topics --delete --topic t").await.0);
-    assert!(proxy.take_requests().iter().any(changes), "a change is seen");
+    assert!(proxy.take_requests().iter().any(is_mutation), "a change is seen");
     let manual = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("man");
     for page in std::fs::read_dir(manual).expect("a directory").map(|page| page.expect("readable").path()) {
         let tool = page.file_stem().and_then(std::ffi::OsStr::to_str).expect("a name");
@@ -333,7 +333,7 @@ async fn no_tools_dry_run_sends_a_change() {
         // These need a registry, a worker or a bucket, so tests/it/registry/schemas.rs,
         // tests/connect/commands.rs and tests/it/tiered/restore try their dry runs.
         let has_dry_run = has_dry_run && !["ottla-schemas", "ottla-connect", "ottla-restore"].contains(&tool);
-        assert!(!has_dry_run || CHANGES.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))), "{tool} has --dry-run");
+        assert!(!has_dry_run || MUTATING_COMMANDS.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))), "{tool} has --dry-run");
     }
 }
 

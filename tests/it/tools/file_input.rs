@@ -5,15 +5,15 @@ use std::process::Stdio;
 use test_support::broker::Broker;
 use tokio::io::AsyncWriteExt;
 
-use super::{at, done, refused};
+use super::{call_at, run_ok, assert_fails};
 
 /// Sends the input to a new topic. Returns the messages, and then `key=value|` for each record.
-async fn sent(broker: &Broker, flags: &str, input: impl AsRef<[u8]>) -> String {
-    let topic = format!("t{}", done(at(broker, "ottla topics list")).await.split_whitespace().count());
+async fn produce_and_read(broker: &Broker, flags: &str, input: impl AsRef<[u8]>) -> String {
+    let topic = format!("t{}", run_ok(call_at(broker, "ottla topics list")).await.split_whitespace().count());
     broker.connect().create_topic(&topic, 1);
-    let output = at(broker, &format!("ottla produce {topic} {flags}")).input(input.as_ref()).output().await;
+    let output = call_at(broker, &format!("ottla produce {topic} {flags}")).input(input.as_ref()).output().await;
     let schema = flags.find(" --value-schema").map_or("", |at| &flags[at..]);
-    let records = done(at(broker, &format!("ottla consume {topic} --format %k=%s\\x7c{schema}"))).await;
+    let records = run_ok(call_at(broker, &format!("ottla consume {topic} --format %k=%s\\x7c{schema}"))).await;
     let failed = if output.status.success() { "" } else { "failed " };
     format!("{}{failed}{records}", String::from_utf8_lossy(&output.stderr).replace("ottla produce: ", "").replace(&topic, "T"))
 }
@@ -29,23 +29,23 @@ async fn each_file_is_one_record_and_all_are_checked_first() {
     for (name, bytes) in [("a", &b"{\n \"id\": 7\n}\n"[..]), ("b", b"\xff\xfe\0\r\n"), ("empty", b""), ("large", &vec![0; 2 << 20])] {
         std::fs::write(folder.path().join(name), bytes).expect("written");
     }
-    let produce = |flags: &str| at(&broker, &format!("ottla produce t --create {flags}")).within(folder.path());
-    refused(produce("--file a missing"), "cannot read missing").await;
-    refused(produce("--file a large"), "large has 2097152 bytes").await;
+    let produce = |flags: &str| call_at(&broker, &format!("ottla produce t --create {flags}")).within(folder.path());
+    assert_fails(produce("--file a missing"), "cannot read missing").await;
+    assert_fails(produce("--file a large"), "large has 2097152 bytes").await;
     for flags in ["--file b --file empty", "--file a --key-field id", "--file a --input lines"] {
-        done(produce(flags)).await;
+        run_ok(produce(flags)).await;
     }
-    let stored = at(&broker, "ottla consume t --format %k=%s;").output().await.stdout;
+    let stored = call_at(&broker, "ottla consume t --format %k=%s;").output().await.stdout;
     assert_eq!(stored, b"=\xff\xfe\0\r\n;=;7={\n \"id\": 7\n}\n;={;= \"id\": 7;=};");
 }
 
 #[tokio::test]
 async fn a_delimiter_replaces_line_breaks() {
     let broker = Broker::start();
-    assert_eq!(sent(&broker, "--delimiter \\n--\\n", "\u{feff}a\nb\r\n--\r\nc\n").await, "=a\nb|=c|");
-    assert_eq!(sent(&broker, "--delimiter \\0 -f %k:%s", "a:1\0b:2\n").await, "a=1|b=2\n|");
+    assert_eq!(produce_and_read(&broker, "--delimiter \\n--\\n", "\u{feff}a\nb\r\n--\r\nc\n").await, "=a\nb|=c|");
+    assert_eq!(produce_and_read(&broker, "--delimiter \\0 -f %k:%s", "a:1\0b:2\n").await, "a=1|b=2\n|");
     let almost_one_read = "x".repeat((64 << 10) - 1);
-    assert_eq!(sent(&broker, "--delimiter <>", format!("{almost_one_read}<>y<>\n")).await, format!("={almost_one_read}|=y|"));
+    assert_eq!(produce_and_read(&broker, "--delimiter <>", format!("{almost_one_read}<>y<>\n")).await, format!("={almost_one_read}|=y|"));
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn json_values_keep_their_text_and_errors_name_their_line() {
     let broker = Broker::start();
     let input = "\u{feff}[\r\n {\"z\": 1.10, \"a\": {\"id\": 12345678901234567890123}}\r\n]\n{\"a.id\": \"\\u0041 ]\"}";
     let expected = r#"12345678901234567890123={"z":1.10,"a":{"id":12345678901234567890123}}|A ]={"a.id":"\u0041 ]"}|"#;
-    assert_eq!(sent(&broker, "--input values --key-field a.id", input).await, expected);
+    assert_eq!(produce_and_read(&broker, "--input values --key-field a.id", input).await, expected);
     for (input, error) in [
         ("[1,\n01067]", "line 2 is not valid JSON"),
         ("1\r{\r\"a\" 1}", "line 3 is not valid JSON"),
@@ -61,21 +61,21 @@ async fn json_values_keep_their_text_and_errors_name_their_line() {
         ("1\n{\"a\":\n", "the JSON value that starts on line 2 is incomplete"),
         (&format!("1\n{}", "[".repeat(200_000)), "the record on line 2 is larger than max.request.size"),
     ] {
-        let result = sent(&broker, "--input values -X max.request.size=1000", input).await;
+        let result = produce_and_read(&broker, "--input values -X max.request.size=1000", input).await;
         assert_ends(&result, &format!("Sent 1 record to T before the error.\n{error}"), "failed =1|");
     }
     let document = "{\n\"id\":7\n}\n";
-    assert_ends(&sent(&broker, "-k k", document).await, "the input looks like multi-line JSON", "\nk={|k=\"id\":7|k=}|");
-    assert_ends(&sent(&broker, "--input json", document).await, "line 1: unknown field", "use --input values\nfailed ");
+    assert_ends(&produce_and_read(&broker, "-k k", document).await, "the input looks like multi-line JSON", "\nk={|k=\"id\":7|k=}|");
+    assert_ends(&produce_and_read(&broker, "--input json", document).await, "line 1: unknown field", "use --input values\nfailed ");
 }
 
 #[tokio::test]
 async fn a_value_is_sent_while_its_pipe_stays_open() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
-    let mut child = at(&broker, "ottla produce t --input values").command.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
+    let mut child = call_at(&broker, "ottla produce t --input values").command.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
     child.stdin.as_mut().expect("a pipe").write_all(b"[{ }").await.expect("written");
-    assert_eq!(done(at(&broker, "ottla consume t -f -n 1 --timeout-ms 60000")).await, "{}\n");
+    assert_eq!(run_ok(call_at(&broker, "ottla consume t -f -n 1 --timeout-ms 60000")).await, "{}\n");
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     let broker = Broker::start();
     let clean = "zip,name\n01067,é\n2,\"a\n\"\"b\"\"\"\n";
     let records = r#"01067={"zip":"01067","name":"é"}|2={"zip":"2","name":"a\n\"b\""}|"#;
-    let csv = async |input: &[u8]| sent(&broker, "--input csv --key-field zip", input).await;
+    let csv = async |input: &[u8]| produce_and_read(&broker, "--input csv --key-field zip", input).await;
     for input in [
         clean,
         &format!("\u{feff}sep=:\r\n{}", clean.replace(',', ":")),
@@ -97,9 +97,9 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     assert_ends(&csv(&clean.chars().map(|letter| letter as u8).collect::<Vec<_>>()).await, "line 2 is not UTF-8", records);
     assert_ends(&csv(format!("Towns, 2026;\n{}", clean.replace(',', ";")).as_bytes()).await, "skipped the title on line 1", records);
     assert_ends(&csv(b"zip\nTotal\n").await, "line 2 looks like a row of totals", r#"Total={"zip":"Total"}|"#);
-    assert_ends(&sent(&broker, "--input csv", "Towns\na,b \n 1 , 2 \n").await, "skipped the title", r#"={"a":" 1 ","b":"2"}|"#);
-    assert_eq!(sent(&broker, "--input csv --header-line 1", "name\nDoe, Jane\n").await, r#"={"name":"Doe, Jane"}|"#);
-    assert_eq!(sent(&broker, "--input csv --header-line 2", "by,me\r\nn\r\na;b\r\n").await, r#"={"n":"a;b"}|"#);
+    assert_ends(&produce_and_read(&broker, "--input csv", "Towns\na,b \n 1 , 2 \n").await, "skipped the title", r#"={"a":" 1 ","b":"2"}|"#);
+    assert_eq!(produce_and_read(&broker, "--input csv --header-line 1", "name\nDoe, Jane\n").await, r#"={"name":"Doe, Jane"}|"#);
+    assert_eq!(produce_and_read(&broker, "--input csv --header-line 2", "by,me\r\nn\r\na;b\r\n").await, r#"={"n":"a;b"}|"#);
     for (input, error) in [
         ("a,b\r\n\r\n1,\"x\r\n2,y\r\n", "line 3, column 2: unclosed"),
         ("a,b\n1,\"x\n2,\"y\"\n", "line 2, column 2: unclosed"),
@@ -115,7 +115,7 @@ async fn csv_is_read_as_spreadsheets_save_it() {
         ("a, b;c, d\nA, B;1,5\n", "cannot tell whether ',' or ';'"),
         ("a,b;c\n1,2;3\n", "cannot tell whether ',' or ';'"),
     ] {
-        assert_ends(&sent(&broker, "--input csv", input).await, error, "failed ");
+        assert_ends(&produce_and_read(&broker, "--input csv", input).await, error, "failed ");
     }
 }
 
@@ -128,7 +128,7 @@ async fn a_schema_gives_csv_cells_their_types() {
         let path = folder.path().join(name);
         std::fs::write(&path, schema).expect("written");
         let result =
-            sent(&broker, &format!("-q --input csv --value-schema {}", path.display()), "s,n,b\n1,2,TRUE\n,,false\nx,01067,true\n").await;
+            produce_and_read(&broker, &format!("-q --input csv --value-schema {}", path.display()), "s,n,b\n1,2,TRUE\n,,false\nx,01067,true\n").await;
         let records = r#"failed ={"s":"1","n":2,"b":true}|={"s":"","n":null,"b":false}|"#;
         assert_ends(&result, "Sent 2 records to T before the error.\nline 4: the value does not fit its schema", records);
     }
@@ -141,7 +141,7 @@ async fn a_terminal_gets_progress_and_then_a_summary() {
     let script = r#"for i in $(seq 600); do [ -e stop ] && break; seq 2000; sleep .1; done | "$0" produce t --create -b "$1""#;
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", script]).arg(test_support::programs::path("ottla")).arg(broker.address.to_string());
-    let screen = super::screen::Screen::of(shell.current_dir(folder.path()).env("XDG_CONFIG_HOME", "/nonexistent"));
+    let screen = super::screen::Screen::from_command(shell.current_dir(folder.path()).env("XDG_CONFIG_HOME", "/nonexistent"));
     screen.shows(&[" records, ", "B/s"]).await;
     std::fs::write(folder.path().join("stop"), "").expect("written");
     screen.shows(&["Sent ", ",000 records to t."]).await.lacks("B/s").await;

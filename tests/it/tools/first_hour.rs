@@ -13,7 +13,7 @@ use test_support::programs::{self};
 use tokio::process::{Child, Command};
 
 use super::terminal::on_terminal;
-use super::{at, done};
+use super::{call_at, run_ok};
 
 const README: &str = include_str!("../../../README.md");
 const TUTORIAL: &str = include_str!("../../../docs/start/tour.md");
@@ -21,19 +21,19 @@ const TUTORIAL: &str = include_str!("../../../docs/start/tour.md");
 const DEFAULT_ADDRESSES: [&str; 5] = ["localhost:9092", "localhost:8081", "localhost:8083", "localhost:8088", "localhost:8080"];
 
 /// Returns the lines of a page's blocks in this language.
-fn blocks<'a>(page: &'a str, language: &str) -> impl Iterator<Item = &'a str> {
+fn code_block_lines<'a>(page: &'a str, language: &str) -> impl Iterator<Item = &'a str> {
     page.split("```").skip(1).step_by(2).filter_map(move |block| block.strip_prefix(language)).flat_map(|block| block.lines().skip(1))
 }
 
 /// Returns the README's commands that show no output, without their comments.
 fn setup_commands() -> Vec<&'static str> {
-    blocks(README, "sh").map(|line| line.split('#').next().unwrap_or_default().trim_end()).collect()
+    code_block_lines(README, "sh").map(|line| line.split('#').next().unwrap_or_default().trim_end()).collect()
 }
 
 /// Returns each command of a page, with the output that the page shows.
 fn examples(page: &str) -> Vec<(String, String)> {
     let mut examples: Vec<(String, String)> = Vec::new();
-    for line in blocks(page, "console") {
+    for line in code_block_lines(page, "console") {
         match (line.strip_prefix("$ "), examples.last_mut()) {
             (Some(command), _) => examples.push((command.to_owned(), String::new())),
             (None, Some((command, _))) if command.contains("<<END") && !command.ends_with("\nEND") => command.extend(["\n", line]),
@@ -100,7 +100,7 @@ impl User {
 }
 
 /// Runs the examples of a page in their order. The first one starts the broker.
-async fn follow(page: &str, has_default_ports: bool) -> (User, Child) {
+async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
     let (mut user, examples) = (User::new(), examples(page));
     let ((serve, shown), commands) = examples.split_first().expect("examples");
     let listen = if has_default_ports { "" } else { " --listen localhost:0" };
@@ -128,16 +128,16 @@ async fn follow(page: &str, has_default_ports: bool) -> (User, Child) {
 
 #[tokio::test]
 async fn the_examples_of_the_readme_print_what_it_shows() {
-    follow(README, false).await;
+    run_examples(README, false).await;
 }
 
 #[tokio::test]
 async fn the_examples_of_the_tutorial_print_what_it_shows() {
-    follow(TUTORIAL, false).await;
+    run_examples(TUTORIAL, false).await;
 }
 
 /// Returns `ottla quickstart` for an executable without launchers, as `cargo run` builds it.
-fn lone_tour(folder: &Path) -> Call {
+fn standalone_quickstart(folder: &Path) -> Call {
     fs::hard_link(programs::path("ottla"), folder.join("ottla")).expect("a link");
     let mut command = Command::new(folder.join("ottla"));
     command.arg("quickstart").env_clear().env("PATH", "/nonexistent").env("HOME", folder).env("TMPDIR", folder).kill_on_drop(true);
@@ -152,7 +152,7 @@ async fn the_readme_begins_with_the_tour_which_never_waits_in_a_pipe() {
     assert!(README.lines().count() <= 110, "the README must stay short");
 
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-    let mut tour = lone_tour(folder.path()).variable("KSQL_URL", "not a URL").variable("CARGO_MANIFEST_DIR", ".");
+    let mut tour = standalone_quickstart(folder.path()).variable("KSQL_URL", "not a URL").variable("CARGO_MANIFEST_DIR", ".");
     let mut tour = tour.command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
     let _open_input = tour.stdin.take();
     let output = tokio::time::timeout(Duration::from_secs(120), tour.wait_with_output()).await.expect("it ends").expect("its output");
@@ -210,23 +210,23 @@ async fn a_second_broker_on_the_same_data_says_what_to_do() {
 async fn the_hint_for_brokers_is_a_command_that_lists_them() {
     let (broker, said) = (Broker::start(), call("ottla brokers").transcript().await);
     let hint = said.split("did you mean '").nth(1).and_then(|rest| rest.split('\'').next()).expect("a hint");
-    let listed = done(call(&format!("ottla {}", hint.replace("HOST:PORT", &broker.address.to_string())))).await;
+    let listed = run_ok(call(&format!("ottla {}", hint.replace("HOST:PORT", &broker.address.to_string())))).await;
     assert!(listed.contains(&broker.address.port().to_string()), "{listed}");
 }
 
 #[tokio::test]
 async fn a_terminal_gets_a_hint_for_values_with_a_schema_and_a_pipe_does_not() {
     let (broker, hint) = (Broker::start(), "--schema-registry URL prints it as JSON");
-    done(at(&broker, "ottla produce users|--create").input(b"\0\0\0\0\x01\x06Ada\n\0\0\0\0\x01\x06Bob\n")).await;
-    done(at(&broker, "ottla produce longs|--create").input(b"\0\0\0\0\0\0\0\x07\n")).await;
+    run_ok(call_at(&broker, "ottla produce users|--create").input(b"\0\0\0\0\x01\x06Ada\n\0\0\0\0\x01\x06Bob\n")).await;
+    run_ok(call_at(&broker, "ottla produce longs|--create").input(b"\0\0\0\0\0\0\0\x07\n")).await;
     for (words, hints) in [("ottla consume users", 1), ("ottla consume users|--decode|never", 0), ("ottla consume longs", 0)] {
-        let shown = on_terminal(at(&broker, words).command, 80, "").await;
+        let shown = on_terminal(call_at(&broker, words).command, 80, "").await;
         assert!(shown.contains("0x00") && shown.matches(hint).count() == hints, "{words}: {shown}");
     }
-    assert!(!at(&broker, "ottla consume users").transcript().await.contains(hint));
+    assert!(!call_at(&broker, "ottla consume users").transcript().await.contains(hint));
     #[cfg(target_os = "linux")]
     {
-        let screen = super::screen::Screen::start(at(&broker, "ottla browse users"));
+        let screen = super::screen::Screen::start(call_at(&broker, "ottla browse users"));
         screen.shows(&["0x0000000001"]).await.keys("\r").shows(&["which needs --schema-registry URL"]).await;
     }
 }
@@ -236,8 +236,8 @@ async fn a_terminal_gets_a_hint_for_values_with_a_schema_and_a_pipe_does_not() {
 #[tokio::test]
 #[allow(clippy::print_stderr, reason = "a test says what it skips")]
 async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() {
-    const IS_APART: &str = "OTTLA_TEST_HAS_OWN_NETWORK";
-    if std::env::var_os(IS_APART).is_none() {
+    const ISOLATED_ENV_VAR: &str = "OTTLA_TEST_HAS_OWN_NETWORK";
+    if std::env::var_os(ISOLATED_ENV_VAR).is_none() {
         let apart = || {
             let mut command = Command::new("unshare");
             command.args(["--map-root-user", "--net", "sh", "-c", r#"PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@""#, "sh"]);
@@ -248,15 +248,15 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             return;
         }
         let name = std::thread::current().name().expect("the test's name").to_owned();
-        let output = apart().arg(std::env::current_exe().expect("this program")).args(["--exact", &name]).env(IS_APART, "1").output().await;
+        let output = apart().arg(std::env::current_exe().expect("this program")).args(["--exact", &name]).env(ISOLATED_ENV_VAR, "1").output().await;
         let said = String::from_utf8_lossy(&output.expect("it runs").stdout).into_owned();
         assert!(said.contains("ok. 1 passed"), "{said}");
         return;
     }
     let stop =
         async |mut server: Child| tokio::time::timeout(Duration::from_secs(120), server.wait()).await.expect("it ends").expect("a status");
-    stop(follow(README, true).await.1).await;
-    let (user, server) = follow(TUTORIAL, true).await;
+    stop(run_examples(README, true).await.1).await;
+    let (user, server) = run_examples(TUTORIAL, true).await;
     assert!(user.types("ottla health").await.contains("1 broker running"));
     assert!(user.types("ottla sql 'SELECT name FROM users' | cat").await.contains("|Ada "));
     assert_eq!(user.types("ottla consume users | cat -v").await, "^@^@^@^@^A^FAda\n");

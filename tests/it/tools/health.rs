@@ -11,7 +11,7 @@ use test_support::call::call;
 use test_support::connection::produce_request;
 use test_support::records::batch_of;
 
-use super::done;
+use super::run_ok;
 use crate::broker::transactions::Producer;
 use crate::client::proxy::{ProxyMode, Proxy};
 
@@ -59,13 +59,13 @@ async fn only_a_transaction_without_a_coordinator_hangs() {
 async fn certificates_are_read_and_missing_rights_are_named() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path().display();
-    done(call(&format!("ottla certificates {dir} --user bob --days 2"))).await;
+    run_ok(call(&format!("ottla certificates {dir} --user bob --days 2"))).await;
     let mut command = command(&["--ephemeral", &format!("{dir}/server/server.properties"), "--listen", "127.0.0.1:0"]);
     command.args(["--override", "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0"]);
     let broker = Broker::start_command(command.args(["--override", "controller.quorum.voters=1@127.0.0.1:0"]));
     let [admin, bob] = ["admin", "bob"]
         .map(|user| format!("--bootstrap-server {} --command-config {dir}/users/{user}/client-mtls.properties", broker.address));
-    done(call(&format!("kafka-topics --create --topic t {admin}"))).await;
+    run_ok(call(&format!("kafka-topics --create --topic t {admin}"))).await;
 
     let said = health(&format!("{admin} --wait 30s")).await;
     assert!(said.contains("warning  2 certificates expiring within 30 days") && !said.contains("exit code"), "{said}");
@@ -75,7 +75,7 @@ async fn certificates_are_read_and_missing_rights_are_named() {
     let refused = "quorum           unknown  not checked, because this user lacks Describe on the cluster";
     assert_has(&health(&format!("{bob} --wait")).await, &[hidden, refused, "exit code 3"]);
     // With this ACL the log directories reveal the topic, which is still not describable.
-    done(call(&format!("kafka-acls --add --allow-principal User:bob --operation Describe --cluster {admin}"))).await;
+    run_ok(call(&format!("kafka-acls --add --allow-principal User:bob --operation Describe --cluster {admin}"))).await;
     assert_has(&health(&bob).await, &[hidden, "quorum           ok", "exit code 3"]);
 }
 

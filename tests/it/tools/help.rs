@@ -9,14 +9,14 @@ use test_support::call::{Call, call};
 use test_support::programs;
 
 use super::terminal::on_terminal;
-use super::{at, done};
+use super::{call_at, run_ok};
 
 const PAGES: &str = include_str!("../../../crates/tools/cli/src/help/pages.txt");
 
 /// Returns every command as users type it, with its man page without the escapes of roff.
 async fn man_pages() -> BTreeMap<String, String> {
     let dir = tempfile::tempdir().expect("a directory");
-    done(call("ottla install-man .").within(dir.path())).await;
+    run_ok(call("ottla install-man .").within(dir.path())).await;
     let mut pages = BTreeMap::new();
     for entry in fs::read_dir(dir.path().join("man1")).expect("a directory") {
         let page = fs::read_to_string(entry.expect("an entry").path()).expect("a page");
@@ -32,7 +32,7 @@ fn section<'a>(page: &'a str, heading: &str) -> &'a str {
     page.split(".SH ").find_map(|section| section.strip_prefix(&format!("\"{heading}\"\n"))).unwrap_or_default()
 }
 
-async fn shown(line: &str, columns: u16) -> String {
+async fn terminal_output(line: &str, columns: u16) -> String {
     on_terminal(call(line).variable("NO_COLOR", "1").command, columns, "").await
 }
 
@@ -46,12 +46,12 @@ async fn short_help_fits_in_40_lines_and_has_an_example() {
     let subcommands = ["ottla connect status", "ottla sql server", "ottla schemas check", "ottla profile create", "kafka-storage format"];
     let pages = man_pages().await;
     for program in pages.keys().map(String::as_str).filter(|program| *program != "ottla").chain(others).chain(subcommands) {
-        let help = shown(&format!("{program} -h"), 80).await;
+        let help = terminal_output(&format!("{program} -h"), 80).await;
         assert!(help.lines().count() <= 40 && help.lines().all(|line| line.chars().count() <= 80), "{program}:\n{help}");
         assert!(help.contains("\nUsage: ") && help.contains("\nExamples:\n  "), "{program}:\n{help}");
     }
-    assert!(shown("ottla topics -h", 200).await.contains("\n  create "));
-    assert!(shown("ottla consume -h", 1).await.contains("--follow"));
+    assert!(terminal_output("ottla topics -h", 200).await.contains("\n  create "));
+    assert!(terminal_output("ottla consume -h", 1).await.contains("--follow"));
 }
 
 #[tokio::test]
@@ -62,7 +62,7 @@ async fn long_help_has_every_flag_and_short_help_has_the_common_ones() {
     for (programs, entry) in PAGES.split("\n# ").skip(1).filter_map(|entry| entry.split_once('\n')) {
         for program in programs.split(", ").filter(|program| *program != "ottla") {
             let page = pages.get(program).unwrap_or_else(|| panic!("pages.txt has an entry for the unknown command {program}"));
-            let (short, long) = tokio::join!(done(call(&format!("{program} -h"))), done(call(&format!("{program} --help"))));
+            let (short, long) = tokio::join!(run_ok(call(&format!("{program} -h"))), run_ok(call(&format!("{program} --help"))));
             let [short, long] = [&short, &long].map(|help| captured(&in_help, help.split("\nExamples").next().unwrap_or_default()));
             assert_eq!(long, captured(&in_man, section(page, "OPTIONS")), "{program}");
             assert!(captured(&anywhere, section(page, "SYNOPSIS")).is_subset(&long), "{program}: unknown flag in the synopsis");
@@ -92,7 +92,7 @@ async fn man_page_examples_parse() {
             let words: Vec<&str> = word.find_iter(example).map(|word| word.as_str()).collect();
             for command in words.split(|word| ["|", "<", ">", "&&"].contains(word)).filter(|command| pages.contains_key(command[0])) {
                 let typed = command[1..].iter().fold(call(command[0]), |call, word| call.argument(word.trim_matches(['\'', '"'])));
-                assert!(done(typed.argument("--help")).await.contains("\nUsage: "), "{example}");
+                assert!(run_ok(typed.argument("--help")).await.contains("\nUsage: "), "{example}");
                 parsed += 1;
             }
         }
@@ -107,7 +107,7 @@ async fn man_pages_are_installed_next_to_the_bin_directory() {
     let program = prefix.path().join("bin/ottla");
     fs::create_dir(prefix.path().join("bin")).and_then(|()| fs::hard_link(programs::path("ottla"), &program)).expect("a link");
     for _ in 0..2 {
-        done(Call { command: tokio::process::Command::new(&program), line: "ottla".to_owned() }.argument("install-man")).await;
+        run_ok(Call { command: tokio::process::Command::new(&program), line: "ottla".to_owned() }.argument("install-man")).await;
     }
     assert!(prefix.path().join("share/man/man1/kafka-topics.1").is_file());
     let failed = call("ottla install-man bin/ottla").within(prefix.path()).transcript().await;
@@ -115,11 +115,11 @@ async fn man_pages_are_installed_next_to_the_bin_directory() {
 }
 
 #[tokio::test]
-async fn letters_from_other_tools_work_or_get_a_hint() {
+async fn short_flags_from_other_tools_work_or_get_a_hint() {
     let broker = Broker::start();
-    done(at(&broker, "ottla topics create|-t|orders")).await;
-    assert_eq!(done(at(&broker, "ottla topics|-o|json")).await, done(at(&broker, "ottla topics|--output|json")).await);
-    assert!(done(at(&broker, "ottla groups reset|-g|readers|-t|orders|--to-earliest")).await.contains("readers"));
+    run_ok(call_at(&broker, "ottla topics create|-t|orders")).await;
+    assert_eq!(run_ok(call_at(&broker, "ottla topics|-o|json")).await, run_ok(call_at(&broker, "ottla topics|--output|json")).await);
+    assert!(run_ok(call_at(&broker, "ottla groups reset|-g|readers|-t|orders|--to-earliest")).await.contains("readers"));
     for (line, hint) in [
         ("ottla topics list -X a=b", "unknown option -X; put client properties in a file and pass it with --command-config FILE\n"),
         ("ottla consume t -r", "unknown option -r; use --raw-output"),

@@ -48,7 +48,7 @@ async fn a_sole_broker_leads_already() {
 }
 
 #[tokio::test]
-async fn mistakes_say_what_is_missing() {
+async fn usage_errors_name_the_missing_argument() {
     let said = async |arguments: &str| {
         let transcript = call(&format!("kafka-leader-election {arguments}")).transcript().await;
         transcript.lines().nth(1).unwrap_or_default().to_owned()

@@ -8,8 +8,8 @@ use test_support::programs::{self};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use super::{at, done, produce, refused};
-use crate::client::share_consumer::{begin_at_the_start, start};
+use super::{call_at, run_ok, produce, assert_fails};
+use crate::client::share_consumer::{set_reset_to_earliest, start};
 
 const FILTERS: [&str; 3] = ["--filter-key a", "--filter-value a", "--filter-header a"];
 const MEMBER: &str = "kafka-console-consumer --topic t --group g --from-beginning";
@@ -23,21 +23,21 @@ async fn a_consumer_group_keeps_what_was_not_printed() {
     let broker = Broker::start();
     broker.connect().create_topic_with("t", 1, &[("message.timestamp.after.max.ms", &i64::MAX.to_string())]);
     produce(&broker, "t", "b\na\n").await;
-    done(at(&broker, "kafka-console-producer --topic t --timestamp 2200-01-01").input(b"later\n")).await;
+    run_ok(call_at(&broker, "kafka-console-producer --topic t --timestamp 2200-01-01").input(b"later\n")).await;
     for filter in FILTERS {
-        refused(at(&broker, &format!("{MEMBER} --exit-at-end {filter}")), "would never get the records").await;
+        assert_fails(call_at(&broker, &format!("{MEMBER} --exit-at-end {filter}")), "would never get the records").await;
     }
-    refused(at(&broker, "kafka-console-consumer --topic t --exit-at-end --filter-header a=1"), "did you mean 'a:1'?").await;
+    assert_fails(call_at(&broker, "kafka-console-consumer --topic t --exit-at-end --filter-header a=1"), "did you mean 'a:1'?").await;
     let look = format!("{MEMBER} --exit-at-end --filter-value ^a --command-property enable.auto.commit=false");
-    assert_eq!(done(at(&broker, &look)).await, "a\n");
+    assert_eq!(run_ok(call_at(&broker, &look)).await, "a\n");
 
-    let mut head = at(&broker, MEMBER).command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
+    let mut head = call_at(&broker, MEMBER).command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
     let first = BufReader::new(head.stdout.take().expect("a pipe")).lines().next_line().await.expect("text");
     assert_eq!(first.as_deref(), Some("b"));
     assert!(head.wait().await.expect("ends").success());
 
-    assert_eq!(done(at(&broker, &format!("{MEMBER} --exit-at-end --to 2100-01-01"))).await, "b\na\n");
-    assert_eq!(done(at(&broker, &format!("{MEMBER} --exit-at-end"))).await, "later\n");
+    assert_eq!(run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end --to 2100-01-01"))).await, "b\na\n");
+    assert_eq!(run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end"))).await, "later\n");
 }
 
 #[tokio::test]
@@ -45,18 +45,18 @@ async fn a_share_group_keeps_the_deliveries_of_what_was_not_printed() {
     let broker = start();
     produce(&broker, "t", "1\n2\n3\n4\n5\n6\n7\n").await;
     for group in ["takes", "looks"] {
-        begin_at_the_start(&broker, group).await;
+        set_reset_to_earliest(&broker, group).await;
     }
-    let read = |rest: &str| at(&broker, &format!("kafka-console-share-consumer --topic t --timeout-ms 20000 --group {rest}"));
+    let read = |rest: &str| call_at(&broker, &format!("kafka-console-share-consumer --topic t --timeout-ms 20000 --group {rest}"));
     for filter in FILTERS {
-        refused(read(&format!("takes {filter}")), "the group would lose them").await;
+        assert_fails(read(&format!("takes {filter}")), "the group would lose them").await;
     }
     for value in 1..=3 {
-        let printed = done(read("takes --max-messages 1 --formatter-property print.delivery=true")).await;
+        let printed = run_ok(read("takes --max-messages 1 --formatter-property print.delivery=true")).await;
         assert_eq!(printed, format!("Delivery:1\t{value}\n"));
     }
-    assert_eq!(done(read("looks --release")).await, "1\n2\n3\n4\n5\n6\n7\n");
-    assert_eq!(done(read("looks --max-messages 7")).await, "1\n2\n3\n4\n5\n6\n7\n");
+    assert_eq!(run_ok(read("looks --release")).await, "1\n2\n3\n4\n5\n6\n7\n");
+    assert_eq!(run_ok(read("looks --max-messages 7")).await, "1\n2\n3\n4\n5\n6\n7\n");
 }
 
 #[tokio::test]
@@ -64,7 +64,7 @@ async fn every_member_leaves_its_group_when_its_terminal_closes() {
     let broker = start();
     produce(&broker, "t", "a\n").await;
     for group in ["s", "vs"] {
-        begin_at_the_start(&broker, group).await;
+        set_reset_to_earliest(&broker, group).await;
     }
     for (line, describe, last) in [
         (MEMBER, "kafka-consumer-groups --group g", "a"),
@@ -72,16 +72,16 @@ async fn every_member_leaves_its_group_when_its_terminal_closes() {
         ("kafka-console-share-consumer --topic t --group s", "kafka-share-groups --group s", "a"),
         ("kafka-verifiable-share-consumer --topic t --group-id vs", "kafka-share-groups --group vs", "records_consumed"),
     ] {
-        let mut command = at(&broker, line).with_default_signals();
+        let mut command = call_at(&broker, line).with_default_signals();
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
         let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
         while !lines.next_line().await.expect("text").expect("a record").contains(last) {}
         signal(&child, Signal::HUP);
         assert!(child.wait().await.expect("ends").code().is_some(), "{line}");
-        let state = done(at(&broker, &format!("{describe} --describe --state"))).await;
+        let state = run_ok(call_at(&broker, &format!("{describe} --describe --state"))).await;
         assert!(state.contains("Empty"), "{line}: {state}");
     }
-    assert_eq!(done(at(&broker, &format!("{MEMBER} --exit-at-end"))).await, "");
+    assert_eq!(run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end"))).await, "");
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ async fn broker_and_controller_describe_the_same_quorum() {
 }
 
 #[tokio::test]
-async fn the_quorum_is_looked_at_before_it_changes() {
+async fn the_quorum_is_checked_before_a_voter_change() {
     let broker = Broker::start();
     assert_eq!(
         session(

@@ -13,7 +13,7 @@ async fn shell(words: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_tree_is_kafkas() {
+async fn the_metadata_tree_matches_kafkas() {
     let tree = std::fs::read_to_string(Path::new(GOLDEN).join("tree.txt")).expect("a golden tree");
     assert_eq!(shell("tree /").await, tree);
     // The log's directory is as good as its file.
@@ -60,7 +60,7 @@ async fn commands_answer_as_kafkas() {
 }
 
 #[tokio::test]
-async fn lines_come_through_a_pipe() {
+async fn commands_are_read_from_piped_stdin() {
     let input = b"ls\ncd image\npwd\nfoo\nhistory\ncd nope\ncat features/metadataVersion\nexit\nls\n";
     let call = call(&format!("kafka-metadata-shell --snapshot {GOLDEN}/metadata.log")).input(input);
     assert_eq!(

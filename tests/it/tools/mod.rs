@@ -99,21 +99,21 @@ async fn session(broker: &Broker, lines: &[&str]) -> String {
 }
 
 /// Returns a call against the broker. Arguments are separated by `|`, so they may have spaces.
-fn at(broker: &Broker, words: &str) -> Call {
+fn call_at(broker: &Broker, words: &str) -> Call {
     let mut words = words.split('|');
     let call = call(&format!("{} --bootstrap-server {}", words.next().expect("a command"), broker.address));
     words.fold(call, Call::argument)
 }
 
 /// Runs a call that must succeed, and returns its standard output.
-async fn done(mut call: Call) -> String {
+async fn run_ok(mut call: Call) -> String {
     let output = call.output().await;
     assert!(output.status.success(), "{}: {output:?}", call.line);
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// Runs a call that must fail with these words.
-async fn refused(mut call: Call, words: &str) {
+async fn assert_fails(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(1) && said.contains(words) && said.len() < 1000, "{}: not '{words}': {said:.1000}", call.line);

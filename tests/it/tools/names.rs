@@ -10,10 +10,10 @@ use test_support::call::{Call, call};
 use test_support::records::batch;
 
 use super::terminal::on_terminal;
-use crate::client::share_consumer::begin_at_the_start;
+use crate::client::share_consumer::set_reset_to_earliest;
 
 /// Sets the title, clears the screen, hides, colours (C1) and reverses text, and forges lines.
-const HOSTILE: &str = "h\x1b]0;title\x07\x1b[2J\x1b[8m\u{9b}31m\u{202e}\rover\nforged";
+const MALICIOUS_NAME: &str = "h\x1b]0;title\x07\x1b[2J\x1b[8m\u{9b}31m\u{202e}\rover\nforged";
 const CONTROL_CODES: [&str; 7] = ["\x1b]", "\x07", "\x1b[2J", "\x1b[8m", "\u{9b}", "\u{202e}", "\rover"];
 
 /// Calls that show the hostile name, for which `NAME` stands. `BROKER` is the option with the
@@ -71,7 +71,7 @@ fn with_name(line: &str, name: &str) -> Call {
 }
 
 /// Returns what is wrong with the way in which a terminal got the hostile name.
-fn faults(line: &str, shown: &str, is_one_line: bool) -> Option<String> {
+fn find_escaping_error(line: &str, shown: &str, is_one_line: bool) -> Option<String> {
     let obeyed = CONTROL_CODES.iter().chain(is_one_line.then_some(&"\nforged")).find(|code| shown.contains(**code));
     match obeyed {
         Some(code) => Some(format!("{line}: the terminal got {code:?} in {shown:?}")),
@@ -92,15 +92,15 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
     let broker = Broker::start_with(&["--data", &data, "--override", overrides[0], "--override", overrides[1]]);
     // The record is years old, and the calls can last until the broker first applies retention.
     broker.connect().create_topic_with("t", 1, &[("retention.ms", "-1")]);
-    assert_eq!(broker.connect().produce("t", 0, batch(&[HOSTILE]), -1).error_code, 0);
-    begin_at_the_start(&broker, "workers").await;
+    assert_eq!(broker.connect().produce("t", 0, batch(&[MALICIOUS_NAME]), -1).error_code, 0);
+    set_reset_to_earliest(&broker, "workers").await;
     let calls = NAMES.iter().map(|line| (line, true, "")).chain(RECORDS.iter().flat_map(|line| [(line, false, ""), (line, false, "4.3")]));
     let mut wrong = Vec::new();
     // With `KAFKA_CLI_COMPAT`, the tools have none of the options that they add to Kafka's.
     for (line, is_one_line, compat) in calls.filter(|(line, _, compat)| compat.is_empty() || !line.contains("--exit-at-end")) {
         let typed = line.replace("BROKER", &format!("--bootstrap-server {}", broker.address)).replace("DATA", &data);
-        let shown = on_terminal(with_name(&typed, HOSTILE).variable("KAFKA_CLI_COMPAT", compat).command, 400, "n\n").await;
-        wrong.extend(faults(line, &shown, is_one_line));
+        let shown = on_terminal(with_name(&typed, MALICIOUS_NAME).variable("KAFKA_CLI_COMPAT", compat).command, 400, "n\n").await;
+        wrong.extend(find_escaping_error(line, &shown, is_one_line));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
@@ -109,8 +109,8 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
 async fn the_errors_of_every_tool_are_one_harmless_line() {
     for tool in tools() {
         let line = format!("{tool} --NAME");
-        assert_eq!(faults(&line, &on_terminal(with_name(&line, HOSTILE).command, 80, "").await, true), None);
-        assert_eq!(faults(&line, &String::from_utf8_lossy(&with_name(&line, HOSTILE).output().await.stderr), true), None);
+        assert_eq!(find_escaping_error(&line, &on_terminal(with_name(&line, MALICIOUS_NAME).command, 80, "").await, true), None);
+        assert_eq!(find_escaping_error(&line, &String::from_utf8_lossy(&with_name(&line, MALICIOUS_NAME).output().await.stderr), true), None);
     }
 }
 
@@ -167,16 +167,16 @@ async fn logs_show_a_name_on_one_harmless_line() {
         let mut serve = command(&["--ephemeral", "--listen", "127.0.0.1:0", "--log-format", format]);
         let broker = Broker::start_command(serve.env("KAFKA_LOG", "debug").stderr(Stdio::from(log.reopen().expect("it opens"))));
         broker.connect().create_topic("t", 1);
-        assert_eq!(broker.connect().produce("t", 0, batch(&[HOSTILE]), -1).error_code, 0);
+        assert_eq!(broker.connect().produce("t", 0, batch(&[MALICIOUS_NAME]), -1).error_code, 0);
         let line = format!(
             "kafka-console-consumer --bootstrap-server {} --topic t --group NAME --from-beginning --max-messages 1",
             broker.address
         );
         let output =
-            with_name(&format!("{line} --formatter LoggingMessageFormatter"), HOSTILE).variable("KAFKA_LOG", "debug").output().await;
+            with_name(&format!("{line} --formatter LoggingMessageFormatter"), MALICIOUS_NAME).variable("KAFKA_LOG", "debug").output().await;
         broker.terminate();
-        assert_eq!(faults("the client", &String::from_utf8_lossy(&output.stderr), true), None);
-        assert_eq!(faults(format, &std::fs::read_to_string(log.path()).expect("a log"), true), None);
+        assert_eq!(find_escaping_error("the client", &String::from_utf8_lossy(&output.stderr), true), None);
+        assert_eq!(find_escaping_error(format, &std::fs::read_to_string(log.path()).expect("a log"), true), None);
     }
 }
 
@@ -186,7 +186,7 @@ async fn an_export_has_no_formula_and_reads_back() {
     broker.connect().create_topic("-t", 1);
     assert_eq!(broker.connect().produce("-t", 0, batch(&["a", "b"]), -1).error_code, 0);
     let names =
-        ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", "'=1", "a;=1", "'a", r"'\n", "two\nlines", "end ", "a,\"b\"", "sep=;", HOSTILE];
+        ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", "'=1", "a;=1", "'a", r"'\n", "two\nlines", "end ", "a,\"b\"", "sep=;", MALICIOUS_NAME];
     let reset = |more: &str| {
         let call = call(&format!("kafka-consumer-groups --bootstrap-server {} --reset-offsets --dry-run {more}", broker.address));
         names.iter().fold(call, |call, name| call.argument("--group").argument(name))
@@ -211,9 +211,9 @@ async fn an_export_has_no_formula_and_reads_back() {
 
 #[test]
 fn suggested_commands_quote_names_for_the_shell() {
-    for shell in super::completion::installed(&["bash", "zsh", "fish"]) {
+    for shell in super::completion::installed_shells(&["bash", "zsh", "fish"]) {
         // Fish refuses the quotes that control characters need.
-        let hostile = (shell != "fish").then_some(HOSTILE);
+        let hostile = (shell != "fish").then_some(MALICIOUS_NAME);
         for name in
             ["a b", "$(echo x)", "`echo x`", "it's", r"\'; echo x; '", r"a\\b\", "=ls", "*", "~", "", "{a,b}"].into_iter().chain(hostile)
         {

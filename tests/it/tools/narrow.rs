@@ -7,7 +7,7 @@ use super::names::tools;
 use super::terminal::on_terminal;
 
 /// Returns what a call shows on standard output and standard error, without colours.
-async fn shown(line: &str, columns: u16) -> String {
+async fn terminal_output(line: &str, columns: u16) -> String {
     on_terminal(call(line).variable("NO_COLOR", "1").command, columns, "").await
 }
 
@@ -29,11 +29,11 @@ async fn shortened_names_stay_distinct() {
                 .await;
         }
     }
-    let lag = shown(&format!("kafka-consumer-groups {to} --describe --group readers"), 80).await;
+    let lag = terminal_output(&format!("kafka-consumer-groups {to} --describe --group readers"), 80).await;
     assert!(topics.iter().all(|topic| lag.contains(topic)), "{lag}");
     assert_fits(&lag, 80);
     for line in ["kafka-consumer-groups --describe --group long", "kafka-topics --list", "kafka-get-offsets"] {
-        let table = shown(&format!("{line} {to}"), 80).await;
+        let table = terminal_output(&format!("{line} {to}"), 80).await;
         assert!(table.contains("aQb") && table.contains("aZb"), "{table}");
         assert_fits(&table, 80);
     }
@@ -43,11 +43,11 @@ async fn shortened_names_stay_distinct() {
 async fn all_configs_keep_their_names_values_and_meanings() {
     let broker = Broker::start();
     broker.connect().create_topic_with("t", 1, &[("retention.ms", "1000")]);
-    let table = shown(&format!("kafka-configs --bootstrap-server {} --quiet --describe --topic t --all", broker.address), 80).await;
+    let table = terminal_output(&format!("kafka-configs --bootstrap-server {} --quiet --describe --topic t --all", broker.address), 80).await;
     for expected in ["\nunclean.leader.election.enable ", " 9223372036854775807 ", " 604800000\n", "\n    How old data is removed"] {
         assert!(table.contains(expected), "{expected}: {table}");
     }
-    let of_broker = shown(&format!("kafka-configs --bootstrap-server {} --quiet --describe --broker 1 --all", broker.address), 80).await;
+    let of_broker = terminal_output(&format!("kafka-configs --bootstrap-server {} --quiet --describe --broker 1 --all", broker.address), 80).await;
     assert!(of_broker.contains("\ntransaction.abort.timed.out.transaction.cleanup.interval.ms\n"), "{of_broker}");
     for table in [table, of_broker] {
         assert!(!table.contains('…'), "{table}");
@@ -72,7 +72,7 @@ async fn examples_can_be_pasted() {
         ]
         .map(str::to_owned),
     ) {
-        let help = shown(&format!("{line} --help"), 80).await;
+        let help = terminal_output(&format!("{line} --help"), 80).await;
         let Some((_, examples)) = help.split_once("\nExample") else { continue };
         assert_fits(examples, 80);
         continued += examples.matches(" \\\n").count();
@@ -101,7 +101,7 @@ fn commands_in(overview: &str) -> Vec<&str> {
 
 #[tokio::test]
 async fn the_everyday_commands_fit_on_one_screen() {
-    let overview = shown("ottla --help", 80).await;
+    let overview = terminal_output("ottla --help", 80).await;
     assert_fits(&overview, 80);
     // The last line of the screen is for the prompt.
     assert!(overview.lines().count() < 24, "{overview}");
@@ -119,7 +119,7 @@ async fn the_everyday_commands_fit_on_one_screen() {
 
 #[tokio::test]
 async fn the_long_overview_has_every_command_once() {
-    let overview = shown("ottla help --all", 80).await;
+    let overview = terminal_output("ottla help --all", 80).await;
     assert_fits(&overview, 80);
     assert!(overview.contains("\nGetting started:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
     let tools = tools();
@@ -141,8 +141,8 @@ async fn the_long_overview_has_every_command_once() {
     let mut commands = commands_in(&overview);
     commands.sort_unstable();
     assert_eq!(commands, expected);
-    assert!(shown("ottla --help", 80).await.contains(&format!("for all {} commands.", commands.len())));
-    assert_eq!(shown("ottla --help --all", 80).await, overview);
+    assert!(terminal_output("ottla --help", 80).await.contains(&format!("for all {} commands.", commands.len())));
+    assert_eq!(terminal_output("ottla --help --all", 80).await, overview);
 }
 
 #[tokio::test]
@@ -162,6 +162,6 @@ async fn a_command_from_another_tool_gets_a_hint() {
 
 #[tokio::test]
 async fn the_tour_of_a_cluster_leaves_no_progress_bar() {
-    let tour = shown("ottla quickstart --nodes 3", 80).await;
+    let tour = terminal_output("ottla quickstart --nodes 3", 80).await;
     assert!(tour.contains("That was the tour") && !tour.contains(['█', '░']), "{tour}");
 }

@@ -9,7 +9,7 @@ use test_support::call::call;
 use super::session;
 
 /// Replaces rates, latencies and timestamps with N.
-fn masked(text: &str) -> String {
+fn mask_numbers(text: &str) -> String {
     let rules = [
         (r"[0-9.]+ (records/sec|MB/sec|ms)", "N $1"),
         (r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d:\d{3}", "TIME"),
@@ -23,7 +23,7 @@ fn masked(text: &str) -> String {
 }
 
 async fn masked_session(broker: &Broker, lines: &[&str]) -> String {
-    masked(&session(broker, lines).await)
+    mask_numbers(&session(broker, lines).await)
 }
 
 /// Keys and values of a partition's records, and how many batches are of a transaction.
@@ -106,10 +106,10 @@ async fn payloads_come_from_a_file_as_kafka_draws_them() {
     let file = dir.path().canonicalize().expect("it is there").join("f");
     let read = format!("Reading payloads from: {}\nNumber of records read: 4\n", file.display());
     let notice = "Option --producer-props has been deprecated and will be removed in a future version. Use --command-property instead.";
-    assert_eq!(masked(&transcript), format!("$ {line}\n{read}10 {TOTAL}\n! kafka-producer-perf-test: {notice}\n"));
+    assert_eq!(mask_numbers(&transcript), format!("$ {line}\n{read}10 {TOTAL}\n! kafka-producer-perf-test: {notice}\n"));
     assert_eq!(log(&broker, "t").0, ["- ", "- ", "- ", "- b", "- b", "- ", "- ", "- ", "- ", "- "]);
     let compat = call(&line).variable("KAFKA_CLI_COMPAT", "4.3").within(dir.path()).transcript().await;
-    assert!(masked(&compat).ends_with(&format!("{read}{notice}\n10 {TOTAL}\n")), "{compat}");
+    assert!(mask_numbers(&compat).ends_with(&format!("{read}{notice}\n10 {TOTAL}\n")), "{compat}");
 }
 
 #[tokio::test]
@@ -131,7 +131,7 @@ async fn a_warm_up_adds_a_summary_in_text_and_json() {
 }
 
 #[tokio::test]
-async fn windows_are_printed_while_records_come() {
+async fn interval_statistics_are_printed_during_the_run() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let line = "kafka-producer-perf-test --topic t --num-records 40 --payload-monotonic --throughput 200 --reporting-interval 10 --command-property linger.ms=0";
@@ -198,7 +198,7 @@ async fn records_that_fail_are_counted_and_make_the_exit_code() {
     let nothing =
         "0 records sent, N records/sec (N MB/sec), NaN ms avg latency, N ms max latency, N ms 50th, N ms 95th, N ms 99th, N ms 99.9th.";
     let compat = call(&format!("{line} --bootstrap-server {}", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3").transcript().await;
-    assert!(masked(&compat).ends_with(&format!("\n{nothing}\n! {lost}\n")), "{compat}");
+    assert!(mask_numbers(&compat).ends_with(&format!("\n{nothing}\n! {lost}\n")), "{compat}");
     let address = broker.address;
     let missing = "kafka-producer-perf-test --topic none/such --num-records 5 --record-size 4 --throughput -1";
     let transcript = call(&format!("{missing} --bootstrap-server {address}")).transcript().await;
@@ -239,7 +239,7 @@ async fn a_consumer_reads_and_prints_kafkas_columns() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_waits_in_vain_says_so() {
+async fn a_consumer_timeout_is_reported() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let warning = "WARNING: Exiting before consuming the expected number of records: timeout (N ms) exceeded. \
@@ -248,7 +248,7 @@ async fn a_consumer_that_waits_in_vain_says_so() {
     let printed = format!("{HEADER}\n{warning}\nTIME, TIME, 0.0000, N, 0, N, N, N, N, N\n");
     assert_eq!(masked_session(&broker, &[line]).await, format!("$ {line}\n{printed}exit code 1\n"));
     let compat = call(&format!("{line} --bootstrap-server {}", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3").transcript().await;
-    assert!(masked(&compat).ends_with(&format!("\n{printed}")), "{compat}");
+    assert!(mask_numbers(&compat).ends_with(&format!("\n{printed}")), "{compat}");
     let line = "kafka-consumer-perf-test --topic t --num-records 5 --timeout 50 --output json";
     let transcript = masked_session(&broker, &[line]).await;
     assert!(transcript.contains(r#""timedOut":true}"#), "{transcript}");
@@ -270,7 +270,7 @@ async fn end_to_end_latency_is_measured() {
     let line = format!("kafka-e2e-latency {} t 3 1 3", broker.address);
     let transcript = call(&line).transcript().await;
     let notice = "! kafka-e2e-latency: WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. ";
-    assert!(masked(&transcript).starts_with(&format!("$ {line}\n{result}{notice}")), "{transcript}");
+    assert!(mask_numbers(&transcript).starts_with(&format!("$ {line}\n{result}{notice}")), "{transcript}");
     let line = "kafka-e2e-latency --topic t --num-records 5 --producer-acks 1 --record-size 3 --output json";
     let latencies = r#"{"mean":N,"p50":N,"p90":N,"p95":N,"p99":N,"p99.9":N,"p99.99":N,"max":N}"#;
     assert_eq!(

@@ -6,7 +6,7 @@ use std::path::Path;
 use test_support::broker::Broker;
 use test_support::call::{Call, call};
 
-use super::{done, refused};
+use super::{run_ok, assert_fails};
 
 /// Runs a command with `home` as its config folder. The transcript omits address and folder.
 async fn run(home: &Path, broker: &Broker, line: &str) -> String {
@@ -79,7 +79,7 @@ async fn a_properties_file_may_be_a_profile() {
 }
 
 #[tokio::test]
-async fn what_a_profile_forbids_no_tool_does() {
+async fn every_tool_enforces_profile_restrictions() {
     let home = tempfile::tempdir().expect("a directory");
     let (home, broker) = (home.path(), Broker::start());
     broker.connect().create_topic("t", 1);
@@ -109,7 +109,7 @@ async fn what_a_profile_forbids_no_tool_does() {
     assert_eq!(run(home, &broker, "kafka-topics --list --profile prod").await, "t\nu\n");
 }
 
-fn at_home(home: &Path, line: &str) -> Call {
+fn call_with_home(home: &Path, line: &str) -> Call {
     call(line).variable("XDG_CONFIG_HOME", &home.to_string_lossy())
 }
 
@@ -120,8 +120,8 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
     prod.connect().create_topic("of-prod", 1);
     test.connect().create_topic("of-test", 1);
     let (at_prod, at_test) = (prod.address.to_string(), test.address.to_string());
-    done(at_home(home, &format!("ottla profile create test --bootstrap-server {at_test}"))).await;
-    let exported = |line: &str| at_home(home, line).variable("KAFKA_BOOTSTRAP_SERVERS", &at_prod);
+    run_ok(call_with_home(home, &format!("ottla profile create test --bootstrap-server {at_test}"))).await;
+    let exported = |line: &str| call_with_home(home, line).variable("KAFKA_BOOTSTRAP_SERVERS", &at_prod);
     for line in [
         "kafka-topics --describe --topic of-test",
         "kafka-get-offsets --topic of-test",
@@ -130,10 +130,10 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
         "kafka-replica-verification --topics-include of-test --exit-at-end",
         "kafka-streams-application-reset --application-id a --input-topics of-test --dry-run",
     ] {
-        done(exported(&format!("{line} --profile test")).input(b"a\n")).await;
-        refused(exported(line).variable("KAFKA_PROFILE", "test"), "unset one of them").await;
+        run_ok(exported(&format!("{line} --profile test")).input(b"a\n")).await;
+        assert_fails(exported(line).variable("KAFKA_PROFILE", "test"), "unset one of them").await;
     }
-    assert_eq!(done(exported("kafka-topics --list")).await, "of-prod\n");
+    assert_eq!(run_ok(exported("kafka-topics --list")).await, "of-prod\n");
     for line in ["ottla profile use test", "ottla profile list"] {
         let said = exported(line).transcript().await;
         assert!(said.contains(&format!("KAFKA_BOOTSTRAP_SERVERS={at_prod} overrides profile 'test'")), "{said}");
@@ -141,19 +141,19 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
 
     let login = "--command-property security.protocol=SASL_PLAINTEXT --command-property sasl.mechanism=PLAIN \
                  --command-property sasl.username=u --command-property sasl.password=p";
-    done(at_home(home, &format!("ottla profile create secured --bootstrap-server {at_prod} {login}"))).await;
+    run_ok(call_with_home(home, &format!("ottla profile create secured --bootstrap-server {at_prod} {login}"))).await;
     let file = home.join("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={at_test}\n")).expect("a file");
     let (by_flag, by_file) = (format!("--bootstrap-server {at_test}"), format!("--command-config {}", file.display()));
     for address in [&by_flag, &by_file] {
         // With both a profile and an address, the profile's credentials are used, and fail here.
-        let said = at_home(home, &format!("kafka-cluster cluster-id --profile secured {address}")).transcript().await;
+        let said = call_with_home(home, &format!("kafka-cluster cluster-id --profile secured {address}")).transcript().await;
         assert!(said.contains("this port takes no login"), "{said}");
     }
     for address in [by_flag, by_file] {
         // This broker has no SASL, so the call succeeds only without credentials.
         assert_eq!(
-            done(at_home(home, &format!("kafka-topics --list --exclude-internal {address}")).variable("KAFKA_PROFILE", "secured")).await,
+            run_ok(call_with_home(home, &format!("kafka-topics --list --exclude-internal {address}")).variable("KAFKA_PROFILE", "secured")).await,
             "of-test\n"
         );
     }
@@ -173,9 +173,9 @@ async fn a_guard_holds_however_the_address_is_given() {
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut broker).await });
         }
     });
-    done(at_home(home, &format!("ottla profile create prod --bootstrap-server {front} --read-only"))).await;
-    done(at_home(home, &format!("ottla profile create test --bootstrap-server {}", test.address))).await;
-    done(at_home(home, "ottla profile create nowhere --schema-registry http://127.0.0.1:1")).await;
+    run_ok(call_with_home(home, &format!("ottla profile create prod --bootstrap-server {front} --read-only"))).await;
+    run_ok(call_with_home(home, &format!("ottla profile create test --bootstrap-server {}", test.address))).await;
+    run_ok(call_with_home(home, "ottla profile create nowhere --schema-registry http://127.0.0.1:1")).await;
     let file = home.join("client.properties");
     for address in [front.to_string(), format!("PLAINTEXT://LOCALHOST:{}", front.port()), behind.to_string()] {
         std::fs::write(&file, format!("bootstrap.servers={address}\n")).expect("a file");
@@ -184,27 +184,27 @@ async fn a_guard_holds_however_the_address_is_given() {
             "kafka-console-producer --topic new",
             "kafka-console-consumer --topic t --group g --exit-at-end",
         ] {
-            let by_flag = || at_home(home, &format!("{line} --bootstrap-server {address}"));
+            let by_flag = || call_with_home(home, &format!("{line} --bootstrap-server {address}"));
             for call in [
                 by_flag(),
                 by_flag().argument("--profile=test"),
                 by_flag().argument("--profile=nowhere"),
                 by_flag().variable("KAFKA_PROFILE", "test"),
-                at_home(home, line).variable("KAFKA_BOOTSTRAP_SERVERS", &address),
-                at_home(home, &format!("{line} --command-config {}", file.display())),
+                call_with_home(home, line).variable("KAFKA_BOOTSTRAP_SERVERS", &address),
+                call_with_home(home, &format!("{line} --command-config {}", file.display())),
             ] {
-                refused(call.input(b"a\n"), "profile 'prod' is read-only").await;
+                assert_fails(call.input(b"a\n"), "profile 'prod' is read-only").await;
             }
         }
-        let as_kafka = at_home(home, &format!("kafka-topics --delete --topic t --bootstrap-server {address}"));
-        refused(as_kafka.variable("KAFKA_CLI_COMPAT", "4.3"), "profile 'prod' is read-only").await;
+        let as_kafka = call_with_home(home, &format!("kafka-topics --delete --topic t --bootstrap-server {address}"));
+        assert_fails(as_kafka.variable("KAFKA_CLI_COMPAT", "4.3"), "profile 'prod' is read-only").await;
     }
-    assert_eq!(done(at_home(home, "kafka-topics --list --profile prod")).await, "t\n");
-    let create = || at_home(home, &format!("kafka-topics --create --topic u --bootstrap-server {behind}"));
-    refused(create().variable("KAFKA_PROFILE", "test"), "profile 'prod' is read-only").await;
-    done(create()).await;
+    assert_eq!(run_ok(call_with_home(home, "kafka-topics --list --profile prod")).await, "t\n");
+    let create = || call_with_home(home, &format!("kafka-topics --create --topic u --bootstrap-server {behind}"));
+    assert_fails(create().variable("KAFKA_PROFILE", "test"), "profile 'prod' is read-only").await;
+    run_ok(create()).await;
     let elsewhere = format!("kafka-topics --create --topic u --bootstrap-server {}", test.address);
-    done(at_home(home, &elsewhere).variable("KAFKA_PROFILE", "prod")).await;
+    run_ok(call_with_home(home, &elsewhere).variable("KAFKA_PROFILE", "prod")).await;
 }
 
 #[tokio::test]
@@ -218,12 +218,12 @@ async fn clusters_with_the_images_default_id_are_not_confused() {
                           listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n\
                           controller.quorum.bootstrap.servers=localhost:9093";
         std::fs::write(&file, format!("{properties}\nlog.dirs={}\n", data.display())).expect("a file");
-        done(call(&format!("kafka-storage format --standalone --cluster-id 5L6g3nShT-eMCtK--X86sw --config {}", file.display()))).await;
+        run_ok(call(&format!("kafka-storage format --standalone --cluster-id 5L6g3nShT-eMCtK--X86sw --config {}", file.display()))).await;
         brokers.push(Broker::start_in(&data));
     }
     let (staging, development) = (brokers[0].address, brokers[1].address);
-    done(at_home(home, &format!("ottla profile create staging --bootstrap-server {staging} --read-only"))).await;
-    let produce = |address| at_home(home, &format!("kafka-console-producer --topic t --bootstrap-server {address}")).input(b"a\n");
-    done(produce(development)).await;
-    refused(produce(staging), "profile 'staging' is read-only").await;
+    run_ok(call_with_home(home, &format!("ottla profile create staging --bootstrap-server {staging} --read-only"))).await;
+    let produce = |address| call_with_home(home, &format!("kafka-console-producer --topic t --bootstrap-server {address}")).input(b"a\n");
+    run_ok(produce(development)).await;
+    assert_fails(produce(staging), "profile 'staging' is read-only").await;
 }

@@ -6,13 +6,13 @@ use std::sync::atomic::AtomicBool;
 use ottla::common::escape;
 use ottla::protocol::batch::{RecordHeader, TimestampType};
 use ottla_record_tools::query::{AbortReason, Query};
-use ottla_record_tools::readable::{self, Kind, Layout};
-use ottla_record_tools::to_print::{AS_BYTES, ToPrint};
+use ottla_record_tools::readable::{self, TokenKind, Layout};
+use ottla_record_tools::to_print::{AS_BYTES, PrintableRecord};
 use proptest::prelude::*;
 use proptest::sample::select;
 
-fn record(value: &str) -> ToPrint<'_> {
-    ToPrint {
+fn record(value: &str) -> PrintableRecord<'_> {
+    PrintableRecord {
         topic: "t",
         partition: 2,
         offset: 7,
@@ -28,8 +28,8 @@ fn record(value: &str) -> ToPrint<'_> {
 }
 
 /// Returns the filter's outputs, separated by spaces, followed by its error messages.
-fn outputs(filter: &str, record: &ToPrint<'_>) -> Result<String, AbortReason> {
-    let mut query = Query::selection(filter).unwrap_or_else(|error| panic!("{filter}: {error}"));
+fn outputs(filter: &str, record: &PrintableRecord<'_>) -> Result<String, AbortReason> {
+    let mut query = Query::compile_selection(filter).unwrap_or_else(|error| panic!("{filter}: {error}"));
     let texts = query.select(record, false)?.into_iter().map(|text| String::from_utf8(text).expect("JSON is text"));
     Ok(texts.chain(query.notices("!").into_iter().filter(|notice| notice.contains("skipped"))).collect::<Vec<_>>().join(" "))
 }
@@ -64,11 +64,11 @@ fn filters_give_what_jq_gives_and_numbers_stay_exact() {
         ("try (.tags[] |= error(1)) catch ., (label $out | .tags[] |= break $out)", "1"),
         (".a, .a.b", r#"! failed on and skipped 1 record, at offset 7 of t-2: cannot index 2 with "b""#),
     ] {
-        assert_eq!(outputs(filter, &ToPrint { headers: &headers, ..record(value) }).as_deref(), Ok(expected), "{filter}");
+        assert_eq!(outputs(filter, &PrintableRecord { headers: &headers, ..record(value) }).as_deref(), Ok(expected), "{filter}");
     }
     assert_eq!(outputs(".a", &record("\u{feff}{\"a\":1}")).as_deref(), Ok("1"));
     assert_eq!(outputs("$key", &record("text")).as_deref(), Ok("\"k\""), "a value that is not read need not be JSON");
-    assert_eq!(outputs(".", &ToPrint { value: None, ..record("") }).as_deref(), Ok("null"));
+    assert_eq!(outputs(".", &PrintableRecord { value: None, ..record("") }).as_deref(), Ok("null"));
 }
 
 #[test]
@@ -88,11 +88,11 @@ fn a_mistake_in_a_filter_is_named_with_its_place() {
         (&".a".repeat(5000), "a path is limited to 128 parts"),
         (&"(".repeat(16_000), "closing parenthesis expected"),
     ] {
-        let error = Query::condition(filter).err().unwrap_or_default();
+        let error = Query::compile_condition(filter).err().unwrap_or_default();
         assert!(error.contains(expected), "{filter:.40}: {error}");
     }
     for outside in ["env", "$ENV", "input", "inputs", "halt", "halt_error", "input_filename", "debug", "stderr"] {
-        assert!(Query::condition(outside).is_err(), "{outside}");
+        assert!(Query::compile_condition(outside).is_err(), "{outside}");
     }
 }
 
@@ -116,9 +116,9 @@ fn filters_are_limited_in_stack_memory_and_time() {
     let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
     assert_eq!(outputs("walk(.) == ., ([.. | 1] | length)", &record(&nested(128))).as_deref(), Ok("true 128"));
     assert!(outputs(".", &record(&nested(200_000))).expect("no excess").ends_with("the value has more than 128 levels"));
-    assert!(shown(nested(200_000).as_bytes(), Layout::Indented).len() < 410_000);
-    let mut query = Query::condition("true").expect("a filter");
-    query.interrupt_by(Arc::new(AtomicBool::new(true)));
+    assert!(render(nested(200_000).as_bytes(), Layout::Indented).len() < 410_000);
+    let mut query = Query::compile_condition("true").expect("a filter");
+    query.set_interrupt(Arc::new(AtomicBool::new(true)));
     assert_eq!(query.test(&record("1")), Err(AbortReason::Interrupted));
 }
 
@@ -150,10 +150,10 @@ fn filter() -> impl Strategy<Value = String> {
     })
 }
 
-fn shown(bytes: &[u8], layout: Layout) -> String {
+fn render(bytes: &[u8], layout: Layout) -> String {
     let mut all = String::new();
-    readable::pieces(bytes, layout, &mut |kind, text| {
-        assert!(!text.contains(escape::is_terminal_control) || (layout == Layout::Indented && matches!(kind, Kind::Break | Kind::Tab)), "{text:?}");
+    readable::render_tokens(bytes, layout, &mut |kind, text| {
+        assert!(!text.contains(escape::is_terminal_control) || (layout == Layout::Indented && matches!(kind, TokenKind::Break | TokenKind::Tab)), "{text:?}");
         all.push_str(text);
     });
     all
@@ -165,8 +165,8 @@ proptest! {
     /// A filter that begins with the dot alone makes the query build the whole value. Both
     /// read a field in any case, because a value that is not read need not be JSON.
     #[test]
-    fn building_only_some_fields_changes_no_answer(filter in filter(), values in prop::collection::vec((json(), any::<prop::sample::Index>()), 8)) {
-        let mut queries = [format!("(.z | empty), {filter}"), format!(". | (.z | empty), {filter}")].map(|filter| Query::selection(&filter).expect("a filter"));
+    fn field_projection_does_not_change_filter_results(filter in filter(), values in prop::collection::vec((json(), any::<prop::sample::Index>()), 8)) {
+        let mut queries = [format!("(.z | empty), {filter}"), format!(". | (.z | empty), {filter}")].map(|filter| Query::compile_selection(&filter).expect("a filter"));
         for (value, place) in values {
             let mut damaged = value.clone();
             damaged.remove(place.index(value.len()));
@@ -184,17 +184,17 @@ proptest! {
     #[test]
     fn showing_json_changes_only_its_blanks(value in json()) {
         let without_blanks = |text: &str| text.replace([' ', '\n'], "");
-        let (line, lines) = (shown(value.as_bytes(), Layout::OneLine), shown(value.as_bytes(), Layout::Indented));
+        let (line, lines) = (render(value.as_bytes(), Layout::OneLine), render(value.as_bytes(), Layout::Indented));
         prop_assert_eq!(without_blanks(&lines), without_blanks(&value));
-        prop_assert_eq!(shown(lines.as_bytes(), Layout::OneLine), line.clone());
+        prop_assert_eq!(render(lines.as_bytes(), Layout::OneLine), line.clone());
         prop_assert_eq!(outputs(".", &record(&line)), outputs(".", &record(&value)));
     }
 
     #[test]
     fn rendered_text_has_no_control_characters(bytes: Vec<u8>, text in "[a\n\t\r\u{1b}\u{7f}\u{9b}\u{202e}]{0,6}") {
         for bytes in [bytes, format!("[\"{text}\"]").into_bytes(), text.into_bytes()] {
-            shown(&bytes, Layout::OneLine);
-            shown(&bytes, Layout::Indented);
+            render(&bytes, Layout::OneLine);
+            render(&bytes, Layout::Indented);
         }
     }
 }

@@ -4,14 +4,14 @@ use std::io::Write;
 
 use test_support::broker::Broker;
 
-use super::{at, done};
+use super::{call_at, run_ok};
 
 /// Runs each call in both modes. Some of Kafka's tools print their errors on standard output.
 async fn assert_named(broker: &Broker, cases: &[(&str, &str)]) {
     let mut missing = Vec::new();
     for (line, exception) in cases {
         for compat in ["", "4.3"] {
-            let output = at(broker, &line.replace(' ', "|")).variable("KAFKA_CLI_COMPAT", compat).input(b"record\n").output().await;
+            let output = call_at(broker, &line.replace(' ', "|")).variable("KAFKA_CLI_COMPAT", compat).input(b"record\n").output().await;
             let printed = [output.stderr, if compat.is_empty() { Vec::new() } else { output.stdout }].concat();
             let printed = String::from_utf8_lossy(&printed);
             if !printed.contains(exception) {
@@ -44,19 +44,19 @@ async fn an_error_names_kafkas_exception() {
         ("kafka-producer-perf-test --topic t --num-records 1 --record-size 99 --throughput -1", "RecordTooLargeException"),
     ];
     assert_named(&broker, &cases).await;
-    let own = at(&broker, "ottla topics|--create|--topic|t").output().await;
+    let own = call_at(&broker, "ottla topics|--create|--topic|t").output().await;
     assert!(!own.status.success() && !String::from_utf8_lossy(&own.stderr).contains("Exception"), "{own:?}");
 }
 
 #[tokio::test]
-async fn a_line_gives_its_reason_once() {
+async fn an_error_line_does_not_repeat_its_cause() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let (reason, class) = ("Topic 't' already exists.", "org.apache.kafka.common.errors.TopicExistsException");
     for (compat, expected) in
         [("", format!("kafka-topics: {reason} ({class})\n")), ("4.3", format!("{reason}\nCaused by: {class}: {reason}\n"))]
     {
-        let output = at(&broker, "kafka-topics|--create|--topic|t").variable("KAFKA_CLI_COMPAT", compat).output().await;
+        let output = call_at(&broker, "kafka-topics|--create|--topic|t").variable("KAFKA_CLI_COMPAT", compat).output().await;
         assert_eq!(String::from_utf8_lossy(&output.stderr), expected);
     }
 }
@@ -87,8 +87,8 @@ async fn a_file_that_is_shared_with_brokers_adds_no_lines() {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         writeln!(file, "{key}=PLAIN").expect("written");
         let list =
-            || at(&broker, &format!("kafka-topics|--list|--command-config|{}", file.path().display())).variable("KAFKA_CLI_COMPAT", compat);
-        done(list()).await;
+            || call_at(&broker, &format!("kafka-topics|--list|--command-config|{}", file.path().display())).variable("KAFKA_CLI_COMPAT", compat);
+        run_ok(list()).await;
         assert_eq!(String::from_utf8_lossy(&list().output().await.stderr).lines().count(), lines, "{key}");
     }
 }
@@ -102,7 +102,7 @@ mod processes {
     use rustix::process::{Pid, Signal, kill_process};
     use tokio::process::Child;
 
-    use crate::tools::{at, call};
+    use crate::tools::{call_at, call};
     use test_support::broker::Broker;
 
     async fn await_words(path: &str, words: &str) {
@@ -122,7 +122,7 @@ mod processes {
     }
 
     #[tokio::test]
-    async fn a_tool_that_runs_for_long_shows_its_class() {
+    async fn a_long_running_tool_shows_its_java_class_in_ps() {
         let broker = Broker::start();
         broker.connect().create_topic("t", 1);
         for (words, class) in [
@@ -134,7 +134,7 @@ mod processes {
             ("kafka-verifiable-consumer|--topic|t|--group-id|g", "VerifiableConsumer"),
             ("kafka-verifiable-producer|--topic|t|--throughput|1", "VerifiableProducer"),
         ] {
-            let mut command = at(&broker, words).command;
+            let mut command = call_at(&broker, words).command;
             let child = command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
             await_words(&command_line(&child), &format!(" org.apache.kafka.tools.{class} ")).await;
         }

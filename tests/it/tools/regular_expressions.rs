@@ -5,7 +5,7 @@ use test_support::broker::Broker;
 use test_support::records::batch;
 use test_support::wait::eventually;
 
-use super::{at, done, refused};
+use super::{call_at, run_ok, assert_fails};
 
 #[tokio::test]
 async fn topics_and_records_are_chosen_as_in_java() {
@@ -13,10 +13,10 @@ async fn topics_and_records_are_chosen_as_in_java() {
     let mut connection = broker.connect();
     connection.create_topic("a", 1);
     connection.produce("a", 0, batch(&["a b", "abc", "x y", "é", "e"]), -1);
-    refused(at(&broker, r"kafka-topics|--delete|--topic|\h+"), "does not exist").await;
+    assert_fails(call_at(&broker, r"kafka-topics|--delete|--topic|\h+"), "does not exist").await;
     for (regex, values) in [(r"\h", "a b\nx y\n"), (r"^\w$", "e\n")] {
-        let consumer = at(&broker, "kafka-console-consumer|--topic|a|--from-beginning|--exit-at-end|--filter-value");
-        assert_eq!(done(consumer.argument(regex)).await, values);
+        let consumer = call_at(&broker, "kafka-console-consumer|--topic|a|--from-beginning|--exit-at-end|--filter-value");
+        assert_eq!(run_ok(consumer.argument(regex)).await, values);
     }
 }
 
@@ -24,7 +24,7 @@ async fn topics_and_records_are_chosen_as_in_java() {
 async fn clients_are_matched_to_metrics_as_in_java() {
     let broker = Broker::start();
     for (name, regex) in [("spaces", r"\h+"), ("java", r"(?!x)\p{javaLowerCase}+")] {
-        done(at(&broker, &format!("kafka-client-metrics|--alter|--name|{name}|--metrics|{name}|--match|client_id={regex}"))).await;
+        run_ok(call_at(&broker, &format!("kafka-client-metrics|--alter|--name|{name}|--metrics|{name}|--match|client_id={regex}"))).await;
     }
     let mut connection = broker.connect();
     let metrics = eventually("a subscription matches", || {

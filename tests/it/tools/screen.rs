@@ -27,7 +27,7 @@ pub(super) const CLEAR: &str = "\x15";
 
 const END_OF_FRAME: &[u8] = b"\x1b[0m";
 
-struct Shown {
+struct ScreenState {
     parser: vt100::Parser,
     /// All that the program has written.
     bytes: Vec<u8>,
@@ -37,21 +37,21 @@ struct Shown {
 pub(crate) struct Screen {
     child: Child,
     terminal: File,
-    shown: watch::Sender<Shown>,
+    shown: watch::Sender<ScreenState>,
 }
 
-fn side(cells: u16) -> NonZeroU16 {
+fn dimension(cells: u16) -> NonZeroU16 {
     NonZeroU16::new(cells).expect("a size")
 }
 
 impl Screen {
     /// Starts a call on a terminal of 80x24.
     pub(crate) fn start(call: Call) -> Screen {
-        Screen::of(call.command.as_std())
+        Screen::from_command(call.command.as_std())
     }
 
     /// Starts a program in a session of its own, so that Ctrl-C, Ctrl-Z and a resize send signals.
-    pub(super) fn of(wanted: &std::process::Command) -> Screen {
+    pub(super) fn from_command(wanted: &std::process::Command) -> Screen {
         let (terminal, inside) = pseudo_terminal(80, 24);
         let mut command = Command::new("setsid");
         command.args(["--ctty", "env"]).args(default_signals()).arg(wanted.get_program()).args(wanted.get_args()).env("TERM", "xterm");
@@ -61,7 +61,7 @@ impl Screen {
         }
         let stream = || Stdio::from(inside.try_clone().expect("another descriptor"));
         let child = command.stdin(stream()).stdout(stream()).stderr(stream()).kill_on_drop(true).spawn().expect("setsid starts");
-        let shown = watch::Sender::new(Shown { parser: vt100::Parser::new(side(24), side(80), 0), bytes: Vec::new(), is_closed: false });
+        let shown = watch::Sender::new(ScreenState { parser: vt100::Parser::new(dimension(24), dimension(80), 0), bytes: Vec::new(), is_closed: false });
         let (mut output, sender) = (terminal.try_clone().expect("another descriptor"), shown.clone());
         std::thread::spawn(move || {
             let mut bytes = [0; 16 << 10];
@@ -86,11 +86,11 @@ impl Screen {
     /// Changes the size, and waits until the program has cleared the screen and drawn it again.
     pub(super) async fn resize(&self, columns: u16, rows: u16) {
         let before = self.shown.borrow().bytes.len();
-        self.shown.send_modify(|shown| shown.parser.screen_mut().set_size(side(rows), side(columns)));
+        self.shown.send_modify(|shown| shown.parser.screen_mut().set_size(dimension(rows), dimension(columns)));
         let size = Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
         rustix::termios::tcsetwinsize(&self.terminal, size).expect("a size");
         let is_drawn =
-            |shown: &Shown| shown.bytes[before..].windows(4).any(|code| code == b"\x1b[2J") && shown.bytes.ends_with(END_OF_FRAME);
+            |shown: &ScreenState| shown.bytes[before..].windows(4).any(|code| code == b"\x1b[2J") && shown.bytes.ends_with(END_OF_FRAME);
         timeout(TIMEOUT, self.shown.subscribe().wait_for(is_drawn)).await.map(drop).expect("it draws");
     }
 
@@ -101,7 +101,7 @@ impl Screen {
 
     pub(crate) async fn until(&self, what: &str, is_met: impl Fn(&vt100::Screen) -> bool) -> &Screen {
         let mut was_met = false;
-        let is_decided = |shown: &Shown| {
+        let is_decided = |shown: &ScreenState| {
             // Ratatui ends each frame with this code. Ignore partial frames.
             let is_whole = !shown.parser.screen().alternate_screen() || shown.bytes.ends_with(END_OF_FRAME);
             was_met = is_whole && is_met(shown.parser.screen());

@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 
 use super::terminal::on_terminal;
-use super::{at, done, produce, refused};
+use super::{call_at, run_ok, produce, assert_fails};
 
 /// Returns a call of any program, in `dir` and with its profiles there.
 fn in_dir(dir: &Path, line: &str) -> Call {
@@ -25,7 +25,7 @@ fn in_dir(dir: &Path, line: &str) -> Call {
 
 async fn links() -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
-    done(call("ottla links .").within(dir.path())).await;
+    run_ok(call("ottla links .").within(dir.path())).await;
     dir
 }
 
@@ -35,18 +35,18 @@ async fn scripts_run_with_sh_through_symlinks_and_from_any_path() {
     let dir = root.path().join("it's a \"$dir\" \\ `x`");
     fs::create_dir_all(dir.join("other")).expect("created");
     fs::hard_link(programs::path("ottla"), dir.join("ottla")).expect("linked");
-    done(in_dir(&dir, "./ottla links bin")).await;
+    run_ok(in_dir(&dir, "./ottla links bin")).await;
     let packaged = include_str!("../../../packaging/tool.sh").replace("@NAME@", "kafka-topics.sh");
     fs::write(dir.join("kafka-topics.sh"), packaged).expect("written");
     symlink("../bin/kafka-topics.sh", dir.join("other/linked")).expect("linked");
     symlink("../kafka-topics.sh", dir.join("other/relative")).expect("linked");
     symlink(dir.join("other/relative"), dir.join("other/absolute")).expect("linked");
     for line in ["bin/kafka-topics.sh", "sh bin/kafka-topics.sh", "other/linked", "sh kafka-topics.sh", "sh other/absolute"] {
-        refused(in_dir(&dir, &format!("{line} --output")).argument("a *"), "kafka-topics: --output takes plain, table or json, not 'a *'")
+        assert_fails(in_dir(&dir, &format!("{line} --output")).argument("a *"), "kafka-topics: --output takes plain, table or json, not 'a *'")
             .await;
     }
     // `ottla links` recognizes packaged scripts as its own.
-    done(in_dir(&dir, "./ottla links .")).await;
+    run_ok(in_dir(&dir, "./ottla links .")).await;
 }
 
 #[tokio::test]
@@ -54,10 +54,10 @@ async fn links_replaces_old_symlinks_and_keeps_other_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let [target, old, foreign] = ["target", "kafka-acls.sh", "kafka-topics.sh"].map(|name| dir.path().join(name));
     fs::write(&target, "kept").and_then(|()| symlink(&target, &old)).and_then(|()| fs::write(&foreign, "#!/bin/sh\n")).expect("written");
-    refused(call("ottla links .").within(dir.path()), "kafka-topics.sh already exists").await;
+    assert_fails(call("ottla links .").within(dir.path()), "kafka-topics.sh already exists").await;
     assert_eq!(fs::read_dir(dir.path()).expect("listed").count(), 3);
     fs::remove_file(foreign).expect("removed");
-    done(call("ottla links .").within(dir.path())).await;
+    run_ok(call("ottla links .").within(dir.path())).await;
     assert!(!old.is_symlink());
     assert_eq!(fs::read_to_string(target).expect("read"), "kept");
 }
@@ -75,7 +75,7 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
         broker.connect().create_topic(topic, 1);
     }
     assert_eq!(shown("kafka-console-producer.sh --topic t", "{\"id\":1}\n\x04").await.matches(['>', '\x1b']).collect::<String>(), ">>");
-    refused(script("kafka-topics.sh --delete --topic tmp.*"), "--yes").await;
+    assert_fails(script("kafka-topics.sh --delete --topic tmp.*"), "--yes").await;
     for (line, expected) in [
         ("kafka-get-offsets.sh --topic t", "t:0:1\n"),
         ("old/kafka-get-offsets.sh --topic t", "t:0:1\n"),
@@ -94,7 +94,7 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
     let describe = "kafka-consumer-groups.sh --describe --group g";
     let without_notice =
         shown(describe, "").await.split_once("\nConsumer group 'g' has no active members.\n").map(|(a, b)| [a, b].concat());
-    assert_eq!(without_notice, Some(done(script(describe)).await));
+    assert_eq!(without_notice, Some(run_ok(script(describe)).await));
     for (line, keys, part) in [
         ("kafka-consumer-groups.sh --list --output table", "", "STATE"),
         ("kafka-consumer-groups --list", "", "STATE"),
@@ -112,11 +112,11 @@ async fn profiles_still_guard_their_clusters() {
     broker.connect().create_topic("t", 1);
     for (guard, part) in [("--read-only", "is read-only"), ("--ask-first", "[y/N]")] {
         let create = call(&format!("ottla profile create prod -b {} {guard} --yes", broker.address));
-        done(create.variable("XDG_CONFIG_HOME", &dir.path().to_string_lossy())).await;
+        run_ok(create.variable("XDG_CONFIG_HOME", &dir.path().to_string_lossy())).await;
         let shown = on_terminal(in_dir(dir.path(), "./kafka-topics.sh --profile prod --delete --topic t").command, 80, "n\n").await;
         assert!(shown.contains(part), "{shown}");
     }
-    assert_eq!(done(at(&broker, "kafka-topics|--list")).await, "t\n");
+    assert_eq!(run_ok(call_at(&broker, "kafka-topics|--list")).await, "t\n");
 }
 
 #[tokio::test]

@@ -47,7 +47,7 @@ async fn a_broker_is_left_running_and_stopped_by_its_id() {
 }
 
 #[tokio::test]
-async fn a_file_is_needed() {
+async fn a_properties_file_is_required() {
     let usage = call("kafka-server-start --override a=b").transcript().await;
     assert!(usage.contains("! kafka-server-start: specify the node's properties file\n"), "{usage}");
     assert!(call("kafka-server-start /none.properties").transcript().await.contains("cannot read /none.properties"));

@@ -2,8 +2,8 @@
 
 use test_support::records::batch;
 
-use super::{at, done, session};
-use crate::client::share_consumer::{begin_at_the_start, start};
+use super::{call_at, run_ok, session};
+use crate::client::share_consumer::{set_reset_to_earliest, start};
 
 #[tokio::test]
 async fn groups_are_described_reset_and_deleted() {
@@ -11,7 +11,7 @@ async fn groups_are_described_reset_and_deleted() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     assert_eq!(connection.produce("t", 0, batch(&["a", "b", "c"]), -1).error_code, 0);
-    begin_at_the_start(&broker, "workers").await;
+    set_reset_to_earliest(&broker, "workers").await;
     let shown = session(
         &broker,
         &[
@@ -119,14 +119,14 @@ async fn a_group_of_another_kind_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_group_begins_where_a_consumer_group_stands() {
+async fn a_share_group_starts_from_a_consumer_groups_offsets() {
     let broker = start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     assert_eq!(connection.produce("t", 0, batch(&["a", "b", "c"]), -1).error_code, 0);
-    let reset = |words: &str| done(at(&broker, &format!("kafka-share-groups|--reset-offsets|--group|workers|--export|{words}")));
+    let reset = |words: &str| run_ok(call_at(&broker, &format!("kafka-share-groups|--reset-offsets|--group|workers|--export|{words}")));
     assert_eq!(reset("--topic|t|--to-current|--dry-run").await, "t,0,3\n\n");
-    let exported = done(at(&broker, "kafka-consumer-groups|--reset-offsets|--group|old|--topic|t|--to-offset|2|--execute|--export")).await;
+    let exported = run_ok(call_at(&broker, "kafka-consumer-groups|--reset-offsets|--group|old|--topic|t|--to-offset|2|--execute|--export")).await;
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, exported).expect("written");
     assert_eq!(reset(&format!("--from-file|{}|--execute", file.path().display())).await, "t,0,2\n\n");

@@ -8,7 +8,7 @@ use test_support::broker::Broker;
 use test_support::call::{Call, call};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::done;
+use super::run_ok;
 use super::terminal::on_terminal;
 
 const AUTHORIZER: [&str; 5] = [
@@ -23,8 +23,8 @@ fn ottla(broker: &Broker, words: &str) -> Call {
     call(&format!("ottla {words}")).variable("KAFKA_BOOTSTRAP_SERVERS", &broker.address.to_string())
 }
 
-async fn says(broker: &Broker, words: &str) -> String {
-    done(ottla(broker, words)).await
+async fn run_stdout(broker: &Broker, words: &str) -> String {
+    run_ok(ottla(broker, words)).await
 }
 
 /// Runs a call that must fail with these words in its first line.
@@ -54,14 +54,14 @@ async fn every_example_does_the_same_in_both_forms() {
         let run = async |at: usize| {
             let line = lines[at].replace(" --bootstrap-server localhost:9092", "").replace('\'', "");
             let call = call(&line).variable("KAFKA_BOOTSTRAP_SERVERS", &brokers[at].address.to_string());
-            ids.replace_all(&done(call.input(b"k:a\nk:b\n")).await, "").into_owned()
+            ids.replace_all(&run_ok(call.input(b"k:a\nk:b\n")).await, "").into_owned()
         };
         let (short, long) = tokio::join!(run(0), run(1));
         assert_eq!(sorted(&short), sorted(&long), "{}", lines[0]);
     };
     let mut names = Vec::new();
     for tool in ["topics", "console-producer", "console-consumer", "consumer-groups", "groups", "configs", "acls"] {
-        for usage in commands_after(&done(call(&format!("ottla {tool} --help"))).await, "\nShort forms") {
+        for usage in commands_after(&run_ok(call(&format!("ottla {tool} --help"))).await, "\nShort forms") {
             let name = usage.split(|letter: char| letter.is_uppercase() || letter == '[').next().expect("a name").trim().to_owned();
             if !names.contains(&name) {
                 names.push(name);
@@ -72,7 +72,7 @@ async fn every_example_does_the_same_in_both_forms() {
     // Kafka's tools have no equivalent of these.
     names.retain(|name| !["ottla topics export", "ottla topics apply"].contains(&name.as_str()));
     for name in names {
-        let help = done(call(&name.replace("ottla", "ottla help"))).await;
+        let help = run_ok(call(&name.replace("ottla", "ottla help"))).await;
         assert!(help.split_once("\nExamples").expect("examples").1.lines().all(|line| line.len() <= 80), "{help}");
         let examples = commands_after(&help, "\nExamples");
         assert!(examples.len() >= 2 && examples[0].starts_with(&name), "{help}");
@@ -98,20 +98,20 @@ async fn every_example_does_the_same_in_both_forms() {
 #[tokio::test]
 async fn topic_arguments_are_literal_names_and_not_patterns() {
     let broker = Broker::start();
-    assert_eq!(says(&broker, "topics create a-b list -p 2 -- -x").await, "Created topic a-b.\nCreated topic list.\nCreated topic -x.\n");
+    assert_eq!(run_stdout(&broker, "topics create a-b list -p 2 -- -x").await, "Created topic a-b.\nCreated topic list.\nCreated topic -x.\n");
     for verb in ["delete", "describe", "alter -p 3"] {
         fails(ottla(&broker, &format!("topics {verb} a.b")), "topic 'a.b' does not exist").await;
         fails(ottla(&broker, &format!("topics {verb} a.*")), "is not a valid topic name; for a pattern use 'ottla topics --").await;
     }
     fails(ottla(&broker, "topics delete a.b").variable("KAFKA_CLI_COMPAT", "4.3"), "topic 'a.b' does not exist").await;
     fails(ottla(&broker, "topics delete a-b gone"), "topic 'gone' does not exist").await;
-    says(&broker, "topics delete a-b --dry-run").await;
-    says(&broker, "topics alter a-b -p 3 -c retention.ms=1h").await;
-    let described = says(&broker, "topic describe a-b --output json").await;
+    run_stdout(&broker, "topics delete a-b --dry-run").await;
+    run_stdout(&broker, "topics alter a-b -p 3 -c retention.ms=1h").await;
+    let described = run_stdout(&broker, "topic describe a-b --output json").await;
     assert!(described.contains("\"partitionCount\":3") && described.contains("\"retention.ms\":\"3600000\""), "{described}");
-    assert_eq!(says(&broker, "topics").await, "-x\na-b\nlist\n");
-    says(&broker, "topic rm list -- -x").await;
-    assert_eq!(says(&broker, "topics ls").await, "a-b\n");
+    assert_eq!(run_stdout(&broker, "topics").await, "-x\na-b\nlist\n");
+    run_stdout(&broker, "topic rm list -- -x").await;
+    assert_eq!(run_stdout(&broker, "topics ls").await, "a-b\n");
 }
 
 #[tokio::test]
@@ -146,8 +146,8 @@ async fn errors_use_the_command_syntax_that_was_typed() {
     ] {
         fails(ottla(&broker, line).input(b"a\n"), words).await;
     }
-    assert_eq!(says(&broker, "topics").await, "t\n");
-    assert_eq!(says(&broker, "consume t").await, "");
+    assert_eq!(run_stdout(&broker, "topics").await, "t\n");
+    assert_eq!(run_stdout(&broker, "consume t").await, "");
 }
 
 #[tokio::test]
@@ -167,7 +167,7 @@ async fn existing_command_lines_keep_their_behavior() {
     }
     fails(call("kafka-topics --list"), "--bootstrap-server must be specified").await;
     assert!(!call(&format!("kafka-topics delete t --bootstrap-server {}", broker.address)).output().await.status.success());
-    assert_eq!(says(&broker, "topics").await, "t\n");
+    assert_eq!(run_stdout(&broker, "topics").await, "t\n");
 }
 
 #[tokio::test]
@@ -181,17 +181,17 @@ async fn records_go_only_to_topics_that_exist() {
         }
     }
     fails(ottla(&broker, "produce --input json").input(br#"{"topic":"oders","value":"a"}"#), "topic 'oders' does not exist").await;
-    assert_eq!(says(&broker, "topics").await, "orders\n");
-    done(ottla(&broker, "produce new --create -k 17 -H a=b -H c:d").input(b"v\n")).await;
-    done(ottla(&broker, "produce new -k 18").input(b"w\n")).await;
-    assert_eq!(says(&broker, "consume new -k 17 --format %k,%s,%h").await, "17,v,a=b,c=d");
+    assert_eq!(run_stdout(&broker, "topics").await, "orders\n");
+    run_ok(ottla(&broker, "produce new --create -k 17 -H a=b -H c:d").input(b"v\n")).await;
+    run_ok(ottla(&broker, "produce new -k 18").input(b"w\n")).await;
+    assert_eq!(run_stdout(&broker, "consume new -k 17 --format %k,%s,%h").await, "17,v,a=b,c=d");
 }
 
 #[tokio::test]
 async fn consume_reads_as_cat_does() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
     for (topic, lines) in [("a.b", "1\n2\n3\n"), ("a-b", "other\n"), ("c", "4\n")] {
-        done(ottla(&broker, &format!("produce {topic} --create")).input(lines.as_bytes())).await;
+        run_ok(ottla(&broker, &format!("produce {topic} --create")).input(lines.as_bytes())).await;
     }
     for (flags, expected) in [
         ("-q", "1\n2\n3\n"),
@@ -205,46 +205,46 @@ async fn consume_reads_as_cat_does() {
         ("--where .>2", "3\n"),
         ("--tail 2", "2\n3\n"),
     ] {
-        assert_eq!(says(&broker, &format!("consume a.b {flags}")).await, expected, "{flags}");
+        assert_eq!(run_stdout(&broker, &format!("consume a.b {flags}")).await, expected, "{flags}");
     }
-    assert_eq!(sorted(&says(&broker, "consume a.b c").await), ["1", "2", "3", "4"]);
+    assert_eq!(sorted(&run_stdout(&broker, "consume a.b c").await), ["1", "2", "3", "4"]);
 
     let file = dir.path().join("application.properties");
     std::fs::write(&file, "group.id=application\nauto.offset.reset=latest\n").expect("room");
-    assert_eq!(says(&broker, &format!("consume c --command-config {}", file.display())).await, "4\n");
-    assert_eq!(says(&broker, "groups --output json").await, "[]\n");
+    assert_eq!(run_stdout(&broker, &format!("consume c --command-config {}", file.display())).await, "4\n");
+    assert_eq!(run_stdout(&broker, "groups --output json").await, "[]\n");
 
     let mut following = ottla(&broker, "consume c -f").command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
     let mut lines = BufReader::new(following.stdout.take().expect("a pipe")).lines();
     assert_eq!(lines.next_line().await.expect("a line").as_deref(), Some("4"));
-    done(ottla(&broker, "produce c").input(b"5\n")).await;
+    run_ok(ottla(&broker, "produce c").input(b"5\n")).await;
     assert_eq!(lines.next_line().await.expect("a line").as_deref(), Some("5"));
 }
 
 #[tokio::test]
 async fn groups_are_shown_reset_and_deleted() {
     let broker = Broker::start();
-    done(ottla(&broker, "produce t --create").input(b"a\nb\nc\n")).await;
-    assert_eq!(says(&broker, "consume t -g one -n 1").await, "a\n");
-    says(&broker, "groups reset two -t t --to-latest --execute").await;
+    run_ok(ottla(&broker, "produce t --create").input(b"a\nb\nc\n")).await;
+    assert_eq!(run_stdout(&broker, "consume t -g one -n 1").await, "a\n");
+    run_stdout(&broker, "groups reset two -t t --to-latest --execute").await;
     let lags = async |words: &str| {
-        let shown = says(&broker, words).await;
+        let shown = run_stdout(&broker, words).await;
         let rows = shown.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).filter(|row| row.get(1) == Some(&"t"));
         rows.map(|row| format!("{}={}", row[0], row[5])).collect::<Vec<_>>().join(" ")
     };
     assert_eq!(lags("lag").await, "one=2 two=0");
-    says(&broker, "groups reset two --to-earliest").await;
+    run_stdout(&broker, "groups reset two --to-earliest").await;
     assert_eq!(lags("lag two").await, "two=0");
-    says(&broker, "groups reset two --to-earliest --execute").await;
+    run_stdout(&broker, "groups reset two --to-earliest --execute").await;
     assert_eq!(lags("group describe two").await, "two=3");
-    says(&broker, "groups delete-offsets two -t t").await;
+    run_stdout(&broker, "groups delete-offsets two -t t").await;
     assert_eq!(lags("lag").await, "one=2");
     fails(ottla(&broker, "groups delete o.e"), "group 'o.e' does not exist").await;
     fails(ottla(&broker, "groups delete one t"), "group 't' does not exist").await;
     fails(ottla(&broker, "groups reset o.e --to-earliest --execute"), "group 'o.e' does not exist").await;
-    assert!(says(&broker, "groups").await.contains("one"));
-    says(&broker, "groups rm one").await;
-    assert!(!says(&broker, "groups list").await.contains("one"));
+    assert!(run_stdout(&broker, "groups").await.contains("one"));
+    run_stdout(&broker, "groups rm one").await;
+    assert!(!run_stdout(&broker, "groups list").await.contains("one"));
 }
 
 #[tokio::test]
@@ -259,25 +259,25 @@ async fn configs_are_set_shown_and_unset() {
         ("user alice", "producer_byte_rate=1000"),
         ("client app", "consumer_byte_rate=1000"),
     ] {
-        says(&broker, &format!("configs set {entity} {pair}")).await;
-        assert!(says(&broker, &format!("configs get {entity}")).await.contains(pair), "{entity}");
-        says(&broker, &format!("configs unset {entity} {}", pair.split('=').next().expect("a name"))).await;
+        run_stdout(&broker, &format!("configs set {entity} {pair}")).await;
+        assert!(run_stdout(&broker, &format!("configs get {entity}")).await.contains(pair), "{entity}");
+        run_stdout(&broker, &format!("configs unset {entity} {}", pair.split('=').next().expect("a name"))).await;
         let left = ottla(&broker, &format!("configs get {entity}")).output().await.stdout;
         assert!(!String::from_utf8_lossy(&left).contains(pair), "{entity}");
     }
 }
 
 #[tokio::test]
-async fn removing_a_right_keeps_a_denial() {
+async fn removing_an_allow_acl_keeps_a_deny_acl() {
     let broker = Broker::start_with(&AUTHORIZER);
-    says(&broker, "acls allow alice read topic t").await;
-    says(&broker, "acls deny alice read topic t").await;
-    says(&broker, "acls allow bob write topic t --host 127.0.0.1").await;
-    says(&broker, "acls remove alice read topic t --yes").await;
-    let left = says(&broker, "acls list alice").await;
+    run_stdout(&broker, "acls allow alice read topic t").await;
+    run_stdout(&broker, "acls deny alice read topic t").await;
+    run_stdout(&broker, "acls allow bob write topic t --host 127.0.0.1").await;
+    run_stdout(&broker, "acls remove alice read topic t --yes").await;
+    let left = run_stdout(&broker, "acls list alice").await;
     assert!(left.contains("(principal=User:alice, host=*, operation=READ, permissionType=DENY)") && !left.contains("ALLOW"), "{left}");
-    says(&broker, "acls remove alice read topic t --deny --yes").await;
-    let left = says(&broker, "acls").await;
+    run_stdout(&broker, "acls remove alice read topic t --deny --yes").await;
+    let left = run_stdout(&broker, "acls").await;
     assert!(
         left.contains("(principal=User:bob, host=127.0.0.1, operation=WRITE, permissionType=ALLOW)") && !left.contains("alice"),
         "{left}"
@@ -288,9 +288,9 @@ async fn removing_a_right_keeps_a_denial() {
 async fn profile_restrictions_apply_to_every_mutating_command() {
     let (broker, home) = (Broker::start_with(&AUTHORIZER), tempfile::tempdir().expect("a directory"));
     broker.connect().create_topic("t", 1);
-    says(&broker, "groups reset g -t t --to-latest --execute").await;
+    run_stdout(&broker, "groups reset g -t t --to-latest --execute").await;
     let at_home = |line: &str| ottla(&broker, line).variable("XDG_CONFIG_HOME", &home.path().to_string_lossy());
-    done(at_home(&format!("profile create prod --bootstrap-server {} --read-only", broker.address))).await;
+    run_ok(at_home(&format!("profile create prod --bootstrap-server {} --read-only", broker.address))).await;
     for line in [
         "topics alter t -p 2",
         "topics delete t",
@@ -303,27 +303,27 @@ async fn profile_restrictions_apply_to_every_mutating_command() {
     ] {
         fails(at_home(line).input(b"a\n"), "profile 'prod' is read-only").await;
     }
-    assert_eq!(done(at_home("topics --exclude-internal")).await, "t\n");
+    assert_eq!(run_ok(at_home("topics --exclude-internal")).await, "t\n");
 }
 
 #[tokio::test]
 async fn a_key_may_have_the_name_of_a_deserializer() {
     let broker = Broker::start();
-    says(&broker, "topics create t").await;
+    run_stdout(&broker, "topics create t").await;
     for key in ["long", "short"] {
-        done(ottla(&broker, &format!("produce t -k {key}")).input(format!("{key} one\n").as_bytes())).await;
+        run_ok(ottla(&broker, &format!("produce t -k {key}")).input(format!("{key} one\n").as_bytes())).await;
     }
-    assert_eq!(says(&broker, "consume t -k long").await, "long one\n");
+    assert_eq!(run_stdout(&broker, "consume t -k long").await, "long one\n");
 }
 
 #[tokio::test]
-async fn what_deletes_records_asks_on_a_terminal_and_nowhere_else() {
+async fn destructive_commands_prompt_only_on_a_terminal() {
     let broker = Broker::start_with(&["--ephemeral"]);
     let typed = async |words: &str, keys: &str| on_terminal(ottla(&broker, words).command, 200, keys).await;
-    says(&broker, "topics create orders _schemas workers").await;
-    says(&broker, "topics create users -c cleanup.policy=compact -c retention.ms=-1").await;
-    done(ottla(&broker, "produce workers -k connector-c").input(br#"{"properties":{"connector.class":"Sink"}}"#)).await;
-    let state = async || [says(&broker, "topics describe").await, says(&broker, "configs get broker").await];
+    run_stdout(&broker, "topics create orders _schemas workers").await;
+    run_stdout(&broker, "topics create users -c cleanup.policy=compact -c retention.ms=-1").await;
+    run_ok(ottla(&broker, "produce workers -k connector-c").input(br#"{"properties":{"connector.class":"Sink"}}"#)).await;
+    let state = async || [run_stdout(&broker, "topics describe").await, run_stdout(&broker, "configs get broker").await];
     let before = state().await;
     for (words, warning) in [
         ("configs set topic orders retention.ms=7", "7 is in milliseconds, and 7d would be in days"),

@@ -7,9 +7,9 @@ use serde_json::Value;
 use test_support::broker::Broker;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::{at, done, produce};
+use super::{call_at, run_ok, produce};
 
-async fn filled(records: usize) -> Broker {
+async fn broker_with_records(records: usize) -> Broker {
     let broker = Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]);
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", &"x\n".repeat(records)).await;
@@ -17,8 +17,8 @@ async fn filled(records: usize) -> Broker {
 }
 
 /// Returns all that a tool prints if it gets SIGTERM after the first line with `words`.
-async fn stopped_at(broker: &Broker, line: &str, words: &str) -> Vec<Value> {
-    let mut child = at(broker, &line.replace(' ', "|")).command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
+async fn run_and_terminate_at(broker: &Broker, line: &str, words: &str) -> Vec<Value> {
+    let mut child = call_at(broker, &line.replace(' ', "|")).command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     let (mut process, mut printed) = (child.id().and_then(|id| Pid::from_raw(id as i32)), Vec::new());
     while let Some(line) = lines.next_line().await.expect("text") {
@@ -36,43 +36,43 @@ fn count(events: &[Value], name: &str) -> u64 {
 }
 
 async fn committed(broker: &Broker, group: &str) -> u64 {
-    let table = done(at(broker, &format!("kafka-consumer-groups|--describe|--group|{group}"))).await;
+    let table = run_ok(call_at(broker, &format!("kafka-consumer-groups|--describe|--group|{group}"))).await;
     table.lines().find_map(|row| row.split_whitespace().nth(3)?.parse().ok()).unwrap_or(0)
 }
 
 #[tokio::test]
 async fn a_signal_lets_a_consumer_confirm_what_it_has_printed() {
-    let broker = filled(20_000).await;
+    let broker = broker_with_records(20_000).await;
     for (group, flags) in [("sync", ""), ("auto", " --enable-autocommit")] {
         let events =
-            stopped_at(&broker, &format!("kafka-verifiable-consumer --topic t --verbose --group-id {group}{flags}"), "record_data").await;
+            run_and_terminate_at(&broker, &format!("kafka-verifiable-consumer --topic t --verbose --group-id {group}{flags}"), "record_data").await;
         assert_eq!(committed(&broker, group).await, count(&events, "records_consumed"));
         let times = |name: &str| events.iter().filter(|event| event["name"] == name).count();
         assert_eq!(times("offsets_committed"), if flags.is_empty() { times("records_consumed") } else { 0 });
     }
     for mode in ["auto", "sync", "async"] {
         let flags = format!("--topic t --verbose --offset-reset-strategy earliest --group-id s-{mode} --acknowledgement-mode {mode}");
-        let events = stopped_at(&broker, &format!("kafka-verifiable-share-consumer {flags}"), "record_data").await;
+        let events = run_and_terminate_at(&broker, &format!("kafka-verifiable-share-consumer {flags}"), "record_data").await;
         assert_eq!(count(&events, "offsets_acknowledged"), count(&events, "records_consumed"), "{mode}");
     }
 }
 
 #[tokio::test]
 async fn a_signal_lets_a_producer_commit_its_transaction() {
-    let broker = filled(0).await;
+    let broker = broker_with_records(0).await;
     let flags = "--num-records 99999 --record-size 1 --throughput 100 --transaction-duration-ms 600000 --reporting-interval 50";
-    stopped_at(&broker, &format!("kafka-producer-perf-test --topic t --output json {flags}"), "window").await;
-    let listed = done(at(&broker, "kafka-transactions|list")).await;
+    run_and_terminate_at(&broker, &format!("kafka-producer-perf-test --topic t --output json {flags}"), "window").await;
+    let listed = run_ok(call_at(&broker, "kafka-transactions|list")).await;
     assert!(listed.contains("Commit"), "{listed}");
 }
 
 #[tokio::test]
 async fn records_that_were_not_printed_are_not_committed() {
-    let broker = filled(0).await;
+    let broker = broker_with_records(0).await;
     // The event for such a record is larger than a pipe's buffer.
     produce(&broker, "t", &format!("{}\n", "\u{1}".repeat(300_000)).repeat(2)).await;
     for (group, flags) in [("sync", ""), ("auto", "|--enable-autocommit")] {
-        let mut command = at(&broker, &format!("kafka-verifiable-consumer|--topic|t|--verbose|--group-id|{group}{flags}")).command;
+        let mut command = call_at(&broker, &format!("kafka-verifiable-consumer|--topic|t|--verbose|--group-id|{group}{flags}")).command;
         let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
         let mut reader = BufReader::new(child.stdout.take().expect("a pipe"));
         reader.read_until(b'\\', &mut Vec::new()).await.expect("the beginning of a record");
@@ -80,6 +80,6 @@ async fn records_that_were_not_printed_are_not_committed() {
         child.wait().await.expect("ends");
         assert_eq!(committed(&broker, group).await, 0, "{group}");
     }
-    done(at(&broker, "kafka-verifiable-consumer|--topic|t|--group-id|one|--enable-autocommit|--max-messages|1")).await;
+    run_ok(call_at(&broker, "kafka-verifiable-consumer|--topic|t|--group-id|one|--enable-autocommit|--max-messages|1")).await;
     assert_eq!(committed(&broker, "one").await, 1);
 }

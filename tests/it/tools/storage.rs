@@ -10,7 +10,7 @@ fn golden() -> PathBuf {
 }
 
 /// A directory with the properties of the recording.
-fn workplace() -> tempfile::TempDir {
+fn fixture_dir() -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     for file in fs::read_dir(golden().join("properties")).expect("the properties") {
         let path = file.expect("readable").path();
@@ -36,7 +36,7 @@ async fn output_and_errors_match_apache_kafka() {
         }
     }
     assert!(calls.len() > 70, "{} calls", calls.len());
-    let work = workplace();
+    let work = fixture_dir();
     for (arguments, expected) in calls {
         let output = call(&format!("kafka-storage {arguments}")).variable("KAFKA_CLI_COMPAT", "4.3").within(work.path()).output().await;
         let mut printed = String::from_utf8(output.stdout).expect("UTF-8");
@@ -55,7 +55,7 @@ async fn output_and_errors_match_apache_kafka() {
 
 #[tokio::test]
 async fn a_formatted_directory_holds_what_apaches_holds() {
-    let work = workplace();
+    let work = fixture_dir();
     let format = "kafka-storage format -s -t sB2uZnh5TGWkQnRvM7cFWA -c many.properties --output json";
     let formatted = call(format).within(work.path()).transcript().await;
     assert!(formatted.contains("\"metadataVersion\":\"4.3-IV0\""), "{formatted}");
@@ -99,7 +99,7 @@ async fn a_formatted_directory_holds_what_apaches_holds() {
 
 #[tokio::test]
 async fn a_broker_starts_on_what_was_formatted() {
-    let work = workplace();
+    let work = fixture_dir();
     let properties = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.bootstrap.servers=localhost:1\n\
                       listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n";
     fs::write(work.path().join("server.properties"), properties).expect("written");
@@ -116,7 +116,7 @@ async fn a_broker_starts_on_what_was_formatted() {
 /// As in the tutorials of Apache Kafka 3: the properties name the voters.
 #[tokio::test]
 async fn a_node_with_static_voters_serves_after_its_format() {
-    let work = workplace();
+    let work = fixture_dir();
     let file = work.path().join("server.properties");
     let properties = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:1\n\

@@ -162,7 +162,7 @@ async fn a_topology_is_shown_once_a_member_has_sent_it() {
         missing.contains("No topology description is stored for streams group 'app'.") && missing.ends_with("exit code 1\n"),
         "{missing}"
     );
-    assert!(connection.call(&streams::living(epoch), 1).topology_description_required);
+    assert!(connection.call(&streams::heartbeat_request(epoch), 1).topology_description_required);
     assert_eq!(connection.call(&description(), 0).error_code, 0);
     let expected = "$ kafka-streams-groups --describe --group app --topology
 Topologies:
@@ -216,7 +216,7 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
         let shown = session(&broker, &[&format!("kafka-streams-groups --describe --group app --state{flag}")]).await;
         assert_eq!(shown.contains("sticky"), !flag.is_empty(), "{shown}");
     }
-    let response = connection.call(&streams::living(epoch), 1);
+    let response = connection.call(&streams::heartbeat_request(epoch), 1);
     assert_eq!((response.task_offset_interval_ms, response.acceptable_recovery_lag_v1), (20_000, 5_000_000_000));
     assert!(response.status.iter().flatten().any(|status| status.status_code == 6), "{response:?}");
     assert!(!response.topology_description_required);

@@ -8,7 +8,7 @@ use test_support::call::call;
 use test_support::files::data_dir;
 use test_support::records::batch;
 
-use super::{at, done, refused};
+use super::{call_at, run_ok, assert_fails};
 
 fn broker(rules: &[&str]) -> Broker {
     let settings: Vec<String> = rules.iter().map(|rule| format!("--override=topic.policy.{rule}")).collect();
@@ -21,17 +21,17 @@ fn broker(rules: &[&str]) -> Broker {
 #[tokio::test]
 async fn names_and_partition_counts_are_checked_against_the_policy() {
     let broker = broker(&["name.pattern=team-[a-z]{1,9}", "max.partitions=3", "exempt.pattern=free"]);
-    let topics = |words: &str| at(&broker, &format!("kafka-topics|{words}"));
-    refused(topics("--create|--topic|my-team-a"), "topic.policy.name.pattern=team-[a-z]{1,9}").await;
-    refused(topics("--create|--topic|team-a|--partitions|4"), "topic.policy.max.partitions=3").await;
-    refused(topics("--create|--topic|team-a|--replica-assignment|1,1,1,1"), "topic.policy.max.partitions=3").await;
-    done(topics("--create|--topic|team-a|--partitions|3")).await;
-    refused(topics("--alter|--topic|team-a|--partitions|4"), "topic.policy.max.partitions=3").await;
-    done(topics("--create|--topic|free|--partitions|4")).await;
-    let described = done(at(&broker, "kafka-configs|--describe|--broker|1|--all")).await;
+    let topics = |words: &str| call_at(&broker, &format!("kafka-topics|{words}"));
+    assert_fails(topics("--create|--topic|my-team-a"), "topic.policy.name.pattern=team-[a-z]{1,9}").await;
+    assert_fails(topics("--create|--topic|team-a|--partitions|4"), "topic.policy.max.partitions=3").await;
+    assert_fails(topics("--create|--topic|team-a|--replica-assignment|1,1,1,1"), "topic.policy.max.partitions=3").await;
+    run_ok(topics("--create|--topic|team-a|--partitions|3")).await;
+    assert_fails(topics("--alter|--topic|team-a|--partitions|4"), "topic.policy.max.partitions=3").await;
+    run_ok(topics("--create|--topic|free|--partitions|4")).await;
+    let described = run_ok(call_at(&broker, "kafka-configs|--describe|--broker|1|--all")).await;
     assert!(described.contains("topic.policy.max.partitions=3 sensitive=false"), "{described}");
     broker.connect().await_coordinator(0, "a group");
-    assert_eq!(done(topics("--list")).await, "__consumer_offsets\nfree\nteam-a\n");
+    assert_eq!(run_ok(topics("--list")).await, "__consumer_offsets\nfree\nteam-a\n");
 }
 
 #[tokio::test]
@@ -56,14 +56,14 @@ async fn no_request_deletes_or_empties_a_protected_topic() {
         "kafka-configs|--alter|--broker|1|--add-config|log.retention.bytes=1",
         "kafka-configs|--alter|--broker-defaults|--add-config|topic.policy.protected.pattern=none",
     ] {
-        refused(at(&broker, words), "topic.policy.protected.pattern").await;
+        assert_fails(call_at(&broker, words), "topic.policy.protected.pattern").await;
     }
     for words in [
         "kafka-configs|--alter|--topic|kept-a|--add-config|retention.ms=-1,max.message.bytes=9999",
         "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=60000",
         "kafka-topics|--delete|--topic|other",
     ] {
-        done(at(&broker, words)).await;
+        run_ok(call_at(&broker, words)).await;
     }
     assert_eq!(connection.everything("kept-a"), [(0, "a".to_owned())]);
 }
@@ -79,7 +79,7 @@ async fn a_nonsensical_rule_fails_startup() {
         ("protected.pattern=^(a|prod*)$", "write .* for any text"),
         ("name.pattern=*", "topic.policy.name.pattern=*"),
     ] {
-        refused(call("ottla serve --ephemeral --listen 127.0.0.1:0 --override").argument(&format!("topic.policy.{rule}")), words).await;
+        assert_fails(call("ottla serve --ephemeral --listen 127.0.0.1:0 --override").argument(&format!("topic.policy.{rule}")), words).await;
     }
 }
 
@@ -120,11 +120,11 @@ async fn a_default_with_an_unresolvable_reference_deletes_nothing() {
     let data = format!("--data={}", dir.display());
     let broker = Broker::start_command(with_provider(&data).env("KEEP", "31536000000").env("KEEP_BY", "compact"));
     let defaults = "log.retention.ms=${env:KEEP},log.cleaner.min.compaction.lag.ms=${env:KEEP},log.cleanup.policy=${env:KEEP_BY}";
-    done(at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"))).await;
+    run_ok(call_at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"))).await;
     broker.connect().create_topic("kept", 1);
     broker.kill();
     let broker = Broker::start_command(&mut with_provider(&data));
-    let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
+    let described = run_ok(call_at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
     for config in [" retention.ms=-1 ", " cleanup.policy= ", " min.compaction.lag.ms=9223372036854775807 "] {
         assert!(described.contains(config), "{config}: {described}");
     }
@@ -138,14 +138,14 @@ async fn startup_applies_usable_defaults_and_reports_the_others_once() {
     let defaults = "config.providers=own,config.providers.own.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider,\
         log.cleanup.policy=${own:KEEP_BY},log.retention.ms=${env:KEEP},log.cleaner.delete.retention.ms=${env:KEEP_LOST},\
         log.cleaner.dedupe.buffer.size=2000000,min.insync.replicas=2";
-    done(at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"))).await;
+    run_ok(call_at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"))).await;
     broker.kill();
     let log = tempfile::NamedTempFile::new().expect("a file");
     let mut serve = with_provider(&data);
     serve.stderr(log.reopen().expect("the file opens"));
     let broker = Broker::start_command(serve.arg("--override=log.cleaner.threads=2").envs([("KEEP", "0"), ("KEEP_BY", "compact")]));
     broker.connect().create_topic("kept", 1);
-    let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
+    let described = run_ok(call_at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
     for config in [" retention.ms=-1 ", " cleanup.policy=compact ", " delete.retention.ms=31536000000 ", " min.insync.replicas=2 "] {
         assert!(described.contains(config), "{config}: {described}");
     }
@@ -169,7 +169,7 @@ async fn open_logs_follow_a_default_whose_file_comes_back() {
     std::fs::write(&file, "max=200").expect("written");
     let broker = start();
     let default = format!("message.max.bytes=${{file:{}:max}}", file.display());
-    done(at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{default}"))).await;
+    run_ok(call_at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{default}"))).await;
     broker.kill();
     std::fs::remove_file(&file).expect("removed");
     let broker = start();
@@ -184,10 +184,10 @@ async fn open_logs_follow_a_default_whose_file_comes_back() {
 #[tokio::test]
 async fn a_default_behind_a_reference_cannot_be_undercut() {
     let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "-1"));
-    done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=${env:KEEP}")).await;
+    run_ok(call_at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=${env:KEEP}")).await;
     broker.connect().create_topic("kept", 1);
-    refused(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=1"), "is protected").await;
-    done(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=-1")).await;
+    assert_fails(call_at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=1"), "is protected").await;
+    run_ok(call_at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=-1")).await;
 }
 
 #[tokio::test]
@@ -196,11 +196,11 @@ async fn a_dynamic_retention_outlasts_a_start_with_configs_that_contradict_each_
     let dir = dir.display().to_string();
     let broker = Broker::start_with(&["--data", &dir]);
     broker.connect().create_topic("kept", 1);
-    done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=-1,log.cleaner.dedupe.buffer.size=2000000"))
+    run_ok(call_at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=-1,log.cleaner.dedupe.buffer.size=2000000"))
         .await;
     broker.kill();
     let broker = Broker::start_with(&["--data", &dir, "--override=log.cleaner.threads=2"]);
-    let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
+    let described = run_ok(call_at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
     assert!(described.contains(" retention.ms=-1 "), "{described}");
 }
 
@@ -209,36 +209,36 @@ async fn a_topic_whose_timestamp_type_cannot_be_resolved_takes_no_records() {
     let (_keep, dir) = data_dir();
     let data = format!("--data={}", dir.display());
     let broker = Broker::start_command(with_provider(&data).env("KEEP_FROM", "LogAppendTime"));
-    done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.message.timestamp.type=${env:KEEP_FROM}")).await;
+    run_ok(call_at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.message.timestamp.type=${env:KEEP_FROM}")).await;
     broker.connect().create_topic("open", 1);
     broker.kill();
     let broker = Broker::start_command(&mut with_provider(&data));
     let produce = || broker.connect().produce("open", 0, batch(&["x"]), 1).error_code;
     assert_eq!(produce(), ErrorCode::KafkaStorageError.code());
-    done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.message.timestamp.type=LogAppendTime")).await;
+    run_ok(call_at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.message.timestamp.type=LogAppendTime")).await;
     test_support::wait::eventually("records are taken", || (produce() == 0).then_some(()));
 }
 
 #[tokio::test]
-async fn a_protected_topic_keeps_the_time_of_the_append() {
+async fn a_protected_topic_keeps_log_append_time() {
     let broker = Broker::start_command(&mut with_provider("--ephemeral"));
     broker.connect().create_topic("kept", 1);
-    done(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|message.timestamp.type=LogAppendTime")).await;
-    refused(at(&broker, "kafka-configs|--alter|--topic|kept|--delete-config|message.timestamp.type"), "is protected").await;
+    run_ok(call_at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|message.timestamp.type=LogAppendTime")).await;
+    assert_fails(call_at(&broker, "kafka-configs|--alter|--topic|kept|--delete-config|message.timestamp.type"), "is protected").await;
 }
 
 #[tokio::test]
-async fn enabling_elr_cannot_take_a_topic_below_the_rule() {
+async fn enabling_elr_cannot_violate_the_min_isr_policy() {
     let (_keep, dir) = data_dir();
     let dir = dir.display().to_string();
     let broker = Broker::start_with(&["--data", &dir]);
     broker.connect().create_topic("old", 1);
-    done(at(&broker, "kafka-features|downgrade|--feature|eligible.leader.replicas.version=0")).await;
-    done(at(&broker, "kafka-configs|--alter|--broker|1|--add-config|min.insync.replicas=2")).await;
+    run_ok(call_at(&broker, "kafka-features|downgrade|--feature|eligible.leader.replicas.version=0")).await;
+    run_ok(call_at(&broker, "kafka-configs|--alter|--broker|1|--add-config|min.insync.replicas=2")).await;
     broker.kill();
     let broker = Broker::start_with(&["--data", &dir, "--override=topic.policy.min.insync.replicas=2"]);
-    at(&broker, "kafka-features|upgrade|--feature|eligible.leader.replicas.version=1").output().await;
-    let described = done(at(&broker, "kafka-configs|--describe|--topic|old|--all")).await;
+    call_at(&broker, "kafka-features|upgrade|--feature|eligible.leader.replicas.version=1").output().await;
+    let described = run_ok(call_at(&broker, "kafka-configs|--describe|--topic|old|--all")).await;
     assert!(described.contains(" min.insync.replicas=2 "), "{described}");
 }
 
@@ -250,7 +250,7 @@ async fn configs_that_some_nodes_may_not_follow_are_accepted_with_a_warning() {
     let broker =
         Broker::start_command(command.env("KEEP", "2").env("KAFKA_LOG", "warn").stderr(std::fs::File::create(&log).expect("created")));
     let alter = async |words: &str| {
-        let output = at(&broker, &format!("kafka-configs|--alter|{words}")).output().await;
+        let output = call_at(&broker, &format!("kafka-configs|--alter|{words}")).output().await;
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
@@ -278,7 +278,7 @@ async fn the_log_warns_of_a_secret_on_which_apache_kafka_would_fail() {
     };
     let logs = |text: &str| test_support::wait::eventually(text, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(text)));
     let broker = start(with_provider(&data).env("KEEP", "secret"));
-    done(at(&broker, "kafka-configs|--alter|--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}")).await;
+    run_ok(call_at(&broker, "kafka-configs|--alter|--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}")).await;
     logs("move it to the nodes' files");
     broker.kill();
     let _broker = start(&mut with_provider(&data));

@@ -4,7 +4,7 @@ use test_support::broker::Broker;
 use test_support::cluster::Cluster;
 
 use super::terminal::on_terminal;
-use super::{at, done, produce, refused, session};
+use super::{call_at, run_ok, produce, assert_fails, session};
 
 #[tokio::test]
 async fn the_tutorial_works_as_typed() {
@@ -207,11 +207,11 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ]);
-    done(at(&broker, "ottla topics create t -c retention.ms=36h -c segment.bytes=64m")).await;
+    run_ok(call_at(&broker, "ottla topics create t -c retention.ms=36h -c segment.bytes=64m")).await;
     produce(&broker, "t", "1\n2\n3\n").await;
-    done(at(&broker, "ottla consume t -g billing -n 1")).await;
+    run_ok(call_at(&broker, "ottla consume t -g billing -n 1")).await;
     let shows = async |patterns: &[&str]| {
-        let shown = on_terminal(at(&broker, "ottla topics describe --color never").command, 80, "").await;
+        let shown = on_terminal(call_at(&broker, "ottla topics describe --color never").command, 80, "").await;
         for pattern in patterns {
             assert!(regex::Regex::new(pattern).expect("a pattern").is_match(&shown), "{pattern}: {shown}");
         }
@@ -219,7 +219,7 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
     shows(&[r"=129600000 \(1d 12h\)", r"\(64 MiB\)", r" 0 +3 +\d+ B +\w+ ago +ok", r"up to 3 records, \d+ B, last write"]).await;
     shows(&[r"Consumer groups:\n  billing: .*lag 2"]).await;
     // The first ACL on the cluster denies its log directories to everybody else.
-    done(at(&broker, "ottla acls allow admin all cluster")).await;
+    run_ok(call_at(&broker, "ottla acls allow admin all cluster")).await;
     shows(&[r" 0 +3 +- +\w+ ago +ok", "up to 3 records, last write"]).await;
     (0..50).for_each(|index| broker.connect().create_topic(&format!("t{index}"), 1));
     shows(&["ISR  STATE", "describe at most 50 topics"]).await;
@@ -229,27 +229,27 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
 async fn describe_shows_no_total_while_a_partition_is_offline() {
     let mut cluster = Cluster::start();
     let broker = cluster.take(1);
-    done(at(&broker, "ottla topics create t --replica-assignment 1,3")).await;
+    run_ok(call_at(&broker, "ottla topics create t --replica-assignment 1,3")).await;
     cluster.take(3).terminate();
-    let shown = on_terminal(at(&broker, "ottla topics describe t --color never").command, 200, "").await;
+    let shown = on_terminal(call_at(&broker, "ottla topics describe t --color never").command, 200, "").await;
     assert!(regex::Regex::new(r" 0 +0 +0 B .*\n.* - +- +- +- .*\nTotal: unknown\n").expect("a pattern").is_match(&shown), "{shown}");
 }
 
 #[tokio::test]
 async fn purge_deletes_records_only_after_a_confirmation() {
     let (broker, home) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    let ottla = |words: &str| at(&broker, &format!("ottla {words}")).variable("XDG_CONFIG_HOME", &home.path().to_string_lossy());
-    done(ottla("topics create t")).await;
-    done(ottla("topics create table -c cleanup.policy=compact")).await;
+    let ottla = |words: &str| call_at(&broker, &format!("ottla {words}")).variable("XDG_CONFIG_HOME", &home.path().to_string_lossy());
+    run_ok(ottla("topics create t")).await;
+    run_ok(ottla("topics create table -c cleanup.policy=compact")).await;
     produce(&broker, "t", "1\n2\n").await;
-    refused(ottla("topics purge t"), "--yes").await;
-    refused(ottla("topics purge t table --yes"), "'table' is compacted").await;
-    done(ottla("topics purge t --dry-run --yes")).await;
+    assert_fails(ottla("topics purge t"), "--yes").await;
+    assert_fails(ottla("topics purge t table --yes"), "'table' is compacted").await;
+    run_ok(ottla("topics purge t --dry-run --yes")).await;
     for (answer, left) in [("n\n", "1\n2\n"), ("y\n", "")] {
         assert!(on_terminal(ottla("topics purge t").command, 80, answer).await.contains("Delete 2 records at"));
-        assert_eq!(done(ottla("consume t")).await, left);
+        assert_eq!(run_ok(ottla("consume t")).await, left);
     }
-    done(ottla("profile create prod --read-only")).await;
-    refused(ottla("topics purge t --yes --profile prod"), "is read-only").await;
-    refused(ottla("topics apply - --execute --profile prod").input(b"topics: [{name: new}]"), "is read-only").await;
+    run_ok(ottla("profile create prod --read-only")).await;
+    assert_fails(ottla("topics purge t --yes --profile prod"), "is read-only").await;
+    assert_fails(ottla("topics apply - --execute --profile prod").input(b"topics: [{name: new}]"), "is read-only").await;
 }

@@ -8,7 +8,7 @@ use test_support::call::{Call, call};
 use test_support::cluster::Cluster;
 
 use super::terminal::on_terminal;
-use super::{done, refused};
+use super::{run_ok, assert_fails};
 use crate::broker::metrics;
 
 fn topics(broker: &Broker, words: &str) -> Call {
@@ -28,20 +28,20 @@ fn write(dir: &Path, entries: &str) -> String {
 #[tokio::test]
 async fn apply_previews_checks_and_executes() {
     let broker = Broker::start();
-    done(topics(&broker, "create old kept unlisted -c segment.ms=1h -c leader.replication.throttled.replicas=*")).await;
+    run_ok(topics(&broker, "create old kept unlisted -c segment.ms=1h -c leader.replication.throttled.replicas=*")).await;
     let file = "- {name: new, partitions: 2}\n- {name: old, partitions: 3, configs: {retention.ms: 30d}}\n- name: kept";
     let diff = "+ new\n    partitions: 2\n~ old\n    partitions: 1 -> 3  # keys will map to different partitions\n    \
                 retention.ms: default (7d) -> 30d\n    segment.ms: 1h -> default (7d)\n1 to create, 1 to alter, 1 unchanged.\n";
-    assert_eq!(done(apply(&broker, "--yes", file)).await, diff);
+    assert_eq!(run_ok(apply(&broker, "--yes", file)).await, diff);
     assert!(apply(&broker, "--check", file).transcript().await.ends_with(&format!("{diff}exit code 1\n")));
     assert_eq!(apply(&broker, "--check", "- {").output().await.status.code(), Some(3));
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     assert_eq!(apply(&broker, "--check", file).command.stdout(writer).status().await.expect("it runs").code(), Some(1));
-    assert_eq!(done(apply(&broker, "--execute", file)).await, format!("{diff}Created 1 topic and altered 1.\n"));
-    assert_eq!(done(apply(&broker, "--check", file)).await, "0 to create, 0 to alter, 3 unchanged.\n");
-    assert_eq!(done(topics(&broker, "list")).await, "kept\nnew\nold\nunlisted\n");
-    assert!(!done(topics(&broker, "export")).await.contains("throttled"));
+    assert_eq!(run_ok(apply(&broker, "--execute", file)).await, format!("{diff}Created 1 topic and altered 1.\n"));
+    assert_eq!(run_ok(apply(&broker, "--check", file)).await, "0 to create, 0 to alter, 3 unchanged.\n");
+    assert_eq!(run_ok(topics(&broker, "list")).await, "kept\nnew\nold\nunlisted\n");
+    assert!(!run_ok(topics(&broker, "export")).await.contains("throttled"));
 }
 
 #[tokio::test]
@@ -49,23 +49,23 @@ async fn scalars_stay_text_and_an_export_applies_without_changes() {
     let broker = Broker::start();
     let names = ["010", "1e3", "2024", "_schemas", "no", "null"];
     let file = names.map(|name| format!("- {{name: {name}, configs: {{segment.ms: 010, min.cleanable.dirty.ratio: 0.50}}}}\n")).concat();
-    done(apply(&broker, "--execute", &file)).await;
-    done(apply(&broker, "--check", &file)).await;
-    assert_eq!(done(topics(&broker, "list")).await, names.join("\n") + "\n");
-    let (yaml, json) = (done(topics(&broker, "export")).await, done(topics(&broker, "export --output json")).await);
+    run_ok(apply(&broker, "--execute", &file)).await;
+    run_ok(apply(&broker, "--check", &file)).await;
+    assert_eq!(run_ok(topics(&broker, "list")).await, names.join("\n") + "\n");
+    let (yaml, json) = (run_ok(topics(&broker, "export")).await, run_ok(topics(&broker, "export --output json")).await);
     let configs = json!({"min.cleanable.dirty.ratio": "0.5", "segment.ms": "10"});
     let first = json!({"name": "010", "partitions": 1, "replicationFactor": 1, "configs": configs});
     assert_eq!(serde_json::from_str::<Value>(&json).expect("JSON")["topics"][0], first);
     let utf16 = format!("\u{feff}{}", yaml.replace('\n', " \r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect();
     for file in [yaml.into_bytes(), json.into_bytes(), utf16] {
-        assert_eq!(done(topics(&broker, "apply - --check").input(&file)).await, "0 to create, 0 to alter, 5 unchanged.\n");
+        assert_eq!(run_ok(topics(&broker, "apply - --check").input(&file)).await, "0 to create, 0 to alter, 5 unchanged.\n");
     }
 }
 
 #[tokio::test]
 async fn an_error_names_its_line_and_nothing_is_changed() {
     let broker = Broker::start();
-    done(topics(&broker, "create t -p 2")).await;
+    run_ok(topics(&broker, "create t -p 2")).await;
     for (rest, error) in [
         ("  partition: 3", "line 4: unknown field `partition`"),
         ("  name: u", "line 4: duplicate mapping key `name`"),
@@ -82,12 +82,12 @@ async fn an_error_names_its_line_and_nothing_is_changed() {
         ("- {name: u, replicationFactor: 2}", "line 4: topic 'u': Unable to replicate"),
     ] {
         for flags in ["", "--execute"] {
-            refused(apply(&broker, flags, &format!("- name: valid\n- name: t\n{rest}\n")), error).await;
+            assert_fails(apply(&broker, flags, &format!("- name: valid\n- name: t\n{rest}\n")), error).await;
         }
     }
-    refused(topics(&broker, "apply - --execute").input(br#"{"topics": [{"name": null}]}"#), "null is not allowed").await;
-    refused(topics(&broker, "apply - --execute").input(b"topics:\n- name: t\n  configs:\n"), "has no value").await;
-    assert_eq!(done(topics(&broker, "list")).await, "t\n");
+    assert_fails(topics(&broker, "apply - --execute").input(br#"{"topics": [{"name": null}]}"#), "null is not allowed").await;
+    assert_fails(topics(&broker, "apply - --execute").input(b"topics:\n- name: t\n  configs:\n"), "has no value").await;
+    assert_eq!(run_ok(topics(&broker, "list")).await, "t\n");
 }
 
 #[tokio::test]
@@ -108,13 +108,13 @@ async fn only_changes_that_drop_records_need_confirmation() {
     ];
     for (index, (before, after, drops_records)) in cases.into_iter().enumerate() {
         let [before, after] = [before, after].map(|configs| format!("- {{name: t{index}, configs: {{{configs}}}}}"));
-        done(apply(&broker, "--execute", &before)).await;
+        run_ok(apply(&broker, "--execute", &before)).await;
         if drops_records {
-            refused(apply(&broker, "--execute", &after), "--yes").await;
+            assert_fails(apply(&broker, "--execute", &after), "--yes").await;
         }
-        done(apply(&broker, "--check", &before)).await;
-        done(apply(&broker, if drops_records { "--execute --yes" } else { "--execute" }, &after)).await;
-        done(apply(&broker, "--check", &after)).await;
+        run_ok(apply(&broker, "--check", &before)).await;
+        run_ok(apply(&broker, if drops_records { "--execute --yes" } else { "--execute" }, &after)).await;
+        run_ok(apply(&broker, "--check", &after)).await;
     }
     let execute = format!("apply {} --execute", write(dir.path(), "- {name: t0, configs: {retention.ms: 1h}}"));
     for (answer, is_applied) in [("n\n", false), ("y\n", true)] {
@@ -129,10 +129,10 @@ async fn requests_are_batched_within_the_controllers_limit() {
     let requests = |api: &str| metrics::value(&endpoint, &format!("kafka_network_requestmetrics_totaltimems_count{{request=\"{api}\"}}"));
     let file = |count: usize, rest: &str| (0..count).map(|index| format!("- {{name: t{index}, {rest}}}\n")).collect::<Vec<_>>().concat();
     // One request with these 18,000 partitions would be rejected.
-    done(apply(&broker, "", &file(2000, ""))).await;
+    run_ok(apply(&broker, "", &file(2000, ""))).await;
     assert_eq!(["CreateTopics", "DescribeTopicPartitions"].map(requests), [9.0, 4.0]);
-    done(apply(&broker, "--execute", &file(20, "partitions: 1"))).await;
-    done(apply(&broker, "--execute", &file(20, "partitions: 2, configs: {segment.ms: 1h}"))).await;
+    run_ok(apply(&broker, "--execute", &file(20, "partitions: 1"))).await;
+    run_ok(apply(&broker, "--execute", &file(20, "partitions: 2, configs: {segment.ms: 1h}"))).await;
     assert_eq!(["DescribeConfigs", "IncrementalAlterConfigs", "CreatePartitions"].map(requests), [1.0, 2.0, 2.0]);
 }
 
@@ -143,7 +143,7 @@ async fn serve_validates_the_file_first_and_creates_only_missing_topics() {
     for (entry, error) in [("configs: {retention.ms: soon}", "line 2: Invalid value soon"), ("replicationFactor: 3", "needs 3 brokers")] {
         let file = write(dir.path(), &format!("- {{name: a, {entry}}}"));
         for nodes in ["", " --nodes 2"] {
-            refused(call(&format!("ottla serve --listen 127.0.0.1:0 --data {data} --topics {file}{nodes}")), error).await;
+            assert_fails(call(&format!("ottla serve --listen 127.0.0.1:0 --data {data} --topics {file}{nodes}")), error).await;
         }
     }
     assert!(!Path::new(&data).exists());
@@ -151,19 +151,19 @@ async fn serve_validates_the_file_first_and_creates_only_missing_topics() {
     let first = "- {name: a, partitions: 2, configs: {retention.ms: 1d}}";
     start(first).terminate();
     let broker = start("- {name: a, partitions: 5, configs: {}}\n- name: b");
-    done(apply(&broker, "--check", &format!("{first}\n- name: b"))).await;
+    run_ok(apply(&broker, "--check", &format!("{first}\n- name: b"))).await;
 }
 
 #[tokio::test]
 async fn brokers_that_start_together_share_a_file() {
-    let mut cluster = Cluster::planned();
+    let mut cluster = Cluster::new_unformatted();
     let entries = "- {name: a, partitions: 3, replicationFactor: 3}";
     let file = write(cluster.dir.path(), entries);
     (1..=3).for_each(|id| cluster.format(id));
-    cluster.start_nodes_by(&[1, 2, 3], |node| {
+    cluster.start_nodes_with(&[1, 2, 3], |node| {
         let mut command = node.command();
         command.args(["--topics", &file]);
         command
     });
-    done(apply(&cluster.take(1), "--check", entries)).await;
+    run_ok(apply(&cluster.take(1), "--check", entries)).await;
 }

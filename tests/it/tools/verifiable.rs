@@ -2,7 +2,7 @@
 
 use test_support::broker::Broker;
 
-use super::{at, done, session};
+use super::{call_at, run_ok, session};
 
 /// Times and rates, which differ from run to run, as `T` and `R`.
 async fn events(broker: &Broker, lines: &[&str]) -> String {
@@ -103,7 +103,7 @@ async fn the_config_file_overrides_acks_only_in_compat_mode() {
     std::fs::write(file.path(), "acks=0").expect("written");
     let words = format!("kafka-verifiable-producer|--topic|t|--max-messages|1|--acks|1|--command-config|{}", file.path().display());
     for (compat, offset) in [("", 0), ("4.3", -1)] {
-        let printed = done(at(&broker, &words).variable("KAFKA_CLI_COMPAT", compat)).await;
+        let printed = run_ok(call_at(&broker, &words).variable("KAFKA_CLI_COMPAT", compat)).await;
         assert!(printed.contains(&format!("\"offset\":{offset},")), "{printed}");
     }
 }

@@ -13,7 +13,7 @@ use crate::client::fake_broker::closed_port;
 use crate::client::proxy::{ProxyMode, Proxy};
 
 /// The tools that connect to no cluster.
-const OFFLINE: [&str; 6] = ["dump-log", "metadata-shell", "run-class", "server-start", "server-stop", "storage"];
+const OFFLINE_TOOLS: [&str; 6] = ["dump-log", "metadata-shell", "run-class", "server-start", "server-stop", "storage"];
 
 /// A call of each of the other tools.
 const CALLS: [&str; 33] = [
@@ -62,7 +62,7 @@ pub(super) async fn tools() -> Vec<String> {
 }
 
 /// Starts a call, and returns when it has said that it waits.
-async fn waiting(mut call: Call) -> Child {
+async fn spawn_until_waiting(mut call: Call) -> Child {
     let mut child = call.command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
     let mut notices = BufReader::new(child.stderr.as_mut().expect("piped")).lines();
     let mut said = String::new();
@@ -86,7 +86,7 @@ async fn every_tool_has_a_timeout() {
         let said = match CALLS.iter().find(|line| line.starts_with(&format!("{tool} "))) {
             Some(line) => with_short_timeout(line, &address).transcript().await,
             None => {
-                assert!(OFFLINE.contains(&tool.as_str()), "{tool} needs a line in CALLS");
+                assert!(OFFLINE_TOOLS.contains(&tool.as_str()), "{tool} needs a line in CALLS");
                 let said = call(&format!("kafka-{tool} --timeout 300 --help")).transcript().await;
                 assert!(said.contains("--timeout <MS>") && !said.contains("\nexit code"), "{said}");
                 continue;
@@ -110,7 +110,7 @@ async fn every_ottla_command_finds_the_local_broker_and_takes_the_short_flags() 
         }
     }
     for command in ["browse", "connect", "profile", "restore", "ui", "avro-console-consumer", "protobuf-console-producer"] {
-        super::done(call(&format!("ottla {command} -b localhost --timeout 5s --connect-to localhost:9092={closed} --help"))).await;
+        super::run_ok(call(&format!("ottla {command} -b localhost --timeout 5s --connect-to localhost:9092={closed} --help"))).await;
     }
 }
 
@@ -123,7 +123,7 @@ async fn every_tool_waits_behind_a_port_that_closes_connections() {
     proxy.turn(ProxyMode::Close);
     let mut starting = JoinSet::new();
     for line in CALLS {
-        starting.spawn(async move { (line, waiting(call(&format!("kafka-{line} --bootstrap-server {address}"))).await) });
+        starting.spawn(async move { (line, spawn_until_waiting(call(&format!("kafka-{line} --bootstrap-server {address}"))).await) });
     }
     let children = starting.join_all().await;
     proxy.turn(ProxyMode::Forward);
@@ -141,7 +141,7 @@ async fn every_tool_waits_behind_a_port_that_closes_connections() {
 #[tokio::test]
 async fn a_job_that_starts_before_the_broker_makes_its_topic() {
     let address = format!("127.0.0.1:{}", closed_port().await);
-    let job = waiting(call(&format!("kafka-topics --bootstrap-server {address} --create --topic orders"))).await;
+    let job = spawn_until_waiting(call(&format!("kafka-topics --bootstrap-server {address} --create --topic orders"))).await;
     let _broker = Broker::start_command(&mut test_support::broker::command(&["--ephemeral", "--listen", &address]));
     let output = job.wait_with_output().await.expect("it ends");
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(0), &b"Created topic orders.\n"[..]), "{output:?}");

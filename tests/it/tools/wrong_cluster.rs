@@ -10,18 +10,18 @@ use test_support::connection::Connection;
 use test_support::ports::free_address;
 use test_support::records::batch;
 
-use super::{at, done, refused};
+use super::{call_at, run_ok, assert_fails};
 use crate::client::proxy::Proxy;
 
 /// Starts a broker that advertises another address, and returns the one at which it listens.
-pub(super) fn advertising(address: SocketAddr) -> (Broker, SocketAddr) {
+pub(super) fn start_advertising(address: SocketAddr) -> (Broker, SocketAddr) {
     let own = free_address();
     let advertised = format!("advertised.listeners=PLAINTEXT://{address}");
     (Broker::start_command(&mut command(&["--ephemeral", "--listen", &own.to_string(), "--override", &advertised])), own)
 }
 
 fn cluster_id(address: SocketAddr) -> String {
-    Connection::to(address).call(&MetadataRequest::default(), 12).cluster_id.expect("an id")
+    Connection::open(address).call(&MetadataRequest::default(), 12).cluster_id.expect("an id")
 }
 
 pub(super) fn with_profiles(home: &Path, line: &str) -> Call {
@@ -33,7 +33,7 @@ async fn a_tool_stops_and_names_both_clusters() {
     let other = Broker::start();
     other.connect().create_topic("orders", 1);
     other.connect().produce("orders", 0, batch(&["kept"]), -1);
-    let (_broker, address) = advertising(other.address);
+    let (_broker, address) = start_advertising(other.address);
     let ids = [cluster_id(address), cluster_id(other.address)];
     for line in [
         "kafka-topics --delete --topic orders",
@@ -60,7 +60,7 @@ async fn a_tool_stops_and_names_both_clusters() {
     let printed = String::from_utf8_lossy(&[health.stdout, health.stderr].concat()).into_owned();
     assert!(!health.status.success() && printed.contains(&format!("belongs to cluster {}", ids[1])), "{printed}");
 
-    assert_eq!(done(at(&other, "kafka-topics|--list")).await, "orders\n");
+    assert_eq!(run_ok(call_at(&other, "kafka-topics|--list")).await, "orders\n");
     assert_eq!(other.connect().everything("orders"), [(0, "kept".to_owned())]);
 }
 
@@ -70,24 +70,24 @@ async fn a_read_only_profile_is_not_changed_through_another_profile() {
     let run = |line: &str| with_profiles(home.path(), line);
     let prod = Broker::start();
     prod.connect().create_topic("orders", 1);
-    let (_dev, dev) = advertising(prod.address);
-    done(run(&format!("ottla profile create prod --bootstrap-server {} --read-only", prod.address))).await;
-    done(run(&format!("ottla profile create dev --bootstrap-server {dev}"))).await;
+    let (_dev, dev) = start_advertising(prod.address);
+    run_ok(run(&format!("ottla profile create prod --bootstrap-server {} --read-only", prod.address))).await;
+    run_ok(run(&format!("ottla profile create dev --bootstrap-server {dev}"))).await;
     let unchecked = "--command-property metadata.cluster.check.enable=false";
-    done(run(&format!("ottla profile create unchecked --bootstrap-server {dev} {unchecked}"))).await;
+    run_ok(run(&format!("ottla profile create unchecked --bootstrap-server {dev} {unchecked}"))).await;
 
     // At first the tools do not know the id of prod.
     for _ in 0..2 {
-        refused(run("ottla topics delete orders --profile dev"), "set advertised.listeners").await;
-        refused(run("ottla topics delete orders --profile unchecked"), "profile 'prod' is read-only").await;
-        assert_eq!(done(run("ottla topics --profile prod")).await, "orders\n");
+        assert_fails(run("ottla topics delete orders --profile dev"), "set advertised.listeners").await;
+        assert_fails(run("ottla topics delete orders --profile unchecked"), "profile 'prod' is read-only").await;
+        assert_eq!(run_ok(run("ottla topics --profile prod")).await, "orders\n");
     }
 
     // A second profile for the same cluster may change it, also through a tunnel.
     let tunnel = Proxy::start().await;
     tunnel.forward_to(prod.address);
-    done(run(&format!("ottla profile create admin --bootstrap-server {}", tunnel.address))).await;
-    done(run("ottla topics delete orders --profile admin")).await;
+    run_ok(run(&format!("ottla profile create admin --bootstrap-server {}", tunnel.address))).await;
+    run_ok(run("ottla topics delete orders --profile admin")).await;
 }
 
 #[tokio::test]
@@ -105,16 +105,16 @@ async fn the_guard_holds_if_both_clusters_have_the_default_id_of_the_image() {
             home.path().join(name).display()
         );
         std::fs::write(&file, properties).expect("written");
-        done(call(&format!("kafka-storage format --standalone --cluster-id 5L6g3nShT-eMCtK--X86sw --config {}", file.display()))).await;
+        run_ok(call(&format!("kafka-storage format --standalone --cluster-id 5L6g3nShT-eMCtK--X86sw --config {}", file.display()))).await;
         brokers.push(Broker::start_command(&mut command(&["--config", &file.display().to_string()])));
     }
-    Connection::to(prod).create_topic("orders", 1);
-    done(run(&format!("ottla profile create prod --bootstrap-server {prod} --read-only"))).await;
-    done(run(&format!("ottla profile create dev --bootstrap-server {dev}"))).await;
-    done(run(&format!("ottla profile create admin --bootstrap-server {prod}"))).await;
-    refused(run("ottla topics delete orders --profile dev"), "profile 'prod' is read-only").await;
-    assert_eq!(done(run("ottla topics --profile prod")).await, "orders\n");
-    done(run("ottla topics delete orders --profile admin")).await;
+    Connection::open(prod).create_topic("orders", 1);
+    run_ok(run(&format!("ottla profile create prod --bootstrap-server {prod} --read-only"))).await;
+    run_ok(run(&format!("ottla profile create dev --bootstrap-server {dev}"))).await;
+    run_ok(run(&format!("ottla profile create admin --bootstrap-server {prod}"))).await;
+    assert_fails(run("ottla topics delete orders --profile dev"), "profile 'prod' is read-only").await;
+    assert_eq!(run_ok(run("ottla topics --profile prod")).await, "orders\n");
+    run_ok(run("ottla topics delete orders --profile admin")).await;
 }
 
 #[cfg(target_os = "linux")]
@@ -123,12 +123,12 @@ async fn the_guard_holds_if_a_tunnel_is_redirected_under_a_running_producer() {
     let home = tempfile::tempdir().expect("a directory");
     let run = |line: &str| with_profiles(home.path(), line);
     let (tunnel, prod) = (Proxy::start().await, Broker::start());
-    let (_dev, dev) = advertising(tunnel.address);
-    Connection::to(dev).create_topic("orders", 1);
+    let (_dev, dev) = start_advertising(tunnel.address);
+    Connection::open(dev).create_topic("orders", 1);
     prod.connect().create_topic("orders", 1);
-    done(run(&format!("ottla profile create prod --bootstrap-server {} --read-only", prod.address))).await;
-    done(run(&format!("ottla profile create dev --bootstrap-server {}", tunnel.address))).await;
-    done(run("ottla topics --profile prod")).await;
+    run_ok(run(&format!("ottla profile create prod --bootstrap-server {} --read-only", prod.address))).await;
+    run_ok(run(&format!("ottla profile create dev --bootstrap-server {}", tunnel.address))).await;
+    run_ok(run("ottla topics --profile prod")).await;
     for target in ["--profile dev".to_owned(), format!("--bootstrap-server {}", tunnel.address)] {
         tunnel.forward_to(dev);
         let mut screen = super::screen::Screen::start(run(&format!("kafka-console-producer --topic orders --sync {target}")));

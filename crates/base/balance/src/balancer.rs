@@ -13,22 +13,22 @@ use std::time::Duration;
 
 use crate::band::Threshold;
 use crate::pending_deletes::{PendingDeletes, VolumeKey};
-use crate::cluster::{Cluster, Name, Partition};
-use crate::layout::{Layout, Scope};
+use crate::cluster::{Cluster, PartitionName, Partition};
+use crate::layout::{Layout, PlanScope};
 use crate::moving::{self, Blocker, MoveSlots, MoveStage};
 use crate::planner::{self, Move, Plan};
-use crate::reasons::{Cause, PlanProblem, Measure, Reason, ProblemKind};
+use crate::reasons::{Cause, PlanProblem, LoadMetric, Reason, ProblemKind};
 use crate::converged::ConvergedState;
-use crate::rules::{Mode, Rules, Timers};
+use crate::rules::{Mode, Rules, ActionDelays};
 
 /// The minimum time between two load-balancing moves of the same partition.
 const MOVE_COOLDOWN: Duration = Duration::from_secs(6 * 3600);
 /// A move that makes no progress for this long is reported as stalled.
-const STALLED_AFTER: Duration = Duration::from_secs(600);
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to wait for a requested change to appear in the metadata.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for which a partition is left alone after its move has failed.
-const BACKOFF: Duration = Duration::from_secs(60);
+const FAILED_MOVE_BACKOFF: Duration = Duration::from_secs(60);
 /// How long planned moves wait for disk space or for a replica to catch up, while nothing else
 /// moves. A broker deletes a replica's files a minute after it has left.
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(120);
@@ -49,7 +49,7 @@ pub enum Event {
     GivenUp(Move, Cause),
     /// The move makes no progress. Its brokers must copy more than `needs` bytes per second.
     Stalled {
-        name: Name,
+        name: PartitionName,
         needs: u64,
     },
     /// A problem cannot be fixed. Reported once while it lasts.
@@ -58,15 +58,15 @@ pub enum Event {
 
 /// The requests to send and the events to report after one balancer iteration.
 #[derive(Debug, Default)]
-pub struct Round {
+pub struct RoundOutput {
     /// The reassignments to cancel.
-    pub cancel: Vec<Name>,
+    pub cancel: Vec<PartitionName>,
     /// The log directory moves to cancel, each by moving the replica to its current directory.
-    pub take_back: Vec<(Name, i32, String)>,
+    pub take_back: Vec<(PartitionName, i32, String)>,
     /// The moves to start, after setting their throttles with the balancer's marker.
     pub begin: Vec<Move>,
     /// The partitions whose preferred leaders to elect.
-    pub elect: Vec<Name>,
+    pub elect: Vec<PartitionName>,
     pub events: Vec<Event>,
     /// Whether reassignments by others are in progress, which may rely on the throttle rates.
     pub has_other_moves: bool,
@@ -106,14 +106,14 @@ type PlanInputs = (BTreeSet<Reason>, Option<Cause>, Vec<(i32, Option<Cause>, boo
 #[derive(Debug, Default)]
 pub struct Balancer {
     /// `None` if the balancer executes only one plan, which the operator has reviewed.
-    timers: Option<Timers>,
+    timers: Option<ActionDelays>,
     rules: Rules,
     is_leaders_only: bool,
     /// When the replicas of each failed broker or disk are due for replacement.
     due_at: BTreeMap<Reason, Duration>,
-    skewed_since: BTreeMap<Measure, Duration>,
+    skewed_since: BTreeMap<LoadMetric, Duration>,
     /// The metrics that the current plan balances.
-    balancing: BTreeSet<Measure>,
+    balancing: BTreeSet<LoadMetric>,
     /// The current plan's inputs, and when it was made.
     basis: Option<(PlanInputs, Duration)>,
     rest: Option<ConvergedState>,
@@ -121,36 +121,36 @@ pub struct Balancer {
     undeleted: BTreeMap<VolumeKey, u64>,
     queue: Vec<Move>,
     blocked_since: Option<Duration>,
-    running: BTreeMap<Name, RunningMove>,
+    running: BTreeMap<PartitionName, RunningMove>,
     /// The final replicas of just-ended moves, and until when differing metadata counts as stale.
-    ended: BTreeMap<Name, (Vec<i32>, Duration)>,
-    cooldown_until: BTreeMap<Name, Duration>,
+    ended: BTreeMap<PartitionName, (Vec<i32>, Duration)>,
+    cooldown_until: BTreeMap<PartitionName, Duration>,
     /// The running brokers that had no replica in the last round.
     empty: BTreeSet<i32>,
     /// Partitions whose move failed: when the backoff ends, and whether it was a repair.
-    backoff_until: BTreeMap<Name, (Duration, bool)>,
-    refusing: BTreeSet<(Name, i32)>,
+    backoff_until: BTreeMap<PartitionName, (Duration, bool)>,
+    refusing: BTreeSet<(PartitionName, i32)>,
     /// The problems that the plans cannot fix.
     problems: Vec<PlanProblem>,
 }
 
 impl Balancer {
     /// Returns a balancer that makes its own plans.
-    pub fn continuous(timers: Timers, is_leaders_only: bool) -> Balancer {
+    pub fn continuous(timers: ActionDelays, is_leaders_only: bool) -> Balancer {
         Balancer { timers: Some(timers), is_leaders_only, ..Balancer::default() }
     }
 
     /// Makes a one-off plan without waiting for timers, and returns a balancer that executes only
     /// it. `resumes` means that an interrupted earlier run had already started balancing.
-    pub fn once(now: Duration, cluster: &Cluster, is_leaders_only: bool, resumes: bool) -> (Balancer, Plan) {
+    pub fn with_one_off_plan(now: Duration, cluster: &Cluster, is_leaders_only: bool, resumes: bool) -> (Balancer, Plan) {
         let mut balancer = Balancer { is_leaders_only, ..Balancer::default() };
         if !is_leaders_only {
             balancer.due_at = cluster.losses().into_iter().map(|loss| (loss, now)).collect();
         }
-        balancer.adopt(now, cluster);
+        balancer.adopt_running_moves(now, cluster);
         let mut scope = balancer.scope(now, cluster);
         // Traffic comes from a short sample, so it keeps the higher skew threshold.
-        scope.gates.extend([Measure::Bytes, Measure::Replicas].map(|measure| (measure, if resumes { Threshold::Active } else { Threshold::Low })));
+        scope.gates.extend([LoadMetric::Bytes, LoadMetric::Replicas].map(|measure| (measure, if resumes { Threshold::Active } else { Threshold::Low })));
         let mut plan = planner::plan(cluster, &scope);
         balancer.queue.clone_from(&plan.moves);
         plan.moves.splice(..0, balancer.running.values().map(|it| it.one.clone()));
@@ -158,7 +158,7 @@ impl Balancer {
     }
 
     /// Reconfigures a continuous balancer. Running timers keep their start time.
-    pub fn configure(&mut self, timers: Timers, rules: Rules) {
+    pub fn configure(&mut self, timers: ActionDelays, rules: Rules) {
         let before = self.timers.replace(timers).unwrap_or(timers);
         self.due_at.values_mut().for_each(|at| *at = at.saturating_sub(before.heal_after).saturating_add(timers.heal_after));
         (self.rules, self.basis, self.rest, self.blocked_since) = (rules, None, None, None);
@@ -197,7 +197,7 @@ impl Balancer {
         &self.problems
     }
 
-    pub fn is_stalled(&self, name: &Name) -> bool {
+    pub fn is_stalled(&self, name: &PartitionName) -> bool {
         self.running.get(name).is_some_and(|it| it.is_stalled)
     }
 
@@ -212,7 +212,7 @@ impl Balancer {
     }
 
     /// Notes that a move of the last round could not begin.
-    pub fn refused(&mut self, now: Duration, name: &Name) {
+    pub fn refused(&mut self, now: Duration, name: &PartitionName) {
         if let Some(running) = self.running.remove(name) {
             self.refusing.extend(running.one.copies.iter().map(|copy| (name.clone(), copy.broker)));
             self.back_off(now, &running.one);
@@ -221,11 +221,11 @@ impl Balancer {
 
     /// Backs off after a failed move, or the next plan could repeat it and fail the same way.
     fn back_off(&mut self, now: Duration, one: &Move) {
-        self.backoff_until.insert(one.name.clone(), (now + BACKOFF, one.reason.is_healing()));
+        self.backoff_until.insert(one.name.clone(), (now + FAILED_MOVE_BACKOFF, one.reason.is_replica_repair()));
     }
 
     /// Notes that a move of the last round was not sent. The next round plans again.
-    pub fn withdraw(&mut self, name: &Name) {
+    pub fn on_move_not_sent(&mut self, name: &PartitionName) {
         self.running.remove(name);
         self.cooldown_until.remove(name);
         self.basis = None;
@@ -238,8 +238,8 @@ impl Balancer {
     }
 
     /// Runs one iteration. `now` is monotonic time from any fixed origin.
-    pub fn round(&mut self, now: Duration, cluster: &Cluster) -> Round {
-        let mut round = Round::default();
+    pub fn round(&mut self, now: Duration, cluster: &Cluster) -> RoundOutput {
+        let mut round = RoundOutput::default();
         let losses = cluster.losses();
         if losses.is_empty() {
             self.refusing.clear();
@@ -259,28 +259,28 @@ impl Balancer {
         self.backoff_until.retain(|name, (until, has_healed)| {
             *until > now && (*has_healed || cluster.find(name).is_some_and(|at| is_whole(&cluster.partitions[at])))
         });
-        self.adopt(now, cluster);
+        self.adopt_running_moves(now, cluster);
         self.undeleted = self.clearing.update(now, cluster, |id| self.running.values().any(|it| it.one.from.contains(&id)));
-        self.follow(now, cluster, !has_too_many_down, &mut round);
+        self.update_progress(now, cluster, !has_too_many_down, &mut round);
         let scope = self.scope(now, cluster);
         let mut layout = Layout::new(cluster, &scope);
         round.has_other_moves = layout.has_other_moves;
         if let Some(timers) = self.timers.filter(|_| self.rules.mode != Mode::Off) {
             self.replan(now, &layout, scope, timers, &mut round);
         }
-        if self.rules.acts() && !self.running.values().any(RunningMove::seems_cancelled) {
+        if self.rules.allows_moves() && !self.running.values().any(RunningMove::seems_cancelled) {
             self.begin(now, &mut layout, &mut round);
         }
         round
     }
 
-    fn scope(&self, now: Duration, cluster: &Cluster) -> Scope {
+    fn scope(&self, now: Duration, cluster: &Cluster) -> PlanScope {
         // Stale metadata lists old and new replicas, which would raise the replication factor.
-        let is_old = |name: &Name, to: &[i32]| {
+        let is_old = |name: &PartitionName, to: &[i32]| {
             cluster.find(name).map(|at| &cluster.partitions[at]).is_some_and(|it| it.target.is_none() && it.replicas != to)
         };
         let unsettled = self.ended.iter().filter(|(name, (to, _))| is_old(name, to)).map(|(name, _)| name);
-        Scope {
+        PlanScope {
             is_leaders_only: self.is_leaders_only,
             disk_limit: self.rules.disk_limit,
             due: self.due_at.iter().filter(|(_, at)| **at <= now).map(|(loss, _)| *loss).collect(),
@@ -290,12 +290,12 @@ impl Balancer {
             barred: self.backoff_until.keys().cloned().collect(),
             freeing_space: self.queue.iter().filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None }).collect(),
             undeleted: self.undeleted.clone(),
-            ..if self.rules.mode == Mode::Heal { Scope::default() } else { Scope::of_skew() }
+            ..if self.rules.mode == Mode::Heal { PlanScope::default() } else { PlanScope::skew_detection_only() }
         }
     }
 
-    fn adopt(&mut self, now: Duration, cluster: &Cluster) {
-        for (at, one) in moving::marked(cluster) {
+    fn adopt_running_moves(&mut self, now: Duration, cluster: &Cluster) {
+        for (at, one) in moving::find_balancer_moves(cluster) {
             self.running.entry(one.name.clone()).or_insert_with(|| {
                 self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);
                 RunningMove::new(one, now)
@@ -304,8 +304,8 @@ impl Balancer {
     }
 
     /// Updates the progress of each running move.
-    fn follow(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut Round) {
-        let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == MoveStage::Copying && it.one.reason.is_healing()));
+    fn update_progress(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut RoundOutput) {
+        let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == MoveStage::Copying && it.one.reason.is_replica_repair()));
         for (name, mut it) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
                 round.events.push(Event::GivenUp(it.one, Cause::Deleted));
@@ -347,20 +347,20 @@ impl Balancer {
                         it.cancelled = it.cancelled.or(cause.filter(|_| !ways_back.is_empty()));
                         round.take_back.extend(ways_back);
                     }
-                    it.copied = moving::copied(cluster, at, &it.one);
+                    it.copied = moving::bytes_copied(cluster, at, &it.one);
                     let lag = it.copied.iter().fold(0, |lag: u64, copied| lag.saturating_add(partition.size.saturating_sub(*copied)));
                     it.one.size = it.one.size.max(partition.size);
-                    if !cluster.is_sized(partition) || it.one.copies.iter().any(|copy| cluster.directories(copy.broker).is_empty()) {
+                    if !cluster.has_known_size(partition) || it.one.copies.iter().any(|copy| cluster.directories(copy.broker).is_empty()) {
                         it.since = now;
                     } else if lag < it.least_lag {
                         (it.least_lag, it.since, it.is_stalled) = (lag, now, false);
-                    } else if waited >= STALLED_AFTER && !std::mem::replace(&mut it.is_stalled, true) {
+                    } else if waited >= STALL_TIMEOUT && !std::mem::replace(&mut it.is_stalled, true) {
                         stalled.push(name.clone());
                     }
                 }
             }
             match ended {
-                Some(cause) => self.give_up(now, it.one, cause, round),
+                Some(cause) => self.abandon_move(now, it.one, cause, round),
                 None => _ = self.running.insert(name, it),
             }
         }
@@ -372,14 +372,14 @@ impl Balancer {
     fn yields_to_repair(&self, now: Duration, cluster: &Cluster, at: usize, one: &Move, heals: bool) -> Option<Cause> {
         let partition = &cluster.partitions[at];
         let is_due = |id: &i32| cluster.loss(partition, *id).is_some_and(|loss| self.due_at.get(&loss).is_some_and(|at| *at <= now));
-        let is_in_the_way = (heals && one.can_wait()) || one.to.iter().any(is_due);
+        let is_in_the_way = (heals && one.is_low_priority()) || one.to.iter().any(is_due);
         // Any move that replaces a lost replica counts as a repair, whatever its reason.
-        let is_healing =
-            one.reason.is_healing() || one.from.iter().any(|id| !one.to.contains(id) && cluster.loss(partition, *id).is_some());
-        (self.timers.is_some() && self.rules.acts() && is_in_the_way && !is_healing).then_some(Cause::Healing)
+        let is_replica_repair =
+            one.reason.is_replica_repair() || one.from.iter().any(|id| !one.to.contains(id) && cluster.loss(partition, *id).is_some());
+        (self.timers.is_some() && self.rules.allows_moves() && is_in_the_way && !is_replica_repair).then_some(Cause::Healing)
     }
 
-    fn give_up(&mut self, now: Duration, one: Move, cause: Cause, round: &mut Round) {
+    fn abandon_move(&mut self, now: Duration, one: Move, cause: Cause, round: &mut RoundOutput) {
         if matches!(cause, Cause::Down(_) | Cause::Returned(_) | Cause::Healing) {
             self.cooldown_until.remove(&one.name);
         } else {
@@ -395,7 +395,7 @@ impl Balancer {
     }
 
     /// Returns the total produce rate of the moves that share a throttle with this one.
-    fn needs(&self, cluster: &Cluster, name: &Name) -> u64 {
+    fn needs(&self, cluster: &Cluster, name: &PartitionName) -> u64 {
         let (mut rates, mut own) = (BTreeMap::<(i32, bool), u64>::new(), Vec::new());
         for it in self.running.values().filter(|it| it.stage == MoveStage::Copying) {
             let Some(partition) = cluster.find(&it.one.name).map(|at| &cluster.partitions[at]) else { continue };
@@ -411,25 +411,25 @@ impl Balancer {
         own.iter().filter_map(|side| rates.get(side)).copied().max().unwrap_or(0)
     }
 
-    fn replan(&mut self, now: Duration, layout: &Layout<'_>, mut scope: Scope, timers: Timers, round: &mut Round) {
+    fn replan(&mut self, now: Duration, layout: &Layout<'_>, mut scope: PlanScope, timers: ActionDelays, round: &mut RoundOutput) {
         let is_full = |volumes: &[usize]| volumes.iter().any(|volume| layout.spaces[*volume].room(layout.disk_limit.full()) < 0);
         let basis = (scope.due.clone(), layout.pause, layout.nodes.iter().map(|it| (it.id, it.obstacle, is_full(&it.volumes))).collect());
         let life = if self.blocked_since.is_some() { BLOCKED_PLAN_TTL } else { PLAN_TTL };
         let is_fresh = self.basis.as_ref().is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < life);
         // In advisory mode, this check is the only way that a move leaves the plan.
         let is_outdated = |one: &Move| layout.cluster.find(&one.name).is_none_or(|at| layout.cluster.partitions[at].replicas != one.from);
-        if is_fresh && !self.is_idle() && (self.rules.acts() || !self.queue.iter().any(is_outdated)) {
+        if is_fresh && !self.is_idle() && (self.rules.allows_moves() || !self.queue.iter().any(is_outdated)) {
             return;
         }
         if self.is_idle() || layout.pause.is_some() {
             self.balancing.clear();
         }
         self.basis = Some((basis, now));
-        let present = ConvergedState::of(layout);
-        self.rest = self.rest.take().filter(|rest| layout.pause.is_none() && rest.still_holds(&present));
+        let present = ConvergedState::from_layout(layout);
+        self.rest = self.rest.take().filter(|rest| layout.pause.is_none() && rest.is_similar_to(&present));
         let is_converged = self.rest.is_some();
         // Leader counts do not fluctuate, so they are checked even when converged.
-        scope.gates.retain(|measure, _| !is_converged || *measure == Measure::Leaders);
+        scope.gates.retain(|measure, _| !is_converged || *measure == LoadMetric::Leaders);
         scope.gates.extend(self.balancing.iter().map(|measure| (*measure, Threshold::Active)));
         let mut plan = planner::plan(layout.cluster, &scope);
         let mut problems = std::mem::take(&mut plan.problems);
@@ -449,7 +449,7 @@ impl Balancer {
         }
         if !early.is_empty() {
             // Balancing any metric changes leaders, so rebalance the leaders too.
-            scope.gates.retain(|measure, _| due.contains(measure) || (*measure == Measure::Leaders && !due.is_empty()));
+            scope.gates.retain(|measure, _| due.contains(measure) || (*measure == LoadMetric::Leaders && !due.is_empty()));
             plan = planner::plan(layout.cluster, &scope);
             early.retain(|measure| !plan.evened.contains(measure));
             let waits = |measure| PlanProblem { trouble: ProblemKind::Unfixed(Reason::Skew(measure)), cause: Cause::Waiting, partitions: None };
@@ -472,17 +472,17 @@ impl Balancer {
     }
 
     /// Starts the planned moves that are ready, in order.
-    fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut Round) {
+    fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut RoundOutput) {
         let cluster = layout.cluster;
         // Repairs compete for slots only with other repairs. Balancing moves wait for all repairs.
         let (mut all, mut healing) = (MoveSlots::new(self.rules.max_moves), MoveSlots::new(self.rules.max_moves));
         let mut try_start = |one: &Move, partition: Option<&Partition>, must: bool| {
-            let (leader, size) = (partition.and_then(|it| it.leader), partition.filter(|it| cluster.is_sized(it)).map(|it| it.size));
-            let is_free = if one.reason.is_healing() { &healing } else { &all }.are_free(one, leader);
-            let has_slot = must || (is_free && (healing.is_empty() || !one.can_wait()));
+            let (leader, size) = (partition.and_then(|it| it.leader), partition.filter(|it| cluster.has_known_size(it)).map(|it| it.size));
+            let is_free = if one.reason.is_replica_repair() { &healing } else { &all }.has_capacity_for(one, leader);
+            let has_slot = must || (is_free && (healing.is_empty() || !one.is_low_priority()));
             if has_slot {
                 all.take(one, leader, size);
-                if one.reason.is_healing() {
+                if one.reason.is_replica_repair() {
                     healing.take(one, leader, size);
                 }
             }
@@ -500,7 +500,7 @@ impl Balancer {
             match moving::may_begin(layout, at, &one) {
                 Ok(volumes) if try_start(&one, Some(&cluster.partitions[at]), false) => {
                     volumes.into_iter().for_each(|volume| layout.spaces[volume].free -= layout.parts[at].size);
-                    if one.can_wait() {
+                    if one.is_low_priority() {
                         self.cooldown_until.insert(one.name.clone(), now + MOVE_COOLDOWN);
                     }
                     self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::reasons::Measure;
+use crate::reasons::LoadMetric;
 
 /// The weight of one replica or leader, so that a mean of counts needs no fractions.
 pub(crate) const UNIT_WEIGHT: i64 = 1000;
@@ -27,11 +27,11 @@ pub(crate) enum Threshold {
 
 impl Threshold {
     /// Returns the minimum absolute skew that counts, regardless of the mean.
-    fn floor(self, measure: Measure) -> i64 {
+    fn floor(self, measure: LoadMetric) -> i64 {
         match (measure, self) {
-            (Measure::Leaders | Measure::Replicas, Threshold::High) => 3 * UNIT_WEIGHT / 2,
-            (Measure::Leaders | Measure::Replicas, _) => UNIT_WEIGHT / 2,
-            (Measure::Bytes | Measure::Directories, Threshold::High) => 1 << 20,
+            (LoadMetric::Leaders | LoadMetric::Replicas, Threshold::High) => 3 * UNIT_WEIGHT / 2,
+            (LoadMetric::Leaders | LoadMetric::Replicas, _) => UNIT_WEIGHT / 2,
+            (LoadMetric::Bytes | LoadMetric::Directories, Threshold::High) => 1 << 20,
             _ => TINY_BYTES,
         }
     }
@@ -40,14 +40,14 @@ impl Threshold {
         if self == Threshold::High { 5 } else { 10 }
     }
 
-    pub(crate) fn is_skewed(self, measure: Measure, mean: i64, load: i64) -> bool {
+    pub(crate) fn is_skewed(self, measure: LoadMetric, mean: i64, load: i64) -> bool {
         (load - mean).abs() > (mean / self.part()).max(self.floor(measure))
     }
 
     /// Returns whether a broker is skewed and a plan improves it by more than noise. Otherwise,
     /// where large partitions cause permanent skew, each change of their size would move small
     /// ones.
-    pub(crate) fn is_worth(self, measure: Measure, mean: i64, before: i64, after: i64) -> bool {
+    pub(crate) fn is_worth_balancing(self, measure: LoadMetric, mean: i64, before: i64, after: i64) -> bool {
         let gain = (before - mean).abs() - (after - mean).abs();
         self.is_skewed(measure, mean, before) && gain >= (mean.max(before) / self.part() / 2).max(self.floor(measure))
     }
@@ -55,18 +55,18 @@ impl Threshold {
 
 /// The loads within 5 % of the mean.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Band {
+pub(crate) struct BalancedRange {
     pub(crate) mean: i64,
     pub(crate) low: i64,
     pub(crate) high: i64,
 }
 
-impl Band {
-    pub(crate) fn of(measure: Measure, loads: impl Iterator<Item = i64>) -> Band {
+impl BalancedRange {
+    pub(crate) fn from_loads(measure: LoadMetric, loads: impl Iterator<Item = i64>) -> BalancedRange {
         let (sum, count) = loads.fold((0, 0), |(sum, count), load| (sum + load, count + 1));
         let mean = sum / i64::max(count, 1);
-        let slack = (mean / 20).max(if matches!(measure, Measure::Leaders | Measure::Replicas) { 0 } else { TINY_BYTES / 2 });
-        Band { mean, low: mean - slack, high: mean + slack }
+        let slack = (mean / 20).max(if matches!(measure, LoadMetric::Leaders | LoadMetric::Replicas) { 0 } else { TINY_BYTES / 2 });
+        BalancedRange { mean, low: mean - slack, high: mean + slack }
     }
 
     /// Returns whether load should go from one broker to another. Racks or small disks can keep both
@@ -101,7 +101,7 @@ pub(crate) fn max_transfer(gap: i64) -> i64 {
 
 /// Returns the busy and the quiet partition whose swap best reduces a traffic difference. Each
 /// comes with its rate, and the rates must differ by more than noise.
-pub(crate) fn best_exchange<T: Copy>(busy: &[(i64, T)], quiet: &[(i64, T)], gap: i64, may: impl Fn(T, T) -> bool) -> Option<(i64, T, T)> {
+pub(crate) fn find_best_swap<T: Copy>(busy: &[(i64, T)], quiet: &[(i64, T)], gap: i64, may: impl Fn(T, T) -> bool) -> Option<(i64, T, T)> {
     let mut best: Option<(i64, T, T)> = None;
     for &(high, one) in busy {
         for &(low, other) in quiet {

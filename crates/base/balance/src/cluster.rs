@@ -8,12 +8,12 @@ use crate::reasons::{Cause, Reason};
 
 /// A topic name and partition index. The partitions of a topic share the string.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Name {
+pub struct PartitionName {
     pub topic: Arc<str>,
     pub partition: i32,
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for PartitionName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }
@@ -21,7 +21,7 @@ impl fmt::Display for Name {
 
 #[derive(Clone, Debug, Default)]
 pub struct Partition {
-    pub name: Name,
+    pub name: PartitionName,
     /// The replicas, excluding those being added. The first is the preferred leader.
     pub replicas: Vec<i32>,
     /// The replicas at the end of the reassignment under way.
@@ -110,7 +110,7 @@ impl Cluster {
         &self.partitions
     }
 
-    pub fn set_rates(&mut self, rate: &dyn Fn(&Name) -> u64) {
+    pub fn set_rates(&mut self, rate: &dyn Fn(&PartitionName) -> u64) {
         self.partitions.iter_mut().for_each(|it| it.rate = rate(&it.name));
     }
 
@@ -118,7 +118,7 @@ impl Cluster {
         self.partitions.binary_search_by(|it| (&*it.name.topic, it.name.partition).cmp(&(topic, partition))).ok()
     }
 
-    pub(crate) fn find(&self, name: &Name) -> Option<usize> {
+    pub(crate) fn find(&self, name: &PartitionName) -> Option<usize> {
         self.position(&name.topic, name.partition)
     }
 
@@ -131,7 +131,7 @@ impl Cluster {
     }
 
     /// Returns whether any broker has reported the partition's size. Otherwise it looks empty.
-    pub(crate) fn is_sized(&self, partition: &Partition) -> bool {
+    pub(crate) fn has_known_size(&self, partition: &Partition) -> bool {
         partition.isr.iter().any(|id| !self.directories(*id).is_empty())
     }
 
@@ -163,7 +163,7 @@ impl Cluster {
     }
 
     /// Returns the partition, broker and log directory of each future replica.
-    pub(crate) fn futures(&self) -> impl Iterator<Item = (usize, i32, &Directory)> {
+    pub(crate) fn future_replicas(&self) -> impl Iterator<Item = (usize, i32, &Directory)> {
         let directories = self.brokers.keys().flat_map(|id| self.directories(*id).iter().map(move |it| (*id, it)));
         directories.flat_map(|(id, it)| it.replicas.iter().filter(|stored| stored.is_future).map(move |stored| (stored.partition, id, it)))
     }

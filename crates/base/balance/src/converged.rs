@@ -6,7 +6,7 @@
 use crate::band::TINY_BYTES;
 use crate::layout::Layout;
 use crate::leaders;
-use crate::reasons::{Cause, Measure};
+use crate::reasons::{Cause, LoadMetric};
 
 #[derive(Debug)]
 pub(crate) struct ConvergedState {
@@ -19,9 +19,9 @@ pub(crate) struct ConvergedState {
 }
 
 impl ConvergedState {
-    pub(crate) fn of(layout: &Layout<'_>) -> ConvergedState {
-        let mut loads: Vec<(i64, i64)> = leaders::present_loads(layout, Measure::LeaderTraffic).into_iter().map(|it| (it, TINY_BYTES)).collect();
-        for (measure, floor) in [(Measure::Bytes, TINY_BYTES), (Measure::Traffic, TINY_BYTES), (Measure::Replicas, 0)] {
+    pub(crate) fn from_layout(layout: &Layout<'_>) -> ConvergedState {
+        let mut loads: Vec<(i64, i64)> = leaders::current_loads(layout, LoadMetric::LeaderTraffic).into_iter().map(|it| (it, TINY_BYTES)).collect();
+        for (measure, floor) in [(LoadMetric::Bytes, TINY_BYTES), (LoadMetric::Traffic, TINY_BYTES), (LoadMetric::Replicas, 0)] {
             loads.extend((0..layout.nodes.len()).map(|node| (layout.load_of(node, measure), floor)));
         }
         for space in layout.spaces.iter().filter(|it| it.is_open) {
@@ -32,7 +32,7 @@ impl ConvergedState {
     }
 
     /// Returns whether the cluster is unchanged, except for load changes of at most 10 %.
-    pub(crate) fn still_holds(&self, now: &ConvergedState) -> bool {
+    pub(crate) fn is_similar_to(&self, now: &ConvergedState) -> bool {
         let is_like = |(then, now): (&(i64, i64), &(i64, i64))| (then.0 - now.0).abs() <= then.0 / 10 + then.1;
         (&self.brokers, self.barred, self.loads.len()) == (&now.brokers, now.barred, now.loads.len())
             && self.loads.iter().zip(&now.loads).all(is_like)

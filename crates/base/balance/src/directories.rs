@@ -6,13 +6,13 @@ use ottla_wire::internal::SharedSort;
 
 use crate::band::{Threshold, TINY_BYTES};
 use crate::layout::Layout;
-use crate::reasons::{Measure, Reason};
+use crate::reasons::{LoadMetric, Reason};
 
 /// The usage differences between two volumes at which balancing starts and stops, in per mille.
-const START_GAP: i64 = 200;
-const STOP_GAP: i64 = 50;
+const START_GAP_PER_MILLE: i64 = 200;
+const STOP_GAP_PER_MILLE: i64 = 50;
 
-pub(crate) fn even(layout: &mut Layout<'_>, gate: Threshold) {
+pub(crate) fn balance_volumes(layout: &mut Layout<'_>, gate: Threshold) {
     for node in layout.peers().filter(|node| layout.nodes[*node].volumes.len() > 1).collect::<Vec<_>>() {
         while balance_volume_pair(layout, node, gate) {}
     }
@@ -25,7 +25,7 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
     volumes.retain(|volume| layout.spaces[*volume].is_open);
     volumes.shared_sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
     let Some(to) = volumes.pop() else { return false };
-    let (begin, least_gain) = if gate == Threshold::Active { (STOP_GAP, 1) } else { (START_GAP, START_GAP / 2) };
+    let (begin, least_gain) = if gate == Threshold::Active { (STOP_GAP_PER_MILLE, 1) } else { (START_GAP_PER_MILLE, START_GAP_PER_MILLE / 2) };
     for from in volumes {
         let (mut source, mut target) = (layout.spaces[from].clone(), layout.spaces[to].clone());
         let gap = source.fullness() - target.fullness();
@@ -37,16 +37,16 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
         let mut chosen: Vec<usize> = (0..layout.parts.len()).filter(|at| layout.places(*at).contains(&from)).filter(is_free).collect();
         chosen.shared_sort_by_key(|at| Reverse(layout.parts[*at].size));
         chosen.retain(|at| {
-            let (size, was_uneven) = (layout.parts[*at].size, source.fullness() - target.fullness() > STOP_GAP);
+            let (size, was_uneven) = (layout.parts[*at].size, source.fullness() - target.fullness() > STOP_GAP_PER_MILLE);
             (source.free, target.free) = (source.free + size, target.free - size);
-            let is_taken = was_uneven && target.fullness() - source.fullness() <= STOP_GAP / 2 && target.room(layout.disk_limit.target_percent()) >= 0;
+            let is_taken = was_uneven && target.fullness() - source.fullness() <= STOP_GAP_PER_MILLE / 2 && target.room(layout.disk_limit.target_percent()) >= 0;
             if !is_taken {
                 (source.free, target.free) = (source.free - size, target.free + size);
             }
             is_taken
         });
         if gap - (source.fullness() - target.fullness()).abs() >= least_gain {
-            chosen.into_iter().for_each(|at| layout.relocate(at, node, to, Reason::Skew(Measure::Directories)));
+            chosen.into_iter().for_each(|at| layout.relocate(at, node, to, Reason::Skew(LoadMetric::Directories)));
             return true;
         }
     }

@@ -9,7 +9,7 @@ use crate::reasons::PlanProblem;
 /// balancer, and that has it in the response. Apache Kafka ignores it.
 pub const STATUS_TAG: u32 = 10_021;
 
-pub fn of_move(one: &Move) -> Value {
+pub fn move_to_json(one: &Move) -> Value {
     let directory = |it: &Destination| Some(json!({"nodeId": it.broker, "logDir": it.directory.as_ref()?}));
     json!({
         "topic": &*one.name.topic,
@@ -23,7 +23,7 @@ pub fn of_move(one: &Move) -> Value {
     })
 }
 
-pub fn of_hindrance(it: &PlanProblem, advice: Option<&str>) -> Value {
+pub fn problem_to_json(it: &PlanProblem, advice: Option<&str>) -> Value {
     json!({
         "kind": it.trouble.kind(),
         "cause": it.cause.kind(),

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::band::{Band, Threshold, UNIT_WEIGHT, TINY_BYTES};
-use crate::cluster::{Cluster, Directory, Name};
-use crate::reasons::{Cause, Measure, Reason};
+use crate::band::{BalancedRange, Threshold, UNIT_WEIGHT, TINY_BYTES};
+use crate::cluster::{Cluster, Directory, PartitionName};
+use crate::reasons::{Cause, LoadMetric, Reason};
 use crate::volume::{self, DiskLimit};
 
 /// The cap on reported sizes and rates, so that sums cannot overflow.
@@ -16,36 +16,36 @@ const MAX_LOAD: u64 = 1 << 43;
 
 /// The constraints on what a plan may change.
 #[derive(Clone, Debug, Default)]
-pub struct Scope {
+pub struct PlanScope {
     /// Whether it may only reorder replicas and elect leaders.
     pub(crate) is_leaders_only: bool,
     pub(crate) disk_limit: DiskLimit,
     /// The broker and disk failures that have lasted long enough to replace their replicas.
     pub(crate) due: BTreeSet<Reason>,
-    pub(crate) gates: BTreeMap<Measure, Threshold>,
+    pub(crate) gates: BTreeMap<LoadMetric, Threshold>,
     /// The partitions that the balancer is moving.
-    pub(crate) own: BTreeSet<Name>,
+    pub(crate) own: BTreeSet<PartitionName>,
     /// Recently moved partitions, which are exempt from load balancing.
-    pub(crate) cooling_down: BTreeSet<Name>,
+    pub(crate) cooling_down: BTreeSet<PartitionName>,
     /// Partitions that are backing off after a failed move.
-    pub(crate) barred: BTreeSet<Name>,
+    pub(crate) barred: BTreeSet<PartitionName>,
     /// The brokers to which the cluster has refused to move a partition. Others are tried first.
-    pub(crate) refusing: BTreeSet<(Name, i32)>,
+    pub(crate) refusing: BTreeSet<(PartitionName, i32)>,
     /// Brokers on which freeing disk space has started, and continues below the start threshold.
     pub(crate) freeing_space: BTreeSet<i32>,
     /// The bytes of replicas that have left, and that are not deleted yet, by broker and directory.
     pub(crate) undeleted: BTreeMap<(i32, String), u64>,
 }
 
-impl Scope {
+impl PlanScope {
     /// Returns the scope for a plan that only detects significant skew.
-    pub fn of_skew() -> Scope {
-        let far = [Measure::LeaderTraffic, Measure::Bytes, Measure::Traffic, Measure::Replicas, Measure::Directories];
-        let gates = far.map(|measure| (measure, Threshold::High)).into_iter().chain([(Measure::Leaders, Threshold::Active)]);
-        Scope { gates: gates.collect(), ..Scope::default() }
+    pub fn skew_detection_only() -> PlanScope {
+        let far = [LoadMetric::LeaderTraffic, LoadMetric::Bytes, LoadMetric::Traffic, LoadMetric::Replicas, LoadMetric::Directories];
+        let gates = far.map(|measure| (measure, Threshold::High)).into_iter().chain([(LoadMetric::Leaders, Threshold::Active)]);
+        PlanScope { gates: gates.collect(), ..PlanScope::default() }
     }
 
-    pub(crate) fn gate(&self, measure: Measure) -> Threshold {
+    pub(crate) fn threshold_for(&self, measure: LoadMetric) -> Threshold {
         self.gates.get(&measure).copied().unwrap_or_default()
     }
 }
@@ -76,7 +76,7 @@ pub(crate) struct VolumeState<'a> {
 impl VolumeState<'_> {
     /// Returns how many more bytes fit before the volume is `percent` full.
     pub(crate) fn room(&self, percent: i64) -> i64 {
-        if self.capacity == 0 { i64::MAX } else { volume::room(self.capacity, self.free, percent) }
+        if self.capacity == 0 { i64::MAX } else { volume::bytes_below_limit(self.capacity, self.free, percent) }
     }
 
     /// Returns the volume's usage in per mille.
@@ -98,7 +98,7 @@ pub(crate) struct PartitionState {
     /// Why this partition is exempt from load-balancing moves.
     pub(crate) exemption: Option<Cause>,
     pub(crate) copied_for: Option<Reason>,
-    pub(crate) reordered_for: Option<Measure>,
+    pub(crate) reordered_for: Option<LoadMetric>,
 }
 
 #[derive(Clone)]
@@ -121,14 +121,14 @@ pub(crate) struct Layout<'a> {
     pub(crate) changes: usize,
 }
 
-fn nodes_and_spaces(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>>) {
+fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>>) {
     let racks: BTreeSet<&str> = cluster.brokers.values().filter_map(|it| it.rack.as_deref()).collect();
     let unknown = |node| VolumeState { node, directories: Vec::new(), capacity: 0, free: 0, leaving: 0, is_open: true };
     let (mut nodes, mut spaces) = (Vec::new(), (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>());
     for (node, (&id, broker)) in cluster.brokers.iter().enumerate() {
         let directories = cluster.directories(id);
         let first = spaces.len();
-        for (volume, directories) in volume::volumes(directories) {
+        for (volume, directories) in volume::group_into_volumes(directories) {
             let is_open = directories.iter().any(|it| !it.is_cordoned);
             spaces.push(VolumeState { node, directories, capacity: volume.capacity(), free: volume.free(), leaving: 0, is_open });
         }
@@ -154,8 +154,8 @@ fn nodes_and_spaces(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>>) {
 }
 
 impl<'a> Layout<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, scope: &Scope) -> Layout<'a> {
-        let (nodes, spaces) = nodes_and_spaces(cluster);
+    pub(crate) fn new(cluster: &'a Cluster, scope: &PlanScope) -> Layout<'a> {
+        let (nodes, spaces) = build_nodes_and_volumes(cluster);
         let losses = cluster.losses();
         let mut layout = Layout {
             cluster,
@@ -225,8 +225,8 @@ impl<'a> Layout<'a> {
     }
 
     /// Finds each replica's volume, and accounts for the space of running moves.
-    fn add_directories(&mut self, scope: &Scope) {
-        let mut futures = Vec::new();
+    fn add_directories(&mut self, scope: &PlanScope) {
+        let mut future_replicas = Vec::new();
         for volume in self.nodes.len()..self.spaces.len() {
             let VolumeState { node, directories, .. } = self.spaces[volume].clone();
             let id = self.nodes[node].id;
@@ -236,7 +236,7 @@ impl<'a> Layout<'a> {
                 let (part, size) = (self.parts[stored.partition], stored.size.min(MAX_LOAD) as i64);
                 let is_old = || self.cluster.partitions[stored.partition].replicas.contains(&id);
                 match self.slot(stored.partition, node) {
-                    Some(slot) if stored.is_future => futures.push((slot, volume, part.size, size)),
+                    Some(slot) if stored.is_future => future_replicas.push((slot, volume, part.size, size)),
                     Some(slot) => {
                         self.slots[slot] = volume;
                         if part.fixed == Some(Cause::Moving) && !is_old() {
@@ -247,7 +247,7 @@ impl<'a> Layout<'a> {
                 }
             }
         }
-        for (slot, volume, size, copied) in futures {
+        for (slot, volume, size, copied) in future_replicas {
             self.will_clear(self.slots[slot], size);
             self.spaces[volume].free -= size - copied;
             self.slots[slot] = volume;
@@ -262,7 +262,7 @@ impl<'a> Layout<'a> {
                 }
             }
         }
-        self.cluster.futures().for_each(|(at, ..)| self.parts[at].fixed = Some(Cause::Moving));
+        self.cluster.future_replicas().for_each(|(at, ..)| self.parts[at].fixed = Some(Cause::Moving));
     }
 
     fn will_clear(&mut self, volume: usize, size: i64) {
@@ -284,21 +284,21 @@ impl<'a> Layout<'a> {
         &self.slots[self.parts[at].start..self.parts[at].end]
     }
 
-    pub(crate) fn places_before(&self, at: usize) -> &[usize] {
+    pub(crate) fn volumes_before(&self, at: usize) -> &[usize] {
         &self.origin[self.parts[at].start..self.parts[at].end]
     }
 
     /// Returns the brokers of a partition's replicas.
-    pub(crate) fn holders(&self, at: usize) -> impl Iterator<Item = usize> {
+    pub(crate) fn replica_brokers(&self, at: usize) -> impl Iterator<Item = usize> {
         self.places(at).iter().map(|volume| self.spaces[*volume].node)
     }
 
     pub(crate) fn holds(&self, at: usize, node: usize) -> bool {
-        self.holders(at).any(|holder| holder == node)
+        self.replica_brokers(at).any(|holder| holder == node)
     }
 
     fn slot(&self, at: usize, node: usize) -> Option<usize> {
-        Some(self.parts[at].start + self.holders(at).position(|holder| holder == node)?)
+        Some(self.parts[at].start + self.replica_brokers(at).position(|holder| holder == node)?)
     }
 
     pub(crate) fn preferred(&self, at: usize) -> usize {
@@ -306,26 +306,26 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the weight of a replica or, for the measures of leaders, of a leader.
-    pub(crate) fn weight(&self, at: usize, measure: Measure) -> i64 {
+    pub(crate) fn weight(&self, at: usize, measure: LoadMetric) -> i64 {
         match measure {
-            Measure::Bytes | Measure::Directories => self.parts[at].size,
-            Measure::Traffic | Measure::LeaderTraffic => self.parts[at].rate,
-            Measure::Replicas | Measure::Leaders => UNIT_WEIGHT,
+            LoadMetric::Bytes | LoadMetric::Directories => self.parts[at].size,
+            LoadMetric::Traffic | LoadMetric::LeaderTraffic => self.parts[at].rate,
+            LoadMetric::Replicas | LoadMetric::Leaders => UNIT_WEIGHT,
         }
     }
 
     /// Returns a broker's bytes, traffic or replicas.
-    pub(crate) fn load_of(&self, node: usize, measure: Measure) -> i64 {
+    pub(crate) fn load_of(&self, node: usize, measure: LoadMetric) -> i64 {
         let [bytes, traffic, replicas] = self.nodes[node].loads;
         match measure {
-            Measure::Traffic => traffic,
-            Measure::Replicas => replicas,
+            LoadMetric::Traffic => traffic,
+            LoadMetric::Replicas => replicas,
             _ => bytes,
         }
     }
 
-    pub(crate) fn band(&self, measure: Measure) -> Band {
-        Band::of(measure, self.peers().map(|node| self.load_of(node, measure)))
+    pub(crate) fn band(&self, measure: LoadMetric) -> BalancedRange {
+        BalancedRange::from_loads(measure, self.peers().map(|node| self.load_of(node, measure)))
     }
 
     fn load(&mut self, at: usize, node: usize, sign: i64) {
@@ -356,11 +356,11 @@ impl<'a> Layout<'a> {
 
     /// Returns how many replicas of a partition are in a rack, without the one on `except`.
     pub(crate) fn rack_count(&self, at: usize, except: usize, rack: Option<usize>) -> usize {
-        if rack.is_none() { 0 } else { self.holders(at).filter(|node| *node != except && self.nodes[*node].rack == rack).count() }
+        if rack.is_none() { 0 } else { self.replica_brokers(at).filter(|node| *node != except && self.nodes[*node].rack == rack).count() }
     }
 
     /// Returns whether a replica can go to this rack without worsening the spread.
-    pub(crate) fn keeps_racks(&self, at: usize, from: usize, rack: Option<usize>) -> bool {
+    pub(crate) fn keeps_rack_spread(&self, at: usize, from: usize, rack: Option<usize>) -> bool {
         let own = self.nodes[from].rack;
         rack == own || self.rack_count(at, from, rack) <= self.rack_count(at, from, own)
     }
@@ -371,7 +371,7 @@ impl<'a> Layout<'a> {
         let takes = |volume: &usize| self.spaces[*volume].is_open && self.spaces[*volume].room(percent) >= self.parts[at].size;
         match self.nodes[node].volumes.as_slice() {
             [only] => Some(*only).filter(takes),
-            all => all.iter().copied().filter(takes).min_by_key(|it| (!self.places_before(at).contains(it), self.spaces[*it].fullness())),
+            all => all.iter().copied().filter(takes).min_by_key(|it| (!self.volumes_before(at).contains(it), self.spaces[*it].fullness())),
         }
     }
 
@@ -379,7 +379,7 @@ impl<'a> Layout<'a> {
     pub(crate) fn target_volume(&self, at: usize, from: usize, to: usize) -> Option<usize> {
         #[cfg(test)]
         crate::tests::count_visit();
-        let is_possible = self.holds(at, from) && !self.holds(at, to) && self.keeps_racks(at, from, self.nodes[to].rack);
+        let is_possible = self.holds(at, from) && !self.holds(at, to) && self.keeps_rack_spread(at, from, self.nodes[to].rack);
         if is_possible { self.volume_for(at, to, self.disk_limit.target_percent()) } else { None }
     }
 
@@ -397,7 +397,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Makes a replica the preferred leader.
-    pub(crate) fn prefer(&mut self, at: usize, node: usize, measure: Measure) {
+    pub(crate) fn set_preferred_leader(&mut self, at: usize, node: usize, measure: LoadMetric) {
         let Some(slot) = self.slot(at, node) else { return };
         self.slots.swap(self.parts[at].start, slot);
         self.parts[at].reordered_for = Some(measure);

@@ -8,56 +8,56 @@ use std::ops::Range;
 
 use ottla_wire::internal::SharedSort;
 
-use crate::band::{Band, UNIT_WEIGHT, best_exchange, max_transfer};
+use crate::band::{BalancedRange, UNIT_WEIGHT, find_best_swap, max_transfer};
 use crate::layout::Layout;
-use crate::reasons::{Cause, Measure};
+use crate::reasons::{Cause, LoadMetric};
 
 /// How many partitions of each broker are considered for one exchange.
-const CANDIDATES: usize = 32;
+const MAX_SWAP_CANDIDATES: usize = 32;
 
 /// The maximum number of leadership transfer chains per call. Each scans all partitions, and only
 /// small clusters need any.
-const MAX_CHAINS: usize = 32;
+const MAX_TRANSFER_CHAINS: usize = 32;
 
 /// Returns whether the plan chooses the partition's leader.
-pub(crate) fn is_free(layout: &Layout<'_>, at: usize) -> bool {
+pub(crate) fn can_change_leader(layout: &Layout<'_>, at: usize) -> bool {
     let is_barred = layout.reorder_blocker(at).is_some() || layout.parts[at].exemption == Some(Cause::Excluded);
     !is_barred && layout.nodes[layout.preferred(at)].obstacle.is_none()
 }
 
-fn present(layout: &Layout<'_>, at: usize) -> Option<usize> {
+fn current_leader(layout: &Layout<'_>, at: usize) -> Option<usize> {
     let id = layout.cluster.partitions[at].leader?;
     Some(layout.node(id)).filter(|node| layout.nodes.get(*node).is_some_and(|node| node.id == id))
 }
 
 /// Returns the broker that leads a partition after the plan. `elects` says whether the plan has all
 /// preferred leaders elected, and not only those of its moves.
-fn leader(layout: &Layout<'_>, at: usize, elects: bool) -> Option<usize> {
+fn planned_leader(layout: &Layout<'_>, at: usize, elects: bool) -> Option<usize> {
     let (partition, preferred) = (&layout.cluster.partitions[at], layout.preferred(at));
-    let moves = layout.reorder_blocker(at) == Some(Cause::Moving) || layout.places(at) != layout.places_before(at);
+    let moves = layout.reorder_blocker(at) == Some(Cause::Moving) || layout.places(at) != layout.volumes_before(at);
     let may_lead = || layout.cluster.loss(partition, layout.nodes[preferred].id).is_none();
-    if (elects && is_free(layout, at)) || (moves && may_lead()) { Some(preferred) } else { present(layout, at) }
+    if (elects && can_change_leader(layout, at)) || (moves && may_lead()) { Some(preferred) } else { current_leader(layout, at) }
 }
 
-fn sum(layout: &Layout<'_>, measure: Measure, leader: impl Fn(usize) -> Option<usize>) -> Vec<i64> {
+fn sum_leader_loads(layout: &Layout<'_>, measure: LoadMetric, leader: impl Fn(usize) -> Option<usize>) -> Vec<i64> {
     let mut loads = vec![0; layout.nodes.len()];
     (0..layout.parts.len()).filter_map(|at| Some((at, leader(at)?))).for_each(|(at, node)| loads[node] += layout.weight(at, measure));
     loads
 }
 
 /// Returns each broker's current leader load.
-pub(crate) fn present_loads(layout: &Layout<'_>, measure: Measure) -> Vec<i64> {
-    sum(layout, measure, |at| present(layout, at))
+pub(crate) fn current_loads(layout: &Layout<'_>, measure: LoadMetric) -> Vec<i64> {
+    sum_leader_loads(layout, measure, |at| current_leader(layout, at))
 }
 
 /// Returns the load of each broker as a leader after the plan.
-pub(crate) fn loads(layout: &Layout<'_>, measure: Measure, elects: bool) -> Vec<i64> {
-    sum(layout, measure, |at| leader(layout, at, elects))
+pub(crate) fn loads(layout: &Layout<'_>, measure: LoadMetric, elects: bool) -> Vec<i64> {
+    sum_leader_loads(layout, measure, |at| planned_leader(layout, at, elects))
 }
 
 /// Returns the other replicas that may lead a partition.
 fn leader_candidates(layout: &Layout<'_>, at: usize) -> impl Iterator<Item = usize> {
-    layout.holders(at).skip(1).filter(|node| layout.nodes[*node].obstacle.is_none())
+    layout.replica_brokers(at).skip(1).filter(|node| layout.nodes[*node].obstacle.is_none())
 }
 
 /// The leaders of all partitions, and their counts.
@@ -77,15 +77,15 @@ impl LeaderCounts {
             end += topic.len();
             end - topic.len()..end
         });
-        let leaders: Vec<Option<usize>> = (0..layout.parts.len()).map(|at| leader(layout, at, true)).collect();
+        let leaders: Vec<Option<usize>> = (0..layout.parts.len()).map(|at| planned_leader(layout, at, true)).collect();
         let mut totals = vec![0; layout.nodes.len()];
         leaders.iter().flatten().for_each(|node| totals[*node] += 1);
-        let is_free = (0..layout.parts.len()).map(|at| is_free(layout, at)).collect();
+        let is_free = (0..layout.parts.len()).map(|at| can_change_leader(layout, at)).collect();
         LeaderCounts { topics: topics.collect(), leaders, is_free, totals, of_topic: vec![0; layout.nodes.len()] }
     }
 
     /// Visits each partition whose leader may change, while `of_topic` has the counts of its topic.
-    fn sweep(&mut self, mut visit: impl FnMut(&mut LeaderCounts, usize, usize)) {
+    fn for_each_movable(&mut self, mut visit: impl FnMut(&mut LeaderCounts, usize, usize)) {
         for topic in 0..self.topics.len() {
             let range = self.topics[topic].clone();
             self.leaders[range.clone()].iter().flatten().for_each(|node| self.of_topic[*node] += 1);
@@ -100,23 +100,23 @@ impl LeaderCounts {
         }
     }
 
-    fn hand_over(&mut self, layout: &mut Layout<'_>, at: usize, to: usize, measure: Measure) {
+    fn transfer_leadership(&mut self, layout: &mut Layout<'_>, at: usize, to: usize, measure: LoadMetric) {
         self.totals[layout.preferred(at)] -= 1;
         self.totals[to] += 1;
         self.leaders[at] = Some(to);
-        layout.prefer(at, to, measure);
+        layout.set_preferred_leader(at, to, measure);
     }
 
     /// Transfers each leadership where that improves the balance of its topic or broker.
     fn settle(&mut self, layout: &mut Layout<'_>) {
         loop {
             let before = layout.changes;
-            self.sweep(|tally, at, from| {
+            self.for_each_movable(|tally, at, from| {
                 let Some(to) = leader_candidates(layout, at).min_by_key(|node| (tally.of_topic[*node], tally.totals[*node])) else { return };
                 if (tally.of_topic[from] - tally.of_topic[to], tally.totals[from] - tally.totals[to]) >= (1, 2) {
                     tally.of_topic[from] -= 1;
                     tally.of_topic[to] += 1;
-                    tally.hand_over(layout, at, to, Measure::Leaders);
+                    tally.transfer_leadership(layout, at, to, LoadMetric::Leaders);
                 }
             });
             if layout.changes == before {
@@ -128,7 +128,7 @@ impl LeaderCounts {
     /// Shifts one leadership through intermediate brokers, when source and destination share no
     /// suitable partition. Returns whether a chain was found.
     fn chain(&mut self, layout: &mut Layout<'_>) -> bool {
-        let band = Band::of(Measure::Leaders, layout.peers().map(|node| self.totals[node] * UNIT_WEIGHT));
+        let band = BalancedRange::from_loads(LoadMetric::Leaders, layout.peers().map(|node| self.totals[node] * UNIT_WEIGHT));
         let is_uneven = |high: i64, low: i64| high - low >= 2 && band.is_uneven(high * UNIT_WEIGHT, low * UNIT_WEIGHT);
         let mut peers: Vec<usize> = layout.peers().collect();
         peers.shared_sort_by_key(|node| -self.totals[*node]);
@@ -136,7 +136,7 @@ impl LeaderCounts {
             return false;
         }
         let mut links = vec![BTreeMap::new(); layout.nodes.len()];
-        self.sweep(|tally, at, from| {
+        self.for_each_movable(|tally, at, from| {
             links[from].extend(leader_candidates(layout, at).filter(|to| tally.of_topic[from] > tally.of_topic[*to]).map(|to| (to, at)));
         });
         // Brokers searched in vain from a more loaded broker need not be searched again.
@@ -147,7 +147,7 @@ impl LeaderCounts {
             while let Some(mut node) = queue.pop_front() {
                 if is_uneven(self.totals[first], self.totals[node]) {
                     while let Some((from, at)) = came_by[node] {
-                        self.hand_over(layout, at, node, Measure::Leaders);
+                        self.transfer_leadership(layout, at, node, LoadMetric::Leaders);
                         node = from;
                     }
                     return true;
@@ -162,10 +162,10 @@ impl LeaderCounts {
     }
 }
 
-pub(crate) fn even_counts(layout: &mut Layout<'_>) {
+pub(crate) fn balance_counts(layout: &mut Layout<'_>) {
     let mut tally = LeaderCounts::new(layout);
     tally.settle(layout);
-    for _ in 0..MAX_CHAINS {
+    for _ in 0..MAX_TRANSFER_CHAINS {
         if !tally.chain(layout) {
             break;
         }
@@ -174,9 +174,9 @@ pub(crate) fn even_counts(layout: &mut Layout<'_>) {
 }
 
 /// Exchanges the leaders of busy and quiet partitions, which leaves the counts as even as they are.
-pub(crate) fn even_traffic(layout: &mut Layout<'_>) {
-    let loads = loads(layout, Measure::LeaderTraffic, true);
-    let band = Band::of(Measure::LeaderTraffic, layout.peers().map(|node| loads[node]));
+pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
+    let loads = loads(layout, LoadMetric::LeaderTraffic, true);
+    let band = BalancedRange::from_loads(LoadMetric::LeaderTraffic, layout.peers().map(|node| loads[node]));
     let mut tally = LeaderCounts::new(layout);
     let mut of_topics: BTreeMap<(usize, usize), i64> = BTreeMap::new();
     // The partitions that one broker could hand to another, each with its rate and its topic.
@@ -195,13 +195,13 @@ pub(crate) fn even_traffic(layout: &mut Layout<'_>) {
             (tally.leaders[at] == Some(from)).then(|| (rate, Some((at, topic, count(topic, from) > count(topic, to)))))
         };
         let mut quiet: Vec<_> =
-            offers.get(&(to, from)).into_iter().flatten().filter_map(|it| offer(it, to, from)).take(CANDIDATES).collect();
+            offers.get(&(to, from)).into_iter().flatten().filter_map(|it| offer(it, to, from)).take(MAX_SWAP_CANDIDATES).collect();
         let limit = max_transfer(gap) + quiet.last().map_or(0, |(rate, _)| *rate);
         let busy = offers.get(&(from, to))?.iter().rev().filter(|(rate, ..)| *rate <= limit);
-        let busy: Vec<_> = busy.filter_map(|it| offer(it, from, to)).take(CANDIDATES).collect();
+        let busy: Vec<_> = busy.filter_map(|it| offer(it, from, to)).take(MAX_SWAP_CANDIDATES).collect();
         // A broker with more leaders can transfer one without taking one in return.
         quiet.extend((tally.totals[from] > tally.totals[to]).then_some((0, None)));
-        let found = best_exchange(&busy, &quiet, gap, |one, other| match (one, other) {
+        let found = find_best_swap(&busy, &quiet, gap, |one, other| match (one, other) {
             (Some((_, topic, is_spare)), Some((_, other, is_other_spare))) => topic == other || (is_spare && is_other_spare),
             (one, _) => one.is_some_and(|(.., is_spare)| is_spare),
         });
@@ -212,7 +212,7 @@ pub(crate) fn even_traffic(layout: &mut Layout<'_>) {
         for ((at, topic, _), from, to) in one.map(|it| (it, from, to)).into_iter().chain(other.map(|it| (it, to, from))) {
             *of_topics.entry((topic, from)).or_default() -= 1;
             *of_topics.entry((topic, to)).or_default() += 1;
-            tally.hand_over(layout, at, to, Measure::LeaderTraffic);
+            tally.transfer_leadership(layout, at, to, LoadMetric::LeaderTraffic);
         }
         Some(gain)
     });

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Cluster, Directory, Name, Partition, StoredReplica};
+use crate::cluster::{Cluster, Directory, PartitionName, Partition, StoredReplica};
 use crate::layout::Layout;
 use crate::planner::{Destination, Move};
 use crate::reasons::{Cause, Reason};
-use crate::volume::{self, MAX_PERCENT};
+use crate::volume::{self, MAX_USAGE_PERCENT};
 
 /// The limit on concurrent moves, which keeps throttled replica lists within the config size.
 const MAX_MOVES: usize = 500;
 
-/// The concurrency slots that a move uses. A move of at most `SMALL_BYTES` bytes uses only one.
+/// The concurrency slots that a move uses. A move of at most `SMALL_MOVE_BYTES` bytes uses only one.
 const SLOTS_PER_MOVE: usize = 20;
-const SMALL_BYTES: u64 = 1 << 20;
+const SMALL_MOVE_BYTES: u64 = 1 << 20;
 
 /// A copy is cancelled when its volume is fuller than this, in percent.
-const CANCEL_PERCENT: i64 = 97;
+const CANCEL_DISK_USAGE_PERCENT: i64 = 97;
 
 /// Limits the number of concurrent moves per sending and receiving broker.
 pub(crate) struct MoveSlots {
@@ -39,7 +39,7 @@ impl MoveSlots {
         self.moves == 0
     }
 
-    pub(crate) fn are_free(&self, one: &Move, leader: Option<i32>) -> bool {
+    pub(crate) fn has_capacity_for(&self, one: &Move, leader: Option<i32>) -> bool {
         self.moves < MAX_MOVES && MoveSlots::brokers(one, leader).all(|id| self.taken.get(&id).is_none_or(|taken| *taken < self.of_broker))
     }
 
@@ -47,7 +47,7 @@ impl MoveSlots {
     pub(crate) fn take(&mut self, one: &Move, leader: Option<i32>, size: Option<u64>) {
         self.moves += 1;
         for id in MoveSlots::brokers(one, leader) {
-            *self.taken.entry(id).or_default() += if size.is_some_and(|size| size <= SMALL_BYTES) { 1 } else { SLOTS_PER_MOVE };
+            *self.taken.entry(id).or_default() += if size.is_some_and(|size| size <= SMALL_MOVE_BYTES) { 1 } else { SLOTS_PER_MOVE };
         }
     }
 }
@@ -63,7 +63,7 @@ pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Ve
     if partition.replicas != one.from || partition.target.is_some() {
         return Err(Blocker::Permanent(Cause::Changed));
     }
-    if let Some(id) = returned(cluster, partition, one) {
+    if let Some(id) = find_recovered_broker(cluster, partition, one) {
         return Err(Blocker::Permanent(Cause::Returned(id)));
     }
     match layout.pause.filter(|_| layout.has_too_many_down || one.reason >= Reason::Racks) {
@@ -82,12 +82,12 @@ pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Ve
         let takes = |volume: &usize| {
             let space = &layout.spaces[*volume];
             let is_meant = directory.as_ref().is_none_or(|path| space.directories.iter().any(|it| it.path == *path && !it.is_cordoned));
-            let room = space.room(if one.reason.is_healing() { MAX_PERCENT } else { layout.disk_limit.full() });
+            let room = space.room(if one.reason.is_replica_repair() { MAX_USAGE_PERCENT } else { layout.disk_limit.full() });
             is_meant && space.is_open && (space.capacity == 0 || room - space.leaving >= layout.parts[at].size)
         };
         volumes.push(node.volumes.iter().copied().find(takes).ok_or(Blocker::Temporary(Cause::NoRoom))?);
     }
-    let bar = if one.reason.is_healing() {
+    let bar = if one.reason.is_replica_repair() {
         layout.repair_blocker(at)
     } else if one.copies.is_empty() {
         layout.reorder_blocker(at)
@@ -99,20 +99,20 @@ pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Ve
     bar.map_or(Ok(volumes), |cause| Err(Blocker::Temporary(cause)))
 }
 
-fn returned(cluster: &Cluster, partition: &Partition, one: &Move) -> Option<i32> {
+fn find_recovered_broker(cluster: &Cluster, partition: &Partition, one: &Move) -> Option<i32> {
     one.lost.iter().copied().find(|id| cluster.loss(partition, *id).is_none())
 }
 
 /// Returns the partially copied replica on the destination broker.
-fn arrived<'a>(cluster: &'a Cluster, at: usize, one: &Move, copy: &Destination) -> Option<(&'a Directory, &'a StoredReplica)> {
+fn find_destination_replica<'a>(cluster: &'a Cluster, at: usize, one: &Move, copy: &Destination) -> Option<(&'a Directory, &'a StoredReplica)> {
     let is_meant = |it: &&Directory| !one.from.contains(&copy.broker) || copy.directory.as_ref() == Some(&it.path);
     let mut directories = cluster.directories(copy.broker).iter().filter(is_meant);
     directories.find_map(|it| Some((it, it.replicas.iter().find(|stored| stored.partition == at)?)))
 }
 
 /// Returns the bytes copied so far to each destination of a move.
-pub(crate) fn copied(cluster: &Cluster, at: usize, one: &Move) -> Vec<u64> {
-    one.copies.iter().map(|copy| arrived(cluster, at, one, copy).map_or(0, |(_, stored)| stored.size)).collect()
+pub(crate) fn bytes_copied(cluster: &Cluster, at: usize, one: &Move) -> Vec<u64> {
+    one.copies.iter().map(|copy| find_destination_replica(cluster, at, one, copy).map_or(0, |(_, stored)| stored.size)).collect()
 }
 
 /// Returns whether a reassignment is under way whose cancellation leaves a replica that is in sync.
@@ -122,8 +122,8 @@ pub(crate) fn may_cancel(cluster: &Cluster, partition: &Partition) -> bool {
 
 /// Returns the source directory of each log directory move. Moving the replica back there cancels
 /// the move, unless that directory is cordoned.
-pub(crate) fn source_dirs(cluster: &Cluster, at: usize, one: &Move) -> Vec<(Name, i32, String)> {
-    let shifts = one.copies.iter().filter(|copy| arrived(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future));
+pub(crate) fn source_dirs(cluster: &Cluster, at: usize, one: &Move) -> Vec<(PartitionName, i32, String)> {
+    let shifts = one.copies.iter().filter(|copy| find_destination_replica(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future));
     let way_back = |copy: &Destination| {
         let has_replica = |it: &&Directory| it.replicas.iter().any(|stored| stored.partition == at && !stored.is_future);
         let directory = cluster.directories(copy.broker).iter().find(has_replica).filter(|it| !it.is_cordoned)?;
@@ -140,16 +140,16 @@ pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<
         Some(Reason::BrokerDown(id)) => Some(Cause::Down(id)),
         Some(_) => Some(Cause::Failed(copy.broker)),
         None => {
-            let (directory, _) = arrived(cluster, at, one, copy).filter(|(_, stored)| is_new(copy) || stored.is_future)?;
-            let volumes = volume::volumes(cluster.directories(copy.broker));
+            let (directory, _) = find_destination_replica(cluster, at, one, copy).filter(|(_, stored)| is_new(copy) || stored.is_future)?;
+            let volumes = volume::group_into_volumes(cluster.directories(copy.broker));
             let (volume, _) = volumes.iter().find(|(_, members)| members.iter().any(|it| it.path == directory.path))?;
-            (volume.room_up_to(CANCEL_PERCENT) < 0).then_some(Cause::Full(copy.broker))
+            (volume.free_bytes_up_to(CANCEL_DISK_USAGE_PERCENT) < 0).then_some(Cause::Full(copy.broker))
         }
     };
     let failed = one.copies.iter().find_map(failure);
     // Prefer a new replica that is already in sync over an old one that just came back.
     let has_arrived = partition.isr.iter().any(|id| !partition.replicas.contains(id));
-    failed.or_else(|| returned(cluster, partition, one).filter(|_| !has_arrived).map(Cause::Returned))
+    failed.or_else(|| find_recovered_broker(cluster, partition, one).filter(|_| !has_arrived).map(Cause::Returned))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,7 +170,7 @@ pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
         _ => return MoveStage::Missing(Cause::Changed),
     }
     for copy in one.copies.iter().filter(|it| one.from.contains(&it.broker)) {
-        match arrived(cluster, at, one, copy) {
+        match find_destination_replica(cluster, at, one, copy) {
             Some((_, stored)) if stored.is_future => return MoveStage::Copying,
             Some(_) => {}
             None if !cluster.is_running(copy.broker) => return MoveStage::Missing(Cause::Down(copy.broker)),
@@ -184,7 +184,7 @@ pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
 }
 
 /// Returns the running moves whose throttle configs have the balancer's marker.
-pub(crate) fn marked(cluster: &Cluster) -> BTreeMap<usize, Move> {
+pub(crate) fn find_balancer_moves(cluster: &Cluster) -> BTreeMap<usize, Move> {
     let under_way = |partition: &Partition| {
         let to = partition.target.clone().unwrap_or_else(|| partition.replicas.clone());
         let added = to.iter().filter(|id| !partition.replicas.contains(id));
@@ -196,7 +196,7 @@ pub(crate) fn marked(cluster: &Cluster) -> BTreeMap<usize, Move> {
     };
     let reassigned = cluster.partitions.iter().enumerate().filter(|(_, it)| it.is_marked && it.target.is_some());
     let mut moves: BTreeMap<usize, Move> = reassigned.map(|(at, it)| (at, under_way(it))).collect();
-    for (at, broker, directory) in cluster.futures().filter(|(at, ..)| cluster.partitions[*at].is_marked) {
+    for (at, broker, directory) in cluster.future_replicas().filter(|(at, ..)| cluster.partitions[*at].is_marked) {
         let one = moves.entry(at).or_insert_with(|| under_way(&cluster.partitions[at]));
         if one.from.contains(&broker) && one.to.contains(&broker) {
             one.copies.push(Destination { broker, directory: Some(directory.path.clone()) });

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::band::TINY_BYTES;
 use crate::cluster::Cluster;
 use crate::planner::Move;
-use crate::reasons::{Measure, Reason};
+use crate::reasons::{LoadMetric, Reason};
 use crate::volume::{self, DiskLimit, Volume};
 
 /// How long after a broker's last outgoing move its old files may remain.
@@ -30,7 +30,7 @@ struct MovedBytes {
 #[derive(Debug, Default)]
 pub(crate) struct PendingDeletes(BTreeMap<VolumeKey, MovedBytes>);
 
-fn other(volume: &Volume) -> u64 {
+fn non_replica_bytes(volume: &Volume) -> u64 {
     volume.total.saturating_sub(volume.usable).saturating_sub(volume.held)
 }
 
@@ -38,13 +38,13 @@ impl PendingDeletes {
     /// Records the start of a move, for the volumes whose free space may affect the next plan.
     pub(crate) fn note(&mut self, now: Duration, cluster: &Cluster, at: usize, one: &Move, limit: DiskLimit) {
         for &id in one.from.iter().filter(|id| !one.to.contains(id) || one.copies.iter().any(|it| it.broker == **id)) {
-            let volumes = volume::volumes(cluster.directories(id));
-            for (volume, directories) in volumes.iter().filter(|(it, _)| volumes.len() > 1 || it.room_up_to(limit.target_percent()) < 0) {
+            let volumes = volume::group_into_volumes(cluster.directories(id));
+            for (volume, directories) in volumes.iter().filter(|(it, _)| volumes.len() > 1 || it.free_bytes_up_to(limit.target_percent()) < 0) {
                 let matters =
-                    volume.room_up_to(limit.target_percent()) < 0 || matches!(one.reason, Reason::Skew(Measure::Directories) | Reason::Resumed);
+                    volume.free_bytes_up_to(limit.target_percent()) < 0 || matches!(one.reason, Reason::Skew(LoadMetric::Directories) | Reason::Resumed);
                 let stored = directories.iter().flat_map(|it| &it.replicas).find(|it| it.partition == at && !it.is_future);
                 if let Some(stored) = stored.filter(|_| matters) {
-                    let fresh = MovedBytes { other: other(volume), moved: 0, until: now + DELETION_TIMEOUT };
+                    let fresh = MovedBytes { other: non_replica_bytes(volume), moved: 0, until: now + DELETION_TIMEOUT };
                     let account = self.0.entry((id, directories[0].path.clone())).or_insert(fresh);
                     account.moved = account.moved.saturating_add(stored.size);
                 }
@@ -60,10 +60,10 @@ impl PendingDeletes {
             if is_source(*id) {
                 account.until = now + DELETION_TIMEOUT;
             }
-            let volumes = volume::volumes(cluster.directories(*id));
+            let volumes = volume::group_into_volumes(cluster.directories(*id));
             let volume = volumes.iter().find(|(_, directories)| directories[0].path == *path).filter(|_| account.until > now);
             // Newly produced data counts as replica bytes, so it does not affect this estimate.
-            let bytes = volume.map_or(0, |(volume, _)| other(volume).saturating_sub(account.other).min(account.moved));
+            let bytes = volume.map_or(0, |(volume, _)| non_replica_bytes(volume).saturating_sub(account.other).min(account.moved));
             if bytes > (account.moved / 50).max(TINY_BYTES.unsigned_abs()) {
                 left.insert(place.clone(), bytes);
             }

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::SharedSort;
 
-use crate::band::{Band, Threshold, UNIT_WEIGHT};
-use crate::cluster::{Cluster, Name};
-use crate::layout::{Layout, Scope};
-use crate::reasons::{Cause, PlanProblem, Measure, Reason, ProblemKind};
-use crate::{directories, even, leaders, repair};
+use crate::band::{BalancedRange, Threshold, UNIT_WEIGHT};
+use crate::cluster::{Cluster, PartitionName};
+use crate::layout::{Layout, PlanScope};
+use crate::reasons::{Cause, PlanProblem, LoadMetric, Reason, ProblemKind};
+use crate::{directories, replica_balance, leaders, repair};
 
 /// The maximum number of passes over all steps. Few clusters need more than three.
 const MAX_PASSES: usize = 16;
@@ -21,7 +21,7 @@ const MAX_PASSES: usize = 16;
 /// A change of one partition. If `to` equals `from` and nothing is copied, it is only an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
-    pub name: Name,
+    pub name: PartitionName,
     pub from: Vec<i32>,
     pub to: Vec<i32>,
     pub copies: Vec<Destination>,
@@ -45,7 +45,7 @@ impl Move {
     }
 
     /// Returns whether the move copies data only to balance load.
-    pub(crate) fn can_wait(&self) -> bool {
+    pub(crate) fn is_low_priority(&self) -> bool {
         !self.copies.is_empty() && matches!(self.reason, Reason::Skew(_) | Reason::Resumed)
     }
 
@@ -64,18 +64,18 @@ impl Move {
 pub struct BrokerLoad {
     pub broker: i32,
     is_peer: bool,
-    loads: BTreeMap<Measure, [i64; 2]>,
+    loads: BTreeMap<LoadMetric, [i64; 2]>,
 }
 
 impl BrokerLoad {
     /// Returns the load before and after, in bytes, bytes a second or as a count.
-    pub fn load(&self, measure: Measure) -> [u64; 2] {
-        self.loads.get(&measure).copied().unwrap_or_default().map(|load| (load / unit(measure)).unsigned_abs())
+    pub fn load(&self, measure: LoadMetric) -> [u64; 2] {
+        self.loads.get(&measure).copied().unwrap_or_default().map(|load| (load / metric_scale(measure)).unsigned_abs())
     }
 }
 
-fn unit(measure: Measure) -> i64 {
-    if matches!(measure, Measure::Leaders | Measure::Replicas) { UNIT_WEIGHT } else { 1 }
+fn metric_scale(measure: LoadMetric) -> i64 {
+    if matches!(measure, LoadMetric::Leaders | LoadMetric::Replicas) { UNIT_WEIGHT } else { 1 }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -86,55 +86,55 @@ pub struct Plan {
     /// Each broker's load before and after the plan. Both treat running moves as done.
     pub shares: Vec<BrokerLoad>,
     /// The metrics that the plan balances.
-    pub(crate) evened: BTreeSet<Measure>,
+    pub(crate) evened: BTreeSet<LoadMetric>,
 }
 
 impl Plan {
     /// Returns the mean of a measure, and the brokers that are far from it and that the plan helps.
-    pub fn skewed(&self, measure: Measure) -> (f64, Vec<&BrokerLoad>) {
+    pub fn skewed(&self, measure: LoadMetric) -> (f64, Vec<&BrokerLoad>) {
         let peers = || self.shares.iter().filter(|it| it.is_peer).filter_map(|it| Some((it, *it.loads.get(&measure)?)));
-        let mean = Band::of(measure, peers().map(|(_, [before, _])| before)).mean;
-        let helped = peers().filter(|(_, [before, after])| Threshold::High.is_worth(measure, mean, *before, *after));
-        (mean as f64 / unit(measure) as f64, helped.map(|(share, _)| share).collect())
+        let mean = BalancedRange::from_loads(measure, peers().map(|(_, [before, _])| before)).mean;
+        let helped = peers().filter(|(_, [before, after])| Threshold::High.is_worth_balancing(measure, mean, *before, *after));
+        (mean as f64 / metric_scale(measure) as f64, helped.map(|(share, _)| share).collect())
     }
 }
 
-fn loads(layout: &Layout<'_>, measure: Measure, elects: bool) -> Vec<i64> {
+fn loads(layout: &Layout<'_>, measure: LoadMetric, elects: bool) -> Vec<i64> {
     match measure {
-        Measure::Leaders | Measure::LeaderTraffic => leaders::loads(layout, measure, elects),
+        LoadMetric::Leaders | LoadMetric::LeaderTraffic => leaders::loads(layout, measure, elects),
         _ => (0..layout.nodes.len()).map(|node| layout.load_of(node, measure)).collect(),
     }
 }
 
 /// Returns the loads of the brokers and their mean, if a broker is skewed.
-fn skew(layout: &Layout<'_>, measure: Measure, gate: Threshold) -> Option<(Vec<i64>, i64)> {
+fn find_skew(layout: &Layout<'_>, measure: LoadMetric, threshold_for: Threshold) -> Option<(Vec<i64>, i64)> {
     let loads = loads(layout, measure, true);
-    let mean = Band::of(measure, layout.peers().map(|node| loads[node])).mean;
-    layout.peers().any(|node| gate.is_skewed(measure, mean, loads[node])).then_some((loads, mean))
+    let mean = BalancedRange::from_loads(measure, layout.peers().map(|node| loads[node])).mean;
+    layout.peers().any(|node| threshold_for.is_skewed(measure, mean, loads[node])).then_some((loads, mean))
 }
 
 /// Balances a metric if that has already started, or if a dry run shows enough gain.
-fn rebalance(layout: &mut Layout<'_>, measure: Measure, gate: &mut Threshold) {
+fn rebalance(layout: &mut Layout<'_>, measure: LoadMetric, threshold_for: &mut Threshold) {
     let step = |layout: &mut Layout<'_>| match measure {
-        Measure::LeaderTraffic => leaders::even_traffic(layout),
-        _ => even::even(layout, measure),
+        LoadMetric::LeaderTraffic => leaders::balance_traffic(layout),
+        _ => replica_balance::balance_replicas(layout, measure),
     };
-    match *gate {
+    match *threshold_for {
         Threshold::Off => {}
         Threshold::Active => step(layout),
         Threshold::High | Threshold::Low => {
-            let Some((before, mean)) = skew(layout, measure, *gate) else { return };
+            let Some((before, mean)) = find_skew(layout, measure, *threshold_for) else { return };
             let mut trial = layout.clone();
             step(&mut trial);
             let after = loads(&trial, measure, true);
-            if layout.peers().any(|node| gate.is_worth(measure, mean, before[node], after[node])) {
-                (*layout, *gate) = (trial, Threshold::Active);
+            if layout.peers().any(|node| threshold_for.is_worth_balancing(measure, mean, before[node], after[node])) {
+                (*layout, *threshold_for) = (trial, Threshold::Active);
             }
         }
     }
 }
 
-fn repeat(layout: &mut Layout<'_>, mut pass: impl FnMut(&mut Layout<'_>)) {
+fn repeat_until_stable(layout: &mut Layout<'_>, mut pass: impl FnMut(&mut Layout<'_>)) {
     for _ in 0..MAX_PASSES {
         let before = layout.changes;
         pass(layout);
@@ -144,66 +144,66 @@ fn repeat(layout: &mut Layout<'_>, mut pass: impl FnMut(&mut Layout<'_>)) {
     }
 }
 
-const REPLICA_MEASURES: [Measure; 3] = [Measure::Bytes, Measure::Traffic, Measure::Replicas];
-const LEADER_MEASURES: [Measure; 2] = [Measure::Leaders, Measure::LeaderTraffic];
+const REPLICA_MEASURES: [LoadMetric; 3] = [LoadMetric::Bytes, LoadMetric::Traffic, LoadMetric::Replicas];
+const LEADER_MEASURES: [LoadMetric; 2] = [LoadMetric::Leaders, LoadMetric::LeaderTraffic];
 
-pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
+pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     let mut layout = Layout::new(cluster, scope);
-    let of_leaders = LEADER_MEASURES.map(|measure| (measure, leaders::present_loads(&layout, measure)));
+    let of_leaders = LEADER_MEASURES.map(|measure| (measure, leaders::current_loads(&layout, measure)));
     let before: Vec<_> = REPLICA_MEASURES.iter().map(|measure| (*measure, loads(&layout, *measure, false))).chain(of_leaders).collect();
     let is_paused = layout.pause.is_some();
 
-    let mut left = repair::Unfixed::new();
+    let mut left = repair::UnfixedProblems::new();
     if !scope.is_leaders_only {
-        let mut gates = REPLICA_MEASURES.map(|measure| scope.gate(measure));
-        repeat(&mut layout, |layout| {
-            left = repair::heal(layout, scope);
+        let mut gates = REPLICA_MEASURES.map(|measure| scope.threshold_for(measure));
+        repeat_until_stable(&mut layout, |layout| {
+            left = repair::replace_lost_replicas(layout, scope);
             left.append(&mut repair::free_disk_space(layout, scope));
             if is_paused {
                 return;
             }
             left.append(&mut repair::spread_over_racks(layout));
             let [bytes, traffic, replicas] = &mut gates;
-            rebalance(layout, Measure::Bytes, bytes);
-            rebalance(layout, Measure::Traffic, traffic);
+            rebalance(layout, LoadMetric::Bytes, bytes);
+            rebalance(layout, LoadMetric::Traffic, traffic);
             // Otherwise a new broker with its share of bytes would get none of the small topics.
             if (*bytes, *replicas) == (Threshold::Active, Threshold::High) {
                 *replicas = Threshold::Low;
             }
-            rebalance(layout, Measure::Replicas, replicas);
-            if scope.gate(Measure::Directories) != Threshold::Off {
-                directories::even(layout, scope.gate(Measure::Directories));
+            rebalance(layout, LoadMetric::Replicas, replicas);
+            if scope.threshold_for(LoadMetric::Directories) != Threshold::Off {
+                directories::balance_volumes(layout, scope.threshold_for(LoadMetric::Directories));
             }
         });
-        for measure in REPLICA_MEASURES.into_iter().filter(|it| !is_paused && scope.gate(*it) != Threshold::Off) {
-            match skew(&layout, measure, Threshold::High).map(|_| even::obstacle(&layout, measure)) {
+        for measure in REPLICA_MEASURES.into_iter().filter(|it| !is_paused && scope.threshold_for(*it) != Threshold::Off) {
+            match find_skew(&layout, measure, Threshold::High).map(|_| replica_balance::find_main_blocker(&layout, measure)) {
                 Some(Some((cause, partitions))) => left.extend(partitions.into_iter().map(|at| (Reason::Skew(measure), cause, Some(at)))),
                 // A broker with large partitions is expected to have fewer replicas.
-                Some(None) if measure != Measure::Replicas => left.push((Reason::Skew(measure), Cause::NoFit, None)),
+                Some(None) if measure != LoadMetric::Replicas => left.push((Reason::Skew(measure), Cause::NoFit, None)),
                 _ => {}
             }
         }
     }
     // Leaders are planned last, on the replicas as they will be, although they change first.
-    let elects = !is_paused && scope.gate(Measure::Leaders) != Threshold::Off;
+    let elects = !is_paused && scope.threshold_for(LoadMetric::Leaders) != Threshold::Off;
     if elects {
-        let mut gate = scope.gate(Measure::LeaderTraffic);
-        repeat(&mut layout, |layout| {
-            leaders::even_counts(layout);
-            rebalance(layout, Measure::LeaderTraffic, &mut gate);
+        let mut threshold_for = scope.threshold_for(LoadMetric::LeaderTraffic);
+        repeat_until_stable(&mut layout, |layout| {
+            leaders::balance_counts(layout);
+            rebalance(layout, LoadMetric::LeaderTraffic, &mut threshold_for);
         });
     }
 
-    let mut moves: Vec<(usize, Move)> = (0..layout.parts.len()).filter_map(|at| Some((at, change(&layout, at, elects)?))).collect();
+    let mut moves: Vec<(usize, Move)> = (0..layout.parts.len()).filter_map(|at| Some((at, to_move(&layout, at, elects)?))).collect();
     moves.shared_sort_by_key(
-        |(at, it)| if it.reason.is_healing() { (None, cluster.partitions[*at].isr.len()) } else { (Some(it.reason), 0) },
+        |(at, it)| if it.reason.is_replica_repair() { (None, cluster.partitions[*at].isr.len()) } else { (Some(it.reason), 0) },
     );
     let mut evened = BTreeSet::new();
     for part in moves.iter().map(|(at, _)| &layout.parts[*at]) {
         evened.extend(part.reordered_for);
         evened.extend(if let Some(Reason::Skew(measure)) = part.copied_for { Some(measure) } else { None });
     }
-    evened.extend(moves.iter().any(|(_, it)| it.reason == Reason::Election).then_some(Measure::Leaders));
+    evened.extend(moves.iter().any(|(_, it)| it.reason == Reason::Election).then_some(LoadMetric::Leaders));
     let mut shares: Vec<BrokerLoad> =
         layout.nodes.iter().map(|it| BrokerLoad { broker: it.id, is_peer: it.obstacle.is_none(), loads: BTreeMap::new() }).collect();
     for (measure, before) in before {
@@ -211,14 +211,14 @@ pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
             share.loads.insert(measure, [before, after]);
         }
     }
-    Plan { moves: moves.into_iter().map(|(_, it)| it).collect(), problems: problems(&layout, left), shares, evened }
+    Plan { moves: moves.into_iter().map(|(_, it)| it).collect(), problems: collect_problems(&layout, left), shares, evened }
 }
 
 /// Returns the move from a partition's current to its planned state, if they differ.
-fn change(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
+fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
     let (partition, part) = (&layout.cluster.partitions[at], &layout.parts[at]);
-    let (places, before) = (layout.places(at), layout.places_before(at));
-    let needs_election = || elects && leaders::is_free(layout, at) && partition.leader != partition.replicas.first().copied();
+    let (places, before) = (layout.places(at), layout.volumes_before(at));
+    let needs_election = || elects && leaders::can_change_leader(layout, at) && partition.leader != partition.replicas.first().copied();
     if places == before && !needs_election() {
         return None;
     }
@@ -232,10 +232,10 @@ fn change(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
             copies.push(Destination { broker: node.id, directory });
         }
     }
-    let to: Vec<i32> = layout.holders(at).map(|node| layout.nodes[node].id).collect();
+    let to: Vec<i32> = layout.replica_brokers(at).map(|node| layout.nodes[node].id).collect();
     let reason = match part.copied_for.filter(|_| !copies.is_empty()) {
         Some(reason) => reason,
-        None if to != partition.replicas => Reason::Skew(part.reordered_for.unwrap_or(Measure::Leaders)),
+        None if to != partition.replicas => Reason::Skew(part.reordered_for.unwrap_or(LoadMetric::Leaders)),
         None if needs_election() => Reason::Election,
         None => return None,
     };
@@ -243,7 +243,7 @@ fn change(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
     Some(Move { name: partition.name.clone(), from: partition.replicas.clone(), to, copies, reason, size: partition.size, lost })
 }
 
-fn problems(layout: &Layout<'_>, left: repair::Unfixed) -> Vec<PlanProblem> {
+fn collect_problems(layout: &Layout<'_>, left: repair::UnfixedProblems) -> Vec<PlanProblem> {
     let mut all: BTreeMap<(ProblemKind, Cause), Option<(usize, usize)>> = BTreeMap::new();
     for (reason, cause, at) in left {
         let partitions = all.entry((ProblemKind::Unfixed(reason), cause)).or_default();

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// A load metric that the planner balances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Measure {
+pub enum LoadMetric {
     Leaders,
     /// The writes to the partitions that a broker leads.
     LeaderTraffic,
@@ -16,15 +16,15 @@ pub enum Measure {
     Directories,
 }
 
-impl fmt::Display for Measure {
+impl fmt::Display for LoadMetric {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Measure::Leaders => "leaders",
-            Measure::LeaderTraffic => "the traffic of leaders",
-            Measure::Bytes => "bytes",
-            Measure::Traffic => "traffic",
-            Measure::Replicas => "replicas",
-            Measure::Directories => "directories",
+            LoadMetric::Leaders => "leaders",
+            LoadMetric::LeaderTraffic => "the traffic of leaders",
+            LoadMetric::Bytes => "bytes",
+            LoadMetric::Traffic => "traffic",
+            LoadMetric::Replicas => "replicas",
+            LoadMetric::Directories => "directories",
         })
     }
 }
@@ -37,13 +37,13 @@ pub enum Reason {
     VolumeFull(i32),
     Racks,
     Election,
-    Skew(Measure),
+    Skew(LoadMetric),
     /// An earlier run has begun the move, and the cluster does not say why.
     Resumed,
 }
 
 impl Reason {
-    pub fn is_healing(self) -> bool {
+    pub fn is_replica_repair(self) -> bool {
         matches!(self, Reason::BrokerDown(_) | Reason::DiskFailed(_))
     }
 
@@ -55,12 +55,12 @@ impl Reason {
             Reason::VolumeFull(_) => "volumeFull",
             Reason::Racks => "racks",
             Reason::Election => "election",
-            Reason::Skew(Measure::Leaders) => "leaders",
-            Reason::Skew(Measure::LeaderTraffic) => "leaderTraffic",
-            Reason::Skew(Measure::Bytes) => "bytes",
-            Reason::Skew(Measure::Traffic) => "traffic",
-            Reason::Skew(Measure::Replicas) => "replicas",
-            Reason::Skew(Measure::Directories) => "directories",
+            Reason::Skew(LoadMetric::Leaders) => "leaders",
+            Reason::Skew(LoadMetric::LeaderTraffic) => "leaderTraffic",
+            Reason::Skew(LoadMetric::Bytes) => "bytes",
+            Reason::Skew(LoadMetric::Traffic) => "traffic",
+            Reason::Skew(LoadMetric::Replicas) => "replicas",
+            Reason::Skew(LoadMetric::Directories) => "directories",
             Reason::Resumed => "resumed",
         }
     }
@@ -179,7 +179,7 @@ impl Cause {
 
     /// Returns the advice for the controller's built-in balancer, which has no command-line flags
     /// and gets reports only from ottla brokers.
-    pub fn advice_of_controller(self) -> Option<String> {
+    pub fn controller_advice(self) -> Option<String> {
         match self {
             Cause::NoRack(_) => Some("set its broker.rack".to_owned()),
             Cause::Silent(_) => Some(

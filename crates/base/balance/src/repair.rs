@@ -7,32 +7,32 @@ use std::collections::BTreeSet;
 use ottla_wire::internal::SharedSort;
 
 use crate::band::TINY_BYTES;
-use crate::layout::{Layout, Scope};
-use crate::reasons::{Cause, Measure, Reason};
-use crate::volume::MAX_PERCENT;
+use crate::layout::{Layout, PlanScope};
+use crate::reasons::{Cause, LoadMetric, Reason};
+use crate::volume::MAX_USAGE_PERCENT;
 
 /// Each unfixed problem, its cause, and the affected partition, if any.
-pub(crate) type Unfixed = Vec<(Reason, Cause, Option<usize>)>;
+pub(crate) type UnfixedProblems = Vec<(Reason, Cause, Option<usize>)>;
 
 /// Returns the load by which a broker is chosen for a partition.
 fn load(layout: &Layout<'_>, at: usize, node: usize) -> i64 {
-    layout.load_of(node, if layout.parts[at].size > layout.small { Measure::Bytes } else { Measure::Replicas })
+    layout.load_of(node, if layout.parts[at].size > layout.small { LoadMetric::Bytes } else { LoadMetric::Replicas })
 }
 
 /// Replaces the replicas on dead brokers and failed disks.
-pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Unfixed {
+pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) -> UnfixedProblems {
     let cluster = layout.cluster;
     let mut lost = Vec::new();
     for at in (0..layout.parts.len()).filter(|at| layout.parts[*at].out_of_sync > 0) {
-        lost.extend(layout.holders(at).filter_map(|node| Some((at, node, cluster.loss(&cluster.partitions[at], layout.nodes[node].id)?))));
+        lost.extend(layout.replica_brokers(at).filter_map(|node| Some((at, node, cluster.loss(&cluster.partitions[at], layout.nodes[node].id)?))));
     }
     // Partitions with the smallest ISR get space first, then large ones, so small ones fill gaps.
     lost.shared_sort_by_key(|(at, ..)| (cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size)));
-    let mut left = Unfixed::new();
+    let mut left = UnfixedProblems::new();
     for (at, from, reason) in lost {
         let wait =
             if layout.has_too_many_down { Some(Cause::TooManyDown) } else { (!scope.due.contains(&reason)).then_some(Cause::Waiting) };
-        match wait.or(layout.repair_blocker(at)).map_or_else(|| replacement(layout, scope, at, from), Err) {
+        match wait.or(layout.repair_blocker(at)).map_or_else(|| find_replacement_volume(layout, scope, at, from), Err) {
             Ok(volume) => {
                 layout.relocate(at, from, volume, reason);
                 layout.parts[at].out_of_sync -= 1;
@@ -45,7 +45,7 @@ pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Unfixed {
 
 /// Returns the best volume for replacing a lost replica. A shared rack, a full volume or a suspect
 /// broker are all better than under-replication.
-fn replacement(layout: &Layout<'_>, scope: &Scope, at: usize, from: usize) -> Result<usize, Cause> {
+fn find_replacement_volume(layout: &Layout<'_>, scope: &PlanScope, at: usize, from: usize) -> Result<usize, Cause> {
     let partition = &layout.cluster.partitions[at];
     let may_take = |node: &usize| {
         let is_closed = matches!(layout.nodes[*node].obstacle, Some(Cause::Down(_) | Cause::Cordoned(_)));
@@ -55,7 +55,7 @@ fn replacement(layout: &Layout<'_>, scope: &Scope, at: usize, from: usize) -> Re
     candidates.peek().ok_or(Cause::NoBroker)?;
     let rank = |node: usize| {
         let roomy = layout.volume_for(at, node, layout.disk_limit.full());
-        let volume = roomy.or_else(|| layout.volume_for(at, node, MAX_PERCENT))?;
+        let volume = roomy.or_else(|| layout.volume_for(at, node, MAX_USAGE_PERCENT))?;
         let rack_count = layout.rack_count(at, from, layout.nodes[node].rack);
         let has_refused = scope.refusing.contains(&(partition.name.clone(), layout.nodes[node].id));
         Some((has_refused, layout.nodes[node].obstacle.is_some(), roomy.is_none(), rack_count, load(layout, at, node), volume))
@@ -85,8 +85,8 @@ fn other_broker_volume(layout: &Layout<'_>, at: usize, from: usize, most: usize)
 }
 
 /// Moves replicas off the volumes that are too full: first to other volumes of the same broker.
-pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &Scope) -> Unfixed {
-    let mut left = Unfixed::new();
+pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> UnfixedProblems {
+    let mut left = UnfixedProblems::new();
     for volume in 0..layout.spaces.len() {
         let from = layout.spaces[volume].node;
         let limit = if scope.freeing_space.contains(&layout.nodes[from].id) { layout.disk_limit.target_percent() } else { layout.disk_limit.full() };
@@ -130,13 +130,13 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &Scope) -> Unfixed
 }
 
 /// Moves replicas until no rack has two more of a partition than a rack that could take one.
-pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> Unfixed {
+pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
     let racks: BTreeSet<usize> = layout.peers().filter_map(|node| layout.nodes[node].rack).collect();
-    let mut left = Unfixed::new();
+    let mut left = UnfixedProblems::new();
     for at in 0..if racks.is_empty() { 0 } else { layout.parts.len() } {
         loop {
             let rack_count = |node: usize| layout.rack_count(at, node, layout.nodes[node].rack);
-            let mut crowded: Vec<usize> = layout.holders(at).filter(|node| rack_count(*node) > 0).collect();
+            let mut crowded: Vec<usize> = layout.replica_brokers(at).filter(|node| rack_count(*node) > 0).collect();
             crowded.retain(|from| racks.iter().any(|rack| layout.rack_count(at, *from, Some(*rack)) < rack_count(*from)));
             let Some(from) = crowded.into_iter().max_by_key(|node| (rack_count(*node), load(layout, at, *node))) else { break };
             let most = rack_count(from) - 1;

@@ -6,24 +6,24 @@ use crate::volume::DiskLimit;
 
 /// How long a failure or skew must last before the balancer acts on it automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timers {
+pub struct ActionDelays {
     pub heal_after: Duration,
     pub even_after: Duration,
 }
 
-impl Default for Timers {
-    fn default() -> Timers {
-        Timers { heal_after: Duration::from_secs(15 * 60), even_after: Duration::from_secs(10 * 60) }
+impl Default for ActionDelays {
+    fn default() -> ActionDelays {
+        ActionDelays { heal_after: Duration::from_secs(15 * 60), even_after: Duration::from_secs(10 * 60) }
     }
 }
 
-impl Timers {
+impl ActionDelays {
     /// The time between two rounds while partitions move.
-    pub const BUSY_PAUSE: Duration = Duration::from_secs(1);
+    pub const BUSY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
     /// Returns the time between two rounds while nothing moves.
-    pub fn idle_pause(&self) -> Duration {
-        (self.heal_after.min(self.even_after) / 4).clamp(Timers::BUSY_PAUSE, Duration::from_secs(30))
+    pub fn idle_interval(&self) -> Duration {
+        (self.heal_after.min(self.even_after) / 4).clamp(ActionDelays::BUSY_ROUND_INTERVAL, Duration::from_secs(30))
     }
 }
 
@@ -69,7 +69,7 @@ impl Default for Rules {
 
 impl Rules {
     /// Returns whether moves may begin.
-    pub fn acts(&self) -> bool {
+    pub fn allows_moves(&self) -> bool {
         matches!(self.mode, Mode::Heal | Mode::Balance) && !self.is_paused
     }
 }

@@ -96,7 +96,7 @@ impl Partition {
 }
 
 /// A broker, and what the plan has put on it so far.
-struct Load {
+struct BrokerLoad {
     /// The same number for all brokers of a rack.
     rack: Option<usize>,
     state: State,
@@ -107,8 +107,8 @@ struct Load {
     leader_count: usize,
 }
 
-impl Load {
-    fn takes(&self, size: u64) -> bool {
+impl BrokerLoad {
+    fn can_accept(&self, size: u64) -> bool {
         self.state == State::Open && self.room >= size
     }
 }
@@ -123,13 +123,13 @@ enum StepLimit {
 }
 
 /// The maximum number of passes over the brokers per step limit. Later passes gain little.
-const ROUNDS: usize = 8;
+const MAX_PASSES: usize = 8;
 
 /// Brokers whose bytes differ by less than the mean divided by this count as balanced.
-const TOLERANCE: u64 = 20;
+const TOLERANCE_DIVISOR: u64 = 20;
 
 struct Planner {
-    loads: BTreeMap<i32, Load>,
+    loads: BTreeMap<i32, BrokerLoad>,
 }
 
 /// Returns the new replicas of `partitions`. The cluster's `others` only count as load.
@@ -167,7 +167,7 @@ pub fn spread<K: Clone + Ord>(
         planner.remove(partition);
         let placed = planner.place(partition, count);
         if placed.len() < count || count == 0 {
-            let (usable, obstacle) = planner.choices(partition);
+            let (usable, obstacle) = planner.count_eligible_brokers(partition);
             return Err(TooFewBrokers { partition: name.clone(), count, usable, obstacle });
         }
         planner.settle(partition, placed);
@@ -175,8 +175,8 @@ pub fn spread<K: Clone + Ord>(
     if wish.is_even {
         for measure in [Measure::Bytes, Measure::Number] {
             for step in [StepLimit::UpToMean, StepLimit::HalfOfGap, StepLimit::MostOfGap] {
-                for _ in 0..ROUNDS {
-                    if !planner.even_out(&mut all, measure, step) {
+                for _ in 0..MAX_PASSES {
+                    if !planner.balance_replicas(&mut all, measure, step) {
                         break;
                     }
                 }
@@ -186,13 +186,13 @@ pub fn spread<K: Clone + Ord>(
     // Unless the load is to be even, a preferred leader changes only if its replica has to go.
     let has_lost_leader = |new: &Partition, old: &[i32]| new.replicas.first() != old.first();
     let free = all.iter_mut().zip(partitions.values()).filter(|(new, old)| wish.is_even || has_lost_leader(new, old));
-    planner.even_out_leaders(free.map(|(new, _)| new).collect());
+    planner.balance_leaders(free.map(|(new, _)| new).collect());
     Ok(partitions.keys().cloned().zip(all.into_iter().map(|it| it.replicas)).collect())
 }
 
 impl Planner {
     fn new(brokers: &Brokers) -> Planner {
-        let load = |broker: &Broker| Load {
+        let load = |broker: &Broker| BrokerLoad {
             rack: brokers.values().position(|other| other.rack.is_some() && other.rack == broker.rack),
             state: broker.state,
             room: broker.room.unwrap_or(u64::MAX),
@@ -251,9 +251,9 @@ impl Planner {
     }
 
     /// Returns how many brokers can hold the partition, and why the first of the others cannot.
-    fn choices(&self, partition: &Partition) -> (usize, Option<String>) {
+    fn count_eligible_brokers(&self, partition: &Partition) -> (usize, Option<String>) {
         let unusable: Vec<_> =
-            self.loads.iter().filter(|(id, load)| !partition.replicas.contains(id) && !load.takes(partition.size)).collect();
+            self.loads.iter().filter(|(id, load)| !partition.replicas.contains(id) && !load.can_accept(partition.size)).collect();
         let obstacle = unusable.first().map(|(id, load)| match load.state {
             State::Settled => format!("only added brokers get replicas, and not broker {id}; first decommission a broker that is gone"),
             state => format!("broker {id} {}", state.obstacle().unwrap_or("is too full")),
@@ -262,12 +262,12 @@ impl Planner {
     }
 
     /// Returns the best broker for an unfilled position in the replica list.
-    fn best(&self, partition: &Partition, places: &[Option<i32>], at: usize) -> Option<i32> {
+    fn best_broker(&self, partition: &Partition, places: &[Option<i32>], at: usize) -> Option<i32> {
         let racks: Vec<usize> = places.iter().flatten().filter_map(|id| self.rack(*id)).collect();
         let counts_firsts = at == 0 && partition.measure == Measure::Number;
-        let rank = |(id, load): (&i32, &Load)| {
+        let rank = |(id, load): (&i32, &BrokerLoad)| {
             let is_new = !partition.replicas.contains(id);
-            if places.contains(&Some(*id)) || (is_new && !load.takes(partition.size)) {
+            if places.contains(&Some(*id)) || (is_new && !load.can_accept(partition.size)) {
                 return None;
             }
             let rack_count = racks.iter().filter(|rack| Some(**rack) == load.rack).count();
@@ -293,8 +293,8 @@ impl Planner {
         }
         places.resize(count, None);
         while let Some(at) = places.iter().position(Option::is_none) {
-            let Some(best) = self.best(partition, &places, at) else { return Vec::new() };
-            places[at] = Some(best);
+            let Some(best_broker) = self.best_broker(partition, &places, at) else { return Vec::new() };
+            places[at] = Some(best_broker);
         }
         // Each round moves one replica to an emptier rack, so the rounds come to an end.
         loop {
@@ -302,7 +302,7 @@ impl Planner {
                 let from = places[at].filter(|id| self.rack_count(&places, *id) > 0)?;
                 let mut others = places.clone();
                 others[at] = None;
-                let to = self.best(partition, &others, at)?;
+                let to = self.best_broker(partition, &others, at)?;
                 (self.rack_count(&others, to) < self.rack_count(&others, from) && !self.is_down(to)).then_some((at, from, to))
             });
             let chosen = moves.max_by_key(|(at, from, _)| {
@@ -322,13 +322,13 @@ impl Planner {
             let rack = self.rack(id);
             partition.replicas.iter().filter(|other| **other != from && rack.is_some() && self.rack(**other) == rack).count()
         };
-        let has_room = || self.loads.get(&to).is_some_and(|load| load.takes(partition.size));
+        let has_room = || self.loads.get(&to).is_some_and(|load| load.can_accept(partition.size));
         partition.replicas.contains(&from) && !partition.replicas.contains(&to) && rack_count(to) <= rack_count(from) && has_room()
     }
 
     /// Moves single replicas from the fullest brokers to the emptiest, each time the largest one
     /// that the step allows. Returns whether any has moved.
-    fn even_out(&mut self, partitions: &mut [Partition], measure: Measure, step: StepLimit) -> bool {
+    fn balance_replicas(&mut self, partitions: &mut [Partition], measure: Measure, step: StepLimit) -> bool {
         // The replicas of each broker, from light to heavy.
         let mut shelves: BTreeMap<i32, Vec<(u64, usize)>> = BTreeMap::new();
         for (at, partition) in partitions.iter().enumerate().filter(|(_, it)| it.measure == measure) {
@@ -338,7 +338,7 @@ impl Planner {
         let running = self.loads.keys().copied().filter(|id| !self.is_down(*id));
         let mut by_weight: BTreeSet<(u64, i32)> = running.map(|id| (self.weight(id, measure), id)).collect();
         let mean = by_weight.iter().map(|(weight, _)| weight).sum::<u64>() / by_weight.len().max(1) as u64;
-        let tolerance = if measure == Measure::Bytes { mean / TOLERANCE } else { 1 };
+        let tolerance = if measure == Measure::Bytes { mean / TOLERANCE_DIVISOR } else { 1 };
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors: BTreeMap<(i32, i32), usize> = BTreeMap::new();
         let mut has_moved = false;
@@ -375,7 +375,7 @@ impl Planner {
 
     /// Reorders replicas, which moves no data, until no preferred leader has two partitions more
     /// than another replica of its partition that may lead.
-    fn even_out_leaders(&mut self, mut partitions: Vec<&mut Partition>) {
+    fn balance_leaders(&mut self, mut partitions: Vec<&mut Partition>) {
         // The first rounds close only wide gaps, so that few partitions change their leader twice.
         let mut gap = partitions.len().max(2);
         loop {

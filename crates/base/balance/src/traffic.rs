@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::cluster::Name;
+use crate::cluster::PartitionName;
 
 /// The approximate window of the moving average of a produce rate.
 const RATE_WINDOW: Duration = Duration::from_secs(300);
@@ -20,11 +20,11 @@ struct RateSample {
 }
 
 #[derive(Debug, Default)]
-pub struct Meter(BTreeMap<Name, RateSample>);
+pub struct ProduceRateMeter(BTreeMap<PartitionName, RateSample>);
 
-impl Meter {
+impl ProduceRateMeter {
     /// Records a sample of a partition's local offset range and size in bytes.
-    pub fn observe(&mut self, now: Duration, name: &Name, offsets: Range<i64>, size: u64) {
+    pub fn observe(&mut self, now: Duration, name: &PartitionName, offsets: Range<i64>, size: u64) {
         let fresh = RateSample { first_at: now, at: now, end: offsets.end, rate: 0.0 };
         // The end offset decreases if the topic was recreated or the log was truncated.
         let Some(seen) = self.0.get_mut(name).filter(|seen| seen.end <= offsets.end) else {
@@ -46,7 +46,7 @@ impl Meter {
     }
 
     /// Returns the bytes a second, or 0 before the second observation.
-    pub fn rate(&self, name: &Name) -> u64 {
+    pub fn rate(&self, name: &PartitionName) -> u64 {
         self.0.get(name).map_or(0, |seen| seen.rate.round() as u64)
     }
 }
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn a_rate_is_the_mean_of_the_last_minutes() {
-        let (mut meter, name) = (Meter::default(), Name::default());
+        let (mut meter, name) = (ProduceRateMeter::default(), PartitionName::default());
         let mut after = |seconds, end| {
             meter.observe(Duration::from_secs(seconds), &name, 500..end, 100 * (end - 500) as u64);
             meter.rate(&name)

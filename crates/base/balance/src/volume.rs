@@ -25,7 +25,7 @@ impl DiskLimit {
 }
 
 /// The usage limit in percent for replicas that must be placed. The rest is for new records.
-pub(crate) const MAX_PERCENT: i64 = 95;
+pub(crate) const MAX_USAGE_PERCENT: i64 = 95;
 
 /// Files of other programs reduce a volume's effective capacity, but not below this many bytes.
 const MIN_SHARED_CAPACITY: u64 = 20 << 30;
@@ -54,22 +54,22 @@ impl Volume {
 
     /// Returns the bytes available for replicas that must be placed.
     pub fn room(&self) -> u64 {
-        self.room_up_to(MAX_PERCENT).max(0).unsigned_abs()
+        self.free_bytes_up_to(MAX_USAGE_PERCENT).max(0).unsigned_abs()
     }
 
     /// Returns the bytes left until the volume is `percent` full; negative if it is fuller.
-    pub(crate) fn room_up_to(&self, percent: i64) -> i64 {
-        room(self.capacity(), self.free(), percent)
+    pub(crate) fn free_bytes_up_to(&self, percent: i64) -> i64 {
+        bytes_below_limit(self.capacity(), self.free(), percent)
     }
 }
 
-pub(crate) fn room(capacity: i64, free: i64, percent: i64) -> i64 {
+pub(crate) fn bytes_below_limit(capacity: i64, free: i64, percent: i64) -> i64 {
     free - capacity * (100 - percent) / 100
 }
 
 /// Groups online log directories into volumes by equal reported space. Two empty disks of one size
 /// are grouped too, which only makes a plan more conservative.
-pub(crate) fn volumes(directories: &[Directory]) -> Vec<(Volume, Vec<&Directory>)> {
+pub(crate) fn group_into_volumes(directories: &[Directory]) -> Vec<(Volume, Vec<&Directory>)> {
     let mut volumes: Vec<(Volume, Vec<&Directory>)> = Vec::new();
     for directory in directories.iter().filter(|it| !it.is_offline) {
         let Some((total, usable)) = directory.space.filter(|(total, _)| *total > 0) else { continue };

@@ -15,7 +15,7 @@ pub(crate) const APPLICATION: u8 = 0x60;
 const CONTEXT: u8 = 0xa0;
 
 /// 9999-12-31T23:59:59Z, the last time that has four digits for its year.
-const LAST_SECOND: i64 = 253_402_300_799;
+const MAX_TIME_SECS: i64 = 253_402_300_799;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Value<'a> {
@@ -152,7 +152,7 @@ pub(crate) fn string(text: &str) -> Vec<u8> {
 }
 
 pub(crate) fn time(secs: i64) -> Vec<u8> {
-    let time = GeneralizedTime::from_unix_duration(Duration::from_secs(secs.clamp(0, LAST_SECOND) as u64));
+    let time = GeneralizedTime::from_unix_duration(Duration::from_secs(secs.clamp(0, MAX_TIME_SECS) as u64));
     time.and_then(|time| time.to_der()).expect("the time was clamped")
 }
 

@@ -40,19 +40,19 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads bytes with a 16-bit length prefix.
-    pub(crate) fn counted16(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn read_u16_prefixed(&mut self) -> Option<&'a [u8]> {
         let len = self.u16()?;
         self.take(len.into())
     }
 
     /// Reads bytes with a 32-bit length prefix.
-    pub(crate) fn counted32(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn read_u32_prefixed(&mut self) -> Option<&'a [u8]> {
         let len = self.u32()?;
         self.take(len as usize)
     }
 }
 
 /// Adds a 32-bit length prefix to `bytes`.
-pub(crate) fn counted32(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn with_u32_length(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }

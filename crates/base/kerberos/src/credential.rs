@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::crypto::Key;
-use crate::messages::{Timestamp, RENEWABLE, Times};
+use crate::messages::{Timestamp, RENEWABLE, TicketTimes};
 use crate::principal::Principal;
 
 /// A ticket with its session key.
@@ -14,7 +14,7 @@ pub struct Credential {
     pub(crate) service: Principal,
     pub(crate) key: Key,
     pub(crate) flags: u32,
-    pub(crate) times: Times,
+    pub(crate) times: TicketTimes,
     pub(crate) ticket: Vec<u8>,
 }
 
@@ -41,7 +41,7 @@ impl fmt::Debug for Credential {
 
 /// Returns a unique authenticator timestamp, with a counter below the millisecond, because some
 /// services treat equal timestamps from one client as a replay.
-pub(crate) fn moment(now_ms: i64) -> Timestamp {
+pub(crate) fn unique_timestamp(now_ms: i64) -> Timestamp {
     static COUNTER: AtomicU32 = AtomicU32::new(0);
     let micros = now_ms.rem_euclid(1000) as u32 * 1000 + COUNTER.fetch_add(1, Ordering::Relaxed) % 1000;
     Timestamp { secs: now_ms.div_euclid(1000), micros }

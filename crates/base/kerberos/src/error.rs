@@ -31,10 +31,10 @@ pub(crate) enum Kind {
 
 impl Error {
     pub(crate) fn new(message: impl AsRef<str>) -> Error {
-        Error::of(Kind::Other, message.as_ref())
+        Error::with_kind(Kind::Other, message.as_ref())
     }
 
-    pub(crate) fn of(kind: Kind, message: &str) -> Error {
+    pub(crate) fn with_kind(kind: Kind, message: &str) -> Error {
         let message = match message.char_indices().nth(MAX_CHARS) {
             Some((end, _)) => format!("{}...", escape::line(&message[..end])),
             None => escape::line(message).into_owned(),
@@ -61,7 +61,7 @@ pub(crate) fn clock_skew(peer: &str, ahead_secs: i64) -> Error {
 }
 
 /// Formats the first few items for an error message.
-pub(crate) fn first_few(items: &[String]) -> String {
+pub(crate) fn format_first_items(items: &[String]) -> String {
     match items.split_at_checked(5) {
         _ if items.is_empty() => "nothing".to_owned(),
         Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
@@ -71,6 +71,6 @@ pub(crate) fn first_few(items: &[String]) -> String {
 
 #[cfg(test)]
 #[track_caller]
-pub(crate) fn has(text: impl ToString, part: &str) {
+pub(crate) fn assert_contains(text: impl ToString, part: &str) {
     assert!(text.to_string().contains(part), "{:?} lacks {part:?}", text.to_string());
 }

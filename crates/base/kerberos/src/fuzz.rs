@@ -15,8 +15,8 @@ pub fn fuzz(bytes: &[u8]) {
     KdcReply::read(bytes, AS_REQ);
     EtypeInfo::find_all(&KrbError::read(bytes).map(|error| error.padata).unwrap_or_default());
     keytab::parse(bytes);
-    cache::format::file(bytes);
-    cache::format::ticket(&mut Cursor(bytes), false);
+    cache::format::parse_file(bytes);
+    cache::format::read_ticket(&mut Cursor(bytes), false);
     kdc::dns::parse(bytes);
     gss::fuzz(bytes);
     let text = String::from_utf8_lossy(bytes);

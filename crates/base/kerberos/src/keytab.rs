@@ -9,7 +9,7 @@ use ottla_wire::internal::SharedSort;
 
 use crate::binary::{Cursor, MAX_FILE_BYTES, read_file};
 use crate::crypto::{Enctype, Key};
-use crate::error::{Error, Kind, first_few};
+use crate::error::{Error, Kind, format_first_items};
 use crate::principal::Principal;
 
 pub(crate) const MAGIC: [u8; 2] = [5, 2];
@@ -66,7 +66,7 @@ impl Keytab {
         let wanted: Vec<&RawEntry<'_>> = all.iter().filter(|entry| is_wanted(&entry.principal)).collect();
         let (name, whose) = (self.name(), principal.map(|principal| format!(" of {principal}")).unwrap_or_default());
         let Some(first) = wanted.first() else {
-            let present = first_few(&principals(&all).iter().map(Principal::to_string).collect::<Vec<_>>());
+            let present = format_first_items(&principals(&all).iter().map(Principal::to_string).collect::<Vec<_>>());
             return Err(Error::new(format!(
                 "{name} has no key{whose}; it has {present}; correct the principal, or add its key with ktadd"
             )));
@@ -93,7 +93,7 @@ impl Keytab {
 
     /// Errors here and in `parse` are retriable: the file may be mid-replacement, or fds exhausted.
     fn read(&self) -> Result<Vec<u8>, Error> {
-        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::of(Kind::Transient, &format!("cannot read {}: {error}", self.name())))
+        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::with_kind(Kind::Transient, &format!("cannot read {}: {error}", self.name())))
     }
 
     fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<RawEntry<'a>>, Error> {
@@ -105,7 +105,7 @@ impl Keytab {
                 [5, 3 | 4, ..] => "is a ticket cache; name a keytab, or use the cache",
                 _ => "is not a keytab; write one with ktadd, ktutil or ktpass",
             };
-            Error::of(Kind::Transient, &format!("{} {cause}", self.name()))
+            Error::with_kind(Kind::Transient, &format!("{} {cause}", self.name()))
         })
     }
 }
@@ -134,11 +134,11 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<RawEntry<'_>>> {
 
 fn parse_entry(mut record: Cursor<'_>) -> Option<RawEntry<'_>> {
     let count = record.u16()?;
-    let mut text = || Some(String::from_utf8_lossy(record.counted16()?).into_owned());
+    let mut text = || Some(String::from_utf8_lossy(record.read_u16_prefixed()?).into_owned());
     let realm = text()?;
     let components = (0..count).map(|_| text()).collect::<Option<_>>()?;
     let (_name_type, _written, short_version) = (record.u32()?, record.u32()?, record.u8()?);
-    let (enctype, key) = (i64::from(record.u16()? as i16), record.counted16()?);
+    let (enctype, key) = (i64::from(record.u16()? as i16), record.read_u16_prefixed()?);
     let version = record.u32().filter(|version| *version != 0).unwrap_or(short_version.into());
     Some(RawEntry { principal: Principal { components, realm }, version, enctype, key })
 }
@@ -146,7 +146,7 @@ fn parse_entry(mut record: Cursor<'_>) -> Option<RawEntry<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::has;
+    use crate::error::assert_contains;
     use crate::messages::TypedData;
     use crate::test_kdc::keytab_entry;
 
@@ -171,8 +171,8 @@ mod tests {
         let keytab = Keytab::open(&format!("FILE:{}", file.path().display())).unwrap();
         assert_eq!(keytab.principals(), [name("ann"), name("old")]);
         assert_eq!(keytab.keys(Some(&name("ANN"))).unwrap().iter().map(|entry| entry.version).collect::<Vec<_>>(), [300, 2]);
-        has(keytab.check(&name("old")).unwrap_err(), "uses the weak rc4-hmac");
-        has(keytab.check(&name("bob")).unwrap_err(), "has no key of bob@A; it has ann@A, old@A");
+        assert_contains(keytab.check(&name("old")).unwrap_err(), "uses the weak rc4-hmac");
+        assert_contains(keytab.check(&name("bob")).unwrap_err(), "has no key of bob@A; it has ann@A, old@A");
     }
 
     #[test]
@@ -189,7 +189,7 @@ mod tests {
             [(&b""[..], "empty"), (b"BQIAAAA", "base64"), (b"\x05\x04", "ticket cache"), (b"\x05\x02\x7f\0\0\0", "cut off")]
         {
             std::fs::write(&file, bytes).unwrap();
-            has(Keytab::open(file.path().to_str().unwrap()).unwrap_err(), cause);
+            assert_contains(Keytab::open(file.path().to_str().unwrap()).unwrap_err(), cause);
         }
     }
 }

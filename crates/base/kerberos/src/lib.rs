@@ -33,7 +33,7 @@ pub use gss::acceptor::Acceptor;
 pub use gss::context::Context;
 pub use gss::initiator::Initiator;
 pub use keytab::Keytab;
-pub use login::{Login, Refresh, Source};
+pub use login::{Login, RefreshPolicy, Source};
 pub use principal::Principal;
 #[doc(hidden)]
 pub use test_kdc::TestKdc;

@@ -73,7 +73,7 @@ impl TypedData {
         if list.is_empty() { Vec::new() } else { asn1::sequence(&list.iter().map(write).collect::<Vec<_>>()) }
     }
 
-    pub(crate) fn of_key(key: &Key) -> TypedData {
+    pub(crate) fn from_key(key: &Key) -> TypedData {
         TypedData { kind: key.enctype() as i64, bytes: key.expose().to_vec() }
     }
 
@@ -108,25 +108,25 @@ fn read_message(bytes: &[u8], number: u8) -> Option<Fields<'_>> {
     (fields.get(0)?.int()? == VERSION && fields.get(1)?.int()? == i64::from(number)).then_some(fields)
 }
 
-pub(crate) struct Encrypted {
+pub(crate) struct EncryptedData {
     pub(crate) enctype: i64,
     pub(crate) key_version: Option<u32>,
     pub(crate) cipher: Vec<u8>,
 }
 
-impl Encrypted {
-    pub(crate) fn new(key: &Key, usage: Usage, plain: &[u8]) -> Result<Encrypted, Error> {
-        Ok(Encrypted { enctype: key.enctype() as i64, key_version: None, cipher: key.encrypt(usage, plain)? })
+impl EncryptedData {
+    pub(crate) fn new(key: &Key, usage: Usage, plain: &[u8]) -> Result<EncryptedData, Error> {
+        Ok(EncryptedData { enctype: key.enctype() as i64, key_version: None, cipher: key.encrypt(usage, plain)? })
     }
 
     pub(crate) fn open(&self, key: &Key, usage: Usage) -> Option<Vec<u8>> {
         if self.enctype == key.enctype() as i64 { key.decrypt(usage, &self.cipher) } else { None }
     }
 
-    pub(crate) fn read(value: Value<'_>) -> Option<Encrypted> {
+    pub(crate) fn read(value: Value<'_>) -> Option<EncryptedData> {
         let fields = value.fields()?;
         let cipher = fields.get(2)?.octets()?.to_vec();
-        Some(Encrypted { enctype: fields.get(0)?.int()?, key_version: fields.optional(1, Value::uint)?, cipher })
+        Some(EncryptedData { enctype: fields.get(0)?.int()?, key_version: fields.optional(1, Value::uint)?, cipher })
     }
 
     pub(crate) fn write(&self) -> Vec<u8> {
@@ -140,18 +140,18 @@ fn write_optional(number: Option<u32>) -> Vec<u8> {
 
 /// The times of a ticket, in seconds since 1970.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Times {
+pub(crate) struct TicketTimes {
     pub(crate) start: i64,
     pub(crate) end: i64,
     /// 0 if the ticket cannot be renewed.
     pub(crate) renew_till: i64,
 }
 
-impl Times {
+impl TicketTimes {
     /// Reads the times from fields 5 to 8 of a ticket or a KDC reply.
-    fn read(fields: &Fields<'_>) -> Option<Times> {
+    fn read(fields: &Fields<'_>) -> Option<TicketTimes> {
         let start = fields.optional(6, Value::time)?.unwrap_or(fields.get(5)?.time()?);
-        Some(Times { start, end: fields.get(7)?.time()?, renew_till: fields.optional(8, Value::time)?.unwrap_or(0) })
+        Some(TicketTimes { start, end: fields.get(7)?.time()?, renew_till: fields.optional(8, Value::time)?.unwrap_or(0) })
     }
 }
 
@@ -162,7 +162,7 @@ pub(crate) struct EncTicketPart {
     pub(crate) key: TypedData,
     pub(crate) client: Principal,
     pub(crate) transited: TypedData,
-    pub(crate) times: Times,
+    pub(crate) times: TicketTimes,
     pub(crate) authorization: Vec<TypedData>,
 }
 
@@ -174,7 +174,7 @@ impl EncTicketPart {
             key: TypedData::read(fields.get(1)?)?,
             client: read_name(&fields, 2, 3)?,
             transited: TypedData::read(fields.get(4)?)?,
-            times: Times::read(&fields)?,
+            times: TicketTimes::read(&fields)?,
             authorization: fields.optional(10, TypedData::read_list)?.unwrap_or_default(),
         })
     }
@@ -213,7 +213,7 @@ pub(crate) struct KdcReply {
     pub(crate) client: Principal,
     /// The encoded ticket, which is opaque to the client.
     pub(crate) ticket: Vec<u8>,
-    pub(crate) encrypted: Encrypted,
+    pub(crate) encrypted: EncryptedData,
 }
 
 impl KdcReply {
@@ -223,7 +223,7 @@ impl KdcReply {
             padata: fields.optional(2, TypedData::read_padata)?.unwrap_or_default(),
             client: read_name(&fields, 3, 4)?,
             ticket: fields.get(5)?.encoded.to_vec(),
-            encrypted: Encrypted::read(fields.get(6)?)?,
+            encrypted: EncryptedData::read(fields.get(6)?)?,
         })
     }
 }
@@ -232,7 +232,7 @@ pub(crate) struct EncKdcReplyPart {
     pub(crate) key: TypedData,
     pub(crate) nonce: u32,
     pub(crate) flags: u32,
-    pub(crate) times: Times,
+    pub(crate) times: TicketTimes,
     pub(crate) service: Principal,
 }
 
@@ -245,7 +245,7 @@ impl EncKdcReplyPart {
             key: TypedData::read(fields.get(0)?)?,
             nonce: fields.get(2)?.uint()?,
             flags: fields.get(4)?.flags()?,
-            times: Times::read(&fields)?,
+            times: TicketTimes::read(&fields)?,
             service: read_name(&fields, 9, 10)?,
         })
     }
@@ -299,8 +299,8 @@ pub(crate) struct ApRequest {
     pub(crate) options: u32,
     /// This name is unauthenticated. Only the key that decrypts the ticket confirms it.
     pub(crate) service: Principal,
-    pub(crate) ticket: Encrypted,
-    pub(crate) authenticator: Encrypted,
+    pub(crate) ticket: EncryptedData,
+    pub(crate) authenticator: EncryptedData,
 }
 
 impl ApRequest {
@@ -310,12 +310,12 @@ impl ApRequest {
         (ticket.get(0)?.int()? == VERSION).then_some(ApRequest {
             options: fields.get(2)?.flags()?,
             service: read_name(&ticket, 1, 2)?,
-            ticket: Encrypted::read(ticket.get(3)?)?,
-            authenticator: Encrypted::read(fields.get(4)?)?,
+            ticket: EncryptedData::read(ticket.get(3)?)?,
+            authenticator: EncryptedData::read(fields.get(4)?)?,
         })
     }
 
-    pub(crate) fn write(options: u32, ticket: &[u8], authenticator: &Encrypted) -> Vec<u8> {
+    pub(crate) fn write(options: u32, ticket: &[u8], authenticator: &EncryptedData) -> Vec<u8> {
         let (version, number) = (asn1::int(VERSION), asn1::int(AP_REQ.into()));
         asn1::message(AP_REQ, &[(0, version), (1, number), (2, asn1::flags(options)), (3, ticket.to_vec()), (4, authenticator.write())])
     }
@@ -386,7 +386,7 @@ pub(crate) struct ApReply {
 
 impl ApReply {
     pub(crate) fn open(bytes: &[u8], session_key: &Key) -> Option<ApReply> {
-        let plain = Encrypted::read(read_message(bytes, AP_REP)?.get(2)?)?.open(session_key, Usage::ApReply)?;
+        let plain = EncryptedData::read(read_message(bytes, AP_REP)?.get(2)?)?.open(session_key, Usage::ApReply)?;
         let fields = Value::read(&plain)?.message(ENC_AP_REP_PART)?;
         let time = Timestamp::read(&fields, 0, 1)?;
         Some(ApReply { time, subkey: fields.optional(2, TypedData::read)?, sequence: fields.optional(3, Value::uint)? })
@@ -399,7 +399,7 @@ impl ApReply {
             (2, self.subkey.as_ref().map(TypedData::write).unwrap_or_default()),
             (3, write_optional(self.sequence)),
         ];
-        let encrypted = Encrypted::new(session_key, Usage::ApReply, &asn1::message(ENC_AP_REP_PART, &fields))?;
+        let encrypted = EncryptedData::new(session_key, Usage::ApReply, &asn1::message(ENC_AP_REP_PART, &fields))?;
         Ok(asn1::message(AP_REP, &[(0, asn1::int(VERSION)), (1, asn1::int(AP_REP.into())), (2, encrypted.write())]))
     }
 }

@@ -9,14 +9,14 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::sync::Mutex;
 
 use crate::asn1::{self, Value};
-use crate::binary::counted32;
+use crate::binary::with_u32_length;
 use crate::credential::Credential;
 use crate::crypto::{Enctype, Key, Usage};
 use crate::kdc::RENEW;
 use crate::keytab::MAGIC;
 use crate::messages::{
-    AS_REQ, ApRequest, ENC_AS_REP_PART, ENC_TICKET_PART, EncTicketPart, Encrypted, KRB_ERROR, PA_ENC_TIMESTAMP, PA_ETYPE_INFO2, RENEWABLE,
-    TGS_REQ, TICKET, Times, TypedData, VERSION, read_name, write_name,
+    AS_REQ, ApRequest, ENC_AS_REP_PART, ENC_TICKET_PART, EncTicketPart, EncryptedData, KRB_ERROR, PA_ENC_TIMESTAMP, PA_ETYPE_INFO2, RENEWABLE,
+    TGS_REQ, TICKET, TicketTimes, TypedData, VERSION, read_name, write_name,
 };
 use crate::principal::Principal;
 
@@ -56,7 +56,7 @@ impl TestKdc {
                     .and_then(|()| (&stream).take(u32::from_be_bytes(length).into()).read_to_end(&mut request));
                 let Some(realm) = realm.upgrade().filter(|_| !request.is_empty()) else { return };
                 let answer = realm.lock().answer(&request);
-                let _ = stream.write_all(&counted32(&answer));
+                let _ = stream.write_all(&with_u32_length(&answer));
             }
         });
         kdc
@@ -93,7 +93,7 @@ impl TestKdc {
         let mut file = MAGIC.to_vec();
         for principal in names.iter().map(|name| self.principal(name)) {
             let (version, key) = &self.realm().accounts[&principal];
-            file.extend(keytab_entry(&principal, *version, &TypedData::of_key(key)));
+            file.extend(keytab_entry(&principal, *version, &TypedData::from_key(key)));
         }
         file
     }
@@ -104,7 +104,7 @@ impl TestKdc {
         let mut part = realm.new_ticket(&client);
         (part.times.start, part.times.end) = (part.times.start + lifetime_secs.min(0) * 2, part.times.start + lifetime_secs);
         let ticket = realm.issue(&Principal::ticket_granting(&realm.name, &realm.name), &part);
-        [vec![5, 4, 0, 0], cached_name(&client), cached_ticket(&ticket)].concat()
+        [vec![5, 4, 0, 0], encode_cache_principal(&client), encode_cache_ticket(&ticket)].concat()
     }
 }
 
@@ -119,8 +119,8 @@ impl Drop for TestKdc {
 
 impl Realm {
     pub(crate) fn new_ticket(&self, client: &Principal) -> EncTicketPart {
-        let (start, key) = (self.clock.now_ms() / 1000, TypedData::of_key(&Key::random(ENCTYPE).expect("a key")));
-        let times = Times { start, end: start + LIFETIME_SECS, renew_till: start + 10 * LIFETIME_SECS };
+        let (start, key) = (self.clock.now_ms() / 1000, TypedData::from_key(&Key::random(ENCTYPE).expect("a key")));
+        let times = TicketTimes { start, end: start + LIFETIME_SECS, renew_till: start + 10 * LIFETIME_SECS };
         let transited = TypedData { kind: 1, bytes: Vec::new() };
         EncTicketPart { flags: RENEWABLE, key, client: client.clone(), transited, times, authorization: Vec::new() }
     }
@@ -131,7 +131,7 @@ impl Realm {
             [(0, asn1::flags(flags)), (1, key.write()), (2, asn1::string(&client.realm)), (3, write_name(&client)), (4, transited.write())];
         let plain = asn1::message(ENC_TICKET_PART, &[&head[..], &write_times(times), &[(10, TypedData::write_list(&authorization))]].concat());
         let (version, service_key) = &self.accounts[service];
-        let sealed = Encrypted { key_version: Some(*version), ..Encrypted::new(service_key, Usage::Ticket, &plain).expect("encrypted") };
+        let sealed = EncryptedData { key_version: Some(*version), ..EncryptedData::new(service_key, Usage::Ticket, &plain).expect("encrypted") };
         let fields = [(0, asn1::int(VERSION)), (1, asn1::string(&service.realm)), (2, write_name(service)), (3, sealed.write())];
         let key = key.to_key("the ticket").expect("a key");
         Credential { client, service: service.clone(), key, flags, times, ticket: asn1::message(TICKET, &fields) }
@@ -160,7 +160,7 @@ impl Realm {
             let client = read_name(&body, 2, 1).ok_or(60)?;
             let (_, key) = self.accounts.get(&client).ok_or(6)?;
             let proof = padata.iter().find(|data| data.kind == PA_ENC_TIMESTAMP).ok_or(25)?;
-            Value::read(&proof.bytes).and_then(Encrypted::read).and_then(|proof| proof.open(key, Usage::Timestamp)).ok_or(24)?;
+            Value::read(&proof.bytes).and_then(EncryptedData::read).and_then(|proof| proof.open(key, Usage::Timestamp)).ok_or(24)?;
             (self.new_ticket(&client), key.clone(), Usage::AsReply)
         } else {
             let proof = padata.first().and_then(|proof| ApRequest::read(&proof.bytes)).ok_or(60)?;
@@ -188,32 +188,32 @@ impl Realm {
             (3, asn1::string(&part.client.realm)),
             (4, write_name(&part.client)),
             (5, self.issue(&service, &part).ticket),
-            (6, Encrypted::new(&reply_key, usage, &plain).or(Err(60))?.write()),
+            (6, EncryptedData::new(&reply_key, usage, &plain).or(Err(60))?.write()),
         ];
         Ok(asn1::message(number + 1, &fields))
     }
 }
 
-fn write_times(times: Times) -> [(u8, Vec<u8>); 3] {
+fn write_times(times: TicketTimes) -> [(u8, Vec<u8>); 3] {
     [(5, asn1::time(times.start)), (7, asn1::time(times.end)), (8, asn1::time(times.renew_till))]
 }
 
 pub(crate) fn keytab_entry(principal: &Principal, version: u32, key: &TypedData) -> Vec<u8> {
-    let counted16 = |bytes: &[u8]| counted32(bytes).split_off(2);
+    let counted16 = |bytes: &[u8]| with_u32_length(bytes).split_off(2);
     let mut entry = (principal.components.len() as u16).to_be_bytes().to_vec();
     entry.extend([&principal.realm].into_iter().chain(&principal.components).flat_map(|part| counted16(part.as_bytes())));
     entry.extend([0, 0, 0, 1, 0, 0, 0, 0, version as u8, 0, key.kind as u8]);
-    counted32(&[&entry[..], &counted16(&key.bytes), &version.to_be_bytes()].concat())
+    with_u32_length(&[&entry[..], &counted16(&key.bytes), &version.to_be_bytes()].concat())
 }
 
-pub(crate) fn cached_name(name: &Principal) -> Vec<u8> {
-    let parts = [&name.realm].into_iter().chain(&name.components).flat_map(|part| counted32(part.as_bytes()));
+pub(crate) fn encode_cache_principal(name: &Principal) -> Vec<u8> {
+    let parts = [&name.realm].into_iter().chain(&name.components).flat_map(|part| with_u32_length(part.as_bytes()));
     [0, 0, 0, 1, 0, 0, 0, name.components.len() as u8].into_iter().chain(parts).collect()
 }
 
-pub(crate) fn cached_ticket(ticket: &Credential) -> Vec<u8> {
+pub(crate) fn encode_cache_ticket(ticket: &Credential) -> Vec<u8> {
     let Credential { client, service, key, flags, times, ticket } = ticket;
     let times = [times.start, times.start, times.end, times.renew_till].map(|time| (time as u32).to_be_bytes()).concat();
-    let head = [cached_name(client), cached_name(service), vec![0, key.enctype() as u8], counted32(key.expose()), times].concat();
-    [&head[..], &[0], &flags.to_be_bytes(), &[0; 8], &counted32(ticket), &[0; 4]].concat()
+    let head = [encode_cache_principal(client), encode_cache_principal(service), vec![0, key.enctype() as u8], with_u32_length(key.expose()), times].concat();
+    [&head[..], &[0], &flags.to_be_bytes(), &[0; 8], &with_u32_length(ticket), &[0; 4]].concat()
 }

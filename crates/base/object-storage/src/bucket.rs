@@ -7,14 +7,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
-use crate::error::{Error, ErrorKind, LATE_CONFLICT, Result, invalid};
+use crate::error::{Error, ErrorKind, AMBIGUOUS_CONFLICT_ERROR, Result, invalid};
 use crate::store::{Condition, Object, Store, Version};
 use crate::upload::Upload;
 
 /// The key prefix of the objects that probe for conditional writes. Listings omit them.
-const PROBE: &str = ".ottla-probe-";
+const PROBE_KEY_PREFIX: &str = ".ottla-probe-";
 /// Probe attempts. Some stores reject all conditional writes, but one rejection may be transient.
-const PROBES: usize = 3;
+const PROBE_ATTEMPTS: usize = 3;
 /// Longer than the time limits of a probe's requests.
 const PROBE_LIFE_MS: i64 = 3_600_000;
 
@@ -28,7 +28,7 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    pub(crate) fn over(store: impl Store + 'static) -> Bucket {
+    pub(crate) fn from_store(store: impl Store + 'static) -> Bucket {
         Bucket { store: Arc::new(store), prefix: "".into(), honours_conditions: Arc::default() }
     }
 
@@ -50,7 +50,7 @@ impl Bucket {
 
     /// Verifies the endpoint and credentials with one small read-only request.
     pub async fn check(&self) -> Result<(), Error> {
-        self.store.check(&self.whole_prefix("")?).await.map_err(self.failed("list", ""))
+        self.store.check(&self.full_prefix("")?).await.map_err(self.failed("list", ""))
     }
 
     /// An object of more than `max_bytes` is [`ErrorKind::Corrupt`].
@@ -65,7 +65,7 @@ impl Bucket {
     /// An object that ends before the range does is [`ErrorKind::Corrupt`].
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let (start, wanted) = (range.start, range.end.saturating_sub(range.start));
-        let data = self.get_within(key, range).await?;
+        let data = self.get_partial_range(key, range).await?;
         if data.len() as u64 == wanted {
             return Ok(data);
         }
@@ -74,7 +74,7 @@ impl Bucket {
     }
 
     /// Returns as much of the range as the object has. An empty range needs no request.
-    pub async fn get_within(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
+    pub async fn get_partial_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
@@ -113,7 +113,7 @@ impl Bucket {
 
     /// Returns all objects whose keys begin with this text, sorted by key.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
-        let found = self.store.list(&self.whole_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
+        let found = self.store.list(&self.full_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
         let listed = |object: Object| Some(Object { key: self.listed(&object.key, prefix)?, ..object });
         let mut objects: Vec<Object> = found.into_iter().filter_map(listed).collect();
         objects.sort_unstable_by(|a, b| a.key.cmp(&b.key));
@@ -123,7 +123,7 @@ impl Bucket {
 
     /// Returns the sorted, distinct common prefixes up to the first slash after `prefix`.
     pub async fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
-        let found = self.store.folders(&self.whole_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
+        let found = self.store.folders(&self.full_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
         let mut folders: Vec<String> = found.iter().filter_map(|folder| self.listed(folder, prefix)).collect();
         folders.sort_unstable();
         folders.dedup();
@@ -144,8 +144,8 @@ impl Bucket {
     }
 
     async fn verdict(&self) -> Result<bool> {
-        for _ in 0..PROBES {
-            let key = format!("{PROBE}{}", crate::unique());
+        for _ in 0..PROBE_ATTEMPTS {
+            let key = format!("{PROBE_KEY_PREFIX}{}", crate::unique_suffix());
             let verdict = self.probe(&key).await;
             if let (Err(error), Ok(_)) = (self.remove_probes(&key).await, &verdict) {
                 tracing::warn!("{error}");
@@ -163,12 +163,12 @@ impl Bucket {
 
     /// Also deletes the objects that earlier probes have left, because of a crash or a late write.
     async fn remove_probes(&self, own: &str) -> Result<()> {
-        let all = self.store.list(&self.whole_prefix(PROBE)?).await.unwrap_or_default();
+        let all = self.store.list(&self.full_prefix(PROBE_KEY_PREFIX)?).await.unwrap_or_default();
         self.delete(own).await?;
         let newest_ms = all.iter().map(|object| object.modified_ms).max().unwrap_or_default();
         for object in &all {
             let key = object.key.strip_prefix(&*self.prefix).unwrap_or_default();
-            if key.starts_with(PROBE) && newest_ms.saturating_sub(object.modified_ms) > PROBE_LIFE_MS {
+            if key.starts_with(PROBE_KEY_PREFIX) && newest_ms.saturating_sub(object.modified_ms) > PROBE_LIFE_MS {
                 self.delete(key).await?;
             }
         }
@@ -181,7 +181,7 @@ impl Bucket {
         for outdated in [Condition::Absent, first] {
             match self.put_if(key, "3".into(), outdated).await {
                 // A store that refuses the second attempt would also have refused the first.
-                Err(error) if error.kind == ErrorKind::Conflict || error.reason() == LATE_CONFLICT => {}
+                Err(error) if error.kind == ErrorKind::Conflict || error.reason() == AMBIGUOUS_CONFLICT_ERROR => {}
                 other => return other.map(|_| false),
             }
         }
@@ -195,14 +195,14 @@ impl Bucket {
     }
 
     /// A prefix is valid if a key can begin with it.
-    pub(crate) fn whole_prefix(&self, prefix: &str) -> Result<String> {
+    pub(crate) fn full_prefix(&self, prefix: &str) -> Result<String> {
         let whole = format!("{}{prefix}", self.prefix);
         check_key(&format!("{whole}x")).map_err(self.failed("use", prefix))?;
         Ok(whole)
     }
 
     fn listed(&self, whole: &str, prefix: &str) -> Option<String> {
-        whole.strip_prefix(&*self.prefix).filter(|key| key.starts_with(prefix) && !key.starts_with(PROBE)).map(str::to_owned)
+        whole.strip_prefix(&*self.prefix).filter(|key| key.starts_with(prefix) && !key.starts_with(PROBE_KEY_PREFIX)).map(str::to_owned)
     }
 
     fn failed<'a>(&'a self, verb: &'a str, key: &'a str) -> impl Fn(Error) -> Error + 'a {

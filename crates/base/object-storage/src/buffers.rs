@@ -12,7 +12,7 @@ use bytes::Bytes;
 use ottla_wire::internal::sync::Mutex;
 
 /// Capacities are rounded to multiples of this, so that similar sizes share buffers.
-const STEP_BYTES: usize = 64 << 10;
+const CAPACITY_STEP_BYTES: usize = 64 << 10;
 /// The pool's size limit: enough for one upload's parts and a few blocks.
 const MAX_POOL_BYTES: usize = 40 << 20;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,21 +25,21 @@ pub struct Buffer(Vec<u8>);
 
 impl Buffer {
     pub fn with_capacity(capacity: usize) -> Buffer {
-        if !is_kept(capacity) {
+        if !is_poolable(capacity) {
             return Buffer(Vec::with_capacity(capacity));
         }
-        let capacity = capacity.next_multiple_of(STEP_BYTES);
+        let capacity = capacity.next_multiple_of(CAPACITY_STEP_BYTES);
         let spare = POOL.lock().take(capacity);
         Buffer(spare.unwrap_or_else(|| Vec::with_capacity(capacity)))
     }
 
     pub fn freeze(mut self) -> Bytes {
-        if is_kept(self.0.capacity()) { Bytes::from_owner(self) } else { Bytes::from(std::mem::take(&mut self.0)) }
+        if is_poolable(self.0.capacity()) { Bytes::from_owner(self) } else { Bytes::from(std::mem::take(&mut self.0)) }
     }
 }
 
-fn is_kept(capacity: usize) -> bool {
-    (2 * STEP_BYTES..=MAX_POOL_BYTES).contains(&capacity)
+fn is_poolable(capacity: usize) -> bool {
+    (2 * CAPACITY_STEP_BYTES..=MAX_POOL_BYTES).contains(&capacity)
 }
 
 impl Deref for Buffer {
@@ -64,7 +64,7 @@ impl AsRef<[u8]> for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        if is_kept(self.0.capacity()) {
+        if is_poolable(self.0.capacity()) {
             let mut spare = POOL.lock();
             spare.keep(std::mem::take(&mut self.0), Instant::now());
             spare.has_thread = spare.has_thread || std::thread::Builder::new().name("spare-buffers".to_owned()).spawn(expire).is_ok();
@@ -129,7 +129,7 @@ mod tests {
         let (mut spare, now, size) = (BufferPool::new(), Instant::now(), 8 << 20);
         (0..9).for_each(|_| spare.keep(vec![0; size], now));
         assert_eq!((spare.bytes, spare.buffers.len()), (MAX_POOL_BYTES, 5));
-        assert_eq!(spare.take(size - STEP_BYTES), None);
+        assert_eq!(spare.take(size - CAPACITY_STEP_BYTES), None);
         assert_eq!(spare.take(size).map(|buffer| (buffer.len(), buffer.capacity())), Some((0, size)));
         spare.trim(now + IDLE_TIMEOUT);
         assert_eq!((spare.bytes, spare.buffers.len()), (0, 0));

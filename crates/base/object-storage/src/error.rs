@@ -3,10 +3,10 @@
 use ottla_wire::common::escape;
 
 /// The maximum number of characters quoted from a server's error text.
-const MAX_EXCERPT: usize = 400;
+const MAX_EXCERPT_CHARS: usize = 400;
 
 /// The error for a conditional write that conflicts after an attempt without a response.
-pub(crate) const LATE_CONFLICT: &str = "the object has changed, perhaps by an attempt of this write whose answer was lost";
+pub(crate) const AMBIGUOUS_CONFLICT_ERROR: &str = "the object has changed, perhaps by an attempt of this write whose answer was lost";
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -97,6 +97,6 @@ pub(crate) fn too_large(max_bytes: u64) -> Error {
 
 /// Returns the beginning of a server's text. Its further lines may repeat the request.
 pub(crate) fn excerpt(text: &str) -> String {
-    let beginning: String = text.trim().lines().next().unwrap_or_default().chars().take(MAX_EXCERPT).collect();
+    let beginning: String = text.trim().lines().next().unwrap_or_default().chars().take(MAX_EXCERPT_CHARS).collect();
     escape::line(&beginning).into_owned()
 }

@@ -28,7 +28,7 @@ pub use crate::bucket::Bucket;
 pub use crate::buffers::Buffer;
 pub use crate::cloud::aws_login::AwsLogin;
 pub use crate::cloud::s3::S3Options;
-pub use crate::cloud::transport::Connection;
+pub use crate::cloud::transport::ConnectionSettings;
 pub use crate::error::{ErrorResponse, Error, ErrorKind};
 pub use crate::memory::{Fault, Memory, Operation};
 pub use crate::store::{Condition, Object, Version};
@@ -39,6 +39,6 @@ fn now_ms() -> i64 {
 }
 
 /// Returns a unique suffix for a name.
-fn unique() -> String {
+fn unique_suffix() -> String {
     format!("{:016x}", ottla_wire::common::random::Random::from_entropy().next_u64())
 }

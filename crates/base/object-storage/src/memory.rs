@@ -15,7 +15,7 @@ use crate::bucket::Bucket;
 use crate::error::{Error, ErrorKind, Result, conflict, not_found, too_large, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
-static NAMED: Mutex<BTreeMap<String, Weak<Mutex<State>>>> = Mutex::new(BTreeMap::new());
+static NAMED_STORES: Mutex<BTreeMap<String, Weak<Mutex<State>>>> = Mutex::new(BTreeMap::new());
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -78,16 +78,16 @@ impl Memory {
     /// Returns a new store, which this process reaches as `memory://NAME` while a clone lives.
     pub fn named(name: &str) -> Memory {
         let memory = Memory(Arc::new(Mutex::new(State { name: name.to_owned(), ..State::default() })));
-        NAMED.lock().insert(name.to_owned(), Arc::downgrade(&memory.0));
+        NAMED_STORES.lock().insert(name.to_owned(), Arc::downgrade(&memory.0));
         memory
     }
 
     pub(crate) fn find(name: &str) -> Option<Memory> {
-        NAMED.lock().get(name)?.upgrade().map(Memory)
+        NAMED_STORES.lock().get(name)?.upgrade().map(Memory)
     }
 
     pub fn bucket(&self) -> Bucket {
-        Bucket::over(self.clone())
+        Bucket::from_store(self.clone())
     }
 
     /// Sets the fault injector, which gets each request's operation and full key.
@@ -134,7 +134,7 @@ impl Memory {
     }
 }
 
-fn damaged(data: &Bytes, fault: Option<Fault>) -> Bytes {
+fn apply_corruption(data: &Bytes, fault: Option<Fault>) -> Bytes {
     match fault {
         Some(Fault::CutShort) => data.slice(..data.len() / 2),
         Some(Fault::FlipBit(bit)) if !data.is_empty() => {
@@ -163,7 +163,7 @@ impl Store for Memory {
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
         self.serve(Operation::Get, key, |state, fault| match state.content(key)? {
             data if data.len() as u64 > max_bytes => Err(too_large(max_bytes)),
-            data => Ok((damaged(data, fault), Version(Tag::Content(data.clone())))),
+            data => Ok((apply_corruption(data, fault), Version(Tag::Content(data.clone())))),
         })
         .await
     }
@@ -172,7 +172,7 @@ impl Store for Memory {
         self.serve(Operation::Get, key, |state, fault| {
             let data = state.content(key)?;
             let [start, end] = [range.start, range.end].map(|position| position.min(data.len() as u64) as usize);
-            Ok(damaged(&data.slice(start..end), fault))
+            Ok(apply_corruption(&data.slice(start..end), fault))
         })
         .await
     }
@@ -187,7 +187,7 @@ impl Store for Memory {
                 return Err(conflict());
             }
             if fault != Some(Fault::Ignore) {
-                state.insert(key, damaged(&data, fault));
+                state.insert(key, apply_corruption(&data, fault));
             }
             Ok(Version(Tag::Content(data)))
         })

@@ -57,16 +57,16 @@ const PROVIDERS: &[Provider] = &[
 impl Bucket {
     /// Opens a store by URL. Its path becomes the key prefix.
     pub fn from_url(url: &str) -> Result<Bucket, Error> {
-        of_url(url, &mut Settings::default())
+        open_by_url(url, &mut Settings::default())
     }
 
     /// Reads the settings that begin with `storage.`, and returns warnings for the caller's log.
     pub fn from_settings(settings: &BTreeMap<String, String>) -> Result<(Bucket, Vec<String>), Error> {
         let mut settings = Settings::new(settings);
-        settings.at_most_one(&["url", "backend.class"])?;
+        settings.check_at_most_one(&["url", "backend.class"])?;
         let bucket = match (settings.text("url"), settings.text("backend.class")) {
-            (Some(url), _) => of_url(&url, &mut settings)?,
-            (None, Some(class)) => of_class(&class, &mut settings)?,
+            (Some(url), _) => open_by_url(&url, &mut settings)?,
+            (None, Some(class)) => open_by_class(&class, &mut settings)?,
             (None, None) => return Err(invalid("no store is named: set rsm.config.storage.url or rsm.config.storage.backend.class")),
         };
         Ok((bucket, settings.into_warnings()))
@@ -74,16 +74,16 @@ impl Bucket {
 
     /// A new directory needs [`Bucket::create`].
     pub fn directory(root: impl Into<PathBuf>) -> Bucket {
-        Bucket::over(Directory::new(root.into()))
+        Bucket::from_store(Directory::new(root.into()))
     }
 
     /// Opens an S3 bucket with explicit options.
     pub fn s3(options: S3Options) -> Result<Bucket, Error> {
-        options.open().map(Bucket::over)
+        options.open().map(Bucket::from_store)
     }
 }
 
-fn of_class(class: &str, settings: &mut Settings) -> Result<Bucket> {
+fn open_by_class(class: &str, settings: &mut Settings) -> Result<Bucket> {
     let name = class.strip_prefix(PACKAGE).unwrap_or_default();
     if name == "filesystem.FileSystemStorage" {
         // The plug-in never reads this either, and no key of a segment is written twice.
@@ -94,10 +94,10 @@ fn of_class(class: &str, settings: &mut Settings) -> Result<Bucket> {
         let known = "s3.S3Storage, gcs.GcsStorage, azure.AzureBlobStorage or filesystem.FileSystemStorage";
         return Err(settings.wrong("backend.class", &format!("ottla does not support {}; use {PACKAGE}{known}", excerpt(class))));
     };
-    (provider.open)(settings).map(Bucket::over)
+    (provider.open)(settings).map(Bucket::from_store)
 }
 
-fn of_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
+fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
     // A mistyped URL, such as `s3:/bucket`, must not become a directory.
     let Some((scheme, rest)) = url.split_once(':').filter(|(scheme, _)| !scheme.contains('/')) else {
         let lacks_colon = url.split_once("//").is_some_and(|(scheme, _)| PROVIDERS.iter().any(|provider| provider.scheme == scheme));
@@ -123,7 +123,7 @@ fn of_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
                 };
                 settings.set(key, &format!("the URL's {option}"), &value)?;
             }
-            Bucket::over((provider.open)(settings)?)
+            Bucket::from_store((provider.open)(settings)?)
         }
         None => Memory::find(name).filter(|_| scheme == "memory").ok_or_else(|| invalid(EXPECTED))?.bucket(),
     };
@@ -131,6 +131,6 @@ fn of_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
         "" => bucket,
         folder => bucket.with_prefix(&format!("{folder}/")),
     };
-    bucket.whole_prefix("")?;
+    bucket.full_prefix("")?;
     Ok(bucket)
 }

@@ -41,7 +41,7 @@ impl Settings {
     }
 
     /// As [`Settings::set`], but only if the setting is absent.
-    pub(crate) fn fall_back(&mut self, key: &str, name: &str, value: Option<String>) -> Result<()> {
+    pub(crate) fn set_if_absent(&mut self, key: &str, name: &str, value: Option<String>) -> Result<()> {
         value.filter(|_| !self.has(key)).map_or(Ok(()), |value| self.set(key, name, &value))
     }
 
@@ -57,7 +57,7 @@ impl Settings {
         self.warnings.push(format!("{} {problem}", self.name(key)));
     }
 
-    pub(crate) fn at_most_one(&self, keys: &[&str]) -> Result<()> {
+    pub(crate) fn check_at_most_one(&self, keys: &[&str]) -> Result<()> {
         match keys.iter().filter(|key| self.has(key)).collect::<Vec<_>>()[..] {
             [first, second, ..] => Err(self.wrong(first, &format!("it conflicts with {}; remove one of them", self.name(second)))),
             _ => Ok(()),
@@ -105,7 +105,7 @@ impl Settings {
     }
 
     /// Returns whether the user has asked for the role of the instance or pod.
-    pub(crate) fn wants_role(&mut self) -> Result<bool> {
+    pub(crate) fn uses_role_credentials(&mut self) -> Result<bool> {
         match self.text("credentials").as_deref() {
             Some("role") => Ok(true),
             Some(_) => Err(self.wrong("credentials", "expected role")),

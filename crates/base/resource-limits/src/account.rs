@@ -9,7 +9,7 @@ use ottla_wire::internal::sync::Mutex;
 
 use crate::crash_markers::{CrashMarker, CrashMarkers};
 
-static ALL: Mutex<BTreeMap<PathBuf, Weak<Account>>> = Mutex::new(BTreeMap::new());
+static ACCOUNTS: Mutex<BTreeMap<PathBuf, Weak<Account>>> = Mutex::new(BTreeMap::new());
 
 pub(crate) struct Account {
     pub(crate) marks: CrashMarkers,
@@ -21,8 +21,8 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    pub(crate) fn of(marks: CrashMarkers) -> Arc<Account> {
-        let (mut all, stem) = (ALL.lock(), marks.stem());
+    pub(crate) fn get_or_create(marks: CrashMarkers) -> Arc<Account> {
+        let (mut all, stem) = (ACCOUNTS.lock(), marks.stem());
         all.get(&stem).and_then(Weak::upgrade).unwrap_or_else(|| {
             let account = Arc::new(Account { marks, faults: AtomicU64::new(0), slow_runs: AtomicU32::new(0), mark: Mutex::default() });
             all.retain(|_, known| known.strong_count() > 0);
@@ -32,7 +32,7 @@ impl Account {
     }
 
     pub(crate) fn all() -> Vec<Arc<Account>> {
-        ALL.lock().values().filter_map(Weak::upgrade).collect()
+        ACCOUNTS.lock().values().filter_map(Weak::upgrade).collect()
     }
 
     pub(crate) fn is_blamed(&self) -> bool {

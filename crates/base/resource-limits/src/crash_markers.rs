@@ -42,16 +42,16 @@ fn digest(value: &impl Hash) -> String {
 
 /// The parent of all jobs' marker directories.
 #[derive(Clone)]
-pub(crate) struct Root {
+pub(crate) struct MarkerRootDir {
     path: PathBuf,
     /// Whether its parent is world-writable.
     is_public: bool,
 }
 
-impl Root {
-    pub(crate) fn new(state_dir: Option<&Path>) -> Root {
+impl MarkerRootDir {
+    pub(crate) fn new(state_dir: Option<&Path>) -> MarkerRootDir {
         let temporary = || std::env::temp_dir().join(format!("ottla-marks-{}", rustix::process::geteuid().as_raw()));
-        Root { path: state_dir.map_or_else(temporary, |folder| folder.join("ottla-marks")), is_public: state_dir.is_none() }
+        MarkerRootDir { path: state_dir.map_or_else(temporary, |folder| folder.join("ottla-marks")), is_public: state_dir.is_none() }
     }
 
     /// Another user must not be able to quarantine jobs, or to choose what is deleted.
@@ -68,7 +68,7 @@ impl Root {
 
 /// The crash markers of one version of a job.
 pub(crate) struct CrashMarkers {
-    root: Root,
+    root: MarkerRootDir,
     folder: PathBuf,
     version: String,
 }
@@ -87,7 +87,7 @@ impl Drop for CrashMarker {
 }
 
 impl CrashMarkers {
-    pub(crate) fn new(root: &Root, job: &impl Hash, version: &impl Hash) -> CrashMarkers {
+    pub(crate) fn new(root: &MarkerRootDir, job: &impl Hash, version: &impl Hash) -> CrashMarkers {
         CrashMarkers { root: root.clone(), folder: root.path.join(digest(job)), version: digest(version) }
     }
 
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     /// Leaves the marker of a process that crashed `age` ago.
-    fn end(marks: &CrashMarkers, reason: &str, age: Duration) {
+    fn simulate_crash(marks: &CrashMarkers, reason: &str, age: Duration) {
         let mark = marks.write(reason).expect("written");
         mark._locked.set_modified(SystemTime::now() - age).expect("dated");
         mark._locked.unlock().expect("unlocked");
@@ -141,16 +141,16 @@ mod tests {
     #[test]
     fn quarantine_needs_two_close_crashes_of_one_version() {
         let folder = tempfile::tempdir().expect("a directory");
-        let root = Root::new(Some(folder.path()));
+        let root = MarkerRootDir::new(Some(folder.path()));
         let marks = CrashMarkers::new(&root, &"job", &1);
-        end(&marks, "old", 2 * CRASH_WINDOW);
-        end(&marks, "a", CRASH_WINDOW / 2);
+        simulate_crash(&marks, "old", 2 * CRASH_WINDOW);
+        simulate_crash(&marks, "a", CRASH_WINDOW / 2);
         let _of_a_running_process = marks.write("living").expect("written");
         drop(marks.write("survived").expect("written"));
-        end(&CrashMarkers::new(&root, &"job", &2), "of another version", Duration::ZERO);
-        end(&CrashMarkers::new(&root, &"other", &1), "of another job", Duration::ZERO);
+        simulate_crash(&CrashMarkers::new(&root, &"job", &2), "of another version", Duration::ZERO);
+        simulate_crash(&CrashMarkers::new(&root, &"other", &1), "of another job", Duration::ZERO);
         assert!(marks.verdict().is_none());
-        end(&marks, "b", Duration::ZERO);
+        simulate_crash(&marks, "b", Duration::ZERO);
         assert!(marks.verdict().expect("set aside").to_string().ends_with("first a, and then b"));
         root.clear(&"job");
         assert!(marks.verdict().is_none());

@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::account::Account;
-use crate::crash_markers::{CrashMarkers, Root, Quarantine};
+use crate::crash_markers::{CrashMarkers, MarkerRootDir, Quarantine};
 use crate::threads::JobScope;
 use crate::watcher;
 
-/// A run this long marks a job as slow, until it has had [`QUICK_RUNS`] faster runs.
-const SLOW_RUN: Duration = Duration::from_millis(200);
-const QUICK_RUNS: u32 = 1000;
+/// A run this long marks a job as slow, until it has had [`FAST_RUNS_TO_RECOVER`] faster runs.
+const SLOW_RUN_THRESHOLD: Duration = Duration::from_millis(200);
+const FAST_RUNS_TO_RECOVER: u32 = 1000;
 
 /// The jobs of one service.
 pub struct Jobs {
-    root: Root,
+    root: MarkerRootDir,
     service: String,
 }
 
@@ -25,13 +25,13 @@ impl Jobs {
     /// Crash markers go under `state_dir`, or else a temporary directory. `service` must be unique
     /// on this machine and stable across restarts.
     pub fn new(state_dir: Option<&Path>, service: String) -> Jobs {
-        Jobs { root: Root::new(state_dir), service }
+        Jobs { root: MarkerRootDir::new(state_dir), service }
     }
 
     /// Returns a job's handle. Crashes of one `version` do not count against another.
     pub fn job(&self, name: &str, version: &impl Hash) -> Job {
         watcher::start();
-        Job(Account::of(CrashMarkers::new(&self.root, &(&self.service, name), version)))
+        Job(Account::get_or_create(CrashMarkers::new(&self.root, &(&self.service, name), version)))
     }
 
     /// Clears a job's crash history.
@@ -53,8 +53,8 @@ impl Job {
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         let (began, _turn) = (Instant::now(), JobScope::begin(&self.0));
         let result = work();
-        if began.elapsed() > SLOW_RUN {
-            self.0.slow_runs.store(QUICK_RUNS, Ordering::Relaxed);
+        if began.elapsed() > SLOW_RUN_THRESHOLD {
+            self.0.slow_runs.store(FAST_RUNS_TO_RECOVER, Ordering::Relaxed);
         } else {
             let _ = self.0.slow_runs.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |turns| turns.checked_sub(1));
         }

@@ -25,5 +25,5 @@ mod watcher;
 
 pub use blocking::{run_blocking, poll_blocking};
 pub use job::{Job, Jobs};
-pub use limits::{files_for_jobs, memory_limit};
+pub use limits::{max_job_fds, memory_limit};
 pub use crash_markers::Quarantine;

@@ -5,7 +5,7 @@ use std::path::Path;
 use rustix::process::{Resource, getrlimit};
 
 /// File descriptors reserved for the service's log, runtimes, ports and own clients.
-const OWN_FILES: usize = 32;
+const RESERVED_FDS: usize = 32;
 
 fn limit_of(resource: Resource) -> Option<usize> {
     getrlimit(resource).current.and_then(|limit| usize::try_from(limit).ok())
@@ -13,8 +13,8 @@ fn limit_of(resource: Resource) -> Option<usize> {
 
 /// Returns how many files and sockets all jobs together may keep open. A quarter of the process's
 /// limit stays free for the connections of its ports.
-pub fn files_for_jobs() -> usize {
-    (limit_of(Resource::Nofile).unwrap_or(usize::MAX) / 4 * 3).saturating_sub(OWN_FILES)
+pub fn max_job_fds() -> usize {
+    (limit_of(Resource::Nofile).unwrap_or(usize::MAX) / 4 * 3).saturating_sub(RESERVED_FDS)
 }
 
 /// Returns the limit at which an allocation fails, if there is one.

@@ -10,10 +10,10 @@ use crate::account::Account;
 
 static THREADS: Mutex<Vec<Weak<Thread>>> = Mutex::new(Vec::new());
 /// Counting faults costs two file reads per run, so it is on only during a memory surge.
-static IS_COUNTING: AtomicBool = AtomicBool::new(false);
+static IS_COUNTING_FAULTS: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
-    static THIS: Arc<Thread> = Thread::register();
+    static CURRENT_THREAD: Arc<Thread> = Thread::register();
 }
 
 /// Returns the page faults and the resident pages in the file `stat` of a process or a thread.
@@ -61,13 +61,13 @@ impl Thread {
     /// Charges the page faults since the last sample to the running job.
     fn count(&self, work: &mut Work) {
         let before = work.faults.take();
-        if let Some(account) = work.account.as_ref().filter(|_| IS_COUNTING.load(Ordering::Relaxed)) {
+        if let Some(account) = work.account.as_ref().filter(|_| IS_COUNTING_FAULTS.load(Ordering::Relaxed)) {
             work.faults = self.read("stat").and_then(|stat| faults_and_pages(&stat)).map(|(faults, _)| faults);
             account.faults.fetch_add(work.faults.zip(before).map_or(0, |(now, before)| now.saturating_sub(before)), Ordering::Relaxed);
         }
     }
 
-    fn change_to(&self, account: Option<Arc<Account>>) {
+    fn switch_account(&self, account: Option<Arc<Account>>) {
         let mut work = self.work();
         self.count(&mut work);
         *work = Work { account, faults: None };
@@ -80,29 +80,29 @@ pub(crate) struct JobScope(());
 
 impl JobScope {
     pub(crate) fn begin(account: &Arc<Account>) -> JobScope {
-        THIS.with(|thread| thread.change_to(Some(Arc::clone(account))));
+        CURRENT_THREAD.with(|thread| thread.switch_account(Some(Arc::clone(account))));
         JobScope(())
     }
 }
 
 impl Drop for JobScope {
     fn drop(&mut self) {
-        THIS.with(|thread| thread.change_to(None));
+        CURRENT_THREAD.with(|thread| thread.switch_account(None));
     }
 }
 
 pub(crate) fn set_counting(is_on: bool) {
-    IS_COUNTING.store(is_on, Ordering::Relaxed);
-    count_running();
+    IS_COUNTING_FAULTS.store(is_on, Ordering::Relaxed);
+    sample_running_jobs();
 }
 
 /// Samples the runs in progress, because the offending job's run may never finish.
-pub(crate) fn count_running() {
+pub(crate) fn sample_running_jobs() {
     Thread::all().iter().for_each(|thread| thread.count(&mut thread.work()));
 }
 
 /// Returns the job at work on a thread whose mask of blocked signals passes the test.
-pub(crate) fn account_by_signals(test: impl Fn(u64) -> bool) -> Option<Arc<Account>> {
+pub(crate) fn find_account_by_signal_mask(test: impl Fn(u64) -> bool) -> Option<Arc<Account>> {
     Thread::all().iter().find_map(|thread| {
         let account = thread.work().account.clone()?;
         let status = String::from_utf8(thread.read("status")?).ok()?;

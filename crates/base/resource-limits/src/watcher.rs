@@ -8,12 +8,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::account::Account;
-use crate::growth::{Growth, Sample};
+use crate::growth::{MemorySurge, Sample};
 use crate::limits::{allocation_limit, memory_limit};
 use crate::{aborts, threads};
 
-const PAUSE: Duration = Duration::from_millis(50);
-const PAUSE_IN_GROWTH: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const SURGE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long an abort waits for the watcher, which may need memory or a lock that it cannot get.
 const ABORT_WAIT: Duration = Duration::from_secs(2);
 /// The bounds on the blame threshold, a third of the memory limit. Ordinary jobs stay below both.
@@ -28,7 +28,7 @@ pub(crate) fn start() {
     STARTED.call_once(|| {
         let Ok(stat) = File::open("/proc/self/stat") else { return };
         let Ok(watcher) = thread::Builder::new().name("watcher".to_owned()).spawn(move || watch(&stat)) else { return };
-        let _ = aborts::hold(move || {
+        let _ = aborts::install_abort_hook(move || {
             let began = Instant::now();
             IS_ABORTING.store(true, Ordering::SeqCst);
             watcher.thread().unpark();
@@ -48,28 +48,28 @@ fn sample(stat: &File) -> Option<Sample> {
 fn watch(stat: &File) {
     let bytes = (memory_limit() / 3).clamp(MIN_BLAME_BYTES, MAX_BLAME_BYTES);
     let (pages, reason) = ((bytes / rustix::param::page_size()) as u64, format!("its memory had just grown by over {} MiB", bytes >> 20));
-    let Some(mut growth) = sample(stat).map(|now| Growth::new(pages / 8, now)) else { return };
+    let Some(mut growth) = sample(stat).map(|now| MemorySurge::new(pages / 8, now)) else { return };
     loop {
-        thread::park_timeout(if growth.is_going_on() { PAUSE_IN_GROWTH } else { PAUSE });
-        let (was_growing, is_aborting) = (growth.is_going_on(), IS_ABORTING.load(Ordering::SeqCst));
+        thread::park_timeout(if growth.is_in_progress() { SURGE_POLL_INTERVAL } else { POLL_INTERVAL });
+        let (was_growing, is_aborting) = (growth.is_in_progress(), IS_ABORTING.load(Ordering::SeqCst));
         if was_growing {
-            threads::count_running();
+            threads::sample_running_jobs();
         }
         let Some(now) = sample(stat) else { continue };
         growth.note(now);
-        if was_growing != growth.is_going_on() {
-            threads::set_counting(growth.is_going_on());
+        if was_growing != growth.is_in_progress() {
+            threads::set_counting(growth.is_in_progress());
             Account::all().iter().for_each(|account| account.faults.store(0, Ordering::Relaxed));
         }
-        let pages_of = |account: &Account| growth.pages_of(account.faults.load(Ordering::Relaxed), now);
+        let pages_attributed_to_job = |account: &Account| growth.pages_attributed_to_job(account.faults.load(Ordering::Relaxed), now);
         for account in if was_growing { Account::all() } else { Vec::new() } {
-            if pages_of(&account) >= pages { account.blame(&reason) } else { account.clear_blame() }
+            if pages_attributed_to_job(&account) >= pages { account.blame(&reason) } else { account.clear_blame() }
         }
         if is_aborting {
             // When memory runs out, the allocation that fails may be that of any job.
             let may_lack_memory = allocation_limit().is_some() || Account::all().iter().any(|account| account.is_blamed());
-            let at_fault = threads::account_by_signals(aborts::is_aborting);
-            let at_fault = at_fault.filter(|account| !may_lack_memory || 2 * pages_of(account) >= growth.pages(now));
+            let at_fault = threads::find_account_by_signal_mask(aborts::is_aborting);
+            let at_fault = at_fault.filter(|account| !may_lack_memory || 2 * pages_attributed_to_job(account) >= growth.pages(now));
             at_fault.iter().for_each(|account| account.blame("it aborted, as after a stack overflow or a failed allocation"));
             return IS_ABORTING.store(false, Ordering::SeqCst);
         }

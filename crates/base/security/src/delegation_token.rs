@@ -15,7 +15,7 @@ impl TokenKey {
         (!secret.is_empty()).then(|| TokenKey(Box::new(hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes()))))
     }
 
-    pub(crate) fn of(settings: &Settings) -> Option<TokenKey> {
+    pub(crate) fn from_settings(settings: &Settings) -> Option<TokenKey> {
         settings.text("delegation.token.secret.key").and_then(TokenKey::new)
     }
 

@@ -15,7 +15,7 @@ pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
 pub use crate::network::Network;
 pub use crate::oauth::assertion::sign_jwt;
-pub use crate::renewal::{Fetching, Lease, Renewing};
+pub use crate::renewal::{FetchFuture, Lease, RenewingCache};
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::credential_error::CredentialError;
@@ -25,24 +25,24 @@ use crate::settings::{SettingError, Settings};
 pub use crate::stream::Stream;
 use crate::tls::{CertificateInfo, ClientTls, ServerTls};
 use crate::transport::TlsStream;
-pub use crate::x509::missing_crls::ListedAuthorities;
+pub use crate::x509::missing_crls::CrlIssuers;
 
 /// The HTTP client of the tools, the services and the connectors.
 pub mod http_client {
-    pub use crate::http::client::{HttpClient, Limits, Sending};
+    pub use crate::http::client::{HttpClient, Limits, ResponseFuture};
     pub use crate::http::connector::ProxyMode;
     pub use crate::http::error::{HttpError, HttpErrorKind};
     pub use crate::http::proxy::{Proxy, Socks};
 }
 
 /// Returns the CAs that have a CRL, if the listener verifies clients with `ssl.crl.partial=true`.
-pub fn listed_authorities(tls: &ServerTls) -> Option<ListedAuthorities> {
-    Some(tls.trust_with_partial_lists()?.listed_authorities())
+pub fn crl_issuers(tls: &ServerTls) -> Option<CrlIssuers> {
+    Some(tls.trust_with_partial_crls()?.issuers_with_crl())
 }
 
 /// Returns the quoted name of a CA in `before` whose CRL is gone, so its revoked users get in.
-pub fn lost_list(tls: &ServerTls, before: &ListedAuthorities) -> Option<String> {
-    tls.trust_with_partial_lists()?.lost_list(before)
+pub fn find_removed_crl(tls: &ServerTls, before: &CrlIssuers) -> Option<String> {
+    tls.trust_with_partial_crls()?.find_missing_crl(before)
 }
 
 /// Returns the certificates on which a client's connection depends. Their `store` is `peer` for the
@@ -53,7 +53,7 @@ pub fn certificates(stream: &TlsStream, tls: &ClientTls) -> Vec<CertificateInfo>
 
 /// Begins a login to the broker `host`, and returns its first message.
 pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
-    client.begin_at(host, now_ms).await
+    client.begin_for_host(host, now_ms).await
 }
 
 /// Prefetches credentials that may be slow to obtain, before the connection timeout starts.
@@ -62,7 +62,7 @@ pub async fn prepare_login(client: &SaslClient, now_ms: i64) -> Result<(), Strin
 }
 
 /// Notes that the broker has refused a login, and returns whether another one may succeed.
-pub fn note_refusal(exchange: &ClientExchange) -> bool {
+pub fn on_auth_rejected(exchange: &ClientExchange) -> bool {
     exchange.note_refusal()
 }
 
@@ -74,7 +74,7 @@ pub fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
 /// Returns the modules of a section of the JAAS file that `KAFKA_OPTS` names. There are none if the
 /// file or the section is missing.
 pub fn jaas_section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
-    crate::jaas::section(name)
+    crate::jaas::read_section(name)
 }
 
 /// Returns why an ACL's host that is written as a network matches no client. `has_networks` says

@@ -32,7 +32,7 @@ const ALLOWED_MODULES: &str = "org.apache.kafka.allowed.login.modules";
 const DISALLOWED_MODULES: &str = "org.apache.kafka.disallowed.login.modules";
 
 /// The prefixes of system properties that may affect which peers are trusted.
-const PACKAGES: [&str; 15] = [
+const SECURITY_PREFIXES: [&str; 15] = [
     "com.ibm.jsse2.",
     "com.redhat.fips",
     "com.sun.net.ssl.",
@@ -95,7 +95,7 @@ const ALLOWED_VALUES: [(&str, &[&str]); 7] = [
 ];
 
 pub(crate) fn all() -> Result<&'static JavaOptions, SettingError> {
-    JavaOptions::of_process().map_err(SettingError)
+    JavaOptions::from_env().map_err(SettingError)
 }
 
 /// Returns a property unless it is empty.
@@ -110,7 +110,7 @@ pub(crate) fn check_for_tls() -> Result<(), SettingError> {
     let is_refused = |SystemProperty { name, value, .. }: &&SystemProperty| {
         let begins_with = |beginnings: &[&str]| beginnings.iter().any(|beginning| name.starts_with(beginning));
         let is_usual = |(known, usual): &(&str, &[&str])| known == name && usual.iter().any(|usual| usual.eq_ignore_ascii_case(value));
-        begins_with(&PACKAGES)
+        begins_with(&SECURITY_PREFIXES)
             && !begins_with(&IGNORED_PREFIXES)
             && !obeyed.contains(&name.as_str())
             && !ALLOWED_VALUES.iter().any(is_usual)
@@ -129,7 +129,7 @@ pub(crate) fn check_allowed(settings: &Settings, key: &str, list: &str) -> Resul
 }
 
 fn check_listed(list: &str, item: &str) -> Result<(), String> {
-    match JavaOptions::of_process()?.get(list) {
+    match JavaOptions::from_env()?.get(list) {
         Some(allowed) if !allowed.list().contains(&item) => Err(format!("{allowed} does not allow it")),
         _ => Ok(()),
     }
@@ -137,7 +137,7 @@ fn check_listed(list: &str, item: &str) -> Result<(), String> {
 
 /// Source: `JaasContext.throwIfLoginModuleIsNotAllowed`.
 pub(crate) fn check_login_module(class: &str) -> Result<(), String> {
-    let options = JavaOptions::of_process()?;
+    let options = JavaOptions::from_env()?;
     let checked = match options.get(DISALLOWED_MODULES).filter(|_| options.get(ALLOWED_MODULES).is_none()) {
         Some(disallowed) if disallowed.list().contains(&class) => Err(format!("{disallowed} does not allow it")),
         _ => check_listed(ALLOWED_MODULES, class),

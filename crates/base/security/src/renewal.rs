@@ -13,7 +13,7 @@ const RETRY_MS: i64 = 10_000;
 const MAX_WAIT_MS: u64 = 5_000;
 
 /// A boxed future, so that the crates that await it need not compile it.
-pub type Fetching<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
+pub type FetchFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
 
 pub struct Lease<T> {
     pub value: T,
@@ -21,20 +21,20 @@ pub struct Lease<T> {
     pub expires_at_ms: i64,
 }
 
-pub struct Renewing<T> {
+pub struct RenewingCache<T> {
     /// The name of the credential in log messages.
     name: &'static str,
     /// Stays locked during a renewal, so that simultaneous logins share its result.
     held: Mutex<Option<Lease<T>>>,
 }
 
-impl<T: Clone> Renewing<T> {
-    pub fn new(name: &'static str) -> Renewing<T> {
-        Renewing { name, held: Mutex::default() }
+impl<T: Clone> RenewingCache<T> {
+    pub fn new(name: &'static str) -> RenewingCache<T> {
+        RenewingCache { name, held: Mutex::default() }
     }
 
     /// Awaits `fetch` only if there is no value, or if it is due.
-    pub async fn get(&self, now_ms: i64, fetch: Fetching<'_, Lease<T>>) -> Result<T, String> {
+    pub async fn get(&self, now_ms: i64, fetch: FetchFuture<'_, Lease<T>>) -> Result<T, String> {
         let mut held = self.held.lock().await;
         let Some(valid) = held.as_mut().filter(|held| now_ms < held.expires_at_ms) else {
             return Ok(held.insert(fetch.await?).value.clone());

@@ -42,7 +42,7 @@ impl Settings {
     }
 
     /// Returns the settings with the values that config providers have for `keys` now.
-    pub(crate) fn resolved_again(&self, keys: &[&str]) -> Result<Settings, SettingError> {
+    pub(crate) fn reload_provider_values(&self, keys: &[&str]) -> Result<Settings, SettingError> {
         let names: Vec<String> = keys.iter().map(|key| self.name(key)).filter(|name| self.references.contains_key(name)).collect();
         let mut settings = self.clone();
         if !names.is_empty() {

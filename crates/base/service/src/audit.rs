@@ -12,20 +12,20 @@ use tracing::{info, warn};
 const DENIAL_BURST: u32 = 1000;
 const DENIAL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of client-supplied characters in a log line.
-const MAX_QUOTED: usize = 300;
+const MAX_QUOTED_CHARS: usize = 300;
 
 /// The denial rate limiter: its virtual clock, and the number of suppressed lines.
 static DENIAL_LIMITER: Mutex<(Option<Instant>, u64)> = Mutex::new((None, 0));
 
 pub(crate) fn truncated(text: &str) -> String {
-    text.char_indices().nth(MAX_QUOTED).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
+    text.char_indices().nth(MAX_QUOTED_CHARS).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }
 
-pub(crate) fn changed(service: &str, who: &dyn Display, what: &str) {
+pub(crate) fn log_change(service: &str, who: &dyn Display, what: &str) {
     info!("{service}: {who}: {}", truncated(what));
 }
 
-pub(crate) fn refused(service: &str, who: &dyn Display, what: &str, why: &str) {
+pub(crate) fn log_denial(service: &str, who: &dyn Display, what: &str, why: &str) {
     let left_out = {
         let ((paid_at, left_out), now) = (&mut *DENIAL_LIMITER.lock(), Instant::now());
         let paid = paid_at.map_or(now, |at| at.max(now));

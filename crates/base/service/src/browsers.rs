@@ -95,7 +95,7 @@ fn loopback_names(hosts: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn admits(names: &AllowedHosts, host: &str) -> bool {
+    fn is_host_allowed(names: &AllowedHosts, host: &str) -> bool {
         let browsers = CrossSiteGuard::new(names.clone(), Vec::new(), true);
         browsers.check(&HeaderMap::from_iter([(HOST, host.parse().unwrap())]), false).is_ok()
     }
@@ -104,17 +104,17 @@ mod tests {
     fn only_the_names_of_this_machine_reach_a_local_server() {
         let names = AllowedHosts { own: vec!["Proxy".to_owned()], ..AllowedHosts::default() };
         let own = ["localhost:8083", "LOCALHOST.", "a.localhost", "127.0.0.1:1", "[::1]:1", "[::1]", "proxy:80"];
-        assert_eq!(own.map(|host| admits(&names, host)), [true; 7]);
+        assert_eq!(own.map(|host| is_host_allowed(&names, host)), [true; 7]);
         let others = ["example.com:8083", "localhost.example.com", "127.0.0.1.example.com", "notlocalhost"];
-        assert_eq!(others.map(|host| admits(&names, host)), [false; 4]);
+        assert_eq!(others.map(|host| is_host_allowed(&names, host)), [false; 4]);
     }
 
     #[test]
     fn the_names_of_containers_are_private() {
         let names = AllowedHosts { include_private: true, ..AllowedHosts::default() };
         let private = ["schema-registry:8081", "host.docker.internal:8081", "registry.kafka.svc.cluster.local"];
-        assert_eq!(private.map(|host| admits(&names, host)), [true; 3]);
-        assert_eq!(["other.test:8081", "internal.example.com"].map(|host| admits(&names, host)), [false; 2]);
+        assert_eq!(private.map(|host| is_host_allowed(&names, host)), [true; 3]);
+        assert_eq!(["other.test:8081", "internal.example.com"].map(|host| is_host_allowed(&names, host)), [false; 2]);
         assert_eq!(loopback_names("127.0.1.1 a.example b # c\n10.0.0.1 d\n# 127.0.0.1 e"), ["a.example", "b"]);
     }
 }

@@ -19,7 +19,7 @@ use crate::cluster_users::ClusterUser;
 use crate::shares::ClientKey;
 
 /// How often a long-running request rechecks its user's permissions.
-const RECHECK: Duration = Duration::from_secs(2);
+const PERMISSION_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Permissions {
@@ -68,7 +68,7 @@ impl Caller {
     }
 
     /// Returns the request's caller; for an internal request, the service itself.
-    pub fn of<Body>(request: &Request<Body>) -> Caller {
+    pub fn from_request<Body>(request: &Request<Body>) -> Caller {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
@@ -113,11 +113,11 @@ impl Caller {
     }
 
     pub fn holder(&self) -> ClientKey {
-        self.request.user.get().map_or_else(|| ClientKey::at(self.request.address), |user| ClientKey::User(Arc::clone(user)))
+        self.request.user.get().map_or_else(|| ClientKey::from_address(self.request.address), |user| ClientKey::User(Arc::clone(user)))
     }
 
     /// Returns whether the caller has unrestricted access.
-    pub fn may_do_all(&self) -> bool {
+    pub fn is_unrestricted(&self) -> bool {
         matches!(self.rights, Permissions::All)
     }
 
@@ -158,10 +158,10 @@ impl Caller {
     }
 
     /// Waits until the user's password, or `operation` on one of the topics, is revoked.
-    pub async fn until_revoked(&self, operation: AclOperation, topics: &[String]) -> Denied {
+    pub async fn wait_until_revoked(&self, operation: AclOperation, topics: &[String]) -> Denied {
         let Permissions::ClusterAcls(user) = &self.rights else { return std::future::pending().await };
         loop {
-            tokio::time::sleep(RECHECK).await;
+            tokio::time::sleep(PERMISSION_RECHECK_INTERVAL).await;
             let now = match user.renewed().await {
                 Ok(Some(user)) => self.clone().with_permissions(Permissions::ClusterAcls(user)),
                 Ok(None) => return self.deny("The brokers no longer accept your password".to_owned()),
@@ -177,14 +177,14 @@ impl Caller {
     /// Logs a change to the audit log.
     pub fn changed(&self, what: &str) {
         if !self.is_the_service() {
-            audit::changed(self.request.service, self, what);
+            audit::log_change(self.request.service, self, what);
         }
     }
 
     /// Logs a denial to the audit log, at most once per request.
     pub fn refused(&self, why: &str) {
         if !self.request.denial_logged.swap(true, Ordering::Relaxed) {
-            audit::refused(self.request.service, self, &self.request.line, why);
+            audit::log_denial(self.request.service, self, &self.request.line, why);
         }
     }
 }

@@ -32,7 +32,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 type Properties = BTreeMap<String, String>;
 
 /// Returns a client's properties with its credentials replaced by a user's.
-pub fn with_login(own: &Properties, user: &str, password: &Secret, mechanism: &str) -> Properties {
+pub fn with_user_credentials(own: &Properties, user: &str, password: &Secret, mechanism: &str) -> Properties {
     let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
     let module = if mechanism == "PLAIN" { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
     let (user, password) = (quoted(user), quoted(password.expose()));
@@ -131,7 +131,7 @@ impl ClusterUsers {
         }
         for mechanism in mechanisms {
             let at = Instant::now();
-            match connect(with_login(&self.client, user, password, mechanism)).await {
+            match connect(with_user_credentials(&self.client, user, password, mechanism)).await {
                 Ok(cluster) => {
                     cluster.close();
                     self.accepted.lock().insert(user.to_owned(), CachedLogin { password: password.clone(), mechanism, at });
@@ -191,7 +191,7 @@ mod tests {
         let own = [("sasl.jaas.config", "own"), ("sasl.login.class", "own"), ("security.protocol", "ssl")];
         let own: Properties = own.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         for typed in ["a\" tokenauth=\"true", "${file:/secrets:password}", "back\\$1\nline"] {
-            let properties = with_login(&own, typed, &Secret::new(typed), "PLAIN");
+            let properties = with_user_credentials(&own, typed, &Secret::new(typed), "PLAIN");
             assert!(properties.values().all(|value| value != "own" && !value.contains("${")));
             assert_eq!(properties["security.protocol"], "SASL_SSL");
             let module = parse_property(&properties["sasl.jaas.config"]).expect("valid");

@@ -22,7 +22,7 @@ pub(crate) const METRICS: &str = "/metrics";
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The server that the endpoint reports on.
-pub trait Monitored: Send + Sync {
+pub trait MonitoredServer: Send + Sync {
     /// Returns the text of all metrics with their current values.
     fn metrics(&self, format: Format) -> Pending<'_, String>;
 
@@ -56,13 +56,13 @@ pub fn is_probe(path: &str) -> bool {
 }
 
 /// Answers a probe or `/metrics`.
-pub(crate) async fn answer(observed: &dyn Monitored, request: &Request<Incoming>) -> Response<Bytes> {
+pub(crate) async fn answer(observed: &dyn MonitoredServer, request: &Request<Incoming>) -> Response<Bytes> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        return line(StatusCode::METHOD_NOT_ALLOWED, "only GET");
+        return text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     }
     match request.uri().path() {
         METRICS => {
-            let format = accepted(request.headers().get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
+            let format = negotiate_format(request.headers().get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
             let mut response = Response::new(Bytes::from(observed.metrics(format).await));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
             response
@@ -77,7 +77,7 @@ pub(crate) async fn answer(observed: &dyn Monitored, request: &Request<Incoming>
 }
 
 /// Returns OpenMetrics if `Accept` lists it and prefers no other format, else the text format.
-fn accepted<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
+fn negotiate_format<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
     let (mut open_metrics, mut others): (f32, f32) = (0.0, 0.0);
     for range in accept.flat_map(|header| header.split(',')) {
         let mut parts = range.split(';').map(str::trim);
@@ -94,12 +94,12 @@ fn accepted<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
 
 fn probe_response(objection: Option<&str>) -> Response<Bytes> {
     match objection {
-        None => line(StatusCode::OK, "ok"),
-        Some(text) => line(StatusCode::SERVICE_UNAVAILABLE, text),
+        None => text_response(StatusCode::OK, "ok"),
+        Some(text) => text_response(StatusCode::SERVICE_UNAVAILABLE, text),
     }
 }
 
-pub(crate) fn line(status: StatusCode, text: &str) -> Response<Bytes> {
+pub(crate) fn text_response(status: StatusCode, text: &str) -> Response<Bytes> {
     let mut response = Response::new(Bytes::from(format!("{text}\n")));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn open_metrics_is_for_clients_that_ask_for_it() {
-        let of = |accept: &str| accepted(std::iter::once(accept));
-        assert_eq!(accepted(std::iter::empty()), Format::Text);
+        let of = |accept: &str| negotiate_format(std::iter::once(accept));
+        assert_eq!(negotiate_format(std::iter::empty()), Format::Text);
         for text in ["", "*/*", "text/plain", "text/plain;version=0.0.4", "application/openmetrics-text;q=0.2, text/plain;q=0.5", "a/b;q=x"]
         {
             assert_eq!(of(text), Format::Text, "{text}");

@@ -26,7 +26,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
-pub use self::warnings::warnings_of;
+pub use self::warnings::capture_warnings;
 use ottla_wire::common::loggers::{Line, checked_filter, levels_by_module_path, logger_name};
 
 /// The logger that contains all others.
@@ -36,7 +36,7 @@ pub const ROOT: &str = "root";
 pub const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
 /// The maximum number of tracked logger names. Each module has one.
-const MAX_SEEN: usize = 4096;
+const MAX_TRACKED_LOGGERS: usize = 4096;
 
 #[derive(Debug)]
 struct State {
@@ -142,7 +142,7 @@ impl Loggers {
     /// Notes that a logger has been used, here or by a process that writes to the same log.
     pub fn see(&self, target: &str) {
         let mut state = self.state();
-        if state.seen.len() < MAX_SEEN && !state.seen.contains(target) {
+        if state.seen.len() < MAX_TRACKED_LOGGERS && !state.seen.contains(target) {
             state.seen.insert(target.to_owned());
         }
     }
@@ -214,7 +214,7 @@ pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result
     let lines = fmt::layer().event_format(Line).with_writer(stderr).with_ansi(colour).log_internal_errors(false);
     let (plain, objects) = match format {
         LogFormat::Text => (Some(lines), None),
-        LogFormat::Json => (None, Some(json::Lines)),
+        LogFormat::Json => (None, Some(json::JsonLogLayer)),
     };
     let _ = tracing_subscriber::registry().with(filter).with(plain).with(objects).with(LoggerDiscovery).try_init();
     Ok(())

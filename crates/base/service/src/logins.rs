@@ -113,7 +113,7 @@ pub(crate) enum AuthError {
 
 impl Logins {
     /// Admits every user, with or without a role.
-    pub fn for_all(realm: &str, users: Users) -> Logins {
+    pub fn allow_any_role(realm: &str, users: Users) -> Logins {
         Logins { realm: realm.to_owned(), users, roles: vec!["**".to_owned()], open_paths: Vec::new(), kept_topics: Arc::default() }
     }
 
@@ -129,21 +129,21 @@ impl Logins {
 
     /// Records the claimed user name, authenticates the caller and returns its permissions.
     pub(crate) async fn check(&self, throttle: &Throttle, caller: &Caller) -> Result<Permissions, AuthError> {
-        const WRONG: AuthError = AuthError::Unknown("wrong user or password");
+        const INVALID_CREDENTIALS: AuthError = AuthError::Unknown("wrong user or password");
         let (name, password) = caller.credentials().ok_or(AuthError::Unknown("no login"))?;
         caller.set_user(&String::from_utf8_lossy(&name));
         let check = async {
-            let name = str::from_utf8(&name).map_err(|_| WRONG)?;
+            let name = str::from_utf8(&name).map_err(|_| INVALID_CREDENTIALS)?;
             if let Some(user) = self.users.authenticate(name, &password) {
                 return Ok((
                     &user.roles[..],
                     if self.kept_topics.is_empty() { Permissions::All } else { Permissions::AllBut(Arc::clone(&self.kept_topics)) },
                 ));
             }
-            let (Some(cluster), Ok(password)) = (&self.users.cluster, str::from_utf8(&password)) else { return Err(WRONG) };
+            let (Some(cluster), Ok(password)) = (&self.users.cluster, str::from_utf8(&password)) else { return Err(INVALID_CREDENTIALS) };
             // Boxed, so that other requests do not pay for the size of a client's future.
             let user = Box::pin(cluster.admit(name, &Secret::new(password))).await.map_err(AuthError::Unchecked)?;
-            Ok((&[][..], Permissions::ClusterAcls(user.ok_or(WRONG)?)))
+            Ok((&[][..], Permissions::ClusterAcls(user.ok_or(INVALID_CREDENTIALS)?)))
         };
         let (roles, rights) = throttle.attempt(caller.address(), (&name, &password), check).await?;
         let admits = |role: &String| role == "**" || roles.iter().any(|own| role == "*" || own == role);
@@ -161,7 +161,7 @@ mod tests {
     fn logins(roles: &[&str]) -> Logins {
         let file = "ann: secret, admin\nbob=MD5:5EBE2294ECD0E0F08EAB7690D2A6EE69,reader\r\ncy: OBF:1yta1t331v8w1v9q1t331ytc";
         let roles = roles.iter().map(|role| (*role).to_owned()).collect();
-        Logins { roles, open_paths: vec!["/v1/*".to_owned()], ..Logins::for_all("", Users::parse(file).expect("valid")) }
+        Logins { roles, open_paths: vec!["/v1/*".to_owned()], ..Logins::allow_any_role("", Users::parse(file).expect("valid")) }
     }
 
     async fn check(roles: &[&str], credentials: &str) -> Result<Permissions, AuthError> {

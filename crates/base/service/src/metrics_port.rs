@@ -14,7 +14,7 @@ use ottla_security::tls::ServerTls;
 use tokio::net::TcpListener;
 
 use crate::browsers::AllowedHosts;
-use crate::endpoint::{Failure, Monitored, Pending, line};
+use crate::endpoint::{Failure, MonitoredServer, Pending, text_response};
 use crate::exposition::Format;
 use crate::http_server::{self, Api, Limits, Listener, Options};
 use crate::logins::{Logins, Users};
@@ -31,7 +31,7 @@ const LIMITS: Limits = Limits {
 
 /// The TLS and authentication settings for `/metrics`.
 #[derive(Clone, Debug, Default)]
-pub struct Guard {
+pub struct MetricsSecurity {
     pub tls: Option<Arc<ServerTls>>,
     /// `USERNAME:PASSWORD`, for HTTP's basic authentication.
     pub login: Option<Secret>,
@@ -39,23 +39,23 @@ pub struct Guard {
     pub host: Option<String>,
 }
 
-struct Port(Arc<dyn Monitored>);
+struct MetricsApi(Arc<dyn MonitoredServer>);
 
 /// Serves the port until the future is dropped.
-pub fn serve(observed: Arc<dyn Monitored>, guard: Guard, sockets: Vec<TcpListener>) -> Pending<'static, ()> {
+pub fn serve(observed: Arc<dyn MonitoredServer>, guard: MetricsSecurity, sockets: Vec<TcpListener>) -> Pending<'static, ()> {
     let logins = guard.login.map(|login| {
         let (mut users, (user, password)) = (Users::default(), login.expose().split_once(':').unwrap_or_default());
         users.add(user, Secret::new(password));
-        Logins::for_all("metrics", users)
+        Logins::allow_any_role("metrics", users)
     });
     let key = "a password for the metrics, with which any name is allowed";
     let names = AllowedHosts { own: Vec::from_iter(guard.host), key, include_private: true, pages: None };
     let listeners = sockets.into_iter().map(|socket| Listener { socket, tls: guard.tls.clone() }).collect();
     let options = Options { name: "metrics", names, logins, cors: None, limits: LIMITS };
-    http_server::serve(Arc::new(Port(observed)), options, listeners, Box::pin(std::future::pending()))
+    http_server::serve(Arc::new(MetricsApi(observed)), options, listeners, Box::pin(std::future::pending()))
 }
 
-impl Api for Port {
+impl Api for MetricsApi {
     /// All other paths only return the list of endpoints.
     fn rules(&self, _: &Method, path: &str) -> Option<Rules> {
         (path != crate::endpoint::METRICS && !crate::endpoint::is_probe(path)).then_some(READS.open())
@@ -63,17 +63,17 @@ impl Api for Port {
 
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
         Box::pin(std::future::ready(match request.uri().path() {
-            _ if !matches!(*request.method(), Method::GET | Method::HEAD) => line(StatusCode::METHOD_NOT_ALLOWED, "only GET"),
-            "/" => line(StatusCode::OK, "/metrics /health /serving /ready"),
-            _ => line(StatusCode::NOT_FOUND, "not found; there are /metrics, /health, /serving and /ready"),
+            _ if !matches!(*request.method(), Method::GET | Method::HEAD) => text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET"),
+            "/" => text_response(StatusCode::OK, "/metrics /health /serving /ready"),
+            _ => text_response(StatusCode::NOT_FOUND, "not found; there are /metrics, /health, /serving and /ready"),
         }))
     }
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
         if status != StatusCode::UNAUTHORIZED {
-            return line(status, message);
+            return text_response(status, message);
         }
-        let mut response = line(status, "/metrics needs the right user name and password");
+        let mut response = text_response(status, "/metrics needs the right user name and password");
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"metrics\", charset=\"UTF-8\""));
         response
     }
@@ -83,7 +83,7 @@ impl Api for Port {
     }
 }
 
-impl Monitored for Port {
+impl MonitoredServer for MetricsApi {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         self.0.metrics(format)
     }
@@ -121,7 +121,7 @@ mod tests {
         failures: UnboundedSender<Failure>,
     }
 
-    impl Monitored for Server {
+    impl MonitoredServer for Server {
         fn metrics(&self, format: Format) -> Pending<'_, String> {
             Box::pin(async move { format!("{format:?}\n") })
         }
@@ -147,7 +147,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");
         let (failures, reported) = mpsc::unbounded_channel();
-        tokio::spawn(serve(Arc::new(Server { objections, failures }), Guard::default(), vec![listener]));
+        tokio::spawn(serve(Arc::new(Server { objections, failures }), MetricsSecurity::default(), vec![listener]));
         (address, reported)
     }
 

@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// fails, the process continues with the old limit.
 pub fn raise_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    let most = if cfg!(target_os = "macos") { Some(max_on_macos(maximum, cap_of_macos())) } else { maximum };
+    let most = if cfg!(target_os = "macos") { Some(max_on_macos(maximum, macos_kernel_limit())) } else { maximum };
     let _ = setrlimit(Resource::Nofile, Rlimit { current: most, maximum });
 }
 
@@ -20,7 +20,7 @@ fn max_on_macos(maximum: Option<u64>, cap: Option<u64>) -> u64 {
     cap.unwrap_or(OPEN_MAX).min(maximum.unwrap_or(u64::MAX))
 }
 
-fn cap_of_macos() -> Option<u64> {
+fn macos_kernel_limit() -> Option<u64> {
     let output = Command::new("/usr/sbin/sysctl").args(["-n", "kern.maxfilesperproc"]).output().ok()?;
     str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
 }

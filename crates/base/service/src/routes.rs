@@ -41,7 +41,7 @@ impl Rules {
         Rules { is_upload: true, ..self }
     }
 
-    pub const fn needing(self, operation: AclOperation) -> Rules {
+    pub const fn with_required_acl(self, operation: AclOperation) -> Rules {
         Rules { needs: Some(operation), ..self }
     }
 }
@@ -72,7 +72,7 @@ pub fn segments(path: &str) -> Vec<&str> {
     path.strip_prefix('/').unwrap_or(path).split_terminator('/').collect()
 }
 
-fn fits(pattern: &str, path: &[impl AsRef<str>]) -> bool {
+fn matches_pattern(pattern: &str, path: &[impl AsRef<str>]) -> bool {
     let mut path = path.iter();
     for wanted in pattern.split_terminator('/') {
         if wanted == "**" {
@@ -88,8 +88,8 @@ fn fits(pattern: &str, path: &[impl AsRef<str>]) -> bool {
 /// Returns the first route that fits.
 pub fn find<'t, Handler>(table: &'t [Route<Handler>], method: &Method, path: &[impl AsRef<str>]) -> Result<&'t Route<Handler>, NoRoute> {
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-    table.iter().find(|route| route.method == method && fits(route.path, path)).ok_or_else(|| {
-        let methods: Vec<_> = table.iter().filter(|route| fits(route.path, path)).map(|route| route.method).collect();
+    table.iter().find(|route| route.method == method && matches_pattern(route.path, path)).ok_or_else(|| {
+        let methods: Vec<_> = table.iter().filter(|route| matches_pattern(route.path, path)).map(|route| route.method).collect();
         if methods.is_empty() { NoRoute::Path } else { NoRoute::Method(methods) }
     })
 }

@@ -20,7 +20,7 @@ pub enum ClientKey {
 
 impl ClientKey {
     /// Identifies a client by address. An IPv6 network counts as one, as a host may own all of it.
-    pub fn at(address: IpAddr) -> ClientKey {
+    pub fn from_address(address: IpAddr) -> ClientKey {
         ClientKey::Address(match address.to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
             address => address,
@@ -32,7 +32,7 @@ impl ClientKey {
 #[derive(Debug)]
 pub struct FairQuota {
     total: usize,
-    for_one: usize,
+    per_client_limit: usize,
     /// The sum, and each holder's part of it.
     held: Mutex<(usize, HashMap<ClientKey, usize>)>,
 }
@@ -48,11 +48,11 @@ pub struct Share {
 impl FairQuota {
     /// One client may have three quarters of `total`, rounded up.
     pub fn new(total: usize) -> Arc<FairQuota> {
-        Arc::new(FairQuota { total, for_one: total - total / 4, held: Mutex::default() })
+        Arc::new(FairQuota { total, per_client_limit: total - total / 4, held: Mutex::default() })
     }
 
-    pub fn for_one(&self) -> usize {
-        self.for_one
+    pub fn per_client_limit(&self) -> usize {
+        self.per_client_limit
     }
 
     pub fn take(self: &Arc<Self>, holder: &ClientKey, amount: usize) -> Option<Share> {
@@ -62,7 +62,7 @@ impl FairQuota {
     fn add(&self, holder: &ClientKey, amount: usize) -> bool {
         let (sum, parts) = &mut *self.held.lock();
         let own = parts.get(holder).map_or(amount, |own| own + amount);
-        let fits = own <= self.for_one && *sum + amount <= self.total;
+        let fits = own <= self.per_client_limit && *sum + amount <= self.total;
         if fits {
             *sum += amount;
             parts.insert(holder.clone(), own);
@@ -94,8 +94,8 @@ impl Drop for Share {
 #[derive(Debug)]
 pub struct FairSemaphore<Key = ClientKey> {
     all: Arc<Semaphore>,
-    for_one: usize,
-    /// Per-client semaphores, so that at most `for_one` requests queue ahead of another client's.
+    per_client_limit: usize,
+    /// Per-client semaphores, so that at most `per_client_limit` requests queue ahead of another client's.
     own: Mutex<HashMap<Key, Weak<Semaphore>>>,
 }
 
@@ -106,15 +106,15 @@ pub struct FairPermit {
 }
 
 impl<Key: Eq + Hash> FairSemaphore<Key> {
-    pub fn new(total: usize, for_one: usize) -> FairSemaphore<Key> {
-        FairSemaphore { all: Arc::new(Semaphore::new(total)), for_one, own: Mutex::default() }
+    pub fn new(total: usize, per_client_limit: usize) -> FairSemaphore<Key> {
+        FairSemaphore { all: Arc::new(Semaphore::new(total)), per_client_limit, own: Mutex::default() }
     }
 
     pub async fn take(&self, holder: Key) -> FairPermit {
         let queue = {
             let mut own = self.own.lock();
             own.get(&holder).and_then(Weak::upgrade).unwrap_or_else(|| {
-                let queue = Arc::new(Semaphore::new(self.for_one));
+                let queue = Arc::new(Semaphore::new(self.per_client_limit));
                 own.retain(|_, queue| queue.strong_count() > 0);
                 own.insert(holder, Arc::downgrade(&queue));
                 queue
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn the_addresses_of_one_network_of_ipv6_are_one_client() {
-        let at = |address: &str| ClientKey::at(address.parse().unwrap());
+        let at = |address: &str| ClientKey::from_address(address.parse().unwrap());
         assert_eq!([at("2001:db8::1"), at("::ffff:10.0.0.1")], [at("2001:db8::2:3"), at("10.0.0.1")]);
         assert_ne!(at("2001:db8::1"), at("2001:db8:0:1::1"));
     }

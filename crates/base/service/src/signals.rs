@@ -18,12 +18,12 @@ pub struct StopSignals {
 impl StopSignals {
     /// Installs the signal handlers. Until then, the signals kill the process.
     pub fn new(until_stdin_ends: bool) -> std::io::Result<StopSignals> {
-        StopSignals::listen(until_stdin_ends.then(|| stdin_end(None)))
+        StopSignals::listen(until_stdin_ends.then(|| watch_stdin_eof(None)))
     }
 
     /// As [`StopSignals::new`] with `until_stdin_ends`, and passes each line of standard input on.
     pub fn with_lines(take: fn(&[u8])) -> std::io::Result<StopSignals> {
-        StopSignals::listen(Some(stdin_end(Some(take))))
+        StopSignals::listen(Some(watch_stdin_eof(Some(take))))
     }
 
     fn listen(stdin_end: Option<oneshot::Receiver<()>>) -> std::io::Result<StopSignals> {
@@ -54,7 +54,7 @@ impl StopSignals {
 }
 
 /// Returns a channel that closes at EOF on standard input. `take`, if any, gets each line.
-fn stdin_end(take: Option<fn(&[u8])>) -> oneshot::Receiver<()> {
+fn watch_stdin_eof(take: Option<fn(&[u8])>) -> oneshot::Receiver<()> {
     let (ended, end) = oneshot::channel();
     // This is not a task, because a read that never returns would delay the end of the runtime.
     std::thread::spawn(move || {

@@ -44,7 +44,7 @@ pub fn continue_body(response: &mut Response<Bytes>) -> mpsc::Sender<Bytes> {
 }
 
 /// The body of a response, as the server writes it.
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingBody {
     first: Bytes,
     rest: Option<mpsc::Receiver<Bytes>>,
     /// What the response holds until its end.
@@ -54,15 +54,15 @@ pub(crate) struct Outgoing {
 /// A guard in the request and response extensions that marks the connection as busy.
 pub(crate) type BusyGuard = Arc<dyn Send + Sync>;
 
-impl Outgoing {
-    pub(crate) fn of(mut response: Response<Bytes>) -> Response<Outgoing> {
+impl OutgoingBody {
+    pub(crate) fn from_response(mut response: Response<Bytes>) -> Response<OutgoingBody> {
         let rest = response.extensions_mut().remove::<TakeOnce<mpsc::Receiver<Bytes>>>().and_then(TakeOnce::open);
         let held = response.extensions_mut().remove();
-        response.map(|first| Outgoing { first, rest, _held: held })
+        response.map(|first| OutgoingBody { first, rest, _held: held })
     }
 }
 
-impl Body for Outgoing {
+impl Body for OutgoingBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -90,7 +90,7 @@ pub struct Upload(Incoming);
 /// The connection ended before the body did.
 #[derive(Debug, thiserror::Error)]
 #[error("the body of the request is incomplete")]
-pub struct Incomplete;
+pub struct IncompleteBody;
 
 impl Upload {
     pub(crate) fn attach(request: Request<Incoming>) -> Request<Bytes> {
@@ -100,14 +100,14 @@ impl Upload {
     }
 
     /// Takes the body of a request whose route has `is_upload` set.
-    pub fn of(request: &mut Request<Bytes>) -> Option<Upload> {
+    pub fn from_request(request: &mut Request<Bytes>) -> Option<Upload> {
         request.extensions_mut().remove::<TakeOnce<Upload>>()?.open()
     }
 
     /// Returns the next piece, or `None` at the end.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Incomplete> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, IncompleteBody> {
         while let Some(frame) = self.0.frame().await {
-            if let Ok(data) = frame.map_err(|_| Incomplete)?.into_data() {
+            if let Ok(data) = frame.map_err(|_| IncompleteBody)?.into_data() {
                 return Ok(Some(data));
             }
         }

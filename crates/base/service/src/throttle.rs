@@ -18,17 +18,17 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::shares::{ClientKey, FairSemaphore};
 
 /// The first pause is that of a broker's `connection.failed.authentication.delay.ms`.
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-const FORGET_AFTER: Duration = Duration::from_secs(60);
-const MAX_REMEMBERED: usize = 10_000;
+const FAILURE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+const ENTRY_TTL: Duration = Duration::from_secs(60);
+const MAX_ENTRIES: usize = 10_000;
 /// The maximum number of wrong passwords remembered per user and address.
-const MAX_REFUSED: usize = 8;
+const MAX_WRONG_PASSWORDS: usize = 8;
 /// A check may log in to a broker, so a flood of invented user names must be limited.
 const MAX_CONCURRENT_CHECKS: usize = 8;
 const MAX_CHECKS_PER_ADDRESS: usize = 2;
 
 #[derive(Debug)]
-struct Record {
+struct AttemptHistory {
     used: Instant,
     /// A hash of the last password that was right.
     accepted: Option<u64>,
@@ -42,7 +42,7 @@ struct Record {
 pub struct Throttle {
     hasher: RandomState,
     /// By the address and a hash of the user's name, whose length the client chooses.
-    records: Mutex<HashMap<(ClientKey, u64), Record>>,
+    records: Mutex<HashMap<(ClientKey, u64), AttemptHistory>>,
     checks: FairSemaphore,
 }
 
@@ -60,7 +60,7 @@ impl Throttle {
         (user, password): (&[u8], &[u8]),
         check: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let (key, password) = ((ClientKey::at(address), self.hasher.hash_one(user)), self.hasher.hash_one(password));
+        let (key, password) = ((ClientKey::from_address(address), self.hasher.hash_one(user)), self.hasher.hash_one(password));
         let (was_accepted, failures) = self.with_record(&key, |record| (record.accepted == Some(password), Arc::clone(&record.failures)));
         let was_refused = || self.with_record(&key, |record| record.refused.contains(&password));
         let mut turn = None;
@@ -83,27 +83,27 @@ impl Throttle {
         self.with_record(&key, |record| {
             record.refused.retain(|known| *known != password);
             record.refused.push_front(password);
-            record.refused.truncate(MAX_REFUSED);
+            record.refused.truncate(MAX_WRONG_PASSWORDS);
         });
         let Some(mut turn) = turn else {
-            sleep(PAUSES.exact(0)).await;
+            sleep(FAILURE_BACKOFF.exact(0)).await;
             return checked;
         };
-        let count = if turn.1.elapsed() < FORGET_AFTER { turn.0 } else { 0 };
-        *turn = (count.saturating_add(1), Instant::now() + PAUSES.exact(count));
+        let count = if turn.1.elapsed() < ENTRY_TTL { turn.0 } else { 0 };
+        *turn = (count.saturating_add(1), Instant::now() + FAILURE_BACKOFF.exact(count));
         sleep_until(turn.1).await;
         checked
     }
 
-    fn with_record<T>(&self, key: &(ClientKey, u64), work: impl FnOnce(&mut Record) -> T) -> T {
+    fn with_record<T>(&self, key: &(ClientKey, u64), work: impl FnOnce(&mut AttemptHistory) -> T) -> T {
         let (mut records, now) = (self.records.lock(), Instant::now());
-        if records.len() >= MAX_REMEMBERED {
+        if records.len() >= MAX_ENTRIES {
             // Keep the newer half, so that an attacker cannot evict their own active entry.
             let mut times: Vec<Instant> = records.values().map(|record| record.used).collect();
-            let middle = *times.select_nth_unstable(MAX_REMEMBERED / 2).1;
+            let middle = *times.select_nth_unstable(MAX_ENTRIES / 2).1;
             records.retain(|_, record| record.used > middle);
         }
-        let new = || Record { used: now, accepted: None, refused: VecDeque::new(), failures: Arc::new((0, now).into()) };
+        let new = || AttemptHistory { used: now, accepted: None, refused: VecDeque::new(), failures: Arc::new((0, now).into()) };
         let record = records.entry(key.clone()).or_insert_with(new);
         record.used = now;
         work(record)

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 /// Returns the properties that the variables with this prefix set, such as `CONNECT_GROUP_ID`.
 pub fn properties(prefix: &str) -> BTreeMap<String, String> {
-    properties_among(prefix, std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))))
+    properties_from_vars(prefix, std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))))
 }
 
-fn properties_among(prefix: &str, variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
+fn properties_from_vars(prefix: &str, variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
     // Skip JVM settings, and the variables that Kubernetes sets for a service of the same name.
     let is_foreign = |name: &str, value: &str| {
         name.ends_with("OPTS")
@@ -36,7 +36,7 @@ mod tests {
             ("PATH", "/bin"),
         ];
         let properties =
-            properties_among("SCHEMA_REGISTRY_", variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+            properties_from_vars("SCHEMA_REGISTRY_", variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
         assert_eq!(properties.keys().collect::<Vec<_>>(), ["a_b-c", "schema.registry.group.id"]);
     }
 }

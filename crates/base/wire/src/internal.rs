@@ -36,8 +36,8 @@ pub mod validation_configs {
     pub use crate::common::validation_configs::*;
 }
 
-/// Lets [`JavaOptions::of_process`](crate::common::java_options::JavaOptions::of_process) also have
+/// Lets [`JavaOptions::of_process`](crate::common::java_options::JavaOptions::from_env) also have
 /// the options of a service's own variable, such as `KSQL_OPTS`. Only the first call counts.
 pub fn adopt_java_options(variable: &'static str) {
-    crate::common::java_options::adopt(variable);
+    crate::common::java_options::add_service_variable(variable);
 }

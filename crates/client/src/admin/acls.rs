@@ -64,7 +64,7 @@ impl AclBindingFilter {
 }
 
 /// Builds an ACL from the fields that all responses have in common.
-fn binding(resource: (i8, String, i8), principal: String, host: String, operation: i8, permission_type: i8) -> AclBinding {
+fn to_acl_binding(resource: (i8, String, i8), principal: String, host: String, operation: i8, permission_type: i8) -> AclBinding {
     let (resource_type, name, pattern_type) = resource;
     AclBinding {
         pattern: ResourcePattern {
@@ -98,11 +98,11 @@ impl Admin {
             })
         };
         let code = |response: &DescribeAclsResponse| ErrorCode::from_code(response.error_code);
-        let response = call.on_controller("describeAcls", build, code).await?;
+        let response = call.call_controller("describeAcls", build, code).await?;
         ApiError::check(response.error_code, response.error_message)?;
         let bindings = response.resources.into_iter().flat_map(|resource| {
             let pattern = (resource.resource_type, resource.resource_name, resource.pattern_type);
-            resource.acls.into_iter().map(move |it| binding(pattern.clone(), it.principal, it.host, it.operation, it.permission_type))
+            resource.acls.into_iter().map(move |it| to_acl_binding(pattern.clone(), it.principal, it.host, it.operation, it.permission_type))
         });
         Ok(bindings.collect())
     }
@@ -122,12 +122,12 @@ impl Admin {
         });
         let creations: Vec<AclCreation> = creations.collect();
         let build = |_, _| Ok(CreateAclsRequest { creations: creations.clone(), ..Default::default() });
-        let code = |response: &CreateAclsResponse| first_code(response.results.iter().map(|it| it.error_code));
-        let results = match call.on_controller("createAcls", build, code).await {
+        let code = |response: &CreateAclsResponse| first_error_code(response.results.iter().map(|it| it.error_code));
+        let results = match call.call_controller("createAcls", build, code).await {
             Ok(response) => response.results.into_iter().map(|it| ApiError::check(it.error_code, it.error_message)).collect(),
             Err(error) => vec![Err(error); bindings.len()],
         };
-        in_order(bindings, results)
+        zip_results(bindings, results)
     }
 
     /// Deletes the ACLs that match the filters, and returns the deleted ones for each filter.
@@ -145,15 +145,15 @@ impl Admin {
         });
         let wanted: Vec<DeleteAclsFilter> = wanted.collect();
         let build = |_, _| Ok(DeleteAclsRequest { filters: wanted.clone(), ..Default::default() });
-        let code = |response: &DeleteAclsResponse| first_code(response.filter_results.iter().map(|it| it.error_code));
-        let results = match call.on_controller("deleteAcls", build, code).await {
+        let code = |response: &DeleteAclsResponse| first_error_code(response.filter_results.iter().map(|it| it.error_code));
+        let results = match call.call_controller("deleteAcls", build, code).await {
             Ok(response) => {
                 let results = response.filter_results.into_iter().map(|result| {
                     ApiError::check(result.error_code, result.error_message)?;
                     let deleted = result.matching_acls.into_iter().map(|it| {
                         ApiError::check(it.error_code, it.error_message)?;
                         let pattern = (it.resource_type, it.resource_name, it.pattern_type);
-                        Ok(binding(pattern, it.principal, it.host, it.operation, it.permission_type))
+                        Ok(to_acl_binding(pattern, it.principal, it.host, it.operation, it.permission_type))
                     });
                     deleted.collect()
                 });
@@ -161,17 +161,17 @@ impl Admin {
             }
             Err(error) => vec![Err(error); filters.len()],
         };
-        in_order(filters, results)
+        zip_results(filters, results)
     }
 }
 
 /// Returns the first item's error. A controller that no longer leads gives all items the same one.
-fn first_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
+fn first_error_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
     ErrorCode::from_code(codes.next().unwrap_or_default())
 }
 
 /// Pairs items with their results by position, because these responses do not name the items.
-fn in_order<K: Ord + Clone, T>(items: &[K], results: Vec<Result<T, ClientError>>) -> Results<K, T> {
+fn zip_results<K: Ord + Clone, T>(items: &[K], results: Vec<Result<T, ClientError>>) -> Results<K, T> {
     let missing = || Err(ApiError::new(ErrorCode::UnknownServerError, Some(MISSING_FROM_RESPONSE.to_owned())).into());
     let mut results = results.into_iter();
     items.iter().map(|item| (item.clone(), results.next().unwrap_or_else(missing))).collect_map()

@@ -9,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_wire::protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 
-use super::{Admin, Results, Target, authorized_operations};
+use super::{Admin, Results, RequestTarget, authorized_operations};
 use crate::cluster::{AutoCreate, Topics};
 use crate::error::{ApiError, ClientError};
 
@@ -61,7 +61,7 @@ impl Admin {
     /// Kafka 4.0 on.
     pub async fn describe_cluster(&self, include_fenced_brokers: bool) -> Result<ClusterDescription, ClientError> {
         let call = &self.call();
-        call.retried("describeCluster", || async {
+        call.run_with_retries("describeCluster", || async {
             let connection = call.cluster.any_connection().await?;
             if !connection.served().serves(ApiKey::DescribeCluster) {
                 call.cluster.refresh(Topics::None, AutoCreate::Never).await?;
@@ -118,9 +118,9 @@ impl Admin {
             topics.collect::<Vec<_>>()
         });
         let request = DescribeLogDirsRequest { topics, ..Default::default() };
-        let requests = brokers.iter().map(|broker| (*broker, Target::Broker(*broker), request.clone()));
+        let requests = brokers.iter().map(|broker| (*broker, RequestTarget::Broker(*broker), request.clone()));
         let mut results = BTreeMap::new();
-        for (broker, outcome) in call.on_each("describeLogDirs", requests, |_| ErrorCode::None).await {
+        for (broker, outcome) in call.call_each_target("describeLogDirs", requests, |_| ErrorCode::None).await {
             let outcome = outcome.and_then(|response| {
                 ApiError::check(response.error_code, None)?;
                 let directories = response.results.into_iter().map(|directory| {

@@ -8,7 +8,7 @@ use crate::error::{ApiError, ClientError};
 
 /// The first version that takes resource types. Earlier ones list only client metrics
 /// subscriptions.
-const TYPES_VERSION: i16 = 1;
+const MIN_VERSION_WITH_TYPES: i16 = 1;
 
 impl Admin {
     /// Returns the resources of one type. Groups and client metrics subscriptions are listed only
@@ -16,10 +16,10 @@ impl Admin {
     pub async fn list_config_resources(&self, type_: ConfigResourceType) -> Result<Vec<ConfigResource>, ClientError> {
         let call = &self.call();
         let response = call
-            .retried("listConfigResources", || async {
+            .run_with_retries("listConfigResources", || async {
                 let connection = call.cluster.any_connection().await?;
                 let version = connection.version_of::<ListConfigResourcesRequest>()?;
-                let of_old = version < TYPES_VERSION && type_ == ConfigResourceType::ClientMetrics;
+                let of_old = version < MIN_VERSION_WITH_TYPES && type_ == ConfigResourceType::ClientMetrics;
                 let resource_types = if of_old { Vec::new() } else { vec![type_ as i8] };
                 let request = ListConfigResourcesRequest { resource_types, ..Default::default() };
                 let response = connection.send_at(&request, version).await?;

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request,
 };
 
-use super::{Admin, Results, Target, per_item};
+use super::{Admin, Results, RequestTarget, per_item_results};
 use crate::boxed::Boxed;
 use crate::error::ApiError;
 
@@ -252,7 +252,7 @@ impl Admin {
     ) -> Boxed<'a, Results<ConfigResource, Vec<ConfigEntry>>> {
         Box::pin(async move {
             let call = &self.call();
-            let requests = by_broker(resources.iter().cloned().map(|resource| (resource, ()))).into_iter().map(|(broker, resources)| {
+            let requests = group_by_broker(resources.iter().cloned().map(|resource| (resource, ()))).into_iter().map(|(broker, resources)| {
                 let request = DescribeConfigsRequest {
                     resources: resources
                         .iter()
@@ -268,10 +268,10 @@ impl Admin {
                     ..Default::default()
                 };
                 let resources: Vec<ConfigResource> = resources.into_iter().map(|(resource, ())| resource).collect();
-                (resources, broker.map_or(Target::AnyBroker, Target::Broker), request)
+                (resources, broker.map_or(RequestTarget::AnyBroker, RequestTarget::Broker), request)
             });
             let mut results = BTreeMap::new();
-            for (resources, outcome) in call.on_each("describeConfigs", requests, |_| ErrorCode::None).await {
+            for (resources, outcome) in call.call_each_target("describeConfigs", requests, |_| ErrorCode::None).await {
                 let outcome = outcome.map(|response| {
                     let results = response.results.into_iter().map(|result| {
                         let resource = ConfigResource::new(ConfigResourceType::from_code(result.resource_type), result.resource_name);
@@ -280,7 +280,7 @@ impl Admin {
                     });
                     results.collect_map()
                 });
-                results.extend(per_item(resources, outcome));
+                results.extend(per_item_results(resources, outcome));
             }
             results
         })
@@ -304,7 +304,7 @@ impl Admin {
     ) -> Boxed<'a, Results<ConfigResource, ()>> {
         Box::pin(async move {
             let call = &self.call();
-            let requests = by_broker(changes.iter().map(|(resource, ops)| (resource.clone(), ops))).into_iter().map(|(broker, changes)| {
+            let requests = group_by_broker(changes.iter().map(|(resource, ops)| (resource.clone(), ops))).into_iter().map(|(broker, changes)| {
                 let config = |op: &AlterConfigOp| incremental_alter_configs_request::AlterableConfig {
                     name: op.name.clone(),
                     config_operation: op.type_ as i8,
@@ -325,10 +325,10 @@ impl Admin {
                     ..Default::default()
                 };
                 let resources: Vec<ConfigResource> = changes.into_iter().map(|(resource, _)| resource).collect();
-                (resources, broker.map_or(Target::Controller, Target::Broker), request)
+                (resources, broker.map_or(RequestTarget::Controller, RequestTarget::Broker), request)
             });
             let mut results = BTreeMap::new();
-            for (resources, outcome) in call.on_each("incrementalAlterConfigs", requests, |_| ErrorCode::None).await {
+            for (resources, outcome) in call.call_each_target("incrementalAlterConfigs", requests, |_| ErrorCode::None).await {
                 let outcome = outcome.map(|response| {
                     let results = response.responses.into_iter().map(|result| {
                         let resource = ConfigResource::new(ConfigResourceType::from_code(result.resource_type), result.resource_name);
@@ -336,7 +336,7 @@ impl Admin {
                     });
                     results.collect_map()
                 });
-                results.extend(per_item(resources, outcome));
+                results.extend(per_item_results(resources, outcome));
             }
             results
         })
@@ -351,7 +351,7 @@ impl Admin {
     ) -> Results<ConfigResource, ()> {
         let call = &self.call();
         let requests =
-            by_broker(configs.iter().map(|(resource, configs)| (resource.clone(), configs))).into_iter().map(|(broker, configs)| {
+            group_by_broker(configs.iter().map(|(resource, configs)| (resource.clone(), configs))).into_iter().map(|(broker, configs)| {
                 let config = |(name, value): (&String, &String)| alter_configs_request::AlterableConfig {
                     name: name.clone(),
                     value: Some(value.clone()),
@@ -371,10 +371,10 @@ impl Admin {
                     ..Default::default()
                 };
                 let resources: Vec<ConfigResource> = configs.into_iter().map(|(resource, _)| resource).collect();
-                (resources, broker.map_or(Target::Controller, Target::Broker), request)
+                (resources, broker.map_or(RequestTarget::Controller, RequestTarget::Broker), request)
             });
         let mut results = BTreeMap::new();
-        for (resources, outcome) in call.on_each("alterConfigs", requests, |_| ErrorCode::None).await {
+        for (resources, outcome) in call.call_each_target("alterConfigs", requests, |_| ErrorCode::None).await {
             let outcome = outcome.map(|response| {
                 let results = response.responses.into_iter().map(|result| {
                     let resource = ConfigResource::new(ConfigResourceType::from_code(result.resource_type), result.resource_name);
@@ -382,13 +382,13 @@ impl Admin {
                 });
                 results.collect()
             });
-            results.extend(per_item(resources, outcome));
+            results.extend(per_item_results(resources, outcome));
         }
         results
     }
 }
 
-fn by_broker<T>(resources: impl Iterator<Item = (ConfigResource, T)>) -> BTreeMap<Option<i32>, Vec<(ConfigResource, T)>> {
+fn group_by_broker<T>(resources: impl Iterator<Item = (ConfigResource, T)>) -> BTreeMap<Option<i32>, Vec<(ConfigResource, T)>> {
     let mut brokers: BTreeMap<Option<i32>, Vec<(ConfigResource, T)>> = BTreeMap::new();
     for (resource, value) in resources {
         brokers.entry(resource.broker()).or_default().push((resource, value));

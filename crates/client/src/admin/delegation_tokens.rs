@@ -61,7 +61,7 @@ impl Admin {
             max_lifetime_ms,
             ..Default::default()
         };
-        call.retried("createDelegationToken", || async {
+        call.run_with_retries("createDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
             Ok(DelegationToken {
@@ -91,7 +91,7 @@ impl Admin {
         };
         let owners = owners.map(|owners| owners.iter().map(owner).collect());
         let request = DescribeDelegationTokenRequest { owners, ..Default::default() };
-        call.retried("describeDelegationToken", || async {
+        call.run_with_retries("describeDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
             let tokens = response.tokens.into_iter().map(|it| DelegationToken {
@@ -118,7 +118,7 @@ impl Admin {
     pub async fn renew_delegation_token(&self, hmac: &Bytes, renew_period_ms: i64) -> Result<i64, ClientError> {
         let call = &self.call();
         let request = RenewDelegationTokenRequest { hmac: hmac.clone(), renew_period_ms, ..Default::default() };
-        call.retried("renewDelegationToken", || async {
+        call.run_with_retries("renewDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
             Ok(response.expiry_timestamp_ms)
@@ -131,7 +131,7 @@ impl Admin {
     pub async fn expire_delegation_token(&self, hmac: &Bytes, expiry_period_ms: i64) -> Result<i64, ClientError> {
         let call = &self.call();
         let request = ExpireDelegationTokenRequest { hmac: hmac.clone(), expiry_time_period_ms: expiry_period_ms, ..Default::default() };
-        call.retried("expireDelegationToken", || async {
+        call.run_with_retries("expireDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
             Ok(response.expiry_timestamp_ms)

@@ -38,7 +38,7 @@ impl Admin {
             Ok(ElectLeadersRequest { election_type, topic_partitions, timeout_ms, ..Default::default() })
         };
         let code = |response: &ElectLeadersResponse| ErrorCode::from_code(response.error_code);
-        let response = call.on_controller("electLeaders", build, code).await?;
+        let response = call.call_controller("electLeaders", build, code).await?;
         ApiError::check(response.error_code, None)?;
         let results = response.replica_election_results.into_iter().flat_map(|topic| {
             topic.partition_result.into_iter().map(move |it| {

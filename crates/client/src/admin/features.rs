@@ -8,7 +8,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_wire::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Admin, Results, per_item};
+use super::{Admin, Results, per_item_results};
 use crate::conn::api_versions_request;
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
@@ -53,7 +53,7 @@ impl Admin {
         let call = &self.call();
         let request = api_versions_request();
         let response = call
-            .retried("describeFeatures", || async {
+            .run_with_retries("describeFeatures", || async {
                 let connection = match broker {
                     Some(broker) => call.cluster.connection(broker, Use::General).await?,
                     None => call.cluster.any_connection().await?,
@@ -93,7 +93,7 @@ impl Admin {
             Ok(UpdateFeaturesRequest { timeout_ms, feature_updates: feature_updates.collect(), validate_only, ..Default::default() })
         };
         let code = |response: &UpdateFeaturesResponse| ErrorCode::from_code(response.error_code);
-        let outcome = call.on_controller("updateFeatures", build, code).await;
+        let outcome = call.call_controller("updateFeatures", build, code).await;
         let outcome = outcome.and_then(|response| {
             ApiError::check(response.error_code, response.error_message)?;
             // From version 2 on, a successful response has no results for single features.
@@ -101,6 +101,6 @@ impl Admin {
             results.extend(response.results.into_iter().map(|it| (it.feature, ApiError::check(it.error_code, it.error_message))));
             Ok(results)
         });
-        per_item(updates.keys().cloned(), outcome)
+        per_item_results(updates.keys().cloned(), outcome)
     }
 }

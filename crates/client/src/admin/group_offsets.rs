@@ -7,7 +7,7 @@ use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGrou
 use ottla_wire::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use tokio::task::JoinSet;
 
-use super::{Admin, OffsetAndMetadata, Results, all_failed};
+use super::{Admin, OffsetAndMetadata, Results, fail_all_items};
 use crate::boxed::SendBoxed;
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
@@ -25,7 +25,7 @@ pub fn offsets_of_groups<'a>(admin: &'a Admin, groups: &'a [String]) -> SendBoxe
     Box::pin(async move {
         let (call, mut results) = (&admin.call(), Results::new());
         for groups in groups.chunks(GROUPS_PER_REQUEST) {
-            results.extend(call.rounds("listConsumerGroupOffsets", groups.to_vec(), |pending| batched(call, pending)).await);
+            results.extend(call.rounds("listConsumerGroupOffsets", groups.to_vec(), |pending| fetch_in_batches(call, pending)).await);
         }
         let mut unsupported = groups.to_vec();
         unsupported.retain(|group| matches!(results.get(group), Some(Err(error)) if error.is_unsupported_version()));
@@ -41,16 +41,16 @@ pub fn offsets_of_groups<'a>(admin: &'a Admin, groups: &'a [String]) -> SendBoxe
     })
 }
 
-async fn batched(call: &Admin, groups: Vec<String>) -> Results<String, GroupOffsets> {
-    let (coordinators, mut results) = call.by_coordinator(&groups).await;
-    for (_, groups, response) in call.to_brokers(coordinators, request).await {
+async fn fetch_in_batches(call: &Admin, groups: Vec<String>) -> Results<String, GroupOffsets> {
+    let (coordinators, mut results) = call.group_by_coordinator(&groups).await;
+    for (_, groups, response) in call.send_to_brokers(coordinators, request).await {
         match response {
             Ok((response, _)) => {
                 for group in response.groups {
-                    results.insert(group.group_id.clone(), ApiError::check(group.error_code, None).map(|()| offsets_in(group)));
+                    results.insert(group.group_id.clone(), ApiError::check(group.error_code, None).map(|()| extract_offsets(group)));
                 }
             }
-            Err(error) => results.extend(all_failed(groups, &error)),
+            Err(error) => results.extend(fail_all_items(groups, &error)),
         }
     }
     results
@@ -66,11 +66,11 @@ fn request(connection: &Connection, groups: &[String]) -> Result<(OffsetFetchReq
     Ok((OffsetFetchRequest { groups: groups.collect(), ..Default::default() }, version))
 }
 
-pub(super) fn offsets_in(group: OffsetFetchResponseGroup) -> GroupOffsets {
+pub(super) fn extract_offsets(group: OffsetFetchResponseGroup) -> GroupOffsets {
     let mut offsets = GroupOffsets::new();
     for topic in group.topics {
         for it in topic.partitions {
-            let offset = committed(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
+            let offset = to_committed_offset(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
             offsets.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
         }
     }
@@ -78,7 +78,7 @@ pub(super) fn offsets_in(group: OffsetFetchResponseGroup) -> GroupOffsets {
 }
 
 /// Converts the fields of one partition in a response of any version.
-pub(super) fn committed(
+pub(super) fn to_committed_offset(
     offset: i64,
     epoch: i32,
     metadata: Option<String>,

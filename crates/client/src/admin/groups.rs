@@ -21,7 +21,7 @@ use ottla_wire::protocol::messages::{
 };
 use tokio::task::JoinSet;
 
-use super::{Admin, Results, all_failed, authorized_operations, group_offsets, per_item};
+use super::{Admin, Results, fail_all_items, authorized_operations, group_offsets, per_item_results};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::committed::{OffsetAndMetadata, offset_commit_topics};
@@ -263,12 +263,12 @@ impl Admin {
         Box::pin(async move {
             let call = &self.call();
             // The list of brokers must be current, because only its coordinator lists a group.
-            call.retried("listGroups", || async { call.cluster.refresh(Topics::None, AutoCreate::Never).await }).await?;
+            call.run_with_retries("listGroups", || async { call.cluster.refresh(Topics::None, AutoCreate::Never).await }).await?;
             let metadata = call.cluster.metadata();
             let mut connecting = JoinSet::new();
             for broker in metadata.brokers.keys().copied() {
                 let (call, filter) = (call.clone(), filter.clone());
-                connecting.spawn(async move { (broker, call.list_groups_of(broker, &filter).await) });
+                connecting.spawn(async move { (broker, call.list_groups_on_broker(broker, &filter).await) });
             }
             let mut listed = ListedGroups::default();
             let mut seen = BTreeMap::new();
@@ -284,7 +284,7 @@ impl Admin {
         })
     }
 
-    async fn list_groups_of(&self, broker: i32, filter: &ListGroupsFilter) -> Result<Vec<GroupListing>, ClientError> {
+    async fn list_groups_on_broker(&self, broker: i32, filter: &ListGroupsFilter) -> Result<Vec<GroupListing>, ClientError> {
         let attempt = || async {
             let connection = self.cluster.connection(broker, Use::General).await?;
             let version = connection.version_of::<ListGroupsRequest>()?;
@@ -292,7 +292,7 @@ impl Admin {
             ApiError::check(response.error_code, None)?;
             Ok(response)
         };
-        let response = self.retried("listGroups", attempt).await?;
+        let response = self.run_with_retries("listGroups", attempt).await?;
         let groups = response.groups.into_iter().filter(|it| filter.protocols.is_empty() || filter.protocols.contains(&it.protocol_type));
         let listings = groups.map(|group| GroupListing {
             group_id: group.group_id,
@@ -316,7 +316,7 @@ impl Admin {
             let call = &self.call();
             let classic = &NonConsumerGroups::default();
             call.rounds("describeConsumerGroups", groups.iter().cloned(), |pending: Vec<String>| async move {
-                let (coordinators, mut results) = call.by_coordinator(&pending).await;
+                let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
                 let mut modern: BTreeMap<i32, Vec<String>> = BTreeMap::new();
                 let mut old: BTreeMap<i32, Vec<String>> = BTreeMap::new();
                 for (broker, groups) in coordinators {
@@ -330,13 +330,13 @@ impl Admin {
                         by_broker.entry(broker).or_default().push(group);
                     }
                 }
-                let answers = call.to_brokers(modern, |connection, groups: &[String]| {
+                let answers = call.send_to_brokers(modern, |connection, groups: &[String]| {
                     let request = ConsumerGroupDescribeRequest { group_ids: groups.to_vec(), ..Default::default() };
                     Ok((request, connection.version_of::<ConsumerGroupDescribeRequest>()?))
                 });
                 for (broker, groups, answer) in answers.await {
                     match answer {
-                        Err(error) => results.extend(all_failed(groups, &error)),
+                        Err(error) => results.extend(fail_all_items(groups, &error)),
                         Ok((response, _)) => {
                             for group in response.groups {
                                 match ErrorCode::from_code(group.error_code) {
@@ -347,7 +347,7 @@ impl Admin {
                                     code => {
                                         let outcome = ApiError::check(code.code(), group.error_message.clone());
                                         let id = group.group_id.clone();
-                                        results.insert(id, outcome.map(|()| call.modern_group(broker, group)));
+                                        results.insert(id, outcome.map(|()| call.to_consumer_group(broker, group)));
                                     }
                                 }
                             }
@@ -375,7 +375,7 @@ impl Admin {
     pub async fn describe_classic_groups(&self, groups: &[String]) -> Results<String, ClassicGroupDescription> {
         let call = &self.call();
         call.rounds("describeClassicGroups", groups.iter().cloned(), |pending: Vec<String>| async move {
-            let (coordinators, mut results) = call.by_coordinator(&pending).await;
+            let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
             results.extend(call.describe_classic_round(coordinators).await);
             results
         })
@@ -384,13 +384,13 @@ impl Admin {
 
     async fn describe_classic_round(&self, groups: BTreeMap<i32, Vec<String>>) -> Results<String, ClassicGroupDescription> {
         let mut results = BTreeMap::new();
-        let answers = self.to_brokers(groups, |connection, groups: &[String]| {
+        let answers = self.send_to_brokers(groups, |connection, groups: &[String]| {
             let request = DescribeGroupsRequest { groups: groups.to_vec(), ..Default::default() };
             Ok((request, connection.version_of::<DescribeGroupsRequest>()?))
         });
         for (broker, groups, answer) in answers.await {
             match answer {
-                Err(error) => results.extend(all_failed(groups, &error)),
+                Err(error) => results.extend(fail_all_items(groups, &error)),
                 Ok((response, _)) => {
                     for group in response.groups {
                         let outcome = ApiError::check(group.error_code, group.error_message.clone());
@@ -408,7 +408,7 @@ impl Admin {
         self.cluster.metadata().brokers.get(&broker).cloned().unwrap_or(unknown)
     }
 
-    fn modern_group(&self, broker: i32, group: consumer_group_describe_response::DescribedGroup) -> ConsumerGroupDescription {
+    fn to_consumer_group(&self, broker: i32, group: consumer_group_describe_response::DescribedGroup) -> ConsumerGroupDescription {
         let partitions = |assignment: &Assignment| {
             let topics = assignment.topic_partitions.iter();
             topics.flat_map(|topic| topic.partitions.iter().map(|it| TopicPartition::new(topic.topic_name.clone(), *it))).collect()
@@ -488,7 +488,7 @@ impl Admin {
         let read = |_, response: DeleteGroupsResponse| {
             response.results.into_iter().map(|it| (it.group_id, ApiError::check(it.error_code, it.error_message))).collect_map()
         };
-        call.to_coordinators("deleteConsumerGroups", groups.iter().cloned(), request, read).await
+        call.send_to_coordinators("deleteConsumerGroups", groups.iter().cloned(), request, read).await
     }
 
     /// Returns a group's committed offsets for `partitions`, or all of them if that is `None`. A
@@ -549,12 +549,12 @@ impl Admin {
                     code => code,
                 }
             };
-            let (response, _) = call.on_coordinator("listConsumerGroupOffsets", group, build, code).await?;
+            let (response, _) = call.call_coordinator("listConsumerGroupOffsets", group, build, code).await?;
             // A response has groups from version 8 on, and topics before that.
-            let mut results = response.groups.into_iter().flat_map(group_offsets::offsets_in).collect_map();
+            let mut results = response.groups.into_iter().flat_map(group_offsets::extract_offsets).collect_map();
             for topic in response.topics {
                 for it in topic.partitions {
-                    let offset = group_offsets::committed(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
+                    let offset = group_offsets::to_committed_offset(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
                     results.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
                 }
             }
@@ -579,9 +579,9 @@ impl Admin {
             Ok((request, connection.version_up_to::<OffsetCommitRequest>(9)?))
         };
         let code = |response: &ottla_wire::protocol::messages::OffsetCommitResponse, _: i16| {
-            coordinator_code(response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| partition.error_code)))
+            coordinator_error_code(response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| partition.error_code)))
         };
-        let outcome = call.on_coordinator("alterConsumerGroupOffsets", group, build, code).await.map(|(response, _)| {
+        let outcome = call.call_coordinator("alterConsumerGroupOffsets", group, build, code).await.map(|(response, _)| {
             let results = response.topics.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |partition| {
                     (TopicPartition::new(topic.name.clone(), partition.partition_index), ApiError::check(partition.error_code, None))
@@ -589,7 +589,7 @@ impl Admin {
             });
             results.collect_map()
         });
-        per_item(offsets.keys().cloned(), outcome)
+        per_item_results(offsets.keys().cloned(), outcome)
     }
 
     /// Deletes a group's committed offsets. A partition fails if a member subscribes to its topic.
@@ -609,13 +609,13 @@ impl Admin {
             Ok((request, connection.version_of::<OffsetDeleteRequest>()?))
         };
         let code = |response: &ottla_wire::protocol::messages::OffsetDeleteResponse, _: i16| ErrorCode::from_code(response.error_code);
-        let (response, _) = call.on_coordinator("deleteConsumerGroupOffsets", group, build, code).await?;
+        let (response, _) = call.call_coordinator("deleteConsumerGroupOffsets", group, build, code).await?;
         let results = response.topics.into_iter().flat_map(|topic| {
             topic.partitions.into_iter().map(move |partition| {
                 (TopicPartition::new(topic.name.clone(), partition.partition_index), ApiError::check(partition.error_code, None))
             })
         });
-        Ok(per_item(partitions.iter().cloned(), Ok(results.collect_map())))
+        Ok(per_item_results(partitions.iter().cloned(), Ok(results.collect_map())))
     }
 
     /// Removes members from a group. Returns a result for each member, in the same order.
@@ -636,7 +636,7 @@ impl Admin {
             Ok((request, connection.version_of::<LeaveGroupRequest>()?))
         };
         let code = |response: &ottla_wire::protocol::messages::LeaveGroupResponse, _: i16| ErrorCode::from_code(response.error_code);
-        let (response, _) = call.on_coordinator("removeMembersFromConsumerGroup", group, build, code).await?;
+        let (response, _) = call.call_coordinator("removeMembersFromConsumerGroup", group, build, code).await?;
         let outcomes = response.members.into_iter().map(|member| {
             let removed = MemberToRemove { member_id: member.member_id, group_instance_id: member.group_instance_id };
             (removed, ApiError::check(member.error_code, None))
@@ -646,7 +646,7 @@ impl Admin {
 }
 
 /// Returns the coordinator-level error, if any. A coordinator repeats it for every item.
-fn coordinator_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
+fn coordinator_error_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
     let coordinators = [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable, ErrorCode::CoordinatorLoadInProgress];
     match codes.next().map(ErrorCode::from_code) {
         Some(code) if coordinators.contains(&code) => code,

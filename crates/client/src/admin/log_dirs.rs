@@ -9,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AlterReplicaLogDirsRequest;
 use ottla_wire::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 
-use super::{Admin, Results, Target, per_item};
+use super::{Admin, Results, RequestTarget, per_item_results};
 use crate::error::{ApiError, ClientError};
 
 /// The replica of a partition on one broker.
@@ -52,10 +52,10 @@ impl Admin {
                 AlterReplicaLogDir { path: path.to_owned(), topics: topics.collect(), ..Default::default() }
             });
             let request = AlterReplicaLogDirsRequest { dirs: dirs.collect(), ..Default::default() };
-            ((broker_id, replicas), Target::Broker(broker_id), request)
+            ((broker_id, replicas), RequestTarget::Broker(broker_id), request)
         });
         let mut results = BTreeMap::new();
-        for ((broker_id, replicas), outcome) in call.on_each("alterReplicaLogDirs", requests, |_| ErrorCode::None).await {
+        for ((broker_id, replicas), outcome) in call.call_each_target("alterReplicaLogDirs", requests, |_| ErrorCode::None).await {
             let outcome = outcome.map(|response| {
                 let answered = response.results.into_iter().flat_map(|topic| {
                     topic.partitions.into_iter().map(move |it| {
@@ -65,7 +65,7 @@ impl Admin {
                 });
                 answered.collect_map()
             });
-            results.extend(per_item(replicas, outcome));
+            results.extend(per_item_results(replicas, outcome));
         }
         results
     }

@@ -90,7 +90,7 @@ pub struct Admin {
 
 /// Where a request goes.
 #[derive(Clone, Copy, Debug)]
-enum Target {
+enum RequestTarget {
     Broker(i32),
     AnyBroker,
     Controller,
@@ -102,7 +102,7 @@ const UNKNOWN_ITEM_ATTEMPTS: u32 = 2;
 
 /// A key of a batched call. It names the topic or coordinator to look up again when its broker has
 /// changed.
-trait Item: Ord + Clone {
+trait BatchKey: Ord + Clone {
     fn topic(&self) -> Option<&str> {
         None
     }
@@ -112,14 +112,14 @@ trait Item: Ord + Clone {
     }
 }
 
-impl Item for TopicPartition {
+impl BatchKey for TopicPartition {
     fn topic(&self) -> Option<&str> {
         Some(&self.topic)
     }
 }
 
 /// A group's id.
-impl Item for String {
+impl BatchKey for String {
     fn coordinator(&self) -> Option<(CoordinatorKind, &str)> {
         Some((CoordinatorKind::Group, self))
     }
@@ -154,14 +154,14 @@ impl Admin {
     /// Sends one request to the controller. A retry looks for the controller again. `build` gets
     /// the version that the controller supports and the milliseconds that it may take. `code`
     /// returns the error that concerns a whole response.
-    async fn on_controller<R: Request>(
+    async fn call_controller<R: Request>(
         &self,
         call: &'static str,
         build: impl Fn(i16, i32) -> Result<R, ClientError>,
         code: impl Fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, ClientError> {
         let (build, code) = (&build, &code);
-        self.retried(call, || async move {
+        self.run_with_retries(call, || async move {
             let connection = self.cluster.controller().await?;
             let version = connection.version_of::<R>()?;
             let request = build(version, wire_millis(self.cluster.request_timeout()))?;
@@ -175,7 +175,7 @@ impl Admin {
     }
 
     /// Calls `attempt` until it succeeds, its error is not retriable, or the time limit is over.
-    async fn retried<T, F>(&self, call: &'static str, mut attempt: impl FnMut() -> F) -> Result<T, ClientError>
+    async fn run_with_retries<T, F>(&self, call: &'static str, mut attempt: impl FnMut() -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,
     {
@@ -200,7 +200,7 @@ impl Admin {
 
     /// Calls `round` with the items that have no final result yet, until all have one. An item that
     /// a round leaves out is retried too.
-    async fn rounds<K: Item, T, F>(
+    async fn rounds<K: BatchKey, T, F>(
         &self,
         call: &'static str,
         items: impl IntoIterator<Item = K>,
@@ -231,7 +231,7 @@ impl Admin {
             }
             pending = again;
             if !pending.is_empty()
-                && let Err(error) = attempts.pause(retriable(last)).await
+                && let Err(error) = attempts.pause(to_retriable(last)).await
             {
                 done.extend(pending.drain(..).map(|item| (item, Err(error.clone()))));
             }
@@ -250,10 +250,10 @@ impl Admin {
 
     /// Sends requests to several targets at once. Each is retried on its own, so that a broker that
     /// is down delays no other. `code` returns the error that concerns a whole response.
-    async fn on_each<K: Send + 'static, R: Request>(
+    async fn call_each_target<K: Send + 'static, R: Request>(
         &self,
         call: &'static str,
-        requests: impl IntoIterator<Item = (K, Target, R)>,
+        requests: impl IntoIterator<Item = (K, RequestTarget, R)>,
         code: fn(&R::Response) -> ErrorCode,
     ) -> Vec<(K, Result<R::Response, ClientError>)> {
         let mut asking = JoinSet::new();
@@ -262,14 +262,14 @@ impl Admin {
             asking.spawn(async move {
                 let attempt = || async {
                     let response = match target {
-                        Target::Broker(broker) => admin.cluster.send_to(broker, &request).await?,
-                        Target::AnyBroker => admin.cluster.send_to_any(&request).await?,
-                        Target::Controller => admin.cluster.send_to_controller(&request).await?,
+                        RequestTarget::Broker(broker) => admin.cluster.send_to(broker, &request).await?,
+                        RequestTarget::AnyBroker => admin.cluster.send_to_any(&request).await?,
+                        RequestTarget::Controller => admin.cluster.send_to_controller(&request).await?,
                     };
                     ApiError::check(code(&response).code(), None)?;
                     Ok(response)
                 };
-                (key, admin.retried(call, attempt).await)
+                (key, admin.run_with_retries(call, attempt).await)
             });
         }
         asking.join_all().await
@@ -277,7 +277,7 @@ impl Admin {
 
     /// Sends each broker the request for its items, all at once. Returns the responses, each with
     /// the version of its request.
-    async fn to_brokers<R: Request, K>(
+    async fn send_to_brokers<R: Request, K>(
         &self,
         mut items: BTreeMap<i32, Vec<K>>,
         build: impl Fn(&Connection, &[K]) -> Result<(R, i16), ClientError>,
@@ -336,7 +336,7 @@ impl Admin {
 
     /// Groups items by their coordinators. Those without a coordinator are returned with the
     /// reason.
-    async fn by_coordinator<K: Item, T>(&self, items: &[K]) -> (BTreeMap<i32, Vec<K>>, Results<K, T>) {
+    async fn group_by_coordinator<K: BatchKey, T>(&self, items: &[K]) -> (BTreeMap<i32, Vec<K>>, Results<K, T>) {
         let mut coordinators: BTreeMap<i32, Vec<K>> = BTreeMap::new();
         let mut failed = BTreeMap::new();
         let Some((kind, _)) = items.first().and_then(K::coordinator) else { return (coordinators, failed) };
@@ -354,7 +354,7 @@ impl Admin {
 
     /// Sends each coordinator the request for its items. `read` returns the results in one broker's
     /// response.
-    async fn to_coordinators<K: Item, R: Request, T>(
+    async fn send_to_coordinators<K: BatchKey, R: Request, T>(
         &self,
         call: &'static str,
         items: impl IntoIterator<Item = K>,
@@ -363,12 +363,12 @@ impl Admin {
     ) -> Results<K, T> {
         let (request, read) = (&request, &read);
         let round = |pending: Vec<K>| async move {
-            let (coordinators, mut results) = self.by_coordinator(&pending).await;
+            let (coordinators, mut results) = self.group_by_coordinator(&pending).await;
             let build = |connection: &Connection, items: &[K]| Ok((request(items), connection.version_of::<R>()?));
-            for (broker, items, answer) in self.to_brokers(coordinators, build).await {
+            for (broker, items, answer) in self.send_to_brokers(coordinators, build).await {
                 results.extend(match answer {
                     Ok((response, _)) => read(broker, response),
-                    Err(error) => all_failed(items, &error),
+                    Err(error) => fail_all_items(items, &error),
                 });
             }
             results
@@ -378,7 +378,7 @@ impl Admin {
 
     /// Sends one request to a group's coordinator, with retries. `code` returns the error that
     /// concerns a whole response.
-    async fn on_coordinator<R: Request>(
+    async fn call_coordinator<R: Request>(
         &self,
         call: &'static str,
         group: &str,
@@ -410,19 +410,19 @@ impl Admin {
 
 /// Converts `error` to a retriable one, to back off before a retry that the caller has already
 /// decided on.
-fn retriable(error: ClientError) -> ClientError {
+fn to_retriable(error: ClientError) -> ClientError {
     if error.recovery().is_retriable() { error } else { ErrorCode::RequestTimedOut.into() }
 }
 
-fn all_failed<K: Ord, T>(items: impl IntoIterator<Item = K>, error: &ClientError) -> Results<K, T> {
+fn fail_all_items<K: Ord, T>(items: impl IntoIterator<Item = K>, error: &ClientError) -> Results<K, T> {
     items.into_iter().map(|item| (item, Err(error.clone()))).collect_map()
 }
 
 /// Returns a result for every item: the error of the whole call, or else the item's own result. An
 /// item that the response leaves out fails.
-fn per_item<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Results<K, T>, ClientError>) -> Results<K, T> {
+fn per_item_results<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Results<K, T>, ClientError>) -> Results<K, T> {
     match outcome {
-        Err(error) => all_failed(items, &error),
+        Err(error) => fail_all_items(items, &error),
         Ok(mut results) => {
             for item in items {
                 results

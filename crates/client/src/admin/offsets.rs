@@ -8,7 +8,7 @@ use ottla_wire::protocol::messages::delete_records_request::{DeleteRecordsPartit
 use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_wire::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 
-use super::{Admin, Results, all_failed, wire_millis};
+use super::{Admin, Results, fail_all_items, wire_millis};
 use crate::boxed::Boxed;
 use crate::conn::RequestError;
 use crate::error::ApiError;
@@ -95,7 +95,7 @@ impl Admin {
             call.rounds("listOffsets", specs.keys().cloned(), |pending: Vec<TopicPartition>| async move {
                 let (leaders, mut results) = call.by_leader(&pending).await;
                 let timeout_ms = wire_millis(call.cluster.request_timeout());
-                let answers = call.to_brokers(leaders, |connection, partitions: &[(TopicPartition, i32)]| {
+                let answers = call.send_to_brokers(leaders, |connection, partitions: &[(TopicPartition, i32)]| {
                     let version = connection.version_of::<ListOffsetsRequest>()?;
                     let needed = partitions.iter().filter_map(|(partition, _)| specs.get(partition)).map(|spec| spec.first_version()).max();
                     let with_isolation = isolation_level != IsolationLevel::ReadUncommitted;
@@ -132,7 +132,7 @@ impl Admin {
                 });
                 for (_, partitions, answer) in answers.await {
                     match answer {
-                        Err(error) => results.extend(all_failed(partitions.into_iter().map(|(partition, _)| partition), &error)),
+                        Err(error) => results.extend(fail_all_items(partitions.into_iter().map(|(partition, _)| partition), &error)),
                         Ok((response, _)) => {
                             for topic in response.topics {
                                 for partition in topic.partitions {
@@ -161,7 +161,7 @@ impl Admin {
         call.rounds("deleteRecords", before.keys().cloned(), |pending: Vec<TopicPartition>| async move {
             let (leaders, mut results) = call.by_leader(&pending).await;
             let timeout_ms = wire_millis(call.cluster.request_timeout());
-            let answers = call.to_brokers(leaders, |connection, partitions: &[(TopicPartition, i32)]| {
+            let answers = call.send_to_brokers(leaders, |connection, partitions: &[(TopicPartition, i32)]| {
                 let topics = by_topic(partitions.iter().filter_map(|(partition, _)| {
                     let (partition_index, offset) = (partition.partition, *before.get(partition)?);
                     Some((partition.topic.clone(), DeleteRecordsPartition { partition_index, offset, ..Default::default() }))
@@ -172,7 +172,7 @@ impl Admin {
             });
             for (_, partitions, answer) in answers.await {
                 match answer {
-                    Err(error) => results.extend(all_failed(partitions.into_iter().map(|(partition, _)| partition), &error)),
+                    Err(error) => results.extend(fail_all_items(partitions.into_iter().map(|(partition, _)| partition), &error)),
                     Ok((response, _)) => {
                         for topic in response.topics {
                             for partition in topic.partitions {

@@ -9,7 +9,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
 use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
-use super::{Admin, Results, all_failed};
+use super::{Admin, Results, fail_all_items};
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
 
@@ -31,7 +31,7 @@ impl Admin {
         call.rounds("describeProducers", partitions.iter().cloned(), |pending: Vec<TopicPartition>| async move {
             let (leaders, mut results) = call.by_leader(&pending).await;
             let leaders = leaders.into_iter().map(|(leader, partitions)| (leader, partitions.into_iter().map(|(it, _)| it).collect()));
-            results.extend(call.producers_of(leaders.collect_map()).await);
+            results.extend(call.fetch_producers(leaders.collect_map()).await);
             results
         })
         .await
@@ -42,20 +42,20 @@ impl Admin {
     pub async fn describe_producers_on(&self, broker: i32, partitions: &[TopicPartition]) -> Results<TopicPartition, Vec<ProducerState>> {
         let call = &self.call();
         let attempt = || async { call.cluster.send_to(broker, &request(partitions)).await };
-        match call.retried("describeProducers", attempt).await {
-            Ok(response) => super::per_item(partitions.iter().cloned(), Ok(producers(response))),
-            Err(error) => all_failed(partitions.iter().cloned(), &error),
+        match call.run_with_retries("describeProducers", attempt).await {
+            Ok(response) => super::per_item_results(partitions.iter().cloned(), Ok(producers(response))),
+            Err(error) => fail_all_items(partitions.iter().cloned(), &error),
         }
     }
 
-    async fn producers_of(&self, brokers: BTreeMap<i32, Vec<TopicPartition>>) -> Results<TopicPartition, Vec<ProducerState>> {
+    async fn fetch_producers(&self, brokers: BTreeMap<i32, Vec<TopicPartition>>) -> Results<TopicPartition, Vec<ProducerState>> {
         let build = |connection: &Connection, partitions: &[TopicPartition]| {
             Ok::<_, ClientError>((request(partitions), connection.version_of::<DescribeProducersRequest>()?))
         };
         let mut results = BTreeMap::new();
-        for (_, partitions, answer) in self.to_brokers(brokers, build).await {
+        for (_, partitions, answer) in self.send_to_brokers(brokers, build).await {
             results.extend(match answer {
-                Err(error) => all_failed(partitions, &error),
+                Err(error) => fail_all_items(partitions, &error),
                 Ok((response, _)) => producers(response),
             });
         }

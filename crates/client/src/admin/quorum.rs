@@ -78,7 +78,7 @@ impl Admin {
             ..Default::default()
         };
         let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-        call.retried("describeMetadataQuorum", || async {
+        call.run_with_retries("describeMetadataQuorum", || async {
             let response = call.cluster.send_to_controller(&request).await?;
             ApiError::check(response.error_code, response.error_message)?;
             let odd = |what: &str| ClientError::Api(ApiError::new(ErrorCode::UnknownServerError, Some(what.to_owned())));
@@ -107,7 +107,7 @@ impl Admin {
         let call = &self.call();
         let build = |_, _| Ok(UnregisterControllerRequest { controller_id, ..Default::default() });
         let code = |response: &UnregisterControllerResponse| ErrorCode::from_code(response.error_code);
-        let response = call.on_controller("unregisterController", build, code).await?;
+        let response = call.call_controller("unregisterController", build, code).await?;
         ApiError::check(response.error_code, response.error_message)
     }
 
@@ -115,7 +115,7 @@ impl Admin {
     pub async fn unregister_broker(&self, broker_id: i32) -> Result<(), ClientError> {
         let call = &self.call();
         let request = UnregisterBrokerRequest { broker_id, ..Default::default() };
-        call.retried("unregisterBroker", || async {
+        call.run_with_retries("unregisterBroker", || async {
             let response = call.cluster.send_to_controller(&request).await?;
             ApiError::check(response.error_code, response.error_message)
         })

@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, En
 use ottla_wire::protocol::messages::describe_client_quotas_request::ComponentData;
 use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest};
 
-use super::{Admin, Results, per_item};
+use super::{Admin, Results, per_item_results};
 use crate::error::{ApiError, ClientError};
 
 /// The clients to which a quota applies: a name for each entity type (`user`, `client-id`, `ip`).
@@ -57,7 +57,7 @@ impl Admin {
         });
         let request = DescribeClientQuotasRequest { components: components.collect(), strict: filter.strict, ..Default::default() };
         let response = call
-            .retried("describeClientQuotas", || async {
+            .run_with_retries("describeClientQuotas", || async {
                 let response = call.cluster.send_to_any(&request).await?;
                 ApiError::check(response.error_code, response.error_message.clone())?;
                 Ok(response)
@@ -93,13 +93,13 @@ impl Admin {
             let moved = response.entries.iter().any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
             if moved { ErrorCode::NotController } else { ErrorCode::None }
         };
-        let outcome = call.on_controller("alterClientQuotas", build, code).await.map(|response| {
+        let outcome = call.call_controller("alterClientQuotas", build, code).await.map(|response| {
             let results = response.entries.into_iter().map(|entry| {
                 let entity: ClientQuotaEntity = entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect_map();
                 (entity, ApiError::check(entry.error_code, entry.error_message))
             });
             results.collect_map()
         });
-        per_item(alterations.iter().map(|alteration| alteration.entity.clone()), outcome)
+        per_item_results(alterations.iter().map(|alteration| alteration.entity.clone()), outcome)
     }
 }

@@ -26,7 +26,7 @@ impl Admin {
             })
         };
         let code = |response: &AddRaftVoterResponse| ErrorCode::from_code(response.error_code);
-        let response = call.on_controller("addRaftVoter", build, code).await?;
+        let response = call.call_controller("addRaftVoter", build, code).await?;
         ApiError::check(response.error_code, response.error_message)
     }
 
@@ -36,7 +36,7 @@ impl Admin {
         let build =
             |_, _| Ok(RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id: directory_id, ..Default::default() });
         let code = |response: &RemoveRaftVoterResponse| ErrorCode::from_code(response.error_code);
-        let response = call.on_controller("removeRaftVoter", build, code).await?;
+        let response = call.call_controller("removeRaftVoter", build, code).await?;
         ApiError::check(response.error_code, response.error_message)
     }
 }

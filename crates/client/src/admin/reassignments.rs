@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::{
     ListPartitionReassignmentsResponse,
 };
 
-use super::{Admin, Results, per_item};
+use super::{Admin, Results, per_item_results};
 use crate::error::{ApiError, ClientError};
 
 /// A reassignment in progress.
@@ -43,7 +43,7 @@ impl Admin {
         });
         let build = |_, timeout_ms| Ok(ListPartitionReassignmentsRequest { timeout_ms, topics: topics.clone(), ..Default::default() });
         let code = |response: &ListPartitionReassignmentsResponse| ErrorCode::from_code(response.error_code);
-        let response = call.on_controller("listPartitionReassignments", build, code).await?;
+        let response = call.call_controller("listPartitionReassignments", build, code).await?;
         ApiError::check(response.error_code, response.error_message)?;
         let reassignments = response.topics.into_iter().flat_map(|topic| {
             topic.partitions.into_iter().map(move |partition| {
@@ -83,7 +83,7 @@ impl Admin {
             Ok(AlterPartitionReassignmentsRequest { timeout_ms, allow_replication_factor_change, topics, ..Default::default() })
         };
         let code = |response: &AlterPartitionReassignmentsResponse| ErrorCode::from_code(response.error_code);
-        let outcome = call.on_controller("alterPartitionReassignments", build, code).await.and_then(|response| {
+        let outcome = call.call_controller("alterPartitionReassignments", build, code).await.and_then(|response| {
             ApiError::check(response.error_code, response.error_message)?;
             let results = response.responses.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |partition| {
@@ -93,6 +93,6 @@ impl Admin {
             });
             Ok(results.collect_map())
         });
-        per_item(targets.keys().cloned(), outcome)
+        per_item_results(targets.keys().cloned(), outcome)
     }
 }

@@ -13,14 +13,14 @@ use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use ottla_wire::protocol::records::Records;
 
-use super::{Admin, Results, all_failed, per_item, wire_millis};
+use super::{Admin, Results, fail_all_items, per_item_results, wire_millis};
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
 
 /// The replica id for which a broker returns all records of a replica, even if it does not lead.
 const DEBUGGING_CONSUMER: i32 = -2;
 /// The last version that identifies topics by name.
-const LAST_BY_NAME: i16 = 12;
+const MAX_TOPIC_NAME_VERSION: i16 = 12;
 
 /// What to read from the replicas of one broker.
 #[derive(Clone, Debug, Default)]
@@ -44,8 +44,8 @@ impl Admin {
     /// Sends one fetch for the replicas of one broker.
     pub async fn fetch_replicas(&self, broker: i32, fetch: &ReplicaFetch) -> Results<TopicPartition, ReplicaRecords> {
         match self.call().try_fetch_replicas(broker, fetch).await {
-            Ok(results) => per_item(fetch.offsets.keys().cloned(), Ok(results)),
-            Err(error) => all_failed(fetch.offsets.keys().cloned(), &error),
+            Ok(results) => per_item_results(fetch.offsets.keys().cloned(), Ok(results)),
+            Err(error) => fail_all_items(fetch.offsets.keys().cloned(), &error),
         }
     }
 
@@ -54,7 +54,7 @@ impl Admin {
         let id = |topic: &str| metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
         let by_name = fetch.offsets.keys().any(|partition| id(&partition.topic).is_zero());
         let connection = self.cluster.connection(broker, Use::Fetch).await?;
-        let version = connection.version_up_to::<FetchRequest>(if by_name { LAST_BY_NAME } else { i16::MAX })?;
+        let version = connection.version_up_to::<FetchRequest>(if by_name { MAX_TOPIC_NAME_VERSION } else { i16::MAX })?;
         let partitions = fetch.offsets.iter().map(|(partition, offset)| {
             let wanted = FetchPartition {
                 partition: partition.partition,
@@ -65,7 +65,7 @@ impl Admin {
             };
             (partition.topic.clone(), wanted)
         });
-        let topic = |(topic, partitions): (String, Vec<FetchPartition>)| match version > LAST_BY_NAME {
+        let topic = |(topic, partitions): (String, Vec<FetchPartition>)| match version > MAX_TOPIC_NAME_VERSION {
             true => FetchTopic { topic_id: id(&topic), partitions, ..Default::default() },
             false => FetchTopic { topic, partitions, ..Default::default() },
         };

@@ -14,7 +14,7 @@ use ottla_wire::protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
 };
 
-use super::{Admin, Results, per_item};
+use super::{Admin, Results, per_item_results};
 use crate::error::{ApiError, ClientError};
 
 /// The public part of a credential. Brokers never return its keys.
@@ -43,7 +43,7 @@ impl Admin {
         let users = users.iter().map(|name| UserName { name: name.clone(), ..Default::default() }).collect();
         let request = DescribeUserScramCredentialsRequest { users: Some(users), ..Default::default() };
         let response = call
-            .retried("describeUserScramCredentials", || async {
+            .run_with_retries("describeUserScramCredentials", || async {
                 let response = call.cluster.send_to_any(&request).await?;
                 ApiError::check(response.error_code, response.error_message.clone())?;
                 Ok(response)
@@ -93,9 +93,9 @@ impl Admin {
             let moved = response.results.iter().any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
             if moved { ErrorCode::NotController } else { ErrorCode::None }
         };
-        let outcome = call.on_controller("alterUserScramCredentials", |_, _| Ok(request.clone()), code).await.map(|response| {
+        let outcome = call.call_controller("alterUserScramCredentials", |_, _| Ok(request.clone()), code).await.map(|response| {
             response.results.into_iter().map(|it| (it.user, ApiError::check(it.error_code, it.error_message))).collect_map()
         });
-        per_item(alterations.keys().cloned(), outcome)
+        per_item_results(alterations.keys().cloned(), outcome)
     }
 }

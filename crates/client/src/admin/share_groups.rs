@@ -20,7 +20,7 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::groups::GroupState;
-use super::{Admin, Results, authorized_operations, per_item};
+use super::{Admin, Results, authorized_operations, per_item_results};
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
@@ -60,7 +60,7 @@ pub struct SharePartitionOffset {
     pub lag: Option<i64>,
 }
 
-fn member(member: share_group_describe_response::Member) -> ShareMemberDescription {
+fn to_member_description(member: share_group_describe_response::Member) -> ShareMemberDescription {
     let topics = member.assignment.topic_partitions.into_iter();
     let partitions = topics.flat_map(|topic| topic.partitions.into_iter().map(move |it| TopicPartition::new(topic.topic_name.clone(), it)));
     ShareMemberDescription {
@@ -82,7 +82,7 @@ impl Admin {
         let read = |broker, response: ShareGroupDescribeResponse| {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
-                let mut members: Vec<ShareMemberDescription> = group.members.into_iter().map(member).collect();
+                let mut members: Vec<ShareMemberDescription> = group.members.into_iter().map(to_member_description).collect();
                 members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
                 let description = ShareGroupDescription {
                     group_id: group.group_id.clone(),
@@ -98,7 +98,7 @@ impl Admin {
             });
             described.collect_map()
         };
-        call.to_coordinators("describeShareGroups", groups.iter().cloned(), request, read).await
+        call.send_to_coordinators("describeShareGroups", groups.iter().cloned(), request, read).await
     }
 
     /// Returns each group's progress in the given partitions, or in all its partitions if the list
@@ -143,7 +143,7 @@ impl Admin {
             });
             described.collect_map()
         };
-        call.to_coordinators("listShareGroupOffsets", groups.keys().cloned(), request, read).await
+        call.send_to_coordinators("listShareGroupOffsets", groups.keys().cloned(), request, read).await
     }
 
     /// Sets the start offsets of a share group, which must have no members.
@@ -162,8 +162,8 @@ impl Admin {
             let request = AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics: topics.collect(), ..Default::default() };
             Ok((request, connection.version_of::<AlterShareGroupOffsetsRequest>()?))
         };
-        let code = |response: &AlterShareGroupOffsetsResponse, _: i16| coordinator_code(response.error_code);
-        let outcome = call.on_coordinator("alterShareGroupOffsets", group, build, code).await.and_then(|(response, _)| {
+        let code = |response: &AlterShareGroupOffsetsResponse, _: i16| coordinator_error_code(response.error_code);
+        let outcome = call.call_coordinator("alterShareGroupOffsets", group, build, code).await.and_then(|(response, _)| {
             ApiError::check(response.error_code, response.error_message)?;
             let results = response.responses.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |it| {
@@ -173,7 +173,7 @@ impl Admin {
             });
             Ok(results.collect_map())
         });
-        per_item(offsets.keys().cloned(), outcome)
+        per_item_results(offsets.keys().cloned(), outcome)
     }
 
     /// Deletes a share group's offsets for these topics. The group must have no members.
@@ -184,18 +184,18 @@ impl Admin {
             let request = DeleteShareGroupOffsetsRequest { group_id: group.to_owned(), topics: topics.collect(), ..Default::default() };
             Ok((request, connection.version_of::<DeleteShareGroupOffsetsRequest>()?))
         };
-        let code = |response: &DeleteShareGroupOffsetsResponse, _: i16| coordinator_code(response.error_code);
-        let outcome = call.on_coordinator("deleteShareGroupOffsets", group, build, code).await.and_then(|(response, _)| {
+        let code = |response: &DeleteShareGroupOffsetsResponse, _: i16| coordinator_error_code(response.error_code);
+        let outcome = call.call_coordinator("deleteShareGroupOffsets", group, build, code).await.and_then(|(response, _)| {
             ApiError::check(response.error_code, response.error_message)?;
             let results = response.responses.into_iter().map(|it| (it.topic_name, ApiError::check(it.error_code, it.error_message)));
             Ok(results.collect_map())
         });
-        per_item(topics.iter().cloned(), outcome)
+        per_item_results(topics.iter().cloned(), outcome)
     }
 }
 
 /// Returns the error if it is retriable. The caller reports all others with the broker's message.
-fn coordinator_code(code: i16) -> ErrorCode {
+fn coordinator_error_code(code: i16) -> ErrorCode {
     match ErrorCode::from_code(code) {
         code if ClientError::from(code).recovery().is_retriable() => code,
         _ => ErrorCode::None,

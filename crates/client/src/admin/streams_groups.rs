@@ -126,7 +126,7 @@ fn topology(topology: streams_group_describe_response::Topology) -> StreamsTopol
     StreamsTopology { epoch: topology.epoch, subtopologies }
 }
 
-fn member(member: streams_group_describe_response::Member) -> StreamsMemberDescription {
+fn to_member_description(member: streams_group_describe_response::Member) -> StreamsMemberDescription {
     StreamsMemberDescription {
         member_id: member.member_id,
         member_epoch: member.member_epoch,
@@ -184,7 +184,7 @@ pub fn streams_group_details<'a>(
         let read = |broker, response: StreamsGroupDescribeResponse| {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
-                let mut members: Vec<StreamsMemberDescription> = group.members.into_iter().map(member).collect();
+                let mut members: Vec<StreamsMemberDescription> = group.members.into_iter().map(to_member_description).collect();
                 members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
                 let description = StreamsGroupDescription {
                     group_id: group.group_id.clone(),
@@ -206,6 +206,6 @@ pub fn streams_group_details<'a>(
             });
             described.collect_map()
         };
-        call.to_coordinators("describeStreamsGroups", groups.iter().cloned(), request, read).await
+        call.send_to_coordinators("describeStreamsGroups", groups.iter().cloned(), request, read).await
     })
 }

@@ -18,7 +18,7 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::configs::ConfigEntry;
-use super::{Admin, Results, authorized_operations, per_item};
+use super::{Admin, Results, authorized_operations, per_item_results};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::error::{ApiError, ClientError};
@@ -94,7 +94,7 @@ impl Admin {
     /// Returns all topics, including internal ones, sorted by name.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, ClientError> {
         let call = &self.call();
-        let response = call.retried("listTopics", || async { call.cluster.refresh(Topics::All, AutoCreate::Never).await }).await?;
+        let response = call.run_with_retries("listTopics", || async { call.cluster.refresh(Topics::All, AutoCreate::Never).await }).await?;
         let mut listings: Vec<TopicListing> = response
             .topics
             .into_iter()
@@ -124,7 +124,7 @@ impl Admin {
         Box::pin(async move {
             let call = &self.call();
             let outcome = call
-                .retried("describeTopics", || async {
+                .run_with_retries("describeTopics", || async {
                     if call.cluster.serves(ApiKey::DescribeTopicPartitions).await? {
                         call.describe_by_pages(partitions, names).await
                     } else {
@@ -134,7 +134,7 @@ impl Admin {
                     }
                 })
                 .await;
-            per_item(names.iter().cloned(), outcome)
+            per_item_results(names.iter().cloned(), outcome)
         })
     }
 
@@ -142,13 +142,13 @@ impl Admin {
     pub async fn describe_topics_by_id(&self, ids: &[Uuid]) -> Results<Uuid, TopicDescription> {
         let call = &self.call();
         let outcome = call
-            .retried("describeTopics", || async {
+            .run_with_retries("describeTopics", || async {
                 let topics = ids.iter().map(|id| MetadataRequestTopic { topic_id: *id, name: None, ..Default::default() });
                 let found = call.describe_by_metadata(topics.collect()).await?;
                 Ok(found.into_iter().map(|(_, id, outcome)| (id, outcome)).collect_map())
             })
             .await;
-        per_item(ids.iter().copied(), outcome)
+        per_item_results(ids.iter().copied(), outcome)
     }
 
     async fn describe_by_pages(&self, partitions_a_page: i32, names: &[String]) -> Result<Results<String, TopicDescription>, ClientError> {
@@ -249,10 +249,10 @@ impl Admin {
             let call = &self.call();
             let build = |version, timeout_ms| {
                 check_defaults(topics, version)?;
-                Ok(CreateTopicsRequest { topics: topics.iter().map(creatable).collect(), timeout_ms, validate_only, ..Default::default() })
+                Ok(CreateTopicsRequest { topics: topics.iter().map(to_creatable_topic).collect(), timeout_ms, validate_only, ..Default::default() })
             };
-            let code = |response: &CreateTopicsResponse| first_code(response.topics.iter().map(|it| it.error_code));
-            let outcome = call.on_controller("createTopics", build, code).await;
+            let code = |response: &CreateTopicsResponse| first_error_code(response.topics.iter().map(|it| it.error_code));
+            let outcome = call.call_controller("createTopics", build, code).await;
             let results = outcome.map(|response| {
                 let results = response.topics.into_iter().map(|topic| {
                     let created = CreatedTopic {
@@ -265,7 +265,7 @@ impl Admin {
                 });
                 results.collect_map()
             });
-            per_item(topics.iter().map(|topic| topic.name.clone()), results)
+            per_item_results(topics.iter().map(|topic| topic.name.clone()), results)
         })
     }
 
@@ -280,8 +280,8 @@ impl Admin {
                 false => DeleteTopicsRequest { topic_names: names.to_vec(), timeout_ms, ..Default::default() },
             })
         };
-        let code = |response: &DeleteTopicsResponse| first_code(response.responses.iter().map(|it| it.error_code));
-        let outcome = call.on_controller("deleteTopics", build, code).await;
+        let code = |response: &DeleteTopicsResponse| first_error_code(response.responses.iter().map(|it| it.error_code));
+        let outcome = call.call_controller("deleteTopics", build, code).await;
         let results = outcome.map(|response| {
             let results = response
                 .responses
@@ -289,7 +289,7 @@ impl Admin {
                 .filter_map(|topic| Some((topic.name?, ApiError::check(topic.error_code, topic.error_message))));
             results.collect_map()
         });
-        per_item(names.iter().cloned(), results)
+        per_item_results(names.iter().cloned(), results)
     }
 
     /// Adds partitions to topics. With `validate_only` the controller only checks whether it could.
@@ -315,14 +315,14 @@ impl Admin {
                 });
                 Ok(CreatePartitionsRequest { topics: topics.collect(), timeout_ms, validate_only, ..Default::default() })
             };
-            let code = |response: &CreatePartitionsResponse| first_code(response.results.iter().map(|it| it.error_code));
-            let outcome = call.on_controller("createPartitions", build, code).await;
+            let code = |response: &CreatePartitionsResponse| first_error_code(response.results.iter().map(|it| it.error_code));
+            let outcome = call.call_controller("createPartitions", build, code).await;
             let results = outcome.map(|response| {
                 let results =
                     response.results.into_iter().map(|topic| (topic.name, ApiError::check(topic.error_code, topic.error_message)));
                 results.collect_map()
             });
-            per_item(topics.keys().cloned(), results)
+            per_item_results(topics.keys().cloned(), results)
         })
     }
 }
@@ -332,13 +332,13 @@ const DELETE_BY_STATE_VERSION: i16 = 6;
 
 /// The first version of CreateTopics in which the broker may choose the number of partitions and
 /// replicas (Kafka 2.4).
-const DEFAULTS_VERSION: i16 = 4;
+const MIN_VERSION_WITH_DEFAULTS: i16 = 4;
 
 fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> {
     let needs =
         |topic: &&NewTopic| topic.replicas_assignments.is_empty() && (topic.num_partitions.is_none() || topic.replication_factor.is_none());
     let names: Vec<&str> = topics.iter().filter(needs).map(|topic| topic.name.as_str()).collect();
-    if names.is_empty() || version >= DEFAULTS_VERSION {
+    if names.is_empty() || version >= MIN_VERSION_WITH_DEFAULTS {
         return Ok(());
     }
     let message = format!(
@@ -351,11 +351,11 @@ fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> 
 
 /// Returns the first item's error. A broker that is not the controller gives all items the same
 /// one.
-fn first_code(codes: impl Iterator<Item = i16>) -> ErrorCode {
+fn first_error_code(codes: impl Iterator<Item = i16>) -> ErrorCode {
     codes.map(ErrorCode::from_code).next().unwrap_or(ErrorCode::None)
 }
 
-fn creatable(topic: &NewTopic) -> CreatableTopic {
+fn to_creatable_topic(topic: &NewTopic) -> CreatableTopic {
     let assignment = |(partition, brokers): (&i32, &Vec<i32>)| CreatableReplicaAssignment {
         partition_index: *partition,
         broker_ids: brokers.clone(),

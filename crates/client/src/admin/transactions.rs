@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::groups::named;
-use super::{Admin, Item, Results, Target, wire_millis};
+use super::{Admin, BatchKey, Results, RequestTarget, wire_millis};
 use crate::cluster::CoordinatorKind;
 use crate::error::{ApiError, ClientError};
 
@@ -70,7 +70,7 @@ pub struct AbortTransactionSpec {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TransactionalId(String);
 
-impl Item for TransactionalId {
+impl BatchKey for TransactionalId {
     fn coordinator(&self) -> Option<(CoordinatorKind, &str)> {
         Some((CoordinatorKind::Transaction, &self.0))
     }
@@ -80,7 +80,7 @@ fn ids(ids: &[String]) -> impl Iterator<Item = TransactionalId> {
     ids.iter().cloned().map(TransactionalId)
 }
 
-fn by_name<T>(results: Results<TransactionalId, T>) -> Results<String, T> {
+fn to_string_keys<T>(results: Results<TransactionalId, T>) -> Results<String, T> {
     results.into_iter().map(|(id, outcome)| (id.0, outcome)).collect_map()
 }
 
@@ -98,10 +98,10 @@ impl Admin {
             ..Default::default()
         };
         let metadata = call.cluster.metadata();
-        let requests = metadata.brokers.keys().map(|broker| (*broker, Target::Broker(*broker), request.clone()));
+        let requests = metadata.brokers.keys().map(|broker| (*broker, RequestTarget::Broker(*broker), request.clone()));
         let code = |response: &ListTransactionsResponse| ErrorCode::from_code(response.error_code);
         let mut results = BTreeMap::new();
-        for (broker, outcome) in call.on_each("listTransactions", requests, code).await {
+        for (broker, outcome) in call.call_each_target("listTransactions", requests, code).await {
             let outcome = outcome.map(|response| {
                 let listed = response.transaction_states.into_iter().map(|it| TransactionListing {
                     transactional_id: it.transactional_id,
@@ -140,7 +140,7 @@ impl Admin {
             });
             described.collect_map()
         };
-        by_name(call.to_coordinators("describeTransactions", ids(transactional_ids), request, read).await)
+        to_string_keys(call.send_to_coordinators("describeTransactions", ids(transactional_ids), request, read).await)
     }
 
     /// Aborts a transaction that hangs. This writes an abort marker into one partition without
@@ -151,7 +151,7 @@ impl Admin {
         let mut results = call
             .rounds("abortTransaction", [partition.clone()], |pending: Vec<TopicPartition>| async move {
                 let (leaders, mut results) = call.by_leader(&pending).await;
-                let answers = call.to_brokers(leaders, |connection, _: &[(TopicPartition, i32)]| {
+                let answers = call.send_to_brokers(leaders, |connection, _: &[(TopicPartition, i32)]| {
                     let topic = WritableTxnMarkerTopic {
                         name: partition.topic.clone(),
                         partition_indexes: vec![partition.partition],
@@ -191,7 +191,7 @@ impl Admin {
         let call = &self.call();
         let timeout = wire_millis(call.cluster.request_timeout());
         let results = call.rounds("fenceProducers", ids(transactional_ids), |pending: Vec<TransactionalId>| async move {
-            let (coordinators, mut results) = call.by_coordinator(&pending).await;
+            let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
             for (broker, ids) in coordinators {
                 for id in ids {
                     let request = InitProducerIdRequest {
@@ -208,7 +208,7 @@ impl Admin {
             }
             results
         });
-        by_name(results.await)
+        to_string_keys(results.await)
     }
 
     /// Ends the open transaction of a producer in a two-phase commit, even if the producer has

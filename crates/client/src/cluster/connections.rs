@@ -24,7 +24,7 @@ use crate::reachability::{Brokers, Reachability};
 
 /// A connection attempt that the call's deadline ends sooner than this does not prove the address
 /// unreachable.
-const CONCLUSIVE_WAIT: Duration = Duration::from_millis(900);
+const MIN_WAIT_TO_PROVE_OUTAGE: Duration = Duration::from_millis(900);
 
 impl Cluster {
     /// Returns a connection to the least loaded of the brokers in use, otherwise to any known
@@ -32,7 +32,7 @@ impl Cluster {
     /// after the other known ones.
     pub async fn any_connection(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
-        let mut brokers: Vec<(BrokerRank, &Broker)> = metadata.brokers.values().map(|it| (self.inner.pool.standing(it.id), it)).collect();
+        let mut brokers: Vec<(BrokerRank, &Broker)> = metadata.brokers.values().map(|it| (self.inner.pool.rank_broker(it.id), it)).collect();
         // Break ties randomly, so that clients spread over the brokers and none sticks to one that
         // cannot reach the controller.
         if brokers.len() > 1 {
@@ -40,7 +40,7 @@ impl Cluster {
             for last in 1..brokers.len() {
                 brokers.swap(last, random.below(last as u64 + 1) as usize);
             }
-            brokers.shared_sort_by_key(|(standing, _)| *standing);
+            brokers.shared_sort_by_key(|(rank_broker, _)| *rank_broker);
         }
         if let Some(connection) = brokers.first().and_then(|(_, best)| self.inner.pool.open(best.id, Use::General, &best.host, best.port)) {
             return Ok(self.bind_deadline(connection));
@@ -72,11 +72,11 @@ impl Cluster {
             }
             match self.connect_to_bootstrap_server(&options, &failures).await {
                 Ok(connection) => {
-                    self.learn_features(&connection);
+                    self.update_features(&connection);
                     Ok(self.bind_deadline(connection))
                 }
                 Err(ClientError::Connect(mut error)) => {
-                    if error.failures.iter().any(is_conclusive) {
+                    if error.failures.iter().any(proves_outage) {
                         self.reachability().bootstrap_failed();
                     }
                     failures.retain(|failure| error.failures.iter().all(|other| other.server != failure.server));
@@ -107,7 +107,7 @@ impl Cluster {
             Some(deadline) => timeout_at(deadline, connecting).await.unwrap_or_else(|_| failed(ConnectError::TimedOut(start.elapsed()))),
         };
         let connection = outcome.inspect_err(|failures| self.note_failure(&(broker.host.clone(), port), failures))?;
-        self.learn_features(&connection);
+        self.update_features(&connection);
         Ok(self.bind_deadline(connection))
     }
 
@@ -116,15 +116,15 @@ impl Cluster {
     }
 
     pub(crate) fn note_failure(&self, server: &(String, u16), failures: &ConnectFailures) {
-        if failures.authentication().is_some() || !failures.failures.iter().any(is_conclusive) {
+        if failures.authentication().is_some() || !failures.failures.iter().any(proves_outage) {
             return;
         }
         let (metadata, map) = (self.metadata(), &self.inner.pool.credentials().address_map);
         let (mapped, unmapped): (Vec<&Broker>, Vec<&Broker>) =
             metadata.brokers.values().partition(|it| map.get(&it.host, it.port).is_some());
-        let unmapped = unmapped.iter().filter_map(|it| Some(pool::text(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
+        let unmapped = unmapped.iter().filter_map(|it| Some(pool::format_address(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
         let brokers = Brokers { unmapped, mapped: mapped.len(), total: metadata.brokers.len() };
-        self.reachability().failed(pool::text(server), lost_brokers::reason(failures), brokers);
+        self.reachability().failed(pool::format_address(server), lost_brokers::reason(failures), brokers);
     }
 
     /// Returns a connection to a broker. Fetches metadata once if the broker is unknown.
@@ -190,7 +190,7 @@ impl Cluster {
     }
 
     /// Stores the feature levels of a new connection if their epoch is the highest so far.
-    fn learn_features(&self, connection: &Connection) {
+    fn update_features(&self, connection: &Connection) {
         let served = connection.served();
         let mut features = self.inner.features.lock();
         if served.finalized_features_epoch > features.0 {
@@ -224,7 +224,7 @@ impl Cluster {
         }
         let mut all = true;
         for broker in self.metadata().brokers.values() {
-            let server = u16::try_from(broker.port).map(|port| pool::text(&(broker.host.clone(), port)));
+            let server = u16::try_from(broker.port).map(|port| pool::format_address(&(broker.host.clone(), port)));
             if server.is_ok_and(|server| self.inner.pool.losses().is_lost(&server)) {
                 all &= self.connection_to(&self.inner.pool, broker, Use::General).await.is_ok();
             }
@@ -238,8 +238,8 @@ impl Cluster {
     }
 }
 
-fn is_conclusive(failure: &ConnectFailure) -> bool {
-    !matches!(failure.error, ConnectError::TimedOut(waited) if waited < CONCLUSIVE_WAIT)
+fn proves_outage(failure: &ConnectFailure) -> bool {
+    !matches!(failure.error, ConnectError::TimedOut(waited) if waited < MIN_WAIT_TO_PROVE_OUTAGE)
 }
 
 /// Reconnects after each connection that broke.

@@ -12,7 +12,7 @@ use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
 
 /// The first version of FindCoordinator that takes several keys.
-const MANY_KEYS_VERSION: i16 = 4;
+const MIN_BATCHED_LOOKUP_VERSION: i16 = 4;
 
 impl Cluster {
     /// Returns the broker that coordinates a group or transactional id, and looks it up if it is
@@ -62,7 +62,7 @@ impl Cluster {
                 CoordinatorKind::Group => 0,
                 CoordinatorKind::Transaction => 1,
             };
-            if connection.version_of::<FindCoordinatorRequest>()? >= MANY_KEYS_VERSION {
+            if connection.version_of::<FindCoordinatorRequest>()? >= MIN_BATCHED_LOOKUP_VERSION {
                 let coordinator_keys = keys.iter().map(|key| (*key).to_owned()).collect();
                 let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
                 let found = connection.send(&request).await?.coordinators;

@@ -33,14 +33,14 @@ use crate::conn::{
 };
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
-use crate::pool::{connect_any, connect_any_except, text};
+use crate::pool::{connect_any, connect_any_except, format_address};
 
-const PROPERTY: &str = "metadata.cluster.check.enable";
+const CHECK_CONFIG_KEY: &str = "metadata.cluster.check.enable";
 
 /// The first version of ApiVersions with the ids.
 const API_VERSIONS_WITH_IDS: i16 = 5;
 /// The first version of Metadata with the cluster id.
-const METADATA_WITH_ID: i16 = 2;
+const MIN_METADATA_VERSION_WITH_ID: i16 = 2;
 /// The first version of DescribeCluster that describes controllers.
 const DESCRIBE_CONTROLLERS: i16 = 1;
 
@@ -60,9 +60,9 @@ pub(super) struct IdentityCheck {
 impl IdentityCheck {
     /// Returns `None` if the check is off.
     pub(super) fn new(config: &ClientConfig, rebootstraps: bool) -> Option<IdentityCheck> {
-        config.boolean(PROPERTY).then(|| IdentityCheck {
+        config.boolean(CHECK_CONFIG_KEY).then(|| IdentityCheck {
             checks_node_id: rebootstraps && !config.uses_controllers(),
-            allows_proxies: !config.is_set(PROPERTY),
+            allows_proxies: !config.is_set(CHECK_CONFIG_KEY),
             proxied: Mutex::default(),
             has_reached_broker: AtomicBool::new(false),
             last_bootstrap_server: AtomicUsize::new(0),
@@ -91,7 +91,7 @@ impl Cluster {
     /// Fails if `connection` leads to another cluster.
     pub(crate) async fn check_cluster_id(&self, connection: &Connection, limit: Duration) -> Result<(), ConnectError> {
         let Some((_, expected)) = self.expected_id() else { return Ok(()) };
-        compare(&expected, &describe(connection, limit).await?)
+        verify_cluster_id(&expected, &describe(connection, limit).await?)
     }
 
     /// Fails if `connection` does not lead to `broker`.
@@ -110,11 +110,11 @@ impl Cluster {
             let mut verdict = None;
             if check.checks_node_id && compares_ids && !check.proxied().contains(broker) {
                 let request = ApiVersionsRequest { cluster_id: Some(cluster_id.clone()), node_id: broker.id, ..api_versions_request() };
-                let response = connection.send_within(&request, limit).await.map_err(|error| while_connecting(error.into()))?;
+                let response = connection.send_within(&request, limit).await.map_err(|error| to_connect_error(error.into()))?;
                 verdict = Some(ErrorCode::from_code(response.error_code));
             }
             if verdict != Some(ErrorCode::None) {
-                compare(&cluster_id, &describe(&connection, limit).await?)?;
+                verify_cluster_id(&cluster_id, &describe(&connection, limit).await?)?;
             }
             check.note_reached_broker();
             if verdict == Some(ErrorCode::RebootstrapRequired) {
@@ -147,7 +147,7 @@ impl Cluster {
     async fn is_still_advertised(&self, broker: &Broker, cluster_id: &str, limit: Duration) -> Option<bool> {
         let (connection, _) = connect_any(&self.inner.bootstrap, self.inner.pool.options(), self.inner.pool.credentials()).await.ok()?;
         let response = describe(&connection, limit).await.ok()?;
-        compare(cluster_id, &response).ok()?;
+        verify_cluster_id(cluster_id, &response).ok()?;
         Some(response.brokers.iter().any(|it| it.node_id == broker.id && it.host == broker.host && it.port == broker.port))
     }
 
@@ -159,7 +159,7 @@ impl Cluster {
         of_brokers: &[ConnectFailure],
     ) -> Result<Connection, ClientError> {
         let (servers, credentials) = (&self.inner.bootstrap, self.inner.pool.credentials());
-        let note_answer = |index: usize| self.reachability().bootstrap_answered(text(&credentials.address_map.actual(&servers[index])));
+        let note_answer = |index: usize| self.reachability().bootstrap_answered(format_address(&credentials.address_map.actual(&servers[index])));
         let Some((check, expected)) = self.expected_id() else {
             let (connection, index) = connect_any(servers, options, credentials).await?;
             note_answer(index);
@@ -180,10 +180,10 @@ impl Cluster {
                     break;
                 }
             };
-            let (server, address) = (text(&servers[index]), connection.peer());
+            let (server, address) = (format_address(&servers[index]), connection.peer());
             let error = match describe(&connection.clone().until(self.deadline), self.inner.pool.options().setup_timeout).await {
                 Err(error) => error,
-                Ok(response) => match compare(&expected, &response) {
+                Ok(response) => match verify_cluster_id(&expected, &response) {
                     Ok(()) => {
                         note_answer(index);
                         check.last_bootstrap_server.store(index, Ordering::Relaxed);
@@ -212,7 +212,7 @@ impl Cluster {
             return Ok(());
         }
         let advertised: Vec<String> =
-            cluster.brokers.iter().filter_map(|it| Some(text(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
+            cluster.brokers.iter().filter_map(|it| Some(format_address(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
         for failure in failures.iter().filter(|failure| advertised.contains(&failure.server)) {
             if let ConnectError::Disconnected(Disconnect::WrongCluster { expected, found }) = &failure.error {
                 let message = format!(
@@ -237,7 +237,7 @@ pub(super) fn has_wrong_cluster(failures: &[ConnectFailure]) -> bool {
 fn describe(connection: &Connection, limit: Duration) -> Boxed<'_, Result<MetadataResponse, ConnectError>> {
     Box::pin(async move {
         let response = match (connection.version_of::<MetadataRequest>(), connection.version_of::<DescribeClusterRequest>()) {
-            (Ok(version @ METADATA_WITH_ID..), _) => {
+            (Ok(version @ MIN_METADATA_VERSION_WITH_ID..), _) => {
                 connection.send_within(&metadata_request(Topics::None, AutoCreate::Never, version), limit).await.map_err(ClientError::from)
             }
             (Err(_), Ok(DESCRIBE_CONTROLLERS..)) => {
@@ -245,12 +245,12 @@ fn describe(connection: &Connection, limit: Duration) -> Boxed<'_, Result<Metada
             }
             _ => Ok(MetadataResponse::default()),
         };
-        response.map_err(while_connecting)
+        response.map_err(to_connect_error)
     })
 }
 
 /// Fails if the response has another cluster id. A node without an id passes.
-fn compare(expected: &str, response: &MetadataResponse) -> Result<(), ConnectError> {
+fn verify_cluster_id(expected: &str, response: &MetadataResponse) -> Result<(), ConnectError> {
     match response.cluster_id.as_deref() {
         Some(found) if !found.is_empty() && found != expected => {
             Err(Disconnect::WrongCluster { expected: expected.into(), found: found.into() }.into())
@@ -259,7 +259,7 @@ fn compare(expected: &str, response: &MetadataResponse) -> Result<(), ConnectErr
     }
 }
 
-fn while_connecting(error: ClientError) -> ConnectError {
+fn to_connect_error(error: ClientError) -> ConnectError {
     match error {
         ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.into(),
         ClientError::Request(RequestError::TimedOut { timeout, .. }) => ConnectError::TimedOut(timeout),

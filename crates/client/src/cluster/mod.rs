@@ -80,8 +80,8 @@ pub struct Cluster {
 }
 
 /// The endpoint types of DescribeCluster (KIP-919).
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
+const BROKER_ENDPOINT_TYPE: i8 = 1;
+const CONTROLLER_ENDPOINT_TYPE: i8 = 2;
 
 struct Inner {
     pool: Pool,
@@ -123,15 +123,15 @@ impl Cluster {
     #[inline(never)]
     fn connect_boxed<'a>(config: &'a ClientConfig, client_id: &'a str) -> SendBoxed<'a, Result<Cluster, ClientError>> {
         Box::pin(async move {
-            if !config.connects_later() {
-                crate::conn::login::prepare(config).await.map_err(ClientError::Connect)?;
+            if !config.is_lazy_connect() {
+                crate::conn::login::prefetch_credentials(config).await.map_err(ClientError::Connect)?;
             }
             let pool = Pool::new(config, client_id);
             let map = &config.credentials().address_map;
             let mut bootstrap: Vec<_> = config.bootstrap_servers().iter().map(|it| map.advertised((it.host.clone(), it.port))).collect();
             let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
             // A lazily connecting client retries DNS resolution during each call instead.
-            if !resolve_timeout.is_zero() && !config.connects_later() {
+            if !resolve_timeout.is_zero() && !config.is_lazy_connect() {
                 let actual: Vec<_> = bootstrap.iter().map(|server| map.actual(server)).collect();
                 await_address(&actual, resolve_timeout, config.millis("retry.backoff.ms")).await?;
             }
@@ -169,7 +169,7 @@ impl Cluster {
                 own: None,
             };
             match config.kind() {
-                _ if config.connects_later() => {}
+                _ if config.is_lazy_connect() => {}
                 // For an admin client, the initial connection counts towards the call timeout.
                 ClientKind::Admin => cluster.until(Instant::now() + call_timeout).first_connect().await?,
                 ClientKind::Producer | ClientKind::Consumer => cluster.first_connect().await?,
@@ -220,7 +220,7 @@ impl Cluster {
     fn replace(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) {
         let mut metadata = self.inner.metadata.write();
         if let Some(next) = change(&metadata) {
-            self.inner.pool.close_moved(next.brokers.values());
+            self.inner.pool.close_stale_addresses(next.brokers.values());
             *metadata = Arc::new(next);
         }
     }
@@ -238,7 +238,7 @@ impl Cluster {
 
     /// Returns the endpoint type for DescribeCluster: that of the bootstrap servers.
     pub(crate) fn endpoint_type(&self) -> i8 {
-        if self.inner.controllers { CONTROLLERS } else { BROKERS }
+        if self.inner.controllers { CONTROLLER_ENDPOINT_TYPE } else { BROKER_ENDPOINT_TYPE }
     }
 
     /// Returns the retry backoff.
@@ -284,7 +284,7 @@ impl Cluster {
                 let message = "the broker does not know the cluster yet: it is starting, or this listener is not in advertised.listeners";
                 return Err(ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into());
             }
-            self.inform_guard(&response)?;
+            self.report_cluster_to_guard(&response)?;
             self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));
             *self.inner.brokers_fetched.lock() = Instant::now();
             *self.inner.metadata_missing_since.lock() = None;
@@ -294,7 +294,7 @@ impl Cluster {
     }
 
     /// Reports the connected cluster to the change guard. Fails if the guard forbids that cluster.
-    fn inform_guard(&self, response: &MetadataResponse) -> Result<(), RequestError> {
+    fn report_cluster_to_guard(&self, response: &MetadataResponse) -> Result<(), RequestError> {
         let Some(guard) = &self.inner.guard else { return Ok(()) };
         let nodes = response.brokers.iter().flat_map(|node| {
             let actual = self.inner.pool.credentials().address_map.get(&node.host, node.port);
@@ -303,14 +303,14 @@ impl Cluster {
             let advertised = (actual.is_none() || !is_loopback).then(|| format!("{}:{}", node.host, node.port));
             advertised.into_iter().chain(actual.map(|(host, port)| format!("{host}:{port}")))
         });
-        guard.meets(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })
+        guard.report_cluster(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })
     }
 
     /// Continues with the cluster that has replaced `old_id` at the bootstrap servers.
     fn switch_cluster(&self, old_id: &str, new: &MetadataResponse) -> Result<(), RequestError> {
-        self.inform_guard(new)?;
+        self.report_cluster_to_guard(new)?;
         // Several calls may find the new cluster at the same time.
-        let is_first = self.has_replaced(|metadata| {
+        let is_first = self.try_update_metadata(|metadata| {
             let mut next = metadata.without_brokers();
             next.cluster_id.clone_from(&new.cluster_id);
             (metadata.cluster_id.as_deref() == Some(old_id)).then_some(next)
@@ -472,17 +472,17 @@ impl Cluster {
     /// Stores a new leader that came with a response (KIP-951). Returns false if the client already
     /// knew it or knows a newer one.
     pub fn update_leader(&self, topic_partition: &TopicPartition, leader: i32, leader_epoch: i32) -> bool {
-        self.has_replaced(|metadata| metadata.with_leader(topic_partition, leader, leader_epoch))
+        self.try_update_metadata(|metadata| metadata.with_leader(topic_partition, leader, leader_epoch))
     }
 
     /// As [`Cluster::update_leader`], for a response that may be about a deleted topic of the same
     /// name. `topic_id` is zero if the request gave only the name, and `leader` negative if the
     /// response names none.
-    pub(crate) fn apply_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> bool {
-        leader >= 0 && self.has_replaced(|metadata| metadata.with_hint(partition, topic_id, leader, leader_epoch))
+    pub(crate) fn apply_leader_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> bool {
+        leader >= 0 && self.try_update_metadata(|metadata| metadata.with_leader_hint(partition, topic_id, leader, leader_epoch))
     }
 
-    fn has_replaced(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) -> bool {
+    fn try_update_metadata(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) -> bool {
         let mut changed = false;
         self.replace(|metadata| change(metadata).inspect(|_| changed = true));
         changed
@@ -577,10 +577,10 @@ async fn controllers(connection: &Connection, topics: Topics<'_>) -> Result<Meta
         let message = "This Admin API is not yet supported when communicating directly with the controller quorum.";
         return Err(ApiError::new(ErrorCode::UnsupportedEndpointType, Some(message.to_owned())).into());
     }
-    let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+    let request = DescribeClusterRequest { endpoint_type: CONTROLLER_ENDPOINT_TYPE, ..Default::default() };
     let response = connection.send(&request).await?;
     ApiError::check(response.error_code, response.error_message)?;
-    if response.endpoint_type != CONTROLLERS {
+    if response.endpoint_type != CONTROLLER_ENDPOINT_TYPE {
         let message = "bootstrap.controllers names a broker: use bootstrap.servers for it";
         return Err(ApiError::new(ErrorCode::MismatchedEndpointType, Some(message.to_owned())).into());
     }

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::net::Ipv6Addr;
 
-use ottla_wire::internal::address::{Brackets, has_host_characters, split_host_port};
+use ottla_wire::internal::address::{BracketMode, has_host_characters, split_host_port};
 
 use super::ConfigError;
 
@@ -25,7 +25,7 @@ impl BootstrapServer {
     pub(super) fn parse(key: &str, text: &str) -> Result<BootstrapServer, ConfigError> {
         let invalid = || ConfigError::Rule { key: key.to_owned(), message: format!("Invalid url in {key}: {text}") };
         let address = text.split_once("://").map_or(text, |(_, address)| address);
-        let (host, port) = split_host_port(address, Brackets::Paired).ok_or_else(invalid)?;
+        let (host, port) = split_host_port(address, BracketMode::Paired).ok_or_else(invalid)?;
         // An IPv6 address without brackets was split before its last group, which would be the
         // port.
         if host.contains(':') && host.parse::<Ipv6Addr>().is_err() && text.parse::<Ipv6Addr>().is_ok() {

@@ -3,11 +3,11 @@
 use ottla_wire::internal::config_def::Validator;
 
 use super::ClientKind;
-use super::definitions::{DEFINITIONS, Definition, Effect, Type};
+use super::definitions::{DEFINITIONS, Definition, PropertyHandling, Type};
 
 /// Returns the properties that affect this kind of client, with the values of enumerated ones.
 pub fn properties(kind: ClientKind) -> Vec<(&'static str, &'static [&'static str])> {
-    let counts = |it: &&Definition| it.clients & kind.bit() != 0 && matches!(it.effect, Effect::Applied | Effect::Security);
+    let counts = |it: &&Definition| it.clients & kind.bit() != 0 && matches!(it.effect, PropertyHandling::Applied | PropertyHandling::Security);
     DEFINITIONS.iter().filter(counts).map(|definition| (definition.name, values(definition))).collect()
 }
 

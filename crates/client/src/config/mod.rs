@@ -27,7 +27,7 @@ use std::time::Duration;
 pub use bootstrap::BootstrapServer;
 use ottla_security::internal::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
 use ottla_security::settings::Settings;
-use ottla_wire::common::properties::BEYOND_KAFKA;
+use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::api_key::ApiKey;
 
@@ -50,7 +50,7 @@ pub enum ClientKind {
 }
 
 impl ClientKind {
-    fn bit(self) -> definitions::Clients {
+    fn bit(self) -> definitions::ClientKinds {
         match self {
             ClientKind::Admin => definitions::ADMIN,
             ClientKind::Consumer => definitions::CONSUMER,
@@ -128,7 +128,7 @@ pub struct ClientConfig {
     /// The name of the profile that was used.
     profile: Option<String>,
     guard: Option<ChangeGuard>,
-    connects_later: bool,
+    is_lazy_connect: bool,
 }
 
 // Values may be secrets, so the debug output does not contain them.
@@ -347,9 +347,9 @@ impl ClientConfig {
             warnings: Vec::new(),
             profile: None,
             guard: None,
-            connects_later: false,
+            is_lazy_connect: false,
         };
-        config.warnings.extend(unknown_keys(merged.keys().map(String::as_str)));
+        config.warnings.extend(unknown_keys_warning(merged.keys().map(String::as_str)));
         config.warnings.extend(config.check_ignored()?);
         config.check_lists()?;
         config.check_rules()?;
@@ -435,13 +435,13 @@ impl ClientConfig {
 
     /// Defers connecting until a call needs a broker, as Kafka's clients do.
     #[doc(hidden)]
-    pub fn connecting_later(mut self) -> ClientConfig {
-        self.connects_later = true;
+    pub fn with_lazy_connect(mut self) -> ClientConfig {
+        self.is_lazy_connect = true;
         self
     }
 
-    pub(crate) fn connects_later(&self) -> bool {
-        self.connects_later
+    pub(crate) fn is_lazy_connect(&self) -> bool {
+        self.is_lazy_connect
     }
 
     /// Returns `client.id`, or `fallback` if it is not set.
@@ -516,7 +516,7 @@ impl ClientConfig {
 }
 
 /// Returns a warning that lists unknown keys, each with a spelling suggestion.
-fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
+fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
     let with_hint = |key: &str| match suggest::closest(
         key,
         definitions::DEFINITIONS.iter().map(|definition| definition.name).chain(EXTRA_SECURITY_KEYS.iter().copied()),
@@ -554,7 +554,7 @@ pub fn is_property_of(kind: ClientKind, key: &str) -> bool {
 fn is_known(key: &str) -> bool {
     definitions::find(key, definitions::ALL).is_some()
         || EXTRA_SECURITY_KEYS.contains(&key)
-        || BEYOND_KAFKA.iter().any(|(name, _)| *name == key)
+        || EXTRA_SECURITY_PROPERTIES.iter().any(|(name, _)| *name == key)
         || key.starts_with("config.providers.")
         // Serializers and deserializers read these settings themselves.
         || ["key.serializer.", "value.serializer.", "key.deserializer.", "value.deserializer."].iter().any(|prefix| key.starts_with(prefix))
@@ -562,7 +562,7 @@ fn is_known(key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::definitions::Effect;
+    use super::definitions::PropertyHandling;
     use super::*;
 
     fn producer(properties: &[(&str, &str)]) -> Result<ClientConfig, ConfigError> {
@@ -672,7 +672,7 @@ mod tests {
         for folder in ["src", "../tools/cli/src", "../tools/admin-tools/src", "../tools/commands/src"] {
             read(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut text);
         }
-        let applied = definitions::DEFINITIONS.iter().filter(|definition| definition.effect == Effect::Applied);
+        let applied = definitions::DEFINITIONS.iter().filter(|definition| definition.effect == PropertyHandling::Applied);
         let dropped: Vec<&str> = applied.map(|it| it.name).filter(|name| !text.contains(&format!("\"{name}\""))).collect();
         assert_eq!(dropped, &[] as &[&str], "nobody reads these: say in their definitions what becomes of them");
 
@@ -680,7 +680,7 @@ mod tests {
         for folder in ["admin", "cluster", "consumer", "producer"] {
             read(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(folder), &mut clients);
         }
-        let ignored = definitions::DEFINITIONS.iter().filter(|definition| matches!(definition.effect, Effect::Ignored { .. }));
+        let ignored = definitions::DEFINITIONS.iter().filter(|definition| matches!(definition.effect, PropertyHandling::Ignored { .. }));
         let read: Vec<&str> = ignored.map(|it| it.name).filter(|name| clients.contains(&format!("\"{name}\""))).collect();
         assert_eq!(read, &[] as &[&str], "clients read these: users need no warning that they do nothing");
     }

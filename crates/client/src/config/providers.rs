@@ -19,7 +19,7 @@ pub(super) fn resolve(
     }
     let mut texts = values.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
     let commands = take_commands(&mut texts).map_err(|error| ConfigError::rule("config.providers", error.0))?;
-    let references = config_providers::renewable(&texts);
+    let references = config_providers::reloadable_ssl_values(&texts);
     config_providers::resolve_strictly(&mut texts, matters).map_err(|error| match error {
         ProviderError::NoClass { key } => ConfigError::Missing { key },
         ProviderError::Invalid { key, value, reason } => ConfigError::Invalid { key, value, reason },

@@ -9,8 +9,8 @@ use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
 use ottla_security::tls::ClientTls;
 
-use super::definitions::{self, Effect};
-use super::value::{Value, list_fault};
+use super::definitions::{self, PropertyHandling};
+use super::value::{Value, find_list_violation};
 use super::{BootstrapServer, ClientConfig, ClientKind, ConfigError, Source};
 use crate::credentials::Credentials;
 
@@ -46,13 +46,13 @@ impl ClientConfig {
             let Some(definition) = definitions::find(key, self.kind.bit()) else { continue };
             let text = value.to_string();
             match definition.effect {
-                Effect::Refused(reason) if !text.is_empty() => {
+                PropertyHandling::Refused(reason) if !text.is_empty() => {
                     return Err(ConfigError::invalid(key, text, reason));
                 }
-                Effect::Ignored { harmless, reason } if !harmless.contains(&text.as_str()) => {
+                PropertyHandling::Ignored { harmless, reason } if !harmless.contains(&text.as_str()) => {
                     ignored.entry(reason).or_default().push(key);
                 }
-                Effect::Applied | Effect::Security | Effect::Ignored { .. } | Effect::Refused(_) => {}
+                PropertyHandling::Applied | PropertyHandling::Security | PropertyHandling::Ignored { .. } | PropertyHandling::Refused(_) => {}
             }
         }
         let ignored: Vec<String> = ignored.into_iter().map(|(reason, keys)| format!("{} ({reason})", keys.join(", "))).collect();
@@ -66,7 +66,7 @@ impl ClientConfig {
             if *source == Source::Default {
                 continue;
             }
-            if let Some(fault) = list_fault(items) {
+            if let Some(fault) = find_list_violation(items) {
                 return Err(ConfigError::rule(key, format!("Configuration '{key}' values must not be {fault}.")));
             }
         }

@@ -31,14 +31,14 @@ pub(super) fn parse_type(key: &str, ty: Type, text: &str) -> Result<Value, Confi
     // Kafka trims control characters too. They stay if the value would be refused without them.
     let value = match read(text.trim_matches(|c: char| c <= ' ' || c.is_whitespace())) {
         Ok(Value::Text(rest)) if rest.is_empty() => read(text.trim()),
-        Ok(Value::List(items)) if list_fault(&items).is_some() => read(text.trim()),
+        Ok(Value::List(items)) if find_list_violation(&items).is_some() => read(text.trim()),
         other => other,
     };
     value.map_err(|reason| ConfigError::invalid(key, text, reason))
 }
 
 /// Returns the violation if a list has duplicate or empty items.
-pub(super) fn list_fault(items: &[String]) -> Option<&'static str> {
+pub(super) fn find_list_violation(items: &[String]) -> Option<&'static str> {
     if items.iter().collect_set().len() != items.len() {
         return Some("duplicated");
     }

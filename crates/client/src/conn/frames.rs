@@ -12,16 +12,16 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::login::Session;
 use super::buffer_pool::BufferPool;
 use super::writer::Writer;
-use super::{Disconnect, Outgoing, Shared, reason, tls};
+use super::{Disconnect, OutgoingRequest, Shared, io_error_text, tls};
 
 /// How much the reader allocates at a time for a frame that was announced but has not arrived.
-const READ_AHEAD: usize = 8 << 20;
+const READ_AHEAD_BYTES: usize = 8 << 20;
 /// The minimum free buffer capacity for a socket read.
-const MIN_READ: usize = 16 << 10;
+const MIN_READ_BYTES: usize = 16 << 10;
 /// A frame with at least this many bytes outstanding gets a dedicated buffer.
-const LARGE_FRAME: usize = 128 << 10;
+const LARGE_FRAME_BYTES: usize = 128 << 10;
 
-pub(super) async fn write_frames(mut writer: Writer, mut queue: mpsc::UnboundedReceiver<Outgoing>, mut session: Option<Session>) {
+pub(super) async fn write_frames(mut writer: Writer, mut queue: mpsc::UnboundedReceiver<OutgoingRequest>, mut session: Option<Session>) {
     let shared = Arc::clone(&writer.shared);
     let writing = async {
         while let Some(outgoing) = queue.recv().await {
@@ -45,7 +45,7 @@ pub(super) async fn write_frames(mut writer: Writer, mut queue: mpsc::UnboundedR
 pub(super) async fn read_frames(mut socket: ReadHalf, shared: Arc<Shared>) {
     tokio::select! {
         _ = shared.ended() => {}
-        reason = read_until_closed(&mut socket, &shared) => shared.close(reason),
+        io_error_text = read_until_closed(&mut socket, &shared) => shared.close(io_error_text),
     }
 }
 
@@ -54,8 +54,8 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
     let (mut buffer, mut pool, mut last_size) = (BytesMut::new(), BufferPool::default(), 0);
     loop {
         // Reserve for a frame as large as the last one, so that it needs one read and no copy.
-        if buffer.is_empty() && (MIN_READ / 2..LARGE_FRAME).contains(&last_size) {
-            buffer.reserve(last_size + 2 * MIN_READ);
+        if buffer.is_empty() && (MIN_READ_BYTES / 2..LARGE_FRAME_BYTES).contains(&last_size) {
+            buffer.reserve(last_size + 2 * MIN_READ_BYTES);
         }
         if let Err(end) = await_frame(socket, &mut buffer, &mut pool).await {
             return closed_by_peer(shared, &buffer, end);
@@ -109,11 +109,11 @@ async fn await_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, pool: &mut Bu
 /// Returns the frame that begins in `buffer`, which keeps what follows it. After an error, `buffer`
 /// holds what has arrived.
 async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, pool: &mut BufferPool) -> Result<Bytes, io::Result<()>> {
-    if size < buffer.len() + LARGE_FRAME {
+    if size < buffer.len() + LARGE_FRAME_BYTES {
         fill(socket, buffer, size).await?;
         return Ok(buffer.split_to(size).freeze());
     }
-    let mut own = pool.take(size.min(READ_AHEAD) + MIN_READ);
+    let mut own = pool.take(size.min(READ_AHEAD_BYTES) + MIN_READ_BYTES);
     own.extend_from_slice(buffer);
     buffer.clear();
     if let Err(end) = fill(socket, &mut own, size).await {
@@ -132,7 +132,7 @@ async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut, wanted: usize) -> Re
         let missing = wanted - buffer.len();
         // Reserving capacity may copy the buffered bytes.
         if buffer.is_empty() || buffer.capacity() - buffer.len() < missing {
-            buffer.reserve(missing.clamp(MIN_READ, READ_AHEAD));
+            buffer.reserve(missing.clamp(MIN_READ_BYTES, READ_AHEAD_BYTES));
         }
         match socket.read_buf(buffer).await {
             Ok(0) => return Err(Ok(())),
@@ -148,10 +148,10 @@ fn closed_by_peer(shared: &Shared, received: &[u8], end: io::Result<()>) -> Disc
         (0, _) if !received.is_empty() => detect_protocol(received).unwrap_or(Disconnect::NotKafka),
         (0, _) if shared.credentials.tls().is_none() => Disconnect::ClosedAtOnce,
         // With TLS 1.3, a client learns only at its first read that its certificate was refused.
-        (0, Err(error)) => tls::failure(&shared.credentials, &error).unwrap_or(Disconnect::ClosedByPeer),
+        (0, Err(error)) => tls::classify_tls_error(&shared.credentials, &error).unwrap_or(Disconnect::ClosedByPeer),
         (1, _) if shared.credentials.mechanism.is_none() => Disconnect::ClosedAtFirstRequest,
         (_, Ok(())) => Disconnect::ClosedByPeer,
-        (_, Err(error)) => Disconnect::Io(reason(&error)),
+        (_, Err(error)) => Disconnect::Io(io_error_text(&error)),
     }
 }
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_security::internal::{CredentialError, begin_login, note_refusal, prepare_login};
+use ottla_security::internal::{CredentialError, begin_login, on_auth_rejected, prepare_login};
 use ottla_security::sasl::SaslClient;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
@@ -67,7 +67,7 @@ impl Session {
     }
 
     async fn log_in(&mut self, writer: &mut Writer) -> Result<(), Disconnect> {
-        let (mut exchange, mut message) = begin_login(&self.client, &self.host, SystemClock::new().now_ms()).await.map_err(disconnect)?;
+        let (mut exchange, mut message) = begin_login(&self.client, &self.host, SystemClock::new().now_ms()).await.map_err(to_disconnect)?;
         let name = self.client.mechanism();
         let Handshake { is_enabled, offered } = handshake(writer, name).await?;
         if !is_enabled {
@@ -81,12 +81,12 @@ impl Session {
             let code = ErrorCode::from_code(response.error_code);
             if code.is_error() {
                 let told = response.error_message.unwrap_or_else(|| code.message().to_owned());
-                return Err(if note_refusal(&exchange) { Disconnect::Io(told) } else { AuthenticationError::Login(told).into() });
+                return Err(if on_auth_rejected(&exchange) { Disconnect::Io(told) } else { AuthenticationError::Login(told).into() });
             }
             match exchange.step(&response.auth_bytes).map_err(AuthenticationError::Login)? {
                 Some(next) => message = next,
                 None => {
-                    self.renew_at = renewal(sent_at, response.session_lifetime_ms);
+                    self.renew_at = next_reauth_time(sent_at, response.session_lifetime_ms);
                     return Ok(());
                 }
             }
@@ -96,7 +96,7 @@ impl Session {
 
 /// Gets the client's secret before the first connection, because a command that asks the user for a
 /// passphrase takes longer than a connection may.
-pub async fn prepare(config: &ClientConfig) -> Result<(), ConnectFailures> {
+pub async fn prefetch_credentials(config: &ClientConfig) -> Result<(), ConnectFailures> {
     let Some(Mechanism::Supported(client)) = &config.credentials().mechanism else { return Ok(()) };
     prepare_login(client, SystemClock::new().now_ms()).await.map_err(|reason| {
         let server = config.bootstrap_servers().first().map(ToString::to_string).unwrap_or_default();
@@ -104,12 +104,12 @@ pub async fn prepare(config: &ClientConfig) -> Result<(), ConnectFailures> {
     })
 }
 
-fn disconnect(CredentialError { reason, is_final }: CredentialError) -> Disconnect {
+fn to_disconnect(CredentialError { reason, is_final }: CredentialError) -> Disconnect {
     if is_final { AuthenticationError::Credentials(reason).into() } else { Disconnect::Io(reason) }
 }
 
 /// Returns when to re-authenticate: at 85 to 95 % of the lifetime, to spread out connections.
-fn renewal(start: Instant, lifetime_ms: i64) -> Option<Instant> {
+fn next_reauth_time(start: Instant, lifetime_ms: i64) -> Option<Instant> {
     let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0)?;
     start.checked_add(Duration::from_millis(lifetime_ms.saturating_mul(85 + Random::from_entropy().below(11)) / 100))
 }

@@ -137,11 +137,11 @@ impl ServedApis {
 
     /// Returns the highest version of `key` that is within `ours` and that the broker supports.
     pub fn highest_common(&self, key: ApiKey, ours: VersionRange) -> Option<i16> {
-        highest_common(ours, self.range(key)?)
+        highest_common_version(ours, self.range(key)?)
     }
 }
 
-fn highest_common(ours: VersionRange, theirs: VersionRange) -> Option<i16> {
+fn highest_common_version(ours: VersionRange, theirs: VersionRange) -> Option<i16> {
     let highest = ours.max.min(theirs.max);
     (highest >= ours.min.max(theirs.min)).then_some(highest)
 }
@@ -155,7 +155,7 @@ struct EncodedRequest {
     frame: Result<Frame, EncodeError>,
 }
 
-struct Outgoing {
+struct OutgoingRequest {
     chunks: Vec<Bytes>,
     /// For requests without a response: notified when the operating system has taken the frame.
     written: Option<oneshot::Sender<ResponseBytes>>,
@@ -194,9 +194,9 @@ impl Shared {
     }
 
     /// Gives a request its correlation id.
-    fn prepare(&self, request: EncodedRequest, has_answer: bool) -> Result<(Outgoing, oneshot::Receiver<ResponseBytes>), RequestError> {
+    fn prepare(&self, request: EncodedRequest, has_answer: bool) -> Result<(OutgoingRequest, oneshot::Receiver<ResponseBytes>), RequestError> {
         let EncodedRequest { api, version, frame } = request;
-        let mut chunks = frame.and_then(in_memory).map_err(|error| RequestError::Encode { api, version, error })?;
+        let mut chunks = frame.and_then(frame_chunks).map_err(|error| RequestError::Encode { api, version, error })?;
         let (sender, receiver) = oneshot::channel();
         let mut state = self.state();
         if let Some(reason) = &state.closed {
@@ -214,7 +214,7 @@ impl Shared {
         } else {
             Some(sender)
         };
-        Ok((Outgoing { chunks, written }, receiver))
+        Ok((OutgoingRequest { chunks, written }, receiver))
     }
 
     /// Waits until the connection has ended, and returns the reason.
@@ -272,7 +272,7 @@ impl Shared {
 
 struct Handle {
     shared: Arc<Shared>,
-    outgoing: mpsc::UnboundedSender<Outgoing>,
+    outgoing: mpsc::UnboundedSender<OutgoingRequest>,
     served: ServedApis,
 }
 
@@ -301,7 +301,7 @@ impl fmt::Debug for Connection {
 /// A request that has been queued or sent.
 #[must_use = "the response is lost unless it is awaited"]
 pub struct Pending<R: Request> {
-    call: Call,
+    call: PendingCall,
     request: PhantomData<fn() -> R>,
 }
 
@@ -312,7 +312,7 @@ impl<R: Request> Drop for Pending<R> {
 }
 
 /// The part of [`Pending`] that is the same for all APIs.
-struct Call {
+struct PendingCall {
     connection: Connection,
     /// `None` after the request has ended.
     receiver: Option<oneshot::Receiver<ResponseBytes>>,
@@ -323,7 +323,7 @@ struct Call {
     has_answer: bool,
 }
 
-impl Call {
+impl PendingCall {
     /// Waits for the response and returns its body, or `None` for a request without a response.
     async fn body(&mut self) -> Result<Option<Bytes>, RequestError> {
         let peer = self.connection.handle.shared.peer;
@@ -493,7 +493,7 @@ impl Connection {
         peer: SocketAddr,
         options: &ConnectionOptions,
     ) -> Result<Connection, ConnectError> {
-        let stream = open(peer, options).await.map_err(|error| ConnectError::Io(reason(&error)))?;
+        let stream = open(peer, options).await.map_err(|error| ConnectError::Io(io_error_text(&error)))?;
         let (read_half, write_half) = tls::handshake(credentials, stream, host).await?.into_split();
         let state = State {
             next_correlation_id: FIRST_CORRELATION_ID,
@@ -626,7 +626,7 @@ impl Connection {
             ours.max = max;
         }
         let theirs = self.handle.served.range_of(api);
-        let common = theirs.and_then(|theirs| highest_common(ours, theirs));
+        let common = theirs.and_then(|theirs| highest_common_version(ours, theirs));
         common.ok_or_else(|| RequestError::UnsupportedVersion { peer: self.peer(), api: api.key(), ours, theirs })
     }
 
@@ -665,7 +665,7 @@ impl Connection {
         Ok(Pending { call, request: PhantomData })
     }
 
-    fn queue(&self, request: EncodedRequest, limit: Duration, has_answer: bool) -> Result<Call, RequestError> {
+    fn queue(&self, request: EncodedRequest, limit: Duration, has_answer: bool) -> Result<PendingCall, RequestError> {
         let (api, version) = (request.api, request.version);
         let (outgoing, receiver) = self.handle.shared.prepare(request, has_answer)?;
         // The writer only ends after the connection has closed, and then the request gets the reason.
@@ -674,7 +674,7 @@ impl Connection {
         // be sent. The deadline of the call still applies.
         let by_itself = self.throttled_until().unwrap_or_else(Instant::now) + limit;
         let deadline = self.deadline.map_or(by_itself, |of_call| of_call.min(by_itself));
-        Ok(Call {
+        Ok(PendingCall {
             connection: self.clone(),
             receiver: Some(receiver),
             api,
@@ -687,7 +687,7 @@ impl Connection {
 }
 
 /// Returns a frame's chunks. All are in memory, because a client sends no file regions.
-fn in_memory(frame: Frame) -> Result<Vec<Bytes>, EncodeError> {
+fn frame_chunks(frame: Frame) -> Result<Vec<Bytes>, EncodeError> {
     let pieces = frame.chunks.into_iter().map(|chunk| match chunk {
         Chunk::Bytes(bytes) => Ok(bytes),
         Chunk::File(slice) => Err(EncodeError::TooLong(slice.len)),
@@ -720,7 +720,7 @@ async fn open(address: SocketAddr, options: &ConnectionOptions) -> io::Result<Tc
 }
 
 /// Returns the text of an I/O error without the operating system's error number.
-pub(super) fn reason(error: &io::Error) -> String {
+pub(super) fn io_error_text(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => errors::REFUSED.to_owned(),
         io::ErrorKind::ConnectionReset => "connection reset".to_owned(),

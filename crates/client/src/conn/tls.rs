@@ -7,7 +7,7 @@ use ottla_security::transport::{self, TlsStream, Transport};
 use tokio::net::TcpStream;
 
 use super::errors::{AuthenticationError, Disconnect};
-use super::reason;
+use super::io_error_text;
 use crate::credentials::Credentials;
 
 /// Does the TLS handshake with `host`, if the protocol has one.
@@ -18,12 +18,12 @@ pub(super) async fn handshake(credentials: &Credentials, stream: TcpStream, host
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Disconnect::Io(format!(
             "closed the connection during the TLS handshake: the port may not speak TLS (security.protocol={without_tls})"
         )),
-        _ => failure(credentials, &error).unwrap_or_else(|| Disconnect::Io(reason(&error))),
+        _ => classify_tls_error(credentials, &error).unwrap_or_else(|| Disconnect::Io(io_error_text(&error))),
     })
 }
 
 /// Returns why the TLS handshake has failed, or `None` if `error` is about something else.
-pub(super) fn failure(credentials: &Credentials, error: &io::Error) -> Option<Disconnect> {
+pub(super) fn classify_tls_error(credentials: &Credentials, error: &io::Error) -> Option<Disconnect> {
     Some(match transport::tls_error(error)? {
         error if transport::is_not_tls(error) => Disconnect::Io("does not speak TLS".to_owned()),
         error => AuthenticationError::Tls(credentials.tls()?.explain(error)).into(),

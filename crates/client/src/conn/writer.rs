@@ -8,7 +8,7 @@ use ottla_security::transport::WriteHalf;
 use ottla_wire::protocol::codec::Request;
 use tokio::io::AsyncWriteExt;
 
-use super::{Disconnect, Outgoing, RequestError, Shared, reason};
+use super::{Disconnect, OutgoingRequest, RequestError, Shared, io_error_text};
 
 pub(super) struct Writer {
     pub(super) socket: WriteHalf,
@@ -26,7 +26,7 @@ impl Writer {
         response.await.unwrap_or(Err(Disconnect::ClosedHere))
     }
 
-    pub(super) async fn write(&mut self, mut outgoing: Outgoing) -> Result<(), Disconnect> {
+    pub(super) async fn write(&mut self, mut outgoing: OutgoingRequest) -> Result<(), Disconnect> {
         match write_all(&mut self.socket, &mut outgoing.chunks).await {
             Ok(()) => {
                 if let Some(written) = outgoing.written {
@@ -39,7 +39,7 @@ impl Writer {
             Err(error) if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) => {
                 Err(self.shared.ended().await)
             }
-            Err(error) => Err(Disconnect::Io(reason(&error))),
+            Err(error) => Err(Disconnect::Io(io_error_text(&error))),
         }
     }
 }

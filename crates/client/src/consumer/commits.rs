@@ -30,7 +30,7 @@ use crate::pool::Use;
 use crate::retry::{Attempts, Recovery};
 
 /// The last version that identifies topics by name.
-const LAST_BY_NAME: i16 = 9;
+const MAX_TOPIC_NAME_VERSION: i16 = 9;
 
 /// An offset and the id of the topic that it belongs to, which is zero if it is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl Shared {
         let commit = Commit {
             positions,
             decided: Instant::now(),
-            member: state.subscription.is_by_group().then(|| state.member.clone()),
+            member: state.subscription.is_group_managed().then(|| state.member.clone()),
             losses: state.losses,
             limit,
             done,
@@ -87,7 +87,7 @@ impl Shared {
             let state = self.state();
             self.queue_commit(&state, positions(&state), Some(limit), Some(done));
         }
-        received_within(limit, outcome).await
+        await_commit_within(limit, outcome).await
     }
 
     /// Commits the positions if the timer of automatic commits is due.
@@ -96,7 +96,7 @@ impl Shared {
         let mut state = self.state();
         let now = Instant::now();
         let due = *state.next_auto_commit.get_or_insert(now + interval);
-        if due > now || state.auto_committing || (state.subscription.is_by_group() && state.member.generation < 0) {
+        if due > now || state.auto_committing || (state.subscription.is_group_managed() && state.member.generation < 0) {
             return;
         }
         state.next_auto_commit = Some(now + interval);
@@ -107,7 +107,7 @@ impl Shared {
         }
     }
 
-    fn auto_committed(&self, outcome: &CommitResult) {
+    fn on_auto_commit_result(&self, outcome: &CommitResult) {
         let mut state = self.state();
         state.auto_committing = false;
         match outcome {
@@ -121,17 +121,17 @@ impl Shared {
     }
 }
 
-async fn received(outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
+async fn await_commit(outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
     outcome.await.unwrap_or_else(|_| Err(ClientError::Closed("consumer").into()))
 }
 
 /// Awaits a retried commit. The commit enforces `limit` itself, with a more specific error, so this
 /// timeout only matters while it is queued behind another one.
-async fn received_within(limit: Duration, outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
-    timeout(limit + Duration::from_millis(50), received(outcome)).await.unwrap_or_else(|_| Err(timed_out(limit, None)))
+async fn await_commit_within(limit: Duration, outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
+    timeout(limit + Duration::from_millis(50), await_commit(outcome)).await.unwrap_or_else(|_| Err(timeout_error(limit, None)))
 }
 
-fn timed_out(limit: Duration, last: Option<ClientError>) -> ConsumerError {
+fn timeout_error(limit: Duration, last: Option<ClientError>) -> ConsumerError {
     ClientError::TimedOut { call: "commit", timeout: limit, last: last.map(Box::new) }.into()
 }
 
@@ -170,7 +170,7 @@ impl Consumer {
             }
         }
         tokio::spawn(async move {
-            let outcome = received(outcome).await;
+            let outcome = await_commit(outcome).await;
             if let Err(error) = &outcome {
                 tracing::warn!(%error, "a commit failed");
             }
@@ -207,7 +207,7 @@ impl Committer {
                     biased;
                     // The caller has stopped waiting.
                     () = done.closed() => {}
-                    outcome = self.send_until(&commit, limit) => drop(done.send(outcome)),
+                    outcome = self.send_with_retries(&commit, limit) => drop(done.send(outcome)),
                 },
                 (_, done) => {
                     commit.done = done;
@@ -248,12 +248,12 @@ impl Committer {
         }
     }
 
-    async fn send_until(&mut self, commit: &Commit, limit: Duration) -> CommitResult {
+    async fn send_with_retries(&mut self, commit: &Commit, limit: Duration) -> CommitResult {
         let deadline = commit.decided + limit;
         // Earlier commits have to get their responses first.
         let earlier = async { while self.sent.join_next().await.is_some() {} };
         if timeout_at(deadline, earlier).await.is_err() {
-            return Err(timed_out(limit, None));
+            return Err(timeout_error(limit, None));
         }
         if commit.positions.is_empty() {
             return Ok(());
@@ -284,12 +284,12 @@ impl Committer {
             }
             match attempts.pause(error.clone()).await {
                 Ok(()) => drop(coordinator_lost(shared, &error)),
-                Err(ClientError::TimedOut { .. }) => return Err(timed_out(limit, Some(error))),
+                Err(ClientError::TimedOut { .. }) => return Err(timeout_error(limit, Some(error))),
                 Err(error) => return Err(error.into()),
             }
             last = Some(error);
         }
-        Err(timed_out(limit, last))
+        Err(timeout_error(limit, last))
     }
 }
 
@@ -309,7 +309,7 @@ impl Commit {
     fn finish(self, shared: &Shared, outcome: CommitResult) {
         match self.done {
             Some(done) => drop(done.send(outcome)),
-            None => shared.auto_committed(&outcome),
+            None => shared.on_auto_commit_result(&outcome),
         }
     }
 
@@ -332,13 +332,13 @@ impl Commit {
         let coordinator = shared.cluster.coordinator(CoordinatorKind::Group, group).await?;
         let connection = shared.cluster.connection(coordinator, Use::General).await?;
         let by_name = self.positions.values().any(|position| position.topic_id.is_zero());
-        let last = if by_name { LAST_BY_NAME } else { i16::MAX };
+        let last = if by_name { MAX_TOPIC_NAME_VERSION } else { i16::MAX };
         let version = connection.version_up_to::<OffsetCommitRequest>(last).map_err(ClientError::from)?;
         let metadata = shared.cluster.metadata();
         // With topic ids in the request, the coordinator itself detects a recreated topic.
         let is_current = |partition: &TopicPartition, position: &Position| {
             let known = metadata.topic(&partition.topic).map(|topic| topic.id).filter(|id| !id.is_zero());
-            version > LAST_BY_NAME || position.topic_id.is_zero() || known.is_none_or(|id| id == position.topic_id)
+            version > MAX_TOPIC_NAME_VERSION || position.topic_id.is_zero() || known.is_none_or(|id| id == position.topic_id)
         };
         let positions = self.positions.iter().filter(|(partition, position)| is_current(partition, position));
         let topics = offset_commit_topics_by_id(positions.map(|(partition, position)| (partition, position.topic_id, &position.offset)));

@@ -12,12 +12,12 @@ use crate::error::ClientError;
 pub enum ConsumerError {
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("Undefined offset with no reset policy for partitions: [{}]", List(.0))]
+    #[error("Undefined offset with no reset policy for partitions: [{}]", DisplayPartitions(.0))]
     NoOffsetForPartition(Vec<TopicPartition>),
     #[error("Fetch position {offset} is out of range for partition {partition}, and auto.offset.reset is none")]
     OffsetOutOfRange { partition: TopicPartition, offset: i64 },
     /// The log was truncated below the position, and there is no reset policy.
-    #[error("the log of {partition} was truncated below the position {offset}{}", End(*.end_offset))]
+    #[error("the log of {partition} was truncated below the position {offset}{}", DisplayEndOffset(*.end_offset))]
     LogTruncation { partition: TopicPartition, offset: i64, end_offset: Option<i64> },
     #[error(
         "the record at offset {offset} of {partition} cannot be read: {error}. If needed, please seek past the record to continue consumption."
@@ -55,9 +55,9 @@ impl From<ConfigError> for ConsumerError {
     }
 }
 
-struct List<'a>(&'a [TopicPartition]);
+struct DisplayPartitions<'a>(&'a [TopicPartition]);
 
-impl std::fmt::Display for List<'_> {
+impl std::fmt::Display for DisplayPartitions<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for (number, partition) in self.0.iter().enumerate() {
             write!(f, "{}{partition}", if number == 0 { "" } else { ", " })?;
@@ -66,9 +66,9 @@ impl std::fmt::Display for List<'_> {
     }
 }
 
-struct End(Option<i64>);
+struct DisplayEndOffset(Option<i64>);
 
-impl std::fmt::Display for End {
+impl std::fmt::Display for DisplayEndOffset {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.map_or(Ok(()), |end| write!(f, ", to {end}"))
     }

@@ -187,7 +187,7 @@ mod tests {
 
     const ID: Uuid = Uuid::from_u128(7);
 
-    fn wanted(partitions: &[(i32, i64)]) -> BTreeMap<TopicPartition, FetchParams> {
+    fn fetch_params(partitions: &[(i32, i64)]) -> BTreeMap<TopicPartition, FetchParams> {
         let wanted = |offset| FetchParams { topic_id: ID, offset, leader_epoch: 0, max_bytes: 100 };
         partitions.iter().map(|(partition, offset)| (TopicPartition::new("t", *partition), wanted(*offset))).collect()
     }
@@ -204,13 +204,13 @@ mod tests {
 
     fn plan(session: &mut FetchSession, partitions: &[(i32, i64)]) -> RequestSummary {
         let mut request = FetchRequest::default();
-        session.plan(wanted(partitions), true, &mut request);
+        session.plan(fetch_params(partitions), true, &mut request);
         let asked = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (it.partition, it.fetch_offset)));
         let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| topic.partitions.iter().copied());
         ((request.session_id, request.session_epoch), asked.collect(), forgotten.collect())
     }
 
-    fn established() -> FetchSession {
+    fn established_session() -> FetchSession {
         let mut session = FetchSession::default();
         assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((0, 0), vec![(0, 5), (1, 6)], vec![]));
         assert_eq!(session.answered(&response(9, &[0, 1])), ResponseKind::Full);
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn incremental_fetch_contains_only_changes() {
-        let mut session = established();
+        let mut session = established_session();
         assert_eq!(plan(&mut session, &[(0, 5), (1, 7)]), ((9, 1), vec![(1, 7)], vec![]));
         assert_eq!(session.answered(&response(9, &[1])), ResponseKind::Incremental);
         assert_eq!(plan(&mut session, &[(1, 7), (2, 0)]), ((9, 2), vec![(2, 0)], vec![0]), "one gone, one new");
@@ -252,22 +252,22 @@ mod tests {
     #[test]
     fn evicted_session_is_recreated() {
         let refused = |code: ErrorCode| FetchResponse { error_code: code.code(), ..Default::default() };
-        let mut session = established();
+        let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
         assert_eq!(session.answered(&refused(ErrorCode::FetchSessionIdNotFound)), ResponseKind::Evicted);
         assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((0, 0), vec![(0, 5), (1, 6)], vec![]));
-        let mut session = established();
+        let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
         assert_eq!(session.answered(&refused(ErrorCode::InvalidFetchSessionEpoch)), ResponseKind::Evicted);
         assert_eq!(plan(&mut session, &[(0, 5)]), ((9, 0), vec![(0, 5)], vec![]), "the old one is ended by the way");
-        let mut session = established();
+        let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
         assert_eq!(session.answered(&refused(ErrorCode::UnknownTopicId)), ResponseKind::Refused(ErrorCode::UnknownTopicId));
     }
 
     #[test]
     fn lost_response_closes_the_session() {
-        let mut session = established();
+        let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
         session.failed();
         assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((9, 0), vec![(0, 5), (1, 6)], vec![]));
@@ -279,7 +279,7 @@ mod tests {
         let mut session = FetchSession::default();
         plan(&mut session, &[(0, 5), (1, 6)]);
         assert_eq!(session.answered(&response(9, &[0])), ResponseKind::Mismatched, "a full answer lists everything");
-        let mut session = established();
+        let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
         assert_eq!(session.answered(&response(9, &[2])), ResponseKind::Mismatched, "nobody asked for it");
         assert_eq!(plan(&mut session, &[(0, 5)]), ((9, 0), vec![(0, 5)], vec![]));
@@ -296,8 +296,8 @@ mod tests {
 
     #[test]
     fn recreated_topic_is_removed_from_session_and_added_again() {
-        let mut session = established();
-        let mut next = wanted(&[(0, 0), (1, 6)]);
+        let mut session = established_session();
+        let mut next = fetch_params(&[(0, 0), (1, 6)]);
         let other = Uuid::from_u128(8);
         next.get_mut(&TopicPartition::new("t", 0)).expect("there").topic_id = other;
         let mut request = FetchRequest::default();

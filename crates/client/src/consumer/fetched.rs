@@ -30,7 +30,7 @@ pub(crate) struct ReadOptions {
 }
 
 /// A function that gets borrowed records.
-pub(super) type Visit<'a> = dyn FnMut(&LentRecord<'_>) + 'a;
+pub(super) type RecordVisitor<'a> = dyn FnMut(&LentRecord<'_>) + 'a;
 
 pub(crate) struct CompletedFetch {
     pub(super) partition: TopicPartition,
@@ -94,7 +94,7 @@ impl CompletedFetch {
     pub(super) fn end(&self) -> Option<i64> {
         let mut rest = self.bytes.slice(self.at..);
         let mut end = None;
-        while let Ok((size, next_offset)) = extent(&rest) {
+        while let Ok((size, next_offset)) = size_and_next_offset(&rest) {
             rest = rest.slice(size..);
             end = Some(next_offset);
         }
@@ -119,7 +119,7 @@ impl CompletedFetch {
 
     /// Returns the size of the first batch, or 0 if it is not whole.
     pub(super) fn first_batch_bytes(&self) -> usize {
-        extent(&self.bytes).map_or(0, |(size, _)| size)
+        size_and_next_offset(&self.bytes).map_or(0, |(size, _)| size)
     }
 
     /// Returns the producer id of the current batch, if it has one.
@@ -130,7 +130,7 @@ impl CompletedFetch {
     /// Returns what is wrong with the first batch.
     pub(super) fn first_error(&self) -> BatchError {
         let needed = self.bytes.len();
-        extent(&self.bytes).err().unwrap_or(BatchError::Truncated { position: 0, needed, available: needed })
+        size_and_next_offset(&self.bytes).err().unwrap_or(BatchError::Truncated { position: 0, needed, available: needed })
     }
 
     /// Returns the next offset to read, and the leader epoch of the last batch that was read.
@@ -196,7 +196,7 @@ impl CompletedFetch {
         self.records.clear();
         self.messages = None;
         if !self.is_open {
-            let (size, end) = extent(&self.bytes.slice(self.at..)).ok()?;
+            let (size, end) = size_and_next_offset(&self.bytes.slice(self.at..)).ok()?;
             self.at += size;
             self.batch_end = end;
         }
@@ -206,7 +206,7 @@ impl CompletedFetch {
     /// Passes the records of the next batch, or the rest of the current one, to `visit` as borrowed
     /// records. Uncompressed records need no allocation and no reference count. Returns their
     /// number; `None` if there are no more.
-    pub(super) fn visit_batch(&mut self, visit: &mut Visit<'_>) -> Result<Option<usize>, BatchError> {
+    pub(super) fn visit_batch(&mut self, visit: &mut RecordVisitor<'_>) -> Result<Option<usize>, BatchError> {
         let mut count = 0;
         if !self.records.is_empty() || self.messages.take().is_some() {
             // Already decoded records cannot be borrowed, so reread the batch.
@@ -338,7 +338,7 @@ impl CompletedFetch {
 }
 
 /// Returns the size of the batch or old message at the start of `rest`, and the offset after it.
-fn extent(rest: &Bytes) -> Result<(usize, i64), BatchError> {
+fn size_and_next_offset(rest: &Bytes) -> Result<(usize, i64), BatchError> {
     match BatchView::parse(rest) {
         Ok(batch) => Ok((batch.bytes().len(), batch.header().next_offset())),
         Err(BatchError::OldMagic { .. }) => {

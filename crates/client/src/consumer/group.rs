@@ -27,7 +27,7 @@ use super::{RebalanceEvent, Shared, protocol};
 use crate::cluster::Topics;
 use crate::error::{ApiError, ClientError};
 use crate::group::WakeReason;
-use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, NextStep};
+use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep};
 use crate::metadata::Metadata;
 
 struct ConsumerProtocol {
@@ -120,11 +120,11 @@ impl GroupProtocol for ConsumerProtocol {
         &'a mut self,
         group: &'a mut Group,
         response: &'a JoinGroupResponse,
-    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, Interruption>> {
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, JoinInterruption>> {
         Box::pin(self.assign(group, response))
     }
 
-    fn on_join_complete<'a>(&'a mut self, group: &'a mut Group, _: &'a str, assignment: Bytes) -> BoxFuture<'a, Result<(), Interruption>> {
+    fn on_join_complete<'a>(&'a mut self, group: &'a mut Group, _: &'a str, assignment: Bytes) -> BoxFuture<'a, Result<(), JoinInterruption>> {
         Box::pin(self.apply_assignment(group, assignment))
     }
 
@@ -139,7 +139,7 @@ impl GroupProtocol for ConsumerProtocol {
             group.set_reason("the topics' partitions have changed");
             return Some(NextStep::Join);
         }
-        self.shared.is_idle().then(leave_as_idle)
+        self.shared.is_idle().then(leave_on_poll_timeout)
     }
 
     #[allow(clippy::misnamed_getters, reason = "`shared.wake` wakes the task that fetches")]
@@ -185,9 +185,9 @@ impl ConsumerProtocol {
                 }
             }
             if self.shared.is_idle() {
-                return Err(leave_as_idle());
+                return Err(leave_on_poll_timeout());
             }
-            group.wake_or_beat(self).await?;
+            group.wait_or_heartbeat(self).await?;
         }
     }
 
@@ -230,13 +230,13 @@ impl ConsumerProtocol {
     }
 
     /// Leader only: computes the assignment, and starts watching all members' topics.
-    async fn assign(&mut self, group: &mut Group, response: &JoinGroupResponse) -> Result<Vec<(String, Bytes)>, Interruption> {
+    async fn assign(&mut self, group: &mut Group, response: &JoinGroupResponse) -> Result<Vec<(String, Bytes)>, JoinInterruption> {
         let name = response.protocol_name.as_deref().unwrap_or_default();
-        let assignor = Assignor::parse(name).ok_or_else(|| inconsistent(format!("the coordinator chose the unknown protocol {name}")))?;
+        let assignor = Assignor::parse(name).ok_or_else(|| protocol_error(format!("the coordinator chose the unknown protocol {name}")))?;
         let mut members = Vec::new();
         for member in &response.members {
             let read = protocol::read_subscription(member.member_id.clone(), member.group_instance_id.clone(), member.metadata.clone());
-            members.push(read.map_err(|error| inconsistent(format!("the subscription of {} cannot be read: {error}", member.member_id)))?);
+            members.push(read.map_err(|error| protocol_error(format!("the subscription of {} cannot be read: {error}", member.member_id)))?);
         }
         let mut wanted: Vec<String> = members.iter().flat_map(|member| member.topics.iter().cloned()).collect();
         wanted.shared_sort();
@@ -259,7 +259,7 @@ impl ConsumerProtocol {
         }
         let assignment = assignor.assign(&topics, &members);
         let written = assignment.into_iter().map(|(member_id, partitions)| {
-            let assignment = protocol::write_assignment(&partitions).map_err(|error| inconsistent(error.to_string()))?;
+            let assignment = protocol::write_assignment(&partitions).map_err(|error| protocol_error(error.to_string()))?;
             Ok((member_id, assignment))
         });
         written.collect()
@@ -273,15 +273,15 @@ impl ConsumerProtocol {
     }
 
     /// Applies the leader's assignment. A cooperative member rejoins after revoking partitions.
-    async fn apply_assignment(&mut self, group: &mut Group, assignment: Bytes) -> Result<(), Interruption> {
+    async fn apply_assignment(&mut self, group: &mut Group, assignment: Bytes) -> Result<(), JoinInterruption> {
         let partitions =
-            protocol::read_assignment(assignment).map_err(|error| inconsistent(format!("the assignment cannot be read: {error}")))?;
+            protocol::read_assignment(assignment).map_err(|error| protocol_error(format!("the assignment cannot be read: {error}")))?;
         self.last_assigned = Some((partitions.clone(), group.generation()));
         let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect_set();
         {
             let mut state = self.shared.state();
             state.last_member = state.member.clone();
-            if state.subscription.is_by_group() && !assigned.iter().all(|partition| state.subscription.covers(&partition.topic)) {
+            if state.subscription.is_group_managed() && !assigned.iter().all(|partition| state.subscription.covers(&partition.topic)) {
                 group.set_reason("the subscription has changed since the member joined");
                 return Err(NextStep::Join.into());
             }
@@ -310,7 +310,7 @@ impl ConsumerProtocol {
     }
 }
 
-fn leave_as_idle() -> NextStep {
+fn leave_on_poll_timeout() -> NextStep {
     tracing::warn!(
         "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the records: \
          leaving the group until the next poll"
@@ -318,7 +318,7 @@ fn leave_as_idle() -> NextStep {
     NextStep::Leave("consumer poll timeout has expired.")
 }
 
-fn inconsistent(message: String) -> ClientError {
+fn protocol_error(message: String) -> ClientError {
     ClientError::Api(ApiError::new(ErrorCode::InconsistentGroupProtocol, Some(message)))
 }
 

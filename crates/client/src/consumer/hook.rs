@@ -138,7 +138,7 @@ impl Consumer {
     /// continue unhandled.
     pub async fn poll_with_hook<H: RebalanceHook>(&self, timeout: Duration, hook: &mut H) -> Result<Vec<ConsumerRecord>, H::Error> {
         let deadline = Instant::now().checked_add(timeout);
-        let take = |state: &mut State, max| match state.next_for_hook() {
+        let take = |state: &mut State, max| match state.next_hook_event() {
             Some(event) => Ok((Some(event), Vec::new())),
             None => state.take(max).map(|records| (None, records)),
         };

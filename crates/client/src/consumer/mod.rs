@@ -63,7 +63,7 @@ use super::metadata::TopicMetadata;
 pub use ottla_wire::protocol::batch::{RecordHeader, RecordRef, TimestampType};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
-use crate::retry::LONGEST_WAIT;
+use crate::retry::MAX_TIMEOUT;
 
 /// A record that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -238,7 +238,7 @@ impl Drop for PollGuard<'_> {
 /// The default time limit for closing a consumer, as in Kafka.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The part of the close timeout that is reserved for leaving the group.
-const LEAVE_RESERVE: Duration = Duration::from_millis(500);
+const TIME_RESERVED_FOR_LEAVE: Duration = Duration::from_millis(500);
 
 /// A consumer. Dropping it ends its tasks without waiting; [`Consumer::close`] first commits and
 /// leaves the group.
@@ -469,7 +469,7 @@ impl Consumer {
     /// Kafka's default. Returns an error if a commit failed; a failure to leave the group is only
     /// logged. Further calls do nothing.
     pub async fn close(&self, timeout: Duration) -> Result<(), ConsumerError> {
-        let timeout = timeout.min(LONGEST_WAIT);
+        let timeout = timeout.min(MAX_TIMEOUT);
         let deadline = Instant::now() + timeout;
         let mut tasks = self.tasks.lock().await;
         if *self.shared.closing.borrow() {
@@ -478,11 +478,11 @@ impl Consumer {
         let mut outcome = Ok(());
         if self.shared.settings.group_id.is_some() {
             let auto_commit = self.shared.settings.auto_commit_interval.is_some();
-            let positions = |state: &State| match !state.subscription.is_by_group() || state.member.generation >= 0 {
+            let positions = |state: &State| match !state.subscription.is_group_managed() || state.member.generation >= 0 {
                 true if auto_commit => state.positions(),
                 _ => commits::Positions::new(),
             };
-            outcome = self.shared.commit(positions, timeout - (timeout / 4).min(LEAVE_RESERVE)).await;
+            outcome = self.shared.commit(positions, timeout - (timeout / 4).min(TIME_RESERVED_FOR_LEAVE)).await;
         }
         self.shared.closing.send_replace(true);
         for mut task in tasks.drain(..) {

@@ -16,9 +16,9 @@ use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
 
 /// The last version that identifies topics by name.
-const LAST_BY_NAME: i16 = 9;
+const MAX_TOPIC_NAME_VERSION: i16 = 9;
 /// The first version with which a member of a KIP-848 group names itself.
-const FIRST_WITH_MEMBER: i16 = 9;
+const MIN_VERSION_WITH_MEMBER: i16 = 9;
 
 /// Returns the group's committed offsets of some partitions; those without one are left out.
 pub(super) async fn committed(
@@ -28,7 +28,7 @@ pub(super) async fn committed(
     let group = shared.settings.group_id.as_deref().ok_or(ConsumerError::NoGroup)?;
     let mut attempts = shared.cluster.attempts("committed");
     loop {
-        let error = match timeout(attempts.remaining(), committed_once(shared, group, partitions)).await {
+        let error = match timeout(attempts.remaining(), try_fetch_committed(shared, group, partitions)).await {
             Ok(Ok(found)) => return Ok(found),
             Ok(Err(error)) => error,
             Err(_) => ErrorCode::RequestTimedOut.into(),
@@ -39,7 +39,7 @@ pub(super) async fn committed(
 }
 
 /// As [`committed`], with one attempt.
-pub(super) async fn committed_once(
+pub(super) async fn try_fetch_committed(
     shared: &Shared,
     group: &str,
     partitions: &[TopicPartition],
@@ -75,7 +75,7 @@ pub async fn fetch_committed(
     let id_of = |name: &str| metadata.topic(name).map(|topic| topic.id).unwrap_or_default();
     // Given the topic id, the coordinator omits stale offsets of a deleted topic.
     let by_id = prefers_ids && topics.keys().all(|name| !id_of(name).is_zero());
-    let version = connection.version_up_to::<OffsetFetchRequest>(if by_id { i16::MAX } else { LAST_BY_NAME })?;
+    let version = connection.version_up_to::<OffsetFetchRequest>(if by_id { i16::MAX } else { MAX_TOPIC_NAME_VERSION })?;
     // Before version 7 a broker cannot wait for the offsets of open transactions.
     let mut request = OffsetFetchRequest { require_stable: version >= 7, ..Default::default() };
     if version >= 8 {
@@ -88,7 +88,7 @@ pub async fn fetch_committed(
         let topics = Some(topics.collect());
         let mut asked = OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() };
         // Given the member epoch, a stale coordinator fails instead of returning old offsets.
-        if let Some((id, epoch)) = member().filter(|_| version >= FIRST_WITH_MEMBER) {
+        if let Some((id, epoch)) = member().filter(|_| version >= MIN_VERSION_WITH_MEMBER) {
             (asked.member_id, asked.member_epoch) = (Some(id), epoch);
         }
         request.groups = vec![asked];

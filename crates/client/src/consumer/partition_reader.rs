@@ -22,9 +22,9 @@ use crate::pool::Use;
 
 /// The age at which a buffered response's lag is stale: the other partitions are fetched meanwhile,
 /// and may then have newer records than those missing from this response.
-const OUTDATED_AFTER: Duration = Duration::from_millis(50);
+const MAX_BUFFERED_LAG_AGE: Duration = Duration::from_millis(50);
 /// A fetch that takes this much longer than `fetch.max.wait.ms` may never be answered.
-const OVERDUE_AFTER: Duration = Duration::from_secs(2);
+const FETCH_OVERDUE_MARGIN: Duration = Duration::from_secs(2);
 
 /// A consumer of single partitions on a shared cluster. Only its fetches have their own
 /// connections, because a broker answers the requests of one connection in turn.
@@ -78,11 +78,11 @@ impl PartitionReader {
     /// Returns the next response of a partition, and starts to fetch the one after it.
     pub fn take(&self, partition: &TopicPartition) -> PartitionPoll {
         let mut state = self.0.shared.state();
-        let fetched = state.take_whole(partition);
+        let fetched = state.take_oldest_fetch(partition);
         let Some(assigned) = state.partition_mut(partition) else { return PartitionPoll::Nothing { lag: None } };
         let (end_offset, age) = (assigned.high_watermark, assigned.answered_at.map(|at| at.elapsed()));
         let lag = end_offset.map(|end| (end - assigned.fetch_offset).max(0));
-        if fetched.is_some() && lag == Some(0) && age.is_none_or(|age| age > OUTDATED_AFTER) {
+        if fetched.is_some() && lag == Some(0) && age.is_none_or(|age| age > MAX_BUFFERED_LAG_AGE) {
             // An unknown high watermark makes the driver fetch it with no wait.
             assigned.high_watermark = None;
         }
@@ -93,7 +93,7 @@ impl PartitionReader {
                 PartitionPoll::Batches(Box::new(Batches { fetched, end_offset }))
             }
             None => {
-                let limit = self.0.shared.settings.fetch_max_wait.saturating_add(OVERDUE_AFTER);
+                let limit = self.0.shared.settings.fetch_max_wait.saturating_add(FETCH_OVERDUE_MARGIN);
                 PartitionPoll::Nothing { lag: lag.filter(|_| age.is_some_and(|age| age <= limit)) }
             }
         }

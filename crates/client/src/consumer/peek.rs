@@ -17,7 +17,7 @@ use crate::group::classic::BoxFuture;
 use crate::pool::Use;
 
 /// The last version of Fetch that has a topic's name instead of its id.
-const LAST_BY_NAME: i16 = 12;
+const MAX_TOPIC_NAME_VERSION: i16 = 12;
 /// Only reads from tiered storage use this wait; local reads return at once.
 const MAX_WAIT_MS: i32 = 2000;
 
@@ -26,16 +26,16 @@ const MAX_REMOTE_FETCHES: usize = 20;
 
 /// What to read of a partition. The offset must be before the partition's end.
 #[derive(Clone, Copy, Debug)]
-pub struct Peek {
+pub struct PeekRequest {
     pub partition: i32,
     pub offset: i64,
     pub max_bytes: usize,
 }
 
 /// The batches of one partition. There is at least one.
-pub struct Peeked(CompletedFetch);
+pub struct PeekedBatches(CompletedFetch);
 
-impl Peeked {
+impl PeekedBatches {
     pub fn partition(&self) -> i32 {
         self.0.partition.partition
     }
@@ -71,10 +71,10 @@ impl Peeked {
 pub fn peek<'a>(
     cluster: &'a Cluster,
     topic: &'a str,
-    wanted: &'a [Peek],
+    wanted: &'a [PeekRequest],
     max_bytes: usize,
     isolation_level: IsolationLevel,
-) -> BoxFuture<'a, Result<Vec<Peeked>, ClientError>> {
+) -> BoxFuture<'a, Result<Vec<PeekedBatches>, ClientError>> {
     Box::pin(async move {
         let cluster = cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
         let peeked = fetch(&cluster, topic, wanted, max_bytes, ReadOptions { isolation_level, check_crcs: true }).await;
@@ -88,7 +88,7 @@ pub fn peek<'a>(
 /// Fetches one topic by name. Retries while the first partition has records at its offset but the
 /// broker returns none, which happens when remote storage is slow.
 pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request: &FetchRequest) -> Result<FetchResponse, ClientError> {
-    let (version, mut left) = (connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?, MAX_REMOTE_FETCHES);
+    let (version, mut left) = (connection.version_up_to::<FetchRequest>(MAX_TOPIC_NAME_VERSION)?, MAX_REMOTE_FETCHES);
     let wanted = request.topics.first().and_then(|topic| topic.partitions.first());
     let mut response = connection.start_at(request, version, cluster.request_timeout(), true)?.answer().await?;
     while let (Some(wanted), Some(data)) = (wanted, response.responses.first_mut().and_then(|topic| topic.partitions.first_mut()))
@@ -108,7 +108,7 @@ pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request:
     Ok(response)
 }
 
-async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize, reading: ReadOptions) -> Result<Vec<Peeked>, ClientError> {
+async fn fetch(cluster: &Cluster, topic: &str, wanted: &[PeekRequest], max_bytes: usize, reading: ReadOptions) -> Result<Vec<PeekedBatches>, ClientError> {
     let partitions: Vec<TopicPartition> = wanted.iter().map(|peek| TopicPartition::new(topic, peek.partition)).collect();
     let leaders = cluster.leaders(&partitions).await;
     let Some(first) = leaders.first() else { return Ok(Vec::new()) };
@@ -139,7 +139,7 @@ async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize
         let aborted = data.aborted_transactions.unwrap_or_default();
         let fetched = CompletedFetch::new(TopicPartition::new(topic, peek.partition), 0, 0, bytes, aborted, reading);
         if fetched.end().is_some_and(|end| end > peek.offset) {
-            peeked.push(Peeked(fetched));
+            peeked.push(PeekedBatches(fetched));
         }
     }
     if peeked.is_empty() {

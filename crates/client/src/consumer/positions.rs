@@ -12,11 +12,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::seek_target::SeekTarget;
-use super::state::{Prerequisite, State};
+use super::state::{FetchPrerequisite, State};
 use super::{Consumer, ConsumerError, OffsetAndMetadata};
 use crate::admin::{ListedOffset, OffsetSpec, Results};
 use crate::error::ClientError;
-use crate::retry::LONGEST_WAIT;
+use crate::retry::MAX_TIMEOUT;
 
 impl Consumer {
     fn with_partition(&self, partition: &TopicPartition, change: impl FnOnce(&mut State) -> bool) -> Result<(), ConsumerError> {
@@ -55,7 +55,7 @@ impl Consumer {
 
     fn seek_to(&self, partitions: &[TopicPartition], place: SeekTarget) -> Result<(), ConsumerError> {
         let all = if partitions.is_empty() { self.assignment() } else { partitions.to_vec() };
-        all.iter().try_for_each(|partition| self.with_partition(partition, |state| state.clear_position(partition, Prerequisite::Find(place))))
+        all.iter().try_for_each(|partition| self.with_partition(partition, |state| state.clear_position(partition, FetchPrerequisite::Find(place))))
     }
 
     /// Stops returning records of these partitions, which stay assigned.
@@ -147,7 +147,7 @@ impl Consumer {
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
         limit: Duration,
     ) -> Results<TopicPartition, ListedOffset> {
-        let deadline = Instant::now() + limit.min(LONGEST_WAIT);
+        let deadline = Instant::now() + limit.min(MAX_TIMEOUT);
         let timed_out = || ClientError::TimedOut { call: "listOffsets", timeout: limit, last: None };
         let partitions: Vec<TopicPartition> = specs.keys().cloned().collect();
         let Ok(leaders) = timeout_at(deadline, self.shared.cluster.leaders(&partitions)).await else {

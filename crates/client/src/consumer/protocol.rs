@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::{consumer_protocol_assignment as assignment,
 
 use super::assignors::Member;
 
-fn versioned<M: Message>(message: &M) -> Result<Bytes, EncodeError> {
+fn encode_with_version<M: Message>(message: &M) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(M::VERSIONS.max);
     message.encode(&mut writer, M::VERSIONS.max)?;
@@ -29,7 +29,7 @@ fn read<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     M::decode(&mut reader, version.min(M::VERSIONS.max))
 }
 
-fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
+fn group_by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
         topics.entry(&partition.topic).or_default().push(partition.partition);
@@ -38,12 +38,12 @@ fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
 }
 
 pub(super) fn write_subscription(member: &Member) -> Result<Bytes, EncodeError> {
-    let owned = by_topic(&member.owned_partitions).into_iter().map(|(topic, partitions)| subscription::TopicPartition {
+    let owned = group_by_topic(&member.owned_partitions).into_iter().map(|(topic, partitions)| subscription::TopicPartition {
         topic: topic.to_owned(),
         partitions,
         ..Default::default()
     });
-    versioned(&ConsumerProtocolSubscription {
+    encode_with_version(&ConsumerProtocolSubscription {
         topics: member.topics.clone(),
         user_data: member.user_data.clone(),
         owned_partitions: owned.collect(),
@@ -69,12 +69,12 @@ pub(super) fn read_subscription(id: String, group_instance_id: Option<String>, b
 }
 
 pub(super) fn write_assignment(partitions: &[TopicPartition]) -> Result<Bytes, EncodeError> {
-    let assigned = by_topic(partitions).into_iter().map(|(topic, partitions)| assignment::TopicPartition {
+    let assigned = group_by_topic(partitions).into_iter().map(|(topic, partitions)| assignment::TopicPartition {
         topic: topic.to_owned(),
         partitions,
         ..Default::default()
     });
-    versioned(&ConsumerProtocolAssignment { assigned_partitions: assigned.collect(), ..Default::default() })
+    encode_with_version(&ConsumerProtocolAssignment { assigned_partitions: assigned.collect(), ..Default::default() })
 }
 
 /// Decodes the result of [`write_assignment`]. No bytes mean no partitions.

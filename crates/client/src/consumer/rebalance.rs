@@ -6,7 +6,7 @@
 //! coordinator accepts.
 //!
 //! If the caller polls with a hook, each change waits in the state until the hook has handled it
-//! ([`State::next_for_hook`], [`State::hook_succeeded`]).
+//! ([`State::next_hook_event`], [`State::hook_succeeded`]).
 //!
 //! Source: `AbstractCoordinator.ensureActiveGroup`, `AbstractMembershipManager`; KIP-447.
 
@@ -24,7 +24,7 @@ impl State {
     pub(super) fn begin_poll(&mut self, has_hook: bool) {
         if std::mem::replace(&mut self.has_hook, has_hook) && !has_hook {
             // A poll without a hook acts as a no-op hook.
-            while let Some(event) = self.next_for_hook() {
+            while let Some(event) = self.next_hook_event() {
                 self.hook_succeeded(&event);
             }
         }
@@ -47,7 +47,7 @@ impl State {
 
     /// Replaces a subscription with one for which the consumer is not in a group.
     pub(super) fn end_subscription(&mut self, next: Subscription) {
-        if self.subscription.is_by_group() {
+        if self.subscription.is_group_managed() {
             self.must_leave = true;
             self.rebalance_end = None;
             self.assign([]);
@@ -63,7 +63,7 @@ impl State {
 
     /// Returns whether the group's task may assign partitions.
     pub(super) fn is_subscribed(&self) -> bool {
-        self.subscription.is_by_group() && !self.must_leave
+        self.subscription.is_group_managed() && !self.must_leave
     }
 
     /// Cancels a rebalance that was requested or permitted, before any partition was revoked.
@@ -97,7 +97,7 @@ impl State {
     }
 
     /// Returns the next change for the hook. It is returned again until the hook has succeeded.
-    pub(super) fn next_for_hook(&mut self) -> Option<RebalanceEvent> {
+    pub(super) fn next_hook_event(&mut self) -> Option<RebalanceEvent> {
         if !self.lost.is_empty() {
             return Some(RebalanceEvent::Lost(self.lost.clone()));
         }
@@ -121,7 +121,7 @@ impl State {
         Some(RebalanceEvent::Revoked(taken.into_iter().collect()))
     }
 
-    /// Lets the rebalance continue after the hook has handled a result of [`State::next_for_hook`].
+    /// Lets the rebalance continue after the hook has handled a result of [`State::next_hook_event`].
     pub(super) fn hook_succeeded(&mut self, event: &RebalanceEvent) {
         match event {
             RebalanceEvent::Lost(_) => self.lost.clear(),
@@ -191,7 +191,7 @@ impl Shared {
             state.permission = RevokePermission::NotNeeded;
             state.rebalance_end = None;
             state.require_poll();
-            if state.subscription.is_by_group() {
+            if state.subscription.is_group_managed() {
                 lost.extend(state.assigned().keys().cloned());
                 state.has_lost |= state.polls == 0 && !lost.is_empty();
                 if state.has_hook {
@@ -226,13 +226,13 @@ mod tests {
         state.begin_poll(true);
         state.permission = RevokePermission::Requested(BTreeSet::from([partition.clone()]));
         assert!(!state.grant(), "the hook comes first");
-        let event = state.next_for_hook().expect("a change");
+        let event = state.next_hook_event().expect("a change");
         assert_eq!(event, RebalanceEvent::Revoked(vec![partition]));
         assert!(!state.cancel_rebalance());
         state.hook_succeeded(&event);
         assert!(!state.cancel_rebalance());
         assert!(matches!(state.permission, RevokePermission::Granted(_)));
-        assert_eq!(state.next_for_hook(), None);
+        assert_eq!(state.next_hook_event(), None);
     }
 
     #[test]

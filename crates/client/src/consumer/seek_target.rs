@@ -39,13 +39,13 @@ pub(super) struct OffsetQuery {
 pub(super) type ResolvedOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
 /// Resolves seek targets at one leader, without retries. Omits partitions missing in the response.
-pub(super) async fn find(shared: &Shared, leader: i32, sought: &[OffsetQuery]) -> Result<ResolvedOffsets, ClientError> {
+pub(super) async fn resolve_offsets(shared: &Shared, leader: i32, sought: &[OffsetQuery]) -> Result<ResolvedOffsets, ClientError> {
     let first = sought.iter().map(|it| match it.place {
         SeekTarget::Beginning => (it, EARLIEST),
         SeekTarget::End | SeekTarget::BeforeEnd(_) => (it, LATEST),
         SeekTarget::Time(timestamp) => (it, timestamp.max(0)),
     });
-    let mut found = list(shared, leader, first).await?;
+    let mut found = list_offsets(shared, leader, first).await?;
     // A tail seek also needs the log start, and a timestamp without a match needs the log end.
     let mut second = Vec::new();
     for it in sought {
@@ -58,7 +58,7 @@ pub(super) async fn find(shared: &Shared, leader: i32, sought: &[OffsetQuery]) -
     if second.is_empty() {
         return Ok(found);
     }
-    let others = list(shared, leader, second.iter().copied()).await?;
+    let others = list_offsets(shared, leader, second.iter().copied()).await?;
     for (it, _) in second {
         let other = others.get(&it.partition).copied().unwrap_or(Err(ErrorCode::UnknownServerError));
         let end = found.get(&it.partition).copied();
@@ -71,7 +71,7 @@ pub(super) async fn find(shared: &Shared, leader: i32, sought: &[OffsetQuery]) -
     Ok(found)
 }
 
-async fn list<'a>(shared: &Shared, leader: i32, sought: impl Iterator<Item = (&'a OffsetQuery, i64)>) -> Result<ResolvedOffsets, ClientError> {
+async fn list_offsets<'a>(shared: &Shared, leader: i32, sought: impl Iterator<Item = (&'a OffsetQuery, i64)>) -> Result<ResolvedOffsets, ClientError> {
     let topics = by_topic(sought.map(|(it, timestamp)| {
         let partition = ListOffsetsPartition {
             partition_index: it.partition.partition,

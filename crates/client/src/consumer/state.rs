@@ -16,14 +16,14 @@ use ottla_wire::protocol::batch::BatchError;
 use tokio::time::Instant;
 
 use super::commits::{Position, Positions};
-use super::fetched::{CompletedFetch, Visit};
+use super::fetched::{CompletedFetch, RecordVisitor};
 use super::seek_target::SeekTarget;
 use super::seen_epochs::SeenEpochs;
 use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata};
 use crate::metadata::Metadata;
 
 /// The maximum number of buffered responses per partition: the one being read, and the next.
-pub(super) const MAX_BUFFERED: u32 = 2;
+pub(super) const MAX_BUFFERED_FETCHES: u32 = 2;
 
 /// How the partitions to read are chosen.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,7 @@ pub(super) enum Subscription {
 }
 
 impl Subscription {
-    pub(super) fn is_by_group(&self) -> bool {
+    pub(super) fn is_group_managed(&self) -> bool {
         matches!(self, Subscription::Topics(_) | Subscription::Pattern(_) | Subscription::ServerPattern(_))
     }
 
@@ -56,7 +56,7 @@ impl Subscription {
 
 /// What a partition needs before it can be fetched.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Prerequisite {
+pub(super) enum FetchPrerequisite {
     /// The group's committed offset, or the result of `auto.offset.reset` if there is none.
     Committed,
     /// The offset that `auto.offset.reset` gives.
@@ -82,7 +82,7 @@ pub(super) enum HookState {
 #[derive(Debug)]
 pub(super) struct PartitionState {
     pub(super) serial: u64,
-    pub(super) need: Prerequisite,
+    pub(super) need: FetchPrerequisite,
     /// The offset of the next record for the caller, and the leader epoch of the record before it.
     pub(super) offset: i64,
     pub(super) offset_epoch: Option<i32>,
@@ -117,7 +117,7 @@ impl PartitionState {
     fn new(serial: u64) -> PartitionState {
         PartitionState {
             serial,
-            need: Prerequisite::Committed,
+            need: FetchPrerequisite::Committed,
             offset: -1,
             offset_epoch: None,
             fetch_offset: -1,
@@ -140,7 +140,7 @@ impl PartitionState {
     }
 
     pub(super) fn position(&self) -> Option<OffsetAndMetadata> {
-        let known = matches!(self.need, Prerequisite::Nothing | Prerequisite::Validation);
+        let known = matches!(self.need, FetchPrerequisite::Nothing | FetchPrerequisite::Validation);
         known.then(|| OffsetAndMetadata { offset: self.offset, leader_epoch: self.offset_epoch, metadata: String::new() })
     }
 
@@ -278,7 +278,7 @@ impl State {
     /// Replaces the assignment. Partitions that stay keep their positions.
     pub(super) fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
         let mut next = BTreeMap::new();
-        let handover = if self.has_hook && self.subscription.is_by_group() { HookState::NotNotified } else { HookState::Done };
+        let handover = if self.has_hook && self.subscription.is_group_managed() { HookState::NotNotified } else { HookState::Done };
         for partition in partitions {
             let assigned = match self.assigned.remove(&partition) {
                 Some(assigned) if !assigned.revoking => assigned,
@@ -308,7 +308,7 @@ impl State {
     }
 
     /// Returns a partition's oldest response, and moves the position past it.
-    pub(super) fn take_whole(&mut self, partition: &TopicPartition) -> Option<CompletedFetch> {
+    pub(super) fn take_oldest_fetch(&mut self, partition: &TopicPartition) -> Option<CompletedFetch> {
         let assigned = self.assigned.get_mut(partition).filter(|assigned| assigned.waiting > 0)?;
         let at = self.waiting.iter().position(|fetched| fetched.serial == assigned.serial)?;
         let fetched = self.waiting.remove(at)?;
@@ -346,17 +346,17 @@ impl State {
 
     /// Sets a partition's position. Returns false if the partition is not assigned.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64, epoch: Option<i32>) -> bool {
-        let is_assigned = self.restart(partition, Prerequisite::Nothing, offset, epoch);
+        let is_assigned = self.restart(partition, FetchPrerequisite::Nothing, offset, epoch);
         self.seen_epochs.note(partition, Uuid::ZERO, epoch.filter(|_| is_assigned));
         is_assigned
     }
 
     /// Clears a partition's position until `need` is met. Returns false if it is not assigned.
-    pub(super) fn clear_position(&mut self, partition: &TopicPartition, need: Prerequisite) -> bool {
+    pub(super) fn clear_position(&mut self, partition: &TopicPartition, need: FetchPrerequisite) -> bool {
         self.restart(partition, need, -1, None)
     }
 
-    fn restart(&mut self, partition: &TopicPartition, need: Prerequisite, offset: i64, epoch: Option<i32>) -> bool {
+    fn restart(&mut self, partition: &TopicPartition, need: FetchPrerequisite, offset: i64, epoch: Option<i32>) -> bool {
         let serial = self.serial();
         let Some(assigned) = self.assigned.get_mut(partition) else { return false };
         *assigned = PartitionState {
@@ -384,7 +384,7 @@ impl State {
                 ConsumerError::NoOffsetForPartition(partitions) => partitions,
                 error => return Some(error),
             };
-            partitions.retain(|partition| self.assigned.get(partition).is_some_and(|assigned| assigned.need == Prerequisite::Policy));
+            partitions.retain(|partition| self.assigned.get(partition).is_some_and(|assigned| assigned.need == FetchPrerequisite::Policy));
             if !partitions.is_empty() {
                 return Some(ConsumerError::NoOffsetForPartition(partitions));
             }
@@ -417,7 +417,7 @@ impl State {
 
     /// As [`State::take`], but passes borrowed records to `visit`, in whole batches, until there
     /// are at least `enough`. Returns their number.
-    pub(super) fn visit(&mut self, enough: usize, visit: &mut Visit<'_>) -> Result<usize, ConsumerError> {
+    pub(super) fn visit(&mut self, enough: usize, visit: &mut RecordVisitor<'_>) -> Result<usize, ConsumerError> {
         self.take_each(enough, |fetched| fetched.visit_batch(visit))
     }
 

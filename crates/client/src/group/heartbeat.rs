@@ -54,7 +54,7 @@ pub trait HeartbeatProtocol {
 
     fn final_request(&self) -> Self::Request;
 
-    /// Handles the response to a heartbeat. [`refused`] knows the common error codes.
+    /// Handles the response to a heartbeat. [`classify_heartbeat_error`] knows the common error codes.
     fn answered(&mut self, response: Self::Response) -> HeartbeatOutcome;
 
     /// Notes that a heartbeat got no response, and returns the error as the user should see it.
@@ -128,7 +128,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     pub async fn work(&mut self) {
         loop {
             while self.protocol.wait_to_join().await == WakeReason::Leave {
-                self.leave_and_lose().await;
+                self.leave_and_drop_assignment().await;
             }
             self.next_beat = Instant::now();
             match self.stay().await {
@@ -151,7 +151,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
         }
     }
 
-    async fn leave_and_lose(&mut self) {
+    async fn leave_and_drop_assignment(&mut self) {
         self.leave().await;
         // This aborts a heartbeat in flight, whose response would be about the old membership.
         self.in_flight = JoinSet::new();
@@ -165,7 +165,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 MemberAction::Stay { subscription, has_changes } => (subscription, has_changes),
                 MemberAction::Wait => return NextStep::Wait,
                 MemberAction::Leave => {
-                    self.leave_and_lose().await;
+                    self.leave_and_drop_assignment().await;
                     return NextStep::Wait;
                 }
             };
@@ -176,7 +176,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 let sent = send(self.cluster.clone(), self.group_id.clone(), request);
                 if !P::WORKS_DURING_HEARTBEAT {
                     let answer = sent.await;
-                    match self.heard(answer) {
+                    match self.on_heartbeat_result(answer) {
                         Some(next) => return next,
                         None => continue,
                     }
@@ -189,7 +189,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 biased;
                 Some(answer) = self.in_flight.join_next() => {
                     let Ok(answer) = answer else { continue };
-                    if let Some(next) = self.heard(answer) {
+                    if let Some(next) = self.on_heartbeat_result(answer) {
                         return next;
                     }
                 }
@@ -200,8 +200,8 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     }
 
     /// Handles the outcome of a heartbeat. Returns `None` if the member goes on with the next one.
-    fn heard(&mut self, answer: Result<P::Response, ClientError>) -> Option<NextStep> {
-        let heard = match answer {
+    fn on_heartbeat_result(&mut self, answer: Result<P::Response, ClientError>) -> Option<NextStep> {
+        let on_heartbeat_result = match answer {
             Ok(response) => self.protocol.answered(response),
             Err(error) => {
                 let error = self.protocol.unanswered(error);
@@ -215,7 +215,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 }
             }
         };
-        match heard {
+        match on_heartbeat_result {
             HeartbeatOutcome::Fine(interval) => {
                 self.failures = 0;
                 self.next_beat = Instant::now() + interval;
@@ -249,7 +249,7 @@ async fn send<R: Request>(cluster: Cluster, group_id: String, request: R) -> Res
 
 /// Returns what to do after a coordinator refused a heartbeat. `not_supported` is the message for a
 /// cluster that does not serve the group's protocol.
-pub fn refused(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> HeartbeatOutcome {
+pub fn classify_heartbeat_error(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> HeartbeatOutcome {
     match code {
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => HeartbeatOutcome::FindCoordinator,
         ErrorCode::CoordinatorLoadInProgress => HeartbeatOutcome::Retry,

@@ -22,7 +22,7 @@ const FIRST_FETCH_BYTES: i32 = 16 << 10;
 const MAX_FETCH_BYTES: i32 = 1 << 20;
 
 /// Gets a record and its producer id, and returns the offset at which the scan continues.
-type Visit<'a> = dyn FnMut(&TopicPartition, &ConsumerRecord, Option<i64>) -> i64 + Send + 'a;
+type RecordVisitor<'a> = dyn FnMut(&TopicPartition, &ConsumerRecord, Option<i64>) -> i64 + Send + 'a;
 
 /// Positions whose next records are wanted.
 type Positions<'a> = [(&'a TopicPartition, &'a mut Position)];
@@ -46,7 +46,7 @@ impl<'a> Scanner<'a> {
         &mut self,
         ranges: BTreeMap<TopicPartition, Range<i64>>,
         isolation_level: IsolationLevel,
-        visit: &mut Visit<'_>,
+        visit: &mut RecordVisitor<'_>,
     ) -> BTreeSet<TopicPartition> {
         let allowed = ranges.into_iter().filter(|(partition, _)| !self.denied.contains(&partition.topic));
         let mut pending = allowed.map(|(partition, range)| (partition, (range, FIRST_FETCH_BYTES))).collect_map();
@@ -135,7 +135,7 @@ fn range_to_search(position: &Position, isolation: IsolationLevel) -> Option<Ran
 }
 
 /// Returns the offset at which the scan continues, or `None` if a batch is corrupt.
-fn visit_records(partition: &TopicPartition, fetched: &mut CompletedFetch, range: &Range<i64>, visit: &mut Visit<'_>) -> Option<i64> {
+fn visit_records(partition: &TopicPartition, fetched: &mut CompletedFetch, range: &Range<i64>, visit: &mut RecordVisitor<'_>) -> Option<i64> {
     let mut next = range.start;
     while next < range.end {
         let Some(record) = fetched.next().ok()? else { break };

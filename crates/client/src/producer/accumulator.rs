@@ -23,8 +23,8 @@ use tokio::time::Instant;
 
 use super::ProducerRecord;
 use super::batch::{Batch, BatchResult, Callback, Delivery, Listeners, Outcome};
-use super::partitioner::{RoundRobin, Sticky, partition_for_key};
-use super::result_order::{Finished, ResultOrder};
+use super::partitioner::{RoundRobin, StickyPartitioner, partition_for_key};
+use super::result_order::{FinishedBatch, ResultOrder};
 use super::sequences::{ProducerIdAndEpoch, REMEMBERED_BATCHES, Sequences};
 use super::transactions::Transactions;
 use crate::error::ClientError;
@@ -74,7 +74,7 @@ struct Queue {
 
 struct Topic {
     metadata: Arc<TopicMetadata>,
-    sticky: Sticky,
+    sticky: StickyPartitioner,
     round_robin: RoundRobin,
     ratio: CompressionRatio,
     queues: BTreeMap<i32, Queue>,
@@ -135,7 +135,7 @@ pub(super) struct Accumulator {
 const RECORD_OVERHEAD: usize = 21;
 
 /// Returns the largest size in bytes that a batch with only this record can have.
-pub(super) fn largest_batch_of(record: &ProducerRecord<'_>) -> usize {
+pub(super) fn batch_size_upper_bound(record: &ProducerRecord<'_>) -> usize {
     let field = |bytes: Option<&[u8]>| bytes.map_or(1, |bytes| varint_len(bytes.len()) + bytes.len());
     let headers: usize = record.headers.iter().map(|header| field(Some(&header.key)) + field(header.value.as_deref())).sum();
     BATCH_OVERHEAD + RECORD_OVERHEAD + field(record.key) + field(record.value) + varint_len(record.headers.len()) + headers
@@ -176,7 +176,7 @@ impl Accumulator {
             None => {
                 let topic = Topic {
                     metadata: Arc::clone(metadata),
-                    sticky: Sticky::default(),
+                    sticky: StickyPartitioner::default(),
                     round_robin: RoundRobin::default(),
                     ratio: CompressionRatio::default(),
                     queues: BTreeMap::new(),
@@ -224,7 +224,7 @@ impl Accumulator {
     }
 
     /// Notes whether a broker accepts data now. Called for brokers that have data waiting.
-    pub(super) fn note_broker(&mut self, broker: i32, is_ready: bool, now: Instant) {
+    pub(super) fn update_broker_readiness(&mut self, broker: i32, is_ready: bool, now: Instant) {
         if is_ready {
             self.waiting_since.remove(&broker);
         } else {
@@ -296,7 +296,7 @@ impl Accumulator {
         };
         if !fits {
             let Some(permit) = memory.take() else {
-                return AppendResult::NeedsMemory(batch_size.max(largest_batch_of(record)));
+                return AppendResult::NeedsMemory(batch_size.max(batch_size_upper_bound(record)));
             };
             let builder = BatchBuilder::new(self.batching.compression)
                 .compression_level(self.batching.compression_level)
@@ -321,7 +321,7 @@ impl Accumulator {
         let Some(builder) = batch.builder() else { return AppendResult::NeedsMetadata };
         let before = builder.estimated_size_bytes();
         if let Err(error) = builder.append(timestamp, record.key, record.value, record.headers) {
-            return AppendResult::Refused(super::unwritable(&error));
+            return AppendResult::Refused(super::to_client_error(&error));
         }
         let appended = builder.estimated_size_bytes() - before;
         let index = batch.record_count as u32;
@@ -368,7 +368,7 @@ impl Accumulator {
                 }
                 with_batches.entry(leader).or_default().push(TopicPartition::new(name.clone(), *partition));
                 let full = queue.batches.len() > 1 || first.is_full(self.batching.batch_size);
-                let due = match backing_off(first, epoch, backoff) {
+                let due = match backoff_deadline(first, epoch, backoff) {
                     Some(until) => until,
                     None if full || hurry => now,
                     None => first.last_attempt + self.batching.linger,
@@ -400,7 +400,7 @@ impl Accumulator {
             let Some(topic) = self.topics.get_mut(&topic_partition.topic) else { continue };
             let Some(queue) = topic.queues.get_mut(&topic_partition.partition) else { continue };
             let Some(first) = queue.batches.front() else { continue };
-            if backing_off(first, epoch, backoff).is_some_and(|until| until > now) {
+            if backoff_deadline(first, epoch, backoff).is_some_and(|until| until > now) {
                 continue;
             }
             if self.transactions.as_ref().is_some_and(|transactions| !transactions.may_send_to(topic_partition)) {
@@ -443,14 +443,14 @@ impl Accumulator {
     }
 
     /// Updates the estimate of how well a topic's records compress.
-    pub(super) fn observe_ratio(&mut self, topic: &str, compressed: usize, uncompressed: usize) {
+    pub(super) fn update_compression_ratio(&mut self, topic: &str, compressed: usize, uncompressed: usize) {
         if let Some(topic) = self.topics.get_mut(topic) {
             topic.ratio.observe(compressed, uncompressed);
         }
     }
 
     /// Assumes no compression for a topic, after one of its batches turned out too large.
-    pub(super) fn reset_ratio(&mut self, topic: &str) {
+    pub(super) fn reset_compression_ratio(&mut self, topic: &str) {
         if let Some(topic) = self.topics.get_mut(topic) {
             topic.ratio = CompressionRatio::default();
         }
@@ -558,7 +558,7 @@ impl Accumulator {
 
     /// Stores the result of a batch. Adds the results that can be reported now to `due`; the caller
     /// reports them without the lock.
-    pub(super) fn finish(&mut self, batch: Batch, outcome: Outcome, due: &mut Vec<Finished>) {
+    pub(super) fn finish(&mut self, batch: Batch, outcome: Outcome, due: &mut Vec<FinishedBatch>) {
         let before = due.len();
         if before == 0 {
             // The caller has reported all earlier results.
@@ -574,7 +574,7 @@ impl Accumulator {
     }
 
     /// Takes out the results that wait for those of older batches.
-    pub(super) fn take_waiting_results(&mut self) -> Vec<Finished> {
+    pub(super) fn take_waiting_results(&mut self) -> Vec<FinishedBatch> {
         let queues = self.topics.values_mut().flat_map(|topic| topic.queues.values_mut());
         queues.flat_map(|queue| queue.results.take_waiting()).collect()
     }
@@ -595,7 +595,7 @@ impl Accumulator {
 }
 
 /// Returns until when a failed batch waits for its next attempt. A new leader is tried at once.
-fn backing_off(batch: &Batch, leader_epoch: Option<i32>, backoff: &Backoff) -> Option<Instant> {
+fn backoff_deadline(batch: &Batch, leader_epoch: Option<i32>, backoff: &Backoff) -> Option<Instant> {
     if batch.attempts == 0 || (leader_epoch.is_some() && leader_epoch != batch.attempted_epoch) {
         return None;
     }
@@ -674,12 +674,12 @@ mod tests {
         for partition in [0, 1] {
             append(&mut accumulator, Some(partition));
         }
-        accumulator.note_broker(1, false, now);
-        accumulator.note_broker(2, true, now);
+        accumulator.update_broker_readiness(1, false, now);
+        accumulator.update_broker_readiness(2, true, now);
         accumulator.ready(&metadata(), now + Duration::from_secs(2), false, &backoff);
         let chosen: BTreeSet<i32> = (0..50).filter_map(|_| append(&mut accumulator, None)).collect();
         assert_eq!(chosen, BTreeSet::from([1]));
-        accumulator.note_broker(1, true, now);
+        accumulator.update_broker_readiness(1, true, now);
         accumulator.take_all();
         accumulator.ready(&metadata(), now + Duration::from_secs(2), false, &backoff);
         let chosen: BTreeSet<i32> = (0..50).filter_map(|_| append(&mut accumulator, None)).collect();

@@ -9,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
-use super::sequences::Stamp;
+use super::sequences::ProducerSequence;
 use crate::error::{ApiError, ClientError};
 
 /// Where a record is stored.
@@ -97,7 +97,7 @@ impl BatchResult {
         }
     }
 
-    fn of_record(&self, outcome: &Outcome, index: u32, timestamp: i64) -> Result<RecordMetadata, ClientError> {
+    fn record_result(&self, outcome: &Outcome, index: u32, timestamp: i64) -> Result<RecordMetadata, ClientError> {
         match outcome {
             Outcome::Delivered { base_offset, log_append_time } => Ok(RecordMetadata {
                 topic_partition: self.topic_partition.clone(),
@@ -133,8 +133,8 @@ impl Delivery {
         let Delivery { mut result, mut index, timestamp } = self;
         loop {
             let part = match result.wait().await {
-                Outcome::Split(parts) => part_of(parts, index),
-                outcome => return result.of_record(outcome, index, timestamp),
+                Outcome::Split(parts) => find_split_part(parts, index),
+                outcome => return result.record_result(outcome, index, timestamp),
             };
             match part {
                 Some((first, part)) => {
@@ -152,7 +152,7 @@ impl Delivery {
     }
 }
 
-fn part_of(parts: &[(u32, Arc<BatchResult>)], index: u32) -> Option<(u32, Arc<BatchResult>)> {
+fn find_split_part(parts: &[(u32, Arc<BatchResult>)], index: u32) -> Option<(u32, Arc<BatchResult>)> {
     let at = parts.partition_point(|(first, _)| *first <= index).checked_sub(1)?;
     parts.get(at).map(|(first, part)| (*first, Arc::clone(part)))
 }
@@ -184,7 +184,7 @@ pub(super) struct Batch {
     /// The batch takes no more records, because it is full or was sent.
     closed: bool,
     content: Content,
-    stamped: Option<Stamp>,
+    stamped: Option<ProducerSequence>,
     is_transactional: bool,
     /// The part of `buffer.memory` that the batch occupies.
     pub(super) memory: Option<OwnedSemaphorePermit>,
@@ -278,11 +278,11 @@ impl Batch {
     }
 
     /// Writes the producer id, epoch and sequence into the batch, which may be open or finished.
-    pub(super) fn stamp(&mut self, stamp: Stamp) -> Result<(), BatchError> {
+    pub(super) fn stamp(&mut self, stamp: ProducerSequence) -> Result<(), BatchError> {
         if self.stamped == Some(stamp) {
             return Ok(());
         }
-        let Stamp { producer, base_sequence } = stamp;
+        let ProducerSequence { producer, base_sequence } = stamp;
         match &mut self.content {
             Content::Open(builder) => builder.set_producer(producer.id, producer.epoch, base_sequence),
             Content::Closed(bytes) => {
@@ -306,12 +306,12 @@ impl Batch {
 impl Drop for Batch {
     fn drop(&mut self) {
         if !self.callbacks.is_empty() || !self.result.is_complete() {
-            report_result(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), closed());
+            report_result(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), closed_outcome());
         }
     }
 }
 
-fn closed() -> Outcome {
+fn closed_outcome() -> Outcome {
     Outcome::Failed { error: ClientError::Closed("producer"), record_errors: Vec::new() }
 }
 
@@ -333,11 +333,11 @@ fn report_result(result: &BatchResult, listeners: &Listeners, callbacks: Vec<(u3
     }
     for (index, timestamp, callback) in callbacks {
         match callback {
-            Callback::Once(callback) => catch_panic(|| callback(result.of_record(&outcome, index, timestamp))),
+            Callback::Once(callback) => catch_panic(|| callback(result.record_result(&outcome, index, timestamp))),
             Callback::Tagged(_) if matches!(outcome, Outcome::Delivered { .. }) => {}
             Callback::Tagged(tag) => {
                 if let Some(listener) = &listeners.failure
-                    && let Err(error) = result.of_record(&outcome, index, timestamp)
+                    && let Err(error) = result.record_result(&outcome, index, timestamp)
                 {
                     catch_panic(|| listener(tag, error));
                 }

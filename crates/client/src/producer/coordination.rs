@@ -20,18 +20,18 @@ use crate::pool::Use;
 
 /// The last versions of these requests that do not imply `transaction.version` 2. Later versions of
 /// AddPartitionsToTxn are only for brokers.
-const LAST_END_BEFORE_VERSION_2: i16 = 4;
-const LAST_OFFSET_COMMIT_BEFORE_VERSION_2: i16 = 4;
-const LAST_ADD_PARTITIONS_OF_CLIENTS: i16 = 3;
+const MAX_END_TXN_VERSION_FOR_TXN_V1: i16 = 4;
+const MAX_COMMIT_VERSION_FOR_TXN_V1: i16 = 4;
+const MAX_CLIENT_ADD_PARTITIONS_VERSION: i16 = 3;
 
 /// The version of TxnOffsetCommit that has the ids of topics instead of their names (KIP-1319).
-const OFFSET_COMMIT_BY_ID: i16 = 6;
+const MIN_TOPIC_ID_COMMIT_VERSION: i16 = 6;
 
 /// The value for a producer that has no id yet.
 const NO_PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch { id: -1, epoch: -1 };
 
 /// Sends a job. Also returns whether a transaction coordinator, if reached, supports epoch bumps.
-pub(super) async fn perform(cluster: &Cluster, job: &Job) -> (JobResponse, Option<bool>) {
+pub(super) async fn send_job(cluster: &Cluster, job: &Job) -> (JobResponse, Option<bool>) {
     let (kind, key) = job.coordinator();
     let broker = match cluster.coordinator(kind, key).await {
         Ok(broker) => broker,
@@ -71,7 +71,7 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
                 v3_and_below_topics: topics.collect(),
                 ..Default::default()
             };
-            let version = connection.version_up_to::<AddPartitionsToTxnRequest>(LAST_ADD_PARTITIONS_OF_CLIENTS)?;
+            let version = connection.version_up_to::<AddPartitionsToTxnRequest>(MAX_CLIENT_ADD_PARTITIONS_VERSION)?;
             JobResponse::AddPartitions(connection.send_at(&request, version).await?)
         }
         TxnRequest::AddOffsets { group, .. } => {
@@ -80,7 +80,7 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
             JobResponse::AddOffsets(connection.send(&request).await?)
         }
         TxnRequest::CommitOffsets { group, offsets } => {
-            let max = if job.version_2 { OFFSET_COMMIT_BY_ID } else { LAST_OFFSET_COMMIT_BEFORE_VERSION_2 };
+            let max = if job.version_2 { MIN_TOPIC_ID_COMMIT_VERSION } else { MAX_COMMIT_VERSION_FOR_TXN_V1 };
             let version = connection.version_up_to::<TxnOffsetCommitRequest>(max)?;
             let ConsumerGroupMetadata { group_id, generation_id, member_id, group_instance_id } = group.clone();
             let request = TxnOffsetCommitRequest {
@@ -99,7 +99,7 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
             JobResponse::CommitOffsets(commit_offsets(cluster, connection, request, version).await?)
         }
         TxnRequest::End { commit, version_2 } => {
-            let max = if *version_2 { i16::MAX } else { LAST_END_BEFORE_VERSION_2 };
+            let max = if *version_2 { i16::MAX } else { MAX_END_TXN_VERSION_FOR_TXN_V1 };
             let version = connection.version_up_to::<EndTxnRequest>(max)?;
             let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: *commit, ..Default::default() };
             JobResponse::End(connection.send_at(&request, version).await?)
@@ -121,13 +121,13 @@ async fn commit_offsets(
     for topic in &mut request.topics {
         topic.topic_id = metadata.topic(&topic.name).map_or(Uuid::ZERO, |known| known.id);
     }
-    if max >= OFFSET_COMMIT_BY_ID && request.topics.iter().all(|topic| !topic.topic_id.is_zero()) {
+    if max >= MIN_TOPIC_ID_COMMIT_VERSION && request.topics.iter().all(|topic| !topic.topic_id.is_zero()) {
         let response = connection.send_at(&request, max).await?;
         if let Some(response) = to_v5_response(response, &request) {
             return Ok(response);
         }
     }
-    Ok(connection.send_at(&request, max.min(OFFSET_COMMIT_BY_ID - 1)).await?)
+    Ok(connection.send_at(&request, max.min(MIN_TOPIC_ID_COMMIT_VERSION - 1)).await?)
 }
 
 /// Gives a response the names and the error codes of version 5, on which programs match. Returns

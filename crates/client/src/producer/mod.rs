@@ -40,7 +40,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use accumulator::{Accumulator, AppendResult, BatchConfig, largest_batch_of};
+use accumulator::{Accumulator, AppendResult, BatchConfig, batch_size_upper_bound};
 use batch::{BatchResult, Callback, Outcome};
 pub use batch::{Delivery, DeliveryListener, FailureListener, RecordMetadata};
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -58,7 +58,7 @@ use super::error::{ApiError, ClientError, TransactionError};
 use super::metadata::TopicMetadata;
 use super::retry::Backoff;
 use sender::{Sender, SenderConfig};
-use transactions::{AnnouncedVersion, Completion, Transactions};
+use transactions::{ClusterTxnVersion, Completion, Transactions};
 
 /// A record to send. The producer copies its bytes into the batch.
 #[derive(Clone, Copy, Debug, Default)]
@@ -289,7 +289,7 @@ impl Producer {
     /// transaction.
     #[doc(hidden)]
     pub fn check_size(&self, record: &ProducerRecord<'_>) -> Result<(), ClientError> {
-        let size = largest_batch_of(record);
+        let size = batch_size_upper_bound(record);
         let message = if size > self.max_request_size {
             format!(
                 "The message is {size} bytes when serialized which is larger than {}, which is the value of the max.request.size configuration.",
@@ -348,22 +348,22 @@ impl Producer {
                     }
                     Some(count)
                 }
-                Ok(Err(ClientError::TimedOut { last, .. })) => return Err(self.no_metadata(record, None, last.as_deref())),
+                Ok(Err(ClientError::TimedOut { last, .. })) => return Err(self.missing_metadata_error(record, None, last.as_deref())),
                 Ok(Err(error)) => return Err(error),
-                Err(_) => return Err(self.no_metadata(record, self.shared.accumulator().partitions_of(record.topic), None)),
+                Err(_) => return Err(self.missing_metadata_error(record, self.shared.accumulator().partitions_of(record.topic), None)),
             };
             // The topic may have got more partitions since the metadata was fetched.
             self.cluster.expire_topic(record.topic);
             let pause = self.cluster.backoff().pause(failures);
             failures += 1;
             if Instant::now() + pause >= deadline {
-                return Err(self.no_metadata(record, known, None));
+                return Err(self.missing_metadata_error(record, known, None));
             }
             tokio::time::sleep(pause).await;
         }
     }
 
-    fn no_metadata(&self, record: &ProducerRecord<'_>, partitions: Option<usize>, cause: Option<&ClientError>) -> ClientError {
+    fn missing_metadata_error(&self, record: &ProducerRecord<'_>, partitions: Option<usize>, cause: Option<&ClientError>) -> ClientError {
         let (topic, limit) = (record.topic, self.max_block.as_millis());
         let mut message = match (record.partition, partitions) {
             (Some(partition), Some(count)) => {
@@ -400,9 +400,9 @@ impl Producer {
         }
     }
 
-    fn announced_version(&self) -> Option<AnnouncedVersion> {
+    fn announced_version(&self) -> Option<ClusterTxnVersion> {
         let (epoch, level) = self.cluster.finalized_feature("transaction.version")?;
-        Some(AnnouncedVersion { epoch, level })
+        Some(ClusterTxnVersion { epoch, level })
     }
 
     /// Starts to use the transactional id. This fences any earlier producer with the same id and
@@ -416,7 +416,7 @@ impl Producer {
         self.completed("initTransactions", completion).await?;
         if let Some(announced) = self.announced_version() {
             self.transactions(|transactions| {
-                transactions.learn_version(announced, true);
+                transactions.update_txn_version(announced, true);
                 Ok(())
             })?;
         }
@@ -473,7 +473,7 @@ impl Producer {
         };
         let flushing = FlushGuard(&self.shared);
         self.shared.wake.notify_one();
-        settled(results).await;
+        wait_for_results(results).await;
         drop(flushing);
     }
 
@@ -569,7 +569,7 @@ impl Drop for FlushGuard<'_> {
     }
 }
 
-async fn settled(mut results: Vec<Arc<BatchResult>>) {
+async fn wait_for_results(mut results: Vec<Arc<BatchResult>>) {
     while let Some(result) = results.pop() {
         if let Outcome::Split(parts) = result.wait().await {
             results.extend(parts.iter().map(|(_, part)| Arc::clone(part)));
@@ -578,6 +578,6 @@ async fn settled(mut results: Vec<Arc<BatchResult>>) {
 }
 
 /// Returns the error for a record that cannot be written into a batch.
-fn unwritable(error: &BatchError) -> ClientError {
+fn to_client_error(error: &BatchError) -> ClientError {
     ApiError::new(ErrorCode::InvalidRecord, Some(error.to_string())).into()
 }

@@ -51,12 +51,12 @@ impl RoundRobin {
     pub(super) fn partition(&mut self, topic: &TopicMetadata) -> i32 {
         let turn = (self.next & 0x7fff_ffff) as usize;
         self.next = self.next.wrapping_add(1);
-        choose(topic, turn)
+        nth_available_partition(topic, turn)
     }
 }
 
 /// Returns partition number `turn` of those with a leader, or of all if none has one.
-fn choose(topic: &TopicMetadata, turn: usize) -> i32 {
+fn nth_available_partition(topic: &TopicMetadata, turn: usize) -> i32 {
     let available: Vec<i32> = topic.partitions.iter().filter(|it| it.leader.is_some()).map(|it| it.partition).collect();
     match available.len() {
         0 => (turn % topic.partitions.len().max(1)) as i32,
@@ -66,7 +66,7 @@ fn choose(topic: &TopicMetadata, turn: usize) -> i32 {
 
 /// The current partition of a topic for records without a key.
 #[derive(Debug, Default)]
-pub(super) struct Sticky {
+pub(super) struct StickyPartitioner {
     current: Option<i32>,
     produced_bytes: usize,
     load: Option<PartitionWeights>,
@@ -81,7 +81,7 @@ struct PartitionWeights {
     partitions: Vec<i32>,
 }
 
-impl Sticky {
+impl StickyPartitioner {
     /// Returns the current partition, and chooses one if there is none.
     pub(super) fn current(&mut self, topic: &TopicMetadata, random: &mut Random) -> i32 {
         if let Some(current) = self.current {
@@ -96,7 +96,7 @@ impl Sticky {
     fn draw(&self, topic: &TopicMetadata, random: &mut Random) -> i32 {
         match &self.load {
             None if !self.in_rack.is_empty() => self.in_rack[random.below(self.in_rack.len() as u64) as usize],
-            None => choose(topic, random.below(1 << 31) as usize),
+            None => nth_available_partition(topic, random.below(1 << 31) as usize),
             Some(load) => {
                 let place = random.below(load.cumulative.last().copied().unwrap_or(0));
                 let index = load.cumulative.partition_point(|sum| *sum <= place);
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_sticky_partition_lasts_for_a_batch_and_at_most_for_two() {
-        let (mut sticky, mut random, topic) = (Sticky::default(), Random::new(1), topic(&[Some(1); 100]));
+        let (mut sticky, mut random, topic) = (StickyPartitioner::default(), Random::new(1), topic(&[Some(1); 100]));
         let first = sticky.current(&topic, &mut random);
         sticky.produced(99, 100, true);
         assert_eq!(sticky.current(&topic, &mut random), first);
@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(PartitionWeights::from_queues(&[(7, 2)], 1), None);
         let only = PartitionWeights::from_queues(&[(7, 2)], 2).expect("the other is not to be drawn");
         assert_eq!(only.partitions, [7]);
-        let mut sticky = Sticky::default();
+        let mut sticky = StickyPartitioner::default();
         sticky.set_load(Some(&[(0, 0), (1, 1000)]), 2);
         let (mut random, topic) = (Random::new(1), topic(&[Some(1); 2]));
         let drawn = (0..1000).filter(|_| sticky.draw(&topic, &mut random) == 1).count();

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use super::batch::{Batch, Outcome};
 
 /// A batch with the result that its callbacks have yet to get.
-pub(super) type Finished = (Batch, Outcome);
+pub(super) type FinishedBatch = (Batch, Outcome);
 
 /// The batches of a partition whose results are not reported yet, by id, from the oldest on.
 #[derive(Default)]
-pub(super) struct ResultOrder(VecDeque<(u64, Option<Box<Finished>>)>);
+pub(super) struct ResultOrder(VecDeque<(u64, Option<Box<FinishedBatch>>)>);
 
 impl ResultOrder {
     fn position(&self, batch: u64) -> Option<usize> {
@@ -38,7 +38,7 @@ impl ResultOrder {
     }
 
     /// Stores a result, and moves those that can be reported now to `due`.
-    pub(super) fn finish(&mut self, finished: Finished, due: &mut Vec<Finished>) {
+    pub(super) fn finish(&mut self, finished: FinishedBatch, due: &mut Vec<FinishedBatch>) {
         match self.position(finished.0.id) {
             None => due.push(finished),
             Some(0) => {
@@ -54,7 +54,7 @@ impl ResultOrder {
     }
 
     /// Takes out the results that wait, because the older batches will get none.
-    pub(super) fn take_waiting(&mut self) -> impl Iterator<Item = Finished> {
+    pub(super) fn take_waiting(&mut self) -> impl Iterator<Item = FinishedBatch> {
         self.0.drain(..).filter_map(|(_, finished)| Some(*finished?))
     }
 }

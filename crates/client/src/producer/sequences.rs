@@ -23,7 +23,7 @@ pub(super) struct ProducerIdAndEpoch {
 
 /// The producer id, epoch and base sequence in a batch's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stamp {
+pub(super) struct ProducerSequence {
     pub(super) producer: ProducerIdAndEpoch,
     pub(super) base_sequence: i32,
 }
@@ -31,7 +31,7 @@ pub(super) struct Stamp {
 #[derive(Debug)]
 struct InFlight {
     batch: u64,
-    stamp: Stamp,
+    stamp: ProducerSequence,
     count: i32,
     /// Whether the batch got another sequence since it was last sent.
     reset: bool,
@@ -97,12 +97,12 @@ impl Sequences {
         self.topic_id = topic_id;
     }
 
-    pub(super) fn stamp(&self, batch: u64) -> Option<Stamp> {
+    pub(super) fn stamp(&self, batch: u64) -> Option<ProducerSequence> {
         self.position(batch).map(|at| self.in_flight[at].stamp)
     }
 
     /// As [`Sequences::stamp`], and records that the batch is being sent with this stamp.
-    pub(super) fn send_again(&mut self, batch: u64) -> Option<Stamp> {
+    pub(super) fn send_again(&mut self, batch: u64) -> Option<ProducerSequence> {
         let it = self.in_flight.iter_mut().find(|it| it.batch == batch)?;
         (it.reset, it.topic_id) = (false, self.topic_id);
         Some(it.stamp)
@@ -128,11 +128,11 @@ impl Sequences {
     }
 
     /// Assigns the next sequence to a batch that [`Sequences::may_send`] has allowed.
-    pub(super) fn assign(&mut self, batch: u64, count: i32, current: ProducerIdAndEpoch) -> Stamp {
+    pub(super) fn assign(&mut self, batch: u64, count: i32, current: ProducerIdAndEpoch) -> ProducerSequence {
         if self.producer != Some(current) {
             self.start_at_zero(current);
         }
-        let stamp = Stamp { producer: current, base_sequence: self.next };
+        let stamp = ProducerSequence { producer: current, base_sequence: self.next };
         self.next = increment_sequence(self.next, count);
         self.in_flight.push(InFlight { batch, stamp, count, reset: false, unanswered: false, topic_id: self.topic_id });
         stamp
@@ -142,7 +142,7 @@ impl Sequences {
     pub(super) fn start_at_zero(&mut self, current: ProducerIdAndEpoch) {
         let mut next = 0;
         for batch in &mut self.in_flight {
-            batch.stamp = Stamp { producer: current, base_sequence: next };
+            batch.stamp = ProducerSequence { producer: current, base_sequence: next };
             batch.reset = true;
             batch.unanswered = false;
             next = increment_sequence(next, batch.count);
@@ -244,7 +244,7 @@ impl Sequences {
         let whole = self.in_flight.remove(at);
         let mut base_sequence = whole.stamp.base_sequence;
         for (index, (part, count)) in parts.iter().enumerate() {
-            let stamp = Stamp { producer: whole.stamp.producer, base_sequence };
+            let stamp = ProducerSequence { producer: whole.stamp.producer, base_sequence };
             self.in_flight.insert(at + index, InFlight { batch: *part, stamp, count: *count, ..whole });
             base_sequence = increment_sequence(base_sequence, *count);
         }
@@ -295,7 +295,7 @@ mod tests {
         assert!(!sequences.may_send(2, SECOND));
         sequences.acknowledged(1, 0);
         assert!(sequences.may_send(2, SECOND));
-        assert_eq!(sequences.assign(2, 1, SECOND), Stamp { producer: SECOND, base_sequence: 0 });
+        assert_eq!(sequences.assign(2, 1, SECOND), ProducerSequence { producer: SECOND, base_sequence: 0 });
     }
 
     #[test]
@@ -306,7 +306,7 @@ mod tests {
         assert_eq!(sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::Retry);
         assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::RetryWithNewEpoch);
         sequences.start_at_zero(SECOND);
-        assert_eq!(sequences.stamp(2), Some(Stamp { producer: SECOND, base_sequence: 3 }));
+        assert_eq!(sequences.stamp(2), Some(ProducerSequence { producer: SECOND, base_sequence: 3 }));
         assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::Retry);
     }
 
@@ -373,7 +373,7 @@ mod tests {
         sequences.assign(1, 3, FIRST);
         sequences.assign(2, 2, FIRST);
         sequences.close_gap(1);
-        assert_eq!(sequences.stamp(2), Some(Stamp { producer: FIRST, base_sequence: 0 }));
+        assert_eq!(sequences.stamp(2), Some(ProducerSequence { producer: FIRST, base_sequence: 0 }));
         assert_eq!(sequences.assign(3, 1, FIRST).base_sequence, 2);
     }
 

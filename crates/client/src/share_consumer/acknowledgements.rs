@@ -21,7 +21,7 @@ pub enum AcknowledgeType {
 /// The type for an offset without a record: compacted away, or a transaction marker.
 const GAP: i8 = 0;
 /// A range of this length gets its own batch; shorter ones are listed offset by offset.
-const LONG_RANGE: i64 = 10;
+const MIN_OFFSETS_FOR_OWN_BATCH: i64 = 10;
 
 /// A batch of a request: one type for all its offsets, or one for each.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,10 +96,10 @@ impl Acknowledgements {
         let mut batches: Vec<Batch> = Vec::new();
         for (&first_offset, &(last_offset, acknowledge_type)) in &self.ranges {
             let length = last_offset - first_offset + 1;
-            let types = vec![acknowledge_type; if length < LONG_RANGE { length as usize } else { 1 }];
+            let types = vec![acknowledge_type; if length < MIN_OFFSETS_FOR_OWN_BATCH { length as usize } else { 1 }];
             let lists_all = |batch: &Batch| batch.types.len() as i64 == batch.last_offset - batch.first_offset + 1;
             match batches.last_mut() {
-                Some(batch) if length < LONG_RANGE && batch.last_offset + 1 == first_offset && lists_all(batch) => {
+                Some(batch) if length < MIN_OFFSETS_FOR_OWN_BATCH && batch.last_offset + 1 == first_offset && lists_all(batch) => {
                     batch.last_offset = last_offset;
                     batch.types.extend(types);
                 }

@@ -12,12 +12,12 @@ use ottla_wire::protocol::batch::BatchError;
 use ottla_wire::protocol::messages::share_fetch_response::AcquiredRecords;
 
 use super::ShareRecord;
-use super::in_flight::Origin;
+use super::in_flight::PartitionAndBroker;
 use crate::consumer::ConsumerRecord;
 use crate::consumer::fetched::CompletedFetch;
 
-pub(super) struct Acquired {
-    pub(super) origin: Origin,
+pub(super) struct AcquiredRecordIter {
+    pub(super) origin: PartitionAndBroker,
     fetched: CompletedFetch,
     /// Sorted, disjoint ranges: first offset, last offset and delivery count.
     ranges: VecDeque<(i64, i64, i16)>,
@@ -36,8 +36,8 @@ pub(super) enum AcquiredItem {
     Broken(i64, i64, BatchError),
 }
 
-impl Acquired {
-    pub(super) fn new(origin: Origin, fetched: CompletedFetch, mut acquired: Vec<AcquiredRecords>) -> Acquired {
+impl AcquiredRecordIter {
+    pub(super) fn new(origin: PartitionAndBroker, fetched: CompletedFetch, mut acquired: Vec<AcquiredRecords>) -> AcquiredRecordIter {
         acquired.shared_sort_by_key(|it| it.first_offset);
         let mut ranges = VecDeque::new();
         let mut end = 0;
@@ -49,7 +49,7 @@ impl Acquired {
                 end = last + 1;
             }
         }
-        Acquired { origin, fetched, ranges, next: None, again: None }
+        AcquiredRecordIter { origin, fetched, ranges, next: None, again: None }
     }
 
     /// Returns whether the caller has taken everything.

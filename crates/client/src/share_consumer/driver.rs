@@ -20,11 +20,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::acknowledgements::Acknowledgements;
-use super::acquired::Acquired;
+use super::acquired::AcquiredRecordIter;
 use super::requests;
 use super::session::{FINAL_EPOCH, Session};
 use super::state::{Assignment, PendingAcks};
-use super::{Phase, ShareConsumerError, Shared, TopicIdPartition};
+use super::{ClosePhase, ShareConsumerError, Shared, TopicIdPartition};
 use crate::admin::IsolationLevel;
 use crate::cluster::Topics;
 use crate::consumer::fetched::{CompletedFetch, ReadOptions};
@@ -72,7 +72,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let next = driver.start_jobs();
         tokio::select! {
             biased;
-            () = shared.reached(Phase::Acknowledging) => break,
+            () = shared.reached(ClosePhase::Acknowledging) => break,
             Some(done) = driver.jobs.join_next(), if !driver.jobs.is_empty() => {
                 if let Ok(outcome) = done {
                     driver.finish(outcome);
@@ -86,7 +86,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 /// The acknowledgements of a request, by partition.
-fn merged(outgoing: &[PendingAcks]) -> BTreeMap<TopicIdPartition, Acknowledgements> {
+fn merge_acks(outgoing: &[PendingAcks]) -> BTreeMap<TopicIdPartition, Acknowledgements> {
     let mut merged: BTreeMap<TopicIdPartition, Acknowledgements> = BTreeMap::new();
     for it in outgoing {
         merged.entry(it.origin.0.clone()).or_default().merge(&it.acknowledgements);
@@ -152,7 +152,7 @@ impl Driver {
                     sent.push(outgoing);
                 }
             }
-            let acknowledgements = merged(&sent);
+            let acknowledgements = merge_acks(&sent);
             // A lock renewal cannot be piggybacked on a fetch that waits for records.
             let renews = acknowledgements.values().any(|it| !it.renewals().is_empty());
             let partitions = readable.remove(&node).filter(|_| !renews);
@@ -300,7 +300,7 @@ impl Driver {
     fn finish_fetch(&mut self, node: i32, session: &mut Session, sent: Vec<PendingAcks>, result: Result<ShareFetchResponse, ClientError>) {
         let whole = result.as_ref().map(|response| (response.error_code, response.error_message.clone()));
         if let Err(error) = self.answered(node, session, whole) {
-            return self.settle_all(sent, &error);
+            return self.fail_all_acks(sent, &error);
         }
         let Ok(response) = result else { return };
         for it in response.node_endpoints {
@@ -333,7 +333,7 @@ impl Driver {
                 state.acquired.extend(all_acquired);
             }
         }
-        self.settle_by(sent, outcomes);
+        self.complete_acks(sent, outcomes);
         self.shared.ready.notify_waiters();
     }
 
@@ -343,7 +343,7 @@ impl Driver {
         node: i32,
         partition: TopicIdPartition,
         data: PartitionData,
-    ) -> Result<Option<Acquired>, ShareConsumerError> {
+    ) -> Result<Option<AcquiredRecordIter>, ShareConsumerError> {
         let code = ErrorCode::from_code(data.error_code);
         if code.is_error() {
             tracing::debug!(partition = %partition.topic_partition, error = code.name(), "the broker rejected a share fetch");
@@ -360,7 +360,7 @@ impl Driver {
         let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).cloned().unwrap_or_default();
         let reading = ReadOptions { isolation_level: IsolationLevel::ReadUncommitted, check_crcs: self.shared.settings.check_crcs };
         let fetched = CompletedFetch::new(partition.topic_partition.clone(), 0, first, bytes, Vec::new(), reading);
-        Ok(Some(Acquired::new((partition, node), fetched, data.acquired_records)))
+        Ok(Some(AcquiredRecordIter::new((partition, node), fetched, data.acquired_records)))
     }
 
     /// Notes a new leader, if that is what the error is about.
@@ -369,7 +369,7 @@ impl Driver {
             return;
         }
         let cluster = &self.shared.cluster;
-        if !cluster.apply_hint(&partition.topic_partition, partition.topic_id, leader.0, leader.1) {
+        if !cluster.apply_leader_hint(&partition.topic_partition, partition.topic_id, leader.0, leader.1) {
             cluster.expire_topic(&partition.topic_partition.topic);
         }
     }
@@ -386,7 +386,7 @@ impl Driver {
             if result.is_ok() && error.recovery().is_retriable() {
                 self.shared.state().outgoing.entry(node).or_default().extend(sent);
             } else {
-                self.settle_all(sent, &error);
+                self.fail_all_acks(sent, &error);
             }
             return;
         }
@@ -411,17 +411,17 @@ impl Driver {
             self.back_off(node);
             self.shared.state().outgoing.entry(node).or_default().extend(again);
         }
-        self.settle_by(sent, outcomes);
+        self.complete_acks(sent, outcomes);
     }
 
-    fn settle_all(&self, sent: Vec<PendingAcks>, error: &ClientError) {
+    fn fail_all_acks(&self, sent: Vec<PendingAcks>, error: &ClientError) {
         for outgoing in sent {
             self.shared.settle(outgoing, Err(error.clone()));
         }
     }
 
     /// Reports the outcome of each partition's acknowledgements.
-    fn settle_by(&self, sent: Vec<PendingAcks>, outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>>) {
+    fn complete_acks(&self, sent: Vec<PendingAcks>, outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>>) {
         for outgoing in sent {
             let outcome = outcomes.get(&outgoing.origin.0.key()).cloned();
             let silent = || Err(ApiError::new(ErrorCode::InvalidRecordState, Some(MISSING_FROM_RESPONSE.to_owned())).into());
@@ -443,13 +443,13 @@ impl Driver {
             let sent = outgoing.remove(&node).unwrap_or_default();
             let shared = Arc::clone(&self.shared);
             self.jobs.spawn(async move {
-                let request = requests::acknowledge(&shared, FINAL_EPOCH, &merged(&sent));
+                let request = requests::acknowledge(&shared, FINAL_EPOCH, &merge_acks(&sent));
                 let result = requests::send_acknowledge(&shared, node, &request).await;
                 JobResult::Acknowledged { node, session, sent, result }
             });
         }
         for lost in outgoing.into_values() {
-            self.settle_all(lost, &ErrorCode::NotLeaderOrFollower.into());
+            self.fail_all_acks(lost, &ErrorCode::NotLeaderOrFollower.into());
         }
         while let Some(done) = self.jobs.join_next().await {
             if let Ok(outcome) = done {
@@ -459,7 +459,7 @@ impl Driver {
         // The remaining acknowledgements will not be retried.
         let outgoing = std::mem::take(&mut self.shared.state().outgoing);
         for lost in outgoing.into_values() {
-            self.settle_all(lost, &ErrorCode::RequestTimedOut.into());
+            self.fail_all_acks(lost, &ErrorCode::RequestTimedOut.into());
         }
     }
 }

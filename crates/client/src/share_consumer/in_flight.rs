@@ -10,17 +10,17 @@ use super::acknowledgements::{AcknowledgeType, Acknowledgements};
 use super::{ShareRecord, TopicIdPartition};
 
 /// A partition and the broker that acquired its records, which must get their acknowledgements.
-pub(super) type Origin = (TopicIdPartition, i32);
+pub(super) type PartitionAndBroker = (TopicIdPartition, i32);
 
 #[derive(Default)]
 pub(super) struct InFlight {
-    batches: BTreeMap<Origin, Batch>,
+    batches: BTreeMap<PartitionAndBroker, Batch>,
 }
 
 /// The in-flight records of one partition from one broker.
 #[derive(Default)]
 pub(super) struct Batch {
-    records: BTreeMap<i64, Delivered>,
+    records: BTreeMap<i64, DeliveredRecord>,
     acknowledgements: Acknowledgements,
     /// Offsets whose records could not be read.
     broken: Vec<(i64, i64)>,
@@ -30,7 +30,7 @@ pub(super) struct Batch {
 }
 
 #[derive(Default)]
-struct Delivered {
+struct DeliveredRecord {
     is_acknowledged: bool,
     /// Kept for when the lock is renewed and the record delivered again.
     record: Option<ShareRecord>,
@@ -39,7 +39,7 @@ struct Delivered {
 impl Batch {
     /// Adds a record that is being handed out; with `may_renew` it is kept.
     pub(super) fn add(&mut self, record: &ShareRecord, may_renew: bool) {
-        let delivered = Delivered { is_acknowledged: false, record: may_renew.then(|| record.clone()) };
+        let delivered = DeliveredRecord { is_acknowledged: false, record: may_renew.then(|| record.clone()) };
         self.records.insert(record.record.offset, delivered);
     }
 
@@ -48,14 +48,14 @@ impl Batch {
     }
 
     /// Marks corrupt records as rejected, unless the caller acknowledges them differently.
-    pub(super) fn add_broken(&mut self, first: i64, last: i64) {
+    pub(super) fn add_corrupt_range(&mut self, first: i64, last: i64) {
         self.acknowledgements.add(first, last, AcknowledgeType::Reject);
         self.broken.push((first, last));
     }
 }
 
 impl InFlight {
-    pub(super) fn batch(&mut self, origin: &Origin) -> &mut Batch {
+    pub(super) fn batch(&mut self, origin: &PartitionAndBroker) -> &mut Batch {
         self.batches.entry(origin.clone()).or_default()
     }
 
@@ -93,7 +93,7 @@ impl InFlight {
     }
 
     /// Removes and returns the acknowledgements to send.
-    pub(super) fn take_acknowledged(&mut self) -> Vec<(Origin, Acknowledgements)> {
+    pub(super) fn take_acknowledged(&mut self) -> Vec<(PartitionAndBroker, Acknowledgements)> {
         let mut taken = Vec::new();
         self.batches.retain(|origin, batch| {
             let acknowledgements = std::mem::take(&mut batch.acknowledgements);
@@ -116,7 +116,7 @@ impl InFlight {
     }
 
     /// Handles an acknowledgement result. Records whose locks were renewed are redelivered.
-    pub(super) fn settled(&mut self, origin: &Origin, acknowledgements: &Acknowledgements, succeeded: bool) {
+    pub(super) fn settled(&mut self, origin: &PartitionAndBroker, acknowledgements: &Acknowledgements, succeeded: bool) {
         let Some(batch) = self.batches.get_mut(origin) else { return };
         for (first, last) in acknowledgements.renewals() {
             let offsets: Vec<i64> = batch.renewing.range(first..=last).map(|(offset, _)| *offset).collect();
@@ -138,7 +138,7 @@ impl InFlight {
         let mut taken = Vec::new();
         for batch in self.batches.values_mut() {
             for record in batch.renewed.drain(..) {
-                let delivered = Delivered { is_acknowledged: false, record: Some(record.clone()) };
+                let delivered = DeliveredRecord { is_acknowledged: false, record: Some(record.clone()) };
                 batch.records.insert(record.record.offset, delivered);
                 taken.push(record);
             }

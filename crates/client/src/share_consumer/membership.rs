@@ -15,10 +15,10 @@ use ottla_wire::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeart
 use tokio::time::Instant;
 
 use super::state::Assignment;
-use super::{Phase, Shared};
+use super::{ClosePhase, Shared};
 use crate::error::{ApiError, ClientError};
 use crate::group::WakeReason;
-use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, refused};
+use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, classify_heartbeat_error};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -60,8 +60,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut heartbeats = Heartbeats::new(shared.cluster.clone(), shared.settings.group_id.clone(), membership);
     tokio::select! {
         biased;
-        () = shared.reached(Phase::Leaving) => {}
-        () = heartbeats.work() => shared.reached(Phase::Leaving).await,
+        () = shared.reached(ClosePhase::Leaving) => {}
+        () = heartbeats.work() => shared.reached(ClosePhase::Leaving).await,
     }
     heartbeats.leave().await;
 }
@@ -134,7 +134,7 @@ impl HeartbeatProtocol for Membership {
         if response.error_code != 0 {
             self.sent_topics = None;
             let code = ErrorCode::from_code(response.error_code);
-            return refused(code, response.error_message, &self.shared.settings.group_id, NOT_SUPPORTED);
+            return classify_heartbeat_error(code, response.error_message, &self.shared.settings.group_id, NOT_SUPPORTED);
         }
         let now = Instant::now();
         if self.epoch == JOIN_EPOCH {

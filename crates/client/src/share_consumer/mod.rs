@@ -76,7 +76,7 @@ impl TopicIdPartition {
 
 /// The phases of closing, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
+enum ClosePhase {
     Open,
     /// The driver sends pending acknowledgements and ends its sessions.
     Acknowledging,
@@ -96,7 +96,7 @@ struct Shared {
     wake: Notify,
     /// Wakes the membership task: the subscription changed or a poll began.
     group_wake: Notify,
-    phase: watch::Sender<Phase>,
+    phase: watch::Sender<ClosePhase>,
     /// Poisoned once the callback has panicked, so that it is not called again.
     callback: std::sync::Mutex<Option<AcknowledgementCommitCallback>>,
 }
@@ -117,7 +117,7 @@ impl Shared {
         self.ready.notify_waiters();
     }
 
-    async fn reached(&self, phase: Phase) {
+    async fn reached(&self, phase: ClosePhase) {
         let _ = self.phase.subscribe().wait_for(|reached| *reached >= phase).await;
     }
 
@@ -189,7 +189,7 @@ impl ShareConsumer {
             ready: Notify::new(),
             wake: Notify::new(),
             group_wake: Notify::new(),
-            phase: watch::Sender::new(Phase::Open),
+            phase: watch::Sender::new(ClosePhase::Open),
             callback: std::sync::Mutex::default(),
         });
         let tasks = [tokio::spawn(driver::run(Arc::clone(&shared))), tokio::spawn(membership::run(Arc::clone(&shared)))];
@@ -360,7 +360,7 @@ impl ShareConsumer {
         let Some([driver, membership]) = self.tasks.lock().await.take() else { return };
         let deadline = Instant::now().checked_add(timeout).unwrap_or_else(|| Instant::now() + CLOSE_TIMEOUT);
         self.shared.state().send_acknowledged(deadline, None);
-        for (phase, mut task) in [(Phase::Acknowledging, driver), (Phase::Leaving, membership)] {
+        for (phase, mut task) in [(ClosePhase::Acknowledging, driver), (ClosePhase::Leaving, membership)] {
             self.shared.phase.send_replace(phase);
             if timeout_at(deadline, &mut task).await.is_err() {
                 task.abort();
@@ -373,6 +373,6 @@ impl ShareConsumer {
 
 impl Drop for ShareConsumer {
     fn drop(&mut self) {
-        self.shared.phase.send_replace(Phase::Leaving);
+        self.shared.phase.send_replace(ClosePhase::Leaving);
     }
 }

@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::acknowledgements::Acknowledgements;
-use super::acquired::{Acquired, AcquiredItem};
-use super::in_flight::{InFlight, Origin};
+use super::acquired::{AcquiredRecordIter, AcquiredItem};
+use super::in_flight::{InFlight, PartitionAndBroker};
 use super::{ShareConsumerError, ShareRecord};
 use crate::error::ClientError;
 
@@ -22,7 +22,7 @@ pub(super) type AckResult = (TopicPartition, Result<(), ClientError>);
 
 /// Acknowledgements that are queued for a broker or in flight.
 pub(super) struct PendingAcks {
-    pub(super) origin: Origin,
+    pub(super) origin: PartitionAndBroker,
     pub(super) acknowledgements: Acknowledgements,
     /// The driver retries them until then.
     pub(super) deadline: Instant,
@@ -39,7 +39,7 @@ pub(super) struct State {
     pub(super) assignment: Assignment,
     /// A poll found nothing, and no records have come since.
     pub(super) wants_records: bool,
-    pub(super) acquired: VecDeque<Acquired>,
+    pub(super) acquired: VecDeque<AcquiredRecordIter>,
     pub(super) in_flight: InFlight,
     /// By broker.
     pub(super) outgoing: BTreeMap<i32, Vec<PendingAcks>>,
@@ -68,7 +68,7 @@ impl State {
                         return Ok(records);
                     }
                     Some(AcquiredItem::Broken(first, last, error)) => {
-                        batch.add_broken(first, last);
+                        batch.add_corrupt_range(first, last);
                         let partition = acquired.origin.0.topic_partition.clone();
                         return Err(ShareConsumerError::Corrupt { partition, offset: first, error });
                     }

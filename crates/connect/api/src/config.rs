@@ -9,7 +9,7 @@ use ottla_wire::internal::config_def::{Validator, Value};
 use ottla_wire::internal::java::trim;
 use ottla_wire::protocol::config_type::ConfigType;
 
-use crate::near_miss::near_miss;
+use crate::near_miss::find_near_miss;
 use crate::{ConnectError, Result};
 
 pub type Properties = BTreeMap<String, String>;
@@ -184,7 +184,7 @@ impl ConfigDef {
 
     /// Returns the validation error for an unknown key.
     pub fn unknown(&self, name: &str) -> ConfigProblem {
-        let similar = near_miss(name, self.keys.iter().map(|key| key.0.name));
+        let similar = find_near_miss(name, self.keys.iter().map(|key| key.0.name));
         let advice = similar.map_or_else(|| "Remove it.".to_owned(), |similar| format!("Did you mean {similar}?"));
         ConfigProblem::new(name, format!("Unknown configuration {name}. {advice}"))
     }

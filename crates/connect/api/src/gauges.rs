@@ -11,12 +11,12 @@ pub struct Gauge<'a> {
 }
 
 /// A callback that receives one value of a gauge, with its labels.
-pub type Report<'a> = dyn FnMut(Gauge<'_>, &[(&str, &str)], f64) + 'a;
+pub type SampleCallback<'a> = dyn FnMut(Gauge<'_>, &[(&str, &str)], f64) + 'a;
 
 /// The worker calls these methods at any time, also while the task has failed. They must not wait.
 pub trait Gauges: Any + Send + Sync {
     /// Reports all present values. The worker adds the label `connector`.
-    fn read(&self, report: &mut Report<'_>);
+    fn read(&self, report: &mut SampleCallback<'_>);
 
     /// Describes what has stalled, if anything. Health probes show it without authentication.
     fn stall(&self) -> Option<&'static str> {

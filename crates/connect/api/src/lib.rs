@@ -44,10 +44,10 @@ pub use stages::{Converter, HeaderConverter, Predicate, Transformation};
 pub mod internal {
     pub use crate::chunks::Chunks;
     pub use crate::config::KeySpec;
-    pub use crate::gauges::{Gauge, GaugeSlot, Gauges, Report};
+    pub use crate::gauges::{Gauge, GaugeSlot, Gauges, SampleCallback};
     pub use crate::ledger::{Discrepancy, Ledger};
-    pub use crate::near_miss::near_miss;
-    pub use crate::nulls::{has_both_null_and_default, is_envelope, nulls_with_defaults, replaced_null, row_of, table_of};
+    pub use crate::near_miss::find_near_miss;
+    pub use crate::nulls::{has_both_null_and_default, is_envelope, nulls_with_defaults, null_discrepancy, extract_row, table_or_topic_name};
     pub use crate::plugin::{Factory, PluginSpec};
     pub use crate::snapshots::{SnapshotProgress, SnapshotRequest, Snapshots};
 }

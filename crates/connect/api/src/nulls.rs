@@ -11,7 +11,7 @@ pub fn is_envelope(schema: &Schema) -> bool {
 }
 
 /// Returns the new row of a change event, or else the value itself if it is a struct.
-pub fn row_of(value: &Value) -> Option<&Struct> {
+pub fn extract_row(value: &Value) -> Option<&Struct> {
     let row = match value {
         Value::Struct(event) if is_envelope(event.schema()) => event.get("after")?,
         row => row,
@@ -26,12 +26,12 @@ pub fn has_both_null_and_default(field: &Field) -> bool {
 
 /// Returns the fields of a value's row that are null although they have a default.
 pub fn nulls_with_defaults(value: &Value) -> impl Iterator<Item = &Field> {
-    let cells = row_of(value).into_iter().flat_map(|row| row.values().iter().zip(row.schema().fields()));
+    let cells = extract_row(value).into_iter().flat_map(|row| row.values().iter().zip(row.schema().fields()));
     cells.filter(|(value, field)| value.is_null() && has_both_null_and_default(field)).map(|(_, field)| field)
 }
 
 /// Returns the table that a change event names, or else the topic.
-pub fn table_of(value: &Value, topic: &str) -> String {
+pub fn table_or_topic_name(value: &Value, topic: &str) -> String {
     let source = value.get("source").filter(|_| matches!(value, Value::Struct(event) if is_envelope(event.schema())));
     let name = |field: &str| source?.get(field)?.as_str();
     match (name("schema").or_else(|| name("db")), name("table")) {
@@ -41,7 +41,7 @@ pub fn table_of(value: &Value, topic: &str) -> String {
 }
 
 /// `stage` names what has replaced the null, and `setting` is the `KEY=VALUE` that keeps it.
-pub fn replaced_null(kind: &'static str, table: &str, column: &str, stage: &str, setting: &str) -> Discrepancy {
+pub fn null_discrepancy(kind: &'static str, table: &str, column: &str, stage: &str, setting: &str) -> Discrepancy {
     let problem = format!("{stage} has replaced a null with the column's default");
     Discrepancy::new(kind, table, problem, format!("set {setting}")).in_column(column)
 }

@@ -12,15 +12,15 @@ pub struct Offsets(BTreeMap<String, (JsonMap, JsonMap)>);
 
 impl Offsets {
     pub fn get(&self, partition: &JsonMap) -> Option<&JsonMap> {
-        self.0.get(&identity(partition)).map(|(_, offset)| offset)
+        self.0.get(&partition_key(partition)).map(|(_, offset)| offset)
     }
 
     pub fn insert(&mut self, partition: JsonMap, offset: JsonMap) {
-        self.0.insert(identity(&partition), (partition, offset));
+        self.0.insert(partition_key(&partition), (partition, offset));
     }
 
     pub fn remove(&mut self, partition: &JsonMap) {
-        self.0.remove(&identity(partition));
+        self.0.remove(&partition_key(partition));
     }
 
     /// Adds later offsets, which replace those of the same partitions.
@@ -38,7 +38,7 @@ impl Offsets {
     }
 }
 
-fn identity(partition: &JsonMap) -> String {
+fn partition_key(partition: &JsonMap) -> String {
     let mut sorted = partition.clone();
     sorted.sort_keys();
     serde_json::Value::Object(sorted).to_string()

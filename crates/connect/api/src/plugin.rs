@@ -8,18 +8,18 @@ use crate::sink::SinkConnector;
 use crate::source::SourceConnector;
 use crate::stages::{Converter, HeaderConverter, Predicate, Transformation};
 
-type Make<T> = Arc<dyn Fn() -> Box<T> + Send + Sync>;
-type Configure<T> = fn(&Config) -> Result<Box<T>>;
+type Constructor<T> = Arc<dyn Fn() -> Box<T> + Send + Sync>;
+type ConfigConstructor<T> = fn(&Config) -> Result<Box<T>>;
 
 #[derive(Clone)]
 pub enum Factory {
-    Source(Make<dyn SourceConnector>),
-    Sink(Make<dyn SinkConnector>),
+    Source(Constructor<dyn SourceConnector>),
+    Sink(Constructor<dyn SinkConnector>),
     /// The flag says whether it converts keys.
     Converter(fn(&Config, bool) -> Result<Box<dyn Converter>>),
-    HeaderConverter(Configure<dyn HeaderConverter>),
-    Transformation(Configure<dyn Transformation>),
-    Predicate(Configure<dyn Predicate>),
+    HeaderConverter(ConfigConstructor<dyn HeaderConverter>),
+    Transformation(ConfigConstructor<dyn Transformation>),
+    Predicate(ConfigConstructor<dyn Predicate>),
 }
 
 /// A plugin's names, config definition and factory, as the worker reads them.
@@ -62,15 +62,15 @@ impl Plugin {
         Plugin::new(class, config_def, Factory::Converter(make))
     }
 
-    pub fn header_converter(class: &'static str, config_def: fn() -> ConfigDef, make: Configure<dyn HeaderConverter>) -> Plugin {
+    pub fn header_converter(class: &'static str, config_def: fn() -> ConfigDef, make: ConfigConstructor<dyn HeaderConverter>) -> Plugin {
         Plugin::new(class, config_def, Factory::HeaderConverter(make))
     }
 
-    pub fn transformation(class: &'static str, config_def: fn() -> ConfigDef, make: Configure<dyn Transformation>) -> Plugin {
+    pub fn transformation(class: &'static str, config_def: fn() -> ConfigDef, make: ConfigConstructor<dyn Transformation>) -> Plugin {
         Plugin::new(class, config_def, Factory::Transformation(make))
     }
 
-    pub fn predicate(class: &'static str, config_def: fn() -> ConfigDef, make: Configure<dyn Predicate>) -> Plugin {
+    pub fn predicate(class: &'static str, config_def: fn() -> ConfigDef, make: ConfigConstructor<dyn Predicate>) -> Plugin {
         Plugin::new(class, config_def, Factory::Predicate(make))
     }
 

@@ -6,24 +6,24 @@ use std::io::Write;
 
 use anyhow::Context;
 use hyper::Method;
-use ottla_cli::args::{Options, listed};
+use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::profile;
 use ottla_cli::session::Session;
 use ottla_connect_rest::bodies::NewConnector;
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_wire::common::escape::line;
 use serde_json::{Value, json};
 
-use crate::client::{Client, items, path_of, text};
+use crate::client::{Client, json_array, connector_path, json_str};
 
 /// Reads connector config files. The connector names must be distinct.
-pub fn connectors_of(session: &mut Session, paths: &[String]) -> anyhow::Result<Vec<NewConnector>> {
+pub fn read_connector_files(session: &mut Session, paths: &[String]) -> anyhow::Result<Vec<NewConnector>> {
     let mut connectors: Vec<NewConnector> = Vec::new();
     for path in paths {
         let bytes = std::fs::read(path).with_context(|| format!("cannot read {path}"))?;
-        let (connector, warnings) = NewConnector::of_file(&bytes).map_err(|problem| Failure::new(format!("{path}: {problem}")))?;
+        let (connector, warnings) = NewConnector::from_file(&bytes).map_err(|problem| Failure::new(format!("{path}: {problem}")))?;
         warnings.iter().for_each(|warning| session.warn(format_args!("{path}: {warning}")));
         if let Some(first) = connectors.iter().position(|other| other.name == connector.name) {
             return Err(Failure::new(format!("{} and {path} both name the connector '{}'", paths[first], connector.name)).into());
@@ -34,36 +34,36 @@ pub fn connectors_of(session: &mut Session, paths: &[String]) -> anyhow::Result<
 }
 
 /// Prints a connector in a form that `apply` reads.
-pub(crate) async fn show(session: &mut Session, client: &Client, name: &str) -> anyhow::Result<Exit> {
+pub(crate) async fn show_connector(session: &mut Session, client: &Client, name: &str) -> anyhow::Result<Exit> {
     let info = client.connector(name).await?;
     print_json(session, &json!({"name": info["name"], "config": info["config"]}))?;
     Ok(Exit::SUCCESS)
 }
 
 /// Creates the connectors of files. With `may_replace`, one that exists gets the file's config.
-pub(crate) async fn store(
+pub(crate) async fn store_connectors(
     session: &mut Session,
     options: &Options,
     client: &Client,
     paths: &[String],
     may_replace: bool,
 ) -> anyhow::Result<Exit> {
-    let (connectors, is_dry) = (connectors_of(session, paths)?, options.has("dry-run"));
+    let (connectors, is_dry) = (read_connector_files(session, paths)?, options.has("dry-run"));
     let mut plan = Vec::new();
     for (path, connector) in paths.iter().zip(&connectors) {
         let (name, config) = (&connector.name, json!(connector.config));
-        let stored = client.find(&path_of(name, "/config")).await?;
+        let stored = client.find(&connector_path(name, "/config")).await?;
         if stored.is_some() && !may_replace {
             return Err(Failure::new(format!("the connector '{name}' exists")).advise("'ottla connect apply' replaces its config").into());
         }
         validate(session, client, path, &config).await?;
-        if let Some(class) = stored.as_ref().map(|stored| text(&stored["connector.class"])).filter(|_| !is_dry)
-            && short(class) != short(text(&config["connector.class"]))
+        if let Some(class) = stored.as_ref().map(|stored| json_str(&stored["connector.class"])).filter(|_| !is_dry)
+            && short_class_name(class) != short_class_name(json_str(&config["connector.class"]))
             && !session.confirm(&format!("'{name}' is a {class}, and {path} has another class. Replace it?"), true)?
         {
             return Ok(Exit::FAILURE);
         }
-        plan.push((connector, stored.map(|stored| differences(&stored, &config)), config));
+        plan.push((connector, stored.map(|stored| changed_keys(&stored, &config)), config));
     }
     if !is_dry {
         check_profiles(session, client).await?;
@@ -74,29 +74,29 @@ pub(crate) async fn store(
         let (result, sentence) = match &keys {
             None => ("created", format!("{} connector {name}.", would("Created", "Would create"))),
             Some(keys) if keys.is_empty() => ("unchanged", format!("Connector {name} has this config already.")),
-            Some(keys) => ("changed", format!("{} {} of connector {name}.", would("Set", "Would set"), listed(keys, "and"))),
+            Some(keys) => ("changed", format!("{} {} of connector {name}.", would("Set", "Would set"), join_names(keys, "and"))),
         };
         match result {
             "created" if !is_dry => _ = client.ask(Method::POST, "/connectors", Some(&connector.to_json())).await?,
-            "changed" if !is_dry => _ = client.ask(Method::PUT, &path_of(name, "/config"), Some(&config)).await?,
+            "changed" if !is_dry => _ = client.ask(Method::PUT, &connector_path(name, "/config"), Some(&config)).await?,
             _ => {}
         }
-        say(session, &sentence)?;
+        print_message(session, &sentence)?;
         results.push(json!({"name": name, "result": result, "keys": keys, "dry_run": is_dry}));
     }
-    finish(session, &results)
+    print_results(session, &results)
 }
 
 pub(crate) async fn check_profiles(session: &Session, client: &Client) -> anyhow::Result<()> {
     profile::allows_service_change(session, &client.cluster_id().await?, "its connectors")
 }
 
-fn short(class: &str) -> &str {
+fn short_class_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class).trim_end_matches("Connector")
 }
 
 /// Returns the keys that differ. Secrets count as different, because ottla's workers mask them.
-fn differences(stored: &Value, config: &Value) -> Vec<String> {
+fn changed_keys(stored: &Value, config: &Value) -> Vec<String> {
     let keys = |config: &Value| config.as_object().into_iter().flat_map(|all| all.keys().cloned()).collect::<Vec<_>>();
     let changed = keys(config).into_iter().filter(|key| stored[key] != config[key]);
     changed.chain(keys(stored).into_iter().filter(|key| config[key].is_null()).map(|key| format!("{key} (removed)"))).collect()
@@ -104,15 +104,15 @@ fn differences(stored: &Value, config: &Value) -> Vec<String> {
 
 /// Prints the warnings and problems of a config, and fails if there is a problem.
 async fn validate(session: &mut Session, client: &Client, path: &str, config: &Value) -> anyhow::Result<()> {
-    let class = Some(text(&config["connector.class"]).trim()).filter(|class| !class.is_empty());
+    let class = Some(json_str(&config["connector.class"]).trim()).filter(|class| !class.is_empty());
     let class = class.ok_or_else(|| Failure::new(format!("{path} lacks connector.class")).advise("'ottla connect plugins' lists them"))?;
-    let infos = client.ask(Method::PUT, &format!("/connector-plugins/{}/config/validate", encoded(class)), Some(config)).await;
+    let infos = client.ask(Method::PUT, &format!("/connector-plugins/{}/config/validate", encode_segment(class)), Some(config)).await;
     let infos = infos.with_context(|| path.to_owned())?;
-    for warning in items(&infos["configs"]).iter().flat_map(|key| items(&key["value"]["warnings"])).map(text) {
+    for warning in json_array(&infos["configs"]).iter().flat_map(|key| json_array(&key["value"]["warnings"])).map(json_str) {
         session.warn(format_args!("{path}: {warning}"));
     }
     let mut problems: Vec<&str> = Vec::new();
-    for error in items(&infos["configs"]).iter().flat_map(|key| items(&key["value"]["errors"])).map(text) {
+    for error in json_array(&infos["configs"]).iter().flat_map(|key| json_array(&key["value"]["errors"])).map(json_str) {
         if !problems.contains(&error) {
             problems.push(error);
         }
@@ -123,7 +123,7 @@ async fn validate(session: &mut Session, client: &Client, path: &str, config: &V
 }
 
 /// Pauses, stops, resumes, restarts or deletes connectors.
-pub(crate) async fn control(
+pub(crate) async fn run_lifecycle_action(
     session: &mut Session,
     options: &Options,
     client: &Client,
@@ -143,25 +143,25 @@ pub(crate) async fn control(
         }
         _ => (Method::DELETE, "", "Deleted"),
     };
-    let question = format!("Delete {}? The config is lost; the offsets stay.", listed(names, "and"));
+    let question = format!("Delete {}? The config is lost; the offsets stay.", join_names(names, "and"));
     if method == Method::DELETE && !session.confirm(&question, true)? {
         return Ok(Exit::FAILURE);
     }
     check_profiles(session, client).await?;
     let mut results = Vec::new();
     for name in names {
-        client.ask(method.clone(), &path_of(name, below), None).await?;
-        say(session, &format!("{verb} connector {name}."))?;
+        client.ask(method.clone(), &connector_path(name, below), None).await?;
+        print_message(session, &format!("{verb} connector {name}."))?;
         results.push(json!({"name": name, "action": action}));
     }
-    finish(session, &results)
+    print_results(session, &results)
 }
 
-pub(crate) fn say(session: &mut Session, sentence: &str) -> std::io::Result<()> {
+pub(crate) fn print_message(session: &mut Session, sentence: &str) -> std::io::Result<()> {
     if session.format() == Format::Json { Ok(()) } else { writeln!(session.out, "{}", line(sentence)) }
 }
 
-pub(crate) fn finish(session: &mut Session, results: &[Value]) -> anyhow::Result<Exit> {
+pub(crate) fn print_results(session: &mut Session, results: &[Value]) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         print_json(session, &results)?;
     }

@@ -4,23 +4,23 @@
 //! connector's system.
 
 use hyper::Method;
-use ottla_cli::args::listed;
+use ottla_cli::args::join_names;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{self, Elide, Format, TableCell, Tone, print_json};
 use ottla_cli::session::Session;
 use ottla_connect_api::Properties;
-use ottla_connect_rest::{ConfigCompat, encoded};
+use ottla_connect_rest::{ConfigCompat, encode_segment};
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use crate::client::{Client, items, path_of, text};
+use crate::client::{Client, json_array, connector_path, json_str};
 use crate::detail_table::DetailTable;
 
 /// Checks each connector config for compatibility with this program.
 pub type CompatCheck = Box<dyn FnOnce(&[Properties]) -> anyhow::Result<Vec<ConfigCompat>>>;
 
 /// Maps a class name fragment to the manual page on that connector. The first match wins.
-const PAGES: [(&str, &str); 17] = [
+const DOC_PAGES: [(&str, &str); 17] = [
     ("debezium.connector.jdbc", "connectors/debezium-sink"),
     ("JdbcSink", "connectors/jdbc-sink"),
     ("JdbcSource", "connectors/jdbc-source"),
@@ -76,29 +76,29 @@ struct CompatReport<'a> {
 }
 
 pub(crate) async fn run(session: &mut Session, client: &Client, judge: CompatCheck) -> anyhow::Result<Exit> {
-    let (names, configs) = connectors(client).await?;
+    let (names, configs) = fetch_connectors(client).await?;
     let mut verdicts = Vec::new();
     for ((name, config), fit) in names.iter().zip(&configs).zip(judge(&configs)?) {
-        verdicts.push(verdict(client, name, config, fit).await?);
+        verdicts.push(build_report(client, name, config, fit).await?);
     }
     if session.format() == Format::Json {
         print_json(session, &verdicts.iter().map(CompatReport::to_json).collect::<Value>())?;
     } else if verdicts.is_empty() {
         session.warn(format_args!("{} has no connectors", client.url));
     } else {
-        table(session, &verdicts).print(session)?;
+        report_table(session, &verdicts).print(session)?;
     }
     Ok(if verdicts.iter().any(|it| it.runs == RunMode::Not) { Exit::FAILURE } else { Exit::SUCCESS })
 }
 
-async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
+async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
     // A starting worker may list only some connectors. This request waits until it has all.
-    client.find(&path_of("any", "")).await?;
+    client.find(&connector_path("any", "")).await?;
     let listed = client.get("/connectors").await?;
     if !listed.is_array() {
         return Err(Failure::new(format!("{} did not return a connector list", client.url)).advise("pass the URL of a Kafka Connect worker").into());
     }
-    let mut names: Vec<String> = items(&listed).iter().map(|name| text(name).to_owned()).collect();
+    let mut names: Vec<String> = json_array(&listed).iter().map(|name| json_str(name).to_owned()).collect();
     names.shared_sort();
     let (expanded, mut configs) = (client.get("/connectors?expand=info").await?, Vec::new());
     for name in &names {
@@ -112,7 +112,7 @@ async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Propert
     Ok((names, configs))
 }
 
-async fn verdict<'a>(client: &Client, name: &'a str, config: &'a Properties, fit: ConfigCompat) -> anyhow::Result<CompatReport<'a>> {
+async fn build_report<'a>(client: &Client, name: &'a str, config: &'a Properties, fit: ConfigCompat) -> anyhow::Result<CompatReport<'a>> {
     let class = config.get("connector.class").map_or("", |class| class.trim());
     let ConfigCompat { mut lacking, errors: mut reasons, differences } = fit;
     // ottla has a different default, so validation does not catch this.
@@ -120,9 +120,9 @@ async fn verdict<'a>(client: &Client, name: &'a str, config: &'a Properties, fit
         reasons.push("Without plugin.name, Debezium's slot uses decoderbufs; ottla needs one with pgoutput.".to_owned());
     }
     if lacking.is_empty() && reasons.is_empty() {
-        return Ok(CompatReport { name, class, runs: RunMode::Natively, reasons, differences, page: page_of(class) });
+        return Ok(CompatReport { name, class, runs: RunMode::Natively, reasons, differences, page: doc_page_for_class(class) });
     }
-    reasons.extend((!lacking.is_empty()).then(|| format!("ottla lacks {}.", listed(&lacking, "and"))));
+    reasons.extend((!lacking.is_empty()).then(|| format!("ottla lacks {}.", join_names(&lacking, "and"))));
     lacking.retain(|other| other != class);
     let mut missing = Vec::new();
     for needed in std::iter::once(class).chain(lacking.iter().map(String::as_str)) {
@@ -131,19 +131,19 @@ async fn verdict<'a>(client: &Client, name: &'a str, config: &'a Properties, fit
         }
     }
     let runs = if missing.is_empty() { RunMode::AsJar } else { RunMode::Not };
-    reasons.extend((runs == RunMode::Not).then(|| format!("The cluster has no jar with {}.", listed(missing, "or"))));
+    reasons.extend((runs == RunMode::Not).then(|| format!("The cluster has no jar with {}.", join_names(missing, "or"))));
     Ok(CompatReport { name, class, runs, reasons, differences: Vec::new(), page: None })
 }
 
 /// Before Kafka 3.2 a worker describes no plugin, so there a stored config counts as proof.
 async fn has_plugin(client: &Client, class: &str) -> anyhow::Result<bool> {
-    let (status, answer) = client.send(Method::GET, &format!("/connector-plugins/{}/config", encoded(class)), None).await?;
-    Ok(!(status.is_client_error() && text(&answer["message"]).contains(class)))
+    let (status, answer) = client.send(Method::GET, &format!("/connector-plugins/{}/config", encode_segment(class)), None).await?;
+    Ok(!(status.is_client_error() && json_str(&answer["message"]).contains(class)))
 }
 
-fn page_of(class: &str) -> Option<String> {
+fn doc_page_for_class(class: &str) -> Option<String> {
     let class = class.to_ascii_lowercase();
-    PAGES.iter().find(|(part, _)| class.contains(&part.to_ascii_lowercase())).map(|(_, page)| format!("docs/connect/{page}.md"))
+    DOC_PAGES.iter().find(|(part, _)| class.contains(&part.to_ascii_lowercase())).map(|(_, page)| format!("docs/connect/{page}.md"))
 }
 
 impl CompatReport<'_> {
@@ -153,13 +153,13 @@ impl CompatReport<'_> {
     }
 }
 
-fn table(session: &Session, verdicts: &[CompatReport<'_>]) -> DetailTable {
+fn report_table(session: &Session, verdicts: &[CompatReport<'_>]) -> DetailTable {
     let columns = [output::text("CONNECTOR").cut(Elide::Middle), output::text("CLASS").cut(Elide::Front), output::text("RUNS")];
     let mut table = DetailTable::new(session, &columns, "NOTES");
     for it in verdicts {
         let page = it.page.as_ref().map(|page| format!("The connector's differences are in {page}."));
         let notes: Vec<&str> = it.reasons.iter().chain(&it.differences).chain(&page).map(String::as_str).collect();
-        let cells = vec![it.name.into(), it.class.into(), TableCell::toned(it.runs.name(), it.runs.tone())];
+        let cells = vec![it.name.into(), it.class.into(), TableCell::with_tone(it.runs.name(), it.runs.tone())];
         table.row(cells, (!notes.is_empty()).then(|| notes.join(" ")));
     }
     table
@@ -170,9 +170,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_page_lists_differences() {
-        for (part, _) in PAGES {
-            let page = page_of(part).expect("a page");
+    fn each_doc_page_lists_differences_from_java() {
+        for (part, _) in DOC_PAGES {
+            let page = doc_page_for_class(part).expect("a page");
             let text = std::fs::read_to_string(format!("{}/../../../{page}", env!("CARGO_MANIFEST_DIR"))).expect("the page exists");
             assert!(text.contains("## Differences"), "{page}");
         }

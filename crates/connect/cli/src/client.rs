@@ -14,7 +14,7 @@ use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::secret;
 use ottla_cli::session::Session;
 use ottla_connect_api::Properties;
-use ottla_connect_rest::{DEFAULT_PORT, encoded};
+use ottla_connect_rest::{DEFAULT_PORT, encode_segment};
 use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits};
 use ottla_security::tls::ClientTls;
 use ottla_wire::common::suggest::closest;
@@ -36,15 +36,15 @@ pub(crate) struct Client {
 }
 
 /// Returns the path of a connector, or of something below it.
-pub(crate) fn path_of(connector: &str, below: &str) -> String {
-    format!("/connectors/{}{below}", encoded(connector))
+pub(crate) fn connector_path(connector: &str, below: &str) -> String {
+    format!("/connectors/{}{below}", encode_segment(connector))
 }
 
-pub(crate) fn text(value: &Value) -> &str {
+pub(crate) fn json_str(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-pub(crate) fn items(value: &Value) -> &[Value] {
+pub(crate) fn json_array(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
@@ -102,17 +102,17 @@ impl Client {
     pub(crate) async fn find(&self, path: &str) -> Result<Option<Value>, Failure> {
         match self.send(Method::GET, path, None).await? {
             (StatusCode::NOT_FOUND, body) if body["error_code"] == 404 => Ok(None),
-            (status, body) => self.checked(status, body).map(Some),
+            (status, body) => self.check_status(status, body).map(Some),
         }
     }
 
     /// Returns the name, config, tasks and type of a connector that must exist.
     pub(crate) async fn connector(&self, name: &str) -> Result<Value, Failure> {
-        if let Some(info) = self.find(&path_of(name, "")).await? {
+        if let Some(info) = self.find(&connector_path(name, "")).await? {
             return Ok(info);
         }
         let names = self.get("/connectors").await?;
-        let near = closest(name, items(&names).iter().map(text)).map(|near| format!("did you mean '{near}'?"));
+        let near = closest(name, json_array(&names).iter().map(json_str)).map(|near| format!("did you mean '{near}'?"));
         let advice = near.unwrap_or_else(|| "'ottla connect status' lists them".to_owned());
         Err(Failure::new(format!("{} has no connector '{name}'", self.url)).advise(advice))
     }
@@ -120,10 +120,10 @@ impl Client {
     /// Sends a request and returns the response body. Fails on an error status.
     pub(crate) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
         let (status, body) = self.send(method, path, body).await?;
-        self.checked(status, body)
+        self.check_status(status, body)
     }
 
-    fn checked(&self, status: StatusCode, body: Value) -> Result<Value, Failure> {
+    fn check_status(&self, status: StatusCode, body: Value) -> Result<Value, Failure> {
         match (status, body["message"].as_str()) {
             _ if status.is_success() => Ok(body),
             (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => Err(Failure::new(format!("{} refuses the login", self.url))),
@@ -131,11 +131,11 @@ impl Client {
                 Err(Failure::new(format!("{} needs a login", self.url)).advise("give --user USER and --password-file FILE"))
             }
             (_, Some(message)) => Err(Failure::new(message.lines().collect::<Vec<_>>().join(" "))),
-            (_, None) => Err(self.is_not_connect(status)),
+            (_, None) => Err(self.not_connect_error(status)),
         }
     }
 
-    fn is_not_connect(&self, status: StatusCode) -> Failure {
+    fn not_connect_error(&self, status: StatusCode) -> Failure {
         Failure::new(format!("{} returned HTTP {status}, which is not a Kafka Connect response", self.url)).advise("check --url")
     }
 
@@ -162,12 +162,12 @@ impl Client {
             })?;
             let (status, body) = (response.status(), serde_json::from_slice::<Value>(response.body()));
             if status.is_success() && body.is_err() && !response.body().is_empty() {
-                return Err(self.is_not_connect(status));
+                return Err(self.not_connect_error(status));
             }
             let body = body.unwrap_or_default();
             // Kafka 4 answers some reads during a rebalance with 500.
-            let is_conflict = status == StatusCode::CONFLICT || text(&body["message"]).ends_with("a rebalance is expected");
-            if !is_conflict || text(&body["message"]).contains("already exists") || began.elapsed() >= self.max_wait {
+            let is_conflict = status == StatusCode::CONFLICT || json_str(&body["message"]).ends_with("a rebalance is expected");
+            if !is_conflict || json_str(&body["message"]).contains("already exists") || began.elapsed() >= self.max_wait {
                 return Ok((status, body));
             }
             sleep(RETRY_BACKOFF).await;
@@ -175,8 +175,8 @@ impl Client {
     }
 
     /// Returns whether the worker has ledgers and snapshots.
-    pub(crate) async fn keeps_ledgers(&self, connector: &str) -> Result<bool, Failure> {
-        self.has_route(&path_of(connector, "/ledger")).await
+    pub(crate) async fn supports_ledgers(&self, connector: &str) -> Result<bool, Failure> {
+        self.has_route(&connector_path(connector, "/ledger")).await
     }
 
     /// Returns whether the worker has this write endpoint, by probing it with the wrong method.
@@ -185,7 +185,7 @@ impl Client {
     }
 
     pub(crate) async fn cluster_id(&self) -> Result<String, Failure> {
-        Ok(text(&self.get("/").await?["kafka_cluster_id"]).to_owned())
+        Ok(json_str(&self.get("/").await?["kafka_cluster_id"]).to_owned())
     }
 
     /// Fails if the worker uses another cluster than the one with this id.

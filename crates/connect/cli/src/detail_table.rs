@@ -1,6 +1,6 @@
 //! A table whose rows each end with a long text, such as an error.
 
-use ottla_cli::output::{self, Column, Table, TableCell, or_missing};
+use ottla_cli::output::{self, Column, Table, TableCell, or_dash};
 use ottla_cli::session::Session;
 
 /// The long text is the last column when piped, and goes below its row on a terminal.
@@ -17,7 +17,7 @@ impl DetailTable {
     }
 
     pub(crate) fn row(&mut self, mut cells: Vec<TableCell>, text: Option<String>) {
-        cells.extend((!self.is_below).then(|| or_missing(&text).into()));
+        cells.extend((!self.is_below).then(|| or_dash(&text).into()));
         self.table.row(cells);
         if let Some(text) = text.filter(|_| self.is_below) {
             self.table.note(&output::printable(&text));

@@ -12,14 +12,14 @@ use ottla_client::cluster::AutoCreate;
 use ottla_client::{Admin, ClientError, TopicPartition};
 use serde_json::Value;
 
-use crate::client::{Client, text};
+use crate::client::{Client, json_str};
 use crate::subscription::Subscription;
 
 /// Short, because the states are useful without the lag, especially when the brokers are down.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Adds the lag of each sink to `lags`, as far as it gets. `sinks` are answers to `GET /connectors/NAME`.
-pub(crate) async fn measure(
+pub(crate) async fn measure_sink_lags(
     session: &mut Session,
     options: &Options,
     client: &Client,
@@ -32,26 +32,26 @@ pub(crate) async fn measure(
     client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;
     let topics = tokio::time::timeout(limit, admin.list_topics()).await.map_err(late)??;
     for info in sinks {
-        let subscription = Subscription::of(info);
+        let subscription = Subscription::from_info(info);
         if subscription.has_own_brokers || subscription.has_references {
             continue;
         }
         let topics: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).filter(|topic| subscription.has(topic)).collect();
-        let lag = tokio::time::timeout(limit, of_group(&admin, &subscription.group, &topics)).await.map_err(late)??;
-        lags.insert(text(&info["name"]).to_owned(), lag);
+        let lag = tokio::time::timeout(limit, fetch_group_lag(&admin, &subscription.group, &topics)).await.map_err(late)??;
+        lags.insert(json_str(&info["name"]).to_owned(), lag);
     }
     Ok(())
 }
 
-async fn of_group(admin: &Admin, group: &str, topics: &[&str]) -> Result<i64, ClientError> {
+async fn fetch_group_lag(admin: &Admin, group: &str, topics: &[&str]) -> Result<i64, ClientError> {
     let mut partitions = Vec::new();
     for topic in topics {
         partitions.extend(partitions_of(admin, topic).await?);
     }
     let (starts, mut committed) =
-        (offsets(admin, &partitions, OffsetSpec::Earliest).await?, admin.list_group_offsets(group, None, false).await?);
+        (list_offsets(admin, &partitions, OffsetSpec::Earliest).await?, admin.list_group_offsets(group, None, false).await?);
     let mut lag = 0;
-    for (partition, end) in offsets(admin, &partitions, OffsetSpec::Latest).await? {
+    for (partition, end) in list_offsets(admin, &partitions, OffsetSpec::Latest).await? {
         let committed = committed.remove(&partition).transpose()?.flatten().map(|committed| committed.offset);
         lag += (end - committed.max(starts.get(&partition).copied()).unwrap_or(0)).max(0);
     }
@@ -64,7 +64,7 @@ pub(crate) async fn partitions_of(admin: &Admin, topic: &str) -> Result<Vec<Topi
 }
 
 /// Looks up an offset in each partition. Open transactions do not count.
-pub(crate) async fn offsets(
+pub(crate) async fn list_offsets(
     admin: &Admin,
     partitions: &[TopicPartition],
     spec: OffsetSpec,

@@ -1,25 +1,25 @@
 //! `ottla connect ledger`: lists data that a connector altered or missed, and how to fix it.
 
 use hyper::Method;
-use ottla_cli::args::{Options, listed};
+use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{self, Elide, Format, or_missing, print_json};
+use ottla_cli::output::{self, Elide, Format, or_dash, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use serde_json::{Value, json};
 
-use crate::changes::{check_profiles, say};
-use crate::client::{Client, items, path_of, text};
+use crate::changes::{check_profiles, print_message};
+use crate::client::{Client, json_array, connector_path, json_str};
 use crate::detail_table::DetailTable;
 
-pub fn ledger_of(status: &Value) -> &[Value] {
-    items(&status["connector"]["ledger"])
+pub fn ledger_entries(status: &Value) -> &[Value] {
+    json_array(&status["connector"]["ledger"])
 }
 
 /// Formats an entry's first or last occurrence as its offset, or else its time.
-fn occurrence(json: &Value) -> String {
-    json["offset"].as_str().map_or_else(|| or_missing(&json["timestamp"].as_i64().map(local_text)), str::to_owned)
+fn format_occurrence(json: &Value) -> String {
+    json["offset"].as_str().map_or_else(|| or_dash(&json["timestamp"].as_i64().map(local_text)), str::to_owned)
 }
 
 pub(crate) fn table<'a>(session: &Session, entries: impl Iterator<Item = (&'a str, &'a Value)>) -> DetailTable {
@@ -27,38 +27,38 @@ pub(crate) fn table<'a>(session: &Session, entries: impl Iterator<Item = (&'a st
     let cases = [output::number("COUNT"), output::text("FIRST").optional(), output::text("LAST").optional()];
     let mut table = DetailTable::new(session, &[names, cases].concat(), "PROBLEM");
     for (connector, it) in entries {
-        let (column, count) = (or_missing(&it["column"].as_str()), or_missing(&it["count"].as_u64()));
-        let mut cells = vec![connector.into(), text(&it["table"]).into(), column.into(), count.into()];
-        cells.extend(["first", "last"].map(|end| occurrence(&it[end]).into()));
-        table.row(cells, Some(format!("{}; {}", text(&it["problem"]), text(&it["cure"]))));
+        let (column, count) = (or_dash(&it["column"].as_str()), or_dash(&it["count"].as_u64()));
+        let mut cells = vec![connector.into(), json_str(&it["table"]).into(), column.into(), count.into()];
+        cells.extend(["first", "last"].map(|end| format_occurrence(&it[end]).into()));
+        table.row(cells, Some(format!("{}; {}", json_str(&it["problem"]), json_str(&it["cure"]))));
     }
     table
 }
 
 pub(crate) async fn run(session: &mut Session, options: &Options, client: &Client, name: &str, tables: &[String]) -> anyhow::Result<Exit> {
     client.connector(name).await?;
-    let status = client.get(&path_of(name, "/status")).await?;
+    let status = client.get(&connector_path(name, "/status")).await?;
     let is_meant = |entry: &&Value| tables.is_empty() || tables.iter().any(|table| entry["table"] == **table);
-    let entries: Vec<&Value> = ledger_of(&status).iter().filter(is_meant).collect();
+    let entries: Vec<&Value> = ledger_entries(&status).iter().filter(is_meant).collect();
     // Apache's worker keeps no ledger, so an empty result would mislead.
     if status["connector"]["runtime"] == "java" {
         return Err(Failure::new(format!("'{name}' runs in Java, which keeps no ledger")).into());
     }
-    if entries.is_empty() && !client.keeps_ledgers(name).await? {
+    if entries.is_empty() && !client.supports_ledgers(name).await? {
         return Err(Failure::new(format!("{} keeps no ledger", client.url)).advise("ledgers require an ottla worker, 0.2.0 or later").into());
     }
-    let about = if tables.is_empty() { String::new() } else { format!(" for {}", listed(tables, "or")) };
+    let about = if tables.is_empty() { String::new() } else { format!(" for {}", join_names(tables, "or")) };
     if options.has("clear") {
         let question = format!("Clear the ledger of {name}{about}? That repairs no data.");
         if !session.confirm(&question, true)? {
             return Ok(Exit::FAILURE);
         }
         check_profiles(session, client).await?;
-        let query: Vec<String> = tables.iter().map(|table| format!("table={}", encoded(table))).collect();
-        let answer = client.ask(Method::DELETE, &path_of(name, &format!("/ledger?{}", query.join("&"))), None).await?;
+        let query: Vec<String> = tables.iter().map(|table| format!("table={}", encode_segment(table))).collect();
+        let answer = client.ask(Method::DELETE, &connector_path(name, &format!("/ledger?{}", query.join("&"))), None).await?;
         match session.format() {
             Format::Json => print_json(session, &json!({"name": name, "cleared": answer["cleared"]}))?,
-            _ => say(session, &format!("Cleared {} of the entries in the ledger of {name}.", answer["cleared"]))?,
+            _ => print_message(session, &format!("Cleared {} of the entries in the ledger of {name}.", answer["cleared"]))?,
         }
     } else if session.format() == Format::Json {
         print_json(session, &entries)?;

@@ -1,6 +1,6 @@
 //! The command `ottla connect`.
 //!
-//! `options` defines the command. Without an action it runs the caller's [`Worker`].
+//! `options` defines the command. Without an action it runs the caller's [`RunWorkerFn`].
 //! With one it is a `client` of any worker's REST API, also of Apache's: `status`,
 //! `changes`, `plugins`, `check` and `dead_letters`. Only ottla's workers have a `ledger`,
 //! `snapshots` and `moving`.
@@ -29,7 +29,7 @@ use ottla_cli::exit::Exit;
 use ottla_cli::help::{help, version};
 use ottla_cli::session::{Session, runtime};
 
-pub use self::changes::connectors_of;
+pub use self::changes::read_connector_files;
 pub use self::check::CompatCheck;
 use self::client::Client;
 pub use self::options::command;
@@ -37,30 +37,30 @@ pub use self::options::command;
 /// Shared with the web console, so that it behaves like the command.
 #[doc(hidden)]
 pub mod internal {
-    pub use ottla_connect_rest::encoded;
+    pub use ottla_connect_rest::encode_segment;
     pub use ottla_connect_rest::secrets::{has_only_references, is_named_as_secret, is_connection_key, mask_url_passwords};
     pub use ottla_connect_rest::stored_secrets::without_stored_secrets;
 
-    pub use crate::dead_letters::{CONSUMER_PROPERTIES, Cause, Queue, ResendJob, causes, dead_letter_topic};
-    pub use crate::ledger::ledger_of;
+    pub use crate::dead_letters::{CONSUMER_PROPERTIES, Cause, Queue, ResendJob, count_by_cause, dead_letter_topic};
+    pub use crate::ledger::ledger_entries;
     pub use crate::snapshots::snapshots_of;
-    pub use crate::status::{cause, state_of};
-    pub use crate::subscription::{group_of, subscribes_to};
+    pub use crate::status::{root_cause, state_of};
+    pub use crate::subscription::{sink_group_id, subscribes_to};
 }
 
 /// Runs a worker. The last argument says whether it is to behave exactly as Kafka's.
-pub type Worker = Box<dyn FnOnce(&mut Session, &Options, bool) -> anyhow::Result<Exit>>;
+pub type RunWorkerFn = Box<dyn FnOnce(&mut Session, &Options, bool) -> anyhow::Result<Exit>>;
 
 /// Runs the command with the arguments after its name. `program` is what messages call it.
-pub fn main(program: &str, words: Vec<OsString>, worker: Worker, judge: CompatCheck) -> ExitCode {
-    let mut session = Session::of_process(program.to_owned(), Exit(2));
+pub fn main(program: &str, words: Vec<OsString>, worker: RunWorkerFn, judge: CompatCheck) -> ExitCode {
+    let mut session = Session::from_process(program.to_owned(), Exit(2));
     let result = run(&mut session, words, worker, judge);
     session.conclude(result).into()
 }
 
-fn run(session: &mut Session, words: Vec<OsString>, worker: Worker, judge: CompatCheck) -> anyhow::Result<Exit> {
-    let words = args::utf8(words)?;
-    session.hide_secrets_of(&words);
+fn run(session: &mut Session, words: Vec<OsString>, worker: RunWorkerFn, judge: CompatCheck) -> anyhow::Result<Exit> {
+    let words = args::args_to_utf8(words)?;
+    session.redact_secrets_in(&words);
     let options = Options::parse(command(), &words, false)?;
     let like_kafka = session.compat();
     session.default_to_local_broker();
@@ -74,7 +74,7 @@ fn run(session: &mut Session, words: Vec<OsString>, worker: Worker, judge: Compa
     for notice in options.notices() {
         session.warn(notice);
     }
-    let Some((action, operands)) = options::action(&options)? else { return worker(session, &options, like_kafka) };
+    let Some((action, operands)) = options::parse_action(&options)? else { return worker(session, &options, like_kafka) };
     ottla_security::allow_commands();
     session.set_wait_limit(options.wait_limit()?);
     session.log_to_stderr();
@@ -92,15 +92,15 @@ fn run(session: &mut Session, words: Vec<OsString>, worker: Worker, judge: Compa
 async fn run_action(session: &mut Session, options: &Options, client: &Client, action: &str, operands: &[String]) -> anyhow::Result<Exit> {
     match action {
         "status" => status::run(session, options, client, operands).await,
-        "show" => changes::show(session, client, &operands[0]).await,
+        "show" => changes::show_connector(session, client, &operands[0]).await,
         "plugins" => plugins::run(session, client, operands.first()).await,
-        "create" | "apply" => changes::store(session, options, client, operands, action == "apply").await,
+        "create" | "apply" => changes::store_connectors(session, options, client, operands, action == "apply").await,
         "move" => moving::run(session, options, client, operands).await,
         "ledger" => ledger::run(session, options, client, &operands[0], &operands[1..]).await,
         "snapshot" if options.has("cancel") => snapshots::cancel(session, client, &operands[0], &operands[1..]).await,
         "snapshot" => snapshots::run(session, client, &operands[0], &operands[1..]).await,
         "dead-letters" => dead_letters::list(session, options, client, &operands[0]).await,
         "resend" => dead_letters::resend(session, options, client, &operands[0]).await,
-        _ => changes::control(session, options, client, action, operands).await,
+        _ => changes::run_lifecycle_action(session, options, client, action, operands).await,
     }
 }

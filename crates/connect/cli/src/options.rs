@@ -109,13 +109,13 @@ pub fn command() -> Command {
 }
 
 /// Returns the action and its operands, or `None` for a worker. Rejects the flags of other actions.
-pub(crate) fn action(options: &Options) -> Result<Option<(&'static str, &[String])>, Usage> {
+pub(crate) fn parse_action(options: &Options) -> Result<Option<(&'static str, &[String])>, Usage> {
     let words = options.stray();
     let Some(action) = ACTIONS.iter().find(|action| words.first().is_some_and(|word| word == action.name)) else {
         if let Some(word) = words.first().filter(|word| !word.contains(['.', '/']) && !std::path::Path::new(word).exists()) {
             let names = || ACTIONS.iter().map(|action| action.name);
             let near = closest(word, names()).or(["list", "ls", "describe"].contains(&word.as_str()).then_some("status"));
-            let hint = near.map_or_else(|| format!("there are {}", args::listed(names(), "and")), |near| format!("did you mean '{near}'?"));
+            let hint = near.map_or_else(|| format!("there are {}", args::join_names(names(), "and")), |near| format!("did you mean '{near}'?"));
             return Err(Usage(format!("'{word}' is neither an action nor a file; {hint}")));
         }
         return reject_other_flags(options, "a worker", &WORKER_FLAGS).map(|()| None);

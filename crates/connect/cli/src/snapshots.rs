@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use hyper::Method;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{self, Elide, Format, or_missing, print_json};
+use ottla_cli::output::{self, Elide, Format, or_dash, print_json};
 use ottla_cli::session::Session;
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::changes::{check_profiles, say};
-use crate::client::{Client, items, path_of, text};
+use crate::changes::{check_profiles, print_message};
+use crate::client::{Client, json_array, connector_path, json_str};
 use crate::detail_table::DetailTable;
 
 /// How long the command waits for the task to take up a request, which stays stored regardless.
@@ -20,23 +20,23 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub fn snapshots_of(status: &Value) -> &[Value] {
-    items(&status["snapshots"])
+    json_array(&status["snapshots"])
 }
 
 pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a str, &'a Value)>) -> DetailTable {
     let [connector, name] = ["CONNECTOR", "SNAPSHOT"].map(|heading| output::text(heading).cut(Elide::Middle));
     let mut table = DetailTable::new(session, &[connector, name, output::text("STATE"), output::number("ROWS")], "ERROR");
     for (connector, it) in snapshots {
-        let cells = vec![connector.into(), text(&it["table"]).into(), text(&it["state"]).into(), or_missing(&it["rows"].as_u64()).into()];
+        let cells = vec![connector.into(), json_str(&it["table"]).into(), json_str(&it["state"]).into(), or_dash(&it["rows"].as_u64()).into()];
         table.row(cells, it["error"].as_str().map(str::to_owned));
     }
     table
 }
 
 /// Fails if the worker does not support snapshot requests, and suggests `signal` instead.
-async fn check_worker(session: &mut Session, client: &Client, name: &str, signal: &str) -> anyhow::Result<()> {
+async fn require_snapshot_support(session: &mut Session, client: &Client, name: &str, signal: &str) -> anyhow::Result<()> {
     client.connector(name).await?;
-    if !client.keeps_ledgers(name).await? {
+    if !client.supports_ledgers(name).await? {
         let failure = Failure::new(format!("{} does not support snapshot requests", client.url));
         return Err(failure.advise(format!("send the connector a signal {signal}")).into());
     }
@@ -45,9 +45,9 @@ async fn check_worker(session: &mut Session, client: &Client, name: &str, signal
 }
 
 pub(crate) async fn cancel(session: &mut Session, client: &Client, name: &str, tables: &[String]) -> anyhow::Result<Exit> {
-    check_worker(session, client, name, "stop-snapshot").await?;
-    let query: Vec<String> = tables.iter().map(|table| format!("table={}", encoded(table))).collect();
-    let answer = client.ask(Method::DELETE, &path_of(name, &format!("/snapshots?{}", query.join("&"))), None).await?;
+    require_snapshot_support(session, client, name, "stop-snapshot").await?;
+    let query: Vec<String> = tables.iter().map(|table| format!("table={}", encode_segment(table))).collect();
+    let answer = client.ask(Method::DELETE, &connector_path(name, &format!("/snapshots?{}", query.join("&"))), None).await?;
     let cancelled = snapshots_of(&answer);
     if session.format() == Format::Json {
         print_json(session, &cancelled)?;
@@ -55,24 +55,24 @@ pub(crate) async fn cancel(session: &mut Session, client: &Client, name: &str, t
         session.warn(format_args!("'{name}' has no pending or running snapshot"));
     }
     for snapshot in cancelled {
-        say(session, &format!("Cancelled the snapshot of {} by {name}.", text(&snapshot["table"])))?;
+        print_message(session, &format!("Cancelled the snapshot of {} by {name}.", json_str(&snapshot["table"])))?;
     }
     Ok(Exit::SUCCESS)
 }
 
 pub(crate) async fn run(session: &mut Session, client: &Client, name: &str, tables: &[String]) -> anyhow::Result<Exit> {
-    check_worker(session, client, name, "execute-snapshot").await?;
-    let answer = client.ask(Method::POST, &path_of(name, "/snapshots"), Some(&json!({"tables": tables}))).await?;
+    require_snapshot_support(session, client, name, "execute-snapshot").await?;
+    let answer = client.ask(Method::POST, &connector_path(name, "/snapshots"), Some(&json!({"tables": tables}))).await?;
     let (mut requests, began) = (snapshots_of(&answer).to_vec(), Instant::now());
     let is_running = loop {
-        let status = client.get(&path_of(name, "/status")).await?;
+        let status = client.get(&connector_path(name, "/status")).await?;
         let all = snapshots_of(&status);
         for request in &mut requests {
             if let Some(latest) = all.iter().find(|it| it["id"] == request["id"]) {
                 request.clone_from(latest);
             }
         }
-        let is_running = items(&status["tasks"]).iter().any(|task| task["state"] == "RUNNING");
+        let is_running = json_array(&status["tasks"]).iter().any(|task| task["state"] == "RUNNING");
         let is_taken = requests.iter().all(|it| it["state"] != "WAITING") || all.iter().any(|it| it["state"] == "RUNNING");
         if is_taken || !is_running || began.elapsed() >= START_TIMEOUT {
             break is_running;
@@ -88,14 +88,14 @@ fn report(session: &mut Session, name: &str, requests: &[Value], is_running: boo
     }
     let mut failures = Vec::new();
     for request in requests {
-        let table = text(&request["table"]);
-        match text(&request["state"]) {
-            "FAILED" => failures.push(format!("cannot read {table} again: {}", text(&request["error"]))),
+        let table = json_str(&request["table"]);
+        match json_str(&request["state"]) {
+            "FAILED" => failures.push(format!("cannot read {table} again: {}", json_str(&request["error"]))),
             "CANCELLED" => failures.push(format!("the snapshot of {table} has been cancelled")),
-            "DONE" => say(session, &format!("Connector {name} has read {table} again."))?,
-            "RUNNING" => say(session, &format!("Connector {name} is reading {table} again."))?,
-            _ if is_running => say(session, &format!("Connector {name} will read {table} again."))?,
-            _ => say(session, &format!("Connector {name} will read {table} again when its task runs."))?,
+            "DONE" => print_message(session, &format!("Connector {name} has read {table} again."))?,
+            "RUNNING" => print_message(session, &format!("Connector {name} is reading {table} again."))?,
+            _ if is_running => print_message(session, &format!("Connector {name} will read {table} again."))?,
+            _ => print_message(session, &format!("Connector {name} will read {table} again when its task runs."))?,
         }
     }
     if !failures.is_empty() {

@@ -3,7 +3,7 @@
 use ottla_wire::common::pattern::Pattern;
 use serde_json::Value;
 
-use crate::client::text;
+use crate::client::json_str;
 
 pub(crate) struct Subscription {
     pub(crate) group: String,
@@ -17,10 +17,10 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     /// `info` is the response to `GET /connectors/NAME`.
-    pub(crate) fn of(info: &Value) -> Subscription {
-        let config = |key: &str| Some(text(&info["config"][key]).trim()).filter(|value| !value.is_empty());
+    pub(crate) fn from_info(info: &Value) -> Subscription {
+        let config = |key: &str| Some(json_str(&info["config"][key]).trim()).filter(|value| !value.is_empty());
         Subscription {
-            group: config("consumer.override.group.id").map_or_else(|| format!("connect-{}", text(&info["name"])), str::to_owned),
+            group: config("consumer.override.group.id").map_or_else(|| format!("connect-{}", json_str(&info["name"])), str::to_owned),
             has_own_brokers: config("consumer.override.bootstrap.servers").is_some(),
             has_references: ["topics", "topics.regex", "consumer.override.group.id"]
                 .into_iter()
@@ -37,11 +37,11 @@ impl Subscription {
 }
 
 /// Returns a sink's consumer group, given the response to `GET /connectors/NAME`.
-pub fn group_of(info: &Value) -> String {
-    Subscription::of(info).group
+pub fn sink_group_id(info: &Value) -> String {
+    Subscription::from_info(info).group
 }
 
 /// Returns whether the config of a sink names a topic, or has a pattern for it.
 pub fn subscribes_to(info: &Value, topic: &str) -> bool {
-    Subscription::of(info).has(topic)
+    Subscription::from_info(info).has(topic)
 }

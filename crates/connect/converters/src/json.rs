@@ -7,12 +7,12 @@ use std::sync::Arc;
 use ottla_connect_api::internal::{Chunks, Discrepancy};
 use ottla_connect_api::{Bytes, Config, ConfigKey, ConfigType, ConnectError, Converter, Data, HeaderConverter, Importance};
 use ottla_connect_api::{RecordHeader, Result, SchemaRef, Value, async_trait};
-use ottla_data::json::{DIALECT, Decimals, Reader, Style, Times, leading_text, schemas};
+use ottla_data::json::{DIALECT, Decimals, Reader, Style, Times, decode_leading_text, schemas};
 use ottla_java::json::{Json, Parser};
 
 use crate::nulls::ReplacedNulls;
 use crate::schema_cache::SchemaCache;
-use crate::zeros::lost_signs;
+use crate::zeros::find_lost_zero_signs;
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("schemas.enable", ConfigType::Boolean, "Whether each key or value is in an envelope with its schema.")
@@ -34,7 +34,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
 
 /// The maximum total size of the schema strings cached for reading.
 const MAX_CACHED_BYTES: usize = 32 << 20;
-const NO_ENVELOPE: &str = "JsonConverter with schemas.enable requires \"schema\" and \"payload\" fields and may not contain additional \
+const NO_ENVELOPE_ERROR: &str = "JsonConverter with schemas.enable requires \"schema\" and \"payload\" fields and may not contain additional \
     fields. If you are trying to deserialize plain JSON data, set schemas.enable=false in your converter configuration.";
 
 pub(crate) struct JsonConverter {
@@ -79,7 +79,7 @@ impl JsonConverter {
             self.last_read = Some((text.clone(), schema.clone()));
             return Ok(Some(schema.clone()));
         }
-        let schema = match document(text)? {
+        let schema = match parse_document(text)? {
             Json::Null => return Ok(None),
             node => schemas::read(&node, &mut Reader::new(self.style.replace_null_with_default))?,
         };
@@ -95,28 +95,28 @@ impl JsonConverter {
     /// `compare` receives the JSON payload and the value converted from it.
     fn read(&mut self, bytes: Option<&Bytes>, compare: &mut dyn FnMut(&Json<'_>, &Value)) -> Result<Data> {
         let Some(bytes) = bytes else { return Ok(Data::default()) };
-        let text = leading_text(bytes, |text| document(text).is_ok()).map_err(not_json)?;
+        let text = decode_leading_text(bytes, |text| parse_document(text).is_ok()).map_err(invalid_json_error)?;
         let (schema, node) = if self.has_schemas && self.content.is_none() {
-            self.envelope(&text)?
+            self.parse_envelope(&text)?
         } else {
-            (self.content.clone().filter(|_| self.has_schemas), document(&text)?)
+            (self.content.clone().filter(|_| self.has_schemas), parse_document(&text)?)
         };
         let value = Reader::new(self.style.replace_null_with_default).read(schema.as_ref(), &node)?;
         compare(&node, &value);
         Ok(Data { schema, value })
     }
 
-    fn envelope<'a>(&mut self, text: &'a str) -> Result<(Option<SchemaRef>, Json<'a>)> {
+    fn parse_envelope<'a>(&mut self, text: &'a str) -> Result<(Option<SchemaRef>, Json<'a>)> {
         let mut parser = Parser::new(text, DIALECT);
         let (mut schema, mut payload) = (None, None);
         let mut is_closed = !parser.eat(b'{') || parser.eat(b'}');
         while !is_closed {
-            match &*parser.name().map_err(not_json)? {
-                "payload" => payload = Some(parser.value().map_err(not_json)?),
+            match &*parser.name().map_err(invalid_json_error)? {
+                "payload" => payload = Some(parser.value().map_err(invalid_json_error)?),
                 "schema" => {
                     schema = Some(match &self.last_read {
                         Some((text, schema)) if parser.eat_text(text) => Ok(Some(schema.clone())),
-                        _ => self.schema(parser.skip().map_err(not_json)?),
+                        _ => self.schema(parser.skip().map_err(invalid_json_error)?),
                     });
                 }
                 _ => {
@@ -124,24 +124,24 @@ impl JsonConverter {
                     break;
                 }
             }
-            is_closed = parser.closes(b'}').map_err(not_json)?;
+            is_closed = parser.closes(b'}').map_err(invalid_json_error)?;
         }
         if let (Some(schema), Some(payload)) = (schema, payload) {
             return Ok((schema?, payload));
         }
         // The advice about envelopes would mislead if the text is not JSON at all.
-        document(text)?;
-        Err(ConnectError::data(NO_ENVELOPE))
+        parse_document(text)?;
+        Err(ConnectError::data(NO_ENVELOPE_ERROR))
     }
 }
 
 /// Reads the first value, and leaves what follows it. An empty document is null.
-fn document(text: &str) -> Result<Json<'_>> {
+fn parse_document(text: &str) -> Result<Json<'_>> {
     let mut parser = Parser::new(text, DIALECT);
-    if parser.peek().is_none() { Ok(Json::Null) } else { parser.first().map_err(not_json) }
+    if parser.peek().is_none() { Ok(Json::Null) } else { parser.first().map_err(invalid_json_error) }
 }
 
-fn not_json(error: impl Display) -> ConnectError {
+fn invalid_json_error(error: impl Display) -> ConnectError {
     ConnectError::data(error).context("Converting byte[] to Kafka Connect data failed due to serialization error")
 }
 
@@ -182,7 +182,7 @@ impl HeaderConverter for JsonConverter {
 }
 
 /// The key and value converter. Reports replaced nulls and negative zeros to the ledger.
-pub(crate) struct JsonRecords {
+pub(crate) struct JsonRecordConverter {
     converter: JsonConverter,
     nulls: ReplacedNulls,
     zeros: Vec<Discrepancy>,
@@ -190,10 +190,10 @@ pub(crate) struct JsonRecords {
     chunks: Chunks,
 }
 
-impl JsonRecords {
-    pub(crate) fn new(config: &Config, is_key: bool) -> Result<JsonRecords> {
+impl JsonRecordConverter {
+    pub(crate) fn new(config: &Config, is_key: bool) -> Result<JsonRecordConverter> {
         let setting = config.boolean("replace.null.with.default").then_some("replace.null.with.default=false");
-        Ok(JsonRecords {
+        Ok(JsonRecordConverter {
             converter: JsonConverter::new(config)?,
             nulls: ReplacedNulls::new(is_key, setting),
             zeros: Vec::new(),
@@ -204,7 +204,7 @@ impl JsonRecords {
 }
 
 #[async_trait]
-impl Converter for JsonRecords {
+impl Converter for JsonRecordConverter {
     async fn encode(&mut self, topic: &str, data: &Data, _: &mut Vec<RecordHeader>) -> Result<Option<Bytes>> {
         let has_bytes = self.converter.write(data, &mut self.buffer)?;
         self.nulls.written(topic, &data.value);
@@ -214,7 +214,7 @@ impl Converter for JsonRecords {
     async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, _: &[RecordHeader]) -> Result<Data> {
         self.converter.read(bytes, &mut |json, value| {
             self.nulls.read(topic, json, value);
-            lost_signs(topic, json, value, &mut self.zeros);
+            find_lost_zero_signs(topic, json, value, &mut self.zeros);
         })
     }
 

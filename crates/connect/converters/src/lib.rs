@@ -16,12 +16,12 @@ mod zeros;
 use ottla_connect_api::{Bytes, Config, ConfigDef, ConfigKey, ConfigType, Converter, Data, HeaderConverter, Importance};
 use ottla_connect_api::{Plugin, RecordHeader, Result, Type, async_trait};
 
-use crate::json::{JsonConverter, JsonRecords};
+use crate::json::{JsonConverter, JsonRecordConverter};
 use crate::simple::{BinaryConverter, StringConverter};
 use crate::values::SimpleHeaderConverter;
 
 /// Java's worker sets this key itself, whatever the config says.
-const TYPE: ConfigKey =
+const CONVERTER_TYPE_KEY: ConfigKey =
     ConfigKey::new("converter.type", ConfigType::String, "Whether keys, values or headers are converted. Set by the worker.")
         .check(|word| {
             if ["key", "value", "header"].contains(&word) { Ok(()) } else { Err("String must be one of: key, value, header".to_owned()) }
@@ -33,11 +33,11 @@ pub fn plugins() -> Vec<Plugin> {
     let mut plugins = registry::plugins();
     macro_rules! add {
         ($class:expr, $keys:expr, $make:expr) => {
-            add!($class, $keys, $make, |config, _| Ok(Box::new(ForRecords(Box::new($make(config)?)))))
+            add!($class, $keys, $make, |config, _| Ok(Box::new(RecordAdapter(Box::new($make(config)?)))))
         };
         ($class:expr, $keys:expr, $make:expr, $for_records:expr) => {{
             fn config_def() -> ConfigDef {
-                ConfigDef::new(&[TYPE]).with_keys($keys)
+                ConfigDef::new(&[CONVERTER_TYPE_KEY]).with_keys($keys)
             }
             let class = concat!("org.apache.kafka.connect.", $class);
             plugins.push(Plugin::converter(class, config_def, $for_records));
@@ -52,7 +52,7 @@ pub fn plugins() -> Vec<Plugin> {
             add!(concat!("converters.", $name, "Converter"), &[], make);
         })*};
     }
-    add!("json.JsonConverter", json::KEYS, JsonConverter::new, |config, is_key| Ok(Box::new(JsonRecords::new(config, is_key)?)));
+    add!("json.JsonConverter", json::KEYS, JsonConverter::new, |config, is_key| Ok(Box::new(JsonRecordConverter::new(config, is_key)?)));
     add!("storage.StringConverter", simple::STRING_KEYS, StringConverter::new);
     binary!("ByteArray" Bytes, "Boolean" Boolean, "Short" Int16, "Integer" Int32, "Long" Int64, "Float" Float32, "Double" Float64);
     let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
@@ -61,10 +61,10 @@ pub fn plugins() -> Vec<Plugin> {
 }
 
 /// Adapts a header converter for keys and values. The topic is ignored.
-struct ForRecords(Box<dyn HeaderConverter>);
+struct RecordAdapter(Box<dyn HeaderConverter>);
 
 #[async_trait]
-impl Converter for ForRecords {
+impl Converter for RecordAdapter {
     async fn encode(&mut self, _: &str, data: &Data, _: &mut Vec<RecordHeader>) -> Result<Option<Bytes>> {
         self.0.encode(data)
     }

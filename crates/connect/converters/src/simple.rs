@@ -8,7 +8,7 @@ use ottla_data::validation::java_class;
 
 pub(crate) const STRING_KEYS: &[ConfigKey] = &[ConfigKey::new("converter.encoding", ConfigType::String, "The character set of the bytes.")
     .default("UTF-8")
-    .check(|name| Encoding::named(name).map(drop))
+    .check(|name| Encoding::from_name(name).map(drop))
     .importance(Importance::High)];
 
 /// The characters of windows-1252's bytes 0x80 to 0x9f. All others are those of ISO-8859-1.
@@ -27,7 +27,7 @@ enum Encoding {
 }
 
 impl Encoding {
-    fn named(name: &str) -> Result<Encoding, String> {
+    fn from_name(name: &str) -> Result<Encoding, String> {
         Ok(match name.to_ascii_uppercase().replace(['-', '_'], "").as_str() {
             "UTF8" => Encoding::Utf8,
             "UTF16" => Encoding::Utf16,
@@ -87,7 +87,7 @@ pub(crate) struct StringConverter {
 
 impl StringConverter {
     pub(crate) fn new(config: &Config) -> Result<StringConverter> {
-        let encoding = Encoding::named(config.string("converter.encoding")).map_err(ConnectError::config)?;
+        let encoding = Encoding::from_name(config.string("converter.encoding")).map_err(ConnectError::config)?;
         Ok(StringConverter { encoding, schema: Schema::shared(Type::String, true) })
     }
 }

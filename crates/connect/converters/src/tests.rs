@@ -28,7 +28,7 @@ fn decode(converter: &mut dyn HeaderConverter, text: &str) -> Result<Data> {
     converter.decode(Some(&Bytes::copy_from_slice(text.as_bytes())))
 }
 
-fn plain(data: &Data, style: Style) -> String {
+fn to_plain_json(data: &Data, style: Style) -> String {
     let mut out = Vec::new();
     write_plain(&mut out, data, style).unwrap();
     String::from_utf8(out).unwrap()
@@ -73,10 +73,10 @@ fn plain_json_has_the_chosen_style() {
     let schema = Arc::new(Schema::structure(schemas.map(|(name, schema)| Field::new(name, schema)).into()));
     let values = vec![decimal::parse("1.50").into(), Value::Date(-719_162), Value::Time(3_723_004), Value::Timestamp(-1)];
     let data = Data::new(schema.clone(), Struct::new(schema, values));
-    assert_eq!(plain(&data, Style::default()), r#"{"n":"AJY=","d":-719162,"t":3723004,"s":-1}"#);
+    assert_eq!(to_plain_json(&data, Style::default()), r#"{"n":"AJY=","d":-719162,"t":3723004,"s":-1}"#);
     let readable = Style { decimals: Decimals::Numeric, times: Times::Iso, ..Style::default() };
-    assert_eq!(plain(&data, readable), r#"{"n":1.50,"d":"0001-01-01","t":"01:02:03.004","s":"1969-12-31T23:59:59.999Z"}"#);
-    assert!(plain(&data, Style { decimals: Decimals::Text, ..readable }).starts_with(r#"{"n":"1.50","#));
+    assert_eq!(to_plain_json(&data, readable), r#"{"n":1.50,"d":"0001-01-01","t":"01:02:03.004","s":"1969-12-31T23:59:59.999Z"}"#);
+    assert!(to_plain_json(&data, Style { decimals: Decimals::Text, ..readable }).starts_with(r#"{"n":"1.50","#));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_failed_write_leaves_the_buffer_as_it_was() {
 #[test]
 fn plain_json_loses_neither_order_nor_digits() {
     let text = r#"{"z":18446744073709551615,"a":0.1234567890123456789012,"m":[0.1,1E+400]}"#;
-    assert_eq!(plain(&Data::schemaless(read_plain(text.as_bytes()).unwrap()), Style::default()), text);
+    assert_eq!(to_plain_json(&Data::schemaless(read_plain(text.as_bytes()).unwrap()), Style::default()), text);
     assert!(read_plain(b"{} {}").is_err() && read_plain(b"").is_err());
 }
 
@@ -103,7 +103,7 @@ fn records_with_the_same_schema_share_it() {
 }
 
 #[test]
-fn the_deepest_value_fits_the_stack_and_a_deeper_one_is_refused() {
+fn nesting_limit_prevents_stack_overflow() {
     let nested = |open: &str, middle: &str, close: &str, depth| [&open.repeat(depth), middle, &close.repeat(depth)].concat();
     let envelope = |schema: &str, payload: &str| format!(r#"{{"schema":{schema},"payload":{payload}}}"#);
     let test = move || {
@@ -122,7 +122,7 @@ fn the_deepest_value_fits_the_stack_and_a_deeper_one_is_refused() {
 }
 
 #[test]
-fn a_small_record_cannot_ask_for_huge_numbers_or_memory() {
+fn a_small_record_cannot_cause_huge_allocations() {
     let decimal = |scale: &str| json!({"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": scale}});
     let strings = json!({"type": "array", "items": {"type": "string", "default": "x".repeat(1 << 20)}});
     let nulls = json!(vec![(); 100_000]).to_string();
@@ -137,7 +137,7 @@ fn a_struct_may_have_a_default_and_a_decimal_a_smaller_scale() {
     let schema = json!({"type": "struct", "default": {"n": 1.5}, "fields": [
         {"field": "n", "type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}}]});
     let data = decode(&mut *json_converter(), &json!({"schema": schema, "payload": null}).to_string()).unwrap();
-    assert_eq!(plain(&data, Style::default()), r#"{"n":"AJY="}"#);
+    assert_eq!(to_plain_json(&data, Style::default()), r#"{"n":"AJY="}"#);
 }
 
 fn any_json() -> impl Strategy<Value = serde_json::Value> {
@@ -160,7 +160,7 @@ fn non_finite_floats_round_trip() {
 proptest! {
     #[test]
     fn json_parsing_matches_serde(document in any_json()) {
-        let written = plain(&Data::schemaless(read_plain(format!("{document:#}").as_bytes()).unwrap()), Style::default());
+        let written = to_plain_json(&Data::schemaless(read_plain(format!("{document:#}").as_bytes()).unwrap()), Style::default());
         prop_assert_eq!(read_plain(written.as_bytes()), read_plain(document.to_string().as_bytes()));
         prop_assert_eq!(serde_json::from_str::<serde_json::Value>(&written).unwrap(), document);
     }
@@ -182,9 +182,9 @@ proptest! {
 }
 
 #[test]
-fn only_the_bytes_of_the_first_json_value_must_be_text() {
+fn invalid_utf8_after_the_first_json_value_is_ignored() {
     let mut converter = converter("JsonConverter", &json!({"schemas.enable": "false"})).unwrap();
-    let mut read = |bytes: &'static [u8]| converter.decode(Some(&Bytes::from_static(bytes))).map(|data| plain(&data, Style::default()));
+    let mut read = |bytes: &'static [u8]| converter.decode(Some(&Bytes::from_static(bytes))).map(|data| to_plain_json(&data, Style::default()));
     assert_eq!(read(b"{\"a\":1}\0\0\x01\x9b\xff").unwrap(), r#"{"a":1}"#);
     for broken in [&b"\"a\xff\""[..], b"12\xff3", b"\xff"] {
         assert!(read(broken).unwrap_err().to_string().contains("not UTF-8"));
@@ -196,7 +196,7 @@ async fn a_lost_negative_zero_is_recorded_in_the_ledger() {
     use ottla_connect_api::{ConfigDef, Converter, Properties};
 
     let config = ConfigDef::new(crate::json::KEYS).parse(&Properties::new()).unwrap();
-    let mut converter = crate::json::JsonRecords::new(&config, false).unwrap();
+    let mut converter = crate::json::JsonRecordConverter::new(&config, false).unwrap();
     let fields = r#"[{"field": "a", "type": "double"}, {"field": "b", "type": "array", "items": {"type": "float"}}]"#;
     for (row, columns) in [(r#""a": -0.0, "b": [0.0, -1.0]"#, "a"), (r#""a": 0.0, "b": [1.0, -0.0]"#, "b"), (r#""a": -0.5, "b": []"#, "")] {
         let text = format!(r#"{{"schema": {{"type": "struct", "fields": {fields}}}, "payload": {{{row}}}}}"#);

@@ -102,10 +102,10 @@ fn append(out: &mut String, value: &Value, is_embedded: bool) {
 
 /// Returns the boolean, number, time, array or map that the text spells, or else the text.
 pub fn parse_string(text: &str) -> Data {
-    Tokens { rest: text }.value(0).unwrap_or_else(|| plain(Type::String, text))
+    Tokens { rest: text }.value(0).unwrap_or_else(|| typed_data(Type::String, text))
 }
 
-fn plain(ty: Type, value: impl Into<Value>) -> Data {
+fn typed_data(ty: Type, value: impl Into<Value>) -> Data {
     Data::new(Schema::shared(ty, false), value)
 }
 
@@ -145,13 +145,13 @@ impl<'a> Tokens<'a> {
     /// Returns `None` if the whole text is only a string.
     fn value(&mut self, depth: usize) -> Option<Data> {
         if depth > 0 && self.eat("\"") {
-            return Some(self.quoted());
+            return Some(self.parse_quoted());
         }
         for word in ["null", "true", "false"] {
             let mut ahead = *self;
             if ahead.eat(word) && (depth > 0 || ahead.rest.is_empty()) {
                 *self = ahead;
-                return Some(if word == "null" { Data::default() } else { plain(Type::Boolean, word == "true") });
+                return Some(if word == "null" { Data::default() } else { typed_data(Type::Boolean, word == "true") });
             }
         }
         if depth >= MAX_DEPTH {
@@ -161,36 +161,36 @@ impl<'a> Tokens<'a> {
         } else if self.eat("{") {
             self.map(depth + 1)
         } else {
-            self.time_or_number()
+            self.parse_time_or_number()
         }
     }
 
-    fn quoted(&mut self) -> Data {
+    fn parse_quoted(&mut self) -> Data {
         let mut text = String::new();
         while !self.eat("\"")
             && let Some(token) = self.token()
         {
             text.push_str(token);
         }
-        time(&text).unwrap_or_else(|| plain(Type::String, text))
+        parse_time(&text).unwrap_or_else(|| typed_data(Type::String, text))
     }
 
-    fn time_or_number(&mut self) -> Option<Data> {
+    fn parse_time_or_number(&mut self) -> Option<Data> {
         let token = trim(self.token()?);
         if token.starts_with(|first: char| first.is_ascii_digit()) {
             // A time has two colons, so it takes four more tokens.
             let mut ahead = *self;
             if (0..4).all(|_| ahead.token().is_some())
-                && let Some(data) = time(&[token, &self.rest[..self.rest.len() - ahead.rest.len()]].concat())
+                && let Some(data) = parse_time(&[token, &self.rest[..self.rest.len() - ahead.rest.len()]].concat())
             {
                 *self = ahead;
                 return Some(data);
             }
-            if let Some(data) = time(token) {
+            if let Some(data) = parse_time(token) {
                 return Some(data);
             }
         }
-        decimal::parse(token).filter(|_| !token.starts_with('.')).map(number)
+        decimal::parse(token).filter(|_| !token.starts_with('.')).map(to_narrowest_number)
     }
 
     fn array(&mut self, depth: usize) -> Option<Data> {
@@ -202,7 +202,7 @@ impl<'a> Tokens<'a> {
                 return None;
             }
         }
-        let (schema, items) = aligned(items)?;
+        let (schema, items) = to_common_schema(items)?;
         Some(Data { schema: schema.map(|of| Schema::new(Type::Array(of)).into()), value: Value::Array(items) })
     }
 
@@ -213,14 +213,14 @@ impl<'a> Tokens<'a> {
             values.push(self.value(depth)?);
             self.eat(",");
         }
-        let (key_schema, keys) = aligned(keys)?;
-        let (value_schema, values) = if key_schema.is_some() { aligned(values)? } else { (None, bare(values)) };
+        let (key_schema, keys) = to_common_schema(keys)?;
+        let (value_schema, values) = if key_schema.is_some() { to_common_schema(values)? } else { (None, strip_schemas(values)) };
         let schema = key_schema.zip(value_schema).map(|(keys, values)| Schema::new(Type::Map(keys, values)).into());
-        Some(Data { schema, value: Value::Map(maps::unique(keys.into_iter().zip(values).collect())) })
+        Some(Data { schema, value: Value::Map(maps::dedup_keys(keys.into_iter().zip(values).collect())) })
     }
 }
 
-fn time(text: &str) -> Option<Data> {
+fn parse_time(text: &str) -> Option<Data> {
     let text = text.replace("\\:", ":");
     match text.encode_utf16().count() {
         10 => Some(Data::new(Schema::date(), Value::Date((FORMATS[0].parse(&text)? / DAY_MS).try_into().ok()?))),
@@ -231,41 +231,41 @@ fn time(text: &str) -> Option<Data> {
 }
 
 /// Gives a number the narrowest type that has its range, even if that loses digits.
-fn number(number: BigDecimal) -> Data {
+fn to_narrowest_number(number: BigDecimal) -> Data {
     let (text, scale) = (decimal::float_text(&number), number.fractional_digit_count());
     let (narrow, wide) = (text.parse().unwrap_or(f32::INFINITY), text.parse().unwrap_or(f64::INFINITY));
     let may_be_long = (1.0..1e19).contains(&wide.abs());
     let whole = if text.starts_with("0e") { Some(0) } else { (may_be_long && number.is_integer()).then(|| number.to_i64()).flatten() };
     match whole {
-        Some(whole) if i8::try_from(whole).is_ok() => plain(Type::Int8, whole as i8),
-        Some(whole) if i16::try_from(whole).is_ok() => plain(Type::Int16, whole as i16),
-        Some(whole) if i32::try_from(whole).is_ok() => plain(Type::Int32, whole as i32),
-        Some(whole) => plain(Type::Int64, whole),
-        None if scale != 0 && narrow.is_finite() => plain(Type::Float32, narrow),
-        None if scale != 0 && wide.is_finite() => plain(Type::Float64, wide),
+        Some(whole) if i8::try_from(whole).is_ok() => typed_data(Type::Int8, whole as i8),
+        Some(whole) if i16::try_from(whole).is_ok() => typed_data(Type::Int16, whole as i16),
+        Some(whole) if i32::try_from(whole).is_ok() => typed_data(Type::Int32, whole as i32),
+        Some(whole) => typed_data(Type::Int64, whole),
+        None if scale != 0 && narrow.is_finite() => typed_data(Type::Float32, narrow),
+        None if scale != 0 && wide.is_finite() => typed_data(Type::Float64, wide),
         None => Data::new(Schema::decimal(scale as i32), number),
     }
 }
 
-fn bare(items: Vec<Data>) -> Vec<Value> {
+fn strip_schemas(items: Vec<Data>) -> Vec<Value> {
     items.into_iter().map(|item| item.value).collect()
 }
 
 /// Converts items to their common schema, if they have one. `None` means that one does not fit it.
-fn aligned(items: Vec<Data>) -> Option<(Option<SchemaRef>, Vec<Value>)> {
-    const NUMBERS: [&str; 6] = ["INT8", "INT16", "INT32", "INT64", "FLOAT32", "FLOAT64"];
-    let width = |schema: &SchemaRef| NUMBERS.iter().position(|name| *name == schema.ty.name());
+fn to_common_schema(items: Vec<Data>) -> Option<(Option<SchemaRef>, Vec<Value>)> {
+    const NUMERIC_TYPES: [&str; 6] = ["INT8", "INT16", "INT32", "INT64", "FLOAT32", "FLOAT64"];
+    let width = |schema: &SchemaRef| NUMERIC_TYPES.iter().position(|name| *name == schema.ty.name());
     let schemas = items.iter().filter(|item| !item.value.is_null()).map(|item| item.schema.as_ref());
     let common = schemas.reduce(|common, next| match (common?, next?) {
         (common, next) if common.ty.name() == next.ty.name() => Some(next),
         (common, next) => Some(if width(common)? > width(next)? { common } else { next }),
     });
-    let Some(schema) = common.flatten().cloned() else { return Some((None, bare(items))) };
-    let values = items.into_iter().map(|item| widened(item.value, &schema)).collect::<Option<_>>()?;
+    let Some(schema) = common.flatten().cloned() else { return Some((None, strip_schemas(items))) };
+    let values = items.into_iter().map(|item| widen_to_schema(item.value, &schema)).collect::<Option<_>>()?;
     Some((Some(schema), values))
 }
 
-fn widened(value: Value, schema: &Schema) -> Option<Value> {
+fn widen_to_schema(value: Value, schema: &Schema) -> Option<Value> {
     Some(match (value.as_i64(), &schema.ty, schema.logical()) {
         _ if value.is_null() => return None,
         (Some(days), _, Some(Logical::Date)) => Value::Date(days as i32),

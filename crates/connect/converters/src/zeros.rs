@@ -1,18 +1,18 @@
 //! Records in the ledger the negative zeros that `JsonConverter` reads as 0, as Java's does.
 
 use ottla_connect_api::Value;
-use ottla_connect_api::internal::{Discrepancy, row_of, table_of};
+use ottla_connect_api::internal::{Discrepancy, extract_row, table_or_topic_name};
 use ottla_java::json::Json;
 
-use crate::nulls::given_row;
+use crate::nulls::extract_json_row;
 
 /// Finds the negative zeros that became 0 when `json` was converted to `value`.
-pub(crate) fn lost_signs(topic: &str, json: &Json<'_>, value: &Value, found: &mut Vec<Discrepancy>) {
-    let Some(row) = row_of(value) else { return };
+pub(crate) fn find_lost_zero_signs(topic: &str, json: &Json<'_>, value: &Value, found: &mut Vec<Discrepancy>) {
+    let Some(row) = extract_row(value) else { return };
     for (cell, field) in row.values().iter().zip(row.schema().fields()).filter(|(cell, _)| has_zero(cell)) {
-        if given_row(json, value).and_then(|given| given.get(&field.name)).is_some_and(|given| has_lost_sign(given, cell)) {
+        if extract_json_row(json, value).and_then(|given| given.get(&field.name)).is_some_and(|given| has_lost_sign(given, cell)) {
             let suggested_fix = "if the sign matters, use AvroConverter for the topic and send those rows again";
-            let discrepancy = Discrepancy::new("negative-zero", table_of(value, topic), "JsonConverter has read -0 as 0", suggested_fix);
+            let discrepancy = Discrepancy::new("negative-zero", table_or_topic_name(value, topic), "JsonConverter has read -0 as 0", suggested_fix);
             found.push(discrepancy.in_column(&field.name));
         }
     }

@@ -42,7 +42,7 @@ pub enum PluginType {
 }
 
 impl PluginType {
-    pub fn of(plugin: &PluginSpec) -> PluginType {
+    pub fn from_spec(plugin: &PluginSpec) -> PluginType {
         match plugin.factory {
             Factory::Source(_) => PluginType::Source,
             Factory::Sink(_) => PluginType::Sink,
@@ -88,7 +88,7 @@ impl Plugins {
     pub fn new(mut plugins: Vec<Plugin>) -> Plugins {
         plugins.extend(ottla_connect_converters::plugins());
         plugins.extend(ottla_connect_transforms::plugins());
-        plugins.shared_sort_by_key(|plugin| (PluginType::of(plugin.facts()), plugin.facts().class));
+        plugins.shared_sort_by_key(|plugin| (PluginType::from_spec(plugin.facts()), plugin.facts().class));
         Plugins(plugins)
     }
 
@@ -108,7 +108,7 @@ impl Plugins {
 
     /// Returns whether the config is a source's or a sink's, if its class exists.
     pub fn connector_type(&self, config: &Properties) -> Option<PluginType> {
-        self.connector(config.get("connector.class")?).ok().map(PluginType::of)
+        self.connector(config.get("connector.class")?).ok().map(PluginType::from_spec)
     }
 
     pub(crate) fn find(&self, ty: PluginType, name: &str) -> Result<&PluginSpec> {
@@ -118,18 +118,18 @@ impl Plugins {
     /// Returns whether a name is neither a built-in connector nor a likely typo of one.
     pub fn is_unlike_any_connector(&self, name: &str) -> bool {
         let (name, accepts) = (name.trim(), &PluginType::is_connector);
-        !self.of_types(accepts).any(|plugin| has_short_name(plugin, name))
+        !self.filter_by_type(accepts).any(|plugin| has_short_name(plugin, name))
             && self.connector(name).is_err()
-            && matches!(self.lack(name, accepts), NotFoundReason::Class { similar: None })
+            && matches!(self.not_found_reason(name, accepts), NotFoundReason::Class { similar: None })
     }
 
-    fn of_types<'a>(&'a self, accepts: &dyn Fn(PluginType) -> bool) -> impl Iterator<Item = &'a PluginSpec> {
-        self.iter().filter(move |plugin| accepts(PluginType::of(plugin)))
+    fn filter_by_type<'a>(&'a self, accepts: &dyn Fn(PluginType) -> bool) -> impl Iterator<Item = &'a PluginSpec> {
+        self.iter().filter(move |plugin| accepts(PluginType::from_spec(plugin)))
     }
 
     fn search(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool, interface: &str) -> Result<&PluginSpec> {
         let name = name.trim();
-        let candidates = || self.of_types(accepts);
+        let candidates = || self.filter_by_type(accepts);
         if let Some(plugin) = candidates().find(|plugin| classes(plugin).any(|class| class == name)) {
             return Ok(plugin);
         }
@@ -137,7 +137,7 @@ impl Plugins {
         let list = |plugins: &[&PluginSpec]| plugins.iter().map(|plugin| plugin.class).collect::<Vec<_>>().join(", ");
         let advice = match found[..] {
             [plugin] => return Ok(plugin),
-            [] => self.lack(name, accepts).advice(),
+            [] => self.not_found_reason(name, accepts).advice(),
             _ => return Err(ConnectError::config(format!("More than one class is called {name}. Name one of {}", list(&found)))),
         };
         let all = list(&candidates().collect::<Vec<_>>());
@@ -146,7 +146,7 @@ impl Plugins {
         )))
     }
 
-    fn lack(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool) -> NotFoundReason {
+    fn not_found_reason(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool) -> NotFoundReason {
         let is_built = |feature: &str| {
             let mut beginnings = FEATURES.iter().filter(|(_, it)| *it == feature);
             beginnings.any(|(beginning, _)| self.iter().flat_map(classes).any(|class| class.starts_with(beginning)))
@@ -154,9 +154,9 @@ impl Plugins {
         if let Some((_, feature)) = FEATURES.iter().find(|(beginning, feature)| name.starts_with(beginning) && !is_built(feature)) {
             return NotFoundReason::Feature(feature);
         }
-        let known = Vec::from_iter(self.of_types(accepts).flat_map(classes).flat_map(|class| [class, without_package(class)]));
+        let known = Vec::from_iter(self.filter_by_type(accepts).flat_map(classes).flat_map(|class| [class, without_package(class)]));
         // A shell expands `$Value`, and the closest match would then be the `$Key` class.
-        if let Some(class) = known.iter().filter_map(|class| class.strip_suffix("$Value")).find(|class| is_named(class, name)) {
+        if let Some(class) = known.iter().filter_map(|class| class.strip_suffix("$Value")).find(|class| matches_class_name(class, name)) {
             return NotFoundReason::Suffix(class);
         }
         NotFoundReason::Class { similar: closest(name, known) }
@@ -200,12 +200,12 @@ fn without_package(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class)
 }
 
-fn is_named(class: &str, name: &str) -> bool {
+fn matches_class_name(class: &str, name: &str) -> bool {
     class == name || without_package(class) == name
 }
 
 fn has_short_name(plugin: &PluginSpec, name: &str) -> bool {
-    let suffix = PluginType::of(plugin).suffix();
+    let suffix = PluginType::from_spec(plugin).suffix();
     !name.is_empty() && classes(plugin).map(without_package).any(|short| short == name || short.strip_suffix(suffix) == Some(name))
 }
 

@@ -17,7 +17,7 @@ pub type Patch = BTreeMap<String, Option<String>>;
 
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
-fn fields<'a>(json: &'a [u8], what: &str) -> Result<Fields<'a>, String> {
+fn parse_fields<'a>(json: &'a [u8], what: &str) -> Result<Fields<'a>, String> {
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     serde_json::from_slice(json).map_err(|error| match error.is_data() {
         true => format!("{what} must be a JSON object"),
@@ -26,7 +26,7 @@ fn fields<'a>(json: &'a [u8], what: &str) -> Result<Fields<'a>, String> {
 }
 
 /// Returns a string, or a number or boolean as it was written, as Jackson does.
-fn scalar(key: &str, value: &RawValue) -> Result<Option<String>, String> {
+fn parse_scalar(key: &str, value: &RawValue) -> Result<Option<String>, String> {
     match value.get() {
         "null" => Ok(None),
         text if text.starts_with('"') => serde_json::from_str(text).map_err(|error| format!("The value of {key} is invalid: {error}")),
@@ -39,18 +39,18 @@ fn scalar(key: &str, value: &RawValue) -> Result<Option<String>, String> {
     }
 }
 
-pub fn patch(json: &[u8]) -> Result<Patch, String> {
+pub fn parse_patch(json: &[u8]) -> Result<Patch, String> {
     let mut patch = Patch::new();
-    for (key, value) in fields(json, "The config")? {
-        let value = scalar(&key, value)?;
+    for (key, value) in parse_fields(json, "The config")? {
+        let value = parse_scalar(&key, value)?;
         patch.insert(key, value);
     }
     Ok(patch)
 }
 
-pub fn config(json: &[u8]) -> Result<Properties, String> {
+pub fn parse_config(json: &[u8]) -> Result<Properties, String> {
     let mut config = Properties::new();
-    for (key, value) in patch(json)? {
+    for (key, value) in parse_patch(json)? {
         let value = value.ok_or_else(|| format!("Null value can not be supplied as the configuration value. Remove {key}."))?;
         config.insert(key, value);
     }
@@ -58,7 +58,7 @@ pub fn config(json: &[u8]) -> Result<Properties, String> {
 }
 
 /// Adds the key `name` to a config, unless it contradicts the one there.
-pub fn named(name: &str, mut config: Properties) -> Result<Properties, String> {
+pub fn with_name_key(name: &str, mut config: Properties) -> Result<Properties, String> {
     match config.insert("name".to_owned(), name.to_owned()) {
         Some(own) if own != name => Err(format!("Connector name configuration ({own}) doesn't match connector name in the URL ({name})")),
         _ => Ok(config),
@@ -93,9 +93,9 @@ pub struct NewConnector {
 
 impl NewConnector {
     /// Reads the body of `POST /connectors`. `others` are further keys that it may have.
-    pub fn of_request(json: &[u8], others: &[&str]) -> Result<NewConnector, String> {
-        let mut fields = fields(json, "The body")?;
-        let mut text = |key: &str| fields.remove(key).map_or(Ok(None), |value| scalar(key, value));
+    pub fn from_request(json: &[u8], others: &[&str]) -> Result<NewConnector, String> {
+        let mut fields = parse_fields(json, "The body")?;
+        let mut text = |key: &str| fields.remove(key).map_or(Ok(None), |value| parse_scalar(key, value));
         let name = trim(&text("name")?.unwrap_or_default()).to_owned();
         let initial_state = match text("initial_state")?.map(|state| state.to_ascii_uppercase()).as_deref() {
             None => None,
@@ -108,23 +108,23 @@ impl NewConnector {
         if let Some(key) = fields.keys().find(|key| !others.contains(&key.as_str())) {
             return Err(format!("Unrecognized field \"{key}\": there are name, config and initial_state"));
         }
-        Ok(NewConnector { config: named(&name, config(given.get().as_bytes())?)?, name, initial_state })
+        Ok(NewConnector { config: with_name_key(&name, parse_config(given.get().as_bytes())?)?, name, initial_state })
     }
 
     /// Reads a file of properties, a JSON object of them, the body of `POST /connectors`, or the
     /// response to `GET /connectors/NAME`. Also returns warnings about its lines.
-    pub fn of_file(bytes: &[u8]) -> Result<(NewConnector, Vec<String>), String> {
+    pub fn from_file(bytes: &[u8]) -> Result<(NewConnector, Vec<String>), String> {
         let (config, warnings) = if let Some(content) = json_in_file(bytes) {
-            if fields(content.as_bytes(), "It")?.get("config").is_some_and(|config| config.get().starts_with('{')) {
-                let connector = NewConnector::of_request(content.as_bytes(), &["tasks", "type"])?;
-                return if connector.name.is_empty() { Err(NO_NAME.to_owned()) } else { Ok((connector, Vec::new())) };
+            if parse_fields(content.as_bytes(), "It")?.get("config").is_some_and(|config| config.get().starts_with('{')) {
+                let connector = NewConnector::from_request(content.as_bytes(), &["tasks", "type"])?;
+                return if connector.name.is_empty() { Err(MISSING_NAME_ERROR.to_owned()) } else { Ok((connector, Vec::new())) };
             }
-            (config(content.as_bytes())?, Vec::new())
+            (parse_config(content.as_bytes())?, Vec::new())
         } else {
             let file = properties::read(bytes).map_err(|error| error.to_string())?;
             (file.properties, file.warnings.iter().map(ToString::to_string).collect())
         };
-        let name = config.get("name").map(|name| trim(name).to_owned()).filter(|name| !name.is_empty()).ok_or(NO_NAME)?;
+        let name = config.get("name").map(|name| trim(name).to_owned()).filter(|name| !name.is_empty()).ok_or(MISSING_NAME_ERROR)?;
         let mut connector = NewConnector { name, config, initial_state: None };
         connector.config.insert("name".to_owned(), connector.name.clone());
         Ok((connector, warnings))
@@ -153,13 +153,13 @@ pub fn json_in_file(bytes: &[u8]) -> Option<String> {
     json.trim_start().starts_with(['{', '[']).then_some(json)
 }
 
-const NO_NAME: &str = "The connector config lacks the key name";
+const MISSING_NAME_ERROR: &str = "The connector config lacks the key name";
 
 /// Reads the body of `PATCH /connectors/NAME/offsets`.
 ///
 /// Differs: in Java a missing or misspelt `offset` is null, and so deletes the offset.
-pub fn offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, String> {
-    let given = fields(json, "The body")?.remove("offsets").map(|offsets| serde_json::from_str::<Value>(offsets.get()));
+pub fn parse_offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, String> {
+    let given = parse_fields(json, "The body")?.remove("offsets").map(|offsets| serde_json::from_str::<Value>(offsets.get()));
     let Some(Ok(Value::Array(entries))) = given.filter(|given| given.as_ref().is_ok_and(|offsets| offsets != &json!([]))) else {
         return Err("Partitions / offsets need to be provided for an alter offsets request".to_owned());
     };
@@ -172,8 +172,8 @@ pub fn offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, String> {
 }
 
 /// Reads the body of `POST /connectors/NAME/snapshots`.
-pub fn tables(json: &[u8]) -> Result<Vec<String>, String> {
-    let mut fields = fields(json, "The body")?;
+pub fn parse_tables(json: &[u8]) -> Result<Vec<String>, String> {
+    let mut fields = parse_fields(json, "The body")?;
     let tables = fields.remove("tables").and_then(|tables| serde_json::from_str::<Vec<String>>(tables.get()).ok());
     // A key that is ignored, such as a condition, would have more rows read than the user wants.
     tables.filter(|tables| !tables.is_empty() && fields.is_empty()).ok_or_else(|| r#"The body must be {"tables":[NAME,…]}"#.to_owned())
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn numbers_stay_as_they_were_written() {
-        let config = config(br#"{"a": 1.10, "b": 12345678901234567890123, "c": true, "d": "\u00e9"}"#).unwrap();
+        let config = parse_config(br#"{"a": 1.10, "b": 12345678901234567890123, "c": true, "d": "\u00e9"}"#).unwrap();
         assert_eq!(config.values().collect::<Vec<_>>(), ["1.10", "12345678901234567890123", "true", "é"]);
     }
 
@@ -202,16 +202,16 @@ mod tests {
         let answer = br#"{"name":"a","config":{"k":"1","name":"a"},"tasks":[],"type":"sink"}"#;
         let commented = b"// POST this\n/* to\n a worker */\n{\"name\":\"a\",\n  # one\n\"k\":1}";
         for file in [&b"\xef\xbb\xbfname=a \r\nk=1"[..], br#" {"name":"a","config":{"k":1}}"#, answer, &utf16, commented] {
-            let body = NewConnector::of_file(file).map(|(connector, _)| connector.to_json());
+            let body = NewConnector::from_file(file).map(|(connector, _)| connector.to_json());
             assert_eq!(body, Ok(json!({"name": "a", "config": {"k": "1", "name": "a"}})));
         }
     }
 
     #[test]
     fn a_misspelt_key_neither_starts_a_connector_nor_deletes_an_offset() {
-        assert!(NewConnector::of_file(br#"{"name":"a","config":{},"initialState":"STOPPED"}"#).is_err());
-        assert!(offsets(br#"{"offsets":[{"partition":{},"ofset":{}}]}"#).is_err());
-        assert_eq!(offsets(br#"{"offsets":[{"partition":{},"offset":null}]}"#), Ok(vec![(JsonMap::new(), None)]));
+        assert!(NewConnector::from_file(br#"{"name":"a","config":{},"initialState":"STOPPED"}"#).is_err());
+        assert!(parse_offsets(br#"{"offsets":[{"partition":{},"ofset":{}}]}"#).is_err());
+        assert_eq!(parse_offsets(br#"{"offsets":[{"partition":{},"offset":null}]}"#), Ok(vec![(JsonMap::new(), None)]));
     }
 
     #[test]
@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn deep_nesting_is_refused() {
         let deep = format!(r#"{{"offsets":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
-        assert!(offsets(deep.as_bytes()).is_err() && patch(deep.as_bytes()).is_err());
+        assert!(parse_offsets(deep.as_bytes()).is_err() && parse_patch(deep.as_bytes()).is_err());
     }
 
     proptest! {
@@ -231,7 +231,7 @@ mod tests {
         fn an_error_does_not_repeat_a_value(before in r#"[{}\[\]":,]{0,3}"#, after in r#"[{}\[\]":,]{0,3}"#) {
             for start in ["", r#"{"k":"#, r#"{"name":"a","config":"#, r#"{"name":"a","config":{"k":"#] {
                 let json = format!(r#"{start}{before}"hunter2"{after}"#);
-                let errors = [config(json.as_bytes()).err(), NewConnector::of_request(json.as_bytes(), &[]).err()];
+                let errors = [parse_config(json.as_bytes()).err(), NewConnector::from_request(json.as_bytes(), &[]).err()];
                 prop_assert!(errors.iter().flatten().all(|error| !error.contains("hunter2")), "{json}: {errors:?}");
             }
         }

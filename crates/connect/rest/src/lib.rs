@@ -21,9 +21,9 @@ pub struct ConfigCompat {
     pub differences: Vec<String>,
 }
 
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const URL_RESERVED_CHARS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Percent-encodes a name as a URL path segment.
-pub fn encoded(name: &str) -> String {
-    utf8_percent_encode(name, RESERVED).to_string()
+pub fn encode_segment(name: &str) -> String {
+    utf8_percent_encode(name, URL_RESERVED_CHARS).to_string()
 }

@@ -35,18 +35,18 @@ const SECRET_ENDINGS: &[&str] = &[
 const TOKEN_PARAMETERS: [&str; 11] =
     ["key", "api-key", "accesskey", "access_key", "access-key", "subscription-key", "auth", "code", "sig", "signature", "x-amz-signature"];
 /// A shorter `code` parameter is more likely a country or product code than a token.
-const MIN_CODE_BYTES: usize = 16;
+const MIN_AUTH_CODE_BYTES: usize = 16;
 
 /// The options of a JAAS login that hold no secret.
-const PUBLIC_OPTIONS: &str = "username clientId scope tokenauth principal serviceName useKeyTab storeKey keyTab oauth.client.id \
+const NON_SECRET_JAAS_OPTIONS: &str = "username clientId scope tokenauth principal serviceName useKeyTab storeKey keyTab oauth.client.id \
                               oauth.token.endpoint.uri extension_logicalCluster extension_identityPoolId";
 
 /// Word prefixes that mark a key as a connection setting.
-const ADDRESS_WORDS: &str = "address domain endpoint host instance mechanism port proxy region security server ssl tls uri url";
+const CONNECTION_KEY_WORDS: &str = "address domain endpoint host instance mechanism port proxy region security server ssl tls uri url";
 
 /// Returns whether a setting may decide which server gets a secret, or who can read it on the way.
 pub fn is_connection_key(key: &str, value: &str) -> bool {
-    let is_address = |word: &str| ADDRESS_WORDS.split(' ').any(|known| word.starts_with(known));
+    let is_address = |word: &str| CONNECTION_KEY_WORDS.split(' ').any(|known| word.starts_with(known));
     let is_for_connection = !is_named_as_secret(key) && key.to_ascii_lowercase().split(['.', '_', '-']).any(is_address);
     is_for_connection || key == "connector.class" || value.contains("://")
 }
@@ -83,7 +83,7 @@ fn is_jaas_without_secrets(text: &str) -> bool {
         let Some((name, value)) = option.split_once('=') else { return false };
         let value = value.trim_matches(['"', '\'']);
         // An equals sign may belong to a second option that follows without a space.
-        is_reference(value) || (PUBLIC_OPTIONS.split(' ').any(|known| known == name) && !value.contains('=') && password_ranges(value).is_empty())
+        is_reference(value) || (NON_SECRET_JAAS_OPTIONS.split(' ').any(|known| known == name) && !value.contains('=') && password_ranges(value).is_empty())
     };
     has_module && text.contains("${") && words.all(is_public)
 }
@@ -143,7 +143,7 @@ fn secret_parameters(url: &str) -> Vec<Range<usize>> {
 }
 
 fn is_token(name: &str, value: &str) -> bool {
-    let is_plain_code = name.eq_ignore_ascii_case("code") && value.len() < MIN_CODE_BYTES;
+    let is_plain_code = name.eq_ignore_ascii_case("code") && value.len() < MIN_AUTH_CODE_BYTES;
     !is_plain_code && !value.contains("${") && TOKEN_PARAMETERS.iter().any(|known| name.eq_ignore_ascii_case(known))
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Map, json};
 use crate::secrets::{HIDDEN, is_reference};
 
 /// Returns whether a key is known not to be secret. Without the plugin, all others must be masked.
-pub fn is_harmless(key: &str) -> bool {
+pub fn is_non_secret_key(key: &str) -> bool {
     ["name", "tasks.max", "topic", "topics", "topics.regex", "transforms", "predicates"].contains(&key)
         || ["connector.class", "task.class", "key.converter", "value.converter", "header.converter"].contains(&key)
 }
@@ -21,7 +21,7 @@ pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     let properties = connect_records::config(key, value)?;
     let (mut config, mut hides) = (Map::new(), false);
     for (name, stored) in properties {
-        let shown = stored.filter(|text| is_harmless(&name) || is_reference(text));
+        let shown = stored.filter(|text| is_non_secret_key(&name) || is_reference(text));
         hides |= shown.is_none();
         config.insert(name, shown.unwrap_or_else(|| HIDDEN.to_owned()).into());
     }

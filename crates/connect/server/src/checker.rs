@@ -6,7 +6,7 @@ use ottla_connect_core::plugins::Plugins;
 use ottla_connect_rest::ConfigCompat;
 
 /// Permissive worker properties, since those of the other cluster are unknown.
-const WORKER: [(&str, &str); 8] = [
+const WORKER_PROPERTIES: [(&str, &str); 8] = [
     ("bootstrap.servers", "localhost:9092"),
     ("key.converter", "JsonConverter"),
     ("value.converter", "JsonConverter"),
@@ -19,7 +19,7 @@ const WORKER: [(&str, &str); 8] = [
 
 /// Checks each config for compatibility with a worker that has these connectors.
 pub fn check_configs(connectors: Vec<Plugin>, configs: &[Properties]) -> anyhow::Result<Vec<ConfigCompat>> {
-    let properties = WORKER.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let properties = WORKER_PROPERTIES.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let (worker, plugins) = (WorkerConfig::new(Mode::Distributed, properties, &|_| false, false)?, Plugins::new(connectors));
-    Ok(configs.iter().map(|config| config::fit(&worker, &plugins, config)).collect())
+    Ok(configs.iter().map(|config| config::check_compatibility(&worker, &plugins, config)).collect())
 }

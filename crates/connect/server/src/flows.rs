@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::herder::{Herder, HerderError, NO_URL, SetLogLevel, HerderContext};
-use crate::rest::{self, MetricsPort, BoundListeners, Scope, RestServer};
+use crate::rest::{self, MetricsPort, BoundListeners, RouteScope, RestServer};
 use crate::server::cluster_id;
 
 /// How long a flow waits for its target at the start.
@@ -90,7 +90,7 @@ impl Flows {
             if let Some(port) = metrics_port {
                 metrics.spawn(port.serve(Arc::clone(&herders)));
             }
-            Ok(Flows { running, starting, stop, serving: ports.map(|ports| ports.serve(Scope::Flows(herders))), _metrics: metrics })
+            Ok(Flows { running, starting, stop, serving: ports.map(|ports| ports.serve(RouteScope::Flows(herders))), _metrics: metrics })
         })
     }
 
@@ -142,7 +142,7 @@ async fn run(
     };
     let until = async {
         tokio::select! {
-            error = keep_configured(flow, herder, &mut started) => refusal = Some(error),
+            error = reconcile_configs(flow, herder, &mut started) => refusal = Some(error),
             _ = stopped.changed() => {}
         }
     };
@@ -160,7 +160,7 @@ async fn run(
 }
 
 /// Keeps the flow's connector configs stored. Returns only if one is rejected.
-async fn keep_configured(flow: &FlowSettings, herder: &Herder, started: &mut Option<mpsc::Sender<()>>) -> anyhow::Error {
+async fn reconcile_configs(flow: &FlowSettings, herder: &Herder, started: &mut Option<mpsc::Sender<()>>) -> anyhow::Error {
     herder.ready().await;
     loop {
         match configure(flow, herder, started.is_some()).await {

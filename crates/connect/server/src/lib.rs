@@ -33,6 +33,6 @@ pub use worker_topics::WorkerTopics;
 #[doc(hidden)]
 pub fn fuzz_worker(bytes: &[u8]) {
     ottla_connect_worker::fuzz(bytes);
-    let _ = ottla_connect_rest::bodies::NewConnector::of_file(bytes);
+    let _ = ottla_connect_rest::bodies::NewConnector::from_file(bytes);
     ottla_connect_core::config::fuzz(&String::from_utf8_lossy(bytes));
 }

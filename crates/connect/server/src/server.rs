@@ -21,7 +21,7 @@ use tracing::{error, info, warn};
 
 use crate::herder::{Herder, SetLogLevel, HerderContext};
 use crate::java::{self, JavaSettings, JavaWorkers};
-use crate::rest::{self, Backend, BoundListeners, Scope, RestServer};
+use crate::rest::{self, Backend, BoundListeners, RouteScope, RestServer};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// How long storing a startup file's connector waits for a rebalance or a new leader.
@@ -88,7 +88,7 @@ impl Server {
             let backend = Arc::new(Backend { herder, config, plugins, java, worker_id, kafka_version: settings.kafka_version, cluster_id });
             let (stop, stopped) = oneshot::channel();
             let running = Some(tokio::spawn(run(Arc::clone(&backend), settings.broker_timeout, found, stopped)));
-            Ok(Server { urls: ports.urls(), serving: ports.serve(Scope::All(Arc::clone(&backend))), backend, running, stop, supervisor })
+            Ok(Server { urls: ports.urls(), serving: ports.serve(RouteScope::All(Arc::clone(&backend))), backend, running, stop, supervisor })
         })
     }
 

@@ -2,32 +2,32 @@
 
 use ottla_connect_api::Properties;
 
-pub(crate) const CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
+pub(crate) const DEFAULT_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 /// Not the `connect-cluster` of Kafka's sample file: a trial worker must not join Java's workers,
 /// and take tasks whose plug-ins it lacks.
-const GROUP: &str = "ottla-connect";
+const DEFAULT_GROUP_ID: &str = "ottla-connect";
 /// Each internal topic's key, and the suffix appended to the group id for its default.
 const TOPICS: [(&str, &str); 3] =
     [("config.storage.topic", "configs"), ("offset.storage.topic", "offsets"), ("status.storage.topic", "status")];
 
 pub(crate) fn is_standalone(properties: &Properties) -> bool {
-    properties.contains_key("offset.storage.file.filename") && !names_topics(properties)
+    properties.contains_key("offset.storage.file.filename") && !has_topic_keys(properties)
 }
 
-fn names_topics(properties: &Properties) -> bool {
+fn has_topic_keys(properties: &Properties) -> bool {
     TOPICS.iter().any(|(key, _)| properties.contains_key(*key))
 }
 
 /// Adds what Java requires. A worker that names a topic has to name all, and its group: with a default
 /// for a misspelt key, it would run the connectors of other workers a second time.
-pub(crate) fn complete(properties: &mut Properties, is_standalone: bool) {
-    let has_own_topics = !is_standalone && !names_topics(properties);
+pub(crate) fn apply_defaults(properties: &mut Properties, is_standalone: bool) {
+    let has_own_topics = !is_standalone && !has_topic_keys(properties);
     let mut default = |key: &str, value: &str| properties.entry(key.to_owned()).or_insert_with(|| value.to_owned()).clone();
     default("bootstrap.servers", "localhost:9092");
-    default("key.converter", CONVERTER);
-    default("value.converter", CONVERTER);
+    default("key.converter", DEFAULT_CONVERTER);
+    default("value.converter", DEFAULT_CONVERTER);
     if has_own_topics {
-        let group = default("group.id", GROUP);
+        let group = default("group.id", DEFAULT_GROUP_ID);
         for (key, name) in TOPICS {
             default(key, &format!("{}-{name}", group.trim()));
         }
@@ -40,7 +40,7 @@ pub(crate) fn complete(properties: &mut Properties, is_standalone: bool) {
 }
 
 /// Applies client properties to the worker itself and to its tasks' clients.
-pub(crate) fn for_all_clients(client: &Properties) -> Properties {
+pub(crate) fn apply_to_all_clients(client: &Properties) -> Properties {
     let mut all = Properties::new();
     // A CLI config file may set these, but here they would change the worker's identity.
     for (key, value) in client.iter().filter(|(key, _)| !["group.id", "client.id"].contains(&key.as_str())) {
@@ -55,21 +55,21 @@ pub(crate) fn for_all_clients(client: &Properties) -> Properties {
 mod tests {
     use super::*;
 
-    fn completed(key: &str, value: &str) -> Properties {
+    fn with_defaults(key: &str, value: &str) -> Properties {
         let mut properties = Properties::from([(key.to_owned(), value.to_owned())]);
-        complete(&mut properties, false);
+        apply_defaults(&mut properties, false);
         properties
     }
 
     #[test]
     fn each_group_has_its_own_topics() {
-        assert_eq!(completed("group.id", "a")["offset.storage.topic"], "a-offsets");
-        assert_eq!(completed("x", "")["config.storage.topic"], "ottla-connect-configs");
+        assert_eq!(with_defaults("group.id", "a")["offset.storage.topic"], "a-offsets");
+        assert_eq!(with_defaults("x", "")["config.storage.topic"], "ottla-connect-configs");
     }
 
     #[test]
     fn setting_one_topic_disables_group_and_topic_defaults() {
-        let properties = completed("config.storage.topic", "theirs");
+        let properties = with_defaults("config.storage.topic", "theirs");
         assert!(!properties.contains_key("group.id") && !properties.contains_key("offset.storage.topic"));
     }
 }

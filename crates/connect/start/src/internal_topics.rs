@@ -32,7 +32,7 @@ pub fn command() -> Command {
 }
 
 pub fn main(words: Vec<OsString>) -> ExitCode {
-    let mut session = Session::of_process("connect-internal-topics".to_owned(), Exit::FAILURE);
+    let mut session = Session::from_process("connect-internal-topics".to_owned(), Exit::FAILURE);
     let (result, failure) = match read(&mut session, words) {
         Ok((config, topics)) => {
             (connect::with_client(&mut session, &config, async |session, admin| create(session, admin, &topics).await), NOT_CREATED)
@@ -43,7 +43,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
 }
 
 fn read(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<(ClientConfig, Vec<InternalTopic>)> {
-    let options = Options::parse(command(), &args::utf8(words)?, false)?;
+    let options = Options::parse(command(), &args::args_to_utf8(words)?, false)?;
     session.choose(&options);
     session.set_wait_limit(options.wait_limit()?);
     session.log_to_stderr();
@@ -51,12 +51,12 @@ fn read(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<(ClientCo
     options.require("worker-config")?;
     let path = options.value("worker-config")?.unwrap_or_default();
     let mut properties = connect::properties_file(session, path)?;
-    if let Some(servers) = connect::environment_unless_compat(session) {
+    if let Some(servers) = connect::env_servers_unless_compat(session) {
         properties.entry("bootstrap.servers".to_owned()).or_insert(servers);
     }
     ensure!(properties.contains_key("bootstrap.servers"), "{path} names no brokers; add bootstrap.servers");
     ensure!(!defaults::is_standalone(&properties), "{path} is the file of a standalone worker, which needs no topics");
-    defaults::complete(&mut properties, false);
+    defaults::apply_defaults(&mut properties, false);
     let WorkerTopics { admin, topics, warnings } = WorkerTopics::new(properties)?;
     for warning in warnings {
         session.warn(warning);
@@ -71,7 +71,7 @@ async fn create(session: &mut Session, admin: &Admin, topics: &[InternalTopic]) 
         writeln!(session.out, "Parsed arguments and loaded worker properties\nSubcommand: create")?;
         writeln!(session.out, "Running create command for internal topics\nAdmin properties loaded for topic admin")?;
     }
-    let mut outcome = Outcome::of(topics.len());
+    let mut outcome = Outcome::new(topics.len());
     for topic in topics {
         let (name, is_new) = (&topic.name, topic.ensure(admin).await?);
         let text = format!("{}: {name}", if is_new { "Created internal topic" } else { "Internal topic already exists" });

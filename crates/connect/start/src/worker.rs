@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use ottla_cli::args::Options;
-use ottla_cli::connect::{environment_unless_compat, properties_file};
+use ottla_cli::connect::{env_servers_unless_compat, properties_file};
 use ottla_cli::exit::{Exit, Failure, Usage, one_line};
 use ottla_cli::help::KAFKA_VERSION;
 use ottla_cli::session::Session;
 use ottla_connect::{Server, Settings, drop_reporting_classes};
 use ottla_connect_api::{Plugin, Properties};
-use ottla_connect_cli::connectors_of;
+use ottla_connect_cli::read_connector_files;
 use ottla_connect_rest::DEFAULT_PORT;
 use ottla_connect_rest::bodies::{NewConnector, json_in_file};
-use ottla_service::colocated::{Ready, Running, ServiceContext};
+use ottla_service::colocated::{ReadyInfo, RunningService, ServiceContext};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;
 use ottla_service::loggers::{self, LogFormat};
@@ -33,7 +33,7 @@ use crate::images::Container;
 
 /// How long a worker with a file or in a container waits for its brokers.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
-const VARIABLES: &str = "CONNECT_";
+const ENV_PREFIX: &str = "CONNECT_";
 const LOGGER: &str = "ottla_connect::server";
 
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ struct ConnectorFileError(String);
 pub(crate) fn run(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_kafka: bool) -> anyhow::Result<Exit> {
     match start(session, options, plugins, like_kafka) {
         Ok(()) => Ok(Exit::SUCCESS),
-        Err(error) if is_port_taken(&error) => Err(port_advice(&error, "--port PORT or listeners").into()),
+        Err(error) if is_port_taken(&error) => Err(port_in_use_error(&error, "--port PORT or listeners").into()),
         Err(error) if like_kafka => {
             session.report(&error);
             Ok(Exit(if error.is::<ConnectorFileError>() { 3 } else { 2 }))
@@ -56,7 +56,7 @@ fn is_port_taken(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(BindError::InUse(_)))
 }
 
-fn port_advice(error: &anyhow::Error, option: &str) -> Failure {
+fn port_in_use_error(error: &anyhow::Error, option: &str) -> Failure {
     Failure::new(error.to_string()).advise(format!("stop it, or choose another port with {option}"))
 }
 
@@ -68,9 +68,9 @@ fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_ka
         files => (None, files),
     };
     let mut properties = properties(session, options, own_file, like_kafka)?;
-    let connectors = connectors_of(session, files)?;
+    let connectors = read_connector_files(session, files)?;
     let is_standalone = options.value("mode")?.map_or_else(|| defaults::is_standalone(&properties), |mode| mode == "standalone");
-    defaults::complete(&mut properties, is_standalone);
+    defaults::apply_defaults(&mut properties, is_standalone);
     let broker_timeout = if own_file.is_some() || options.has("from-environment") { BROKER_TIMEOUT } else { Duration::ZERO };
     let settings = Settings { is_standalone, properties, plugins, users: None, broker_timeout, kafka_version: KAFKA_VERSION, like_kafka };
     open_files::raise_limit();
@@ -93,15 +93,15 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
     }
     let everywhere = format!("http://:{DEFAULT_PORT}");
     if options.has("from-environment") {
-        securing::overlay(&mut all, Container::of_process().complete(variables::properties(VARIABLES))?)?;
+        securing::overlay(&mut all, Container::from_process().complete(variables::properties(ENV_PREFIX))?)?;
     }
     // This is Java's default, and nobody outside a container reaches its loopback address.
     if options.has("from-environment") || (like_kafka && file.is_some()) {
         all.entry("listeners".to_owned()).or_insert_with(|| everywhere.clone());
     }
-    securing::overlay(&mut all, securing::of_java_options(|_| false)?)?;
+    securing::overlay(&mut all, securing::java_option_properties(|_| false)?)?;
     if let Some(path) = options.value("command-config")? {
-        all.extend(defaults::for_all_clients(&properties_file(session, path)?));
+        all.extend(defaults::apply_to_all_clients(&properties_file(session, path)?));
     }
     options.conflict("port", &["listeners"])?;
     // A port for a test must not turn off the TLS of a file.
@@ -109,7 +109,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
     let on_port = options.parsed::<u16>("port")?.map(|port| format!("{scheme}://localhost:{port}"));
     all.extend(options.value("listeners")?.map(str::to_owned).or(on_port).map(|urls| ("listeners".to_owned(), urls)));
     all.extend(options.value("bootstrap-server")?.map(|servers| ("bootstrap.servers".to_owned(), servers.to_owned())));
-    if let Some(servers) = environment_unless_compat(session) {
+    if let Some(servers) = env_servers_unless_compat(session) {
         all.entry("bootstrap.servers".to_owned()).or_insert(servers);
     }
     for text in options.values("override") {
@@ -121,8 +121,8 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
         // A monitoring-only REST extension must not count as authentication.
         let mut in_effect = all.clone();
         drop_reporting_classes(&mut in_effect);
-        securing::check_unread_variables(VARIABLES, &in_effect, "add --from-environment")?;
-    } else if let Some(address) = Container::of_process().address().filter(|_| all.get("listeners") == Some(&everywhere)) {
+        securing::check_unread_variables(ENV_PREFIX, &in_effect, "add --from-environment")?;
+    } else if let Some(address) = Container::from_process().address().filter(|_| all.get("listeners") == Some(&everywhere)) {
         all.entry("rest.advertised.host.name".to_owned()).or_insert_with(|| address.to_string());
     }
     Ok(all)
@@ -160,16 +160,16 @@ async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector]
 }
 
 /// Starts the worker of `ottla serve --with connect`.
-pub fn start_colocated(context: ServiceContext, plugins: Vec<Plugin>) -> Pending<'static, Result<Running, String>> {
+pub fn start_colocated(context: ServiceContext, plugins: Vec<Plugin>) -> Pending<'static, Result<RunningService, String>> {
     let explained = |error: anyhow::Error| match is_port_taken(&error) {
-        true => port_advice(&error, "--with connect=PORT").to_string(),
+        true => port_in_use_error(&error, "--with connect=PORT").to_string(),
         false => one_line(&error),
     };
     Box::pin(async move {
         let settings = colocated_settings(&context, plugins).map_err(explained)?;
         let mut server = Server::start(settings, &[]).await.map_err(explained)?;
         server.ready().await.map_err(explained)?;
-        let ready = Ready { line: server.ready_line().await, url: server.url().to_owned(), topics: server.topics(), token: None };
+        let ready = ReadyInfo { line: server.ready_line().await, url: server.url().to_owned(), topics: server.topics(), token: None };
         let ((fail, failure), (stop, stopped)) = (oneshot::channel(), oneshot::channel::<()>());
         let running = tokio::spawn(async move {
             tokio::select! {
@@ -183,23 +183,23 @@ pub fn start_colocated(context: ServiceContext, plugins: Vec<Plugin>) -> Pending
             drop(stop);
             let _ = running.await;
         });
-        Ok(Running { ready, failed, stop })
+        Ok(RunningService { ready, failed, stop })
     })
 }
 
 fn colocated_settings(context: &ServiceContext, plugins: Vec<Plugin>) -> anyhow::Result<Settings> {
     let mut properties = Properties::new();
     if let Some(security) = &context.security {
-        properties = defaults::for_all_clients(&security.client);
+        properties = defaults::apply_to_all_clients(&security.client);
         properties.extend(security.tls.iter().map(|(key, value)| (format!("listeners.https.{key}"), value.clone())));
     }
     properties.insert("bootstrap.servers".to_owned(), context.bootstrap_servers.clone());
     properties.insert("listeners".to_owned(), context.listener());
-    for above in [context.variables("connect", VARIABLES)?, securing::of_java_options(|_| false)?, context.properties.clone()] {
+    for above in [context.variables("connect", ENV_PREFIX)?, securing::java_option_properties(|_| false)?, context.properties.clone()] {
         securing::overlay(&mut properties, above)?;
     }
     let (is_standalone, users) = (defaults::is_standalone(&properties), context.users()?);
-    defaults::complete(&mut properties, is_standalone);
+    defaults::apply_defaults(&mut properties, is_standalone);
     Ok(Settings {
         is_standalone,
         properties,

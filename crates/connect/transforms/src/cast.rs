@@ -8,7 +8,7 @@ use ottla_java::decimal;
 use ottla_wire::internal::java::number::parse_double;
 use ottla_wire::internal::java::trim;
 
-use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new(
@@ -21,29 +21,29 @@ pub(crate) const KEYS: &[ConfigKey] = &[
 ];
 
 const PURPOSE: &str = "cast types";
-const TARGETS: [Type; 8] = [Type::Int8, Type::Int16, Type::Int32, Type::Int64, Type::Float32, Type::Float64, Type::Boolean, Type::String];
+const TARGET_TYPES: [Type; 8] = [Type::Int8, Type::Int16, Type::Int32, Type::Int64, Type::Float32, Type::Float64, Type::Boolean, Type::String];
 const TARGET_NAMES: &str = "INT8, INT16, INT32, INT64, FLOAT32, FLOAT64, BOOLEAN, STRING";
 
 pub(crate) struct Cast {
     whole: Option<Type>,
     fields: Vec<(String, Type)>,
-    nulls: Nulls,
+    nulls: NullHandling,
     /// The new schema, and the indexes of the fields to cast.
     schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
 }
 
 impl Cast {
     pub(crate) fn new(config: &Config) -> Result<Cast> {
-        let mut cast = Cast { whole: None, fields: Vec::new(), nulls: Nulls::of(config), schemas: SchemaCache::default() };
+        let mut cast = Cast { whole: None, fields: Vec::new(), nulls: NullHandling::from_config(config), schemas: SchemaCache::default() };
         let spec = config.list("spec");
         for mapping in spec {
             match common::split_pair(mapping)[..] {
-                [name] => cast.whole = Some(target(name)?),
+                [name] => cast.whole = Some(parse_target_type(name)?),
                 [field, name] => {
                     cast.fields.retain(|(known, _)| known != trim(field));
-                    cast.fields.push((trim(field).to_owned(), target(name)?));
+                    cast.fields.push((trim(field).to_owned(), parse_target_type(name)?));
                 }
-                _ => return Err(common::invalid(config, "spec", &format!("Invalid rename mapping: {mapping}"))),
+                _ => return Err(common::invalid_config(config, "spec", &format!("Invalid rename mapping: {mapping}"))),
             }
         }
         match spec.len() {
@@ -56,9 +56,9 @@ impl Cast {
     }
 }
 
-fn target(name: &str) -> Result<Type> {
+fn parse_target_type(name: &str) -> Result<Type> {
     let upper = trim(name).to_ascii_uppercase();
-    TARGETS.into_iter().find(|ty| ty.name() == upper).ok_or_else(|| {
+    TARGET_TYPES.into_iter().find(|ty| ty.name() == upper).ok_or_else(|| {
         ConnectError::config(match upper.as_str() {
             "BYTES" | "ARRAY" | "MAP" | "STRUCT" => {
                 format!("Cast transformation does not support casting to {upper}; supported types are [{TARGET_NAMES}]")
@@ -74,10 +74,10 @@ impl SideTransform for Cast {
             _ if data.value.is_null() => Ok(data),
             (None, Some(ty)) => Ok(Data::schemaless(cast(data.value, ty)?)),
             (None, None) => common::change_map(data.value, PURPOSE, &mut |entries| {
-                self.fields.iter().try_for_each(|(name, ty)| cast_in_place(common::entry(entries, name), ty))
+                self.fields.iter().try_for_each(|(name, ty)| cast_in_place(common::get_or_insert_null(entries, name), ty))
             }),
             (Some(schema), Some(ty)) => {
-                let derive = || Ok((common::with_basics_of(schema, cast_schema(schema, ty)?).into(), Vec::new()));
+                let derive = || Ok((common::copy_schema_basics(schema, cast_schema(schema, ty)?).into(), Vec::new()));
                 Ok(Data::new(self.schemas.get(schema, derive)?.0.clone(), cast(data.value, ty)?))
             }
             (Some(schema), None) if !matches!(schema.ty, Type::Struct(_)) => {
@@ -104,7 +104,7 @@ fn cast_fields(schema: &Schema, casts: &[(String, Type)]) -> Result<(SchemaRef, 
             indexes.push(index);
         }
     }
-    Ok((common::with_basics_of(schema, Schema::structure(fields).with_optional(schema.optional)).into(), indexes))
+    Ok((common::copy_schema_basics(schema, Schema::structure(fields).with_optional(schema.optional)).into(), indexes))
 }
 
 fn cast_schema(source: &Schema, ty: &Type) -> Result<Schema> {

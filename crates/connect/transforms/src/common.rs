@@ -14,19 +14,19 @@ pub(crate) const REPLACE_NULL: ConfigKey =
 
 /// How a transform treats a null whose field has a default.
 #[derive(Clone, Copy)]
-pub(crate) enum Nulls {
+pub(crate) enum NullHandling {
     Kept,
     Replaced,
 }
 
-impl Nulls {
-    pub(crate) fn of(config: &Config) -> Nulls {
-        if config.boolean("replace.null.with.default") { Nulls::Replaced } else { Nulls::Kept }
+impl NullHandling {
+    pub(crate) fn from_config(config: &Config) -> NullHandling {
+        if config.boolean("replace.null.with.default") { NullHandling::Replaced } else { NullHandling::Kept }
     }
 
     pub(crate) fn value(self, field: &Field, value: Value) -> Value {
         match (self, &field.schema.default) {
-            (Nulls::Replaced, Some(default)) if value.is_null() => default.clone(),
+            (NullHandling::Replaced, Some(default)) if value.is_null() => default.clone(),
             _ => value,
         }
     }
@@ -51,9 +51,9 @@ pub(crate) trait SideTransform: Send {
     fn apply(&mut self, data: Data, record: &mut Record, origin: Option<&Origin>) -> Result<Data>;
 }
 
-pub(crate) struct OnSide(pub(crate) Side, pub(crate) Box<dyn SideTransform>);
+pub(crate) struct KeyOrValueTransform(pub(crate) Side, pub(crate) Box<dyn SideTransform>);
 
-impl Transformation for OnSide {
+impl Transformation for KeyOrValueTransform {
     fn apply(&mut self, mut record: Record, origin: Option<&Origin>) -> Result<Option<Record>> {
         match self.0 {
             Side::Key => record.key = self.1.apply(std::mem::take(&mut record.key), &mut record, origin)?,
@@ -82,14 +82,14 @@ pub(crate) fn not_a_struct(value: &Value, purpose: &str) -> ConnectError {
 /// Changes the entries of a map without a schema, in the order that Java's copy of the map has.
 pub(crate) fn change_map(value: Value, purpose: &str, change: &mut dyn FnMut(&mut Entries) -> Result<()>) -> Result<Data> {
     let mut entries = require_map(value, purpose)?;
-    let capacity = maps::capacity_of_copy(entries.len());
+    let capacity = maps::hash_map_copy_capacity(entries.len());
     change(&mut entries)?;
     maps::sort_as_hash_map(&mut entries, capacity);
     Ok(Data::schemaless(Value::Map(entries)))
 }
 
 /// Returns the value of a key. A key that is absent is added with null, as Java's transforms do.
-pub(crate) fn entry<'a>(entries: &'a mut Entries, name: &str) -> &'a mut Value {
+pub(crate) fn get_or_insert_null<'a>(entries: &'a mut Entries, name: &str) -> &'a mut Value {
     let index = entries.iter().position(|(key, _)| key.as_str() == Some(name)).unwrap_or_else(|| {
         entries.push((name.into(), Value::Null));
         entries.len() - 1
@@ -98,7 +98,7 @@ pub(crate) fn entry<'a>(entries: &'a mut Entries, name: &str) -> &'a mut Value {
 }
 
 /// Returns a schema of this type with the name, version, doc and parameters of another.
-pub(crate) fn with_basics_of(source: &Schema, mut schema: Schema) -> Schema {
+pub(crate) fn copy_schema_basics(source: &Schema, mut schema: Schema) -> Schema {
     (schema.name, schema.version, schema.doc) = (source.name.clone(), source.version, source.doc.clone());
     schema.parameters = source.parameters.clone();
     schema
@@ -123,12 +123,12 @@ pub(crate) fn struct_data(schema: &SchemaRef, values: Vec<Value>) -> Result<Data
     Ok(Data::new(schema.clone(), Struct::new(schema.clone(), values)))
 }
 
-pub(crate) fn invalid(config: &Config, key: &str, reason: &str) -> ConnectError {
+pub(crate) fn invalid_config(config: &Config, key: &str, reason: &str) -> ConnectError {
     ConnectError::config(format!("Invalid value [{}] for configuration {key}: {reason}", config.list(key).join(", ")))
 }
 
 /// Returns a list of names without repeats. As in Java, a name may not be empty.
-pub(crate) fn names(config: &Config, key: &str, may_be_empty: bool) -> Result<Vec<String>> {
+pub(crate) fn parse_name_list(config: &Config, key: &str, may_be_empty: bool) -> Result<Vec<String>> {
     let list = config.list(key);
     if list.is_empty() && !may_be_empty {
         return Err(ConnectError::config(format!("Configuration '{key}' must not be empty. Valid values include: any non-empty value")));
@@ -141,7 +141,7 @@ pub(crate) fn names(config: &Config, key: &str, may_be_empty: bool) -> Result<Ve
 }
 
 /// Returns a string that may be empty, unless its key is absent.
-pub(crate) fn given<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
+pub(crate) fn optional_string<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
     config.is_set(key).then(|| config.string(key))
 }
 

@@ -2,7 +2,7 @@
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Importance, Origin, Record, Result};
 
-use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
 use crate::field_path::{self, SYNTAX_VERSION};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
@@ -14,14 +14,14 @@ pub(crate) const KEYS: &[ConfigKey] = &[
 pub(crate) struct ExtractField {
     path: String,
     steps: Vec<String>,
-    nulls: Nulls,
+    nulls: NullHandling,
 }
 
 impl ExtractField {
     pub(crate) fn new(config: &Config) -> Result<ExtractField> {
         let path = config.string("field").to_owned();
         let steps = field_path::parse(config, &path)?;
-        Ok(ExtractField { path, steps, nulls: Nulls::of(config) })
+        Ok(ExtractField { path, steps, nulls: NullHandling::from_config(config) })
     }
 }
 
@@ -31,7 +31,7 @@ impl SideTransform for ExtractField {
             let purpose = if index == 0 { "field extraction" } else { "nested field access" };
             let Some(outer) = schema.take() else {
                 if !value.is_null() {
-                    value = std::mem::take(common::entry(&mut common::require_map(value, purpose)?, step));
+                    value = std::mem::take(common::get_or_insert_null(&mut common::require_map(value, purpose)?, step));
                 }
                 continue;
             };
@@ -39,7 +39,7 @@ impl SideTransform for ExtractField {
             let place = outer.index_of(step).ok_or_else(|| ConnectError::data(format!("Unknown field: {}", self.path)))?;
             let field = &outer.fields()[place];
             if let Some(fields) = fields {
-                let nulls = if index + 1 == self.steps.len() { self.nulls } else { Nulls::Replaced };
+                let nulls = if index + 1 == self.steps.len() { self.nulls } else { NullHandling::Replaced };
                 value = nulls.value(field, fields.into_values().into_iter().nth(place).unwrap_or_default());
             }
             schema = Some(field.schema.clone());

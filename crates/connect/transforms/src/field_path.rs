@@ -12,11 +12,11 @@ pub(crate) const SYNTAX_VERSION: ConfigKey =
 
 /// Returns the names that lead to a field, the outermost first.
 pub(crate) fn parse(config: &Config, path: &str) -> Result<Vec<String>> {
-    if config.string("field.syntax.version") == "V2" { steps(path) } else { Ok(vec![path.to_owned()]) }
+    if config.string("field.syntax.version") == "V2" { split_path(path) } else { Ok(vec![path.to_owned()]) }
 }
 
 /// A quoted name ends at a backtick before a dot or the end, unless a backslash escapes that.
-fn steps(path: &str) -> Result<Vec<String>> {
+fn split_path(path: &str) -> Result<Vec<String>> {
     let (mut steps, mut rest) = (Vec::new(), Some(path));
     while let Some(text) = rest {
         let Some(quoted) = text.strip_prefix('`') else {
@@ -45,7 +45,7 @@ mod tests {
         #[test]
         fn quoted_names_round_trip(names in prop::collection::vec("[aé.`]{0,4}", 1..4)) {
             let quoted: Vec<_> = names.iter().map(|name| format!("`{}`", name.replace("`.", "\\`."))).collect();
-            prop_assert_eq!(super::steps(&quoted.join(".")), Ok(names));
+            prop_assert_eq!(super::split_path(&quoted.join(".")), Ok(names));
         }
     }
 }

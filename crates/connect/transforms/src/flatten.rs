@@ -6,7 +6,7 @@ use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_data::validation::java_class;
 use ottla_data::maps::{self, Entries};
 
-use crate::common::{self, Nulls, SideTransform};
+use crate::common::{self, NullHandling, SideTransform};
 
 pub(crate) const KEYS: &[ConfigKey] = &[ConfigKey::new("delimiter", ConfigType::String, "What joins the names.").default(".")];
 
@@ -27,35 +27,35 @@ impl Flatten {
 
 impl SideTransform for Flatten {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
-        let mut names = Names { delimiter: &self.delimiter, bytes: 0 };
+        let mut names = FlatNameBuilder { delimiter: &self.delimiter, bytes: 0 };
         if data.value.is_null() {
             return Ok(data);
         }
         if data.schema.is_none() {
             let mut flat = Vec::new();
             names.entries(common::require_map(data.value, PURPOSE)?, "", &mut flat)?;
-            return Ok(Data::schemaless(Value::Map(maps::unique(flat))));
+            return Ok(Data::schemaless(Value::Map(maps::dedup_keys(flat))));
         }
         let fields = common::require_struct(data.value, PURPOSE)?;
         let source = fields.schema().clone();
         let schema = self.schemas.get(&source, || {
             let mut flat = Vec::new();
             names.fields(&source, "", source.optional, source.default.as_ref(), &mut flat)?;
-            Ok(common::with_basics_of(&source, common::struct_schema(flat)?).into())
+            Ok(common::copy_schema_basics(&source, common::struct_schema(flat)?).into())
         })?;
         let mut values = Vec::with_capacity(schema.fields().len());
-        leaves(&source, fields.into(), &mut values);
+        collect_leaf_values(&source, fields.into(), &mut values);
         Ok(Data::new(schema.clone(), Struct::new(schema.clone(), values)))
     }
 }
 
 /// Builds the flattened field names of one record.
-struct Names<'a> {
+struct FlatNameBuilder<'a> {
     delimiter: &'a str,
     bytes: usize,
 }
 
-impl Names<'_> {
+impl FlatNameBuilder<'_> {
     fn join(&mut self, prefix: &str, name: &str) -> Result<String> {
         self.bytes += prefix.len() + name.len();
         if self.bytes > MAX_NAME_BYTES {
@@ -104,12 +104,12 @@ fn unsupported(what: &str, with: &str, name: &str) -> ConnectError {
 }
 
 /// Adds a value for each simple field. Those of a struct that is null are null.
-fn leaves(schema: &Schema, value: Value, flat: &mut Vec<Value>) {
+fn collect_leaf_values(schema: &Schema, value: Value, flat: &mut Vec<Value>) {
     let mut values = if let Value::Struct(fields) = value { fields.into_values() } else { Vec::new() }.into_iter();
     for field in schema.fields() {
         match field.schema.ty {
-            Type::Struct(_) => leaves(&field.schema, values.next().unwrap_or_default(), flat),
-            _ => flat.push(values.next().map(|value| Nulls::Replaced.value(field, value)).unwrap_or_default()),
+            Type::Struct(_) => collect_leaf_values(&field.schema, values.next().unwrap_or_default(), flat),
+            _ => flat.push(values.next().map(|value| NullHandling::Replaced.value(field, value)).unwrap_or_default()),
         }
     }
 }

@@ -7,7 +7,7 @@ use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_converters::values;
 use ottla_data::maps;
 
-use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
 
 pub(crate) const INSERT_KEYS: &[ConfigKey] = &[
     ConfigKey::new("header", ConfigType::String, "The name of the header.").required(),
@@ -35,7 +35,7 @@ pub(crate) struct DropHeaders(Vec<String>);
 
 impl DropHeaders {
     pub(crate) fn new(config: &Config) -> Result<DropHeaders> {
-        common::names(config, "headers", false).map(DropHeaders)
+        common::parse_name_list(config, "headers", false).map(DropHeaders)
     }
 }
 
@@ -46,7 +46,7 @@ impl Transformation for DropHeaders {
     }
 }
 
-pub(crate) const FROM_KEYS: &[ConfigKey] = &[
+pub(crate) const HEADER_FROM_KEYS: &[ConfigKey] = &[
     ConfigKey::new("fields", ConfigType::List, "The fields that become headers.").required(),
     ConfigKey::new("headers", ConfigType::List, "The names of the headers, in the order of the fields.").required(),
     ConfigKey::new("operation", ConfigType::String, "With move the fields are removed, and with copy they stay.")
@@ -59,7 +59,7 @@ pub(crate) struct HeaderFrom {
     fields: Vec<String>,
     headers: Vec<String>,
     moves: bool,
-    nulls: Nulls,
+    nulls: NullHandling,
     /// The schema without the fields, and the old indexes of those that remain.
     schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
 }
@@ -67,14 +67,14 @@ pub(crate) struct HeaderFrom {
 impl HeaderFrom {
     pub(crate) fn new(config: &Config) -> Result<HeaderFrom> {
         if let Some(key) = ["fields", "headers"].into_iter().find(|key| config.list(key).is_empty()) {
-            return Err(common::invalid(config, key, "Empty list"));
+            return Err(common::invalid_config(config, key, "Empty list"));
         }
         let (fields, headers) = (config.list("fields").to_vec(), config.list("headers").to_vec());
         if fields.len() != headers.len() {
             return Err(ConnectError::config("'fields' config must have the same number of elements as 'headers' config."));
         }
         let moves = config.string("operation") == "move";
-        Ok(HeaderFrom { fields, headers, moves, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+        Ok(HeaderFrom { fields, headers, moves, nulls: NullHandling::from_config(config), schemas: SchemaCache::default() })
     }
 }
 
@@ -87,7 +87,7 @@ impl SideTransform for HeaderFrom {
                 |(field, key): (&String, &String)| Header { key: key.clone(), data: Data::schemaless(data.value.get(field).cloned()) };
             record.headers.extend(pairs.map(header));
             let mut entries = common::require_map(data.value, purpose)?;
-            let capacity = maps::capacity_of_copy(entries.len());
+            let capacity = maps::hash_map_copy_capacity(entries.len());
             entries.retain(|(key, _)| !self.moves || !self.fields.iter().any(|field| key.as_str() == Some(field)));
             maps::sort_as_hash_map(&mut entries, capacity);
             return Ok(Data::schemaless(Value::Map(entries)));
@@ -106,7 +106,7 @@ impl SideTransform for HeaderFrom {
         let (schema, indexes) = self.schemas.get(source, || {
             let (indexes, kept) =
                 source.fields().iter().cloned().enumerate().filter(|(_, field)| !self.fields.contains(&field.name)).unzip();
-            Ok((common::with_basics_of(source, common::struct_schema(kept)?).into(), indexes))
+            Ok((common::copy_schema_basics(source, common::struct_schema(kept)?).into(), indexes))
         })?;
         let mut values = self.nulls.values(fields);
         common::struct_data(schema, indexes.iter().map(|index| std::mem::take(&mut values[*index])).collect())

@@ -4,7 +4,7 @@ use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field
 use ottla_connect_api::{Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 
-use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("topic.field", ConfigType::String, "The field for the topic. A ! at its end makes it required."),
@@ -42,7 +42,7 @@ impl Source {
 
 pub(crate) struct InsertField {
     insertions: Vec<(Field, Source)>,
-    nulls: Nulls,
+    nulls: NullHandling,
     schemas: SchemaCache<SchemaRef>,
 }
 
@@ -56,18 +56,18 @@ impl InsertField {
             ("static.field", Schema::new(Type::String), Source::Static(config.string("static.value").to_owned())),
         ];
         let insertion = |(key, schema, source): (&str, Schema, Source)| {
-            let spec = common::given(config, key)?;
+            let spec = common::optional_string(config, key)?;
             Some((Field::new(spec.strip_suffix(['!', '?']).unwrap_or(spec), schema.with_optional(!spec.ends_with('!'))), source))
         };
         let insertions: Vec<_> = all.into_iter().filter_map(insertion).collect();
         if insertions.is_empty() {
             return Err(ConnectError::config("No field insertion configured"));
         }
-        if let (Some(field), false) = (common::given(config, "static.field"), config.is_set("static.value")) {
+        if let (Some(field), false) = (common::optional_string(config, "static.field"), config.is_set("static.value")) {
             let reason = format!("Invalid value null for configuration static.value: No value specified for static field: {field}");
             return Err(ConnectError::config(reason));
         }
-        Ok(InsertField { insertions, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+        Ok(InsertField { insertions, nulls: NullHandling::from_config(config), schemas: SchemaCache::default() })
     }
 }
 
@@ -81,7 +81,7 @@ impl SideTransform for InsertField {
                 for (field, source) in &self.insertions {
                     let value = source.value(record, origin, false)?;
                     if !value.is_null() {
-                        *common::entry(entries, &field.name) = value;
+                        *common::get_or_insert_null(entries, &field.name) = value;
                     }
                 }
                 Ok(())
@@ -90,7 +90,7 @@ impl SideTransform for InsertField {
         let fields = common::require_struct(data.value, PURPOSE)?;
         let schema = self.schemas.get(fields.schema(), || {
             let all = fields.schema().fields().iter().chain(self.insertions.iter().map(|(field, _)| field));
-            Ok(common::with_basics_of(fields.schema(), common::struct_schema(all.cloned().collect())?).into())
+            Ok(common::copy_schema_basics(fields.schema(), common::struct_schema(all.cloned().collect())?).into())
         })?;
         let mut values = self.nulls.values(fields);
         for (_, source) in &self.insertions {

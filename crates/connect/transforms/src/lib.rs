@@ -22,7 +22,7 @@ mod timestamp_converter;
 
 use ottla_connect_api::{ConfigDef, Plugin};
 
-use crate::common::{OnSide, Side};
+use crate::common::{KeyOrValueTransform, Side};
 
 /// Returns the transforms and predicates. Instantiating one is cheap, and fully checks its config.
 pub fn plugins() -> Vec<Plugin> {
@@ -45,14 +45,14 @@ pub fn plugins() -> Vec<Plugin> {
         };
         ($module:ident::$name:ident, $keys:ident, $side:ident) => {
             add!(transformation, concat!(stringify!($name), "$", stringify!($side)), $module::$keys, |config| {
-                OnSide(Side::$side, Box::new($module::$name::new(config)?))
+                KeyOrValueTransform(Side::$side, Box::new($module::$name::new(config)?))
             });
         };
     }
     sided!(cast::Cast, KEYS);
     sided!(extract_field::ExtractField, KEYS);
     sided!(flatten::Flatten, KEYS);
-    sided!(headers::HeaderFrom, FROM_KEYS);
+    sided!(headers::HeaderFrom, HEADER_FROM_KEYS);
     sided!(insert_field::InsertField, KEYS);
     sided!(mask_field::MaskField, KEYS);
     sided!(reshape::HoistField, HOIST_KEYS);
@@ -61,7 +61,7 @@ pub fn plugins() -> Vec<Plugin> {
     sided!(timestamp_converter::TimestampConverter, KEYS);
     whole!(headers::DropHeaders, DROP_KEYS);
     whole!(headers::InsertHeader, INSERT_KEYS);
-    whole!(reshape::ValueToKey, TO_KEY_KEYS);
+    whole!(reshape::ValueToKey, VALUE_TO_KEY_CONFIG);
     whole!(routers::RegexRouter, REGEX_KEYS);
     whole!(routers::TimestampRouter, TIMESTAMP_KEYS);
     add!(transformation, "Filter", &[], |_| routers::Filter);

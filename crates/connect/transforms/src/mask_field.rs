@@ -5,7 +5,7 @@ use ottla_data::validation::java_class;
 use ottla_java::decimal;
 
 use crate::cast::cast_number;
-use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("fields", ConfigType::List, "The fields to mask.").required(),
@@ -20,13 +20,13 @@ const PURPOSE: &str = "mask fields";
 pub(crate) struct MaskField {
     fields: Vec<String>,
     replacement: Option<String>,
-    nulls: Nulls,
+    nulls: NullHandling,
 }
 
 impl MaskField {
     pub(crate) fn new(config: &Config) -> Result<MaskField> {
         let replacement = config.optional("replacement").map(str::to_owned);
-        Ok(MaskField { fields: common::names(config, "fields", false)?, replacement, nulls: Nulls::of(config) })
+        Ok(MaskField { fields: common::parse_name_list(config, "fields", false)?, replacement, nulls: NullHandling::from_config(config) })
     }
 
     fn mask(&self, value: &mut Value) -> Result<()> {
@@ -67,7 +67,7 @@ impl SideTransform for MaskField {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         if data.schema.is_none() {
             return common::change_map(data.value, PURPOSE, &mut |entries| {
-                self.fields.iter().try_for_each(|name| self.mask(common::entry(entries, name)))
+                self.fields.iter().try_for_each(|name| self.mask(common::get_or_insert_null(entries, name)))
             });
         }
         let fields = common::require_struct(data.value, PURPOSE)?;

@@ -16,7 +16,7 @@ impl Pattern {
     }
 
     pub fn matches(&self, topic: &str) -> Result<bool> {
-        self.0.matches(topic).map_err(|_| too_slow(topic))
+        self.0.matches(topic).map_err(|_| backtrack_limit_error(topic))
     }
 
     /// Returns `None` if the text names a group that is not there, or ends in a lone backslash.
@@ -26,7 +26,7 @@ impl Pattern {
 
     /// The first match may be shorter than the topic, even if the whole topic matches too.
     pub fn replace_first(&self, topic: &str, replacement: &Replacement) -> Result<String> {
-        let Some(found) = self.0.find_all(topic).next().transpose().map_err(|_| too_slow(topic))? else { return Ok(topic.to_owned()) };
+        let Some(found) = self.0.find_all(topic).next().transpose().map_err(|_| backtrack_limit_error(topic))? else { return Ok(topic.to_owned()) };
         let mut replaced = topic[..found.place.start].to_owned();
         for part in replacement.parts(&found) {
             replaced.push_str(part);
@@ -48,6 +48,6 @@ pub(crate) fn check_topic_bytes(bytes: usize) -> Result<()> {
 }
 
 /// Not a data error, because it would affect every record of the topic.
-fn too_slow(topic: &str) -> ConnectError {
+fn backtrack_limit_error(topic: &str) -> ConnectError {
     ConnectError::config(format!("The regular expression takes too long to match the topic {topic}. Simplify it."))
 }

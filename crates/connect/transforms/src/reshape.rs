@@ -7,7 +7,7 @@ use ottla_connect_api::{Schema, SchemaRef, Transformation, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_data::maps;
 
-use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
 use crate::field_path::{self, SYNTAX_VERSION};
 
 pub(crate) const HOIST_KEYS: &[ConfigKey] =
@@ -55,7 +55,7 @@ impl FieldSelection {
 
 pub(crate) struct ReplaceField {
     choice: FieldSelection,
-    nulls: Nulls,
+    nulls: NullHandling,
     /// The new schema, and for each of its fields the old index.
     schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
 }
@@ -64,12 +64,12 @@ impl ReplaceField {
     pub(crate) fn new(config: &Config) -> Result<ReplaceField> {
         let rename = |mapping: &String| match common::split_pair(mapping)[..] {
             [old, new] => Ok((old.to_owned(), new.to_owned())),
-            _ => Err(common::invalid(config, "renames", &format!("Invalid rename mapping: {mapping}"))),
+            _ => Err(common::invalid_config(config, "renames", &format!("Invalid rename mapping: {mapping}"))),
         };
-        let set = |key| common::names(config, key, true).map(HashSet::from_iter);
+        let set = |key| common::parse_name_list(config, key, true).map(HashSet::from_iter);
         let renames = config.list("renames").iter().map(rename).collect::<Result<_>>()?;
         let choice = FieldSelection { exclude: set("exclude")?, include: set("include")?, renames };
-        Ok(ReplaceField { choice, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+        Ok(ReplaceField { choice, nulls: NullHandling::from_config(config), schemas: SchemaCache::default() })
     }
 }
 
@@ -83,7 +83,7 @@ impl SideTransform for ReplaceField {
             let entries = common::require_map(data.value, PURPOSE)?;
             let capacity = entries.len();
             let kept = entries.into_iter().filter_map(|(key, value)| Some((self.choice.name(&key.to_string())?.into(), value)));
-            let mut entries = maps::unique(kept.collect());
+            let mut entries = maps::dedup_keys(kept.collect());
             maps::sort_as_hash_map(&mut entries, capacity);
             return Ok(Data::schemaless(Value::Map(entries)));
         }
@@ -91,7 +91,7 @@ impl SideTransform for ReplaceField {
         let (schema, indexes) = self.schemas.get(fields.schema(), || {
             let kept = |(index, field): (usize, &Field)| Some((Field::new(self.choice.name(&field.name)?, field.schema.clone()), index));
             let (kept, indexes) = fields.schema().fields().iter().enumerate().filter_map(kept).unzip();
-            Ok((common::with_basics_of(fields.schema(), common::struct_schema(kept)?).into(), indexes))
+            Ok((common::copy_schema_basics(fields.schema(), common::struct_schema(kept)?).into(), indexes))
         })?;
         let mut values = self.nulls.values(fields);
         common::struct_data(schema, indexes.iter().map(|index| std::mem::take(&mut values[*index])).collect())
@@ -108,18 +108,18 @@ pub(crate) const METADATA_KEYS: &[ConfigKey] = &[
 pub(crate) struct SetSchemaMetadata {
     name: Option<String>,
     version: Option<i32>,
-    nulls: Nulls,
+    nulls: NullHandling,
     schemas: SchemaCache<SchemaRef>,
 }
 
 impl SetSchemaMetadata {
     pub(crate) fn new(config: &Config) -> Result<SetSchemaMetadata> {
-        let name = common::given(config, "schema.name").map(str::to_owned);
+        let name = common::optional_string(config, "schema.name").map(str::to_owned);
         let version = config.optional_integer("schema.version").map(|version| version as i32);
         if name.is_none() && version.is_none() {
             return Err(ConnectError::config("Neither schema name nor version configured"));
         }
-        Ok(SetSchemaMetadata { name, version, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+        Ok(SetSchemaMetadata { name, version, nulls: NullHandling::from_config(config), schemas: SchemaCache::default() })
     }
 }
 
@@ -142,13 +142,13 @@ impl SideTransform for SetSchemaMetadata {
     }
 }
 
-pub(crate) const TO_KEY_KEYS: &[ConfigKey] =
+pub(crate) const VALUE_TO_KEY_CONFIG: &[ConfigKey] =
     &[ConfigKey::new("fields", ConfigType::List, "The fields of the value that make the key.").required(), REPLACE_NULL, SYNTAX_VERSION];
 
 pub(crate) struct ValueToKey {
     /// Each field's name in the key, and its path in the value.
     fields: Vec<(String, Vec<String>)>,
-    nulls: Nulls,
+    nulls: NullHandling,
     /// The key's schema, and for each of its fields the indexes that lead to it in the value.
     schemas: SchemaCache<(SchemaRef, Vec<Vec<usize>>)>,
 }
@@ -156,8 +156,8 @@ pub(crate) struct ValueToKey {
 impl ValueToKey {
     pub(crate) fn new(config: &Config) -> Result<ValueToKey> {
         let with_path = |name: String| field_path::parse(config, &name).map(|path| (name, path));
-        let fields = common::names(config, "fields", false)?.into_iter().map(with_path).collect::<Result<_>>()?;
-        Ok(ValueToKey { fields, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+        let fields = common::parse_name_list(config, "fields", false)?.into_iter().map(with_path).collect::<Result<_>>()?;
+        Ok(ValueToKey { fields, nulls: NullHandling::from_config(config), schemas: SchemaCache::default() })
     }
 }
 
@@ -211,7 +211,7 @@ fn value_in_maps(mut value: &Value, path: &[String]) -> Result<Value> {
 }
 
 /// `nulls` counts only for the last step. On the way there, a default always replaces a null.
-fn value_in_structs(value: &Value, indexes: &[usize], nulls: Nulls) -> Value {
+fn value_in_structs(value: &Value, indexes: &[usize], nulls: NullHandling) -> Value {
     let (Value::Struct(fields), [index, rest @ ..]) = (value, indexes) else { return Value::Null };
     let Some((field, inner)) = fields.schema().fields().get(*index).zip(fields.values().get(*index)) else { return Value::Null };
     if rest.is_empty() {

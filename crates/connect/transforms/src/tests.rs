@@ -6,7 +6,7 @@ use ottla_connect_api::{
 };
 use serde_json::json;
 
-fn configured(class: &str, config: &serde_json::Value) -> Result<(Factory, Config)> {
+fn configure_plugin(class: &str, config: &serde_json::Value) -> Result<(Factory, Config)> {
     let plugins = [crate::plugins(), ottla_connect_converters::plugins()].concat();
     let is_it = |facts: &&PluginSpec| facts.class.ends_with(&format!(".{class}")) && !matches!(facts.factory, Factory::Converter(_));
     let facts = plugins.iter().map(|plugin| plugin.facts()).find(is_it).expect(class);
@@ -14,13 +14,13 @@ fn configured(class: &str, config: &serde_json::Value) -> Result<(Factory, Confi
 }
 
 fn transform(class: &str, config: &serde_json::Value) -> Result<Box<dyn Transformation>> {
-    let (Factory::Transformation(make), config) = configured(class, config)? else { panic!("{class}") };
+    let (Factory::Transformation(make), config) = configure_plugin(class, config)? else { panic!("{class}") };
     make(&config)
 }
 
 fn json_converter() -> Box<dyn HeaderConverter> {
     let config = json!({"decimal.format": "NUMERIC", "replace.null.with.default": "false"});
-    let Ok((Factory::HeaderConverter(make), config)) = configured("JsonConverter", &config) else { panic!() };
+    let Ok((Factory::HeaderConverter(make), config)) = configure_plugin("JsonConverter", &config) else { panic!() };
     make(&config).unwrap()
 }
 
@@ -34,7 +34,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
         (record.partition, record.timestamp) = (Some(3), Some(1_767_139_200_123));
         record.headers = ["a", "b", "a"].map(|key| Header { key: key.to_owned(), data: Data::schemaless("x") }).into();
     }
-    let record = match configured(case["class"].as_str().unwrap(), &case["config"])? {
+    let record = match configure_plugin(case["class"].as_str().unwrap(), &case["config"])? {
         (Factory::Predicate(make), config) => return Ok(make(&config)?.test(&record)?.into()),
         (Factory::Transformation(make), config) => make(&config)?.apply(record, origin.as_ref())?,
         _ => panic!("{case}"),
@@ -67,7 +67,7 @@ fn transform_output_and_errors_match_java() {
 }
 
 #[test]
-fn records_with_one_schema_get_one_new_schema() {
+fn records_sharing_a_schema_share_the_output_schema() {
     let (mut json, mut hoist) = (json_converter(), transform("HoistField$Value", &json!({"field": "a"})).unwrap());
     let schemas = ["int8", "int16", "int8"].map(|ty| {
         let value = json.decode(Some(&json!({"schema": {"type": ty}, "payload": 1}).to_string().into())).unwrap();
@@ -89,7 +89,7 @@ fn regular_expressions_are_those_of_java() {
 }
 
 /// Applies a transform to a value. Returns `None` if it rejects its config or the value.
-fn converted(class: &str, config: serde_json::Value, value: impl Into<Value>) -> Option<Value> {
+fn apply_transform(class: &str, config: serde_json::Value, value: impl Into<Value>) -> Option<Value> {
     let record = Record::new("t", Data::default(), Data::schemaless(value));
     Some(transform(class, &config).ok()?.apply(record, None).ok()??.value.value)
 }
@@ -100,7 +100,7 @@ fn date_patterns_are_those_of_java() {
     for line in include_str!("../../../../tests/golden/dates/format.jsonl").lines().filter(in_utc) {
         let (pattern, _, ms, text, _): (String, String, i64, Option<String>, Option<String>) = serde_json::from_str(line).unwrap();
         let config = json!({"target.type": "string", "format": pattern});
-        assert_eq!(converted("TimestampConverter$Value", config, ms), text.clone().map(Value::from), "{line}");
+        assert_eq!(apply_transform("TimestampConverter$Value", config, ms), text.clone().map(Value::from), "{line}");
         let mut record = Record::new("t", Data::default(), Data::default());
         record.timestamp = Some(ms);
         let router = transform("TimestampRouter", &json!({"topic.format": "${timestamp}", "timestamp.format": pattern}));
@@ -109,7 +109,7 @@ fn date_patterns_are_those_of_java() {
     for line in include_str!("../../../../tests/golden/dates/parse.jsonl").lines() {
         let (pattern, text, ms, _): (String, String, Option<i64>, Option<i64>) = serde_json::from_str(line).unwrap();
         let config = json!({"target.type": "unix", "format": pattern});
-        assert_eq!(converted("TimestampConverter$Value", config, text), ms.map(Value::Int64), "{line}");
+        assert_eq!(apply_transform("TimestampConverter$Value", config, text), ms.map(Value::Int64), "{line}");
     }
 }
 
@@ -118,7 +118,7 @@ fn decimals_are_cast_as_by_java() {
     for line in include_str!("../../../../tests/golden/decimals/cases.jsonl").lines() {
         let java: serde_json::Value = serde_json::from_str(line).unwrap();
         let Some(number) = java["text"].as_str().and_then(ottla_java::decimal::parse) else { continue };
-        let cast = |ty: &str| converted("Cast$Value", json!({"spec": ty}), number.clone()).unwrap();
+        let cast = |ty: &str| apply_transform("Cast$Value", json!({"spec": ty}), number.clone()).unwrap();
         let bits = |key: &str| u64::from_str_radix(java[key].as_str().unwrap(), 16).unwrap();
         assert_eq!(cast("string"), Value::from(java["text"].as_str().unwrap()), "{line}");
         assert_eq!(cast("int64"), Value::Int64(java["long"].as_i64().unwrap()), "{line}");

@@ -8,7 +8,7 @@ use ottla_data::validation::java_class;
 use ottla_java::time::SimpleDateFormat;
 use ottla_java::time::calendar::DAY_MS;
 
-use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("field", ConfigType::String, "The field with the time. If it is empty, the whole key or value is the time.")
@@ -78,7 +78,7 @@ impl Conversion {
         Err(ConnectError::data(format!("Schema Schema{{{name}{ty}}} does not correspond to a known timestamp type format")))
     }
 
-    fn values(&self, fields: Struct, name: &str, nulls: Nulls) -> Result<Vec<Value>> {
+    fn values(&self, fields: Struct, name: &str, nulls: NullHandling) -> Result<Vec<Value>> {
         let index = fields.schema().index_of(name);
         let mut values = nulls.values(fields);
         if let Some(index) = index {
@@ -87,12 +87,12 @@ impl Conversion {
         Ok(values)
     }
 
-    fn struct_schema(&self, source: &Schema, name: &str, nulls: Nulls) -> Result<SchemaRef> {
+    fn struct_schema(&self, source: &Schema, name: &str, nulls: NullHandling) -> Result<SchemaRef> {
         let mut fields = source.fields().to_vec();
         if let Some(field) = fields.iter_mut().find(|field| field.name == name) {
             field.schema = self.schema(&field.schema)?;
         }
-        let mut schema = common::with_basics_of(source, Schema::structure(fields).with_optional(source.optional));
+        let mut schema = common::copy_schema_basics(source, Schema::structure(fields).with_optional(source.optional));
         if let Some(Value::Struct(default)) = &source.default
             && default.schema().ty == source.ty
         {
@@ -105,7 +105,7 @@ impl Conversion {
 pub(crate) struct TimestampConverter {
     field: String,
     conversion: Conversion,
-    nulls: Nulls,
+    nulls: NullHandling,
     schemas: SchemaCache<SchemaRef>,
 }
 
@@ -134,7 +134,7 @@ impl TimestampConverter {
             _ => (1, 1),
         };
         let (field, conversion) = (config.string("field").to_owned(), Conversion { target, pattern, format, unix });
-        Ok(TimestampConverter { field, conversion, nulls: Nulls::of(config), schemas: SchemaCache::default() })
+        Ok(TimestampConverter { field, conversion, nulls: NullHandling::from_config(config), schemas: SchemaCache::default() })
     }
 }
 
@@ -144,7 +144,7 @@ impl SideTransform for TimestampConverter {
         match (schema, value) {
             (None, value) if name.is_empty() || value.is_null() => conversion.convert(&value).map(Data::schemaless),
             (None, value) => common::change_map(value, PURPOSE, &mut |entries| {
-                let value = common::entry(entries, name);
+                let value = common::get_or_insert_null(entries, name);
                 *value = conversion.convert(value)?;
                 Ok(())
             }),

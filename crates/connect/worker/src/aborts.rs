@@ -9,28 +9,28 @@ use ottla_connect_api::{ConnectError, Result};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation;
 
-use super::in_flight::Outcome;
-use super::source_writer::{bad_record, in_transaction, is_record_error};
+use super::in_flight::BatchOutcome;
+use super::source_writer::{bad_record_error, transaction_error, is_record_error};
 
-fn refusals(outcomes: &[Outcome]) -> impl Iterator<Item = (&str, &ClientError)> {
+fn rejection_errors(outcomes: &[BatchOutcome]) -> impl Iterator<Item = (&str, &ClientError)> {
     outcomes.iter().flat_map(|outcome| outcome.refusals.iter().map(move |refusal| (outcome.topic_of(refusal), &refusal.error)))
 }
 
 /// Returns the root cause of a rejection, which also fails the pending records of all topics.
-pub(super) fn cause(outcomes: &[Outcome]) -> Option<ConnectError> {
-    let culprits = || refusals(outcomes).filter(|(_, error)| !error.is_of_transaction());
+pub(super) fn root_cause(outcomes: &[BatchOutcome]) -> Option<ConnectError> {
+    let culprits = || rejection_errors(outcomes).filter(|(_, error)| !error.is_of_transaction());
     if let Some((topic, error)) = culprits().find(|(_, error)| is_record_error(error)) {
-        return Some(ConnectError::data(format!("cannot write to {topic}: {}", bad_record(error))));
+        return Some(ConnectError::data(format!("cannot write to {topic}: {}", bad_record_error(error))));
     }
     match culprits().next() {
-        Some((topic, error)) => Some(in_transaction(format_args!("cannot write to {topic}"), error)),
-        None => refusals(outcomes).next().map(|(_, error)| in_transaction("cannot write a transaction", error)),
+        Some((topic, error)) => Some(transaction_error(format_args!("cannot write to {topic}"), error)),
+        None => rejection_errors(outcomes).next().map(|(_, error)| transaction_error("cannot write a transaction", error)),
     }
 }
 
 /// Returns the topics that may have caused an authorization failure.
-pub(super) fn suspects(outcomes: &[Outcome]) -> Vec<String> {
-    let denied = refusals(outcomes).filter(|(_, error)| error.is(ErrorCode::TopicAuthorizationFailed));
+pub(super) fn maybe_denied_topics(outcomes: &[BatchOutcome]) -> Vec<String> {
+    let denied = rejection_errors(outcomes).filter(|(_, error)| error.is(ErrorCode::TopicAuthorizationFailed));
     denied.map(|(topic, _)| topic).collect_set().into_iter().map(str::to_owned).collect()
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn check_permissions(producer: &Producer, topics: &[String]) ->
     }
     for (topic, described) in Admin::new(producer.cluster().clone()).describe_topics(topics).await {
         let is_denied = match described {
-            Ok(description) => description.authorized_operations.is_some_and(lacks_write),
+            Ok(description) => description.authorized_operations.is_some_and(lacks_write_permission),
             Err(error) => error.is(ErrorCode::TopicAuthorizationFailed),
         };
         if is_denied {
@@ -54,7 +54,7 @@ pub(super) async fn check_permissions(producer: &Producer, topics: &[String]) ->
 }
 
 /// Trusts the authorized operations only if they list Describe, which evidently is allowed.
-fn lacks_write(operations: i32) -> bool {
+fn lacks_write_permission(operations: i32) -> bool {
     let has = |operation: AclOperation| operations & (1 << operation.code()) != 0;
     has(AclOperation::Describe) && !has(AclOperation::Write)
 }
@@ -66,27 +66,27 @@ mod tests {
 
     use super::*;
     use crate::in_flight::RejectedRecord;
-    use crate::stages::Encoded;
+    use crate::stages::EncodedRecord;
 
-    fn refused(topic: &str, error: ClientError) -> Outcome {
-        let record = Encoded { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
-        Outcome { records: vec![Some(record)], written: vec![None], refusals: vec![RejectedRecord { index: 0, partition: None, error }] }
+    fn rejected_outcome(topic: &str, error: ClientError) -> BatchOutcome {
+        let record = EncodedRecord { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
+        BatchOutcome { records: vec![Some(record)], written: vec![None], refusals: vec![RejectedRecord { index: 0, partition: None, error }] }
     }
 
     #[test]
     fn the_error_names_the_topic_and_only_bad_records_are_data_errors() {
         for (code, is_of_data) in [(ErrorCode::MessageTooLarge, true), (ErrorCode::TopicAuthorizationFailed, false)] {
-            let bystander = refused("good", TransactionError::Abortable(Box::new(code.into())).into());
-            let outcomes = [bystander, refused("narrow", code.into())];
-            let error = cause(&outcomes).unwrap();
+            let bystander = rejected_outcome("good", TransactionError::Abortable(Box::new(code.into())).into());
+            let outcomes = [bystander, rejected_outcome("narrow", code.into())];
+            let error = root_cause(&outcomes).unwrap();
             assert!(error.to_string().starts_with("cannot write to narrow: "), "{error}");
-            assert_eq!((error.kind() == ErrorKind::Data, suspects(&outcomes).is_empty()), (is_of_data, is_of_data));
-            assert!(!cause(&outcomes[..1]).unwrap().to_string().contains("good"));
+            assert_eq!((error.kind() == ErrorKind::Data, maybe_denied_topics(&outcomes).is_empty()), (is_of_data, is_of_data));
+            assert!(!root_cause(&outcomes[..1]).unwrap().to_string().contains("good"));
         }
     }
 
     #[test]
     fn authorized_operations_are_trusted_only_with_describe() {
-        assert_eq!([0, 1 << 8, (1 << 8) | (1 << 4)].map(lacks_write), [false, true, false]);
+        assert_eq!([0, 1 << 8, (1 << 8) | (1 << 4)].map(lacks_write_permission), [false, true, false]);
     }
 }

@@ -4,12 +4,12 @@ use ottla_connect_api::ConnectError;
 use ottla_connect_rest::bodies::TargetState;
 
 use super::control::Command;
-use super::run::Run;
+use super::run::JobContext;
 use super::slots::Slot;
 
 /// Acquires a slot for one run. Returns `None` if the job should no longer run.
-pub(super) async fn admit(run: &Run) -> Option<Slot> {
-    let (subject, other_order) = (&run.reporter.subject, run.control.other_than(Command::SetState(TargetState::Started)));
+pub(super) async fn admit(run: &JobContext) -> Option<Slot> {
+    let (subject, other_order) = (&run.reporter.subject, run.control.wait_for_change(Command::SetState(TargetState::Started)));
     if let Some(reason) = run.job.quarantine() {
         let (name, folder) = (subject.connector(), reason.folder.display());
         let advice = format!("remove the cause, and restart {name} with its tasks; or delete {folder} and start the worker again");

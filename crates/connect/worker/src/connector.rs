@@ -10,38 +10,38 @@ use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_rest::bodies::TargetState;
 
 use super::control::Command;
-use super::run::Run;
+use super::run::JobContext;
 use super::status::RunState;
 
-const SHORTEST_REFRESH: Duration = Duration::from_millis(10);
-const TASK_LIMIT: &str = "connector.tasks.max";
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(10);
+const TASK_LIMIT_KEY: &str = "connector.tasks.max";
 /// Each task has a copy of its connector's config, which every worker keeps.
 const MAX_TASK_CONFIGS_BYTES: usize = 64 << 20;
 
 /// Runs the connector until it fails or is told to pause, stop or shut down.
-pub(super) async fn run(run: &Run, config: &ConnectorConfig) -> Result<()> {
+pub(super) async fn run(run: &JobContext, config: &ConnectorConfig) -> Result<()> {
     tokio::select! {
         biased;
-        _ = run.control.other_than(Command::SetState(TargetState::Started)) => Ok(()),
+        _ = run.control.wait_for_change(Command::SetState(TargetState::Started)) => Ok(()),
         result = generate_task_configs(run, config) => result,
     }
 }
 
-async fn generate_task_configs(run: &Run, config: &ConnectorConfig) -> Result<()> {
+async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Result<()> {
     let (mut connector, is_source): (Box<dyn Connector>, bool) = match &config.plugin.factory {
         Factory::Source(make) => (make(), true),
         Factory::Sink(make) => (make(), false),
         _ => unreachable!("plugin lookup returned a non-connector"),
     };
     let (own, context, max_tasks) = (config.own()?, run.context(config, is_source)?, config.values.count("tasks.max"));
-    let (limit, mut reported) = (config.worker.values().count(TASK_LIMIT), None);
+    let (limit, mut reported) = (config.worker.values().count(TASK_LIMIT_KEY), None);
     let config_bytes: usize = run.connector_config.iter().map(|(key, value)| key.len() + value.len()).sum();
     loop {
         // Many connectors generate as many configs as allowed, while others need only a few.
         match connector.task_configs(&own, &context, max_tasks.min(limit + 1)).await {
             Ok(extras) if extras.len() > limit => {
                 return Err(ConnectError::config(format!(
-                    "the connector generated more than {limit} tasks; lower its tasks.max, or raise the worker's {TASK_LIMIT}"
+                    "the connector generated more than {limit} tasks; lower its tasks.max, or raise the worker's {TASK_LIMIT_KEY}"
                 )));
             }
             Ok(extras) if extras.len() * config_bytes > MAX_TASK_CONFIGS_BYTES => {
@@ -70,13 +70,13 @@ async fn generate_task_configs(run: &Run, config: &ConnectorConfig) -> Result<()
             Err(error) => return Err(error),
         }
         let Some(interval) = connector.refresh_interval(&own) else { return Err(connector.raised_error(&own).await) };
-        if let Ok(error) = tokio::time::timeout(interval.max(SHORTEST_REFRESH), connector.raised_error(&own)).await {
+        if let Ok(error) = tokio::time::timeout(interval.max(MIN_REFRESH_INTERVAL), connector.raised_error(&own)).await {
             return Err(error);
         }
     }
 }
 
-fn task_config(run: &Run, config: &ConnectorConfig, mut extras: Properties) -> Properties {
+fn task_config(run: &JobContext, config: &ConnectorConfig, mut extras: Properties) -> Properties {
     // A connector that has copied its config to a task has copied the secrets too.
     extras.retain(|key, value| config.values.originals().get(key) != Some(value));
     let mut properties = run.connector_config.clone();

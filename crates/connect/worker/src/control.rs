@@ -23,7 +23,7 @@ impl Control {
         *self.0.borrow()
     }
 
-    pub(super) fn is_ending(&self) -> bool {
+    pub(super) fn is_shutting_down(&self) -> bool {
         matches!(self.order(), Command::End(_))
     }
 
@@ -32,7 +32,7 @@ impl Control {
         self.0.clone().wait_for(is_awaited).await.map_or_else(|_| Command::End(Instant::now()), |order| *order)
     }
 
-    pub(super) async fn other_than(&self, order: Command) -> Command {
+    pub(super) async fn wait_for_change(&self, order: Command) -> Command {
         self.until(|now| *now != order).await
     }
 
@@ -41,14 +41,14 @@ impl Control {
     }
 
     /// Waits until the shutdown deadline has passed.
-    pub(super) async fn overdue(&self) {
+    pub(super) async fn wait_for_deadline(&self) {
         if let Command::End(moment) = self.until(|order| matches!(order, Command::End(_))).await {
             tokio::time::sleep_until(moment).await;
         }
     }
 
     /// Runs `step`. Returns `None` if shutdown is requested first.
-    pub(super) async fn unless_ending<T>(&self, step: impl Future<Output = T>) -> Option<T> {
+    pub(super) async fn run_until_shutdown<T>(&self, step: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             () = self.ending() => None,
@@ -56,11 +56,11 @@ impl Control {
         }
     }
 
-    pub(super) async fn unless_overdue<T>(&self, step: impl Future<Output = T>) -> Option<T> {
+    pub(super) async fn run_until_deadline<T>(&self, step: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             result = step => Some(result),
-            () = self.overdue() => None,
+            () = self.wait_for_deadline() => None,
         }
     }
 }

@@ -18,7 +18,7 @@ use ottla_client::{Admin, ClientError, ClientKind, ConsumerRecord, ErrorCode, Pr
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, ErrorKind, Origin, RecordHeader, Result, TopicPartition};
 use ottla_connect_core::config::ConnectorConfig;
-use ottla_connect_core::storage::failure;
+use ottla_connect_core::storage::client_failure;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::time::timeout;
 
@@ -26,7 +26,7 @@ use super::counts::Count;
 use super::errors::StageError;
 use super::ledger::TaskLedger;
 use super::reporter::Reporter;
-use super::run::Run;
+use super::run::JobContext;
 use super::status::TaskId;
 use super::topics::{connect_admin, create, is_missing};
 
@@ -39,10 +39,10 @@ const MAX_LETTER_BYTES: &str = "67108864";
 /// A dead letter keeps the original timestamp only if that is this close to now.
 const MAX_TIME_SHIFT_MS: u64 = 60_000;
 /// The maximum error message length in the substitute for an oversized dead letter.
-const SHORT_MESSAGE: usize = 200;
+const MAX_SHORT_MESSAGE_LEN: usize = 200;
 /// How many leading [`ErrorContext::headers`] identify the connector and the record's position.
-const POSITION_HEADERS: usize = 4;
-const HEADERS: &str = "__connect.errors.";
+const POSITION_HEADER_COUNT: usize = 4;
+const ERROR_HEADER_PREFIX: &str = "__connect.errors.";
 
 /// The error context that a dead letter's headers carry.
 struct ErrorContext {
@@ -74,7 +74,7 @@ impl ErrorContext {
 }
 
 fn header(name: &str, value: String) -> RecordHeader {
-    RecordHeader { key: format!("{HEADERS}{name}").into(), value: Some(value.into()) }
+    RecordHeader { key: format!("{ERROR_HEADER_PREFIX}{name}").into(), value: Some(value.into()) }
 }
 
 pub(super) struct DeadLetters {
@@ -93,14 +93,14 @@ pub(super) struct DeadLetters {
 
 impl DeadLetters {
     /// Creates the topic, if the connector has a dead letter queue.
-    pub(super) async fn open(run: &Run, id: &TaskId, config: &ConnectorConfig) -> Result<Option<DeadLetters>> {
+    pub(super) async fn open(run: &JobContext, id: &TaskId, config: &ConnectorConfig) -> Result<Option<DeadLetters>> {
         let Some(topic) = config.values.optional("errors.deadletterqueue.topic.name") else { return Ok(None) };
         let admin = connect_admin(config, &run.client_id("dlq-adminclient")).await?;
         let mut is_compacted = false;
         if is_missing(&admin, topic).await? {
             create_queue(&admin, topic, config.values.count("errors.deadletterqueue.topic.replication.factor")).await?;
         } else {
-            is_compacted = compacts(&admin, topic).await;
+            is_compacted = is_topic_compacted(&admin, topic).await;
         }
         admin.close();
         let mut properties = config.clients().properties(ClientKind::Producer, &run.client_id("dlq-producer"))?;
@@ -110,7 +110,7 @@ impl DeadLetters {
         let client = config.clients().config_with(ClientKind::Producer, &properties)?;
         Ok(Some(DeadLetters {
             topic: topic.to_owned(),
-            producer: Producer::connect(&client).await.map_err(|error| failure("cannot connect to the brokers", &error))?,
+            producer: Producer::connect(&client).await.map_err(|error| client_failure("cannot connect to the brokers", &error))?,
             task: id.clone(),
             has_context_headers: config.values.boolean("errors.deadletterqueue.context.headers.enable"),
             like_kafka: config.worker.like_kafka(),
@@ -159,7 +159,7 @@ impl DeadLetters {
             self.producer.send(ProducerRecord { topic: &self.topic, partition: None, timestamp, key, value, headers: &headers }).await;
         match sent {
             Ok(delivery) => self.unconfirmed.push((delivery, facts)),
-            Err(error) => self.substitute(facts, &error).await?,
+            Err(error) => self.replace_oversized(facts, &error).await?,
         }
         self.reporter.counts.add(Count::DeadLetters, 1);
         Ok(())
@@ -169,7 +169,7 @@ impl DeadLetters {
     pub(super) async fn confirm(&mut self) -> Result<()> {
         for (delivery, facts) in std::mem::take(&mut self.unconfirmed) {
             if let Err(error) = self.await_ack(delivery).await {
-                self.substitute(facts, &error).await?;
+                self.replace_oversized(facts, &error).await?;
             }
         }
         Ok(())
@@ -196,19 +196,19 @@ impl DeadLetters {
 
     /// Replaces an oversized dead letter with just its error context or, if that is still too
     /// large, just the record's position.
-    async fn substitute(&mut self, mut facts: ErrorContext, error: &ClientError) -> Result<()> {
+    async fn replace_oversized(&mut self, mut facts: ErrorContext, error: &ClientError) -> Result<()> {
         if !is_too_large(error) {
-            return Err(self.unwritten(error));
+            return Err(self.write_error(error));
         }
-        facts.message.truncate(facts.message.floor_char_boundary(SHORT_MESSAGE));
+        facts.message.truncate(facts.message.floor_char_boundary(MAX_SHORT_MESSAGE_LEN));
         let mut headers = Vec::from(facts.headers(&self.task));
-        let place = headers[..POSITION_HEADERS].to_vec();
+        let place = headers[..POSITION_HEADER_COUNT].to_vec();
         headers.push(header("timestamp", facts.timestamp.to_string()));
-        let mut written = self.write_small(&facts, headers).await;
+        let mut written = self.write_headers_only(&facts, headers).await;
         if written.as_ref().is_err_and(is_too_large) {
-            written = self.write_small(&facts, place).await;
+            written = self.write_headers_only(&facts, place).await;
         }
-        written.map_err(|error| self.unwritten(&error))?;
+        written.map_err(|error| self.write_error(&error))?;
         let problem = format!("a bad record is too large for {}, so its letter only says where it is", self.topic);
         let suggested_fix = format!(
             "read it there before retention deletes it; raise max.message.bytes of {}, and producer.override.max.request.size if it is set",
@@ -218,7 +218,7 @@ impl DeadLetters {
         Ok(())
     }
 
-    async fn write_small(&self, facts: &ErrorContext, mut headers: Vec<RecordHeader>) -> Result<(), ClientError> {
+    async fn write_headers_only(&self, facts: &ErrorContext, mut headers: Vec<RecordHeader>) -> Result<(), ClientError> {
         headers.push(header("omitted.bytes", facts.bytes.to_string()));
         // A compacted topic rejects records without a key.
         let key = format!("{}@{}", facts.origin.partition, facts.origin.offset);
@@ -233,7 +233,7 @@ impl DeadLetters {
         }
     }
 
-    fn unwritten(&mut self, error: &ClientError) -> ConnectError {
+    fn write_error(&mut self, error: &ClientError) -> ConnectError {
         self.has_failed = true;
         ConnectError::failed(format!("cannot write a bad record to the dead letter queue {}, so it stays unread: {error}", self.topic))
     }
@@ -246,7 +246,7 @@ fn is_too_large(error: &ClientError) -> bool {
 /// Returns whether a dead letter can keep the original timestamp. Retention counts from it, the
 /// queue may reject a future one, and a record that is itself a dead letter may carry another.
 fn can_keep_timestamp(timestamp: i64, raw: &ConsumerRecord) -> bool {
-    let names_time = |header: &RecordHeader| header.key.strip_prefix(HEADERS.as_bytes()) == Some(b"timestamp".as_slice());
+    let names_time = |header: &RecordHeader| header.key.strip_prefix(ERROR_HEADER_PREFIX.as_bytes()) == Some(b"timestamp".as_slice());
     timestamp.abs_diff(SystemClock::new().now_ms()) <= MAX_TIME_SHIFT_MS && !raw.headers.iter().any(names_time)
 }
 
@@ -269,7 +269,7 @@ async fn create_queue(admin: &Admin, topic: &str, wanted_replicas: usize) -> Res
 }
 
 /// A user who may write to the queue need not be allowed to read its config.
-async fn compacts(admin: &Admin, topic: &str) -> bool {
+async fn is_topic_compacted(admin: &Admin, topic: &str) -> bool {
     let described = admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await;
     let mut entries = described.into_values().flatten().flatten();
     entries.any(|entry| entry.name == "cleanup.policy" && entry.value.is_some_and(|policy| policy.contains("compact")))

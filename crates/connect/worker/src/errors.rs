@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::counts::Count;
 use super::reporter::Reporter;
 
-const FIRST_DELAY: Duration = Duration::from_millis(300);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(300);
 /// The minimum interval between log summaries of skipped records.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -36,7 +36,7 @@ pub(super) struct RetryState {
 
 impl RetryState {
     /// Unlimited retries: `errors.retry.timeout` covers only converters and transforms.
-    pub(super) fn of_task() -> RetryState {
+    pub(super) fn unlimited() -> RetryState {
         RetryState { is_of_task: true, ..RetryState::default() }
     }
 }
@@ -80,7 +80,7 @@ impl ErrorHandler {
         if error.kind() != ErrorKind::Retriable || left.is_zero() {
             return Err(error);
         }
-        let delay = Backoff::new(FIRST_DELAY, self.max_delay).exact(tries.failures).min(left);
+        let delay = Backoff::new(INITIAL_BACKOFF, self.max_delay).exact(tries.failures).min(left);
         self.reporter.counts.add(Count::Retries, 1);
         tries.failures = tries.failures.saturating_add(1);
         self.reporter.warn(&format!("{error}; it tries again in {} ms", delay.as_millis()));

@@ -11,13 +11,13 @@ use ottla_client::producer::Delivery;
 use ottla_connect_api::{Offsets, Written};
 use ottla_wire::internal::SharedSort;
 
-use super::stages::Encoded;
+use super::stages::EncodedRecord;
 
 /// A task is not polled while this many bytes are in flight.
 const MAX_BYTES: usize = 4 << 20;
 /// The accounting overhead per record and per batch.
-const RECORD_BYTES: usize = 64;
-const BATCH_BYTES: usize = 4096;
+const RECORD_OVERHEAD_BYTES: usize = 64;
+const BATCH_OVERHEAD_BYTES: usize = 4096;
 
 pub(super) struct RejectedRecord {
     /// The record's index in its batch.
@@ -29,22 +29,22 @@ pub(super) struct RejectedRecord {
 
 /// Records that were handed to the producer. One that was filtered or skipped is `None`.
 pub(super) struct SentBatch {
-    pub(super) records: Vec<Option<Encoded>>,
+    pub(super) records: Vec<Option<EncodedRecord>>,
     pub(super) deliveries: Vec<Option<Delivery>>,
     pub(super) refusals: Vec<RejectedRecord>,
     pub(super) bytes: usize,
 }
 
 /// The delivery results of a [`SentBatch`].
-pub(super) struct Outcome {
-    pub(super) records: Vec<Option<Encoded>>,
+pub(super) struct BatchOutcome {
+    pub(super) records: Vec<Option<EncodedRecord>>,
     pub(super) written: Vec<Option<Written>>,
     /// Sorted by record index.
     pub(super) refusals: Vec<RejectedRecord>,
 }
 
 impl SentBatch {
-    pub(super) async fn outcome(self) -> Outcome {
+    pub(super) async fn outcome(self) -> BatchOutcome {
         let SentBatch { records, deliveries, mut refusals, .. } = self;
         let mut written = Vec::with_capacity(deliveries.len());
         for (index, delivery) in deliveries.into_iter().enumerate() {
@@ -59,18 +59,18 @@ impl SentBatch {
             written.push(place);
         }
         refusals.shared_sort_by_key(|refusal| refusal.index);
-        Outcome { records, written, refusals }
+        BatchOutcome { records, written, refusals }
     }
 }
 
-impl Outcome {
+impl BatchOutcome {
     pub(super) fn topic_of(&self, refusal: &RejectedRecord) -> &str {
         self.records[refusal.index].as_ref().map_or("", |record| &*record.topic)
     }
 }
 
 pub(super) struct AckedBatch {
-    pub(super) outcome: Outcome,
+    pub(super) outcome: BatchOutcome,
     pub(super) offsets: Offsets,
     /// The time of its last record.
     pub(super) record_ms: Option<i64>,
@@ -91,7 +91,7 @@ pub(super) struct InFlight {
 
 impl InFlight {
     pub(super) fn push(&mut self, sent: SentBatch, offsets: Offsets, record_ms: Option<i64>) {
-        let bytes = sent.bytes + sent.records.len() * RECORD_BYTES + BATCH_BYTES;
+        let bytes = sent.bytes + sent.records.len() * RECORD_OVERHEAD_BYTES + BATCH_OVERHEAD_BYTES;
         self.bytes += bytes;
         let results = async move { AckedBatch { outcome: sent.outcome().await, offsets, record_ms } };
         self.batches.push_back(Batch { results: Box::pin(results), bytes, since: Instant::now() });
@@ -128,16 +128,16 @@ pub(super) struct OffsetRuns(Vec<(Option<Written>, u32)>);
 
 impl OffsetRuns {
     pub(super) fn new(written: &[Option<Written>]) -> OffsetRuns {
-        let runs = written.chunk_by(|one, next| advanced(*one, 1) == *next);
+        let runs = written.chunk_by(|one, next| advance_offset(*one, 1) == *next);
         OffsetRuns(runs.map(|run| (run[0], run.len() as u32)).collect())
     }
 
     pub(super) fn written(&self) -> Vec<Option<Written>> {
-        self.0.iter().flat_map(|(first, count)| (0..*count).map(|steps| advanced(*first, steps))).collect()
+        self.0.iter().flat_map(|(first, count)| (0..*count).map(|steps| advance_offset(*first, steps))).collect()
     }
 }
 
-fn advanced(written: Option<Written>, steps: u32) -> Option<Written> {
+fn advance_offset(written: Option<Written>, steps: u32) -> Option<Written> {
     written.map(|written| Written { offset: written.offset + i64::from(steps), ..written })
 }
 

@@ -21,28 +21,28 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::reporter::{Reporter, Subject};
+use super::reporter::{Reporter, JobId};
 
 /// The maximum number of per-table entries of a task. Further ones are grouped by kind.
 const MAX_ENTRIES: usize = 1000;
-const MAX_NAME: usize = 1000;
+const MAX_NAME_LEN: usize = 1000;
 const OTHER_TABLES: &str = "(other tables)";
 /// How many finished snapshots stay in a connector's status.
-const KEPT_SNAPSHOTS: usize = 100;
+const MAX_FINISHED_SNAPSHOTS: usize = 100;
 /// The time between two writes that only raise counts.
-const INTERVAL: Duration = Duration::from_secs(2);
+const WRITE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a commit waits for the store. Records must go on flowing while it is unreachable.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-struct Unstored {
+struct PendingUpdates {
     entries: BTreeMap<EntryKey, Entry>,
     snapshots: BTreeMap<String, Snapshot>,
 }
 
 #[derive(Default)]
 struct State {
-    unstored: Unstored,
+    unstored: PendingUpdates,
     /// The entries that this task has made or has found stored, and whether it has warned of each.
     known: BTreeMap<EntryKey, bool>,
     /// The snapshots that have ended, which the store may not know yet.
@@ -124,18 +124,18 @@ impl TaskLedger {
             let is_stored = statuses.read().ledgers.get(self.connector()).is_some_and(|ledger| ledger.contains_key(&key));
             let (problem, suggested_fix) = (self.reporter.shown(problem), self.reporter.shown(suggested_fix));
             state.unstored.entries.insert(key, Entry { problem, suggested_fix, count, first: sighting.clone(), last: sighting });
-            self.write_soon(&mut state, !is_stored);
+            self.schedule_write(&mut state, !is_stored);
         }
         is_first
     }
 
-    fn write_soon(&self, state: &mut State, is_urgent: bool) {
+    fn schedule_write(&self, state: &mut State, is_urgent: bool) {
         if is_urgent {
             state.awaited = state.writes + 1;
             self.urgent.notify_one();
         }
         if let Some(this) = self.this.upgrade().filter(|_| !std::mem::replace(&mut state.is_writing, true)) {
-            self.runtime.spawn(this.keep_writing());
+            self.runtime.spawn(this.run_write_loop());
         }
     }
 
@@ -152,16 +152,16 @@ impl TaskLedger {
         {
             let mut state = self.state.lock();
             if state.is_writing {
-                self.write_soon(&mut state, true);
+                self.schedule_write(&mut state, true);
             }
         }
         self.settle().await;
     }
 
-    async fn keep_writing(self: Arc<TaskLedger>) {
+    async fn run_write_loop(self: Arc<TaskLedger>) {
         let Some(statuses) = &self.statuses else { return };
         loop {
-            let _ = timeout(INTERVAL, self.urgent.notified()).await;
+            let _ = timeout(WRITE_INTERVAL, self.urgent.notified()).await;
             let (unstored, number) = {
                 let mut state = self.state.lock();
                 state.writes += 1;
@@ -188,12 +188,12 @@ impl TaskLedger {
             if error.kind() != ErrorKind::Retriable {
                 return;
             }
-            sleep(INTERVAL).await;
+            sleep(WRITE_INTERVAL).await;
         }
     }
 
     /// Returns the records that merge the pending deltas into the stored values.
-    fn records(&self, statuses: &StatusStore, unstored: &Unstored) -> Vec<StatusRecord> {
+    fn records(&self, statuses: &StatusStore, unstored: &PendingUpdates) -> Vec<StatusRecord> {
         let (stored, connector, mut records) = (statuses.read(), self.connector(), Vec::new());
         for (key, entry) in &unstored.entries {
             let old = stored.ledgers.get(connector).and_then(|ledger| ledger.get(key));
@@ -219,18 +219,18 @@ impl TaskLedger {
         let is_over = |(id, snapshot): &(&String, &Snapshot)| snapshot.state.has_ended() && !unstored.snapshots.contains_key(*id);
         let mut ended: Vec<_> = snapshots.into_iter().flatten().filter(is_over).collect();
         ended.shared_sort_by_key(|(_, snapshot)| std::cmp::Reverse(snapshot.timestamp));
-        records.extend(ended.iter().skip(KEPT_SNAPSHOTS).map(|(id, _)| of_snapshot(id, None)));
+        records.extend(ended.iter().skip(MAX_FINISHED_SNAPSHOTS).map(|(id, _)| of_snapshot(id, None)));
         records
     }
 }
 
 /// Truncates a name to fit in a record key. Field names can be arbitrarily long.
 fn truncate(name: &str) -> String {
-    name[..name.floor_char_boundary(MAX_NAME)].to_owned()
+    name[..name.floor_char_boundary(MAX_NAME_LEN)].to_owned()
 }
 
-fn task_of(subject: &Subject) -> Option<u32> {
-    if let Subject::Task(id) = subject { Some(id.task) } else { None }
+fn task_of(subject: &JobId) -> Option<u32> {
+    if let JobId::Task(id) = subject { Some(id.task) } else { None }
 }
 
 impl Ledger for TaskLedger {
@@ -273,6 +273,6 @@ impl Snapshots for TaskLedger {
             state.ended.insert(request.id.clone());
         }
         state.unstored.snapshots.insert(request.id.clone(), Snapshot { table, state: next, rows, error, timestamp, is_signal: false });
-        self.write_soon(&mut state, stored != Some(next));
+        self.schedule_write(&mut state, stored != Some(next));
     }
 }

@@ -14,29 +14,29 @@ use super::counts::Counts;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while the task has no partitions, or their ends are unknown.
-const FIRST_INTERVAL: Duration = Duration::from_secs(1);
+const INITIAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A background task that polls the log end offsets until dropped.
-pub(super) struct LogEnds(JoinHandle<()>);
+pub(super) struct LogEndPoller(JoinHandle<()>);
 
-impl LogEnds {
-    pub(super) fn watch(consumer: Arc<Consumer>, counts: Arc<Counts>) -> LogEnds {
-        LogEnds(tokio::spawn(async move {
+impl LogEndPoller {
+    pub(super) fn watch(consumer: Arc<Consumer>, counts: Arc<Counts>) -> LogEndPoller {
+        LogEndPoller(tokio::spawn(async move {
             loop {
-                let are_known = look_up(&consumer, &counts).await;
-                sleep(if are_known { INTERVAL } else { FIRST_INTERVAL }).await;
+                let are_known = refresh_end_offsets(&consumer, &counts).await;
+                sleep(if are_known { INTERVAL } else { INITIAL_POLL_INTERVAL }).await;
             }
         }))
     }
 }
 
-impl Drop for LogEnds {
+impl Drop for LogEndPoller {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-async fn look_up(consumer: &Consumer, counts: &Counts) -> bool {
+async fn refresh_end_offsets(consumer: &Consumer, counts: &Counts) -> bool {
     let specs: BTreeMap<_, _> =
         counts.progress.lock().partitions.keys().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
     if specs.is_empty() {

@@ -19,24 +19,24 @@ use tokio::time::timeout;
 
 use super::control::Command;
 use super::counts::Count;
-use super::in_flight::{AckedBatch, Outcome};
-use super::restarts::Restarts;
-use super::run::Run;
-use super::source_writer::{Writer, unwritten};
+use super::in_flight::{AckedBatch, BatchOutcome};
+use super::restarts::RestartPolicy;
+use super::run::JobContext;
+use super::source_writer::{Writer, write_error};
 use super::status::RunState;
 
 /// A longer pause could overflow a clock.
 const MAX_BACKOFF: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(super) struct RejectionHandler<'a> {
-    run: &'a Run,
-    pauses: Restarts,
+    run: &'a JobContext,
+    pauses: RestartPolicy,
     /// The source partitions that the task holds back. Their offsets are empty.
     held: Offsets,
 }
 
 impl<'a> RejectionHandler<'a> {
-    pub(super) fn new(run: &'a Run, pauses: Restarts) -> RejectionHandler<'a> {
+    pub(super) fn new(run: &'a JobContext, pauses: RestartPolicy) -> RejectionHandler<'a> {
         RejectionHandler { run, pauses, held: Offsets::default() }
     }
 
@@ -48,7 +48,7 @@ impl<'a> RejectionHandler<'a> {
             if !outcome.refusals.iter().all(|refusal| affects_whole_partition(&refusal.error)) {
                 return false;
             }
-            cause = cause.or_else(|| outcome.refusals.first().map(|first| unwritten(outcome.topic_of(first), &first.error)));
+            cause = cause.or_else(|| outcome.refusals.first().map(|first| write_error(outcome.topic_of(first), &first.error)));
             places.extend(outcome.refusals.iter().map(|refusal| start + refusal.index));
             start += outcome.records.len();
         }
@@ -62,7 +62,7 @@ impl<'a> RejectionHandler<'a> {
             batches.iter_mut().for_each(|batch| batch.offsets.remove(&partition));
             self.held.insert(partition, JsonMap::new());
         }
-        self.show_held();
+        self.report_held_partitions();
         self.run.reporter.counts.add(Count::Retries, 1);
         self.run.reporter.warn(&format!("{cause}; retrying these records in {} ms while other partitions continue", pause.as_millis()));
         true
@@ -72,19 +72,19 @@ impl<'a> RejectionHandler<'a> {
     pub(super) fn release(&mut self, offsets: &Offsets) {
         if !self.held.is_empty() {
             offsets.iter().for_each(|(partition, _)| self.held.remove(partition));
-            self.show_held();
+            self.report_held_partitions();
         }
     }
 
-    fn show_held(&self) {
+    fn report_held_partitions(&self) {
         self.run.reporter.counts.progress.lock().held_partitions = self.held.iter().count();
     }
 
     /// Sends the refused records until they have arrived. Returns false if the task has to end first.
     pub(super) async fn resend(&mut self, writer: &mut Writer<'_>, batches: &mut [AckedBatch]) -> Result<bool> {
-        let (mut queue, mut gaps) = (VecDeque::new(), Gaps::default());
+        let (mut queue, mut gaps) = (VecDeque::new(), RejectedPartitions::default());
         for (number, batch) in batches.iter().enumerate() {
-            queue.extend(gaps.repeats(&batch.outcome).into_iter().map(|index| (number, index)));
+            queue.extend(gaps.indexes_to_resend(&batch.outcome).into_iter().map(|index| (number, index)));
         }
         self.pauses.reset();
         // Slow start limits reordering: send only as many as succeeded since the last rejection.
@@ -93,12 +93,12 @@ impl<'a> RejectionHandler<'a> {
             let places: Vec<(usize, usize)> = queue.drain(..window.min(queue.len())).collect();
             let records = places.iter().map(|&(number, index)| batches[number].outcome.records[index].clone()).collect();
             let attempt = async { Result::<_>::Ok(writer.send(records).await?.outcome().await) };
-            let Some(mut outcome) = self.run.control.unless_overdue(attempt).await.transpose()? else { return Ok(false) };
+            let Some(mut outcome) = self.run.control.run_until_deadline(attempt).await.transpose()? else { return Ok(false) };
             writer.retain_retriable(&mut outcome)?;
             for (&(number, index), written) in places.iter().zip(&outcome.written) {
                 batches[number].outcome.written[index] = *written;
             }
-            for index in Gaps::default().repeats(&outcome).into_iter().rev() {
+            for index in RejectedPartitions::default().indexes_to_resend(&outcome).into_iter().rev() {
                 queue.push_front(places[index]);
             }
             match outcome.refusals.first() {
@@ -111,7 +111,7 @@ impl<'a> RejectionHandler<'a> {
                     if !self.wait(outcome.topic_of(refusal), &refusal.error).await {
                         return Ok(false);
                     }
-                    self.run.control.unless_overdue(writer.renew_after(&refusal.error)).await;
+                    self.run.control.run_until_deadline(writer.recreate_if_fatal(&refusal.error)).await;
                 }
             }
         }
@@ -122,8 +122,8 @@ impl<'a> RejectionHandler<'a> {
     async fn wait(&mut self, topic: &str, error: &ClientError) -> bool {
         let pause = self.pauses.pause();
         let sequel = format!("keeping the records and retrying in {} ms", pause.as_millis());
-        self.run.reporter.fail(&unwritten(topic, error), &sequel);
-        let _ = timeout(pause, self.run.control.other_than(Command::SetState(TargetState::Started))).await;
+        self.run.reporter.fail(&write_error(topic, error), &sequel);
+        let _ = timeout(pause, self.run.control.wait_for_change(Command::SetState(TargetState::Started))).await;
         self.run.rest().await
     }
 }
@@ -140,11 +140,11 @@ fn affects_whole_partition(error: &ClientError) -> bool {
 
 /// The topic partitions in which a record was rejected.
 #[derive(Default)]
-struct Gaps(HashSet<(Arc<str>, i32)>);
+struct RejectedPartitions(HashSet<(Arc<str>, i32)>);
 
-impl Gaps {
+impl RejectedPartitions {
     /// Returns the indexes of records that were rejected, or written after a rejected one.
-    fn repeats(&mut self, outcome: &Outcome) -> Vec<usize> {
+    fn indexes_to_resend(&mut self, outcome: &BatchOutcome) -> Vec<usize> {
         let (mut places, mut refusals) = (Vec::new(), outcome.refusals.iter().peekable());
         for (index, (record, written)) in outcome.records.iter().zip(&outcome.written).enumerate() {
             let Some(record) = record else { continue };
@@ -165,13 +165,13 @@ mod tests {
 
     use super::*;
     use crate::in_flight::RejectedRecord;
-    use crate::stages::Encoded;
+    use crate::stages::EncodedRecord;
 
     /// Each record has a topic, a partition, and whether it has arrived.
-    fn outcome(records: &[(&str, i32, bool)]) -> Outcome {
-        let mut outcome = Outcome { records: Vec::new(), written: Vec::new(), refusals: Vec::new() };
+    fn outcome(records: &[(&str, i32, bool)]) -> BatchOutcome {
+        let mut outcome = BatchOutcome { records: Vec::new(), written: Vec::new(), refusals: Vec::new() };
         for (index, &(topic, partition, has_arrived)) in records.iter().enumerate() {
-            let record = Encoded { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
+            let record = EncodedRecord { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
             let refusal = RejectedRecord { index, partition: Some(partition), error: ErrorCode::TopicAuthorizationFailed.into() };
             outcome.records.push(Some(record));
             outcome.written.push(has_arrived.then_some(Written { partition, offset: 0 }));
@@ -182,9 +182,9 @@ mod tests {
 
     #[test]
     fn only_records_that_overtook_a_rejected_one_are_resent() {
-        let mut gaps = Gaps::default();
+        let mut gaps = RejectedPartitions::default();
         let first = outcome(&[("a", 0, true), ("a", 0, false), ("b", 0, true), ("a", 1, true), ("a", 0, true)]);
-        assert_eq!(gaps.repeats(&first), [1, 4]);
-        assert_eq!(gaps.repeats(&outcome(&[("b", 0, true), ("a", 0, true)])), [1]);
+        assert_eq!(gaps.indexes_to_resend(&first), [1, 4]);
+        assert_eq!(gaps.indexes_to_resend(&outcome(&[("b", 0, true), ("a", 0, true)])), [1]);
     }
 }

@@ -18,30 +18,30 @@ use super::status::{Report, RunState, StatusListener, TaskId};
 /// The minimum interval between status warnings, each of which writes a record.
 const WARNING_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a job may be starting before a status is published anyway.
-const SILENT_START: Duration = Duration::from_secs(10);
+const START_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// The maximum message size. A message may quote a record, and must fit in a status record.
-const MAX_MESSAGE: usize = 8192;
+const MAX_MESSAGE_LEN: usize = 8192;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Subject {
+pub(super) enum JobId {
     Connector(String),
     Task(TaskId),
 }
 
-impl Subject {
+impl JobId {
     pub(super) fn connector(&self) -> &str {
         match self {
-            Subject::Connector(name) => name,
-            Subject::Task(id) => &id.connector,
+            JobId::Connector(name) => name,
+            JobId::Task(id) => &id.connector,
         }
     }
 }
 
-impl Display for Subject {
+impl Display for JobId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Subject::Connector(name) => write!(f, "connector {name}"),
-            Subject::Task(id) => write!(f, "task {id}"),
+            JobId::Connector(name) => write!(f, "connector {name}"),
+            JobId::Task(id) => write!(f, "task {id}"),
         }
     }
 }
@@ -71,7 +71,7 @@ impl State {
 }
 
 pub(super) struct Reporter {
-    pub(super) subject: Subject,
+    pub(super) subject: JobId,
     pub(super) counts: Arc<Counts>,
     pub(super) gauges: Arc<GaugeSlot>,
     listener: Arc<dyn StatusListener>,
@@ -82,7 +82,7 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub(super) fn new(subject: Subject, listener: Arc<dyn StatusListener>, like_kafka: bool) -> Arc<Reporter> {
+    pub(super) fn new(subject: JobId, listener: Arc<dyn StatusListener>, like_kafka: bool) -> Arc<Reporter> {
         Arc::new(Reporter {
             subject,
             counts: Arc::default(),
@@ -101,8 +101,8 @@ impl Reporter {
     /// Returns a message in a form that is safe to publish.
     pub(super) fn shown(&self, message: &str) -> String {
         let mut shown = self.state.lock().redactor.redact(message);
-        if shown.len() > MAX_MESSAGE {
-            shown.truncate(shown.floor_char_boundary(MAX_MESSAGE));
+        if shown.len() > MAX_MESSAGE_LEN {
+            shown.truncate(shown.floor_char_boundary(MAX_MESSAGE_LEN));
             shown.push('…');
         }
         shown
@@ -132,7 +132,7 @@ impl Reporter {
         let mut state = self.state.lock();
         if state.state != Some(RunState::Unassigned) {
             let trace = format!("{}: {message}{}{sequel}", error.class(), if sequel.is_empty() { "" } else { "\n" });
-            (state.state, state.trace, state.last_error) = (Some(RunState::Failed), Some(trace), Some(dated(message)));
+            (state.state, state.trace, state.last_error) = (Some(RunState::Failed), Some(trace), Some(timestamped_error(message)));
             self.publish(&state);
         }
     }
@@ -144,7 +144,7 @@ impl Reporter {
     }
 
     /// Reports the warnings about a config, unless an earlier run has.
-    pub(super) fn warn_of_keys(self: &Arc<Self>, message: &str) {
+    pub(super) fn report_config_warnings(self: &Arc<Self>, message: &str) {
         let message = self.shown(message);
         if self.state.lock().config_warning.as_ref().is_some_and(|earlier| earlier.message == message) {
             return;
@@ -157,9 +157,9 @@ impl Reporter {
     pub(super) fn watch_start(self: &Arc<Self>) {
         let reporter = Arc::downgrade(self);
         self.runtime.spawn(async move {
-            tokio::time::sleep(SILENT_START).await;
+            tokio::time::sleep(START_WARNING_DELAY).await;
             if let Some(reporter) = reporter.upgrade().filter(|reporter| reporter.is_silent()) {
-                let seconds = SILENT_START.as_secs();
+                let seconds = START_WARNING_DELAY.as_secs();
                 reporter.warn(&format!("it has not started within {seconds} seconds; check that the systems in its config answer"));
             }
         });
@@ -185,7 +185,7 @@ impl Reporter {
         if self.like_kafka || state.state == Some(RunState::Unassigned) {
             return;
         }
-        *place(&mut state) = Some(dated(message));
+        *place(&mut state) = Some(timestamped_error(message));
         state.has_waiting_warning = std::mem::replace(&mut state.is_throttled, true);
         if !state.has_waiting_warning {
             self.publish(&state);
@@ -211,13 +211,13 @@ impl Reporter {
         let now = state.state.unwrap_or(RunState::Unassigned);
         let report = Report { state: now, trace: state.trace.clone(), last_error: state.shown_error().filter(|_| !self.like_kafka) };
         match &self.subject {
-            Subject::Connector(name) => self.listener.on_connector(name, report),
-            Subject::Task(id) => self.listener.on_task(id, report),
+            JobId::Connector(name) => self.listener.on_connector(name, report),
+            JobId::Task(id) => self.listener.on_task(id, report),
         }
     }
 }
 
-fn dated(message: String) -> LastError {
+fn timestamped_error(message: String) -> LastError {
     LastError { message, timestamp: SystemClock::new().now_ms() }
 }
 

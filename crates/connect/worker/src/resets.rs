@@ -16,13 +16,13 @@ use ottla_connect_api::TopicPartition;
 use ottla_connect_api::internal::Discrepancy;
 use ottla_wire::common::clock::{Clock, SystemClock};
 
-use super::run::Run;
+use super::run::JobContext;
 
 /// How long a look-up may take. After that the consumer reports the position again.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Policy {
+pub(super) enum ResetPolicy {
     Earliest,
     Latest,
     /// In milliseconds.
@@ -30,26 +30,26 @@ pub(super) enum Policy {
     None,
 }
 
-impl Policy {
+impl ResetPolicy {
     /// Parses a value that the client has already validated.
-    pub(super) fn of(text: &str) -> Policy {
+    pub(super) fn parse(text: &str) -> ResetPolicy {
         let by_duration = || {
             let span: jiff::Span = text.strip_prefix("by_duration:")?.parse().ok()?;
             let duration = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
-            Some(Policy::ByDuration(duration.as_millis().try_into().ok()?))
+            Some(ResetPolicy::ByDuration(duration.as_millis().try_into().ok()?))
         };
         match text.to_ascii_lowercase().as_str() {
-            "earliest" => Policy::Earliest,
-            "latest" => Policy::Latest,
-            _ => by_duration().unwrap_or(Policy::None),
+            "earliest" => ResetPolicy::Earliest,
+            "latest" => ResetPolicy::Latest,
+            _ => by_duration().unwrap_or(ResetPolicy::None),
         }
     }
 
     fn spec(self) -> OffsetSpec {
         match self {
-            Policy::Earliest | Policy::None => OffsetSpec::Earliest,
-            Policy::Latest => OffsetSpec::Latest,
-            Policy::ByDuration(ms) => OffsetSpec::Timestamp(SystemClock::new().now_ms().saturating_sub(ms).max(0)),
+            ResetPolicy::Earliest | ResetPolicy::None => OffsetSpec::Earliest,
+            ResetPolicy::Latest => OffsetSpec::Latest,
+            ResetPolicy::ByDuration(ms) => OffsetSpec::Timestamp(SystemClock::new().now_ms().saturating_sub(ms).max(0)),
         }
     }
 }
@@ -61,7 +61,7 @@ struct OutOfRange {
 }
 
 pub(super) struct OffsetResets {
-    pub(super) policy: Policy,
+    pub(super) policy: ResetPolicy,
     /// The assigned partitions that have had a position.
     pub(super) placed: BTreeSet<TopicPartition>,
     /// The partitions that this task has committed. Only deleting the topic removes that offset.
@@ -72,14 +72,14 @@ pub(super) struct OffsetResets {
 }
 
 impl OffsetResets {
-    pub(super) fn new(policy: Policy) -> OffsetResets {
+    pub(super) fn new(policy: ResetPolicy) -> OffsetResets {
         OffsetResets { policy, placed: BTreeSet::new(), stored: BTreeSet::new(), strays: BTreeMap::new(), replaced: BTreeSet::new() }
     }
 
     /// Handles a consumer error that requires an offset reset, and returns any other.
-    pub(super) fn absorb(&mut self, consumer: &Consumer, error: ConsumerError) -> Result<(), ConsumerError> {
+    pub(super) fn handle_out_of_range(&mut self, consumer: &Consumer, error: ConsumerError) -> Result<(), ConsumerError> {
         match error {
-            error if self.policy == Policy::None => return Err(error),
+            error if self.policy == ResetPolicy::None => return Err(error),
             ConsumerError::NoOffsetForPartition(partitions) => {
                 let known = partitions.iter().filter(|it| self.placed.contains(*it) || self.stored.contains(*it));
                 self.replaced.extend(known.map(|it| it.topic.to_string()));
@@ -105,17 +105,17 @@ impl OffsetResets {
     /// partition, and the consumer reports a missing offset only once.
     pub(super) fn position(&mut self, consumer: &Consumer, partition: &TopicPartition) -> Result<Option<i64>, ConsumerError> {
         match consumer.position(partition).now_or_never().transpose() {
-            Err(error) => self.absorb(consumer, error).map(|()| None),
+            Err(error) => self.handle_out_of_range(consumer, error).map(|()| None),
             position => position,
         }
     }
 
     /// Resets out-of-range positions and returns the new ones. All polled records must be handled.
-    pub(super) async fn apply(&mut self, consumer: &Consumer, run: &Run) -> Vec<(TopicPartition, i64)> {
+    pub(super) async fn apply(&mut self, consumer: &Consumer, run: &JobContext) -> Vec<(TopicPartition, i64)> {
         for topic in std::mem::take(&mut self.replaced) {
             // Otherwise each rebalance would miss these offsets again.
             self.stored.retain(|partition| partition.topic != topic);
-            let skipped = if self.policy == Policy::Earliest { "" } else { ", and auto.offset.reset may skip some of the new one" };
+            let skipped = if self.policy == ResetPolicy::Earliest { "" } else { ", and auto.offset.reset may skip some of the new one" };
             run.reporter.warn(&format!("{topic} was deleted and made again; any unread records of the old topic are gone{skipped}"));
         }
         let mut moved = Vec::new();
@@ -125,7 +125,7 @@ impl OffsetResets {
             }
             let Some((start, next)) = self.find_next(consumer, &partition, common_end).await else { continue };
             if consumer.seek(&partition, next).is_ok() {
-                report(run, &partition, offset, start, next);
+                report_skipped_offsets(run, &partition, offset, start, next);
                 moved.push((partition, next));
             }
         }
@@ -137,23 +137,23 @@ impl OffsetResets {
         if let Some(end) = common_end {
             return Some((end, end));
         }
-        let start = look_up(consumer, partition, OffsetSpec::Earliest).await?;
-        if self.policy == Policy::Earliest {
+        let start = fetch_offset(consumer, partition, OffsetSpec::Earliest).await?;
+        if self.policy == ResetPolicy::Earliest {
             return Some((start, start));
         }
-        match look_up(consumer, partition, self.policy.spec()).await? {
-            ..0 => Some((start, look_up(consumer, partition, OffsetSpec::Latest).await?)),
+        match fetch_offset(consumer, partition, self.policy.spec()).await? {
+            ..0 => Some((start, fetch_offset(consumer, partition, OffsetSpec::Latest).await?)),
             next => Some((start, next)),
         }
     }
 }
 
-async fn look_up(consumer: &Consumer, partition: &TopicPartition, spec: OffsetSpec) -> Option<i64> {
+async fn fetch_offset(consumer: &Consumer, partition: &TopicPartition, spec: OffsetSpec) -> Option<i64> {
     let specs = BTreeMap::from([(partition.clone(), spec)]);
     Some(consumer.available_offsets(&specs, LOOKUP_TIMEOUT).await.remove(partition)?.ok()?.offset)
 }
 
-fn report(run: &Run, partition: &TopicPartition, offset: i64, start: i64, next: i64) {
+fn report_skipped_offsets(run: &JobContext, partition: &TopicPartition, offset: i64, start: i64, next: i64) {
     let enter = |kind: &'static str, missed: Range<i64>, problem: &str, suggested_fix: &str| {
         if !missed.is_empty() {
             let offsets = format!("{partition}@{}-{}", missed.start, missed.end - 1);
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn every_reset_policy_is_parsed() {
-        let policies = [Policy::Earliest, Policy::Latest, Policy::None, Policy::ByDuration(26 * 3_600_000)];
-        assert_eq!(["earliest", "latest", "none", "by_duration:P1DT2H"].map(Policy::of), policies);
+        let policies = [ResetPolicy::Earliest, ResetPolicy::Latest, ResetPolicy::None, ResetPolicy::ByDuration(26 * 3_600_000)];
+        assert_eq!(["earliest", "latest", "none", "by_duration:P1DT2H"].map(ResetPolicy::parse), policies);
     }
 }

@@ -6,31 +6,31 @@ use ottla_connect_api::{ConnectError, ErrorKind, Properties};
 use ottla_connect_core::config::{ResolvedConfig, WorkerConfig};
 use ottla_wire::internal::Backoff;
 
-use super::run::{RunHistory, Run};
+use super::run::{RunHistory, JobContext};
 
-const FIRST_DELAY: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 /// Multiplies the maximum backoff for a source that writes duplicates on each restart.
-const REPEATING_FACTOR: u32 = 60;
+const DUPLICATE_BACKOFF_FACTOR: u32 = 60;
 
-pub(super) struct Restarts {
+pub(super) struct RestartPolicy {
     pub(super) is_enabled: bool,
     max_delay: Duration,
     /// The failures since the last long run.
     failures: u32,
 }
 
-impl Restarts {
+impl RestartPolicy {
     /// Reads the connector's keys by themselves, because the rest of its config may be what fails.
-    pub(super) async fn new(run: &Run) -> Restarts {
+    pub(super) async fn new(run: &JobContext) -> RestartPolicy {
         let resolved = ResolvedConfig::new(&run.shared.config, &run.connector_config).await;
-        Restarts::of(&run.shared.config, resolved.as_ref().map_or(&run.connector_config, |resolved| &resolved.properties))
+        RestartPolicy::from_config(&run.shared.config, resolved.as_ref().map_or(&run.connector_config, |resolved| &resolved.properties))
     }
 
-    pub(super) fn of(worker: &WorkerConfig, config: &Properties) -> Restarts {
+    pub(super) fn from_config(worker: &WorkerConfig, config: &Properties) -> RestartPolicy {
         let (worker, own) = (worker.values(), |key| config.get(key).map(|text| text.trim().to_lowercase()));
         let (enable, delay) = ("errors.restart.enable", "errors.restart.delay.max.ms");
         let own_delay = own(delay).and_then(|text| text.parse().ok()).filter(|ms| *ms > 0).map(Duration::from_millis);
-        Restarts {
+        RestartPolicy {
             is_enabled: own(enable).and_then(|text| text.parse().ok()).unwrap_or(worker.boolean(enable)),
             max_delay: own_delay.unwrap_or(worker.millis(delay)),
             failures: 0,
@@ -54,20 +54,20 @@ impl Restarts {
         if lasted > self.max_delay && !history.repeats_records {
             self.failures = 0;
         }
-        Ok(self.pause_up_to(self.max_delay.saturating_mul(if history.repeats_records { REPEATING_FACTOR } else { 1 })))
+        Ok(self.capped_backoff(self.max_delay.saturating_mul(if history.repeats_records { DUPLICATE_BACKOFF_FACTOR } else { 1 })))
     }
 
     /// Returns the backoff for a retry that writes no duplicates.
     pub(super) fn pause(&mut self) -> Duration {
-        self.pause_up_to(self.max_delay)
+        self.capped_backoff(self.max_delay)
     }
 
     pub(super) fn reset(&mut self) {
         self.failures = 0;
     }
 
-    fn pause_up_to(&mut self, longest: Duration) -> Duration {
-        let delay = Backoff::new(FIRST_DELAY.min(self.max_delay), longest).exact(self.failures);
+    fn capped_backoff(&mut self, longest: Duration) -> Duration {
+        let delay = Backoff::new(INITIAL_BACKOFF.min(self.max_delay), longest).exact(self.failures);
         self.failures = self.failures.saturating_add(1);
         delay
     }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     fn delays(history: &RunHistory, error: &ConnectError, runs: &[u64]) -> Vec<Option<u64>> {
-        let mut restarts = Restarts { is_enabled: true, max_delay: Duration::from_secs(5), failures: 0 };
+        let mut restarts = RestartPolicy { is_enabled: true, max_delay: Duration::from_secs(5), failures: 0 };
         runs.iter().map(|seconds| restarts.after(error, history, Duration::from_secs(*seconds)).ok().map(|delay| delay.as_secs())).collect()
     }
 

@@ -13,7 +13,7 @@ use ottla_resource_limits::{Job, Jobs};
 use super::control::{Control, Command};
 use super::ledger::TaskLedger;
 use super::offsets::OffsetStore;
-use super::reporter::{Reporter, Subject};
+use super::reporter::{Reporter, JobId};
 use super::slots::Slots;
 use super::status::{RunState, StatusListener};
 
@@ -40,7 +40,7 @@ pub(super) struct WorkerShared {
 }
 
 /// The context of one connector or task on this worker.
-pub(super) struct Run {
+pub(super) struct JobContext {
     pub(super) shared: Arc<WorkerShared>,
     pub(super) reporter: Arc<Reporter>,
     pub(super) ledger: Arc<TaskLedger>,
@@ -72,16 +72,16 @@ pub(super) struct RunHistory {
     pub(super) is_zombie: bool,
 }
 
-impl Run {
+impl JobContext {
     /// Resolves and checks the connector's config. From now on, no message shows its secrets.
     pub(super) async fn load(&self) -> Result<ConnectorConfig> {
         let WorkerShared { config, plugins, .. } = &*self.shared;
-        let resolved = ResolvedConfig::new(config, &self.connector_config).await?.hiding_passwords(plugins);
+        let resolved = ResolvedConfig::new(config, &self.connector_config).await?.redact_passwords(plugins);
         self.reporter.set_redactor(resolved.redactor.clone());
         let warnings = check(config, plugins, &resolved)?;
-        if let Subject::Connector(name) = &self.reporter.subject {
+        if let JobId::Connector(name) = &self.reporter.subject {
             if !warnings.is_empty() {
-                self.reporter.warn_of_keys(&warnings.join(" "));
+                self.reporter.report_config_warnings(&warnings.join(" "));
             }
             self.shared.listener.on_secrets(name, resolved.fingerprint());
         }
@@ -91,14 +91,14 @@ impl Run {
     /// Returns a name for a client, such as `connector-producer-orders-0`.
     pub(super) fn client_id(&self, role: &str) -> String {
         match &self.reporter.subject {
-            Subject::Connector(name) => format!("connector-{role}-{name}"),
-            Subject::Task(id) => format!("connector-{role}-{id}"),
+            JobId::Connector(name) => format!("connector-{role}-{name}"),
+            JobId::Task(id) => format!("connector-{role}-{id}"),
         }
     }
 
     pub(super) fn context(&self, config: &ConnectorConfig, is_source: bool) -> Result<Context> {
         let (subject, reporter) = (&self.reporter.subject, self.reporter.clone());
-        let task = if let Subject::Task(id) = subject { Some(id.task) } else { None };
+        let task = if let JobId::Task(id) = subject { Some(id.task) } else { None };
         let context =
             Context::new(subject.connector(), task, move |message| reporter.warn(message)).with_gauges(self.reporter.gauges.clone());
         let mut context = context.with_ledger(self.ledger.clone()).with_snapshots(self.ledger.clone());
@@ -114,16 +114,16 @@ impl Run {
             match (order, &self.reporter.subject) {
                 (Command::End(_), _) => return false,
                 (Command::SetState(TargetState::Started), _) => return true,
-                (Command::SetState(TargetState::Stopped), Subject::Connector(_)) => self.reporter.enter(RunState::Stopped),
+                (Command::SetState(TargetState::Stopped), JobId::Connector(_)) => self.reporter.enter(RunState::Stopped),
                 (Command::SetState(_), _) => self.reporter.enter(RunState::Paused),
             }
-            order = self.control.other_than(order).await;
+            order = self.control.wait_for_change(order).await;
         }
     }
 
     /// Reports a batch's topics as active. Consecutive duplicates are reported once.
-    pub(super) fn uses_topics(&self, topics: &mut dyn Iterator<Item = &Arc<str>>) {
-        let Subject::Task(id) = &self.reporter.subject else { return };
+    pub(super) fn report_active_topics(&self, topics: &mut dyn Iterator<Item = &Arc<str>>) {
+        let JobId::Task(id) = &self.reporter.subject else { return };
         if !self.shared.config.values().boolean("topic.tracking.enable") {
             return;
         }

@@ -12,7 +12,7 @@ use ottla_connect_api::internal::{Factory, Gauges};
 use ottla_connect_api::{ConnectError, ErrorKind, JsonMap, Properties, Result};
 use ottla_connect_core::config::{Clients, ConnectorConfig, ResolvedConfig, WorkerConfig, client_config};
 use ottla_connect_core::plugins::{Plugins, catch_panic};
-use ottla_connect_core::storage::{StatusStore, failure};
+use ottla_connect_core::storage::{StatusStore, client_failure};
 use ottla_connect_rest::bodies::TargetState;
 use ottla_resource_limits::{Job, Jobs};
 use ottla_wire::internal::sync::Mutex;
@@ -24,8 +24,8 @@ use super::control::{Control, Command};
 use super::counts::Counts;
 use super::ledger::TaskLedger;
 use super::offsets::{OffsetChanges, OffsetStore, modify_sink_offsets, sink_offsets};
-use super::reporter::{Reporter, Subject};
-use super::run::{Run, WorkerShared, SourceGate};
+use super::reporter::{Reporter, JobId};
+use super::run::{JobContext, WorkerShared, SourceGate};
 use super::slots::Slots;
 use super::source::transactional_id;
 use super::status::{RunState, StatusListener, TaskId};
@@ -34,7 +34,7 @@ use super::threads;
 use super::topics::connect_admin;
 
 /// A longer timeout would overflow a clock.
-const MAX_GRACE: Duration = Duration::from_secs(365 * 24 * 3600);
+const MAX_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A connector or task on this worker. Dropping it aborts the job.
 struct RunningJob {
@@ -53,7 +53,7 @@ impl Drop for RunningJob {
 
 pub struct Worker {
     shared: Arc<WorkerShared>,
-    running: Mutex<BTreeMap<Subject, RunningJob>>,
+    running: Mutex<BTreeMap<JobId, RunningJob>>,
 }
 
 impl Worker {
@@ -87,7 +87,7 @@ impl Worker {
     pub fn task_counts(&self) -> BTreeMap<TaskId, Arc<Counts>> {
         let mut counts = BTreeMap::new();
         for (subject, running) in self.running.lock().iter() {
-            if let Subject::Task(id) = subject {
+            if let JobId::Task(id) = subject {
                 counts.insert(id.clone(), Arc::clone(&running.reporter.counts));
             }
         }
@@ -102,7 +102,7 @@ impl Worker {
 
     /// Starts a connector, unless it runs here. All results, also failures, go to the listener.
     pub fn start_connector(&self, name: &str, config: Properties, target: TargetState) {
-        self.launch(Subject::Connector(name.to_owned()), config, Properties::new(), target, None);
+        self.launch(JobId::Connector(name.to_owned()), config, Properties::new(), target, None);
     }
 
     /// Starts a task, unless it runs here. An exactly-once source needs a gate.
@@ -114,12 +114,12 @@ impl Worker {
         target: TargetState,
         gate: Option<Arc<dyn SourceGate>>,
     ) {
-        self.launch(Subject::Task(id.clone()), connector_config, config, target, gate);
+        self.launch(JobId::Task(id.clone()), connector_config, config, target, gate);
     }
 
     fn launch(
         &self,
-        subject: Subject,
+        subject: JobId,
         connector_config: Properties,
         task_config: Properties,
         target: TargetState,
@@ -130,7 +130,7 @@ impl Worker {
             let reporter = Reporter::new(subject, shared.listener.clone(), shared.config.like_kafka());
             let job = shared.jobs.job(reporter.subject.connector(), &connector_config);
             let ledger = TaskLedger::new(reporter.clone(), (!shared.config.like_kafka()).then(|| shared.statuses.clone()));
-            let run = Run {
+            let run = JobContext {
                 shared,
                 reporter: reporter.clone(),
                 ledger: ledger.clone(),
@@ -151,18 +151,18 @@ impl Worker {
 
     /// Applies to the given task, or to the connector itself if `task` is `None`.
     pub fn set_target_state(&self, connector: &str, task: Option<u32>, target: TargetState) {
-        let subject = task.map_or_else(|| Subject::Connector(connector.to_owned()), |task| Subject::Task(TaskId::new(connector, task)));
+        let subject = task.map_or_else(|| JobId::Connector(connector.to_owned()), |task| JobId::Task(TaskId::new(connector, task)));
         if let Some(running) = self.running.lock().get(&subject) {
             running.commands.send_replace(Command::SetState(target));
         }
     }
 
     pub async fn stop_connectors(&self, names: &[String]) {
-        self.stop_all(names.iter().cloned().map(Subject::Connector).collect()).await;
+        self.stop_all(names.iter().cloned().map(JobId::Connector).collect()).await;
     }
 
     pub async fn stop_tasks(&self, ids: &[TaskId]) {
-        self.stop_all(ids.iter().cloned().map(Subject::Task).collect()).await;
+        self.stop_all(ids.iter().cloned().map(JobId::Task).collect()).await;
     }
 
     pub async fn stop(&self) {
@@ -172,8 +172,8 @@ impl Worker {
 
     /// Stops all at once, and waits `task.shutdown.graceful.timeout.ms` at most. Each has reported
     /// `Unassigned` when this returns, and reports nothing afterwards.
-    async fn stop_all(&self, subjects: Vec<Subject>) {
-        let grace = self.shared.config.values().millis("task.shutdown.graceful.timeout.ms").min(MAX_GRACE);
+    async fn stop_all(&self, subjects: Vec<JobId>) {
+        let grace = self.shared.config.values().millis("task.shutdown.graceful.timeout.ms").min(MAX_SHUTDOWN_TIMEOUT);
         let now = Instant::now();
         let stopping: Vec<RunningJob> = subjects.iter().filter_map(|subject| self.running.lock().remove(subject)).collect();
         for running in &stopping {
@@ -192,7 +192,7 @@ impl Worker {
     }
 
     pub async fn resolve(&self, config: &Properties) -> Result<ConnectorConfig> {
-        let resolved = ResolvedConfig::new(&self.shared.config, config).await?.hiding_passwords(&self.shared.plugins).complete()?;
+        let resolved = ResolvedConfig::new(&self.shared.config, config).await?.redact_passwords(&self.shared.plugins).complete()?;
         ConnectorConfig::new(&self.shared.config, &self.shared.plugins, &resolved).map_err(|error| resolved.redactor.redact_error(&error))
     }
 
@@ -253,7 +253,7 @@ impl Worker {
         let config = self.resolve(config).await?;
         let ids: Vec<String> = (0..tasks).map(|task| transactional_id(&config.worker, &TaskId::new(connector, task))).collect();
         let fence = async {
-            let unfenced = |error| failure(format_args!("cannot fence the earlier tasks of {connector}"), &error);
+            let unfenced = |error| client_failure(format_args!("cannot fence the earlier tasks of {connector}"), &error);
             let client = client_config(ClientKind::Admin, &config.clients().of_offsets(&client_id(connector))?.admin)?;
             let admin = Admin::connect(&client).await.map_err(unfenced)?;
             admin.fence_producers(&ids).await.into_values().try_for_each(|result| result.map(drop)).map_err(unfenced)

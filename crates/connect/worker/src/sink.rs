@@ -24,23 +24,23 @@ use super::control::Command;
 use super::counts::Count;
 use super::dead_letters::DeadLetters;
 use super::errors::{ErrorHandler, StageError, RetryState};
-use super::log_ends::LogEnds;
+use super::log_ends::LogEndPoller;
 use super::poll_limit::PollLimit;
-use super::resets::Policy;
-use super::run::{RunHistory, Run};
+use super::resets::ResetPolicy;
+use super::run::{RunHistory, JobContext};
 use super::sink_member::Member;
 use super::stages::Stages;
 use super::status::{RunState, TaskId};
 
 /// How often a task without records gets an empty `put`.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-const SHORTEST_POLL: Duration = Duration::from_millis(10);
-const RESET: &str = "auto.offset.reset";
+const MIN_POLL_TIMEOUT: Duration = Duration::from_millis(10);
+const OFFSET_RESET_KEY: &str = "auto.offset.reset";
 const TASK_PUT: &str = "TASK_PUT";
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
-    run: &Run,
+    run: &JobContext,
     id: &TaskId,
     config: &ConnectorConfig,
     connector: &dyn SinkConnector,
@@ -49,8 +49,8 @@ pub(super) async fn run(
 ) -> Result<()> {
     let stages = Stages::new(config)?;
     let mut properties = config.clients().properties(ClientKind::Consumer, &run.client_id("consumer"))?;
-    let policy = Policy::of(config.clients().config_with(ClientKind::Consumer, &properties)?.string(RESET).unwrap_or_default());
-    properties.insert(RESET.to_owned(), "none".to_owned());
+    let policy = ResetPolicy::parse(config.clients().config_with(ClientKind::Consumer, &properties)?.string(OFFSET_RESET_KEY).unwrap_or_default());
+    properties.insert(OFFSET_RESET_KEY.to_owned(), "none".to_owned());
     let client = config.clients().config_with(ClientKind::Consumer, &properties)?;
     let poll_interval = client.millis("max.poll.interval.ms");
     let start = async {
@@ -64,8 +64,8 @@ pub(super) async fn run(
         let task = connector.start_task(own, run.context(config, false)?).await?;
         Result::<_>::Ok((Arc::new(consumer), Member::new(run, task, dead_letters, poll_interval, policy)))
     };
-    let Some((consumer, member)) = run.control.unless_ending(start).await.transpose()? else { return Ok(()) };
-    let log_ends = LogEnds::watch(consumer.clone(), run.reporter.counts.clone());
+    let Some((consumer, member)) = run.control.run_until_shutdown(start).await.transpose()? else { return Ok(()) };
+    let log_ends = LogEndPoller::watch(consumer.clone(), run.reporter.counts.clone());
     let mut sink = Sink {
         run,
         consumer: &consumer,
@@ -77,17 +77,17 @@ pub(super) async fn run(
         first_records: None,
         is_stepping: false,
         proven_topics: BTreeSet::new(),
-        commit_tries: RetryState::of_task(),
+        commit_tries: RetryState::unlimited(),
         history,
     };
-    let result = match catch_panic(sink.work().map(Ok)).await.unwrap_or_else(Halt::Failed) {
-        Halt::Failed(error) => {
-            sink.member.salvage(&consumer).await;
+    let result = match catch_panic(sink.work().map(Ok)).await.unwrap_or_else(StopReason::Failed) {
+        StopReason::Failed(error) => {
+            sink.member.commit_after_failure(&consumer).await;
             Err(error)
         }
         // Commit first, so that restarts do not rewrite the records before the bad one.
-        Halt::BadRecord(error) => sink.member.hand_over(&consumer, &consumer.assignment()).await.and(Err(error)),
-        Halt::Ending | Halt::Interrupted => sink.member.hand_over(&consumer, &consumer.assignment()).await,
+        StopReason::BadRecord(error) => sink.member.commit_before_revoke(&consumer, &consumer.assignment()).await.and(Err(error)),
+        StopReason::Ending | StopReason::Interrupted => sink.member.commit_before_revoke(&consumer, &consumer.assignment()).await,
     };
     drop(log_ends);
     run.reporter.counts.progress.end_run();
@@ -100,7 +100,7 @@ pub(super) async fn run(
 }
 
 /// Why the work on a batch ends early.
-enum Halt {
+enum StopReason {
     Failed(ConnectError),
     /// The task is healthy, but `errors.tolerance` does not allow skipping a bad record.
     BadRecord(ConnectError),
@@ -109,9 +109,9 @@ enum Halt {
     Ending,
 }
 
-impl From<ConnectError> for Halt {
-    fn from(error: ConnectError) -> Halt {
-        Halt::Failed(error)
+impl From<ConnectError> for StopReason {
+    fn from(error: ConnectError) -> StopReason {
+        StopReason::Failed(error)
     }
 }
 
@@ -125,7 +125,7 @@ struct Batch {
 }
 
 struct Sink<'a> {
-    run: &'a Run,
+    run: &'a JobContext,
     consumer: &'a Consumer,
     member: Member<'a>,
     pace: PollLimit,
@@ -151,7 +151,7 @@ fn partition_of(raw: &ConsumerRecord) -> TopicPartition {
 }
 
 impl Sink<'_> {
-    async fn work(&mut self) -> Halt {
+    async fn work(&mut self) -> StopReason {
         let interval = self.run.shared.config.values().millis("offset.flush.interval.ms");
         let mut last_commit = Instant::now();
         loop {
@@ -164,24 +164,24 @@ impl Sink<'_> {
                 Command::End(_) => {
                     // An unread transaction marker would look like data loss once deleted.
                     self.member.catch_up(self.consumer);
-                    return Halt::Ending;
+                    return StopReason::Ending;
                 }
                 order @ Command::SetState(TargetState::Started) => self.iteration(order, until_commit, &mut last_commit).await,
                 order => self.pause(order).await,
             };
             match step {
-                Ok(()) | Err(Halt::Interrupted) => tokio::task::yield_now().await,
+                Ok(()) | Err(StopReason::Interrupted) => tokio::task::yield_now().await,
                 Err(halt) => return halt,
             }
         }
     }
 
-    async fn iteration(&mut self, order: Command, until_commit: Duration, last_commit: &mut Instant) -> Result<(), Halt> {
+    async fn iteration(&mut self, order: Command, until_commit: Duration, last_commit: &mut Instant) -> Result<(), StopReason> {
         self.run.reporter.enter(RunState::Running);
         self.member.reset_out_of_range(self.consumer).await;
         let began = Instant::now();
         let limit = if self.member.has_uncommitted() && !until_commit.is_zero() { until_commit } else { IDLE_INTERVAL };
-        let mut raw = self.member.poll(self.consumer, limit.clamp(SHORTEST_POLL, IDLE_INTERVAL), order).await?;
+        let mut raw = self.member.poll(self.consumer, limit.clamp(MIN_POLL_TIMEOUT, IDLE_INTERVAL), order).await?;
         self.member.taken.clear();
         self.record_start_offsets(&raw).await?;
         if raw.len() > self.pace.max_records {
@@ -189,11 +189,11 @@ impl Sink<'_> {
         }
         let mut batch = Batch { raw, done: 0, bad: BTreeMap::new() };
         let written = self.write(&mut batch).await;
-        if matches!(written, Err(Halt::Interrupted)) {
+        if matches!(written, Err(StopReason::Interrupted)) {
             self.rewind(&batch.raw[batch.done..])?;
         }
         written?;
-        self.pace.note(batch.raw.len(), self.member.since_poll());
+        self.pace.note(batch.raw.len(), self.member.time_since_poll());
         if began.elapsed() >= until_commit || self.member.task.awaits_commit() {
             self.member.catch_up(self.consumer);
             self.commit().await?;
@@ -202,7 +202,7 @@ impl Sink<'_> {
         Ok(())
     }
 
-    async fn pause(&mut self, order: Command) -> Result<(), Halt> {
+    async fn pause(&mut self, order: Command) -> Result<(), StopReason> {
         self.record_start_offsets(&[]).await?;
         self.member.catch_up(self.consumer);
         self.commit().await?;
@@ -210,10 +210,10 @@ impl Sink<'_> {
         Ok(self.member.hold(self.consumer, IDLE_INTERVAL, order).await?)
     }
 
-    async fn commit(&mut self) -> Result<(), Halt> {
+    async fn commit(&mut self) -> Result<(), StopReason> {
         let has_work = self.member.has_uncommitted();
         match self.member.commit(self.consumer).await {
-            Ok(()) if has_work => self.commit_tries = RetryState::of_task(),
+            Ok(()) if has_work => self.commit_tries = RetryState::unlimited(),
             Ok(()) => {}
             Err(error) => {
                 let delay = self.errors.pause(&mut self.commit_tries, error)?;
@@ -223,25 +223,25 @@ impl Sink<'_> {
         Ok(())
     }
 
-    async fn wait_to_retry(&mut self, tries: &mut RetryState, error: ConnectError) -> Result<(), Halt> {
+    async fn wait_to_retry(&mut self, tries: &mut RetryState, error: ConnectError) -> Result<(), StopReason> {
         let delay = self.errors.pause(tries, error)?;
         self.wait(delay).await
     }
 
     /// Sleeps while staying in the consumer group, so that the task keeps its partitions.
-    async fn wait(&mut self, delay: Duration) -> Result<(), Halt> {
+    async fn wait(&mut self, delay: Duration) -> Result<(), StopReason> {
         let began = Instant::now();
         loop {
             let order = self.run.control.order();
             match order {
-                Command::End(_) => return Err(Halt::Ending),
-                Command::SetState(TargetState::Paused | TargetState::Stopped) => return Err(Halt::Interrupted),
+                Command::End(_) => return Err(StopReason::Ending),
+                Command::SetState(TargetState::Paused | TargetState::Stopped) => return Err(StopReason::Interrupted),
                 Command::SetState(TargetState::Started) if began.elapsed() >= delay => break,
                 Command::SetState(TargetState::Started) => {}
             }
             self.member.hold(self.consumer, delay.saturating_sub(began.elapsed()).min(IDLE_INTERVAL), order).await?;
         }
-        if self.member.taken.is_empty() { Ok(()) } else { Err(Halt::Interrupted) }
+        if self.member.taken.is_empty() { Ok(()) } else { Err(StopReason::Interrupted) }
     }
 
     /// Seeks back to the unwritten records, in the partitions that the task still owns.
@@ -258,9 +258,9 @@ impl Sink<'_> {
         Ok(())
     }
 
-    async fn write(&mut self, batch: &mut Batch) -> Result<(), Halt> {
+    async fn write(&mut self, batch: &mut Batch) -> Result<(), StopReason> {
         if batch.raw.is_empty() {
-            let mut tries = RetryState::of_task();
+            let mut tries = RetryState::unlimited();
             while let Err(error) = self.member.put(self.consumer, &[]).await {
                 self.wait_to_retry(&mut tries, error).await?;
             }
@@ -268,7 +268,7 @@ impl Sink<'_> {
         }
         self.run.reporter.counts.add(Count::Records, batch.raw.len());
         self.first_records.get_or_insert_with(Instant::now);
-        self.run.uses_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
+        self.run.report_active_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
         for records in batch.raw.chunk_by(is_same_partition) {
             self.member.confirmed.entry(partition_of(&records[0])).or_insert(records[0].offset);
         }
@@ -313,7 +313,7 @@ impl Sink<'_> {
     /// once, because the next task would skip all records of a partition that has no offset.
     async fn record_start_offsets(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
         let beginnings = self.member.find_start_offsets(self.consumer, raw)?;
-        if self.member.resets.policy != Policy::Earliest {
+        if self.member.resets.policy != ResetPolicy::Earliest {
             self.member.store(self.consumer, &beginnings).await?;
         }
         self.member.beginnings.extend(beginnings);
@@ -321,9 +321,9 @@ impl Sink<'_> {
     }
 
     /// Puts records in order. A rejected range is bisected to find the bad record.
-    async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], indexes: &[usize]) -> Result<(), Halt> {
-        let mut ranges = self.first_ranges(records);
-        let mut tries = RetryState::of_task();
+    async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], indexes: &[usize]) -> Result<(), StopReason> {
+        let mut ranges = self.initial_put_ranges(records);
+        let mut tries = RetryState::unlimited();
         while let Some(range) = ranges.pop() {
             if self.is_stepping {
                 self.advance(batch, indexes[range.start]).await?;
@@ -349,7 +349,7 @@ impl Sink<'_> {
                     continue;
                 }
             }
-            tries = RetryState::of_task();
+            tries = RetryState::unlimited();
             self.record_accepted(batch, &records[range.clone()], &indexes[range.clone()]);
             self.advance(batch, indexes[range.end - 1] + 1).await?;
         }
@@ -381,7 +381,7 @@ impl Sink<'_> {
 
     /// Returns the ranges to put, the first one last. A record that has failed the task stands
     /// alone, or else a task that rejects it would write its neighbours again at each restart.
-    fn first_ranges(&self, records: &[SinkRecord]) -> Vec<Range<usize>> {
+    fn initial_put_ranges(&self, records: &[SinkRecord]) -> Vec<Range<usize>> {
         let (mut ranges, mut end) = (Vec::new(), records.len());
         for place in (0..records.len()).rev().filter(|place| self.is_stepping || self.history.bad_records.contains(&records[*place].origin))
         {
@@ -395,7 +395,7 @@ impl Sink<'_> {
 
     /// Moves past the raw records before `end`, and rejects the bad ones among them. Without
     /// tolerance, each partition stops at its first bad record.
-    async fn advance(&mut self, batch: &mut Batch, end: usize) -> Result<(), Halt> {
+    async fn advance(&mut self, batch: &mut Batch, end: usize) -> Result<(), StopReason> {
         let (mut stops, mut refusal) = (SinkOffsets::new(), None);
         let last_ms = batch.raw[batch.done..end].last().map(|last| last.timestamp).filter(|timestamp| *timestamp >= 0);
         for records in batch.raw[batch.done..end].chunk_by(is_same_partition) {
@@ -414,10 +414,10 @@ impl Sink<'_> {
         if last_ms.is_some() && refusal.is_none() {
             self.run.reporter.counts.progress.lock().last_record_ms = last_ms;
         }
-        refusal.map_or(Ok(()), |error| Err(Halt::BadRecord(error)))
+        refusal.map_or(Ok(()), |error| Err(StopReason::BadRecord(error)))
     }
 
-    fn skipped_advice(&self) -> String {
+    fn skipped_record_hint(&self) -> String {
         match self.member.dead_letters {
             Some(_) => format!("ottla connect dead-letters {} has the causes", escape::shell_word(self.run.reporter.subject.connector())),
             None => "the worker's log has the cause; errors.deadletterqueue.topic.name keeps such records".to_owned(),
@@ -450,7 +450,7 @@ impl Sink<'_> {
         };
         let refusal = self.errors.reject(&format!("the record at offset {offset} of {topic}-{partition}"), &details, failure).err();
         if refusal.is_none() {
-            self.run.ledger.record_skipped(topic, self.skipped_advice(), Some(&origin));
+            self.run.ledger.record_skipped(topic, self.skipped_record_hint(), Some(&origin));
         } else if is_new {
             self.history.bad_records.push(origin);
         }

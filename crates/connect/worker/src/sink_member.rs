@@ -23,14 +23,14 @@ use tokio::time::{Instant, timeout};
 use super::control::Command;
 use super::dead_letters::DeadLetters;
 use super::progress::LagOffsets;
-use super::resets::{Policy, OffsetResets};
-use super::run::Run;
+use super::resets::{ResetPolicy, OffsetResets};
+use super::run::JobContext;
 
-const PAUSE_IGNORED: &str = "a paused consumer has returned records";
-const SHORTEST_PERIOD: Duration = Duration::from_millis(10);
+const PAUSE_IGNORED_ERROR: &str = "a paused consumer has returned records";
+const MIN_KEEPALIVE_PERIOD: Duration = Duration::from_millis(10);
 
 pub(super) struct Member<'a> {
-    run: &'a Run,
+    run: &'a JobContext,
     pub(super) task: Box<dyn SinkTask>,
     pub(super) dead_letters: Option<DeadLetters>,
     /// Per partition with records: the offset after the last one put or skipped.
@@ -70,18 +70,18 @@ struct KeepAlive {
 
 impl KeepAlive {
     fn period(&self) -> Duration {
-        (self.interval / 4).max(SHORTEST_PERIOD)
+        (self.interval / 4).max(MIN_KEEPALIVE_PERIOD)
     }
 
     /// Polls if that is due, but takes no record and leaves any rebalance to the task's next poll.
-    fn show(&mut self, consumer: &Consumer, resets: &mut OffsetResets, run: &Run) {
+    fn show(&mut self, consumer: &Consumer, resets: &mut OffsetResets, run: &JobContext) {
         if self.shown.elapsed() < self.period() || self.error.is_some() {
             return;
         }
         pause(consumer, &consumer.assignment());
         self.error = match consumer.poll_with_hook(Duration::ZERO, &mut DeferRebalance).now_or_never() {
-            Some(Ok(records)) if !records.is_empty() => Some(PollError::Task(ConnectError::failed(PAUSE_IGNORED))),
-            Some(Err(error)) => resets.absorb(consumer, error).err().map(PollError::Consumer),
+            Some(Ok(records)) if !records.is_empty() => Some(PollError::Task(ConnectError::failed(PAUSE_IGNORED_ERROR))),
+            Some(Err(error)) => resets.handle_out_of_range(consumer, error).err().map(PollError::Consumer),
             Some(Ok(_)) | None => None,
         };
         resume(consumer);
@@ -127,11 +127,11 @@ impl From<ConsumerError> for PollError {
 
 impl<'a> Member<'a> {
     pub(super) fn new(
-        run: &'a Run,
+        run: &'a JobContext,
         task: Box<dyn SinkTask>,
         dead_letters: Option<DeadLetters>,
         interval: Duration,
-        policy: Policy,
+        policy: ResetPolicy,
     ) -> Member<'a> {
         let (current, confirmed, committed, beginnings, unplaced, ceilings, taken, is_in_task) = Default::default();
         let keep_alive = KeepAlive { interval, polled: Instant::now(), shown: Instant::now(), error: None };
@@ -183,7 +183,7 @@ impl<'a> Member<'a> {
             tokio::select! {
                 biased;
                 result = &mut poll => result,
-                _ = run.control.other_than(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
+                _ = run.control.wait_for_change(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
             }
         };
         (self.keep_alive.polled, self.keep_alive.shown) = (Instant::now(), Instant::now());
@@ -191,7 +191,7 @@ impl<'a> Member<'a> {
             Ok(records) => Ok(records),
             Err(PollError::Task(error)) => Err(error),
             Err(PollError::Consumer(error)) => {
-                let Err(error) = self.resets.absorb(consumer, error) else { return Ok(Vec::new()) };
+                let Err(error) = self.resets.handle_out_of_range(consumer, error) else { return Ok(Vec::new()) };
                 self.is_fenced = error.code() == Some(ErrorCode::FencedInstanceId);
                 Err(ConnectError::failed(format!("cannot read the topics: {error}")))
             }
@@ -214,11 +214,11 @@ impl<'a> Member<'a> {
         let records = self.poll(consumer, limit, order).await?;
         self.is_holding = false;
         resume(consumer);
-        if records.is_empty() { Ok(()) } else { Err(ConnectError::failed(PAUSE_IGNORED)) }
+        if records.is_empty() { Ok(()) } else { Err(ConnectError::failed(PAUSE_IGNORED_ERROR)) }
     }
 
     /// Returns for how long the task could not have taken part in a rebalance.
-    pub(super) fn since_poll(&self) -> Duration {
+    pub(super) fn time_since_poll(&self) -> Duration {
         self.keep_alive.polled.elapsed()
     }
 
@@ -272,7 +272,7 @@ impl<'a> Member<'a> {
         }
         self.is_healthy = false;
         let mut offsets = match self.task.pre_commit(self.current.clone()).await {
-            Err(error) if error.kind() == ErrorKind::Retriable => return self.start_over(consumer).await.and(Err(error)),
+            Err(error) if error.kind() == ErrorKind::Retriable => return self.rewind_to_confirmed(consumer).await.and(Err(error)),
             result => result?,
         };
         self.is_healthy = true;
@@ -313,7 +313,7 @@ impl<'a> Member<'a> {
     /// partition expire by its age, and the next task would read the whole partition again.
     fn earlier_offsets(&mut self, consumer: &Consumer) -> SinkOffsets {
         let mut offsets = self.beginnings.clone();
-        if self.resets.policy == Policy::Earliest {
+        if self.resets.policy == ResetPolicy::Earliest {
             // The next task begins there without a commit.
             offsets.retain(|_, offset| *offset > 0);
         }
@@ -325,7 +325,7 @@ impl<'a> Member<'a> {
 
     /// Rewinds to the confirmed offsets. After a failed `pre_commit` the task may have lost
     /// records, which its next one would wrongly confirm.
-    async fn start_over(&mut self, consumer: &Consumer) -> Result<()> {
+    async fn rewind_to_confirmed(&mut self, consumer: &Consumer) -> Result<()> {
         for (partition, offset) in &self.confirmed {
             match consumer.seek(partition, *offset) {
                 Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
@@ -357,7 +357,7 @@ impl<'a> Member<'a> {
     }
 
     /// Commits before revocation. If the external system is down, the next owner repeats records.
-    pub(super) async fn hand_over(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<()> {
+    pub(super) async fn commit_before_revoke(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<()> {
         match self.commit(consumer).await {
             Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&format!("cannot commit offsets: {error}")),
             result => result?,
@@ -366,7 +366,7 @@ impl<'a> Member<'a> {
     }
 
     /// Commits what a task put before failing, if it and its dead letters can confirm that.
-    pub(super) async fn salvage(&mut self, consumer: &Consumer) {
+    pub(super) async fn commit_after_failure(&mut self, consumer: &Consumer) {
         if !self.is_healthy || self.is_fenced || self.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed) {
             return;
         }
@@ -419,7 +419,7 @@ impl RebalanceHook for Member<'_> {
 
     async fn on_partitions_revoked(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
         self.is_in_task.store(true, Ordering::Relaxed);
-        let result = self.hand_over(consumer, partitions).await;
+        let result = self.commit_before_revoke(consumer, partitions).await;
         self.unassign(partitions);
         self.is_in_task.store(false, Ordering::Relaxed);
         result.map_err(PollError::Task)

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
 use ottla_connect_core::config::WorkerConfig;
-use ottla_resource_limits::files_for_jobs;
+use ottla_resource_limits::max_job_fds;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 
-use super::reporter::Subject;
+use super::reporter::JobId;
 
-const KEY: &str = "worker.tasks.max";
+const MAX_TASKS_KEY: &str = "worker.tasks.max";
 /// Estimated file descriptors per task, for broker and external connections in a small cluster.
 const FDS_PER_TASK: usize = 8;
 /// The default task limit when file descriptors are not the constraint.
 const DEFAULT_MAX_TASKS: usize = 10_000;
 
-static TAKEN: Mutex<SlotUsage> = Mutex::new(SlotUsage { connectors: 0, tasks: 0, by_connector: BTreeMap::new() });
-static FREED: Notify = Notify::const_new();
+static SLOT_USAGE: Mutex<SlotUsage> = Mutex::new(SlotUsage { connectors: 0, tasks: 0, by_connector: BTreeMap::new() });
+static SLOT_FREED: Notify = Notify::const_new();
 
 struct SlotUsage {
     connectors: usize,
@@ -26,8 +26,8 @@ struct SlotUsage {
     by_connector: BTreeMap<(String, String), usize>,
 }
 
-fn taken() -> MutexGuard<'static, SlotUsage> {
-    TAKEN.lock()
+fn lock_slot_usage() -> MutexGuard<'static, SlotUsage> {
+    SLOT_USAGE.lock()
 }
 
 pub(super) struct Slots {
@@ -41,15 +41,15 @@ pub(super) struct Slot(Option<(String, String)>);
 impl Slots {
     /// `worker` distinguishes this worker from others in the process.
     pub(super) fn new(config: &WorkerConfig, worker: String) -> Slots {
-        let given = config.values().optional_integer(KEY).and_then(|limit| usize::try_from(limit).ok());
-        Slots { worker, limit: given.unwrap_or_else(|| (files_for_jobs() / FDS_PER_TASK).clamp(1, DEFAULT_MAX_TASKS)) }
+        let given = config.values().optional_integer(MAX_TASKS_KEY).and_then(|limit| usize::try_from(limit).ok());
+        Slots { worker, limit: given.unwrap_or_else(|| (max_job_fds() / FDS_PER_TASK).clamp(1, DEFAULT_MAX_TASKS)) }
     }
 
     /// For fairness, a connector gets a task slot only while it holds fewer than are free.
-    pub(super) fn try_take(&self, subject: &Subject) -> Result<Slot, String> {
-        let (mut taken, limit) = (taken(), self.limit);
-        let advice = format!("raise {KEY}, whose default follows the limit of open files");
-        let Subject::Task(id) = subject else {
+    pub(super) fn try_take(&self, subject: &JobId) -> Result<Slot, String> {
+        let (mut taken, limit) = (lock_slot_usage(), self.limit);
+        let advice = format!("raise {MAX_TASKS_KEY}, whose default follows the limit of open files");
+        let JobId::Task(id) = subject else {
             if taken.connectors >= limit {
                 return Err(format!("this worker runs {limit} connectors, which is its limit; delete one, or {advice}"));
             }
@@ -69,9 +69,9 @@ impl Slots {
         Ok(Slot(Some(connector)))
     }
 
-    pub(super) async fn take(&self, subject: &Subject) -> Slot {
+    pub(super) async fn take(&self, subject: &JobId) -> Slot {
         loop {
-            let freed = FREED.notified();
+            let freed = SLOT_FREED.notified();
             if let Ok(slot) = self.try_take(subject) {
                 return slot;
             }
@@ -82,7 +82,7 @@ impl Slots {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut taken = taken();
+        let mut taken = lock_slot_usage();
         match self.0.take() {
             None => taken.connectors -= 1,
             Some(connector) => {
@@ -92,6 +92,6 @@ impl Drop for Slot {
                 }
             }
         }
-        FREED.notify_waiters();
+        SLOT_FREED.notify_waiters();
     }
 }

@@ -11,7 +11,7 @@ use ottla_connect_api::internal::is_envelope;
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Record, Result, SourceBatch, SourceConnector, SourceTask, Value};
 use ottla_connect_core::config::{ConnectorConfig, WorkerConfig};
 use ottla_connect_core::plugins::catch_panic;
-use ottla_connect_core::storage::keyed;
+use ottla_connect_core::storage::partitioned_record;
 use ottla_connect_rest::bodies::TargetState;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -20,16 +20,16 @@ use super::initial_offsets::InitialOffsets;
 use super::control::Command;
 use super::counts::Count;
 use super::errors::RetryState;
-use super::in_flight::{AckedBatch, InFlight, Outcome, OffsetRuns};
+use super::in_flight::{AckedBatch, InFlight, BatchOutcome, OffsetRuns};
 use super::offsets::ConnectorOffsets;
 use super::rejections::RejectionHandler;
-use super::restarts::Restarts;
-use super::run::{RunHistory, Run};
-use super::source_writer::{Writer, in_transaction};
+use super::restarts::RestartPolicy;
+use super::run::{RunHistory, JobContext};
+use super::source_writer::{Writer, transaction_error};
 use super::status::{RunState, TaskId};
 
 /// The minimum interval between empty polls, for a task whose `poll` does not wait.
-const SHORTEST_IDLE: Duration = Duration::from_millis(5);
+const MIN_IDLE_INTERVAL: Duration = Duration::from_millis(5);
 /// The retry backoff for storing a task's initial offsets.
 const INITIAL_STORE_BACKOFF: Duration = Duration::from_secs(1);
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,14 +41,14 @@ pub(super) fn transactional_id(worker: &WorkerConfig, id: &TaskId) -> String {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Boundary {
+enum TransactionBoundary {
     Poll,
     Interval,
     Connector,
 }
 
 struct Transaction {
-    boundary: Boundary,
+    boundary: TransactionBoundary,
     is_open: bool,
     records: usize,
     /// Whether the connector has requested a commit, and has sent no record since.
@@ -59,7 +59,7 @@ struct Transaction {
 }
 
 pub(super) async fn run(
-    run: &Run,
+    run: &JobContext,
     id: &TaskId,
     config: &ConnectorConfig,
     connector: &dyn SourceConnector,
@@ -71,7 +71,7 @@ pub(super) async fn run(
         let writer = Writer::connect(run, config, exactly_once.then(|| transactional_id(&config.worker, id))).await?;
         let mut store = run.shared.offsets.of(config, &run.client_id("offsets")).await?;
         if exactly_once {
-            take_over(run, &writer.producer, history).await?;
+            fence_earlier_tasks(run, &writer.producer, history).await?;
             aborts::check_permissions(&writer.producer, &history.suspect_topics).await?;
         }
         // Only now is the previous task's last transaction committed or aborted.
@@ -80,14 +80,14 @@ pub(super) async fn run(
         let task = connector.start_task(own, run.context(config, true)?, offsets).await?;
         Result::<_>::Ok((writer, store, task))
     };
-    let Some((writer, store, task)) = run.control.unless_ending(start).await.transpose()? else { return Ok(()) };
+    let Some((writer, store, task)) = run.control.run_until_shutdown(start).await.transpose()? else { return Ok(()) };
     let boundary = match config.values.string("transaction.boundary") {
-        "interval" => Boundary::Interval,
-        "connector" => Boundary::Connector,
-        _ => Boundary::Poll,
+        "interval" => TransactionBoundary::Interval,
+        "connector" => TransactionBoundary::Connector,
+        _ => TransactionBoundary::Poll,
     };
     let own_interval = "transaction.boundary.interval.ms";
-    let interval = match exactly_once && boundary == Boundary::Interval && config.values.is_set(own_interval) {
+    let interval = match exactly_once && boundary == TransactionBoundary::Interval && config.values.is_set(own_interval) {
         true => config.values.millis(own_interval),
         false => config.worker.values().millis("offset.flush.interval.ms"),
     };
@@ -97,7 +97,7 @@ pub(super) async fn run(
         writer,
         store,
         in_flight: InFlight::default(),
-        refusals: RejectionHandler::new(run, Restarts::of(&config.worker, config.values.originals())),
+        refusals: RejectionHandler::new(run, RestartPolicy::from_config(&config.worker, config.values.originals())),
         unstored: Offsets::default(),
         is_covered: true,
         transaction: exactly_once.then(|| Transaction {
@@ -113,7 +113,7 @@ pub(super) async fn run(
     };
     let result = catch_panic(source.work()).await;
     if result.is_err() {
-        history.repeats_records = !source.salvage().await;
+        history.repeats_records = !source.commit_after_failure().await;
         history.is_finished = !history.repeats_records && source.task.is_finished();
         history.suspect_topics = source.transaction.take().map(|transaction| transaction.suspect_topics).unwrap_or_default();
     }
@@ -125,7 +125,7 @@ pub(super) async fn run(
 }
 
 /// Fences all earlier tasks, and makes sure that no later one has started.
-async fn take_over(run: &Run, producer: &Producer, history: &mut RunHistory) -> Result<()> {
+async fn fence_earlier_tasks(run: &JobContext, producer: &Producer, history: &mut RunHistory) -> Result<()> {
     let Some(gate) = &run.gate else { return Err(ConnectError::failed("an exactly-once task was started without its fencing checks")) };
     let has_failed = history.has_failed;
     let mut judge = |result: Result<()>| result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config);
@@ -134,12 +134,12 @@ async fn take_over(run: &Run, producer: &Producer, history: &mut RunHistory) -> 
         judge(gate.verify().await)?;
     }
     gate.fence_zombies().await?;
-    producer.init_transactions().await.map_err(|error| in_transaction("failed to initialize transactions", &error))?;
+    producer.init_transactions().await.map_err(|error| transaction_error("failed to initialize transactions", &error))?;
     judge(gate.verify().await)
 }
 
 /// Returns the record's source system timestamp, if it has one.
-fn origin_ms(record: &Record) -> Option<i64> {
+fn source_timestamp_ms(record: &Record) -> Option<i64> {
     match &record.value.value {
         Value::Struct(event) if is_envelope(event.schema()) => event.get("source")?.get("ts_ms")?.as_i64(),
         _ => record.timestamp.filter(|timestamp| *timestamp >= 0),
@@ -147,7 +147,7 @@ fn origin_ms(record: &Record) -> Option<i64> {
 }
 
 struct Source<'a> {
-    run: &'a Run,
+    run: &'a JobContext,
     task: Box<dyn SourceTask>,
     writer: Writer<'a>,
     store: ConnectorOffsets<'a>,
@@ -164,7 +164,7 @@ struct Source<'a> {
 
 impl Source<'_> {
     async fn work(&mut self) -> Result<()> {
-        let (run, mut tries) = (self.run, RetryState::of_task());
+        let (run, mut tries) = (self.run, RetryState::unlimited());
         let (mut beginnings, mut must_store) = (InitialOffsets::new(), false);
         loop {
             let order = run.control.order();
@@ -182,16 +182,16 @@ impl Source<'_> {
                 self.settle().await?;
                 must_store = !self.unstored.is_empty() && self.may_commit();
                 if must_store {
-                    let _ = timeout(INITIAL_STORE_BACKOFF, run.control.other_than(order)).await;
+                    let _ = timeout(INITIAL_STORE_BACKOFF, run.control.wait_for_change(order)).await;
                 }
                 continue;
             }
             let began = Instant::now();
             match self.task.poll().await {
                 Ok(batch) => {
-                    (tries, must_store) = (RetryState::of_task(), beginnings.has_new(&batch));
-                    if batch.records.is_empty() && batch.offsets.is_empty() && began.elapsed() < SHORTEST_IDLE {
-                        sleep(SHORTEST_IDLE).await;
+                    (tries, must_store) = (RetryState::unlimited(), beginnings.has_new(&batch));
+                    if batch.records.is_empty() && batch.offsets.is_empty() && began.elapsed() < MIN_IDLE_INTERVAL {
+                        sleep(MIN_IDLE_INTERVAL).await;
                     }
                     if !self.send(batch).await? {
                         return self.settle().await;
@@ -200,7 +200,7 @@ impl Source<'_> {
                 Err(error) => {
                     let delay = self.writer.errors.pause(&mut tries, error)?;
                     self.settle().await?;
-                    let _ = timeout(delay, run.control.other_than(order)).await;
+                    let _ = timeout(delay, run.control.wait_for_change(order)).await;
                 }
             }
             self.collect(InFlight::is_full).await?;
@@ -216,9 +216,9 @@ impl Source<'_> {
         let SourceBatch { records, mut offsets, ends_transaction, .. } = batch;
         let (count, has_offsets, control) = (records.len(), !offsets.is_empty(), &self.run.control);
         self.run.reporter.counts.add(Count::Records, count);
-        let record_ms = records.last().map(|last| self.run.reporter.counts.progress.polled(count, origin_ms(last)));
-        let Some(encoded) = control.unless_overdue(self.writer.encode(records, &offsets)).await.transpose()? else { return Ok(false) };
-        if control.unless_overdue(self.writer.prepare(&encoded)).await.transpose()?.is_none() {
+        let record_ms = records.last().map(|last| self.run.reporter.counts.progress.polled(count, source_timestamp_ms(last)));
+        let Some(encoded) = control.run_until_deadline(self.writer.encode(records, &offsets)).await.transpose()? else { return Ok(false) };
+        if control.run_until_deadline(self.writer.prepare(&encoded)).await.transpose()?.is_none() {
             return Ok(false);
         }
         if let Some(transaction) = &mut self.transaction {
@@ -233,11 +233,11 @@ impl Source<'_> {
             transaction.is_complete = ends_transaction || (transaction.is_complete && count == 0);
             transaction.records += count;
             if count > 0 && !std::mem::replace(&mut transaction.is_open, true) {
-                self.writer.producer.begin_transaction().map_err(|error| in_transaction("cannot begin a transaction", &error))?;
+                self.writer.producer.begin_transaction().map_err(|error| transaction_error("cannot begin a transaction", &error))?;
             }
         }
         self.is_covered &= count == 0;
-        let Some(sent) = control.unless_overdue(self.writer.send(encoded)).await.transpose()? else { return Ok(false) };
+        let Some(sent) = control.run_until_deadline(self.writer.send(encoded)).await.transpose()? else { return Ok(false) };
         let has_refusals = !sent.refusals.is_empty();
         self.is_covered |= has_offsets;
         if self.transaction.is_some() {
@@ -259,7 +259,7 @@ impl Source<'_> {
         let stall_timeout = self.writer.stall_timeout;
         loop {
             let next = match must_wait(&self.in_flight) {
-                true => self.run.control.unless_overdue(timeout(stall_timeout, self.in_flight.next())).await,
+                true => self.run.control.run_until_deadline(timeout(stall_timeout, self.in_flight.next())).await,
                 false => self.in_flight.next().now_or_never().map(Ok),
             };
             let acknowledged = match next {
@@ -323,7 +323,7 @@ impl Source<'_> {
         let mut batches = vec![first];
         if !batches[0].outcome.refusals.is_empty() {
             while !later.is_empty() {
-                let Some(mut next) = self.run.control.unless_overdue(later.next()).await.flatten() else { return Ok(()) };
+                let Some(mut next) = self.run.control.run_until_deadline(later.next()).await.flatten() else { return Ok(()) };
                 self.writer.retain_retriable(&mut next.outcome)?;
                 batches.push(next);
             }
@@ -344,31 +344,31 @@ impl Source<'_> {
     }
 
     /// Finds the rejection that aborted a transaction, in these batches or a later one.
-    async fn find_rejection(&mut self, mut outcomes: Vec<Outcome>) -> Option<ConnectError> {
+    async fn find_rejection(&mut self, mut outcomes: Vec<BatchOutcome>) -> Option<ConnectError> {
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
         let later = async {
             while let Some(batch) = self.in_flight.next().await {
                 outcomes.push(batch.outcome);
             }
         };
-        let _ = self.run.control.unless_ending(timeout(limit, later)).await;
-        self.transaction.as_mut()?.suspect_topics = aborts::suspects(&outcomes);
-        aborts::cause(&outcomes)
+        let _ = self.run.control.run_until_shutdown(timeout(limit, later)).await;
+        self.transaction.as_mut()?.suspect_topics = aborts::maybe_denied_topics(&outcomes);
+        aborts::root_cause(&outcomes)
     }
 
     /// Returns whether a commit now would include the offsets of all records in the transaction.
     fn may_commit(&self) -> bool {
         self.transaction
             .as_ref()
-            .is_none_or(|it| !it.is_open || (self.is_covered && (it.boundary != Boundary::Connector || it.is_complete)))
+            .is_none_or(|it| !it.is_open || (self.is_covered && (it.boundary != TransactionBoundary::Connector || it.is_complete)))
     }
 
     fn is_commit_due(&self) -> bool {
         let is_time = self.last_commit.elapsed() >= self.interval;
         let is_wanted = self.transaction.as_ref().map_or(is_time, |transaction| match transaction.boundary {
-            Boundary::Poll => true,
-            Boundary::Interval => is_time || transaction.records >= MAX_TRANSACTION_RECORDS,
-            Boundary::Connector => is_time || transaction.is_complete,
+            TransactionBoundary::Poll => true,
+            TransactionBoundary::Interval => is_time || transaction.records >= MAX_TRANSACTION_RECORDS,
+            TransactionBoundary::Connector => is_time || transaction.is_complete,
         });
         is_wanted && !self.unstored.is_empty() && self.may_commit()
     }
@@ -429,13 +429,13 @@ impl Source<'_> {
 
     async fn commit_transaction(&mut self) -> Result<()> {
         let (Some(transaction), Some((topic, partitions))) = (&mut self.transaction, self.store.topic()) else { return Ok(()) };
-        let (producer, failed) = (&self.writer.producer, |error| in_transaction("cannot commit a transaction", &error));
+        let (producer, failed) = (&self.writer.producer, |error| transaction_error("cannot commit a transaction", &error));
         if !std::mem::replace(&mut transaction.is_open, true) {
             producer.begin_transaction().map_err(failed)?;
         }
         for record in self.store.records(&self.unstored) {
             // The commit fails unless the brokers have this record.
-            producer.send(keyed(topic, partitions, &record)).await.map_err(failed)?;
+            producer.send(partitioned_record(topic, partitions, &record)).await.map_err(failed)?;
         }
         producer.commit_transaction().await.map_err(failed)?;
         (transaction.is_open, transaction.is_complete, transaction.records) = (false, false, 0);
@@ -443,7 +443,7 @@ impl Source<'_> {
     }
 
     /// Stores acknowledged offsets after a failure. Returns whether they cover all records sent.
-    async fn salvage(&mut self) -> bool {
+    async fn commit_after_failure(&mut self) -> bool {
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
         self.run.ledger.settle().await;
         if let Some(transaction) = &self.transaction {

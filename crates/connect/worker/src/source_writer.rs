@@ -9,21 +9,21 @@ use std::time::Duration;
 use ottla_client::{ClientConfig, ClientError, ClientKind, ErrorCode, Producer, ProducerRecord};
 use ottla_connect_api::{ConnectError, ErrorKind, Offsets, Record, Result};
 use ottla_connect_core::config::ConnectorConfig;
-use ottla_connect_core::storage::failure;
+use ottla_connect_core::storage::client_failure;
 use ottla_wire::common::topic_name;
 
 use super::errors::{ErrorHandler, StageError, RetryState};
-use super::in_flight::{Outcome, RejectedRecord, SentBatch};
-use super::restarts::Restarts;
-use super::run::Run;
-use super::stages::{Encoded, Stages};
+use super::in_flight::{BatchOutcome, RejectedRecord, SentBatch};
+use super::restarts::RestartPolicy;
+use super::run::JobContext;
+use super::stages::{EncodedRecord, Stages};
 use super::topics::NewTopics;
 
 const PRODUCER: &str = "org.apache.kafka.clients.producer.KafkaProducer";
 const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Writer<'a> {
-    run: &'a Run,
+    run: &'a JobContext,
     pub(super) producer: Producer,
     pub(super) errors: ErrorHandler,
     /// How long the brokers may take to acknowledge before the status shows a warning.
@@ -40,7 +40,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) async fn connect(run: &'a Run, config: &ConnectorConfig, transactional_id: Option<String>) -> Result<Writer<'a>> {
+    pub(super) async fn connect(run: &'a JobContext, config: &ConnectorConfig, transactional_id: Option<String>) -> Result<Writer<'a>> {
         let stages = Stages::new(config)?;
         let mut properties = config.clients().properties(ClientKind::Producer, &run.client_id("producer"))?;
         let is_transactional = transactional_id.is_some();
@@ -50,7 +50,7 @@ impl<'a> Writer<'a> {
         let client = config.clients().config_with(ClientKind::Producer, &properties)?;
         Ok(Writer {
             run,
-            producer: Producer::connect(&client).await.map_err(|error| failure("cannot connect to the brokers", &error))?,
+            producer: Producer::connect(&client).await.map_err(|error| client_failure("cannot connect to the brokers", &error))?,
             errors: ErrorHandler::new(&config.values, run.reporter.clone()),
             stall_timeout: client.millis("request.timeout.ms").max(MIN_STALL_TIMEOUT),
             stages,
@@ -58,13 +58,13 @@ impl<'a> Writer<'a> {
             max_request_size: client.size("max.request.size"),
             client,
             is_transactional,
-            retries_rejected: Restarts::of(&config.worker, config.values.originals()).is_enabled,
+            retries_rejected: RestartPolicy::from_config(&config.worker, config.values.originals()).is_enabled,
             valid_topic: None,
         })
     }
 
     /// Replaces the producer if `error` is fatal to it. No record may be in flight.
-    pub(super) async fn renew_after(&mut self, error: &ClientError) {
+    pub(super) async fn recreate_if_fatal(&mut self, error: &ClientError) {
         let has_ended =
             error.is(ErrorCode::ClusterAuthorizationFailed) || error.is(ErrorCode::ProducerFenced) || error.is_unsupported_version();
         // If reconnecting fails, the next attempt hits the same error and returns here.
@@ -75,7 +75,7 @@ impl<'a> Writer<'a> {
 
     /// Converts a whole batch before any of it is sent. Offsets cover whole batches, so a task that
     /// fails over a record would otherwise write those before it again at each restart.
-    pub(super) async fn encode(&mut self, records: Vec<Record>, offsets: &Offsets) -> Result<Vec<Option<Encoded>>> {
+    pub(super) async fn encode(&mut self, records: Vec<Record>, offsets: &Offsets) -> Result<Vec<Option<EncodedRecord>>> {
         let mut batch = Vec::with_capacity(records.len());
         let is_transformed = self.stages.has_transforms();
         // A source reports offsets per batch, not per record.
@@ -118,7 +118,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Rejects a record that no broker would accept, while it can still be skipped safely.
-    fn check(&mut self, mut encoded: Encoded) -> Result<Encoded, StageError> {
+    fn check(&mut self, mut encoded: EncodedRecord) -> Result<EncodedRecord, StageError> {
         let refuse = |reason| Err(StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: ConnectError::data(reason) });
         if self.valid_topic.as_ref() != Some(&encoded.topic) {
             // The name comes from the config, so tolerating it would skip a whole file or table.
@@ -164,7 +164,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Creates the topics that a batch needs.
-    pub(super) async fn prepare(&mut self, batch: &[Option<Encoded>]) -> Result<()> {
+    pub(super) async fn prepare(&mut self, batch: &[Option<EncodedRecord>]) -> Result<()> {
         let mut last = None;
         for topic in batch.iter().flatten().map(|record| &record.topic) {
             if last.replace(topic) == Some(topic) {
@@ -174,19 +174,19 @@ impl<'a> Writer<'a> {
                 new_topics.ensure(topic).await?;
             }
         }
-        self.run.uses_topics(&mut batch.iter().flatten().map(|record| &record.topic));
+        self.run.report_active_topics(&mut batch.iter().flatten().map(|record| &record.topic));
         Ok(())
     }
 
     /// Sends records. A failed send stops the rest of its topic, or of the whole transaction.
-    pub(super) async fn send(&mut self, records: Vec<Option<Encoded>>) -> Result<SentBatch> {
+    pub(super) async fn send(&mut self, records: Vec<Option<EncodedRecord>>) -> Result<SentBatch> {
         let (mut deliveries, mut refusals, mut bytes) = (Vec::with_capacity(records.len()), Vec::new(), 0);
         let mut closed = HashMap::<Arc<str>, ClientError>::new();
         for (index, record) in records.iter().enumerate() {
             deliveries.push(None);
             let Some(record) = record else { continue };
             bytes += record.size();
-            let Encoded { topic, partition, timestamp, key, value, headers } = record;
+            let EncodedRecord { topic, partition, timestamp, key, value, headers } = record;
             if !closed.is_empty()
                 && let Some(error) = closed.get(topic)
             {
@@ -212,7 +212,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Keeps only the rejections that will be retried.
-    pub(super) fn retain_retriable(&mut self, outcome: &mut Outcome) -> Result<()> {
+    pub(super) fn retain_retriable(&mut self, outcome: &mut BatchOutcome) -> Result<()> {
         for refusal in std::mem::take(&mut outcome.refusals) {
             if self.should_retry(outcome.topic_of(&refusal), &refusal.error)? {
                 outcome.refusals.push(refusal);
@@ -235,9 +235,9 @@ impl<'a> Writer<'a> {
             return Ok(true);
         }
         if !is_bad {
-            return Err(unwritten(topic, error));
+            return Err(write_error(topic, error));
         }
-        let failure = StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: bad_record(error) };
+        let failure = StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: bad_record_error(error) };
         self.skip(topic, &String::new, &failure).map(|()| false)
     }
 }
@@ -255,7 +255,7 @@ pub(super) fn is_record_error(error: &ClientError) -> bool {
 }
 
 /// Converts a bad record's rejection to an error with a suggested fix.
-pub(super) fn bad_record(error: &ClientError) -> ConnectError {
+pub(super) fn bad_record_error(error: &ClientError) -> ConnectError {
     let suggested_fix = match error.code() {
         Some(ErrorCode::MessageTooLarge) => {
             ". To keep the record, set producer.override.compression.type=gzip (in MirrorMaker's file after SOURCE->TARGET.) if it \
@@ -269,12 +269,12 @@ pub(super) fn bad_record(error: &ClientError) -> ConnectError {
     ConnectError::data(format!("{}{suggested_fix}", error.to_string().trim_end_matches('.')))
 }
 
-pub(super) fn unwritten(topic: &str, error: &ClientError) -> ConnectError {
+pub(super) fn write_error(topic: &str, error: &ClientError) -> ConnectError {
     ConnectError::failed(format!("cannot write to {topic}: {}", error.to_string().trim_end_matches('.')))
 }
 
 /// Returns the error of a task whose transaction cannot go on.
-pub(super) fn in_transaction(doing: impl std::fmt::Display, error: &ClientError) -> ConnectError {
+pub(super) fn transaction_error(doing: impl std::fmt::Display, error: &ClientError) -> ConnectError {
     let advice = match error.code() {
         Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState) => {
             ". Either a newer task has started, or the transaction took longer than producer.override.transaction.timeout.ms"

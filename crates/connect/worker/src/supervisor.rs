@@ -11,42 +11,42 @@ use tokio::time::{Instant, timeout};
 
 use super::admission::admit;
 use super::control::Command;
-use super::reporter::Subject;
-use super::restarts::Restarts;
-use super::run::{RunHistory, Run};
+use super::reporter::JobId;
+use super::restarts::RestartPolicy;
+use super::run::{RunHistory, JobContext};
 use super::{connector, sink, source};
 
-pub(super) async fn supervise(run: Run) {
-    let mut restarts: Option<Restarts> = None;
+pub(super) async fn supervise(run: JobContext) {
+    let mut restarts: Option<RestartPolicy> = None;
     let mut history = RunHistory::default();
     run.reporter.watch_start();
     while run.rest().await {
         let Some(slot) = admit(&run).await else { continue };
         let began = Instant::now();
         history.repeats_records = false;
-        let outcome = catch_panic(attempt(&run, &mut history)).await;
+        let outcome = catch_panic(run_once(&run, &mut history)).await;
         drop(slot);
         let Err(error) = outcome else { continue };
-        if run.control.is_ending() {
+        if run.control.is_shutting_down() {
             return run.reporter.warn(&format!("failed during shutdown: {error}"));
         }
         history.has_failed = true;
         let restarts = match &mut restarts {
             Some(restarts) => restarts,
-            none => none.insert(Restarts::new(&run).await),
+            none => none.insert(RestartPolicy::new(&run).await),
         };
         let next = restarts.after(&error, &history, began.elapsed());
         run.reporter.fail(&error, &next.map_or_else(str::to_owned, |delay| format!("it restarts by itself in {} ms", delay.as_millis())));
         let mut order = run.control.order();
         if let Ok(delay) = next {
-            let _ = timeout(delay, run.control.other_than(order)).await;
+            let _ = timeout(delay, run.control.wait_for_change(order)).await;
             continue;
         }
         // Users must be able to stop a failed connector, because only then can they change offsets.
         while let Command::SetState(target) = order
-            && (target != TargetState::Stopped || matches!(run.reporter.subject, Subject::Task(_)))
+            && (target != TargetState::Stopped || matches!(run.reporter.subject, JobId::Task(_)))
         {
-            order = run.control.other_than(order).await;
+            order = run.control.wait_for_change(order).await;
         }
         if matches!(order, Command::End(_)) {
             return;
@@ -54,9 +54,9 @@ pub(super) async fn supervise(run: Run) {
     }
 }
 
-async fn attempt(run: &Run, history: &mut RunHistory) -> Result<()> {
+async fn run_once(run: &JobContext, history: &mut RunHistory) -> Result<()> {
     let config = run.load().await?;
-    let Subject::Task(id) = &run.reporter.subject else { return connector::run(run, &config).await };
+    let JobId::Task(id) = &run.reporter.subject else { return connector::run(run, &config).await };
     let mut resolved = ResolvedConfig::new(&config.worker, &run.task_config).await?.complete()?;
     resolved.redactor.extend(&config.redactor);
     run.reporter.set_redactor(resolved.redactor);

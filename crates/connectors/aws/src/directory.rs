@@ -10,16 +10,16 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_connect_api::{Config, ConfigDef, Context, Result};
 use ottla_connector_kit::client::excerpt;
-use ottla_connector_kit::keys::{Checked, problem, text};
+use ottla_connector_kit::keys::{ConfigResult, problem, text};
 
-use crate::objects::{self, Content, Store, blocking};
+use crate::objects::{self, Content, Store, run_blocking};
 
 pub(crate) fn keys() -> ConfigDef {
     ConfigDef::new(&[text("directory", "The directory below which the files are written. It must exist.").required()])
         .with_keys(objects::KEYS)
 }
 
-pub(crate) fn open(config: &Config, _context: Context) -> Checked<Box<dyn Store>> {
+pub(crate) fn open(config: &Config, _context: Context) -> ConfigResult<Box<dyn Store>> {
     let root = config.optional("directory").ok_or_else(|| problem("directory", "expected a path"))?;
     Ok(Box::new(Directory(root.into())))
 }
@@ -39,12 +39,12 @@ impl Store for Directory {
     /// Does not create a missing directory, which may be a typo or an unmounted disk.
     async fn check(&mut self) -> Result<()> {
         let root = self.0.clone();
-        blocking(move || fs::read_dir(root).map(drop)).await
+        run_blocking(move || fs::read_dir(root).map(drop)).await
     }
 
     async fn beginning(&mut self, name: &str, bytes: usize) -> Result<Bytes> {
         let path = self.0.join(name);
-        blocking(move || match File::open(path) {
+        run_blocking(move || match File::open(path) {
             Ok(file) => {
                 let mut beginning = Vec::new();
                 file.take(bytes as u64).read_to_end(&mut beginning).map(|_| beginning.into())
@@ -57,7 +57,7 @@ impl Store for Directory {
 
     async fn write(&mut self, name: &str, mut content: Content) -> Result<()> {
         let (root, name) = (self.0.clone(), PathBuf::from(name));
-        blocking(move || write(root, &name, &mut content)).await
+        run_blocking(move || write(root, &name, &mut content)).await
     }
 }
 

@@ -5,9 +5,9 @@ use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::OnBadRecord;
-use ottla_connector_kit::batches::{BatchLimits, BatchTask, BatchItem, Receiver};
+use ottla_connector_kit::batches::{BatchLimits, BatchTask, BatchItem, BatchDestination};
 use ottla_connector_kit::client::{Reply, excerpt};
-use ottla_connector_kit::keys::{Checked, choice, number, problem, config_error, text, with_confluent_keys};
+use ottla_connector_kit::keys::{ConfigResult, choice, number, problem, config_error, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::url::escape;
@@ -15,7 +15,7 @@ use ottla_connector_kit::{json, time_slice, tls_keys};
 use ottla_security::internal::ServerCredentials;
 use serde_json::Value;
 
-use crate::service::{self, Call, LOGIN, Service};
+use crate::service::{self, AwsRequest, CREDENTIALS_HINT, Service};
 
 /// Lambda's payload limits, less a margin. If the actual limit is lower, the batch is halved.
 const MAX_SYNC_BYTES: usize = 6_000_000;
@@ -47,7 +47,7 @@ pub(crate) struct LambdaSink;
 #[async_trait]
 impl Connector for LambdaSink {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
-        let hidden = OnBadRecord::new(config, config.string("behavior.on.error")).hides_dead_letters(config, "behavior.on.error");
+        let hidden = OnBadRecord::new(config, config.string("behavior.on.error")).check_dlq_bypass(config, "behavior.on.error");
         Function::new(config, Context::new("", None, |_| {})).err().into_iter().chain(hidden).collect()
     }
 
@@ -61,7 +61,7 @@ impl SinkConnector for LambdaSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let function = Function::new(config, context.clone()).map_err(config_error)?;
         let bytes = if function.waits { MAX_SYNC_BYTES } else { MAX_ASYNC_BYTES };
-        let limits = BatchLimits { records: config.count("aws.lambda.batch.size"), bytes, time_slice: time_slice::of(config) };
+        let limits = BatchLimits { records: config.count("aws.lambda.batch.size"), bytes, time_slice: time_slice::max_put_duration(config) };
         Ok(Box::new(BatchTask::new(Box::new(function), limits, OnBadRecord::new(config, config.string("behavior.on.error")), context)))
     }
 }
@@ -75,13 +75,13 @@ struct Function {
 }
 
 impl Function {
-    fn new(config: &Config, context: Context) -> Checked<Function> {
+    fn new(config: &Config, context: Context) -> ConfigResult<Function> {
         const REGION: &str = "aws.lambda.region";
         let name = config.optional("aws.lambda.function.arn").or(config.optional("aws.lambda.function.name"));
         let name = name.ok_or_else(|| problem("aws.lambda.function.name", "expected the name or the ARN of a function"))?;
         let region = match config.optional(REGION).or_else(|| name.strip_prefix("arn:")?.split(':').nth(2)) {
             Some(region) => Some(region.to_owned()),
-            None => ServerCredentials::usual().region().map_err(|reason| problem(REGION, &reason))?,
+            None => ServerCredentials::from_default_chain().region().map_err(|reason| problem(REGION, &reason))?,
         };
         let region = region.unwrap_or_default();
         service::check_region(&region).map_err(|reason| problem(REGION, &reason))?;
@@ -103,7 +103,7 @@ impl Function {
     }
 }
 
-fn outcome(reply: &Reply) -> Result<()> {
+fn check_invoke_response(reply: &Reply) -> Result<()> {
     let json = || reply.json();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     if reply.header("x-amz-function-error").is_some() {
@@ -125,12 +125,12 @@ fn outcome(reply: &Reply) -> Result<()> {
         400 if kind == "InvalidRequestContentException" => ConnectError::data(reply.describe(&detail)),
         // The function is being created or updated.
         409 => ConnectError::retriable(reply.describe(&detail)),
-        _ => reply.error(&detail, LOGIN),
+        _ => reply.error(&detail, CREDENTIALS_HINT),
     })
 }
 
 #[async_trait]
-impl Receiver for Function {
+impl BatchDestination for Function {
     fn prepare(&mut self, SinkRecord { record, origin }: &SinkRecord) -> Result<Option<BatchItem>> {
         let (timestamp, topic) = (Value::from(record.timestamp), Value::from(&*record.topic));
         let (partition, offset) = (origin.partition.partition, origin.offset);
@@ -147,7 +147,7 @@ impl Receiver for Function {
     async fn send(&mut self, items: &[BatchItem]) -> Result<()> {
         let bodies: Vec<&[u8]> = items.iter().filter_map(|item| item.body.as_deref()).collect();
         let kind = if self.waits { "RequestResponse" } else { "Event" };
-        let call = Call {
+        let call = AwsRequest {
             headers: vec![("x-amz-invocation-type", kind.to_owned()), ("content-type", "application/json".to_owned())],
             body: [&b"["[..], &bodies.join(&b','), b"]"].concat().into(),
             path: self.path.clone(),
@@ -156,7 +156,7 @@ impl Receiver for Function {
         loop {
             let reply = self.service.send(call.clone()).await;
             let asked = reply.as_ref().ok().and_then(Reply::retry_after);
-            let Err(error) = reply.and_then(|reply| outcome(&reply)) else { return Ok(()) };
+            let Err(error) = reply.and_then(|reply| check_invoke_response(&reply)) else { return Ok(()) };
             retries.after(error, asked, &self.context).await?;
         }
     }

@@ -7,18 +7,18 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Context, Result};
 use ottla_connector_kit::client::excerpt;
-use ottla_connector_kit::keys::{Checked, flag, default_only, number, problem, text};
+use ottla_connector_kit::keys::{ConfigResult, flag, default_only, number, problem, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::{tls_keys, url};
-use ottla_object_storage::{AwsLogin, Bucket, Connection, Error, ErrorKind, S3Options};
+use ottla_object_storage::{AwsLogin, Bucket, ConnectionSettings, Error, ErrorKind, S3Options};
 use ottla_security::internal::http_client::ProxyMode;
 
-use crate::objects::{self, Content, Store, blocking};
-use crate::service::{self, LOGIN};
+use crate::objects::{self, Content, Store, run_blocking};
+use crate::service::{self, CREDENTIALS_HINT};
 
 /// How much of an object is read at a time.
-const PIECE_BYTES: usize = 256 << 10;
+const READ_CHUNK_BYTES: usize = 256 << 10;
 
 const ACLS: &[&str] = &[
     "private",
@@ -63,7 +63,7 @@ struct S3 {
     has_warned: bool,
 }
 
-pub(crate) fn open(config: &Config, context: Context) -> Checked<Box<dyn Store>> {
+pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn Store>> {
     let (name, region) = (config.string("s3.bucket.name"), config.string("s3.region"));
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
     if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.chars().all(is_plain) {
@@ -82,13 +82,13 @@ pub(crate) fn open(config: &Config, context: Context) -> Checked<Box<dyn Store>>
     let options = S3Options {
         bucket: name.to_owned(),
         region: region.to_owned(),
-        endpoint: config.optional("store.url").map(url::base).transpose().map_err(|reason| problem("store.url", reason))?,
+        endpoint: config.optional("store.url").map(url::parse_base).transpose().map_err(|reason| problem("store.url", reason))?,
         is_path_style: config.boolean("s3.path.style.access.enabled"),
         login: AwsLogin::new(service::access_key(config)?),
         headers: headers.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).collect(),
         sends_md5: config.boolean("s3.send.digest"),
         part_bytes: config.count("s3.part.size") as u64,
-        connection: Connection {
+        connection: ConnectionSettings {
             way: PROXY.read(config)?.map_or(ProxyMode::Direct, ProxyMode::Through),
             tls: client_tls(config, "aws.", &[])?,
             attempt_timeout: config.millis("s3.request.timeout.ms"),
@@ -97,7 +97,7 @@ pub(crate) fn open(config: &Config, context: Context) -> Checked<Box<dyn Store>>
             first_pause: config.millis("s3.retry.backoff.ms"),
             on_retry: Box::new(move |line| of_retries.warn(&line)),
         },
-        login_name: LOGIN.to_owned(),
+        login_name: CREDENTIALS_HINT.to_owned(),
         region_name: "s3.region".to_owned(),
     };
     let bucket = Bucket::s3(options).map_err(|error| problem("store.url", error.reason()))?;
@@ -105,7 +105,7 @@ pub(crate) fn open(config: &Config, context: Context) -> Checked<Box<dyn Store>>
 }
 
 /// The bucket client has exhausted its retries, and the caller adds the object name.
-fn failure(error: Error) -> ConnectError {
+fn to_connect_error(error: Error) -> ConnectError {
     match (error.kind(), error.answer()) {
         (ErrorKind::Denied, None) => ConnectError::failed(format!("No aws.access.key.id, and {}", error.reason())),
         (ErrorKind::Invalid, _) => ConnectError::config(error.reason()),
@@ -126,13 +126,13 @@ impl Store for S3 {
     /// The credentials may allow writing to a bucket but not listing it.
     async fn check(&mut self) -> Result<()> {
         match self.bucket.check().await {
-            Err(error) if status_and_code(&error) != Some((403, "AccessDenied")) => Err(failure(error)),
+            Err(error) if status_and_code(&error) != Some((403, "AccessDenied")) => Err(to_connect_error(error)),
             _ => Ok(()),
         }
     }
 
     async fn beginning(&mut self, name: &str, bytes: usize) -> Result<Bytes> {
-        self.bucket.get_within(name, 0..bytes as u64).await.or_else(|error| match status_and_code(&error) {
+        self.bucket.get_partial_range(name, 0..bytes as u64).await.or_else(|error| match status_and_code(&error) {
             // Only an object that exists can be in an archive class, such as Glacier.
             Some((403, "InvalidObjectState")) => Err(ConnectError::failed(
                 "it exists, and is archived, so it cannot be compared. If the topic was made again, choose another topics.dir. \
@@ -147,23 +147,23 @@ impl Store for S3 {
             }
             Some((404, _)) => Ok(Bytes::new()),
             _ if error.is_not_found() => Ok(Bytes::new()),
-            _ => Err(failure(error)),
+            _ => Err(to_connect_error(error)),
         })
     }
 
     async fn write(&mut self, name: &str, mut content: Content) -> Result<()> {
         let mut upload = self.bucket.upload(name);
         loop {
-            let mut piece = Vec::with_capacity(PIECE_BYTES);
-            (piece, content) = blocking(move || {
-                content.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut piece)?;
+            let mut piece = Vec::with_capacity(READ_CHUNK_BYTES);
+            (piece, content) = run_blocking(move || {
+                content.by_ref().take(READ_CHUNK_BYTES as u64).read_to_end(&mut piece)?;
                 Ok((piece, content))
             })
             .await?;
             if piece.is_empty() {
-                return upload.finish().await.map(drop).map_err(failure);
+                return upload.finish().await.map(drop).map_err(to_connect_error);
             }
-            upload.write(piece.into()).await.map_err(failure)?;
+            upload.write(piece.into()).await.map_err(to_connect_error)?;
         }
     }
 }

@@ -12,14 +12,14 @@ use hyper::{HeaderMap, Method};
 use jiff::Timestamp;
 use ottla_connect_api::{Config, ConfigKey, ConnectError, Result};
 use ottla_connector_kit::client::{Client, Reply};
-use ottla_connector_kit::keys::{Checked, problem, secret, text};
+use ottla_connector_kit::keys::{ConfigResult, problem, secret, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::url;
 use ottla_security::internal::{AwsCredentials, ServerCredentials, SignedRequest, Signer, sts_url};
 use ottla_security::secret::Secret;
 
-pub(crate) const LOGIN: &str = "aws.access.key.id and aws.secret.access.key, or the worker's AWS credentials";
+pub(crate) const CREDENTIALS_HINT: &str = "aws.access.key.id and aws.secret.access.key, or the worker's AWS credentials";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const KEYS: &[ConfigKey] = &[
@@ -47,7 +47,7 @@ pub(crate) fn check_region(region: &str) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err("expected a region such as eu-west-1".to_owned()) }
 }
 
-pub(crate) fn access_key(config: &Config) -> Checked<Option<AwsCredentials>> {
+pub(crate) fn access_key(config: &Config) -> ConfigResult<Option<AwsCredentials>> {
     Ok(match ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"].map(|key| config.optional(key)) {
         [Some(id), Some(secret), token] => Some(AwsCredentials {
             access_key_id: id.to_owned(),
@@ -61,7 +61,7 @@ pub(crate) fn access_key(config: &Config) -> Checked<Option<AwsCredentials>> {
 }
 
 #[derive(Clone)]
-pub(crate) struct Call {
+pub(crate) struct AwsRequest {
     /// Already percent-encoded.
     pub(crate) path: String,
     /// The names are in lower case.
@@ -73,10 +73,10 @@ pub(crate) struct Service {
     client: Client,
     keys: Option<AwsCredentials>,
     of_worker: ServerCredentials,
-    scope: Arc<Scope>,
+    scope: Arc<SigningScope>,
 }
 
-struct Scope {
+struct SigningScope {
     name: &'static str,
     region: String,
     server: String,
@@ -93,20 +93,20 @@ impl Service {
         region: &str,
         (key, endpoint): (&str, &str),
         timeout: Duration,
-    ) -> Checked<Service> {
-        let endpoint = url::base(endpoint).and_then(|base| url::parse(&base)).map_err(|reason| problem(key, reason))?;
+    ) -> ConfigResult<Service> {
+        let endpoint = url::parse_base(endpoint).and_then(|base| url::parse(&base)).map_err(|reason| problem(key, reason))?;
         let keys = access_key(config)?;
         let prefix = endpoint.path().trim_end_matches('/').to_owned();
         Ok(Service {
             client: Client::new(proxy.read(config)?, client_tls(config, "aws.", &[])?, CONNECT_TIMEOUT, timeout),
             keys,
-            of_worker: ServerCredentials::usual(),
-            scope: Arc::new(Scope { name, region: region.to_owned(), server: url::server(&endpoint), prefix }),
+            of_worker: ServerCredentials::from_default_chain(),
+            scope: Arc::new(SigningScope { name, region: region.to_owned(), server: url::server(&endpoint), prefix }),
         })
     }
 
     /// Sends a request once.
-    pub(crate) async fn send(&self, call: Call) -> Result<Reply> {
+    pub(crate) async fn send(&self, call: AwsRequest) -> Result<Reply> {
         let now_ms = Timestamp::now().as_millisecond();
         let credentials = match &self.keys {
             Some(keys) => keys.clone(),
@@ -122,9 +122,9 @@ impl Service {
     }
 }
 
-impl Scope {
-    fn sign(&self, call: Call, credentials: &AwsCredentials, now_ms: i64) -> Result<(String, HeaderMap)> {
-        let Call { path, mut headers, body } = call;
+impl SigningScope {
+    fn sign(&self, call: AwsRequest, credentials: &AwsCredentials, now_ms: i64) -> Result<(String, HeaderMap)> {
+        let AwsRequest { path, mut headers, body } = call;
         let path = format!("{}{path}", self.prefix);
         let url = format!("{}{path}", self.server);
         headers.push(("host", self.server.rsplit('/').next().unwrap_or_default().to_owned()));

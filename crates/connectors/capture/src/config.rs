@@ -7,18 +7,18 @@ use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem};
 
 use crate::filter::{Patterns, key_columns};
 use crate::incremental;
-use crate::names::{Adjustment, is_topic_character};
+use crate::names::{NameAdjustment, is_topic_character};
 use crate::reselect::{self, Reselectors};
 use crate::table::mask_rules;
 
 const TIME_MODES: &[&str] = &["adaptive", "adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"];
-const RESTARTS: &str = "the worker restarts a failed task, with its own backoff";
+const RESTART_NOTE: &str = "the worker restarts a failed task, with its own backoff";
 
-const fn patterns(name: &'static str, doc: &'static str) -> ConfigKey {
+const fn regex_list_key(name: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, Text, doc).check(Patterns::check)
 }
 
-const fn topic_part(name: &'static str, doc: &'static str) -> ConfigKey {
+const fn topic_part_key(name: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, Text, doc).check(|text| match text.chars().all(is_topic_character) {
         true => Ok(()),
         false => Err("a topic's name has only letters, digits, '.', '_' and '-'".to_owned()),
@@ -26,18 +26,18 @@ const fn topic_part(name: &'static str, doc: &'static str) -> ConfigKey {
 }
 
 const KEYS: &[ConfigKey] = &[
-    topic_part("topic.prefix", "The topic name prefix. Also identifies the connector's offset.").required(),
+    topic_part_key("topic.prefix", "The topic name prefix. Also identifies the connector's offset.").required(),
     ConfigKey::new("database.hostname", Text, "The server's name or address.").required(),
     ConfigKey::new("database.user", Text, "The user who logs in.").required(),
     ConfigKey::new("database.password", Password, "The user's password."),
     ConfigKey::new("database.query.timeout.ms", Int, "The query inactivity timeout. 0 disables it.").default("600000").at_least(0),
-    patterns("table.include.list", "Regular expressions for the qualified names of the tables to capture."),
-    patterns("table.exclude.list", "Regular expressions for the tables to leave out."),
-    patterns("column.include.list", "Regular expressions for the qualified names of the columns in values."),
-    patterns("column.exclude.list", "Regular expressions for the columns to leave out of values."),
-    patterns("column.propagate.source.type", "Regular expressions for the columns whose schemas name their SQL type."),
-    patterns("datatype.propagate.source.type", "Regular expressions for the SQL types to propagate to schemas."),
-    patterns("snapshot.include.collection.list", "Regular expressions for the captured tables that a snapshot reads."),
+    regex_list_key("table.include.list", "Regular expressions for the qualified names of the tables to capture."),
+    regex_list_key("table.exclude.list", "Regular expressions for the tables to leave out."),
+    regex_list_key("column.include.list", "Regular expressions for the qualified names of the columns in values."),
+    regex_list_key("column.exclude.list", "Regular expressions for the columns to leave out of values."),
+    regex_list_key("column.propagate.source.type", "Regular expressions for the columns whose schemas name their SQL type."),
+    regex_list_key("datatype.propagate.source.type", "Regular expressions for the SQL types to propagate to schemas."),
+    regex_list_key("snapshot.include.collection.list", "Regular expressions for the captured tables that a snapshot reads."),
     ConfigKey::new("snapshot.select.statement.overrides", List, "The tables with a custom snapshot query, set in this key + .TABLE."),
     ConfigKey::new("message.key.columns", Text, "Keys other than the primary key: TABLE:COLUMN,COLUMN;TABLE:COLUMN")
         .check(|text| key_columns(text).map(drop)),
@@ -48,10 +48,10 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("extended.headers.enabled", Boolean, "Names the connector in each change's headers.").default("true"),
     ConfigKey::new("heartbeat.interval.ms", Int, "The time between heartbeat records. 0 sends none.").default("0").at_least(0),
     ConfigKey::new("heartbeat.action.query", Text, "A statement that runs with each heartbeat."),
-    topic_part("topic.heartbeat.prefix", "The heartbeat topic's prefix.").default("__debezium-heartbeat"),
-    topic_part("topic.heartbeat.name", "The whole name of the topic of heartbeats."),
-    topic_part("topic.transaction", "The transaction topic's suffix.").default("transaction"),
-    topic_part("topic.delimiter", "The delimiter in topic names.").default("."),
+    topic_part_key("topic.heartbeat.prefix", "The heartbeat topic's prefix.").default("__debezium-heartbeat"),
+    topic_part_key("topic.heartbeat.name", "The whole name of the topic of heartbeats."),
+    topic_part_key("topic.transaction", "The transaction topic's suffix.").default("transaction"),
+    topic_part_key("topic.delimiter", "The delimiter in topic names.").default("."),
     ConfigKey::new("decimal.handling.mode", Text, "The form of decimals.").default("precise").one_of(&["precise", "double", "string"]),
     ConfigKey::new("time.precision.mode", Text, "The form of dates and times.").default("adaptive").one_of(TIME_MODES),
     ConfigKey::new("binary.handling.mode", Text, "The form of bytes.").default("bytes").one_of(&[
@@ -60,8 +60,8 @@ const KEYS: &[ConfigKey] = &[
         "base64-url-safe",
         "hex",
     ]),
-    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(Adjustment::NAMES),
-    ConfigKey::new("field.name.adjustment.mode", Text, "Makes the names of fields fit Avro.").default("none").one_of(Adjustment::NAMES),
+    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(NameAdjustment::NAMES),
+    ConfigKey::new("field.name.adjustment.mode", Text, "Makes the names of fields fit Avro.").default("none").one_of(NameAdjustment::NAMES),
     ConfigKey::new("event.converting.failure.handling.mode", Text, "How to handle a value that does not fit its field.")
         .default("warn")
         .one_of(&["fail", "warn", "skip"]),
@@ -82,8 +82,8 @@ const KEYS: &[ConfigKey] = &[
         .fixed("rename topics with a transform, such as RegexRouter"),
     ConfigKey::new("converters", Text, "Java classes that convert values.").fixed("Java classes do not run here"),
     ConfigKey::new("post.processors", List, "The aliases of ReselectColumnsPostProcessor, whose keys follow this one and the alias."),
-    ConfigKey::new("errors.max.retries", Int, "How often a lost connection is opened again.").default("-1").fixed(RESTARTS),
-    ConfigKey::new("retriable.restart.connector.wait.ms", Long, "The wait before a restart.").default("10000").fixed(RESTARTS),
+    ConfigKey::new("errors.max.retries", Int, "How often a lost connection is opened again.").default("-1").fixed(RESTART_NOTE),
+    ConfigKey::new("retriable.restart.connector.wait.ms", Long, "The wait before a restart.").default("10000").fixed(RESTART_NOTE),
 ];
 
 /// Returns the shared keys, which [`problems`] checks. A connector adds `database.port`,
@@ -91,7 +91,7 @@ const KEYS: &[ConfigKey] = &[
 pub fn config_def() -> ConfigDef {
     ConfigDef::new(KEYS)
         .with_keys(incremental::config::KEYS)
-        .with_prefix(incremental::config::CONSUMER)
+        .with_prefix(incremental::config::CONSUMER_PREFIX)
         .with_prefix("column.truncate.to.")
         .with_prefix("column.mask.with.")
         .with_prefix(reselect::PREFIX)
@@ -126,6 +126,6 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
         problems.push(ConfigProblem::new("snapshot.select.statement.overrides", message));
     }
     problems.extend(mask_rules(config).err());
-    problems.extend(Reselectors::of(config).err());
+    problems.extend(Reselectors::from_config(config).err());
     problems
 }

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Config, ConnectError, Context, Data, Field, Header, Record, Result, Schema, SchemaRef, Struct, Type, Value};
-use ottla_connector_datum::MAY_SHARE_TOPIC;
+use ottla_connector_datum::SHARED_TOPIC_HEADER;
 use ottla_wire::common::escape;
 
 use crate::filter::TableId;
 use crate::table::{Column, Table, TableRules};
-use crate::transactions::{Transactions, data, field, named};
-use crate::types::enumeration;
+use crate::transactions::{Transactions, data, field, named_struct_schema};
+use crate::types::enum_schema;
 use crate::window::Window;
 
 /// The Debezium release whose event format is produced.
@@ -23,7 +23,7 @@ const VERSION: &str = "3.6.1.Final";
 const SNAPSHOT_NAMES: [&str; 7] = ["true", "first", "first_in_data_collection", "last_in_data_collection", "last", "false", "incremental"];
 
 /// The database-specific parts of the event format.
-pub struct Flavor {
+pub struct DatabaseFlavor {
     /// `postgresql`, `mysql`, `mariadb` or `mongodb`.
     pub connector: &'static str,
     /// The fields of `source` that follow `ts_ns`.
@@ -111,14 +111,14 @@ pub struct Events {
 }
 
 impl Events {
-    pub fn new(config: &Config, context: &Context, flavor: Flavor) -> Result<Events> {
+    pub fn new(config: &Config, context: &Context, flavor: DatabaseFlavor) -> Result<Events> {
         let (prefix, delimiter) = (config.string("topic.prefix"), config.string("topic.delimiter"));
         let (text, long) = (|name| field(name, Type::String, false), |name, optional| field(name, Type::Int64, optional));
-        let snapshot = enumeration(&SNAPSHOT_NAMES.join(",")).with_optional(true).with_default("false".into());
+        let snapshot = enum_schema(&SNAPSHOT_NAMES.join(",")).with_optional(true).with_default("false".into());
         let mut fields = vec![text("version"), text("connector"), text("name"), long("ts_ms", false), Field::new("snapshot", snapshot)];
         fields.extend([text("db"), field("sequence", Type::String, true), long("ts_us", true), long("ts_ns", true)]);
         fields.extend(flavor.source_fields);
-        let source: SchemaRef = named(&format!("io.debezium.connector.{}.Source", flavor.connector), fields).into();
+        let source: SchemaRef = named_struct_schema(&format!("io.debezium.connector.{}.Source", flavor.connector), fields).into();
 
         let transactions = Transactions::new([prefix, config.string("topic.transaction")].join(delimiter));
         let mut envelope = vec![Field::new("source", source.clone()), Field::new("transaction", transactions.block.clone()), text("op")];
@@ -149,8 +149,8 @@ impl Events {
             topics: HashMap::new(),
             heartbeat_topic: config.optional("topic.heartbeat.name").unwrap_or(&heartbeat_topic).into(),
             heartbeat_schemas: [
-                named("io.debezium.connector.common.ServerNameKey", vec![text("serverName")]).into(),
-                named("io.debezium.connector.common.Heartbeat", vec![long("ts_ms", false)]).into(),
+                named_struct_schema("io.debezium.connector.common.ServerNameKey", vec![text("serverName")]).into(),
+                named_struct_schema("io.debezium.connector.common.Heartbeat", vec![long("ts_ms", false)]).into(),
             ],
             heartbeat_interval: config.millis("heartbeat.interval.ms"),
             next_heartbeat: Instant::now(),
@@ -177,8 +177,8 @@ impl Events {
     }
 
     /// Returns whether `message.key.columns` names a column.
-    pub fn chooses_for_key(&self, table: &TableId, column: &str) -> Result<bool> {
-        self.rules.chooses(table, column)
+    pub fn is_custom_key_column(&self, table: &TableId, column: &str) -> Result<bool> {
+        self.rules.matches_key_column(table, column)
     }
 
     /// Records an altered value or a missed change in the ledger, at the current position.
@@ -211,7 +211,7 @@ impl Events {
     /// Returns what replaces a value that its field cannot hold. Only an optional field has a
     /// replacement, because anything but null would look like data. If a setting keeps such values,
     /// `reason` ends with `, which needs` and that setting.
-    pub fn unconvertible(&mut self, table: &Table, column: usize, reason: &str) -> Result<Value> {
+    pub fn handle_unconvertible(&mut self, table: &Table, column: usize, reason: &str) -> Result<Value> {
         let column = &table.columns[column];
         if self.on_failure == "fail" || column.schema.as_ref().is_some_and(|schema| !schema.optional) {
             return Err(ConnectError::failed(escape::line(&format!("a value in {}.{} {reason}", table.id, column.name))));
@@ -239,7 +239,7 @@ impl Events {
         &self.transactions.block
     }
 
-    /// Returns an event's `source`. `own` has the values of [`Flavor::source_fields`].
+    /// Returns an event's `source`. `own` has the values of [`DatabaseFlavor::source_fields`].
     pub fn source(&self, source: Source<'_>, own: impl IntoIterator<Item = Value>) -> Value {
         let Source { micros, snapshot, database, sequence } = source;
         let mut values: Vec<Value> = Vec::with_capacity(self.source.fields().len());
@@ -257,7 +257,7 @@ impl Events {
 
     /// Appends the records of a change: none if it is skipped, and up to three if it changes a key.
     pub fn change(&mut self, table: &Table, change: Change, source: Value, out: &mut Vec<Record>) {
-        self.show_to_window(table, &change);
+        self.notify_snapshot_window(table, &change);
         let event = |op, key, before, after, source| Event { op, key, before, after, source, header: None };
         match change {
             Change::Read(row) => self.emit(table, event("r", table.key(&row), Value::Null, table.value(row), source), out),
@@ -265,7 +265,7 @@ impl Events {
             Change::Delete(row) => self.emit(table, event("d", table.key(&row), table.value(row), Value::Null, source), out),
             Change::DeleteWithoutKey(row) => self.emit(table, event("d", Value::Null, table.value(row), Value::Null, source), out),
             Change::Truncate => {
-                let mark = || Header { key: MAY_SHARE_TOPIC.to_owned(), data: Data::new(Schema::shared(Type::Boolean, false), true) };
+                let mark = || Header { key: SHARED_TOPIC_HEADER.to_owned(), data: Data::new(Schema::shared(Type::Boolean, false), true) };
                 let header = self.has_transforms.then(mark);
                 self.emit(table, Event { header, ..event("t", Value::Null, Value::Null, Value::Null, source) }, out);
             }
@@ -286,7 +286,7 @@ impl Events {
         }
     }
 
-    fn show_to_window(&mut self, table: &Table, change: &Change) {
+    fn notify_snapshot_window(&mut self, table: &Table, change: &Change) {
         match change {
             Change::Read(_) => {}
             Change::Create(new) => self.window.observe(table, None, Some(new)),

@@ -5,16 +5,16 @@
 //! Differs: Debezium's two removed delete-handling keys still work, unless the new one is set.
 
 use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
-use ottla_connect_api::internal::{Discrepancy, is_envelope, table_of};
+use ottla_connect_api::internal::{Discrepancy, is_envelope, table_or_topic_name};
 use ottla_connect_api::{Config, ConfigKey, ConnectError, Data, Field, Header, Origin, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 
-const MODE: &str = "delete.tombstone.handling.mode";
-const NO_DROPS: &str = "drop fields with ReplaceField";
+const DELETE_MODE_KEY: &str = "delete.tombstone.handling.mode";
+const DROP_FIELDS_HINT: &str = "drop fields with ReplaceField";
 
 pub const KEYS: &[ConfigKey] = &[
-    ConfigKey::new(MODE, Text, "How to handle deletes and tombstones.").default("tombstone").one_of(&[
+    ConfigKey::new(DELETE_MODE_KEY, Text, "How to handle deletes and tombstones.").default("tombstone").one_of(&[
         "drop",
         "tombstone",
         "rewrite",
@@ -29,9 +29,9 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("add.headers.prefix", Text, "The prefix for added headers.").default("__"),
     ConfigKey::new("route.by.field", Text, "A column whose value is the record's topic."),
     ConfigKey::new("replace.null.with.default", Boolean, "Whether rewriting gives a null its field's default.").default("true"),
-    ConfigKey::new("drop.fields.header.name", Text, "A header that lists fields to drop.").fixed(NO_DROPS),
-    ConfigKey::new("drop.fields.from.key", Boolean, "Also drops the listed fields from the key.").default("false").fixed(NO_DROPS),
-    ConfigKey::new("drop.fields.keep.schema.compatible", Boolean, "Drops only optional ones.").default("true").fixed(NO_DROPS),
+    ConfigKey::new("drop.fields.header.name", Text, "A header that lists fields to drop.").fixed(DROP_FIELDS_HINT),
+    ConfigKey::new("drop.fields.from.key", Boolean, "Also drops the listed fields from the key.").default("false").fixed(DROP_FIELDS_HINT),
+    ConfigKey::new("drop.fields.keep.schema.compatible", Boolean, "Drops only optional ones.").default("true").fixed(DROP_FIELDS_HINT),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,9 +46,9 @@ pub enum DeleteMode {
 
 impl DeleteMode {
     /// Returns the delete handling mode, and whether tombstones are kept.
-    pub fn of(config: &Config) -> (DeleteMode, bool) {
-        let is_old = !config.is_set(MODE) && (config.is_set("delete.handling.mode") || config.is_set("drop.tombstones"));
-        let mode = config.string(if is_old { "delete.handling.mode" } else { MODE });
+    pub fn from_config(config: &Config) -> (DeleteMode, bool) {
+        let is_old = !config.is_set(DELETE_MODE_KEY) && (config.is_set("delete.handling.mode") || config.is_set("drop.tombstones"));
+        let mode = config.string(if is_old { "delete.handling.mode" } else { DELETE_MODE_KEY });
         let deletes = match mode {
             "drop" => DeleteMode::Drop,
             "tombstone" | "none" => DeleteMode::Null,
@@ -60,14 +60,14 @@ impl DeleteMode {
 }
 
 /// An entry of `add.fields` or `add.headers`.
-pub struct Reference {
+pub struct FieldReference {
     block: Option<String>,
     pub field: String,
     pub name: String,
 }
 
-impl Reference {
-    pub fn all(config: &Config, key: &str) -> Vec<Reference> {
+impl FieldReference {
+    pub fn parse_list(config: &Config, key: &str) -> Vec<FieldReference> {
         let prefix = config.string(&format!("{key}.prefix"));
         let parse = |entry: &String| {
             let (path, name) =
@@ -78,7 +78,7 @@ impl Reference {
                 None if ["id", "total_order", "data_collection_order"].contains(&path) => (Some("transaction"), path),
                 None => (Some("source"), path),
             };
-            Reference { block: block.map(str::to_owned), field: field.to_owned(), name: format!("{prefix}{name}") }
+            FieldReference { block: block.map(str::to_owned), field: field.to_owned(), name: format!("{prefix}{name}") }
         };
         config.list(key).iter().filter(|entry| !entry.is_empty()).map(parse).collect()
     }
@@ -113,7 +113,7 @@ impl EnvelopeField {
 }
 
 /// The field indexes and output schema derived from an envelope schema.
-struct Layout {
+struct EnvelopeLayout {
     before: usize,
     after: usize,
     row: SchemaRef,
@@ -125,22 +125,22 @@ pub(crate) struct ExtractNewRecordState {
     deletes: DeleteMode,
     keeps_tombstones: bool,
     replaces_nulls: bool,
-    fields: Vec<Reference>,
-    headers: Vec<Reference>,
+    fields: Vec<FieldReference>,
+    headers: Vec<FieldReference>,
     route: Option<String>,
-    layouts: SchemaCache<Layout>,
+    layouts: SchemaCache<EnvelopeLayout>,
     discrepancies: Vec<Discrepancy>,
 }
 
 impl ExtractNewRecordState {
     pub(crate) fn new(config: &Config) -> ExtractNewRecordState {
-        let (deletes, keeps_tombstones) = DeleteMode::of(config);
+        let (deletes, keeps_tombstones) = DeleteMode::from_config(config);
         ExtractNewRecordState {
             deletes,
             keeps_tombstones,
             replaces_nulls: deletes == DeleteMode::Rewrite && config.boolean("replace.null.with.default"),
-            fields: Reference::all(config, "add.fields"),
-            headers: Reference::all(config, "add.headers"),
+            fields: FieldReference::parse_list(config, "add.fields"),
+            headers: FieldReference::parse_list(config, "add.headers"),
             route: config.optional("route.by.field").map(str::to_owned),
             layouts: SchemaCache::default(),
             discrepancies: Vec::new(),
@@ -148,9 +148,9 @@ impl ExtractNewRecordState {
     }
 }
 
-fn layout(envelope: &Schema, deletes: DeleteMode, fields: &[Reference], headers: &[Reference]) -> Result<Layout> {
+fn layout(envelope: &Schema, deletes: DeleteMode, fields: &[FieldReference], headers: &[FieldReference]) -> Result<EnvelopeLayout> {
     let place = |name| envelope.index_of(name).ok_or_else(|| ConnectError::data(format!("the change event has no field {name}")));
-    let find = |references: &[Reference]| references.iter().filter_map(|it| it.find(envelope)).collect::<Vec<_>>();
+    let find = |references: &[FieldReference]| references.iter().filter_map(|it| it.find(envelope)).collect::<Vec<_>>();
     let (before, after, fields) = (place("before")?, place("after")?, find(fields));
     let mut row = Schema::clone(&envelope.fields()[after].schema).with_optional(false);
     let mut all = row.fields().to_vec();
@@ -165,7 +165,7 @@ fn layout(envelope: &Schema, deletes: DeleteMode, fields: &[Reference], headers:
         all.push(added);
     }
     row.ty = Type::Struct(all);
-    Ok(Layout { before, after, row: row.into(), fields, headers: find(headers) })
+    Ok(EnvelopeLayout { before, after, row: row.into(), fields, headers: find(headers) })
 }
 
 impl Transformation for ExtractNewRecordState {
@@ -173,7 +173,7 @@ impl Transformation for ExtractNewRecordState {
         let (schema, mut envelope) = match std::mem::take(&mut record.value.value) {
             Value::Struct(event) if is_envelope(event.schema()) => (event.schema().clone(), event.into_values()),
             Value::Null => {
-                let delete = |it: &Reference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
+                let delete = |it: &FieldReference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
                 record.headers.extend(self.headers.iter().filter(|it| it.field == "op").map(delete));
                 return Ok(self.keeps_tombstones.then_some(record));
             }
@@ -192,7 +192,7 @@ impl Transformation for ExtractNewRecordState {
             let op = schema.index_of("op").and_then(|place| envelope[place].as_str());
             record.value = match self.deletes {
                 _ if op == Some("t") => {
-                    let table = table_of(&Struct::new(schema.clone(), envelope.clone()).into(), &record.topic);
+                    let table = table_or_topic_name(&Struct::new(schema.clone(), envelope.clone()).into(), &record.topic);
                     let problem = "ExtractNewRecordState has dropped a truncate, so the copy keeps the rows before it";
                     let suggested_fix = "delete them there, or use io.debezium.connector.jdbc.JdbcSinkConnector with truncate.enabled=true";
                     self.discrepancies.push(Discrepancy::new("dropped-truncate", table, problem, suggested_fix));

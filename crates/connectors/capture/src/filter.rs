@@ -55,7 +55,7 @@ impl Patterns {
     }
 
     /// Reads the list in a key, which the config need not define.
-    pub fn of(config: &Config, key: &str) -> Result<Patterns> {
+    pub fn from_config(config: &Config, key: &str) -> Result<Patterns> {
         Patterns::parse(config.originals().get(key).map_or("", String::as_str)).map_err(|error| ConnectError::config(error).context(key))
     }
 
@@ -84,15 +84,15 @@ impl Patterns {
 
 /// The two keys `WHAT.include.list` and `WHAT.exclude.list`.
 #[derive(Clone, Debug)]
-pub struct Selection {
+pub struct IncludeExcludeList {
     include: Patterns,
     exclude: Patterns,
 }
 
-impl Selection {
-    pub fn of(config: &Config, what: &str) -> Result<Selection> {
-        let list = |kind| Patterns::of(config, &format!("{what}.{kind}.list"));
-        Ok(Selection { include: list("include")?, exclude: list("exclude")? })
+impl IncludeExcludeList {
+    pub fn from_config(config: &Config, what: &str) -> Result<IncludeExcludeList> {
+        let list = |kind| Patterns::from_config(config, &format!("{what}.{kind}.list"));
+        Ok(IncludeExcludeList { include: list("include")?, exclude: list("exclude")? })
     }
 
     pub fn includes(&self, name: &str) -> Result<bool> {
@@ -103,8 +103,8 @@ impl Selection {
 /// Selects the captured tables. The connector itself excludes system tables.
 #[derive(Clone, Debug)]
 pub struct Filter {
-    namespaces: Selection,
-    tables: Selection,
+    namespaces: IncludeExcludeList,
+    tables: IncludeExcludeList,
     snapshot: Patterns,
     /// The signal table, which is captured regardless of the include and exclude lists.
     signals: Option<TableId>,
@@ -115,10 +115,10 @@ pub struct Filter {
 impl Filter {
     /// `namespace` is `schema` or `database`, the first word of the keys that list them.
     pub fn new(config: &Config, namespace: &str) -> Result<Filter> {
-        let snapshot = Patterns::of(config, "snapshot.include.collection.list")?;
+        let snapshot = Patterns::from_config(config, "snapshot.include.collection.list")?;
         let queries = config.with_prefix("snapshot.select.statement.overrides.");
-        let queries = queries.into_iter().map(|(table, query)| (unquoted(&table), query)).collect();
-        let (namespaces, tables) = (Selection::of(config, namespace)?, Selection::of(config, "table")?);
+        let queries = queries.into_iter().map(|(table, query)| (strip_quotes(&table), query)).collect();
+        let (namespaces, tables) = (IncludeExcludeList::from_config(config, namespace)?, IncludeExcludeList::from_config(config, "table")?);
         Ok(Filter { namespaces, tables, snapshot, signals: signal_table(config), queries })
     }
 
@@ -165,14 +165,14 @@ impl Filter {
 
 pub(crate) fn signal_table(config: &Config) -> Option<TableId> {
     let is_enabled = config.list("signal.enabled.channels").iter().any(|channel| channel == "source");
-    let name = unquoted(config.optional("signal.data.collection").filter(|_| is_enabled)?);
+    let name = strip_quotes(config.optional("signal.data.collection").filter(|_| is_enabled)?);
     name.split_once('.').map(|(namespace, name)| TableId::new(namespace, name))
 }
 
 /// Removes the quotation marks around the parts of a name. Inside them, a doubled mark is one.
 ///
 /// Source: `TableIdParser`.
-pub(crate) fn unquoted(name: &str) -> String {
+pub(crate) fn strip_quotes(name: &str) -> String {
     let (mut plain, mut open, mut characters) = (String::new(), None, name.chars().peekable());
     while let Some(character) = characters.next() {
         match open {
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn query_overrides_accept_quoted_table_names() {
-        let names = [r#"public."Orders""#, "`shop`.`a``b`", "shop.it's"].map(unquoted);
+        let names = [r#"public."Orders""#, "`shop`.`a``b`", "shop.it's"].map(strip_quotes);
         assert_eq!(names, ["public.Orders", "shop.a`b", "shop.it's"]);
     }
 

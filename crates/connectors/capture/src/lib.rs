@@ -25,10 +25,10 @@ pub mod types;
 mod window;
 
 pub use config::{config_def, problems};
-pub use events::{Change, Events, Flavor, ChangePosition, Snapshot, Source, now_nanos};
-pub use extract::{DeleteMode, KEYS as EXTRACT_KEYS, Reference};
-pub use filter::{Filter, Patterns, Selection, TableId};
-pub use names::{Adjustment, topic as legal_topic};
+pub use events::{Change, Events, DatabaseFlavor, ChangePosition, Snapshot, Source, now_nanos};
+pub use extract::{DeleteMode, KEYS as EXTRACT_KEYS, FieldReference};
+pub use filter::{Filter, Patterns, IncludeExcludeList, TableId};
+pub use names::{NameAdjustment, sanitize_topic as legal_topic};
 use ottla_connect_api::{ConfigDef, Plugin};
 pub use outbox::recent::RecentSchemas;
 pub use reselect::{Reselect, Reselectors};

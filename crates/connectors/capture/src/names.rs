@@ -11,27 +11,27 @@ pub(crate) fn is_topic_character(character: char) -> bool {
 }
 
 /// Replaces characters that are illegal in topic names, per UTF-16 code unit as in Java.
-pub fn topic(name: &str) -> String {
+pub fn sanitize_topic(name: &str) -> String {
     let legal = |unit: u16| char::from_u32(unit.into()).filter(|character| is_topic_character(*character)).unwrap_or('_');
     name.encode_utf16().map(legal).take(MAX_TOPIC_LENGTH).collect()
 }
 
 /// `schema.name.adjustment.mode` and `field.name.adjustment.mode`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Adjustment {
+pub enum NameAdjustment {
     None,
     Avro,
     AvroUnicode,
 }
 
-impl Adjustment {
+impl NameAdjustment {
     pub const NAMES: &[&str] = &["none", "avro", "avro_unicode"];
 
-    pub fn of(mode: &str) -> Adjustment {
+    pub fn from_mode(mode: &str) -> NameAdjustment {
         match mode {
-            "avro" => Adjustment::Avro,
-            "avro_unicode" => Adjustment::AvroUnicode,
-            _ => Adjustment::None,
+            "avro" => NameAdjustment::Avro,
+            "avro_unicode" => NameAdjustment::AvroUnicode,
+            _ => NameAdjustment::None,
         }
     }
 
@@ -44,7 +44,7 @@ impl Adjustment {
     }
 
     fn adjust(self, name: &str, keeps_dots: bool) -> String {
-        if self == Adjustment::None {
+        if self == NameAdjustment::None {
             return name.to_owned();
         }
         let mut adjusted = String::new();
@@ -52,7 +52,7 @@ impl Adjustment {
             let character = char::from_u32(unit.into()).unwrap_or('?');
             if character.is_ascii_alphabetic() || (index > 0 && (character.is_ascii_digit() || (character == '.' && keeps_dots))) {
                 adjusted.push(character);
-            } else if self == Adjustment::Avro {
+            } else if self == NameAdjustment::Avro {
                 adjusted.push('_');
                 adjusted.extend(character.is_ascii_digit().then_some(character));
             } else {
@@ -69,8 +69,8 @@ mod tests {
 
     #[test]
     fn names_are_made_legal() {
-        assert_eq!(topic("a.b c-ä😀"), "a.b_c-___");
-        assert_eq!(Adjustment::Avro.schema("1a-b.c_d"), "_1a_b.c_d");
-        assert_eq!(Adjustment::AvroUnicode.field("a.b_1"), "a_u002eb_u005f1");
+        assert_eq!(sanitize_topic("a.b c-ä😀"), "a.b_c-___");
+        assert_eq!(NameAdjustment::Avro.schema("1a-b.c_d"), "_1a_b.c_d");
+        assert_eq!(NameAdjustment::AvroUnicode.field("a.b_1"), "a_u002eb_u005f1");
     }
 }

@@ -17,14 +17,14 @@ pub(crate) const OLD_PREFIX: &str = "reselector.";
 const CLASS: &str = "io.debezium.processors.reselect.ReselectColumnsPostProcessor";
 const INCLUDE: &str = "reselect.columns.include.list";
 const EXCLUDE: &str = "reselect.columns.exclude.list";
-const NULLS: &str = "reselect.null.values";
+const RESELECT_NULLS_KEY: &str = "reselect.null.values";
 
 const KEYS: &[ConfigKey] = &[
     ConfigKey::new("type", Class, "The class.").required().one_of(&[CLASS]),
     ConfigKey::new(INCLUDE, Text, "Regular expressions for the columns to read, as SCHEMA.TABLE:COLUMN.").check(Patterns::check),
     ConfigKey::new(EXCLUDE, Text, "Regular expressions for the columns not to read.").check(Patterns::check),
     ConfigKey::new("reselect.unavailable.values", Boolean, "Reads the values that the log lacks.").default("true"),
-    ConfigKey::new(NULLS, Boolean, "Reads the values that are null in the log.").default("true"),
+    ConfigKey::new(RESELECT_NULLS_KEY, Boolean, "Reads the values that are null in the log.").default("true"),
     ConfigKey::new("reselect.use.event.key", Boolean, "Finds the row by the record's key.").default("false"),
     ConfigKey::new("reselect.error.handling.mode", Text, "What to do if a row cannot be read.").default("warn").one_of(&["warn", "fail"]),
 ];
@@ -50,7 +50,7 @@ struct Processor {
 pub struct Reselectors(Vec<Processor>);
 
 impl Reselectors {
-    pub fn of(config: &Config) -> Result<Reselectors, ConfigProblem> {
+    pub fn from_config(config: &Config) -> Result<Reselectors, ConfigProblem> {
         let prefixes: Vec<String> = config.list("post.processors").iter().map(|alias| prefix_of(config, alias)).collect();
         let is_stray = |key: &&String| {
             (key.starts_with(PREFIX) || key.starts_with(OLD_PREFIX)) && !prefixes.iter().any(|prefix| key.starts_with(prefix))
@@ -83,7 +83,7 @@ impl Reselectors {
 
     /// Returns the config errors for a connector whose log is complete and that never reselects.
     pub fn problems_without_lookups(config: &Config) -> Vec<ConfigProblem> {
-        let keys = config.list("post.processors").iter().map(|alias| prefix_of(config, alias) + NULLS);
+        let keys = config.list("post.processors").iter().map(|alias| prefix_of(config, alias) + RESELECT_NULLS_KEY);
         let is_on = |key: &String| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let problem = |key: String| ConfigProblem::new(&key, format!("The log has every value, so nulls need no reselecting. Remove {key}."));
         keys.filter(is_on).map(problem).collect()
@@ -111,7 +111,7 @@ impl Processor {
         }
         let reselect = Reselect {
             if_unavailable: config.boolean("reselect.unavailable.values"),
-            if_null: config.boolean(NULLS),
+            if_null: config.boolean(RESELECT_NULLS_KEY),
             uses_event_key: config.boolean("reselect.use.event.key"),
             is_strict: config.string("reselect.error.handling.mode") == "fail",
         };
@@ -133,8 +133,8 @@ mod tests {
     #[test]
     fn old_and_new_key_prefixes_select_columns() {
         for (alias, prefix) in [("r", "post.processors.r."), ("reselector", "reselector."), ("reselector", "post.processors.reselector.")] {
-            let keys = format!("post.processors={alias} {prefix}type=CLASS {prefix}{INCLUDE}=s.t:a.* {prefix}{NULLS}=false");
-            let all = Reselectors::of(&config(&keys)).unwrap();
+            let keys = format!("post.processors={alias} {prefix}type=CLASS {prefix}{INCLUDE}=s.t:a.* {prefix}{RESELECT_NULLS_KEY}=false");
+            let all = Reselectors::from_config(&config(&keys)).unwrap();
             let of = |column| all.column(&TableId::new("s", "t"), column).unwrap();
             assert_eq!([of("ab"), of("b")], [Reselect { if_unavailable: true, ..Reselect::default() }, Reselect::default()]);
         }
@@ -154,9 +154,9 @@ mod tests {
             ),
         ];
         for (keys, key) in cases {
-            assert_eq!(Reselectors::of(&config(&keys)).unwrap_err().key, key);
+            assert_eq!(Reselectors::from_config(&config(&keys)).unwrap_err().key, key);
         }
         assert_eq!(Reselectors::problems_without_lookups(&config(listed)), []);
-        assert_eq!(Reselectors::problems_without_lookups(&config(&format!("{listed} post.processors.r.{NULLS}=true"))).len(), 1);
+        assert_eq!(Reselectors::problems_without_lookups(&config(&format!("{listed} post.processors.r.{RESELECT_NULLS_KEY}=true"))).len(), 1);
     }
 }

@@ -12,7 +12,7 @@ use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_transforms::regex::{self, Pattern, Replacement};
 
-use crate::names::Adjustment;
+use crate::names::NameAdjustment;
 
 const MAX_ROUTES: usize = 10_000;
 
@@ -23,7 +23,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("key.field.name", Text, "The name of the added key field.").default("__dbz__physicalTableIdentifier"),
     ConfigKey::new("key.field.regex", Text, "A regex that extracts the key field from the original topic.").check(regex::check),
     ConfigKey::new("key.field.replacement", Text, "The field's value, in which $1 is a group."),
-    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(Adjustment::NAMES),
+    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(NameAdjustment::NAMES),
     ConfigKey::new("logical.table.cache.size", Int, "Has no effect on records: a larger cache is always kept.").default("16"),
 ];
 
@@ -53,7 +53,7 @@ pub(crate) struct ByLogicalTableRouter {
     topic: Rewrite,
     identifier: Option<Rewrite>,
     key_field: Option<Field>,
-    names: Adjustment,
+    names: NameAdjustment,
     routes: HashMap<Arc<str>, Option<Route>>,
 }
 
@@ -64,7 +64,7 @@ impl ByLogicalTableRouter {
             topic: Rewrite::new(config, "topic")?,
             identifier: config.optional("key.field.regex").map(|_| Rewrite::new(config, "key.field")).transpose()?,
             key_field: config.boolean("key.enforce.uniqueness").then_some(key_field),
-            names: Adjustment::of(config.string("schema.name.adjustment.mode")),
+            names: NameAdjustment::from_mode(config.string("schema.name.adjustment.mode")),
             routes: HashMap::new(),
         })
     }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
 
-use crate::filter::{KeyColumn, Patterns, Selection, TableId, key_columns};
-use crate::names::{self, Adjustment};
-use crate::types::fallback;
+use crate::filter::{KeyColumn, Patterns, IncludeExcludeList, TableId, key_columns};
+use crate::names::{self, NameAdjustment};
+use crate::types::fallback_value;
 
 /// A mask longer than this is a mistake.
-const MAX_MASK: usize = 1 << 20;
+const MAX_MASK_CHARS: usize = 1 << 20;
 
 #[derive(Clone, Debug)]
 pub struct Column {
@@ -38,8 +38,8 @@ pub(crate) fn mask_rules(config: &Config) -> Result<Vec<(Patterns, Mask)>, Confi
     for (prefix, mask) in [("column.mask.with.", Mask::Stars as fn(usize) -> Mask), ("column.truncate.to.", Mask::Truncate)] {
         for (rest, list) in config.with_prefix(prefix) {
             let problem = |message: String| ConfigProblem::new(format!("{prefix}{rest}"), message);
-            let length = rest.strip_suffix(".chars").and_then(|length| length.parse().ok()).filter(|length| *length <= MAX_MASK);
-            let length = length.ok_or_else(|| problem(format!("Write the key as {prefix}N.chars, where N is at most {MAX_MASK}.")))?;
+            let length = rest.strip_suffix(".chars").and_then(|length| length.parse().ok()).filter(|length| *length <= MAX_MASK_CHARS);
+            let length = length.ok_or_else(|| problem(format!("Write the key as {prefix}N.chars, where N is at most {MAX_MASK_CHARS}.")))?;
             rules.push((Patterns::parse(&list).map_err(problem)?, mask(length)));
         }
     }
@@ -50,9 +50,9 @@ pub(crate) fn mask_rules(config: &Config) -> Result<Vec<(Patterns, Mask)>, Confi
 pub(crate) struct TableRules {
     prefix: String,
     delimiter: String,
-    schema_names: Adjustment,
-    field_names: Adjustment,
-    pub(crate) columns: Selection,
+    schema_names: NameAdjustment,
+    field_names: NameAdjustment,
+    pub(crate) columns: IncludeExcludeList,
     keys: Vec<KeyColumn>,
     masks: Vec<(Patterns, Mask)>,
     typed_columns: Patterns,
@@ -65,23 +65,23 @@ impl TableRules {
         Ok(TableRules {
             prefix: config.string("topic.prefix").to_owned(),
             delimiter: config.string("topic.delimiter").to_owned(),
-            schema_names: Adjustment::of(config.string("schema.name.adjustment.mode")),
-            field_names: Adjustment::of(config.string("field.name.adjustment.mode")),
-            columns: Selection::of(config, "column")?,
+            schema_names: NameAdjustment::from_mode(config.string("schema.name.adjustment.mode")),
+            field_names: NameAdjustment::from_mode(config.string("field.name.adjustment.mode")),
+            columns: IncludeExcludeList::from_config(config, "column")?,
             keys: key_columns(config.string("message.key.columns")).map_err(ConnectError::config)?,
             masks: mask_rules(config).map_err(|problem| ConnectError::config(problem.message))?,
-            typed_columns: Patterns::of(config, "column.propagate.source.type")?,
-            typed_types: Patterns::of(config, "datatype.propagate.source.type")?,
+            typed_columns: Patterns::from_config(config, "column.propagate.source.type")?,
+            typed_types: Patterns::from_config(config, "datatype.propagate.source.type")?,
             placeholder,
         })
     }
 
     /// `envelope` are the fields that follow `before` and `after`.
     pub(crate) fn table(&self, id: TableId, columns: &[Column], primary_key: &[usize], envelope: &[Field]) -> Result<Table> {
-        let topic = names::topic(&[self.prefix.as_str(), &id.namespace, &id.name].join(&self.delimiter));
+        let topic = names::sanitize_topic(&[self.prefix.as_str(), &id.namespace, &id.name].join(&self.delimiter));
         let named = |fields, suffix| Schema::structure(fields).with_name(self.schema_names.schema(&format!("{topic}.{suffix}")));
 
-        let chosen = self.chosen_key(&id, columns)?;
+        let chosen = self.custom_key_columns(&id, columns)?;
         let has_chosen_key = !chosen.is_empty();
         let (mut key_fields, key_columns) = (Vec::new(), if has_chosen_key { chosen } else { primary_key.to_vec() });
         for column in key_columns.iter().map(|&index| &columns[index]) {
@@ -97,7 +97,7 @@ impl TableRules {
             let Some(schema) = &column.schema else { continue };
             if self.columns.includes(&format!("{id}.{}", column.name))? {
                 let (name, (schema, mask)) = (self.field_names.field(&column.name), self.mapped(&id, column, schema)?);
-                if self.field_names != Adjustment::None && fields.iter().any(|field| field.name == name) {
+                if self.field_names != NameAdjustment::None && fields.iter().any(|field| field.name == name) {
                     return Err(ConnectError::config(format!(
                         "two columns of {id} become {name}: set field.name.adjustment.mode=avro_unicode"
                     )));
@@ -128,11 +128,11 @@ impl TableRules {
         })
     }
 
-    pub(crate) fn chooses(&self, id: &TableId, column: &str) -> Result<bool> {
+    pub(crate) fn matches_key_column(&self, id: &TableId, column: &str) -> Result<bool> {
         self.keys.iter().try_fold(false, |found, key| Ok(found || key.qualified.matches(&format!("{id}.{column}"))?))
     }
 
-    fn chosen_key(&self, id: &TableId, columns: &[Column]) -> Result<Vec<usize>> {
+    fn custom_key_columns(&self, id: &TableId, columns: &[Column]) -> Result<Vec<usize>> {
         let mut chosen = Vec::new();
         for KeyColumn { qualified: pattern, .. } in &self.keys {
             for (index, column) in columns.iter().enumerate() {
@@ -221,7 +221,7 @@ impl Table {
     }
 
     /// Returns whether a column is masked with asterisks.
-    pub fn hides(&self, column: usize) -> bool {
+    pub fn is_column_masked(&self, column: usize) -> bool {
         let is_masked = self.slots.iter().any(|(index, mask)| *index == column && matches!(mask, Some(Mask::Stars(_))));
         is_masked && !self.key_columns.contains(&column)
     }
@@ -235,7 +235,7 @@ impl Table {
 
     pub(crate) fn value(&self, mut row: Vec<Value>) -> Value {
         if !self.is_plain {
-            row = self.slots.iter().map(|&(index, mask)| masked(std::mem::take(&mut row[index]), mask, &self.placeholder)).collect();
+            row = self.slots.iter().map(|&(index, mask)| apply_mask(std::mem::take(&mut row[index]), mask, &self.placeholder)).collect();
         }
         fill_required(&self.value_schema, &mut row);
         Struct::new(self.value_schema.clone(), row).into()
@@ -246,13 +246,13 @@ impl Table {
 fn fill_required(schema: &Schema, values: &mut [Value]) {
     for (value, field) in values.iter_mut().zip(schema.fields()) {
         if value.is_null() && !field.schema.optional {
-            *value = fallback(&field.schema);
+            *value = fallback_value(&field.schema);
         }
     }
 }
 
 /// Never truncates a placeholder, or a sink would treat the remainder as the new value.
-fn masked(value: Value, mask: Option<Mask>, placeholder: &[u8]) -> Value {
+fn apply_mask(value: Value, mask: Option<Mask>, placeholder: &[u8]) -> Value {
     match (mask, value) {
         (Some(Mask::Stars(length)), _) => "*".repeat(length).into(),
         (Some(Mask::Truncate(limit)), Value::String(text)) if text.as_bytes() != placeholder => {

@@ -13,7 +13,7 @@ fn config(keys: &str) -> ottla_connect_api::Result<ottla_connect_api::Config> {
 
 /// Returns the records of changes in a table with the key `id` and the optional text `note`.
 fn records(keys: &str, changes: Vec<Change>) -> ottla_connect_api::Result<Vec<Record>> {
-    let flavor = Flavor { connector: "x", source_fields: Vec::new(), placeholder: b"unavailable".into() };
+    let flavor = DatabaseFlavor { connector: "x", source_fields: Vec::new(), placeholder: b"unavailable".into() };
     let mut events = Events::new(&config(keys)?, &Context::new("c", Some(0), |_| {}), flavor)?;
     let column = |name: &str, ty, optional| Column {
         name: name.into(),
@@ -47,7 +47,7 @@ fn a_changed_key_is_a_delete_a_tombstone_and_a_create() {
 fn truncates_get_the_shared_topic_header_with_transforms() {
     let is_marked = |keys: &str| {
         let out = records(&format!("skipped.operations=none {keys}"), vec![Change::Truncate]).unwrap();
-        out[0].headers.iter().any(|header| header.key == ottla_connector_datum::MAY_SHARE_TOPIC)
+        out[0].headers.iter().any(|header| header.key == ottla_connector_datum::SHARED_TOPIC_HEADER)
     };
     assert_eq!(["", "transforms=", "transforms=route"].map(is_marked), [false, false, true]);
 }

@@ -12,7 +12,7 @@ pub(crate) fn field(name: &str, ty: Type, optional: bool) -> Field {
     Field::new(name, Schema::shared(ty, optional))
 }
 
-pub(crate) fn named(name: &str, fields: Vec<Field>) -> Schema {
+pub(crate) fn named_struct_schema(name: &str, fields: Vec<Field>) -> Schema {
     Schema::structure(fields).with_name(name).with_version(1)
 }
 
@@ -35,16 +35,16 @@ pub(crate) struct Transactions {
 impl Transactions {
     pub(crate) fn new(topic: String) -> Transactions {
         let (text, long) = (|name| field(name, Type::String, false), |name| field(name, Type::Int64, false));
-        let block = named("event.block", vec![text("id"), long("total_order"), long("data_collection_order")]).with_optional(true);
+        let block = named_struct_schema("event.block", vec![text("id"), long("total_order"), long("data_collection_order")]).with_optional(true);
         let collection: SchemaRef =
-            named("event.collection", vec![text("data_collection"), long("event_count")]).with_optional(true).into();
+            named_struct_schema("event.collection", vec![text("data_collection"), long("event_count")]).with_optional(true).into();
         let collections = field("data_collections", Type::Array(collection.clone()), true);
         let fields = vec![text("status"), text("id"), field("event_count", Type::Int64, true), collections, long("ts_ms")];
         Transactions {
             topic: topic.into(),
             block: block.into(),
-            key: named("io.debezium.connector.common.TransactionMetadataKey", vec![text("id")]).into(),
-            value: named("io.debezium.connector.common.TransactionMetadataValue", fields).into(),
+            key: named_struct_schema("io.debezium.connector.common.TransactionMetadataKey", vec![text("id")]).into(),
+            value: named_struct_schema("io.debezium.connector.common.TransactionMetadataValue", fields).into(),
             collection,
             id: None,
             total: 0,

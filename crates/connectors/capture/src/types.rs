@@ -7,13 +7,13 @@ use std::fmt::Write;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use ottla_connect_api::{BigDecimal, Bytes, Config, Field, Logical, Schema, SchemaRef, Struct, Type, Value};
-use ottla_java::decimal::{parse_within, to_bytes};
-use ottla_java::time::calendar::{date_text, epoch_day};
+use ottla_java::decimal::{parse_with_limits, to_bytes};
+use ottla_java::time::calendar::{format_date, epoch_day};
 
 pub const DAY_MICROS: i64 = 86_400_000_000;
 
 /// A value, or why its field cannot hold it. The reason follows "the value", and quotes no data.
-pub type Converted = Result<Value, &'static str>;
+pub type ConversionResult = Result<Value, &'static str>;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Modes {
@@ -48,28 +48,28 @@ impl Modes {
 }
 
 /// Returns the schema `io.debezium.NAME`, such as `data.Json` or `time.ZonedTimestamp`.
-pub fn logical(ty: Type, name: &str) -> Schema {
+pub fn logical_schema(ty: Type, name: &str) -> Schema {
     Schema::new(ty).with_name(format!("io.debezium.{name}")).with_version(1)
 }
 
-pub fn bits(length: i64) -> Schema {
-    logical(Type::Bytes, "data.Bits").with_parameter("length", length.to_string())
+pub fn bits_schema(length: i64) -> Schema {
+    logical_schema(Type::Bytes, "data.Bits").with_parameter("length", length.to_string())
 }
 
 /// `allowed` has commas between the labels.
-pub fn enumeration(allowed: &str) -> Schema {
-    logical(Type::String, "data.Enum").with_parameter("allowed", allowed)
+pub fn enum_schema(allowed: &str) -> Schema {
+    logical_schema(Type::String, "data.Enum").with_parameter("allowed", allowed)
 }
 
 /// Returns the schema of a decimal whose scale varies from value to value.
 pub fn variable_decimal() -> Schema {
     let fields = vec![Field::new("scale", Schema::shared(Type::Int32, false)), Field::new("value", Schema::shared(Type::Bytes, false))];
-    let mut schema = logical(Type::Struct(fields), "data.VariableScaleDecimal");
+    let mut schema = logical_schema(Type::Struct(fields), "data.VariableScaleDecimal");
     schema.doc = Some("Variable scaled decimal".to_owned());
     schema
 }
 
-pub fn variable_decimal_value(schema: &SchemaRef, text: &str) -> Converted {
+pub fn variable_decimal_value(schema: &SchemaRef, text: &str) -> ConversionResult {
     let number = decimal(text)?;
     Ok(Struct::new(schema.clone(), vec![Value::Int32(number.fractional_digit_count() as i32), Value::Bytes(to_bytes(&number).into())])
         .into())
@@ -78,7 +78,7 @@ pub fn variable_decimal_value(schema: &SchemaRef, text: &str) -> Converted {
 /// Returns a geometry schema, with the fields `wkb` and `srid`.
 pub fn geometry(name: &str) -> Schema {
     let fields = vec![Field::new("wkb", Schema::shared(Type::Bytes, false)), Field::new("srid", Schema::shared(Type::Int32, true))];
-    let mut schema = logical(Type::Struct(fields), &format!("data.geometry.{name}"));
+    let mut schema = logical_schema(Type::Struct(fields), &format!("data.geometry.{name}"));
     schema.doc = Some(name.to_owned());
     schema
 }
@@ -87,7 +87,7 @@ pub fn geometry(name: &str) -> Schema {
 pub fn point() -> Schema {
     let fields = [("x", Type::Float64, false), ("y", Type::Float64, false), ("wkb", Type::Bytes, true), ("srid", Type::Int32, true)];
     let fields = fields.map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional)));
-    let mut schema = logical(Type::Struct(fields.into()), "data.geometry.Point");
+    let mut schema = logical_schema(Type::Struct(fields.into()), "data.geometry.Point");
     schema.doc = Some("Geometry (POINT)".to_owned());
     schema
 }
@@ -114,7 +114,7 @@ impl DecimalMode {
     }
 
     /// Converts a number as a database prints it: digits, perhaps with a sign and a point.
-    pub fn value(self, text: &str, scale: i32) -> Converted {
+    pub fn value(self, text: &str, scale: i32) -> ConversionResult {
         match self {
             DecimalMode::Precise => {
                 let number = decimal(text)?;
@@ -129,7 +129,7 @@ impl DecimalMode {
 /// Reads digits with a sign and a point. An exponent is rejected, because it could be any size.
 pub fn decimal(text: &str) -> Result<BigDecimal, &'static str> {
     let is_plain = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.'));
-    let number = if is_plain { parse_within(text, usize::MAX, u64::MAX) } else { None };
+    let number = if is_plain { parse_with_limits(text, usize::MAX, u64::MAX) } else { None };
     number.ok_or("is not a finite number, which needs decimal.handling.mode=string or double")
 }
 
@@ -174,8 +174,8 @@ impl TimeMode {
     pub fn date_schema(self) -> Schema {
         match self {
             TimeMode::Connect => Schema::date(),
-            TimeMode::IsoString => logical(Type::String, "time.IsoDate"),
-            _ => logical(Type::Int32, "time.Date"),
+            TimeMode::IsoString => logical_schema(Type::String, "time.IsoDate"),
+            _ => logical_schema(Type::Int32, "time.Date"),
         }
     }
 
@@ -183,7 +183,7 @@ impl TimeMode {
     pub fn date(self, days: i32) -> Value {
         match self {
             TimeMode::Connect => Value::Date(days),
-            TimeMode::IsoString => Value::String(date_text(days.into()) + "Z"),
+            TimeMode::IsoString => Value::String(format_date(days.into()) + "Z"),
             _ => Value::Int32(days),
         }
     }
@@ -191,22 +191,22 @@ impl TimeMode {
     pub fn time_schema(self, precision: u8) -> Schema {
         match self {
             TimeMode::Connect => Schema::time(),
-            TimeMode::IsoString => logical(Type::String, "time.IsoTime"),
-            TimeMode::Nanoseconds => logical(Type::Int64, "time.NanoTime"),
-            TimeMode::Adaptive if precision <= 3 => logical(Type::Int32, "time.Time"),
-            _ => logical(Type::Int64, "time.MicroTime"),
+            TimeMode::IsoString => logical_schema(Type::String, "time.IsoTime"),
+            TimeMode::Nanoseconds => logical_schema(Type::Int64, "time.NanoTime"),
+            TimeMode::Adaptive if precision <= 3 => logical_schema(Type::Int32, "time.Time"),
+            _ => logical_schema(Type::Int64, "time.MicroTime"),
         }
     }
 
     /// Converts microseconds since midnight.
-    pub fn time(self, micros: i64, precision: u8) -> Converted {
-        const TOO_LONG: &str = "is not a time of day, which needs time.precision.mode=adaptive_time_microseconds";
-        let within_day = || Some(micros).filter(|micros| (0..=DAY_MICROS).contains(micros)).ok_or(TOO_LONG);
+    pub fn time(self, micros: i64, precision: u8) -> ConversionResult {
+        const TIME_RANGE_ERROR: &str = "is not a time of day, which needs time.precision.mode=adaptive_time_microseconds";
+        let within_day = || Some(micros).filter(|micros| (0..=DAY_MICROS).contains(micros)).ok_or(TIME_RANGE_ERROR);
         Ok(match self {
             TimeMode::Connect => Value::Time((within_day()? / 1000) as i32),
             TimeMode::IsoString => Value::String(zoned_time(within_day()?)),
-            TimeMode::Nanoseconds => Value::Int64(micros.checked_mul(1000).ok_or(TOO_LONG)?),
-            TimeMode::Adaptive if precision <= 3 => Value::Int32((micros / 1000).try_into().map_err(|_| TOO_LONG)?),
+            TimeMode::Nanoseconds => Value::Int64(micros.checked_mul(1000).ok_or(TIME_RANGE_ERROR)?),
+            TimeMode::Adaptive if precision <= 3 => Value::Int32((micros / 1000).try_into().map_err(|_| TIME_RANGE_ERROR)?),
             _ => Value::Int64(micros),
         })
     }
@@ -214,15 +214,15 @@ impl TimeMode {
     pub fn timestamp_schema(self, precision: u8) -> Schema {
         match self {
             TimeMode::Connect => Schema::timestamp(),
-            TimeMode::IsoString => logical(Type::String, "time.IsoTimestamp"),
-            TimeMode::Nanoseconds => logical(Type::Int64, "time.NanoTimestamp"),
-            TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => logical(Type::Int64, "time.Timestamp"),
-            _ => logical(Type::Int64, "time.MicroTimestamp"),
+            TimeMode::IsoString => logical_schema(Type::String, "time.IsoTimestamp"),
+            TimeMode::Nanoseconds => logical_schema(Type::Int64, "time.NanoTimestamp"),
+            TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => logical_schema(Type::Int64, "time.Timestamp"),
+            _ => logical_schema(Type::Int64, "time.MicroTimestamp"),
         }
     }
 
     /// Converts microseconds since the epoch.
-    pub fn timestamp(self, micros: i64, precision: u8) -> Converted {
+    pub fn timestamp(self, micros: i64, precision: u8) -> ConversionResult {
         Ok(match self {
             TimeMode::Connect => Value::Timestamp(micros.div_euclid(1000)),
             TimeMode::IsoString => Value::String(zoned_timestamp(micros, 0)),
@@ -255,7 +255,7 @@ fn push_time(text: &mut String, micros: i64, precision: u8) {
 
 /// Returns a `time.ZonedTimestamp` in UTC. A `precision` of 0 means as many digits as needed.
 pub fn zoned_timestamp(micros: i64, precision: u8) -> String {
-    let mut text = date_text(micros.div_euclid(DAY_MICROS));
+    let mut text = format_date(micros.div_euclid(DAY_MICROS));
     push_time(&mut text, micros, precision);
     text
 }
@@ -268,7 +268,7 @@ pub fn zoned_time(micros: i64) -> String {
 }
 
 /// Returns the fallback for a required field whose value is missing from the log.
-pub fn fallback(schema: &SchemaRef) -> Value {
+pub fn fallback_value(schema: &SchemaRef) -> Value {
     if let Some(default) = &schema.default {
         return default.clone();
     }
@@ -295,7 +295,7 @@ pub fn fallback(schema: &SchemaRef) -> Value {
             _ => "".into(),
         },
         (_, Type::Struct(fields)) => {
-            let value = |field: &Field| if field.schema.optional { Value::Null } else { fallback(&field.schema) };
+            let value = |field: &Field| if field.schema.optional { Value::Null } else { fallback_value(&field.schema) };
             Struct::new(schema.clone(), fields.iter().map(value).collect()).into()
         }
     }
@@ -321,7 +321,7 @@ mod tests {
         fn dates_agree_with_jiff(year in 0i16..=9999, month in 1i8..=12, day in 1i8..=28) {
             let (date, days) = (jiff::civil::date(year, month, day), epoch_days(year.into(), month as u8, day as u8));
             prop_assert_eq!(days * 24, date.duration_since(jiff::civil::date(1970, 1, 1)).as_hours());
-            prop_assert_eq!(date_text(days), date.to_string());
+            prop_assert_eq!(format_date(days), date.to_string());
         }
 
         #[test]

@@ -12,7 +12,7 @@ use crate::table::Table;
 
 const MAX_BYTES: usize = 16 << 20;
 /// The memory overhead of an entry.
-const ENTRY_BYTES: usize = 64;
+const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// Why a chunk has to be read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(crate) struct OpenWindow {
 impl Window {
     pub(crate) fn new(config: &Config, placeholder: &[u8]) -> Window {
         let skips = config.list("skipped.operations").iter().any(|code| code == "c" || code == "u");
-        let placeholder = Placeholder::of_bytes(placeholder.to_vec());
+        let placeholder = Placeholder::from_bytes(placeholder.to_vec());
         Window { may_skip: skips || config.boolean("skip.messages.without.change"), placeholder, open: None }
     }
 
@@ -94,9 +94,9 @@ impl OpenWindow {
         }
         let places = match self.places.take() {
             Some((envelope, places)) if Arc::ptr_eq(&envelope, &table.envelope) => places,
-            _ => self.indexes_in(table).ok_or(RereadReason::OtherColumns)?,
+            _ => self.map_column_indexes(table).ok_or(RereadReason::OtherColumns)?,
         };
-        let name = |row: &[Value]| identify(self.identity.iter().filter_map(|&column| places[column]).map(|place| &row[place]));
+        let name = |row: &[Value]| row_key_string(self.identity.iter().filter_map(|&column| places[column]).map(|place| &row[place]));
         let (old_name, new_name) = (old.map(name), new.map(name));
         if let Some(name) = old_name.filter(|name| Some(name) != new_name.as_ref()) {
             self.put(name, RowChange::Superseded);
@@ -124,7 +124,7 @@ impl OpenWindow {
     }
 
     fn put(&mut self, name: String, touch: RowChange) {
-        let bytes = name.len() + ENTRY_BYTES;
+        let bytes = name.len() + ENTRY_OVERHEAD_BYTES;
         if self.touched.insert(name, touch).is_none() {
             self.bytes += bytes;
         }
@@ -132,7 +132,7 @@ impl OpenWindow {
 
     /// Maps column indexes to those of `other`. Returns `None` after a schema change. `other` may
     /// only lack columns, as PostgreSQL's changes do for generated ones.
-    fn indexes_in(&self, other: &Table) -> Option<Vec<Option<usize>>> {
+    fn map_column_indexes(&self, other: &Table) -> Option<Vec<Option<usize>>> {
         let own = &self.table;
         let find = |table: &Table, name: &str| table.columns.iter().position(|it| it.name == name).filter(|&place| table.needs(place));
         let places: Vec<_> = own.columns.iter().map(|column| find(other, &column.name)).collect();
@@ -145,7 +145,7 @@ impl OpenWindow {
     /// Returns the chunk's rows that no streamed change has superseded.
     pub(crate) fn reconcile(&self, mut rows: Vec<Vec<Value>>) -> Vec<Vec<Value>> {
         if !self.touched.is_empty() {
-            rows.retain_mut(|row| match self.touched.get(&identify(self.identity.iter().map(|&column| &row[column]))) {
+            rows.retain_mut(|row| match self.touched.get(&row_key_string(self.identity.iter().map(|&column| &row[column]))) {
                 None => true,
                 Some(RowChange::Superseded) => false,
                 Some(RowChange::Newer(values)) => {
@@ -159,12 +159,12 @@ impl OpenWindow {
 }
 
 /// Returns a string that identifies the values. `Debug` would include a struct's schema.
-fn identify<'a>(values: impl Iterator<Item = &'a Value>) -> String {
+fn row_key_string<'a>(values: impl Iterator<Item = &'a Value>) -> String {
     let mut text = String::new();
     for value in values {
         let _ = match value {
-            Value::Struct(fields) => write!(text, "({})", identify(fields.values().iter())),
-            Value::Array(items) => write!(text, "[{}]", identify(items.iter())),
+            Value::Struct(fields) => write!(text, "({})", row_key_string(fields.values().iter())),
+            Value::Array(items) => write!(text, "[{}]", row_key_string(items.iter())),
             plain => write!(text, "{plain:?}"),
         };
     }
@@ -172,7 +172,7 @@ fn identify<'a>(values: impl Iterator<Item = &'a Value>) -> String {
 }
 
 fn size(value: &Value) -> usize {
-    ENTRY_BYTES
+    ENTRY_OVERHEAD_BYTES
         + match value {
             Value::String(text) => text.len(),
             Value::Bytes(bytes) => bytes.len(),

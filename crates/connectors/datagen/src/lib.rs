@@ -16,7 +16,7 @@ use ottla_connect_api::{
     async_trait,
 };
 
-use self::records::Records;
+use self::records::RecordGenerator;
 use self::task::{Position, TASK_ID, Task};
 
 pub fn plugins() -> Vec<Plugin> {
@@ -30,11 +30,11 @@ struct Datagen;
 #[async_trait]
 impl Connector for Datagen {
     async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
-        Vec::from_iter(Records::load(config).await.err())
+        Vec::from_iter(RecordGenerator::load(config).await.err())
     }
 
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
-        Vec::from_iter(Records::problem_without_file(config))
+        Vec::from_iter(RecordGenerator::validate_offline(config))
     }
 
     async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
@@ -45,7 +45,7 @@ impl Connector for Datagen {
 #[async_trait]
 impl SourceConnector for Datagen {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        let records = Records::load(config).await.map_err(|problem| ConnectError::config(problem.message))?;
+        let records = RecordGenerator::load(config).await.map_err(|problem| ConnectError::config(problem.message))?;
         records.warnings().iter().cloned().chain(config::ignored_keys(config)).for_each(|warning| context.warn(&warning));
         Ok(Box::new(Task::start(config, records, context.task.unwrap_or(0), &offsets)?))
     }

@@ -12,7 +12,7 @@ use ottla_wire::common::random::Random;
 
 use crate::config::{KEY_FIELD, QUICKSTART, SCHEMA_FILENAME, SCHEMA_STRING};
 
-pub(crate) struct Records {
+pub(crate) struct RecordGenerator {
     generator: Generator,
     codec: Box<dyn Codec>,
     plan: Box<dyn ValueCodec>,
@@ -20,20 +20,20 @@ pub(crate) struct Records {
     key: Option<usize>,
 }
 
-impl Records {
+impl RecordGenerator {
     /// Loads the schema on a blocking thread, because it may read a file.
-    pub(crate) async fn load(config: &Config) -> Result<Records, ConfigProblem> {
+    pub(crate) async fn load(config: &Config) -> Result<RecordGenerator, ConfigProblem> {
         let config = config.clone();
-        let loaded = tokio::task::spawn_blocking(move || Records::of(&config)).await;
+        let loaded = tokio::task::spawn_blocking(move || RecordGenerator::from_config(&config)).await;
         loaded.unwrap_or_else(|error| Err(ConfigProblem::new(QUICKSTART, format!("The schema cannot be loaded: {error}"))))
     }
 
     /// Validates the config without reading the schema file, which is on the worker's machine.
-    pub(crate) fn problem_without_file(config: &Config) -> Option<ConfigProblem> {
-        if matches!(source_of_schema(config), Ok(SCHEMA_FILENAME)) { None } else { Records::of(config).err() }
+    pub(crate) fn validate_offline(config: &Config) -> Option<ConfigProblem> {
+        if matches!(source_of_schema(config), Ok(SCHEMA_FILENAME)) { None } else { RecordGenerator::from_config(config).err() }
     }
 
-    fn of(config: &Config) -> Result<Records, ConfigProblem> {
+    fn from_config(config: &Config) -> Result<RecordGenerator, ConfigProblem> {
         let source = source_of_schema(config)?;
         let problem = |reason: String| ConfigProblem::new(source, format!("Invalid value for configuration {source}: {reason}"));
         let value = config.string(source);
@@ -47,7 +47,7 @@ impl Records {
             SCHEMA_FILENAME => problem(format!("{value} holds no Avro schema; give its text as {SCHEMA_STRING} to see why")),
             _ => problem(error.to_string()),
         })?;
-        let mut records = Records::of_schema(&*schema).map_err(problem)?;
+        let mut records = RecordGenerator::from_schema(&*schema).map_err(problem)?;
         if let Some(field) = config.optional(KEY_FIELD).or(usual_key) {
             let missing = || ConfigProblem::new(KEY_FIELD, format!("The schema does not contain the field provided in '{KEY_FIELD}'"));
             records.key = Some(records.plan.schema().and_then(|schema| schema.index_of(field)).ok_or_else(missing)?);
@@ -55,14 +55,14 @@ impl Records {
         Ok(records)
     }
 
-    fn of_schema(schema: &dyn ottla_schema::Schema) -> Result<Records, String> {
+    fn from_schema(schema: &dyn ottla_schema::Schema) -> Result<RecordGenerator, String> {
         if schema.name().is_none() {
             return Err("the schema must be a record".to_owned());
         }
-        let mut records = Records {
-            plan: registry::plan(schema, &[], &[], Options::default()).map_err(|error| error.to_string())?,
+        let mut records = RecordGenerator {
+            plan: registry::build_codec(schema, &[], &[], Options::default()).map_err(|error| error.to_string())?,
             codec: schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).map_err(|error| error.to_string())?,
-            generator: Generator::of_schema(schema, &[], UnionEncoding::Named)?,
+            generator: Generator::from_schema(schema, &[], UnionEncoding::Named)?,
             key: None,
         };
         // Generate one record, so that a schema that always fails is caught by validation.
@@ -105,7 +105,7 @@ fn source_of_schema(config: &Config) -> Result<&'static str, ConfigProblem> {
 
 /// Reads a regular file, or else the schema that the original's jar has under this name.
 fn read(path: &str) -> io::Result<String> {
-    let metadata = match (fs::metadata(path), quickstarts::of_resource(path)) {
+    let metadata = match (fs::metadata(path), quickstarts::find_by_resource(path)) {
         (Err(error), Some(quickstart)) if error.kind() == ErrorKind::NotFound => return Ok(quickstart.schema.to_owned()),
         (metadata, _) => metadata?,
     };

@@ -13,16 +13,16 @@ use ottla_wire::common::random::Random;
 use tokio::time::{Instant, sleep_until};
 
 use crate::config::{ITERATIONS, MAX_INTERVAL, SEED, TOPIC};
-use crate::records::Records;
+use crate::records::RecordGenerator;
 
 pub(crate) const TASK_ID: &str = "task.id";
 const GENERATION: &str = "task.generation";
 const ITERATION: &str = "current.iteration";
 
 /// How long a poll waits at most, so that the worker can commit or stop.
-const POLL: Duration = Duration::from_millis(500);
+const MAX_POLL_WAIT: Duration = Duration::from_millis(500);
 /// A longer pause would overflow the clock.
-const LONGEST_PAUSE: Duration = Duration::from_secs(100 * 365 * 86_400);
+const MAX_PAUSE: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// The limits of a batch, which only a task without pauses reaches.
 const BATCH_RECORDS: usize = 500;
 const BATCH_BYTES: usize = 1 << 20;
@@ -54,7 +54,7 @@ impl Position {
 pub(crate) struct Task {
     id: u32,
     topic: Arc<str>,
-    records: Records,
+    records: RecordGenerator,
     position: Position,
     iterations: Option<i64>,
     max_pause: Duration,
@@ -66,7 +66,7 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    pub(crate) fn start(config: &Config, mut records: Records, id: u32, offsets: &Offsets) -> Result<Task> {
+    pub(crate) fn start(config: &Config, mut records: RecordGenerator, id: u32, offsets: &Offsets) -> Result<Task> {
         let position = match offsets.get(&partition(id)) {
             Some(offset) => Position::read(offset)?,
             None => {
@@ -81,7 +81,7 @@ impl Task {
             records,
             position,
             iterations: Some(config.integer(ITERATIONS)).filter(|iterations| *iterations > 0),
-            max_pause: config.millis(MAX_INTERVAL).min(LONGEST_PAUSE),
+            max_pause: config.millis(MAX_INTERVAL).min(MAX_PAUSE),
             pauses: Random::from_entropy(),
             due: Instant::now(),
             has_ended: false,
@@ -132,7 +132,7 @@ impl SourceTask for Task {
         self.has_ended = self.is_done();
         self.check_limit()?;
         if self.due > Instant::now() {
-            sleep_until(self.due.min(Instant::now() + POLL)).await;
+            sleep_until(self.due.min(Instant::now() + MAX_POLL_WAIT)).await;
         } else {
             tokio::task::yield_now().await;
         }

@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use jiff::civil::Date;
 use ottla_connect_api::{Schema, Value};
 
-use crate::time::{EPOCH, INFINITY, MINUS_INFINITY, Moment, count, date_of, parse_far};
+use crate::time::{EPOCH, INFINITY, MINUS_INFINITY, Moment, to_units, date_of, parse_extended_year};
 
 pub enum Datum<'a> {
     Boolean(bool),
@@ -37,17 +37,17 @@ pub fn debezium_name(schema: &Schema) -> Option<&str> {
 
 impl<'a> Datum<'a> {
     /// Returns `None` for a null, and for a value that lacks a part of its logical type.
-    pub fn of(schema: Option<&Schema>, value: &'a Value) -> Option<Datum<'a>> {
+    pub fn from_value(schema: Option<&Schema>, value: &'a Value) -> Option<Datum<'a>> {
         let name = schema.and_then(debezium_name).unwrap_or_default();
         Some(match value {
             Value::Null => return None,
             Value::Boolean(value) => Datum::Boolean(*value),
-            Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => counted(name, value.as_i64()?),
+            Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_) => from_epoch_count(name, value.as_i64()?),
             Value::Float32(number) => Datum::Float((*number).into(), format!("{number:?}")),
             Value::Float64(number) => Datum::Float(*number, format!("{number:?}")),
             Value::Decimal(number) => Datum::Decimal(Cow::Borrowed(number)),
             // These end in Z although their columns have no zone.
-            Value::String(text) if name.starts_with("time.Iso") => iso(name, text.trim_end_matches('Z')),
+            Value::String(text) if name.starts_with("time.Iso") => from_iso_text(name, text.trim_end_matches('Z')),
             Value::String(text) => Datum::Text(text),
             Value::Bytes(bytes) if name == "data.Bits" => {
                 let length = schema?.parameters.get("length").and_then(|length| length.parse().ok());
@@ -55,9 +55,9 @@ impl<'a> Datum<'a> {
                 Datum::Bits(bytes, length.filter(|length| *length <= 1 << 16).unwrap_or(bytes.len() * 8))
             }
             Value::Bytes(bytes) => Datum::Bytes(bytes),
-            Value::Date(days) => counted("time.Date", (*days).into()),
+            Value::Date(days) => from_epoch_count("time.Date", (*days).into()),
             Value::Time(ms) => Datum::Time(SignedDuration::from_millis((*ms).into())),
-            Value::Timestamp(ms) => infinite(*ms).unwrap_or(Datum::Moment(Moment::Instant(SignedDuration::from_millis(*ms)))),
+            Value::Timestamp(ms) => from_infinity_sentinel(*ms).unwrap_or(Datum::Moment(Moment::Instant(SignedDuration::from_millis(*ms)))),
             Value::Struct(fields) if name == "data.VariableScaleDecimal" => {
                 let Value::Bytes(digits) = fields.get("value")? else { return None };
                 Datum::Decimal(Cow::Owned(BigDecimal::new(BigInt::from_signed_bytes_be(digits), fields.get("scale")?.as_i64()?)))
@@ -81,24 +81,24 @@ impl<'a> Datum<'a> {
 }
 
 /// Recognizes the ±infinity sentinels, which Debezium divides by 1,000 in millisecond fields.
-fn infinite(count: i64) -> Option<Datum<'static>> {
+fn from_infinity_sentinel(count: i64) -> Option<Datum<'static>> {
     let count = if count == INFINITY / 1000 || count == MINUS_INFINITY / 1000 { count * 1000 } else { count };
     (count >= INFINITY).then_some(Datum::Text("infinity")).or((count <= MINUS_INFINITY).then_some(Datum::Text("-infinity")))
 }
 
 /// In ISO mode, infinity is the formatted sentinel value of the other modes.
-fn iso<'a>(name: &str, text: &'a str) -> Datum<'a> {
+fn from_iso_text<'a>(name: &str, text: &'a str) -> Datum<'a> {
     let (counting, unit_ns) = if name == "time.IsoDate" { ("time.Date", 86_400_000_000_000) } else { ("time.MicroTimestamp", 1000) };
-    match parse_far(text).and_then(|since| count(since, unit_ns)).map(|count| counted(counting, count)) {
+    match parse_extended_year(text).and_then(|since| to_units(since, unit_ns)).map(|count| from_epoch_count(counting, count)) {
         Some(Datum::Text(infinity)) => Datum::Text(infinity),
         _ => Datum::Text(text),
     }
 }
 
 /// Debezium counts a timestamp without a zone as if it were in UTC.
-fn counted(name: &str, count: i64) -> Datum<'static> {
+fn from_epoch_count(name: &str, count: i64) -> Datum<'static> {
     let local = |since: SignedDuration| {
-        infinite(count).unwrap_or_else(|| EPOCH.checked_add(since).map_or(Datum::Far(since), |local| Datum::Moment(Moment::Local(local))))
+        from_infinity_sentinel(count).unwrap_or_else(|| EPOCH.checked_add(since).map_or(Datum::Far(since), |local| Datum::Moment(Moment::Local(local))))
     };
     match name {
         // The JDBC source uses the first sentinel of each pair, and Debezium the second.

@@ -16,4 +16,4 @@ pub const WHOLE_DOCUMENT: &str = "ottla.whole.document";
 
 /// The header of a truncate whose source connector has transforms. Those may send other tables into
 /// its topic, which a sink cannot know.
-pub const MAY_SHARE_TOPIC: &str = "ottla.may.share.topic";
+pub const SHARED_TOPIC_HEADER: &str = "ottla.may.share.topic";

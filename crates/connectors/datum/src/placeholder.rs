@@ -32,15 +32,15 @@ impl Placeholder {
         "give the source's table REPLICA IDENTITY FULL, and read it again with ottla connect snapshot on the source connector";
 
     pub fn new(config: &Config) -> Placeholder {
-        Placeholder::parse(config.string(NAME)).unwrap_or_else(|| Placeholder::of_bytes(Vec::new()))
+        Placeholder::parse(config.string(NAME)).unwrap_or_else(|| Placeholder::from_bytes(Vec::new()))
     }
 
     /// Reads a string, or `hex:` and pairs of digits.
     pub fn parse(text: &str) -> Option<Placeholder> {
-        text.strip_prefix("hex:").map_or_else(|| Some(text.into()), hex::decode).map(Placeholder::of_bytes)
+        text.strip_prefix("hex:").map_or_else(|| Some(text.into()), hex::decode).map(Placeholder::from_bytes)
     }
 
-    pub fn of_bytes(bytes: Vec<u8>) -> Placeholder {
+    pub fn from_bytes(bytes: Vec<u8>) -> Placeholder {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let quoted = serde_json::Value::from(text.as_str()).to_string();
         Placeholder { uuid: name_uuid(&bytes), hstore: format!("{{{quoted}:{quoted}}}"), bytes, text }
@@ -115,7 +115,7 @@ mod tests {
         let usual = placeholder(None).unwrap();
         assert!(forms.iter().all(|form| own.matches(form) && !usual.matches(form)));
         assert!(usual.matches(&Value::Array(vec!["b68a35a7-17ad-35b3-af2a-ae46edb4545a".into()])));
-        assert!(!usual.matches(&Value::Array(Vec::new())) && !Placeholder::of_bytes(Vec::new()).matches(&"".into()));
+        assert!(!usual.matches(&Value::Array(Vec::new())) && !Placeholder::from_bytes(Vec::new()).matches(&"".into()));
         assert!(placeholder(Some("")).is_none() && placeholder(Some("hex:1")).is_none());
     }
 }

@@ -7,7 +7,7 @@ use jiff::civil::{Date, DateTime, Time, date};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
-use ottla_java::time::calendar::date_text;
+use ottla_java::time::calendar::format_date;
 
 pub const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
@@ -74,7 +74,7 @@ pub fn offset_at(instant: SignedDuration, zone: &TimeZone) -> Offset {
 }
 
 /// Converts to whole units of `unit_ns` nanoseconds, rounding down.
-pub fn count(instant: SignedDuration, unit_ns: i128) -> Option<i64> {
+pub fn to_units(instant: SignedDuration, unit_ns: i128) -> Option<i64> {
     instant.as_nanos().div_euclid(unit_ns).try_into().ok()
 }
 
@@ -84,28 +84,28 @@ pub fn date_of(days: i64) -> Option<Date> {
 
 /// Reads a date or timestamp in ISO 8601 whose year has a sign, and may be beyond 9999. Without an
 /// offset it is in UTC.
-pub fn parse_far(text: &str) -> Option<SignedDuration> {
-    const CYCLE_SECONDS: i64 = 146_097 * 86_400;
+pub fn parse_extended_year(text: &str) -> Option<SignedDuration> {
+    const GREGORIAN_CYCLE_SECS: i64 = 146_097 * 86_400;
     let (year, rest) = text.split_at(1 + text.strip_prefix(['+', '-'])?.find('-')?);
     let year = i64::from(year.parse::<i32>().ok()?);
     // The calendar repeats every 400 years.
     let near = 2000 + year.rem_euclid(400);
     let since = Moment::parse(&format!("{near}{rest}"))?.instant(&TimeZone::UTC);
-    since.checked_add(SignedDuration::from_secs((year - near) / 400 * CYCLE_SECONDS))
+    since.checked_add(SignedDuration::from_secs((year - near) / 400 * GREGORIAN_CYCLE_SECS))
 }
 
 /// Prints a moment of any year in UTC, as `+12345-02-28T10:00:00`. Midnight is left out.
-pub fn far_text(since: SignedDuration) -> String {
+pub fn format_extended_year(since: SignedDuration) -> String {
     const DAY_NS: i128 = 86_400_000_000_000;
-    let date = date_text(count(since, DAY_NS).unwrap_or_default());
+    let date = format_date(to_units(since, DAY_NS).unwrap_or_default());
     match since.as_nanos().rem_euclid(DAY_NS) as i64 {
         0 => date,
-        nanos => format!("{date}T{}", clock(SignedDuration::from_nanos(nanos))),
+        nanos => format!("{date}T{}", format_time(SignedDuration::from_nanos(nanos))),
     }
 }
 
 /// Prints a time, which in MySQL and in an interval may be negative or longer than a day.
-pub fn clock(time: SignedDuration) -> String {
+pub fn format_time(time: SignedDuration) -> String {
     let (sign, length) = (if time.is_negative() { "-" } else { "" }, time.unsigned_abs());
     let seconds = length.as_secs();
     let fraction = format!(".{:09}", length.subsec_nanos());
@@ -131,7 +131,7 @@ pub fn with_era(text: String, year: i16) -> String {
 }
 
 /// Reads a name such as `Europe/Paris`, or one of Java's offsets such as `GMT+8` and `+05:30`.
-pub fn zone(name: &str) -> Result<TimeZone, String> {
+pub fn parse_zone(name: &str) -> Result<TimeZone, String> {
     let offset = name.strip_prefix("GMT").or_else(|| name.strip_prefix("UTC")).unwrap_or(name);
     let fixed = || {
         let sign = if offset.starts_with('-') { -1 } else { 1 };
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     fn millis(text: &str, name: &str) -> Option<i64> {
-        count(Moment::parse(text)?.instant(&zone(name).unwrap()), 1_000_000)
+        to_units(Moment::parse(text)?.instant(&parse_zone(name).unwrap()), 1_000_000)
     }
 
     #[test]
@@ -169,7 +169,7 @@ mod tests {
         #[test]
         fn years_beyond_9999_round_trip(micros in 253_402_300_800_000_000..i64::MAX) {
             let since = SignedDuration::from_micros(micros);
-            proptest::prop_assert_eq!(parse_far(&far_text(since)), Some(since));
+            proptest::prop_assert_eq!(parse_extended_year(&format_extended_year(since)), Some(since));
         }
     }
 
@@ -178,6 +178,6 @@ mod tests {
         let last = millis("9999-12-31 23:59:59", "UTC").unwrap();
         let local = Moment::Instant(SignedDuration::from_millis(last)).local(&TimeZone::UTC);
         assert_eq!(local.map(sql_text).as_deref(), Some("9999-12-31 23:59:59"));
-        assert_eq!(Moment::Instant(SignedDuration::MAX).local(&zone("+01:00").unwrap()), None);
+        assert_eq!(Moment::Instant(SignedDuration::MAX).local(&parse_zone("+01:00").unwrap()), None);
     }
 }

@@ -17,6 +17,6 @@ pub fn plugins() -> Vec<Plugin> {
 }
 
 /// Runs disk or pipe I/O on a blocking thread.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)
 }

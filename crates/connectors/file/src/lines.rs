@@ -6,7 +6,7 @@ use ottla_connect_api::{ConnectError, Result};
 
 /// Sixteen times what a broker accepts by default.
 const MAX_LINE_BYTES: usize = 16 << 20;
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 #[derive(Default)]
 pub(crate) struct Lines {
@@ -22,7 +22,7 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    pub(crate) fn at(position: u64) -> Lines {
+    pub(crate) fn from_position(position: u64) -> Lines {
         Lines { position, ..Lines::default() }
     }
 
@@ -66,7 +66,7 @@ impl Lines {
             _ => length + 1,
         };
         let line = &rest[..length];
-        let line = if self.position == 0 { line.strip_prefix(UTF8_MARK).unwrap_or(line) } else { line };
+        let line = if self.position == 0 { line.strip_prefix(UTF8_BOM).unwrap_or(line) } else { line };
         // The strict check is several times faster than the lossy one.
         let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line).into_owned(), str::to_owned);
         self.start += taken;
@@ -80,8 +80,8 @@ impl Lines {
 mod tests {
     use super::*;
 
-    fn cut(bytes: &[u8], piece: usize) -> Result<(Vec<String>, u64)> {
-        let (mut lines, mut found) = (Lines::at(0), Vec::new());
+    fn split_in_chunks(bytes: &[u8], piece: usize) -> Result<(Vec<String>, u64)> {
+        let (mut lines, mut found) = (Lines::from_position(0), Vec::new());
         for piece in bytes.chunks(piece) {
             lines.push(piece);
             while let Some(line) = lines.next()? {
@@ -96,7 +96,7 @@ mod tests {
         let text = "\u{feff}a\r\nä€\n\nb\rc\nunfinished";
         for piece in 1..=text.len() {
             let position = (text.len() - "unfinished".len()) as u64;
-            assert_eq!(cut(text.as_bytes(), piece), Ok((["a", "ä€", "", "b", "c"].map(String::from).into(), position)), "{piece}");
+            assert_eq!(split_in_chunks(text.as_bytes(), piece), Ok((["a", "ä€", "", "b", "c"].map(String::from).into(), position)), "{piece}");
         }
     }
 
@@ -104,16 +104,16 @@ mod tests {
     fn only_the_zeros_at_the_start_are_skipped() {
         let bytes = b"\0\0\0a\0\n\0b\n";
         for piece in 1..=bytes.len() {
-            assert_eq!(cut(bytes, piece), Ok((["a\0", "\0b"].map(String::from).into(), 9)), "{piece}");
+            assert_eq!(split_in_chunks(bytes, piece), Ok((["a\0", "\0b"].map(String::from).into(), 9)), "{piece}");
         }
-        let mut lines = Lines::at(0);
+        let mut lines = Lines::from_position(0);
         lines.push(&vec![0; MAX_LINE_BYTES + 1]);
         assert_eq!((lines.next(), lines.position(), lines.end()), (Ok(None), 0, MAX_LINE_BYTES as u64 + 1));
     }
 
     #[test]
     fn utf_16_and_an_endless_line_are_refused() {
-        assert!(cut(b"\xff\xfea\0\n\0", 1).expect_err("refused").to_string().contains("UTF-16"));
-        assert!(cut(&vec![b'x'; MAX_LINE_BYTES + 1], 1 << 20).expect_err("refused").to_string().contains("longer than"));
+        assert!(split_in_chunks(b"\xff\xfea\0\n\0", 1).expect_err("refused").to_string().contains("UTF-16"));
+        assert!(split_in_chunks(&vec![b'x'; MAX_LINE_BYTES + 1], 1 << 20).expect_err("refused").to_string().contains("longer than"));
     }
 }

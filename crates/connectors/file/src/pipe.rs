@@ -11,7 +11,7 @@ use tokio::net::unix::pipe::{OpenOptions, Sender};
 
 /// The error number of a pipe without a reader, on Linux and on macOS.
 const ENXIO: i32 = 6;
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Task {
     path: String,
@@ -30,7 +30,7 @@ impl Task {
             if !std::mem::replace(&mut has_warned, true) {
                 context.warn(&format!("the named pipe {path} has no reader; the task waits for one"));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 }

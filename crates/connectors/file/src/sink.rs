@@ -19,7 +19,7 @@ use ottla_connect_api::{
     SinkOffsets, SinkRecord, SinkTask, async_trait,
 };
 
-use crate::{blocking, pipe};
+use crate::{run_blocking, pipe};
 
 pub(crate) fn config_def() -> ConfigDef {
     let doc = "The file to append to. Without it, the lines go to standard output.";
@@ -42,10 +42,10 @@ impl SinkConnector for FileSink {
         let name = path.clone().unwrap_or_else(|| "standard output".to_owned());
         let unopened = |error| ConnectError::failed(format!("Couldn't find or create file '{name}': {error}"));
         let named = path.clone();
-        if blocking(move || named.is_some_and(|path| Path::new(&path).metadata().is_ok_and(|found| found.file_type().is_fifo()))).await? {
+        if run_blocking(move || named.is_some_and(|path| Path::new(&path).metadata().is_ok_and(|found| found.file_type().is_fifo()))).await? {
             return Ok(Box::new(pipe::Task::open(&name, &context).await.map_err(unopened)?));
         }
-        let opened = blocking(move || match path {
+        let opened = run_blocking(move || match path {
             Some(path) => open(Path::new(&path)),
             None => Ok((io::stdout().as_fd().try_clone_to_owned()?.into(), false)),
         });
@@ -89,11 +89,11 @@ struct Task {
 impl Task {
     async fn with_file<T: Send + 'static>(&self, work: impl FnOnce(&File) -> io::Result<T> + Send + 'static) -> Result<T> {
         let file = self.file.clone();
-        blocking(move || work(&file)).await?.map_err(|error| ConnectError::failed(format!("cannot write to {}: {error}", self.name)))
+        run_blocking(move || work(&file)).await?.map_err(|error| ConnectError::failed(format!("cannot write to {}: {error}", self.name)))
     }
 
     /// Opens the path again if it no longer leads to the open file, as after a rotation.
-    async fn follow_path(&mut self) -> Result<()> {
+    async fn reopen_if_rotated(&mut self) -> Result<()> {
         let Some(path) = self.path.clone() else { return Ok(()) };
         let named = path.clone();
         let is_in_place = move |file: &File| -> io::Result<bool> {
@@ -122,7 +122,7 @@ impl Task {
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         if !records.is_empty() {
-            self.follow_path().await?;
+            self.reopen_if_rotated().await?;
             let mut text = String::from(if std::mem::take(&mut self.is_torn) { "\n" } else { "" });
             for record in records {
                 writeln!(text, "{}", record.record.value.value).map_err(ConnectError::failed)?;

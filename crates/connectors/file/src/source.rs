@@ -19,7 +19,7 @@ use ottla_connect_api::{
 };
 use tokio::sync::{Mutex, mpsc};
 
-use crate::blocking;
+use crate::run_blocking;
 use crate::lines::Lines;
 
 const FILENAME: &str = "filename";
@@ -48,7 +48,7 @@ impl SourceConnector for FileSource {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let path = config.optional("file").map(Arc::<str>::from);
         let stored = path.as_deref().and_then(|path| offsets.get(&partition(path)));
-        let lines = Lines::at(stored.map_or(Ok(0), position)?);
+        let lines = Lines::from_position(stored.map_or(Ok(0), position)?);
         let (topic, batch_size) = (config.string("topic").into(), config.count("batch.size"));
         Ok(Box::new(Task { path, file: None, is_missing: false, lines, tail: Vec::new(), topic, batch_size, context }))
     }
@@ -111,7 +111,7 @@ enum ReadResult {
 }
 
 /// Returns how many bytes before `at` are read again.
-fn overlap(at: u64) -> usize {
+fn reread_byte_count(at: u64) -> usize {
     usize::try_from(at).map_or(TAIL_BYTES, |at| at.min(TAIL_BYTES))
 }
 
@@ -133,10 +133,10 @@ fn read_chunk(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut byt
     if opened.len() < at || (opened.len() == at && has_successor) {
         return Ok(ReadResult::Replaced);
     }
-    bytes.resize(overlap(at) + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
-    let length = file.read_at(&mut bytes, at - overlap(at) as u64)?;
+    bytes.resize(reread_byte_count(at) + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
+    let length = file.read_at(&mut bytes, at - reread_byte_count(at) as u64)?;
     bytes.truncate(length);
-    let Some((found, unread)) = bytes.split_at_checked(overlap(at)) else { return Ok(ReadResult::Replaced) };
+    let Some((found, unread)) = bytes.split_at_checked(reread_byte_count(at)) else { return Ok(ReadResult::Replaced) };
     // A file may be truncated and grow past the position between two reads, as during a pause. If
     // its writer does not append, that leaves zeros up to the old end. Those after the position
     // stand for lines that were never read.
@@ -147,7 +147,7 @@ fn read_chunk(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut byt
 
 /// Returns what standard input gives within one pause. A read of it cannot be cancelled, so one thread
 /// reads it for the whole process.
-async fn standard_input() -> Vec<u8> {
+async fn read_stdin_chunk() -> Vec<u8> {
     static CHUNKS: LazyLock<Mutex<mpsc::Receiver<Vec<u8>>>> = LazyLock::new(|| {
         let (sender, receiver) = mpsc::channel(1);
         std::thread::spawn(move || {
@@ -172,18 +172,18 @@ impl Task {
     /// Reads more bytes, or pauses if there are none.
     async fn read(&mut self) -> Result<()> {
         let Some(path) = self.path.clone() else {
-            self.lines.push(&standard_input().await);
+            self.lines.push(&read_stdin_chunk().await);
             return Ok(());
         };
         let (open, at, tail) = (self.file.take(), self.lines.end(), self.tail.clone());
         // Allocate here: the allocator would hoard chunks allocated on a blocking thread.
         let bytes = Vec::with_capacity(TAIL_BYTES + CHUNK_BYTES);
-        match blocking(move || read_chunk(&path, open, at, &tail, bytes)).await?.map_err(ConnectError::failed)? {
+        match run_blocking(move || read_chunk(&path, open, at, &tail, bytes)).await?.map_err(ConnectError::failed)? {
             ReadResult::Bytes(file, bytes) => {
                 (self.file, self.is_missing) = (Some(file), false);
                 self.tail = bytes[bytes.len().saturating_sub(TAIL_BYTES)..].to_vec();
-                if bytes.len() > overlap(at) {
-                    self.lines.push(&bytes[overlap(at)..]);
+                if bytes.len() > reread_byte_count(at) {
+                    self.lines.push(&bytes[reread_byte_count(at)..]);
                     return Ok(());
                 }
             }
@@ -193,7 +193,7 @@ impl Task {
                 self.context.warn(&format!("{} does not exist; the task waits for it", self.name()));
             }
             ReadResult::Replaced => {
-                (self.lines, self.tail) = (Lines::at(0), Vec::new());
+                (self.lines, self.tail) = (Lines::from_position(0), Vec::new());
                 self.context.warn(&format!("{} was truncated or replaced after byte {at}; the task reads it from its start", self.name()));
                 return Ok(());
             }

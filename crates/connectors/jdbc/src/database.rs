@@ -7,16 +7,16 @@ use std::time::Duration;
 use jiff::tz::TimeZone;
 use ottla_connect_api::ConfigType::{Boolean, Int, Long, Password, String as Text};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Context, ErrorKind, Properties, Result};
+use ottla_connector_datum::time;
 
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Column, Driver, ConnectOptions, Row, Session, Statement, Table, TableEntry, TableKind};
-use crate::time;
 use crate::url::Url;
 
 pub(crate) type Drivers = &'static [&'static dyn Driver];
 
 /// The maximum length of a server's error message, which may quote a value of any size.
-const MESSAGE_CHARS: usize = 600;
+const MAX_ERROR_CHARS: usize = 600;
 
 pub(crate) const CONNECTION_KEYS: &[ConfigKey] = &[
     ConfigKey::new("connection.url", Text, "The database, such as jdbc:postgresql://localhost:5432/shop or jdbc:sqlite:shop.db.")
@@ -30,7 +30,7 @@ const CONFLUENT_KEYS: &[ConfigKey] = &[
     ConfigKey::new("connection.user", Text, "The user."),
     ConfigKey::new("db.timezone", Text, "The time zone of timestamp columns that have none.")
         .default("UTC")
-        .check(|name| time::zone(name).map(drop)),
+        .check(|name| time::parse_zone(name).map(drop)),
     ConfigKey::new("dialect.name", Text, "The SQL dialect. Already determined by the URL.").default("").one_of(&[
         "",
         Dialect::Postgres.java_name(),
@@ -48,7 +48,7 @@ pub(crate) fn config_def(keys: &[ConfigKey]) -> ConfigDef {
     ConfigDef::new(CONNECTION_KEYS).with_keys(CONFLUENT_KEYS).with_keys(keys).with_prefix("connection.")
 }
 
-pub(crate) fn invalid(problem: ConfigProblem) -> ConnectError {
+pub(crate) fn config_error(problem: ConfigProblem) -> ConnectError {
     ConnectError::config(format!("{}: {}", problem.key, problem.message))
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn table_kinds(config: &Config) -> Result<Vec<TableKind>, ConfigProbl
 }
 
 /// Changes the kind `Data` to `Failed`, for an error that no single record has caused.
-pub(crate) fn not_data(error: ConnectError) -> ConnectError {
+pub(crate) fn to_fatal_error(error: ConnectError) -> ConnectError {
     if error.kind() == ErrorKind::Data { ConnectError::failed(error) } else { error }
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct Database {
 impl Database {
     /// Reads the keys of Confluent's connectors.
     pub(crate) fn new(drivers: Drivers, config: &Config, creates: bool) -> Result<Database, ConfigProblem> {
-        let database = Database::with(drivers, config, creates, "db.timezone", config.with_prefix("connection."))?;
+        let database = Database::with_parameters(drivers, config, creates, "db.timezone", config.with_prefix("connection."))?;
         let needed = database.dialect().java_name();
         if config.optional("dialect.name").is_some_and(|name| name != needed) {
             return Err(ConfigProblem::new("dialect.name", format!("the URL needs {needed}")));
@@ -86,7 +86,7 @@ impl Database {
     }
 
     /// `parameters` replace those of the URL.
-    pub(crate) fn with(
+    pub(crate) fn with_parameters(
         drivers: Drivers,
         config: &Config,
         creates: bool,
@@ -113,7 +113,7 @@ impl Database {
             login,
             attempts: config.count("connection.attempts"),
             backoff: config.millis("connection.backoff.ms"),
-            zone: time::zone(config.string(zone_key)).map_err(|message| ConfigProblem::new(zone_key, message))?,
+            zone: time::parse_zone(config.string(zone_key)).map_err(|message| ConfigProblem::new(zone_key, message))?,
         })
     }
 
@@ -123,7 +123,7 @@ impl Database {
 
     pub(crate) async fn connect_once(&self) -> Result<Connection> {
         let limit = self.login.limit;
-        Ok(Connection { session: within(limit, self.driver.connect(&self.login)).await.map_err(not_data)?, limit })
+        Ok(Connection { session: run_with_timeout(limit, self.driver.connect(&self.login)).await.map_err(to_fatal_error)?, limit })
     }
 
     /// Tries `connection.attempts` times, so its error is not retriable.
@@ -158,33 +158,33 @@ impl Connection {
     }
 
     pub(crate) async fn command(&mut self, sql: &str) -> Result<()> {
-        within(self.limit, self.session.command(sql)).await
+        run_with_timeout(self.limit, self.session.command(sql)).await
     }
 
     pub(crate) async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>> {
-        within(self.limit, self.session.execute(statements)).await
+        run_with_timeout(self.limit, self.session.execute(statements)).await
     }
 
     pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
-        within(self.limit, self.session.query(sql)).await
+        run_with_timeout(self.limit, self.session.query(sql)).await
     }
 
     pub(crate) async fn next_row(&mut self) -> Result<Option<Row>> {
-        within(self.limit, self.session.next_row()).await
+        run_with_timeout(self.limit, self.session.next_row()).await
     }
 
     pub(crate) async fn tables(&mut self) -> Result<Vec<TableEntry>> {
-        within(self.limit, self.session.tables()).await.map_err(not_data)
+        run_with_timeout(self.limit, self.session.tables()).await.map_err(to_fatal_error)
     }
 
     pub(crate) async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
-        within(self.limit, self.session.describe(id)).await.map_err(not_data)
+        run_with_timeout(self.limit, self.session.describe(id)).await.map_err(to_fatal_error)
     }
 }
 
-async fn within<T>(limit: Duration, call: Pin<Box<dyn Future<Output = Result<T>> + Send + '_>>) -> Result<T> {
+async fn run_with_timeout<T>(limit: Duration, call: Pin<Box<dyn Future<Output = Result<T>> + Send + '_>>) -> Result<T> {
     match tokio::time::timeout(limit, call).await {
-        Ok(result) => result.map_err(shortened),
+        Ok(result) => result.map_err(truncate_error),
         Err(_) => Err(ConnectError::retriable(format!(
             "the database did not answer within {} ms; if it is only slow, raise query.timeout.ms",
             limit.as_millis()
@@ -192,9 +192,9 @@ async fn within<T>(limit: Duration, call: Pin<Box<dyn Future<Output = Result<T>>
     }
 }
 
-fn shortened(error: ConnectError) -> ConnectError {
+fn truncate_error(error: ConnectError) -> ConnectError {
     let message = error.to_string();
-    match message.char_indices().nth(MESSAGE_CHARS) {
+    match message.char_indices().nth(MAX_ERROR_CHARS) {
         Some((end, _)) if error.kind() == ErrorKind::Data => ConnectError::data(format!("{}...", &message[..end])),
         _ => error,
     }

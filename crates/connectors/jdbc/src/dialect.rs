@@ -87,7 +87,7 @@ impl TableId {
         TableId(parts)
     }
 
-    pub(crate) fn of_parts(parts: Vec<String>) -> TableId {
+    pub(crate) fn from_parts(parts: Vec<String>) -> TableId {
         TableId(parts)
     }
 

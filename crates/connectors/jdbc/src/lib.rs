@@ -17,7 +17,6 @@ mod source;
 mod url;
 
 use ottla_connect_api::Plugin;
-use ottla_connector_datum::time;
 
 pub use crate::dialect::{Dialect, TableId};
 pub use crate::driver::{Cell, Column, Driver, ConnectOptions, Row, Session, SqlType, Statement, Table, TableEntry, TableKind, Unit};

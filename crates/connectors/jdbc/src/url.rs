@@ -26,13 +26,13 @@ pub struct Server {
 
 impl Url {
     pub fn parse(text: &str) -> Result<Url, String> {
-        const FORMS: &str = "the URL must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:";
-        let (driver, rest) = text.strip_prefix("jdbc:").and_then(|rest| rest.split_once(':')).ok_or(FORMS)?;
+        const SCHEME_ERROR: &str = "the URL must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:";
+        let (driver, rest) = text.strip_prefix("jdbc:").and_then(|rest| rest.split_once(':')).ok_or(SCHEME_ERROR)?;
         let dialect = match driver {
             "postgresql" => Dialect::Postgres,
             "mysql" | "mariadb" => Dialect::Mysql,
             "sqlite" => Dialect::Sqlite,
-            _ => return Err(format!("{FORMS}, because ottla has no other drivers")),
+            _ => return Err(format!("{SCHEME_ERROR}, because ottla has no other drivers")),
         };
         let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
         // MariaDB's driver takes values literally, while the others URL-decode them.
@@ -44,7 +44,7 @@ impl Url {
                 None if pair == "ssl" => (pair, "true"),
                 None => return Err("a parameter of the URL has no value; write & in a password as %26".to_owned()),
             };
-            parameters.set(name, if is_mariadb { value.to_owned() } else { decoded(&value.replace('+', " "))? });
+            parameters.set(name, if is_mariadb { value.to_owned() } else { percent_decode(&value.replace('+', " "))? });
         }
         // The REST interface hides the passwords only of URLs that have slashes before their host.
         if !address.starts_with("//") && parameters.0.iter().any(|(name, _)| name.to_ascii_lowercase().ends_with("password")) {
@@ -55,9 +55,9 @@ impl Url {
             && dialect != Dialect::Sqlite
         {
             let (user, password) = login.split_once(':').map_or((login, None), |(user, password)| (user, Some(password)));
-            parameters.set("user", decoded(user)?);
+            parameters.set("user", percent_decode(user)?);
             if let Some(password) = password {
-                parameters.set("password", decoded(password)?);
+                parameters.set("password", percent_decode(password)?);
             }
             address = format!("//{place}");
         }
@@ -66,29 +66,29 @@ impl Url {
 
     /// Reads the address as `//HOST:PORT/DATABASE`. PostgreSQL also has the form `DATABASE`.
     pub fn server(&self) -> Result<Server, String> {
-        const FORM: &str = "the URL must name its server as //HOST:PORT/DATABASE";
+        const ADDRESS_ERROR: &str = "the URL must name its server as //HOST:PORT/DATABASE";
         let (place, database) = match self.address.strip_prefix("//") {
             Some(rest) => rest.split_once('/').unwrap_or((rest, "")),
             None if self.dialect == Dialect::Postgres => ("", self.address.trim_start_matches('/')),
-            None => return Err(FORM.to_owned()),
+            None => return Err(ADDRESS_ERROR.to_owned()),
         };
         if place.contains(',') {
             return Err("the URL names several hosts; name one, such as a proxy in front of them".to_owned());
         }
         let (host, port) = match place.rsplit_once(':').filter(|_| !place.ends_with(']')) {
-            Some((host, port)) => (host, Some(port.parse().map_err(|_| FORM)?)),
+            Some((host, port)) => (host, Some(port.parse().map_err(|_| ADDRESS_ERROR)?)),
             None => (place, None),
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
         if !host.is_empty() && !has_host_characters(host) || database.contains('=') {
-            return Err(format!("{FORM}, and its parameters after a question mark"));
+            return Err(format!("{ADDRESS_ERROR}, and its parameters after a question mark"));
         }
         let host = if host.is_empty() { "localhost" } else { host }.to_owned();
-        Ok(Server { host, port, database: Some(decoded(database)?).filter(|name| !name.is_empty()) })
+        Ok(Server { host, port, database: Some(percent_decode(database)?).filter(|name| !name.is_empty()) })
     }
 }
 
-fn decoded(text: &str) -> Result<String, String> {
+fn percent_decode(text: &str) -> Result<String, String> {
     percent_decode_str(text).decode_utf8().map(Into::into).map_err(|_| "the URL has a % escape that is not UTF-8".to_owned())
 }
 

@@ -34,7 +34,7 @@ impl OnBadRecord {
 
     /// Returns a config error if `key` makes the sink skip records although a dead letter queue is
     /// set. The worker never sees those records, so the queue would miss them.
-    pub fn hides_dead_letters(self, config: &Config, key: &str) -> Option<ConfigProblem> {
+    pub fn check_dlq_bypass(self, config: &Config, key: &str) -> Option<ConfigProblem> {
         let has_queue = config.originals().get("errors.deadletterqueue.topic.name").is_some_and(|name| !name.trim().is_empty());
         (has_queue && matches!(self, OnBadRecord::Warn | OnBadRecord::Ignore))
             .then(|| problem(key, "the records that it skips reach the dead letter queue only with errors.tolerance=all"))
@@ -44,13 +44,13 @@ impl OnBadRecord {
     pub fn apply(self, records: &[SinkRecord], index: usize, error: ConnectError, context: &Context) -> Option<Rejection> {
         match self {
             OnBadRecord::Fail | OnBadRecord::Report => return Some(Rejection { index, error }),
-            OnBadRecord::Warn => tracing::warn!(target: LOGGER, "Skipped {}: {error}", place(&records[index])),
-            OnBadRecord::Ignore => tracing::debug!(target: LOGGER, "Skipped {}: {error}", place(&records[index])),
+            OnBadRecord::Warn => tracing::warn!(target: LOGGER, "Skipped {}: {error}", describe_record(&records[index])),
+            OnBadRecord::Ignore => tracing::debug!(target: LOGGER, "Skipped {}: {error}", describe_record(&records[index])),
         }
         // The error may quote a value, so only the log has it.
         let problem = "the sink has skipped a record that it cannot write";
         let suggested_fix = "set errors.tolerance=all and errors.deadletterqueue.topic.name, which keeps such records with their errors";
-        skipped(&records[index], "skipped-record", problem, suggested_fix, context);
+        record_skip(&records[index], "skipped-record", problem, suggested_fix, context);
         None
     }
 }
@@ -83,7 +83,7 @@ impl FatalOffsets {
 }
 
 /// Describes a record's topic, partition and offset for messages.
-pub fn place(record: &SinkRecord) -> String {
+pub fn describe_record(record: &SinkRecord) -> String {
     let origin = &record.origin;
     format!("the record at offset {} of {}-{}", origin.offset, origin.partition.topic, origin.partition.partition)
 }
@@ -96,25 +96,25 @@ pub fn shape_error(data: &Data, message: String) -> ConnectError {
 /// Returns the error of a field that a value does not have. It blames the record only if another
 /// value of the same schema could have that field. Dots in `name` may lead into nested fields.
 pub fn missing_field(data: &Data, name: &str, message: String) -> ConnectError {
-    fn may_have(schema: &Schema, name: &str) -> bool {
-        let is_nested = |(first, rest): (&str, &str)| schema.index_of(first).is_some_and(|at| may_have(&schema.fields()[at].schema, rest));
+    fn may_have_field(schema: &Schema, name: &str) -> bool {
+        let is_nested = |(first, rest): (&str, &str)| schema.index_of(first).is_some_and(|at| may_have_field(&schema.fields()[at].schema, rest));
         matches!(schema.ty, Type::Map(..)) || schema.index_of(name).is_some() || name.split_once('.').is_some_and(is_nested)
     }
-    if data.schema.as_deref().is_some_and(|schema| may_have(schema, name)) { ConnectError::data(message) } else { shape_error(data, message) }
+    if data.schema.as_deref().is_some_and(|schema| may_have_field(schema, name)) { ConnectError::data(message) } else { shape_error(data, message) }
 }
 
 /// Records in the ledger a record skipped because of the sink's own config.
-fn skipped(record: &SinkRecord, kind: &'static str, problem: &str, suggested_fix: &str, context: &Context) {
+fn record_skip(record: &SinkRecord, kind: &'static str, problem: &str, suggested_fix: &str, context: &Context) {
     context.record(&Discrepancy::new(kind, &record.origin.partition.topic, problem, suggested_fix), &record.origin);
 }
 
 /// Records a skipped tombstone in the ledger. `deleting` advises how to enable deletes.
-pub fn skipped_tombstone(record: &SinkRecord, deleting: Option<&str>, context: &Context) {
+pub fn record_skipped_tombstone(record: &SinkRecord, deleting: Option<&str>, context: &Context) {
     let suggested_fix = format!("{}drop tombstones with the Filter transform", deleting.map(|it| format!("{it}, or ")).unwrap_or_default());
-    skipped(record, "skipped-tombstone", "a record without a value was skipped, so nothing was deleted", &suggested_fix, context);
+    record_skip(record, "skipped-tombstone", "a record without a value was skipped, so nothing was deleted", &suggested_fix, context);
 }
 
 /// Returns the error of a tombstone that `behavior.on.null.values=fail` forbids.
-pub fn null_value(alternatives: &str) -> ConnectError {
+pub fn null_value_error(alternatives: &str) -> ConnectError {
     ConnectError::data(format!("the record's value is null; set behavior.on.null.values to {alternatives}"))
 }

@@ -21,7 +21,7 @@ pub struct BatchItem {
 }
 
 #[async_trait]
-pub trait Receiver: Send {
+pub trait BatchDestination: Send {
     /// Returns `None` for a record that is to be skipped.
     fn prepare(&mut self, record: &SinkRecord) -> Result<Option<BatchItem>>;
 
@@ -38,7 +38,7 @@ pub struct BatchLimits {
 }
 
 pub struct BatchTask {
-    receiver: Box<dyn Receiver>,
+    receiver: Box<dyn BatchDestination>,
     limits: BatchLimits,
     on_error: OnBadRecord,
     stops: FatalOffsets,
@@ -54,7 +54,7 @@ struct Progress {
 }
 
 impl BatchTask {
-    pub fn new(receiver: Box<dyn Receiver>, limits: BatchLimits, on_error: OnBadRecord, context: Context) -> BatchTask {
+    pub fn new(receiver: Box<dyn BatchDestination>, limits: BatchLimits, on_error: OnBadRecord, context: Context) -> BatchTask {
         BatchTask { receiver, limits, on_error, stops: FatalOffsets::default(), context, interrupted: None }
     }
 
@@ -92,7 +92,7 @@ impl BatchTask {
         while start < items.len() {
             let end = ends.pop().unwrap_or_else(|| start + self.batch_length(&items[start..]));
             let is_late = start > 0 && began.elapsed() >= self.limits.time_slice;
-            let sent = if is_late { Err(too_slow(places[start], records.len())) } else { self.receiver.send(&items[start..end]).await };
+            let sent = if is_late { Err(slow_put_error(places[start], records.len())) } else { self.receiver.send(&items[start..end]).await };
             match sent {
                 Ok(()) => {}
                 Err(error) if error.kind() != ErrorKind::Data => {
@@ -120,7 +120,7 @@ impl BatchTask {
     }
 }
 
-fn too_slow(done: usize, all: usize) -> ConnectError {
+fn slow_put_error(done: usize, all: usize) -> ConnectError {
     ConnectError::retriable(format!(
         "only {done} of the {all} records of a poll are sent after half of max.poll.interval.ms, \
          so lower consumer.override.max.poll.records to commit more often"
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[async_trait]
-    impl Receiver for FlakyReceiver {
+    impl BatchDestination for FlakyReceiver {
         fn prepare(&mut self, record: &SinkRecord) -> Result<Option<BatchItem>> {
             match record.record.value.value.to_string() {
                 text if text == "u" => Err(ConnectError::data("unfit")),

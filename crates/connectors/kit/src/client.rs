@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::url;
 
 /// The maximum number of characters quoted from an external system's message.
-const MAX_EXCERPT: usize = 400;
+const MAX_EXCERPT_CHARS: usize = 400;
 
 #[derive(Clone)]
 pub struct Client(HttpClient);
@@ -32,7 +32,7 @@ pub struct Reply {
 
 impl Client {
     pub fn new(proxy: Option<Proxy>, tls: Option<Arc<ClientTls>>, connect_timeout: Duration, response_timeout: Duration) -> Client {
-        Client(HttpClient::through(proxy, tls, Limits { connect_timeout, response_timeout, ..Limits::default() }))
+        Client(HttpClient::with_proxy(proxy, tls, Limits { connect_timeout, response_timeout, ..Limits::default() }))
     }
 
     /// Sends a request once. Connection failures and timeouts are retriable.
@@ -101,14 +101,14 @@ pub fn is_transient(status: u16) -> bool {
 /// Truncates untrusted text to one line that is safe to print on a terminal.
 pub fn excerpt(text: &str) -> String {
     let text = text.trim();
-    match text.char_indices().nth(MAX_EXCERPT) {
+    match text.char_indices().nth(MAX_EXCERPT_CHARS) {
         Some((end, _)) => format!("{}...", escape::line(&text[..end])),
         None => escape::line(text).into_owned(),
     }
 }
 
 /// Returns an `Authorization` header value for HTTP basic authentication.
-pub fn basic(user: &str, password: &str) -> HeaderValue {
+pub fn basic_auth(user: &str, password: &str) -> HeaderValue {
     HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))).expect("Base64 is valid in a header")
 }
 

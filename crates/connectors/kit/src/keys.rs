@@ -3,7 +3,7 @@
 use ottla_connect_api::{ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError};
 
 /// Settings that are ready for use, or the first problem that a config has.
-pub type Checked<T> = Result<T, ConfigProblem>;
+pub type ConfigResult<T> = Result<T, ConfigProblem>;
 
 pub const fn text(name: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::String, doc)
@@ -38,13 +38,13 @@ pub const fn default_only(name: &'static str, default: &'static str, reason: &'s
 /// Adds the keys that Confluent's commercial connectors require. They say where a licence is kept
 /// and how topics for responses are made, and neither exists here.
 pub fn with_confluent_keys(def: ConfigDef) -> ConfigDef {
-    const UNUSED: &str = "Has no effect, because the connector needs no licence and writes no topic of responses.";
+    const NO_EFFECT_DOC: &str = "Has no effect, because the connector needs no licence and writes no topic of responses.";
     const NO_REPORTS: &str = "responses are not written to a topic; errors.deadletterqueue.topic.name gets the records that fail";
     def.with_prefix("confluent.topic.").with_keys(&[
-        secret("confluent.license", UNUSED),
-        text("reporter.bootstrap.servers", UNUSED),
-        text("reporter.result.topic.replication.factor", UNUSED),
-        text("reporter.error.topic.replication.factor", UNUSED),
+        secret("confluent.license", NO_EFFECT_DOC),
+        text("reporter.bootstrap.servers", NO_EFFECT_DOC),
+        text("reporter.result.topic.replication.factor", NO_EFFECT_DOC),
+        text("reporter.error.topic.replication.factor", NO_EFFECT_DOC),
         default_only("reporter.result.topic.name", "", NO_REPORTS),
         default_only("reporter.error.topic.name", "", NO_REPORTS),
     ])

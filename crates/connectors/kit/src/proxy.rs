@@ -3,7 +3,7 @@
 use ottla_connect_api::{Config, ConfigKey};
 use ottla_security::internal::http_client::Proxy;
 
-use crate::keys::{Checked, problem, secret, text};
+use crate::keys::{ConfigResult, problem, secret, text};
 
 pub struct ProxyKeys {
     /// A host if there is a key for the port, and otherwise `[http://]HOST:PORT`.
@@ -22,7 +22,7 @@ impl ProxyKeys {
     }
 
     /// A connector uses no proxy of the worker's environment, which may be meant for other programs.
-    pub fn read(&self, config: &Config) -> Checked<Option<Proxy>> {
+    pub fn read(&self, config: &Config) -> ConfigResult<Option<Proxy>> {
         let Some(address) = config.optional(self.address) else { return Ok(None) };
         let missing = |key| problem(key, &format!("set it together with {}", self.address));
         let port = self.port.map(|key| config.optional(key).ok_or_else(|| missing(key))).transpose()?;

@@ -6,7 +6,7 @@ use ottla_connect_api::{Config, ConfigProblem};
 use ottla_security::settings::Settings;
 use ottla_security::tls::ClientTls;
 
-use crate::keys::Checked;
+use crate::keys::ConfigResult;
 
 /// A released logger name, which users' level settings refer to.
 const LOGGER: &str = "ottla_connector_http::tls";
@@ -37,7 +37,7 @@ macro_rules! tls_keys {
 }
 
 /// Builds client TLS from the keys under `prefix`, if any, plus the properties in `more`.
-pub fn client_tls(config: &Config, prefix: &str, more: &[(&str, &str)]) -> Checked<Option<Arc<ClientTls>>> {
+pub fn client_tls(config: &Config, prefix: &str, more: &[(&str, &str)]) -> ConfigResult<Option<Arc<ClientTls>>> {
     let mut properties = config.with_prefix(prefix);
     properties.retain(|key, _| key.starts_with("ssl."));
     properties.extend(more.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));

@@ -8,18 +8,18 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 
 /// Parses an absolute URL. The error does not repeat it.
 pub fn parse(text: &str) -> Result<Uri, &'static str> {
-    const EXPECTED: &str = "expected http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH]";
-    let url: Uri = text.parse().map_err(|_| EXPECTED)?;
-    let authority = url.authority().filter(|_| matches!(url.scheme_str(), Some("http" | "https"))).ok_or(EXPECTED)?;
+    const INVALID_URL_ERROR: &str = "expected http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH]";
+    let url: Uri = text.parse().map_err(|_| INVALID_URL_ERROR)?;
+    let authority = url.authority().filter(|_| matches!(url.scheme_str(), Some("http" | "https"))).ok_or(INVALID_URL_ERROR)?;
     if authority.as_str().contains('@') {
         return Err("the URL holds a login, which everybody could read in the config: move it to the keys for the user and the password");
     }
     let has_valid_port = authority.port_u16().is_some() || authority.as_str() == authority.host();
-    if authority.host().is_empty() || !has_valid_port || text.contains('#') { Err(EXPECTED) } else { Ok(url) }
+    if authority.host().is_empty() || !has_valid_port || text.contains('#') { Err(INVALID_URL_ERROR) } else { Ok(url) }
 }
 
 /// Returns a URL to which a path can be appended.
-pub fn base(text: &str) -> Result<String, &'static str> {
+pub fn parse_base(text: &str) -> Result<String, &'static str> {
     match parse(text)?.query() {
         Some(_) => Err("the URL must not have a query"),
         None => Ok(text.trim_end_matches('/').to_owned()),
@@ -47,9 +47,9 @@ mod tests {
 
     #[test]
     fn a_url_must_be_absolute_and_without_credentials() {
-        assert_eq!(base("https://[::1]:9200/search/").as_deref(), Ok("https://[::1]:9200/search"));
+        assert_eq!(parse_base("https://[::1]:9200/search/").as_deref(), Ok("https://[::1]:9200/search"));
         for wrong in ["", "localhost:9200", "ftp://a", "http://a:b", "http://a:99999", "http://a/?b", "http://a/#b", "http://u:p@a"] {
-            assert!(base(wrong).is_err(), "{wrong}");
+            assert!(parse_base(wrong).is_err(), "{wrong}");
         }
         assert_eq!(server(&parse("https://a:1/secret?token=b").unwrap()), "https://a:1");
     }

@@ -11,7 +11,7 @@ use ottla_wire::internal::Collect;
 pub(crate) type OffsetRanges = BTreeMap<TopicPartition, Result<Range<i64>, ClientError>>;
 
 /// Leaves out the partitions that do not exist, for which a request for offsets would wait.
-pub(crate) async fn extents(admin: &Admin, mut partitions: BTreeSet<TopicPartition>) -> OffsetRanges {
+pub(crate) async fn fetch_offset_ranges(admin: &Admin, mut partitions: BTreeSet<TopicPartition>) -> OffsetRanges {
     let mut extents = OffsetRanges::new();
     let mut topics: Vec<String> = partitions.iter().map(|partition| partition.topic.clone()).collect();
     topics.dedup();

@@ -10,11 +10,11 @@ use ottla_connect_api::{Config, ConfigProblem, ConnectError, Properties, Result,
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
 
-use crate::keys::{CLIENT_PREFIXES, is_connection_key, is_own};
+use crate::keys::{CLIENT_PREFIXES, is_connection_key, is_connector_key};
 use crate::policy::Policy;
 
 /// The interval used when 0 seconds is configured.
-const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Side {
@@ -140,7 +140,7 @@ impl Flow {
         }
         ((is_heartbeats && self.config.boolean("heartbeats.replication.enabled")) || self.selects_topic(topic))
             && !self.policy.is_internal(topic)
-            && !self.policy.has_passed(topic, self.alias(Side::Target))
+            && !self.policy.has_upstream_cluster(topic, self.alias(Side::Target))
     }
 
     /// Returns whether a reverse flow would treat the remote topic as local, and copy it back.
@@ -235,14 +235,14 @@ pub(crate) fn cluster_id(admin: &Admin) -> Option<String> {
 
 pub(crate) fn interval(config: &Config, activity: &str) -> Option<Duration> {
     let seconds = u64::try_from(config.integer(&format!("{activity}.interval.seconds"))).ok()?;
-    config.boolean(&format!("{activity}.enabled")).then(|| Duration::from_secs(seconds).max(SHORTEST_INTERVAL))
+    config.boolean(&format!("{activity}.enabled")).then(|| Duration::from_secs(seconds).max(MIN_INTERVAL))
 }
 
 /// Splits the key of one of the connector's own clients into its prefix and the client's key.
 fn client_key(key: &str) -> Option<(&'static str, &str)> {
     let (prefix, rest) = CLIENT_PREFIXES.into_iter().find_map(|prefix| Some((prefix, key.strip_prefix(prefix)?)))?;
     let is_for_worker = rest.starts_with("override.") && !prefix.starts_with("source") && !prefix.starts_with("target");
-    (!is_for_worker && !is_own(key)).then_some((prefix, rest))
+    (!is_for_worker && !is_connector_key(key)).then_some((prefix, rest))
 }
 
 /// Returns why a key with the prefix of a client has no effect.

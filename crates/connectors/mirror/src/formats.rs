@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes};
 use ottla_connect_api::{ConnectError, Data, JsonMap, Record, RecordHeader, Result, Schema, TopicPartition, Type, Value};
 use ottla_wire::common::clock::{Clock, SystemClock};
 
-use crate::runs::{OffsetPair, Run};
+use crate::runs::{OffsetPair, OffsetRun};
 
 /// Its value has four int64 for each run: `from`, `upstream`, `downstream` and `count`.
 const RUNS_HEADER: &[u8] = b"ottla.runs";
@@ -49,7 +49,7 @@ pub(crate) fn sync_key(partition: &TopicPartition) -> Vec<u8> {
 }
 
 /// Returns the value and the header of an offset sync. The value names the last record of the runs.
-pub(crate) fn sync_value(runs: &[Run]) -> Option<(Vec<u8>, RecordHeader)> {
+pub(crate) fn sync_value(runs: &[OffsetRun]) -> Option<(Vec<u8>, RecordHeader)> {
     let end = runs.last()?.end();
     let numbers = runs.iter().flat_map(|run| [run.from, run.upstream, run.downstream, run.count]);
     let header = RecordHeader { key: Bytes::from_static(RUNS_HEADER), value: Some(numbers.flat_map(i64::to_be_bytes).collect()) };
@@ -97,20 +97,20 @@ pub(crate) fn is_from_zombie(headers: &[RecordHeader], place: i64, newest: &mut 
     is_replaced
 }
 
-pub(crate) fn read_runs(mut bytes: &[u8]) -> Option<Vec<Run>> {
+pub(crate) fn read_runs(mut bytes: &[u8]) -> Option<Vec<OffsetRun>> {
     let (bytes, mut runs) = (&mut bytes, Vec::new());
     while !bytes.is_empty() {
-        let run = Run { from: offset(bytes)?, upstream: offset(bytes)?, downstream: offset(bytes)?, count: offset(bytes)? };
+        let run = OffsetRun { from: offset(bytes)?, upstream: offset(bytes)?, downstream: offset(bytes)?, count: offset(bytes)? };
         runs.push(Some(run).filter(|run| run.from <= run.upstream && run.count > 0)?);
     }
     Some(runs)
 }
 
 /// Parses an offset sync. A sync written by Java is a run of one record.
-pub(crate) fn read_sync(mut key: &[u8], mut value: &[u8], headers: &[RecordHeader]) -> Option<(TopicPartition, Vec<Run>)> {
+pub(crate) fn read_sync(mut key: &[u8], mut value: &[u8], headers: &[RecordHeader]) -> Option<(TopicPartition, Vec<OffsetRun>)> {
     let (upstream, downstream) = (offset(&mut value)?, offset(&mut value)?);
     let runs = headers.iter().find(|header| header.key == RUNS_HEADER).and_then(|header| read_runs(header.value.as_ref()?));
-    Some((partition(&mut key)?, runs.unwrap_or_else(|| vec![Run { from: upstream, upstream, downstream, count: 1 }])))
+    Some((partition(&mut key)?, runs.unwrap_or_else(|| vec![OffsetRun { from: upstream, upstream, downstream, count: 1 }])))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -185,12 +185,12 @@ mod tests {
 
     #[test]
     fn java_reads_a_sync_as_the_last_record_of_its_runs() {
-        let runs = [Run { from: 0, upstream: 2, downstream: 0, count: 3 }, Run { from: 5, upstream: 7, downstream: 4, count: 2 }];
+        let runs = [OffsetRun { from: 0, upstream: 2, downstream: 0, count: 3 }, OffsetRun { from: 5, upstream: 7, downstream: 4, count: 2 }];
         let (partition, (value, header)) = (TopicPartition::new("t", 1), sync_value(&runs).unwrap());
         let key = sync_key(&partition);
         assert_eq!((&key[..], &value[..]), (&b"\0\x01t\0\0\0\x01"[..], &b"\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x05"[..]));
         assert_eq!(read_sync(&key, &value, &[header]), Some((partition.clone(), runs.to_vec())));
-        assert_eq!(read_sync(&key, &value, &[]), Some((partition, vec![Run { from: 8, upstream: 8, downstream: 5, count: 1 }])));
+        assert_eq!(read_sync(&key, &value, &[]), Some((partition, vec![OffsetRun { from: 8, upstream: 8, downstream: 5, count: 1 }])));
     }
 
     #[test]

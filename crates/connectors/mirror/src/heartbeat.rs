@@ -16,7 +16,7 @@ use crate::formats::{check_offsets, heartbeat, json_map};
 use crate::policy::HEARTBEATS;
 use crate::topics::ensure_compacted;
 
-const LONGEST_POLL: Duration = Duration::from_millis(500);
+const MAX_POLL_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) struct MirrorHeartbeat;
 
@@ -58,7 +58,7 @@ struct Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
-        sleep_until(self.due.min(Instant::now() + LONGEST_POLL)).await;
+        sleep_until(self.due.min(Instant::now() + MAX_POLL_WAIT)).await;
         let Some(interval) = self.flow.interval("emit.heartbeats").filter(|_| Instant::now() >= self.due) else { return Ok(batch) };
         self.due = Instant::now() + interval;
         let (source, target) = (self.flow.alias(Side::Source), self.flow.alias(Side::Target));

@@ -13,7 +13,7 @@ pub(crate) const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.Identi
 /// Third-party policy classes that predate Kafka's `IdentityReplicationPolicy`.
 const STRIMZI_POLICY: &str = "io.strimzi.kafka.connect.mirror.IdentityReplicationPolicy";
 pub(crate) const AWS_POLICY: &str = "com.amazonaws.kafka.samples.CustomMM2ReplicationPolicy";
-pub const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
+pub const BYTE_CONVERTER: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 pub(crate) const DEFAULT_POLICY: &str = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy";
 
 #[rustfmt::skip]
@@ -35,11 +35,11 @@ const fn key(name: &'static str, ty: ConfigType, default: &'static str, doc: &'s
     ConfigKey::new(name, ty, doc).default(default)
 }
 
-const fn seconds(name: &'static str, default: &'static str) -> ConfigKey {
+const fn interval_key(name: &'static str, default: &'static str) -> ConfigKey {
     key(name, Long, default, "The interval in seconds. A negative number means never.").between(i64::MIN, i32::MAX as i64)
 }
 
-const fn replicas(name: &'static str, ty: ConfigType, default: &'static str) -> ConfigKey {
+const fn replication_factor_key(name: &'static str, ty: ConfigType, default: &'static str) -> ConfigKey {
     key(name, ty, default, "The replication factor of new topics. The default is capped at the broker count.").between(-1, i16::MAX as i64)
 }
 
@@ -65,27 +65,27 @@ const KEYS: &[ConfigKey] = &[
     key("config.properties.exclude", List, EXCLUDED_CONFIGS, "The topic configs that are not copied, as regular expressions."),
     key("use.defaults.from", Text, "target", "Which cluster's defaults apply to unset topic configs.").one_of(&["source", "target"]),
     key("refresh.topics.enabled", Boolean, "true", "Whether to look for new topics and partitions."),
-    seconds("refresh.topics.interval.seconds", "10"),
+    interval_key("refresh.topics.interval.seconds", "10"),
     key("refresh.groups.enabled", Boolean, "true", "Whether to look for new groups."),
-    seconds("refresh.groups.interval.seconds", "60"),
+    interval_key("refresh.groups.interval.seconds", "60"),
     key("sync.topic.configs.enabled", Boolean, "true", "Whether to copy changes of topic configs."),
-    seconds("sync.topic.configs.interval.seconds", "600"),
+    interval_key("sync.topic.configs.interval.seconds", "600"),
     key("sync.topic.acls.enabled", Boolean, "true", "Whether to copy the ACLs of topics, without the right to write."),
-    seconds("sync.topic.acls.interval.seconds", "600"),
+    interval_key("sync.topic.acls.interval.seconds", "600"),
     key("emit.checkpoints.enabled", Boolean, "true", "Whether to write translated offsets to the topic of checkpoints."),
-    seconds("emit.checkpoints.interval.seconds", "60"),
+    interval_key("emit.checkpoints.interval.seconds", "60"),
     key("sync.group.offsets.enabled", Boolean, "false", "Whether to commit translated offsets for the target's groups without members."),
-    seconds("sync.group.offsets.interval.seconds", "60"),
+    interval_key("sync.group.offsets.interval.seconds", "60"),
     key("emit.heartbeats.enabled", Boolean, "true", "Whether to write heartbeats."),
-    seconds("emit.heartbeats.interval.seconds", "1"),
+    interval_key("emit.heartbeats.interval.seconds", "1"),
     key("heartbeats.replication.enabled", Boolean, "true", "Whether heartbeats are copied even if topics does not name them."),
     key("emit.offset-syncs.enabled", Boolean, "true", "Whether to emit offset syncs. Checkpoints need them."),
     key("offset-syncs.topic.location", Text, "source", "The cluster that stores the offset syncs.").one_of(&["source", "target"]),
     key("offset.lag.max", Long, "100", "The maximum number of records between offset syncs.").at_least(0),
-    replicas("replication.factor", Int, "2"),
-    replicas("offset-syncs.topic.replication.factor", Short, "3"),
-    replicas("checkpoints.topic.replication.factor", Short, "3"),
-    replicas("heartbeats.topic.replication.factor", Short, "3"),
+    replication_factor_key("replication.factor", Int, "2"),
+    replication_factor_key("offset-syncs.topic.replication.factor", Short, "3"),
+    replication_factor_key("checkpoints.topic.replication.factor", Short, "3"),
+    replication_factor_key("heartbeats.topic.replication.factor", Short, "3"),
     class("topic.filter.class", "org.apache.kafka.connect.mirror.DefaultTopicFilter"),
     class("group.filter.class", "org.apache.kafka.connect.mirror.DefaultGroupFilter"),
     class("config.property.filter.class", "org.apache.kafka.connect.mirror.DefaultConfigPropertyFilter"),
@@ -99,7 +99,7 @@ pub fn definition() -> ConfigDef {
 }
 
 /// Returns whether a key is the connectors' own, and not a client's.
-pub fn is_own(key: &str) -> bool {
+pub fn is_connector_key(key: &str) -> bool {
     KEYS.iter().any(|own| own.facts().name == key)
 }
 

@@ -36,10 +36,10 @@ impl Policy {
 
     /// Heartbeat topics are prefixed under both policies, to show their replication path.
     fn has_prefix(&self, topic: &str) -> bool {
-        !self.is_identity || self.before_heartbeats(topic).is_some()
+        !self.is_identity || self.strip_heartbeats_suffix(topic).is_some()
     }
 
-    fn before_heartbeats<'a>(&self, topic: &'a str) -> Option<&'a str> {
+    fn strip_heartbeats_suffix<'a>(&self, topic: &'a str) -> Option<&'a str> {
         topic.strip_suffix(HEARTBEATS).filter(|way| way.is_empty() || !self.is_aws)
     }
 
@@ -48,7 +48,7 @@ impl Policy {
     }
 
     /// Returns whether a topic's name shows that it was replicated through `cluster`.
-    pub(crate) fn has_passed(&self, topic: &str, cluster: &str) -> bool {
+    pub(crate) fn has_upstream_cluster(&self, topic: &str, cluster: &str) -> bool {
         if cluster.is_empty() || !self.has_separator() {
             return false;
         }
@@ -58,7 +58,7 @@ impl Policy {
     }
 
     pub(crate) fn is_heartbeats(&self, topic: &str) -> bool {
-        self.before_heartbeats(topic).is_some_and(|way| way.is_empty() || (self.has_separator() && way.ends_with(&self.separator)))
+        self.strip_heartbeats_suffix(topic).is_some_and(|way| way.is_empty() || (self.has_separator() && way.ends_with(&self.separator)))
     }
 
     pub(crate) fn is_internal(&self, topic: &str) -> bool {
@@ -87,16 +87,16 @@ mod tests {
     fn a_topic_name_reveals_its_upstream_clusters() {
         let default = policy(false, ".");
         assert_eq!(default.remote_topic("A", "B.orders"), "A.B.orders");
-        assert!(default.has_passed("B.orders", "B") && default.has_passed("C.B.orders", "B") && default.has_passed("eu.1.orders", "eu.1"));
-        assert!(!default.has_passed("orders.B", "B") && !default.has_passed("AB.orders", "B"));
+        assert!(default.has_upstream_cluster("B.orders", "B") && default.has_upstream_cluster("C.B.orders", "B") && default.has_upstream_cluster("eu.1.orders", "eu.1"));
+        assert!(!default.has_upstream_cluster("orders.B", "B") && !default.has_upstream_cluster("AB.orders", "B"));
     }
 
     #[test]
     fn without_a_separator_no_topic_is_mistaken_for_a_copy() {
         let bare = policy(true, "");
         assert_eq!([bare.remote_topic("", "orders"), bare.remote_topic("", "myheartbeats")], ["orders", "myheartbeats"]);
-        assert!(!bare.has_passed("myheartbeats", "") && !policy(false, "").has_passed("backups", "backup"));
-        assert!(!policy(false, ".").has_passed("a..b", ""));
+        assert!(!bare.has_upstream_cluster("myheartbeats", "") && !policy(false, "").has_upstream_cluster("backups", "backup"));
+        assert!(!policy(false, ".").has_upstream_cluster("a..b", ""));
         assert!(bare.is_heartbeats("heartbeats") && !bare.is_heartbeats("myheartbeats"));
         assert_eq!([bare.offset_syncs_topic(""), bare.checkpoints_topic("")], ["mm2-offset-syncsinternal", "checkpointsinternal"]);
     }
@@ -116,7 +116,7 @@ mod tests {
     fn the_identity_policy_prefixes_only_heartbeats() {
         let identity = policy(true, "_");
         assert_eq!([identity.remote_topic("A", "orders"), identity.remote_topic("A", "heartbeats")], ["orders", "A_heartbeats"]);
-        assert!(!identity.has_passed("B_orders", "B") && identity.has_passed("B_heartbeats", "B"));
+        assert!(!identity.has_upstream_cluster("B_orders", "B") && identity.has_upstream_cluster("B_heartbeats", "B"));
         assert!(identity.is_heartbeats("B_heartbeats") && !identity.is_heartbeats("myheartbeats"));
         assert!(identity.is_internal("A_checkpoints_internal") && identity.is_internal(&identity.offset_syncs_topic("B")));
     }

@@ -8,7 +8,7 @@ pub(crate) const MIN_RUNS: usize = 64;
 
 /// Records that have consecutive offsets in the source and in the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct OffsetRun {
     /// The source has nothing to copy from this offset up to `upstream`.
     pub(crate) from: i64,
     pub(crate) upstream: i64,
@@ -23,13 +23,13 @@ pub(crate) struct OffsetPair {
     pub(crate) downstream: i64,
 }
 
-impl Run {
+impl OffsetRun {
     pub(crate) fn end(&self) -> OffsetPair {
         OffsetPair { upstream: self.upstream + self.count, downstream: self.downstream + self.count }
     }
 
     /// Merges `next` into this run if it is contiguous, and returns whether it was.
-    pub(crate) fn extend(&mut self, next: &Run) -> bool {
+    pub(crate) fn extend(&mut self, next: &OffsetRun) -> bool {
         let continues = self.end() == OffsetPair { upstream: next.upstream, downstream: next.downstream };
         self.count += if continues { next.count } else { 0 };
         continues
@@ -50,11 +50,11 @@ pub(crate) enum Translation {
 
 /// The runs of one partition, which ascend on both sides.
 #[derive(Default)]
-pub(crate) struct Runs(Vec<Run>);
+pub(crate) struct OffsetRuns(Vec<OffsetRun>);
 
-impl Runs {
+impl OffsetRuns {
     /// Adds the newest run, and keeps at most `limit`.
-    pub(crate) fn add(&mut self, run: Run, limit: usize) {
+    pub(crate) fn add(&mut self, run: OffsetRun, limit: usize) {
         // A restarted task copies everything from there again, so the newer runs suffice.
         self.0.truncate(self.0.partition_point(|old| old.upstream < run.from));
         if let Some(last) = self.0.last_mut() {
@@ -83,7 +83,7 @@ impl Runs {
         let (earlier, later) = self.0.split_at(self.0.partition_point(|run| run.from <= offset));
         match earlier.last() {
             Some(run) if offset <= run.end().upstream => Translation::Exact(run.downstream + (offset - run.upstream).max(0)),
-            last => Translation::Between { before: last.map(Run::end), after: later.first().map(|run| run.downstream) },
+            last => Translation::Between { before: last.map(OffsetRun::end), after: later.first().map(|run| run.downstream) },
         }
     }
 }
@@ -114,13 +114,13 @@ mod tests {
         target: Vec<Option<i64>>,
         /// How many of the source's records the task has passed.
         passed: usize,
-        runs: Runs,
+        runs: OffsetRuns,
     }
 
     impl Model {
         fn run(gaps: &[i64], steps: &[Step], limit: usize) -> Model {
             let source = gaps.iter().scan(-1, |offset, gap| Some(*offset + 1 + gap).inspect(|next| *offset = *next)).collect();
-            let mut model = Model { source, target: Vec::new(), passed: 0, runs: Runs::default() };
+            let mut model = Model { source, target: Vec::new(), passed: 0, runs: OffsetRuns::default() };
             for step in steps {
                 match *step {
                     Step::Copy(count) => model.copy(count).into_iter().for_each(|run| model.runs.add(run, limit)),
@@ -131,7 +131,7 @@ mod tests {
                     }
                     Step::Unnoted(count) => drop(model.copy(count)),
                     Step::Java(count) => {
-                        model.copy(count).pop().into_iter().for_each(|run| model.runs.add(Run { from: run.upstream, ..run }, limit));
+                        model.copy(count).pop().into_iter().for_each(|run| model.runs.add(OffsetRun { from: run.upstream, ..run }, limit));
                     }
                     Step::TargetMadeAgain if model.passed < model.source.len() => {
                         model.target.clear();
@@ -143,11 +143,11 @@ mod tests {
             model
         }
 
-        fn copy(&mut self, count: usize) -> Vec<Run> {
+        fn copy(&mut self, count: usize) -> Vec<OffsetRun> {
             let mut runs = Vec::new();
             for index in self.passed..(self.passed + count).min(self.source.len()) {
                 let from = index.checked_sub(1).map_or(0, |before| self.source[before] + 1);
-                runs.push(Run { from, upstream: self.source[index], downstream: self.target.len() as i64, count: 1 });
+                runs.push(OffsetRun { from, upstream: self.source[index], downstream: self.target.len() as i64, count: 1 });
                 self.target.push(Some(self.source[index]));
             }
             self.passed += runs.len();
@@ -170,13 +170,13 @@ mod tests {
         prop::collection::vec(prop_oneof![2 => Just(0), 1 => 1..4i64], 1..400)
     }
 
-    fn noted() -> impl Strategy<Value = Step> {
+    fn synced_step() -> impl Strategy<Value = Step> {
         prop_oneof![4 => (1..30usize).prop_map(Step::Copy), 2 => Just(Step::Marker), 1 => (0..20usize).prop_map(Step::Restart)]
     }
 
     fn any_step() -> impl Strategy<Value = Step> {
         let (unnoted, java) = ((1..20usize).prop_map(Step::Unnoted), (1..20usize).prop_map(Step::Java));
-        prop_oneof![30 => noted(), 5 => unnoted, 5 => java, 1 => Just(Step::TargetMadeAgain)]
+        prop_oneof![30 => synced_step(), 5 => unnoted, 5 => java, 1 => Just(Step::TargetMadeAgain)]
     }
 
     proptest! {
@@ -197,7 +197,7 @@ mod tests {
         }
 
         #[test]
-        fn a_group_resumes_at_the_latest_copy_of_its_next_record(gaps in gaps(), mut steps in prop::collection::vec(noted(), 0..50)) {
+        fn a_group_resumes_at_the_latest_copy_of_its_next_record(gaps in gaps(), mut steps in prop::collection::vec(synced_step(), 0..50)) {
             steps.push(Step::Copy(gaps.len()));
             let model = Model::run(&gaps, &steps, usize::MAX);
             for offset in 0..model.end() {

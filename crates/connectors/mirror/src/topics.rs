@@ -17,7 +17,7 @@ pub(crate) fn replicas(flow: &Flow, key: &str, admin: &Admin) -> Option<i16> {
 }
 
 /// Returns a topic creation error. `key` is the setting for its replication factor.
-pub(crate) fn not_created(flow: &Flow, side: Side, name: &str, key: &str, error: &ClientError) -> ConnectError {
+pub(crate) fn topic_creation_error(flow: &Flow, side: Side, name: &str, key: &str, error: &ClientError) -> ConnectError {
     let advice = if error.is(ErrorCode::InvalidReplicationFactor) {
         format!("; lower or remove {key}")
     } else if error.to_string().contains("Tiered Storage functionality is disabled") {
@@ -42,7 +42,7 @@ pub(crate) async fn ensure_compacted(flow: &Flow, side: Side, admin: &Admin, nam
         ..NewTopic::default()
     };
     match admin.create_topics(&[topic], false).await.remove(name) {
-        Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => Err(not_created(flow, side, name, key, &error)),
+        Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => Err(topic_creation_error(flow, side, name, key, &error)),
         _ => Ok(()),
     }
 }

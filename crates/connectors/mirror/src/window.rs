@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use ottla_connect_api::internal::{Gauge, Report};
+use ottla_connect_api::internal::{Gauge, SampleCallback};
 use tokio::time::Instant;
 
-const SAMPLE: Duration = Duration::from_secs(30);
+const SAMPLE_DURATION: Duration = Duration::from_secs(30);
 
 /// A summary of some numbers. All but `count` and `sum` mean nothing while `count` is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub(crate) struct Stats {
 }
 
 impl Stats {
-    pub(crate) fn of(value: f64) -> Stats {
+    pub(crate) fn from_value(value: f64) -> Stats {
         Stats { count: 1, sum: value, min: value, max: value, last: value }
     }
 
@@ -58,15 +58,15 @@ impl Window {
     pub(crate) fn add(&mut self, values: &Stats, now: Instant) {
         self.total.merge(values);
         match &mut self.samples[1] {
-            Some((began, sample)) if now - *began < SAMPLE => sample.merge(values),
+            Some((began, sample)) if now - *began < SAMPLE_DURATION => sample.merge(values),
             _ => self.samples = [self.samples[1], Some((now, *values))],
         }
     }
 
     /// Returns the values of the samples that have not expired, and the time that they cover.
     fn recent(&self, now: Instant) -> (Stats, Duration) {
-        let (mut recent, mut covered) = (Stats::default(), SAMPLE);
-        for (began, sample) in self.samples.iter().flatten().filter(|(began, _)| now - *began < 2 * SAMPLE) {
+        let (mut recent, mut covered) = (Stats::default(), SAMPLE_DURATION);
+        for (began, sample) in self.samples.iter().flatten().filter(|(began, _)| now - *began < 2 * SAMPLE_DURATION) {
             recent.merge(sample);
             covered = covered.max(now - *began);
         }
@@ -75,7 +75,7 @@ impl Window {
 
     /// Reports the last value under `name`, and the recent ones under `name_max`, `name_min` and
     /// `name_avg`. Those are absent where Java has NaN.
-    pub(crate) fn report_values(&self, gauge: Gauge<'_>, labels: &[(&str, &str)], now: Instant, report: &mut Report<'_>) {
+    pub(crate) fn report_values(&self, gauge: Gauge<'_>, labels: &[(&str, &str)], now: Instant, report: &mut SampleCallback<'_>) {
         if self.total.count > 0 {
             report(gauge, labels, self.total.last);
         }
@@ -88,7 +88,7 @@ impl Window {
     }
 
     /// Reports the total as `name_count`, and the recent sum per second as `name_rate`.
-    pub(crate) fn report_amount(&self, gauge: Gauge<'_>, labels: &[(&str, &str)], now: Instant, report: &mut Report<'_>) {
+    pub(crate) fn report_count_and_rate(&self, gauge: Gauge<'_>, labels: &[(&str, &str)], now: Instant, report: &mut SampleCallback<'_>) {
         let (recent, covered) = self.recent(now);
         for (suffix, value) in [("count", self.total.sum), ("rate", recent.sum / covered.as_secs_f64())] {
             report(Gauge { name: &format!("{}_{suffix}", gauge.name), ..gauge }, labels, value);
@@ -104,7 +104,7 @@ mod tests {
         let (gauge, mut lines) = (Gauge { name: "x", help: "" }, Vec::new());
         let mut report = |gauge: Gauge<'_>, _: &[(&str, &str)], value: f64| lines.push(format!("{}={value}", gauge.name));
         window.report_values(gauge, &[], now, &mut report);
-        window.report_amount(gauge, &[], now, &mut report);
+        window.report_count_and_rate(gauge, &[], now, &mut report);
         lines.join(" ")
     }
 
@@ -113,9 +113,9 @@ mod tests {
         let (mut window, start, mut timestamps) = (Window::default(), Instant::now(), Stats::default());
         let after = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(read(&window, start), "x_count=0 x_rate=0");
-        [100.0, 700.0].into_iter().for_each(|timestamp| timestamps.merge(&Stats::of(timestamp)));
+        [100.0, 700.0].into_iter().for_each(|timestamp| timestamps.merge(&Stats::from_value(timestamp)));
         window.add(&timestamps.ages(1000), start);
-        window.add(&Stats::of(600.0), after(40));
+        window.add(&Stats::from_value(600.0), after(40));
         assert_eq!(read(&window, after(50)), "x=600 x_max=900 x_min=300 x_avg=600 x_count=1800 x_rate=36");
         assert_eq!(read(&window, after(65)), "x=600 x_max=600 x_min=600 x_avg=600 x_count=1800 x_rate=20");
         assert_eq!(read(&window, after(100)), "x=600 x_count=1800 x_rate=0");

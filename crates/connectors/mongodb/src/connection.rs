@@ -19,7 +19,7 @@ pub(crate) const KEYS: [ConfigKey; 2] = [
 ];
 
 /// Returns a key of the original that is accepted only with its default.
-pub(crate) const fn fixed(name: &'static str, default: &'static str) -> ConfigKey {
+pub(crate) const fn default_only_key(name: &'static str, default: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::String, "Only the default is supported.").default(default).fixed("only the default is supported")
 }
 
@@ -37,13 +37,13 @@ pub(crate) async fn options(config: &Config, key: &str) -> Result<ClientOptions>
 }
 
 /// A timeout, and the config key that sets it.
-pub(crate) type Limit = (Duration, &'static str);
+pub(crate) type NamedTimeout = (Duration, &'static str);
 
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) client: Client,
     /// If `None`, a call may take as long as the server responds to pings.
-    limit: Option<Limit>,
+    limit: Option<NamedTimeout>,
     /// The config key that holds the credentials.
     login: &'static str,
 }
@@ -51,10 +51,10 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects and logs in, by the keys of MongoDB's own connector.
     pub(crate) async fn open(config: &Config) -> Result<Connection> {
-        Connection::with(options(config, URI).await?, Some((config.millis(TIMEOUT), TIMEOUT)), URI).await
+        Connection::from_options(options(config, URI).await?, Some((config.millis(TIMEOUT), TIMEOUT)), URI).await
     }
 
-    pub(crate) async fn with(mut options: ClientOptions, limit: Option<Limit>, login: &'static str) -> Result<Connection> {
+    pub(crate) async fn from_options(mut options: ClientOptions, limit: Option<NamedTimeout>, login: &'static str) -> Result<Connection> {
         options.server_selection_timeout.get_or_insert(Duration::from_secs(10));
         options.app_name.get_or_insert_with(|| "ottla connect".to_owned());
         let connection = Connection { client: Client::with_options(options).map_err(|error| failure(&error, login))?, limit, login };
@@ -75,12 +75,12 @@ impl Connection {
         tokio::select! {
             biased;
             answer = call.into_future() => Ok(answer),
-            error = self.until_unresponsive() => Err(error),
+            error = self.ping_until_failure() => Err(error),
         }
     }
 
     /// Completes when the server stops responding to pings.
-    async fn until_unresponsive(&self) -> ConnectError {
+    async fn ping_until_failure(&self) -> ConnectError {
         loop {
             tokio::time::sleep(PING_AFTER).await;
             match tokio::time::timeout(PING_AFTER, self.client.database("admin").run_command(doc! {"ping": 1})).await {

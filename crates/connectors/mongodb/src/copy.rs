@@ -12,7 +12,7 @@ use crate::connection::Connection;
 use crate::scope::Namespace;
 use crate::stream::SizedDocument;
 
-pub(crate) struct Copied {
+pub(crate) struct SnapshotDocument {
     pub(crate) namespace: Arc<Namespace>,
     pub(crate) read: SizedDocument,
     /// Whether this is the snapshot's last document.
@@ -49,20 +49,20 @@ impl Copy {
     }
 
     /// Returns the next document, or `None` after the last one.
-    pub(crate) async fn next(&mut self) -> Result<Option<Copied>> {
+    pub(crate) async fn next(&mut self) -> Result<Option<SnapshotDocument>> {
         if self.ahead.is_none() {
             self.ahead = self.read().await?;
         }
         let Some((namespace, read)) = self.ahead.take() else { return Ok(None) };
         self.ahead = self.read().await?;
-        Ok(Some(Copied { namespace, read, is_last: self.ahead.is_none() }))
+        Ok(Some(SnapshotDocument { namespace, read, is_last: self.ahead.is_none() }))
     }
 
     async fn read(&mut self) -> Result<Option<(Arc<Namespace>, SizedDocument)>> {
         loop {
             if let Some((namespace, cursor)) = &mut self.cursor {
                 if self.connection.call(cursor.advance(&mut self.session)).await.map_err(|error| error.context(&namespace))? {
-                    return Ok(Some((namespace.clone(), SizedDocument::of(cursor.current()).map_err(|error| error.context(&namespace))?)));
+                    return Ok(Some((namespace.clone(), SizedDocument::from_raw(cursor.current()).map_err(|error| error.context(&namespace))?)));
                 }
                 self.cursor = None;
             }

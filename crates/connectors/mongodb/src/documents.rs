@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 /// MongoDB's maximum nesting depth.
 const MAX_DEPTH: usize = 100;
 /// The keys of Extended JSON type wrappers.
-const WRAPPERS: [&str; 16] = [
+const TYPE_WRAPPER_KEYS: [&str; 16] = [
     "$binary",
     "$code",
     "$date",
@@ -28,13 +28,13 @@ const WRAPPERS: [&str; 16] = [
     "$uuid",
 ];
 /// The Extended JSON type wrappers that have two keys.
-const PAIRS: [[&str; 2]; 3] = [["$binary", "$type"], ["$code", "$scope"], ["$regex", "$options"]];
+const TWO_KEY_WRAPPERS: [[&str; 2]; 3] = [["$binary", "$type"], ["$code", "$scope"], ["$regex", "$options"]];
 
 /// Returns whether an object with these keys is an Extended JSON type wrapper.
 pub(crate) fn is_wrapper<'a>(mut keys: impl Iterator<Item = &'a str>) -> bool {
     match (keys.next().filter(|key| key.starts_with('$')), keys.next(), keys.next()) {
-        (Some(only), None, _) => WRAPPERS.contains(&only),
-        (Some(first), Some(second), None) => PAIRS.contains(&[first, second]) || PAIRS.contains(&[second, first]),
+        (Some(only), None, _) => TYPE_WRAPPER_KEYS.contains(&only),
+        (Some(first), Some(second), None) => TWO_KEY_WRAPPERS.contains(&[first, second]) || TWO_KEY_WRAPPERS.contains(&[second, first]),
         _ => false,
     }
 }
@@ -43,7 +43,7 @@ pub(crate) fn is_wrapper<'a>(mut keys: impl Iterator<Item = &'a str>) -> bool {
 pub(crate) fn document(value: &Value) -> Result<Document> {
     let bson = match value {
         Value::String(text) => parse(text)?,
-        Value::Bytes(bytes) => return raw(bytes),
+        Value::Bytes(bytes) => return parse_bson(bytes),
         _ => bson(value, 0)?,
     };
     match bson {
@@ -52,13 +52,13 @@ pub(crate) fn document(value: &Value) -> Result<Document> {
     }
 }
 
-pub(crate) fn raw(bytes: &[u8]) -> Result<Document> {
+pub(crate) fn parse_bson(bytes: &[u8]) -> Result<Document> {
     use mongodb::bson::{RawBsonRef, RawDocument};
     fn check(value: RawBsonRef<'_>, depth: usize) -> Result<()> {
         match value {
-            RawBsonRef::Document(members) => members.iter().try_for_each(|it| check(it.map_err(ConnectError::data)?.1, deeper(depth)?)),
-            RawBsonRef::Array(items) => items.into_iter().try_for_each(|it| check(it.map_err(ConnectError::data)?, deeper(depth)?)),
-            RawBsonRef::JavaScriptCodeWithScope(code) => check(RawBsonRef::Document(code.scope), deeper(depth)?),
+            RawBsonRef::Document(members) => members.iter().try_for_each(|it| check(it.map_err(ConnectError::data)?.1, increment_depth(depth)?)),
+            RawBsonRef::Array(items) => items.into_iter().try_for_each(|it| check(it.map_err(ConnectError::data)?, increment_depth(depth)?)),
+            RawBsonRef::JavaScriptCodeWithScope(code) => check(RawBsonRef::Document(code.scope), increment_depth(depth)?),
             _ => Ok(()),
         }
     }
@@ -67,7 +67,7 @@ pub(crate) fn raw(bytes: &[u8]) -> Result<Document> {
     Document::try_from(raw).map_err(ConnectError::data)
 }
 
-fn deeper(depth: usize) -> Result<usize> {
+fn increment_depth(depth: usize) -> Result<usize> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("the document nests deeper than {MAX_DEPTH} levels"))) }
 }
 
@@ -78,14 +78,14 @@ pub(crate) fn parse(text: &str) -> Result<Bson> {
 }
 
 /// Parses a pipeline in a config.
-pub(crate) fn stages(text: &str) -> Result<Vec<Document>> {
+pub(crate) fn parse_pipeline(text: &str) -> Result<Vec<Document>> {
     let parsed = if text.is_empty() { Bson::Array(Vec::new()) } else { parse(text)? };
     let stages = parsed.as_array().and_then(|stages| stages.iter().map(|stage| stage.as_document().cloned()).collect());
     stages.ok_or_else(|| ConnectError::config("the pipeline is not an array of stages"))
 }
 
 /// Returns the unquoted tokens of a JSON document, such as numbers, with their offsets.
-fn bare_words(text: &str) -> impl Iterator<Item = (usize, &str)> {
+fn unquoted_tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let is_in_word = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
     let (bytes, mut at, mut is_quoted) = (text.as_bytes(), 0, false);
     std::iter::from_fn(move || {
@@ -108,7 +108,7 @@ fn bare_words(text: &str) -> impl Iterator<Item = (usize, &str)> {
 /// Java's driver writes a double that is not finite as a bare word.
 fn with_wrapped_doubles(text: &str) -> String {
     let (mut json, mut done) = (String::new(), 0);
-    for (start, word) in bare_words(text).filter(|(_, word)| ["NaN", "Infinity", "-Infinity"].contains(word)) {
+    for (start, word) in unquoted_tokens(text).filter(|(_, word)| ["NaN", "Infinity", "-Infinity"].contains(word)) {
         json.extend([&text[done..start], r#"{"$numberDouble": ""#, word, r#""}"#]);
         done = start + word.len();
     }
@@ -118,7 +118,7 @@ fn with_wrapped_doubles(text: &str) -> String {
 /// Returns whether JSON text has an integer that [`parse`] rounds to a double.
 pub(crate) fn has_long_integer(text: &str) -> bool {
     let is_integer = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
-    bare_words(text).any(|(_, word)| word.len() > 18 && is_integer(word) && word.parse::<i64>().is_err())
+    unquoted_tokens(text).any(|(_, word)| word.len() > 18 && is_integer(word) && word.parse::<i64>().is_err())
 }
 
 fn from_json(json: Json) -> Result<Bson> {
@@ -145,7 +145,7 @@ fn from_json(json: Json) -> Result<Bson> {
                 (.., Some(Json::String(pattern)), Some(options)) if members.len() == 2 => {
                     json!({"$regularExpression": {"pattern": pattern, "options": options}})
                 }
-                _ if members.len() == 1 && members.keys().all(|key| WRAPPERS.contains(&key.as_str())) => members.into(),
+                _ if members.len() == 1 && members.keys().all(|key| TYPE_WRAPPER_KEYS.contains(&key.as_str())) => members.into(),
                 _ => {
                     return members.into_iter().map(|(key, value)| Ok((key, from_json(value)?))).collect::<Result<_>>().map(Bson::Document);
                 }
@@ -164,7 +164,7 @@ fn from_json(json: Json) -> Result<Bson> {
 }
 
 fn bson(value: &Value, depth: usize) -> Result<Bson> {
-    let member = |name: String, value: &Value| Ok((name, bson(value, deeper(depth)?)?));
+    let member = |name: String, value: &Value| Ok((name, bson(value, increment_depth(depth)?)?));
     Ok(match value {
         Value::Null => Bson::Null,
         Value::Boolean(value) => (*value).into(),
@@ -182,10 +182,10 @@ fn bson(value: &Value, depth: usize) -> Result<Bson> {
         Value::Date(days) => DateTime::from_millis(i64::from(*days) * 86_400_000).into(),
         Value::Time(ms) => DateTime::from_millis((*ms).into()).into(),
         Value::Timestamp(ms) => DateTime::from_millis(*ms).into(),
-        Value::Array(items) => Bson::Array(items.iter().map(|item| bson(item, deeper(depth)?)).collect::<Result<_>>()?),
+        Value::Array(items) => Bson::Array(items.iter().map(|item| bson(item, increment_depth(depth)?)).collect::<Result<_>>()?),
         // Without a schema, JSON arrives as maps, and may be Extended JSON.
         Value::Map(entries) if is_wrapper(entries.iter().map(|(key, _)| key.as_str().unwrap_or_default())) => {
-            from_json(plain(value, depth)?)?
+            from_json(wrapper_to_json(value, depth)?)?
         }
         Value::Map(entries) => Bson::Document(entries.iter().map(|(key, value)| member(exact_text(key), value)).collect::<Result<_>>()?),
         Value::Struct(own) => {
@@ -196,10 +196,10 @@ fn bson(value: &Value, depth: usize) -> Result<Bson> {
 }
 
 /// Converts a type wrapper, which contains only JSON types, to JSON.
-fn plain(value: &Value, depth: usize) -> Result<Json> {
+fn wrapper_to_json(value: &Value, depth: usize) -> Result<Json> {
     Ok(match value {
-        Value::Map(entries) => entries.iter().map(|(key, it)| Ok((exact_text(key), plain(it, deeper(depth)?)?))).collect::<Result<_>>()?,
-        Value::Array(items) => items.iter().map(|item| plain(item, deeper(depth)?)).collect::<Result<_>>()?,
+        Value::Map(entries) => entries.iter().map(|(key, it)| Ok((exact_text(key), wrapper_to_json(it, increment_depth(depth)?)?))).collect::<Result<_>>()?,
+        Value::Array(items) => items.iter().map(|item| wrapper_to_json(item, increment_depth(depth)?)).collect::<Result<_>>()?,
         Value::Boolean(value) => (*value).into(),
         Value::Float64(number) => (*number).into(),
         _ => value.as_i64().map_or_else(|| value.as_str().into(), Json::from),

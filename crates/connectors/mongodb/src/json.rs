@@ -61,7 +61,7 @@ impl Formatter {
     pub(crate) const DEBEZIUM_UPDATE: Formatter = Formatter { layout: Layout::Spaced, ..Formatter::DEBEZIUM_KEY };
     pub(crate) const DEBEZIUM_PAYLOAD: Formatter = Formatter { mode: Mode::Canonical, layout: Layout::Indented, escapes_as_java: true };
 
-    pub(crate) fn of_class(name: &str) -> Option<Formatter> {
+    pub(crate) fn from_class(name: &str) -> Option<Formatter> {
         let all = [("DefaultJson", Formatter::DEFAULT), ("ExtendedJson", Formatter::EXTENDED), ("SimplifiedJson", Formatter::SIMPLIFIED)];
         all.into_iter().find(|formatter| formatter.0 == name).map(|formatter| formatter.1)
     }
@@ -161,7 +161,7 @@ impl Writer {
     }
 
     /// Writes a string, with the name of its type unless the JSON is plain.
-    fn typed(&mut self, name: &str, text: &str) {
+    fn write_typed_string(&mut self, name: &str, text: &str) {
         if self.form.mode == Mode::Simplified { self.string(text) } else { self.strings(&[(name, text)]) }
     }
 
@@ -178,15 +178,15 @@ impl Writer {
             (Bson::Null, _) => self.raw("null"),
             (Bson::Boolean(value), _) => self.raw(value),
             (Bson::String(text), _) => self.string(text),
-            (Bson::Int32(number), Canonical) => self.typed("$numberInt", &number.to_string()),
+            (Bson::Int32(number), Canonical) => self.write_typed_string("$numberInt", &number.to_string()),
             (Bson::Int32(number), _) => self.raw(number),
             (Bson::Int64(number), Relaxed | Simplified) => self.raw(number),
-            (Bson::Int64(number), _) => self.typed("$numberLong", &number.to_string()),
+            (Bson::Int64(number), _) => self.write_typed_string("$numberLong", &number.to_string()),
             (Bson::Double(number), Strict | Relaxed | Simplified) if number.is_finite() => self.raw(double(*number)),
             (Bson::Double(number), _) => self.strings(&[("$numberDouble", &double(*number))]),
-            (Bson::Decimal128(number), _) => self.typed("$numberDecimal", &number.to_string()),
-            (Bson::ObjectId(id), _) => self.typed("$oid", &id.to_hex()),
-            (Bson::Symbol(text), _) => self.typed("$symbol", text),
+            (Bson::Decimal128(number), _) => self.write_typed_string("$numberDecimal", &number.to_string()),
+            (Bson::ObjectId(id), _) => self.write_typed_string("$oid", &id.to_hex()),
+            (Bson::Symbol(text), _) => self.write_typed_string("$symbol", text),
             (Bson::DateTime(moment), _) => self.date(moment.timestamp_millis()),
             (Bson::Binary(binary), _) => self.binary(&STANDARD.encode(&binary.bytes), &format!("{:02X}", u8::from(binary.subtype))),
             (Bson::Timestamp(time), _) => self.object(|out| {
@@ -213,7 +213,7 @@ impl Writer {
         let utc = || jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0).checked_add(jiff::SignedDuration::from_millis(millis));
         match self.form.mode {
             Mode::Simplified | Mode::Relaxed => match (utc(), self.form.mode) {
-                (Ok(utc), mode) if mode == Mode::Simplified || millis >= 0 => self.typed("$date", &format!("{utc}Z")),
+                (Ok(utc), mode) if mode == Mode::Simplified || millis >= 0 => self.write_typed_string("$date", &format!("{utc}Z")),
                 (_, Mode::Simplified) => self.object(|out| out.name("$date").raw(millis)),
                 _ => self.canonical_date(millis),
             },

@@ -8,9 +8,9 @@ use ottla_wire::common::escape;
 use crate::scope::{Namespace, Scope};
 
 #[derive(Clone)]
-pub(crate) struct Losses(pub(crate) Context);
+pub(crate) struct LossRecorder(pub(crate) Context);
 
-impl Losses {
+impl LossRecorder {
     /// Records a discrepancy at an event's time. Snapshot documents have no event.
     pub(crate) fn record(&self, discrepancy: &Discrepancy, event: Option<&Document>) {
         match event.and_then(|event| event.get_timestamp("clusterTime").ok()) {
@@ -35,7 +35,7 @@ impl Losses {
         self.record(&Discrepancy::new("replaced-collection", namespace, problem, suggested_fix), Some(event));
     }
 
-    pub(crate) fn gone_before_lookup(&self, table: &str, event: &Document, suggested_fix: &str) {
+    pub(crate) fn record_failed_lookup(&self, table: &str, event: &Document, suggested_fix: &str) {
         let problem = "a document was gone before an update's lookup, so its state after the update is missing";
         let suggested_fix = format!("a delete that follows makes a copy right; to get every state, {suggested_fix}");
         self.record(&Discrepancy::new("missing-document", table, problem, suggested_fix), Some(event));
@@ -46,7 +46,7 @@ impl Losses {
         self.record(&Discrepancy::new("ambiguous-json", table, problem, suggested_fix), event);
     }
 
-    pub(crate) fn lost_history(&self, scope: &Scope) {
+    pub(crate) fn record_oplog_gap(&self, scope: &Scope) {
         let problem = "MongoDB no longer had the changes after the stored offset, so a copy keeps the documents that were deleted then";
         let suggested_fix = "fill an empty copy from a new snapshot, and keep the oplog longer with replSetResizeOplog";
         self.0.note(&Discrepancy::new("lost-history", scope, problem, suggested_fix));

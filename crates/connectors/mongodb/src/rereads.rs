@@ -9,20 +9,20 @@ use ottla_connect_api::Context;
 use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest};
 
 /// A request, and the number of documents read for it.
-type Counted = (SnapshotRequest, u64);
+type RequestWithCount = (SnapshotRequest, u64);
 
-pub(crate) struct Rereads {
+pub(crate) struct SnapshotRequests {
     context: Context,
-    running: Option<Counted>,
+    running: Option<RequestWithCount>,
     /// The fully read requests, each with the batch count at which it is completely written.
-    read: VecDeque<(u64, Counted)>,
+    read: VecDeque<(u64, RequestWithCount)>,
     sent: u64,
     written: u64,
 }
 
-impl Rereads {
-    pub(crate) fn new(context: Context) -> Rereads {
-        Rereads { context, running: None, read: VecDeque::new(), sent: 0, written: 0 }
+impl SnapshotRequests {
+    pub(crate) fn new(context: Context) -> SnapshotRequests {
+        SnapshotRequests { context, running: None, read: VecDeque::new(), sent: 0, written: 0 }
     }
 
     /// Starts the next request, and returns its collection name.

@@ -26,7 +26,7 @@ impl Namespace {
     }
 
     /// Reads `ns` or `to` of an event.
-    pub(crate) fn of(event: &Document, field: &str) -> Option<Namespace> {
+    pub(crate) fn from_event(event: &Document, field: &str) -> Option<Namespace> {
         let parts = event.get_document(field).ok()?;
         Some(Namespace::new(parts.get_str("db").ok()?, parts.get_str("coll").ok()?))
     }
@@ -46,7 +46,7 @@ pub(crate) enum Scope {
 }
 
 /// Change streams leave out these databases.
-const BUILT_IN: [&str; 3] = ["admin", "config", "local"];
+const SYSTEM_DATABASES: [&str; 3] = ["admin", "config", "local"];
 
 impl Scope {
     pub(crate) fn includes(&self, namespace: &Namespace) -> bool {
@@ -55,7 +55,7 @@ impl Scope {
             Scope::Database(database) => *database == namespace.database,
             Scope::Collection(own) => own == namespace,
         };
-        is_inside && !BUILT_IN.contains(&namespace.database.as_str()) && !namespace.collection.starts_with("system.")
+        is_inside && !SYSTEM_DATABASES.contains(&namespace.database.as_str()) && !namespace.collection.starts_with("system.")
     }
 
     pub(crate) async fn databases(&self, connection: &Connection) -> Result<Vec<String>> {
@@ -64,7 +64,7 @@ impl Scope {
             Scope::Database(database) => vec![database.clone()],
             Scope::Collection(own) => vec![own.database.clone()],
         };
-        databases.retain(|name| !BUILT_IN.contains(&name.as_str()));
+        databases.retain(|name| !SYSTEM_DATABASES.contains(&name.as_str()));
         Ok(databases)
     }
 

@@ -9,7 +9,7 @@ use ottla_connect_api::{
 };
 use ottla_wire::internal::SharedSort;
 
-use crate::connection::{self, Connection, fixed};
+use crate::connection::{self, Connection, default_only_key};
 use crate::writes::{Command, DELETES, ID_STRATEGY, KEY_FIELDS, OVERWRITES, Strategy, VALUE_FIELDS, WRITE_STRATEGY};
 
 const OVERRIDE: &str = "topic.override.";
@@ -17,7 +17,7 @@ const OVERRIDE: &str = "topic.override.";
 const MAX_BYTES: usize = 16 << 20;
 /// The error codes that concern a single document: a bad value, name, type, path, id or size, a
 /// failed validation, and a duplicate in a unique index.
-const BAD_DOCUMENT: [i32; 18] = [2, 9, 14, 15, 28, 40, 52, 53, 56, 57, 66, 121, 171, 10334, 11000, 16755, 17419, 17420];
+const BAD_DOCUMENT_CODES: [i32; 18] = [2, 9, 14, 15, 28, 40, 52, 53, 56, 57, 66, 121, 171, 10334, 11000, 16755, 17419, 17420];
 
 pub(crate) fn config_def() -> ConfigDef {
     let projection =
@@ -36,9 +36,9 @@ pub(crate) fn config_def() -> ConfigDef {
             ConfigKey::new(WRITE_STRATEGY, ConfigType::Class, "How a document is written.").default("DefaultWriteModelStrategy"),
             ConfigKey::new(DELETES, ConfigType::Boolean, "Whether a tombstone deletes its document.").default("false"),
             ConfigKey::new("max.batch.size", ConfigType::Int, "The maximum documents per command; 0 sets no limit.").default("0").at_least(0),
-            fixed("bulk.write.ordered", "true"),
-            fixed("post.processor.chain", "com.mongodb.kafka.connect.sink.processor.DocumentIdAdder"),
-            fixed("change.data.capture.handler", ""),
+            default_only_key("bulk.write.ordered", "true"),
+            default_only_key("post.processor.chain", "com.mongodb.kafka.connect.sink.processor.DocumentIdAdder"),
+            default_only_key("change.data.capture.handler", ""),
         ])
         .with_prefix(OVERRIDE)
 }
@@ -141,7 +141,7 @@ impl Task {
             return Ok((count, None));
         };
         match error.get_i32("index").ok().and_then(|index| usize::try_from(index).ok()).filter(|index| *index < count) {
-            Some(index) if error.get_i32("code").is_ok_and(|code| BAD_DOCUMENT.contains(&code)) => {
+            Some(index) if error.get_i32("code").is_ok_and(|code| BAD_DOCUMENT_CODES.contains(&code)) => {
                 Ok((index + 1, Some(ConnectError::data(message(error)))))
             }
             _ => Err(ConnectError::failed(message(error))),

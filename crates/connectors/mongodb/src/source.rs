@@ -8,13 +8,13 @@ use ottla_connect_api::{
 };
 use ottla_wire::common::pattern::Pattern;
 
-use crate::connection::{self, Connection, URI, fixed, simple_name};
-use crate::copy::Copied;
-use crate::documents::{parse, stages};
+use crate::connection::{self, Connection, URI, default_only_key, simple_name};
+use crate::copy::SnapshotDocument;
+use crate::documents::{parse, parse_pipeline};
 use crate::json::Formatter;
-use crate::losses::Losses;
+use crate::losses::LossRecorder;
 use crate::scope::{Namespace, Scope};
-use crate::stream::{Request, Stream, WAIT};
+use crate::stream::{Request, Stream, MAX_AWAIT_TIME};
 use crate::task::{Format, Plan, Task};
 
 const COPY_PIPELINE: &str = "startup.mode.copy.existing.pipeline";
@@ -27,7 +27,7 @@ pub(crate) fn config_def() -> ConfigDef {
     let text = |name, doc| ConfigKey::new(name, ConfigType::String, doc);
     let flag = |name, default, doc| ConfigKey::new(name, ConfigType::Boolean, doc).default(default);
     let format = |name| text(name, "Whether a document becomes JSON text or BSON bytes.").default("json").one_of(&["json", "bson"]);
-    let pipeline = |name, doc| text(name, doc).default("[]").check(|text| stages(text).map(drop).map_err(|error| error.to_string()));
+    let pipeline = |name, doc| text(name, doc).default("[]").check(|text| parse_pipeline(text).map(drop).map_err(|error| error.to_string()));
     ConfigDef::new(&connection::KEYS).with_keys(&[
         text("database", "The database. The default is all."),
         text("collection", "The collection. The default is all."),
@@ -40,7 +40,7 @@ pub(crate) fn config_def() -> ConfigDef {
         format("output.format.key"),
         format("output.format.value"),
         text("output.json.formatter", "The form of JSON.").default("DefaultJson").check(|class| {
-            Formatter::of_class(simple_name(class)).map(drop).ok_or_else(|| "use DefaultJson, ExtendedJson or SimplifiedJson".to_owned())
+            Formatter::from_class(simple_name(class)).map(drop).ok_or_else(|| "use DefaultJson, ExtendedJson or SimplifiedJson".to_owned())
         }),
         flag(ONLY_DOCUMENTS, "false", "Whether a record has the document instead of the event."),
         flag(TOMBSTONES, "false", "Whether deletes become tombstones when only documents are published."),
@@ -73,8 +73,8 @@ pub(crate) fn config_def() -> ConfigDef {
             .default("0")
             .at_least(0),
         text("offset.partition.name", "The name of the source partition. A new name starts again."),
-        fixed("heartbeat.interval.ms", "0"),
-        fixed("output.schema.infer.value", "false"),
+        default_only_key("heartbeat.interval.ms", "0"),
+        default_only_key("output.schema.infer.value", "false"),
     ])
 }
 
@@ -92,7 +92,7 @@ fn start_time(text: &str) -> Result<Option<Timestamp>, String> {
     }
 }
 
-fn copies(config: &Config) -> bool {
+fn should_copy_existing(config: &Config) -> bool {
     config.optional("startup.mode").map_or(config.boolean("copy.existing"), |mode| mode == "copy_existing")
 }
 
@@ -108,12 +108,12 @@ fn partition(config: &Config) -> JsonMap {
 /// Refuses to begin again if there is an offset for the same data under other hosts. A user who has
 /// only replaced a member in the URI would silently miss the changes since that offset.
 fn check_hosts(config: &Config, offsets: &Offsets) -> Result<()> {
-    fn data_of(partition: &JsonMap) -> Option<&str> {
+    fn partition_namespace(partition: &JsonMap) -> Option<&str> {
         Some(partition.get("ns")?.as_str()?.split_once("://")?.1.split_once('/')?.1)
     }
     let own = partition(config);
     let is_unnamed = config.optional("offset.partition.name").is_none();
-    match offsets.iter().find(|(other, _)| is_unnamed && data_of(other) == data_of(&own)) {
+    match offsets.iter().find(|(other, _)| is_unnamed && partition_namespace(other) == partition_namespace(&own)) {
         None => Ok(()),
         Some((other, _)) => Err(ConnectError::config(format!(
             "the stored offset is for other hosts than those in {URI}; to continue from it, set offset.partition.name to {}, \
@@ -160,12 +160,12 @@ impl SourceConnector for MongoSource {
         if stored.is_none() {
             check_hosts(config, &offsets)?;
         }
-        let is_copying = copies(config) && stored.is_none_or(|offset| offset.contains_key("copy"));
+        let is_copying = should_copy_existing(config) && stored.is_none_or(|offset| offset.contains_key("copy"));
         let token = stored.and_then(token);
         if stored.is_some() && token.is_none() && !is_copying {
             return Err(ConnectError::failed("the stored offset has no resume token; stop the connector, and reset its offsets"));
         }
-        let is_unfiltered = stages(config.string("pipeline"))?.is_empty();
+        let is_unfiltered = parse_pipeline(config.string("pipeline"))?.is_empty();
         let plan = Plan {
             copies_first: is_copying,
             follows: true,
@@ -174,8 +174,8 @@ impl SourceConnector for MongoSource {
             max_records: config.count("poll.max.batch.size"),
             copy_batch_size: None,
         };
-        let stream = Stream::new(Connection::open(config).await?, request(config)?, token);
-        Task::start(Records::new(config, &context)?, plan, stream, context).await
+        let stream = Stream::new(Connection::open(config).await?, change_stream_request(config)?, token);
+        Task::start(RecordBuilder::new(config, &context)?, plan, stream, context).await
     }
 
     fn reads_tables_again(&self) -> bool {
@@ -183,7 +183,7 @@ impl SourceConnector for MongoSource {
     }
 
     fn supports_exactly_once(&self, config: &Config) -> bool {
-        !copies(config)
+        !should_copy_existing(config)
     }
 
     async fn alter_offsets(&self, _: &Config, offsets: &[(JsonMap, Option<JsonMap>)]) -> Result<bool> {
@@ -194,7 +194,7 @@ impl SourceConnector for MongoSource {
     }
 }
 
-fn request(config: &Config) -> Result<Request> {
+fn change_stream_request(config: &Config) -> Result<Request> {
     let mut options = ChangeStreamOptions::default();
     // Without the lookup an update may have no document, and so would not be published.
     let full = if config.boolean(ONLY_DOCUMENTS) { "updateLookup" } else { config.string("change.stream.full.document") };
@@ -211,7 +211,7 @@ fn request(config: &Config) -> Result<Request> {
     };
     options.show_expanded_events = config.boolean("change.stream.show.expanded.events").then_some(true);
     options.batch_size = config.count("batch.size").try_into().ok().filter(|size| *size > 0);
-    options.max_await_time = Some(WAIT.min(config.millis("poll.await.time.ms")));
+    options.max_await_time = Some(MAX_AWAIT_TIME.min(config.millis("poll.await.time.ms")));
     if config.string("startup.mode") == "timestamp" {
         options.start_at_operation_time = start_time(config.string(START_TIME)).map_err(ConnectError::config)?;
     }
@@ -223,7 +223,7 @@ fn request(config: &Config) -> Result<Request> {
     Ok(Request {
         scope,
         options,
-        pipeline: stages(config.string("pipeline"))?,
+        pipeline: parse_pipeline(config.string("pipeline"))?,
         // A fragment's document would otherwise get the resume token for its key.
         joins_fragments: config.boolean(ONLY_DOCUMENTS),
         lost_history_advice: "stop the connector, reset its offsets, and use startup.mode=copy_existing",
@@ -231,22 +231,22 @@ fn request(config: &Config) -> Result<Request> {
     })
 }
 
-struct Records {
+struct RecordBuilder {
     config: Config,
     formatter: Formatter,
     topics: Document,
     copied_namespaces: Pattern,
-    losses: Losses,
+    losses: LossRecorder,
 }
 
-impl Records {
-    fn new(config: &Config, context: &Context) -> Result<Records> {
-        Ok(Records {
+impl RecordBuilder {
+    fn new(config: &Config, context: &Context) -> Result<RecordBuilder> {
+        Ok(RecordBuilder {
             config: config.clone(),
-            formatter: Formatter::of_class(simple_name(config.string("output.json.formatter"))).unwrap_or(Formatter::DEFAULT),
+            formatter: Formatter::from_class(simple_name(config.string("output.json.formatter"))).unwrap_or(Formatter::DEFAULT),
             topics: topic_map(config.string("topic.namespace.map"))?,
             copied_namespaces: Pattern::new(config.string(COPY_NAMESPACES)).map_err(ConnectError::config)?,
-            losses: Losses(context.clone()),
+            losses: LossRecorder(context.clone()),
         })
     }
 
@@ -266,7 +266,7 @@ impl Records {
 
     /// Returns the name under which the ledger has an event's collection.
     fn table(&self, event: &Document) -> String {
-        Namespace::of(event, "ns").map(|namespace| namespace.to_string()).or_else(|| self.topic(event)).unwrap_or_default()
+        Namespace::from_event(event, "ns").map(|namespace| namespace.to_string()).or_else(|| self.topic(event)).unwrap_or_default()
     }
 
     fn data(&self, document: &Document, format: &str, event: &Document) -> Result<Data> {
@@ -288,7 +288,7 @@ impl Records {
         if event.get_null("fullDocument").is_ok() && !is_deletion(event) {
             let suggested_fix =
                 format!("enable changeStreamPreAndPostImages, and set change.stream.full.document=required without {ONLY_DOCUMENTS}");
-            self.losses.gone_before_lookup(&self.table(event), event, &suggested_fix);
+            self.losses.record_failed_lookup(&self.table(event), event, &suggested_fix);
         }
         let value = match (self.config.boolean(ONLY_DOCUMENTS), event.get_document("fullDocument")) {
             (false, _) => self.data(event, "output.format.value", event)?,
@@ -306,7 +306,7 @@ impl Records {
     }
 }
 
-impl Format for Records {
+impl Format for RecordBuilder {
     fn partition(&self) -> JsonMap {
         partition(&self.config)
     }
@@ -331,7 +331,7 @@ impl Format for Records {
 
     /// Turns each document into the event of an insert, which the user's pipeline then gets.
     fn copy_pipeline(&self, namespace: &Namespace) -> Result<Vec<Document>> {
-        let mut pipeline = stages(self.config.string(COPY_PIPELINE))?;
+        let mut pipeline = parse_pipeline(self.config.string(COPY_PIPELINE))?;
         pipeline.push(doc! {"$replaceRoot": {"newRoot": {
             "_id": {"_id": "$_id", "copyingData": true},
             "operationType": "insert",
@@ -340,12 +340,12 @@ impl Format for Records {
             "ns": {"$literal": {"db": &namespace.database, "coll": &namespace.collection}},
         }}});
         // MongoDB allows this stage only in a change stream.
-        let own = stages(self.config.string("pipeline"))?;
+        let own = parse_pipeline(self.config.string("pipeline"))?;
         pipeline.extend(own.into_iter().filter(|stage| !stage.contains_key("$changeStreamSplitLargeEvent")));
         Ok(pipeline)
     }
 
-    fn copied(&mut self, Copied { namespace, read, .. }: Copied, out: &mut Vec<Record>) -> Result<()> {
+    fn copied(&mut self, SnapshotDocument { namespace, read, .. }: SnapshotDocument, out: &mut Vec<Record>) -> Result<()> {
         let mut event = read.document;
         event.entry("ns").or_insert_with(|| doc! {"db": &namespace.database, "coll": &namespace.collection}.into());
         self.changed(event, out)

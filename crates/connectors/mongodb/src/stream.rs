@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::scope::Scope;
 
 /// How long a poll gathers events, and how long the server waits for one.
-pub(crate) const WAIT: Duration = Duration::from_millis(200);
+pub(crate) const MAX_AWAIT_TIME: Duration = Duration::from_millis(200);
 const CHANGE_STREAM_FATAL_ERROR: i32 = 280;
 const CHANGE_STREAM_HISTORY_LOST: i32 = 286;
 const BSON_OBJECT_TOO_LARGE: i32 = 10334;
@@ -28,20 +28,20 @@ pub(crate) struct SizedDocument {
 }
 
 impl SizedDocument {
-    pub(crate) fn of(raw: &RawDocument) -> Result<SizedDocument> {
+    pub(crate) fn from_raw(raw: &RawDocument) -> Result<SizedDocument> {
         let unreadable = |error| ConnectError::failed(format!("MongoDB has sent a document that is not valid BSON: {error}"));
         Ok(SizedDocument { document: Document::try_from(raw).map_err(unreadable)?, bytes: raw.as_bytes().len() })
     }
 }
 
 /// Returns the time in a resume token, which follows the byte for its type.
-pub(crate) fn time_of(token: &Document) -> Option<Timestamp> {
+pub(crate) fn token_timestamp(token: &Document) -> Option<Timestamp> {
     let digits = token.get_str("_data").ok()?.strip_prefix("82")?;
     let number = |from: usize| u32::from_str_radix(digits.get(from..from + 8)?, 16).ok();
     Some(Timestamp { time: number(0)?, increment: number(8)? })
 }
 
-fn position_of(token: Option<&Document>) -> Option<&str> {
+fn token_position(token: Option<&Document>) -> Option<&str> {
     token?.get_str("_data").ok()
 }
 
@@ -49,7 +49,7 @@ fn resume_token(token: &Document) -> Result<ResumeToken> {
     deserialize_from_document(token.clone()).map_err(ConnectError::failed)
 }
 
-fn lacks_token(error: &Error) -> bool {
+fn is_token_not_found(error: &Error) -> bool {
     let ErrorKind::Command(refusal) = &*error.kind else { return false };
     refusal.code == CHANGE_STREAM_FATAL_ERROR && refusal.message.contains("resume token was not found")
 }
@@ -107,7 +107,7 @@ impl Stream {
     }
 
     /// Restarts the stream from the current time.
-    pub(crate) async fn start_again(&mut self) -> Result<()> {
+    pub(crate) async fn restart_from_now(&mut self) -> Result<()> {
         self.close();
         (self.token, self.request.options.start_at_operation_time) = (None, None);
         (self.has_lost_history, self.resumes_by_time) = (false, false);
@@ -118,7 +118,7 @@ impl Stream {
         loop {
             let mut options = self.request.options.clone();
             match &self.token {
-                Some(token) if self.resumes_by_time => options.start_at_operation_time = time_of(token),
+                Some(token) if self.resumes_by_time => options.start_at_operation_time = token_timestamp(token),
                 Some(token) => (options.start_after, options.start_at_operation_time) = (Some(resume_token(token)?), None),
                 None => {}
             }
@@ -132,9 +132,9 @@ impl Stream {
     /// Passes an error on, unless a changed pipeline merely hides the token's event. MongoDB reports
     /// that like a token that it has never had, and only a stream without a filter tells them apart.
     async fn try_recover(&mut self, error: Error) -> Result<()> {
-        if let Some(token) = self.token.clone().filter(|token| lacks_token(&error) && !self.resumes_by_time && time_of(token).is_some()) {
+        if let Some(token) = self.token.clone().filter(|token| is_token_not_found(&error) && !self.resumes_by_time && token_timestamp(token).is_some()) {
             let mut options = ChangeStreamOptions::default();
-            (options.start_after, options.max_await_time) = (Some(resume_token(&token)?), Some(WAIT));
+            (options.start_after, options.max_await_time) = (Some(resume_token(&token)?), Some(MAX_AWAIT_TIME));
             let outcome = match self.aggregate(options, vec![doc! {"$project": {"_id": 1}}]).await? {
                 Ok(mut unfiltered) => self.connection.answer(unfiltered.next_if_any()).await?.map(drop),
                 Err(error) => Err(error),
@@ -170,18 +170,18 @@ impl Stream {
         };
         let answer = self.connection.answer(cursor.next_if_any()).await?;
         let read = match answer {
-            Ok(raw) => raw.map(|raw| SizedDocument::of(&raw)).transpose()?,
+            Ok(raw) => raw.map(|raw| SizedDocument::from_raw(&raw)).transpose()?,
             Err(error) => return self.try_recover(error).await.map(|()| None),
         };
         let own = read.as_ref().and_then(|read| read.document.get_document("_id").ok().cloned());
         let token = own.or_else(|| serialize_to_document(&cursor.resume_token()?).ok());
         self.cursor = (read.is_some() || cursor.is_alive()).then_some(cursor);
         // Tokens sort as their events do, and the events of a transaction share their time.
-        if self.resumes_by_time && position_of(token.as_ref()) <= position_of(self.token.as_ref()) {
+        if self.resumes_by_time && token_position(token.as_ref()) <= token_position(self.token.as_ref()) {
             return Ok(None);
         }
         self.resumes_by_time = false;
-        let event = read.and_then(|read| self.joined(read));
+        let event = read.and_then(|read| self.merge_fragments(read));
         // A new stream must begin before the first fragment.
         if self.partial.is_none() && token.is_some() {
             self.token = token;
@@ -190,7 +190,7 @@ impl Stream {
     }
 
     /// Returns the whole event, unless more fragments follow.
-    fn joined(&mut self, mut read: SizedDocument) -> Option<SizedDocument> {
+    fn merge_fragments(&mut self, mut read: SizedDocument) -> Option<SizedDocument> {
         let Some(split) = read.document.get_document("splitEvent").ok().filter(|_| self.request.joins_fragments) else { return Some(read) };
         let is_last = split.get("fragment") == split.get("of");
         if let Some(mut earlier) = self.partial.take() {
@@ -206,10 +206,10 @@ impl Stream {
 
     fn failure(&mut self, error: &Error) -> ConnectError {
         let ErrorKind::Command(refusal) = &*error.kind else { return self.connection.failure(error) };
-        self.has_lost_history = lacks_token(error) || refusal.code == CHANGE_STREAM_HISTORY_LOST;
+        self.has_lost_history = is_token_not_found(error) || refusal.code == CHANGE_STREAM_HISTORY_LOST;
         let Request { lost_history_advice, large_event_advice, .. } = &self.request;
         match refusal.code {
-            _ if lacks_token(error) => ConnectError::failed(format!(
+            _ if is_token_not_found(error) => ConnectError::failed(format!(
                 "the change stream lacks the event of the stored offset, as after a restore or in a narrower scope; {lost_history_advice}"
             )),
             CHANGE_STREAM_HISTORY_LOST => ConnectError::failed(format!(

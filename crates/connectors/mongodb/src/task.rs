@@ -10,11 +10,11 @@ use mongodb::bson::Document;
 use ottla_connect_api::{ConnectError, Context, JsonMap, Record, Result, SourceBatch, SourceTask, Written, async_trait};
 use ottla_wire::internal::SharedSort;
 
-use crate::copy::{Copied, Copy};
-use crate::losses::Losses;
-use crate::rereads::Rereads;
+use crate::copy::{SnapshotDocument, Copy};
+use crate::losses::LossRecorder;
+use crate::rereads::SnapshotRequests;
 use crate::scope::Namespace;
-use crate::stream::{Stream, WAIT, time_of};
+use crate::stream::{Stream, MAX_AWAIT_TIME, token_timestamp};
 
 const BATCH_BYTES: usize = 4 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
@@ -54,7 +54,7 @@ pub(crate) trait Format: Send + 'static {
 
     fn copy_pipeline(&self, namespace: &Namespace) -> Result<Vec<Document>>;
 
-    fn copied(&mut self, copied: Copied, out: &mut Vec<Record>) -> Result<()>;
+    fn copied(&mut self, copied: SnapshotDocument, out: &mut Vec<Record>) -> Result<()>;
 
     fn changed(&mut self, event: Document, out: &mut Vec<Record>) -> Result<()>;
 
@@ -79,8 +79,8 @@ pub(crate) struct Task<F> {
     plan: Plan,
     stream: Stream,
     copy: Option<Copy>,
-    rereads: Rereads,
-    losses: Losses,
+    rereads: SnapshotRequests,
+    losses: LossRecorder,
     is_transactional: bool,
     reported: Option<JsonMap>,
     next_check: Instant,
@@ -88,7 +88,7 @@ pub(crate) struct Task<F> {
 
 impl<F: Format> Task<F> {
     pub(crate) async fn start(format: F, plan: Plan, stream: Stream, context: Context) -> Result<Box<dyn SourceTask>> {
-        let (is_transactional, rereads, losses) = (context.exactly_once, Rereads::new(context.clone()), Losses(context));
+        let (is_transactional, rereads, losses) = (context.exactly_once, SnapshotRequests::new(context.clone()), LossRecorder(context));
         let mut task =
             Task { format, plan, stream, copy: None, rereads, losses, is_transactional, reported: None, next_check: Instant::now() };
         let is_idle = !task.plan.copies_first && !task.plan.follows;
@@ -105,11 +105,11 @@ impl<F: Format> Task<F> {
         if !self.stream.has_lost_history {
             return Err(error);
         }
-        self.losses.lost_history(&self.stream.request.scope);
+        self.losses.record_oplog_gap(&self.stream.request.scope);
         if !self.plan.recovers {
             return Err(error);
         }
-        self.stream.start_again().await?;
+        self.stream.restart_from_now().await?;
         self.copy_all().await
     }
 
@@ -145,7 +145,7 @@ impl<F: Format> Task<F> {
     async fn begin_copy(&mut self, namespaces: Vec<Namespace>) -> Result<()> {
         let pipelines = namespaces.iter().map(|namespace| self.format.copy_pipeline(namespace)).collect::<Result<Vec<_>>>()?;
         let collections = namespaces.into_iter().zip(pipelines).collect();
-        let time = self.stream.token.as_ref().and_then(time_of);
+        let time = self.stream.token.as_ref().and_then(token_timestamp);
         self.stream.close();
         self.copy = Some(Copy::new(&self.stream.connection, collections, time, self.plan.copy_batch_size).await?);
         Ok(())
@@ -180,13 +180,13 @@ impl<F: Format> Task<F> {
         if !matches!(event.get_str("operationType"), Ok("drop" | "rename")) {
             return Ok(());
         }
-        if let Some(old) = Namespace::of(event, "ns")
+        if let Some(old) = Namespace::from_event(event, "ns")
             && !self.format.publishes_drops()
             && self.captures(&old)?
         {
             self.losses.removed(&old, event);
         }
-        if let Some(new) = Namespace::of(event, "to")
+        if let Some(new) = Namespace::from_event(event, "to")
             && self.captures(&new)?
         {
             self.losses.replaced(&new, event);
@@ -215,7 +215,7 @@ impl<F: Format> Task<F> {
     /// Appends the records of an event. It returns the bytes read, or `None` if there is no event.
     async fn step_stream(&mut self, out: &mut Vec<Record>) -> Result<Option<usize>> {
         if !self.plan.follows {
-            tokio::time::sleep(WAIT).await;
+            tokio::time::sleep(MAX_AWAIT_TIME).await;
             return Ok(None);
         }
         match self.stream.next().await {
@@ -252,7 +252,7 @@ impl<F: Format> Task<F> {
                 None => self.step_stream(&mut records).await?,
             };
             bytes += read.unwrap_or(0);
-            if read.is_none() || records.len() >= self.plan.max_records || bytes >= BATCH_BYTES || start.elapsed() >= WAIT {
+            if read.is_none() || records.len() >= self.plan.max_records || bytes >= BATCH_BYTES || start.elapsed() >= MAX_AWAIT_TIME {
                 return Ok(records);
             }
         }

@@ -19,7 +19,7 @@ pub(crate) const KEY_FIELDS: &str = "document.id.strategy.partial.key.projection
 pub(crate) const VALUE_FIELDS: &str = "document.id.strategy.partial.value.projection.list";
 
 #[derive(Clone, Copy, PartialEq)]
-enum Id {
+enum IdStrategy {
     Generated,
     Coordinates,
     FullKey,
@@ -29,18 +29,18 @@ enum Id {
     PartialValue,
 }
 
-const IDS: [(&str, Id); 7] = [
-    ("BsonOidStrategy", Id::Generated),
-    ("KafkaMetaDataStrategy", Id::Coordinates),
-    ("FullKeyStrategy", Id::FullKey),
-    ("ProvidedInKeyStrategy", Id::InKey),
-    ("ProvidedInValueStrategy", Id::InValue),
-    ("PartialKeyStrategy", Id::PartialKey),
-    ("PartialValueStrategy", Id::PartialValue),
+const ID_STRATEGIES: [(&str, IdStrategy); 7] = [
+    ("BsonOidStrategy", IdStrategy::Generated),
+    ("KafkaMetaDataStrategy", IdStrategy::Coordinates),
+    ("FullKeyStrategy", IdStrategy::FullKey),
+    ("ProvidedInKeyStrategy", IdStrategy::InKey),
+    ("ProvidedInValueStrategy", IdStrategy::InValue),
+    ("PartialKeyStrategy", IdStrategy::PartialKey),
+    ("PartialValueStrategy", IdStrategy::PartialValue),
 ];
 
 #[derive(Clone, Copy, PartialEq)]
-enum Model {
+enum WriteModel {
     Replace,
     Insert,
     Update,
@@ -48,21 +48,21 @@ enum Model {
     ReplaceByBusinessKey,
 }
 
-const MODELS: [(&str, Model); 6] = [
-    ("DefaultWriteModelStrategy", Model::Replace),
-    ("ReplaceOneDefaultStrategy", Model::Replace),
-    ("InsertOneDefaultStrategy", Model::Insert),
-    ("UpdateOneDefaultStrategy", Model::Update),
-    ("UpdateOneTimestampsStrategy", Model::UpdateWithTimes),
-    ("ReplaceOneBusinessKeyStrategy", Model::ReplaceByBusinessKey),
+const WRITE_MODELS: [(&str, WriteModel); 6] = [
+    ("DefaultWriteModelStrategy", WriteModel::Replace),
+    ("ReplaceOneDefaultStrategy", WriteModel::Replace),
+    ("InsertOneDefaultStrategy", WriteModel::Insert),
+    ("UpdateOneDefaultStrategy", WriteModel::Update),
+    ("UpdateOneTimestampsStrategy", WriteModel::UpdateWithTimes),
+    ("ReplaceOneBusinessKeyStrategy", WriteModel::ReplaceByBusinessKey),
 ];
 
 /// A command, and the name of its list of statements.
 pub(crate) type Command = (&'static str, &'static str);
 
 pub(crate) struct Strategy {
-    id: Id,
-    model: Model,
+    id: IdStrategy,
+    model: WriteModel,
     overwrites: bool,
     deletes: bool,
     /// The fields of a partial key or value.
@@ -105,35 +105,35 @@ impl Change {
 /// A key, and what is wrong with it.
 type Problem = (&'static str, String);
 
-fn chosen<T: Copy>(config: &Config, key: &'static str, all: &[(&str, T)]) -> Result<T, Problem> {
+fn parse_choice<T: Copy>(config: &Config, key: &'static str, all: &[(&str, T)]) -> Result<T, Problem> {
     let found = all.iter().find(|(name, _)| *name == simple_name(config.string(key))).map(|(_, choice)| *choice);
     found.ok_or_else(|| (key, format!("{key} must be one of: {}", all.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", "))))
 }
 
 impl Strategy {
     pub(crate) fn new(config: &Config) -> Result<Strategy, Problem> {
-        let (id, model) = (chosen(config, ID_STRATEGY, &IDS)?, chosen(config, WRITE_STRATEGY, &MODELS)?);
-        let list = if id == Id::PartialKey { KEY_FIELDS } else { VALUE_FIELDS };
+        let (id, model) = (parse_choice(config, ID_STRATEGY, &ID_STRATEGIES)?, parse_choice(config, WRITE_STRATEGY, &WRITE_MODELS)?);
+        let list = if id == IdStrategy::PartialKey { KEY_FIELDS } else { VALUE_FIELDS };
         let (fields, deletes) = (config.list(list).to_vec(), config.boolean(DELETES));
-        if matches!(id, Id::PartialKey | Id::PartialValue) && (fields.is_empty() || fields.iter().any(|field| field.contains(['.', '*']))) {
+        if matches!(id, IdStrategy::PartialKey | IdStrategy::PartialValue) && (fields.is_empty() || fields.iter().any(|field| field.contains(['.', '*']))) {
             return Err((list, format!("{list} must name fields of the top level")));
         }
-        if deletes && !matches!(id, Id::FullKey | Id::InKey | Id::PartialKey) {
+        if deletes && !matches!(id, IdStrategy::FullKey | IdStrategy::InKey | IdStrategy::PartialKey) {
             return Err((DELETES, format!("{DELETES} needs a {ID_STRATEGY} that reads the key, such as ProvidedInKeyStrategy")));
         }
-        if model == Model::ReplaceByBusinessKey && config.boolean(OVERWRITES) && matches!(id, Id::Generated | Id::Coordinates) {
+        if model == WriteModel::ReplaceByBusinessKey && config.boolean(OVERWRITES) && matches!(id, IdStrategy::Generated | IdStrategy::Coordinates) {
             return Err((ID_STRATEGY, format!("a business key needs a {ID_STRATEGY} that reads fields, such as PartialValueStrategy")));
         }
         Ok(Strategy { id, model, overwrites: config.boolean(OVERWRITES), deletes, fields })
     }
 
     fn id(&self, record: &SinkRecord, value: &Document) -> Result<Bson> {
-        let key = || document_of(&record.record.key).map_err(|error| error.context("the key"));
-        let source = if matches!(self.id, Id::InKey | Id::PartialKey) { &record.record.key } else { &record.record.value };
+        let key = || to_document(&record.record.key).map_err(|error| error.context("the key"));
+        let source = if matches!(self.id, IdStrategy::InKey | IdStrategy::PartialKey) { &record.record.key } else { &record.record.value };
         let field = |from: &Document, name: &str| {
             let found = from.get(name).filter(|found| **found != Bson::Null).cloned();
             let message = || format!("the field {name} is missing, which {ID_STRATEGY} needs");
-            found.ok_or_else(|| if schema_lacks(source, name) { ConnectError::failed(message()) } else { ConnectError::data(message()) })
+            found.ok_or_else(|| if schema_lacks_field(source, name) { ConnectError::failed(message()) } else { ConnectError::data(message()) })
         };
         // As in the original, the fields keep the document's order.
         let part = |from: &Document| {
@@ -143,26 +143,26 @@ impl Strategy {
             ))
         };
         match self.id {
-            Id::Generated => Ok(ObjectId::new().into()),
+            IdStrategy::Generated => Ok(ObjectId::new().into()),
             // Topics merged by a transform would have colliding offsets.
-            Id::Coordinates => {
+            IdStrategy::Coordinates => {
                 let origin = &record.origin;
                 Ok(format!("{}#{}#{}", origin.partition.topic, origin.partition.partition, origin.offset).into())
             }
-            Id::FullKey => key().map(Bson::Document),
-            Id::InKey => field(&key()?, "_id"),
-            Id::InValue => field(value, "_id"),
-            Id::PartialKey => part(&key()?),
-            Id::PartialValue => part(value),
+            IdStrategy::FullKey => key().map(Bson::Document),
+            IdStrategy::InKey => field(&key()?, "_id"),
+            IdStrategy::InValue => field(value, "_id"),
+            IdStrategy::PartialKey => part(&key()?),
+            IdStrategy::PartialValue => part(value),
         }
     }
 
     fn filter(&self, id: Bson) -> Result<Document> {
         match (self.model, id) {
-            (Model::ReplaceByBusinessKey, Bson::Document(key)) if !key.is_empty() => {
-                Ok(without_operators(key)?.into_iter().map(|(name, value)| (name, doc! {"$eq": value}.into())).collect())
+            (WriteModel::ReplaceByBusinessKey, Bson::Document(key)) if !key.is_empty() => {
+                Ok(reject_operator_fields(key)?.into_iter().map(|(name, value)| (name, doc! {"$eq": value}.into())).collect())
             }
-            (Model::ReplaceByBusinessKey, _) => {
+            (WriteModel::ReplaceByBusinessKey, _) => {
                 Err(ConnectError::data(format!("_id is not a business key; see {ID_STRATEGY} and {OVERWRITES}")))
             }
             (_, id) => Ok(doc! {"_id": {"$eq": id}}),
@@ -173,7 +173,7 @@ impl Strategy {
     fn changes(&self, record: &SinkRecord, value: &Document, id: &Bson) -> Vec<Change> {
         let mut changes = Vec::new();
         let is_rounded = |data: &Data| data.value.as_str().is_some_and(has_long_integer);
-        let reads_key = matches!(self.id, Id::FullKey | Id::InKey | Id::PartialKey);
+        let reads_key = matches!(self.id, IdStrategy::FullKey | IdStrategy::InKey | IdStrategy::PartialKey);
         if is_rounded(&record.record.value) || (reads_key && is_rounded(&record.record.key)) {
             changes.push(Change::RoundedInteger);
         }
@@ -183,7 +183,7 @@ impl Strategy {
         if self.deletes && !self.overwrites && self.id(record, value).is_ok_and(|of_key| !is_same_id(&of_key, id)) {
             changes.push(Change::OtherId);
         }
-        let sets_fields = matches!(self.model, Model::Update | Model::UpdateWithTimes);
+        let sets_fields = matches!(self.model, WriteModel::Update | WriteModel::UpdateWithTimes);
         for (name, value) in value.iter().filter(|(name, _)| *name != "_id") {
             match value {
                 _ if sets_fields && name.contains('.') => changes.push(Change::NestedField(name.clone())),
@@ -200,13 +200,13 @@ impl Strategy {
             let delete = || Ok((("delete", "deletes"), doc! {"q": self.filter(self.id(record, &Document::new())?)?, "limit": 1}));
             return self.deletes.then(delete).transpose();
         }
-        let mut value = without_operators(document_of(&record.record.value).map_err(|error| error.context("the value"))?)?;
+        let mut value = reject_operator_fields(to_document(&record.record.value).map_err(|error| error.context("the value"))?)?;
         // MongoDB accepts null as an id, so all records without one would share a document.
         let id = match value.get("_id").filter(|id| !self.overwrites && **id != Bson::Null) {
             Some(id) => id.clone(),
-            None if self.model == Model::ReplaceByBusinessKey
-                && matches!(self.id, Id::Generated | Id::Coordinates)
-                && schema_lacks(&record.record.value, "_id") =>
+            None if self.model == WriteModel::ReplaceByBusinessKey
+                && matches!(self.id, IdStrategy::Generated | IdStrategy::Coordinates)
+                && schema_lacks_field(&record.record.value, "_id") =>
             {
                 return Err(ConnectError::failed(format!("the values have no business key in _id; see {ID_STRATEGY}")));
             }
@@ -215,10 +215,10 @@ impl Strategy {
         *changes = self.changes(record, &value, &id);
         value.remove("_id");
         let update = match self.model {
-            Model::Insert => return Ok(Some((("insert", "documents"), [("_id".to_owned(), id)].into_iter().chain(value).collect()))),
-            Model::Replace | Model::ReplaceByBusinessKey => value,
-            Model::Update => doc! {"$set": value},
-            Model::UpdateWithTimes => {
+            WriteModel::Insert => return Ok(Some((("insert", "documents"), [("_id".to_owned(), id)].into_iter().chain(value).collect()))),
+            WriteModel::Replace | WriteModel::ReplaceByBusinessKey => value,
+            WriteModel::Update => doc! {"$set": value},
+            WriteModel::UpdateWithTimes => {
                 let now = DateTime::now();
                 value.insert("_modifiedTS", now);
                 doc! {"$set": value, "$setOnInsert": {"_insertedTS": now}}
@@ -240,16 +240,16 @@ fn is_same_id(left: &Bson, right: &Bson) -> bool {
 }
 
 /// If the schema is not a document's, later records fail too, so the error is not skippable.
-fn document_of(data: &Data) -> Result<Document> {
+fn to_document(data: &Data) -> Result<Document> {
     let may_be_one = matches!(data.value, Value::Null | Value::String(_) | Value::Bytes(_) | Value::Map(_) | Value::Struct(_));
     document(&data.value).map_err(|error| if may_be_one || data.schema.is_none() { error } else { ConnectError::failed(error) })
 }
 
-fn schema_lacks(data: &Data, field: &str) -> bool {
+fn schema_lacks_field(data: &Data, field: &str) -> bool {
     matches!(&data.value, Value::Struct(own) if own.schema().index_of(field).is_none())
 }
 
-fn without_operators(document: Document) -> Result<Document> {
+fn reject_operator_fields(document: Document) -> Result<Document> {
     match document.keys().find(|name| name.starts_with('$')) {
         Some(name) => Err(ConnectError::data(format!("MongoDB would treat the field {name} as an operator"))),
         None => Ok(document),
@@ -264,12 +264,12 @@ mod tests {
 
     #[test]
     fn an_unsuitable_schema_is_not_a_data_error() {
-        let kind = |data: Data| document_of(&data).unwrap_err().kind();
+        let kind = |data: Data| to_document(&data).unwrap_err().kind();
         assert_eq!(kind(Data::new(Schema::shared(Type::Int32, true), 7)), ErrorKind::Failed);
         assert_eq!(kind(Data::new(Schema::shared(Type::String, true), "{")), ErrorKind::Data);
         assert_eq!(kind(Data::schemaless(7)), ErrorKind::Data);
         let schema: SchemaRef = Schema::structure(vec![Field::new("id", Schema::new(Type::Int32))]).into();
         let data = Data::new(schema.clone(), Struct::new(schema, vec![1.into()]));
-        assert_eq!((schema_lacks(&data, "_id"), schema_lacks(&data, "id")), (true, false));
+        assert_eq!((schema_lacks_field(&data, "_id"), schema_lacks_field(&data, "id")), (true, false));
     }
 }

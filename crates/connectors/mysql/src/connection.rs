@@ -10,7 +10,7 @@ use ottla_security::internal::read_text;
 use ottla_security::secret::Secret;
 
 /// The largest packet of the protocol. A row in the binlog may exceed `max_allowed_packet`.
-pub(crate) const LARGEST_PACKET: usize = 1 << 30;
+pub(crate) const MAX_PACKET_BYTES: usize = 1 << 30;
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Options {
                 result => result,
             }
         };
-        within(self.connect_timeout, attempts).await.map_err(|error| error.context(doing))
+        with_timeout(self.connect_timeout, attempts).await.map_err(|error| error.context(doing))
     }
 
     fn driver_options(&self, tls: Option<SslOpts>) -> OptsBuilder {
@@ -138,16 +138,16 @@ impl Display for Options {
 }
 
 fn read_pem(path: &Path, label: &str) -> Result<Vec<u8>> {
-    const CONVERT: &str = "openssl pkcs12 -in STORE -nodes -out FILE.pem converts a PKCS12 store";
+    const PKCS12_HINT: &str = "openssl pkcs12 -in STORE -nodes -out FILE.pem converts a PKCS12 store";
     match read_text(path) {
         Ok(text) if text.contains(&format!("{label}-----")) && !text.contains("ENCRYPTED") => Ok(text.into_bytes()),
-        Ok(_) => Err(ConnectError::config(format!("{} has no unencrypted {label} in the format PEM: {CONVERT}", path.display()))),
+        Ok(_) => Err(ConnectError::config(format!("{} has no unencrypted {label} in the format PEM: {PKCS12_HINT}", path.display()))),
         Err(error) => Err(ConnectError::config(format!("cannot read {} as PEM: {error}", path.display()))),
     }
 }
 
 /// Awaits a driver call with a timeout, after which the connection must be dropped.
-pub(crate) async fn within<T>(limit: Duration, call: impl Future<Output = mysql_async::Result<T>>) -> Result<T> {
+pub(crate) async fn with_timeout<T>(limit: Duration, call: impl Future<Output = mysql_async::Result<T>>) -> Result<T> {
     match tokio::time::timeout(limit, call).await {
         Ok(result) => result.map_err(|error| classify(&error)),
         Err(_) => Err(timed_out(limit)),

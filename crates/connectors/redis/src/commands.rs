@@ -7,7 +7,7 @@ use ottla_data::java_text::exact_text;
 use ottla_data::json::{Style, read_plain, write_plain};
 use redis::{Cmd, cmd};
 
-use crate::config::{Kind, Layout, MAX_TTL};
+use crate::config::{Kind, Layout, MAX_TTL_SECONDS};
 
 /// Returns the Redis key that a record changes.
 pub(crate) fn key(record: &Record, layout: &Layout) -> Result<Vec<u8>> {
@@ -22,11 +22,11 @@ pub(crate) fn key(record: &Record, layout: &Layout) -> Result<Vec<u8>> {
 }
 
 /// Returns whether a record's commands end with `EXPIRE`, which works on a key of any type.
-pub(crate) fn expires(record: &Record, layout: &Layout) -> bool {
+pub(crate) fn sets_expiry(record: &Record, layout: &Layout) -> bool {
     layout.kind != Kind::String && !record.value.value.is_null() && matches!(ttl(record, layout), Ok(Some(_)))
 }
 
-pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
+pub(crate) fn build_commands(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
     let key = key(record, layout)?;
     let on_key = |name: &str, arguments: &[&[u8]]| {
         let mut command = cmd(name);
@@ -134,7 +134,7 @@ fn score(data: &Data) -> Result<f64> {
 fn ttl(record: &Record, layout: &Layout) -> Result<Option<i64>> {
     let Some(default) = layout.ttl else { return Ok(None) };
     let own = match record.headers.iter().find(|header| header.key == "redis.key.ttl") {
-        Some(header) => str::from_utf8(&bytes(&header.data.value)).ok().and_then(|text| text.parse().ok()).filter(|own| *own <= MAX_TTL),
+        Some(header) => str::from_utf8(&bytes(&header.data.value)).ok().and_then(|text| text.parse().ok()).filter(|own| *own <= MAX_TTL_SECONDS),
         None => Some(-1),
     };
     let own = own.ok_or_else(|| ConnectError::data("the header redis.key.ttl is not a number of seconds"))?;
@@ -151,7 +151,7 @@ mod tests {
             let packed = String::from_utf8(command.get_packed_command()).unwrap();
             packed.lines().skip(2).step_by(2).collect::<Vec<_>>().join(" ")
         };
-        Ok(of(&Record::new("t", Data::schemaless(7), Data::schemaless(value)), &layout)?.iter().map(words).collect::<Vec<_>>().join("; "))
+        Ok(build_commands(&Record::new("t", Data::schemaless(7), Data::schemaless(value)), &layout)?.iter().map(words).collect::<Vec<_>>().join("; "))
     }
 
     #[test]

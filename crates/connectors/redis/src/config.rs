@@ -6,16 +6,16 @@ use std::time::Duration;
 use ottla_connect_api::ConfigType::{Boolean, Int, List, Long, Password, String as Text};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem};
 use ottla_security::settings::Settings;
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use percent_encoding::percent_decode_str;
 
 const PORT: u16 = 6379;
 const NO_CLUSTER: &str = "the sink writes to one server, so put a proxy in front of a cluster";
 
 /// The longest time to live in seconds. Redis rejects one that overflows as milliseconds.
-pub(crate) const MAX_TTL: i64 = 1 << 40;
+pub(crate) const MAX_TTL_SECONDS: i64 = 1 << 40;
 
-const SHARED: &[ConfigKey] = &[
+const SHARED_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.username", Text, "The user of Redis's ACLs."),
     ConfigKey::new("redis.password", Password, "The password."),
     ConfigKey::new("redis.charset", Text, "The encoding of strings.").default("UTF-8").fixed("strings are written as UTF-8"),
@@ -23,7 +23,7 @@ const SHARED: &[ConfigKey] = &[
     ConfigKey::new("redis.connection.retry.delay.ms", Int, "The backoff between write attempts.").default("2000").at_least(0),
 ];
 
-const TYPED: &[ConfigKey] = &[
+const TYPED_SINK_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.uri", Password, "The server, as redis://USER:PASSWORD@HOST:PORT/DATABASE, or rediss:// for TLS."),
     ConfigKey::new("redis.host", Text, "The host, if redis.uri is absent.").default("localhost"),
     ConfigKey::new("redis.port", Int, "The port, if redis.uri is absent.").default("6379").between(1, 65535),
@@ -39,7 +39,7 @@ const TYPED: &[ConfigKey] = &[
     ConfigKey::new("redis.keyspace", Text, "The prefix of keys or the key of a collection, in which ${topic} stands for the topic.")
         .default("${topic}"),
     ConfigKey::new("redis.separator", Text, "The separator between the keyspace and the record's key.").default(":"),
-    ConfigKey::new("redis.key.ttl", Long, "The seconds after which a key expires, or -1 for never.").default("-1").between(-1, MAX_TTL),
+    ConfigKey::new("redis.key.ttl", Long, "The seconds after which a key expires, or -1 for never.").default("-1").between(-1, MAX_TTL_SECONDS),
     ConfigKey::new("redis.multiexec", Boolean, "Whether each batch is a transaction.").default("false"),
     ConfigKey::new("redis.wait.replicas", Int, "The number of replicas that must acknowledge a batch.").default("0").at_least(0),
     ConfigKey::new("redis.wait.timeout", Long, "The longest wait for those replicas, in milliseconds.").default("1000").at_least(1),
@@ -50,7 +50,7 @@ const TYPED: &[ConfigKey] = &[
         .fixed("set redis.cacert to the server's CA instead"),
 ];
 
-const PLAIN: &[ConfigKey] = &[
+const PLAIN_SINK_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.hosts", List, "The server, as HOST:PORT.").default("localhost:6379"),
     ConfigKey::new("redis.database", Int, "The number of the database.").default("1").at_least(0),
     ConfigKey::new("redis.operation.timeout.ms", Long, "The longest wait for the server.").default("10000").at_least(1),
@@ -88,11 +88,11 @@ const PLAIN_TLS: TlsKeys = &[
 ];
 
 pub(crate) fn typed_keys() -> ConfigDef {
-    ConfigDef::new(TYPED).with_keys(SHARED)
+    ConfigDef::new(TYPED_SINK_KEYS).with_keys(SHARED_KEYS)
 }
 
 pub(crate) fn plain_keys() -> ConfigDef {
-    ConfigDef::new(PLAIN).with_keys(SHARED)
+    ConfigDef::new(PLAIN_SINK_KEYS).with_keys(SHARED_KEYS)
 }
 
 pub(crate) struct Tls {
@@ -212,7 +212,7 @@ fn tls(config: &Config, switch: &str, is_on: bool, keys: TlsKeys) -> Result<Opti
     }
 }
 
-pub(crate) fn typed(config: &Config) -> Result<(Server, Layout), ConfigProblem> {
+pub(crate) fn parse_typed_config(config: &Config) -> Result<(Server, Layout), ConfigProblem> {
     let port = u16::try_from(config.integer("redis.port")).unwrap_or(PORT);
     let mut server = Server::new(config, config.string("redis.host"), port, config.millis("redis.timeout") * 1000);
     let malformed = || ConfigProblem::new("redis.uri", "write it as redis://USER:PASSWORD@HOST:PORT/DATABASE, or with rediss:// for TLS");
@@ -238,10 +238,10 @@ pub(crate) fn typed(config: &Config) -> Result<(Server, Layout), ConfigProblem> 
     ))
 }
 
-pub(crate) fn plain(config: &Config) -> Result<(Server, Layout), ConfigProblem> {
+pub(crate) fn parse_plain_config(config: &Config) -> Result<(Server, Layout), ConfigProblem> {
     let malformed = || ConfigProblem::new("redis.hosts", "name one server, as HOST:PORT");
     let [address] = config.list("redis.hosts") else { return Err(malformed()) };
-    let (host, port) = split_host_port(address, Brackets::Optional).unwrap_or((address, "6379"));
+    let (host, port) = split_host_port(address, BracketMode::Optional).unwrap_or((address, "6379"));
     if host.contains(['/', '@']) {
         return Err(malformed());
     }
@@ -258,7 +258,7 @@ mod tests {
 
     fn read(key: &str, value: &str) -> Result<String, String> {
         let config = typed_keys().parse(&[(key.to_owned(), value.to_owned())].into()).unwrap();
-        let (server, _) = typed(&config).map_err(|problem| problem.message)?;
+        let (server, _) = parse_typed_config(&config).map_err(|problem| problem.message)?;
         Ok(format!("{server}/{} {:?} {:?} {}", server.database, server.user, server.password, server.tls.is_some()))
     }
 

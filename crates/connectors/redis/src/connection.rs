@@ -21,7 +21,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, logs in and selects the database.
     pub(crate) async fn open(server: &Server) -> Result<Connection> {
-        let transport = tokio::time::timeout(server.connect_limit, connect(server)).await.map_err(|_| silent(server.connect_limit))??;
+        let transport = tokio::time::timeout(server.connect_limit, connect(server)).await.map_err(|_| timeout_error(server.connect_limit))??;
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let (read, write) = transport.into_split();
@@ -54,7 +54,7 @@ impl Connection {
 
     async fn send_within(&mut self, pipeline: &Pipeline, limit: Duration) -> Result<Vec<Value>> {
         let replies = tokio::time::timeout(limit, self.client.send_packed_commands(pipeline, 0, pipeline.len())).await;
-        replies.map_err(|_| silent(limit))?.map_err(|error| ConnectError::retriable(format!("the connection has failed: {error}")))
+        replies.map_err(|_| timeout_error(limit))?.map_err(|error| ConnectError::retriable(format!("the connection has failed: {error}")))
     }
 
     pub(crate) async fn wait_for_replicas(&mut self, server: &Server) -> Result<()> {
@@ -97,7 +97,7 @@ async fn connect(server: &Server) -> Result<Transport> {
     }
 }
 
-fn silent(limit: Duration) -> ConnectError {
+fn timeout_error(limit: Duration) -> ConnectError {
     ConnectError::retriable(format!("it has not answered within {} ms", limit.as_millis()))
 }
 

@@ -25,9 +25,9 @@ use crate::connection::{Connection, server_error};
 
 pub fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::sink("com.redis.kafka.connect.RedisSinkConnector", config::typed_keys, || Box::new(RedisSink(config::typed))),
+        Plugin::sink("com.redis.kafka.connect.RedisSinkConnector", config::typed_keys, || Box::new(RedisSink(config::parse_typed_config))),
         Plugin::sink("com.github.jcustenborder.kafka.connect.redis.RedisSinkConnector", config::plain_keys, || {
-            Box::new(RedisSink(config::plain))
+            Box::new(RedisSink(config::parse_plain_config))
         }),
     ]
 }
@@ -84,7 +84,7 @@ impl Task {
     /// Returns the keys of another type that would get a time to live. Redis refuses to write to
     /// such a key, but it would let the key expire. A user without the right to `TYPE` finds none.
     async fn wrong_type_keys(&self, connection: &mut Connection, records: &[SinkRecord]) -> Result<HashSet<Vec<u8>>> {
-        let expiring = records.iter().filter(|sunk| commands::expires(&sunk.record, &self.layout));
+        let expiring = records.iter().filter(|sunk| commands::sets_expiry(&sunk.record, &self.layout));
         let keys = expiring.map(|sunk| commands::key(&sunk.record, &self.layout)).collect::<Result<BTreeSet<_>>>()?;
         if keys.is_empty() {
             return Ok(HashSet::new());
@@ -103,10 +103,10 @@ impl Task {
             pipeline.cmd("MULTI");
         }
         for (index, SinkRecord { record, .. }) in records.iter().enumerate() {
-            let mut commands = commands::of(record, layout)?;
+            let mut commands = commands::build_commands(record, layout)?;
             if !foreign.is_empty() {
                 let key = commands::key(record, layout)?;
-                if foreign.contains(&key) && commands::expires(record, layout) {
+                if foreign.contains(&key) && commands::sets_expiry(record, layout) {
                     commands.pop();
                 } else if record.value.value.is_null() && !layout.kind.is_collection() {
                     foreign.remove(&key);

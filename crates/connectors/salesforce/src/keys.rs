@@ -2,13 +2,13 @@
 
 use jiff::civil::Date;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
-use ottla_connector_kit::keys::{Checked, choice, flag, default_only, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::keys::{ConfigResult, choice, flag, default_only, number, problem, secret, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls_keys;
 use ottla_wire::common::topic_name;
 
 const KEYS: &[ConfigKey] = &[
-    text("salesforce.object", "The object to read, such as Account or Invoice__c.").required().check(|name| match is_name(name) {
+    text("salesforce.object", "The object to read, such as Account or Invoice__c.").required().check(|name| match is_soql_identifier(name) {
         true => Ok(()),
         false => Err("expected the API name of one object".to_owned()),
     }),
@@ -46,16 +46,16 @@ const KEYS: &[ConfigKey] = &[
 pub(crate) const PROXY: ProxyKeys =
     ProxyKeys { address: "http.proxy", port: None, user: "http.proxy.user", password: "http.proxy.password" };
 
-pub(crate) fn all() -> ConfigDef {
+pub(crate) fn config_def() -> ConfigDef {
     with_confluent_keys(ConfigDef::new(KEYS).with_keys(&PROXY.keys()).with_keys(tls_keys!("salesforce.")))
 }
 
 /// Returns whether a string is safe as a name or id in SOQL, which cannot quote names.
-pub(crate) fn is_name(text: &str) -> bool {
+pub(crate) fn is_soql_identifier(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
-pub(crate) fn topic(config: &Config) -> Checked<String> {
+pub(crate) fn topic(config: &Config) -> ConfigResult<String> {
     let topic = config.string("kafka.topic").replace("${_ObjectType}", config.string("salesforce.object"));
     topic_name::validate(&topic).map_err(|reason| problem("kafka.topic", &reason))?;
     Ok(if config.boolean("kafka.topic.lowercase") { topic.to_lowercase() } else { topic })

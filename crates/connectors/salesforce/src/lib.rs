@@ -27,7 +27,7 @@ use crate::session::Session;
 const MAX_POLL: Duration = Duration::from_millis(400);
 
 pub fn plugins() -> Vec<Plugin> {
-    vec![Plugin::source("io.confluent.connect.salesforce.SalesforceBulkApiSourceConnector", keys::all, || Box::new(SalesforceSource))]
+    vec![Plugin::source("io.confluent.connect.salesforce.SalesforceBulkApiSourceConnector", keys::config_def, || Box::new(SalesforceSource))]
 }
 
 struct SalesforceSource;
@@ -60,7 +60,7 @@ impl SourceConnector for SalesforceSource {
             if *partition != own {
                 return Err(ConnectError::config(format!("The connector's only partition is {}", serde_json::Value::Object(own))));
             }
-            Position::of_offset(offset)?;
+            Position::from_offset(offset)?;
         }
         Ok(true)
     }

@@ -8,7 +8,7 @@ use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
 use serde_json::Value as Json;
 
-use crate::keys::is_name;
+use crate::keys::is_soql_identifier;
 use crate::position::Position;
 
 /// The fields by which rows can be ordered, the best one first.
@@ -42,7 +42,7 @@ impl Object {
                 "datetime" => Schema::timestamp(),
                 _ => Schema::new(Type::String),
             };
-            let field = field["name"].as_str().filter(|name| is_name(name));
+            let field = field["name"].as_str().filter(|name| is_soql_identifier(name));
             let field = field.ok_or_else(|| ConnectError::failed(format!("The description of {name} has a field without a valid name")))?;
             fields.push(Field::new(field, schema.with_optional(field != "Id")));
         }
@@ -68,7 +68,7 @@ impl Object {
     }
 
     pub(crate) fn row(&self, row: &Json) -> Result<(Position, Struct)> {
-        let id = row["Id"].as_str().filter(|id| is_name(id));
+        let id = row["Id"].as_str().filter(|id| is_soql_identifier(id));
         let Some((id, time)) = id.zip(row[self.time_field].as_str().and_then(|time| time.parse().ok())) else {
             return Err(ConnectError::failed(format!("A row of {} has no Id or no {}", self.name, self.time_field)));
         };

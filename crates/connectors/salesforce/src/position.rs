@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use ottla_connect_api::{ConnectError, JsonMap, Result};
 
-use crate::keys::is_name;
+use crate::keys::is_soql_identifier;
 
 /// The last row that was read. Without an id, all rows of this time are still to be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,9 +18,9 @@ pub(crate) fn partition(object: &str) -> JsonMap {
 }
 
 impl Position {
-    pub(crate) fn of_offset(offset: &JsonMap) -> Result<Position> {
+    pub(crate) fn from_offset(offset: &JsonMap) -> Result<Position> {
         let time = offset.get("time").and_then(|time| time.as_str()?.parse().ok());
-        let id = offset.get("id").map(|id| id.as_str().filter(|id| is_name(id)));
+        let id = offset.get("id").map(|id| id.as_str().filter(|id| is_soql_identifier(id)));
         match (time, id) {
             (Some(time), None | Some(Some(_))) if offset.len() == 1 + usize::from(id.is_some()) => {
                 Ok(Position { time, id: id.flatten().map(str::to_owned) })
@@ -51,10 +51,10 @@ mod tests {
 
     #[test]
     fn offsets_round_trip_and_cannot_inject_soql() {
-        let read = |offset: serde_json::Value| Position::of_offset(offset.as_object().unwrap());
+        let read = |offset: serde_json::Value| Position::from_offset(offset.as_object().unwrap());
         let position = read(json!({"time": "2026-01-31T12:00:00.000+0100", "id": "001A"})).unwrap();
         assert_eq!(position.condition("T"), "T >= 2026-01-31T11:00:00.000Z AND (T > 2026-01-31T11:00:00.000Z OR Id > '001A')");
-        assert_eq!(Position::of_offset(&position.to_offset()), Ok(position));
+        assert_eq!(Position::from_offset(&position.to_offset()), Ok(position));
         let time = "2026-01-31T12:00:00Z";
         for wrong in [json!({}), json!({"time": 1}), json!({"time": time, "id": "a' OR"}), json!({"time": time, "Id": "a"})] {
             assert!(read(wrong).is_err());

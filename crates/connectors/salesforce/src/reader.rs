@@ -42,13 +42,13 @@ impl Reader {
     /// Fails fast on bad credentials or an unknown object. `run` waits out an API limit.
     pub(crate) async fn start(config: &Config, session: Session, context: Context, offsets: &Offsets) -> Result<Reader> {
         let since = config.optional("salesforce.since").and_then(|day| day.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok());
-        let stored = offsets.get(&position::partition(config.string("salesforce.object"))).map(Position::of_offset).transpose()?;
+        let stored = offsets.get(&position::partition(config.string("salesforce.object"))).map(Position::from_offset).transpose()?;
         let position = stored.or(since.map(|day| Position { time: day.timestamp(), id: None }));
         let topic = keys::topic(config).map_err(ottla_connector_kit::keys::config_error)?.into();
         let mut reader = Reader { session, config: config.clone(), context, topic, object: None, position };
         let reply = reader.get_once(&reader.describe_path()).await?;
-        if !is_at_limit(&reply) {
-            reader.take_description(&reply)?;
+        if !is_api_limit_error(&reply) {
+            reader.apply_describe_reply(&reply)?;
         }
         Ok(reader)
     }
@@ -73,7 +73,7 @@ impl Reader {
     }
 
     /// Returns whether the object has changed.
-    fn take_description(&mut self, reply: &Reply) -> Result<bool> {
+    fn apply_describe_reply(&mut self, reply: &Reply) -> Result<bool> {
         if !reply.status.is_success() {
             return Err(response_error(reply));
         }
@@ -87,7 +87,7 @@ impl Reader {
 
     async fn describe(&mut self) -> Result<bool> {
         let reply = self.get(&self.describe_path()).await?;
-        self.take_description(&reply)
+        self.apply_describe_reply(&reply)
     }
 
     async fn get_once(&mut self, path: &str) -> Result<Reply> {
@@ -113,7 +113,7 @@ impl Reader {
                 sleep(backoff).await;
             }
             let error = match self.get_once(path).await {
-                Ok(reply) if is_at_limit(&reply) => {
+                Ok(reply) if is_api_limit_error(&reply) => {
                     self.context.warn(&format!("The org has reached its limit of requests; trying again in {} ms", backoff.as_millis()));
                     self.session.usage = None;
                     sleep(backoff).await;
@@ -200,6 +200,6 @@ impl Reader {
     }
 }
 
-fn is_at_limit(reply: &Reply) -> bool {
+fn is_api_limit_error(reply: &Reply) -> bool {
     reply.status == 403 && error_code(reply) == "REQUEST_LIMIT_EXCEEDED"
 }

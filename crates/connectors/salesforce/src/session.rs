@@ -7,7 +7,7 @@ use hyper::{HeaderMap, Method};
 use jiff::Timestamp;
 use ottla_connect_api::{Bytes, Config, ConnectError, Result};
 use ottla_connector_kit::client::{Client, Reply, bearer};
-use ottla_connector_kit::keys::{Checked, problem};
+use ottla_connector_kit::keys::{ConfigResult, problem};
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::url;
 use ottla_security::internal::sign_jwt;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Salesforce accepts an assertion that expires within three minutes.
 const ASSERTION_SECONDS: i64 = 150;
-const LOGIN: &str = "salesforce.instance, salesforce.grant.type and the keys of the login";
+const CREDENTIALS_HINT: &str = "salesforce.instance, salesforce.grant.type and the keys of the login";
 
 enum Grant {
     /// The whole body of the request.
@@ -43,8 +43,8 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(config: &Config) -> Checked<Session> {
-        let login_url = url::base(config.string("salesforce.instance")).map_err(|reason| problem("salesforce.instance", reason))?;
+    pub(crate) fn new(config: &Config) -> ConfigResult<Session> {
+        let login_url = url::parse_base(config.string("salesforce.instance")).map_err(|reason| problem("salesforce.instance", reason))?;
         let kind = config.string("salesforce.grant.type");
         let needed = |key| config.optional(key).ok_or_else(|| problem(key, &format!("required for the OAuth grant {kind}")));
         let client_id = needed("salesforce.consumer.key")?;
@@ -106,7 +106,7 @@ impl Session {
             let reply = self.client.send(Method::GET, &url, headers, Bytes::new()).await?;
             let date = reply.header("date").and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
             self.clock = date.map(|date| (date.timestamp(), Instant::now())).or(self.clock);
-            self.usage = reply.header("sforce-limit-info").and_then(usage);
+            self.usage = reply.header("sforce-limit-info").and_then(parse_api_usage);
             if reply.status != 401 || is_new {
                 return Ok(reply);
             }
@@ -135,11 +135,11 @@ impl Session {
         let detail = format!("{} {}", text("error"), text("error_description"));
         match reply.status.as_u16() {
             200 => {}
-            400 | 401 => return Err(ConnectError::config(format!("{}; check {LOGIN}", reply.describe(&detail)))),
-            _ => return Err(reply.error(&detail, LOGIN)),
+            400 | 401 => return Err(ConnectError::config(format!("{}; check {CREDENTIALS_HINT}", reply.describe(&detail)))),
+            _ => return Err(reply.error(&detail, CREDENTIALS_HINT)),
         }
         let is_safe = |org: &String| org.starts_with("https://") || self.login_url.starts_with("http://");
-        match url::base(text("instance_url")).ok().filter(is_safe).filter(|_| !text("access_token").is_empty()) {
+        match url::parse_base(text("instance_url")).ok().filter(is_safe).filter(|_| !text("access_token").is_empty()) {
             Some(org) => Ok((org, bearer(text("access_token"))?)),
             None => Err(ConnectError::failed(reply.describe("the response lacks an access_token, or an instance_url with TLS"))),
         }
@@ -147,7 +147,7 @@ impl Session {
 }
 
 /// Parses `api-usage=25/5000, per-app-api-usage=…`.
-fn usage(header: &str) -> Option<(u64, u64)> {
+fn parse_api_usage(header: &str) -> Option<(u64, u64)> {
     let (used, limit) = header.split([',', ';']).find_map(|part| part.trim().strip_prefix("api-usage="))?.split_once('/')?;
     used.parse().ok().zip(limit.parse().ok())
 }
@@ -166,6 +166,6 @@ pub(crate) fn response_error(reply: &Reply) -> ConnectError {
         "NOT_FOUND" => {
             ConnectError::failed(reply.describe(&detail) + "; check salesforce.object, salesforce.version and the user's rights")
         }
-        _ => reply.error(&detail, LOGIN),
+        _ => reply.error(&detail, CREDENTIALS_HINT),
     }
 }

@@ -7,7 +7,7 @@ use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_kit::client::{excerpt, is_transient};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, explain, response_error};
+use crate::cluster::{Cluster, format_server_error, response_error};
 use crate::operation::{Action, Operation};
 
 const PATH: &str = "/_bulk?filter_path=items.*.status,items.*.error,items.*._index";
@@ -99,7 +99,7 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Result<Outcome>> {
         return Ok(Ok(Outcome::Written));
     }
     let (kind, reason) = (error["type"].as_str().unwrap_or_default(), error["reason"].as_str().unwrap_or_default());
-    let message = format!("the index {} refused a document with {status}: {}", operation.address.0, excerpt(&explain(error)));
+    let message = format!("the index {} refused a document with {status}: {}", operation.address.0, excerpt(&format_server_error(error)));
     match status {
         409 if operation.action == Action::Update => Ok(Err(ConnectError::retriable(message))),
         409 if kind == "version_conflict_engine_exception" => {

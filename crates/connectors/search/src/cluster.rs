@@ -8,8 +8,8 @@ use flate2::write::GzEncoder;
 use hyper::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConnectError, Context, Result};
-use ottla_connector_kit::client::{Client, Reply, basic, is_transient};
-use ottla_connector_kit::keys::{Checked, problem};
+use ottla_connector_kit::client::{Client, Reply, basic_auth, is_transient};
+use ottla_connector_kit::keys::{ConfigResult, problem};
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::url;
@@ -29,8 +29,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(config: &Config, original: Flavor, context: Context) -> Checked<Cluster> {
-        let urls: Result<Vec<String>, _> = config.list("connection.url").iter().map(|text| url::base(text)).collect();
+    pub(crate) fn new(config: &Config, original: Flavor, context: Context) -> ConfigResult<Cluster> {
+        let urls: Result<Vec<String>, _> = config.list("connection.url").iter().map(|text| url::parse_base(text)).collect();
         let mut urls = urls.map_err(|reason| problem("connection.url", reason))?;
         if urls.is_empty() {
             return Err(problem("connection.url", "expected a URL such as http://localhost:9200"));
@@ -44,7 +44,7 @@ impl Cluster {
         urls.rotate_left(first);
         let mut headers = HeaderMap::new();
         match (config.optional("connection.username"), config.optional("connection.password")) {
-            (Some(user), Some(password)) => _ = headers.insert(AUTHORIZATION, basic(user, password)),
+            (Some(user), Some(password)) => _ = headers.insert(AUTHORIZATION, basic_auth(user, password)),
             (None, None) => {}
             _ => return Err(problem("connection.password", "set it together with connection.username")),
         }
@@ -101,11 +101,11 @@ fn gzip(body: &[u8]) -> Vec<u8> {
 
 /// Returns the error of a response that has failed as a whole.
 pub(crate) fn response_error(reply: &Reply) -> ConnectError {
-    reply.error(&explain(&reply.json()["error"]), "connection.username and connection.password")
+    reply.error(&format_server_error(&reply.json()["error"]), "connection.username and connection.password")
 }
 
 /// Returns the type and the reason of a server's error, and the reason of its cause.
-pub(crate) fn explain(error: &Value) -> String {
+pub(crate) fn format_server_error(error: &Value) -> String {
     let parts = [error, &error["type"], &error["reason"], &error["caused_by"]["reason"]];
     parts.into_iter().filter_map(Value::as_str).collect::<Vec<_>>().join(": ")
 }

@@ -4,14 +4,14 @@ use std::collections::HashMap;
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Record, Result, Schema, Type, Value};
-use ottla_connector_datum::time::{EPOCH, Moment, clock, count, parse_far};
+use ottla_connector_datum::time::{EPOCH, Moment, format_time, to_units, parse_extended_year};
 use ottla_connector_datum::{Datum, Placeholder, bit_text, debezium_name};
 use ottla_connector_kit::bad_records::shape_error;
 use ottla_connector_kit::json;
 use serde_json::value::RawValue;
 
 use crate::forms::{Encoding, LogicalType};
-use crate::mapping::is_listed;
+use crate::mapping::is_written_as_entry_list;
 use crate::settings::{Settings, TIMESTAMP, TimestampSource};
 
 const DAY_MS: i64 = 86_400_000;
@@ -29,8 +29,8 @@ pub(crate) fn check_shape(settings: &Settings, record: &Record) -> Result<()> {
 }
 
 /// Returns whether a field has a placeholder, for which the document needs its earlier version.
-pub(crate) fn lacks_value(value: &Value, placeholder: &Placeholder) -> bool {
-    let lacks = |value| placeholder.matches(value) || lacks_value(value, placeholder);
+pub(crate) fn has_placeholder(value: &Value, placeholder: &Placeholder) -> bool {
+    let lacks = |value| placeholder.matches(value) || has_placeholder(value, placeholder);
     match value {
         Value::Struct(fields) => fields.values().iter().any(lacks),
         Value::Map(entries) => entries.iter().map(|(_, value)| value).any(lacks),
@@ -92,7 +92,7 @@ impl<'a> Writer<'a> {
         match value {
             Value::Null => self.plain(&self.record.timestamp.into()),
             Value::Date(days) => self.plain(&(i64::from(*days) * DAY_MS).into()),
-            _ if !is_read && schema.and_then(LogicalType::of) == Some(LogicalType::Date) => self.decoded(LogicalType::Date, schema, value),
+            _ if !is_read && schema.and_then(LogicalType::from_schema) == Some(LogicalType::Date) => self.write_logical_value(LogicalType::Date, schema, value),
             _ => self.plain(value),
         }
     }
@@ -104,7 +104,7 @@ impl<'a> Writer<'a> {
                 let fields = whole.schema().fields().iter().zip(whole.values()).enumerate();
                 Some(fields.map(|(at, (field, value))| (field.name.as_str(), Some(&*field.schema), value, form.field(at))).collect())
             }
-            (Value::Map(_), Some(Type::Map(keys, _))) if self.is_mapped && is_listed(keys, self.settings.has_compact_maps) => None,
+            (Value::Map(_), Some(Type::Map(keys, _))) if self.is_mapped && is_written_as_entry_list(keys, self.settings.has_compact_maps) => None,
             (Value::Map(entries), ty) => {
                 let values = if let Some(Type::Map(_, values)) = ty { Some(&**values) } else { None };
                 entries.iter().map(|(key, value)| Some((key.as_str()?, values, value, &Encoding::Plain))).collect()
@@ -123,7 +123,7 @@ impl<'a> Writer<'a> {
             self.path.push(name);
             let earlier = stored.get(name).copied();
             if self.settings.placeholder.matches(value) {
-                self.keep(earlier);
+                self.write_stored_value(earlier);
             } else {
                 self.value(schema, value, form, earlier)?;
             }
@@ -135,13 +135,13 @@ impl<'a> Writer<'a> {
 
     /// Writes the stored value of a field that the record lacks. An older release may have stored
     /// the placeholder itself.
-    fn keep(&mut self, earlier: Option<&RawValue>) {
+    fn write_stored_value(&mut self, earlier: Option<&RawValue>) {
         let is_placeholder = |json: &str| serde_json::from_str::<&str>(json).is_ok_and(|text| text == self.settings.placeholder.text());
         if let Some(json) = earlier.map(RawValue::get).filter(|json| !is_placeholder(json)) {
             return self.raw(json);
         }
         self.raw("null");
-        self.lose("unavailable-value", "an event lacks a large value and no document has it, so the field is null", Placeholder::FIX_HINT);
+        self.record_loss("unavailable-value", "an event lacks a large value and no document has it, so the field is null", Placeholder::FIX_HINT);
     }
 
     fn value(&mut self, schema: Option<&'a Schema>, value: &'a Value, form: &'a Encoding, earlier: Option<&RawValue>) -> Result<()> {
@@ -150,7 +150,7 @@ impl<'a> Writer<'a> {
             (Value::Array(items), Some(Type::Array(schema)), _) => {
                 self.list(items, |writer, item| writer.value(Some(schema), item, form, None))
             }
-            (_, _, Encoding::Decoded(meaning)) => self.decoded(*meaning, schema, value),
+            (_, _, Encoding::Decoded(meaning)) => self.write_logical_value(*meaning, schema, value),
             // The server reads the number in a date as milliseconds.
             (Value::Date(days), ..) if self.is_mapped => self.plain(&(i64::from(*days) * DAY_MS).into()),
             (_, ty, _) => match (self.members(schema, value, form), value, ty) {
@@ -176,11 +176,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn decoded(&mut self, meaning: LogicalType, schema: Option<&Schema>, value: &Value) -> Result<()> {
-        match (meaning, Datum::of(schema, value)) {
+    fn write_logical_value(&mut self, meaning: LogicalType, schema: Option<&Schema>, value: &Value) -> Result<()> {
+        match (meaning, Datum::from_value(schema, value)) {
             (LogicalType::Decimal, Some(Datum::Decimal(number))) => return self.plain(&number.into_owned().into()),
             (LogicalType::Date, Some(datum)) => return self.date(&datum, value),
-            (LogicalType::Clock, Some(Datum::Time(time))) => self.string(&clock(time)),
+            (LogicalType::Clock, Some(Datum::Time(time))) => self.string(&format_time(time)),
             (LogicalType::Bits, Some(Datum::Bits(bytes, length))) => self.string(&bit_text(bytes, length)),
             (LogicalType::Json, Some(Datum::Text(text))) if serde_json::from_str::<&RawValue>(text).is_ok() => self.raw(text),
             _ => return json::write_value(schema, value, &mut self.out),
@@ -193,10 +193,10 @@ impl<'a> Writer<'a> {
         let since = match datum {
             Datum::Text(sign @ ("infinity" | "-infinity")) => {
                 let problem = "an index has no infinite date, so it has the end of the year 9999 or the beginning of the year 1";
-                self.lose("infinite-date", problem, "leave the column out, or use null for it in the source");
+                self.record_loss("infinite-date", problem, "leave the column out, or use null for it in the source");
                 return self.plain(&if *sign == "infinity" { "9999-12-31T23:59:59.999Z" } else { "0001-01-01T00:00:00Z" }.into());
             }
-            Datum::Text(text) => match parse_far(text) {
+            Datum::Text(text) => match parse_extended_year(text) {
                 Some(since) => since,
                 None => return self.plain(&(*text).into()),
             },
@@ -207,7 +207,7 @@ impl<'a> Writer<'a> {
             Datum::Far(since) => *since,
             _ => return self.plain(value),
         };
-        self.plain(&count(since, 1_000_000).into())
+        self.plain(&to_units(since, 1_000_000).into())
     }
 
     fn plain(&mut self, value: &Value) -> Result<()> {
@@ -223,7 +223,7 @@ impl<'a> Writer<'a> {
         self.out.extend(json.bytes().map(|byte| if byte == b'\n' || byte == b'\r' { b' ' } else { byte }));
     }
 
-    fn lose(&mut self, kind: &'static str, problem: &str, suggested_fix: &str) {
+    fn record_loss(&mut self, kind: &'static str, problem: &str, suggested_fix: &str) {
         self.losses.push(Discrepancy::new(kind, self.index, problem, suggested_fix).in_column(self.path.join(".")));
     }
 }

@@ -20,7 +20,7 @@ pub(crate) enum LogicalType {
 }
 
 impl LogicalType {
-    pub(crate) fn of(schema: &Schema) -> Option<LogicalType> {
+    pub(crate) fn from_schema(schema: &Schema) -> Option<LogicalType> {
         Some(match debezium_name(schema)? {
             "data.VariableScaleDecimal" => LogicalType::Decimal,
             "time.Date" | "time.Timestamp" | "time.MicroTimestamp" | "time.NanoTimestamp" => LogicalType::Date,
@@ -46,7 +46,7 @@ impl LogicalType {
     }
 
     /// Returns whether a field with this mapping accepts the decoded value.
-    fn suits(self, mapped: &Value) -> bool {
+    fn matches_mapping(self, mapped: &Value) -> bool {
         let ty = mapped["type"].as_str().unwrap_or("object");
         let is_object = ["object", "nested", "flattened", "flat_object"].contains(&ty);
         match self {
@@ -86,7 +86,7 @@ impl Encoding {
 pub(crate) fn has_logical_types(schema: &Schema) -> bool {
     match &schema.ty {
         Type::Array(items) => has_logical_types(items),
-        _ => LogicalType::of(schema).is_some() || schema.fields().iter().any(|field| has_logical_types(&field.schema)),
+        _ => LogicalType::from_schema(schema).is_some() || schema.fields().iter().any(|field| has_logical_types(&field.schema)),
     }
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn governs_new_fields(mapped: &Value) -> bool {
     !is_plain_object || !mapped["dynamic_templates"].is_null() || mapped["dynamic"] == "strict" || mapped["dynamic"] == "false"
 }
 
-pub(crate) struct Choice {
+pub(crate) struct EncodingChoice {
     pub(crate) form: Encoding,
     /// The mapping that the index must get first.
     pub(crate) missing: Option<Value>,
@@ -106,35 +106,35 @@ pub(crate) struct Choice {
 
 /// `mapped` has the mapping of the field `name` in each index that has one, because an alias or a
 /// data stream has several. `may_map` says whether the sink may add to them.
-pub(crate) fn choose(name: &str, schema: &Schema, mapped: &[&Value], may_map: bool) -> Choice {
-    let plain = |kept| Choice { form: Encoding::Plain, missing: None, kept };
-    match (LogicalType::of(schema), &schema.ty) {
+pub(crate) fn choose_encoding(name: &str, schema: &Schema, mapped: &[&Value], may_map: bool) -> EncodingChoice {
+    let plain = |kept| EncodingChoice { form: Encoding::Plain, missing: None, kept };
+    match (LogicalType::from_schema(schema), &schema.ty) {
         (Some(meaning), _) if mapped.is_empty() && (may_map || meaning.is_inferred()) => {
-            Choice { form: Encoding::Decoded(meaning), missing: may_map.then(|| meaning.mapping()), kept: Vec::new() }
+            EncodingChoice { form: Encoding::Decoded(meaning), missing: may_map.then(|| meaning.mapping()), kept: Vec::new() }
         }
         (Some(_), _) if mapped.is_empty() => plain(Vec::new()),
-        (Some(meaning), _) if mapped.iter().all(|it| meaning.suits(it)) => Choice { form: Encoding::Decoded(meaning), ..plain(Vec::new()) },
+        (Some(meaning), _) if mapped.iter().all(|it| meaning.matches_mapping(it)) => EncodingChoice { form: Encoding::Decoded(meaning), ..plain(Vec::new()) },
         // A user maps JSON as text in order to search its words.
         (Some(LogicalType::Json), _) => plain(Vec::new()),
         (Some(_), _) => plain(vec![name.to_owned()]),
-        (None, Type::Array(items)) => choose(name, items, mapped, may_map),
+        (None, Type::Array(items)) => choose_encoding(name, items, mapped, may_map),
         (None, Type::Struct(fields)) => {
             let may_map = may_map && !mapped.iter().any(|it| governs_new_fields(it));
             let (mut forms, mut missing, mut kept) = (Vec::new(), Map::new(), Vec::new());
             for field in fields {
-                let inner: Vec<&Value> = mapped.iter().filter_map(|it| field_in(it, &field.name)).collect();
-                let choice = choose(&field.name, &field.schema, &inner, may_map);
+                let inner: Vec<&Value> = mapped.iter().filter_map(|it| find_field_mapping(it, &field.name)).collect();
+                let choice = choose_encoding(&field.name, &field.schema, &inner, may_map);
                 forms.push(choice.form);
                 missing.extend(choice.missing.map(|mapping| (field.name.clone(), mapping)));
                 kept.extend(choice.kept);
             }
-            Choice { form: Encoding::Fields(forms), missing: (!missing.is_empty()).then(|| json!({"properties": missing})), kept }
+            EncodingChoice { form: Encoding::Fields(forms), missing: (!missing.is_empty()).then(|| json!({"properties": missing})), kept }
         }
         (None, _) => plain(Vec::new()),
     }
 }
 
 /// The server reads the dots of a field's name as a path.
-fn field_in<'a>(mapped: &'a Value, name: &str) -> Option<&'a Value> {
+fn find_field_mapping<'a>(mapped: &'a Value, name: &str) -> Option<&'a Value> {
     name.split('.').try_fold(mapped, |outer, part| outer["properties"].get(part))
 }

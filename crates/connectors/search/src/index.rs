@@ -44,7 +44,7 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
 }
 
 /// Creates a missing index or data stream, and adds a mapping from `schema` if it has none.
-pub(crate) async fn prepare(cluster: &mut Cluster, settings: &Settings, name: &str, schema: Option<&Schema>) -> Result<()> {
+pub(crate) async fn ensure_index(cluster: &mut Cluster, settings: &Settings, name: &str, schema: Option<&Schema>) -> Result<()> {
     let path = format!("/{}", escape(name));
     let found = cluster.call(Method::HEAD, &path, None).await?;
     match (found.status.as_u16(), &settings.naming) {
@@ -87,7 +87,7 @@ pub(crate) async fn prepare(cluster: &mut Cluster, settings: &Settings, name: &s
 
 /// Returns the form in which an index takes a schema's values. With `may_map`, the index first gets
 /// the logical types that it lacks, because the server would infer others.
-pub(crate) async fn encoding_of(cluster: &mut Cluster, name: &str, schema: &Schema, may_map: bool) -> Result<Encoding> {
+pub(crate) async fn resolve_encoding(cluster: &mut Cluster, name: &str, schema: &Schema, may_map: bool) -> Result<Encoding> {
     if !forms::has_logical_types(schema) {
         return Ok(Encoding::Plain);
     }
@@ -103,11 +103,11 @@ pub(crate) async fn encoding_of(cluster: &mut Cluster, name: &str, schema: &Sche
     let current = current.json();
     let mapped: Vec<&Value> =
         current.as_object().into_iter().flat_map(|indexes| indexes.values()).map(|index| &index["mappings"]).collect();
-    let mut choice = forms::choose(name, schema, &mapped, may_map);
+    let mut choice = forms::choose_encoding(name, schema, &mapped, may_map);
     if let Some(missing) = &choice.missing {
         let reply = cluster.call(Method::PUT, &path, Some(missing)).await?;
         if reply.status == 403 {
-            choice = forms::choose(name, schema, &mapped, false);
+            choice = forms::choose_encoding(name, schema, &mapped, false);
         } else if !reply.status.is_success() {
             return Err(response_error(&reply));
         }

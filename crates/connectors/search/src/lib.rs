@@ -46,7 +46,7 @@ impl Connector for SearchSink {
         let cluster = Cluster::new(config, self.0, Context::new("", None, |_| {}));
         let hidden = |settings: Settings| {
             let keys = [(settings.on_malformed, "behavior.on.malformed.documents"), (settings.on_invalid, "drop.invalid.message")];
-            keys.into_iter().find_map(|(on_bad, key)| on_bad.hides_dead_letters(config, key))
+            keys.into_iter().find_map(|(on_bad, key)| on_bad.check_dlq_bypass(config, key))
         };
         cluster.err().into_iter().chain(Settings::new(config, self.0).map_or_else(Some, hidden)).collect()
     }

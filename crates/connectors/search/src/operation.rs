@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use ottla_connect_api::{ConnectError, Data, Origin, Record, Result, SinkRecord, Value};
-use ottla_connector_kit::bad_records::{shape_error, null_value};
+use ottla_connector_kit::bad_records::{shape_error, null_value_error};
 
 use crate::document::check_shape;
-use crate::settings::{Ids, Settings};
+use crate::settings::{IdStrategy, Settings};
 
 /// A longer id would fail the whole request.
 const MAX_ID_BYTES: usize = 512;
@@ -30,13 +30,13 @@ pub(crate) enum Version {
 }
 
 /// The index and the id of a document.
-pub(crate) type Address = (Arc<str>, String);
+pub(crate) type DocumentKey = (Arc<str>, String);
 
 #[derive(Clone)]
 pub(crate) struct Operation {
     pub(crate) action: Action,
     /// The id is empty if the server chooses it.
-    pub(crate) address: Address,
+    pub(crate) address: DocumentKey,
     pub(crate) version: Version,
     pub(crate) document: Vec<u8>,
     pub(crate) origin: Origin,
@@ -48,24 +48,24 @@ impl Operation {
     /// Returns `None` for a record that needs no operation. The caller adds the document.
     pub(crate) fn new(settings: &Settings, index: Arc<str>, given: &SinkRecord, place: usize) -> Result<Option<Operation>> {
         let SinkRecord { record, origin } = given;
-        let ids = settings.ids_of(&record.topic);
+        let ids = settings.id_strategy(&record.topic);
         let action = match (&record.value.value, settings.on_null.as_str()) {
-            (Value::Null, "fail") => return Err(null_value("ignore or delete")),
-            (Value::Null, "delete") if ids == Ids::Key && !record.key.value.is_null() => Action::Delete,
+            (Value::Null, "fail") => return Err(null_value_error("ignore or delete")),
+            (Value::Null, "delete") if ids == IdStrategy::Key && !record.key.value.is_null() => Action::Delete,
             (Value::Null, _) => return Ok(None),
             _ if settings.is_stream => Action::Create,
             _ if settings.upserts => Action::Update,
             _ => Action::Index,
         };
         let id = match ids {
-            Ids::Key => id_of_key(&record.key)?,
+            IdStrategy::Key => id_of_key(&record.key)?,
             // Topics merged by a transform would have colliding offsets.
-            Ids::Position => format!("{}+{}+{}", origin.partition.topic, origin.partition.partition, origin.offset),
-            Ids::ByServer => String::new(),
+            IdStrategy::Position => format!("{}+{}+{}", origin.partition.topic, origin.partition.partition, origin.offset),
+            IdStrategy::ByServer => String::new(),
         };
         let version = match &settings.version_header {
-            _ if ids != Ids::Key || settings.upserts || settings.is_stream => Version::None,
-            Some(header) => Version::Header(version_in(record, header)?),
+            _ if ids != IdStrategy::Key || settings.upserts || settings.is_stream => Version::None,
+            Some(header) => Version::Header(version_from_header(record, header)?),
             None => Version::Offset(origin.offset),
         };
         if action != Action::Delete {
@@ -114,7 +114,7 @@ fn id_of_key(data: &Data) -> Result<String> {
     }
 }
 
-fn version_in(record: &Record, name: &str) -> Result<i64> {
+fn version_from_header(record: &Record, name: &str) -> Result<i64> {
     let version = record.headers.iter().rfind(|header| header.key == name).and_then(|header| match &header.data.value {
         Value::Bytes(bytes) => str::from_utf8(bytes).ok()?.parse().ok(),
         value => value.to_string().parse().ok(),
@@ -130,14 +130,14 @@ mod tests {
     use crate::document::Writer;
     use crate::forms::Encoding;
     use crate::mapping::mapping;
-    use crate::settings::of_pairs;
+    use crate::settings::from_pairs;
 
     fn lines(pairs: &[(&str, &str)], key: impl Into<Value>, value: Data) -> Result<String> {
         let mut record = Record::new("renamed", Data::schemaless(key), value);
         record.timestamp = Some(99);
         let given = SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 1), 7) };
         let mut out = Vec::new();
-        let settings = of_pairs(pairs).unwrap();
+        let settings = from_pairs(pairs).unwrap();
         if let Some(mut operation) = Operation::new(&settings, "i".into(), &given, 0)? {
             if operation.action != Action::Delete {
                 operation.document = Writer::new(&settings, &given.record, "i").document(&Encoding::Plain, None)?.0;

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use hyper::Method;
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
-use ottla_connector_kit::bad_records::skipped_tombstone;
+use ottla_connector_kit::bad_records::record_skipped_tombstone;
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
 use ottla_wire::internal::SharedSort;
@@ -26,12 +26,12 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use crate::bulk::{self, Outcome};
-use crate::cluster::{Cluster, explain, response_error};
-use crate::document::{Writer, lacks_value};
+use crate::cluster::{Cluster, format_server_error, response_error};
+use crate::document::{Writer, has_placeholder};
 use crate::forms::Encoding;
 use crate::index;
-use crate::operation::{Action, Address, Operation, Version};
-use crate::settings::{Ids, Settings};
+use crate::operation::{Action, DocumentKey, Operation, Version};
+use crate::settings::{IdStrategy, Settings};
 
 /// The longest that operations wait while records keep arriving.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -53,7 +53,7 @@ impl KnownIndex {
         if let Some(at) = self.forms.iter().rposition(|(known, _)| Arc::ptr_eq(known, schema) || known == schema) {
             return Ok(&self.forms[at].1);
         }
-        let form = index::encoding_of(cluster, &self.name, schema, may_map).await?;
+        let form = index::resolve_encoding(cluster, &self.name, schema, may_map).await?;
         if self.forms.len() == MAX_KNOWN_SCHEMAS {
             self.forms.remove(0);
         }
@@ -64,15 +64,15 @@ impl KnownIndex {
 
 /// The operations of a `put` that are not sent yet.
 #[derive(Default)]
-struct Pending {
+struct PendingOperations {
     operations: Vec<Operation>,
     /// The index of each document's latest operation among the first `searched`.
-    places: HashMap<Address, usize>,
+    places: HashMap<DocumentKey, usize>,
     searched: usize,
 }
 
-impl Pending {
-    fn latest(&mut self, address: &Address) -> Option<&Operation> {
+impl PendingOperations {
+    fn latest(&mut self, address: &DocumentKey) -> Option<&Operation> {
         self.places.extend(self.operations.iter().enumerate().skip(self.searched).map(|(at, it)| (it.address.clone(), at)));
         self.searched = self.operations.len();
         self.operations.get(*self.places.get(address)?)
@@ -90,7 +90,7 @@ pub(crate) struct SearchTask {
     cluster: Cluster,
     indexes: HashMap<Arc<str>, KnownIndex>,
     /// The latest conflicting operation of each document, updated to the document's version.
-    waiting: HashMap<Address, DeferredWrite>,
+    waiting: HashMap<DocumentKey, DeferredWrite>,
     /// Since when operations wait, and how many bytes have been added to them.
     wait: Option<(Instant, usize)>,
 }
@@ -101,7 +101,7 @@ impl SearchTask {
     }
 
     /// Adds a record's operation, after it has made sure that the index exists.
-    async fn add(&mut self, given: &SinkRecord, place: usize, pending: &mut Pending) -> Result<()> {
+    async fn add(&mut self, given: &SinkRecord, place: usize, pending: &mut PendingOperations) -> Result<()> {
         let (settings, cluster, record) = (&self.settings, &mut self.cluster, &given.record);
         if !self.indexes.contains_key(&record.topic) {
             if self.indexes.len() == MAX_KNOWN_TOPICS {
@@ -113,25 +113,25 @@ impl SearchTask {
         let known = self.indexes.get_mut(&record.topic).expect("it was just added");
         let Some(mut operation) = Operation::new(settings, known.name.clone(), given, place)? else {
             let deleting = (!settings.is_stream).then_some("set behavior.on.null.values=delete with keys as ids");
-            skipped_tombstone(given, deleting, &cluster.context);
+            record_skipped_tombstone(given, deleting, &cluster.context);
             return Ok(());
         };
         let (index, may_map) = (known.name.clone(), !settings.ignores_schema.includes(&record.topic));
         let unprepared = |error: ConnectError| error.context(format!("Cannot prepare the index {index}"));
         if !known.is_prepared {
-            index::prepare(cluster, settings, &index, record.value.schema.as_deref().filter(|_| may_map)).await.map_err(unprepared)?;
+            index::ensure_index(cluster, settings, &index, record.value.schema.as_deref().filter(|_| may_map)).await.map_err(unprepared)?;
             // A deletion has no schema from which to make the mapping.
             known.is_prepared = operation.action != Action::Delete;
         }
         if operation.action != Action::Delete {
             let form = known.form(cluster, record.value.schema.as_ref(), may_map).await.map_err(unprepared)?;
-            let replaces = settings.ids_of(&record.topic) == Ids::Key && !settings.is_stream;
+            let replaces = settings.id_strategy(&record.topic) == IdStrategy::Key && !settings.is_stream;
             let mut earlier = None;
-            if replaces && lacks_value(&record.value.value, &settings.placeholder) {
+            if replaces && has_placeholder(&record.value.value, &settings.placeholder) {
                 let address = &operation.address;
                 earlier = match pending.latest(address).or_else(|| Some(&self.waiting.get(address)?.operation)) {
                     Some(unwritten) => serde_json::from_slice(&unwritten.document).ok(),
-                    None => stored(cluster, address).await?,
+                    None => fetch_document(cluster, address).await?,
                 };
             }
             let (document, losses) = Writer::new(settings, record, &index).document(form, earlier.as_deref())?;
@@ -163,7 +163,7 @@ impl SearchTask {
         Ok(outcomes)
     }
 
-    fn hold(&mut self, mut operation: Operation, version: Option<i64>) -> Result<()> {
+    fn defer_write(&mut self, mut operation: Operation, version: Option<i64>) -> Result<()> {
         let unknown = || ConnectError::failed(format!("the index {} reports a conflict without a version", operation.address.0));
         operation.version = Version::Offset(version.ok_or_else(unknown)?);
         self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
@@ -174,7 +174,7 @@ impl SearchTask {
     }
 
     /// Writes the waiting operations that were not superseded and that a commit has cleared.
-    async fn settle(&mut self) -> Result<()> {
+    async fn flush_deferred(&mut self) -> Result<()> {
         // They stay in the map until they are written, so that a failure leaves their commits held.
         let operations: Vec<Operation> = self.waiting.values().filter(|it| it.is_cleared).map(|it| it.operation.clone()).collect();
         if operations.is_empty() {
@@ -187,7 +187,7 @@ impl SearchTask {
         for (operation, outcome) in operations.into_iter().zip(outcomes) {
             match outcome {
                 Outcome::Written => _ = self.waiting.remove(&operation.address),
-                Outcome::Conflict { version, .. } => self.hold(operation, version)?,
+                Outcome::Conflict { version, .. } => self.defer_write(operation, version)?,
                 // The mapping has changed meanwhile. The next task rejects the record.
                 Outcome::Malformed(message) => return Err(ConnectError::failed(message)),
             }
@@ -201,8 +201,8 @@ impl SearchTask {
 
     /// Compares operations with the documents that a data stream already has under their ids, and
     /// returns those that differ. The others are replays.
-    async fn differing(&mut self, mut existing: Vec<(Operation, String)>) -> Result<Vec<Operation>> {
-        let mut differing = Vec::new();
+    async fn find_differing_documents(&mut self, mut existing: Vec<(Operation, String)>) -> Result<Vec<Operation>> {
+        let mut find_differing_documents = Vec::new();
         while !existing.is_empty() {
             // A hundred documents fit into a response.
             let some: Vec<_> = existing.drain(..existing.len().min(100)).collect();
@@ -215,23 +215,23 @@ impl SearchTask {
             for (place, (operation, _)) in some.into_iter().enumerate() {
                 let (stored, error) = (&found["docs"][place]["_source"], &found["docs"][place]["error"]);
                 if !error.is_null() && error["type"] != "security_exception" {
-                    let (stream, cause) = (operation.address.0, excerpt(&explain(error)));
+                    let (stream, cause) = (operation.address.0, excerpt(&format_server_error(error)));
                     return Err(ConnectError::failed(format!("Cannot compare a record with its document in {stream}: {cause}")));
                 } else if stored.is_null() {
                     let problem = "a record was taken for a replay, because the data stream has its id and does not show that document";
                     let unread = Discrepancy::new("assumed-replay", &operation.address.0, problem, "let the user read the data stream");
                     self.cluster.context.record(&unread, &operation.origin);
-                } else if !serde_json::from_slice(&operation.document).is_ok_and(|own| includes(stored, &own)) {
-                    differing.push(operation);
+                } else if !serde_json::from_slice(&operation.document).is_ok_and(|own| contains_all_fields(stored, &own)) {
+                    find_differing_documents.push(operation);
                 }
             }
         }
-        Ok(differing)
+        Ok(find_differing_documents)
     }
 }
 
 /// Returns the document that an index has. An alias of several indexes does not show one.
-async fn stored(cluster: &mut Cluster, (index, id): &Address) -> Result<Option<Box<RawValue>>> {
+async fn fetch_document(cluster: &mut Cluster, (index, id): &DocumentKey) -> Result<Option<Box<RawValue>>> {
     let reply = cluster.call(Method::GET, &format!("/{}/_doc/{}", escape(index), escape(id)), None).await?;
     if reply.status == 400 || reply.status == 404 {
         return Ok(None);
@@ -242,10 +242,10 @@ async fn stored(cluster: &mut Cluster, (index, id): &Address) -> Result<Option<B
     }
 }
 
-/// Returns whether `stored` contains all of `own`. An ingest pipeline may add fields.
-fn includes(stored: &Value, own: &Value) -> bool {
+/// Returns whether `fetch_document` contains all of `own`. An ingest pipeline may add fields.
+fn contains_all_fields(stored: &Value, own: &Value) -> bool {
     match (stored, own) {
-        (Value::Object(stored), Value::Object(own)) => own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| includes(it, own))),
+        (Value::Object(stored), Value::Object(own)) => own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| contains_all_fields(it, own))),
         _ => stored == own,
     }
 }
@@ -254,7 +254,7 @@ fn includes(stored: &Value, own: &Value) -> bool {
 impl SinkTask for SearchTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let (context, on_malformed) = (self.cluster.context.clone(), self.settings.on_malformed);
-        let (mut pending, mut rejections, mut existing) = (Pending::default(), Vec::new(), Vec::new());
+        let (mut pending, mut rejections, mut existing) = (PendingOperations::default(), Vec::new(), Vec::new());
         for (place, record) in records.iter().enumerate() {
             match self.add(record, place, &mut pending).await {
                 Ok(()) => {}
@@ -281,7 +281,7 @@ impl SinkTask for SearchTask {
                 (Outcome::Conflict { .. }, Some("fail")) => return Err(ConnectError::failed(conflict())),
                 (Outcome::Conflict { .. }, Some("report")) => rejections.push(Rejection { index: operation.place, error: conflict() }),
                 (Outcome::Conflict { index, version }, None) => match operation.version {
-                    Version::Offset(_) => self.hold(operation, version)?,
+                    Version::Offset(_) => self.defer_write(operation, version)?,
                     Version::None => existing.push((operation, index)),
                     // The user's versions say that the record is out of date.
                     Version::Header(_) => skip("raise the version in external.version.header with each change"),
@@ -294,7 +294,7 @@ impl SinkTask for SearchTask {
                 }
             }
         }
-        for Operation { address: (stream, id), place, .. } in self.differing(existing).await? {
+        for Operation { address: (stream, id), place, .. } in self.find_differing_documents(existing).await? {
             const CAUSES: &str = "a key occurs twice, the topic was made again, or an ingest pipeline changes fields";
             let error = ConnectError::data(format!("the data stream {stream} has another document with the id {}: {CAUSES}", excerpt(&id)));
             rejections.push(Rejection { index: place, error });
@@ -303,7 +303,7 @@ impl SinkTask for SearchTask {
         if self.waiting.is_empty() {
             self.wait = None;
         } else if records.is_empty() || self.wait.is_none_or(|(since, bytes)| since.elapsed() > MAX_WAIT || is_full(bytes)) {
-            self.settle().await?;
+            self.flush_deferred().await?;
         }
         rejections.shared_sort_by_key(|rejection| rejection.index);
         Ok(rejections)

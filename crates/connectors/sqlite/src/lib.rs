@@ -68,13 +68,13 @@ impl Driver for SqliteDriver {
         let create = if login.creates { OpenFlags::SQLITE_OPEN_CREATE } else { OpenFlags::empty() };
         let path = options.path.clone();
         let open = move || {
-            let before = identity(&options.path);
+            let before = file_identity(&options.path);
             let opened = Connection::open_with_flags(&options.path, OpenFlags::SQLITE_OPEN_READ_WRITE | create).and_then(|connection| {
                 connection.busy_timeout(options.busy_timeout)?;
                 connection.execute_batch(&options.pragmas)?;
-                Ok((connection, before.or_else(|| identity(&options.path))))
+                Ok((connection, before.or_else(|| file_identity(&options.path))))
             });
-            opened.map_err(|error| failure(error).context(format_args!("cannot open {}", options.path)))
+            opened.map_err(|error| to_connect_error(error).context(format_args!("cannot open {}", options.path)))
         };
         let (connection, file) = spawn_blocking(open).await.map_err(ConnectError::failed)??;
         let interrupt = connection.get_interrupt_handle();
@@ -90,7 +90,7 @@ impl Driver for SqliteDriver {
 }
 
 /// Returns the device and the inode to which a path leads.
-fn identity(path: &str) -> Option<(u64, u64)> {
+fn file_identity(path: &str) -> Option<(u64, u64)> {
     std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
 
@@ -109,7 +109,7 @@ impl SqliteSession {
     async fn call<T: Send + 'static>(&mut self, work: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static) -> Result<T> {
         let connection = self.connection.clone();
         let result = spawn_blocking(move || work(&connection.lock())).await;
-        result.map_err(ConnectError::failed)?.map_err(failure)
+        result.map_err(ConnectError::failed)?.map_err(to_connect_error)
     }
 }
 
@@ -151,16 +151,16 @@ impl Session for SqliteSession {
         let ((columns_sender, columns), (sender, mut chunks)) = (oneshot::channel(), mpsc::channel(1));
         spawn_blocking(move || {
             let end = read(&connection.lock(), &sql, columns_sender, &sender);
-            let _ = sender.blocking_send(end.map(|()| Vec::new()).map_err(failure));
+            let _ = sender.blocking_send(end.map(|()| Vec::new()).map_err(to_connect_error));
         });
-        let Ok(columns) = columns.await else { return Err(chunks.recv().await.and_then(Result::err).unwrap_or_else(ended)) };
+        let Ok(columns) = columns.await else { return Err(chunks.recv().await.and_then(Result::err).unwrap_or_else(reader_exited_error)) };
         self.chunks = Some(chunks);
         Ok(columns)
     }
 
     async fn next_row(&mut self) -> Result<Option<Row>> {
         if let Some(chunks) = self.chunks.as_mut().filter(|_| self.rows.len() == 0) {
-            self.rows = chunks.recv().await.ok_or_else(ended)??.into_iter();
+            self.rows = chunks.recv().await.ok_or_else(reader_exited_error)??.into_iter();
         }
         Ok(self.rows.next())
     }
@@ -176,11 +176,11 @@ impl Session for SqliteSession {
 
     async fn is_replaced(&mut self) -> bool {
         let (path, file) = (self.path.clone(), self.file);
-        spawn_blocking(move || identity(&path) != file).await.unwrap_or(true)
+        spawn_blocking(move || file_identity(&path) != file).await.unwrap_or(true)
     }
 }
 
-fn ended() -> ConnectError {
+fn reader_exited_error() -> ConnectError {
     ConnectError::failed("the SQLite reader thread exited unexpectedly")
 }
 
@@ -234,7 +234,7 @@ fn value(cell: Cell) -> Value {
     }
 }
 
-fn failure(error: rusqlite::Error) -> ConnectError {
+fn to_connect_error(error: rusqlite::Error) -> ConnectError {
     // The text of this error has the whole statement, which may be a masked query.
     if let rusqlite::Error::SqlInputError { msg, .. } = error {
         return ConnectError::failed(msg);

@@ -16,30 +16,30 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use serde_json::{Value, json};
 
-use crate::call::Call;
-use crate::fields::{Fields, items_in, text_in, wrong};
+use crate::call::ApiCall;
+use crate::fields::{Fields, array_or_empty, str_or_empty, invalid_field};
 use crate::list::{self, SortKey};
-use crate::plan::{Plan, pluralize, flag, joined};
-use crate::problem::{Cause, Result, all, only, sentence};
+use crate::plan::{ChangePlan, pluralize, flag, join_with_commas};
+use crate::problem::{Cause, Result, require_all_ok, single_result, to_sentence};
 
 const MAX_ACLS: usize = 100;
 const CLUSTER: &str = "kafka-cluster";
 
-fn cells(AclBinding { pattern, entry }: &AclBinding) -> [&str; 7] {
+fn acl_cells(AclBinding { pattern, entry }: &AclBinding) -> [&str; 7] {
     let (resource_type, pattern_type) = (pattern.resource_type.name(), pattern.pattern_type.name());
     [&entry.principal, &entry.host, resource_type, &pattern.name, pattern_type, entry.operation.name(), entry.permission_type.name()]
 }
 
 const FIELDS: [&str; 7] = ["principal", "host", "resourceType", "name", "pattern", "operation", "permission"];
 
-fn row(acl: &AclBinding) -> Value {
-    FIELDS.into_iter().zip(cells(acl)).collect()
+fn acl_row(acl: &AclBinding) -> Value {
+    FIELDS.into_iter().zip(acl_cells(acl)).collect()
 }
 
 /// Parses one exact ACL. Rejects ANY and the like, which a deletion would treat as wildcards.
-fn binding(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding> {
+fn parse_acl(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding> {
     let resource_type = ResourceType::parse(acl.text("resourceType")?).filter(|it| !it.operations().is_empty());
-    let resource_type = resource_type.ok_or_else(|| wrong("resourceType", "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID"))?;
+    let resource_type = resource_type.ok_or_else(|| invalid_field("resourceType", "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID"))?;
     let operation =
         AclOperation::parse(acl.text("operation")?).filter(|it| *it == AclOperation::All || resource_type.operations().contains(it));
     let names: Vec<&str> = resource_type.operations().iter().map(|it| it.name()).collect();
@@ -51,59 +51,59 @@ fn binding(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding> {
         pattern: ResourcePattern {
             resource_type,
             name: if is_the_cluster { CLUSTER } else { acl.name("name")? }.to_owned(),
-            pattern_type: pattern_type.ok_or_else(|| wrong("pattern", "LITERAL or PREFIXED"))?,
+            pattern_type: pattern_type.ok_or_else(|| invalid_field("pattern", "LITERAL or PREFIXED"))?,
         },
         entry: AccessControlEntry {
             principal: Some(acl.name("principal")?)
                 .filter(|it| Principal::parse(it).is_some())
-                .ok_or_else(|| wrong("principal", "as in User:alice"))?
+                .ok_or_else(|| invalid_field("principal", "as in User:alice"))?
                 .to_owned(),
             host: acl.maybe_text("host")?.filter(|host| !host.is_empty()).unwrap_or("*").to_owned(),
-            operation: operation.ok_or_else(|| wrong("operation", &format!("one of {}", names.join(", "))))?,
-            permission_type: permission_type.ok_or_else(|| wrong("permission", "ALLOW or DENY"))?,
+            operation: operation.ok_or_else(|| invalid_field("operation", &format!("one of {}", names.join(", "))))?,
+            permission_type: permission_type.ok_or_else(|| invalid_field("permission", "ALLOW or DENY"))?,
         },
     })
 }
 
-async fn existing(call: &Call) -> Result<Vec<AclBinding>> {
+async fn fetch_acls(call: &ApiCall) -> Result<Vec<AclBinding>> {
     Ok(call.admin().await?.describe_acls(&AclBindingFilter::ANY).await?)
 }
 
-pub(crate) async fn acls(call: &Call) -> Result<Value> {
-    let (mut acls, topic) = (existing(call).await?, call.maybe_name("topic")?);
-    acls.shared_sort_by(|one, other| cells(one).cmp(&cells(other)));
+pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
+    let (mut acls, topic) = (fetch_acls(call).await?, call.maybe_name("topic")?);
+    acls.shared_sort_by(|one, other| acl_cells(one).cmp(&acl_cells(other)));
     // The search looks at both the principal and the resource.
     let meant = acls.iter().filter(|acl| topic.is_none_or(|topic| acl_is_about_topic(acl, topic)));
     let meant: Vec<(String, AclBinding)> =
         meant.map(|acl| (format!("{} {}", acl.entry.principal, acl.pattern.name), acl.clone())).collect();
-    let page = list::page(call, meant.iter().collect(), |(both, acl), field| match field {
+    let page = list::paginate(call, meant.iter().collect(), |(both, acl), field| match field {
         "name" => Some(SortKey::Text(both)),
-        _ => Some(SortKey::Text(cells(acl)[FIELDS.iter().position(|known| *known == field)?])),
+        _ => Some(SortKey::Text(acl_cells(acl)[FIELDS.iter().position(|known| *known == field)?])),
     })?;
-    Ok(page.answer(page.rows.iter().map(|(_, acl)| row(acl)).collect(), acls.len()))
+    Ok(page.answer(page.rows.iter().map(|(_, acl)| acl_row(acl)).collect(), acls.len()))
 }
 
 /// Returns the ACLs of a request, their table, and the commands that add or remove them.
-fn requested_acls(call: &Call, action: &str) -> Result<(Vec<AclBinding>, Vec<Vec<String>>, String)> {
+fn requested_acls(call: &ApiCall, action: &str) -> Result<(Vec<AclBinding>, Vec<Vec<String>>, String)> {
     let acls =
-        call.items("acls")?.iter().map(|acl| binding(acl, acl.text("pattern")?, acl.text("permission")?)).collect::<Result<Vec<_>>>()?;
+        call.items("acls")?.iter().map(|acl| parse_acl(acl, acl.text("pattern")?, acl.text("permission")?)).collect::<Result<Vec<_>>>()?;
     if acls.is_empty() || acls.len() > MAX_ACLS {
-        return Err(wrong("acls", &format!("a list of 1 to {MAX_ACLS} ACLs")));
+        return Err(invalid_field("acls", &format!("a list of 1 to {MAX_ACLS} ACLs")));
     }
-    let rows = acls.iter().map(|acl| cells(acl).map(str::to_owned).into()).collect();
+    let rows = acls.iter().map(|acl| acl_cells(acl).map(str::to_owned).into()).collect();
     let commands: Vec<String> = acls.iter().map(|acl| format!("{} {action} {}", call.tool("kafka-acls"), acl_arguments(acl))).collect();
     Ok((acls, rows, commands.join("\n")))
 }
 
 const COLUMNS: [&str; 7] = ["Principal", "Host", "Type", "Name", "Pattern", "Operation", "Permission"];
 
-fn described(acls: &[AclBinding]) -> String {
-    let [principal, _, resource_type, name, pattern, operation, permission] = cells(&acls[0]);
+fn summarize_acls(acls: &[AclBinding]) -> String {
+    let [principal, _, resource_type, name, pattern, operation, permission] = acl_cells(&acls[0]);
     format!("{permission} {principal} {operation} on {resource_type} {pattern} {name}{}", if acls.len() > 1 { ", and others" } else { "" })
 }
 
 /// Returns a warning if a valid ACL probably does not match what its author intended.
-fn likely_mistake(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Option<String> {
+fn acl_typo_warning(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Option<String> {
     let address = entry.host.parse().ok().map(host_text);
     let (kind, user) = entry.principal.split_once(':').unwrap_or_default();
     let names = [pattern.name.as_str(), user];
@@ -123,23 +123,23 @@ fn likely_mistake(AclBinding { pattern, entry }: &AclBinding, has_networks: bool
     }
 }
 
-pub(crate) async fn create_acls(call: &Call) -> Result<Plan<'_>> {
-    let ((acls, rows, command), existing, admin) = (requested_acls(call, "--add")?, existing(call).await?, call.admin().await?);
+pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let ((acls, rows, command), existing, admin) = (requested_acls(call, "--add")?, fetch_acls(call).await?, call.admin().await?);
     let is_first = acls.iter().any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
     let warnings = [
         is_first.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource's first ACL shuts out all other users"),
         acls.iter().any(|acl| acl.entry.permission_type == AclPermissionType::Deny).then_some("DENY wins over every ALLOW"),
     ];
     let has_networks = matches_networks(admin, &acls).await?;
-    let slips: Vec<String> = acls.iter().filter_map(|acl| likely_mistake(acl, has_networks)).collect();
+    let slips: Vec<String> = acls.iter().filter_map(|acl| acl_typo_warning(acl, has_networks)).collect();
     let count = pluralize(acls.len(), "ACL");
-    let effect = format!("{count} will be added: {}.", described(&acls));
-    let apply = async move { all(admin.create_acls(&acls).await).map(|()| format!("Added {count}.")) };
-    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(slips).warn(warnings.into_iter().flatten()))
+    let effect = format!("{count} will be added: {}.", summarize_acls(&acls));
+    let apply = async move { require_all_ok(admin.create_acls(&acls).await).map(|()| format!("Added {count}.")) };
+    Ok(ChangePlan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(slips).warn(warnings.into_iter().flatten()))
 }
 
-pub(crate) async fn delete_acls(call: &Call) -> Result<Plan<'_>> {
-    let ((acls, rows, command), existing, admin) = (requested_acls(call, "--remove --force")?, existing(call).await?, call.admin().await?);
+pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let ((acls, rows, command), existing, admin) = (requested_acls(call, "--remove --force")?, fetch_acls(call).await?, call.admin().await?);
     if !acls.iter().all(|acl| existing.contains(acl)) {
         return Err(Cause::NotFound.because("there is no such ACL"));
     }
@@ -147,7 +147,7 @@ pub(crate) async fn delete_acls(call: &Call) -> Result<Plan<'_>> {
     let warning =
         is_last.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource without ACLs is open to all users");
     let (count, principal) = (pluralize(acls.len(), "ACL"), acls[0].entry.principal.clone());
-    let effect = format!("{count} will be removed: {}.", described(&acls));
+    let effect = format!("{count} will be removed: {}.", summarize_acls(&acls));
     let exact = |AclBinding { pattern, entry }| AclBindingFilter {
         resource_type: pattern.resource_type,
         name: Some(pattern.name),
@@ -155,33 +155,33 @@ pub(crate) async fn delete_acls(call: &Call) -> Result<Plan<'_>> {
         entry: Some(entry),
     };
     let filters: Vec<AclBindingFilter> = acls.into_iter().map(exact).collect();
-    let apply = async move { all(admin.delete_acls(&filters).await).map(|()| format!("Removed {count}.")) };
-    Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(warning).confirmed_by(principal.as_str()))
+    let apply = async move { require_all_ok(admin.delete_acls(&filters).await).map(|()| format!("Removed {count}.")) };
+    Ok(ChangePlan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(warning).require_confirmation(principal.as_str()))
 }
 
-pub(crate) async fn check_access(call: &Call) -> Result<Value> {
-    let asked = binding(&call.body, "LITERAL", "ALLOW")?;
+pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
+    let asked = parse_acl(&call.body, "LITERAL", "ALLOW")?;
     if asked.entry.operation == AclOperation::All {
-        return Err(wrong("operation", "one operation, and not ALL"));
+        return Err(invalid_field("operation", "one operation, and not ALL"));
     }
-    let [principal, _, resource_type, name, _, operation, _] = cells(&asked);
-    let (acls, admin) = (existing(call).await?, call.admin().await?);
+    let [principal, _, resource_type, name, _, operation, _] = acl_cells(&asked);
+    let (acls, admin) = (fetch_acls(call).await?, call.admin().await?);
     let has_networks = matches_networks(admin, &acls).await?;
     let answer = explain_access(acls, has_networks, asked.clone(), &call.tool("kafka-acls"))?;
     let (is_allowed, rule) = (answer["allowed"] == true, &answer["decidedBy"]);
     let cells = |acl: &Value| {
-        ["principal", "host", "resourceType", "name", "patternType", "operation", "permissionType"].map(|it| text_in(&acl[it]).to_owned())
+        ["principal", "host", "resourceType", "name", "patternType", "operation", "permissionType"].map(|it| str_or_empty(&acl[it]).to_owned())
     };
     let mut sentences = vec![format!("{principal} {} {operation} {resource_type} {name}.", if is_allowed { "may" } else { "may not" })];
     if rule.is_null() {
         let open = "The resource has no ACL. Brokers with allow.everyone.if.no.acl.found=true allow it.";
         sentences.push(if answer["resourceHasAcls"] == true { "No ACL allows it." } else { open }.to_owned());
     }
-    for miss in items_in(&answer["nearMisses"]).iter().take(10) {
+    for miss in array_or_empty(&answer["nearMisses"]).iter().take(10) {
         let [principal, _, resource_type, name, pattern, operation, permission] = cells(&miss["acl"]);
-        sentences.push(sentence(&format!(
+        sentences.push(to_sentence(&format!(
             "{permission} {principal} {operation} on {resource_type} {pattern} {name} nearly applies: {}",
-            text_in(&miss["reason"])
+            str_or_empty(&miss["reason"])
         )));
     }
     sentences.extend((!is_allowed).then(|| "Principals in the brokers' super.users may do everything.".to_owned()));
@@ -189,7 +189,7 @@ pub(crate) async fn check_access(call: &Call) -> Result<Value> {
     Ok(json!({"isAllowed": is_allowed, "sentences": sentences, "rules": rules}))
 }
 
-async fn credentials(call: &Call) -> Result<BTreeMap<String, Vec<(&'static str, i32)>>> {
+async fn credentials(call: &ApiCall) -> Result<BTreeMap<String, Vec<(&'static str, i32)>>> {
     let mut users = BTreeMap::new();
     for (name, infos) in call.admin().await?.describe_user_scram_credentials(&[]).await? {
         users.insert(name, infos?.iter().map(|it| (it.mechanism.map_or("UNKNOWN", Mechanism::name), it.iterations)).collect());
@@ -197,7 +197,7 @@ async fn credentials(call: &Call) -> Result<BTreeMap<String, Vec<(&'static str, 
     Ok(users)
 }
 
-pub(crate) async fn users(call: &Call) -> Result<Value> {
+pub(crate) async fn users(call: &ApiCall) -> Result<Value> {
     let credential = |(mechanism, iterations)| json!({"mechanism": mechanism, "iterations": iterations});
     let rows = credentials(call)
         .await?
@@ -207,59 +207,59 @@ pub(crate) async fn users(call: &Call) -> Result<Value> {
 }
 
 /// Returns the user, the mechanism, the existing credential's iterations and the CLI command.
-async fn credential(call: &Call) -> Result<(&str, Mechanism, Option<i32>, String)> {
-    let mechanism = Mechanism::from_name(call.text("mechanism")?).ok_or_else(|| wrong("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
+async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Option<i32>, String)> {
+    let mechanism = Mechanism::from_name(call.text("mechanism")?).ok_or_else(|| invalid_field("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
     let (user, users) = (call.name("user")?, credentials(call).await?);
     let iterations = users.get(user).into_iter().flatten().find(|(name, _)| *name == mechanism.name()).map(|(_, iterations)| *iterations);
     Ok((user, mechanism, iterations, format!("{} --alter --entity-type users{}", call.tool("kafka-configs"), flag("entity-name", user))))
 }
 
 /// Returns a warning if the user also has a password for another mechanism.
-async fn other_password(call: &Call, user: &str, mechanism: Mechanism) -> Result<Option<String>> {
+async fn other_mechanism_warning(call: &ApiCall, user: &str, mechanism: Mechanism) -> Result<Option<String>> {
     let users = credentials(call).await?;
     let other = users.get(user).into_iter().flatten().find(|(name, _)| *name != mechanism.name());
     Ok(other.map(|(name, _)| format!("The user can still log in with the password for {name}, until you also set or delete that")))
 }
 
-pub(crate) async fn set_user(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (password, admin) = (call.name("password")?.to_owned(), call.admin().await?);
     let (user, mechanism, old, command) = credential(call).await?;
     let (name, iterations) = (mechanism.name(), old.unwrap_or(mechanism.min_iterations()));
     let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Upsertion { mechanism, iterations, password }])].into();
     let apply =
-        async move { only(admin.alter_user_scram_credentials(&request).await).map(|()| format!("User '{user}' has the new password.")) };
+        async move { single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("User '{user}' has the new password.")) };
     // Without a password in it, the command asks for one.
     let command = command + &flag("add-config", format!("{name}=[iterations={iterations}]"));
-    let plan = Plan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
+    let plan = ChangePlan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
     let shut_out = old.map(|_| format!("Clients with the old password can no longer authenticate with {name}"));
-    Ok(plan.warn(shut_out).warn(other_password(call, user, mechanism).await?))
+    Ok(plan.warn(shut_out).warn(other_mechanism_warning(call, user, mechanism).await?))
 }
 
-pub(crate) async fn delete_user(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let ((user, mechanism, old, command), admin) = (credential(call).await?, call.admin().await?);
     let name = mechanism.name();
     old.ok_or_else(|| Cause::NotFound.because(format!("user '{user}' has no password for {name}")))?;
     let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Deletion { mechanism }])].into();
     let apply =
-        async move { only(admin.alter_user_scram_credentials(&request).await).map(|()| format!("The password of '{user}' was deleted.")) };
-    let plan = Plan::new(
+        async move { single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("The password of '{user}' was deleted.")) };
+    let plan = ChangePlan::new(
         format!("The password of user '{user}' for {name} will be deleted."),
         command + &flag("delete-config", name),
         Box::pin(apply),
     );
-    let other = other_password(call, user, mechanism).await?;
-    Ok(plan.warn(other).warn(["The user's ACLs and open broker connections are not affected"]).confirmed_by(user))
+    let other = other_mechanism_warning(call, user, mechanism).await?;
+    Ok(plan.warn(other).warn(["The user's ACLs and open broker connections are not affected"]).require_confirmation(user))
 }
 
-pub(crate) async fn quotas(call: &Call) -> Result<Value> {
+pub(crate) async fn quotas(call: &ApiCall) -> Result<Value> {
     let quotas = call.admin().await?.describe_client_quotas(&ClientQuotaFilter { components: Vec::new(), strict: false }).await?;
     Ok(json!({"rows": quotas.iter().map(|(entity, values)| json!({"entity": entity, "values": values})).collect::<Value>()}))
 }
 
-pub(crate) async fn alter_quotas(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (entity, admin, mut ops) = (call.pairs("entity")?, call.admin().await?, BTreeMap::new());
     for (name, value) in call.value("changes").as_object().into_iter().flatten() {
-        ops.insert(name.clone(), (!value.is_null()).then(|| value.as_f64().ok_or_else(|| wrong(name, "a number"))).transpose()?);
+        ops.insert(name.clone(), (!value.is_null()).then(|| value.as_f64().ok_or_else(|| invalid_field(name, "a number"))).transpose()?);
     }
     if entity.is_empty() || ops.is_empty() {
         return Err(Cause::Invalid.because("a quota needs a user, a client id or an address, and a value"));
@@ -272,12 +272,12 @@ pub(crate) async fn alter_quotas(call: &Call) -> Result<Plan<'_>> {
     }
     let added: Vec<String> = ops.iter().filter_map(|(name, value)| Some(format!("{name}={}", (*value)?))).collect();
     let removed: Vec<&String> = ops.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name).collect();
-    command.extend((!added.is_empty()).then(|| flag("add-config", joined(&added))));
-    command.extend((!removed.is_empty()).then(|| flag("delete-config", joined(&removed))));
+    command.extend((!added.is_empty()).then(|| flag("add-config", join_with_commas(&added))));
+    command.extend((!removed.is_empty()).then(|| flag("delete-config", join_with_commas(&removed))));
     let changes: Vec<String> = added.into_iter().chain(removed.iter().map(|name| format!("no {name}"))).collect();
     let effect = format!("The quotas of {} will change: {}.", whom.join(" with "), changes.join(", "));
     let request = [ClientQuotaAlteration { entity, ops }];
-    only(admin.alter_client_quotas(&request, true).await)?;
-    let apply = async move { only(admin.alter_client_quotas(&request, false).await).map(|()| "The quotas were changed.".to_owned()) };
-    Ok(Plan::new(effect, command, Box::pin(apply)))
+    single_result(admin.alter_client_quotas(&request, true).await)?;
+    let apply = async move { single_result(admin.alter_client_quotas(&request, false).await).map(|()| "The quotas were changed.".to_owned()) };
+    Ok(ChangePlan::new(effect, command, Box::pin(apply)))
 }

@@ -2,40 +2,40 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_client::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
 use ottla_client::{ErrorCode, TopicPartition};
-use ottla_tools::internal::{balancer_status, check_moves, election_outlook};
+use ottla_tools::internal::{balancer_status, check_moves, predict_election};
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
-use crate::call::Call;
-use crate::fields::{Fields, long, wrong};
+use crate::call::ApiCall;
+use crate::fields::{Fields, long_as_string, invalid_field};
 use crate::list::MAX_ROWS;
-use crate::plan::{Plan, pluralize, flag, joined};
-use crate::problem::{Cause, Problem, Result, all};
+use crate::plan::{ChangePlan, pluralize, flag, join_with_commas};
+use crate::problem::{Cause, Problem, Result, require_all_ok};
 
-fn quorum(info: &QuorumInfo) -> Value {
+fn quorum_json(info: &QuorumInfo) -> Value {
     let leader = info.voters.iter().find(|voter| voter.replica_id == info.leader_id);
     let (end, now_ms) = (leader.map_or(info.high_watermark, |it| it.log_end_offset), leader.and_then(|it| it.last_fetch_timestamp));
     let node = |it: &QuorumReplica, role: &str| {
         let role = if it.replica_id == info.leader_id { "leader" } else { role };
         let silence = now_ms.zip(it.last_fetch_timestamp).map(|(now_ms, fetched)| now_ms.saturating_sub(fetched).max(0));
         let lag = end.saturating_sub(it.log_end_offset.max(0)).max(0);
-        json!({"id": it.replica_id, "role": role, "end": long(it.log_end_offset), "lag": long(lag), "lastFetchMs": silence})
+        json!({"id": it.replica_id, "role": role, "end": long_as_string(it.log_end_offset), "lag": long_as_string(lag), "lastFetchMs": silence})
     };
     let nodes: Value =
         info.voters.iter().map(|it| node(it, "follower")).chain(info.observers.iter().map(|it| node(it, "observer"))).collect();
-    json!({"leader": info.leader_id, "epoch": info.leader_epoch, "highWatermark": long(info.high_watermark), "nodes": nodes})
+    json!({"leader": info.leader_id, "epoch": info.leader_epoch, "highWatermark": long_as_string(info.high_watermark), "nodes": nodes})
 }
 
-pub(crate) async fn list(call: &Call) -> Result<Value> {
+pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (view, admin) = (call.sampler.view().await?, call.admin().await?);
     let mut gaps: Vec<Problem> = Vec::new();
     let (mut registered, mut voters, mut features, mut moves, mut balancer) = (None, None, None, None, None);
     if view.stale.is_none() {
         let answers = tokio::join!(
-            Registered::of(admin),
+            RegisteredBrokers::fetch(admin),
             admin.describe_metadata_quorum(),
             admin.describe_features(None),
             admin.list_partition_reassignments(None),
@@ -52,7 +52,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
     }
     // For each broker: the partitions that it leads, has, and leads without being preferred.
     let mut counts: BTreeMap<i32, [usize; 3]> = view.snapshot.brokers.iter().map(|id| (*id, [0; 3])).collect();
-    counts.extend(registered.iter().flat_map(Registered::all).map(|broker| (broker.id, [0; 3])));
+    counts.extend(registered.iter().flat_map(RegisteredBrokers::all).map(|broker| (broker.id, [0; 3])));
     for partition in view.snapshot.topics.iter().flat_map(|topic| &topic.metadata.partitions) {
         for id in &partition.replicas {
             let (counts, leads) = (counts.entry(*id).or_default(), partition.leader == Some(*id));
@@ -60,7 +60,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
         }
     }
     let row = |(id, [leaders, replicas, not_preferred]): (i32, [usize; 3])| {
-        let broker = registered.iter().flat_map(Registered::all).find(|broker| broker.id == id);
+        let broker = registered.iter().flat_map(RegisteredBrokers::all).find(|broker| broker.id == id);
         let disks = view.snapshot.disks.get(&id).into_iter().flatten().map(|it| {
             json!({"path": it.path, "bytes": it.bytes, "totalBytes": it.total_bytes, "usableBytes": it.usable_bytes, "isOffline": it.is_offline})
         });
@@ -70,7 +70,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
             "disks": disks.collect::<Value>(),
         })
     };
-    let mut answer = view.dated(json!({"quorum": voters.as_ref().map(quorum), "balancer": balancer}));
+    let mut answer = view.add_freshness(json!({"quorum": voters.as_ref().map(quorum_json), "balancer": balancer}));
     answer["rows"] = counts.into_iter().map(row).collect();
     answer["features"] = Value::from_iter(features.iter().flat_map(|all| {
         all.supported
@@ -84,19 +84,19 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
     Ok(answer)
 }
 
-async fn placement(call: &Call, topic: &str, partition: i32) -> Result<TopicPartitionInfo> {
+async fn describe_partition(call: &ApiCall, topic: &str, partition: i32) -> Result<TopicPartitionInfo> {
     let found = call.topic(topic).await?.partition(partition).cloned();
     Ok(found.ok_or_else(|| Cause::NotFound.because(format!("topic '{topic}' has no partition {partition}")))?.into())
 }
 
-pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (word, name, chosen) = (call.word("type", &["preferred", "unclean"])?, call.maybe_name("topic")?, call.maybe_int("partition")?);
     let (admin, is_unclean) = (call.admin().await?, word == "unclean");
     let election = if is_unclean { ElectionType::Unclean } else { ElectionType::Preferred };
     let topics = match (name, chosen) {
-        (Some(name), Some(partition)) => placement(call, name, partition).await.and(call.topic(name).await.map(|topic| vec![topic]))?,
+        (Some(name), Some(partition)) => describe_partition(call, name, partition).await.and(call.topic(name).await.map(|topic| vec![topic]))?,
         (Some(name), None) => vec![call.topic(name).await?],
-        (None, Some(_)) => return Err(wrong("topic", "given with a partition")),
+        (None, Some(_)) => return Err(invalid_field("topic", "given with a partition")),
         (None, None) => {
             let (listings, metadata) = (admin.list_topics().await?, admin.cluster().metadata());
             listings.iter().filter_map(|listing| metadata.topic(&listing.name).cloned()).collect()
@@ -105,7 +105,7 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
     let (mut partitions, mut rows, mut has_others) = (Vec::new(), Vec::new(), false);
     for topic in &topics {
         for it in topic.partitions.iter().filter(|it| chosen.is_none_or(|chosen| chosen == it.partition)) {
-            let Some(outlook) = election_outlook(election, &it.clone().into()) else { continue };
+            let Some(outlook) = predict_election(election, &it.clone().into()) else { continue };
             let partition = TopicPartition::new(&topic.name, it.partition);
             // Skip partitions that were not previewed: they could lose records unnoticed.
             if call.pinned(&partition, 0)?.is_none() {
@@ -130,7 +130,7 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
     }
     if partitions.is_empty() {
         const NONE: &str = "No partition needs an election.";
-        return Ok(Plan::new(NONE.to_owned(), command, Box::pin(async { Ok(NONE.to_owned()) })).pinning(Vec::new()));
+        return Ok(ChangePlan::new(NONE.to_owned(), command, Box::pin(async { Ok(NONE.to_owned()) })).pin_offsets(Vec::new()));
     }
     let effect = format!(
         "There will be {} election for {}.",
@@ -142,28 +142,28 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
         let mut results = admin.elect_leaders(election, Some(&partitions)).await?;
         results.retain(|_, result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::ElectionNotNeeded)));
         let count = pluralize(results.len(), "partition");
-        all(results).map(|()| format!("{count} got a new leader."))
+        require_all_ok(results).map(|()| format!("{count} got a new leader."))
     };
-    let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Leader", "Election"], rows).pinning(shown);
-    Ok(plan.warn(is_unclean.then_some("Records that the new leader lacks are lost")).confirmed_by(is_unclean.then(|| name.unwrap_or(word))))
+    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Leader", "Election"], rows).pin_offsets(shown);
+    Ok(plan.warn(is_unclean.then_some("Records that the new leader lacks are lost")).require_confirmation(is_unclean.then(|| name.unwrap_or(word))))
 }
 
-pub(crate) async fn reassign(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (admin, mut moves, mut targets) = (call.admin().await?, Vec::new(), BTreeMap::new());
     if call.items("moves")?.is_empty() || call.items("moves")?.len() > MAX_ROWS {
-        return Err(wrong("moves", &format!("a list of 1 to {MAX_ROWS} partitions")));
+        return Err(invalid_field("moves", &format!("a list of 1 to {MAX_ROWS} partitions")));
     }
     for wanted in call.items("moves")? {
         let partition = TopicPartition::new(wanted.name("topic")?, wanted.int("partition")?);
         // A move is cancelled only by an explicit null, and not by a field that was left out.
         let replicas = (wanted.get("replicas") != Some(&Value::Null)).then(|| wanted.ints("replicas")).transpose()?;
         if replicas.as_ref().is_some_and(|ids| ids.is_empty() || ids.len() > 100 || (1..ids.len()).any(|at| ids[..at].contains(&ids[at]))) {
-            return Err(wrong("replicas", "a list of distinct brokers"));
+            return Err(invalid_field("replicas", "a list of distinct brokers"));
         }
         if targets.insert(partition.clone(), replicas.clone()).is_some() {
             return Err(Cause::Invalid.because(format!("{partition} is named twice")));
         }
-        moves.push((partition.clone(), placement(call, &partition.topic, partition.partition).await?, replicas));
+        moves.push((partition.clone(), describe_partition(call, &partition.topic, partition.partition).await?, replicas));
     }
     let cancels = moves[0].2.is_none();
     if moves.iter().any(|(.., replicas)| replicas.is_none() != cancels) {
@@ -177,15 +177,15 @@ pub(crate) async fn reassign(call: &Call) -> Result<Plan<'_>> {
     let file = json!({"version": 1, "partitions": moves.iter().map(entry).collect::<Value>()}).to_string();
     let (tool, action) = (call.tool("kafka-reassign-partitions"), if cancels { "--cancel" } else { "--execute --additional" });
     let command = format!("printf '%s\\n' {} | {tool} --reassignment-json-file /dev/stdin {action}", shell_word(&file));
-    let then = |replicas: &Option<Vec<i32>>| replicas.as_ref().map_or_else(|| "(as before the move)".to_owned(), joined);
+    let then = |replicas: &Option<Vec<i32>>| replicas.as_ref().map_or_else(|| "(as before the move)".to_owned(), join_with_commas);
     let rows = moves
         .iter()
-        .map(|(it, now, replicas)| vec![it.topic.clone(), it.partition.to_string(), joined(&now.replicas), then(replicas)])
+        .map(|(it, now, replicas)| vec![it.topic.clone(), it.partition.to_string(), join_with_commas(&now.replicas), then(replicas)])
         .collect();
     let (count, verb) = (pluralize(moves.len(), "partition"), if cancels { "cancelled" } else { "started" });
     let effect = format!("The move of {count} will be {verb}.");
     let apply =
-        async move { all(admin.alter_partition_reassignments(&targets).await).map(|()| format!("The move of {count} was {verb}.")) };
-    let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Replicas", "New replicas"], rows);
+        async move { require_all_ok(admin.alter_partition_reassignments(&targets).await).map(|()| format!("The move of {count} was {verb}.")) };
+    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Replicas", "New replicas"], rows);
     Ok(plan.warn(warnings).about(moves.iter().map(|(partition, ..)| partition.topic.as_str())))
 }

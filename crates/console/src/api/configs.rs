@@ -2,25 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::secret_text::{HIDDEN, is_secret, shown_value};
+use ottla_cli::secret_text::{HIDDEN, is_secret, redacted_value};
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource};
-use ottla_tools::internal::{config_loss, resolve_unit};
+use ottla_tools::internal::{data_loss_warning, resolve_unit};
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::dependents;
 use super::internal_topics::{self, TopicAction};
-use crate::call::Call;
-use crate::fields::{Fields, wrong};
-use crate::plan::{Plan, pluralize};
-use crate::problem::{Cause, Problem, Result, only};
+use crate::call::ApiCall;
+use crate::fields::{Fields, invalid_field};
+use crate::plan::{ChangePlan, pluralize};
+use crate::problem::{Cause, Problem, Result, single_result};
 
 /// Substrings of broker config names that can load a file or class, or contact a host.
 const UNSAFE_KEY_PARTS: [&str; 11] =
     ["class", "classes", "dirs", "jaas", "listener", "listeners", "location", "providers", "reporters", "sasl", "ssl"];
 
 /// Returns the config resource, its display name and the source of its overrides.
-fn resource(call: &Call) -> Result<(ConfigResource, &'static str, ConfigSource)> {
+fn resource(call: &ApiCall) -> Result<(ConfigResource, &'static str, ConfigSource)> {
     let (noun, name) = (call.word("resource", &["topic", "broker", "group"])?, call.text("name")?);
     let (type_, source) = match (noun, name) {
         ("broker", "") => (ConfigResourceType::Broker, ConfigSource::DynamicDefaultBrokerConfig),
@@ -31,13 +31,13 @@ fn resource(call: &Call) -> Result<(ConfigResource, &'static str, ConfigSource)>
     Ok((ConfigResource::new(type_, name), noun, source))
 }
 
-async fn describe(call: &Call, resource: &ConfigResource) -> Result<Vec<ConfigEntry>> {
-    let mut entries = only(call.admin().await?.describe_configs(std::slice::from_ref(resource), None, true, true).await)?;
+async fn describe(call: &ApiCall, resource: &ConfigResource) -> Result<Vec<ConfigEntry>> {
+    let mut entries = single_result(call.admin().await?.describe_configs(std::slice::from_ref(resource), None, true, true).await)?;
     entries.shared_sort_by(|one, other| one.name.cmp(&other.name));
     Ok(entries)
 }
 
-pub(crate) async fn list(call: &Call) -> Result<Value> {
+pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (resource, _, own) = resource(call)?;
     let row = |entry: &ConfigEntry| {
         let shown = |value: Option<&String>| value.filter(|_| !entry.is_sensitive).cloned();
@@ -53,7 +53,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
 }
 
 /// Reads configs, whose durations and sizes may have a unit as in the tools.
-pub(super) fn values(call: &Call, field: &str) -> Result<BTreeMap<String, Option<String>>> {
+pub(super) fn parse_config_values(call: &ApiCall, field: &str) -> Result<BTreeMap<String, Option<String>>> {
     let mut configs = call.pairs(field)?;
     for (name, value) in &mut configs {
         *value = value.as_ref().map(|value| resolve_unit(name, value)).transpose().map_err(Problem::invalid)?;
@@ -61,10 +61,10 @@ pub(super) fn values(call: &Call, field: &str) -> Result<BTreeMap<String, Option
     Ok(configs)
 }
 
-pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
-    let ((resource, noun, _), changes, admin) = (resource(call)?, values(call, "changes")?, call.admin().await?);
+pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let ((resource, noun, _), changes, admin) = (resource(call)?, parse_config_values(call, "changes")?, call.admin().await?);
     if changes.is_empty() {
-        return Err(wrong("changes", "at least one config"));
+        return Err(invalid_field("changes", "at least one config"));
     }
     // A config provider reference in a value can read a file.
     let reaches_out = |(name, value): &(&String, &Option<String>)| {
@@ -75,7 +75,7 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
         return Err(problem.advise("use kafka-configs"));
     }
     let (entries, name) = (describe(call, &resource).await?, call.text("name")?);
-    let keeper = if noun == "topic" { internal_topics::guard(call, name, TopicAction::Alter).await? } else { None };
+    let keeper = if noun == "topic" { internal_topics::check_action(call, name, TopicAction::Alter).await? } else { None };
     let entity = if name.is_empty() { vec!["broker-defaults"] } else { vec![noun, name] };
     let what = if resource.name.is_empty() { "all brokers".to_owned() } else { format!("{noun} '{}'", resource.name) };
     let (mut rows, mut added, mut operations, mut losses) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -83,14 +83,14 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
         let old = entries.iter().find(|entry| entry.name == *name);
         let is_hidden = old.map_or_else(|| is_secret(name), |old| old.is_sensitive);
         let old = old.and_then(|old| old.value.as_deref());
-        let shown = value.as_ref().map(|value| if is_hidden { HIDDEN.to_owned() } else { shown_value("", value) });
+        let shown = value.as_ref().map(|value| if is_hidden { HIDDEN.to_owned() } else { redacted_value("", value) });
         added.extend(shown.as_ref().map(|value| format!("{name}={value}")));
         rows.push(vec![
             name.clone(),
             if is_hidden { HIDDEN } else { old.unwrap_or_default() }.to_owned(),
             shown.unwrap_or_else(|| "(the default)".to_owned()),
         ]);
-        losses.extend(config_loss(name, old, value.as_deref()));
+        losses.extend(data_loss_warning(name, old, value.as_deref()));
         let type_ = if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
         operations.push(AlterConfigOp { name: name.clone(), type_, value: value.clone() });
     }
@@ -103,14 +103,14 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
         format!("{} of {what} will change: {}.", pluralize(changes.len(), "config"), changes.keys().cloned().collect::<Vec<_>>().join(", "));
     let confirm = (!losses.is_empty()).then_some(if name.is_empty() { "all brokers" } else { name });
     let request = [(resource, operations)].into();
-    only(admin.incremental_alter_configs(&request, true).await)?;
+    single_result(admin.incremental_alter_configs(&request, true).await)?;
     let apply = async move {
-        only(admin.incremental_alter_configs(&request, false).await).map(|()| format!("The configs of {what} were changed."))
+        single_result(admin.incremental_alter_configs(&request, false).await).map(|()| format!("The configs of {what} were changed."))
     };
-    let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Config", "Now", "Then"], rows).warn(losses).confirmed_by(confirm);
+    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Config", "Now", "Then"], rows).warn(losses).require_confirmation(confirm);
     Ok(match noun {
-        "topic" if confirm.is_some() => plan.warn(dependents::of(call, name).await?).touching(name, keeper),
-        "topic" => plan.touching(name, keeper),
+        "topic" if confirm.is_some() => plan.warn(dependents::collect_warnings(call, name).await?).pin_topic(name, keeper),
+        "topic" => plan.pin_topic(name, keeper),
         _ => plan,
     })
 }

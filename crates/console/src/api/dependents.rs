@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hyper::Method;
-use ottla_cli::args::listed;
-use ottla_connect_cli::internal::{dead_letter_topic, encoded, subscribes_to};
+use ottla_cli::args::join_names;
+use ottla_connect_cli::internal::{dead_letter_topic, encode_segment, subscribes_to};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::call::Call;
-use crate::fields::{Fields, items_in, text_in};
+use crate::call::ApiCall;
+use crate::fields::{Fields, array_or_empty, str_or_empty};
 use crate::problem::{Cause, Result};
 
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -22,7 +22,7 @@ const MAX_NAMES: usize = 10;
 const TOPIC_KEYS: [&str; 3] = ["topic", "topics", "kafka.topic"];
 
 /// Returns a sentence that ends with names, as in "It is read by the groups 'a' and 'b'".
-fn naming(beginning: &str, noun: &str, mut names: Vec<&str>) -> Option<String> {
+fn sentence_with_names(beginning: &str, noun: &str, mut names: Vec<&str>) -> Option<String> {
     names.sort_unstable();
     names.dedup();
     let noun = match (names.len(), noun) {
@@ -32,10 +32,10 @@ fn naming(beginning: &str, noun: &str, mut names: Vec<&str>) -> Option<String> {
         _ => format!("{noun}s"),
     };
     let more = (names.len() > MAX_NAMES).then(|| format!("{} more", names.len() - MAX_NAMES));
-    Some(format!("{beginning} the {noun} {}", listed(names.iter().take(MAX_NAMES).map(|name| format!("'{name}'")).chain(more), "and")))
+    Some(format!("{beginning} the {noun} {}", join_names(names.iter().take(MAX_NAMES).map(|name| format!("'{name}'")).chain(more), "and")))
 }
 
-async fn groups(call: &Call, topic: &str) -> Result<Vec<String>> {
+async fn groups(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let view = call.sampler.view_with(|_| false).await?;
     view.stale.clone().map_or(Ok(()), Err)?;
     let readers = view.snapshot.groups.iter().filter(|group| group.reads(topic)).map(|group| group.name.as_str()).collect();
@@ -44,21 +44,21 @@ async fn groups(call: &Call, topic: &str) -> Result<Vec<String>> {
         gap => gap.map(|gap| gap.message.as_str()),
     };
     let gap = gap.map(|gap| format!("Groups that read '{topic}' may be missing here. {gap}"));
-    Ok(naming(&format!("Topic '{topic}' is read by"), "group", readers).into_iter().chain(gap).collect())
+    Ok(sentence_with_names(&format!("Topic '{topic}' is read by"), "group", readers).into_iter().chain(gap).collect())
 }
 
-async fn connectors(call: &Call, topic: &str) -> Result<Vec<String>> {
+async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let rest = call.clients().connect().await?;
     let all = rest.get("/connectors?expand=info").await?;
     let infos: Vec<&Value> = all.as_object().into_iter().flatten().map(|(_, it)| &it["info"]).collect();
     let (mut readers, mut writers, mut queues, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for some in infos.chunks(CONCURRENCY) {
         // A worker remembers the topics that a connector has used, which its config may not show.
-        let ask = async |info: &Value| rest.get(&format!("/connectors/{}/topics", encoded(text_in(&info["name"])))).await;
+        let ask = async |info: &Value| rest.get(&format!("/connectors/{}/topics", encode_segment(str_or_empty(&info["name"])))).await;
         for (info, used) in some.iter().zip(join_all(some.iter().copied().map(&ask)).await) {
-            let name = text_in(&info["name"]);
-            let has_used = used.as_ref().is_ok_and(|used| items_in(&used[name]["topics"]).iter().any(|it| it == topic));
-            let is_named = TOPIC_KEYS.iter().any(|key| text_in(&info["config"][key]).split(',').any(|it| it.trim() == topic));
+            let name = str_or_empty(&info["name"]);
+            let has_used = used.as_ref().is_ok_and(|used| array_or_empty(&used[name]["topics"]).iter().any(|it| it == topic));
+            let is_named = TOPIC_KEYS.iter().any(|key| str_or_empty(&info["config"][key]).split(',').any(|it| it.trim() == topic));
             match info["type"] == "sink" {
                 true if dead_letter_topic(info).is_ok_and(|it| it == topic) => queues.push(name),
                 true if has_used || subscribes_to(info, topic) => readers.push(name),
@@ -74,28 +74,28 @@ async fn connectors(call: &Call, topic: &str) -> Result<Vec<String>> {
         (format!("Topic '{topic}' has the dead letters of"), queues),
         (format!("Kafka Connect does not tell whether '{topic}' is written by"), unknown),
     ];
-    Ok(sentences.into_iter().filter_map(|(beginning, names)| naming(&beginning, "connector", names)).collect())
+    Ok(sentences.into_iter().filter_map(|(beginning, names)| sentence_with_names(&beginning, "connector", names)).collect())
 }
 
-async fn sql(call: &Call, topic: &str) -> Result<Vec<String>> {
+async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let (rest, mut sentences, mut described) = (call.clients().sql().await?, Vec::new(), Vec::new());
     let ask = async |text: String| rest.ask(Method::POST, "/ksql", &json!({"ksql": text})).await;
     for (noun, list) in [("stream", "streams"), ("table", "tables")] {
         let all = ask(format!("SHOW {};", list.to_uppercase())).await?;
-        let names: Vec<&str> = items_in(&all[0][list]).iter().filter(|it| it["topic"] == topic).map(|it| text_in(&it["name"])).collect();
+        let names: Vec<&str> = array_or_empty(&all[0][list]).iter().filter(|it| it["topic"] == topic).map(|it| str_or_empty(&it["name"])).collect();
         for name in &names {
             described.push(ask(format!("DESCRIBE `{}`;", name.replace('`', "``"))).await?);
         }
-        sentences.extend(naming(&format!("Topic '{topic}' has the records of"), noun, names));
+        sentences.extend(sentence_with_names(&format!("Topic '{topic}' has the records of"), noun, names));
     }
     for (field, verb) in [("readQueries", "read"), ("writeQueries", "written")] {
-        let queries = described.iter().flat_map(|it| items_in(&it[0]["sourceDescription"][field]));
-        sentences.extend(naming(&format!("Topic '{topic}' is {verb} by"), "query", queries.map(|it| text_in(&it["id"])).collect()));
+        let queries = described.iter().flat_map(|it| array_or_empty(&it[0]["sourceDescription"][field]));
+        sentences.extend(sentence_with_names(&format!("Topic '{topic}' is {verb} by"), "query", queries.map(|it| str_or_empty(&it["id"])).collect()));
     }
     Ok(sentences)
 }
 
-async fn or_warning(what: &str, topic: &str, asking: impl Future<Output = Result<Vec<String>>>) -> Vec<String> {
+async fn warn_on_failure(what: &str, topic: &str, asking: impl Future<Output = Result<Vec<String>>>) -> Vec<String> {
     match timeout(TIMEOUT, asking).await.unwrap_or_else(|_| Err(Cause::Unreachable.because("the request timed out"))) {
         Ok(sentences) => sentences,
         Err(problem) if problem.cause == Cause::Absent => Vec::new(),
@@ -104,14 +104,14 @@ async fn or_warning(what: &str, topic: &str, asking: impl Future<Output = Result
 }
 
 /// Returns a warning for each kind of dependent. Empty unless the call is a preview.
-pub(super) async fn of(call: &Call, topic: &str) -> Result<Vec<String>> {
+pub(super) async fn collect_warnings(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     if !call.flag("preview")? {
         return Ok(Vec::new());
     }
     let (groups, connectors, sql) = tokio::join!(
-        or_warning("groups", topic, groups(call, topic)),
-        or_warning("connectors", topic, connectors(call, topic)),
-        or_warning("streams, tables and queries", topic, sql(call, topic)),
+        warn_on_failure("groups", topic, groups(call, topic)),
+        warn_on_failure("connectors", topic, connectors(call, topic)),
+        warn_on_failure("streams, tables and queries", topic, sql(call, topic)),
     );
     Ok([groups, connectors, sql].concat())
 }

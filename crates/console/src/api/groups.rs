@@ -5,24 +5,24 @@ use std::time::Duration;
 
 use ottla_client::TopicPartition;
 use ottla_client::admin::{GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec};
-use ottla_tools::internal::group_status::{GroupStatus, Lookups, PartitionStatus};
-use ottla_tools::internal::{Reset, ResetTo, plan_reset};
+use ottla_tools::internal::group_status::{GroupStatus, LookupLimits, PartitionStatus};
+use ottla_tools::internal::{OffsetResetPlan, ResetTo, plan_reset};
 use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-use crate::call::Call;
-use crate::fields::{Fields, long, wrong};
+use crate::call::ApiCall;
+use crate::fields::{Fields, long_as_string, invalid_field};
 use crate::list::{self, SortKey};
-use crate::plan::{Plan, pluralize, flag, joined};
-use crate::problem::{Cause, Problem, Result, all, only};
+use crate::plan::{ChangePlan, pluralize, flag, join_with_commas};
+use crate::problem::{Cause, Problem, Result, require_all_ok, single_result};
 use crate::snapshot::Group;
 
 /// The limits for fetching a group's next unread records, if the snapshot lacks them.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
 const LOOKUP_BYTES: usize = 16 << 20;
 
-fn key<'a>(group: &'a Group, field: &str) -> Option<SortKey<'a>> {
+fn sort_key<'a>(group: &'a Group, field: &str) -> Option<SortKey<'a>> {
     Some(match field {
         "name" => SortKey::Text(&group.name),
         "type" => SortKey::Text(group.kind_name()),
@@ -30,41 +30,41 @@ fn key<'a>(group: &'a Group, field: &str) -> Option<SortKey<'a>> {
         "state" => SortKey::Text(group.label()),
         "members" => group.members.as_ref().map_or(SortKey::Unknown, |members| SortKey::count(members.len())),
         "topics" => group.topics().next().map_or(SortKey::Unknown, SortKey::Text),
-        "lag" => SortKey::of(group.lag().map(|lag| lag as f64)),
-        "lagSeconds" => SortKey::of(group.seconds.last()),
-        "catchUpSeconds" => SortKey::of(group.catch_up_seconds()),
-        "rate" => SortKey::of(group.rates().consumed_per_second),
+        "lag" => SortKey::from_number(group.lag().map(|lag| lag as f64)),
+        "lagSeconds" => SortKey::from_number(group.seconds.last()),
+        "catchUpSeconds" => SortKey::from_number(group.catch_up_seconds()),
+        "rate" => SortKey::from_number(group.rates().consumed_per_second),
         _ => return None,
     })
 }
 
-pub(crate) async fn list(call: &Call) -> Result<Value> {
+pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let kind = call.maybe_text("type")?.map(|_| call.word("type", &["classic", "consumer", "share", "streams"])).transpose()?;
     let (view, has_internal) = (call.sampler.view().await?, call.flag("internal")?);
     let groups = || view.snapshot.groups.iter().filter(|group| has_internal || !group.is_internal());
-    let page = list::page(call, groups().filter(|group| kind.is_none_or(|kind| kind == group.kind_name())).collect(), key)?;
-    Ok(view.dated(page.answer(page.rows.iter().map(|group| group.row()).collect(), groups().count())))
+    let page = list::paginate(call, groups().filter(|group| kind.is_none_or(|kind| kind == group.kind_name())).collect(), sort_key)?;
+    Ok(view.add_freshness(page.answer(page.rows.iter().map(|group| group.row()).collect(), groups().count())))
 }
 
-fn unknown(name: &str) -> Problem {
+fn group_not_found(name: &str) -> Problem {
     Cause::NotFound.because(format!("there is no group '{name}' that this user may see"))
 }
 
-pub(crate) async fn one(call: &Call) -> Result<Value> {
+pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let name = call.name("group")?;
     let view = call.sampler.view_with(|snapshot| snapshot.group(name).is_some()).await?;
-    let group = view.snapshot.group(name).ok_or_else(|| view.stale.clone().unwrap_or_else(|| unknown(name)))?;
+    let group = view.snapshot.group(name).ok_or_else(|| view.stale.clone().unwrap_or_else(|| group_not_found(name)))?;
     let mut current = GroupStatus::clone(group);
     if view.stale.is_none() {
-        let mut lookups = Lookups { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: view.snapshot.unreadable_topics().clone() };
+        let mut lookups = LookupLimits { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: view.snapshot.unreadable_topics().clone() };
         lookups.next_records(call.admin().await?, std::slice::from_mut(&mut current)).await;
     }
     let offset = |(partition, status): &(TopicPartition, PartitionStatus)| {
         let it = &status.position;
         json!({
-            "topic": partition.topic, "partition": partition.partition, "committed": long(it.committed), "end": long(it.log.end),
-            "lag": long(it.committed.and(it.unread())), "firstUnread": long(it.first_unread()), "member": current.member_of(status).map(|it| &it.id),
-            "lagSeconds": it.committed.and(it.lag_ms(current.sampled_ms)).map(|ms| ms as f64 / 1000.0), "deleted": long(it.deleted()),
+            "topic": partition.topic, "partition": partition.partition, "committed": long_as_string(it.committed), "end": long_as_string(it.log.end),
+            "lag": long_as_string(it.committed.and(it.unread())), "firstUnread": long_as_string(it.first_unread()), "member": current.member_of(status).map(|it| &it.id),
+            "lagSeconds": it.committed.and(it.lag_ms(current.sampled_ms)).map(|ms| ms as f64 / 1000.0), "deleted": long_as_string(it.deleted()),
         })
     };
     let history = json!({"times": view.snapshot.times, "lags": group.lags.to_json(), "seconds": group.seconds.to_json()});
@@ -76,13 +76,13 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
             assignment.into_iter().map(|(topic, partitions)| json!({"topic": topic, "partitions": partitions})).collect();
         json!({"id": it.id, "clientId": it.client_id, "host": it.host, "instanceId": it.instance_id, "assignment": assignment})
     }));
-    Ok(view.dated(answer))
+    Ok(view.add_freshness(answer))
 }
 
 /// Returns the group's type. Fails if the group has members.
-async fn inactive(call: &Call, name: &str) -> Result<GroupType> {
+async fn require_inactive(call: &ApiCall, name: &str) -> Result<GroupType> {
     let listed = call.admin().await?.list_groups(&ListGroupsFilter::default()).await?;
-    let missing = || listed.errors.first().map_or_else(|| unknown(name), |(_, error)| error.clone().into());
+    let missing = || listed.errors.first().map_or_else(|| group_not_found(name), |(_, error)| error.clone().into());
     let group = listed.groups.iter().find(|group| group.group_id == name).ok_or_else(missing)?;
     if let Some(state) = group.state.filter(|state| !matches!(state, GroupState::Empty | GroupState::Dead)) {
         return Err(Cause::Failed
@@ -93,7 +93,7 @@ async fn inactive(call: &Call, name: &str) -> Result<GroupType> {
 }
 
 /// Returns the CLI command for a group change. Only consumer groups have the short `verb` form.
-fn command(call: &Call, kind: GroupType, name: &str, [verb, action]: [&str; 2], flags: &str) -> String {
+fn cli_command(call: &ApiCall, kind: GroupType, name: &str, [verb, action]: [&str; 2], flags: &str) -> String {
     let tool = match kind {
         GroupType::Share => "kafka-share-groups",
         GroupType::Streams => "kafka-streams-groups",
@@ -102,34 +102,34 @@ fn command(call: &Call, kind: GroupType, name: &str, [verb, action]: [&str; 2], 
     format!("{}{} {action}{flags}", call.tool(tool), flag("group", name))
 }
 
-pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (name, admin) = (call.name("group")?, call.admin().await?);
     let (to, target) = match call.word("to", &["earliest", "latest", "offset", "shift", "time"])? {
         "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
         "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
         "offset" => call.offset("value").map(|offset| (ResetTo::Offset(offset), flag("to-offset", offset)))?,
         "shift" => {
-            call.maybe_long("value")?.map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by))).ok_or_else(|| wrong("value", "given"))?
+            call.maybe_long("value")?.map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by))).ok_or_else(|| invalid_field("value", "given"))?
         }
         _ => call.offset("value").map(|time| (ResetTo::Since(time), flag("to-datetime", ottla_cli::time::TimeFormat::Utc.text(time))))?,
     };
-    let kind = inactive(call, name).await?;
+    let kind = require_inactive(call, name).await?;
     if kind == GroupType::Share && matches!(to, ResetTo::Offset(_) | ResetTo::ShiftBy(_)) {
-        return Err(wrong("to", "earliest, latest or time for a share group"));
+        return Err(invalid_field("to", "earliest, latest or time for a share group"));
     }
     let (noun, mut numbers) = (if kind == GroupType::Streams { "input-topic" } else { "topic" }, call.ints("partitions")?);
     let (named, scope) = match call.maybe_name("topic")? {
         None if numbers.is_empty() => (None, format!(" --all-{noun}s")),
-        None => return Err(wrong("topic", "given with partitions")),
+        None => return Err(invalid_field("topic", "given with partitions")),
         Some(topic) => {
-            let scope = flag(noun, if numbers.is_empty() { topic.to_owned() } else { format!("{topic}:{}", joined(&numbers)) });
+            let scope = flag(noun, if numbers.is_empty() { topic.to_owned() } else { format!("{topic}:{}", join_with_commas(&numbers)) });
             if numbers.is_empty() {
                 numbers.extend(call.topic(topic).await?.partitions.iter().map(|it| it.partition));
             }
             (Some(numbers.into_iter().map(|partition| TopicPartition::new(topic, partition)).collect_set()), scope)
         }
     };
-    let Reset { old, new: planned, notices } = plan_reset(admin, name, kind, named, to).await?;
+    let OffsetResetPlan { old, new: planned, notices } = plan_reset(admin, name, kind, named, to).await?;
     let (mut new, mut held) = (BTreeMap::<TopicPartition, i64>::new(), BTreeMap::new());
     for (partition, offset) in planned {
         let Some(pinned) = call.pinned(&partition, offset)? else { continue };
@@ -162,29 +162,29 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
     let count = pluralize(new.len(), "partition");
     let effect = format!("Group '{name}' will get new offsets in {count}.");
     let apply = async move {
-        all(match kind {
+        require_all_ok(match kind {
             GroupType::Share => admin.alter_share_group_offsets(name, &new).await,
             _ => admin.alter_group_offsets(name, &new.into_iter().map(|(partition, offset)| (partition, offset.into())).collect()).await,
         })?;
         Ok(format!("Group '{name}' has new offsets in {count}."))
     };
-    let command = command(call, kind, name, ["reset", "--reset-offsets"], &format!("{scope}{target} --execute"));
-    let plan = Plan::new(effect, command, Box::pin(apply));
+    let command = cli_command(call, kind, name, ["reset", "--reset-offsets"], &format!("{scope}{target} --execute"));
+    let plan = ChangePlan::new(effect, command, Box::pin(apply));
     Ok(plan
         .with_table(&["Topic", "Partition", "Offset", "New offset"], rows)
         .warn(warnings)
         .warn(forgets)
         .warn(keeps_state)
         .warn(notices)
-        .pinning(shown))
+        .pin_offsets(shown))
 }
 
-pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (name, admin) = (call.name("group")?, call.admin().await?);
-    let kind = inactive(call, name).await?;
-    let apply = async move { only(admin.delete_groups(&[name.to_owned()]).await).map(|()| format!("Group '{name}' was deleted.")) };
-    let command = command(call, kind, name, ["delete", "--delete"], "");
-    let plan = Plan::new(format!("Group '{name}' will be deleted, with its offsets."), command, Box::pin(apply));
+    let kind = require_inactive(call, name).await?;
+    let apply = async move { single_result(admin.delete_groups(&[name.to_owned()]).await).map(|()| format!("Group '{name}' was deleted.")) };
+    let command = cli_command(call, kind, name, ["delete", "--delete"], "");
+    let plan = ChangePlan::new(format!("Group '{name}' will be deleted, with its offsets."), command, Box::pin(apply));
     let warning = match kind {
         GroupType::Share => {
             "If its members come back, they skip all unread records, unless the group's config share.auto.offset.reset has them start earlier"
@@ -195,5 +195,5 @@ pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
         }
         _ => "If its members come back, they skip or repeat records, as their auto.offset.reset says",
     };
-    Ok(plan.warn([warning]).confirmed_by(name))
+    Ok(plan.warn([warning]).require_confirmation(name))
 }

@@ -1,8 +1,8 @@
 //! Protects the internal topics of brokers and services from direct changes.
 
-use ottla_tools::internal::keeper::Keeper;
+use ottla_tools::internal::keeper::TopicOwner;
 
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::problem::{Cause, Result};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,16 +15,16 @@ pub(crate) enum TopicAction {
 }
 
 /// Returns the service that owns a topic. Fails if the change would bypass a console restriction.
-pub(crate) async fn guard(call: &Call, topic: &str, touch: TopicAction) -> Result<Option<Keeper>> {
-    let keeper = Keeper::of(call.admin().await?, topic).await?;
+pub(crate) async fn check_action(call: &ApiCall, topic: &str, touch: TopicAction) -> Result<Option<TopicOwner>> {
+    let keeper = TopicOwner::detect(call.admin().await?, topic).await?;
     let refused =
-        |keeper: Keeper, what: &str| Cause::ReadOnly.because(format!("{}, so the console does not {what} '{topic}'", keeper.purpose()));
+        |keeper: TopicOwner, what: &str| Cause::ReadOnly.because(format!("{}, so the console does not {what} '{topic}'", keeper.purpose()));
     match (keeper, touch) {
-        (Some(it @ Keeper::SqlCommands), TopicAction::Write) => Err(refused(it, "write to").advise("run the statement on the SQL page")),
-        (Some(it @ (Keeper::SqlCommands | Keeper::ConnectConfigs | Keeper::ConnectOffsets | Keeper::ConnectStates)), TopicAction::Declare) => {
+        (Some(it @ TopicOwner::SqlCommands), TopicAction::Write) => Err(refused(it, "write to").advise("run the statement on the SQL page")),
+        (Some(it @ (TopicOwner::SqlCommands | TopicOwner::ConnectConfigs | TopicOwner::ConnectOffsets | TopicOwner::ConnectStates)), TopicAction::Declare) => {
             Err(refused(it, "let SQL use").advise("open the topic's records, which are shown without their secrets"))
         }
-        (Some(Keeper::ConnectConfigs), _) => call.clients().require_connectors_allowed().map(|()| keeper),
+        (Some(TopicOwner::ConnectConfigs), _) => call.clients().require_connectors_allowed().map(|()| keeper),
         _ => Ok(keeper),
     }
 }

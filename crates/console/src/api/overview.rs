@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-use ottla_connect_cli::internal::{ledger_of, state_of};
+use ottla_connect_cli::internal::{ledger_entries, state_of};
 use ottla_tools::internal::group_status::Status;
 use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::call::Call;
-use crate::fields::{Fields, items_in, text_in};
+use crate::call::ApiCall;
+use crate::fields::{Fields, array_or_empty, str_or_empty};
 use crate::plan::pluralize;
-use crate::problem::{Result, sentence};
+use crate::problem::{Result, to_sentence};
 use crate::snapshot::{Group, Snapshot, Topic};
 use crate::work::now_ms;
 
 const MAX_LINKS: usize = 10;
-const MAX_HITS: usize = 30;
-const TOP: usize = 5;
+const MAX_SEARCH_RESULTS: usize = 30;
+const TOP_LIST_LEN: usize = 5;
 /// Keeps a slow service from delaying the results that the snapshot already has.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Twice a task's default maximum retry backoff.
@@ -32,7 +32,7 @@ fn link(page: &str, name: &str) -> Value {
 /// Returns console links for the items of an `ottla health` finding.
 fn links(check: &str, items: &[Value]) -> Vec<Value> {
     let mut links = Vec::new();
-    for item in items.iter().map(text_in) {
+    for item in items.iter().map(str_or_empty) {
         let first_word = item.split(' ').next().unwrap_or_default();
         let link = match check {
             "partitions" => link("topic", item.rsplit_once('-').map_or(item, |(topic, _)| topic)),
@@ -49,13 +49,13 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
     links
 }
 
-fn of_health(check: &Value) -> Value {
+fn from_health_check(check: &Value) -> Value {
     let finding = |it: &Value| {
-        let (message, advice) = (sentence(text_in(&it["message"])), sentence(text_in(&it["advice"])));
-        json!({"severity": it["severity"], "message": message, "advice": advice, "links": links(text_in(&check["name"]), items_in(&it["items"]))})
+        let (message, advice) = (to_sentence(str_or_empty(&it["message"])), to_sentence(str_or_empty(&it["advice"])));
+        json!({"severity": it["severity"], "message": message, "advice": advice, "links": links(str_or_empty(&check["name"]), array_or_empty(&it["items"]))})
     };
     let mut shown = check.clone();
-    shown["findings"] = items_in(&check["findings"]).iter().map(finding).collect();
+    shown["findings"] = array_or_empty(&check["findings"]).iter().map(finding).collect();
     shown
 }
 
@@ -69,7 +69,7 @@ fn finding(severity: &str, page: &str, names: &[&str], [state, advice]: [&str; 2
 }
 
 /// Builds a health check result that reports `names` as its only problem.
-fn check(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], not_checked: Vec<String>) -> Value {
+fn check_result(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], not_checked: Vec<String>) -> Value {
     let finding = finding("problem", page, names, [state, advice]);
     let status = if finding.is_some() {
         "problem"
@@ -103,14 +103,14 @@ fn groups_check(snapshot: &Snapshot) -> Value {
     } else if in_doubt > 0 {
         not_checked.push(format!("{} with lag may be stalled. It takes up to a minute to tell.", pluralize(in_doubt, "group")));
     }
-    let mut check = check("group", own_groups(snapshot), &stalled, ["stalled", advice], not_checked);
+    let mut check = check_result("group", own_groups(snapshot), &stalled, ["stalled", advice], not_checked);
     let words = ["stopped, with unread records", "Restart the application, or delete the group if it is no longer needed."];
     add_warning(&mut check, finding("warning", "group", &names(|group| group.status() == Status::Stopped), words));
     let blocked = names(|group| group.is_blocked_for_long());
     let transactions = blocked.iter().take(3).filter_map(|name| snapshot.group(name)?.blocking_transaction());
     let advice = format!("Check the producer of {}.", Vec::from_iter(transactions.collect_set()).join("; and of "));
     let blocked = finding("warning", "group", &blocked, ["blocked by an open transaction", &advice]).map(|mut finding| {
-        finding["links"] = [link("transactions", "")].into_iter().chain(items_in(&finding["links"]).iter().cloned()).collect();
+        finding["links"] = [link("transactions", "")].into_iter().chain(array_or_empty(&finding["links"]).iter().cloned()).collect();
         finding
     });
     add_warning(&mut check, blocked);
@@ -122,7 +122,7 @@ fn groups_check(snapshot: &Snapshot) -> Value {
 
 fn add_warning(check: &mut Value, warning: Option<Value>) {
     let Some(warning) = warning else { return };
-    check["findings"] = items_in(&check["findings"]).iter().cloned().chain([warning]).collect();
+    check["findings"] = array_or_empty(&check["findings"]).iter().cloned().chain([warning]).collect();
     if check["status"] != "problem" {
         check["status"] = "warning".into();
     }
@@ -130,7 +130,7 @@ fn add_warning(check: &mut Value, warning: Option<Value>) {
 
 /// Returns whether a connector may be stuck without having failed: retrying, or `UNASSIGNED`.
 fn is_degraded(status: &Value) -> bool {
-    let parts = items_in(&status["tasks"]).iter().chain([&status["connector"]]);
+    let parts = array_or_empty(&status["tasks"]).iter().chain([&status["connector"]]);
     match state_of(status) {
         "UNASSIGNED" => true,
         "RUNNING" => parts.filter_map(|it| it["last_error"]["timestamp"].as_i64()).any(|time| time > now_ms() - RECENT_ERROR_MS),
@@ -138,7 +138,7 @@ fn is_degraded(status: &Value) -> bool {
     }
 }
 
-async fn connectors_check(call: &Call) -> Value {
+async fn connectors_check(call: &ApiCall) -> Value {
     let asked = timeout(SERVICE_TIMEOUT, async { call.clients().connect().await?.get("/connectors?expand=status").await }).await;
     let asked =
         asked.map_or_else(|_| Err("Kafka Connect has not answered in time.".to_owned()), |asked| asked.map_err(|problem| problem.message));
@@ -151,8 +151,8 @@ async fn connectors_check(call: &Call) -> Value {
         "Read their traces, remove the causes, and restart them."
     };
     let troubled: Vec<&str> = all.clone().filter(|(_, it)| is_degraded(&it["status"])).map(|(name, _)| name.as_str()).collect();
-    let differing: Vec<&str> = all.clone().filter(|(_, it)| !ledger_of(&it["status"]).is_empty()).map(|(name, _)| name.as_str()).collect();
-    let mut check = check("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
+    let differing: Vec<&str> = all.clone().filter(|(_, it)| !ledger_entries(&it["status"]).is_empty()).map(|(name, _)| name.as_str()).collect();
+    let mut check = check_result("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
     let words = ["unassigned, or with an error in the last 2 minutes", "Look at the tasks and their last errors."];
     let of_ledgers = ["with data that was changed or missed", "The ledger has the fix for each table and column."];
     add_warning(&mut check, finding("warning", "connector", &troubled, words));
@@ -160,7 +160,7 @@ async fn connectors_check(call: &Call) -> Value {
     check
 }
 
-pub(crate) async fn overview(call: &Call) -> Result<Value> {
+pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     let connectors = async {
         call.clients().settings.connect.as_ref()?;
         Some(connectors_check(call).await)
@@ -171,7 +171,7 @@ pub(crate) async fn overview(call: &Call) -> Result<Value> {
     let unchecked =
         |reason: &str| vec![json!({"name": "cluster", "status": "unknown", "summary": null, "findings": [], "notChecked": [reason]})];
     let mut checks = match health.as_deref() {
-        Some(Ok(report)) => items_in(&report["checks"]).iter().map(of_health).collect(),
+        Some(Ok(report)) => array_or_empty(&report["checks"]).iter().map(from_health_check).collect(),
         Some(Err(problem)) => unchecked(&problem.message),
         None => unchecked("Waiting for the brokers."),
     };
@@ -182,21 +182,21 @@ pub(crate) async fn overview(call: &Call) -> Result<Value> {
     topics.shared_sort_by_cached_key(|topic| std::cmp::Reverse((topic.rates.last().map(|rate| (rate * 100.0) as i64), topic.records())));
     let mut groups: Vec<&Group> = snapshot.groups.iter().filter(|group| group.lag() > Some(0)).collect();
     groups.shared_sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
-    let mut answer = view.dated(json!({
+    let mut answer = view.add_freshness(json!({
         "status": status, "clusterId": snapshot.cluster_id, "checks": checks, "brokers": snapshot.brokers.len(), "topics": count,
         "partitions": partitions, "groups": own_groups(snapshot), "bytes": snapshot.disks.values().flatten().map(|disk| disk.bytes).reduce(i64::saturating_add),
         "rate": snapshot.rates.last(), "history": {"times": snapshot.times, "rates": snapshot.rates.to_json()},
     }));
     answer["internalPartitions"] = (snapshot.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>() - partitions).into();
-    answer["busiest"] = topics.into_iter().take(TOP).map(Topic::row).collect();
-    answer["furthestBehind"] = groups.into_iter().take(TOP).map(Group::row).collect();
+    answer["busiest"] = topics.into_iter().take(TOP_LIST_LEN).map(Topic::row).collect();
+    answer["furthestBehind"] = groups.into_iter().take(TOP_LIST_LEN).map(Group::row).collect();
     if health.is_none() {
         answer["isPartial"] = true.into();
     }
     Ok(answer)
 }
 
-pub(crate) async fn find(call: &Call) -> Result<Value> {
+pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
     let (text, clients) = (call.text("text")?.trim().to_lowercase(), call.clients());
     let subjects = timeout(SERVICE_TIMEOUT, async { clients.registry().ok()?.subjects(None, false).await.ok() });
     let connectors = timeout(SERVICE_TIMEOUT, async { clients.connect().await.ok()?.get("/connectors").await.ok() });
@@ -207,7 +207,7 @@ pub(crate) async fn find(call: &Call) -> Result<Value> {
     let mut names: Vec<(&str, &str)> = snapshot.topics.iter().map(|topic| ("topic", topic.name())).collect();
     names.extend(snapshot.groups.iter().map(|group| ("group", group.name.as_str())));
     names.extend(subjects.iter().map(|name| ("subject", name.as_str())));
-    names.extend(items_in(&connectors).iter().map(|name| ("connector", text_in(name))));
+    names.extend(array_or_empty(&connectors).iter().map(|name| ("connector", str_or_empty(name))));
     names.extend(brokers.iter().map(|id| ("broker", id.as_str())));
     let is_internal = |page, name| match page {
         "topic" => snapshot.topic(name).is_some_and(Topic::is_internal),
@@ -219,5 +219,5 @@ pub(crate) async fn find(call: &Call) -> Result<Value> {
     };
     let mut hits: Vec<_> = names.into_iter().filter_map(rank).collect();
     hits.shared_sort_by_key(|(rank, ..)| *rank);
-    Ok(json!({"hits": hits.into_iter().take(MAX_HITS).map(|(_, page, name)| link(page, name)).collect::<Value>()}))
+    Ok(json!({"hits": hits.into_iter().take(MAX_SEARCH_RESULTS).map(|(_, page, name)| link(page, name)).collect::<Value>()}))
 }

@@ -6,15 +6,15 @@ use bytes::Bytes;
 use ottla_cli::exit::Failure;
 use ottla_client::{ProducerRecord, RecordHeader};
 use ottla_record_tools::console_producer::read_all;
-use ottla_record_tools::record_json::RecordRead;
+use ottla_record_tools::record_json::ParsedRecord;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::connect_records;
 use serde_json::{Value, json};
 
 use super::internal_topics::{self, TopicAction};
-use crate::call::Call;
-use crate::fields::{Fields, wrong};
-use crate::plan::{Plan, pluralize, flag};
+use crate::call::ApiCall;
+use crate::fields::{Fields, invalid_field};
+use crate::plan::{ChangePlan, pluralize, flag};
 use crate::problem::{Cause, Problem, Result};
 use crate::records::fetch::{self, TxnOutcome};
 use crate::records::formats::Format;
@@ -22,22 +22,22 @@ use crate::records::losses::{self, Comparison};
 use crate::records::order::{merge_by_timestamp, order_spread_keys};
 use crate::records::placement::Placement;
 use crate::records::secrets;
-use crate::records::typed::{self, PartSchema, part_of, replace};
+use crate::records::typed::{self, PartSchema, key_or_value, replace};
 
-const MAX_IMPORTED: usize = 100_000;
+const MAX_IMPORTED_RECORDS: usize = 100_000;
 /// The maximum record size to include in the equivalent CLI command.
 const MAX_QUOTED_BYTES: usize = 4096;
 const JSON_INPUT: &str = " --input json";
 
 /// Tells the page whether the topic's keys and values have a schema.
-pub(crate) async fn subjects(call: &Call) -> Result<Value> {
+pub(crate) async fn subjects(call: &ApiCall) -> Result<Value> {
     let topic = call.topic(call.name("topic")?).await?;
-    let [key, value] = PartSchema::of(call, &topic.name).await.map(|it| it.latest.map(|latest| latest.map(|_| it.subject)));
+    let [key, value] = PartSchema::for_key_and_value(call, &topic.name).await.map(|it| it.latest.map(|latest| latest.map(|_| it.subject)));
     Ok(json!({"key": key?, "value": value?}))
 }
 
 /// Encodes the request's `key` or `value`. `original` is the record that is being edited.
-async fn part(call: &Call, typed: &PartSchema<'_>, original: Option<&RecordRead>) -> Result<Option<Bytes>> {
+async fn encode_key_or_value(call: &ApiCall, typed: &PartSchema<'_>, original: Option<&ParsedRecord>) -> Result<Option<Bytes>> {
     let (field, input) = (typed.part.name(), call.value(typed.part.name()));
     if input.is_null() {
         return Ok(None);
@@ -47,11 +47,11 @@ async fn part(call: &Call, typed: &PartSchema<'_>, original: Option<&RecordRead>
         let format = Format::read(input, "as", Format::TEXT)?;
         let expected =
             if format == Format::HEX { "pairs of hexadecimal digits".to_owned() } else { format!("of the format {}", format.name()) };
-        return Ok(Some(format.bytes_of(text).ok_or_else(|| wrong(field, &expected))?.into()));
+        return Ok(Some(format.bytes_of(text).ok_or_else(|| invalid_field(field, &expected))?.into()));
     }
     // An edited record keeps its schema version, unless it fits only the latest one.
-    if let Some((original, bytes)) = original.and_then(|it| Some((it, part_of(it, typed.part)?)))
-        && let Some(writer) = typed.writer_like(&original.headers, bytes).await?
+    if let Some((original, bytes)) = original.and_then(|it| Some((it, key_or_value(it, typed.part)?)))
+        && let Some(writer) = typed.writer_for_record(&original.headers, bytes).await?
     {
         let encoded = writer.encode_typed(typed.part, text).map(Some);
         let is_foreign = typed.count_mismatches(std::slice::from_ref(original)).await? > 0;
@@ -63,17 +63,17 @@ async fn part(call: &Call, typed: &PartSchema<'_>, original: Option<&RecordRead>
 }
 
 /// Reads the field `headers`, in which a number stands for that header of the original.
-fn headers(call: &Call, original: &[RecordHeader]) -> Result<Vec<RecordHeader>> {
+fn headers(call: &ApiCall, original: &[RecordHeader]) -> Result<Vec<RecordHeader>> {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let header = |header: &Value| match header.as_u64() {
-        Some(at) => original.get(at as usize).cloned().ok_or_else(|| wrong("headers", "new headers, or indexes of the original record's headers")),
+        Some(at) => original.get(at as usize).cloned().ok_or_else(|| invalid_field("headers", "new headers, or indexes of the original record's headers")),
         None => Ok(RecordHeader { key: bytes(header.text("name")?), value: header.maybe_text("value")?.map(bytes) }),
     };
     call.items("headers")?.iter().map(header).collect()
 }
 
 /// Returns a command to which more flags can be added.
-fn producer_command(call: &Call, topic: &str, flags: &str) -> String {
+fn producer_command(call: &ApiCall, topic: &str, flags: &str) -> String {
     if topic.starts_with('-') {
         return format!("{}{}{flags}", call.tool("ottla produce"), flag("topic", topic));
     }
@@ -81,7 +81,7 @@ fn producer_command(call: &Call, topic: &str, flags: &str) -> String {
 }
 
 /// Returns the CLI value and flags for a record, if each of its parts is one line of text.
-fn as_line(record: &RecordRead) -> Option<(&str, String)> {
+fn to_cli_input(record: &ParsedRecord) -> Option<(&str, String)> {
     fn text(bytes: &[u8]) -> Option<&str> {
         str::from_utf8(bytes).ok().filter(|text| !text.is_empty() && !text.contains(char::is_control))
     }
@@ -97,16 +97,16 @@ fn as_line(record: &RecordRead) -> Option<(&str, String)> {
     Some((text(record.value.as_deref()?)?, flags))
 }
 
-fn command(call: &Call, topic: &str, records: &[RecordRead]) -> String {
+fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String {
     if let [record] = records
-        && let Some((value, flags)) = as_line(record).filter(|(value, flags)| value.len() + flags.len() <= MAX_QUOTED_BYTES)
+        && let Some((value, flags)) = to_cli_input(record).filter(|(value, flags)| value.len() + flags.len() <= MAX_QUOTED_BYTES)
     {
         return format!("printf '%s\\n' {} | {}", shell_word(value), producer_command(call, topic, &flags));
     }
     let bytes = |bytes: Option<&[u8]>| {
         bytes.map(|bytes| str::from_utf8(bytes).map_or_else(|_| json!({"base64": STANDARD.encode(bytes)}), Value::from))
     };
-    let line = |record: &RecordRead| {
+    let line = |record: &ParsedRecord| {
         let mut line = json!({"key": bytes(record.key.as_deref()), "value": bytes(record.value.as_deref())});
         if !record.headers.is_empty() {
             line["headers"] =
@@ -132,25 +132,25 @@ enum RecordSource {
 }
 
 /// Checks the records against their topic, and returns the plan to write them.
-async fn plan<'a>(
-    call: &'a Call,
+async fn plan_produce<'a>(
+    call: &'a ApiCall,
     topic: &'a str,
     parts: &[PartSchema<'_>; 2],
-    records: Vec<RecordRead>,
+    records: Vec<ParsedRecord>,
     what: &str,
     origin: RecordSource,
-) -> Result<Plan<'a>> {
+) -> Result<ChangePlan<'a>> {
     let (home, import) = match origin {
         RecordSource::Typed => (None, None),
         RecordSource::Copy(home) => (home, None),
         RecordSource::File(command) => (None, Some(command)),
     };
     // An empty or unreadable Connect config topic can be detected only from the new records.
-    let may_configure = |it: &RecordRead| Some(connect_records::may_configure(it.key.as_deref()?, it.value.as_deref()?));
+    let may_configure = |it: &ParsedRecord| Some(connect_records::may_be_config_record(it.key.as_deref()?, it.value.as_deref()?));
     if records.iter().any(|record| may_configure(record) == Some(true)) {
         call.clients().require_connectors_allowed()?;
     }
-    let (metadata, keeper) = (call.topic(topic).await?, internal_topics::guard(call, topic, TopicAction::Write).await?);
+    let (metadata, keeper) = (call.topic(topic).await?, internal_topics::check_action(call, topic, TopicAction::Write).await?);
     if let Some(partition) = records.iter().filter_map(|record| record.partition).find(|it| metadata.partition(*it).is_none()) {
         return Err(Cause::Invalid
             .because(format!("topic '{topic}' has no partition {partition}"))
@@ -171,15 +171,15 @@ async fn plan<'a>(
     let differs = placement.differs && import.is_some();
     warnings.extend(differs.then(|| "The command below partitions all keys like the Java producer".to_owned()));
     let records = placement.apply(records);
-    let command = import.unwrap_or_else(|| command(call, topic, &records));
-    let plan = Plan::new(format!("{what} will be written to topic '{topic}'."), command, Box::pin(write(call, topic, records)));
-    Ok(plan.warn(warnings).pinning_value("partitions", placement.pinned()).touching(topic, keeper))
+    let command = import.unwrap_or_else(|| cli_command(call, topic, &records));
+    let plan = ChangePlan::new(format!("{what} will be written to topic '{topic}'."), command, Box::pin(write(call, topic, records)));
+    Ok(plan.warn(warnings).pin_value("partitions", placement.pinned()).pin_topic(topic, keeper))
 }
 
-async fn write(call: &Call, topic: &str, records: Vec<RecordRead>) -> Result<String> {
+async fn write(call: &ApiCall, topic: &str, records: Vec<ParsedRecord>) -> Result<String> {
     let producer = call.clients().producer(None).await?;
     let (mut deliveries, mut failure) = (Vec::new(), None);
-    for RecordRead { partition, timestamp, headers, key, value, .. } in &records {
+    for ParsedRecord { partition, timestamp, headers, key, value, .. } in &records {
         let record =
             ProducerRecord { topic, partition: *partition, timestamp: *timestamp, key: key.as_deref(), value: value.as_deref(), headers };
         match producer.send(record).await {
@@ -206,22 +206,22 @@ async fn write(call: &Call, topic: &str, records: Vec<RecordRead>) -> Result<Str
     }
 }
 
-pub(crate) async fn one(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn single_record(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let topic = call.name("topic")?;
-    let parts = PartSchema::of(call, topic).await;
-    let record = RecordRead {
+    let parts = PartSchema::for_key_and_value(call, topic).await;
+    let record = ParsedRecord {
         partition: call.maybe_int("partition")?,
         headers: headers(call, &[])?,
-        key: part(call, &parts[0], None).await?,
-        value: part(call, &parts[1], None).await?,
-        ..RecordRead::default()
+        key: encode_key_or_value(call, &parts[0], None).await?,
+        value: encode_key_or_value(call, &parts[1], None).await?,
+        ..ParsedRecord::default()
     };
-    plan(call, topic, &parts, vec![record], "One record", RecordSource::Typed).await
+    plan_produce(call, topic, &parts, vec![record], "One record", RecordSource::Typed).await
 }
 
 /// Re-encodes a key or value with the target topic's latest schema, if needed and possible.
-async fn converted(typed: &PartSchema<'_>, record: &RecordRead) -> Result<Option<Bytes>> {
-    let Some(bytes) = part_of(record, typed.part).filter(|_| typed.has_schema()) else { return Ok(None) };
+async fn reencode_for_target(typed: &PartSchema<'_>, record: &ParsedRecord) -> Result<Option<Bytes>> {
+    let Some(bytes) = key_or_value(record, typed.part).filter(|_| typed.has_schema()) else { return Ok(None) };
     if typed.count_mismatches(std::slice::from_ref(record)).await? == 0 {
         return Ok(None);
     }
@@ -230,31 +230,31 @@ async fn converted(typed: &PartSchema<'_>, record: &RecordRead) -> Result<Option
 }
 
 /// Copies a record with any edits. It gets a new timestamp, or retention would treat it as old.
-pub(crate) async fn resend(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (from, partition, offset) = (call.name("topic")?, call.int("partition")?, call.offset("offset")?);
     let (read, outcome) = fetch::record_at(call.admin().await?, &*call.topic(from).await?, partition, offset).await?;
     if secrets::hidden(&read).is_some() {
         return Err(secrets::copy_denied(&read));
     }
     let (to, keeps_bytes) = (call.maybe_name("to")?.unwrap_or(from), call.flag("keepsBytes")?);
-    let original = RecordRead { headers: read.headers, key: read.key, value: read.value, ..RecordRead::default() };
-    let (parts, mut record, mut warnings) = (PartSchema::of(call, to).await, original.clone(), Vec::new());
+    let original = ParsedRecord { headers: read.headers, key: read.key, value: read.value, ..ParsedRecord::default() };
+    let (parts, mut record, mut warnings) = (PartSchema::for_key_and_value(call, to).await, original.clone(), Vec::new());
     if !call.value("headers").is_null() {
         record.headers = headers(call, &original.headers)?;
     }
     for typed in &parts {
         if call.body.get(typed.part.name()).is_some() {
-            replace(&mut record, typed.part, part(call, typed, Some(&original)).await?);
+            replace(&mut record, typed.part, encode_key_or_value(call, typed, Some(&original)).await?);
             let is_by_schema = call.value(typed.part.name())["as"] == "schema";
-            warnings.extend(if is_by_schema { losses::of_decoding(typed, &original).await } else { None });
+            warnings.extend(if is_by_schema { losses::decoding_warning(typed, &original).await } else { None });
         } else if to != from
             && !keeps_bytes
-            && let Some(bytes) = converted(typed, &record).await?
+            && let Some(bytes) = reencode_for_target(typed, &record).await?
         {
             replace(&mut record, typed.part, Some(bytes));
             warnings.push(format!("The {} is encoded by the schema of subject '{}'", typed.part.name(), typed.subject));
             warnings.extend(Comparison::new(typed).losses(&original, &record).await?);
-            warnings.extend(losses::of_decoding(typed, &original).await);
+            warnings.extend(losses::decoding_warning(typed, &original).await);
         }
     }
     let copy = if record == original { "A copy" } else { "A changed copy" };
@@ -266,17 +266,17 @@ pub(crate) async fn resend(call: &Call) -> Result<Plan<'_>> {
         record.key.is_some().then_some("The copy becomes the latest record of its key"),
     ];
     let what = format!("{copy} of the record at offset {offset} of {from}-{partition}");
-    Ok(plan(call, to, &parts, vec![record], &what, RecordSource::Copy(home))
+    Ok(plan_produce(call, to, &parts, vec![record], &what, RecordSource::Copy(home))
         .await?
         .warn(warnings)
         .warn(others.into_iter().flatten())
         .about([from]))
 }
 
-pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (topic, keeps_partitions, keeps_bytes) = (call.name("topic")?, call.flag("keepsPartitions")?, call.flag("keepsBytes")?);
-    let parts = PartSchema::of(call, topic).await;
-    let read = read_all(call.text("lines")?, MAX_IMPORTED, parts.each_ref().map(|it| it.has_schema() && !keeps_bytes));
+    let parts = PartSchema::for_key_and_value(call, topic).await;
+    let read = read_all(call.text("lines")?, MAX_IMPORTED_RECORDS, parts.each_ref().map(|it| it.has_schema() && !keeps_bytes));
     let (mut records, are_json): (Vec<_>, Vec<_>) = read.map_err(import_problem)?.into_iter().unzip();
     if records.is_empty() {
         return Err(Cause::Invalid.because("the file has no records").advise("choose a file that was exported"));
@@ -284,7 +284,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
     let (mut command, mut what) = (producer_command(call, topic, JSON_INPUT), pluralize(records.len(), "record"));
     let (mut subjects, mut warnings, is_preview) = (Vec::new(), Vec::new(), call.flag("preview")?);
     for (at, typed) in parts.iter().enumerate() {
-        let is_json = |(number, record): &(usize, &mut RecordRead)| are_json[*number][at] && part_of(record, typed.part).is_some();
+        let is_json = |(number, record): &(usize, &mut ParsedRecord)| are_json[*number][at] && key_or_value(record, typed.part).is_some();
         let mut to_encode = records.iter_mut().enumerate().filter(is_json).peekable();
         if to_encode.peek().is_none() {
             continue;
@@ -296,7 +296,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
                 let problem = problem.of(&format!("the {} of record {} does not fit subject '{subject}'", part.name(), number + 1));
                 problem.advise("correct the file, or import it without the topic's schemas")
             };
-            let bytes = part_of(record, *part).map(|json| writer.encode(json)).transpose().map_err(misfit)?;
+            let bytes = key_or_value(record, *part).map(|json| writer.encode(json)).transpose().map_err(misfit)?;
             let original = (is_preview && rounded.is_none()).then(|| record.clone());
             replace(record, *part, bytes);
             if let Some(mut original) = original {
@@ -306,7 +306,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
             }
         }
         warnings.extend(rounded);
-        warnings.extend(if is_preview { losses::of_file(typed, call.text("lines")?).await } else { None });
+        warnings.extend(if is_preview { losses::file_schema_warning(typed, call.text("lines")?).await } else { None });
         command += &flag(&format!("{}-subject", part.name()), subject);
         subjects.push(format!("'{subject}'"));
     }
@@ -325,7 +325,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
         records.iter_mut().for_each(|record| record.partition = None);
     }
     let has_times = records.iter().any(|record| record.timestamp.is_some());
-    Ok(plan(call, topic, &parts, records, &what, RecordSource::File(command))
+    Ok(plan_produce(call, topic, &parts, records, &what, RecordSource::File(command))
         .await?
         .warn(warnings)
         .warn(has_times.then_some("The records keep their timestamps, so retention is based on their original age")))

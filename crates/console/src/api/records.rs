@@ -10,21 +10,21 @@ use ottla_client::{ConsumerRecord, TopicPartition};
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use crate::call::{Call, Download, Events};
-use crate::fields::{Fields, long, wrong};
+use crate::call::{ApiCall, Download, EventStream};
+use crate::fields::{Fields, long_as_string, invalid_field};
 use crate::list::{DEFAULT_ROWS, MAX_ROWS};
 use crate::problem::{Cause, Result};
 use crate::records::csv;
-use crate::records::fetch::{self, Bounds, TxnOutcome, FetchSpec};
+use crate::records::fetch::{self, OffsetBounds, TxnOutcome, FetchSpec};
 use crate::records::matcher::{ExportFormat, Matcher};
 use crate::records::scan::{Row, Scan};
 
 const EVENT_INTERVAL: Duration = Duration::from_millis(200);
 /// After this time a scan ends with its cursor, and a table or an export fails.
-const MAX_TIME: Duration = Duration::from_secs(120);
+const SCAN_TIME_LIMIT: Duration = Duration::from_secs(120);
 /// The maximum number of records that the live view sends per second and per event.
-const LIVE_ROWS: f64 = 100.0;
-const MAX_EXPORTED: usize = 100_000;
+const LIVE_ROWS_PER_SEC: f64 = 100.0;
+const MAX_EXPORTED_RECORDS: usize = 100_000;
 /// The same as the import limit.
 const MAX_EXPORTED_BYTES: usize = 16_000_000;
 /// The memory limit for the keys of the table view, each counted with [`KEY_OVERHEAD`].
@@ -36,7 +36,7 @@ fn to_json(rows: impl IntoIterator<Item = String>) -> Value {
 }
 
 /// Opens the requested scan. With `is_committed` it stops at the last stable offset.
-async fn open<'a>(call: &'a Call, topic: &'a TopicMetadata, limit: usize, is_committed: bool) -> Result<Scan<'a>> {
+async fn open_scan<'a>(call: &'a ApiCall, topic: &'a TopicMetadata, limit: usize, is_committed: bool) -> Result<Scan<'a>> {
     let (admin, from) = (call.admin().await?, call.choice("from", &["newest", "oldest", "offset", "time"])?);
     let (mut bounds, note) = fetch::bounds(admin, topic, call.maybe_int("partition")?).await?;
     let mut since = BTreeMap::new();
@@ -47,7 +47,7 @@ async fn open<'a>(call: &'a Call, topic: &'a TopicMetadata, limit: usize, is_com
             since.insert(partition.partition, listed?.offset);
         }
     }
-    for (partition, Bounds { offsets, stable }) in &mut bounds {
+    for (partition, OffsetBounds { offsets, stable }) in &mut bounds {
         offsets.end = if is_committed { *stable } else { offsets.end };
         let start = match from {
             "offset" => call.offset("offset")?,
@@ -64,13 +64,13 @@ async fn open<'a>(call: &'a Call, topic: &'a TopicMetadata, limit: usize, is_com
     Ok(scan)
 }
 
-pub(crate) async fn scan(call: &Call, events: &Events) -> Result<()> {
+pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
     let (mut judge, limit) = (Matcher::read(call)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
     let topic = call.topic(call.name("topic")?).await?;
     if call.maybe_text("from")? == Some("live") {
-        return live(call, events, &topic, judge).await;
+        return tail_topic(call, events, &topic, judge).await;
     }
-    let mut scan = open(call, &topic, limit, false).await?;
+    let mut scan = open_scan(call, &topic, limit, false).await?;
     let (began, mut told, mut rows, mut taken) = (Instant::now(), Instant::now(), Vec::new(), 0);
     loop {
         while taken < limit
@@ -79,10 +79,10 @@ pub(crate) async fn scan(call: &Call, events: &Events) -> Result<()> {
             rows.push(row.text);
             taken += 1;
         }
-        let is_last = taken == limit || scan.is_over() || began.elapsed() > MAX_TIME;
+        let is_last = taken == limit || scan.is_over() || began.elapsed() > SCAN_TIME_LIMIT;
         if is_last || told.elapsed() > EVENT_INTERVAL {
             let notes = [scan.notes.clone(), if is_last { judge.remarks() } else { Vec::new() }].concat();
-            let mut event = json!({"scanned": long(scan.scanned), "left": long(scan.left()), "skipped": "0", "cursor": scan.cursor()});
+            let mut event = json!({"scanned": long_as_string(scan.scanned), "left": long_as_string(scan.left()), "skipped": "0", "cursor": scan.cursor()});
             (event["records"], event["covered"], event["notes"], event["isLast"]) =
                 (to_json(rows.drain(..)), scan.covered(), notes.into(), is_last.into());
             events.send(event).await?;
@@ -104,19 +104,19 @@ struct RowRateLimit {
 impl RowRateLimit {
     /// Deducts `sent` rows and returns how many may still be sent.
     fn after(&mut self, sent: usize) -> usize {
-        let earned = std::mem::replace(&mut self.at, Instant::now()).elapsed().as_secs_f64() * LIVE_ROWS;
-        self.rows = (self.rows - sent as f64 + earned).clamp(1.0, LIVE_ROWS);
+        let earned = std::mem::replace(&mut self.at, Instant::now()).elapsed().as_secs_f64() * LIVE_ROWS_PER_SEC;
+        self.rows = (self.rows - sent as f64 + earned).clamp(1.0, LIVE_ROWS_PER_SEC);
         self.rows as usize
     }
 }
 
 /// Tails the topic. Without a filter, it skips to the newest records if there are too many.
-async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Matcher) -> Result<()> {
+async fn tail_topic(call: &ApiCall, events: &EventStream, first: &TopicMetadata, mut judge: Matcher) -> Result<()> {
     let (admin, chosen) = (call.admin().await?, call.maybe_int("partition")?);
     // For each partition, the offsets that were covered.
     let mut covered: BTreeMap<i32, std::ops::Range<i64>> = BTreeMap::new();
     let (mut scanned, mut skipped, mut told) = (0, 0, None::<Instant>);
-    let mut allowance = RowRateLimit { rows: LIVE_ROWS, at: Instant::now() };
+    let mut allowance = RowRateLimit { rows: LIVE_ROWS_PER_SEC, at: Instant::now() };
     for round in 1_u64.. {
         let began = Instant::now();
         if round % 10 == 0 {
@@ -127,13 +127,13 @@ async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Ma
             return Err(Cause::NotFound.because("the topic was deleted and created again").advise("start the live view again"));
         }
         let (mut bounds, note) = fetch::bounds(admin, &topic, chosen).await?;
-        for (partition, Bounds { offsets, .. }) in &mut bounds {
+        for (partition, OffsetBounds { offsets, .. }) in &mut bounds {
             let start = if first.partition(*partition).is_some() { offsets.end } else { offsets.start };
             let covered = covered.entry(*partition).or_insert(start..start);
             offsets.start = std::mem::replace(&mut covered.end, offsets.end).clamp(offsets.start, offsets.end);
         }
         let (is_backward, mut rows, mut room) = (!judge.filters(), VecDeque::<Row>::new(), allowance.after(0));
-        let mut scan = Scan::new(admin, &topic, is_backward, bounds, if is_backward { room } else { MAX_EXPORTED });
+        let mut scan = Scan::new(admin, &topic, is_backward, bounds, if is_backward { room } else { MAX_EXPORTED_RECORDS });
         scan.notes.extend(note);
         loop {
             while !(is_backward && rows.len() == room)
@@ -154,9 +154,9 @@ async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Ma
             // A quiet topic gets an event now and then, which keeps proxies from closing the stream.
             let pause = if rows.is_empty() && scan.scanned == 0 { 25 * EVENT_INTERVAL } else { EVENT_INTERVAL / 2 };
             if (is_over && !rows.is_empty()) || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause)) {
-                let range = |(partition, it): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long(it.start), "to": long(it.end)});
-                let mut event = json!({"scanned": long(scanned + scan.scanned), "skipped": long(skipped), "cursor": null, "isLast": false});
-                (event["left"], event["notes"]) = (long(if is_over { 0 } else { scan.left() }), scan.notes.clone().into());
+                let range = |(partition, it): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long_as_string(it.start), "to": long_as_string(it.end)});
+                let mut event = json!({"scanned": long_as_string(scanned + scan.scanned), "skipped": long_as_string(skipped), "cursor": null, "isLast": false});
+                (event["left"], event["notes"]) = (long_as_string(if is_over { 0 } else { scan.left() }), scan.notes.clone().into());
                 room = allowance.after(rows.len());
                 (event["records"], event["covered"]) = (to_json(rows.drain(..).map(|row| row.text)), covered.iter().map(range).collect());
                 events.send(event).await?;
@@ -174,7 +174,7 @@ async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Ma
 }
 
 /// Compaction works within a partition, so a key that is in two has two rows.
-pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
+pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Result<()> {
     let (first, limit) = (call.count("offset", 0, usize::MAX)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
     let (mut judge, topic, admin) = (Matcher::read(call)?, call.topic(call.name("topic")?).await?, call.admin().await?);
     let (mut bounds, note) = fetch::bounds(admin, &topic, None).await?;
@@ -182,7 +182,7 @@ pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
     let mut scan = Scan::new(admin, &topic, false, bounds, limit);
     scan.notes.extend(note);
     let (mut latest, mut bytes, mut keyless) = (BTreeMap::<(Box<[u8]>, i32), i64>::new(), 0, false);
-    let event = |scan: &Scan<'_>, keys: usize| json!({"records": [], "keys": keys, "scanned": long(scan.scanned), "left": long(scan.left()), "notes": scan.notes, "isLast": false});
+    let event = |scan: &Scan<'_>, keys: usize| json!({"records": [], "keys": keys, "scanned": long_as_string(scan.scanned), "left": long_as_string(scan.left()), "notes": scan.notes, "isLast": false});
     let (began, mut told) = (Instant::now(), Instant::now());
     while !scan.is_over() {
         let mut observe = |record: &ConsumerRecord, outcome: TxnOutcome, is_hit: bool| {
@@ -196,7 +196,7 @@ pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
             }
         };
         scan.read(&mut judge, Some(&mut observe)).await?;
-        if bytes > MAX_TABLE_BYTES || began.elapsed() > MAX_TIME {
+        if bytes > MAX_TABLE_BYTES || began.elapsed() > SCAN_TIME_LIMIT {
             let problem = Cause::Limit.because(format!("the topic is too large for a table: it has {} keys so far", latest.len()));
             return Err(problem.advise("add a filter, or search for one key among the newest records"));
         }
@@ -207,7 +207,7 @@ pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
     }
     let mut rows = Vec::new();
     for (&(_, partition), &offset) in latest.iter().skip(first).take(limit) {
-        let (found, _) = fetch::first(admin.cluster(), &topic.name, FetchSpec { partition, offset, max_bytes: 1, is_stable: true }).await?;
+        let (found, _) = fetch::first_record(admin.cluster(), &topic.name, FetchSpec { partition, offset, max_bytes: 1, is_stable: true }).await?;
         // Compaction may have removed it for a newer record meanwhile.
         if let Some((record, outcome)) = found.filter(|(record, _)| record.offset == offset) {
             rows.push(judge.row(&record, outcome).await);
@@ -220,28 +220,28 @@ pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
     events.send(last).await
 }
 
-pub(crate) async fn one(call: &Call) -> Result<Value> {
+pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let (mut judge, topic) = (Matcher::read(call)?, call.topic(call.name("topic")?).await?);
     let (record, outcome) = fetch::record_at(call.admin().await?, &topic, call.int("partition")?, call.offset("offset")?).await?;
     Ok(judge.detail(&record, outcome).await)
 }
 
 /// Exports records. Fails instead of returning a silently incomplete file.
-pub(crate) async fn export(call: &Call) -> Result<Download> {
-    let (mut judge, limit) = (Matcher::read(call)?, call.count("limit", MAX_EXPORTED, MAX_EXPORTED)?);
+pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
+    let (mut judge, limit) = (Matcher::read(call)?, call.count("limit", MAX_EXPORTED_RECORDS, MAX_EXPORTED_RECORDS)?);
     if call.maybe_text("from")? == Some("live") {
-        return Err(wrong("from", "newest, oldest, offset or time in an export"));
+        return Err(invalid_field("from", "newest, oldest, offset or time in an export"));
     }
     let (export, ending, heading) = match call.choice("as", &["stored", "decoded", "csv"])? {
         "stored" => (ExportFormat::Stored, "jsonl", ""),
         "decoded" => (ExportFormat::Decoded, "decoded.jsonl", ""),
-        _ => (ExportFormat::Csv, "csv", csv::HEADING),
+        _ => (ExportFormat::Csv, "csv", csv::HEADER_ROW),
     };
     judge.export = Some(export);
     let topic = call.topic(call.name("topic")?).await?;
-    let mut scan = open(call, &topic, limit, true).await?;
+    let mut scan = open_scan(call, &topic, limit, true).await?;
     let (began, mut rows, mut bytes) = (Instant::now(), Vec::new(), 0);
-    while rows.len() < limit && bytes <= MAX_EXPORTED_BYTES && !scan.is_over() && began.elapsed() < MAX_TIME {
+    while rows.len() < limit && bytes <= MAX_EXPORTED_BYTES && !scan.is_over() && began.elapsed() < SCAN_TIME_LIMIT {
         match scan.take(!judge.filters()) {
             Some(row) => {
                 bytes += row.text.len();

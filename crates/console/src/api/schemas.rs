@@ -4,24 +4,24 @@ use futures_util::future::join_all;
 use ottla_schema::SchemaType;
 use ottla_schema::compatibility::Level;
 use ottla_serdes::internal::{LocalSchema, PublishMode, Reference, Version};
-use ottla_tools::internal::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
+use ottla_tools::internal::{SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use crate::call::Call;
-use crate::fields::{Fields, wrong};
+use crate::call::ApiCall;
+use crate::fields::{Fields, invalid_field};
 use crate::list::{self, SortKey};
-use crate::plan::{Plan, flag};
+use crate::plan::{ChangePlan, flag};
 use crate::problem::{Cause, Result};
 
 const CONCURRENCY: usize = 8;
 
-pub(crate) async fn list(call: &Call) -> Result<Value> {
+pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let registry = call.clients().registry()?;
     let mut names = registry.subjects(None, false).await?;
     names.shared_sort();
-    let page = list::page(call, names.iter().collect(), |name, field| (field == "name").then_some(SortKey::Text(name)))?;
+    let page = list::paginate(call, names.iter().collect(), |name, field| (field == "name").then_some(SortKey::Text(name)))?;
     let mut rows = Vec::new();
     for some in page.rows.chunks(CONCURRENCY) {
         for (name, latest) in some.iter().zip(join_all(some.iter().map(|name| registry.version(name, Version::Latest, false))).await) {
@@ -34,7 +34,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
     Ok(answer)
 }
 
-pub(crate) async fn one(call: &Call) -> Result<Value> {
+pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let (registry, subject) = (call.clients().registry()?, call.name("subject")?);
     let version = call.maybe_int("version")?.map_or(Version::Latest, Version::Number);
     let (mut versions, found) = (registry.versions(subject, false).await?, registry.version(subject, version, false).await?);
@@ -51,7 +51,7 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
     Ok(json!({"versions": versions, "schema": schema, "level": level, "hasOwnLevel": has_own_level, "referencedBy": referrers}))
 }
 
-pub(crate) async fn diff(call: &Call) -> Result<Value> {
+pub(crate) async fn diff(call: &ApiCall) -> Result<Value> {
     let lines = schema_diff(call.clients().registry()?, call.name("subject")?, call.int("from")?, call.int("to")?).await?;
     let change = |mark| match mark {
         '-' => "removed",
@@ -61,30 +61,30 @@ pub(crate) async fn diff(call: &Call) -> Result<Value> {
     Ok(json!({"lines": lines.into_iter().map(|(mark, text)| json!({"change": change(mark), "text": text})).collect::<Value>()}))
 }
 
-fn command(call: &Call, words: &str) -> Result<String> {
+fn cli_command(call: &ApiCall, words: &str) -> Result<String> {
     let user =
         call.clients().login.as_ref().map(|login| flag("schema-registry-user", &login.user) + " --schema-registry-password-file password");
     Ok(format!("ottla schemas {words}{}{}", flag("schema-registry", call.clients().registry()?.url()), user.unwrap_or_default()))
 }
 
-fn references(call: &Call) -> Result<Vec<Reference>> {
+fn references(call: &ApiCall) -> Result<Vec<Reference>> {
     call.items("references")?
         .iter()
-        .map(|it| Reference::from_exact_json(it).ok_or_else(|| wrong("references", "names with a subject and a version")))
+        .map(|it| Reference::from_exact_json(it).ok_or_else(|| invalid_field("references", "names with a subject and a version")))
         .collect()
 }
 
 /// The schema's imports come from the registry alone, and never from a file.
-async fn assess(call: &Call) -> Result<(LocalSchema, SchemaVerdict)> {
+async fn check_compatibility(call: &ApiCall) -> Result<(LocalSchema, SchemaVerdict)> {
     let (registry, subject) = (call.clients().registry()?, call.name("subject")?);
-    let schema_type = SchemaType::from_name(call.text("type")?).ok_or_else(|| wrong("type", "AVRO, PROTOBUF or JSON"))?;
+    let schema_type = SchemaType::from_name(call.text("type")?).ok_or_else(|| invalid_field("type", "AVRO, PROTOBUF or JSON"))?;
     let schema = LocalSchema::new(schema_type, call.text("text")?, registry.references(subject, references(call)?).await?)?;
     let verdict = assess_schema(registry, subject, &schema).await?;
     Ok((schema, verdict))
 }
 
-pub(crate) async fn check(call: &Call) -> Result<Value> {
-    let (is_compatible, reasons) = match assess(call).await?.1 {
+pub(crate) async fn check(call: &ApiCall) -> Result<Value> {
+    let (is_compatible, reasons) = match check_compatibility(call).await?.1 {
         SchemaVerdict::Accepted(warnings) => (true, warnings.into_iter().map(|warning| warning + ".").collect()),
         SchemaVerdict::Registered(version) => (true, vec![format!("It is version {version} already.")]),
         SchemaVerdict::Refused(reasons) => (false, reasons),
@@ -92,9 +92,9 @@ pub(crate) async fn check(call: &Call) -> Result<Value> {
     Ok(json!({"isCompatible": is_compatible, "reasons": reasons}))
 }
 
-pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
-    let (registry, subject) = (call.clients().registry_to_change().await?, call.name("subject")?);
-    let (schema, verdict) = assess(call).await?;
+pub(crate) async fn register(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let (registry, subject) = (call.clients().writable_registry().await?, call.name("subject")?);
+    let (schema, verdict) = check_compatibility(call).await?;
     let (effect, warnings) = match verdict {
         SchemaVerdict::Accepted(warnings) => (format!("The schema will become the latest version of '{subject}'."), warnings),
         SchemaVerdict::Registered(version) => (format!("The schema is version {version} of '{subject}' already."), Vec::new()),
@@ -111,38 +111,38 @@ pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
         let registered = schema.publish(registry, subject, PublishMode::Register, false).await?;
         Ok(format!("'{subject}' has the schema{}.", registered.id.map(|id| format!(", with the id {id}")).unwrap_or_default()))
     };
-    Ok(Plan::new(effect, command(call, &words)?, Box::pin(apply)).warn(warnings))
+    Ok(ChangePlan::new(effect, cli_command(call, &words)?, Box::pin(apply)).warn(warnings))
 }
 
 /// Rejects an alias: a registry would delete its target, and ignores its compatibility level.
-async fn reject_alias(call: &Call, subject: &str) -> Result<()> {
+async fn reject_alias(call: &ApiCall, subject: &str) -> Result<()> {
     match call.clients().registry()?.alias(subject).await? {
         Some(real) => Err(Cause::Invalid.because(format!("'{subject}' is an alias of '{real}'")).advise("change that subject itself")),
         None => Ok(()),
     }
 }
 
-pub(crate) async fn set_level(call: &Call) -> Result<Plan<'_>> {
-    let (registry, subject) = (call.clients().registry_to_change().await?, call.name("subject")?);
+pub(crate) async fn set_level(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let (registry, subject) = (call.clients().writable_registry().await?, call.name("subject")?);
     let level = Level::from_name(call.text("level")?)
-        .ok_or_else(|| wrong("level", &format!("one of {}", Level::ALL.map(Level::name).join(", "))))?;
+        .ok_or_else(|| invalid_field("level", &format!("one of {}", Level::ALL.map(Level::name).join(", "))))?;
     reject_alias(call, subject).await?;
     // A registry would keep a level for a misspelt subject.
     registry.versions(subject, false).await?;
     let (old, new) = (level_of_subject(registry, subject).await?, level.name());
     let apply = async move { Ok(registry.set_level(Some(subject), level).await.map(|()| format!("'{subject}' has the level {new}."))?) };
-    let command = command(call, &format!("config {} --level {new}", shell_word(subject)))?;
-    let plan = Plan::new(format!("New versions of '{subject}' will be checked as {new} instead of {old}."), command, Box::pin(apply));
+    let command = cli_command(call, &format!("config {} --level {new}", shell_word(subject)))?;
+    let plan = ChangePlan::new(format!("New versions of '{subject}' will be checked as {new} instead of {old}."), command, Box::pin(apply));
     Ok(plan.warn((level == Level::None).then_some("The registry will accept schemas that break consumers")))
 }
 
-pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
-    let (registry, subject, version) = (call.clients().registry_to_change().await?, call.name("subject")?, call.maybe_int("version")?);
+pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let (registry, subject, version) = (call.clients().writable_registry().await?, call.name("subject")?, call.maybe_int("version")?);
     reject_alias(call, subject).await?;
-    let rows = schema_deletion(registry, subject, version).await?.into_iter().map(|line| vec![line]).collect();
+    let rows = preview_schema_deletion(registry, subject, version).await?.into_iter().map(|line| vec![line]).collect();
     let what = version.map_or_else(|| format!("Subject '{subject}'"), |version| format!("Version {version} of '{subject}'"));
     let command =
-        command(call, &format!("delete {}{}", shell_word(subject), version.map(|version| format!(" {version}")).unwrap_or_default()))?;
+        cli_command(call, &format!("delete {}{}", shell_word(subject), version.map(|version| format!(" {version}")).unwrap_or_default()))?;
     let effect = format!("{what} will be soft deleted.");
     let apply = async move {
         match version {
@@ -151,8 +151,8 @@ pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
         }
         Ok(format!("{what} was soft deleted."))
     };
-    Ok(Plan::new(effect, command, Box::pin(apply))
+    Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .with_table(&["Consequence"], rows)
         .warn(["Producers no longer find the schema"])
-        .confirmed_by(subject))
+        .require_confirmation(subject))
 }

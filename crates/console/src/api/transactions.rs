@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 
 use ottla_client::admin::{AbortTransactionSpec, IsolationLevel, ListTransactionsFilter, OffsetSpec, ProducerState, TransactionState};
 use ottla_client::{Admin, TopicPartition};
-use ottla_tools::internal::{HANGS_AFTER_MS, uncoordinated};
+use ottla_tools::internal::{HANGING_TXN_AGE_MS, filter_hanging};
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use crate::call::Call;
-use crate::fields::{Fields, long};
+use crate::call::ApiCall;
+use crate::fields::{Fields, long_as_string};
 use crate::list::MAX_ROWS;
-use crate::plan::{Plan, pluralize, flag};
-use crate::problem::{Cause, Problem, Result, only};
+use crate::plan::{ChangePlan, pluralize, flag};
+use crate::problem::{Cause, Problem, Result, single_result};
 use crate::work::now_ms;
 
-const BATCH: usize = 5000;
-const OPEN: [TransactionState; 4] =
+const BATCH_SIZE: usize = 5000;
+const OPEN_STATES: [TransactionState; 4] =
     [TransactionState::Ongoing, TransactionState::PrepareAbort, TransactionState::PrepareCommit, TransactionState::PrepareEpochFence];
 
 /// Finds open transactions in the `named` partitions and in those whose last stable offset is below
 /// their end offset in the snapshot.
-async fn in_partitions(
-    call: &Call,
+async fn find_open_in_partitions(
+    call: &ApiCall,
     admin: &Admin,
     named: Vec<TopicPartition>,
     gaps: &mut Vec<Problem>,
@@ -34,7 +34,7 @@ async fn in_partitions(
         filled.extend(logs.map(|(partition, log)| (TopicPartition::new(topic.name(), partition), log.end)));
     }
     let (mut held, mut failure) = (named, None);
-    for some in filled.chunks(BATCH) {
+    for some in filled.chunks(BATCH_SIZE) {
         let specs = some.iter().map(|(partition, _)| (partition.clone(), OffsetSpec::Latest)).collect();
         let mut stables = admin.list_offsets(&specs, IsolationLevel::ReadCommitted).await;
         for (partition, end) in some {
@@ -56,9 +56,9 @@ async fn in_partitions(
     Ok(open)
 }
 
-pub(crate) async fn list(call: &Call) -> Result<Value> {
+pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (admin, mut gaps, mut ids) = (call.admin().await?, Vec::new(), Vec::new());
-    for listed in admin.list_transactions(&ListTransactionsFilter { states: OPEN.into(), ..Default::default() }).await?.into_values() {
+    for listed in admin.list_transactions(&ListTransactionsFilter { states: OPEN_STATES.into(), ..Default::default() }).await?.into_values() {
         match listed {
             Ok(listed) => ids.extend(listed.into_iter().map(|it| it.transactional_id)),
             Err(error) if error.is_unsupported_version() => return Err(error.into()),
@@ -66,13 +66,13 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
         }
     }
     let described = admin.describe_transactions(&ids).await.into_iter().filter_map(|(id, it)| Some((id, it.ok()?)));
-    let described: Vec<_> = described.filter(|(_, it)| OPEN.contains(&it.state)).collect();
-    let open = in_partitions(call, admin, described.iter().flat_map(|(_, it)| it.topic_partitions.clone()).collect(), &mut gaps).await?;
+    let described: Vec<_> = described.filter(|(_, it)| OPEN_STATES.contains(&it.state)).collect();
+    let open = find_open_in_partitions(call, admin, described.iter().flat_map(|(_, it)| it.topic_partitions.clone()).collect(), &mut gaps).await?;
     let ends =
         admin.list_offsets(&open.iter().map(|(it, _)| (it.clone(), OffsetSpec::Latest)).collect(), IsolationLevel::ReadUncommitted).await;
     let held = |(partition, state): &(TopicPartition, ProducerState)| {
         let (start, end) = (state.current_transaction_start_offset, ends.get(partition).and_then(|end| end.as_ref().ok()));
-        json!({"topic": partition.topic, "partition": partition.partition, "start": long(start), "heldBack": long(end.zip(start).map(|(end, start)| end.offset - start))})
+        json!({"topic": partition.topic, "partition": partition.partition, "start": long_as_string(start), "heldBack": long_as_string(end.zip(start).map(|(end, start)| end.offset - start))})
     };
     let mut by_producer: BTreeMap<i64, Vec<(TopicPartition, ProducerState)>> = BTreeMap::new();
     open.into_iter().for_each(|open| by_producer.entry(open.1.producer_id).or_default().push(open));
@@ -82,19 +82,19 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
         let (age, partitions) =
             (it.transaction_start_time_ms.map(|start| now_ms.saturating_sub(start)), own.map(|it| held(&it)).collect::<Value>());
         rows.push(json!({
-            "id": id, "producerId": long(it.producer_id), "state": it.state.name(), "ageMs": age, "timeoutMs": it.transaction_timeout_ms,
+            "id": id, "producerId": long_as_string(it.producer_id), "state": it.state.name(), "ageMs": age, "timeoutMs": it.transaction_timeout_ms,
             "isHanging": false, "partitions": partitions,
         }));
     }
     let rest: Vec<_> = by_producer.into_values().flatten().collect();
-    let rest = if rest.is_empty() { Ok(rest) } else { uncoordinated(admin, rest).await };
+    let rest = if rest.is_empty() { Ok(rest) } else { filter_hanging(admin, rest).await };
     for open @ (_, state) in
         &rest.map_err(|error| gaps.push(Problem::from(error).of("hanging transactions may be missing"))).unwrap_or_default()
     {
         let age = now_ms.saturating_sub(state.last_timestamp);
         rows.push(json!({
-            "id": null, "producerId": long(state.producer_id), "state": "Unknown", "ageMs": age, "timeoutMs": null,
-            "isHanging": age > HANGS_AFTER_MS, "partitions": [held(open)],
+            "id": null, "producerId": long_as_string(state.producer_id), "state": "Unknown", "ageMs": age, "timeoutMs": null,
+            "isHanging": age > HANGING_TXN_AGE_MS, "partitions": [held(open)],
         }));
     }
     rows.shared_sort_by_key(|row| std::cmp::Reverse(row["ageMs"].as_i64()));
@@ -102,12 +102,12 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
     Ok(json!({"rows": rows, "gaps": gaps.iter().map(Problem::to_json).collect::<Value>()}))
 }
 
-pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
+pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
     const DONE: &str = "The transaction was aborted.";
     let (admin, tool) = (call.admin().await?, call.tool("kafka-transactions"));
     if let Some(id) = call.maybe_name("id")? {
-        let described = only(admin.describe_transactions(&[id.to_owned()]).await)?;
-        if !OPEN.contains(&described.state) {
+        let described = single_result(admin.describe_transactions(&[id.to_owned()]).await)?;
+        if !OPEN_STATES.contains(&described.state) {
             return Err(Cause::NotFound.because(format!("'{id}' has no open transaction")).advise("the transaction has already ended"));
         }
         // Fencing waits for such a transaction to end as it was decided, and then succeeds.
@@ -123,18 +123,18 @@ pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
         let effect = format!("The transaction of '{id}' will be aborted in {}.", pluralize(described.topic_partitions.len(), "partition"));
         let command = format!("{tool} forceTerminateTransaction{}", flag("transactionalId", id));
         let apply = async move { Ok(admin.force_terminate_transaction(id).await.map(|()| DONE.to_owned())?) };
-        let plan = Plan::new(effect, command, Box::pin(apply)).warn(["Its producer is fenced, and has to start again"]);
+        let plan = ChangePlan::new(effect, command, Box::pin(apply)).warn(["Its producer is fenced, and has to start again"]);
         // The start time distinguishes this transaction from the next with the same id.
-        return Ok(plan.confirmed_by(id).pinning_value("began", long(began)));
+        return Ok(plan.require_confirmation(id).pin_value("began", long_as_string(began)));
     }
     let (topic, partition, start) = (call.name("topic")?, call.int("partition")?, call.offset("start")?);
     let topic_partition = TopicPartition::new(&call.topic(topic).await?.name, partition);
-    let states = only(admin.describe_producers(std::slice::from_ref(&topic_partition)).await)?;
+    let states = single_result(admin.describe_producers(std::slice::from_ref(&topic_partition)).await)?;
     let state = states.into_iter().find(|state| state.current_transaction_start_offset == Some(start));
     let state =
         state.ok_or_else(|| Cause::NotFound.because(format!("no open transaction starts at offset {start} of {topic_partition}")))?;
     // Aborting a live transaction in one partition would break its atomicity.
-    if uncoordinated(admin, vec![(topic_partition.clone(), state.clone())]).await?.is_empty() {
+    if filter_hanging(admin, vec![(topic_partition.clone(), state.clone())]).await?.is_empty() {
         return Err(Cause::Failed.because("the transaction does not hang: its coordinator knows it").advise("abort it by its transactional id"));
     }
     let effect =
@@ -144,5 +144,5 @@ pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
     let spec = AbortTransactionSpec { topic_partition, producer_id: state.producer_id, producer_epoch, coordinator_epoch };
     let apply = async move { Ok(admin.abort_transaction(&spec).await.map(|()| DONE.to_owned())?) };
     let warning = "If it was committed in other partitions, its records in this one are lost";
-    Ok(Plan::new(effect, command, Box::pin(apply)).warn([warning]).confirmed_by(topic).about([topic]))
+    Ok(ChangePlan::new(effect, command, Box::pin(apply)).warn([warning]).require_confirmation(topic).about([topic]))
 }

@@ -20,13 +20,13 @@ use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 use ottla_wire::protocol::records::Records;
 
-use crate::problem::{Cause, Problem, Result, only};
+use crate::problem::{Cause, Problem, Result, single_result};
 
 /// A broker with the records on its disk answers at once. One with tiered storage needs the time.
 const MAX_WAIT_MS: i32 = 2000;
 /// The maximum number of fetches to find one record. Each is four times as large as the last.
-const MAX_FETCHES_FOR_ONE: usize = 6;
-const DECOMPRESSED: DecompressionLimits = DecompressionLimits { max_record_bytes: 32 << 20, max_batch_bytes: 256 << 20 };
+const MAX_FETCHES_PER_RECORD: usize = 6;
+const DECOMPRESSION_LIMITS: DecompressionLimits = DecompressionLimits { max_record_bytes: 32 << 20, max_batch_bytes: 256 << 20 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TxnOutcome {
@@ -39,14 +39,14 @@ pub(crate) enum TxnOutcome {
 
 /// The offsets of a partition.
 #[derive(Clone, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct OffsetBounds {
     pub(crate) offsets: Range<i64>,
     /// The last stable offset.
     pub(crate) stable: i64,
 }
 
 /// Returns the offsets of one partition or all, and a note about those that cannot be read.
-pub(crate) async fn bounds(admin: &Admin, topic: &TopicMetadata, chosen: Option<i32>) -> Result<(BTreeMap<i32, Bounds>, Option<String>)> {
+pub(crate) async fn bounds(admin: &Admin, topic: &TopicMetadata, chosen: Option<i32>) -> Result<(BTreeMap<i32, OffsetBounds>, Option<String>)> {
     if let Some(partition) = chosen.filter(|partition| topic.partition(*partition).is_none()) {
         return Err(Cause::NotFound.because(format!("topic '{}' has no partition {partition}", topic.name)));
     }
@@ -64,7 +64,7 @@ pub(crate) async fn bounds(admin: &Admin, topic: &TopicMetadata, chosen: Option<
     for (partition, end) in &ends {
         if let (Some(Ok(start)), Some(Ok(stable)), Ok(end)) = (starts.get(partition), stables.get(partition), end) {
             let offsets = start.offset.min(end.offset)..end.offset;
-            bounds.insert(partition.partition, Bounds { stable: stable.offset.clamp(offsets.start, offsets.end), offsets });
+            bounds.insert(partition.partition, OffsetBounds { stable: stable.offset.clamp(offsets.start, offsets.end), offsets });
         }
     }
     let missing: Vec<i32> = partitions().map(|it| it.partition).filter(|partition| !bounds.contains_key(partition)).collect();
@@ -89,7 +89,7 @@ pub(crate) struct FetchSpec {
 }
 
 /// One partition's data from a fetch response.
-pub(crate) struct Fetched {
+pub(crate) struct FetchedPartition {
     topic: Arc<str>,
     partition: i32,
     bytes: Bytes,
@@ -97,7 +97,7 @@ pub(crate) struct Fetched {
     aborted: Option<Vec<AbortedTransaction>>,
 }
 
-type FetchResult = std::result::Result<Fetched, ClientError>;
+type FetchResult = std::result::Result<FetchedPartition, ClientError>;
 
 /// Sends one request to each leader. A partition whose next batch exceeds `max_bytes` comes back
 /// empty, unless it is the first of its request.
@@ -154,7 +154,7 @@ async fn send(
     let answer = |(place, partition): (usize, i32)| {
         let data = sent.remove(&partition).unwrap_or_default();
         let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
-        let fetched = Fetched {
+        let fetched = FetchedPartition {
             topic: Arc::clone(&topic),
             partition,
             bytes,
@@ -169,28 +169,28 @@ async fn send(
     Ok(asked.into_iter().enumerate().map(answer).collect())
 }
 
-enum Content<'a> {
+enum BatchContent<'a> {
     Batch(BatchView<'a>),
     /// The format before Kafka 0.11, which upgraded clusters still have.
     Old(OldMessage),
 }
 
 pub(crate) struct Batch<'a> {
-    fetched: &'a Fetched,
-    content: Content<'a>,
+    fetched: &'a FetchedPartition,
+    content: BatchContent<'a>,
     pub(crate) bytes: usize,
     pub(crate) next_offset: i64,
     pub(crate) txn_outcome: TxnOutcome,
 }
 
-impl Fetched {
+impl FetchedPartition {
     fn batch_at(&self, at: usize) -> Option<Batch<'_>> {
         let (content, bytes, next_offset) = match BatchView::parse(&self.bytes[at..]) {
-            Ok(view) => (Content::Batch(view), view.bytes().len(), view.header().next_offset()),
+            Ok(view) => (BatchContent::Batch(view), view.bytes().len(), view.header().next_offset()),
             Err(BatchError::OldMagic { .. }) => {
                 let message = OldMessage::first_of(&self.bytes.slice(at..)).ok()?;
                 let (bytes, next_offset) = (message.size_bytes as usize, message.offset.saturating_add(1));
-                (Content::Old(message), bytes, next_offset)
+                (BatchContent::Old(message), bytes, next_offset)
             }
             Err(_) => return None,
         };
@@ -205,15 +205,15 @@ impl Fetched {
             batches.push(batch);
         }
         match &self.aborted {
-            Some(aborted) => mark_by_index(&mut batches, aborted),
-            None => mark_by_markers(&mut batches),
+            Some(aborted) => apply_aborted_list(&mut batches, aborted),
+            None => apply_txn_markers(&mut batches),
         }
         batches
     }
 }
 
 /// Marks batches from the broker's list of aborted transactions. Source: `CompletedFetch`.
-fn mark_by_index(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
+fn apply_aborted_list(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
     let mut aborted: Vec<(i64, i64)> = aborted.iter().map(|it| (it.first_offset, it.producer_id)).collect();
     aborted.sort_unstable();
     let (mut aborted, mut aborting) = (aborted.into_iter().peekable(), HashSet::new());
@@ -229,7 +229,7 @@ fn mark_by_index(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
     }
 }
 
-fn mark_by_markers(batches: &mut [Batch<'_>]) {
+fn apply_txn_markers(batches: &mut [Batch<'_>]) {
     let mut next_markers = HashMap::new();
     for batch in batches.iter_mut().rev() {
         let Some((producer, marker)) = batch.transaction() else { continue };
@@ -238,13 +238,13 @@ fn mark_by_markers(batches: &mut [Batch<'_>]) {
     }
 }
 
-type RecordsOf<'a> = Box<dyn Iterator<Item = std::result::Result<Record, BatchError>> + 'a>;
+type RecordIter<'a> = Box<dyn Iterator<Item = std::result::Result<Record, BatchError>> + 'a>;
 
 impl Batch<'_> {
     /// Returns a transactional batch's producer id, and the outcome if it is a control batch.
     fn transaction(&self) -> Option<(i64, Option<TxnOutcome>)> {
-        let Content::Batch(view) = &self.content else { return None };
-        let marker = view.header().is_control().then(|| view.records_within(DECOMPRESSED).next()?.ok()?.key).flatten();
+        let BatchContent::Batch(view) = &self.content else { return None };
+        let marker = view.header().is_control().then(|| view.records_within(DECOMPRESSION_LIMITS).next()?.ok()?.key).flatten();
         let txn_outcome = marker
             .map(|key| if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) { TxnOutcome::Aborted } else { TxnOutcome::Committed });
         view.header().is_transactional().then_some((view.header().producer_id, txn_outcome))
@@ -253,10 +253,10 @@ impl Batch<'_> {
     /// Returns the records, or none for a control batch. The caller must stop after an error.
     pub(crate) fn records(&self) -> impl Iterator<Item = std::result::Result<ConsumerRecord, BatchError>> {
         let (timestamp_type, leader_epoch) = match &self.content {
-            Content::Batch(view) => {
+            BatchContent::Batch(view) => {
                 (view.header().timestamp_type(), Some(view.header().partition_leader_epoch).filter(|epoch| *epoch >= 0))
             }
-            Content::Old(_) => (TimestampType::CreateTime, None),
+            BatchContent::Old(_) => (TimestampType::CreateTime, None),
         };
         let (topic, partition) = (&self.fetched.topic, self.fetched.partition);
         self.open().unwrap_or_else(|error| Box::new(std::iter::once(Err(error)))).map(move |record| {
@@ -265,15 +265,15 @@ impl Batch<'_> {
         })
     }
 
-    fn open(&self) -> std::result::Result<RecordsOf<'_>, BatchError> {
+    fn open(&self) -> std::result::Result<RecordIter<'_>, BatchError> {
         Ok(match &self.content {
-            Content::Batch(view) if view.header().is_control() => Box::new(std::iter::empty()),
-            Content::Batch(view) => {
+            BatchContent::Batch(view) if view.header().is_control() => Box::new(std::iter::empty()),
+            BatchContent::Batch(view) => {
                 view.verify_crc()?;
                 let is_plain = view.header().compression()? == Compression::None;
-                Box::new(if is_plain { view.records_shared(&self.fetched.bytes) } else { view.records_within(DECOMPRESSED) })
+                Box::new(if is_plain { view.records_shared(&self.fetched.bytes) } else { view.records_within(DECOMPRESSION_LIMITS) })
             }
-            Content::Old(message) => {
+            BatchContent::Old(message) => {
                 message.verify_crc()?;
                 let messages = message.messages().map_err(BatchError::InvalidBatch)?;
                 Box::new(messages.map(|message| Ok(message.map_err(BatchError::InvalidBatch)?.as_record().to_record())))
@@ -283,20 +283,20 @@ impl Batch<'_> {
 }
 
 /// Fetches once, and returns the first record at or after the offset and the response size.
-pub(crate) async fn first(cluster: &Cluster, topic: &str, wanted: FetchSpec) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
-    first_before(cluster, topic, wanted, wanted.offset).await
+pub(crate) async fn first_record(cluster: &Cluster, topic: &str, wanted: FetchSpec) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
+    first_record_before(cluster, topic, wanted, wanted.offset).await
 }
 
-/// Like [`first`], but fetches on towards `end` while it gets only markers and emptied batches.
-pub(crate) async fn first_before(
+/// Like [`first_record`], but fetches on towards `end` while it gets only markers and emptied batches.
+pub(crate) async fn first_record_before(
     cluster: &Cluster,
     topic: &str,
     mut wanted: FetchSpec,
     end: i64,
 ) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
     let mut bytes = 0;
-    for _ in 0..MAX_FETCHES_FOR_ONE {
-        let fetched = only(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
+    for _ in 0..MAX_FETCHES_PER_RECORD {
+        let fetched = single_result(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
         bytes += fetched.bytes.len();
         for batch in fetched.batches() {
             for record in batch.records() {
@@ -322,6 +322,6 @@ pub(crate) async fn record_at(admin: &Admin, topic: &TopicMetadata, partition: i
     let bounds = bounds.get(&partition).filter(|bounds| bounds.offsets.contains(&offset));
     let bounds = bounds.ok_or_else(|| missing("the record was deleted, or has not been written yet"))?;
     let wanted = FetchSpec { partition, offset, max_bytes: 64 << 10, is_stable: offset < bounds.stable };
-    let (found, _) = first(admin.cluster(), &topic.name, wanted).await?;
+    let (found, _) = first_record(admin.cluster(), &topic.name, wanted).await?;
     found.filter(|(record, _)| record.offset == offset).ok_or_else(|| missing("it was compacted, or marks the end of a transaction"))
 }

@@ -8,7 +8,7 @@ use ottla_record_tools::lens::Search;
 use serde_json::Value;
 
 use super::formats::Format;
-use crate::fields::{Fields, wrong};
+use crate::fields::{Fields, invalid_field};
 use crate::problem::{Cause, Result};
 
 const MAX_FILTER_BYTES: usize = 10_000;
@@ -16,7 +16,7 @@ const MAX_FILTER_BYTES: usize = 10_000;
 const MAX_DOTTED_STEPS: usize = 8;
 
 /// Splits a path segment such as `items[0]` into its name and its indexes in jq syntax.
-fn indexed(step: &str) -> Option<(Value, String)> {
+fn split_indexes(step: &str) -> Option<(Value, String)> {
     let (name, indexes) = step.strip_suffix(']')?.split_once('[')?;
     let indexes = indexes.split("][").map(|index| Some(format!("[{}]", index.parse::<u32>().ok()?)));
     Some((name.into(), indexes.collect::<Option<_>>()?))
@@ -26,9 +26,9 @@ fn indexed(step: &str) -> Option<(Value, String)> {
 ///
 /// The form has no type selector. So digits in a path match an index or a name, an unquoted value
 /// also matches a string, and `http.status` matches a dotted name if there is no `http`.
-fn condition(field: &Value) -> Result<String> {
+fn to_jq_condition(field: &Value) -> Result<String> {
     let (steps, text) = (field.text("path")?.trim().split('.').filter(|step| !step.is_empty()), field.text("value")?);
-    let step = |step: &str| match (step.parse::<u32>(), indexed(step), Value::from(step)) {
+    let step = |step: &str| match (step.parse::<u32>(), split_indexes(step), Value::from(step)) {
         (Ok(index), _, name) => format!(r#" | if type == "array" then .[{index}] else .[{name}] end | ."#),
         (_, Some((list, indexes)), name) => {
             let list = if list == "" { String::new() } else { format!("[{list}]") };
@@ -62,29 +62,29 @@ fn condition(field: &Value) -> Result<String> {
     Ok(format!(".{} | {rest} | {test}", first.iter().map(|it| step(it)).collect::<String>()))
 }
 
-fn key(text: &str, format: Format) -> std::result::Result<Search, String> {
+fn key_search(text: &str, format: Format) -> std::result::Result<Search, String> {
     let typed = if matches!(format, Format::AUTO | Format::TEXT) { text.to_owned() } else { text.split_whitespace().collect() };
     let search = Search::key(&typed, format.deserializer().unwrap_or(Deserializer::String));
     search.ok_or_else(|| format!("the key does not fit the format {}", format.name()))
 }
 
 /// Returns one search for each part of a filter. A key is typed in `key_format`.
-pub(crate) fn searches(filter: &Value, key_format: Format) -> Result<Vec<Search>> {
+pub(crate) fn parse_searches(filter: &Value, key_format: Format) -> Result<Vec<Search>> {
     let is_known = |part: &String| ["text", "regex", "key", "field", "where"].contains(&part.as_str());
     if !filter.is_null() && !filter.as_object().is_some_and(|parts| parts.keys().all(is_known)) {
-        return Err(wrong("filter", "an object with text, regex, key, field or where"));
+        return Err(invalid_field("filter", "an object with text, regex, key, field or where"));
     }
     if filter.to_string().len() > MAX_FILTER_BYTES {
         return Err(Cause::Limit.because(format!("the filter is longer than {MAX_FILTER_BYTES} bytes")).advise("shorten it"));
     }
     let given = |part| filter.maybe_text(part).map(|text| text.filter(|text| !text.is_empty()));
-    let field = (!filter["field"].is_null()).then(|| condition(&filter["field"])).transpose()?;
+    let field = (!filter["field"].is_null()).then(|| to_jq_condition(&filter["field"])).transpose()?;
     let searches = [
-        given("key")?.map(|text| key(text, key_format)),
-        given("text")?.map(Search::text),
-        given("regex")?.map(Search::expression),
-        field.as_deref().map(Search::condition),
-        given("where")?.map(Search::condition),
+        given("key")?.map(|text| key_search(text, key_format)),
+        given("text")?.map(Search::from_text),
+        given("regex")?.map(Search::from_regex),
+        field.as_deref().map(Search::from_condition),
+        given("where")?.map(Search::from_condition),
     ];
     searches
         .into_iter()

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_record_tools::record_json::RecordRead;
-use ottla_schema::{BYTES_MARK, NAMES_MARK};
+use ottla_record_tools::record_json::ParsedRecord;
+use ottla_schema::{BYTES_MARK, FIELD_NAME_SEPARATOR};
 use ottla_serdes::internal::Decoder;
 use serde_json::value::RawValue;
 
-use super::typed::{PartSchema, part_of};
+use super::typed::{PartSchema, key_or_value};
 use crate::problem::{Cause, Result};
 
 /// The maximum number of schema ids looked up per file.
-const MAX_IDS: usize = 20;
+const MAX_SCHEMA_LOOKUPS: usize = 20;
 
 /// A value that differs after a conversion.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,9 +31,9 @@ enum Change {
 }
 
 /// Warns if decoding to JSON drops data, such as unknown Protobuf fields.
-pub(crate) async fn of_decoding(typed: &PartSchema<'_>, original: &RecordRead) -> Option<String> {
-    let bytes = part_of(original, typed.part)?;
-    let writer = typed.writer_like(&original.headers, bytes).await.ok()?.filter(|writer| writer.is_protobuf)?;
+pub(crate) async fn decoding_warning(typed: &PartSchema<'_>, original: &ParsedRecord) -> Option<String> {
+    let bytes = key_or_value(original, typed.part)?;
+    let writer = typed.writer_for_record(&original.headers, bytes).await.ok()?.filter(|writer| writer.is_protobuf)?;
     let again = writer.encode(&typed.decoded(original).await?).ok()?;
     let (part, lost) = (typed.part.name(), bytes.len().checked_sub(again.len()).filter(|lost| *lost > 0)?);
     Some(format!("The copy lacks {lost} bytes of the {part} that its JSON does not show, such as fields that its schema lacks"))
@@ -51,8 +51,8 @@ impl<'a> Comparison<'a> {
     }
 
     /// Warns if a number is rounded or a field renamed. Fails if a bytes field changes.
-    pub(crate) async fn losses(&mut self, original: &RecordRead, copy: &RecordRead) -> Result<Option<String>> {
-        let (Some(decoder), Some(bytes)) = (&mut self.decoder, part_of(original, self.typed.part)) else { return Ok(None) };
+    pub(crate) async fn losses(&mut self, original: &ParsedRecord, copy: &ParsedRecord) -> Result<Option<String>> {
+        let (Some(decoder), Some(bytes)) = (&mut self.decoder, key_or_value(original, self.typed.part)) else { return Ok(None) };
         let (before, after) = (self.typed.decode(decoder, original).await, self.typed.decode(decoder, copy).await);
         let parsed = |json: &[u8]| serde_json::from_slice::<Box<RawValue>>(json).ok();
         let (Some(old), Some(new)) = (parsed(before.as_deref().unwrap_or(bytes)), after.as_deref().and_then(parsed)) else {
@@ -85,12 +85,12 @@ impl<'a> Comparison<'a> {
 }
 
 /// Warns if the file was exported with another schema: it does not mark which strings are bytes.
-pub(crate) async fn of_file(typed: &PartSchema<'_>, file: &str) -> Option<String> {
+pub(crate) async fn file_schema_warning(typed: &PartSchema<'_>, file: &str) -> Option<String> {
     let (part, subject) = (typed.part.name(), &typed.subject);
     let id_at = |rest: &str| rest.trim_start_matches([':', ' ']).split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
     let mut ids: BTreeSet<Option<i32>> = BTreeSet::new();
     ids.extend(file.split(&format!("\"{part}SchemaId\"")).skip(1).map(id_at));
-    let mut is_own = ids.len() <= MAX_IDS;
+    let mut is_own = ids.len() <= MAX_SCHEMA_LOOKUPS;
     for id in ids {
         is_own = is_own && typed.has_id(id).await;
     }
@@ -110,10 +110,10 @@ fn compare(before: &RawValue, after: &RawValue, field: &str, changes: &mut Vec<C
             // The encoder received JSON names, and prefers a JSON name over a declared name.
             let mut by_name = BTreeMap::new();
             for at in [1, 0] {
-                by_name.extend(new.iter().filter_map(|(names, member)| Some((names.split(NAMES_MARK).nth(at)?, member))));
+                by_name.extend(new.iter().filter_map(|(names, member)| Some((names.split(FIELD_NAME_SEPARATOR).nth(at)?, member))));
             }
             for (names, member) in &old {
-                let name = names.split(NAMES_MARK).next().unwrap_or(names);
+                let name = names.split(FIELD_NAME_SEPARATOR).next().unwrap_or(names);
                 match by_name.get(name) {
                     Some(other) => compare(member, other, name, changes),
                     None if member.get() == "null" => {}
@@ -126,12 +126,12 @@ fn compare(before: &RawValue, after: &RawValue, field: &str, changes: &mut Vec<C
         (Some(old), None) if old.len() == 1 => old.values().for_each(|member| compare(member, after, field, changes)),
         _ => match (items(before), items(after)) {
             (Some(old), Some(new)) => old.iter().zip(new).for_each(|(old, new)| compare(old, new, field, changes)),
-            _ => changes.extend(of_scalars(before.get(), after.get(), field)),
+            _ => changes.extend(compare_scalars(before.get(), after.get(), field)),
         },
     }
 }
 
-fn of_scalars(before: &str, after: &str, field: &str) -> Option<Change> {
+fn compare_scalars(before: &str, after: &str, field: &str) -> Option<Change> {
     if before == after || before == "null" {
         return None;
     }
@@ -142,11 +142,11 @@ fn of_scalars(before: &str, after: &str, field: &str) -> Option<Change> {
         let bytes = |text: &str| text.strip_prefix(BYTES_MARK).map_or_else(|| text.as_bytes().to_vec(), latin1);
         return (bytes(&before) != bytes(&after)).then(|| Change::Bytes { field: field.to_owned() });
     }
-    (decimal(&before)? != decimal(&after)?).then_some(Change::Rounded { before, after })
+    (normalize_decimal(&before)? != normalize_decimal(&after)?).then_some(Change::Rounded { before, after })
 }
 
 /// Returns a number's sign, its digits without zeros at either end, and its power of ten.
-fn decimal(number: &str) -> Option<(bool, String, i64)> {
+fn normalize_decimal(number: &str) -> Option<(bool, String, i64)> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let unsigned = mantissa.strip_prefix('-').unwrap_or(mantissa);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));

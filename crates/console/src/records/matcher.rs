@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use ottla_client::ConsumerRecord;
-use ottla_record_tools::lens::{Lens, Search};
+use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_record_tools::record_json::write_line;
 use serde_json::Value;
 
 use super::fetch::TxnOutcome;
-use super::filter::searches;
+use super::filter::parse_searches;
 use super::formats::{Format, Formats};
 use super::secrets::{hidden, copy_denied};
 use super::{csv, show};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::fields::Fields;
-use crate::problem::{Cause, Problem, Result, sentence};
+use crate::problem::{Cause, Problem, Result, to_sentence};
 
 /// How often a scan with a slow jq filter checks for cancellation, and its time limit per fetch.
 const YIELD_AFTER: Duration = Duration::from_millis(20);
@@ -32,8 +32,8 @@ pub(crate) enum ExportFormat {
 
 pub(crate) struct Matcher {
     /// One matcher for each part of the filter.
-    lenses: Vec<Lens>,
-    viewer: Lens,
+    lenses: Vec<RecordInspector>,
+    viewer: RecordInspector,
     formats: Formats,
     /// If set, rows are lines of an export file, and aborted records are skipped.
     pub(crate) export: Option<ExportFormat>,
@@ -45,17 +45,17 @@ pub(crate) struct Matcher {
     spent: Option<[Duration; 2]>,
 }
 
-async fn decode(lens: &mut Lens, record: &ConsumerRecord) {
+async fn decode(lens: &mut RecordInspector, record: &ConsumerRecord) {
     if !lens.decode(record) {
-        lens.decode_waiting(record).await;
+        lens.fetch_and_decode(record).await;
     }
 }
 
 impl Matcher {
-    pub(crate) fn read(call: &Call) -> Result<Matcher> {
+    pub(crate) fn read(call: &ApiCall) -> Result<Matcher> {
         let formats = Formats::read(call)?;
-        let searches = searches(call.value("filter"), Format::read(call, "keyFormat", Format::AUTO)?)?;
-        let lens = |search| Lens::with_deserializers(call.clients().registry().ok(), search, formats.parts.map(Format::deserializer));
+        let searches = parse_searches(call.value("filter"), Format::read(call, "keyFormat", Format::AUTO)?)?;
+        let lens = |search| RecordInspector::with_deserializers(call.clients().registry().ok(), search, formats.parts.map(Format::deserializer));
         Ok(Matcher {
             lenses: searches.iter().map(|search| lens(Some(search))).collect(),
             viewer: lens(None),
@@ -71,17 +71,17 @@ impl Matcher {
         !self.lenses.is_empty()
     }
 
-    pub(crate) async fn finds(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> bool {
+    pub(crate) async fn matches_search(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> bool {
         let shown = self.filters().then(|| hidden(record)).flatten();
         let record = shown.as_ref().unwrap_or(record);
         for lens in &mut self.lenses {
             decode(lens, record).await;
             let is_found = match &mut self.spent {
-                None => lens.finds(record),
+                None => lens.matches_search(record),
                 Some([all, _]) if *all > MAX_TIME_FOR_FETCH => false,
                 Some([all, unbroken]) => {
                     let began = Instant::now();
-                    let (is_found, taken) = (lens.finds(record), began.elapsed());
+                    let (is_found, taken) = (lens.matches_search(record), began.elapsed());
                     (*all, *unbroken) = (*all + taken, *unbroken + taken);
                     if *unbroken > YIELD_AFTER {
                         *unbroken = Duration::ZERO;
@@ -138,21 +138,21 @@ impl Matcher {
         if self.spent.as_mut().is_some_and(|[all, _]| std::mem::take(all) > MAX_TIME_FOR_FETCH) {
             return Err(Cause::Limit.because("the condition takes more than a minute for the records of one fetch").advise("simplify it"));
         }
-        self.lenses.iter().find_map(Lens::failure).map_or(Ok(()), |failure| Err(Cause::Limit.because(failure).advise("simplify it")))
+        self.lenses.iter().find_map(RecordInspector::failure).map_or(Ok(()), |failure| Err(Cause::Limit.because(failure).advise("simplify it")))
     }
 
     /// Returns why the filter may have missed records.
-    pub(crate) fn omission(&self) -> Option<String> {
-        self.lenses.iter().find_map(Lens::outage).map(|why| sentence(&format!("some records were filtered without their schemas: {why}")))
+    pub(crate) fn incomplete_reason(&self) -> Option<String> {
+        self.lenses.iter().find_map(RecordInspector::outage).map(|why| to_sentence(&format!("some records were filtered without their schemas: {why}")))
     }
 
     /// Returns decoding warnings, and hints on why nothing matched, such as a misspelt field.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let reworded = |remark: String| {
             let remark = remark.replacen("where", "the filter", 1);
-            sentence(&remark.replace("which needs --schema-registry or --value-schema", "which needs a registry, or be a number"))
+            to_sentence(&remark.replace("which needs --schema-registry or --value-schema", "which needs a registry, or be a number"))
         };
-        let notices = self.viewer.notices().into_iter().map(|notice| sentence(&notice));
-        self.lenses.iter().flat_map(Lens::remarks).map(reworded).chain(notices).collect()
+        let notices = self.viewer.notices().into_iter().map(|notice| to_sentence(&notice));
+        self.lenses.iter().flat_map(RecordInspector::remarks).map(reworded).chain(notices).collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use ottla_record_tools::record_json::RecordRead;
+use ottla_record_tools::record_json::ParsedRecord;
 use ottla_wire::internal::SharedSort;
 
 /// Merges partitions by timestamp, keeping the order within each, so that the newest value of a key
@@ -23,7 +23,7 @@ pub(crate) fn merge_by_timestamp<T>(records: &mut Vec<T>, place: impl Fn(&T) -> 
 
 /// Merges the records of each key that lies in several partitions by their own times, because one
 /// record with a fast clock holds back its whole partition. Returns the number of those keys.
-pub(crate) fn order_spread_keys(records: &mut [RecordRead]) -> usize {
+pub(crate) fn order_spread_keys(records: &mut [ParsedRecord]) -> usize {
     let mut places: HashMap<_, Vec<usize>> = HashMap::new();
     for (at, record) in records.iter().enumerate().filter(|(_, it)| it.key.is_some() && it.partition.is_some()) {
         places.entry(record.key.clone()).or_default().push(at);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ottla_client::ConsumerRecord;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::producer::partition_for_key;
-use ottla_record_tools::record_json::RecordRead;
+use ottla_record_tools::record_json::ParsedRecord;
 use ottla_wire::internal::{Collect, SharedSort};
 use tokio::time::timeout;
 
@@ -19,8 +19,8 @@ use super::fetch::{self, TxnOutcome};
 use super::matcher::Matcher;
 use super::scan::Scan;
 use super::secrets;
-use crate::call::Call;
-use crate::plan::{pluralize, joined};
+use crate::call::ApiCall;
+use crate::plan::{pluralize, join_with_commas};
 use crate::problem::{Cause, Result};
 
 /// The timeouts of the key search. Tombstones get longer, as a misplaced one does more harm.
@@ -29,21 +29,21 @@ const TOMBSTONE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of keys sampled to detect the partitioner.
 const SAMPLE_SIZE: usize = 200;
 /// A non-Java partitioner is assumed only if the odds of a chance match are at most 1 in this.
-const ODDS: usize = 100;
+const MIN_DETECTION_ODDS: usize = 100;
 
-type Hash = fn(&[u8], usize) -> i32;
+type Partitioner = fn(&[u8], usize) -> i32;
 
-const HASHES: [(&str, Hash); 3] = [("Java's producer", partition_for_key), ("librdkafka", by_crc32), ("Sarama", by_fnv1a)];
+const PARTITIONERS: [(&str, Partitioner); 3] = [("Java's producer", partition_for_key), ("librdkafka", crc32_partition), ("Sarama", fnv1a_partition)];
 
 /// Source: librdkafka's `consistent_random`, the default of kcat and of the clients built on it.
-fn by_crc32(key: &[u8], partitions: usize) -> i32 {
+fn crc32_partition(key: &[u8], partitions: usize) -> i32 {
     let bit = |crc: u32, _| (crc >> 1) ^ if crc & 1 == 1 { 0xedb8_8320 } else { 0 };
     let crc = !key.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), bit));
     (crc as usize % partitions) as i32
 }
 
 /// Source: Sarama's `NewHashPartitioner`.
-fn by_fnv1a(key: &[u8], partitions: usize) -> i32 {
+fn fnv1a_partition(key: &[u8], partitions: usize) -> i32 {
     let hash = key.iter().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
     (hash as i32 % partitions as i32).abs()
 }
@@ -60,19 +60,19 @@ struct KeySearch {
     /// For each key of the new records, its newest record in each partition.
     found: HashMap<Bytes, BTreeMap<i32, NewestRecord>>,
     sampled: usize,
-    /// For each of [`HASHES`], whether it matches the partitions of all sampled keys.
+    /// For each of [`PARTITIONERS`], whether it matches the partitions of all sampled keys.
     fitting: [bool; 3],
     scanned: i64,
 }
 
 impl KeySearch {
-    fn see(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome, partitions: usize) {
+    fn observe_record(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome, partitions: usize) {
         self.scanned += 1;
         let Some(key) = record.key.as_ref().filter(|_| txn_outcome != TxnOutcome::Aborted) else { return };
         // Do not sample tombstones, which may themselves be in the wrong partition.
         if self.sampled < SAMPLE_SIZE && record.value.is_some() && !key.is_empty() {
             self.sampled += 1;
-            self.fitting.iter_mut().zip(HASHES).for_each(|(fits, (_, hash))| *fits &= hash(key, partitions) == record.partition);
+            self.fitting.iter_mut().zip(PARTITIONERS).for_each(|(fits, (_, hash))| *fits &= hash(key, partitions) == record.partition);
         }
         // Skip redacted keys, or a match would confirm a guessed secret.
         let Some(places) = self.found.get_mut(key).filter(|_| secrets::hidden(record).is_none_or(|it| it.key == record.key)) else {
@@ -83,21 +83,21 @@ impl KeySearch {
     }
 
     /// Reads from the newest record back. After an error, and if it is dropped, it keeps what it saw.
-    async fn read(&mut self, call: &Call, topic: &TopicMetadata) -> Result<()> {
+    async fn read(&mut self, call: &ApiCall, topic: &TopicMetadata) -> Result<()> {
         let admin = call.admin().await?;
         let ((bounds, note), mut judge) = (fetch::bounds(admin, topic, None).await?, Matcher::read(call)?);
         let mut scan = Scan::new(admin, topic, true, bounds, 1);
         while !scan.is_over() {
-            let mut see = |record: &ConsumerRecord, txn_outcome, _| self.see(record, txn_outcome, topic.partitions.len());
-            scan.read(&mut judge, Some(&mut see)).await?;
+            let mut observe_record = |record: &ConsumerRecord, txn_outcome, _| self.observe_record(record, txn_outcome, topic.partitions.len());
+            scan.read(&mut judge, Some(&mut observe_record)).await?;
         }
         note.or(scan.notes.pop()).map_or(Ok(()), |note| Err(Cause::Failed.because(note)))
     }
 
     /// Returns the partitioner that matches the sampled keys, and the name of its client.
-    fn hash(&self, partitions: usize) -> Option<(&'static str, Hash)> {
-        let is_telling = partitions.saturating_pow(self.sampled as u32) >= ODDS;
-        (0..HASHES.len()).find(|at| self.fitting[*at] && (*at == 0 || is_telling)).map(|at| HASHES[at])
+    fn hash(&self, partitions: usize) -> Option<(&'static str, Partitioner)> {
+        let is_telling = partitions.saturating_pow(self.sampled as u32) >= MIN_DETECTION_ODDS;
+        (0..PARTITIONERS.len()).find(|at| self.fitting[*at] && (*at == 0 || is_telling)).map(|at| PARTITIONERS[at])
     }
 
     /// Returns the partitions that have a value of a key, the one with the newest last.
@@ -130,7 +130,7 @@ impl<'a> AffectedKeys<'a> {
 
 impl Placement {
     /// Chooses the partitions. For a copy, `home` is the original's partition, used as a fallback.
-    pub(crate) async fn find(call: &Call, topic: &TopicMetadata, records: &[RecordRead], home: Option<i32>) -> Placement {
+    pub(crate) async fn find(call: &ApiCall, topic: &TopicMetadata, records: &[ParsedRecord], home: Option<i32>) -> Placement {
         let found: HashMap<_, _> = records.iter().filter_map(|record| Some((record.key.clone()?, BTreeMap::new()))).collect();
         let (count, deletes) = (topic.partitions.len(), records.iter().any(|record| record.key.is_some() && record.value.is_none()));
         if found.is_empty() || (count == 1 && !deletes) {
@@ -150,14 +150,14 @@ impl Placement {
                 pluralize(survey.scanned, "record")
             )),
         };
-        Placement::of(&survey, count, records, home, gap)
+        Placement::from_search(&survey, count, records, home, gap)
     }
 
-    fn of(survey: &KeySearch, count: usize, records: &[RecordRead], home: Option<i32>, gap: Option<String>) -> Placement {
-        let (client, hash) = survey.hash(count).unwrap_or(HASHES[0]);
+    fn from_search(survey: &KeySearch, count: usize, records: &[ParsedRecord], home: Option<i32>, gap: Option<String>) -> Placement {
+        let (client, hash) = survey.hash(count).unwrap_or(PARTITIONERS[0]);
         let [mut moved, mut spread, mut astray, mut new, mut idle] = <[AffectedKeys<'_>; 5]>::default();
         let (mut placement, mut written) = (Placement::default(), HashSet::new());
-        for RecordRead { key, value, partition, .. } in records {
+        for ParsedRecord { key, value, partition, .. } in records {
             let Some(key) = key.as_deref() else {
                 placement.partitions.push(Vec::from_iter(*partition));
                 continue;
@@ -188,7 +188,7 @@ impl Placement {
         }
         let is_single = records.len() == 1;
         let tell = |AffectedKeys(keys, places): AffectedKeys<'_>, one: &str, many: &str| {
-            let places = format!("partition{} {}", if places.len() == 1 { "" } else { "s" }, joined(places).replace(',', ", "));
+            let places = format!("partition{} {}", if places.len() == 1 { "" } else { "s" }, join_with_commas(places).replace(',', ", "));
             let text = if is_single { one.replace("{}", &places) } else { many.replace("{}", &pluralize(keys.len(), "key")) };
             (!keys.is_empty()).then_some(text)
         };
@@ -196,7 +196,7 @@ impl Placement {
             None => {
                 Some("The topic's keys do not match the Java producer's partitioner, so its producers may use another partition".to_owned())
             }
-            Some(_) => (client != HASHES[0].0)
+            Some(_) => (client != PARTITIONERS[0].0)
                 .then(|| format!("The topic's keys match the partitioner of {client}, so that partitioner is used")),
         };
         let warnings = [
@@ -229,7 +229,7 @@ impl Placement {
 
     /// Returns the partitions as text, so that the change need not search again.
     pub(crate) fn pinned(&self) -> String {
-        self.partitions.iter().map(joined).collect::<Vec<_>>().join(" ")
+        self.partitions.iter().map(join_with_commas).collect::<Vec<_>>().join(" ")
     }
 
     /// Parses the output of [`Placement::pinned`] for `records` records.
@@ -243,12 +243,12 @@ impl Placement {
     }
 
     /// Returns the records with their partitions. Only a tombstone is repeated.
-    pub(crate) fn apply(&self, records: Vec<RecordRead>) -> Vec<RecordRead> {
+    pub(crate) fn apply(&self, records: Vec<ParsedRecord>) -> Vec<ParsedRecord> {
         let mut placed = Vec::with_capacity(records.len());
         for (record, partitions) in records.into_iter().zip(&self.partitions) {
             let further = partitions.iter().skip(1).filter(|_| record.value.is_none());
-            placed.extend(further.map(|partition| RecordRead { partition: Some(*partition), ..record.clone() }));
-            placed.push(RecordRead { partition: partitions.first().copied(), ..record });
+            placed.extend(further.map(|partition| ParsedRecord { partition: Some(*partition), ..record.clone() }));
+            placed.push(ParsedRecord { partition: partitions.first().copied(), ..record });
         }
         placed
     }
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn the_hashes_have_their_published_check_values() {
-        assert_eq!(by_crc32(b"123456789", 1 << 31), 0x4bf4_3926);
-        assert_eq!(by_fnv1a(b"foobar", i32::MAX as usize), (0xbf9c_f968_u32 as i32).abs());
+        assert_eq!(crc32_partition(b"123456789", 1 << 31), 0x4bf4_3926);
+        assert_eq!(fnv1a_partition(b"foobar", i32::MAX as usize), (0xbf9c_f968_u32 as i32).abs());
     }
 }

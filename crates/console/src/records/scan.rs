@@ -16,23 +16,23 @@ use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
-use super::fetch::{Bounds, TxnOutcome, Fetched, FetchSpec, fetch};
+use super::fetch::{OffsetBounds, TxnOutcome, FetchedPartition, FetchSpec, fetch};
 use super::matcher::Matcher;
-use crate::fields::{long, wrong};
-use crate::problem::{Cause, Problem, Result, only};
+use crate::fields::{long_as_string, invalid_field};
+use crate::problem::{Cause, Problem, Result, single_result};
 
 /// The total fetch size per round, over all partitions.
 const ROUND_BYTES: usize = 8 << 20;
-const FIRST_CHUNK: usize = 8 << 10;
-const LARGEST_CHUNK: usize = 512 << 10;
+const FIRST_CHUNK_SIZE: usize = 8 << 10;
+const MAX_CHUNK_SIZE: usize = 512 << 10;
 /// The number of rows that all partitions together read ahead at first.
-const READ_AHEAD: usize = 1000;
+const READ_AHEAD_ROWS: usize = 1000;
 /// The maximum bytes kept from one partition fetch, and the maximum bytes of buffered rows.
-const KEPT_BYTES: usize = 8 << 20;
-const WAITING_BYTES: usize = 64 << 20;
+const MAX_BYTES_PER_FETCH: usize = 8 << 20;
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
 /// After this many records, or 256 times as many bytes, a scan looks whether it was cancelled.
-const YIELD_AFTER: usize = 16 << 10;
-const ATTEMPTS: u8 = 3;
+const YIELD_AFTER_RECORDS: usize = 16 << 10;
+const MAX_ATTEMPTS: u8 = 3;
 const MAX_NOTES: usize = 10;
 
 pub(crate) struct Row {
@@ -77,7 +77,7 @@ struct Chunk {
 
 impl PartitionScan {
     fn needs_fetch(&self) -> bool {
-        self.rows.is_empty() && !self.unread.is_empty() && self.failures < ATTEMPTS
+        self.rows.is_empty() && !self.unread.is_empty() && self.failures < MAX_ATTEMPTS
     }
 
     fn next_offset(&self, is_backward: bool) -> i64 {
@@ -105,7 +105,7 @@ impl PartitionScan {
         }
         reading.rows.into_iter().for_each(|row| chunk.rows.push_front(row));
         let (mut fitting, mut bytes) = (0, 0);
-        while fitting < chunk.rows.len().min(self.keep) && bytes < KEPT_BYTES {
+        while fitting < chunk.rows.len().min(self.keep) && bytes < MAX_BYTES_PER_FETCH {
             (bytes, fitting) = (bytes + chunk.rows[fitting].text.len(), fitting + 1);
         }
         chunk.has_dropped_rows |= reading.has_dropped_rows || fitting < chunk.rows.len();
@@ -139,7 +139,7 @@ struct FetchedRows {
 }
 
 /// Returns the memory that a record holds. Even an empty header takes some.
-fn size(record: &ConsumerRecord) -> usize {
+fn record_memory_bytes(record: &ConsumerRecord) -> usize {
     let length = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
     let headers: usize = record.headers.iter().map(|it| size_of_val(it) + it.key.len() + length(&it.value)).sum();
     length(&record.key) + length(&record.value) + headers
@@ -162,19 +162,19 @@ impl<'a> Scan<'a> {
         admin: &'a Admin,
         topic: &'a TopicMetadata,
         is_backward: bool,
-        bounds: BTreeMap<i32, Bounds>,
+        bounds: BTreeMap<i32, OffsetBounds>,
         limit: usize,
     ) -> Scan<'a> {
-        let max_kept = limit.clamp(1, 10 * READ_AHEAD);
-        let keep = (READ_AHEAD / bounds.values().filter(|it| !it.offsets.is_empty()).count().max(1)).clamp(1, max_kept);
-        let lane = |Bounds { offsets, stable }| PartitionScan {
+        let max_kept = limit.clamp(1, 10 * READ_AHEAD_ROWS);
+        let keep = (READ_AHEAD_ROWS / bounds.values().filter(|it| !it.offsets.is_empty()).count().max(1)).clamp(1, max_kept);
+        let lane = |OffsetBounds { offsets, stable }| PartitionScan {
             whole: offsets.clone(),
             unread: offsets,
             stable,
             rows: VecDeque::new(),
             keep,
-            chunk_bytes: FIRST_CHUNK,
-            batch_bytes: FIRST_CHUNK,
+            chunk_bytes: FIRST_CHUNK_SIZE,
+            batch_bytes: FIRST_CHUNK_SIZE,
             span: 1,
             chunk: None,
             readings: 0,
@@ -192,7 +192,7 @@ impl<'a> Scan<'a> {
     }
 
     pub(crate) fn resume(&mut self, cursor: &str) -> Result<()> {
-        let Cursor { topic_id, places } = Cursor::parse(cursor).ok_or_else(|| wrong("cursor", "a cursor from an earlier event"))?;
+        let Cursor { topic_id, places } = Cursor::parse(cursor).ok_or_else(|| invalid_field("cursor", "a cursor from an earlier event"))?;
         if topic_id != self.topic.id.to_string() {
             return Err(Cause::NotFound
                 .because("the cursor belongs to another topic, or the topic was recreated")
@@ -224,7 +224,7 @@ impl<'a> Scan<'a> {
         let covered = |(partition, lane): (&i32, &PartitionScan)| {
             let edge = lane.edge(self.is_backward);
             let (from, to) = if self.is_backward { (edge, lane.whole.end) } else { (lane.whole.start, edge) };
-            json!({"partition": partition, "from": long(from), "to": long(to)})
+            json!({"partition": partition, "from": long_as_string(from), "to": long_as_string(to)})
         };
         self.lanes.iter().map(covered).collect()
     }
@@ -276,10 +276,10 @@ impl<'a> Scan<'a> {
         if has_failed {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        if self.lanes.values().flat_map(|lane| &lane.rows).map(|row| row.text.len()).sum::<usize>() > WAITING_BYTES {
+        if self.lanes.values().flat_map(|lane| &lane.rows).map(|row| row.text.len()).sum::<usize>() > MAX_BUFFERED_BYTES {
             return Err(Cause::Limit.because("the records of all partitions together are too large").advise("choose one partition"));
         }
-        judge.omission().into_iter().for_each(|note| self.note(note));
+        judge.incomplete_reason().into_iter().for_each(|note| self.note(note));
         judge.check()
     }
 
@@ -287,7 +287,7 @@ impl<'a> Scan<'a> {
         (lane.failures, lane.chunk) = (lane.failures + 1, None);
         if error.is(ErrorCode::OffsetOutOfRange) {
             let spec = [(TopicPartition::new(&self.topic.name, partition), OffsetSpec::Earliest)].into();
-            let start = only(self.admin.list_offsets(&spec, IsolationLevel::ReadUncommitted).await)?.offset;
+            let start = single_result(self.admin.list_offsets(&spec, IsolationLevel::ReadUncommitted).await)?.offset;
             if start > lane.unread.start {
                 (lane.unread.start, lane.failures) = (start.min(lane.unread.end), 0);
                 self.note(format!("Records of partition {partition} were deleted before they were read."));
@@ -297,19 +297,19 @@ impl<'a> Scan<'a> {
         if matches!(problem.cause, Cause::Denied | Cause::NotFound) {
             return Err(problem);
         }
-        if lane.failures >= ATTEMPTS {
+        if lane.failures >= MAX_ATTEMPTS {
             self.note(format!("Partition {partition} was not read to its end. {}", problem.message));
         }
         Ok(())
     }
 
-    async fn process_fetch(&mut self, lane: &mut PartitionScan, fetched: &Fetched, judge: &mut Matcher, observer: &mut Option<Observer<'_>>) {
+    async fn process_fetch(&mut self, lane: &mut PartitionScan, fetched: &FetchedPartition, judge: &mut Matcher, observer: &mut Option<Observer<'_>>) {
         let batches = fetched.batches();
         let Some(first) = batches.first() else {
             lane.batch_bytes = (lane.batch_bytes * 8).min(ROUND_BYTES);
             return;
         };
-        (lane.readings, lane.failures, lane.batch_bytes) = (lane.readings + 1, 0, first.bytes.max(FIRST_CHUNK));
+        (lane.readings, lane.failures, lane.batch_bytes) = (lane.readings + 1, 0, first.bytes.max(FIRST_CHUNK_SIZE));
         lane.keep = lane.keep.min(self.max_kept);
         let offset = lane.next_offset(self.is_backward);
         // A new chunk also takes the beginning of its first batch, which has been fetched anyway.
@@ -327,26 +327,26 @@ impl<'a> Scan<'a> {
                         break;
                     }
                 };
-                effort += 1 + size(&record) / 256;
-                if effort > YIELD_AFTER {
+                effort += 1 + record_memory_bytes(&record) / 256;
+                if effort > YIELD_AFTER_RECORDS {
                     effort = 0;
                     tokio::task::yield_now().await;
                 }
                 self.scanned += 1;
                 reading.first_offset = reading.first_offset.min(record.offset);
-                let is_hit = judge.finds(&record, batch.txn_outcome).await;
+                let is_hit = judge.matches_search(&record, batch.txn_outcome).await;
                 if let Some(observe) = observer {
                     observe(&record, batch.txn_outcome, is_hit);
                 } else if is_hit {
                     let next = record.offset + 1;
-                    found_bytes += size(&record);
+                    found_bytes += record_memory_bytes(&record);
                     found.push_back((record, batch.txn_outcome));
-                    if !self.is_backward && (found.len() >= lane.keep || found_bytes > KEPT_BYTES) {
+                    if !self.is_backward && (found.len() >= lane.keep || found_bytes > MAX_BYTES_PER_FETCH) {
                         (reading.position, lane.keep) = (next, lane.keep * 4);
                         break 'batches;
                     }
-                    while found.len() > lane.keep || (found_bytes > KEPT_BYTES && found.len() > 1) {
-                        found_bytes -= found.pop_front().map_or(0, |(record, _)| size(&record));
+                    while found.len() > lane.keep || (found_bytes > MAX_BYTES_PER_FETCH && found.len() > 1) {
+                        found_bytes -= found.pop_front().map_or(0, |(record, _)| record_memory_bytes(&record));
                         reading.has_dropped_rows = true;
                     }
                 }
@@ -360,8 +360,8 @@ impl<'a> Scan<'a> {
             let text = judge.row(&record, txn_outcome).await;
             reading.rows.push(Row { partition: record.partition, offset: record.offset, time: record.timestamp, text });
         }
-        lane.failures = if reading.position > offset { 0 } else { ATTEMPTS };
-        lane.chunk_bytes = (lane.chunk_bytes * 4).min(LARGEST_CHUNK);
+        lane.failures = if reading.position > offset { 0 } else { MAX_ATTEMPTS };
+        lane.chunk_bytes = (lane.chunk_bytes * 4).min(MAX_CHUNK_SIZE);
         if self.is_backward {
             lane.add_backward(reading);
         } else {
@@ -391,7 +391,7 @@ mod tests {
             headers,
         };
         let header = |bytes: usize| RecordHeader { key: Bytes::new(), value: Some(Bytes::from(vec![0_u8; bytes])) };
-        assert!(size(&with(vec![header(KEPT_BYTES)])) > KEPT_BYTES);
-        assert!(size(&with(vec![header(0); KEPT_BYTES / 16])) > KEPT_BYTES);
+        assert!(record_memory_bytes(&with(vec![header(MAX_BYTES_PER_FETCH)])) > MAX_BYTES_PER_FETCH);
+        assert!(record_memory_bytes(&with(vec![header(0); MAX_BYTES_PER_FETCH / 16])) > MAX_BYTES_PER_FETCH);
     }
 }

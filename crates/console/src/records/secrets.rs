@@ -7,7 +7,7 @@ use ottla_cli::secret_text::HIDDEN;
 use ottla_client::ConsumerRecord;
 use ottla_connect_cli::internal::{mask_url_passwords, without_stored_secrets};
 use ottla_sql_language::{mask_secrets, is_secret_name};
-use ottla_tools::internal::keeper::{Keeper, is_sql_commands};
+use ottla_tools::internal::keeper::{TopicOwner, is_sql_command_topic};
 use serde_json::Value;
 
 use crate::problem::{Cause, Problem};
@@ -30,19 +30,19 @@ pub(crate) fn redact(value: &mut Value, name: &str) -> bool {
     }
 }
 
-fn of_json(json: &[u8]) -> Option<Bytes> {
+fn redact_json(json: &[u8]) -> Option<Bytes> {
     let mut value = serde_json::from_slice(json).ok()?;
     redact(&mut value, "").then(|| value.to_string().into())
 }
 
 /// Returns the redacted key and value, or `None` if they have no secrets.
 pub(crate) fn redacted_parts(topic: &str, key: &[u8], value: &[u8]) -> Option<[Option<Bytes>; 2]> {
-    let keeper = if is_sql_commands(topic) { Keeper::SqlCommands } else { Keeper::by_record(key, value)? };
+    let keeper = if is_sql_command_topic(topic) { TopicOwner::SqlCommands } else { TopicOwner::from_record(key, value)? };
     match keeper {
-        Keeper::ConnectConfigs => Some([None, Some(without_stored_secrets(key, value)?.into())]),
-        Keeper::ConnectOffsets => Some([Some(of_json(key)?), None]),
-        Keeper::ConnectStates | Keeper::SqlCommands => Some([None, Some(of_json(value)?)]),
-        Keeper::Brokers | Keeper::Registry | Keeper::SqlQueries => None,
+        TopicOwner::ConnectConfigs => Some([None, Some(without_stored_secrets(key, value)?.into())]),
+        TopicOwner::ConnectOffsets => Some([Some(redact_json(key)?), None]),
+        TopicOwner::ConnectStates | TopicOwner::SqlCommands => Some([None, Some(redact_json(value)?)]),
+        TopicOwner::Brokers | TopicOwner::Registry | TopicOwner::SqlQueries => None,
     }
 }
 

@@ -1,15 +1,15 @@
 //! Turns a record into text, so that the browser parses nothing and rounds no number.
 
 use ottla_client::{ConsumerRecord, RecordHeader};
-use ottla_record_tools::lens::Lens;
-use ottla_record_tools::readable::{self, Kind, Layout};
-use ottla_record_tools::to_print::{Shown, ToPrint};
+use ottla_record_tools::lens::RecordInspector;
+use ottla_record_tools::readable::{self, TokenKind, Layout};
+use ottla_record_tools::to_print::{DataFormat, PrintableRecord};
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
 use super::fetch::TxnOutcome;
 use super::formats::{Format, Formats};
-use crate::fields::{items_in, long};
+use crate::fields::{array_or_empty, long_as_string};
 
 /// Display limits in bytes for a key, value or header. The detail page's headers share one limit.
 const MAX_LIST_BYTES: usize = 400;
@@ -18,16 +18,16 @@ const MAX_HEADERS: usize = 100;
 const PARTS: [&str; 2] = ["key", "value"];
 
 /// Rendered text as a list of spans, truncated at a size limit.
-struct Pieces {
+struct TextSpans {
     pieces: Vec<(&'static str, String)>,
     room: usize,
     is_cut: bool,
     kind: &'static str,
 }
 
-impl Pieces {
-    fn of(bytes: &[u8], format: Format, layout: Layout, room: usize) -> Pieces {
-        let mut pieces = Pieces { pieces: Vec::new(), room, is_cut: false, kind: "text" };
+impl TextSpans {
+    fn from_bytes(bytes: &[u8], format: Format, layout: Layout, room: usize) -> TextSpans {
+        let mut pieces = TextSpans { pieces: Vec::new(), room, is_cut: false, kind: "text" };
         let beginning = &bytes[..bytes.len().min(room + 4)];
         if format == Format::TEXT {
             pieces.add(
@@ -37,15 +37,15 @@ impl Pieces {
         } else if let Some(text) = readable::as_text(bytes).filter(|_| format != Format::HEX) {
             // Keep all of what may be JSON, because a truncated text would not parse.
             let end = if text.trim_ascii_start().starts_with(['{', '[']) { text.len() } else { text.floor_char_boundary(room + 4) };
-            readable::pieces(&bytes[..end], layout, &mut |kind, text| {
+            readable::render_tokens(&bytes[..end], layout, &mut |kind, text| {
                 let name = match kind {
-                    Kind::Name => "name",
-                    Kind::String => "string",
-                    Kind::Number => "number",
-                    Kind::Literal => "literal",
-                    Kind::Hex => "hex",
-                    Kind::Escape => "escape",
-                    Kind::Plain | Kind::Break | Kind::Tab => "plain",
+                    TokenKind::Name => "name",
+                    TokenKind::String => "string",
+                    TokenKind::Number => "number",
+                    TokenKind::Literal => "literal",
+                    TokenKind::Hex => "hex",
+                    TokenKind::Escape => "escape",
+                    TokenKind::Plain | TokenKind::Break | TokenKind::Tab => "plain",
                 };
                 if name != "plain" && name != "escape" {
                     pieces.kind = "json";
@@ -78,11 +78,11 @@ impl Pieces {
     }
 }
 
-fn datum(pieces: &Pieces, stored: &[u8], shown: Shown, format: Format) -> Value {
+fn render_part(pieces: &TextSpans, stored: &[u8], shown: DataFormat, format: Format) -> Value {
     let (kind, schema) = match shown {
-        Shown::Bytes => (pieces.kind, None),
-        Shown::Json(None) => (format.name(), None),
-        Shown::Json(Some(id)) => ("json", Some(id.to_string())),
+        DataFormat::Bytes => (pieces.kind, None),
+        DataFormat::Json(None) => (format.name(), None),
+        DataFormat::Json(Some(id)) => ("json", Some(id.to_string())),
     };
     json!({"kind": kind, "text": pieces.text(), "bytes": stored.len(), "isCut": pieces.is_cut, "schema": schema})
 }
@@ -94,24 +94,24 @@ fn headers(record: &ConsumerRecord, format: Format, layout: Layout, room: fn(usi
         let value = value.as_ref().map(|value| {
             // Keep the line breaks of a stack trace, but do not pretty-print one-line JSON.
             let layout = if value.contains(&b'\n') { layout } else { Layout::OneLine };
-            let pieces = Pieces::of(value, format, layout, room(used));
+            let pieces = TextSpans::from_bytes(value, format, layout, room(used));
             used += room(used) - pieces.room;
-            datum(&pieces, value, Shown::Bytes, format)
+            render_part(&pieces, value, DataFormat::Bytes, format)
         });
-        json!({"name": Pieces::of(key, Format::TEXT, Layout::OneLine, MAX_LIST_BYTES).text(), "value": value})
+        json!({"name": TextSpans::from_bytes(key, Format::TEXT, Layout::OneLine, MAX_LIST_BYTES).text(), "value": value})
     };
     record.headers.iter().take(MAX_HEADERS).map(header).collect()
 }
 
 /// Renders a record for the list view. It must be the current record of `lens`.
-pub(crate) fn row(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &Lens, formats: Formats) -> Value {
+pub(crate) fn row(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &RecordInspector, formats: Formats) -> Value {
     let seen = lens.view(record);
     let mut row =
-        json!({"partition": record.partition, "offset": long(record.offset), "time": long(record.timestamp), "undecoded": lens.problem()});
+        json!({"partition": record.partition, "offset": long_as_string(record.offset), "time": long_as_string(record.timestamp), "undecoded": lens.problem()});
     for (at, part) in [seen.key.zip(record.key.as_ref()), seen.value.zip(record.value.as_ref())].into_iter().enumerate() {
         let format = formats.parts[at];
-        let pieces = |bytes| Pieces::of(bytes, format, Layout::OneLine, MAX_LIST_BYTES);
-        row[PARTS[at]] = part.map(|(bytes, stored)| datum(&pieces(bytes), stored, seen.shown[at], format)).into();
+        let pieces = |bytes| TextSpans::from_bytes(bytes, format, Layout::OneLine, MAX_LIST_BYTES);
+        row[PARTS[at]] = part.map(|(bytes, stored)| render_part(&pieces(bytes), stored, seen.shown[at], format)).into();
     }
     row["headers"] = headers(record, formats.headers, Layout::OneLine, |_| MAX_LIST_BYTES);
     row["transaction"] = match txn_outcome {
@@ -124,31 +124,31 @@ pub(crate) fn row(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &Lens,
 }
 
 /// Returns a key or value as text that an edit form can hold losslessly, and its format.
-fn draft(seen: &ToPrint<'_>, at: usize, format: Format) -> Value {
+fn editable_text(seen: &PrintableRecord<'_>, at: usize, format: Format) -> Value {
     let Some(bytes) = [seen.key, seen.value][at] else { return json!({"text": "", "as": "null"}) };
     // The key input is single-line, and the value input converts `\r` to `\n`.
     let kept: &[char] = if at == 0 { &[] } else { &['\n', '\t'] };
     let plain = readable::as_text(bytes).filter(|text| format != Format::HEX && escape::escaped(text, kept) == *text);
     let (text, format) = match (seen.shown[at], plain) {
         _ if bytes.len() > MAX_DETAIL_BYTES => return Value::Null,
-        (Shown::Json(Some(_)), _) => (escape::escaped(&String::from_utf8_lossy(bytes), &['\n', '\t']).into_owned(), "schema"),
-        (Shown::Json(None), _) => (String::from_utf8_lossy(bytes).replace('"', ""), format.name()),
-        (Shown::Bytes, Some(text)) => (text.to_owned(), Format::TEXT.name()),
-        (Shown::Bytes, None) => (Pieces::of(bytes, Format::HEX, Layout::OneLine, 2 * MAX_DETAIL_BYTES + 2).text(), Format::HEX.name()),
+        (DataFormat::Json(Some(_)), _) => (escape::escaped(&String::from_utf8_lossy(bytes), &['\n', '\t']).into_owned(), "schema"),
+        (DataFormat::Json(None), _) => (String::from_utf8_lossy(bytes).replace('"', ""), format.name()),
+        (DataFormat::Bytes, Some(text)) => (text.to_owned(), Format::TEXT.name()),
+        (DataFormat::Bytes, None) => (TextSpans::from_bytes(bytes, Format::HEX, Layout::OneLine, 2 * MAX_DETAIL_BYTES + 2).text(), Format::HEX.name()),
     };
     json!({"text": text, "as": format})
 }
 
 /// Renders a record for the detail page. It must be the current record of `lens`.
-pub(crate) fn detail(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &Lens, formats: Formats) -> Value {
+pub(crate) fn detail(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &RecordInspector, formats: Formats) -> Value {
     let (seen, mut detail) = (lens.view(record), json!({"record": row(record, txn_outcome, lens, formats)}));
     let headers = headers(record, formats.headers, Layout::Indented, |used| MAX_DETAIL_BYTES.saturating_sub(used).max(MAX_LIST_BYTES));
-    let mut is_cut = record.headers.len() > MAX_HEADERS || items_in(&headers).iter().any(|it| it["value"]["isCut"] == true);
+    let mut is_cut = record.headers.len() > MAX_HEADERS || array_or_empty(&headers).iter().any(|it| it["value"]["isCut"] == true);
     for (at, bytes) in [seen.key, seen.value].into_iter().enumerate() {
-        let pieces = bytes.map(|bytes| Pieces::of(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES));
+        let pieces = bytes.map(|bytes| TextSpans::from_bytes(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES));
         is_cut |= pieces.as_ref().is_some_and(|it| it.is_cut);
         detail[PARTS[at]] = json!(pieces.map(|it| it.pieces).unwrap_or_default());
-        detail["draft"][PARTS[at]] = draft(&seen, at, formats.parts[at]);
+        detail["draft"][PARTS[at]] = editable_text(&seen, at, formats.parts[at]);
     }
     detail["draft"]["hasAllHeaders"] = (record.headers.len() <= MAX_HEADERS).into();
     (detail["record"]["headers"], detail["isCut"]) = (headers, is_cut.into());

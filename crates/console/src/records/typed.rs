@@ -7,29 +7,29 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_client::RecordHeader;
 use ottla_client::metadata::TopicMetadata;
-use ottla_record_tools::record_json::RecordRead;
+use ottla_record_tools::record_json::ParsedRecord;
 use ottla_schema::{CodecOptions, SchemaType, limits};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
-    DISABLE_RULES, Decoded, Decoder, Encoder, Framed, IdLocation, Part, Permit, RegisteredSchema, Registry, SchemaId,
+    DISABLE_RULES_HINT, Decoded, Decoder, Encoder, Framed, IdLocation, Part, NoWriteRules, RegisteredSchema, Registry, SchemaId,
 };
 use tokio::time::timeout;
 
 use super::fetch::{self, FetchSpec};
-use crate::call::Call;
+use crate::call::ApiCall;
 use crate::plan::pluralize;
-use crate::problem::{Cause, Problem, Result, sentence};
+use crate::problem::{Cause, Problem, Result, to_sentence};
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The maximum schema lookups per request. Random bytes can look like many different ids.
 const MAX_SCHEMAS: usize = 100;
 
-pub(crate) fn part_of(record: &RecordRead, part: Part) -> Option<&Bytes> {
+pub(crate) fn key_or_value(record: &ParsedRecord, part: Part) -> Option<&Bytes> {
     if part == Part::Key { record.key.as_ref() } else { record.value.as_ref() }
 }
 
 /// Replaces a key or value. Readers prefer an id in a header, so the old one would mislead them.
-pub(crate) fn replace(record: &mut RecordRead, part: Part, bytes: Option<Bytes>) {
+pub(crate) fn replace(record: &mut ParsedRecord, part: Part, bytes: Option<Bytes>) {
     *(if part == Part::Key { &mut record.key } else { &mut record.value }) = bytes;
     record.headers.retain(|header| header.key != part.header().as_bytes());
 }
@@ -41,13 +41,13 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    async fn of(registry: &Registry, subject: &str, schema: RegisteredSchema) -> Result<Writer> {
-        let permit = Permit::ask(registry, Some(subject), DISABLE_RULES).await.map_err(refusal)?;
+    async fn from_schema(registry: &Registry, subject: &str, schema: RegisteredSchema) -> Result<Writer> {
+        let permit = NoWriteRules::verify(registry, Some(subject), DISABLE_RULES_HINT).await.map_err(to_problem)?;
         let is_protobuf = schema.schema.schema_type == SchemaType::Protobuf;
         let (schema, options) =
             (registry.resolve(schema).await?, CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() });
         let encoder = Encoder::new(&*schema.parse()?, &options)?.naming(permit, &schema.registered, IdLocation::Prefix);
-        Ok(Writer { encoder: encoder.map_err(refusal)?, is_protobuf })
+        Ok(Writer { encoder: encoder.map_err(to_problem)?, is_protobuf })
     }
 
     pub(crate) fn encode(&self, json: &[u8]) -> Result<Bytes> {
@@ -68,7 +68,7 @@ impl Writer {
 }
 
 /// Converts a serializer error. A data contract rule that blocks writes is not a bad request.
-fn refusal(error: SerdesError) -> Problem {
+fn to_problem(error: SerdesError) -> Problem {
     if matches!(error, SerdesError::Config(_)) { Cause::Unsupported.because(error.to_string()) } else { error.into() }
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct PartSchema<'a> {
 }
 
 impl<'a> PartSchema<'a> {
-    pub(crate) async fn of(call: &'a Call, topic: &'a str) -> [PartSchema<'a>; 2] {
+    pub(crate) async fn for_key_and_value(call: &'a ApiCall, topic: &'a str) -> [PartSchema<'a>; 2] {
         let of = async |part: Part| {
             let (subject, registry) = (format!("{topic}-{}", part.name()), call.clients().registry());
             let latest = match &registry {
@@ -107,19 +107,19 @@ impl<'a> PartSchema<'a> {
     pub(crate) async fn writer(&self) -> Result<Writer> {
         let missing =
             || Cause::NotFound.because(format!("there is no subject '{}'", self.subject)).advise("register it, or choose a format");
-        self.writer_of(self.latest.clone()?.ok_or_else(missing)?).await
+        self.writer_for_schema(self.latest.clone()?.ok_or_else(missing)?).await
     }
 
-    async fn writer_of(&self, schema: RegisteredSchema) -> Result<Writer> {
-        let writer = Writer::of(self.registry.clone()?, &self.subject, schema).await?;
+    async fn writer_for_schema(&self, schema: RegisteredSchema) -> Result<Writer> {
+        let writer = Writer::from_schema(self.registry.clone()?, &self.subject, schema).await?;
         if let Some(warning) = writer.encoder.warning() {
-            self.write_warning.get_or_init(|| sentence(&warning));
+            self.write_warning.get_or_init(|| to_sentence(&warning));
         }
         Ok(writer)
     }
 
     /// Returns an encoder for the schema id in a stored key or value, if it has one.
-    pub(crate) async fn writer_like(&self, headers: &[RecordHeader], bytes: &[u8]) -> Result<Option<Writer>> {
+    pub(crate) async fn writer_for_record(&self, headers: &[RecordHeader], bytes: &[u8]) -> Result<Option<Writer>> {
         let Some(framed) = Framed::read(self.part, headers, bytes) else { return Ok(None) };
         let registry = self.registry.clone()?;
         let schema = match registry.schema(framed.id, Some(&self.subject)).await {
@@ -131,11 +131,11 @@ impl<'a> PartSchema<'a> {
                 Cause::Unsupported.because("the record is not of the first message of its schema, and the console writes no other");
             return Err(problem.advise("use 'ottla produce' with --value-message"));
         }
-        self.writer_of(schema).await.map(Some)
+        self.writer_for_schema(schema).await.map(Some)
     }
 
     /// Returns a key or value as JSON, if it names a schema that decodes it.
-    pub(crate) async fn decoded(&self, record: &RecordRead) -> Option<Vec<u8>> {
+    pub(crate) async fn decoded(&self, record: &ParsedRecord) -> Option<Vec<u8>> {
         self.decode(&mut self.decoder()?, record).await
     }
 
@@ -155,8 +155,8 @@ impl<'a> PartSchema<'a> {
         self.has_version(registry, SchemaId::Id(id)).await.unwrap_or(false)
     }
 
-    pub(super) async fn decode(&self, decoder: &mut Decoder, record: &RecordRead) -> Option<Vec<u8>> {
-        let (bytes, mut json) = (part_of(record, self.part)?, Vec::new());
+    pub(super) async fn decode(&self, decoder: &mut Decoder, record: &ParsedRecord) -> Option<Vec<u8>> {
+        let (bytes, mut json) = (key_or_value(record, self.part)?, Vec::new());
         if let Some(id) = decoder.missing(self.topic, &record.headers, bytes) {
             decoder.fetch(self.topic, id).await;
         }
@@ -175,12 +175,12 @@ impl<'a> PartSchema<'a> {
     }
 
     /// Counts the records whose key or value does not use a version of the subject.
-    pub(crate) async fn count_mismatches(&self, records: &[RecordRead]) -> Result<usize> {
+    pub(crate) async fn count_mismatches(&self, records: &[ParsedRecord]) -> Result<usize> {
         let (Some(latest), Ok(registry), Some(mut decoder)) = (self.latest.clone()?, &self.registry, self.decoder()) else { return Ok(0) };
         let mut known: HashMap<SchemaId, bool> = latest.id.map(|id| (SchemaId::Id(id), true)).into_iter().collect();
         let mut count_mismatches = 0;
         for record in records {
-            let Some(bytes) = part_of(record, self.part) else { continue };
+            let Some(bytes) = key_or_value(record, self.part) else { continue };
             let id = Framed::read(self.part, &record.headers, bytes).map(|framed| framed.id);
             if let Some(id) = id.filter(|id| !known.contains_key(id) && known.len() < MAX_SCHEMAS) {
                 known.insert(id, self.has_version(registry, id).await?);
@@ -200,23 +200,23 @@ fn has_schema_id(part: Part, headers: &[RecordHeader], bytes: &[u8]) -> bool {
 }
 
 /// Returns one of the newest records, if the user may read them.
-async fn recent_record(call: &Call, topic: &TopicMetadata) -> Option<RecordRead> {
+async fn recent_record(call: &ApiCall, topic: &TopicMetadata) -> Option<ParsedRecord> {
     let admin = call.admin().await.ok()?;
     let (bounds, _) = fetch::bounds(admin, topic, None).await.ok()?;
     let (partition, bounds) = bounds.into_iter().max_by_key(|(_, it)| it.offsets.end - it.offsets.start)?;
     // The last offset may be the marker of a transaction.
     let offset = Some((bounds.offsets.end - 2).max(bounds.offsets.start)).filter(|_| !bounds.offsets.is_empty())?;
     let wanted = FetchSpec { partition, offset, max_bytes: 64 << 10, is_stable: false };
-    let (record, _) = fetch::first_before(admin.cluster(), &topic.name, wanted, bounds.offsets.end - 1).await.ok()?.0?;
-    Some(RecordRead { key: record.key, value: record.value, headers: record.headers, ..RecordRead::default() })
+    let (record, _) = fetch::first_record_before(admin.cluster(), &topic.name, wanted, bounds.offsets.end - 1).await.ok()?.0?;
+    Some(ParsedRecord { key: record.key, value: record.value, headers: record.headers, ..ParsedRecord::default() })
 }
 
 /// Returns the warnings about records that the topic's consumers may not be able to read.
-pub(crate) async fn warnings(call: &Call, topic: &TopicMetadata, parts: &[PartSchema<'_>; 2], records: &[RecordRead]) -> Vec<String> {
+pub(crate) async fn warnings(call: &ApiCall, topic: &TopicMetadata, parts: &[PartSchema<'_>; 2], records: &[ParsedRecord]) -> Vec<String> {
     let (neighbour, mut warnings) = (timeout(REGISTRY_TIMEOUT, recent_record(call, topic)).await.ok().flatten(), Vec::new());
-    for typed @ PartSchema { part, subject, .. } in parts.iter().filter(|it| records.iter().any(|record| part_of(record, it.part).is_some())) {
+    for typed @ PartSchema { part, subject, .. } in parts.iter().filter(|it| records.iter().any(|record| key_or_value(record, it.part).is_some())) {
         warnings.extend(typed.write_warning.get().cloned());
-        let names = |record: &RecordRead| part_of(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes));
+        let names = |record: &ParsedRecord| key_or_value(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes));
         let (count, schema) = match typed.count_mismatches(records).await {
             Ok(count) if typed.has_schema() => (count, format!("the schema of subject '{subject}'")),
             // The topic's subject may have another name, or be in a registry that the console lacks.

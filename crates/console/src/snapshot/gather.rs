@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use ottla_client::admin::{ConfigResource, IsolationLevel, OffsetSpec};
 use ottla_client::internal::lag::LogOffsets;
 use ottla_client::{Admin, ErrorCode, TopicPartition};
-use ottla_tools::internal::group_status::{self, GroupStatus, Lookups, load};
-use ottla_tools::internal::keeper::Keeper;
+use ottla_tools::internal::group_status::{self, GroupStatus, LookupLimits, load};
+use ottla_tools::internal::keeper::TopicOwner;
 use ottla_wire::internal::SharedSort;
 
 use super::denials::Denials;
@@ -18,16 +18,16 @@ use crate::problem::{Cause, Problem, Result};
 use crate::work::now_ms;
 
 /// The number of topics in one request, which bounds the memory of its answer.
-const BATCH: usize = 1000;
-/// A cluster with more topics is asked for sizes and configs only every [`DETAILS_EVERY`].
+const TOPICS_PER_REQUEST: usize = 1000;
+/// A cluster with more topics is asked for sizes and configs only every [`DETAILS_INTERVAL`].
 const SMALL_CLUSTER_TOPICS: usize = 1000;
-const DETAILS_EVERY: Duration = Duration::from_secs(60);
+const DETAILS_INTERVAL: Duration = Duration::from_secs(60);
 /// The limits for looking up the next records of groups in one snapshot.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOKUP_BYTES: usize = 16 << 20;
 
 /// Returns a snapshot with nothing but the names of topics and groups.
-pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
+pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
     let began = Instant::now();
     let mut listings = admin.list_topics().await?;
     listings.shared_sort_by(|one, other| one.name.cmp(&other.name));
@@ -35,7 +35,7 @@ pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
     let exists = |name: &str| metadata.topic(name).is_some();
     let topics = listings.iter().filter_map(|listing| metadata.topic(&listing.name)).map(|metadata| Topic {
         metadata: Arc::clone(metadata),
-        keeper: Keeper::by_name(&metadata.name, &exists),
+        keeper: TopicOwner::from_name(&metadata.name, &exists),
         partitions: vec![Partition::default(); metadata.partitions.len()],
         retention_ms: None,
         cleanup_policy: None,
@@ -63,14 +63,14 @@ pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
 }
 
 /// Collects a full snapshot. After a user's change it reuses no cached data from `old`.
-pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change: bool) -> Result<Snapshot> {
-    let mut new = names(admin).await?;
+pub(super) async fn full_snapshot(admin: &Admin, old: Option<&Snapshot>, follows_change: bool) -> Result<Snapshot> {
+    let mut new = names_snapshot(admin).await?;
     if let Some(old) = old.filter(|_| !follows_change) {
         new.denials = old.denials.at(new.began);
     }
     // Committed offsets come first, so that none is beyond the end of its partition.
     let mut groups: Vec<GroupStatus> = new.groups.drain(..).map(|group| group.current).collect();
-    if let Err(error) = load::members_and_offsets(admin, &mut groups).await {
+    if let Err(error) = load::load_members_and_offsets(admin, &mut groups).await {
         new.gaps.push(Problem::from(error).of("failed to load the members or lag of some groups"));
     }
     for name in groups.iter().flat_map(GroupStatus::topics) {
@@ -78,10 +78,10 @@ pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change:
             new.topics[at].readers += 1;
         }
     }
-    offsets(admin, &mut new).await;
+    add_offsets(admin, &mut new).await;
     update_groups(admin, &mut groups, &mut new, old).await;
     let same = |topic: &Topic| old?.topic(topic.name()).filter(|old| old.metadata.id == topic.metadata.id);
-    let is_recent = |old: &&Snapshot| old.detailed.is_some_and(|detailed| detailed.elapsed() < DETAILS_EVERY);
+    let is_recent = |old: &&Snapshot| old.detailed.is_some_and(|detailed| detailed.elapsed() < DETAILS_INTERVAL);
     match old.filter(is_recent).filter(|_| new.topics.len() > SMALL_CLUSTER_TOPICS && !follows_change) {
         Some(old) => {
             (new.detailed, new.disks, new.detail_gaps) = (old.detailed, old.disks.clone(), old.detail_gaps.clone());
@@ -95,15 +95,15 @@ pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change:
             }
         }
         None => {
-            sizes(admin, &mut new).await;
-            configs(admin, &mut new).await;
-            tiers(admin, &mut new).await;
+            add_sizes(admin, &mut new).await;
+            add_configs(admin, &mut new).await;
+            add_tiered_state(admin, &mut new).await;
             new.detailed = Some(Instant::now());
         }
     }
     let (old_times, seconds) = old.map_or((&[][..], 1.0), |old| (&old.times, (new.sampled - old.sampled).as_secs_f64().max(0.001)));
     let now_ms = now_ms().max(old_times.last().map_or(0, |last| last + 1));
-    let kept = model::kept(old_times, now_ms);
+    let kept = model::samples_to_keep(old_times, now_ms);
     new.times = old_times.iter().zip(&kept).filter_map(|(time, is_kept)| is_kept.then_some(*time)).chain([now_ms]).collect();
     for topic in &mut new.topics {
         let old = same(topic);
@@ -128,7 +128,7 @@ async fn update_groups(admin: &Admin, groups: &mut [GroupStatus], new: &mut Snap
     let read = new.topics.iter().filter(|topic| topic.readers > 0);
     let logs = read.map(|topic| (topic.name().to_owned(), topic.partitions.iter().map(log).collect())).collect();
     let previous: Vec<&GroupStatus> = old.iter().flat_map(|old| &old.groups).map(|group| &group.current).collect();
-    let mut lookups = Lookups { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: std::mem::take(&mut new.denials.records) };
+    let mut lookups = LookupLimits { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: std::mem::take(&mut new.denials.records) };
     group_status::update(admin, groups, &logs, &previous, Some(&mut lookups)).await;
     new.denials.records = lookups.denied;
 }
@@ -138,13 +138,13 @@ fn partition_mut<'a>(topics: &'a mut [Topic], partition: &TopicPartition) -> Opt
     topics[at].partitions.get_mut(usize::try_from(partition.partition).ok()?)
 }
 
-async fn offsets(admin: &Admin, new: &mut Snapshot) {
+async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
     // All batches share one time limit, so that a silent broker costs it once.
     let admin = Admin::new(admin.cluster().until(tokio::time::Instant::now() + 2 * admin.cluster().call_timeout()));
     let mut failure = None;
     for &(spec, isolation, _) in load::ALL_OFFSETS {
         let is_stable = isolation == IsolationLevel::ReadCommitted;
-        for topics in new.topics.chunks_mut(BATCH) {
+        for topics in new.topics.chunks_mut(TOPICS_PER_REQUEST) {
             let mut specs = BTreeMap::new();
             for topic in topics.iter().filter(|topic| !is_stable || topic.readers > 0) {
                 let led = topic.metadata.partitions.iter().filter(|it| it.leader.is_some());
@@ -172,7 +172,7 @@ async fn offsets(admin: &Admin, new: &mut Snapshot) {
     }));
 }
 
-async fn sizes(admin: &Admin, new: &mut Snapshot) {
+async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
     if let Some(denial) = &new.denials.sizes {
         new.detail_gaps.push(denial.clone());
         return;
@@ -200,7 +200,7 @@ async fn sizes(admin: &Admin, new: &mut Snapshot) {
 }
 
 /// Adds the remote storage state of each tiered partition.
-async fn tiers(admin: &Admin, new: &mut Snapshot) {
+async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
     let mut specs = BTreeMap::new();
     for topic in new.topics.iter().filter(|topic| topic.is_tiered) {
         let answering = (0..).zip(&topic.partitions).filter(|(_, it)| it.end.is_some());
@@ -220,10 +220,10 @@ async fn tiers(admin: &Admin, new: &mut Snapshot) {
     }
 }
 
-async fn configs(admin: &Admin, new: &mut Snapshot) {
+async fn add_configs(admin: &Admin, new: &mut Snapshot) {
     let (keys, mut failure) = (["retention.ms", "cleanup.policy", "remote.storage.enable"].map(str::to_owned), None);
     let mut allowed: Vec<&mut Topic> = new.topics.iter_mut().filter(|topic| !new.denials.configs.contains(topic.name())).collect();
-    for topics in allowed.chunks_mut(BATCH) {
+    for topics in allowed.chunks_mut(TOPICS_PER_REQUEST) {
         let resources: Vec<ConfigResource> = topics.iter().map(|topic| ConfigResource::topic(topic.name())).collect();
         let mut described = admin.describe_configs(&resources, Some(&keys), false, false).await;
         for (topic, resource) in topics.iter_mut().zip(&resources) {

@@ -7,17 +7,17 @@ use std::time::Instant;
 use ottla_client::admin::GroupType;
 use ottla_client::metadata::TopicMetadata;
 use ottla_tools::internal::group_status::{GroupStatus, Status};
-use ottla_tools::internal::keeper::{self, Keeper};
+use ottla_tools::internal::keeper::{self, TopicOwner};
 use serde_json::{Value, json};
 
 use super::denials::Denials;
-use crate::fields::long;
-use crate::problem::{Problem, sentence};
+use crate::fields::long_as_string;
+use crate::problem::{Problem, to_sentence};
 
 /// The number of recent samples kept at full resolution, and shown in a sparkline.
-const RECENT: usize = 30;
+const RECENT_SAMPLES: usize = 30;
 /// Older samples are this far apart, so a series has at most 150 values.
-const THINNED_MS: i64 = 30_000;
+const DOWNSAMPLE_INTERVAL_MS: i64 = 30_000;
 const HISTORY_MS: i64 = 3_600_000;
 
 /// A value for each of a snapshot's times. One that is not known is NaN.
@@ -25,7 +25,7 @@ const HISTORY_MS: i64 = 3_600_000;
 pub(crate) struct Series(pub(crate) Vec<f32>);
 
 impl Series {
-    /// Returns the values that `kept` marks, and a new one.
+    /// Returns the values that `samples_to_keep` marks, and a new one.
     pub(super) fn next(old: Option<&Series>, kept: &[bool], value: Option<f64>) -> Series {
         let old = |at: usize| old.and_then(|old| old.0.get(at)).copied().unwrap_or(f32::NAN);
         let mut values = Vec::with_capacity(kept.len() + 1);
@@ -35,27 +35,27 @@ impl Series {
     }
 
     pub(crate) fn last(&self) -> Option<f64> {
-        self.0.last().and_then(known)
+        self.0.last().and_then(nan_to_none)
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        self.0.iter().map(known).collect()
+        self.0.iter().map(nan_to_none).collect()
     }
 
     fn trend(&self) -> Value {
-        self.0[self.0.len().saturating_sub(RECENT)..].iter().filter_map(known).collect()
+        self.0[self.0.len().saturating_sub(RECENT_SAMPLES)..].iter().filter_map(nan_to_none).collect()
     }
 }
 
-fn known(value: &f32) -> Option<f64> {
+fn nan_to_none(value: &f32) -> Option<f64> {
     value.is_finite().then(|| (f64::from(*value) * 100.0).round() / 100.0)
 }
 
 /// Returns which of these times the next snapshot keeps.
-pub(super) fn kept(times: &[i64], now_ms: i64) -> Vec<bool> {
+pub(super) fn samples_to_keep(times: &[i64], now_ms: i64) -> Vec<bool> {
     let mut last = i64::MIN;
     let is_kept = |(at, &time): (usize, &i64)| {
-        let is_kept = time > now_ms - HISTORY_MS && (at + RECENT > times.len() || time >= last.saturating_add(THINNED_MS));
+        let is_kept = time > now_ms - HISTORY_MS && (at + RECENT_SAMPLES > times.len() || time >= last.saturating_add(DOWNSAMPLE_INTERVAL_MS));
         last = if is_kept { time } else { last };
         is_kept
     };
@@ -77,7 +77,7 @@ pub(crate) struct Partition {
 
 pub(crate) struct Topic {
     pub(crate) metadata: Arc<TopicMetadata>,
-    pub(crate) keeper: Option<Keeper>,
+    pub(crate) keeper: Option<TopicOwner>,
     /// Indexed by partition number.
     pub(crate) partitions: Vec<Partition>,
     pub(crate) retention_ms: Option<i64>,
@@ -133,10 +133,10 @@ impl Topic {
     pub(crate) fn row(&self) -> Value {
         json!({
             "name": self.name(), "isInternal": self.is_internal(), "partitions": self.partitions.len(), "replicas": self.replicas(),
-            "offline": self.offline(), "underReplicated": self.under_replicated(), "records": long(self.records()), "bytes": self.bytes(),
-            "rate": self.rates.last(), "trend": self.rates.trend(), "readers": self.readers, "retentionMs": long(self.retention_ms),
-            "cleanupPolicy": self.cleanup_policy, "purpose": self.keeper.map(|it| sentence(it.purpose())),
-            "isTiered": self.is_tiered, "remoteBytes": self.remote_bytes(), "pending": long(sum(self.partitions.iter().map(|it| it.pending))),
+            "offline": self.offline(), "underReplicated": self.under_replicated(), "records": long_as_string(self.records()), "bytes": self.bytes(),
+            "rate": self.rates.last(), "trend": self.rates.trend(), "readers": self.readers, "retentionMs": long_as_string(self.retention_ms),
+            "cleanupPolicy": self.cleanup_policy, "purpose": self.keeper.map(|it| to_sentence(it.purpose())),
+            "isTiered": self.is_tiered, "remoteBytes": self.remote_bytes(), "pending": long_as_string(sum(self.partitions.iter().map(|it| it.pending))),
         })
     }
 }
@@ -167,7 +167,7 @@ impl Group {
     }
 
     pub(crate) fn is_internal(&self) -> bool {
-        keeper::is_of_service(&self.protocol)
+        keeper::is_service_group(&self.protocol)
     }
 
     pub(crate) fn lag(&self) -> Option<i64> {
@@ -182,7 +182,7 @@ impl Group {
         let (status, rates) = (self.status(), self.rates());
         json!({
             "name": self.name, "type": self.kind_name(), "protocol": self.protocol, "state": self.state.name(),
-            "members": self.members.as_ref().map(Vec::len), "topics": self.topics().take(10).collect::<Value>(), "lag": long(self.lag()),
+            "members": self.members.as_ref().map(Vec::len), "topics": self.topics().take(10).collect::<Value>(), "lag": long_as_string(self.lag()),
             "lagSeconds": self.seconds.last(), "catchUpSeconds": self.catch_up_seconds(), "rate": rates.consumed_per_second,
             "isStalled": status == Status::Stalled, "trend": self.lags.trend(), "isInternal": self.is_internal(),
             "status": status.name(), "label": self.label(), "keepsUp": rates.seconds_to_catch_up == Some(0.0),
@@ -243,12 +243,12 @@ mod tests {
     fn the_history_keeps_an_hour_in_a_fixed_size() {
         let (mut times, mut series) = (Vec::new(), Series::default());
         for now_ms in (0..3 * HISTORY_MS).step_by(5000) {
-            let kept = kept(&times, now_ms);
+            let kept = samples_to_keep(&times, now_ms);
             series = Series::next(Some(&series), &kept, Some((now_ms / 1000) as f64));
             times = times.into_iter().zip(kept).filter_map(|(time, is_kept)| is_kept.then_some(time)).chain([now_ms]).collect();
             assert!(times.len() <= 150, "{}", times.len());
         }
-        assert!(times[times.len() - 1] - times[0] > HISTORY_MS - 2 * THINNED_MS);
+        assert!(times[times.len() - 1] - times[0] > HISTORY_MS - 2 * DOWNSAMPLE_INTERVAL_MS);
         assert!(times.iter().zip(&series.0).all(|(time, value)| (time / 1000) as f32 == *value));
     }
 }

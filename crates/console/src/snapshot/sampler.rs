@@ -14,12 +14,12 @@ use super::gather;
 use super::model::Snapshot;
 use crate::clients::Clients;
 use crate::problem::{Cause, Problem, Result};
-use crate::work::Work;
+use crate::work::ThreadSpawner;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum ratio of pause to refresh time, so that large clusters are polled less often.
 const PAUSE_FACTOR: u32 = 4;
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_REFRESH_DELAY: Duration = Duration::from_secs(60);
 const IDLE_AFTER: Duration = Duration::from_secs(3600);
 /// How long a page waits for the first snapshot's details or for health check results.
 const DETAILS_TIMEOUT: Duration = Duration::from_millis(150);
@@ -36,12 +36,12 @@ struct State {
 }
 
 /// The time of the last page view, and whether the refresh loop is running.
-struct Visits {
+struct PageActivity {
     last: Instant,
     is_running: bool,
 }
 
-impl Visits {
+impl PageActivity {
     /// Records a page view. Returns whether the caller must start the refresh loop.
     fn visit(&mut self, now: Instant) -> bool {
         self.last = now;
@@ -59,8 +59,8 @@ type Health = Option<(Arc<Result<Value>>, Instant)>;
 
 pub(crate) struct Sampler {
     pub(crate) clients: Clients,
-    work: Work,
-    visits: Mutex<Visits>,
+    work: ThreadSpawner,
+    visits: Mutex<PageActivity>,
     state: watch::Sender<State>,
     wake: Arc<Notify>,
     has_changed: AtomicBool,
@@ -69,14 +69,14 @@ pub(crate) struct Sampler {
 }
 
 /// A snapshot and its staleness.
-pub(crate) struct View {
+pub(crate) struct SnapshotView {
     pub(crate) snapshot: Arc<Snapshot>,
     pub(crate) stale: Option<Problem>,
 }
 
-impl View {
+impl SnapshotView {
     /// Adds the fields of `Freshness` to an answer.
-    pub(crate) fn dated(&self, mut answer: Value) -> Value {
+    pub(crate) fn add_freshness(&self, mut answer: Value) -> Value {
         let Snapshot { sampled, gaps, detail_gaps, detailed, .. } = &*self.snapshot;
         answer["ageMs"] = (sampled.elapsed().as_millis() as u64).into();
         answer["stale"] = self.stale.as_ref().map(Problem::to_json).into();
@@ -87,11 +87,11 @@ impl View {
 }
 
 impl Sampler {
-    pub(crate) fn new(clients: Clients, work: Work) -> Arc<Sampler> {
+    pub(crate) fn new(clients: Clients, work: ThreadSpawner) -> Arc<Sampler> {
         Arc::new(Sampler {
             clients,
             work,
-            visits: Mutex::new(Visits { last: Instant::now(), is_running: false }),
+            visits: Mutex::new(PageActivity { last: Instant::now(), is_running: false }),
             state: watch::Sender::default(),
             wake: Arc::default(),
             has_changed: AtomicBool::new(false),
@@ -101,7 +101,7 @@ impl Sampler {
     }
 
     /// Returns the newest snapshot. Only the call that starts the refresh loop has to wait.
-    pub(crate) async fn view(self: &Arc<Self>) -> Result<View> {
+    pub(crate) async fn view(self: &Arc<Self>) -> Result<SnapshotView> {
         let mut states = self.state.subscribe();
         if self.visits.lock().visit(Instant::now()) {
             let (sampler, wake) = (Arc::downgrade(self), Arc::clone(&self.wake));
@@ -110,13 +110,13 @@ impl Sampler {
         }
         let state = states.wait_for(|state| state.snapshot.is_some() || state.failure.is_some()).await.map(|state| state.clone());
         match state.unwrap_or_default() {
-            State { snapshot: Some(snapshot), failure } => Ok(View { snapshot, stale: failure.map(|(problem, _)| problem) }),
+            State { snapshot: Some(snapshot), failure } => Ok(SnapshotView { snapshot, stale: failure.map(|(problem, _)| problem) }),
             State { failure, .. } => Err(failure.map_or_else(|| Cause::Failed.because("the console is stopping"), |(problem, _)| problem)),
         }
     }
 
     /// Returns the snapshot, after waiting for one refresh if it does not satisfy `has`.
-    pub(crate) async fn view_with(self: &Arc<Self>, has: impl Fn(&Snapshot) -> bool) -> Result<View> {
+    pub(crate) async fn view_with(self: &Arc<Self>, has: impl Fn(&Snapshot) -> bool) -> Result<SnapshotView> {
         let view = self.view().await?;
         if has(&view.snapshot) || view.stale.is_some() {
             return Ok(view);
@@ -126,7 +126,7 @@ impl Sampler {
     }
 
     /// Lets the next list show a change that the user has just made.
-    pub(crate) async fn notice_change(&self) {
+    pub(crate) async fn mark_changed(&self) {
         if self.visits.lock().is_running {
             sleep(PROPAGATION_DELAY).await;
             self.has_changed.store(true, Ordering::Relaxed);
@@ -153,9 +153,9 @@ impl Sampler {
         let (admin, old) = (self.clients.admin().await?, self.state.borrow().snapshot.clone());
         let publish = |snapshot| _ = self.state.send_replace(State { snapshot: Some(Arc::new(snapshot)), failure: None });
         if old.is_none() {
-            publish(gather::names(admin).await?);
+            publish(gather::names_snapshot(admin).await?);
         }
-        publish(gather::whole(admin, old.as_deref(), self.has_changed.swap(false, Ordering::Relaxed)).await?);
+        publish(gather::full_snapshot(admin, old.as_deref(), self.has_changed.swap(false, Ordering::Relaxed)).await?);
         Ok(())
     }
 
@@ -169,21 +169,21 @@ impl Sampler {
             let _ = timeout(DETAILS_TIMEOUT, looks.changed()).await;
         }
         // Hide old results: only the overview refreshes them, and it does not show their age.
-        self.health.borrow().as_ref().filter(|(_, until)| until.elapsed() < LONGEST_PAUSE).map(|(found, _)| Arc::clone(found))
+        self.health.borrow().as_ref().filter(|(_, until)| until.elapsed() < MAX_REFRESH_DELAY).map(|(found, _)| Arc::clone(found))
     }
 
     async fn check_health(&self) {
         let began = Instant::now();
         let found: Result<Value> = async { Ok(ottla_tools::internal::health(&self.clients.config(ClientKind::Admin, &[])?).await?) }.await;
         // Back off after an authorization failure, because the brokers log each one.
-        let pause = if found.as_ref().is_ok_and(ottla_tools::internal::health_was_denied) { LONGEST_PAUSE } else { pause_after(began) };
+        let pause = if found.as_ref().is_ok_and(ottla_tools::internal::health_was_denied) { MAX_REFRESH_DELAY } else { next_refresh_delay(began) };
         self.health.send_replace(Some((Arc::new(found), Instant::now() + pause)));
         self.is_checking.store(false, Ordering::Relaxed);
     }
 }
 
-fn pause_after(began: Instant) -> Duration {
-    (began.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, LONGEST_PAUSE)
+fn next_refresh_delay(began: Instant) -> Duration {
+    (began.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, MAX_REFRESH_DELAY)
 }
 
 /// Ends an hour after the last visit, or when the principal's last session has ended.
@@ -191,7 +191,7 @@ async fn refresh_loop(sampler: Weak<Sampler>, wake: Arc<Notify>) {
     while let Some(sampler) = sampler.upgrade().filter(|sampler| sampler.visits.lock().should_continue(Instant::now())) {
         let began = Instant::now();
         let pause = match sampler.renew().await {
-            Ok(()) => pause_after(began),
+            Ok(()) => next_refresh_delay(began),
             Err(problem) => {
                 sampler.state.send_modify(|state| state.failure = Some((problem, began)));
                 INTERVAL / 2
@@ -210,7 +210,7 @@ mod tests {
     fn refreshing_stops_after_an_idle_hour_and_resumes_on_a_visit() {
         let start = Instant::now();
         let after = |minutes: u64| start + Duration::from_secs(60 * minutes);
-        let mut visits = Visits { last: start, is_running: false };
+        let mut visits = PageActivity { last: start, is_running: false };
         assert!(visits.visit(after(0)) && !visits.visit(after(30)));
         assert!(visits.should_continue(after(89)) && !visits.should_continue(after(90)));
         assert!(visits.visit(after(91)));

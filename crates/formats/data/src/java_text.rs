@@ -16,23 +16,23 @@ use crate::value::Value;
 /// Formats a value like Java, but includes non-zero milliseconds in times. Keys and names need
 /// this, because Java's format makes all times within one second equal.
 pub fn exact_text(value: &Value) -> String {
-    Text { value, has_milliseconds: true }.to_string()
+    JavaDisplay { value, has_milliseconds: true }.to_string()
 }
 
 impl Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Text { value: self, has_milliseconds: false }.fmt(f)
+        JavaDisplay { value: self, has_milliseconds: false }.fmt(f)
     }
 }
 
-struct Text<'a> {
+struct JavaDisplay<'a> {
     value: &'a Value,
     has_milliseconds: bool,
 }
 
-impl Display for Text<'_> {
+impl Display for JavaDisplay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let inner = |value| Text { value, ..*self };
+        let inner = |value| JavaDisplay { value, ..*self };
         match self.value {
             Value::Null => f.write_str("null"),
             Value::Boolean(value) => value.fmt(f),
@@ -44,10 +44,10 @@ impl Display for Text<'_> {
             Value::Float64(number) => f.write_str(&double(*number)),
             Value::String(text) => f.write_str(text),
             Value::Bytes(bytes) => f.write_str(&STANDARD.encode(bytes)),
-            Value::Decimal(number) => f.write_str(&ottla_java::decimal::text(number)),
-            Value::Date(days) => date(f, i64::from(*days) * DAY_MS, false),
-            Value::Time(ms) => date(f, (*ms).into(), self.has_milliseconds),
-            Value::Timestamp(ms) => date(f, *ms, self.has_milliseconds),
+            Value::Decimal(number) => f.write_str(&ottla_java::decimal::to_java_string(number)),
+            Value::Date(days) => write_date(f, i64::from(*days) * DAY_MS, false),
+            Value::Time(ms) => write_date(f, (*ms).into(), self.has_milliseconds),
+            Value::Timestamp(ms) => write_date(f, *ms, self.has_milliseconds),
             Value::Array(items) => {
                 f.write_str("[")?;
                 for (index, item) in items.iter().enumerate() {
@@ -74,7 +74,7 @@ impl Display for Text<'_> {
     }
 }
 
-fn date(f: &mut fmt::Formatter<'_>, ms: i64, has_milliseconds: bool) -> fmt::Result {
+fn write_date(f: &mut fmt::Formatter<'_>, ms: i64, has_milliseconds: bool) -> fmt::Result {
     static FORMAT: LazyLock<SimpleDateFormat> =
         LazyLock::new(|| SimpleDateFormat::new("EEE MMM dd HH:mm:ss zzz y").expect("a valid pattern"));
     static EXACT: LazyLock<SimpleDateFormat> =

@@ -13,7 +13,7 @@ use crate::Value;
 pub type Entries = Vec<(Value, Value)>;
 
 /// Returns the capacity with which Java 17's `new HashMap<>(map)` begins.
-pub fn capacity_of_copy(len: usize) -> usize {
+pub fn hash_map_copy_capacity(len: usize) -> usize {
     if len == 0 { 16 } else { len * 4 / 3 + 1 }
 }
 
@@ -21,13 +21,13 @@ pub fn capacity_of_copy(len: usize) -> usize {
 pub fn sort_as_hash_map(entries: &mut Entries, capacity: usize) {
     let buckets = capacity.max((entries.len() * 4).div_ceil(3)).next_power_of_two();
     entries.sort_by_cached_key(|(key, _)| {
-        let hash = hash(key);
+        let hash = java_hash_code(key);
         (hash ^ (hash >> 16)) as usize & (buckets - 1)
     });
 }
 
 /// Returns Java's `hashCode` of a simple value. Other keys keep their order.
-fn hash(key: &Value) -> u32 {
+fn java_hash_code(key: &Value) -> u32 {
     let long = |bits: u64| (bits ^ (bits >> 32)) as u32;
     match *key {
         Value::String(ref text) => hash_code(text) as u32,
@@ -43,11 +43,11 @@ fn hash(key: &Value) -> u32 {
 }
 
 /// Deduplicates keys. A repeated key keeps its first position and its last value.
-pub fn unique(entries: Entries) -> Entries {
+pub fn dedup_keys(entries: Entries) -> Entries {
     fn identity(key: &Value) -> (std::mem::Discriminant<Value>, Cow<'_, str>) {
         let text = match key {
             Value::String(text) => Cow::Borrowed(text.as_str()),
-            _ => Cow::Owned(exact_text(key)),
+            _ => Cow::Owned(unique_key_string(key)),
         };
         (std::mem::discriminant(key), text)
     }
@@ -73,12 +73,12 @@ pub fn unique(entries: Entries) -> Entries {
 }
 
 /// Returns a string that uniquely identifies a key. `Debug` would repeat a struct's whole schema.
-fn exact_text(key: &Value) -> String {
+fn unique_key_string(key: &Value) -> String {
     match key {
-        Value::Struct(fields) => fields.values().iter().map(exact_text).collect::<Vec<_>>().join(","),
-        Value::Array(items) => format!("[{}]", items.iter().map(exact_text).collect::<Vec<_>>().join(",")),
+        Value::Struct(fields) => fields.values().iter().map(unique_key_string).collect::<Vec<_>>().join(","),
+        Value::Array(items) => format!("[{}]", items.iter().map(unique_key_string).collect::<Vec<_>>().join(",")),
         Value::Map(entries) => {
-            format!("{{{}}}", entries.iter().flat_map(|(key, value)| [key, value]).map(exact_text).collect::<Vec<_>>().join(","))
+            format!("{{{}}}", entries.iter().flat_map(|(key, value)| [key, value]).map(unique_key_string).collect::<Vec<_>>().join(","))
         }
         _ => format!("{key:?}"),
     }

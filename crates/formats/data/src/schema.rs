@@ -133,22 +133,22 @@ impl Schema {
     }
 
     pub fn decimal(scale: i32) -> Schema {
-        Schema::of_logical(Type::Bytes, Logical::Decimal).with_parameter("scale", scale.to_string())
+        Schema::from_logical(Type::Bytes, Logical::Decimal).with_parameter("scale", scale.to_string())
     }
 
     pub fn date() -> Schema {
-        Schema::of_logical(Type::Int32, Logical::Date)
+        Schema::from_logical(Type::Int32, Logical::Date)
     }
 
     pub fn time() -> Schema {
-        Schema::of_logical(Type::Int32, Logical::Time)
+        Schema::from_logical(Type::Int32, Logical::Time)
     }
 
     pub fn timestamp() -> Schema {
-        Schema::of_logical(Type::Int64, Logical::Timestamp)
+        Schema::from_logical(Type::Int64, Logical::Timestamp)
     }
 
-    fn of_logical(ty: Type, logical: Logical) -> Schema {
+    fn from_logical(ty: Type, logical: Logical) -> Schema {
         Schema::new(ty).with_name(logical.name()).with_version(1)
     }
 

@@ -5,11 +5,11 @@
 use bigdecimal::{BigDecimal, Signed, ToPrimitive, Zero};
 use ottla_java::json::Json;
 
-use crate::shape::{Counter, RangeBound, Multiples, SPAN, Shape, Size, Text, decimal, items, unit_of};
+use crate::template::{Counter, RangeBound, SteppedRange, DEFAULT_RANGE_WIDTH, Template, LengthRange, StringTemplate, parse_decimal, array_items, unit_for_scale};
 
-pub(crate) const PROPERTY: &str = "arg.properties";
+pub(crate) const ANNOTATION_KEY: &str = "arg.properties";
 /// The maximum number of generated digits in a decimal. They fit in 64 bits.
-const DECIMAL_DIGITS: i64 = 18;
+const MAX_DECIMAL_DIGITS: i64 = 18;
 /// The maximum number of generated decimal places if there is no range.
 const DEFAULT_SCALE: i64 = 4;
 
@@ -22,7 +22,7 @@ pub(crate) struct Annotations<'a> {
 impl<'a> Annotations<'a> {
     pub(crate) fn new(json: Option<&'a Json<'a>>) -> Result<Annotations<'a>, String> {
         if json.is_some_and(|json| json.members().is_none()) {
-            return Err(format!("{PROPERTY} and its keys must be objects"));
+            return Err(format!("{ANNOTATION_KEY} and its keys must be objects"));
         }
         Ok(Annotations { json, accessed: Vec::new() })
     }
@@ -48,30 +48,30 @@ impl<'a> Annotations<'a> {
     pub(crate) fn options(&mut self) -> Result<Option<&'a [Json<'a>]>, String> {
         match self.get("options") {
             Some(json) if json.get("file").is_some() => Err("options from a file are not supported; list them in the schema".to_owned()),
-            Some(json) if items(json).is_empty() => Err("options must be a list with at least one value".to_owned()),
-            json => Ok(json.map(items)),
+            Some(json) if array_items(json).is_empty() => Err("options must be a list with at least one value".to_owned()),
+            json => Ok(json.map(array_items)),
         }
     }
 
-    pub(crate) fn boolean(&mut self) -> Result<Shape, String> {
+    pub(crate) fn boolean(&mut self) -> Result<Template, String> {
         if let Some(iteration) = self.object("iteration", &["start"])? {
             let Json::Bool(start) = iteration["start"] else { return Err("the start of the iteration must be true or false".to_owned()) };
-            return Ok(Shape::Alternating(start));
+            return Ok(Template::Alternating(start));
         }
-        let odds = self.get("odds").map_or(Some(0.5), |odds| decimal(odds)?.to_f64());
-        odds.filter(|odds| (0.0..=1.0).contains(odds)).map(Shape::Boolean).ok_or_else(|| "odds must be a number from 0 to 1".to_owned())
+        let odds = self.get("odds").map_or(Some(0.5), |odds| parse_decimal(odds)?.to_f64());
+        odds.filter(|odds| (0.0..=1.0).contains(odds)).map(Template::Boolean).ok_or_else(|| "odds must be a number from 0 to 1".to_owned())
     }
 
     /// `bounds` is the range of the integer type, and `usual` the default range.
-    pub(crate) fn integer(&mut self, bounds: (i64, i64), usual: (i64, i64)) -> Result<Shape, String> {
+    pub(crate) fn integer(&mut self, bounds: (i64, i64), usual: (i64, i64)) -> Result<Template, String> {
         match self.counter(Some(bounds))? {
-            Some(counter) => Ok(Shape::Counter(Box::new(counter))),
+            Some(counter) => Ok(Template::Counter(Box::new(counter))),
             None => self.multiples(1.into(), bounds, usual),
         }
     }
 
-    /// A decimal beyond `DECIMAL_DIGITS` is padded with zeros, so that it spans its range.
-    pub(crate) fn decimal(&mut self, precision: i64, scale: i64) -> Result<Shape, String> {
+    /// A decimal beyond `MAX_DECIMAL_DIGITS` is padded with zeros, so that it spans its range.
+    pub(crate) fn decimal(&mut self, precision: i64, scale: i64) -> Result<Template, String> {
         let whole = precision - scale;
         let before_point = |end: Option<BigDecimal>| match end {
             Some(end) if end.is_zero() => -scale,
@@ -79,43 +79,43 @@ impl<'a> Annotations<'a> {
             None => whole,
         };
         let places = scale.min(match self.object("range", &["min", "max"])? {
-            Some(range) => DECIMAL_DIGITS - before_point(number(range, "min")?).max(before_point(number(range, "max")?)),
+            Some(range) => MAX_DECIMAL_DIGITS - before_point(number_member(range, "min")?).max(before_point(number_member(range, "max")?)),
             None => DEFAULT_SCALE,
         });
-        let largest = 10_i64.pow((whole + places).min(DECIMAL_DIGITS) as u32) - 1;
-        self.multiples(unit_of(places), (-largest, largest), (0, SPAN))
+        let largest = 10_i64.pow((whole + places).min(MAX_DECIMAL_DIGITS) as u32) - 1;
+        self.multiples(unit_for_scale(places), (-largest, largest), (0, DEFAULT_RANGE_WIDTH))
     }
 
     /// Returns the multiples of `unit` in the range. `bounds` and `usual` count in that unit.
-    fn multiples(&mut self, unit: BigDecimal, bounds: (i64, i64), usual: (i64, i64)) -> Result<Shape, String> {
+    fn multiples(&mut self, unit: BigDecimal, bounds: (i64, i64), usual: (i64, i64)) -> Result<Template, String> {
         let Some(range) = self.object("range", &["min", "max"])? else {
             let [min, max] = [usual.0, usual.1].map(|end| end.clamp(bounds.0, bounds.1));
-            return Ok(Shape::Number(Multiples { unit, min, max }));
+            return Ok(Template::Number(SteppedRange { unit, min, max }));
         };
         let limits = |name: &str, bound: i64, is_exclusive: bool| {
             let of_type = RangeBound { value: BigDecimal::from(bound) * &unit, is_exclusive: false };
-            Ok::<_, String>(Vec::from_iter(number(range, name)?.map(|value| RangeBound { value, is_exclusive }).into_iter().chain([of_type])))
+            Ok::<_, String>(Vec::from_iter(number_member(range, name)?.map(|value| RangeBound { value, is_exclusive }).into_iter().chain([of_type])))
         };
         let (lower, upper) = (limits("min", bounds.0, false)?, limits("max", bounds.1, true)?);
-        Multiples::within(unit, &lower, &upper).map(Shape::Number).ok_or_else(empty_range)
+        SteppedRange::from_bounds(unit, &lower, &upper).map(Template::Number).ok_or_else(empty_range_error)
     }
 
-    pub(crate) fn real(&mut self, is_float: bool) -> Result<Shape, String> {
+    pub(crate) fn real(&mut self, is_float: bool) -> Result<Template, String> {
         if let Some(counter) = self.counter(None)? {
-            return Ok(Shape::Counter(Box::new(counter)));
+            return Ok(Template::Counter(Box::new(counter)));
         }
-        let Some(range) = self.object("range", &["min", "max"])? else { return Ok(Shape::Real { min: 0.0, max: 1.0, is_float }) };
+        let Some(range) = self.object("range", &["min", "max"])? else { return Ok(Template::Real { min: 0.0, max: 1.0, is_float }) };
         let largest = if is_float { f32::MAX.into() } else { f64::MAX };
-        let end = |name: &str| Ok::<_, String>(number(range, name)?.and_then(|end| end.to_f64()));
+        let end = |name: &str| Ok::<_, String>(number_member(range, name)?.and_then(|end| end.to_f64()));
         let (min, max) = (end("min")?.unwrap_or(f64::MIN).max(-largest), end("max")?.unwrap_or(f64::MAX).min(largest));
-        if min < max { Ok(Shape::Real { min, max, is_float }) } else { Err(empty_range()) }
+        if min < max { Ok(Template::Real { min, max, is_float }) } else { Err(empty_range_error()) }
     }
 
     /// Returns the `iteration`. `bounds` are those of its type, if that is an integer.
     fn counter(&mut self, bounds: Option<(i64, i64)>) -> Result<Option<Counter>, String> {
         let Some(iteration) = self.object("iteration", &["start", "restart", "step", "initial"])? else { return Ok(None) };
         let member = |name: &str| {
-            let value = number(iteration, name)?;
+            let value = number_member(iteration, name)?;
             let fits = |value: &BigDecimal, (min, max): (i64, i64)| {
                 value.is_integer() && value.to_i64().is_some_and(|it| (min..=max).contains(&it))
             };
@@ -139,44 +139,44 @@ impl<'a> Annotations<'a> {
     }
 
     /// `usual` is the default regex and length, for a string without annotations.
-    pub(crate) fn string(&mut self, usual: (&str, Option<Size>)) -> Result<Shape, String> {
+    pub(crate) fn string(&mut self, usual: (&str, Option<LengthRange>)) -> Result<Template, String> {
         let affixes = [self.text("prefix")?, self.text("suffix")?].map(|affix| affix.unwrap_or_default().to_owned());
         if let Some(counter) = self.counter(Some((i64::MIN, i64::MAX)))? {
-            return Ok(Shape::Counter(Box::new(Counter { affixes: Some(affixes), ..counter })));
+            return Ok(Template::Counter(Box::new(Counter { affixes: Some(affixes), ..counter })));
         }
         let (regex, usual_length) = self.text("regex")?.map_or(usual, |regex| (regex, None));
         if has_interval(regex) {
             return Err("an interval such as <1-99> is not supported in a regex; write its digits, as in [1-9][0-9]?".to_owned());
         }
-        let text = Text { affixes, ..Text::new(regex, self.length()?.or(usual_length))? };
-        if text.length.is_some_and(|length| !text.pattern.may_have(length.min, length.max)) {
+        let text = StringTemplate { affixes, ..StringTemplate::new(regex, self.length()?.or(usual_length))? };
+        if text.length.is_some_and(|length| !text.pattern.can_match_length(length.min, length.max)) {
             return Err("the regex matches no string of the requested length".to_owned());
         }
-        Ok(Shape::Text(Box::new(text)))
+        Ok(Template::Text(Box::new(text)))
     }
 
     fn text(&mut self, name: &'static str) -> Result<Option<&'a str>, String> {
         self.get(name).map(|json| json.as_str().ok_or_else(|| format!("{name} must be a string"))).transpose()
     }
 
-    pub(crate) fn length(&mut self) -> Result<Option<Size>, String> {
+    pub(crate) fn length(&mut self) -> Result<Option<LengthRange>, String> {
         let Some(length) = self.get("length") else { return Ok(None) };
         let count = |json: &Json<'_>| usize::try_from(json.as_int()?).ok();
         let ends = match (length.get("min"), length.get("max")) {
             (None, None) => count(length).map(|exact| (exact, exact + 1)),
-            (Some(min), None) => count(min).map(|min| (min, min + Size::OF_TEXT.max + 1)),
+            (Some(min), None) => count(min).map(|min| (min, min + LengthRange::OF_TEXT.max + 1)),
             (min, Some(max)) => min.map_or(Some(0), count).zip(count(max)),
         };
         match ends {
-            Some((min, max)) if min < max => Ok(Some(Size::between(min, max - 1))),
+            Some((min, max)) if min < max => Ok(Some(LengthRange::between(min, max - 1))),
             _ => Err("length must be a number from 0, or have a min that is below its max".to_owned()),
         }
     }
 }
 
-fn number(object: &Json<'_>, name: &str) -> Result<Option<BigDecimal>, String> {
+fn number_member(object: &Json<'_>, name: &str) -> Result<Option<BigDecimal>, String> {
     let given = Some(&object[name]).filter(|json| !json.is_null());
-    given.map(|json| decimal(json).ok_or_else(|| format!("{name} must be a number"))).transpose()
+    given.map(|json| parse_decimal(json).ok_or_else(|| format!("{name} must be a number"))).transpose()
 }
 
 /// Returns whether a regex has `<MIN-MAX>`, which Confluent's generator replaces with a number.
@@ -186,6 +186,6 @@ fn has_interval(regex: &str) -> bool {
     insides.any(|(min, max)| is_number(min) && is_number(max))
 }
 
-fn empty_range() -> String {
+fn empty_range_error() -> String {
     "the range has no value of the type; its min must be below its max, which is exclusive".to_owned()
 }

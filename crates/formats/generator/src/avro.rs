@@ -1,4 +1,4 @@
-//! Compiles an Avro schema into value templates (`Shape`).
+//! Compiles an Avro schema into value templates (`Template`).
 //!
 //! Differs from avro-random-generator: a value without annotations is one that people can read, and
 //! is valid for its logical type. An annotation without effect gets a warning.
@@ -8,51 +8,51 @@ use std::collections::HashMap;
 use ottla_java::json::{self, Dialect, Json};
 use ottla_schema::avro::types::{Id as TypeId, Kind, Node, Types};
 use ottla_schema::avro::write_default;
-use ottla_schema::excerpt_of;
+use ottla_schema::excerpt_with_limit;
 
 use crate::UnionEncoding;
-use crate::annotations::{Annotations, PROPERTY};
-use crate::shape::{DAY_SECONDS, Id, LETTERS, Member, SPAN, Shape, Shapes, Size, DEFAULT_TIMES, UUID, items};
+use crate::annotations::{Annotations, ANNOTATION_KEY};
+use crate::template::{DAY_SECONDS, Id, LETTERS, Member, DEFAULT_RANGE_WIDTH, Template, Templates, LengthRange, DEFAULT_TIME_RANGE_SECS, UUID, array_items};
 
 /// The maximum decimal scale that the codec accepts as a number.
 const MAX_SCALE: i64 = ottla_schema::limits::AVRO_DIGITS as i64;
 
-pub(crate) fn shapes(types: &Types, text: &str, unions: UnionEncoding) -> Result<Shapes, String> {
-    let mut reader = Reader { types, unions, shapes: Shapes::default(), known: HashMap::new(), waiting: Vec::new() };
-    reader.id_of(types.root, None);
+pub(crate) fn compile_templates(types: &Types, text: &str, unions: UnionEncoding) -> Result<Templates, String> {
+    let mut reader = SchemaCompiler { types, unions, shapes: Templates::default(), known: HashMap::new(), waiting: Vec::new() };
+    reader.template_id(types.root, None);
     while let Some((type_id, id, field)) = reader.waiting.pop() {
-        let shape = reader.annotated(type_id, field).map_err(|reason| format!("{}: {reason}", place(field)))?;
+        let shape = reader.compile_annotated(type_id, field).map_err(|reason| format!("{}: {reason}", describe_location(field)))?;
         reader.shapes.set(id, shape);
     }
     warn_of_annotated_fields(text, &mut reader.shapes.warnings);
     Ok(reader.shapes)
 }
 
-fn place(field: Option<&str>) -> String {
-    field.map_or_else(|| "the top of the schema".to_owned(), |name| format!("field {}", excerpt_of(name, 80)))
+fn describe_location(field: Option<&str>) -> String {
+    field.map_or_else(|| "the top of the schema".to_owned(), |name| format!("field {}", excerpt_with_limit(name, 80)))
 }
 
 /// Warns about annotations on a field instead of its type. Confluent ignores them too.
 fn warn_of_annotated_fields(text: &str, warnings: &mut Vec<String>) {
     let Ok(mut schema) = json::read(text, Dialect::STANDARD) else { return };
     schema.edit(&mut |json| {
-        for field in items(&json["fields"]).iter().filter(|field| field.get(PROPERTY).is_some()) {
-            warnings.push(format!("{}: {PROPERTY} has no effect on a field; move it into the type", place(field["name"].as_str())));
+        for field in array_items(&json["fields"]).iter().filter(|field| field.get(ANNOTATION_KEY).is_some()) {
+            warnings.push(format!("{}: {ANNOTATION_KEY} has no effect on a field; move it into the type", describe_location(field["name"].as_str())));
         }
     });
 }
 
-struct Reader<'a> {
+struct SchemaCompiler<'a> {
     types: &'a Types,
     unions: UnionEncoding,
-    shapes: Shapes,
+    shapes: Templates,
     known: HashMap<TypeId, Id>,
     /// The types still to be compiled, each with its reserved id and the field that first used it.
     waiting: Vec<(TypeId, Id, Option<&'a str>)>,
 }
 
-impl<'a> Reader<'a> {
-    fn id_of(&mut self, type_id: TypeId, field: Option<&'a str>) -> Id {
+impl<'a> SchemaCompiler<'a> {
+    fn template_id(&mut self, type_id: TypeId, field: Option<&'a str>) -> Id {
         *self.known.entry(type_id).or_insert_with(|| {
             let id = self.shapes.reserve();
             self.waiting.push((type_id, id, field));
@@ -60,11 +60,11 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn annotated(&mut self, type_id: TypeId, field: Option<&'a str>) -> Result<Shape, String> {
+    fn compile_annotated(&mut self, type_id: TypeId, field: Option<&'a str>) -> Result<Template, String> {
         let types = self.types;
-        let mut annotations = Annotations::new(types[type_id].property(PROPERTY))?;
+        let mut annotations = Annotations::new(types[type_id].property(ANNOTATION_KEY))?;
         let shape = match annotations.options()? {
-            Some(options) => Shape::Literals(options.iter().map(|option| self.option(type_id, option)).collect::<Result<_, _>>()?),
+            Some(options) => Template::Literals(options.iter().map(|option| self.option(type_id, option)).collect::<Result<_, _>>()?),
             None => self.shape(&types[type_id], &mut annotations, field)?,
         };
         self.warn_of_unused(&annotations, field);
@@ -72,7 +72,7 @@ impl<'a> Reader<'a> {
     }
 
     fn warn_of_unused(&mut self, annotations: &Annotations<'_>, field: Option<&str>) {
-        let warning = |name| format!("{}: {} in {PROPERTY} has no effect here", place(field), excerpt_of(name, 80));
+        let warning = |name| format!("{}: {} in {ANNOTATION_KEY} has no effect here", describe_location(field), excerpt_with_limit(name, 80));
         self.shapes.warnings.extend(annotations.unused().map(warning));
     }
 
@@ -84,41 +84,41 @@ impl<'a> Reader<'a> {
             return if is_number { Ok(text) } else { Err("the options of a decimal must be numbers".to_owned()) };
         }
         let (written, _) = write_default(self.types, type_id, option, 0, &mut Vec::new());
-        written.map_err(|_| format!("the option {} is not a value of the type {}", excerpt_of(&text, 80), node.full_name()))?;
+        written.map_err(|_| format!("the option {} is not a value of the type {}", excerpt_with_limit(&text, 80), node.full_name()))?;
         Ok(text)
     }
 
-    fn shape(&mut self, node: &'a Node, annotations: &mut Annotations<'a>, field: Option<&'a str>) -> Result<Shape, String> {
+    fn shape(&mut self, node: &'a Node, annotations: &mut Annotations<'a>, field: Option<&'a str>) -> Result<Template, String> {
         if let Some((precision, scale)) = decimal_type(node) {
             return annotations.decimal(precision.into(), scale);
         }
         let logical = node.text_property("logicalType");
         Ok(match &node.kind {
-            Kind::Null | Kind::Pending(_) => Shape::null(),
+            Kind::Null | Kind::Pending(_) => Template::null(),
             Kind::Boolean => annotations.boolean()?,
-            Kind::Int | Kind::Long => annotations.integer(bounds(node), default_range(logical))?,
+            Kind::Int | Kind::Long => annotations.integer(integer_bounds(node), default_range(logical))?,
             Kind::Float => annotations.real(true)?,
             Kind::Double => annotations.real(false)?,
             Kind::String if logical == Some("uuid") && annotations.get("length").is_none() => annotations.string((UUID, None))?,
-            Kind::String => annotations.string((LETTERS, Some(Size::OF_TEXT)))?,
+            Kind::String => annotations.string((LETTERS, Some(LengthRange::OF_TEXT)))?,
             Kind::Bytes if logical == Some("big-decimal") => return Err("a big-decimal is not supported; use a decimal".to_owned()),
-            Kind::Bytes => Shape::text(LETTERS, annotations.length()?.or(Some(Size::OF_TEXT)))?,
-            Kind::Fixed(16) if logical == Some("uuid") => Shape::text(UUID, None)?,
-            Kind::Fixed(size) => Shape::text(LETTERS, Some(Size::between(*size, *size)))?,
+            Kind::Bytes => Template::text(LETTERS, annotations.length()?.or(Some(LengthRange::OF_TEXT)))?,
+            Kind::Fixed(16) if logical == Some("uuid") => Template::text(UUID, None)?,
+            Kind::Fixed(size) => Template::text(LETTERS, Some(LengthRange::between(*size, *size)))?,
             Kind::Enum(enumeration) if enumeration.symbols.is_empty() => return Err("the enum has no symbols".to_owned()),
-            Kind::Enum(enumeration) => Shape::Literals(enumeration.symbols.iter().map(|it| Json::String(it.into()).to_string()).collect()),
+            Kind::Enum(enumeration) => Template::Literals(enumeration.symbols.iter().map(|it| Json::String(it.into()).to_string()).collect()),
             Kind::Array(items) => {
-                Shape::List { first: Vec::new(), items: self.id_of(*items, field), size: annotations.length()?.unwrap_or(Size::OF_LIST) }
+                Template::List { first: Vec::new(), items: self.template_id(*items, field), size: annotations.length()?.unwrap_or(LengthRange::OF_LIST) }
             }
             Kind::Map(values) => {
                 let keys = self.keys(annotations, field)?;
-                Shape::Map { keys, values: self.id_of(*values, field), size: annotations.length()?.unwrap_or(Size::OF_LIST) }
+                Template::Map { keys, values: self.template_id(*values, field), size: annotations.length()?.unwrap_or(LengthRange::OF_LIST) }
             }
             Kind::Record(record) => {
                 let fields = record.fields.iter();
-                Shape::Object(
+                Template::Object(
                     fields
-                        .map(|(name, it)| Member { name: name.clone(), shape: self.id_of(it.id, Some(name)), is_optional: false })
+                        .map(|(name, it)| Member { name: name.clone(), shape: self.template_id(it.id, Some(name)), is_optional: false })
                         .collect(),
                 )
             }
@@ -131,24 +131,24 @@ impl<'a> Reader<'a> {
         let mut annotations = Annotations::new(of_map.get("keys"))?;
         let shape = match annotations.options()? {
             Some(options) if options.iter().any(|it| it.as_str().is_none()) => return Err("the keys must be strings".to_owned()),
-            Some(options) => Shape::Literals(options.iter().map(Json::to_string).collect()),
-            None => annotations.string((LETTERS, Some(Size::OF_TEXT)))?,
+            Some(options) => Template::Literals(options.iter().map(Json::to_string).collect()),
+            None => annotations.string((LETTERS, Some(LengthRange::OF_TEXT)))?,
         };
         self.warn_of_unused(&annotations, field);
         Ok(self.shapes.add(shape))
     }
 
-    fn union(&mut self, branches: &[TypeId], field: Option<&'a str>) -> Shape {
+    fn union(&mut self, branches: &[TypeId], field: Option<&'a str>) -> Template {
         let types = self.types;
         let is_value = |branch: TypeId| !matches!(types[branch].kind, Kind::Null);
         let names_branches = self.unions == UnionEncoding::Named && branches.iter().filter(|branch| is_value(**branch)).count() > 1;
         let mut ids = Vec::new();
         for &branch in branches {
-            let shape = self.id_of(branch, field);
-            let named = || Shape::Object(vec![Member { name: types[branch].full_name().to_owned(), shape, is_optional: false }]);
+            let shape = self.template_id(branch, field);
+            let named = || Template::Object(vec![Member { name: types[branch].full_name().to_owned(), shape, is_optional: false }]);
             ids.push(if names_branches && is_value(branch) { self.shapes.add(named()) } else { shape });
         }
-        Shape::OneOf(ids)
+        Template::OneOf(ids)
     }
 }
 
@@ -159,7 +159,7 @@ fn decimal_type(node: &Node) -> Option<(u32, i64)> {
     (is_decimal && precision > 0 && (0..=MAX_SCALE.min(precision.into())).contains(&scale)).then_some((precision, scale))
 }
 
-fn bounds(node: &Node) -> (i64, i64) {
+fn integer_bounds(node: &Node) -> (i64, i64) {
     match (&node.kind, node.text_property("connect.type")) {
         (Kind::Long, _) => (i64::MIN, i64::MAX),
         (_, Some("int8")) => (i8::MIN.into(), i8::MAX.into()),
@@ -169,15 +169,15 @@ fn bounds(node: &Node) -> (i64, i64) {
 }
 
 fn default_range(logical: Option<&str>) -> (i64, i64) {
-    let (from, to) = DEFAULT_TIMES;
+    let (from, to) = DEFAULT_TIME_RANGE_SECS;
     let Some((kind, unit)) = logical.and_then(|name| name.rsplit_once('-')) else {
-        return if logical == Some("date") { (from / DAY_SECONDS, to / DAY_SECONDS) } else { (0, SPAN) };
+        return if logical == Some("date") { (from / DAY_SECONDS, to / DAY_SECONDS) } else { (0, DEFAULT_RANGE_WIDTH) };
     };
     let per_second = match unit {
         "millis" => 1_000,
         "micros" => 1_000_000,
         "nanos" => 1_000_000_000,
-        _ => return (0, SPAN),
+        _ => return (0, DEFAULT_RANGE_WIDTH),
     };
     if kind == "time" { (0, DAY_SECONDS * per_second - 1) } else { (from * per_second, to * per_second) }
 }

@@ -1,4 +1,4 @@
-//! Compiles a JSON Schema into value templates (`Shape`).
+//! Compiles a JSON Schema into value templates (`Template`).
 //!
 //! Keywords that only exclude values, such as `not` and `uniqueItems`, are left to the validator:
 //! the generator retries until a record passes.
@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use bigdecimal::{BigDecimal, Signed, ToPrimitive};
 use indexmap::IndexMap;
 use ottla_java::json::{self, Dialect, Json};
-use ottla_schema::{Dependency, excerpt_of};
+use ottla_schema::{Dependency, excerpt_with_limit};
 
-use crate::shape::{Id, LETTERS, RangeBound, Member, Multiples, Shape, Shapes, Size, Text, DEFAULT_TIMES, UUID, decimal, items, unit_of};
+use crate::template::{Id, LETTERS, RangeBound, Member, SteppedRange, Template, Templates, LengthRange, StringTemplate, DEFAULT_TIME_RANGE_SECS, UUID, parse_decimal, array_items, unit_for_scale};
 
 /// The maximum number of subschemas to visit. Alternatives multiply them.
 const MAX_STEPS: usize = 500_000;
@@ -39,12 +39,12 @@ const FORMATS: [(&str, &str); 8] = [
 ];
 const TIME_FORMATS: [(&str, &str); 3] = [("date-time", "%Y-%m-%dT%H:%M:%SZ"), ("date", "%Y-%m-%d"), ("time", "%H:%M:%SZ")];
 
-pub(crate) fn shapes(text: &str, dependencies: &[Dependency]) -> Result<Shapes, String> {
+pub(crate) fn compile_templates(text: &str, dependencies: &[Dependency]) -> Result<Templates, String> {
     let read = |text| json::read(text, Dialect::STANDARD).map_err(|error| error.to_string());
     let root = read(text)?;
     let others = dependencies.iter().map(|it| Ok((it.name.as_str(), read(&it.text)?))).collect::<Result<Vec<_>, String>>()?;
-    let mut reader = Reader { others: &others, shapes: Shapes::default(), known: HashMap::new(), waiting: Vec::new(), steps: MAX_STEPS };
-    reader.id_of(vec![Subschema { json: &root, document: &root }], Vec::new())?;
+    let mut reader = SchemaCompiler { others: &others, shapes: Templates::default(), known: HashMap::new(), waiting: Vec::new(), steps: MAX_STEPS };
+    reader.template_id(vec![Subschema { json: &root, document: &root }], Vec::new())?;
     while let Some((id, all)) = reader.waiting.pop() {
         let shape = reader.shape(&all)?;
         reader.shapes.set(id, shape);
@@ -65,7 +65,7 @@ impl<'a> Subschema<'a> {
     }
 
     fn items(self) -> impl Iterator<Item = Subschema<'a>> {
-        items(self.json).iter().map(move |json| Subschema { json, ..self })
+        array_items(self.json).iter().map(move |json| Subschema { json, ..self })
     }
 
     fn is_false(self) -> bool {
@@ -81,21 +81,21 @@ struct AllOf<'a> {
 }
 
 impl<'a> AllOf<'a> {
-    fn each(&self, keyword: &'static str) -> impl Iterator<Item = Subschema<'a>> {
+    fn keyword_values(&self, keyword: &'static str) -> impl Iterator<Item = Subschema<'a>> {
         self.parts.iter().filter_map(move |part| part.get(keyword))
     }
 
     fn text(&self, keyword: &'static str) -> Option<&'a str> {
-        self.each(keyword).find_map(|it| it.json.as_str())
+        self.keyword_values(keyword).find_map(|it| it.json.as_str())
     }
 
     /// Returns the types that every part allows.
     fn types(&self) -> Vec<&'a str> {
         let listed =
-            |place: Subschema<'a>| Vec::from_iter(place.json.as_str().into_iter().chain(items(place.json).iter().filter_map(Json::as_str)));
-        let lists: Vec<Vec<&str>> = self.each("type").map(listed).collect();
+            |place: Subschema<'a>| Vec::from_iter(place.json.as_str().into_iter().chain(array_items(place.json).iter().filter_map(Json::as_str)));
+        let lists: Vec<Vec<&str>> = self.keyword_values("type").map(listed).collect();
         if lists.is_empty() {
-            return vec![TYPE_HINTS.iter().find(|(keyword, _)| self.each(keyword).next().is_some()).map_or("string", |hint| hint.1)];
+            return vec![TYPE_HINTS.iter().find(|(keyword, _)| self.keyword_values(keyword).next().is_some()).map_or("string", |hint| hint.1)];
         }
         let allows = |list: &Vec<&str>, name: &str| list.contains(&name) || (name == "integer" && list.contains(&"number"));
         let mut types = lists.concat();
@@ -106,74 +106,74 @@ impl<'a> AllOf<'a> {
     }
 
     /// Returns the allowed size range that is closest to the default range.
-    fn size(&self, [min, max]: [&'static str; 2], usual: Size) -> Size {
+    fn size(&self, [min, max]: [&'static str; 2], usual: LengthRange) -> LengthRange {
         let count = |place: Subschema<'_>| usize::try_from(place.json.as_long()?).ok();
-        let least = self.each(min).filter_map(count).max().unwrap_or(0);
-        let most = self.each(max).filter_map(count).min().unwrap_or(usize::MAX).max(least);
+        let least = self.keyword_values(min).filter_map(count).max().unwrap_or(0);
+        let most = self.keyword_values(max).filter_map(count).min().unwrap_or(usize::MAX).max(least);
         let max = usual.max.max(least.saturating_add(usual.max - usual.min)).min(most);
-        Size { min: if max < usual.max { least.max(1).min(max) } else { usual.min.max(least) }, max, least }
+        LengthRange { min: if max < usual.max { least.max(1).min(max) } else { usual.min.max(least) }, max, least }
     }
 
     /// Returns the lower or upper bounds. In draft 4, `exclusive` is a boolean modifier.
     fn limits(&self, [inclusive, exclusive]: [&str; 2]) -> Vec<RangeBound> {
         let of_part = |part: &Subschema<'_>| {
-            let limit = |keyword: &str, is_exclusive| decimal(&part.json[keyword]).map(|value| RangeBound { value, is_exclusive });
+            let limit = |keyword: &str, is_exclusive| parse_decimal(&part.json[keyword]).map(|value| RangeBound { value, is_exclusive });
             [limit(inclusive, part.json[exclusive] == Json::Bool(true)), limit(exclusive, true)]
         };
         self.parts.iter().flat_map(of_part).flatten().collect()
     }
 
-    fn number(&self, is_integer: bool) -> Option<Shape> {
+    fn number(&self, is_integer: bool) -> Option<Template> {
         let (lower, upper) = (self.limits(["minimum", "exclusiveMinimum"]), self.limits(["maximum", "exclusiveMaximum"]));
-        let step = self.each("multipleOf").filter_map(|it| decimal(it.json)).filter(BigDecimal::is_positive).max();
+        let step = self.keyword_values("multipleOf").filter_map(|it| parse_decimal(it.json)).filter(BigDecimal::is_positive).max();
         let step = step.filter(|step| !is_integer || step.is_integer()).map(|step| step.normalized());
         let is_free = step.is_none() && !is_integer;
-        let multiples = Multiples::within(step.unwrap_or_else(|| unit_of(if is_integer { 0 } else { 2 })), &lower, &upper);
-        multiples.filter(|multiples| !is_free || multiples.min < multiples.max).map(Shape::Number).or_else(|| {
+        let multiples = SteppedRange::from_bounds(step.unwrap_or_else(|| unit_for_scale(if is_integer { 0 } else { 2 })), &lower, &upper);
+        multiples.filter(|multiples| !is_free || multiples.min < multiples.max).map(Template::Number).or_else(|| {
             let min = lower.iter().map(|limit| &limit.value).max()?.to_f64()?;
             let max = upper.iter().map(|limit| &limit.value).min()?.to_f64()?;
-            (is_free && min <= max && (max - min).is_finite()).then_some(Shape::Real { min, max, is_float: false })
+            (is_free && min <= max && (max - min).is_finite()).then_some(Template::Real { min, max, is_float: false })
         })
     }
 
-    fn string(&self) -> Result<Shape, String> {
+    fn string(&self) -> Result<Template, String> {
         let format = self.text("format").unwrap_or_default();
         let of_format = |table: &[(&str, &'static str)]| table.iter().find(|(name, _)| *name == format).map(|(_, text)| *text);
-        let size = self.size(["minLength", "maxLength"], Size::OF_TEXT);
+        let size = self.size(["minLength", "maxLength"], LengthRange::OF_TEXT);
         match (self.text("pattern").or(of_format(&FORMATS)), of_format(&TIME_FORMATS)) {
             (Some(regex), _) => {
-                let most = self.each("maxLength").filter_map(|it| usize::try_from(it.json.as_long()?).ok()).min();
-                let text = Text::new(regex, None)?;
+                let most = self.keyword_values("maxLength").filter_map(|it| usize::try_from(it.json.as_long()?).ok()).min();
+                let text = StringTemplate::new(regex, None)?;
                 // Prefer the default length, and fall back to any allowed length.
-                let lengths = [size, Size::between(size.least, most.unwrap_or(usize::MAX))];
+                let lengths = [size, LengthRange::between(size.least, most.unwrap_or(usize::MAX))];
                 let is_limited = most.is_some() || size.least > 0;
-                let length = lengths.into_iter().find(|it| is_limited && text.pattern.may_have(it.min, it.max));
-                Ok(Shape::Text(Box::new(Text { length, ..text })))
+                let length = lengths.into_iter().find(|it| is_limited && text.pattern.can_match_length(it.min, it.max));
+                Ok(Template::Text(Box::new(StringTemplate { length, ..text })))
             }
-            (None, Some(format)) => Ok(Shape::Timestamp { between: DEFAULT_TIMES, format: format.to_owned() }),
-            (None, None) => Shape::text(LETTERS, Some(size)),
+            (None, Some(format)) => Ok(Template::Timestamp { between: DEFAULT_TIME_RANGE_SECS, format: format.to_owned() }),
+            (None, None) => Template::text(LETTERS, Some(size)),
         }
     }
 }
 
-struct Reader<'a> {
+struct SchemaCompiler<'a> {
     others: &'a [(&'a str, Json<'a>)],
-    shapes: Shapes,
+    shapes: Templates,
     /// Caches shapes by the addresses of their subschemas and resolved alternatives.
     known: HashMap<(Vec<usize>, Vec<usize>), Id>,
     waiting: Vec<(Id, AllOf<'a>)>,
     steps: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> SchemaCompiler<'a> {
     /// Returns the shape of a value that matches these subschemas and those that they reference.
-    fn id_of(&mut self, mut unseen: Vec<Subschema<'a>>, decided: Vec<usize>) -> Result<Id, String> {
+    fn template_id(&mut self, mut unseen: Vec<Subschema<'a>>, decided: Vec<usize>) -> Result<Id, String> {
         let mut parts = IndexMap::new();
         unseen.reverse();
         while let Some(place) = unseen.pop() {
             self.steps = self.steps.checked_sub(1).ok_or("the schema has too many combinations of subschemas")?;
             if parts.insert(place.json.address(), place).is_none() {
-                let reference = place.json["$ref"].as_str().map(|reference| self.follow(place, reference)).transpose()?;
+                let reference = place.json["$ref"].as_str().map(|reference| self.resolve_ref(place, reference)).transpose()?;
                 unseen.extend(place.get("allOf").into_iter().flat_map(Subschema::items).chain(reference));
             }
         }
@@ -184,7 +184,7 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    fn follow(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>, String> {
+    fn resolve_ref(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>, String> {
         let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         let is_own = name.is_empty() || place.document["$id"].as_str() == Some(name);
         let relative = format!("/{}", name.trim_start_matches("../").trim_start_matches("./"));
@@ -192,85 +192,85 @@ impl<'a> Reader<'a> {
         let other = named.or_else(|| self.others.iter().find(|other| format!("/{}", other.0).ends_with(&relative)));
         let document = if is_own { Some(place.document) } else { other.map(|other| &other.1) };
         let step = |json: &'a Json<'a>, name: &str| {
-            json.get(&name.replace("~1", "/").replace("~0", "~")).or_else(|| items(json).get(name.parse::<usize>().ok()?))
+            json.get(&name.replace("~1", "/").replace("~0", "~")).or_else(|| array_items(json).get(name.parse::<usize>().ok()?))
         };
         let found = document.filter(|_| pointer.is_empty() || pointer.starts_with('/'));
         let found = found.and_then(|document| Some(Subschema { json: pointer.split('/').skip(1).try_fold(document, step)?, document }));
-        found.ok_or_else(|| format!("the $ref {} cannot be followed; use a JSON pointer", excerpt_of(reference, 80)))
+        found.ok_or_else(|| format!("the $ref {} cannot be followed; use a JSON pointer", excerpt_with_limit(reference, 80)))
     }
 
-    fn shape(&mut self, all: &AllOf<'a>) -> Result<Shape, String> {
-        if let Some(constant) = all.each("const").next() {
-            return Ok(Shape::Literals(vec![constant.json.to_string()]));
+    fn shape(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
+        if let Some(constant) = all.keyword_values("const").next() {
+            return Ok(Template::Literals(vec![constant.json.to_string()]));
         }
-        if let Some(values) = all.each("enum").map(|it| items(it.json)).filter(|values| !values.is_empty()).min_by_key(|it| it.len()) {
-            return Ok(Shape::Literals(values.iter().map(Json::to_string).collect()));
+        if let Some(values) = all.keyword_values("enum").map(|it| array_items(it.json)).filter(|values| !values.is_empty()).min_by_key(|it| it.len()) {
+            return Ok(Template::Literals(values.iter().map(Json::to_string).collect()));
         }
-        let is_open = |list: &Subschema<'_>| !items(list.json).is_empty() && !all.decided.contains(&list.json.address());
+        let is_open = |list: &Subschema<'_>| !array_items(list.json).is_empty() && !all.decided.contains(&list.json.address());
         let mut branches = Vec::new();
-        if let Some(list) = all.each("oneOf").chain(all.each("anyOf")).find(is_open) {
+        if let Some(list) = all.keyword_values("oneOf").chain(all.keyword_values("anyOf")).find(is_open) {
             for alternative in list.items() {
-                branches.push(self.id_of([&all.parts[..], &[alternative]].concat(), [&all.decided[..], &[list.json.address()]].concat())?);
+                branches.push(self.template_id([&all.parts[..], &[alternative]].concat(), [&all.decided[..], &[list.json.address()]].concat())?);
             }
-            return Ok(Shape::OneOf(branches));
+            return Ok(Template::OneOf(branches));
         }
         let mut typed = Vec::new();
         for name in all.types() {
-            typed.extend(self.of_type(name, all)?);
+            typed.extend(self.compile_type(name, all)?);
         }
         if typed.len() > 1 {
-            return Ok(Shape::OneOf(typed.into_iter().map(|shape| self.shapes.add(shape)).collect()));
+            return Ok(Template::OneOf(typed.into_iter().map(|shape| self.shapes.add(shape)).collect()));
         }
         // If no value can match, the validator reports the location.
-        Ok(typed.pop().unwrap_or_else(Shape::null))
+        Ok(typed.pop().unwrap_or_else(Template::null))
     }
 
-    fn of_type(&mut self, name: &str, all: &AllOf<'a>) -> Result<Option<Shape>, String> {
+    fn compile_type(&mut self, name: &str, all: &AllOf<'a>) -> Result<Option<Template>, String> {
         Ok(match name {
-            "boolean" => Some(Shape::Boolean(0.5)),
+            "boolean" => Some(Template::Boolean(0.5)),
             "integer" | "number" => all.number(name == "integer"),
             "string" => Some(all.string()?),
             "array" => Some(self.array(all)?),
             "object" => Some(self.object(all)?),
-            _ => Some(Shape::null()),
+            _ => Some(Template::null()),
         })
     }
 
-    fn array(&mut self, all: &AllOf<'a>) -> Result<Shape, String> {
+    fn array(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
         let is_list = |place: &Subschema<'_>| matches!(place.json, Json::Array(_));
-        let tuple = all.each("prefixItems").chain(all.each("items")).find(is_list);
+        let tuple = all.keyword_values("prefixItems").chain(all.keyword_values("items")).find(is_list);
         let first =
-            tuple.into_iter().flat_map(Subschema::items).map(|item| self.id_of(vec![item], Vec::new())).collect::<Result<Vec<_>, _>>()?;
+            tuple.into_iter().flat_map(Subschema::items).map(|item| self.template_id(vec![item], Vec::new())).collect::<Result<Vec<_>, _>>()?;
         let rest: Vec<_> =
-            all.each("items").filter(|it| !is_list(it)).chain(tuple.and_then(|_| all.each("additionalItems").next())).collect();
-        let usual = if first.is_empty() { Size::OF_LIST } else { Size::between(first.len(), first.len()) };
-        Ok(Shape::List { first, items: self.id_of(rest, Vec::new())?, size: all.size(["minItems", "maxItems"], usual) })
+            all.keyword_values("items").filter(|it| !is_list(it)).chain(tuple.and_then(|_| all.keyword_values("additionalItems").next())).collect();
+        let usual = if first.is_empty() { LengthRange::OF_LIST } else { LengthRange::between(first.len(), first.len()) };
+        Ok(Template::List { first, items: self.template_id(rest, Vec::new())?, size: all.size(["minItems", "maxItems"], usual) })
     }
 
-    fn object(&mut self, all: &AllOf<'a>) -> Result<Shape, String> {
+    fn object(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
         // Each property has its subschemas, and whether it is required.
         let mut properties: IndexMap<&str, (Vec<Subschema<'a>>, bool)> = IndexMap::new();
-        for place in all.each("properties") {
+        for place in all.keyword_values("properties") {
             for (name, json) in place.json.members().into_iter().flatten() {
                 properties.entry(name).or_default().0.push(Subschema { json, ..place });
             }
         }
-        for name in all.each("required").flat_map(Subschema::items).filter_map(|it| it.json.as_str()) {
+        for name in all.keyword_values("required").flat_map(Subschema::items).filter_map(|it| it.json.as_str()) {
             properties.entry(name).or_default().1 = true;
         }
-        let others: Vec<_> = all.each("additionalProperties").collect();
+        let others: Vec<_> = all.keyword_values("additionalProperties").collect();
         if properties.is_empty() && others.iter().any(|it| it.json.members().is_some()) {
-            let names = AllOf { parts: all.each("propertyNames").collect(), decided: Vec::new() };
-            let (keys, values) = (self.shapes.add(names.string()?), self.id_of(others, Vec::new())?);
-            return Ok(Shape::Map { keys, values, size: all.size(["minProperties", "maxProperties"], Size::OF_LIST) });
+            let names = AllOf { parts: all.keyword_values("propertyNames").collect(), decided: Vec::new() };
+            let (keys, values) = (self.shapes.add(names.string()?), self.template_id(others, Vec::new())?);
+            return Ok(Template::Map { keys, values, size: all.size(["minProperties", "maxProperties"], LengthRange::OF_LIST) });
         }
         let mut members = Vec::new();
         for (name, (parts, is_required)) in properties {
             if !parts.iter().any(|part| part.is_false()) {
-                let shape = self.id_of(if parts.is_empty() { others.clone() } else { parts }, Vec::new())?;
+                let shape = self.template_id(if parts.is_empty() { others.clone() } else { parts }, Vec::new())?;
                 members.push(Member { name: name.to_owned(), shape, is_optional: !is_required });
             }
         }
-        Ok(Shape::Object(members))
+        Ok(Template::Object(members))
     }
 }

@@ -1,6 +1,6 @@
 //! Makes random records as JSON text, for `ottla produce --generate` and the Datagen connector.
 //!
-//! `avro`, `json_schema` and `samples` each turn their input into the shapes of `shape`, and
+//! `avro`, `json_schema` and `samples` each turn their input into the shapes of `template`, and
 //! `writer` makes a record from those. The caller encodes it with the schema's codec.
 //!
 //! Invariant: a record depends only on the seed and on how many came before it. No clock is read.
@@ -13,7 +13,7 @@ mod json_schema;
 mod pattern;
 pub mod quickstarts;
 mod samples;
-mod shape;
+mod template;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -23,13 +23,13 @@ use ottla_schema::{Codec, CodecOptions, Dependency, Schema};
 use ottla_wire::common::random::Random;
 
 use self::samples::StringMode;
-use self::shape::Shapes;
+use self::template::Templates;
 use self::writer::Writer;
 
 /// The maximum number of attempts to generate a record that passes JSON Schema validation.
-const ATTEMPTS: usize = 200;
+const MAX_RECORD_ATTEMPTS: usize = 200;
 /// The number of trial records that must match the schema before sample strings are randomized.
-const TRIALS: usize = 20;
+const TRIAL_RECORD_COUNT: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnionEncoding {
@@ -41,7 +41,7 @@ pub enum UnionEncoding {
 
 /// Makes records. Each error is one line for the user.
 pub struct Generator {
-    shapes: Shapes,
+    shapes: Templates,
     /// How often each shape has been used, which is the state of a counter.
     uses: Vec<u64>,
     validator: Option<Box<dyn Codec>>,
@@ -49,26 +49,26 @@ pub struct Generator {
 
 impl Generator {
     /// Creates a generator from an Avro schema with `arg.properties`, or from a JSON Schema.
-    pub fn of_schema(schema: &dyn Schema, dependencies: &[Dependency], unions: UnionEncoding) -> Result<Generator, String> {
+    pub fn from_schema(schema: &dyn Schema, dependencies: &[Dependency], unions: UnionEncoding) -> Result<Generator, String> {
         if let Some(types) = ottla_schema::avro::types_of(schema) {
-            return Generator::new(avro::shapes(types, schema.canonical(), unions)?, None);
+            return Generator::new(avro::compile_templates(types, schema.canonical(), unions)?, None);
         }
         if schema.schema_type() != ottla_schema::SchemaType::Json {
             return Err("only Avro and JSON Schema are supported".to_owned());
         }
         let validator = schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() }).map_err(|error| error.to_string())?;
-        Generator::new(json_schema::shapes(schema.canonical(), dependencies)?, Some(validator))
+        Generator::new(json_schema::compile_templates(schema.canonical(), dependencies)?, Some(validator))
     }
 
     /// Creates a generator that imitates the sample JSON values in `text`.
-    pub fn of_samples(text: &str) -> Result<Generator, String> {
-        Generator::new(samples::shapes(&samples::read(text)?, StringMode::Varied)?, None)
+    pub fn from_samples(text: &str) -> Result<Generator, String> {
+        Generator::new(samples::infer_templates(&samples::parse_samples(text)?, StringMode::Varied)?, None)
     }
 
     /// Like `of_samples`, but the records must also match `schema`.
-    pub fn of_samples_within(text: &str, schema: &dyn Schema) -> Result<Generator, String> {
-        let samples = samples::read(text)?;
-        let mut varied = Generator::new(samples::shapes(&samples, StringMode::Varied)?, None)?;
+    pub fn from_samples_and_schema(text: &str, schema: &dyn Schema) -> Result<Generator, String> {
+        let samples = samples::parse_samples(text)?;
+        let mut varied = Generator::new(samples::infer_templates(&samples, StringMode::Varied)?, None)?;
         let codec = schema.codec(&CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() });
         // If a sample itself does not fit, the encoder says why.
         let Some(codec) = codec.ok().filter(|codec| codec.encode(&samples[0].to_string(), &mut Vec::new()).is_ok()) else {
@@ -76,11 +76,11 @@ impl Generator {
         };
         // Some strings, such as enum symbols, must not be randomized.
         let mut random = Random::new(0);
-        let fits = (0..TRIALS).all(|_| varied.record(&mut random).is_ok_and(|record| codec.encode(&record, &mut Vec::new()).is_ok()));
-        Generator::new(if fits { varied.shapes } else { samples::shapes(&samples, StringMode::Kept)? }, Some(codec))
+        let fits = (0..TRIAL_RECORD_COUNT).all(|_| varied.record(&mut random).is_ok_and(|record| codec.encode(&record, &mut Vec::new()).is_ok()));
+        Generator::new(if fits { varied.shapes } else { samples::infer_templates(&samples, StringMode::Kept)? }, Some(codec))
     }
 
-    fn new(shapes: Shapes, validator: Option<Box<dyn Codec>>) -> Result<Generator, String> {
+    fn new(shapes: Templates, validator: Option<Box<dyn Codec>>) -> Result<Generator, String> {
         let mut generator = Generator { uses: vec![0; shapes.len()], shapes, validator };
         // A schema that allows no record fails here, before anything is sent.
         generator.record(&mut Random::new(0))?;
@@ -102,25 +102,25 @@ impl Generator {
     pub fn record(&mut self, random: &mut Random) -> Result<String, String> {
         let mut writer = Writer::new(&self.shapes, &mut self.uses, random);
         let mut refusal = String::new();
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_RECORD_ATTEMPTS {
             let record = writer.record()?;
             match self.validator.as_ref().map(|validator| validator.encode(&record, &mut Vec::new())) {
                 Some(Err(error)) => refusal = error.0,
                 _ => return Ok(record),
             }
         }
-        Err(format!("none of {ATTEMPTS} random records fits the schema: {refusal}"))
+        Err(format!("none of {MAX_RECORD_ATTEMPTS} random records fits the schema: {refusal}"))
     }
 
     /// Returns whether records can have this top-level field.
     pub fn has_field(&self, name: &str) -> bool {
         let (mut uses, mut random) = (self.uses.clone(), Random::new(0));
         let mut writer = Writer::new(&self.shapes, &mut uses, &mut random);
-        (0..ATTEMPTS).map_while(|_| writer.record().ok()).any(|record| field(&record, name).is_some())
+        (0..MAX_RECORD_ATTEMPTS).map_while(|_| writer.record().ok()).any(|record| extract_field(&record, name).is_some())
     }
 }
 
 /// Returns a top-level field of a record.
-pub fn field<'a>(record: &'a str, name: &str) -> Option<Json<'a>> {
+pub fn extract_field<'a>(record: &'a str, name: &str) -> Option<Json<'a>> {
     json::read(record, Dialect::STANDARD).ok()?.get(name).cloned()
 }

@@ -1,6 +1,6 @@
 //! Generates strings that match a regular expression.
 
-use ottla_schema::excerpt_of;
+use ottla_schema::excerpt_with_limit;
 use ottla_wire::common::random::Random;
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look};
@@ -11,16 +11,16 @@ const EXTRA_REPEATS: usize = 8;
 /// The maximum regex length. The parser needs several kilobytes per class, such as `\w`.
 const MAX_BYTES: usize = 20_000;
 /// A character class larger than this, such as `.` or `\d`, is restricted to ASCII.
-const LARGE_CLASS: u64 = 256;
+const LARGE_CLASS_CHARS: u64 = 256;
 
 pub(crate) struct Pattern {
-    part: Part,
+    part: RegexNode,
     /// The lengths of the shortest and the longest match, in characters.
     shortest: usize,
     longest: usize,
 }
 
-enum Part {
+enum RegexNode {
     Literal(String),
     Class(ClassUnicode),
     Repeat { inner: Box<Pattern>, min: usize, max: usize },
@@ -37,7 +37,7 @@ pub(crate) struct MatchBuilder<'a> {
 
 impl Pattern {
     pub(crate) fn new(regex: &str) -> Result<Pattern, String> {
-        let unsupported = |reason: &str| format!("the regular expression '{}' is not supported: {reason}", excerpt_of(regex, 80));
+        let unsupported = |reason: &str| format!("the regular expression '{}' is not supported: {reason}", excerpt_with_limit(regex, 80));
         if regex.len() > MAX_BYTES {
             return Err(unsupported(&format!("the pattern is longer than {MAX_BYTES} bytes")));
         }
@@ -45,52 +45,52 @@ impl Pattern {
             // Only the last line has the reason. The others point at the error's position.
             unsupported(error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: "))
         })?;
-        Pattern::of(&hir).map_err(unsupported)
+        Pattern::from_hir(&hir).map_err(unsupported)
     }
 
-    fn of(hir: &Hir) -> Result<Pattern, &'static str> {
-        let all = |parts: &[Hir]| parts.iter().map(Pattern::of).collect::<Result<Vec<_>, _>>();
+    fn from_hir(hir: &Hir) -> Result<Pattern, &'static str> {
+        let all = |parts: &[Hir]| parts.iter().map(Pattern::from_hir).collect::<Result<Vec<_>, _>>();
         Ok(match hir.kind() {
             HirKind::Empty | HirKind::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF) => Pattern::literal(""),
             HirKind::Look(_) => return Err("the pattern contains a word boundary"),
             HirKind::Literal(literal) => Pattern::literal(&String::from_utf8_lossy(&literal.0)),
-            HirKind::Capture(group) => Pattern::of(&group.sub)?,
+            HirKind::Capture(group) => Pattern::from_hir(&group.sub)?,
             HirKind::Class(class) => {
                 let class = match class {
                     Class::Unicode(class) => Some(class.clone()),
                     Class::Bytes(class) => class.to_unicode_class(),
                 };
                 let class = class.filter(|class| size_of_class(class) > 0).ok_or("it matches nothing")?;
-                Pattern { part: Part::Class(readable(class)), shortest: 1, longest: 1 }
+                Pattern { part: RegexNode::Class(restrict_to_readable(class)), shortest: 1, longest: 1 }
             }
             HirKind::Repetition(repetition) => {
-                let inner = Box::new(Pattern::of(&repetition.sub)?);
+                let inner = Box::new(Pattern::from_hir(&repetition.sub)?);
                 let (min, max) = (repetition.min as usize, repetition.max.map_or(UNLIMITED, |max| max as usize));
                 let (shortest, longest) = (inner.shortest.saturating_mul(min), inner.longest.saturating_mul(max));
-                Pattern { part: Part::Repeat { inner, min, max }, shortest, longest }
+                Pattern { part: RegexNode::Repeat { inner, min, max }, shortest, longest }
             }
             HirKind::Concat(parts) => {
                 let parts = all(parts)?;
                 let shortest = parts.iter().map(|part| part.shortest).fold(0, usize::saturating_add);
                 let longest = parts.iter().map(|part| part.longest).fold(0, usize::saturating_add);
-                Pattern { part: Part::Sequence(parts), shortest, longest }
+                Pattern { part: RegexNode::Sequence(parts), shortest, longest }
             }
             HirKind::Alternation(parts) => {
                 let parts = all(parts)?;
                 let shortest = parts.iter().map(|part| part.shortest).min().unwrap_or(0);
                 let longest = parts.iter().map(|part| part.longest).max().unwrap_or(0);
-                Pattern { part: Part::Choice(parts), shortest, longest }
+                Pattern { part: RegexNode::Choice(parts), shortest, longest }
             }
         })
     }
 
     fn literal(text: &str) -> Pattern {
         let length = text.chars().count();
-        Pattern { part: Part::Literal(text.to_owned()), shortest: length, longest: length }
+        Pattern { part: RegexNode::Literal(text.to_owned()), shortest: length, longest: length }
     }
 
     /// Returns whether the range of match lengths overlaps `min..=max`.
-    pub(crate) fn may_have(&self, min: usize, max: usize) -> bool {
+    pub(crate) fn can_match_length(&self, min: usize, max: usize) -> bool {
         self.shortest <= max && self.longest >= min
     }
 
@@ -99,21 +99,21 @@ impl Pattern {
     pub(crate) fn write(&self, min: usize, max: usize, draft: &mut MatchBuilder<'_>) -> Option<usize> {
         *draft.steps = draft.steps.checked_sub(1)?;
         match &self.part {
-            Part::Literal(text) => {
+            RegexNode::Literal(text) => {
                 *draft.steps = draft.steps.checked_sub(text.len())?;
                 draft.text.push_str(text);
                 Some(self.shortest)
             }
-            Part::Class(class) => {
-                draft.text.push(character(class, draft.random));
+            RegexNode::Class(class) => {
+                draft.text.push(random_char(class, draft.random));
                 Some(1)
             }
-            Part::Choice(parts) => {
+            RegexNode::Choice(parts) => {
                 let first = draft.random.below(parts.len() as u64) as usize;
-                let suited = parts[first..].iter().chain(&parts[..first]).find(|part| part.may_have(min, max));
+                let suited = parts[first..].iter().chain(&parts[..first]).find(|part| part.can_match_length(min, max));
                 suited.unwrap_or(&parts[first]).write(min, max, draft)
             }
-            Part::Sequence(parts) => {
+            RegexNode::Sequence(parts) => {
                 // Sum in `u128`, so that an unlimited length can be subtracted again.
                 let mut rest: (u128, u128) =
                     parts.iter().fold((0, 0), |sums, part| (sums.0 + part.shortest as u128, sums.1 + part.longest as u128));
@@ -123,7 +123,7 @@ impl Pattern {
                     part.write_between(written, (shortest, longest), (min, max), draft)
                 })
             }
-            Part::Repeat { inner, min: fewest, max: most } => {
+            RegexNode::Repeat { inner, min: fewest, max: most } => {
                 let needed = min.div_ceil(inner.longest.max(1)).clamp(*fewest, *most);
                 let (low, high) = match (max, *most) {
                     (UNLIMITED, UNLIMITED) => (needed.max(1), needed.saturating_add(EXTRA_REPEATS)),
@@ -152,9 +152,9 @@ fn size_of_class(class: &ClassUnicode) -> u64 {
 }
 
 /// Leaves out the characters that nobody wants in test data, unless there are no others.
-fn readable(class: ClassUnicode) -> ClassUnicode {
+fn restrict_to_readable(class: ClassUnicode) -> ClassUnicode {
     let has_controls = class.iter().any(|range| range.start() < ' ');
-    if size_of_class(&class) <= LARGE_CLASS && !has_controls {
+    if size_of_class(&class) <= LARGE_CLASS_CHARS && !has_controls {
         return class;
     }
     let mut printable = ClassUnicode::new([ClassUnicodeRange::new(' ', '~')]);
@@ -162,7 +162,7 @@ fn readable(class: ClassUnicode) -> ClassUnicode {
     if size_of_class(&printable) > 0 { printable } else { class }
 }
 
-fn character(class: &ClassUnicode, random: &mut Random) -> char {
+fn random_char(class: &ClassUnicode, random: &mut Random) -> char {
     let mut position = random.below(size_of_class(class));
     for range in class.iter() {
         match position.checked_sub(range.len() as u64) {

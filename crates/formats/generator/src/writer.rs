@@ -8,7 +8,7 @@ use ottla_java::json;
 use ottla_wire::common::random::Random;
 
 use crate::pattern::{MatchBuilder, UNLIMITED};
-use crate::shape::{Id, Member, Multiples, ROOT, Shape, Shapes, Size, Text};
+use crate::template::{Id, Member, SteppedRange, ROOT, Template, Templates, LengthRange, StringTemplate};
 
 /// The work budget for one record. One step is about one byte.
 const MAX_STEPS: usize = 16 << 20;
@@ -16,10 +16,10 @@ const MAX_STEPS: usize = 16 << 20;
 const SHRINK_DEPTH: usize = 12;
 const MAX_DEPTH: usize = 200;
 /// How many matches of an expression are tried until one has the wanted length.
-const TEXT_ATTEMPTS: usize = 100;
+const MAX_REGEX_ATTEMPTS: usize = 100;
 
 pub(crate) struct Writer<'a> {
-    shapes: &'a Shapes,
+    shapes: &'a Templates,
     uses: &'a mut [u64],
     random: &'a mut Random,
     out: Vec<u8>,
@@ -27,12 +27,12 @@ pub(crate) struct Writer<'a> {
     steps: usize,
 }
 
-fn too_large() -> String {
+fn too_large_error() -> String {
     format!("a record would have more than {} MiB; reduce its array and string lengths", MAX_STEPS >> 20)
 }
 
 impl<'a> Writer<'a> {
-    pub(crate) fn new(shapes: &'a Shapes, uses: &'a mut [u64], random: &'a mut Random) -> Writer<'a> {
+    pub(crate) fn new(shapes: &'a Templates, uses: &'a mut [u64], random: &'a mut Random) -> Writer<'a> {
         Writer { shapes, uses, random, out: Vec::new(), steps: MAX_STEPS }
     }
 
@@ -48,53 +48,53 @@ impl<'a> Writer<'a> {
         let (shapes, start, inner) = (self.shapes, self.out.len(), depth + 1);
         let is_deep = depth > SHRINK_DEPTH;
         match &shapes[id] {
-            Shape::Literals(texts) => {
+            Template::Literals(texts) => {
                 let text = self.pick(texts);
                 self.out.extend_from_slice(text.as_bytes());
             }
-            Shape::Boolean(odds) => {
+            Template::Boolean(odds) => {
                 let value = self.fraction() < *odds;
                 self.boolean(value);
             }
-            Shape::Alternating(first) => {
+            Template::Alternating(first) => {
                 let value = *first == self.count_use(id).is_multiple_of(2);
                 self.boolean(value);
             }
-            Shape::Number(multiples) => self.number(multiples),
-            Shape::Real { min, max, is_float } => self.real(*min, *max, *is_float),
-            Shape::Counter(counter) => {
+            Template::Number(multiples) => self.number(multiples),
+            Template::Real { min, max, is_float } => self.real(*min, *max, *is_float),
+            Template::Counter(counter) => {
                 let number = counter.after(self.count_use(id)).to_plain_string();
                 match &counter.affixes {
                     Some([prefix, suffix]) => json::string(&mut self.out, &format!("{prefix}{number}{suffix}")),
                     None => self.out.extend_from_slice(number.as_bytes()),
                 }
             }
-            Shape::Text(text) => self.text(text)?,
-            Shape::Timestamp { between, format } => {
+            Template::Text(text) => self.text(text)?,
+            Template::Timestamp { between, format } => {
                 let moment = Timestamp::from_second(self.between(between.0, between.1)).map_err(|error| error.to_string())?;
                 json::string(&mut self.out, &moment.strftime(format).to_string());
             }
-            Shape::List { first, items, size } => {
+            Template::List { first, items, size } => {
                 let count = self.count(*size, is_deep);
                 return self.list(first, *items, count, inner);
             }
-            Shape::Map { keys, values, size } => {
+            Template::Map { keys, values, size } => {
                 let count = self.count(*size, is_deep);
                 return self.map(*keys, *values, count, inner);
             }
-            Shape::Object(members) => return self.object(members, is_deep, inner),
-            Shape::OneOf(branches) => {
-                let end = is_deep.then(|| branches.iter().find(|branch| !shapes[**branch].nests())).flatten();
+            Template::Object(members) => return self.object(members, is_deep, inner),
+            Template::OneOf(branches) => {
+                let end = is_deep.then(|| branches.iter().find(|branch| !shapes[**branch].is_container())).flatten();
                 let branch = end.unwrap_or_else(|| self.pick(branches));
                 return self.value(*branch, inner);
             }
         }
         // A string's characters were already charged to the budget.
-        self.spend(if matches!(shapes[id], Shape::Text(_)) { 2 } else { self.out.len() - start })
+        self.charge_budget(if matches!(shapes[id], Template::Text(_)) { 2 } else { self.out.len() - start })
     }
 
-    fn spend(&mut self, steps: usize) -> Result<(), String> {
-        self.steps = self.steps.checked_sub(steps).ok_or_else(too_large)?;
+    fn charge_budget(&mut self, steps: usize) -> Result<(), String> {
+        self.steps = self.steps.checked_sub(steps).ok_or_else(too_large_error)?;
         Ok(())
     }
 
@@ -117,7 +117,7 @@ impl<'a> Writer<'a> {
         min.wrapping_add_unsigned(self.random.below(max.abs_diff(min).saturating_add(1)))
     }
 
-    fn count(&mut self, size: Size, is_deep: bool) -> usize {
+    fn count(&mut self, size: LengthRange, is_deep: bool) -> usize {
         if is_deep { size.least } else { size.min + self.random.below(((size.max - size.min) as u64).saturating_add(1)) as usize }
     }
 
@@ -125,7 +125,7 @@ impl<'a> Writer<'a> {
         self.out.extend_from_slice(if value { b"true" } else { b"false" });
     }
 
-    fn number(&mut self, multiples: &Multiples) {
+    fn number(&mut self, multiples: &SteppedRange) {
         let factor = self.between(multiples.min, multiples.max);
         if multiples.unit.is_one() {
             return json::integer(&mut self.out, factor);
@@ -141,13 +141,13 @@ impl<'a> Writer<'a> {
         if is_float { json::real(&mut self.out, number as f32) } else { json::real(&mut self.out, number) }
     }
 
-    fn text(&mut self, text: &Text) -> Result<(), String> {
+    fn text(&mut self, text: &StringTemplate) -> Result<(), String> {
         let (min, max) = text.length.map_or((0, UNLIMITED), |length| (length.min, length.max));
         let [prefix, suffix] = &text.affixes;
-        for _ in 0..TEXT_ATTEMPTS {
-            self.spend(prefix.len() + suffix.len())?;
+        for _ in 0..MAX_REGEX_ATTEMPTS {
+            self.charge_budget(prefix.len() + suffix.len())?;
             let mut draft = MatchBuilder { text: prefix.clone(), random: self.random, steps: &mut self.steps };
-            if (min..=max).contains(&text.pattern.write(min, max, &mut draft).ok_or_else(too_large)?) {
+            if (min..=max).contains(&text.pattern.write(min, max, &mut draft).ok_or_else(too_large_error)?) {
                 json::string(&mut self.out, &(draft.text + suffix));
                 return Ok(());
             }
@@ -156,7 +156,7 @@ impl<'a> Writer<'a> {
     }
 
     fn list(&mut self, first: &[Id], items: Id, count: usize, depth: usize) -> Result<(), String> {
-        self.spend(count.saturating_add(2))?;
+        self.charge_budget(count.saturating_add(2))?;
         self.out.push(b'[');
         for position in 0..count {
             self.value(first.get(position).copied().unwrap_or(items), depth)?;
@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
 
     /// Writes `count` entries, or fewer if a key comes twice.
     fn map(&mut self, keys: Id, values: Id, count: usize, depth: usize) -> Result<(), String> {
-        self.spend(count.saturating_add(2))?;
+        self.charge_budget(count.saturating_add(2))?;
         self.out.push(b'{');
         let mut written = HashSet::new();
         for _ in 0..count {
@@ -187,13 +187,13 @@ impl<'a> Writer<'a> {
     }
 
     fn object(&mut self, members: &[Member], is_deep: bool, depth: usize) -> Result<(), String> {
-        self.spend(members.len() + 2)?;
+        self.charge_budget(members.len() + 2)?;
         self.out.push(b'{');
         for member in members {
             if member.is_optional && (is_deep || self.random.one_in(4)) {
                 continue;
             }
-            self.spend(member.name.len())?;
+            self.charge_budget(member.name.len())?;
             json::string(&mut self.out, &member.name);
             self.out.push(b':');
             self.value(member.shape, depth)?;

@@ -7,23 +7,23 @@ pub use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::{BigInt, Sign};
 use bigdecimal::{ToPrimitive, Zero};
 
-use crate::string::digit;
+use crate::string::digit_value;
 
 /// The maximum scale, which is PostgreSQL's limit.
 pub const MAX_SCALE: u64 = 16_383;
 /// Jackson's limit for the characters of a number.
-pub const MAX_TEXT: usize = 1000;
+pub const MAX_NUMBER_CHARS: usize = 1000;
 
 /// Parses as `new BigDecimal(text)` does. A number beyond the limits is `None`.
 pub fn parse(text: &str) -> Option<BigDecimal> {
-    parse_within(text, MAX_TEXT, MAX_SCALE)
+    parse_with_limits(text, MAX_NUMBER_CHARS, MAX_SCALE)
 }
 
 /// Parses a number of at most `max_digits` digits, whose scale is at most `max_scale` away from 0.
-pub fn parse_within(text: &str, max_digits: usize, max_scale: u64) -> Option<BigDecimal> {
+pub fn parse_with_limits(text: &str, max_digits: usize, max_scale: u64) -> Option<BigDecimal> {
     if !text.is_ascii() {
-        let to_ascii = |other: char| if other.is_ascii() { Some(other) } else { digit(other).map(|value| char::from(b'0' + value)) };
-        return parse_within(&text.chars().map(to_ascii).collect::<Option<String>>()?, max_digits, max_scale);
+        let to_ascii = |other: char| if other.is_ascii() { Some(other) } else { digit_value(other).map(|value| char::from(b'0' + value)) };
+        return parse_with_limits(&text.chars().map(to_ascii).collect::<Option<String>>()?, max_digits, max_scale);
     }
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let unsigned = number.strip_prefix(['+', '-']).unwrap_or(number);
@@ -51,19 +51,19 @@ pub fn to_bytes(number: &BigDecimal) -> Vec<u8> {
 }
 
 /// Returns the digits before the point, which are 0 or fewer for a number below 1.
-pub fn whole_digits(number: &BigDecimal) -> i64 {
+pub fn integer_digit_count(number: &BigDecimal) -> i64 {
     if number.is_zero() { 0 } else { (number.digits() as i64).saturating_sub(number.fractional_digit_count()) }
 }
 
 /// Returns the same number with another scale, unless that would round it, as `setScale` does
-/// without a mode. The cost is that of the result's digits, so check [`whole_digits`] of untrusted
+/// without a mode. The cost is that of the result's digits, so check [`integer_digit_count`] of untrusted
 /// input.
 pub fn set_scale(number: &BigDecimal, scale: i64) -> Option<BigDecimal> {
     if scale >= number.fractional_digit_count() || number.is_zero() {
         return Some(number.with_scale(scale));
     }
     // Fail without arithmetic if all digits would be truncated.
-    (whole_digits(number).saturating_add(scale) > 0).then(|| number.with_scale(scale)).filter(|scaled| scaled == number)
+    (integer_digit_count(number).saturating_add(scale) > 0).then(|| number.with_scale(scale)).filter(|scaled| scaled == number)
 }
 
 /// Returns the lowest 64 bits of the whole part, as `longValue` does.
@@ -96,7 +96,7 @@ pub fn float_text(number: &BigDecimal) -> String {
 
 /// Prints as `toString` does: with an exponent if the scale is negative, or if more than five zeros
 /// would follow the point.
-pub fn text(number: &BigDecimal) -> String {
+pub fn to_java_string(number: &BigDecimal) -> String {
     let (unscaled, scale) = number.as_bigint_and_scale();
     let text = unscaled.to_string();
     let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
@@ -115,7 +115,7 @@ pub fn text(number: &BigDecimal) -> String {
 }
 
 /// Prints without an exponent, as `toPlainString` does.
-pub fn plain_text(number: &BigDecimal) -> String {
+pub fn to_plain_string(number: &BigDecimal) -> String {
     // The type's own method prints `0E+3` as `0000`.
     if number.is_zero() && number.fractional_digit_count() < 0 { "0".to_owned() } else { number.to_plain_string() }
 }

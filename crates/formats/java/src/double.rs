@@ -13,19 +13,19 @@ const FRACTION_BITS: i32 = 52;
 pub fn double_text(value: f64) -> String {
     if value == 0.0 || !value.is_finite() || (1e-3..1e15).contains(&value.abs()) {
         let shortest = double(value);
-        match if shortest.len() > 16 { places_of_tie(value) } else { None } {
+        match if shortest.len() > 16 { tie_decimal_places(value) } else { None } {
             None => return shortest,
             Some(places) if value.abs() < 1e7 => return format!("{value:.places$}"),
             Some(_) => {}
         }
     }
-    let (digits, exponent) = digits(value.abs());
+    let (digits, exponent) = digits_and_exponent(value.abs());
     let (first, rest) = digits.trim_end_matches('0').split_at(1);
     format!("{}{first}.{}E{exponent}", if value < 0.0 { "-" } else { "" }, if rest.is_empty() { "0" } else { rest })
 }
 
 /// Returns the decimal places if two shortest representations tie. Java rounds to even.
-fn places_of_tie(value: f64) -> Option<usize> {
+fn tie_decimal_places(value: f64) -> Option<usize> {
     let bits = value.abs().to_bits();
     // A fraction has as many decimal places as binary ones, and the last is a 5.
     let exact = 1075usize.checked_sub((bits >> FRACTION_BITS) as usize + (bits | 1 << FRACTION_BITS).trailing_zeros() as usize)?;
@@ -33,7 +33,7 @@ fn places_of_tie(value: f64) -> Option<usize> {
 }
 
 /// The digits of a positive number, and the power of ten of the first.
-fn digits(value: f64) -> (String, i32) {
+fn digits_and_exponent(value: f64) -> (String, i32) {
     let (stored, biased) = (value.to_bits() & ((1 << FRACTION_BITS) - 1), (value.to_bits() >> FRACTION_BITS) as i32);
     let mantissa = if biased == 0 { stored } else { stored | 1 << FRACTION_BITS };
     // The value is `mantissa * 2^step`, and its highest bit is `2^top`.
@@ -83,7 +83,7 @@ mod tests {
 
     /// The texts are what Java 17 prints.
     #[test]
-    fn some_numbers_have_more_digits_than_they_need() {
+    fn some_doubles_print_extra_digits_like_java_17() {
         for text in [
             "1.9999999999999998E23",
             "9.999999999999999E22",
@@ -105,7 +105,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_text_is_read_as_the_same_number(bits: u64) {
+        fn formatting_and_parsing_round_trip(bits: u64) {
             let value = f64::from_bits(bits);
             prop_assert!(value.is_nan() || double_text(value).parse() == Ok(value));
         }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 /// Returns the length in UTF-16 units.
-pub fn length(text: &str) -> usize {
+pub fn utf16_len(text: &str) -> usize {
     if text.is_ascii() { text.len() } else { text.chars().map(char::len_utf16).sum() }
 }
 
@@ -13,10 +13,10 @@ pub fn substring(text: &str, start: usize, end: usize) -> Cow<'_, str> {
     if text.is_ascii() {
         return text.get(start..end.min(text.len())).unwrap_or("").into();
     }
-    from_units(text.encode_utf16().take(end).skip(start)).into()
+    from_utf16(text.encode_utf16().take(end).skip(start)).into()
 }
 
-pub fn from_units(units: impl IntoIterator<Item = u16>) -> String {
+pub fn from_utf16(units: impl IntoIterator<Item = u16>) -> String {
     char::decode_utf16(units).map(|character| character.unwrap_or('?')).collect()
 }
 
@@ -30,7 +30,7 @@ pub fn compare_text(left: &str, right: &str) -> Ordering {
 }
 
 /// Returns the value of a decimal digit as `Character.digit` does for one UTF-16 unit.
-pub(crate) fn digit(character: char) -> Option<u8> {
+pub(crate) fn digit_value(character: char) -> Option<u8> {
     /// The zero of each script. Its other digits follow it.
     const ZEROS: [u32; 37] = [
         0x30, 0x660, 0x6F0, 0x7C0, 0x966, 0x9E6, 0xA66, 0xAE6, 0xB66, 0xBE6, 0xC66, 0xCE6, 0xD66, 0xDE6, 0xE50, 0xED0, 0xF20, 0x1040,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 /// Builds an object, omitting nulls, empty strings and empty lists.
-pub fn object(fields: Vec<(&str, Value)>) -> Value {
+pub fn object_without_empty(fields: Vec<(&str, Value)>) -> Value {
     let is_empty = |value: &Value| value.is_null() || value.as_str() == Some("") || value.as_array().is_some_and(Vec::is_empty);
     Value::Object(fields.into_iter().filter(|(_, value)| !is_empty(value)).map(|(name, value)| (name.to_owned(), value)).collect())
 }
@@ -17,7 +17,7 @@ pub struct Fields<'a>(&'a Map<String, Value>);
 
 impl<'a> Fields<'a> {
     /// `what` names the value in the error.
-    pub fn of(value: &'a Value, what: &str) -> Result<Fields<'a>, String> {
+    pub fn from_value(value: &'a Value, what: &str) -> Result<Fields<'a>, String> {
         value.as_object().map(Fields).ok_or_else(|| format!("{what} must be a JSON object"))
     }
 
@@ -32,7 +32,7 @@ impl<'a> Fields<'a> {
     }
 
     pub fn text(self, name: &str) -> Result<Option<String>, String> {
-        self.get(name).map(|value| text(value, name)).transpose()
+        self.get(name).map(|value| expect_string(value, name)).transpose()
     }
 
     pub fn int(self, name: &str) -> Result<Option<i32>, String> {
@@ -59,26 +59,26 @@ impl<'a> Fields<'a> {
     }
 
     pub(crate) fn text_list(self, name: &str) -> Result<Vec<String>, String> {
-        self.list(name)?.iter().map(|value| text(value, name)).collect()
+        self.list(name)?.iter().map(|value| expect_string(value, name)).collect()
     }
 
     pub fn text_set(self, name: &str) -> Result<BTreeSet<String>, String> {
-        self.list(name)?.iter().map(|value| text(value, name)).collect()
+        self.list(name)?.iter().map(|value| expect_string(value, name)).collect()
     }
 
     pub(crate) fn text_map(self, name: &str) -> Result<BTreeMap<String, String>, String> {
         let Some(value) = self.get(name) else { return Ok(BTreeMap::new()) };
-        Fields::of(value, name)?.0.iter().map(|(key, value)| Ok((key.clone(), text(value, key)?))).collect()
+        Fields::from_value(value, name)?.0.iter().map(|(key, value)| Ok((key.clone(), expect_string(value, key)?))).collect()
     }
 
     pub(crate) fn text_set_map(self, name: &str) -> Result<BTreeMap<String, BTreeSet<String>>, String> {
         let Some(value) = self.get(name) else { return Ok(BTreeMap::new()) };
-        let sets = Fields::of(value, name)?;
+        let sets = Fields::from_value(value, name)?;
         sets.0.keys().map(|key| Ok((key.clone(), sets.text_set(key)?))).collect()
     }
 }
 
-fn text(value: &Value, name: &str) -> Result<String, String> {
+fn expect_string(value: &Value, name: &str) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),

@@ -8,14 +8,14 @@ use md5::{Digest, Md5};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
-use crate::fields::{Fields, object};
+use crate::fields::{Fields, object_without_empty};
 
 /// The id that a schema has in every registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Guid(pub [u8; 16]);
 
 impl Guid {
-    pub fn of(text: &str, references: &[Reference], metadata: Option<&Metadata>, rule_set: Option<&RuleSet>) -> Guid {
+    pub fn compute(text: &str, references: &[Reference], metadata: Option<&Metadata>, rule_set: Option<&RuleSet>) -> Guid {
         let mut md5 = Md5::new();
         md5.update(text);
         for reference in references {
@@ -25,19 +25,19 @@ impl Guid {
         }
         if let Some(metadata) = metadata {
             md5.update([1]);
-            for path in in_java_order(metadata.tags.keys()) {
+            for path in sort_like_java(metadata.tags.keys()) {
                 md5.update(path);
-                hash_set(&mut md5, &metadata.tags[path]);
+                digest_set(&mut md5, &metadata.tags[path]);
             }
-            hash_map(&mut md5, &metadata.properties);
-            hash_set(&mut md5, &metadata.sensitive);
+            digest_map(&mut md5, &metadata.properties);
+            digest_set(&mut md5, &metadata.sensitive);
         }
         if let Some(rule_set) = rule_set {
             md5.update([1]);
             for rule in rule_set.rules() {
                 [&rule.name, &rule.doc, rule.kind, rule.mode, &rule.rule_type].into_iter().for_each(|part: &str| md5.update(part));
-                hash_set(&mut md5, &rule.tags);
-                hash_map(&mut md5, &rule.params);
+                digest_set(&mut md5, &rule.tags);
+                digest_map(&mut md5, &rule.params);
                 [&rule.expr, &rule.on_success, &rule.on_failure].into_iter().for_each(|part| md5.update(part));
                 if rule.disabled {
                     md5.update([1]);
@@ -64,18 +64,18 @@ impl fmt::Display for Guid {
 }
 
 /// Java sorts by UTF-16 units, which puts an emoji before U+E000.
-fn in_java_order<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a String> {
+fn sort_like_java<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a String> {
     let mut texts: Vec<_> = texts.collect();
     texts.shared_sort_by(|a, b| ottla_java::string::compare_text(a, b));
     texts
 }
 
-fn hash_set(md5: &mut Md5, set: &BTreeSet<String>) {
-    in_java_order(set.iter()).into_iter().for_each(|text| md5.update(text));
+fn digest_set(md5: &mut Md5, set: &BTreeSet<String>) {
+    sort_like_java(set.iter()).into_iter().for_each(|text| md5.update(text));
 }
 
-fn hash_map(md5: &mut Md5, map: &BTreeMap<String, String>) {
-    for key in in_java_order(map.keys()) {
+fn digest_map(md5: &mut Md5, map: &BTreeMap<String, String>) {
+    for key in sort_like_java(map.keys()) {
         md5.update(key);
         md5.update(&map[key]);
     }
@@ -94,7 +94,7 @@ pub struct Reference {
 impl Reference {
     /// A missing field becomes empty or 0, which names no version.
     pub fn from_json(value: &Value) -> Result<Reference, String> {
-        let fields = Fields::of(value, "a reference")?;
+        let fields = Fields::from_value(value, "a reference")?;
         Ok(Reference {
             name: fields.text("name")?.unwrap_or_default(),
             subject: fields.text("subject")?.unwrap_or_default(),
@@ -109,7 +109,7 @@ impl Reference {
     }
 
     pub fn to_json(&self) -> Value {
-        object(vec![("name", json!(self.name)), ("subject", json!(self.subject)), ("version", json!(self.version))])
+        object_without_empty(vec![("name", json!(self.name)), ("subject", json!(self.subject)), ("version", json!(self.version))])
     }
 }
 
@@ -125,7 +125,7 @@ pub struct Metadata {
 
 impl Metadata {
     pub fn from_json(value: &Value) -> Result<Metadata, String> {
-        let fields = Fields::of(value, "metadata")?;
+        let fields = Fields::from_value(value, "metadata")?;
         Ok(Metadata {
             tags: fields.text_set_map("tags")?,
             properties: fields.text_map("properties")?,
@@ -134,8 +134,8 @@ impl Metadata {
     }
 
     pub fn to_json(&self) -> Value {
-        let (tags, properties) = (unless_empty(json!(self.tags)), unless_empty(json!(self.properties)));
-        object(vec![("tags", tags), ("properties", properties), ("sensitive", json!(self.sensitive))])
+        let (tags, properties) = (null_if_empty(json!(self.tags)), null_if_empty(json!(self.properties)));
+        object_without_empty(vec![("tags", tags), ("properties", properties), ("sensitive", json!(self.sensitive))])
     }
 
     /// Merges the entries. `newer` wins on conflict.
@@ -147,20 +147,20 @@ impl Metadata {
     }
 }
 
-fn unless_empty(map: Value) -> Value {
+fn null_if_empty(map: Value) -> Value {
     if map.as_object().is_some_and(|map| map.is_empty()) { Value::Null } else { map }
 }
 
 /// The rules that clients apply to the records of a schema.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSet {
-    /// The rules of each of the [`PHASES`].
+    /// The rules of each of the [`RULE_PHASES`].
     phases: [Vec<Rule>; 3],
     enable_at: Option<&'static str>,
 }
 
 /// The field of each list of rules, its name in errors, and the modes that its rules may have.
-const PHASES: [(&str, &str, [&str; 3]); 3] = [
+const RULE_PHASES: [(&str, &str, [&str; 3]); 3] = [
     ("migrationRules", "Migration", ["UPGRADE", "DOWNGRADE", "UPDOWN"]),
     ("domainRules", "Domain", ["WRITE", "READ", "WRITEREAD"]),
     ("encodingRules", "Encoding", ["WRITE", "READ", "WRITEREAD"]),
@@ -168,18 +168,18 @@ const PHASES: [(&str, &str, [&str; 3]); 3] = [
 
 impl RuleSet {
     pub fn from_json(value: &Value) -> Result<RuleSet, String> {
-        let fields = Fields::of(value, "a rule set")?;
+        let fields = Fields::from_value(value, "a rule set")?;
         let enable_at = fields.choice("enableAt", &["ALL", "CLIENT", "GATEWAY", "SERVER", "NONE"])?;
         let mut rule_set = RuleSet { enable_at, ..RuleSet::default() };
-        for (rules, (field, ..)) in rule_set.phases.iter_mut().zip(PHASES) {
+        for (rules, (field, ..)) in rule_set.phases.iter_mut().zip(RULE_PHASES) {
             *rules = fields.list(field)?.iter().map(Rule::from_json).collect::<Result<_, _>>()?;
         }
         Ok(rule_set)
     }
 
     pub fn to_json(&self) -> Value {
-        let lists = self.phases.iter().zip(PHASES).map(|(rules, (field, ..))| (field, rules.iter().map(Rule::to_json).collect()));
-        object(lists.chain([("enableAt", json!(self.enable_at))]).collect())
+        let lists = self.phases.iter().zip(RULE_PHASES).map(|(rules, (field, ..))| (field, rules.iter().map(Rule::to_json).collect()));
+        object_without_empty(lists.chain([("enableAt", json!(self.enable_at))]).collect())
     }
 
     /// Returns the rules of both. A rule of `newer` replaces the one of its name, and comes last.
@@ -204,7 +204,7 @@ impl RuleSet {
     /// Validates the rules, with Confluent's error messages.
     pub fn validate(&self) -> Result<(), String> {
         let mut names = BTreeSet::new();
-        for (rules, (_, phase, modes)) in self.phases.iter().zip(PHASES) {
+        for (rules, (_, phase, modes)) in self.phases.iter().zip(RULE_PHASES) {
             for rule in rules {
                 if !names.insert(&rule.name) {
                     return Err(format!("Found rule with duplicate name '{}'", rule.name));
@@ -241,7 +241,7 @@ struct Rule {
 
 impl Rule {
     fn from_json(value: &Value) -> Result<Rule, String> {
-        let fields = Fields::of(value, "a rule")?;
+        let fields = Fields::from_value(value, "a rule")?;
         let text = |name| fields.text(name).map(Option::unwrap_or_default);
         Ok(Rule {
             name: text("name")?,
@@ -259,14 +259,14 @@ impl Rule {
     }
 
     fn to_json(&self) -> Value {
-        object(vec![
+        object_without_empty(vec![
             ("name", json!(self.name)),
             ("doc", json!(self.doc)),
             ("kind", json!(self.kind)),
             ("mode", json!(self.mode)),
             ("type", json!(self.rule_type)),
             ("tags", json!(self.tags)),
-            ("params", unless_empty(json!(self.params))),
+            ("params", null_if_empty(json!(self.params))),
             ("expr", json!(self.expr)),
             ("onSuccess", json!(self.on_success)),
             ("onFailure", json!(self.on_failure)),
@@ -301,10 +301,10 @@ mod tests {
 
     #[test]
     fn the_guid_covers_references_and_metadata() {
-        assert_eq!(Guid::of("\"int\"", &[], None, None).to_string(), "ef524ea1-b91e-7317-3d93-8ade36c1db32");
+        assert_eq!(Guid::compute("\"int\"", &[], None, None).to_string(), "ef524ea1-b91e-7317-3d93-8ade36c1db32");
         let reference = Reference { name: "n".into(), subject: "a".into(), version: 1 };
         let metadata = Metadata::from_json(&json!({"properties": {"a": 1}, "sensitive": ["b"], "tags": {"x": ["y"]}})).unwrap();
-        let guid = Guid::of("\"long\"", &[reference], Some(&metadata), None);
+        let guid = Guid::compute("\"long\"", &[reference], Some(&metadata), None);
         assert_eq!(guid.to_string(), "91c53cc1-478b-f2b7-275a-0ae83f99b222");
         assert_eq!(Guid::parse("91c53cc1478bf2b7275a0ae83f99b222"), Some(guid));
         assert_eq!(Guid::parse("+1c53cc1478bf2b7275a0ae83f99b222"), None);
@@ -315,7 +315,7 @@ mod tests {
         let rule = json!({"name": "n", "doc": "d", "type": "CEL", "tags": ["t"], "params": {"k": "v"}, "expr": "e", "onSuccess": "s",
             "onFailure": "f", "disabled": true});
         let rule_set = RuleSet::from_json(&json!({"domainRules": [rule], "enableAt": "ALL"})).unwrap();
-        assert_eq!(Guid::of("x", &[], None, Some(&rule_set)), Guid::of("x\u{1}ndTRANSFORMWRITEREADCELtkvesf\u{1}ALL", &[], None, None));
+        assert_eq!(Guid::compute("x", &[], None, Some(&rule_set)), Guid::compute("x\u{1}ndTRANSFORMWRITEREADCELtkvesf\u{1}ALL", &[], None, None));
         assert_eq!(RuleSet::from_json(&rule_set.to_json()), Ok(rule_set));
     }
 }

@@ -24,9 +24,9 @@ pub mod tags;
 
 use std::sync::Arc;
 
-pub use self::excerpt::excerpt_of;
+pub use self::excerpt::excerpt_with_limit;
 pub use self::model::{
-    BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, Incompatibility, NAMES_MARK, Schema, SchemaError, SchemaType, Strictness,
+    BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, Incompatibility, FIELD_NAME_SEPARATOR, Schema, SchemaError, SchemaType, Strictness,
 };
 
 /// Parses a schema. `dependencies` are its transitive references, each after its own dependencies.
@@ -45,7 +45,7 @@ pub fn parse(
 }
 
 /// Returns the records and fields that have tags in the schema's text.
-pub fn find_tags(schema: &dyn Schema) -> Result<Vec<tags::Tagged>, SchemaError> {
+pub fn find_tags(schema: &dyn Schema) -> Result<Vec<tags::EntityTags>, SchemaError> {
     let mut found = tags::TagCollector::default();
     match schema.schema_type() {
         SchemaType::Avro => avro::tags::find(schema, &mut found),
@@ -56,8 +56,8 @@ pub fn find_tags(schema: &dyn Schema) -> Result<Vec<tags::Tagged>, SchemaError> 
 }
 
 /// Returns the schema's text after some tags are added, and then others removed.
-pub fn edit_tags(schema: &dyn Schema, added: &[tags::Tagged], removed: &[tags::Tagged]) -> Result<String, SchemaError> {
-    let edits = tags::edits(added, removed);
+pub fn edit_tags(schema: &dyn Schema, added: &[tags::EntityTags], removed: &[tags::EntityTags]) -> Result<String, SchemaError> {
+    let edits = tags::group_edits_by_path(added, removed);
     match schema.schema_type() {
         SchemaType::Avro => avro::tags::edit(schema, &edits),
         SchemaType::Json => json::tags::edit(schema, &edits),

@@ -15,7 +15,7 @@ pub const JSON_SUBSCHEMAS: usize = 250_000;
 /// JSON Schema: the bytes of a `$ref` or an `$id`, together with its base.
 pub const JSON_URI_BYTES: usize = 2_048;
 /// The maximum steps of a JSON Schema comparison: about one per subschema pair or difference.
-pub const JSON_STEPS: usize = 2_000_000;
+pub const JSON_COMPARE_STEPS: usize = 2_000_000;
 /// JSON Schema: the bytes of messages after which a comparison lists no further differences.
 pub const JSON_REPORT_BYTES: usize = 1 << 20;
 /// JSON Schema: how often one match of a pattern may backtrack.
@@ -30,9 +30,9 @@ pub const JSON_VALIDATION_DEPTH: usize = 600;
 /// JSON Schema: the subschemas with `unevaluatedProperties` or `unevaluatedItems` on one such
 /// chain, which here also leads through `contains`. Each validates those after it again to learn
 /// what they evaluated, which can double the time.
-pub const JSON_UNEVALUATED: usize = 12;
+pub const JSON_UNEVALUATED_DEPTH: usize = 12;
 /// The maximum total of subschemas and properties that `unevaluated` keywords depend on.
-pub(crate) const JSON_EVALUATED: usize = 2_000_000;
+pub(crate) const JSON_UNEVALUATED_INPUTS: usize = 2_000_000;
 
 /// Returns the step budget for validating `size` bytes of JSON. A step is about one value access.
 pub(crate) fn json_validation_steps(size: usize) -> usize {
@@ -41,7 +41,7 @@ pub(crate) fn json_validation_steps(size: usize) -> usize {
 
 /// JSON Schema: returns how many subschemas may apply to one value of a record. References can
 /// apply one many times, and each item of a record pays for that again.
-pub const fn json_applied(subschemas: usize) -> usize {
+pub const fn max_applied_subschemas(subschemas: usize) -> usize {
     10 * subschemas + 10_000
 }
 
@@ -64,7 +64,7 @@ pub const fn avro_converted_bytes(size: usize) -> usize {
 }
 
 /// Returns the maximum number of fields and items to decode from an Avro record of `size` bytes.
-pub const fn avro_values(size: usize) -> usize {
+pub const fn max_avro_values(size: usize) -> usize {
     size.saturating_mul(4).saturating_add(1_000_000)
 }
 

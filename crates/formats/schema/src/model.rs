@@ -114,7 +114,7 @@ pub trait Schema: Any + fmt::Debug + Send + Sync {
 
     /// Returns the canonical text on several lines, for people to read and compare.
     fn pretty(&self) -> String {
-        ottla_java::json::indented(self.canonical())
+        ottla_java::json::pretty_print(self.canonical())
     }
 
     /// Returns the full name of the record or the first message, or the title.
@@ -139,9 +139,9 @@ impl dyn Schema {
 pub const BYTES_MARK: char = '\u{fdd0}';
 
 /// With [`CodecOptions::both_field_names`], the noncharacter between a field's names.
-pub const NAMES_MARK: char = '\u{fdd1}';
+pub const FIELD_NAME_SEPARATOR: char = '\u{fdd1}';
 
-pub(crate) fn marked(bytes: &[u8]) -> String {
+pub(crate) fn to_marked_string(bytes: &[u8]) -> String {
     [BYTES_MARK].into_iter().chain(bytes.iter().map(|byte| char::from(*byte))).collect()
 }
 
@@ -162,7 +162,7 @@ pub struct CodecOptions {
     pub message: Option<String>,
     /// Protobuf: fields keep their names instead of getting them in camel case.
     pub preserve_field_names: bool,
-    /// Protobuf: print each field's JSON name and declared name, separated by [`NAMES_MARK`].
+    /// Protobuf: print each field's JSON name and declared name, separated by [`FIELD_NAME_SEPARATOR`].
     pub both_field_names: bool,
     /// JSON Schema: validate records.
     pub validate: bool,

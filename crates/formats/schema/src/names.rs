@@ -42,13 +42,13 @@ pub fn without_context(name: &str) -> &str {
 
 /// Returns the subject that a client must ask for when `referrer` refers to `subject`. Unlike
 /// [`resolve_relative`], it keeps a default context that is spelt out, so that a registry searches no other.
-pub fn in_context_of(referrer: &str, subject: &str) -> String {
+pub fn qualify_reference(referrer: &str, subject: &str) -> String {
     if has_context(referrer) && !has_context(subject) { format!(":{}:{subject}", context_of(referrer)) } else { subject.to_owned() }
 }
 
 /// Parses the URL segment after `/contexts/`, whose enclosing colons and dot are optional. If it
 /// contains another colon, returns the trimmed name as the error.
-pub fn context_in_path(segment: &str) -> Result<String, &str> {
+pub fn parse_context_segment(segment: &str) -> Result<String, &str> {
     let name = segment.strip_prefix(':').unwrap_or(segment);
     let name = name.strip_suffix(':').unwrap_or(name);
     if name.contains(':') { Err(name) } else { Ok(format!(".{}", name.strip_prefix('.').unwrap_or(name))) }
@@ -80,7 +80,7 @@ pub fn resolve_relative(parent: &str, subject: &str) -> String {
 }
 
 /// Returns whether a `subjectPrefix` covers subjects of the context, and how their names start.
-pub fn prefix_in<'a>(prefix: &'a str, context: &str) -> Option<&'a str> {
+pub fn prefix_within_context<'a>(prefix: &'a str, context: &str) -> Option<&'a str> {
     let (wanted, start) = split(prefix);
     let ends_within_context = has_context(prefix) && !prefix[1..].contains(':');
     (wanted == ANY_CONTEXT || wanted == context || ends_within_context && context.starts_with(wanted)).then_some(start)

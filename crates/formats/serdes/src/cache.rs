@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 const MAX_ENTRIES: usize = 10_000;
 /// The maximum total size of the cached schemas' texts.
-const MAX_WEIGHT: usize = 64 << 20;
+const MAX_TOTAL_BYTES: usize = 64 << 20;
 
 #[derive(Debug)]
 pub struct Cache<K, V> {
@@ -48,7 +48,7 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
     /// Evicts arbitrary entries if full, because oldest-first thrashes on cyclic access.
     pub fn insert(&mut self, key: K, value: V, weight: usize, lifetime: Option<Duration>) {
         self.remove(&key);
-        while self.entries.len() >= self.max_entries || self.weight + weight > MAX_WEIGHT {
+        while self.entries.len() >= self.max_entries || self.weight + weight > MAX_TOTAL_BYTES {
             let Some(victim) = self.entries.keys().next().cloned() else { break };
             self.remove(&victim);
         }
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn the_newest_entry_stays_and_the_limits_hold() {
-        for (weight, most) in [(1, MAX_ENTRIES), (MAX_WEIGHT / 3, 3)] {
+        for (weight, most) in [(1, MAX_ENTRIES), (MAX_TOTAL_BYTES / 3, 3)] {
             let mut cache = Cache::default();
             for key in 0..most + 10 {
                 cache.insert(key, (), weight, None);

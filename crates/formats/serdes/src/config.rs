@@ -32,7 +32,7 @@ const TOKEN_HEADERS: [(&str, &str); 2] =
     [("bearer.auth.logical.cluster", "target-sr-cluster"), ("bearer.auth.identity.pool.id", "confluent-identity-pool-id")];
 
 /// The properties that are accepted with or without [`PREFIX`].
-const KNOWN: [&str; 14] = [
+const KNOWN_PROPERTIES: [&str; 14] = [
     BASIC_SOURCE,
     USER_INFO,
     BEARER_SOURCE,
@@ -50,19 +50,19 @@ const KNOWN: [&str; 14] = [
 ];
 
 pub fn is_registry_property(key: &str) -> bool {
-    key.starts_with(PREFIX) || is_auth_property(key) || KNOWN.contains(&key)
+    key.starts_with(PREFIX) || is_auth_property(key) || KNOWN_PROPERTIES.contains(&key)
 }
 
 pub fn is_auth_property(key: &str) -> bool {
-    ["basic.auth.", "bearer.auth."].iter().any(|group| bare(key).starts_with(group))
+    ["basic.auth.", "bearer.auth."].iter().any(|group| unprefixed_name(key).starts_with(group))
 }
 
 /// Returns whether a property holds the password or the token.
 pub fn is_credential(key: &str) -> bool {
-    [USER_INFO, TOKEN].contains(&bare(key))
+    [USER_INFO, TOKEN].contains(&unprefixed_name(key))
 }
 
-fn bare(key: &str) -> &str {
+fn unprefixed_name(key: &str) -> &str {
     key.strip_prefix(PREFIX).unwrap_or(key)
 }
 
@@ -159,11 +159,11 @@ impl Properties<'_> {
     }
 
     fn unknown(&self) -> Option<String> {
-        let with_hint = |key: &String| match suggest::closest(bare(key), KNOWN) {
+        let with_hint = |key: &String| match suggest::closest(unprefixed_name(key), KNOWN_PROPERTIES) {
             Some(near) => format!("{key} (did you mean {near}?)"),
             None => key.clone(),
         };
-        let is_known = |key: &str| key == URL || KNOWN.contains(&bare(key)) || bare(key).starts_with("ssl.");
+        let is_known = |key: &str| key == URL || KNOWN_PROPERTIES.contains(&unprefixed_name(key)) || unprefixed_name(key).starts_with("ssl.");
         let unknown: Vec<String> = self.0.keys().filter(|key| !is_known(key)).map(with_hint).collect();
         (!unknown.is_empty()).then(|| format!("these properties of the schema registry have no effect: {}", unknown.join(", ")))
     }
@@ -177,7 +177,7 @@ impl Properties<'_> {
 
     fn tls(&self) -> Result<ClientTls, SettingError> {
         let own = self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str())));
-        ClientTls::new(&own.collect::<Settings>()).map_err(|error| SettingError(with_prefixed_names(&error.0)))
+        ClientTls::new(&own.collect::<Settings>()).map_err(|error| SettingError(prefix_property_names(&error.0)))
     }
 
     fn login(&self, url: &RegistryUrl) -> Result<HeaderMap, SettingError> {
@@ -222,7 +222,7 @@ impl Properties<'_> {
 }
 
 /// Adds the registry prefix to the `ssl.*` property names in a TLS error message.
-pub(crate) fn with_prefixed_names(message: &str) -> String {
+pub(crate) fn prefix_property_names(message: &str) -> String {
     let prefixed = |word: &str| match word.trim_start_matches('(').starts_with("ssl.") {
         true => word.replacen("ssl.", "schema.registry.ssl.", 1),
         false => word.to_owned(),

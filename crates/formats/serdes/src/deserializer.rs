@@ -10,37 +10,37 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::RecordHeader;
 use serde::de::DeserializeOwned;
 
-use crate::avro::{self, OwnSchema};
+use crate::avro::{self, RustTypeSchema};
 use crate::client::RegistryClient;
 use crate::entities::ResolvedSchema;
-use crate::error::{Boxed, Result, SerdesError, invalid_record, invalid_schema};
+use crate::error::{BoxedFuture, Result, SerdesError, invalid_record, invalid_schema};
 use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::schema::{Schema, expect_type, message_path};
 use crate::wire::{Framed, Part, SchemaId};
-use crate::writers::{self, Writers};
+use crate::writers::{self, WriterSchemaCache};
 
 /// Deserializes values of one type. It asks the registry once for each topic and schema, and tasks
 /// can share it.
 pub struct Deserializer<T> {
-    core: Core,
-    /// Reads what [`Writer::own_bytes`] returns.
-    read: Box<Read<T>>,
+    core: UntypedCore,
+    /// Reads what [`WriterSchema::resolved_payload`] returns.
+    read: Box<DecodeFn<T>>,
 }
 
-type Read<T> = dyn Fn(&[u8]) -> Result<T> + Send + Sync;
+type DecodeFn<T> = dyn Fn(&[u8]) -> Result<T> + Send + Sync;
 
 /// The part of a deserializer that does not depend on its type, so that it is compiled once.
-struct Core {
+struct UntypedCore {
     registry: Registry,
     part: Part,
     format: Format,
-    writers: Mutex<Writers<Arc<Writer>>>,
+    writers: Mutex<WriterSchemaCache<Arc<WriterSchema>>>,
     notices: Notices,
 }
 
 enum Format {
-    Avro(Arc<OwnSchema>),
+    Avro(Arc<RustTypeSchema>),
     /// The full name of the message.
     Protobuf(Option<String>),
     Json {
@@ -49,7 +49,7 @@ enum Format {
 }
 
 /// The cached state for reading records of one writer schema.
-enum Writer {
+enum WriterSchema {
     Avro(Resolver),
     /// The indexes of the application's message in the writer schema.
     Protobuf(Vec<i32>, Arc<dyn ottla_schema::Schema>),
@@ -63,8 +63,8 @@ impl<T> Deserializer<T> {
     where
         T: DeserializeOwned,
     {
-        let own = Arc::new(OwnSchema::new(schema.of_type(SchemaType::Avro)?)?);
-        Ok(Deserializer { core: Core::new(registry, Format::Avro(Arc::clone(&own))), read: Box::new(move |data| own.read(data)) })
+        let own = Arc::new(RustTypeSchema::new(schema.require_type(SchemaType::Avro)?)?);
+        Ok(Deserializer { core: UntypedCore::new(registry, Format::Avro(Arc::clone(&own))), read: Box::new(move |data| own.read(data)) })
     }
 
     /// Reads the prost message that `schema` describes. A record of another message is an error.
@@ -72,8 +72,8 @@ impl<T> Deserializer<T> {
     where
         T: prost::Message + Default,
     {
-        schema.of_type(SchemaType::Protobuf)?;
-        let core = Core::new(registry, Format::Protobuf(schema.name()));
+        schema.require_type(SchemaType::Protobuf)?;
+        let core = UntypedCore::new(registry, Format::Protobuf(schema.name()));
         Ok(Deserializer { core, read: Box::new(|data| T::decode(data).map_err(invalid_record)) })
     }
 
@@ -82,7 +82,7 @@ impl<T> Deserializer<T> {
     where
         T: DeserializeOwned,
     {
-        let core = Core::new(registry, Format::Json { validates: false });
+        let core = UntypedCore::new(registry, Format::Json { validates: false });
         Deserializer { core, read: Box::new(|data| serde_json::from_slice(data).map_err(invalid_record)) }
     }
 
@@ -91,7 +91,7 @@ impl<T> Deserializer<T> {
     where
         T: DeserializeOwned,
     {
-        Deserializer { core: Core::new(registry, Format::Json { validates: true }), ..Deserializer::json(registry) }
+        Deserializer { core: UntypedCore::new(registry, Format::Json { validates: true }), ..Deserializer::json(registry) }
     }
 
     /// Deserializes keys instead of values, which have another header.
@@ -110,7 +110,7 @@ impl<T> Deserializer<T> {
             Some(writer) => writer?,
             None => self.core.fetch(topic, framed.id).await?,
         };
-        let value = writer.own_bytes(&framed, &mut Vec::new()).and_then(&self.read);
+        let value = writer.resolved_payload(&framed, &mut Vec::new()).and_then(&self.read);
         value.map(Some).map_err(|error| error.about(format_args!("schema {}", framed.id)))
     }
 }
@@ -121,16 +121,16 @@ impl<T> fmt::Debug for Deserializer<T> {
     }
 }
 
-impl Core {
-    fn new(registry: &RegistryClient, format: Format) -> Core {
-        Core { registry: registry.0.clone(), part: Part::Value, format, writers: Mutex::default(), notices: Notices::logged() }
+impl UntypedCore {
+    fn new(registry: &RegistryClient, format: Format) -> UntypedCore {
+        UntypedCore { registry: registry.0.clone(), part: Part::Value, format, writers: Mutex::default(), notices: Notices::new_logging() }
     }
 
-    fn cached(&self, topic: &str, id: SchemaId) -> Option<Result<Arc<Writer>>> {
+    fn cached(&self, topic: &str, id: SchemaId) -> Option<Result<Arc<WriterSchema>>> {
         self.writers.lock().get(topic, id).map(|writer| writer.cloned())
     }
 
-    fn fetch<'a>(&'a self, topic: &'a str, id: SchemaId) -> Boxed<'a, Result<Arc<Writer>>> {
+    fn fetch<'a>(&'a self, topic: &'a str, id: SchemaId) -> BoxedFuture<'a, Result<Arc<WriterSchema>>> {
         Box::pin(async move {
             let writer = writers::fetch(&self.registry, topic, self.part, id, &self.notices).await.and_then(|schema| {
                 let writer = self.writer(&schema).map_err(|error| error.about(format_args!("schema {id}")))?;
@@ -141,37 +141,37 @@ impl Core {
         })
     }
 
-    fn writer(&self, schema: &ResolvedSchema) -> Result<Writer> {
+    fn writer(&self, schema: &ResolvedSchema) -> Result<WriterSchema> {
         let parse = |expected| expect_type(schema.registered.schema.schema_type, expected).and_then(|()| schema.parse());
         Ok(match &self.format {
-            Format::Avro(own) => Writer::Avro(Resolver::new(&avro::types(&*parse(SchemaType::Avro)?)?, &own.types, ExtraFields::Drop)),
+            Format::Avro(own) => WriterSchema::Avro(Resolver::new(&avro::types(&*parse(SchemaType::Avro)?)?, &own.types, ExtraFields::Drop)),
             Format::Protobuf(name) => {
                 let schema = parse(SchemaType::Protobuf)?;
-                Writer::Protobuf(message_path(&*schema, name.as_deref())?, schema)
+                WriterSchema::Protobuf(message_path(&*schema, name.as_deref())?, schema)
             }
             Format::Json { validates } => {
                 let (schema, options) = (parse(SchemaType::Json)?, CodecOptions { validate: true, ..CodecOptions::default() });
-                Writer::Json(validates.then(|| schema.codec(&options)).transpose().map_err(invalid_schema)?)
+                WriterSchema::Json(validates.then(|| schema.codec(&options)).transpose().map_err(invalid_schema)?)
             }
         })
     }
 }
 
-impl Writer {
+impl WriterSchema {
     /// Returns the record's payload, resolved to the application's schema.
-    fn own_bytes<'a>(&self, framed: &Framed<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u8]> {
+    fn resolved_payload<'a>(&self, framed: &Framed<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u8]> {
         match self {
-            Writer::Avro(resolver) => {
+            WriterSchema::Avro(resolver) => {
                 resolver.resolve_record(framed.data(), buffer).map_err(invalid_record)?;
                 Ok(buffer)
             }
-            Writer::Protobuf(expected, schema) => {
-                match framed.certain_message(&mut [0; limits::DEPTH], |path| has_message(&**schema, path))? {
+            WriterSchema::Protobuf(expected, schema) => {
+                match framed.unambiguous_message(&mut [0; limits::DEPTH], |path| has_message(&**schema, path))? {
                     (path, data) if path == expected => Ok(data),
                     _ => Err(invalid_record("the record is another message of that schema")),
                 }
             }
-            Writer::Json(validator) => {
+            WriterSchema::Json(validator) => {
                 validator.as_ref().map_or(Ok(()), |codec| codec.decode(&[], framed.data(), buffer)).map_err(invalid_record)?;
                 Ok(framed.data())
             }

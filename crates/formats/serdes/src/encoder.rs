@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::entities::RegisteredSchema;
 use crate::error::{Result, invalid_record, invalid_schema};
-use crate::rules::Permit;
+use crate::rules::NoWriteRules;
 use crate::wire::{Frame, IdLocation};
 
 pub struct Encoder {
@@ -21,7 +21,7 @@ impl Encoder {
     }
 
     /// Adds the id of `registered`, which must be the encoder's schema, to each record.
-    pub fn naming(self, permit: Permit, registered: &RegisteredSchema, place: IdLocation) -> Result<Encoder> {
+    pub fn naming(self, permit: NoWriteRules, registered: &RegisteredSchema, place: IdLocation) -> Result<Encoder> {
         Ok(Encoder { frame: permit.frame(registered, place, self.codec.message_path())?, ..self })
     }
 

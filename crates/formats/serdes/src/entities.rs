@@ -70,7 +70,7 @@ impl RegisteredSchema {
             references: take("references").as_array().into_iter().flatten().map(Reference::from_exact_json).collect::<Option<_>>()?,
         };
         let (subject, guid) = (take("subject").as_str().map(str::to_owned), take("guid").as_str().and_then(Guid::parse));
-        let (version, id) = (int(&take("version")), int(&take("id")));
+        let (version, id) = (as_i32(&take("version")), as_i32(&take("id")));
         Some(RegisteredSchema { subject, version, id, guid, schema, others })
     }
 }
@@ -107,6 +107,6 @@ pub struct CompatibilityResult {
     pub messages: Vec<String>,
 }
 
-pub(crate) fn int(json: &Value) -> Option<i32> {
+pub(crate) fn as_i32(json: &Value) -> Option<i32> {
     json.as_i64()?.try_into().ok()
 }

@@ -67,7 +67,7 @@ impl SerdesError {
 pub(crate) type Result<T, E = SerdesError> = std::result::Result<T, E>;
 
 /// A future that is compiled in this crate, and not in each one that awaits it.
-pub type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type BoxedFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 pub(crate) fn invalid_schema(cause: impl ToString) -> SerdesError {
     SerdesError::Schema(excerpt(&cause.to_string()))
@@ -79,5 +79,5 @@ pub(crate) fn invalid_record(cause: impl ToString) -> SerdesError {
 
 /// Truncates a message, which may quote untrusted text.
 pub(crate) fn excerpt(text: &str) -> String {
-    ottla_schema::excerpt_of(text, 4_000)
+    ottla_schema::excerpt_with_limit(text, 4_000)
 }

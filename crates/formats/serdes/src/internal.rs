@@ -8,18 +8,18 @@ pub use crate::config::{
 pub use crate::decoder::{Decoded, Decoder, unknown_fields_notice};
 pub use crate::encoder::Encoder;
 pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, CompatibilityResult, Version};
-pub use crate::error::Boxed;
+pub use crate::error::BoxedFuture;
 pub use crate::files::{SchemaFile, SharedFile, Side, load_schema};
 pub use crate::local::{LocalSchema, PublishMode};
 pub use crate::notices::{Notice, Notices};
 pub use crate::registry::{ChangeGuard, Registry};
-pub use crate::rules::{DISABLE_RULES, Permit, Rule, has_metadata, warn_about_read_rules};
+pub use crate::rules::{DISABLE_RULES_HINT, NoWriteRules, Rule, has_metadata, warn_about_read_rules};
 pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
 pub use crate::wire::{Frame, Framed, IdLocation, Part, SchemaId};
-pub use crate::writers::{Writers, fetch as fetch_writer};
+pub use crate::writers::{WriterSchemaCache, fetch as fetch_writer};
 
 /// Checks a producer's records against their schemas.
 pub mod validation {
-    pub use crate::validation::{Attempt, Rule, TopicValidator, Validator, BatchValidity, is_refusal};
+    pub use crate::validation::{Attempt, Rule, TopicValidator, Validator, BatchValidity, is_validation_error};
 }

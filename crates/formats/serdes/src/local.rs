@@ -4,12 +4,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_schema::json::links::absolute_path;
-use ottla_schema::names::{in_context_of, without_context};
+use ottla_schema::names::{qualify_reference, without_context};
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness, limits};
 use ottla_wire::internal::SharedSort;
 
 use crate::entities::{Reference, References, RegisteredSchema, SchemaText, Version};
-use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_schema};
+use crate::error::{BoxedFuture, Result, SerdesError, excerpt, invalid_schema};
 use crate::registry::Registry;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl LocalSchema {
         subject: &'a str,
         publication: PublishMode,
         normalize: bool,
-    ) -> Boxed<'a, Result<RegisteredSchema>> {
+    ) -> BoxedFuture<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let schema = self.publish_imports(registry, subject, publication, normalize).await?;
             publish(registry, subject, &schema, publication, normalize).await
@@ -99,7 +99,7 @@ impl LocalSchema {
         for import in &self.imports {
             let schema = placement.text(&import.text, &import.needs);
             let own_subject = placement.subject(import, schema.as_ref()).await?;
-            let subject = in_context_of(&placement.home, &own_subject);
+            let subject = qualify_reference(&placement.home, &own_subject);
             let version = match &schema {
                 Some(schema) => match registry.look_up(&subject, schema, normalize).await {
                     Err(error) if error.is_not_found() => None,
@@ -124,19 +124,19 @@ impl LocalSchema {
         subject: &'a str,
         publication: PublishMode,
         normalize: bool,
-    ) -> Boxed<'a, Result<SchemaText>> {
+    ) -> BoxedFuture<'a, Result<SchemaText>> {
         Box::pin(async move {
-            const IN_ORDER: &str = "each import is published before the schemas that need it";
+            const ORDER_INVARIANT: &str = "each import is published before the schemas that need it";
             let mut placement = ImportPublisher::new(self, registry, subject, normalize).await?;
             for import in &self.imports {
-                let schema = placement.text(&import.text, &import.needs).expect(IN_ORDER);
+                let schema = placement.text(&import.text, &import.needs).expect(ORDER_INVARIANT);
                 let subject = placement.subject(import, Some(&schema)).await?;
-                let published = publish(registry, &in_context_of(&placement.home, &subject), &schema, publication, normalize).await?;
+                let published = publish(registry, &qualify_reference(&placement.home, &subject), &schema, publication, normalize).await?;
                 let unnumbered = || SerdesError::Protocol(excerpt(&format!("the registry returned no version for {subject}")));
                 let version = published.version.ok_or_else(unnumbered)?;
                 placement.versions.push(Some((subject, version)));
             }
-            let mut schema = placement.text(&self.text, &self.needs).expect(IN_ORDER);
+            let mut schema = placement.text(&self.text, &self.needs).expect(ORDER_INVARIANT);
             let own = std::mem::replace(&mut schema.references, self.registered.direct.clone());
             schema.references.extend(own.into_iter().filter(|reference| !self.registered.direct.contains(reference)));
             Ok(schema)
@@ -207,7 +207,7 @@ impl<'a> ImportPublisher<'a> {
         }
         if let Some(schema) = schema.filter(|_| choices.len() > 1) {
             for choice in choices {
-                if if_visible(self.registry.look_up(&in_context_of(&self.home, choice), schema, self.normalize).await)?.is_some() {
+                if none_if_inaccessible(self.registry.look_up(&qualify_reference(&self.home, choice), schema, self.normalize).await)?.is_some() {
                     return Ok(choice.clone());
                 }
             }
@@ -222,18 +222,18 @@ impl<'a> ImportPublisher<'a> {
             return Ok(name.clone());
         }
         let Some(unshared) = unshared else { return Ok(subject.clone()) };
-        let is_taken = is_used(&unshared) || if_visible(self.registry.versions(&in_context_of(&self.home, subject), false).await)?.is_some();
+        let is_taken = is_used(&unshared) || none_if_inaccessible(self.registry.versions(&qualify_reference(&self.home, subject), false).await)?.is_some();
         Ok(if is_taken { unshared } else { subject.clone() })
     }
 
     async fn references_in_use(&self) -> Result<Vec<Reference>> {
-        let latest = if_visible(self.registry.own_version(self.subject, Version::Latest, false).await)?;
+        let latest = none_if_inaccessible(self.registry.version_in_context(self.subject, Version::Latest, false).await)?;
         let mut waiting = latest.map(|latest| latest.schema.references).unwrap_or_default();
         let (mut in_use, mut fetched) = (Vec::new(), HashSet::new());
         while let Some(reference) = waiting.pop() {
             if fetched.len() < limits::DEPENDENCIES && fetched.insert(reference.subject.clone()) {
-                let subject = in_context_of(&self.home, &reference.subject);
-                let found = if_visible(self.registry.version(&subject, Version::Number(reference.version), true).await)?;
+                let subject = qualify_reference(&self.home, &reference.subject);
+                let found = none_if_inaccessible(self.registry.version(&subject, Version::Number(reference.version), true).await)?;
                 waiting.extend(found.map(|found| found.schema.references).unwrap_or_default());
             }
             in_use.push(reference);
@@ -243,7 +243,7 @@ impl<'a> ImportPublisher<'a> {
 }
 
 /// Returns `None` for HTTP 403 to 500, which registries use for missing or forbidden items.
-fn if_visible<T>(answer: Result<T>) -> Result<Option<T>> {
+fn none_if_inaccessible<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(SerdesError::Registry { status: 403..=500, .. }) => Ok(None),
         answer => answer.map(Some),

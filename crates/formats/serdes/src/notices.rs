@@ -13,7 +13,7 @@ const LOGGER: &str = "ottla::serdes";
 /// Further notices are dropped, because a topic may have any number of schemas.
 const MAX_NOTICES: usize = 20;
 /// The higher limit for long-running services, which see more schemas than CLI tools.
-const MAX_LOGGED: usize = 1_000;
+const MAX_LOGGED_NOTICES: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
@@ -36,7 +36,7 @@ struct Shared {
 
 impl Notices {
     /// Creates notices that are logged immediately instead of being queued.
-    pub fn logged() -> Notices {
+    pub fn new_logging() -> Notices {
         Notices(Arc::new(Shared { is_logged: true, ..Shared::default() }))
     }
 
@@ -60,7 +60,7 @@ impl Notices {
 
     fn add(&self, mut notice: Notice) {
         let (told, new) = &mut *self.0.lists.lock();
-        let most = if self.0.is_logged { MAX_LOGGED } else { MAX_NOTICES };
+        let most = if self.0.is_logged { MAX_LOGGED_NOTICES } else { MAX_NOTICES };
         if told.len() > most || !told.insert(notice.text.clone()) {
             return;
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use ottla_schema::compatibility::Level;
-use ottla_schema::names::{has_context, in_context_of, is_in_other_context};
+use ottla_schema::names::{has_context, qualify_reference, is_in_other_context};
 use ottla_schema::{Dependency, limits};
 use ottla_wire::internal::sync::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -15,14 +15,14 @@ use serde_json::{Value, json};
 
 use crate::cache::Cache;
 use crate::config::RegistryConfig;
-use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, CompatibilityResult, Version, int};
-use crate::error::{Boxed, Result, SerdesError, excerpt};
+use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, CompatibilityResult, Version, as_i32};
+use crate::error::{BoxedFuture, Result, SerdesError, excerpt};
 use crate::transport::Transport;
 use crate::url::RegistryUrl;
 use crate::wire::SchemaId;
 
 /// The cache TTL. A hard-deleted version can be registered again with a different schema.
-const KEEP_REFERENCES_FOR: Duration = Duration::from_secs(60);
+const REFERENCE_CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// A function that is called before each change. An error is the reason not to send the request.
 pub type ChangeGuard = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
@@ -86,7 +86,7 @@ impl Registry {
 
     /// Lists the subjects with `prefix`. In all methods, `deleted` includes soft-deleted items.
     pub async fn subjects(&self, prefix: Option<&str>, deleted: bool) -> Result<Vec<String>> {
-        let answer = self.get(with_query("/subjects".to_owned(), &[("subjectPrefix", prefix), flag("deleted", deleted)])).await?;
+        let answer = self.get(with_query("/subjects".to_owned(), &[("subjectPrefix", prefix), query_flag("deleted", deleted)])).await?;
         let mut subjects = self.list(answer, |subject| subject.as_str().map(str::to_owned))?;
         // Some registries ignore the prefix. One with a context is not a plain prefix.
         if let Some(prefix) = prefix.filter(|prefix| !prefix.starts_with(':')) {
@@ -96,17 +96,17 @@ impl Registry {
     }
 
     pub async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
-        let answer = self.get(with_query(format!("/subjects/{}/versions", segment(subject)?), &[flag("deleted", deleted)])).await?;
-        self.list(answer, |version| int(&version))
+        let answer = self.get(with_query(format!("/subjects/{}/versions", encode_path_segment(subject)?), &[query_flag("deleted", deleted)])).await?;
+        self.list(answer, |version| as_i32(&version))
     }
 
     pub async fn version(&self, subject: &str, version: Version, deleted: bool) -> Result<RegisteredSchema> {
-        let path = with_query(format!("/subjects/{}/versions/{version}", segment(subject)?), &[flag("deleted", deleted)]);
+        let path = with_query(format!("/subjects/{}/versions/{version}", encode_path_segment(subject)?), &[query_flag("deleted", deleted)]);
         self.expect_valid(RegisteredSchema::from_json(self.get(path).await?))
     }
 
     /// As [`Registry::version`], but a subject of the same name in another context does not count.
-    pub fn own_version<'a>(&'a self, subject: &'a str, version: Version, deleted: bool) -> Boxed<'a, Result<RegisteredSchema>> {
+    pub fn version_in_context<'a>(&'a self, subject: &'a str, version: Version, deleted: bool) -> BoxedFuture<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let found = self.version(subject, version, deleted).await?;
             Ok(with_default_context(Some(subject), self.confine(subject, found).await?))
@@ -115,7 +115,7 @@ impl Registry {
 
     /// Returns the subject's latest version, or `None` if the subject does not exist.
     pub async fn latest(&self, subject: &str) -> Result<Option<RegisteredSchema>> {
-        match self.own_version(subject, Version::Latest, false).await {
+        match self.version_in_context(subject, Version::Latest, false).await {
             Err(error) if error.is_not_found() => Ok(None),
             found => found.map(Some),
         }
@@ -137,25 +137,25 @@ impl Registry {
 
     /// Returns the subjects and versions that have the schema with this id.
     pub async fn usages(&self, id: i32, subject: Option<&str>, deleted: bool) -> Result<Vec<(String, i32)>> {
-        let answer = self.get(with_query(format!("/schemas/ids/{id}/versions"), &[("subject", subject), flag("deleted", deleted)])).await?;
-        self.list(answer, |usage| Some((usage["subject"].as_str()?.to_owned(), int(&usage["version"])?)))
+        let answer = self.get(with_query(format!("/schemas/ids/{id}/versions"), &[("subject", subject), query_flag("deleted", deleted)])).await?;
+        self.list(answer, |usage| Some((usage["subject"].as_str()?.to_owned(), as_i32(&usage["version"])?)))
     }
 
     /// Returns each context that has the schema with this GUID, and the schema's id there.
     pub(crate) async fn ids_of_guid(&self, guid: ottla_schema::identity::Guid) -> Result<Vec<(String, i32)>> {
         let answer = self.get(format!("/schemas/guids/{guid}/ids")).await?;
-        self.list(answer, |entry| Some((entry["context"].as_str()?.to_owned(), int(&entry["id"])?)))
+        self.list(answer, |entry| Some((entry["context"].as_str()?.to_owned(), as_i32(&entry["id"])?)))
     }
 
     /// Returns the ids of the schemas that refer to this version.
     pub async fn referenced_by(&self, subject: &str, version: Version) -> Result<Vec<i32>> {
-        let answer = self.get(format!("/subjects/{}/versions/{version}/referencedby", segment(subject)?)).await?;
-        self.list(answer, |id| int(&id))
+        let answer = self.get(format!("/subjects/{}/versions/{version}/referencedby", encode_path_segment(subject)?)).await?;
+        self.list(answer, |id| as_i32(&id))
     }
 
     /// Returns the version of the subject that has this schema.
     pub async fn look_up(&self, subject: &str, schema: &SchemaText, normalize: bool) -> Result<RegisteredSchema> {
-        let path = with_query(format!("/subjects/{}", segment(subject)?), &[flag("normalize", normalize)]);
+        let path = with_query(format!("/subjects/{}", encode_path_segment(subject)?), &[query_flag("normalize", normalize)]);
         let found =
             self.expect_valid(RegisteredSchema::from_json(self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?))?;
         self.confine(subject, found).await
@@ -163,7 +163,7 @@ impl Registry {
 
     /// Treats a result from another context as "not found". A registry falls back to other contexts
     /// for a default-context subject, but their ids are not interchangeable.
-    pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> Boxed<'a, Result<RegisteredSchema>> {
+    pub fn confine<'a>(&'a self, subject: &'a str, found: RegisteredSchema) -> BoxedFuture<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let is_foreign = |other: &String| is_in_other_context(other) && other != subject;
             let Some(other) = found.subject.clone().filter(is_foreign) else { return Ok(found) };
@@ -178,11 +178,11 @@ impl Registry {
     }
 
     /// Adds the schema to the subject unless it is there, and returns its version.
-    pub fn register<'a>(&'a self, subject: &'a str, schema: &'a SchemaText, normalize: bool) -> Boxed<'a, Result<RegisteredSchema>> {
+    pub fn register<'a>(&'a self, subject: &'a str, schema: &'a SchemaText, normalize: bool) -> BoxedFuture<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
-            let path = with_query(format!("/subjects/{}/versions", segment(subject)?), &[flag("normalize", normalize)]);
+            let path = with_query(format!("/subjects/{}/versions", encode_path_segment(subject)?), &[query_flag("normalize", normalize)]);
             let answer = self.change(Method::POST, path, Some(schema.to_json())).await?;
-            let id = self.expect_valid(int(&answer["id"]))?;
+            let id = self.expect_valid(as_i32(&answer["id"]))?;
             let registered = match RegisteredSchema::from_json(answer) {
                 Some(registered) if registered.version.is_some_and(|version| version > 0) => registered,
                 // Older registries answer with the id alone.
@@ -195,8 +195,8 @@ impl Registry {
     /// Checks compatibility with one version, or with those that the subject's level requires.
     pub async fn compatibility(&self, subject: &str, version: Option<Version>, schema: &SchemaText, normalize: bool) -> Result<CompatibilityResult> {
         let version = version.map(|version| format!("/{version}")).unwrap_or_default();
-        let path = format!("/compatibility/subjects/{}/versions{version}", segment(subject)?);
-        let path = with_query(path, &[flag("verbose", true), flag("normalize", normalize)]);
+        let path = format!("/compatibility/subjects/{}/versions{version}", encode_path_segment(subject)?);
+        let path = with_query(path, &[query_flag("verbose", true), query_flag("normalize", normalize)]);
         let answer = self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?;
         let messages = answer["messages"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
         Ok(CompatibilityResult { is_compatible: self.expect_valid(answer["is_compatible"].as_bool())?, messages })
@@ -204,12 +204,12 @@ impl Registry {
 
     /// Returns the versions that were deleted. A permanent deletion must follow a soft one.
     pub async fn delete_subject(&self, subject: &str, permanent: bool) -> Result<Vec<i32>> {
-        let path = with_query(format!("/subjects/{}", segment(subject)?), &[flag("permanent", permanent)]);
-        self.list(self.change(Method::DELETE, path, None).await?, |version| int(&version))
+        let path = with_query(format!("/subjects/{}", encode_path_segment(subject)?), &[query_flag("permanent", permanent)]);
+        self.list(self.change(Method::DELETE, path, None).await?, |version| as_i32(&version))
     }
 
     pub async fn delete_version(&self, subject: &str, version: i32, permanent: bool) -> Result<()> {
-        let path = with_query(format!("/subjects/{}/versions/{version}", segment(subject)?), &[flag("permanent", permanent)]);
+        let path = with_query(format!("/subjects/{}/versions/{version}", encode_path_segment(subject)?), &[query_flag("permanent", permanent)]);
         self.change(Method::DELETE, path, None).await.map(drop)
     }
 
@@ -229,7 +229,7 @@ impl Registry {
     }
 
     /// Returns a name in the context of `subject`'s references, which an alias can change.
-    pub fn home<'a>(&'a self, subject: &'a str) -> Boxed<'a, Result<String>> {
+    pub fn home<'a>(&'a self, subject: &'a str) -> BoxedFuture<'a, Result<String>> {
         Box::pin(async move {
             let target = self.alias(subject).await?.filter(|target| is_in_other_context(target));
             Ok(target.unwrap_or_else(|| subject.to_owned()))
@@ -237,12 +237,12 @@ impl Registry {
     }
 
     pub async fn set_level(&self, subject: Option<&str>, level: Level) -> Result<()> {
-        self.change(Method::PUT, scoped("/config", subject)?, Some(json!({"compatibility": level.name()}))).await.map(drop)
+        self.change(Method::PUT, scoped_path("/config", subject)?, Some(json!({"compatibility": level.name()}))).await.map(drop)
     }
 
     /// Removes all settings of a subject, or of the registry.
     pub async fn delete_config(&self, subject: Option<&str>) -> Result<()> {
-        self.change(Method::DELETE, scoped("/config", subject)?, None).await.map(drop)
+        self.change(Method::DELETE, scoped_path("/config", subject)?, None).await.map(drop)
     }
 
     /// Returns the mode, such as `READWRITE`, in the same way as [`Registry::config`].
@@ -252,12 +252,12 @@ impl Registry {
 
     /// Always forces the mode `IMPORT`, because a registry otherwise destroys what is soft deleted.
     pub async fn set_mode(&self, subject: Option<&str>, mode: &str) -> Result<()> {
-        let path = with_query(scoped("/mode", subject)?, &[flag("force", mode == "IMPORT")]);
+        let path = with_query(scoped_path("/mode", subject)?, &[query_flag("force", mode == "IMPORT")]);
         self.change(Method::PUT, path, Some(json!({"mode": mode}))).await.map(drop)
     }
 
     pub async fn delete_mode(&self, subject: &str) -> Result<()> {
-        self.change(Method::DELETE, scoped("/mode", Some(subject))?, None).await.map(drop)
+        self.change(Method::DELETE, scoped_path("/mode", Some(subject))?, None).await.map(drop)
     }
 
     /// Fetches the schemas to which a registered schema refers.
@@ -267,7 +267,7 @@ impl Registry {
     }
 
     /// Fetches the transitive references of a schema of `subject`. The first of each name wins.
-    pub fn references<'a>(&'a self, subject: &'a str, direct: Vec<Reference>) -> Boxed<'a, Result<References>> {
+    pub fn references<'a>(&'a self, subject: &'a str, direct: Vec<Reference>) -> BoxedFuture<'a, Result<References>> {
         Box::pin(async move {
             let (mut dependencies, mut names, mut bytes) = (Vec::new(), HashSet::new(), 0);
             let mut roots = direct.clone().into_iter();
@@ -283,7 +283,7 @@ impl Registry {
                     dependencies.push(Dependency { name: finished.name, text });
                     continue;
                 };
-                reference.subject = in_context_of(referrer, &reference.subject);
+                reference.subject = qualify_reference(referrer, &reference.subject);
                 let place = || excerpt(&format!("the reference to version {} of {}", reference.version, reference.subject));
                 if path.iter().any(|(above, ..)| above.version == reference.version && above.subject == reference.subject) {
                     return Err(SerdesError::Schema(format!("{} leads back to itself (a circular reference)", place())));
@@ -292,7 +292,7 @@ impl Registry {
                     continue;
                 }
                 let schema = self.referenced(&reference).await.map_err(|error| error.about(place()))?;
-                bytes += weight(&schema);
+                bytes += cache_weight(&schema);
                 if names.len() > limits::DEPENDENCIES || bytes > limits::TOTAL_BYTES {
                     let limit = format!("{} schemas or {} bytes", limits::DEPENDENCIES, limits::TOTAL_BYTES);
                     return Err(SerdesError::Schema(format!("with {} the references exceed {limit}", place())));
@@ -309,12 +309,12 @@ impl Registry {
             return Ok(schema);
         }
         let schema = self.version(&reference.subject, Version::Number(reference.version), true).await?.schema;
-        self.0.referenced.lock().insert(key, schema.clone(), weight(&schema), Some(KEEP_REFERENCES_FOR));
+        self.0.referenced.lock().insert(key, schema.clone(), cache_weight(&schema), Some(REFERENCE_CACHE_TTL));
         Ok(schema)
     }
 
     async fn setting(&self, root: &str, subject: Option<&str>, inherited: bool) -> Result<Option<Value>> {
-        match self.get(with_query(scoped(root, subject)?, &[flag("defaultToGlobal", inherited)])).await {
+        match self.get(with_query(scoped_path(root, subject)?, &[query_flag("defaultToGlobal", inherited)])).await {
             // Some registries ignore `defaultToGlobal`.
             Err(error) if error.is_not_found() && subject.is_some() && inherited => self.get(root.to_owned()).await.map(Some),
             // With a context in the URL, the top level may have no setting either.
@@ -323,7 +323,7 @@ impl Registry {
         }
     }
 
-    fn get(&self, path: String) -> Boxed<'_, Result<Value>> {
+    fn get(&self, path: String) -> BoxedFuture<'_, Result<Value>> {
         self.0.transport.call(Method::GET, path, None)
     }
 
@@ -346,37 +346,37 @@ impl Registry {
 /// references would be looked up in the context of the URL.
 fn with_default_context(asked: Option<&str>, mut found: RegisteredSchema) -> RegisteredSchema {
     if let Some(asked) = asked.filter(|asked| has_context(asked) && !is_in_other_context(asked)) {
-        found.subject = found.subject.map(|subject| in_context_of(asked, &subject));
+        found.subject = found.subject.map(|subject| qualify_reference(asked, &subject));
     }
     found
 }
 
-fn weight(schema: &SchemaText) -> usize {
+fn cache_weight(schema: &SchemaText) -> usize {
     let of_reference = |reference: &Reference| size_of::<Reference>() + reference.name.len() + reference.subject.len();
     schema.text.len() + schema.references.iter().map(of_reference).sum::<usize>()
 }
 
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PERCENT_ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Encodes a subject as a URL segment. Rejects empty and dot names, which would address the root.
-fn segment(subject: &str) -> Result<String> {
+fn encode_path_segment(subject: &str) -> Result<String> {
     if matches!(subject.trim(), "" | "." | "..") {
         return Err(SerdesError::Config(format!("'{subject}' cannot be the name of a subject")));
     }
-    Ok(utf8_percent_encode(subject, ESCAPED).to_string())
+    Ok(utf8_percent_encode(subject, PERCENT_ENCODE_SET).to_string())
 }
 
-fn scoped(root: &str, subject: Option<&str>) -> Result<String> {
-    subject.map_or(Ok(root.to_owned()), |subject| Ok(format!("{root}/{}", segment(subject)?)))
+fn scoped_path(root: &str, subject: Option<&str>) -> Result<String> {
+    subject.map_or(Ok(root.to_owned()), |subject| Ok(format!("{root}/{}", encode_path_segment(subject)?)))
 }
 
-fn flag(name: &str, is_set: bool) -> (&str, Option<&str>) {
+fn query_flag(name: &str, is_set: bool) -> (&str, Option<&str>) {
     (name, is_set.then_some("true"))
 }
 
 fn with_query(mut path: String, parameters: &[(&str, Option<&str>)]) -> String {
     for (name, value) in parameters.iter().filter_map(|(name, value)| Some((name, (*value)?))) {
-        path = format!("{path}{}{name}={}", if path.contains('?') { '&' } else { '?' }, utf8_percent_encode(value, ESCAPED));
+        path = format!("{path}{}{name}={}", if path.contains('?') { '&' } else { '?' }, utf8_percent_encode(value, PERCENT_ENCODE_SET));
     }
     path
 }

@@ -1,6 +1,6 @@
 //! Detects data contract rules, such as field encryption, which ottla does not run.
 //!
-//! Invariant: the [`Frame`] of a registered schema comes only from a [`Permit`], so no writer leaves
+//! Invariant: the [`Frame`] of a registered schema comes only from a [`NoWriteRules`], so no writer leaves
 //! out a rule unless the user has set [`RULES_DISABLED`](crate::config::RULES_DISABLED).
 
 use std::collections::HashSet;
@@ -9,13 +9,13 @@ use std::fmt;
 use serde_json::{Map, Value};
 
 use crate::entities::{RegisteredSchema, Version};
-use crate::error::{Boxed, Result, SerdesError, excerpt};
+use crate::error::{BoxedFuture, Result, SerdesError, excerpt};
 use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::wire::{Frame, IdLocation, SchemaId};
 
 /// The error hint for producers that accept the registry client's properties directly.
-pub const DISABLE_RULES: &str = "set rule.executors._default_.disabled=true";
+pub const DISABLE_RULES_HINT: &str = "set rule.executors._default_.disabled=true";
 
 /// A data contract rule. It stays raw JSON, so that an unknown keyword cannot hide a rule.
 pub struct Rule<'a> {
@@ -27,10 +27,10 @@ pub struct Rule<'a> {
 impl<'a> Rule<'a> {
     /// Returns the rules of a version. `others` are its fields besides the schema.
     pub fn all(others: &'a Map<String, Value>) -> impl Iterator<Item = Rule<'a>> {
-        others.get("ruleSet").into_iter().flat_map(Rule::of_set)
+        others.get("ruleSet").into_iter().flat_map(Rule::from_rule_set)
     }
 
-    fn of_set(rule_set: &'a Value) -> impl Iterator<Item = Rule<'a>> {
+    fn from_rule_set(rule_set: &'a Value) -> impl Iterator<Item = Rule<'a>> {
         rule_set.as_object().into_iter().flatten().flat_map(|(phase, list)| {
             list.as_array().into_iter().flatten().filter(|json| json.is_object()).map(move |json| Rule { phase, json })
         })
@@ -64,45 +64,45 @@ pub fn has_metadata(others: &Map<String, Value>) -> bool {
 
 /// Proof that a subject has no write rules. It is required to frame records.
 #[derive(Clone, Copy, Debug)]
-pub struct Permit {
+pub struct NoWriteRules {
     /// The hint on how to disable rules, or `None` if they are disabled.
     advice: Option<&'static str>,
 }
 
-impl Permit {
+impl NoWriteRules {
     /// Refuses a subject whose next version would get a rule that runs on a write: from its latest
     /// version, or from the default and override of its config. An older version without that rule
     /// would put the same secrets into the same topic.
     ///
     /// `advice` tells the user how to turn rules off. A refusal is a [`SerdesError::Config`].
-    pub fn ask<'a>(registry: &'a Registry, subject: Option<&'a str>, advice: &'static str) -> Boxed<'a, Result<Permit>> {
+    pub fn verify<'a>(registry: &'a Registry, subject: Option<&'a str>, advice: &'static str) -> BoxedFuture<'a, Result<NoWriteRules>> {
         Box::pin(async move {
             if registry.ignores_rules() {
-                return Ok(Permit::without_registry());
+                return Ok(NoWriteRules::without_registry());
             }
-            let config = if_readable(registry.config(subject, true).await)?.flatten().unwrap_or_default();
+            let config = none_if_unreadable(registry.config(subject, true).await)?.flatten().unwrap_or_default();
             let latest = match subject {
-                Some(subject) => if_readable(registry.own_version(subject, Version::Latest, false).await)?,
+                Some(subject) => none_if_unreadable(registry.version_in_context(subject, Version::Latest, false).await)?,
                 None => None,
             };
             let layers = [&config["defaultRuleSet"], latest.as_ref().map_or(&Value::Null, rule_set), &config["overrideRuleSet"]];
-            let permit = Permit { advice: Some(advice) };
+            let permit = NoWriteRules { advice: Some(advice) };
             permit.check(&subject.map_or("the registry's config".to_owned(), |subject| format!("subject {subject}")), &layers)?;
             Ok(permit)
         })
     }
 
     /// Creates a permit for a schema id given without a registry, whose rules cannot be checked.
-    pub fn without_registry() -> Permit {
-        Permit { advice: None }
+    pub fn without_registry() -> NoWriteRules {
+        NoWriteRules { advice: None }
     }
 
     /// Returns a schema's record framing, or fails if it has a write rule. `path` is for Protobuf.
     pub fn frame(self, registered: &RegisteredSchema, place: IdLocation, path: &[i32]) -> Result<Frame> {
         self.check(&registered.id.map_or("the schema".to_owned(), |id| format!("schema {id}")), &[rule_set(registered)])?;
         match (place, registered.id) {
-            (IdLocation::Header(part), _) => Frame::in_header(part, registered.guid, path),
-            (IdLocation::Prefix, Some(id)) => Ok(Frame::in_front(id, path)),
+            (IdLocation::Header(part), _) => Frame::new_header(part, registered.guid, path),
+            (IdLocation::Prefix, Some(id)) => Ok(Frame::new_prefix(id, path)),
             (IdLocation::Prefix, None) => Err(SerdesError::Protocol("the registry returned no schema id".to_owned())),
         }
     }
@@ -141,13 +141,13 @@ fn first_rule(layers: &[&Value], wanted: fn(&str) -> bool) -> Option<String> {
     }
     let mut seen = HashSet::new();
     let mut in_force =
-        layers.iter().rev().flat_map(|layer| Rule::of_set(layer)).filter(|rule| seen.insert((rule.phase, rule.text("name"))));
+        layers.iter().rev().flat_map(|layer| Rule::from_rule_set(layer)).filter(|rule| seen.insert((rule.phase, rule.text("name"))));
     let rule = in_force.find(|rule| rule.is_enabled() && wanted(rule.json["mode"].as_str().unwrap_or("WRITEREAD")))?;
     Some(format!("'{}' ({})", rule.text("name"), rule.text("type")))
 }
 
 /// Returns `None` if the item is missing or unsupported, or if the user may not read it.
-fn if_readable<T>(answer: Result<T>) -> Result<Option<T>> {
+fn none_if_unreadable<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(SerdesError::Registry { status: 401 | 403..=405 | 501, .. }) => Ok(None),
         answer => answer.map(Some),
@@ -160,7 +160,7 @@ mod tests {
 
     use super::*;
 
-    fn refuses(layers: &[Value]) -> bool {
+    fn blocks_producer(layers: &[Value]) -> bool {
         first_rule(&layers.iter().collect::<Vec<_>>(), runs_on_write).is_some()
     }
 
@@ -178,15 +178,15 @@ mod tests {
             (json!({"migrationRules": [{"name": "r", "mode": "UPDOWN"}]}), false),
             (Value::Null, false),
         ] {
-            assert_eq!(refuses(std::slice::from_ref(&rule_set)), expected, "{rule_set}");
+            assert_eq!(blocks_producer(std::slice::from_ref(&rule_set)), expected, "{rule_set}");
         }
     }
 
     #[test]
     fn a_later_layer_replaces_only_the_rule_of_its_name() {
         let layer = |name: &str, disabled: bool| json!({"domainRules": [{"name": name, "disabled": disabled}]});
-        assert!(!refuses(&[layer("a", false), Value::Null, layer("a", true)]));
-        assert!(refuses(&[layer("a", true), layer("a", false)]));
-        assert!(refuses(&[layer("a", false), layer("b", true)]));
+        assert!(!blocks_producer(&[layer("a", false), Value::Null, layer("a", true)]));
+        assert!(blocks_producer(&[layer("a", true), layer("a", false)]));
+        assert!(blocks_producer(&[layer("a", false), layer("b", true)]));
     }
 }

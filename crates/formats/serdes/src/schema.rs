@@ -37,7 +37,7 @@ impl Schema {
     /// Takes a compiled Protobuf message, with its file and that file's imports.
     pub fn from_descriptor(message: &MessageDescriptor) -> Result<Schema, SerdesError> {
         let mut imports = Vec::new();
-        let Import { text, needs, .. } = import(&message.parent_file(), &mut imports)?;
+        let Import { text, needs, .. } = build_import(&message.parent_file(), &mut imports)?;
         let local = LocalSchema::with_imports(SchemaType::Protobuf, text, needs, imports, References::default())?;
         Ok(Schema { local, message: Some(message.full_name().to_owned()) })
     }
@@ -50,7 +50,7 @@ impl Schema {
 
     /// Chooses a message of a Protobuf schema by its full name.
     pub fn message(self, name: &str) -> Result<Schema, SerdesError> {
-        message_path(self.of_type(SchemaType::Protobuf)?, Some(name))?;
+        message_path(self.require_type(SchemaType::Protobuf)?, Some(name))?;
         Ok(Schema { message: Some(name.to_owned()), ..self })
     }
 
@@ -63,7 +63,7 @@ impl Schema {
         self.message.clone().or_else(|| self.local.parsed.name())
     }
 
-    pub(crate) fn of_type(&self, expected: SchemaType) -> Result<&dyn ottla_schema::Schema> {
+    pub(crate) fn require_type(&self, expected: SchemaType) -> Result<&dyn ottla_schema::Schema> {
         expect_type(self.local.parsed.schema_type(), expected).map(|()| &*self.local.parsed)
     }
 }
@@ -79,11 +79,11 @@ pub(crate) fn message_path(schema: &dyn ottla_schema::Schema, name: Option<&str>
 }
 
 /// Prints a file and adds its imports. Like other clients, it skips the well-known types.
-fn import(file: &FileDescriptor, imports: &mut Vec<Import>) -> Result<Import> {
+fn build_import(file: &FileDescriptor, imports: &mut Vec<Import>) -> Result<Import> {
     let mut needs = Vec::new();
     for dependency in file.dependencies().filter(|dependency| !protobuf::is_built_in(dependency.name())) {
         if imports.iter().all(|known| known.name != dependency.name()) {
-            let printed = import(&dependency, imports)?;
+            let printed = build_import(&dependency, imports)?;
             imports.push(printed);
         }
         needs.push(UnversionedRef { name: dependency.name().to_owned(), import: imports.iter().position(|known| known.name == dependency.name()) });

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_schema::avro::binary::drop_length;
+use ottla_schema::avro::binary::strip_length_prefix;
 use ottla_schema::avro::{Resolver, ExtraFields};
 use ottla_schema::compatibility::Policy;
 use ottla_schema::{Codec, CodecOptions, SchemaType};
@@ -12,20 +12,20 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::RecordHeader;
 use serde::Serialize;
 
-use crate::avro::{self, OwnSchema};
+use crate::avro::{self, RustTypeSchema};
 use crate::cache::Cache;
 use crate::client::RegistryClient;
 use crate::entities::Version;
-use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_record, invalid_schema};
+use crate::error::{BoxedFuture, Result, SerdesError, excerpt, invalid_record, invalid_schema};
 use crate::local::PublishMode;
 use crate::registry::Registry;
-use crate::rules::{DISABLE_RULES, Permit};
+use crate::rules::{DISABLE_RULES_HINT, NoWriteRules};
 use crate::schema::{Schema, expect_type, message_path};
 use crate::subject::{SubjectNameStrategy, subject_name};
 use crate::wire::{Frame, IdLocation, Part};
 
-const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
-const KEEP_FAILURES_FOR: Duration = Duration::from_secs(5);
+const LATEST_VERSION_TTL: Duration = Duration::from_secs(60);
+const FAILURE_CACHE_TTL: Duration = Duration::from_secs(5);
 
 /// Which version of its subject a serializer writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,27 +52,27 @@ pub struct Serialized {
 
 /// Serializes values of one type. It asks the registry once for each topic, and tasks can share it.
 pub struct Serializer<T> {
-    core: Core,
-    write: Box<Write<T>>,
+    core: UntypedCore,
+    write: Box<EncodeFn<T>>,
 }
 
-type Write<T> = dyn Fn(&T, &mut Vec<u8>) -> Result<()> + Send + Sync;
+type EncodeFn<T> = dyn Fn(&T, &mut Vec<u8>) -> Result<()> + Send + Sync;
 
 /// The part of a serializer that does not depend on its type, so that it is compiled once.
-struct Core {
+struct UntypedCore {
     registry: Registry,
     schema: Schema,
-    avro: Option<Arc<OwnSchema>>,
+    avro: Option<Arc<RustTypeSchema>>,
     part: Part,
     strategy: SubjectNameStrategy,
     choice: SchemaChoice,
     normalize: bool,
     is_id_in_header: bool,
-    targets: Mutex<Cache<String, Result<Arc<Target>>>>,
+    targets: Mutex<Cache<String, Result<Arc<TopicEncoding>>>>,
 }
 
 /// How the records of one topic are written.
-struct Target {
+struct TopicEncoding {
     frame: Frame,
     finish: PostProcessing,
 }
@@ -91,8 +91,8 @@ impl<T> Serializer<T> {
     where
         T: Serialize,
     {
-        let own = Arc::new(OwnSchema::new(schema.of_type(SchemaType::Avro)?)?);
-        let core = Core::new(registry, schema, Some(Arc::clone(&own)));
+        let own = Arc::new(RustTypeSchema::new(schema.require_type(SchemaType::Avro)?)?);
+        let core = UntypedCore::new(registry, schema, Some(Arc::clone(&own)));
         Ok(Serializer { core, write: Box::new(move |value, out| own.write(value, out)) })
     }
 
@@ -101,8 +101,8 @@ impl<T> Serializer<T> {
     where
         T: prost::Message,
     {
-        schema.of_type(SchemaType::Protobuf)?;
-        Ok(Serializer { core: Core::new(registry, schema, None), write: Box::new(|value, out| value.encode(out).map_err(invalid_record)) })
+        schema.require_type(SchemaType::Protobuf)?;
+        Ok(Serializer { core: UntypedCore::new(registry, schema, None), write: Box::new(|value, out| value.encode(out).map_err(invalid_record)) })
     }
 
     /// Writes a serde type as JSON, and refuses a value that the schema does not allow.
@@ -110,9 +110,9 @@ impl<T> Serializer<T> {
     where
         T: Serialize,
     {
-        schema.of_type(SchemaType::Json)?;
+        schema.require_type(SchemaType::Json)?;
         let write = Box::new(|value: &T, out: &mut Vec<u8>| serde_json::to_writer(out, value).map_err(invalid_record));
-        Ok(Serializer { core: Core::new(registry, schema, None), write })
+        Ok(Serializer { core: UntypedCore::new(registry, schema, None), write })
     }
 
     /// Serializes keys instead of values, which have another subject and another header.
@@ -138,7 +138,7 @@ impl<T> Serializer<T> {
         self.with(|core| core.is_id_in_header = true)
     }
 
-    fn with(mut self, change: impl FnOnce(&mut Core)) -> Serializer<T> {
+    fn with(mut self, change: impl FnOnce(&mut UntypedCore)) -> Serializer<T> {
         change(&mut self.core);
         self.core.targets = Mutex::default();
         self
@@ -167,9 +167,9 @@ impl<T> fmt::Debug for Serializer<T> {
     }
 }
 
-impl Core {
-    fn new(registry: &RegistryClient, schema: &Schema, avro: Option<Arc<OwnSchema>>) -> Core {
-        Core {
+impl UntypedCore {
+    fn new(registry: &RegistryClient, schema: &Schema, avro: Option<Arc<RustTypeSchema>>) -> UntypedCore {
+        UntypedCore {
             registry: registry.0.clone(),
             schema: schema.clone(),
             avro,
@@ -182,27 +182,27 @@ impl Core {
         }
     }
 
-    fn cached(&self, topic: &str) -> Option<Result<Arc<Target>>> {
+    fn cached(&self, topic: &str) -> Option<Result<Arc<TopicEncoding>>> {
         self.targets.lock().get(topic).cloned()
     }
 
-    fn fetch<'a>(&'a self, topic: &'a str) -> Boxed<'a, Result<Arc<Target>>> {
+    fn fetch<'a>(&'a self, topic: &'a str) -> BoxedFuture<'a, Result<Arc<TopicEncoding>>> {
         Box::pin(async move {
             let target = self.target(topic).await.map(Arc::new);
             let lifetime =
-                if target.is_err() { Some(KEEP_FAILURES_FOR) } else { (self.choice == SchemaChoice::Latest).then_some(KEEP_LATEST_FOR) };
+                if target.is_err() { Some(FAILURE_CACHE_TTL) } else { (self.choice == SchemaChoice::Latest).then_some(LATEST_VERSION_TTL) };
             self.targets.lock().insert(topic.to_owned(), target.clone(), self.schema.local.text.len(), lifetime);
             target
         })
     }
 
-    async fn target(&self, topic: &str) -> Result<Target> {
+    async fn target(&self, topic: &str) -> Result<TopicEncoding> {
         let (own, name) = (&self.schema.local, self.schema.name());
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref())?;
-        let permit = Permit::ask(&self.registry, Some(&subject), DISABLE_RULES).await?;
+        let permit = NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT).await?;
         let (registered, schema) = match self.choice {
             SchemaChoice::Latest => {
-                let latest = self.registry.resolve(self.registry.own_version(&subject, Version::Latest, false).await?).await?;
+                let latest = self.registry.resolve(self.registry.version_in_context(&subject, Version::Latest, false).await?).await?;
                 let parsed = latest.parse().and_then(|parsed| self.check_latest(&*parsed).map(|()| parsed));
                 (latest.registered, parsed.map_err(|error| error.about(format_args!("the latest version of {subject}")))?)
             }
@@ -228,7 +228,7 @@ impl Core {
             (SchemaType::Avro, _) => (Vec::new(), PostProcessing::Keep),
         };
         let place = if self.is_id_in_header { IdLocation::Header(self.part) } else { IdLocation::Prefix };
-        Ok(Target { frame: permit.frame(&registered, place, &path)?, finish })
+        Ok(TopicEncoding { frame: permit.frame(&registered, place, &path)?, finish })
     }
 
     /// Checks Protobuf against the latest version. Avro and JSON are checked per record.
@@ -247,18 +247,18 @@ impl Core {
     }
 }
 
-impl Target {
+impl TopicEncoding {
     fn finish(&self, mut bytes: Vec<u8>) -> Result<Serialized> {
         let data = &bytes[self.frame.prefix.len()..];
         match &self.finish {
             PostProcessing::Keep => {}
-            PostProcessing::DropLength => drop_length(&mut bytes, self.frame.prefix.len()),
+            PostProcessing::DropLength => strip_length_prefix(&mut bytes, self.frame.prefix.len()),
             PostProcessing::Resolve(resolver) => {
                 let mut resolved = self.frame.prefix.clone();
                 resolver.resolve(data, &mut resolved).map_err(|error| invalid_record(error).about("the latest version"))?;
                 bytes = resolved;
                 if resolver.reader().is_bare() {
-                    drop_length(&mut bytes, self.frame.prefix.len());
+                    strip_length_prefix(&mut bytes, self.frame.prefix.len());
                 }
             }
             PostProcessing::Validate(codec) => codec.decode(&[], data, &mut Vec::new()).map_err(invalid_record)?,

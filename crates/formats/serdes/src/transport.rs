@@ -13,8 +13,8 @@ use ottla_wire::common::random::Random;
 use ottla_wire::internal::Backoff;
 use serde_json::Value;
 
-use crate::config::{RegistryConfig, with_prefixed_names};
-use crate::error::{Boxed, Result, SerdesError, excerpt};
+use crate::config::{RegistryConfig, prefix_property_names};
+use crate::error::{BoxedFuture, Result, SerdesError, excerpt};
 use crate::url::RegistryUrl;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -30,7 +30,7 @@ pub(crate) struct Transport {
 impl Transport {
     pub(crate) fn new(config: RegistryConfig) -> Transport {
         Transport {
-            http: HttpClient::through(config.proxy.clone(), config.tls.clone(), config.limits),
+            http: HttpClient::with_proxy(config.proxy.clone(), config.tls.clone(), config.limits),
             config,
             current: AtomicUsize::new(0),
         }
@@ -41,11 +41,11 @@ impl Transport {
     }
 
     #[inline(never)]
-    pub(crate) fn call(&self, method: Method, path: String, body: Option<Value>) -> Boxed<'_, Result<Value>> {
+    pub(crate) fn call(&self, method: Method, path: String, body: Option<Value>) -> BoxedFuture<'_, Result<Value>> {
         Box::pin(async move {
             let body = body.map(|body| Bytes::from(body.to_string()));
             let limit = self.config.call_limit.unwrap_or(std::time::Duration::MAX);
-            tokio::time::timeout(limit, self.retried(&method, &path, body)).await.unwrap_or_else(|_| {
+            tokio::time::timeout(limit, self.call_with_retries(&method, &path, body)).await.unwrap_or_else(|_| {
                 Err(SerdesError::Unavailable(format!(
                     "the schema registry at {} gave no answer within {} ms",
                     self.url(),
@@ -55,7 +55,7 @@ impl Transport {
         })
     }
 
-    async fn retried(&self, method: &Method, path: &str, body: Option<Bytes>) -> Result<Value> {
+    async fn call_with_retries(&self, method: &Method, path: &str, body: Option<Bytes>) -> Result<Value> {
         let RegistryConfig { instances, max_retries, first_wait, longest_wait, .. } = &self.config;
         let (pauses, mut retries) = (Backoff::new(*first_wait, *longest_wait), 0);
         loop {
@@ -63,8 +63,8 @@ impl Transport {
             let mut failures = Vec::new();
             for index in (first..instances.len()).chain(0..first) {
                 let (url, login) = &instances[index];
-                let (error, may_have_arrived) = match self.http.send(request(method, url, path, login, body.clone())?).await {
-                    Ok(response) => match read(&response, url, login) {
+                let (error, may_have_arrived) = match self.http.send(build_request(method, url, path, login, body.clone())?).await {
+                    Ok(response) => match parse_response(&response, url, login) {
                         Err(error) if error.is_retriable() => (error, response.status() != 429),
                         answer => {
                             self.current.store(index, Ordering::Relaxed);
@@ -72,7 +72,7 @@ impl Transport {
                         }
                     },
                     Err(error) => (
-                        unanswered(&error, url),
+                        unreachable_error(&error, url),
                         !matches!(error.kind, HttpErrorKind::Unreachable | HttpErrorKind::Proxy | HttpErrorKind::Tls),
                     ),
                 };
@@ -82,7 +82,7 @@ impl Transport {
                 failures.push(error);
             }
             if retries == *max_retries || !failures.iter().any(SerdesError::is_retriable) {
-                return Err(summary(failures));
+                return Err(combine_errors(failures));
             }
             tokio::time::sleep(pauses.spread(retries, &mut Random::from_entropy())).await;
             retries += 1;
@@ -90,7 +90,7 @@ impl Transport {
     }
 }
 
-fn request(method: &Method, url: &RegistryUrl, path: &str, login: &HeaderMap, body: Option<Bytes>) -> Result<Request<Bytes>> {
+fn build_request(method: &Method, url: &RegistryUrl, path: &str, login: &HeaderMap, body: Option<Bytes>) -> Result<Request<Bytes>> {
     let mut request = Request::builder()
         .method(method)
         .uri(format!("{url}{path}"))
@@ -105,13 +105,13 @@ fn request(method: &Method, url: &RegistryUrl, path: &str, login: &HeaderMap, bo
     request.body(body.unwrap_or_default()).map_err(|error| SerdesError::Config(format!("cannot ask {url}: {error}")))
 }
 
-fn unanswered(error: &HttpError, url: &RegistryUrl) -> SerdesError {
-    let message = format!("cannot reach the schema registry at {url}: {}", with_prefixed_names(&error.message));
+fn unreachable_error(error: &HttpError, url: &RegistryUrl) -> SerdesError {
+    let message = format!("cannot reach the schema registry at {url}: {}", prefix_property_names(&error.message));
     if error.kind.may_pass() { SerdesError::Unavailable(message) } else { SerdesError::Protocol(message) }
 }
 
 /// Returns one error for the failures of all instances.
-fn summary(mut failures: Vec<SerdesError>) -> SerdesError {
+fn combine_errors(mut failures: Vec<SerdesError>) -> SerdesError {
     if failures.len() == 1 {
         return failures.remove(0);
     }
@@ -119,7 +119,7 @@ fn summary(mut failures: Vec<SerdesError>) -> SerdesError {
     if failures.iter().any(SerdesError::is_retriable) { SerdesError::Unavailable(message) } else { SerdesError::Protocol(message) }
 }
 
-fn read(response: &Response<Bytes>, url: &RegistryUrl, login: &HeaderMap) -> Result<Value> {
+fn parse_response(response: &Response<Bytes>, url: &RegistryUrl, login: &HeaderMap) -> Result<Value> {
     let status = response.status();
     let json = serde_json::from_slice::<Value>(response.body());
     if status.is_success() {

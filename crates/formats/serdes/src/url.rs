@@ -5,7 +5,7 @@
 use std::fmt;
 
 use hyper::Uri;
-use ottla_schema::names::context_in_path;
+use ottla_schema::names::parse_context_segment;
 use ottla_security::secret::Secret;
 use percent_encoding::percent_decode_str;
 
@@ -26,7 +26,7 @@ impl RegistryUrl {
     /// Reads URLs that are separated by commas. There is at least one.
     pub fn parse_list(text: &str) -> Result<Vec<RegistryUrl>, &'static str> {
         let urls = text.split(',').map(str::trim).filter(|url| !url.is_empty()).map(RegistryUrl::parse);
-        Some(urls.collect::<Result<Vec<_>, _>>()?).filter(|urls| !urls.is_empty()).ok_or(EXPECTED)
+        Some(urls.collect::<Result<Vec<_>, _>>()?).filter(|urls| !urls.is_empty()).ok_or(URL_FORMAT_ERROR)
     }
 
     fn parse(text: &str) -> Result<RegistryUrl, &'static str> {
@@ -36,20 +36,20 @@ impl RegistryUrl {
             None if ["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| text.starts_with(host)) && !text.contains('@') => {
                 ("http".to_owned(), text)
             }
-            None => return Err(EXPECTED),
+            None => return Err(URL_FORMAT_ERROR),
         };
         let (user_info, rest) = rest.rsplit_once('@').map_or((None, rest), |(user_info, rest)| (Some(user_info), rest));
         if user_info.is_some_and(|user_info| user_info.contains('/')) {
             return Err("write a slash in the password as %2F, and an @ in the path as %40");
         }
         let shown = format!("{scheme}://{}", rest.trim_end_matches('/'));
-        let url: Uri = shown.parse().map_err(|_| EXPECTED)?;
-        let authority = url.authority().filter(|authority| !authority.host().is_empty()).ok_or(EXPECTED)?;
+        let url: Uri = shown.parse().map_err(|_| URL_FORMAT_ERROR)?;
+        let authority = url.authority().filter(|authority| !authority.host().is_empty()).ok_or(URL_FORMAT_ERROR)?;
         let is_secure = scheme == "https";
         let default_port = (authority.as_str() == authority.host()).then_some(if is_secure { 443 } else { 80 });
-        let port = authority.port_u16().or(default_port).ok_or(EXPECTED)?;
+        let port = authority.port_u16().or(default_port).ok_or(URL_FORMAT_ERROR)?;
         if !(is_secure || scheme == "http") || rest.contains(['?', '#']) {
-            return Err(EXPECTED);
+            return Err(URL_FORMAT_ERROR);
         }
         Ok(RegistryUrl {
             is_secure,
@@ -62,7 +62,7 @@ impl RegistryUrl {
 
     /// Returns the context with which the path ends, as in `/contexts/.staging`.
     pub fn context(&self) -> Option<String> {
-        context_in_path(&percent_decode_str(self.path.rsplit_once("/contexts/")?.1).decode_utf8_lossy()).ok()
+        parse_context_segment(&percent_decode_str(self.path.rsplit_once("/contexts/")?.1).decode_utf8_lossy()).ok()
     }
 
     /// Returns whether `other` is this URL or below it, and so may receive its credentials.
@@ -72,7 +72,7 @@ impl RegistryUrl {
     }
 }
 
-const EXPECTED: &str = "expected http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH], or several with commas between them";
+const URL_FORMAT_ERROR: &str = "expected http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH], or several with commas between them";
 
 impl fmt::Display for RegistryUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

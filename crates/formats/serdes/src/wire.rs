@@ -102,7 +102,7 @@ impl<'a> Framed<'a> {
     }
 
     /// Returns whether the id is plausible: ids start at 1 or 100,001, and GUIDs go in headers.
-    pub(crate) fn is_likely(&self) -> bool {
+    pub(crate) fn has_plausible_id(&self) -> bool {
         self.apart.is_some() || matches!(self.id, SchemaId::Id(1..0x10_0000))
     }
 
@@ -127,14 +127,14 @@ impl<'a> Framed<'a> {
 
     /// Returns the payload if it may have been written without message indexes. Only paths of four
     /// or more indexes are ambiguous, because no message starts like a shorter one.
-    pub(crate) fn without_path(&self) -> Option<&'a [u8]> {
+    pub(crate) fn payload_without_indexes(&self) -> Option<&'a [u8]> {
         self.after_id.first().is_none_or(|first| self.apart.is_none() && *first >= LOWEST_TAG).then(|| self.data())
     }
 
     /// Like [`Framed::message`], for readers that cannot warn: missing indexes are accepted only if
     /// the schema has one top-level message. `has_message` tests a path, only for unusual records.
-    pub fn certain_message<'b>(&self, buffer: &'b mut PathBuffer, has_message: impl Fn(&[i32]) -> bool) -> Result<(&'b [i32], &'a [u8])> {
-        match (self.message(buffer), self.without_path()) {
+    pub fn unambiguous_message<'b>(&self, buffer: &'b mut PathBuffer, has_message: impl Fn(&[i32]) -> bool) -> Result<(&'b [i32], &'a [u8])> {
+        match (self.message(buffer), self.payload_without_indexes()) {
             (stated, None) => stated,
             (Ok((path, data)), _) if has_message(path) => Ok((path, data)),
             _ if has_message(&[1]) => Err(invalid_record("the record does not say which of the schema's Protobuf messages it is")),
@@ -152,20 +152,20 @@ pub struct Frame {
 
 impl Frame {
     /// `path` is empty unless the record is a Protobuf message.
-    pub fn in_front(id: i32, path: &[i32]) -> Frame {
-        Frame { prefix: with_path([&[0][..], &id.to_be_bytes()].concat(), path), header: None }
+    pub fn new_prefix(id: i32, path: &[i32]) -> Frame {
+        Frame { prefix: append_message_indexes([&[0][..], &id.to_be_bytes()].concat(), path), header: None }
     }
 
-    pub(crate) fn in_header(part: Part, guid: Option<Guid>, path: &[i32]) -> Result<Frame> {
+    pub(crate) fn new_header(part: Part, guid: Option<Guid>, path: &[i32]) -> Result<Frame> {
         let guid =
             guid.ok_or_else(|| SerdesError::Config("this registry has no GUIDs, so the schema id must be a prefix of the data".to_owned()))?;
-        let value = with_path([&[1][..], &guid.0].concat(), path);
+        let value = append_message_indexes([&[1][..], &guid.0].concat(), path);
         let header = RecordHeader { key: Bytes::from_static(part.header().as_bytes()), value: Some(value.into()) };
         Ok(Frame { prefix: Vec::new(), header: Some(header) })
     }
 }
 
-fn with_path(mut bytes: Vec<u8>, path: &[i32]) -> Vec<u8> {
+fn append_message_indexes(mut bytes: Vec<u8>, path: &[i32]) -> Vec<u8> {
     match path {
         [] => {}
         [0] => bytes.push(0),
@@ -185,10 +185,10 @@ mod tests {
 
     #[test]
     fn the_bytes_are_those_that_other_clients_write() {
-        assert_eq!(Frame::in_front(258, &[]).prefix, [0, 0, 0, 1, 2]);
-        assert_eq!(Frame::in_front(1, &[0]).prefix, [0, 0, 0, 0, 1, 0]);
-        assert_eq!(Frame::in_front(1, &[1, 64]).prefix, [0, 0, 0, 0, 1, 4, 2, 0x80, 1]);
-        let header = Frame::in_header(Part::Key, Some(Guid([7; 16])), &[0]).unwrap().header.unwrap();
+        assert_eq!(Frame::new_prefix(258, &[]).prefix, [0, 0, 0, 1, 2]);
+        assert_eq!(Frame::new_prefix(1, &[0]).prefix, [0, 0, 0, 0, 1, 0]);
+        assert_eq!(Frame::new_prefix(1, &[1, 64]).prefix, [0, 0, 0, 0, 1, 4, 2, 0x80, 1]);
+        let header = Frame::new_header(Part::Key, Some(Guid([7; 16])), &[0]).unwrap().header.unwrap();
         assert_eq!((&header.key[..], &header.value.unwrap()[..]), (&b"__key_schema_id"[..], &[&[1][..], &[7; 16], &[0]].concat()[..]));
     }
 
@@ -203,7 +203,7 @@ mod tests {
     fn missing_indexes_are_unambiguous_only_with_one_message() {
         let read = |after_id: &[u8], paths: &[&[i32]]| {
             let (bytes, mut buffer) = ([&[0, 0, 0, 0, 1], after_id].concat(), [0; limits::DEPTH]);
-            let message = Framed::read(Part::Value, &[], &bytes).unwrap().certain_message(&mut buffer, |path| paths.contains(&path));
+            let message = Framed::read(Part::Value, &[], &bytes).unwrap().unambiguous_message(&mut buffer, |path| paths.contains(&path));
             message.ok().map(|(path, data)| (path.to_vec(), data.len()))
         };
         assert_eq!(read(b"\x0a\x02hi", &[&[0]]), Some((vec![0], 4)));
@@ -215,7 +215,7 @@ mod tests {
         #[test]
         fn a_frame_is_read_as_it_was_written(id in 0..i32::MAX, path in prop::collection::vec(0..i32::MAX, 1..5), data: Vec<u8>, in_header: bool) {
             let guid = Guid([id as u8; 16]);
-            let frame = if in_header { Frame::in_header(Part::Value, Some(guid), &path).unwrap() } else { Frame::in_front(id, &path) };
+            let frame = if in_header { Frame::new_header(Part::Value, Some(guid), &path).unwrap() } else { Frame::new_prefix(id, &path) };
             let bytes = [&frame.prefix[..], &data].concat();
             let framed = Framed::read(Part::Value, frame.header.as_slice(), &bytes).unwrap();
             prop_assert_eq!(framed.id, if in_header { SchemaId::Guid(guid) } else { SchemaId::Id(id) });

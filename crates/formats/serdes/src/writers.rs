@@ -9,20 +9,20 @@ use tokio::time::Instant;
 
 use crate::cache::Cache;
 use crate::entities::ResolvedSchema;
-use crate::error::{Boxed, Result, SerdesError};
+use crate::error::{BoxedFuture, Result, SerdesError};
 use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::rules::warn_about_read_rules;
 use crate::wire::{Part, SchemaId};
 
-const KEEP_FAILURES_FOR: Duration = Duration::from_secs(30);
-const PAUSE_AFTER_OUTAGE: Duration = Duration::from_secs(5);
+const FAILURE_CACHE_TTL: Duration = Duration::from_secs(30);
+const OUTAGE_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The hash of a topic, and an id. Topics in different contexts may use one id for two schemas.
 type Key = (u64, SchemaId);
 
 /// A cache of per-schema reader state.
-pub struct Writers<T> {
+pub struct WriterSchemaCache<T> {
     hasher: RandomState,
     found: Cache<Key, T>,
     /// Failures have their own cache, so that they never displace a schema.
@@ -30,13 +30,13 @@ pub struct Writers<T> {
     outage: Option<(SerdesError, Instant)>,
 }
 
-impl<T> Default for Writers<T> {
+impl<T> Default for WriterSchemaCache<T> {
     fn default() -> Self {
-        Writers { hasher: RandomState::new(), found: Cache::default(), failed: Cache::default(), outage: None }
+        WriterSchemaCache { hasher: RandomState::new(), found: Cache::default(), failed: Cache::default(), outage: None }
     }
 }
 
-impl<T> Writers<T> {
+impl<T> WriterSchemaCache<T> {
     /// Returns `None` if the registry has to be asked.
     pub fn get(&self, topic: &str, id: SchemaId) -> Option<Result<&T>> {
         let key = self.key(topic, id);
@@ -52,10 +52,10 @@ impl<T> Writers<T> {
         let key = self.key(topic, id);
         match result {
             Ok((found, size)) => self.found.insert(key, found, size, None),
-            Err(error) if error.is_retriable() => self.outage = Some((error, Instant::now() + PAUSE_AFTER_OUTAGE)),
+            Err(error) if error.is_retriable() => self.outage = Some((error, Instant::now() + OUTAGE_BACKOFF)),
             Err(error) => {
                 let size = error.to_string().len();
-                self.failed.insert(key, error, size, Some(KEEP_FAILURES_FOR));
+                self.failed.insert(key, error, size, Some(FAILURE_CACHE_TTL));
             }
         }
     }
@@ -72,7 +72,7 @@ pub fn fetch<'a>(
     part: Part,
     id: SchemaId,
     notices: &'a Notices,
-) -> Boxed<'a, Result<ResolvedSchema>> {
+) -> BoxedFuture<'a, Result<ResolvedSchema>> {
     Box::pin(async move {
         let registered = registry.schema(id, Some(&format!("{topic}-{}", part.name()))).await.map_err(|mut error| {
             if let SerdesError::Registry { status: 404, message, .. } = &mut error {
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     /// Reads records with these ids, and returns how often the registry is asked.
-    fn requests(writers: &mut Writers<()>, ids: impl Iterator<Item = i32>, answer: &SerdesError) -> usize {
+    fn count_requests(writers: &mut WriterSchemaCache<()>, ids: impl Iterator<Item = i32>, answer: &SerdesError) -> usize {
         let asks = |id: &SchemaId| {
             let is_asked = writers.get("t", *id).is_none();
             if is_asked {
@@ -104,22 +104,22 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_unknown_id_is_cached_briefly_without_affecting_others() {
         let unknown = SerdesError::Registry { status: 404, error_code: 40403, message: String::new() };
-        let mut writers = Writers::default();
-        assert_eq!(requests(&mut writers, std::iter::repeat_n(7, 1_000), &unknown), 1);
-        assert_eq!(requests(&mut writers, (128..200).chain(128..200), &unknown), 72);
+        let mut writers = WriterSchemaCache::default();
+        assert_eq!(count_requests(&mut writers, std::iter::repeat_n(7, 1_000), &unknown), 1);
+        assert_eq!(count_requests(&mut writers, (128..200).chain(128..200), &unknown), 72);
         assert!(writers.get("t", SchemaId::Id(200)).is_none(), "a new id is still looked up");
-        tokio::time::advance(KEEP_FAILURES_FOR).await;
-        assert_eq!(requests(&mut writers, [7, 128].into_iter(), &unknown), 2);
+        tokio::time::advance(FAILURE_CACHE_TTL).await;
+        assert_eq!(count_requests(&mut writers, [7, 128].into_iter(), &unknown), 2);
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_outage_causes_a_backoff_and_cached_schemas_still_work() {
         let down = SerdesError::Unavailable("down".to_owned());
-        let mut writers = Writers::default();
+        let mut writers = WriterSchemaCache::default();
         writers.put("t", SchemaId::Id(0), Ok(((), 1)));
-        assert_eq!(requests(&mut writers, 1..1_000, &down), 1);
+        assert_eq!(count_requests(&mut writers, 1..1_000, &down), 1);
         assert_eq!(writers.get("t", SchemaId::Id(0)), Some(Ok(&())));
-        tokio::time::advance(PAUSE_AFTER_OUTAGE).await;
-        assert_eq!(requests(&mut writers, 1..1_000, &down), 1);
+        tokio::time::advance(OUTAGE_BACKOFF).await;
+        assert_eq!(count_requests(&mut writers, 1..1_000, &down), 1);
     }
 }

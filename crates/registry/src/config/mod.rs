@@ -67,7 +67,7 @@ impl Config {
             None => "localhost".to_owned(),
         };
         let listeners = listeners::read(&mut keys, &host, DEFAULT_PORT, &mut warnings)?;
-        let inter_instance = inter_instance(&mut keys, &listeners)?;
+        let inter_instance = inter_instance_listener(&mut keys, &listeners)?;
         let own = &listeners[inter_instance];
         let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();
         let settings = settings(&mut keys)?;
@@ -86,7 +86,7 @@ impl Config {
         let mut config = Config {
             host_name,
             host_port,
-            http: http(&mut keys, users, names)?,
+            http: http_config(&mut keys, users, names)?,
             forwarding: http_client::Limits {
                 connect_timeout: keys.millis("leader.connect.timeout.ms", 3000)?,
                 response_timeout: keys.millis("leader.read.timeout.ms", 60_000)?,
@@ -104,7 +104,7 @@ impl Config {
             is_eligible: keys.boolean("leader.eligibility")?.or(was_eligible).unwrap_or(true),
             is_sticky: keys.boolean("leader.election.sticky")?.unwrap_or(false),
             init_timeout: keys.millis("kafkastore.init.timeout.ms", if is_deployed { 60_000 } else { 0 })?,
-            client: client(&mut keys)?,
+            client: client_config(&mut keys)?,
             listeners,
             inter_instance,
             group,
@@ -112,13 +112,13 @@ impl Config {
             warnings,
         };
         config.warnings.extend(config.client.warnings().iter().map(|warning| format!("kafkastore: {warning}")));
-        config.warnings.extend(unused_keys::finish(keys)?);
+        config.warnings.extend(unused_keys::check_unused(keys)?);
         Ok(config)
     }
 }
 
 /// Returns the index of the inter-instance listener: by default the last one without TLS.
-fn inter_instance(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usize> {
+fn inter_instance_listener(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usize> {
     let scheme = keys.renamed("inter.instance.protocol", "schema.registry.inter.instance.protocol");
     if let Some(name) = keys.text("inter.instance.listener.name") {
         let found = listeners.iter().position(|listener| listener.name.eq_ignore_ascii_case(&name));
@@ -131,7 +131,7 @@ fn inter_instance(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usi
     }
 }
 
-fn http(keys: &mut Keys, users: Option<Users>, own: Vec<String>) -> anyhow::Result<http_server::Options> {
+fn http_config(keys: &mut Keys, users: Option<Users>, own: Vec<String>) -> anyhow::Result<http_server::Options> {
     // A registry needs few files besides its connections.
     let mut limits = http_server::Limits::with_fd_fraction(2);
     limits.read_timeout = keys.number("idle.timeout.ms")?.map_or(limits.read_timeout, Duration::from_millis);
@@ -144,7 +144,7 @@ fn http(keys: &mut Keys, users: Option<Users>, own: Vec<String>) -> anyhow::Resu
 }
 
 /// Takes all remaining `kafkastore.*` as the properties of the client.
-fn client(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
+fn client_config(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
     let protocol = keys.0.get("kafkastore.security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim()).to_owned();
     let servers = match keys.list(BOOTSTRAP_SERVERS) {
         Some(servers) => servers,

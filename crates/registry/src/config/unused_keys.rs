@@ -38,7 +38,7 @@ const HARMLESS_VALUES: [&str; 4] = [
 ];
 
 /// Returns a warning about unused keys. Fails if one of them is security-related.
-pub(super) fn finish(mut keys: Keys) -> anyhow::Result<Option<String>> {
+pub(super) fn check_unused(mut keys: Keys) -> anyhow::Result<Option<String>> {
     keys.0.retain(|_, value| !value.trim().is_empty());
     for (key, value) in &keys.0 {
         let is_harmless = |item: &str| HARMLESS_VALUES.iter().any(|harmless| harmless.eq_ignore_ascii_case(item.trim()));

@@ -8,7 +8,7 @@ use ottla_schema::identity::Reference;
 use ottla_schema::names;
 use ottla_service::caller::{AclOperation, Denied, Resource};
 
-use super::call::Call;
+use super::call::ApiRequest;
 use crate::rules::error::{ApiError, Result};
 use crate::store::Store;
 use crate::store::version::Version;
@@ -28,17 +28,17 @@ pub(super) enum Permission {
     Cluster(AclOperation),
 }
 
-fn topic_of(subject: &str) -> Resource<'_> {
+fn topic_resource(subject: &str) -> Resource<'_> {
     Resource::topic(names::topic_of(subject))
 }
 
-fn refusal(denied: Denied) -> ApiError {
+fn forbidden_error(denied: Denied) -> ApiError {
     ApiError::new(FORBIDDEN, denied.0)
 }
 
 /// A user sees the subjects of the topics that they may describe, and the versions that those refer to,
 /// because a schema is of no use without its references. A deleted schema still decodes old records.
-pub(super) fn sees_version(store: &Store, call: &Call, version: &Version) -> bool {
+pub(super) fn can_see_version(store: &Store, call: &ApiRequest, version: &Version) -> bool {
     let (mut waiting, mut visited) = (vec![version], BTreeSet::new());
     while let Some(version) = waiting.pop() {
         if may_describe(call, &version.subject) {
@@ -50,38 +50,38 @@ pub(super) fn sees_version(store: &Store, call: &Call, version: &Version) -> boo
 }
 
 /// Returns whether the caller sees any version of the subject.
-pub(super) fn sees(store: &Store, call: &Call, subject: &str) -> bool {
-    may_describe(call, subject) || store.versions(subject).any(|version| sees_version(store, call, version))
+pub(super) fn can_see_subject(store: &Store, call: &ApiRequest, subject: &str) -> bool {
+    may_describe(call, subject) || store.versions(subject).any(|version| can_see_version(store, call, version))
 }
 
-fn may_describe(call: &Call, subject: &str) -> bool {
-    call.caller.may(AclOperation::Describe, topic_of(subject))
+fn may_describe(call: &ApiRequest, subject: &str) -> bool {
+    call.caller.may(AclOperation::Describe, topic_resource(subject))
 }
 
-fn on_topic(call: &Call, operation: AclOperation, subject: &str) -> Result<()> {
-    call.caller.require(operation, topic_of(subject)).map_err(refusal)
+fn require_on_topic(call: &ApiRequest, operation: AclOperation, subject: &str) -> Result<()> {
+    call.caller.require(operation, topic_resource(subject)).map_err(forbidden_error)
 }
 
-fn require(store: &Store, call: &Call, operation: AclOperation, subject: &str) -> Result<()> {
-    if operation == AclOperation::Describe && sees(store, call, subject) { Ok(()) } else { on_topic(call, operation, subject) }
+fn require(store: &Store, call: &ApiRequest, operation: AclOperation, subject: &str) -> Result<()> {
+    if operation == AclOperation::Describe && can_see_subject(store, call, subject) { Ok(()) } else { require_on_topic(call, operation, subject) }
 }
 
-pub(super) fn require_version(store: &Store, call: &Call, version: &Version) -> Result<()> {
-    if sees_version(store, call, version) { Ok(()) } else { on_topic(call, AclOperation::Describe, &version.subject) }
+pub(super) fn require_version(store: &Store, call: &ApiRequest, version: &Version) -> Result<()> {
+    if can_see_version(store, call, version) { Ok(()) } else { require_on_topic(call, AclOperation::Describe, &version.subject) }
 }
 
 /// Returns the version, or one of another subject with the same id, if the caller sees that.
-pub(super) fn visible_holder<'a>(store: &'a Store, call: &Call, version: &'a Arc<Version>) -> Result<&'a Arc<Version>> {
-    let others = store.context_of(&version.subject).into_iter().flat_map(|context| context.holders(version.id));
+pub(super) fn visible_version_with_id<'a>(store: &'a Store, call: &ApiRequest, version: &'a Arc<Version>) -> Result<&'a Arc<Version>> {
+    let others = store.context_of(&version.subject).into_iter().flat_map(|context| context.versions_holding_id(version.id));
     let why = || format!("{} may describe no topic that has the schema {}; ask an administrator for that ACL", call.caller, version.id);
-    [version].into_iter().chain(others).find(|holder| sees_version(store, call, holder)).ok_or_else(|| refusal(call.caller.deny(why())))
+    [version].into_iter().chain(others).find(|holder| can_see_version(store, call, holder)).ok_or_else(|| forbidden_error(call.caller.deny(why())))
 }
 
-pub(super) fn check(store: &Store, call: &Call, need: Permission) -> Result<()> {
-    if call.caller.may_do_all() {
+pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Result<()> {
+    if call.caller.is_unrestricted() {
         return Ok(());
     }
-    let on_cluster = |operation| call.caller.require(operation, Resource::CLUSTER).map_err(refusal);
+    let on_cluster = |operation| call.caller.require(operation, Resource::CLUSTER).map_err(forbidden_error);
     match need {
         Permission::Nothing => Ok(()),
         Permission::Cluster(operation) => on_cluster(operation),
@@ -91,7 +91,7 @@ pub(super) fn check(store: &Store, call: &Call, need: Permission) -> Result<()> 
             _ => on_cluster(operation),
         },
         Permission::AllVersions => {
-            on_topic(call, AclOperation::Describe, &call.subject(store))?;
+            require_on_topic(call, AclOperation::Describe, &call.subject(store))?;
             check(store, call, Permission::Subject(AclOperation::Describe))
         }
         Permission::Subject(operation) => {
@@ -101,14 +101,14 @@ pub(super) fn check(store: &Store, call: &Call, need: Permission) -> Result<()> 
             let body = call.json().unwrap_or_default();
             if operation == AclOperation::Write && call.flag("force") {
                 // The request bypasses the subject's compatibility check.
-                on_topic(call, AclOperation::AlterConfigs, &subject)?;
+                require_on_topic(call, AclOperation::AlterConfigs, &subject)?;
             }
-            let id = Fields::of(&body, "the body").and_then(|fields| fields.int("id")).unwrap_or_default();
+            let id = Fields::from_value(&body, "the body").and_then(|fields| fields.int("id")).unwrap_or_default();
             if operation == AclOperation::Write && id.is_some_and(|id| id >= 0) {
                 // Ids are shared by all subjects, and claiming the highest one would exhaust them.
                 on_cluster(AclOperation::AlterConfigs)?;
             }
-            let references = Fields::of(&body, "the body").and_then(|fields| fields.list("references")).unwrap_or_default();
+            let references = Fields::from_value(&body, "the body").and_then(|fields| fields.list("references")).unwrap_or_default();
             let mut referred = references.iter().filter_map(|reference| Reference::from_json(reference).ok());
             referred.try_for_each(|it| {
                 let named = names::resolve_relative(&subject, &it.subject);

@@ -11,7 +11,7 @@ use crate::rules::error::{ApiError, Result};
 use crate::store::{SearchLimits, Store};
 
 #[derive(Debug, Default)]
-pub(super) struct Call {
+pub(super) struct ApiRequest {
     /// The decoded segments of the path.
     pub(super) path: Vec<String>,
     /// The context of the prefix `/contexts/NAME`.
@@ -21,24 +21,24 @@ pub(super) struct Call {
     pub(super) caller: Caller,
 }
 
-impl Call {
-    pub(super) fn new(uri: &Uri, body: Bytes, caller: Caller) -> Result<Call> {
-        let mut call = Call { body, caller, ..Call::default() };
+impl ApiRequest {
+    pub(super) fn new(uri: &Uri, body: Bytes, caller: Caller) -> Result<ApiRequest> {
+        let mut call = ApiRequest { body, caller, ..ApiRequest::default() };
         // Some clients send two leading slashes if the registry URL ends in one.
         let path = uri.path().trim_start_matches('/');
         if path.contains("//") {
             return Err(ApiError::bad_request("The path has an empty segment".to_owned()));
         }
-        call.path = path.split_terminator('/').map(decode).collect::<Result<_>>()?;
+        call.path = path.split_terminator('/').map(percent_decode_utf8).collect::<Result<_>>()?;
         for pair in uri.query().unwrap_or_default().replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            call.query.push((decode(name)?, decode(value)?));
+            call.query.push((percent_decode_utf8(name)?, percent_decode_utf8(value)?));
         }
         if let [first, name, rest @ ..] = call.path.as_slice()
             && first == "contexts"
         {
             let has_colon = |name| ApiError::bad_request(format!("Context name '{name}' cannot contain a colon"));
-            let context = names::context_in_path(name).map_err(has_colon)?;
+            let context = names::parse_context_segment(name).map_err(has_colon)?;
             // With no further segments, the path names the context itself.
             if !rest.is_empty() || context == names::DEFAULT_CONTEXT {
                 call.path.drain(..2);
@@ -62,12 +62,12 @@ impl Call {
 
     /// Returns the subject that follows `subjects` in the path, or the one that it is an alias of.
     pub(super) fn subject(&self, store: &Store) -> String {
-        store.resolve_alias(&self.qualify(self.after_subjects(1)))
+        store.resolve_alias(&self.qualify(self.segment_after_subjects(1)))
     }
 
     /// Returns the number in `subjects/{subject}/versions/{version}`, and -1 for the latest.
     pub(super) fn version(&self) -> Result<i32> {
-        let text = self.after_subjects(3);
+        let text = self.segment_after_subjects(3);
         let number = if text.trim().eq_ignore_ascii_case("latest") { Some(-1) } else { text.trim().parse().ok() };
         number.filter(|number| *number > 0 || *number == -1).ok_or_else(|| {
             let allowed = "Allowed values are between [1, 2^31-1] and the string \"latest\"";
@@ -75,7 +75,7 @@ impl Call {
         })
     }
 
-    fn after_subjects(&self, distance: usize) -> &str {
+    fn segment_after_subjects(&self, distance: usize) -> &str {
         self.segment(usize::from(self.segment(0) == "compatibility") + distance)
     }
 
@@ -144,7 +144,7 @@ impl Call {
     }
 }
 
-fn decode(text: &str) -> Result<String> {
+fn percent_decode_utf8(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded.map(Into::into).map_err(|_| ApiError::bad_request(format!("'{text}' in the URL is not UTF-8")))
 }

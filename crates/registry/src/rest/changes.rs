@@ -1,28 +1,28 @@
 //! Handlers for write requests. Each adds records to a plan and returns the response body.
 
-use ottla_schema::fields::{Fields, object};
+use ottla_schema::fields::{Fields, object_without_empty};
 use ottla_schema::identity::{Metadata, RuleSet};
-use ottla_schema::tags::Tagged;
+use ottla_schema::tags::EntityTags;
 use serde_json::{Value, json};
 
-use super::call::Call;
+use super::call::ApiRequest;
 use super::{bodies, reads};
 use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::Schemas;
-use crate::rules::plan::Plan;
+use crate::rules::plan::WritePlan;
 use crate::rules::register::Registration;
 use crate::rules::tags::TagEdits;
 use crate::rules::{delete, scopes};
 use crate::store::Store;
-use crate::store::config::{Mode, REQUESTED_LEVEL, STORED_LEVEL};
-use crate::store::version::{Content, Version};
+use crate::store::config::{Mode, REQUEST_LEVEL_KEY, STORED_LEVEL_KEY};
+use crate::store::version::{SchemaContent, Version};
 
 fn fields(body: &Value) -> Result<Fields<'_>> {
-    Fields::of(body, "the body").map_err(ApiError::bad_request)
+    Fields::from_value(body, "the body").map_err(ApiError::bad_request)
 }
 
 /// Parses a registration request and its tag edits.
-fn registration(store: &Store, call: &Call, body: &Value) -> Result<(Registration, TagEdits)> {
+fn parse_registration(store: &Store, call: &ApiRequest, body: &Value) -> Result<(Registration, TagEdits)> {
     let fields = fields(body)?;
     let tagging = TagEdits {
         added: tag_list(fields, "schemaTagsToAdd")?,
@@ -32,7 +32,7 @@ fn registration(store: &Store, call: &Call, body: &Value) -> Result<(Registratio
     let version = fields.int("version").map_err(ApiError::bad_request)?;
     let registration = Registration {
         subject: call.subject(store),
-        content: Content::from_json(fields).map_err(ApiError::bad_request)?,
+        content: SchemaContent::from_json(fields).map_err(ApiError::bad_request)?,
         id: fields.int("id").map_err(ApiError::bad_request)?.filter(|id| *id >= 0),
         // A tag edit requests the next version, whose number is then stored in its metadata.
         version: version.or(tagging.edits().then_some(-1)).filter(|number| *number != 0),
@@ -43,45 +43,45 @@ fn registration(store: &Store, call: &Call, body: &Value) -> Result<(Registratio
     Ok((registration, tagging))
 }
 
-fn tag_list(fields: Fields<'_>, name: &str) -> Result<Vec<Tagged>> {
+fn tag_list(fields: Fields<'_>, name: &str) -> Result<Vec<EntityTags>> {
     let entries = fields.list(name).map_err(ApiError::bad_request)?;
-    entries.iter().map(|entry| Tagged::from_json(entry).map_err(|cause| ApiError::bad_request(format!("In '{name}': {cause}")))).collect()
+    entries.iter().map(|entry| EntityTags::from_json(entry).map_err(|cause| ApiError::bad_request(format!("In '{name}': {cause}")))).collect()
 }
 
 /// Answers a registration that needs neither a parser nor a write.
-pub(super) fn register_quickly(store: &Store, call: &Call) -> Option<String> {
-    let (registration, tagging) = registration(store, call, &call.json().ok()?).ok()?;
+pub(super) fn register_fast_path(store: &Store, call: &ApiRequest) -> Option<String> {
+    let (registration, tagging) = parse_registration(store, call, &call.json().ok()?).ok()?;
     let Registration { subject, content, id: None, version: None, .. } = registration else { return None };
     if tagging.edits() || tagging.source(store, &subject).is_some() {
         return None;
     }
-    let version = reads::repeated(store, call, &subject, &content).filter(|_| !store.config(&subject).adds_to_schemas())?;
-    Some(bodies::text(&bodies::registered(&version, &version.content)))
+    let version = reads::find_identical_version(store, call, &subject, &content).filter(|_| !store.config(&subject).adds_metadata_or_rules())?;
+    Some(bodies::serialize(&bodies::registration_response(&version, &version.content)))
 }
 
 /// Answers a registration that needs no write.
-pub(super) fn register_again(schemas: Schemas<'_>, call: &Call) -> Result<Option<String>> {
+pub(super) fn register_if_existing(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Option<String>> {
     let body = call.json()?;
-    let (mut registration, tagging) = registration(&schemas.read(), call, &body)?;
+    let (mut registration, tagging) = parse_registration(&schemas.read(), call, &body)?;
     if tagging.edits() {
         return Ok(None);
     }
     tagging.apply(schemas, &registration.subject, &mut registration.content)?;
-    registration.existing(schemas)?.map(|version| registered(schemas, call, &version)).transpose()
+    registration.existing(schemas)?.map(|version| registration_body(schemas, call, &version)).transpose()
 }
 
-pub(super) fn register(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+pub(super) fn register(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
     let body = call.json()?;
-    let (mut registration, tagging) = registration(&schemas.read(), call, &body)?;
+    let (mut registration, tagging) = parse_registration(&schemas.read(), call, &body)?;
     tagging.apply(schemas, &registration.subject, &mut registration.content)?;
     // An identical request may have been written while this one waited for the lock.
     let existing = if tagging.edits() { None } else { registration.existing(schemas)? };
     let version = existing.map_or_else(|| registration.plan(schemas, plan), Ok)?;
-    registered(schemas, call, &version)
+    registration_body(schemas, call, &version)
 }
 
 /// Registers a copy of a version with other tags, metadata or rules.
-pub(super) fn edit_tags(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+pub(super) fn edit_tags(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
     let body = call.json()?;
     let fields = fields(&body)?;
     let tagging = TagEdits { added: tag_list(fields, "tagsToAdd")?, removed: tag_list(fields, "tagsToRemove")?, propagates: false };
@@ -90,21 +90,21 @@ pub(super) fn edit_tags(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> R
 
     let store = schemas.read();
     let (subject, original) = (call.subject(&store), reads::requested_version(&store, call, false)?);
-    let content = Content {
+    let content = SchemaContent {
         // With `None`, the copy would inherit the latest version's metadata.
         metadata: Some(metadata.map(Box::new).or_else(|| original.content.metadata.clone()).unwrap_or_default()),
         rule_set: edited_rules(fields, store.version(&subject, -1, false).map(|latest| &*latest.content))?.map(Box::new),
-        ..Content::clone(&original.content)
+        ..SchemaContent::clone(&original.content)
     };
     let mut registration = Registration { subject, content, id: None, version: version.or(Some(-1)), normalize: false, force: false };
     registration.validate(&store)?;
     drop(store);
     tagging.apply(schemas, &registration.subject, &mut registration.content)?;
-    registered(schemas, call, &registration.plan(schemas, plan)?)
+    registration_body(schemas, call, &registration.plan(schemas, plan)?)
 }
 
 /// Returns the rules that an edit names in full, or as changes to those of the latest version.
-fn edited_rules(fields: Fields<'_>, latest: Option<&Content>) -> Result<Option<RuleSet>> {
+fn edited_rules(fields: Fields<'_>, latest: Option<&SchemaContent>) -> Result<Option<RuleSet>> {
     let rule_set = |name| fields.get(name).map(RuleSet::from_json).transpose().map_err(ApiError::bad_request);
     let (whole, merged) = (rule_set("ruleSet")?, rule_set("rulesToMerge")?);
     if merged.is_none() && fields.get("rulesToRemove").is_none() {
@@ -121,28 +121,28 @@ fn edited_rules(fields: Fields<'_>, latest: Option<&Content>) -> Result<Option<R
     Ok(rules)
 }
 
-fn registered(schemas: Schemas<'_>, call: &Call, version: &Version) -> Result<String> {
-    Ok(bodies::text(&bodies::registered(version, &bodies::shown(schemas, call, version)?)))
+fn registration_body(schemas: Schemas<'_>, call: &ApiRequest, version: &Version) -> Result<String> {
+    Ok(bodies::serialize(&bodies::registration_response(version, &bodies::format_content(schemas, call, version)?)))
 }
 
-pub(super) fn delete_version(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+pub(super) fn delete_version(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
     let store = schemas.read();
     Ok(delete::version(&store, &call.subject(&store), call.version()?, call.flag("permanent"), plan)?.to_string())
 }
 
-pub(super) fn delete_subject(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+pub(super) fn delete_subject(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
     let store = schemas.read();
     Ok(json!(delete::subject(&store, &call.subject(&store), call.flag("permanent"), plan)?).to_string())
 }
 
-pub(super) fn delete_context(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+pub(super) fn delete_context(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
     delete::context(&schemas.read(), &call.qualify(""), plan).map(|()| String::new())
 }
 
-pub(super) fn update_config(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+pub(super) fn update_config(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
     let body = call.json()?;
     let config = scopes::update_config(&schemas.read(), &call.scope(), fields(&body)?, plan)?;
-    let mut answer = object(config.to_fields(REQUESTED_LEVEL));
+    let mut answer = object_without_empty(config.to_fields(REQUEST_LEVEL_KEY));
     // An empty text removes a field as null does, but clients expect it back.
     for name in ["alias", "aliasForDeks", "compatibilityGroup"].into_iter().filter(|name| body[*name] == "") {
         answer[name] = json!("");
@@ -150,11 +150,11 @@ pub(super) fn update_config(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) 
     Ok(answer.to_string())
 }
 
-pub(super) fn delete_config(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
-    Ok(object(scopes::delete_config(&schemas.read(), &call.scope(), plan)?.to_fields(STORED_LEVEL)).to_string())
+pub(super) fn delete_config(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
+    Ok(object_without_empty(scopes::delete_config(&schemas.read(), &call.scope(), plan)?.to_fields(STORED_LEVEL_KEY)).to_string())
 }
 
-pub(super) fn set_mode(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+pub(super) fn set_mode(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
     let body = call.json()?;
     // Only an explicit null removes the mode. A misspelled field must not.
     let name = Some(fields(&body)?).filter(|fields| fields.has("mode")).ok_or_else(scopes::invalid_mode)?.text("mode");
@@ -163,7 +163,7 @@ pub(super) fn set_mode(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Re
     Ok(json!({"mode": name}).to_string())
 }
 
-pub(super) fn delete_mode(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
+pub(super) fn delete_mode(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut WritePlan) -> Result<String> {
     let mode = scopes::delete_mode(&schemas.read(), &call.scope(), call.flag("recursive"), plan)?;
-    Ok(object(vec![("mode", mode.map(Mode::name).into())]).to_string())
+    Ok(object_without_empty(vec![("mode", mode.map(Mode::name).into())]).to_string())
 }

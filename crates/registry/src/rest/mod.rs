@@ -24,20 +24,20 @@ use ottla_service::routes::list_methods;
 use ottla_service::shares::FairSemaphore;
 use serde_json::json;
 
-use self::call::Call;
+use self::call::ApiRequest;
 use self::authorization::Permission;
 pub(crate) use self::routes::rules;
-use self::routes::{Change, RouteMatch, Handler};
+use self::routes::{WriteHandler, RouteMatch, Handler};
 use crate::backend::{Backend, WriteError};
 use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::{Cache, Schemas};
-use crate::rules::plan::Plan;
+use crate::rules::plan::WritePlan;
 use crate::store::Store;
 
 /// Marks a request that an instance has forwarded, so that no other one forwards it again.
-const FORWARDED: &str = "x-forward";
+const FORWARDED_HEADER: &str = "x-forward";
 /// Up to this size, a body is read and hashed on the thread of its connection.
-const QUICK_BODY_BYTES: usize = 64 << 10;
+const MAX_FAST_PATH_BYTES: usize = 64 << 10;
 
 type Response = hyper::Response<Bytes>;
 
@@ -62,11 +62,11 @@ impl Router {
     }
 
     pub(crate) async fn answer(&self, request: Request<Bytes>) -> Response {
-        let (caller, (head, body)) = (Caller::of(&request), request.into_parts());
+        let (caller, (head, body)) = (Caller::from_request(&request), request.into_parts());
         let media_type = media::negotiate(&head.headers);
         let mut response = match &media_type {
-            Ok(_) => self.0.answer(head, body, caller).await.unwrap_or_else(|error| refusal(&error)),
-            Err(error) => refusal(error),
+            Ok(_) => self.0.answer(head, body, caller).await.unwrap_or_else(|error| error_response(&error)),
+            Err(error) => error_response(error),
         };
         if response.status() != StatusCode::NO_CONTENT {
             response.headers_mut().entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(media_type.unwrap_or(media::TYPES[0])));
@@ -85,7 +85,7 @@ fn success(body: String) -> Response {
     response(if body.is_empty() { StatusCode::NO_CONTENT } else { StatusCode::OK }, body)
 }
 
-fn refusal(error: &ApiError) -> Response {
+fn error_response(error: &ApiError) -> Response {
     let status = StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     response(status, json!({"error_code": error.code, "message": error.message}).to_string())
 }
@@ -99,11 +99,11 @@ impl Api {
         if body.len() > limits::TOTAL_BYTES {
             return Err(ApiError::new(413, format!("The body of the request is larger than {} bytes", limits::TOTAL_BYTES)));
         }
-        let call = Arc::new(Call::new(&head.uri, body, caller)?);
+        let call = Arc::new(ApiRequest::new(&head.uri, body, caller)?);
         let (route, need) = match routes::find(&head.method, &call)? {
             RouteMatch::Route(route) => route,
             RouteMatch::Methods(methods) => {
-                return Ok(list_methods(&head.method, &methods, || refusal(&ApiError::new(405, "HTTP 405 Method Not Allowed"))));
+                return Ok(list_methods(&head.method, &methods, || error_response(&ApiError::new(405, "HTTP 405 Method Not Allowed"))));
             }
         };
         if matches!(head.method.as_str(), "POST" | "PUT") {
@@ -111,27 +111,27 @@ impl Api {
         }
         let needs_latest = match route {
             Handler::Constant(_) | Handler::ClusterId | Handler::Change(_) => false,
-            Handler::ById(_) => !reads::is_known(&self.schemas().read(), &call),
+            Handler::ById(_) => !reads::has_requested_id(&self.schemas().read(), &call),
             Handler::Read(_) | Handler::SlowRead(_) | Handler::LookUp | Handler::Register => true,
         };
         if needs_latest {
             self.backend.catch_up().await;
         }
         authorization::check(&self.schemas().read(), &call, need)?;
-        let is_small = call.body.len() <= QUICK_BODY_BYTES;
-        let quickly = |answer: fn(&Store, &Call) -> Option<String>| is_small.then(|| answer(&self.schemas().read(), &call)).flatten();
+        let is_small = call.body.len() <= MAX_FAST_PATH_BYTES;
+        let quickly = |answer: fn(&Store, &ApiRequest) -> Option<String>| is_small.then(|| answer(&self.schemas().read(), &call)).flatten();
         Ok(success(match route {
             Handler::Constant(body) => body.to_owned(),
             Handler::ClusterId => self.cluster_id(),
             Handler::ById(read) | Handler::Read(read) if !call.needs_parser() => read(self.schemas(), &call)?,
-            Handler::ById(read) | Handler::Read(read) | Handler::SlowRead(read) => self.in_worker(&call, read).await?,
-            Handler::LookUp => match quickly(reads::look_up_quickly) {
+            Handler::ById(read) | Handler::Read(read) | Handler::SlowRead(read) => self.run_blocking(&call, read).await?,
+            Handler::LookUp => match quickly(reads::look_up_fast_path) {
                 Some(body) => body,
-                None => self.in_worker(&call, reads::look_up).await?,
+                None => self.run_blocking(&call, reads::look_up).await?,
             },
-            Handler::Register => match quickly(changes::register_quickly) {
+            Handler::Register => match quickly(changes::register_fast_path) {
                 Some(body) => body,
-                None => match self.in_worker(&call, changes::register_again).await? {
+                None => match self.run_blocking(&call, changes::register_if_existing).await? {
                     Some(body) => body,
                     None => {
                         let response = self.change(head, &call, changes::register, need).await;
@@ -156,10 +156,10 @@ impl Api {
         json!({"scope": {"path": [], "clusters": clusters}}).to_string()
     }
 
-    async fn in_worker<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         self: &Arc<Api>,
-        call: &Arc<Call>,
-        work: impl FnOnce(Schemas<'_>, &Call) -> Result<T> + Send + 'static,
+        call: &Arc<ApiRequest>,
+        work: impl FnOnce(Schemas<'_>, &ApiRequest) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         // The work goes on if its client leaves, so it holds the permit itself.
         let permit = self.workers.take(call.caller.holder()).await;
@@ -174,14 +174,14 @@ impl Api {
         })
     }
 
-    async fn change(self: &Arc<Api>, head: Parts, call: &Arc<Call>, change: Change, need: Permission) -> Result<Response> {
+    async fn change(self: &Arc<Api>, head: Parts, call: &Arc<ApiRequest>, change: WriteHandler, need: Permission) -> Result<Response> {
         let own_turn = self.changes.take(call.caller.holder()).await;
         let error = match self.backend.turn().await {
             Ok(mut turn) => {
-                let planned = self.in_worker(call, move |schemas, call| {
+                let planned = self.run_blocking(call, move |schemas, call| {
                     // Authorize again: an alias may have been retargeted while this request waited.
                     authorization::check(&schemas.read(), call, need)?;
-                    let mut plan = Plan::default();
+                    let mut plan = WritePlan::default();
                     let body = change(schemas, call, &mut plan)?;
                     Ok((body, plan.into_records(&schemas.read())))
                 });
@@ -196,7 +196,7 @@ impl Api {
         // The request may come back to this instance, if it has become the leader.
         drop(own_turn);
         Err(match error {
-            WriteError::NotLeader(url) if !head.headers.contains_key(FORWARDED) => {
+            WriteError::NotLeader(url) if !head.headers.contains_key(FORWARDED_HEADER) => {
                 return self.forward(&url, head, call.body.clone()).await;
             }
             WriteError::NotLeader(_) | WriteError::UnknownLeader => ApiError::new(50004, "Leader not known."),
@@ -207,7 +207,7 @@ impl Api {
     }
 
     async fn forward(&self, url: &str, mut head: Parts, body: Bytes) -> Result<Response> {
-        head.headers.insert(FORWARDED, HeaderValue::from_static("true"));
+        head.headers.insert(FORWARDED_HEADER, HeaderValue::from_static("true"));
         let response = self.backend.forward(url, Request::from_parts(head, body)).await;
         let response =
             response.map_err(|cause| ApiError::new(50003, format!("Error while forwarding the request to the leader: {cause}")))?;

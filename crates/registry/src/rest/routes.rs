@@ -5,29 +5,29 @@ use ottla_service::caller::AclOperation::{AlterConfigs, Delete, Describe, Write}
 use ottla_service::routes::{self, CHANGES, MAY_CHANGE, NoRoute, READS, Route, Rules, route, segments};
 
 use self::Handler::{ById, ClusterId, Constant, LookUp, Register, SlowRead};
-use super::call::Call;
+use super::call::ApiRequest;
 use super::authorization::Permission::{self, Nothing, Scope, Subject};
 use super::{changes, reads};
 use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::Schemas;
-use crate::rules::plan::Plan;
+use crate::rules::plan::WritePlan;
 
-pub(super) type Read = fn(Schemas<'_>, &Call) -> Result<String>;
-pub(super) type Change = fn(Schemas<'_>, &Call, &mut Plan) -> Result<String>;
+pub(super) type ReadHandler = fn(Schemas<'_>, &ApiRequest) -> Result<String>;
+pub(super) type WriteHandler = fn(Schemas<'_>, &ApiRequest, &mut WritePlan) -> Result<String>;
 
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
     Constant(&'static str),
     ClusterId,
     /// Reads what never changes, so a hit needs no catching up.
-    ById(Read),
+    ById(ReadHandler),
     /// Reads little, and parses only for a `format` or `findTags`.
-    Read(Read),
+    Read(ReadHandler),
     /// Parses, or reads much.
-    SlowRead(Read),
+    SlowRead(ReadHandler),
     LookUp,
     Register,
-    Change(Change),
+    Change(WriteHandler),
 }
 
 const VERSION: &str = concat!(r#"{"version":""#, env!("CARGO_PKG_VERSION"), r#"","commitId":"unknown"}"#);
@@ -93,7 +93,7 @@ pub(crate) fn rules(method: &Method, path: &str) -> Option<Rules> {
     routes::find(ROUTES, method, below).ok().map(|route| route.rules)
 }
 
-pub(super) fn find(method: &Method, call: &Call) -> Result<RouteMatch> {
+pub(super) fn find(method: &Method, call: &ApiRequest) -> Result<RouteMatch> {
     if call.format().is_some_and(|format| format.eq_ignore_ascii_case("logical")) {
         return Err(ApiError::unsupported("the format 'logical'"));
     }

@@ -8,13 +8,13 @@ use ottla_schema::{Incompatibility, Schema};
 use ottla_wire::internal::Collect;
 
 use super::error::{ApiError, Result};
-use super::parser::{self, Parsed, Schemas};
-use crate::store::version::{Content, Version};
+use super::parser::{self, ParsedSchema, Schemas};
+use crate::store::version::{SchemaContent, Version};
 
 /// How many characters of the earlier schema the reasons quote.
-const QUOTED_CHARS: usize = 10 << 10;
+const MAX_QUOTED_CHARS: usize = 10 << 10;
 
-pub(crate) fn policy(name: Option<&str>) -> Result<Policy> {
+pub(crate) fn parse_policy(name: Option<&str>) -> Result<Policy> {
     match name {
         None | Some("STRICT" | "") => Ok(Policy::Strict),
         Some("LENIENT") => Ok(Policy::Lenient),
@@ -24,12 +24,12 @@ pub(crate) fn policy(name: Option<&str>) -> Result<Policy> {
 }
 
 /// Returns the incompatibilities with the `earlier` versions, which are sorted oldest first.
-pub(crate) fn reasons(schemas: Schemas<'_>, subject: &str, new: &Parsed, earlier: &[Arc<Version>]) -> Result<Vec<String>> {
+pub(crate) fn find_incompatibilities(schemas: Schemas<'_>, subject: &str, new: &ParsedSchema, earlier: &[Arc<Version>]) -> Result<Vec<String>> {
     let store = schemas.read();
     let config = store.config(subject);
     let validate_fields = config.validate_fields.unwrap_or(store.settings().validate_fields);
     drop(store);
-    let (level, policy) = (config.level.unwrap_or_default(), policy(config.policy.as_deref())?);
+    let (level, policy) = (config.level.unwrap_or_default(), parse_policy(config.policy.as_deref())?);
 
     let mut reasons = if validate_fields { reserved_field_reasons(new, earlier.last()) } else { Vec::new() };
     let is_in_group =
@@ -59,7 +59,7 @@ pub(crate) fn reasons(schemas: Schemas<'_>, subject: &str, new: &Parsed, earlier
         if names_version {
             let text = old_schema.canonical();
             reasons.push(format!("{{oldSchemaVersion: {}}}", old.number));
-            reasons.push(match text.char_indices().nth(QUOTED_CHARS) {
+            reasons.push(match text.char_indices().nth(MAX_QUOTED_CHARS) {
                 None => format!("{{oldSchema: '{text}'}}"),
                 Some((end, _)) => format!("{{oldSchema: <truncated> '{}...'}}", &text[..end]),
             });
@@ -72,7 +72,7 @@ pub(crate) fn reasons(schemas: Schemas<'_>, subject: &str, new: &Parsed, earlier
     Ok(reasons)
 }
 
-fn reserved_field_reasons(new: &Parsed, latest: Option<&Arc<Version>>) -> Vec<String> {
+fn reserved_field_reasons(new: &ParsedSchema, latest: Option<&Arc<Version>>) -> Vec<String> {
     let reserved = reserved_fields(&new.content);
     let earlier = latest.map(|latest| reserved_fields(&latest.content)).unwrap_or_default();
     let removed = earlier.difference(&reserved).map(|field| {
@@ -82,6 +82,6 @@ fn reserved_field_reasons(new: &Parsed, latest: Option<&Arc<Version>>) -> Vec<St
     removed.chain(used.map(|field| format!("The new schema has field that conflicts with the reserved field {field}."))).collect()
 }
 
-fn reserved_fields(content: &Content) -> BTreeSet<&str> {
+fn reserved_fields(content: &SchemaContent) -> BTreeSet<&str> {
     content.property("confluent:reserved").unwrap_or_default().split(',').map(str::trim).filter(|field| !field.is_empty()).collect_set()
 }

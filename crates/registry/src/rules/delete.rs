@@ -4,16 +4,16 @@
 use ottla_schema::names;
 
 use super::error::{ApiError, Result};
-use super::plan::Plan;
+use super::plan::WritePlan;
 use super::{lookup, scopes};
 use crate::store::Store;
 use crate::store::records::{self, Key};
 use crate::store::version::Version;
 
 /// Returns the number of the deleted version.
-pub(crate) fn version(store: &Store, subject: &str, number: i32, permanent: bool, plan: &mut Plan) -> Result<i32> {
+pub(crate) fn version(store: &Store, subject: &str, number: i32, permanent: bool, plan: &mut WritePlan) -> Result<i32> {
     let version = store.version(subject, number, true);
-    let version = version.ok_or_else(|| lookup::missing(store, subject, true, ApiError::version_not_found(number)))?;
+    let version = version.ok_or_else(|| lookup::not_found_error(store, subject, true, ApiError::version_not_found(number)))?;
     let name = format!("Subject '{subject}' Version {}", version.number);
     if version.deleted && !permanent {
         return Err(ApiError::new(40406, format!("{name} was soft deleted.Set permanent=true to delete permanently")));
@@ -36,7 +36,7 @@ pub(crate) fn version(store: &Store, subject: &str, number: i32, permanent: bool
 }
 
 /// Returns the numbers of the deleted versions.
-pub(crate) fn subject(store: &Store, subject: &str, permanent: bool, plan: &mut Plan) -> Result<Vec<i32>> {
+pub(crate) fn subject(store: &Store, subject: &str, permanent: bool, plan: &mut WritePlan) -> Result<Vec<i32>> {
     let highest = store.versions(subject).next_back().ok_or_else(|| ApiError::subject_not_found(subject))?;
     let versions: Vec<_> = store.versions(subject).filter(|version| permanent || !version.deleted).collect();
     if versions.is_empty() {
@@ -62,7 +62,7 @@ pub(crate) fn subject(store: &Store, subject: &str, permanent: bool, plan: &mut 
     Ok(versions.iter().map(|version| version.number).collect())
 }
 
-fn remove_config_and_mode(store: &Store, subject: &str, plan: &mut Plan) {
+fn remove_config_and_mode(store: &Store, subject: &str, plan: &mut WritePlan) {
     // The config and the mode under an empty name are those of the whole context.
     if names::split(subject).1.is_empty() {
         return;
@@ -76,7 +76,7 @@ fn remove_config_and_mode(store: &Store, subject: &str, plan: &mut Plan) {
 }
 
 /// `scope` is the context as in `:.staging:`.
-pub(crate) fn context(store: &Store, scope: &str, plan: &mut Plan) -> Result<()> {
+pub(crate) fn context(store: &Store, scope: &str, plan: &mut WritePlan) -> Result<()> {
     if store.versions_in(scope).next().is_some() {
         return Err(ApiError::new(42211, format!("The specified context '{scope}' is not empty.")));
     }

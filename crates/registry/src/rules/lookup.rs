@@ -9,16 +9,16 @@ use ottla_schema::names::{self, ANY_CONTEXT, DEFAULT_CONTEXT};
 use ottla_schema::{Schema, SchemaType, Strictness};
 
 use super::error::{ApiError, INVALID_SCHEMA, Result};
-use super::parser::{Parsed, Purpose, Schemas};
+use super::parser::{ParsedSchema, ParsePurpose, Schemas};
 use crate::store::Store;
 use crate::store::config::Config;
-use crate::store::version::{Content, Version};
+use crate::store::version::{SchemaContent, Version};
 
 /// The property with which a client pins the number of the version that it registers.
 const VERSION_PROPERTY: &str = "confluent:version";
 
 /// Returns the subjects that a name can mean, in the order in which they are tried.
-fn candidates<'a>(store: &'a Store, subject: &'a str) -> impl Iterator<Item = String> + 'a {
+fn candidate_subjects<'a>(store: &'a Store, subject: &'a str) -> impl Iterator<Item = String> + 'a {
     let (context, name) = names::split(subject);
     let others =
         [DEFAULT_CONTEXT, ANY_CONTEXT].contains(&context).then(|| store.contexts().map(move |(other, _)| names::join(other, name)));
@@ -26,46 +26,46 @@ fn candidates<'a>(store: &'a Store, subject: &'a str) -> impl Iterator<Item = St
 }
 
 /// Returns the error `otherwise` if the subject exists, or else "subject not found".
-pub(crate) fn missing(store: &Store, subject: &str, with_deleted: bool, otherwise: ApiError) -> ApiError {
+pub(crate) fn not_found_error(store: &Store, subject: &str, with_deleted: bool, otherwise: ApiError) -> ApiError {
     if store.versions(subject).any(|version| with_deleted || !version.deleted) { otherwise } else { ApiError::subject_not_found(subject) }
 }
 
 pub(crate) fn by_number(store: &Store, subject: &str, number: i32, with_deleted: bool) -> Result<Arc<Version>> {
-    let version = candidates(store, subject).find_map(|subject| store.version(&subject, number, with_deleted));
-    version.cloned().ok_or_else(|| missing(store, subject, with_deleted, ApiError::version_not_found(number)))
+    let version = candidate_subjects(store, subject).find_map(|subject| store.version(&subject, number, with_deleted));
+    version.cloned().ok_or_else(|| not_found_error(store, subject, with_deleted, ApiError::version_not_found(number)))
 }
 
 /// Returns a version with the id in exactly this subject or context.
-pub(crate) fn by_id_in<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Arc<Version>> {
+pub(crate) fn by_id_in_scope<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Arc<Version>> {
     let context = store.context_of(scope)?;
-    context.holder_in(id, if names::split(scope).1.is_empty() { &context.holders(id).next()?.subject } else { scope })
+    context.subject_version_with_id(id, if names::split(scope).1.is_empty() { &context.versions_holding_id(id).next()?.subject } else { scope })
 }
 
 /// Returns a version with the id. A subject without a context only helps to find the context.
 pub(crate) fn by_id<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Arc<Version>> {
     if scope.is_empty() || names::is_qualified(scope) {
-        return by_id_in(store, id, scope);
+        return by_id_in_scope(store, id, scope);
     }
-    candidates(store, scope).find_map(|subject| by_id_in(store, id, &subject)).or_else(|| by_id_in(store, id, ""))
+    candidate_subjects(store, scope).find_map(|subject| by_id_in_scope(store, id, &subject)).or_else(|| by_id_in_scope(store, id, ""))
 }
 
 /// Finds a version with identical content, without parsing. As in Confluent, it has no timestamp.
-pub(crate) fn identical(store: &Store, subject: &str, content: &Content, with_deleted: bool) -> Option<Version> {
+pub(crate) fn find_identical(store: &Store, subject: &str, content: &SchemaContent, with_deleted: bool) -> Option<Version> {
     let context = store.context_of(subject)?;
-    let holders = context.ids_of(content.guid()).filter_map(|(id, _)| context.holder_in(id, subject));
-    let matching = holders.filter(|version| (with_deleted || !version.deleted) && *version.content == *content);
+    let versions_holding_id = context.ids_of(content.guid()).filter_map(|(id, _)| context.subject_version_with_id(id, subject));
+    let matching = versions_holding_id.filter(|version| (with_deleted || !version.deleted) && *version.content == *content);
     matching.max_by_key(|version| (!version.deleted, version.number)).map(|version| Version { timestamp: None, ..Version::clone(version) })
 }
 
 /// Returns the version of a schema under a subject, as `POST /subjects/{subject}` finds it.
-pub(crate) fn by_schema(schemas: Schemas<'_>, subject: &str, content: &Content, normalize: bool, with_deleted: bool) -> Result<Version> {
+pub(crate) fn by_schema(schemas: Schemas<'_>, subject: &str, content: &SchemaContent, normalize: bool, with_deleted: bool) -> Result<Version> {
     if !content.is_blank() {
         let store = schemas.read();
         let subjects: Vec<_> =
-            candidates(&store, subject).filter(|other| other == subject || store.versions(other).next().is_some()).collect();
+            candidate_subjects(&store, subject).filter(|other| other == subject || store.versions(other).next().is_some()).collect();
         drop(store);
         for candidate in subjects {
-            match with_or_without_defaults(schemas, &candidate, content, normalize, with_deleted) {
+            match find_with_optional_defaults(schemas, &candidate, content, normalize, with_deleted) {
                 Ok(Some(version)) => return Ok(version),
                 // The references need not exist in the other contexts.
                 Err(error) if error.code != INVALID_SCHEMA || candidate == subject => return Err(error),
@@ -75,41 +75,41 @@ pub(crate) fn by_schema(schemas: Schemas<'_>, subject: &str, content: &Content, 
         // The search was lenient, so that it finds whatever an earlier registry has accepted.
         schemas.check_valid(subject, content)?;
     }
-    Err(missing(&schemas.read(), subject, with_deleted, ApiError::schema_not_found()))
+    Err(not_found_error(&schemas.read(), subject, with_deleted, ApiError::schema_not_found()))
 }
 
-fn with_or_without_defaults(
+fn find_with_optional_defaults(
     schemas: Schemas<'_>,
     subject: &str,
-    content: &Content,
+    content: &SchemaContent,
     normalize: bool,
     with_deleted: bool,
 ) -> Result<Option<Version>> {
-    let mut parsed = schemas.canonicalize(subject, content, Purpose::LookUp, normalize)?;
-    if let Some(version) = in_subject(schemas, subject, &parsed, with_deleted) {
+    let mut parsed = schemas.canonicalize(subject, content, ParsePurpose::LookUp, normalize)?;
+    if let Some(version) = find_in_subject(schemas, subject, &parsed, with_deleted) {
         return Ok(Some(version));
     }
     let store = schemas.read();
     let (config, latest) = (store.config(subject), store.version(subject, -1, false).cloned());
     drop(store);
-    inherit(&mut parsed.content, latest.as_deref(), &config);
+    inherit_metadata_and_rules(&mut parsed.content, latest.as_deref(), &config);
     let has_changed = parsed.content.metadata != content.metadata || parsed.content.rule_set != content.rule_set;
-    Ok(has_changed.then(|| in_subject(schemas, subject, &parsed, with_deleted)).flatten())
+    Ok(has_changed.then(|| find_in_subject(schemas, subject, &parsed, with_deleted)).flatten())
 }
 
 /// Finds the identical version in exactly this subject, or else the latest equivalent one.
-pub(crate) fn in_subject(schemas: Schemas<'_>, subject: &str, parsed: &Parsed, with_deleted: bool) -> Option<Version> {
+pub(crate) fn find_in_subject(schemas: Schemas<'_>, subject: &str, parsed: &ParsedSchema, with_deleted: bool) -> Option<Version> {
     let store = schemas.read();
-    if let Some(version) = identical(&store, subject, &parsed.content, with_deleted) {
+    if let Some(version) = find_identical(&store, subject, &parsed.content, with_deleted) {
         return Some(version);
     }
     let versions: Vec<_> = store.versions(subject).filter(|version| with_deleted || !version.deleted).cloned().collect();
     drop(store);
-    equivalent(schemas, parsed, &versions)
+    find_equivalent(schemas, parsed, &versions)
 }
 
 /// Returns the last of the versions that differs from the schema only in how it is written.
-pub(crate) fn equivalent(schemas: Schemas<'_>, new: &Parsed, versions: &[Arc<Version>]) -> Option<Version> {
+pub(crate) fn find_equivalent(schemas: Schemas<'_>, new: &ParsedSchema, versions: &[Arc<Version>]) -> Option<Version> {
     let mut comparable = versions.iter().rev().filter(|old| is_comparable(&new.content, old)).peekable();
     comparable.peek()?;
     let wanted = equivalence_key(&*new.schema, &new.content)?;
@@ -121,9 +121,9 @@ pub(crate) fn equivalent(schemas: Schemas<'_>, new: &Parsed, versions: &[Arc<Ver
 }
 
 /// Returns whether all but the text matches. A schema without references may inline the old ones.
-fn is_comparable(new: &Content, old: &Version) -> bool {
-    let pinned = |content: &Content| content.property(VERSION_PROPERTY)?.parse::<i32>().ok();
-    let unpinned = |content: &Content| {
+fn is_comparable(new: &SchemaContent, old: &Version) -> bool {
+    let pinned = |content: &SchemaContent| content.property(VERSION_PROPERTY)?.parse::<i32>().ok();
+    let unpinned = |content: &SchemaContent| {
         let mut metadata = content.metadata.clone().unwrap_or_default();
         metadata.properties.remove(VERSION_PROPERTY);
         metadata
@@ -139,7 +139,7 @@ fn is_comparable(new: &Content, old: &Version) -> bool {
 }
 
 /// Returns a key shared by equivalent schemas. For Avro it ignores property order and inlining.
-fn equivalence_key(schema: &dyn Schema, content: &Content) -> Option<String> {
+fn equivalence_key(schema: &dyn Schema, content: &SchemaContent) -> Option<String> {
     match schema.schema_type() {
         SchemaType::Avro if content.references.is_empty() => schema.normalized().ok(),
         SchemaType::Avro => {
@@ -156,7 +156,7 @@ fn hash(shape: Option<&str>) -> u64 {
 }
 
 /// Inherits absent metadata and rules from the latest version, then merges defaults and overrides.
-pub(crate) fn inherit(content: &mut Content, latest: Option<&Version>, config: &Config) {
+pub(crate) fn inherit_metadata_and_rules(content: &mut SchemaContent, latest: Option<&Version>, config: &Config) {
     let own = content.metadata.take().or_else(|| latest?.content.metadata.clone());
     let layers = [config.default_metadata.clone(), own.map(|own| *own), config.override_metadata.clone()];
     content.metadata = layers.into_iter().flatten().reduce(Metadata::merge).map(Box::new);
@@ -166,7 +166,7 @@ pub(crate) fn inherit(content: &mut Content, latest: Option<&Version>, config: &
 }
 
 /// Stores the version number in the metadata, if the request or the metadata specifies one.
-pub(crate) fn pin_version(content: &mut Content, number: i32, is_requested: bool) {
+pub(crate) fn pin_version(content: &mut SchemaContent, number: i32, is_requested: bool) {
     if is_requested || content.property(VERSION_PROPERTY).is_some() {
         content.metadata.get_or_insert_default().properties.insert(VERSION_PROPERTY.to_owned(), number.to_string());
     }

@@ -1,7 +1,7 @@
 //! What a registry accepts, and which records a change writes.
 //!
 //! These functions wait for nothing. They hold the store's lock only to copy what they need, and
-//! never while they parse. One that returns a [`plan::Plan`] must run under the write lock, so that
+//! never while they parse. One that returns a [`plan::WritePlan`] must run under the write lock, so that
 //! the store stays as it is until the plan is written.
 
 pub(crate) mod compatibility;

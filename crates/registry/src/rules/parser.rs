@@ -11,10 +11,10 @@ use ottla_wire::internal::sync::{Mutex, RwLock};
 use super::error::{ApiError, Result};
 use super::strict;
 use crate::store::Store;
-use crate::store::version::{Content, Version};
+use crate::store::version::{SchemaContent, Version};
 
 /// The bytes of text in one generation of the cache. A parsed schema is several times its text.
-const GENERATION_BYTES: usize = 2 << 20;
+const CACHE_GENERATION_BYTES: usize = 2 << 20;
 
 /// The store together with the cache of parsed schemas.
 #[derive(Clone, Copy)]
@@ -25,15 +25,15 @@ pub(crate) struct Schemas<'a> {
 
 /// Why a schema from a request is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum ParsePurpose {
     /// Parsed leniently, because it may match an old stored schema.
     LookUp,
     Register,
 }
 
 /// A schema from a request, as it would be stored.
-pub(crate) struct Parsed {
-    pub(crate) content: Content,
+pub(crate) struct ParsedSchema {
+    pub(crate) content: SchemaContent,
     pub(crate) schema: Arc<dyn Schema>,
 }
 
@@ -47,19 +47,19 @@ impl<'a> Schemas<'a> {
     }
 
     /// Parses a schema from a request as it is, with the checks of a stored one.
-    pub(crate) fn parse_leniently(self, subject: &str, content: &Content) -> Result<Arc<dyn Schema>> {
+    pub(crate) fn parse_leniently(self, subject: &str, content: &SchemaContent) -> Result<Arc<dyn Schema>> {
         self.parse(subject, content, Strictness::Stored, true)
     }
 
     /// Gives a schema its canonical or normalized text, and its references their versions.
-    pub(crate) fn canonicalize(self, subject: &str, content: &Content, purpose: Purpose, normalize: bool) -> Result<Parsed> {
+    pub(crate) fn canonicalize(self, subject: &str, content: &SchemaContent, purpose: ParsePurpose, normalize: bool) -> Result<ParsedSchema> {
         if content.is_blank() {
             return Err(ApiError::invalid_schema("Empty schema"));
         }
         let mut content = content.clone();
         let store = self.read();
         let (config, imports) = (store.config(subject), store.mode(subject).imports());
-        let is_new = purpose == Purpose::Register && !imports;
+        let is_new = purpose == ParsePurpose::Register && !imports;
         let validates = is_new && config.validate_new_schemas.unwrap_or(store.settings().validate_new_schemas);
         let validates_fields = is_new && config.validate_fields.unwrap_or(store.settings().validate_fields);
         for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
@@ -71,7 +71,7 @@ impl<'a> Schemas<'a> {
         let is_strict = validates || is_new && content.schema_type != SchemaType::Avro.name();
         let mut schema = self.parse(subject, &content, if is_strict { Strictness::New } else { Strictness::Stored }, !validates)?;
         if validates_fields {
-            let dependencies = resolve(&self.read(), subject, &content.references, true).map_err(|cause| invalid(&content, &cause))?;
+            let dependencies = resolve_references(&self.read(), subject, &content.references, true).map_err(|cause| invalid(&content, &cause))?;
             strict::check(&*schema, &dependencies).map_err(|error| invalid(&content, &error.to_string()))?;
         }
         if (normalize || config.normalize == Some(true)) && !imports {
@@ -86,31 +86,31 @@ impl<'a> Schemas<'a> {
         if content.is_blank() {
             return Err(ApiError::invalid_schema("Empty schema"));
         }
-        Ok(Parsed { content, schema })
+        Ok(ParsedSchema { content, schema })
     }
 
     /// Rejects a schema that is invalid under every config.
-    pub(crate) fn check_valid(self, subject: &str, content: &Content) -> Result<()> {
+    pub(crate) fn check_valid(self, subject: &str, content: &SchemaContent) -> Result<()> {
         if content.schema_type != SchemaType::Avro.name() && !self.read().mode(subject).imports() {
             self.parse(subject, content, Strictness::New, true)?;
         }
         Ok(())
     }
 
-    fn parse(self, subject: &str, content: &Content, strictness: Strictness, with_deleted: bool) -> Result<Arc<dyn Schema>> {
+    fn parse(self, subject: &str, content: &SchemaContent, strictness: Strictness, with_deleted: bool) -> Result<Arc<dyn Schema>> {
         let schema_type = SchemaType::from_name(&content.schema_type)
             .ok_or_else(|| ApiError::invalid_schema(format!("Invalid schema type {}", content.schema_type)))?;
-        let dependencies = resolve(&self.read(), subject, &content.references, with_deleted).map_err(|cause| invalid(content, &cause))?;
+        let dependencies = resolve_references(&self.read(), subject, &content.references, with_deleted).map_err(|cause| invalid(content, &cause))?;
         self.cache.parse(schema_type, &content.text, &dependencies, strictness).map_err(|error| invalid(content, &error.to_string()))
     }
 }
 
-pub(crate) fn invalid(content: &Content, cause: &str) -> ApiError {
+pub(crate) fn invalid(content: &SchemaContent, cause: &str) -> ApiError {
     ApiError::invalid_schema(format!("Invalid schema of type {}, details: {cause}", content.schema_type))
 }
 
 /// Resolves references transitively, in dependency order. Visiting each name once breaks cycles.
-fn resolve(store: &Store, subject: &str, references: &[Reference], with_deleted: bool) -> std::result::Result<Vec<Dependency>, String> {
+fn resolve_references(store: &Store, subject: &str, references: &[Reference], with_deleted: bool) -> std::result::Result<Vec<Dependency>, String> {
     let mut dependencies = Vec::new();
     let mut seen = HashMap::new();
     let mut path = vec![(subject, references.iter(), None)];
@@ -143,19 +143,19 @@ fn resolve(store: &Store, subject: &str, references: &[Reference], with_deleted:
 /// Recently parsed schemas. The key is the parser's whole input, so no entry goes stale.
 pub(crate) struct Cache {
     generation_entries: usize,
-    generations: Mutex<Generations>,
+    generations: Mutex<CacheGenerations>,
 }
 
 /// When the young generation is full, it replaces the old one.
 #[derive(Default)]
-struct Generations {
-    young: HashMap<Input, Arc<dyn Schema>>,
+struct CacheGenerations {
+    young: HashMap<CacheKey, Arc<dyn Schema>>,
     young_bytes: usize,
-    old: HashMap<Input, Arc<dyn Schema>>,
+    old: HashMap<CacheKey, Arc<dyn Schema>>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
-struct Input {
+struct CacheKey {
     schema_type: SchemaType,
     is_new: bool,
     text: Arc<str>,
@@ -175,11 +175,11 @@ impl Cache {
         strictness: Strictness,
     ) -> std::result::Result<Arc<dyn Schema>, SchemaError> {
         let bytes = text.len() + dependencies.iter().map(|dependency| dependency.name.len() + dependency.text.len()).sum::<usize>();
-        if bytes > GENERATION_BYTES || self.generation_entries == 0 {
+        if bytes > CACHE_GENERATION_BYTES || self.generation_entries == 0 {
             return ottla_schema::parse(schema_type, text, dependencies, strictness);
         }
         let named = dependencies.iter().map(|dependency| (dependency.name.clone(), dependency.text.clone())).collect();
-        let input = Input { schema_type, is_new: strictness == Strictness::New, text: text.clone(), dependencies: named };
+        let input = CacheKey { schema_type, is_new: strictness == Strictness::New, text: text.clone(), dependencies: named };
         let mut generations = self.generations.lock();
         if let Some(schema) = generations.young.get(&input) {
             return Ok(schema.clone());
@@ -189,7 +189,7 @@ impl Cache {
 
         let schema = old.map_or_else(|| ottla_schema::parse(schema_type, text, dependencies, strictness), Ok)?;
         let mut generations = self.generations.lock();
-        if generations.young.len() >= self.generation_entries || generations.young_bytes + bytes > GENERATION_BYTES {
+        if generations.young.len() >= self.generation_entries || generations.young_bytes + bytes > CACHE_GENERATION_BYTES {
             generations.old = std::mem::take(&mut generations.young);
             generations.young_bytes = 0;
         }

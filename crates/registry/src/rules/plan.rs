@@ -11,13 +11,13 @@ use crate::store::records::{self, Key};
 use crate::store::version::Version;
 
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub(crate) struct WritePlan {
     records: Vec<Record>,
     /// The contexts in which a version with the highest id is being removed.
     contexts_to_mark: Vec<String>,
 }
 
-impl Plan {
+impl WritePlan {
     pub(crate) fn put(&mut self, key: &Key, value: Vec<u8>) {
         self.records.push(Record { key: key.to_bytes(), value: Some(value) });
     }
@@ -50,7 +50,7 @@ impl Plan {
     /// Returns the records, preceded by a marker for each highest id that compaction could erase.
     /// That includes ids which another registry has deleted, so an empty plan can have records too.
     pub(crate) fn into_records(mut self, store: &Store) -> Vec<Record> {
-        self.contexts_to_mark.extend(store.unmarked_contexts().map(str::to_owned));
+        self.contexts_to_mark.extend(store.contexts_needing_marker().map(str::to_owned));
         self.contexts_to_mark.shared_sort();
         self.contexts_to_mark.dedup();
         let marks = self.contexts_to_mark.into_iter().filter_map(|context| {

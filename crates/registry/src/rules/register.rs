@@ -5,17 +5,17 @@ use std::sync::{Arc, OnceLock};
 use ottla_schema::names::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT};
 
 use super::error::{ApiError, Result};
-use super::parser::{Purpose, Schemas};
-use super::plan::Plan;
+use super::parser::{ParsePurpose, Schemas};
+use super::plan::WritePlan;
 use super::{compatibility, lookup, scopes};
 use crate::store::Store;
 use crate::store::config::Mode;
 use crate::store::records::{self, Key};
-use crate::store::version::{Content, Version};
+use crate::store::version::{SchemaContent, Version};
 
 pub(crate) struct Registration {
     pub(crate) subject: String,
-    pub(crate) content: Content,
+    pub(crate) content: SchemaContent,
     /// The explicit id, in IMPORT mode.
     pub(crate) id: Option<i32>,
     /// The required version number. Negative means the next one, even if an older version matches.
@@ -41,22 +41,22 @@ impl Registration {
     /// Finds an existing version with this schema. This needs no leader and works in every mode,
     /// because producers register at every startup.
     pub(crate) fn existing(&self, schemas: Schemas<'_>) -> Result<Option<Version>> {
-        if self.content.is_blank() || schemas.read().config(&self.subject).adds_to_schemas() {
+        if self.content.is_blank() || schemas.read().config(&self.subject).adds_metadata_or_rules() {
             return Ok(None);
         }
-        let parsed = schemas.canonicalize(&self.subject, &self.content, Purpose::LookUp, self.normalize)?;
+        let parsed = schemas.canonicalize(&self.subject, &self.content, ParsePurpose::LookUp, self.normalize)?;
         let found = match self.version {
-            None => lookup::in_subject(schemas, &self.subject, &parsed, false),
+            None => lookup::find_in_subject(schemas, &self.subject, &parsed, false),
             Some(1..) if self.id.is_none() => None,
             Some(number) => {
                 let version = schemas.read().version(&self.subject, number, false).cloned();
-                lookup::equivalent(schemas, &parsed, version.as_slice())
+                lookup::find_equivalent(schemas, &parsed, version.as_slice())
             }
         };
         Ok(found.filter(|version| self.id.is_none_or(|id| id == version.id)))
     }
 
-    pub(crate) fn plan(&self, schemas: Schemas<'_>, plan: &mut Plan) -> Result<Version> {
+    pub(crate) fn plan(&self, schemas: Schemas<'_>, plan: &mut WritePlan) -> Result<Version> {
         let subject = self.subject.as_str();
         let store = schemas.read();
         let imports = self.check_mode(&store)?.imports();
@@ -70,26 +70,26 @@ impl Registration {
         if !imports {
             let latest = live.last().map(Arc::as_ref);
             if let Some(latest) = latest.filter(|_| content.is_blank()) {
-                content = Content { metadata: content.metadata, rule_set: content.rule_set, ..Content::clone(&latest.content) };
+                content = SchemaContent { metadata: content.metadata, rule_set: content.rule_set, ..SchemaContent::clone(&latest.content) };
             }
-            lookup::inherit(&mut content, latest, &config);
+            lookup::inherit_metadata_and_rules(&mut content, latest, &config);
             lookup::pin_version(&mut content, number, self.version.is_some());
         }
-        let parsed = schemas.canonicalize(subject, &content, Purpose::Register, self.normalize)?;
+        let parsed = schemas.canonicalize(subject, &content, ParsePurpose::Register, self.normalize)?;
         let id = self.id.or_else(|| known_id(&schemas.read(), subject, &parsed.content));
 
         if self.version.is_none() {
-            let identical = lookup::identical(&schemas.read(), subject, &parsed.content, false);
+            let identical = lookup::find_identical(&schemas.read(), subject, &parsed.content, false);
             let found = identical.filter(|version| self.id.is_none_or(|id| id == version.id)).or_else(|| {
                 let fitting: Vec<_> = live.iter().filter(|version| id.is_none_or(|id| id == version.id)).cloned().collect();
-                lookup::equivalent(schemas, &parsed, &fitting)
+                lookup::find_equivalent(schemas, &parsed, &fitting)
             });
             if let Some(version) = found {
                 return Ok(Version { timestamp: None, ..version });
             }
         }
         if !imports && !self.force {
-            let reasons = compatibility::reasons(schemas, subject, &parsed, &live)?;
+            let reasons = compatibility::find_incompatibilities(schemas, subject, &parsed, &live)?;
             if !reasons.is_empty() {
                 let start = "Schema being registered is incompatible with an earlier schema for subject";
                 return Err(ApiError::new(40901, format!("{start} \"{subject}\", details: [{}]", reasons.join(", "))));
@@ -127,13 +127,13 @@ impl Registration {
 }
 
 /// Returns the id that the content has in the subject's context.
-fn known_id(store: &Store, subject: &str, content: &Content) -> Option<i32> {
+fn known_id(store: &Store, subject: &str, content: &SchemaContent) -> Option<i32> {
     store.context_of(subject)?.ids_of(content.guid()).find(|(_, known)| *known == content).map(|(id, _)| id)
 }
 
 /// Refuses an import that would change what an id or a version in use stands for.
 fn check_overwrite(store: &Store, new: &Version) -> Result<()> {
-    let holder = store.context_of(&new.subject).and_then(|context| context.holders(new.id).next());
+    let holder = store.context_of(&new.subject).and_then(|context| context.versions_holding_id(new.id).next());
     if holder.is_some_and(|holder| holder.content != new.content) {
         let context = names::join(names::context_of(&new.subject), "");
         return Err(ApiError::not_permitted(format!("Overwrite new schema with id {} in context {context} is not permitted.", new.id)));
@@ -148,7 +148,7 @@ fn check_overwrite(store: &Store, new: &Version) -> Result<()> {
     }
 }
 
-fn add_records(store: &Store, new: &Version, plan: &mut Plan) {
+fn add_records(store: &Store, new: &Version, plan: &mut WritePlan) {
     let context = names::context_of(&new.subject);
     if context != DEFAULT_CONTEXT && !store.context(context).is_some_and(|context| context.is_listed) {
         plan.put(&Key::Context { context: context.to_owned() }, records::context_value(context));

@@ -6,9 +6,9 @@ use ottla_schema::names::{self, GLOBAL_CONTEXT};
 
 use super::compatibility;
 use super::error::{ApiError, Result};
-use super::plan::Plan;
+use super::plan::WritePlan;
 use crate::store::Store;
-use crate::store::config::{Config, Mode, REQUESTED_LEVEL};
+use crate::store::config::{Config, Mode, REQUEST_LEVEL_KEY};
 use crate::store::records::{self, Key};
 
 pub(crate) fn wrong_mode(scope: &str, state: &str) -> ApiError {
@@ -28,15 +28,15 @@ fn check_name(scope: &str) -> Result<()> {
 }
 
 /// Returns the config as it is after the change.
-pub(crate) fn update_config(store: &Store, scope: &str, changes: Fields<'_>, plan: &mut Plan) -> Result<Config> {
-    if changes.text(REQUESTED_LEVEL).map_err(ApiError::bad_request)?.is_some_and(|name| Level::from_name(&name).is_none()) {
+pub(crate) fn update_config(store: &Store, scope: &str, changes: Fields<'_>, plan: &mut WritePlan) -> Result<Config> {
+    if changes.text(REQUEST_LEVEL_KEY).map_err(ApiError::bad_request)?.is_some_and(|name| Level::from_name(&name).is_none()) {
         let levels = "none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive";
         return Err(ApiError::new(42203, format!("Invalid compatibility level. Valid values are {levels}")));
     }
     let mut config = store.stored_config(scope).cloned().unwrap_or_default();
-    config.update(changes, REQUESTED_LEVEL).map_err(ApiError::bad_request)?;
+    config.update(changes, REQUEST_LEVEL_KEY).map_err(ApiError::bad_request)?;
     if changes.has("compatibilityPolicy") {
-        compatibility::policy(config.policy.as_deref())?;
+        compatibility::parse_policy(config.policy.as_deref())?;
     }
     for rule_set in config.default_rule_set.iter().chain(&config.override_rule_set) {
         rule_set.validate().map_err(ApiError::invalid_rule_set)?;
@@ -48,7 +48,7 @@ pub(crate) fn update_config(store: &Store, scope: &str, changes: Fields<'_>, pla
 }
 
 /// Returns the config as it was.
-pub(crate) fn delete_config(store: &Store, scope: &str, plan: &mut Plan) -> Result<Config> {
+pub(crate) fn delete_config(store: &Store, scope: &str, plan: &mut WritePlan) -> Result<Config> {
     let config = store.own_config(scope).ok_or_else(|| ApiError::subject_not_found(scope))?;
     check_writable(store, scope)?;
     plan.remove(store, &Key::Config { scope: scope.to_owned() });
@@ -56,7 +56,7 @@ pub(crate) fn delete_config(store: &Store, scope: &str, plan: &mut Plan) -> Resu
 }
 
 /// Sets the scope's mode to `name`, or removes it if that is `None`.
-pub(crate) fn set_mode(store: &Store, scope: &str, name: Option<&str>, force: bool, plan: &mut Plan) -> Result<()> {
+pub(crate) fn set_mode(store: &Store, scope: &str, name: Option<&str>, force: bool, plan: &mut WritePlan) -> Result<()> {
     check_name(scope)?;
     let mode = name.map(|name| Mode::from_name(name).ok_or_else(invalid_mode)).transpose()?;
     if mode == Some(Mode::Forward) && names::split(scope) != (GLOBAL_CONTEXT, "") {
@@ -79,7 +79,7 @@ pub(crate) fn invalid_mode() -> ApiError {
 }
 
 /// Hard-deletes the scope's soft-deleted versions to free their ids. Fails if any is live.
-fn clear_for_import(store: &Store, scope: &str, plan: &mut Plan) -> Result<()> {
+fn clear_for_import(store: &Store, scope: &str, plan: &mut WritePlan) -> Result<()> {
     if store.versions_in(scope).any(|version| !version.deleted) {
         return Err(ApiError::not_permitted("Cannot import since found existing subjects"));
     }
@@ -93,7 +93,7 @@ fn clear_for_import(store: &Store, scope: &str, plan: &mut Plan) -> Result<()> {
 }
 
 /// Returns the previous mode. With `recursive`, also removes the modes of a context's subjects.
-pub(crate) fn delete_mode(store: &Store, scope: &str, recursive: bool, plan: &mut Plan) -> Result<Option<Mode>> {
+pub(crate) fn delete_mode(store: &Store, scope: &str, recursive: bool, plan: &mut WritePlan) -> Result<Option<Mode>> {
     let mode = store.own_mode(scope);
     if mode.is_none() && !recursive {
         return Err(ApiError::subject_not_found(scope));

@@ -3,17 +3,17 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use ottla_schema::tags::Tagged;
+use ottla_schema::tags::EntityTags;
 use ottla_schema::{Schema, SchemaType};
 
 use super::error::{ApiError, Result};
 use super::parser::{self, Schemas};
 use crate::store::Store;
-use crate::store::version::{Content, Version};
+use crate::store::version::{SchemaContent, Version};
 
 pub(crate) struct TagEdits {
-    pub(crate) added: Vec<Tagged>,
-    pub(crate) removed: Vec<Tagged>,
+    pub(crate) added: Vec<EntityTags>,
+    pub(crate) removed: Vec<EntityTags>,
     /// Whether the schema also gets the tags of the subject's latest version.
     pub(crate) propagates: bool,
 }
@@ -31,17 +31,17 @@ impl TagEdits {
     }
 
     /// Edits the text. As in Confluent's registry, a propagated tag comes back if it was removed.
-    pub(crate) fn apply(&self, schemas: Schemas<'_>, subject: &str, content: &mut Content) -> Result<()> {
+    pub(crate) fn apply(&self, schemas: Schemas<'_>, subject: &str, content: &mut SchemaContent) -> Result<()> {
         if self.edits() {
             edit(schemas, subject, content, &self.added, &self.removed)?;
         }
         // A registration without a text gets the latest one, and so its tags.
         let source = self.source(&schemas.read(), subject).filter(|_| !content.is_blank());
         let Some(source) = source else { return Ok(()) };
-        let mut propagated = of_version(schemas, &source)?;
+        let mut propagated = version_tags(schemas, &source)?;
         if content.schema_type == SchemaType::Avro.name() && !content.references.is_empty() {
             // Tags of referenced records come with the reference, and are not in this text.
-            let own: HashSet<Tagged> = find(&*schemas.parse_leniently(subject, content)?, content)?.into_iter().collect();
+            let own: HashSet<EntityTags> = find(&*schemas.parse_leniently(subject, content)?, content)?.into_iter().collect();
             propagated.retain(|tagged| !own.contains(tagged));
         }
         if propagated.is_empty() {
@@ -54,7 +54,7 @@ impl TagEdits {
     }
 }
 
-fn edit(schemas: Schemas<'_>, subject: &str, content: &mut Content, added: &[Tagged], removed: &[Tagged]) -> Result<()> {
+fn edit(schemas: Schemas<'_>, subject: &str, content: &mut SchemaContent, added: &[EntityTags], removed: &[EntityTags]) -> Result<()> {
     if content.is_blank() {
         return Err(ApiError::invalid_schema("Empty schema"));
     }
@@ -63,16 +63,16 @@ fn edit(schemas: Schemas<'_>, subject: &str, content: &mut Content, added: &[Tag
     Ok(())
 }
 
-pub(crate) fn of_version(schemas: Schemas<'_>, version: &Version) -> Result<Vec<Tagged>> {
+pub(crate) fn version_tags(schemas: Schemas<'_>, version: &Version) -> Result<Vec<EntityTags>> {
     if may_have_tags(&version.content) { find(&*schemas.parse_stored(version)?, &version.content) } else { Ok(Vec::new()) }
 }
 
-fn find(schema: &dyn Schema, content: &Content) -> Result<Vec<Tagged>> {
+fn find(schema: &dyn Schema, content: &SchemaContent) -> Result<Vec<EntityTags>> {
     ottla_schema::find_tags(schema).map_err(|error| parser::invalid(content, &error.to_string()))
 }
 
 /// Returns false if a stored schema certainly has no tags, which needs no parser.
-fn may_have_tags(content: &Content) -> bool {
+fn may_have_tags(content: &SchemaContent) -> bool {
     let has_referred_records = content.schema_type == SchemaType::Avro.name() && !content.references.is_empty();
     has_referred_records || content.text.contains("confluent:tags") || content.text.contains("_meta") && content.text.contains("tags")
 }

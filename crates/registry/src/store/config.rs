@@ -37,9 +37,9 @@ impl Mode {
 }
 
 /// The name of the level in records and in the responses to GET and DELETE.
-pub(crate) const STORED_LEVEL: &str = "compatibilityLevel";
+pub(crate) const STORED_LEVEL_KEY: &str = "compatibilityLevel";
 /// The name of the level in a PUT and its response.
-pub(crate) const REQUESTED_LEVEL: &str = "compatibility";
+pub(crate) const REQUEST_LEVEL_KEY: &str = "compatibility";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Config {
@@ -131,7 +131,7 @@ impl Config {
     }
 
     /// Returns whether it adds metadata or rules to the schemas that are registered.
-    pub(crate) fn adds_to_schemas(&self) -> bool {
+    pub(crate) fn adds_metadata_or_rules(&self) -> bool {
         self.default_metadata.is_some()
             || self.override_metadata.is_some()
             || self.default_rule_set.is_some()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_schema::identity::Guid;
 use ottla_wire::internal::java::hash;
 
-use super::version::{Content, Version};
+use super::version::{SchemaContent, Version};
 
 /// The versions of a subject by their numbers, with the soft-deleted ones.
 pub(crate) type Versions = BTreeMap<i32, Arc<Version>>;
@@ -16,7 +16,7 @@ pub(crate) type Versions = BTreeMap<i32, Arc<Version>>;
 /// and number. A lookup by id returns the first.
 type SortKey = (usize, Arc<str>, i32);
 
-fn rank(subject: &Arc<str>, number: i32) -> SortKey {
+fn sort_key(subject: &Arc<str>, number: i32) -> SortKey {
     (hash::bucket::<str>(subject, hash::DEFAULT_CAPACITY), subject.clone(), number)
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Context {
     /// The versions that hold each id. No entry is empty.
     ids: HashMap<i32, BTreeMap<SortKey, Arc<Version>>>,
     /// The shared content for each GUID and id, with its reference count.
-    guids: BTreeMap<(Guid, i32), (Arc<Content>, usize)>,
+    guids: BTreeMap<(Guid, i32), (Arc<SchemaContent>, usize)>,
 }
 
 impl Context {
@@ -49,7 +49,7 @@ impl Context {
         }
         let version = Arc::new(version);
         self.highest_id = self.highest_id.max(version.id);
-        self.ids.entry(version.id).or_default().insert(rank(&version.subject, version.number), version.clone());
+        self.ids.entry(version.id).or_default().insert(sort_key(&version.subject, version.number), version.clone());
         self.subjects.entry(version.subject.clone()).or_default().insert(version.number, version);
     }
 
@@ -59,9 +59,9 @@ impl Context {
         if versions.is_empty() {
             self.subjects.remove(subject);
         }
-        if let Some(holders) = self.ids.get_mut(&version.id) {
-            holders.remove(&rank(&version.subject, number));
-            if holders.is_empty() {
+        if let Some(versions_holding_id) = self.ids.get_mut(&version.id) {
+            versions_holding_id.remove(&sort_key(&version.subject, number));
+            if versions_holding_id.is_empty() {
                 self.ids.remove(&version.id);
             }
         }
@@ -75,7 +75,7 @@ impl Context {
     }
 
     /// Returns whether compaction could remove the last trace of the highest id.
-    pub(super) fn needs_mark(&self) -> bool {
+    pub(super) fn needs_max_id_marker(&self) -> bool {
         self.highest_id > self.marked_id && !self.ids.contains_key(&self.highest_id)
     }
 
@@ -84,24 +84,24 @@ impl Context {
     }
 
     /// Returns the versions that hold an id. Those of one subject follow each other.
-    pub(crate) fn holders(&self, id: i32) -> impl Iterator<Item = &Arc<Version>> {
+    pub(crate) fn versions_holding_id(&self, id: i32) -> impl Iterator<Item = &Arc<Version>> {
         self.ids.get(&id).into_iter().flat_map(BTreeMap::values)
     }
 
     /// Returns the subject's latest version with this id, preferring one that is not deleted.
-    pub(crate) fn holder_in(&self, id: i32, subject: &str) -> Option<&Arc<Version>> {
+    pub(crate) fn subject_version_with_id(&self, id: i32, subject: &str) -> Option<&Arc<Version>> {
         let (subject, _) = self.subjects.get_key_value(subject)?;
-        let holders = self.ids.get(&id)?.range(rank(subject, i32::MIN)..=rank(subject, i32::MAX));
-        holders.map(|(_, version)| version).max_by_key(|version| !version.deleted)
+        let versions_holding_id = self.ids.get(&id)?.range(sort_key(subject, i32::MIN)..=sort_key(subject, i32::MAX));
+        versions_holding_id.map(|(_, version)| version).max_by_key(|version| !version.deleted)
     }
 
     /// Returns the ids of a GUID, highest first. Only an import gives a schema a second one.
-    pub(crate) fn ids_of(&self, guid: Guid) -> impl Iterator<Item = (i32, &Content)> {
+    pub(crate) fn ids_of(&self, guid: Guid) -> impl Iterator<Item = (i32, &SchemaContent)> {
         self.guids.range((guid, i32::MIN)..=(guid, i32::MAX)).rev().map(|((_, id), (content, _))| (*id, &**content))
     }
 
     /// Returns the subjects whose qualified name starts with the prefix.
-    pub(super) fn subjects_from(&self, prefix: String) -> impl Iterator<Item = (&Arc<str>, &Versions)> {
+    pub(super) fn subjects_with_prefix(&self, prefix: String) -> impl Iterator<Item = (&Arc<str>, &Versions)> {
         let from = self.subjects.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         from.take_while(move |(subject, _)| subject.starts_with(&prefix))
     }

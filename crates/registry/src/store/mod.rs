@@ -13,7 +13,7 @@ use ottla_schema::fields::Fields;
 use ottla_schema::names::{self, DEFAULT_CONTEXT, GLOBAL_CONTEXT};
 use serde_json::Value;
 
-use self::config::{Config, Mode, STORED_LEVEL};
+use self::config::{Config, Mode, STORED_LEVEL_KEY};
 use self::context::{Context, Versions};
 use self::records::Key;
 pub(crate) use self::settings::{SearchLimits, Settings};
@@ -30,7 +30,7 @@ pub(crate) struct Store {
     modes: BTreeMap<String, Mode>,
     /// The versions that refer to each version.
     referrers: HashMap<SubjectVersion, BTreeSet<SubjectVersion>>,
-    /// The contexts for which [`Context::needs_mark`] holds.
+    /// The contexts for which [`Context::needs_max_id_marker`] holds.
     unmarked: BTreeSet<String>,
     /// The highest version of each subject whose record was skipped. A new version with its number
     /// would make compaction remove the record.
@@ -73,25 +73,25 @@ impl Store {
         let key_json = serde_json::from_slice::<Value>(key);
         let result = match &key_json {
             Ok(key_json) => Key::from_json(key_json).and_then(|known| {
-                self.note_spelling(&known, key, value.is_some());
-                self.apply_known(known, value, timestamp)
+                self.track_key_encoding(&known, key, value.is_some());
+                self.apply_parsed_key(known, value, timestamp)
             }),
             Err(error) => Err(format!("the key is not JSON: {error}")),
         };
         result.map_err(|cause| {
-            self.salvage(key, &key_json.unwrap_or_default(), value);
+            self.reserve_skipped_ids(key, &key_json.unwrap_or_default(), value);
             format!("skipped the record at offset {offset}: {cause}")
         })
     }
 
-    fn apply_known(&mut self, key: Key, value: Option<&[u8]>, timestamp: i64) -> Result<(), String> {
+    fn apply_parsed_key(&mut self, key: Key, value: Option<&[u8]>, timestamp: i64) -> Result<(), String> {
         let value = value.filter(|_| key != Key::Noop).map(serde_json::from_slice::<Value>).transpose();
         let value = value.map_err(|error| format!("the value is not JSON: {error}"))?;
-        match (key, value.as_ref().map(|value| Fields::of(value, "the value")).transpose()?) {
+        match (key, value.as_ref().map(|value| Fields::from_value(value, "the value")).transpose()?) {
             (Key::Schema { subject, version }, Some(fields)) => {
                 let version = records::read_version(&subject, version, fields, timestamp)?;
                 // The first schema keeps the id, because records were written with it.
-                let holder = self.context_of(&subject).and_then(|context| context.holders(version.id).next());
+                let holder = self.context_of(&subject).and_then(|context| context.versions_holding_id(version.id).next());
                 if let Some(holder) = holder.filter(|holder| holder.content.text != version.content.text) {
                     return Err(format!("the id {} belongs to another schema, in the subject {:?}", version.id, holder.subject));
                 }
@@ -100,7 +100,7 @@ impl Store {
             (Key::Schema { subject, version }, None) => self.remove(&subject, version),
             (Key::Config { scope }, Some(fields)) => {
                 let mut config = Config::default();
-                config.update(fields, STORED_LEVEL)?;
+                config.update(fields, STORED_LEVEL_KEY)?;
                 self.configs.insert(scope, config);
             }
             (Key::Config { scope }, None) => _ = self.configs.remove(&scope),
@@ -131,7 +131,7 @@ impl Store {
         Ok(())
     }
 
-    fn note_spelling(&mut self, key: &Key, spelling: &[u8], has_value: bool) {
+    fn track_key_encoding(&mut self, key: &Key, spelling: &[u8], has_value: bool) {
         if matches!(key, Key::Schema { .. } | Key::Config { .. } | Key::Mode { .. } | Key::Context { .. }) && key.to_bytes() != spelling {
             let spellings = self.spellings.entry(key.clone()).or_default();
             spellings.retain(|other| other != spelling);
@@ -140,7 +140,7 @@ impl Store {
     }
 
     /// Recovers what it can from a skipped record, so that its id and version are not reused.
-    fn salvage(&mut self, key: &[u8], key_json: &Value, value: Option<&[u8]>) {
+    fn reserve_skipped_ids(&mut self, key: &[u8], key_json: &Value, value: Option<&[u8]>) {
         let Some(value) = value else {
             self.associations.remove(key);
             return;
@@ -162,7 +162,7 @@ impl Store {
     fn change<T>(&mut self, name: &str, change: impl FnOnce(&mut Context) -> T) -> T {
         let context = self.contexts.entry(name.to_owned()).or_default();
         let result = change(context);
-        if context.needs_mark() {
+        if context.needs_max_id_marker() {
             self.unmarked.insert(name.to_owned());
         } else {
             self.unmarked.remove(name);
@@ -173,7 +173,7 @@ impl Store {
     fn put(&mut self, version: Version) {
         let subject = version.subject.clone();
         self.remove(&subject, version.number);
-        for target in targets(&version) {
+        for target in referenced_versions(&version) {
             self.referrers.entry(target).or_default().insert((subject.to_string(), version.number));
         }
         self.version_count += 1;
@@ -186,7 +186,7 @@ impl Store {
         }
         let Some(version) = self.change(names::context_of(subject), |context| context.remove(subject, number)) else { return };
         self.version_count -= 1;
-        for target in targets(&version) {
+        for target in referenced_versions(&version) {
             if let Some(referrers) = self.referrers.get_mut(&target) {
                 referrers.remove(&(subject.to_owned(), number));
                 if referrers.is_empty() {
@@ -223,7 +223,7 @@ impl Store {
     }
 
     /// Returns the contexts whose highest id could be lost to compaction.
-    pub(crate) fn unmarked_contexts(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn contexts_needing_marker(&self) -> impl Iterator<Item = &str> {
         self.unmarked.iter().map(String::as_str)
     }
 
@@ -259,8 +259,8 @@ impl Store {
     pub(crate) fn subjects<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a Arc<str>, &'a Versions)> + use<'a> {
         let prefix = prefix.to_owned();
         let starts =
-            self.contexts.iter().filter_map(move |(name, context)| Some((context, names::join(name, names::prefix_in(&prefix, name)?))));
-        starts.flat_map(|(context, start)| context.subjects_from(start))
+            self.contexts.iter().filter_map(move |(name, context)| Some((context, names::join(name, names::prefix_within_context(&prefix, name)?))));
+        starts.flat_map(|(context, start)| context.subjects_with_prefix(start))
     }
 
     /// Returns the versions of a subject or a context. The top level has those of all contexts.
@@ -297,7 +297,7 @@ impl Store {
             (Some(own), Some(top)) => own.clone().inherit(top),
             (Some(own), None) => own.clone(),
             (None, Some(top)) if names::context_of(scope) == GLOBAL_CONTEXT => Config::default().inherit(top),
-            (None, _) => inherited(&self.configs, scope).cloned().unwrap_or_default(),
+            (None, _) => inherited_entry(&self.configs, scope).cloned().unwrap_or_default(),
         })
     }
 
@@ -326,7 +326,7 @@ impl Store {
 
     /// Returns the effective mode of a scope.
     pub(crate) fn mode(&self, scope: &str) -> Mode {
-        self.modes.get(scope).or_else(|| inherited(&self.modes, scope)).copied().unwrap_or(Mode::ReadWrite)
+        self.modes.get(scope).or_else(|| inherited_entry(&self.modes, scope)).copied().unwrap_or(Mode::ReadWrite)
     }
 
     pub(crate) fn scopes_with_mode(&self) -> impl Iterator<Item = &str> {
@@ -335,7 +335,7 @@ impl Store {
 }
 
 /// Returns the versions to which a version refers.
-fn targets(version: &Version) -> impl Iterator<Item = SubjectVersion> {
+fn referenced_versions(version: &Version) -> impl Iterator<Item = SubjectVersion> {
     version.content.references.iter().map(|reference| (names::resolve_relative(&version.subject, &reference.subject), reference.version))
 }
 
@@ -344,6 +344,6 @@ fn has_defaults(scope: &str) -> bool {
 }
 
 /// Returns the entry of a scope's context, or else that of the global context.
-fn inherited<'a, T>(entries: &'a BTreeMap<String, T>, scope: &str) -> Option<&'a T> {
+fn inherited_entry<'a, T>(entries: &'a BTreeMap<String, T>, scope: &str) -> Option<&'a T> {
     [names::context_of(scope), GLOBAL_CONTEXT].into_iter().find_map(|context| entries.get(&names::join(context, "")))
 }

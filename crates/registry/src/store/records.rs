@@ -4,13 +4,13 @@ use std::sync::{Arc, OnceLock};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use ottla_schema::fields::{Fields, object};
+use ottla_schema::fields::{Fields, object_without_empty};
 use ottla_schema::identity::Guid;
 use ottla_schema::names;
 use serde_json::{Value, json};
 
-use super::config::{Config, Mode, STORED_LEVEL};
-use super::version::{Content, Version};
+use super::config::{Config, Mode, STORED_LEVEL_KEY};
+use super::version::{SchemaContent, Version};
 
 const TENANT: &str = "default";
 
@@ -48,7 +48,7 @@ pub(crate) enum Key {
 
 impl Key {
     pub(super) fn from_json(key: &Value) -> Result<Key, String> {
-        let fields = Fields::of(key, "the key")?;
+        let fields = Fields::from_value(key, "the key")?;
         let required = |name: &str| fields.text(name)?.ok_or_else(|| format!("the key has no '{name}'"));
         let subject = || required("subject").map(|subject| names::normalize(&subject));
         // The top level has no subject, or null. Confluent's registry keeps "" apart from it.
@@ -109,7 +109,7 @@ fn to_bytes(json: String) -> Vec<u8> {
 }
 
 fn value(fields: Vec<(&str, Value)>) -> Vec<u8> {
-    to_bytes(object(fields).to_string())
+    to_bytes(object_without_empty(fields).to_string())
 }
 
 pub(crate) fn schema_value(version: &Version) -> Vec<u8> {
@@ -123,7 +123,7 @@ pub(crate) fn schema_value(version: &Version) -> Vec<u8> {
 }
 
 pub(crate) fn config_value(scope: &str, config: &Config) -> Vec<u8> {
-    value([vec![("subject", json!(scope))], config.to_fields(STORED_LEVEL)].concat())
+    value([vec![("subject", json!(scope))], config.to_fields(STORED_LEVEL_KEY)].concat())
 }
 
 pub(crate) fn mode_value(scope: &str, mode: Mode) -> Vec<u8> {
@@ -143,7 +143,7 @@ pub(crate) fn highest_id_value(id: i32) -> Vec<u8> {
 }
 
 pub(super) fn read_version(subject: &str, number: i32, fields: Fields<'_>, timestamp: i64) -> Result<Version, String> {
-    let content = Content::from_json(fields)?;
+    let content = SchemaContent::from_json(fields)?;
     if content.text.is_empty() {
         return Err("the value has no 'schema'".to_owned());
     }

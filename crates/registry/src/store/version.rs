@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// The schema content that an id identifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Content {
+pub(crate) struct SchemaContent {
     /// A topic can hold the types of Confluent's plugins, which are served but not parsed.
     pub(crate) schema_type: Cow<'static, str>,
     pub(crate) text: Arc<str>,
@@ -19,14 +19,14 @@ pub(crate) struct Content {
     pub(crate) rule_set: Option<Box<RuleSet>>,
 }
 
-impl Content {
+impl SchemaContent {
     /// Reads the fields that requests and records share. The text is empty if there is none.
-    pub(crate) fn from_json(fields: Fields<'_>) -> Result<Content, String> {
+    pub(crate) fn from_json(fields: Fields<'_>) -> Result<SchemaContent, String> {
         let schema_type = match fields.text("schemaType")? {
             None => SchemaType::Avro.name().into(),
             Some(name) => SchemaType::from_name(&name).map_or(Cow::Owned(name), |known| known.name().into()),
         };
-        Ok(Content {
+        Ok(SchemaContent {
             schema_type,
             text: fields.text("schema")?.unwrap_or_default().into(),
             references: fields.list("references")?.iter().map(Reference::from_json).collect::<Result<_, _>>()?,
@@ -47,7 +47,7 @@ impl Content {
     }
 
     pub(crate) fn guid(&self) -> Guid {
-        Guid::of(&self.text, &self.references, self.metadata.as_deref(), self.rule_set.as_deref())
+        Guid::compute(&self.text, &self.references, self.metadata.as_deref(), self.rule_set.as_deref())
     }
 
     pub(crate) fn is_blank(&self) -> bool {
@@ -66,7 +66,7 @@ pub(crate) struct Version {
     pub(crate) number: i32,
     pub(crate) id: i32,
     pub(crate) guid: Guid,
-    pub(crate) content: Arc<Content>,
+    pub(crate) content: Arc<SchemaContent>,
     /// Whether the version is soft-deleted.
     pub(crate) deleted: bool,
     /// The timestamp of its record, or `None` before it has one.

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 /// The value of `decided_ms` while the throttle time is not known.
-const UNDECIDED: u64 = u64::MAX;
+const THROTTLE_UNKNOWN: u64 = u64::MAX;
 
 /// What one request has used so far.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl QuotaUsage {
             busy_nanos: AtomicU64::new(0),
             poll_start_nanos: AtomicU64::new(0),
             mutation_ms: AtomicU32::new(0),
-            decided_ms: AtomicU64::new(UNDECIDED),
+            decided_ms: AtomicU64::new(THROTTLE_UNKNOWN),
         }
     }
 

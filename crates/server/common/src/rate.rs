@@ -6,14 +6,14 @@
 
 /// The sample windows of a quota: `quota.window.num` and `quota.window.size.seconds`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Windows {
+pub struct SampleWindows {
     pub count: usize,
     pub size_ms: i64,
 }
 
-impl Windows {
+impl SampleWindows {
     /// Returns the time after which usage is forgotten.
-    pub fn memory_ms(self) -> i64 {
+    pub fn sample_retention_ms(self) -> i64 {
         self.size_ms.saturating_mul(self.count as i64)
     }
 
@@ -51,7 +51,7 @@ pub struct Rate {
 
 impl Rate {
     /// Adds usage. A negative amount takes it back.
-    pub fn record(&mut self, windows: Windows, amount: f64, now_ms: i64) {
+    pub fn record(&mut self, windows: SampleWindows, amount: f64, now_ms: i64) {
         if self.samples.is_empty() {
             self.samples.push(Sample::new(now_ms));
         }
@@ -71,14 +71,14 @@ impl Rate {
     }
 
     /// Returns the usage per second.
-    pub(crate) fn measure(&mut self, windows: Windows, now_ms: i64) -> f64 {
+    pub(crate) fn measure(&mut self, windows: SampleWindows, now_ms: i64) -> f64 {
         self.forget(windows, now_ms);
         let total: f64 = self.samples.iter().map(|sample| sample.sum).sum();
         total / seconds(self.span_ms(windows, now_ms))
     }
 
     /// Returns the period that the rate is averaged over: at least all windows but the current one.
-    pub(crate) fn span_ms(&mut self, windows: Windows, now_ms: i64) -> i64 {
+    pub(crate) fn span_ms(&mut self, windows: SampleWindows, now_ms: i64) -> i64 {
         self.forget(windows, now_ms);
         let oldest_ms = self.samples.iter().map(|sample| sample.start_ms).min().unwrap_or(now_ms);
         let elapsed_ms = now_ms - oldest_ms;
@@ -86,21 +86,21 @@ impl Rate {
         (elapsed_ms + missing.max(0) * windows.size_ms).max(1)
     }
 
-    fn forget(&mut self, windows: Windows, now_ms: i64) {
+    fn forget(&mut self, windows: SampleWindows, now_ms: i64) {
         for sample in &mut self.samples {
-            if now_ms - sample.last_ms >= windows.memory_ms() {
+            if now_ms - sample.last_ms >= windows.sample_retention_ms() {
                 *sample = Sample::new(now_ms);
             }
         }
     }
 
     /// Returns the milliseconds until the rate falls back to `limit`, or 0 if it is within it.
-    pub fn throttle_ms(&mut self, windows: Windows, limit: f64, now_ms: i64) -> i64 {
+    pub fn throttle_ms(&mut self, windows: SampleWindows, limit: f64, now_ms: i64) -> i64 {
         let rate = self.measure(windows, now_ms);
         if rate <= limit {
             return 0;
         }
-        rounded((rate - limit) / limit * self.span_ms(windows, now_ms) as f64)
+        round_like_java((rate - limit) / limit * self.span_ms(windows, now_ms) as f64)
     }
 }
 
@@ -112,7 +112,7 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    fn refill(&mut self, windows: Windows, limit: f64, now_ms: i64) -> f64 {
+    fn refill(&mut self, windows: SampleWindows, limit: f64, now_ms: i64) -> f64 {
         let burst = windows.count as f64 * seconds(windows.size_ms) * limit;
         let tokens = self.state.map_or(burst, |(tokens, at_ms)| burst.min(tokens + limit * seconds(now_ms - at_ms)));
         self.state = Some((tokens, now_ms));
@@ -120,20 +120,20 @@ impl TokenBucket {
     }
 
     /// Takes tokens, even if there are not enough.
-    pub fn take(&mut self, windows: Windows, limit: f64, amount: f64, now_ms: i64) {
+    pub fn take(&mut self, windows: SampleWindows, limit: f64, amount: f64, now_ms: i64) {
         let tokens = self.refill(windows, limit, now_ms);
         self.state = Some((tokens - amount, now_ms));
     }
 
     /// Returns the time until the bucket is no longer overdrawn, in milliseconds.
-    pub fn throttle_ms(&mut self, windows: Windows, limit: f64, now_ms: i64) -> i64 {
+    pub fn throttle_ms(&mut self, windows: SampleWindows, limit: f64, now_ms: i64) -> i64 {
         let tokens = self.refill(windows, limit, now_ms);
-        if tokens < 0.0 { rounded(-tokens / limit * 1000.0) } else { 0 }
+        if tokens < 0.0 { round_like_java(-tokens / limit * 1000.0) } else { 0 }
     }
 }
 
 /// Rounds as Java does.
-fn rounded(ms: f64) -> i64 {
+fn round_like_java(ms: f64) -> i64 {
     (ms + 0.5).floor() as i64
 }
 
@@ -141,7 +141,7 @@ fn rounded(ms: f64) -> i64 {
 mod tests {
     use super::*;
 
-    const WINDOWS: Windows = Windows { count: 11, size_ms: 1000 };
+    const WINDOWS: SampleWindows = SampleWindows { count: 11, size_ms: 1000 };
 
     #[test]
     fn a_rate_is_spread_over_all_windows_but_the_current_one() {
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_rate_works_with_a_single_window() {
-        let windows = Windows { count: 1, size_ms: 1000 };
+        let windows = SampleWindows { count: 1, size_ms: 1000 };
         let mut rate = Rate::default();
         rate.record(windows, 5.0, 0);
         // A window that has just begun counts as one millisecond long.
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn tokens_come_back_at_the_rate_of_the_quota() {
         // The example from Kafka's TokenBucket: at 5/s over 100 windows, 560 overdraws by 60.
-        let windows = Windows { count: 100, size_ms: 1000 };
+        let windows = SampleWindows { count: 100, size_ms: 1000 };
         let mut bucket = TokenBucket::default();
         bucket.take(windows, 5.0, 560.0, 7);
         assert_eq!(bucket.throttle_ms(windows, 5.0, 7), 12_000);

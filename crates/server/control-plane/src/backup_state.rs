@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use ottla_tiered_storage::backup::topic::{Prepare, Progress};
+use ottla_tiered_storage::backup::topic::{PrepareLogsRequest, PrepareLogsResponse};
 use ottla_tiered_storage::report::BackupReport;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
@@ -16,11 +16,11 @@ use tracing::{info, warn};
 use crate::config::{BackupConfig, BrokerConfig};
 
 /// The longest that DeleteRecords waits for the bucket.
-const POSITIONS_TIMEOUT: Duration = Duration::from_secs(5);
+const OFFSETS_BACKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A unit of backup.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum BackupUnit {
     Metadata,
     Positions,
     Log(TopicPartition),
@@ -34,9 +34,9 @@ pub struct PendingBackup {
     problem: Option<String>,
 }
 
-pub struct Backups {
+pub struct BackupState {
     pub config: BackupConfig,
-    due: Mutex<BTreeMap<Part, PendingBackup>>,
+    due: Mutex<BTreeMap<BackupUnit, PendingBackup>>,
     /// Counts the requests for an immediate backup of the log start and end offsets.
     pub positions_requested: watch::Sender<u64>,
     /// The request count that the last attempt covered, and whether it succeeded.
@@ -44,14 +44,14 @@ pub struct Backups {
     /// The leader epoch and end offset of each log that the last round backed up fully.
     stored_logs: Mutex<BTreeMap<(Uuid, i32), (i32, i64)>>,
     /// The latest restore request and its progress, by the id of the deleted topic.
-    prepared: Mutex<BTreeMap<Uuid, (Prepare, Progress)>>,
+    prepared: Mutex<BTreeMap<Uuid, (PrepareLogsRequest, PrepareLogsResponse)>>,
 }
 
-impl Backups {
+impl BackupState {
     /// Returns `None` if the broker makes no backups.
-    pub fn new(config: &BrokerConfig) -> Option<Backups> {
-        Some(Backups {
-            config: BackupConfig::of(config.originals()).ok()??,
+    pub fn new(config: &BrokerConfig) -> Option<BackupState> {
+        Some(BackupState {
+            config: BackupConfig::from_properties(config.originals()).ok()??,
             due: Mutex::default(),
             positions_requested: watch::Sender::new(0),
             positions_answered: watch::Sender::new((0, true)),
@@ -60,7 +60,7 @@ impl Backups {
         })
     }
 
-    pub fn due(&self) -> MutexGuard<'_, BTreeMap<Part, PendingBackup>> {
+    pub fn due(&self) -> MutexGuard<'_, BTreeMap<BackupUnit, PendingBackup>> {
         self.due.lock()
     }
 
@@ -68,17 +68,17 @@ impl Backups {
         self.stored_logs.lock()
     }
 
-    pub fn prepared(&self) -> MutexGuard<'_, BTreeMap<Uuid, (Prepare, Progress)>> {
+    pub fn prepared(&self) -> MutexGuard<'_, BTreeMap<Uuid, (PrepareLogsRequest, PrepareLogsResponse)>> {
         self.prepared.lock()
     }
 
     /// Runs the backup of a part and notes how it went. A single failure is usual while brokers start
     /// and stop, so only the second is a problem, and only the first of many problems is logged.
-    pub async fn attempt<T>(&self, part: Part, work: impl Future<Output = Result<T, String>>) -> Option<T> {
+    pub async fn attempt<T>(&self, part: BackupUnit, work: impl Future<Output = Result<T, String>>) -> Option<T> {
         let has_failed = self.due().contains_key(&part);
         let since = self.due().entry(part.clone()).or_insert(PendingBackup { since: Instant::now(), problem: None }).since;
         let result = work.await;
-        let has_problem = |due: &BTreeMap<Part, PendingBackup>| due.values().any(|due| due.problem.is_some());
+        let has_problem = |due: &BTreeMap<BackupUnit, PendingBackup>| due.values().any(|due| due.problem.is_some());
         let mut due = self.due();
         let Err(reason) = &result else {
             if due.remove(&part).is_some_and(|old| old.problem.is_some()) && !has_problem(&due) {
@@ -88,9 +88,9 @@ impl Backups {
         };
         let problem = match &part {
             _ if !has_failed => return None,
-            Part::Metadata => format!("cannot back up the metadata: {reason}"),
-            Part::Positions => format!("cannot back up the partitions' start and end offsets: {reason}"),
-            Part::Log(name) | Part::Unstable(name, _) => format!("cannot back up {name}: {reason}"),
+            BackupUnit::Metadata => format!("cannot back up the metadata: {reason}"),
+            BackupUnit::Positions => format!("cannot back up the partitions' start and end offsets: {reason}"),
+            BackupUnit::Log(name) | BackupUnit::Unstable(name, _) => format!("cannot back up {name}: {reason}"),
         };
         if !has_problem(&due) {
             warn!("{problem}");
@@ -100,9 +100,9 @@ impl Backups {
     }
 
     /// Replaces the parts that wait for a transaction. Those that go on waiting keep their age.
-    pub fn set_unstable(&self, parts: BTreeSet<Part>) {
+    pub fn set_waiting_for_txn(&self, parts: BTreeSet<BackupUnit>) {
         let mut due = self.due();
-        due.retain(|part, _| !matches!(part, Part::Unstable(..)) || parts.contains(part));
+        due.retain(|part, _| !matches!(part, BackupUnit::Unstable(..)) || parts.contains(part));
         for part in parts {
             due.entry(part).or_insert(PendingBackup { since: Instant::now(), problem: None });
         }
@@ -123,7 +123,7 @@ impl Backups {
         self.positions_requested.send_modify(|requests| *requests += 1);
         let own = *self.positions_requested.borrow();
         let mut answers = self.positions_answered.subscribe();
-        let answer = tokio::time::timeout(timeout.min(POSITIONS_TIMEOUT), answers.wait_for(|(answered, _)| *answered >= own)).await;
+        let answer = tokio::time::timeout(timeout.min(OFFSETS_BACKUP_TIMEOUT), answers.wait_for(|(answered, _)| *answered >= own)).await;
         if !matches!(answer, Ok(Ok(answer)) if answer.1) {
             warn!("the new log start offsets are not backed up yet; until they are, a restore would bring deleted records back");
         }

@@ -10,7 +10,7 @@ use tracing::warn;
 pub const AUTHORIZER: &str = "kafka.authorizer.logger";
 
 /// The loggers that always exist.
-const TOP: [&str; 13] = [
+const TOP_LEVEL_LOGGERS: [&str; 13] = [
     AUTHORIZER,
     "ottla",
     "ottla::broker",
@@ -28,12 +28,12 @@ const TOP: [&str; 13] = [
 
 /// Returns whether a logger of this name exists, or one that it contains.
 pub fn exists(name: &str) -> bool {
-    TOP.contains(&name) || loggers().exists(name)
+    TOP_LEVEL_LOGGERS.contains(&name) || loggers().exists(name)
 }
 
 /// Returns all loggers with their effective levels, sorted by name.
 pub(crate) fn list() -> Vec<(String, String)> {
-    loggers().list(&TOP)
+    loggers().list(&TOP_LEVEL_LOGGERS)
 }
 
 /// Sets or unsets a logger's level and logs that. Both must be valid.

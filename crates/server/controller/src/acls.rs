@@ -22,11 +22,11 @@ use ottla_wire::protocol::messages::describe_acls_response::{AclDescription, Des
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
-use super::topics::TOO_LARGE;
+use super::topics::TOO_LARGE_MESSAGE;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 /// The maximum number of ACLs in a DeleteAcls response, counted once per matching filter.
-const MAX_MATCHES: usize = 10 * MAX_RECORDS_PER_OPERATION;
+const MAX_DELETE_MATCHES: usize = 10 * MAX_RECORDS_PER_OPERATION;
 
 impl Controller {
     /// Answers CreateAcls. An ACL that exists already is not an error.
@@ -39,16 +39,16 @@ impl Controller {
         let (mut records, mut results) = (Vec::new(), Vec::new());
         for it in &request.creations {
             if let Err(text) = validate(it, has_networks) {
-                results.push(creation_failed(ApiError::new(ErrorCode::InvalidRequest, text)));
+                results.push(creation_error_result(ApiError::new(ErrorCode::InvalidRequest, text)));
                 continue;
             }
             let acl =
                 (it.resource_type, &it.resource_name, it.resource_pattern_type, &it.principal, &it.host, it.operation, it.permission_type);
             if known.insert(acl) {
-                records.push(record(Uuid::random(&mut self.random), it.clone()));
+                records.push(to_acl_record(Uuid::random(&mut self.random), it.clone()));
             }
             if records.len() > MAX_RECORDS_PER_OPERATION {
-                return ControllerResult::without_records(refuse_creations(request, ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE)));
+                return ControllerResult::without_records(reject_create_acls(request, ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)));
             }
             results.push(AclCreationResult::default());
         }
@@ -60,17 +60,17 @@ impl Controller {
         let (mut doomed, mut filter_results, mut shown) = (BTreeSet::new(), Vec::new(), 0);
         for filter in &request.filters {
             if let Err(error) = validate_filter(filter) {
-                filter_results.push(filter_failed(error));
+                filter_results.push(filter_error_result(error));
                 continue;
             }
-            let found: Vec<&AccessControlEntry> = matching(&self.image.acls, filter).collect();
+            let found: Vec<&AccessControlEntry> = find_matching(&self.image.acls, filter).collect();
             doomed.extend(found.iter().map(|entry| entry.id));
             shown += found.len();
-            if doomed.len() > MAX_RECORDS_PER_OPERATION || shown > MAX_MATCHES {
+            if doomed.len() > MAX_RECORDS_PER_OPERATION || shown > MAX_DELETE_MATCHES {
                 let text = format!("Cannot remove more than {MAX_RECORDS_PER_OPERATION} acls in a single delete operation.");
-                return ControllerResult::without_records(refuse_filters(request, ApiError::new(ErrorCode::InvalidRequest, text)));
+                return ControllerResult::without_records(reject_delete_acls(request, ApiError::new(ErrorCode::InvalidRequest, text)));
             }
-            let matching_acls = found.into_iter().cloned().map(deleted).collect();
+            let matching_acls = found.into_iter().cloned().map(to_deleted_acl).collect();
             filter_results.push(DeleteAclsFilterResult { matching_acls, error_message: None, ..Default::default() });
         }
         let records = doomed.into_iter().map(|id| VersionedRecord::new(RemoveAccessControlEntryRecord { id, ..Default::default() }, 0));
@@ -94,7 +94,7 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
         return DescribeAclsResponse { error_code: error.code.code(), error_message: error.message, ..Default::default() };
     }
     let mut by_pattern: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
-    for entry in matching(acls, &filter).cloned() {
+    for entry in find_matching(acls, &filter).cloned() {
         let AccessControlEntry { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, .. } = entry;
         let acl = AclDescription { principal, host, operation, permission_type, ..Default::default() };
         by_pattern.entry((resource_type, resource_name, pattern_type)).or_default().push(acl);
@@ -111,7 +111,7 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
 
 /// Returns an entry of the metadata as the authorizer needs it.
 #[doc(hidden)]
-pub fn acl_of(entry: &AccessControlEntry) -> Acl {
+pub fn to_acl(entry: &AccessControlEntry) -> Acl {
     Acl {
         resource_type: ResourceType::from_code(entry.resource_type),
         resource_name: entry.resource_name.clone(),
@@ -164,7 +164,7 @@ fn validate_filter(filter: &DeleteAclsFilter) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn matching<'a>(acls: &'a AclsImage, filter: &DeleteAclsFilter) -> impl Iterator<Item = &'a AccessControlEntry> {
+fn find_matching<'a>(acls: &'a AclsImage, filter: &DeleteAclsFilter) -> impl Iterator<Item = &'a AccessControlEntry> {
     acls.entries.values().map(|entry| &**entry).filter(move |entry| {
         [ResourceType::Any.code(), entry.resource_type].contains(&filter.resource_type_filter)
             && [AclOperation::Any.code(), entry.operation].contains(&filter.operation)
@@ -186,38 +186,38 @@ fn matches_pattern(filter: &DeleteAclsFilter, entry: &AccessControlEntry) -> boo
     }
 }
 
-fn record(id: Uuid, acl: AclCreation) -> VersionedRecord {
+fn to_acl_record(id: Uuid, acl: AclCreation) -> VersionedRecord {
     let AclCreation { resource_type, resource_name, resource_pattern_type, principal, host, operation, permission_type, .. } = acl;
     let pattern = AccessControlEntryRecord { id, resource_type, resource_name, pattern_type: resource_pattern_type, ..Default::default() };
     VersionedRecord::new(AccessControlEntryRecord { principal, host, operation, permission_type, ..pattern }, 0)
 }
 
-fn deleted(entry: AccessControlEntry) -> DeleteAclsMatchingAcl {
+fn to_deleted_acl(entry: AccessControlEntry) -> DeleteAclsMatchingAcl {
     let AccessControlEntry { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, .. } = entry;
     let success = DeleteAclsMatchingAcl { error_message: None, ..Default::default() };
     DeleteAclsMatchingAcl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, ..success }
 }
 
-fn creation_failed(error: ApiError) -> AclCreationResult {
+fn creation_error_result(error: ApiError) -> AclCreationResult {
     AclCreationResult { error_code: error.code.code(), error_message: error.message, ..Default::default() }
 }
 
-fn filter_failed(error: ApiError) -> DeleteAclsFilterResult {
+fn filter_error_result(error: ApiError) -> DeleteAclsFilterResult {
     DeleteAclsFilterResult { error_code: error.code.code(), error_message: error.message, ..Default::default() }
 }
 
 /// Returns the error of an active controller that has no authorizer.
 #[doc(hidden)]
-pub fn security_disabled() -> ApiError {
+pub fn security_disabled_error() -> ApiError {
     ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured.")
 }
 
 #[doc(hidden)]
-pub fn refuse_creations(request: &CreateAclsRequest, error: ApiError) -> CreateAclsResponse {
-    CreateAclsResponse { results: vec![creation_failed(error); request.creations.len()], ..Default::default() }
+pub fn reject_create_acls(request: &CreateAclsRequest, error: ApiError) -> CreateAclsResponse {
+    CreateAclsResponse { results: vec![creation_error_result(error); request.creations.len()], ..Default::default() }
 }
 
 #[doc(hidden)]
-pub fn refuse_filters(request: &DeleteAclsRequest, error: ApiError) -> DeleteAclsResponse {
-    DeleteAclsResponse { filter_results: vec![filter_failed(error); request.filters.len()], ..Default::default() }
+pub fn reject_delete_acls(request: &DeleteAclsRequest, error: ApiError) -> DeleteAclsResponse {
+    DeleteAclsResponse { filter_results: vec![filter_error_result(error); request.filters.len()], ..Default::default() }
 }

@@ -29,7 +29,7 @@ impl Controller {
                     Some(topic) => self.alter_isr(broker_id, topic, partition, &mut records),
                     None => Err(ErrorCode::UnknownTopicId),
                 };
-                result(partition.partition_index, altered)
+                to_partition_result(partition.partition_index, altered)
             });
             alter_partition_response::TopicData { topic_id: wanted.topic_id, partitions: partitions.collect(), ..Default::default() }
         });
@@ -54,10 +54,10 @@ impl Controller {
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
         let change = PartitionChange {
-            election: if self.unclean_election(&topic.name) { Election::Unclean } else { Election::Online },
+            election: if self.allows_unclean_election(&topic.name) { Election::Unclean } else { Election::Online },
             target_isr: isr,
             target_recovery_state: recovery_state,
-            ..self.change_of(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
+            ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
         };
         let Some(record) = change.build() else { return Ok(PartitionRegistration::clone(partition)) };
         let MetadataRecord::PartitionChange(change) = &record.record else { return Err(ErrorCode::UnknownServerError) };
@@ -89,7 +89,7 @@ impl Controller {
         if wanted.partition_epoch < partition.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
-        let members = members(wanted);
+        let members = requested_isr(wanted);
         let isr: Vec<i32> = members.iter().map(|member| member.broker_id).collect();
         let is_subset = isr.iter().all(|id| partition.replicas.contains(id));
         let is_distinct = isr.iter().collect_set().len() == isr.len();
@@ -105,14 +105,14 @@ impl Controller {
         // Differs: Kafka adds a replica whose directory has failed since its last fetch.
         let is_offline =
             |id: &i32| !partition.isr.contains(id) && partition.directory(*id).is_some() && !self.has_online_replica(partition, *id);
-        if !members.iter().all(|member| self.may_be_in_sync(member)) || isr.iter().any(is_offline) {
+        if !members.iter().all(|member| self.is_isr_eligible(member)) || isr.iter().any(is_offline) {
             return Err(ErrorCode::IneligibleReplica);
         }
         Ok((isr, recovery_state))
     }
 
     /// Returns whether the broker's epoch is current and it is unfenced and not shutting down.
-    fn may_be_in_sync(&self, member: &BrokerState) -> bool {
+    fn is_isr_eligible(&self, member: &BrokerState) -> bool {
         let broker = self.image.cluster.broker(member.broker_id);
         broker.is_some_and(|broker| broker.is_active() && (member.broker_epoch == -1 || member.broker_epoch == broker.epoch))
     }
@@ -130,14 +130,14 @@ fn log_rejections(broker_id: i32, response: &AlterPartitionResponse) {
 }
 
 /// Returns the wanted ISR. Version 2 of the request has no broker epochs.
-fn members(wanted: &PartitionData) -> Vec<BrokerState> {
+fn requested_isr(wanted: &PartitionData) -> Vec<BrokerState> {
     if !wanted.new_isr_with_epochs.is_empty() {
         return wanted.new_isr_with_epochs.clone();
     }
     wanted.new_isr.iter().map(|&broker_id| BrokerState { broker_id, broker_epoch: -1, ..Default::default() }).collect()
 }
 
-fn result(partition_index: i32, altered: Result<PartitionRegistration, ErrorCode>) -> alter_partition_response::PartitionData {
+fn to_partition_result(partition_index: i32, altered: Result<PartitionRegistration, ErrorCode>) -> alter_partition_response::PartitionData {
     match altered {
         Ok(partition) => alter_partition_response::PartitionData {
             partition_index,

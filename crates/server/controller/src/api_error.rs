@@ -43,6 +43,6 @@ impl From<InvalidConfig> for ApiError {
 }
 
 /// Returns the error of a result, or success.
-pub(super) fn error_of<T>(result: Result<T, ApiError>) -> ApiError {
+pub(super) fn to_api_error<T>(result: Result<T, ApiError>) -> ApiError {
     result.err().unwrap_or_else(ApiError::none)
 }

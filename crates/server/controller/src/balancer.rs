@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_balance::Name;
-use ottla_balance::marks::{self, CONTROLLER_MARK};
+use ottla_balance::PartitionName;
+use ottla_balance::throttle_markers::{self, CONTROLLER_MARK};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::internal::SharedSort;
@@ -27,7 +27,7 @@ pub fn stored_settings(image: &MetadataImage) -> StoredSettings {
 }
 
 /// Returns the replicas from before a partition's reassignment, and those after it.
-pub fn before_and_after(partition: &PartitionRegistration) -> (Vec<i32>, Vec<i32>) {
+pub fn original_and_target_replicas(partition: &PartitionRegistration) -> (Vec<i32>, Vec<i32>) {
     let without = |left_out: &[i32]| partition.replicas.iter().copied().filter(|id| !left_out.contains(id)).collect();
     (without(&partition.adding_replicas), without(&partition.removing_replicas))
 }
@@ -42,7 +42,7 @@ pub struct Throttles {
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reassignment {
-    pub name: Name,
+    pub name: PartitionName,
     pub from: Vec<i32>,
     pub to: Vec<i32>,
 }
@@ -54,7 +54,7 @@ pub enum BalancerStep {
     Move {
         cancel: Vec<Reassignment>,
         begin: Vec<Reassignment>,
-        elect: Vec<Name>,
+        elect: Vec<PartitionName>,
         settings: Box<StoredSettings>,
     },
 }
@@ -64,9 +64,9 @@ pub enum BalancerStep {
 pub struct BalancerOutcome {
     /// The topics whose throttles could not be set, with the reasons.
     pub unthrottled: BTreeMap<String, String>,
-    pub refused: BTreeMap<Name, String>,
+    pub refused: BTreeMap<PartitionName, String>,
     /// The moves whose partitions or settings have changed since the plan.
-    pub outdated: BTreeSet<Name>,
+    pub outdated: BTreeSet<PartitionName>,
 }
 
 impl Controller {
@@ -75,10 +75,10 @@ impl Controller {
             BalancerStep::Throttle(throttles) => return self.throttle(throttles),
             BalancerStep::Move { cancel, begin, elect, settings } => (cancel, begin, elect, settings),
         };
-        let mut records: Vec<VersionedRecord> = cancel.iter().filter_map(|one| self.cancel_own(one)).collect();
+        let mut records: Vec<VersionedRecord> = cancel.iter().filter_map(|one| self.cancel_balancer_move(one)).collect();
         let (mut outcome, is_allowed) = (BalancerOutcome::default(), stored_settings(&self.image) == **settings);
         for one in begin {
-            match is_allowed.then(|| self.begin_own(one)).flatten() {
+            match is_allowed.then(|| self.start_balancer_move(one)).flatten() {
                 None => _ = outcome.outdated.insert(one.name.clone()),
                 Some(Ok(record)) => records.extend(record),
                 Some(Err(error)) => _ = outcome.refused.insert(one.name.clone(), error.message.unwrap_or_default()),
@@ -91,7 +91,7 @@ impl Controller {
 
     /// Returns `None` if the plan is outdated. A request must name only registered brokers, but here a lost
     /// replica may stay until a broker is found for it.
-    fn begin_own(&self, Reassignment { name, from, to }: &Reassignment) -> Option<Result<Option<VersionedRecord>, ApiError>> {
+    fn start_balancer_move(&self, Reassignment { name, from, to }: &Reassignment) -> Option<Result<Option<VersionedRecord>, ApiError>> {
         let topic = self.image.topics.topic(&name.topic)?;
         let partition = topic.partition(name.partition).filter(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader())?;
         let is_open = |id: &i32| self.image.cluster.broker(*id).is_some_and(|broker| broker.is_active() && !is_cordoned(broker));
@@ -100,17 +100,17 @@ impl Controller {
         }
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
-        let change = self.change_of(topic, name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let change = self.partition_change_builder(topic, name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
         Some(self.change_replicas(&name.topic, to, false, change))
     }
 
     /// Ends a move without dropping a replica that is in sync for one that is lost. Kafka's cancellation
     /// drops every new replica, which could refuse writes until the next copy has arrived, and it forgets
     /// the preferred leader.
-    fn cancel_own(&self, one: &Reassignment) -> Option<VersionedRecord> {
+    fn cancel_balancer_move(&self, one: &Reassignment) -> Option<VersionedRecord> {
         let topic = self.image.topics.topic(&one.name.topic)?;
         let partition = topic.partition(one.name.partition).filter(|it| it.is_reassigning())?;
-        let (mut replicas, target) = before_and_after(partition);
+        let (mut replicas, target) = original_and_target_replicas(partition);
         replicas.shared_sort_by_key(|id| one.from.iter().position(|other| other == id));
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         for &new in partition.adding_replicas.iter().filter(|id| partition.isr.contains(id)) {
@@ -123,7 +123,7 @@ impl Controller {
             return None;
         }
         let default_directory = |id: i32| self.default_directory(id);
-        let change = self.change_of(topic, one.name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let change = self.partition_change_builder(topic, one.name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
         let (target_removing, target_adding) = (Vec::new(), Vec::new());
         PartitionChange { election: Election::Online, target_isr: isr, target_replicas: replicas, target_removing, target_adding, ..change }
             .build()
@@ -136,19 +136,19 @@ impl Controller {
         for ((name, list), own) in throttles.lists.iter().filter(|((name, _), _)| self.image.topics.topic(name).is_some()) {
             let topic = ConfigResource::topic(name);
             let present = self.image.configs.value(&topic, list).unwrap_or_default();
-            let foreign = marks::entries(present).filter(|entry| !marks::is_own(CONTROLLER_MARK, entry));
+            let foreign = throttle_markers::entries(present).filter(|entry| !throttle_markers::has_marker(CONTROLLER_MARK, entry));
             let value = foreign.chain(own.iter().map(String::as_str)).collect::<Vec<_>>().join(",");
-            if marks::is_all(present) || value.len() > MAX_VALUE_LENGTH {
+            if throttle_markers::is_wildcard(present) || value.len() > MAX_VALUE_LENGTH {
                 outcome
                     .unthrottled
-                    .insert(name.clone(), format!("its {list} is {}", if marks::is_all(present) { "*" } else { "too long" }));
+                    .insert(name.clone(), format!("its {list} is {}", if throttle_markers::is_wildcard(present) { "*" } else { "too long" }));
             } else {
                 records.push(config_record(&topic, list, Some(value).filter(|value| !value.is_empty())));
             }
         }
         for ((id, name), rate) in &throttles.rates {
             let broker = ConfigResource::broker(*id);
-            if self.image.configs.value(&broker, name).is_none_or(|present| marks::mark(present) == CONTROLLER_MARK) {
+            if self.image.configs.value(&broker, name).is_none_or(|present| throttle_markers::owner_marker(present) == CONTROLLER_MARK) {
                 records.push(config_record(&broker, name, rate.clone()));
             }
         }

@@ -28,7 +28,7 @@ use super::sessions::{BrokerState, HandoverPace};
 use super::{Controller, ControllerResult};
 
 /// The number of partitions that a stopping broker hands over in one step.
-const HANDOVER_STEP: usize = 250;
+const PARTITIONS_PER_HANDOVER: usize = 250;
 
 /// The broker whose start or stop triggers leader and ISR changes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -269,14 +269,14 @@ impl Controller {
         let next = self.next_broker_state(state, request, caught_up);
         let mut records = Vec::new();
         // Partitions may remain after earlier steps or a controller failover.
-        let is_due = state != next || (next == BrokerState::ControlledShutdown && self.serves_more_than(id, 0));
+        let is_due = state != next || (next == BrokerState::ControlledShutdown && self.exceeds_partition_count(id, 0));
         if is_due {
             match next {
                 BrokerState::Fenced | BrokerState::ShutdownNow => self.handle_broker_fenced(id, broker.epoch, &mut records),
                 BrokerState::Unfenced => self.handle_broker_unfenced(id, broker.epoch, &mut records),
                 BrokerState::ControlledShutdown => {
-                    let pace = self.sessions.pace(id, request.current_metadata_offset, self.now_ms);
-                    self.handle_controlled_shutdown(id, broker.epoch, pace, &mut records);
+                    let handover_pace = self.sessions.handover_pace(id, request.current_metadata_offset, self.now_ms);
+                    self.handle_controlled_shutdown(id, broker.epoch, handover_pace, &mut records);
                 }
             }
         }
@@ -326,7 +326,7 @@ impl Controller {
             BrokerState::Unfenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced => BrokerState::Unfenced,
             BrokerState::ControlledShutdown
-                if self.serves_more_than(request.broker_id, 0) || !self.sessions.may_finish_shutdown(request.broker_id) =>
+                if self.exceeds_partition_count(request.broker_id, 0) || !self.sessions.may_finish_shutdown(request.broker_id) =>
             {
                 BrokerState::ControlledShutdown
             }
@@ -338,7 +338,7 @@ impl Controller {
         self.image.topics.iter().any(|topic| topic.partitions.values().any(|partition| partition.leader == id))
     }
 
-    fn serves_more_than(&self, id: i32, count: usize) -> bool {
+    fn exceeds_partition_count(&self, id: i32, count: usize) -> bool {
         let partitions = self.image.topics.iter().flat_map(|topic| topic.partitions.values());
         partitions.filter(|partition| serves(partition, id)).nth(count).is_some()
     }
@@ -346,7 +346,7 @@ impl Controller {
     /// A gradual handover helps only if other brokers are active and none is stopping.
     fn can_hand_over_gradually(&self, id: i32) -> bool {
         let others = || self.image.cluster.brokers.values().filter(|broker| broker.id != id && !broker.fenced);
-        others().next().is_some() && others().all(|broker| broker.is_active()) && self.serves_more_than(id, HANDOVER_STEP)
+        others().next().is_some() && others().all(|broker| broker.is_active()) && self.exceeds_partition_count(id, PARTITIONS_PER_HANDOVER)
     }
 
     /// Fences one broker that has sent no heartbeat for too long. Returns its id.
@@ -395,26 +395,26 @@ impl Controller {
     ///
     /// Differs: Kafka leaves these partitions without a leader until the next broker is unfenced.
     #[doc(hidden)]
-    pub fn missed_elections(&self) -> Vec<VersionedRecord> {
+    pub fn missed_election_records(&self) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
         self.move_leaders(BrokerTransition::default(), &mut records, |partition| !partition.has_leader());
         records
     }
 
-    fn handle_controlled_shutdown(&self, id: i32, epoch: i64, pace: HandoverPace, records: &mut Vec<VersionedRecord>) {
+    fn handle_controlled_shutdown(&self, id: i32, epoch: i64, handover_pace: HandoverPace, records: &mut Vec<VersionedRecord>) {
         if !self.image.cluster.broker(id).is_some_and(|broker| broker.in_controlled_shutdown) {
             let record =
                 BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: epoch, in_controlled_shutdown: 1, ..Default::default() };
             records.push(VersionedRecord::new(record, 1));
         }
         let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
-        if pace == HandoverPace::All || !self.can_hand_over_gradually(id) {
+        if handover_pace == HandoverPace::All || !self.can_hand_over_gradually(id) {
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
-        } else if pace == HandoverPace::Step {
+        } else if handover_pace == HandoverPace::Step {
             // Leaders go first, because they cost the most if the broker is killed meanwhile.
             let (leads, taken) = (self.leads_anything(id), Cell::new(0));
             self.move_leaders(removed, records, |partition| {
-                let is_next = taken.get() < HANDOVER_STEP && if leads { partition.leader == id } else { serves(partition, id) };
+                let is_next = taken.get() < PARTITIONS_PER_HANDOVER && if leads { partition.leader == id } else { serves(partition, id) };
                 taken.set(taken.get() + usize::from(is_next));
                 is_next
             });
@@ -468,7 +468,7 @@ impl Controller {
             // changes.
             let mut rules = None;
             for (&index, partition) in topic.partitions.iter().filter(|(_, partition)| affected(partition)) {
-                let (min_isr, unclean) = *rules.get_or_insert_with(|| (self.min_isr(topic), self.unclean_election(&topic.name)));
+                let (min_isr, unclean) = *rules.get_or_insert_with(|| (self.min_isr(topic), self.allows_unclean_election(&topic.name)));
                 let acceptable = |id: i32| {
                     let alive = movement.removed != Some(id)
                         && movement.unclean != Some(id)
@@ -481,7 +481,7 @@ impl Controller {
                     election: if unclean { Election::Unclean } else { Election::Online },
                     target_isr: partition.isr.iter().copied().filter(|&id| !gone.contains(&Some(id))).collect(),
                     unclean_shutdown: movement.unclean.into_iter().collect(),
-                    ..self.change_of(topic, index, partition, &acceptable, &default_directory, min_isr)
+                    ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, min_isr)
                 };
                 records.extend(change.build());
             }
@@ -489,7 +489,7 @@ impl Controller {
     }
 
     /// Returns a change builder initialized with the partition's current state.
-    pub(super) fn change_of<'a>(
+    pub(super) fn partition_change_builder<'a>(
         &self,
         topic: &TopicImage,
         index: i32,
@@ -530,7 +530,7 @@ impl Controller {
         replication_factor.min(configured)
     }
 
-    pub(super) fn unclean_election(&self, topic: &str) -> bool {
+    pub(super) fn allows_unclean_election(&self, topic: &str) -> bool {
         self.topic_config(topic, UNCLEAN_ELECTION).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 }

@@ -2,9 +2,9 @@
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
-pub(super) const TIERED: &str = "remote.storage.enable";
+pub(super) const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
-pub(super) const TIERS_NEW_TOPICS: &str = "log.remote.storage.enable";
+pub(super) const LOG_REMOTE_STORAGE_ENABLE: &str = "log.remote.storage.enable";
 
 pub const BALANCER_CONFIGS: [&str; 9] = [
     "balancer.mode",

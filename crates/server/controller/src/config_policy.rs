@@ -4,16 +4,16 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::internal::unapplied::applying_broker;
+use ottla_log::internal::unapplied::target_broker_id;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::schema::EffectiveConfig;
-use ottla_tiered_storage::records::is_own_topic;
+use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_wire::internal::java::trim;
 
 use super::Controller;
 use super::api_error::ApiError;
-use super::config_names::{CLEANUP_POLICY, MIN_ISR, TIERED};
+use super::config_names::{CLEANUP_POLICY, MIN_ISR, REMOTE_STORAGE_ENABLE};
 use super::config_source::DEFAULT;
 
 type Configs = BTreeMap<String, String>;
@@ -27,14 +27,14 @@ pub(super) struct PendingConfigs {
     brokers: OnceCell<Vec<ConfigResource>>,
 }
 
-static NONE: Configs = Configs::new();
+static EMPTY_CONFIGS: Configs = Configs::new();
 
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const CHECKED_CONFIGS: [&str; 7] = [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, TIERED];
+const CHECKED_CONFIGS: [&str; 7] = [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, REMOTE_STORAGE_ENABLE];
 
 /// A change of a config that a rule may forbid.
-enum Risk {
+enum RiskyChange {
     MinIsr(usize),
     /// Records may be deleted sooner. The text says what a protected topic cannot do.
     Loss(String),
@@ -48,7 +48,7 @@ impl Controller {
         let cluster = self.configs_of(&ConfigResource::broker_default());
         self.distinct_broker_configs(accepted).into_iter().try_for_each(|broker| {
             let min_isr = self.schema.effective_topic_value(MIN_ISR, configs, broker, cluster);
-            self.topic_policy.check_min_isr(topic, replicas(min_isr.as_deref().unwrap_or_default()))
+            self.topic_policy.check_min_isr(topic, parse_replica_count(min_isr.as_deref().unwrap_or_default()))
         })
     }
 
@@ -81,7 +81,7 @@ impl Controller {
     }
 
     fn check_policy_of_change(&self, resource: &ConfigResource, after: &Configs, accepted: &PendingConfigs) -> Result<(), ApiError> {
-        let none = &NONE;
+        let none = &EMPTY_CONFIGS;
         let before = self.configs_of(resource);
         let cluster = self.accepted_configs(accepted, &ConfigResource::broker_default());
         let brokers = || self.distinct_broker_configs(accepted).into_iter();
@@ -109,7 +109,7 @@ impl Controller {
             let after = self.configs_of(&ConfigResource::broker(id));
             for before in current.iter().map(|&id| self.configs_of(&ConfigResource::broker(id))).filter(|before| *before != after) {
                 for (config, risk) in self.risks([own, before, cluster], [own, after, cluster]) {
-                    self.check_risk(topic, &config, &risk).map_err(|refusal| refusal.with_advice(&advice_for_move(id, &config)))?;
+                    self.check_risk(topic, &config, &risk).map_err(|refusal| refusal.with_advice(&reassignment_advice(id, &config)))?;
                 }
             }
         }
@@ -122,14 +122,14 @@ impl Controller {
         let has_replicas = |id: i32| self.image.topics.iter().any(|topic| topic.partitions.values().any(|it| it.replicas.contains(&id)));
         let counts = |it: &&ConfigResource| broker_id(it).is_some_and(|id| self.image.cluster.broker(id).is_some() || has_replicas(id));
         let stored = accepted.brokers.get_or_init(|| self.image.configs.iter().map(|it| it.0).filter(counts).cloned().collect());
-        let mut distinct = BTreeSet::from([&NONE]);
+        let mut distinct = BTreeSet::from([&EMPTY_CONFIGS]);
         let changed = accepted.configs.keys().filter(|it| broker_id(it).is_some());
         distinct.extend(stored.iter().chain(changed).map(|it| self.accepted_configs(accepted, it)));
         distinct
     }
 
     /// Checks new defaults for each topic that has no value of its own.
-    fn check_defaults(&self, accepted: &PendingConfigs, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
+    fn check_defaults(&self, accepted: &PendingConfigs, risks: Vec<(String, RiskyChange)>) -> Result<(), ApiError> {
         for (config, risk) in risks {
             for topic in self.image.topics.iter() {
                 if !self.accepted_configs(accepted, &ConfigResource::topic(&topic.name)).contains_key(&config) {
@@ -140,38 +140,38 @@ impl Controller {
         Ok(())
     }
 
-    fn check_risk(&self, topic: &str, config: &str, risk: &Risk) -> Result<(), ApiError> {
+    fn check_risk(&self, topic: &str, config: &str, risk: &RiskyChange) -> Result<(), ApiError> {
         match risk {
             // Tiered storage's internal topics do not depend on record timestamps.
-            _ if [COMPACTION_LAG, TIMESTAMP_TYPE].contains(&config) && is_own_topic(topic) => Ok(()),
-            Risk::MinIsr(min_isr) => self.topic_policy.check_min_isr(topic, *min_isr),
-            Risk::Loss(consequence) => self.topic_policy.check_loss(topic, consequence),
+            _ if [COMPACTION_LAG, TIMESTAMP_TYPE].contains(&config) && is_tiering_topic(topic) => Ok(()),
+            RiskyChange::MinIsr(min_isr) => self.topic_policy.check_min_isr(topic, *min_isr),
+            RiskyChange::Loss(consequence) => self.topic_policy.check_destructive_change(topic, consequence),
         }
     }
 
     /// Compares the configs of a topic, a broker and the cluster before and after a change.
-    fn risks(&self, before: [&Configs; 3], after: [&Configs; 3]) -> Vec<(String, Risk)> {
+    fn risks(&self, before: [&Configs; 3], after: [&Configs; 3]) -> Vec<(String, RiskyChange)> {
         let judged = |[topic, broker, cluster]: [&Configs; 3]| {
             self.schema.effective_topic_configs(topic, broker, cluster).into_iter().filter(|config| CHECKED_CONFIGS.contains(&config.name.as_str()))
         };
         judged(before).zip(judged(after)).filter_map(|(before, after)| self.risk(&before, &after).map(|risk| (after.name, risk))).collect()
     }
 
-    fn risk(&self, before: &EffectiveConfig, after: &EffectiveConfig) -> Option<Risk> {
+    fn risk(&self, before: &EffectiveConfig, after: &EffectiveConfig) -> Option<RiskyChange> {
         if before.value == after.value && before.source == after.source {
             return None;
         }
         let name = after.name.as_str();
         let [old, new] = [before, after].map(|config| trim(config.value.as_deref().unwrap_or_default()));
-        if name == TIERED {
+        if name == REMOTE_STORAGE_ENABLE {
             let is_switched_off = old.eq_ignore_ascii_case("true") && !new.eq_ignore_ascii_case("true");
-            return is_switched_off.then(|| Risk::Loss("its remote records cannot be deleted by switching tiering off".to_owned()));
+            return is_switched_off.then(|| RiskyChange::Loss("its remote records cannot be deleted by switching tiering off".to_owned()));
         }
         // The brokers' files may have a default that a separate controller's file lacks.
         let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT && self.image.cluster.broker(self.node_id).is_none();
         // An old value that only brokers can resolve, such as `${env:NAME}`, may be the highest.
         if name == MIN_ISR {
-            return (is_unknown(before) || replicas(new) < old.parse().unwrap_or(usize::MAX)).then(|| Risk::MinIsr(replicas(new)));
+            return (is_unknown(before) || parse_replica_count(new) < old.parse().unwrap_or(usize::MAX)).then(|| RiskyChange::MinIsr(parse_replica_count(new)));
         }
         let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
         let (keeps_all, keeps_less) = match name {
@@ -179,21 +179,21 @@ impl Controller {
             // Retention would count from the producers' timestamps, which may be old. A reference or a
             // misspelt type may stand for either.
             TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && old != "CreateTime"),
-            _ => (limit(new) == Some(u64::MAX), limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX)),
+            _ => (parse_retention(new) == Some(u64::MAX), parse_retention(new).unwrap_or(0) < parse_retention(old).unwrap_or(u64::MAX)),
         };
         if is_unknown(after) || (is_unknown(before) && !keeps_all) {
             let prefix = if name == COMPACTION_LAG { "log.cleaner" } else { "log" };
-            return Some(Risk::Loss(format!(
+            return Some(RiskyChange::Loss(format!(
                 "its {name} cannot change until the brokers' {prefix}.{name} is also set in the controllers' properties"
             )));
         }
         let old = if old.is_empty() { "an empty list" } else { old };
-        keeps_less.then(|| Risk::Loss(format!("its {name} cannot change from {old} to {new}")))
+        keeps_less.then(|| RiskyChange::Loss(format!("its {name} cannot change from {old} to {new}")))
     }
 }
 
 /// Suggests a fix. Topic values are checked for every broker, so only unlimited surely passes.
-fn advice_for_move(broker: i32, config: &str) -> String {
+fn reassignment_advice(broker: i32, config: &str) -> String {
     let advice = format!("The default comes from broker {broker}; set {config} on the topic first.");
     let keeps_all = match config {
         CLEANUP_POLICY => "an empty list",
@@ -205,14 +205,14 @@ fn advice_for_move(broker: i32, config: &str) -> String {
 }
 
 fn broker_id(resource: &ConfigResource) -> Option<i32> {
-    applying_broker(&resource.name).filter(|_| resource.type_ == ConfigResourceType::Broker)
+    target_broker_id(&resource.name).filter(|_| resource.type_ == ConfigResourceType::Broker)
 }
 
-fn replicas(min_isr: &str) -> usize {
+fn parse_replica_count(min_isr: &str) -> usize {
     trim(min_isr).parse().unwrap_or(1)
 }
 
 /// Parses a retention, treating a negative (unlimited) one as the highest.
-fn limit(retention: &str) -> Option<u64> {
+fn parse_retention(retention: &str) -> Option<u64> {
     retention.parse::<i64>().ok().map(|limit| u64::try_from(limit).ok().filter(|_| limit < i64::MAX).unwrap_or(u64::MAX))
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::internal::unapplied::is_reference;
+use ottla_log::internal::unapplied::is_provider_reference;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_wire::common::topic_name;
@@ -13,8 +13,8 @@ use ottla_wire::internal::{Collect, validation_configs};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 
-use super::api_error::{ApiError, error_of};
-use super::config_names::{MIN_ISR, TIERS_NEW_TOPICS};
+use super::api_error::{ApiError, to_api_error};
+use super::config_names::{MIN_ISR, LOG_REMOTE_STORAGE_ENABLE};
 use super::config_policy::PendingConfigs;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 
@@ -141,13 +141,13 @@ impl Controller {
         for (resource, wanted) in wanted {
             let changed = change(self, &resource, wanted).and_then(|changed| {
                 if records.len() + changed.len() > MAX_RECORDS_PER_OPERATION {
-                    return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE));
+                    return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE));
                 }
                 self.accept_by_policy(&resource, &changed, &mut accepted)?;
                 records.extend(changed);
                 Ok(())
             });
-            results.push(ResourceResult { type_: resource.type_.code(), name: resource.name, error: error_of(changed) });
+            results.push(ResourceResult { type_: resource.type_.code(), name: resource.name, error: to_api_error(changed) });
         }
         let clearing = self.clear_elr_records(&records);
         records.extend(clearing);
@@ -189,10 +189,10 @@ impl Controller {
                         return Err(ApiError::new(ErrorCode::InvalidConfig, text));
                     }
                     let base = current_value.cloned().or_else(|| self.schema.default_value(resource.type_, name));
-                    Some(change_list(base.as_deref().unwrap_or_default(), operation, value.unwrap_or_default()))
+                    Some(apply_list_operation(base.as_deref().unwrap_or_default(), operation, value.unwrap_or_default()))
                 }
             };
-            if changes_anything(resource, name, current_value, new_value.as_ref()) {
+            if is_effective_change(resource, name, current_value, new_value.as_ref()) {
                 records.push(config_record(resource, name, new_value));
             }
         }
@@ -206,7 +206,7 @@ impl Controller {
         wanted: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
         let current = self.configs_of(resource);
-        let set = wanted.iter().filter(|(name, value)| changes_anything(resource, name, current.get(*name), value.as_ref()));
+        let set = wanted.iter().filter(|(name, value)| is_effective_change(resource, name, current.get(*name), value.as_ref()));
         let mut records: Vec<VersionedRecord> = set.map(|(name, value)| config_record(resource, name, value.clone())).collect();
         let unset = current.keys().filter(|name| !wanted.contains_key(*name));
         records.extend(unset.map(|name| config_record(resource, name, None)));
@@ -229,9 +229,9 @@ impl Controller {
                     return invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
                 }
             }
-            if record.name == TIERS_NEW_TOPICS
+            if record.name == LOG_REMOTE_STORAGE_ENABLE
                 && resource.type_ == ConfigResourceType::Broker
-                && record.value.as_ref().is_some_and(|value| is_reference(value) && existing.get(&record.name) != Some(value))
+                && record.value.as_ref().is_some_and(|value| is_provider_reference(value) && existing.get(&record.name) != Some(value))
             {
                 let text = format!("{} needs a plain value, because the controller does not resolve config provider references.", record.name);
                 return Err(ApiError::new(ErrorCode::InvalidConfig, text));
@@ -323,7 +323,7 @@ impl Controller {
 /// Returns whether a new value requires a record. For brokers even the same value does, because
 /// they then reload files and keystores (KAFKA-14136). So does that of schema validation, because
 /// brokers may have one that an older ottla set without a backup, and that this controller has lost.
-fn changes_anything(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
+fn is_effective_change(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
     resource.type_ == ConfigResourceType::Broker || current != new || validation_configs::contains(name)
 }
 
@@ -339,7 +339,7 @@ pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option
 }
 
 /// Returns the list with missing values added, or with values removed.
-fn change_list(list: &str, operation: AlterOperation, values: &str) -> String {
+fn apply_list_operation(list: &str, operation: AlterOperation, values: &str) -> String {
     let mut items: Vec<&str> = list.split(',').filter(|item| !item.is_empty()).collect();
     for value in values.split(',') {
         let position = items.iter().position(|item| *item == value);
@@ -358,8 +358,8 @@ mod tests {
 
     #[test]
     fn lists_grow_and_shrink_without_repetition() {
-        assert_eq!(change_list("", AlterOperation::Append, "a"), "a");
-        assert_eq!(change_list("a", AlterOperation::Append, "b,a"), "a,b");
-        assert_eq!(change_list("a,b", AlterOperation::Subtract, "a,c"), "b");
+        assert_eq!(apply_list_operation("", AlterOperation::Append, "a"), "a");
+        assert_eq!(apply_list_operation("a", AlterOperation::Append, "b,a"), "a,b");
+        assert_eq!(apply_list_operation("a,b", AlterOperation::Subtract, "a,c"), "b");
     }
 }

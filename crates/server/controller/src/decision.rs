@@ -30,33 +30,33 @@ impl Decision {
     /// Describes the records of an operation, which `controller` has not replayed yet. Returns
     /// `None` for bookkeeping, such as a block of producer ids.
     pub fn of(controller: &Controller, operation: &Operation, records: &[VersionedRecord]) -> Option<Decision> {
-        let change_kinds = ChangeSummary::of(&controller.image, records, matches!(operation, Operation::AlterPartition(_)))?;
+        let change_kinds = ChangeSummary::from_records(&controller.image, records, matches!(operation, Operation::AlterPartition(_)))?;
         let is_stopping = matches!(operation, Operation::BrokerHeartbeat(request) if request.want_shut_down);
         // The partitions of the only broker lose their leader whenever it stops.
         let has_others = controller.image.cluster.brokers.len() > 1;
         let is_warning = change_kinds.has(ChangeKind::FailedDirectory)
             || (change_kinds.has(ChangeKind::Fenced) && !is_stopping)
             || (has_others && (change_kinds.has(ChangeKind::Offline) || change_kinds.has(ChangeKind::ElectedUnclean)));
-        Some(Decision { text: change_kinds.text(), cause: cause(controller, operation, &change_kinds), partitions: change_kinds.partitions, is_warning })
+        Some(Decision { text: change_kinds.text(), cause: describe_cause(controller, operation, &change_kinds), partitions: change_kinds.partitions, is_warning })
     }
 
     /// Describes the [first records](Controller::activation_records) of a controller.
-    pub fn of_activation(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
-        let change_kinds = ChangeSummary::of(&controller.image, records, false)?;
+    pub fn from_activation(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+        let change_kinds = ChangeSummary::from_records(&controller.image, records, false)?;
         let cause = "bootstrapping the cluster from its formatted metadata".to_owned();
         Some(Decision { text: change_kinds.text(), cause, partitions: change_kinds.partitions, is_warning: false })
     }
 
     /// Describes the [elections](Controller::missed_elections) that a new controller makes up for.
-    pub fn of_missed_elections(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+    pub fn from_missed_elections(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
         let cause = "the previous controller stopped before electing these leaders".to_owned();
-        Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
+        Decision::from_activation(controller, records).map(|decision| Decision { cause, ..decision })
     }
 
     /// Describes the configs that a new controller [restores](Controller::reconcile_backups).
-    pub fn of_restored_configs(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+    pub fn from_restored_configs(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
         let cause = "restored from backup, because Apache Kafka or an older ottla dropped or deleted these configs".to_owned();
-        Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
+        Decision::from_activation(controller, records).map(|decision| Decision { cause, ..decision })
     }
 
     /// Writes the line. `offset` is that of the first record in the metadata log.
@@ -70,13 +70,13 @@ impl Decision {
     }
 }
 
-fn cause(controller: &Controller, operation: &Operation, change_kinds: &ChangeSummary) -> String {
+fn describe_cause(controller: &Controller, operation: &Operation, change_kinds: &ChangeSummary) -> String {
     let cause = match operation {
         Operation::AlterPartition(request) => return format!("the leader, broker {}, requested an ISR change", request.broker_id),
         Operation::AssignReplicasToDirs(request) => return format!("broker {} reported its replicas' log directories", request.broker_id),
         Operation::Balance(_) => "the balancer (balancer.mode)",
-        Operation::BrokerHeartbeat(request) => cause_in_heartbeat(request, change_kinds),
-        Operation::BrokerRegistration(request) => cause_of_registration(controller, request),
+        Operation::BrokerHeartbeat(request) => describe_heartbeat_cause(request, change_kinds),
+        Operation::BrokerRegistration(request) => describe_registration_cause(controller, request),
         Operation::ControllerRegistration(_) => "the controller has started or taken over",
         Operation::EndSession(_) => "the broker's process has ended",
         Operation::Periodic(PeriodicTask::FenceStaleBroker) => {
@@ -90,7 +90,7 @@ fn cause(controller: &Controller, operation: &Operation, change_kinds: &ChangeSu
     cause.to_owned()
 }
 
-fn cause_in_heartbeat(request: &BrokerHeartbeatRequest, change_kinds: &ChangeSummary) -> &'static str {
+fn describe_heartbeat_cause(request: &BrokerHeartbeatRequest, change_kinds: &ChangeSummary) -> &'static str {
     if request.want_shut_down {
         "the broker is stopping"
     } else if change_kinds.has(ChangeKind::Fenced) {
@@ -104,7 +104,7 @@ fn cause_in_heartbeat(request: &BrokerHeartbeatRequest, change_kinds: &ChangeSum
     }
 }
 
-fn cause_of_registration(controller: &Controller, request: &BrokerRegistrationRequest) -> &'static str {
+fn describe_registration_cause(controller: &Controller, request: &BrokerRegistrationRequest) -> &'static str {
     match controller.image.cluster.broker(request.broker_id) {
         None => "the broker is new",
         Some(known) if known.incarnation_id == request.incarnation_id => "the same process registered again",

@@ -47,7 +47,7 @@ impl Controller {
                         .map(|partition| PartitionData {
                             partition_index: partition.partition_index,
                             error_code: self
-                                .assign(&broker, directory.id, topic.topic_id, partition.partition_index, &mut records)
+                                .assign_directory(&broker, directory.id, topic.topic_id, partition.partition_index, &mut records)
                                 .err()
                                 .unwrap_or(ErrorCode::None)
                                 .code(),
@@ -63,7 +63,7 @@ impl Controller {
         ControllerResult { records, response }
     }
 
-    fn assign(
+    fn assign_directory(
         &self,
         broker: &BrokerRegistration,
         directory: Uuid,
@@ -85,7 +85,7 @@ impl Controller {
             false => self.image.cluster.is_active(id) && self.has_online_replica(partition, id),
         };
         let default_directory = |id: i32| self.default_directory(id);
-        let change = self.change_of(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let change = self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
         let change = PartitionChange {
             target_isr: partition.isr.iter().copied().filter(|&id| is_online || id != broker.id).collect(),
             target_directory: Some((broker.id, directory)),

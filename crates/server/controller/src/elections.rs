@@ -82,12 +82,12 @@ impl Controller {
             return ApiError::generic(ErrorCode::ElectionNotNeeded);
         }
         if records.len() >= MAX_RECORDS_PER_OPERATION {
-            return ApiError::new(ErrorCode::PolicyViolation, super::topics::TOO_LARGE);
+            return ApiError::new(ErrorCode::PolicyViolation, super::topics::TOO_LARGE_MESSAGE);
         }
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
         let change =
-            PartitionChange { election, ..self.change_of(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic)) };
+            PartitionChange { election, ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic)) };
         match (change.build(), election) {
             (Some(record), _) => {
                 records.push(record);
@@ -108,7 +108,7 @@ impl Controller {
         for topic in self.image.topics.iter_from(&first_topic) {
             let from = if topic.name == first_topic { first_index } else { 0 };
             let mut leaderless = topic.partitions.range(from..).filter(|(_, partition)| !partition.has_leader()).peekable();
-            if leaderless.peek().is_none() || !self.unclean_election(&topic.name) {
+            if leaderless.peek().is_none() || !self.allows_unclean_election(&topic.name) {
                 continue;
             }
             for (&index, _) in leaderless {
@@ -144,7 +144,7 @@ impl Controller {
             let default_directory = |id: i32| self.default_directory(id);
             let change = PartitionChange {
                 election: Election::Preferred,
-                ..self.change_of(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
+                ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
             };
             records.extend(change.build());
         }

@@ -208,13 +208,13 @@ impl Controller {
 /// Checks the metadata.version that a feature needs. Every feature needs the lowest one, and
 /// eligible leader replicas need the one that knows their records.
 fn validate_dependencies(name: &str, level: i16, metadata_version: MetadataVersion) -> Result<(), ApiError> {
-    const LOWEST: MetadataVersion = MetadataVersion(7);
+    const MIN_METADATA_VERSION: MetadataVersion = MetadataVersion(7);
     if !features::FEATURES.iter().any(|feature| feature.name == name) {
         return Err(invalid_update(name, level, format!("Feature {name} not found.")));
     }
     let depends = |on: String| invalid_update(name, level, format!("{name} could not be set to {level} because it depends on {on}"));
-    if level >= 1 && metadata_version < LOWEST {
-        return Err(depends(format!("metadata.version={} ({})", LOWEST.0, LOWEST.name().unwrap_or_default())));
+    if level >= 1 && metadata_version < MIN_METADATA_VERSION {
+        return Err(depends(format!("metadata.version={} ({})", MIN_METADATA_VERSION.0, MIN_METADATA_VERSION.name().unwrap_or_default())));
     }
     if name == features::ELIGIBLE_LEADER_REPLICAS_VERSION && level >= 1 && !metadata_version.has_elr() {
         return Err(depends(format!("metadata.version level {}", MetadataVersion::FIRST_WITH_ELR.0)));

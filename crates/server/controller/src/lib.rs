@@ -197,7 +197,7 @@ impl Controller {
     pub fn load_snapshot(&mut self, image: Arc<MetadataImage>, next_offset: i64) {
         self.collisions.clear();
         for topic in image.topics.iter() {
-            self.index_name(&topic.name);
+            self.index_topic_name(&topic.name);
         }
         // A broker that has read the whole snapshot has also read its own registration.
         self.registration_offsets = image.cluster.brokers.keys().map(|&id| (id, next_offset - 1)).collect_map();
@@ -258,7 +258,7 @@ impl Controller {
         for record in records {
             match record {
                 MetadataRecord::BeginTransaction(_) => {
-                    self.install(&delta);
+                    self.install_delta(&delta);
                     let (image, registration_offsets) = (Arc::clone(&self.image), self.registration_offsets.clone());
                     let open = OpenTransaction { start_offset: offset, image, registration_offsets };
                     if self.transaction.replace(open).is_some() {
@@ -284,12 +284,12 @@ impl Controller {
             }
             offset += 1;
         }
-        self.install(&delta);
+        self.install_delta(&delta);
         self.next_offset = offset;
         Ok(())
     }
 
-    fn install(&mut self, delta: &MetadataDelta) {
+    fn install_delta(&mut self, delta: &MetadataDelta) {
         for topic in delta.deleted_topics() {
             let normalized = topic_name::without_dots(&topic.name);
             if let Some(names) = self.collisions.get_mut(&normalized) {
@@ -301,7 +301,7 @@ impl Controller {
         }
         for (topic, changes) in delta.changed_topics() {
             if changes.created {
-                self.index_name(&topic.name);
+                self.index_topic_name(&topic.name);
             }
         }
         for &id in delta.changed_brokers() {
@@ -313,7 +313,7 @@ impl Controller {
         self.image = Arc::new(delta.apply(delta.image().provenance));
     }
 
-    fn index_name(&mut self, name: &str) {
+    fn index_topic_name(&mut self, name: &str) {
         if topic_name::has_collision_characters(name) {
             self.collisions.entry(topic_name::without_dots(name)).or_default().insert(name.to_owned());
         }

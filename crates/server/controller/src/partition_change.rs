@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_replica_becomes_eligible_when_it_is_fenced() {
+    fn the_last_isr_member_joins_the_elr_when_fenced() {
         let record = change(&partition(&[1], &[1], 1), &[], |change| change.target_isr = vec![]).expect("a change");
         assert_eq!((record.leader, record.isr), (NO_LEADER, Some(vec![])));
         assert_eq!((record.eligible_leader_replicas, record.last_known_elr), (Some(vec![1]), Some(vec![1])));
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn the_preferred_replica_takes_over() {
+    fn the_preferred_replica_is_elected_leader() {
         let record = change(&partition(&[1, 2], &[1, 2], 2), &[1, 2], |change| change.election = Election::Preferred);
         assert_eq!(record.expect("a change").leader, 1);
     }

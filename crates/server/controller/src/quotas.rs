@@ -45,7 +45,7 @@ fn value_type(key: &str, is_address: bool) -> Option<ValueType> {
     }
 }
 
-fn invalid(text: impl Into<String>) -> ApiError {
+fn invalid_request(text: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
@@ -73,7 +73,7 @@ impl Controller {
             }
             let known = answers.iter_mut().find(|(answered, _)| *answered == entity);
             if known.is_some() || repeated {
-                let error = invalid(format!("Ignoring duplicate entity {}", entity_text(&entity)));
+                let error = invalid_request(format!("Ignoring duplicate entity {}", format_entity(&entity)));
                 match known {
                     Some((_, answer)) => *answer = error,
                     None => answers.push((entity, error)),
@@ -91,7 +91,7 @@ impl Controller {
         }
         if records.len() > MAX_RECORDS_PER_OPERATION {
             records.clear();
-            let refused = ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE);
+            let refused = ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE);
             answers.iter_mut().for_each(|(_, error)| *error = refused.clone());
         }
         if request.validate_only {
@@ -153,36 +153,36 @@ impl Controller {
 
 fn validate_entity(entity: &ClientQuotaEntity, unresolvable: &BTreeSet<String>) -> Result<(), ApiError> {
     if entity.is_empty() {
-        return Err(invalid("Invalid empty client quota entity"));
+        return Err(invalid_request("Invalid empty client quota entity"));
     }
     for (entity_type, name) in entity {
         if ![USER, CLIENT_ID, IP].contains(&entity_type.as_str()) {
-            return Err(invalid(format!("Unhandled client quota entity type: {entity_type}")));
+            return Err(invalid_request(format!("Unhandled client quota entity type: {entity_type}")));
         }
         if name.as_deref() == Some("") {
-            return Err(invalid(format!("Empty {entity_type} not supported")));
+            return Err(invalid_request(format!("Empty {entity_type} not supported")));
         }
     }
     match entity.get(IP) {
         Some(_) if entity.len() > 1 => {
             // Kafka's text lacks this space too.
-            Err(invalid("Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId"))
+            Err(invalid_request("Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId"))
         }
-        Some(Some(address)) if unresolvable.contains(address) => Err(invalid(format!("{address} is not a valid IP or resolvable host."))),
+        Some(Some(address)) if unresolvable.contains(address) => Err(invalid_request(format!("{address} is not a valid IP or resolvable host."))),
         _ => Ok(()),
     }
 }
 
 fn validate_value(key: &str, value: f64, is_address: bool) -> Result<(), ApiError> {
     let Some(value_type) = value_type(key, is_address) else {
-        return Err(invalid(format!("Invalid configuration key {key}")));
+        return Err(invalid_request(format!("Invalid configuration key {key}")));
     };
     // Differs: Kafka 4.4 also refuses infinity, which earlier releases take as no limit.
     if value.is_nan() {
-        return Err(invalid(format!("Quota {key} must be a finite number")));
+        return Err(invalid_request(format!("Quota {key} must be a finite number")));
     }
     if value <= 0.0 {
-        return Err(invalid(format!("Quota {key} must be greater than 0")));
+        return Err(invalid_request(format!("Quota {key} must be greater than 0")));
     }
     let (highest, name) = match value_type {
         ValueType::Double => return Ok(()),
@@ -190,16 +190,16 @@ fn validate_value(key: &str, value: f64, is_address: bool) -> Result<(), ApiErro
         ValueType::Long => (i64::MAX as f64, "a LONG"),
     };
     if value > highest {
-        return Err(invalid(format!("Proposed value for {key} is too large for {name}.")));
+        return Err(invalid_request(format!("Proposed value for {key} is too large for {name}.")));
     }
     if (value % 1.0).abs() > 1e-6 {
-        return Err(invalid(format!("{key} cannot be a fractional value.")));
+        return Err(invalid_request(format!("{key} cannot be a fractional value.")));
     }
     Ok(())
 }
 
 /// Returns an entity in the form that Kafka's texts have.
-fn entity_text(entity: &ClientQuotaEntity) -> String {
+fn format_entity(entity: &ClientQuotaEntity) -> String {
     let parts: Vec<String> =
         entity.iter().map(|(entity_type, name)| format!("{entity_type}={}", name.as_deref().unwrap_or("null"))).collect();
     format!("ClientQuotaEntity(entries={{{}}})", parts.join(", "))

@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::alter_partition_reassignments_response::{Rea
 use ottla_wire::protocol::messages::list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment};
 use ottla_wire::protocol::messages::*;
 
-use super::api_error::{ApiError, error_of};
+use super::api_error::{ApiError, to_api_error};
 use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 
@@ -26,7 +26,7 @@ impl Controller {
         &mut self,
         request: &AlterPartitionReassignmentsRequest,
     ) -> ControllerResult<AlterPartitionReassignmentsResponse> {
-        let (mut records, conflicts) = (Vec::new(), conflicts(request));
+        let (mut records, conflicts) = (Vec::new(), conflicting_partitions(request));
         let responses = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
                 let changed = self.reassign(&topic.name, partition, request.allow_replication_factor_change).and_then(|record| {
@@ -34,12 +34,12 @@ impl Controller {
                         return Err(ApiError::new(ErrorCode::InvalidRequest, "The request has conflicting replica assignments for this partition."));
                     }
                     if records.len() >= MAX_RECORDS_PER_OPERATION {
-                        return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE));
+                        return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE));
                     }
                     records.extend(record);
                     Ok(())
                 });
-                let error = error_of(changed);
+                let error = to_api_error(changed);
                 ReassignablePartitionResponse {
                     partition_index: partition.partition_index,
                     error_code: error.code.code(),
@@ -70,7 +70,7 @@ impl Controller {
         let partition = topic.partition(index).ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
-        let change = self.change_of(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let change = self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
         match &wanted.replicas {
             None => self.cancel(topic, change),
             Some(replicas) => {
@@ -89,7 +89,7 @@ impl Controller {
         let stays = |id: &i32| !partition.adding_replicas.contains(id);
         let replicas: Vec<i32> = partition.replicas.iter().copied().filter(stays).collect();
         let mut isr: Vec<i32> = partition.isr.iter().copied().filter(stays).collect();
-        let unclean = self.unclean_election(&topic.name);
+        let unclean = self.allows_unclean_election(&topic.name);
         if isr.is_empty() {
             if !unclean {
                 let text = format!(
@@ -145,7 +145,7 @@ impl Controller {
 
 /// Returns the partitions for which a request has several targets. Differs: Kafka writes a record for
 /// each, and their mixture can have fewer replicas than any of them.
-fn conflicts(request: &AlterPartitionReassignmentsRequest) -> BTreeSet<(&str, i32)> {
+fn conflicting_partitions(request: &AlterPartitionReassignmentsRequest) -> BTreeSet<(&str, i32)> {
     let (mut targets, mut conflicts) = (BTreeMap::new(), BTreeSet::new());
     for topic in &request.topics {
         for partition in &topic.partitions {

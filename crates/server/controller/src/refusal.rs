@@ -124,13 +124,13 @@ impl Refuse for AlterUserScramCredentialsRequest {
 
 impl Refuse for CreateAclsRequest {
     fn refuse(&self, code: ErrorCode) -> CreateAclsResponse {
-        acls::refuse_creations(self, ApiError::generic(code))
+        acls::reject_create_acls(self, ApiError::generic(code))
     }
 }
 
 impl Refuse for DeleteAclsRequest {
     fn refuse(&self, code: ErrorCode) -> DeleteAclsResponse {
-        acls::refuse_filters(self, ApiError::generic(code))
+        acls::reject_delete_acls(self, ApiError::generic(code))
     }
 }
 

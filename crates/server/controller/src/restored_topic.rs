@@ -2,7 +2,7 @@
 //! [`ottla_tiered_storage::backup::topic`]. Kafka cannot do that.
 
 use ottla_log::metadata::image::{PartitionRegistration, directory};
-use ottla_tiered_storage::backup::topic::Commit;
+use ottla_tiered_storage::backup::topic::CommitRestoreRequest;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -11,9 +11,9 @@ use super::api_error::ApiError;
 
 impl Controller {
     /// Makes new partitions continue those of the deleted topic, and returns its id.
-    pub(super) fn continue_deleted(&self, commit: &str, partitions: &mut [PartitionRegistration]) -> Result<Uuid, ApiError> {
-        let Some(commit) = Commit::parse(commit).filter(|commit| !directory::is_reserved(commit.topic_id)) else {
-            return Err(ApiError::new(ErrorCode::InvalidConfig, format!("{} is only for 'ottla restore'.", Commit::CONFIG)));
+    pub(super) fn resume_deleted_partitions(&self, commit: &str, partitions: &mut [PartitionRegistration]) -> Result<Uuid, ApiError> {
+        let Some(commit) = CommitRestoreRequest::parse(commit).filter(|commit| !directory::is_reserved(commit.topic_id)) else {
+            return Err(ApiError::new(ErrorCode::InvalidConfig, format!("{} is only for 'ottla restore'.", CommitRestoreRequest::CONFIG)));
         };
         if let Some(topic) = self.image.topics.topic_by_id(commit.topic_id) {
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, format!("Topic '{}' already exists.", topic.name)));

@@ -15,9 +15,9 @@ use super::api_error::ApiError;
 
 /// The feature with which a node registers if it has a registry. It is never finalized, because a node
 /// without a registry could then not even start to turn validation off.
-pub const FEATURE: &str = "ottla.schema.validation";
-/// The suggested fix for a node that lacks [`FEATURE`].
-pub const ADVICE: &str =
+pub const VALIDATION_FEATURE: &str = "ottla.schema.validation";
+/// The suggested fix for a node that lacks [`VALIDATION_FEATURE`].
+pub const MISSING_FEATURE_ADVICE: &str =
     "it must be an `ottla serve` that was started with a valid confluent.schema.registry.url or with --with schema-registry";
 
 /// The registry's own topic. Its records have no schemas.
@@ -41,23 +41,23 @@ pub struct Rule {
 
 /// A key or a value without a rule is not checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Rules {
+pub struct ValidationRules {
     pub key: Option<Rule>,
     pub value: Option<Rule>,
 }
 
-impl Rules {
+impl ValidationRules {
     /// Reads the configs that are set on a topic.
-    pub fn of(configs: &BTreeMap<String, String>) -> Result<Rules, String> {
-        Ok(Rules { key: rule(KEY_CONFIGS, configs)?, value: rule(VALUE_CONFIGS, configs)? })
+    pub fn of(configs: &BTreeMap<String, String>) -> Result<ValidationRules, String> {
+        Ok(ValidationRules { key: parse_rule(KEY_CONFIGS, configs)?, value: parse_rule(VALUE_CONFIGS, configs)? })
     }
 
     pub fn is_empty(&self) -> bool {
-        *self == Rules::default()
+        *self == ValidationRules::default()
     }
 }
 
-fn rule([switch, strategy, mode]: [&str; 3], configs: &BTreeMap<String, String>) -> Result<Option<Rule>, String> {
+fn parse_rule([switch, strategy, mode]: [&str; 3], configs: &BTreeMap<String, String>) -> Result<Option<Rule>, String> {
     let text = |name: &str| configs.get(name).map(|text| text.trim());
     let invalid =
         |name: &str, expected: &str| format!("Invalid value {} for configuration {name}: {expected}", text(name).unwrap_or_default());
@@ -105,7 +105,7 @@ impl Controller {
         existing: &BTreeMap<String, String>,
     ) -> Result<(), ApiError> {
         let refuse = |text: String| ApiError::new(ErrorCode::InvalidConfig, text);
-        let (new, old) = (Rules::of(configs).map_err(refuse)?, Rules::of(existing).unwrap_or_default());
+        let (new, old) = (ValidationRules::of(configs).map_err(refuse)?, ValidationRules::of(existing).unwrap_or_default());
         let begins = (new.key.is_some() && old.key.is_none()) || (new.value.is_some() && old.value.is_none());
         if !begins {
             return Ok(());
@@ -114,18 +114,18 @@ impl Controller {
             return Err(refuse(format!("The records of the internal topic {topic} have no schemas to validate.")));
         }
         match self.node_without_validation() {
-            Some(node) => Err(refuse(format!("{node} cannot validate schemas: {ADVICE}."))),
+            Some(node) => Err(refuse(format!("{node} cannot validate schemas: {MISSING_FEATURE_ADVICE}."))),
             None => Ok(()),
         }
     }
 
     fn node_without_validation(&self) -> Option<String> {
         let cluster = &self.image.cluster;
-        if let Some(broker) = cluster.brokers.values().find(|broker| !broker.supported_features.contains_key(FEATURE)) {
+        if let Some(broker) = cluster.brokers.values().find(|broker| !broker.supported_features.contains_key(VALIDATION_FEATURE)) {
             return Some(format!("Broker {}", broker.id));
         }
         let is_able = |id: i32| {
-            cluster.broker(id).is_some() || cluster.controllers.get(&id).is_some_and(|voter| voter.supported_features.contains_key(FEATURE))
+            cluster.broker(id).is_some() || cluster.controllers.get(&id).is_some_and(|voter| voter.supported_features.contains_key(VALIDATION_FEATURE))
         };
         self.other_voters.iter().find(|&&id| !is_able(id)).map(|id| format!("Controller {id}"))
     }

@@ -19,7 +19,7 @@ use super::{Controller, ControllerResult};
 /// The largest number of times that a password may be hashed.
 const MAX_ITERATIONS: i32 = 16_384;
 
-enum Change<'a> {
+enum CredentialChange<'a> {
     Delete(&'a ScramCredentialDeletion),
     Upsert(&'a ScramCredentialUpsertion),
     Refuse(ApiError),
@@ -32,22 +32,22 @@ impl Controller {
         request: &AlterUserScramCredentialsRequest,
     ) -> ControllerResult<AlterUserScramCredentialsResponse> {
         let mut users: Vec<&str> = Vec::new();
-        let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
-        let deletions = request.deletions.iter().map(|deletion| (deletion.name.as_str(), Change::Delete(deletion)));
-        let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name.as_str(), Change::Upsert(upsertion)));
+        let mut changes: BTreeMap<&str, CredentialChange<'_>> = BTreeMap::new();
+        let deletions = request.deletions.iter().map(|deletion| (deletion.name.as_str(), CredentialChange::Delete(deletion)));
+        let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name.as_str(), CredentialChange::Upsert(upsertion)));
         for (user, change) in deletions.chain(upsertions) {
             let change = match changes.get(user) {
                 // Keep the first error.
-                Some(Change::Refuse(_)) => continue,
+                Some(CredentialChange::Refuse(_)) => continue,
                 Some(_) => {
                     let text = "A user credential cannot be altered twice in the same request";
-                    Change::Refuse(ApiError::new(ErrorCode::DuplicateResource, text))
+                    CredentialChange::Refuse(ApiError::new(ErrorCode::DuplicateResource, text))
                 }
                 None => {
                     users.push(user);
                     match self.validate_credential(&change) {
                         Ok(()) => change,
-                        Err(error) => Change::Refuse(error),
+                        Err(error) => CredentialChange::Refuse(error),
                     }
                 }
             };
@@ -56,7 +56,7 @@ impl Controller {
         let mut records = Vec::new();
         let results = users.into_iter().map(|user| {
             let error = match &changes[user] {
-                Change::Delete(deletion) => {
+                CredentialChange::Delete(deletion) => {
                     let record = RemoveUserScramCredentialRecord {
                         name: deletion.name.clone(),
                         mechanism: deletion.mechanism,
@@ -65,11 +65,11 @@ impl Controller {
                     records.push(VersionedRecord::new(record, 0));
                     ApiError::none()
                 }
-                Change::Upsert(upsertion) => {
+                CredentialChange::Upsert(upsertion) => {
                     records.extend(credential_record(upsertion));
                     ApiError::none()
                 }
-                Change::Refuse(error) => error.clone(),
+                CredentialChange::Refuse(error) => error.clone(),
             };
             AlterUserScramCredentialsResult {
                 user: user.to_owned(),
@@ -82,11 +82,11 @@ impl Controller {
         ControllerResult { records, response: AlterUserScramCredentialsResponse { results, ..Default::default() } }
     }
 
-    fn validate_credential(&self, change: &Change<'_>) -> Result<(), ApiError> {
+    fn validate_credential(&self, change: &CredentialChange<'_>) -> Result<(), ApiError> {
         let (name, mechanism) = match change {
-            Change::Delete(deletion) => (&deletion.name, deletion.mechanism),
-            Change::Upsert(upsertion) => (&upsertion.name, upsertion.mechanism),
-            Change::Refuse(error) => return Err(error.clone()),
+            CredentialChange::Delete(deletion) => (&deletion.name, deletion.mechanism),
+            CredentialChange::Upsert(upsertion) => (&upsertion.name, upsertion.mechanism),
+            CredentialChange::Refuse(error) => return Err(error.clone()),
         };
         if !self.metadata_version().has_scram() {
             return Err(ApiError::new(ErrorCode::UnsupportedVersion, "The current metadata.version does not support SCRAM"));
@@ -99,9 +99,9 @@ impl Controller {
             return Err(ApiError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"));
         };
         match change {
-            Change::Upsert(upsertion) if upsertion.iterations < known.min_iterations() => unacceptable("Too few iterations"),
-            Change::Upsert(upsertion) if upsertion.iterations > MAX_ITERATIONS => unacceptable("Too many iterations"),
-            Change::Delete(_) if !self.image.scram.credentials.contains_key(&(mechanism, name.clone())) => {
+            CredentialChange::Upsert(upsertion) if upsertion.iterations < known.min_iterations() => unacceptable("Too few iterations"),
+            CredentialChange::Upsert(upsertion) if upsertion.iterations > MAX_ITERATIONS => unacceptable("Too many iterations"),
+            CredentialChange::Delete(_) if !self.image.scram.credentials.contains_key(&(mechanism, name.clone())) => {
                 Err(ApiError::new(ErrorCode::ResourceNotFound, "Attempt to delete a user credential that does not exist"))
             }
             _ => Ok(()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// After this time, a controlled shutdown moves all remaining partitions at once.
-const HANDOVER_MS: u64 = 5000;
+const GRADUAL_HANDOVER_TIMEOUT_MS: u64 = 5000;
 /// If one step takes this long (as with Kafka's slow heartbeats), the rest moves at once.
 const HANDOVER_STEP_MS: u64 = 1000;
 
@@ -122,14 +122,14 @@ impl Sessions {
 
     /// Decides on the heartbeat of a stopping broker that has read the log up to `metadata_offset`,
     /// and notes a step. A shutdown that another controller has begun gets no more steps.
-    pub(super) fn pace(&mut self, id: i32, metadata_offset: i64, now_ms: u64) -> HandoverPace {
+    pub(super) fn handover_pace(&mut self, id: i32, metadata_offset: i64, now_ms: u64) -> HandoverPace {
         let Some(session) = self.brokers.get_mut(&id) else { return HandoverPace::All };
         if session.controlled_shutdown_offset < 0 {
             session.handover_ms = Some((now_ms, now_ms));
             return HandoverPace::Step;
         }
         let Some((begun_ms, stepped_ms)) = session.handover_ms else { return HandoverPace::All };
-        if now_ms.saturating_sub(begun_ms) >= HANDOVER_MS || now_ms.saturating_sub(stepped_ms) >= HANDOVER_STEP_MS {
+        if now_ms.saturating_sub(begun_ms) >= GRADUAL_HANDOVER_TIMEOUT_MS || now_ms.saturating_sub(stepped_ms) >= HANDOVER_STEP_MS {
             return HandoverPace::All;
         }
         if metadata_offset < session.controlled_shutdown_offset {

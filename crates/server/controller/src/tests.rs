@@ -203,7 +203,7 @@ fn topic(name: &str, num_partitions: i32, replication_factor: i16) -> CreatableT
     CreatableTopic { name: name.to_owned(), num_partitions, replication_factor, ..Default::default() }
 }
 
-fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> CreatableTopic {
+fn topic_with_assignment(name: &str, assignments: &[(i32, &[i32])]) -> CreatableTopic {
     let assignments = assignments.iter().map(|&(partition_index, broker_ids)| CreatableReplicaAssignment {
         partition_index,
         broker_ids: broker_ids.to_vec(),
@@ -252,22 +252,22 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
     );
     refused(topic("__cluster_metadata", 1, 1), ErrorCode::InvalidRequest, "Creation of internal topic __cluster_metadata is prohibited.");
     refused(
-        assigned("a", &[(0, &[1, 1])]),
+        topic_with_assignment("a", &[(0, &[1, 1])]),
         ErrorCode::InvalidReplicaAssignment,
         "The manual partition assignment includes the broker 1 more than once.",
     );
     refused(
-        assigned("a", &[(0, &[9])]),
+        topic_with_assignment("a", &[(0, &[9])]),
         ErrorCode::InvalidReplicaAssignment,
         "The manual partition assignment includes broker 9, but no such broker is registered.",
     );
     refused(
-        assigned("a", &[(1, &[1])]),
+        topic_with_assignment("a", &[(1, &[1])]),
         ErrorCode::InvalidReplicaAssignment,
         "partitions should be a consecutive 0-based integer sequence",
     );
     refused(
-        CreatableTopic { num_partitions: 2, ..assigned("a", &[(0, &[1])]) },
+        CreatableTopic { num_partitions: 2, ..topic_with_assignment("a", &[(0, &[1])]) },
         ErrorCode::InvalidRequest,
         "A manual partition assignment was specified, but numPartitions was not set to -1.",
     );
@@ -416,7 +416,7 @@ fn a_deleted_topic_takes_its_configs_with_it() {
     assert_eq!(cluster.controller.image().configs.resource(&resource), None);
 }
 
-fn alter(type_: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> IncrementalAlterConfigsRequest {
+fn alter_configs_request(type_: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> IncrementalAlterConfigsRequest {
     use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let configs = changes.iter().map(|&(name, config_operation, value)| AlterableConfig {
         name: name.to_owned(),
@@ -438,21 +438,21 @@ fn configs_are_set_appended_and_deleted() {
         let configs = cluster.controller.configs_of(&ConfigResource::topic("a")).clone();
         (ErrorCode::from_code(answer.error_code), answer.error_message, configs)
     };
-    let (code, _, configs) = change(alter(2, "a", &[("cleanup.policy", 2, Some("compact")), ("retention.ms", 0, Some("5"))]));
+    let (code, _, configs) = change(alter_configs_request(2, "a", &[("cleanup.policy", 2, Some("compact")), ("retention.ms", 0, Some("5"))]));
     assert_eq!((code, configs["cleanup.policy"].as_str(), configs["retention.ms"].as_str()), (ErrorCode::None, "delete,compact", "5"));
-    let (code, _, configs) = change(alter(2, "a", &[("cleanup.policy", 3, Some("delete")), ("retention.ms", 1, None)]));
+    let (code, _, configs) = change(alter_configs_request(2, "a", &[("cleanup.policy", 3, Some("delete")), ("retention.ms", 1, None)]));
     assert_eq!((code, configs["cleanup.policy"].as_str(), configs.get("retention.ms")), (ErrorCode::None, "compact", None));
-    let (code, message, _) = change(alter(2, "a", &[("retention.ms", 2, Some("1"))]));
+    let (code, message, _) = change(alter_configs_request(2, "a", &[("retention.ms", 2, Some("1"))]));
     assert_eq!(code, ErrorCode::InvalidConfig);
     assert_eq!(message.as_deref(), Some("Can't APPEND to key retention.ms because its type is not LIST."));
-    let (code, message, _) = change(alter(2, "nowhere", &[("retention.ms", 0, Some("1"))]));
+    let (code, message, _) = change(alter_configs_request(2, "nowhere", &[("retention.ms", 0, Some("1"))]));
     assert_eq!(code, ErrorCode::UnknownTopicOrPartition);
     assert_eq!(message.as_deref(), Some("The topic 'nowhere' does not exist."));
-    let (code, message, _) = change(alter(3, "a", &[]));
+    let (code, message, _) = change(alter_configs_request(3, "a", &[]));
     assert_eq!((code, message.as_deref()), (ErrorCode::UnsupportedVersion, Some("Unknown resource type 3.")));
-    let (code, message, _) = change(alter(4, "9", &[("x", 0, Some("1"))]));
+    let (code, message, _) = change(alter_configs_request(4, "9", &[("x", 0, Some("1"))]));
     assert_eq!((code, message.as_deref()), (ErrorCode::BrokerIdNotRegistered, Some("No node with id 9 found.")));
-    let (code, message, _) = change(alter(4, "1", &[("min.insync.replicas", 0, Some("1"))]));
+    let (code, message, _) = change(alter_configs_request(4, "1", &[("min.insync.replicas", 0, Some("1"))]));
     assert_eq!(code, ErrorCode::InvalidConfig);
     assert_eq!(message.as_deref(), Some("Broker-level min.insync.replicas cannot be altered while ELR is enabled."));
 }
@@ -461,7 +461,7 @@ fn configs_are_set_appended_and_deleted() {
 fn alter_configs_replaces_everything() {
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 1, 1));
-    cluster.run(|controller| controller.incremental_alter_configs(&alter(2, "a", &[("retention.ms", 0, Some("5"))])));
+    cluster.run(|controller| controller.incremental_alter_configs(&alter_configs_request(2, "a", &[("retention.ms", 0, Some("5"))])));
     use alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let config = AlterableConfig { name: "cleanup.policy".to_owned(), value: Some("compact".to_owned()), ..Default::default() };
     let resource = AlterConfigsResource { resource_type: 2, resource_name: "a".to_owned(), configs: vec![config], ..Default::default() };
@@ -501,7 +501,7 @@ fn a_second_incarnation_waits_for_the_first_ones_session() {
 }
 
 #[test]
-fn a_clean_restart_keeps_the_leader_clean() {
+fn a_clean_restart_needs_no_leader_recovery() {
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 1, 1));
     let epoch = cluster.epoch(1);
@@ -537,7 +537,7 @@ fn a_killed_broker_is_reelected_in_the_recovering_state() {
 #[test]
 fn a_silent_broker_is_fenced_and_its_partitions_move() {
     let mut cluster = Cluster::new(&[1, 2]);
-    assert_eq!(cluster.create_one(assigned("a", &[(0, &[1, 2])])).0, ErrorCode::None);
+    assert_eq!(cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])])).0, ErrorCode::None);
     cluster.controller.set_time(8999);
     cluster.heartbeat(2, false);
     assert_eq!(cluster.run(Controller::fence_stale_broker), None);
@@ -573,7 +573,7 @@ fn fail_over_within_heartbeat(cluster: &mut Cluster, broker_id: i32, want_shut_d
 #[test]
 fn the_next_controller_moves_the_remaining_leaders_of_a_stopping_broker() {
     let mut cluster = Cluster::new(&[1, 2]);
-    cluster.create_one(assigned("a", &[(0, &[1, 2]), (1, &[1, 2])]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2]), (1, &[1, 2])]));
     fail_over_within_heartbeat(&mut cluster, 1, true);
     assert_eq!((cluster.partition("a", 0).leader, cluster.partition("a", 1).leader), (2, 1));
     assert!(!cluster.heartbeat(1, true).should_shut_down);
@@ -588,19 +588,19 @@ fn the_next_controller_elects_the_remaining_leaders_of_an_unfenced_broker() {
     cluster.create_one(topic("a", 2, 1));
     cluster.controller.expire_session(1);
     cluster.run(Controller::fence_stale_broker);
-    assert!(cluster.controller.missed_elections().is_empty(), "a fenced broker cannot lead");
+    assert!(cluster.controller.missed_election_records().is_empty(), "a fenced broker cannot lead");
     fail_over_within_heartbeat(&mut cluster, 1, false);
     assert_eq!((cluster.partition("a", 0).leader, cluster.partition("a", 1).leader), (1, NO_LEADER));
-    let elections = cluster.controller.missed_elections();
+    let elections = cluster.controller.missed_election_records();
     cluster.apply(&elections);
     assert_eq!(cluster.partition("a", 1).leader, 1);
-    assert!(cluster.controller.missed_elections().is_empty());
+    assert!(cluster.controller.missed_election_records().is_empty());
 }
 
 #[test]
 fn preferred_leaders_are_restored() {
     let mut cluster = Cluster::new(&[1, 2]);
-    cluster.create_one(assigned("a", &[(0, &[1, 2])]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])]));
     let epoch = cluster.epoch(1);
     cluster.heartbeat(1, true);
     assert_eq!(cluster.partition("a", 0).leader, 2);
@@ -630,7 +630,7 @@ fn leader_balancing_resumes_where_the_last_pass_ended() {
         cluster.apply(&(0..count).map(|index| VersionedRecord::new(change(index), 2)).collect::<Vec<_>>());
     };
     for name in ["a", "b", "c"] {
-        cluster.create_one(assigned(name, &assignments));
+        cluster.create_one(topic_with_assignment(name, &assignments));
         unbalance(&mut cluster, name, 600);
     }
     assert!(cluster.run(Controller::balance_leaders));
@@ -645,7 +645,7 @@ fn leader_balancing_resumes_where_the_last_pass_ended() {
 #[test]
 fn an_unregistered_broker_leaves_no_trace() {
     let mut cluster = Cluster::new(&[1, 2]);
-    cluster.create_one(assigned("a", &[(0, &[2, 1])]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[2, 1])]));
     let request = UnregisterBrokerRequest { broker_id: 2, ..Default::default() };
     assert_eq!(cluster.run(|controller| controller.unregister_broker(&request)).error_code, 0);
     assert_eq!(cluster.partition("a", 0).leader, 1);
@@ -702,7 +702,7 @@ fn a_reassignment_adds_replicas_first_and_can_be_cancelled() {
 }
 
 #[test]
-fn the_replication_factor_stays_unless_it_may_change() {
+fn reassignment_changes_the_replication_factor_only_if_allowed() {
     use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(topic("a", 1, 1));
@@ -737,7 +737,7 @@ fn enabling_unclean_election_elects_a_leader_in_the_next_pass() {
     let now = |cluster: &Cluster| cluster.controller.image().topics.partition("a", 0).expect("a partition").leader;
     assert!(!cluster.run(Controller::elect_unclean_leaders));
     assert_eq!(now(&cluster), NO_LEADER, "nobody in sync is alive");
-    cluster.run(|controller| controller.incremental_alter_configs(&alter(2, "a", &[("unclean.leader.election.enable", 0, Some("true"))])));
+    cluster.run(|controller| controller.incremental_alter_configs(&alter_configs_request(2, "a", &[("unclean.leader.election.enable", 0, Some("true"))])));
     assert!(!cluster.run(Controller::elect_unclean_leaders));
     assert_eq!(now(&cluster), follower);
 }
@@ -768,7 +768,7 @@ fn a_replica_in_a_directory_that_is_offline_leads_nothing() {
 }
 
 #[test]
-fn a_quota_counts_partitions_and_refuses_single_topics() {
+fn the_mutation_quota_counts_partitions_and_rejects_per_topic() {
     let mut cluster = Cluster::new(&[1]);
     let request = CreateTopicsRequest { topics: vec![topic("a", 3, 1), topic("b", 2, 1)], ..Default::default() };
     let mut left = 4;
@@ -795,7 +795,7 @@ struct IsrChange {
 }
 
 impl IsrChange {
-    fn of(cluster: &Cluster, isr: &[i32]) -> IsrChange {
+    fn new(cluster: &Cluster, isr: &[i32]) -> IsrChange {
         let partition = cluster.partition("a", 0);
         IsrChange {
             broker_id: partition.leader,
@@ -806,7 +806,7 @@ impl IsrChange {
         }
     }
 
-    fn ask(self, cluster: &mut Cluster) -> (ErrorCode, Vec<i32>) {
+    fn submit(self, cluster: &mut Cluster) -> (ErrorCode, Vec<i32>) {
         use alter_partition_request::{BrokerState, PartitionData, TopicData};
         let members = self.isr.into_iter().map(|(broker_id, broker_epoch)| BrokerState { broker_id, broker_epoch, ..Default::default() });
         let partition = PartitionData {
@@ -833,24 +833,24 @@ impl IsrChange {
 #[test]
 fn a_leader_shrinks_and_grows_the_isr() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
-    cluster.create_one(assigned("a", &[(0, &[1, 2, 3])]));
-    assert_eq!(IsrChange::of(&cluster, &[1, 3]).ask(&mut cluster), (ErrorCode::None, vec![1, 3]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2, 3])]));
+    assert_eq!(IsrChange::new(&cluster, &[1, 3]).submit(&mut cluster), (ErrorCode::None, vec![1, 3]));
     let shrunk = cluster.partition("a", 0);
     assert_eq!((shrunk.isr.as_slice(), shrunk.leader_epoch, shrunk.partition_epoch), ([1, 3].as_slice(), 0, 1));
-    assert_eq!(IsrChange::of(&cluster, &[1, 3]).ask(&mut cluster), (ErrorCode::None, vec![1, 3]), "nothing to change is no error");
+    assert_eq!(IsrChange::new(&cluster, &[1, 3]).submit(&mut cluster), (ErrorCode::None, vec![1, 3]), "nothing to change is no error");
     assert_eq!(cluster.partition("a", 0).partition_epoch, 1);
-    assert_eq!(IsrChange::of(&cluster, &[1, 2, 3]).ask(&mut cluster), (ErrorCode::None, vec![1, 2, 3]));
+    assert_eq!(IsrChange::new(&cluster, &[1, 2, 3]).submit(&mut cluster), (ErrorCode::None, vec![1, 2, 3]));
 }
 
 #[test]
 fn an_isr_is_refused_as_kafka_refuses_it() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4]);
-    cluster.create_one(assigned("a", &[(0, &[1, 2, 3])]));
-    IsrChange::of(&cluster, &[1, 2]).ask(&mut cluster);
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2, 3])]));
+    IsrChange::new(&cluster, &[1, 2]).submit(&mut cluster);
     let mut refused = |change: &dyn Fn(&mut IsrChange), code: ErrorCode| {
-        let mut wanted = IsrChange::of(&cluster, &[1, 2, 3]);
+        let mut wanted = IsrChange::new(&cluster, &[1, 2, 3]);
         change(&mut wanted);
-        assert_eq!(wanted.ask(&mut cluster), (code, Vec::new()));
+        assert_eq!(wanted.submit(&mut cluster), (code, Vec::new()));
         assert_eq!(cluster.partition("a", 0).isr, [1, 2]);
     };
     refused(&|it| it.leader_epoch += 1, ErrorCode::NotController);
@@ -868,21 +868,21 @@ fn an_isr_is_refused_as_kafka_refuses_it() {
 #[test]
 fn a_fenced_or_stopping_broker_does_not_join_the_isr() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
-    cluster.create_one(assigned("a", &[(0, &[1, 2, 3]), (1, &[2, 3, 1])]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2, 3]), (1, &[2, 3, 1])]));
     cluster.heartbeat(2, true);
     assert_eq!(cluster.partition("a", 0).isr, [1, 3]);
-    assert_eq!(IsrChange::of(&cluster, &[1, 2, 3]).ask(&mut cluster).0, ErrorCode::IneligibleReplica);
+    assert_eq!(IsrChange::new(&cluster, &[1, 2, 3]).submit(&mut cluster).0, ErrorCode::IneligibleReplica);
     cluster.controller.expire_session(3);
     cluster.run(Controller::fence_stale_broker);
-    assert_eq!(IsrChange::of(&cluster, &[1, 3]).ask(&mut cluster).0, ErrorCode::IneligibleReplica);
+    assert_eq!(IsrChange::new(&cluster, &[1, 3]).submit(&mut cluster).0, ErrorCode::IneligibleReplica);
 }
 
 #[test]
 fn the_last_new_replica_in_sync_completes_a_reassignment() {
     let mut cluster = Cluster::new(&[1, 2]);
-    cluster.create_one(assigned("a", &[(0, &[1])]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1])]));
     assert_eq!(reassign(&mut cluster, "a", Some(vec![2])), (ErrorCode::None, None));
-    let (code, _) = IsrChange::of(&cluster, &[1, 2]).ask(&mut cluster);
+    let (code, _) = IsrChange::new(&cluster, &[1, 2]).submit(&mut cluster);
     assert_eq!(code, ErrorCode::NewLeaderElected);
     let partition = cluster.partition("a", 0);
     assert_eq!((partition.replicas.as_slice(), partition.isr.as_slice(), partition.leader), ([2].as_slice(), [2].as_slice(), 2));
@@ -891,7 +891,7 @@ fn the_last_new_replica_in_sync_completes_a_reassignment() {
 #[test]
 fn a_reassignment_that_reverts_an_earlier_one_completes() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
-    cluster.create_one(assigned("a", &[(0, &[1])]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1])]));
     assert_eq!(reassign(&mut cluster, "a", Some(vec![2])), (ErrorCode::None, None));
     // Nobody waits for replica 2 any more.
     assert_eq!(reassign(&mut cluster, "a", Some(vec![1])), (ErrorCode::None, None));
@@ -907,15 +907,15 @@ fn a_reassignment_that_reverts_an_earlier_one_completes() {
 #[test]
 fn a_replica_whose_disk_is_gone_is_neither_in_sync_nor_eligible() {
     let mut cluster = Cluster::new(&[1, 2]);
-    cluster.create_one(assigned("a", &[(0, &[1, 2])]));
-    cluster.run(|controller| controller.incremental_alter_configs(&alter(2, "a", &[("min.insync.replicas", 0, Some("2"))])));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])]));
+    cluster.run(|controller| controller.incremental_alter_configs(&alter_configs_request(2, "a", &[("min.insync.replicas", 0, Some("2"))])));
     let new_disk = Uuid::from_u128(1 << 90);
     let request = BrokerRegistrationRequest { log_dirs: vec![new_disk], ..registration(2, 2, cluster.epoch(2)) };
     cluster.controller.expire_session(2);
     cluster.run(|controller| controller.register_broker(&request));
     cluster.heartbeat(2, false);
     assert_eq!(cluster.partition("a", 0).elr, [2], "it has stopped cleanly");
-    assert_eq!(IsrChange::of(&cluster, &[1, 2]).ask(&mut cluster).0, ErrorCode::IneligibleReplica);
+    assert_eq!(IsrChange::new(&cluster, &[1, 2]).submit(&mut cluster).0, ErrorCode::IneligibleReplica);
 
     use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
     let topic_id = cluster.controller.image().topics.topic("a").expect("a topic").id;
@@ -924,5 +924,5 @@ fn a_replica_whose_disk_is_gone_is_neither_in_sync_nor_eligible() {
     let request = AssignReplicasToDirsRequest { broker_id: 2, broker_epoch: cluster.epoch(2), directories, ..Default::default() };
     cluster.run(|controller| controller.assign_replicas_to_directories(&request));
     assert!(cluster.partition("a", 0).elr.is_empty());
-    assert_eq!(IsrChange::of(&cluster, &[1, 2]).ask(&mut cluster), (ErrorCode::None, vec![1, 2]));
+    assert_eq!(IsrChange::new(&cluster, &[1, 2]).submit(&mut cluster), (ErrorCode::None, vec![1, 2]));
 }

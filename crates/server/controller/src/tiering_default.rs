@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_log::metadata::image::ConfigResource;
 
 use super::Controller;
-use super::config_names::{CLEANUP_POLICY, TIERED};
+use super::config_names::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE};
 
 impl Controller {
     /// The topic gets the config itself, because Apache Kafka has no default for it, and because a
@@ -13,10 +13,10 @@ impl Controller {
     pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut BTreeMap<String, String>) {
         let (broker, cluster) =
             (self.configs_of(&ConfigResource::broker(self.node_id)), self.configs_of(&ConfigResource::broker_default()));
-        if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(TIERED) {
+        if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(REMOTE_STORAGE_ENABLE) {
             let policy = self.schema.effective_topic_value(CLEANUP_POLICY, configs, broker, cluster).unwrap_or_default();
             if !policy.contains("compact") {
-                configs.insert(TIERED.to_owned(), "true".to_owned());
+                configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
                 // The client has not asked for tiering, so the brokers' local retention must not make
                 // its shorter retention invalid.
                 for (whole, local) in [("retention.ms", "local.retention.ms"), ("retention.bytes", "local.retention.bytes")] {

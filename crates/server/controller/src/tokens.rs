@@ -55,7 +55,7 @@ pub struct TokenSweep {
 
 impl<Q: Refuse> TokenOperation<Q> {
     /// Returns the end of a period that begins now. A request for 0 or less gets the longest.
-    fn end_ms(&self, requested_ms: i64, longest_ms: i64) -> i64 {
+    fn period_end_ms(&self, requested_ms: i64, longest_ms: i64) -> i64 {
         self.now_ms.saturating_add(if requested_ms > 0 { requested_ms.min(longest_ms) } else { longest_ms })
     }
 
@@ -85,7 +85,7 @@ impl Controller {
         let TokenOperation { request, requester, now_ms, .. } = operation;
         operation.decide(|| {
             let key = self.token_key(operation)?;
-            let max_timestamp_ms = operation.end_ms(request.max_lifetime_ms, operation.max_lifetime_ms);
+            let max_timestamp_ms = operation.period_end_ms(request.max_lifetime_ms, operation.max_lifetime_ms);
             let token = DelegationToken {
                 token_id: Uuid::random(&mut self.random).to_string(),
                 owner: owner(request, requester).to_string(),
@@ -116,7 +116,7 @@ impl Controller {
             operation.check_unexpired(token)?;
             operation.check_renewer(token)?;
             let (record, expiry_timestamp_ms) =
-                move_expiry(token, operation.end_ms(operation.request.renew_period_ms, operation.renew_period_ms));
+                update_expiry(token, operation.period_end_ms(operation.request.renew_period_ms, operation.renew_period_ms));
             Ok((record, RenewDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }))
         })
     }
@@ -130,10 +130,10 @@ impl Controller {
             let token = self.find_token(self.token_key(operation)?, &operation.request.hmac)?;
             operation.check_renewer(token)?;
             let (record, expiry_timestamp_ms) = match operation.request.expiry_time_period_ms {
-                ..0 => (removal(token), operation.now_ms),
+                ..0 => (removal_record(token), operation.now_ms),
                 period_ms => {
                     operation.check_unexpired(token)?;
-                    move_expiry(token, operation.now_ms.saturating_add(period_ms))
+                    update_expiry(token, operation.now_ms.saturating_add(period_ms))
                 }
             };
             Ok((record, ExpireDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() }))
@@ -143,7 +143,7 @@ impl Controller {
     /// The response is the number of removed tokens. Unless it is 0, more may be left.
     pub(super) fn sweep_tokens(&self, sweep: TokenSweep) -> ControllerResult<usize> {
         let expired = self.tokens().filter(|token| has_expired(token, sweep.now_ms));
-        let records: Vec<_> = expired.take(MAX_REMOVALS_PER_SWEEP).map(removal).collect();
+        let records: Vec<_> = expired.take(MAX_REMOVALS_PER_SWEEP).map(removal_record).collect();
         ControllerResult { response: records.len(), records }
     }
 
@@ -175,11 +175,11 @@ fn has_expired(token: &DelegationToken, now_ms: i64) -> bool {
 }
 
 /// Returns the record and the new expiry, which is never after the end of the token's life.
-fn move_expiry(token: &DelegationToken, wanted_ms: i64) -> (VersionedRecord, i64) {
+fn update_expiry(token: &DelegationToken, wanted_ms: i64) -> (VersionedRecord, i64) {
     let expiration_timestamp_ms = wanted_ms.min(token.max_timestamp_ms);
     (token_record(&DelegationToken { expiration_timestamp_ms, ..token.clone() }), expiration_timestamp_ms)
 }
 
-fn removal(token: &DelegationToken) -> VersionedRecord {
+fn removal_record(token: &DelegationToken) -> VersionedRecord {
     VersionedRecord::new(RemoveDelegationTokenRecord { token_id: token.token_id.clone(), ..Default::default() }, 0)
 }

@@ -11,22 +11,22 @@ use std::collections::BTreeMap;
 
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::MetadataImage;
-use ottla_tiered_storage::records::is_own_topic;
+use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tracing::warn;
 
 use super::api_error::ApiError;
-use super::config_names::TIERS_NEW_TOPICS;
+use super::config_names::LOG_REMOTE_STORAGE_ENABLE;
 
 const MIN_REPLICAS: &str = "topic.policy.min.replication.factor";
 const MIN_ISR: &str = "topic.policy.min.insync.replicas";
 const MAX_PARTITIONS: &str = "topic.policy.max.partitions";
-const NAME: &str = "topic.policy.name.pattern";
-const EXEMPT: &str = "topic.policy.exempt.pattern";
-const PROTECTED: &str = "topic.policy.protected.pattern";
-pub const NAMES: [&str; 6] = [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME, EXEMPT, PROTECTED];
+const NAME_PATTERN_CONFIG: &str = "topic.policy.name.pattern";
+const EXEMPT_TOPICS_CONFIG: &str = "topic.policy.exempt.pattern";
+const PROTECTED_TOPICS_CONFIG: &str = "topic.policy.protected.pattern";
+pub const CONFIG_NAMES: [&str; 6] = [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME_PATTERN_CONFIG, EXEMPT_TOPICS_CONFIG, PROTECTED_TOPICS_CONFIG];
 
 /// A policy setting's value, and its properties line for error messages.
 #[derive(Clone, Debug)]
@@ -65,14 +65,14 @@ pub struct TopicPolicy {
 impl TopicPolicy {
     pub fn of(properties: &BTreeMap<String, String>) -> Result<TopicPolicy, ConfigError> {
         Ok(TopicPolicy {
-            min_replicas: Rule::read(properties, MIN_REPLICAS, count)?,
-            min_isr: Rule::read(properties, MIN_ISR, count)?,
-            max_partitions: Rule::read(properties, MAX_PARTITIONS, count)?,
-            name: Rule::read(properties, NAME, pattern)?,
-            exempt: Rule::read(properties, EXEMPT, pattern)?,
-            protected: Rule::read(properties, PROTECTED, pattern)?,
+            min_replicas: Rule::read(properties, MIN_REPLICAS, parse_count)?,
+            min_isr: Rule::read(properties, MIN_ISR, parse_count)?,
+            max_partitions: Rule::read(properties, MAX_PARTITIONS, parse_count)?,
+            name: Rule::read(properties, NAME_PATTERN_CONFIG, parse_pattern)?,
+            exempt: Rule::read(properties, EXEMPT_TOPICS_CONFIG, parse_pattern)?,
+            protected: Rule::read(properties, PROTECTED_TOPICS_CONFIG, parse_pattern)?,
             can_tier: is_true(properties.get("remote.log.storage.system.enable")),
-            tiers_new_topics: is_true(properties.get(TIERS_NEW_TOPICS)),
+            tiers_new_topics: is_true(properties.get(LOG_REMOTE_STORAGE_ENABLE)),
         })
     }
 
@@ -86,17 +86,17 @@ impl TopicPolicy {
             );
         }
         (self.protected.is_some() && !is_broker)
-            .then(|| format!("{PROTECTED} does not stop the deletion of records on this node; every broker needs the setting too"))
+            .then(|| format!("{PROTECTED_TOPICS_CONFIG} does not stop the deletion of records on this node; every broker needs the setting too"))
     }
 
     /// Warns of each alternative that protects no topic. One that matches, such as `_schemas`, must
     /// not hide a mistake in another.
-    pub fn warn_of_idle_protection(&self, image: &MetadataImage) {
+    pub fn warn_of_unmatched_patterns(&self, image: &MetadataImage) {
         let Some(rule) = self.protected.as_ref().filter(|_| image.topics.iter().next().is_some()) else { return };
-        for alternative in alternatives(rule.line.split_once('=').map_or("", |(_, text)| text)) {
+        for alternative in split_alternatives(rule.line.split_once('=').map_or("", |(_, text)| text)) {
             let Ok(pattern) = Pattern::whole(alternative) else { continue };
             if !image.topics.iter().any(|topic| pattern.is_match(topic.name.as_str()).unwrap_or(true)) {
-                warn!("'{alternative}' in {PROTECTED} protects no topic; it is a regular expression that must match the whole name");
+                warn!("'{alternative}' in {PROTECTED_TOPICS_CONFIG} protects no topic; it is a regular expression that must match the whole name");
             }
         }
     }
@@ -111,13 +111,13 @@ impl TopicPolicy {
 
     /// Returns `log.remote.storage.enable`. `dynamic` has the configs of this node and of the cluster.
     pub(super) fn tiers_new_topics(&self, dynamic: [&BTreeMap<String, String>; 2]) -> bool {
-        let set = dynamic.iter().find_map(|configs| configs.get(TIERS_NEW_TOPICS));
+        let set = dynamic.iter().find_map(|configs| configs.get(LOG_REMOTE_STORAGE_ENABLE));
         if set.is_some() { is_true(set) } else { self.tiers_new_topics }
     }
 
     /// Rejects a change that would lose remote log metadata. The error includes `consequence`.
     pub(super) fn check_tiering(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
-        if !self.can_tier || !is_own_topic(topic) {
+        if !self.can_tier || !is_tiering_topic(topic) {
             return Ok(());
         }
         let text = format!("Tiered storage needs topic '{topic}', so {consequence} (remote.log.storage.system.enable=true).");
@@ -127,11 +127,11 @@ impl TopicPolicy {
     /// Internal topics are exempt: they have their own settings, and the brokers need them.
     fn is_exempt(&self, topic: &str) -> bool {
         topic_name::is_internal(topic)
-            || is_own_topic(topic)
+            || is_tiering_topic(topic)
             || self.exempt.as_ref().is_some_and(|rule| rule.value.is_match(topic).unwrap_or(false))
     }
 
-    fn protection_of(&self, topic: &str) -> Option<&Rule<Pattern>> {
+    fn find_protection_rule(&self, topic: &str) -> Option<&Rule<Pattern>> {
         self.protected.as_ref().filter(|rule| rule.value.is_match(topic).unwrap_or(true))
     }
 
@@ -173,16 +173,16 @@ impl TopicPolicy {
     }
 
     /// Rejects a destructive change of a protected topic. The error includes `consequence`.
-    pub fn check_loss(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
+    pub fn check_destructive_change(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
         self.check_tiering(topic, consequence)?;
-        self.protection_of(topic).map_or(Ok(()), |rule| rule.refuse(topic, &format!("is protected, so {consequence}")))
+        self.find_protection_rule(topic).map_or(Ok(()), |rule| rule.refuse(topic, &format!("is protected, so {consequence}")))
     }
 }
 
 /// Returns warnings about parts of a pattern that the format of a properties file drops.
 pub fn warnings_for_file(text: &str) -> Vec<String> {
     let mut warnings = Vec::new();
-    for name in [NAME, EXEMPT, PROTECTED] {
+    for name in [NAME_PATTERN_CONFIG, EXEMPT_TOPICS_CONFIG, PROTECTED_TOPICS_CONFIG] {
         let values = || text.lines().filter_map(|line| line.trim_start().strip_prefix(name));
         if values().count() > 1 {
             warnings.push(format!("only the last line with {name} counts; join the patterns with |"));
@@ -197,7 +197,7 @@ pub fn warnings_for_file(text: &str) -> Vec<String> {
 
 /// Splits a pattern at each `|` outside brackets. One that ignores case stays whole, because that
 /// flag also applies to the later alternatives.
-fn alternatives(text: &str) -> impl Iterator<Item = &str> {
+fn split_alternatives(text: &str) -> impl Iterator<Item = &str> {
     let mut depth = i32::from(text.contains("(?i)"));
     text.split(move |character: char| {
         depth += i32::from(matches!(character, '(' | '[')) - i32::from(matches!(character, ')' | ']'));
@@ -215,12 +215,12 @@ fn is_true(text: Option<&String>) -> bool {
     text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
-fn count(text: &str) -> Result<usize, String> {
+fn parse_count(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|&count| count > 0).ok_or_else(|| "expected a whole number above 0".to_owned())
 }
 
 /// Refuses a list, quotes, a trailing comment and a shell's wildcard, which would miss the topics.
-fn pattern(text: &str) -> Result<Pattern, String> {
+fn parse_pattern(text: &str) -> Result<Pattern, String> {
     let mut depth = 0;
     for character in text.chars() {
         match character {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::metadata::image::{ConfigResource, LeaderRecoveryState, PartitionRegistration, directory};
 use ottla_log::metadata::record::VersionedRecord;
-use ottla_tiered_storage::backup::topic::Commit;
+use ottla_tiered_storage::backup::topic::CommitRestoreRequest;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
@@ -19,7 +19,7 @@ use ottla_wire::protocol::messages::create_topics_response::{CreatableTopicConfi
 use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_wire::protocol::messages::*;
 
-use super::api_error::{ApiError, error_of};
+use super::api_error::{ApiError, to_api_error};
 use super::config_policy::PendingConfigs;
 use super::directories::is_cordoned;
 use super::placement::{UsableBroker, place};
@@ -29,11 +29,11 @@ use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, apply_quota
 const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
 
 /// The error text for a request that would need more records than one batch may contain.
-pub(super) const TOO_LARGE: &str = "Unable to perform excessively large batch operation.";
+pub(super) const TOO_LARGE_MESSAGE: &str = "Unable to perform excessively large batch operation.";
 
 /// Caches the previous topic's response configs, which are usually the same within a request.
 #[derive(Default)]
-struct ShownConfigs {
+struct ResponseConfigCache {
     is_of: Option<BTreeMap<String, String>>,
     configs: Vec<CreatableTopicConfigs>,
 }
@@ -61,7 +61,7 @@ impl Controller {
         let mut records = Vec::new();
         let too_many = self.planned_partitions(&wanted) > MAX_PARTITIONS_PER_REQUEST;
         let mut topics: Vec<CreatableTopicResult> = Vec::with_capacity(request.topics.len());
-        let (mut shown, accepted) = (ShownConfigs::default(), PendingConfigs::default());
+        let (mut shown, accepted) = (ResponseConfigCache::default(), PendingConfigs::default());
         // Differs: Kafka compares a name only with existing topics, so one request can create two
         // topics whose names collide.
         let mut created_names: BTreeMap<String, &str> = BTreeMap::new();
@@ -69,9 +69,9 @@ impl Controller {
             let normalized = topic_name::without_dots(&topic.name);
             let created = match created_names.get(&normalized) {
                 _ if too_many => Err(ApiError::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.")),
-                Some(colliding) => Err(collision(&topic.name, colliding)),
+                Some(colliding) => Err(name_collision_error(&topic.name, colliding)),
                 None => self
-                    .check_case(&topic.name, &created_names)
+                    .check_case_collision(&topic.name, &created_names)
                     .and_then(|()| self.create_topic(topic, quota, &mut records, &mut shown, &accepted)),
             };
             if created.is_ok() {
@@ -81,7 +81,7 @@ impl Controller {
         }
         if records.len() > MAX_RECORDS_PER_OPERATION {
             records.clear();
-            let refused = ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE);
+            let refused = ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE);
             topics.iter_mut().for_each(|topic| *topic = failed(&topic.name, refused.clone()));
         }
         for name in duplicates {
@@ -98,7 +98,7 @@ impl Controller {
     }
 
     /// Differs: Kafka accepts such a topic, and its brokers then open one directory for both.
-    fn check_case(&self, name: &str, created_names: &BTreeMap<String, &str>) -> Result<(), ApiError> {
+    fn check_case_collision(&self, name: &str, created_names: &BTreeMap<String, &str>) -> Result<(), ApiError> {
         if !self.ignores_case || self.image.topics.topic(name).is_some() {
             return Ok(());
         }
@@ -122,7 +122,7 @@ impl Controller {
     }
 
     /// Returns all configs of a topic on which `configs` are set.
-    fn show_configs(&self, configs: &BTreeMap<String, String>) -> Vec<CreatableTopicConfigs> {
+    fn response_configs(&self, configs: &BTreeMap<String, String>) -> Vec<CreatableTopicConfigs> {
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));
         let cluster = self.configs_of(&ConfigResource::broker_default());
         let effective = self.schema.effective_topic_configs(configs, broker, cluster).into_iter();
@@ -143,7 +143,7 @@ impl Controller {
         topic: &CreatableTopic,
         quota: &mut dyn FnMut(usize) -> bool,
         records: &mut Vec<VersionedRecord>,
-        shown: &mut ShownConfigs,
+        shown: &mut ResponseConfigCache,
         accepted: &PendingConfigs,
     ) -> Result<CreatableTopicResult, ApiError> {
         if self.image.topics.topic(&topic.name).is_some() {
@@ -153,7 +153,7 @@ impl Controller {
         if topic_name::has_collision_characters(&topic.name)
             && let Some(colliding) = self.collisions.get(&topic_name::without_dots(&topic.name)).and_then(BTreeSet::first)
         {
-            return Err(collision(&topic.name, colliding));
+            return Err(name_collision_error(&topic.name, colliding));
         }
         topic_name::validate(&topic.name).map_err(|reason| ApiError::new(ErrorCode::InvalidTopicException, reason))?;
 
@@ -168,11 +168,11 @@ impl Controller {
             configs.insert(config.name.clone(), config.value.clone().unwrap_or_default());
         }
         self.maybe_tier_new_topic(&topic.name, &mut configs);
-        let restore = configs.remove(Commit::CONFIG);
+        let restore = configs.remove(CommitRestoreRequest::CONFIG);
         let resource = ConfigResource::topic(&topic.name);
         let config_records = self.new_topic_config_records(&resource, &configs)?;
         let mut partitions = self.new_partitions(topic)?;
-        let old_id = restore.map(|commit| self.continue_deleted(&commit, &mut partitions)).transpose()?;
+        let old_id = restore.map(|commit| self.resume_deleted_partitions(&commit, &mut partitions)).transpose()?;
         self.topic_policy.check_name(&topic.name)?;
         self.topic_policy.check_partitions(&topic.name, partitions.len())?;
         self.topic_policy.check_replicas(&topic.name, partitions.first().map_or(0, |partition| partition.replicas.len()))?;
@@ -181,7 +181,7 @@ impl Controller {
 
         let topic_id = old_id.unwrap_or_else(|| Uuid::random(&mut self.random));
         if shown.is_of.as_ref() != Some(&configs) {
-            *shown = ShownConfigs { configs: self.show_configs(&configs), is_of: Some(configs) };
+            *shown = ResponseConfigCache { configs: self.response_configs(&configs), is_of: Some(configs) };
         }
         let result = CreatableTopicResult {
             name: topic.name.clone(),
@@ -355,7 +355,7 @@ impl Controller {
             let added = self.add_partitions(topic, quota);
             let error = match added {
                 Ok(added) if records.len() + added.len() > MAX_RECORDS_PER_OPERATION => {
-                    ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE)
+                    ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)
                 }
                 Ok(added) => {
                     records.extend(added);
@@ -401,7 +401,7 @@ impl Controller {
         }
         self.topic_policy.check_partitions(&wanted.name, wanted.count as usize)?;
         if additional > MAX_RECORDS_PER_OPERATION {
-            return Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE));
+            return Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE));
         }
         apply_quota(quota, additional)?;
         let Some((_, first)) = topic.partitions.first_key_value() else {
@@ -467,8 +467,8 @@ impl Controller {
                 Some(name) => respond(Some(name), topic.topic_id, invalid("You may not specify both topic name and topic id.")),
             }
         }
-        let (names, duplicate_names) = without_repeated(&names);
-        let (ids, duplicate_ids) = without_repeated(&ids);
+        let (names, duplicate_names) = split_duplicates(&names);
+        let (ids, duplicate_ids) = split_duplicates(&ids);
         duplicate_names.iter().for_each(|name| respond(Some(name), Uuid::ZERO, invalid("Duplicate topic name.")));
         duplicate_ids.iter().for_each(|&id| respond(None, id, invalid("Duplicate topic id.")));
 
@@ -496,20 +496,20 @@ impl Controller {
         for (name, id) in &doomed {
             let partitions = self.image.topics.topic_by_id(*id).map_or(0, |topic| topic.partition_count());
             let allowed = match records.len() < MAX_RECORDS_PER_OPERATION {
-                true => self.topic_policy.check_loss(name, "it cannot be deleted").and_then(|()| apply_quota(quota, partitions)),
-                false => Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE)),
+                true => self.topic_policy.check_destructive_change(name, "it cannot be deleted").and_then(|()| apply_quota(quota, partitions)),
+                false => Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)),
             };
             if allowed.is_ok() {
                 records.push(VersionedRecord::new(RemoveTopicRecord { topic_id: *id, ..Default::default() }, 0));
             }
-            respond(Some(name), *id, error_of(allowed));
+            respond(Some(name), *id, to_api_error(allowed));
         }
         ControllerResult { records: self.with_backups(records), response: DeleteTopicsResponse { responses, ..Default::default() } }
     }
 }
 
 /// Returns the error for names that differ only in '.' and '_', which collide in metrics.
-fn collision(name: &str, existing: &str) -> ApiError {
+fn name_collision_error(name: &str, existing: &str) -> ApiError {
     ApiError::new(ErrorCode::InvalidTopicException, format!("Topic '{name}' collides with existing topic: {existing}"))
 }
 
@@ -525,14 +525,14 @@ pub fn failed(name: &str, error: ApiError) -> CreatableTopicResult {
 }
 
 /// Returns the items that occur once, in their order, and those that occur several times.
-fn without_repeated<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
-    let repeated = repeated(items.iter().copied());
+fn split_duplicates<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
+    let repeated = find_duplicates(items.iter().copied());
     (items.iter().copied().filter(|item| !repeated.contains(item)).collect(), repeated)
 }
 
 /// Returns the items that occur several times. The controller refuses such topics in any request.
 #[doc(hidden)]
-pub fn repeated<T: Clone + Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
+pub fn find_duplicates<T: Clone + Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     items.filter(|item| !seen.insert(item.clone())).collect_set()
 }

@@ -24,7 +24,7 @@ use ottla_wire::protocol::messages::ConfigRecord;
 use super::Controller;
 use super::configs::config_record;
 
-const PREFIX: &str = "ottla.topic.";
+const BACKUP_KEY_PREFIX: &str = "ottla.topic.";
 
 /// Returns the broker that holds a topic's backup. Few topics share one, because a replayed record
 /// copies all configs of its resource. The name must be an `i32`, or Apache Kafka's controller stops.
@@ -35,43 +35,43 @@ fn backup_resource(topic_id: Uuid) -> ConfigResource {
 
 /// Returns whether a resource holds backups.
 pub fn is_backup(resource: &ConfigResource) -> bool {
-    resource.type_ == ConfigResourceType::Broker && is_negative(&resource.name)
+    resource.type_ == ConfigResourceType::Broker && is_negative_broker_id(&resource.name)
 }
 
 pub(super) fn is_backup_record(record: &ConfigRecord) -> bool {
-    record.resource_type == ConfigResourceType::Broker.code() && is_negative(&record.resource_name)
+    record.resource_type == ConfigResourceType::Broker.code() && is_negative_broker_id(&record.resource_name)
 }
 
 /// Returns whether a broker id is negative. `-0` is not, because requests can address it.
-fn is_negative(broker: &str) -> bool {
+fn is_negative_broker_id(broker: &str) -> bool {
     broker.parse::<i32>().is_ok_and(|id| id < 0)
 }
 
 fn backup_record(topic_id: Uuid, name: &str, value: Option<String>) -> VersionedRecord {
-    config_record(&backup_resource(topic_id), &format!("{PREFIX}{topic_id}.{name}"), value)
+    config_record(&backup_resource(topic_id), &format!("{BACKUP_KEY_PREFIX}{topic_id}.{name}"), value)
 }
 
-struct Entry<'a> {
+struct BackupEntry<'a> {
     topic_id: Uuid,
     name: &'a str,
     value: &'a str,
 }
 
-fn entries<'a>(image: &'a MetadataImage, holder: &ConfigResource) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+fn backup_entries<'a>(image: &'a MetadataImage, holder: &ConfigResource) -> impl Iterator<Item = BackupEntry<'a>> + use<'a> {
     image.configs.resource(holder).into_iter().flat_map(|configs| configs.iter()).filter_map(|(key, value)| {
-        let (topic_id, name) = key.strip_prefix(PREFIX)?.split_once('.')?;
-        validation_configs::contains(name).then_some(Entry { topic_id: topic_id.parse().ok()?, name, value })
+        let (topic_id, name) = key.strip_prefix(BACKUP_KEY_PREFIX)?.split_once('.')?;
+        validation_configs::contains(name).then_some(BackupEntry { topic_id: topic_id.parse().ok()?, name, value })
     })
 }
 
-fn backup_of(image: &MetadataImage, topic_id: Uuid) -> impl Iterator<Item = Entry<'_>> {
-    entries(image, &backup_resource(topic_id)).filter(move |entry| entry.topic_id == topic_id)
+fn topic_backup_entries(image: &MetadataImage, topic_id: Uuid) -> impl Iterator<Item = BackupEntry<'_>> {
+    backup_entries(image, &backup_resource(topic_id)).filter(move |entry| entry.topic_id == topic_id)
 }
 
 /// Returns whether the backup has each of a topic's own configs, with the same value.
 pub fn is_backed_up(image: &MetadataImage, topic: &str) -> bool {
     let (Some(known), Some(own)) = (image.topics.topic(topic), image.configs.resource(&ConfigResource::topic(topic))) else { return true };
-    let has = |name: &str, value: &str| backup_of(image, known.id).any(|entry| entry.name == name && entry.value == value);
+    let has = |name: &str, value: &str| topic_backup_entries(image, known.id).any(|entry| entry.name == name && entry.value == value);
     validation_configs::all().all(|name| own.get(name).is_none_or(|value| has(name, value)))
 }
 
@@ -79,7 +79,7 @@ pub fn is_backed_up(image: &MetadataImage, topic: &str) -> bool {
 /// topic's own value wins, because an older ottla changes that one alone.
 pub fn topic_configs<'a>(image: &'a MetadataImage, topic: &str) -> Cow<'a, BTreeMap<String, String>> {
     let mut configs = image.configs.resource(&ConfigResource::topic(topic)).map_or_else(Cow::default, |own| Cow::Borrowed(&**own));
-    for entry in image.topics.topic(topic).into_iter().flat_map(|topic| backup_of(image, topic.id)) {
+    for entry in image.topics.topic(topic).into_iter().flat_map(|topic| topic_backup_entries(image, topic.id)) {
         if !configs.contains_key(entry.name) {
             configs.to_mut().insert(entry.name.to_owned(), entry.value.to_owned());
         }
@@ -91,7 +91,7 @@ pub fn topic_configs<'a>(image: &'a MetadataImage, topic: &str) -> Cow<'a, BTree
 /// Apache Kafka nothing else shows that their configs have.
 pub fn changed_topics(delta: &MetadataDelta) -> impl Iterator<Item = &Arc<TopicImage>> {
     let holders = delta.changed_configs().iter().filter(|resource| is_backup(resource));
-    let old_and_new = holders.flat_map(|holder| entries(delta.image(), holder).chain(entries(delta.next(), holder)));
+    let old_and_new = holders.flat_map(|holder| backup_entries(delta.image(), holder).chain(backup_entries(delta.next(), holder)));
     old_and_new.filter_map(|entry| delta.next().topics.topic_by_id(entry.topic_id))
 }
 
@@ -109,11 +109,11 @@ impl Controller {
                     if config.resource_type == ConfigResourceType::Topic.code() && validation_configs::contains(&config.name) =>
                 {
                     let topic_id = self.image.topics.topic(&config.resource_name).map(|topic| topic.id).or(created);
-                    let is_due = |id: &Uuid| config.value.is_some() || backup_of(&self.image, *id).any(|entry| entry.name == config.name);
+                    let is_due = |id: &Uuid| config.value.is_some() || topic_backup_entries(&self.image, *id).any(|entry| entry.name == config.name);
                     backups.extend(topic_id.filter(is_due).map(|topic_id| backup_record(topic_id, &config.name, config.value.clone())));
                 }
                 MetadataRecord::RemoveTopic(topic) => {
-                    backups.extend(backup_of(&self.image, topic.topic_id).map(|entry| backup_record(entry.topic_id, entry.name, None)));
+                    backups.extend(topic_backup_entries(&self.image, topic.topic_id).map(|entry| backup_record(entry.topic_id, entry.name, None)));
                 }
                 _ => {}
             }
@@ -130,7 +130,7 @@ impl Controller {
         let mut records = Vec::new();
         for (resource, configs) in self.image.configs.iter() {
             if is_backup(resource) {
-                records.extend(entries(&self.image, resource).filter_map(|entry| self.restore_or_remove(&entry)));
+                records.extend(backup_entries(&self.image, resource).filter_map(|entry| self.restore_or_remove(&entry)));
             } else if resource.type_ == ConfigResourceType::Topic {
                 let own = validation_configs::all().filter_map(|name| Some((name, configs.get(name)?)));
                 records.extend(own.filter_map(|(name, value)| self.maybe_back_up(&resource.name, name, value)));
@@ -140,7 +140,7 @@ impl Controller {
     }
 
     /// Restores a topic's lost config, or removes a deleted topic's backup entry.
-    fn restore_or_remove(&self, entry: &Entry<'_>) -> Option<VersionedRecord> {
+    fn restore_or_remove(&self, entry: &BackupEntry<'_>) -> Option<VersionedRecord> {
         let Some(topic) = self.image.topics.topic_by_id(entry.topic_id) else {
             return Some(backup_record(entry.topic_id, entry.name, None));
         };
@@ -151,7 +151,7 @@ impl Controller {
 
     fn maybe_back_up(&self, topic: &str, name: &str, value: &str) -> Option<VersionedRecord> {
         let topic_id = self.image.topics.topic(topic)?.id;
-        let is_backed_up = backup_of(&self.image, topic_id).any(|entry| entry.name == name && entry.value == value);
+        let is_backed_up = topic_backup_entries(&self.image, topic_id).any(|entry| entry.name == name && entry.value == value);
         (!is_backed_up).then(|| backup_record(topic_id, name, Some(value.to_owned())))
     }
 }

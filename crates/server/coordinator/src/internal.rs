@@ -4,4 +4,4 @@ pub use crate::group::committed::{describe_group, list_groups};
 pub use crate::group::streams::describe::{describe_streams_group, update_topology_description};
 pub use crate::group::streams::settings::StreamsSettings;
 pub use crate::runtime::reads::View;
-pub use crate::transaction::confirmation::confirmed;
+pub use crate::transaction::confirmation::confirm_leadership_on_error;

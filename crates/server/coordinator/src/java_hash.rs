@@ -26,7 +26,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_hash_has_the_first_partition() {
+    fn minimum_hash_maps_to_partition_zero() {
         assert_eq!(hash_code("polygenelubricants"), i32::MIN);
         assert_eq!(partition_for("polygenelubricants", 50), 0);
     }

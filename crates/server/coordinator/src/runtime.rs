@@ -34,7 +34,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::timers::Now;
-use reads::{ReadOperation, Read, Reads, View};
+use reads::{ReadOperation, Read, PendingReads, View};
 use shard_task::ShardTask;
 
 /// Identifies a waiting request.
@@ -258,12 +258,12 @@ const LOADING: u8 = 0;
 const ACTIVE: u8 = 1;
 const FAILED: u8 = 2;
 
-type NewShard<S> = Arc<dyn Fn(i32) -> S + Send + Sync>;
+type ShardFactory<S> = Arc<dyn Fn(i32) -> S + Send + Sync>;
 type Reply = Box<dyn FnOnce(Result<(), ErrorCode>) + Send>;
 type Operation<S> = Box<dyn FnOnce(&mut S, Now) -> (EffectsOf<S>, Reply) + Send>;
 type ParkingOperation<S> = Box<dyn FnOnce(&mut S, Now, WaiterId) -> EffectsOf<S> + Send>;
 
-enum Job<S: Shard> {
+enum ShardJob<S: Shard> {
     /// `batchable`: the operation does not depend on earlier records in the same batch.
     Run {
         operation: Operation<S>,
@@ -290,7 +290,7 @@ enum Job<S: Shard> {
 struct Handle<S: Shard> {
     leader_epoch: i32,
     state: Arc<AtomicU8>,
-    jobs: mpsc::UnboundedSender<Job<S>>,
+    jobs: mpsc::UnboundedSender<ShardJob<S>>,
 }
 
 impl<S: Shard> Clone for Handle<S> {
@@ -304,7 +304,7 @@ pub struct Runtime<S: Shard, W> {
     shards: Mutex<HashMap<i32, Handle<S>>>,
     log: Arc<W>,
     clock: Arc<dyn Clock>,
-    new_shard: NewShard<S>,
+    new_shard: ShardFactory<S>,
     loads: Arc<Semaphore>,
     commit_timeout: Duration,
     tasks: tokio::runtime::Handle,
@@ -346,7 +346,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
                 return;
             }
             handle.leader_epoch = leader_epoch;
-            if handle.jobs.send(Job::ContinueInEpoch(leader_epoch)).is_ok() {
+            if handle.jobs.send(ShardJob::ContinueInEpoch(leader_epoch)).is_ok() {
                 return;
             }
         }
@@ -357,7 +357,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         let mut shard = (self.new_shard)(partition);
         shard.begin_epoch(leader_epoch);
         let (log, clock) = (Arc::clone(&self.log), Arc::clone(&self.clock));
-        let reads = Reads::new(partition, Arc::clone(&self.new_shard), Arc::clone(&self.loads));
+        let reads = PendingReads::new(partition, Arc::clone(&self.new_shard), Arc::clone(&self.loads));
         let task = ShardTask::new(partition, leader_epoch, shard, reads, log, clock, self.commit_timeout);
         self.tasks.spawn(Task::new(task.load_and_run(Arc::clone(&self.loads), state, jobs)));
     }
@@ -365,7 +365,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
     /// Stops serving a partition, because this broker no longer leads it.
     pub fn unload(&self, partition: i32) {
         if let Some(handle) = self.shards().remove(&partition) {
-            let _ = handle.jobs.send(Job::Unload);
+            let _ = handle.jobs.send(ShardJob::Unload);
         }
     }
 
@@ -376,7 +376,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         partitions
     }
 
-    fn send(&self, partition: i32, job: Job<S>) -> Result<(), ErrorCode> {
+    fn send(&self, partition: i32, job: ShardJob<S>) -> Result<(), ErrorCode> {
         let handle = self.shards().get(&partition).cloned().ok_or(ErrorCode::NotCoordinator)?;
         match handle.state.load(Ordering::Acquire) {
             ACTIVE => handle.jobs.send(job).map_err(|_| ErrorCode::NotCoordinator),
@@ -388,7 +388,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
     async fn run<T: Send + 'static>(
         &self,
         partition: i32,
-        job: impl FnOnce(Operation<S>) -> Job<S>,
+        job: impl FnOnce(Operation<S>) -> ShardJob<S>,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
@@ -412,7 +412,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         partition: i32,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(partition, |operation| Job::Run { operation, batchable: false }, operation).await
+        self.run(partition, |operation| ShardJob::Run { operation, batchable: false }, operation).await
     }
 
     /// As [`Runtime::write`], for operations that may share a batch because they do not depend on
@@ -422,7 +422,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         partition: i32,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(partition, |operation| Job::Run { operation, batchable: true }, operation).await
+        self.run(partition, |operation| ShardJob::Run { operation, batchable: true }, operation).await
     }
 
     /// As [`Runtime::write`], with the records in a producer's transaction.
@@ -432,7 +432,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         producer: TransactionalProducer,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(partition, |operation| Job::RunInTransaction { operation, producer }, operation).await
+        self.run(partition, |operation| ShardJob::RunInTransaction { operation, producer }, operation).await
     }
 
     /// Ends a producer's transaction in this partition. The shard begins at once. The future
@@ -442,7 +442,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         let reply: Reply = Box::new(move |committed| {
             let _ = sender.send(committed);
         });
-        let sent = self.send(partition, Job::EndTransaction { marker, reply });
+        let sent = self.send(partition, ShardJob::EndTransaction { marker, reply });
         async move {
             sent?;
             receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
@@ -455,7 +455,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         for handle in self.shards().values() {
             let operation = Arc::clone(&operation);
             let operation: Operation<S> = Box::new(move |shard, now| (operation(shard, now), Box::new(|_| ())));
-            let _ = handle.jobs.send(Job::Run { operation, batchable: false });
+            let _ = handle.jobs.send(ShardJob::Run { operation, batchable: false });
         }
     }
 
@@ -467,7 +467,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl Fn(&View<'_, S>) -> Option<T> + Send + 'static,
     ) -> Result<T, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        self.send(partition, Job::Read(Box::new(ReadOperation { operation, answer: None, sender })))?;
+        self.send(partition, ShardJob::Read(Box::new(ReadOperation { operation, answer: None, sender })))?;
         receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
     }
 
@@ -489,7 +489,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             let _ = sender.send(operation(shard, now));
             (Effects::default(), Box::new(|_| ()))
         });
-        self.send(partition, Job::Run { operation, batchable: false })?;
+        self.send(partition, ShardJob::Run { operation, batchable: false })?;
         receiver.await.map_err(|_| ErrorCode::NotCoordinator)
     }
 
@@ -500,7 +500,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl FnOnce(&mut S, Now, WaiterId) -> EffectsOf<S> + Send + 'static,
     ) -> Result<S::Parked, ErrorCode> {
         let (answer, receiver) = oneshot::channel();
-        self.send(partition, Job::Park { operation: Box::new(operation), answer })?;
+        self.send(partition, ShardJob::Park { operation: Box::new(operation), answer })?;
         receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
     }
 }

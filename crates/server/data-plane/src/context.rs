@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use ottla_control_plane::authentication::Authentication;
-use ottla_control_plane::backup_state::Backups;
+use ottla_control_plane::backup_state::BackupState;
 use ottla_control_plane::balancing::poll_registry::PollRegistry;
-use ottla_control_plane::balancing::status::StatusBoard;
+use ottla_control_plane::balancing::status::SharedBalancerStatus;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_control_plane::controller_link::heartbeat_connections::HeartbeatConnections;
 use ottla_control_plane::quorum::ControllerHandle;
@@ -43,7 +43,7 @@ use super::coordinators::topics_in_creation::TopicsInCreation;
 use super::coordinators::transaction::TransactionCoordinator;
 use super::dispatch::ListenerApis;
 use super::fetch_session::FetchSessions;
-use super::inter_broker::InterBroker;
+use super::inter_broker::InterBrokerClient;
 use super::metrics::Metrics;
 use super::metrics::telemetry::Telemetry;
 use super::net::request_memory::RequestMemory;
@@ -63,7 +63,7 @@ pub struct Node {
     pub authentication: Arc<Authentication>,
     /// The brokers' long polls for balancer commands, while this node is the active controller.
     pub balancer_polls: PollRegistry,
-    pub balancer_status: StatusBoard,
+    pub balancer_status: SharedBalancerStatus,
     pub clock: Arc<dyn Clock>,
     pub cluster_id: String,
     pub controller: ControllerHandle,
@@ -131,7 +131,7 @@ impl Node {
 pub struct Broker {
     pub node: Arc<Node>,
     pub replicas: Arc<Replicas>,
-    pub backups: Option<Arc<Backups>>,
+    pub backups: Option<Arc<BackupState>>,
     pub fetch_sessions: FetchSessions,
     pub producer_ids: Arc<ProducerIds>,
     pub groups: Arc<GroupCoordinator>,
@@ -140,7 +140,7 @@ pub struct Broker {
     pub transactions: Arc<TransactionCoordinator>,
     pub add_partitions_to_txn: AddPartitionsToTxn,
     /// The other brokers of the cluster.
-    pub inter_broker: Arc<InterBroker>,
+    pub inter_broker: Arc<InterBrokerClient>,
     /// Wakes the task that moves replicas to other directories.
     pub replica_moves: Notify,
     pub telemetry: Arc<Telemetry>,
@@ -171,7 +171,7 @@ impl Broker {
     }
 
     pub fn backup_status(&self) -> Option<BackupReport> {
-        self.backups.as_deref().map(Backups::report)
+        self.backups.as_deref().map(BackupState::report)
     }
 
     /// Returns whether the cluster has share groups (KIP-932).
@@ -180,7 +180,7 @@ impl Broker {
     }
 
     /// Returns whether any other broker can take over this broker's partitions.
-    pub fn has_successors(&self) -> bool {
+    pub fn has_failover_brokers(&self) -> bool {
         self.image().cluster.brokers.values().any(|broker| broker.id != self.node_id() && broker.is_active())
     }
 }

@@ -29,19 +29,19 @@ use super::reply::{IntoReply, Reply};
 
 /// A reply, and how long the node must not read from the client after it (KIP-219).
 #[derive(Debug)]
-pub struct Handled {
+pub struct ThrottledReply {
     pub reply: Reply,
     pub(crate) throttle_ms: u32,
 }
 
-impl Handled {
+impl ThrottledReply {
     /// Returns whether the connection serves another request right after this one.
     pub(crate) fn allows_pipelining(&self) -> bool {
         self.throttle_ms == 0 && !matches!(self.reply, Reply::Close(_))
     }
 }
 
-pub type Outcome<'a> = Pin<Box<dyn Future<Output = Result<Reply, DispatchError>> + Send + 'a>>;
+pub type DispatchOutcome<'a> = Pin<Box<dyn Future<Output = Result<Reply, DispatchError>> + Send + 'a>>;
 
 /// One line of the table of served APIs.
 pub struct ServedApi {
@@ -61,12 +61,12 @@ pub struct ServedApi {
 /// does in Kafka's schemas of the requests. It also decides what the handler may use, because a
 /// node with only the controller's role has no [`Broker`].
 pub enum Handler {
-    Broker(for<'a> fn(&'a Arc<Broker>, &'a RequestContext, Bytes) -> Outcome<'a>),
-    Both(for<'a> fn(&'a Node, &'a RequestContext, Bytes) -> Outcome<'a>),
-    Controller(for<'a> fn(&'a Node, &'a RequestContext, Bytes) -> Outcome<'a>),
+    Broker(for<'a> fn(&'a Arc<Broker>, &'a RequestContext, Bytes) -> DispatchOutcome<'a>),
+    Both(for<'a> fn(&'a Node, &'a RequestContext, Bytes) -> DispatchOutcome<'a>),
+    Controller(for<'a> fn(&'a Node, &'a RequestContext, Bytes) -> DispatchOutcome<'a>),
 }
 
-/// Returns the [`Outcome`] of a request: decodes it, evaluates `$handle`, and encodes the response.
+/// Returns the [`DispatchOutcome`] of a request: decodes it, evaluates `$handle`, and encodes the response.
 /// The code is compiled at the optimization level of the crate that expands the macro.
 #[macro_export]
 macro_rules! respond {
@@ -74,13 +74,13 @@ macro_rules! respond {
         Box::pin(async move {
             let $request = $crate::dispatch::decode::<ottla_wire::protocol::messages::$message>($body, $ctx.api_version)
                 .map_err(|source| $crate::reply::DispatchError::Malformed { key: $ctx.api_key, version: $ctx.api_version, source })?;
-            $crate::dispatch::complete($handle, $node, $ctx)
+            $crate::dispatch::finalize_response($handle, $node, $ctx)
         })
     };
 }
 
 /// Applies the client's quotas, counts the errors in `response`, and encodes it.
-pub fn complete(mut response: impl IntoReply, node: &Node, ctx: &RequestContext) -> Result<Reply, DispatchError> {
+pub fn finalize_response(mut response: impl IntoReply, node: &Node, ctx: &RequestContext) -> Result<Reply, DispatchError> {
     if ctx.account.is_some() {
         let throttle_ms = node.quotas.settle(ctx, response.has_response());
         response.set_throttle_time_ms(throttle_ms);
@@ -90,9 +90,9 @@ pub fn complete(mut response: impl IntoReply, node: &Node, ctx: &RequestContext)
 }
 
 /// Calls its argument with each error code in a response.
-type ErrorCodes<'a> = &'a dyn Fn(&mut dyn FnMut(i16));
+type ErrorCodeVisitor<'a> = &'a dyn Fn(&mut dyn FnMut(i16));
 
-fn count_errors(node: &Node, ctx: &RequestContext, error_codes: ErrorCodes<'_>) {
+fn count_errors(node: &Node, ctx: &RequestContext, error_codes: ErrorCodeVisitor<'_>) {
     node.metrics.requests.answered(ctx.api, error_codes);
     if let Some(is_refused) = &ctx.forwarded {
         error_codes(&mut |code| {
@@ -145,7 +145,7 @@ pub fn decode<M: Message>(body: Bytes, version: i16) -> Result<M, DecodeError> {
 }
 
 /// Answers the request in `frame`, which arrived on a listener of `role`.
-pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<Handled, DispatchError> {
+pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<ThrottledReply, DispatchError> {
     let node = role.node();
     let (ctx, body) = read_header(node, peer, frame)?;
     let unsupported = || DispatchError::UnsupportedVersion { key: ctx.api_key, version: ctx.api_version };
@@ -156,7 +156,7 @@ pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<Handled, D
         }
         let ctx = RequestContext { api_version: 0, ..ctx };
         let reply = handlers::api_versions::unsupported_version(&ctx).into_reply(&ctx)?;
-        return Ok(Handled { reply, throttle_ms: 0 });
+        return Ok(ThrottledReply { reply, throttle_ms: 0 });
     }
     let started = Instant::now();
     let work = match (&api.handler, role) {
@@ -165,9 +165,9 @@ pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<Handled, D
         (Handler::Broker(_), Role::Controller(_)) => return Err(unsupported()),
     };
     let handled = match &ctx.account {
-        None => work.await.map(|reply| Handled { reply, throttle_ms: 0 }),
+        None => work.await.map(|reply| ThrottledReply { reply, throttle_ms: 0 }),
         Some(account) => {
-            TimedFuture::new(work, Arc::clone(account)).await.map(|reply| Handled { reply, throttle_ms: node.quotas.settle(&ctx, true) })
+            TimedFuture::new(work, Arc::clone(account)).await.map(|reply| ThrottledReply { reply, throttle_ms: node.quotas.settle(&ctx, true) })
         }
     };
     let kind = (ctx.api, ctx.connection.fetches_as_follower());

@@ -10,12 +10,12 @@
 //!   only position from which a batch above the limits is sent (KIP-74).
 //! - A partition is *awake* or *idle*, and requests read only awake ones. It goes idle when the
 //!   reader has caught up. It wakes when it changes, when a request names it, and when the
-//!   [`ReaderView`] changes.
+//!   [`ReaderProperties`] changes.
 //! - Only a session's latest request collects changed partitions or marks partitions idle.
 //!
 //! Differs: Kafka reads all partitions of a session for each request.
 //!
-//! Differs: a follower's request with [`HURRY_EPOCH`] is refused as in Kafka, but also ends the wait
+//! Differs: a follower's request with [`INTERRUPT_FETCH_EPOCH`] is refused as in Kafka, but also ends the wait
 //! of the session's request. That is safe, because a wait may end at any time.
 //!
 //! Differs: with an authorizer, only the user who opened a session can continue or close it. A
@@ -27,7 +27,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard};
 
 use ottla_log::storage::log::FetchIsolation;
-use ottla_replication::leader_session::HURRY_EPOCH;
+use ottla_replication::leader_session::INTERRUPT_FETCH_EPOCH;
 use ottla_replication::waiters::Waiter;
 use ottla_replication::waiters::dirty_partitions::{DirtyPartitions, Watch, WatchGuard};
 use ottla_security::principal::Principal;
@@ -45,13 +45,13 @@ const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 /// Any new session may replace a session that has been unused for this time. A larger new session
 /// may also replace a session that was created this long ago.
-const EVICTION_MS: u64 = 120_000;
+const EVICTION_AGE_MS: u64 = 120_000;
 /// No topic has a longer name. A request with one gets no session, because the name would be hashed
 /// for each partition while all sessions are locked.
 const MAX_NAME_BYTES: usize = 255;
 /// Idle partitions are re-read once per this interval (up to twice as long), a few per request.
 /// This bounds the delay after a change without a wake-up, such as a direct write to the log.
-const SWEEP_MS: u64 = 300_000;
+const IDLE_REREAD_INTERVAL_MS: u64 = 300_000;
 
 /// A topic as the request names it: by id from version 13 on, and by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -81,12 +81,12 @@ pub(crate) struct SessionParams {
     pub(crate) is_privileged: bool,
     /// The only principal that may use the session, if there is an authorizer.
     pub(crate) owner: Option<Arc<Principal>>,
-    pub(crate) viewpoint: ReaderView,
+    pub(crate) viewpoint: ReaderProperties,
 }
 
 /// The properties of a reader that affect the result of a read, apart from the byte limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ReaderView {
+pub(crate) struct ReaderProperties {
     pub(crate) isolation: FetchIsolation,
     /// The id and epoch of the broker that fetches as a follower.
     pub(crate) follower: Option<(i32, i64)>,
@@ -134,7 +134,7 @@ impl FetchContext {
         for at in session.dirty.take() {
             self.wanted.extend(session.wake(at).cloned());
         }
-        session.dirty.take_hurry()
+        session.dirty.take_respond_now_flag()
     }
 
     /// Marks a partition idle until the returned watch fires. Call after [`FetchSessions::close`].
@@ -170,7 +170,7 @@ struct FetchSession {
     epoch: i32,
     uses_topic_ids: bool,
     is_privileged: bool,
-    viewpoint: ReaderView,
+    viewpoint: ReaderProperties,
     /// A removed partition leaves `None`, because watches refer to partitions by index.
     partitions: Vec<Option<CachedPartition>>,
     /// The position of each partition in `partitions`.
@@ -198,7 +198,7 @@ struct CachedPartition {
 }
 
 #[derive(Debug)]
-struct Slot {
+struct SessionSlot {
     session: Arc<Mutex<FetchSession>>,
     created_ms: u64,
     last_used_ms: u64,
@@ -210,19 +210,19 @@ struct Slot {
 #[derive(Debug)]
 pub struct FetchSessions {
     max_sessions: usize,
-    state: Mutex<State>,
+    state: Mutex<SessionCache>,
 }
 
 #[derive(Debug)]
-struct State {
-    slots: HashMap<i32, Slot>,
+struct SessionCache {
+    slots: HashMap<i32, SessionSlot>,
     random: Random,
     evictions: u64,
 }
 
 impl FetchSessions {
     pub fn new(max_sessions: usize, random: Random) -> FetchSessions {
-        FetchSessions { max_sessions, state: Mutex::new(State { slots: HashMap::new(), random, evictions: 0 }) }
+        FetchSessions { max_sessions, state: Mutex::new(SessionCache { slots: HashMap::new(), random, evictions: 0 }) }
     }
 
     /// Returns the number of sessions and the number of partitions in them.
@@ -264,7 +264,7 @@ impl FetchSessions {
         let shared = Arc::clone(&slot.session);
         let mut session = shared.lock();
         if session.epoch != epoch {
-            if epoch == HURRY_EPOCH && terms.is_privileged && session.viewpoint.follower == terms.viewpoint.follower {
+            if epoch == INTERRUPT_FETCH_EPOCH && terms.is_privileged && session.viewpoint.follower == terms.viewpoint.follower {
                 session.dirty.hurry();
             }
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -350,22 +350,22 @@ impl FetchSessions {
         let size = session.index.len();
         state.slots.insert(
             id,
-            Slot { session: Arc::new(Mutex::new(session)), created_ms: now_ms, last_used_ms: now_ms, is_privileged, owner, size },
+            SessionSlot { session: Arc::new(Mutex::new(session)), created_ms: now_ms, last_used_ms: now_ms, is_privileged, owner, size },
         );
         id
     }
 }
 
-impl State {
+impl SessionCache {
     /// Removes a session to make room for one with `size` partitions. Returns false if none may be
     /// removed. Source: `FetchSessionCacheShard.tryEvict`.
     fn evict(&mut self, is_privileged: bool, size: usize, now_ms: u64) -> bool {
         let stale = self.slots.iter().min_by_key(|(_, slot)| slot.last_used_ms).map(|(&id, slot)| (id, slot.last_used_ms));
         let victim = match stale {
-            Some((id, last_used_ms)) if now_ms.saturating_sub(last_used_ms) > EVICTION_MS => Some(id),
+            Some((id, last_used_ms)) if now_ms.saturating_sub(last_used_ms) > EVICTION_AGE_MS => Some(id),
             _ => {
-                let is_old = |slot: &Slot| now_ms.saturating_sub(slot.created_ms) > EVICTION_MS;
-                let worth = |slot: &Slot| (slot.is_privileged, slot.size);
+                let is_old = |slot: &SessionSlot| now_ms.saturating_sub(slot.created_ms) > EVICTION_AGE_MS;
+                let worth = |slot: &SessionSlot| (slot.is_privileged, slot.size);
                 let removable = self.slots.iter().filter(|(_, slot)| is_old(slot) || is_privileged && !slot.is_privileged);
                 let least = removable.min_by_key(|(_, slot)| worth(slot));
                 least.filter(|(_, slot)| worth(slot) < (is_privileged, size)).map(|(&id, _)| id)
@@ -426,7 +426,7 @@ impl FetchSession {
     /// Returns the partitions that a request must read, in read order.
     fn begin_request(&mut self, terms: SessionParams, now_ms: u64) -> Vec<PartitionFetch> {
         let count = self.partitions.len();
-        let mut due = (now_ms.saturating_sub(self.swept_ms).min(SWEEP_MS) * count as u64 / SWEEP_MS) as usize;
+        let mut due = (now_ms.saturating_sub(self.swept_ms).min(IDLE_REREAD_INTERVAL_MS) * count as u64 / IDLE_REREAD_INTERVAL_MS) as usize;
         if self.viewpoint != terms.viewpoint || self.is_privileged != terms.is_privileged {
             (self.viewpoint, self.is_privileged, due) = (terms.viewpoint, terms.is_privileged, count);
         }

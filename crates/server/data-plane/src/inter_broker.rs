@@ -1,7 +1,7 @@
 //! Calls to the other brokers of the cluster, on the listener that `inter.broker.listener.name`
 //! names. Source: `InterBrokerSendThread`.
 //!
-//! A coordinator is the leader of a partition of its topic, so [`InterBroker::leader`] finds
+//! A coordinator is the leader of a partition of its topic, so [`InterBrokerClient::leader`] finds
 //! coordinators too. Partitions led by this broker are called directly, without this module.
 
 pub(crate) mod batches;
@@ -25,7 +25,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE_BYTES: usize = 100 << 20;
 
 /// A client for the other brokers, with addresses from the metadata.
-pub struct InterBroker {
+pub struct InterBrokerClient {
     broker_id: i32,
     listener_name: String,
     request_timeout: Duration,
@@ -36,13 +36,13 @@ pub struct InterBroker {
 
 /// Whether a partition's leader is this broker or another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leader {
+pub enum LeaderLocation {
     ThisBroker,
     Other(i32),
 }
 
-impl InterBroker {
-    pub fn new(config: &BrokerConfig, metadata: Arc<MetadataCache>, credentials: NodeCredentials) -> Arc<InterBroker> {
+impl InterBrokerClient {
+    pub fn new(config: &BrokerConfig, metadata: Arc<MetadataCache>, credentials: NodeCredentials) -> Arc<InterBrokerClient> {
         let request_timeout = Duration::from_millis(u64::try_from(config.request_timeout_ms).unwrap_or(0));
         let options = ConnectionOptions {
             client_id: format!("broker-{}", config.node_id),
@@ -52,7 +52,7 @@ impl InterBroker {
             receive_buffer: None,
             max_response_bytes: MAX_RESPONSE_BYTES,
         };
-        Arc::new(InterBroker {
+        Arc::new(InterBrokerClient {
             broker_id: config.node_id,
             listener_name: config.inter_broker_listener_name.clone(),
             request_timeout,
@@ -63,11 +63,11 @@ impl InterBroker {
     }
 
     /// Returns a partition's leader, or `None` if it is leaderless or unknown.
-    pub fn leader(&self, topic: &str, partition: i32) -> Option<Leader> {
+    pub fn leader(&self, topic: &str, partition: i32) -> Option<LeaderLocation> {
         match self.metadata.image().topics.partition(topic, partition)?.leader {
-            id if id == self.broker_id => Some(Leader::ThisBroker),
+            id if id == self.broker_id => Some(LeaderLocation::ThisBroker),
             id if id < 0 => None,
-            id => Some(Leader::Other(id)),
+            id => Some(LeaderLocation::Other(id)),
         }
     }
 
@@ -110,7 +110,7 @@ impl InterBroker {
     }
 
     /// Sends a request to a broker whether or not it is fenced, for a node whose metadata may be old.
-    pub async fn call_registered<R: Request>(&self, broker: i32, request: &R) -> Option<R::Response> {
+    pub async fn call_even_if_fenced<R: Request>(&self, broker: i32, request: &R) -> Option<R::Response> {
         let image = self.metadata.image();
         let endpoint = image.cluster.broker(broker)?.listener(&self.listener_name)?;
         self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, self.request_timeout).await.ok()
@@ -125,28 +125,28 @@ impl InterBroker {
 
 #[cfg(test)]
 mod tests {
-    use super::mock::{Mock, PEER};
+    use super::mock::{MockBroker, PEER_BROKER_ID};
     use super::*;
     use ottla_wire::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
     #[tokio::test]
     async fn a_broker_is_called_at_its_registered_address() {
-        let mock = Mock::start(|_: ListGroupsRequest| async { ListGroupsResponse { error_code: 7, ..Default::default() } }).await;
-        let response = mock.brokers.call(PEER, &ListGroupsRequest::default()).await;
+        let mock = MockBroker::start(|_: ListGroupsRequest| async { ListGroupsResponse { error_code: 7, ..Default::default() } }).await;
+        let response = mock.brokers.call(PEER_BROKER_ID, &ListGroupsRequest::default()).await;
         assert_eq!(response.expect("an answer").error_code, 7);
-        assert_eq!(mock.brokers.call(PEER + 1, &ListGroupsRequest::default()).await.err(), Some(ErrorCode::NetworkException));
+        assert_eq!(mock.brokers.call(PEER_BROKER_ID + 1, &ListGroupsRequest::default()).await.err(), Some(ErrorCode::NetworkException));
     }
 
     #[tokio::test]
     async fn a_call_ends_when_its_broker_is_fenced() {
         let (asked, mut has_asked) = tokio::sync::mpsc::unbounded_channel();
-        let mock = Mock::start(move |_: ListGroupsRequest| {
+        let mock = MockBroker::start(move |_: ListGroupsRequest| {
             asked.send(()).expect("the test runs");
             std::future::pending()
         })
         .await;
         let brokers = Arc::clone(&mock.brokers);
-        let call = tokio::spawn(async move { brokers.call(PEER, &ListGroupsRequest::default()).await });
+        let call = tokio::spawn(async move { brokers.call(PEER_BROKER_ID, &ListGroupsRequest::default()).await });
         has_asked.recv().await.expect("a request");
         mock.register(true);
         assert_eq!(call.await.expect("no panic").err(), Some(ErrorCode::NetworkException));

@@ -18,7 +18,7 @@ pub(crate) fn leader_of(broker: &Broker, image: &MetadataImage, topic: &str, par
 
 /// Returns the endpoint of each of the `leaders` once, on the listener that the client uses.
 /// `make(id, host, port, rack)` builds the result's entries.
-pub(crate) fn of<T>(
+pub(crate) fn resolve_endpoints<T>(
     image: &MetadataImage,
     listener_name: &str,
     leaders: Vec<i32>,

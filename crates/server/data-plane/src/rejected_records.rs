@@ -9,19 +9,19 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-const PERIOD_MS: u64 = 60_000;
+const WARNING_WINDOW_MS: u64 = 60_000;
 /// The maximum number of warnings per period.
 const MAX_WARNINGS: usize = 100;
 
 /// Errors of normal operation, after which a client refreshes its metadata or waits, and retries.
-const ROUTINE: [ErrorCode; 4] =
+const ROUTINE_ERRORS: [ErrorCode; 4] =
     [ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId, ErrorCode::ConcurrentTransactions];
 
 #[derive(Debug, Default)]
-pub struct RejectedRecords(Mutex<Period>);
+pub struct RejectedRecords(Mutex<WarningWindow>);
 
 #[derive(Debug, Default)]
-struct Period {
+struct WarningWindow {
     start_ms: u64,
     logged: BTreeSet<(String, i16)>,
 }
@@ -29,7 +29,7 @@ struct Period {
 impl RejectedRecords {
     /// Logs a rejected batch, unless the error is routine or was logged recently.
     pub(crate) fn log(&self, now_ms: u64, ctx: &RequestContext, (topic, partition): (&str, i32), code: ErrorCode, reason: &str) {
-        if ROUTINE.contains(&code) || !self.admit(now_ms, topic, code) {
+        if ROUTINE_ERRORS.contains(&code) || !self.should_log(now_ms, topic, code) {
             return;
         }
         tracing::warn!(
@@ -42,10 +42,10 @@ impl RejectedRecords {
         );
     }
 
-    fn admit(&self, now_ms: u64, topic: &str, code: ErrorCode) -> bool {
+    fn should_log(&self, now_ms: u64, topic: &str, code: ErrorCode) -> bool {
         let mut period = self.0.lock();
-        if period.logged.is_empty() || now_ms.saturating_sub(period.start_ms) >= PERIOD_MS {
-            *period = Period { start_ms: now_ms, logged: BTreeSet::new() };
+        if period.logged.is_empty() || now_ms.saturating_sub(period.start_ms) >= WARNING_WINDOW_MS {
+            *period = WarningWindow { start_ms: now_ms, logged: BTreeSet::new() };
         }
         period.logged.len() < MAX_WARNINGS && period.logged.insert((format!("{topic:.249}"), code.code()))
     }

@@ -22,18 +22,18 @@ pub enum DispatchError {
     Short { bytes: usize },
     #[error("unknown API key {key} (version {version})")]
     UnknownKey { key: i16, version: i16 },
-    #[error("{} version {version} is not served", name(*key))]
+    #[error("{} version {version} is not served", api_name(*key))]
     UnsupportedVersion { key: ApiKey, version: i16 },
-    #[error("malformed {} request, version {version}: {source}", name(*key))]
+    #[error("malformed {} request, version {version}: {source}", api_name(*key))]
     Malformed { key: ApiKey, version: i16, source: DecodeError },
     #[error("malformed request header: {0}")]
     MalformedHeader(DecodeError),
-    #[error("a response to {} version {version} could not be encoded: {source}", name(*key))]
+    #[error("a response to {} version {version} could not be encoded: {source}", api_name(*key))]
     Unencodable { key: ApiKey, version: i16, source: EncodeError },
 }
 
 /// Returns the API's name for error messages.
-fn name(key: ApiKey) -> &'static str {
+fn api_name(key: ApiKey) -> &'static str {
     if key == ApiKey::LATER { "Envelope (or an API newer than Kafka 4.3)" } else { key.name() }
 }
 
@@ -73,33 +73,33 @@ impl<M: Message> IntoReply for M {
 
 /// A response, or the decision to send none.
 #[derive(Debug)]
-pub(crate) enum Answer<M> {
+pub(crate) enum OptionalResponse<M> {
     Response(M),
     Nothing,
     Close(String),
 }
 
-impl<M: Message> IntoReply for Answer<M> {
+impl<M: Message> IntoReply for OptionalResponse<M> {
     fn into_reply(self, ctx: &RequestContext) -> Result<Reply, DispatchError> {
         match self {
-            Answer::Response(response) => response.into_reply(ctx),
-            Answer::Nothing => Ok(Reply::Nothing),
-            Answer::Close(reason) => Ok(Reply::Close(reason)),
+            OptionalResponse::Response(response) => response.into_reply(ctx),
+            OptionalResponse::Nothing => Ok(Reply::Nothing),
+            OptionalResponse::Close(reason) => Ok(Reply::Close(reason)),
         }
     }
 
     fn has_response(&self) -> bool {
-        matches!(self, Answer::Response(_))
+        matches!(self, OptionalResponse::Response(_))
     }
 
     fn set_throttle_time_ms(&mut self, throttle_ms: u32) {
-        if let Answer::Response(response) = self {
+        if let OptionalResponse::Response(response) = self {
             IntoReply::set_throttle_time_ms(response, throttle_ms);
         }
     }
 
     fn visit_error_codes(&self, visit: &mut dyn FnMut(i16)) {
-        if let Answer::Response(response) = self {
+        if let OptionalResponse::Response(response) = self {
             response.each_error_code(visit);
         }
     }

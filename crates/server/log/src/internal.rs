@@ -8,31 +8,31 @@ use crate::metadata::config::{ConfigError, rules};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::format::{self, FormatError, FormatOptions};
 pub use crate::storage::check::accept_loss::accept_loss;
-pub use crate::storage::dir_health::stall::{Stall, is_any_stalled};
+pub use crate::storage::dir_health::stall::{StallLevel, is_any_stalled};
 use crate::storage::errors::StorageError;
 pub use crate::storage::fs::calls::{Call, step};
-pub use crate::storage::hangs::{HangLimits, HangWatch, HangReport};
+pub use crate::storage::hangs::{HangLimits, HangWatchdog, HangReport};
 pub use crate::storage::log::repair::{RepairError, Source};
 use crate::storage::log_dirs;
-pub use crate::storage::log_dirs::rebuild::Rebuild;
+pub use crate::storage::log_dirs::rebuild::LogRebuild;
 pub use crate::storage::log_dirs::scrub::Scrub;
-pub use crate::workers::{Task, Workers, unless_stalled, watched};
+pub use crate::workers::{Task, Workers, run_unless_stalled, with_stall_protection};
 use ottla_wire::common::uuid::Uuid;
 
 /// Detection and reporting of corrupt log data.
 pub mod damage {
-    pub use crate::storage::damage::{Damage, DamageStats, age, announce, discoveries, distrust_fresh_bytes, report};
+    pub use crate::storage::damage::{Damage, DamageStats, tick_verification_window, report_damage, subscribe_to_damage, start_verifying_recent_writes, report};
 }
 
 /// Warnings for dynamic broker configs that a cluster accepts but cannot apply.
 pub mod unapplied {
-    pub use crate::metadata::config::unapplied::{FALL_BACK, PROVIDERS, applying_broker, is_reference, warning_of_secret, warnings};
+    pub use crate::metadata::config::unapplied::{DROPPED_CONFIGS_WARNING, PROVIDERS, target_broker_id, is_provider_reference, secret_reference_warning, warnings};
 }
 
 /// The interface between tiered storage and a log.
 pub mod tier {
-    pub use crate::storage::log::continuation::{RemoteEnd, epochs_ascend, remote_epochs};
-    pub use crate::storage::log::tier::{History, TierConfig};
+    pub use crate::storage::log::continuation::{RemoteEndState, epochs_ascend, parse_remote_epochs};
+    pub use crate::storage::log::tier::{ReplicaHistory, TierConfig};
     pub use crate::storage::log::upload::{LocalSegment, SegmentUpload};
     pub use crate::storage::txn_index::AbortedTxn as Aborted;
 }
@@ -41,7 +41,7 @@ pub mod tier {
 pub mod validation {
     use crate::storage::config::LogConfig;
     use crate::storage::errors::{AppendError, RecordError};
-    use crate::storage::inflate::{Content, Inflaters};
+    use crate::storage::inflate::{BatchInspection, InflaterPool};
     use crate::storage::validator;
     use ottla_wire::protocol::batch::{BatchView, DecompressionLimits};
 
@@ -58,15 +58,15 @@ pub mod validation {
         validator::invalid_records(count, errors)
     }
 
-    /// Like [`Inflaters::inspect`], and passes the batch to `read` if it was decompressed.
-    pub fn inspect_and_read(inflaters: &Inflaters, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> Content {
+    /// Like [`InflaterPool::inspect`], and passes the batch to `read` if it was decompressed.
+    pub fn inspect_and_read(inflaters: &InflaterPool, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> BatchInspection {
         inflaters.inspect_and_read(batch, Some(read))
     }
 }
 
 /// Checks `log.remote.copy.lag.*` against the retention in this unit. `value` reads a node's config.
 pub fn check_remote_copy_lag(unit: &str, retention: i64, value: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
-    rules::remote_copy_lag("log.", unit, retention, value)
+    rules::validate_remote_copy_lag("log.", unit, retention, value)
 }
 
 /// Returns whether startup would format the directories, or the error that it would fail with.
@@ -82,7 +82,7 @@ pub fn is_in_use(dir: &Path) -> Result<bool, StorageError> {
 
 /// Returns whether the file system of a formatted log directory ignores case.
 pub fn ignores_case(dir: &Path) -> bool {
-    crate::storage::letter_case::is_ignored_in(dir)
+    crate::storage::letter_case::is_case_insensitive(dir)
 }
 
 /// The result of a dry run of a node's startup, which `ottla check` prints.

@@ -11,7 +11,7 @@
 //!
 //! Invariant: the spare worker is held back only while tasks run on the workers themselves.
 //! Invariant: a task that can call a disk, or take a lock of a log or a partition, is a [`Task`] or
-//! is [`watched`]. Otherwise it could block the spare worker too.
+//! is [`with_stall_protection`]. Otherwise it could block the spare worker too.
 
 use std::io;
 use std::num::NonZero;
@@ -27,13 +27,13 @@ use crate::storage::dir_health::stall::is_any_stalled;
 use crate::storage::fs::calls;
 
 /// How long a task has to react to a wake-up before it gets a substitute.
-const REACTION_TIME: Duration = Duration::from_millis(50);
+const WAKE_UP_TIMEOUT: Duration = Duration::from_millis(50);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Each request that waits for a disk keeps a thread, and Tokio's 512 would leave none for the others.
 const MAX_THREADS: usize = 1 << 16;
 
 static WORKERS: OnceLock<Workers> = OnceLock::new();
-static IS_ALARMED: AtomicBool = AtomicBool::new(false);
+static IS_IN_STALL_MODE: AtomicBool = AtomicBool::new(false);
 static IS_STOPPED: AtomicBool = AtomicBool::new(false);
 /// The polls in progress that have given their worker away.
 static POLLS_WITHOUT_WORKER: AtomicUsize = AtomicUsize::new(0);
@@ -43,7 +43,7 @@ pub struct Workers {
     runtime: Handle,
     state: Mutex<State>,
     released: Condvar,
-    tasks: Mutex<Vec<Weak<dyn Substitutable>>>,
+    tasks: Mutex<Vec<Weak<dyn FallbackPollable>>>,
 }
 
 #[derive(Default)]
@@ -104,7 +104,7 @@ impl Workers {
     pub fn alarm(&self) {
         if self.release() {
             for task in lock(&self.tasks).iter() {
-                self.runtime.spawn(substitute(Weak::clone(task)));
+                self.runtime.spawn(run_fallback_poller(Weak::clone(task)));
             }
         }
     }
@@ -112,7 +112,7 @@ impl Workers {
     /// Lets the spare worker run. Returns whether it was held back.
     fn release(&self) -> bool {
         let mut state = lock(&self.state);
-        IS_ALARMED.store(true, Ordering::SeqCst);
+        IS_IN_STALL_MODE.store(true, Ordering::SeqCst);
         state.alarms += 1;
         self.released.notify_all();
         std::mem::take(&mut state.is_spare_parked)
@@ -122,12 +122,12 @@ impl Workers {
     pub fn calm(&'static self) {
         let mut state = lock(&self.state);
         if !std::mem::replace(&mut state.is_spare_parked, true) {
-            self.runtime.spawn(self.park_spare(state.alarms));
+            self.runtime.spawn(self.park_spare_worker(state.alarms));
         }
     }
 
     /// Parks a worker as the spare until the next alarm.
-    async fn park_spare(&'static self, alarms: u64) {
+    async fn park_spare_worker(&'static self, alarms: u64) {
         // Yielding empties this worker's LIFO slot, which other workers cannot steal from.
         tokio::task::yield_now().await;
         // This worker may have been driving I/O and timers. An external spawn wakes another.
@@ -136,12 +136,12 @@ impl Workers {
         if woken.is_err() {
             state.is_spare_parked = false;
         } else if state.alarms == alarms {
-            IS_ALARMED.store(false, Ordering::SeqCst);
+            IS_IN_STALL_MODE.store(false, Ordering::SeqCst);
             drop(self.released.wait_while(state, |state| state.alarms == alarms));
         }
     }
 
-    fn add(&self, task: Weak<dyn Substitutable>) {
+    fn add(&self, task: Weak<dyn FallbackPollable>) {
         let mut tasks = lock(&self.tasks);
         if tasks.len() == tasks.capacity() {
             tasks.retain(|known| known.strong_count() > 0);
@@ -154,32 +154,32 @@ impl Workers {
 
 /// Runs one poll. During an alarm, it first hands the worker to another thread.
 #[inline]
-fn step<T>(poll: impl FnOnce() -> T) -> T {
-    let is_alarmed = IS_ALARMED.load(Ordering::Relaxed) && Workers::current().is_some();
-    if is_alarmed { step_without_worker(poll) } else { calls::step(poll) }
+fn run_poll<T>(poll: impl FnOnce() -> T) -> T {
+    let is_alarmed = IS_IN_STALL_MODE.load(Ordering::Relaxed) && Workers::current().is_some();
+    if is_alarmed { run_poll_off_worker(poll) } else { calls::step(poll) }
 }
 
 #[cold]
-fn step_without_worker<T>(poll: impl FnOnce() -> T) -> T {
-    struct Counted;
-    impl Drop for Counted {
+fn run_poll_off_worker<T>(poll: impl FnOnce() -> T) -> T {
+    struct PollCountGuard;
+    impl Drop for PollCountGuard {
         fn drop(&mut self) {
             POLLS_WITHOUT_WORKER.fetch_sub(1, Ordering::SeqCst);
         }
     }
     POLLS_WITHOUT_WORKER.fetch_add(1, Ordering::SeqCst);
-    let _counted = Counted;
+    let _counted = PollCountGuard;
     if IS_STOPPED.load(Ordering::SeqCst) { calls::step(poll) } else { tokio::task::block_in_place(|| calls::step(poll)) }
 }
 
 /// Keeps a part of a short task that is not a [`Task`] from blocking a worker during an alarm.
-pub async fn watched<T>(work: impl Future<Output = T>) -> T {
+pub async fn with_stall_protection<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
-    std::future::poll_fn(|context| step(|| work.as_mut().poll(context))).await
+    std::future::poll_fn(|context| run_poll(|| work.as_mut().poll(context))).await
 }
 
 /// Awaits `work`, or returns `None` once `is_stalled` reports a stalled disk.
-pub async fn unless_stalled<T>(is_stalled: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
+pub async fn run_unless_stalled<T>(is_stalled: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     loop {
         match tokio::time::timeout(STALL_CHECK_INTERVAL, &mut work).await {
@@ -195,14 +195,14 @@ pub struct Task<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
     /// Locked during each poll.
-    work: Mutex<Work<T>>,
+    work: Mutex<TaskState<T>>,
     /// The number of polls by the spawned task.
     polls: AtomicU64,
     /// The waker of the spawned task.
     waker: OnceLock<Waker>,
 }
 
-enum Work<T> {
+enum TaskState<T> {
     Running(Pin<Box<dyn Future<Output = T> + Send>>),
     /// A substitute has finished it.
     Ended(Option<T>),
@@ -210,11 +210,11 @@ enum Work<T> {
 
 impl<T: Send + 'static> Task<T> {
     pub fn new(work: impl Future<Output = T> + Send + 'static) -> Task<T> {
-        Task::of_box(Box::pin(work))
+        Task::from_boxed(Box::pin(work))
     }
 
-    fn of_box(work: Pin<Box<dyn Future<Output = T> + Send>>) -> Task<T> {
-        let shared = Arc::new(Shared { work: Mutex::new(Work::Running(work)), polls: AtomicU64::new(0), waker: OnceLock::new() });
+    fn from_boxed(work: Pin<Box<dyn Future<Output = T> + Send>>) -> Task<T> {
+        let shared = Arc::new(Shared { work: Mutex::new(TaskState::Running(work)), polls: AtomicU64::new(0), waker: OnceLock::new() });
         if let Some(workers) = WORKERS.get() {
             workers.add(Arc::<Shared<T>>::downgrade(&shared));
         }
@@ -233,8 +233,8 @@ impl<T> Future for Task<T> {
         }
         shared.polls.store(polls + 1, Ordering::Release);
         match shared.work.try_lock().as_deref_mut() {
-            Ok(Work::Running(work)) => step(|| work.as_mut().poll(context)),
-            Ok(Work::Ended(output)) => output.take().map_or(Poll::Pending, Poll::Ready),
+            Ok(TaskState::Running(work)) => run_poll(|| work.as_mut().poll(context)),
+            Ok(TaskState::Ended(output)) => output.take().map_or(Poll::Pending, Poll::Ready),
             // The substitute wakes this task when it stops.
             Err(TryLockError::WouldBlock) => Poll::Pending,
             Err(TryLockError::Poisoned(_)) => panic!("the task has panicked in its fallback poller"),
@@ -243,14 +243,14 @@ impl<T> Future for Task<T> {
 }
 
 /// A type-erased [`Task`].
-trait Substitutable: Send + Sync {
+trait FallbackPollable: Send + Sync {
     fn polls(&self) -> u64;
     fn wake(&self);
     /// Polls the work in the place of the spawned task. Is ready when that is no longer needed.
-    fn poll_instead(&self, context: &mut Context<'_>) -> Poll<()>;
+    fn poll_as_fallback(&self, context: &mut Context<'_>) -> Poll<()>;
 }
 
-impl<T: Send> Substitutable for Shared<T> {
+impl<T: Send> FallbackPollable for Shared<T> {
     fn polls(&self) -> u64 {
         self.polls.load(Ordering::Acquire)
     }
@@ -259,18 +259,18 @@ impl<T: Send> Substitutable for Shared<T> {
         self.waker.get().into_iter().for_each(Waker::wake_by_ref);
     }
 
-    fn poll_instead(&self, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_as_fallback(&self, context: &mut Context<'_>) -> Poll<()> {
         // If it is locked, the task is itself the one that is blocked.
         let Ok(mut work) = self.work.try_lock() else { return Poll::Ready(()) };
-        let Work::Running(running) = &mut *work else { return Poll::Ready(()) };
-        step(|| running.as_mut().poll(context)).map(|output| *work = Work::Ended(Some(output)))
+        let TaskState::Running(running) = &mut *work else { return Poll::Ready(()) };
+        run_poll(|| running.as_mut().poll(context)).map(|output| *work = TaskState::Ended(Some(output)))
     }
 }
 
 /// Polls a task for as long as its worker does not.
-async fn substitute(task: Weak<dyn Substitutable>) {
+async fn run_fallback_poller(task: Weak<dyn FallbackPollable>) {
     /// Wakes the original task when its substitute ends or panics.
-    struct WakeOnDrop(Weak<dyn Substitutable>);
+    struct WakeOnDrop(Weak<dyn FallbackPollable>);
 
     impl Drop for WakeOnDrop {
         fn drop(&mut self) {
@@ -279,15 +279,15 @@ async fn substitute(task: Weak<dyn Substitutable>) {
     }
 
     // A poll that began before the alarm may be about to block.
-    tokio::time::sleep(REACTION_TIME).await;
+    tokio::time::sleep(WAKE_UP_TIMEOUT).await;
     let Some(polls) = task.upgrade().map(|task| task.polls()) else { return };
     drop(WakeOnDrop(Weak::clone(&task)));
-    tokio::time::sleep(REACTION_TIME).await;
+    tokio::time::sleep(WAKE_UP_TIMEOUT).await;
     let task = WakeOnDrop(task);
-    let is_kept_back = |task: &Arc<dyn Substitutable>| task.polls() == polls;
+    let is_kept_back = |task: &Arc<dyn FallbackPollable>| task.polls() == polls;
     std::future::poll_fn(|context| {
         let Some(task) = task.0.upgrade().filter(is_kept_back) else { return Poll::Ready(()) };
-        if task.poll_instead(context).is_pending() && is_kept_back(&task) { Poll::Pending } else { Poll::Ready(()) }
+        if task.poll_as_fallback(context).is_pending() && is_kept_back(&task) { Poll::Pending } else { Poll::Ready(()) }
     })
     .await;
 }

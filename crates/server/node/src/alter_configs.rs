@@ -57,7 +57,7 @@ pub(crate) enum RequestRoute<'a> {
 }
 
 impl<'a> RequestRoute<'a> {
-    pub(crate) fn of(ctx: &RequestContext, image: &'a MetadataImage) -> RequestRoute<'a> {
+    pub(crate) fn from_context(ctx: &RequestContext, image: &'a MetadataImage) -> RequestRoute<'a> {
         match ctx.listener_kind {
             ListenerKind::Broker => RequestRoute::Broker,
             ListenerKind::Controller if ctx.forwarded.is_some() => RequestRoute::OtherBroker,
@@ -102,7 +102,7 @@ pub(crate) fn preprocess(
 }
 
 /// Merges the controller's results, keyed by resource type and name, into those of [`preprocess`].
-pub(crate) fn complete(
+pub(crate) fn merge_results(
     alterations: &[Alteration<'_>],
     verdicts: Vec<Option<ResourceResult>>,
     mut answers: BTreeMap<(i8, String), ResourceResult>,
@@ -126,17 +126,17 @@ fn check(config: &DynamicConfig, via: RequestRoute<'_>, alteration: &Alteration<
     match ConfigResourceType::from_code(alteration.resource_type) {
         Some(ConfigResourceType::Broker) => {
             match via {
-                RequestRoute::Broker => broker(config, alteration)?,
+                RequestRoute::Broker => validate_broker_change(config, alteration)?,
                 RequestRoute::Controller(image) => {
                     only_removes_cordoned_directories(image, alteration)?;
                     let is_elsewhere = alteration.resource_name.parse().is_ok_and(|id: i32| id != config.static_config().node_id);
                     if is_elsewhere {
                         for Change { name, value, .. } in alteration.changes.iter().filter(|change| change.operation != DELETE) {
-                            references::check_number(name, value.unwrap_or_default(), config.static_config())
+                            references::check_numeric_reference(name, value.unwrap_or_default(), config.static_config())
                                 .map_err(|error| invalid_request(error.to_string()))?;
                         }
                     } else {
-                        broker(config, alteration)?;
+                        validate_broker_change(config, alteration)?;
                     }
                 }
                 RequestRoute::OtherBroker => {}
@@ -175,7 +175,7 @@ fn only_removes_cordoned_directories(image: &MetadataImage, alteration: &Alterat
 }
 
 /// Checks that this broker can use the configs that the change leaves it with.
-fn broker(config: &DynamicConfig, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
+fn validate_broker_change(config: &DynamicConfig, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
     let name = alteration.resource_name;
     let per_broker = !name.is_empty();
     let id = config.static_config().node_id;
@@ -296,7 +296,7 @@ mod tests {
 
     use super::*;
 
-    fn verdict(resource: (i8, &str), changes: &[(&str, i8, Option<&str>)]) -> Option<(ErrorCode, String)> {
+    fn validation_error(resource: (i8, &str), changes: &[(&str, i8, Option<&str>)]) -> Option<(ErrorCode, String)> {
         let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
         let changes = changes.iter().map(|&(name, operation, value)| Change { name, operation, value }).collect();
         let alteration = Alteration { resource_type: resource.0, resource_name: resource.1, replaces_all: false, changes };
@@ -310,17 +310,17 @@ mod tests {
 
     #[test]
     fn valid_broker_changes_are_forwarded_to_the_controller() {
-        assert_eq!(verdict((4, "1"), &[("log.retention.ms", SET, Some("5"))]), None);
-        assert_eq!(verdict((4, ""), &[("message.max.bytes", SET, Some("5")), ("log.retention.ms", DELETE, None)]), None);
-        assert_eq!(verdict((4, ""), &[("log.cleanup.policy", APPEND, Some("compact"))]), None);
-        assert_eq!(verdict((2, "t"), &[("nonsense", SET, Some("5"))]), None);
+        assert_eq!(validation_error((4, "1"), &[("log.retention.ms", SET, Some("5"))]), None);
+        assert_eq!(validation_error((4, ""), &[("message.max.bytes", SET, Some("5")), ("log.retention.ms", DELETE, None)]), None);
+        assert_eq!(validation_error((4, ""), &[("log.cleanup.policy", APPEND, Some("compact"))]), None);
+        assert_eq!(validation_error((2, "t"), &[("nonsense", SET, Some("5"))]), None);
     }
 
     #[test]
     fn the_scrub_and_the_limit_for_a_hung_disk_change_only_with_a_restart() {
         for name in ["log.scrub.interval.ms", "log.scrub.io.max.bytes.per.second", "log.dir.hang.timeout.ms"] {
             assert_eq!(
-                verdict((4, "1"), &[(name, SET, Some("5000"))]),
+                validation_error((4, "1"), &[(name, SET, Some("5000"))]),
                 invalid(&format!("Cannot update these configs dynamically: [{name}]"))
             );
         }
@@ -329,7 +329,7 @@ mod tests {
     #[test]
     fn metrics_endpoint_security_configs_need_a_restart() {
         assert_eq!(
-            verdict((4, "1"), &[("metrics.password", SET, Some("new")), ("metrics.ssl.client.auth", SET, Some("required"))]),
+            validation_error((4, "1"), &[("metrics.password", SET, Some("new")), ("metrics.ssl.client.auth", SET, Some("required"))]),
             invalid("Cannot update these configs dynamically: [metrics.password, metrics.ssl.client.auth]")
         );
     }
@@ -337,23 +337,23 @@ mod tests {
     #[test]
     fn invalid_broker_changes_are_rejected_with_kafkas_messages() {
         assert_eq!(
-            verdict((4, "1"), &[("num.partitions", SET, Some("5"))]),
+            validation_error((4, "1"), &[("num.partitions", SET, Some("5"))]),
             invalid("Cannot update these configs dynamically: [num.partitions]")
         );
         assert_eq!(
-            verdict((4, ""), &[("listeners", SET, Some("PLAINTEXT://:1"))]),
+            validation_error((4, ""), &[("listeners", SET, Some("PLAINTEXT://:1"))]),
             invalid("Cannot update these configs at default cluster level, broker id must be specified: [listeners]")
         );
         assert_eq!(
-            verdict((4, "1"), &[("ssl.keystore.type", SET, Some("PEM"))]),
+            validation_error((4, "1"), &[("ssl.keystore.type", SET, Some("PEM"))]),
             invalid("These security configs can be dynamically updated only per-listener using the listener prefix: [ssl.keystore.type]")
         );
         assert_eq!(
-            verdict((4, "1"), &[("message.max.bytes", SET, Some("-1"))]),
+            validation_error((4, "1"), &[("message.max.bytes", SET, Some("-1"))]),
             invalid("Invalid value -1 for configuration message.max.bytes: Value must be at least 0")
         );
         assert_eq!(
-            verdict((4, "1"), &[("num.io.threads", SET, Some("100"))]),
+            validation_error((4, "1"), &[("num.io.threads", SET, Some("100"))]),
             invalid(
                 "Invalid value org.apache.kafka.common.config.ConfigException: Dynamic thread count update validation failed for \
                  num.io.threads=100, value should not be greater than double the current value 8 for configuration Invalid dynamic \
@@ -361,22 +361,22 @@ mod tests {
             )
         );
         assert_eq!(
-            verdict((4, "1"), &[("log.roll.ms", SET, Some("0"))]),
+            validation_error((4, "1"), &[("log.roll.ms", SET, Some("0"))]),
             invalid("requirement failed: log.roll.ms must be greater than or equal to 1")
         );
         assert_eq!(
-            verdict((4, "1"), &[("message.max.bytes", APPEND, Some("1"))]),
+            validation_error((4, "1"), &[("message.max.bytes", APPEND, Some("1"))]),
             Some((ErrorCode::InvalidConfig, "Config value append is not allowed for config key: message.max.bytes".to_owned()))
         );
-        assert_eq!(verdict((4, "2"), &[]), invalid("Unexpected broker id, expected 1, but received 2"));
-        assert_eq!(verdict((3, "x"), &[]), invalid("Unknown resource type 3"));
+        assert_eq!(validation_error((4, "2"), &[]), invalid("Unexpected broker id, expected 1, but received 2"));
+        assert_eq!(validation_error((3, "x"), &[]), invalid("Unknown resource type 3"));
     }
 
     #[test]
     fn malformed_changes_are_refused() {
-        assert_eq!(verdict((2, "t"), &[("a", SET, Some("1")), ("a", DELETE, None)]), invalid("Error due to duplicate config keys"));
-        assert_eq!(verdict((2, "t"), &[("a", SET, None), ("b", APPEND, None)]), invalid("Null value not supported for : a, b"));
-        assert_eq!(verdict((4, "1"), &[("log.retention.ms", 9, Some("1"))]), invalid("Unknown operations type 9"));
+        assert_eq!(validation_error((2, "t"), &[("a", SET, Some("1")), ("a", DELETE, None)]), invalid("Error due to duplicate config keys"));
+        assert_eq!(validation_error((2, "t"), &[("a", SET, None), ("b", APPEND, None)]), invalid("Null value not supported for : a, b"));
+        assert_eq!(validation_error((4, "1"), &[("log.retention.ms", 9, Some("1"))]), invalid("Unknown operations type 9"));
     }
 
     #[test]
@@ -389,12 +389,12 @@ mod tests {
 
     #[test]
     fn the_root_logger_is_the_only_one() {
-        assert_eq!(verdict((8, "1"), &[("root", SET, Some("DEBUG"))]), Some((ErrorCode::None, String::new())));
+        assert_eq!(validation_error((8, "1"), &[("root", SET, Some("DEBUG"))]), Some((ErrorCode::None, String::new())));
         assert_eq!(
-            verdict((8, "1"), &[("kafka.server", SET, Some("DEBUG"))]),
+            validation_error((8, "1"), &[("kafka.server", SET, Some("DEBUG"))]),
             Some((ErrorCode::InvalidConfig, "Logger kafka.server does not exist!".to_owned()))
         );
-        assert_eq!(verdict((8, "1"), &[("root", DELETE, None)]), invalid("Removing the log level of the root logger is not allowed"));
+        assert_eq!(validation_error((8, "1"), &[("root", DELETE, None)]), invalid("Removing the log level of the root logger is not allowed"));
     }
 
     #[test]

@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 /// The initial retry backoff, which doubles up to the maximum.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Keeps this controller registered until the node stops.
 pub(crate) async fn run(node: Arc<Node>, registration: ControllerRegistrationRequest) {
@@ -30,26 +30,26 @@ pub(crate) async fn run(node: Arc<Node>, registration: ControllerRegistrationReq
 }
 
 async fn keep_registered(Node { controller, metadata, .. }: &Node, registration: ControllerRegistrationRequest) {
-    let mut pause = FIRST_PAUSE;
+    let mut pause = INITIAL_BACKOFF;
     loop {
-        metadata.wait_for(|image| is_missing(image, &registration)).await;
+        metadata.wait_for(|image| needs_registration(image, &registration)).await;
         let response = controller.register_controller(registration.clone()).await;
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
             warn!("this controller is not registered yet: {}", code.name());
             sleep(pause).await;
-            pause = (2 * pause).min(LONGEST_PAUSE);
+            pause = (2 * pause).min(MAX_BACKOFF);
         } else {
             info!("registered as controller {}", registration.controller_id);
             // Time out, because a registration that is removed at once never appears in an image.
-            let _ = timeout(LONGEST_PAUSE, metadata.wait_for(|image| !is_missing(image, &registration))).await;
-            pause = FIRST_PAUSE;
+            let _ = timeout(MAX_BACKOFF, metadata.wait_for(|image| !needs_registration(image, &registration))).await;
+            pause = INITIAL_BACKOFF;
         }
     }
 }
 
 /// Returns whether the cluster wants the registration of this process and does not have it.
-fn is_missing(image: &MetadataImage, registration: &ControllerRegistrationRequest) -> bool {
+fn needs_registration(image: &MetadataImage, registration: &ControllerRegistrationRequest) -> bool {
     let is_wanted = image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_controller_registration());
     let known = image.cluster.controllers.get(&registration.controller_id);
     is_wanted && known.is_none_or(|known| known.incarnation_id != registration.incarnation_id)

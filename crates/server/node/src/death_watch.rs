@@ -31,20 +31,20 @@ use tracing::{info, warn};
 /// How long a broker may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait before the second attempt after a refused connection.
-const SECOND_ATTEMPT: Duration = Duration::from_millis(10);
+const RECONNECT_DELAY: Duration = Duration::from_millis(10);
 /// How many live brokers are probed to rule out a network fault, and the timeout of each probe.
 const REFERENCE_BROKERS: usize = 3;
 const REFERENCE_TIMEOUT: Duration = Duration::from_millis(100);
 /// The initial probe backoff. It doubles up to separate limits for suspect and unreachable brokers.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_SUSPECT_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_UNREACHED_PAUSE: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_SUSPECT_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_UNREACHABLE_BACKOFF: Duration = Duration::from_secs(30);
 /// The backoff at which a warning is logged that a broker cannot be monitored.
-const WARNING_PAUSE: Duration = Duration::from_secs(2);
+const WARN_AT_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The result of connecting to a broker's listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Listener {
+enum ConnectResult {
     Accepts,
     Refuses,
     /// There is no answer, or one that says nothing about the process.
@@ -52,7 +52,7 @@ enum Listener {
 }
 
 /// A process of a broker, by its id and its epoch.
-type Process = (i32, i64);
+type BrokerIdAndEpoch = (i32, i64);
 
 /// The monitoring state of one broker process.
 struct WatchedBroker {
@@ -66,7 +66,7 @@ struct WatchedBroker {
 
 impl WatchedBroker {
     fn hurry(&mut self) {
-        (self.next_probe, self.pause) = (Instant::now(), FIRST_PAUSE);
+        (self.next_probe, self.pause) = (Instant::now(), INITIAL_BACKOFF);
     }
 }
 
@@ -78,13 +78,13 @@ enum ProbeResult {
     Examined { has_ended: bool },
 }
 
-struct Watch {
+struct BrokerMonitor {
     node: Arc<Node>,
     leader: QuorumLeader,
     /// The last other node that led the quorum.
     predecessor: Option<QuorumLeader>,
-    brokers: BTreeMap<Process, WatchedBroker>,
-    probes: JoinSet<(Process, ProbeResult)>,
+    brokers: BTreeMap<BrokerIdAndEpoch, WatchedBroker>,
+    probes: JoinSet<(BrokerIdAndEpoch, ProbeResult)>,
 }
 
 /// Watches the other brokers of the cluster until the node stops.
@@ -94,7 +94,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
     let (mut images, mut leader, mut shutdown) = (node.metadata.subscribe(), node.controller.leader(), node.shutdown_signal());
     let unknown = QuorumLeader { id: -1, epoch: -1, address: None };
-    let mut watch = Watch { node: Arc::clone(&node), leader: unknown, predecessor: None, brokers: BTreeMap::new(), probes: JoinSet::new() };
+    let mut watch = BrokerMonitor { node: Arc::clone(&node), leader: unknown, predecessor: None, brokers: BTreeMap::new(), probes: JoinSet::new() };
     loop {
         watch.follow_leader(&leader.borrow_and_update());
         let image = Arc::clone(&images.borrow_and_update());
@@ -120,7 +120,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
-impl Watch {
+impl BrokerMonitor {
     fn is_active(&self) -> bool {
         self.leader.id == self.node.node_id()
     }
@@ -133,7 +133,7 @@ impl Watch {
         if last.id >= 0 {
             self.predecessor = Some(last).filter(|last| last.id != self.node.node_id());
         }
-        self.node.heartbeat_connections.forget_lost();
+        self.node.heartbeat_connections.remove_closed();
         if self.is_active() {
             // The network may have changed since this node last looked.
             let predecessor = self.predecessor.as_ref().map(|leader| leader.id);
@@ -147,7 +147,7 @@ impl Watch {
     fn follow_brokers(&mut self, image: &MetadataImage) {
         self.brokers.retain(|&(id, epoch), _| image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced));
         for broker in image.cluster.brokers.values().filter(|broker| broker.id != self.node.node_id() && !broker.fenced) {
-            let new = || WatchedBroker { address: None, is_probed: false, next_probe: Instant::now(), pause: FIRST_PAUSE, has_warned: false };
+            let new = || WatchedBroker { address: None, is_probed: false, next_probe: Instant::now(), pause: INITIAL_BACKOFF, has_warned: false };
             self.brokers.entry((broker.id, broker.epoch)).or_insert_with(new);
         }
     }
@@ -171,20 +171,20 @@ impl Watch {
             begun.insert(process);
             let Some(address) = watched.address.clone() else {
                 let addresses = image.cluster.broker(id).map(|broker| addresses(&self.node, broker)).unwrap_or_default();
-                self.probes.spawn(async move { (process, ProbeResult::Reached(first_accepting(addresses).await)) });
+                self.probes.spawn(async move { (process, ProbeResult::Reached(first_reachable_address(addresses).await)) });
                 continue;
             };
             let ports = [address].into_iter().chain(predecessor(id).filter(|_| !connections.is_lost(id))).collect();
             let living = self.brokers.iter().filter(|((id, _), _)| connections.has(*id));
             let references = living.filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?))).take(REFERENCE_BROKERS).collect();
             let node = Arc::clone(&self.node);
-            self.probes.spawn(async move { (process, ProbeResult::Examined { has_ended: examine(&node, process, ports, references).await }) });
+            self.probes.spawn(async move { (process, ProbeResult::Examined { has_ended: end_session_if_dead(&node, process, ports, references).await }) });
         }
         self.brokers.iter_mut().filter(|(process, _)| begun.contains(process)).for_each(|(_, watched)| watched.is_probed = true);
         next
     }
 
-    fn note(&mut self, process: Process, probed: ProbeResult) {
+    fn note(&mut self, process: BrokerIdAndEpoch, probed: ProbeResult) {
         let Some(watched) = self.brokers.get_mut(&process) else { return };
         let (id, _) = process;
         watched.is_probed = false;
@@ -192,10 +192,10 @@ impl Watch {
         match probed {
             // The broker is fenced soon. Stop monitoring it until its listener accepts again.
             ProbeResult::Examined { has_ended: true } => watched.address = None,
-            ProbeResult::Examined { has_ended: false } => watched.pause = (2 * watched.pause).min(LONGEST_SUSPECT_PAUSE),
+            ProbeResult::Examined { has_ended: false } => watched.pause = (2 * watched.pause).min(MAX_SUSPECT_BACKOFF),
             ProbeResult::Reached(None) => {
-                watched.pause = (2 * watched.pause).min(LONGEST_UNREACHED_PAUSE);
-                if watched.pause >= WARNING_PAUSE && !std::mem::replace(&mut watched.has_warned, true) {
+                watched.pause = (2 * watched.pause).min(MAX_UNREACHABLE_BACKOFF);
+                if watched.pause >= WARN_AT_BACKOFF && !std::mem::replace(&mut watched.has_warned, true) {
                     warn!(
                         "this controller cannot connect to broker {id}, so it would notice its death only after \
                          broker.session.timeout.ms; let it reach the broker's advertised listener, or set {DEATH_WATCH_ENABLE}=false"
@@ -223,9 +223,9 @@ fn addresses(node: &Node, broker: &BrokerRegistration) -> Vec<Address> {
     addresses
 }
 
-async fn first_accepting(addresses: Vec<Address>) -> Option<Address> {
+async fn first_reachable_address(addresses: Vec<Address>) -> Option<Address> {
     for address in addresses {
-        if connect(&address, CONNECT_TIMEOUT).await == Listener::Accepts {
+        if connect(&address, CONNECT_TIMEOUT).await == ConnectResult::Accepts {
             return Some(address);
         }
     }
@@ -234,9 +234,9 @@ async fn first_accepting(addresses: Vec<Address>) -> Option<Address> {
 
 /// Ends a suspected broker's session if all its `ports` refuse connections while the live reference
 /// brokers do not. Returns whether it did.
-async fn examine(node: &Node, (broker_id, broker_epoch): Process, ports: Vec<Address>, references: Vec<(i32, Address)>) -> bool {
+async fn end_session_if_dead(node: &Node, (broker_id, broker_epoch): BrokerIdAndEpoch, ports: Vec<Address>, references: Vec<(i32, Address)>) -> bool {
     for address in &ports {
-        if listener(address).await != Listener::Refuses {
+        if probe_listener(address).await != ConnectResult::Refuses {
             return false;
         }
     }
@@ -244,7 +244,7 @@ async fn examine(node: &Node, (broker_id, broker_epoch): Process, ports: Vec<Add
     for (id, address) in &references {
         // A reference broker may have died together with the suspected one.
         if node.heartbeat_connections.has(*id) {
-            is_network = connect(address, REFERENCE_TIMEOUT).await == Listener::Refuses;
+            is_network = connect(address, REFERENCE_TIMEOUT).await == ConnectResult::Refuses;
             if !is_network {
                 break;
             }
@@ -262,10 +262,10 @@ async fn examine(node: &Node, (broker_id, broker_epoch): Process, ports: Vec<Add
 }
 
 /// Tries to connect, twice if the first connection is refused.
-async fn listener(address: &Address) -> Listener {
+async fn probe_listener(address: &Address) -> ConnectResult {
     match connect(address, CONNECT_TIMEOUT).await {
-        Listener::Refuses => {
-            sleep(SECOND_ATTEMPT).await;
+        ConnectResult::Refuses => {
+            sleep(RECONNECT_DELAY).await;
             connect(address, CONNECT_TIMEOUT).await
         }
         other => other,
@@ -273,20 +273,20 @@ async fn listener(address: &Address) -> Listener {
 }
 
 /// A name can have several addresses. All of them must refuse.
-async fn connect((host, port): &Address, limit: Duration) -> Listener {
+async fn connect((host, port): &Address, limit: Duration) -> ConnectResult {
     let attempt = async {
-        let Ok(addresses) = lookup_host((host.as_str(), *port)).await else { return Listener::Unknown };
-        let mut result = Listener::Unknown;
+        let Ok(addresses) = lookup_host((host.as_str(), *port)).await else { return ConnectResult::Unknown };
+        let mut result = ConnectResult::Unknown;
         for address in addresses {
             match TcpStream::connect(address).await {
-                Ok(_) => return Listener::Accepts,
-                Err(error) if error.kind() == ErrorKind::ConnectionRefused => result = Listener::Refuses,
-                Err(_) => return Listener::Unknown,
+                Ok(_) => return ConnectResult::Accepts,
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => result = ConnectResult::Refuses,
+                Err(_) => return ConnectResult::Unknown,
             }
         }
         result
     };
-    timeout(limit, attempt).await.unwrap_or(Listener::Unknown)
+    timeout(limit, attempt).await.unwrap_or(ConnectResult::Unknown)
 }
 
 #[cfg(test)]
@@ -299,8 +299,8 @@ mod tests {
     async fn a_port_refuses_once_nobody_listens_there() {
         let open = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let address = ("127.0.0.1".to_owned(), open.local_addr().expect("bound").port());
-        assert_eq!(listener(&address).await, Listener::Accepts, "nobody accepts the connection, but the port is open");
+        assert_eq!(probe_listener(&address).await, ConnectResult::Accepts, "nobody accepts the connection, but the port is open");
         drop(open);
-        assert_eq!(listener(&address).await, Listener::Refuses);
+        assert_eq!(probe_listener(&address).await, ConnectResult::Refuses);
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn key(node: &Node) -> Option<TokenKey> {
 }
 
 /// Forwards a client's request to the active controller.
-pub(super) async fn ask_controller<Q>(node: &Node, ctx: &RequestContext, request: Q) -> Q::Response
+pub(super) async fn forward_to_controller<Q>(node: &Node, ctx: &RequestContext, request: Q) -> Q::Response
 where
     Q: Refuse<Response: TryFrom<OperationResponse>>,
     Operation: From<TokenOperation<Q>>,

@@ -40,8 +40,8 @@ pub mod internal {
 
     /// The interfaces through which the executable supplies schema validation to a node.
     pub mod schema_validation {
-        pub use ottla_control_plane::schema_validation::validator::{Attempt, OpenValidator, TopicValidator, Validator, SchemaCheck};
-        pub use ottla_controller::schema_validation::{Rule, Rules, Strategy};
+        pub use ottla_control_plane::schema_validation::validator::{ValidationAttempt, ValidatorFactory, TopicValidator, Validator, SchemaCheck};
+        pub use ottla_controller::schema_validation::{Rule, ValidationRules, Strategy};
     }
 
     /// Returns the hidden subcommand with which a node runs a co-located service.
@@ -58,7 +58,7 @@ pub mod internal {
     pub fn serve_main(
         args: Vec<OsString>,
         services: &[ColocatedService],
-        open_validator: schema_validation::OpenValidator,
+        open_validator: schema_validation::ValidatorFactory,
         read_topics: ReadTopics,
     ) -> ExitCode {
         serve::main_with(args, services, open_validator, read_topics)

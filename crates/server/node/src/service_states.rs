@@ -9,7 +9,7 @@ use ottla_wire::internal::service_report::{self, ServiceReport, State};
 use tokio::sync::watch;
 
 /// The environment variable that tells a node to read service states from standard input.
-pub(crate) const ON_STDIN: &str = "OTTLA_SERVICES_ON_STDIN";
+pub(crate) const READ_STDIN_ENV: &str = "OTTLA_SERVICES_ON_STDIN";
 
 static SERVICES: LazyLock<watch::Sender<Vec<ServiceReport>>> = LazyLock::new(watch::Sender::default);
 
@@ -21,7 +21,7 @@ pub(crate) fn all() -> Vec<ServiceReport> {
     SERVICES.borrow().clone()
 }
 
-pub(crate) fn note(name: &str, state: State) {
+pub(crate) fn set_state(name: &str, state: State) {
     SERVICES.send_modify(|services| match services.iter_mut().find(|service| service.name == name) {
         Some(service) => service.state = state,
         None => services.push(ServiceReport { name: name.to_owned(), state, ends: 0, last_end: None }),
@@ -29,11 +29,11 @@ pub(crate) fn note(name: &str, state: State) {
 }
 
 /// Wakes the subscribers, although no state has changed.
-pub(crate) fn repeat() {
+pub(crate) fn notify_subscribers() {
     SERVICES.send_modify(|_| {});
 }
 
-pub(crate) fn note_end(name: &str, now_ms: i64, cause: String) {
+pub(crate) fn record_exit(name: &str, now_ms: i64, cause: String) {
     SERVICES.send_modify(|services| {
         if let Some(service) = services.iter_mut().find(|service| service.name == name) {
             (service.state, service.ends, service.last_end) = (State::Restarting, service.ends + 1, Some((now_ms, cause)));
@@ -41,7 +41,7 @@ pub(crate) fn note_end(name: &str, now_ms: i64, cause: String) {
     });
 }
 
-pub(crate) fn take_line(line: &[u8]) {
+pub(crate) fn parse_state_line(line: &[u8]) {
     if let Some(services) = service_report::from_json(line) {
         SERVICES.send_replace(services);
     }

@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::{is_any_stalled, unless_stalled, validation};
-use ottla_log::storage::inflate::{Content, Inflaters};
+use ottla_log::internal::{is_any_stalled, run_unless_stalled, validation};
+use ottla_log::storage::inflate::{BatchInspection, InflaterPool};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::protocol::batch::BatchView;
 use ottla_wire::protocol::compression::Compression;
@@ -25,7 +25,7 @@ const LONG_APPEND_MS: u64 = 2;
 pub struct AppendQueue {
     clock: Arc<dyn Clock>,
     heavy: Semaphore,
-    inflaters: Inflaters,
+    inflaters: InflaterPool,
     /// `log.trust.compressed.batches`.
     trusts_compressed_batches: bool,
 }
@@ -37,12 +37,12 @@ impl AppendQueue {
     }
 
     fn with_permits(clock: Arc<dyn Clock>, turns: usize) -> AppendQueue {
-        AppendQueue { clock, heavy: Semaphore::new(turns), inflaters: Inflaters::default(), trusts_compressed_batches: false }
+        AppendQueue { clock, heavy: Semaphore::new(turns), inflaters: InflaterPool::default(), trusts_compressed_batches: false }
     }
 
     /// Sets whether to trust a compressed batch's header without decompressing its records.
     #[doc(hidden)]
-    pub fn trusting(self, trusts_compressed_batches: bool) -> AppendQueue {
+    pub fn with_trusted_headers(self, trusts_compressed_batches: bool) -> AppendQueue {
         AppendQueue { trusts_compressed_batches, ..self }
     }
 
@@ -59,7 +59,7 @@ impl AppendQueue {
 
     /// Decompresses a batch up to a limit, and passes it to `read` if it fit.
     #[doc(hidden)]
-    pub fn inflate(&self, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> Content {
+    pub fn inflate(&self, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> BatchInspection {
         validation::inspect_and_read(&self.inflaters, batch, read)
     }
 
@@ -70,8 +70,8 @@ impl AppendQueue {
         &self,
         partition: &Partition,
         batch: &BatchView<'_>,
-        known: Option<&Content>,
-        append: impl FnOnce(Content) -> T,
+        known: Option<&BatchInspection>,
+        append: impl FnOnce(BatchInspection) -> T,
     ) -> T {
         let started_ms = self.clock.monotonic_ms();
         let (content, is_heavy) = self.inspect(partition, batch, known);
@@ -81,7 +81,7 @@ impl AppendQueue {
         let appended = append(content);
         // A request may hold a thousand batches that each decompress in under a millisecond, so
         // yield at every clock tick.
-        let long_ms = if matches!(content, Content::Inflated { .. }) { 1 } else { LONG_APPEND_MS };
+        let long_ms = if matches!(content, BatchInspection::Inflated { .. }) { 1 } else { LONG_APPEND_MS };
         if self.clock.monotonic_ms().saturating_sub(started_ms) >= long_ms {
             tokio::task::yield_now().await;
         }
@@ -89,24 +89,24 @@ impl AppendQueue {
     }
 
     /// Inspects a batch at bounded cost. Returns its content and whether the append is expensive.
-    fn inspect(&self, partition: &Partition, batch: &BatchView<'_>, known: Option<&Content>) -> (Content, bool) {
+    fn inspect(&self, partition: &Partition, batch: &BatchView<'_>, known: Option<&BatchInspection>) -> (BatchInspection, bool) {
         let Some(codec) = batch.header().compression().ok().filter(|&codec| codec != Compression::None) else {
-            return (Content::Unknown, false);
+            return (BatchInspection::Unknown, false);
         };
         let content = match known {
             Some(content) => *content,
             None if self.trusts_compressed_batches
                 && partition.max_decompressed_message_bytes().is_none()
-                && partition.log().is_ok_and(|log| log.can_trust(batch.header())) =>
+                && partition.log().is_ok_and(|log| log.can_skip_decompression(batch.header())) =>
             {
-                return (Content::Trusted, false);
+                return (BatchInspection::Trusted, false);
             }
             None => self.inflaters.inspect(batch),
         };
         let is_recompressed = || partition.log().is_ok_and(|log| log.config().compression_type.recompress(codec).is_some());
         match content {
-            Content::Inflated { size_bytes, .. } => (content, size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed()),
-            Content::Unknown | Content::Trusted => (content, true),
+            BatchInspection::Inflated { size_bytes, .. } => (content, size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed()),
+            BatchInspection::Unknown | BatchInspection::Trusted => (content, true),
         }
     }
 
@@ -114,7 +114,7 @@ impl AppendQueue {
     #[doc(hidden)]
     pub async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
         // Appends to a hung disk may hold all permits, so stop waiting if a disk stalls.
-        let _turn = Box::pin(unless_stalled(is_any_stalled, self.heavy.acquire())).await;
+        let _turn = Box::pin(run_unless_stalled(is_any_stalled, self.heavy.acquire())).await;
         tokio::task::block_in_place(append)
     }
 }
@@ -129,8 +129,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn concurrent_heavy_appends_are_limited() {
-        const TURNS: usize = 2;
-        let queue = Arc::new(AppendQueue::with_permits(SystemClock::shared(), TURNS));
+        const PERMITS: usize = 2;
+        let queue = Arc::new(AppendQueue::with_permits(SystemClock::shared(), PERMITS));
         let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let appends = (0..20).map(|number| {
             let (queue, running, most) = (Arc::clone(&queue), Arc::clone(&running), Arc::clone(&most));
@@ -150,6 +150,6 @@ mod tests {
             appended.push(append.await.expect("no panic"));
         }
         assert_eq!(appended, (0..20).collect::<Vec<_>>());
-        assert!(most.load(Ordering::SeqCst) <= TURNS);
+        assert!(most.load(Ordering::SeqCst) <= PERMITS);
     }
 }

@@ -13,7 +13,7 @@ use super::follower::{EpochEnd, Position, backoff_ms};
 use super::host::Host;
 use super::leader_session::{LeaderSession, PartitionKey};
 use super::partition::{FetchedRecords, Partition, PartitionAppendError};
-use super::tier_rebuild::{Cause, Outcome};
+use super::tier_rebuild::{RebuildCause, RebuildResult};
 
 /// The maximum pause of a partition after the replication quota was exceeded.
 const THROTTLE_PAUSE_MS: u64 = 100;
@@ -22,21 +22,21 @@ const THROTTLE_PAUSE_MS: u64 = 100;
 const PROBE_OFFSET: i64 = i64::MAX;
 
 /// How often a lagging follower checks whether it can skip ahead to the uploaded offset.
-const SKIP_AGAIN_MS: u64 = 1000;
-/// Replaces [`SKIP_AGAIN_MS`] after two store failures, so that replication gets most of the time.
+const SKIP_CHECK_INTERVAL_MS: u64 = 1000;
+/// Replaces [`SKIP_CHECK_INTERVAL_MS`] after two store failures, so that replication gets most of the time.
 const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
 
 /// The rebuilds of a tiered partition; see [`super::tier_rebuild`].
 #[derive(Default)]
 struct Rebuilds {
     /// The rebuild ends when this is dropped.
-    running: Option<(Cause, oneshot::Receiver<Outcome>)>,
+    running: Option<(RebuildCause, oneshot::Receiver<RebuildResult>)>,
     next_skip_ms: u64,
     failures: u32,
 }
 
 /// A partition that a fetcher copies.
-struct Followed {
+struct FollowedPartition {
     partition: Arc<Partition>,
     leader_epoch: i32,
     /// When a response last left the follower with all committed records.
@@ -47,7 +47,7 @@ struct Followed {
     failures: u32,
 }
 
-impl Followed {
+impl FollowedPartition {
     fn append(&mut self, host: &Host, asked: Position, data: &PartitionData) -> Result<Position, PartitionAppendError> {
         let records = records_of(data);
         let now_ms = host.clock.monotonic_ms();
@@ -86,7 +86,7 @@ pub(crate) struct FetchStates {
     host: Arc<Host>,
     /// `replica.fetch.backoff.ms`.
     max_backoff_ms: u64,
-    followed: BTreeMap<PartitionKey, Followed>,
+    followed: BTreeMap<PartitionKey, FollowedPartition>,
     /// The incremental fetch session with the leader.
     pub(crate) session: LeaderSession,
     /// The partitions in backoff, with the time of their next fetch.
@@ -113,7 +113,7 @@ impl FetchStates {
     /// Starts replicating a partition under this leader epoch.
     pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
         self.leave(key);
-        self.followed.insert(key, Followed { partition, leader_epoch, caught_up_ms: None, is_start_settled: false, failures: 0 });
+        self.followed.insert(key, FollowedPartition { partition, leader_epoch, caught_up_ms: None, is_start_settled: false, failures: 0 });
         self.begin(key);
     }
 
@@ -153,7 +153,7 @@ impl FetchStates {
     pub(crate) async fn synced(&mut self) {
         while let Some(key) = self.syncing.pop() {
             let Some(followed) = self.followed.get(&key) else { continue };
-            followed.partition.synced_as_follower().await;
+            followed.partition.wait_for_follower_sync().await;
             if followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch)) {
                 self.begin(key);
             } else {
@@ -189,13 +189,13 @@ impl FetchStates {
                             followed.partition.min_skip_offset(records_of(data)).filter(|offset| *offset < data.high_watermark)
                         && self.rebuilds.get(&key).is_none_or(|rebuilds| rebuilds.next_skip_ms <= self.host.clock.monotonic_ms())
                     {
-                        return unsettled.tiered.push((key, Cause::Behind(offset)));
+                        return unsettled.tiered.push((key, RebuildCause::Behind(offset)));
                     }
                     followed.append(&self.host, asked, data)
                 }
                 Err(error) => Err(error),
             },
-            ErrorCode::OffsetMovedToTieredStorage => return unsettled.tiered.push((key, Cause::Moved)),
+            ErrorCode::OffsetMovedToTieredStorage => return unsettled.tiered.push((key, RebuildCause::Moved)),
             ErrorCode::OffsetOutOfRange => return unsettled.out_of_range.push(key),
             error => Err(PartitionAppendError::Refused(error)),
         };
@@ -203,7 +203,7 @@ impl FetchStates {
     }
 
     /// Stops fetching a partition until its rebuild finishes and [`FetchStates::resume`] is called.
-    pub(crate) fn suspend(&mut self, key: PartitionKey, cause: Cause) -> oneshot::Sender<Outcome> {
+    pub(crate) fn suspend(&mut self, key: PartitionKey, cause: RebuildCause) -> oneshot::Sender<RebuildResult> {
         let (sender, receiver) = oneshot::channel();
         self.session.forget(key);
         self.rebuilds.entry(key).or_default().running = Some((cause, receiver));
@@ -216,14 +216,14 @@ impl FetchStates {
         let Some((cause, Ok(outcome))) = rebuilds.running.as_mut().map(|(cause, outcome)| (*cause, outcome.try_recv())) else { return };
         let (now_ms, failures) = (self.host.clock.monotonic_ms(), if outcome.is_ok() { 0 } else { rebuilds.failures + 1 });
         *rebuilds =
-            Rebuilds { running: None, next_skip_ms: now_ms + if failures > 1 { SKIP_AFTER_FAILURES_MS } else { SKIP_AGAIN_MS }, failures };
+            Rebuilds { running: None, next_skip_ms: now_ms + if failures > 1 { SKIP_AFTER_FAILURES_MS } else { SKIP_CHECK_INTERVAL_MS }, failures };
         let Err(problem) = outcome else { return self.begin(key) };
         let name = followed.partition.topic_partition();
         // The first attempt often fails because the remote segment list lags slightly.
         if failures > 1 && failures.is_power_of_two() {
             warn!("{name}: failed to rebuild the log from remote storage, retrying: {problem}");
         }
-        if cause == Cause::Moved {
+        if cause == RebuildCause::Moved {
             followed.partition.copy_state.failed();
             self.retries.insert(key, now_ms + backoff_ms(failures + 3, self.max_backoff_ms));
         } else {
@@ -235,14 +235,14 @@ impl FetchStates {
     pub(crate) fn changed(&mut self, key: PartitionKey, position: Result<Position, PartitionAppendError>) {
         let asked = self.session.position(key);
         self.followed.entry(key).and_modify(|followed| followed.is_start_settled = false);
-        self.settle(key, changed_from(asked, position));
+        self.settle(key, require_new_position(asked, position));
     }
 
     /// Resets a possibly out-of-range partition from the leader's log start and end offsets.
     pub(crate) fn restart(&mut self, key: PartitionKey, start: Result<i64, ErrorCode>, end: Result<i64, ErrorCode>) {
         let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
         let restarted = match (start, end) {
-            (Ok(start), Ok(end)) => changed_from(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end)),
+            (Ok(start), Ok(end)) => require_new_position(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end)),
             (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
         };
         followed.is_start_settled |= restarted.is_ok();
@@ -254,7 +254,7 @@ impl FetchStates {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let error = match result {
             Ok(position) => {
-                if !followed.is_start_settled && followed.partition.must_ask_for_start() {
+                if !followed.is_start_settled && followed.partition.needs_leader_log_start() {
                     let question = Position { fetch_offset: PROBE_OFFSET, last_fetched_epoch: followed.leader_epoch, ..position };
                     return self.session.want(key, followed.leader_epoch, question);
                 }
@@ -308,11 +308,11 @@ pub(crate) struct FollowUps {
     /// The leader's log does not have the fetch offset.
     pub(crate) out_of_range: Vec<PartitionKey>,
     /// The next records are in remote storage, or may be.
-    pub(crate) tiered: Vec<(PartitionKey, Cause)>,
+    pub(crate) tiered: Vec<(PartitionKey, RebuildCause)>,
 }
 
 /// Treats an unchanged position as an error, to avoid a busy loop of identical responses.
-fn changed_from(asked: Option<Position>, result: Result<Position, PartitionAppendError>) -> Result<Position, PartitionAppendError> {
+fn require_new_position(asked: Option<Position>, result: Result<Position, PartitionAppendError>) -> Result<Position, PartitionAppendError> {
     match result {
         Ok(position) if Some(position) == asked => Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange)),
         result => result,

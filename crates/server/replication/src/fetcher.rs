@@ -38,13 +38,13 @@ use tracing::{debug, info};
 use super::fetch_states::{FetchStates, FollowUps};
 use super::follower::{EpochEnd, backoff_ms};
 use super::host::Host;
-use super::leader_session::{HURRY_EPOCH, PartitionKey};
+use super::leader_session::{INTERRUPT_FETCH_EPOCH, PartitionKey};
 use super::partition::Partition;
 use super::tier::RemoteTier;
-use super::tier_rebuild::{Cause, Leader, Rebuilder};
+use super::tier_rebuild::{RebuildCause, LeaderClient, Rebuilder};
 
 /// After working this long, a fetcher yields to other tasks.
-const LONG_WORK_MS: u64 = 2;
+const YIELD_AFTER_MS: u64 = 2;
 /// The maximum number of logs that are truncated concurrently.
 const MAX_CONCURRENT_TRUNCATIONS: usize = 32;
 /// The maximum number of a fetcher's connections that wait for abandoned requests.
@@ -96,7 +96,7 @@ impl Context {
 
 #[derive(Default)]
 struct State {
-    inboxes: HashMap<FetcherKey, Arc<Inbox>>,
+    inboxes: HashMap<FetcherKey, Arc<PendingChanges>>,
     /// Which fetcher has a partition, and under which leader epoch.
     assigned: HashMap<PartitionKey, (FetcherKey, i32)>,
     /// The log directories that have had a fetcher.
@@ -116,7 +116,7 @@ impl State {
     }
 }
 
-enum Change {
+enum AssignmentChange {
     Follow(Arc<Partition>, i32),
     Leave,
     /// The partition's rebuild has ended.
@@ -125,19 +125,19 @@ enum Change {
 
 /// Changes that a fetcher has not seen yet.
 #[derive(Default)]
-struct Inbox {
-    changes: Mutex<BTreeMap<PartitionKey, Change>>,
+struct PendingChanges {
+    changes: Mutex<BTreeMap<PartitionKey, AssignmentChange>>,
     changed: Notify,
 }
 
-impl Inbox {
-    fn changes(&self) -> MutexGuard<'_, BTreeMap<PartitionKey, Change>> {
+impl PendingChanges {
+    fn changes(&self) -> MutexGuard<'_, BTreeMap<PartitionKey, AssignmentChange>> {
         self.changes.lock()
     }
 
     /// Waits for a partition to follow.
     async fn more(&self) {
-        while !self.changes().values().any(|change| matches!(change, Change::Follow(..) | Change::Resume)) {
+        while !self.changes().values().any(|change| matches!(change, AssignmentChange::Follow(..) | AssignmentChange::Resume)) {
             self.changed.notified().await;
         }
     }
@@ -150,15 +150,15 @@ struct Backlog(BTreeMap<PartitionKey, (Arc<Partition>, i32)>);
 
 impl Backlog {
     /// Returns the changes to apply now, in order, with at most `limit` new out-of-sync replicas.
-    fn admit(&mut self, changes: BTreeMap<PartitionKey, Change>, broker_id: i32, limit: usize) -> Vec<(PartitionKey, Change)> {
+    fn admit(&mut self, changes: BTreeMap<PartitionKey, AssignmentChange>, broker_id: i32, limit: usize) -> Vec<(PartitionKey, AssignmentChange)> {
         let mut due = Vec::new();
         for (key, change) in changes {
             match change {
-                Change::Follow(partition, leader_epoch) if !partition.registration().isr.contains(&broker_id) => {
+                AssignmentChange::Follow(partition, leader_epoch) if !partition.registration().isr.contains(&broker_id) => {
                     self.0.insert(key, (partition, leader_epoch));
-                    due.push((key, Change::Leave));
+                    due.push((key, AssignmentChange::Leave));
                 }
-                Change::Resume => due.push((key, Change::Resume)),
+                AssignmentChange::Resume => due.push((key, AssignmentChange::Resume)),
                 change => {
                     self.0.remove(&key);
                     due.push((key, change));
@@ -167,7 +167,7 @@ impl Backlog {
         }
         for _ in 0..limit {
             let Some((key, (partition, leader_epoch))) = self.0.pop_first() else { break };
-            due.push((key, Change::Follow(partition, leader_epoch)));
+            due.push((key, AssignmentChange::Follow(partition, leader_epoch)));
         }
         due
     }
@@ -198,7 +198,7 @@ impl Fetchers {
         }
         let (broker_id, image) = (self.context.host.broker_id, self.context.host.image());
         let is_stopping = image.cluster.broker(broker_id).is_some_and(|own| own.in_controlled_shutdown);
-        let mut changed: Vec<(FetcherKey, PartitionKey, Change)> = Vec::new();
+        let mut changed: Vec<(FetcherKey, PartitionKey, AssignmentChange)> = Vec::new();
         for partition in partitions {
             let key = (partition.topic_id(), partition.topic_partition().partition);
             let leader = partition.leader_to_follow().filter(|_| should_replicate(partition, broker_id, is_stopping));
@@ -207,25 +207,25 @@ impl Fetchers {
             if known.map(|((leader, ..), epoch)| (leader, epoch)) == leader {
                 continue;
             }
-            let target = leader.map(|(leader, epoch)| ((leader, self.number_of(key), state.disk_number(partition)), epoch));
+            let target = leader.map(|(leader, epoch)| ((leader, self.fetcher_index(key), state.disk_number(partition)), epoch));
             if let Some((fetcher, _)) = known.filter(|(fetcher, _)| target.is_none_or(|(next, _)| next != *fetcher)) {
-                changed.push((fetcher, key, Change::Leave));
+                changed.push((fetcher, key, AssignmentChange::Leave));
             }
             match target {
                 Some((fetcher, epoch)) => {
-                    changed.push((fetcher, key, Change::Follow(Arc::clone(partition), epoch)));
+                    changed.push((fetcher, key, AssignmentChange::Follow(Arc::clone(partition), epoch)));
                     state.assigned.insert(key, (fetcher, epoch));
                 }
                 None => drop(state.assigned.remove(&key)),
             }
         }
-        let mut by_fetcher: HashMap<FetcherKey, Vec<(PartitionKey, Change)>> = HashMap::new();
+        let mut by_fetcher: HashMap<FetcherKey, Vec<(PartitionKey, AssignmentChange)>> = HashMap::new();
         for (fetcher, key, change) in changed {
             by_fetcher.entry(fetcher).or_default().push((key, change));
         }
         for (fetcher, changes) in by_fetcher {
             let inbox = state.inboxes.entry(fetcher).or_insert_with(|| {
-                let inbox = Arc::<Inbox>::default();
+                let inbox = Arc::<PendingChanges>::default();
                 let task = Fetcher::new(fetcher, Arc::clone(&self.context), Arc::clone(&inbox));
                 state.tasks.spawn_on(Task::new(task.run()), &self.runtime);
                 inbox
@@ -246,7 +246,7 @@ impl Fetchers {
         connection.send(request).await.map_err(|error| error.to_string())
     }
 
-    fn number_of(&self, (topic_id, partition): PartitionKey) -> u32 {
+    fn fetcher_index(&self, (topic_id, partition): PartitionKey) -> u32 {
         let spread = u32::from_be_bytes([topic_id.0[0], topic_id.0[1], topic_id.0[2], topic_id.0[3]]);
         spread.wrapping_add(partition.unsigned_abs()) % self.context.config.num_replica_fetchers.max(1)
     }
@@ -273,7 +273,7 @@ struct Fetcher {
     number: u32,
     disk: u32,
     context: Arc<Context>,
-    inbox: Arc<Inbox>,
+    inbox: Arc<PendingChanges>,
     copies: FetchStates,
     backlog: Backlog,
     /// The connection of the last fetch, and the leader's registration when it was opened.
@@ -285,7 +285,7 @@ struct Fetcher {
 }
 
 impl Fetcher {
-    fn new((leader, number, disk): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
+    fn new((leader, number, disk): FetcherKey, context: Arc<Context>, inbox: Arc<PendingChanges>) -> Fetcher {
         let copies = FetchStates::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
         Fetcher { leader, number, disk, context, inbox, copies, backlog: Backlog::default(), lane: None, failures: 0, troubles: None }
     }
@@ -307,7 +307,7 @@ impl Fetcher {
             let response = tokio::select! {
                 biased;
                 response = self.fetch(&mut lane, &request) => response,
-                () = self.until_abandoned(&request) => {
+                () = self.wait_until_abandoned(&request) => {
                     self.copies.session.begin_again();
                     continue;
                 }
@@ -322,7 +322,7 @@ impl Fetcher {
 
     /// Resolves when `request` should be abandoned because a newly assigned partition has waited
     /// too long. Apache Kafka and older ottla leaders cannot be asked to respond early.
-    async fn until_abandoned(&self, request: &FetchRequest) {
+    async fn wait_until_abandoned(&self, request: &FetchRequest) {
         self.inbox.more().await;
         if request.max_wait_ms == 0 {
             tokio::time::sleep(Duration::from_millis(PROMPT_RESPONSE_MS)).await;
@@ -330,7 +330,7 @@ impl Fetcher {
             let hurried = Box::pin(async {
                 let replica_state = request.replica_state.clone();
                 let hurry =
-                    FetchRequest { replica_state, session_id: request.session_id, session_epoch: HURRY_EPOCH, ..Default::default() };
+                    FetchRequest { replica_state, session_id: request.session_id, session_epoch: INTERRUPT_FETCH_EPOCH, ..Default::default() };
                 // Every leader rejects this request, so its response is ignored.
                 let _ = self.send(&hurry).await;
                 std::future::pending::<()>().await;
@@ -348,9 +348,9 @@ impl Fetcher {
         let limit = if self.copies.session.is_denied() { usize::MAX } else { MAX_JOINS_PER_FETCH };
         for (key, change) in self.backlog.admit(changes, self.context.host.broker_id, limit) {
             match change {
-                Change::Follow(partition, leader_epoch) => self.copies.follow(key, partition, leader_epoch),
-                Change::Leave => self.copies.leave(key),
-                Change::Resume => self.copies.resume(key),
+                AssignmentChange::Follow(partition, leader_epoch) => self.copies.follow(key, partition, leader_epoch),
+                AssignmentChange::Leave => self.copies.leave(key),
+                AssignmentChange::Resume => self.copies.resume(key),
             }
         }
     }
@@ -458,7 +458,7 @@ impl Fetcher {
         for topic in response.responses {
             for data in topic.partitions {
                 self.copies.take((topic.topic_id, data.partition_index), &data, &mut unsettled);
-                if clock.monotonic_ms().saturating_sub(begun_ms) >= LONG_WORK_MS {
+                if clock.monotonic_ms().saturating_sub(begun_ms) >= YIELD_AFTER_MS {
                     tokio::task::yield_now().await;
                     begun_ms = clock.monotonic_ms();
                 }
@@ -476,14 +476,14 @@ impl Fetcher {
     }
 
     /// Rebuilds a partition from remote storage in the background, while others keep fetching.
-    fn rebuild(&mut self, key: PartitionKey, cause: Cause) {
+    fn rebuild(&mut self, key: PartitionKey, cause: RebuildCause) {
         let Some((partition, epoch)) = self.copies.followed(key) else { return };
         let (mut sender, leader) = (self.copies.suspend(key, cause), self.leader);
         let (context, inbox) = (Arc::clone(&self.context), Arc::clone(&self.inbox));
         let rebuild = async move {
             let rebuilder = context.rebuilder.get().ok_or_else(|| "this broker has no remote storage".to_owned())?;
             let connection = context.connection(leader, u32::MAX - 1).await?;
-            rebuilder.rebuild(Leader { connection, partition, epoch, replica_id: context.host.broker_id }, cause).await
+            rebuilder.rebuild(LeaderClient { connection, partition, epoch, replica_id: context.host.broker_id }, cause).await
         };
         tokio::spawn(Task::new(async move {
             let outcome = tokio::select! {
@@ -493,7 +493,7 @@ impl Fetcher {
             };
             let _ = sender.send(outcome);
             // Any other change ends the suspension too.
-            inbox.changes().entry(key).or_insert(Change::Resume);
+            inbox.changes().entry(key).or_insert(AssignmentChange::Resume);
             inbox.changed.notify_one();
         }));
     }
@@ -588,19 +588,19 @@ mod tests {
     #[test]
     fn only_out_of_sync_replicas_are_queued_in_the_backlog() {
         let mut backlog = Backlog::default();
-        let mut followed = |changes: Vec<(i32, Change)>| -> Vec<(i32, i32)> {
+        let mut followed = |changes: Vec<(i32, AssignmentChange)>| -> Vec<(i32, i32)> {
             let changes = changes.into_iter().map(|(index, change)| ((TOPIC, index), change)).collect();
-            let epoch = |(key, change): (PartitionKey, Change)| match change {
-                Change::Follow(_, leader_epoch) => Some((key.1, leader_epoch)),
-                Change::Leave | Change::Resume => None,
+            let epoch = |(key, change): (PartitionKey, AssignmentChange)| match change {
+                AssignmentChange::Follow(_, leader_epoch) => Some((key.1, leader_epoch)),
+                AssignmentChange::Leave | AssignmentChange::Resume => None,
             };
             backlog.admit(changes, 1, 1).into_iter().filter_map(epoch).collect()
         };
-        let follow = |index: i32, isr: &[i32], leader_epoch: i32| (index, Change::Follow(replica(index, isr), leader_epoch));
+        let follow = |index: i32, isr: &[i32], leader_epoch: i32| (index, AssignmentChange::Follow(replica(index, isr), leader_epoch));
         let first = (0..5).map(|index| follow(index, &[2], 0)).chain([follow(5, &[1, 2], 0)]).collect();
         assert_eq!(followed(first), [(5, 0), (0, 0)]);
         // A later change replaces the one that waits.
-        assert_eq!(followed(vec![(1, Change::Leave), follow(2, &[2], 1), follow(3, &[1, 2], 1)]), [(3, 1), (2, 1)]);
+        assert_eq!(followed(vec![(1, AssignmentChange::Leave), follow(2, &[2], 1), follow(3, &[1, 2], 1)]), [(3, 1), (2, 1)]);
         assert_eq!(followed(Vec::new()), [(4, 0)]);
         assert!(followed(Vec::new()).is_empty());
     }

@@ -35,7 +35,7 @@ impl Gaps {
     }
 
     /// Returns the end of the gap that the follower asks about.
-    pub(super) fn first_end(&self) -> Option<i64> {
+    pub(super) fn first_gap_end(&self) -> Option<i64> {
         self.unconfirmed.front().map(|gap| gap.end)
     }
 
@@ -67,7 +67,7 @@ impl Gaps {
 
     /// Returns the batches before the first gap that compaction cannot have left, and that gap.
     /// Compaction stays below the high watermark.
-    pub(super) fn up_to_hole<'a>(
+    pub(super) fn batches_before_hole<'a>(
         &self,
         config: &Arc<LogConfig>,
         fetch_offset: i64,

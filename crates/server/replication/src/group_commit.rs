@@ -25,16 +25,16 @@ use tokio::runtime::Handle;
 use super::partition::Partition;
 
 /// The maximum number of fsync threads per log directory.
-const THREADS: usize = 32;
+const MAX_SYNC_THREADS: usize = 32;
 /// The sentinel time for "no flush scheduled".
-const UNPLANNED: u64 = u64::MAX;
+const NO_FLUSH_SCHEDULED: u64 = u64::MAX;
 
 /// The syncs of all partitions of a broker. It has no threads while there is nothing to sync.
 pub(crate) struct GroupCommit {
     /// Without a runtime each log syncs inside its appends.
     runtime: Option<Handle>,
     clock: Arc<dyn Clock>,
-    queues: Mutex<HashMap<PathBuf, Arc<Queue>>>,
+    queues: Mutex<HashMap<PathBuf, Arc<SyncQueue>>>,
 }
 
 impl GroupCommit {
@@ -49,24 +49,24 @@ impl GroupCommit {
         let (Some(runtime), Some(log)) = (&self.runtime, partition.log().ok().filter(|log| log.has_flush_settings())) else { return };
         let mut log_dir = log.dir();
         log_dir.pop();
-        let new_queue = || Arc::new(Queue { runtime: runtime.clone(), clock: Arc::clone(&self.clock), state: Mutex::default() });
+        let new_queue = || Arc::new(SyncQueue { runtime: runtime.clone(), clock: Arc::clone(&self.clock), state: Mutex::default() });
         let queue = Arc::clone(self.queues.lock().entry(log_dir).or_insert_with(new_queue));
-        let timer = Arc::new(FlushTimer { queue: Arc::clone(&queue), log: Arc::downgrade(&log), at_ms: AtomicU64::new(UNPLANNED) });
-        log.sync_by(Arc::new(PartitionSyncer { queue, partition: Arc::downgrade(partition), timer }));
+        let timer = Arc::new(FlushTimer { queue: Arc::clone(&queue), log: Arc::downgrade(&log), at_ms: AtomicU64::new(NO_FLUSH_SCHEDULED) });
+        log.set_syncer(Arc::new(PartitionSyncer { queue, partition: Arc::downgrade(partition), timer }));
     }
 }
 
 /// Queues one log's fsync requests on its log directory's queue.
 struct PartitionSyncer {
-    queue: Arc<Queue>,
+    queue: Arc<SyncQueue>,
     partition: Weak<Partition>,
     timer: Arc<FlushTimer>,
 }
 
 impl Syncer for PartitionSyncer {
     fn sync_soon(&self) {
-        if let Some(partition) = self.partition.upgrade().filter(|partition| partition.want_sync()) {
-            self.queue.push(Job::Sync(partition));
+        if let Some(partition) = self.partition.upgrade().filter(|partition| partition.request_sync()) {
+            self.queue.push(SyncJob::Sync(partition));
         }
     }
 
@@ -77,7 +77,7 @@ impl Syncer for PartitionSyncer {
 
 /// Flushes one log when its `flush.ms` has passed.
 struct FlushTimer {
-    queue: Arc<Queue>,
+    queue: Arc<SyncQueue>,
     log: Weak<Log>,
     /// The monotonic time of the flush that is planned or under way.
     at_ms: AtomicU64,
@@ -90,7 +90,7 @@ impl FlushTimer {
             let timer = Arc::clone(self);
             self.queue.runtime.spawn(Task::new(async move {
                 tokio::time::sleep(Duration::from_millis(delay_ms)).await;
-                timer.queue.push(Job::Flush(Arc::clone(&timer)));
+                timer.queue.push(SyncJob::Flush(Arc::clone(&timer)));
             }));
         }
     }
@@ -100,7 +100,7 @@ impl FlushTimer {
         let (begun_ms, end_offset) = (self.queue.clock.monotonic_ms(), log.log_end_offset());
         // A failure has already taken the directory offline.
         let _ = log.flush();
-        self.at_ms.store(UNPLANNED, Ordering::SeqCst);
+        self.at_ms.store(NO_FLUSH_SCHEDULED, Ordering::SeqCst);
         if log.log_end_offset() != end_offset {
             // Appends during the flush did not schedule the next one.
             let taken_ms = self.queue.clock.monotonic_ms().saturating_sub(begun_ms);
@@ -109,19 +109,19 @@ impl FlushTimer {
     }
 }
 
-enum Job {
+enum SyncJob {
     /// For `flush.messages`.
     Sync(Arc<Partition>),
     /// For `flush.ms`.
     Flush(Arc<FlushTimer>),
 }
 
-impl Job {
+impl SyncJob {
     /// Returns the job if it must run again.
-    fn run(self) -> Option<Job> {
+    fn run(self) -> Option<SyncJob> {
         match self {
-            Job::Sync(partition) => partition.sync().then_some(Job::Sync(partition)),
-            Job::Flush(timer) => {
+            SyncJob::Sync(partition) => partition.sync().then_some(SyncJob::Sync(partition)),
+            SyncJob::Flush(timer) => {
                 timer.flush();
                 None
             }
@@ -130,7 +130,7 @@ impl Job {
 }
 
 /// The syncs of one log directory.
-struct Queue {
+struct SyncQueue {
     runtime: Handle,
     clock: Arc<dyn Clock>,
     state: Mutex<QueueState>,
@@ -138,16 +138,16 @@ struct Queue {
 
 #[derive(Default)]
 struct QueueState {
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<SyncJob>,
     threads: usize,
 }
 
-impl Queue {
-    fn push(self: &Arc<Self>, job: Job) {
+impl SyncQueue {
+    fn push(self: &Arc<Self>, job: SyncJob) {
         {
             let mut state = self.state.lock();
             state.jobs.push_back(job);
-            if state.threads == THREADS {
+            if state.threads == MAX_SYNC_THREADS {
                 return;
             }
             state.threads += 1;

@@ -75,11 +75,11 @@ impl Host {
     }
 
     /// Requests an upload of the active segment, so that a new follower need not replicate it.
-    pub(super) fn want_upload(&self, topic_partition: &TopicPartition) {
+    pub(super) fn request_upload(&self, topic_partition: &TopicPartition) {
         self.wanted_uploads.lock().insert(topic_partition.clone());
     }
 
-    pub(super) fn take_wanted_uploads(&self) -> BTreeSet<TopicPartition> {
+    pub(super) fn take_upload_requests(&self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut *self.wanted_uploads.lock())
     }
 
@@ -134,7 +134,7 @@ impl Host {
     }
 
     /// Notes that the leader of a partition wants another ISR.
-    pub(crate) fn want_isr_change(&self, partition: &TopicPartition) {
+    pub(crate) fn request_isr_change(&self, partition: &TopicPartition) {
         self.isr_changes.lock().insert(partition.clone());
         self.isr_changes_wanted.notify_one();
     }
@@ -145,7 +145,7 @@ impl Host {
     }
 
     /// Waits until a partition requests an ISR change.
-    pub(crate) async fn isr_change_wanted(&self) {
+    pub(crate) async fn wait_for_isr_change(&self) {
         self.isr_changes_wanted.notified().await;
     }
 }

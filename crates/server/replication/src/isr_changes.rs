@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::{AlterPartitionRequest, AlterPartitionRespon
 use tokio::time::MissedTickBehavior;
 use tracing::{debug, warn};
 
-use super::stall_bypass::{self, Work};
+use super::stall_bypass::{self, BypassableWork};
 use super::host::Host;
 use super::leader::IsrChange;
 use super::partition::{AcceptedIsr, Partition};
@@ -34,15 +34,15 @@ where
     loop {
         tokio::select! {
             biased;
-            () = host.isr_change_wanted() => {}
-            _ = check.tick() => shrink(replicas),
+            () = host.wait_for_isr_change() => {}
+            _ = check.tick() => shrink_isrs(replicas),
         }
         let changes = pending_changes(replicas);
         if changes.is_empty() {
             continue;
         }
         let response = alter_partition(request(host.broker_id, &changes)).await;
-        if take_response(host, &changes, &response) {
+        if apply_response(host, &changes, &response) {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -52,17 +52,17 @@ where
 type Changes = Vec<(Arc<Partition>, IsrChange)>;
 
 /// Applies the controller's response. Returns whether some changes need a retry after backoff.
-fn take_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionResponse) -> bool {
+fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionResponse) -> bool {
     let error = ErrorCode::from_code(response.error_code);
     let results = response.topics.iter().flat_map(|topic| &topic.partitions);
     let made = results.filter(|result| error == ErrorCode::None && result.error_code == ErrorCode::None.code()).count();
     host.counters.failed_isr_updates.fetch_add(changes.len().saturating_sub(made) as u64, Ordering::Relaxed);
     if error != ErrorCode::None {
         debug!("the controller refused to change {} partitions: {}", changes.len(), error.name());
-        changes.iter().for_each(|(partition, _)| host.want_isr_change(partition.topic_partition()));
+        changes.iter().for_each(|(partition, _)| host.request_isr_change(partition.topic_partition()));
         return true;
     }
-    let results = changes.iter().map(|(partition, change)| (Arc::clone(partition), (change.clone(), result_of(response, partition))));
+    let results = changes.iter().map(|(partition, change)| (Arc::clone(partition), (change.clone(), find_partition_result(response, partition))));
     let repeated = for_each(host, results, |partition, (change, result)| {
         result.clone().is_none_or(|result| partition.end_isr_change(change, result)).then(|| Arc::clone(partition))
     });
@@ -70,7 +70,7 @@ fn take_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionR
         warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller did not apply some ISR changes, retrying");
     }
     for partition in &repeated {
-        host.want_isr_change(partition.topic_partition());
+        host.request_isr_change(partition.topic_partition());
     }
     !repeated.is_empty()
 }
@@ -81,7 +81,7 @@ fn pending_changes(replicas: &Replicas) -> Changes {
     for_each(replicas.host(), wanted, |partition, ()| Some((Arc::clone(partition), partition.pending_isr_change()?)))
 }
 
-fn shrink(replicas: &Replicas) {
+fn shrink_isrs(replicas: &Replicas) {
     let lagging = replicas.take_lagging().into_iter().map(|partition| (partition, ()));
     for_each(replicas.host(), lagging, |partition, ()| {
         partition.maybe_shrink_isr();
@@ -96,15 +96,15 @@ fn for_each<A: Send + Sync + 'static, T: Send + 'static>(
     partitions: impl Iterator<Item = (Arc<Partition>, A)>,
     work: fn(&Arc<Partition>, &A) -> Option<T>,
 ) -> Vec<T> {
-    stall_bypass::run_all(OnPartition { host: Arc::clone(host), work }, partitions.collect()).into_iter().flatten().collect()
+    stall_bypass::run_all(PartitionWork { host: Arc::clone(host), work }, partitions.collect()).into_iter().flatten().collect()
 }
 
-struct OnPartition<A, T> {
+struct PartitionWork<A, T> {
     host: Arc<Host>,
     work: fn(&Arc<Partition>, &A) -> Option<T>,
 }
 
-impl<A: Send + Sync + 'static, T: Send + 'static> Work for OnPartition<A, T> {
+impl<A: Send + Sync + 'static, T: Send + 'static> BypassableWork for PartitionWork<A, T> {
     type Item = (Arc<Partition>, A);
     type Output = Option<T>;
 
@@ -144,13 +144,13 @@ fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
     request
 }
 
-fn result_of(response: &AlterPartitionResponse, partition: &Partition) -> Option<Result<AcceptedIsr, ErrorCode>> {
+fn find_partition_result(response: &AlterPartitionResponse, partition: &Partition) -> Option<Result<AcceptedIsr, ErrorCode>> {
     let topic = response.topics.iter().find(|topic| topic.topic_id == partition.topic_id())?;
     let found = topic.partitions.iter().find(|it| it.partition_index == partition.topic_partition().partition)?;
-    Some(accepted(found))
+    Some(to_accepted_isr(found))
 }
 
-fn accepted(data: &alter_partition_response::PartitionData) -> Result<AcceptedIsr, ErrorCode> {
+fn to_accepted_isr(data: &alter_partition_response::PartitionData) -> Result<AcceptedIsr, ErrorCode> {
     match ErrorCode::from_code(data.error_code) {
         ErrorCode::None => Ok(AcceptedIsr {
             isr: data.isr.clone(),
@@ -191,7 +191,7 @@ mod tests {
         let failed_after = |of_request: ErrorCode, of_partition: ErrorCode| {
             let partitions = vec![alter_partition_response::PartitionData { error_code: of_partition.code(), ..Default::default() }];
             let topics = vec![alter_partition_response::TopicData { topic_id, partitions, ..Default::default() }];
-            take_response(&host, &changes, &AlterPartitionResponse { error_code: of_request.code(), topics, ..Default::default() });
+            apply_response(&host, &changes, &AlterPartitionResponse { error_code: of_request.code(), topics, ..Default::default() });
             host.counters.failed_isr_updates.load(Ordering::Relaxed)
         };
         assert_eq!(failed_after(ErrorCode::None, ErrorCode::None), 0);

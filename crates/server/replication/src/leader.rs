@@ -59,7 +59,7 @@ pub struct Reader<'a> {
 
 /// The progress of one follower. Source: `ReplicaState`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Progress {
+struct FollowerProgress {
     replica_id: i32,
     /// -1 before its first fetch from this leader.
     log_end_offset: i64,
@@ -73,9 +73,9 @@ struct Progress {
     broker_epoch: Option<i64>,
 }
 
-impl Progress {
-    fn new(replica_id: i32) -> Progress {
-        Progress {
+impl FollowerProgress {
+    fn new(replica_id: i32) -> FollowerProgress {
+        FollowerProgress {
             replica_id,
             log_end_offset: -1,
             log_start_offset: -1,
@@ -122,7 +122,7 @@ impl IsrChange {
 /// The followers of a partition that this broker leads.
 #[derive(Debug, Clone, Default)]
 pub struct Followers {
-    progress: Vec<Progress>,
+    progress: Vec<FollowerProgress>,
     /// Where the current leader epoch begins.
     epoch_start_offset: i64,
     pending: Option<IsrChange>,
@@ -137,7 +137,7 @@ impl Followers {
         self.progress.retain(|follower| registration.replicas.contains(&follower.replica_id));
         for &replica_id in registration.replicas.iter().filter(|&&replica_id| replica_id != broker_id) {
             if self.of(replica_id).is_none() {
-                self.progress.push(Progress::new(replica_id));
+                self.progress.push(FollowerProgress::new(replica_id));
             }
         }
         if is_new {
@@ -151,12 +151,12 @@ impl Followers {
         self.epoch_start_offset = epoch_start_offset;
         self.pending = None;
         for follower in &mut self.progress {
-            let known = if is_new_leader { Progress::new(follower.replica_id) } else { *follower };
+            let known = if is_new_leader { FollowerProgress::new(follower.replica_id) } else { *follower };
             // A follower outside the ISR must not hold the high watermark back.
             let since_ms = isr.contains(&follower.replica_id).then_some(now_ms);
             let leader_end_at_last_fetch = if is_new_leader { -1 } else { epoch_start_offset };
             let last_fetch_ms = if is_new_leader { None } else { since_ms };
-            *follower = Progress { leader_end_at_last_fetch, last_fetch_ms, last_caught_up_ms: since_ms, ..known };
+            *follower = FollowerProgress { leader_end_at_last_fetch, last_fetch_ms, last_caught_up_ms: since_ms, ..known };
         }
     }
 
@@ -164,7 +164,7 @@ impl Followers {
         self.epoch_start_offset
     }
 
-    fn of(&self, replica_id: i32) -> Option<&Progress> {
+    fn of(&self, replica_id: i32) -> Option<&FollowerProgress> {
         self.progress.iter().find(|follower| follower.replica_id == replica_id)
     }
 
@@ -196,7 +196,7 @@ impl Followers {
         };
         let progressed =
             Progressed { end: follower.log_end_offset != fetch_offset, start: follower.log_start_offset != fetch.log_start_offset };
-        *follower = Progress {
+        *follower = FollowerProgress {
             replica_id: fetch.replica_id,
             log_end_offset: fetch_offset,
             log_start_offset: fetch.log_start_offset,
@@ -216,12 +216,12 @@ impl Followers {
         if (moment.registration.isr.len() as i64) < moment.min_insync_replicas {
             return None;
         }
-        let counts = |follower: &&Progress| self.counts(follower, moment);
+        let counts = |follower: &&FollowerProgress| self.counts(follower, moment);
         let ends = self.progress.iter().filter(|follower| follower.log_end_offset < moment.log_end_offset).filter(counts);
         Some(ends.map(|follower| follower.log_end_offset).min().unwrap_or(moment.log_end_offset))
     }
 
-    fn counts(&self, follower: &Progress, moment: &Moment<'_>) -> bool {
+    fn counts(&self, follower: &FollowerProgress, moment: &Moment<'_>) -> bool {
         self.is_in_maximal_isr(follower.replica_id, moment) || (follower.is_caught_up(moment) && follower.may_join(moment))
     }
 
@@ -241,12 +241,12 @@ impl Followers {
     /// Returns the lowest log start offset of the replicas whose brokers are alive, for
     /// DeleteRecords. Source: `Partition.lowWatermarkIfLeader`.
     pub fn low_watermark(&self, log_start_offset: i64, cluster: &ClusterImage) -> i64 {
-        let is_alive = |follower: &&Progress| cluster.broker(follower.replica_id).is_some_and(|broker| !broker.fenced);
+        let is_alive = |follower: &&FollowerProgress| cluster.broker(follower.replica_id).is_some_and(|broker| !broker.fenced);
         self.progress.iter().filter(is_alive).map(|follower| follower.log_start_offset).fold(log_start_offset, i64::min)
     }
 
     /// Returns the lowest log start offset of the leader and these replicas.
-    pub(super) fn lowest_start_of(&self, replicas: &[i32], log_start_offset: i64) -> i64 {
+    pub(super) fn min_log_start_offset(&self, replicas: &[i32], log_start_offset: i64) -> i64 {
         let chosen = self.progress.iter().filter(|follower| replicas.contains(&follower.replica_id));
         chosen.map(|follower| follower.log_start_offset).fold(log_start_offset, i64::min)
     }
@@ -263,7 +263,7 @@ impl Followers {
             return None;
         }
         let has_records =
-            |follower: &&Progress| follower.log_start_offset <= reader.fetch_offset && reader.fetch_offset <= follower.log_end_offset;
+            |follower: &&FollowerProgress| follower.log_start_offset <= reader.fetch_offset && reader.fetch_offset <= follower.log_end_offset;
         let in_sync = self.progress.iter().filter(|follower| moment.registration.isr.contains(&follower.replica_id));
         let near = in_sync.filter(has_records).filter(|follower| is_near(follower.replica_id));
         let best = near.max_by_key(|follower| (follower.log_end_offset, follower.last_caught_up_ms, follower.replica_id));
@@ -291,7 +291,7 @@ impl Followers {
         if self.pending.is_some() || isr.contains(&replica_id) {
             return false;
         }
-        let is_in_sync = |follower: &Progress| {
+        let is_in_sync = |follower: &FollowerProgress| {
             follower.log_end_offset >= moment.high_watermark.max(self.epoch_start_offset)
                 && follower.is_caught_up(moment)
                 && follower.may_join(moment)

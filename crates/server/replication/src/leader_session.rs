@@ -20,9 +20,9 @@ const INITIAL_EPOCH: i32 = 0;
 /// An invalid session epoch, which every leader rejects without changing the session. An ottla
 /// leader also completes the session's waiting fetch at once.
 #[doc(hidden)]
-pub const HURRY_EPOCH: i32 = -2;
+pub const INTERRUPT_FETCH_EPOCH: i32 = -2;
 /// The maximum partition count of a session that is cheap to recreate.
-const SMALL_SESSION: usize = 100;
+const SMALL_SESSION_PARTITIONS: usize = 100;
 
 /// Kafka's debugging replica id, which may fetch from followers in any version.
 #[doc(hidden)]
@@ -88,13 +88,13 @@ impl LeaderSession {
     /// Returns whether the next request begins a large session. It should not wait at the leader,
     /// because only a request within a session can be hurried.
     pub(crate) fn is_opening(&self) -> bool {
-        self.epoch == INITIAL_EPOCH && !self.is_denied && self.wanted.len() > SMALL_SESSION
+        self.epoch == INITIAL_EPOCH && !self.is_denied && self.wanted.len() > SMALL_SESSION_PARTITIONS
     }
 
     /// Returns how long to wait after requesting an early response, which grows with the cost of a
     /// new session. Returns `None` if there is no large session to keep.
     pub(crate) fn hurry_timeout_ms(&self) -> Option<u64> {
-        (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION).then_some(20 + self.wanted.len() as u64 / 100)
+        (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION_PARTITIONS).then_some(20 + self.wanted.len() as u64 / 100)
     }
 
     pub fn position(&self, key: PartitionKey) -> Option<Position> {
@@ -166,7 +166,7 @@ mod tests {
 
     const TOPIC: Uuid = Uuid::from_u128(7);
 
-    fn at(fetch_offset: i64) -> Position {
+    fn position_at(fetch_offset: i64) -> Position {
         Position { fetch_offset, last_fetched_epoch: 1, log_start_offset: 0 }
     }
 
@@ -187,28 +187,28 @@ mod tests {
     #[test]
     fn only_changed_partitions_are_sent_in_a_session() {
         let mut session = LeaderSession::default();
-        session.want((TOPIC, 0), 1, at(5));
-        session.want((TOPIC, 1), 1, at(6));
+        session.want((TOPIC, 0), 1, position_at(5));
+        session.want((TOPIC, 1), 1, position_at(6));
         assert_eq!(request(&session), ((0, 0), vec![(0, 5), (1, 6)], vec![]));
         session.confirm(77);
         assert_eq!(request(&session), ((77, 1), vec![], vec![]));
-        session.want((TOPIC, 0), 1, at(5));
-        session.want((TOPIC, 1), 1, at(9));
+        session.want((TOPIC, 0), 1, position_at(5));
+        session.want((TOPIC, 1), 1, position_at(9));
         assert_eq!(request(&session), ((77, 1), vec![(1, 9)], vec![]));
         session.confirm(77);
         session.forget((TOPIC, 0));
         assert_eq!(request(&session), ((77, 2), vec![], vec![0]));
         // The partition is added again before its removal was sent.
-        session.want((TOPIC, 0), 1, at(5));
+        session.want((TOPIC, 0), 1, position_at(5));
         assert_eq!(request(&session), ((77, 2), vec![(0, 5)], vec![]));
     }
 
     #[test]
     fn a_partition_with_an_unsent_position_can_be_forgotten() {
         let mut session = LeaderSession::default();
-        session.want((TOPIC, 0), 1, at(5));
+        session.want((TOPIC, 0), 1, position_at(5));
         session.confirm(77);
-        session.want((TOPIC, 0), 1, at(9));
+        session.want((TOPIC, 0), 1, position_at(9));
         session.forget((TOPIC, 0));
         assert_eq!(request(&session), ((77, 1), vec![], vec![0]));
     }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn without_a_session_every_request_names_all_partitions() {
         let mut session = LeaderSession::default();
-        session.want((TOPIC, 0), 1, at(5));
+        session.want((TOPIC, 0), 1, position_at(5));
         session.confirm(0);
         assert_eq!(request(&session), ((0, 0), vec![(0, 5)], vec![]));
     }
@@ -226,11 +226,11 @@ mod tests {
         // Without a session, and when a throttle has taken the partitions out of one.
         for session_id in [NO_SESSION, 77] {
             let mut session = LeaderSession::default();
-            (0..3).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+            (0..3).for_each(|partition| session.want((TOPIC, partition), 1, position_at(5)));
             session.confirm(session_id);
             [0, 2].iter().for_each(|&partition| session.order.move_to_end(&(TOPIC, partition)));
             (0..3).for_each(|partition| session.forget((TOPIC, partition)));
-            (0..3).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+            (0..3).for_each(|partition| session.want((TOPIC, partition), 1, position_at(5)));
             assert_eq!(request(&session).1, [(1, 5), (0, 5), (2, 5)]);
         }
     }
@@ -239,11 +239,11 @@ mod tests {
     fn only_a_large_session_waits_for_an_early_response() {
         let mut session = LeaderSession::default();
         let state = |session: &LeaderSession| (session.is_opening(), session.hurry_timeout_ms());
-        session.want((TOPIC, 0), 1, at(5));
+        session.want((TOPIC, 0), 1, position_at(5));
         assert_eq!(state(&session), (false, None));
         session.confirm(77);
         assert_eq!(state(&session), (false, None));
-        (0..1000).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+        (0..1000).for_each(|partition| session.want((TOPIC, partition), 1, position_at(5)));
         assert_eq!(state(&session), (false, Some(30)));
         session.begin_again();
         assert_eq!(state(&session), (true, None));
@@ -254,10 +254,10 @@ mod tests {
     #[test]
     fn another_session_ends_the_old_one() {
         let mut session = LeaderSession::default();
-        session.want((TOPIC, 0), 1, at(5));
+        session.want((TOPIC, 0), 1, position_at(5));
         session.confirm(77);
         session.forget((TOPIC, 0));
-        session.want((TOPIC, 1), 1, at(6));
+        session.want((TOPIC, 1), 1, position_at(6));
         session.begin_again();
         assert_eq!(request(&session), ((77, 0), vec![(1, 6)], vec![]));
         session.confirm(78);

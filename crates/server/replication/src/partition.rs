@@ -36,7 +36,7 @@ use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
 use ottla_log::storage::errors::{AppendError, StorageError};
-use ottla_log::storage::inflate::Content;
+use ottla_log::storage::inflate::BatchInspection;
 use ottla_log::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
@@ -255,7 +255,7 @@ impl<L: ReplicaLog> Partition<L> {
         }
         let appended = appended?;
         if has_followers {
-            self.note_lag();
+            self.mark_for_isr_check();
             self.follower_waiters.wake_chained();
         }
         if advanced || !has_followers {
@@ -331,13 +331,13 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Marks this partition for the next periodic ISR check.
-    fn note_lag(&self) {
+    fn mark_for_isr_check(&self) {
         self.may_lag.store(true, Ordering::Release);
     }
 
     /// Wakes all waiting client and follower requests.
     pub(super) fn wake_all(&self) {
-        self.note_lag();
+        self.mark_for_isr_check();
         self.waiters.wake_all();
         self.follower_waiters.wake_all();
     }
@@ -354,7 +354,7 @@ impl<L: ReplicaLog> Partition<L> {
                 && registration.adding_replicas != state.registration.adding_replicas
                 && state.log.as_ref().is_some_and(|log| log.is_tiered())
             {
-                self.host.want_upload(&self.topic_partition);
+                self.host.request_upload(&self.topic_partition);
             }
             state.registration = Arc::clone(registration);
             state.take_role(&self.host, known < registration.partition_epoch)
@@ -365,7 +365,7 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Removes the log, because its directory is offline.
     pub fn set_offline(&self) {
-        self.state_mut().lose_log(&self.host);
+        self.state_mut().drop_offline_log(&self.host);
         self.wake_all();
     }
 
@@ -420,7 +420,7 @@ impl<L: ReplicaLog> Partition<L> {
         if (error.is_full() || error.is_damage()) && self.log().is_ok_and(|log| log.is_online()) {
             return;
         }
-        if self.state_mut().lose_log(&self.host).is_some() {
+        if self.state_mut().drop_offline_log(&self.host).is_some() {
             tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
             self.wake_all();
         }
@@ -445,7 +445,7 @@ impl Partition {
     pub fn append_inspected(
         &self,
         records: &[u8],
-        content: Content,
+        content: BatchInspection,
         append: LeaderAppend,
         required_acks: i16,
     ) -> Result<AppendInfo, PartitionAppendError> {
@@ -561,7 +561,7 @@ impl<L: ReplicaLog> State<L> {
     }
 
     /// Drops the log because its directory is offline.
-    fn lose_log(&mut self, host: &Host) -> Option<Arc<L>> {
+    fn drop_offline_log(&mut self, host: &Host) -> Option<Arc<L>> {
         host.note_missing_log();
         self.leading_since = None;
         self.followers = None;

@@ -27,11 +27,11 @@ pub(super) async fn list_offset(
     let topics = vec![ListOffsetsTopic { name: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
     let request = ListOffsetsRequest { replica_id, topics, ..Default::default() };
     let response = connection.send(&request).await.map_err(|error| format!("does not answer: {error}"))?;
-    answer(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.offset)))
+    to_epoch_and_offset(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.offset)))
 }
 
 /// Converts a response's (error code, epoch, offset) into a result.
-pub(super) fn answer(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
+pub(super) fn to_epoch_and_offset(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
     let (code, epoch, offset) = found.ok_or("leaves the partition out of its response")?;
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok((epoch, offset)),
@@ -52,5 +52,5 @@ pub(super) async fn end_of_epoch(
     let response = connection.send(&OffsetForLeaderEpochRequest { replica_id, topics, ..Default::default() }).await;
     let response = response.map_err(|error| error.to_string())?;
     let found = response.topics.first().and_then(|it| it.partitions.first());
-    answer(found.map(|it| (it.error_code, it.leader_epoch, it.end_offset))).map_err(|problem| format!("the leader {problem}"))
+    to_epoch_and_offset(found.map(|it| (it.error_code, it.leader_epoch, it.end_offset))).map_err(|problem| format!("the leader {problem}"))
 }

@@ -152,7 +152,7 @@ impl ReplicaLog for Log {
     }
 
     fn truncate_to(&self, offset: i64) -> Result<bool, StorageError> {
-        self.truncate_keeping_committed(offset)
+        self.quarantine_and_truncate(offset)
     }
 
     fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError> {

@@ -29,7 +29,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use tracing::{debug, error, info, warn};
 
-use self::changes::{Backlog, Change};
+use self::changes::{Backlog, PartitionAction};
 #[doc(hidden)]
 pub use self::tiers::TierConfigs;
 use ottla_log::metadata::delta::MetadataDelta;
@@ -155,7 +155,7 @@ impl Replicas {
 
     /// Registers a partition for group commit. Called whenever it gets a new log.
     #[doc(hidden)]
-    pub fn share_syncs(&self, partition: &Arc<Partition>) {
+    pub fn register_group_commit(&self, partition: &Arc<Partition>) {
         self.group_commit.serve(partition);
     }
 
@@ -192,10 +192,10 @@ impl Replicas {
         topics.values().flat_map(|hosted| hosted.partitions.values().cloned()).collect()
     }
 
-    /// Returns the partitions whose ISR must be checked; see [`Partition::take_lag`].
+    /// Returns the partitions whose ISR must be checked; see [`Partition::take_lag_flag`].
     pub(super) fn take_lagging(&self) -> Vec<Arc<Partition>> {
         let topics = self.topics.read();
-        topics.values().flat_map(|hosted| hosted.partitions.values()).filter(|partition| partition.take_lag()).cloned().collect()
+        topics.values().flat_map(|hosted| hosted.partitions.values()).filter(|partition| partition.take_lag_flag()).cloned().collect()
     }
 
     /// Returns the last image that was applied to the partitions. Coordinators use this one,
@@ -207,7 +207,7 @@ impl Replicas {
     /// Returns the directory that the controller should know for a replica, if there is one.
     #[doc(hidden)]
     pub fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
-        if self.lost.lock().contains(&key_of(partition)) || self.tiers.is_refused(key_of(partition)) {
+        if self.lost.lock().contains(&partition_key(partition)) || self.tiers.is_refused(partition_key(partition)) {
             return Some(directory::LOST);
         }
         // An unused online log is a possibly stale copy of one in an offline directory.
@@ -245,7 +245,7 @@ impl Replicas {
             return;
         }
         let is_missing =
-            |partition: &Arc<Partition>| partition.is_stalled() || (partition.log().is_err() && !self.tiers.is_refused(key_of(partition)));
+            |partition: &Arc<Partition>| partition.is_stalled() || (partition.log().is_err() && !self.tiers.is_refused(partition_key(partition)));
         let missing: Vec<_> = self.partitions().into_iter().filter(is_missing).collect();
         if !missing.is_empty() {
             self.host.note_missing_log();
@@ -255,18 +255,18 @@ impl Replicas {
         let Some(_changing) = self.changing.try_lock() else { return };
         let image = self.image();
         let wanted = missing.iter().filter(|partition| !partition.is_stalled() && self.can_open_log(partition));
-        self.change_all(&image, wanted.map(|partition| (Change::OpenLog, partition.topic_partition().clone())).collect());
+        self.change_all(&image, wanted.map(|partition| (PartitionAction::OpenLog, partition.topic_partition().clone())).collect());
     }
 
     fn can_open_log(&self, partition: &Partition) -> bool {
         let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
-        self.log_dirs.can_create(partition.topic_partition(), assigned) && !self.lost.lock().contains(&key_of(partition))
+        self.log_dirs.can_create(partition.topic_partition(), assigned) && !self.lost.lock().contains(&partition_key(partition))
     }
 
     /// Returns whether the partition has got a log.
     fn open_missing_log(&self, partition: &Arc<Partition>, image: &MetadataImage) -> bool {
         let topic_partition = partition.topic_partition();
-        if partition.log().is_ok() || self.tiers.is_refused(key_of(partition)) || !self.can_open_log(partition) {
+        if partition.log().is_ok() || self.tiers.is_refused(partition_key(partition)) || !self.can_open_log(partition) {
             return false;
         }
         let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
@@ -275,7 +275,7 @@ impl Replicas {
         self.tier_new_log(&log, self.tier_config(image, &topic_partition.topic), &partition.registration());
         info!("created the log of {topic_partition}");
         partition.set_online(log);
-        self.share_syncs(partition);
+        self.register_group_commit(partition);
         true
     }
 
@@ -298,7 +298,7 @@ impl Replicas {
     }
 
     /// Creates all partitions of this broker, with the logs that are on its disks.
-    fn apply_first(&self, image: &MetadataImage) {
+    fn apply_first_image(&self, image: &MetadataImage) {
         self.renew_log_defaults(image);
         self.quarantine_strays(image);
         let mut partitions = Vec::new();
@@ -322,13 +322,13 @@ impl Replicas {
         let mut changes = Vec::new();
         for topic in delta.deleted_topics() {
             let hosted = topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index));
-            changes.extend(hosted.filter(|name| self.is_hosted(name)).map(|name| (Change::Remove, name)));
+            changes.extend(hosted.filter(|name| self.is_hosted(name)).map(|name| (PartitionAction::Remove, name)));
         }
         for (topic, changed) in delta.changed_topics() {
             for &index in &changed.partitions {
                 let name = TopicPartition::new(topic.name.clone(), index);
                 if topic.partition(index).is_some_and(|it| it.replicas.contains(&self.host.broker_id)) || self.is_hosted(&name) {
-                    changes.push((Change::Apply, name));
+                    changes.push((PartitionAction::Apply, name));
                 }
             }
         }
@@ -340,7 +340,7 @@ impl Replicas {
                 || changed.contains(&ConfigResource::broker_default())
                 || changed.contains(&ConfigResource::broker(self.host.broker_id));
             let concerns = |topic: &str| concerns_all || changed.contains(&ConfigResource::topic(topic));
-            self.change_hosted(image, Change::Configure, concerns);
+            self.update_hosted_partitions(image, PartitionAction::Configure, concerns);
         }
     }
 
@@ -349,7 +349,7 @@ impl Replicas {
     }
 
     /// Makes a change to the partitions of all topics that `concerns` accepts.
-    fn change_hosted(&self, image: &Arc<MetadataImage>, change: Change, concerns: impl Fn(&str) -> bool) {
+    fn update_hosted_partitions(&self, image: &Arc<MetadataImage>, change: PartitionAction, concerns: impl Fn(&str) -> bool) {
         let partitions = self.partitions();
         let names = partitions.iter().map(|partition| partition.topic_partition()).filter(|name| concerns(&name.topic));
         self.change_all(image, names.map(|name| (change, name.clone())).collect());
@@ -361,7 +361,7 @@ impl Replicas {
             let id = self.host.broker_id;
             error!("broker {id} was unregistered or is another process now, so this one neither leads nor follows; stop it");
         }
-        self.change_hosted(image, Change::ReapplyRole, |_| true);
+        self.update_hosted_partitions(image, PartitionAction::ReapplyRole, |_| true);
     }
 
     /// Creates or updates one partition, and returns it unless it has no replica here.
@@ -392,7 +392,7 @@ impl Replicas {
         let log = self.open_log(&topic_partition, topic, registration, image);
         let partition = Arc::new(Partition::new(&self.host, topic_partition, topic.id, Arc::clone(registration), log));
         partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
-        self.share_syncs(&partition);
+        self.register_group_commit(&partition);
         let replaced = {
             let mut topics = self.topics.write();
             // A disk may have held this thread up while later images were applied.
@@ -424,7 +424,7 @@ impl Replicas {
         image: &MetadataImage,
     ) -> Option<Arc<Log>> {
         let tier_config = self.tier_config(image, &topic.name);
-        if self.tier_or_refuse(topic, topic_partition, tier_config, false) {
+        if self.try_apply_tier_config(topic, topic_partition, tier_config, false) {
             return None;
         }
         let assigned = assigned_directory(registration, self.host.broker_id);
@@ -485,8 +485,8 @@ impl Replicas {
         let log = self.log_dirs.log(partition.topic_partition()).filter(|_| topic_id == Some(partition.topic_id()));
         let kept = log.filter(|log| partition.agreement.may_have_last_copy(log));
         partition.set_gone();
-        self.lost.lock().remove(&key_of(&partition));
-        self.tiers.set_refused(key_of(&partition), false);
+        self.lost.lock().remove(&partition_key(&partition));
+        self.tiers.set_refused(partition_key(&partition), false);
         self.assign_fetchers([&partition]);
         if let Some(log) = kept {
             self.quarantine_replaced(&log);
@@ -506,7 +506,7 @@ fn may_lead(registration: &PartitionRegistration, broker_id: i32) -> bool {
     [&registration.isr, &registration.elr, &registration.last_known_elr].iter().any(|brokers| brokers.contains(&broker_id))
 }
 
-fn key_of(partition: &Partition) -> PartitionKey {
+fn partition_key(partition: &Partition) -> PartitionKey {
     (partition.topic_id(), partition.topic_partition().partition)
 }
 
@@ -527,7 +527,7 @@ impl Publisher for Replicas {
                 self.reapply_roles(image);
             }
         } else if self.host.is_registered() {
-            self.apply_first(image);
+            self.apply_first_image(image);
         }
         *self.image.write() = Arc::clone(image);
     }

@@ -578,7 +578,7 @@ impl Broker {
     }
 }
 
-fn play(seed: u64, sabotage: InjectedBug) {
+fn run_simulation(seed: u64, sabotage: InjectedBug) {
     let mut sim = Sim::new(seed, sabotage);
     for _ in 0..EVENTS {
         sim.step();
@@ -588,13 +588,13 @@ fn play(seed: u64, sabotage: InjectedBug) {
 
 #[test]
 fn committed_records_survive_random_histories() {
-    histories::play("replication::sim::committed_records_survive_random_histories", HISTORIES, |seed| play(seed, InjectedBug::None));
+    histories::play("replication::sim::committed_records_survive_random_histories", HISTORIES, |seed| run_simulation(seed, InjectedBug::None));
 }
 
 #[test]
 fn broken_followers_are_noticed() {
     for sabotage in [InjectedBug::FollowersExaggerate, InjectedBug::FollowersDoNotTruncate] {
-        let is_noticed = (0..100).any(|seed| std::panic::catch_unwind(|| play(seed, sabotage)).is_err());
+        let is_noticed = (0..100).any(|seed| std::panic::catch_unwind(|| run_simulation(seed, sabotage)).is_err());
         assert!(is_noticed, "{sabotage:?}");
     }
 }

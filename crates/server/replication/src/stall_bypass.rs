@@ -15,7 +15,7 @@ use ottla_wire::internal::sync::Mutex;
 const STALL_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// What to do with each item.
-pub(super) trait Work: Send + Sync + 'static {
+pub(super) trait BypassableWork: Send + Sync + 'static {
     type Item: Send + Sync + 'static;
     type Output: Send + 'static;
 
@@ -28,13 +28,13 @@ pub(super) trait Work: Send + Sync + 'static {
     fn finish_abandoned(&self, item: &Self::Item);
 }
 
-struct WorkQueue<W: Work> {
+struct WorkQueue<W: BypassableWork> {
     work: W,
     state: Mutex<State<W>>,
     ended: Condvar,
 }
 
-struct State<W: Work> {
+struct State<W: BypassableWork> {
     due: VecDeque<W::Item>,
     /// The item that the active helper thread is processing.
     current: Option<Arc<W::Item>>,
@@ -42,7 +42,7 @@ struct State<W: Work> {
 }
 
 /// Processes the items in order. Returns the outputs of those that were not abandoned.
-pub(super) fn run_all<W: Work>(work: W, items: Vec<W::Item>) -> Vec<W::Output> {
+pub(super) fn run_all<W: BypassableWork>(work: W, items: Vec<W::Item>) -> Vec<W::Output> {
     if items.is_empty() {
         return Vec::new();
     }
@@ -64,13 +64,13 @@ pub(super) fn run_all<W: Work>(work: W, items: Vec<W::Item>) -> Vec<W::Output> {
     std::mem::take(&mut state.outputs).into_iter().map(|output| output.unwrap_or_else(|panic| resume_unwind(panic))).collect()
 }
 
-impl<W: Work> State<W> {
+impl<W: BypassableWork> State<W> {
     fn is_running(&self) -> bool {
         self.current.is_some() || !self.due.is_empty()
     }
 }
 
-impl<W: Work> WorkQueue<W> {
+impl<W: BypassableWork> WorkQueue<W> {
     fn state(&self) -> MutexGuard<'_, State<W>> {
         self.state.lock()
     }

@@ -10,7 +10,7 @@ use ottla_log::storage::fs;
 use ottla_log::storage::inspect::{InspectError, LogFile};
 use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
-const PIECE_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// A position in a stray log: (segment index, byte position).
 pub(super) type StrayPosition = (usize, u64);
@@ -22,11 +22,11 @@ pub(super) fn segments(stray: &Path) -> Result<Vec<PathBuf>, InspectError> {
 
 /// Reads one chunk. Returns the headers of its non-empty batches and the next position, or `None`
 /// at the end of the log. Blocks.
-pub(super) fn read_piece(segments: &[PathBuf], (index, from): StrayPosition) -> Result<Option<(Vec<BatchHeader>, StrayPosition)>, InspectError> {
+pub(super) fn read_chunk(segments: &[PathBuf], (index, from): StrayPosition) -> Result<Option<(Vec<BatchHeader>, StrayPosition)>, InspectError> {
     let Some(segment) = segments.get(index) else { return Ok(None) };
     let file = LogFile::open(segment)?;
     let (mut batches, mut headers) = (file.batches(from, u64::MAX), Vec::new());
-    while batches.position() < from + PIECE_BYTES {
+    while batches.position() < from + CHUNK_BYTES {
         match batches.next_batch() {
             // Compaction leaves empty batches, which differ between replicas.
             Ok(Some(batch)) => headers.extend(Some(batch.header).filter(|header| header.record_count > 0)),
@@ -40,7 +40,7 @@ pub(super) fn read_piece(segments: &[PathBuf], (index, from): StrayPosition) -> 
 
 /// Returns how many batches of `own` match the leader's `records`, or the offset of the first one
 /// that is missing or corrupt there. A leader does not verify what it has just written.
-pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i64> {
+pub(super) fn count_matching_batches(own: &[BatchHeader], records: &[u8]) -> Result<usize, i64> {
     let identity = |header: &BatchHeader| (header.base_offset, header.partition_leader_epoch, header.crc);
     let mut same = 0;
     for batch in Batches::new(records).map_while(Result::ok) {
@@ -62,7 +62,7 @@ pub(super) fn skip_expired(
     (own_start, start): (i64, i64),
     has_expired: impl Fn(&BatchHeader) -> bool,
 ) -> Result<Option<StrayPosition>, InspectError> {
-    while let Some((headers, next)) = read_piece(segments, place)? {
+    while let Some((headers, next)) = read_chunk(segments, place)? {
         let gone = &headers[..headers.partition_point(|header| header.next_offset() <= start)];
         if !gone.iter().all(|header| header.next_offset() <= own_start || has_expired(header)) {
             return Ok(None);

@@ -69,7 +69,7 @@ impl Throttle {
             return false;
         }
         let replicas = image.configs.value(&ConfigResource::topic(&partition.topic), self.side.replicas_config());
-        replicas.is_some_and(|replicas| lists(replicas, partition.partition, broker_id))
+        replicas.is_some_and(|replicas| contains_replica(replicas, partition.partition, broker_id))
     }
 
     pub fn record(&self, bytes: usize, now_ms: u64) {
@@ -99,7 +99,7 @@ impl Throttle {
 }
 
 /// Returns whether a list such as `0:1,0:2` or `*` contains the replica.
-fn lists(replicas: &str, partition: i32, broker_id: i32) -> bool {
+fn contains_replica(replicas: &str, partition: i32, broker_id: i32) -> bool {
     let is_it = |replica: &str| {
         let ids = replica.split_once(':').map(|(partition, broker)| (partition.trim().parse(), broker.trim().parse()));
         ids == Some((Ok(partition), Ok(broker_id)))
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn replicas_are_listed_by_partition_and_broker() {
-        assert!(lists("0:1, 3:2", 3, 2) && lists("*", 5, 5));
-        assert!(!lists("0:1,3:2", 3, 1) && !lists("", 0, 0) && !lists("3", 3, 3));
+        assert!(contains_replica("0:1, 3:2", 3, 2) && contains_replica("*", 5, 5));
+        assert!(!contains_replica("0:1,3:2", 3, 1) && !contains_replica("", 0, 0) && !contains_replica("3", 3, 3));
     }
 }

@@ -2,14 +2,14 @@
 
 use std::pin::Pin;
 
-use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::partition::Partition;
 
-pub type SegmentEnd<'a> = Pin<Box<dyn Future<Output = Result<Option<RemoteEnd>, String>> + Send + 'a>>;
+pub type SegmentEnd<'a> = Pin<Box<dyn Future<Output = Result<Option<RemoteEndState>, String>> + Send + 'a>>;
 pub type Confirmation<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
 
 /// The remote segments of this broker's partitions.
@@ -19,7 +19,7 @@ pub trait RemoteTier: Send + Sync {
     fn segment_end<'a>(&'a self, partition: &'a Partition, epoch: i32, offset: i64) -> SegmentEnd<'a>;
 
     /// Checks that this cluster's store has the records from `offset` up to `end`, in that history.
-    fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEnd) -> Confirmation<'a>;
+    fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEndState) -> Confirmation<'a>;
 
     /// Notes that a tiered log has rolled, was truncated, rebuilt or moved, has a new start, or has
     /// segments that wait for their confirmation. It must not block.
@@ -33,7 +33,7 @@ pub fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
     let enable = image.configs.value(&ConfigResource::topic(topic), "remote.storage.enable");
     enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
         && !topic_name::is_internal(topic)
-        && !ottla_tiered_storage::records::is_own_topic(topic)
+        && !ottla_tiered_storage::records::is_tiering_topic(topic)
 }
 
 /// Returns whether the topic has the config that disabling tiering requires, which persists.

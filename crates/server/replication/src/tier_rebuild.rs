@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::conn::Connection;
-use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP};
 use tokio::sync::Semaphore;
 
@@ -25,7 +25,7 @@ const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a follower rebuilds its log from remote storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum RebuildCause {
     /// The leader's disk no longer has the fetch offset.
     Moved,
     /// The follower is far behind, and skips the uploads if they reach this offset.
@@ -33,7 +33,7 @@ pub(crate) enum Cause {
 }
 
 /// Whether the log was rebuilt, or why that has failed.
-pub(crate) type Outcome = Result<bool, String>;
+pub(crate) type RebuildResult = Result<bool, String>;
 
 /// Runs a broker's follower rebuilds with limited concurrency.
 pub(super) struct Rebuilder {
@@ -48,8 +48,8 @@ impl Rebuilder {
         Rebuilder { remote, permits: Semaphore::new(MAX_CONCURRENT_REBUILDS), skip_timeout }
     }
 
-    pub(super) async fn rebuild(&self, leader: Leader, cause: Cause) -> Outcome {
-        let limit = if cause == Cause::Moved { REBUILD_TIMEOUT } else { self.skip_timeout };
+    pub(super) async fn rebuild(&self, leader: LeaderClient, cause: RebuildCause) -> RebuildResult {
+        let limit = if cause == RebuildCause::Moved { REBUILD_TIMEOUT } else { self.skip_timeout };
         let found = tokio::time::timeout(limit, async { (self.permits.acquire().await, self.find_end(&leader, cause).await) });
         let (_turn, end) = found.await.map_err(|_| format!("the store or its list of segments has not answered within {limit:?}"))?;
         let Some(end) = end? else { return Ok(false) };
@@ -58,9 +58,9 @@ impl Rebuilder {
         continued.map_err(|panic| panic.to_string())?.map(|_| true).map_err(|error| error.to_string())
     }
 
-    async fn find_end(&self, leader: &Leader, cause: Cause) -> Result<Option<RemoteEnd>, String> {
+    async fn find_end(&self, leader: &LeaderClient, cause: RebuildCause) -> Result<Option<RemoteEndState>, String> {
         let last_uploaded = leader.offset(LATEST_TIERED_TIMESTAMP).await;
-        if let Cause::Behind(worthwhile) = cause {
+        if let RebuildCause::Behind(worthwhile) = cause {
             let (epoch, offset) = last_uploaded?;
             if offset < worthwhile {
                 return Ok(None);
@@ -97,7 +97,7 @@ impl Rebuilder {
 
     /// Records that are still on a disk may be skipped only if the store has them. After a
     /// reassignment, this replica's disk is the only one.
-    async fn confirm_skipped(&self, leader: &Leader, last_offset: i64, end: &RemoteEnd) -> Result<(), String> {
+    async fn confirm_skipped(&self, leader: &LeaderClient, last_offset: i64, end: &RemoteEndState) -> Result<(), String> {
         let (_, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
         if last_offset < local_start {
             return Ok(());
@@ -108,7 +108,7 @@ impl Rebuilder {
     }
 
     /// Returns the end of the remote segment with this record, if listed. It must match the leader.
-    async fn end_at(&self, leader: &Leader, epoch: i32, offset: i64) -> Result<Option<RemoteEnd>, String> {
+    async fn end_at(&self, leader: &LeaderClient, epoch: i32, offset: i64) -> Result<Option<RemoteEndState>, String> {
         let Some(end) = self.remote.segment_end(&leader.partition, epoch, offset).await? else { return Ok(None) };
         let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);
         self.confirm_skipped(leader, offset, &end).await?;
@@ -120,14 +120,14 @@ impl Rebuilder {
 }
 
 /// A follower's client for querying a partition's leader in one epoch.
-pub(super) struct Leader {
+pub(super) struct LeaderClient {
     pub(super) connection: Connection,
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: i32,
     pub(super) replica_id: i32,
 }
 
-impl Leader {
+impl LeaderClient {
     /// Returns the epoch and the offset that a special timestamp stands for.
     async fn offset(&self, timestamp: i64) -> Result<(i32, i64), String> {
         let found = list_offset(&self.connection, self.partition.topic_partition(), self.replica_id, self.epoch, timestamp).await;

@@ -44,9 +44,9 @@ enum WakeState {
 }
 
 /// A guard that resets the waiter's state when its sleep ends or is cancelled.
-struct Sleep<'a>(&'a Waiter);
+struct SleepGuard<'a>(&'a Waiter);
 
-impl Drop for Sleep<'_> {
+impl Drop for SleepGuard<'_> {
     fn drop(&mut self) {
         let wake_state = std::mem::take(&mut *self.0.wake_state());
         if let WakeState::First(later) = wake_state {
@@ -68,7 +68,7 @@ impl Waiter {
     /// Returns once one of the waiter's partitions has changed since the last return.
     pub async fn woken(&self) {
         *self.wake_state() = WakeState::Asleep;
-        let _sleep = Sleep(self);
+        let _sleep = SleepGuard(self);
         self.notify.notified().await;
     }
 

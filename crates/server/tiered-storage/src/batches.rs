@@ -15,7 +15,7 @@ const MAX_BATCH_SIZE: usize = 256 << 20;
 /// The position in a batch from which its CRC counts.
 const CRC_START: usize = 21;
 /// The default of `index.interval.bytes`.
-const INDEX_INTERVAL: u64 = 4096;
+const INDEX_INTERVAL_BYTES: u64 = 4096;
 /// A transaction marker is smaller than this.
 const MAX_MARKER_SIZE: usize = 256;
 
@@ -56,37 +56,37 @@ impl BatchCursor {
         self.position >= self.size
     }
 
-    pub(crate) fn flaw(&self, reason: impl Into<String>) -> InvalidBatch {
+    pub(crate) fn invalid_batch(&self, reason: impl Into<String>) -> InvalidBatch {
         InvalidBatch { position: self.position, reason: reason.into() }
     }
 
     /// Parses the next batch header, and checks that it is valid at this position.
     pub(crate) fn header(&self, bytes: &[u8]) -> Result<BatchHeader, InvalidBatch> {
-        let header = BatchHeader::parse(bytes).map_err(|_| self.flaw("there is no batch with magic 2"))?;
+        let header = BatchHeader::parse(bytes).map_err(|_| self.invalid_batch("there is no batch with magic 2"))?;
         let (first, last, size) = (header.base_offset, header.last_offset(), header.size_bytes());
         if size > MAX_BATCH_SIZE || self.position + size as u64 > self.size {
-            return Err(self.flaw(format!("a batch claims to have {size} bytes")));
+            return Err(self.invalid_batch(format!("a batch claims to have {size} bytes")));
         }
         if first < self.next_offset || last < first || last > self.end_offset {
             return Err(
-                self.flaw(format!("a batch has the offsets {first} to {last}, outside {} to {}", self.next_offset, self.end_offset))
+                self.invalid_batch(format!("a batch has the offsets {first} to {last}, outside {} to {}", self.next_offset, self.end_offset))
             );
         }
         Ok(header)
     }
 
-    pub(crate) fn pass(&mut self, header: &BatchHeader) {
+    pub(crate) fn advance_past(&mut self, header: &BatchHeader) {
         self.position += header.size_bytes() as u64;
         self.next_offset = header.next_offset();
     }
 
     fn compare_crc(&self, header: &BatchHeader, crc: u32) -> Result<(), InvalidBatch> {
-        if crc == header.crc { Ok(()) } else { Err(self.flaw(format!("the batch with offset {} has a wrong CRC", header.base_offset))) }
+        if crc == header.crc { Ok(()) } else { Err(self.invalid_batch(format!("the batch with offset {} has a wrong CRC", header.base_offset))) }
     }
 
     /// Checks and passes the batches within `max_bytes` that begin below `upper_offset`. `bytes`
     /// reach one header further, because only the next batch shows that an offset is too high.
-    pub(crate) fn pass_all(mut self, bytes: &[u8], max_bytes: usize, upper_offset: i64) -> Result<BatchCursor, InvalidBatch> {
+    pub(crate) fn verify_batches(mut self, bytes: &[u8], max_bytes: usize, upper_offset: i64) -> Result<BatchCursor, InvalidBatch> {
         let mut start = 0;
         while !self.is_at_end() {
             let header = self.header(&bytes[start..])?;
@@ -95,7 +95,7 @@ impl BatchCursor {
                 break;
             }
             self.compare_crc(&header, crc32c::crc32c(&bytes[start + CRC_START..end]))?;
-            self.pass(&header);
+            self.advance_past(&header);
             start = end;
         }
         Ok(self)
@@ -123,7 +123,7 @@ impl IndexCheck {
 }
 
 /// Checks a whole segment that arrives in pieces of any size, without holding its batches.
-pub(crate) struct Scan {
+pub(crate) struct SegmentVerifier {
     walk: BatchCursor,
     base_offset: i64,
     /// The current batch's header, and its record if it is a marker.
@@ -141,9 +141,9 @@ pub(crate) struct Scan {
     pub(crate) time_index: IndexCheck,
 }
 
-impl Scan {
-    pub(crate) fn new(segment: &SegmentMetadata, offset_index: Bytes, time_index: Bytes, txn_index: Vec<AbortedTxn>) -> Scan {
-        Scan {
+impl SegmentVerifier {
+    pub(crate) fn new(segment: &SegmentMetadata, offset_index: Bytes, time_index: Bytes, txn_index: Vec<AbortedTxn>) -> SegmentVerifier {
+        SegmentVerifier {
             walk: BatchCursor::new(segment, 0),
             base_offset: segment.start_offset,
             head: Vec::new(),
@@ -184,22 +184,22 @@ impl Scan {
                 break;
             }
             self.walk.compare_crc(&header, crc)?;
-            self.follow_transaction(&header)?;
+            self.track_transaction(&header)?;
             self.index(&header);
-            self.walk.pass(&header);
+            self.walk.advance_past(&header);
             self.head.clear();
         }
         Ok(())
     }
 
     pub(crate) fn finish(&mut self) -> Result<(), InvalidBatch> {
-        self.index_time();
-        if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.flaw("the last batch is truncated")) }
+        self.update_time_index();
+        if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.invalid_batch("the last batch is truncated")) }
     }
 
     /// Fails if the transaction index lacks an entry, because consumers would then see aborted
     /// records.
-    fn follow_transaction(&mut self, header: &BatchHeader) -> Result<(), InvalidBatch> {
+    fn track_transaction(&mut self, header: &BatchHeader) -> Result<(), InvalidBatch> {
         if !header.is_control() {
             if header.is_transactional() && header.record_count > 0 {
                 self.open.insert(header.producer_id);
@@ -208,7 +208,7 @@ impl Scan {
             let is_abort = is_abort_marker(&self.head);
             let wanted = (header.base_offset, header.producer_id);
             if is_abort && self.txn_index.binary_search_by_key(&wanted, |txn| (txn.last_offset, txn.producer_id)).is_err() {
-                return Err(self.walk.flaw(format!("the transaction index lacks the abort at offset {}", header.base_offset)));
+                return Err(self.walk.invalid_batch(format!("the transaction index lacks the abort at offset {}", header.base_offset)));
             }
         }
         Ok(())
@@ -225,14 +225,14 @@ impl Scan {
         if header.max_timestamp > before {
             self.latest = (header.max_timestamp, relative);
         }
-        if position - self.indexed_position > INDEX_INTERVAL {
+        if position - self.indexed_position > INDEX_INTERVAL_BYTES {
             self.offset_index.rebuilt.extend(relative.to_be_bytes().into_iter().chain((position as u32).to_be_bytes()));
             self.indexed_position = position;
-            self.index_time();
+            self.update_time_index();
         }
     }
 
-    fn index_time(&mut self) {
+    fn update_time_index(&mut self) {
         let (timestamp, relative) = self.latest;
         if timestamp > self.indexed_timestamp {
             self.time_index.rebuilt.extend(timestamp.to_be_bytes().into_iter().chain(relative.to_be_bytes()));

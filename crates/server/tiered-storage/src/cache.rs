@@ -22,26 +22,26 @@ use crate::error::RemoteError;
 /// What an entry costs besides its content.
 const ENTRY_OVERHEAD: u64 = 256;
 /// The least that a download reserves, which limits the number of concurrent requests.
-const MIN_RESERVATION: u64 = 256 << 10;
+const MIN_RESERVATION_BYTES: u64 = 256 << 10;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum EntryKind {
     Manifest,
     Index,
     Block,
 }
 
 /// A segment's id, and the kind and number of one of its parts.
-pub(crate) type Key = (Uuid, Kind, u64);
+pub(crate) type Key = (Uuid, EntryKind, u64);
 
 /// A download that returns a checked value and its size in memory.
 pub(crate) type Download<T> = BoxFuture<'static, Result<(T, u64), RemoteError>>;
 
 type Value = Arc<dyn Any + Send + Sync>;
-type Outcome = Option<Result<Value, RemoteError>>;
+type DownloadResult = Option<Result<Value, RemoteError>>;
 
-/// The limits for one [`Kind`], within the budget.
+/// The limits for one [`EntryKind`], within the budget.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits {
     pub(crate) max_bytes: Option<u64>,
@@ -90,7 +90,7 @@ struct Pool {
 }
 
 struct Entry {
-    outcome: watch::Receiver<Outcome>,
+    outcome: watch::Receiver<DownloadResult>,
     /// `None` during the download.
     tick: Option<u64>,
     weight: u64,
@@ -100,21 +100,21 @@ struct Entry {
 impl Cache {
     pub(crate) fn new(budget: u64, limits: [Limits; 3]) -> Arc<Cache> {
         let state = State { pools: limits.map(|limits| Pool { limits, ..Pool::default() }), ..State::default() };
-        Arc::new(Cache { budget, downloads: Semaphore::new(permits(budget / 4) as usize), state: Mutex::new(state) })
+        Arc::new(Cache { budget, downloads: Semaphore::new(permits_for_bytes(budget / 4) as usize), state: Mutex::new(state) })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
-    pub(crate) fn change_limits(&self, kind: Kind, change: impl FnOnce(&mut Limits)) {
+    pub(crate) fn change_limits(&self, kind: EntryKind, change: impl FnOnce(&mut Limits)) {
         let mut state = self.lock();
         change(&mut state.pools[kind as usize].limits);
         state.evict(self.budget);
     }
 
     pub(crate) fn stats(&self) -> CacheStats {
-        let reserved = (u64::from(permits(self.budget / 4)) - self.downloads.available_permits() as u64) << 10;
+        let reserved = (u64::from(permits_for_bytes(self.budget / 4)) - self.downloads.available_permits() as u64) << 10;
         let state = self.lock();
         CacheStats { hits: state.hits, misses: state.misses, size_bytes: state.bytes() + reserved, budget_bytes: self.budget }
     }
@@ -142,7 +142,7 @@ impl Cache {
         key: Key,
         size: u64,
         download: Download<T>,
-    ) -> (watch::Receiver<Outcome>, Option<Duration>) {
+    ) -> (watch::Receiver<DownloadResult>, Option<Duration>) {
         let mut state = self.lock();
         let timeout = state.pools[key.1 as usize].limits.timeout;
         match state.touch(key) {
@@ -155,7 +155,7 @@ impl Cache {
     /// otherwise delay their downloads and evict their blocks.
     pub(crate) fn prefetch<T: Send + Sync + 'static>(self: &Arc<Self>, key: Key, size: u64, download: impl FnOnce() -> Download<T>) {
         let state = self.lock();
-        let has_room = state.unread + size <= self.budget / 3 && self.downloads.available_permits() >= permits(size) as usize;
+        let has_room = state.unread + size <= self.budget / 3 && self.downloads.available_permits() >= permits_for_bytes(size) as usize;
         if has_room && !state.entries.contains_key(&key) {
             self.start(state, key, size, size, download());
         }
@@ -168,20 +168,20 @@ impl Cache {
         size: u64,
         unread: u64,
         download: Download<T>,
-    ) -> watch::Receiver<Outcome> {
+    ) -> watch::Receiver<DownloadResult> {
         let (sender, outcome) = watch::channel(None);
         state.entries.insert(key, Entry { outcome: outcome.clone(), tick: None, weight: 0, unread });
         state.unread += unread;
         state.misses += 1;
         let has_expiry_task = std::mem::replace(&mut state.has_expiry_task, true);
-        // A runtime that is stopping drops a new task at once, and `Pending` then takes the lock.
+        // A runtime that is stopping drops a new task at once, and `DownloadGuard` then takes the lock.
         drop(state);
         if !has_expiry_task {
-            tokio::spawn(expire(Arc::downgrade(self)));
+            tokio::spawn(run_expiry_loop(Arc::downgrade(self)));
         }
-        let (cache, mut pending) = (Arc::clone(self), Pending { cache: Arc::clone(self), key, weight: None });
+        let (cache, mut pending) = (Arc::clone(self), DownloadGuard { cache: Arc::clone(self), key, weight: None });
         tokio::spawn(async move {
-            let _reserved = cache.downloads.acquire_many(permits(size.max(MIN_RESERVATION).min(cache.budget / 4))).await;
+            let _reserved = cache.downloads.acquire_many(permits_for_bytes(size.max(MIN_RESERVATION_BYTES).min(cache.budget / 4))).await;
             let result = download.await;
             pending.weight = result.as_ref().ok().map(|(_, weight)| weight + ENTRY_OVERHEAD);
             drop(pending);
@@ -193,7 +193,7 @@ impl Cache {
     /// Removes the finished entries of a segment.
     pub(crate) fn forget(&self, id: Uuid) {
         let mut state = self.lock();
-        let entries = state.entries.range((id, Kind::Manifest, 0)..=(id, Kind::Block, u64::MAX));
+        let entries = state.entries.range((id, EntryKind::Manifest, 0)..=(id, EntryKind::Block, u64::MAX));
         let keys: Vec<Key> = entries.filter(|(_, entry)| entry.tick.is_some()).map(|(key, _)| *key).collect();
         for key in keys {
             state.remove(key);
@@ -201,12 +201,12 @@ impl Cache {
     }
 }
 
-fn permits(bytes: u64) -> u32 {
+fn permits_for_bytes(bytes: u64) -> u32 {
     (bytes >> 10).clamp(1, 1 << 28) as u32
 }
 
 /// Frees unused entries. It ends when the cache is empty, so an idle node has no timer.
-async fn expire(cache: Weak<Cache>) {
+async fn run_expiry_loop(cache: Weak<Cache>) {
     loop {
         tokio::time::sleep(EXPIRY_INTERVAL).await;
         let Some(cache) = cache.upgrade() else { return };
@@ -220,13 +220,13 @@ async fn expire(cache: Weak<Cache>) {
 }
 
 /// Completes or removes an entry, however its task ends.
-struct Pending {
+struct DownloadGuard {
     cache: Arc<Cache>,
     key: Key,
     weight: Option<u64>,
 }
 
-impl Drop for Pending {
+impl Drop for DownloadGuard {
     fn drop(&mut self) {
         let mut state = self.cache.lock();
         // An entry that can never fit must not evict the others first.
@@ -243,7 +243,7 @@ impl State {
         self.pools.iter().map(|pool| pool.bytes).sum()
     }
 
-    fn touch(&mut self, key: Key) -> Option<watch::Receiver<Outcome>> {
+    fn touch(&mut self, key: Key) -> Option<watch::Receiver<DownloadResult>> {
         let entry = self.entries.get_mut(&key)?;
         self.hits += 1;
         self.unread -= std::mem::take(&mut entry.unread);

@@ -20,11 +20,11 @@ pub(crate) struct ChunkIndex {
     /// The original size of each chunk but the last. It is positive.
     pub(crate) chunk_size: u64,
     pub(crate) file_size: u64,
-    pub(crate) stored: Stored,
+    pub(crate) stored: StoredChunkSizes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stored {
+pub(crate) enum StoredChunkSizes {
     /// Each chunk has grown by this many bytes.
     Fixed { overhead: u64 },
     /// The chunks are compressed, and end at these positions of the object.
@@ -33,8 +33,8 @@ pub(crate) enum Stored {
 
 impl ChunkIndex {
     /// Returns an index for a plain copy of a file, which can be cut anywhere.
-    pub(crate) fn plain(file_size: u64) -> ChunkIndex {
-        ChunkIndex { chunk_size: DEFAULT_CHUNK_SIZE, file_size, stored: Stored::Fixed { overhead: 0 } }
+    pub(crate) fn for_plain_file(file_size: u64) -> ChunkIndex {
+        ChunkIndex { chunk_size: DEFAULT_CHUNK_SIZE, file_size, stored: StoredChunkSizes::Fixed { overhead: 0 } }
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -42,19 +42,19 @@ impl ChunkIndex {
     }
 
     pub(crate) fn is_compressed(&self) -> bool {
-        matches!(self.stored, Stored::Compressed { .. })
+        matches!(self.stored, StoredChunkSizes::Compressed { .. })
     }
 
     /// Returns the positions of chunks in the segment.
-    pub(crate) fn original(&self, chunks: Range<u64>) -> Range<u64> {
+    pub(crate) fn original_range(&self, chunks: Range<u64>) -> Range<u64> {
         (chunks.start * self.chunk_size).min(self.file_size)..(chunks.end * self.chunk_size).min(self.file_size)
     }
 
     /// Returns the positions of chunks in the object.
     pub(crate) fn stored(&self, chunks: Range<u64>) -> Range<u64> {
         let start = |chunk: u64| match &self.stored {
-            Stored::Fixed { overhead } => self.original(0..chunk).end + chunk * overhead,
-            Stored::Compressed { ends } => chunk.checked_sub(1).map_or(0, |before| u64::from(ends[before as usize])),
+            StoredChunkSizes::Fixed { overhead } => self.original_range(0..chunk).end + chunk * overhead,
+            StoredChunkSizes::Compressed { ends } => chunk.checked_sub(1).map_or(0, |before| u64::from(ends[before as usize])),
         };
         start(chunks.start)..start(chunks.end)
     }
@@ -73,7 +73,7 @@ impl ChunkIndex {
         if positions.start < end { positions.start / self.block_size()..end.div_ceil(self.block_size()) } else { 0..0 }
     }
 
-    pub(crate) fn chunks_of(&self, block: u64) -> Range<u64> {
+    pub(crate) fn chunks_in_block(&self, block: u64) -> Range<u64> {
         let each = self.block_size() / self.chunk_size;
         block * each..((block + 1) * each).min(self.count())
     }

@@ -15,12 +15,12 @@ use crate::encryption::Keys;
 use crate::layout::{CUSTOM_FIELDS, LOCAL_FOLDER, Layout};
 
 /// The default cache budget. Records in flight to consumers may use another 64 MiB.
-const DEFAULT_BUDGET: u64 = 192 << 20;
+const DEFAULT_CACHE_BYTES: u64 = 192 << 20;
 /// With 30 ms for a request, this lets one consumer read at up to 500 MB/s.
-const DEFAULT_READ_AHEAD: u64 = 16 << 20;
+const DEFAULT_READ_AHEAD_BYTES: u64 = 16 << 20;
 
 /// Parts of the names of settings without effect, and why they have none.
-const WITHOUT_EFFECT: [(&str, &str); 8] = [
+const IGNORED_SETTINGS: [(&str, &str); 8] = [
     ("cache.thread.pool.size", "downloads need no threads of their own"),
     ("fetch.chunk.cache.path", "chunks are cached in memory"),
     ("fetch.chunk.cache.size", "it sizes a disk cache, which ottla does not use"),
@@ -54,7 +54,7 @@ pub(crate) struct Config {
 impl Config {
     pub(crate) fn parse(layout: Layout, values: &BTreeMap<String, String>) -> Result<Config, String> {
         // Kafka passes the broker's id to every plug-in.
-        let mut settings = Settings { values, known: BTreeSet::from(["broker.id".to_owned()]) };
+        let mut settings = SettingsReader { values, known: BTreeSet::from(["broker.id".to_owned()]) };
         let mut config = Config { chunk_size: DEFAULT_CHUNK_SIZE, deletes: true, ..Config::default() };
         config.read_caches(&mut settings)?;
         config.upload_bytes_per_second = settings.number("upload.rate.limit.bytes.per.second", 1 << 20..=1_000_000_000)?;
@@ -77,7 +77,7 @@ impl Config {
         Ok(config)
     }
 
-    fn read_format(&mut self, settings: &mut Settings<'_>) -> Result<(), String> {
+    fn read_format(&mut self, settings: &mut SettingsReader<'_>) -> Result<(), String> {
         if let Some(format) = settings.text("segment.format").filter(|format| *format != "kafka") {
             return Err(format!("segment.format={format} is not supported; ottla reads and writes only the format 'kafka'"));
         }
@@ -105,7 +105,7 @@ impl Config {
         Ok(())
     }
 
-    fn read_keys(&mut self, settings: &mut Settings<'_>) -> Result<(), String> {
+    fn read_keys(&mut self, settings: &mut SettingsReader<'_>) -> Result<(), String> {
         self.encrypts = settings.flag("encryption.enabled", false)?;
         let (active, ids) = (settings.text("encryption.key.pair.id"), settings.text("encryption.key.pairs"));
         for id in ids.unwrap_or_default().split(',').map(str::trim) {
@@ -122,7 +122,7 @@ impl Config {
         Ok(())
     }
 
-    fn read_caches(&mut self, settings: &mut Settings<'_>) -> Result<(), String> {
+    fn read_caches(&mut self, settings: &mut SettingsReader<'_>) -> Result<(), String> {
         for (limits, (name, minutes)) in self.limits.iter_mut().zip([("manifest", 60), ("indexes", 10), ("chunk", 10)]) {
             let retention = format!("fetch.{name}.cache.retention.ms");
             let default = (!settings.values.contains_key(&retention)).then_some(minutes * 60_000);
@@ -132,9 +132,9 @@ impl Config {
         let [manifests, indexes, _] = &mut self.limits;
         manifests.max_entries = settings.number("fetch.manifest.cache.size", -1..=i64::MAX)?;
         indexes.max_bytes = settings.number("fetch.indexes.cache.size", -1..=i64::MAX)?;
-        self.read_ahead = settings.number("fetch.chunk.cache.prefetch.max.size", 0..=i64::from(i32::MAX))?.unwrap_or(DEFAULT_READ_AHEAD);
-        self.budget = DEFAULT_BUDGET;
-        let instead = format!("chunks are cached in {} MiB of memory", DEFAULT_BUDGET >> 20);
+        self.read_ahead = settings.number("fetch.chunk.cache.prefetch.max.size", 0..=i64::from(i32::MAX))?.unwrap_or(DEFAULT_READ_AHEAD_BYTES);
+        self.budget = DEFAULT_CACHE_BYTES;
+        let instead = format!("chunks are cached in {} MiB of memory", DEFAULT_CACHE_BYTES >> 20);
         if let Some(class) = settings.text("fetch.chunk.cache.class").filter(|class| !class.ends_with("MemoryChunkCache")) {
             self.warnings.push(format!("rsm.config.fetch.chunk.cache.class={class} has no effect: {instead}"));
         } else if let Some(size) = settings.number("fetch.chunk.cache.size", -1..=i64::MAX)? {
@@ -147,12 +147,12 @@ impl Config {
 }
 
 /// The settings, and the names that have been looked up.
-struct Settings<'a> {
+struct SettingsReader<'a> {
     values: &'a BTreeMap<String, String>,
     known: BTreeSet<String>,
 }
 
-impl<'a> Settings<'a> {
+impl<'a> SettingsReader<'a> {
     fn text(&mut self, name: &str) -> Option<&'a str> {
         self.known.insert(name.to_owned());
         self.values.get(name).map(|value| value.trim())
@@ -173,7 +173,7 @@ impl<'a> Settings<'a> {
     }
 
     fn warning(&self, name: &str) -> String {
-        if let Some((_, reason)) = WITHOUT_EFFECT.iter().find(|(part, _)| name.contains(*part)) {
+        if let Some((_, reason)) = IGNORED_SETTINGS.iter().find(|(part, _)| name.contains(*part)) {
             return format!("rsm.config.{name} has no effect: {reason}");
         }
         let similar = suggest::closest(name, self.known.iter().map(String::as_str));

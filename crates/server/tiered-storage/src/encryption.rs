@@ -17,10 +17,10 @@ use sha3::Sha3_512;
 use crate::error::RemoteError;
 
 /// The nonce and the tag that encryption adds to each chunk.
-pub(crate) const OVERHEAD: usize = NONCE_LEN + 16;
+pub(crate) const CHUNK_OVERHEAD_BYTES: usize = NONCE_LEN + 16;
 
 /// The first line of a sealed object. The second is the wrapped key, and one chunk follows.
-const SEALED: &[u8] = b"ottla sealed 1\n";
+const ENCRYPTED_OBJECT_MAGIC: &[u8] = b"ottla sealed 1\n";
 
 /// The RSA keys of `encryption.key.pairs`.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl Keys {
 
     /// Returns a new data key, and its wrapped form `KEYID:BASE64`.
     pub(crate) fn new_data_key(&self, aad: Vec<u8>) -> Result<(DataKey, String), RemoteError> {
-        let (id, secret) = (&self.active, random::<32>()?);
+        let (id, secret) = (&self.active, random_bytes::<32>()?);
         let pair = self.by_id.get(id).ok_or_else(|| RemoteError::Key(format!("the key '{id}' is not in encryption.key.pairs")))?;
         let wrapped = pair.as_public_key().oaep_encrypt_with_rng::<Sha3_512, _>(&mut SystemRandom, &secret);
         let wrapped =
@@ -77,27 +77,27 @@ impl Keys {
     /// Encrypts an object that is not a segment. It opens only under the same `name`.
     pub fn seal(&self, name: &str, plain: &[u8]) -> Result<Vec<u8>, RemoteError> {
         let (key, wrapped) = self.new_data_key(name.as_bytes().to_vec())?;
-        let mut sealed = [SEALED, wrapped.as_bytes(), b"\n".as_slice()].concat();
+        let mut sealed = [ENCRYPTED_OBJECT_MAGIC, wrapped.as_bytes(), b"\n".as_slice()].concat();
         key.encrypt(plain, &mut sealed)?;
         Ok(sealed)
     }
 
     /// Returns whether [`Keys::seal`] has used the key that is active now.
-    pub(crate) fn is_active_in(&self, sealed: &[u8]) -> bool {
-        sealed.starts_with(&[SEALED, self.active.as_bytes(), b":".as_slice()].concat())
+    pub(crate) fn uses_active_key(&self, sealed: &[u8]) -> bool {
+        sealed.starts_with(&[ENCRYPTED_OBJECT_MAGIC, self.active.as_bytes(), b":".as_slice()].concat())
     }
 
     /// Decrypts what [`Keys::seal`] has returned.
     pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, RemoteError> {
         let damaged = |reason: &str| RemoteError::Damaged { object: name.to_owned(), reason: reason.to_owned() };
-        let rest = sealed.strip_prefix(SEALED).ok_or_else(|| damaged("it is not encrypted"))?;
+        let rest = sealed.strip_prefix(ENCRYPTED_OBJECT_MAGIC).ok_or_else(|| damaged("it is not encrypted"))?;
         let end = rest.iter().take(8192).position(|byte| *byte == b'\n').ok_or_else(|| damaged("the object has no data key"))?;
         let key = DataKey::from_wrapped(Some(self), name, &String::from_utf8_lossy(&rest[..end]), name.as_bytes().to_vec())?;
         key.decrypt(&rest[end + 1..]).map_err(damaged)
     }
 
     pub fn is_sealed(bytes: &[u8]) -> bool {
-        bytes.starts_with(SEALED)
+        bytes.starts_with(ENCRYPTED_OBJECT_MAGIC)
     }
 }
 
@@ -140,8 +140,8 @@ impl DataKey {
 
     /// Appends a nonce, the encrypted bytes and the tag to `out`.
     pub(crate) fn encrypt(&self, plain: &[u8], out: &mut Vec<u8>) -> Result<(), RemoteError> {
-        let nonce = random::<NONCE_LEN>()?;
-        out.reserve(plain.len() + OVERHEAD);
+        let nonce = random_bytes::<NONCE_LEN>()?;
+        out.reserve(plain.len() + CHUNK_OVERHEAD_BYTES);
         out.extend_from_slice(&nonce);
         let start = out.len();
         out.extend_from_slice(plain);
@@ -157,17 +157,17 @@ impl DataKey {
     }
 
     pub(crate) fn decrypt_into<'a>(&self, chunk: &[u8], plain: &'a mut Vec<u8>) -> Result<&'a [u8], &'static str> {
-        const INVALID: &str = "decryption failed: authentication tag mismatch";
-        let (nonce, rest) = chunk.split_first_chunk::<NONCE_LEN>().ok_or(INVALID)?;
+        const TAG_MISMATCH: &str = "decryption failed: authentication tag mismatch";
+        let (nonce, rest) = chunk.split_first_chunk::<NONCE_LEN>().ok_or(TAG_MISMATCH)?;
         plain.clear();
         plain.extend_from_slice(rest);
-        let len = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.aad), plain).map_err(|_| INVALID)?.len();
+        let len = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.aad), plain).map_err(|_| TAG_MISMATCH)?.len();
         plain.truncate(len);
         Ok(plain.as_slice())
     }
 }
 
-pub(crate) fn random<const N: usize>() -> Result<[u8; N], RemoteError> {
+pub(crate) fn random_bytes<const N: usize>() -> Result<[u8; N], RemoteError> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|error| RemoteError::Key(format!("failed to get random bytes from the operating system: {error}")))?;
     Ok(bytes)

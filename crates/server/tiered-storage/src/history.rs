@@ -52,7 +52,7 @@ impl OpenTxn {
 
 impl History {
     /// Returns the newest segment, whose leader epochs define the surviving history.
-    pub(crate) fn newest(segments: &[SegmentMetadata]) -> Option<&SegmentMetadata> {
+    pub(crate) fn newest_segment(segments: &[SegmentMetadata]) -> Option<&SegmentMetadata> {
         segments
             .iter()
             .max_by_key(|segment| (epoch_at(&segment.leader_epochs, segment.end_offset), segment.end_offset, segment.event_timestamp_ms))
@@ -127,7 +127,7 @@ impl History {
 
     /// Returns the offsets between the start and the end that no segment has.
     pub fn holes(&self) -> Vec<Range<i64>> {
-        self.segments.windows(2).map(|pair| self.between(&pair[0], &pair[1])).filter(|hole| !hole.is_empty()).collect()
+        self.segments.windows(2).map(|pair| self.offsets_between(&pair[0], &pair[1])).filter(|hole| !hole.is_empty()).collect()
     }
 
     /// Splits the history at its holes.
@@ -139,10 +139,10 @@ impl History {
             others: Vec::new(),
             ..*self
         };
-        self.segments.chunk_by(|earlier, later| self.between(earlier, later).is_empty()).map(run).collect()
+        self.segments.chunk_by(|earlier, later| self.offsets_between(earlier, later).is_empty()).map(run).collect()
     }
 
-    fn between(&self, earlier: &SegmentMetadata, later: &SegmentMetadata) -> Range<i64> {
+    fn offsets_between(&self, earlier: &SegmentMetadata, later: &SegmentMetadata) -> Range<i64> {
         self.offsets_of(earlier).end..self.offsets_of(later).start
     }
 }

@@ -2,7 +2,7 @@
 //! what a broker would repair in its own files.
 
 use bytes::Bytes;
-use ottla_log::internal::tier::remote_epochs;
+use ottla_log::internal::tier::parse_remote_epochs;
 use ottla_log::storage::inspect::{IndexEntry, OffsetPosition, TimestampOffset, snapshot_producers};
 
 use crate::segment::{AbortedTxn, IndexType};
@@ -10,19 +10,19 @@ use crate::segment::{AbortedTxn, IndexType};
 const TXN_ENTRY_SIZE: usize = 34;
 
 /// Checks an index as far as that is possible without the batches, and removes any padding.
-pub(crate) fn checked(index: IndexType, bytes: Bytes) -> Result<Bytes, String> {
+pub(crate) fn validate_index(index: IndexType, bytes: Bytes) -> Result<Bytes, String> {
     match index {
-        IndexType::Offset => ascending::<8>(bytes).ok_or_else(|| "the offset index is malformed".to_owned()),
-        IndexType::Timestamp => ascending::<12>(bytes).ok_or_else(|| "the time index is malformed".to_owned()),
+        IndexType::Offset => validate_ascending::<8>(bytes).ok_or_else(|| "the offset index is malformed".to_owned()),
+        IndexType::Timestamp => validate_ascending::<12>(bytes).ok_or_else(|| "the time index is malformed".to_owned()),
         IndexType::ProducerSnapshot => snapshot_producers(&bytes).map(|_| bytes).map_err(|problem| problem.to_string()),
-        IndexType::LeaderEpoch => leader_epochs(&bytes).map(|_| bytes),
-        IndexType::Transaction => aborted_txns(&bytes).map(|_| bytes),
+        IndexType::LeaderEpoch => parse_leader_epochs(&bytes).map(|_| bytes),
+        IndexType::Transaction => parse_aborted_txns(&bytes).map(|_| bytes),
     }
 }
 
 /// An entry is two big-endian numbers, of which the second has four bytes. Neither may be negative
 /// or fall.
-fn ascending<const SIZE: usize>(bytes: Bytes) -> Option<Bytes> {
+fn validate_ascending<const SIZE: usize>(bytes: Bytes) -> Option<Bytes> {
     let (entries, rest) = bytes.as_chunks::<SIZE>();
     let entries = &entries[..entries.iter().rposition(|entry| *entry != [0; SIZE]).map_or(0, |last| last + 1)];
     let second = SIZE - 4;
@@ -33,33 +33,33 @@ fn ascending<const SIZE: usize>(bytes: Bytes) -> Option<Bytes> {
 
 /// Returns the last entry of an offset index that is below `offset`.
 pub(crate) fn position_before(index: &[u8], base_offset: i64, offset: i64) -> Option<OffsetPosition> {
-    last_where::<OffsetPosition, 8>(index, base_offset, |entry| entry.offset < offset)
+    last_entry_where::<OffsetPosition, 8>(index, base_offset, |entry| entry.offset < offset)
 }
 
 /// Returns the first entry of an offset index that is not below `offset`.
-pub(crate) fn position_from(index: &[u8], base_offset: i64, offset: i64) -> Option<OffsetPosition> {
+pub(crate) fn position_at_or_after(index: &[u8], base_offset: i64, offset: i64) -> Option<OffsetPosition> {
     let (entries, parse) = (index.as_chunks::<8>().0, |entry: &[u8; 8]| OffsetPosition::parse(entry, base_offset));
     entries.get(entries.partition_point(|entry| parse(entry).offset < offset)).map(parse)
 }
 
 /// Returns the last entry of a time index that is below `timestamp_ms`.
-pub(crate) fn time_before(index: &[u8], base_offset: i64, timestamp_ms: i64) -> Option<TimestampOffset> {
-    last_where::<TimestampOffset, 12>(index, base_offset, |entry| entry.timestamp < timestamp_ms)
+pub(crate) fn time_entry_before(index: &[u8], base_offset: i64, timestamp_ms: i64) -> Option<TimestampOffset> {
+    last_entry_where::<TimestampOffset, 12>(index, base_offset, |entry| entry.timestamp < timestamp_ms)
 }
 
-fn last_where<E: IndexEntry<SIZE>, const SIZE: usize>(index: &[u8], base_offset: i64, holds: impl Fn(E) -> bool) -> Option<E> {
+fn last_entry_where<E: IndexEntry<SIZE>, const SIZE: usize>(index: &[u8], base_offset: i64, holds: impl Fn(E) -> bool) -> Option<E> {
     let entries = index.as_chunks::<SIZE>().0;
     entries[..entries.partition_point(|entry| holds(E::parse(entry, base_offset)))].last().map(|entry| E::parse(entry, base_offset))
 }
 
 /// Parses a leader epoch checkpoint.
-pub(crate) fn leader_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, String> {
+pub(crate) fn parse_leader_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, String> {
     // The cause may quote a line of any length.
-    remote_epochs(bytes).map_err(|_| "the leader epoch checkpoint is malformed".to_owned())
+    parse_remote_epochs(bytes).map_err(|_| "the leader epoch checkpoint is malformed".to_owned())
 }
 
 /// Parses a transaction index, whose entries are in the order of their markers.
-pub(crate) fn aborted_txns(bytes: &[u8]) -> Result<Vec<AbortedTxn>, String> {
+pub(crate) fn parse_aborted_txns(bytes: &[u8]) -> Result<Vec<AbortedTxn>, String> {
     let (entries, rest) = bytes.as_chunks::<TXN_ENTRY_SIZE>();
     let parse = |entry: &[u8; TXN_ENTRY_SIZE]| {
         let field = |n: usize| i64::from_be_bytes(entry[2..].as_chunks::<8>().0[n]);
@@ -73,7 +73,7 @@ pub(crate) fn aborted_txns(bytes: &[u8]) -> Result<Vec<AbortedTxn>, String> {
 }
 
 /// Returns the bytes of a transaction index.
-pub(crate) fn txn_index(txns: &[AbortedTxn]) -> Vec<u8> {
+pub(crate) fn encode_txn_index(txns: &[AbortedTxn]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(txns.len() * TXN_ENTRY_SIZE);
     for txn in txns {
         bytes.extend_from_slice(&[0, 0]);

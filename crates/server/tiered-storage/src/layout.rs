@@ -20,24 +20,24 @@ pub enum Layout {
 /// The folder that holds all segments of [`Layout::LocalTieredStorage`].
 pub(crate) const LOCAL_FOLDER: &str = "kafka-tiered-storage";
 
-pub(crate) const LOG: &str = "log";
-pub(crate) const INDEXES: &str = "indexes";
-pub(crate) const MANIFEST: &str = "rsm-manifest";
+pub(crate) const LOG_SUFFIX: &str = "log";
+pub(crate) const INDEXES_SUFFIX: &str = "indexes";
+pub(crate) const MANIFEST_SUFFIX: &str = "rsm-manifest";
 
 impl Layout {
     /// Returns the suffixes of a segment's objects. An upload writes the first one last and a
     /// deletion removes it first, so it shows that the segment is whole.
     pub(crate) fn suffixes(self) -> &'static [&'static str] {
         match self {
-            Layout::Aiven => &[MANIFEST, INDEXES, LOG],
-            Layout::LocalTieredStorage => &["snapshot", "leader_epoch_checkpoint", "txnindex", "timeindex", "index", LOG],
+            Layout::Aiven => &[MANIFEST_SUFFIX, INDEXES_SUFFIX, LOG_SUFFIX],
+            Layout::LocalTieredStorage => &["snapshot", "leader_epoch_checkpoint", "txnindex", "timeindex", "index", LOG_SUFFIX],
         }
     }
 
     /// Returns the suffix of the object that holds an index.
     pub(crate) fn suffix_of(self, index: IndexType) -> &'static str {
         match index {
-            _ if self == Layout::Aiven => INDEXES,
+            _ if self == Layout::Aiven => INDEXES_SUFFIX,
             IndexType::Offset => "index",
             IndexType::Timestamp => "timeindex",
             IndexType::ProducerSnapshot => "snapshot",
@@ -99,7 +99,7 @@ fn split_id(text: &str) -> Option<(&str, Uuid)> {
 pub(crate) const CUSTOM_FIELDS: [&str; 3] = ["REMOTE_SIZE", "OBJECT_PREFIX", "OBJECT_KEY"];
 
 /// Returns the custom metadata with those of the [`CUSTOM_FIELDS`] that are `included`.
-pub(crate) fn custom_metadata(included: [bool; 3], stored_bytes: u64, prefix: &str, path: &str) -> Option<Bytes> {
+pub(crate) fn encode_custom_metadata(included: [bool; 3], stored_bytes: u64, prefix: &str, path: &str) -> Option<Bytes> {
     let (mut size, mut zigzag) = (Vec::new(), stored_bytes << 1);
     while zigzag >= 0x80 {
         size.push(zigzag as u8 | 0x80);
@@ -123,7 +123,7 @@ pub(crate) fn custom_metadata(included: [bool; 3], stored_bytes: u64, prefix: &s
 }
 
 /// Returns the prefix and the path in custom metadata.
-pub(crate) fn custom_location(custom: &Bytes) -> Result<(Option<String>, Option<String>), DecodeError> {
+pub(crate) fn parse_custom_location(custom: &Bytes) -> Result<(Option<String>, Option<String>), DecodeError> {
     let (mut reader, mut prefix, mut path) = (Reader::new(custom.clone()), None, None);
     let count = if custom.is_empty() { 0 } else { reader.uvarint()? };
     for _ in 0..count {

@@ -1,4 +1,4 @@
-//! The remote segments of a partition, as `__remote_log_metadata` lists them. A [`View`] decides what
+//! The remote segments of a partition, as `__remote_log_metadata` lists them. A [`ReplicaView`] decides what
 //! they mean for one replica. Nothing here has a clock or does I/O. Source: `RemoteLogMetadataCache`.
 
 #[cfg(test)]
@@ -11,13 +11,13 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
 
-pub use self::view::{Expiry, Garbage, Retention, Span, View};
-use crate::records::{Event, SegmentState, is_possible};
+pub use self::view::{RetentionResult, DeletableSegment, Retention, SegmentSpan, ReplicaView};
+use crate::records::{Event, SegmentState, is_valid_segment};
 use crate::segment::SegmentMetadata;
 
 /// A segment in 64 bytes, because a broker may know millions.
 #[derive(Clone, Debug)]
-struct Entry {
+struct SegmentEntry {
     id: Uuid,
     start_offset: i64,
     end_offset: i64,
@@ -36,11 +36,11 @@ struct RareFields {
     custom_metadata: Option<Box<[u8]>>,
 }
 
-impl Entry {
-    fn new(segment: &SegmentMetadata, state: SegmentState) -> Option<Entry> {
-        let &(last_epoch, _) = segment.leader_epochs.last().filter(|_| is_possible(segment))?;
+impl SegmentEntry {
+    fn new(segment: &SegmentMetadata, state: SegmentState) -> Option<SegmentEntry> {
+        let &(last_epoch, _) = segment.leader_epochs.last().filter(|_| is_valid_segment(segment))?;
         let is_plain = segment.leader_epochs == [(last_epoch, segment.start_offset)];
-        let mut entry = Entry {
+        let mut entry = SegmentEntry {
             id: segment.id,
             start_offset: segment.start_offset,
             end_offset: segment.end_offset,
@@ -70,13 +70,13 @@ impl Entry {
     }
 
     fn offsets_of(&self, epoch: i32) -> Option<Range<i64>> {
-        let offsets = self.with_epochs(|epochs| offsets_of(epochs, epoch, self.end_offset + 1))?;
+        let offsets = self.with_epochs(|epochs| epoch_offset_range(epochs, epoch, self.end_offset + 1))?;
         Some(offsets.start.max(self.start_offset)..offsets.end)
     }
 }
 
 /// Returns the offsets below `end` that an epoch has.
-fn offsets_of(epochs: &[(i32, i64)], epoch: i32, end: i64) -> Option<Range<i64>> {
+fn epoch_offset_range(epochs: &[(i32, i64)], epoch: i32, end: i64) -> Option<Range<i64>> {
     let at = epochs.binary_search_by_key(&epoch, |&(epoch, _)| epoch).ok()?;
     Some(epochs[at].1..epochs.get(at + 1).map_or(end, |next| next.1.min(end)))
 }
@@ -88,7 +88,7 @@ pub struct SegmentList {
     topic_id: Uuid,
     partition: i32,
     /// By end offset, and the newer of two first, because it may replace one that is damaged.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<SegmentEntry>,
     end_offsets: HashMap<Uuid, i64>,
     /// The offsets of finished segments that a leader has begun to delete. No two ranges touch.
     deleted: Vec<Range<i64>>,
@@ -100,14 +100,14 @@ impl SegmentList {
     pub fn apply(&mut self, event: &Event) {
         let Event { segment, state, is_update } = event;
         match self.position(segment.id) {
-            Some(at) if self.entries[at].state.may_become(*state) => self.update(at, segment, *state),
+            Some(at) if self.entries[at].state.can_transition_to(*state) => self.update(at, segment, *state),
             None if !is_update && *state != SegmentState::DeleteFinished => self.add(segment, *state),
             _ => {}
         }
     }
 
     fn add(&mut self, segment: &SegmentMetadata, state: SegmentState) {
-        let Some(entry) = Entry::new(segment, state) else { return };
+        let Some(entry) = SegmentEntry::new(segment, state) else { return };
         if self.topic.is_empty() {
             (self.topic, self.topic_id, self.partition) = (segment.topic.clone(), segment.topic_id, segment.partition);
         }
@@ -116,7 +116,7 @@ impl SegmentList {
             self.entries.reserve_exact(self.entries.len() / 4 + 1);
         }
         self.end_offsets.insert(entry.id, entry.end_offset);
-        self.entries.insert(self.first_reaching(entry.end_offset), entry);
+        self.entries.insert(self.first_index_reaching(entry.end_offset), entry);
     }
 
     fn update(&mut self, at: usize, segment: &SegmentMetadata, state: SegmentState) {
@@ -143,22 +143,22 @@ impl SegmentList {
         }
     }
 
-    fn first_reaching(&self, offset: i64) -> usize {
+    fn first_index_reaching(&self, offset: i64) -> usize {
         self.entries.partition_point(|entry| entry.end_offset < offset)
     }
 
     fn position(&self, id: Uuid) -> Option<usize> {
-        let first = self.first_reaching(*self.end_offsets.get(&id)?);
+        let first = self.first_index_reaching(*self.end_offsets.get(&id)?);
         self.entries.range(first..).position(|entry| entry.id == id).map(|at| first + at)
     }
 
     /// Returns the finished segments that end at `offset` or later.
-    fn finished_from(&self, offset: i64) -> impl DoubleEndedIterator<Item = &Entry> {
-        self.entries.range(self.first_reaching(offset)..).filter(|entry| entry.state == SegmentState::CopyFinished)
+    fn finished_segments_from(&self, offset: i64) -> impl DoubleEndedIterator<Item = &SegmentEntry> {
+        self.entries.range(self.first_index_reaching(offset)..).filter(|entry| entry.state == SegmentState::CopyFinished)
     }
 
     /// Returns an entry's metadata, without the broker id and event time, which are not kept.
-    fn metadata(&self, entry: &Entry) -> SegmentMetadata {
+    fn metadata(&self, entry: &SegmentEntry) -> SegmentMetadata {
         SegmentMetadata {
             topic: self.topic.clone(),
             topic_id: self.topic_id,
@@ -177,9 +177,9 @@ impl SegmentList {
     }
 
     /// Returns a copy in which these whole segments of the store are finished, unless they have expired.
-    pub fn with_stored(&self, stored: &[SegmentMetadata]) -> SegmentList {
+    pub fn with_stored_segments(&self, stored: &[SegmentMetadata]) -> SegmentList {
         let mut list = self.clone();
-        for segment in stored.iter().filter(|it| it.end_offset >= self.deleted_below()) {
+        for segment in stored.iter().filter(|it| it.end_offset >= self.deletion_end_offset()) {
             list.apply(&Event::new(segment, SegmentState::CopyStarted));
             list.apply(&Event::new(segment, SegmentState::CopyFinished));
         }
@@ -187,7 +187,7 @@ impl SegmentList {
     }
 
     /// Returns the offset after the last finished segment that a leader has begun to delete, or 0.
-    pub fn deleted_below(&self) -> i64 {
+    pub fn deletion_end_offset(&self) -> i64 {
         self.deleted.last().map_or(0, |deleted| deleted.end)
     }
 
@@ -224,20 +224,20 @@ impl SegmentList {
     }
 
     pub fn last_finished(&self) -> Option<SegmentMetadata> {
-        self.finished_from(0).next_back().map(|entry| self.metadata(entry))
+        self.finished_segments_from(0).next_back().map(|entry| self.metadata(entry))
     }
 
     /// Returns the number and the size of the finished segments.
     pub fn totals(&self) -> (u64, u64) {
-        self.finished_from(0).fold((0, 0), |(count, bytes), entry| (count + 1, bytes + u64::from(entry.size_bytes)))
+        self.finished_segments_from(0).fold((0, 0), |(count, bytes), entry| (count + 1, bytes + u64::from(entry.size_bytes)))
     }
 
     /// Returns a finished segment with this offset in this epoch, for a replica without a history.
     /// What follows the offset may have been lost in an unclean election, and the caller then asks
     /// again. So unless a segment ends there, `choice` picks any of them.
     pub fn holding(&self, epoch: i32, offset: i64, choice: usize) -> Option<SegmentMetadata> {
-        let holds = |entry: &&Entry| entry.offsets_of(epoch).is_some_and(|it| it.contains(&offset));
-        let holding: Vec<&Entry> = self.finished_from(offset).filter(holds).collect();
+        let holds = |entry: &&SegmentEntry| entry.offsets_of(epoch).is_some_and(|it| it.contains(&offset));
+        let holding: Vec<&SegmentEntry> = self.finished_segments_from(offset).filter(holds).collect();
         let at = if holding.first()?.end_offset == offset { 0 } else { choice % holding.len() };
         Some(self.metadata(holding[at]))
     }

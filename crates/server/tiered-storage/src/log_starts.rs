@@ -23,7 +23,7 @@ struct LogStart {
 }
 
 impl LogStart {
-    fn implies(self, other: LogStart) -> bool {
+    fn supersedes(self, other: LogStart) -> bool {
         self.epoch >= other.epoch && self.offset >= other.offset
     }
 
@@ -49,7 +49,7 @@ pub struct LogStarts {
 }
 
 fn topic_folder(storage: &RemoteStorage, topic_id: Uuid) -> String {
-    storage.own_key(&format!("{FOLDER}{topic_id}/"))
+    storage.auxiliary_object_key(&format!("{FOLDER}{topic_id}/"))
 }
 
 impl LogStarts {
@@ -76,12 +76,12 @@ impl LogStarts {
 
     /// Returns whether the store knows that a log starts at `offset`, which lies in `epoch`.
     pub fn has(&self, epoch: i32, offset: i64) -> bool {
-        self.starts.iter().any(|known| known.implies(LogStart { epoch, offset }))
+        self.starts.iter().any(|known| known.supersedes(LogStart { epoch, offset }))
     }
 
     /// Returns whether the log has gone on in a later epoch from an offset within or before this segment,
     /// whose end is then of a lost history.
-    pub fn have_replaced(&self, segment: &SegmentMetadata) -> bool {
+    pub fn is_segment_superseded(&self, segment: &SegmentMetadata) -> bool {
         let last_epoch = segment.leader_epochs.last().map_or(i32::MAX, |(epoch, _)| *epoch);
         self.starts.iter().any(|start| start.epoch > last_epoch && start.offset <= segment.end_offset)
     }
@@ -101,7 +101,7 @@ impl LogStarts {
     pub async fn add(self, storage: &RemoteStorage, epoch: i32, offset: i64) -> Result<(), RemoteError> {
         let new = LogStart { epoch, offset };
         self.put(storage, new).await?;
-        for &old in self.starts.iter().filter(|old| **old != new && new.implies(**old)) {
+        for &old in self.starts.iter().filter(|old| **old != new && new.supersedes(**old)) {
             // A leftover object is harmless, and is deleted with the next log start.
             if storage.bucket().delete(&self.key(storage, old)).await.is_err() {
                 break;
@@ -129,7 +129,7 @@ impl LogStarts {
 
     /// Returns the topic's id and the number of each partition that has a start.
     pub async fn partitions(storage: &RemoteStorage) -> Result<BTreeSet<(Uuid, i32)>, RemoteError> {
-        let root = storage.own_key(FOLDER);
+        let root = storage.auxiliary_object_key(FOLDER);
         let partition_in = |key: &str| {
             let mut parts = key.strip_prefix(&root)?.split('/');
             Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
@@ -138,7 +138,7 @@ impl LogStarts {
     }
 
     /// Returns whether any partition of a topic has a start.
-    pub async fn exist(storage: &RemoteStorage, topic_id: Uuid) -> Result<bool, RemoteError> {
+    pub async fn exist_for_topic(storage: &RemoteStorage, topic_id: Uuid) -> Result<bool, RemoteError> {
         Ok(!storage.bucket().list(&topic_folder(storage, topic_id)).await?.is_empty())
     }
 

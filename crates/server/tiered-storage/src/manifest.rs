@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_log::internal::tier::epochs_ascend;
 
-use crate::chunks::{self, ChunkIndex, MAX_CHUNKS, Stored};
+use crate::chunks::{self, ChunkIndex, MAX_CHUNKS, StoredChunkSizes};
 use crate::segment::{AbortedTxn, SegmentMetadata};
 use crate::{encryption, indexes};
 
@@ -27,7 +27,7 @@ pub(crate) struct Manifest {
     pub(crate) index_sizes: [u32; 5],
     pub(crate) encryption: Option<Encryption>,
     /// `None` if the plug-in wrote the segment.
-    pub(crate) additions: Option<Additions>,
+    pub(crate) additions: Option<ManifestExtensions>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(crate) struct Encryption {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Additions {
+pub(crate) struct ManifestExtensions {
     /// The CRCs are of the stored bytes, so they reveal nothing about encrypted records.
     pub(crate) chunk_crcs: Vec<u32>,
     pub(crate) index_crcs: [u32; 5],
@@ -66,7 +66,7 @@ impl Manifest {
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        let place = |index: usize| json::Place { position: self.index_range(index).start, size: self.index_sizes[index] };
+        let place = |index: usize| json::IndexLocation { position: self.index_range(index).start, size: self.index_sizes[index] };
         let segment = &self.segment;
         let manifest = json::Manifest {
             version: "1".to_owned(),
@@ -98,10 +98,10 @@ impl Manifest {
                 event_timestamp_ms: segment.event_timestamp_ms,
                 segment_leader_epochs: segment.leader_epochs.iter().copied().collect(),
                 txn_idx_empty: self.index_sizes[4] == 0,
-                ottla: self.additions.as_ref().map(|ours| json::Additions {
+                ottla: self.additions.as_ref().map(|ours| json::Extensions {
                     chunk_crcs: STANDARD.encode(ours.chunk_crcs.iter().flat_map(|crc| crc.to_be_bytes()).collect::<Vec<u8>>()),
                     index_crcs: ours.index_crcs,
-                    aborted_txns: STANDARD.encode(indexes::txn_index(&ours.aborted)),
+                    aborted_txns: STANDARD.encode(indexes::encode_txn_index(&ours.aborted)),
                     omits_txn_index: ours.omits_txn_index,
                 }),
                 ottla_crc: None,
@@ -110,7 +110,7 @@ impl Manifest {
         let mut bytes = serde_json::to_vec(&manifest).expect("numbers and texts are valid JSON");
         if self.additions.is_some() {
             bytes.truncate(bytes.len() - "}}".len());
-            let ending = ending(&bytes);
+            let ending = crc_trailer(&bytes);
             bytes.extend_from_slice(ending.as_bytes());
         }
         bytes
@@ -123,17 +123,17 @@ impl Manifest {
         let described = manifest.remote_log_segment_metadata;
         // Either field enables the CRC check, so one flipped bit in a name cannot disable it.
         if described.ottla.is_some() || described.ottla_crc.is_some() {
-            let (covered, rest) = bytes.split_at(bytes.len().saturating_sub(ending(&[]).len()));
-            require(rest == ending(covered).as_bytes(), "its CRC is wrong")?;
+            let (covered, rest) = bytes.split_at(bytes.len().saturating_sub(crc_trailer(&[]).len()));
+            require(rest == crc_trailer(covered).as_bytes(), "its CRC is wrong")?;
         }
         require(manifest.version == "1", "unknown manifest version")?;
         let encryption = match manifest.encryption {
-            Some(key) => Some(Encryption { wrapped_key: key.data_key, aad: decode(&key.aad)? }),
+            Some(key) => Some(Encryption { wrapped_key: key.data_key, aad: decode_base64(&key.aad)? }),
             None => None,
         };
         let chunks = chunks_from_json(manifest.chunk_index, manifest.compression, encryption.is_some())?;
         let index_sizes = index_sizes(manifest.segment_indexes)?;
-        let additions = described.ottla.map(|ours| additions_from_json(&ours, chunks.count())).transpose()?;
+        let additions = described.ottla.map(|ours| extensions_from_json(&ours, chunks.count())).transpose()?;
         let json::SegmentId { topic_id_partition: owner, id } = described.remote_log_segment_id;
         let segment = SegmentMetadata {
             topic: owner.topic_partition.topic,
@@ -157,7 +157,7 @@ impl Manifest {
 }
 
 /// Returns the last field, which has the CRC of all bytes before it, and the closing braces.
-fn ending(covered: &[u8]) -> String {
+fn crc_trailer(covered: &[u8]) -> String {
     format!(",\"ottlaCrc\":\"{:08x}\"}}}}", crc32c::crc32c(covered))
 }
 
@@ -165,38 +165,38 @@ fn require(holds: bool, otherwise: &str) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise.to_owned()) }
 }
 
-fn decode(text: &str) -> Result<Vec<u8>, String> {
+fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
     STANDARD.decode(text).map_err(|_| "a field is not base64".to_owned())
 }
 
 fn chunks_to_json(index: &ChunkIndex) -> json::Chunks {
     let sizes = json::Chunks { original_chunk_size: index.chunk_size, original_file_size: index.file_size, ..json::Chunks::default() };
     match &index.stored {
-        Stored::Fixed { overhead } => json::Chunks {
+        StoredChunkSizes::Fixed { overhead } => json::Chunks {
             r#type: "fixed".to_owned(),
             transformed_chunk_size: Some(index.chunk_size + overhead),
             final_transformed_chunk_size: Some(chunks::len(index.stored(index.count().saturating_sub(1)..index.count()))),
             ..sizes
         },
-        Stored::Compressed { ends } => {
+        StoredChunkSizes::Compressed { ends } => {
             json::Chunks { r#type: "variable".to_owned(), transformed_chunks: Some(STANDARD.encode(chunks::pack_sizes(ends))), ..sizes }
         }
     }
 }
 
 fn chunks_from_json(json: json::Chunks, is_compressed: bool, is_encrypted: bool) -> Result<ChunkIndex, String> {
-    const MISFIT: &str = "the manifest has invalid chunk sizes";
+    const INVALID_CHUNK_SIZES: &str = "the manifest has invalid chunk sizes";
     let (chunk_size, file_size) = (json.original_chunk_size, json.original_file_size);
-    require(chunk_size > 0 && chunk_size.max(file_size) <= i32::MAX as u64, MISFIT)?;
-    let overhead = if is_encrypted { encryption::OVERHEAD as u64 } else { 0 };
-    let mut index = ChunkIndex { chunk_size, file_size, stored: Stored::Fixed { overhead } };
+    require(chunk_size > 0 && chunk_size.max(file_size) <= i32::MAX as u64, INVALID_CHUNK_SIZES)?;
+    let overhead = if is_encrypted { encryption::CHUNK_OVERHEAD_BYTES as u64 } else { 0 };
+    let mut index = ChunkIndex { chunk_size, file_size, stored: StoredChunkSizes::Fixed { overhead } };
     if is_compressed {
-        require(json.r#type == "variable" && index.count() <= MAX_CHUNKS, MISFIT)?;
-        let packed = decode(&json.transformed_chunks.ok_or(MISFIT)?)?;
+        require(json.r#type == "variable" && index.count() <= MAX_CHUNKS, INVALID_CHUNK_SIZES)?;
+        let packed = decode_base64(&json.transformed_chunks.ok_or(INVALID_CHUNK_SIZES)?)?;
         let max_size = zstd::zstd_safe::compress_bound(chunk_size.min(file_size) as usize) as u64 + overhead;
-        index.stored = Stored::Compressed { ends: chunks::unpack_sizes(&packed, index.count() as usize, max_size).ok_or(MISFIT)? };
+        index.stored = StoredChunkSizes::Compressed { ends: chunks::unpack_sizes(&packed, index.count() as usize, max_size).ok_or(INVALID_CHUNK_SIZES)? };
     } else {
-        require(json == chunks_to_json(&index), MISFIT)?;
+        require(json == chunks_to_json(&index), INVALID_CHUNK_SIZES)?;
     }
     Ok(index)
 }
@@ -212,13 +212,13 @@ fn index_sizes(json: json::Indexes) -> Result<[u32; 5], String> {
     Ok(sizes)
 }
 
-fn additions_from_json(json: &json::Additions, chunk_count: u64) -> Result<Additions, String> {
-    let crcs = decode(&json.chunk_crcs)?;
+fn extensions_from_json(json: &json::Extensions, chunk_count: u64) -> Result<ManifestExtensions, String> {
+    let crcs = decode_base64(&json.chunk_crcs)?;
     require(crcs.len() as u64 == 4 * chunk_count, "the manifest must have one CRC per chunk")?;
-    Ok(Additions {
+    Ok(ManifestExtensions {
         chunk_crcs: crcs.as_chunks::<4>().0.iter().copied().map(u32::from_be_bytes).collect(),
         index_crcs: json.index_crcs,
-        aborted: indexes::aborted_txns(&decode(&json.aborted_txns)?)?,
+        aborted: indexes::parse_aborted_txns(&decode_base64(&json.aborted_txns)?)?,
         omits_txn_index: json.omits_txn_index,
     })
 }

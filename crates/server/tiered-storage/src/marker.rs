@@ -15,20 +15,20 @@ use serde_json::{Value, json};
 use crate::error::RemoteError;
 use crate::storage::RemoteStorage;
 
-const NAME: &str = "owner";
+const OBJECT_NAME: &str = "owner";
 const MAX_BYTES: u64 = 1 << 16;
 /// Each broker has this many keys for its tokens, so that compaction keeps the recent ones.
-const TOKEN_KEYS: i64 = 1024;
+const TOKEN_KEYS_PER_BROKER: i64 = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Marker {
+pub struct OwnerMarker {
     pub cluster_id: String,
-    /// Distinguishes stores that the cluster claimed concurrently. Zero after [`hand_over`].
+    /// Distinguishes stores that the cluster claimed concurrently. Zero after [`transfer_ownership`].
     pub store_id: Uuid,
     pub token: Uuid,
 }
 
-impl Marker {
+impl OwnerMarker {
     fn crc(&self) -> u32 {
         crc32c::crc32c(format!("{} {} {}", self.cluster_id, self.store_id, self.token).as_bytes())
     }
@@ -38,10 +38,10 @@ impl Marker {
         json!({"clusterId": self.cluster_id, "storeId": store_id, "token": token, "crc": self.crc()}).to_string().into()
     }
 
-    pub fn parse(bytes: &[u8]) -> Option<Marker> {
+    pub fn parse(bytes: &[u8]) -> Option<OwnerMarker> {
         let json: Value = serde_json::from_slice(bytes).ok()?;
         let id = |name: &str| json[name].as_str()?.parse::<Uuid>().ok();
-        let marker = Marker { cluster_id: json["clusterId"].as_str()?.to_owned(), store_id: id("storeId")?, token: id("token")? };
+        let marker = OwnerMarker { cluster_id: json["clusterId"].as_str()?.to_owned(), store_id: id("storeId")?, token: id("token")? };
         (json["crc"] == marker.crc()).then_some(marker)
     }
 }
@@ -52,19 +52,19 @@ pub enum MarkerState {
     Nothing,
     /// The marker is corrupt. Holds the checksum of its bytes.
     Damaged(u32),
-    Marker(Marker),
+    Marker(OwnerMarker),
 }
 
 /// Returns the marker's address, for messages.
 pub fn url(storage: &RemoteStorage) -> String {
-    storage.bucket().url_of(&storage.own_key(NAME))
+    storage.bucket().url_of(&storage.auxiliary_object_key(OBJECT_NAME))
 }
 
 /// Returns the marker, and the condition under which [`write()`] replaces only that one.
 pub async fn read(storage: &RemoteStorage) -> Result<(MarkerState, Condition), RemoteError> {
-    match storage.bucket().get_versioned(&storage.own_key(NAME), MAX_BYTES).await {
+    match storage.bucket().get_versioned(&storage.auxiliary_object_key(OBJECT_NAME), MAX_BYTES).await {
         Ok((bytes, version)) => {
-            Ok((Marker::parse(&bytes).map_or_else(|| MarkerState::Damaged(crc32c::crc32c(&bytes)), MarkerState::Marker), Condition::Unchanged(version)))
+            Ok((OwnerMarker::parse(&bytes).map_or_else(|| MarkerState::Damaged(crc32c::crc32c(&bytes)), MarkerState::Marker), Condition::Unchanged(version)))
         }
         Err(error) if error.is_not_found() => Ok((MarkerState::Nothing, Condition::Absent)),
         Err(error) => Err(RemoteError::Unavailable(error.to_string())),
@@ -73,8 +73,8 @@ pub async fn read(storage: &RemoteStorage) -> Result<(MarkerState, Condition), R
 
 /// Tries to replace the marker. Only the next [`read`] tells who has won, because some stores ignore
 /// conditions.
-pub async fn write(storage: &RemoteStorage, marker: &Marker, condition: Condition) -> Result<(), RemoteError> {
-    let written = storage.bucket().try_put(&storage.own_key(NAME), marker.to_bytes(), condition).await;
+pub async fn write(storage: &RemoteStorage, marker: &OwnerMarker, condition: Condition) -> Result<(), RemoteError> {
+    let written = storage.bucket().try_put(&storage.auxiliary_object_key(OBJECT_NAME), marker.to_bytes(), condition).await;
     written.map_err(|error| RemoteError::Unavailable(error.to_string()))
 }
 
@@ -88,8 +88,8 @@ pub async fn owner(storage: &RemoteStorage) -> Result<Option<String>, RemoteErro
 }
 
 /// Gives the store to a new cluster. Its old owner then neither uploads nor deletes.
-pub async fn hand_over(storage: &RemoteStorage, cluster_id: &str) -> Result<(), RemoteError> {
-    let marker = Marker { cluster_id: cluster_id.to_owned(), store_id: Uuid::ZERO, token: Uuid::random(&mut Random::from_entropy()) };
+pub async fn transfer_ownership(storage: &RemoteStorage, cluster_id: &str) -> Result<(), RemoteError> {
+    let marker = OwnerMarker { cluster_id: cluster_id.to_owned(), store_id: Uuid::ZERO, token: Uuid::random(&mut Random::from_entropy()) };
     for _ in 0..10 {
         match read(storage).await? {
             (MarkerState::Marker(found), _) if found.cluster_id == cluster_id => return Ok(()),
@@ -108,23 +108,23 @@ pub struct OwnerRecord {
 
 impl OwnerRecord {
     /// Returns the record for a new token. `offset` is the topic's end offset.
-    pub fn token(broker_id: i32, offset: i64, token: Uuid) -> OwnerRecord {
-        OwnerRecord { key: format!("token {broker_id}-{}", offset % TOKEN_KEYS), value: Some(token.to_string()) }
+    pub fn from_token(broker_id: i32, offset: i64, token: Uuid) -> OwnerRecord {
+        OwnerRecord { key: format!("token {broker_id}-{}", offset % TOKEN_KEYS_PER_BROKER), value: Some(token.to_string()) }
     }
 
     /// Says that a marker with this id exists. The first such note names the cluster's store. Each
     /// has its own key, so that compaction keeps the first.
-    pub fn store(store_id: Uuid, unique: Uuid) -> OwnerRecord {
+    pub fn from_store_id(store_id: Uuid, unique: Uuid) -> OwnerRecord {
         OwnerRecord { key: format!("store {unique}"), value: Some(store_id.to_string()) }
     }
 
     /// Says where the cluster's brokers run, with one word for each.
-    pub fn places(places: &[String]) -> OwnerRecord {
+    pub fn from_broker_locations(places: &[String]) -> OwnerRecord {
         OwnerRecord { key: "broker places".to_owned(), value: Some(places.join(" ")) }
     }
 
     /// Begins the grace time of a deleted topic, or forgets the topic.
-    pub fn deleted(topic_id: Uuid, topic: Option<&DeletedTopic>) -> OwnerRecord {
+    pub fn from_deleted_topic(topic_id: Uuid, topic: Option<&DeletedTopic>) -> OwnerRecord {
         OwnerRecord { key: format!("deleted {topic_id}"), value: topic.map(|topic| format!("{} {}", topic.name, topic.deleted_ms)) }
     }
 }
@@ -183,23 +183,23 @@ impl OwnerLog {
     }
 
     /// Returns whether the marker has this cluster's id although the topic records no claim.
-    pub fn lack_own_marker(&self, found: &MarkerState, cluster_id: &str) -> bool {
+    pub fn has_unrecorded_claim(&self, found: &MarkerState, cluster_id: &str) -> bool {
         self.store_id.is_none() && matches!(found, MarkerState::Marker(it) if it.cluster_id == cluster_id)
     }
 
     pub fn judge(&self, found: &MarkerState, cluster_id: &str) -> OwnerStatus {
-        const ELSEWHERE: &str = "this broker has another bucket or prefix than its cluster has used";
+        const WRONG_BUCKET_MESSAGE: &str = "this broker has another bucket or prefix than its cluster has used";
         let foreign = |reason: String, code: &dyn ToString| OwnerStatus::Foreign { reason, code: code.to_string() };
         match found {
             MarkerState::Nothing if self.store_id.is_none() => OwnerStatus::Free,
-            MarkerState::Nothing => foreign(format!("is missing, so {ELSEWHERE}"), &self.last_token),
+            MarkerState::Nothing => foreign(format!("is missing, so {WRONG_BUCKET_MESSAGE}"), &self.last_token),
             MarkerState::Damaged(crc) => foreign("is damaged".to_owned(), crc),
             MarkerState::Marker(it) if it.cluster_id != cluster_id => foreign(format!("belongs to cluster {}", it.cluster_id), &it.token),
             MarkerState::Marker(it) if it.store_id.is_zero() => OwnerStatus::Free,
             MarkerState::Marker(it) if !self.tokens.values().any(|token| *token == it.token) => {
                 foreign("belongs to another cluster with the same id, such as a clone or its original".to_owned(), &it.token)
             }
-            MarkerState::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => foreign(format!("shows that {ELSEWHERE}"), &it.token),
+            MarkerState::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => foreign(format!("shows that {WRONG_BUCKET_MESSAGE}"), &it.token),
             MarkerState::Marker(_) => OwnerStatus::Ours,
         }
     }
@@ -209,15 +209,15 @@ impl OwnerLog {
 mod tests {
     use super::*;
 
-    fn marker(cluster_id: &str, store_id: u128, token: u128) -> Marker {
-        Marker { cluster_id: cluster_id.to_owned(), store_id: Uuid::from_u128(store_id), token: Uuid::from_u128(token) }
+    fn marker(cluster_id: &str, store_id: u128, token: u128) -> OwnerMarker {
+        OwnerMarker { cluster_id: cluster_id.to_owned(), store_id: Uuid::from_u128(store_id), token: Uuid::from_u128(token) }
     }
 
     #[test]
     fn only_the_cluster_with_the_token_owns_its_first_store() {
         let (mut notes, id) = (OwnerLog::default(), Uuid::from_u128);
         assert_eq!(notes.judge(&MarkerState::Nothing, "a"), OwnerStatus::Free);
-        for note in [OwnerRecord::token(1, 0, id(5)), OwnerRecord::token(2, 0, id(6)), OwnerRecord::store(id(1), id(8)), OwnerRecord::store(id(2), id(9))] {
+        for note in [OwnerRecord::from_token(1, 0, id(5)), OwnerRecord::from_token(2, 0, id(6)), OwnerRecord::from_store_id(id(1), id(8)), OwnerRecord::from_store_id(id(2), id(9))] {
             notes.apply(&note);
         }
         assert_eq!(notes.judge(&MarkerState::Marker(marker("a", 1, 5)), "a"), OwnerStatus::Ours);
@@ -229,14 +229,14 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_bit_gives_another_marker() {
+    fn a_bit_flip_never_parses_as_a_different_marker() {
         let written = marker("a", 1, 5);
         let bytes = written.to_bytes();
-        assert_eq!(Marker::parse(&bytes).as_ref(), Some(&written));
+        assert_eq!(OwnerMarker::parse(&bytes).as_ref(), Some(&written));
         for bit in 0..bytes.len() * 8 {
             let mut changed = bytes.to_vec();
             changed[bit / 8] ^= 1 << (bit % 8);
-            assert!(Marker::parse(&changed).is_none_or(|read| read == written));
+            assert!(OwnerMarker::parse(&changed).is_none_or(|read| read == written));
         }
     }
 }

@@ -19,7 +19,7 @@ pub const OWNER_TOPIC: &str = "__remote_log_owner";
 pub const CLIENT_ID_PREFIX: &str = "__remote_log_metadata_client_";
 
 /// Returns whether this is one of tiered storage's internal topics.
-pub fn is_own_topic(name: &str) -> bool {
+pub fn is_tiering_topic(name: &str) -> bool {
     name == METADATA_TOPIC || name == OWNER_TOPIC
 }
 
@@ -40,7 +40,7 @@ impl SegmentState {
         all.into_iter().find(|state| *state as i8 == id).ok_or_else(|| format!("unknown state {id}"))
     }
 
-    pub(crate) fn may_become(self, next: SegmentState) -> bool {
+    pub(crate) fn can_transition_to(self, next: SegmentState) -> bool {
         self == next || next as i8 == self as i8 + 1 || (self, next) == (Self::CopyStarted, Self::DeleteStarted)
     }
 }
@@ -70,13 +70,13 @@ impl Event {
             return Err(format!("unknown frame {frame}, type {kind} or version {version}"));
         }
         match kind {
-            0 => Event::of_addition(Message::decode(&mut reader, 0).map_err(malformed)?).map(Some),
-            1 => Event::of_update(Message::decode(&mut reader, 0).map_err(malformed)?).map(Some),
+            0 => Event::from_segment_record(Message::decode(&mut reader, 0).map_err(malformed)?).map(Some),
+            1 => Event::from_update_record(Message::decode(&mut reader, 0).map_err(malformed)?).map(Some),
             _ => Ok(None),
         }
     }
 
-    fn of_addition(record: RemoteLogSegmentMetadataRecord) -> Result<Event, String> {
+    fn from_segment_record(record: RemoteLogSegmentMetadataRecord) -> Result<Event, String> {
         let mut leader_epochs: Vec<_> = record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)).collect();
         leader_epochs.sort_unstable();
         let id = record.remote_log_segment_id;
@@ -95,13 +95,13 @@ impl Event {
             custom_metadata: record.custom_metadata,
             txn_index_empty: record.txn_index_empty,
         };
-        if !is_possible(&segment) {
+        if !is_valid_segment(&segment) {
             return Err(format!("segment {} has invalid offsets or leader epochs", segment.id));
         }
         Ok(Event { segment, state: SegmentState::from_id(record.remote_log_segment_state)?, is_update: false })
     }
 
-    fn of_update(record: RemoteLogSegmentMetadataUpdateRecord) -> Result<Event, String> {
+    fn from_update_record(record: RemoteLogSegmentMetadataUpdateRecord) -> Result<Event, String> {
         let id = record.remote_log_segment_id;
         let segment = SegmentMetadata {
             topic: id.topic_id_partition.name,
@@ -132,7 +132,7 @@ impl Event {
             };
             record.to_bytes(0)
         } else {
-            let size = i32::try_from(it.size_bytes).ok().filter(|_| is_possible(it));
+            let size = i32::try_from(it.size_bytes).ok().filter(|_| is_valid_segment(it));
             let topic_id_partition = added::TopicIdPartitionEntry { name, id, partition, ..Default::default() };
             let epoch =
                 |&(leader_epoch, offset): &(i32, i64)| added::SegmentLeaderEpochEntry { leader_epoch, offset, ..Default::default() };
@@ -158,7 +158,7 @@ impl Event {
     }
 }
 
-pub(crate) fn is_possible(segment: &SegmentMetadata) -> bool {
+pub(crate) fn is_valid_segment(segment: &SegmentMetadata) -> bool {
     let has_epochs = !segment.leader_epochs.is_empty() && segment.leader_epochs.iter().all(|&(_, offset)| offset >= 0);
     has_epochs && (0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX
 }

@@ -8,7 +8,7 @@ use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 use serde_json::{Value, json};
 
 /// The report's tagged field, numbered after those of the damage and service reports.
-const TAG: u32 = 10_002;
+const REPORT_TAG: u32 = 10_002;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TierReport {
@@ -31,7 +31,7 @@ pub struct BackupReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionReport {
     /// Only a leader that has loaded its list of segments knows them.
-    pub sizes: Option<Sizes>,
+    pub sizes: Option<TierSizes>,
     /// How long a closed segment has waited for its upload without any progress.
     pub stalled_ms: u64,
     /// Why uploads or deletions fail.
@@ -42,29 +42,29 @@ pub struct PartitionReport {
 
 /// A partition's size, split into uploaded and local-only bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sizes {
+pub struct TierSizes {
     pub remote_bytes: u64,
     /// The segments that only the disk has, with the active one.
     pub pending_bytes: u64,
 }
 
-impl Sizes {
+impl TierSizes {
     pub fn total(self) -> u64 {
         self.remote_bytes.saturating_add(self.pending_bytes)
     }
 }
 
 /// Asks for the report in the tagged fields of a request.
-pub fn request(fields: &mut TaggedFields) {
-    fields.push(TaggedField { tag: TAG, data: Bytes::new() });
+pub fn add_request_tag(fields: &mut TaggedFields) {
+    fields.push(TaggedField { tag: REPORT_TAG, data: Bytes::new() });
 }
 
 pub fn is_requested(fields: &TaggedFields) -> bool {
-    data(fields).is_some()
+    find_report_bytes(fields).is_some()
 }
 
-fn data(fields: &TaggedFields) -> Option<&Bytes> {
-    fields.as_slice().iter().find(|field| field.tag == TAG).map(|field| &field.data)
+fn find_report_bytes(fields: &TaggedFields) -> Option<&Bytes> {
+    fields.as_slice().iter().find(|field| field.tag == REPORT_TAG).map(|field| &field.data)
 }
 
 impl TierReport {
@@ -79,17 +79,17 @@ impl TierReport {
         let backup = self.backup.as_ref().map(|it| json!({"behindMs": it.behind_ms, "intervalMs": it.interval_ms, "problem": it.problem}));
         let mut report = json!({"refused": self.refused, "problem": self.problem, "backup": backup});
         report["partitions"] = self.partitions.iter().map(partition).collect();
-        fields.push(TaggedField { tag: TAG, data: report.to_string().into() });
+        fields.push(TaggedField { tag: REPORT_TAG, data: report.to_string().into() });
     }
 
     /// Returns `None` for the response of a broker that makes no such report.
     pub fn from_fields(fields: &TaggedFields) -> Option<TierReport> {
-        let report: Value = serde_json::from_slice(data(fields)?).ok()?;
+        let report: Value = serde_json::from_slice(find_report_bytes(fields)?).ok()?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let partition = |it: &Value| {
             let sizes = it["remoteBytes"].as_u64().zip(it["pendingBytes"].as_u64());
             let report = PartitionReport {
-                sizes: sizes.map(|(remote_bytes, pending_bytes)| Sizes { remote_bytes, pending_bytes }),
+                sizes: sizes.map(|(remote_bytes, pending_bytes)| TierSizes { remote_bytes, pending_bytes }),
                 stalled_ms: it["stalledMs"].as_u64()?,
                 problem: text(&it["problem"]),
                 unreadable: text(&it["unreadable"]),
@@ -121,7 +121,7 @@ mod tests {
         fn a_report_arrives_as_it_was_sent(numbers: [u64; 6], texts: [Option<String>; 4], partition: i32, is_whole: bool) {
             let [refused, behind_ms, interval_ms, remote_bytes, pending_bytes, stalled_ms] = numbers;
             let [problem, of_backup, of_partition, unreadable] = texts;
-            let sizes = is_whole.then_some(Sizes { remote_bytes, pending_bytes });
+            let sizes = is_whole.then_some(TierSizes { remote_bytes, pending_bytes });
             let one = PartitionReport { sizes, stalled_ms, problem: of_partition, unreadable };
             let backup = is_whole.then_some(BackupReport { behind_ms, interval_ms, problem: of_backup });
             let report = TierReport { refused, problem, backup, partitions: vec![(TopicPartition::new("t", partition), one)] };

@@ -21,13 +21,13 @@ use ottla_wire::internal::Collect;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
-use crate::cache::{Cache, CacheStats, Kind};
+use crate::cache::{Cache, CacheStats, EntryKind};
 use crate::config::Config;
 use crate::encryption::{self, Keys};
 use crate::error::RemoteError;
 use crate::layout::{self, LOCAL_FOLDER, Layout};
 use crate::segment::SegmentMetadata;
-pub use read::{Batches, FoundRecord};
+pub use read::{VerifiedBatches, FoundRecord};
 
 /// The values of `remote.log.storage.manager.class.name` whose objects ottla reads and writes.
 pub const AIVEN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
@@ -74,7 +74,7 @@ impl RemoteStorage {
             }
             (LOCAL_CLASS, Some(dir)) => RemoteStorage::with_bucket(Bucket::directory(dir), Layout::LocalTieredStorage, settings),
             (LOCAL_CLASS, None) => {
-                let dir = std::env::temp_dir().join(format!("{LOCAL_FOLDER}-{}", u64::from_be_bytes(encryption::random::<8>()?)));
+                let dir = std::env::temp_dir().join(format!("{LOCAL_FOLDER}-{}", u64::from_be_bytes(encryption::random_bytes::<8>()?)));
                 let warning = format!("rsm.config.dir is not set, so remote segments go to {} and are lost at a restart", dir.display());
                 RemoteStorage::new(Bucket::directory(dir), Layout::LocalTieredStorage, settings, vec![warning])
             }
@@ -100,7 +100,7 @@ impl RemoteStorage {
 
     /// Opens a URL in the layout that it has. `properties` are a broker's, or bare settings.
     pub async fn discover(url: &str, properties: &BTreeMap<String, String>) -> Result<RemoteStorage, RemoteError> {
-        let mut settings = settings_in(properties);
+        let mut settings = extract_plugin_settings(properties);
         let place = url.split('?').next().unwrap_or(url).trim_end_matches('/');
         // The URL may name the folder of `key.prefix` already. A bucket of that name does not count.
         let path = format!("{}/", place.split_once("://").map_or(place, |(_, rest)| rest));
@@ -161,7 +161,7 @@ impl RemoteStorage {
     }
 
     /// Returns the key for an object that is not a segment's, such as a backup.
-    pub fn own_key(&self, name: &str) -> String {
+    pub fn auxiliary_object_key(&self, name: &str) -> String {
         match self.0.layout {
             Layout::Aiven => format!("{}ottla/{name}", self.0.config.prefix),
             // Kafka's class expects only partitions in its folder.
@@ -176,15 +176,15 @@ impl RemoteStorage {
 
     /// Applies `remote.log.index.file.cache.total.size.bytes`.
     pub fn limit_index_cache(&self, bytes: u64) {
-        let configured = self.0.config.limits[Kind::Index as usize].max_bytes;
-        self.0.cache.change_limits(Kind::Index, |limits| limits.max_bytes = Some(bytes.min(configured.unwrap_or(u64::MAX))));
+        let configured = self.0.config.limits[EntryKind::Index as usize].max_bytes;
+        self.0.cache.change_limits(EntryKind::Index, |limits| limits.max_bytes = Some(bytes.min(configured.unwrap_or(u64::MAX))));
     }
 
     /// Applies `remote.log.index.file.cache.ttl.ms`. Kafka's cache is in front of the plug-in's, so
     /// an index stays as long as either would keep it.
     pub fn expire_indexes_after(&self, ttl: Option<Duration>) {
-        let configured = self.0.config.limits[Kind::Index as usize].retention;
-        self.0.cache.change_limits(Kind::Index, |limits| limits.retention = ttl.zip(configured).map(|(one, other)| one.max(other)));
+        let configured = self.0.config.limits[EntryKind::Index as usize].retention;
+        self.0.cache.change_limits(EntryKind::Index, |limits| limits.retention = ttl.zip(configured).map(|(one, other)| one.max(other)));
     }
 
     pub fn stats(&self) -> CacheStats {
@@ -207,7 +207,7 @@ impl RemoteStorage {
         let (prefix, path) = (&self.0.config.prefix, self.0.layout.path(segment));
         let usual = format!("{prefix}{path}.{suffix}");
         let (Layout::Aiven, Some(custom)) = (self.0.layout, &segment.custom_metadata) else { return Ok(usual) };
-        let place = layout::custom_location(custom).map_err(|_| self.damaged(&usual, "its custom metadata is malformed"))?;
+        let place = layout::parse_custom_location(custom).map_err(|_| self.damaged(&usual, "its custom metadata is malformed"))?;
         Ok(format!("{}{}.{suffix}", place.0.as_ref().unwrap_or(prefix), place.1.unwrap_or(path)))
     }
 
@@ -236,7 +236,7 @@ impl RemoteStorage {
     /// Runs a reader's work on a blocking thread, after acquiring a permit.
     async fn decode<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, RemoteError> {
         let turn = Arc::clone(&self.0.decoders).acquire_owned().await;
-        blocking(move || {
+        run_blocking(move || {
             let _turn = turn;
             work()
         })
@@ -244,7 +244,7 @@ impl RemoteStorage {
     }
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RemoteError> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RemoteError> {
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| RemoteError::Unavailable(format!("a remote segment task failed: {error}")))
@@ -252,7 +252,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 
 /// Returns the plug-in's settings in a broker's properties, or all properties if none has their
 /// prefix.
-fn settings_in(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+fn extract_plugin_settings(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let prefix = properties.get("remote.log.storage.manager.impl.prefix").map_or("rsm.config.", |prefix| prefix.trim());
     let settings: BTreeMap<String, String> =
         properties.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))).collect_map();

@@ -16,7 +16,7 @@ use ottla_wire::common::uuid::Uuid;
 use tokio::time::{sleep, timeout};
 
 use super::status::QUIET_FAILURES;
-use super::{SEGMENT_BATCH, Key, Tiering, text};
+use super::{MAX_SEGMENTS_PER_BATCH, Key, Tiering, text};
 
 /// The leader of `__remote_log_owner` does the work. The others step in this many intervals later,
 /// because that leader may be Apache Kafka.
@@ -25,7 +25,7 @@ const INTERVALS_FOR_LEADER: i64 = 10;
 pub(super) async fn run(tiering: Arc<Tiering>) {
     let (mut swept, mut failures) = (BTreeSet::new(), 0_u32);
     loop {
-        match round(&tiering, &mut swept).await {
+        match run_cleanup_round(&tiering, &mut swept).await {
             Ok(next_ms) => {
                 failures = 0;
                 let pause =
@@ -40,12 +40,12 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
             }
         }
         // A round scans all segment lists, so wait to batch the changes of many topics.
-        sleep(tiering.pause_after(failures)).await;
+        sleep(tiering.retry_backoff(failures)).await;
     }
 }
 
 /// Returns when the next topic is due. `swept` has the topics that await their last sweep.
-async fn round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i64>, String> {
+async fn run_cleanup_round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i64>, String> {
     let mut listed: BTreeMap<Uuid, (String, Vec<Key>)> = BTreeMap::new();
     let image = tiering.replicas.image();
     tiering.tier.lists.each(&mut |key, list| {
@@ -53,7 +53,7 @@ async fn round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i
             listed.entry(key.0).or_insert_with(|| (list.topic().to_owned(), Vec::new())).1.push(key);
         }
     });
-    let noted = update_notes(tiering, &listed).await?;
+    let noted = sync_deletion_records(tiering, &listed).await?;
     swept.retain(|topic_id| noted.contains_key(topic_id) && !listed.contains_key(topic_id));
 
     let config = tiering.config.current();
@@ -70,7 +70,7 @@ async fn round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i
         }
         let partitions = listed.remove(&topic_id).unwrap_or_default().1;
         match delete(tiering, topic_id, &topic.name, &partitions).await {
-            Ok(()) if now_ms >= last_ms => tiering.note_deleted(topic_id, None).await?,
+            Ok(()) if now_ms >= last_ms => tiering.record_deleted_topic(topic_id, None).await?,
             Ok(()) => drop(swept.insert(topic_id)),
             failed => outcome = failed,
         }
@@ -80,7 +80,7 @@ async fn round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i
 }
 
 /// Records deleted topics in `__remote_log_owner`, removes restored ones, and returns the entries.
-async fn update_notes(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Key>)>) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
+async fn sync_deletion_records(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Key>)>) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
     let mut noted = tiering.deleted_topics().await?;
     // A deletion that was just seen replaces its note, which may be from before a restore.
     let mut unverified = tiering.tier.updates.deleted_topics.lock().clone();
@@ -93,10 +93,10 @@ async fn update_notes(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Ke
     for (topic_id, name) in unverified {
         if !exists(tiering, topic_id) {
             let topic = DeletedTopic { name, deleted_ms: tiering.clock.now_ms() };
-            tiering.note_deleted(topic_id, Some(&topic)).await?;
+            tiering.record_deleted_topic(topic_id, Some(&topic)).await?;
             noted.insert(topic_id, topic);
         } else if noted.remove(&topic_id).is_some() {
-            tiering.note_deleted(topic_id, None).await?;
+            tiering.record_deleted_topic(topic_id, None).await?;
         }
         tiering.tier.updates.deleted_topics.lock().remove(&topic_id);
     }
@@ -111,7 +111,7 @@ async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key
     let is_gone = || !exists(tiering, topic_id) && !tiering.tier.updates.deleted_topics.lock().contains_key(&topic_id);
     for &key in partitions {
         loop {
-            let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| list.segments().take(SEGMENT_BATCH).collect())?;
+            let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| list.segments().take(MAX_SEGMENTS_PER_BATCH).collect())?;
             if oldest.is_empty() || !is_gone() {
                 break;
             }
@@ -122,7 +122,7 @@ async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key
     let mut leftovers = tiering.storage().list(Some(name)).await.map_err(text)?;
     leftovers.retain(|listed| listed.topic_id == topic_id);
     tiering.delete_unlisted(&leftovers, &is_gone).await?;
-    let has_starts = LogStarts::exist(tiering.storage(), topic_id).await.map_err(text)?;
+    let has_starts = LogStarts::exist_for_topic(tiering.storage(), topic_id).await.map_err(text)?;
     if has_starts && tiering.may_delete(&is_gone).await? {
         LogStarts::delete_topic(tiering.storage(), topic_id).await.map_err(text)?;
     }

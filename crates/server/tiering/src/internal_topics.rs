@@ -34,7 +34,7 @@ use super::{TieringParts, text};
 /// How long a leader may wait for replicas or for new records.
 const WAIT_MS: u16 = 10_000;
 const WAIT: Duration = Duration::from_millis(WAIT_MS as u64);
-const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 const PARTITION_BYTES: i32 = 1 << 18;
 
 pub(super) struct InternalTopics {
@@ -54,7 +54,7 @@ pub(super) struct Cursor {
     last_epoch: i32,
 }
 
-pub(super) enum Fetched {
+pub(super) enum FetchResult {
     Records {
         bytes: Bytes,
         high_watermark: i64,
@@ -64,7 +64,7 @@ pub(super) enum Fetched {
 }
 
 impl Cursor {
-    pub(super) fn at(partition: i32, start_offset: i64) -> Cursor {
+    pub(super) fn new(partition: i32, start_offset: i64) -> Cursor {
         Cursor { partition, start_offset, next_offset: start_offset, last_epoch: -1 }
     }
 
@@ -104,7 +104,7 @@ impl InternalTopics {
         let options = ConnectionOptions {
             client_id: format!("{CLIENT_ID_PREFIX}{}", replicas.broker_id()),
             setup_timeout: WAIT,
-            request_timeout: RESPONSE_LIMIT,
+            request_timeout: RESPONSE_TIMEOUT,
             send_buffer: None,
             receive_buffer: None,
             max_response_bytes: 100 << 20,
@@ -172,7 +172,7 @@ impl InternalTopics {
         let leader = topic.partition(index).and_then(|it| image.cluster.broker(it.leader));
         let leader = leader.ok_or_else(|| format!("{name}-{index} has no leader"))?;
         let endpoint = leader.listener(&self.listener).ok_or_else(|| format!("broker {} has no listener {}", leader.id, self.listener))?;
-        let response = self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, RESPONSE_LIMIT).await;
+        let response = self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, RESPONSE_TIMEOUT).await;
         response.map_err(|error| format!("broker {} does not serve {name}: {error}", leader.id))
     }
 
@@ -187,13 +187,13 @@ impl InternalTopics {
             batch.finish().map_err(text)?
         };
         if let Some(partition) = self.led(topic, index) {
-            return append_local(&partition, &batch).await.map_err(|code| refusal(topic, index, code));
+            return append_local(&partition, &batch).await.map_err(|code| error_message(topic, index, code));
         }
         let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch)), ..Default::default() }];
         let topic_data = vec![TopicProduceData { name: topic.name.clone(), topic_id: topic.id, partition_data, ..Default::default() }];
         let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: WAIT_MS.into(), topic_data, ..Default::default() };
         let result = self.call(topic, index, &request).await?.responses.pop().and_then(|mut it| it.partition_responses.pop());
-        answered(topic, index, result.map(|it| (it.error_code, it.base_offset + records.len() as i64)))
+        to_partition_result(topic, index, result.map(|it| (it.error_code, it.base_offset + records.len() as i64)))
     }
 
     /// Returns the earliest or the latest offset, as ListOffsets does.
@@ -204,10 +204,10 @@ impl InternalTopics {
     /// As [`InternalTopics::offset`], with the offset's leader epoch or -1.
     pub(super) async fn epoch_and_offset(&self, topic: &TopicImage, index: i32, timestamp: i64) -> Result<(i32, i64), String> {
         if let Some(partition) = self.led(topic, index) {
-            let log = partition.check_disk().and_then(|()| partition.leader_log(-1)).map_err(|code| refusal(topic, index, code))?;
+            let log = partition.check_disk().and_then(|()| partition.leader_log(-1)).map_err(|code| error_message(topic, index, code))?;
             let offset = match timestamp {
                 LATEST_TIMESTAMP if partition.knows_committed_offsets() => log.high_watermark(),
-                LATEST_TIMESTAMP => return Err(refusal(topic, index, ErrorCode::OffsetNotAvailable)),
+                LATEST_TIMESTAMP => return Err(error_message(topic, index, ErrorCode::OffsetNotAvailable)),
                 _ => log.log_start_offset(),
             };
             return Ok((log.epoch_of(offset).unwrap_or(-1), offset));
@@ -217,24 +217,24 @@ impl InternalTopics {
         let topics = vec![ListOffsetsTopic { name: topic.name.clone(), partitions, ..Default::default() }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
         let result = self.call(topic, index, &request).await?.topics.pop().and_then(|mut it| it.partitions.pop());
-        answered(topic, index, result.map(|it| (it.error_code, (it.leader_epoch, it.offset))))
+        to_partition_result(topic, index, result.map(|it| (it.error_code, (it.leader_epoch, it.offset))))
     }
 
     /// Reads partitions that have the same leader, and returns a result for each.
-    pub(super) async fn fetch(&self, topic: &TopicImage, cursors: &[Cursor], waits: bool) -> Result<Vec<Result<Fetched, String>>, String> {
+    pub(super) async fn fetch(&self, topic: &TopicImage, cursors: &[Cursor], waits: bool) -> Result<Vec<Result<FetchResult, String>>, String> {
         let led: Option<Vec<Arc<Partition>>> = cursors.iter().map(|cursor| self.led(topic, cursor.partition)).collect();
         let results = match led {
             Some(partitions) => fetch_local(&partitions, cursors, waits).await,
             None => self.fetch_remote(topic, cursors, waits).await?,
         };
         let results = results.into_iter().zip(cursors).map(|(result, cursor)| match result {
-            Err(ErrorCode::OffsetOutOfRange) => Ok(Fetched::Truncated),
-            result => result.map_err(|code| refusal(topic, cursor.partition, code)),
+            Err(ErrorCode::OffsetOutOfRange) => Ok(FetchResult::Truncated),
+            result => result.map_err(|code| error_message(topic, cursor.partition, code)),
         });
         Ok(results.collect())
     }
 
-    async fn fetch_remote(&self, topic: &TopicImage, cursors: &[Cursor], waits: bool) -> Result<Vec<Result<Fetched, ErrorCode>>, String> {
+    async fn fetch_remote(&self, topic: &TopicImage, cursors: &[Cursor], waits: bool) -> Result<Vec<Result<FetchResult, ErrorCode>>, String> {
         let wanted = |cursor: &Cursor| FetchPartition {
             partition: cursor.partition,
             current_leader_epoch: leader_epoch(topic, cursor.partition),
@@ -253,10 +253,10 @@ impl InternalTopics {
             let data = response.responses.iter().flat_map(|it| &it.partitions).find(|it| it.partition_index == cursor.partition);
             let data = data.ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
             match ErrorCode::from_code(data.error_code) {
-                ErrorCode::None if data.diverging_epoch.end_offset >= 0 || data.log_start_offset > cursor.start_offset => Ok(Fetched::Truncated),
+                ErrorCode::None if data.diverging_epoch.end_offset >= 0 || data.log_start_offset > cursor.start_offset => Ok(FetchResult::Truncated),
                 ErrorCode::None => {
                     let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
-                    Ok(Fetched::Records { bytes, high_watermark: data.high_watermark })
+                    Ok(FetchResult::Records { bytes, high_watermark: data.high_watermark })
                 }
                 code => Err(code),
             }
@@ -273,19 +273,19 @@ async fn append_local(partition: &Partition, batch: &[u8]) -> Result<i64, ErrorC
     Ok(next_offset)
 }
 
-async fn fetch_local(partitions: &[Arc<Partition>], cursors: &[Cursor], waits: bool) -> Vec<Result<Fetched, ErrorCode>> {
+async fn fetch_local(partitions: &[Arc<Partition>], cursors: &[Cursor], waits: bool) -> Vec<Result<FetchResult, ErrorCode>> {
     let waiter = Waiter::new();
     let _registrations: Vec<_> = partitions.iter().map(|partition| partition.register(&waiter)).collect();
     loop {
         let results: Vec<_> = partitions.iter().zip(cursors).map(|(partition, cursor)| read(partition, cursor)).collect();
-        if !waits || !results.iter().all(|result| matches!(result, Ok(Fetched::Records { bytes, .. }) if bytes.is_empty())) {
+        if !waits || !results.iter().all(|result| matches!(result, Ok(FetchResult::Records { bytes, .. }) if bytes.is_empty())) {
             return results;
         }
         waiter.woken().await;
     }
 }
 
-fn read(partition: &Partition, cursor: &Cursor) -> Result<Fetched, ErrorCode> {
+fn read(partition: &Partition, cursor: &Cursor) -> Result<FetchResult, ErrorCode> {
     let params = FetchParams {
         fetch_offset: cursor.next_offset,
         current_leader_epoch: -1,
@@ -296,7 +296,7 @@ fn read(partition: &Partition, cursor: &Cursor) -> Result<Fetched, ErrorCode> {
     };
     let info = match partition.fetch(&params)? {
         FetchOutcome::Data(info) if info.log_start_offset <= cursor.start_offset => info,
-        _ => return Ok(Fetched::Truncated),
+        _ => return Ok(FetchResult::Truncated),
     };
     let bytes = match info.records {
         Records::Bytes(bytes) => bytes,
@@ -307,21 +307,21 @@ fn read(partition: &Partition, cursor: &Cursor) -> Result<Fetched, ErrorCode> {
             buffer.into()
         }
     };
-    Ok(Fetched::Records { bytes, high_watermark: info.high_watermark })
+    Ok(FetchResult::Records { bytes, high_watermark: info.high_watermark })
 }
 
 fn leader_epoch(topic: &TopicImage, index: i32) -> i32 {
     topic.partition(index).map_or(-1, |it| it.leader_epoch)
 }
 
-fn answered<T>(topic: &TopicImage, index: i32, code_and_result: Option<(i16, T)>) -> Result<T, String> {
+fn to_partition_result<T>(topic: &TopicImage, index: i32, code_and_result: Option<(i16, T)>) -> Result<T, String> {
     match code_and_result {
         Some((0, result)) => Ok(result),
-        other => Err(refusal(topic, index, other.map_or(ErrorCode::UnknownServerError, |it| ErrorCode::from_code(it.0)))),
+        other => Err(error_message(topic, index, other.map_or(ErrorCode::UnknownServerError, |it| ErrorCode::from_code(it.0)))),
     }
 }
 
-fn refusal(topic: &TopicImage, index: i32, code: ErrorCode) -> String {
+fn error_message(topic: &TopicImage, index: i32, code: ErrorCode) -> String {
     match code {
         ErrorCode::TopicAuthorizationFailed => format!("this broker may not use the topic {}; allow its user Read and Write", topic.name),
         _ => format!("{}-{index} answers {}", topic.name, code.name()),

@@ -20,8 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_log::internal::tier::History;
-use ottla_tiered_storage::list::{SegmentList, Span, View};
+use ottla_log::internal::tier::ReplicaHistory;
+use ottla_tiered_storage::list::{SegmentList, SegmentSpan, ReplicaView};
 use ottla_tiered_storage::records::{Event, SegmentState};
 use ottla_tiered_storage::{ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
 use ottla_wire::internal::Backoff;
@@ -53,7 +53,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 /// The maximum number of a partition's segments that are deleted, described or checked at once.
-const SEGMENT_BATCH: usize = 32;
+const MAX_SEGMENTS_PER_BATCH: usize = 32;
 
 type Key = (Uuid, i32);
 
@@ -89,23 +89,23 @@ impl Tier {
 
     /// Returns the remote span of a replica that has this offset, or else the next one. Fails with
     /// REPLICA_NOT_AVAILABLE until the list of segments is loaded.
-    pub fn span(&self, partition: &Partition, offset: i64) -> Result<Option<Span>, ErrorCode> {
+    pub fn span(&self, partition: &Partition, offset: i64) -> Result<Option<SegmentSpan>, ErrorCode> {
         self.look(partition, |view| view.span(offset))
     }
 
-    /// As [`View::find_span`]. The inner error is the first offset of a hole.
+    /// As [`ReplicaView::find_span`]. The inner error is the first offset of a hole.
     pub fn find_span(
         &self,
         partition: &Partition,
         offset: i64,
         wanted: &mut dyn FnMut(i64, bool) -> bool,
-    ) -> Result<Result<Option<Span>, i64>, ErrorCode> {
+    ) -> Result<Result<Option<SegmentSpan>, i64>, ErrorCode> {
         self.look(partition, |view| view.find_span(offset, wanted))
     }
 
-    fn look<T>(&self, partition: &Partition, look: impl FnOnce(View<'_>) -> T) -> Result<T, ErrorCode> {
+    fn look<T>(&self, partition: &Partition, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, ErrorCode> {
         let history = partition.log()?.history();
-        self.lists.with(key_of(partition), |list| look(view(list, &history))).map_err(|_| ErrorCode::ReplicaNotAvailable)
+        self.lists.with(partition_key(partition), |list| look(view(list, &history))).map_err(|_| ErrorCode::ReplicaNotAvailable)
     }
 }
 
@@ -141,9 +141,9 @@ impl Tiering {
     /// Runs all tiering tasks until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
-        tasks.spawn(boxed(lists::follow(Arc::clone(&self))));
+        tasks.spawn(boxed(lists::follow_metadata_topic(Arc::clone(&self))));
         tasks.spawn(boxed(deleted_topics::run(Arc::clone(&self))));
-        tasks.spawn(boxed(clone_detection::follow(Arc::clone(&self))));
+        tasks.spawn(boxed(clone_detection::track_broker_locations(Arc::clone(&self))));
         tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));
         let (mut next_round, mut late) = (Instant::now() + self.interval(), BTreeSet::new());
         self.tier.updates.wake_all();
@@ -172,7 +172,7 @@ impl Tiering {
         let assigned = image.topics.partition(&name.topic, name.partition).filter(|it| it.replicas.contains(&self.broker_id()));
         let is_settled = assigned.and(image.topics.topic(&name.topic)).map(|topic| topic.id) == hosted.as_ref().map(|it| it.topic_id());
         let is_clean = |list: &SegmentList| list.is_empty() && list.abandoned_uploads() == 0;
-        let has_segments = |partition: &Partition| self.tier.lists.with(key_of(partition), is_clean) == Ok(false);
+        let has_segments = |partition: &Partition| self.tier.lists.with(partition_key(partition), is_clean) == Ok(false);
         let wanted =
             hosted.filter(|partition| is_tiered(&image, &name.topic) || self.replicas.is_draining(name) || has_segments(partition));
         let mut tiered = self.tiered.lock();
@@ -207,20 +207,20 @@ impl Tiering {
         Duration::from_millis(self.setting("remote.log.manager.task.interval.ms").min(u32::MAX.into()))
     }
 
-    fn pause_after(&self, failures: u32) -> Duration {
+    fn retry_backoff(&self, failures: u32) -> Duration {
         Backoff::new(Duration::from_millis(250), self.interval()).exact(failures)
     }
 
     /// Waits for the active controller's current metadata, so that a paused or partitioned broker
     /// does not delete based on stale state.
     async fn catch_up_with_controller(&self) -> Result<(), String> {
-        if self.controller.confirm_current().await { Ok(()) } else { Err("the active controller does not answer".to_owned()) }
+        if self.controller.wait_until_caught_up().await { Ok(()) } else { Err("the active controller does not answer".to_owned()) }
     }
 
     /// Returns how many of the first spans the store has, and what is wrong with the next.
-    async fn confirm(&self, spans: &[Span]) -> (usize, Result<(), RemoteError>) {
+    async fn confirm(&self, spans: &[SegmentSpan]) -> (usize, Result<(), RemoteError>) {
         let mut found = 0;
-        for some in spans.chunks(SEGMENT_BATCH) {
+        for some in spans.chunks(MAX_SEGMENTS_PER_BATCH) {
             for result in run_concurrently((0..some.len()).collect(), |at: usize| self.storage().confirm(&some[at].segment)).await {
                 if result.is_err() {
                     return (found, result);
@@ -263,7 +263,7 @@ impl Tiering {
 
     /// Deletes segments that are in the store but not in the remote segment list.
     async fn delete_unlisted(&self, segments: &[ListedSegment], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
-        for some in segments.chunks(SEGMENT_BATCH) {
+        for some in segments.chunks(MAX_SEGMENTS_PER_BATCH) {
             if !self.may_delete(may_go_on).await? {
                 break;
             }
@@ -280,12 +280,12 @@ impl Tiering {
     }
 }
 
-fn key_of(partition: &Partition) -> Key {
+fn partition_key(partition: &Partition) -> Key {
     (partition.topic_id(), partition.topic_partition().partition)
 }
 
-fn view<'a>(list: &'a SegmentList, history: &'a History) -> View<'a> {
-    View {
+fn view<'a>(list: &'a SegmentList, history: &'a ReplicaHistory) -> ReplicaView<'a> {
+    ReplicaView {
         list,
         epochs: &history.epochs,
         log_start_offset: history.log_start_offset,

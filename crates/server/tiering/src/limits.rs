@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_server_common::rate::{TokenBucket, Windows};
+use ottla_server_common::rate::{TokenBucket, SampleWindows};
 use ottla_server_common::tasks::spawn_blocking;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -16,13 +16,13 @@ const SLOW_DISK_CALL: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Limits {
-    pub(super) uploads: Pool,
-    pub(super) deletions: Pool,
+    pub(super) uploads: ResizableSemaphore,
+    pub(super) deletions: ResizableSemaphore,
     /// Permits for store listings, and for the checks before local segments are deleted.
-    pub(super) searches: Pool,
+    pub(super) searches: ResizableSemaphore,
     /// Permits for empty leaders that load their segment lists, which a hung store must not block.
-    pub(super) elections: Pool,
-    disk: Pool,
+    pub(super) elections: ResizableSemaphore,
+    disk: ResizableSemaphore,
     uploaded: Mutex<TokenBucket>,
 }
 
@@ -44,7 +44,7 @@ impl Limits {
     /// Differs: Kafka forgets an upload after its windows, so large segments exceed its quota.
     pub(super) fn admit_upload(&self, config: &BrokerConfig, size_bytes: u64, monotonic_ms: u64) -> Result<(), u64> {
         let limit = config.long("remote.log.manager.copy.max.bytes.per.second") as f64;
-        let windows = Windows {
+        let windows = SampleWindows {
             count: usize::try_from(config.long("remote.log.manager.copy.quota.window.num")).unwrap_or(1),
             size_ms: config.long("remote.log.manager.copy.quota.window.size.seconds") * 1000,
         };
@@ -59,18 +59,18 @@ impl Limits {
 }
 
 /// A semaphore whose size follows a dynamic config.
-pub(super) struct Pool {
+pub(super) struct ResizableSemaphore {
     permits: Semaphore,
     size: Mutex<u64>,
 }
 
-impl Default for Pool {
-    fn default() -> Pool {
-        Pool { permits: Semaphore::new(0), size: Mutex::new(0) }
+impl Default for ResizableSemaphore {
+    fn default() -> ResizableSemaphore {
+        ResizableSemaphore { permits: Semaphore::new(0), size: Mutex::new(0) }
     }
 }
 
-impl Pool {
+impl ResizableSemaphore {
     pub(super) async fn permit(&self, wanted_size: u64) -> SemaphorePermit<'_> {
         loop {
             {

@@ -25,13 +25,13 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::internal_topics::{Cursor, Fetched, InternalTopics};
+use super::internal_topics::{Cursor, FetchResult, InternalTopics};
 use super::status::QUIET_FAILURES;
 use super::{Key, Tiering};
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// The number of failed fetches that are not logged, about three seconds of backoff.
-const QUIET_FETCHES: u32 = 8;
+const MAX_UNLOGGED_FAILURES: u32 = 8;
 const RECORDS_PER_BATCH: usize = 250;
 
 #[derive(Default)]
@@ -68,7 +68,7 @@ fn shard_of((topic_id, partition): Key, count: usize) -> i32 {
     partition_for_key(&partitioning_key(topic_id, partition), count)
 }
 
-pub(super) fn not_ready() -> String {
+pub(super) fn not_ready_error() -> String {
     format!("{METADATA_TOPIC} has not been read yet")
 }
 
@@ -87,10 +87,10 @@ impl SegmentLists {
 
     /// Calls `look` with a partition's segment list. Fails if that is not loaded.
     pub(super) fn with<T>(&self, key: Key, look: impl FnOnce(&SegmentList) -> T) -> Result<T, String> {
-        let shard = self.shard(key).ok_or_else(not_ready)?;
+        let shard = self.shard(key).ok_or_else(not_ready_error)?;
         let lists = shard.lists.lock();
         if !shard.progress().is_ready() {
-            return Err(not_ready());
+            return Err(not_ready_error());
         }
         Ok(look(lists.get(&key).unwrap_or(&SegmentList::default())))
     }
@@ -129,7 +129,7 @@ impl SegmentLists {
                 samples.extend(list.last_finished());
             }
         });
-        if is_whole || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() { Ok(samples) } else { Err(not_ready()) }
+        if is_whole || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() { Ok(samples) } else { Err(not_ready_error()) }
     }
 
     /// Frees the empty lists of a deleted topic.
@@ -148,7 +148,7 @@ impl SegmentLists {
 
 impl Shard {
     fn new(topic_id: Uuid, partition: i32) -> Arc<Shard> {
-        let progress = watch::Sender::new(Progress { cursor: Cursor::at(partition, 0), ready_at: None });
+        let progress = watch::Sender::new(Progress { cursor: Cursor::new(partition, 0), ready_at: None });
         Arc::new(Shard { topic_id, lists: Mutex::default(), progress, problem: Mutex::default() })
     }
 
@@ -158,7 +158,7 @@ impl Shard {
 
     fn begin_again(&self, tiering: &Tiering, start_offset: i64) {
         let mut lists = self.lists.lock();
-        self.progress.send_replace(Progress { cursor: Cursor::at(self.progress().cursor.partition, start_offset), ready_at: None });
+        self.progress.send_replace(Progress { cursor: Cursor::new(self.progress().cursor.partition, start_offset), ready_at: None });
         tiering.tier.updates.wake(lists.iter().map(|(key, list)| TopicPartition::new(list.topic(), key.1)));
         lists.clear();
     }
@@ -199,7 +199,7 @@ impl Tiering {
     /// Writes records of one partition, and returns when its list has them.
     pub(super) async fn write(&self, mut events: Vec<Event>) -> Result<(), String> {
         for batch in events.chunks_mut(RECORDS_PER_BATCH) {
-            let (topic, shard) = self.place_of((batch[0].segment.topic_id, batch[0].segment.partition))?;
+            let (topic, shard) = self.topic_and_shard((batch[0].segment.topic_id, batch[0].segment.partition))?;
             let mut records = Vec::new();
             for event in batch {
                 (event.segment.broker_id, event.segment.event_timestamp_ms) = (self.broker_id(), self.clock.now_ms());
@@ -213,14 +213,14 @@ impl Tiering {
 
     /// Waits until a partition's list has all that was written before the call.
     pub(super) async fn catch_up_with_list(&self, key: Key) -> Result<(), String> {
-        let (topic, shard) = self.place_of(key)?;
+        let (topic, shard) = self.topic_and_shard(key)?;
         let end_offset = self.metadata_topic.offset(&topic, shard.progress().cursor.partition, LATEST_TIMESTAMP).await?;
         self.read_up_to(shard, end_offset).await
     }
 
-    fn place_of(&self, key: Key) -> Result<(Arc<TopicImage>, Arc<Shard>), String> {
+    fn topic_and_shard(&self, key: Key) -> Result<(Arc<TopicImage>, Arc<Shard>), String> {
         let topic = self.metadata_topic.topic(METADATA_TOPIC)?;
-        let shard = self.tier.lists.shard(key).filter(|shard| shard.topic_id == topic.id).ok_or_else(not_ready)?;
+        let shard = self.tier.lists.shard(key).filter(|shard| shard.topic_id == topic.id).ok_or_else(not_ready_error)?;
         Ok((topic, shard))
     }
 
@@ -229,12 +229,12 @@ impl Tiering {
         drop(shard);
         let has_ended = progress.wait_for(|it| it.cursor.next_offset >= end_offset || !it.is_ready());
         let is_read = matches!(timeout(self.tier.settings.consume_wait, has_ended).await, Ok(Ok(it)) if it.is_ready());
-        if is_read { Ok(()) } else { Err(not_ready()) }
+        if is_read { Ok(()) } else { Err(not_ready_error()) }
     }
 }
 
 /// Creates the topic when it is needed, and keeps one reader for each of its leaders.
-pub(super) async fn follow(tiering: Arc<Tiering>) {
+pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
     let (lists, mut readers) = (&tiering.tier.lists, JoinSet::new());
     loop {
         let topic = tiering.metadata.image().topics.topic(METADATA_TOPIC).cloned();
@@ -281,7 +281,7 @@ async fn create(tiering: &Tiering) {
             tiering.warnings.warn_limited("failed to start tiered storage", &problem);
             *lists.creation_problem.lock() = Some(problem);
         }
-        sleep(tiering.pause_after(failures.min(4))).await;
+        sleep(tiering.retry_backoff(failures.min(4))).await;
     }
 }
 
@@ -290,8 +290,8 @@ async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Sha
     let (topics, mut failures, mut waits) = (tiering.metadata_topic.detached(), 0_u32, false);
     loop {
         let problem = read_once(&tiering, &topics, &topic, &shards, waits).await.err();
-        failures = if problem.is_some() { (failures + 1).min(QUIET_FETCHES) } else { 0 };
-        let problem = problem.filter(|_| failures == QUIET_FETCHES);
+        failures = if problem.is_some() { (failures + 1).min(MAX_UNLOGGED_FAILURES) } else { 0 };
+        let problem = problem.filter(|_| failures == MAX_UNLOGGED_FAILURES);
         shards.iter().for_each(|shard| shard.problem.lock().clone_from(&problem));
         if let Some(problem) = problem {
             tiering.warnings.warn_limited("the list of remote segments cannot be read", &problem);
@@ -309,14 +309,14 @@ async fn read_once(tiering: &Tiering, topics: &InternalTopics, topic: &TopicImag
     for (at, fetched) in topics.fetch(topic, &cursors, waits).await?.into_iter().enumerate() {
         let (shard, index) = (&shards[at], cursors[at].partition);
         let result = match fetched {
-            Ok(Fetched::Records { bytes, high_watermark }) => {
+            Ok(FetchResult::Records { bytes, high_watermark }) => {
                 if !bytes.is_empty() {
                     // Yield, so that a long load does not starve client requests.
                     tokio::task::yield_now().await;
                 }
                 shard.apply(tiering, topic.partition_count(), &bytes, high_watermark)
             }
-            Ok(Fetched::Truncated) => topics.offset(topic, index, EARLIEST_TIMESTAMP).await.map(|start_offset| {
+            Ok(FetchResult::Truncated) => topics.offset(topic, index, EARLIEST_TIMESTAMP).await.map(|start_offset| {
                 tracing::info!("{METADATA_TOPIC}-{index} was truncated, so it is read from offset {start_offset}");
                 shard.begin_again(tiering, start_offset);
             }),

@@ -8,7 +8,7 @@ use ottla_tiered_storage::LogStarts;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;
 
-use super::{Tiering, key_of, text};
+use super::{Tiering, partition_key, text};
 
 /// Shorter than the clients' default request timeout of 30 seconds.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,7 +24,7 @@ impl Tiering {
     }
 
     pub(super) async fn log_starts(&self, partition: &Partition) -> Result<LogStarts, String> {
-        let (topic_id, index) = key_of(partition);
+        let (topic_id, index) = partition_key(partition);
         timeout(STORE_TIMEOUT, LogStarts::read(self.storage(), topic_id, index)).await.map_err(|_| "the store does not answer")?.map_err(text)
     }
 

@@ -13,16 +13,16 @@ use bytes::Bytes;
 use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use ottla_object_storage::Condition;
 use ottla_tiered_storage::backup::Store;
-use ottla_tiered_storage::backup::plan::{check_has_keys, is_restored};
-use ottla_tiered_storage::marker::{self, DeletedTopic, MarkerState, Marker, OwnerRecord, OwnerLog, OwnerStatus};
+use ottla_tiered_storage::backup::plan::{check_encryption_keys, is_restored};
+use ottla_tiered_storage::marker::{self, DeletedTopic, MarkerState, OwnerMarker, OwnerRecord, OwnerLog, OwnerStatus};
 use ottla_tiered_storage::records::OWNER_TOPIC;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::Record;
 use tokio::time::Instant;
 
-use self::takeover::TAKEOVER;
-use super::internal_topics::{Cursor, Fetched, InternalTopics};
+use self::takeover::TAKEOVER_CONFIG;
+use super::internal_topics::{Cursor, FetchResult, InternalTopics};
 use super::{Tiering, new_id, text};
 
 const TOPIC_CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("retention.ms", "-1"), ("segment.bytes", "1048576")];
@@ -53,7 +53,7 @@ struct State {
     renewed_at: Option<Instant>,
 }
 
-fn note_in(record: Record) -> OwnerRecord {
+fn parse_owner_record(record: Record) -> OwnerRecord {
     let string = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
     OwnerRecord { key: record.key.map(string).unwrap_or_default(), value: record.value.map(string) }
 }
@@ -68,22 +68,22 @@ impl Ownership {
         self.problem.lock().clone().filter(|(_, at)| at.elapsed() < 2 * interval + Duration::from_secs(60)).map(|(problem, _)| problem)
     }
 
-    async fn read_notes(&self, state: &mut State) -> Result<(), String> {
+    async fn read_owner_records(&self, state: &mut State) -> Result<(), String> {
         let topic = self.topics.topic(OWNER_TOPIC).ok();
         if state.read.map(|(id, _)| id) != topic.as_ref().map(|topic| topic.id) {
-            *state = State { read: topic.as_ref().map(|topic| (topic.id, Cursor::at(0, 0))), ..State::default() };
+            *state = State { read: topic.as_ref().map(|topic| (topic.id, Cursor::new(0, 0))), ..State::default() };
         }
         let (Some(topic), Some((_, cursor))) = (topic, &mut state.read) else { return Ok(()) };
         let end_offset = self.topics.offset(&topic, 0, LATEST_TIMESTAMP).await?;
         while cursor.next_offset != end_offset {
             match self.topics.fetch(&topic, &[*cursor], false).await?.swap_remove(0)? {
-                Fetched::Records { bytes, .. } if bytes.is_empty() => break,
-                Fetched::Records { bytes, .. } => {
-                    let read = cursor.advance(&bytes, &mut |record| state.notes.apply(&note_in(record)));
+                FetchResult::Records { bytes, .. } if bytes.is_empty() => break,
+                FetchResult::Records { bytes, .. } => {
+                    let read = cursor.advance(&bytes, &mut |record| state.notes.apply(&parse_owner_record(record)));
                     read.map_err(|error| format!("{OWNER_TOPIC} cannot be read: {error}"))?;
                 }
                 // What was read stays true, and the next claim writes a token that all brokers find.
-                Fetched::Truncated => *cursor = Cursor::at(0, self.topics.offset(&topic, 0, EARLIEST_TIMESTAMP).await?),
+                FetchResult::Truncated => *cursor = Cursor::new(0, self.topics.offset(&topic, 0, EARLIEST_TIMESTAMP).await?),
             }
         }
         Ok(())
@@ -132,7 +132,7 @@ impl Tiering {
         while cursor.next_offset < log.log_end_offset() {
             let (log, offset) = (Arc::clone(&log), cursor.next_offset);
             let bytes = self.limits.on_disk(move || log.read_verified(offset, 1 << 20).map_err(text)).await?;
-            cursor.advance(&bytes, &mut |record| state.notes.apply(&note_in(record))).map_err(text)?;
+            cursor.advance(&bytes, &mut |record| state.notes.apply(&parse_owner_record(record))).map_err(text)?;
             if cursor.next_offset <= offset {
                 break;
             }
@@ -158,7 +158,7 @@ impl Tiering {
     async fn check_marker(&self, state: &mut State, claims: bool) -> Result<(), String> {
         let ownership = &self.ownership;
         if state.notes.store_id.is_none() {
-            ownership.read_notes(state).await?;
+            ownership.read_owner_records(state).await?;
         }
         if claims && state.notes.store_id.is_none() {
             self.prepare_first_claim().await?;
@@ -168,7 +168,7 @@ impl Tiering {
             let store_id = state.notes.store_id;
             let (found, condition) = marker::read(self.storage()).await.map_err(text)?;
             if state.notes.judge(&found, &ownership.cluster_id) != OwnerStatus::Ours {
-                ownership.read_notes(state).await?;
+                ownership.read_owner_records(state).await?;
             }
             let has_changed = *first_found.get_or_insert_with(|| found.clone()) != found;
             let verdict = match state.notes.judge(&found, &ownership.cluster_id) {
@@ -180,7 +180,7 @@ impl Tiering {
             };
             // A restore has handed the bucket over, and no broker has claimed it yet.
             if verdict == OwnerStatus::Free && found != MarkerState::Nothing {
-                check_has_keys(&Store::new(self.storage().clone()), &ownership.cluster_id).await.map_err(text)?;
+                check_encryption_keys(&Store::new(self.storage().clone()), &ownership.cluster_id).await.map_err(text)?;
             }
             if claims && !matches!(verdict, OwnerStatus::Foreign { .. }) {
                 self.check_not_a_clone(state).await?;
@@ -190,7 +190,7 @@ impl Tiering {
                 _ if state.notes.store_id != store_id => {}
                 (OwnerStatus::Ours | OwnerStatus::Free, _) if !claims => return Ok(()),
                 (OwnerStatus::Ours, MarkerState::Marker(marker)) if store_id.is_none() => {
-                    self.note(state, OwnerRecord::store(marker.store_id, new_id())).await?
+                    self.note(state, OwnerRecord::from_store_id(marker.store_id, new_id())).await?
                 }
                 (OwnerStatus::Ours, _) if has_changed => {
                     (state.unwritten, state.renewed_at) = (None, Some(Instant::now()));
@@ -201,14 +201,14 @@ impl Tiering {
                 (OwnerStatus::Ours | OwnerStatus::Free, _) => self.claim(state, condition).await?,
                 (OwnerStatus::Foreign { reason, code }, found) => {
                     let url = marker::url(self.storage());
-                    if !self.takes_over(&code) {
+                    if !self.is_takeover_requested(&code) {
                         return Err(format!(
                             "the marker {url} {reason}; correct the store's settings, or, if no other cluster uses this store, set the \
-                             broker config {TAKEOVER}={code}"
+                             broker config {TAKEOVER_CONFIG}={code}"
                         ));
                     }
                     self.prepare_takeover(&state.notes, &found).await?;
-                    tracing::warn!("this cluster takes the store over, as {TAKEOVER} asks, although {url} {reason}");
+                    tracing::warn!("this cluster takes the store over, as {TAKEOVER_CONFIG} asks, although {url} {reason}");
                     self.record_locations(state).await?;
                     self.claim(state, condition).await?;
                 }
@@ -244,13 +244,13 @@ impl Tiering {
         let token = state.unwritten.unwrap_or_else(new_id);
         if state.unwritten.is_none() {
             let offset = state.read.map_or(0, |(_, cursor)| cursor.next_offset);
-            self.note(state, OwnerRecord::token(self.broker_id(), offset, token)).await?;
+            self.note(state, OwnerRecord::from_token(self.broker_id(), offset, token)).await?;
             state.unwritten = Some(token);
         }
         self.vouch_for_others(state).await?;
         // Brokers that find the same store empty must agree on its id, even if it ignores conditions.
         let by_url = || Uuid::from_u128(1 << 64 | u128::from(crc32c::crc32c(marker::url(self.storage()).as_bytes())));
-        let marker = Marker { cluster_id: self.ownership.cluster_id.clone(), store_id: store_id.unwrap_or_else(by_url), token };
+        let marker = OwnerMarker { cluster_id: self.ownership.cluster_id.clone(), store_id: store_id.unwrap_or_else(by_url), token };
         marker::write(self.storage(), &marker, condition).await.map_err(text)
     }
 
@@ -259,18 +259,18 @@ impl Tiering {
         topics.create(OWNER_TOPIC, 1, &self.tier.settings, &TOPIC_CONFIGS).await?;
         let topic = topics.topic(OWNER_TOPIC)?;
         topics.append(&topic, 0, &[(Some(note.key.into()), note.value.map(Bytes::from))]).await?;
-        self.ownership.read_notes(state).await
+        self.ownership.read_owner_records(state).await
     }
 
     /// Returns the deleted topics whose objects may still be in the store.
     pub(super) async fn deleted_topics(&self) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
         let mut state = self.ownership.state.lock().await;
-        self.ownership.read_notes(&mut state).await?;
+        self.ownership.read_owner_records(&mut state).await?;
         Ok(state.notes.deleted_topics.clone())
     }
 
-    pub(super) async fn note_deleted(&self, topic_id: Uuid, topic: Option<&DeletedTopic>) -> Result<(), String> {
+    pub(super) async fn record_deleted_topic(&self, topic_id: Uuid, topic: Option<&DeletedTopic>) -> Result<(), String> {
         let mut state = self.ownership.state.lock().await;
-        self.note(&mut state, OwnerRecord::deleted(topic_id, topic)).await
+        self.note(&mut state, OwnerRecord::from_deleted_topic(topic_id, topic)).await
     }
 }

@@ -13,20 +13,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_log::internal::tier::{History, LocalSegment};
+use ottla_log::internal::tier::{ReplicaHistory, LocalSegment};
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_replication::waiters::Waiter;
 use ottla_tiered_storage::SegmentMetadata;
-use ottla_tiered_storage::list::View;
+use ottla_tiered_storage::list::ReplicaView;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::status::{PartitionStatus, QUIET_FAILURES};
-use super::{Tiering, key_of, text, view};
+use super::{Tiering, partition_key, text, view};
 
 /// The maximum number of partitions that list or check their objects concurrently.
 const MAX_SEARCHES: u64 = 16;
@@ -138,7 +138,7 @@ struct Role {
 }
 
 impl Role {
-    fn of(tiering: &Tiering, partition: &Partition) -> Role {
+    fn from_metadata(tiering: &Tiering, partition: &Partition) -> Role {
         let (image, name) = (tiering.replicas.image(), partition.topic_partition());
         let registration = image.topics.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(name.partition));
         let led = registration.filter(|it| it.leader == tiering.broker_id() && tiering.replicas.host().is_registered());
@@ -152,7 +152,7 @@ impl Role {
 pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
     let (mut memory, partition) = (TaskState::default(), &*replica.partition);
     loop {
-        let role = Role::of(&tiering, partition);
+        let role = Role::from_metadata(&tiering, partition);
         if memory.role.replace(role) != Some(role) {
             (memory.failures, memory.unannounced, memory.missing) = (BTreeMap::new(), None, Vec::new());
             (memory.has_learned_start, memory.stored_start, memory.awaits_list_since_ms) = (false, 0, None);
@@ -163,7 +163,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
         replica.seen.store(partition.wake_ups(), Ordering::Relaxed);
         let mut has_changes = false;
         let role_has_changed = async {
-            while Role::of(&tiering, partition) == role {
+            while Role::from_metadata(&tiering, partition) == role {
                 replica.woken.notified().await;
                 has_changes = true;
             }
@@ -172,20 +172,20 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
             biased;
             () = role_has_changed => continue,
             // The box keeps a sleeping task small.
-            () = Box::pin(round(&tiering, &replica, role, &mut memory)) => {}
+            () = Box::pin(run_round(&tiering, &replica, role, &mut memory)) => {}
         }
         if !has_changes {
             let pause = memory.due_ms.map(|ms| Duration::from_millis(ms.saturating_sub(tiering.clock.monotonic_ms())));
             tokio::select! {
                 biased;
                 _ = timeout(pause.unwrap_or(Duration::MAX), replica.woken.notified()) => {}
-                () = becomes_stable(partition, memory.awaited_offset) => {}
+                () = wait_for_stable_offset(partition, memory.awaited_offset) => {}
             }
         }
     }
 }
 
-async fn becomes_stable(partition: &Partition, offset: Option<i64>) {
+async fn wait_for_stable_offset(partition: &Partition, offset: Option<i64>) {
     let Some(offset) = offset else { return std::future::pending().await };
     let waiter = Waiter::new();
     let _registration = partition.register(&waiter);
@@ -196,22 +196,22 @@ async fn becomes_stable(partition: &Partition, offset: Option<i64>) {
     }
 }
 
-async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut TaskState) {
+async fn run_round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut TaskState) {
     let partition = &replica.partition;
-    let inherits = !partition.is_stalled() && partition.awaits_store();
+    let inherits = !partition.is_stalled() && partition.awaits_remote_state();
     let serving_epoch = role.leader_epoch.filter(|_| !inherits);
     let log = partition.check_disk().and_then(|()| serving_epoch.map_or_else(|| partition.log(), |epoch| partition.leader_log(epoch)));
     let Some(log) = log.ok().filter(|log| log.is_tiered() == role.is_tiered) else {
         memory.due_ms = Some(tiering.clock.monotonic_ms() + tiering.interval().as_millis() as u64);
         return;
     };
-    let mut round = Round { tiering, replica, role, history: log.history(), log, local: Vec::new(), highest_remote_offset: -1, memory };
+    let mut round = TieringRound { tiering, replica, role, history: log.history(), log, local: Vec::new(), highest_remote_offset: -1, memory };
     if inherits {
         return round.take(Step::Inherit).await;
     }
     round.memory.failures.remove(&Step::Inherit);
     if round.look().is_err() {
-        tiering.tier.lists.ready(key_of(partition)).await;
+        tiering.tier.lists.ready(partition_key(partition)).await;
         return replica.wake();
     }
     let steps: &[Step] = match (role.leader_epoch, role.is_tiered) {
@@ -225,19 +225,19 @@ async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut Ta
     }
 }
 
-struct Round<'a> {
+struct TieringRound<'a> {
     tiering: &'a Tiering,
     replica: &'a Replica,
     role: Role,
     log: Arc<Log>,
-    history: History,
+    history: ReplicaHistory,
     /// The local segments, listed only when a step needs them.
     local: Vec<LocalSegment>,
     highest_remote_offset: i64,
     memory: &'a mut TaskState,
 }
 
-impl Round<'_> {
+impl TieringRound<'_> {
     /// Compares the log with the list, and tells the log what is uploaded.
     fn look(&mut self) -> Result<(), String> {
         (self.history, self.local) = (self.log.history(), Vec::new());
@@ -249,17 +249,17 @@ impl Round<'_> {
         Ok(())
     }
 
-    fn view<T>(&self, look: impl FnOnce(View<'_>) -> T) -> Result<T, String> {
-        self.tiering.tier.lists.with(key_of(&self.replica.partition), |list| look(view(list, &self.history)))
+    fn view<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, String> {
+        self.tiering.tier.lists.with(partition_key(&self.replica.partition), |list| look(view(list, &self.history)))
     }
 
-    /// As [`Round::view`], without the segments that were found to be missing.
-    fn trusted<T>(&self, look: impl FnOnce(View<'_>) -> T) -> Result<T, String> {
-        self.view(|view| look(View { without: &self.memory.missing, ..view }))
+    /// As [`TieringRound::view`], without the segments that were found to be missing.
+    fn trusted<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, String> {
+        self.view(|view| look(ReplicaView { without: &self.memory.missing, ..view }))
     }
 
     async fn catch_up(&mut self) -> Result<(), String> {
-        self.tiering.catch_up_with_list(key_of(&self.replica.partition)).await?;
+        self.tiering.catch_up_with_list(partition_key(&self.replica.partition)).await?;
         self.look()
     }
 
@@ -272,14 +272,14 @@ impl Round<'_> {
     }
 
     fn has_role(&self) -> bool {
-        Role::of(self.tiering, &self.replica.partition) == self.role
+        Role::from_metadata(self.tiering, &self.replica.partition) == self.role
     }
 
     fn now_ms(&self) -> u64 {
         self.tiering.clock.monotonic_ms()
     }
 
-    fn again_in(&mut self, pause_ms: u64) {
+    fn schedule_round_in(&mut self, pause_ms: u64) {
         let due_ms = self.now_ms() + pause_ms.min(LONGEST_SLEEP_MS);
         self.memory.due_ms = Some(self.memory.due_ms.map_or(due_ms, |known| known.min(due_ms)));
     }
@@ -288,7 +288,7 @@ impl Round<'_> {
     fn is_due(&mut self, due_ms: u64) -> bool {
         let pause_ms = due_ms.saturating_sub(self.now_ms());
         if pause_ms > 0 {
-            self.again_in(pause_ms);
+            self.schedule_round_in(pause_ms);
         }
         pause_ms == 0
     }
@@ -320,10 +320,10 @@ impl Round<'_> {
             if count >= QUIET_FAILURES {
                 self.tiering.warnings.warn_limited(&effect, &cause);
             }
-            let pause_ms = self.tiering.pause_after(count).as_millis() as u64;
+            let pause_ms = self.tiering.retry_backoff(count).as_millis() as u64;
             let failure = Failure { count: count.saturating_add(1), retry_ms: self.now_ms() + pause_ms, cause };
             self.memory.failures.insert(step, failure);
-            self.again_in(pause_ms);
+            self.schedule_round_in(pause_ms);
         }
         let lasting = self.memory.failures.iter().find(|(_, failure)| failure.count > QUIET_FAILURES);
         let problem = lasting.map(|(step, failure)| format!("{}: {}", step.effect_of_failure(), failure.cause));

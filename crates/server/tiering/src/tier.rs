@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_control_plane::config::tiering::TieringConfig;
-use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, TopicImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::{Confirmation, RemoteTier, SegmentEnd, is_tiered, may_be_switched_off};
-use ottla_tiered_storage::list::View;
+use ottla_tiered_storage::list::ReplicaView;
 use ottla_tiered_storage::{IndexType, RemoteError, SegmentMetadata};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use super::lists::SegmentLists;
 use super::marker_searches::MarkerSearches;
 use super::status::TopicCounters;
-use super::{Tiering, key_of, text};
+use super::{Tiering, partition_key, text};
 
 pub struct Tier {
     pub(super) settings: TieringConfig,
@@ -89,9 +89,9 @@ impl Tier {
         self.counters.lock().retain(|topic, _| image.topics.topic(topic).is_some());
     }
 
-    pub(super) async fn download_end(&self, segment: &SegmentMetadata) -> Result<RemoteEnd, RemoteError> {
+    pub(super) async fn download_end(&self, segment: &SegmentMetadata) -> Result<RemoteEndState, RemoteError> {
         let storage = &self.settings.storage;
-        Ok(RemoteEnd {
+        Ok(RemoteEndState {
             next_offset: segment.end_offset + 1,
             leader_epoch_checkpoint: storage.index(segment, IndexType::LeaderEpoch).await?,
             producer_snapshot: storage.index(segment, IndexType::ProducerSnapshot).await?,
@@ -102,9 +102,9 @@ impl Tier {
 impl RemoteTier for Tier {
     fn segment_end<'a>(&'a self, partition: &'a Partition, epoch: i32, offset: i64) -> SegmentEnd<'a> {
         Box::pin(async move {
-            self.lists.ready(key_of(partition)).await;
+            self.lists.ready(partition_key(partition)).await;
             let choice = Random::from_entropy().next_u64() as usize;
-            let Some(segment) = self.lists.with(key_of(partition), |list| list.holding(epoch, offset, choice))? else { return Ok(None) };
+            let Some(segment) = self.lists.with(partition_key(partition), |list| list.holding(epoch, offset, choice))? else { return Ok(None) };
             let end = self.download_end(&segment).await;
             self.count(&segment.topic, |counters| {
                 counters.rebuild_requests += 1;
@@ -114,14 +114,14 @@ impl RemoteTier for Tier {
         })
     }
 
-    fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEnd) -> Confirmation<'a> {
+    fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEndState) -> Confirmation<'a> {
         Box::pin(async move {
             let tiering = self.running.get().and_then(Weak::upgrade).ok_or("this broker is not running")?;
             tiering.check_store(false).await?;
             let (epochs, log_end_offset) = (&end.epochs()?, end.next_offset);
-            let spans = self.lists.with(key_of(partition), |list| {
-                let view = View { list, epochs, log_start_offset: offset, local_log_start_offset: offset, log_end_offset, without: &[] };
-                view.covering(offset..log_end_offset)
+            let spans = self.lists.with(partition_key(partition), |list| {
+                let view = ReplicaView { list, epochs, log_start_offset: offset, local_log_start_offset: offset, log_end_offset, without: &[] };
+                view.spans_covering(offset..log_end_offset)
             })?;
             let spans = spans.ok_or_else(|| format!("not all records from offset {offset} on are listed as uploaded"))?;
             tiering.confirm(&spans).await.1.map_err(text)

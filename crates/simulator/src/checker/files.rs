@@ -8,7 +8,7 @@ use anyhow::Result;
 use ottla_log::storage::checkpoint::{RECOVERY_POINT_CHECKPOINT, read_offsets_or_none};
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{Key, Node, InvariantChecker, segments};
+use super::{PartitionKey, Node, InvariantChecker, segments};
 use crate::violation::require;
 
 /// Returns the partition of a directory that a node serves from, or has marked for deletion.
@@ -19,7 +19,7 @@ fn partition_of(directory: &Path) -> Option<TopicPartition> {
 }
 
 /// Checks after an append that all data below the recovery point, which recovery skips, is synced.
-pub(crate) fn appended(node: &Node, segment: &Path) -> Result<()> {
+pub(crate) fn check_append(node: &Node, segment: &Path) -> Result<()> {
     let Some((log_dir, partition)) = segment.parent().and_then(|directory| directory.parent().zip(partition_of(directory))) else {
         return Ok(());
     };
@@ -38,19 +38,19 @@ pub(crate) fn appended(node: &Node, segment: &Path) -> Result<()> {
 
 impl InvariantChecker {
     /// Returns the key of a partition of which this node is a replica.
-    fn assigned(&self, node: &Node, partition: &TopicPartition) -> Option<Key> {
+    fn assigned(&self, node: &Node, partition: &TopicPartition) -> Option<PartitionKey> {
         let topic = self.metadata.image().topics.topic(&partition.topic)?;
         topic.partition(partition.partition).filter(|it| it.replicas.contains(&node.id)).map(|_| (topic.id, partition.partition))
     }
 
     /// Notes the last committed record that a starting node has of each partition.
-    pub(crate) fn starts(&mut self, node: &Node) {
+    pub(crate) fn on_node_start(&mut self, node: &Node) {
         self.at_start.retain(|(id, _), _| *id != node.id);
         if self.amnesia.contains_key(&node.id) {
             return;
         }
         for (&key, ledger) in self.ledgers.iter().filter(|(key, _)| self.metadata.image().topics.topic_by_id(key.0).is_some()) {
-            if self.is_harmed(node.id, &ledger.topic, key.1) {
+            if self.is_replica_damaged(node.id, &ledger.topic, key.1) {
                 continue;
             }
             let is_committed = |(offset, record): &(i64, _)| ledger.records.get(offset) == Some(record);
@@ -61,29 +61,29 @@ impl InvariantChecker {
     }
 
     /// Checks a segment that a node has truncated or removed during startup.
-    pub(crate) fn recovered(&mut self, node: &Node, segment: &Path) {
+    pub(crate) fn check_recovered_segment(&mut self, node: &Node, segment: &Path) {
         let directory = segment.parent().filter(|directory| !directory.to_string_lossy().ends_with("-delete"));
         let Some(key) = directory.and_then(partition_of).and_then(|partition| self.assigned(node, &partition)) else { return };
         let Some(&offset) = self.at_start.get(&(node.id, key)) else { return };
         let replica = self.replica(node, key, offset);
         if let Some(ledger) = self.ledgers.get_mut(&key)
-            && let Some((_, _, detail)) = ledger.contradiction(&replica, offset, offset + 1)
+            && let Some((_, _, detail)) = ledger.find_mismatch(&replica, offset, offset + 1)
             // A startup that completes a rebuild relies on remote storage for the records.
-            && !(replica.is_empty() && ledger.not_stored(offset..offset + 1).is_none())
+            && !(replica.is_empty() && ledger.first_missing_remote_offset(offset..offset + 1).is_none())
         {
-            ledger.suspicion("a_start_keeps_committed_records", format!("node {} {detail}", node.id));
+            ledger.suspect_violation("a_start_keeps_committed_records", format!("node {} {detail}", node.id));
         }
     }
 
     /// Checks a directory that a node marks for deletion. `failed` are its offline log dirs.
-    pub(crate) fn discarded(&self, node: &Node, directory: &Path, failed: &[std::path::PathBuf]) -> Result<()> {
+    pub(crate) fn check_discarded_dir(&self, node: &Node, directory: &Path, failed: &[std::path::PathBuf]) -> Result<()> {
         let Some((partition, key)) = partition_of(directory).and_then(|it| self.assigned(node, &it).map(|key| (it, key))) else {
             return Ok(());
         };
         let others = segments::directories(&node.log_dirs, &partition.topic, key.0, key.1);
         let is_last = !others.is_empty() && others.iter().all(|other| failed.iter().any(|log_dir| other.starts_with(log_dir)));
         require!(
-            !is_last || !segments::is_of_topic(directory, key.0),
+            !is_last || !segments::matches_topic_id(directory, key.0),
             "a_copy_outlives_its_failed_disk",
             "node {} deletes its only readable copy of {partition}",
             node.id

@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use super::objects::Objects;
+use super::objects::RemoteObjects;
 use super::retention::Retention;
-use super::segments::{Kind, Record, Records};
+use super::segments::{RecordKind, Record, Records};
 use crate::violation::Violation;
 
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(super) struct ReferenceLog {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) records: Records,
@@ -29,7 +29,7 @@ pub(super) struct Ledger {
     /// Records that compaction was allowed to remove in favour of records that are lost now.
     pub(super) superseded: BTreeSet<i64>,
     /// The first suspected violation since the cluster last converged.
-    pub(super) suspicion: Option<Violation>,
+    pub(super) suspect_violation: Option<Violation>,
     /// Whether an election since the last convergence could lose records in Apache Kafka too.
     pub(super) may_lose: bool,
     /// Whether an election that may lose records has ever occurred.
@@ -38,13 +38,13 @@ pub(super) struct Ledger {
     pub(super) was_tiered: bool,
     /// Whether tiering was disabled since the last convergence, which discards remote segments.
     pub(super) drops_remote: bool,
-    pub(super) objects: Objects,
+    pub(super) objects: RemoteObjects,
     /// A replica relies on the store for the records below this offset.
     pub(super) offloaded_below: i64,
     pub(super) retention: Retention,
 }
 
-impl Ledger {
+impl ReferenceLog {
     pub(super) fn end(&self) -> i64 {
         self.records.last_key_value().map_or(0, |(offset, _)| offset + 1)
     }
@@ -53,8 +53,8 @@ impl Ledger {
         self.was_tiered && !self.drops_remote
     }
 
-    pub(super) fn suspicion(&mut self, invariant: &'static str, detail: String) {
-        self.suspicion.get_or_insert(Violation { invariant, detail: format!("{}-{}: {detail}", self.topic, self.partition) });
+    pub(super) fn suspect_violation(&mut self, invariant: &'static str, detail: String) {
+        self.suspect_violation.get_or_insert(Violation { invariant, detail: format!("{}-{}: {detail}", self.topic, self.partition) });
     }
 
     /// Returns whether a replica may lack this record.
@@ -66,17 +66,17 @@ impl Ledger {
         let record = &self.records[&offset];
         let is_replaced = || self.records.range(offset + 1..).chain(replica.range(offset + 1..)).any(|(_, later)| later.key == record.key);
         let is_compacted = || match record.kind {
-            Kind::Plain => record.value.is_none() || is_replaced(),
-            Kind::Transactional(producer_id) => {
-                commits(self.records.range(offset..).chain(replica.range(offset..)), producer_id) == Some(false) || is_replaced()
+            RecordKind::Plain => record.value.is_none() || is_replaced(),
+            RecordKind::Transactional(producer_id) => {
+                first_transaction_outcome(self.records.range(offset..).chain(replica.range(offset..)), producer_id) == Some(false) || is_replaced()
             }
-            Kind::Marker { .. } => true,
+            RecordKind::Marker { .. } => true,
         };
         offset < self.compactable_below && is_compacted()
     }
 
     /// Returns the first offset in a range at which a replica contradicts the ledger, and how.
-    pub(super) fn contradiction(&self, replica: &Records, from: i64, to: i64) -> Option<(i64, &'static str, String)> {
+    pub(super) fn find_mismatch(&self, replica: &Records, from: i64, to: i64) -> Option<(i64, &'static str, String)> {
         // As in Kafka, a follower cannot learn where it diverges below the leader's log start offset.
         let from = from.max(self.deleted_below.min(self.deletable_below));
         self.records.range(from..to.max(from)).find_map(|(&offset, record)| match replica.get(&offset) {
@@ -91,10 +91,10 @@ impl Ledger {
     /// Records a range of a leader's log as committed. Returns the first record that this loses.
     pub(super) fn adopt(&mut self, node: i32, replica: &Records, mut from: i64, to: i64) -> Option<(i64, Record)> {
         let mut first_lost = None;
-        if let Some((offset, invariant, detail)) = self.contradiction(replica, from, to) {
-            self.suspicion(invariant, format!("the leader {node} {detail}"));
+        if let Some((offset, invariant, detail)) = self.find_mismatch(replica, from, to) {
+            self.suspect_violation(invariant, format!("the leader {node} {detail}"));
             first_lost = Some((offset, self.records[&offset].clone()));
-            self.lose_from(offset);
+            self.mark_lost_from(offset);
         }
         from = from.max(self.end());
         self.records.extend(replica.range(from..to.max(from)).map(|(&offset, record)| (offset, record.clone())));
@@ -104,7 +104,7 @@ impl Ledger {
     /// Resyncs with the converged leader after an election that may lose records. Lost records that
     /// were deletable or compactable went unnoticed, and new records at their offsets must not
     /// inherit that status.
-    pub(super) fn follow_after_loss(&mut self, leader: &Records) {
+    pub(super) fn resync_after_loss(&mut self, leader: &Records) {
         let (known_end, end) = (self.end(), leader.last_key_value().map_or(0, |(last, _)| last + 1));
         let mut served = leader.range(self.log_start_offset..);
         let first_other = served.find(|&(offset, own)| self.records.get(offset).is_some_and(|record| record != own));
@@ -112,7 +112,7 @@ impl Ledger {
         if from >= known_end {
             return;
         }
-        self.lose_from(from);
+        self.mark_lost_from(from);
         self.records.extend(leader.range(from..known_end).map(|(&offset, record)| (offset, record.clone())));
         let kept_from = from.max(self.log_start_offset);
         self.deleted_below = self.deleted_below.min(kept_from);
@@ -122,7 +122,7 @@ impl Ledger {
     }
 
     /// Marks the records from `offset` on as lost.
-    fn lose_from(&mut self, offset: i64) {
+    fn mark_lost_from(&mut self, offset: i64) {
         let compactable = self.records.range(..offset).map(|(&kept, _)| kept).filter(|&kept| self.is_compactable(kept, &Records::new()));
         self.superseded = compactable.chain(self.superseded.range(..offset).copied()).collect();
         self.lost.extend(self.records.split_off(&offset));
@@ -134,9 +134,9 @@ impl Ledger {
         let mut open: HashMap<i64, Vec<(i64, &Record)>> = HashMap::new();
         for (&offset, record) in &self.records {
             match record.kind {
-                Kind::Plain => visible.extend([(offset, record)]),
-                Kind::Transactional(producer_id) => open.entry(producer_id).or_default().push((offset, record)),
-                Kind::Marker { producer_id, commits } => visible.extend(open.remove(&producer_id).filter(|_| commits).unwrap_or_default()),
+                RecordKind::Plain => visible.extend([(offset, record)]),
+                RecordKind::Transactional(producer_id) => open.entry(producer_id).or_default().push((offset, record)),
+                RecordKind::Marker { producer_id, commits } => visible.extend(open.remove(&producer_id).filter(|_| commits).unwrap_or_default()),
             }
         }
         visible
@@ -151,9 +151,9 @@ impl Ledger {
 }
 
 /// Returns how the first transaction of a producer in these records ends.
-pub(super) fn commits<'a>(mut records: impl Iterator<Item = (&'a i64, &'a Record)>, of: i64) -> Option<bool> {
+pub(super) fn first_transaction_outcome<'a>(mut records: impl Iterator<Item = (&'a i64, &'a Record)>, of: i64) -> Option<bool> {
     records.find_map(|(_, record)| match record.kind {
-        Kind::Marker { producer_id, commits } if producer_id == of => Some(commits),
+        RecordKind::Marker { producer_id, commits } if producer_id == of => Some(commits),
         _ => None,
     })
 }
@@ -164,38 +164,38 @@ mod tests {
 
     fn log(records: &[(i64, &'static str, &'static str)]) -> Records {
         let record =
-            |key: &'static str, value: &'static str| Record { kind: Kind::Plain, key: Some(key.into()), value: Some(value.into()) };
+            |key: &'static str, value: &'static str| Record { kind: RecordKind::Plain, key: Some(key.into()), value: Some(value.into()) };
         records.iter().map(|&(offset, key, value)| (offset, record(key, value))).collect()
     }
 
     /// Returns the invariant that a second leader with these records breaks.
-    fn verdict(ledger: Ledger, second: &[(i64, &'static str, &'static str)]) -> Option<&'static str> {
+    fn violated_invariant(ledger: ReferenceLog, second: &[(i64, &'static str, &'static str)]) -> Option<&'static str> {
         let mut ledger = ledger;
         ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
         ledger.adopt(2, &log(second), 0, 3);
-        ledger.suspicion.map(|suspicion| suspicion.invariant)
+        ledger.suspect_violation.map(|suspect_violation| suspect_violation.invariant)
     }
 
     #[test]
-    fn a_hole_and_another_record_at_an_offset_are_noticed() {
-        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "3"), (3, "c", "4")]), None);
-        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (2, "a", "3")]), Some("committed_records_survive"));
-        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "4")]), Some("no_offset_is_given_twice"));
+    fn missing_and_divergent_records_are_detected() {
+        assert_eq!(violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "3"), (3, "c", "4")]), None);
+        assert_eq!(violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (2, "a", "3")]), Some("committed_records_survive"));
+        assert_eq!(violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "4")]), Some("no_offset_is_given_twice"));
     }
 
     #[test]
     fn only_compactable_or_deletable_records_may_be_missing() {
-        let compacted = || Ledger { compactable_below: i64::MAX, ..Default::default() };
-        assert_eq!(verdict(compacted(), &[(1, "b", "2"), (2, "a", "3")]), None);
-        assert_eq!(verdict(compacted(), &[(2, "a", "3")]), Some("committed_records_survive"));
-        let deleted = || Ledger { deletable_below: 1, ..Default::default() };
-        assert_eq!(verdict(deleted(), &[(1, "b", "2"), (2, "a", "3")]), None);
-        assert_eq!(verdict(deleted(), &[(2, "a", "3")]), Some("committed_records_survive"));
+        let compacted = || ReferenceLog { compactable_below: i64::MAX, ..Default::default() };
+        assert_eq!(violated_invariant(compacted(), &[(1, "b", "2"), (2, "a", "3")]), None);
+        assert_eq!(violated_invariant(compacted(), &[(2, "a", "3")]), Some("committed_records_survive"));
+        let deleted = || ReferenceLog { deletable_below: 1, ..Default::default() };
+        assert_eq!(violated_invariant(deleted(), &[(1, "b", "2"), (2, "a", "3")]), None);
+        assert_eq!(violated_invariant(deleted(), &[(2, "a", "3")]), Some("committed_records_survive"));
     }
 
     #[test]
     fn after_data_loss_only_superseded_records_may_be_missing() {
-        let mut ledger = Ledger { compactable_below: i64::MAX, ..Default::default() };
+        let mut ledger = ReferenceLog { compactable_below: i64::MAX, ..Default::default() };
         ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
         ledger.adopt(2, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "c", "4")]), 0, 3);
         assert_eq!([0, 1, 2].map(|offset| ledger.may_be_missing(offset, &Records::new())), [true, false, false]);
@@ -203,21 +203,21 @@ mod tests {
 
     #[test]
     fn records_at_the_offsets_of_deleted_ones_must_survive() {
-        let mut ledger = Ledger { deletable_below: 2, deleted_below: 2, ..Default::default() };
+        let mut ledger = ReferenceLog { deletable_below: 2, deleted_below: 2, ..Default::default() };
         let (old, new) = (log(&[(0, "a", "1"), (1, "b", "2")]), log(&[(0, "c", "3"), (1, "d", "4")]));
         ledger.adopt(1, &old, 0, 2);
-        ledger.follow_after_loss(&new);
-        let verdicts = [&new, &old, &Records::new()].map(|replica| ledger.contradiction(replica, 0, 2).map(|(_, invariant, _)| invariant));
+        ledger.resync_after_loss(&new);
+        let verdicts = [&new, &old, &Records::new()].map(|replica| ledger.find_mismatch(replica, 0, 2).map(|(_, invariant, _)| invariant));
         assert_eq!(verdicts, [None, Some("no_offset_is_given_twice"), Some("committed_records_survive")]);
     }
 
     #[test]
-    fn a_value_counts_twice_only_if_both_transactions_commit() {
+    fn value_is_a_duplicate_only_if_both_transactions_commit() {
         let duplicate = |first_commits| {
             let record = |kind| Record { kind, key: None, value: Some("1".into()) };
-            let marker = |commits| record(Kind::Marker { producer_id: 7, commits });
-            let records = [record(Kind::Transactional(7)), marker(first_commits), record(Kind::Transactional(7)), marker(true)];
-            Ledger { records: (0..).zip(records).collect(), ..Default::default() }.duplicate()
+            let marker = |commits| record(RecordKind::Marker { producer_id: 7, commits });
+            let records = [record(RecordKind::Transactional(7)), marker(first_commits), record(RecordKind::Transactional(7)), marker(true)];
+            ReferenceLog { records: (0..).zip(records).collect(), ..Default::default() }.duplicate()
         };
         assert_eq!((duplicate(false), duplicate(true)), (None, Some(2)));
     }

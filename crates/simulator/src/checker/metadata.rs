@@ -57,7 +57,7 @@ impl Metadata {
 
     /// Returns whether a node has batches of the newest epoch. Before that it may end with some that
     /// were never committed.
-    pub(super) fn is_followed_by(&self, node: &Node) -> bool {
+    pub(super) fn is_node_in_latest_epoch(&self, node: &Node) -> bool {
         const RECENT_OFFSETS: i64 = 100;
         let last = segments::batches(&node.metadata_log, self.end_offset() - RECENT_OFFSETS, &node.damage).pop_last();
         last.and_then(|(_, batch)| BatchHeader::parse(&batch).ok())
@@ -101,7 +101,7 @@ impl Metadata {
         }
         let before = Arc::clone(self.image());
         let Some((_, after)) = self.loader.take() else { return Ok(None) };
-        epochs_never_fall(&before, &after)?;
+        check_epochs_monotonic(&before, &after)?;
         self.images.insert(after.provenance.offset, Arc::clone(&after));
         Ok(Some((before, after)))
     }
@@ -117,7 +117,7 @@ impl Metadata {
     }
 
     /// Checks a snapshot that a node has written or fetched.
-    pub(super) fn snapshot_stored(&mut self, node: i32, id: SnapshotId, content: Vec<u8>) -> Result<()> {
+    pub(super) fn check_snapshot(&mut self, node: i32, id: SnapshotId, content: Vec<u8>) -> Result<()> {
         let snapshot = Snapshot::parse(&content.into());
         require!(snapshot.is_ok(), "images_are_equal", "node {node} has stored {id:?}, which cannot be read: {snapshot:?}");
         let mut loader = MetadataLoader::new(Arc::default());
@@ -135,7 +135,7 @@ impl Metadata {
         Ok(())
     }
 
-    pub(super) fn quorum_state_stored(&mut self, node: i32, state: QuorumState) -> Result<()> {
+    pub(super) fn check_quorum_state(&mut self, node: i32, state: QuorumState) -> Result<()> {
         let epoch = state.epoch;
         if let Some(leader) = state.leader_id {
             let first = *self.leaders.entry(epoch).or_insert(leader);
@@ -151,7 +151,7 @@ impl Metadata {
 
 /// Checks the log end that a node reports against its files. A leader treats two logs as equal up
 /// to an offset at which they have the same epoch.
-pub(super) fn check_end(node: &Node, offset: i64, epoch: i32) -> Result<()> {
+pub(super) fn check_log_end(node: &Node, offset: i64, epoch: i32) -> Result<()> {
     let (batches, node) = (segments::batches(&node.metadata_log, offset - 1, &node.damage), node.id);
     if let Some((_, batch)) = batches.range(..offset).next_back() {
         let stored = BatchHeader::parse(batch)?.partition_leader_epoch;
@@ -160,7 +160,7 @@ pub(super) fn check_end(node: &Node, offset: i64, epoch: i32) -> Result<()> {
     Ok(())
 }
 
-fn epochs_never_fall(before: &MetadataImage, after: &MetadataImage) -> Result<()> {
+fn check_epochs_monotonic(before: &MetadataImage, after: &MetadataImage) -> Result<()> {
     for (topic, index, old, new) in super::changed_partitions(before, after) {
         let rises = new.partition_epoch > old.partition_epoch && new.leader_epoch >= old.leader_epoch + i32::from(new.leader != old.leader);
         require!(rises, "epochs_never_fall", "{}-{index}: {old:?} became {new:?}", topic.name);

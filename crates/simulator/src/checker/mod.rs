@@ -30,21 +30,21 @@ use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::VoterSet;
 use ottla_wire::common::uuid::Uuid;
 
-use self::ledger::Ledger;
+use self::ledger::ReferenceLog;
 use self::metadata::Metadata;
-use self::reports::Reports;
+use self::reports::ClientReports;
 use self::retention::Limits;
-use self::segments::{Kind, Record, Records};
-use self::sessions::Omission;
-use self::tap::{Claim, Tap};
+use self::segments::{RecordKind, Record, Records};
+use self::sessions::FetchOmission;
+use self::tap::{Observation, TrafficDecoder};
 use crate::damage::Damage;
 use crate::kernel::ProcessId;
 use crate::kernel::network::SocketId;
-use crate::load::{INPUT, OUTPUT, Report, Role, TIERING_TOPICS};
+use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, Report, Role, TIERING_TOPICS};
 use crate::violation::require;
 
 /// A topic ID and a partition index.
-pub(crate) type Key = (Uuid, i32);
+pub(crate) type PartitionKey = (Uuid, i32);
 
 /// A process of a node, and where its files are.
 pub(crate) struct Node {
@@ -65,24 +65,24 @@ pub(crate) enum DataLoss {
 }
 
 pub(crate) struct InvariantChecker {
-    tap: Tap,
+    tap: TrafficDecoder,
     metadata: Metadata,
-    ledgers: BTreeMap<Key, Ledger>,
-    reports: Reports,
+    ledgers: BTreeMap<PartitionKey, ReferenceLog>,
+    reports: ClientReports,
     /// The highest offset that each process has reported as committed, for metadata and partitions.
     metadata_claims: BTreeMap<ProcessId, i64>,
     /// The processes that have fetched metadata.
     metadata_fetchers: BTreeSet<ProcessId>,
-    claims: BTreeMap<(Key, ProcessId), i64>,
+    claims: BTreeMap<(PartitionKey, ProcessId), i64>,
     /// The last high watermark on each connection, where responses keep their order. The metadata log
     /// has no key.
-    last_watermarks: BTreeMap<(SocketId, Option<Key>), i64>,
+    last_watermarks: BTreeMap<(SocketId, Option<PartitionKey>), i64>,
     /// Lost records that a running process had reported as committed, and must therefore preserve.
-    to_keep: Vec<(ProcessId, Key, i64, Record)>,
+    to_keep: Vec<(ProcessId, PartitionKey, i64, Record)>,
     /// The offset of the last committed record that each broker had at its start.
-    at_start: BTreeMap<(i32, Key), i64>,
+    at_start: BTreeMap<(i32, PartitionKey), i64>,
     /// Replicas that have joined the ISR and were not checked yet.
-    joined: Vec<(Key, i32)>,
+    joined: Vec<(PartitionKey, i32)>,
     /// The brokers sync every append.
     syncs_all: bool,
     pub(crate) amnesia: BTreeMap<i32, DataLoss>,
@@ -130,10 +130,10 @@ fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
 impl InvariantChecker {
     pub(crate) fn new(syncs_all: bool) -> InvariantChecker {
         InvariantChecker {
-            tap: Tap::default(),
+            tap: TrafficDecoder::default(),
             metadata: Metadata::new(),
             ledgers: BTreeMap::new(),
-            reports: Reports::default(),
+            reports: ClientReports::default(),
             metadata_claims: BTreeMap::new(),
             metadata_fetchers: BTreeSet::new(),
             claims: BTreeMap::new(),
@@ -160,7 +160,7 @@ impl InvariantChecker {
     }
 
     pub(crate) fn follows_the_quorum(&self, node: &Node) -> bool {
-        self.metadata.is_followed_by(node)
+        self.metadata.is_node_in_latest_epoch(node)
     }
 
     pub(crate) fn active_controller(&self) -> Option<i32> {
@@ -180,19 +180,19 @@ impl InvariantChecker {
         self.ledgers.values().filter(|ledger| ledger.may_have_lost).map(|ledger| format!("{}-{}", ledger.topic, ledger.partition)).collect()
     }
 
-    pub(crate) fn reach(&mut self, place: &'static str) {
+    pub(crate) fn record_coverage(&mut self, place: &'static str) {
         *self.reached.entry(place).or_default() += 1;
     }
 
-    pub(crate) fn is_committed(&self, key: Key, offset: i64) -> bool {
+    pub(crate) fn is_committed(&self, key: PartitionKey, offset: i64) -> bool {
         self.ledgers.get(&key).is_some_and(|ledger| offset < ledger.end())
     }
 
     /// Returns whether a node has the committed records at these offsets, and must keep them.
-    pub(crate) fn has(&self, node: &Node, key: Key, offsets: &RangeInclusive<i64>) -> bool {
+    pub(crate) fn has(&self, node: &Node, key: PartitionKey, offsets: &RangeInclusive<i64>) -> bool {
         let (ledger, (first, last)) = (&self.ledgers[&key], offsets.clone().into_inner());
         let replica = self.replica(node, key, first);
-        let is_whole = ledger.contradiction(&replica, first, last + 1).is_none() && replica.range(last..).next().is_some();
+        let is_whole = ledger.find_mismatch(&replica, first, last + 1).is_none() && replica.range(last..).next().is_some();
         is_whole && !ledger.may_lose && first >= ledger.deletable_below.min(ledger.end())
     }
 
@@ -209,29 +209,29 @@ impl InvariantChecker {
         }
     }
 
-    pub(crate) fn unlists_disk(&mut self, broker: i32) {
+    pub(crate) fn on_log_dir_removed(&mut self, broker: i32) {
         self.unlisted.insert(broker);
         self.note_data_loss(broker, DataLoss::Noticed);
     }
 
     /// Notes that a broker's replica was deleted or damaged, so that it may have lost records.
-    pub(crate) fn harms_replica(&mut self, broker: i32, topic: &str, partition: i32) {
+    pub(crate) fn mark_replica_damaged(&mut self, broker: i32, topic: &str, partition: i32) {
         self.at_start.retain(|(id, key), _| (*id, &*self.ledgers[key].topic, key.1) != (broker, topic, partition));
         self.harmed_replicas.push((broker, topic.to_owned(), partition));
     }
 
-    fn is_harmed(&self, broker: i32, topic: &str, partition: i32) -> bool {
+    fn is_replica_damaged(&self, broker: i32, topic: &str, partition: i32) -> bool {
         self.harmed_replicas.iter().any(|(id, name, index)| (*id, &**name, *index) == (broker, topic, partition))
     }
 
     /// Returns the offset after most or all of a partition's records.
-    pub(crate) fn offset_after(&self, key: Key, of_all: bool) -> Option<i64> {
+    pub(crate) fn offset_after(&self, key: PartitionKey, of_all: bool) -> Option<i64> {
         let ledger = self.ledgers.get(&key)?;
         let most = *ledger.records.keys().nth(ledger.records.len() * 3 / 4)?;
         Some(if of_all { ledger.end() } else { most })
     }
 
-    pub(crate) fn allow_deletion(&mut self, key: Key, below: i64) {
+    pub(crate) fn allow_deletion(&mut self, key: PartitionKey, below: i64) {
         self.ledgers.entry(key).and_modify(|ledger| ledger.deletable_below = ledger.deletable_below.max(below));
     }
 
@@ -242,26 +242,26 @@ impl InvariantChecker {
         for claim in self.tap.sent(connection, is_server, bytes)? {
             let Some(node) = node else { continue };
             match claim {
-                Claim::WantsSnapshot => wants_snapshot = true,
-                Claim::Hurries => self.reach("hurried fetch sessions"),
-                Claim::Omitted(key, omission) => self.omitted(node, key, omission)?,
-                Claim::Served { key, batches, aborted, is_shared } => {
+                Observation::WantsSnapshot => wants_snapshot = true,
+                Observation::Hurries => self.record_coverage("hurried fetch sessions"),
+                Observation::Omitted(key, omission) => self.check_fetch_omission(node, key, omission)?,
+                Observation::Served { key, batches, aborted, is_shared } => {
                     let counts_as = if is_shared { "remote reads of a share group" } else { "remote reads" };
                     self.served(node, key, &batches, aborted.as_deref(), counts_as);
                 }
-                Claim::Acquired { key, offsets, delivery_count } => {
+                Observation::Acquired { key, offsets, delivery_count } => {
                     let partition = self.metadata.image().topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
                     self.reports.shares.acquired(key.1, offsets, delivery_count, partition.is_some_and(|it| it.leader == node.id));
-                    self.reach("acquisitions of a share group");
+                    self.record_coverage("acquisitions of a share group");
                 }
-                Claim::IsReplica { id, epoch } => {
+                Observation::IsReplica { id, epoch } => {
                     // From now on a leader may make it truncate records that were retried at the
                     // same offsets.
                     self.at_start.retain(|(of, _), _| *of != id);
                     let first = *self.fetchers.entry((id, epoch)).or_insert(node.process);
                     require!(first == node.process, "one_process_an_epoch", "two processes fetch as broker {id} in epoch {epoch}");
                 }
-                Claim::MetadataHighWatermark(offset) => {
+                Observation::MetadataHighWatermark(offset) => {
                     let before = self.last_watermarks.insert((connection, None), offset).unwrap_or(0);
                     require!(offset >= before, "high_watermark_never_falls", "the metadata log of node {}: {before} to {offset}", node.id);
                     let known = self.metadata_claims.get(&node.process).copied().unwrap_or(0);
@@ -271,12 +271,12 @@ impl InvariantChecker {
                     }
                 }
                 // Only the first fetch is checked, because the log can change while a later one is sent.
-                Claim::MetadataEnd { offset, epoch } => {
+                Observation::MetadataEnd { offset, epoch } => {
                     if self.metadata_fetchers.insert(node.process) {
-                        metadata::check_end(node, offset, epoch)?;
+                        metadata::check_log_end(node, offset, epoch)?;
                     }
                 }
-                Claim::HighWatermark { topic_id, partition, offset, log_start_offset } => {
+                Observation::HighWatermark { topic_id, partition, offset, log_start_offset } => {
                     let key = (topic_id, partition);
                     self.ledgers.entry(key).and_modify(|ledger| {
                         ledger.check_log_start(node.id, log_start_offset);
@@ -286,12 +286,12 @@ impl InvariantChecker {
                     if let Some(before) = self.last_watermarks.insert((connection, Some(key)), offset).filter(|&before| before > offset)
                         && let Some(ledger) = self.ledgers.get_mut(&key)
                     {
-                        ledger.suspicion("high_watermark_never_falls", format!("node {}: {before} to {offset}", node.id));
+                        ledger.suspect_violation("high_watermark_never_falls", format!("node {}: {before} to {offset}", node.id));
                     }
                     self.committed(node, key, offset);
                 }
-                Claim::Acknowledged { topic, topic_id, partition, base_offset, batch } => {
-                    let is_held = |key: &Key, ledger: &Ledger| {
+                Observation::Acknowledged { topic, topic_id, partition, base_offset, batch } => {
+                    let is_held = |key: &PartitionKey, ledger: &ReferenceLog| {
                         ledger.topic == topic && !segments::directories(&node.log_dirs, &topic, key.0, partition).is_empty()
                     };
                     let named =
@@ -305,25 +305,25 @@ impl InvariantChecker {
         Ok(wants_snapshot)
     }
 
-    fn omitted(&mut self, node: &Node, key: Key, omission: Omission) -> Result<()> {
+    fn check_fetch_omission(&mut self, node: &Node, key: PartitionKey, omission: FetchOmission) -> Result<()> {
         let is_remote =
-            matches!(omission, Omission::Starved { offset, .. } | Omission::OutOfRange(offset) if self.is_remote(node, key, offset));
+            matches!(omission, FetchOmission::Starved { offset, .. } | FetchOmission::OutOfRange(offset) if self.is_remote(node, key, offset));
         let Some(ledger) = self.ledgers.get_mut(&key) else { return Ok(()) };
         match omission {
-            Omission::Skipped(offsets) => {
-                if let Some((offset, ..)) = ledger.contradiction(&Records::new(), offsets.start, offsets.end) {
+            FetchOmission::Skipped(offsets) => {
+                if let Some((offset, ..)) = ledger.find_mismatch(&Records::new(), offsets.start, offsets.end) {
                     ledger
-                        .suspicion("fetches_skip_nothing", format!("node {} answers a fetch without {offset}, up to {}", node.id, offsets.end));
+                        .suspect_violation("fetches_skip_nothing", format!("node {} answers a fetch without {offset}, up to {}", node.id, offsets.end));
                 }
             }
-            Omission::OutOfRange(offset) => {
-                if is_remote && ledger.contradiction(&Records::new(), offset, offset + 1).is_some() {
-                    ledger.suspicion("remote_reads_are_true", format!("node {} calls {offset} out of range", node.id));
+            FetchOmission::OutOfRange(offset) => {
+                if is_remote && ledger.find_mismatch(&Records::new(), offset, offset + 1).is_some() {
+                    ledger.suspect_violation("remote_reads_are_true", format!("node {} calls {offset} out of range", node.id));
                 }
             }
             // The other partitions must go on while the store does not answer.
-            Omission::Starved { .. } if is_remote && self.store_was_disturbed => {}
-            Omission::Starved { times, .. } => {
+            FetchOmission::Starved { .. } if is_remote && self.store_was_disturbed => {}
+            FetchOmission::Starved { times, .. } => {
                 require!(false, "no_partition_starves", "node {} passes {}-{} over {times} times in a row", node.id, ledger.topic, key.1);
             }
         }
@@ -334,37 +334,37 @@ impl InvariantChecker {
     pub(crate) fn renamed(&mut self, node: &Node, path: &Path) -> Result<()> {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if name == "quorum-state" {
-            self.metadata.quorum_state_stored(node.id, QuorumState::parse(&std::fs::read_to_string(path)?)?)?;
+            self.metadata.check_quorum_state(node.id, QuorumState::parse(&std::fs::read_to_string(path)?)?)?;
         } else if let Some(id) = SnapshotId::from_file_name(name).filter(|id| id.end_offset > 0 && name.ends_with(".checkpoint")) {
             // The log before a snapshot may be deleted before any follower hears that it is committed.
             if id.end_offset > self.metadata.end_offset() {
                 self.replay(node, self.metadata.end_offset(), id.end_offset)?;
             }
-            self.metadata.snapshot_stored(node.id, id, std::fs::read(path)?)?;
+            self.metadata.check_snapshot(node.id, id, std::fs::read(path)?)?;
         }
         Ok(())
     }
 
-    pub(crate) fn reported(&mut self, role: Role, report: Report) -> Result<()> {
+    pub(crate) fn on_client_report(&mut self, role: Role, report: Report) -> Result<()> {
         self.reports.add(role, report)
     }
 
     fn replay(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<()> {
         for (before, after) in self.metadata.committed(node, from, high_watermark)? {
-            self.follow_configs(&after, false);
+            self.track_topic_configs(&after, false);
             let is_new = |id: &i32| after.cluster.broker(*id).map(|it| it.epoch) != before.cluster.broker(*id).map(|it| it.epoch);
             // No stop counts as clean while the metadata places replicas on a disk that has left `log.dirs`.
             let has_all_disks = |id: &i32| !self.unlisted.contains(id);
             let returned: Vec<i32> = self.stopped_cleanly.extract_if(.., is_new).filter(has_all_disks).collect();
             if is_step_of_handover(&before, &after) {
-                self.reach("hand-overs in steps");
+                self.record_coverage("hand-overs in steps");
             }
             for (topic, index, old, new) in changed_partitions(&before, &after) {
                 let is_dropped = |id: &&i32| old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id);
                 let dropped = returned.iter().find(is_dropped);
                 require!(dropped.is_none(), "a_clean_stop_counts", "{}-{index}: {dropped:?} has left the ELR", topic.name);
-                if balancer::has_begun(&before, (&topic.name, index), old, new) {
-                    self.reach("moves of the balancer");
+                if balancer::starts_balancer_move(&before, (&topic.name, index), old, new) {
+                    self.record_coverage("moves of the balancer");
                     balancer::check_move(&format!("{}-{index}", topic.name), old, new)?;
                 }
                 if old.replicas.iter().any(|id| !new.replicas.contains(id)) {
@@ -391,14 +391,14 @@ impl InvariantChecker {
         let is_unclean = !old.isr.contains(&new.leader) && !old.elr.contains(&new.leader);
         let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
         let is_synced = self.syncs_all || image.configs.value(&ConfigResource::topic(topic), "flush.messages") == Some("1");
-        let has_lost_data = self.is_harmed(new.leader, topic, index)
+        let has_lost_data = self.is_replica_damaged(new.leader, topic, index)
             || self.amnesia.get(&new.leader).is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced);
         (is_unclean && self.elects_uncleanly) || (is_last_resort && has_lost_data)
     }
 
     /// Creates ledgers for new partitions, and records what their configs allow to be removed. A
     /// reverted config applies until the cluster converges, because a broker may lag.
-    fn follow_configs(&mut self, image: &MetadataImage, is_calm: bool) {
+    fn track_topic_configs(&mut self, image: &MetadataImage, is_calm: bool) {
         for topic in image.topics.iter() {
             let config = |name| image.configs.value(&ConfigResource::topic(&*topic.name), name);
             let limit = |name| config(name).and_then(|value| value.parse::<i64>().ok()).filter(|limit| *limit >= 0);
@@ -407,11 +407,11 @@ impl InvariantChecker {
             let expires = limits != Limits::default() || topic.name == "__share_group_state";
             let (is_tiered, is_compacted) = (config("remote.storage.enable") == Some("true"), config("cleanup.policy") == Some("compact"));
             for &partition in topic.partitions.keys() {
-                let new = || Ledger { topic: topic.name.clone(), partition, ..Default::default() };
+                let new = || ReferenceLog { topic: topic.name.clone(), partition, ..Default::default() };
                 let ledger = self.ledgers.entry((topic.id, partition)).or_insert_with(new);
                 ledger.was_tiered |= is_tiered;
                 if ledger.was_tiered {
-                    ledger.follow_tier_configs(is_tiered, limits, is_calm);
+                    ledger.apply_tier_configs(is_tiered, limits, is_calm);
                 }
                 let (end, expires) = (ledger.end(), expires && !ledger.was_tiered);
                 for (below, is_allowed) in [(&mut ledger.deletable_below, expires), (&mut ledger.compactable_below, is_compacted)] {
@@ -429,31 +429,31 @@ impl InvariantChecker {
     /// Returns a node's records of a partition from an offset on. Of two copies, the longer one
     /// counts, since the other is on a failed disk or about to be deleted. Records below the first
     /// local segment come from remote storage.
-    fn replica(&self, node: &Node, key: Key, from: i64) -> Records {
+    fn replica(&self, node: &Node, key: PartitionKey, from: i64) -> Records {
         let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
         let ledger = &self.ledgers[&key];
         let mut copies = directories.iter().map(|directory| {
-            let mut records = segments::records(directory, from, &node.damage);
+            let mut records = segments::read_records(directory, from, &node.damage);
             if from < ledger.objects.uploaded_below
                 && let Some(&local_start) = segments::base_offsets(directory).first()
             {
-                records.extend(ledger.remote_records(from..local_start, &segments::epochs(directory, &node.damage)));
+                records.extend(ledger.remote_records(from..local_start, &segments::read_leader_epochs(directory, &node.damage)));
             }
             records
         });
         let rank =
-            |copy: &Records| (ledger.contradiction(copy, from, i64::MAX).map_or(i64::MAX, |it| it.0), copy.keys().next_back().copied());
+            |copy: &Records| (ledger.find_mismatch(copy, from, i64::MAX).map_or(i64::MAX, |it| it.0), copy.keys().next_back().copied());
         if directories.len() > 1 { copies.max_by_key(rank) } else { copies.next() }.unwrap_or_default()
     }
 
     /// Returns whether the partition exists. The records of a deleted one are not checked.
-    fn exists(&self, key: Key) -> bool {
+    fn exists(&self, key: PartitionKey) -> bool {
         self.metadata.image().topics.topic_by_id(key.0).is_some_and(|topic| topic.partition(key.1).is_some())
     }
 
-    fn committed(&mut self, node: &Node, key: Key, high_watermark: i64) {
+    fn committed(&mut self, node: &Node, key: PartitionKey, high_watermark: i64) {
         let known = self.claims.get(&(key, node.process)).copied().unwrap_or(0);
-        let Some(end) = self.ledgers.get(&key).map(Ledger::end).filter(|_| high_watermark > known) else { return };
+        let Some(end) = self.ledgers.get(&key).map(ReferenceLog::end).filter(|_| high_watermark > known) else { return };
         let from = known.min(end);
         let replica = self.replica(node, key, from);
         let Some(ledger) = self.ledgers.get_mut(&key) else { return };
@@ -465,14 +465,14 @@ impl InvariantChecker {
         self.claims.insert((key, node.process), high_watermark.min(ledger.end()));
     }
 
-    fn acknowledged(&mut self, node: &Node, key: Key, base_offset: i64, batch: &bytes::Bytes) {
+    fn acknowledged(&mut self, node: &Node, key: PartitionKey, base_offset: i64, batch: &bytes::Bytes) {
         // Whatever offsets a client wrote into its batch, the records get consecutive ones.
-        let sent: Records = (base_offset..).zip(segments::records_of(batch)).map(|(offset, (_, record))| (offset, record)).collect();
+        let sent: Records = (base_offset..).zip(segments::decode_records(batch)).map(|(offset, (_, record))| (offset, record)).collect();
         let end = base_offset + sent.len() as i64;
         self.committed(node, key, end);
         // A coordinator that lost records reuses a producer epoch, so batches look like duplicates.
         let may_be_dropped = self.ledgers.values().any(|ledger| ledger.topic == "__transaction_state" && ledger.may_have_lost);
-        if may_be_dropped && sent.values().any(|record| matches!(record.kind, Kind::Transactional(_))) {
+        if may_be_dropped && sent.values().any(|record| matches!(record.kind, RecordKind::Transactional(_))) {
             return;
         }
         let Some(ledger) = self.ledgers.get_mut(&key) else { return };
@@ -483,14 +483,14 @@ impl InvariantChecker {
                 ledger.records.entry(offset).or_insert_with(|| record.clone());
             }
             if ledger.records.get(&offset) != Some(&record) {
-                ledger.suspicion("acknowledged_records_survive", format!("node {} acknowledges {record:?} at {offset}, but lacks it", node.id));
+                ledger.suspect_violation("acknowledged_records_survive", format!("node {} acknowledges {record:?} at {offset}, but lacks it", node.id));
                 ledger.lost.push((offset, record));
             }
         }
     }
 
     /// Checks replicas that just joined an ISR. `registered` returns a broker's registered process.
-    pub(crate) fn check_joined(&mut self, registered: impl Fn(&MetadataImage, i32) -> Option<Node>) {
+    pub(crate) fn check_new_isr_members(&mut self, registered: impl Fn(&MetadataImage, i32) -> Option<Node>) {
         for (key, id) in std::mem::take(&mut self.joined) {
             let image = self.image();
             let partition = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
@@ -500,19 +500,19 @@ impl InvariantChecker {
         }
     }
 
-    fn check_replica(&mut self, node: &Node, key: Key) {
+    fn check_replica(&mut self, node: &Node, key: PartitionKey) {
         let replica = self.replica(node, key, 0);
         if let Some(ledger) = self.ledgers.get_mut(&key)
-            && let Some((_, _, detail)) = ledger.contradiction(&replica, 0, i64::MAX)
+            && let Some((_, _, detail)) = ledger.find_mismatch(&replica, 0, i64::MAX)
         {
-            ledger.suspicion("isr_has_the_committed_records", format!("node {} {detail}", node.id));
+            ledger.suspect_violation("isr_has_the_committed_records", format!("node {} {detail}", node.id));
         }
     }
 
     /// Fails if a suspected violation is not explained by any election so far.
-    pub(crate) fn check_suspicions(&self) -> Result<()> {
+    pub(crate) fn check_suspected_violations(&self) -> Result<()> {
         let live = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose);
-        live.filter_map(|(_, ledger)| ledger.suspicion.clone()).next().map_or(Ok(()), |suspicion| Err(suspicion.into()))
+        live.filter_map(|(_, ledger)| ledger.suspect_violation.clone()).next().map_or(Ok(()), |suspect_violation| Err(suspect_violation.into()))
     }
 
     /// Checks everything since the cluster last converged. `nodes` are the nodes in service.
@@ -530,7 +530,7 @@ impl InvariantChecker {
                     let records = self.replica(leader, key, 0);
                     self.check_no_tier_gap(leader, key, &records)?;
                     if let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose) {
-                        ledger.follow_after_loss(&records);
+                        ledger.resync_after_loss(&records);
                         self.claims.retain(|(of, _), _| *of != key);
                         self.last_watermarks.retain(|(_, of), _| *of != Some(key));
                     }
@@ -538,14 +538,14 @@ impl InvariantChecker {
                 nodes.iter().filter(|node| partition.isr.contains(&node.id)).for_each(|node| self.check_replica(node, key));
             }
         }
-        self.check_suspicions()?;
+        self.check_suspected_violations()?;
         for (process, key, offset, record) in std::mem::take(&mut self.to_keep) {
             let (topic, node) = (&self.ledgers[&key].topic, nodes.iter().find(|node| node.process == process));
             // A reassignment before the data loss may have deleted the former replica.
             let replicas = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1)).map(|partition| &partition.replicas);
             let Some(node) = node.filter(|node| replicas.is_some_and(|replicas| replicas.contains(&node.id))) else { continue };
             let places = segments::quarantine_dirs(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
-            let is_kept = places.into_iter().any(|place| segments::records(&place, offset, &node.damage).get(&offset) == Some(&record));
+            let is_kept = places.into_iter().any(|place| segments::read_records(&place, offset, &node.damage).get(&offset) == Some(&record));
             require!(
                 is_kept || self.ledgers[&key].objects.records(offset..offset + 1).any(|(_, _, stored)| *stored == record),
                 "committed_records_are_set_aside",
@@ -555,8 +555,8 @@ impl InvariantChecker {
             );
         }
         self.reports.check_records(&self.ledgers.values().collect::<Vec<_>>())?;
-        self.ledgers.values_mut().for_each(|ledger| (ledger.suspicion, ledger.may_lose) = (None, false));
-        self.follow_configs(&image, true);
+        self.ledgers.values_mut().for_each(|ledger| (ledger.suspect_violation, ledger.may_lose) = (None, false));
+        self.track_topic_configs(&image, true);
         self.amnesia.clear();
         self.unlisted.clear();
         self.harmed_replicas.clear();
@@ -566,7 +566,7 @@ impl InvariantChecker {
     }
 
     /// Resets the tracking of client progress.
-    pub(crate) fn clear_served(&mut self) {
+    pub(crate) fn reset_client_progress(&mut self) {
         self.reports.served.clear();
         self.reports.has_accepted = false;
     }
@@ -577,32 +577,32 @@ impl InvariantChecker {
     }
 
     /// Returns whether the share group accepted a record since the reset, or may have lost state.
-    pub(crate) fn has_shared(&self) -> bool {
+    pub(crate) fn has_share_progress(&self) -> bool {
         self.reports.has_accepted || !self.transactions_hold()
     }
 
     /// Returns a partition and an offset of the input that the share group has yet to get.
-    pub(crate) fn not_shared(&self) -> Option<(i32, i64)> {
-        self.reports.shares.not_delivered(self.ledgers.values()).filter(|_| self.transactions_hold())
+    pub(crate) fn find_undelivered_share_record(&self) -> Option<(i32, i64)> {
+        self.reports.shares.find_undelivered(self.ledgers.values()).filter(|_| self.transactions_hold())
     }
 
     /// Returns whether no partition that transactions and groups depend on may have lost records.
     fn transactions_hold(&self) -> bool {
-        let is_needed = |ledger: &&Ledger| ledger.topic.starts_with("__") || [INPUT, OUTPUT].contains(&&*ledger.topic);
+        let is_needed = |ledger: &&ReferenceLog| ledger.topic.starts_with("__") || [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic);
         self.ledgers.values().filter(is_needed).all(|ledger| !ledger.may_have_lost || TIERING_TOPICS.contains(&&*ledger.topic))
     }
 
     /// Returns an input record that the exactly-once copiers have not written to the output yet.
     pub(crate) fn not_copied(&self) -> Option<String> {
-        reports::not_copied(&self.ledgers.values().collect::<Vec<_>>()).filter(|_| self.transactions_hold())
+        reports::find_uncopied_value(&self.ledgers.values().collect::<Vec<_>>()).filter(|_| self.transactions_hold())
     }
 
     /// Runs the final checks, after the audit consumer has read these topics.
-    pub(crate) fn conclude(&self, audited: &[(String, i32)]) -> Result<()> {
+    pub(crate) fn run_final_checks(&self, audited: &[(String, i32)]) -> Result<()> {
         if self.transactions_hold() {
             self.reports.check_groups(&self.ledgers.values().collect::<Vec<_>>())?;
         }
-        let is_audited = |ledger: &Ledger| audited.iter().any(|(topic, _)| *topic == ledger.topic);
+        let is_audited = |ledger: &ReferenceLog| audited.iter().any(|(topic, _)| *topic == ledger.topic);
         let mut ledgers = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && is_audited(ledger));
         ledgers.try_for_each(|(_, ledger)| self.reports.check_audit(ledger, self.transactions_hold()))
     }

@@ -8,13 +8,13 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::Batches;
 use serde_json::Value;
 
-use super::Key;
-use super::segments::{Record, records_of};
+use super::PartitionKey;
+use super::segments::{Record, decode_records};
 
 const SUFFIXES: [&str; 3] = ["log", "indexes", "rsm-manifest"];
 
 /// Returns the partition and the segment of an object, and its index in [`SUFFIXES`].
-pub(super) fn locate(name: &str) -> Option<(Key, Uuid, usize)> {
+pub(super) fn parse_object_key(name: &str) -> Option<(PartitionKey, Uuid, usize)> {
     const ID_LEN: usize = 22;
     let id_at_end = |text: &str| text.get(text.len().checked_sub(ID_LEN)?..)?.parse::<Uuid>().ok();
     let [topic, partition, file] = name.split('/').collect::<Vec<_>>()[..] else { return None };
@@ -44,7 +44,7 @@ impl CompleteSegment {
         let mut records = BTreeMap::new();
         for batch in Batches::new(&log) {
             let batch = batch.ok().filter(|batch| batch.verify_crc().is_ok())?;
-            let announced = records_of(&log.slice_ref(batch.bytes())).into_iter().filter(|(offset, _)| offsets.contains(offset));
+            let announced = decode_records(&log.slice_ref(batch.bytes())).into_iter().filter(|(offset, _)| offsets.contains(offset));
             records.extend(announced.map(|(offset, record)| (offset, (batch.header().partition_leader_epoch, record))));
         }
         Some(CompleteSegment { offsets, records })
@@ -53,14 +53,14 @@ impl CompleteSegment {
 
 /// A partition's remote objects, by segment ID.
 #[derive(Default)]
-pub(super) struct Objects {
+pub(super) struct RemoteObjects {
     pub(super) all: BTreeMap<Uuid, [Option<Bytes>; 3]>,
     pub(super) whole: BTreeMap<Uuid, CompleteSegment>,
     /// The exclusive end offset of all complete segments ever uploaded.
     pub(super) uploaded_below: i64,
 }
 
-impl Objects {
+impl RemoteObjects {
     /// Records that an object was written or deleted. Returns its previous segment, if complete.
     pub(super) fn set(&mut self, id: Uuid, place: usize, content: Option<Bytes>) -> Option<CompleteSegment> {
         let (before, objects) = (self.whole.remove(&id), self.all.entry(id).or_default());

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
-use super::ledger::Ledger;
+use super::ledger::ReferenceLog;
 use super::segments::Record;
-use super::shares::Shares;
-use crate::load::{INPUT, OUTPUT, RecordPosition, Report, Role};
+use super::shares::ShareGroupTracker;
+use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, Role};
 use crate::violation::require;
 
 #[derive(Default)]
-pub(super) struct Reports {
+pub(super) struct ClientReports {
     /// The records acknowledged or read since the last convergence, each with its invariant.
     unchecked: Vec<(RecordPosition, String, &'static str)>,
     /// The positions read by the consumer group, and by the final audit consumer.
@@ -26,7 +26,7 @@ pub(super) struct Reports {
     transactions: BTreeMap<String, usize>,
     /// The topics and partitions with an acknowledgement since this was cleared.
     pub(super) served: BTreeSet<(String, i32)>,
-    pub(super) shares: Shares,
+    pub(super) shares: ShareGroupTracker,
     /// The share group has accepted a record since this was cleared.
     pub(super) has_accepted: bool,
 }
@@ -35,12 +35,12 @@ fn text(bytes: Option<&bytes::Bytes>) -> String {
     String::from_utf8_lossy(bytes.map_or(&[], |bytes| bytes)).into_owned()
 }
 
-impl Reports {
+impl ClientReports {
     pub(super) fn add(&mut self, role: Role, report: Report) -> Result<()> {
         match report {
             Report::Acknowledged { place, value } => {
                 self.served.insert((place.topic.clone(), place.partition));
-                if let Some((writer, number)) = value.rsplit_once('-').filter(|_| place.topic == INPUT) {
+                if let Some((writer, number)) = value.rsplit_once('-').filter(|_| place.topic == INPUT_TOPIC) {
                     let number = number.parse()?;
                     let last = self.acknowledged.insert((place.topic.clone(), place.partition, writer.to_owned()), number);
                     require!(last < Some(number), "callbacks_come_in_order", "{value} at {place:?} came after number {last:?}");
@@ -77,9 +77,9 @@ impl Reports {
     }
 
     /// Checks the records that were reported. `ledgers` include those of deleted topics.
-    pub(super) fn check_records(&mut self, ledgers: &[&Ledger]) -> Result<()> {
+    pub(super) fn check_records(&mut self, ledgers: &[&ReferenceLog]) -> Result<()> {
         for (place, value, invariant) in std::mem::take(&mut self.unchecked) {
-            let has_it = |ledger: &&Ledger| {
+            let has_it = |ledger: &&ReferenceLog| {
                 let is_it =
                     |offset: i64, record: &Record| (offset == place.offset || place.offset < 0) && text(record.value.as_ref()) == value;
                 ledger.records.range(place.offset..).any(|(&offset, record)| is_it(offset, record))
@@ -89,7 +89,7 @@ impl Reports {
                 return Err(crate::violation::Violation { invariant, detail: format!("{value} was never committed at {place:?}") }.into());
             }
         }
-        for ledger in ledgers.iter().filter(|ledger| !ledger.may_have_lost && !ledger.topic.starts_with("__") && ledger.topic != OUTPUT) {
+        for ledger in ledgers.iter().filter(|ledger| !ledger.may_have_lost && !ledger.topic.starts_with("__") && ledger.topic != OUTPUT_TOPIC) {
             let duplicate = ledger.duplicate();
             require!(duplicate.is_none(), "no_record_comes_twice", "{}-{} at {duplicate:?}", ledger.topic, ledger.partition);
         }
@@ -97,13 +97,13 @@ impl Reports {
     }
 
     /// Checks the invariants that span partitions: transactions and group offsets.
-    pub(super) fn check_groups(&self, ledgers: &[&Ledger]) -> Result<()> {
-        let again = self.read_again.iter().find(|place| [INPUT, OUTPUT].contains(&&*place.topic));
+    pub(super) fn check_groups(&self, ledgers: &[&ReferenceLog]) -> Result<()> {
+        let again = self.read_again.iter().find(|place| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*place.topic));
         require!(again.is_none(), "committed_offsets_stay", "the readers got {again:?} again");
         let again = self.shares.acquired_again;
-        require!(again.is_none(), "accepted_records_stay_accepted", "the share group gets {again:?} of {INPUT} again");
+        require!(again.is_none(), "accepted_records_stay_accepted", "the share group gets {again:?} of {INPUT_TOPIC} again");
         let mut shown: BTreeMap<String, usize> = BTreeMap::new();
-        for ledger in ledgers.iter().filter(|ledger| [INPUT, OUTPUT].contains(&&*ledger.topic)) {
+        for ledger in ledgers.iter().filter(|ledger| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic)) {
             let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
             let read = offsets(&self.read, ledger);
             let aborted = read.iter().find(|offset| !visible.contains_key(offset));
@@ -122,9 +122,9 @@ impl Reports {
     }
 
     /// Checks that the auditor got all that a partition must have, and nothing else.
-    pub(super) fn check_audit(&self, ledger: &Ledger, transactions_hold: bool) -> Result<()> {
+    pub(super) fn check_audit(&self, ledger: &ReferenceLog, transactions_hold: bool) -> Result<()> {
         let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
-        if topic == OUTPUT && !transactions_hold {
+        if topic == OUTPUT_TOPIC && !transactions_hold {
             return Ok(());
         }
         let audited = offsets(&self.audited, ledger);
@@ -136,16 +136,16 @@ impl Reports {
     }
 }
 
-fn offsets(places: &BTreeSet<RecordPosition>, ledger: &Ledger) -> BTreeSet<i64> {
+fn offsets(places: &BTreeSet<RecordPosition>, ledger: &ReferenceLog) -> BTreeSet<i64> {
     let place = |offset| RecordPosition { topic: ledger.topic.clone(), partition: ledger.partition, offset };
     places.range(place(0)..place(i64::MAX)).map(|place| place.offset).collect()
 }
 
 /// Returns a value of the input that the output lacks.
-pub(super) fn not_copied(ledgers: &[&Ledger]) -> Option<String> {
+pub(super) fn find_uncopied_value(ledgers: &[&ReferenceLog]) -> Option<String> {
     let values = |topic: &str| -> BTreeSet<String> {
         let of_topic = ledgers.iter().filter(|ledger| ledger.topic == topic);
         of_topic.flat_map(|ledger| ledger.visible().into_values()).map(|record| text(record.value.as_ref())).collect()
     };
-    values(INPUT).difference(&values(OUTPUT)).next().cloned()
+    values(INPUT_TOPIC).difference(&values(OUTPUT_TOPIC)).next().cloned()
 }

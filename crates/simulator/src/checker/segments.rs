@@ -12,7 +12,7 @@ use ottla_wire::protocol::batch::{BatchView, Batches};
 use crate::damage::Damage;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RecordKind {
     Plain,
     /// In a transaction of this producer.
     Transactional(i64),
@@ -24,7 +24,7 @@ pub(super) enum Kind {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
-    pub(super) kind: Kind,
+    pub(super) kind: RecordKind,
     pub(super) key: Option<Bytes>,
     pub(super) value: Option<Bytes>,
 }
@@ -40,7 +40,7 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
         let is_swap = suffix == "log.swap";
         (is_swap || suffix == "log").then_some((base_offset.parse::<i64>().ok()?, is_swap, path.clone()))
     };
-    let mut segments: Vec<_> = list(directory).into_iter().filter_map(segment).collect();
+    let mut segments: Vec<_> = list_dir(directory).into_iter().filter_map(segment).collect();
     segments.shared_sort();
     let first = segments.iter().rposition(|&(base_offset, is_swap, _)| base_offset <= from && !is_swap).unwrap_or(0);
     let mut found = BTreeMap::new();
@@ -57,18 +57,18 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
 }
 
 /// Returns the records of a log from an offset on.
-pub(super) fn records(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> Records {
-    batches(directory, from, damage).values().flat_map(records_of).filter(|(offset, _)| *offset >= from).collect()
+pub(super) fn read_records(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> Records {
+    batches(directory, from, damage).values().flat_map(decode_records).filter(|(offset, _)| *offset >= from).collect()
 }
 
-pub(super) fn records_of(batch: &Bytes) -> Vec<(i64, Record)> {
+pub(super) fn decode_records(batch: &Bytes) -> Vec<(i64, Record)> {
     let Ok(view) = BatchView::parse(batch) else { return Vec::new() };
     let header = view.header();
     let records = view.records_shared(batch).map_while(Result::ok).map(|record| {
         let kind = match (header.is_control(), header.is_transactional()) {
-            (true, _) => Kind::Marker { producer_id: header.producer_id, commits: record.key.as_deref() == Some(&[0, 0, 0, 1]) },
-            (false, true) => Kind::Transactional(header.producer_id),
-            (false, false) => Kind::Plain,
+            (true, _) => RecordKind::Marker { producer_id: header.producer_id, commits: record.key.as_deref() == Some(&[0, 0, 0, 1]) },
+            (false, true) => RecordKind::Transactional(header.producer_id),
+            (false, false) => RecordKind::Plain,
         };
         (record.offset, Record { kind, key: record.key, value: record.value })
     });
@@ -78,7 +78,7 @@ pub(super) fn records_of(batch: &Bytes) -> Vec<(i64, Record)> {
 /// Returns a partition's directories: the current log, a future replica, or both.
 pub(super) fn directories(log_dirs: &[PathBuf], topic: &str, topic_id: Uuid, partition: i32) -> Vec<PathBuf> {
     let name = format!("{topic}-{partition}");
-    let is_of_topic = |path: &PathBuf| is_of_topic(path, topic_id);
+    let is_of_topic = |path: &PathBuf| matches_topic_id(path, topic_id);
     let current: Vec<PathBuf> = log_dirs.iter().map(|log_dir| log_dir.join(&name)).filter(is_of_topic).collect();
     if !current.is_empty() {
         return current;
@@ -86,11 +86,11 @@ pub(super) fn directories(log_dirs: &[PathBuf], topic: &str, topic_id: Uuid, par
     let is_copy = |path: &PathBuf| {
         path.file_name().and_then(|it| it.to_str()).is_some_and(|it| it.starts_with(&format!("{name}.")) && it.ends_with("-future"))
     };
-    log_dirs.iter().flat_map(|log_dir| list(log_dir)).filter(is_copy).filter(is_of_topic).collect()
+    log_dirs.iter().flat_map(|log_dir| list_dir(log_dir)).filter(is_copy).filter(is_of_topic).collect()
 }
 
 /// Returns whether a directory has this topic ID, or none yet.
-pub(super) fn is_of_topic(directory: &Path, topic_id: Uuid) -> bool {
+pub(super) fn matches_topic_id(directory: &Path, topic_id: Uuid) -> bool {
     match std::fs::read_to_string(directory.join("partition.metadata")) {
         Ok(text) => text.contains(&topic_id.to_string()) || !text.contains("topic_id"),
         Err(_) => directory.is_dir(),
@@ -104,11 +104,11 @@ pub(super) fn base_offset(segment: &Path) -> Option<i64> {
 /// Returns where the segments of a log begin, in ascending order.
 pub(super) fn base_offsets(directory: &Path) -> Vec<i64> {
     let is_segment = |path: &&PathBuf| [".log", ".log.swap"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix));
-    list(directory).iter().filter(is_segment).filter_map(|path| base_offset(path)).collect()
+    list_dir(directory).iter().filter(is_segment).filter_map(|path| base_offset(path)).collect()
 }
 
 /// Returns the leader epochs that a log has noted, by their first offsets.
-pub(super) fn epochs(directory: &Path, damage: &[Rc<Damage>]) -> BTreeMap<i64, i32> {
+pub(super) fn read_leader_epochs(directory: &Path, damage: &[Rc<Damage>]) -> BTreeMap<i64, i32> {
     let path = directory.join("leader-epoch-checkpoint");
     let mut content = std::fs::read(&path).unwrap_or_default();
     damage.iter().for_each(|damage| damage.undo(&path, &mut content));
@@ -126,10 +126,10 @@ pub(super) fn last_offset(segment: &Path) -> Option<i64> {
 
 /// Returns the directories in which a node quarantines committed records that it truncated.
 pub(super) fn quarantine_dirs(log_dirs: &[PathBuf]) -> Vec<PathBuf> {
-    log_dirs.iter().flat_map(|log_dir| list(log_dir)).map(|stray| stray.join("cut")).filter(|cut| cut.is_dir()).collect()
+    log_dirs.iter().flat_map(|log_dir| list_dir(log_dir)).map(|stray| stray.join("cut")).filter(|cut| cut.is_dir()).collect()
 }
 
-pub(crate) fn list(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn list_dir(directory: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.shared_sort();
     paths

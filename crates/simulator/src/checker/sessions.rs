@@ -9,10 +9,10 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 
 /// The session epochs of requests that name all their partitions.
-const FULL_EPOCHS: [i32; 2] = [-1, 0];
+const FULL_FETCH_EPOCHS: [i32; 2] = [-1, 0];
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Omission {
+pub(super) enum FetchOmission {
     /// The response has batches beyond these offsets, and none for them.
     Skipped(Range<i64>),
     /// `times` consecutive responses had records of other partitions only.
@@ -37,14 +37,14 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn follow(&mut self, request: &FetchRequest, response: &FetchResponse) -> Vec<((Uuid, i32), Omission)> {
-        let is_full = FULL_EPOCHS.contains(&request.session_epoch);
+    pub(super) fn follow(&mut self, request: &FetchRequest, response: &FetchResponse) -> Vec<((Uuid, i32), FetchOmission)> {
+        let is_full = FULL_FETCH_EPOCHS.contains(&request.session_epoch);
         if response.error_code != 0 || !(is_full || self.next == Some((request.session_id, request.session_epoch))) {
             *self = Session::default();
             return Vec::new();
         }
         self.next = Some((response.session_id, request.session_epoch + 1));
-        self.take_request(request, is_full);
+        self.apply_request(request, is_full);
 
         let mut omissions = Vec::new();
         let mut served = Vec::new();
@@ -53,14 +53,14 @@ impl Session {
                 let key = (topic.topic_id, data.partition_index);
                 let Some(wanted) = self.wanted.get_mut(&key) else { continue };
                 if data.error_code == ErrorCode::OffsetOutOfRange.code() && request.replica_state.replica_id < 0 {
-                    omissions.push((key, Omission::OutOfRange(wanted.offset)));
+                    omissions.push((key, FetchOmission::OutOfRange(wanted.offset)));
                 }
                 let can_read = data.error_code == 0 && data.diverging_epoch.epoch < 0;
                 let end = if request.isolation_level == 0 { data.high_watermark } else { data.last_stable_offset };
                 wanted.readable_below = if can_read { end } else { 0 };
                 if let Some(records) = data.records.as_ref().and_then(|records| records.as_bytes()).filter(|bytes| !bytes.is_empty()) {
                     served.push(key);
-                    omissions.extend(gaps(wanted.offset, records).into_iter().map(|gap| (key, Omission::Skipped(gap))));
+                    omissions.extend(find_offset_gaps(wanted.offset, records).into_iter().map(|gap| (key, FetchOmission::Skipped(gap))));
                 }
             }
         }
@@ -71,13 +71,13 @@ impl Session {
             let waits = wanted.offset < wanted.readable_below && !served.contains(key);
             wanted.passed_over = if waits { wanted.passed_over + usize::from(!served.is_empty()) } else { 0 };
             omissions.extend(
-                (wanted.passed_over > max_skips).then_some((*key, Omission::Starved { offset: wanted.offset, times: wanted.passed_over })),
+                (wanted.passed_over > max_skips).then_some((*key, FetchOmission::Starved { offset: wanted.offset, times: wanted.passed_over })),
             );
         }
         omissions
     }
 
-    fn take_request(&mut self, request: &FetchRequest, is_full: bool) {
+    fn apply_request(&mut self, request: &FetchRequest, is_full: bool) {
         let before = if is_full { std::mem::take(&mut self.wanted) } else { BTreeMap::new() };
         for topic in &request.topics {
             for asked in &topic.partitions {
@@ -96,7 +96,7 @@ impl Session {
 
 /// Returns the offsets from `next` on that lie before or between the batches. It stops at a damaged
 /// batch, as a reader does.
-fn gaps(mut next: i64, records: &[u8]) -> Vec<Range<i64>> {
+fn find_offset_gaps(mut next: i64, records: &[u8]) -> Vec<Range<i64>> {
     let mut gaps = Vec::new();
     for batch in Batches::new(records).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok()) {
         gaps.extend(Some(next..batch.header().base_offset).filter(|gap| !gap.is_empty()));
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     /// Fetches two partitions at these offsets, and gets one record of one of them.
-    fn fetch(session: &mut Session, offsets: [i64; 2], (served, at): (i32, i64)) -> Vec<(i32, Omission)> {
+    fn fetch(session: &mut Session, offsets: [i64; 2], (served, at): (i32, i64)) -> Vec<(i32, FetchOmission)> {
         let asked = (0..).zip(offsets).map(|(partition, fetch_offset)| FetchPartition { partition, fetch_offset, ..Default::default() });
         let topics = vec![FetchTopic { partitions: asked.collect(), ..Default::default() }];
         let mut batch = BatchBuilder::new(Compression::None).base_offset(at);
@@ -135,14 +135,14 @@ mod tests {
     #[test]
     fn offsets_before_the_first_batch_are_skipped() {
         assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 3)), []);
-        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 7)), [(0, Omission::Skipped(3..7))]);
+        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 7)), [(0, FetchOmission::Skipped(3..7))]);
     }
 
     #[test]
-    fn a_partition_starves_only_if_its_turn_never_comes() {
+    fn partition_is_starved_only_if_never_served() {
         let mut session = Session::default();
         assert!((0..20).all(|turn| fetch(&mut session, [(turn + 1) / 2, turn / 2], (turn as i32 % 2, turn / 2)).is_empty()));
         let found: Vec<_> = (10..17).flat_map(|offset| fetch(&mut session, [offset, 10], (0, offset))).collect();
-        assert_eq!(found, [(1, Omission::Starved { offset: 10, times: 7 })]);
+        assert_eq!(found, [(1, FetchOmission::Starved { offset: 10, times: 7 })]);
     }
 }

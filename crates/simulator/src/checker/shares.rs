@@ -1,15 +1,15 @@
-//! Tracks which records of [`INPUT`] the share group has acquired, received and accepted.
+//! Tracks which records of [`INPUT_TOPIC`] the share group has acquired, received and accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::ledger::Ledger;
-use crate::load::{DELIVERY_COUNT_LIMIT, INPUT};
+use super::ledger::ReferenceLog;
+use crate::load::{DELIVERY_COUNT_LIMIT, INPUT_TOPIC};
 
 type PartitionOffset = (i32, i64);
 
 #[derive(Default)]
-pub(super) struct Shares {
+pub(super) struct ShareGroupTracker {
     /// The first offset acquired per partition. The group must receive all records from there on.
     first_acquired: BTreeMap<i32, i64>,
     /// The records that a member has got, and those that were acquired as often as the limit allows.
@@ -19,7 +19,7 @@ pub(super) struct Shares {
     pub(super) acquired_again: Option<PartitionOffset>,
 }
 
-impl Shares {
+impl ShareGroupTracker {
     /// Records an acquisition. As in Kafka, an isolated former leader may deliver from stale state.
     pub(super) fn acquired(&mut self, partition: i32, offsets: RangeInclusive<i64>, delivery_count: i16, is_leader: bool) {
         let (first, last) = offsets.clone().into_inner();
@@ -32,8 +32,8 @@ impl Shares {
     }
 
     /// Returns a record that the group has yet to get.
-    pub(super) fn not_delivered<'a>(&self, ledgers: impl Iterator<Item = &'a Ledger>) -> Option<PartitionOffset> {
-        ledgers.filter(|ledger| ledger.topic == INPUT).find_map(|ledger| {
+    pub(super) fn find_undelivered<'a>(&self, ledgers: impl Iterator<Item = &'a ReferenceLog>) -> Option<PartitionOffset> {
+        ledgers.filter(|ledger| ledger.topic == INPUT_TOPIC).find_map(|ledger| {
             let owed = ledger.records.range(self.first_acquired.get(&ledger.partition)?..);
             owed.map(|(&offset, _)| (ledger.partition, offset)).find(|spot| !self.delivered.contains(spot))
         })

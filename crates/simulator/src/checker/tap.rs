@@ -11,16 +11,16 @@ use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::frame::{decode_request_header, decode_response_header};
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, ShareFetchResponse};
 
-use super::sessions::{Omission, Session};
+use super::sessions::{FetchOmission, Session};
 use crate::kernel::network::SocketId;
 
 /// The ID that stands for the metadata log in a Fetch request.
 const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
 /// The session epoch with which a follower asks its leader to complete its pending fetch now.
-const HURRY_EPOCH: i32 = -2;
+const COMPLETE_FETCH_EPOCH: i32 = -2;
 
-pub(super) enum Claim {
+pub(super) enum Observation {
     MetadataHighWatermark(i64),
     /// The sender's metadata log ends at this offset, with a batch of this epoch.
     MetadataEnd {
@@ -51,7 +51,7 @@ pub(super) enum Claim {
     /// The sender asks its leader to complete its pending fetch now.
     Hurries,
     /// The sender's fetch response omits data of a partition.
-    Omitted((Uuid, i32), Omission),
+    Omitted((Uuid, i32), FetchOmission),
     /// The sender answers a fetch with these batches. A reader of committed records gets the producer
     /// and the first offset of each aborted transaction too.
     Served {
@@ -85,12 +85,12 @@ struct Connection {
 }
 
 #[derive(Default)]
-pub(super) struct Tap {
+pub(super) struct TrafficDecoder {
     connections: HashMap<SocketId, Connection>,
 }
 
-impl Tap {
-    pub(super) fn sent(&mut self, id: SocketId, is_server: bool, bytes: &[u8]) -> Result<Vec<Claim>> {
+impl TrafficDecoder {
+    pub(super) fn sent(&mut self, id: SocketId, is_server: bool, bytes: &[u8]) -> Result<Vec<Observation>> {
         let connection = self.connections.entry(id).or_default();
         let unfinished = &mut connection.unfinished[usize::from(is_server)];
         unfinished.extend_from_slice(bytes);
@@ -112,26 +112,26 @@ impl Tap {
                         _ => PendingRequest::ShareFetch,
                     };
                     if let PendingRequest::Fetch(request) = &asked {
-                        claims.extend(fetching(request));
+                        claims.extend(observe_fetch_request(request));
                     }
                     connection.requests.insert(header.correlation_id, (key, version, asked));
                 }
-                claims.extend(is(&ApiKey::FetchSnapshot).then_some(Claim::WantsSnapshot));
+                claims.extend(is(&ApiKey::FetchSnapshot).then_some(Observation::WantsSnapshot));
             } else if let Some((key, version, asked)) = connection.requests.remove(&frame.clone().try_get_i32()?) {
                 let mut reader = Reader::new(frame);
                 decode_response_header(&mut reader, key, version)?;
                 match asked {
                     PendingRequest::Produce(body) => {
                         claims
-                            .extend(produced(ProduceRequest::from_bytes(body, version)?, ProduceResponse::decode(&mut reader, version)?)?);
+                            .extend(observe_produce(ProduceRequest::from_bytes(body, version)?, ProduceResponse::decode(&mut reader, version)?)?);
                     }
                     PendingRequest::Fetch(request) => {
                         let response = FetchResponse::decode(&mut reader, version)?;
                         let omissions = connection.session.follow(&request, &response);
-                        claims.extend(fetched(&request, response));
-                        claims.extend(omissions.into_iter().map(|(key, omission)| Claim::Omitted(key, omission)));
+                        claims.extend(observe_fetch_response(&request, response));
+                        claims.extend(omissions.into_iter().map(|(key, omission)| Observation::Omitted(key, omission)));
                     }
-                    PendingRequest::ShareFetch => claims.extend(acquired(&ShareFetchResponse::decode(&mut reader, version)?)),
+                    PendingRequest::ShareFetch => claims.extend(observe_share_fetch(&ShareFetchResponse::decode(&mut reader, version)?)),
                 }
             }
         }
@@ -139,40 +139,40 @@ impl Tap {
     }
 }
 
-fn fetching(request: &FetchRequest) -> Vec<Claim> {
+fn observe_fetch_request(request: &FetchRequest) -> Vec<Observation> {
     let of_metadata = request.topics.iter().filter(|it| it.topic_id == METADATA_TOPIC_ID).flat_map(|it| &it.partitions);
-    let mut claims: Vec<Claim> =
-        of_metadata.map(|it| Claim::MetadataEnd { offset: it.fetch_offset, epoch: it.last_fetched_epoch }).collect();
+    let mut claims: Vec<Observation> =
+        of_metadata.map(|it| Observation::MetadataEnd { offset: it.fetch_offset, epoch: it.last_fetched_epoch }).collect();
     let replica = &request.replica_state;
-    claims.extend((replica.replica_epoch >= 0).then_some(Claim::IsReplica { id: replica.replica_id, epoch: replica.replica_epoch }));
-    claims.extend((request.session_epoch == HURRY_EPOCH).then_some(Claim::Hurries));
+    claims.extend((replica.replica_epoch >= 0).then_some(Observation::IsReplica { id: replica.replica_id, epoch: replica.replica_epoch }));
+    claims.extend((request.session_epoch == COMPLETE_FETCH_EPOCH).then_some(Observation::Hurries));
     claims
 }
 
-fn acquired(response: &ShareFetchResponse) -> Vec<Claim> {
+fn observe_share_fetch(response: &ShareFetchResponse) -> Vec<Observation> {
     let mut claims = Vec::new();
     for topic in &response.responses {
         for data in &topic.partitions {
-            claims.extend(data.acquired_records.iter().map(|range| Claim::Acquired {
+            claims.extend(data.acquired_records.iter().map(|range| Observation::Acquired {
                 key: (topic.topic_id, data.partition_index),
                 offsets: range.first_offset..=range.last_offset,
                 delivery_count: range.delivery_count,
             }));
             if let Some(batches) = data.records.as_ref().and_then(|records| records.as_bytes().cloned()) {
-                claims.push(Claim::Served { key: (topic.topic_id, data.partition_index), batches, aborted: None, is_shared: true });
+                claims.push(Observation::Served { key: (topic.topic_id, data.partition_index), batches, aborted: None, is_shared: true });
             }
         }
     }
     claims
 }
 
-fn fetched(request: &FetchRequest, response: FetchResponse) -> Vec<Claim> {
+fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Vec<Observation> {
     let mut claims = Vec::new();
     for topic in response.responses {
         for data in topic.partitions.iter().filter(|data| data.error_code == 0 && data.high_watermark > 0) {
             claims.push(match topic.topic_id {
-                METADATA_TOPIC_ID => Claim::MetadataHighWatermark(data.high_watermark),
-                topic_id => Claim::HighWatermark {
+                METADATA_TOPIC_ID => Observation::MetadataHighWatermark(data.high_watermark),
+                topic_id => Observation::HighWatermark {
                     topic_id,
                     partition: data.partition_index,
                     offset: data.high_watermark,
@@ -183,14 +183,14 @@ fn fetched(request: &FetchRequest, response: FetchResponse) -> Vec<Claim> {
             if let Some(batches) = batches.filter(|_| request.replica_state.replica_id < 0) {
                 let aborted = data.aborted_transactions.iter().flatten().map(|it| (it.producer_id, it.first_offset));
                 let aborted = (request.isolation_level == 1).then(|| aborted.collect());
-                claims.push(Claim::Served { key: (topic.topic_id, data.partition_index), batches, aborted, is_shared: false });
+                claims.push(Observation::Served { key: (topic.topic_id, data.partition_index), batches, aborted, is_shared: false });
             }
         }
     }
     claims
 }
 
-fn produced(request: ProduceRequest, response: ProduceResponse) -> Result<Vec<Claim>> {
+fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result<Vec<Observation>> {
     let mut claims = Vec::new();
     for topic in response.responses.into_iter().filter(|_| request.acks == -1) {
         let asked = request.topic_data.iter().filter(|asked| (&asked.name, asked.topic_id) == (&topic.name, topic.topic_id));
@@ -198,7 +198,7 @@ fn produced(request: ProduceRequest, response: ProduceResponse) -> Result<Vec<Cl
             let data = asked.clone().flat_map(|asked| &asked.partition_data).find(|data| data.index == answer.index);
             let batch = data.and_then(|data| data.records.as_ref()?.as_bytes().cloned()).context("an answer to no batch")?;
             let (topic, topic_id) = (topic.name.clone(), topic.topic_id);
-            claims.push(Claim::Acknowledged { topic, topic_id, partition: answer.index, base_offset: answer.base_offset, batch });
+            claims.push(Observation::Acknowledged { topic, topic_id, partition: answer.index, base_offset: answer.base_offset, batch });
         }
     }
     Ok(claims)

@@ -16,25 +16,25 @@ use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::codec::Message;
 use ottla_wire::protocol::messages::RemoteLogSegmentMetadataUpdateRecord;
 
-use super::ledger::{Ledger, commits};
+use super::ledger::{ReferenceLog, first_transaction_outcome};
 use super::retention::Limits;
-use super::segments::{self, Kind, Records};
-use super::{Key, Node, InvariantChecker, objects};
-use crate::load::{OUTPUT, REMOTE_METADATA};
+use super::segments::{self, RecordKind, Records};
+use super::{PartitionKey, Node, InvariantChecker, objects};
+use crate::load::{OUTPUT_TOPIC, REMOTE_METADATA};
 use crate::violation::{Violation, require};
 
 /// The bucket prefixes for a cluster's ownership marker and its backups.
-const OWN_FOLDERS: [&str; 2] = ["ottla/", "ottla-backup/"];
+const RESERVED_PREFIXES: [&str; 2] = ["ottla/", "ottla-backup/"];
 
 const COPY_FINISHED: i8 = 1;
 
 /// The producer and the first offset of each transaction that a response calls aborted.
-type Aborted = [(i64, i64)];
+type AbortedTransactions = [(i64, i64)];
 
-impl Ledger {
+impl ReferenceLog {
     /// Applies the configs of a topic that is or was tiered. A reverted config applies until the
     /// cluster converges, because a broker may lag.
-    pub(super) fn follow_tier_configs(&mut self, is_tiered: bool, limits: Limits, is_calm: bool) {
+    pub(super) fn apply_tier_configs(&mut self, is_tiered: bool, limits: Limits, is_calm: bool) {
         let known = self.retention.limits;
         let lower = |one: Option<i64>, other: Option<i64>| one.into_iter().chain(other).min();
         let lowest = Limits { ms: lower(limits.ms, known.ms), bytes: lower(limits.bytes, known.bytes) };
@@ -59,15 +59,15 @@ impl Ledger {
     }
 
     /// Returns the first retained offset in a range whose record the store lacks.
-    pub(super) fn not_stored(&self, offsets: Range<i64>) -> Option<i64> {
-        self.contradiction(&self.remote_records(offsets.clone(), &BTreeMap::new()), offsets.start, offsets.end).map(|it| it.0)
+    pub(super) fn first_missing_remote_offset(&self, offsets: Range<i64>) -> Option<i64> {
+        self.find_mismatch(&self.remote_records(offsets.clone(), &BTreeMap::new()), offsets.start, offsets.end).map(|it| it.0)
     }
 
     /// Notes that a node no longer has these offsets on its disk.
     fn offloaded(&mut self, node: i32, offsets: Range<i64>) {
         self.offloaded_below = self.offloaded_below.max(offsets.end);
-        if let Some(offset) = self.not_stored(offsets) {
-            self.suspicion("records_are_on_disk_or_in_the_store", format!("node {node} gives up {offset}, which is not whole in the store"));
+        if let Some(offset) = self.first_missing_remote_offset(offsets) {
+            self.suspect_violation("records_are_on_disk_or_in_the_store", format!("node {node} gives up {offset}, which is not whole in the store"));
         }
     }
 
@@ -76,8 +76,8 @@ impl Ledger {
         match (self.objects.set(id, place, content), self.objects.whole.contains_key(&id)) {
             (None, true) => Some("uploads"),
             (Some(gone), false) => {
-                if let Some(offset) = self.not_stored(gone.offsets.start..gone.offsets.end.min(self.offloaded_below)) {
-                    self.suspicion("records_are_on_disk_or_in_the_store", format!("the segment {id} is deleted, but {offset} has left a disk"));
+                if let Some(offset) = self.first_missing_remote_offset(gone.offsets.start..gone.offsets.end.min(self.offloaded_below)) {
+                    self.suspect_violation("records_are_on_disk_or_in_the_store", format!("the segment {id} is deleted, but {offset} has left a disk"));
                 }
                 (gone.offsets.end <= self.deletable_below).then_some("expiries")
             }
@@ -86,38 +86,38 @@ impl Ledger {
     }
 
     pub(super) fn check_log_start(&mut self, node: i32, log_start_offset: i64) {
-        if let Some((offset, ..)) = self.contradiction(&Records::new(), 0, log_start_offset).filter(|_| self.was_tiered) {
-            self.suspicion("the_log_start_obeys_retention", format!("node {node} starts at {log_start_offset}, but {offset} is retained"));
+        if let Some((offset, ..)) = self.find_mismatch(&Records::new(), 0, log_start_offset).filter(|_| self.was_tiered) {
+            self.suspect_violation("the_log_start_obeys_retention", format!("node {node} starts at {log_start_offset}, but {offset} is retained"));
         }
     }
 
     /// Checks remotely read batches against the ledger. `aborted` is set for `read_committed`.
-    fn check_remote_read(&mut self, node: i32, batches: &Bytes, aborted: Option<&Aborted>) {
+    fn check_remote_read(&mut self, node: i32, batches: &Bytes, aborted: Option<&AbortedTransactions>) {
         let mut read = Records::new();
         for batch in Batches::new(batches).map_while(Result::ok) {
             if batch.verify_crc().is_err() {
                 return self
-                    .suspicion("remote_reads_are_true", format!("node {node} serves a damaged batch at {}", batch.header().base_offset));
+                    .suspect_violation("remote_reads_are_true", format!("node {node} serves a damaged batch at {}", batch.header().base_offset));
             }
-            read.extend(segments::records_of(&batches.slice_ref(batch.bytes())));
+            read.extend(segments::decode_records(&batches.slice_ref(batch.bytes())));
         }
         for (&offset, record) in &read {
             if self.records.get(&offset).is_some_and(|committed| committed != record) {
-                return self.suspicion("remote_reads_are_true", format!("node {node} serves {record:?} at {offset}"));
+                return self.suspect_violation("remote_reads_are_true", format!("node {node} serves {record:?} at {offset}"));
             }
-            let (Kind::Transactional(producer_id), Some(aborted)) = (record.kind, aborted) else { continue };
+            let (RecordKind::Transactional(producer_id), Some(aborted)) = (record.kind, aborted) else { continue };
             // A reader drops a producer's records from the first offset of an entry to its next abort.
-            let abort = Kind::Marker { producer_id, commits: false };
+            let abort = RecordKind::Marker { producer_id, commits: false };
             let lasts = |first: i64| first <= offset && read.range(first..offset).all(|(_, between)| between.kind != abort);
             let is_dropped = aborted.iter().any(|&(of, first)| of == producer_id && lasts(first));
-            if commits(self.records.range(offset..), producer_id) == Some(is_dropped) {
-                return self.suspicion("aborted_records_stay_hidden", format!("node {node} names {aborted:?}, which is wrong for {offset}"));
+            if first_transaction_outcome(self.records.range(offset..), producer_id) == Some(is_dropped) {
+                return self.suspect_violation("aborted_records_stay_hidden", format!("node {node} names {aborted:?}, which is wrong for {offset}"));
             }
         }
     }
 
     /// Returns a remote segment that should be gone once the partition is idle, and why.
-    fn leftover(&self, is_listed: impl Fn(&Uuid) -> bool) -> Option<(Uuid, &'static str)> {
+    fn find_orphan_segment(&self, is_listed: impl Fn(&Uuid) -> bool) -> Option<(Uuid, &'static str)> {
         self.objects.all.keys().find_map(|id| {
             let Some(whole) = self.objects.whole.get(id) else { return Some((*id, "is not whole")) };
             // As in Kafka, segments of a divergent log remain until the log start passes them.
@@ -135,17 +135,17 @@ impl Ledger {
 }
 
 impl InvariantChecker {
-    pub(crate) fn time_passes(&mut self, now_ms: i64) {
-        let has_limits = |ledger: &&mut Ledger| ledger.drops_remote || ledger.retention.limits != Limits::default();
+    pub(crate) fn advance_time(&mut self, now_ms: i64) {
+        let has_limits = |ledger: &&mut ReferenceLog| ledger.drops_remote || ledger.retention.limits != Limits::default();
         self.ledgers.values_mut().filter(has_limits).for_each(|ledger| ledger.expire(now_ms));
     }
 
-    pub(crate) fn was_tiered(&self, key: Key) -> bool {
+    pub(crate) fn was_tiered(&self, key: PartitionKey) -> bool {
         self.ledgers.get(&key).is_some_and(|ledger| ledger.was_tiered)
     }
 
     /// Returns, per partition, the retained offsets that some replica has only in remote storage.
-    pub(crate) fn offloaded(&self) -> BTreeMap<Key, Range<i64>> {
+    pub(crate) fn offloaded(&self) -> BTreeMap<PartitionKey, Range<i64>> {
         let ranges = self.ledgers.iter().filter(|(key, _)| self.exists(**key)).filter_map(|(&key, ledger)| {
             Some((key, *ledger.records.range(ledger.deletable_below..).next()?.0..ledger.offloaded_below.min(ledger.end())))
         });
@@ -154,26 +154,26 @@ impl InvariantChecker {
 
     /// Checks an object after a request that may have changed it.
     pub(crate) fn object_changed(&mut self, name: &str, content: Option<Bytes>) {
-        if let Some((key, id, place)) = objects::locate(name)
+        if let Some((key, id, place)) = objects::parse_object_key(name)
             && let Some(ledger) = self.ledgers.get_mut(&key)
         {
-            ledger.object_changed(id, place, content).into_iter().for_each(|event| self.reach(event));
+            ledger.object_changed(id, place, content).into_iter().for_each(|event| self.record_coverage(event));
         } else if content.is_none() {
             self.unknown_objects.remove(name);
-        } else if !OWN_FOLDERS.iter().any(|folder| name.starts_with(folder)) {
+        } else if !RESERVED_PREFIXES.iter().any(|folder| name.starts_with(folder)) {
             self.unknown_objects.insert(name.to_owned());
         }
     }
 
-    fn ledger_in(&mut self, directory: &Path) -> Option<&mut Ledger> {
+    fn reference_log_for_dir(&mut self, directory: &Path) -> Option<&mut ReferenceLog> {
         let (topic, index) = directory.file_name()?.to_str()?.rsplit_once('-').filter(|(topic, _)| !topic.starts_with("__"))?;
-        let topic_id = Some(self.metadata.image().topics.topic(topic)?.id).filter(|id| segments::is_of_topic(directory, *id))?;
+        let topic_id = Some(self.metadata.image().topics.topic(topic)?.id).filter(|id| segments::matches_topic_id(directory, *id))?;
         self.ledgers.get_mut(&(topic_id, index.parse().ok()?))
     }
 
     /// Notes the times and sizes in a segment to which a node has appended.
-    pub(crate) fn measure(&mut self, segment: &Path) {
-        let Some(ledger) = segment.parent().and_then(|directory| self.ledger_in(directory)) else { return };
+    pub(crate) fn record_segment_stats(&mut self, segment: &Path) {
+        let Some(ledger) = segment.parent().and_then(|directory| self.reference_log_for_dir(directory)) else { return };
         let content = std::fs::read(segment).unwrap_or_default();
         for batch in Batches::new(&content).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok()) {
             let header = batch.header();
@@ -184,7 +184,7 @@ impl InvariantChecker {
     /// Checks a log after a node has removed one of its segments.
     pub(crate) fn segment_removed(&mut self, node: &Node, segment: &Path) {
         if let Some((directory, base_offset)) = segment.parent().zip(segments::base_offset(segment))
-            && let Some(ledger) = self.ledger_in(directory).filter(|ledger| ledger.was_tiered)
+            && let Some(ledger) = self.reference_log_for_dir(directory).filter(|ledger| ledger.was_tiered)
             && let Some(&local_start) = segments::base_offsets(directory).first().filter(|first| **first > base_offset)
         {
             ledger.offloaded(node.id, base_offset..local_start);
@@ -194,41 +194,41 @@ impl InvariantChecker {
     /// Checks a new segment. If it is the only one and has earlier epochs, it completes a rebuild.
     pub(crate) fn segment_created(&mut self, node: &Node, segment: &Path) {
         if let Some(directory) = segment.parent()
-            && let Some(ledger) = self.ledger_in(directory).filter(|ledger| ledger.was_tiered)
+            && let Some(ledger) = self.reference_log_for_dir(directory).filter(|ledger| ledger.was_tiered)
             && let [local_start] = segments::base_offsets(directory)[..]
-            && let Some(start) = segments::epochs(directory, &node.damage).into_keys().next().filter(|start| *start < local_start)
+            && let Some(start) = segments::read_leader_epochs(directory, &node.damage).into_keys().next().filter(|start| *start < local_start)
         {
             ledger.offloaded(node.id, start..local_start);
-            self.reach("rebuilds");
+            self.record_coverage("rebuilds");
         }
     }
 
     /// Returns where the segments of a node's replica begin.
-    fn base_offsets(&self, node: &Node, key: Key) -> Vec<i64> {
+    fn base_offsets(&self, node: &Node, key: PartitionKey) -> Vec<i64> {
         let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
         directories.iter().map(|directory| segments::base_offsets(directory)).max().unwrap_or_default()
     }
 
     /// Returns whether a node needs the store to read an offset.
-    pub(super) fn is_remote(&self, node: &Node, key: Key, offset: i64) -> bool {
+    pub(super) fn is_remote(&self, node: &Node, key: PartitionKey, offset: i64) -> bool {
         self.ledgers.get(&key).is_some_and(|ledger| offset < ledger.objects.uploaded_below)
             && self.base_offsets(node, key).first().is_some_and(|&local_start| offset < local_start)
     }
 
     /// Checks batches that a node has returned to a consumer.
-    pub(super) fn served(&mut self, node: &Node, key: Key, batches: &Bytes, aborted: Option<&Aborted>, counts_as: &'static str) {
+    pub(super) fn served(&mut self, node: &Node, key: PartitionKey, batches: &Bytes, aborted: Option<&AbortedTransactions>, counts_as: &'static str) {
         if batches.first_chunk().is_some_and(|first| self.is_remote(node, key, i64::from_be_bytes(*first))) {
             self.ledgers.entry(key).and_modify(|ledger| ledger.check_remote_read(node.id, batches, aborted));
-            self.reach(counts_as);
+            self.record_coverage(counts_as);
             if aborted.is_some_and(|aborted| !aborted.is_empty()) {
-                self.reach("remote reads with aborted transactions");
+                self.record_coverage("remote reads with aborted transactions");
             }
         }
     }
 
     /// Checks for a gap between a converged leader's remote and local log. A permitted data loss
     /// only affects the end of a log, so it cannot explain one.
-    pub(super) fn check_no_tier_gap(&mut self, leader: &Node, key: Key, records: &Records) -> Result<()> {
+    pub(super) fn check_no_tier_gap(&mut self, leader: &Node, key: PartitionKey, records: &Records) -> Result<()> {
         let local_start = self.base_offsets(leader, key).first().copied().unwrap_or(0);
         let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.was_tiered) else { return Ok(()) };
         ledger.offloaded_below = if ledger.may_lose { local_start } else { ledger.offloaded_below.max(local_start) };
@@ -246,7 +246,7 @@ impl InvariantChecker {
     }
 
     /// Returns the furthest state that the nodes have announced for each segment.
-    fn announced_states(&self) -> BTreeMap<Uuid, i8> {
+    fn remote_segment_states(&self) -> BTreeMap<Uuid, i8> {
         const UPDATE: [u8; 3] = [1, 1, 0];
         let records = self.ledgers.values().filter(|ledger| ledger.topic == REMOTE_METADATA).flat_map(|ledger| ledger.records.values());
         let values = records.filter_map(|record| record.value.as_ref()).filter(|value| value.starts_with(&UPDATE));
@@ -261,7 +261,7 @@ impl InvariantChecker {
     /// Returns a violation if an idle cluster's bucket has missing or orphaned objects.
     pub(crate) fn unfinished_tiering(&self, nodes: &[Node]) -> Option<Violation> {
         let surplus = |detail: String| Violation { invariant: "the_bucket_holds_nothing_else", detail };
-        let (image, states) = (self.image(), self.announced_states());
+        let (image, states) = (self.image(), self.remote_segment_states());
         for (&key, ledger) in &self.ledgers {
             let (topic, index) = (&ledger.topic, key.1);
             let Some(partition) = image.topics.topic_by_id(key.0).and_then(|it| it.partition(index)).filter(|_| ledger.is_tiered()) else {
@@ -270,14 +270,14 @@ impl InvariantChecker {
                     None => continue,
                 }
             };
-            if let Some((id, reason)) = ledger.leftover(|id| states.get(id) == Some(&COPY_FINISHED)) {
+            if let Some((id, reason)) = ledger.find_orphan_segment(|id| states.get(id) == Some(&COPY_FINISHED)) {
                 return Some(surplus(format!("{topic}-{index}: the segment {id} {reason}")));
             }
             // A transaction that its coordinator has lost stays open, and stops the uploads.
             let copies = image.configs.value(&ConfigResource::topic(&**topic), "remote.log.copy.disable") != Some("true")
-                && (topic != OUTPUT || self.transactions_hold());
+                && (topic != OUTPUT_TOPIC || self.transactions_hold());
             let leader = nodes.iter().find(|node| node.id == partition.leader && copies);
-            if let Some(offset) = leader.and_then(|leader| ledger.not_stored(0..self.base_offsets(leader, key).pop()?)) {
+            if let Some(offset) = leader.and_then(|leader| ledger.first_missing_remote_offset(0..self.base_offsets(leader, key).pop()?)) {
                 return Some(Violation { invariant: "closed_segments_are_uploaded", detail: format!("{topic}-{index} lacks {offset}") });
             }
         }

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use ottla_wire::common::random::Random;
 
 /// The size of an atomic disk write, in bytes.
-const SECTOR: usize = 512;
+const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Health {
@@ -60,14 +60,14 @@ struct DirChange {
 }
 
 /// A sync that has begun. It covers only what was written before.
-pub(super) struct Sync {
+pub(super) struct PendingSync {
     at: u64,
     nodes: Vec<(Inode, Option<Vec<u8>>)>,
 }
 
 /// A copy of a disk: the content of each file, or `None` for a directory, and when it was changed.
 #[derive(Clone, Default)]
-pub(crate) struct Image(BTreeMap<PathBuf, (Option<Vec<u8>>, u64)>);
+pub(crate) struct DiskImage(BTreeMap<PathBuf, (Option<Vec<u8>>, u64)>);
 
 pub(crate) struct Disk {
     pub(crate) root: PathBuf,
@@ -83,7 +83,7 @@ impl Disk {
     pub(super) fn new(root: PathBuf) -> io::Result<Disk> {
         let (nodes, by_real_inode, unsynced) = Default::default();
         let mut disk = Disk { root, health: Health::Good, nodes, by_real_inode, unsynced, moment: 0 };
-        disk.restore(&Image::default())?;
+        disk.restore(&DiskImage::default())?;
         Ok(disk)
     }
 
@@ -93,10 +93,10 @@ impl Disk {
     }
 
     pub(super) fn inode(&self, path: &Path) -> Option<Inode> {
-        self.inode_of_real(fs::metadata(path).ok()?.ino())
+        self.to_simulated_inode(fs::metadata(path).ok()?.ino())
     }
 
-    pub(super) fn inode_of_real(&self, real: u64) -> Option<Inode> {
+    pub(super) fn to_simulated_inode(&self, real: u64) -> Option<Inode> {
         self.by_real_inode.get(&real).copied()
     }
 
@@ -150,7 +150,7 @@ impl Disk {
         Ok(())
     }
 
-    pub(super) fn will_write(&mut self, inode: Inode, now_ns: u64) -> io::Result<()> {
+    pub(super) fn before_write(&mut self, inode: Inode, now_ns: u64) -> io::Result<()> {
         let at = self.tick();
         let node = &mut self.nodes[inode];
         (node.written_at, node.modified_ns) = (at, now_ns);
@@ -183,7 +183,7 @@ impl Disk {
     }
 
     /// Begins to sync one file or directory, or with `None` the whole disk.
-    pub(super) fn begin_sync(&mut self, only: Option<Inode>) -> io::Result<Sync> {
+    pub(super) fn begin_sync(&mut self, only: Option<Inode>) -> io::Result<PendingSync> {
         let mut nodes = Vec::new();
         for inode in only.map_or(0..self.nodes.len(), |inode| inode..inode + 1) {
             match &self.nodes[inode].content {
@@ -192,10 +192,10 @@ impl Disk {
                 Content::File { synced: None, .. } => {}
             }
         }
-        Ok(Sync { at: self.tick(), nodes })
+        Ok(PendingSync { at: self.tick(), nodes })
     }
 
-    pub(super) fn end_sync(&mut self, sync: Sync) {
+    pub(super) fn end_sync(&mut self, sync: PendingSync) {
         let mut directories = BTreeSet::new();
         for (inode, content) in sync.nodes {
             let node = &mut self.nodes[inode];
@@ -209,12 +209,12 @@ impl Disk {
             }
         }
         if !directories.is_empty() {
-            self.store_names(|change| change.at < sync.at && change.names.iter().any(|((parent, _), _)| directories.contains(parent)));
+            self.persist_dir_changes(|change| change.at < sync.at && change.names.iter().any(|((parent, _), _)| directories.contains(parent)));
         }
     }
 
     /// Persists the chosen directory changes, and the earlier ones that they depend on.
-    fn store_names(&mut self, mut is_chosen: impl FnMut(&DirChange) -> bool) {
+    fn persist_dir_changes(&mut self, mut is_chosen: impl FnMut(&DirChange) -> bool) {
         let mut needed: BTreeSet<EntryName> = BTreeSet::new();
         let mut stored = Vec::new();
         for change in std::mem::take(&mut self.unsynced).into_iter().rev() {
@@ -241,8 +241,8 @@ impl Disk {
         // A journaling file system usually persists directory entries before file content.
         let names_kept_of_4 = [0, 2, 3, 4, 4][random.below(5) as usize];
         let loses_all_content = random.one_in(3);
-        self.store_names(|_| random.below(4) < names_kept_of_4);
-        let mut image = Image::default();
+        self.persist_dir_changes(|_| random.below(4) < names_kept_of_4);
+        let mut image = DiskImage::default();
         let mut open = vec![(PathBuf::new(), 0)];
         while let Some((path, inode)) = open.pop() {
             let content = match &self.nodes[inode].content {
@@ -252,7 +252,7 @@ impl Disk {
                 }
                 Content::File { real, synced: None } => Some(fs::read(real)?),
                 Content::File { synced: Some(synced), .. } if loses_all_content => Some(synced.clone()),
-                Content::File { real, synced: Some(synced) } => Some(torn(synced, fs::read(real)?, random)),
+                Content::File { real, synced: Some(synced) } => Some(simulate_torn_write(synced, fs::read(real)?, random)),
             };
             if inode != 0 {
                 image.0.insert(path, (content, self.nodes[inode].modified_ns));
@@ -262,8 +262,8 @@ impl Disk {
     }
 
     /// Returns a copy of what a program sees now.
-    pub(crate) fn image(&self) -> io::Result<Image> {
-        let mut image = Image::default();
+    pub(crate) fn image(&self) -> io::Result<DiskImage> {
+        let mut image = DiskImage::default();
         let mut open = vec![PathBuf::new()];
         while let Some(directory) = open.pop() {
             for entry in fs::read_dir(self.root.join(&directory))? {
@@ -278,7 +278,7 @@ impl Disk {
     }
 
     /// Replaces all content by an image, synced. No process may have the disk open.
-    pub(crate) fn restore(&mut self, image: &Image) -> io::Result<()> {
+    pub(crate) fn restore(&mut self, image: &DiskImage) -> io::Result<()> {
         (self.nodes, self.by_real_inode, self.unsynced) = Default::default();
         for directory in [self.root.clone(), self.hard_links()] {
             if directory.exists() {
@@ -295,18 +295,18 @@ impl Disk {
             }
             self.created(&path, *modified_ns)?;
         }
-        self.store_names(|_| true);
+        self.persist_dir_changes(|_| true);
         Ok(())
     }
 }
 
 /// Simulates a torn write: returns a mix of the synced and the unsynced content.
-fn torn(synced: &[u8], mut written: Vec<u8>, random: &mut Random) -> Vec<u8> {
+fn simulate_torn_write(synced: &[u8], mut written: Vec<u8>, random: &mut Random) -> Vec<u8> {
     match random.below(4) {
         0 => synced.to_vec(),
         1 => written,
         2 => {
-            written.truncate(random.below(written.len() as u64 + 1) as usize / SECTOR * SECTOR);
+            written.truncate(random.below(written.len() as u64 + 1) as usize / SECTOR_BYTES * SECTOR_BYTES);
             written.extend(synced.iter().skip(written.len()));
             written
         }
@@ -314,7 +314,7 @@ fn torn(synced: &[u8], mut written: Vec<u8>, random: &mut Random) -> Vec<u8> {
         _ => {
             let mut left = synced.to_vec();
             left.resize(written.len(), 0);
-            for (sector, new) in left.chunks_mut(SECTOR).zip(written.chunks(SECTOR)) {
+            for (sector, new) in left.chunks_mut(SECTOR_BYTES).zip(written.chunks(SECTOR_BYTES)) {
                 if random.one_in(2) {
                     sector.copy_from_slice(new);
                 }
@@ -334,11 +334,11 @@ mod tests {
             fs::write(&path, "").expect("created");
             disk.created(&path, 0).expect("noted");
         }
-        disk.will_write(disk.inode(&path).expect("known"), 0).expect("noted");
+        disk.before_write(disk.inode(&path).expect("known"), 0).expect("noted");
         fs::write(path, content).expect("written");
     }
 
-    fn begin_sync(disk: &mut Disk, name: &str) -> Sync {
+    fn begin_sync(disk: &mut Disk, name: &str) -> PendingSync {
         disk.begin_sync(disk.inode(&disk.root.join(name))).expect("read")
     }
 
@@ -354,7 +354,7 @@ mod tests {
     }
 
     /// Returns every disk state that a power cut after `work` can leave.
-    fn outcomes(work: impl Fn(&mut Disk)) -> Vec<String> {
+    fn states_after_power_cut(work: impl Fn(&mut Disk)) -> Vec<String> {
         let outcome = |seed| {
             let folder = tempfile::tempdir().expect("a directory");
             let mut disk = Disk::new(folder.path().join("disk")).expect("a disk");
@@ -371,7 +371,7 @@ mod tests {
     #[test]
     fn file_and_directory_each_need_an_fsync() {
         let synced = |names: &'static [&str]| {
-            outcomes(move |disk| {
+            states_after_power_cut(move |disk| {
                 write(disk, "a", "1");
                 names.iter().for_each(|name| sync(disk, name));
             })
@@ -383,7 +383,7 @@ mod tests {
 
     #[test]
     fn a_sync_does_not_cover_what_is_written_while_it_runs() {
-        let found = outcomes(|disk| {
+        let found = states_after_power_cut(|disk| {
             write(disk, "a", "1");
             sync(disk, "");
             let running = begin_sync(disk, "a");
@@ -395,7 +395,7 @@ mod tests {
 
     #[test]
     fn directory_changes_may_reorder_but_never_overwrite_a_renamed_file() {
-        let found = outcomes(|disk| {
+        let found = states_after_power_cut(|disk| {
             write(disk, "a", "old");
             ["a", ""].iter().for_each(|name| sync(disk, name));
             rename(disk, "a", "b");

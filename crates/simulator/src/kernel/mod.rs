@@ -27,9 +27,9 @@ use ottla_wire::common::random::Random;
 
 use self::disk::{Disk, Health};
 use self::network::{Host, Network, SocketId};
-use self::process::{Descriptor, Next, Process, Thread, Wait};
+use self::process::{Descriptor, NextAction, Process, Thread, WaitCondition};
 pub(crate) use self::process::{DiskId, ProcessId};
-use self::tracee::{Program, Stop, Tracee};
+use self::tracee::{Program, StopReason, Tracee};
 
 pub(crate) const MILLISECOND: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1000 * MILLISECOND;
@@ -137,7 +137,7 @@ impl Kernel {
     pub(crate) fn set_health(&mut self, disk: DiskId, health: Health) {
         self.disks[disk].health = health;
         for process in self.processes.values_mut() {
-            process.wake(usize::MAX, |wait| wait == Wait::Disk(disk));
+            process.wake(usize::MAX, |wait| wait == WaitCondition::Disk(disk));
         }
     }
 
@@ -149,7 +149,7 @@ impl Kernel {
             host,
             directory: program.directory.clone(),
             first_thread: tracee,
-            threads: vec![Thread { tracee, registers: tracee.registers()?, next: Next::Run, wait: None }],
+            threads: vec![Thread { tracee, registers: tracee.registers()?, next: NextAction::Run, wait: None }],
             clock: vdso::Clock::install(tracee, WALL_OFFSET_NS)?,
             descriptors: BTreeMap::new(),
             pollers: Vec::new(),
@@ -179,9 +179,9 @@ impl Kernel {
     /// Sends SIGTERM.
     pub(crate) fn terminate(&mut self, id: ProcessId) -> Result<()> {
         let Some(process) = self.processes.get_mut(&id) else { return Ok(()) };
-        if process.first_thread.catches(Signal::SIGTERM)? {
+        if process.first_thread.has_signal_handler(Signal::SIGTERM)? {
             process.pending_signal = Some(Signal::SIGTERM);
-            process.wake(1, |wait| matches!(wait, Wait::Futex { .. } | Wait::Poller(_)));
+            process.wake(1, |wait| matches!(wait, WaitCondition::Futex { .. } | WaitCondition::Poller(_)));
         } else {
             self.end(id, ProcessExit::Signal(Signal::SIGTERM));
         }
@@ -223,7 +223,7 @@ impl Kernel {
             for socket in std::mem::take(&mut self.network.changed) {
                 if let Some(process) = self.socket_owners.get(&socket).and_then(|owner| self.processes.get_mut(owner)) {
                     process.signal_edge(&Descriptor::Socket(socket));
-                } else if self.network.is_served(socket) {
+                } else if self.network.is_internal_server_socket(socket) {
                     self.events.push_back(Event::Arrived(socket));
                 }
             }
@@ -268,33 +268,33 @@ impl Kernel {
         let process = self.processes.get_mut(&id).context("a process is gone")?;
         let thread = &mut process.threads[index];
         let tracee = thread.tracee;
-        let signal = match std::mem::replace(&mut thread.next, Next::Call) {
-            Next::Run => None,
-            Next::Handle(signal) => Some(signal),
-            Next::Return(result) => {
+        let signal = match std::mem::replace(&mut thread.next, NextAction::Call) {
+            NextAction::Run => None,
+            NextAction::Handle(signal) => Some(signal),
+            NextAction::Return(result) => {
                 if let Some(signal) = process.pending_signal.take() {
-                    tracee.make_other_call(&thread.registers, libc::SYS_tgkill, [process.first_thread.id(), tracee.id(), signal as u64])?;
+                    tracee.run_substitute_syscall(&thread.registers, libc::SYS_tgkill, [process.first_thread.id(), tracee.id(), signal as u64])?;
                 }
                 tracee.answer(&thread.registers, result)?;
                 None
             }
             next => return self.handle_call(id, index, next),
         };
-        process.clock.show(tracee, self.now_ns)?;
+        process.clock.set_time(tracee, self.now_ns)?;
         match tracee.run(signal)? {
-            Stop::Call => thread.registers = tracee.registers()?,
-            Stop::Cloned(new) => {
-                thread.next = Next::Run;
-                process.threads.push(Thread { tracee: new, registers: new.registers()?, next: Next::Run, wait: None });
+            StopReason::Call => thread.registers = tracee.registers()?,
+            StopReason::Cloned(new) => {
+                thread.next = NextAction::Run;
+                process.threads.push(Thread { tracee: new, registers: new.registers()?, next: NextAction::Run, wait: None });
             }
-            Stop::Signal(Signal::SIGTERM) => thread.next = Next::Handle(Signal::SIGTERM),
-            Stop::Signal(signal) => self.end(id, ProcessExit::Signal(signal)),
-            Stop::Exited => {
+            StopReason::Signal(Signal::SIGTERM) => thread.next = NextAction::Handle(Signal::SIGTERM),
+            StopReason::Signal(signal) => self.end(id, ProcessExit::Signal(signal)),
+            StopReason::Exited => {
                 process.threads.remove(index);
                 // The real kernel has cleared the futex word that threads joining this one wait on.
                 let memory = process.first_thread;
                 let has_changed = |address, value| memory.read(address).is_ok_and(|word| u32::from_le_bytes(word) != value);
-                process.wake(usize::MAX, |wait| matches!(wait, Wait::Futex { address, value } if has_changed(address, value)));
+                process.wake(usize::MAX, |wait| matches!(wait, WaitCondition::Futex { address, value } if has_changed(address, value)));
             }
         }
         Ok(())

@@ -214,7 +214,7 @@ impl Network {
     }
 
     /// Returns whether the in-simulator server accepted this socket.
-    pub(super) fn is_served(&self, id: SocketId) -> bool {
+    pub(super) fn is_internal_server_socket(&self, id: SocketId) -> bool {
         self.sockets[id].is_server && Some(self.sockets[id].host) == self.served_host
     }
 
@@ -267,7 +267,7 @@ impl Network {
     }
 
     /// Returns when the next segment of a socket arrives, unless something holds it back for now.
-    fn next_of(&self, id: SocketId) -> Option<u64> {
+    fn socket_next_arrival_ns(&self, id: SocketId) -> Option<u64> {
         let socket = &self.sockets[id];
         let (arrives_ns, _) = socket.under_way.front()?;
         let to = self.remote_host(id).unwrap_or(socket.host);
@@ -276,15 +276,15 @@ impl Network {
     }
 
     pub(super) fn next_arrival_ns(&self) -> Option<u64> {
-        self.sending.iter().filter_map(|&id| self.next_of(id)).min()
+        self.sending.iter().filter_map(|&id| self.socket_next_arrival_ns(id)).min()
     }
 
     pub(super) fn deliver(&mut self, now_ns: u64) {
         for id in self.sending.clone() {
-            while self.next_of(id).is_some_and(|arrives_ns| arrives_ns <= now_ns)
+            while self.socket_next_arrival_ns(id).is_some_and(|arrives_ns| arrives_ns <= now_ns)
                 && let Some((_, segment)) = self.sockets[id].under_way.pop_front()
             {
-                self.arrive(id, segment, now_ns);
+                self.on_segment_arrival(id, segment, now_ns);
             }
             if self.sockets[id].under_way.is_empty() || self.sockets[id].stalled_until_ns == u64::MAX {
                 self.sending.remove(&id);
@@ -292,7 +292,7 @@ impl Network {
         }
     }
 
-    fn arrive(&mut self, from: SocketId, segment: Segment, now_ns: u64) {
+    fn on_segment_arrival(&mut self, from: SocketId, segment: Segment, now_ns: u64) {
         if let Segment::Connect(address) = segment {
             return self.accept(from, address, now_ns);
         }

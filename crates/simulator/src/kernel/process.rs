@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use nix::sys::signal::Signal;
 
-use super::disk::{Inode, Sync};
+use super::disk::{Inode, PendingSync};
 use super::network::{Host, SocketId};
 use super::tracee::{Registers, Tracee};
 use super::vdso::Clock;
@@ -28,7 +28,7 @@ pub(super) enum Descriptor {
 }
 
 /// What a thread does when it is next scheduled.
-pub(super) enum Next {
+pub(super) enum NextAction {
     /// Resume execution.
     Run,
     /// Return this value from the current system call.
@@ -37,13 +37,13 @@ pub(super) enum Next {
     Call,
     /// Return the ready `epoll` events, even if there are none.
     TakeEvents,
-    EndSync(DiskId, Sync),
+    EndSync(DiskId, PendingSync),
     Handle(Signal),
 }
 
 /// What ends the wait of a thread before its deadline.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wait {
+pub(super) enum WaitCondition {
     Futex { address: u64, value: u32 },
     Poller(usize),
     Disk(DiskId),
@@ -54,9 +54,9 @@ pub(super) struct Thread {
     pub(super) tracee: Tracee,
     /// The registers at its current system call.
     pub(super) registers: Registers,
-    pub(super) next: Next,
+    pub(super) next: NextAction,
     /// What it waits for, and until when.
-    pub(super) wait: Option<(Wait, u64)>,
+    pub(super) wait: Option<(WaitCondition, u64)>,
 }
 
 /// An `epoll` instance. Tokio uses only edge-triggered mode, so an event is reported once.
@@ -82,11 +82,11 @@ pub(super) struct Process {
 
 impl Process {
     /// Wakes up to `most` threads whose wait matches `chosen`, and returns how many.
-    pub(super) fn wake(&mut self, most: usize, chosen: impl Fn(Wait) -> bool) -> usize {
+    pub(super) fn wake(&mut self, most: usize, chosen: impl Fn(WaitCondition) -> bool) -> usize {
         let waiting = self.threads.iter_mut().filter(|thread| thread.wait.is_some_and(|(wait, _)| chosen(wait)));
         let wake = |thread: &mut Thread| {
-            if let Some((Wait::Futex { .. }, _)) = thread.wait.take() {
-                thread.next = Next::Return(0);
+            if let Some((WaitCondition::Futex { .. }, _)) = thread.wait.take() {
+                thread.next = NextAction::Return(0);
             }
         };
         waiting.take(most).map(wake).count()
@@ -100,7 +100,7 @@ impl Process {
                 if !poller.edges.contains(source) {
                     poller.edges.push(source.clone());
                 }
-                self.wake(1, |wait| wait == Wait::Poller(index));
+                self.wake(1, |wait| wait == WaitCondition::Poller(index));
             }
         }
     }

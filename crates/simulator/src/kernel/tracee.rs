@@ -99,7 +99,7 @@ pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
 }
 
 /// Why a thread has stopped.
-pub(super) enum Stop {
+pub(super) enum StopReason {
     /// It is about to make a system call.
     Call,
     /// It has started this thread, which waits.
@@ -143,23 +143,23 @@ impl Tracee {
     }
 
     /// Lets the thread run until it stops again.
-    pub(super) fn run(self, signal: Option<Signal>) -> Result<Stop> {
+    pub(super) fn run(self, signal: Option<Signal>) -> Result<StopReason> {
         ptrace::cont(self.0, signal)?;
         Ok(match self.status()? {
-            WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_SECCOMP) => Stop::Call,
+            WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_SECCOMP) => StopReason::Call,
             WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_CLONE) => {
                 let new = Tracee(Pid::from_raw(ptrace::getevent(self.0)? as i32));
                 new.status()?;
-                Stop::Cloned(new)
+                StopReason::Cloned(new)
             }
-            WaitStatus::Stopped(_, signal) => Stop::Signal(signal),
-            WaitStatus::Exited(..) => Stop::Exited,
+            WaitStatus::Stopped(_, signal) => StopReason::Signal(signal),
+            WaitStatus::Exited(..) => StopReason::Exited,
             other => bail!("a thread stopped with {other:?}"),
         })
     }
 
     /// Lets the real kernel make the call at which the thread waits, and returns its result.
-    pub(super) fn make_call(self) -> Result<i64> {
+    pub(super) fn run_syscall(self) -> Result<i64> {
         ptrace::syscall(self.0, None)?;
         match self.status()? {
             WaitStatus::PtraceSyscall(_) => Ok(self.registers()?.rax as i64),
@@ -168,9 +168,9 @@ impl Tracee {
     }
 
     /// Makes another call in the place of the one in `registers`, and returns its result.
-    pub(super) fn make_other_call(self, registers: &Registers, call: i64, [rdi, rsi, rdx]: [u64; 3]) -> Result<i64> {
+    pub(super) fn run_substitute_syscall(self, registers: &Registers, call: i64, [rdi, rsi, rdx]: [u64; 3]) -> Result<i64> {
         ptrace::setregs(self.0, Registers { orig_rax: call as u64, rdi, rsi, rdx, ..*registers })?;
-        self.make_call()
+        self.run_syscall()
     }
 
     /// Makes the call in `registers` return `result`, without the real kernel.
@@ -183,7 +183,7 @@ impl Tracee {
     }
 
     /// Returns whether the process has a handler for the signal.
-    pub(super) fn catches(self, signal: Signal) -> Result<bool> {
+    pub(super) fn has_signal_handler(self, signal: Signal) -> Result<bool> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0))?;
         let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
         Ok(mask.context("no signal mask")? & (1 << (signal as u32 - 1)) != 0)
@@ -198,7 +198,7 @@ impl Tracee {
     }
 
     /// Returns the content of these `(address, length)` pieces of memory, joined.
-    pub(super) fn gather(self, pieces: &[(u64, usize)]) -> Result<Vec<u8>> {
+    pub(super) fn read_memory_ranges(self, pieces: &[(u64, usize)]) -> Result<Vec<u8>> {
         let remote: Vec<RemoteIoVec> = pieces.iter().map(|&(base, len)| RemoteIoVec { base: base as usize, len }).collect();
         let mut bytes = vec![0; pieces.iter().map(|piece| piece.1).sum()];
         let read = process_vm_readv(self.0, &mut [IoSliceMut::new(&mut bytes)], &remote)?;
@@ -219,16 +219,16 @@ impl Tracee {
     }
 
     /// Reads an array of `iovec`.
-    pub(super) fn read_pieces(self, address: u64, count: u64) -> Result<Vec<(u64, usize)>> {
-        let bytes = self.gather(&[(address, 16 * count as usize)])?;
+    pub(super) fn read_iovecs(self, address: u64, count: u64) -> Result<Vec<(u64, usize)>> {
+        let bytes = self.read_memory_ranges(&[(address, 16 * count as usize)])?;
         Ok(bytes.as_chunks().0.iter().map(|pair| u128::from_le_bytes(*pair)).map(|both| (both as u64, (both >> 64) as usize)).collect())
     }
 
     pub(super) fn read_path(self, address: u64) -> Result<PathBuf> {
-        const LONGEST: usize = 512;
+        const MAX_PATH_BYTES: usize = 512;
         // Stop at the page boundary, since a read into an unmapped page fails entirely.
-        let in_page = (4096 - address as usize % 4096).min(LONGEST);
-        let bytes = self.gather(&[(address, in_page), (address + in_page as u64, LONGEST - in_page)])?;
+        let in_page = (4096 - address as usize % 4096).min(MAX_PATH_BYTES);
+        let bytes = self.read_memory_ranges(&[(address, in_page), (address + in_page as u64, MAX_PATH_BYTES - in_page)])?;
         let end = bytes.iter().position(|&byte| byte == 0).context("a path is too long")?;
         Ok(Path::new(OsStr::from_bytes(&bytes[..end])).to_owned())
     }

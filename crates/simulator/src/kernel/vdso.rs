@@ -38,9 +38,9 @@ impl Clock {
         let line = maps.lines().find(|line| line.ends_with("[vdso]")).context("the process has no vDSO")?;
         let bounds: Vec<u64> = line.split(['-', ' ']).take(2).map(|hex| u64::from_str_radix(hex, 16)).collect::<Result<_, _>>()?;
         let (start, end) = (bounds[0], bounds[1]);
-        let before = tracee.gather(&[(start, (end - start) as usize)])?;
+        let before = tracee.read_memory_ranges(&[(start, (end - start) as usize)])?;
         let mut image = before.clone();
-        let code = hide_all_but_clock(&mut image).context("the vDSO has no clock_gettime")?;
+        let code = hide_non_clock_symbols(&mut image).context("the vDSO has no clock_gettime")?;
         image[code..code + 48].copy_from_slice(&CLOCK_GETTIME);
         image[code + 48..code + 56].fill(0);
         image[code + 56..code + 64].copy_from_slice(&wall_lead_ns.to_le_bytes());
@@ -52,7 +52,7 @@ impl Clock {
         Ok(Clock { address: start + code as u64 + 48, shown_ns: 0 })
     }
 
-    pub(super) fn show(&mut self, tracee: Tracee, now_ns: u64) -> Result<()> {
+    pub(super) fn set_time(&mut self, tracee: Tracee, now_ns: u64) -> Result<()> {
         if std::mem::replace(&mut self.shown_ns, now_ns) != now_ns {
             tracee.poke(self.address, now_ns)?;
         }
@@ -61,7 +61,7 @@ impl Clock {
 }
 
 /// Mangles all symbol names in the vDSO except `clock_gettime`, and returns its offset.
-fn hide_all_but_clock(image: &mut [u8]) -> Option<usize> {
+fn hide_non_clock_symbols(image: &mut [u8]) -> Option<usize> {
     const DYNAMIC_SYMBOLS: usize = 11;
     let field = |image: &[u8], at: usize, len: usize| image[at..at + len].iter().rev().fold(0, |sum, &byte| sum << 8 | byte as usize);
     let sections: Vec<usize> = (0..field(image, 0x3c, 2)).map(|index| field(image, 0x28, 8) + 64 * index).collect();

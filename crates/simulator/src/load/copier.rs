@@ -10,10 +10,10 @@ use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord, Transactio
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{INPUT, OUTPUT, Report, Task, pause};
+use super::{INPUT_TOPIC, OUTPUT_TOPIC, Report, ClientTask, pause};
 use crate::chance::pick;
 
-pub(super) async fn copy(task: &Task, number: u8) -> Result<()> {
+pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
     let mut random = Random::from_entropy();
     let id = format!("copier-{number}");
     let properties = [
@@ -26,7 +26,7 @@ pub(super) async fn copy(task: &Task, number: u8) -> Result<()> {
     let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;
     producer.init_transactions().await?;
     let consumer = Consumer::new(&task.consumer_config(Some("copiers"))?).await?;
-    consumer.subscribe([INPUT])?;
+    consumer.subscribe([INPUT_TOPIC])?;
     for attempt in 0.. {
         let records = consumer.poll(Duration::from_secs(1)).await?;
         if records.is_empty() {
@@ -59,11 +59,11 @@ async fn write(producer: &Producer, consumer: &Consumer, records: &[ConsumerReco
     let mut offsets = BTreeMap::new();
     for record in records {
         let (partition, key, value) = (Some(record.partition), Some(name.as_bytes()), record.value.as_deref());
-        if let Err(error) = producer.send(ProducerRecord { topic: OUTPUT, partition, key, value, ..Default::default() }).await {
+        if let Err(error) = producer.send(ProducerRecord { topic: OUTPUT_TOPIC, partition, key, value, ..Default::default() }).await {
             return Ok(Err(error));
         }
         let next = OffsetAndMetadata { leader_epoch: record.leader_epoch, ..OffsetAndMetadata::from(record.offset + 1) };
-        offsets.insert(TopicPartition::new(INPUT, record.partition), next);
+        offsets.insert(TopicPartition::new(INPUT_TOPIC, record.partition), next);
     }
     Ok(producer.send_offsets_to_transaction(&offsets, &consumer.group_metadata()?).await)
 }

@@ -11,7 +11,7 @@ use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::ProduceRequest;
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
-use super::Task;
+use super::ClientTask;
 use crate::chance::pick;
 
 const BATCHES: u64 = 6;
@@ -19,7 +19,7 @@ const BATCHES: u64 = 6;
 /// The last version of Produce that takes a topic by its name.
 const VERSION: i16 = 12;
 
-pub(super) async fn forge(task: &Task) -> Result<()> {
+pub(super) async fn send_malformed_batches(task: &ClientTask) -> Result<()> {
     let mut random = Random::from_entropy();
     let cluster = Cluster::connect(&task.config(ClientKind::Admin, &[("default.api.timeout.ms", "5000")])?, &task.name).await?;
     for number in 0..BATCHES {

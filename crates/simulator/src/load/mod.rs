@@ -18,15 +18,15 @@ use serde::{Deserialize, Serialize};
 
 /// The topic that the copiers read, and the one that they write in transactions. The operator
 /// removes no record from either.
-pub(crate) const INPUT: &str = "input";
-pub(crate) const OUTPUT: &str = "output";
+pub(crate) const INPUT_TOPIC: &str = "input";
+pub(crate) const OUTPUT_TOPIC: &str = "output";
 
-pub(crate) const OFFSETS: &str = "__consumer_offsets";
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The internal topics of tiered storage.
 pub(crate) const REMOTE_METADATA: &str = "__remote_log_metadata";
-pub(crate) const REMOTE_OWNER: &str = "__remote_log_owner";
-pub(crate) const TIERING_TOPICS: [&str; 2] = [REMOTE_METADATA, REMOTE_OWNER];
+pub(crate) const REMOTE_OWNER_TOPIC: &str = "__remote_log_owner";
+pub(crate) const TIERING_TOPICS: [&str; 2] = [REMOTE_METADATA, REMOTE_OWNER_TOPIC];
 
 /// A per-partition fetch limit that fits a few normal batches, but not a large one.
 pub(crate) const SMALL_FETCH_BYTES: i32 = 400;
@@ -36,7 +36,7 @@ pub(crate) const DELIVERY_COUNT_LIMIT: i16 = 10;
 
 /// The role and parameters of a workload client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Task {
+pub(crate) struct ClientTask {
     pub(crate) role: Role,
     /// Unique among the processes of a run.
     pub(crate) name: String,
@@ -52,9 +52,9 @@ pub(crate) enum Role {
     Writer,
     /// Reads all topics in a group, and commits.
     Reader,
-    /// Copies [`INPUT`] to [`OUTPUT`] exactly once, under the transactional ID with this number.
+    /// Copies [`INPUT_TOPIC`] to [`OUTPUT_TOPIC`] exactly once, under the transactional ID with this number.
     Copier(u8),
-    /// Reads [`INPUT`] in a share group, and accepts or releases each record.
+    /// Reads [`INPUT_TOPIC`] in a share group, and accepts or releases each record.
     Sharer,
     /// Reads all topics from their beginning for a few seconds, and exits.
     Latecomer,
@@ -109,7 +109,7 @@ impl Report {
     }
 }
 
-impl Task {
+impl ClientTask {
     fn config(&self, kind: ClientKind, properties: &[(&str, &str)]) -> Result<ClientConfig> {
         let usual = [
             ("request.timeout.ms", "3000"),
@@ -149,11 +149,11 @@ impl Task {
                 Role::Writer => writer::write(self).await,
                 Role::Reader => reader::read(&self).await,
                 Role::Copier(number) => copier::copy(&self, number).await,
-                Role::Sharer => share_consumer::share(&self).await,
+                Role::Sharer => share_consumer::run_share_consumer(&self).await,
                 Role::Latecomer => reader::catch_up(&self).await,
-                Role::Forger => malformed_producer::forge(&self).await,
-                Role::Provisioner(broker) => provisioner::provision(&self, broker).await,
-                Role::Auditor => reader::audit(&self).await,
+                Role::Forger => malformed_producer::send_malformed_batches(&self).await,
+                Role::Provisioner(broker) => provisioner::set_quotas(&self, broker).await,
+                Role::Auditor => reader::audit_topics(&self).await,
             }
         })
     }
@@ -163,7 +163,7 @@ async fn pause(random: &mut Random, max_ms: u64) {
     tokio::time::sleep(Duration::from_millis(random.below(max_ms))).await;
 }
 
-fn place(record: &ConsumerRecord) -> RecordPosition {
+fn record_position(record: &ConsumerRecord) -> RecordPosition {
     RecordPosition { topic: record.topic.to_string(), partition: record.partition, offset: record.offset }
 }
 

@@ -9,11 +9,11 @@ use ottla_wire::common::random::Random;
 use ottla_wire::protocol::messages::AlterClientQuotasRequest;
 use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 
-use super::Task;
+use super::ClientTask;
 
 const CLIENT_IDS: u32 = 80;
 
-pub(super) async fn provision(task: &Task, broker: i32) -> Result<()> {
+pub(super) async fn set_quotas(task: &ClientTask, broker: i32) -> Result<()> {
     let cluster = Cluster::connect(&task.config(ClientKind::Admin, &[("default.api.timeout.ms", "5000")])?, &task.name).await?;
     let value = (1000 + Random::from_entropy().below(1_000_000)) as f64;
     let entry = |number| EntryData {

@@ -7,23 +7,23 @@ use ottla_client::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{RecordPosition, Report, Task, pause, place, text};
+use super::{RecordPosition, Report, ClientTask, pause, record_position, text};
 
 async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     let records = consumer.poll(Duration::from_millis(500)).await?;
     for record in &records {
-        Report::Read { place: place(record), value: text(record.value.as_deref()) }.print();
+        Report::Read { place: record_position(record), value: text(record.value.as_deref()) }.print();
     }
     Ok(records)
 }
 
 /// Consumes with a series of group members, most of which live for only a few seconds.
-pub(super) async fn read(task: &Task) -> Result<()> {
+pub(super) async fn read(task: &ClientTask) -> Result<()> {
     let mut random = Random::from_entropy();
     loop {
         let mut servers: Vec<&str> = task.servers.split(',').collect();
         random.shuffle(&mut servers);
-        let consumer = Consumer::new(&Task { servers: servers.join(","), ..task.clone() }.consumer_config(Some("readers"))?).await?;
+        let consumer = Consumer::new(&ClientTask { servers: servers.join(","), ..task.clone() }.consumer_config(Some("readers"))?).await?;
         consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
         let polls = if random.one_in(50) { 40 } else { 2 + random.below(3) };
         read_and_commit(&consumer, polls, &mut random).await?;
@@ -37,7 +37,7 @@ async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -
         let assigned = consumer.assignment();
         if !records.is_empty() && random.one_in(2) && consumer.commit_sync().await.is_ok() && consumer.assignment() == assigned {
             for last in records.chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition)).filter_map(<[_]>::last) {
-                Report::Committed(RecordPosition { offset: last.offset + 1, ..place(last) }).print();
+                Report::Committed(RecordPosition { offset: last.offset + 1, ..record_position(last) }).print();
             }
         }
         pause(random, 1000).await;
@@ -45,7 +45,7 @@ async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -
     Ok(())
 }
 
-async fn assigned_to_all(task: &Task) -> Result<(Consumer, Vec<TopicPartition>)> {
+async fn assign_all_partitions(task: &ClientTask) -> Result<(Consumer, Vec<TopicPartition>)> {
     let consumer = Consumer::new(&task.consumer_config(None)?).await?;
     let all = task.topics.iter().flat_map(|(topic, count)| (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index)));
     let partitions: Vec<TopicPartition> = all.collect();
@@ -54,8 +54,8 @@ async fn assigned_to_all(task: &Task) -> Result<(Consumer, Vec<TopicPartition>)>
 }
 
 /// Reads from the earliest offsets. The invariant checker verifies the fetches on the wire.
-pub(super) async fn catch_up(task: &Task) -> Result<()> {
-    let (consumer, _) = assigned_to_all(task).await?;
+pub(super) async fn catch_up(task: &ClientTask) -> Result<()> {
+    let (consumer, _) = assign_all_partitions(task).await?;
     let end = Instant::now() + Duration::from_secs(4);
     while Instant::now() < end {
         consumer.poll(Duration::from_millis(500)).await?;
@@ -63,8 +63,8 @@ pub(super) async fn catch_up(task: &Task) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn audit(task: &Task) -> Result<()> {
-    let (consumer, partitions) = assigned_to_all(task).await?;
+pub(super) async fn audit_topics(task: &ClientTask) -> Result<()> {
+    let (consumer, partitions) = assign_all_partitions(task).await?;
     for (partition, end) in consumer.end_offsets(&partitions).await {
         let end = end?.offset;
         while consumer.position(&partition).await? < end {

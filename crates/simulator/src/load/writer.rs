@@ -8,17 +8,17 @@ use ottla_client::{ClientKind, Producer, ProducerRecord, RecordHeader};
 use ottla_wire::common::random::Random;
 use tokio::task::JoinSet;
 
-use super::{INPUT, OUTPUT, RecordPosition, Report, SMALL_FETCH_BYTES, Task, pause};
+use super::{INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, SMALL_FETCH_BYTES, ClientTask, pause};
 
-pub(super) async fn write(task: Task) -> Result<()> {
+pub(super) async fn write(task: ClientTask) -> Result<()> {
     let mut writers = JoinSet::new();
-    for (topic, partitions) in task.topics.iter().filter(|(topic, _)| topic != OUTPUT) {
+    for (topic, partitions) in task.topics.iter().filter(|(topic, _)| topic != OUTPUT_TOPIC) {
         writers.spawn(write_topic(task.clone(), topic.clone(), *partitions));
     }
     writers.join_next().await.transpose()?.unwrap_or(Ok(()))
 }
 
-async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
+async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result<()> {
     let mut random = Random::from_entropy();
     let properties = [
         ("linger.ms", "0"),
@@ -39,7 +39,7 @@ async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
             let key = if random.one_in(2) { "same" } else { &value };
             let (key, bytes) = (Some(key.as_bytes()), Some(value.as_bytes()));
             // Some topics get batches that are larger than a fetch, between others that do not.
-            let is_large = topic != INPUT && random.one_in(10);
+            let is_large = topic != INPUT_TOPIC && random.one_in(10);
             let headers: &[RecordHeader] = if is_large { &[padding_header(&mut random)] } else { &[] };
             let record = ProducerRecord { topic: &topic, partition: Some(partition), key, value: bytes, headers, ..Default::default() };
             let (topic, value) = (topic.clone(), value.clone());

@@ -11,11 +11,11 @@ use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 
 use crate::kernel::disk::Health;
 use crate::kernel::network::Host;
-use crate::load::{OFFSETS, TIERING_TOPICS};
+use crate::load::{OFFSETS_TOPIC, TIERING_TOPICS};
 use crate::machine::Machine;
 use crate::plan::{BROKER_PORT, CONTROLLER_PORT, MIN_INSYNC_REPLICAS};
-use crate::checker::Key;
-use crate::checker::segments::list;
+use crate::checker::PartitionKey;
+use crate::checker::segments::list_dir;
 use crate::world::World;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,12 +23,12 @@ pub(super) enum Guarantee {
     /// A node answers on a port.
     Answer(Host, u16),
     /// A partition acknowledges a record with `acks=all`.
-    Acknowledge(Key),
+    Acknowledge(PartitionKey),
     /// A partition serves this offset range, which is corrupt or only remote on some replica.
-    Read(Key, i64, i64),
-    /// The coordinator of a partition of [`OFFSETS`] returns a group's offsets, or describes it.
-    TellOffsets(Key),
-    DescribeGroup(Key),
+    Read(PartitionKey, i64, i64),
+    /// The coordinator of a partition of [`OFFSETS_TOPIC`] returns a group's offsets, or describes it.
+    TellOffsets(PartitionKey),
+    DescribeGroup(PartitionKey),
 }
 
 impl Guarantee {
@@ -75,7 +75,7 @@ impl<'a> ClusterHealth<'a> {
         let mut disks: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         for machine in world.machines.iter().filter(|machine| machine.life.as_ref().is_some_and(|life| !life.bad_disks.is_empty())) {
             for (&place, log_dir) in machine.data_disks.iter().zip(machine.log_dirs()) {
-                for file in list(&log_dir).iter().filter_map(|path| path.file_name()?.to_str()) {
+                for file in list_dir(&log_dir).iter().filter_map(|path| path.file_name()?.to_str()) {
                     let name = file.split_once('.').filter(|_| file.ends_with("-future")).map_or(file, |(name, _)| name);
                     disks.entry((machine.host, name.to_owned())).or_default().push(place);
                 }
@@ -85,13 +85,13 @@ impl<'a> ClusterHealth<'a> {
     }
 
     /// Returns the availability checks for the guarantees that `is_due` selects.
-    pub(super) fn debts(&self, remote_reads: &BTreeMap<Key, Range<i64>>, is_due: impl Fn(&Guarantee) -> bool) -> Vec<ProbeTarget> {
-        let mut debts = Vec::new();
+    pub(super) fn due_probe_targets(&self, remote_reads: &BTreeMap<PartitionKey, Range<i64>>, is_due: impl Fn(&Guarantee) -> bool) -> Vec<ProbeTarget> {
+        let mut due_probe_targets = Vec::new();
         for machine in self.world.machines.iter().filter(|machine| self.is_healthy(machine)) {
             let roles = [(&self.world.plan.brokers, BROKER_PORT), (&self.world.plan.controllers, CONTROLLER_PORT)];
             let duties =
                 roles.into_iter().filter(|(ids, _)| ids.contains(&machine.node_id)).map(|(_, port)| Guarantee::Answer(machine.host, port));
-            debts.extend(duties.filter(&is_due).map(|duty| ProbeTarget { duty, target_node: Some((machine.host, true)), must_succeed: true }));
+            due_probe_targets.extend(duties.filter(&is_due).map(|duty| ProbeTarget { duty, target_node: Some((machine.host, true)), must_succeed: true }));
         }
         let has_quorum = self.has_quorum();
         let damaged: Vec<_> = self.world.machines.iter().flat_map(|machine| &machine.damage).filter_map(|it| it.offsets.as_ref()).collect();
@@ -103,24 +103,24 @@ impl<'a> ClusterHealth<'a> {
                 let mut duties: Vec<Guarantee> = reads.collect();
                 duties.extend(remote_reads.get(&key).map(|offsets| Guarantee::Read(key, offsets.start, offsets.end - 1)));
                 duties.extend((!topic.name.starts_with("__")).then_some(Guarantee::Acknowledge(key)));
-                duties.extend([Guarantee::TellOffsets(key), Guarantee::DescribeGroup(key)].into_iter().filter(|_| topic.name == OFFSETS));
+                duties.extend([Guarantee::TellOffsets(key), Guarantee::DescribeGroup(key)].into_iter().filter(|_| topic.name == OFFSETS_TOPIC));
                 duties.retain(&is_due);
                 if !duties.is_empty() {
-                    debts.extend(self.targets_of(&format!("{}-{index}", topic.name), key, partition, has_quorum, duties));
+                    due_probe_targets.extend(self.targets_of(&format!("{}-{index}", topic.name), key, partition, has_quorum, duties));
                 }
             }
         }
-        debts
+        due_probe_targets
     }
 
-    fn targets_of(&self, name: &str, key: Key, partition: &PartitionRegistration, has_quorum: bool, duties: Vec<Guarantee>) -> Vec<ProbeTarget> {
+    fn targets_of(&self, name: &str, key: PartitionKey, partition: &PartitionRegistration, has_quorum: bool, duties: Vec<Guarantee>) -> Vec<ProbeTarget> {
         let is_healthy = |id: &i32| self.machine(*id).is_some_and(|machine| self.is_healthy_for(machine, name));
         let leader = self.machine(partition.leader);
         let leads_soundly = is_healthy(&partition.leader);
-        let must_yield = !partition.has_leader() || leader.is_some_and(|machine| self.must_yield(machine, name));
-        let finds_leader = leads_soundly || (must_yield && partition.isr.iter().any(is_healthy));
+        let must_lose_leadership = !partition.has_leader() || leader.is_some_and(|machine| self.must_lose_leadership(machine, name));
+        let finds_leader = leads_soundly || (must_lose_leadership && partition.isr.iter().any(is_healthy));
         // A replica outside the ISR may need the store to catch up, and so may a repair.
-        let lacks_store = self.world.checker.was_tiered(key) && !self.has_store(has_quorum);
+        let lacks_store = self.world.checker.was_tiered(key) && !self.is_store_available(has_quorum);
         let able = if lacks_store { &partition.isr[..] } else { &partition.replicas[..] };
         let has_enough = able.iter().filter(|id| is_healthy(id)).count() >= MIN_INSYNC_REPLICAS.min(partition.replicas.len());
         let is_whole = self.world.damaged_segment(key).is_none_or(|(index, damage)| {
@@ -143,7 +143,7 @@ impl<'a> ClusterHealth<'a> {
     }
 
     /// Returns whether the object store is healthy and its metadata topics must be available.
-    fn has_store(&self, has_quorum: bool) -> bool {
+    fn is_store_available(&self, has_quorum: bool) -> bool {
         let mut topics = TIERING_TOPICS.into_iter().filter_map(|name| self.image.topics.topic(name));
         self.world.store.illnesses.is_empty()
             && topics.all(|topic| {
@@ -185,7 +185,7 @@ impl<'a> ClusterHealth<'a> {
     }
 
     /// Returns whether a node has ended, is paused, or is cut off from all the other `hosts`.
-    fn is_gone(&self, machine: &Machine, hosts: &[Host]) -> bool {
+    fn is_unreachable(&self, machine: &Machine, hosts: &[Host]) -> bool {
         let cut = &self.world.kernel.network.cut;
         let is_cut = |&other: &Host| cut.contains(&(machine.host, other)) && cut.contains(&(other, machine.host));
         let others: Vec<Host> = hosts.iter().copied().filter(|&other| other != machine.host).collect();
@@ -193,10 +193,10 @@ impl<'a> ClusterHealth<'a> {
     }
 
     /// Returns whether a leader must lose its partition. A partly isolated one may keep it.
-    fn must_yield(&self, machine: &Machine, name: &str) -> bool {
+    fn must_lose_leadership(&self, machine: &Machine, name: &str) -> bool {
         let health = |place: usize| self.world.kernel.disks[machine.disks[place]].health;
         let has_failed = || matches!(*self.disks_with(machine, name), [place] if !matches!(health(place), Health::Good | Health::Full(_)));
-        self.is_gone(machine, &self.world.plan.controllers) || (self.is_healthy(machine) && has_failed())
+        self.is_unreachable(machine, &self.world.plan.controllers) || (self.is_healthy(machine) && has_failed())
     }
 
     /// Returns whether most controllers are healthy, and the active one is healthy or must resign.
@@ -204,6 +204,6 @@ impl<'a> ClusterHealth<'a> {
         let voters = &self.world.plan.controllers;
         let sound = voters.iter().filter_map(|&id| self.machine(id.into())).filter(|machine| self.is_healthy(machine));
         let active = self.world.checker.active_controller().and_then(|id| self.machine(id));
-        2 * sound.count() > voters.len() && active.is_some_and(|machine| self.is_healthy(machine) || self.is_gone(machine, voters))
+        2 * sound.count() > voters.len() && active.is_some_and(|machine| self.is_healthy(machine) || self.is_unreachable(machine, voters))
     }
 }

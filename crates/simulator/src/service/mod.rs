@@ -13,29 +13,29 @@ use ottla_wire::internal::Collect;
 
 use self::guarantees::{Guarantee, ClusterHealth};
 use self::probes::Probes;
-use crate::chance::within;
+use crate::chance::random_in;
 use crate::kernel::network::Host;
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::violation::Violation;
 use crate::world::World;
 
 /// A delayed response, a controller election and an ISR shrink in a row take about 30 seconds.
-const SERVES_WITHIN_NS: u64 = 45 * SECOND;
+const AVAILABILITY_TIMEOUT_NS: u64 = 45 * SECOND;
 
 /// A node that is unresponsive for longer loses its session, or its role as active controller.
-const ANSWERS_WITHIN_NS: u64 = 2 * SECOND;
+const RESPONSE_TIMEOUT_NS: u64 = 2 * SECOND;
 
 /// How much of each partition is read from the store.
 const REMOTE_READ_OFFSETS: i64 = 8;
 
 /// Probes all required operations each second for `duration_ns`. `suspects` have network faults.
-pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) -> Result<()> {
+pub(crate) fn probe_availability(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) -> Result<()> {
     let end_ns = world.kernel.now_ns + duration_ns;
     world.log_event("service", "is checked");
     let mut probes = Probes::default();
     let mut remote_reads = world.checker.offloaded();
     for offsets in remote_reads.values_mut() {
-        let first = within(&mut world.random, offsets.clone());
+        let first = random_in(&mut world.random, offsets.clone());
         *offsets = first..offsets.end.min(first + REMOTE_READ_OFFSETS);
     }
     // When each operation last succeeded, and since when it has been required.
@@ -44,27 +44,27 @@ pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) 
     loop {
         let now_ns = world.kernel.now_ns;
         let is_due = |duty: &Guarantee| done.get(duty).is_none_or(|&at_ns| at_ns + SECOND <= now_ns.min(end_ns));
-        let debts = ClusterHealth::new(world, suspects).debts(&remote_reads, is_due);
-        let owed: BTreeSet<&Guarantee> = debts.iter().filter(|debt| debt.must_succeed).map(|debt| &debt.duty).collect_set();
+        let due_probe_targets = ClusterHealth::new(world, suspects).due_probe_targets(&remote_reads, is_due);
+        let owed: BTreeSet<&Guarantee> = due_probe_targets.iter().filter(|debt| debt.must_succeed).map(|debt| &debt.duty).collect_set();
         owed_since.retain(|duty, _| owed.contains(duty));
         for duty in owed {
             let waited_ns = now_ns - *owed_since.entry(duty.clone()).or_insert(now_ns);
-            if waited_ns > if matches!(duty, Guarantee::Answer(..)) { ANSWERS_WITHIN_NS } else { SERVES_WITHIN_NS } {
+            if waited_ns > if matches!(duty, Guarantee::Answer(..)) { RESPONSE_TIMEOUT_NS } else { AVAILABILITY_TIMEOUT_NS } {
                 // Report data loss first, since it is the likelier root cause.
-                world.checker.check_suspicions()?;
+                world.checker.check_suspected_violations()?;
                 let detail =
                     format!("{} for {} s; {}", duty.describe(&world.checker.image()), waited_ns / SECOND, probes.last_answer(duty));
                 return Err(Violation { invariant: duty.invariant(), detail }.into());
             }
         }
-        if debts.is_empty() && now_ns >= end_ns {
+        if due_probe_targets.is_empty() && now_ns >= end_ns {
             probes.hang_up(world);
             world.log_event("service", "is as it should be");
             return Ok(());
         }
-        probes.send(world, &debts)?;
+        probes.send(world, &due_probe_targets)?;
         world.run_for(100 * MILLISECOND)?;
-        let tried = debts.iter().filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty)).map(|debt| debt.duty.clone());
+        let tried = due_probe_targets.iter().filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty)).map(|debt| debt.duty.clone());
         for duty in tried.collect::<Vec<_>>().into_iter().chain(probes.collect(world)?) {
             owed_since.remove(&duty);
             done.insert(duty, world.kernel.now_ns);

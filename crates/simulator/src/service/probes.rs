@@ -22,18 +22,18 @@ use crate::kernel::network::{Host, SocketId, address_of};
 use crate::kernel::{MILLISECOND, SECOND, WALL_OFFSET_NS};
 use crate::load::SMALL_FETCH_BYTES;
 use crate::plan::{BROKER_PORT, OFFSETS_PARTITIONS};
-use crate::checker::Key;
+use crate::checker::PartitionKey;
 use crate::world::World;
 
 /// The host from which the probes come.
-const PROBER: Host = 99;
+const PROBE_HOST: Host = 99;
 
 /// The timeout of a probe, and the backoff before a failed one is retried.
 const TIMEOUT_NS: u64 = 3 * SECOND;
 const BACKOFF_NS: u64 = 500 * MILLISECOND;
 
 /// Each partition may need an fsync, and all must finish within the probe timeout.
-const PARTITIONS_IN_A_WRITE: usize = 20;
+const PARTITIONS_PER_PRODUCE: usize = 20;
 
 enum ProbeResult {
     Done,
@@ -69,11 +69,11 @@ impl Probes {
     }
 
     /// Sends a probe for each check that has none in flight.
-    pub(super) fn send(&mut self, world: &mut World<'_>, debts: &[ProbeTarget]) -> Result<()> {
+    pub(super) fn send(&mut self, world: &mut World<'_>, due_probe_targets: &[ProbeTarget]) -> Result<()> {
         let asked: BTreeSet<Guarantee> = self.under_way.iter().flat_map(|probe| probe.duties.clone()).collect_set();
         // A request waits for its slowest partition, so those of a failing leader get their own.
-        let mut writes: BTreeMap<(Host, bool), Vec<Key>> = BTreeMap::new();
-        for ProbeTarget { duty, target_node, .. } in debts.iter().filter(|debt| !asked.contains(&debt.duty)) {
+        let mut writes: BTreeMap<(Host, bool), Vec<PartitionKey>> = BTreeMap::new();
+        for ProbeTarget { duty, target_node, .. } in due_probe_targets.iter().filter(|debt| !asked.contains(&debt.duty)) {
             let has_rested = self.failures.get(duty).is_none_or(|(at_ns, _)| at_ns + BACKOFF_NS <= world.kernel.now_ns);
             let Some((host, is_sound)) = target_node.filter(|_| has_rested) else { continue };
             let broker = (host, BROKER_PORT);
@@ -82,16 +82,16 @@ impl Probes {
                 Guarantee::Acknowledge(key) => writes.entry((host, is_sound)).or_default().push(key),
                 Guarantee::Read(key, first, last) => self.read(world, host, key, first, last)?,
                 Guarantee::TellOffsets((_, index)) => {
-                    let groups = vec![OffsetFetchRequestGroup { group_id: group_in(index)?, topics: None, ..Default::default() }];
+                    let groups = vec![OffsetFetchRequestGroup { group_id: find_group_for_partition(index)?, topics: None, ..Default::default() }];
                     self.ask(world, broker, &OffsetFetchRequest { groups, ..Default::default() }, 8, duty)?;
                 }
                 Guarantee::DescribeGroup((_, index)) => {
-                    self.ask(world, broker, &DescribeGroupsRequest { groups: vec![group_in(index)?], ..Default::default() }, 5, duty)?;
+                    self.ask(world, broker, &DescribeGroupsRequest { groups: vec![find_group_for_partition(index)?], ..Default::default() }, 5, duty)?;
                 }
             }
         }
         for ((host, _), keys) in writes {
-            keys.chunks(PARTITIONS_IN_A_WRITE).try_for_each(|keys| self.write(world, host, keys))?;
+            keys.chunks(PARTITIONS_PER_PRODUCE).try_for_each(|keys| self.write(world, host, keys))?;
         }
         Ok(())
     }
@@ -102,11 +102,11 @@ impl Probes {
         self.call(world, to, (request, version), vec![duty.clone()], move |response| {
             let mut error = 0;
             response.each_error_code(&mut |code| error = if code == 0 { error } else { code });
-            vec![(duty, ProbeResult::of(error))]
+            vec![(duty, ProbeResult::from_error_code(error))]
         })
     }
 
-    fn write(&mut self, world: &mut World<'_>, host: Host, keys: &[Key]) -> Result<()> {
+    fn write(&mut self, world: &mut World<'_>, host: Host, keys: &[PartitionKey]) -> Result<()> {
         let mut topic_data = Vec::new();
         for of_topic in keys.chunk_by(|a, b| a.0 == b.0) {
             let topic_id = of_topic[0].0;
@@ -123,12 +123,12 @@ impl Probes {
         let request = ProduceRequest { acks: -1, timeout_ms: 2000, topic_data, ..Default::default() };
         self.call(world, (host, BROKER_PORT), (&request, 13), keys.iter().copied().map(Guarantee::Acknowledge).collect(), |response| {
             let all = response.responses.iter().flat_map(|topic| topic.partition_responses.iter().map(|answer| (topic.topic_id, answer)));
-            all.map(|(topic_id, answer)| (Guarantee::Acknowledge((topic_id, answer.index)), ProbeResult::of(answer.error_code))).collect()
+            all.map(|(topic_id, answer)| (Guarantee::Acknowledge((topic_id, answer.index)), ProbeResult::from_error_code(answer.error_code))).collect()
         })
     }
 
     /// Fetches the next part of a range. The invariant checker detects skipped records on the wire.
-    fn read(&mut self, world: &mut World<'_>, host: Host, key: Key, first: i64, last: i64) -> Result<()> {
+    fn read(&mut self, world: &mut World<'_>, host: Host, key: PartitionKey, first: i64, last: i64) -> Result<()> {
         let duty = Guarantee::Read(key, first, last);
         let fetch_offset = self.read_positions.get(&duty).copied().unwrap_or(first);
         // Only completed transactions are uploaded, so `read_committed` can read these too.
@@ -166,7 +166,7 @@ impl Probes {
         judge: impl FnOnce(R::Response) -> Vec<(Guarantee, ProbeResult)> + 'static,
     ) -> Result<()> {
         let (bytes, sent_ns) = (encode_request(0, Some("probe"), request, version)?.to_bytes(), world.kernel.now_ns);
-        let socket = world.kernel.network.call(PROBER, SocketAddrV4::new(address_of(host), port), bytes.to_vec(), sent_ns);
+        let socket = world.kernel.network.call(PROBE_HOST, SocketAddrV4::new(address_of(host), port), bytes.to_vec(), sent_ns);
         world.checker.sent(None, socket, false, &bytes)?;
         let judge: ResponseCheck = Box::new(move |reader| {
             decode_response_header(reader, R::KEY, version)?;
@@ -216,13 +216,13 @@ impl Probes {
 }
 
 impl ProbeResult {
-    fn of(error_code: i16) -> ProbeResult {
+    fn from_error_code(error_code: i16) -> ProbeResult {
         if error_code == 0 { ProbeResult::Done } else { ProbeResult::Refused(error_code) }
     }
 }
 
 /// Returns a group that maps to this `__consumer_offsets` partition, preferably a workload's.
-fn group_in(partition: i32) -> Result<String> {
+fn find_group_for_partition(partition: i32) -> Result<String> {
     let is_there = |group: &&str| (hash_code(group) % OFFSETS_PARTITIONS).abs() == partition;
     Ok(["readers", "copiers", "a", "b"].into_iter().find(is_there).context("no group for a partition")?.to_owned())
 }

@@ -19,7 +19,7 @@ pub(super) struct Request {
 
 impl Request {
     /// Takes the first request out of these bytes, if it is whole.
-    pub(super) fn take(received: &mut BytesMut) -> Result<Option<Request>> {
+    pub(super) fn parse_next(received: &mut BytesMut) -> Result<Option<Request>> {
         let mut fields = [httparse::EMPTY_HEADER; 32];
         let mut head = httparse::Request::new(&mut fields);
         let httparse::Status::Complete(head_len) = head.parse(&received[..]).map_err(anyhow::Error::msg)? else { return Ok(None) };
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn a_request_counts_only_when_its_last_byte_has_arrived() {
         let bytes = b"POST /b/a%20b?delete&prefix=x%2F HTTP/1.1\r\nContent-Length: 2\r\n\r\nhi";
-        let take = |len: usize| Request::take(&mut BytesMut::from(&bytes[..len])).expect("valid");
+        let take = |len: usize| Request::parse_next(&mut BytesMut::from(&bytes[..len])).expect("valid");
         assert!((0..bytes.len()).all(|len| take(len).is_none()));
         let request = take(bytes.len()).expect("whole");
         assert_eq!((&*request.path, &*request.query["prefix"], &request.body[..]), ("/b/a b", "x/", &b"hi"[..]));

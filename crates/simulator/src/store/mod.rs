@@ -65,7 +65,7 @@ pub(crate) struct ActiveFault {
 
 /// An object store request and its outcome.
 #[derive(Debug)]
-pub(crate) struct Exchange {
+pub(crate) struct CompletedRequest {
     pub(crate) from: Host,
     pub(crate) operation: Operation,
     pub(crate) keys: Vec<String>,
@@ -73,18 +73,18 @@ pub(crate) struct Exchange {
     pub(crate) status: Option<u16>,
 }
 
-struct Pending {
+struct PendingRequest {
     due_ns: u64,
     socket: SocketId,
     request: Request,
-    exchange: Exchange,
+    exchange: CompletedRequest,
 }
 
 pub(crate) struct Store {
     pub(crate) illnesses: Vec<ActiveFault>,
     bucket: Bucket,
     unfinished: BTreeMap<SocketId, BytesMut>,
-    pending: Vec<Pending>,
+    pending: Vec<PendingRequest>,
     max_latency_ns: u64,
     random: Random,
 }
@@ -114,14 +114,14 @@ impl Store {
         let (bytes, has_ended) = network.take_received(socket);
         let unfinished = self.unfinished.entry(socket).or_default();
         unfinished.extend_from_slice(&bytes);
-        while let Some(request) = Request::take(unfinished)? {
-            let operation = Operation::of(&request)?;
+        while let Some(request) = Request::parse_next(unfinished)? {
+            let operation = Operation::from_request(&request)?;
             let mut possible =
                 self.illnesses.iter().filter(|it| it.store_fault.affects(operation) && it.only_for.is_none_or(|host| host == from));
             let store_fault = possible.find(|it| self.random.one_in(it.one_in)).map(|it| it.store_fault);
             let most_ns = if store_fault == Some(StoreFault::Slow) { pick(&mut self.random, &[1, 4, 20]) * SECOND } else { self.max_latency_ns };
-            let exchange = Exchange { from, operation, keys: s3::keys(&request), store_fault, status: None };
-            self.pending.push(Pending { due_ns: now_ns + self.random.below(most_ns), socket, request, exchange });
+            let exchange = CompletedRequest { from, operation, keys: s3::keys(&request), store_fault, status: None };
+            self.pending.push(PendingRequest { due_ns: now_ns + self.random.below(most_ns), socket, request, exchange });
         }
         if has_ended {
             self.unfinished.remove(&socket);
@@ -135,9 +135,9 @@ impl Store {
     }
 
     /// Executes the next request that is due.
-    pub(crate) fn serve(&mut self, network: &mut Network, now_ns: u64) -> Result<Option<Exchange>> {
+    pub(crate) fn serve(&mut self, network: &mut Network, now_ns: u64) -> Result<Option<CompletedRequest>> {
         let Some(index) = self.pending.iter().position(|pending| pending.due_ns <= now_ns) else { return Ok(None) };
-        let Pending { socket, request, mut exchange, .. } = self.pending.remove(index);
+        let PendingRequest { socket, request, mut exchange, .. } = self.pending.remove(index);
         if exchange.store_fault == Some(StoreFault::Silent) {
             return Ok(Some(exchange));
         }
@@ -174,7 +174,7 @@ impl Store {
             Some(StoreFault::NoDeletes) => Ok(error(403, "AccessDenied")),
             Some(StoreFault::LostAnswers) => self.bucket.answer(request, now_ns).map(|_| error(500, "InternalError")),
             Some(StoreFault::LostWrites) => self.bucket.clone().answer(request, now_ns),
-            Some(StoreFault::FalseNotFound) if Operation::of(request)? == Operation::List => {
+            Some(StoreFault::FalseNotFound) if Operation::from_request(request)? == Operation::List => {
                 let (mut shown, hides_one_in) = (self.bucket.clone(), pick(&mut self.random, &[1, 5]));
                 shown.objects.retain(|_, _| !self.random.one_in(hides_one_in));
                 shown.answer(request, now_ns)

@@ -11,7 +11,7 @@ use super::http::{Request, Response};
 use crate::kernel::WALL_OFFSET_NS;
 
 /// Far below S3's 1,000 keys, so that pagination is exercised.
-const KEYS_IN_A_PAGE: usize = 100;
+const KEYS_PER_PAGE: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -23,7 +23,7 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    pub(super) fn of(request: &Request) -> Result<Operation> {
+    pub(super) fn from_request(request: &Request) -> Result<Operation> {
         Ok(match &*request.method {
             "GET" if request.query.contains_key("list-type") => Operation::List,
             "POST" if request.query.contains_key("delete") => Operation::Delete,
@@ -67,7 +67,7 @@ impl Bucket {
     pub(super) fn answer(&mut self, request: &Request, now_ns: u64) -> Result<Response> {
         let keys = keys(request);
         let key = keys.first().context("a request without a key")?;
-        match Operation::of(request)? {
+        match Operation::from_request(request)? {
             Operation::Get | Operation::Head => self.get(key, request),
             Operation::Put => self.put(key, request, now_ns),
             Operation::List => Ok(self.list(key, request)),
@@ -120,14 +120,14 @@ impl Bucket {
         });
         let names: BTreeSet<&str> = names.filter(|name| *name > after).collect_set();
         let (mut objects, mut folders, mut next) = (String::new(), String::new(), String::new());
-        for name in names.iter().take(KEYS_IN_A_PAGE) {
+        for name in names.iter().take(KEYS_PER_PAGE) {
             if let Some(Object { content, modified, .. }) = self.objects.get(*name) {
                 let size = content.len();
                 objects += &format!("<Contents><Key>{name}</Key><Size>{size}</Size><LastModified>{modified:.3}</LastModified></Contents>");
             } else {
                 folders += &format!("<CommonPrefixes><Prefix>{name}</Prefix></CommonPrefixes>");
             }
-            if names.len() > KEYS_IN_A_PAGE {
+            if names.len() > KEYS_PER_PAGE {
                 next = format!("<NextContinuationToken>{name}</NextContinuationToken>");
             }
         }

@@ -88,20 +88,20 @@ impl Display for Window {
 
 impl Case {
     /// Returns the runs of one entry of `tests`.
-    pub(crate) fn runs(stem: &str, json: &Json) -> Result<Vec<Case>, String> {
+    pub(crate) fn expand_runs(stem: &str, json: &Json) -> Result<Vec<Case>, String> {
         let name = json.required("name")?;
-        Case::variants(format!("{stem} - {name}"), json).map_err(|reason| format!("the case '{name}': {reason}"))
+        Case::expand_variants(format!("{stem} - {name}"), json).map_err(|reason| format!("the case '{name}': {reason}"))
     }
 
-    fn variants(name: String, json: &Json) -> Result<Vec<Case>, String> {
+    fn expand_variants(name: String, json: &Json) -> Result<Vec<Case>, String> {
         let mut base = Case {
             name,
             statements: json.texts("statements")?.into_iter().map(str::to_owned).collect(),
             properties: json.object("properties")?.into_iter().flat_map(Json::plain_members).collect(),
             reads_doubles: false,
-            topics: json.list("topics")?.iter().map(topic).collect::<Result<_, _>>()?,
-            inputs: records(json, "inputs")?,
-            outputs: records(json, "outputs")?,
+            topics: json.list("topics")?.iter().map(parse_topic).collect::<Result<_, _>>()?,
+            inputs: parse_records(json, "inputs")?,
+            outputs: parse_records(json, "outputs")?,
             json: json.clone(),
         };
         if base.statements.is_empty() {
@@ -146,7 +146,7 @@ impl Case {
     }
 }
 
-fn topic(json: &Json) -> Result<CaseTopic, String> {
+fn parse_topic(json: &Json) -> Result<CaseTopic, String> {
     let mut schemas = Vec::new();
     for part in [Part::Key, Part::Value] {
         let field = |rest: &str| format!("{}{rest}", part.name());
@@ -175,12 +175,12 @@ fn schema_text(schema: &Json, format: Option<&str>) -> Result<SchemaText, String
     Ok(SchemaText { schema_type, text: text.into(), references: Vec::new() })
 }
 
-pub(crate) fn records(json: &Json, name: &str) -> Result<Vec<Record>, String> {
-    let read = |(index, json)| record(json).map_err(|reason| format!("{name}[{index}]: {reason}"));
+pub(crate) fn parse_records(json: &Json, name: &str) -> Result<Vec<Record>, String> {
+    let read = |(index, json)| parse_record(json).map_err(|reason| format!("{name}[{index}]: {reason}"));
     json.list(name)?.iter().enumerate().map(read).collect()
 }
 
-fn record(json: &Json) -> Result<Record, String> {
+fn parse_record(json: &Json) -> Result<Record, String> {
     let header = |json: &Json| {
         let value = json.text("VALUE")?.map(|value| STANDARD.decode(value).map_err(|_| "a header's VALUE is not Base64")).transpose()?;
         Ok(RecordHeader { key: json.text("KEY")?.ok_or("a header has no KEY")?.to_owned().into(), value: value.map(Into::into) })
@@ -190,12 +190,12 @@ fn record(json: &Json) -> Result<Record, String> {
         key: json["key"].clone(),
         value: json.get("value").ok_or("the field 'value' is missing; null is a tombstone")?.clone(),
         timestamp: json.number("timestamp")?,
-        window: json.object("window")?.map(window).transpose()?,
+        window: json.object("window")?.map(parse_window).transpose()?,
         headers: json.list("headers")?.iter().map(header).collect::<Result<_, String>>()?,
     })
 }
 
-fn window(json: &Json) -> Result<Window, String> {
+fn parse_window(json: &Json) -> Result<Window, String> {
     let is_session = match json.required("type")?.to_lowercase().as_str() {
         "session" => true,
         "time" => false,

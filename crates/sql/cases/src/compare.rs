@@ -25,12 +25,12 @@ pub(crate) struct Checks {
 }
 
 /// Returns the first part of the record that is not as expected.
-pub(crate) fn difference(expected: &Record, actual: &DecodedRecord, checks: Checks) -> Option<&'static str> {
+pub(crate) fn first_mismatch(expected: &Record, actual: &DecodedRecord, checks: Checks) -> Option<&'static str> {
     let timestamp = expected.timestamp.filter(|timestamp| *timestamp != 0 || checks.zero_timestamps);
     let parts = [
-        ("key", matches(&expected.key, &actual.key)),
+        ("key", matches_expected(&expected.key, &actual.key)),
         ("window", expected.window == actual.window),
-        ("value", matches(&expected.value, &actual.value)),
+        ("value", matches_expected(&expected.value, &actual.value)),
         ("headers", !checks.headers || expected.headers == actual.headers),
         ("timestamp", timestamp.is_none_or(|timestamp| timestamp == actual.timestamp)),
     ];
@@ -41,7 +41,7 @@ pub(crate) fn difference(expected: &Record, actual: &DecodedRecord, checks: Chec
 pub(crate) fn check_topic(topic: &str, expected: &[&Record], actual: &[DecodedRecord], checks: Checks) -> Result<(), String> {
     let mut pairs = expected.iter().zip(actual).enumerate();
     let wrong = pairs.find_map(|(index, (expected, actual))| {
-        let part = difference(expected, actual, checks)?;
+        let part = first_mismatch(expected, actual, checks)?;
         Some(format!("message {index}: Expected {} but was {}; look at the {part}", show_expected(expected), show_actual(actual)))
     });
     if expected.len() == actual.len() {
@@ -55,7 +55,7 @@ pub(crate) fn check_topic(topic: &str, expected: &[&Record], actual: &[DecodedRe
 }
 
 fn show_expected(record: &Record) -> String {
-    show(&record.key.to_string(), record.window, &record.value.to_string(), record.timestamp, &record.headers)
+    format_record(&record.key.to_string(), record.window, &record.value.to_string(), record.timestamp, &record.headers)
 }
 
 fn show_actual(record: &DecodedRecord) -> String {
@@ -64,10 +64,10 @@ fn show_actual(record: &DecodedRecord) -> String {
         let written = write_plain(&mut out, &Data::schemaless(value.clone()), style);
         written.map_or_else(|_| value.to_string(), |()| String::from_utf8_lossy(&out).into_owned())
     };
-    show(&json(&record.key), record.window, &json(&record.value), Some(record.timestamp), &record.headers)
+    format_record(&json(&record.key), record.window, &json(&record.value), Some(record.timestamp), &record.headers)
 }
 
-fn show(key: &str, window: Option<Window>, value: &str, timestamp: Option<i64>, headers: &[RecordHeader]) -> String {
+fn format_record(key: &str, window: Option<Window>, value: &str, timestamp: Option<i64>, headers: &[RecordHeader]) -> String {
     let mut text = format!("<{key}{}, {value}>", window.map(|window| window.to_string()).unwrap_or_default());
     text.extend(timestamp.map(|timestamp| format!(" with timestamp={timestamp}")));
     for RecordHeader { key, value } in headers {
@@ -76,11 +76,11 @@ fn show(key: &str, window: Option<Window>, value: &str, timestamp: Option<i64>, 
     text
 }
 
-fn matches(expected: &Json, actual: &Value) -> bool {
-    fits(expected, actual, 0)
+fn matches_expected(expected: &Json, actual: &Value) -> bool {
+    matches_at_depth(expected, actual, 0)
 }
 
-fn fits(expected: &Json, actual: &Value, depth: usize) -> bool {
+fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
     match (expected, actual) {
         (Json::Null, Value::Null) => true,
         // Protobuf has no null for bytes, so ksqlDB's runner takes an empty column for one.
@@ -91,9 +91,9 @@ fn fits(expected: &Json, actual: &Value, depth: usize) -> bool {
         (Json::Number(text), Value::Decimal(actual)) if text.parse::<i64>().is_ok() => {
             actual.fractional_digit_count() <= 0 && expected.as_decimal().is_some_and(|expected| expected == **actual)
         }
-        (Json::String(text) | Json::Number(text), Value::Decimal(actual)) => decimal::parse(text).is_some_and(|it| is_same(&it, actual)),
-        (Json::Number(text), Value::Float64(actual)) => is_near(text, *actual),
-        (Json::Number(text), Value::Float32(actual)) => text.parse() == Ok(*actual) || is_near(text, f64::from(*actual)),
+        (Json::String(text) | Json::Number(text), Value::Decimal(actual)) => decimal::parse(text).is_some_and(|it| is_same_decimal(&it, actual)),
+        (Json::Number(text), Value::Float64(actual)) => is_within_tolerance(text, *actual),
+        (Json::Number(text), Value::Float32(actual)) => text.parse() == Ok(*actual) || is_within_tolerance(text, f64::from(*actual)),
         (Json::Number(_), _) => {
             let whole = match *actual {
                 Value::Date(number) | Value::Time(number) => Some(number.into()),
@@ -103,7 +103,7 @@ fn fits(expected: &Json, actual: &Value, depth: usize) -> bool {
             whole.is_some() && whole == expected.as_decimal().map(|number| decimal::long_value(&number))
         }
         (Json::Array(expected), Value::Array(actual)) => {
-            expected.len() == actual.len() && expected.iter().zip(actual).all(|(expected, actual)| fits(expected, actual, depth + 2))
+            expected.len() == actual.len() && expected.iter().zip(actual).all(|(expected, actual)| matches_at_depth(expected, actual, depth + 2))
         }
         (Json::Object(expected), Value::Struct(_) | Value::Map(_)) => {
             let actual: HashMap<String, &Value> = match actual {
@@ -112,17 +112,17 @@ fn fits(expected: &Json, actual: &Value, depth: usize) -> bool {
                 _ => HashMap::new(),
             };
             let member = |name: &str| actual.get(name).filter(|value| !value.is_null()).or_else(|| actual.get(&name.to_uppercase()));
-            expected.len() == actual.len() && expected.iter().all(|(name, it)| fits(it, member(name).unwrap_or(&&Value::Null), depth + 1))
+            expected.len() == actual.len() && expected.iter().all(|(name, it)| matches_at_depth(it, member(name).unwrap_or(&&Value::Null), depth + 1))
         }
         _ => false,
     }
 }
 
-fn is_near(expected: &str, actual: f64) -> bool {
+fn is_within_tolerance(expected: &str, actual: f64) -> bool {
     expected.parse().is_ok_and(|expected: f64| (expected - actual).abs() < TOLERANCE)
 }
 
 /// Returns whether two decimals have the same value and the same scale.
-pub(crate) fn is_same(one: &BigDecimal, other: &BigDecimal) -> bool {
+pub(crate) fn is_same_decimal(one: &BigDecimal, other: &BigDecimal) -> bool {
     one.as_bigint_and_scale() == other.as_bigint_and_scale()
 }

@@ -7,7 +7,7 @@ use ottla_sql_language::split;
 use ottla_wire::internal::SharedSort;
 use regex::Regex;
 
-use crate::case::{Case, records};
+use crate::case::{Case, parse_records};
 use crate::json::Getters;
 use crate::outcome::{Outcome, Summary, CaseStatus};
 use crate::schedule::{Job, TIME_LIMIT, run_all};
@@ -31,10 +31,10 @@ pub fn run(paths: &[PathBuf], options: &Options, report: &mut dyn FnMut(&Outcome
     let filter = filter.map_err(|error| format!("the filter is not a regular expression: {}", last_line(&error.to_string())))?;
     let (mut files, mut jobs) = (Vec::new(), Vec::new());
     for path in paths {
-        if path.is_dir() { collect(path, options, &mut HashSet::new(), &mut files)? } else { files.push((path.clone(), true)) }
+        if path.is_dir() { collect_files(path, options, &mut HashSet::new(), &mut files)? } else { files.push((path.clone(), true)) }
     }
     for (file, is_named) in files {
-        jobs.extend(jobs_of(&file, is_named, options).map_err(|reason| format!("cannot read {}: {reason}", file.display()))?);
+        jobs.extend(load_jobs(&file, is_named, options).map_err(|reason| format!("cannot read {}: {reason}", file.display()))?);
     }
     let found = jobs.len();
     jobs.retain(|job| filter.as_ref().is_none_or(|filter| filter.is_match(&job.name)));
@@ -50,7 +50,7 @@ pub fn run_files(statements: &Path, inputs: Option<&Path>, outputs: &Path) -> Re
     let about = |file: &Path, reason| format!("cannot read {}: {reason}", file.display());
     let read = |file: &Path, field: &str| {
         let json = read_text(file).and_then(|text| crate::json::parse_with_comments(&text));
-        let found = json.and_then(|json| json.get(field).map_or(Err(format!("the field '{field}' is missing")), |_| records(&json, field)));
+        let found = json.and_then(|json| json.get(field).map_or(Err(format!("the field '{field}' is missing")), |_| parse_records(&json, field)));
         found.map_err(|reason| about(file, reason))
     };
     let script = read_text(statements).map_err(|reason| about(statements, reason))?;
@@ -78,7 +78,7 @@ fn has_extension(file: &Path, extension: &str) -> bool {
 }
 
 /// `seen` holds the real paths of the folders so far, because a link can lead back to one.
-fn collect(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, files: &mut Vec<(PathBuf, bool)>) -> Result<(), String> {
+fn collect_files(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, files: &mut Vec<(PathBuf, bool)>) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("cannot read {}: {error}", folder.display());
     if !seen.insert(folder.canonicalize().map_err(failed)?) {
         return Ok(());
@@ -89,7 +89,7 @@ fn collect(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, files:
     entries.shared_sort();
     for entry in entries {
         if entry.is_dir() {
-            collect(&entry, options, seen, files)?;
+            collect_files(&entry, options, seen, files)?;
         } else if has_extension(&entry, "sql") || (has_extension(&entry, "json") && !options.only_sql) {
             files.push((entry, false));
         }
@@ -99,10 +99,10 @@ fn collect(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, files:
 
 /// Loads a file's cases. A file named by the user must have some; one found in a folder may be a
 /// script or data.
-fn jobs_of(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>, String> {
+fn load_jobs(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>, String> {
     let text = read_text(file)?;
     if !has_extension(file, "json") {
-        let tests = script::tests(&stem(file), &text, file)?;
+        let tests = script::parse_tests(&stem(file), &text, file)?;
         return if tests.is_empty() && is_named { Err("it has no --@test: directive".to_owned()) } else { Ok(tests) };
     }
     let json = crate::json::parse_with_comments(&text)?;
@@ -113,7 +113,7 @@ fn jobs_of(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>, S
     let is_rest = tests.iter().any(|test| test.get("responses").or(test.get("expectedError")).is_some());
     let mut jobs = Vec::new();
     for test in tests {
-        for case in Case::runs(&stem(file), test)? {
+        for case in Case::expand_runs(&stem(file), test)? {
             let (name, program) = (case.name.clone(), options.program.clone());
             jobs.push(match case.reason_to_skip() {
                 Some(reason) => Job { name, work: Box::new(|| CaseStatus::Skipped(reason)) },

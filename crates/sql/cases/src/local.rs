@@ -16,7 +16,7 @@ use crate::driver::{Driver, now};
 use crate::json::{Getters, Json};
 use crate::messages::contains_message;
 use crate::post::{self, KnownTopic};
-use crate::records::{Codec, TopicRecord, layout_of};
+use crate::records::{Codec, TopicRecord, topic_layout};
 use crate::test_env::TestEnv;
 
 enum CaseError {
@@ -35,7 +35,7 @@ impl From<String> for CaseError {
 
 pub(crate) fn run(case: &Case) -> Result<(), String> {
     let expected = case.json.object("expectedException")?;
-    let mut run = Run { case, world: TestEnv::of_case(case)?.0, queries: IndexMap::new(), written: BTreeMap::new(), incidents: Vec::new() };
+    let mut run = LocalCaseRun { case, world: TestEnv::from_case(case)?.0, queries: IndexMap::new(), written: BTreeMap::new(), incidents: Vec::new() };
     match (run.statements().and_then(|()| run.queries()), expected) {
         (Err(CaseError::Failure(reason)), _) => Err(reason),
         (Err(CaseError::Error(forms)), None) => Err(forms.into_iter().next().unwrap_or_default()),
@@ -58,7 +58,7 @@ fn check_error(expected: &Json, error: &str) -> Result<(), String> {
     }
 }
 
-struct Run<'a> {
+struct LocalCaseRun<'a> {
     case: &'a Case,
     world: TestEnv,
     queries: IndexMap<String, Arc<PersistentQuery>>,
@@ -67,7 +67,7 @@ struct Run<'a> {
     incidents: Vec<String>,
 }
 
-impl Run<'_> {
+impl LocalCaseRun<'_> {
     fn statements(&mut self) -> Result<(), CaseError> {
         let script = self.case.statements.join("\n");
         let mut pieces = split(&script);
@@ -107,7 +107,7 @@ impl Run<'_> {
     fn queries(&mut self) -> Result<(), CaseError> {
         let mut inputs = Vec::new();
         for record in &self.case.inputs {
-            let layout = layout_of(&self.world.engine, &record.topic)?;
+            let layout = topic_layout(&self.world.engine, &record.topic)?;
             let raw = Codec { layout: &layout, registry: &*self.world.registry, reads_doubles: false }.write(record)?;
             self.written.entry(record.topic.clone()).or_default().push(raw.clone());
             inputs.push((record.topic.as_str(), raw));
@@ -136,13 +136,13 @@ impl Run<'_> {
             return Err("test did not generate any queries.".to_owned());
         }
         for topic in case.outputs.iter().map(|record| &record.topic).collect_set() {
-            let layout = layout_of(&world.engine, topic)?;
+            let layout = topic_layout(&world.engine, topic)?;
             let codec = Codec { layout: &layout, registry: &*world.registry, reads_doubles: case.reads_doubles };
             let actual = self.written.get(topic).into_iter().flatten().map(|raw| codec.read(raw)).collect::<Result<Vec<_>, _>>()?;
             let expected: Vec<_> = case.outputs.iter().filter(|record| record.topic == *topic).collect();
             check_topic(topic, &expected, &actual, Checks { headers: true, zero_timestamps: !case.inputs.is_empty() })?;
         }
-        case.json.object("post")?.map_or(Ok(()), |post| post::check(post, &world.engine, &self.known_topics(), &*world.registry))
+        case.json.object("post")?.map_or(Ok(()), |post| post::check_post_conditions(post, &world.engine, &self.known_topics(), &*world.registry))
     }
 
     /// An internal topic counts once a query has written to it.
@@ -152,7 +152,7 @@ impl Run<'_> {
         let known = |(name, partitions): (String, Option<i32>)| {
             let is_sink = self.queries.values().any(|query| query.sink.as_ref().is_some_and(|sink| sink.topic == name));
             let given = self.case.topics.iter().find(|topic| topic.name == name && !is_sink);
-            Some(KnownTopic { layout: layout_of(&self.world.engine, &name).ok()?, partitions, given })
+            Some(KnownTopic { layout: topic_layout(&self.world.engine, &name).ok()?, partitions, given })
         };
         names.into_iter().filter_map(known).collect()
     }

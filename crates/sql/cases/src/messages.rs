@@ -1,7 +1,7 @@
 //! Matches an error message against the one that a test case expects.
 
 /// The parts of ksqlDB's messages that point to its own pages. Ours leave them out.
-const LINKS: [&str; 6] = [
+const KSQLDB_DOC_LINKS: [&str; 6] = [
     " See https://cnfl.io/queries for more info.",
     "See https://cnfl.io/2LV7ouS.",
     " (see https://github.com/confluentinc/ksql/issues/4239)",
@@ -12,7 +12,7 @@ const LINKS: [&str; 6] = [
 
 /// Returns whether `error` contains `expected`, ignoring documentation links.
 pub(crate) fn contains_message(error: &str, expected: &str) -> bool {
-    let words = LINKS.iter().fold(expected.to_owned(), |words, link| words.replace(link, ""));
+    let words = KSQLDB_DOC_LINKS.iter().fold(expected.to_owned(), |words, link| words.replace(link, ""));
     error.contains(&words)
 }
 
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_link_may_be_missing() {
+    fn message_match_ignores_only_doc_links() {
         let expected = "No GROUP BY. See https://cnfl.io/queries for more info.\nAdd EMIT CHANGES";
         assert!(contains_message("No GROUP BY.\nAdd EMIT CHANGES if you like.", expected));
         assert!(!contains_message("No GROUP BY.", expected));

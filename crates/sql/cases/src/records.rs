@@ -11,7 +11,7 @@ use ottla_data::{BigDecimal, Logical, SchemaRef, Struct, Type, Value};
 use ottla_java::decimal;
 use ottla_serdes::internal::Framed;
 use ottla_sql::{Engine, QueryTopic, Source, WindowType};
-use ottla_sql_formats::internal::{SchemaCodec, fit, message_name, options_of, unregistered_schema};
+use ottla_sql_formats::internal::{SchemaCodec, rescale_exact, message_name, options_of, unregistered_schema};
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, StoredSchema, subject};
 use ottla_sql_language::{Column, SqlType, double_text};
 use ottla_wire::internal::java::number::parse_double;
@@ -42,7 +42,7 @@ pub(crate) fn layout_of_source(source: &Source) -> QueryTopic {
 }
 
 /// Returns the layout of a topic, by the stream or table that has it.
-pub(crate) fn layout_of(engine: &Engine, topic: &str) -> Result<QueryTopic, String> {
+pub(crate) fn topic_layout(engine: &Engine, topic: &str) -> Result<QueryTopic, String> {
     let of_source = engine.sources().find(|source| source.topic == topic).map(|source| layout_of_source(source));
     let internal = || engine.queries().flat_map(|query| query.topics()).find(|own| own.name == topic);
     of_source.or_else(internal).ok_or_else(|| format!("no stream or table has the topic '{topic}'"))
@@ -114,9 +114,9 @@ impl Codec<'_> {
             _ if json.is_null() => return Ok(None),
             (Format::None, _) => return Ok(None),
             (Format::Json, _) => json.to_string().into_bytes(),
-            (Format::Kafka, Some(SqlType::Integer)) => parsed::<i32>(json)?.to_be_bytes().to_vec(),
+            (Format::Kafka, Some(SqlType::Integer)) => parse_scalar::<i32>(json)?.to_be_bytes().to_vec(),
             (Format::Kafka, Some(SqlType::BigInt)) => decimal::long_value(&number()?).to_be_bytes().to_vec(),
-            (Format::Kafka, Some(SqlType::Double)) => parsed::<f64>(json)?.to_be_bytes().to_vec(),
+            (Format::Kafka, Some(SqlType::Double)) => parse_scalar::<f64>(json)?.to_be_bytes().to_vec(),
             (Format::Kafka | Format::Delimited, _) => text()?,
             (format, _) => {
                 let subject = subject(&self.layout.name, part);
@@ -124,7 +124,7 @@ impl Codec<'_> {
                     Format::ProtobufNoSr => unregistered_schema(spec, &columns).map_err(|error| error.message)?,
                     _ => self.registry.latest(&subject).map_err(text_of)?.ok_or_else(|| format!("the subject {subject} has no schema"))?,
                 };
-                let physical = SchemaCodec::named(&stored, message_name(spec), options(spec)).map_err(text_of)?;
+                let physical = SchemaCodec::from_message_name(&stored, message_name(spec), options(spec)).map_err(text_of)?;
                 let mut bytes = if format.uses_registry() { physical.prefix().to_vec() } else { Vec::new() };
                 physical.write(&to_connect(json, physical.schema().ok_or("the registered schema has no type")?)?, &mut bytes).map_err(text_of)?;
                 bytes
@@ -135,10 +135,10 @@ impl Codec<'_> {
     fn value(self, part: Part, bytes: &[u8]) -> Result<Value, String> {
         let (spec, columns) = self.format(part);
         let size = |_| format!("it has {} bytes", bytes.len());
-        let read = |stored: &StoredSchema, path: &[i32], data| SchemaCodec::at(stored, path, options(spec))?.read(data);
+        let read = |stored: &StoredSchema, path: &[i32], data| SchemaCodec::from_message_indexes(stored, path, options(spec))?.read(data);
         Ok(match (spec.format, columns.first().map(|column| &column.sql_type)) {
             (Format::None, _) => Value::Null,
-            (Format::Json, _) => self.of_json(&crate::json::parse(str::from_utf8(bytes).map_err(text_of)?)?)?,
+            (Format::Json, _) => self.json_to_value(&crate::json::parse(str::from_utf8(bytes).map_err(text_of)?)?)?,
             (Format::Kafka, Some(SqlType::Integer)) => Value::Int32(i32::from_be_bytes(bytes.try_into().map_err(size)?)),
             (Format::Kafka, Some(SqlType::BigInt)) => Value::Int64(i64::from_be_bytes(bytes.try_into().map_err(size)?)),
             (Format::Kafka, Some(SqlType::Double)) => {
@@ -159,20 +159,20 @@ impl Codec<'_> {
         })
     }
 
-    fn of_json(self, json: &Json) -> Result<Value, String> {
+    fn json_to_value(self, json: &Json) -> Result<Value, String> {
         Ok(match json {
             Json::Null => Value::Null,
             Json::Bool(value) => Value::Boolean(*value),
             Json::String(text) => (**text).into(),
             Json::Number(text) => match text.parse() {
                 Ok(number) => Value::Int64(number),
-                Err(_) if self.reads_doubles => Value::Float64(parsed(json)?),
+                Err(_) if self.reads_doubles => Value::Float64(parse_scalar(json)?),
                 Err(_) => json.as_decimal().ok_or("a number is too large")?.into(),
             },
             Json::Double(number) => Value::Float64(*number),
-            Json::Array(items) => Value::Array(items.iter().map(|item| self.of_json(item)).collect::<Result<_, _>>()?),
+            Json::Array(items) => Value::Array(items.iter().map(|item| self.json_to_value(item)).collect::<Result<_, _>>()?),
             Json::Object(members) => {
-                Value::Map(members.iter().map(|(name, it)| Ok(((**name).into(), self.of_json(it)?))).collect::<Result<_, String>>()?)
+                Value::Map(members.iter().map(|(name, it)| Ok(((**name).into(), self.json_to_value(it)?))).collect::<Result<_, String>>()?)
             }
         })
     }
@@ -188,7 +188,7 @@ fn options(spec: &FormatSpec) -> Options {
     options
 }
 
-fn parsed<T: std::str::FromStr>(json: &Json) -> Result<T, String> {
+fn parse_scalar<T: std::str::FromStr>(json: &Json) -> Result<T, String> {
     json.plain().parse().map_err(|_| format!("{json} is not of the type {}", std::any::type_name::<T>()))
 }
 
@@ -203,9 +203,9 @@ fn to_connect(json: &Json, schema: &SchemaRef) -> Result<Value, String> {
             let scale = schema.scale().and_then(|scale| u16::try_from(scale).ok()).unwrap_or(0);
             let is_text = json.as_str().is_some();
             let number = if is_text { number.with_scale_round(scale.into(), bigdecimal::RoundingMode::HalfUp) } else { number };
-            fit(number, precision, scale.into())?.into()
+            rescale_exact(number, precision, scale.into())?.into()
         }
-        (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, ..) => Value::Int64(parsed(json)?),
+        (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, ..) => Value::Int64(parse_scalar(json)?),
         (Type::Float32, ..) => Value::Float32(real()? as f32),
         (Type::Float64, ..) => Value::Float64(real()?),
         (Type::Boolean, ..) => Value::Boolean(json.plain().eq_ignore_ascii_case("true")),

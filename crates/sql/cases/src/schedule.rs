@@ -27,7 +27,7 @@ impl Job {
 pub(crate) fn run_all(jobs: Vec<Job>, limit: Duration, report: &mut dyn FnMut(&Outcome)) -> Summary {
     let (mut jobs, mut running, mut summary) = (jobs.into_iter(), VecDeque::new(), Summary::default());
     loop {
-        running.extend(jobs.by_ref().take(CONCURRENCY - running.len()).map(|job| (job.name, Instant::now() + limit, start(job.work))));
+        running.extend(jobs.by_ref().take(CONCURRENCY - running.len()).map(|job| (job.name, Instant::now() + limit, spawn_case(job.work))));
         let Some((name, deadline, result)) = running.pop_front() else { return summary };
         let verdict = match result.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             Ok(verdict) => verdict,
@@ -39,7 +39,7 @@ pub(crate) fn run_all(jobs: Vec<Job>, limit: Duration, report: &mut dyn FnMut(&O
     }
 }
 
-fn start(work: Box<dyn FnOnce() -> CaseStatus + Send>) -> Receiver<CaseStatus> {
+fn spawn_case(work: Box<dyn FnOnce() -> CaseStatus + Send>) -> Receiver<CaseStatus> {
     let (sender, result) = mpsc::channel();
     let run = move || {
         let verdict = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use ottla_sql::{Applied, Engine, MemoryTopics, Properties, Source, Topics};
+use ottla_sql::{AppliedCommand, Engine, MemoryTopics, Properties, Source, Topics};
 use ottla_sql_formats::{MemoryRegistry, Part, SchemaRegistry, SchemaText, subject};
 use ottla_sql_language::ast::{CreateSource, Statement};
 use ottla_sql_language::{Grammar, SqlResult, Value, split};
@@ -31,7 +31,7 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
 }
 
 /// A schema that is registered before the first statement.
-pub(crate) struct Preset {
+pub(crate) struct PresetSchema {
     pub(crate) subject: String,
     pub(crate) schema: SchemaText,
     pub(crate) id: i32,
@@ -45,10 +45,10 @@ pub(crate) struct TestEnv {
 
 impl TestEnv {
     pub(crate) fn new() -> Result<TestEnv, String> {
-        TestEnv::over(MemoryRegistry::default())
+        TestEnv::with_registry(MemoryRegistry::default())
     }
 
-    pub(crate) fn over(registry: MemoryRegistry) -> Result<TestEnv, String> {
+    pub(crate) fn with_registry(registry: MemoryRegistry) -> Result<TestEnv, String> {
         let properties =
             [("ksql.service.id", SERVICE_ID), ("auto.offset.reset", "earliest"), ("ksql.streams.statestore.cache.max.bytes", "0")];
         let (properties, registry) = (properties.map(|(key, value)| (key.to_owned(), value.to_owned())), Arc::new(registry));
@@ -58,7 +58,7 @@ impl TestEnv {
 
     /// Returns a world with the topics and the schemas of a case, and those schemas in the order of
     /// their registration.
-    pub(crate) fn of_case(case: &Case) -> Result<(TestEnv, Vec<Preset>), String> {
+    pub(crate) fn from_case(case: &Case) -> Result<(TestEnv, Vec<PresetSchema>), String> {
         let (world, mut references, mut schemas) = (TestEnv::new()?, IndexMap::new(), IndexMap::new());
         for topic in &case.topics {
             world.topics.insert(&topic.name, topic.partitions, topic.replicas);
@@ -95,7 +95,7 @@ impl TestEnv {
         let own = schemas.into_iter().map(|((topic, part), (schema, id))| (subject(&topic, part), schema, id));
         for (subject, schema, id) in references.chain(own) {
             let id = id.map_or_else(|| world.registry.register(&subject, &schema), |id| world.registry.import(&subject, &schema, id));
-            presets.push(Preset { id: id.map_err(|error| format!("cannot register the schema of {subject}: {error}"))?, subject, schema });
+            presets.push(PresetSchema { id: id.map_err(|error| format!("cannot register the schema of {subject}: {error}"))?, subject, schema });
         }
         Ok((world, presets))
     }
@@ -126,7 +126,7 @@ impl TestEnv {
         }
     }
 
-    pub(crate) fn execute(&mut self, statement: &Statement, text: &str, session: &Properties) -> SqlResult<Applied> {
+    pub(crate) fn execute(&mut self, statement: &Statement, text: &str, session: &Properties) -> SqlResult<AppliedCommand> {
         self.engine.execute(statement, text, session, &self.topics)
     }
 

@@ -4,37 +4,37 @@ use std::path::{Path, PathBuf};
 
 use crate::{Options, Outcome, CaseStatus, run, run_files};
 
-fn outcomes(paths: &[PathBuf], options: &Options) -> Result<Vec<Outcome>, String> {
+fn run_paths(paths: &[PathBuf], options: &Options) -> Result<Vec<Outcome>, String> {
     let mut all = Vec::new();
     run(paths, options, &mut |outcome| all.push(outcome.clone())).map(|_| all)
 }
 
-fn outcomes_of(name: &str, text: &str) -> Result<Vec<Outcome>, String> {
+fn run_file_text(name: &str, text: &str) -> Result<Vec<Outcome>, String> {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join(name), text).unwrap();
-    outcomes(&[folder.path().join(name)], &Options::default())
+    run_paths(&[folder.path().join(name)], &Options::default())
 }
 
 /// Checks that the file passes, and that each replacement makes it fail for its reason.
 #[track_caller]
-fn assert_sensitive(name: &str, text: &str, mistakes: &[(&str, &str, &str)]) {
-    assert_eq!(outcomes_of(name, text).unwrap()[0].verdict, CaseStatus::Passed);
+fn assert_mutations_fail(name: &str, text: &str, mistakes: &[(&str, &str, &str)]) {
+    assert_eq!(run_file_text(name, text).unwrap()[0].verdict, CaseStatus::Passed);
     for (right, wrong, reason) in mistakes {
         assert!(text.contains(right), "{right}");
-        let outcome = outcomes_of(name, &text.replacen(right, wrong, 1)).unwrap().remove(0);
+        let outcome = run_file_text(name, &text.replacen(right, wrong, 1)).unwrap().remove(0);
         assert!(matches!(&outcome.verdict, CaseStatus::Failed(own) if own.contains(reason)), "with {wrong}: {outcome}");
     }
 }
 
 #[test]
 fn the_golden_cases_pass() {
-    let all = outcomes(&[Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden/sql")], &Options::default()).unwrap();
+    let all = run_paths(&[Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden/sql")], &Options::default()).unwrap();
     let others: Vec<String> = all.iter().filter(|outcome| outcome.verdict != CaseStatus::Passed).map(Outcome::to_string).collect();
     assert!(others.is_empty(), "{}", others.join("\n"));
 }
 
 #[test]
-fn every_part_of_a_record_and_of_post_is_checked() {
+fn all_record_fields_and_post_conditions_are_checked() {
     let case = r#"{"tests": [{"name": "n", "statements": [
         "CREATE STREAM SALES (SHOP STRING, PRICE DECIMAL(6, 2)) WITH (KAFKA_TOPIC='sales', VALUE_FORMAT='JSON');",
         "CREATE TABLE TOTALS WITH (VALUE_FORMAT='AVRO') AS SELECT SHOP, SUM(PRICE) AS TOTAL FROM SALES WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY SHOP;"],
@@ -74,18 +74,18 @@ fn every_part_of_a_record_and_of_post_is_checked() {
         ("1.0}", "2}", "window size"),
         (r#""post": {"#, r#""expectedException": {"message": "x"}, "post": {"#, "Expected test to throw"),
     ];
-    assert_sensitive("a.json", case, &mistakes);
+    assert_mutations_fail("a.json", case, &mistakes);
 }
 
 #[test]
-fn only_the_last_statement_may_fail_and_only_with_the_expected_words() {
+fn expected_error_must_match_and_come_from_the_last_statement() {
     let case = r#"{"tests": [{"name": "n", "expectedException": {"message": "Unknown format"}, "statements": [
         "CREATE STREAM A (B INT) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='JSON');",
         "CREATE STREAM C WITH (VALUE_FORMAT='XML') AS SELECT * FROM A;"]}]}"#;
     let mistakes = [("Unknown format", "Unknown form.", "Expected an error with"), ("'JSON'", "'XML'", "statement 1 failed")];
-    assert_sensitive("a.json", case, &mistakes);
+    assert_mutations_fail("a.json", case, &mistakes);
     let idle = r#"{"tests": [{"name": "n", "statements": ["CREATE STREAM A (B INT) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='JSON');"]}]}"#;
-    assert_eq!(outcomes_of("a.json", idle).unwrap()[0].to_string(), "FAIL a - n: test did not generate any queries.");
+    assert_eq!(run_file_text("a.json", idle).unwrap()[0].to_string(), "FAIL a - n: test did not generate any queries.");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn every_assertion_of_a_script_can_fail() {
         ("already been read", "gone", "Expected exception with message"),
         ("ASSERT VALUES B VALUES (1, 2);", "", "Did not get expected exception"),
     ];
-    assert_sensitive("a.sql", script, &mistakes);
+    assert_mutations_fail("a.sql", script, &mistakes);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_case_runs_for_each_format_and_config_unless_it_is_skipped() {
     let file = r#"{"tests": [
         {"name": "a", "format": ["X", "Y"], "config": [1], "properties": {"p": "{CONFIG}"}, "statements": ["{FORMAT};"], "enabled": false},
         {"name": "b", "statements": ["SELECT test_udf (1) FROM S;"]}, {"name": "c", "statements": ["SELECT 'test_udf(' FROM S;"]}]}"#;
-    let lines: Vec<String> = outcomes_of("f.json", file).unwrap().iter().map(Outcome::to_string).collect();
+    let lines: Vec<String> = run_file_text("f.json", file).unwrap().iter().map(Outcome::to_string).collect();
     let heads: Vec<&str> = lines.iter().filter_map(|line| line.split(':').next()).collect();
     assert_eq!(heads, ["SKIP f - a - X - p=1", "SKIP f - a - Y - p=1", "SKIP f - b", "FAIL f - c"]);
 }
@@ -135,7 +135,7 @@ fn a_file_without_readable_cases_is_an_error_and_not_a_success() {
         ("a.sql", "--@test: t\n--@expected.mesage: x", "line 2: there is no directive"),
     ];
     for (name, text, part) in files {
-        let reason = outcomes_of(name, text).unwrap_err();
+        let reason = run_file_text(name, text).unwrap_err();
         assert!(reason.contains(part), "{reason}");
     }
 }

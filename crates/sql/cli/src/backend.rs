@@ -7,19 +7,19 @@ use ottla_sql::Properties;
 use ottla_sql_language::standard::parse_query;
 use ottla_sql_language::{Grammar, SqlError, SqlResult, split};
 use ottla_sql_server::DEFAULT_PORT;
-use ottla_sql_topics::{AnyType, for_topics, is_ad_hoc, sources_in, terminated};
+use ottla_sql_topics::{AnyType, normalize_for_direct, is_ad_hoc, sources_in, ensure_semicolon};
 
-use crate::direct::Direct;
+use crate::direct::DirectBackend;
 use crate::options::{DIRECT_FLAGS, REMOTE_FLAGS};
 use crate::diagnostic;
-use crate::remote::Remote;
+use crate::remote::RemoteBackend;
 use crate::screen::Screen;
 
 const DIRECT_HINT: &str = "Without a server, a query on topics may use all of standard SQL: ottla sql -b HOST:PORT";
 
 pub(crate) enum Backend {
-    Remote(Remote),
-    Direct(Box<Direct>),
+    Remote(RemoteBackend),
+    Direct(Box<DirectBackend>),
 }
 
 impl Backend {
@@ -38,24 +38,24 @@ impl Backend {
         }
         let url = url.or(session.variable("KSQL_URL").filter(|url| !url.is_empty())).map(str::to_owned);
         if direct.is_none() && (url.is_some() || wants_server || !names_brokers) {
-            let mut server = Remote::new(session, options, url.as_deref().unwrap_or(&format!("localhost:{DEFAULT_PORT}")))?;
+            let mut server = RemoteBackend::new(session, options, url.as_deref().unwrap_or(&format!("localhost:{DEFAULT_PORT}")))?;
             let is_named = url.is_some() || wants_server;
             if is_named || server.is_reachable().await {
                 server.found_with = (!is_named && !options.has("as-ksql")).then(|| Box::new(options.clone()));
                 return Ok(Backend::Remote(server));
             }
         }
-        Ok(Backend::Direct(Box::new(Direct::connect(session, options).await?)))
+        Ok(Backend::Direct(Box::new(DirectBackend::connect(session, options).await?)))
     }
 
     /// Returns a direct backend if the server was auto-detected and the statement should read the
     /// topics instead.
-    pub(crate) async fn topics_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
+    pub(crate) async fn direct_backend_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
         let Backend::Remote(server) = self else { return None };
         let options = server.found_with.as_ref().filter(|_| sources_in(statement).is_some())?;
         let catalog = server.catalog().await.ok().filter(|catalog| catalog.knows_no_source_of(statement))?;
-        let direct = Direct::connect(session, options).await.ok()?;
-        catalog.leaves_to(&direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
+        let direct = DirectBackend::connect(session, options).await.ok()?;
+        catalog.should_run_directly(&direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
     }
 
     /// Returns a direct backend with the server's columns, as a fallback for a query that an
@@ -63,13 +63,13 @@ impl Backend {
     pub(crate) async fn fallback_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
         let Backend::Remote(server) = self else { return None };
         let options = server.found_with.as_ref().filter(|_| is_ad_hoc(statement))?;
-        let (catalog, mut direct) = (server.catalog().await.ok()?, Direct::connect(session, options).await.ok()?);
+        let (catalog, mut direct) = (server.catalog().await.ok()?, DirectBackend::connect(session, options).await.ok()?);
         catalog.stand_in(&mut direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
     }
 
     /// Returns the text to syntax-check before a backend is chosen.
-    pub(crate) fn as_checked(&self, statement: &str) -> String {
-        if self.is_undecided() && sources_in(statement).is_some() { for_topics(statement) } else { self.as_sent(statement) }
+    pub(crate) fn text_to_check(&self, statement: &str) -> String {
+        if self.is_undecided() && sources_in(statement).is_some() { normalize_for_direct(statement) } else { self.text_to_send(statement) }
     }
 
     /// Rejects a statement that no candidate backend can parse.
@@ -89,8 +89,8 @@ impl Backend {
         matches!(self, Backend::Remote(server) if server.found_with.is_some())
     }
 
-    pub(crate) fn as_sent(&self, statement: &str) -> String {
-        if let Backend::Direct(_) = self { for_topics(statement) } else { terminated(statement) }
+    pub(crate) fn text_to_send(&self, statement: &str) -> String {
+        if let Backend::Direct(_) = self { normalize_for_direct(statement) } else { ensure_semicolon(statement) }
     }
 
     pub(crate) async fn describe(&self) -> anyhow::Result<String> {
@@ -103,7 +103,7 @@ impl Backend {
     pub(crate) async fn check_property(&self, name: &str, value: &str) -> anyhow::Result<()> {
         match self {
             Backend::Remote(server) => server.check_property(name).await,
-            Backend::Direct(_) => Ok(Direct::check_property(name, value)?),
+            Backend::Direct(_) => Ok(DirectBackend::check_property(name, value)?),
         }
     }
 

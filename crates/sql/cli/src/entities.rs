@@ -46,19 +46,19 @@ pub(crate) fn print(screen: &mut Screen, entities: &[Value]) -> io::Result<()> {
 }
 
 /// Prints a table with a row for each item, in which each column has a heading and a member's name.
-fn list(screen: &mut Screen, all: &Value, columns: &[(&str, &str)]) -> io::Result<()> {
+fn print_table(screen: &mut Screen, all: &Value, columns: &[(&str, &str)]) -> io::Result<()> {
     let rows: Vec<Vec<String>> =
         items(all).iter().map(|item| columns.iter().map(|(_, member)| one_line(&item[member])).collect()).collect();
     screen.table(&columns.iter().map(|(heading, _)| *heading).collect::<Vec<_>>(), &rows)
 }
 
-fn sorted(all: &Value, members: &[&str]) -> Value {
+fn sort_by_fields(all: &Value, members: &[&str]) -> Value {
     let mut all = items(all).to_vec();
     all.shared_sort_by_cached_key(|item| members.iter().map(|member| text(&item[member])).collect::<Vec<_>>());
     all.into()
 }
 
-fn message(screen: &mut Screen, message: &str) -> io::Result<()> {
+fn print_message(screen: &mut Screen, message: &str) -> io::Result<()> {
     if screen.format == Format::Table {
         return screen.line(message);
     }
@@ -68,11 +68,11 @@ fn message(screen: &mut Screen, message: &str) -> io::Result<()> {
 fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
     let exists = if entity["exists"] == true { "exists" } else { "does not exist" };
     match entity["@type"].as_str().unwrap_or_default() {
-        "currentStatus" => message(screen, &text(&entity["commandStatus"]["message"])),
-        "warning_entity" => message(screen, &text(&entity["message"])),
-        "connector_info" => message(screen, &format!("Created connector {}", text(&entity["info"]["name"]))),
-        "drop_connector" => message(screen, &format!("Dropped connector \"{}\"", text(&entity["connectorName"]))),
-        "terminate_query" => message(screen, &format!("Terminated query \"{}\"", text(&entity["queryId"]))),
+        "currentStatus" => print_message(screen, &text(&entity["commandStatus"]["message"])),
+        "warning_entity" => print_message(screen, &text(&entity["message"])),
+        "connector_info" => print_message(screen, &format!("Created connector {}", text(&entity["info"]["name"]))),
+        "drop_connector" => print_message(screen, &format!("Dropped connector \"{}\"", text(&entity["connectorName"]))),
+        "terminate_query" => print_message(screen, &format!("Terminated query \"{}\"", text(&entity["queryId"]))),
         "assert_topic" => screen.line(&format!("Topic {} {exists}.", text(&entity["topicName"]))),
         "assert_schema" => {
             let named =
@@ -88,20 +88,20 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
                 ("Value Format", "valueFormat"),
                 ("Windowed", "isWindowed"),
             ];
-            list(screen, &sorted(&entity[kind], &["name"]), &columns)
+            print_table(screen, &sort_by_fields(&entity[kind], &["name"]), &columns)
         }
-        kind @ ("kafka_topics" | "kafka_topics_extended") => topics(screen, entity, if kind == "kafka_topics" { 3 } else { 5 }),
+        kind @ ("kafka_topics" | "kafka_topics_extended") => print_topics(screen, entity, if kind == "kafka_topics" { 3 } else { 5 }),
         "queries" => {
             let sink = [("Sink Name", "sinks"), ("Sink Kafka Topic", "sinkKafkaTopics"), ("Query String", "queryString")];
-            list(
+            print_table(
                 screen,
                 &entity["queries"],
                 &[[("Query ID", "id"), ("Query Type", "queryType"), ("Status", "statusCount")], sink].concat(),
             )?;
             screen.line("For detailed information on a Query run: EXPLAIN <Query ID>;")
         }
-        "properties" => properties(screen, entity),
-        "variables" => list(screen, &sorted(&entity["variables"], &["name"]), &[("Variable Name", "name"), ("Value", "value")]),
+        "properties" => print_properties(screen, entity),
+        "variables" => print_table(screen, &sort_by_fields(&entity["variables"], &["name"]), &[("Variable Name", "name"), ("Value", "value")]),
         "type_list" => {
             let types = entity["types"].as_object().into_iter().flatten();
             let mut rows: Vec<Vec<String>> = types.map(|(name, schema)| vec![name.clone(), type_text(schema)]).collect();
@@ -109,32 +109,32 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             screen.table(&["Type Name", "Schema"], &rows)
         }
         "function_names" => {
-            list(screen, &sorted(&entity["functions"], &["category", "name"]), &[("Function Name", "name"), ("Category", "category")])?;
+            print_table(screen, &sort_by_fields(&entity["functions"], &["category", "name"]), &[("Function Name", "name"), ("Category", "category")])?;
             screen.line("For detailed information about a function, run: DESCRIBE FUNCTION <Function Name>;")
         }
-        "describe_function" => function(screen, entity),
-        "connector_list" => list(
+        "describe_function" => print_function(screen, entity),
+        "connector_list" => print_table(
             screen,
             &entity["connectors"],
             &[("Connector Name", "name"), ("Type", "type"), ("Class", "className"), ("Status", "state")],
         ),
         "connector_plugins_list" => {
-            list(screen, &entity["connectorsPlugins"], &[("Class", "className"), ("Type", "type"), ("Version", "version")])
+            print_table(screen, &entity["connectorsPlugins"], &[("Class", "className"), ("Type", "type"), ("Version", "version")])
         }
-        "connector_description" => connector(screen, entity),
-        "sourceDescription" => source(screen, &entity["sourceDescription"]),
+        "connector_description" => print_connector(screen, entity),
+        "sourceDescription" => print_source(screen, &entity["sourceDescription"]),
         "source_descriptions" => {
-            items(&entity["sourceDescriptions"]).iter().try_for_each(|one| source(screen, one).and_then(|()| screen.line("")))
+            items(&entity["sourceDescriptions"]).iter().try_for_each(|one| print_source(screen, one).and_then(|()| screen.line("")))
         }
-        "queryDescription" => query(screen, &entity["queryDescription"]),
+        "queryDescription" => print_query(screen, &entity["queryDescription"]),
         "query_descriptions" => {
-            items(&entity["queryDescriptions"]).iter().try_for_each(|one| query(screen, one).and_then(|()| screen.line("")))
+            items(&entity["queryDescriptions"]).iter().try_for_each(|one| print_query(screen, one).and_then(|()| screen.line("")))
         }
         _ => screen.line(&format!("{entity:#}")),
     }
 }
 
-fn topics(screen: &mut Screen, entity: &Value, columns: usize) -> io::Result<()> {
+fn print_topics(screen: &mut Screen, entity: &Value, columns: usize) -> io::Result<()> {
     let row = |topic: &Value| {
         let replicas = items(&topic["replicaInfo"]);
         let shown = if replicas.iter().all(|count| *count == replicas[0]) { &replicas[..replicas.len().min(1)] } else { replicas };
@@ -147,23 +147,23 @@ fn topics(screen: &mut Screen, entity: &Value, columns: usize) -> io::Result<()>
     screen.table(&headings[..columns], &items(&entity["topics"]).iter().map(row).collect::<Vec<_>>())
 }
 
-fn properties(screen: &mut Screen, entity: &Value) -> io::Result<()> {
+fn print_properties(screen: &mut Screen, entity: &Value) -> io::Result<()> {
     let row = |property: &Value| {
         let is_in = |list: &str| items(&entity[list]).contains(&property["name"]);
         let origin = [("overwrittenProperties", "SESSION"), ("defaultProperties", "")].into_iter().find(|(list, _)| is_in(list));
         let value = if property["value"].is_null() { "NULL".to_owned() } else { text(&property["value"]) };
         vec![text(&property["name"]), text(&property["scope"]), origin.map_or("SERVER", |(_, origin)| origin).to_owned(), value]
     };
-    let rows: Vec<Vec<String>> = items(&sorted(&entity["properties"], &["name"])).iter().map(row).collect();
+    let rows: Vec<Vec<String>> = items(&sort_by_fields(&entity["properties"], &["name"])).iter().map(row).collect();
     screen.table(&["Property", "Scope", "Default override", "Effective Value"], &rows)
 }
 
-fn fact(screen: &mut Screen, label: &str, value: &str) -> io::Result<()> {
+fn print_labeled(screen: &mut Screen, label: &str, value: &str) -> io::Result<()> {
     screen.line(&format!("{label:<20} : {value}"))
 }
 
 /// Prints a heading and its lines, unless there are none.
-fn section(screen: &mut Screen, heading: &str, lines: impl IntoIterator<Item = String>) -> io::Result<()> {
+fn print_section(screen: &mut Screen, heading: &str, lines: impl IntoIterator<Item = String>) -> io::Result<()> {
     let lines: Vec<String> = lines.into_iter().filter(|line| !line.trim().is_empty()).collect();
     if lines.is_empty() { Ok(()) } else { screen.line(&format!("\n{heading}\n{}\n{}", "-".repeat(heading.len()), lines.join("\n"))) }
 }
@@ -183,7 +183,7 @@ fn type_text(schema: &Value) -> String {
     }
 }
 
-fn fields(screen: &mut Screen, description: &Value) -> io::Result<()> {
+fn print_fields(screen: &mut Screen, description: &Value) -> io::Result<()> {
     let window = description["windowType"].as_str().map(|kind| format!(" (Window type: {kind})")).unwrap_or_default();
     let row = |field: &Value| {
         let role = match (field["type"].as_str().or(field["fieldType"].as_str()), field["headerKey"].as_str()) {
@@ -198,39 +198,39 @@ fn fields(screen: &mut Screen, description: &Value) -> io::Result<()> {
     screen.table(&["Field", "Type"], &items(&description["fields"]).iter().map(row).collect::<Vec<_>>())
 }
 
-fn source(screen: &mut Screen, source: &Value) -> io::Result<()> {
-    fact(screen, "Name", &text(&source["name"]))?;
+fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
+    print_labeled(screen, "Name", &text(&source["name"]))?;
     if source["extended"] != true {
-        fields(screen, source)?;
+        print_fields(screen, source)?;
         return match source["statistics"].is_null() {
             true => Ok(()),
             false => screen.line("For runtime statistics and query details run: DESCRIBE <Stream,Table> EXTENDED;"),
         };
     }
     let get = |member: &str| text(&source[member]);
-    fact(screen, "Type", &get("type"))?;
-    fact(screen, "Timestamp field", source["timestamp"].as_str().filter(|name| !name.is_empty()).unwrap_or("Not set - using <ROWTIME>"))?;
-    fact(screen, "Key format", &get("keyFormat"))?;
-    fact(screen, "Value format", &get("valueFormat"))?;
-    fact(screen, "Kafka topic", &format!("{} (partitions: {}, replication: {})", get("topic"), get("partitions"), get("replication")))?;
-    fact(screen, "Statement", &(get("statement") + "\n"))?;
-    fields(screen, source)?;
-    section(screen, "Sources that have a DROP constraint on this source", items(&source["sourceConstraints"]).iter().map(text))?;
+    print_labeled(screen, "Type", &get("type"))?;
+    print_labeled(screen, "Timestamp field", source["timestamp"].as_str().filter(|name| !name.is_empty()).unwrap_or("Not set - using <ROWTIME>"))?;
+    print_labeled(screen, "Key format", &get("keyFormat"))?;
+    print_labeled(screen, "Value format", &get("valueFormat"))?;
+    print_labeled(screen, "Kafka topic", &format!("{} (partitions: {}, replication: {})", get("topic"), get("partitions"), get("replication")))?;
+    print_labeled(screen, "Statement", &(get("statement") + "\n"))?;
+    print_fields(screen, source)?;
+    print_section(screen, "Sources that have a DROP constraint on this source", items(&source["sourceConstraints"]).iter().map(text))?;
     for (verb, member) in [("read", "readQueries"), ("write", "writeQueries")] {
         let line = |query: &Value| format!("{} ({}) : {}", text(&query["id"]), text(&query["state"]), one_line(&query["queryString"]));
-        section(screen, &format!("Queries that {verb} from this {}", get("type")), items(&source[member]).iter().map(line))?;
+        print_section(screen, &format!("Queries that {verb} from this {}", get("type")), items(&source[member]).iter().map(line))?;
     }
-    section(screen, "Local runtime statistics", [get("statistics"), get("errorStats")])?;
+    print_section(screen, "Local runtime statistics", [get("statistics"), get("errorStats")])?;
     for group in items(&source["queryOffsetSummaries"]) {
         screen.line("")?;
-        fact(screen, "Consumer Group", &text(&group["groupId"]))?;
+        print_labeled(screen, "Consumer Group", &text(&group["groupId"]))?;
         for topic in items(&group["topicSummaries"]) {
             let row = |offsets: &Value| {
                 let [partition, start, end, offset] =
                     ["partition", "logStartOffset", "logEndOffset", "consumerOffset"].map(|member| offsets[member].as_i64().unwrap_or(0));
                 [partition, start, end, offset, end.saturating_sub(offset)].map(|number| number.to_string()).to_vec()
             };
-            fact(screen, "Kafka topic", &text(&topic["kafkaTopic"]))?;
+            print_labeled(screen, "Kafka topic", &text(&topic["kafkaTopic"]))?;
             screen.table(
                 &["Partition", "Start Offset", "End Offset", "Offset", "Lag"],
                 &items(&topic["offsets"]).iter().map(row).collect::<Vec<_>>(),
@@ -240,35 +240,35 @@ fn source(screen: &mut Screen, source: &Value) -> io::Result<()> {
     Ok(())
 }
 
-fn query(screen: &mut Screen, query: &Value) -> io::Result<()> {
+fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
     for (label, member) in
         [("ID", "id"), ("Query Type", "queryType"), ("SQL", "statementText"), ("Host Query Status", "ksqlHostQueryStatus")]
     {
-        Some(text(&query[member])).filter(|value| !value.is_empty()).iter().try_for_each(|value| fact(screen, label, value))?;
+        Some(text(&query[member])).filter(|value| !value.is_empty()).iter().try_for_each(|value| print_labeled(screen, label, value))?;
     }
     screen.line("")?;
-    fields(screen, query)?;
-    section(screen, "Sources that this query reads from:", items(&query["sources"]).iter().map(text))?;
-    section(screen, "Sinks that this query writes to:", items(&query["sinks"]).iter().map(text))?;
-    section(screen, "Execution plan", [text(&query["executionPlan"])])?;
-    section(screen, "Processing topology", [text(&query["topology"])])?;
+    print_fields(screen, query)?;
+    print_section(screen, "Sources that this query reads from:", items(&query["sources"]).iter().map(text))?;
+    print_section(screen, "Sinks that this query writes to:", items(&query["sinks"]).iter().map(text))?;
+    print_section(screen, "Execution plan", [text(&query["executionPlan"])])?;
+    print_section(screen, "Processing topology", [text(&query["topology"])])?;
     let overridden = query["overriddenProperties"].as_object().into_iter().flatten();
-    section(screen, "Overridden Properties", overridden.map(|(name, value)| format!("{name} = {}", text(value))))?;
+    print_section(screen, "Overridden Properties", overridden.map(|(name, value)| format!("{name} = {}", text(value))))?;
     for error in items(&query["queryErrors"]) {
         screen.line("")?;
-        fact(screen, "Error Date", &ottla_sql_functions::timestamp_text(error["timestamp"].as_i64().unwrap_or(0)))?;
-        fact(screen, "Error Details", &text(&error["errorMessage"]))?;
-        fact(screen, "Error Type", &text(&error["type"]))?;
+        print_labeled(screen, "Error Date", &ottla_sql_functions::format_timestamp(error["timestamp"].as_i64().unwrap_or(0)))?;
+        print_labeled(screen, "Error Details", &text(&error["errorMessage"]))?;
+        print_labeled(screen, "Error Type", &text(&error["type"]))?;
     }
     Ok(())
 }
 
-fn connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
+fn print_connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
     let (status, connector) = (&entity["status"], &entity["status"]["connector"]);
     let facts =
         [("Name", &status["name"]), ("Class", &entity["connectorClass"]), ("Type", &status["type"]), ("State", &connector["state"])];
     for (label, value) in facts.into_iter().chain([("WorkerId", &connector["worker_id"]), ("Trace", &connector["trace"])]) {
-        value.as_str().into_iter().try_for_each(|value| fact(screen, label, value))?;
+        value.as_str().into_iter().try_for_each(|value| print_labeled(screen, label, value))?;
     }
     let tasks = [("Task ID", "id"), ("State", "state"), ("Error Trace", "trace")];
     for (all, columns) in
@@ -276,13 +276,13 @@ fn connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
     {
         if !items(all).is_empty() {
             screen.line("")?;
-            list(screen, all, &columns)?;
+            print_table(screen, all, &columns)?;
         }
     }
-    section(screen, "Related Topics", items(&entity["topics"]).iter().map(text))
+    print_section(screen, "Related Topics", items(&entity["topics"]).iter().map(text))
 }
 
-fn function(screen: &mut Screen, function: &Value) -> io::Result<()> {
+fn print_function(screen: &mut Screen, function: &Value) -> io::Result<()> {
     let name = text(&function["name"]).to_uppercase();
     let overview = text(&function["description"]);
     screen.line(&format!("Name        : {name}\nOverview    : {overview}\nType        : {}\nVariations  : ", text(&function["type"])))?;

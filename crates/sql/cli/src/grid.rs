@@ -1,7 +1,7 @@
 //! Draws result tables: ottla's style, which fits the terminal without truncating, and the two
 //! styles of ksqlDB's CLI.
 
-use ottla_cli::output::{GAP, Tone, paint, pieces, printable};
+use ottla_cli::output::{COLUMN_GAP, Tone, paint, split_by_width, printable};
 use unicode_width::UnicodeWidthStr;
 
 /// The minimum column width. If the columns still do not fit, each is printed on its own line.
@@ -28,7 +28,7 @@ impl Grid {
         let capped = |cap: usize| {
             self.wanted.iter().zip(&self.is_numeric).map(move |(wanted, is_numeric)| if *is_numeric { *wanted } else { cap.min(*wanted) })
         };
-        let fits = |cap: &usize| capped(*cap).map(|width| width + GAP).sum::<usize>() <= limit.saturating_add(GAP);
+        let fits = |cap: &usize| capped(*cap).map(|width| width + COLUMN_GAP).sum::<usize>() <= limit.saturating_add(COLUMN_GAP);
         let widest = self.wanted.iter().copied().max().unwrap_or(0).min(limit).max(MIN_WIDTH);
         (MIN_WIDTH..=widest).rev().find(fits).map(|cap| capped(cap).collect())
     }
@@ -54,7 +54,7 @@ impl Grid {
     }
 
     fn line(&self, cells: &[String], tone: Tone, color: bool) -> String {
-        let parts: Vec<Vec<String>> = cells.iter().zip(&self.drawn).map(|(cell, width)| pieces(cell, *width)).collect();
+        let parts: Vec<Vec<String>> = cells.iter().zip(&self.drawn).map(|(cell, width)| split_by_width(cell, *width)).collect();
         let mut out = String::new();
         for index in 0..parts.iter().map(Vec::len).max().unwrap_or(0) {
             let mut line = String::new();
@@ -62,7 +62,7 @@ impl Grid {
                 let part = parts.get(index).map_or("", String::as_str);
                 let (fill, part) = (" ".repeat(width.saturating_sub(part.width())), paint(part, tone, color));
                 line.extend(if *is_numeric { [fill, part] } else { [part, fill] });
-                line += &" ".repeat(GAP);
+                line += &" ".repeat(COLUMN_GAP);
             }
             out.extend([line.trim_end(), "\n"]);
         }
@@ -71,10 +71,10 @@ impl Grid {
 
     /// Draws a row with a line for each column.
     fn record(&self, row: &[String], limit: usize, color: bool) -> String {
-        let margin = self.headings.iter().map(|heading| heading.width()).max().unwrap_or(0).min(limit / 2) + GAP;
+        let margin = self.headings.iter().map(|heading| heading.width()).max().unwrap_or(0).min(limit / 2) + COLUMN_GAP;
         let mut out = String::new();
         for (heading, cell) in self.headings.iter().zip(row) {
-            let value = pieces(cell, limit.saturating_sub(margin).max(MIN_WIDTH)).join(&format!("\n{}", " ".repeat(margin)));
+            let value = split_by_width(cell, limit.saturating_sub(margin).max(MIN_WIDTH)).join(&format!("\n{}", " ".repeat(margin)));
             out +=
                 &format!("{}{}{value}\n", paint(heading, Tone::Strong, color), " ".repeat(margin.saturating_sub(heading.width()).max(1)));
         }

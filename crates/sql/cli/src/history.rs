@@ -10,12 +10,12 @@ use std::path::PathBuf;
 use ottla_cli::session::Session;
 use ottla_sql_language::mask_secrets;
 
-pub(crate) const ENTRIES: usize = 1000;
+pub(crate) const MAX_ENTRIES: usize = 1000;
 
 pub(crate) struct History(Option<PathBuf>);
 
 impl History {
-    pub(crate) fn of(session: &Session) -> History {
+    pub(crate) fn from_session(session: &Session) -> History {
         let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         History(
             variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state"))).map(|dir| dir.join("ottla/sql-history")),
@@ -26,8 +26,8 @@ impl History {
     pub(crate) fn load(&self) -> Vec<String> {
         let Some((path, text)) = self.0.as_ref().and_then(|path| Some((path, fs::read_to_string(path).ok()?))) else { return Vec::new() };
         let lines: Vec<&str> = text.lines().collect();
-        let kept = &lines[lines.len().saturating_sub(ENTRIES)..];
-        if lines.len() > 2 * ENTRIES {
+        let kept = &lines[lines.len().saturating_sub(MAX_ENTRIES)..];
+        if lines.len() > 2 * MAX_ENTRIES {
             // A history that cannot be shortened still works.
             let _ = fs::write(path, kept.join("\n") + "\n");
         }

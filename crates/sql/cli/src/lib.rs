@@ -47,14 +47,14 @@ use self::shell::Shell;
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let is_ksql = words.first().is_some_and(|first| first == "--as-ksql") && !words.iter().any(|word| word == "test");
     let mut session =
-        if is_ksql { Session::of_process("ksql".to_owned(), Exit::FAILURE) } else { Session::of_process("ottla sql".to_owned(), Exit(2)) };
+        if is_ksql { Session::from_process("ksql".to_owned(), Exit::FAILURE) } else { Session::from_process("ottla sql".to_owned(), Exit(2)) };
     let result = run(&mut session, words);
     session.conclude(result).into()
 }
 
 fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
-    let words = args::utf8(words)?;
-    session.hide_secrets_of(&words);
+    let words = args::args_to_utf8(words)?;
+    session.redact_secrets_in(&words);
     let options = Options::parse(command(), &words, false)?;
     session.choose(&options);
     let names_brokers = ottla_cli::connect::has_servers(session, &options);
@@ -69,7 +69,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     for notice in options.notices() {
         session.warn(notice);
     }
-    let action = options::action(&options)?;
+    let action = options::parse_action(&options)?;
     // A server accepts client properties from untrusted users.
     if !matches!(action, Action::Server(_)) {
         ottla_security::allow_commands();

@@ -98,14 +98,14 @@ pub fn command() -> Command {
 }
 
 /// Returns the requested action. Rejects flags that belong to another action.
-pub(crate) fn action(options: &Options) -> Result<Action<'_>, Usage> {
+pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
     let words = options.stray();
     let (action, what, own) = match (words.first().map(String::as_str), words.get(1..).unwrap_or_default()) {
         (Some("test"), []) => return Err(Usage::new("PATH is missing: ottla sql test PATH...")),
         (Some("test"), paths) => (Action::Test(paths), "test", TEST_FLAGS.to_vec()),
         (Some("server"), [_, extra, ..]) => return Err(Usage(format!("unexpected argument '{extra}': ottla sql server [FILE]"))),
         (Some("server"), file) => (Action::Server(file.first().map(String::as_str)), "a server", SERVER_FLAGS.to_vec()),
-        _ => (shell(options)?, "a statement", [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS].concat()),
+        _ => (parse_shell_action(options)?, "a statement", [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS].concat()),
     };
     let all = [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS, SERVER_FLAGS, TEST_FLAGS].concat();
     match all.into_iter().find(|flag| !own.contains(flag) && options.has(flag)) {
@@ -115,7 +115,7 @@ pub(crate) fn action(options: &Options) -> Result<Action<'_>, Usage> {
     }
 }
 
-fn shell(options: &Options) -> Result<Action<'_>, Usage> {
+fn parse_shell_action(options: &Options) -> Result<Action<'_>, Usage> {
     let is_url = |word: &&str| word.starts_with("http://") || word.starts_with("https://");
     let (mut urls, mut statements): (Vec<&str>, Vec<&str>) = options.stray().iter().map(String::as_str).partition(is_url);
     urls.extend(options.values("url"));

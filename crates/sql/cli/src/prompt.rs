@@ -20,18 +20,18 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
 
 use crate::backend::Backend;
-use crate::history::{ENTRIES, History};
+use crate::history::{MAX_ENTRIES, History};
 use crate::script;
 use crate::shell::Shell;
 
 /// How long tab completion waits for source and column names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The words after which a stream, a table or a topic is named.
-const BEFORE_SOURCE: [&str; 7] = ["FROM", "JOIN", "DESCRIBE", "INTO", "STREAM", "TABLE", "PRINT"];
+const KEYWORDS_BEFORE_SOURCE: [&str; 7] = ["FROM", "JOIN", "DESCRIBE", "INTO", "STREAM", "TABLE", "PRINT"];
 
 /// The words that only ad-hoc queries have.
 #[rustfmt::skip]
-const STANDARD_WORDS: &[&str] = &[
+const AD_HOC_KEYWORDS: &[&str] = &[
     "ANY", "ASC", "CROSS", "CURRENT", "CURRENT_DATE", "CURRENT_TIMESTAMP", "DESC", "EXCEPT", "EXCLUDE", "EXTRACT", "FETCH", "FILTER",
     "FIRST", "FOLLOWING", "GROUPS", "ILIKE", "INTERSECT", "LAST", "NATURAL", "NULLS", "OFFSET", "ORDER", "ORDINALITY", "OVER", "PRECEDING",
     "QUALIFY", "RANGE", "RECURSIVE", "ROW", "ROWS", "TRY_CAST", "UNBOUNDED", "UNION", "UNNEST", "USING", "ZONE",
@@ -57,7 +57,7 @@ impl Completer for EditorHelper<'_> {
 pub(crate) fn completions(line: &str, position: usize, sources: &[(String, Vec<String>)]) -> (usize, Vec<String>) {
     let before_word = |also: &str| line[..position].trim_end_matches(|last: char| last.is_alphanumeric() || also.contains(last)).len();
     let follows = |start: usize| tokens(&line[..start]).filter(|token| !token.is_trivia()).last();
-    let wants_source = follows(before_word("_`.-")).is_some_and(|last| BEFORE_SOURCE.iter().any(|word| last.is(word)));
+    let wants_source = follows(before_word("_`.-")).is_some_and(|last| KEYWORDS_BEFORE_SOURCE.iter().any(|word| last.is(word)));
     let start = before_word(if wants_source { "_`.-" } else { "_`" });
     let typed = line[start..position].trim_start_matches('`');
     let names: Vec<String> = if wants_source {
@@ -70,7 +70,7 @@ pub(crate) fn completions(line: &str, position: usize, sources: &[(String, Vec<S
         let functions =
             ottla_sql_functions::functions().iter().map(|function| function.name.to_owned()).chain(ottla_sql_standard::function_names());
         let functions = functions.map(|name| format!("{name}("));
-        let words = KEYWORDS.iter().chain(STANDARD_WORDS).map(|word| (*word).to_owned()).chain(functions).filter(|_| !typed.is_empty());
+        let words = KEYWORDS.iter().chain(AD_HOC_KEYWORDS).map(|word| (*word).to_owned()).chain(functions).filter(|_| !typed.is_empty());
         columns.map(|column| quoted_if_needed(column)).chain(words).collect()
     };
     let is_lower = typed.contains(char::is_lowercase);
@@ -106,11 +106,11 @@ pub(crate) fn run(mut shell: Shell, backend: Backend, runtime: Runtime) -> anyho
 }
 
 fn run_repl(shell: &mut Shell, backend: &RefCell<Backend>, runtime: &Runtime) -> anyhow::Result<Exit> {
-    let config = Config::builder().completion_type(CompletionType::List).max_history_size(ENTRIES)?.build();
+    let config = Config::builder().completion_type(CompletionType::List).max_history_size(MAX_ENTRIES)?.build();
     let memory = MemHistory::with_config(&config);
     let mut editor = Editor::with_history(config, memory).context("cannot read from the terminal")?;
     editor.set_helper(Some(EditorHelper { backend, runtime }));
-    let mut history = Some(History::of(shell.screen.session));
+    let mut history = Some(History::from_session(shell.screen.session));
     for entry in history.iter().flat_map(History::load) {
         editor.add_history_entry(entry)?;
     }

@@ -36,7 +36,7 @@ const MAX_LINE_BYTES: usize = 256 << 20;
 /// Rows that come within this time of each other are drawn together.
 const ROW_LINGER: Duration = Duration::from_millis(30);
 
-pub(crate) struct Remote {
+pub(crate) struct RemoteBackend {
     http: HttpClient,
     /// Without a slash at its end.
     pub(crate) url: String,
@@ -48,8 +48,8 @@ pub(crate) struct Remote {
     pub(crate) found_with: Option<Box<Options>>,
 }
 
-impl Remote {
-    pub(crate) fn new(session: &mut Session, options: &Options, url: &str) -> anyhow::Result<Remote> {
+impl RemoteBackend {
+    pub(crate) fn new(session: &mut Session, options: &Options, url: &str) -> anyhow::Result<RemoteBackend> {
         let mut tls = options.value("config-file")?.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
         tls.retain(|key, _| key.starts_with("ssl."));
         if let Some(path) = options.value("ca")? {
@@ -66,7 +66,7 @@ impl Remote {
         }
         let variable = |name| session.variable(name).filter(|value| !value.is_empty()).map(str::to_owned);
         let password = options.value("password-file")?.map(secret::from_file).transpose()?;
-        options.only_with("password-file", &["user"])?;
+        options.require_used_with("password-file", &["user"])?;
         let authorization = match (options.value("user")?, password.or_else(|| variable("KSQL_PASSWORD"))) {
             (Some(user), Some(password)) => Some(format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))),
             (Some(_), None) => return Err(Usage::new("--user needs a password").into()),
@@ -79,7 +79,7 @@ impl Remote {
             response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT),
             response_bytes: MAX_LINE_BYTES,
         };
-        Ok(Remote { http: HttpClient::new(tls, limits), url, authorization, sequence: None, found_with: None })
+        Ok(RemoteBackend { http: HttpClient::new(tls, limits), url, authorization, sequence: None, found_with: None })
     }
 
     fn request(&self, path: &str, body: Option<Value>) -> Result<Request<Bytes>, Failure> {
@@ -115,7 +115,7 @@ impl Remote {
         self.http.send(request).await.is_ok_and(|response| is_ours(response.body()))
     }
 
-    async fn ask(&self, path: &str, body: Option<Value>, statement: &str) -> anyhow::Result<Value> {
+    async fn send_request(&self, path: &str, body: Option<Value>, statement: &str) -> anyhow::Result<Value> {
         let changes = body.is_some();
         let response = self.http.send(self.request(path, body)?).await.map_err(|error| match error.kind {
             HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => {
@@ -125,11 +125,11 @@ impl Remote {
         })?;
         match serde_json::from_slice(response.body()) {
             Ok(answer) if response.status().is_success() => Ok(answer),
-            _ => Err(self.refused(response.status(), response.body(), statement)),
+            _ => Err(self.response_error(response.status(), response.body(), statement)),
         }
     }
 
-    fn refused(&self, status: StatusCode, body: &[u8], statement: &str) -> anyhow::Error {
+    fn response_error(&self, status: StatusCode, body: &[u8], statement: &str) -> anyhow::Error {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         match (status, body["message"].as_str()) {
             (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => Failure::new(format!("{} refuses the login", self.url)).into(),
@@ -138,8 +138,8 @@ impl Remote {
             }
             (_, Some(message)) => {
                 let number = |name: &str| body["place"][name].as_u64().and_then(|number| u32::try_from(number).ok());
-                let place = number("line").zip(number("column")).and_then(|(line, column)| diagnostic::place_at(statement, line, column));
-                SqlError { message: message.to_owned(), place: place.or_else(|| diagnostic::place_in(message, statement)) }.into()
+                let place = number("line").zip(number("column")).and_then(|(line, column)| diagnostic::word_span_at(statement, line, column));
+                SqlError { message: message.to_owned(), place: place.or_else(|| diagnostic::parse_error_span(message, statement)) }.into()
             }
             (_, None) => Failure::new(format!("{} returned HTTP {status} and does not appear to be a SQL server", self.url))
                 .advise("check the URL")
@@ -149,19 +149,19 @@ impl Remote {
 
     /// Describes the server for the greeting. Fails if it does not respond.
     pub(crate) async fn describe(&self) -> anyhow::Result<String> {
-        let info = &self.ask("/info", None, "").await?["KsqlServerInfo"];
+        let info = &self.send_request("/info", None, "").await?["KsqlServerInfo"];
         Ok(format!("Statements go to the server {}, of the service {}.", self.url, text(&info["ksqlServiceId"])))
     }
 
     pub(crate) async fn catalog(&self) -> anyhow::Result<ServerCatalog> {
-        Ok(ServerCatalog::new(&self.ask("/info", None, "").await?, &self.describe_all().await?))
+        Ok(ServerCatalog::new(&self.send_request("/info", None, "").await?, &self.describe_all().await?))
     }
 
     pub(crate) async fn check_property(&self, name: &str) -> anyhow::Result<()> {
         if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
             return Err(SqlError::new(format!("'{name}' is not the name of a property.")).into());
         }
-        self.ask(&format!("/is_valid_property/{name}"), None, "").await.map(drop)
+        self.send_request(&format!("/is_valid_property/{name}"), None, "").await.map(drop)
     }
 
     /// Returns each stream and table with its columns.
@@ -173,7 +173,7 @@ impl Remote {
     }
 
     async fn describe_all(&self) -> anyhow::Result<Value> {
-        self.ask("/ksql", self.body(ServerCatalog::STATEMENTS, &Properties::new()), "").await
+        self.send_request("/ksql", self.body(ServerCatalog::STATEMENTS, &Properties::new()), "").await
     }
 
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<()> {
@@ -181,7 +181,7 @@ impl Remote {
         if is_print || begins_with(statement, &["SELECT"]) {
             return self.query(screen, statement, properties, is_print).await;
         }
-        let answer = self.ask("/ksql", self.body(statement, properties), statement).await?;
+        let answer = self.send_request("/ksql", self.body(statement, properties), statement).await?;
         self.sequence = items(&answer)
             .iter()
             .map(|entity| entity["commandSequenceNumber"].as_i64())
@@ -199,7 +199,7 @@ impl Remote {
         let (status, mut body) = (response.status(), response.into_body());
         if !status.is_success() {
             let body = Limited::new(body, MAX_LINE_BYTES).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-            return Err(self.refused(status, &body, statement));
+            return Err(self.response_error(status, &body, statement));
         }
         let (mut line, mut printed) = (Vec::new(), 0);
         loop {
@@ -207,9 +207,9 @@ impl Remote {
                 Ok(frame) => frame,
                 Err(_) => {
                     // A server sends the end of a row's line only with the next row.
-                    if !is_print && let Some(entry) = entry(&line).filter(|_| line.ends_with(b"}")) {
+                    if !is_print && let Some(entry) = parse_entry(&line).filter(|_| line.ends_with(b"}")) {
                         line.clear();
-                        if !show(screen, &entry)? {
+                        if !print_entry(screen, &entry)? {
                             return Ok(());
                         }
                     }
@@ -226,7 +226,7 @@ impl Remote {
                 if line.len() > MAX_LINE_BYTES {
                     return Err(anyhow!("{} sent a row larger than {} MiB", self.url, MAX_LINE_BYTES >> 20));
                 }
-                if line.ends_with(b"\n") && !self.take_line(screen, &std::mem::take(&mut line), is_print.then_some(&mut printed))? {
+                if line.ends_with(b"\n") && !self.handle_line(screen, &std::mem::take(&mut line), is_print.then_some(&mut printed))? {
                     return Ok(());
                 }
             }
@@ -237,12 +237,12 @@ impl Remote {
     }
 
     /// Returns whether more rows are wanted. `printed` counts the records of a `PRINT`.
-    fn take_line(&self, screen: &mut Screen, line: &[u8], printed: Option<&mut u64>) -> anyhow::Result<bool> {
+    fn handle_line(&self, screen: &mut Screen, line: &[u8], printed: Option<&mut u64>) -> anyhow::Result<bool> {
         if line.iter().all(|byte| b"[], \r\n".contains(byte)) {
             return Ok(true);
         }
         let Some(printed) = printed else {
-            return show(screen, &entry(line).ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.url))?);
+            return print_entry(screen, &parse_entry(line).ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.url))?);
         };
         // An error that comes after the status is the last line.
         if let Ok(error) = serde_json::from_slice::<Value>(line)
@@ -266,12 +266,12 @@ impl Remote {
 }
 
 /// Reads an element of the array that `/query` sends, which has a line for each.
-fn entry(line: &[u8]) -> Option<Cell> {
+fn parse_entry(line: &[u8]) -> Option<Cell> {
     cell::parse(str::from_utf8(line).ok()?.trim_start_matches(['[', ',', ' ']))
 }
 
 /// Returns whether more rows are wanted.
-fn show(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
+fn print_entry(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
     if let Some(error) = member(entry, "errorMessage") {
         return Err(SqlError::new(cell::text(member(error, "message").unwrap_or(error))).into());
     }

@@ -11,7 +11,7 @@ use crate::cell::{self, Cell};
 use crate::grid::{self, Grid};
 
 /// The number of rows that are buffered to compute column widths.
-const BATCH: usize = 1000;
+const BATCH_ROWS: usize = 1000;
 /// The width that ksqlDB's shell assumes without a terminal.
 const PIPE_WIDTH: usize = 100;
 
@@ -51,7 +51,7 @@ impl<'a> Screen<'a> {
     }
 
     /// Prints a status line as ksqlDB's CLI does, without corrupting JSON output.
-    pub(crate) fn remark(&mut self, text: &str) -> io::Result<()> {
+    pub(crate) fn print_status(&mut self, text: &str) -> io::Result<()> {
         if self.format != Format::Json || self.is_ksql { self.line(text) } else { self.notice(text) }
     }
 
@@ -67,7 +67,7 @@ impl<'a> Screen<'a> {
     }
 
     pub(crate) fn json(&mut self, value: &Cell) -> io::Result<()> {
-        self.line(&cell::json(value, self.is_ksql.then_some(0)))
+        self.line(&cell::format_json(value, self.is_ksql.then_some(0)))
     }
 
     fn color(&self) -> bool {
@@ -122,7 +122,7 @@ impl<'a> Screen<'a> {
             Format::Plain => self.write(&grid::ksql_row(&texts(), width, self.wraps))?,
             Format::Table => {
                 rows.waiting.push(texts());
-                if rows.waiting.len() == BATCH {
+                if rows.waiting.len() == BATCH_ROWS {
                     self.flush()?;
                 }
             }

@@ -31,12 +31,12 @@ pub(crate) fn read(path: &str) -> anyhow::Result<String> {
 }
 
 /// Returns the steps, each with the number of its first line.
-pub(crate) fn steps(script: &str) -> Vec<(usize, Step<'_>)> {
+pub(crate) fn split_steps(script: &str) -> Vec<(usize, Step<'_>)> {
     let (mut steps, mut rest, mut line) = (Vec::new(), script, 1);
     while let Some(first) = tokens(rest).find(|token| !token.is_trivia() && !token.is(";")) {
         let (skipped, from) = rest.split_at(first.place.start as usize);
         line += skipped.matches('\n').count();
-        let (length, step) = command(from).unwrap_or_else(|| {
+        let (length, step) = parse_command(from).unwrap_or_else(|| {
             let end = tokens(from).find(|token| token.is(";")).map(|token| token.place.end as usize);
             let length = end.unwrap_or(from.len());
             (length, Step::Statement { text: &from[..length], is_terminated: end.is_some() })
@@ -48,7 +48,7 @@ pub(crate) fn steps(script: &str) -> Vec<(usize, Step<'_>)> {
     steps
 }
 
-fn command(text: &str) -> Option<(usize, Step<'_>)> {
+fn parse_command(text: &str) -> Option<(usize, Step<'_>)> {
     let name = COMMANDS.iter().map(|(name, _)| *name).chain(["QUIT"]).find(|name| {
         let mut words = tokens(text).filter(|token| !token.is_trivia());
         name.split(' ').all(|word| words.next().is_some_and(|token| token.is(word)))
@@ -63,7 +63,7 @@ fn command(text: &str) -> Option<(usize, Step<'_>)> {
 
 /// Returns whether the text needs no further line.
 pub(crate) fn is_complete(text: &str) -> bool {
-    !matches!(steps(text).last(), Some((_, Step::Statement { is_terminated: false, .. })))
+    !matches!(split_steps(text).last(), Some((_, Step::Statement { is_terminated: false, .. })))
 }
 
 /// Returns whether the statement begins with these words.

@@ -5,14 +5,14 @@ use std::io::Write;
 
 use anyhow::{Context, anyhow};
 use ottla_cli::args::Options;
-use ottla_cli::connect::{environment_unless_compat, properties_file};
+use ottla_cli::connect::{env_servers_unless_compat, properties_file};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::rest_config::{listeners, securing};
 use ottla_service::signals::StopSignals;
 use ottla_service::{open_files, variables};
-use ottla_sql_server::{DEFAULT_PORT, JAVA_OPTIONS, Server, VARIABLES, java_properties, overlay};
+use ottla_sql_server::{DEFAULT_PORT, JAVA_OPTIONS, Server, ENV_PREFIX, java_properties, overlay};
 
 pub(crate) fn run(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<Exit> {
     ottla_wire::internal::adopt_java_options(JAVA_OPTIONS);
@@ -29,7 +29,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, file: Option<&str>) 
 fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<BTreeMap<String, String>> {
     let mut all = file.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
     if options.has("from-environment") {
-        overlay(&mut all, variables::properties(VARIABLES))?;
+        overlay(&mut all, variables::properties(ENV_PREFIX))?;
         // Nobody outside a container reaches its loopback address.
         all.entry("listeners".to_owned()).or_insert_with(|| format!("http://0.0.0.0:{DEFAULT_PORT}"));
     }
@@ -39,7 +39,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
     }
     options.conflict("port", &["listeners"])?;
     if let Some(port) = options.parsed::<u16>("port")? {
-        all.insert("listeners".to_owned(), listeners::on_port(&all, port));
+        all.insert("listeners".to_owned(), listeners::localhost_listener(&all, port));
     }
     for (flag, key) in [
         ("listeners", "listeners"),
@@ -49,7 +49,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
     ] {
         overlay(&mut all, options.value(flag)?.map(|value| (key.to_owned(), value.to_owned())))?;
     }
-    if let Some(servers) = environment_unless_compat(session) {
+    if let Some(servers) = env_servers_unless_compat(session) {
         all.entry("bootstrap.servers".to_owned()).or_insert(servers);
     }
     for text in options.values("override") {
@@ -58,7 +58,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
         overlay(&mut all, [(key.trim().to_owned(), value.to_owned())])?;
     }
     if !options.has("from-environment") {
-        securing::check_unread_variables(VARIABLES, &all, "add --from-environment")?;
+        securing::check_unread_variables(ENV_PREFIX, &all, "add --from-environment")?;
     }
     Ok(all)
 }

@@ -9,12 +9,12 @@ use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_cli::terminal::trusted;
+use ottla_cli::terminal::mark_trusted;
 use ottla_sql::{Properties, session_property};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::standard::is_query;
 use ottla_sql_language::{NoTypes, SqlError, Variables, is_secret_name, parse_statement, substitute};
-use ottla_sql_server::SUBSTITUTION;
+use ottla_sql_server::SUBSTITUTION_KEY;
 use ottla_sql_topics::is_ad_hoc;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -54,12 +54,12 @@ impl<'a> Shell<'a> {
 
     /// Runs a text up to the first step that fails, and prints why it did. `file` is where the text is from.
     pub(crate) async fn run(&mut self, backend: &mut Backend, text: &str, file: Option<&str>) -> anyhow::Result<Exit> {
-        let steps = script::steps(text);
+        let steps = script::split_steps(text);
         // Check all syntax first, so that a late typo does not leave a script half executed.
         for (line, step) in steps.iter().filter(|_| steps.len() > 1) {
             if let Step::Statement { text, .. } = step
                 && !text.contains("${")
-                && let text = backend.as_checked(text)
+                && let text = backend.text_to_check(text)
                 && let Err(error) = backend.check_syntax(&text)
             {
                 return self.fail(&error.into(), &text, file, *line);
@@ -97,31 +97,31 @@ impl<'a> Shell<'a> {
         };
         let line = line + refused.place.map_or(0, |place| place.line.saturating_sub(1) as usize);
         let origin = file.map(|file| format!("{file}:{line}: ")).unwrap_or_default();
-        write!(session.err, "{origin}{}", diagnostic::show(refused, statement))?;
+        write!(session.err, "{origin}{}", diagnostic::format_error(refused, statement))?;
         Ok(Exit::FAILURE)
     }
 
     /// Runs one statement. Sets `shown` to the text that error positions refer to.
     async fn statement(&mut self, backend: &mut Backend, typed: &str, shown: &mut String) -> anyhow::Result<StepOutcome> {
         typed.clone_into(shown);
-        let substitutes = self.properties.get(SUBSTITUTION).is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+        let substitutes = self.properties.get(SUBSTITUTION_KEY).is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let filled = if substitutes { substitute(typed, &self.variables)? } else { typed.to_owned() };
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
         let mut topics = tokio::select! {
-            topics = backend.topics_for(self.screen.session, &filled) => topics,
+            topics = backend.direct_backend_for(self.screen.session, &filled) => topics,
             _ = interrupt.recv() => return Ok(StepOutcome::Stopped(Exit::INTERRUPTED)),
         };
         if topics.is_some() {
             self.screen.notice("the local server has no such stream or table, so the answer is from the topic")?;
         }
         let backend = topics.as_mut().unwrap_or(backend);
-        *shown = backend.as_sent(&filled);
+        *shown = backend.text_to_send(&filled);
         let begins = |words: &[&str]| begins_with(shown, words);
         if ["SET", "UNSET", "DEFINE", "UNDEFINE"].iter().any(|word| begins(&[word]))
             || begins(&["SHOW", "VARIABLES"])
             || begins(&["LIST", "VARIABLES"])
         {
-            return self.of_session(backend, parse_statement(shown, &NoTypes)?).await.map(|()| StepOutcome::Complete);
+            return self.run_session_statement(backend, parse_statement(shown, &NoTypes)?).await.map(|()| StepOutcome::Complete);
         }
         // The server would report the first standard SQL keyword instead of the real typo.
         if backend.is_undecided() && is_ad_hoc(shown) {
@@ -164,7 +164,7 @@ impl<'a> Shell<'a> {
         Ok(done)
     }
 
-    async fn of_session(&mut self, backend: &Backend, statement: Statement) -> anyhow::Result<()> {
+    async fn run_session_statement(&mut self, backend: &Backend, statement: Statement) -> anyhow::Result<()> {
         let shown = |name: &str, value: &str| if is_secret_name(name) { "[hidden]".to_owned() } else { value.to_owned() };
         match statement {
             Statement::Set { name, value } => {
@@ -172,7 +172,7 @@ impl<'a> Shell<'a> {
                 let from = self.properties.get(&name).map(|old| format!(" from '{}'", shown(&name, old))).unwrap_or_default();
                 let (to, revert) =
                     (shown(&name, &value), if from.is_empty() { " Use the UNSET command to revert your change." } else { "" });
-                self.screen.remark(&format!("Successfully changed local property '{name}'{from} to '{to}'.{revert}"))?;
+                self.screen.print_status(&format!("Successfully changed local property '{name}'{from} to '{to}'.{revert}"))?;
                 // Request properties are unordered, so remove earlier values set under an alias.
                 self.properties.retain(|known, _| session_property(known).is_none_or(|known| Some(known) != session_property(&name)));
                 self.properties.insert(name, value);
@@ -180,7 +180,7 @@ impl<'a> Shell<'a> {
             Statement::Unset { name } => {
                 let never = || SqlError::new(format!("Cannot unset local property '{name}' which was never set in the first place"));
                 let old = self.properties.remove(&name).ok_or_else(never)?;
-                self.screen.remark(&format!("Successfully unset local property '{name}' (value was '{}').", shown(&name, &old)))?;
+                self.screen.print_status(&format!("Successfully unset local property '{name}' (value was '{}').", shown(&name, &old)))?;
             }
             Statement::Define { name, value } => self.variables.define(name, value),
             Statement::Undefine { name } if !self.variables.undefine(&name) => {
@@ -204,10 +204,10 @@ impl<'a> Shell<'a> {
                 screen.line("A statement ends with a semicolon. Tab completes a word, and Ctrl-C ends a query.\n")?;
                 screen.table(&["Command", "Effect"], &COMMANDS.map(|(name, effect)| vec![name.to_owned(), effect.to_owned()]))?;
             }
-            ("CLEAR", []) if screen.session.terminals.stdout => screen.session.out.write_all(trusted("\x1b[H\x1b[2J").as_bytes())?,
+            ("CLEAR", []) if screen.session.terminals.stdout => screen.session.out.write_all(mark_trusted("\x1b[H\x1b[2J").as_bytes())?,
             ("CLEAR", []) => {}
             ("HISTORY", []) => {
-                History::of(screen.session)
+                History::from_session(screen.session)
                     .load()
                     .iter()
                     .zip(1..)
@@ -217,14 +217,14 @@ impl<'a> Shell<'a> {
             ("SERVER", []) => screen.line(&backend.describe().await?)?,
             ("OUTPUT", []) => {
                 let name = [(Format::Table, "TABLE"), (Format::Json, "JSON")].into_iter().find(|(format, _)| *format == screen.format);
-                screen.remark(&format!("Current output format: {}", name.map_or("TABULAR", |(_, name)| name)))?;
+                screen.print_status(&format!("Current output format: {}", name.map_or("TABULAR", |(_, name)| name)))?;
             }
             ("OUTPUT", [form @ ("TABLE" | "TABULAR" | "JSON")]) => {
                 screen.format = [("TABLE", Format::Table), ("JSON", Format::Json)]
                     .into_iter()
                     .find(|(name, _)| name == form)
                     .map_or(Format::Plain, |found| found.1);
-                screen.remark(&format!("Output format set to {form}"))?;
+                screen.print_status(&format!("Output format set to {form}"))?;
             }
             ("SET CLI", ["WRAP", state @ ("ON" | "OFF")]) => screen.wraps = *state == "ON",
             ("SET CLI", ["COLUMN-WIDTH", width]) if width.parse::<u16>().is_ok() => screen.column_width = width.parse()?,
@@ -236,7 +236,7 @@ impl<'a> Shell<'a> {
                     .append(true)
                     .open(operand)
                     .with_context(|| format!("cannot write {operand}"))?;
-                screen.remark(&format!("Session will be spooled to {operand}\nEnter SPOOL OFF to disable"))?;
+                screen.print_status(&format!("Session will be spooled to {operand}\nEnter SPOOL OFF to disable"))?;
                 screen.spool = Some(file);
             }
             ("RUN SCRIPT", [_, ..]) if self.nesting == MAX_NESTING => {

@@ -9,8 +9,8 @@ use crate::cell;
 use crate::grid::{Grid, ksql_heading, ksql_row};
 use crate::history::strip_url_credentials;
 use crate::prompt::completions;
-use crate::diagnostic::{place_in, show};
-use crate::script::{Step, is_complete, steps};
+use crate::diagnostic::{parse_error_span, format_error};
+use crate::script::{Step, is_complete, split_steps};
 
 #[test]
 fn a_command_ends_with_its_line_and_a_statement_with_its_semicolon() {
@@ -22,18 +22,18 @@ fn a_command_ends_with_its_line_and_a_statement_with_its_semicolon() {
         (4, Step::Command("SET CLI", "wrap off".to_owned())),
         (5, Step::Statement { text: "SET 'a'='b'", is_terminated: false }),
     ];
-    assert_eq!(steps(script), expected);
+    assert_eq!(split_steps(script), expected);
     assert_eq!(["", "exit", "SELECT 1; -- done", "SELECT ';", "SELECT 1"].map(is_complete), [true, true, true, false, false]);
 }
 
 #[test]
-fn a_cell_keeps_every_digit() {
+fn result_cell_keeps_numeric_precision() {
     let json = r#"{"A":[9007199254740993,1.10,1.0E-7],"B":{"C":null,"D":"x\"y"}}"#;
     let cell = cell::parse(json).unwrap();
-    assert_eq!(cell::json(&cell, None), json);
-    assert_eq!(cell::json(&cell::Cell::String("\x1b".into()), None), r#""\u001b""#);
+    assert_eq!(cell::format_json(&cell, None), json);
+    assert_eq!(cell::format_json(&cell::Cell::String("\x1b".into()), None), r#""\u001b""#);
     assert_eq!(cell::text(&cell), r#"{A=[9007199254740993, 1.10, 1.0E-7], B={C=null, D=x"y}}"#);
-    assert_eq!(cell::json(&cell["B"], Some(0)), "{\n  \"C\" : null,\n  \"D\" : \"x\\\"y\"\n}");
+    assert_eq!(cell::format_json(&cell["B"], Some(0)), "{\n  \"C\" : null,\n  \"D\" : \"x\\\"y\"\n}");
     for line in include_str!("../../../../tests/golden/json/cases.jsonl").lines() {
         let [_, _, exact, ..]: [String; 5] = serde_json::from_str(line).unwrap();
         assert!(exact.is_empty() || exact.len() > 1_000 || cell::parse(&exact).unwrap().to_string() == exact, "{line}");
@@ -41,7 +41,7 @@ fn a_cell_keeps_every_digit() {
 }
 
 #[test]
-fn ksqldbs_rows_wrap_or_are_cut() {
+fn ksqldb_style_rows_wrap_or_truncate() {
     let cells = ["abcdefg".to_owned(), String::new()];
     assert_eq!(ksql_heading(&cells, 5), "+-----+-----+\n|abcde|     |\n|fg   |     |\n+-----+-----+\n");
     assert_eq!(ksql_row(&cells, 5, false), "|ab...|     |\n");
@@ -50,7 +50,7 @@ fn ksqldbs_rows_wrap_or_are_cut() {
 #[test]
 fn an_error_points_at_its_word_and_shows_no_secret() {
     let refuse =
-        |message: &str, statement: &str| show(&SqlError { message: message.to_owned(), place: place_in(message, statement) }, statement);
+        |message: &str, statement: &str| format_error(&SqlError { message: message.to_owned(), place: parse_error_span(message, statement) }, statement);
     assert_eq!(refuse("line 2:6: no", "SELECT\n'日',\tnope;"), "line 2:6: no\n  '日', nope;\n        ^^^^\n");
     assert_eq!(refuse("Line: 1, Col: 1: no", "SET 'password' = 'x';"), "Line: 1, Col: 1: no\n");
     assert_eq!(strip_url_credentials("server https://ann:p@w@host/a@b 'x@y'"), "server https://host/a@b 'x@y'");
@@ -59,7 +59,7 @@ fn an_error_points_at_its_word_and_shows_no_secret() {
 #[test]
 fn a_syntax_error_keeps_its_explanation() {
     let statement = "SELECT a FROM s ORDER BY a;";
-    let shown = show(&parse_statement(statement, &NoTypes).unwrap_err(), statement);
+    let shown = format_error(&parse_statement(statement, &NoTypes).unwrap_err(), statement);
     assert!(
         shown.starts_with("line 1:") && shown.contains("Syntax Error\nThe query cannot go on") && !shown.contains("Statement:"),
         "{shown}"
@@ -89,9 +89,9 @@ proptest! {
     }
 
     #[test]
-    fn no_typed_text_panics(words in proptest::collection::vec("FROM|spool|run script|[ ;'`\n.é-]|a", 0..12)) {
+    fn arbitrary_input_never_panics(words in proptest::collection::vec("FROM|spool|run script|[ ;'`\n.é-]|a", 0..12)) {
         let text = words.concat();
-        steps(&text);
+        split_steps(&text);
         with_quoted_topics(&text);
         completions(&text, text.len(), &[]);
     }

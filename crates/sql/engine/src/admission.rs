@@ -1,38 +1,38 @@
 //! Validates a new statement against the Schema Registry, the cluster and the server config. Only
 //! the receiving server does this.
 
-use ottla_sql_formats::{FormatSpec, Inferred, Part, SchemaRegistry, Wrapping, infer, schema_of, subject};
+use ottla_sql_formats::{FormatSpec, InferredColumns, Part, SchemaRegistry, Wrapping, infer, schema_of, subject};
 use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind, Statement, TableElement};
 use ottla_sql_language::{Column, Namespace, SqlError, SqlResult};
 
 use crate::command::{Command, VERSION};
 use crate::command::{InferredSchemas, InferredSchema};
 use crate::persistent::PersistentQuery;
-use crate::plan::{Effects, Plan, Registration};
+use crate::plan::{ExternalEffects, Plan, SchemaRegistration};
 use crate::source::Source;
-use crate::statements::change::{Change, StatementEnv};
-use crate::statements::create::{required_topic, stated_columns, stated_format};
-use crate::statements::upgrade::lost;
-use crate::statements::with_clause::{WithClause, of_part};
-use crate::statements::{command_id, decide};
+use crate::statements::change::{CatalogChange, StatementEnv};
+use crate::statements::create::{required_topic, declared_columns, declared_format};
+use crate::statements::upgrade::mismatched_columns;
+use crate::statements::with_clause::{WithClause, prefixed_property};
+use crate::statements::{command_id, plan_change};
 use crate::feature_flags;
 use crate::topic_settings::{self, RequestedTopic};
-use crate::topics::{Topics, existing};
-use crate::wording::{commas, refuse};
+use crate::topics::{Topics, require_topic};
+use crate::wording::{join_commas, reject_at};
 
-const PARTS: [Part; 2] = [Part::Key, Part::Value];
+const KEY_AND_VALUE: [Part; 2] = [Part::Key, Part::Value];
 
 /// The registered schemas of the key and the value, where the statement takes its columns from them
 /// or names them.
-type Schemas = [Option<Inferred>; 2];
+type Schemas = [Option<InferredColumns>; 2];
 
 /// Validates a statement. `situation` holds the original text, and no inferred schemas yet.
-pub(crate) fn admit(statement: &Statement, situation: StatementEnv<'_>, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
+pub(crate) fn admit(statement: &Statement, situation: StatementEnv<'_>, topics: &dyn Topics) -> SqlResult<(Plan, CatalogChange)> {
     feature_flags::check_statement(statement, situation.settings, situation.catalog)?;
-    let schemas = look_up(statement, situation)?;
-    let facts = facts(statement, &schemas)?;
-    let change = decide(statement, StatementEnv { facts: &facts, ..situation })?;
-    let (effects, completed) = effects(statement, &change, &schemas, situation, topics).map_err(|error| error.at(change.place))?;
+    let schemas = fetch_schemas(statement, situation)?;
+    let facts = to_inferred_schemas(statement, &schemas)?;
+    let change = plan_change(statement, StatementEnv { facts: &facts, ..situation })?;
+    let (effects, completed) = plan_effects(statement, &change, &schemas, situation, topics).map_err(|error| error.at(change.place))?;
     let command = Command {
         id: command_id(statement),
         statement: completed.map_or_else(|| situation.statement.to_owned(), |completed| format!("{completed};")),
@@ -47,34 +47,34 @@ pub(crate) fn admit(statement: &Statement, situation: StatementEnv<'_>, topics: 
     Ok((Plan { command, warnings, is_no_op: change.is_no_op, effects, registry, place: change.place }, change))
 }
 
-fn registry<'a>(situation: StatementEnv<'a>, topic: &str, spec: &FormatSpec) -> SqlResult<&'a dyn SchemaRegistry> {
+fn require_registry<'a>(situation: StatementEnv<'a>, topic: &str, spec: &FormatSpec) -> SqlResult<&'a dyn SchemaRegistry> {
     let missing = || {
         SqlError::new(format!("Cannot create topic '{topic}' with format {} without configuring 'ksql.schema.registry.url'", spec.format))
     };
     situation.registry.as_deref().ok_or_else(missing)
 }
 
-fn part_of(source: &Source, part: Part) -> (&FormatSpec, Vec<Column>) {
+fn format_and_columns(source: &Source, part: Part) -> (&FormatSpec, Vec<Column>) {
     match part {
         Part::Key => (&source.key_format, source.schema.key().cloned().collect()),
         _ => (&source.value_format, source.schema.value().cloned().collect()),
     }
 }
 
-fn look_up(statement: &Statement, situation: StatementEnv<'_>) -> SqlResult<Schemas> {
+fn fetch_schemas(statement: &Statement, situation: StatementEnv<'_>) -> SqlResult<Schemas> {
     let mut schemas = Schemas::default();
     match statement {
         Statement::CreateSource(create) if create.or_replace || !situation.catalog.metastore.sources.contains_key(&create.name.name) => {
-            for (part, schema) in PARTS.into_iter().zip(&mut schemas) {
+            for (part, schema) in KEY_AND_VALUE.into_iter().zip(&mut schemas) {
                 *schema = columns_from_registry(create, part, situation).map_err(|error| error.at(create.name.place))?;
             }
         }
-        Statement::CreateAsSelect(create) if PARTS.iter().any(|part| create.properties.get(&of_part(*part, "SCHEMA_ID")).is_some()) => {
-            let Some(sink) = decide(statement, situation)?.put else { return Ok(schemas) };
-            let with = WithClause::of_create(&create.properties, false)?;
-            for (part, schema) in PARTS.into_iter().zip(&mut schemas) {
-                let place = with.place(&of_part(part, "SCHEMA_ID"));
-                *schema = named_schema(&sink, part, with.topic()?, situation).map_err(|error| error.at(place))?;
+        Statement::CreateAsSelect(create) if KEY_AND_VALUE.iter().any(|part| create.properties.get(&prefixed_property(*part, "SCHEMA_ID")).is_some()) => {
+            let Some(sink) = plan_change(statement, situation)?.put else { return Ok(schemas) };
+            let with = WithClause::from_create(&create.properties, false)?;
+            for (part, schema) in KEY_AND_VALUE.into_iter().zip(&mut schemas) {
+                let place = with.place(&prefixed_property(part, "SCHEMA_ID"));
+                *schema = fetch_sink_schema_by_id(&sink, part, with.topic()?, situation).map_err(|error| error.at(place))?;
             }
         }
         _ => {}
@@ -82,24 +82,24 @@ fn look_up(statement: &Statement, situation: StatementEnv<'_>) -> SqlResult<Sche
     Ok(schemas)
 }
 
-fn columns_from_registry(create: &CreateSource, part: Part, situation: StatementEnv<'_>) -> SqlResult<Option<Inferred>> {
-    let with = WithClause::of_create(&create.properties, true)?;
-    let (topic, spec) = (required_topic(create, with)?, stated_format(create, with, part, situation.settings)?);
+fn columns_from_registry(create: &CreateSource, part: Part, situation: StatementEnv<'_>) -> SqlResult<Option<InferredColumns>> {
+    let with = WithClause::from_create(&create.properties, true)?;
+    let (topic, spec) = (required_topic(create, with)?, declared_format(create, with, part, situation.settings)?);
     let namespace = if part == Part::Key { Namespace::Key } else { Namespace::Value };
-    let stated: Vec<Column> = stated_columns(create).columns.into_iter().filter(|column| column.namespace == namespace).collect();
+    let stated: Vec<Column> = declared_columns(create).columns.into_iter().filter(|column| column.namespace == namespace).collect();
     let has_both = !stated.is_empty() && spec.schema_id().is_some();
     let refuse_both = || {
-        let name = of_part(part, "SCHEMA_ID");
-        refuse(with.place(&name), format!("Table elements and {name} cannot both exist for create statement."))
+        let name = prefixed_property(part, "SCHEMA_ID");
+        reject_at(with.place(&name), format!("Table elements and {name} cannot both exist for create statement."))
     };
-    if has_both && !with.is_as_described() {
+    if has_both && !with.is_describe_output() {
         return refuse_both();
     }
     if !(stated.is_empty() || has_both) || !spec.format.uses_registry() {
         return Ok(None);
     }
-    let spec = spec.with_wrapping(with.wraps()?.filter(|_| part == Part::Value).map(Wrapping::of));
-    let inferred = infer(registry(situation, topic, &spec)?, Some(topic), part, &spec)?;
+    let spec = spec.with_wrapping(with.wraps()?.filter(|_| part == Part::Value).map(Wrapping::from_flag));
+    let inferred = infer(require_registry(situation, topic, &spec)?, Some(topic), part, &spec)?;
     let outline = |column: &Column| (column.name.clone(), column.sql_type.clone());
     if has_both && !stated.iter().map(outline).eq(inferred.columns.iter().map(outline)) {
         return refuse_both();
@@ -111,15 +111,15 @@ fn columns_from_registry(create: &CreateSource, part: Part, situation: Statement
 }
 
 /// Looks up the sink schema that a query names by id. It must begin with the query's columns.
-fn named_schema(sink: &Source, part: Part, topic: Option<&str>, situation: StatementEnv<'_>) -> SqlResult<Option<Inferred>> {
-    let (spec, columns) = part_of(sink, part);
+fn fetch_sink_schema_by_id(sink: &Source, part: Part, topic: Option<&str>, situation: StatementEnv<'_>) -> SqlResult<Option<InferredColumns>> {
+    let (spec, columns) = format_and_columns(sink, part);
     if spec.schema_id().is_none() {
         return Ok(None);
     }
-    let inferred = infer(registry(situation, &sink.topic, spec)?, topic, part, spec)?;
-    let lost = commas(lost(columns.iter(), inferred.columns.iter()));
+    let inferred = infer(require_registry(situation, &sink.topic, spec)?, topic, part, spec)?;
+    let lost = join_commas(mismatched_columns(columns.iter(), inferred.columns.iter()));
     if !lost.is_empty() {
-        let (part, registered) = (part.name(), commas(&inferred.columns));
+        let (part, registered) = (part.name(), join_commas(&inferred.columns));
         return Err(SqlError::new(format!(
             "The following {part} columns are changed, missing or reordered: [{lost}]. Schema from schema registry is [{registered}]"
         )));
@@ -127,15 +127,15 @@ fn named_schema(sink: &Source, part: Part, topic: Option<&str>, situation: State
     Ok(Some(inferred))
 }
 
-fn facts(statement: &Statement, schemas: &Schemas) -> SqlResult<InferredSchemas> {
+fn to_inferred_schemas(statement: &Statement, schemas: &Schemas) -> SqlResult<InferredSchemas> {
     let with = match statement {
-        Statement::CreateSource(create) => WithClause::of_create(&create.properties, true)?,
-        Statement::CreateAsSelect(create) => WithClause::of_create(&create.properties, false)?,
+        Statement::CreateSource(create) => WithClause::from_create(&create.properties, true)?,
+        Statement::CreateAsSelect(create) => WithClause::from_create(&create.properties, false)?,
         _ => return Ok(InferredSchemas::default()),
     };
-    let of = |part: Part, schema: &Option<Inferred>| -> SqlResult<Option<InferredSchema>> {
+    let of = |part: Part, schema: &Option<InferredColumns>| -> SqlResult<Option<InferredSchema>> {
         let Some(schema) = schema else { return Ok(None) };
-        let takes_name = with.has(&of_part(part, "SCHEMA_ID")) && with.schema_name(part)?.is_none();
+        let takes_name = with.has(&prefixed_property(part, "SCHEMA_ID")) && with.schema_name(part)?.is_none();
         let columns = schema.columns.iter().map(|column| (column.name.to_string(), column.sql_type.to_string())).collect();
         Ok(Some(InferredSchema { columns, full_name: schema.name.clone().filter(|_| takes_name) }))
     };
@@ -143,16 +143,16 @@ fn facts(statement: &Statement, schemas: &Schemas) -> SqlResult<InferredSchemas>
 }
 
 /// Returns the statement's effects on topics and subjects, and its text with defaults added.
-fn effects(
+fn plan_effects(
     statement: &Statement,
-    change: &Change,
+    change: &CatalogChange,
     schemas: &Schemas,
     situation: StatementEnv<'_>,
     topics: &dyn Topics,
-) -> SqlResult<(Effects, Option<Statement>)> {
-    let mut effects = Effects::default();
+) -> SqlResult<(ExternalEffects, Option<Statement>)> {
+    let mut effects = ExternalEffects::default();
     if let Some(query) = change.started.as_ref().filter(|query| query.sink.is_some()) {
-        query.sources.iter().try_for_each(|source| existing(topics, &source.topic).map(drop))?;
+        query.sources.iter().try_for_each(|source| require_topic(topics, &source.topic).map(drop))?;
         change.copartitioned.iter().try_for_each(|pair| pair.check(topics))?;
         query.sink.iter().try_for_each(|sink| feature_flags::check_writable(&sink.topic, "Cannot write to", situation.settings))?;
         if situation.catalog.queries.contains_key(&query.id) {
@@ -162,24 +162,24 @@ fn effects(
     let mut completed = statement.clone();
     match (&mut completed, &change.put, &change.dropped) {
         (Statement::CreateSource(create), Some(source), _) => {
-            let wanted = RequestedTopic::of(WithClause::of_create(&create.properties, true)?, source, None)?;
-            effects.new_topic = topic_settings::for_declared(create, wanted, topics)?;
-            effects.registrations = registrations(source, schemas, situation)?;
-            complete(create, source);
+            let wanted = RequestedTopic::from_clause(WithClause::from_create(&create.properties, true)?, source, None)?;
+            effects.new_topic = topic_settings::plan_source_topic(create, wanted, topics)?;
+            effects.registrations = plan_registrations(source, schemas, situation)?;
+            fill_in_defaults(create, source);
         }
         (Statement::CreateAsSelect(create), Some(source), _) => {
-            let wanted = RequestedTopic::of(WithClause::of_create(&create.properties, false)?, source, create.query.window.as_ref())?;
+            let wanted = RequestedTopic::from_clause(WithClause::from_create(&create.properties, false)?, source, create.query.window.as_ref())?;
             let origin = change.started.as_ref().map_or(&source.topic, |query| &query.sources[0].topic);
-            effects.new_topic = topic_settings::for_derived(&mut create.properties, wanted, origin, situation.settings, topics)?;
-            effects.registrations = registrations(source, schemas, situation)?;
+            effects.new_topic = topic_settings::plan_sink_topic(&mut create.properties, wanted, origin, situation.settings, topics)?;
+            effects.registrations = plan_registrations(source, schemas, situation)?;
         }
         (Statement::InsertInto(_), ..) => {
-            change.started.iter().flat_map(|query| &query.sink).try_for_each(|sink| existing(topics, &sink.topic).map(drop))?;
+            change.started.iter().flat_map(|query| &query.sink).try_for_each(|sink| require_topic(topics, &sink.topic).map(drop))?;
             return Ok((effects, None));
         }
         (Statement::DropSource { delete_topic: true, .. }, _, Some(source)) => {
             feature_flags::check_writable(&source.topic, "Cannot delete", situation.settings)?;
-            let parts = PARTS.into_iter().filter(|part| part_of(source, *part).0.format.uses_registry()).collect();
+            let parts = KEY_AND_VALUE.into_iter().filter(|part| format_and_columns(source, *part).0.format.uses_registry()).collect();
             effects.deletion = Some((source.topic.clone(), parts));
             return Ok((effects, None));
         }
@@ -195,7 +195,7 @@ fn check_stores(query: &PersistentQuery, situation: StatementEnv<'_>) -> SqlResu
         let columns: Vec<Column> = topic.schema.value().cloned().collect();
         let Some(schema) = schema_of(&topic.value_format, &columns)? else { continue };
         let subject = subject(&topic.name, Part::Value);
-        registry(situation, &topic.name, &topic.value_format)?.check(&subject, &schema).map_err(|error| {
+        require_registry(situation, &topic.name, &topic.value_format)?.check(&subject, &schema).map_err(|error| {
             SqlError::new(format!(
                 "Query is not upgradeable, because the Schema Registry rejects the new state store schema. Set the compatibility of \
                  the subject {subject} to NONE, or create a table with another name. {error}"
@@ -207,15 +207,15 @@ fn check_stores(query: &PersistentQuery, situation: StatementEnv<'_>) -> SqlResu
 
 /// A query registers the schemas that it writes. A source on a topic only registers those that are
 /// missing.
-fn registrations(source: &Source, schemas: &Schemas, situation: StatementEnv<'_>) -> SqlResult<Vec<Registration>> {
+fn plan_registrations(source: &Source, schemas: &Schemas, situation: StatementEnv<'_>) -> SqlResult<Vec<SchemaRegistration>> {
     let mut registrations = Vec::new();
-    for (part, inferred) in PARTS.into_iter().zip(schemas) {
-        let (spec, columns) = part_of(source, part);
+    for (part, inferred) in KEY_AND_VALUE.into_iter().zip(schemas) {
+        let (spec, columns) = format_and_columns(source, part);
         if !spec.format.uses_registry() {
             continue;
         }
         let subject = subject(&source.topic, part);
-        let latest = registry(situation, &source.topic, spec)?.latest(&subject);
+        let latest = require_registry(situation, &source.topic, spec)?.latest(&subject);
         let is_new_subject =
             latest.map_err(|error| SqlError::new(format!("Could not get latest schema for subject {subject}: {error}")))?.is_none();
         let schema = match inferred {
@@ -228,9 +228,9 @@ fn registrations(source: &Source, schemas: &Schemas, situation: StatementEnv<'_>
         // New subject versions cannot be rolled back, so check all before adding any.
         if let Some(schema) = schema.as_ref().filter(|_| !is_new_subject) {
             let refused = |error| SqlError::new(format!("Could not register schema for topic: {}: {error}", source.topic));
-            registry(situation, &source.topic, spec)?.check(&subject, schema).map_err(refused)?;
+            require_registry(situation, &source.topic, spec)?.check(&subject, schema).map_err(refused)?;
         }
-        registrations.extend(schema.map(|schema| Registration {
+        registrations.extend(schema.map(|schema| SchemaRegistration {
             topic: source.topic.clone(),
             part,
             schema,
@@ -242,7 +242,7 @@ fn registrations(source: &Source, schemas: &Schemas, situation: StatementEnv<'_>
 }
 
 /// Writes the inferred columns and the default formats into the statement.
-fn complete(create: &mut CreateSource, source: &Source) {
+fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
     let element = |column: &Column| {
         let constraint = match &column.namespace {
             Namespace::Key => Some(if source.kind == SourceKind::Table { Constraint::PrimaryKey } else { Constraint::Key }),
@@ -253,8 +253,8 @@ fn complete(create: &mut CreateSource, source: &Source) {
     };
     create.elements = source.schema.columns.iter().map(element).collect();
     if create.properties.get("FORMAT").is_none() {
-        for part in PARTS {
-            create.properties.set(&of_part(part, "FORMAT"), part_of(source, part).0.format.name());
+        for part in KEY_AND_VALUE {
+            create.properties.set(&prefixed_property(part, "FORMAT"), format_and_columns(source, part).0.format.name());
         }
     }
     create.properties.set("CLEANUP_POLICY", source.cleanup_policy());

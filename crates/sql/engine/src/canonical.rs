@@ -1,6 +1,6 @@
 //! Formats a query in the canonical form that ksqlDB's errors quote.
 
-use ottla_sql_language::aliases::{Aliases, joined};
+use ottla_sql_language::aliases::{Aliases, join_column_name};
 use ottla_sql_language::ast::{CreateAsSelect, Emit, Expr, ExprKind, Identifier, InsertInto, SelectItem, Statement};
 
 use crate::engine::Engine;
@@ -16,12 +16,12 @@ impl Engine {
                 relations.filter_map(|it| Some((it.alias.clone(), self.source(&it.source.name)?.query_schema()))).collect();
             let owners =
                 |name: &str| Vec::from_iter(sources.iter().filter(|(_, schema)| schema.find(name).is_some()).map(|(alias, _)| alias));
-            let mut aliases = Aliases::avoiding(sources.iter().flat_map(|(_, schema)| &schema.columns));
+            let mut aliases = Aliases::excluding_columns(sources.iter().flat_map(|(_, schema)| &schema.columns));
             let mut open: Vec<&mut Expr> = Vec::new();
             for item in &mut query.select {
                 let SelectItem::Single { expression, alias } = item else { continue };
                 alias.get_or_insert_with(|| match &expression.kind {
-                    ExprKind::Column { source: Some(source), name } if owners(name).len() > 1 => Identifier::new(joined(source, name)),
+                    ExprKind::Column { source: Some(source), name } if owners(name).len() > 1 => Identifier::new(join_column_name(source, name)),
                     ExprKind::Column { name, .. } => Identifier::new(name.clone()),
                     _ => Identifier::new(aliases.of(expression)),
                 });

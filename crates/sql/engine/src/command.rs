@@ -28,13 +28,13 @@ pub struct Command {
     pub(crate) facts: InferredSchemas,
     /// The server adds it to a command that starts a query. Earlier releases did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub start: Option<Start>,
+    pub start: Option<QueryStartParams>,
 }
 
 /// Start parameters of a persistent query. They are fixed when the statement is accepted, for every
 /// server and restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Start {
+pub struct QueryStartParams {
     /// The guarantee of the query, unless `processing.guarantee` is set.
     pub is_exactly_once: bool,
     /// End offsets by topic id, for the topics that the query does not read from the beginning.

@@ -21,10 +21,10 @@ use crate::property_map::Properties;
 use crate::pull::{self, PullQuery};
 use crate::source::Source;
 use crate::source_reader::{AdHocSettings, SourceReader};
-use crate::statements::change::{Applied, Change, StatementEnv};
-use crate::statements::decide;
+use crate::statements::change::{AppliedCommand, CatalogChange, StatementEnv};
+use crate::statements::plan_change;
 use crate::feature_flags;
-use crate::topics::{Sandbox, Topics};
+use crate::topics::{DryRunTopics, Topics};
 use crate::transient::{PlanContext, TransientQuery};
 
 /// Streams, tables, types and persistent queries. A clone is cheap and independent.
@@ -52,7 +52,7 @@ impl Engine {
     /// `properties` are the server's; the engine takes those that it knows, `ksql.service.id` among
     /// them.
     pub fn new(properties: &Properties, registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Engine> {
-        Ok(Engine { catalog: Arc::default(), settings: Arc::new(Settings::of_server(properties)?), registry })
+        Ok(Engine { catalog: Arc::default(), settings: Arc::new(Settings::from_server_properties(properties)?), registry })
     }
 
     /// Returns this engine with another client of its registry.
@@ -80,8 +80,8 @@ impl Engine {
         self.admit(statement, text, session, topics).map(|(plan, _)| plan)
     }
 
-    fn admit(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
-        let (settings, facts) = (self.settings.in_session(session)?, InferredSchemas::default());
+    fn admit(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<(Plan, CatalogChange)> {
+        let (settings, facts) = (self.settings.with_session(session)?, InferredSchemas::default());
         let situation = StatementEnv {
             catalog: &self.catalog,
             settings: &settings,
@@ -95,19 +95,19 @@ impl Engine {
 
     /// Applies a command, deterministically and without I/O. A command invalidated since it was
     /// planned is rejected and changes nothing.
-    pub fn apply(&mut self, command: &Command) -> SqlResult<Applied> {
+    pub fn apply(&mut self, command: &Command) -> SqlResult<AppliedCommand> {
         if command.version > VERSION {
             return Err(SqlError::new(format!("The command {} was written by a later release of ottla. Upgrade this server.", command.id)));
         }
-        let settings = self.settings.in_replay(command)?;
+        let settings = self.settings.replay_settings(command)?;
         let Command { overrides, facts, statement, text, .. } = command;
         let situation = StatementEnv { catalog: &self.catalog, settings: &settings, overrides, facts, registry: &self.registry, statement };
-        let change = decide(&self.parse(text)?, situation)?;
+        let change = plan_change(&self.parse(text)?, situation)?;
         Ok(change.commit(Arc::make_mut(&mut self.catalog)))
     }
 
     /// Plans, performs, applies and cleans up.
-    pub fn execute(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Applied> {
+    pub fn execute(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<AppliedCommand> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.perform(topics)?;
         let applied = self.apply(&plan.command).inspect_err(|_| plan.roll_back(topics))?;
@@ -117,7 +117,7 @@ impl Engine {
 
     /// Dry run: plans and applies without registering schemas. Use a clone of the engine to
     /// validate a whole request first.
-    pub fn dry_run(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &Sandbox<'_>) -> SqlResult<Applied> {
+    pub fn dry_run(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &DryRunTopics<'_>) -> SqlResult<AppliedCommand> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.create_topic(topics)?;
         plan.delete_topic(topics)?;
@@ -127,25 +127,25 @@ impl Engine {
 
     /// The record of an `INSERT … VALUES`. `now` is its timestamp unless it gives ROWTIME.
     pub fn insert_values(&self, insert: &InsertValues, session: &Properties, now: i64) -> SqlResult<NewRecord> {
-        let settings = self.settings.in_session(session)?;
+        let settings = self.settings.with_session(session)?;
         Inserter::new(&insert.target, &self.catalog.metastore, &settings, &self.registry)?.values(insert, &settings, now)
     }
 
     /// Writes many rows to one source, as `/inserts-stream` does.
     pub fn inserter(&self, target: &Identifier, session: &Properties) -> SqlResult<Inserter> {
-        Inserter::new(target, &self.catalog.metastore, &self.settings.in_session(session)?, &self.registry)
+        Inserter::new(target, &self.catalog.metastore, &self.settings.with_session(session)?, &self.registry)
     }
 
     /// Whether `auto.offset.reset` is `earliest` for the session.
     pub fn starts_at_beginning(&self, session: &Properties) -> SqlResult<bool> {
-        Ok(self.settings.in_session(session)?.starts_at_beginning() == Some(true))
+        Ok(self.settings.with_session(session)?.starts_at_beginning() == Some(true))
     }
 
     pub fn select(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<Select> {
-        let settings = self.settings.in_session(session)?;
+        let settings = self.settings.with_session(session)?;
         let purpose = if query.is_pull() { QueryKind::Pull } else { QueryKind::Push };
         feature_flags::check_query(query, &settings)?;
-        let analysis = Analysis::of(query, purpose, &self.catalog.metastore)?;
+        let analysis = Analysis::from_query(query, purpose, &self.catalog.metastore)?;
         if query.is_pull() {
             pull::rules::check(query, &analysis, &settings)?;
             if analysis.scope.first().source.kind == SourceKind::Table {
@@ -159,9 +159,9 @@ impl Engine {
     /// Plans a SELECT, without its EMIT, that the shell runs on live topics without a server. Any
     /// table can be read, and no row is late.
     pub fn one_off(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<TransientQuery> {
-        let settings = self.settings.in_session(session)?;
+        let settings = self.settings.with_session(session)?;
         feature_flags::check_query(query, &settings)?;
-        let analysis = Analysis::of(query, QueryKind::OneOff, &self.catalog.metastore)?;
+        let analysis = Analysis::from_query(query, QueryKind::OneOff, &self.catalog.metastore)?;
         TransientQuery::new(
             query,
             &analysis,
@@ -171,12 +171,12 @@ impl Engine {
     }
 
     pub fn ad_hoc_settings(&self, session: &Properties) -> SqlResult<AdHocSettings> {
-        Ok(AdHocSettings::of(&self.settings.in_session(session)?))
+        Ok(AdHocSettings::from_settings(&self.settings.with_session(session)?))
     }
 
     /// Reads the records of a source for an ad-hoc query. `used` has an entry for each column of the value.
     pub fn reader(&self, source: &Arc<Source>, used: &[bool], session: &Properties) -> SqlResult<SourceReader> {
-        let settings = self.settings.in_session(session)?;
+        let settings = self.settings.with_session(session)?;
         Ok(SourceReader::new(&Context::new(&settings, QueryKind::OneOff, &self.registry).reading(source, true)?, used))
     }
 

@@ -17,13 +17,13 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    pub(crate) fn of(query: &str, step: &Step, sink: Option<&Arc<Source>>) -> Explanation {
+    pub(crate) fn new(query: &str, step: &Step, sink: Option<&Arc<Source>>) -> Explanation {
         let mut execution_plan = String::new();
         if let Some(sink) = sink {
-            execution_plan += &line(0, "SINK", &sink.schema, query, &sink.name);
+            execution_plan += &format_step_line(0, "SINK", &sink.schema, query, &sink.name);
         }
         describe(step, query, usize::from(sink.is_some()), &mut execution_plan);
-        let sources = step.readings().map(|reading| reading.source.name.clone()).collect();
+        let sources = step.source_steps().map(|reading| reading.source.name.clone()).collect();
         Explanation { schema: step.schema.clone(), window: step.key.window, sources, sink: sink.cloned(), execution_plan }
     }
 }
@@ -31,12 +31,12 @@ impl Explanation {
 fn describe(step: &Step, query: &str, mut depth: usize, text: &mut String) {
     // ksqlDB has no steps for these, and tools read its plans.
     if !matches!(step.op, Op::Repartition(_) | Op::Materialize(_)) {
-        *text += &line(depth, step.op.title(), &step.schema, query, &step.name);
+        *text += &format_step_line(depth, step.op.title(), &step.schema, query, &step.name);
         depth += 1;
     }
     step.inputs.iter().for_each(|input| describe(input, query, depth, text));
 }
 
-fn line(depth: usize, title: &str, schema: &LogicalSchema, query: &str, step: &str) -> String {
+fn format_step_line(depth: usize, title: &str, schema: &LogicalSchema, query: &str, step: &str) -> String {
     format!("{} > [ {title} ] | Schema: {} | Logger: {query}.{step}\n", "\t\t".repeat(depth), schema.to_sql(Quoting::IfNeeded))
 }

@@ -7,19 +7,19 @@ use ottla_wire::internal::java::regex::Regex;
 
 use crate::catalog::Catalog;
 use crate::properties::{HEADERS, LAMBDAS, OR_REPLACE, QUERY_LIMIT, READ_ONLY_TOPICS, SOURCE_TABLES, Settings};
-use crate::wording::{noun, refuse};
+use crate::wording::{lowercase_kind, reject_at};
 
 pub(crate) fn check_statement(statement: &Statement, settings: &Settings, catalog: &Catalog) -> SqlResult<()> {
     let exists = |name: &str| catalog.metastore.sources.contains_key(name);
     let (replaced, query) = match statement {
         Statement::CreateSource(create) => {
             if create.is_source && !settings.is_on(SOURCE_TABLES) {
-                return refuse(create.name.place, "Cannot execute command because source table materialization is disabled.");
+                return reject_at(create.name.place, "Cannot execute command because source table materialization is disabled.");
             }
             let header =
                 create.elements.iter().find(|element| matches!(element.constraint, Some(Constraint::Headers | Constraint::Header(_))));
             if let Some(header) = header.filter(|_| !settings.is_on(HEADERS)) {
-                return refuse(
+                return reject_at(
                     header.name.place,
                     format!("Cannot create a source with header columns, because {} is false.", HEADERS.name),
                 );
@@ -34,8 +34,8 @@ pub(crate) fn check_statement(statement: &Statement, settings: &Settings, catalo
         _ => (None, None),
     };
     if let Some((name, kind)) = replaced.filter(|(name, _)| exists(&name.name) && !settings.is_on(OR_REPLACE)) {
-        let (noun, switch) = (noun(kind), OR_REPLACE.name);
-        return refuse(
+        let (noun, switch) = (lowercase_kind(kind), OR_REPLACE.name);
+        return reject_at(
             name.place,
             format!("Cannot add {noun} '{}': A {noun} with the same name already exists, and {switch} is false.", name.name),
         );
@@ -69,7 +69,7 @@ pub(crate) fn check_query(query: &Query, settings: &Settings) -> SqlResult<()> {
         .chain(&query.having)
         .chain(query.joins.iter().map(|join| &join.on));
     let lambda = selected.chain(clauses).flat_map(Expr::walk).find(|node| matches!(node.kind, ExprKind::Lambda { .. }));
-    lambda.map_or(Ok(()), |lambda| refuse(lambda.place, "Lambdas are not enabled at this time."))
+    lambda.map_or(Ok(()), |lambda| reject_at(lambda.place, "Lambdas are not enabled at this time."))
 }
 
 /// Refuses a topic that `ksql.readonly.topics` names. `attempt` begins the message.
@@ -102,7 +102,7 @@ mod tests {
             let (regex, topic, matches, ..): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
             // A comma separates the items of the list.
             if !regex.contains(',') {
-                let settings = Settings::of_server(&[(READ_ONLY_TOPICS.name.to_owned(), regex)].into()).unwrap();
+                let settings = Settings::from_server_properties(&[(READ_ONLY_TOPICS.name.to_owned(), regex)].into()).unwrap();
                 let refusal = check_writable(&topic, "Cannot insert into", &settings).err();
                 assert_eq!(refusal.map(|error| error.to_string().contains("read-only topic")), matches.then_some(true), "{line}");
             }

@@ -12,7 +12,7 @@ use crate::planner::context::Registry;
 use crate::properties::{INSERT_VALUES, Settings};
 use crate::source::Source;
 use crate::feature_flags::check_writable;
-use crate::wording::{commas, noun, refuse};
+use crate::wording::{join_commas, lowercase_kind, reject_at};
 
 /// A record to write. Its partition follows from its key by murmur2.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,23 +36,23 @@ impl Inserter {
         let (name, place) = (&target.name, target.place);
         if !settings.is_on(INSERT_VALUES) {
             let advice = format!("To enable it, restart your ksqlDB server with '{}'=true", INSERT_VALUES.name);
-            return refuse(place, format!("The server has disabled INSERT INTO ... VALUES functionality. {advice}"));
+            return reject_at(place, format!("The server has disabled INSERT INTO ... VALUES functionality. {advice}"));
         }
         let Some(source) = metastore.sources.get(name) else {
-            return refuse(
+            return reject_at(
                 place,
                 format!("Cannot insert values into an unknown stream/table: {}{}", quoted(name), metastore.did_you_mean(name, None)),
             );
         };
         if source.window.is_some() {
-            return refuse(place, "Cannot insert values into windowed stream/table!");
+            return reject_at(place, "Cannot insert values into windowed stream/table!");
         }
         check_writable(&source.topic, "Cannot insert values into", settings).map_err(|error| error.at(place))?;
         if source.is_source {
-            return refuse(place, format!("Cannot insert values into read-only {}: {name}", noun(source.kind)));
+            return reject_at(place, format!("Cannot insert values into read-only {}: {name}", lowercase_kind(source.kind)));
         }
         let serde = |spec: &FormatSpec, part: Part, columns: Vec<Column>| {
-            Serde::for_insert(spec, part, &columns, &source.topic, name, registry.clone()).map_err(|error| failed(error, target))
+            Serde::for_insert(spec, part, &columns, &source.topic, name, registry.clone()).map_err(|error| insert_error(error, target))
         };
         let key = serde(&source.key_format, Part::Key, source.schema.key().cloned().collect())?;
         let value = serde(&source.value_format, Part::Value, source.schema.value().cloned().collect())?;
@@ -78,11 +78,11 @@ impl Inserter {
 
     pub(crate) fn values(&self, insert: &InsertValues, settings: &Settings, now: i64) -> SqlResult<NewRecord> {
         let is_named = |name: &str| insert.columns.is_empty() || insert.columns.iter().any(|column| &*column.name == name);
-        let headers = commas(self.source.schema.headers().map(|column| &column.name).filter(|name| is_named(name)));
+        let headers = join_commas(self.source.schema.headers().map(|column| &column.name).filter(|name| is_named(name)));
         if !headers.is_empty() {
-            return refuse(insert.target.place, format!("Cannot insert into HEADER columns: {headers}"));
+            return reject_at(insert.target.place, format!("Cannot insert into HEADER columns: {headers}"));
         }
-        self.row(insert, settings, now).map_err(|error| failed(error, &insert.target))
+        self.row(insert, settings, now).map_err(|error| insert_error(error, &insert.target))
     }
 
     fn row(&self, insert: &InsertValues, settings: &Settings, mut timestamp: i64) -> SqlResult<NewRecord> {
@@ -90,14 +90,14 @@ impl Inserter {
         let implicit: Vec<_> = schema.key().chain(schema.value()).map(|column| Identifier::new(column.name.clone())).collect();
         let names = if insert.columns.is_empty() { &implicit } else { &insert.columns };
         if names.len() != insert.values.len() {
-            let (names, values) = (commas(names.iter().map(|column| quoted(&column.name))), commas(&insert.values));
+            let (names, values) = (join_commas(names.iter().map(|column| quoted(&column.name))), join_commas(&insert.values));
             return Err(SqlError::new(format!("Expected a value for each column. Expected Columns: [{names}]. Got [{values}]")));
         }
         let (mut key, mut value) = (vec![Value::Null; schema.key().count()], vec![Value::Null; schema.value().count()]);
         let (mut seen, mut meter) = (std::collections::HashSet::new(), Meter::default());
         for (Identifier { name, place }, expression) in names.iter().zip(&insert.values) {
             if !seen.insert(name) {
-                return refuse(*place, format!("Column {} is named twice.", quoted(name)));
+                return reject_at(*place, format!("Column {} is named twice.", quoted(name)));
             }
             let mut resolve = |to| {
                 resolve_constant(expression, name, to, "insert value", &settings.functions, &mut meter)
@@ -107,11 +107,11 @@ impl Inserter {
                 Some((index, column)) if column.namespace == Namespace::Key => key[index] = resolve(&column.sql_type)?,
                 Some((index, column)) => value[index] = resolve(&column.sql_type)?,
                 None if &**name == ROWTIME => timestamp = resolve(&SqlType::BigInt)?.as_i64().unwrap_or(timestamp),
-                None if is_pseudo_column(name) => return refuse(*place, format!("Inserting into column {} is not allowed.", quoted(name))),
-                None => return refuse(*place, format!("Column name {} does not exist.", quoted(name))),
+                None if is_pseudo_column(name) => return reject_at(*place, format!("Inserting into column {} is not allowed.", quoted(name))),
+                None => return reject_at(*place, format!("Column name {} does not exist.", quoted(name))),
             }
         }
-        let missing = commas(schema.key().map(|column| &column.name).filter(|name| !seen.contains(name)));
+        let missing = join_commas(schema.key().map(|column| &column.name).filter(|name| !seen.contains(name)));
         if self.source.kind == SourceKind::Table && !missing.is_empty() {
             return Err(SqlError::new(format!("Value for primary key column(s) {missing} is required for tables")));
         }
@@ -119,6 +119,6 @@ impl Inserter {
     }
 }
 
-fn failed(error: SqlError, target: &Identifier) -> SqlError {
+fn insert_error(error: SqlError, target: &Identifier) -> SqlError {
     error.prefixed(format_args!("Failed to insert values into '{}'. ", target.name)).at(target.place)
 }

@@ -44,7 +44,7 @@ mod transient;
 mod wording;
 
 pub use self::analysis::scope::MAX_SOURCES;
-pub use self::command::{Command, Start};
+pub use self::command::{Command, QueryStartParams};
 pub use self::engine::{Engine, Select};
 pub use self::explain::Explanation;
 pub use self::insert::{Inserter, NewRecord};
@@ -58,6 +58,6 @@ pub use self::run::data::{Key, Values};
 pub use self::run::rows::header_column;
 pub use self::source::{QueryTopic, Source, TimestampColumn, WindowInfo, WindowType};
 pub use self::source_reader::{AdHocSettings, SourceReader};
-pub use self::statements::change::Applied;
-pub use self::topics::{MemoryTopics, NewTopic, Sandbox, TopicInfo, Topics};
+pub use self::statements::change::AppliedCommand;
+pub use self::topics::{MemoryTopics, NewTopic, DryRunTopics, TopicInfo, Topics};
 pub use self::transient::{FinalRows, OutputRow, TransientQuery};

@@ -7,7 +7,7 @@ use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Name, SqlType};
 
 use crate::source::Source;
-use crate::wording::series;
+use crate::wording::join_with_conjunction;
 
 #[derive(Clone, Default)]
 pub(crate) struct Metastore {
@@ -23,7 +23,7 @@ impl Metastore {
     }
 
     /// Whether `name` was made from `origin`, directly or through other sources.
-    pub(crate) fn descends(&self, name: &Name, origin: &Name) -> bool {
+    pub(crate) fn is_derived_from(&self, name: &Name, origin: &Name) -> bool {
         let (mut open, mut seen) = (vec![name], BTreeSet::new());
         while let Some(next) = open.pop() {
             open.extend(self.origins.get(next).into_iter().flatten().filter(|each| seen.insert(*each)));
@@ -33,7 +33,7 @@ impl Metastore {
 
     /// A line about the sources whose names differ from `name` only in case, or nothing.
     pub(crate) fn did_you_mean(&self, name: &str, kind: Option<SourceKind>) -> String {
-        const QUOTE: &str = "Hint: wrap the source name in double quotes to make it case-sensitive.";
+        const QUOTE_HINT: &str = "Hint: wrap the source name in double quotes to make it case-sensitive.";
         let upper = name.to_uppercase();
         let alike: Vec<_> = self
             .sources
@@ -42,11 +42,11 @@ impl Metastore {
             .collect();
         match alike[..] {
             [] => String::new(),
-            [only] if only.name.chars().any(char::is_lowercase) => format!("\nDid you mean \"{}\"? {QUOTE}", only.name),
+            [only] if only.name.chars().any(char::is_lowercase) => format!("\nDid you mean \"{}\"? {QUOTE_HINT}", only.name),
             [only] => format!("\nDid you mean {}? Hint: try removing double quotes from the source name.", only.name),
             _ => {
-                let names = series(alike.iter().map(|source| format!("\"{}\" ({})", source.name, source.kind.keyword())), "or");
-                format!("\nDid you mean {}? {QUOTE}", if alike.len() > 2 { names.replace(") or \"", "), or \"") } else { names })
+                let names = join_with_conjunction(alike.iter().map(|source| format!("\"{}\" ({})", source.name, source.kind.keyword())), "or");
+                format!("\nDid you mean {}? {QUOTE_HINT}", if alike.len() > 2 { names.replace(") or \"", "), or \"") } else { names })
             }
         }
     }

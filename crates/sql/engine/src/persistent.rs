@@ -6,7 +6,7 @@ use ottla_sql_language::{SqlError, SqlResult};
 use ottla_streams::{Store, Topology};
 use ottla_wire::common::topic_name;
 
-use crate::command::Start;
+use crate::command::QueryStartParams;
 use crate::explain::Explanation;
 use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::{EXACTLY_ONCE, GUARANTEE, PERSISTENT_PREFIX, SERVICE_ID, Settings, THROW_ON_TIMESTAMP};
@@ -29,7 +29,7 @@ pub struct PersistentQuery {
     pub overrides: Properties,
     pub is_insert: bool,
     /// `None` for a query of an earlier release, or of a queries file.
-    pub start: Option<Start>,
+    pub start: Option<QueryStartParams>,
     /// Whether the session or the server sets `processing.guarantee`.
     pub has_own_guarantee: bool,
     pub(crate) step: Step,
@@ -38,7 +38,7 @@ pub struct PersistentQuery {
     stops_without_time: bool,
 }
 
-pub(crate) struct Identity<'a> {
+pub(crate) struct QueryIdentity<'a> {
     pub(crate) id: String,
     pub(crate) statement: &'a str,
     pub(crate) overrides: &'a Properties,
@@ -46,11 +46,11 @@ pub(crate) struct Identity<'a> {
 }
 
 impl PersistentQuery {
-    pub(crate) fn new(identity: Identity<'_>, settings: &Settings, step: Step, output: Option<Sink>) -> SqlResult<PersistentQuery> {
+    pub(crate) fn new(identity: QueryIdentity<'_>, settings: &Settings, step: Step, output: Option<Sink>) -> SqlResult<PersistentQuery> {
         let [service, prefix] = [SERVICE_ID, PERSISTENT_PREFIX].map(|property| settings.text(property).unwrap_or_default());
         let legal: String =
             identity.id.chars().map(|letter| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' }).collect();
-        let streams = settings.for_persistent(step.readings().all(|reading| reading.from_beginning));
+        let streams = settings.persistent_config(step.source_steps().all(|reading| reading.from_beginning));
         let query = PersistentQuery {
             application_id: format!("_confluent-ksql-{service}{prefix}{legal}"),
             id: identity.id,
@@ -135,12 +135,12 @@ impl PersistentQuery {
     }
 
     /// The number of stateful tasks that the query may have per partition.
-    pub fn stateful_parts(&self) -> usize {
-        self.step.stateful_parts()
+    pub fn max_stateful_tasks(&self) -> usize {
+        self.step.max_stateful_tasks()
     }
 
     pub fn explain(&self) -> Explanation {
-        Explanation::of(&self.id, &self.step, self.sink.as_ref())
+        Explanation::new(&self.id, &self.step, self.sink.as_ref())
     }
 
     pub(crate) fn topic_of(&self, channel: &Channel, ending: &str) -> QueryTopic {

@@ -15,20 +15,20 @@ pub struct Plan {
     pub command: Command,
     pub warnings: Vec<String>,
     pub(crate) is_no_op: bool,
-    pub(crate) effects: Effects,
+    pub(crate) effects: ExternalEffects,
     pub(crate) registry: Registry,
     pub(crate) place: Span,
 }
 
 #[derive(Default)]
-pub(crate) struct Effects {
+pub(crate) struct ExternalEffects {
     pub(crate) new_topic: Option<NewTopic>,
-    pub(crate) registrations: Vec<Registration>,
+    pub(crate) registrations: Vec<SchemaRegistration>,
     /// A topic to delete, and which of its subjects to delete with it.
     pub(crate) deletion: Option<(String, Vec<Part>)>,
 }
 
-pub(crate) struct Registration {
+pub(crate) struct SchemaRegistration {
     pub(crate) topic: String,
     pub(crate) part: Part,
     pub(crate) schema: SchemaText,
@@ -109,8 +109,8 @@ impl Plan {
         Some(Arc::new(DryRunRegistry { real: self.registry.clone()?, changed: registered.chain(deleted).collect() }))
     }
 
-    fn register(&self, registration: &Registration) -> SqlResult<()> {
-        let Registration { topic, part, schema, .. } = registration;
+    fn register(&self, registration: &SchemaRegistration) -> SqlResult<()> {
+        let SchemaRegistration { topic, part, schema, .. } = registration;
         let (Some(registry), subject) = (&self.registry, subject(topic, *part)) else { return Ok(()) };
         let id = registry
             .register(&subject, schema)

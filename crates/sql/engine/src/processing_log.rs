@@ -38,7 +38,7 @@ impl Logger {
         Logger { name: query.into(), log: log.clone() }
     }
 
-    pub(crate) fn of_step(&self, step: &str) -> Logger {
+    pub(crate) fn step_logger(&self, step: &str) -> Logger {
         Logger { name: format!("{}.{step}", self.name).into(), log: self.log.clone() }
     }
 
@@ -54,5 +54,5 @@ impl Logger {
 }
 
 pub(crate) fn row_text(row: &[Value]) -> String {
-    format!("[{}]", crate::wording::commas(row.iter().cloned().map(Expr::literal)))
+    format!("[{}]", crate::wording::join_commas(row.iter().cloned().map(Expr::literal)))
 }

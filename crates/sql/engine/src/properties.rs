@@ -6,7 +6,7 @@ use ottla_sql_formats::Format;
 use ottla_sql_functions::Budget;
 use ottla_sql_language::{SqlError, SqlResult};
 
-use crate::command::{Command, Start};
+use crate::command::{Command, QueryStartParams};
 use crate::property_map::Properties;
 
 const STREAMS_PREFIX: &str = "ksql.streams.";
@@ -23,7 +23,7 @@ const STREAMS_DEFAULTS: [(&str, &str); 3] =
 const PERSISTENT_COMMIT_INTERVAL: &str = "100";
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum PropertyType {
     Flag,
     Text,
     Format,
@@ -44,13 +44,13 @@ enum PropertyScope {
 pub(crate) struct Property {
     pub(crate) name: &'static str,
     default: Option<&'static str>,
-    kind: Kind,
+    kind: PropertyType,
     reach: PropertyScope,
 }
 
 macro_rules! properties {
     ($($constant:ident: $name:literal, $default:expr, $kind:ident, $reach:ident;)*) => {
-        $(pub(crate) const $constant: Property = Property { name: $name, default: $default, kind: Kind::$kind, reach: PropertyScope::$reach };)*
+        $(pub(crate) const $constant: Property = Property { name: $name, default: $default, kind: PropertyType::$kind, reach: PropertyScope::$reach };)*
         const ALL: &[Property] = &[$($constant),*];
     };
 }
@@ -119,7 +119,7 @@ pub fn session_property(name: &str) -> Option<&str> {
     match find(name) {
         Some(property) => (property.reach != PropertyScope::Server).then_some(name),
         None if FUNCTION_PROPERTIES.contains(&name) => Some(name),
-        None => streams_name(name).filter(|name| crate::streams_properties::is_known(name)).map(crate::streams_properties::without_client),
+        None => streams_name(name).filter(|name| crate::streams_properties::is_known(name)).map(crate::streams_properties::strip_client_prefix),
     }
 }
 
@@ -140,16 +140,16 @@ fn streams_name(name: &str) -> Option<&str> {
 impl Property {
     fn check(&self, value: &str) -> SqlResult<()> {
         let expected = match self.kind {
-            Kind::Flag if flag(value).is_none() => "Expected value to be either true or false",
-            Kind::Count if value.trim().parse::<u32>().is_err() => "Not a number of type INT",
-            Kind::Format => return Format::from_name(value.trim()).map(drop),
+            PropertyType::Flag if parse_bool(value).is_none() => "Expected value to be either true or false",
+            PropertyType::Count if value.trim().parse::<u32>().is_err() => "Not a number of type INT",
+            PropertyType::Format => return Format::from_name(value.trim()).map(drop),
             _ => return Ok(()),
         };
         Err(SqlError::new(format!("Invalid value {value} for configuration {}: {expected}", self.name)))
     }
 }
 
-pub(crate) fn flag(text: &str) -> Option<bool> {
+pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     [("true", true), ("false", false)].into_iter().find(|(word, _)| text.trim().eq_ignore_ascii_case(word)).map(|(_, value)| value)
 }
 
@@ -162,12 +162,12 @@ pub(crate) struct Settings {
     /// The budget of persistent queries. That in `functions` is for the queries of clients.
     pub(crate) stored_budget: Arc<Budget>,
     /// Set only when a command is replayed.
-    pub(crate) start: Option<Start>,
+    pub(crate) start: Option<QueryStartParams>,
 }
 
 impl Settings {
     /// Extracts the engine's settings from all of a server's properties.
-    pub(crate) fn of_server(properties: &Properties) -> SqlResult<Settings> {
+    pub(crate) fn from_server_properties(properties: &Properties) -> SqlResult<Settings> {
         let is_ours = |name: &str| name.starts_with("ksql.") || streams_name(name).is_some_and(crate::streams_properties::is_known);
         let settings = Settings::default().with(properties.iter().filter(|(name, _)| is_ours(name)))?;
         // Streams never sees this value, so it cannot refuse a wrong one.
@@ -176,13 +176,13 @@ impl Settings {
     }
 
     /// Returns these settings with a session's overrides applied.
-    pub(crate) fn in_session(&self, session: &Properties) -> SqlResult<Settings> {
+    pub(crate) fn with_session(&self, session: &Properties) -> SqlResult<Settings> {
         self.clone().with(session.iter().filter(|(name, _)| find(name).is_none_or(|property| property.reach != PropertyScope::Server)))
     }
 
     /// Returns the settings for replaying a command: its stored ones, plus server settings that do
     /// not affect plans.
-    pub(crate) fn in_replay(&self, command: &Command) -> SqlResult<Settings> {
+    pub(crate) fn replay_settings(&self, command: &Command) -> SqlResult<Settings> {
         let overrides = command.overrides.iter().filter(|(name, _)| streams_name(name).is_some());
         let mut settings = Settings { streams: self.streams.clone(), start: command.start.clone(), ..Settings::default() };
         settings.functions.budget = Arc::clone(&self.stored_budget);
@@ -226,7 +226,7 @@ impl Settings {
     }
 
     pub(crate) fn flag(&self, property: Property) -> Option<bool> {
-        self.text(property).and_then(flag)
+        self.text(property).and_then(parse_bool)
     }
 
     pub(crate) fn is_on(&self, property: Property) -> bool {
@@ -244,7 +244,7 @@ impl Settings {
 
     /// The properties of a query's application. A record that cannot be read is skipped, unless a
     /// property says otherwise.
-    pub(crate) fn for_streams(&self, reads_from_beginning: bool) -> Properties {
+    pub(crate) fn streams_config(&self, reads_from_beginning: bool) -> Properties {
         let mut properties: Properties = STREAMS_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         properties.extend(self.streams.clone());
         for (handler, switch) in
@@ -256,9 +256,9 @@ impl Settings {
         properties
     }
 
-    /// As [`Settings::for_streams`], with the defaults of a persistent query.
-    pub(crate) fn for_persistent(&self, reads_from_beginning: bool) -> Properties {
-        let mut properties = self.for_streams(reads_from_beginning);
+    /// As [`Settings::streams_config`], with the defaults of a persistent query.
+    pub(crate) fn persistent_config(&self, reads_from_beginning: bool) -> Properties {
+        let mut properties = self.streams_config(reads_from_beginning);
         if !self.sets(COMMIT_INTERVAL) {
             properties.insert(COMMIT_INTERVAL.to_owned(), PERSISTENT_COMMIT_INTERVAL.to_owned());
         }

@@ -85,7 +85,7 @@ impl Source {
     pub(crate) fn query_schema(&self) -> LogicalSchema {
         let schema = &self.schema;
         let pseudo = PSEUDO_COLUMNS.into_iter().map(|(name, sql_type)| Column::value(name, sql_type));
-        let row = schema.value().chain(schema.headers()).map(in_value).chain(pseudo).chain(schema.key().map(in_value));
+        let row = schema.value().chain(schema.headers()).map(to_value_column).chain(pseudo).chain(schema.key().map(to_value_column));
         schema.key().cloned().chain(row).chain(self.window.iter().flat_map(|_| window_bounds())).collect()
     }
 
@@ -123,7 +123,7 @@ impl KeyFormat {
     }
 }
 
-pub(crate) fn in_value(column: &Column) -> Column {
+pub(crate) fn to_value_column(column: &Column) -> Column {
     Column { namespace: Namespace::Value, ..column.clone() }
 }
 

@@ -1,6 +1,6 @@
 //! Reads the parts of a source's records for an ad-hoc query, as a stream's first step does.
 
-use ottla_sql_formats::{Fault, RecordError, Serde};
+use ottla_sql_formats::{ErrorCause, RecordError, Serde};
 use ottla_sql_language::{Row, Value};
 use ottla_streams::{BoxError, Format, Unavailable};
 
@@ -21,14 +21,14 @@ pub struct AdHocSettings {
 }
 
 impl AdHocSettings {
-    pub(crate) fn of(settings: &Settings) -> AdHocSettings {
+    pub(crate) fn from_settings(settings: &Settings) -> AdHocSettings {
         let fails = |(name, handler): (&String, &String)| {
             name.ends_with("deserialization.exception.handler") && handler.to_ascii_lowercase().contains("fail")
         };
         AdHocSettings {
             functions: settings.functions.clone(),
             allows_lambdas: settings.is_on(LAMBDAS),
-            stops_at_unreadable: settings.for_streams(true).iter().any(fails),
+            stops_at_unreadable: settings.streams_config(true).iter().any(fails),
             stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
         }
     }
@@ -59,7 +59,7 @@ impl SourceReader {
     /// Returns the columns of a key, and after them the bounds of its window.
     pub fn key(&self, bytes: &[u8]) -> Result<Option<Row>, RecordError> {
         let failure = |error: BoxError| {
-            let fault = if error.is::<Unavailable>() { Fault::Setup } else { Fault::Record };
+            let fault = if error.is::<Unavailable>() { ErrorCause::Setup } else { ErrorCause::Record };
             RecordError { fault, message: error.to_string() }
         };
         Ok(self.keys.decode(&self.topic, Some(bytes)).map_err(failure)?.map(|Key { mut columns, window }| {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_sql_formats::Serde;
-use ottla_sql_functions::{Aggregate, Compiled, TableFunction, TimestampFormat};
+use ottla_sql_functions::{Aggregate, CompiledExpr, TableFunction, TimestampFormat};
 use ottla_sql_language::ast::{Expr, JoinKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Name};
 
@@ -26,7 +26,7 @@ pub(crate) struct Step {
 #[derive(Clone)]
 pub(crate) enum Op {
     Read(Arc<SourceStep>),
-    Filter(Term),
+    Filter(CompiledTerm),
     /// Makes a new key. The row gets each part of it that is not one of its columns already.
     Rekey(Vec<KeyPart>),
     Repartition(Channel),
@@ -35,7 +35,7 @@ pub(crate) enum Op {
     Rename,
     /// Adds a column for each table function.
     Explode(Vec<TableFunction>),
-    Project(Vec<(Name, Term)>),
+    Project(Vec<(Name, CompiledTerm)>),
     Aggregate(Arc<Aggregation>),
     Join(Arc<JoinStep>),
 }
@@ -59,14 +59,14 @@ impl Op {
 
 /// An expression and its compiled form.
 #[derive(Clone)]
-pub(crate) struct Term {
+pub(crate) struct CompiledTerm {
     pub(crate) expression: Arc<Expr>,
-    pub(crate) code: Compiled,
+    pub(crate) code: CompiledExpr,
 }
 
 #[derive(Clone)]
 pub(crate) struct KeyPart {
-    pub(crate) term: Term,
+    pub(crate) term: CompiledTerm,
     pub(crate) is_new_column: bool,
     /// For each column that the expression reads, its positions in the row and in the old key, if
     /// all are in that key. Such a part can be computed for a record without a value.
@@ -110,7 +110,7 @@ pub(crate) struct TimeColumn {
 /// bounds.
 pub(crate) struct Aggregation {
     /// Empty if the rows have the group's key already.
-    pub(crate) by: Vec<Term>,
+    pub(crate) by: Vec<CompiledTerm>,
     pub(crate) repartition: Option<Channel>,
     /// Its rows have the columns `kept`, and the states of `calls`.
     pub(crate) store: Channel,
@@ -148,7 +148,7 @@ pub(crate) enum JoinStrategy {
     Streams { before: i64, after: i64, grace: Option<i64>, stores: Box<[Channel; 2]> },
     StreamTable,
     Tables,
-    ForeignKey(Term),
+    ForeignKey(CompiledTerm),
 }
 
 impl Step {
@@ -164,9 +164,9 @@ impl Step {
         steps
     }
 
-    pub(crate) fn readings(&self) -> std::vec::IntoIter<&Arc<SourceStep>> {
-        let readings = self.walk().into_iter().filter_map(|step| if let Op::Read(reading) = &step.op { Some(reading) } else { None });
-        readings.collect::<Vec<_>>().into_iter()
+    pub(crate) fn source_steps(&self) -> std::vec::IntoIter<&Arc<SourceStep>> {
+        let source_steps = self.walk().into_iter().filter_map(|step| if let Op::Read(reading) = &step.op { Some(reading) } else { None });
+        source_steps.collect::<Vec<_>>().into_iter()
     }
 
     /// The sources in the order of the text.
@@ -181,7 +181,7 @@ impl Step {
     }
 
     pub(crate) fn reads_from_beginning(&self, topic: &str) -> bool {
-        self.readings().any(|reading| reading.source.topic == topic && reading.from_beginning)
+        self.source_steps().any(|reading| reading.source.topic == topic && reading.from_beginning)
     }
 
     /// Returns the plan for a scalable push query: only new records, and tables as changelogs. As
@@ -200,7 +200,7 @@ impl Step {
     }
 
     /// An upper bound for the sub-topologies with stores. Only a repartition begins another one.
-    pub(crate) fn stateful_parts(&self) -> usize {
+    pub(crate) fn max_stateful_tasks(&self) -> usize {
         let (mut stores, mut parts) = (0, 1);
         for step in self.walk() {
             stores += usize::from(matches!(step.op, Op::Materialize(_) | Op::Aggregate(_) | Op::Join(_)));

@@ -7,12 +7,12 @@ use ottla_wire::common::topic_name;
 use crate::properties::{INHERIT_REPLICAS, Settings};
 use crate::source::Source;
 use crate::statements::with_clause::WithClause;
-use crate::topics::{NewTopic, TopicInfo, Topics, existing};
-use crate::wording::refuse;
+use crate::topics::{NewTopic, TopicInfo, Topics, require_topic};
+use crate::wording::reject_at;
 
 const WEEK_MS: i64 = 604_800_000;
 /// These limits are lifted on a sink topic, because rows keep their source timestamps.
-const TIME_LIMITS: [&str; 2] = ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
+const TIMESTAMP_LIMIT_CONFIGS: [&str; 2] = ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
 
 pub(crate) struct RequestedTopic<'a> {
     source: &'a Source,
@@ -30,7 +30,7 @@ fn check_cleanup_policy(with: WithClause<'_>, source: &Source) -> SqlResult<()> 
     if with.text("CLEANUP_POLICY")?.is_none_or(|stated| stated.eq_ignore_ascii_case(inferred)) {
         return Ok(());
     }
-    refuse(
+    reject_at(
         with.place("CLEANUP_POLICY"),
         format!(
             "Invalid config variable in the WITH clause: CLEANUP_POLICY.\n\
@@ -46,15 +46,15 @@ fn stated_retention(with: WithClause<'_>, source: &Source) -> SqlResult<Option<i
         return Ok(retention_ms);
     }
     // As in ksqlDB, DESCRIBE prints a retention for every query, which compaction ignores.
-    if with.is_as_described() {
+    if with.is_describe_output() {
         return Ok(None);
     }
     let message = "Invalid config variable in the WITH clause: RETENTION_MS. Non-windowed tables do not support retention.";
-    refuse(with.place("RETENTION_MS"), message)
+    reject_at(with.place("RETENTION_MS"), message)
 }
 
 impl<'a> RequestedTopic<'a> {
-    pub(crate) fn of(with: WithClause<'_>, source: &'a Source, window: Option<&Window>) -> SqlResult<RequestedTopic<'a>> {
+    pub(crate) fn from_clause(with: WithClause<'_>, source: &'a Source, window: Option<&Window>) -> SqlResult<RequestedTopic<'a>> {
         check_cleanup_policy(with, source)?;
         let (place, retention_ms) = (with.place("KAFKA_TOPIC"), stated_retention(with, source)?);
         topic_name::validate(&source.topic)
@@ -72,7 +72,7 @@ impl<'a> RequestedTopic<'a> {
         }
         let (aspect, detail) = retention
             .map_or(("", String::new()), |(wanted, actual)| ("/retention", format!(", and {wanted} retention (topic has {actual})")));
-        refuse(
+        reject_at(
             self.place,
             format!(
                 "A Kafka topic with the name '{}' already exists, with different partition/replica{aspect} configuration than required. \
@@ -92,7 +92,7 @@ impl<'a> RequestedTopic<'a> {
 }
 
 /// The topic to create for a statement without a query, if it is missing.
-pub(crate) fn for_declared(create: &CreateSource, mut wanted: RequestedTopic<'_>, topics: &dyn Topics) -> SqlResult<Option<NewTopic>> {
+pub(crate) fn plan_source_topic(create: &CreateSource, mut wanted: RequestedTopic<'_>, topics: &dyn Topics) -> SqlResult<Option<NewTopic>> {
     match (topics.describe(&wanted.source.topic).map_err(SqlError::new)?, wanted.partitions) {
         (Some(actual), _) => wanted.check_against(actual).map(|()| None),
         (None, Some(partitions)) => {
@@ -102,7 +102,7 @@ pub(crate) fn for_declared(create: &CreateSource, mut wanted: RequestedTopic<'_>
         (None, None) => {
             let mut example = create.clone();
             example.properties.set("PARTITIONS", 2);
-            refuse(
+            reject_at(
                 wanted.place,
                 format!(
                     "Topic '{}' does not exist. If you want to create a new topic for the stream/table please re-run the statement providing the \
@@ -117,7 +117,7 @@ pub(crate) fn for_declared(create: &CreateSource, mut wanted: RequestedTopic<'_>
 
 /// The topic to create for a query, if it is missing. What the statement leaves open comes from the
 /// topic `origin`, and goes into `properties`.
-pub(crate) fn for_derived(
+pub(crate) fn plan_sink_topic(
     properties: &mut Properties,
     mut wanted: RequestedTopic<'_>,
     origin: &str,
@@ -126,7 +126,7 @@ pub(crate) fn for_derived(
 ) -> SqlResult<Option<NewTopic>> {
     let actual = topics.describe(&wanted.source.topic).map_err(SqlError::new)?;
     actual.map_or(Ok(()), |actual| wanted.check_against(actual))?;
-    let model = actual.map_or_else(|| existing(topics, origin), Ok)?;
+    let model = actual.map_or_else(|| require_topic(topics, origin), Ok)?;
     let partitions = wanted.partitions.unwrap_or(model.partitions);
     wanted.replicas = wanted.replicas.or(Some(model.replicas).filter(|_| settings.is_on(INHERIT_REPLICAS)));
     let retention = wanted.retention_ms.or(model.retention_ms).unwrap_or(WEEK_MS);
@@ -139,6 +139,6 @@ pub(crate) fn for_derived(
     properties.set("REPLICAS", i32::from(wanted.replicas.unwrap_or(-1)));
     properties.set("RETENTION_MS", retention);
     let mut topic = wanted.new_topic(partitions);
-    topic.configs.extend(TIME_LIMITS.map(|limit| (limit.to_owned(), i64::MAX.to_string())));
+    topic.configs.extend(TIMESTAMP_LIMIT_CONFIGS.map(|limit| (limit.to_owned(), i64::MAX.to_string())));
     Ok(actual.is_none().then_some(topic))
 }

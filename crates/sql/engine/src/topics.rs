@@ -66,19 +66,19 @@ impl Topics for MemoryTopics {
 }
 
 /// A dry-run overlay that records topic changes without applying them to the cluster.
-pub struct Sandbox<'a> {
+pub struct DryRunTopics<'a> {
     real: &'a dyn Topics,
     /// `None` for a deleted topic.
     changed: Mutex<BTreeMap<String, Option<TopicInfo>>>,
 }
 
-impl<'a> Sandbox<'a> {
-    pub fn over(real: &'a dyn Topics) -> Sandbox<'a> {
-        Sandbox { real, changed: Mutex::default() }
+impl<'a> DryRunTopics<'a> {
+    pub fn new(real: &'a dyn Topics) -> DryRunTopics<'a> {
+        DryRunTopics { real, changed: Mutex::default() }
     }
 }
 
-impl Topics for Sandbox<'_> {
+impl Topics for DryRunTopics<'_> {
     fn describe(&self, topic: &str) -> Result<Option<TopicInfo>, String> {
         let changed = self.changed.lock().get(topic).copied();
         changed.map_or_else(|| self.real.describe(topic), Ok)
@@ -96,6 +96,6 @@ impl Topics for Sandbox<'_> {
 }
 
 /// Describes a topic that a query is to read.
-pub(crate) fn existing(topics: &dyn Topics, topic: &str) -> SqlResult<TopicInfo> {
+pub(crate) fn require_topic(topics: &dyn Topics, topic: &str) -> SqlResult<TopicInfo> {
     topics.describe(topic).map_err(SqlError::new)?.ok_or_else(|| SqlError::new(format!("Kafka topic does not exist: {topic}")))
 }

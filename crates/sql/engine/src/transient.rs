@@ -22,7 +22,7 @@ use crate::run::Builder;
 use crate::run::data::Key;
 use crate::source::Source;
 use crate::step::Step;
-use crate::topics::{Topics, existing};
+use crate::topics::{Topics, require_topic};
 
 /// A topology without group, changelog or sink.
 #[derive(Clone)]
@@ -81,13 +81,13 @@ impl TransientQuery {
         let (step, sources) = (&planned.step, planned.step.sources());
         sources
             .iter()
-            .try_for_each(|source| existing(around.topics, &source.topic).map(drop))
+            .try_for_each(|source| require_topic(around.topics, &source.topic).map(drop))
             .map_err(|error| error.at(query.from.source.place))?;
         planned.copartitioned.iter().try_for_each(|pair| pair.check(around.topics))?;
         let is_scalable = purpose == QueryKind::Push && is_scalable(query, analysis, around);
         // A scalable push query shows what is written from now on, also to a table.
         let step = if is_scalable { step.as_latest_changes() } else { step.clone() };
-        let streams = settings.for_streams(step.readings().all(|reading| reading.from_beginning));
+        let streams = settings.streams_config(step.source_steps().all(|reading| reading.from_beginning));
         Ok(TransientQuery {
             schema: step.schema.value().cloned().collect(),
             sources,
@@ -136,8 +136,8 @@ impl TransientQuery {
     }
 
     /// The number of stateful tasks that the query may have per partition.
-    pub fn stateful_parts(&self) -> usize {
-        self.step.stateful_parts()
+    pub fn max_stateful_tasks(&self) -> usize {
+        self.step.max_stateful_tasks()
     }
 
     /// Where to start in a topic: tables start at the beginning, streams at the end, unless
@@ -151,13 +151,13 @@ impl TransientQuery {
     }
 
     pub fn explain(&self) -> Explanation {
-        Explanation { schema: self.schema.clone(), ..Explanation::of("transient", &self.step, None) }
+        Explanation { schema: self.schema.clone(), ..Explanation::new("transient", &self.step, None) }
     }
 }
 
 fn is_scalable(query: &Query, analysis: &Analysis, around: PlanContext<'_>) -> bool {
     let mut columns =
-        analysis.singles().map(|(expression, _)| expression).chain(&analysis.filter).flat_map(|each| each.walk()).filter_map(column_name);
+        analysis.selected_exprs().map(|(expression, _)| expression).chain(&analysis.filter).flat_map(|each| each.walk()).filter_map(column_name);
     around.settings.is_on(SCALABLE_PUSH)
         && query.emit == Some(Emit::Changes)
         && !(analysis.scope.is_join() || analysis.is_aggregation || !analysis.partition_by.is_empty())

@@ -9,21 +9,21 @@ use ottla_sql_language::{Span, SqlError, SqlResult};
 pub(crate) const PULL_HELP: &str = "\nAdd EMIT CHANGES if you intended to issue a push query.";
 
 /// Returns an error located at `place`.
-pub(crate) fn refuse<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
+pub(crate) fn reject_at<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(message).at(place))
 }
 
 /// Returns an error whose message starts with its line and column.
-pub(crate) fn placed(place: Span, message: impl Display) -> SqlError {
+pub(crate) fn error_with_position(place: Span, message: impl Display) -> SqlError {
     SqlError::new(if place.is_known() { format!("{place}: {message}") } else { message.to_string() }).at(place)
 }
 
-pub(crate) fn commas(parts: impl IntoIterator<Item = impl Display>) -> String {
+pub(crate) fn join_commas(parts: impl IntoIterator<Item = impl Display>) -> String {
     parts.into_iter().map(|part| part.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 /// `A, B and C`, where `word` is "and".
-pub(crate) fn series(parts: impl IntoIterator<Item = impl Display>, word: &str) -> String {
+pub(crate) fn join_with_conjunction(parts: impl IntoIterator<Item = impl Display>, word: &str) -> String {
     let mut parts: Vec<_> = parts.into_iter().map(|part| part.to_string()).collect();
     match parts.pop() {
         Some(last) if parts.is_empty() => last,
@@ -38,7 +38,7 @@ pub(crate) fn plural(count: usize) -> &'static str {
 }
 
 /// "stream" or "table".
-pub(crate) fn noun(kind: SourceKind) -> &'static str {
+pub(crate) fn lowercase_kind(kind: SourceKind) -> &'static str {
     match kind {
         SourceKind::Stream => "stream",
         SourceKind::Table => "table",
@@ -46,7 +46,7 @@ pub(crate) fn noun(kind: SourceKind) -> &'static str {
 }
 
 /// "Stream" or "Table".
-pub(crate) fn title(kind: SourceKind) -> &'static str {
+pub(crate) fn capitalized_kind(kind: SourceKind) -> &'static str {
     match kind {
         SourceKind::Stream => "Stream",
         SourceKind::Table => "Table",

@@ -1,14 +1,14 @@
 //! Rescales a decimal to a column's type, in time that does not depend on its exponent.
 
-pub(crate) use ottla_java::decimal::text;
+pub(crate) use ottla_java::decimal::to_java_string;
 use ottla_java::decimal::{self, BigDecimal};
 
 /// Returns the number with the column's scale, unless that would round it or it is too large.
-pub fn fit(number: BigDecimal, precision: u32, scale: u32) -> Result<BigDecimal, String> {
+pub fn rescale_exact(number: BigDecimal, precision: u32, scale: u32) -> Result<BigDecimal, String> {
     let own = number.fractional_digit_count();
     let whole = precision.saturating_sub(scale);
-    let shown = || if own.unsigned_abs() <= 100 { decimal::plain_text(&number) } else { text(&number) };
-    if decimal::whole_digits(&number) > i64::from(whole) {
+    let shown = || if own.unsigned_abs() <= 100 { decimal::to_plain_string(&number) } else { to_java_string(&number) };
+    if decimal::integer_digit_count(&number) > i64::from(whole) {
         return Err(format!(
             "Numeric field overflow: A field with precision {precision} and scale {scale} must round to an absolute value less than \
              10^{whole}. Got {}",
@@ -37,8 +37,8 @@ mod tests {
         for line in include_str!("../../../../tests/golden/decimals/cases.jsonl").lines() {
             let java = ottla_data::json::read_plain(line.as_bytes()).unwrap();
             let column = |name| java.get(name).and_then(ottla_data::Value::as_str);
-            let fitted = parse(column("input").unwrap()).and_then(|number| fit(number, 400, 2));
-            assert_eq!(fitted.ok().as_ref().map(text).as_deref(), column("exact"), "{line}");
+            let fitted = parse(column("input").unwrap()).and_then(|number| rescale_exact(number, 400, 2));
+            assert_eq!(fitted.ok().as_ref().map(to_java_string).as_deref(), column("exact"), "{line}");
         }
     }
 }

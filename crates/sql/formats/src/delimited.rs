@@ -10,7 +10,7 @@ use ottla_wire::internal::java::number::parse_double;
 use crate::decimals;
 use crate::error::RecordError;
 use crate::format::{FormatSpec, parse_delimiter, property};
-use crate::layout::{Input, Layout, from_base64, misfit, time};
+use crate::layout::{Input, RowCodec, from_base64, type_mismatch, time};
 
 pub(crate) struct Delimited {
     columns: Vec<Column>,
@@ -67,7 +67,7 @@ impl Delimited {
             SqlType::Integer => Value::Integer(text.parse().map_err(|_| unfit())?),
             SqlType::BigInt => Value::BigInt(text.parse().map_err(|_| unfit())?),
             SqlType::Double => Value::Double(parse_double(text).ok_or_else(unfit)?),
-            SqlType::Decimal { precision, scale } => decimals::fit(decimals::parse(text)?, *precision, *scale)?.into(),
+            SqlType::Decimal { precision, scale } => decimals::rescale_exact(decimals::parse(text)?, *precision, *scale)?.into(),
             SqlType::Date => Value::Date(text.parse().map_err(|_| unfit())?),
             SqlType::Time => time(text.parse().map_err(|_| unfit())?)?,
             SqlType::Timestamp => Value::Timestamp(text.parse().map_err(|_| unfit())?),
@@ -90,22 +90,22 @@ impl Delimited {
     }
 }
 
-impl Layout for Delimited {
+impl RowCodec for Delimited {
     /// Reads the first line that is not empty.
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
         let text = String::from_utf8_lossy(input.bytes);
         let mut rest = text.trim_start_matches(['\n', '\r']);
         if rest.is_empty() && !self.is_internal {
-            return Err(RecordError::record("No fields in record"));
+            return Err(RecordError::bad_record("No fields in record"));
         }
         let (mut row, mut count) = (Vec::with_capacity(self.columns.len()), 0);
         loop {
             let is_text = self.is_internal && rest.starts_with('"');
-            let field = self.field(&mut rest).map_err(RecordError::record)?;
+            let field = self.field(&mut rest).map_err(RecordError::bad_record)?;
             if let Some(column) = self.columns.get(count) {
                 let value =
                     if field.is_empty() && !is_text { Ok(Value::Null) } else { self.value(&field, &column.sql_type, input.uses(count)) };
-                row.push(value.map_err(|reason| RecordError::record(format!("{reason}, column: `{}`", column.name)))?);
+                row.push(value.map_err(|reason| RecordError::bad_record(format!("{reason}, column: `{}`", column.name)))?);
             }
             count += 1;
             let Some(more) = rest.strip_prefix(self.delimiter) else { break };
@@ -113,7 +113,7 @@ impl Layout for Delimited {
         }
         match self.columns.len() {
             expected if expected == count => Ok(row),
-            expected => Err(RecordError::record(format!("Column count mismatch on deserialization. expected: {expected}, got: {count}"))),
+            expected => Err(RecordError::bad_record(format!("Column count mismatch on deserialization. expected: {expected}, got: {count}"))),
         }
     }
 
@@ -131,7 +131,7 @@ impl Layout for Delimited {
                 Value::Double(number) => double_text(*number).into(),
                 Value::Decimal(number) => number.to_plain_string().into(),
                 Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
-                Value::Array(_) | Value::Map(_) | Value::Struct(_) => return Err(misfit(&column.sql_type)),
+                Value::Array(_) | Value::Map(_) | Value::Struct(_) => return Err(type_mismatch(&column.sql_type)),
             };
             if self.needs_quotes(&text, index == 0) {
                 out.push(b'"');

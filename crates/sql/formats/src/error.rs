@@ -3,11 +3,11 @@
 use std::fmt::Display;
 
 /// The maximum length of an error message, which may quote a record.
-const MAX_MESSAGE: usize = 1_000;
+const MAX_MESSAGE_LEN: usize = 1_000;
 
 /// The cause of an error, which decides whether the record may be skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum ErrorCause {
     /// The record does not fit the format or the columns. Only such a record may be skipped.
     Record,
     /// The registry did not respond. Retry the record later.
@@ -20,27 +20,27 @@ pub enum Fault {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct RecordError {
-    pub fault: Fault,
+    pub fault: ErrorCause,
     pub message: String,
 }
 
 impl RecordError {
     pub fn is_skippable(&self) -> bool {
-        self.fault == Fault::Record
+        self.fault == ErrorCause::Record
     }
 
     #[cold]
-    pub(crate) fn record(message: impl Display) -> RecordError {
+    pub(crate) fn bad_record(message: impl Display) -> RecordError {
         let mut message = message.to_string();
-        if let Some((end, _)) = message.char_indices().nth(MAX_MESSAGE) {
+        if let Some((end, _)) = message.char_indices().nth(MAX_MESSAGE_LEN) {
             message.replace_range(end.., "…");
         }
-        RecordError { fault: Fault::Record, message }
+        RecordError { fault: ErrorCause::Record, message }
     }
 
     #[cold]
-    pub(crate) fn setup(message: impl Display) -> RecordError {
-        RecordError { fault: Fault::Setup, message: message.to_string() }
+    pub(crate) fn bad_setup(message: impl Display) -> RecordError {
+        RecordError { fault: ErrorCause::Setup, message: message.to_string() }
     }
 
     /// Prefixes the message with the operation that failed.
@@ -64,8 +64,8 @@ pub enum RegistryError {
 impl From<RegistryError> for RecordError {
     fn from(error: RegistryError) -> RecordError {
         match error {
-            RegistryError::Unavailable(message) => RecordError { fault: Fault::RegistryDown, message },
-            RegistryError::Refused(message) => RecordError { fault: Fault::Setup, message },
+            RegistryError::Unavailable(message) => RecordError { fault: ErrorCause::RegistryDown, message },
+            RegistryError::Refused(message) => RecordError { fault: ErrorCause::Setup, message },
         }
     }
 }

@@ -49,7 +49,7 @@ impl Wrapping {
     }
 
     /// Takes the value of `WRAP_SINGLE_VALUE`.
-    pub fn of(wraps: bool) -> Wrapping {
+    pub fn from_flag(wraps: bool) -> Wrapping {
         if wraps { Wrapping::Wrap } else { Wrapping::Unwrap }
     }
 }
@@ -131,12 +131,12 @@ impl Format {
     /// `stated` is `WRAP_SINGLE_VALUE`; `configured` is `ksql.persistence.wrap.single.values`.
     pub fn value_wrapping(self, columns: usize, stated: Option<bool>, configured: Option<bool>) -> SqlResult<Option<Wrapping>> {
         match stated {
-            Some(wraps) if !self.supports(Wrapping::of(wraps)) => {
+            Some(wraps) if !self.supports(Wrapping::from_flag(wraps)) => {
                 Err(SqlError::new(format!("Format '{self}' does not support 'WRAP_SINGLE_VALUE' set to '{wraps}'.")))
             }
             Some(_) if columns != 1 => Err(SqlError::new("'WRAP_SINGLE_VALUE' is only valid for single-field value schemas")),
-            Some(wraps) => Ok(Some(Wrapping::of(wraps))),
-            None => Ok(configured.map(Wrapping::of).filter(|wrapping| columns == 1 && self.supports(*wrapping))),
+            Some(wraps) => Ok(Some(Wrapping::from_flag(wraps))),
+            None => Ok(configured.map(Wrapping::from_flag).filter(|wrapping| columns == 1 && self.supports(*wrapping))),
         }
     }
 

@@ -7,7 +7,7 @@ use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
 
 use crate::error::RecordError;
 use crate::format::Format;
-use crate::layout::{Input, Layout, listed, misfit};
+use crate::layout::{Input, RowCodec, format_columns, type_mismatch};
 
 pub(crate) struct Kafka {
     sql_type: SqlType,
@@ -19,24 +19,24 @@ impl Kafka {
         match columns {
             [column] if Format::Kafka.supports_key_type(&column.sql_type) => Ok(Kafka { sql_type: column.sql_type.clone(), is_strict }),
             [column] => Err(SqlError::new(format!("The 'KAFKA' format does not support type '{}'", column.sql_type.base_name()))),
-            _ => Err(SqlError::new(format!("The 'KAFKA' format only supports a single field. Got: {}", listed(columns)))),
+            _ => Err(SqlError::new(format!("The 'KAFKA' format only supports a single field. Got: {}", format_columns(columns)))),
         }
     }
 
-    fn sized<const N: usize>(&self, bytes: &[u8]) -> Result<[u8; N], RecordError> {
-        let wrong = |_| RecordError::record(format!("The KAFKA format of {} has {N} bytes, and not {}", self.sql_type, bytes.len()));
+    fn to_fixed_bytes<const N: usize>(&self, bytes: &[u8]) -> Result<[u8; N], RecordError> {
+        let wrong = |_| RecordError::bad_record(format!("The KAFKA format of {} has {N} bytes, and not {}", self.sql_type, bytes.len()));
         bytes.try_into().map_err(wrong)
     }
 }
 
-impl Layout for Kafka {
+impl RowCodec for Kafka {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
         let bytes = input.bytes;
         Ok(vec![match self.sql_type {
-            SqlType::Integer => Value::Integer(i32::from_be_bytes(self.sized(bytes)?)),
-            SqlType::BigInt => Value::BigInt(i64::from_be_bytes(self.sized(bytes)?)),
-            SqlType::Double => Value::Double(f64::from_be_bytes(self.sized(bytes)?)),
-            SqlType::String if self.is_strict && str::from_utf8(bytes).is_err() => return Err(RecordError::record("It is not UTF-8")),
+            SqlType::Integer => Value::Integer(i32::from_be_bytes(self.to_fixed_bytes(bytes)?)),
+            SqlType::BigInt => Value::BigInt(i64::from_be_bytes(self.to_fixed_bytes(bytes)?)),
+            SqlType::Double => Value::Double(f64::from_be_bytes(self.to_fixed_bytes(bytes)?)),
+            SqlType::String if self.is_strict && str::from_utf8(bytes).is_err() => return Err(RecordError::bad_record("It is not UTF-8")),
             _ if !input.uses(0) => Value::Null,
             SqlType::String => Value::String(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), Arc::from)),
             _ => Value::Bytes(Bytes::copy_from_slice(bytes)),
@@ -52,7 +52,7 @@ impl Layout for Kafka {
             (SqlType::Double, Value::Double(number)) => out.extend(if number.is_nan() { f64::NAN } else { *number }.to_be_bytes()),
             (SqlType::String, Value::String(text)) => out.extend_from_slice(text.as_bytes()),
             (SqlType::Bytes, Value::Bytes(bytes)) => out.extend_from_slice(bytes),
-            _ => return Err(misfit(&self.sql_type)),
+            _ => return Err(type_mismatch(&self.sql_type)),
         }
         Ok(true)
     }

@@ -28,7 +28,7 @@ impl Input<'_> {
 }
 
 /// Serializes and deserializes rows in one format.
-pub(crate) trait Layout: Any + Send + Sync {
+pub(crate) trait RowCodec: Any + Send + Sync {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError>;
 
     /// Returns false if the row is serialized as null, as an unwrapped NULL is.
@@ -41,7 +41,7 @@ pub(crate) trait Layout: Any + Send + Sync {
 }
 
 /// Prints columns as Java prints a list.
-pub(crate) fn listed(columns: &[Column]) -> String {
+pub(crate) fn format_columns(columns: &[Column]) -> String {
     format!("[{}]", columns.iter().map(Column::to_string).collect::<Vec<_>>().join(", "))
 }
 
@@ -72,6 +72,6 @@ pub(crate) fn java_map(mut entries: Entries, is_presized: bool) -> Value {
 }
 
 #[cold]
-pub(crate) fn misfit(sql_type: impl Display) -> RecordError {
-    RecordError::record(format!("the value does not have the type {sql_type}"))
+pub(crate) fn type_mismatch(sql_type: impl Display) -> RecordError {
+    RecordError::bad_record(format!("the value does not have the type {sql_type}"))
 }

@@ -2,7 +2,7 @@
 //! value is laid out, and a [`Serde`] reads and writes its columns. [`infer`] takes columns from a
 //! [`SchemaRegistry`], [`schema_of`] makes the schema for columns, and [`guess`] looks at records.
 //!
-//! Invariant: only a fault of the record itself is [`Fault::Record`], so that an outage of the
+//! Invariant: only a fault of the record itself is [`ErrorCause::Record`], so that an outage of the
 //! registry never makes a query skip records.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
@@ -25,16 +25,16 @@ mod tests;
 pub use ottla_schema::SchemaType;
 pub use ottla_serdes::internal::{Part, Reference, SchemaId, SchemaText};
 
-pub use self::error::{Fault, RecordError, RegistryError};
+pub use self::error::{ErrorCause, RecordError, RegistryError};
 pub use self::format::{Format, FormatSpec, Wrapping, avro_key_schema_name, parse_delimiter, property};
-pub use self::guess::{Guess, UsedFields, Kind, Member, Mixture, Omissions, Projection, Sample, SchemaDrift, guess, is_blank};
+pub use self::guess::{SchemaGuess, UsedFields, InferredType, Member, StringContent, OmittedFieldFinder, Projection, Sample, SchemaDrift, guess, is_blank};
 pub use self::json::{RowBuffer, Transcoder};
 pub use self::registry::{HttpRegistry, MemoryRegistry, SchemaRegistry, StoredSchema, subject};
-pub use self::schemas::{Inferred, infer, schema_of};
+pub use self::schemas::{InferredColumns, infer, schema_of};
 pub use self::serde::{Serde, validate};
 
 /// Internals for the test case runner (schema-based I/O) and the server (decimal rescaling).
 pub mod internal {
-    pub use crate::decimals::fit;
+    pub use crate::decimals::rescale_exact;
     pub use crate::registered::{SchemaCodec, message_name, options_of, unregistered_schema};
 }

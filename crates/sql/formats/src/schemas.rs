@@ -7,19 +7,19 @@ use ottla_serdes::internal::{Part, SchemaId, SchemaText};
 use ottla_sql_language::{Column, Field, Namespace, SqlError, SqlResult, SqlType};
 
 use crate::format::{Format, FormatSpec, property};
-use crate::layout::listed;
-use crate::registered::{DEFAULT_PRECISION, PRECISION, SchemaCodec, message_name, options_of, own_schema};
+use crate::layout::format_columns;
+use crate::registered::{DEFAULT_PRECISION, PRECISION, SchemaCodec, message_name, options_of, generate_schema};
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 
 /// Returns the schema that ksqlDB registers for these columns, or `None` if the format uses no
 /// registry. A schema id in `spec` plays no part.
 pub fn schema_of(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Option<SchemaText>> {
-    spec.format.uses_registry().then(|| own_schema(spec, columns)).transpose()
+    spec.format.uses_registry().then(|| generate_schema(spec, columns)).transpose()
 }
 
 /// The columns of a registered schema.
 #[derive(Clone, Debug)]
-pub struct Inferred {
+pub struct InferredColumns {
     pub columns: Vec<Column>,
     pub stored: StoredSchema,
     /// The full name of the record or of the first message, or the title.
@@ -28,7 +28,7 @@ pub struct Inferred {
     pub names: Vec<String>,
 }
 
-impl Inferred {
+impl InferredColumns {
     /// Refuses a schema with several messages, for a statement that names none of them.
     pub fn require_one_definition(&self, part: Part) -> SqlResult<()> {
         if self.names.len() < 2 {
@@ -51,7 +51,7 @@ fn capitalized(part: Part) -> &'static str {
 /// Finds the columns of the schema whose id `spec` has, or else of the topic's latest one. Names keep
 /// their case only with an id. A bare key is the column ROWKEY, and a bare value ROWVAL. A key is
 /// bare wherever the format allows it, whatever `spec` says.
-pub fn infer(registry: &dyn SchemaRegistry, topic: Option<&str>, part: Part, spec: &FormatSpec) -> SqlResult<Inferred> {
+pub fn infer(registry: &dyn SchemaRegistry, topic: Option<&str>, part: Part, spec: &FormatSpec) -> SqlResult<InferredColumns> {
     spec.validate_properties()?;
     let (id, subject) = (spec.schema_id(), topic.map(|topic| subject(topic, part)));
     let source = [topic.map(|topic| format!("topic: {topic}")), id.map(|id| format!("schema id: {id}"))];
@@ -91,7 +91,7 @@ pub fn infer(registry: &dyn SchemaRegistry, topic: Option<&str>, part: Part, spe
     }
     let parsed = stored.parse().map_err(|error| unusable(&error))?;
     let names = if actual == SchemaType::Protobuf { top_level_names(&*parsed) } else { Vec::from_iter(parsed.name()) };
-    Ok(Inferred { columns, name: parsed.name(), names, stored })
+    Ok(InferredColumns { columns, name: parsed.name(), names, stored })
 }
 
 fn not_found(topic: Option<&str>, id: Option<i32>, part: Part) -> SqlError {
@@ -114,7 +114,7 @@ fn not_found(topic: Option<&str>, id: Option<i32>, part: Part) -> SqlError {
 
 /// Returns the columns of a schema under the wrapping of `spec`.
 pub(crate) fn columns_of(stored: &StoredSchema, part: Part, spec: &FormatSpec, keeps_case: bool) -> SqlResult<Vec<Column>> {
-    let physical = SchemaCodec::named(stored, message_name(spec), options_of(spec)).map_err(|error| SqlError::new(error.message))?;
+    let physical = SchemaCodec::from_message_name(stored, message_name(spec), options_of(spec)).map_err(|error| SqlError::new(error.message))?;
     let schema = physical.schema().ok_or_else(|| SqlError::new("the schema allows values of every type"))?;
     let root = sql_type(schema, keeps_case)?.ok_or_else(|| SqlError::new("Unsupported type at root of schema"))?;
     let fields = match root {
@@ -194,15 +194,15 @@ pub(crate) fn spec_for_insert(
         }
     };
     if part == Part::Key {
-        let own = StoredSchema { id: 0, schema: own_schema(spec, columns)?, dependencies: Vec::new() };
+        let own = StoredSchema { id: 0, schema: generate_schema(spec, columns)?, dependencies: Vec::new() };
         let mut existing = columns_of(&latest, part, spec, false)?;
         if existing != columns_of(&own, part, spec, false)? {
             existing.iter_mut().for_each(|column| column.namespace = Namespace::Value);
             return Err(SqlError::new(format!(
                 "Cannot INSERT VALUES into data source `{source}`. ksqlDB generated schema would overwrite existing key schema.\n\t\
                  Existing Schema: {}\n\tksqlDB Generated: {}",
-                listed(&existing),
-                listed(columns)
+                format_columns(&existing),
+                format_columns(columns)
             )));
         }
     }

@@ -12,8 +12,8 @@ use crate::error::RecordError;
 use crate::format::{Format, FormatSpec};
 use crate::json::{Json, Transcoder};
 use crate::kafka::Kafka;
-use crate::layout::{Input, Layout, listed};
-use crate::registered::{Registered, Unchecked, Unregistered};
+use crate::layout::{Input, RowCodec, format_columns};
+use crate::registered::{RegistryCodec, LenientJsonSrCodec, ProtobufNoSrCodec};
 use crate::registry::SchemaRegistry;
 use crate::schemas::spec_for_insert;
 
@@ -26,7 +26,7 @@ pub fn validate(spec: &FormatSpec, part: Part, columns: &[Column]) -> SqlResult<
 #[derive(Clone)]
 pub struct Serde {
     /// `None` if there is no column.
-    layout: Option<Arc<dyn Layout>>,
+    layout: Option<Arc<dyn RowCodec>>,
     part: Part,
     columns: usize,
     used: Arc<[bool]>,
@@ -49,7 +49,7 @@ impl Serde {
                 "{} format does not support schema.\nformat: {}\nschema: Persistence{{columns={}, features=[{}]}}\nreason: {reason}",
                 if part == Part::Key { "Key" } else { "Value" },
                 spec.format,
-                listed(columns),
+                format_columns(columns),
                 spec.wrapping.map_or("", |wrapping| wrapping.name())
             ))
         })?;
@@ -86,7 +86,7 @@ impl Serde {
     #[must_use]
     pub fn ignoring_json_schemas(self, spec: &FormatSpec, columns: &[Column]) -> Serde {
         let Some(writer) = self.layout.clone().filter(|_| spec.format == Format::JsonSr) else { return self };
-        Serde { layout: Some(Arc::new(Unchecked { reader: Json::new(spec, columns), writer, part: self.part })), ..self }
+        Serde { layout: Some(Arc::new(LenientJsonSrCodec { reader: Json::new(spec, columns), writer, part: self.part })), ..self }
     }
 
     /// Reads bytes that are not null. The row is `None` if the format is NONE, or KAFKA without a column.
@@ -108,7 +108,7 @@ impl Serde {
         let start = out.len();
         let written = match row.len() {
             count if count == self.columns => layout.write(topic, row, out),
-            count => Err(RecordError::setup(format!("Column count mismatch on serialization: expected {}, got {count}", self.columns))),
+            count => Err(RecordError::bad_setup(format!("Column count mismatch on serialization: expected {}, got {count}", self.columns))),
         };
         written.map_err(|error| {
             out.truncate(start);
@@ -143,7 +143,7 @@ fn layout(
     part: Part,
     columns: &[Column],
     registry: Option<Arc<dyn SchemaRegistry>>,
-) -> SqlResult<Option<Arc<dyn Layout>>> {
+) -> SqlResult<Option<Arc<dyn RowCodec>>> {
     if spec.wrapping.is_some() && columns.len() != 1 {
         return Err(SqlError::new("Unwrapping only valid for single field"));
     }
@@ -163,12 +163,12 @@ fn layout(
     Ok(Some(match spec.format {
         Format::None | Format::Kafka if columns.is_empty() => return Ok(None),
         Format::None => {
-            return Err(SqlError::new(format!("The 'NONE' format can only be used when no columns are defined. Got: {}", listed(columns))));
+            return Err(SqlError::new(format!("The 'NONE' format can only be used when no columns are defined. Got: {}", format_columns(columns))));
         }
         Format::Kafka => Arc::new(Kafka::new(columns, spec.is_strict)?),
         Format::Delimited => Arc::new(Delimited::new(spec, columns)?),
         Format::Json => Arc::new(Json::new(spec, columns)),
-        Format::ProtobufNoSr => Arc::new(Unregistered::new(spec, columns)?),
-        Format::Avro | Format::JsonSr | Format::Protobuf => Arc::new(Registered::new(spec, part, columns, registry)?),
+        Format::ProtobufNoSr => Arc::new(ProtobufNoSrCodec::new(spec, columns)?),
+        Format::Avro | Format::JsonSr | Format::Protobuf => Arc::new(RegistryCodec::new(spec, part, columns, registry)?),
     }))
 }

@@ -70,6 +70,6 @@ pub(crate) fn double(value: &Value) -> Outcome<f64> {
 }
 
 /// Returns a length or a position as an INT.
-pub(crate) fn count(count: usize) -> Value {
+pub(crate) fn int_from_usize(count: usize) -> Value {
     Value::Integer(i32::try_from(count).unwrap_or(i32::MAX))
 }

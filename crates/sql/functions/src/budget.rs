@@ -16,7 +16,7 @@ pub const LARGE_ROWS_BYTES: &str = "ksql.query.large.rows.max.bytes";
 pub const ROW_TIMEOUT: &str = "ksql.query.row.timeout.ms";
 
 /// Above this size a row also counts towards the limit of all large rows together.
-pub const LARGE_ROW: usize = 1 << 20;
+pub const LARGE_ROW_MIN_BYTES: usize = 1 << 20;
 /// Steps between clock checks; most rows need none. A call is one step, plus one per KiB.
 const STEPS_PER_CHECK: usize = 64;
 
@@ -28,7 +28,7 @@ pub enum OverBudget {
     LargeRows(usize),
     #[error("A row takes more than {} ms to compute. Simplify the query, or raise {ROW_TIMEOUT}.", .0.as_millis())]
     RowTime(Duration),
-    /// The deadline given to [`Meter::until`] has passed.
+    /// The deadline given to [`Meter::with_deadline`] has passed.
     #[error("The query has run out of time.")]
     Deadline,
 }
@@ -58,23 +58,23 @@ impl Default for Budget {
 
 impl Budget {
     pub fn new(row_bytes: usize, large_rows_bytes: usize, row_time: Duration) -> Budget {
-        Budget { row_bytes, large_rows_bytes, row_time, small_bytes: row_bytes.min(LARGE_ROW), taken: AtomicUsize::new(0) }
+        Budget { row_bytes, large_rows_bytes, row_time, small_bytes: row_bytes.min(LARGE_ROW_MIN_BYTES), taken: AtomicUsize::new(0) }
     }
 
     /// Reserves memory for a large row until the returned guard is dropped.
-    pub fn charge(self: &Arc<Budget>, bytes: usize) -> Result<Charge, OverBudget> {
-        let mut charge = Charge { budget: Arc::clone(self), bytes: 0 };
+    pub fn charge(self: &Arc<Budget>, bytes: usize) -> Result<MemoryReservation, OverBudget> {
+        let mut charge = MemoryReservation { budget: Arc::clone(self), bytes: 0 };
         charge.raise_to(bytes).map(|()| charge)
     }
 }
 
 /// A reservation from the shared budget for large rows.
-pub struct Charge {
+pub struct MemoryReservation {
     budget: Arc<Budget>,
     bytes: usize,
 }
 
-impl Charge {
+impl MemoryReservation {
     fn raise_to(&mut self, bytes: usize) -> Result<(), OverBudget> {
         let (more, limit) = (bytes.saturating_sub(self.bytes), self.budget.large_rows_bytes);
         let add = |taken: usize| taken.checked_add(more).filter(|sum| *sum <= limit);
@@ -84,7 +84,7 @@ impl Charge {
     }
 }
 
-impl Drop for Charge {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.budget.taken.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -101,12 +101,12 @@ pub(crate) fn size_of(value: &Value, sql_type: Option<&SqlType>) -> usize {
     match value {
         Value::String(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
-        Value::Decimal(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => size_of_parts(value, sql_type),
+        Value::Decimal(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => nested_size(value, sql_type),
         _ => 0,
     }
 }
 
-fn size_of_parts(value: &Value, sql_type: Option<&SqlType>) -> usize {
+fn nested_size(value: &Value, sql_type: Option<&SqlType>) -> usize {
     match (value, sql_type) {
         (Value::Decimal(number), _) => number.as_bigint_and_scale().0.bits() as usize / 3,
         (Value::Struct(values), Some(SqlType::Struct(fields))) => values
@@ -134,11 +134,11 @@ pub struct Meter {
     steps: usize,
     first_check: Option<Instant>,
     deadline: Option<Instant>,
-    charge: Option<Charge>,
+    charge: Option<MemoryReservation>,
 }
 
 impl Meter {
-    pub fn until(deadline: Option<Instant>) -> Meter {
+    pub fn with_deadline(deadline: Option<Instant>) -> Meter {
         Meter { deadline, ..Meter::default() }
     }
 
@@ -151,12 +151,12 @@ impl Meter {
     #[inline]
     pub(crate) fn keep_bytes(&mut self, budget: &Arc<Budget>, bytes: usize) -> Result<(), OverBudget> {
         self.held += ELEMENT_BYTES + bytes;
-        self.make_room(budget, 0)
+        self.ensure_capacity(budget, 0)
     }
 
     /// Checks that the row can take `bytes` more.
     #[inline]
-    pub(crate) fn make_room(&mut self, budget: &Arc<Budget>, bytes: usize) -> Result<(), OverBudget> {
+    pub(crate) fn ensure_capacity(&mut self, budget: &Arc<Budget>, bytes: usize) -> Result<(), OverBudget> {
         if self.held + bytes <= budget.small_bytes { Ok(()) } else { self.grow(budget, self.held + bytes) }
     }
 
@@ -165,7 +165,7 @@ impl Meter {
         if bytes > budget.row_bytes {
             return Err(OverBudget::Row(budget.row_bytes));
         }
-        self.charge.get_or_insert_with(|| Charge { budget: Arc::clone(budget), bytes: 0 }).raise_to(bytes)
+        self.charge.get_or_insert_with(|| MemoryReservation { budget: Arc::clone(budget), bytes: 0 }).raise_to(bytes)
     }
 
     /// Accounts for one operation on `bytes` bytes.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bigdecimal::{BigDecimal, RoundingMode};
-use ottla_java::time::calendar::{DAY_MS, date_text};
+use ottla_java::time::calendar::{DAY_MS, format_date};
 use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
 use ottla_wire::internal::java::{number, trim};
 
 use crate::arguments::{double, items};
 use crate::failure::{Failure, Outcome, fail};
 use crate::limits::{add_size, add_element_size};
-use crate::time::{parse_date, parse_partial_timestamp, parse_time, time_text, timestamp_text};
+use crate::time::{parse_date, parse_partial_timestamp, parse_time, time_text, format_timestamp};
 use crate::{decimal, java};
 
 #[derive(Clone, Copy, PartialEq)]
@@ -86,10 +86,10 @@ pub(crate) fn convert(value: &Value, from: &SqlType, to: &SqlType, mode: Mode) -
 
 fn to_text(value: &Value, from: &SqlType) -> Outcome<String> {
     Ok(match value {
-        Value::Decimal(number) => decimal::plain_text(number),
-        Value::Date(days) => date_text((*days).into()),
+        Value::Decimal(number) => decimal::to_plain_string(number),
+        Value::Date(days) => format_date((*days).into()),
         Value::Time(ms) => time_text((*ms).into()),
-        Value::Timestamp(ms) => timestamp_text(*ms),
+        Value::Timestamp(ms) => format_timestamp(*ms),
         _ => java::text(value, from)?,
     })
 }
@@ -127,7 +127,7 @@ fn to_number(value: &Value, to: &SqlType, mode: Mode) -> Outcome {
             }
             to_decimal(&exact, to, mode)?
         }
-        (_, SqlType::Decimal { .. }) => to_decimal(&decimal::of(value)?, to, mode)?,
+        (_, SqlType::Decimal { .. }) => to_decimal(&decimal::from_value(value)?, to, mode)?,
         (_, SqlType::Integer | SqlType::BigInt) => {
             let long = if let Value::Decimal(number) = value {
                 decimal::long_value(number)
@@ -141,26 +141,26 @@ fn to_number(value: &Value, to: &SqlType, mode: Mode) -> Outcome {
 }
 
 fn to_decimal(number: &BigDecimal, to: &SqlType, mode: Mode) -> Outcome {
-    let fitted = decimal::fit(number, to)?;
+    let fitted = decimal::round_to_type(number, to)?;
     if mode == Mode::Exact && fitted != *number {
-        fail!("Cannot fit decimal '{}' into {to} without rounding.", decimal::plain_text(number));
+        fail!("Cannot fit decimal '{}' into {to} without rounding.", decimal::to_plain_string(number));
     }
     Ok(fitted.into())
 }
 
 /// Returns the common type if `from` coerces to `to`. Literals also coerce to and from strings.
-pub(crate) fn implicit(from: &SqlType, to: &SqlType, is_literal: bool) -> Option<SqlType> {
+pub(crate) fn implicit_common_type(from: &SqlType, to: &SqlType, is_literal: bool) -> Option<SqlType> {
     use SqlType::{Array, BigInt, Boolean, Bytes, Decimal, Double, Integer, Map, Struct};
     let is_allowed = match (from, to) {
         _ if from == to => true,
         (Integer | BigInt | Decimal { .. }, Decimal { .. }) => return decimal::widen(from, to).ok(),
-        (Array(from), Array(to)) => return implicit(from, to, is_literal).map(SqlType::array),
+        (Array(from), Array(to)) => return implicit_common_type(from, to, is_literal).map(SqlType::array),
         (Map(from_key, from), Map(to_key, to)) => {
-            return Some(SqlType::map(implicit(from_key, to_key, is_literal)?, implicit(from, to, is_literal)?));
+            return Some(SqlType::map(implicit_common_type(from_key, to_key, is_literal)?, implicit_common_type(from, to, is_literal)?));
         }
         (Struct(from_fields), Struct(to_fields)) => {
             let common = |field: &Field| match to.field(&field.name) {
-                Some((_, to)) => implicit(&field.sql_type, to, is_literal).map(|common| Field::new(field.name.clone(), common)),
+                Some((_, to)) => implicit_common_type(&field.sql_type, to, is_literal).map(|common| Field::new(field.name.clone(), common)),
                 None => Some(field.clone()),
             };
             let only_there = to_fields.iter().filter(|field| from.field(&field.name).is_none()).cloned().map(Some);
@@ -176,7 +176,7 @@ pub(crate) fn implicit(from: &SqlType, to: &SqlType, is_literal: bool) -> Option
 
 /// Whether `from` converts implicitly to `to`. Individual values may still not fit.
 pub fn can_coerce(from: &SqlType, to: &SqlType) -> bool {
-    implicit(from, to, false).is_some()
+    implicit_common_type(from, to, false).is_some()
 }
 
 /// Widens `value` to `to` without loss, and reads times and Base64 from strings. `None` if it does not fit.

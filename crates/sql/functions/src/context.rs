@@ -5,21 +5,21 @@ use std::sync::Arc;
 use ottla_sql_language::Value;
 
 use crate::budget::{Budget, Meter, OverBudget, size_of};
-use crate::failure::{Failure, Outcome, Report, fail};
+use crate::failure::{Failure, Outcome, FailureCallback, fail};
 use crate::limits::{self, MAX_WORK_BYTES};
 
 pub(crate) type Code = Arc<dyn Fn(&mut Context) -> Outcome + Send + Sync>;
 
 /// A lambda can fail for each element of an array, and the log needs only the first failures.
-const MAX_REPORTS: u32 = 100;
+const MAX_REPORTED_FAILURES: u32 = 100;
 /// The work charged for one lambda call.
-const CALL_BYTES: usize = 32;
+const LAMBDA_CALL_COST_BYTES: usize = 32;
 
 pub(crate) struct Context<'a> {
     pub(crate) row: &'a [Value],
     /// The parameters of the lambdas that are running, from the outermost on.
     pub(crate) variables: Vec<Value>,
-    report: Report<'a>,
+    report: FailureCallback<'a>,
     reports: u32,
     work: usize,
     budget: &'a Arc<Budget>,
@@ -33,7 +33,7 @@ impl<'a> Context<'a> {
     pub(crate) fn run<T: Default>(
         row: &'a [Value],
         (budget, meter): (&'a Arc<Budget>, &'a mut Meter),
-        report: Report<'a>,
+        report: FailureCallback<'a>,
         code: impl FnOnce(&mut Context) -> Outcome<T>,
     ) -> Result<T, OverBudget> {
         let before = meter.held;
@@ -55,23 +55,23 @@ impl<'a> Context<'a> {
         if self.work > MAX_WORK_BYTES || self.over.is_some() {
             return Err(failure);
         }
-        if self.reports < MAX_REPORTS {
+        if self.reports < MAX_REPORTED_FAILURES {
             self.reports += 1;
             (self.report)(failure);
         }
         Ok(Value::Null)
     }
 
-    fn spend(&mut self, bytes: usize) -> Outcome<()> {
+    fn charge_work(&mut self, bytes: usize) -> Outcome<()> {
         self.work = self.work.saturating_add(bytes);
         if self.work > MAX_WORK_BYTES {
             fail!("The expression processes more than the limit of {} MiB for one row", MAX_WORK_BYTES >> 20);
         }
-        self.meter.step(self.budget, bytes).map_err(|over| self.exceed(over))
+        self.meter.step(self.budget, bytes).map_err(|over| self.fail_over_budget(over))
     }
 
     #[cold]
-    fn exceed(&mut self, over: OverBudget) -> Failure {
+    fn fail_over_budget(&mut self, over: OverBudget) -> Failure {
         Failure::new(self.over.get_or_insert(over).to_string())
     }
 
@@ -85,35 +85,35 @@ impl<'a> Context<'a> {
     }
 
     /// Checks that the row can take `bytes` more.
-    pub(crate) fn make_room(&mut self, bytes: usize) -> Outcome<()> {
-        self.meter.make_room(self.budget, bytes).map_err(|over| self.exceed(over))
+    pub(crate) fn ensure_capacity(&mut self, bytes: usize) -> Outcome<()> {
+        self.meter.ensure_capacity(self.budget, bytes).map_err(|over| self.fail_over_budget(over))
     }
 
     /// Charges the work of traversing a value.
     #[inline]
     pub(crate) fn read(&mut self, value: &Value) -> Outcome<()> {
         match value {
-            Value::String(text) => self.spend(text.len()),
-            Value::Bytes(bytes) => self.spend(bytes.len()),
-            Value::Array(items) => self.spend(items.len()),
-            Value::Map(entries) => self.spend(entries.len()),
+            Value::String(text) => self.charge_work(text.len()),
+            Value::Bytes(bytes) => self.charge_work(bytes.len()),
+            Value::Array(items) => self.charge_work(items.len()),
+            Value::Map(entries) => self.charge_work(entries.len()),
             _ => Ok(()),
         }
     }
 
     /// Checks and charges a result, and releases the temporaries created since `before`.
-    pub(crate) fn made(&mut self, before: usize, value: Value) -> Outcome {
+    pub(crate) fn charge_result(&mut self, before: usize, value: Value) -> Outcome {
         let mut size = 0;
         let fits = limits::add_size(&value, &mut size);
-        self.spend(size).and(fits)?;
-        self.make_room(size)?;
+        self.charge_work(size).and(fits)?;
+        self.ensure_capacity(size)?;
         self.meter.held = before + size;
         Ok(value)
     }
 
     /// Runs the body of a lambda.
     pub(crate) fn call(&mut self, body: &Code, arguments: &[&Value]) -> Outcome {
-        self.spend(CALL_BYTES)?;
+        self.charge_work(LAMBDA_CALL_COST_BYTES)?;
         let (outer, before) = (self.variables.len(), self.held());
         self.variables.extend(arguments.iter().map(|argument| (*argument).clone()));
         let outcome = body(self);

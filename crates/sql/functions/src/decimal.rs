@@ -1,8 +1,8 @@
 //! Decimals: their types, their arithmetic, and how they are fitted to a type.
 
 use bigdecimal::{BigDecimal, RoundingMode, Zero};
-pub(crate) use ottla_java::decimal::{double_value, long_value, plain_text, text};
-use ottla_java::decimal::{parse_within, set_scale, whole_digits};
+pub(crate) use ottla_java::decimal::{double_value, long_value, to_plain_string, to_java_string};
+use ottla_java::decimal::{parse_with_limits, set_scale, integer_digit_count};
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{MAX_PRECISION, SqlResult, SqlType, Value};
 
@@ -12,7 +12,7 @@ use crate::failure::{Failure, Outcome, fail};
 const MAX_DIGITS: usize = 2 * MAX_PRECISION as usize;
 
 /// Returns the digits before and after the point that hold every value of an exact type.
-pub(crate) fn digits(sql_type: &SqlType) -> (i64, i64) {
+pub(crate) fn digit_counts(sql_type: &SqlType) -> (i64, i64) {
     match sql_type {
         SqlType::Decimal { precision, scale } => (i64::from(*precision) - i64::from(*scale), i64::from(*scale)),
         SqlType::Integer => (10, 0),
@@ -22,18 +22,18 @@ pub(crate) fn digits(sql_type: &SqlType) -> (i64, i64) {
 
 /// Returns the smallest DECIMAL that holds the values of two exact types.
 pub(crate) fn widen(left: &SqlType, right: &SqlType) -> SqlResult<SqlType> {
-    let (left, right) = (digits(left), digits(right));
+    let (left, right) = (digit_counts(left), digit_counts(right));
     let scale = left.1.max(right.1);
     SqlType::decimal(left.0.max(right.0) + scale, scale)
 }
 
 pub(crate) fn type_of(number: &BigDecimal) -> SqlResult<SqlType> {
     let scale = number.fractional_digit_count().max(0);
-    SqlType::decimal(whole_digits(number).max(1) + scale, scale)
+    SqlType::decimal(integer_digit_count(number).max(1) + scale, scale)
 }
 
 pub(crate) fn result_type(operator: ArithmeticOperator, left: &SqlType, right: &SqlType) -> SqlResult<SqlType> {
-    let ((left_whole, left_scale), (right_whole, right_scale)) = (digits(left), digits(right));
+    let ((left_whole, left_scale), (right_whole, right_scale)) = (digit_counts(left), digit_counts(right));
     let (whole, scale) = match operator {
         ArithmeticOperator::Add | ArithmeticOperator::Subtract => (left_whole.max(right_whole) + 1, left_scale.max(right_scale)),
         ArithmeticOperator::Multiply => (left_whole + right_whole + 1, left_scale + right_scale),
@@ -64,14 +64,14 @@ pub(crate) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &B
 }
 
 /// Rounds half up to the scale of the type `to`, and fails if the digits before the point do not fit.
-pub(crate) fn fit(number: &BigDecimal, to: &SqlType) -> Outcome<BigDecimal> {
-    let (whole, scale) = digits(to);
+pub(crate) fn round_to_type(number: &BigDecimal, to: &SqlType) -> Outcome<BigDecimal> {
+    let (whole, scale) = digit_counts(to);
     let rounded = number.with_scale_round(scale, RoundingMode::HalfUp);
-    if whole_digits(&rounded) > whole {
+    if integer_digit_count(&rounded) > whole {
         fail!(
             "Numeric field overflow: A field with precision {} and scale {scale} must round to an absolute value less than 10^{whole}. Got {}",
             whole + scale,
-            plain_text(number)
+            to_plain_string(number)
         );
     }
     Ok(rounded)
@@ -82,34 +82,34 @@ pub fn has_decimals(sql_type: &SqlType) -> bool {
 }
 
 /// Losslessly rescales a value's decimals to their type, so that 1.5 and 1.50 are the same key.
-pub fn at_scale(value: &Value, sql_type: &SqlType) -> Value {
+pub fn rescale_to_type(value: &Value, sql_type: &SqlType) -> Value {
     match (value, sql_type) {
-        (Value::Decimal(number), SqlType::Decimal { .. }) => rescaled(number, sql_type).map_or_else(|| value.clone(), Value::from),
-        (Value::Array(items), SqlType::Array(of_items)) => Value::array(items.iter().map(|item| at_scale(item, of_items))),
+        (Value::Decimal(number), SqlType::Decimal { .. }) => rescale_if_needed(number, sql_type).map_or_else(|| value.clone(), Value::from),
+        (Value::Array(items), SqlType::Array(of_items)) => Value::array(items.iter().map(|item| rescale_to_type(item, of_items))),
         (Value::Map(entries), SqlType::Map(of_keys, of_values)) => {
-            Value::map(entries.iter().map(|(key, entry)| (at_scale(key, of_keys), at_scale(entry, of_values))))
+            Value::map(entries.iter().map(|(key, entry)| (rescale_to_type(key, of_keys), rescale_to_type(entry, of_values))))
         }
         (Value::Struct(values), SqlType::Struct(fields)) if values.len() == fields.len() => {
-            Value::structure(values.iter().zip(fields.iter()).map(|(own, field)| at_scale(own, &field.sql_type)))
+            Value::structure(values.iter().zip(fields.iter()).map(|(own, field)| rescale_to_type(own, &field.sql_type)))
         }
         _ => value.clone(),
     }
 }
 
 /// The same number with the scale of the type `to`, or `None` if it stays as it is.
-fn rescaled(number: &BigDecimal, to: &SqlType) -> Option<BigDecimal> {
-    let ((whole, scale), own) = (digits(to), number.fractional_digit_count());
+fn rescale_if_needed(number: &BigDecimal, to: &SqlType) -> Option<BigDecimal> {
+    let ((whole, scale), own) = (digit_counts(to), number.fractional_digit_count());
     // Bound the cost for huge exponents. Allow one extra digit, which rounding up can add.
-    if own != scale && whole_digits(number) <= whole + 1 { set_scale(number, scale) } else { None }
+    if own != scale && integer_digit_count(number) <= whole + 1 { set_scale(number, scale) } else { None }
 }
 
 /// Reads what `new BigDecimal(text)` reads.
 pub(crate) fn parse(text: &str) -> Outcome<BigDecimal> {
-    parse_within(text, MAX_DIGITS, MAX_DIGITS as u64).ok_or_else(|| Failure::new(format!("Not a decimal number: \"{text}\"")))
+    parse_with_limits(text, MAX_DIGITS, MAX_DIGITS as u64).ok_or_else(|| Failure::new(format!("Not a decimal number: \"{text}\"")))
 }
 
 /// Returns a number as a decimal. A double has the digits with which it is printed.
-pub(crate) fn of(value: &Value) -> Outcome<BigDecimal> {
+pub(crate) fn from_value(value: &Value) -> Outcome<BigDecimal> {
     match value {
         Value::Integer(number) => Ok((*number).into()),
         Value::BigInt(number) => Ok((*number).into()),

@@ -11,7 +11,7 @@ pub struct Failure {
 }
 
 /// A callback that passes evaluation errors to the processing log.
-pub type Report<'a> = &'a mut dyn FnMut(Failure);
+pub type FailureCallback<'a> = &'a mut dyn FnMut(Failure);
 
 pub(crate) type Outcome<T = Value> = Result<T, Failure>;
 

@@ -48,13 +48,13 @@ pub struct Parameter {
     pub is_variadic: bool,
 }
 
-pub(crate) type Prepared = Box<dyn Fn(Arguments) -> Outcome + Send + Sync>;
+pub(crate) type ScalarClosure = Box<dyn Fn(Arguments) -> Outcome + Send + Sync>;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Body {
     Plain(fn(Arguments) -> Outcome),
     /// Builds the code for one call site from its argument types, so that it can keep a cache.
-    Prepared(fn(&[Option<SqlType>]) -> Prepared),
+    Prepared(fn(&[Option<SqlType>]) -> ScalarClosure),
     /// Gets the arguments that are values, and the bodies of those that are lambdas.
     Lambda(fn(Arguments, &[Code], &mut Context) -> Outcome),
     Table(fn(Arguments) -> Outcome<Vec<Value>>),
@@ -79,7 +79,7 @@ pub(crate) struct AggregateImpl {
 }
 
 impl AggregateImpl {
-    pub(crate) fn of(state_type: SqlType, result_type: SqlType, fold: impl Fold + 'static) -> SqlResult<AggregateImpl> {
+    pub(crate) fn new(state_type: SqlType, result_type: SqlType, fold: impl Fold + 'static) -> SqlResult<AggregateImpl> {
         Ok(AggregateImpl { state_type, result_type, fold: Arc::new(fold) })
     }
 }
@@ -125,12 +125,12 @@ impl Function {
         Function { accepts_null: true, ..self }
     }
 
-    pub(crate) const fn spelled(self, spelling: &'static str) -> Function {
+    pub(crate) const fn with_spelling(self, spelling: &'static str) -> Function {
         Function { spelling: Some(spelling), ..self }
     }
 
     pub(crate) const fn in_upper_case(self) -> Function {
-        self.spelled(self.name)
+        self.with_spelling(self.name)
     }
 
     pub(crate) fn spelling(&self) -> String {

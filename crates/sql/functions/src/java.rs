@@ -6,14 +6,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
-pub(crate) use ottla_java::string::{compare_text, from_units, length, substring};
+pub(crate) use ottla_java::string::{compare_text, from_utf16, utf16_len, substring};
 use ottla_sql_language::{Entries, SqlType, Value};
 use ottla_wire::internal::java::hash;
 
 use crate::decimal;
 use crate::failure::{Failure, Outcome, fail};
-use crate::limits::{push, push_list};
-use crate::time::{clock_text, date_text, timestamp_text};
+use crate::limits::{push_bounded, push_list};
+use crate::time::{format_time, format_date, format_timestamp};
 
 /// Compares like Java's `compareTo`: NaN is the largest double, and bytes are signed.
 pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {
@@ -33,7 +33,7 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {
 }
 
 /// Returns the largest or smallest non-NULL value, and the first one on a tie.
-pub(crate) fn extreme(values: &[Value], wanted: Ordering) -> Outcome {
+pub(crate) fn min_or_max(values: &[Value], wanted: Ordering) -> Outcome {
     let mut best = &Value::Null;
     for value in values.iter().filter(|value| !value.is_null()) {
         if best.is_null() || compare(value, best)? == wanted {
@@ -44,7 +44,7 @@ pub(crate) fn extreme(values: &[Value], wanted: Ordering) -> Outcome {
 }
 
 /// Returns string-keyed entries in the order of a presized Java `HashMap`.
-pub(crate) fn in_map_order(entries: &Entries) -> Vec<(&Value, &Value)> {
+pub(crate) fn to_hash_map_order(entries: &Entries) -> Vec<(&Value, &Value)> {
     let order = hash::map_order(entries.keys().map(|key| key.as_str().unwrap_or("")), entries.len());
     order.into_iter().filter_map(|index| entries.get_index(index)).collect()
 }
@@ -70,32 +70,32 @@ pub(crate) fn text(value: &Value, sql_type: &SqlType) -> Outcome<String> {
 
 fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
     match (value, sql_type) {
-        (Value::Null, _) => push(out, "null"),
-        (Value::Boolean(value), _) => push(out, &value.to_string()),
-        (Value::Integer(number), _) => push(out, &number.to_string()),
-        (Value::BigInt(number), _) => push(out, &number.to_string()),
-        (Value::Double(value), _) => push(out, &ottla_sql_language::double_text(*value)),
-        (Value::Decimal(number), _) => push(out, &decimal::text(number)),
-        (Value::String(text), _) => push(out, text),
-        (Value::Bytes(bytes), _) => push(out, &base64(bytes)),
-        (Value::Date(days), _) => push(out, &date_text((*days).into())),
-        (Value::Time(ms), _) => push(out, &clock_text((*ms).into())[..8]),
+        (Value::Null, _) => push_bounded(out, "null"),
+        (Value::Boolean(value), _) => push_bounded(out, &value.to_string()),
+        (Value::Integer(number), _) => push_bounded(out, &number.to_string()),
+        (Value::BigInt(number), _) => push_bounded(out, &number.to_string()),
+        (Value::Double(value), _) => push_bounded(out, &ottla_sql_language::double_text(*value)),
+        (Value::Decimal(number), _) => push_bounded(out, &decimal::to_java_string(number)),
+        (Value::String(text), _) => push_bounded(out, text),
+        (Value::Bytes(bytes), _) => push_bounded(out, &base64(bytes)),
+        (Value::Date(days), _) => push_bounded(out, &format_date((*days).into())),
+        (Value::Time(ms), _) => push_bounded(out, &format_time((*ms).into())[..8]),
         (Value::Timestamp(ms), _) => {
-            let text = timestamp_text(*ms).replace('T', " ");
-            push(out, text.strip_suffix("00").or(text.strip_suffix('0')).unwrap_or(&text))
+            let text = format_timestamp(*ms).replace('T', " ");
+            push_bounded(out, text.strip_suffix("00").or(text.strip_suffix('0')).unwrap_or(&text))
         }
         (Value::Array(items), SqlType::Array(of)) => push_list(out, ["[", ", ", "]"], items.iter(), |item, out| write(item, of, out)),
         (Value::Map(entries), SqlType::Map(key_type, value_type)) => {
-            push_list(out, ["{", ", ", "}"], in_map_order(entries), |(key, value), out| {
+            push_list(out, ["{", ", ", "}"], to_hash_map_order(entries), |(key, value), out| {
                 write(key, key_type, out)?;
-                push(out, "=")?;
+                push_bounded(out, "=")?;
                 write(value, value_type, out)
             })
         }
         (Value::Struct(values), SqlType::Struct(fields)) => {
             let present = fields.iter().zip(values.iter()).filter(|(_, value)| !value.is_null());
             push_list(out, ["Struct{", ",", "}"], present, |(field, value), out| {
-                push(out, &format!("{}=", field.name))?;
+                push_bounded(out, &format!("{}=", field.name))?;
                 write(value, &field.sql_type, out)
             })
         }

@@ -49,7 +49,7 @@ pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> 
 }
 
 /// Appends to a string within the size limit.
-pub(crate) fn push(text: &mut String, more: &str) -> Outcome<()> {
+pub(crate) fn push_bounded(text: &mut String, more: &str) -> Outcome<()> {
     check_bytes(text.len() + more.len())?;
     text.push_str(more);
     Ok(())
@@ -62,16 +62,16 @@ pub(crate) fn push_list<T>(
     items: impl IntoIterator<Item = T>,
     write: impl Fn(T, &mut String) -> Outcome<()>,
 ) -> Outcome<()> {
-    push(out, open)?;
+    push_bounded(out, open)?;
     for (index, item) in items.into_iter().enumerate() {
-        push(out, if index == 0 { "" } else { separator })?;
+        push_bounded(out, if index == 0 { "" } else { separator })?;
         write(item, out)?;
     }
-    push(out, close)
+    push_bounded(out, close)
 }
 
 /// Collects elements, and stops when there are too many.
-pub(crate) fn array(items: impl IntoIterator<Item = Value>) -> Outcome {
+pub(crate) fn collect_array(items: impl IntoIterator<Item = Value>) -> Outcome {
     let items: Vec<Value> = items.into_iter().take(MAX_VALUE_BYTES / ELEMENT_BYTES + 1).collect();
     check_elements(items.len())?;
     Ok(Value::Array(items.into()))

@@ -29,7 +29,7 @@ pub(crate) enum ParamType {
 }
 
 #[derive(Debug)]
-pub(crate) struct Formal {
+pub(crate) struct FormalParam {
     pub(crate) name: String,
     pub(crate) declared: ParamType,
     pub(crate) is_variadic: bool,
@@ -39,7 +39,7 @@ pub(crate) struct Formal {
 
 #[derive(Debug)]
 pub(crate) struct Signature {
-    pub(crate) formals: Vec<Formal>,
+    pub(crate) formals: Vec<FormalParam>,
     pub(crate) result: ParamType,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Bindings {
 }
 
 /// Splits at the commas that stand outside brackets.
-fn items(text: &str) -> impl Iterator<Item = &str> {
+fn split_top_level(text: &str) -> impl Iterator<Item = &str> {
     let mut depth = 0;
     let is_boundary = move |character| {
         depth += i32::from("<(".contains(character)) - i32::from(">)".contains(character));
@@ -69,7 +69,7 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 
 impl ParamType {
     fn parse(text: &str) -> Option<ParamType> {
-        let list = |text| items(text).map(ParamType::parse).collect::<Option<Vec<_>>>();
+        let list = |text| split_top_level(text).map(ParamType::parse).collect::<Option<Vec<_>>>();
         if let Some((inputs, result)) = text.strip_prefix('(').and_then(|text| text.split_once(')')) {
             return Some(ParamType::Lambda(list(inputs)?, ParamType::parse(result)?.into()));
         }
@@ -145,7 +145,7 @@ impl ParamType {
                 let first = bindings.decimals.first().ok_or_else(unknown)?;
                 bindings.decimals.iter().try_fold(first.clone(), |wide, next| decimal::widen(&wide, next))
             }
-            ParamType::WholeDecimal => SqlType::decimal(decimal::digits(&ParamType::Decimal.resolve(bindings)?).0.max(1), 0),
+            ParamType::WholeDecimal => SqlType::decimal(decimal::digit_counts(&ParamType::Decimal.resolve(bindings)?).0.max(1), 0),
             ParamType::Any | ParamType::Unit | ParamType::Lambda(..) => Err(unknown()),
         }
     }
@@ -171,7 +171,7 @@ impl Signature {
         let (formals, result) = text.split_once("-> ")?;
         let formal = |text: &str| {
             let (declared, name) = text.rsplit_once(' ')?;
-            Some(Formal {
+            Some(FormalParam {
                 name: name.to_owned(),
                 declared: ParamType::parse(declared.trim_end_matches(['.', '!', '=']))?,
                 is_variadic: declared.ends_with('.'),
@@ -179,19 +179,19 @@ impl Signature {
                 is_literal: declared.ends_with('='),
             })
         };
-        Some(Signature { formals: items(formals).map(formal).collect::<Option<_>>()?, result: ParamType::parse(result)? })
+        Some(Signature { formals: split_top_level(formals).map(formal).collect::<Option<_>>()?, result: ParamType::parse(result)? })
     }
 
     /// Returns the parameter for each of `count` arguments, if the overload accepts that many.
-    pub(crate) fn formals_for(&self, count: usize) -> Option<Vec<&Formal>> {
+    pub(crate) fn formals_for(&self, count: usize) -> Option<Vec<&FormalParam>> {
         let repeats = count.checked_sub(self.formals.iter().filter(|formal| !formal.is_variadic).count())?;
         let formals = self.formals.iter().flat_map(|formal| std::iter::repeat_n(formal, if formal.is_variadic { repeats } else { 1 }));
         Some(formals.collect::<Vec<_>>()).filter(|formals| formals.len() == count)
     }
 
-    fn takes(&self, actuals: &[ArgType], may_cast: bool) -> bool {
+    fn accepts_args(&self, actuals: &[ArgType], may_cast: bool) -> bool {
         let mut bindings = Bindings::default();
-        let fits = |(formal, actual): (&&Formal, &ArgType)| match (&formal.declared, actual) {
+        let fits = |(formal, actual): (&&FormalParam, &ArgType)| match (&formal.declared, actual) {
             (ParamType::Lambda(inputs, _), ArgType::Lambda(count)) => inputs.len() == *count,
             (ParamType::Lambda(..), _) => false,
             (_, ArgType::Null) | (ParamType::Unit, ArgType::Unit) => true,
@@ -209,11 +209,11 @@ impl Signature {
 }
 
 /// Resolves overloads as ksqlDB does: an exact match, or else the only match after casts.
-pub(crate) fn choose<'a>(name: &str, signatures: &'a [Signature], actuals: &[ArgType], may_cast: bool) -> SqlResult<&'a Signature> {
-    let taking = |may_cast| signatures.iter().filter(|signature| signature.takes(actuals, may_cast)).collect::<Vec<_>>();
+pub(crate) fn resolve_overload<'a>(name: &str, signatures: &'a [Signature], actuals: &[ArgType], may_cast: bool) -> SqlResult<&'a Signature> {
+    let taking = |may_cast| signatures.iter().filter(|signature| signature.accepts_args(actuals, may_cast)).collect::<Vec<_>>();
     let mut candidates = Some(taking(false)).filter(|exact| !exact.is_empty()).unwrap_or_else(|| taking(may_cast));
     candidates.shared_sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
-    let given = || joined(actuals);
+    let given = || join_commas(actuals);
     let problem = match candidates[..] {
         [] => format!("does not accept parameters ({}).\nValid alternatives are:", given()),
         [first, second, ..] if first.rank() == second.rank() && !actuals.is_empty() => format!(
@@ -223,13 +223,13 @@ pub(crate) fn choose<'a>(name: &str, signatures: &'a [Signature], actuals: &[Arg
         ),
         [best, ..] => return Ok(best),
     };
-    let valid: String = signatures.iter().map(|signature| format!("{name}({})\n", joined(&signature.formals))).collect();
+    let valid: String = signatures.iter().map(|signature| format!("{name}({})\n", join_commas(&signature.formals))).collect();
     Err(SqlError::new(format!(
         "Function '{name}' {problem}\n{valid}For detailed information on a function run: DESCRIBE FUNCTION <Function-Name>;"
     )))
 }
 
-pub(crate) fn joined(items: &[impl fmt::Display]) -> String {
+pub(crate) fn join_commas(items: &[impl fmt::Display]) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
@@ -246,12 +246,12 @@ impl fmt::Display for ParamType {
             ParamType::Array(item) => write!(f, "ARRAY<{item}>"),
             ParamType::Map(key, value) => write!(f, "MAP<{key}, {value}>"),
             ParamType::Entry(value) => write!(f, "STRUCT<K VARCHAR, V {value}>"),
-            ParamType::Lambda(inputs, result) => write!(f, "LAMBDA ({}) => {result}", joined(inputs)),
+            ParamType::Lambda(inputs, result) => write!(f, "LAMBDA ({}) => {result}", join_commas(inputs)),
         }
     }
 }
 
-impl fmt::Display for Formal {
+impl fmt::Display for FormalParam {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{} {}", self.declared, if self.is_variadic { "..." } else { "" }, self.name)
     }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-pub use ottla_java::time::calendar::{clock_text, date_text, timestamp_text};
+pub use ottla_java::time::calendar::{format_time, format_date, format_timestamp};
 use ottla_java::time::calendar::{epoch_day, month_length};
 use ottla_java::time::{DateTimeFormatter, ZoneId};
 
@@ -15,7 +15,7 @@ pub struct TimestampFormat(Arc<DateTimeFormatter>);
 
 impl TimestampFormat {
     pub fn new(pattern: &str) -> Result<TimestampFormat, Failure> {
-        Ok(TimestampFormat(Arc::new(DateTimeFormatter::of_pattern(pattern)?)))
+        Ok(TimestampFormat(Arc::new(DateTimeFormatter::from_pattern(pattern)?)))
     }
 
     /// Returns the milliseconds since 1970.
@@ -27,12 +27,12 @@ impl TimestampFormat {
 /// Reads milliseconds since 1970 from a text such as `2020-01` or `2020-01-02T03:04:05.678+0100`.
 pub fn parse_partial_timestamp(text: &str) -> Result<i64, Failure> {
     const FORMAT: &str = "yyyy-MM-dd'T'HH:mm:ss.SSS";
-    static PATTERN: LazyLock<DateTimeFormatter> = LazyLock::new(|| DateTimeFormatter::of_pattern(FORMAT).expect("a valid pattern"));
+    static PATTERN: LazyLock<DateTimeFormatter> = LazyLock::new(|| DateTimeFormatter::from_pattern(FORMAT).expect("a valid pattern"));
     let (date, time) = text.split_once('T').map_or_else(|| (complete_date(text), ""), |(date, time)| (date.to_owned(), time));
     let (time, offset) = time.split_at(time.find('+').or(time.find('-')).unwrap_or(time.len()));
     let time = time.strip_suffix('Z').unwrap_or(time);
     let read = || {
-        let zone = ZoneId::of(if offset.is_empty() { "Z" } else { offset });
+        let zone = ZoneId::parse(if offset.is_empty() { "Z" } else { offset });
         let zone = zone.map_err(|cause| format!("Failed to parse timezone '{offset}': {cause}"))?;
         let whole = format!("{date}T{time}{}", "00:00:00.000".get(time.len()..).unwrap_or(""));
         PATTERN.parse(&whole)?.instant(&zone)
@@ -50,7 +50,7 @@ fn complete_date(text: &str) -> String {
 }
 
 /// Reads numbers of exactly the given widths, with `separator` between them.
-fn numbers<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> Option<[i64; N]> {
+fn parse_fixed_width<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> Option<[i64; N]> {
     let (mut parts, mut numbers) = (text.split(separator), [0; N]);
     for (number, width) in numbers.iter_mut().zip(widths) {
         *number = parts.next().filter(|part| part.len() == width && part.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok()?;
@@ -64,7 +64,7 @@ pub(crate) fn parse_date(text: &str) -> Outcome<i32> {
         let (sign, rest) = whole.split_at(usize::from(whole.starts_with(['+', '-'])));
         // As in Java, a year before 0 or after 9999 has a sign.
         let width = rest.find('-').filter(|width| matches!((sign, *width), ("", 4) | ("+", 5..=7) | ("-", 4..=7)))?;
-        let [year, month @ 1..=12, day] = numbers(rest, '-', [width, 2, 2])? else { return None };
+        let [year, month @ 1..=12, day] = parse_fixed_width(rest, '-', [width, 2, 2])? else { return None };
         let year = if sign == "-" { -year } else { year };
         i32::try_from(epoch_day(year, month, day)).ok().filter(|_| (1..=month_length(year, month)).contains(&day))
     };
@@ -75,9 +75,9 @@ pub(crate) fn parse_date(text: &str) -> Outcome<i32> {
 pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
     let (clock, fraction) = text.split_once('.').unwrap_or((text, ""));
     let read = || {
-        let short = || numbers(text, ':', [2, 2]).map(|[hour, minute]| [hour, minute, 0]);
-        let [hour @ ..24, minute @ ..60, second @ ..60] = numbers(clock, ':', [2, 2, 2]).or_else(short)? else { return None };
-        let [nanos] = numbers(&format!("{fraction:0<9}"), '.', [9])?;
+        let short = || parse_fixed_width(text, ':', [2, 2]).map(|[hour, minute]| [hour, minute, 0]);
+        let [hour @ ..24, minute @ ..60, second @ ..60] = parse_fixed_width(clock, ':', [2, 2, 2]).or_else(short)? else { return None };
+        let [nanos] = parse_fixed_width(&format!("{fraction:0<9}"), '.', [9])?;
         Some((((hour * 60 + minute) * 60 + second) * 1000 + nanos / 1_000_000) as i32)
     };
     read().ok_or_else(|| {
@@ -87,5 +87,5 @@ pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
 
 /// Prints a TIME as a cast does: without milliseconds, and without seconds if they are 0.
 pub fn time_text(ms: i64) -> String {
-    clock_text(ms)[..if ms / 1000 % 60 == 0 { 5 } else { 8 }].to_owned()
+    format_time(ms)[..if ms / 1000 % 60 == 0 { 5 } else { 8 }].to_owned()
 }

@@ -6,7 +6,7 @@ use crate::ast::{Expr, ExprKind};
 use crate::name::Name;
 use crate::schema::Column;
 
-const GENERATED: &str = "KSQL_COL";
+const GENERATED_PREFIX: &str = "KSQL_COL";
 
 /// The base name of a join key that is not a column of any source.
 pub const SYNTHETIC_KEY: &str = "ROWKEY";
@@ -21,14 +21,14 @@ pub struct Aliases {
 }
 
 impl Aliases {
-    pub fn avoiding<'a>(columns: impl IntoIterator<Item = &'a Column>) -> Aliases {
-        Aliases::avoiding_names(columns.into_iter().map(|column| &*column.name))
+    pub fn excluding_columns<'a>(columns: impl IntoIterator<Item = &'a Column>) -> Aliases {
+        Aliases::excluding_names(columns.into_iter().map(|column| &*column.name))
     }
 
-    pub fn avoiding_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Aliases {
+    pub fn excluding_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Aliases {
         let mut aliases = Aliases::default();
         for name in names {
-            let (stem, number) = split(name);
+            let (stem, number) = split_numeric_suffix(name);
             aliases.taken.entry(stem.to_owned()).or_default().insert(number);
         }
         aliases
@@ -36,31 +36,31 @@ impl Aliases {
 
     /// A struct's field keeps its name if that is free, and every other expression is numbered.
     pub fn of(&mut self, expression: &Expr) -> Name {
-        self.of_field(if let ExprKind::Dereference { field, .. } = &expression.kind { Some(field) } else { None })
+        self.alias_for_field(if let ExprKind::Dereference { field, .. } = &expression.kind { Some(field) } else { None })
     }
 
     /// As [`Aliases::of`], for the name of the field, if the expression is one.
-    pub fn of_field(&mut self, field: Option<&str>) -> Name {
-        self.with_stem(field.map_or(GENERATED, |field| split(field).0))
+    pub fn alias_for_field(&mut self, field: Option<&str>) -> Name {
+        self.unique_alias(field.map_or(GENERATED_PREFIX, |field| split_numeric_suffix(field).0))
     }
 
-    pub fn with_stem(&mut self, stem: &str) -> Name {
+    pub fn unique_alias(&mut self, stem: &str) -> Name {
         let next = self.next.entry(stem.to_owned()).or_default();
         while self.taken.get(stem).is_some_and(|taken| taken.contains(next)) {
             *next += 1;
         }
-        let name = if *next == 0 && stem != GENERATED { stem.into() } else { format!("{stem}_{next}").into() };
+        let name = if *next == 0 && stem != GENERATED_PREFIX { stem.into() } else { format!("{stem}_{next}").into() };
         *next += 1;
         name
     }
 }
 
 /// What a source's column is called inside a join.
-pub fn joined(source: &str, column: &str) -> Name {
+pub fn join_column_name(source: &str, column: &str) -> Name {
     format!("{source}_{column}").into()
 }
 
-fn split(name: &str) -> (&str, u32) {
+fn split_numeric_suffix(name: &str) -> (&str, u32) {
     let numbered = name.rsplit_once('_').filter(|(_, digits)| digits.bytes().all(|byte| byte.is_ascii_digit()));
     numbered.and_then(|(stem, digits)| Some((stem, digits.parse().ok()?))).unwrap_or((name, 0))
 }

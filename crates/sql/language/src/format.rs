@@ -46,7 +46,7 @@ fn optional(prefix: &'static str, item: Option<impl Display>) -> impl Display {
     DisplayFn(move |f: &mut Formatter<'_>| item.as_ref().map_or(Ok(()), |item| write!(f, "{prefix}{item}")))
 }
 
-fn when(condition: bool, text: &str) -> &str {
+fn text_if(condition: bool, text: &str) -> &str {
     if condition { text } else { "" }
 }
 
@@ -68,7 +68,7 @@ impl Display for Literal<'_> {
             Value::Double(number) => write!(f, "{number:E}"),
             Value::Decimal(number) => {
                 // Without the point it would read back as an integer.
-                write!(f, "{}{}", number.to_plain_string(), when(number.fractional_digit_count() <= 0 && quoting != Quoting::Never, "."))
+                write!(f, "{}{}", number.to_plain_string(), text_if(number.fractional_digit_count() <= 0 && quoting != Quoting::Never, "."))
             }
             Value::String(text) => f.write_str(&string(text)),
             Value::Bytes(bytes) => write!(f, "TO_BYTES('{bytes:x}', 'hex')"),
@@ -104,7 +104,7 @@ impl<'a> Sql<'a> {
     /// Formats the operand of `[` or `->`, which bind more tightly than a sign.
     fn base(self, base: &'a Expr) -> impl Display {
         let is_signed = matches!(base.kind, ExprKind::Sign { .. });
-        DisplayFn(move |f: &mut Formatter<'_>| write!(f, "{}{}{}", when(is_signed, "("), self.of(base), when(is_signed, ")")))
+        DisplayFn(move |f: &mut Formatter<'_>| write!(f, "{}{}{}", text_if(is_signed, "("), self.of(base), text_if(is_signed, ")")))
     }
 
     fn sign(self, f: &mut Formatter<'_>, negative: bool, value: &'a Expr) -> fmt::Result {
@@ -283,15 +283,15 @@ impl Display for TableElement {
 }
 
 /// Prints the statement from STREAM or TABLE on.
-fn source(f: &mut Formatter<'_>, source: &CreateSource) -> fmt::Result {
-    write!(f, "{} {}{}", source.kind.keyword(), when(source.if_not_exists, "IF NOT EXISTS "), source.name)?;
+fn write_source(f: &mut Formatter<'_>, source: &CreateSource) -> fmt::Result {
+    write!(f, "{} {}{}", source.kind.keyword(), text_if(source.if_not_exists, "IF NOT EXISTS "), source.name)?;
     if !source.elements.is_empty() {
         write!(f, " ({})", commas(source.elements.iter()))?;
     }
     source.properties.fmt(f)
 }
 
-fn values(f: &mut Formatter<'_>, command: &str, insert: &InsertValues, keyword: &str) -> fmt::Result {
+fn write_values(f: &mut Formatter<'_>, command: &str, insert: &InsertValues, keyword: &str) -> fmt::Result {
     write!(f, "{command} {} ", insert.target)?;
     if !insert.columns.is_empty() {
         write!(f, "({}) ", commas(insert.columns.iter()))?;
@@ -307,9 +307,9 @@ impl Display for Listing {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Properties => f.write_str("PROPERTIES"),
-            Self::Topics { all, extended } => write!(f, "{}TOPICS{}", when(all, "ALL "), when(extended, " EXTENDED")),
-            Self::Sources { kind, extended } => write!(f, "{}S{}", kind.keyword(), when(extended, " EXTENDED")),
-            Self::Queries { extended } => write!(f, "QUERIES{}", when(extended, " EXTENDED")),
+            Self::Topics { all, extended } => write!(f, "{}TOPICS{}", text_if(all, "ALL "), text_if(extended, " EXTENDED")),
+            Self::Sources { kind, extended } => write!(f, "{}S{}", kind.keyword(), text_if(extended, " EXTENDED")),
+            Self::Queries { extended } => write!(f, "QUERIES{}", text_if(extended, " EXTENDED")),
             Self::Functions => f.write_str("FUNCTIONS"),
             Self::Connectors(None) => f.write_str("CONNECTORS"),
             Self::Connectors(Some(kind)) => write!(f, "{} CONNECTORS", connector_kind(kind)),
@@ -323,22 +323,22 @@ impl Display for Listing {
 impl Display for Statement {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let id = |id: &Option<Identifier>| id.as_ref().map_or_else(|| "ALL".to_owned(), Identifier::to_string);
-        let unless_there = |flag: &bool| when(*flag, "IF NOT EXISTS ");
-        let if_there = |flag: &bool| when(*flag, "IF EXISTS ");
+        let unless_there = |flag: &bool| text_if(*flag, "IF NOT EXISTS ");
+        let if_there = |flag: &bool| text_if(*flag, "IF EXISTS ");
         match self {
             Self::Query(query) => query.fmt(f),
             Self::CreateSource(create) => {
-                write!(f, "CREATE {}{}", when(create.or_replace, "OR REPLACE "), when(create.is_source, "SOURCE "))?;
-                source(f, create)
+                write!(f, "CREATE {}{}", text_if(create.or_replace, "OR REPLACE "), text_if(create.is_source, "SOURCE "))?;
+                write_source(f, create)
             }
             Self::CreateAsSelect(CreateAsSelect { kind, name, properties, query, or_replace, if_not_exists }) => {
-                let replace = when(*or_replace, "OR REPLACE ");
+                let replace = text_if(*or_replace, "OR REPLACE ");
                 write!(f, "CREATE {replace}{} {}{name}{properties} AS {query}", kind.keyword(), unless_there(if_not_exists))
             }
             Self::InsertInto(insert) => write!(f, "INSERT INTO {}{} {}", insert.target, insert.properties, insert.query),
-            Self::InsertValues(insert) => values(f, "INSERT INTO", insert, "VALUES"),
+            Self::InsertValues(insert) => write_values(f, "INSERT INTO", insert, "VALUES"),
             Self::DropSource { kind, name, if_exists, delete_topic } => {
-                write!(f, "DROP {} {}{name}{}", kind.keyword(), if_there(if_exists), when(*delete_topic, " DELETE TOPIC"))
+                write!(f, "DROP {} {}{name}{}", kind.keyword(), if_there(if_exists), text_if(*delete_topic, " DELETE TOPIC"))
             }
             Self::AlterSource { kind, name, add } => {
                 let add: Vec<_> =
@@ -365,16 +365,16 @@ impl Display for Statement {
             Self::Describe { name, extended } => {
                 // Without quotes, it would ask for all tables.
                 let name = if &*name.name == "TABLES" { "`TABLES`".to_owned() } else { name.to_string() };
-                write!(f, "DESCRIBE {name}{}", when(*extended, " EXTENDED"))
+                write!(f, "DESCRIBE {name}{}", text_if(*extended, " EXTENDED"))
             }
-            Self::DescribeAll { kind, extended } => write!(f, "DESCRIBE {}S{}", kind.keyword(), when(*extended, " EXTENDED")),
+            Self::DescribeAll { kind, extended } => write!(f, "DESCRIBE {}S{}", kind.keyword(), text_if(*extended, " EXTENDED")),
             Self::DescribeFunction(name) => write!(f, "DESCRIBE FUNCTION {name}"),
             Self::DescribeConnector(name) => write!(f, "DESCRIBE CONNECTOR {name}"),
             Self::ExplainQuery(query) => write!(f, "EXPLAIN \n{query}"),
             Self::Explain { statement, .. } => write!(f, "EXPLAIN \n{statement}"),
             Self::Print(Print { topic, from_beginning, interval, limit }) => {
                 let interval = optional(" INTERVAL ", (*interval != 1).then_some(interval));
-                write!(f, "PRINT {}{}{interval}{}", string(topic), when(*from_beginning, " FROM BEGINNING"), optional(" LIMIT ", *limit))
+                write!(f, "PRINT {}{}{interval}{}", string(topic), text_if(*from_beginning, " FROM BEGINNING"), optional(" LIMIT ", *limit))
             }
             Self::Set { name, value } => write!(f, "SET {}={}", string(name), string(value)),
             Self::Unset { name } => write!(f, "UNSET {}", string(name)),
@@ -382,22 +382,22 @@ impl Display for Statement {
             Self::Define { name, value } => write!(f, "DEFINE {name}={}", string(value)),
             Self::Undefine { name } => write!(f, "UNDEFINE {name}"),
             Self::AssertTopic { topic, exists, properties, timeout } => {
-                write!(f, "ASSERT {}TOPIC {}{properties}{}", when(!exists, "NOT EXISTS "), string(topic), optional(" TIMEOUT ", *timeout))
+                write!(f, "ASSERT {}TOPIC {}{properties}{}", text_if(!exists, "NOT EXISTS "), string(topic), optional(" TIMEOUT ", *timeout))
             }
             Self::AssertSchema { subject, id, exists, timeout } => {
                 let subject = optional(" SUBJECT ", subject.as_deref().map(string));
                 write!(
                     f,
                     "ASSERT {}SCHEMA{subject}{}{}",
-                    when(!exists, "NOT EXISTS "),
+                    text_if(!exists, "NOT EXISTS "),
                     optional(" ID ", *id),
                     optional(" TIMEOUT ", *timeout)
                 )
             }
             Self::RunScript(path) => write!(f, "RUN SCRIPT {}", string(path)),
-            Self::AssertValues(insert) => values(f, "ASSERT VALUES", insert, "VALUES"),
-            Self::AssertTombstone(insert) => values(f, "ASSERT NULL VALUES", insert, "KEY"),
-            Self::AssertSource(create) => f.write_str("ASSERT ").and_then(|()| source(f, create)),
+            Self::AssertValues(insert) => write_values(f, "ASSERT VALUES", insert, "VALUES"),
+            Self::AssertTombstone(insert) => write_values(f, "ASSERT NULL VALUES", insert, "KEY"),
+            Self::AssertSource(create) => f.write_str("ASSERT ").and_then(|()| write_source(f, create)),
         }
     }
 }

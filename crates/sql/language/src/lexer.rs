@@ -98,7 +98,7 @@ impl Token<'_> {
 }
 
 /// Returns the name of a confusable character, such as a pasted curly quote, and a suggested fix.
-pub(crate) fn lookalike(token: &Token<'_>) -> Option<(&'static str, &'static str)> {
+pub(crate) fn describe_confusable(token: &Token<'_>) -> Option<(&'static str, &'static str)> {
     Some(match token.text.chars().next().filter(|_| token.kind == TokenKind::Unknown)? {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "Replace it with an ordinary space."),
         '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' => ("invisible", "Delete it."),
@@ -143,7 +143,7 @@ fn is_word_byte(byte: u8) -> bool {
 }
 
 /// Where the run of bytes that begins at `from` and passes `test` ends.
-fn run(bytes: &[u8], from: usize, test: impl Fn(u8) -> bool) -> usize {
+fn scan_while(bytes: &[u8], from: usize, test: impl Fn(u8) -> bool) -> usize {
     from + bytes[from..].iter().take_while(|byte| test(**byte)).count()
 }
 
@@ -151,18 +151,18 @@ fn run(bytes: &[u8], from: usize, test: impl Fn(u8) -> bool) -> usize {
 fn scan(text: &str) -> (TokenKind, usize) {
     let bytes = text.as_bytes();
     match bytes {
-        [b' ' | b'\t' | b'\r' | b'\n', ..] => (TokenKind::Whitespace, run(bytes, 0, |byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))),
+        [b' ' | b'\t' | b'\r' | b'\n', ..] => (TokenKind::Whitespace, scan_while(bytes, 0, |byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))),
         [b'-', b'-', rest @ ..] => {
             let kind = if rest.starts_with(b"@") { TokenKind::Directive } else { TokenKind::Comment };
-            (kind, run(bytes, 2, |byte| !matches!(byte, b'\r' | b'\n')))
+            (kind, scan_while(bytes, 2, |byte| !matches!(byte, b'\r' | b'\n')))
         }
         [b'/', b'*', ..] => text[2..].find("*/").map_or((TokenKind::Unterminated, text.len()), |end| (TokenKind::Comment, end + 4)),
         [b'\'', ..] => scan_quoted(bytes, TokenKind::String),
         [b'"' | b'`', ..] => scan_quoted(bytes, TokenKind::QuotedName),
         [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => scan_number(bytes),
-        [b'A'..=b'Z' | b'a'..=b'z' | b'_', ..] => (TokenKind::Word, run(bytes, 0, is_word_byte)),
+        [b'A'..=b'Z' | b'a'..=b'z' | b'_', ..] => (TokenKind::Word, scan_while(bytes, 0, is_word_byte)),
         [b'$', b'{', b'A'..=b'Z' | b'a'..=b'z' | b'_', ..] => {
-            let end = run(bytes, 2, is_word_byte);
+            let end = scan_while(bytes, 2, is_word_byte);
             if bytes.get(end) == Some(&b'}') { (TokenKind::Variable, end + 1) } else { (TokenKind::Unknown, 1) }
         }
         [b'<' | b'-' | b'=', b'>', ..] | [b'!' | b'<' | b'>' | b':', b'=', ..] | [b'|', b'|', ..] => (TokenKind::Symbol, 2),
@@ -175,7 +175,7 @@ fn scan(text: &str) -> (TokenKind, usize) {
 fn scan_quoted(bytes: &[u8], kind: TokenKind) -> (TokenKind, usize) {
     let (quote, mut end) = (bytes[0], 1);
     loop {
-        end = run(bytes, end, |byte| byte != quote);
+        end = scan_while(bytes, end, |byte| byte != quote);
         if end == bytes.len() {
             return (TokenKind::Unterminated, end);
         }
@@ -187,7 +187,7 @@ fn scan_quoted(bytes: &[u8], kind: TokenKind) -> (TokenKind, usize) {
 }
 
 fn scan_number(bytes: &[u8]) -> (TokenKind, usize) {
-    let digits = |from| run(bytes, from, |byte| byte.is_ascii_digit());
+    let digits = |from| scan_while(bytes, from, |byte| byte.is_ascii_digit());
     let (mut kind, mut end) = (TokenKind::Integer, digits(0));
     if bytes.get(end) == Some(&b'.') {
         (kind, end) = (TokenKind::Decimal, digits(end + 1));
@@ -197,7 +197,7 @@ fn scan_number(bytes: &[u8]) -> (TokenKind, usize) {
         _ => {}
     }
     // A name may begin with a digit, and the longest match wins.
-    let word = run(bytes, 0, is_word_byte);
+    let word = scan_while(bytes, 0, is_word_byte);
     if word > end { (TokenKind::Word, word) } else { (kind, end) }
 }
 
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lists_are_sorted() {
+    fn keyword_lists_are_sorted() {
         assert!(RESERVED.is_sorted() && KEYWORDS.is_sorted());
     }
 

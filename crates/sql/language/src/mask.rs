@@ -22,7 +22,7 @@ pub fn mask_secrets(text: &str) -> String {
     let mut masked = String::with_capacity(text.len());
     for statement in all.split_inclusive(|token| token.is(";")) {
         let words: Vec<_> = statement.iter().filter(|token| !token.is_trivia()).collect();
-        let mut hidden = secrets(&words).into_iter();
+        let mut hidden = mark_secret_tokens(&words).into_iter();
         for token in statement {
             if !token.is_trivia() && hidden.next() == Some(true) {
                 masked.push_str(MASK);
@@ -36,7 +36,7 @@ pub fn mask_secrets(text: &str) -> String {
 }
 
 /// For each token of one statement, whether to hide it.
-pub(crate) fn secrets(words: &[&Token<'_>]) -> Vec<bool> {
+pub(crate) fn mark_secret_tokens(words: &[&Token<'_>]) -> Vec<bool> {
     let is_connector = words.iter().any(|word| word.is("CONNECTOR") || word.text.contains(CONNECTOR_CLASS));
     let config = words.iter().position(|word| word.is("(") || word.is("WITH")).filter(|_| is_connector);
     let sets = words.first().is_some_and(|first| ["SET", "ALTER", "DEFINE"].iter().any(|word| first.is(word)));

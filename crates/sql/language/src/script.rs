@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::ast::Statement;
 use crate::error::{Span, SqlError, SqlResult};
 use crate::lexer::{Token, TokenKind, is_reserved, tokens};
-use crate::parser::{Grammar, MAX_STATEMENT_BYTES, TypeRegistry, check_at, parse_at, too_long, undefined_variable};
+use crate::parser::{Grammar, MAX_STATEMENT_BYTES, TypeRegistry, check_syntax_at, parse_at, too_long_error, undefined_variable};
 
 /// The text of one statement of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl StatementText<'_> {
 
     /// Checks the syntax alone, which does not depend on what the statements before this one do.
     pub fn check_syntax(&self, grammar: Grammar) -> SqlResult<()> {
-        check_at(self.text, self.place, grammar)
+        check_syntax_at(self.text, self.place, grammar)
     }
 }
 
@@ -127,7 +127,7 @@ pub fn substitute(text: &str, variables: &Variables) -> SqlResult<String> {
             _ => result += token.text,
         }
         if result.len() > MAX_STATEMENT_BYTES {
-            return Err(too_long(result.len()));
+            return Err(too_long_error(result.len()));
         }
     }
     Ok(result)

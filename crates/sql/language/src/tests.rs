@@ -9,13 +9,13 @@ fn formatted(text: &str) -> String {
     parse_statement(text, &NoTypes).unwrap_or_else(|error| panic!("{text}: {error}")).to_string()
 }
 
-fn refusal(text: &str) -> SqlError {
+fn parse_error(text: &str) -> SqlError {
     parse(text, &NoTypes).expect_err(text)
 }
 
 /// The words of `text` that its error points at.
 fn error_span_text(text: &str) -> &str {
-    let place = refusal(text).place.expect(text);
+    let place = parse_error(text).place.expect(text);
     &text[place.start as usize..place.end as usize]
 }
 
@@ -119,7 +119,7 @@ fn an_error_points_at_the_word() {
         ("ASSERT STREAM s;", "STREAM", "at or near 'STREAM'"),
     ] {
         assert_eq!(error_span_text(text), word);
-        assert!(refusal(text).message.contains(message), "{}", refusal(text));
+        assert!(parse_error(text).message.contains(message), "{}", parse_error(text));
     }
 }
 
@@ -135,7 +135,7 @@ fn secrets_are_hidden_even_if_the_statement_is_broken() {
         good.replace("'hunter2'", "hunter2"),
         good.replace("CONNECTOR", "CONECTOR"),
     ] {
-        assert!(!refusal(&broken).message.contains("hunter2"), "{}", refusal(&broken));
+        assert!(!parse_error(&broken).message.contains("hunter2"), "{}", parse_error(&broken));
     }
     assert_eq!(mask_secrets("SET 'ssl.key.password'='x';"), "SET 'ssl.key.password'='[string]';");
 }
@@ -212,13 +212,13 @@ fn a_long_chain_of_or_is_shallow_and_keeps_its_order() {
 
 #[test]
 fn custom_type_expansion_is_bounded() {
-    struct Last(SqlType);
-    impl TypeRegistry for Last {
+    struct SingleTypeRegistry(SqlType);
+    impl TypeRegistry for SingleTypeRegistry {
         fn resolve(&self, _: &str) -> Option<SqlType> {
             Some(self.0.clone())
         }
     }
-    let doubled = (0..30).try_fold(SqlType::Integer, |last, _| parse_type("STRUCT<a last, b last>", &Last(last)));
+    let doubled = (0..30).try_fold(SqlType::Integer, |last, _| parse_type("STRUCT<a last, b last>", &SingleTypeRegistry(last)));
     assert!(doubled.unwrap_err().message.contains("parts"));
 }
 

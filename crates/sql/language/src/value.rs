@@ -76,7 +76,7 @@ impl Value {
 }
 
 /// The bits of a double, with NaN canonicalized.
-fn bits(value: f64) -> u64 {
+fn canonical_bits(value: f64) -> u64 {
     if value.is_nan() { f64::NAN.to_bits() } else { value.to_bits() }
 }
 
@@ -87,7 +87,7 @@ impl PartialEq for Value {
             (Self::Boolean(a), Self::Boolean(b)) => a == b,
             (Self::Integer(a), Self::Integer(b)) | (Self::Date(a), Self::Date(b)) | (Self::Time(a), Self::Time(b)) => a == b,
             (Self::BigInt(a), Self::BigInt(b)) | (Self::Timestamp(a), Self::Timestamp(b)) => a == b,
-            (Self::Double(a), Self::Double(b)) => bits(*a) == bits(*b),
+            (Self::Double(a), Self::Double(b)) => canonical_bits(*a) == canonical_bits(*b),
             (Self::Decimal(a), Self::Decimal(b)) => a.as_bigint_and_scale() == b.as_bigint_and_scale(),
             (Self::String(a), Self::String(b)) => a == b,
             (Self::Bytes(a), Self::Bytes(b)) => a == b,
@@ -108,7 +108,7 @@ impl Hash for Value {
             Self::Boolean(value) => value.hash(state),
             Self::Integer(value) | Self::Date(value) | Self::Time(value) => value.hash(state),
             Self::BigInt(value) | Self::Timestamp(value) => value.hash(state),
-            Self::Double(value) => bits(*value).hash(state),
+            Self::Double(value) => canonical_bits(*value).hash(state),
             Self::Decimal(value) => value.as_bigint_and_scale().hash(state),
             Self::String(value) => value.hash(state),
             Self::Bytes(value) => value.hash(state),

@@ -20,7 +20,7 @@ pub(crate) const NOT_FOUND: u32 = 40400;
 pub(crate) const ASSERTION_FAILED: u32 = 41700;
 pub(crate) const TOO_MANY_REQUESTS: u32 = 42900;
 pub(crate) const SERVER_ERROR: u32 = 50000;
-pub(crate) const BEHIND: u32 = 50301;
+pub(crate) const CATCH_UP_TIMEOUT: u32 = 50301;
 pub(crate) const NOT_READY: u32 = 50302;
 pub(crate) const SHUTTING_DOWN: u32 = 50303;
 
@@ -44,7 +44,7 @@ impl ApiError {
         ApiError { code, message: message.to_string(), statement: None, place: None, entities: Vec::new() }
     }
 
-    pub(crate) fn of_status(status: StatusCode, message: impl Display) -> ApiError {
+    pub(crate) fn from_status(status: StatusCode, message: impl Display) -> ApiError {
         ApiError::new(u32::from(status.as_u16()) * 100, message)
     }
 

@@ -29,7 +29,7 @@ async fn poll_until_ok<F: Future<Output = Result<Option<String>>>>(node: &Node, 
     Ok(())
 }
 
-pub(crate) async fn topic(node: &Node, topic: &str, exists: bool, properties: &Properties, wait: Option<Interval>) -> Result<Value> {
+pub(crate) async fn assert_topic(node: &Node, topic: &str, exists: bool, properties: &Properties, wait: Option<Interval>) -> Result<Value> {
     if let Some(other) = properties.0.iter().find(|it| !matches!(&*it.name, "PARTITIONS" | "REPLICAS") || it.value.as_i64().is_none()) {
         return Err(ApiError::new(
             BAD_STATEMENT,
@@ -55,7 +55,7 @@ pub(crate) async fn topic(node: &Node, topic: &str, exists: bool, properties: &P
     Ok(json!({ "@type": "assert_topic", "topicName": topic, "exists": exists }))
 }
 
-pub(crate) async fn schema(
+pub(crate) async fn assert_schema(
     node: &Node,
     caller: &Caller,
     subject: Option<String>,

@@ -4,22 +4,22 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_resource_limits::{files_for_jobs, memory_limit};
+use ottla_resource_limits::{max_job_fds, memory_limit};
 use ottla_service::rest_config::keys::Keys;
 use ottla_service::shares::{ClientKey, Share, FairQuota};
-use ottla_sql_functions::{Budget, Charge, LARGE_ROWS_BYTES, OverBudget, ROW_BYTES, ROW_TIMEOUT};
+use ottla_sql_functions::{Budget, MemoryReservation, LARGE_ROWS_BYTES, OverBudget, ROW_BYTES, ROW_TIMEOUT};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::api_error::{BAD_STATEMENT, ApiError, TOO_MANY_REQUESTS};
 
-pub(crate) const QUERY_BYTES: &str = "ksql.query.memory.max.bytes";
+pub(crate) const QUERY_BYTES_KEY: &str = "ksql.query.memory.max.bytes";
 const PULL_TIMEOUT: &str = "ksql.query.pull.timeout.ms";
 const OPEN_FILES: &str = "ksql.max.open.files";
 
 /// The default maximum row size, capped at 1/64 of the machine's memory.
 const DEFAULT_ROW_BYTES: usize = 64 << 20;
 /// The other default limits allow this many rows of the maximum size.
-const ROWS: usize = 4;
+const MAX_SIZE_ROWS_PER_BUDGET: usize = 4;
 /// The minimum concurrency of expensive queries, even with fewer CPUs.
 const MIN_PERMITS: usize = 8;
 
@@ -50,8 +50,8 @@ pub(crate) struct FileDemand {
 
 impl FileDemand {
     fn files(&self) -> usize {
-        const LOCK_AND_SPARE: usize = 2;
-        self.clients * self.brokers.max(1) + self.stateful_tasks + LOCK_AND_SPARE
+        const EXTRA_FILES: usize = 2;
+        self.clients * self.brokers.max(1) + self.stateful_tasks + EXTRA_FILES
     }
 }
 
@@ -63,15 +63,15 @@ impl Budgets {
     pub(crate) fn read(keys: &mut Keys) -> anyhow::Result<Budgets> {
         let usual_row_bytes = DEFAULT_ROW_BYTES.min(memory_limit() / 64);
         let row_bytes = keys.number(ROW_BYTES)?.unwrap_or(usual_row_bytes);
-        let usual_bytes = row_bytes.max(usual_row_bytes).saturating_mul(ROWS);
+        let usual_bytes = row_bytes.max(usual_row_bytes).saturating_mul(MAX_SIZE_ROWS_PER_BUDGET);
         let (large_rows_bytes, row_time) = (keys.number(LARGE_ROWS_BYTES)?.unwrap_or(usual_bytes), keys.millis(ROW_TIMEOUT, 30_000)?);
         let [client_rows, persistent_rows] = [(); 2].map(|()| Arc::new(Budget::new(row_bytes, large_rows_bytes, row_time)));
-        let open_files = keys.number(OPEN_FILES)?.unwrap_or_else(|| u32::try_from(files_for_jobs()).unwrap_or(u32::MAX));
+        let open_files = keys.number(OPEN_FILES)?.unwrap_or_else(|| u32::try_from(max_job_fds()).unwrap_or(u32::MAX));
         let turns = std::thread::available_parallelism().map_or(1, NonZero::get).max(MIN_PERMITS);
         Ok(Budgets {
             client_rows,
             persistent_rows,
-            query_bytes: keys.number(QUERY_BYTES)?.unwrap_or(usual_bytes),
+            query_bytes: keys.number(QUERY_BYTES_KEY)?.unwrap_or(usual_bytes),
             pull_timeout: keys.millis(PULL_TIMEOUT, 60_000)?,
             pull_permits: Semaphore::new(turns),
             off_pool_permits: Semaphore::new(turns),
@@ -83,7 +83,7 @@ impl Budgets {
     }
 
     /// Grows the reservation `files` to cover `demand`.
-    pub(crate) fn take_files(&self, files: &mut FilePermits, demand: &FileDemand) -> Result<(), ApiError> {
+    pub(crate) fn reserve_files(&self, files: &mut FilePermits, demand: &FileDemand) -> Result<(), ApiError> {
         let more = demand.files().saturating_sub(files.0.iter().map(OwnedSemaphorePermit::num_permits).sum());
         if more == 0 {
             return Ok(());
@@ -98,21 +98,21 @@ impl Budgets {
     }
 
     /// Reserves open files for a transient query, within its client's quota.
-    pub(crate) fn files_of_client(&self, client: &ClientKey, demand: &FileDemand) -> Result<FilePermits, ApiError> {
+    pub(crate) fn reserve_client_files(&self, client: &ClientKey, demand: &FileDemand) -> Result<FilePermits, ApiError> {
         let mut files = FilePermits::default();
-        self.take_files(&mut files, demand)?;
+        self.reserve_files(&mut files, demand)?;
         files.1 = Some(self.client_files.take(client, demand.files()).ok_or_else(|| {
-            let cause = format!("Your queries would exceed the per-client limit of {} open files", self.client_files.for_one());
+            let cause = format!("Your queries would exceed the per-client limit of {} open files", self.client_files.per_client_limit());
             ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Terminate a query, or raise the open file limit, from which {OPEN_FILES} is derived."))
         })?);
         Ok(files)
     }
 
     /// Reserves memory for a large row until its client reads it.
-    pub(crate) fn waiting_row(&self, client: &ClientKey, bytes: usize) -> Result<(Charge, Share), ApiError> {
+    pub(crate) fn reserve_queued_row(&self, client: &ClientKey, bytes: usize) -> Result<(MemoryReservation, Share), ApiError> {
         let charge = self.client_rows.charge(bytes).map_err(|over| self.refusal(&over))?;
         let share = self.waiting_rows.take(client, bytes).ok_or_else(|| {
-            let cause = format!("Unread large rows buffered for this client exceed {} bytes", self.waiting_rows.for_one());
+            let cause = format!("Unread large rows buffered for this client exceed {} bytes", self.waiting_rows.per_client_limit());
             ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Consume the results of your other queries, or raise {LARGE_ROWS_BYTES}."))
         })?;
         Ok((charge, share))
@@ -140,7 +140,7 @@ mod tests {
         let budgets = Budgets::read(&mut Keys(given.into())).unwrap();
         let [greedy, other] = ["greedy", "other"].map(|name| ClientKey::User(name.into()));
         let demand = FileDemand { clients: 1, brokers: 1, stateful_tasks: 0 };
-        let take = |client| (budgets.files_of_client(client, &demand), budgets.waiting_row(client, 100));
+        let take = |client| (budgets.reserve_client_files(client, &demand), budgets.reserve_queued_row(client, 100));
         let held = [&greedy; 3].map(take);
         assert!(held.iter().all(|taken| matches!(taken, (Ok(_), Ok(_)))));
         let (Err(files), Err(rows)) = take(&greedy) else { panic!("one client has got everything") };

@@ -1,11 +1,11 @@
 //! Runs the SQL server co-located with a broker: `ottla serve --with sql`.
 
-use ottla_service::colocated::{ColocatedService, Ready, Running, ServiceContext};
+use ottla_service::colocated::{ColocatedService, ReadyInfo, RunningService, ServiceContext};
 use ottla_service::endpoint::Pending;
 use ottla_sql::Properties;
 use ottla_wire::common::errors::one_line;
 
-use crate::config::{CONNECT_URL, DEFAULT_PORT, JAVA_OPTIONS, InheritedSecurity, REGISTRY, REGISTRY_USER, STREAMS, VARIABLES, prefixed};
+use crate::config::{CONNECT_URL, DEFAULT_PORT, JAVA_OPTIONS, InheritedSecurity, REGISTRY, REGISTRY_USER, STREAMS_PREFIX, ENV_PREFIX, prefixed};
 use crate::layers::{java_properties, overlay};
 use crate::server::Server;
 
@@ -23,7 +23,7 @@ pub const SERVICE: ColocatedService = ColocatedService {
 };
 
 #[inline(never)]
-fn start_boxed(context: ServiceContext) -> Pending<'static, Result<Running, String>> {
+fn start_boxed(context: ServiceContext) -> Pending<'static, Result<RunningService, String>> {
     Box::pin(start(context))
 }
 
@@ -39,7 +39,7 @@ fn properties(context: &ServiceContext, given: Properties) -> anyhow::Result<(Pr
     let mut lent = InheritedSecurity { users: context.users()?, ..InheritedSecurity::default() };
     if let Some(security) = context.security.clone() {
         let trust: Properties = security.client.clone().into_iter().filter(|(key, _)| key.starts_with("ssl.truststore.")).collect();
-        all.extend(prefixed(STREAMS, security.client).into_iter().chain(prefixed("listener.name.https.", security.tls)));
+        all.extend(prefixed(STREAMS_PREFIX, security.client).into_iter().chain(prefixed("listener.name.https.", security.tls)));
         // Send cluster passwords only to co-located services, never to user-configured URLs.
         if !given.contains_key(&registry_url) {
             all.extend(prefixed(REGISTRY, trust.clone()));
@@ -57,9 +57,9 @@ fn properties(context: &ServiceContext, given: Properties) -> anyhow::Result<(Pr
     Ok((all, lent))
 }
 
-async fn start(context: ServiceContext) -> Result<Running, String> {
+async fn start(context: ServiceContext) -> Result<RunningService, String> {
     let read = || {
-        let mut given = context.variables(NAME, VARIABLES)?;
+        let mut given = context.variables(NAME, ENV_PREFIX)?;
         overlay(&mut given, java_properties()?)?;
         overlay(&mut given, context.properties.clone())?;
         properties(&context, given)
@@ -69,8 +69,8 @@ async fn start(context: ServiceContext) -> Result<Running, String> {
         Some(_) => format!("{error}; choose another with --with sql=PORT"),
         None => error.message,
     })?;
-    let ready = Ready { line: server.ready_line(), url: server.url().to_owned(), ..Ready::default() };
-    Ok(Running::until_stopped(ready, Box::pin(server.stop())))
+    let ready = ReadyInfo { line: server.ready_line(), url: server.url().to_owned(), ..ReadyInfo::default() };
+    Ok(RunningService::until_stopped(ready, Box::pin(server.stop())))
 }
 
 #[cfg(test)]

@@ -22,11 +22,11 @@ use tracing::{error, info, warn};
 
 use crate::config::Config;
 use crate::kafka::Kafka;
-use crate::ledger::{Action, Entry, FORMAT, EntryOutcome, Ledger};
-use crate::api_error::{BAD_STATEMENT, BEHIND, ApiError, Result, SERVER_ERROR};
+use crate::ledger::{Action, Entry, FORMAT_VERSION, EntryOutcome, Ledger};
+use crate::api_error::{BAD_STATEMENT, CATCH_UP_TIMEOUT, ApiError, Result, SERVER_ERROR};
 
 const FETCH_MAX_WAIT: Duration = Duration::from_secs(5);
-const RETRY: Duration = Duration::from_millis(250);
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Default)]
 pub(crate) struct Progress {
@@ -55,7 +55,7 @@ impl CommandTopic {
         let cannot_open = || format!("cannot open the command topic {name}");
         // Check before reading the topic: a query that another server starts now has its statement
         // there.
-        let leftover = leftover(kafka, config).await.with_context(cannot_open)?;
+        let leftover = find_orphaned_resource(kafka, config).await.with_context(cannot_open)?;
         let was_deleted = |leftover| {
             let prefix = config.query_prefix();
             anyhow!(
@@ -171,7 +171,7 @@ impl CommandTopic {
                 return;
             }
             if failures > 0 {
-                sleep(RETRY).await;
+                sleep(RETRY_BACKOFF).await;
             }
         }
     }
@@ -181,10 +181,10 @@ impl CommandTopic {
         let mut progress = self.progress.subscribe();
         let _ = timeout(self.timeout, progress.wait_for(|progress| progress.offset > offset || progress.is_broken)).await;
         match &*self.progress.borrow() {
-            Progress { trouble: Some(trouble), is_broken: true, .. } => Err(degraded(trouble)),
+            Progress { trouble: Some(trouble), is_broken: true, .. } => Err(degraded_error(trouble)),
             Progress { offset: next, .. } if *next > offset => Ok(()),
             _ => Err(ApiError::new(
-                BEHIND,
+                CATCH_UP_TIMEOUT,
                 format!("Timed out while waiting for a previous command to execute. command sequence number: {offset}"),
             )),
         }
@@ -198,22 +198,22 @@ impl CommandTopic {
             match self.topic.end(offset).await {
                 Ok(end) => return self.await_offset(end - 1).await,
                 Err(ReadError::Unavailable(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                    return Err(degraded(&format!("The command topic {} does not exist any more", self.name())));
+                    return Err(degraded_error(&format!("The command topic {} does not exist any more", self.name())));
                 }
                 Err(ReadError::Unavailable(error)) => {
-                    attempts.pause(error).await.map_err(|error| ApiError::new(BEHIND, format!("Cannot read the command topic: {error}")))?;
+                    attempts.pause(error).await.map_err(|error| ApiError::new(CATCH_UP_TIMEOUT, format!("Cannot read the command topic: {error}")))?;
                 }
-                Err(broken) => return Err(degraded(&format!("The command topic {} {broken}", self.name()))),
+                Err(broken) => return Err(degraded_error(&format!("The command topic {} {broken}", self.name()))),
             }
         }
     }
 
     /// Appends an entry that was planned after `follows` accepted entries.
     ///
-    /// After the error [`BEHIND`] the entry may still take effect; after any other it does not.
+    /// After the error [`CATCH_UP_TIMEOUT`] the entry may still take effect; after any other it does not.
     pub(crate) async fn write(&self, key: &str, follows: u64, action: Action) -> Result<EntryOutcome> {
         let token = Uuid::random(&mut Random::from_entropy()).to_string();
-        let value = serde_json::to_vec(&Entry { ottla: FORMAT, follows, token: token.clone(), action });
+        let value = serde_json::to_vec(&Entry { ottla: FORMAT_VERSION, follows, token: token.clone(), action });
         let (key, value) = (serde_json::Value::from(key).to_string(), value.map_err(|error| ApiError::new(SERVER_ERROR, error))?);
         let record =
             ProducerRecord { topic: self.name(), partition: Some(0), key: Some(key.as_bytes()), value: Some(&value), ..Default::default() };
@@ -230,19 +230,19 @@ impl CommandTopic {
             let cause =
                 read.err().map_or_else(|| "Failed to read the statement back from the command topic".to_owned(), |error| error.message);
             ApiError::new(
-                BEHIND,
+                CATCH_UP_TIMEOUT,
                 format!("{}. The statement may still take effect: check before retrying.", cause.trim_end_matches('.')),
             )
         })
     }
 }
 
-fn degraded(trouble: &str) -> ApiError {
+fn degraded_error(trouble: &str) -> ApiError {
     ApiError::new(SERVER_ERROR, format!("{trouble}. The server is DEGRADED: its queries keep running, but it accepts no changes."))
 }
 
 /// A group or an internal topic of this service's queries, if there is one.
-async fn leftover(kafka: &Kafka, config: &Config) -> anyhow::Result<Option<String>> {
+async fn find_orphaned_resource(kafka: &Kafka, config: &Config) -> anyhow::Result<Option<String>> {
     let prefix = config.query_prefix();
     let groups = kafka.groups().await?.into_iter().map(|group| ("group", group));
     let topics = kafka.admin.list_topics().await?.into_iter().map(|topic| ("topic", topic.name));

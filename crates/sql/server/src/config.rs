@@ -25,14 +25,14 @@ use crate::budgets::Budgets;
 
 pub const DEFAULT_PORT: u16 = 8088;
 /// The prefix of the environment variables that set properties.
-pub const VARIABLES: &str = "KSQL_";
+pub const ENV_PREFIX: &str = "KSQL_";
 /// The variable in which ksqlDB's scripts take the options for Java.
 pub const JAVA_OPTIONS: &str = "KSQL_OPTS";
 
 /// The property that says whether `${NAME}` stands for a variable. A session may set it too.
-pub const SUBSTITUTION: &str = "ksql.variable.substitution.enable";
+pub const SUBSTITUTION_KEY: &str = "ksql.variable.substitution.enable";
 
-pub(crate) const STREAMS: &str = "ksql.streams.";
+pub(crate) const STREAMS_PREFIX: &str = "ksql.streams.";
 pub(crate) const REGISTRY: &str = "ksql.schema.registry.";
 pub(crate) const REGISTRY_USER: &str = "ksql.schema.registry.basic.auth.user.info";
 pub(crate) const CONNECT_URL: &str = "ksql.connect.url";
@@ -41,7 +41,7 @@ pub(crate) const PUSH_LIMIT: &str = "ksql.max.concurrent.push.queries";
 pub(crate) const PULL_LIMIT: &str = "ksql.query.pull.max.concurrent.requests";
 
 /// Common ksqlDB keys that have no effect here. They only cause a warning.
-const WITHOUT_EFFECT: [&str; 12] = [
+const IGNORED_KEYS: [&str; 12] = [
     "confluent.support.metrics.enable",
     "heap.opts",
     "jmx.opts",
@@ -64,7 +64,7 @@ pub(crate) struct Config {
     /// The properties of Streams and its clients, without their prefix.
     pub(crate) streams: Properties,
     pub(crate) registry: Properties,
-    pub(crate) connect: Option<Connect>,
+    pub(crate) connect: Option<ConnectConfig>,
     pub(crate) processing_log: ProcessingLogConfig,
     pub(crate) queries_file: Option<String>,
     pub(crate) command_replicas: i16,
@@ -84,7 +84,7 @@ pub(crate) struct Config {
     hidden_topics: Vec<Pattern>,
 }
 
-pub(crate) struct Connect {
+pub(crate) struct ConnectConfig {
     /// Without a slash at the end.
     pub(crate) url: String,
     /// The server's configured credentials for Connect.
@@ -138,14 +138,14 @@ impl Config {
         topic_name::validate(&format!("{service_id}_command_topic")).map_err(|problem| anyhow!("ksql.service.id: {problem}"))?;
         let shared_tls: Properties =
             keys.0.iter().filter(|(key, _)| is_client_tls(key)).map(|(key, value)| (key.clone(), value.clone())).collect();
-        let protocol = [&format!("{STREAMS}security.protocol"), "security.protocol"].iter().find_map(|key| keys.0.get(*key));
+        let protocol = [&format!("{STREAMS_PREFIX}security.protocol"), "security.protocol"].iter().find_map(|key| keys.0.get(*key));
         let brokers_have_tls = protocol.is_some_and(|protocol| protocol.to_ascii_uppercase().contains("SSL"));
-        let ports = ports(keys, lent, brokers_have_tls, warnings)?;
+        let ports = read_listeners(keys, lent, brokers_have_tls, warnings)?;
         let hidden = keys.list("ksql.hidden.topics").unwrap_or_else(|| SYSTEM_TOPICS.split(',').map(str::to_owned).collect());
         let mut config = Config {
             given: shown,
             registry: prefixed(REGISTRY, keys.take(&|key| key.strip_prefix(REGISTRY))),
-            connect: connect(keys, lent.has_own_connect || !ports.options.logins.as_ref().is_some_and(Logins::uses_cluster_users))?,
+            connect: read_connect_config(keys, lent.has_own_connect || !ports.options.logins.as_ref().is_some_and(Logins::uses_cluster_users))?,
             processing_log: processing_log(keys, &service_id)?,
             queries_file: keys.text("ksql.queries.file"),
             command_replicas: keys.number("ksql.internal.topic.replicas")?.unwrap_or(3),
@@ -160,18 +160,18 @@ impl Config {
             push_limit: keys.number(PUSH_LIMIT)?.unwrap_or(100),
             pull_limit: keys.number(PULL_LIMIT)?.unwrap_or(256),
             budgets: Budgets::read(keys)?,
-            substitutes_variables: keys.boolean(SUBSTITUTION)?.unwrap_or(true),
+            substitutes_variables: keys.boolean(SUBSTITUTION_KEY)?.unwrap_or(true),
             denied_overrides: keys.list("ksql.properties.overrides.denylist").unwrap_or_default(),
             hidden_topics: hidden.iter().map(|it| Pattern::whole(it)).collect::<Result<_, _>>().context("ksql.hidden.topics")?,
-            engine: keys.take(&|key| is_of_engine(key).then_some(key)),
+            engine: keys.take(&|key| is_engine_key(key).then_some(key)),
             streams: if brokers_have_tls { shared_tls } else { Properties::new() },
             service_id,
         };
-        let idle = keys.take(&|key| WITHOUT_EFFECT.contains(&key).then_some(key));
+        let idle = keys.take(&|key| IGNORED_KEYS.contains(&key).then_some(key));
         if !idle.is_empty() {
             warnings.push(format!("these properties have no effect: {}", idle.into_keys().collect::<Vec<_>>().join(", ")));
         }
-        let own = keys.take(&|key| key.strip_prefix(STREAMS));
+        let own = keys.take(&|key| key.strip_prefix(STREAMS_PREFIX));
         config.streams.extend(keys.take(&|key| (!key.starts_with("ksql.")).then_some(key)).into_iter().chain(own));
         config.streams.retain(|_, value| !value.trim().is_empty());
         config.streams.entry("bootstrap.servers".to_owned()).or_insert_with(|| "localhost:9092".to_owned());
@@ -182,7 +182,7 @@ impl Config {
             let hint = suggest::closest(key, default_properties().into_iter().map(|(name, _)| name));
             bail!("{} is not supported; {}", escape::line(key), hint.map_or("remove it".to_owned(), |near| format!("did you mean {near}?")));
         }
-        config.engine.extend(prefixed(STREAMS, config.streams.clone()));
+        config.engine.extend(prefixed(STREAMS_PREFIX, config.streams.clone()));
         Ok((config, ports))
     }
 
@@ -196,7 +196,7 @@ impl Config {
         format!("_confluent-ksql-{}{kind}", self.service_id)
     }
 
-    pub(crate) fn hides(&self, topic: &str) -> bool {
+    pub(crate) fn is_hidden_topic(&self, topic: &str) -> bool {
         self.hidden_topics.iter().any(|pattern| pattern.is_match(topic).unwrap_or(false))
     }
 }
@@ -205,7 +205,7 @@ pub(crate) fn prefixed(prefix: &str, properties: Properties) -> Properties {
     properties.into_iter().map(|(key, value)| (format!("{prefix}{key}"), value)).collect()
 }
 
-fn is_of_engine(key: &str) -> bool {
+fn is_engine_key(key: &str) -> bool {
     key.starts_with("ksql.functions.") || default_properties().iter().any(|(name, _)| *name == key)
 }
 
@@ -214,7 +214,7 @@ fn is_client_tls(key: &str) -> bool {
     key.starts_with("ssl.") && !key.starts_with("ssl.client.auth")
 }
 
-fn ports(keys: &mut Keys, lent: &InheritedSecurity, brokers_have_tls: bool, warnings: &mut Vec<String>) -> anyhow::Result<ListenerConfig> {
+fn read_listeners(keys: &mut Keys, lent: &InheritedSecurity, brokers_have_tls: bool, warnings: &mut Vec<String>) -> anyhow::Result<ListenerConfig> {
     if brokers_have_tls && !keys.0.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https:")) {
         keys.0.retain(|key, _| !is_client_tls(key));
     }
@@ -241,7 +241,7 @@ fn ports(keys: &mut Keys, lent: &InheritedSecurity, brokers_have_tls: bool, warn
     })
 }
 
-fn connect(keys: &mut Keys, forwards_credentials: bool) -> anyhow::Result<Option<Connect>> {
+fn read_connect_config(keys: &mut Keys, forwards_credentials: bool) -> anyhow::Result<Option<ConnectConfig>> {
     const SOURCE: &str = "ksql.connect.basic.auth.credentials.source";
     const FILE: &str = "ksql.connect.basic.auth.credentials.file";
     let url = if keys.0.contains_key(CONNECT_URL) { keys.text(CONNECT_URL) } else { Some("http://localhost:8083".to_owned()) };
@@ -263,7 +263,7 @@ fn connect(keys: &mut Keys, forwards_credentials: bool) -> anyhow::Result<Option
         bail!("{CONNECT_URL} must be a URL such as http://localhost:8083; a login belongs in {CONNECT_USER}");
     }
     let authorization = user.map(|user| HeaderValue::try_from(format!("Basic {}", STANDARD.encode(user)))).transpose()?;
-    Ok(Some(Connect { url: url.trim_end_matches('/').to_owned(), authorization, forwards_credentials, tls: tls.map(Arc::new), timeout }))
+    Ok(Some(ConnectConfig { url: url.trim_end_matches('/').to_owned(), authorization, forwards_credentials, tls: tls.map(Arc::new), timeout }))
 }
 
 fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<ProcessingLogConfig> {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_the_prefix_of_streams_wins_and_tls_reaches_the_brokers() {
+    fn streams_prefix_takes_precedence_and_tls_applies_to_broker_clients() {
         let (config, _) = read("security.protocol=SSL\nssl.truststore.location=a\nlinger.ms=1\nksql.streams.linger.ms=2").unwrap();
         assert_eq!((&*config.streams["linger.ms"], &*config.streams["ssl.truststore.location"]), ("2", "a"));
     }

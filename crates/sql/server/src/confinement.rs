@@ -9,14 +9,14 @@ use ottla_sql_language::ast::SourceKind;
 use ottla_streams::internal::Host;
 use ottla_wire::common::uuid::Uuid;
 
-use crate::budgets::QUERY_BYTES;
+use crate::budgets::QUERY_BYTES_KEY;
 use crate::config::Config;
 use crate::first_offsets::EndOffsets;
 
 /// Without a lambda, the work for a row grows only with the length of the statement.
-const SHORT_STATEMENT: usize = 4_096;
+const MAX_CHEAP_STATEMENT_LEN: usize = 4_096;
 
-pub(crate) struct Confinement {
+pub(crate) struct QueryGuard {
     config: Arc<Config>,
     /// `None` for a transient query.
     job: Option<Job>,
@@ -26,43 +26,43 @@ pub(crate) struct Confinement {
     table_policy: OnceLock<&'static str>,
     may_be_costly: bool,
     has_given_up: AtomicBool,
-    leaves_repeats: AtomicBool,
+    restart_would_duplicate: AtomicBool,
 }
 
-impl Confinement {
-    pub(crate) fn new(config: &Arc<Config>, statement: &str, job: Option<Job>) -> Arc<Confinement> {
-        Arc::new(Confinement {
+impl QueryGuard {
+    pub(crate) fn new(config: &Arc<Config>, statement: &str, job: Option<Job>) -> Arc<QueryGuard> {
+        Arc::new(QueryGuard {
             config: Arc::clone(config),
             job,
             first_offsets: OnceLock::new(),
             origin: OnceLock::new(),
             table_policy: OnceLock::new(),
-            may_be_costly: statement.len() >= SHORT_STATEMENT || statement.contains("=>"),
+            may_be_costly: statement.len() >= MAX_CHEAP_STATEMENT_LEN || statement.contains("=>"),
             has_given_up: AtomicBool::new(false),
-            leaves_repeats: AtomicBool::new(false),
+            restart_would_duplicate: AtomicBool::new(false),
         })
     }
 
     /// Makes the query begin at these offsets, where its group has none.
-    pub(crate) fn begin_at(&self, ends: EndOffsets) {
+    pub(crate) fn set_start_offsets(&self, ends: EndOffsets) {
         self.first_offsets.get_or_init(|| ends);
     }
 
     /// Records the command topic's id, because query ids are unique only within one.
-    pub(crate) fn belong_to(&self, command_topic: Option<Uuid>) {
+    pub(crate) fn set_command_topic_id(&self, command_topic: Option<Uuid>) {
         self.origin.get_or_init(|| command_topic);
     }
 
     /// Prevents auto-creation of a table's deleted topic, which without compaction would lose rows.
-    pub(crate) fn guard_sink(&self, sink: Option<&Source>) {
+    pub(crate) fn forbid_sink_auto_create(&self, sink: Option<&Source>) {
         if let Some(table) = sink.filter(|sink| sink.kind == SourceKind::Table) {
             self.table_policy.get_or_init(|| table.cleanup_policy());
         }
     }
 
     /// Returns whether the query has written rows that its next start would write again.
-    pub(crate) fn leaves_repeats(&self) -> bool {
-        self.leaves_repeats.load(Ordering::Relaxed)
+    pub(crate) fn restart_would_duplicate(&self) -> bool {
+        self.restart_would_duplicate.load(Ordering::Relaxed)
     }
 
     /// Cancels the query, even partway through the output of one record.
@@ -71,7 +71,7 @@ impl Confinement {
     }
 }
 
-impl Host for Confinement {
+impl Host for QueryGuard {
     fn run(&self, work: &mut dyn FnMut()) {
         let mut counted = || match &self.job {
             Some(job) => job.run(&mut *work),
@@ -107,7 +107,7 @@ impl Host for Confinement {
     }
 
     fn memory_limit(&self) -> (&'static str, usize) {
-        (QUERY_BYTES, self.config.budgets.query_bytes)
+        (QUERY_BYTES_KEY, self.config.budgets.query_bytes)
     }
 
     fn has_given_up(&self) -> bool {
@@ -115,6 +115,6 @@ impl Host for Confinement {
     }
 
     fn note_repeats(&self) {
-        self.leaves_repeats.store(true, Ordering::Relaxed);
+        self.restart_would_duplicate.store(true, Ordering::Relaxed);
     }
 }

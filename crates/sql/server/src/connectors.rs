@@ -10,16 +10,16 @@ use ottla_sql_language::literal_text;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
-use crate::config::{CONNECT_URL, CONNECT_USER, Connect};
+use crate::config::{CONNECT_URL, CONNECT_USER, ConnectConfig};
 use crate::api_error::{BAD_STATEMENT, FORBIDDEN, ApiError, Result, SERVER_ERROR};
 
 const JDBC_SOURCE: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
 
-pub(crate) struct Connectors(Option<(Connect, HttpClient)>);
+pub(crate) struct Connectors(Option<(ConnectConfig, HttpClient)>);
 
 /// A Connect REST client for one caller.
 pub(crate) struct ConnectClient<'a> {
-    connect: &'a Option<(Connect, HttpClient)>,
+    connect: &'a Option<(ConnectConfig, HttpClient)>,
     caller: &'a Caller,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn warning(message: String) -> Value {
 }
 
 impl Connectors {
-    pub(crate) fn new(connect: Option<Connect>) -> Connectors {
+    pub(crate) fn new(connect: Option<ConnectConfig>) -> Connectors {
         Connectors(connect.map(|connect| {
             let client = HttpClient::new(connect.tls.clone(), Limits { response_timeout: connect.timeout, ..Default::default() });
             (connect, client)
@@ -89,7 +89,7 @@ impl ConnectClient<'_> {
             status if status.is_success() && !body.is_null() => Ok(Some(body)),
             StatusCode::NOT_FOUND if body["message"].is_string() => Ok(None),
             status @ (StatusCode::BAD_REQUEST | StatusCode::CONFLICT) => {
-                Err(ApiError::of_status(status, format!("{doing}: {}", body["message"].as_str().unwrap_or(status.as_str()))))
+                Err(ApiError::from_status(status, format!("{doing}: {}", body["message"].as_str().unwrap_or(status.as_str()))))
             }
             StatusCode::FORBIDDEN if body["message"].is_string() => {
                 Err(ApiError::new(FORBIDDEN, format!("{doing}: {}", body["message"].as_str().unwrap_or_default())))
@@ -107,16 +107,16 @@ impl ConnectClient<'_> {
     }
 
     pub(crate) async fn create(&self, kind: ConnectorKind, name: &str, config: &Properties, if_not_exists: bool) -> Result<Value> {
-        const DOING: &str = "Failed to create connector";
+        const ERROR_PREFIX: &str = "Failed to create connector";
         // Listing needs no more permissions than creating, unlike reading one connector.
-        if self.get("/connectors", DOING).await?.as_array().is_some_and(|names| names.iter().any(|known| known == name)) {
+        if self.get("/connectors", ERROR_PREFIX).await?.as_array().is_some_and(|names| names.iter().any(|known| known == name)) {
             let message = format!("Connector {name} already exists");
-            return if if_not_exists { Ok(warning(message)) } else { Err(ApiError::of_status(StatusCode::CONFLICT, message)) };
+            return if if_not_exists { Ok(warning(message)) } else { Err(ApiError::from_status(StatusCode::CONFLICT, message)) };
         }
         let given = config.0.iter().filter(|entry| !entry.value.is_null());
         let config = with_key_transforms(given.map(|entry| (entry.name.clone(), literal_text(&entry.value).into())).collect());
         let class = config.get("connector.class").and_then(Value::as_str).unwrap_or_default();
-        let plugins = self.get("/connector-plugins", DOING).await?;
+        let plugins = self.get("/connector-plugins", ERROR_PREFIX).await?;
         let plugin = plugins.as_array().into_iter().flatten().find(|plugin| plugin["class"] == class);
         if let Some(actual) = plugin.and_then(|plugin| plugin["type"].as_str()).filter(|actual| *actual != kind_name(kind)) {
             return Err(ApiError::new(
@@ -124,8 +124,8 @@ impl ConnectClient<'_> {
                 format!("{class} is a {actual} connector. Write CREATE {} CONNECTOR.", actual.to_uppercase()),
             ));
         }
-        let created = self.call(Method::POST, "/connectors", Some(json!({ "name": name, "config": config })), DOING).await?;
-        let mut info = created.ok_or_else(|| ApiError::new(SERVER_ERROR, format!("{DOING}: Connect answers 404.")))?;
+        let created = self.call(Method::POST, "/connectors", Some(json!({ "name": name, "config": config })), ERROR_PREFIX).await?;
+        let mut info = created.ok_or_else(|| ApiError::new(SERVER_ERROR, format!("{ERROR_PREFIX}: Connect answers 404.")))?;
         let config = info.get_mut("config").and_then(Value::as_object_mut).into_iter().flatten();
         // Mask the values, because any config key may hold a secret.
         config.filter(|(key, _)| !matches!(key.as_str(), "connector.class" | "name")).for_each(|(_, value)| *value = "[hidden]".into());
@@ -144,7 +144,7 @@ impl ConnectClient<'_> {
         let all = self.get("/connectors?expand=info&expand=status", "Failed to list connectors").await?;
         let wanted = all.as_object().into_iter().flatten().filter(|(_, it)| kind.is_none_or(|kind| it["info"]["type"] == kind_name(kind)));
         let listed = wanted.map(|(name, it)| {
-            json!({ "name": name, "type": it["info"]["type"], "className": it["info"]["config"]["connector.class"], "state": state(&it["status"]) })
+            json!({ "name": name, "type": it["info"]["type"], "className": it["info"]["config"]["connector.class"], "state": format_state(&it["status"]) })
         });
         Ok(json!({ "@type": "connector_list", "connectors": listed.collect::<Vec<_>>() }))
     }
@@ -173,7 +173,7 @@ impl ConnectClient<'_> {
 }
 
 /// Such as `RUNNING (1/2 tasks RUNNING)`.
-fn state(status: &Value) -> String {
+fn format_state(status: &Value) -> String {
     let tasks = status["tasks"].as_array().map_or(&[][..], Vec::as_slice);
     let running = tasks.iter().filter(|task| task["state"] == "RUNNING").count();
     let state = status["connector"]["state"].as_str().unwrap_or("UNKNOWN");

@@ -6,27 +6,27 @@ use std::sync::Arc;
 use ottla_client::admin::{ListGroupsFilter, OffsetSpec};
 use ottla_service::caller::Caller;
 use ottla_sql::{Engine, Explanation, PersistentQuery, Properties, Source, default_properties};
-use ottla_sql_functions::{Function, FunctionKind, function, functions, timestamp_text};
+use ottla_sql_functions::{Function, FunctionKind, function, functions, format_timestamp};
 use ottla_sql_language::ast::{Identifier, Listing, SourceKind};
 use ottla_sql_language::{SqlError, is_secret_name};
 use ottla_streams::StreamsError;
-use ottla_streams::internal::dropped;
+use ottla_streams::internal::dropped_by_reason;
 use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
-use crate::config::STREAMS;
+use crate::config::STREAMS_PREFIX;
 use crate::json::{fields, schema_info};
 use crate::kafka::partitions_of;
 use crate::lag::lag;
 use crate::node::Node;
 use crate::persistent::QueryStatus;
 use crate::api_error::{ApiError, Result, SERVER_ERROR, blocking};
-use crate::permissions::{owns, sees_query, sees_topic};
+use crate::permissions::{can_manage_query, can_see_query, can_see_topic};
 use crate::session::Session;
 use crate::transients::Transient;
 use crate::windows;
 
-fn failed(error: impl std::fmt::Display) -> ApiError {
+fn broker_error(error: impl std::fmt::Display) -> ApiError {
     ApiError::new(SERVER_ERROR, format!("A request to the brokers failed: {error}"))
 }
 
@@ -36,8 +36,8 @@ fn refuse<T>(name: &Identifier, message: String) -> Result<T> {
 
 pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Result<Value> {
     let (engine, caller) = (&node.view().engine, &session.caller);
-    let queries = || engine.queries().filter(|query| sees_query(caller, query));
-    let push_queries = || node.transients.running().into_iter().filter(|transient| owns(caller, transient));
+    let queries = || engine.queries().filter(|query| can_see_query(caller, query));
+    let push_queries = || node.transients.running().into_iter().filter(|transient| can_manage_query(caller, transient));
     Ok(match listing {
         Listing::Properties => properties(node, &session.properties),
         Listing::Topics { all, extended } => topics(node, caller, all, extended).await?,
@@ -50,7 +50,7 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
                 })
             };
             let name = if kind == SourceKind::Stream { "streams" } else { "tables" };
-            json!({ "@type": name, name: engine.sources().filter(|source| source.kind == kind && sees_topic(caller, &source.topic)).map(info).collect::<Value>() })
+            json!({ "@type": name, name: engine.sources().filter(|source| source.kind == kind && can_see_topic(caller, &source.topic)).map(info).collect::<Value>() })
         }
         Listing::Queries { extended: false } => {
             let push = push_queries().map(|it| summary(&it.id, &it.text, None, "RUNNING", "PUSH"));
@@ -76,7 +76,7 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
 }
 
 fn properties(node: &Node, overrides: &Properties) -> Value {
-    let long = |name: &str| if name.starts_with("ksql.") { name.to_owned() } else { format!("{STREAMS}{name}") };
+    let long = |name: &str| if name.starts_with("ksql.") { name.to_owned() } else { format!("{STREAMS_PREFIX}{name}") };
     let mut all: BTreeMap<_, _> = default_properties().into_iter().map(|(name, value)| (name.to_owned(), value)).collect_map();
     let defaults: Vec<_> =
         all.keys().filter(|name| !node.config.given.contains_key(*name) && !overrides.contains_key(*name)).cloned().collect();
@@ -96,10 +96,10 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
 
 async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Result<Value> {
     let admin = &node.kafka.admin;
-    let listed = admin.list_topics().await.map_err(failed)?.into_iter().filter(|topic| sees_topic(caller, &topic.name));
+    let listed = admin.list_topics().await.map_err(broker_error)?.into_iter().filter(|topic| can_see_topic(caller, &topic.name));
     let names: Vec<_> =
-        listed.filter(|topic| all || !(topic.is_internal || node.config.hides(&topic.name))).map(|topic| topic.name).collect();
-    let readers = if extended { readers(node).await? } else { BTreeMap::new() };
+        listed.filter(|topic| all || !(topic.is_internal || node.config.is_hidden_topic(&topic.name))).map(|topic| topic.name).collect();
+    let readers = if extended { consumer_counts(node).await? } else { BTreeMap::new() };
     let info = |topic: ottla_client::admin::TopicDescription| {
         let mut info = json!({ "name": topic.name, "replicaInfo": topic.partitions.iter().map(|it| it.replicas.len()).collect::<Value>() });
         if extended {
@@ -114,9 +114,9 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
 }
 
 /// For each topic, the number of each group's members that read it.
-async fn readers(node: &Node) -> Result<BTreeMap<String, BTreeMap<String, usize>>> {
+async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String, usize>>> {
     let (admin, mut readers) = (&node.kafka.admin, BTreeMap::<String, BTreeMap<String, usize>>::new());
-    let groups = admin.list_groups(&ListGroupsFilter::default()).await.map_err(failed)?.groups;
+    let groups = admin.list_groups(&ListGroupsFilter::default()).await.map_err(broker_error)?.groups;
     let (streams, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|group| group.protocol == "streams");
     let [streams, others] = [streams, others].map(|groups| groups.into_iter().map(|group| group.group_id).collect::<Vec<_>>());
     let mut count =
@@ -156,7 +156,7 @@ pub(crate) fn find_source<'a>(engine: &'a Engine, name: &Identifier) -> Result<&
     engine.source(&name.name).map_or_else(missing, Ok)
 }
 
-pub(crate) async fn one_source(node: &Node, caller: &Caller, name: &Identifier, extended: bool) -> Result<Value> {
+pub(crate) async fn describe_source(node: &Node, caller: &Caller, name: &Identifier, extended: bool) -> Result<Value> {
     let (engine, mut warnings) = (&node.view().engine, Vec::new());
     let description = source(node, caller, engine, find_source(engine, name)?, extended, &mut warnings).await;
     Ok(json!({ "@type": "sourceDescription", "sourceDescription": description, "warnings": warnings }))
@@ -164,7 +164,7 @@ pub(crate) async fn one_source(node: &Node, caller: &Caller, name: &Identifier, 
 
 pub(crate) async fn all_sources(node: &Node, caller: &Caller, kind: SourceKind, extended: bool) -> Value {
     let (engine, mut warnings, mut all) = (&node.view().engine, Vec::new(), Vec::new());
-    for each in engine.sources().filter(|source| source.kind == kind && sees_topic(caller, &source.topic)).collect::<Vec<_>>() {
+    for each in engine.sources().filter(|source| source.kind == kind && can_see_topic(caller, &source.topic)).collect::<Vec<_>>() {
         all.push(source(node, caller, engine, each, extended, &mut warnings).await);
     }
     json!({ "@type": "source_descriptions", "sourceDescriptions": all, "warnings": warnings })
@@ -175,7 +175,7 @@ pub(crate) async fn connector(node: &Node, caller: &Caller, name: &str) -> Resul
     let topics = entity["topics"].as_array().cloned().unwrap_or_default();
     for each in engine
         .sources()
-        .filter(|source| topics.iter().any(|topic| *topic == source.topic) && sees_topic(caller, &source.topic))
+        .filter(|source| topics.iter().any(|topic| *topic == source.topic) && can_see_topic(caller, &source.topic))
         .collect::<Vec<_>>()
     {
         sources.push(source(node, caller, engine, each, false, &mut Vec::new()).await);
@@ -185,7 +185,7 @@ pub(crate) async fn connector(node: &Node, caller: &Caller, name: &str) -> Resul
 }
 
 async fn source(node: &Node, caller: &Caller, engine: &Engine, source: &Source, extended: bool, warnings: &mut Vec<Value>) -> Value {
-    let queries = || engine.queries().filter(|query| sees_query(caller, query));
+    let queries = || engine.queries().filter(|query| can_see_query(caller, query));
     let readers: Vec<_> = queries().filter(|query| query.sources.iter().any(|read| read.name == source.name)).collect();
     let writers: Vec<_> = queries().filter(|query| query.sink.as_ref().is_some_and(|sink| sink.name == source.name)).collect();
     let (mut partitions, mut offsets, mut statistics, mut errors) = (Vec::new(), Vec::new(), String::new(), String::new());
@@ -198,23 +198,23 @@ async fn source(node: &Node, caller: &Caller, engine: &Engine, source: &Source, 
         for query in writers.iter().chain(readers.iter().filter(|query| query.sink.is_none())) {
             let seen = node.persistent.seen(&query.id);
             let lag = lag(&node.kafka, query, &seen).await;
-            statistics += &format!("{}: {}\n", query.id, progress(&seen, lag));
+            statistics += &format!("{}: {}\n", query.id, format_progress(&seen, lag));
             warnings.extend(seen.stall().map(|stall| json!({ "message": format!("The query {} makes no progress: {stall}", query.id) })));
             if let Some(streams) = seen.streams.clone() {
                 let own = Arc::clone(query);
                 let windows = blocking(move || Ok(windows::describe(&own, &streams))).await;
                 statistics.extend(windows.ok().flatten().map(|windows| format!("{}: {windows}\n", query.id)));
             }
-            errors += &format!("{}: {}\n", query.id, losses(&seen));
+            errors += &format!("{}: {}\n", query.id, format_dropped_records(&seen));
             warnings.extend(
                 seen.streams.iter().flat_map(|it| it.tasks()).flat_map(|task| task.warnings).map(|message| json!({ "message": message })),
             );
             offsets.push(offset_summary(node, query).await);
         }
     }
-    let is_seen = |name: &str| engine.source(name).is_none_or(|other| sees_topic(caller, &other.topic));
+    let is_seen = |name: &str| engine.source(name).is_none_or(|other| can_see_topic(caller, &other.topic));
     // A statement reveals its sources, and those of a terminated query are no longer known.
-    let shows_statement = !source.is_derived || caller.may_do_all() || writers.iter().any(|query| query.statement == source.statement);
+    let shows_statement = !source.is_derived || caller.is_unrestricted() || writers.iter().any(|query| query.statement == source.statement);
     let summaries = |queries: &[&Arc<PersistentQuery>]| queries.iter().map(|query| running_query(node, query)).collect::<Value>();
     json!({
         "name": &*source.name, "windowType": source.window.map(|window| window.kind.name().to_uppercase()),
@@ -234,15 +234,15 @@ fn stream_time(seen: &QueryStatus) -> Option<i64> {
     seen.streams.as_ref()?.tasks().iter().filter_map(|task| task.stream_time).min()
 }
 
-fn progress(seen: &QueryStatus, lag: Option<i64>) -> String {
-    let time = stream_time(seen).map_or("none".to_owned(), timestamp_text);
+fn format_progress(seen: &QueryStatus, lag: Option<i64>) -> String {
+    let time = stream_time(seen).map_or("none".to_owned(), format_timestamp);
     let lag = lag.map_or("unknown".to_owned(), |lag| lag.to_string());
     format!("state: {}, processed-records: {}, lag: {lag}, stream-time: {time}", seen.state(), seen.counters().processed)
 }
 
-fn losses(seen: &QueryStatus) -> String {
-    let counts = dropped(seen.counters()).map(|(reason, count)| format!("{reason}-records: {count}")).join(", ");
-    counts + &seen.errors.back().map(|(time, error)| format!(", last-error: {} {error}", timestamp_text(*time))).unwrap_or_default()
+fn format_dropped_records(seen: &QueryStatus) -> String {
+    let counts = dropped_by_reason(seen.counters()).map(|(reason, count)| format!("{reason}-records: {count}")).join(", ");
+    counts + &seen.errors.back().map(|(time, error)| format!(", last-error: {} {error}", format_timestamp(*time))).unwrap_or_default()
 }
 
 async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
@@ -303,7 +303,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         ("processingGuarantee", query.streams_properties().remove("processing.guarantee").into()),
         ("streamTime", stream_time(&seen).into()),
         ("processedRecords", seen.counters().processed.into()),
-        ("droppedRecords", dropped(seen.counters()).into_iter().collect()),
+        ("droppedRecords", dropped_by_reason(seen.counters()).into_iter().collect()),
     ] {
         description[name] = value;
     }
@@ -312,7 +312,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
 
 pub(crate) fn query(node: &Node, caller: &Caller, id: &Identifier) -> Result<Value> {
     let persistent = node.view().engine.query(&id.name).map(|query| persistent_query(node, query));
-    match persistent.or_else(|| push_query(node, &*node.transients.find(&id.name).filter(|transient| owns(caller, transient))?)) {
+    match persistent.or_else(|| push_query(node, &*node.transients.find(&id.name).filter(|transient| can_manage_query(caller, transient))?)) {
         Some(description) => Ok(json!({ "@type": "queryDescription", "queryDescription": description })),
         None => refuse(id, format!("Query with id:{} does not exist, use SHOW QUERIES to view the full set of queries.", id.name)),
     }
@@ -326,7 +326,7 @@ fn kind_of(function: &Function) -> &'static str {
     }
 }
 
-pub(crate) fn one_function(name: &Identifier) -> Result<Value> {
+pub(crate) fn describe_function(name: &Identifier) -> Result<Value> {
     let Some(function) = function(&name.name) else {
         return refuse(name, format!("Can't find any functions with the name '{}'", name.name));
     };

@@ -18,15 +18,15 @@ use crate::kafka::{Kafka, partitions_of};
 pub(crate) type EndOffsets = BTreeMap<String, Vec<i64>>;
 
 /// Fetches the end offsets of the sources that the query does not read from the beginning.
-pub(crate) async fn current(kafka: &Kafka, query: &PersistentQuery, is_exactly_once: bool) -> Result<EndOffsets, ClientError> {
-    ends_of(kafka, &latest_topics(query), isolation(query, is_exactly_once)).await
+pub(crate) async fn fetch_current(kafka: &Kafka, query: &PersistentQuery, is_exactly_once: bool) -> Result<EndOffsets, ClientError> {
+    fetch_end_offsets(kafka, &topics_starting_at_latest(query), isolation(query, is_exactly_once)).await
 }
 
-pub(crate) fn stored(query: &PersistentQuery) -> Option<&EndOffsets> {
+pub(crate) fn stored_offsets(query: &PersistentQuery) -> Option<&EndOffsets> {
     query.start.as_ref()?.ends.as_ref()
 }
 
-fn latest_topics(query: &PersistentQuery) -> Vec<String> {
+fn topics_starting_at_latest(query: &PersistentQuery) -> Vec<String> {
     query.sources.iter().map(|source| source.topic.clone()).filter(|topic| !query.from_beginning(topic)).collect()
 }
 
@@ -37,7 +37,7 @@ fn isolation(query: &PersistentQuery, is_exactly_once: bool) -> IsolationLevel {
     if reads_committed { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted }
 }
 
-async fn ends_of(kafka: &Kafka, topics: &[String], isolation: IsolationLevel) -> Result<EndOffsets, ClientError> {
+async fn fetch_end_offsets(kafka: &Kafka, topics: &[String], isolation: IsolationLevel) -> Result<EndOffsets, ClientError> {
     let mut ends = EndOffsets::new();
     for name in topics {
         // All records of a topic that does not exist yet will be new.

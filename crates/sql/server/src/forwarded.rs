@@ -16,20 +16,20 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::json::read_row;
-use crate::plans::Pull;
+use crate::plans::PullPlan;
 use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
 
 /// Up to this size, parsing rows does not delay other requests.
-const QUICK_BYTES: usize = 64 << 10;
+const MAX_INLINE_PARSE_BYTES: usize = 64 << 10;
 /// The bytes of each response that are buffered before the first row is sent.
-const FIRST_BYTES: usize = 1 << 20;
+const PREFETCH_BYTES: usize = 1 << 20;
 const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// Another server's response: a header line, then a line per row. Any line may be an error.
 pub(crate) struct PeerResponse {
     /// The server and its partitions, as errors name them.
     name: String,
-    pull: Arc<Pull>,
+    pull: Arc<PullPlan>,
     /// `None` once it is fully read.
     body: Option<Incoming>,
     /// The read timeout.
@@ -41,16 +41,16 @@ pub(crate) struct PeerResponse {
 }
 
 impl PeerResponse {
-    pub(crate) fn new(name: String, pull: Arc<Pull>, body: Incoming, read_timeout: Duration) -> PeerResponse {
+    pub(crate) fn new(name: String, pull: Arc<PullPlan>, body: Incoming, read_timeout: Duration) -> PeerResponse {
         PeerResponse { name, pull, body: Some(body), read_timeout, received: Vec::new(), whole_bytes: 0, has_columns: false }
     }
 
     /// Returns the first rows, or all of a short answer.
     pub(crate) async fn first_rows(&mut self) -> Result<Vec<Row>> {
-        while self.body.is_some() && self.whole_bytes < FIRST_BYTES {
+        while self.body.is_some() && self.whole_bytes < PREFETCH_BYTES {
             self.receive().await?;
         }
-        if self.whole_bytes > QUICK_BYTES { run_blocking(|| self.take_rows()) } else { self.take_rows() }
+        if self.whole_bytes > MAX_INLINE_PARSE_BYTES { run_blocking(|| self.take_rows()) } else { self.take_rows() }
     }
 
     fn failure(&self, cause: impl Display) -> ApiError {
@@ -107,13 +107,13 @@ fn error_message(line: &[u8]) -> String {
 
 /// The rows of all other servers.
 #[derive(Default)]
-pub(crate) struct Forwarded {
+pub(crate) struct RemoteRows {
     rows: VecDeque<Row>,
     /// Unfinished responses, read round-robin so that no server stalls for long.
     unfinished: VecDeque<PeerResponse>,
 }
 
-impl Forwarded {
+impl RemoteRows {
     /// Adds the rows that were read from a server, and what it has yet to send.
     pub(crate) fn add(&mut self, rows: Vec<Row>, peer: PeerResponse) {
         self.rows.extend(rows);

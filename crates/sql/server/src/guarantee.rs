@@ -14,13 +14,13 @@ const TRANSACTION_LOG: &str = "__transaction_state";
 const REPLICAS: &str = "transaction.state.log.replication.factor";
 const MIN_IN_SYNC: &str = "transaction.state.log.min.isr";
 /// The first transaction of a cluster waits for the brokers to create their log.
-const FIRST_WAIT: Duration = Duration::from_secs(10);
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A shorter timeout after the first has expired, so that scripts are not slowed per query.
-const LATER_WAIT: Duration = Duration::from_secs(1);
+const LATER_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Chooses processing guarantees, and remembers whether a transaction probe timed out.
 #[derive(Default)]
-pub(crate) struct Guarantees {
+pub(crate) struct GuaranteeSelector {
     has_timed_out: AtomicBool,
 }
 
@@ -29,18 +29,18 @@ pub(crate) struct GuaranteeChoice {
     pub(crate) warning: Option<String>,
 }
 
-impl Guarantees {
+impl GuaranteeSelector {
     /// A replacement query keeps the guarantee of the one that it replaces.
     pub(crate) async fn decide(&self, kafka: &Kafka, query: &PersistentQuery, replaced: Option<&PersistentQuery>) -> GuaranteeChoice {
         if query.has_own_guarantee {
             return GuaranteeChoice { is_exactly_once: query.is_exactly_once(), warning: None };
         }
-        let obstacle = match (replaced, conflict(&query.streams_properties())) {
+        let obstacle = match (replaced, exactly_once_conflict(&query.streams_properties())) {
             (Some(old), _) if !old.is_exactly_once() => return GuaranteeChoice { is_exactly_once: false, warning: None },
             (None, None) => self.probe_transactions(kafka, query).await,
             (_, conflict) => conflict,
         };
-        GuaranteeChoice { is_exactly_once: obstacle.is_none(), warning: obstacle.map(|obstacle| warning(&query.id, &obstacle)) }
+        GuaranteeChoice { is_exactly_once: obstacle.is_none(), warning: obstacle.map(|obstacle| at_least_once_warning(&query.id, &obstacle)) }
     }
 
     /// Probes with the query's transactional id prefix. Returns why transactions fail, if so.
@@ -48,7 +48,7 @@ impl Guarantees {
         if let Some(shortage) = shortage_of_replicas(kafka).await {
             return Some(shortage);
         }
-        let wait = if self.has_timed_out.load(Ordering::Relaxed) { LATER_WAIT } else { FIRST_WAIT };
+        let wait = if self.has_timed_out.load(Ordering::Relaxed) { LATER_PROBE_TIMEOUT } else { FIRST_PROBE_TIMEOUT };
         let ids = [format!("{}-probe", query.application_id)];
         let answers = timeout(wait, kafka.admin.fence_producers(&ids)).await;
         self.has_timed_out.store(answers.is_err(), Ordering::Relaxed);
@@ -64,7 +64,7 @@ impl Guarantees {
     }
 }
 
-pub(crate) fn warning(id: &str, obstacle: &str) -> String {
+pub(crate) fn at_least_once_warning(id: &str, obstacle: &str) -> String {
     format!(
         "The query {id} runs at least once, so a crash can duplicate rows. Exactly-once is unavailable because {}. Set \
          processing.guarantee to override this.",
@@ -73,7 +73,7 @@ pub(crate) fn warning(id: &str, obstacle: &str) -> String {
 }
 
 /// Returns the property conflict that rules out exactly-once, if any.
-fn conflict(properties: &Properties) -> Option<String> {
+fn exactly_once_conflict(properties: &Properties) -> Option<String> {
     let value = |prefixes: &[&str], name: &str| {
         prefixes.iter().find_map(|prefix| properties.get(&format!("{prefix}{name}"))).map(|value| value.trim().to_ascii_lowercase())
     };
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn each_property_that_rules_out_transactions_is_named() {
         let conflict_of =
-            |lines: &str| conflict(&ottla_wire::common::properties::parse(&format!("bootstrap.servers=h:1\n{lines}")).unwrap());
+            |lines: &str| exactly_once_conflict(&ottla_wire::common::properties::parse(&format!("bootstrap.servers=h:1\n{lines}")).unwrap());
         for (line, named) in [
             ("consumer.isolation.level=read_uncommitted", "isolation.level"),
             ("commit.interval.ms=10000", "commit.interval.ms"),

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow, bail};
 use ottla_security::internal::read_text;
-use ottla_sql::{Engine, Properties, Sandbox};
+use ottla_sql::{Engine, Properties, DryRunTopics};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{StatementText, SqlResult};
 use ottla_wire::internal::Collect;
@@ -13,23 +13,23 @@ use ottla_wire::internal::Collect;
 use crate::config::Config;
 use crate::kafka::Kafka;
 use crate::api_error::{BAD_STATEMENT, ApiError};
-use crate::session::{Session, statements_of};
+use crate::session::{Session, split_statements};
 
-type Step<'a> = &'a dyn Fn(&mut Engine, &Statement, &str, &Properties) -> SqlResult<ottla_sql::Applied>;
+type Step<'a> = &'a dyn Fn(&mut Engine, &Statement, &str, &Properties) -> SqlResult<ottla_sql::AppliedCommand>;
 
 /// Checks the whole file, and then carries it out. `groups` are those of the cluster. It blocks.
 pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Config, groups: &BTreeSet<String>) -> anyhow::Result<Engine> {
     let script = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
-    let pieces = statements_of(&script).map_err(|refusal| anyhow!("{file}: {refusal}"))?;
+    let pieces = split_statements(&script).map_err(|refusal| anyhow!("{file}: {refusal}"))?;
     let (topics, mut rehearsed) = (kafka.topics(), engine.clone());
-    let sandbox = Sandbox::over(&topics);
+    let sandbox = DryRunTopics::new(&topics);
     let in_file = |(line, refusal)| anyhow!("{file}, the statement at line {line}: {refusal}");
     run(&pieces, &mut rehearsed, config, &|engine, statement, text, session| engine.dry_run(statement, text, session, &sandbox))
         .map_err(in_file)?;
     if rehearsed.queries().next().is_none() {
         bail!("{file} has no persistent query; add CREATE ... AS SELECT or INSERT INTO ... SELECT");
     }
-    if let Some((id, group)) = renumbered(&rehearsed, groups) {
+    if let Some((id, group)) = find_renumbered_query(&rehearsed, groups) {
         bail!(
             "{file}: the query {id} has changed its place in the file, and would lose its offsets and state; restore the order, or \
              delete the group {group} to reset it"
@@ -38,7 +38,7 @@ pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Confi
     // An INSERT INTO's id is just a number, so reordering would give it another query's group.
     for query in rehearsed.queries().filter(|query| query.id.starts_with("INSERTQUERY_") && groups.contains(&query.application_id)) {
         let (id, group) = (&query.id, &query.application_id);
-        let inputs = kafka.inputs_of(group).with_context(|| format!("cannot describe the group {group}"))?;
+        let inputs = kafka.group_source_topics(group).with_context(|| format!("cannot describe the group {group}"))?;
         let own: BTreeSet<String> = query.sources.iter().map(|source| source.topic.clone()).collect_set();
         if !inputs.is_empty() && inputs != own {
             bail!(
@@ -54,7 +54,7 @@ pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Confi
 }
 
 /// A query without a group, and a group without a query, whose names differ only in their numbers.
-fn renumbered<'a>(engine: &'a Engine, groups: &'a BTreeSet<String>) -> Option<(&'a str, &'a str)> {
+fn find_renumbered_query<'a>(engine: &'a Engine, groups: &'a BTreeSet<String>) -> Option<(&'a str, &'a str)> {
     let stem = |name: &'a str| name.trim_end_matches(|last: char| last.is_ascii_digit());
     let is_orphan = |group: &&String| engine.queries().all(|query| query.application_id != **group);
     engine.queries().filter(|query| !groups.contains(&query.application_id)).find_map(|query| {

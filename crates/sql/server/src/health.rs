@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::Request;
 use ottla_service::exposition::{Exposition, Format, Labels};
-use ottla_streams::internal::dropped;
+use ottla_streams::internal::dropped_by_reason;
 use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
@@ -155,7 +155,7 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
         lags.iter().map(|(id, lag)| (Labels::one("query", id), *lag as f64)),
     );
     let losses = queries.iter().flat_map(|(id, seen)| {
-        dropped(seen.counters()).map(|(reason, count)| (Labels::new([("query", &**id), ("reason", reason)]), count as f64))
+        dropped_by_reason(seen.counters()).map(|(reason, count)| (Labels::new([("query", &**id), ("reason", reason)]), count as f64))
     });
     text.counter("ottla_sql_query_dropped_records", "Records that gave no result.", losses);
     text.into_text()

@@ -16,7 +16,7 @@ use ottla_sql_language::{Column, Namespace, ROWTIME, SqlType, Value};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::query_response::{DELIMITED, Media};
+use crate::query_response::{DELIMITED, MediaType};
 use crate::json::{ValueOrigin, read_object, read_value, sql_name};
 use crate::node::{Node, CatalogView};
 use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result, SERVER_ERROR, SHUTTING_DOWN, blocking, response};
@@ -24,14 +24,14 @@ use crate::permissions;
 use crate::session::{Arguments, Session, read_body};
 
 const MAX_LINE_BYTES: usize = 16 << 20;
-const ACKS_AT_ONCE: u64 = 4_096;
+const MAX_ACKS_PER_BATCH: u64 = 4_096;
 
 pub(crate) async fn insert_values(node: &Arc<Node>, insert: InsertValues, session: &Session) -> Result<()> {
     let (view, properties, now, target) = (node.view(), session.properties.clone(), node.kafka.clock.now_ms(), insert.target.name.clone());
     let failed = |refusal: ApiError| ApiError::new(refusal.code, format!("Failed to insert values into '{target}'. {refusal}"));
     let engine = node.engine_of(&session.caller, &view.engine)?;
     if let Some(source) = engine.source(&target) {
-        permissions::on_topic(&session.caller, AclOperation::Write, &source.topic)?;
+        permissions::authorize_topic(&session.caller, AclOperation::Write, &source.topic)?;
         check_topic(node, &source.topic).await.map_err(failed)?;
     }
     let record = blocking(move || Ok(engine.insert_values(&insert, &properties, now)?)).await?;
@@ -105,24 +105,24 @@ impl Lines {
 }
 
 pub(crate) async fn stream(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
-    let mut lines = Lines { upload: Upload::of(request), rest: Vec::new() };
-    let late = |_| ApiError::of_status(hyper::StatusCode::REQUEST_TIMEOUT, "The first line of the request did not arrive in time");
+    let mut lines = Lines { upload: Upload::from_request(request), rest: Vec::new() };
+    let late = |_| ApiError::from_status(hyper::StatusCode::REQUEST_TIMEOUT, "The first line of the request did not arrive in time");
     let mut first = tokio::time::timeout(node.config.command_timeout, lines.next()).await.map_err(late)??.unwrap_or_default();
     let rows = first.split_off(first.iter().position(|byte| *byte == b'\n').unwrap_or(first.len()));
     let arguments: Arguments = run_blocking(|| read_body(&first))?;
-    let session = run_blocking(|| Session::of(&arguments, &node.config, Caller::of(request)))?;
+    let session = run_blocking(|| Session::from_request(&arguments, &node.config, Caller::from_request(request)))?;
     let target =
         sql_name(&arguments.target.ok_or_else(|| ApiError::new(BAD_REQUEST, "The first line must name the stream as \"target\"."))?);
-    let view = node.view_with(&target).await;
+    let view = node.view_with_source(&target).await;
     let inserter = inserter_for(node, &view, &target, &session).await?;
     check_topic(node, &inserter.source().topic).await?;
     session.caller.changed(&format!("began to insert rows into {target}"));
-    let is_array = Media::accepted(request.headers(), false) == Media::Array;
+    let is_array = MediaType::negotiate(request.headers(), false) == MediaType::Array;
     let mut response = if is_array { response("application/json", "[") } else { response(DELIMITED, "") };
     let mut acks = Acks { body: continue_body(&mut response), is_array, sent: 0, written: 0 };
     let node = Arc::clone(node);
     tokio::spawn(async move {
-        let outcome = take_rows(&node, inserter, &session, rows, &mut lines, &mut acks).await;
+        let outcome = insert_streamed_rows(&node, inserter, &session, rows, &mut lines, &mut acks).await;
         // A client of HTTP/1.1 may send all its rows before it reads.
         let skip_the_rest = async { while let Ok(Some(_)) = lines.next().await {} };
         tokio::join!(acks.finish(outcome), tokio::time::timeout(node.config.command_timeout, skip_the_rest)).0
@@ -148,7 +148,7 @@ impl Acks {
 
     /// Sends a batch of pending acks. Cancel-safe.
     async fn send(&mut self) -> Option<()> {
-        let until = self.written.min(self.sent + ACKS_AT_ONCE);
+        let until = self.written.min(self.sent + MAX_ACKS_PER_BATCH);
         let permit = self.body.reserve().await.ok()?;
         permit
             .send((self.sent..until).map(|seq| self.element(seq, &format!(r#"{{"status":"ok","seq":{seq}}}"#))).collect::<String>().into());
@@ -171,13 +171,13 @@ impl Acks {
 async fn inserter_for(node: &Node, view: &CatalogView, target: &str, session: &Session) -> Result<Arc<Inserter>> {
     let engine = node.engine_of(&session.caller, &view.engine)?;
     if let Some(source) = engine.source(target) {
-        permissions::on_topic(&session.caller, AclOperation::Write, &source.topic)?;
+        permissions::authorize_topic(&session.caller, AclOperation::Write, &source.topic)?;
     }
     let (target, properties) = (Identifier::new(target), session.properties.clone());
     blocking(move || Ok(Arc::new(engine.inserter(&target, &properties)?))).await
 }
 
-async fn take_rows(
+async fn insert_streamed_rows(
     node: &Node,
     mut inserter: Arc<Inserter>,
     session: &Session,
@@ -186,7 +186,7 @@ async fn take_rows(
     acks: &mut Acks,
 ) -> Result<()> {
     let (mut stopping, topics) = (node.stopping.subscribe(), [inserter.source().topic.clone()]);
-    let mut lost = pin!(session.caller.until_revoked(AclOperation::Write, &topics));
+    let mut lost = pin!(session.caller.wait_until_revoked(AclOperation::Write, &topics));
     loop {
         let (view, known) = (node.view(), Arc::clone(inserter.source()));
         let Some(source) = view.engine.source(&known.name).filter(|source| source.topic == known.topic) else {

@@ -5,7 +5,7 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_sql_functions::{coerce, date_text, time_text, timestamp_text};
+use ottla_sql_functions::{coerce, format_date, time_text, format_timestamp};
 use ottla_sql_language::{BigDecimal, Column, Namespace, Row, SqlType, Value, parse_expression};
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number;
@@ -40,9 +40,9 @@ fn write_value(out: &mut Vec<u8>, value: &Value, sql_type: &SqlType) {
         (Value::Decimal(value), _) => out.extend(value.to_plain_string().bytes()),
         (Value::String(text), _) => write_string(out, text),
         (Value::Bytes(bytes), _) => write_string(out, &STANDARD.encode(bytes)),
-        (Value::Date(days), _) => write_string(out, &date_text(i64::from(*days))),
+        (Value::Date(days), _) => write_string(out, &format_date(i64::from(*days))),
         (Value::Time(ms), _) => write_string(out, &time_text(i64::from(*ms))),
-        (Value::Timestamp(ms), _) => write_string(out, &timestamp_text(*ms)),
+        (Value::Timestamp(ms), _) => write_string(out, &format_timestamp(*ms)),
         (Value::Array(items), SqlType::Array(item)) => write_list(out, b"[]", items.iter(), |out, value| write_value(out, value, item)),
         (Value::Map(entries), SqlType::Map(keys, values)) => write_list(out, b"{}", entries.iter(), |out, (key, value)| {
             let start = out.len();
@@ -67,13 +67,13 @@ fn write_value(out: &mut Vec<u8>, value: &Value, sql_type: &SqlType) {
 
 /// A value as it goes to another server: with times as numbers. The text of a TIME has no
 /// milliseconds, and that of a TIMESTAMP before the year 0 cannot be read.
-pub(crate) fn for_server(value: &Value) -> Value {
+pub(crate) fn to_forwarded_value(value: &Value) -> Value {
     match value {
         Value::Date(number) | Value::Time(number) => Value::Integer(*number),
         Value::Timestamp(ms) => Value::BigInt(*ms),
-        Value::Array(items) => Value::array(items.iter().map(for_server)),
-        Value::Map(entries) => Value::map(entries.iter().map(|(key, entry)| (for_server(key), for_server(entry)))),
-        Value::Struct(values) => Value::structure(values.iter().map(for_server)),
+        Value::Array(items) => Value::array(items.iter().map(to_forwarded_value)),
+        Value::Map(entries) => Value::map(entries.iter().map(|(key, entry)| (to_forwarded_value(key), to_forwarded_value(entry)))),
+        Value::Struct(values) => Value::structure(values.iter().map(to_forwarded_value)),
         _ => value.clone(),
     }
 }
@@ -81,7 +81,7 @@ pub(crate) fn for_server(value: &Value) -> Value {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ValueOrigin {
     Client,
-    /// Another server, which encodes with [`for_server`].
+    /// Another server, which encodes with [`to_forwarded_value`].
     Server,
 }
 
@@ -119,7 +119,7 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: ValueOrigi
                 let as_json = |json: String| read_value(&RawValue::from_string(json).ok()?, keys, sender);
                 as_json(json!(key).to_string()).or_else(|| as_json(key.to_owned()))
             };
-            let entries = in_order(text)?.into_iter().map(|(key, value)| Some((read_key(&key)?, read_value(value, values, sender)?)));
+            let entries = parse_ordered_entries(text)?.into_iter().map(|(key, value)| Some((read_key(&key)?, read_value(value, values, sender)?)));
             entries.collect::<Option<Vec<_>>>().map(Value::map)
         }
         SqlType::Struct(fields) => {
@@ -132,7 +132,7 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: ValueOrigi
 }
 
 /// The entries of an object in the order of its text.
-fn in_order(text: &str) -> Option<Vec<(String, &RawValue)>> {
+fn parse_ordered_entries(text: &str) -> Option<Vec<(String, &RawValue)>> {
     let mut entries = Vec::from_iter(serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?);
     entries.shared_sort_by_key(|(_, value)| value.get().as_ptr());
     Some(entries)
@@ -147,12 +147,12 @@ pub(crate) fn read_object<'a>(
     is_known: &dyn Fn(&str) -> bool,
 ) -> Option<BTreeMap<String, &'a RawValue>> {
     let name = |key: String| Some(name_of(&key)).filter(|name| is_known(name) || !is_known(&key)).unwrap_or(key);
-    Some(in_order(text)?.into_iter().map(|(key, value)| (name(key), value)).collect())
+    Some(parse_ordered_entries(text)?.into_iter().map(|(key, value)| (name(key), value)).collect())
 }
 
 fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
     let number: BigDecimal = Some(text).filter(|text| text.len() <= precision as usize + 32)?.parse().ok()?;
-    ottla_sql_formats::internal::fit(number, precision, scale).ok().map(Value::from)
+    ottla_sql_formats::internal::rescale_exact(number, precision, scale).ok().map(Value::from)
 }
 
 /// A row from another server.
@@ -219,7 +219,7 @@ mod tests {
 
     fn forwarded(row: &[Value], columns: &[Column]) -> Option<Row> {
         let mut out = Vec::new();
-        write_row(&mut out, &row.iter().map(for_server).collect::<Row>(), columns);
+        write_row(&mut out, &row.iter().map(to_forwarded_value).collect::<Row>(), columns);
         read_row(&serde_json::from_slice::<Vec<&RawValue>>(&out).unwrap(), columns)
     }
 

@@ -85,7 +85,7 @@ impl Kafka {
     }
 
     /// Returns a Streams group's source topics, without internal ones. Blocks.
-    pub(crate) fn inputs_of(&self, group: &str) -> Result<BTreeSet<String>, ClientError> {
+    pub(crate) fn group_source_topics(&self, group: &str) -> Result<BTreeSet<String>, ClientError> {
         let groups = [group.to_owned()];
         let described = match self.runtime.block_on(self.admin.describe_streams_groups(&groups)).remove(group) {
             Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => None,

@@ -4,7 +4,7 @@ use ottla_service::rest_config::securing;
 use ottla_sql::Properties;
 use tracing::warn;
 
-use crate::config::STREAMS;
+use crate::config::STREAMS_PREFIX;
 
 /// What ksqlDB's own scripts set.
 const SCRIPT_KEYS: [&str; 2] = ["ksql.log.dir", "ksql.server.install.dir"];
@@ -13,8 +13,8 @@ const SCRIPT_KEYS: [&str; 2] = ["ksql.log.dir", "ksql.server.install.dir"];
 /// keys do not, because unprefixed they configure the listeners.
 pub fn overlay(all: &mut Properties, above: impl IntoIterator<Item = (String, String)>) -> anyhow::Result<()> {
     let (above, mut below) = (above.into_iter().collect::<Properties>(), all.clone());
-    let is_replaced = |key: &str| key.strip_prefix(STREAMS).is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl."));
-    below.extend(all.extract_if(.., |key, _| is_replaced(key)).map(|(key, value)| (key[STREAMS.len()..].to_owned(), value)));
+    let is_replaced = |key: &str| key.strip_prefix(STREAMS_PREFIX).is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl."));
+    below.extend(all.extract_if(.., |key, _| is_replaced(key)).map(|(key, value)| (key[STREAMS_PREFIX.len()..].to_owned(), value)));
     securing::check_overlay(&below, &above)?;
     all.extend(above);
     Ok(())
@@ -26,8 +26,8 @@ pub fn java_properties() -> anyhow::Result<Properties> {
     let is_own = |name: &str| {
         name.starts_with("ksql.") || ["bootstrap.", "listener", "sasl.", "security.protocol", "ssl."].iter().any(|it| name.starts_with(it))
     };
-    let mut all = securing::of_java_options(is_own)?;
-    let idle: Vec<String> = all.extract_if(.., |name, _| !securing::secures(name)).map(|(name, _)| name).collect();
+    let mut all = securing::java_option_properties(is_own)?;
+    let idle: Vec<String> = all.extract_if(.., |name, _| !securing::is_security_key(name)).map(|(name, _)| name).collect();
     for name in idle.iter().filter(|name| !SCRIPT_KEYS.contains(&name.as_str())) {
         warn!("-D{name} has no effect in Java's options; set it in the server's file, or with --override");
     }

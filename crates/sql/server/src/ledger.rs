@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ottla_sql::{Applied, Command, Engine, PersistentQuery};
+use ottla_sql::{AppliedCommand, Command, Engine, PersistentQuery};
 use serde::{Deserialize, Serialize};
 
 /// The format of the entries that this release writes.
-pub(crate) const FORMAT: u32 = 1;
+pub(crate) const FORMAT_VERSION: u32 = 1;
 /// The number of recent entries whose outcome a writer can look up.
 const MAX_OUTCOMES: usize = 1_000;
 
@@ -36,7 +36,7 @@ pub(crate) enum Action {
 
 #[derive(Clone)]
 pub(crate) enum EntryOutcome {
-    Accepted { offset: i64, applied: Applied },
+    Accepted { offset: i64, applied: AppliedCommand },
     Lost,
 }
 
@@ -98,7 +98,7 @@ impl Ledger {
             Action::Terminate {} => {
                 self.is_terminated = true;
                 self.retired.extend(self.engine.queries().map(|query| query.application_id.clone()));
-                EntryOutcome::Accepted { offset, applied: Applied::default() }
+                EntryOutcome::Accepted { offset, applied: AppliedCommand::default() }
             }
         };
         self.counted += u64::from(matches!(outcome_of, EntryOutcome::Accepted { .. }));
@@ -109,7 +109,7 @@ impl Ledger {
         Ok(())
     }
 
-    fn apply(&mut self, command: &Command) -> Result<Applied, String> {
+    fn apply(&mut self, command: &Command) -> Result<AppliedCommand, String> {
         let applied = self.engine.apply(command).map_err(|error| error.message)?;
         self.retired.extend(applied.terminated.iter().map(|query| query.application_id.clone()));
         applied.resumed.iter().for_each(|query| *self.resumes.entry(query.id.clone()).or_default() += 1);
@@ -123,7 +123,7 @@ impl Ledger {
     }
 
     /// The queries that should run, and for each whether it is paused and how often it was resumed.
-    pub(crate) fn wanted(&self) -> Vec<(Arc<PersistentQuery>, bool, u64)> {
+    pub(crate) fn desired_queries(&self) -> Vec<(Arc<PersistentQuery>, bool, u64)> {
         let wish = |query: &Arc<PersistentQuery>| {
             (Arc::clone(query), self.engine.is_paused(&query.id), self.resumes.get(&query.id).copied().unwrap_or(0))
         };
@@ -134,7 +134,7 @@ impl Ledger {
 fn read(offset: i64, value: &[u8]) -> Result<Option<Entry>, String> {
     let fields: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
     match fields["ottla"].as_u64() {
-        Some(format) if format > u64::from(FORMAT) => {
+        Some(format) if format > u64::from(FORMAT_VERSION) => {
             Err(format!("has a record of a later release of ottla at offset {offset}; upgrade this server"))
         }
         Some(_) => serde_json::from_value(fields).map(Some).map_err(|_| format!("has a damaged record at offset {offset}")),
@@ -155,7 +155,7 @@ mod tests {
     fn entry(ledger: &Ledger, token: &str, text: &str) -> Vec<u8> {
         let plan = ledger.engine.plan(&ledger.engine.parse(text).unwrap(), text, &Properties::new(), &MemoryTopics::default()).unwrap();
         let action = Action::Command(Box::new(plan.command));
-        serde_json::to_vec(&Entry { ottla: FORMAT, follows: ledger.counted, token: token.to_owned(), action }).unwrap()
+        serde_json::to_vec(&Entry { ottla: FORMAT_VERSION, follows: ledger.counted, token: token.to_owned(), action }).unwrap()
     }
 
     fn ledger() -> Ledger {

@@ -18,18 +18,18 @@ use tracing::{info, warn};
 use crate::kafka::Kafka;
 
 /// Retries span a few minutes, longer than a dead member's session timeout.
-const ATTEMPTS: u32 = 60;
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(5));
+const MAX_ATTEMPTS: u32 = 60;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(5));
 
 /// `declared` are the topics of the service's streams and tables, which stay in any case.
 pub(crate) async fn remove(kafka: &Kafka, registry: Option<Arc<dyn SchemaRegistry>>, application: &str, declared: &BTreeSet<String>) {
     let mut problem = String::new();
-    for attempt in 0..ATTEMPTS {
+    for attempt in 0..MAX_ATTEMPTS {
         match try_to_remove(kafka, &registry, application, declared).await {
             Ok(()) => return,
             Err(error) => problem = error.to_string(),
         }
-        sleep(PAUSES.exact(attempt)).await;
+        sleep(RETRY_BACKOFF.exact(attempt)).await;
     }
     warn!("Failed to delete the group {application} and its topics: {problem}. Will retry at the next startup");
 }

@@ -62,6 +62,6 @@ mod transients;
 mod windows;
 
 pub use colocated::SERVICE;
-pub use config::{DEFAULT_PORT, JAVA_OPTIONS, SUBSTITUTION, VARIABLES};
+pub use config::{DEFAULT_PORT, JAVA_OPTIONS, SUBSTITUTION_KEY, ENV_PREFIX};
 pub use layers::{java_properties, overlay};
 pub use server::{Server, StartError};

@@ -13,18 +13,18 @@ use tokio::time::timeout_at;
 
 use crate::query_response::Event;
 use crate::config::Config;
-use crate::forwarded::Forwarded;
-use crate::json::for_server;
+use crate::forwarded::RemoteRows;
+use crate::json::to_forwarded_value;
 use crate::outbox::Outbox;
 use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
 
 /// The limits on the first batch of rows.
-pub(crate) const FIRST_ROWS: usize = 64;
-const FIRST_BYTES: usize = 256 << 10;
+pub(crate) const FIRST_BATCH_ROWS: usize = 64;
+const FIRST_BATCH_BYTES: usize = 256 << 10;
 /// How long the first batch may occupy a request thread.
-const FIRST_TIME: Duration = Duration::from_millis(20);
+const FIRST_BATCH_TIME_LIMIT: Duration = Duration::from_millis(20);
 
-pub(crate) fn refusal(error: StreamsError) -> ApiError {
+pub(crate) fn to_api_error(error: StreamsError) -> ApiError {
     if matches!(error, StreamsError::Unavailable(_)) { unavailable(error) } else { ApiError::new(SERVER_ERROR, error) }
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct LookUp {
     pub(crate) config: Arc<Config>,
     pub(crate) schema: Arc<LogicalSchema>,
     /// The rows of other servers, which come first.
-    pub(crate) remote_rows: Forwarded,
+    pub(crate) remote_rows: RemoteRows,
     pub(crate) own: PullRows,
     /// How many more rows LIMIT allows.
     pub(crate) left: usize,
@@ -73,24 +73,24 @@ impl LookUp {
                     None => return Ok(Step::End),
                     Some(Ok(None)) => return Ok(Step::Dropped),
                     Some(Ok(Some(row))) => row,
-                    Some(Err(PullError::Store(error))) => return Err(refusal(error)),
+                    Some(Err(PullError::Store(error))) => return Err(to_api_error(error)),
                     Some(Err(PullError::Budget(over))) => return Err(budgets.refusal(&over)),
                 }
             }
         };
         self.left -= 1;
-        Ok(Step::Row(if self.is_for_server { row.iter().map(for_server).collect() } else { row }))
+        Ok(Step::Row(if self.is_for_server { row.iter().map(to_forwarded_value).collect() } else { row }))
     }
 
     /// Returns the first batch of events. Only plain queries may run it on a request thread.
     pub(crate) fn first_rows(&mut self, is_wanted: impl Fn() -> bool) -> Result<Vec<Event>> {
         let (began, mut events, mut bytes) = (Instant::now(), Vec::new(), 0);
         let mut now = began;
-        while events.len() < FIRST_ROWS && is_wanted() && !(self.is_plain && now - began > FIRST_TIME) {
+        while events.len() < FIRST_BATCH_ROWS && is_wanted() && !(self.is_plain && now - began > FIRST_BATCH_TIME_LIMIT) {
             match self.step(now)? {
                 Step::Row(row) => {
                     bytes += row_bytes(&row, &self.schema.columns);
-                    if bytes > FIRST_BYTES {
+                    if bytes > FIRST_BATCH_BYTES {
                         self.deferred_row = Some(row);
                         break;
                     }

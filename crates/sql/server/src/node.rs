@@ -15,10 +15,10 @@ use tokio::sync::watch;
 use crate::commands::CommandTopic;
 use crate::config::Config;
 use crate::connectors::Connectors;
-use crate::guarantee::Guarantees;
+use crate::guarantee::GuaranteeSelector;
 use crate::kafka::Kafka;
 use crate::ledger::Ledger;
-use crate::persistent::{Persistent, declared_topics};
+use crate::persistent::{QuerySupervisor, declared_topics};
 use crate::plans::Plans;
 use crate::processing_log;
 use crate::api_error::{BAD_STATEMENT, ApiError, Result};
@@ -37,7 +37,7 @@ impl CatalogView {
 }
 
 #[derive(Default)]
-pub(crate) struct Counts {
+pub(crate) struct ServerCounters {
     pub(crate) pull_queries: AtomicU64,
     pub(crate) forwarded: AtomicU64,
     pub(crate) inserted_rows: AtomicU64,
@@ -53,8 +53,8 @@ pub(crate) struct Node {
     pub(crate) registries: Registries,
     pub(crate) connectors: Connectors,
     pub(crate) commands: CommandTopic,
-    pub(crate) persistent: Arc<Persistent>,
-    pub(crate) guarantees: Guarantees,
+    pub(crate) persistent: Arc<QuerySupervisor>,
+    pub(crate) guarantees: GuaranteeSelector,
     pub(crate) transients: Transients,
     pub(crate) view: RwLock<Arc<CatalogView>>,
     /// Calls the other servers, which have the same scheme as this one.
@@ -64,7 +64,7 @@ pub(crate) struct Node {
     pub(crate) address: String,
     /// Slots for pull queries that wait for another server, the disk or their client.
     pub(crate) slow_pulls: Arc<FairQuota>,
-    pub(crate) counts: Counts,
+    pub(crate) counts: ServerCounters,
     pub(crate) stopping: watch::Sender<bool>,
 }
 
@@ -83,7 +83,7 @@ impl Node {
     }
 
     /// Returns a snapshot, first catching up with the command topic if `source` is unknown.
-    pub(crate) async fn view_with(&self, source: &str) -> Arc<CatalogView> {
+    pub(crate) async fn view_with_source(&self, source: &str) -> Arc<CatalogView> {
         if self.view().engine.source(source).is_none() {
             let _ = self.commands.catch_up().await;
         }
@@ -93,7 +93,7 @@ impl Node {
     /// Brings the view and the running queries into line with the ledger.
     pub(crate) fn follow(&self, ledger: &Ledger) {
         *self.view.write() = CatalogView::new(ledger.engine.clone());
-        self.persistent.reconcile(ledger.wanted(), &declared_topics(&ledger.engine));
+        self.persistent.reconcile(ledger.desired_queries(), &declared_topics(&ledger.engine));
         for transient in self.transients.all() {
             let mut sources = transient.query.iter().flat_map(|query| &query.sources);
             if let Some(gone) = sources.find(|source| ledger.engine.source(&source.name).is_none()) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_resource_limits::run_blocking;
 use ottla_service::shares::ClientKey;
-use ottla_sql_functions::{LARGE_ROW, row_bytes};
+use ottla_sql_functions::{LARGE_ROW_MIN_BYTES, row_bytes};
 use ottla_sql_language::LogicalSchema;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::error::TrySendError;
@@ -60,8 +60,8 @@ impl Outbox {
     }
 
     async fn send_sized(&self, bytes: usize, mut event: Event) -> Result<()> {
-        if bytes > LARGE_ROW {
-            let _charge = self.config.budgets.waiting_row(&self.client, bytes)?;
+        if bytes > LARGE_ROW_MIN_BYTES {
+            let _charge = self.config.budgets.reserve_queued_row(&self.client, bytes)?;
             let _turn = tokio::select! {
                 Ok(turn) = Arc::clone(&self.large_row_permit).acquire_owned() => turn,
                 () = self.events.closed() => return Ok(()),
@@ -77,7 +77,7 @@ impl Outbox {
     /// A blocking [`Outbox::send`]. The runtime moves its other tasks to another thread meanwhile.
     pub(crate) fn blocking_send(&self, event: Event) -> Result<()> {
         let bytes = self.bytes_of(&event);
-        let has_room = bytes <= LARGE_ROW && self.events.capacity() >= slots_for(bytes);
+        let has_room = bytes <= LARGE_ROW_MIN_BYTES && self.events.capacity() >= slots_for(bytes);
         match if has_room { self.events.try_send(event) } else { Err(TrySendError::Full(event)) } {
             Err(TrySendError::Full(event)) => run_blocking(|| self.runtime.block_on(self.send_sized(bytes, event))),
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),

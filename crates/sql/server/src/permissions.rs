@@ -14,39 +14,39 @@ use ottla_sql_language::ast::{Listing, Statement};
 use crate::api_error::Result;
 use crate::transients::Transient;
 
-pub(crate) fn on_topic(caller: &Caller, operation: AclOperation, topic: &str) -> Result<()> {
+pub(crate) fn authorize_topic(caller: &Caller, operation: AclOperation, topic: &str) -> Result<()> {
     Ok(caller.require(operation, Resource::topic(topic))?)
 }
 
-fn on_cluster(caller: &Caller, operation: AclOperation) -> Result<()> {
+fn authorize_cluster(caller: &Caller, operation: AclOperation) -> Result<()> {
     Ok(caller.require(operation, Resource::CLUSTER)?)
 }
 
-pub(crate) fn sees_topic(caller: &Caller, topic: &str) -> bool {
+pub(crate) fn can_see_topic(caller: &Caller, topic: &str) -> bool {
     caller.may(Describe, Resource::topic(topic))
 }
 
 /// Whether the caller may see a query, whose text reveals its sources and their columns.
-pub(crate) fn sees_query(caller: &Caller, query: &PersistentQuery) -> bool {
-    query.sources.iter().chain(&query.sink).all(|source| sees_topic(caller, &source.topic))
+pub(crate) fn can_see_query(caller: &Caller, query: &PersistentQuery) -> bool {
+    query.sources.iter().chain(&query.sink).all(|source| can_see_topic(caller, &source.topic))
 }
 
 /// Whether the caller may see and end a push query.
-pub(crate) fn owns(caller: &Caller, transient: &Transient) -> bool {
+pub(crate) fn can_manage_query(caller: &Caller, transient: &Transient) -> bool {
     transient.owner == caller.holder() || caller.may(Alter, Resource::CLUSTER)
 }
 
 pub(crate) fn check_owner(caller: &Caller, transient: &Transient) -> Result<()> {
-    if owns(caller, transient) { Ok(()) } else { on_cluster(caller, Alter) }
+    if can_manage_query(caller, transient) { Ok(()) } else { authorize_cluster(caller, Alter) }
 }
 
 /// Authorizes what the statement names. For a command, [`check_plan`] does the rest.
 pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Statement) -> Result<()> {
-    if caller.may_do_all() {
+    if caller.is_unrestricted() {
         return Ok(());
     }
     // The engine refuses a name that it does not know.
-    let on_source = |operation, name: &str| engine.source(name).map_or(Ok(()), |source| on_topic(caller, operation, &source.topic));
+    let on_source = |operation, name: &str| engine.source(name).map_or(Ok(()), |source| authorize_topic(caller, operation, &source.topic));
     let reads = |query: &ottla_sql_language::ast::Query| {
         let mut relations = [&query.from].into_iter().chain(query.joins.iter().map(|join| &join.relation));
         relations.try_for_each(|relation| on_source(Read, &relation.source.name))
@@ -59,29 +59,29 @@ pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Stat
         Statement::InsertInto(insert) => reads(&insert.query).and_then(|()| on_source(Write, &insert.target.name)),
         Statement::InsertValues(insert) => on_source(Write, &insert.target.name),
         Statement::Explain { statement, .. } => check_statement(caller, engine, statement),
-        Statement::Print(print) => on_topic(caller, Read, &print.topic),
+        Statement::Print(print) => authorize_topic(caller, Read, &print.topic),
         Statement::Describe { name, .. } | Statement::DropSource { name, .. } | Statement::AlterSource { name, .. } => {
             on_source(Describe, &name.name)
         }
         Statement::ExplainQuery(id) => {
             let sources = engine.query(&id.name).into_iter().flat_map(|query| query.sources.iter().chain(&query.sink));
-            sources.map(|source| &source.topic).try_for_each(|topic| on_topic(caller, Describe, topic))
+            sources.map(|source| &source.topic).try_for_each(|topic| authorize_topic(caller, Describe, topic))
         }
-        Statement::AssertTopic { topic, .. } => on_topic(caller, Describe, topic),
-        Statement::AssertSchema { subject: Some(subject), .. } => on_topic(caller, Describe, names::topic_of(subject)),
+        Statement::AssertTopic { topic, .. } => authorize_topic(caller, Describe, topic),
+        Statement::AssertSchema { subject: Some(subject), .. } => authorize_topic(caller, Describe, names::topic_of(subject)),
         // The permission that Connect itself requires, unless the server has its own credentials.
-        Statement::CreateConnector { .. } | Statement::DropConnector { .. } => on_cluster(caller, Alter),
+        Statement::CreateConnector { .. } | Statement::DropConnector { .. } => authorize_cluster(caller, Alter),
         Statement::DescribeConnector(_) | Statement::List(Listing::Connectors(_) | Listing::Properties) => {
-            on_cluster(caller, DescribeConfigs)
+            authorize_cluster(caller, DescribeConfigs)
         }
-        Statement::CreateType { .. } | Statement::DropType { .. } => on_cluster(caller, Alter),
+        Statement::CreateType { .. } | Statement::DropType { .. } => authorize_cluster(caller, Alter),
         _ => Ok(()),
     }
 }
 
 /// Authorizes all effects of a command. `before` is the engine that made the plan.
 pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Result<()> {
-    if caller.may_do_all() || plan.is_empty() {
+    if caller.is_unrestricted() || plan.is_empty() {
         return Ok(());
     }
     let mut after = before.clone();
@@ -103,5 +103,5 @@ pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Resul
     let creates_all =
         |topic| caller.may(Create, Resource::CLUSTER) && (caller.uses_cluster_acls() || caller.may(Create, Resource::topic(topic)));
     needs.retain(|(operation, topic)| *operation != Create || !creates_all(topic));
-    needs.into_iter().try_for_each(|(operation, topic)| on_topic(caller, operation, topic))
+    needs.into_iter().try_for_each(|(operation, topic)| authorize_topic(caller, operation, topic))
 }

@@ -20,7 +20,7 @@ use tracing::{error, info, warn};
 
 use crate::budgets::{FileDemand, FilePermits};
 use crate::config::Config;
-use crate::confinement::Confinement;
+use crate::confinement::QueryGuard;
 use crate::kafka::Kafka;
 use crate::api_error::ApiError;
 use crate::retries::RestartPolicy;
@@ -61,20 +61,20 @@ impl QueryEnv {
     }
 
     /// Counts a query's stateful tasks. Metadata errors are left for its start to report.
-    pub(crate) async fn stateful_tasks(&self, stateful_parts: usize, sources: &[Arc<Source>]) -> usize {
+    pub(crate) async fn stateful_tasks(&self, max_stateful_tasks: usize, sources: &[Arc<Source>]) -> usize {
         let mut partitions = 1;
-        for source in sources.iter().filter(|_| stateful_parts > 0) {
+        for source in sources.iter().filter(|_| max_stateful_tasks > 0) {
             partitions = partitions.max(self.kafka.describe(&source.topic).await.ok().flatten().map_or(0, |topic| topic.partitions.len()));
         }
-        stateful_parts * partitions
+        max_stateful_tasks * partitions
     }
 
-    pub(crate) async fn take_files(&self, files: &mut FilePermits, query: &PersistentQuery) -> Result<(), ApiError> {
-        let stateful_tasks = self.stateful_tasks(query.stateful_parts(), &query.sources).await;
+    pub(crate) async fn reserve_files(&self, files: &mut FilePermits, query: &PersistentQuery) -> Result<(), ApiError> {
+        let stateful_tasks = self.stateful_tasks(query.max_stateful_tasks(), &query.sources).await;
         let threads: usize = self.config.streams.get("num.stream.threads").and_then(|count| count.trim().parse().ok()).unwrap_or(1);
         // Each thread has a consumer and a producer, and with state also a restore consumer.
         let clients = threads * if stateful_tasks > 0 { 3 } else { 2 };
-        self.config.budgets.take_files(files, &FileDemand { clients, brokers: self.kafka.brokers(), stateful_tasks })
+        self.config.budgets.reserve_files(files, &FileDemand { clients, brokers: self.kafka.brokers(), stateful_tasks })
     }
 
     /// Sets an application's thread pool, properties and starting offsets.
@@ -96,7 +96,7 @@ impl QueryEnv {
         properties.extend(self.address.clone().map(|address| ("application.server".to_owned(), address)));
         let streams = Streams::new(&query.application_id, |app| query.build(app, &self.log));
         // With stored end offsets, a partition that has none was added later.
-        let has_ends = first_offsets::stored(query).is_some();
+        let has_ends = first_offsets::stored_offsets(query).is_some();
         self.configure_app(streams, properties, &query.sources, |topic| has_ends || query.from_beginning(topic))
     }
 
@@ -172,37 +172,37 @@ impl QueryStatus {
     }
 }
 
-struct Run {
+struct SupervisedQuery {
     desired: watch::Sender<DesiredState>,
     seen: watch::Receiver<QueryStatus>,
     resumes: u64,
 }
 
-pub(crate) struct Persistent {
+pub(crate) struct QuerySupervisor {
     pub(crate) query_env: Arc<QueryEnv>,
-    runs: Mutex<BTreeMap<String, Run>>,
+    runs: Mutex<BTreeMap<String, SupervisedQuery>>,
     /// Dropping it ends all queries at once.
     tasks: Mutex<JoinSet<()>>,
 }
 
-impl Persistent {
-    pub(crate) fn new(query_env: QueryEnv) -> Persistent {
-        Persistent { query_env: Arc::new(query_env), runs: Mutex::default(), tasks: Mutex::default() }
+impl QuerySupervisor {
+    pub(crate) fn new(query_env: QueryEnv) -> QuerySupervisor {
+        QuerySupervisor { query_env: Arc::new(query_env), runs: Mutex::default(), tasks: Mutex::default() }
     }
 
-    /// Runs the `wanted` queries (query, is paused, resume count) and terminates all others.
-    pub(crate) fn reconcile(&self, wanted: Vec<(Arc<PersistentQuery>, bool, u64)>, declared: &Arc<BTreeSet<String>>) {
+    /// Runs the `desired_queries` queries (query, is paused, resume count) and terminates all others.
+    pub(crate) fn reconcile(&self, desired_queries: Vec<(Arc<PersistentQuery>, bool, u64)>, declared: &Arc<BTreeSet<String>>) {
         let (mut runs, mut tasks) = (self.runs.lock(), self.tasks.lock());
         while tasks.try_join_next().is_some() {}
         runs.retain(|_, run| !run.seen.borrow().has_ended);
-        let ids: BTreeSet<_> = wanted.iter().map(|(query, ..)| &query.id).collect_set();
+        let ids: BTreeSet<_> = desired_queries.iter().map(|(query, ..)| &query.id).collect_set();
         runs.iter().filter(|(id, _)| !ids.contains(id)).for_each(|(_, run)| _ = run.desired.send_replace(DesiredState::Retire(Arc::clone(declared))));
-        for (query, is_paused, resumes) in &wanted {
+        for (query, is_paused, resumes) in &desired_queries {
             let desired = DesiredState::Run { query: Arc::clone(query), is_paused: *is_paused };
             let Some(run) = runs.get_mut(&query.id) else {
                 let ((desired, desired_rx), (seeing, seen)) = (watch::channel(desired), watch::channel(QueryStatus::default()));
                 tasks.spawn(supervise(Arc::clone(&self.query_env), query.application_id.clone(), desired_rx, seeing));
-                runs.insert(query.id.clone(), Run { desired, seen, resumes: *resumes });
+                runs.insert(query.id.clone(), SupervisedQuery { desired, seen, resumes: *resumes });
                 continue;
             };
             let is_resumed = std::mem::replace(&mut run.resumes, *resumes) != *resumes;
@@ -305,15 +305,15 @@ async fn supervise(query_env: Arc<QueryEnv>, application: String, mut desired_rx
             continue;
         }
         let began = Instant::now();
-        let confinement = Confinement::new(config, &query.statement, Some(job.clone()));
-        let outcome = attempt(&query_env, &query, (&confinement, &mut files), &mut desired_rx, &seen).await;
+        let confinement = QueryGuard::new(config, &query.statement, Some(job.clone()));
+        let outcome = run_query_once(&query_env, &query, (&confinement, &mut files), &mut desired_rx, &seen).await;
         job.stopped();
         seen.send_modify(|seen| (seen.earlier, seen.streams, seen.has_failed) = (seen.counters(), None, outcome.is_err()));
         let Err(failure) = outcome else { continue };
         if began.elapsed() > config.longest_retry {
             failures = 0;
         }
-        let pause = (!retries.must_wait(&failure, began.elapsed(), confinement.leaves_repeats())).then(|| pauses.exact(failures));
+        let pause = (!retries.should_stop_restarting(&failure, began.elapsed(), confinement.restart_would_duplicate())).then(|| pauses.exact(failures));
         let failure = match pause {
             Some(pause) => {
                 error!("The query {} has failed, and starts again in {pause:?}: {failure}", query.id);
@@ -356,22 +356,22 @@ fn quarantine(query_env: &QueryEnv, query: &Arc<PersistentQuery>, reason: &Quara
 }
 
 /// Runs one version of a query until it fails or its desired state changes.
-async fn attempt(
+async fn run_query_once(
     query_env: &QueryEnv,
     query: &Arc<PersistentQuery>,
-    (confinement, files): (&Arc<Confinement>, &mut FilePermits),
+    (confinement, files): (&Arc<QueryGuard>, &mut FilePermits),
     desired_rx: &mut watch::Receiver<DesiredState>,
     seen: &watch::Sender<QueryStatus>,
 ) -> Result<(), StreamsError> {
-    query_env.take_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
-    confinement.begin_at(first_offsets::stored(query).cloned().unwrap_or_default());
-    confinement.belong_to(query_env.command_topic);
-    confinement.guard_sink(query.sink.as_deref());
+    query_env.reserve_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
+    confinement.set_start_offsets(first_offsets::stored_offsets(query).cloned().unwrap_or_default());
+    confinement.set_command_topic_id(query_env.command_topic);
+    confinement.forbid_sink_auto_create(query.sink.as_deref());
     let streams = Arc::new(hosted(run_blocking(|| query_env.application(query)), confinement.clone()).start().await?);
     info!("Started the query {}", query.id);
     loop {
         let is_paused = match &*desired_rx.borrow_and_update() {
-            DesiredState::Run { query: wanted, is_paused } if Arc::ptr_eq(wanted, query) => *is_paused,
+            DesiredState::Run { query: desired_queries, is_paused } if Arc::ptr_eq(desired_queries, query) => *is_paused,
             _ => break,
         };
         if is_paused {

@@ -13,7 +13,7 @@ use ottla_wire::internal::sync::Mutex;
 const MAX_PLANS: usize = 4_096;
 const MAX_TEXT_BYTES: usize = 1_024;
 
-pub(crate) struct Pull {
+pub(crate) struct PullPlan {
     pub(crate) query: PullQuery,
     /// The statement after variable substitution.
     pub(crate) text: String,
@@ -21,14 +21,14 @@ pub(crate) struct Pull {
 }
 
 #[derive(Default)]
-struct PlanCache(Mutex<HashMap<Box<[u8]>, Arc<Pull>>>);
+struct PlanCache(Mutex<HashMap<Box<[u8]>, Arc<PullPlan>>>);
 
 impl PlanCache {
-    fn get(&self, label: &[u8]) -> Option<Arc<Pull>> {
+    fn get(&self, label: &[u8]) -> Option<Arc<PullPlan>> {
         self.0.lock().get(label).cloned()
     }
 
-    fn put(&self, label: &[u8], pull: &Arc<Pull>) {
+    fn put(&self, label: &[u8], pull: &Arc<PullPlan>) {
         if label.len().max(pull.text.len()) <= MAX_TEXT_BYTES {
             let mut plans = self.0.lock();
             if plans.len() == MAX_PLANS {
@@ -47,20 +47,20 @@ pub(crate) struct Plans {
 }
 
 impl Plans {
-    pub(crate) fn of_request(&self, body: &[u8]) -> Option<Arc<Pull>> {
+    pub(crate) fn of_request(&self, body: &[u8]) -> Option<Arc<PullPlan>> {
         self.by_request.get(body)
     }
 
     /// A plan for a statement that differs from an earlier one only in its key.
-    pub(crate) fn of_statement(&self, text: &str, properties: &Properties) -> Option<Arc<Pull>> {
+    pub(crate) fn find_by_statement(&self, text: &str, properties: &Properties) -> Option<Arc<PullPlan>> {
         let (beginning, literal) = split_literal(text)?;
         let like = self.by_prefix.get(beginning.as_bytes()).filter(|like| like.properties == *properties)?;
         let query = like.query.with_key(read_key(literal, like.query.only_key.as_ref()?)?).ok()?;
-        Some(Arc::new(Pull { query, text: text.to_owned(), properties: properties.clone() }))
+        Some(Arc::new(PullPlan { query, text: text.to_owned(), properties: properties.clone() }))
     }
 
     /// Caches a plan. `body` is `None` if the request affects more than the plan.
-    pub(crate) fn keep(&self, body: Option<&[u8]>, statement: &Query, pull: &Arc<Pull>) {
+    pub(crate) fn keep(&self, body: Option<&[u8]>, statement: &Query, pull: &Arc<PullPlan>) {
         let filter = statement.filter.as_ref();
         if let Some(((beginning, literal), key)) = split_literal(&pull.text).zip(pull.query.only_key.as_ref())
             && filter.is_some_and(|filter| filter.walk().any(|part| part.place.start as usize == beginning.len()))

@@ -11,7 +11,7 @@ use ottla_serdes::internal::{Decoded, Decoder, Part, unknown_fields_notice};
 use ottla_service::caller::AclOperation;
 use ottla_sql::WindowInfo;
 use ottla_sql_formats::{SchemaRegistry, SchemaType};
-use ottla_sql_functions::{clock_text, date_text};
+use ottla_sql_functions::{format_time, format_date};
 use ottla_sql_language::ast::Print;
 use ottla_wire::common::escape;
 use ottla_wire::internal::java::number;
@@ -23,23 +23,23 @@ use crate::kafka::{Kafka, partitions_of};
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::api_error::{BAD_STATEMENT, ApiError, Result, SERVER_ERROR, blocking};
-use crate::permissions::sees_topic;
+use crate::permissions::can_see_topic;
 use crate::session::Session;
 
 const NO_DATA: &str = "¯\\_(ツ)_/¯ - no data processed";
-const PARTITIONS_CHECK: Duration = Duration::from_secs(2);
+const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-fn failed(error: impl std::fmt::Display) -> ApiError {
+fn to_api_error(error: impl std::fmt::Display) -> ApiError {
     ApiError::new(SERVER_ERROR, format!("Cannot read the topic: {error}"))
 }
 
 pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, text: &str) -> Result<QueryResponse> {
     let caller = &session.caller;
     let from_beginning = print.from_beginning || node.view().engine.starts_at_beginning(&session.properties)?;
-    let Some(topic) = node.kafka.describe(&print.topic).await.map_err(failed)? else {
+    let Some(topic) = node.kafka.describe(&print.topic).await.map_err(to_api_error)? else {
         let topics = node.kafka.admin.list_topics().await.unwrap_or_default().into_iter();
         let alike: String = topics
-            .filter(|it| it.name.eq_ignore_ascii_case(&print.topic) && sees_topic(caller, &it.name))
+            .filter(|it| it.name.eq_ignore_ascii_case(&print.topic) && can_see_topic(caller, &it.name))
             .map(|it| format!("\nDid you mean: print '{}';", it.name))
             .collect();
         let rule = "or the KSQL user does not have permissions to list the topic. Topic names are case-sensitive.";
@@ -50,13 +50,13 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
     }
     let slot = node.transients.admit(caller.holder(), "print", text, None, node.config.push_limit)?;
     let files =
-        node.config.budgets.files_of_client(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks: 0 })?;
+        node.config.budgets.reserve_client_files(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks: 0 })?;
     let (consumer, partitions) =
-        (Consumer::new(&node.kafka.consumer_config().map_err(failed)?).await.map_err(failed)?, partitions_of(&topic));
+        (Consumer::new(&node.kafka.consumer_config().map_err(to_api_error)?).await.map_err(to_api_error)?, partitions_of(&topic));
     consumer.assign(partitions.clone());
-    if from_beginning { consumer.seek_to_beginning(&partitions) } else { consumer.seek_to_end(&partitions) }.map_err(failed)?;
+    if from_beginning { consumer.seek_to_beginning(&partitions) } else { consumer.seek_to_end(&partitions) }.map_err(to_api_error)?;
     for partition in &partitions {
-        consumer.position(partition).await.map_err(failed)?;
+        consumer.position(partition).await.map_err(to_api_error)?;
     }
     let window = node.view().engine.sources().find(|source| source.topic == print.topic).and_then(|source| source.window);
     let options = CodecOptions { plain_json: true, bare_values: true, ..Default::default() };
@@ -72,8 +72,8 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
     tokio::spawn(async move {
         let ended = tokio::select! {
             () = outbox.events.closed() => Ok(()),
-            ended = slot.transient.must_end() => ended,
-            denied = caller.until_revoked(AclOperation::Read, std::slice::from_ref(&print.topic)) => Err(denied.into()),
+            ended = slot.transient.await_end_request() => ended,
+            denied = caller.wait_until_revoked(AclOperation::Read, std::slice::from_ref(&print.topic)) => Err(denied.into()),
             ended = follow_partitions(&kafka, &consumer, &print.topic) => ended,
             ended = poll_blocking(run(&consumer, &print, &mut sides, &outbox)) => ended,
         };
@@ -88,7 +88,7 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
 /// Assigns newly added partitions, which are read from the earliest offset.
 async fn follow_partitions(kafka: &Kafka, consumer: &Consumer, topic: &str) -> Result<()> {
     loop {
-        sleep(PARTITIONS_CHECK).await;
+        sleep(PARTITION_CHECK_INTERVAL).await;
         let Ok(Some(described)) = kafka.describe(topic).await else { continue };
         if described.partitions.len() > consumer.assignment().len() {
             consumer.cluster().expire_topic(topic);
@@ -100,7 +100,7 @@ async fn follow_partitions(kafka: &Kafka, consumer: &Consumer, topic: &str) -> R
 async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [PartFormatter; 2], outbox: &Outbox) -> Result<()> {
     let (mut left, mut seen, mut announced) = (print.limit.map_or(u64::MAX, u64::from), 0_u64, [String::new(), String::new()]);
     while left > 0 {
-        for record in consumer.poll(Duration::from_secs(60)).await.map_err(failed)? {
+        for record in consumer.poll(Duration::from_secs(60)).await.map_err(to_api_error)? {
             seen += 1;
             if left == 0 || (seen - 1) % u64::from(print.interval) != 0 {
                 continue;
@@ -125,7 +125,7 @@ async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [PartFormatt
             }
             lines.push(format!(
                 "rowtime: {}, key: {}, value: {}, partition: {}",
-                time(record.timestamp),
+                format_timestamp(record.timestamp),
                 texts[0],
                 texts[1],
                 record.partition
@@ -138,8 +138,8 @@ async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [PartFormatt
     Ok(())
 }
 
-fn time(ms: i64) -> String {
-    if ms < 0 { "N/A".to_owned() } else { format!("{} {} Z", date_text(ms / 86_400_000).replace('-', "/"), clock_text(ms)) }
+fn format_timestamp(ms: i64) -> String {
+    if ms < 0 { "N/A".to_owned() } else { format!("{} {} Z", format_date(ms / 86_400_000).replace('-', "/"), format_time(ms)) }
 }
 
 /// Formats either the keys or the values.
@@ -158,7 +158,7 @@ impl PartFormatter {
         let Some(bytes) = bytes else { return "<null>".to_owned() };
         let windowed = self.window.and_then(|window| Some((window, split_window(bytes, window)?)));
         let bytes = windowed.as_ref().map_or(bytes, |(_, (key, _))| key);
-        let (format, text) = self.registered(record, bytes).await.unwrap_or_else(|| unregistered(bytes));
+        let (format, text) = self.registered(record, bytes).await.unwrap_or_else(|| format_schemaless(bytes));
         let Some((window, (_, bounds))) = windowed else {
             self.format = Some(format.to_owned());
             return text;
@@ -203,7 +203,7 @@ fn split_window(bytes: &[u8], window: WindowInfo) -> Option<(&[u8], String)> {
     rest.split_last_chunk().map(|(key, end)| (key, format!("{start}/{}", i64::from_be_bytes(*end))))
 }
 
-fn unregistered(bytes: &[u8]) -> (&'static str, String) {
+fn format_schemaless(bytes: &[u8]) -> (&'static str, String) {
     let is_printable = |text: &&str| !text.contains(|character: char| character.is_control() && !character.is_whitespace());
     if let Some(text) = str::from_utf8(bytes).ok().filter(is_printable) {
         let is_json = serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok();
@@ -233,6 +233,6 @@ mod tests {
     #[test]
     fn bytes_are_shown_as_what_they_most_likely_are() {
         let all = [&b"{\"a\":1}"[..], b"abcd", &7_i32.to_be_bytes(), &(-7_i64).to_be_bytes(), &1.5_f64.to_be_bytes(), b"a\xff"];
-        assert_eq!(all.map(|bytes| unregistered(bytes).1), ["{\"a\":1}", "abcd", "7", "-7", "1.5", "a\\xFF"]);
+        assert_eq!(all.map(|bytes| format_schemaless(bytes).1), ["{\"a\":1}", "abcd", "7", "-7", "1.5", "a\\xFF"]);
     }
 }

@@ -17,7 +17,7 @@ use crate::kafka::Kafka;
 
 /// The queue capacity. A query never blocks on its log.
 const QUEUE_SIZE: usize = 4_096;
-const LINES_A_SECOND: u32 = 10;
+const MAX_LINES_PER_SECOND: u32 = 10;
 const MAX_RECORD_BYTES: usize = 16 << 10;
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ pub(crate) struct Counts {
 }
 
 /// The statement that declares the log's stream.
-pub(crate) fn declaration(stream: &str, topic: &str) -> String {
+pub(crate) fn create_stream_sql(stream: &str, topic: &str) -> String {
     let cause = "cause ARRAY<STRING>";
     format!(
         "CREATE STREAM IF NOT EXISTS {stream} (logger STRING, level STRING, time BIGINT, message STRUCT<type INT, \
@@ -72,7 +72,7 @@ async fn write(mut incidents: mpsc::Receiver<(i64, Incident)>, topic: Option<(St
     let (mut second, mut lines) = (0, 0);
     while let Some((time, incident)) = incidents.recv().await {
         (second, lines) = (time / 1000, if time / 1000 == second { lines + 1 } else { 1 });
-        if lines <= LINES_A_SECOND {
+        if lines <= MAX_LINES_PER_SECOND {
             let record = incident.record.as_ref().map(|record| format!("; the record: {record}")).unwrap_or_default();
             warn!("{}", escape::line(&format!("{}: {}{record}", incident.logger, incident.message)));
         }

@@ -19,19 +19,19 @@ use tokio::task::JoinSet;
 
 use crate::query_response::{QueryResponse, DELIMITED, Event};
 use crate::config::PULL_LIMIT;
-use crate::forwarded::{Forwarded, PeerResponse};
-use crate::look_up::{FIRST_ROWS, LookUp, refusal};
+use crate::forwarded::{RemoteRows, PeerResponse};
+use crate::look_up::{FIRST_BATCH_ROWS, LookUp, to_api_error};
 use crate::node::Node;
 use crate::outbox::Outbox;
-use crate::plans::Pull;
+use crate::plans::PullPlan;
 use crate::api_error::{BAD_REQUEST, ApiError, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable};
 use crate::permissions;
 use crate::session::Arguments;
 
 /// The request property with the partitions of a forwarded query, which is not forwarded again.
-const PARTITIONS: &str = "request.ksql.query.pull.partitions";
+const PARTITIONS_PROPERTY: &str = "request.ksql.query.pull.partitions";
 /// The request property with the application id, in case another service has reused the address.
-const APPLICATION: &str = "request.ksql.query.pull.application";
+const APPLICATION_PROPERTY: &str = "request.ksql.query.pull.application";
 
 pub(crate) struct ForwardedPart {
     partitions: Vec<i32>,
@@ -39,31 +39,31 @@ pub(crate) struct ForwardedPart {
 }
 
 impl ForwardedPart {
-    pub(crate) fn of(arguments: &Arguments) -> Result<Option<ForwardedPart>> {
+    pub(crate) fn from_arguments(arguments: &Arguments) -> Result<Option<ForwardedPart>> {
         let property = |name| arguments.request_properties.as_ref()?.get(name);
-        let Some(list) = property(PARTITIONS) else { return Ok(None) };
+        let Some(list) = property(PARTITIONS_PROPERTY) else { return Ok(None) };
         let numbers = list.as_str().and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
-        let partitions = numbers.ok_or_else(|| ApiError::new(BAD_REQUEST, format!("{PARTITIONS} must be a comma-separated list of numbers.")))?;
-        Ok(Some(ForwardedPart { partitions, application: property(APPLICATION).and_then(|it| it.as_str()).map(str::to_owned) }))
+        let partitions = numbers.ok_or_else(|| ApiError::new(BAD_REQUEST, format!("{PARTITIONS_PROPERTY} must be a comma-separated list of numbers.")))?;
+        Ok(Some(ForwardedPart { partitions, application: property(APPLICATION_PROPERTY).and_then(|it| it.as_str()).map(str::to_owned) }))
     }
 }
 
 /// A globally unique name for the query that materializes the table.
-fn application(node: &Node, pull: &Pull) -> String {
+fn application(node: &Node, pull: &PullPlan) -> String {
     format!("{}/{}", node.kafka.cluster_id, pull.query.query.application_id)
 }
 
-fn permit(node: &Node, caller: &Caller) -> Result<shares::Share> {
+fn acquire_permit(node: &Node, caller: &Caller) -> Result<shares::Share> {
     let busy =
         || ApiError::new(TOO_MANY_REQUESTS, format!("Host is at concurrency limit for pull queries. Try again, or raise {PULL_LIMIT}."));
     node.slow_pulls.take(&caller.holder(), 1).ok_or_else(busy)
 }
 
 /// Runs a pull query. Forwarded requests carry the caller's credentials.
-pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<ForwardedPart>, caller: &Caller) -> Result<QueryResponse> {
+pub(crate) async fn run(node: &Node, pull: &Arc<PullPlan>, share: Option<ForwardedPart>, caller: &Caller) -> Result<QueryResponse> {
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
     let query = &pull.query;
-    permissions::on_topic(caller, AclOperation::Read, query.topic())?;
+    permissions::authorize_topic(caller, AclOperation::Read, query.topic())?;
     let streams = node.persistent.streams(&query.query).ok_or_else(|| {
         let error = node.persistent.seen(&query.query.id).errors.pop_back().map(|(_, error)| format!(": {error}"));
         unavailable(format_args!("the query {} does not run{}", query.query.id, error.unwrap_or_default()))
@@ -76,7 +76,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<ForwardedPa
         }
         Some(share) => share.partitions,
         None => {
-            let mut owners = streams.owners(&query.store).map_err(refusal)?;
+            let mut owners = streams.owners(&query.store).map_err(to_api_error)?;
             if let Some(keys) = query.keys() {
                 let wanted: BTreeSet<_> = keys.iter().map(|key| partition_for_key(key, owners.len())).collect_set();
                 owners.retain(|owner| wanted.contains(&owner.partition));
@@ -89,9 +89,9 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<ForwardedPa
             owners.iter().filter(|owner| owner.is_local).map(|owner| owner.partition).collect()
         }
     };
-    let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(refusal)?, &node.persistent.query_env.log);
-    let remote_rows = if remote.is_empty() { Forwarded::default() } else { ask_all(node, pull, remote, caller).await? };
-    let is_short = remote_rows.is_complete() && query.key_count().is_some_and(|keys| keys <= FIRST_ROWS);
+    let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(to_api_error)?, &node.persistent.query_env.log);
+    let remote_rows = if remote.is_empty() { RemoteRows::default() } else { forward_to_owners(node, pull, remote, caller).await? };
+    let is_short = remote_rows.is_complete() && query.key_count().is_some_and(|keys| keys <= FIRST_BATCH_ROWS);
     let mut look_up = LookUp {
         config: Arc::clone(&node.config),
         schema: Arc::clone(&query.schema),
@@ -109,7 +109,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<ForwardedPa
     if is_complete(&ready) {
         return Ok(QueryResponse { head, ready, more: None });
     }
-    let (mut permit, (outbox, more)) = (permit(node, caller)?, Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&query.schema))));
+    let (mut permit, (outbox, more)) = (acquire_permit(node, caller)?, Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&query.schema))));
     if is_short && !query.is_plain {
         let events = outbox.events.clone();
         (ready, look_up, permit) = blocking(move || Ok((look_up.first_rows(|| !events.is_closed())?, look_up, permit))).await?;
@@ -124,13 +124,13 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<ForwardedPa
     Ok(QueryResponse { head, ready, more: Some(more) })
 }
 
-async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32>>, caller: &Caller) -> Result<Forwarded> {
-    let _permit = permit(node, caller)?;
+async fn forward_to_owners(node: &Node, pull: &Arc<PullPlan>, remote: BTreeMap<String, Vec<i32>>, caller: &Caller) -> Result<RemoteRows> {
+    let _permit = acquire_permit(node, caller)?;
     let mut asking = JoinSet::new();
     for (server, partitions) in remote {
         node.counts.forwarded.fetch_add(1, Ordering::Relaxed);
         let partitions = partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-        let share = json!({ PARTITIONS: partitions, APPLICATION: application(node, pull) });
+        let share = json!({ PARTITIONS_PROPERTY: partitions, APPLICATION_PROPERTY: application(node, pull) });
         let body = json!({ "sql": pull.text, "properties": pull.properties, "requestProperties": share });
         let request = Request::post(format!("{}://{server}/query-stream", node.scheme))
             .header(ACCEPT, DELIMITED)
@@ -146,7 +146,7 @@ async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32
             Ok::<_, ApiError>((rows, peer))
         });
     }
-    let mut forwarded = Forwarded::default();
+    let mut forwarded = RemoteRows::default();
     while let Some(answer) = asking.join_next().await {
         let (rows, peer) = answer.map_err(|error| ApiError::new(SERVER_ERROR, error))??;
         forwarded.add(rows, peer);

@@ -13,16 +13,16 @@ use tokio::time::{sleep, timeout};
 
 use crate::query_response::{QueryResponse, COMPLETED, Event, LIMIT_REACHED};
 use crate::budgets::FileDemand;
-use crate::confinement::Confinement;
+use crate::confinement::QueryGuard;
 use crate::kafka::Kafka;
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::api_error::{BAD_STATEMENT, NOT_READY, ApiError, Result, SERVER_ERROR};
 use crate::permissions;
 
-const TOPIC_CHECK: Duration = Duration::from_secs(2);
+const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-fn refusal(error: StreamsError) -> ApiError {
+fn to_api_error(error: StreamsError) -> ApiError {
     let code = match error {
         StreamsError::Config(_) | StreamsError::Topology(_) => BAD_STATEMENT,
         StreamsError::Unavailable(_) => NOT_READY,
@@ -67,12 +67,12 @@ async fn check_topics(kafka: &Kafka, sources: &[Arc<Source>]) -> Result<()> {
 }
 
 /// Resolves when a source topic is deleted. Otherwise the query would just look idle.
-async fn topic_deleted(kafka: &Kafka, sources: &[Arc<Source>]) -> ApiError {
+async fn await_topic_deletion(kafka: &Kafka, sources: &[Arc<Source>]) -> ApiError {
     loop {
-        sleep(TOPIC_CHECK).await;
+        sleep(TOPIC_CHECK_INTERVAL).await;
         // Stale metadata from one broker must not end the query.
         if check_topics(kafka, sources).await.is_err() {
-            sleep(TOPIC_CHECK).await;
+            sleep(TOPIC_CHECK_INTERVAL).await;
             if let Err(gone @ ApiError { code: BAD_STATEMENT, .. }) = check_topics(kafka, sources).await {
                 return gone;
             }
@@ -81,7 +81,7 @@ async fn topic_deleted(kafka: &Kafka, sources: &[Arc<Source>]) -> ApiError {
 }
 
 /// Returns a log whose entries name the query. The engine calls every push query `transient`.
-fn naming(log: &ProcessingLog, id: String) -> ProcessingLog {
+fn log_with_query_id(log: &ProcessingLog, id: String) -> ProcessingLog {
     let log = Arc::clone(log);
     Arc::new(move |incident: Incident| log(Incident { logger: incident.logger.replacen("transient", &id, 1), ..incident }))
 }
@@ -97,13 +97,13 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     let name = query.sources.first().map(|source| source.name.to_string()).unwrap_or_default();
     let kind = if query.is_scalable { "SCALABLE_PUSH_QUERY".to_owned() } else { format!("transient_{name:.64}") };
     let topics: Vec<String> = query.sources.iter().map(|source| source.topic.clone()).collect();
-    topics.iter().try_for_each(|topic| permissions::on_topic(caller, AclOperation::Read, topic))?;
+    topics.iter().try_for_each(|topic| permissions::authorize_topic(caller, AclOperation::Read, topic))?;
     let slot = node.transients.admit(caller.holder(), &kind, text, Some(query.clone()), node.config.push_limit)?;
     check_topics(&node.kafka, &query.sources).await?;
     let query_env = &node.persistent.query_env;
-    let stateful_tasks = query_env.stateful_tasks(query.stateful_parts(), &query.sources).await;
+    let stateful_tasks = query_env.stateful_tasks(query.max_stateful_tasks(), &query.sources).await;
     let files =
-        node.config.budgets.files_of_client(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks })?;
+        node.config.budgets.reserve_client_files(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks })?;
     let schema = Arc::new(query.schema.clone());
     let (outbox, more) = Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&schema)));
     let left = AtomicU64::new(query.limit.map_or(u64::MAX, u64::from));
@@ -111,19 +111,19 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     if query.limit == Some(0) {
         outlet.close(Ok(()));
     }
-    let (rows, confinement) = (Arc::clone(&outlet), Confinement::new(&node.config, text, None));
+    let (rows, confinement) = (Arc::clone(&outlet), QueryGuard::new(&node.config, text, None));
     let id = format!("_confluent-ksql-{}{}", node.config.service_id, slot.transient.id);
-    let log = naming(&query_env.log, slot.transient.id.clone());
+    let log = log_with_query_id(&query_env.log, slot.transient.id.clone());
     let streams = Streams::new(id, |app| query.build(app, &log, Arc::new(move |row| rows.take(row))));
     let streams =
         query_env.configure_app(hosted(streams, confinement.clone()), properties_of(&query), &query.sources, |topic| query.from_beginning(topic));
     // Transient queries leave nothing in the cluster, so disable the dead letter queue.
     let streams = streams.property("errors.dead.letter.queue.topic.name", "");
-    let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(refusal)?;
+    let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(to_api_error)?;
     // The header tells the client that the query sees every record from now on.
     if !query.ends {
         let late = |_| ApiError::new(NOT_READY, "Timed out waiting for the query to start reading its topics.");
-        timeout(node.config.command_timeout, streams.running()).await.map_err(late)?.map_err(refusal)?;
+        timeout(node.config.command_timeout, streams.running()).await.map_err(late)?.map_err(to_api_error)?;
     }
     slot.transient.set_running();
     let head = Some((slot.transient.id.clone(), schema));
@@ -132,10 +132,10 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
         let ended = tokio::select! {
             () = outlet.outbox.events.closed() => Ok(()),
             () = outlet.ended.notified() => Ok(()),
-            ended = streams.ended() => ended.map_err(refusal),
-            ended = slot.transient.must_end() => ended,
-            denied = caller.until_revoked(AclOperation::Read, &topics) => Err(denied.into()),
-            gone = topic_deleted(&kafka, &sources) => Err(gone),
+            ended = streams.ended() => ended.map_err(to_api_error),
+            ended = slot.transient.await_end_request() => ended,
+            denied = caller.wait_until_revoked(AclOperation::Read, &topics) => Err(denied.into()),
+            gone = await_topic_deletion(&kafka, &sources) => Err(gone),
         };
         outlet.left.store(0, Ordering::Relaxed);
         confinement.give_up();

@@ -12,7 +12,7 @@ use ottla_service::shares::Share;
 use ottla_service::streamed::continue_body;
 use ottla_service::websocket::Message;
 use ottla_sql_formats::{Format, FormatSpec, Part, Serde, schema_of};
-use ottla_sql_functions::Charge;
+use ottla_sql_functions::MemoryReservation;
 use ottla_sql_language::{Column, LogicalSchema, Row, SqlType};
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -40,7 +40,7 @@ pub(crate) enum Event {
 
 /// The memory reservation that a large row holds until it is sent.
 pub(crate) struct RowReservation {
-    pub(crate) _charge: (Charge, Share),
+    pub(crate) _charge: (MemoryReservation, Share),
     /// Limits the query to one large row in flight.
     pub(crate) _turn: OwnedSemaphorePermit,
 }
@@ -60,7 +60,7 @@ pub(crate) struct QueryResponse {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Media {
+pub(crate) enum MediaType {
     /// A line for the columns, and one for each row.
     Delimited,
     /// The same in one array.
@@ -75,15 +75,15 @@ pub(crate) const DELIMITED: &str = "application/vnd.ksqlapi.delimited.v1";
 const OBJECTS: &str = "application/vnd.ksql.v1+json";
 const PROTOBUF: &str = "application/vnd.ksql.v1+protobuf";
 
-impl Media {
+impl MediaType {
     /// Negotiates the media type from `Accept`. `/query` has the older defaults.
-    pub(crate) fn accepted(headers: &HeaderMap, is_older_route: bool) -> Media {
-        let (for_json, usual) = if is_older_route { (Media::Objects, Media::Objects) } else { (Media::Array, Media::Delimited) };
+    pub(crate) fn negotiate(headers: &HeaderMap, is_older_route: bool) -> MediaType {
+        let (for_json, usual) = if is_older_route { (MediaType::Objects, MediaType::Objects) } else { (MediaType::Array, MediaType::Delimited) };
         let mut listed = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split([',', ';']));
         let known = listed.find_map(|name| match name.trim() {
-            DELIMITED => Some(Media::Delimited),
-            OBJECTS => Some(Media::Objects),
-            PROTOBUF => Some(Media::Protobuf),
+            DELIMITED => Some(MediaType::Delimited),
+            OBJECTS => Some(MediaType::Objects),
+            PROTOBUF => Some(MediaType::Protobuf),
             "application/json" => Some(for_json),
             _ => None,
         });
@@ -92,31 +92,31 @@ impl Media {
 
     fn name(self) -> &'static str {
         match self {
-            Media::Delimited => DELIMITED,
-            Media::Array => "application/json",
-            Media::Objects => OBJECTS,
-            Media::Protobuf => PROTOBUF,
+            MediaType::Delimited => DELIMITED,
+            MediaType::Array => "application/json",
+            MediaType::Objects => OBJECTS,
+            MediaType::Protobuf => PROTOBUF,
         }
     }
 }
 
 /// Bytes that are charged to the large-row budget until they are dropped.
-struct Charged(Vec<u8>, Option<RowReservation>);
+struct ReservedBytes(Vec<u8>, Option<RowReservation>);
 
-impl AsRef<[u8]> for Charged {
+impl AsRef<[u8]> for ReservedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
 }
 
-impl From<Charged> for Bytes {
-    fn from(charged: Charged) -> Bytes {
+impl From<ReservedBytes> for Bytes {
+    fn from(charged: ReservedBytes) -> Bytes {
         if charged.1.is_some() { Bytes::from_owner(charged) } else { charged.0.into() }
     }
 }
 
 struct BodyWriter {
-    media: Media,
+    media: MediaType,
     schema: Option<Arc<LogicalSchema>>,
     protobuf: Option<Serde>,
     /// Whether the last element's separator is written. Line-based clients need it at once.
@@ -128,15 +128,15 @@ struct BodyWriter {
 }
 
 impl BodyWriter {
-    fn new(media: Media, head: Option<(String, Arc<LogicalSchema>)>) -> Result<BodyWriter> {
+    fn new(media: MediaType, head: Option<(String, Arc<LogicalSchema>)>) -> Result<BodyWriter> {
         let mut writer =
             BodyWriter { media, schema: None, protobuf: None, is_separated: true, is_ended: false, out: Vec::with_capacity(512), charge: None };
-        let Some((id, schema)) = head else { return Ok(BodyWriter { media: Media::Delimited, ..writer }) };
-        writer.out.extend((media != Media::Delimited).then_some(b'['));
+        let Some((id, schema)) = head else { return Ok(BodyWriter { media: MediaType::Delimited, ..writer }) };
+        writer.out.extend((media != MediaType::Delimited).then_some(b'['));
         match media {
-            Media::Delimited | Media::Array => writer.element(|out| write_columns(out, &id, &schema.columns)),
-            Media::Objects => writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string() } })),
-            Media::Protobuf => {
+            MediaType::Delimited | MediaType::Array => writer.element(|out| write_columns(out, &id, &schema.columns)),
+            MediaType::Objects => writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string() } })),
+            MediaType::Protobuf => {
                 let columns: Vec<_> =
                     schema.columns.iter().map(|column| Column::value(column.name.clone(), column.sql_type.clone())).collect();
                 writer.protobuf = Some(Serde::new(&FormatSpec::new(Format::ProtobufNoSr), Part::Value, &columns, None)?);
@@ -148,16 +148,16 @@ impl BodyWriter {
         Ok(writer)
     }
 
-    fn separate(&mut self) {
+    fn write_separator(&mut self) {
         if !std::mem::replace(&mut self.is_separated, true) {
-            self.out.extend(if self.media == Media::Array { &b","[..] } else { b",\n" });
+            self.out.extend(if self.media == MediaType::Array { &b","[..] } else { b",\n" });
         }
     }
 
     fn element(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
-        self.separate();
+        self.write_separator();
         write(&mut self.out);
-        self.is_separated = self.media == Media::Delimited;
+        self.is_separated = self.media == MediaType::Delimited;
         self.out.extend(self.is_separated.then_some(b'\n'));
     }
 
@@ -165,7 +165,7 @@ impl BodyWriter {
         if self.is_ended {
             return;
         }
-        let (schema, has_objects, is_last) = (self.schema.clone(), matches!(self.media, Media::Objects | Media::Protobuf), event.is_last());
+        let (schema, has_objects, is_last) = (self.schema.clone(), matches!(self.media, MediaType::Objects | MediaType::Protobuf), event.is_last());
         let columns = schema.as_ref().map_or(&[][..], |schema| &schema.columns);
         match event {
             Event::Row(row) => match self.protobuf.as_ref().map(|serde| serde.to_bytes("", &row)) {
@@ -189,7 +189,7 @@ impl BodyWriter {
         }
         if is_last {
             self.is_ended = true;
-            self.out.extend((self.media != Media::Delimited).then_some(b']'));
+            self.out.extend((self.media != MediaType::Delimited).then_some(b']'));
         }
     }
 
@@ -199,10 +199,10 @@ impl BodyWriter {
 
     /// What was written since the last call. `ends_with_message` promises another element.
     fn take(&mut self, ends_with_message: bool) -> Bytes {
-        if ends_with_message && !self.is_ended && self.media != Media::Array {
-            self.separate();
+        if ends_with_message && !self.is_ended && self.media != MediaType::Array {
+            self.write_separator();
         }
-        Charged(std::mem::take(&mut self.out), self.charge.take()).into()
+        ReservedBytes(std::mem::take(&mut self.out), self.charge.take()).into()
     }
 }
 
@@ -223,13 +223,13 @@ fn write_object(out: &mut Vec<u8>, row: &Row, columns: &[Column], is_tombstone: 
 }
 
 /// The error for a query that died without a final event, so that it does not look complete.
-fn cut_off() -> Event {
+fn truncation_error() -> Event {
     Event::Failed(ApiError::new(SERVER_ERROR, "The query ended unexpectedly."))
 }
 
 impl QueryResponse {
     /// `ends_with_message` says that the query's last event has a final message or an error.
-    pub(crate) fn into_response(self, media: Media, ends_with_message: bool) -> Result<Response<Bytes>> {
+    pub(crate) fn into_response(self, media: MediaType, ends_with_message: bool) -> Result<Response<Bytes>> {
         let content_type = if self.head.is_some() { media.name() } else { "text/plain; charset=utf-8" };
         // The types of the columns can be much longer than the statement.
         let is_nested = self.head.as_ref().is_some_and(|(_, schema)| {
@@ -245,7 +245,7 @@ impl QueryResponse {
             while !writer.is_ended {
                 tokio::select! {
                     () = body.closed() => return,
-                    event = more.recv() => writer.write(event.unwrap_or_else(cut_off)),
+                    event = more.recv() => writer.write(event.unwrap_or_else(truncation_error)),
                 }
                 while writer.out.len() < CHUNK_BYTES
                     && writer.charge.is_none()
@@ -279,11 +279,11 @@ impl QueryResponse {
                 },
                 (event, _) => event,
             };
-            let text = match event.unwrap_or_else(cut_off) {
+            let text = match event.unwrap_or_else(truncation_error) {
                 Event::End(_) => return socket.send(Message::Close(1000, "done".to_owned())).await.unwrap_or(()),
-                Event::Failed(refusal) => return fail(&socket, refusal).await,
-                Event::Large(event, charge) => Charged(run_blocking(|| message_text(&event, columns)), Some(charge)),
-                event => Charged(message_text(&event, columns), None),
+                Event::Failed(refusal) => return close_with_error(&socket, refusal).await,
+                Event::Large(event, charge) => ReservedBytes(run_blocking(|| message_text(&event, columns)), Some(charge)),
+                event => ReservedBytes(message_text(&event, columns), None),
             };
             if socket.send(Message::Text(text.into())).await.is_err() {
                 return;
@@ -305,7 +305,7 @@ fn message_text(event: &Event, columns: &[Column]) -> Vec<u8> {
 }
 
 /// Closes a WebSocket with an error. The close frame truncates it, so a message is sent first.
-pub(crate) async fn fail(socket: &mpsc::Sender<Message>, refusal: ApiError) {
+pub(crate) async fn close_with_error(socket: &mpsc::Sender<Message>, refusal: ApiError) {
     let _ = socket.send(Message::Text(json!({ "error": refusal.message }).to_string().into())).await;
     let _ = socket.send(Message::Close(if refusal.code < SERVER_ERROR { 1003 } else { 1011 }, refusal.message)).await;
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::header::{ALLOW, HeaderValue, LOCATION};
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_service::caller::{AclOperation, Caller};
-use ottla_service::endpoint::{Failure, Monitored, Pending};
+use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::http_server::Api;
 use ottla_service::routes::{self, CHANGES, MAY_CHANGE, NoRoute, READS, Route, Rules, route};
@@ -46,12 +46,12 @@ const ROUTES: &[Route<Handler>] = &[
     route("GET", "ws/query", READS, Handler::WebSocket),
     route("POST", "inserts-stream", MAY_CHANGE.upload(), Handler::Inserts),
     route("POST", "close-query", CHANGES, Handler::CloseQuery),
-    route("POST", "ksql/terminate", CHANGES.needing(AclOperation::Alter), Handler::Terminate),
+    route("POST", "ksql/terminate", CHANGES.with_required_acl(AclOperation::Alter), Handler::Terminate),
     route("GET", "", READS, Handler::Root),
     route("GET", "info", READS, Handler::Info),
-    route("GET", "clusterStatus", READS.needing(AclOperation::Describe), Handler::ClusterStatus),
-    route("GET", "status", READS.needing(AclOperation::Describe), Handler::Statuses),
-    route("GET", "status/*/**", READS.needing(AclOperation::Describe), Handler::Status),
+    route("GET", "clusterStatus", READS.with_required_acl(AclOperation::Describe), Handler::ClusterStatus),
+    route("GET", "status", READS.with_required_acl(AclOperation::Describe), Handler::Statuses),
+    route("GET", "status/*/**", READS.with_required_acl(AclOperation::Describe), Handler::Status),
     route("GET", "is_valid_property/*/**", READS, Handler::IsValidProperty),
     // As in ksqlDB, a load balancer needs no login.
     route("GET", "healthcheck", READS.open(), Handler::HealthCheck),
@@ -76,7 +76,7 @@ fn segments(path: &str) -> Vec<&str> {
 
 impl Rest {
     async fn respond(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
-        let (node, uri, caller) = (&self.node, request.uri().clone(), Caller::of(&request));
+        let (node, uri, caller) = (&self.node, request.uri().clone(), Caller::from_request(&request));
         if *node.stopping.borrow() {
             return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."));
         }
@@ -93,8 +93,8 @@ impl Rest {
         let operand = || percent_decode_str(&path[1..].join("/")).decode_utf8_lossy().into_owned();
         // The futures of the other routes are boxed, so that a look-up does not pay for their size.
         let entity = match handler {
-            Handler::Query { is_older_route } => return select::over_http(node, &request, is_older_route).await,
-            Handler::WebSocket => return select::over_websocket(node, &mut request),
+            Handler::Query { is_older_route } => return select::handle_http(node, &request, is_older_route).await,
+            Handler::WebSocket => return select::handle_websocket(node, &mut request),
             Handler::Inserts => return Box::pin(inserts::stream(node, &mut request)).await,
             Handler::CloseQuery => {
                 let CloseQuery { query_id } = read_body(request.body())?;
@@ -116,7 +116,7 @@ impl Rest {
                 *response.status_mut() = if health["isHealthy"] == true { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
                 return Ok(response);
             }
-            Handler::Statements => Box::pin(statements::answer(node, request.body(), caller)).await?,
+            Handler::Statements => Box::pin(statements::handle_request(node, request.body(), caller)).await?,
             Handler::Terminate => Box::pin(termination::terminate(node, request.body(), &caller)).await?,
             Handler::Info => health::info(node),
             Handler::ClusterStatus => Box::pin(health::cluster_status(node)).await,
@@ -141,7 +141,7 @@ impl Api for Rest {
     }
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
-        ApiError::of_status(status, message).into_response()
+        ApiError::from_status(status, message).into_response()
     }
 
     fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
@@ -153,7 +153,7 @@ impl Api for Rest {
     }
 }
 
-impl Monitored for Rest {
+impl MonitoredServer for Rest {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         Box::pin(health::metrics(&self.node, format))
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_sql_functions::{LARGE_ROWS_BYTES, ROW_BYTES, ROW_TIMEOUT};
 use ottla_streams::StreamsError;
 
-use crate::budgets::QUERY_BYTES;
+use crate::budgets::QUERY_BYTES_KEY;
 
 /// After this much uptime a query counts as recovered, unless the same failure recurs.
 const RECOVERED_AFTER: Duration = Duration::from_secs(600);
@@ -20,7 +20,7 @@ pub(crate) struct RestartPolicy {
 
 impl RestartPolicy {
     /// Records a failure, and returns whether automatic restarts must stop.
-    pub(crate) fn must_wait(&mut self, failure: &StreamsError, ran_for: Duration, leaves_repeats: bool) -> bool {
+    pub(crate) fn should_stop_restarting(&mut self, failure: &StreamsError, ran_for: Duration, restart_would_duplicate: bool) -> bool {
         // Streams passes the error of a closure on as text.
         let names = |keys: [&str; 2]| keys.iter().any(|key| failure.to_string().contains(key));
         if matches!(failure, StreamsError::Unavailable(_)) {
@@ -28,11 +28,11 @@ impl RestartPolicy {
         }
         let is_repeated = self.last.replace(failure.clone()).is_some_and(|last| last == *failure || ran_for < RECOVERED_AFTER);
         match failure {
-            _ if names([ROW_BYTES, QUERY_BYTES]) => true,
+            _ if names([ROW_BYTES, QUERY_BYTES_KEY]) => true,
             // A timeout or an exhausted shared budget may be transient.
             _ if names([ROW_TIMEOUT, LARGE_ROWS_BYTES]) => is_repeated,
-            StreamsError::Record { .. } => leaves_repeats,
-            _ => leaves_repeats && is_repeated,
+            StreamsError::Record { .. } => restart_would_duplicate,
+            _ => restart_would_duplicate && is_repeated,
         }
     }
 }
@@ -43,9 +43,9 @@ mod tests {
 
     #[test]
     fn query_restarts_unless_it_keeps_writing_duplicates() {
-        let waits = |failure: &dyn Fn(usize) -> StreamsError, leaves_repeats| {
+        let waits = |failure: &dyn Fn(usize) -> StreamsError, restart_would_duplicate| {
             let mut retries = RestartPolicy::default();
-            [0, 1].map(|partition| retries.must_wait(&failure(partition), Duration::ZERO, leaves_repeats))
+            [0, 1].map(|partition| retries.should_stop_restarting(&failure(partition), Duration::ZERO, restart_would_duplicate))
         };
         let refused = |_| StreamsError::Cluster("the changelog is not authorized".to_owned());
         assert_eq!(waits(&refused, true), [false, true]);

@@ -11,33 +11,33 @@ use ottla_sql::Select;
 use ottla_sql_language::ast::{ExprKind, Query, SelectItem, SourceKind, Statement};
 use percent_encoding::percent_decode_str;
 
-use crate::query_response::{QueryResponse, Media, fail};
+use crate::query_response::{QueryResponse, MediaType, close_with_error};
 use crate::node::Node;
-use crate::plans::Pull;
+use crate::plans::PullPlan;
 use crate::pull::ForwardedPart;
 use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result, blocking};
-use crate::session::{Arguments, Session, read_body, statements_of};
+use crate::session::{Arguments, Session, read_body, split_statements};
 use crate::{print, pull, push, permissions};
 
 /// Requests below this size are parsed inline without delaying others.
-const SHORT_REQUEST: usize = 4_096;
+const MAX_INLINE_REQUEST_BYTES: usize = 4_096;
 
-pub(crate) async fn over_http(node: &Arc<Node>, request: &Request<Bytes>, is_older_route: bool) -> Result<Response<Bytes>> {
-    let (answer, ends_with_message) = start(node, request.body(), &Caller::of(request)).await?;
-    answer.into_response(Media::accepted(request.headers(), is_older_route), ends_with_message)
+pub(crate) async fn handle_http(node: &Arc<Node>, request: &Request<Bytes>, is_older_route: bool) -> Result<Response<Bytes>> {
+    let (answer, ends_with_message) = start(node, request.body(), &Caller::from_request(request)).await?;
+    answer.into_response(MediaType::negotiate(request.headers(), is_older_route), ends_with_message)
 }
 
-pub(crate) fn over_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
+pub(crate) fn handle_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
     let parameter = request.uri().query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("request="));
     let parameter = parameter.ok_or_else(|| ApiError::new(BAD_REQUEST, "missing request parameter"))?;
     let body: Vec<u8> = percent_decode_str(&parameter.replace('+', " ")).collect();
     let (response, socket) =
         websocket::accept(request).ok_or_else(|| ApiError::new(BAD_REQUEST, "This route needs a WebSocket; without one, use /query."))?;
-    let (node, caller) = (Arc::clone(node), Caller::of(request));
+    let (node, caller) = (Arc::clone(node), Caller::from_request(request));
     tokio::spawn(async move {
         match start(&node, &body, &caller).await {
             Ok((answer, _)) => answer.send_to(socket).await,
-            Err(refusal) => fail(&socket, refusal).await,
+            Err(refusal) => close_with_error(&socket, refusal).await,
         }
     });
     Ok(response)
@@ -51,22 +51,22 @@ async fn start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(QueryR
     // Boxed, so that a query with a plan does not pay for the size of this future.
     let started = Box::pin(plan_and_start(node, body, caller));
     // Variables can make a short request long, and JSON may escape their dollar signs.
-    let is_short = body.len() < SHORT_REQUEST && !body.contains(&b'$') && !body.windows(2).any(|pair| pair == b"\\u");
+    let is_short = body.len() < MAX_INLINE_REQUEST_BYTES && !body.contains(&b'$') && !body.windows(2).any(|pair| pair == b"\\u");
     if is_short { started.await } else { poll_blocking(started).await }
 }
 
 async fn plan_and_start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(QueryResponse, bool)> {
     let arguments: Arguments = read_body(body)?;
-    let session = Session::of(&arguments, &node.config, caller.clone())?;
+    let session = Session::from_request(&arguments, &node.config, caller.clone())?;
     let script = arguments.sql.as_deref().unwrap_or_default();
-    let share = ForwardedPart::of(&arguments)?;
+    let share = ForwardedPart::from_arguments(&arguments)?;
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
-    if let Some(pull) = node.view().plans.of_statement(script.trim_ascii(), &session.properties) {
+    if let Some(pull) = node.view().plans.find_by_statement(script.trim_ascii(), &session.properties) {
         return pull::run(node, &pull, share, caller).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
     }
-    let text = match &statements_of(script)?[..] {
+    let text = match &split_statements(script)?[..] {
         [only] => only.text,
         all => {
             return Err(
@@ -108,14 +108,14 @@ async fn select(
 ) -> Result<(QueryResponse, bool)> {
     let query = Arc::clone(&statement);
     for join in &query.joins {
-        node.view_with(&join.relation.source.name).await;
+        node.view_with_source(&join.relation.source.name).await;
     }
-    let view = node.view_with(&query.from.source.name).await;
+    let view = node.view_with_source(&query.from.source.name).await;
     let (topics, properties, caller) = (node.kafka.topics(), session.properties, &session.caller);
     let is_lookup = query.is_pull() && view.engine.source(&query.from.source.name).is_some_and(|source| source.kind == SourceKind::Table);
     // Planning a short lookup is fast unless it needs the registry or evaluates calls.
     let is_quick = is_lookup
-        && text.len() < SHORT_REQUEST
+        && text.len() < MAX_INLINE_REQUEST_BYTES
         && !has_calls(&query)
         && view.engine.source(&query.from.source.name).is_some_and(|it| !it.key_format.format.uses_registry());
     let (engine, overrides) = (node.engine_of(caller, &view.engine)?, properties.clone());
@@ -124,7 +124,7 @@ async fn select(
         Select::Transient(query) => return poll_blocking(push::start(node, caller, query, text)).await.map(|answer| (answer, true)),
         Select::Pull(query) => query,
     };
-    let pull = Arc::new(Pull { query, text: text.to_owned(), properties });
+    let pull = Arc::new(PullPlan { query, text: text.to_owned(), properties });
     view.plans.keep(Some(body).filter(|_| share.is_none()), &statement, &pull);
     pull::run(node, &pull, share, caller).await.map(|answer| (answer, false))
 }

@@ -21,8 +21,8 @@ use crate::commands::CommandTopic;
 use crate::config::{Config, InheritedSecurity, ListenerConfig};
 use crate::connectors::Connectors;
 use crate::kafka::Kafka;
-use crate::node::{Counts, Node, CatalogView};
-use crate::persistent::{Persistent, QueryEnv, declared_topics};
+use crate::node::{ServerCounters, Node, CatalogView};
+use crate::persistent::{QuerySupervisor, QueryEnv, declared_topics};
 use crate::api_error::{ApiError, SHUTTING_DOWN};
 use crate::registries::Registries;
 use crate::rest::Rest;
@@ -40,12 +40,12 @@ pub struct StartError {
 /// A server that is ready for clients. Dropping it closes its ports at once.
 pub struct Server {
     urls: Vec<String>,
-    persistent: Arc<Persistent>,
+    persistent: Arc<QuerySupervisor>,
     /// `None` for a server with a queries file.
-    served: Option<Served>,
+    served: Option<ServingState>,
 }
 
-struct Served {
+struct ServingState {
     node: Arc<Node>,
     following: JoinHandle<()>,
     serving: JoinHandle<()>,
@@ -87,7 +87,7 @@ impl Server {
 
     /// Returns when a client has ended the service with `/ksql/terminate`.
     pub async fn terminated(&self) {
-        let Some(Served { node, .. }) = &self.served else { return std::future::pending().await };
+        let Some(ServingState { node, .. }) = &self.served else { return std::future::pending().await };
         let mut progress = node.commands.progress.subscribe();
         while !node.commands.ledger().is_terminated && progress.changed().await.is_ok() {}
         let _turn = node.commands.writing.lock().await;
@@ -97,7 +97,7 @@ impl Server {
     /// Commits, leaves the groups and closes the ports.
     pub async fn stop(mut self) {
         info!("Server shutting down");
-        if let Some(Served { node, following, serving, close_ports }) = &mut self.served {
+        if let Some(ServingState { node, following, serving, close_ports }) = &mut self.served {
             end_requests(node);
             drop(close_ports.take());
             let _ = serving.await;
@@ -115,7 +115,7 @@ fn end_requests(node: &Node) {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if let Some(Served { node, following, serving, .. }) = &self.served {
+        if let Some(ServingState { node, following, serving, .. }) = &self.served {
             end_requests(node);
             [following, serving].into_iter().for_each(JoinHandle::abort);
         }
@@ -176,7 +176,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         Engine::new(&config.engine, registry.clone())?.with_budgets(config.budgets.client_rows.clone(), config.budgets.persistent_rows.clone());
     let bound = if config.queries_file.is_none() { Some(bind(&mut ports, &config).await?) } else { None };
     let pool = StreamsPool::connect(config.streams.clone(), std::thread::available_parallelism().map_or(1, usize::from)).await?;
-    let (kafka, counts) = (Kafka::connect(&config.streams).await?, Counts::default());
+    let (kafka, counts) = (Kafka::connect(&config.streams).await?, ServerCounters::default());
     let loaded = match bound {
         Some(bound) => Some((bound, CommandTopic::load(&kafka, &config, engine.clone()).await?)),
         None => None,
@@ -185,7 +185,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     let address = loaded.as_ref().map(|(bound, _)| bound.address.clone());
     let command_topic = loaded.as_ref().map(|(_, (commands, _))| commands.topic_id());
     let query_env = QueryEnv::new(Arc::clone(&config), kafka.clone(), registry.clone(), pool, log, address, command_topic);
-    let mut server = Server { urls: Vec::new(), persistent: Arc::new(Persistent::new(query_env)), served: None };
+    let mut server = Server { urls: Vec::new(), persistent: Arc::new(QuerySupervisor::new(query_env)), served: None };
     let Some((BoundPorts { listeners, urls, scheme, address, peers }, (commands, position))) = loaded else {
         if kafka.describe(&config.command_topic()).await?.is_some() {
             bail!(
@@ -198,7 +198,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         let load = move || headless::load(config.queries_file.as_deref().unwrap_or_default(), engine, &kafka, &config, &groups);
         let engine = tokio::task::spawn_blocking(load).await??;
         for query in engine.queries().filter(|query| !query.has_own_guarantee) {
-            warn!("{}", guarantee::warning(&query.id, "it is in a queries file, where the server cannot store that decision"));
+            warn!("{}", guarantee::at_least_once_warning(&query.id, "it is in a queries file, where the server cannot store that decision"));
         }
         server.persistent.reconcile(engine.queries().map(|query| (Arc::clone(query), false, 0)).collect(), &declared_topics(&engine));
         return Ok(server);
@@ -227,10 +227,10 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     let following = tokio::spawn(async move { follower.commands.follow(position, |ledger| follower.follow(ledger)).await });
     let api = Arc::new(Rest { node: Arc::clone(&node) });
     let serving = tokio::spawn(http_server::serve(api, ports.options, listeners, Box::pin(async { _ = closed.await })));
-    (server.urls, server.served) = (urls, Some(Served { node: Arc::clone(&node), following, serving, close_ports: Some(close_ports) }));
+    (server.urls, server.served) = (urls, Some(ServingState { node: Arc::clone(&node), following, serving, close_ports: Some(close_ports) }));
     let (log, is_new) = (&node.config.processing_log, node.commands.ledger().counted == 0);
     if let Some((stream, topic)) = log.stream.as_ref().zip(log.topic.as_ref()).filter(|_| is_new) {
-        statements::run(&node, &processing_log::declaration(stream, topic), Session::default())
+        statements::run(&node, &processing_log::create_stream_sql(stream, topic), Session::default())
             .await
             .context("cannot declare the processing log's stream")?;
     }

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::config::{Config, STREAMS, SUBSTITUTION};
+use crate::config::{Config, STREAMS_PREFIX, SUBSTITUTION_KEY};
 use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result};
 
 const MAX_STATEMENTS: usize = 10_000;
@@ -55,27 +55,27 @@ pub(crate) fn read_body<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     })
 }
 
-fn texts(values: &Option<BTreeMap<String, Value>>) -> impl Iterator<Item = (&String, String)> {
+fn stringify_values(values: &Option<BTreeMap<String, Value>>) -> impl Iterator<Item = (&String, String)> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     values.iter().flatten().filter(|(_, value)| !value.is_null()).map(move |(name, value)| (name, text(value)))
 }
 
 fn short_name(name: &str) -> &str {
-    session_property(name).unwrap_or_else(|| name.strip_prefix(STREAMS).unwrap_or(name))
+    session_property(name).unwrap_or_else(|| name.strip_prefix(STREAMS_PREFIX).unwrap_or(name))
 }
 
 /// Refuses a property that no request may set.
 pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
-    match denial(name, config) {
+    match denial_reason(name, config) {
         Some(denial) => Err(ApiError::new(BAD_REQUEST, denial)),
-        None if name == SUBSTITUTION || session_property(name).is_some() => Ok(()),
+        None if name == SUBSTITUTION_KEY || session_property(name).is_some() => Ok(()),
         // The property is not settable, so this fails with the reason.
         None => check_property(name, "").map_err(|error| ApiError::new(BAD_REQUEST, error.message)),
     }
 }
 
 /// Returns why a request may not override this property, if it may not.
-fn denial(name: &str, config: &Config) -> Option<String> {
+fn denial_reason(name: &str, config: &Config) -> Option<String> {
     let short = short_name(name);
     let is_listed = config.denied_overrides.iter().any(|denied| short_name(denied) == short);
     let is_of_server = !short.starts_with("ksql.") && SERVER_ONLY.iter().any(|part| short.contains(part));
@@ -94,20 +94,20 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn of(arguments: &Arguments, config: &Config, caller: Caller) -> Result<Session> {
+    pub(crate) fn from_request(arguments: &Arguments, config: &Config, caller: Caller) -> Result<Session> {
         let mut session = Session { caller, ..Session::default() };
-        for (name, value) in texts(&arguments.properties) {
+        for (name, value) in stringify_values(&arguments.properties) {
             session.set(name, &value, config).map_err(|refusal| ApiError::new(BAD_REQUEST, refusal.message))?;
         }
-        texts(&arguments.session_variables).for_each(|(name, value)| session.variables.define(name, value));
+        stringify_values(&arguments.session_variables).for_each(|(name, value)| session.variables.define(name, value));
         Ok(session)
     }
 
     fn set(&mut self, name: &str, value: &str, config: &Config) -> Result<()> {
-        if let Some(denial) = denial(name, config) {
+        if let Some(denial) = denial_reason(name, config) {
             return Err(ApiError::new(BAD_STATEMENT, denial));
         }
-        if name == SUBSTITUTION {
+        if name == SUBSTITUTION_KEY {
             let invalid =
                 |_| SqlError::new(format!("Invalid value {value} for configuration {name}: Expected value to be either true or false"));
             self.substitutes = Some(value.trim().to_ascii_lowercase().parse().map_err(invalid)?);
@@ -120,7 +120,7 @@ impl Session {
     }
 
     fn unset(&mut self, name: &str) {
-        self.substitutes = self.substitutes.filter(|_| name != SUBSTITUTION);
+        self.substitutes = self.substitutes.filter(|_| name != SUBSTITUTION_KEY);
         self.properties.retain(|known, _| short_name(known) != short_name(name));
     }
 
@@ -154,7 +154,7 @@ impl Session {
 }
 
 /// Splits a script into statements and checks their syntax.
-pub(crate) fn statements_of(script: &str) -> Result<Vec<StatementText<'_>>> {
+pub(crate) fn split_statements(script: &str) -> Result<Vec<StatementText<'_>>> {
     let pieces: Vec<_> = split(script).into_iter().filter(|piece| !piece.text.is_empty()).collect();
     if pieces.len() > MAX_STATEMENTS {
         return Err(ApiError::new(
@@ -165,7 +165,7 @@ pub(crate) fn statements_of(script: &str) -> Result<Vec<StatementText<'_>>> {
     // Statements with variables, as in `LIMIT ${n}`, may parse only after substitution.
     for piece in pieces.iter().filter(|piece| !piece.text.contains("${")) {
         piece.check_syntax(Grammar::Server).map_err(|error| {
-            let place = error.place.map(|place| within(piece.place, place));
+            let place = error.place.map(|place| relative_span(piece.place, place));
             ApiError::from(SqlError { place, ..error }).about(piece.text)
         })?;
     }
@@ -173,7 +173,7 @@ pub(crate) fn statements_of(script: &str) -> Result<Vec<StatementText<'_>>> {
 }
 
 /// Makes a span in the script relative to its statement.
-fn within(statement: Span, Span { start, end, line, column }: Span) -> Span {
+fn relative_span(statement: Span, Span { start, end, line, column }: Span) -> Span {
     let column = if line == statement.line { column + 1 - statement.column } else { column };
     Span { start: start - statement.start, end: end - statement.start, line: line + 1 - statement.line, column }
 }

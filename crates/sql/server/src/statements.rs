@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_resource_limits::poll_blocking;
 use ottla_service::caller::Caller;
-use ottla_sql::{Applied, Engine, PersistentQuery, Plan, Sandbox, Start};
+use ottla_sql::{AppliedCommand, Engine, PersistentQuery, Plan, DryRunTopics, QueryStartParams};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::mask_secrets;
 use serde_json::{Value, json};
@@ -20,8 +20,8 @@ use crate::connectors::warning;
 use crate::ledger::{Action, EntryOutcome};
 use crate::node::Node;
 use crate::persistent::declared_topics;
-use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, BEHIND, ApiError, Result, WRONG_ROUTE, blocking};
-use crate::session::{Arguments, Session, read_body, statements_of};
+use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, CATCH_UP_TIMEOUT, ApiError, Result, WRONG_ROUTE, blocking};
+use crate::session::{Arguments, Session, read_body, split_statements};
 use crate::{assertions, describe, first_offsets, inserts, permissions};
 
 /// How long a statement waits for its query to read its topics.
@@ -31,7 +31,7 @@ const RACE_BACKOFF: Duration = Duration::from_millis(20);
 /// A request runs no further statement once its entities have this size.
 const MAX_ANSWER_BYTES: usize = 16 << 20;
 
-pub(crate) async fn answer(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
+pub(crate) async fn handle_request(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
     poll_blocking(read_and_run(node, body, caller)).await
 }
 
@@ -41,11 +41,11 @@ async fn read_and_run(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<V
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
-    run(node, script, Session::of(&arguments, &node.config, caller)?).await.map(Value::from)
+    run(node, script, Session::from_request(&arguments, &node.config, caller)?).await.map(Value::from)
 }
 
 pub(crate) async fn run(node: &Arc<Node>, script: &str, mut session: Session) -> Result<Vec<Value>> {
-    let texts: Vec<_> = statements_of(script)?.into_iter().map(|piece| piece.text.to_owned()).collect();
+    let texts: Vec<_> = split_statements(script)?.into_iter().map(|piece| piece.text.to_owned()).collect();
     // Best effort: reads may be stale. A change catches up again, and is rejected if that fails.
     let _ = timeout(Duration::from_secs(1), node.commands.catch_up()).await;
     if texts.len() > 1 {
@@ -109,22 +109,22 @@ fn check_kind(statement: &Statement) -> Result<()> {
 }
 
 /// The push query that the statement terminates, if it does.
-fn terminated_push(node: &Node, statement: &Statement) -> Option<Arc<crate::transients::Transient>> {
+fn push_query_to_terminate(node: &Node, statement: &Statement) -> Option<Arc<crate::transients::Transient>> {
     if let Statement::Terminate(Some(id)) = statement { node.transients.find(&id.name) } else { None }
 }
 
 fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
     let (mut engine, topics) = (node.engine_of(&session.caller, &node.view().engine)?, node.kafka.topics());
-    let (sandbox, mut ended) = (Sandbox::over(&topics), Vec::new());
+    let (sandbox, mut ended) = (DryRunTopics::new(&topics), Vec::new());
     for text in texts {
         let (text, statement) = session.prepare(text, &engine, &node.config)?;
         let mut step = || {
             check_kind(&statement)?;
             permissions::check_statement(&session.caller, &engine, &statement)?;
             match &statement {
-                _ if session.apply_local(&statement, &node.config)? || terminated_push(node, &statement).is_some() => {}
+                _ if session.apply_local(&statement, &node.config)? || push_query_to_terminate(node, &statement).is_some() => {}
                 _ if is_command(&statement) => {
-                    if !session.caller.may_do_all() {
+                    if !session.caller.is_unrestricted() {
                         permissions::check_plan(&session.caller, &engine, &engine.plan(&statement, &text, &session.properties, &sandbox)?)?;
                     }
                     let applied = engine.dry_run(&statement, &text, &session.properties, &sandbox)?;
@@ -133,7 +133,7 @@ fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
                 }
                 Statement::InsertValues(insert) => _ = engine.insert_values(insert, &session.properties, node.kafka.clock.now_ms())?,
                 Statement::Describe { name, .. } => _ = describe::find_source(&engine, name)?,
-                Statement::DescribeFunction(name) => _ = describe::one_function(name)?,
+                Statement::DescribeFunction(name) => _ = describe::describe_function(name)?,
                 Statement::Explain { statement, text } => _ = engine.explain(statement, text, &session.properties, &sandbox)?,
                 _ => {}
             }
@@ -145,7 +145,7 @@ fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
 }
 
 /// Refuses the id of a query that has ended, because its group and state may still be there.
-fn check_id(node: &Node, applied: &Applied, also_ended: &[String]) -> Result<()> {
+fn check_id(node: &Node, applied: &AppliedCommand, also_ended: &[String]) -> Result<()> {
     match &applied.started {
         Some(query) if node.commands.ledger().retired.contains(&query.application_id) || also_ended.contains(&query.application_id) => {
             Err(ApiError::new(
@@ -159,7 +159,7 @@ fn check_id(node: &Node, applied: &Applied, also_ended: &[String]) -> Result<()>
 
 async fn execute(node: &Arc<Node>, text: &str, session: &mut Session) -> Result<Option<Value>> {
     let (text, statement) = session.prepare(text, &node.view().engine, &node.config)?;
-    let entity = carry_out(node, statement, &text, session).await.map_err(|refusal| refusal.about(&text))?;
+    let entity = execute_parsed(node, statement, &text, session).await.map_err(|refusal| refusal.about(&text))?;
     Ok(entity.and_then(|mut entity| {
         let fields = entity.as_object_mut()?;
         fields.entry("statementText").or_insert_with(|| mask_secrets(&text).into());
@@ -168,14 +168,14 @@ async fn execute(node: &Arc<Node>, text: &str, session: &mut Session) -> Result<
     }))
 }
 
-async fn carry_out(node: &Arc<Node>, statement: Statement, text: &str, session: &mut Session) -> Result<Option<Value>> {
+async fn execute_parsed(node: &Arc<Node>, statement: Statement, text: &str, session: &mut Session) -> Result<Option<Value>> {
     check_kind(&statement)?;
     let caller = &session.caller.clone();
     permissions::check_statement(caller, &node.view().engine, &statement)?;
     if session.apply_local(&statement, &node.config)? {
         return Ok(None);
     }
-    if let Some(transient) = terminated_push(node, &statement) {
+    if let Some(transient) = push_query_to_terminate(node, &statement) {
         permissions::check_owner(caller, &transient)?;
         transient.end(Ok(()));
         caller.changed(text);
@@ -185,9 +185,9 @@ async fn carry_out(node: &Arc<Node>, statement: Statement, text: &str, session: 
         _ if is_command(&statement) => command(node, text, session).await?,
         Statement::InsertValues(insert) => return inserts::insert_values(node, insert, session).await.map(|()| None),
         Statement::List(listing) => describe::list(node, listing, session).await?,
-        Statement::Describe { name, extended } => describe::one_source(node, caller, &name, extended).await?,
+        Statement::Describe { name, extended } => describe::describe_source(node, caller, &name, extended).await?,
         Statement::DescribeAll { kind, extended } => describe::all_sources(node, caller, kind, extended).await,
-        Statement::DescribeFunction(name) => describe::one_function(&name)?,
+        Statement::DescribeFunction(name) => describe::describe_function(&name)?,
         Statement::DescribeConnector(name) => describe::connector(node, caller, &name.name).await?,
         Statement::ExplainQuery(id) => describe::query(node, caller, &id)?,
         Statement::Explain { statement, text } => {
@@ -211,22 +211,22 @@ async fn carry_out(node: &Arc<Node>, statement: Statement, text: &str, session: 
             node.connectors.of(caller).drop(&name.name, if_exists).await.inspect(|_| caller.changed(text))?
         }
         Statement::AssertTopic { topic, exists, properties, timeout } => {
-            assertions::topic(node, &topic, exists, &properties, timeout).await?
+            assertions::assert_topic(node, &topic, exists, &properties, timeout).await?
         }
-        Statement::AssertSchema { subject, id, exists, timeout } => assertions::schema(node, caller, subject, id, exists, timeout).await?,
+        Statement::AssertSchema { subject, id, exists, timeout } => assertions::assert_schema(node, caller, subject, id, exists, timeout).await?,
         _ => return Err(ApiError::new(BAD_STATEMENT, "This statement is only allowed in the shell or in a test file.")),
     }))
 }
 
 /// A plan whose topic and subjects exist.
-struct Performed {
+struct ProvisionedPlan {
     plan: Arc<Plan>,
     created: Vec<String>,
 }
 
 /// Reparses (a type may have changed) and plans a statement, then creates its topic and subjects.
 /// Returns `None` if the topic was created concurrently.
-fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, properties, .. }: &Session) -> Result<Option<Performed>> {
+fn plan_and_provision(node: &Node, mut engine: Engine, text: &str, Session { caller, properties, .. }: &Session) -> Result<Option<ProvisionedPlan>> {
     let topics = node.kafka.topics();
     let statement = engine.parse(text)?;
     // This engine may be newer than the one that the statement was checked with.
@@ -239,7 +239,7 @@ fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, proper
         check_id(node, &applied, &[])?;
         // A query stored without enough resources could displace an older one at the next start.
         if let Some(query) = applied.started.as_ref().filter(|query| known.query(&query.id).is_none()) {
-            Handle::current().block_on(node.persistent.query_env.take_files(&mut FilePermits::default(), query))?;
+            Handle::current().block_on(node.persistent.query_env.reserve_files(&mut FilePermits::default(), query))?;
         }
         if let Some(query) = &applied.started {
             Handle::current().block_on(record_start(node, &mut plan, query, known.query(&query.id).map(|old| &**old)));
@@ -249,7 +249,7 @@ fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, proper
             performed => performed?,
         }
     }
-    Ok(Some(Performed { plan: Arc::new(plan), created: topics.created() }))
+    Ok(Some(ProvisionedPlan { plan: Arc::new(plan), created: topics.created() }))
 }
 
 /// Stores the query's processing guarantee and starting offsets in its command.
@@ -260,21 +260,21 @@ async fn record_start(node: &Node, plan: &mut Plan, query: &PersistentQuery, rep
         plan.warnings.push(warning);
     }
     let ends = match replaced {
-        Some(old) => first_offsets::stored(old).cloned(),
+        Some(old) => first_offsets::stored_offsets(old).cloned(),
         // After a failure, the query begins where its sources end when it starts.
-        None => first_offsets::current(&node.kafka, query, decision.is_exactly_once).await.ok(),
+        None => first_offsets::fetch_current(&node.kafka, query, decision.is_exactly_once).await.ok(),
     };
-    plan.command.start = Some(Start { is_exactly_once: decision.is_exactly_once, ends });
+    plan.command.start = Some(QueryStartParams { is_exactly_once: decision.is_exactly_once, ends });
 }
 
 async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Value> {
     let turn = node.commands.writing.lock().await;
     let mut performed = Vec::new();
-    let (plan, offset, applied) = match store(node, text, session, &mut performed).await {
+    let (plan, offset, applied) = match append_command(node, text, session, &mut performed).await {
         Ok(StoreOutcome::NoOp(plan)) => return Ok(warning(plan.warnings.join(" "))),
         Ok(StoreOutcome::Accepted { plan, offset, applied }) => (plan, offset, applied),
         Err(refusal) => {
-            if refusal.code != BEHIND {
+            if refusal.code != CATCH_UP_TIMEOUT {
                 roll_back(node, performed).await;
             }
             return Err(refusal);
@@ -307,11 +307,11 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
 
 enum StoreOutcome {
     NoOp(Arc<Plan>),
-    Accepted { plan: Arc<Plan>, offset: i64, applied: Applied },
+    Accepted { plan: Arc<Plan>, offset: i64, applied: AppliedCommand },
 }
 
 /// Plans and appends until the entry is accepted. `performed` collects plans with side effects.
-async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut Vec<Performed>) -> Result<StoreOutcome> {
+async fn append_command(node: &Arc<Node>, text: &str, session: &Session, performed: &mut Vec<ProvisionedPlan>) -> Result<StoreOutcome> {
     let deadline = Instant::now() + node.config.command_timeout;
     while Instant::now() < deadline {
         node.commands.catch_up().await?;
@@ -320,7 +320,7 @@ async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut 
             (ledger.engine.clone(), ledger.counted)
         };
         let (own, text, session) = (Arc::clone(node), text.to_owned(), session.clone());
-        let Some(attempt) = blocking(move || perform(&own, engine, &text, &session)).await? else {
+        let Some(attempt) = blocking(move || plan_and_provision(&own, engine, &text, &session)).await? else {
             sleep(RACE_BACKOFF).await;
             continue;
         };
@@ -335,11 +335,11 @@ async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut 
             return Ok(StoreOutcome::Accepted { plan, offset, applied });
         }
     }
-    Err(ApiError::of_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "The statement repeatedly conflicted with writes from other servers. Try again."))
+    Err(ApiError::from_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "The statement repeatedly conflicted with writes from other servers. Try again."))
 }
 
 /// Deletes the topics created for a rejected statement, unless the winning statement uses them.
-async fn roll_back(node: &Node, mut performed: Vec<Performed>) {
+async fn roll_back(node: &Node, mut performed: Vec<ProvisionedPlan>) {
     let declared = declared_topics(&node.view().engine);
     performed.retain(|it| !it.created.is_empty() && !it.created.iter().any(|topic| declared.contains(topic)));
     let topics = node.kafka.topics();

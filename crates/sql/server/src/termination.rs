@@ -44,7 +44,7 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
         .map(|text| Pattern::whole(text).map_err(|_| ApiError::new(BAD_REQUEST, format!("Invalid pattern: {text}"))));
     let patterns: Vec<_> = patterns.collect::<Result<_>>()?;
     for (topic, _) in topics_to_delete(&node.view().engine, &patterns) {
-        permissions::on_topic(caller, AclOperation::Delete, &topic)?;
+        permissions::authorize_topic(caller, AclOperation::Delete, &topic)?;
     }
     // The server does not end while this is held.
     let _turn = node.commands.writing.lock().await;

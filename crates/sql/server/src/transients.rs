@@ -31,7 +31,7 @@ impl Transient {
         self.ending.send_replace(Some(why));
     }
 
-    pub(crate) async fn must_end(&self) -> Result<()> {
+    pub(crate) async fn await_end_request(&self) -> Result<()> {
         self.ending.subscribe().wait_for(Option::is_some).await.ok().and_then(|why| why.clone()).unwrap_or(Ok(()))
     }
 

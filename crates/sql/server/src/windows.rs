@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use ottla_sql::PersistentQuery;
-use ottla_sql_functions::timestamp_text;
+use ottla_sql_functions::format_timestamp;
 use ottla_streams::{RunningStreams, StreamsError};
 
-const MAX_SCANNED: usize = 200_000;
+const MAX_SCANNED_WINDOWS: usize = 200_000;
 
 /// Describes the open windows in this server's partitions, if the query has windows. It blocks.
 pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Option<String> {
@@ -21,8 +21,8 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
                 time = time.max(entry.timestamp);
                 *closings.entry(entry.key.end.saturating_add(delay)).or_default() += 1;
                 read += 1;
-                if read > MAX_SCANNED {
-                    return Ok(format!("not counted among more than {MAX_SCANNED}"));
+                if read > MAX_SCANNED_WINDOWS {
+                    return Ok(format!("not counted among more than {MAX_SCANNED_WINDOWS}"));
                 }
             }
             closings.retain(|closing, _| *closing > time);
@@ -30,7 +30,7 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
             next = next.into_iter().chain(closings.keys().next().map(|closing| (*closing, owner.partition, time))).min();
         }
         let next = next.map(|(closing, partition, time)| {
-            let [closing, time] = [closing, time].map(timestamp_text);
+            let [closing, time] = [closing, time].map(format_timestamp);
             format!(", next-close: when partition {partition} gets a row of {closing} or later (its newest is of {time})")
         });
         Ok(format!("{open}{}", next.unwrap_or_default()))

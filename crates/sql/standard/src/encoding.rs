@@ -21,7 +21,7 @@ const ZERO: u8 = 1;
 const POSITIVE: u8 = 2;
 
 /// In a text or in bytes, this follows a 0 that is part of the value. `END` follows the last 0.
-const ESCAPED: u8 = 1;
+const ESCAPED_ZERO: u8 = 1;
 
 pub(crate) fn to_sqlite(value: &Value) -> Stored {
     match value {
@@ -34,7 +34,7 @@ pub(crate) fn to_sqlite(value: &Value) -> Stored {
         Value::Double(number) => Stored::Real(*number),
         Value::String(text) => Stored::Text(String::from(&**text)),
         Value::Bytes(bytes) => Stored::Blob(bytes.to_vec()),
-        Value::Decimal(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => Stored::Blob(key_of(value)),
+        Value::Decimal(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => Stored::Blob(encode_key(value)),
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn append_key(value: &Value, key: &mut Vec<u8>) {
     }
 }
 
-pub(crate) fn key_of(value: &Value) -> Vec<u8> {
+pub(crate) fn encode_key(value: &Value) -> Vec<u8> {
     let mut key = Vec::new();
     append_key(value, &mut key);
     key
@@ -135,7 +135,7 @@ fn append_bytes(bytes: &[u8], key: &mut Vec<u8>) {
     if bytes.contains(&0) {
         for &byte in bytes {
             key.push(byte);
-            key.extend((byte == 0).then_some(ESCAPED));
+            key.extend((byte == 0).then_some(ESCAPED_ZERO));
         }
     } else {
         key.extend_from_slice(bytes);

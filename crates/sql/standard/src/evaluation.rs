@@ -12,7 +12,7 @@ use crate::ordering::compare;
 const MAX_ROW_BYTES: usize = 256 << 20;
 
 /// An error that ends the query.
-pub(crate) type Fatal = String;
+pub(crate) type FatalError = String;
 
 /// The current column values, and the errors not yet reported.
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl Frame {
         self.values.get(id).unwrap_or(&Value::Null)
     }
 
-    pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), Fatal> {
+    pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), FatalError> {
         self.row_bytes += bytes;
         if self.row_bytes > MAX_ROW_BYTES {
             return Err(format!("One row needs more than {} MiB. Select smaller values, or fewer of them.", MAX_ROW_BYTES >> 20));
@@ -45,12 +45,12 @@ impl Frame {
         Ok(())
     }
 
-    pub(crate) fn holds(&mut self, condition: &Expr) -> Result<bool, Fatal> {
+    pub(crate) fn holds(&mut self, condition: &Expr) -> Result<bool, FatalError> {
         Ok(self.evaluate(condition)?.as_bool() == Some(true))
     }
 
     /// Turns a failure into NULL, unless it is fatal.
-    pub(crate) fn settle(&mut self, outcome: Result<Value, Failure>) -> Result<Value, Fatal> {
+    pub(crate) fn null_unless_fatal(&mut self, outcome: Result<Value, Failure>) -> Result<Value, FatalError> {
         outcome.or_else(|failure| match failure {
             Failure::Fatal(message) => Err(message),
             Failure::NoValue(message) => {
@@ -60,7 +60,7 @@ impl Frame {
         })
     }
 
-    pub(crate) fn evaluate(&mut self, expression: &Expr) -> Result<Value, Fatal> {
+    pub(crate) fn evaluate(&mut self, expression: &Expr) -> Result<Value, FatalError> {
         let arguments = &expression.arguments[..];
         match (&expression.kind, arguments) {
             (Kind::Column(id), _) => Ok(self.get(*id).clone()),
@@ -75,14 +75,14 @@ impl Frame {
                 let outcome =
                     if !function.accepts_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(values) };
                 self.stack.truncate(start);
-                let value = self.settle(outcome)?;
+                let value = self.null_unless_fatal(outcome)?;
                 self.charge(bytes_of(&value)).map(|()| value)
             }
             (Kind::And, _) => self.connect(arguments, false),
             (Kind::Or, _) => self.connect(arguments, true),
             (Kind::Not, [value]) => Ok(self.evaluate(value)?.as_bool().map(|value| !value).into()),
             (Kind::IsNull, [value]) => Ok(self.evaluate(value)?.is_null().into()),
-            (Kind::Compare(operator), [left, right]) => Ok(compared(*operator, &self.evaluate(left)?, &self.evaluate(right)?).into()),
+            (Kind::Compare(operator), [left, right]) => Ok(apply_comparison(*operator, &self.evaluate(left)?, &self.evaluate(right)?).into()),
             (Kind::Case, [whens @ .., default]) => {
                 for pair in whens.chunks_exact(2) {
                     if self.holds(&pair[0])? {
@@ -101,7 +101,7 @@ impl Frame {
     }
 
     /// Evaluates `AND` or `OR`, short-circuiting at the `deciding` value.
-    fn connect(&mut self, operands: &[Expr], deciding: bool) -> Result<Value, Fatal> {
+    fn connect(&mut self, operands: &[Expr], deciding: bool) -> Result<Value, FatalError> {
         let mut result = Value::Boolean(!deciding);
         for operand in operands {
             match self.evaluate(operand)?.as_bool() {
@@ -113,7 +113,7 @@ impl Frame {
         Ok(result)
     }
 
-    fn iterate(&mut self, iteration: Iteration, array: &Expr, start: Option<&Expr>, body: &Expr) -> Result<Value, Fatal> {
+    fn iterate(&mut self, iteration: Iteration, array: &Expr, start: Option<&Expr>, body: &Expr) -> Result<Value, FatalError> {
         let mut state = start.map_or(Ok(Value::Null), |start| self.evaluate(start))?;
         let Value::Array(items) = self.evaluate(array)? else { return Ok(state) };
         let mut results = Vec::new();
@@ -139,7 +139,7 @@ impl Frame {
     }
 }
 
-pub(crate) fn compared(operator: ComparisonOperator, left: &Value, right: &Value) -> Option<bool> {
+pub(crate) fn apply_comparison(operator: ComparisonOperator, left: &Value, right: &Value) -> Option<bool> {
     let order = compare(left, right);
     Some(match operator {
         ComparisonOperator::IsDistinctFrom => order.is_ne(),

@@ -82,16 +82,16 @@ impl Expr {
     }
 
     /// Builds a strict call: NULL if any argument is NULL.
-    pub(crate) fn strict(name: &str, ty: Type, arguments: Vec<Expr>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Expr {
+    pub(crate) fn strict_call(name: &str, ty: Type, arguments: Vec<Expr>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Expr {
         Expr::call(Function::new(name, body), ty, arguments)
     }
 
-    pub(crate) fn test(kind: Kind, arguments: Vec<Expr>) -> Expr {
+    pub(crate) fn predicate(kind: Kind, arguments: Vec<Expr>) -> Expr {
         Expr::new(kind, Type::Boolean, arguments)
     }
 
     pub(crate) fn negated(self) -> Expr {
-        Expr::test(Kind::Not, vec![self])
+        Expr::predicate(Kind::Not, vec![self])
     }
 
     /// The columns that it reads. The parameters of its lambdas are not among them.

@@ -35,7 +35,7 @@ mod types;
 
 pub use self::limits::Limits;
 pub use self::operators::is_time_text;
-pub use self::planned::{Planned, plan};
+pub use self::planned::{PlannedQuery, plan};
 pub use self::error::PlanError;
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;

@@ -17,15 +17,15 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Ordering {
         (Value::Decimal(left), Value::Decimal(right)) => left.cmp(right),
         (Value::String(left), Value::String(right)) => left.cmp(right),
         (Value::Bytes(left), Value::Bytes(right)) => left.cmp(right),
-        (Value::Array(left), Value::Array(right)) | (Value::Struct(left), Value::Struct(right)) => sequences(left.iter(), right.iter()),
+        (Value::Array(left), Value::Array(right)) | (Value::Struct(left), Value::Struct(right)) => compare_sequences(left.iter(), right.iter()),
         (Value::Map(left), Value::Map(right)) => {
-            sequences(left.iter().flat_map(|(key, value)| [key, value]), right.iter().flat_map(|(key, value)| [key, value]))
+            compare_sequences(left.iter().flat_map(|(key, value)| [key, value]), right.iter().flat_map(|(key, value)| [key, value]))
         }
         _ => left.is_null().cmp(&right.is_null()),
     }
 }
 
-fn sequences<'a>(mut left: impl Iterator<Item = &'a Value>, mut right: impl Iterator<Item = &'a Value>) -> Ordering {
+fn compare_sequences<'a>(mut left: impl Iterator<Item = &'a Value>, mut right: impl Iterator<Item = &'a Value>) -> Ordering {
     loop {
         match (left.next(), right.next()) {
             (Some(left), Some(right)) if compare(left, right).is_eq() => {}

@@ -185,7 +185,7 @@ impl Read {
     }
 
     /// Whether the scan already yields this order.
-    pub(crate) fn is_in(&self, order: &[SortKey]) -> bool {
+    pub(crate) fn is_sorted_by_keys(&self, order: &[SortKey]) -> bool {
         order.first().is_none_or(|first| *first == SortKey::ascending(self.sequence))
     }
 }
@@ -228,12 +228,12 @@ impl Plan {
     }
 
     /// The plan's output columns.
-    pub(crate) fn provided(&self) -> Columns {
+    pub(crate) fn output_columns(&self) -> Columns {
         let mut columns: Columns = self.op.produced().into_iter().collect();
         match &self.op {
             Op::Aggregate(grouping) => columns.extend(&grouping.keys),
             Op::Set(_) => {}
-            _ => self.inputs.iter().for_each(|input| columns.extend(input.provided())),
+            _ => self.inputs.iter().for_each(|input| columns.extend(input.output_columns())),
         }
         columns
     }
@@ -245,11 +245,11 @@ impl Plan {
     }
 
     /// Whether it reads the working table of an enclosing recursive CTE.
-    pub(crate) fn is_working(&self) -> bool {
+    pub(crate) fn reads_working_table(&self) -> bool {
         match &self.op {
             Op::Working(_) => true,
             Op::Set(Set { working: Some(_), .. }) => false,
-            _ => self.inputs.iter().any(Plan::is_working),
+            _ => self.inputs.iter().any(Plan::reads_working_table),
         }
     }
 }

@@ -4,7 +4,7 @@ use ottla_sql_functions::Settings;
 use ottla_sql_language::LogicalSchema;
 use ottla_sql_language::standard::Query;
 
-use crate::bind::{Bound, bind};
+use crate::bind::{BoundQuery, bind};
 use crate::limits::Limits;
 use crate::plan::QueryPlan;
 use crate::error::PlanError;
@@ -12,7 +12,7 @@ use crate::rewrite::rewrite;
 use crate::run::run;
 use crate::tables::{Host, Scan, Table};
 
-pub struct Planned {
+pub struct PlannedQuery {
     /// The result columns, with unique names.
     pub schema: LogicalSchema,
     /// Whether the query has a `*`, and so would see a column that its tables lack.
@@ -22,13 +22,13 @@ pub struct Planned {
 }
 
 /// Checks a query against the tables that it names.
-pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> Result<Planned, PlanError> {
-    let Bound { mut program, schema, has_star } = bind(query, tables, settings)?;
+pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> Result<PlannedQuery, PlanError> {
+    let BoundQuery { mut program, schema, has_star } = bind(query, tables, settings)?;
     let scans = rewrite(&mut program, tables);
-    Ok(Planned { schema, has_star, program, scans })
+    Ok(PlannedQuery { schema, has_star, program, scans })
 }
 
-impl Planned {
+impl PlannedQuery {
     /// The table scans that running the query performs.
     pub fn scans(&self) -> Vec<Scan> {
         self.scans.clone()

@@ -5,30 +5,30 @@ use std::collections::BTreeMap;
 use ottla_sql_language::SqlError;
 use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::standard::{Query, parse_query};
-use ottla_sql_standard::{Limits, Planned, PlanError, plan};
+use ottla_sql_standard::{Limits, PlannedQuery, PlanError, plan};
 
 use crate::attempt::{Attempt, RestartQuery};
-use crate::mentions::Mentions;
-use crate::naming::tables_of;
+use crate::mentions::ColumnUsage;
+use crate::naming::resolve_tables;
 use crate::inferred::InferredTopic;
-use crate::run::Run;
+use crate::run::QueryContext;
 use crate::table::Table;
 use crate::worker::Event;
 
 /// Returns false if records could not be read.
-pub(crate) fn answer(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
+pub(crate) fn run_ad_hoc_query(run: &QueryContext<'_>, text: &str) -> anyhow::Result<bool> {
     let query = parse_query(text, run.engine)?;
     if let Some(arrow) = tokens(text).find(|token| token.is("=>") && !run.settings.allows_lambdas) {
         return Err(SqlError::new("Lambdas are not enabled at this time.").at(arrow.place).into());
     }
-    let mut tables = tables_of(run, &query.tables(), text)?;
+    let mut tables = resolve_tables(run, &query.tables(), text)?;
     warn_of_open_transactions(run, &tables)?;
-    let mentions = Mentions::of(text, query.names().iter().map(|name| name.to_uppercase()).collect());
+    let mentions = ColumnUsage::analyze(text, query.names().iter().map(|name| name.to_uppercase()).collect());
     let limits = Limits { max_bytes: run.max_bytes(), is_cancelled: run.worker.is_cancelled() };
     // A query with a limit may never get to the records that a check would read.
     let mut checks_ahead = query.limit.is_none() && run.row_limit.is_none();
     loop {
-        let planned = plan_widely(run, &query, &mut tables, &mentions)?;
+        let planned = plan_with_resampling(run, &query, &mut tables, &mentions)?;
         let mut attempt = Attempt::new(run, &mut tables, &planned, &mentions.interest, &mut checks_ahead)?;
         // Print warnings before the rows, because the user may not wait for the end.
         let told = mixed_type_warnings(&attempt, &mentions);
@@ -48,7 +48,7 @@ pub(crate) fn answer(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
     }
 }
 
-fn warn_of_open_transactions(run: &Run<'_>, tables: &[Table]) -> anyhow::Result<()> {
+fn warn_of_open_transactions(run: &QueryContext<'_>, tables: &[Table]) -> anyhow::Result<()> {
     let counts = BTreeMap::from_iter(tables.iter().map(|table| (&table.source().topic, table.snapshot.held_up)));
     for (topic, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
         run.worker.send(Event::Notice(format!("records of {topic} left out because a transaction is still open, at most: {count}")))?;
@@ -57,13 +57,13 @@ fn warn_of_open_transactions(run: &Run<'_>, tables: &[Table]) -> anyhow::Result<
 }
 
 /// Plans a query, first searching more records for columns that are missing or all NULL.
-fn plan_widely(run: &Run<'_>, query: &Query, tables: &mut [Table], mentions: &Mentions) -> anyhow::Result<Planned> {
+fn plan_with_resampling(run: &QueryContext<'_>, query: &Query, tables: &mut [Table], mentions: &ColumnUsage) -> anyhow::Result<PlannedQuery> {
     let interest = &mentions.interest;
     'guess: loop {
         for table in &mut *tables {
-            while table.offer().is_some_and(|offer| offer.has_unknown(interest)) && table.search(interest, run)? {}
+            while table.offer().is_some_and(|offer| offer.uses_unseen_field(interest)) && table.search(interest, run)? {}
         }
-        let PlanError { mut error, lacks_name } = match plan_as_guessed(run, query, tables) {
+        let PlanError { mut error, lacks_name } = match plan_with_inferred_columns(run, query, tables) {
             Ok(planned) => return Ok(planned),
             Err(refusal) => refusal,
         };
@@ -74,22 +74,22 @@ fn plan_widely(run: &Run<'_>, query: &Query, tables: &mut [Table], mentions: &Me
         }
         for offer in tables.iter().filter_map(Table::offer) {
             error.message += &offer.explanation();
-            offer.mixtures(mentions).iter().for_each(|warning| error.message += &format!("\nHint: {warning}"));
+            offer.mixed_column_warnings(mentions).iter().for_each(|warning| error.message += &format!("\nHint: {warning}"));
         }
         return Err(error.into());
     }
 }
 
-fn plan_as_guessed(run: &Run<'_>, query: &Query, tables: &[Table]) -> Result<Planned, PlanError> {
-    plan(query, &Vec::from_iter(tables.iter().map(|table| table.layout().for_engine())), &run.settings.functions)
+fn plan_with_inferred_columns(run: &QueryContext<'_>, query: &Query, tables: &[Table]) -> Result<PlannedQuery, PlanError> {
+    plan(query, &Vec::from_iter(tables.iter().map(|table| table.layout().to_engine_table())), &run.settings.functions)
 }
 
-fn mixed_type_warnings(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
-    attempt.tables().iter().filter_map(Table::offer).flat_map(|offer| offer.mixtures(mentions)).collect()
+fn mixed_type_warnings(attempt: &Attempt<'_>, mentions: &ColumnUsage) -> Vec<String> {
+    attempt.tables().iter().filter_map(Table::offer).flat_map(|offer| offer.mixed_column_warnings(mentions)).collect()
 }
 
 /// Warns about integer division: an unread fraction would make the column DOUBLE.
-fn division_warnings(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
+fn division_warnings(attempt: &Attempt<'_>, mentions: &ColumnUsage) -> Vec<String> {
     let warning = |offer: &InferredTopic| {
         format!(
             "only a part of {} was read, and a column counts as BIGINT if that part has no fraction; \

@@ -6,19 +6,19 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use anyhow::bail;
-use ottla_sql_formats::{UsedFields, Omissions};
+use ottla_sql_formats::{UsedFields, OmittedFieldFinder};
 use ottla_sql_language::Row;
-use ottla_sql_standard::{Entry, Host, Planned, Scan, TableColumn};
+use ottla_sql_standard::{Entry, Host, PlannedQuery, Scan, TableColumn};
 
-use crate::cluster::{Spans, size_of_spans};
+use crate::cluster::{OffsetRanges, count_offsets};
 use crate::coverage::Coverage;
 use crate::decoder::{Decoder, DecodeOutcome};
 use crate::layout::Layout;
-use crate::inferred::SMALL_TOPIC;
+use crate::inferred::SMALL_TOPIC_RECORDS;
 use crate::output::Output;
 use crate::reading::MergeReader;
-use crate::run::Run;
-use crate::table::{Table, Until};
+use crate::run::QueryContext;
+use crate::table::{Table, SamplingStop};
 
 /// Limits on checking unread records against the inferred schema, which delays the first row.
 const MAX_CHECKED_RECORDS: u64 = 1_000_000;
@@ -39,7 +39,7 @@ impl std::error::Error for RestartQuery {}
 /// A scan of the plan, with its offsets.
 struct Task {
     scan: Scan,
-    spans: Spans,
+    spans: OffsetRanges,
     columns: Vec<TableColumn>,
     is_done: bool,
 }
@@ -53,7 +53,7 @@ impl Task {
 
 struct TableState {
     layout: Layout,
-    omissions: Omissions,
+    omissions: OmittedFieldFinder,
     /// Set while the result would show a member that a schema lacks.
     coverage: Option<Coverage>,
     has_warned_of_member: bool,
@@ -71,7 +71,7 @@ struct ActiveScan<'a> {
 }
 
 pub(crate) struct Attempt<'a> {
-    run: &'a Run<'a>,
+    run: &'a QueryContext<'a>,
     tables: &'a mut [Table],
     watches: Vec<TableState>,
     interest: UsedFields,
@@ -84,17 +84,17 @@ pub(crate) struct Attempt<'a> {
 
 impl<'a> Attempt<'a> {
     pub(crate) fn new(
-        run: &'a Run<'a>,
+        run: &'a QueryContext<'a>,
         tables: &'a mut [Table],
-        planned: &Planned,
+        planned: &PlannedQuery,
         interest: &UsedFields,
         checks_ahead: &'a mut bool,
     ) -> anyhow::Result<Attempt<'a>> {
         let shows_whole = planned.has_star || planned.schema.columns.iter().any(|column| column.sql_type.depth() > 1);
         let watch = |table: &Table| TableState {
             layout: table.layout(),
-            omissions: Omissions::default(),
-            coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::of_schemas(&offer.source)),
+            omissions: OmittedFieldFinder::default(),
+            coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::from_registry_formats(&offer.source)),
             has_warned_of_member: false,
         };
         let mut attempt = Attempt {
@@ -116,7 +116,7 @@ impl<'a> Attempt<'a> {
         if let Some(known) = self.tasks.iter().position(|task| task.is_for(scan)) {
             return Ok(known);
         }
-        let (spans, all) = (self.tables[scan.table].spans_of(scan, self.run)?, self.watches[scan.table].layout.for_engine().columns);
+        let (spans, all) = (self.tables[scan.table].spans_of(scan, self.run)?, self.watches[scan.table].layout.to_engine_table().columns);
         let columns = scan.columns.iter().map(|place| all[*place].clone()).collect();
         self.tasks.push(Task { scan: scan.clone(), spans, columns, is_done: false });
         Ok(self.tasks.len() - 1)
@@ -126,7 +126,7 @@ impl<'a> Attempt<'a> {
     pub(crate) fn unread_tables(&self) -> impl Iterator<Item = &Table> {
         let is_read = |index: usize, table: &Table| {
             let is_all =
-                |task: &Task| size_of_spans(&task.spans) == size_of_spans(&table.snapshot.spans) && *task.scan.times.end() == i64::MAX;
+                |task: &Task| count_offsets(&task.spans) == count_offsets(&table.snapshot.spans) && *task.scan.times.end() == i64::MAX;
             table.is_searched || self.tasks.iter().any(|task| task.scan.table == index && task.is_done && is_all(task))
         };
         self.tables.iter().enumerate().filter(move |(index, table)| !is_read(*index, table)).map(|(_, table)| table)
@@ -143,19 +143,19 @@ impl<'a> Attempt<'a> {
     /// Shows the held rows, or first widens the columns to the records that are yet to come.
     fn release(&mut self) -> anyhow::Result<()> {
         let open: Vec<&Task> = self.tasks.iter().filter(|task| !task.is_done && self.tables[task.scan.table].may_change()).collect();
-        let size = open.iter().map(|task| size_of_spans(&task.spans)).fold(0, u64::saturating_add);
+        let size = open.iter().map(|task| count_offsets(&task.spans)).fold(0, u64::saturating_add);
         if !std::mem::take(self.checks_ahead) || open.is_empty() || size > MAX_CHECKED_RECORDS {
             return self.output.release(self.tables);
         }
         for task in open {
             let mut reading = self.run.read(&task.spans, false)?;
-            self.tables[task.scan.table].look(&mut reading, &task.columns, &self.interest, Until::Bytes(MAX_CHECKED_BYTES), self.run)?;
+            self.tables[task.scan.table].sample_more(&mut reading, &task.columns, &self.interest, SamplingStop::Bytes(MAX_CHECKED_BYTES), self.run)?;
         }
         Err(RestartQuery.into())
     }
 
     /// Handles a record that is not a plain row or has a schema. Returns its entry, if any.
-    fn examine(&mut self, verdict: DecodeOutcome) -> anyhow::Result<Option<Entry>> {
+    fn handle_decode_outcome(&mut self, verdict: DecodeOutcome) -> anyhow::Result<Option<Entry>> {
         let Some(ActiveScan { task, table, reading, decoder, has_guessed_schemas, .. }) = &mut self.scanning else { return Ok(None) };
         let (record, mut unknown, output) = (reading.current(), decoder.take_unknown_data(), &mut self.output);
         let (watch, table, run) = (&mut self.watches[*table], &mut self.tables[*table], self.run);
@@ -163,8 +163,8 @@ impl<'a> Attempt<'a> {
         let is_wider = !is_told && table.widen(unknown.parts, &record, run);
         if is_wider && output.is_held() {
             // Scale the look-ahead with the wasted work, to keep restarts few.
-            let until = Until::Records(reading.count.saturating_mul(4).max(SMALL_TOPIC));
-            table.look(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
+            let until = SamplingStop::Records(reading.count.saturating_mul(4).max(SMALL_TOPIC_RECORDS));
+            table.sample_more(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
             return Err(RestartQuery.into());
         }
         if *has_guessed_schemas {
@@ -174,7 +174,7 @@ impl<'a> Attempt<'a> {
         }
         if let Some(member) = unknown.member.filter(|_| !watch.has_warned_of_member) {
             watch.has_warned_of_member = true;
-            output.warn_of_member(&record, &member)?;
+            output.warn_omitted_field(&record, &member)?;
         }
         match verdict {
             DecodeOutcome::Row => return Ok(Some(Entry::Row)),
@@ -199,8 +199,8 @@ impl<'a> Attempt<'a> {
         task.is_done |= !has_more;
         // The consumer passes over deleted records as it does over the gaps of compaction. A sink
         // that blocks can make this request time out, which must not fail a query that has ended.
-        let has_gaps = !has_more && scanning.reading.count < size_of_spans(&task.spans);
-        if has_gaps && self.run.worker.wait(self.run.cluster().has_deleted(&task.spans)).unwrap_or(false) {
+        let has_gaps = !has_more && scanning.reading.count < count_offsets(&task.spans);
+        if has_gaps && self.run.worker.wait(self.run.cluster().has_log_start_advanced(&task.spans)).unwrap_or(false) {
             let topic = &self.tables[scanning.table].source().topic;
             self.output.warn(format!("the result may be incomplete, because records of {topic} were deleted while the query ran"))?;
         }
@@ -243,7 +243,7 @@ impl Host for Attempt<'_> {
             }
             let entry = match scanning.decoder.read(&record, row)? {
                 DecodeOutcome::Row if !scanning.decoder.has_unknown_data() && !scanning.has_guessed_schemas => Some(Entry::Row),
-                verdict => self.examine(verdict)?,
+                verdict => self.handle_decode_outcome(verdict)?,
             };
             if entry.is_some() {
                 return Ok(entry);

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_java::json::Json;
-use ottla_sql_functions::{clock_text, date_text, timestamp_text};
+use ottla_sql_functions::{format_time, format_date, format_timestamp};
 use ottla_sql_language::{SqlType, Value, double_text};
 
 pub type Cell = Json<'static>;
@@ -15,12 +15,12 @@ pub fn cell_of(value: &Value, sql_type: &SqlType) -> Cell {
         (Value::BigInt(number), _) => Cell::Number(number.to_string().into()),
         (Value::Double(number), _) if number.is_finite() => Cell::Number(double_text(*number).into()),
         (Value::Double(number), _) => Cell::String(double_text(*number).into()),
-        (Value::Decimal(number), _) => Cell::Number(ottla_java::decimal::plain_text(number).into()),
+        (Value::Decimal(number), _) => Cell::Number(ottla_java::decimal::to_plain_string(number).into()),
         (Value::String(text), _) => Cell::String(text.to_string().into()),
         (Value::Bytes(bytes), _) => Cell::String(STANDARD.encode(bytes).into()),
-        (Value::Date(days), _) => Cell::String(date_text((*days).into()).into()),
-        (Value::Time(ms), _) => Cell::String(clock_text((*ms).into()).trim_end_matches(".000").to_owned().into()),
-        (Value::Timestamp(ms), _) => Cell::String(timestamp_text(*ms).into()),
+        (Value::Date(days), _) => Cell::String(format_date((*days).into()).into()),
+        (Value::Time(ms), _) => Cell::String(format_time((*ms).into()).trim_end_matches(".000").to_owned().into()),
+        (Value::Timestamp(ms), _) => Cell::String(format_timestamp(*ms).into()),
         (Value::Array(items), SqlType::Array(item)) => Cell::Array(items.iter().map(|value| cell_of(value, item)).collect()),
         (Value::Map(entries), SqlType::Map(keys, values)) => {
             Cell::Object(entries.iter().map(|(key, value)| (cell_text(&cell_of(key, keys)).into(), cell_of(value, values))).collect())

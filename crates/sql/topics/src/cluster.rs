@@ -10,21 +10,21 @@ use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
 
 use crate::confinement::Confinement;
 
-pub(crate) const POLL: Duration = Duration::from_millis(100);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The timeout of a check for new partitions, which delays records.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) type Spans = BTreeMap<TopicPartition, Range<i64>>;
+pub(crate) type OffsetRanges = BTreeMap<TopicPartition, Range<i64>>;
 
 /// Returns the number of offsets, an upper bound on the record count.
-pub(crate) fn size_of_spans(spans: &Spans) -> u64 {
+pub(crate) fn count_offsets(spans: &OffsetRanges) -> u64 {
     spans.values().map(|span| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0)).fold(0, u64::saturating_add)
 }
 
 /// The committed records that a topic has at one moment.
 #[derive(Clone)]
 pub(crate) struct Snapshot {
-    pub(crate) spans: Spans,
+    pub(crate) spans: OffsetRanges,
     /// An upper bound on the records blocked behind open transactions.
     pub(crate) held_up: i64,
 }
@@ -49,7 +49,7 @@ impl Cluster {
     }
 
     /// Makes each span begin with its first record of this time or a later one.
-    pub(crate) async fn skip_to_time(&self, spans: &mut Spans, time: i64) -> anyhow::Result<()> {
+    pub(crate) async fn skip_to_time(&self, spans: &mut OffsetRanges, time: i64) -> anyhow::Result<()> {
         let partitions: Vec<_> = spans.keys().cloned().collect();
         let firsts = self.offsets(&partitions, OffsetSpec::Timestamp(time), IsolationLevel::ReadCommitted).await?;
         for (partition, span) in spans {
@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     /// Returns whether a partition now starts later than its span.
-    pub(crate) async fn has_deleted(&self, spans: &Spans) -> anyhow::Result<bool> {
+    pub(crate) async fn has_log_start_advanced(&self, spans: &OffsetRanges) -> anyhow::Result<bool> {
         let partitions: Vec<_> = spans.keys().cloned().collect();
         let starts = self.offsets(&partitions, OffsetSpec::Earliest, IsolationLevel::ReadCommitted).await?;
         Ok(starts.values().zip(spans.values()).any(|(start, span)| *start > span.start))
@@ -82,12 +82,12 @@ impl Cluster {
     }
 
     /// Goes to the ends of the spans, from where [`Cluster::poll`] follows the partitions.
-    pub(crate) fn follow(&self, spans: &Spans) -> anyhow::Result<()> {
+    pub(crate) fn follow(&self, spans: &OffsetRanges) -> anyhow::Result<()> {
         self.assign(spans.iter().map(|(partition, span)| (partition.clone(), span.end)).collect())
     }
 
     /// Assigns newly added partitions, from their beginning.
-    pub(crate) async fn follow_new(&self, spans: &mut Spans) -> anyhow::Result<()> {
+    pub(crate) async fn assign_new_partitions(&self, spans: &mut OffsetRanges) -> anyhow::Result<()> {
         let mut topics: Vec<String> = spans.keys().map(|partition| partition.topic.to_string()).collect();
         topics.dedup();
         // Ignore a timeout; the next check retries.
@@ -109,7 +109,7 @@ impl Cluster {
     }
 
     pub(crate) async fn poll(&self) -> anyhow::Result<Vec<ConsumerRecord>> {
-        let mut records = self.consumer.poll(POLL).await?;
+        let mut records = self.consumer.poll(POLL_TIMEOUT).await?;
         for record in &mut records {
             let [key, value] = self.confinement.masked(&record.topic, record.key.as_deref(), record.value.as_deref());
             (record.key, record.value) = (key.or(record.key.take()), value.or(record.value.take()));

@@ -13,7 +13,7 @@ pub type Mask = Box<dyn Fn(&str, &[u8], &[u8]) -> Option<[Option<Bytes>; 2]> + S
 pub struct Confinement {
     /// Applied to every record before the query or schema inference sees it.
     pub mask: Option<Mask>,
-    /// The limit on temporary file writes; see [`DiskLimit`]. Enforced only on Linux.
+    /// The limit on temporary file writes; see [`DiskLimitExceeded`]. Enforced only on Linux.
     pub max_written_bytes: Option<u64>,
     /// Whether the first rows are held without a time limit, so that the query can always restart
     /// with wider columns. Suits a small `row_limit`.
@@ -28,21 +28,21 @@ impl Confinement {
 
 /// The error for a query that wrote more than this many bytes.
 #[derive(Debug)]
-pub struct DiskLimit(pub(crate) u64);
+pub struct DiskLimitExceeded(pub(crate) u64);
 
-impl fmt::Display for DiskLimit {
+impl fmt::Display for DiskLimitExceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the query was stopped, because it has written more than {} MB to temporary files", self.0 >> 20)
     }
 }
 
-impl std::error::Error for DiskLimit {}
+impl std::error::Error for DiskLimitExceeded {}
 
 /// The kernel's per-thread write counter. SQLite does not count or limit its sort files.
 pub(crate) struct Writes(File);
 
 impl Writes {
-    pub(crate) fn of_this_thread() -> Option<Writes> {
+    pub(crate) fn for_current_thread() -> Option<Writes> {
         File::open("/proc/thread-self/io").ok().map(Writes)
     }
 

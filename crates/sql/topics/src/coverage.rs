@@ -27,7 +27,7 @@ struct Shape {
 }
 
 impl Shape {
-    fn of<'a>(spec: &FormatSpec, columns: impl Iterator<Item = &'a Column>) -> Option<Shape> {
+    fn new<'a>(spec: &FormatSpec, columns: impl Iterator<Item = &'a Column>) -> Option<Shape> {
         let prefix = match spec.format {
             Format::Json => 0,
             Format::JsonSr => SCHEMA_ID_BYTES,
@@ -40,39 +40,39 @@ impl Shape {
 }
 
 impl Coverage {
-    pub(crate) fn of(source: &Source) -> Coverage {
-        Coverage { key: Shape::of(&source.key_format, source.schema.key()), value: Shape::of(&source.value_format, source.schema.value()) }
+    pub(crate) fn from_source(source: &Source) -> Coverage {
+        Coverage { key: Shape::new(&source.key_format, source.schema.key()), value: Shape::new(&source.value_format, source.schema.value()) }
     }
 
     /// Leaves out the parts in plain JSON, whose reader notices such members itself.
-    pub(crate) fn of_schemas(source: &Source) -> Coverage {
-        let Coverage { key, value } = Coverage::of(source);
+    pub(crate) fn from_registry_formats(source: &Source) -> Coverage {
+        let Coverage { key, value } = Coverage::from_source(source);
         Coverage { key: key.filter(|shape| shape.prefix > 0), value: value.filter(|shape| shape.prefix > 0) }
     }
 
     pub(crate) fn missed(&self, record: &Record<'_>) -> Option<String> {
         [(&self.key, record.key), (&self.value, record.value)].into_iter().find_map(|(shape, bytes)| {
             let (shape, bytes) = (shape.as_ref()?, bytes?);
-            missed(&json(bytes.get(shape.prefix..)?)?, &shape.sql_type)
+            find_uncovered_field(&json(bytes.get(shape.prefix..)?)?, &shape.sql_type)
         })
     }
 }
 
 /// Whether a field stands for one choice of a schema's `oneOf`, and not for a member.
-fn is_choice(field: &Field) -> bool {
+fn is_one_of_branch(field: &Field) -> bool {
     ["IO.CONFLUENT.CONNECT.JSON.ONEOF.FIELD.", "CONNECT_UNION_FIELD_"]
         .iter()
         .any(|start| field.name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)))
 }
 
-fn missed(node: &Json<'_>, sql_type: &SqlType) -> Option<String> {
+fn find_uncovered_field(node: &Json<'_>, sql_type: &SqlType) -> Option<String> {
     match (node, sql_type) {
-        (Json::Array(items), SqlType::Array(item)) => items.iter().find_map(|node| missed(node, item)),
-        (Json::Object(members), SqlType::Map(_, value)) => members.iter().find_map(|(_, node)| missed(node, value)),
-        (Json::Object(members), SqlType::Struct(fields)) if !fields.first().is_some_and(is_choice) => {
+        (Json::Array(items), SqlType::Array(item)) => items.iter().find_map(|node| find_uncovered_field(node, item)),
+        (Json::Object(members), SqlType::Map(_, value)) => members.iter().find_map(|(_, node)| find_uncovered_field(node, value)),
+        (Json::Object(members), SqlType::Struct(fields)) if !fields.first().is_some_and(is_one_of_branch) => {
             let mut taken = HashSet::new();
             members.iter().find_map(|(name, node)| match sql_type.field(name).or_else(|| sql_type.field(&name.to_uppercase())) {
-                Some((index, field)) if taken.insert(index) => missed(node, field),
+                Some((index, field)) if taken.insert(index) => find_uncovered_field(node, field),
                 _ => (!is_system_column(name)).then(|| name.to_string()),
             })
         }

@@ -7,14 +7,14 @@ use std::mem::take;
 use std::sync::Arc;
 
 use ottla_sql::{Source, SourceReader, header_column};
-use ottla_sql_formats::{Fault, Format, FormatSpec, Guess, UsedFields, Projection, RecordError, is_blank};
+use ottla_sql_formats::{ErrorCause, Format, FormatSpec, SchemaGuess, UsedFields, Projection, RecordError, is_blank};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, Name, Namespace, Row, SqlType, Value};
 use ottla_sql_standard::is_time_text;
 
 use crate::layout::Layout;
 use crate::reading::Record;
-use crate::run::Run;
+use crate::run::QueryContext;
 
 pub(crate) enum DecodeOutcome {
     Row,
@@ -52,7 +52,7 @@ enum PartReader {
     Absent,
     Declared,
     /// By a schema, or in the format KAFKA.
-    Guessed(Box<Guess>),
+    Guessed(Box<SchemaGuess>),
     Json(Box<Projection>),
 }
 
@@ -62,47 +62,47 @@ pub(crate) struct Decoder {
     parts: [(PartReader, Row); 2],
     picks: Vec<ColumnOrigin>,
     is_table: bool,
-    blanks: Blanks,
+    blanks: BlankValuePolicy,
     unknown_data: UnknownData,
 }
 
 /// Which blank values a stream skips.
 #[derive(Clone, Copy)]
-pub(crate) enum Blanks {
+pub(crate) enum BlankValuePolicy {
     None,
     Empty,
     Whitespace,
 }
 
-impl Blanks {
-    pub(crate) fn of(layout: &Layout) -> Blanks {
+impl BlankValuePolicy {
+    pub(crate) fn from_layout(layout: &Layout) -> BlankValuePolicy {
         let source = &layout.source;
         let is_text = source.schema.value().all(|column| column.sql_type == SqlType::String);
         match (source.value_format.format, &layout.guesses) {
-            _ if source.kind == SourceKind::Table => Blanks::None,
+            _ if source.kind == SourceKind::Table => BlankValuePolicy::None,
             // These formats can read such a value, and the declaration asks for that.
-            (Format::Kafka | Format::Delimited | Format::ProtobufNoSr, None) => Blanks::None,
+            (Format::Kafka | Format::Delimited | Format::ProtobufNoSr, None) => BlankValuePolicy::None,
             // The bytes of a number may happen to be those of blanks.
-            (Format::Kafka, _) if !is_text => Blanks::Empty,
-            _ => Blanks::Whitespace,
+            (Format::Kafka, _) if !is_text => BlankValuePolicy::Empty,
+            _ => BlankValuePolicy::Whitespace,
         }
     }
 
     pub(crate) fn contain(self, value: &[u8]) -> bool {
         match self {
-            Blanks::None => false,
-            Blanks::Empty => value.is_empty(),
-            Blanks::Whitespace => is_blank(value),
+            BlankValuePolicy::None => false,
+            BlankValuePolicy::Empty => value.is_empty(),
+            BlankValuePolicy::Whitespace => is_blank(value),
         }
     }
 }
 
 impl Decoder {
     /// `columns` are positions in [`Layout::for_engine`].
-    pub(crate) fn new(layout: &Layout, columns: &[usize], interest: &UsedFields, run: &Run<'_>) -> anyhow::Result<Decoder> {
+    pub(crate) fn new(layout: &Layout, columns: &[usize], interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<Decoder> {
         let mut source = Source::clone(&layout.source);
         let key_count = source.schema.key().count() + if source.window.is_some() { 2 } else { 0 };
-        let mut picks = picks_of(&source, key_count, columns);
+        let mut picks = column_origins(&source, key_count, columns);
         let (mut used_keys, mut used_values) = (vec![false; key_count], vec![false; source.schema.value().count()]);
         for pick in &picks {
             match pick {
@@ -114,7 +114,7 @@ impl Decoder {
         let [key, value] = match &layout.guesses {
             None => [PartReader::Declared, PartReader::Declared],
             Some([key, value]) => {
-                let reader = |guess: &Guess, used: &[bool]| match guess.spec.format {
+                let reader = |guess: &SchemaGuess, used: &[bool]| match guess.spec.format {
                     Format::Json => PartReader::Json(Projection::new(guess, used, interest, is_time_text).into()),
                     _ => PartReader::Guessed(guess.clone().into()),
                 };
@@ -139,7 +139,7 @@ impl Decoder {
             is_table: source.kind == SourceKind::Table,
             reader: run.engine.reader(&Arc::new(source), &used_values, run.properties)?,
             picks,
-            blanks: Blanks::of(layout),
+            blanks: BlankValuePolicy::from_layout(layout),
             unknown_data: UnknownData::default(),
         })
     }
@@ -194,7 +194,7 @@ impl Decoder {
     fn read_part(&mut self, index: usize, bytes: Option<&[u8]>) -> Result<(), RecordError> {
         let (reader, columns) = &mut self.parts[index];
         let decode = |bytes| if index == 0 { self.reader.key(bytes) } else { self.reader.value(bytes) };
-        let unfit = |message: String| RecordError { fault: Fault::Record, message };
+        let unfit = |message: String| RecordError { fault: ErrorCause::Record, message };
         let outcome = match (reader, bytes) {
             (PartReader::Unread, _) => return Ok(()),
             (_, None) => {
@@ -216,7 +216,7 @@ impl Decoder {
                 Ok(surprise) => {
                     self.unknown_data.parts[index] = true;
                     self.unknown_data.member = self.unknown_data.member.take().or(surprise.member);
-                    surprise.misfit.map_or(Ok(()), |misfit| Err(unfit(misfit)))
+                    surprise.record_mismatch.map_or(Ok(()), |record_mismatch| Err(unfit(record_mismatch)))
                 }
                 Err(error) => Err(error),
             },
@@ -226,7 +226,7 @@ impl Decoder {
     }
 }
 
-fn picks_of(source: &Source, key_count: usize, columns: &[usize]) -> Vec<ColumnOrigin> {
+fn column_origins(source: &Source, key_count: usize, columns: &[usize]) -> Vec<ColumnOrigin> {
     let value_count = source.schema.value().count();
     let headers: Vec<&Column> = source.schema.headers().collect();
     let pick = |(position, &column): (usize, &usize)| {

@@ -11,41 +11,41 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use ottla_client::ConsumerRecord;
 use ottla_sql::{FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, TransientQuery};
-use ottla_sql_formats::{UsedFields, Omissions};
+use ottla_sql_formats::{UsedFields, OmittedFieldFinder};
 use ottla_sql_language::SqlError;
 use ottla_sql_language::ast::{Emit, Identifier, Interval, Query, SelectItem, SourceKind, Statement, TimeUnit, Within};
 use ottla_sql_language::standard::parse_query;
 use ottla_streams::Batch;
 
 use crate::attempt::RestartQuery;
-use crate::cluster::Spans;
+use crate::cluster::OffsetRanges;
 use crate::coverage::Coverage;
-use crate::decoder::Blanks;
+use crate::decoder::BlankValuePolicy;
 use crate::layout::Layout;
 use crate::mentions::names_in;
-use crate::naming::tables_of;
+use crate::naming::resolve_tables;
 use crate::output::Output;
 use crate::reading::Record;
-use crate::run::Run;
+use crate::run::QueryContext;
 use crate::table::Table;
 
 /// The window of a join of two streams that states none.
-const ALL_TIME: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
+const UNBOUNDED_JOIN_WINDOW: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
 /// How often a query looks for new partitions.
-const PARTITION_CHECK: Duration = Duration::from_secs(5);
+const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns false if records could not be read. It returns only if the query has a limit.
-pub(crate) fn follow(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
+pub(crate) fn follow(run: &QueryContext<'_>, text: &str) -> anyhow::Result<bool> {
     let mut query = parse(run, text)?;
     let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
-    let mut tables = tables_of(run, &Vec::from_iter(relations.map(|relation| relation.source.clone())), text)?;
+    let mut tables = resolve_tables(run, &Vec::from_iter(relations.map(|relation| relation.source.clone())), text)?;
     let is_stream = |name: &Identifier| run.engine.source(&name.name).is_none_or(|source| source.kind == SourceKind::Stream);
     for join in query.joins.iter_mut().filter(|join| is_stream(&query.from.source) && is_stream(&join.relation.source)) {
-        join.within.get_or_insert(Within { before: ALL_TIME, after: ALL_TIME, grace: None });
+        join.within.get_or_insert(Within { before: UNBOUNDED_JOIN_WINDOW, after: UNBOUNDED_JOIN_WINDOW, grace: None });
     }
     let interest = UsedFields { names: names_in(text), ..UsedFields::default() };
     for table in &mut tables {
-        while table.offer().is_some_and(|offer| offer.has_unknown(&interest)) && table.search(&interest, run)? {}
+        while table.offer().is_some_and(|offer| offer.uses_unseen_field(&interest)) && table.search(&interest, run)? {}
     }
     loop {
         let mut following = LiveQuery::new(run, &query, &mut tables)?;
@@ -58,7 +58,7 @@ pub(crate) fn follow(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
 }
 
 /// Returns the query without its EMIT.
-fn parse(run: &Run<'_>, text: &str) -> Result<Query, SqlError> {
+fn parse(run: &QueryContext<'_>, text: &str) -> Result<Query, SqlError> {
     match run.engine.parse(text) {
         Ok(Statement::Query(query)) if query.emit == Some(Emit::Final) => {
             Err(SqlError::new("EMIT FINAL needs a server. Without EMIT, a query gives the final results of all windows."))
@@ -76,14 +76,14 @@ fn parse(run: &Run<'_>, text: &str) -> Result<Query, SqlError> {
 
 struct TableState {
     layout: Layout,
-    blanks: Blanks,
+    blanks: BlankValuePolicy,
     /// Set while the result would show a member that the columns lack.
     coverage: Option<Coverage>,
-    omissions: Omissions,
+    omissions: OmittedFieldFinder,
 }
 
 struct LiveQuery<'a> {
-    run: &'a Run<'a>,
+    run: &'a QueryContext<'a>,
     tables: &'a mut [Table],
     watches: Vec<TableState>,
     query: TransientQuery,
@@ -98,7 +98,7 @@ struct LiveQuery<'a> {
 }
 
 impl<'a> LiveQuery<'a> {
-    fn new(run: &'a Run<'a>, parsed: &Query, tables: &'a mut [Table]) -> anyhow::Result<LiveQuery<'a>> {
+    fn new(run: &'a QueryContext<'a>, parsed: &Query, tables: &'a mut [Table]) -> anyhow::Result<LiveQuery<'a>> {
         let (mut engine, topics) = (run.engine.clone(), MemoryTopics::default());
         let offers = || tables.iter().filter_map(Table::offer);
         offers().for_each(|offer| engine.declare((*offer.source).clone()));
@@ -112,9 +112,9 @@ impl<'a> LiveQuery<'a> {
             || query.schema.columns.iter().any(|column| column.sql_type.depth() > 1);
         let watch = |table: &Table| TableState {
             layout: table.layout(),
-            blanks: Blanks::of(&table.layout()),
-            coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::of(&offer.source)),
-            omissions: Omissions::default(),
+            blanks: BlankValuePolicy::from_layout(&table.layout()),
+            coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::from_source(&offer.source)),
+            omissions: OmittedFieldFinder::default(),
         };
         let ((row_sender, rows), (incident_sender, incidents)) = (mpsc::channel(), mpsc::channel());
         let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
@@ -147,9 +147,9 @@ impl<'a> LiveQuery<'a> {
     }
 
     fn run(&mut self) -> anyhow::Result<()> {
-        let (run, mut all) = (self.run, Spans::new());
+        let (run, mut all) = (self.run, OffsetRanges::new());
         for kind in [SourceKind::Table, SourceKind::Stream] {
-            let mut spans = Spans::new();
+            let mut spans = OffsetRanges::new();
             self.tables.iter().filter(|table| table.source().kind == kind).for_each(|table| spans.extend(table.snapshot.spans.clone()));
             spans.retain(|partition, _| !all.contains_key(partition));
             let mut reading = run.read(&spans, self.query.sources.iter().any(|source| source.schema.headers().next().is_some()))?;
@@ -157,7 +157,7 @@ impl<'a> LiveQuery<'a> {
                 while self.output.wants_rows() && reading.advance() {
                     self.take(&reading.current().owned())?;
                 }
-                self.show_so_far()?;
+                self.emit_current_rows()?;
             }
             all.extend(spans);
         }
@@ -167,9 +167,9 @@ impl<'a> LiveQuery<'a> {
         run.cluster().follow(&all)?;
         let mut checked = Instant::now();
         while self.output.wants_rows() {
-            self.show_so_far()?;
-            if checked.elapsed() > PARTITION_CHECK {
-                run.worker.wait(run.cluster().follow_new(&mut all))?;
+            self.emit_current_rows()?;
+            if checked.elapsed() > PARTITION_CHECK_INTERVAL {
+                run.worker.wait(run.cluster().assign_new_partitions(&mut all))?;
                 checked = Instant::now();
             }
             for record in run.worker.wait(run.cluster().poll())? {
@@ -181,7 +181,7 @@ impl<'a> LiveQuery<'a> {
         Ok(())
     }
 
-    fn show_so_far(&mut self) -> anyhow::Result<()> {
+    fn emit_current_rows(&mut self) -> anyhow::Result<()> {
         self.output.warn_for_registry()?;
         if self.output.is_overdue() {
             self.output.release(self.tables)?;
@@ -200,7 +200,7 @@ impl<'a> LiveQuery<'a> {
             return Ok(());
         }
         self.task.process(record)?;
-        self.check(&Record::of(record))?;
+        self.check(&Record::from_consumer_record(record))?;
         self.collect()
     }
 
@@ -227,7 +227,7 @@ impl<'a> LiveQuery<'a> {
                 return Err(RestartQuery.into());
             }
             watch.coverage = None;
-            output.warn_of_member(record, &member)?;
+            output.warn_omitted_field(record, &member)?;
         }
         Ok(())
     }

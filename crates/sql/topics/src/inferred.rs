@@ -4,22 +4,22 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_sql::Source;
-use ottla_sql_formats::{Guess, UsedFields, Kind, Mixture, Part, Sample, SchemaRegistry, guess, infer};
+use ottla_sql_formats::{SchemaGuess, UsedFields, InferredType, StringContent, Part, Sample, SchemaRegistry, guess, infer};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Name, Quoting, SqlResult, is_system_column, quoted_if_needed};
 use ottla_sql_standard::is_time_text;
 use ottla_wire::internal::SharedSort;
 
-use crate::cluster::{Spans, size_of_spans};
-use crate::mentions::Mentions;
+use crate::cluster::{OffsetRanges, count_offsets};
+use crate::mentions::ColumnUsage;
 use crate::reading::Record;
-use crate::run::Run;
+use crate::run::QueryContext;
 
 /// The number of records sampled at each end of a topic.
-const SAMPLE: i64 = 500;
+const SAMPLE_RECORDS: i64 = 500;
 const SAMPLE_BYTES: usize = 32 << 20;
 /// A topic within these limits is sampled in full.
-pub(crate) const SMALL_TOPIC: u64 = 20_000;
+pub(crate) const SMALL_TOPIC_RECORDS: u64 = 20_000;
 const SMALL_TOPIC_BYTES: usize = 8 << 20;
 /// The maximum number of columns in the CREATE STREAM that is suggested for CSV.
 const MAX_ADVISED_COLUMNS: usize = 100;
@@ -29,20 +29,20 @@ const PARTS: [Part; 2] = [Part::Key, Part::Value];
 /// A topic with its inferred schema. Each pair is (key, value).
 pub(crate) struct InferredTopic {
     pub(crate) source: Arc<Source>,
-    pub(crate) guesses: [Guess; 2],
+    pub(crate) guesses: [SchemaGuess; 2],
     /// Whether the sample covers every record.
     pub(crate) is_whole: bool,
     samples: [Sample; 2],
     /// Whether a sample has grown since its guess.
     has_grown: [bool; 2],
     /// The inferred key, before conflicts with value columns were resolved.
-    own_key: Guess,
+    own_key: SchemaGuess,
 }
 
 impl InferredTopic {
-    pub(crate) fn sample(run: &Run<'_>, name: Name, topic: &str, spans: &Spans) -> anyhow::Result<InferredTopic> {
-        let each = (SAMPLE / spans.values().filter(|span| !span.is_empty()).count().max(1) as i64).max(10);
-        let [mut first, mut middle, mut last] = [Spans::new(), Spans::new(), Spans::new()];
+    pub(crate) fn sample(run: &QueryContext<'_>, name: Name, topic: &str, spans: &OffsetRanges) -> anyhow::Result<InferredTopic> {
+        let each = (SAMPLE_RECORDS / spans.values().filter(|span| !span.is_empty()).count().max(1) as i64).max(10);
+        let [mut first, mut middle, mut last] = [OffsetRanges::new(), OffsetRanges::new(), OffsetRanges::new()];
         for (partition, span) in spans {
             let middle_start = span.end.min(span.start + each);
             let middle_end = middle_start.max(span.end - each);
@@ -51,12 +51,12 @@ impl InferredTopic {
             last.insert(partition.clone(), middle_end..span.end);
         }
         let mut samples = PARTS.map(|part| Sample::new(part, is_time_text));
-        let has_ends = take(run, &first, SAMPLE_BYTES, &mut samples)? & take(run, &last, SAMPLE_BYTES, &mut samples)?;
+        let has_ends = sample_records(run, &first, SAMPLE_BYTES, &mut samples)? & sample_records(run, &last, SAMPLE_BYTES, &mut samples)?;
         // Both ends may hold nothing but aborted records or tombstones. A schema needs no more records.
-        let is_small = size_of_spans(spans) <= SMALL_TOPIC && !samples.iter().any(Sample::is_framed);
+        let is_small = count_offsets(spans) <= SMALL_TOPIC_RECORDS && !samples.iter().any(Sample::is_framed);
         let has_middle = match () {
-            () if samples[1].is_empty() || is_small => take(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?,
-            () => size_of_spans(&middle) == 0,
+            () if samples[1].is_empty() || is_small => sample_records(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?,
+            () => count_offsets(&middle) == 0,
         };
         let [key, value] = [guess(topic, &samples[0], run.registry())?, guess(topic, &samples[1], run.registry())?];
         let (source, guesses) = source_of(name, topic, key.clone(), value);
@@ -73,7 +73,7 @@ impl InferredTopic {
     }
 
     /// Infers the schema again, and returns whether the columns changed.
-    pub(crate) fn guess_again(&mut self, registry: Option<&dyn SchemaRegistry>) -> SqlResult<bool> {
+    pub(crate) fn reinfer_schema(&mut self, registry: Option<&dyn SchemaRegistry>) -> SqlResult<bool> {
         let (topic, [key_has_grown, value_has_grown]) = (&self.source.topic, std::mem::take(&mut self.has_grown));
         if !key_has_grown && !value_has_grown {
             return Ok(false);
@@ -88,17 +88,17 @@ impl InferredTopic {
     }
 
     /// Returns the columns and fields that a query names, each with its kind.
-    fn named<'a>(&'a self, interest: &UsedFields) -> Vec<(&'a Name, &'a Kind)> {
+    fn named<'a>(&'a self, interest: &UsedFields) -> Vec<(&'a Name, &'a InferredType)> {
         let columns = self.guesses.iter().flat_map(|guess| guess.columns.iter().zip(&guess.members));
         let mut open: Vec<_> = columns.map(|(column, member)| (&column.name, &member.kind)).collect();
         let mut named = Vec::new();
         while let Some((name, mut kind)) = open.pop() {
-            while let Kind::Array(inner) | Kind::Map(inner) = kind {
+            while let InferredType::Array(inner) | InferredType::Map(inner) = kind {
                 kind = inner;
             }
             if interest.names(name) {
                 named.push((name, kind));
-                if let Kind::Struct(members) = kind {
+                if let InferredType::Struct(members) = kind {
                     open.extend(members.iter().map(|member| (&member.name, &member.kind)));
                 }
             }
@@ -107,18 +107,18 @@ impl InferredTopic {
     }
 
     /// Returns whether a query names a column or field of which no value has been seen.
-    pub(crate) fn has_unknown(&self, interest: &UsedFields) -> bool {
+    pub(crate) fn uses_unseen_field(&self, interest: &UsedFields) -> bool {
         self.named(interest)
             .iter()
-            .any(|(_, kind)| matches!(kind, Kind::Unknown) || matches!(kind, Kind::Struct(members) if members.is_empty()))
+            .any(|(_, kind)| matches!(kind, InferredType::Unknown) || matches!(kind, InferredType::Struct(members) if members.is_empty()))
     }
 
     /// Warns about string columns that partly hold numbers or times.
-    pub(crate) fn mixtures(&self, mentions: &Mentions) -> Vec<String> {
-        let warning = |(name, kind): (&Name, &Kind)| {
+    pub(crate) fn mixed_column_warnings(&self, mentions: &ColumnUsage) -> Vec<String> {
+        let warning = |(name, kind): (&Name, &InferredType)| {
             let (has, sql_type) = match kind {
-                Kind::Text(Mixture::Numbers) => ("numbers", "DOUBLE"),
-                Kind::Text(Mixture::Times) => ("times", "TIMESTAMP"),
+                InferredType::Text(StringContent::Numbers) => ("numbers", "DOUBLE"),
+                InferredType::Text(StringContent::Times) => ("times", "TIMESTAMP"),
                 _ => return None,
             };
             let (topic, name) = (&self.source.topic, quoted_if_needed(name));
@@ -132,8 +132,8 @@ impl InferredTopic {
     }
 
     /// Whether the query uses, without a cast, a column seen only with integers.
-    pub(crate) fn has_integers(&self, mentions: &Mentions) -> bool {
-        self.named(&mentions.interest).iter().any(|(name, kind)| **kind == Kind::BigInt && mentions.uncast.contains(&name.to_uppercase()))
+    pub(crate) fn has_integers(&self, mentions: &ColumnUsage) -> bool {
+        self.named(&mentions.interest).iter().any(|(name, kind)| **kind == InferredType::BigInt && mentions.uncast.contains(&name.to_uppercase()))
     }
 
     /// Warns about fields that cannot be columns because their names are reserved.
@@ -189,7 +189,7 @@ impl InferredTopic {
 }
 
 /// Samples records until it has a value and `max_bytes`. Returns whether it read them all.
-fn take(run: &Run<'_>, spans: &Spans, max_bytes: usize, samples: &mut [Sample; 2]) -> anyhow::Result<bool> {
+fn sample_records(run: &QueryContext<'_>, spans: &OffsetRanges, max_bytes: usize, samples: &mut [Sample; 2]) -> anyhow::Result<bool> {
     let (mut reading, mut bytes) = (run.read(spans, false)?, 0);
     while let Some(record) = reading.next()? {
         if bytes >= max_bytes && !samples[1].is_empty() {
@@ -203,7 +203,7 @@ fn take(run: &Run<'_>, spans: &Spans, max_bytes: usize, samples: &mut [Sample; 2
     Ok(true)
 }
 
-fn source_of(name: Name, topic: &str, mut key: Guess, value: Guess) -> (Arc<Source>, [Guess; 2]) {
+fn source_of(name: Name, topic: &str, mut key: SchemaGuess, value: SchemaGuess) -> (Arc<Source>, [SchemaGuess; 2]) {
     let mut taken: HashSet<Name> = key.columns.iter().chain(&value.columns).map(|column| column.name.clone()).collect();
     for column in key.columns.iter_mut().filter(|column| value.columns.iter().any(|other| other.name == column.name)) {
         let field = column.name.clone();

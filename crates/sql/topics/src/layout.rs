@@ -3,30 +3,30 @@
 use std::sync::Arc;
 
 use ottla_sql::{Source, WindowType};
-use ottla_sql_formats::{Guess, Kind, Member, Omissions};
+use ottla_sql_formats::{SchemaGuess, InferredType, Member, OmittedFieldFinder};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, PSEUDO_COLUMNS, WINDOWEND, WINDOWSTART};
 use ottla_sql_standard::{Role, TableColumn, Type};
 
 use crate::reading::Record;
-use crate::run::Run;
+use crate::run::QueryContext;
 
 pub(crate) struct Layout {
     pub(crate) source: Arc<Source>,
     /// Of the key and of the value, unless the source is declared.
-    pub(crate) guesses: Option<[Guess; 2]>,
+    pub(crate) guesses: Option<[SchemaGuess; 2]>,
 }
 
 impl Layout {
-    pub(crate) fn for_engine(&self) -> ottla_sql_standard::Table {
+    pub(crate) fn to_engine_table(&self) -> ottla_sql_standard::Table {
         let Source { name, kind, schema, window, .. } = &*self.source;
         let [keys, values] = self.guesses.as_ref().map_or([&[][..]; 2], |[key, value]| [&key.members[..], &value.members[..]]);
-        let mut columns = typed(schema.key(), keys, Role::Key);
+        let mut columns = to_table_columns(schema.key(), keys, Role::Key);
         // Only the key of a session has its end.
         let of_end = |kind| if kind == WindowType::Session { Role::Key } else { Role::Value };
         let bounds = window.iter().flat_map(|window| [(WINDOWSTART, Role::Key), (WINDOWEND, of_end(window.kind))]);
         columns.extend(bounds.map(|(name, role)| TableColumn { name: name.into(), ty: Type::BigInt, role }));
-        columns.extend(typed(schema.value().chain(schema.headers()), values, Role::Value));
+        columns.extend(to_table_columns(schema.value().chain(schema.headers()), values, Role::Value));
         columns.extend(PSEUDO_COLUMNS.map(|(name, sql_type)| TableColumn {
             name: name.into(),
             ty: Type::from(&sql_type),
@@ -45,8 +45,8 @@ impl Layout {
     }
 
     /// Warns about fields in a record's schemas that the inferred columns lack.
-    pub(crate) fn omitted(&self, omissions: &mut Omissions, record: &Record<'_>, run: &Run<'_>) -> Vec<String> {
-        let warning = |Guess { part, spec, columns, .. }: &Guess| {
+    pub(crate) fn omitted(&self, omissions: &mut OmittedFieldFinder, record: &Record<'_>, run: &QueryContext<'_>) -> Vec<String> {
+        let warning = |SchemaGuess { part, spec, columns, .. }: &SchemaGuess| {
             let field = omissions.find(record.topic, (*part, record.part(*part)?), spec, columns, run.registry()?)?;
             Some(format!(
                 "{} has a schema with the field {field}, which the columns leave out; CREATE STREAM declares others",
@@ -58,7 +58,7 @@ impl Layout {
 }
 
 /// Types the columns, preferring the more specific kinds inferred for JSON or text.
-fn typed<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Member], role: Role) -> Vec<TableColumn> {
+fn to_table_columns<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Member], role: Role) -> Vec<TableColumn> {
     let typed = |(place, column): (usize, &Column)| {
         let ty = members.get(place).map_or_else(|| Type::from(&column.sql_type), |member| type_of(&member.kind));
         TableColumn { name: column.name.clone(), ty, role }
@@ -66,14 +66,14 @@ fn typed<'a>(columns: impl Iterator<Item = &'a Column>, members: &[Member], role
     columns.enumerate().map(typed).collect()
 }
 
-fn type_of(kind: &Kind) -> Type {
+fn type_of(kind: &InferredType) -> Type {
     match kind {
-        Kind::Unknown => Type::Null,
-        Kind::Times => Type::TimeText,
-        Kind::Array(item) => Type::array(type_of(item)),
-        Kind::Map(value) => Type::Map(Arc::new(Type::String), Arc::new(type_of(value))),
-        Kind::Struct(members) if members.is_empty() => Type::Map(Arc::new(Type::String), Arc::new(Type::Null)),
-        Kind::Struct(members) => Type::Struct(members.iter().map(|member| (member.name.clone(), type_of(&member.kind))).collect()),
+        InferredType::Unknown => Type::Null,
+        InferredType::Times => Type::TimeText,
+        InferredType::Array(item) => Type::array(type_of(item)),
+        InferredType::Map(value) => Type::Map(Arc::new(Type::String), Arc::new(type_of(value))),
+        InferredType::Struct(members) if members.is_empty() => Type::Map(Arc::new(Type::String), Arc::new(Type::Null)),
+        InferredType::Struct(members) => Type::Struct(members.iter().map(|member| (member.name.clone(), type_of(&member.kind))).collect()),
         other => Type::from(&other.sql_type()),
     }
 }

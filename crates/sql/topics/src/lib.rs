@@ -36,9 +36,9 @@ mod topics;
 mod worker;
 
 pub use self::cell::{Cell, cell_of, cell_text};
-pub use self::confinement::{Confinement, DiskLimit, Mask};
+pub use self::confinement::{Confinement, DiskLimitExceeded, Mask};
 pub use self::links::without_links;
 pub use self::server_catalog::ServerCatalog;
-pub use self::statement::{AnyType, for_topics, is_ad_hoc, source_words, sources_in, terminated, with_quoted_topics};
+pub use self::statement::{AnyType, normalize_for_direct, is_ad_hoc, source_words, sources_in, ensure_semicolon, with_quoted_topics};
 pub use self::topics::{Description, FIXED_CONFIG, Request, Topics, consumer_config};
 pub use self::worker::{Progress, Sink};

@@ -6,7 +6,7 @@ use ottla_sql_formats::UsedFields;
 use ottla_sql_language::lexer::{KEYWORDS, Token, TokenKind, tokens};
 use ottla_wire::internal::Collect;
 
-pub(crate) struct Mentions {
+pub(crate) struct ColumnUsage {
     pub(crate) interest: UsedFields,
     /// The names that stand somewhere outside a cast.
     pub(crate) uncast: BTreeSet<String>,
@@ -17,7 +17,7 @@ fn is_name(token: &Token<'_>) -> bool {
     matches!(token.kind, TokenKind::Word | TokenKind::QuotedName)
 }
 
-fn is_step(token: &Token<'_>) -> bool {
+fn is_path_separator(token: &Token<'_>) -> bool {
     token.is(".") || token.is("->")
 }
 
@@ -30,9 +30,9 @@ pub(crate) fn names_in(text: &str) -> BTreeSet<String> {
     tokens(text).filter(is_name).map(|token| token.unquoted().to_uppercase()).collect_set()
 }
 
-impl Mentions {
+impl ColumnUsage {
     /// `names` are those of the query's columns and fields, in upper case.
-    pub(crate) fn of(text: &str, mut names: BTreeSet<String>) -> Mentions {
+    pub(crate) fn analyze(text: &str, mut names: BTreeSet<String>) -> ColumnUsage {
         let words: Vec<Token<'_>> = tokens(text).filter(|token| !token.is_trivia()).collect();
         // The name in `a.*` may be that of a struct, and not of a table.
         let starred = words.windows(3).filter(|three| is_name(&three[0]) && three[1].is(".") && three[2].is("*"));
@@ -45,7 +45,7 @@ impl Mentions {
                 uncast.insert(name.clone());
             }
             match after {
-                [step, field, ..] if is_step(step) && is_name(field) => opened.insert(name),
+                [step, field, ..] if is_path_separator(step) && is_name(field) => opened.insert(name),
                 _ => whole.insert(name),
             };
         }
@@ -54,7 +54,7 @@ impl Mentions {
         let has_star = words.iter().any(|word| word.is("NATURAL"));
         let takes_unnamed = has_star || words.windows(3).any(takes_unnamed_columns);
         opened.retain(|name| !takes_unnamed && !whole.contains(name));
-        Mentions { interest: UsedFields { names, opened, has_star }, uncast, divides: words.iter().any(|word| word.is("/")) }
+        ColumnUsage { interest: UsedFields { names, opened, has_star }, uncast, divides: words.iter().any(|word| word.is("/")) }
     }
 }
 
@@ -69,7 +69,7 @@ fn excluded_names(words: &[Token<'_>]) -> Vec<String> {
 fn is_cast(mut before: &[Token<'_>], after: &[Token<'_>]) -> bool {
     while let [rest @ .., base, step] = before
         && is_name(base)
-        && is_step(step)
+        && is_path_separator(step)
     {
         before = rest;
     }
@@ -83,7 +83,7 @@ fn is_cast(mut before: &[Token<'_>], after: &[Token<'_>]) -> bool {
 /// Returns whether three words may hold a `*` for columns, or begin a list that renames them.
 fn takes_unnamed_columns(words: &[Token<'_>]) -> bool {
     let [first, second, third] = words else { return false };
-    let is_star = second.is("*") && (is_step(first) || third.is(",") || third.is(")") || third.is("EXCLUDE") || is_keyword(third));
+    let is_star = second.is("*") && (is_path_separator(first) || third.is(",") || third.is(")") || third.is("EXCLUDE") || is_keyword(third));
     let is_alias = third.is("(") && is_name(second) && (first.is("AS") || first.kind != TokenKind::Symbol && !is_keyword(first));
     is_star && !first.is("(") || is_alias && (first.is("AS") || !is_keyword(second))
 }

@@ -7,18 +7,18 @@ use ottla_sql_language::{SqlError, SqlResult};
 use ottla_wire::common::suggest::closest;
 
 use crate::inferred::InferredTopic;
-use crate::run::Run;
+use crate::run::QueryContext;
 use crate::table::{Columns, Table};
 
 /// Returns a table for each distinct name. Those of one topic have the same snapshot.
-pub(crate) fn tables_of(run: &Run<'_>, names: &[Identifier], text: &str) -> anyhow::Result<Vec<Table>> {
+pub(crate) fn resolve_tables(run: &QueryContext<'_>, names: &[Identifier], text: &str) -> anyhow::Result<Vec<Table>> {
     let (topics, mut tables) = (run.worker.wait(run.shared.names())?, Vec::<Table>::new());
     for name in names {
         if tables.iter().any(|table| table.source().name == name.name) {
             continue;
         }
         let declared = run.engine.source(&name.name);
-        let topic = declared.map_or_else(|| topic_of(name, text, &topics), |source| Ok(&source.topic))?;
+        let topic = declared.map_or_else(|| resolve_topic(name, text, &topics), |source| Ok(&source.topic))?;
         let snapshot = match tables.iter().find(|table| table.source().topic == *topic) {
             Some(table) => table.snapshot.clone(),
             None => run.worker.wait(run.cluster().snapshot(topic))?,
@@ -32,10 +32,10 @@ pub(crate) fn tables_of(run: &Run<'_>, names: &[Identifier], text: &str) -> anyh
     Ok(tables)
 }
 
-fn topic_of<'a>(name: &Identifier, text: &str, topics: &'a [String]) -> SqlResult<&'a String> {
+fn resolve_topic<'a>(name: &Identifier, text: &str, topics: &'a [String]) -> SqlResult<&'a String> {
     let typed = text.get(name.place.start as usize..name.place.end as usize).filter(|typed| !typed.is_empty());
     let typed = typed.unwrap_or(&name.name).trim_matches(['`', '"']);
-    let alike: Vec<&String> = topics.iter().filter(|topic| stands_for(&name.name, topic)).collect();
+    let alike: Vec<&String> = topics.iter().filter(|topic| name_matches_topic(&name.name, topic)).collect();
     match (alike.iter().find(|topic| topic.replace('.', "_") == typed.replace('.', "_")), &alike[..]) {
         (Some(topic), _) | (None, [topic]) => Ok(topic),
         (None, _) => {
@@ -46,6 +46,6 @@ fn topic_of<'a>(name: &Identifier, text: &str, topics: &'a [String]) -> SqlResul
     }
 }
 
-pub(crate) fn stands_for(name: &str, topic: &str) -> bool {
+pub(crate) fn name_matches_topic(name: &str, topic: &str) -> bool {
     topic.replace('.', "_").eq_ignore_ascii_case(name)
 }

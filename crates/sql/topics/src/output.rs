@@ -8,26 +8,26 @@ use ottla_sql::OutputRow;
 use ottla_sql_language::{LogicalSchema, Row};
 
 use crate::reading::Record;
-use crate::run::Run;
+use crate::run::QueryContext;
 use crate::table::Table;
 use crate::worker::Event;
 
 /// Rows are held back until one of these is reached.
-const HELD_ROWS: usize = 10_000;
-const HELD_BYTES: usize = 64 << 20;
-const HELD_FOR: Duration = Duration::from_secs(1);
+const MAX_BUFFERED_ROWS: usize = 10_000;
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
+const MAX_BUFFER_TIME: Duration = Duration::from_secs(1);
 /// After that, they reach the sink in batches of at most this size.
 const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
 /// The number of errors of each kind that are shown. The rest are only counted.
-const MAX_SHOWN: u64 = 3;
+const MAX_SHOWN_ERRORS: u64 = 3;
 /// The limit on skipped records that are tracked, so that a second scan does not recount them.
-const MAX_REMEMBERED: usize = 100_000;
+const MAX_TRACKED_SKIPS: usize = 100_000;
 
 pub(crate) struct Output<'a> {
-    run: &'a Run<'a>,
+    run: &'a QueryContext<'a>,
     schema: LogicalSchema,
-    held: Option<Held>,
+    held: Option<BufferedOutput>,
     rows: Vec<OutputRow>,
     /// The size of `rows`.
     bytes: usize,
@@ -39,17 +39,17 @@ pub(crate) struct Output<'a> {
     skipped: HashSet<(Arc<str>, i32, i64)>,
 }
 
-struct Held {
+struct BufferedOutput {
     since: Instant,
     warnings: Vec<String>,
 }
 
 impl<'a> Output<'a> {
-    pub(crate) fn new(run: &'a Run<'a>, schema: LogicalSchema, limit: Option<u64>) -> Output<'a> {
+    pub(crate) fn new(run: &'a QueryContext<'a>, schema: LogicalSchema, limit: Option<u64>) -> Output<'a> {
         Output {
             run,
             schema,
-            held: Some(Held { since: Instant::now(), warnings: Vec::new() }),
+            held: Some(BufferedOutput { since: Instant::now(), warnings: Vec::new() }),
             rows: Vec::new(),
             bytes: 0,
             left: limit.into_iter().chain(run.row_limit).min().unwrap_or(u64::MAX),
@@ -69,13 +69,13 @@ impl<'a> Output<'a> {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.is_held() && (self.rows.len() >= HELD_ROWS || self.bytes >= HELD_BYTES)
+        self.is_held() && (self.rows.len() >= MAX_BUFFERED_ROWS || self.bytes >= MAX_BUFFERED_BYTES)
     }
 
     /// Returns whether rows have been held for so long that they should be released.
     pub(crate) fn is_overdue(&self) -> bool {
         let may_be_released = !self.rows.is_empty() && !self.run.cluster().confinement.holds_rows;
-        may_be_released && self.held.as_ref().is_some_and(|held| held.since.elapsed() > HELD_FOR)
+        may_be_released && self.held.as_ref().is_some_and(|held| held.since.elapsed() > MAX_BUFFER_TIME)
     }
 
     pub(crate) fn show(&mut self, columns: Row, tombstone: bool) -> anyhow::Result<()> {
@@ -124,7 +124,7 @@ impl<'a> Output<'a> {
         self.run.registry().map(|registry| registry.notices()).unwrap_or_default().into_iter().try_for_each(|notice| self.warn(notice))
     }
 
-    pub(crate) fn warn_of_member(&mut self, record: &Record<'_>, member: &str) -> anyhow::Result<()> {
+    pub(crate) fn warn_omitted_field(&mut self, record: &Record<'_>, member: &str) -> anyhow::Result<()> {
         self.warn(format!(
             "{} has the field '{member}', which the guessed columns leave out; CREATE STREAM declares others",
             record.place()
@@ -135,14 +135,14 @@ impl<'a> Output<'a> {
     pub(crate) fn fail(&mut self, record: Option<&Record<'_>>, message: &str) -> anyhow::Result<()> {
         self.failed += 1;
         match record {
-            _ if self.failed > MAX_SHOWN => Ok(()),
+            _ if self.failed > MAX_SHOWN_ERRORS => Ok(()),
             Some(record) => self.warn(format!("{}: {message}", record.place())),
             None => self.warn(message.to_owned()),
         }
     }
 
     pub(crate) fn is_first_skip(&mut self, table: &Table, record: &Record<'_>) -> bool {
-        self.skipped.len() >= MAX_REMEMBERED || self.skipped.insert((table.source().name.clone(), record.partition, record.offset))
+        self.skipped.len() >= MAX_TRACKED_SKIPS || self.skipped.insert((table.source().name.clone(), record.partition, record.offset))
     }
 
     pub(crate) fn count_empty(&mut self) {
@@ -152,7 +152,7 @@ impl<'a> Output<'a> {
     /// Reports a skipped record. `wider` is its table, if the inferred schema was widened for it.
     pub(crate) fn skip_unreadable(&mut self, record: &Record<'_>, message: &str, wider: Option<&Table>) -> anyhow::Result<()> {
         self.unreadable += 1;
-        if self.unreadable > MAX_SHOWN {
+        if self.unreadable > MAX_SHOWN_ERRORS {
             return Ok(());
         }
         let advice = wider.and_then(Table::offer).map(|offer| format!("; it fits after: {}", offer.declaration())).unwrap_or_default();
@@ -169,7 +169,7 @@ impl<'a> Output<'a> {
         if *empty > 0 {
             worker.send(Event::Notice(format!("records left out because a stream needs a value, and a table a key: {empty}")))?;
         }
-        if *failed > MAX_SHOWN {
+        if *failed > MAX_SHOWN_ERRORS {
             worker.send(Event::Warning(format!("failures in all, each of which gave NULL or left out its row: {failed}")))?;
         }
         if *unreadable > 0 {

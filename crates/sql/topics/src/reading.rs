@@ -15,7 +15,7 @@ use ottla_client::protocol::batch::TimestampType;
 use ottla_client::{ConsumerRecord, RecordHeader, TopicPartition};
 use ottla_sql_formats::Part;
 
-use crate::cluster::{Cluster, POLL, Spans, size_of_spans};
+use crate::cluster::{Cluster, POLL_TIMEOUT, OffsetRanges, count_offsets};
 use crate::confinement::Confinement;
 use crate::worker::{Progress, Worker};
 
@@ -34,7 +34,7 @@ pub(crate) struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    pub(crate) fn of(record: &'a ConsumerRecord) -> Record<'a> {
+    pub(crate) fn from_consumer_record(record: &'a ConsumerRecord) -> Record<'a> {
         let ConsumerRecord { topic, partition, offset, timestamp, key, value, headers, .. } = record;
         Record {
             topic,
@@ -76,7 +76,7 @@ impl<'a> Record<'a> {
 
 /// A buffered record, whose key and value are in its partition's byte buffer.
 #[derive(Default)]
-struct Slot {
+struct BufferedRecord {
     offset: i64,
     timestamp: i64,
     key_bytes: Option<usize>,
@@ -88,7 +88,7 @@ struct PartitionBuffer {
     partition: TopicPartition,
     topic: Arc<str>,
     span: Range<i64>,
-    waiting: VecDeque<Slot>,
+    waiting: VecDeque<BufferedRecord>,
     bytes: Vec<u8>,
     /// Where the first waiting record begins in `bytes`.
     front: usize,
@@ -114,7 +114,7 @@ impl PartitionBuffer {
         }
         self.bytes.extend_from_slice(key.unwrap_or_default());
         self.bytes.extend_from_slice(value.unwrap_or_default());
-        self.waiting.push_back(Slot {
+        self.waiting.push_back(BufferedRecord {
             offset: record.offset,
             timestamp: record.timestamp,
             key_bytes: key.map(<[u8]>::len),
@@ -134,14 +134,14 @@ pub(crate) struct MergeReader<'a> {
     /// Each partition's first timestamp. Empty while an older record may still arrive.
     heads: BinaryHeap<Reverse<(i64, usize)>>,
     /// The current record: its partition buffer, byte position and metadata.
-    current: (usize, usize, Slot),
+    current: (usize, usize, BufferedRecord),
     total: u64,
     /// The number of records returned so far.
     pub(crate) count: u64,
 }
 
 impl<'a> MergeReader<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, worker: &'a Worker, spans: &Spans, keeps_headers: bool) -> anyhow::Result<MergeReader<'a>> {
+    pub(crate) fn new(cluster: &'a Cluster, worker: &'a Worker, spans: &OffsetRanges, keeps_headers: bool) -> anyhow::Result<MergeReader<'a>> {
         let lane = |(partition, span): (&TopicPartition, &Range<i64>)| PartitionBuffer {
             partition: partition.clone(),
             topic: partition.topic.as_str().into(),
@@ -155,7 +155,7 @@ impl<'a> MergeReader<'a> {
         let lanes: Vec<PartitionBuffer> = spans.iter().filter(|(_, span)| !span.is_empty()).map(lane).collect();
         cluster.assign(lanes.iter().map(|lane| (lane.partition.clone(), lane.span.start)).collect())?;
         let (heads, current) = Default::default();
-        Ok(MergeReader { cluster, worker, keeps_headers, lanes, heads, current, total: size_of_spans(spans), count: 0 })
+        Ok(MergeReader { cluster, worker, keeps_headers, lanes, heads, current, total: count_offsets(spans), count: 0 })
     }
 
     /// Goes to the next record. It returns false if that needs a [`MergeReader::fetch`].
@@ -237,8 +237,8 @@ impl<'a> MergeReader<'a> {
                     lanes[index].push(lent, keeps_headers, &self.cluster.confinement);
                 }
             };
-            self.cluster.consumer.poll_visit(POLL, visit).await?;
-            idle = if self.note_positions().await? { Duration::ZERO } else { idle + POLL };
+            self.cluster.consumer.poll_visit(POLL_TIMEOUT, visit).await?;
+            idle = if self.note_positions().await? { Duration::ZERO } else { idle + POLL_TIMEOUT };
             if idle > limit {
                 bail!("the brokers have sent no record for {} ms", limit.as_millis());
             }
@@ -252,7 +252,7 @@ impl<'a> MergeReader<'a> {
         for lane in self.lanes.iter_mut().filter(|lane| !lane.is_fetched()) {
             let position = consumer.position(&lane.partition).await?;
             has_moved |= std::mem::replace(&mut lane.position, position) != position;
-            let pauses = lane.is_fetched() || lane.bytes.len() - lane.front + lane.waiting.len() * size_of::<Slot>() >= MAX_WAITING_BYTES;
+            let pauses = lane.is_fetched() || lane.bytes.len() - lane.front + lane.waiting.len() * size_of::<BufferedRecord>() >= MAX_WAITING_BYTES;
             match (std::mem::replace(&mut lane.is_paused, pauses), pauses) {
                 (false, true) => consumer.pause(std::slice::from_ref(&lane.partition))?,
                 (true, false) => consumer.resume(std::slice::from_ref(&lane.partition))?,

@@ -7,12 +7,12 @@ use ottla_sql_formats::SchemaRegistry;
 use ottla_wire::internal::SharedSort;
 use tokio::sync::Mutex;
 
-use crate::cluster::{Cluster, Spans};
+use crate::cluster::{Cluster, OffsetRanges};
 use crate::reading::MergeReader;
 use crate::worker::Worker;
 
 /// What all queries of one user have in common.
-pub(crate) struct Shared {
+pub(crate) struct SessionClients {
     pub(crate) cluster: Cluster,
     pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
     pub(crate) max_bytes: usize,
@@ -20,7 +20,7 @@ pub(crate) struct Shared {
     pub(crate) query_lock: Arc<Mutex<()>>,
 }
 
-impl Shared {
+impl SessionClients {
     pub(crate) async fn names(&self) -> anyhow::Result<Vec<String>> {
         let mut names = self.cluster.consumer.list_topics().await?;
         names.shared_sort();
@@ -29,8 +29,8 @@ impl Shared {
 }
 
 /// The context of one query.
-pub(crate) struct Run<'a> {
-    pub(crate) shared: &'a Shared,
+pub(crate) struct QueryContext<'a> {
+    pub(crate) shared: &'a SessionClients,
     pub(crate) worker: &'a Worker,
     pub(crate) engine: &'a Engine,
     pub(crate) properties: &'a Properties,
@@ -38,7 +38,7 @@ pub(crate) struct Run<'a> {
     pub(crate) row_limit: Option<u64>,
 }
 
-impl<'a> Run<'a> {
+impl<'a> QueryContext<'a> {
     pub(crate) fn cluster(&self) -> &'a Cluster {
         &self.shared.cluster
     }
@@ -52,7 +52,7 @@ impl<'a> Run<'a> {
     }
 
     /// Starts a scan, abandoning the previous one.
-    pub(crate) fn read(&self, spans: &Spans, keeps_headers: bool) -> anyhow::Result<MergeReader<'a>> {
+    pub(crate) fn read(&self, spans: &OffsetRanges, keeps_headers: bool) -> anyhow::Result<MergeReader<'a>> {
         MergeReader::new(self.cluster(), self.worker, spans, keeps_headers)
     }
 }

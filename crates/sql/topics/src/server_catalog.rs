@@ -27,14 +27,14 @@ impl ServerCatalog {
     }
 
     /// Whether the statement has sources, all unknown to the server. This is a precondition of
-    /// [`ServerCatalog::leaves_to`] that needs no broker connection.
+    /// [`ServerCatalog::should_run_directly`] that needs no broker connection.
     pub fn knows_no_source_of(&self, statement: &str) -> bool {
         let is_known = |name: &Name| self.descriptions.iter().any(|known| text(&known["name"]).eq_ignore_ascii_case(name));
         sources_in(statement).is_some_and(|names| !names.is_empty() && !names.iter().any(is_known))
     }
 
     /// Whether a statement names only topics, and so runs directly as it would without a server.
-    pub async fn leaves_to(&self, topics: &Topics, statement: &str) -> bool {
+    pub async fn should_run_directly(&self, topics: &Topics, statement: &str) -> bool {
         self.knows_no_source_of(statement) && self.has_sources(topics, &sources_in(statement).unwrap_or_default()).await
     }
 
@@ -47,7 +47,7 @@ impl ServerCatalog {
     /// Returns whether this is the server's cluster, and has a source or a topic for each name.
     async fn has_sources(&self, topics: &Topics, names: &[Name]) -> bool {
         let (Ok(cluster), Ok(all)) = (topics.admin().describe_cluster(false).await, topics.names().await) else { return false };
-        let is_there = |name: &Name| topics.engine().source(name).is_some() || all.iter().any(|topic| Topics::stands_for(name, topic));
+        let is_there = |name: &Name| topics.engine().source(name).is_some() || all.iter().any(|topic| Topics::matches_topic(name, topic));
         cluster.cluster_id.as_deref() == Some(&self.cluster_id) && names.iter().all(is_there)
     }
 }

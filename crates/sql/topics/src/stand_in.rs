@@ -10,7 +10,7 @@ use ottla_wire::internal::SharedSort;
 use crate::topics::Topics;
 
 /// The properties of a derived source that DESCRIBE does not show.
-const UNDESCRIBED: [&str; 6] =
+const PROPERTIES_NOT_IN_DESCRIBE: [&str; 6] =
     ["WRAP_SINGLE_VALUE", "KEY_SCHEMA_ID", "VALUE_SCHEMA_ID", "KEY_SCHEMA_FULL_NAME", "VALUE_SCHEMA_FULL_NAME", "TIMESTAMP_FORMAT"];
 
 /// Formats whose inherited delimiter or NULL encoding cannot be recovered from a schema.
@@ -31,7 +31,7 @@ pub(crate) async fn declare(topics: &mut Topics, names: &[Name], descriptions: &
         let Ok(parsed) = topics.engine().parse(&statement) else { return false };
         // The server's defaults may differ from ours, and ALTER may have added columns.
         if topics.declare(&parsed, &statement, &Properties::new()).await.is_err()
-            || !topics.engine().source(&name).is_some_and(|own| is_alike(own, description))
+            || !topics.engine().source(&name).is_some_and(|own| matches_description(own, description))
         {
             return false;
         }
@@ -39,13 +39,13 @@ pub(crate) async fn declare(topics: &mut Topics, names: &[Name], descriptions: &
     true
 }
 
-fn is_alike(own: &Source, theirs: &Json<'_>) -> bool {
+fn matches_description(own: &Source, theirs: &Json<'_>) -> bool {
     let facts = [own.kind.keyword(), &own.topic, own.key_format.format.name(), own.value_format.format.name()];
-    facts == ["type", "topic", "keyFormat", "valueFormat"].map(|member| text(&theirs[member])) && own_columns(own) == columns(theirs)
+    facts == ["type", "topic", "keyFormat", "valueFormat"].map(|member| text(&theirs[member])) && local_columns(own) == columns(theirs)
 }
 
 /// Returns the columns of a source as [`columns`] returns those of a description.
-fn own_columns(source: &Source) -> Vec<String> {
+fn local_columns(source: &Source) -> Vec<String> {
     let column = |column: &Column| {
         let role = match column.namespace {
             Namespace::Key if source.kind == SourceKind::Table => " PRIMARY KEY",
@@ -84,7 +84,7 @@ pub(crate) fn declaration(description: &Json<'_>) -> Option<String> {
                 ["name", "type", "topic", "keyFormat", "valueFormat"].map(|member| text(&description[member]));
             let is_undescribed = tokens(&statement)
                 .filter(|token| matches!(token.kind, TokenKind::Word | TokenKind::String))
-                .any(|token| UNDESCRIBED.iter().any(|property| token.unquoted().eq_ignore_ascii_case(property)));
+                .any(|token| PROPERTIES_NOT_IN_DESCRIBE.iter().any(|property| token.unquoted().eq_ignore_ascii_case(property)));
             let has_times =
                 !description["windowType"].is_null() || description["timestamp"].as_str().is_some_and(|column| !column.is_empty());
             let with = format!("KAFKA_TOPIC='{topic}', KEY_FORMAT='{key}', VALUE_FORMAT='{value}'");

@@ -42,14 +42,14 @@ pub fn with_quoted_topics(statement: &str) -> String {
 }
 
 /// Adds the semicolon that the last statement may lack.
-pub fn terminated(statement: &str) -> String {
+pub fn ensure_semicolon(statement: &str) -> String {
     let end = tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
     format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)])
 }
 
 /// Normalizes a statement for direct execution. Ad-hoc queries need no topic quoting.
-pub fn for_topics(statement: &str) -> String {
-    if is_ad_hoc(statement) { terminated(statement) } else { with_quoted_topics(&terminated(statement)) }
+pub fn normalize_for_direct(statement: &str) -> String {
+    if is_ad_hoc(statement) { ensure_semicolon(statement) } else { with_quoted_topics(&ensure_semicolon(statement)) }
 }
 
 /// Accepts any type name, because an earlier statement may create it.
@@ -64,9 +64,9 @@ impl TypeRegistry for AnyType {
 /// Returns the sources of a query or a `DESCRIBE`.
 pub fn sources_in(statement: &str) -> Option<Vec<Name>> {
     if is_ad_hoc(statement) {
-        return Some(parse_query(&terminated(statement), &AnyType).ok()?.tables().into_iter().map(|table| table.name).collect());
+        return Some(parse_query(&ensure_semicolon(statement), &AnyType).ok()?.tables().into_iter().map(|table| table.name).collect());
     }
-    match parse_statement(&for_topics(statement), &NoTypes).ok()? {
+    match parse_statement(&normalize_for_direct(statement), &NoTypes).ok()? {
         Statement::Query(query) => {
             let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
             Some(relations.map(|relation| relation.source.name.clone()).collect())

@@ -7,15 +7,15 @@ use ottla_sql_formats::{UsedFields, Part};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_standard::{Scan, TableColumn};
 
-use crate::cluster::{Snapshot, Spans};
+use crate::cluster::{Snapshot, OffsetRanges};
 use crate::decoder::Decoder;
 use crate::layout::Layout;
 use crate::inferred::InferredTopic;
 use crate::reading::{MergeReader, Record};
-use crate::run::Run;
+use crate::run::QueryContext;
 
 /// The maximum number of times that the inferred columns are revised.
-const MAX_GUESSES: usize = 50;
+const MAX_SCHEMA_REVISIONS: usize = 50;
 
 pub(crate) enum Columns {
     Declared(Arc<Source>),
@@ -33,7 +33,7 @@ pub(crate) struct Table {
 }
 
 /// When to stop sampling, unless the records end first.
-pub(crate) enum Until {
+pub(crate) enum SamplingStop {
     /// Once the schema has changed and this many records have been read.
     Change(u64),
     Records(u64),
@@ -70,7 +70,7 @@ impl Table {
     }
 
     /// Returns the offsets to scan. Timestamps may be out of order, so their upper bound is unused.
-    pub(crate) fn spans_of(&self, scan: &Scan, run: &Run<'_>) -> anyhow::Result<Spans> {
+    pub(crate) fn spans_of(&self, scan: &Scan, run: &QueryContext<'_>) -> anyhow::Result<OffsetRanges> {
         let mut spans = self.snapshot.spans.clone();
         // Any record of a table may replace or delete a row within the bounds.
         if self.source().kind == SourceKind::Table {
@@ -91,36 +91,36 @@ impl Table {
     }
 
     /// Adds these parts of a record to the sample, and returns whether that changes the guess.
-    pub(crate) fn widen(&mut self, parts: [bool; 2], record: &Record<'_>, run: &Run<'_>) -> bool {
+    pub(crate) fn widen(&mut self, parts: [bool; 2], record: &Record<'_>, run: &QueryContext<'_>) -> bool {
         let Columns::Guessed(offer) = &mut self.columns else { return false };
-        if self.guesses >= MAX_GUESSES || !learn(offer, parts, record) {
+        if self.guesses >= MAX_SCHEMA_REVISIONS || !add_to_sample(offer, parts, record) {
             return false;
         }
         self.guesses += 1;
-        offer.guess_again(run.registry()).unwrap_or(false)
+        offer.reinfer_schema(run.registry()).unwrap_or(false)
     }
 
     /// Reads the topic until a referenced column changes. Returns whether one did.
-    pub(crate) fn search(&mut self, interest: &UsedFields, run: &Run<'_>) -> anyhow::Result<bool> {
+    pub(crate) fn search(&mut self, interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<bool> {
         // A registered schema already lists all value columns.
         if self.is_searched || !self.may_change() && !interest.names("ROWKEY") {
             return Ok(false);
         }
         let mut reading = run.read(&self.snapshot.spans, false)?;
         // Each search begins at the start, so it must get much further than the one before.
-        let has_changed = self.look(&mut reading, &[], interest, Until::Change(self.searched.saturating_mul(4)), run)?;
+        let has_changed = self.sample_more(&mut reading, &[], interest, SamplingStop::Change(self.searched.saturating_mul(4)), run)?;
         (self.searched, self.is_searched) = (reading.count, reading.has_ended());
         Ok(has_changed)
     }
 
     /// Widens the named and `scanned` columns from further records. Returns whether they changed.
-    pub(crate) fn look(
+    pub(crate) fn sample_more(
         &mut self,
         reading: &mut MergeReader<'_>,
         scanned: &[TableColumn],
         interest: &UsedFields,
-        until: Until,
-        run: &Run<'_>,
+        until: SamplingStop,
+        run: &QueryContext<'_>,
     ) -> anyhow::Result<bool> {
         let (mut has_changed, mut bytes, mut row, mut decoder) = (false, 0, Vec::new(), None);
         loop {
@@ -131,28 +131,28 @@ impl Table {
                         interest.has_star || interest.names(&column.name) || scanned.iter().any(|own| own.name == column.name)
                     };
                     let layout = self.layout();
-                    let columns = layout.for_engine().columns;
+                    let columns = layout.to_engine_table().columns;
                     Decoder::new(&layout, &Vec::from_iter((0..columns.len()).filter(|place| is_wanted(&columns[*place]))), interest, run)?
                 }
             };
             let Columns::Guessed(offer) = &mut self.columns else { return Ok(false) };
             // The other records of a bare value may be objects, and the majority decides.
-            let takes_all = !offer.guesses[1].is_of_objects() && !offer.source.value_format.format.uses_registry();
+            let takes_all = !offer.guesses[1].is_json_object() && !offer.source.value_format.format.uses_registry();
             while reading.advance() {
                 let record = reading.current();
                 current.read(&record, &mut row)?;
                 let parts = current.take_unknown_data().parts;
-                learn(offer, [parts[0], parts[1] || takes_all], &record);
+                add_to_sample(offer, [parts[0], parts[1] || takes_all], &record);
                 bytes += record.size();
             }
-            match offer.guess_again(run.registry())? {
+            match offer.reinfer_schema(run.registry())? {
                 true => has_changed = true,
                 false => decoder = Some(current),
             }
             let is_enough = match until {
-                Until::Change(count) => has_changed && reading.count >= count,
-                Until::Records(count) => reading.count >= count,
-                Until::Bytes(count) => bytes >= count,
+                SamplingStop::Change(count) => has_changed && reading.count >= count,
+                SamplingStop::Records(count) => reading.count >= count,
+                SamplingStop::Bytes(count) => bytes >= count,
             };
             if is_enough || !reading.fetch()? {
                 return Ok(has_changed);
@@ -161,6 +161,6 @@ impl Table {
     }
 }
 
-fn learn(offer: &mut InferredTopic, parts: [bool; 2], record: &Record<'_>) -> bool {
+fn add_to_sample(offer: &mut InferredTopic, parts: [bool; 2], record: &Record<'_>) -> bool {
     (parts[0] && offer.learn(Part::Key, record)) | (parts[1] && offer.learn(Part::Value, record))
 }

@@ -3,7 +3,7 @@
 use ottla_data::json::DIALECT;
 use ottla_java::json::Parser;
 
-use crate::mentions::{Mentions, names_in};
+use crate::mentions::{ColumnUsage, names_in};
 use crate::stand_in::declaration;
 use crate::{is_ad_hoc, with_quoted_topics, without_links};
 
@@ -35,7 +35,7 @@ fn link_is_removed_with_its_lead_in() {
 
 #[test]
 fn struct_fields_are_pruned_unless_it_is_used_whole() {
-    let is_opened = |text: &str| Mentions::of(text, names_in(text)).interest.opened.contains("A");
+    let is_opened = |text: &str| ColumnUsage::analyze(text, names_in(text)).interest.opened.contains("A");
     assert!(is_opened("SELECT a.x, COUNT(*), SUM(a->y * 2) FROM t GROUP BY a.x"));
     for text in [
         "SELECT a.x, a FROM t",
@@ -51,7 +51,7 @@ fn struct_fields_are_pruned_unless_it_is_used_whole() {
 #[test]
 fn a_name_is_uncast_if_it_stands_anywhere_outside_a_cast() {
     let text = "SELECT TRY_CAST(t.a AS INT) AS a, CAST(b AS INT), CAST(1 + c AS INT), d::INT FROM t ORDER BY b";
-    let mentions = Mentions::of(text, ["A", "B", "C", "D"].map(String::from).into());
+    let mentions = ColumnUsage::analyze(text, ["A", "B", "C", "D"].map(String::from).into());
     assert_eq!(Vec::from_iter(mentions.uncast), ["B", "C"]);
 }
 
@@ -68,7 +68,7 @@ fn a_query_that_writes_too_much_is_stopped() {
     let work = async {
         tokio::time::timeout(std::time::Duration::from_secs(60), run(Box::new(job), Some(4000), &mut crate::topics::NullSink)).await
     };
-    assert!(runtime.block_on(work).expect("it is stopped").unwrap_err().is::<crate::DiskLimit>());
+    assert!(runtime.block_on(work).expect("it is stopped").unwrap_err().is::<crate::DiskLimitExceeded>());
 }
 
 #[test]

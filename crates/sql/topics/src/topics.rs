@@ -10,14 +10,14 @@ use ottla_sql_formats::SchemaRegistry;
 use ottla_sql_language::ast::{Identifier, Statement};
 use ottla_sql_language::{LogicalSchema, SqlError, SqlResult, Value};
 
-use crate::answer::answer;
+use crate::answer::run_ad_hoc_query;
 use crate::cluster::Cluster;
 use crate::confinement::Confinement;
 use crate::follow::follow;
 use crate::links::without_links;
-use crate::naming::{self, tables_of};
+use crate::naming::{self, resolve_tables};
 use crate::inferred::InferredTopic;
-use crate::run::{Run, Shared};
+use crate::run::{QueryContext, SessionClients};
 use crate::statement::{is_ad_hoc, with_quoted_topics};
 use crate::worker::{self, Sink, Worker};
 
@@ -39,7 +39,7 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
 
 /// Clients, a registry and the declared sources. Queries share a consumer and run one at a time.
 pub struct Topics {
-    shared: Arc<Shared>,
+    shared: Arc<SessionClients>,
     engine: Engine,
 }
 
@@ -60,10 +60,10 @@ pub struct Description {
 impl Topics {
     /// A query's groups, joins and sorts take about `max_bytes` of memory at most.
     pub fn new(admin: Admin, consumer: Consumer, registry: Option<Arc<dyn SchemaRegistry>>, max_bytes: usize) -> SqlResult<Topics> {
-        Topics::confined(admin, consumer, registry, max_bytes, Confinement::default())
+        Topics::with_confinement(admin, consumer, registry, max_bytes, Confinement::default())
     }
 
-    pub fn confined(
+    pub fn with_confinement(
         admin: Admin,
         consumer: Consumer,
         registry: Option<Arc<dyn SchemaRegistry>>,
@@ -71,7 +71,7 @@ impl Topics {
         confinement: Confinement,
     ) -> SqlResult<Topics> {
         let (engine, cluster) = (Engine::new(&Properties::new(), registry.clone())?, Cluster { admin, consumer, confinement });
-        Ok(Topics { shared: Arc::new(Shared { cluster, registry, max_bytes, query_lock: Arc::default() }), engine })
+        Ok(Topics { shared: Arc::new(SessionClients { cluster, registry, max_bytes, query_lock: Arc::default() }), engine })
     }
 
     /// Waits until the thread of a cancelled query has ended, and closes the consumer.
@@ -96,8 +96,8 @@ impl Topics {
     }
 
     /// Returns whether a name in a query can stand for this topic.
-    pub fn stands_for(name: &str, topic: &str) -> bool {
-        naming::stands_for(name, topic)
+    pub fn matches_topic(name: &str, topic: &str) -> bool {
+        naming::name_matches_topic(name, topic)
     }
 
     /// Carries out a CREATE or DROP of a source or a type. It creates no topic and registers no schema.
@@ -128,8 +128,8 @@ impl Topics {
             return Ok(Description { source: Arc::clone(source), hint: None });
         }
         let (name, text) = (name.clone(), text.to_owned());
-        let describe = move |run: &Run<'_>| {
-            let table = tables_of(run, &[name], &text)?.remove(0);
+        let describe = move |run: &QueryContext<'_>| {
+            let table = resolve_tables(run, &[name], &text)?.remove(0);
             Ok(Description { source: Arc::clone(table.source()), hint: table.offer().and_then(InferredTopic::hint) })
         };
         self.run(&Properties::new(), None, describe, &mut NullSink).await
@@ -139,7 +139,7 @@ impl Topics {
     /// invalid query gives a [`SqlError`]. Dropping the future cancels the query.
     pub async fn answer(&self, request: Request<'_>, sink: &mut impl Sink) -> anyhow::Result<bool> {
         let text = request.text.to_owned();
-        let query = move |run: &Run<'_>| if is_ad_hoc(&text) { answer(run, &text) } else { follow(run, &with_quoted_topics(&text)) };
+        let query = move |run: &QueryContext<'_>| if is_ad_hoc(&text) { run_ad_hoc_query(run, &text) } else { follow(run, &with_quoted_topics(&text)) };
         self.run(request.properties, request.row_limit, query, sink).await
     }
 
@@ -147,14 +147,14 @@ impl Topics {
         &self,
         properties: &Properties,
         row_limit: Option<u64>,
-        work: impl FnOnce(&Run<'_>) -> anyhow::Result<T> + Send + 'static,
+        work: impl FnOnce(&QueryContext<'_>) -> anyhow::Result<T> + Send + 'static,
         sink: &mut impl Sink,
     ) -> anyhow::Result<T> {
         let (shared, engine, properties) = (Arc::clone(&self.shared), self.engine.clone(), properties.clone());
         let settings = engine.ad_hoc_settings(&properties)?;
         let query_lock = Arc::clone(&shared.query_lock).lock_owned().await;
         let job = move |worker: &Worker| {
-            let outcome = work(&Run { shared: &shared, worker, engine: &engine, properties: &properties, settings, row_limit });
+            let outcome = work(&QueryContext { shared: &shared, worker, engine: &engine, properties: &properties, settings, row_limit });
             shared.cluster.rest();
             drop(query_lock);
             outcome

@@ -20,12 +20,12 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use crate::confinement::{DiskLimit, Writes};
+use crate::confinement::{DiskLimitExceeded, Writes};
 
 const STACK_BYTES: usize = 64 << 20;
 /// The delay before progress is shown, which avoids flicker for short queries.
-const PROGRESS_AFTER: Duration = Duration::from_millis(400);
-const PROGRESS_EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_DELAY: Duration = Duration::from_millis(400);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Receives a query's results. Returning an error ends the query.
 pub trait Sink {
@@ -138,13 +138,13 @@ pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Optio
     let worker = Worker { runtime: Handle::current(), shared: Arc::clone(&cancel_guard.0), events };
     let thread = std::thread::Builder::new().name("sql-query".to_owned()).stack_size(STACK_BYTES);
     let work = move || {
-        if let Some(writes) = max_written_bytes.and_then(|_| Writes::of_this_thread()) {
+        if let Some(writes) = max_written_bytes.and_then(|_| Writes::for_current_thread()) {
             worker.shared.writes.get_or_init(|| writes);
         }
         drop(finished.send(job(&worker)));
     };
     thread.spawn(work).context("cannot start a thread for the query")?;
-    let mut ticks = interval_at(Instant::now() + PROGRESS_AFTER, PROGRESS_EVERY);
+    let mut ticks = interval_at(Instant::now() + PROGRESS_DELAY, PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -152,7 +152,7 @@ pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Optio
             _ = ticks.tick() => {
                 let written = cancel_guard.0.writes.get().and_then(Writes::bytes).unwrap_or(0);
                 if let Some(most) = max_written_bytes.filter(|most| written > *most) {
-                    return Err(DiskLimit(most).into());
+                    return Err(DiskLimitExceeded(most).into());
                 }
                 let progress = cancel_guard.0.progress.lock().clone();
                 sink.progress(progress.as_ref());

@@ -27,7 +27,7 @@ fn number(text: Option<&String>) -> i64 {
 }
 
 /// A short text that depends on both arguments and their order.
-fn mix(a: Option<&String>, b: Option<&String>) -> String {
+fn combine_values(a: Option<&String>, b: Option<&String>) -> String {
     ((number(a) * 31 + number(b) * 7) % 1000).to_string()
 }
 
@@ -35,28 +35,28 @@ fn key_of(value: Option<&String>) -> Text {
     KEYS.get(number(value) as usize % 7 / 2).map(|key| (*key).to_owned())
 }
 
-fn keeps(value: Option<&String>) -> bool {
+fn filter_predicate(value: Option<&String>) -> bool {
     number(value) % 3 != 0
 }
 
-fn mapped(value: Option<&String>) -> Text {
-    (number(value) % 5 != 1).then(|| mix(value, None))
+fn map_value(value: Option<&String>) -> Text {
+    (number(value) % 5 != 1).then(|| combine_values(value, None))
 }
 
 fn add(sum: &mut String, value: &Text) {
-    *sum = mix(Some(sum), value.as_ref());
+    *sum = combine_values(Some(sum), value.as_ref());
 }
 
 fn add_up(sum: &mut Text, value: &Text) {
-    *sum = Some(mix(sum.as_ref(), value.as_ref()));
+    *sum = Some(combine_values(sum.as_ref(), value.as_ref()));
 }
 
-fn both(a: &Text, b: &Text) -> Text {
-    Some(mix(a.as_ref(), b.as_ref()))
+fn inner_joiner(a: &Text, b: &Text) -> Text {
+    Some(combine_values(a.as_ref(), b.as_ref()))
 }
 
-fn either(a: Option<&Text>, b: Option<&Text>) -> Text {
-    Some(mix(a.and_then(Option::as_ref), b.and_then(Option::as_ref)))
+fn outer_joiner(a: Option<&Text>, b: Option<&Text>) -> Text {
+    Some(combine_values(a.and_then(Option::as_ref), b.and_then(Option::as_ref)))
 }
 
 fn text<K: ottla_streams::Data, V: ottla_streams::Data + ToString>(table: &Table<K, V>) -> Table<K, Text> {
@@ -71,7 +71,7 @@ fn regroup(groups: &ottla_streams::GroupedTable<Text, Text>, name: &str, variant
     if variant == 0 {
         return text(&groups.count(name));
     }
-    let subtract = |sum: &mut Text, value: &Text| *sum = both(value, sum);
+    let subtract = |sum: &mut Text, value: &Text| *sum = inner_joiner(value, sum);
     groups.fold(name, Some("0".to_owned()), add_up, subtract)
 }
 
@@ -93,12 +93,12 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
             "table" => new_table = Some(if flag { app.table_in(source, name) } else { app.table(source) }),
             "versioned" => new_table = Some(app.table_in(source, Store::named(name).versioned((size + 10).millis()))),
             "global" => drop(globals.insert(at, app.global_table(source, name))),
-            "filter" => new_stream = Some(stream(0).filter(|value| keeps(value.as_ref()))),
-            "map" => new_stream = Some(stream(0).map(|value| mapped(value.as_ref()))),
+            "filter" => new_stream = Some(stream(0).filter(|value| filter_predicate(value.as_ref()))),
+            "map" => new_stream = Some(stream(0).map(|value| map_value(value.as_ref()))),
             "flat_map" => {
                 new_stream = Some(
                     stream(0)
-                        .flat_map(|value| [mapped(value.as_ref()), value.clone()].into_iter().take(number(value.as_ref()) as usize % 3)),
+                        .flat_map(|value| [map_value(value.as_ref()), value.clone()].into_iter().take(number(value.as_ref()) as usize % 3)),
                 );
             }
             "key_by" => new_stream = Some(stream(0).key_by(|value| key_of(value.as_ref()))),
@@ -118,7 +118,7 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
                 let groups = stream(0).group_by_key().cogroup(name, &stream(1).group_by_key());
                 new_table = Some(groups.fold(name, Some("0".to_owned()), |sum, value| match value {
                     Either::Left(value) => add_up(sum, value),
-                    Either::Right(value) => *sum = both(value, sum),
+                    Either::Right(value) => *sum = inner_joiner(value, sum),
                 }));
             }
             "hopping" | "sliding" => {
@@ -142,30 +142,30 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
             "join_table" => {
                 let input = if flag { stream(0).in_order(name, grace) } else { stream(0).clone() };
                 new_stream = Some(if variant == 0 {
-                    input.join(name, table(1), both)
+                    input.join(name, table(1), inner_joiner)
                 } else {
-                    input.left_join(name, table(1), |a, b| either(Some(a), b))
+                    input.left_join(name, table(1), |a, b| outer_joiner(Some(a), b))
                 });
             }
             "join_global" => {
                 let (global, key) = (&globals[&operator.inputs[1]], |_: &Text, value: &Text| Some(key_of(value.as_ref())));
                 new_stream = Some(match variant {
-                    0 => stream(0).join_global(global, key, both),
-                    _ => stream(0).left_join_global(global, key, |a, b| either(Some(a), b)),
+                    0 => stream(0).join_global(global, key, inner_joiner),
+                    _ => stream(0).left_join_global(global, key, |a, b| outer_joiner(Some(a), b)),
                 });
             }
             "join_within" => {
                 let within = Within::between(size.millis(), step.millis()).grace(grace);
                 let within = if flag && size % 2 == 0 { within.eager() } else { within };
                 new_stream = Some(match variant {
-                    0 => stream(0).join_within(name, stream(1), within, both),
-                    1 => stream(0).left_join_within(name, stream(1), within, |a, b| either(Some(a), b)),
-                    _ => stream(0).outer_join_within(name, stream(1), within, either),
+                    0 => stream(0).join_within(name, stream(1), within, inner_joiner),
+                    1 => stream(0).left_join_within(name, stream(1), within, |a, b| outer_joiner(Some(a), b)),
+                    _ => stream(0).outer_join_within(name, stream(1), within, outer_joiner),
                 });
             }
             "changes" => new_stream = Some(table(0).changes().map(Option::flatten)),
-            "filter_table" => new_table = Some(table(0).filter(|value| keeps(value.as_ref()))),
-            "map_table" => new_table = Some(table(0).map(|value| mapped(value.as_ref()))),
+            "filter_table" => new_table = Some(table(0).filter(|value| filter_predicate(value.as_ref()))),
+            "map_table" => new_table = Some(table(0).map(|value| map_value(value.as_ref()))),
             "materialize" => new_table = Some(table(0).materialize(name)),
             "regroup" => new_table = Some(regroup(&table(0).group_by(|value| key_of(value.as_ref())), name, variant)),
             "suppress" => {
@@ -178,21 +178,21 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
             }
             "join_tables" => {
                 new_table = Some(match variant {
-                    0 => table(0).join(name, table(1), both),
-                    1 => table(0).left_join(name, table(1), |a, b| either(Some(a), b)),
-                    _ => table(0).outer_join(name, table(1), either),
+                    0 => table(0).join(name, table(1), inner_joiner),
+                    1 => table(0).left_join(name, table(1), |a, b| outer_joiner(Some(a), b)),
+                    _ => table(0).outer_join(name, table(1), outer_joiner),
                 });
             }
             "join_by" => {
                 let key = |value: &Text| Some(key_of(value.as_ref()));
                 let joined = match variant {
-                    0 => table(0).join_by(name, table(1), key, both),
-                    _ => table(0).left_join_by(name, table(1), key, |a, b| either(Some(a), b)),
+                    0 => table(0).join_by(name, table(1), key, inner_joiner),
+                    _ => table(0).left_join_by(name, table(1), key, |a, b| outer_joiner(Some(a), b)),
                 };
                 new_table = Some(joined.materialize(name));
             }
             "window_changes" => new_stream = Some(windowed().changes().map(Option::flatten).key_by_with_key(|window, _| window.key)),
-            "filter_windows" => new_windows = Some(windowed().filter(|value| keeps(value.as_ref()))),
+            "filter_windows" => new_windows = Some(windowed().filter(|value| filter_predicate(value.as_ref()))),
             "suppress_windows" => new_windows = Some(windowed().suppress_until_closed(held, Buffer::unbounded())),
             "regroup_windows" => new_table = Some(regroup(&windowed().group_by_with_key(|window, _| window.key.clone()), name, variant)),
             other => panic!("unknown operator {other}"),
@@ -210,7 +210,7 @@ fn process(app: &Topology, input: &Stream<Text, Text>, name: &str, interval: Opt
         if key.is_some() {
             let last = store.get(cx, &key)?;
             store.put(cx, &key, &value)?;
-            cx.forward_at(key, either(last.as_ref(), Some(&value)), cx.record().timestamp() + number(value.as_ref()) % 3);
+            cx.forward_at(key, outer_joiner(last.as_ref(), Some(&value)), cx.record().timestamp() + number(value.as_ref()) % 3);
         }
         Ok(())
     });

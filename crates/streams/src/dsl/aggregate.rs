@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::outlet::{Outlet, Repartition, repartition_name};
-use super::rows::require;
-use super::stream::{Stream, unreadable};
-use super::table::{Change, Demand, Table, TableStore, present};
+use super::rows::require_format;
+use super::stream::{Stream, deserialize_error};
+use super::table::{Change, UpstreamRequirement, Table, TableStore, non_null};
 use crate::codec::Data;
 use crate::context::Flow;
 use crate::description::StoreKind;
 use crate::error::BoxError;
 use crate::format::Format;
-use crate::layout::{Fields, malformed};
+use crate::layout::{FieldReader, malformed};
 use crate::topic::Store;
 
 type Add<K, V, A> = Box<dyn Fn(&K, Option<A>, &V) -> Flow<A> + Send + Sync>;
@@ -35,7 +35,7 @@ impl<K: Data, V: Data, A: Data> Aggregator<K, V, A> {
     /// The old value to forward. For a new row Java forwards the initial value, so that a
     /// downstream aggregation subtracts what it never added.
     pub(super) fn old(&self, row: Option<&A>, compat: bool) -> Option<A> {
-        row.or(self.initial.as_ref().filter(|_| compat)).cloned().and_then(present)
+        row.or(self.initial.as_ref().filter(|_| compat)).cloned().and_then(non_null)
     }
 }
 
@@ -101,14 +101,14 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
     /// Gives the repartition topic, if there is one, this name instead of the store's.
     #[doc(alias = "Grouped")]
     pub fn named(&self, name: &str) -> GroupedStream<K, V> {
-        GroupedStream { stream: self.stream.partitioned(name) }
+        GroupedStream { stream: self.stream.repartition_if_needed(name) }
     }
 
     /// Groups this stream's records together with another's, for one aggregation over both. Where
     /// needed, they are repartitioned as `NAME-left` and `NAME-right`.
     pub fn cogroup<W: Data>(&self, name: &str, other: &GroupedStream<K, W>) -> GroupedStream<K, Either<V, W>> {
-        let left = self.stream.partitioned(&format!("{name}-left")).map(Either::Left);
-        let right = other.stream.partitioned(&format!("{name}-right")).map(Either::Right);
+        let left = self.stream.repartition_if_needed(&format!("{name}-left")).map(Either::Left);
+        let right = other.stream.repartition_if_needed(&format!("{name}-right")).map(Either::Right);
         left.app.builder().copartition(left.node, right.node);
         left.merge(&right).group_by_key()
     }
@@ -150,7 +150,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
 
     /// Returns the input stream, repartitioned if needed.
     pub(super) fn input<A>(&self, store: &Store<K, A>) -> Stream<K, V> {
-        Stream { key: self.stream.key.clone().or(store.key.clone()), ..self.stream.clone() }.partitioned(&store.name)
+        Stream { key: self.stream.key.clone().or(store.key.clone()), ..self.stream.clone() }.repartition_if_needed(&store.name)
     }
 
     fn aggregate<A: Data>(&self, store: Store<K, A>, aggregator: Aggregator<K, V, A>) -> Table<K, A> {
@@ -161,7 +161,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
             let was = cx.get(this.rows.store, &bytes)?;
             let (sum, timestamp) = this.rows.read(was.as_deref())?.unzip();
             let old = if this.sends_old.is_set() { aggregator.old(sum.as_ref(), cx.settings.compat) } else { None };
-            let change = Change { new: present((aggregator.add)(&key, sum, &value)?), old, latest: true };
+            let change = Change { new: non_null((aggregator.add)(&key, sum, &value)?), old, latest: true };
             cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| this.update(cx, key, &bytes, was, change))
         });
         table
@@ -187,12 +187,12 @@ impl<K: Data, V: Data> Table<K, V> {
 
     /// As [`group_by`](Self::group_by), with the row's key.
     pub fn group_by_with_key<L: Data + PartialEq>(&self, group: impl Fn(&K, &V) -> L + Send + Sync + 'static) -> GroupedTable<L, V> {
-        (self.demand)(Demand::Old);
+        (self.demand)(UpstreamRequirement::Old);
         let changes = self.changes.feed(self.changes.child(), move |cx, key, change, out| {
             if !change.latest {
                 return Ok(());
             }
-            let keyed = |value: Option<V>| value.and_then(|value| Some((present(group(&key, &value))?, value)));
+            let keyed = |value: Option<V>| value.and_then(|value| Some((non_null(group(&key, &value))?, value)));
             let mut emit = |key, new, old| out.emit(cx, key, Change { new, old, latest: true });
             match (keyed(change.new), keyed(change.old)) {
                 // One record, so that the result does not dip between subtraction and addition.
@@ -254,11 +254,11 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
             if let (Some(sum), Some(value)) = (&mut sum, &change.old) {
                 subtract(&key, sum, value)?;
             }
-            let mut new = sum.and_then(present);
+            let mut new = sum.and_then(non_null);
             if let Some(value) = &change.new {
                 add(&key, new.get_or_insert_with(|| initial.clone()), value)?;
             }
-            let change = Change { new: new.and_then(present), old, latest: true };
+            let change = Change { new: new.and_then(non_null), old, latest: true };
             cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| this.update(cx, key, &bytes, was, change))
         });
         table
@@ -268,19 +268,19 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
     fn repartition(&self, name: &str, store_key: Option<Format<K>>) -> Stream<K, Change<V>> {
         let mut builder = self.changes.app.builder();
         let place = format!("the repartition {name}");
-        let key = require(&mut builder, self.changes.key.clone().or(store_key), &place);
-        let value = Arc::new(require(&mut builder, self.value.clone(), &place));
+        let key = require_format(&mut builder, self.changes.key.clone().or(store_key), &place);
+        let value = Arc::new(require_format(&mut builder, self.value.clone(), &place));
         let Repartition { sink, topic, input, node } =
             Repartition::new(&mut builder, self.changes.node, &repartition_name(name), key.shape, None);
         let read = Stream { node, out: Outlet::new(), key: Some(key.clone()), rekeyed: false, ..self.changes.clone() };
         let (key_format, value_format, out) = (key.clone(), value.clone(), read.out.clone());
         builder.inputs[input].source.readers.push(Box::new(move |cx, key, value| {
             let decode = || -> Flow<_> {
-                let [new, old] = split_change(value.ok_or_else(malformed)?)?;
+                let [new, old] = decode_change(value.ok_or_else(malformed)?)?;
                 let value = |bytes: Option<&[u8]>| bytes.map_or(Ok(None), |bytes| value_format.decode(&topic, Some(bytes)));
                 Ok((key_format.decode(&topic, key)?, Change { new: value(new)?, old: value(old)?, latest: true }))
             };
-            let (key, change) = decode().map_err(unreadable)?;
+            let (key, change) = decode().map_err(deserialize_error)?;
             cx.arrive(cx.record.timestamp)?;
             match key {
                 Some(key) => out.emit(cx, key, change),
@@ -290,7 +290,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
         self.changes.out.attach(move |cx, group, change| {
             let write = |topic: &str, out: &mut Vec<u8>| {
                 let bytes = |row: &Option<V>| row.as_ref().map_or(Ok(None), |row| value.encode(topic, row));
-                join_change(bytes(&change.new)?, bytes(&change.old)?, out)
+                encode_change(bytes(&change.new)?, bytes(&change.old)?, out)
             };
             sink.send(cx, &|topic, out| key.append(topic, &group, out), &write, false)
         });
@@ -298,7 +298,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
     }
 }
 
-fn join_change(new: Option<Vec<u8>>, old: Option<Vec<u8>>, out: &mut Vec<u8>) -> Flow<bool> {
+fn encode_change(new: Option<Vec<u8>>, old: Option<Vec<u8>>, out: &mut Vec<u8>) -> Flow<bool> {
     let flag = match (&new, &old) {
         (None, None) => return Err("a table row was unexpectedly serialized as null".into()),
         (None, Some(_)) => 0,
@@ -318,8 +318,8 @@ fn join_change(new: Option<Vec<u8>>, old: Option<Vec<u8>>, out: &mut Vec<u8>) ->
 }
 
 /// The new and the old value.
-fn split_change(bytes: &[u8]) -> Flow<[Option<&[u8]>; 2]> {
-    let mut fields = Fields(bytes);
+fn decode_change(bytes: &[u8]) -> Flow<[Option<&[u8]>; 2]> {
+    let mut fields = FieldReader(bytes);
     match fields.last()? {
         [0] => return Ok([None, Some(fields.0)]),
         [1] => return Ok([Some(fields.0), None]),
@@ -348,8 +348,8 @@ mod tests {
         #[test]
         fn change_round_trips(new in prop::option::of(prop::collection::vec(any::<u8>(), 0..200)), old: Option<Vec<u8>>) {
             let mut bytes = Vec::new();
-            if join_change(new.clone(), old.clone(), &mut bytes).is_ok() {
-                prop_assert_eq!(split_change(&bytes).unwrap(), [new.as_deref(), old.as_deref()]);
+            if encode_change(new.clone(), old.clone(), &mut bytes).is_ok() {
+                prop_assert_eq!(decode_change(&bytes).unwrap(), [new.as_deref(), old.as_deref()]);
             } else {
                 prop_assert_eq!((new, old), (None, None));
             }

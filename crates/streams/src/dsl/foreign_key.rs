@@ -6,22 +6,22 @@
 use std::sync::Arc;
 
 use super::outlet::{Outlet, Repartition, Sink};
-use super::rows::require;
-use super::stream::{Stream, unreadable};
-use super::table::{Change, Demand, LATEST, Lookup, Table, present};
+use super::rows::require_format;
+use super::stream::{Stream, deserialize_error};
+use super::table::{Change, UpstreamRequirement, LATEST, Lookup, Table, non_null};
 use crate::buffer::KeyRange;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::StoreKind;
 use crate::format::Format;
-use crate::layout::{Fields, malformed, prefixed, put_sized, stamped, unstamped};
+use crate::layout::{FieldReader, malformed, prefix_range, put_sized, prepend_timestamp, split_timestamp};
 use crate::stores;
 use crate::topic::Store;
 
-const DELETE_QUIETLY: u8 = 0;
-const DELETE_AND_ANSWER: u8 = 1;
-const ANSWER_ALWAYS: u8 = 2;
-const ANSWER_IF_FOUND: u8 = 3;
+const DELETE_NO_PROPAGATE: u8 = 0;
+const DELETE_AND_PROPAGATE: u8 = 1;
+const PROPAGATE_ALWAYS: u8 = 2;
+const PROPAGATE_IF_FOUND: u8 = 3;
 /// The bit of the version byte that says that no hash follows.
 const NO_HASH: u8 = 0x80;
 
@@ -43,9 +43,9 @@ impl<'a> Subscription<'a> {
     }
 
     fn parse(bytes: &'a [u8]) -> Flow<Subscription<'a>> {
-        let mut fields = Fields(bytes);
+        let mut fields = FieldReader(bytes);
         let [version, instruction] = fields.array()?;
-        if version & !NO_HASH > 1 || instruction > ANSWER_IF_FOUND {
+        if version & !NO_HASH > 1 || instruction > PROPAGATE_IF_FOUND {
             return Err(malformed().into());
         }
         let hash = (version & NO_HASH == 0).then(|| fields.array()).transpose()?;
@@ -88,7 +88,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
     }
 
     fn target(&self, value: Option<&V>) -> Flow<Option<Vec<u8>>> {
-        value.and_then(&self.foreign_key).and_then(present).map_or(Ok(None), |key| self.right_key.encode(&self.subscriptions.topic, &key))
+        value.and_then(&self.foreign_key).and_then(non_null).map_or(Ok(None), |key| self.right_key.encode(&self.subscriptions.topic, &key))
     }
 
     fn subscribe(&self, cx: &mut Cx, key: &K, hash: Hash, target: Option<&[u8]>, instruction: u8) -> Flow {
@@ -107,32 +107,32 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         let mut send = |target: &Option<Vec<u8>>, instruction| self.subscribe(cx, key, hash, target.as_deref(), instruction);
         let moved = old.is_some() && old != new;
         if !self.is_left && new.is_none() {
-            return if moved { send(&old, DELETE_AND_ANSWER) } else { Ok(()) };
+            return if moved { send(&old, DELETE_AND_PROPAGATE) } else { Ok(()) };
         }
         if moved {
-            send(&old, DELETE_QUIETLY)?;
+            send(&old, DELETE_NO_PROPAGATE)?;
         }
-        send(&new, if self.is_left || moved { ANSWER_ALWAYS } else { ANSWER_IF_FOUND })
+        send(&new, if self.is_left || moved { PROPAGATE_ALWAYS } else { PROPAGATE_IF_FOUND })
     }
 
     fn subscribed(&self, cx: &mut Cx, target: Option<&[u8]>, bytes: Option<&[u8]>) -> Flow {
         let bytes = bytes.unwrap_or_default();
-        let subscription = Subscription::parse(bytes).map_err(unreadable)?;
+        let subscription = Subscription::parse(bytes).map_err(deserialize_error)?;
         cx.arrive(cx.record.timestamp)?;
         let mut row = None;
         if let Some(target) = target {
-            let key = [&subscribers_of(target), subscription.key].concat();
+            let key = [&subscription_prefix(target), subscription.key].concat();
             let was = cx.get(self.store, &key)?;
-            cx.write(self.store, &key, was, (subscription.instruction >= ANSWER_ALWAYS).then(|| stamped(cx.record.timestamp, bytes)))?;
-            if let Some(key) = self.right_key.decode(&self.subscriptions.topic, Some(target)).map_err(unreadable)? {
+            cx.write(self.store, &key, was, (subscription.instruction >= PROPAGATE_ALWAYS).then(|| prepend_timestamp(cx.record.timestamp, bytes)))?;
+            if let Some(key) = self.right_key.decode(&self.subscriptions.topic, Some(target)).map_err(deserialize_error)? {
                 row = (self.right_rows)(cx, &key, LATEST)?;
             }
         }
         let (row, timestamp) = row.unzip();
         let row = match subscription.instruction {
-            DELETE_QUIETLY => return Ok(()),
-            ANSWER_IF_FOUND if row.is_none() => return Ok(()),
-            DELETE_AND_ANSWER => None,
+            DELETE_NO_PROPAGATE => return Ok(()),
+            PROPAGATE_IF_FOUND if row.is_none() => return Ok(()),
+            DELETE_AND_PROPAGATE => None,
             _ => self.right_bytes(row.as_ref())?,
         };
         cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| subscription.answer(cx, &self.answers.sink, row.as_deref()));
@@ -145,12 +145,12 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
 
     fn right_changed(&self, cx: &mut Cx, key: &F, change: &Change<W>) -> Flow {
         let Some(key) = self.right_key.encode(&self.subscriptions.topic, key)?.filter(|_| change.latest) else { return Ok(()) };
-        answer_all(cx, self.store, self.answers.sink.clone(), prefixed(subscribers_of(&key)), self.right_bytes(change.new.as_ref())?)
+        notify_subscribers(cx, self.store, self.answers.sink.clone(), prefix_range(subscription_prefix(&key)), self.right_bytes(change.new.as_ref())?)
     }
 
-    fn answered(&self, cx: &mut Cx, key: Option<&[u8]>, bytes: Option<&[u8]>) -> Flow {
+    fn on_response(&self, cx: &mut Cx, key: Option<&[u8]>, bytes: Option<&[u8]>) -> Flow {
         let decode = || -> Flow<_> {
-            let mut fields = Fields(bytes.unwrap_or_default());
+            let mut fields = FieldReader(bytes.unwrap_or_default());
             let hash = match fields.array()? {
                 [0] => Some(fields.array()?),
                 [NO_HASH] => None,
@@ -160,7 +160,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
             let row = if fields.0.is_empty() { None } else { self.right_value.decode(&self.answers.topic, Some(fields.0))? };
             Ok((self.left_key.decode(&self.answers.topic, key)?.ok_or_else(malformed)?, hash, row))
         };
-        let (key, hash, mut right): (K, Hash, Option<W>) = decode().map_err(unreadable)?;
+        let (key, hash, mut right): (K, Hash, Option<W>) = decode().map_err(deserialize_error)?;
         cx.arrive(cx.record.timestamp)?;
         let left = (self.left_rows)(cx, &key, LATEST)?.map(|row| row.0);
         let current = self.hash(left.as_ref())?;
@@ -170,7 +170,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
             if self.is_left || right.is_some() || cx.settings.compat {
                 return Ok(());
             } else if let Some(target) = self.target(left.as_ref())? {
-                return self.subscribe(cx, &key, current, Some(&target), ANSWER_ALWAYS);
+                return self.subscribe(cx, &key, current, Some(&target), PROPAGATE_ALWAYS);
             }
             right = None;
         }
@@ -179,19 +179,19 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
 }
 
 /// The key prefix of all subscriptions to one right row, as in `CombinedKeySchema`.
-fn subscribers_of(key: &[u8]) -> Vec<u8> {
+fn subscription_prefix(key: &[u8]) -> Vec<u8> {
     let mut prefix = Vec::with_capacity(key.len() + 4);
     put_sized(&mut prefix, Some(key));
     prefix
 }
 
-fn answer_all(cx: &mut Cx, store: usize, answers: Sink, span: KeyRange, row: Option<Vec<u8>>) -> Flow {
-    let (page, rest) = stores::burst(cx, store, span)?;
+fn notify_subscribers(cx: &mut Cx, store: usize, answers: Sink, span: KeyRange, row: Option<Vec<u8>>) -> Flow {
+    let (page, rest) = stores::read_batch(cx, store, span)?;
     for (_, stored) in page {
-        Subscription::parse(unstamped(&stored)?.1)?.answer(cx, &answers, row.as_deref());
+        Subscription::parse(split_timestamp(&stored)?.1)?.answer(cx, &answers, row.as_deref());
     }
     if let Some(rest) = rest {
-        cx.defer(true, move |cx| answer_all(cx, store, answers, rest, row));
+        cx.defer(true, move |cx| notify_subscribers(cx, store, answers, rest, row));
     }
     Ok(())
 }
@@ -229,15 +229,15 @@ impl<K: Data, V: Data> Table<K, V> {
         foreign_key: ForeignKey<V, F>,
         join: Joiner<V, W, R>,
     ) -> Table<K, R> {
-        (other.demand)(Demand::Old);
-        (self.demand)(Demand::Old);
-        let (left_rows, right_rows, place) = (self.for_lookup(), other.for_lookup(), format!("the join {name}"));
+        (other.demand)(UpstreamRequirement::Old);
+        (self.demand)(UpstreamRequirement::Old);
+        let (left_rows, right_rows, place) = (self.enable_lookup(), other.enable_lookup(), format!("the join {name}"));
         let (left, right, app) = (self.changes.node, other.changes.node, &self.changes.app);
         let mut builder = app.builder();
         let (left_key, left_value) =
-            (require(&mut builder, self.changes.key.clone(), &place), require(&mut builder, self.value.clone(), &place));
+            (require_format(&mut builder, self.changes.key.clone(), &place), require_format(&mut builder, self.value.clone(), &place));
         let (right_key, right_value) =
-            (require(&mut builder, other.changes.key.clone(), &place), require(&mut builder, other.value.clone(), &place));
+            (require_format(&mut builder, other.changes.key.clone(), &place), require_format(&mut builder, other.value.clone(), &place));
         let subscriptions = Repartition::new(&mut builder, left, &format!("{name}-subscription-registration-topic"), right_key.shape, None);
         let answers = Repartition::new(&mut builder, right, &format!("{name}-subscription-response-topic"), left_key.shape, None);
         builder.nodes[answers.node].writers.push(subscriptions.node);
@@ -268,7 +268,7 @@ impl<K: Data, V: Data> Table<K, V> {
             .source
             .readers
             .push(Box::new(move |cx, key, value| on_subscription.subscribed(cx, key, value)));
-        builder.inputs[this.answers.input].source.readers.push(Box::new(move |cx, key, value| on_answer.answered(cx, key, value)));
+        builder.inputs[this.answers.input].source.readers.push(Box::new(move |cx, key, value| on_answer.on_response(cx, key, value)));
         drop(builder);
         self.changes.out.attach(move |cx, key, change| on_left.left_changed(cx, &key, &change));
         other.changes.out.attach(move |cx, key, change| this.right_changed(cx, &key, &change));

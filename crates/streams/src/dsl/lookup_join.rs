@@ -66,8 +66,8 @@ impl<K: Data, V: Data> Stream<K, V> {
         left: bool,
         join: impl Fn(&V, Option<&W>) -> Option<R> + Send + Sync + 'static,
     ) -> Stream<K, R> {
-        let input = Stream { key: self.key.clone().or(table.changes.key.clone()), ..self.clone() }.partitioned(name);
-        let lookup = table.for_lookup();
+        let input = Stream { key: self.key.clone().or(table.changes.key.clone()), ..self.clone() }.repartition_if_needed(name);
+        let lookup = table.enable_lookup();
         self.app.builder().copartition(input.node, table.changes.node);
         if left {
             self.app.builder().keep_null_keys(input.node);

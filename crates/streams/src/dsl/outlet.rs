@@ -7,7 +7,7 @@ use ottla_wire::internal::sync::Mutex;
 use crate::context::{Cx, Flow};
 use crate::description::TopicDescription;
 use crate::error::Stage;
-use crate::format::{Format, Shape};
+use crate::format::{Format, KeyWindowing};
 use crate::record::{OutputAddress, Destination, Placement, Route};
 use crate::topology::Builder;
 
@@ -72,7 +72,7 @@ pub(crate) type Append<'a> = &'a dyn Fn(&str, &mut Vec<u8>) -> Flow<bool>;
 pub(crate) struct Sink {
     index: usize,
     topic: Arc<str>,
-    shape: Shape,
+    shape: KeyWindowing,
 }
 
 impl Sink {
@@ -89,7 +89,7 @@ impl Sink {
 
     /// Writes a record, unless its key is null and `null_keys` is false.
     pub(crate) fn send(&self, cx: &mut Cx, key: Append<'_>, value: Append<'_>, null_keys: bool) -> Flow {
-        self.send_by(cx, Route::default(), key, value, null_keys)
+        self.send_routed(cx, Route::default(), key, value, null_keys)
     }
 
     /// As `send`, for a key and a value with their formats.
@@ -105,10 +105,10 @@ impl Sink {
             return cx.drop_keyless();
         }
         let key = |topic: &str, out: &mut Vec<u8>| key.map_or(Ok(false), |key| keys.append(topic, key, out));
-        self.send_by(cx, route, &key, &|topic, out| values.append(topic, value, out), null_keys)
+        self.send_routed(cx, route, &key, &|topic, out| values.append(topic, value, out), null_keys)
     }
 
-    fn send_by(&self, cx: &mut Cx, route: Route<'_>, key: Append<'_>, value: Append<'_>, null_keys: bool) -> Flow {
+    fn send_routed(&self, cx: &mut Cx, route: Route<'_>, key: Append<'_>, value: Append<'_>, null_keys: bool) -> Flow {
         let topic = route.topic.map_or(&*self.topic, |(topic, _)| topic);
         let (mut key_bytes, mut value_bytes) = std::mem::take(&mut cx.scratch);
         key_bytes.clear();
@@ -160,7 +160,7 @@ pub(crate) struct Repartition {
 
 impl Repartition {
     /// `name` is the topic name without the application id prefix.
-    pub(crate) fn new(builder: &mut Builder, writer: usize, name: &str, shape: Shape, partitions: Option<i32>) -> Repartition {
+    pub(crate) fn new(builder: &mut Builder, writer: usize, name: &str, shape: KeyWindowing, partitions: Option<i32>) -> Repartition {
         let topic = TopicDescription { internal: true, partitions, ..TopicDescription::external(&builder.internal_name(name), shape) };
         let input = builder.input(topic.clone(), false);
         let node = builder.inputs[input].node;

@@ -12,10 +12,10 @@ use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::StoreKind;
 use crate::error::{BoxError, StreamsError};
-use crate::key_range::{ScanRange, encoded};
+use crate::key_range::{ScanRange, encode_bound};
 use crate::layout::TimedKey;
 use crate::plan::Timer;
-use crate::query::inclusive;
+use crate::query::inclusive_bounds;
 use crate::record::{RecordContext, headers};
 use crate::stores::{self, Cursor};
 use crate::time::millis;
@@ -157,7 +157,7 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         keys: impl RangeBounds<K>,
         mut visit: impl FnMut(&mut ProcessorContext<'a, A, B>, K, V) -> Result<bool, BoxError>,
     ) -> Result<(), BoxError> {
-        let (from, to) = (encoded(keys.start_bound(), |key| self.key(key))?, encoded(keys.end_bound(), |key| self.key(key))?);
+        let (from, to) = (encode_bound(keys.start_bound(), |key| self.key(key))?, encode_bound(keys.end_bound(), |key| self.key(key))?);
         for ScanRange { span, reverse } in self.rows.key.order.scan_ranges(from, to, false) {
             let mut cursor = Cursor::new(self.rows.store, span, reverse);
             while let Some((key, stored)) = cursor.next(cx.open(self.rows.store)?)? {
@@ -180,7 +180,7 @@ impl<K: Data, V: Data> WindowStore<K, V> {
         key: &K,
         starts: impl RangeBounds<i64>,
     ) -> Result<Vec<(i64, V)>, BoxError> {
-        let (rows, (first, last), mut found) = (&self.0.rows, inclusive(&starts), Vec::new());
+        let (rows, (first, last), mut found) = (&self.0.rows, inclusive_bounds(&starts), Vec::new());
         let cx = cx.open(rows.store)?;
         let mut cursor = Cursor::new(rows.store, stores::timed_rows(cx, rows.store, &self.0.key(key)?, first, last), false);
         while let Some((row, stored)) = cursor.next(cx)? {
@@ -309,7 +309,7 @@ impl<K: Data, V: Data> Stream<K, V> {
     /// Puts an operator into the tasks that have its stores.
     fn with_stores<S: Stores, L, W>(&self, name: &str, stores: &S, add: impl FnOnce(&Stream<K, V>) -> Stream<L, W>) -> Processed<S, L, W> {
         let nodes = stores.nodes();
-        let stream = add(&if nodes.is_empty() { self.clone() } else { self.partitioned(name) });
+        let stream = add(&if nodes.is_empty() { self.clone() } else { self.repartition_if_needed(name) });
         nodes.into_iter().for_each(|node| self.app.builder().link(node, stream.node));
         Processed { stream, name: name.to_owned(), stores: stores.clone(), timers: 0 }
     }
@@ -342,7 +342,7 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
             builder.refuse(format!("a timer of {} needs an interval of at least 1 ms", self.name));
         }
         // The interval is part of the timer's identity, so changing it resets the schedule.
-        let next = builder.durable(&self.name, &format!("timer {} {by_clock} {interval_ms}", self.timers), if by_clock { -1 } else { 0 });
+        let next = builder.durable_register(&self.name, &format!("timer {} {by_clock} {interval_ms}", self.timers), if by_clock { -1 } else { 0 });
         let (out, stores) = (self.stream.out.clone(), self.stores.clone());
         let fire = Box::new(move |cx: &mut Cx, time| {
             ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| work(cx, &stores, time))

@@ -7,12 +7,12 @@ use crate::codec::Data;
 use crate::context::Flow;
 use crate::description::StoreKind;
 use crate::format::Format;
-use crate::layout::{malformed, unstamped};
+use crate::layout::{malformed, split_timestamp};
 use crate::topic::Store;
 use crate::topology::Builder;
 
 /// Returns the given or default format. With neither, sets `problem` and returns a placeholder.
-pub(crate) fn resolve<T: Data>(given: Option<Format<T>>, problem: &mut Option<String>, place: &str) -> Format<T> {
+pub(crate) fn resolve_format<T: Data>(given: Option<Format<T>>, problem: &mut Option<String>, place: &str) -> Format<T> {
     given.or_else(T::format).unwrap_or_else(|| {
         let name = std::any::type_name::<T>();
         let suggested_fix = if name.contains("Windowed<") {
@@ -25,10 +25,10 @@ pub(crate) fn resolve<T: Data>(given: Option<Format<T>>, problem: &mut Option<St
     })
 }
 
-/// Like `resolve`, where the format is certain to be needed.
-pub(crate) fn require<T: Data>(builder: &mut Builder, given: Option<Format<T>>, place: &str) -> Format<T> {
+/// Like `resolve_format`, where the format is certain to be needed.
+pub(crate) fn require_format<T: Data>(builder: &mut Builder, given: Option<Format<T>>, place: &str) -> Format<T> {
     let mut problem = None;
-    let format = resolve(given, &mut problem, place);
+    let format = resolve_format(given, &mut problem, place);
     problem.into_iter().for_each(|problem| builder.refuse(problem));
     format
 }
@@ -74,7 +74,7 @@ impl<K: Data, V: Data> TypedStore<K, V> {
         let at = builder.store(node, &name, kind, retention_ms);
         let (spec, place) = (&mut builder.stores[at], format!("the store {name}"));
         spec.description.cached = !options.uncached && (has_windows || kind == StoreKind::KeyValue);
-        let (key, value) = (resolve(key, &mut spec.problem, &place), resolve(value, &mut spec.problem, &place));
+        let (key, value) = (resolve_format(key, &mut spec.problem, &place), resolve_format(value, &mut spec.problem, &place));
         if has_json_in_random_order(std::any::type_name::<K>()) {
             let suggested_fix = "so that equal keys get different bytes; use a BTreeMap or a BTreeSet there";
             spec.problem.get_or_insert(format!("the keys of {place} have a hash table in AsJson, whose order is random, {suggested_fix}"));
@@ -118,7 +118,7 @@ impl<K: Data, V: Data> TypedStore<K, V> {
 
     /// The value and timestamp of a stored row.
     pub(crate) fn read(&self, stored: Option<&[u8]>) -> Flow<Option<(V, i64)>> {
-        let Some((timestamp, bytes)) = stored.map(unstamped).transpose()? else { return Ok(None) };
+        let Some((timestamp, bytes)) = stored.map(split_timestamp).transpose()? else { return Ok(None) };
         Ok(self.read_value(Some(bytes))?.map(|value| (value, timestamp)))
     }
 }

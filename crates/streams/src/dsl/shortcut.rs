@@ -7,12 +7,12 @@ use crate::record::RecordContext;
 use crate::topology::Topology;
 
 /// The context that a fast path gets for one record.
-pub struct Passage<'a> {
+pub struct FastPathContext<'a> {
     cx: &'a mut Cx,
     sink: &'a Sink,
 }
 
-impl Passage<'_> {
+impl FastPathContext<'_> {
     /// Returns the record's source position, timestamp and headers.
     #[inline]
     pub fn record(&self) -> &RecordContext {
@@ -37,7 +37,7 @@ impl Passage<'_> {
 /// either match that stream's output, or write nothing and return false to fall back.
 pub fn shortcut<F>(app: &Topology, source: &str, take: F)
 where
-    F: Fn(&mut Passage<'_>, Option<&[u8]>, Option<&[u8]>) -> Result<bool, BoxError> + Send + Sync + 'static,
+    F: Fn(&mut FastPathContext<'_>, Option<&[u8]>, Option<&[u8]>) -> Result<bool, BoxError> + Send + Sync + 'static,
 {
     let mut builder = app.builder();
     let Some(sink) = Sink::last(&builder) else { return };
@@ -45,7 +45,7 @@ where
     let Some(stream) = input.source.readers.pop() else { return };
     input.source.readers.push(Box::new(move |cx, key, value| {
         let (timestamp, written) = (cx.record.timestamp, cx.outputs.len());
-        if !take(&mut Passage { cx, sink: &sink }, key, value)? {
+        if !take(&mut FastPathContext { cx, sink: &sink }, key, value)? {
             cx.record.timestamp = timestamp;
             return stream(cx, key, value);
         }

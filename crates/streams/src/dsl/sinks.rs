@@ -1,17 +1,17 @@
 //! Sink operators, and the choice of each record's topic and partition.
 
 use super::outlet::Sink;
-use super::rows::require;
+use super::rows::require_format;
 use super::stream::Stream;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::{Naming, TopicDescription};
 use crate::error::{BoxError, Stage};
-use crate::format::{Format, Shape};
+use crate::format::{Format, KeyWindowing};
 use crate::record::{RecordContext, Route};
 use crate::topic::Topic;
 
-const ONLY_READ: &str = "is a pattern, which only a stream can read";
+const PATTERN_NOT_WRITABLE: &str = "is a pattern, which only a stream can read";
 
 impl<K: Data, V: Data> Stream<K, V> {
     /// Writes the records to a topic, each to the partition that murmur2 or the topic's
@@ -49,9 +49,9 @@ impl<K: Data, V: Data> Stream<K, V> {
         let mut builder = self.app.builder();
         let ((key, value), place) = (self.formats_in(&topic), format!("the topic {}", topic.name()));
         if topic.is_pattern {
-            builder.refuse(format!("{} {ONLY_READ}", topic.name()));
+            builder.refuse(format!("{} {PATTERN_NOT_WRITABLE}", topic.name()));
         }
-        let (key, value) = (require(&mut builder, key, &place), require(&mut builder, value, &place));
+        let (key, value) = (require_format(&mut builder, key, &place), require_format(&mut builder, value, &place));
         let sink = Sink::new(&mut builder, self.node, TopicDescription::external(topic.name(), key.shape));
         self.out.attach_any_key(move |cx, k, v| {
             let route = Route { number: number(k.as_ref(), &v), ..Route::default() };
@@ -61,7 +61,7 @@ impl<K: Data, V: Data> Stream<K, V> {
 
     /// The formats in which this stream's records are written to a topic.
     fn formats_in(&self, topic: &Topic<K, V>) -> (Option<Format<K>>, Option<Format<V>>) {
-        let (key, value) = topic.formats(self.key.as_ref().map_or(Shape::Plain, |format| format.shape));
+        let (key, value) = topic.formats(self.key.as_ref().map_or(KeyWindowing::Plain, |format| format.shape));
         (key.or(self.key.clone()), value.or(self.value.clone()))
     }
 }
@@ -77,15 +77,15 @@ struct Router<K, V> {
 impl<K: Data, V: Data> Router<K, V> {
     fn new(stream: &Stream<K, V>) -> Router<K, V> {
         let (key, value) = stream.formats_in(&Topic::new(""));
-        let topic = TopicDescription { naming: Naming::Chosen, ..TopicDescription::external("(chosen for each record)", Shape::Plain) };
+        let topic = TopicDescription { naming: Naming::Chosen, ..TopicDescription::external("(chosen for each record)", KeyWindowing::Plain) };
         Router { sink: Sink::new(&mut stream.app.builder(), stream.node, topic), key, value }
     }
 
     fn send(&self, cx: &mut Cx, topic: &Topic<K, V>, key: Option<&K>, value: &V) -> Flow {
         let name = topic.name();
-        let windowed = (topic.shape != Shape::Plain).then(|| K::format_with(topic.shape)).flatten();
+        let windowed = (topic.shape != KeyWindowing::Plain).then(|| K::format_with(topic.shape)).flatten();
         let formats = topic.key.as_ref().or(windowed.as_ref()).or(self.key.as_ref()).zip(topic.value.as_ref().or(self.value.as_ref()));
-        let checked = if topic.is_pattern { Err(format!("{name} {ONLY_READ}")) } else { cx.description.check_chosen(name) };
+        let checked = if topic.is_pattern { Err(format!("{name} {PATTERN_NOT_WRITABLE}")) } else { cx.description.check_routed_topic(name) };
         match checked.and_then(|()| formats.ok_or_else(|| format!("the topic {name} needs formats; use key_format or value_format"))) {
             Ok((keys, values)) => {
                 let number = topic.partitioner.as_ref().zip(key).and_then(|(partitioner, key)| partitioner.number(key));

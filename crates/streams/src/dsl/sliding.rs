@@ -9,11 +9,11 @@ use super::window_store::{InputRecord, Windows};
 use crate::byte_store::Blob;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
-use crate::layout::{TimedKey, unstamped};
+use crate::layout::{TimedKey, split_timestamp};
 use crate::stores::{self, Cursor};
 
 /// One record's pass over the windows of its key.
-struct Pass<'a, K, V, A> {
+struct WindowScan<'a, K, V, A> {
     windows: &'a Windows<K, V, A>,
     record: &'a InputRecord<'a, K, V>,
     size: i64,
@@ -28,21 +28,21 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     pub(super) fn add_to_sliding(&self, cx: &mut Cx, record: &InputRecord<'_, K, V>, size: i64) -> Flow {
         let (store, time) = (self.rows.store, record.timestamp);
         let span = stores::timed_rows(cx, store, record.bytes, time - 2 * size, time.saturating_add(1));
-        let pass = Pass { windows: self, record, size, starts: Vec::new(), right: None, previous: None };
-        if time < size { pass.early(cx, Cursor::new(store, span, false)) } else { pass.backwards(cx, Cursor::new(store, span, true)) }
+        let pass = WindowScan { windows: self, record, size, starts: Vec::new(), right: None, previous: None };
+        if time < size { pass.process_early_record(cx, Cursor::new(store, span, false)) } else { pass.process_in_reverse(cx, Cursor::new(store, span, true)) }
     }
 }
 
-impl<K: Data, V: Data, A: Data> Pass<'_, K, V, A> {
+impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
     /// The next window's start, the timestamp of its newest record, and its row.
     fn next(&mut self, cx: &mut Cx, cursor: &mut Cursor) -> Flow<Option<(i64, i64, Blob)>> {
         let Some((row, stored)) = cursor.next(cx)? else { return Ok(None) };
         let start = TimedKey::parse(&row)?.time;
         self.starts.push(start);
-        Ok(Some((start, unstamped(&stored)?.0, stored)))
+        Ok(Some((start, split_timestamp(&stored)?.0, stored)))
     }
 
-    fn backwards(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
+    fn process_in_reverse(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
         let (time, left_start) = (self.record.timestamp, self.record.timestamp - self.size);
         let mut before = None;
         while let Some((start, newest, stored)) = self.next(cx, &mut cursor)? {
@@ -73,10 +73,10 @@ impl<K: Data, V: Data, A: Data> Pass<'_, K, V, A> {
             let was = cx.get(self.windows.rows.store, &TimedKey { key: self.record.bytes, time: left_start, extra: 0 }.row())?;
             self.add(cx, left_start, was, before.as_deref())?;
         }
-        self.make_right(cx)
+        self.create_right_window(cx)
     }
 
-    fn early(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
+    fn process_early_record(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
         let (time, mut first) = (self.record.timestamp, None);
         while let Some((start, newest, stored)) = self.next(cx, &mut cursor)? {
             if start == 0 {
@@ -87,7 +87,7 @@ impl<K: Data, V: Data, A: Data> Pass<'_, K, V, A> {
             }
         }
         self.right = self.right.or(first.clone());
-        self.make_right(cx)?;
+        self.create_right_window(cx)?;
         if let Some(previous) = self.previous.filter(|previous| !self.starts.contains(&(previous + 1))) {
             self.add(cx, previous + 1, None, None)?;
         }
@@ -103,7 +103,7 @@ impl<K: Data, V: Data, A: Data> Pass<'_, K, V, A> {
     }
 
     /// Creates the right window of an out-of-order record.
-    fn make_right(&self, cx: &mut Cx) -> Flow {
+    fn create_right_window(&self, cx: &mut Cx) -> Flow {
         let start = self.record.timestamp.saturating_add(1);
         match self.windows.rows.read(self.right.as_deref())? {
             Some((sum, newest)) if newest > self.record.timestamp && !self.starts.contains(&start) => {

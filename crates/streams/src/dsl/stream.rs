@@ -6,12 +6,12 @@ use std::sync::Arc;
 use ottla_wire::common::pattern::Pattern;
 
 use super::outlet::{Outlet, Repartition, repartition_name};
-use super::rows::require;
+use super::rows::require_format;
 use crate::codec::Data;
-use crate::context::{Call, Cx, Flow, Unreadable, Work};
+use crate::context::{PendingAsyncCall, Cx, Flow, DeserializeError, DeferredWork};
 use crate::description::{Naming, TopicDescription};
 use crate::error::{BoxError, Unavailable};
-use crate::format::{Format, Shape};
+use crate::format::{Format, KeyWindowing};
 use crate::partitioner::{AnyPartitioner, Partitioner};
 use crate::record::{RecordContext, Route};
 use crate::topic::{Extractor, Topic};
@@ -46,11 +46,11 @@ impl<K, V> fmt::Debug for Stream<K, V> {
     }
 }
 
-pub(super) fn unreadable(error: BoxError) -> BoxError {
-    if error.is::<Unavailable>() { error } else { Unreadable(error).into() }
+pub(super) fn deserialize_error(error: BoxError) -> BoxError {
+    if error.is::<Unavailable>() { error } else { DeserializeError(error).into() }
 }
 
-fn describe_input<K: Data, V: Data>(builder: &mut Builder, topic: &Topic<K, V>, shape: Shape) -> TopicDescription {
+fn describe_input<K: Data, V: Data>(builder: &mut Builder, topic: &Topic<K, V>, shape: KeyWindowing) -> TopicDescription {
     let named = TopicDescription { partitioner: topic.partitioner.clone(), ..TopicDescription::external(topic.name(), shape) };
     match topic.is_pattern.then(|| Pattern::whole(topic.name())) {
         None => named,
@@ -83,8 +83,8 @@ impl Topology {
         format: fn(Format<V>) -> Option<Format<W>>,
     ) -> Stream<K, W> {
         let mut builder = self.builder();
-        let ((key, value), place) = (topic.formats(Shape::Plain), format!("the topic {}", topic.name()));
-        let (key, value) = (require(&mut builder, key, &place), require(&mut builder, value, &place));
+        let ((key, value), place) = (topic.formats(KeyWindowing::Plain), format!("the topic {}", topic.name()));
+        let (key, value) = (require_format(&mut builder, key, &place), require_format(&mut builder, value, &place));
         let described = describe_input(&mut builder, &topic, key.shape);
         let input = builder.input(described, global);
         if let Some(preview) = topic.preview {
@@ -118,7 +118,7 @@ impl Topology {
             input.source.time = Some(Box::new(move |record, key, value| Ok(decode(record, key, value)?.2.unwrap_or(-1))));
         }
         input.source.readers.push(Box::new(move |cx, key, value| {
-            let (key, value, timestamp) = decode(&cx.record, key, value).map_err(unreadable)?;
+            let (key, value, timestamp) = decode(&cx.record, key, value).map_err(deserialize_error)?;
             if by_content && timestamp.is_none() {
                 return cx.drop_keyless();
             }
@@ -167,7 +167,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     }
 
     /// As `child`, for an operator that keeps the keys and the values.
-    fn same_child(&self) -> Stream<K, V> {
+    fn same_type_child(&self) -> Stream<K, V> {
         Stream { value: self.value.clone(), ..self.keyed_child() }
     }
 
@@ -194,7 +194,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     /// As [`filter`](Self::filter). An error goes to the processing handler.
     pub fn try_filter<E: Into<BoxError>>(&self, keep: impl Fn(&V) -> Result<bool, E> + Send + Sync + 'static) -> Stream<K, V> {
         self.feed_any_key(
-            self.same_child(),
+            self.same_type_child(),
             move |cx, key, value, out| if keep(&value).map_err(Into::into)? { out.pass(cx, key, value) } else { Ok(()) },
         )
     }
@@ -205,7 +205,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
     ) -> Stream<K, V> {
         self.feed(
-            self.same_child(),
+            self.same_type_child(),
             move |cx, key, value, out| if keep(&key, &value, &cx.record)? { out.emit(cx, key, value) } else { Ok(()) },
         )
     }
@@ -288,7 +288,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     /// key, unless `K` is an `Option`.
     #[doc(alias = "peek")]
     pub fn inspect(&self, look: impl Fn(&K, &V) + Send + Sync + 'static) -> Stream<K, V> {
-        self.feed_any_key(self.same_child(), move |cx, key, value, out| {
+        self.feed_any_key(self.same_type_child(), move |cx, key, value, out| {
             if let Some(key) = &key {
                 look(key, &value);
             }
@@ -308,7 +308,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
     /// Returns the records that match, and the others.
     #[doc(alias = "branch")]
     pub fn split(&self, matches: impl Fn(&V) -> bool + Send + Sync + 'static) -> (Stream<K, V>, Stream<K, V>) {
-        let [yes, no] = [(); 2].map(|()| self.same_child());
+        let [yes, no] = [(); 2].map(|()| self.same_type_child());
         let rest = no.out.clone();
         (self.feed_any_key(yes, move |cx, key, value, out| if matches(&value) { out } else { &rest }.pass(cx, key, value)), no)
     }
@@ -344,9 +344,9 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
             let (call, out) = (map(value), out.clone());
             let future = Box::pin(async move {
                 let result = call.await.map_err(Into::into);
-                Box::new(move |cx: &mut Cx| out.pass(cx, key, result?)) as Work
+                Box::new(move |cx: &mut Cx| out.pass(cx, key, result?)) as DeferredWork
             });
-            cx.calls.push(Call { queue, limit, record: cx.record.clone(), source: cx.source.clone(), future });
+            cx.calls.push(PendingAsyncCall { queue, limit, record: cx.record.clone(), source: cx.source.clone(), future });
             Ok(())
         })
     }
@@ -372,7 +372,7 @@ impl<K: Data, V: Data> Stream<K, V> {
     }
 
     /// Repartitions if the key has changed.
-    pub(super) fn partitioned(&self, name: &str) -> Stream<K, V> {
+    pub(super) fn repartition_if_needed(&self, name: &str) -> Stream<K, V> {
         if self.rekeyed { self.through(name, None, None) } else { self.clone() }
     }
 
@@ -382,7 +382,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             builder.refuse(format!("the repartition {name} needs at least 1 partition, not {partitions}"));
         }
         let place = format!("the repartition {name}");
-        let (key, value) = (require(&mut builder, self.key.clone(), &place), require(&mut builder, self.value.clone(), &place));
+        let (key, value) = (require_format(&mut builder, self.key.clone(), &place), require_format(&mut builder, self.value.clone(), &place));
         let Repartition { sink, input, node, .. } =
             Repartition::new(&mut builder, self.node, &repartition_name(name), key.shape, partitions);
         builder.inputs[input].topic.partitioner = partitioner.clone();

@@ -6,16 +6,16 @@ use std::time::Duration;
 use super::outlet::Outlet;
 use super::rows::TypedStore;
 use super::stream::Stream;
-use super::table::{Change, Demand, Table};
+use super::table::{Change, UpstreamRequirement, Table};
 use crate::buffer::KeyRange;
 use crate::codec::Data;
-use crate::context::{BURST, Cx, Flow};
+use crate::context::{MAX_ROWS_PER_STEP, Cx, Flow};
 use crate::description::{Register, StoreKind};
 use crate::error::StreamsError;
 use crate::format::Windowed;
-use crate::layout::{INDEX, between, leading_time, malformed, prefixed};
+use crate::layout::{INDEX, time_range, leading_time, malformed, prefix_range};
 use crate::plan::BufferingHook;
-use crate::stores::{self, Buffered, Cursor, buffered_key};
+use crate::stores::{self, BufferedChange, Cursor, buffered_key};
 use crate::time::millis;
 
 /// The limits of a suppression buffer. They are optional, because its rows are in a state store.
@@ -74,15 +74,15 @@ impl<K: Data, V: Data> Suppression<K, V> {
         cx.state.raise(self.time, cx.record.timestamp);
         let (old, new) = (self.rows.value_bytes(change.old.as_ref())?, self.rows.value_bytes(change.new.as_ref())?);
         let was = cx.get(store, &buffered_key(&key))?;
-        let held = was.as_deref().map(Buffered::parse).transpose()?;
+        let held = was.as_deref().map(BufferedChange::parse).transpose()?;
         let (prior, time) = held.as_ref().map_or((old.as_deref(), since), |held| (held.prior, held.time));
-        let row = Buffered { record: cx.record.clone(), prior, old: old.as_deref(), new: new.as_deref(), time };
-        stores::account(cx, store, &key, held.as_ref(), Some(&row))?;
+        let row = BufferedChange { record: cx.record.clone(), prior, old: old.as_deref(), new: new.as_deref(), time };
+        stores::update_buffer_totals(cx, store, &key, held.as_ref(), Some(&row))?;
         cx.write(store, &buffered_key(&key), was.clone(), Some(row.stored()))?;
         self.release(cx)
     }
 
-    fn is_over(&self, cx: &mut Cx) -> Flow<bool> {
+    fn is_over_limit(&self, cx: &mut Cx) -> Flow<bool> {
         if (self.buffer.rows, self.buffer.bytes) == (i64::MAX, i64::MAX) {
             return Ok(false);
         }
@@ -94,18 +94,18 @@ impl<K: Data, V: Data> Suppression<K, V> {
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
         let (store, oldest) = (self.rows.store, cx.description.stores[self.rows.store].oldest);
         let due = cx.state.register(self.time) - self.wait_ms + if cx.settings.compat { self.early_ms } else { 0 };
-        if cx.state.register(oldest) > due && !self.is_over(cx)? {
+        if cx.state.register(oldest) > due && !self.is_over_limit(cx)? {
             return Ok(());
         }
-        let mut cursor = Cursor::new(store, between(&[INDEX], cx.state.register(oldest), i64::MAX), false);
-        for _ in 0..BURST {
+        let mut cursor = Cursor::new(store, time_range(&[INDEX], cx.state.register(oldest), i64::MAX), false);
+        for _ in 0..MAX_ROWS_PER_STEP {
             let Some((index, _)) = cursor.next(cx)? else {
                 cx.state.set(oldest, i64::MAX);
                 return Ok(());
             };
             let (time, key) = (leading_time(&index)?, &index[9..]);
             cx.state.set(oldest, time);
-            if time > due && !self.is_over(cx)? {
+            if time > due && !self.is_over_limit(cx)? {
                 return Ok(());
             } else if time > due && !self.buffer.emits_early {
                 let name = &cx.description.stores[store].name;
@@ -113,8 +113,8 @@ impl<K: Data, V: Data> Suppression<K, V> {
                 return Err(cx.stop(StreamsError::State(full)).into());
             }
             let was = cx.get(store, &buffered_key(key))?.ok_or_else(malformed)?;
-            let row = Buffered::parse(&was)?;
-            stores::account(cx, store, key, Some(&row), None)?;
+            let row = BufferedChange::parse(&was)?;
+            stores::update_buffer_totals(cx, store, key, Some(&row), None)?;
             cx.write(store, &buffered_key(key), Some(was.clone()), None)?;
             // Java's old value is one that it never forwarded, if the row changed twice.
             let old = if cx.settings.compat { row.old } else { row.prior };
@@ -134,7 +134,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
         if stores::buffered_totals(cx, self.rows.store)?.0 == 0 {
             return Ok(());
         }
-        let newest = cx.page(self.rows.store, &prefixed(vec![INDEX]), true, 1)?.pop().ok_or_else(malformed)?;
+        let newest = cx.page(self.rows.store, &prefix_range(vec![INDEX]), true, 1)?.pop().ok_or_else(malformed)?;
         let all_due = leading_time(&newest.0)?.saturating_add(self.wait_ms);
         cx.state.raise(self.time, cx.state.register(self.time).saturating_add(by_ms).min(all_due));
         self.release(cx)
@@ -150,7 +150,7 @@ impl<K: Data, V: Data> Table<K, V> {
     }
 
     fn suppression(&self, name: &str, buffer: Buffer, (wait_ms, early_ms): (i64, i64), end: Option<fn(&K) -> i64>) -> Table<K, V> {
-        (self.demand)(Demand::Old);
+        (self.demand)(UpstreamRequirement::Old);
         let changes = self.changes.keyed_child();
         let mut builder = self.changes.app.builder();
         if self.versioned {
@@ -158,7 +158,7 @@ impl<K: Data, V: Data> Table<K, V> {
         }
         let formats = (self.changes.key.clone(), self.value.clone());
         let rows = TypedStore::internal(&mut builder, changes.node, &format!("{name}-store"), StoreKind::Suppression, formats);
-        let time = builder.durable(name, "suppression", -1);
+        let time = builder.durable_register(name, "suppression", -1);
         let this = Arc::new(Suppression { rows, buffer, time, wait_ms, early_ms, is_final: end.is_some(), out: changes.out.clone() });
         let (idle, rows, parent) = (this.clone(), this.rows.clone(), self.lookup.clone());
         builder
@@ -168,7 +168,7 @@ impl<K: Data, V: Data> Table<K, V> {
         let lookup = move |cx: &mut Cx, key: &K, time| {
             let Some(bytes) = rows.key_bytes(key)? else { return Ok(None) };
             let Some(held) = cx.get(rows.store, &buffered_key(&bytes))? else { return parent(cx, key, time) };
-            Ok(rows.read_value(Buffered::parse(&held)?.prior)?.map(|prior| (prior, -1)))
+            Ok(rows.read_value(BufferedChange::parse(&held)?.prior)?.map(|prior| (prior, -1)))
         };
         let holders = [&self.holders[..], &[changes.node]].concat();
         Table { changes, lookup: Arc::new(lookup), holders, ..self.clone() }
@@ -218,7 +218,7 @@ impl<K: Data, V: Data> Sorter<K, V> {
                 break row;
             }
         };
-        let held = Buffered { record: cx.record.clone(), prior: None, old: None, new: Some(&new), time: 0 };
+        let held = BufferedChange { record: cx.record.clone(), prior: None, old: None, new: Some(&new), time: 0 };
         cx.write(store, &row, None, Some(held.stored()))?;
         cx.state.lower(cx.description.stores[store].oldest, timestamp);
         self.release(cx)
@@ -232,13 +232,13 @@ impl<K: Data, V: Data> Sorter<K, V> {
         }
         cx.state.set(oldest, due.saturating_add(1));
         let at = |time: i64| [&[0], &time.to_be_bytes()[..]].concat();
-        self.release_span(cx, KeyRange { from: at(first), to: prefixed(at(due)).to })
+        self.emit_range(cx, KeyRange { from: at(first), to: prefix_range(at(due)).to })
     }
 
-    fn release_span(self: &Arc<Self>, cx: &mut Cx, span: KeyRange) -> Flow {
-        let (page, rest) = stores::burst(cx, self.rows.store, span)?;
+    fn emit_range(self: &Arc<Self>, cx: &mut Cx, span: KeyRange) -> Flow {
+        let (page, rest) = stores::read_batch(cx, self.rows.store, span)?;
         for (row, stored) in page {
-            let (held, key) = (Buffered::parse(&stored)?, row.get(9..row.len().saturating_sub(4)).ok_or_else(malformed)?);
+            let (held, key) = (BufferedChange::parse(&stored)?, row.get(9..row.len().saturating_sub(4)).ok_or_else(malformed)?);
             cx.write(self.rows.store, &row, Some(stored.clone()), None)?;
             cx.release(held.record, key, held.new, |cx| {
                 self.out.emit(cx, self.rows.read_key(key)?, self.rows.read_value(held.new)?.ok_or_else(malformed)?)
@@ -246,7 +246,7 @@ impl<K: Data, V: Data> Sorter<K, V> {
         }
         if let Some(rest) = rest {
             let this = self.clone();
-            cx.defer(false, move |cx| this.release_span(cx, rest));
+            cx.defer(false, move |cx| this.emit_range(cx, rest));
         }
         Ok(())
     }
@@ -258,14 +258,14 @@ impl<K: Data, V: Data> Stream<K, V> {
     /// that is later than that, or has a null key or value, passes at once. The store is `NAME-Buffer`.
     #[doc(alias = "withGracePeriod")]
     pub fn in_order(&self, name: &str, grace: Duration) -> Stream<K, V> {
-        let input = self.partitioned(name);
+        let input = self.repartition_if_needed(name);
         let sorted = Stream { value: input.value.clone(), ..input.keyed_child() };
         let mut builder = self.app.builder();
         let formats = (input.key.clone(), input.value.clone());
         let this = Arc::new(Sorter {
             rows: TypedStore::internal(&mut builder, sorted.node, &format!("{name}-Buffer"), StoreKind::KeyValue, formats),
-            time: builder.durable(name, "order", -1),
-            sequence: builder.durable(name, "order sequence", 0),
+            time: builder.durable_register(name, "order", -1),
+            sequence: builder.durable_register(name, "order sequence", 0),
             grace_ms: millis(grace),
             out: sorted.out.clone(),
         });

@@ -12,7 +12,7 @@ use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::{Changelog, StoreKind};
 use crate::error::BoxError;
-use crate::format::{Format, Shape};
+use crate::format::{Format, KeyWindowing};
 use crate::layout::TimedKey;
 use crate::record::RecordContext;
 use crate::stores;
@@ -30,7 +30,7 @@ pub(super) struct Change<V> {
 
 /// What an operator requires from its upstream table, declared at build time.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Demand {
+pub(super) enum UpstreamRequirement {
     /// Old values, if a store has them anyway.
     OldIfStored,
     Old,
@@ -49,7 +49,7 @@ pub struct Table<K, V> {
     pub(super) value: Option<Format<V>>,
     pub(super) lookup: Lookup<K, V>,
     /// Returns whether the changes will have old values.
-    pub(super) demand: Rc<dyn Fn(Demand) -> bool>,
+    pub(super) demand: Rc<dyn Fn(UpstreamRequirement) -> bool>,
     /// The operators whose stores a look-up reads.
     pub(super) holders: Vec<usize>,
     pub(super) versioned: bool,
@@ -63,7 +63,7 @@ impl<K, V> fmt::Debug for Table<K, V> {
     }
 }
 
-pub(super) fn present<V: Data>(value: V) -> Option<V> {
+pub(super) fn non_null<V: Data>(value: V) -> Option<V> {
     Some(value).filter(|value| !value.is_null())
 }
 
@@ -100,14 +100,14 @@ impl<K: Data, V: Data> TableStore<K, V> {
         let versioned = kind == StoreKind::Versioned;
         let lookup = move |cx: &mut Cx, key: &K, time| {
             let Some(key) = looked_up.key_bytes(key)? else { return Ok(None) };
-            let stored = if versioned { stores::version(cx, looked_up.store, &key, time)? } else { cx.get(looked_up.store, &key)? };
+            let stored = if versioned { stores::version_as_of(cx, looked_up.store, &key, time)? } else { cx.get(looked_up.store, &key)? };
             looked_up.read(stored.as_deref())
         };
         let demand = move |demand| {
-            if demand != Demand::OldIfStored {
+            if demand != UpstreamRequirement::OldIfStored {
                 used.set();
             }
-            if demand != Demand::Lookup && used.is_set() {
+            if demand != UpstreamRequirement::Lookup && used.is_set() {
                 sends_old.set();
             }
             sends_old.is_set()
@@ -132,7 +132,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
             return if key.is_null() { cx.drop_null() } else { self.out.emit(cx, key, Change { new, old: None, latest: true }) };
         }
         let Some(bytes) = rows.key_bytes(&key)? else { return cx.drop_null() };
-        let was = if versioned { stores::version(cx, store, &bytes, LATEST)? } else { cx.get(store, &bytes)? };
+        let was = if versioned { stores::version_as_of(cx, store, &bytes, LATEST)? } else { cx.get(store, &bytes)? };
         let old = rows.read(was.as_deref().filter(|_| self.sends_old.is_set()))?.map(|row| row.0);
         if !versioned {
             return self.update(cx, key, &bytes, was, Change { new, old, latest: true });
@@ -161,7 +161,7 @@ impl<K: Data, V: Clone + 'static> Stream<K, V> {
             this.used.clear();
         }
         let rows = this.rows.clone();
-        self.out.attach(move |cx, key, value| this.put(cx, key, row(value).and_then(present), versioned));
+        self.out.attach(move |cx, key, value| this.put(cx, key, row(value).and_then(non_null), versioned));
         (table, rows)
     }
 
@@ -176,7 +176,7 @@ impl<K: Data, V: Data> Stream<K, V> {
     pub fn to_table(&self, store: impl Into<Store<K, V>>) -> Table<K, V> {
         let mut store = store.into();
         store.value = store.value.or(self.value.clone());
-        Stream { value: store.value.clone(), ..self.with_formats_of(&store) }.partitioned(&store.name).stored(store, Some).0
+        Stream { value: store.value.clone(), ..self.with_formats_of(&store) }.repartition_if_needed(&store.name).stored(store, Some).0
     }
 }
 
@@ -186,7 +186,7 @@ impl<K: Data, V: Data> Stream<K, Option<V>> {
         let mut store = store.into();
         let value = store.value.clone().map(Format::nullable).or(self.value.clone());
         store.value = store.value.or(self.value.clone().map(Format::required));
-        Stream { value, ..self.with_formats_of(&store) }.partitioned(&store.name).stored(store, |value| value).0
+        Stream { value, ..self.with_formats_of(&store) }.repartition_if_needed(&store.name).stored(store, |value| value).0
     }
 }
 
@@ -212,7 +212,7 @@ impl Topology {
         if topic.is_pattern {
             self.builder().refuse(format!("{name} is a pattern, which only a stream can read; call to_table on that stream"));
         }
-        let (key, value) = topic.formats(Shape::Plain);
+        let (key, value) = topic.formats(KeyWindowing::Plain);
         let reuses_source = std::mem::take(&mut store.options.source_as_changelog);
         store.options.keeps_rows = reuses_source;
         store.value = store.value.or(value.clone());
@@ -287,7 +287,7 @@ impl<K: Data, V: Data> Table<K, V> {
     ) -> Table<K, V> {
         let view = move |key: &K, value: V, record: &RecordContext| Ok(keep(key, &value, record)?.then_some(value));
         let table = self.view(Arc::new(view), !self.versioned);
-        (table.demand)(Demand::OldIfStored);
+        (table.demand)(UpstreamRequirement::OldIfStored);
         Table { value: self.value.clone(), ..table }
     }
 
@@ -316,7 +316,7 @@ impl<K: Data, V: Data> Table<K, V> {
         &self,
         map: impl Fn(&K, V, &RecordContext) -> Result<W, BoxError> + Send + Sync + 'static,
     ) -> Table<K, W> {
-        self.view(Arc::new(move |key, value, record| map(key, value, record).map(present)), false)
+        self.view(Arc::new(move |key, value, record| map(key, value, record).map(non_null)), false)
     }
 
     /// A table without a store, whose rows are computed from this one's.
@@ -336,7 +336,7 @@ impl<K: Data, V: Data> Table<K, V> {
             Ok(cx.at(timestamp, |cx| on_lookup(key, value, &cx.record))?.map(|value| (value, timestamp)))
         };
         let demand = move |demand| {
-            if parent_demand(demand) && demand != Demand::Lookup {
+            if parent_demand(demand) && demand != UpstreamRequirement::Lookup {
                 sends_old.set();
             }
             sends_old.is_set()
@@ -354,9 +354,9 @@ impl<K: Data, V: Data> Table<K, V> {
     }
 
     /// Prepares the table for lookups by a join.
-    pub(super) fn for_lookup(&self) -> Lookup<K, V> {
-        (self.demand)(Demand::Lookup);
-        self.changes.app.builder().uncache(self.changes.node);
+    pub(super) fn enable_lookup(&self) -> Lookup<K, V> {
+        (self.demand)(UpstreamRequirement::Lookup);
+        self.changes.app.builder().disable_upstream_caches(self.changes.node);
         self.lookup.clone()
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::outlet::Outlet;
 use super::stream::Stream;
-use super::table::{Change, Demand, LATEST, Lookup, Table, present};
+use super::table::{Change, UpstreamRequirement, LATEST, Lookup, Table, non_null};
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::topology::Flag;
@@ -22,7 +22,7 @@ impl<K: Data, V: Data> Table<K, V> {
         other: &Table<K, W>,
         join: impl Fn(&V, &W) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
-        self.join_tables(name, other, [false, false], Arc::new(move |left, right| present(join(left?, right?))))
+        self.join_tables(name, other, [false, false], Arc::new(move |left, right| non_null(join(left?, right?))))
     }
 
     /// As [`join`](Self::join), with a row for each key of this table.
@@ -33,7 +33,7 @@ impl<K: Data, V: Data> Table<K, V> {
         other: &Table<K, W>,
         join: impl Fn(&V, Option<&W>) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
-        self.join_tables(name, other, [true, false], Arc::new(move |left, right| present(join(left?, right))))
+        self.join_tables(name, other, [true, false], Arc::new(move |left, right| non_null(join(left?, right))))
     }
 
     /// As [`join`](Self::join), with a row for each key of either table.
@@ -45,7 +45,7 @@ impl<K: Data, V: Data> Table<K, V> {
         join: impl Fn(Option<&V>, Option<&W>) -> R + Send + Sync + 'static,
     ) -> Table<K, R> {
         let join =
-            move |left: Option<&V>, right: Option<&W>| (left.is_some() || right.is_some()).then(|| join(left, right)).and_then(present);
+            move |left: Option<&V>, right: Option<&W>| (left.is_some() || right.is_some()).then(|| join(left, right)).and_then(non_null);
         self.join_tables(name, other, [true, true], Arc::new(join))
     }
 
@@ -62,29 +62,29 @@ impl<K: Data, V: Data> Table<K, V> {
             (self.clone(), other.clone())
         };
         if alone[0] {
-            (left.demand)(Demand::Old);
+            (left.demand)(UpstreamRequirement::Old);
         }
         if alone[1] {
-            (right.demand)(Demand::Old);
+            (right.demand)(UpstreamRequirement::Old);
         }
-        let (left_rows, right_rows, sends_old) = (left.for_lookup(), right.for_lookup(), Flag::default());
+        let (left_rows, right_rows, sends_old) = (left.enable_lookup(), right.enable_lookup(), Flag::default());
         let mut builder = left.changes.app.builder();
         builder.copartition(left.changes.node, right.changes.node);
         let node = builder.node(&[left.changes.node, right.changes.node]);
         let key = left.changes.key.clone().or(right.changes.key.clone());
         let changes = Stream { app: left.changes.app.share(), node, out: Outlet::new(), key, value: None, rekeyed: false };
         let (forwards, backwards) = (join.clone(), join.clone());
-        left.changes.out.attach(side(right_rows.clone(), alone[0], sends_old.clone(), changes.out.clone(), forwards));
+        left.changes.out.attach(join_side_operator(right_rows.clone(), alone[0], sends_old.clone(), changes.out.clone(), forwards));
         let backwards = Arc::new(move |right: Option<&W>, left: Option<&V>| backwards(left, right));
-        right.changes.out.attach(side(left_rows.clone(), alone[1], sends_old.clone(), changes.out.clone(), backwards));
+        right.changes.out.attach(join_side_operator(left_rows.clone(), alone[1], sends_old.clone(), changes.out.clone(), backwards));
         let lookup = move |cx: &mut Cx, key: &K, _| {
             let ((left, left_time), (right, right_time)) = (left_rows(cx, key, LATEST)?.unzip(), right_rows(cx, key, LATEST)?.unzip());
             Ok(join(left.as_ref(), right.as_ref()).zip(left_time.max(right_time)))
         };
         let demands = [left.demand.clone(), right.demand.clone()];
         let demand = move |demand| {
-            if demand != Demand::Lookup {
-                demands.iter().for_each(|side| _ = side(Demand::Old));
+            if demand != UpstreamRequirement::Lookup {
+                demands.iter().for_each(|side| _ = side(UpstreamRequirement::Old));
                 sends_old.set();
             }
             true
@@ -95,7 +95,7 @@ impl<K: Data, V: Data> Table<K, V> {
 }
 
 /// The operator for the changes of one side.
-fn side<K: Data, V: Data, W: Data, R: Data>(
+fn join_side_operator<K: Data, V: Data, W: Data, R: Data>(
     others: Lookup<K, W>,
     alone: bool,
     sends_old: Flag,

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use super::aggregate::Aggregator;
 use super::outlet::Outlet;
 use super::rows::TypedStore;
-use super::table::{Change, present};
+use super::table::{Change, non_null};
 use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::Register;
 use crate::format::Windowed;
-use crate::layout::{INDEX, TimedKey, between, leading_time, prefixed, unstamped};
+use crate::layout::{INDEX, TimedKey, time_range, leading_time, prefix_range, split_timestamp};
 use crate::stores::{self, Cursor};
 use crate::topology::Flag;
 
@@ -84,7 +84,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         let compat = cx.settings.compat;
         let old =
             if self.sends_old.is_set() { self.aggregator.old(sum.as_ref().filter(|_| compat || was.is_some()), compat) } else { None };
-        let change = Change { new: present((self.aggregator.add)(record.key, sum, record.value)?), old, latest: true };
+        let change = Change { new: non_null((self.aggregator.add)(record.key, sum, record.value)?), old, latest: true };
         let row = TimedKey { key: record.bytes, time: start, extra: 0 };
         self.put(cx, record.key, row, was, change, record.timestamp.max(timestamp.unwrap_or(0)))
     }
@@ -133,7 +133,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         for (row, stored, old) in merged {
             self.put(cx, record.key, row, Some(stored), Change { new: None, old, latest: true }, time)?;
         }
-        let new = present((self.aggregator.add)(record.key, sum, record.value)?);
+        let new = non_null((self.aggregator.add)(record.key, sum, record.value)?);
         let change = Change { new, old: old.flatten().filter(|_| !compat), latest: true };
         self.put(cx, record.key, TimedKey { key: record.bytes, time: end, extra: start }, was, change, time)?;
         cx.record.headers = headers;
@@ -159,23 +159,23 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         };
         if self.sends_finals.is_set() && has_starts {
             cx.state.raise(self.emitted, close);
-            let first = match (stores::expired(cx, self.rows.store), self.kind) {
+            let first = match (stores::expiry_cutoff(cx, self.rows.store), self.kind) {
                 (expired, _) if cx.settings.compat_in_memory => first.max(expired.saturating_add(1)),
                 (_, Kind::Sessions { .. }) => first,
                 (expired, _) if cx.settings.compat => first.max(expired),
                 _ => first,
             };
-            self.emit_finals(cx, between(&[INDEX], first, last))?;
+            self.emit_finals(cx, time_range(&[INDEX], first, last))?;
         }
         Ok(stores::expire(cx, self.rows.store)?)
     }
 
     fn emit_finals(self: &Arc<Self>, cx: &mut Cx, span: KeyRange) -> Flow {
-        let (page, rest) = stores::burst(cx, self.rows.store, span)?;
+        let (page, rest) = stores::read_batch(cx, self.rows.store, span)?;
         for (index, _) in page {
             let row = TimedKey::parse(&index)?;
             let Some(stored) = cx.get(self.rows.store, &row.row())? else { continue };
-            let (timestamp, bytes) = unstamped(&stored)?;
+            let (timestamp, bytes) = split_timestamp(&stored)?;
             cx.release(cx.record_at(self.timestamp(&row, timestamp)), &row.key, Some(bytes), |cx| {
                 let change = Change { new: self.rows.read_value(Some(bytes))?, old: None, latest: true };
                 self.finals.emit(cx, self.window(self.rows.read_key(&row.key)?, &row), change)
@@ -194,7 +194,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         if cx.knows_times || cx.settings.compat || !self.sends_finals.is_set() {
             return Ok(());
         }
-        let Some((index, _)) = cx.page(self.rows.store, &prefixed(vec![INDEX]), true, 1)?.pop() else { return Ok(()) };
+        let Some((index, _)) = cx.page(self.rows.store, &prefix_range(vec![INDEX]), true, 1)?.pop() else { return Ok(()) };
         let newest = leading_time(&index)?;
         cx.stream_time = cx.stream_time.max(newest);
         cx.state.raise(self.time, newest);
@@ -219,7 +219,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     pub(super) fn look_up(&self, cx: &mut Cx, window: &Windowed<K>, closed: bool) -> Flow<Option<(A, i64)>> {
         let Some(key) = self.rows.key_bytes(&window.key)? else { return Ok(None) };
         let (time, extra) = if matches!(self.kind, Kind::Sessions { .. }) { (window.end, window.start) } else { (window.start, 0) };
-        if time <= stores::expired(cx, self.rows.store) || closed && time > self.last_closed(cx.state.register(self.emitted)) {
+        if time <= stores::expiry_cutoff(cx, self.rows.store) || closed && time > self.last_closed(cx.state.register(self.emitted)) {
             return Ok(None);
         }
         let row = TimedKey { key, time, extra };

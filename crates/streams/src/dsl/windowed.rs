@@ -8,12 +8,12 @@ use std::time::Duration;
 use super::aggregate::{Aggregator, GroupedStream, infallible};
 use super::rows::TypedStore;
 use super::stream::Stream;
-use super::table::{Change, Demand, Table};
+use super::table::{Change, UpstreamRequirement, Table};
 use super::window_store::{InputRecord, Kind, Merge, Windows};
 use crate::codec::Data;
 use crate::description::StoreKind;
 use crate::error::BoxError;
-use crate::format::{Shape, Windowed};
+use crate::format::{KeyWindowing, Windowed};
 use crate::plan::BufferingHook;
 use crate::time::millis;
 use crate::topic::{Store, Topic};
@@ -23,7 +23,7 @@ use crate::topology::Flag;
 const MAX_WINDOWS: i64 = 100_000;
 
 #[derive(Clone, Copy, Debug)]
-struct Rules {
+struct WindowOptions {
     kind: Kind,
     grace_ms: i64,
     idle_ms: Option<i64>,
@@ -31,7 +31,7 @@ struct Rules {
 
 /// Windows of a fixed size: [`Tumbling`], [`Hopping`] or [`Sliding`].
 #[derive(Clone, Copy, Debug)]
-pub struct TimeWindows(Rules);
+pub struct TimeWindows(WindowOptions);
 
 /// Windows that follow each other without a gap, counted from 1970.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub enum Hopping {}
 impl Hopping {
     /// Windows of this size. `advance` must be from 1 ms up to the size.
     pub const fn of(size: Duration, advance: Duration) -> TimeWindows {
-        TimeWindows(Rules { kind: Kind::Hopping { size: millis(size), advance: millis(advance) }, grace_ms: 0, idle_ms: None })
+        TimeWindows(WindowOptions { kind: Kind::Hopping { size: millis(size), advance: millis(advance) }, grace_ms: 0, idle_ms: None })
     }
 }
 
@@ -63,49 +63,49 @@ pub enum Sliding {}
 impl Sliding {
     /// Windows of this size, which include their start and their end.
     pub const fn of(size: Duration) -> TimeWindows {
-        TimeWindows(Rules { kind: Kind::Sliding { size: millis(size) }, grace_ms: 0, idle_ms: None })
+        TimeWindows(WindowOptions { kind: Kind::Sliding { size: millis(size) }, grace_ms: 0, idle_ms: None })
     }
 }
 
 impl TimeWindows {
     /// Keeps a window open until stream time is this far past its end. The default is 0.
     pub const fn grace(self, grace: Duration) -> TimeWindows {
-        TimeWindows(Rules { grace_ms: millis(grace), ..self.0 })
+        TimeWindows(WindowOptions { grace_ms: millis(grace), ..self.0 })
     }
 
     /// Once the task has had no records and no lag for this long, lets stream time follow the
     /// clock until the last window has closed. Records for such a window are then late.
     pub const fn close_after_idle(self, idle: Duration) -> TimeWindows {
-        TimeWindows(Rules { idle_ms: Some(millis(idle)), ..self.0 })
+        TimeWindows(WindowOptions { idle_ms: Some(millis(idle)), ..self.0 })
     }
 }
 
 /// Windows of activity: a session lasts while the records of its key are at most a gap apart.
 #[doc(alias = "SessionWindows")]
 #[derive(Clone, Copy, Debug)]
-pub struct Sessions(Rules);
+pub struct Sessions(WindowOptions);
 
 impl Sessions {
     /// Sessions that end when their key has no record for longer than `gap`.
     pub const fn with_gap(gap: Duration) -> Sessions {
-        Sessions(Rules { kind: Kind::Sessions { gap: millis(gap) }, grace_ms: 0, idle_ms: None })
+        Sessions(WindowOptions { kind: Kind::Sessions { gap: millis(gap) }, grace_ms: 0, idle_ms: None })
     }
 
     /// Keeps a session open until stream time is this far past its end and the gap. The default is 0.
     pub const fn grace(self, grace: Duration) -> Sessions {
-        Sessions(Rules { grace_ms: millis(grace), ..self.0 })
+        Sessions(WindowOptions { grace_ms: millis(grace), ..self.0 })
     }
 
     /// See [`TimeWindows::close_after_idle`].
     pub const fn close_after_idle(self, idle: Duration) -> Sessions {
-        Sessions(Rules { idle_ms: Some(millis(idle)), ..self.0 })
+        Sessions(WindowOptions { idle_ms: Some(millis(idle)), ..self.0 })
     }
 }
 
 #[derive(Clone, Debug)]
-struct Pending<K, V> {
+struct PendingAggregation<K, V> {
     grouped: GroupedStream<K, V>,
-    rules: Rules,
+    rules: WindowOptions,
     late: Option<Topic<K, V>>,
 }
 
@@ -113,13 +113,13 @@ struct Pending<K, V> {
 #[doc(alias = "TimeWindowedKStream")]
 #[derive(Clone, Debug)]
 #[must_use = "windows do nothing until they are aggregated"]
-pub struct WindowedStream<K, V>(Pending<K, V>);
+pub struct WindowedStream<K, V>(PendingAggregation<K, V>);
 
 /// A stream whose records are about to be aggregated by key and session.
 #[doc(alias = "SessionWindowedKStream")]
 #[derive(Clone, Debug)]
 #[must_use = "sessions do nothing until they are aggregated"]
-pub struct SessionStream<K, V>(Pending<K, V>);
+pub struct SessionStream<K, V>(PendingAggregation<K, V>);
 
 /// The results of an aggregation in windows: a [`Table`] that changes with each record.
 #[derive(Clone)]
@@ -150,19 +150,19 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
     /// Aggregates each key in windows of a fixed size.
     #[doc(alias = "windowedBy")]
     pub fn window(&self, windows: TimeWindows) -> WindowedStream<K, V> {
-        WindowedStream(Pending { grouped: self.clone(), rules: windows.0, late: None })
+        WindowedStream(PendingAggregation { grouped: self.clone(), rules: windows.0, late: None })
     }
 
     /// Aggregates each key in sessions.
     pub fn sessions(&self, sessions: Sessions) -> SessionStream<K, V> {
-        SessionStream(Pending { grouped: self.clone(), rules: sessions.0, late: None })
+        SessionStream(PendingAggregation { grouped: self.clone(), rules: sessions.0, late: None })
     }
 }
 
 impl<K: Data, V: Data> WindowedStream<K, V> {
     /// Writes late records, whose windows are all closed, to this topic.
     pub fn late_to(&self, topic: Topic<K, V>) -> WindowedStream<K, V> {
-        WindowedStream(Pending { late: Some(topic), ..self.0.clone() })
+        WindowedStream(PendingAggregation { late: Some(topic), ..self.0.clone() })
     }
 
     /// Counts the records of each key and window.
@@ -200,7 +200,7 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
 impl<K: Data, V: Data> SessionStream<K, V> {
     /// Writes late records, whose session is closed, to this topic.
     pub fn late_to(&self, topic: Topic<K, V>) -> SessionStream<K, V> {
-        SessionStream(Pending { late: Some(topic), ..self.0.clone() })
+        SessionStream(PendingAggregation { late: Some(topic), ..self.0.clone() })
     }
 
     /// Counts the records of each session.
@@ -264,18 +264,18 @@ impl Kind {
     }
 }
 
-impl<K: Data, V: Data> Pending<K, V> {
+impl<K: Data, V: Data> PendingAggregation<K, V> {
     fn aggregate<A: Data>(
         &self,
         mut store: Store<K, A>,
         aggregator: Aggregator<K, V, A>,
         merge: Option<Merge<K, A>>,
     ) -> WindowedTable<K, A> {
-        let (input, name, Rules { kind, grace_ms, idle_ms }) = (self.grouped.input(&store), store.name.clone(), self.rules);
+        let (input, name, WindowOptions { kind, grace_ms, idle_ms }) = (self.grouped.input(&store), store.name.clone(), self.rules);
         let (store_kind, shape, grace, retention, slack_ms) = match kind {
-            Kind::Hopping { size, .. } => (StoreKind::Windows { size_ms: size }, Shape::Time(size), grace_ms, size + grace_ms, 0),
-            Kind::Sliding { size } => (StoreKind::Windows { size_ms: size }, Shape::Time(size), grace_ms, 2 * size + grace_ms, 2),
-            Kind::Sessions { gap } => (StoreKind::Sessions, Shape::Session, gap + grace_ms, gap + grace_ms, 1),
+            Kind::Hopping { size, .. } => (StoreKind::Windows { size_ms: size }, KeyWindowing::Time(size), grace_ms, size + grace_ms, 0),
+            Kind::Sliding { size } => (StoreKind::Windows { size_ms: size }, KeyWindowing::Time(size), grace_ms, 2 * size + grace_ms, 2),
+            Kind::Sessions { gap } => (StoreKind::Sessions, KeyWindowing::Session, gap + grace_ms, gap + grace_ms, 1),
         };
         let updates: Stream<Windowed<K>, Change<A>> = input.child();
         let (finals, late) = (updates.child(), Stream { value: input.value.clone(), ..input.keyed_child() });
@@ -290,7 +290,7 @@ impl<K: Data, V: Data> Pending<K, V> {
             grace,
             rows: TypedStore::new(&mut builder, updates.node, store, store_kind, retention),
             aggregator,
-            time: builder.durable(&name, "time", -1),
+            time: builder.durable_register(&name, "time", -1),
             emitted: builder.named(name.clone(), -1),
             updates: updates.out.clone(),
             finals: finals.out.clone(),
@@ -311,7 +311,7 @@ impl<K: Data, V: Data> Pending<K, V> {
                 value: value.clone(),
                 lookup: Arc::new(move |cx, window, _| windows.look_up(cx, window, closed)),
                 demand: Rc::new(move |demand| {
-                    if demand != Demand::Lookup {
+                    if demand != UpstreamRequirement::Lookup {
                         sends_old.set();
                     }
                     true

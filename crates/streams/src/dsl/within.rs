@@ -8,9 +8,9 @@ use super::rows::TypedStore;
 use super::stream::Stream;
 use crate::byte_store::Blob;
 use crate::codec::Data;
-use crate::context::{BURST, Cx, Flow};
+use crate::context::{MAX_ROWS_PER_STEP, Cx, Flow};
 use crate::description::{Register, StoreKind};
-use crate::layout::{Fields, TimedKey, between, leading_time, malformed, put_sized, stamped, unstamped};
+use crate::layout::{FieldReader, TimedKey, time_range, leading_time, malformed, put_sized, prepend_timestamp, split_timestamp};
 use crate::plan::BufferingHook;
 use crate::stores::{self, Cursor, unmatched_key};
 use crate::time::millis;
@@ -142,7 +142,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                     _ if matched || !this.alone => {}
                     None => emit(cx, None)?,
                     Some(store) => {
-                        remember(cx, store, &unmatched_key(this.is_left, timestamp, bytes), this.is_left, unstamped(stored)?.1)?;
+                        buffer_unmatched(cx, store, &unmatched_key(this.is_left, timestamp, bytes), this.is_left, split_timestamp(stored)?.1)?;
                         cx.state.lower(this.oldest, timestamp);
                         cx.state.lower(self.java_oldest, timestamp);
                     }
@@ -202,7 +202,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         }
         let spans = [0, 1].map(|side| (cx.state.register(oldest[side]), due[side]));
         let mut records = Unmatched::new(cx, store, spans)?;
-        for _ in 0..BURST {
+        for _ in 0..MAX_ROWS_PER_STEP {
             let Some((key, list)) = records.next(cx)? else {
                 (0..2).for_each(|side| _ = cx.state.raise(oldest[side], due[side] + 1));
                 return Ok(());
@@ -260,7 +260,7 @@ impl Unmatched {
     fn new(cx: &mut Cx, store: usize, spans: [(i64, i64); 2]) -> Flow<Unmatched> {
         let mut start = |side: u8| -> Flow<_> {
             let (first, last) = spans[usize::from(side)];
-            let mut cursor = Cursor::new(store, between(&[side], first, last), false);
+            let mut cursor = Cursor::new(store, time_range(&[side], first, last), false);
             let head = cursor.next(cx)?;
             Ok((cursor, head))
         };
@@ -281,19 +281,19 @@ impl Unmatched {
 const SIZED_ENTRIES: u8 = 1;
 
 fn read_list(stored: &[u8]) -> Flow<Vec<&[u8]>> {
-    let mut fields = Fields(unstamped(stored)?.1);
+    let mut fields = FieldReader(split_timestamp(stored)?.1);
     let [SIZED_ENTRIES] = fields.array()? else { return Err(malformed().into()) };
     (0..fields.i32()?).map(|_| Ok(fields.sized()?.ok_or_else(malformed)?)).collect()
 }
 
 /// Appends a value to the list of its key, timestamp and side.
-fn remember(cx: &mut Cx, store: usize, key: &[u8], is_left: bool, value: &[u8]) -> Flow {
+fn buffer_unmatched(cx: &mut Cx, store: usize, key: &[u8], is_left: bool, value: &[u8]) -> Flow {
     let was = cx.get(store, key)?;
     let (mut values, value) = (was.as_deref().map(read_list).transpose()?.unwrap_or_default(), [&[u8::from(is_left)], value].concat());
     values.push(&value);
     let mut list = [&[SIZED_ENTRIES], &(values.len() as i32).to_be_bytes()[..]].concat();
     values.into_iter().for_each(|value| put_sized(&mut list, Some(value)));
-    cx.write(store, key, was, Some(stamped(cx.record.timestamp, &list)))?;
+    cx.write(store, key, was, Some(prepend_timestamp(cx.record.timestamp, &list)))?;
     Ok(())
 }
 
@@ -343,8 +343,8 @@ impl<K: Data, V: Data> Stream<K, V> {
     ) -> Stream<K, R> {
         let Within { before_ms, after_ms, grace_ms, eager, until_end, idle_ms, store_names } = within;
         let key = self.key.clone().or(other.key.clone());
-        let left = Stream { key: key.clone(), ..self.clone() }.partitioned(&format!("{name}-left"));
-        let right = Stream { key: key.clone(), ..other.clone() }.partitioned(&format!("{name}-right"));
+        let left = Stream { key: key.clone(), ..self.clone() }.repartition_if_needed(&format!("{name}-left"));
+        let right = Stream { key: key.clone(), ..other.clone() }.repartition_if_needed(&format!("{name}-right"));
         let [left_name, right_name, unmatched_name] = store_names.unwrap_or_else(|| {
             let outer = |is_outer| if is_outer { "outer-" } else { "" };
             let kind = if alone[1] { "outer" } else { "left" };
@@ -364,7 +364,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             let description = &mut builder.stores[store].description;
             (description.retention_ms, description.slack_ms) = (before_ms + after_ms + grace_ms, 1);
         }
-        let mut registers = |name: &str| (builder.durable(name, "sequence", 0), builder.volatile(0));
+        let mut registers = |name: &str| (builder.durable_register(name, "sequence", 0), builder.volatile_register(0));
         let ((left_sequence, left_oldest), (right_sequence, right_oldest)) = (registers(&left_name), registers(&right_name));
         let this = Arc::new(Join {
             left: Side {
@@ -387,8 +387,8 @@ impl<K: Data, V: Data> Stream<K, V> {
             grace_ms,
             until_end,
             unmatched: (alone[0] && !eager).then(|| builder.store(node, &unmatched_name, StoreKind::Unmatched, 0)),
-            time: builder.durable(&left_name, "time", -1),
-            java_oldest: builder.volatile(i64::MAX),
+            time: builder.durable_register(&left_name, "time", -1),
+            java_oldest: builder.volatile_register(i64::MAX),
             out: joined.out.clone(),
         });
         let (idle, on_left) = (this.clone(), this.clone());

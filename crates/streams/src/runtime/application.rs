@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use super::config::{Config, OffsetReset};
 use super::directory::Directory;
-use super::fault::failed;
-use super::first_start::FirstStart;
+use super::fault::client_error;
+use super::first_start::InitialPartitionCounts;
 use super::matched::Patterns;
 use super::offset_file::OffsetFile;
 use super::pool::Pool;
@@ -70,7 +70,7 @@ pub(super) struct Status {
     pub(super) counters: Counters,
     /// The number of partitions of each topic, as last seen.
     pub(super) partitions: BTreeMap<String, usize>,
-    pub(super) first_start: FirstStart,
+    pub(super) first_start: InitialPartitionCounts,
     /// The active and the standby tasks at each `application.server`.
     pub(super) endpoints: Vec<(Endpoint, BTreeSet<TaskId>, BTreeSet<TaskId>)>,
     /// The inputs' latest known end offsets. A task knows only those of its last fetch.
@@ -170,7 +170,7 @@ impl Application {
         }
         let listed = self.admin.list_offsets(&specs, isolation).await.into_iter().map(|(partition, listed)| match listed {
             Ok(listed) => Ok((partition, listed.offset)),
-            Err(error) => Err(failed(format_args!("cannot list the offsets of {partition}"), &error)),
+            Err(error) => Err(client_error(format_args!("cannot list the offsets of {partition}"), &error)),
         });
         listed.collect()
     }
@@ -186,7 +186,7 @@ impl Application {
     /// Keeps the state of a closed task for its next start.
     pub(super) fn park(&self, id: TaskId, state: Arc<TaskState>) {
         if !self.description().subtopologies[id.subtopology].global {
-            state.end_term();
+            state.revoke_leases();
             self.parked().insert(id, (state, Instant::now()));
         }
     }

@@ -22,7 +22,7 @@ use tracing_subscriber::EnvFilter;
 use super::application::{Application, MemberStatus, Mode, Status};
 use super::config::{self, ClientConfigs, Config, OffsetReset, Properties};
 use super::directory::Directory;
-use super::fault::failed;
+use super::fault::client_error;
 use super::group_topology::group_topology;
 use super::handle::RunningStreams;
 use super::matched::Patterns;
@@ -41,7 +41,7 @@ use crate::settings::{Failure, Handler, Response, Settings};
 use crate::topology::Topology;
 
 /// The `state.dir` subfolder for groupless applications. It is not a valid application id.
-const WITHOUT_GROUP: &str = "without a group";
+const GROUPLESS_STATE_DIR: &str = "without a group";
 
 /// An application that has not started yet: a topology, an id and properties.
 ///
@@ -194,12 +194,12 @@ impl Streams {
     }
 
     async fn launch(self) -> Result<RunningStreams, StreamsError> {
-        let given = self.given()?;
+        let merged_properties = self.merged_properties()?;
         #[cfg(feature = "metrics")]
         let metrics_listener = self.metrics_listener.clone();
         let Streams { id, plan, handlers, offset_resets, mode, pool, host, .. } = self;
         let (plan, mut settings) = (plan?, Settings { logged: mode == Mode::Grouped, ..Settings::default() });
-        config::check_names(&given, &mut settings)?;
+        config::check_names(&merged_properties, &mut settings)?;
         handlers.into_iter().for_each(|(stage, handler)| *settings.handler(stage) = handler);
         let subtopologies = &plan.description.subtopologies;
         let is_read = |topic: &String| subtopologies.iter().any(|it| !it.global && it.inputs.iter().any(|input| input.name == *topic));
@@ -212,7 +212,7 @@ impl Streams {
             return Err(StreamsError::Config(format!("errors.dead.letter.queue.topic.name is {topic}, {problem}")));
         }
         let own_clients = ClientConfigs::default();
-        let mut config = Config::new(&id, &given, pool.as_ref().map_or(&own_clients, |pool| &pool.clients))?;
+        let mut config = Config::new(&id, &merged_properties, pool.as_ref().map_or(&own_clients, |pool| &pool.clients))?;
         settings.is_log_exact = config.exactly_once;
         // Allow for earlier records' uncommitted changes, up to a quarter of the state memory.
         settings.max_held_bytes = host.as_ref().map_or(usize::MAX, |host| host.memory_limit().1.saturating_add(config.memory_bytes / 4));
@@ -231,11 +231,11 @@ impl Streams {
         if has_global && workers > 0 {
             config.memory_bytes /= 2;
         }
-        let directory = Directory::lock(&config.state_dir, if mode == Mode::Grouped { &id } else { WITHOUT_GROUP });
-        let directory = directory.map_err(|error| unusable(&config.state_dir, &error))?;
+        let directory = Directory::lock(&config.state_dir, if mode == Mode::Grouped { &id } else { GROUPLESS_STATE_DIR });
+        let directory = directory.map_err(|error| state_dir_error(&config.state_dir, &error))?;
         let pool = match pool {
             Some(pool) => pool,
-            None => Pool::connect(given, own_clients, &id, members).await?,
+            None => Pool::connect(merged_properties, own_clients, &id, members).await?,
         };
         #[cfg(feature = "metrics")]
         let metrics_port = match metrics_listener {
@@ -295,12 +295,12 @@ impl Streams {
     /// Deletes this application's state on this machine, except that of processes which run. The next
     /// start restores it from the changelogs.
     pub fn clean_up(&self) -> Result<(), StreamsError> {
-        let root = config::state_dir(&self.given()?)?;
-        Directory::remove_all(&root, &self.id).map_err(|error| unusable(&root, &error))
+        let root = config::state_dir(&self.merged_properties()?)?;
+        Directory::remove_all(&root, &self.id).map_err(|error| state_dir_error(&root, &error))
     }
 
     /// Returns the properties with those of the pool.
-    fn given(&self) -> Result<Properties, StreamsError> {
+    fn merged_properties(&self) -> Result<Properties, StreamsError> {
         topic_name::validate(&self.id)
             .map_err(|cause| StreamsError::Config(format!("the application id must be valid in a topic name: {cause}")))?;
         let Some(pool) = &self.pool else { return Ok(self.properties.clone()) };
@@ -315,7 +315,7 @@ impl Streams {
     }
 }
 
-fn unusable(root: &Path, error: &std::io::Error) -> StreamsError {
+fn state_dir_error(root: &Path, error: &std::io::Error) -> StreamsError {
     StreamsError::State(format!("cannot keep state in {}: {error}; set state.dir to another directory", root.display()))
 }
 
@@ -335,7 +335,7 @@ async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Re
         |(name, value): (&String, &String)| AlterConfigOp { name: name.clone(), type_: AlterConfigOpType::Set, value: Some(value.clone()) };
     let changes = BTreeMap::from([(resource.clone(), configs.iter().map(set).collect())]);
     let altered: Result<(), _> = admin.incremental_alter_configs(&changes, false).await.into_values().collect();
-    altered.map_err(|error| failed(format_args!("cannot set {} for the group {group}", keys.join(", ")), &error))?;
+    altered.map_err(|error| client_error(format_args!("cannot set {} for the group {group}", keys.join(", ")), &error))?;
     for _ in 0..50 {
         if are_set().await {
             break;

@@ -22,12 +22,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::application::{Application, Mode};
-use super::fault::failed;
+use super::fault::client_error;
 use super::first_start::with_partitions;
 use super::membership::MemberLink;
 use super::status::TaskId;
 use super::topology_change::Offsets;
-use super::work::{MAX_SLICE, OpenTask};
+use super::work::{MAX_SLICE_RECORDS, OpenTask};
 use super::writer::Writer;
 use crate::error::StreamsError;
 use crate::offset_metadata;
@@ -35,13 +35,13 @@ use crate::record::Destination;
 
 /// Transactional outputs up to this size wait for the commit. No consumer could read them sooner,
 /// and the transaction stays closed during slow closures.
-const HELD_BYTES: usize = 256 << 10;
+const MAX_DEFERRED_BYTES: usize = 256 << 10;
 /// The length at which an in-memory repartition queue applies backpressure.
-const LONG_QUEUE: usize = 16 * MAX_SLICE;
+const BACKPRESSURE_QUEUE_LEN: usize = 16 * MAX_SLICE_RECORDS;
 /// How long a task ownership check stays valid, counted from its request.
-const CHECK_TTL: Duration = Duration::from_secs(1);
+const OWNERSHIP_CHECK_TTL: Duration = Duration::from_secs(1);
 /// The maximum ownership checks per changelog, in case the coordinator is always slow.
-const MAX_CHECKS: usize = 3;
+const MAX_OWNERSHIP_CHECKS: usize = 3;
 
 pub(super) struct ThreadTasks {
     pub(super) app: Arc<Application>,
@@ -70,10 +70,10 @@ impl ThreadTasks {
     }
 
     /// Whether the task is under backpressure from an in-memory queue.
-    pub(super) fn is_held_back(&self, id: TaskId) -> bool {
+    pub(super) fn is_backpressured(&self, id: TaskId) -> bool {
         let sinks = self.app.description().subtopologies[id.subtopology].sinks.iter();
         sinks.filter_map(|sink| ThreadTasks::local_reader(&self.app, Destination::Sink(*sink))).any(|(subtopology, input, _)| {
-            self.all.values().any(|work| work.id.subtopology == subtopology && work.task.queued(input) > LONG_QUEUE)
+            self.all.values().any(|work| work.id.subtopology == subtopology && work.task.queued(input) > BACKPRESSURE_QUEUE_LEN)
         })
     }
 
@@ -98,12 +98,12 @@ impl ThreadTasks {
             if before.contains(&reader) {
                 continue;
             }
-            let is_held_back = before.iter().any(|subtopology| self.is_held_back(TaskId::new(*subtopology, 0)));
+            let is_backpressured = before.iter().any(|subtopology| self.is_backpressured(TaskId::new(*subtopology, 0)));
             let is_behind = self.all.values().any(|work| before.contains(&work.id.subtopology) && work.task.is_behind());
             for work in self.all.values_mut().filter(|work| work.id.subtopology == reader) {
                 // A task with a full queue must not wait for the tasks that it blocks.
-                let is_full = (0..subtopologies[reader].inputs.len()).any(|at| work.task.queued(at) > LONG_QUEUE);
-                let lag = Some(i64::from(if is_held_back { !is_full } else { is_behind }));
+                let is_full = (0..subtopologies[reader].inputs.len()).any(|at| work.task.queued(at) > BACKPRESSURE_QUEUE_LEN);
+                let lag = Some(i64::from(if is_backpressured { !is_full } else { is_behind }));
                 has_changed |= work.task.lag(input) != lag;
                 work.task.set_lag(input, lag);
             }
@@ -114,7 +114,7 @@ impl ThreadTasks {
     /// Sends a task's outputs, unless they can wait for the commit.
     pub(super) async fn send_if_due(&mut self, id: TaskId) -> Result<(), StreamsError> {
         let can_wait = self.link.is_some() && self.app.config.exactly_once;
-        let is_due = self.all.get_mut(&id).is_some_and(|work| !can_wait || work.task.outputs().size_bytes() >= HELD_BYTES);
+        let is_due = self.all.get_mut(&id).is_some_and(|work| !can_wait || work.task.outputs().size_bytes() >= MAX_DEFERRED_BYTES);
         if is_due { self.send(id).await } else { Ok(()) }
     }
 
@@ -163,7 +163,7 @@ impl ThreadTasks {
     }
 
     /// Sends the deferred changelog records, starting with the most downstream store.
-    async fn log_after_results(&mut self) -> Result<(), StreamsError> {
+    async fn send_changelogs_after_outputs(&mut self) -> Result<(), StreamsError> {
         let (mut stores, mut committed) = (BTreeSet::new(), Offsets::new());
         for work in self.all.values().filter(|work| !work.unlogged.is_empty()) {
             stores.extend(work.unlogged.keys().copied());
@@ -172,15 +172,15 @@ impl ThreadTasks {
         let (Some(writer), Some(link), false) = (&mut self.writer, &self.link, stores.is_empty()) else { return Ok(()) };
         // A restart must not take the times from a changelog that is ahead of these offsets.
         for offset in committed.values_mut().filter(|offset| offset_metadata::decode(&offset.metadata).is_none()) {
-            offset.metadata = offset_metadata::with_times(&offset.metadata);
+            offset.metadata = offset_metadata::init_stream_times(&offset.metadata);
         }
         let mut asked_at: Option<Instant> = None;
         for store in stores.into_iter().rev() {
             // Recommit the old offsets as a fencing check, so that a zombie cannot overwrite the
             // new owner's rows. Repeat it if the response is stale: the process may have been
             // paused.
-            for _ in 0..MAX_CHECKS {
-                if asked_at.is_some_and(|at| at.elapsed() < CHECK_TTL) {
+            for _ in 0..MAX_OWNERSHIP_CHECKS {
+                if asked_at.is_some_and(|at| at.elapsed() < OWNERSHIP_CHECK_TTL) {
                     break;
                 }
                 asked_at = Some(Instant::now());
@@ -226,10 +226,10 @@ impl ThreadTasks {
                 offsets.insert(input.partition.clone(), next);
             }
         }
-        self.log_after_results().await?;
+        self.send_changelogs_after_outputs().await?;
         if let Some(writer) = &mut self.writer {
             writer.commit(&mut self.all, self.link.as_deref().map(|link| (link, &offsets))).await?;
-            writer.forget_results();
+            writer.mark_results_committed();
         }
         let now_ms = self.app.clock.now_ms();
         for work in self.all.values_mut().filter(|work| ids.contains(&work.id)) {
@@ -237,7 +237,7 @@ impl ThreadTasks {
             let mut checkpoints: Vec<_> = sources.map(|(log, next)| log.checkpoint(next.offset, next.leader_epoch, now_ms)).collect();
             for (store, delivery) in std::mem::take(&mut work.logged) {
                 // Without an offset the old checkpoint stays, and a restore only repeats some records.
-                let offset = delivery.wait().await.map_err(|error| failed("cannot write to a changelog", &error))?.offset;
+                let offset = delivery.wait().await.map_err(|error| client_error("cannot write to a changelog", &error))?.offset;
                 let log = work.logs.iter().find(|log| log.stores.contains(&store));
                 checkpoints.extend(log.zip(offset).map(|(log, offset)| log.checkpoint(offset + 1, None, now_ms)));
             }

@@ -13,7 +13,7 @@ use ottla_client::internal::{is_property_of, properties};
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::escape::line;
 use ottla_wire::common::suggest;
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use ottla_wire::internal::sync::Mutex;
 
 use super::directory::default_root;
@@ -50,7 +50,7 @@ const KNOWN_KEYS: &[&str] = &[
 ];
 
 /// Properties that have only one value here.
-const FIXED: &[(&str, &str)] = &[
+const FIXED_PROPERTIES: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "false"),
     ("enable.auto.commit", "false"),
     ("ensure.explicit.internal.resource.naming", "true"),
@@ -146,7 +146,7 @@ impl ClientConfigs {
         let mut all: Properties = [("retry.backoff.ms", "20")].iter().chain(defaults).copied().map(owned).collect();
         for prefix in [""].iter().chain(prefixes) {
             let own = given.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())));
-            all.extend(own.filter(|(key, _)| is_property_of(kind, key) && FIXED.iter().all(|(name, _)| name != key)).map(owned));
+            all.extend(own.filter(|(key, _)| is_property_of(kind, key) && FIXED_PROPERTIES.iter().all(|(name, _)| name != key)).map(owned));
         }
         all.extend(fixed.iter().copied().map(owned));
         let mut known = self.0.lock();
@@ -172,17 +172,17 @@ pub(super) fn isolation_of(reader: &ClientConfig) -> IsolationLevel {
     if reader.string("isolation.level") == Some("read_committed") { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted }
 }
 
-fn wrong(key: &str, value: &str, expected: &str) -> StreamsError {
+fn invalid_value(key: &str, value: &str, expected: &str) -> StreamsError {
     StreamsError::Config(format!("{key} must be {expected}, not {value:?}"))
 }
 
-fn number<T: FromStr>(given: &Properties, key: &str, default: T, is_valid: fn(&T) -> bool, expected: &str) -> Result<T, StreamsError> {
-    given.get(key).map_or(Ok(default), |text| text.trim().parse().ok().filter(is_valid).ok_or_else(|| wrong(key, text, expected)))
+fn parse_number<T: FromStr>(given: &Properties, key: &str, default: T, is_valid: fn(&T) -> bool, expected: &str) -> Result<T, StreamsError> {
+    given.get(key).map_or(Ok(default), |text| text.trim().parse().ok().filter(is_valid).ok_or_else(|| invalid_value(key, text, expected)))
 }
 
 fn millis(given: &Properties, key: &str, default: u64) -> Result<Duration, StreamsError> {
     // A longer time could not be added to an instant.
-    Ok(Duration::from_millis(number(given, key, default, |_| true, "0 or more milliseconds")?).min(DAY * 36_500))
+    Ok(Duration::from_millis(parse_number(given, key, default, |_| true, "0 or more milliseconds")?).min(DAY * 36_500))
 }
 
 fn offset_reset(text: &str) -> Result<OffsetReset, StreamsError> {
@@ -194,7 +194,7 @@ fn offset_reset(text: &str) -> Result<OffsetReset, StreamsError> {
         "earliest" => Ok(OffsetReset::Earliest),
         "latest" => Ok(OffsetReset::Latest),
         "none" => Ok(OffsetReset::None),
-        _ => by_duration().ok_or_else(|| wrong("auto.offset.reset", text, "earliest, latest, none or by_duration:PnDTnHnMnS")),
+        _ => by_duration().ok_or_else(|| invalid_value("auto.offset.reset", text, "earliest, latest, none or by_duration:PnDTnHnMnS")),
     }
 }
 
@@ -203,12 +203,12 @@ fn with_prefix(given: &Properties, prefix: &str) -> Properties {
 }
 
 pub(super) fn threads(given: &Properties) -> Result<usize, StreamsError> {
-    number(given, "num.stream.threads", 1, |count| (1..=MAX_THREADS).contains(count), &format!("from 1 to {MAX_THREADS}"))
+    parse_number(given, "num.stream.threads", 1, |count| (1..=MAX_THREADS).contains(count), &format!("from 1 to {MAX_THREADS}"))
 }
 
 pub(super) fn state_dir(given: &Properties) -> Result<PathBuf, StreamsError> {
     match given.get("state.dir").map(|path| path.trim()) {
-        Some("") => Err(wrong("state.dir", "", "a directory")),
+        Some("") => Err(invalid_value("state.dir", "", "a directory")),
         path => Ok(path.map_or_else(default_root, PathBuf::from)),
     }
 }
@@ -222,9 +222,9 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
         }
         let prefix = CLIENT_PREFIXES.into_iter().find(|prefix| key.starts_with(prefix)).unwrap_or_default();
         let name = &key[prefix.len()..];
-        if let Some((_, only)) = FIXED.iter().find(|(fixed, _)| *fixed == name) {
+        if let Some((_, only)) = FIXED_PROPERTIES.iter().find(|(fixed, _)| *fixed == name) {
             if !value.trim().eq_ignore_ascii_case(only) {
-                return Err(wrong(key, value, only));
+                return Err(invalid_value(key, value, only));
             }
             continue;
         }
@@ -262,17 +262,17 @@ impl Config {
     /// Reads properties that have passed [`check_names`].
     pub(super) fn new(id: &str, given: &Properties, clients: &ClientConfigs) -> Result<Config, StreamsError> {
         if let Some(other) = given.get("application.id").filter(|other| other.trim() != id) {
-            return Err(wrong("application.id", other, &format!("{id}, the id set in the program")));
+            return Err(invalid_value("application.id", other, &format!("{id}, the id set in the program")));
         }
         let exactly_once = match given.get("processing.guarantee").map(|text| text.trim()) {
             None | Some("exactly_once_v2") => true,
             Some("at_least_once") => false,
-            Some(other) => return Err(wrong("processing.guarantee", other, "exactly_once_v2 or at_least_once")),
+            Some(other) => return Err(invalid_value("processing.guarantee", other, "exactly_once_v2 or at_least_once")),
         };
         let server = given.get("application.server").map(|text| text.trim()).filter(|text| !text.is_empty()).map(|text| {
-            let parts = split_host_port(text.split_once("://").map_or(text, |(_, rest)| rest), Brackets::Paired);
+            let parts = split_host_port(text.split_once("://").map_or(text, |(_, rest)| rest), BracketMode::Paired);
             let endpoint = parts.and_then(|(host, port)| Some(Endpoint { host: host.to_owned(), port: port.parse().ok()? }));
-            endpoint.filter(|endpoint| !endpoint.host.is_empty()).ok_or_else(|| wrong("application.server", text, "HOST:PORT"))
+            endpoint.filter(|endpoint| !endpoint.host.is_empty()).ok_or_else(|| invalid_value("application.server", text, "HOST:PORT"))
         });
 
         let isolation = if exactly_once { "read_committed" } else { "read_uncommitted" };
@@ -309,7 +309,7 @@ impl Config {
         let mut group_configs = with_prefix(given, "group.");
         group_configs.retain(|key, _| key.starts_with("streams."));
         if given.contains_key("num.standby.replicas") {
-            let count: u16 = number(given, "num.standby.replicas", 0, |_| true, "0 or more")?;
+            let count: u16 = parse_number(given, "num.standby.replicas", 0, |_| true, "0 or more")?;
             group_configs.insert("streams.num.standby.replicas".to_owned(), count.to_string());
         }
         let retention = "windowstore.changelog.additional.retention.ms";
@@ -320,13 +320,13 @@ impl Config {
             server: server.transpose()?,
             state_dir: state_dir(given)?,
             state_cleanup_delay: millis(given, "state.cleanup.delay.ms", 600_000)?,
-            memory_bytes: number(given, "statestore.memory.max.bytes", 64 << 20, |bytes| *bytes > 0, "a number of bytes")?,
+            memory_bytes: parse_number(given, "statestore.memory.max.bytes", 64 << 20, |bytes| *bytes > 0, "a number of bytes")?,
             purge_interval: millis(given, "repartition.purge.interval.ms", 30_000)?,
             task_timeout: millis(given, "task.timeout.ms", 300_000)?,
             max_poll_interval: input.millis("max.poll.interval.ms"),
             offset_reset,
-            replication_factor: number(given, "replication.factor", -1, |count| *count == -1 || *count > 0, "-1, or 1 or more")?,
-            additional_retention_ms: number(given, retention, DAY.as_millis() as i64, |ms| *ms >= 0, "0 or more milliseconds")?,
+            replication_factor: parse_number(given, "replication.factor", -1, |count| *count == -1 || *count > 0, "-1, or 1 or more")?,
+            additional_retention_ms: parse_number(given, retention, DAY.as_millis() as i64, |ms| *ms >= 0, "0 or more milliseconds")?,
             delete_retention: millis(given, "topic.delete.retention.ms", DAY.as_millis() as u64)?,
             topic_configs: with_prefix(given, "topic."),
             group_configs,

@@ -33,7 +33,7 @@ pub(super) struct Directory {
 }
 
 /// Exclusive ownership of a task's file within this process.
-pub(super) struct Claim {
+pub(super) struct TaskFileLock {
     directory: Arc<Directory>,
     name: String,
 }
@@ -83,9 +83,9 @@ impl Directory {
     }
 
     /// Returns `None` while another thread still has the task.
-    pub(super) fn claim(self: &Arc<Directory>, name: &str) -> Option<Claim> {
+    pub(super) fn claim(self: &Arc<Directory>, name: &str) -> Option<TaskFileLock> {
         let is_taken = self.released().insert(name.to_owned(), None) == Some(None);
-        (!is_taken).then(|| Claim { directory: Arc::clone(self), name: name.to_owned() })
+        (!is_taken).then(|| TaskFileLock { directory: Arc::clone(self), name: name.to_owned() })
     }
 
     /// Deletes the files of tasks that this process has not had for `delay`.
@@ -139,13 +139,13 @@ fn process_id(file: &File) -> io::Result<Uuid> {
     Ok(id)
 }
 
-impl Claim {
+impl TaskFileLock {
     pub(super) fn path(&self) -> PathBuf {
         self.directory.path.join(format!("{}.{EXTENSION}", self.name))
     }
 }
 
-impl Drop for Claim {
+impl Drop for TaskFileLock {
     fn drop(&mut self) {
         self.directory.released().insert(std::mem::take(&mut self.name), Some(Instant::now()));
     }

@@ -8,16 +8,16 @@ use ottla_wire::common::escape::line;
 use crate::error::StreamsError;
 
 /// Returns a client's error as `Unavailable`, which a member survives, or as `Cluster`.
-pub(super) fn failed(what: impl Display, error: &ClientError) -> StreamsError {
+pub(super) fn client_error(what: impl Display, error: &ClientError) -> StreamsError {
     let message = format!("{what}: {}", line(&error.to_string()));
     if is_transient(error) { StreamsError::Unavailable(message) } else { StreamsError::Cluster(message) }
 }
 
 /// Converts a consumer error. An invalid position is recovered by a restart.
-pub(super) fn of_reader(error: ConsumerError) -> StreamsError {
+pub(super) fn from_consumer_error(error: ConsumerError) -> StreamsError {
     match error {
-        ConsumerError::Client(error) => failed("cannot read the input topics or changelogs", &error),
-        ConsumerError::Corrupt { partition, offset, error } => unreadable(&partition, offset, &error),
+        ConsumerError::Client(error) => client_error("cannot read the input topics or changelogs", &error),
+        ConsumerError::Corrupt { partition, offset, error } => unreadable_batch_error(&partition, offset, &error),
         ConsumerError::OffsetOutOfRange { partition, offset } => StreamsError::Unavailable(format!("{partition} has no offset {offset}")),
         ConsumerError::NoOffsetForPartition(partitions) => {
             let topic = partitions.first().map_or("", |partition| &partition.topic);
@@ -27,7 +27,7 @@ pub(super) fn of_reader(error: ConsumerError) -> StreamsError {
     }
 }
 
-pub(super) fn unreadable(partition: &TopicPartition, offset: i64, error: &dyn Display) -> StreamsError {
+pub(super) fn unreadable_batch_error(partition: &TopicPartition, offset: i64, error: &dyn Display) -> StreamsError {
     StreamsError::Cluster(format!("the batch at offset {offset} of {partition} cannot be read: {error}"))
 }
 

@@ -17,9 +17,9 @@ use crate::offset_metadata;
 
 /// The id of each topic, and how many of its partitions were there at the first start.
 #[derive(Default)]
-pub(super) struct FirstStart(BTreeMap<String, (Uuid, usize)>);
+pub(super) struct InitialPartitionCounts(BTreeMap<String, (Uuid, usize)>);
 
-impl FirstStart {
+impl InitialPartitionCounts {
     /// Records a topic's current state. A recreated topic has only new partitions.
     pub(super) fn see(&mut self, topic: &str, id: Uuid, partitions: usize) {
         let known = self.0.entry(topic.to_owned()).or_insert((id, partitions));
@@ -37,19 +37,19 @@ impl FirstStart {
     /// them, so the highest committed partition is used instead.
     pub(super) fn learn(&mut self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) {
         for (topic, (id, known)) in &mut self.0 {
-            let (own, name) = (offsets.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX)), name_of(*id));
-            let carried = own.clone().filter_map(|(_, offset)| offset_metadata::number(&offset.metadata, &name)).min();
+            let (own, name) = (offsets.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX)), metadata_key(*id));
+            let carried = own.clone().filter_map(|(_, offset)| offset_metadata::get_entry(&offset.metadata, &name)).min();
             let covered = own.map(|(partition, _)| i64::from(partition.partition) + 1).next_back();
             *known = carried.or(covered).and_then(|count| usize::try_from(count).ok()).map_or(*known, |count| count.min(*known));
         }
     }
 
     /// Reads the counts from the local offset file, which may lack other processes' partitions.
-    pub(super) fn recall(&mut self, file: &OffsetFile) {
+    pub(super) fn load_from_file(&mut self, file: &OffsetFile) {
         for (topic, (id, known)) in &mut self.0 {
-            let name = name_of(*id);
+            let name = metadata_key(*id);
             let mut copied = (0..*known as i32).filter_map(|partition| file.get(&TopicPartition::new(topic, partition)));
-            let carried = copied.find_map(|offset| offset_metadata::number(&offset.metadata, &name));
+            let carried = copied.find_map(|offset| offset_metadata::get_entry(&offset.metadata, &name));
             *known = carried.and_then(|count| usize::try_from(count).ok()).map_or(*known, |count| count.min(*known));
         }
     }
@@ -58,17 +58,17 @@ impl FirstStart {
         self.0.get(topic).map(|(_, partitions)| *partitions)
     }
 
-    pub(super) fn is_younger(&self, partition: &TopicPartition) -> bool {
+    pub(super) fn was_added_later(&self, partition: &TopicPartition) -> bool {
         self.partitions(&partition.topic).is_some_and(|count| partition.partition as usize >= count)
     }
 }
 
-/// Adds the partition count for [`FirstStart::learn`] to an offset's metadata.
+/// Adds the partition count for [`InitialPartitionCounts::learn`] to an offset's metadata.
 pub(super) fn with_partitions(metadata: &str, topic_id: Uuid, partitions: usize) -> String {
-    offset_metadata::with_number(metadata, &name_of(topic_id), partitions as i64)
+    offset_metadata::add_entry(metadata, &metadata_key(topic_id), partitions as i64)
 }
 
 /// The name depends on the topic, because Java copies each number to all inputs of its task.
-fn name_of(topic_id: Uuid) -> String {
+fn metadata_key(topic_id: Uuid) -> String {
     format!("@{:08x}", murmur2(&topic_id.0))
 }

@@ -26,7 +26,7 @@ fn subtopology_of(id: usize, subtopology: &description::Subtopology, description
     };
     let source_topics = names(&mut subtopology.inputs.iter().filter(|input| !input.internal).map(|input| &input.name));
     let repartitions = subtopology.inputs.iter().filter(|input| input.internal);
-    let repartitions = repartitions.map(|input| topic(&input.name, input.partitions, with_users(input.configs(), config), config));
+    let repartitions = repartitions.map(|input| topic(&input.name, input.partitions, apply_user_overrides(input.configs(), config), config));
     let repartition_source_topics = sorted(repartitions.collect());
     let changelogs = subtopology.stores.iter().map(|store| &description.stores[*store]).filter_map(|store| match &store.changelog {
         Changelog::Own(name) | Changelog::Source(name) => Some(topic(name, None, changelog_configs(store, config), config)),
@@ -37,7 +37,7 @@ fn subtopology_of(id: usize, subtopology: &description::Subtopology, description
     let copartition_group = |inputs: &Vec<usize>| {
         let mut group = CopartitionGroup::default();
         let names: Vec<&str> = inputs.iter().map(|input| subtopology.inputs[*input].name.as_str()).collect();
-        for name in in_javas_order(names) {
+        for name in to_hash_set_order(names) {
             group.source_topics.extend(source_topics.iter().position(|topic| topic == name).map(|at| at as i16));
             group.repartition_source_topics.extend(repartition_source_topics.iter().position(|it| it.name == name).map(|at| at as i16));
         }
@@ -56,18 +56,18 @@ fn subtopology_of(id: usize, subtopology: &description::Subtopology, description
 }
 
 /// Sorts topic names in the iteration order of a small Java `HashSet`.
-fn in_javas_order(mut names: Vec<&str>) -> Vec<&str> {
+fn to_hash_set_order(mut names: Vec<&str>) -> Vec<&str> {
     let hash = |name: &str| name.bytes().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
     names.shared_sort_by_key(|name| (hash(name) ^ (hash(name) >> 16)) % 16);
     names
 }
 
-fn with_users(own: Vec<(&'static str, String)>, config: &Config) -> Properties {
+fn apply_user_overrides(own: Vec<(&'static str, String)>, config: &Config) -> Properties {
     own.into_iter().map(|(key, value)| (key.to_owned(), value)).chain(config.topic_configs.clone()).collect()
 }
 
 pub(super) fn changelog_configs(store: &StoreDescription, config: &Config) -> Properties {
-    let mut configs = with_users(store.configs(), config);
+    let mut configs = apply_user_overrides(store.configs(), config);
     // A window must stay in its changelog for as long as it is in the store.
     if let Some(key) = store.retention_config() {
         configs.insert(key.to_owned(), store.retention_ms.saturating_add(config.additional_retention_ms).to_string());

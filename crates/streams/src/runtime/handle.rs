@@ -42,21 +42,21 @@ impl RunningStreams {
 
     /// Waits until every task of this process is running. Fails if the application ends first.
     pub async fn running(&self) -> Result<(), StreamsError> {
-        self.reached(&[StreamsState::Running, StreamsState::Stopped, StreamsState::Failed]).await?;
-        if self.state() == StreamsState::Stopped { Err(self.has_stopped()) } else { Ok(()) }
+        self.await_state(&[StreamsState::Running, StreamsState::Stopped, StreamsState::Failed]).await?;
+        if self.state() == StreamsState::Stopped { Err(self.stopped_error()) } else { Ok(()) }
     }
 
     /// Waits until the application has stopped or failed.
     pub async fn ended(&self) -> Result<(), StreamsError> {
-        self.reached(&[StreamsState::Stopped, StreamsState::Failed]).await
+        self.await_state(&[StreamsState::Stopped, StreamsState::Failed]).await
     }
 
-    async fn reached(&self, states: &[StreamsState]) -> Result<(), StreamsError> {
+    async fn await_state(&self, states: &[StreamsState]) -> Result<(), StreamsError> {
         drop(self.0.state.subscribe().wait_for(|state| states.contains(state)).await);
         self.error().map_or(Ok(()), Err)
     }
 
-    fn has_stopped(&self) -> StreamsError {
+    fn stopped_error(&self) -> StreamsError {
         StreamsError::Unavailable(format!("the application {} has stopped", self.0.id))
     }
 
@@ -118,7 +118,7 @@ impl RunningStreams {
                 let lease = members.iter().find_map(|member| member.leases.get(&id));
                 lease.map(|lease| (*partition, Arc::clone(lease))).ok_or_else(|| {
                     let reason = match members.iter().any(|member| member.assigned.as_ref().is_some_and(|ids| ids.contains(&id))) {
-                        _ if has_ended => return self.has_stopped(),
+                        _ if has_ended => return self.stopped_error(),
                         true => "is being restored",
                         false => "is not in this process",
                     };

@@ -14,9 +14,9 @@ use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource};
 
 use super::application::Application;
 use super::config::Properties;
-use super::fault::failed;
+use super::fault::client_error;
 use super::group_topology::changelog_configs;
-use super::topic_rules::{CLEANUP_POLICY, MAX_AHEAD, MAX_BEHIND, MAX_SIZE, RULE_KEYS};
+use super::topic_rules::{CLEANUP_POLICY, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, MAX_SIZE, RULE_KEYS};
 use crate::description::{Changelog, StoreDescription};
 use crate::error::StreamsError;
 
@@ -25,7 +25,7 @@ const CONFIG_POLLS: usize = 50;
 const CONFIG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Raises the limits of the internal topics, and returns [`Application::retentions`].
-pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, StreamsError> {
+pub(super) async fn reconcile_configs(app: &Application) -> Result<BTreeMap<usize, i64>, StreamsError> {
     let description = app.description();
     let parts = || description.subtopologies.iter().filter(|it| !it.global);
     let stores = || parts().flat_map(|it| &it.stores).map(|store| (*store, &description.stores[*store]));
@@ -38,37 +38,37 @@ pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, Strea
     for (_, store) in own.clone() {
         let (Some(key), Some(topic)) = (store.retention_config(), changelog(store)) else { continue };
         let wanted = changelog_configs(store, &app.config).remove(key).unwrap_or_default();
-        raise(app, found.get_mut(topic), (topic, key, &wanted), store.retention_ms).await?;
+        raise_config(app, found.get_mut(topic), (topic, key, &wanted), store.retention_ms).await?;
     }
     let internal = Vec::from_iter(own.filter_map(|(_, store)| changelog(store)).chain(repartitions));
     if let Some(size) = size {
         for topic in &internal {
-            raise(app, found.get_mut(*topic), (topic, MAX_SIZE, size), 0).await?;
+            raise_config(app, found.get_mut(*topic), (topic, MAX_SIZE, size), 0).await?;
         }
     }
-    let lifts = internal.iter().filter_map(|topic| Some((ConfigResource::topic(*topic), time_lifts(app, found.get(*topic)?))));
+    let lifts = internal.iter().filter_map(|topic| Some((ConfigResource::topic(*topic), timestamp_limit_removals(app, found.get(*topic)?))));
     let lifts = BTreeMap::from_iter(lifts.filter(|(_, changes)| !changes.is_empty()));
     for ConfigResource { name, .. } in alter(app, &lifts).await {
-        let suggested_fix = format!("Allow the application to alter its configs, or raise {MAX_AHEAD} and {MAX_BEHIND} with kafka-configs");
+        let suggested_fix = format!("Allow the application to alter its configs, or raise {TIMESTAMP_AFTER_MAX} and {TIMESTAMP_BEFORE_MAX} with kafka-configs");
         tracing::warn!(application = app.id, "{name} will reject records whose timestamps are far from the broker's time. {suggested_fix}");
     }
 
     let retention = |(at, store): (usize, &StoreDescription)| {
         let configs = found.get(changelog(store)?).filter(|configs| configs.get(CLEANUP_POLICY).is_some_and(|it| it.contains("delete")))?;
-        Some((at, limit(configs.get("retention.ms")?).filter(|ms| *ms < i64::MAX)?))
+        Some((at, parse_limit(configs.get("retention.ms")?).filter(|ms| *ms < i64::MAX)?))
     };
     Ok(stores().filter_map(retention).collect())
 }
 
 /// Returns the configs that limit which records a topic accepts, if describable. An internal
-/// topic's timestamp limits are lifted first, since it may be newer than [`fit`].
+/// topic's timestamp limits are lifted first, since it may be newer than [`reconcile_configs`].
 pub(super) async fn configs_for_writing(app: &Application, topic: &str, is_internal: bool) -> Option<Properties> {
     let configs = rule_configs(app, topic).await?;
-    let lifts = BTreeMap::from([(ConfigResource::topic(topic), time_lifts(app, &configs))]);
+    let lifts = BTreeMap::from([(ConfigResource::topic(topic), timestamp_limit_removals(app, &configs))]);
     if !is_internal || lifts.values().all(Vec::is_empty) || !alter(app, &lifts).await.is_empty() {
         return Some(configs);
     }
-    await_configs(app, topic, |configs| time_lifts(app, configs).is_empty()).await
+    await_configs(app, topic, |configs| timestamp_limit_removals(app, configs).is_empty()).await
 }
 
 async fn rule_configs(app: &Application, topic: &str) -> Option<Properties> {
@@ -90,12 +90,12 @@ async fn await_configs(app: &Application, topic: &str, has_changed: impl Fn(&Pro
 }
 
 /// Returns the changes that lift a topic's limits on timestamps, as far as `topic.NAME` allows.
-fn time_lifts(app: &Application, configs: &Properties) -> Vec<AlterConfigOp> {
+fn timestamp_limit_removals(app: &Application, configs: &Properties) -> Vec<AlterConfigOp> {
     let lift = |key: &str| {
         let wanted = app.config.topic_configs.get(key).cloned().unwrap_or_else(|| i64::MAX.to_string());
-        (limit(configs.get(key)?) < limit(&wanted)).then(|| set(key, &wanted))
+        (parse_limit(configs.get(key)?) < parse_limit(&wanted)).then(|| set(key, &wanted))
     };
-    [MAX_AHEAD, MAX_BEHIND].into_iter().filter_map(lift).collect()
+    [TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX].into_iter().filter_map(lift).collect()
 }
 
 fn set(key: &str, value: &str) -> AlterConfigOp {
@@ -119,7 +119,7 @@ fn changelog(store: &StoreDescription) -> Option<&str> {
 }
 
 /// Parses a limit, where -1 means unlimited.
-fn limit(text: &str) -> Option<i64> {
+fn parse_limit(text: &str) -> Option<i64> {
     text.parse().ok().map(|limit| if limit == -1 { i64::MAX } else { limit })
 }
 
@@ -130,13 +130,13 @@ async fn describe(app: &Application, topics: impl Iterator<Item = &str>) -> Resu
     if resources.is_empty() {
         return Ok(found);
     }
-    let keys = [CLEANUP_POLICY, MAX_AHEAD, MAX_BEHIND, MAX_SIZE, "min.compaction.lag.ms", "retention.ms"].map(str::to_owned);
+    let keys = [CLEANUP_POLICY, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, MAX_SIZE, "min.compaction.lag.ms", "retention.ms"].map(str::to_owned);
     for (ConfigResource { name, .. }, entries) in app.admin.describe_configs(&resources, Some(&keys), false, false).await {
         match entries {
             Ok(entries) => drop(found.insert(name, entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())),
             // A topic this new was created with the current configs.
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
-            Err(error) => match failed(format_args!("cannot check that {name} keeps its records for long enough"), &error) {
+            Err(error) => match client_error(format_args!("cannot check that {name} keeps its records for long enough"), &error) {
                 passing @ StreamsError::Unavailable(_) => return Err(passing),
                 refusal => tracing::warn!(application = app.id, "{refusal}"),
             },
@@ -146,24 +146,24 @@ async fn describe(app: &Application, topics: impl Iterator<Item = &str>) -> Resu
 }
 
 /// Raises one config of a topic. A rejection is an error if the config is below `needed`.
-async fn raise(
+async fn raise_config(
     app: &Application,
     configs: Option<&mut Properties>,
     (topic, key, wanted): (&str, &str, &str),
     needed: i64,
 ) -> Result<(), StreamsError> {
-    let Some(value) = configs.and_then(|configs| configs.get_mut(key)).filter(|value| limit(value) < limit(wanted)) else { return Ok(()) };
+    let Some(value) = configs.and_then(|configs| configs.get_mut(key)).filter(|value| parse_limit(value) < parse_limit(wanted)) else { return Ok(()) };
     let changes = BTreeMap::from([(ConfigResource::topic(topic), vec![set(key, wanted)])]);
     let Some(Err(error)) = app.admin.incremental_alter_configs(&changes, false).await.into_values().next() else {
         tracing::info!(application = app.id, "raised {key} of {topic} from {value} to {wanted}");
         wanted.clone_into(value);
         // The writer checks its records against what a broker shows.
-        await_configs(app, topic, |configs| configs.get(key).is_none_or(|shown| limit(shown) >= limit(wanted))).await;
+        await_configs(app, topic, |configs| configs.get(key).is_none_or(|shown| parse_limit(shown) >= parse_limit(wanted))).await;
         return Ok(());
     };
     let what = format_args!("{topic} needs {key}={wanted} instead of {value}; set that with kafka-configs, since the application cannot");
-    match failed(what, &error) {
-        refusal @ StreamsError::Cluster(_) if limit(value) >= Some(needed) => tracing::warn!(application = app.id, "{refusal}"),
+    match client_error(what, &error) {
+        refusal @ StreamsError::Cluster(_) if parse_limit(value) >= Some(needed) => tracing::warn!(application = app.id, "{refusal}"),
         error => return Err(error),
     }
     Ok(())

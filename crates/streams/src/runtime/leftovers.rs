@@ -14,7 +14,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
 use super::application::Application;
-use super::fault::{failed, of_reader, unreadable};
+use super::fault::{client_error, from_consumer_error, unreadable_batch_error};
 use crate::error::StreamsError;
 
 /// A read may have to wait for the timeout of a killed process's transaction.
@@ -22,7 +22,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Checks the repartition topics that the application no longer reads: those in `former`, and those
 /// for which its group has offsets.
-pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), StreamsError> {
+pub(super) async fn check_no_stranded_records(app: &Application, former: &[&str]) -> Result<(), StreamsError> {
     let committed = group_offsets(app, None).await?;
     let is_internal = |name: &&str| app.description().is_repartition(name);
     let names = committed.keys().map(|partition| partition.topic.as_str()).filter(is_internal).chain(former.iter().copied());
@@ -38,7 +38,7 @@ pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), Str
     let each = |spec: OffsetSpec| partitions.keys().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
     let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
     let ends = app.list_offsets(each(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await?;
-    let reader = PartitionReader::start(&app.config.restore, &app.cluster, &format!("{}-restore-consumer", app.id)).map_err(of_reader)?;
+    let reader = PartitionReader::start(&app.config.restore, &app.cluster, &format!("{}-restore-consumer", app.id)).map_err(from_consumer_error)?;
     for (partition, topic_id) in &partitions {
         let offset_in = |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(partition).copied().unwrap_or(0);
         let (start, end) = (offset_in(&firsts).max(offset_in(&committed)), offset_in(&ends));
@@ -76,10 +76,10 @@ async fn partitions_of(app: &Application, names: &[String]) -> Result<BTreeMap<T
     }
     // Any error resurfaces below.
     drop(app.cluster.refresh(Topics::Named(names), AutoCreate::Never).await);
-    for (name, topic) in app.cluster.topics(names, AutoCreate::Never).await.map_err(|error| failed("cannot look up the topics", &error))? {
+    for (name, topic) in app.cluster.topics(names, AutoCreate::Never).await.map_err(|error| client_error("cannot look up the topics", &error))? {
         let topic = match topic {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => continue,
-            topic => topic.map_err(|error| failed(format_args!("cannot look up the topic {name}"), &error))?,
+            topic => topic.map_err(|error| client_error(format_args!("cannot look up the topic {name}"), &error))?,
         };
         partitions.extend((0..topic.partitions.len() as i32).map(|partition| (TopicPartition::new(&name, partition), topic.id)));
     }
@@ -91,12 +91,12 @@ async fn partitions_of(app: &Application, names: &[String]) -> Result<BTreeMap<T
 async fn group_offsets(app: &Application, stable: Option<&[TopicPartition]>) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
     let listed = match app.admin.list_group_offsets(&app.id, stable, stable.is_some()).await {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
-        listed => listed.map_err(|error| failed(format_args!("cannot read the offsets of the group {}", app.id), &error))?,
+        listed => listed.map_err(|error| client_error(format_args!("cannot read the offsets of the group {}", app.id), &error))?,
     };
     let mut offsets = BTreeMap::new();
     for (partition, offset) in listed {
         match offset {
-            Err(error) if stable.is_some() => return Err(failed(format_args!("cannot read the group's offset of {partition}"), &error)),
+            Err(error) if stable.is_some() => return Err(client_error(format_args!("cannot read the group's offset of {partition}"), &error)),
             offset => offsets.extend(offset.ok().flatten().map(|offset| (partition, offset.offset))),
         }
     }
@@ -107,12 +107,12 @@ async fn group_offsets(app: &Application, stable: Option<&[TopicPartition]>) -> 
 async fn first_record(reader: &PartitionReader, partition: &TopicPartition, end: i64) -> Result<Option<i64>, StreamsError> {
     loop {
         let changed = reader.changed();
-        reader.take_error().map_or(Ok(()), |error| Err(of_reader(error)))?;
+        reader.take_error().map_or(Ok(()), |error| Err(from_consumer_error(error)))?;
         let PartitionPoll::Batches(mut batches) = reader.take(partition) else {
             changed.await;
             continue;
         };
-        let record = batches.next_record().map_err(|error| unreadable(partition, batches.position().0, &error))?;
+        let record = batches.next_record().map_err(|error| unreadable_batch_error(partition, batches.position().0, &error))?;
         if record.is_some() || batches.position().0 >= end {
             return Ok(record.map(|record| record.offset));
         }

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::application::{Application, MemberStatus, Mode};
 use super::commit::ThreadTasks;
-use super::fault::of_reader;
+use super::fault::from_consumer_error;
 use super::lost_offsets;
 use super::membership::{self, MemberLink, Tasks};
 use super::offsets;
@@ -27,14 +27,14 @@ use super::stalls::Restarts;
 use super::state::SYNC_INTERVAL;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
-use super::watch::watched;
+use super::watch::with_stall_detection;
 use super::work::{Input, OpenTask};
 use super::writer::Writer;
 use crate::error::StreamsError;
 use crate::settings::Counters;
 
 /// How long a revoked task's state stays open before it is written and closed.
-const PARKED_FOR: Duration = Duration::from_secs(30);
+const REVOKED_STATE_TTL: Duration = Duration::from_secs(30);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 
 struct WakeMember(Arc<Notify>);
@@ -150,7 +150,7 @@ pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -
 }
 
 fn reader(app: &Application, config: &ClientConfig, name: &str) -> Result<Arc<PartitionReader>, StreamsError> {
-    PartitionReader::start(config, &app.cluster, &format!("{}-{name}", app.id)).map(Arc::new).map_err(of_reader)
+    PartitionReader::start(config, &app.cluster, &format!("{}-{name}", app.id)).map(Arc::new).map_err(from_consumer_error)
 }
 
 impl Member {
@@ -160,7 +160,7 @@ impl Member {
             let (input, changelogs) = (Arc::clone(&self.input), self.changelogs.clone());
             let (fetched, logged) = (input.changed(), changelogs.as_ref().unwrap_or(&input).changed());
             let is_stopping = self.app.ending.borrow().is_stopping || (!self.is_global && self.app.patterns.is_changing());
-            let outcome = if is_stopping { self.commit().await.map(|()| false) } else { self.turn().await };
+            let outcome = if is_stopping { self.commit().await.map(|()| false) } else { self.run_once().await };
             if std::mem::take(&mut self.has_updates) {
                 self.publish();
             }
@@ -176,22 +176,22 @@ impl Member {
                     () = self.works.wake.notified() => {}
                     () = fetched => {}
                     () = logged => {}
-                    () = sleep_until(self.next_turn()) => {}
+                    () = sleep_until(self.next_deadline()) => {}
                 },
-                Err(StreamsError::Unavailable(reason)) if self.works.link.is_some() => self.start_over(reason).await?,
+                Err(StreamsError::Unavailable(reason)) if self.works.link.is_some() => self.restart_from_commit(reason).await?,
                 Err(error) => return Err(error),
             }
         }
     }
 
     /// Runs one loop iteration. Returns whether more work may be ready at once.
-    async fn turn(&mut self) -> Result<bool, StreamsError> {
+    async fn run_once(&mut self) -> Result<bool, StreamsError> {
         let mut is_busy = self.follow_assignment().await?;
         if let Some(error) = self.input.take_error().or_else(|| self.changelogs.as_ref()?.take_error()) {
             if self.is_global && matches!(error, ConsumerError::LogTruncation { .. }) {
                 self.app.status().is_global_truncated = true;
             }
-            return Err(of_reader(error));
+            return Err(from_consumer_error(error));
         }
         if let Some(opened) = Job::finished(&mut self.opening) {
             opened?.into_iter().try_for_each(|work| self.add(work))?;
@@ -206,16 +206,16 @@ impl Member {
         let ids: Vec<TaskId> = self.works.all.values().filter(|work| may_process && work.is_running()).map(|work| work.id).collect();
         self.works.update_local_lags();
         for id in ids {
-            let is_held_back = self.works.is_held_back(id);
+            let is_backpressured = self.works.is_backpressured(id);
             let Some(work) = self.works.all.get_mut(&id) else { continue };
-            if is_held_back {
+            if is_backpressured {
                 // The task must not wait for records that will not come: others may wait for it.
                 work.inputs.iter().for_each(|input| work.task.set_lag(input.index, Some(0)));
             } else {
                 work.feed(&self.input, self.app.mode == Mode::UntilEnd && !self.is_global)?;
             }
             let (queued, has_worked) = (self.works.local_offset, work.process(self.app.clock.now_ms())?);
-            watched(&self.app, self.works.thread, "a write", self.works.send_if_due(id)).await?;
+            with_stall_detection(&self.app, self.works.thread, "a write", self.works.send_if_due(id)).await?;
             is_busy |= has_worked || queued != self.works.local_offset;
             if has_worked {
                 self.commit_if_due().await?;
@@ -231,11 +231,11 @@ impl Member {
             self.apply_maintenance(findings)?;
             is_busy = true;
         }
-        Ok(self.note_ends(is_busy)? || is_busy)
+        Ok(self.handle_reached_ends(is_busy)? || is_busy)
     }
 
     /// Returns the next timer deadline.
-    fn next_turn(&self) -> Instant {
+    fn next_deadline(&self) -> Instant {
         let (now, now_ms) = (Instant::now(), self.app.clock.now_ms());
         let running = self.works.all.values().filter(|work| work.is_running() && (self.is_global || self.app.may_process()));
         let waits = running
@@ -269,7 +269,7 @@ impl Member {
 
     async fn commit(&mut self) -> Result<(), StreamsError> {
         if self.works.need_commit() {
-            watched(&self.app, self.works.thread, "a commit", self.works.commit()).await?;
+            with_stall_detection(&self.app, self.works.thread, "a commit", self.works.commit()).await?;
             self.app.status().committed_at_ms = Some(self.app.clock.now_ms());
             (self.committed_at, self.failures, self.has_updates) = (Some(Instant::now()), None, true);
             self.works.all.values_mut().for_each(|work| self.counters += work.task.take_counters());
@@ -281,8 +281,8 @@ impl Member {
     async fn follow_assignment(&mut self) -> Result<bool, StreamsError> {
         let Some(link) = self.works.link.clone() else {
             if self.target.is_none() {
-                opening::topics(&self.app, self.is_global, true).await?;
-                self.retarget(opening::all_tasks(&self.app, self.is_global)?);
+                opening::fetch_topic_metadata(&self.app, self.is_global, true).await?;
+                self.set_target_tasks(opening::all_tasks(&self.app, self.is_global)?);
             }
             return Ok(false);
         };
@@ -310,7 +310,7 @@ impl Member {
             if self.works.writer.is_none() {
                 // This ends the open transaction of a predecessor, for which a restore would wait.
                 let starting = Writer::start(&self.app, self.works.thread, Some(&link));
-                self.works.writer = Some(watched(&self.app, self.works.thread, "the start of the producer", starting).await?);
+                self.works.writer = Some(with_stall_detection(&self.app, self.works.thread, "the start of the producer", starting).await?);
             }
             let list = |ids: &std::collections::BTreeSet<TaskId>| ids.iter().map(TaskId::to_string).collect::<Vec<_>>().join(" ");
             tracing::info!(
@@ -320,13 +320,13 @@ impl Member {
                 standby = list(&tasks.standby),
                 "assigned"
             );
-            self.retarget(tasks);
+            self.set_target_tasks(tasks);
         }
         Ok(true)
     }
 
     /// Starts to open the tasks that the member lacks, and divides the memory again.
-    fn retarget(&mut self, target: Tasks) {
+    fn set_target_tasks(&mut self, target: Tasks) {
         let (app, all) = (&self.app, &self.works.all);
         let has_stores = |id: &&TaskId| app.description().subtopologies.get(id.subtopology).is_some_and(|it| !it.stores.is_empty());
         let sharers = target.active.iter().chain(&target.standby).filter(has_stores).count().max(1) * app.config.threads;
@@ -382,7 +382,7 @@ impl Member {
     fn close(&mut self, leaves: impl Fn(&OpenTask) -> bool) {
         self.check_retentions();
         for (id, mut work) in self.works.all.extract_if(.., |_, work| leaves(work)) {
-            work.copy_offsets(&self.app.offset_file);
+            work.back_up_offsets(&self.app.offset_file);
             work.inputs.iter().for_each(|input| self.input.remove(&input.partition));
             self.changelogs.iter().for_each(|changelogs| work.logs.iter_mut().for_each(|log| log.stop_reading(changelogs)));
             self.app.park(id, work.state);
@@ -399,7 +399,7 @@ impl Member {
     }
 
     /// Rolls back to the last commit and rejoins, or fails after `task.timeout.ms`.
-    async fn start_over(&mut self, reason: String) -> Result<(), StreamsError> {
+    async fn restart_from_commit(&mut self, reason: String) -> Result<(), StreamsError> {
         let (count, since) = self.failures.as_ref().map_or((0, Instant::now()), |restarts| (restarts.count, restarts.since));
         if count >= 2 && since.elapsed() >= self.app.config.task_timeout {
             return Err(StreamsError::Unavailable(format!("nothing was committed for longer than task.timeout.ms: {reason}")));
@@ -415,10 +415,10 @@ impl Member {
     }
 
     /// Handles inputs that reached their initial end offsets. Returns whether that made more work.
-    fn note_ends(&mut self, is_busy: bool) -> Result<bool, StreamsError> {
+    fn handle_reached_ends(&mut self, is_busy: bool) -> Result<bool, StreamsError> {
         let has_all = self.target.is_some() && self.opening.is_none();
         if !has_all
-            || !self.works.all.values().all(|work| work.role == TaskRole::Standby || work.is_running() && work.has_reached_first_ends())
+            || !self.works.all.values().all(|work| work.role == TaskRole::Standby || work.is_running() && work.has_reached_initial_ends())
         {
             return Ok(false);
         }
@@ -458,10 +458,10 @@ impl Member {
         let (app, link) = (Arc::clone(&self.app), self.works.link.clone());
         self.maintained_at = Instant::now() + self.maintenance_interval();
         self.works.all.values().try_for_each(|work| work.state.sync(SYNC_INTERVAL))?;
-        self.works.all.values().for_each(|work| work.copy_offsets(&app.offset_file));
+        self.works.all.values().for_each(|work| work.back_up_offsets(&app.offset_file));
         app.offset_file.save();
         if self.number == 0 {
-            app.close_parked(PARKED_FOR.min(app.config.state_cleanup_delay))?;
+            app.close_parked(REVOKED_STATE_TTL.min(app.config.state_cleanup_delay))?;
             app.directory.remove_unused(app.config.state_cleanup_delay);
         }
         self.check_retentions();
@@ -492,7 +492,7 @@ impl Member {
         let renewed = self.works.all.values().filter(|work| is_renewal_due && work.is_running());
         let renewed: Vec<_> = renewed.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
         let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
-        let copies_group = self.number == 0 && lost_offsets::uses_copy(&app);
+        let copies_group = self.number == 0 && lost_offsets::uses_offset_backup(&app);
         // What fails here is tried again next time.
         let maintenance = async move {
             if !consumed.is_empty()
@@ -501,14 +501,14 @@ impl Member {
                 tracing::warn!(application = app.id, "cannot delete the processed records of {partition}, which keeps growing: {error}");
             }
             // Without a group, new partitions must be discovered here.
-            drop(opening::topics(&app, is_global, app.mode == Mode::Alone).await);
-            let has_spare_group = had_spare_group && !topology_change::finish(&app).await.unwrap_or(false);
+            drop(opening::fetch_topic_metadata(&app, is_global, app.mode == Mode::Alone).await);
+            let has_spare_group = had_spare_group && !topology_change::delete_backup_group(&app).await.unwrap_or(false);
             let Some(link) = link else { return MaintenanceResult { committed: Offsets::new(), has_spare_group, must_renew: false } };
             let committed = offsets::committed(&app, &link, &followed).await.unwrap_or_default();
             // A failed commit would drop the tasks, which answer queries even without brokers.
             let must_renew = !renewed.is_empty() && offsets::committed(&app, &link, &renewed).await.is_ok();
-            if copies_group && let Ok(of_group) = offsets::of_group(&app).await {
-                app.offset_file.note_group(&of_group);
+            if copies_group && let Ok(of_group) = offsets::fetch_all(&app).await {
+                app.offset_file.record_group_offsets(&of_group);
             }
             MaintenanceResult { committed, has_spare_group, must_renew }
         };
@@ -521,7 +521,7 @@ impl Member {
             let has_store = |work: &&mut OpenTask| work.logs.iter().any(|log| log.stores.contains(store));
             for work in self.works.all.values_mut().filter(|work| work.is_running()).filter(has_store) {
                 if work.task.check_retention(*store, *kept_ms, self.app.clock.now_ms()) {
-                    work.state.need_file();
+                    work.state.force_persistence();
                 }
                 self.has_updates = true;
             }
@@ -542,7 +542,7 @@ impl Member {
             }
             for committed in work.inputs.iter().filter_map(|input| findings.committed.get(&input.partition)) {
                 if work.role == TaskRole::Standby {
-                    work.task.recall_times(&committed.metadata);
+                    work.task.load_store_times(&committed.metadata);
                 }
             }
             for (index, input) in patterns::inputs(&app, work.id.subtopology, &mut work.task) {
@@ -556,7 +556,7 @@ impl Member {
         if self.works.link.is_none() && self.opening.is_none() && app.mode != Mode::UntilEnd {
             let target = opening::all_tasks(&app, self.is_global)?;
             if self.target.as_ref() != Some(&target) {
-                self.retarget(target);
+                self.set_target_tasks(target);
             }
         }
         Ok(())

@@ -18,7 +18,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_client::consumer::ConsumerGroupMetadata;
-use ottla_client::internal::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, WakeReason, refused};
+use ottla_client::internal::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, WakeReason, classify_heartbeat_error};
 use ottla_client::protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, TaskIds};
 use ottla_client::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use ottla_client::{ApiError, ClientError, ErrorCode};
@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::application::Application;
-use super::fault::failed;
+use super::fault::client_error;
 use super::status::TaskId;
 use super::{patterns, topology_change};
 use crate::error::StreamsError;
@@ -40,7 +40,7 @@ const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
 
 /// The shortest pause between the heartbeats of a member that waits for tasks.
-const MIN_INTERVAL: Duration = Duration::from_millis(20);
+const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a member waits for a group of another kind to become empty. The session of a killed
 /// member lasts 45 s by default.
 const OTHER_GROUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -153,7 +153,7 @@ pub(super) async fn run(app: Arc<Application>, link: Arc<MemberLink>, leave: imp
                 app.fail(error);
                 break;
             }
-            tokio::time::sleep(MIN_INTERVAL).await;
+            tokio::time::sleep(MIN_HEARTBEAT_INTERVAL).await;
         }
         std::future::pending::<()>().await;
     };
@@ -250,7 +250,7 @@ impl HeartbeatProtocol for Membership {
     fn answered(&mut self, response: StreamsGroupHeartbeatResponse) -> HeartbeatOutcome {
         if response.error_code != 0 {
             (self.reported, self.has_failed) = (None, true);
-            return self.refused(ErrorCode::from_code(response.error_code), response.error_message);
+            return self.handle_error(ErrorCode::from_code(response.error_code), response.error_message);
         }
         self.epoch = response.member_epoch;
         self.endpoints_epoch = response.endpoint_information_epoch;
@@ -286,7 +286,7 @@ impl HeartbeatProtocol for Membership {
         self.waits_since = waits.then(|| self.waits_since.unwrap_or_else(Instant::now));
         // The pause grows with the wait, since a member may stay without tasks for good.
         let pause = self.waits_since.map_or(interval, |since| interval.min(since.elapsed() / 20));
-        HeartbeatOutcome::Fine(pause.max(MIN_INTERVAL))
+        HeartbeatOutcome::Fine(pause.max(MIN_HEARTBEAT_INTERVAL))
     }
 
     fn unanswered(&mut self, error: ClientError) -> ClientError {
@@ -295,7 +295,7 @@ impl HeartbeatProtocol for Membership {
             return ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into();
         }
         // The first FindCoordinator request has to wait for `__consumer_offsets` to be created.
-        if error.recovery().is_retriable() && self.has_lasted(ErrorCode::NetworkException.code(), Duration::from_secs(3)) {
+        if error.recovery().is_retriable() && self.has_problem_persisted(ErrorCode::NetworkException.code(), Duration::from_secs(3)) {
             self.warn(format!("the group's coordinator cannot be reached, and the application keeps trying: {error}"));
         }
         error
@@ -313,7 +313,7 @@ impl HeartbeatProtocol for Membership {
 
     fn on_error(&mut self, error: ClientError) {
         let topics: Vec<&str> = self.app.topics(false).collect();
-        self.app.fail(failed(format!("the group cannot use the topics {}", topics.join(", ")), &error));
+        self.app.fail(client_error(format!("the group cannot use the topics {}", topics.join(", ")), &error));
     }
 
     fn on_fatal(&mut self, error: ClientError) {
@@ -322,7 +322,7 @@ impl HeartbeatProtocol for Membership {
         if is_topology && self.epoch == 0 {
             self.has_other_topology.store(true, Ordering::Relaxed);
         } else {
-            self.app.fail(failed(format!("failed to join or stay in the group {}", self.app.id), &error));
+            self.app.fail(client_error(format!("failed to join or stay in the group {}", self.app.id), &error));
         }
     }
 
@@ -343,20 +343,20 @@ impl Membership {
         }
     }
 
-    fn refused(&mut self, code: ErrorCode, message: Option<String>) -> HeartbeatOutcome {
+    fn handle_error(&mut self, code: ErrorCode, message: Option<String>) -> HeartbeatOutcome {
         match code {
             // The group was deleted after it had expelled this member.
             ErrorCode::GroupIdNotFound if self.epoch > 0 => HeartbeatOutcome::Fenced,
             ErrorCode::GroupIdNotFound => {
                 let cause = "it is a group of consumers, or of Java's Streams with group.protocol=classic";
-                if self.has_lasted(code.code(), OTHER_GROUP_TIMEOUT) {
+                if self.has_problem_persisted(code.code(), OTHER_GROUP_TIMEOUT) {
                     let message = format!("{cause}; stop its members, or choose another application id");
                     return HeartbeatOutcome::Fatal(ApiError::new(code, Some(message)).into());
                 }
                 self.warn(format!("waiting for the members of the group to leave, because {cause}"));
                 HeartbeatOutcome::Retry
             }
-            code => refused(code, message, &self.app.id, NOT_SUPPORTED),
+            code => classify_heartbeat_error(code, message, &self.app.id, NOT_SUPPORTED),
         }
     }
 
@@ -372,7 +372,7 @@ impl Membership {
         let (detail, code) = (&status.status_detail, i16::from(status.status_code) + 1000);
         let (max_wait, advice) = match status.status_code {
             MISSING_SOURCE_TOPICS if self.app.patterns.request_refresh() => {
-                (patterns::MISSING_FOR.max(2 * interval), "Create them, and start the application again.")
+                (patterns::MISSING_TOPIC_GRACE.max(2 * interval), "Create them, and start the application again.")
             }
             MISSING_SOURCE_TOPICS => (2 * interval, "Create them, and start the application again."),
             MISSING_INTERNAL_TOPICS if detail.contains("Unauthorized") => (2 * interval, "Allow the application to create them."),
@@ -385,15 +385,15 @@ impl Membership {
             SHUTDOWN_APPLICATION => (Duration::ZERO, "See the log of that member."),
             _ => return self.warn(detail.clone()),
         };
-        if self.has_lasted(code, max_wait) {
+        if self.has_problem_persisted(code, max_wait) {
             self.app.fail(StreamsError::Cluster(format!("{} {advice}", detail.trim_end())));
-        } else if status.status_code == MISSING_SOURCE_TOPICS || self.has_lasted(code, interval) {
+        } else if status.status_code == MISSING_SOURCE_TOPICS || self.has_problem_persisted(code, interval) {
             self.warn(format!("waiting: {detail}"));
         }
     }
 
     /// Notes a problem, and returns whether it has been there for `time`.
-    fn has_lasted(&mut self, code: i16, time: Duration) -> bool {
+    fn has_problem_persisted(&mut self, code: i16, time: Duration) -> bool {
         let since = self.problem.filter(|(known, _)| *known == code).map_or_else(Instant::now, |(_, since)| since);
         self.problem = Some((code, since));
         since.elapsed() >= time

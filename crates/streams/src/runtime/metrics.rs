@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use ottla_service::endpoint::{Failure, Monitored, Pending};
+use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
-use ottla_service::metrics_port::{self, Guard};
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_service::metrics_port::{self, MetricsSecurity};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tokio::net::TcpListener;
 
 use super::application::Application;
 use super::pool::Pool;
 use super::status::{StreamsState, TaskRole, TaskStatus};
 use crate::error::StreamsError;
-use crate::settings::dropped;
+use crate::settings::dropped_by_reason;
 
 /// The states that an application with an open port can have.
 const STATES: [(&str, StreamsState); 4] = [
@@ -32,7 +32,7 @@ pub(super) struct MetricsPort {
 impl MetricsPort {
     /// Opens the port on the pool's threads for I/O.
     pub(super) async fn bind(pool: &Pool, address: String) -> Result<MetricsPort, StreamsError> {
-        let parts = split_host_port(address.trim(), Brackets::Paired).filter(|(host, _)| !host.is_empty());
+        let parts = split_host_port(address.trim(), BracketMode::Paired).filter(|(host, _)| !host.is_empty());
         let Some((host, port)) = parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?))) else {
             return Err(StreamsError::Config(format!("metrics_listener must be HOST:PORT, not {address:?}")));
         };
@@ -46,7 +46,7 @@ impl MetricsPort {
         if let Ok(address) = self.socket.local_addr() {
             tracing::info!(application = app.id, "serving metrics at http://{address}/metrics");
         }
-        metrics_port::serve(app, Guard { host: Some(self.host), ..Guard::default() }, vec![self.socket]).await;
+        metrics_port::serve(app, MetricsSecurity { host: Some(self.host), ..MetricsSecurity::default() }, vec![self.socket]).await;
     }
 }
 
@@ -65,7 +65,7 @@ fn exposition(app: &Application, format: Format) -> String {
     let roles = ROLES.map(|(name, role)| (with("role", name), tasks.iter().filter(|task| task.role == role).count() as f64));
     text.gauge("ottla_streams_tasks", "The tasks of this process by their role.", roles);
     text.counter("ottla_streams_records", "Records that were processed and committed.", [(own(), counters.processed as f64)]);
-    let losses = dropped(counters).map(|(reason, count)| (with("reason", reason), count as f64));
+    let losses = dropped_by_reason(counters).map(|(reason, count)| (with("reason", reason), count as f64));
     text.counter("ottla_streams_dropped_records", "Records that gave no result.", losses);
     text.counter("ottla_streams_restarts", "How often a thread has started over from its last commit.", [(own(), restarts as f64)]);
     let lag = |role| with_dropped.iter().filter(|task| task.role == role).map(TaskStatus::lag).sum::<i64>() as f64;
@@ -76,7 +76,7 @@ fn exposition(app: &Application, format: Format) -> String {
     text.into_text()
 }
 
-impl Monitored for Application {
+impl MonitoredServer for Application {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         Box::pin(async move { exposition(self, format) })
     }

@@ -89,7 +89,7 @@ impl OffsetFile {
 
     /// Whether this process committed the offset for a deleted topic of the same name. Commits
     /// carry no topic id, so brokers may attribute one to the recreated topic.
-    pub(super) fn is_of_earlier_topic(&self, partition: &TopicPartition, topic_id: Uuid, offset: &OffsetAndMetadata) -> bool {
+    pub(super) fn predates_topic_recreation(&self, partition: &TopicPartition, topic_id: Uuid, offset: &OffsetAndMetadata) -> bool {
         self.contents.lock().recent.get(partition).is_some_and(|(id, committed)| *id != topic_id && committed == offset)
     }
 
@@ -103,7 +103,7 @@ impl OffsetFile {
     }
 
     /// Records all group offsets, since this process may get every task. They may be stale.
-    pub(super) fn note_group(&self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) {
+    pub(super) fn record_group_offsets(&self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) {
         let mut contents = self.contents.lock();
         for (partition, committed) in offsets {
             if contents.recent.get(partition).is_none_or(|(_, own)| own.offset < committed.offset) {
@@ -145,7 +145,7 @@ mod tests {
         let [kept, given_up, foreign] = [0, 1, 2].map(|partition| TopicPartition::new("in", partition));
         file.note(&kept, id, &7.into());
         file.note(&given_up, id, &1.into());
-        file.note_group(&[&kept, &given_up, &foreign].map(|partition| (partition.clone(), OffsetAndMetadata::from(5_i64))).into());
+        file.record_group_offsets(&[&kept, &given_up, &foreign].map(|partition| (partition.clone(), OffsetAndMetadata::from(5_i64))).into());
         assert_eq!([kept, given_up, foreign].map(|partition| file.get(&partition).map(|it| it.offset)), [Some(7), Some(5), Some(5)]);
     }
 

@@ -13,7 +13,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
 use super::application::Application;
-use super::fault::failed;
+use super::fault::client_error;
 use super::membership::MemberLink;
 use super::topology_change::Offsets;
 use crate::error::StreamsError;
@@ -22,7 +22,7 @@ use crate::error::StreamsError;
 const COMMIT_VERSION: i16 = 9;
 
 /// Retries a request to `topic`'s leader, or else the coordinator, until it times out.
-async fn retried<T, F: Future<Output = Result<T, ClientError>>>(
+async fn with_retries<T, F: Future<Output = Result<T, ClientError>>>(
     app: &Application,
     topic: Option<&str>,
     attempt: impl Fn() -> F,
@@ -45,15 +45,15 @@ pub(super) async fn committed(app: &Application, link: &MemberLink, partitions: 
         return Ok(Offsets::new());
     }
     let member = || Some(link.member()).map(|member| (member.member_id, member.generation_id));
-    let found = retried(app, None, || fetch_committed(&app.cluster, &app.id, true, &member, partitions)).await;
-    found.map_err(|error| failed(format_args!("cannot read the offsets of the group {}", app.id), &error))
+    let found = with_retries(app, None, || fetch_committed(&app.cluster, &app.id, true, &member, partitions)).await;
+    found.map_err(|error| client_error(format_args!("cannot read the offsets of the group {}", app.id), &error))
 }
 
 /// Returns the offsets of all partitions, without waiting for the transactions of other members.
-pub(super) async fn of_group(app: &Application) -> Result<Offsets, StreamsError> {
+pub(super) async fn fetch_all(app: &Application) -> Result<Offsets, StreamsError> {
     let listed = match app.admin.list_group_offsets(&app.id, None, false).await {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
-        listed => listed.map_err(|error| failed(format_args!("cannot read the offsets of the group {}", app.id), &error))?,
+        listed => listed.map_err(|error| client_error(format_args!("cannot read the offsets of the group {}", app.id), &error))?,
     };
     Ok(listed.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()??))).collect())
 }
@@ -81,19 +81,19 @@ pub(super) async fn commit(app: &Application, link: &MemberLink, offsets: &Offse
             }
         })
     };
-    retried(app, None, attempt).await
+    with_retries(app, None, attempt).await
 }
 
 /// Gets partition leaders from the coordinator, which has just written the assignment. A broker cut
 /// off from the controller could report stale leaders and end offsets.
-pub(super) async fn learn_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), StreamsError> {
+pub(super) async fn refresh_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), StreamsError> {
     if partitions.is_empty() {
         return Ok(());
     }
-    retried(app, None, || ask_for_leaders(app, partitions)).await.map_err(|error| failed("failed to find the partition leaders for the tasks", &error))
+    with_retries(app, None, || request_leaders(app, partitions)).await.map_err(|error| client_error("failed to find the partition leaders for the tasks", &error))
 }
 
-async fn ask_for_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), ClientError> {
+async fn request_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), ClientError> {
     let names: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_set();
     let topics: Vec<_> = names.into_iter().map(|name| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }).collect();
     let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
@@ -135,12 +135,12 @@ pub(super) async fn epoch_ends(app: &Application, offsets: &Offsets) -> Result<B
 }
 
 async fn epoch_end(app: &Application, partition: &TopicPartition, epoch: i32) -> Result<Option<(TopicPartition, i64)>, StreamsError> {
-    let found = retried(app, Some(partition.topic.as_str()), || ask_leader(app, partition, epoch)).await;
-    let end = found.map_err(|error| failed(format_args!("cannot compare a stored offset of {partition} with its log"), &error))?;
+    let found = with_retries(app, Some(partition.topic.as_str()), || request_epoch_end(app, partition, epoch)).await;
+    let end = found.map_err(|error| client_error(format_args!("cannot compare a stored offset of {partition} with its log"), &error))?;
     Ok(end.map(|end| (partition.clone(), end)))
 }
 
-async fn ask_leader(app: &Application, partition: &TopicPartition, leader_epoch: i32) -> Result<Option<i64>, ClientError> {
+async fn request_epoch_end(app: &Application, partition: &TopicPartition, leader_epoch: i32) -> Result<Option<i64>, ClientError> {
     let (leader, current_leader_epoch) = app.cluster.leader(partition).await?;
     let asked = OffsetForLeaderPartition { partition: partition.partition, current_leader_epoch, leader_epoch, ..Default::default() };
     let topic = OffsetForLeaderTopic { topic: partition.topic.clone(), partitions: vec![asked], ..Default::default() };

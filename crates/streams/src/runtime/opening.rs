@@ -20,9 +20,9 @@ use ottla_wire::internal::Collect;
 
 use super::application::{Application, Mode};
 use super::config::{OffsetReset, isolation_of};
-use super::fault::failed;
+use super::fault::client_error;
 use super::membership::{MemberLink, Tasks};
-use super::restore::{Log, logs_of};
+use super::restore::{ChangelogPartition, task_changelogs};
 use super::state::TaskState;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
@@ -34,33 +34,33 @@ use crate::error::StreamsError;
 use crate::task::Task;
 
 type Metadata = BTreeMap<String, Arc<TopicMetadata>>;
-type Listed = BTreeMap<TopicPartition, i64>;
+type ListedOffsets = BTreeMap<TopicPartition, i64>;
 
 /// Returns the metadata of the topics that tasks read, and notes their numbers of partitions.
-pub(super) async fn topics(app: &Application, global: bool, must_be_fresh: bool) -> Result<Metadata, StreamsError> {
+pub(super) async fn fetch_topic_metadata(app: &Application, global: bool, must_be_fresh: bool) -> Result<Metadata, StreamsError> {
     let mut names: Vec<String> = app.topics(global).collect_set().into_iter().map(str::to_owned).collect();
     names.extend(if global { Vec::new() } else { app.patterns.topics() });
     if must_be_fresh {
         // Any error resurfaces below.
         drop(app.cluster.refresh(Topics::Named(&names), AutoCreate::Never).await);
     }
-    let found = app.cluster.topics(&names, AutoCreate::Never).await.map_err(|error| failed("cannot look up the topics", &error))?;
+    let found = app.cluster.topics(&names, AutoCreate::Never).await.map_err(|error| client_error("cannot look up the topics", &error))?;
     let mut topics = Metadata::new();
     for (name, topic) in found {
         let topic = topic.map_err(|error| match error.code() {
-            Some(ErrorCode::UnknownTopicOrPartition) if app.mode != Mode::Grouped || global => missing(&name),
-            _ => failed(format_args!("cannot read the topic {name}"), &error),
+            Some(ErrorCode::UnknownTopicOrPartition) if app.mode != Mode::Grouped || global => missing_topic_error(&name),
+            _ => client_error(format_args!("cannot read the topic {name}"), &error),
         })?;
         app.status().partitions.insert(name.clone(), topic.partitions.len());
         let old_partitions = if app.patterns.is_new(&name) { 0 } else { topic.partitions.len() };
         app.status().first_start.see(&name, topic.id, old_partitions);
         topics.insert(name, topic);
     }
-    patterns::note_partitions(app);
+    patterns::record_task_counts(app);
     Ok(topics)
 }
 
-fn missing(topic: &str) -> StreamsError {
+fn missing_topic_error(topic: &str) -> StreamsError {
     StreamsError::Cluster(format!("the topic {topic} does not exist; create it, and start the application again"))
 }
 
@@ -102,11 +102,11 @@ impl TaskOpener {
     /// Returns the tasks, which have not begun to read.
     pub(super) async fn open(self) -> Result<Vec<OpenTask>, StreamsError> {
         let app = &self.app;
-        let topics = topics(app, self.is_global, self.link.is_some()).await?;
+        let topics = fetch_topic_metadata(app, self.is_global, self.link.is_some()).await?;
         if self.link.is_some() {
-            let check = || async { tokio::try_join!(leftovers::refuse(app, &[]), internal_topics::fit(app)).map(|((), found)| found) };
+            let check = || async { tokio::try_join!(leftovers::check_no_stranded_records(app, &[]), internal_topics::reconcile_configs(app)).map(|((), found)| found) };
             app.retentions.get_or_try_init(check).await?;
-            self.fit_offset_file(&topics);
+            self.prune_offset_file(&topics);
         }
         let mut works = Vec::new();
         for (ids, role) in [(&self.tasks.active, TaskRole::Restoring), (&self.tasks.standby, TaskRole::Standby)] {
@@ -126,10 +126,10 @@ impl TaskOpener {
             let is_latest = |work: &OpenTask, input: &Input| self.policy(work.id, input.index, &input.partition) == OffsetReset::Latest;
             if is_incomplete {
                 in_group =
-                    topology_change::spare_offsets(app).await.map_err(|error| failed("failed to read offsets from the backup group", &error))?;
+                    topology_change::backup_offsets(app).await.map_err(|error| client_error("failed to read offsets from the backup group", &error))?;
             }
             if is_incomplete || works.iter().any(|work| work.inputs.iter().any(|input| is_latest(work, input))) {
-                in_group.extend(offsets::of_group(app).await?);
+                in_group.extend(offsets::fetch_all(app).await?);
             }
             in_group.extend(committed.clone());
             self.drop_outdated(&mut works, &mut in_group);
@@ -137,7 +137,7 @@ impl TaskOpener {
         let logs = works.iter().flat_map(|work| &work.logs).map(|log| log.partition.clone());
         let all: Vec<TopicPartition> = inputs.into_iter().chain(logs).collect();
         if self.link.is_some() {
-            offsets::learn_leaders(app, &all).await?;
+            offsets::refresh_leaders(app, &all).await?;
         }
         let each = |spec: OffsetSpec| all.iter().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
         let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
@@ -174,7 +174,7 @@ impl TaskOpener {
                     start = OffsetAndMetadata { offset, leader_epoch: None, ..start };
                 }
                 work.must_commit |= known.is_some() && !committed.contains_key(&partition);
-                work.task.recall_times(&start.metadata);
+                work.task.load_store_times(&start.metadata);
                 let mut input = Input::new(index, partition, topic_id, start, end);
                 input.is_committed = is_active && committed.get(&input.partition) == Some(&input.committed);
                 if self.policy(work.id, index, &input.partition) == OffsetReset::Latest {
@@ -203,7 +203,7 @@ impl TaskOpener {
     }
 
     /// Drops the copied offsets of topics that are gone, and learns which were created again.
-    fn fit_offset_file(&self, topics: &Metadata) {
+    fn prune_offset_file(&self, topics: &Metadata) {
         let app = &self.app;
         let ids = topics.iter().map(|(name, topic)| (name.as_str(), topic.id)).collect();
         let cluster_id = app.cluster.metadata().cluster_id.clone();
@@ -213,8 +213,8 @@ impl TaskOpener {
         };
         let replaced = app.offset_file.fit(owner, &ids, |name| app.description().is_internal(name));
         replaced.iter().for_each(|name| app.status().first_start.limit(name, 0));
-        if lost_offsets::uses_copy(app) {
-            app.status().first_start.recall(&app.offset_file);
+        if lost_offsets::uses_offset_backup(app) {
+            app.status().first_start.load_from_file(&app.offset_file);
         }
     }
 
@@ -222,7 +222,7 @@ impl TaskOpener {
     fn drop_outdated(&self, works: &mut [OpenTask], in_group: &mut Offsets) {
         for work in works {
             for Input { partition, topic_id, .. } in &work.inputs {
-                if in_group.get(partition).is_some_and(|offset| self.app.offset_file.is_of_earlier_topic(partition, *topic_id, offset)) {
+                if in_group.get(partition).is_some_and(|offset| self.app.offset_file.predates_topic_recreation(partition, *topic_id, offset)) {
                     in_group.remove(partition);
                     work.must_commit = true;
                 }
@@ -239,7 +239,7 @@ impl TaskOpener {
                     let offset =
                         self.app.offset_file.get(partition).filter(|_| self.policy(work.id, *index, partition) != OffsetReset::None)?;
                     copied.insert(partition.clone(), offset.clone());
-                    lost_offsets::uses_copy(&self.app).then_some(offset)
+                    lost_offsets::uses_offset_backup(&self.app).then_some(offset)
                 };
                 let of_host = || self.app.settings.host.as_ref()?.first_offset(*topic_id, partition.partition).map(OffsetAndMetadata::from);
                 let known = in_group.get(partition).cloned().or_else(in_file).or_else(of_host);
@@ -277,7 +277,7 @@ impl TaskOpener {
             return Err(unknown());
         }
         let mut logs =
-            if self.link.is_some() || subtopology.global { logs_of(app.description(), id, role == TaskRole::Standby) } else { Vec::new() };
+            if self.link.is_some() || subtopology.global { task_changelogs(app.description(), id, role == TaskRole::Standby) } else { Vec::new() };
         for log in &mut logs {
             log.topic_id = topics.get(&log.partition.topic).ok_or_else(unknown)?.id;
         }
@@ -347,11 +347,11 @@ impl TaskOpener {
         let app = &self.app;
         let problem = known.map(|it| format!("the committed offset {} of {partition} is outside its offsets {first} to {end}", it.offset));
         let listed = async |spec| app.list_offsets([(partition.clone(), spec)], self.isolation()).await.map(|it| offset_in(&it, partition));
-        let is_younger = app.status().first_start.is_younger(partition);
+        let was_added_later = app.status().first_start.was_added_later(partition);
         let policy = self.policy(id, input, partition);
         let offset = match policy {
             OffsetReset::Earliest => first,
-            OffsetReset::Latest if known.is_none() && is_younger => first,
+            OffsetReset::Latest if known.is_none() && was_added_later => first,
             OffsetReset::Latest if known.is_some() && app.settings.host.is_some() => first,
             OffsetReset::Latest if self.link.is_none() => end,
             OffsetReset::Latest => listed(OffsetSpec::Latest).await?,
@@ -368,19 +368,19 @@ impl TaskOpener {
             tracing::warn!(application = app.id, "{problem}, so records may be missed: going on at {offset}");
         } else if policy == OffsetReset::Latest && self.link.is_some() && offset > first {
             tracing::warn!(application = app.id, "{partition} has no committed offset, so auto.offset.reset=latest skips its records before offset {offset}");
-        } else if policy == OffsetReset::Latest && is_younger && end > first {
+        } else if policy == OffsetReset::Latest && was_added_later && end > first {
             tracing::warn!(application = app.id, "{partition} is treated as added after the first start, so auto.offset.reset=latest skips none of its records");
         }
         Ok(offset)
     }
 
     /// Resumes the changelogs of tasks with one state from its checkpoints, or clears that state.
-    fn use_checkpoints(&self, works: &mut [OpenTask], epoch_ends: &Listed) -> Result<(), StreamsError> {
+    fn use_checkpoints(&self, works: &mut [OpenTask], epoch_ends: &ListedOffsets) -> Result<(), StreamsError> {
         let (app, now_ms) = (&self.app, self.app.clock.now_ms());
         let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else { return Ok(()) };
         let logs = || works.iter().flat_map(|work| &work.logs);
         let mut checkpoints = state.checkpoints();
-        let checkpoint_problem = checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&Log| log.name == *name) {
+        let checkpoint_problem = checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&ChangelogPartition| log.name == *name) {
             Some(log) => log
                 .checkpoint_problem(checkpoint, epoch_ends.get(&log.partition).copied(), now_ms, &app.config)
                 .map(|why| format!("{}: it {why}", log.partition)),
@@ -430,6 +430,6 @@ fn checkpoints_of(works: &[OpenTask]) -> Offsets {
     offsets
 }
 
-fn offset_in(listed: &Listed, partition: &TopicPartition) -> i64 {
+fn offset_in(listed: &ListedOffsets, partition: &TopicPartition) -> i64 {
     listed.get(partition).copied().unwrap_or(0)
 }

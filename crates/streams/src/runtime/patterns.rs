@@ -16,7 +16,7 @@ use ottla_wire::internal::{Collect, SharedSort};
 use tokio::time::{sleep, timeout};
 
 use super::application::{Application, Mode};
-use super::fault::failed;
+use super::fault::client_error;
 use super::matched::MatchSnapshot;
 use crate::description::TopicDescription;
 use crate::error::StreamsError;
@@ -25,9 +25,9 @@ use crate::task::Task;
 /// The maximum interval between topic list refreshes.
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum refresh interval, and the backoff while waiting for other processes.
-const PAUSE: Duration = Duration::from_millis(200);
+const REFRESH_BACKOFF: Duration = Duration::from_millis(200);
 /// How long a missing source topic is tolerated, so that the application can drop it.
-pub(super) const MISSING_FOR: Duration = Duration::from_secs(20);
+pub(super) const MISSING_TOPIC_GRACE: Duration = Duration::from_secs(20);
 
 /// Finds the topics to start with. A group needs one for each sub-topology, so this may wait.
 pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
@@ -76,15 +76,15 @@ pub(super) async fn await_change(app: &Application) -> Result<(), StreamsError> 
 }
 
 async fn pause(app: &Application) {
-    sleep(PAUSE).await;
+    sleep(REFRESH_BACKOFF).await;
     let interval = MAX_REFRESH_INTERVAL.min(app.config.input.millis("metadata.max.age.ms"));
-    drop(timeout(interval.saturating_sub(PAUSE), app.patterns.needs_refresh.notified()).await);
+    drop(timeout(interval.saturating_sub(REFRESH_BACKOFF), app.patterns.needs_refresh.notified()).await);
 }
 
 /// Lists the topics, and tries again while the brokers cannot be reached.
 async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> {
     let response = loop {
-        match app.cluster.refresh(Topics::All, AutoCreate::Never).await.map_err(|error| failed("cannot list the topics", &error)) {
+        match app.cluster.refresh(Topics::All, AutoCreate::Never).await.map_err(|error| client_error("cannot list the topics", &error)) {
             Err(StreamsError::Unavailable(reason)) => tracing::warn!(application = app.id, "{reason}"),
             response => break response?,
         }
@@ -140,7 +140,7 @@ pub(super) fn inputs(app: &Application, subtopology: usize, task: &mut Task) -> 
 }
 
 /// Records each pattern's task count: the partition count of its largest topic.
-pub(super) fn note_partitions(app: &Application) {
+pub(super) fn record_task_counts(app: &Application) {
     let (matched, description) = (app.patterns.found().matched.clone(), app.description());
     let partitions = &mut app.status().partitions;
     for (input, _) in description.patterns() {
@@ -152,7 +152,7 @@ pub(super) fn note_partitions(app: &Application) {
 
 /// Backs off and returns true if the members may differ only by a stale list of matching topics.
 /// `theirs` are the group's source topics.
-pub(super) async fn wait_for_others(app: &Application, theirs: BTreeSet<String>) -> bool {
+pub(super) async fn back_off_if_matches_differ(app: &Application, theirs: BTreeSet<String>) -> bool {
     if app.description().patterns().next().is_none() {
         return false;
     }
@@ -166,6 +166,6 @@ pub(super) async fn wait_for_others(app: &Application, theirs: BTreeSet<String>)
         let topics = Vec::from_iter(ours.symmetric_difference(&theirs).map(String::as_str)).join(", ");
         tracing::warn!(application = app.id, "waiting until all processes agree whether to read {topics}");
     }
-    sleep(PAUSE).await;
+    sleep(REFRESH_BACKOFF).await;
     true
 }

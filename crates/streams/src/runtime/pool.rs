@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 
 use super::config::{self, ClientConfigs, Properties};
-use super::fault::failed;
+use super::fault::client_error;
 use crate::error::StreamsError;
 use crate::host::Host;
 use crate::settings::Settings;
@@ -81,7 +81,7 @@ impl Pool {
         let io = Threads::start(Builder::new_multi_thread().enable_all(), "streams-io", threads.div_ceil(2))?;
         let connected = io.handle.spawn(async move { Cluster::connect(&admin, &name).await }).await;
         let connected = connected.map_err(|error| StreamsError::Unavailable(error.to_string()))?;
-        let cluster = connected.map_err(|error| failed("cannot connect to the cluster", &error))?;
+        let cluster = connected.map_err(|error| client_error("cannot connect to the cluster", &error))?;
         Ok(Arc::new(Pool { properties, clients, cluster, work, io }))
     }
 

@@ -13,7 +13,7 @@ use ottla_client::{ConsumerRecord, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
 use super::config::Config;
-use super::fault::unreadable;
+use super::fault::unreadable_batch_error;
 use super::sorter::Sorter;
 use super::state::TaskState;
 use super::state_file::Checkpoint;
@@ -26,7 +26,7 @@ use crate::task::Task;
 const MAX_RUNS: usize = 128;
 
 /// A changelog partition from which a task's state is restored.
-pub(super) struct Log {
+pub(super) struct ChangelogPartition {
     /// The name of its checkpoint.
     pub(super) name: String,
     pub(super) partition: TopicPartition,
@@ -46,9 +46,9 @@ pub(super) struct Log {
 }
 
 /// Returns the logs of a task, without their offsets.
-pub(super) fn logs_of(description: &Description, id: TaskId, is_standby: bool) -> Vec<Log> {
+pub(super) fn task_changelogs(description: &Description, id: TaskId, is_standby: bool) -> Vec<ChangelogPartition> {
     let subtopology = &description.subtopologies[id.subtopology];
-    let mut logs: Vec<Log> = Vec::new();
+    let mut logs: Vec<ChangelogPartition> = Vec::new();
     for &store in &subtopology.stores {
         let described = &description.stores[store];
         let (topic, is_source) = match (&described.changelog, subtopology.inputs.first()) {
@@ -63,7 +63,7 @@ pub(super) fn logs_of(description: &Description, id: TaskId, is_standby: bool) -
             let is_plain = described.kind == StoreKind::KeyValue || described.kind.expires() && !is_standby;
             let sorter = (!is_source && is_plain).then(Sorter::default);
             let name = partition.to_string();
-            logs.push(Log {
+            logs.push(ChangelogPartition {
                 name,
                 partition,
                 topic_id: Uuid::ZERO,
@@ -84,7 +84,7 @@ pub(super) fn logs_of(description: &Description, id: TaskId, is_standby: bool) -
     logs
 }
 
-impl Log {
+impl ChangelogPartition {
     pub(super) fn checkpoint(&self, offset: i64, leader_epoch: Option<i32>, now_ms: i64) -> (String, Checkpoint) {
         (self.name.clone(), Checkpoint { topic_id: self.topic_id, offset, at_ms: now_ms, leader_epoch })
     }
@@ -136,7 +136,7 @@ impl Log {
             loop {
                 let more = batches.visit_batch(&mut |lent| {
                     let record = &lent.record;
-                    // This is `layout::stamped` without an allocation.
+                    // This is `layout::prepend_timestamp` without an allocation.
                     stored.clear();
                     stored.extend_from_slice(&record.timestamp.to_be_bytes());
                     stored.extend_from_slice(record.value.unwrap_or_default());
@@ -145,7 +145,7 @@ impl Log {
                     }
                 });
                 restored.clone()?;
-                if !more.map_err(|error| unreadable(&self.partition, batches.position().0, &error))? {
+                if !more.map_err(|error| unreadable_batch_error(&self.partition, batches.position().0, &error))? {
                     break;
                 }
                 if sorter.memory_bytes() > memory_bytes {
@@ -161,7 +161,7 @@ impl Log {
         }
         loop {
             let next = first.take().map_or_else(|| batches.next_record(), |record| Ok(Some(record)));
-            let next = next.map_err(|error| unreadable(&self.partition, batches.position().0, &error))?;
+            let next = next.map_err(|error| unreadable_batch_error(&self.partition, batches.position().0, &error))?;
             self.leader_epoch = batches.position().1.or(self.leader_epoch);
             let Some(record) = next else {
                 self.position = if self.is_source { batches.position().0.min(self.end) } else { batches.position().0 };

@@ -13,13 +13,13 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// The value length that marks a tombstone.
-const DELETED: u32 = u32::MAX;
+const TOMBSTONE_LEN: u32 = u32::MAX;
 /// The lengths of key and value, which come before their bytes.
-const HEADER: usize = 8;
-const BUFFER: usize = 32 << 10;
+const HEADER_BYTES: usize = 8;
+const BUFFER_BYTES: usize = 32 << 10;
 
 /// A function that gets each key with its value, or with `None` if it is deleted.
-pub(super) type Visit<'a> = dyn FnMut(&[u8], Option<&[u8]>) -> io::Result<()> + 'a;
+pub(super) type EntryVisitor<'a> = dyn FnMut(&[u8], Option<&[u8]>) -> io::Result<()> + 'a;
 
 #[derive(Default)]
 pub(super) struct Sorter {
@@ -31,18 +31,18 @@ pub(super) struct Sorter {
     runs: Vec<u64>,
 }
 
-fn header(key: &[u8], value: Option<&[u8]>) -> [u8; HEADER] {
-    (u64::from(value.map_or(DELETED, |value| value.len() as u32)) << 32 | key.len() as u64).to_le_bytes()
+fn header(key: &[u8], value: Option<&[u8]>) -> [u8; HEADER_BYTES] {
+    (u64::from(value.map_or(TOMBSTONE_LEN, |value| value.len() as u32)) << 32 | key.len() as u64).to_le_bytes()
 }
 
 fn lengths(header: &[u8]) -> (usize, Option<usize>) {
     let both = header.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
-    (both as u32 as usize, Some((both >> 32) as u32).filter(|length| *length != DELETED).map(|length| length as usize))
+    (both as u32 as usize, Some((both >> 32) as u32).filter(|length| *length != TOMBSTONE_LEN).map(|length| length as usize))
 }
 
 fn entry(bytes: &[u8]) -> (&[u8], Option<&[u8]>) {
     let (key_length, value_length) = lengths(bytes);
-    let (key, rest) = bytes[HEADER..].split_at(key_length);
+    let (key, rest) = bytes[HEADER_BYTES..].split_at(key_length);
     (key, value_length.map(|length| &rest[..length]))
 }
 
@@ -67,7 +67,7 @@ impl Sorter {
     }
 
     /// Passes on the writes in memory in the order of their keys, and forgets them.
-    fn drain_memory(&mut self, visit: &mut Visit<'_>) -> io::Result<()> {
+    fn drain_memory(&mut self, visit: &mut EntryVisitor<'_>) -> io::Result<()> {
         let Sorter { entries, index, .. } = self;
         let key = |at: usize| entry(&entries[at..]).0;
         // A comparison of numbers alone lets the sort work without branches.
@@ -99,7 +99,7 @@ impl Sorter {
                 file
             }
         };
-        let mut writer = BufWriter::with_capacity(BUFFER, file);
+        let mut writer = BufWriter::with_capacity(BUFFER_BYTES, file);
         self.drain_memory(&mut |key, value| {
             [&header(key, value), key, value.unwrap_or_default()].iter().try_for_each(|bytes| writer.write_all(bytes))
         })?;
@@ -110,7 +110,7 @@ impl Sorter {
     }
 
     /// Passes on the last write of each key, in the order of the keys.
-    pub(super) fn finish(mut self, path: &Path, visit: &mut Visit<'_>) -> io::Result<()> {
+    pub(super) fn finish(mut self, path: &Path, visit: &mut EntryVisitor<'_>) -> io::Result<()> {
         if self.runs.is_empty() {
             return self.drain_memory(visit);
         }
@@ -118,7 +118,7 @@ impl Sorter {
         (self.entries, self.index) = (Vec::new(), Vec::new());
         let Some(file) = &self.file else { return Ok(()) };
         let bounds = [0].into_iter().chain(self.runs.iter().copied()).zip(&self.runs);
-        let mut runs: Vec<Run<'_>> = bounds.map(|(at, end)| Run::new(Section { file, at, end: *end })).collect();
+        let mut runs: Vec<SortedRun<'_>> = bounds.map(|(at, end)| SortedRun::new(Section { file, at, end: *end })).collect();
         // Of equal keys, that of the newest run is on top.
         let mut heads = BinaryHeap::new();
         for (number, run) in runs.iter_mut().enumerate() {
@@ -155,15 +155,15 @@ impl Read for Section<'_> {
 }
 
 /// A sorted run, and the value of the key that was read last.
-struct Run<'a> {
+struct SortedRun<'a> {
     reader: BufReader<Section<'a>>,
     value: Vec<u8>,
     has_value: bool,
 }
 
-impl Run<'_> {
-    fn new(section: Section<'_>) -> Run<'_> {
-        Run { reader: BufReader::with_capacity(BUFFER, section), value: Vec::new(), has_value: false }
+impl SortedRun<'_> {
+    fn new(section: Section<'_>) -> SortedRun<'_> {
+        SortedRun { reader: BufReader::with_capacity(BUFFER_BYTES, section), value: Vec::new(), has_value: false }
     }
 
     /// Reads the next entry, and returns its key in the memory of `key`.
@@ -171,7 +171,7 @@ impl Run<'_> {
         if self.reader.fill_buf()?.is_empty() {
             return Ok(None);
         }
-        let mut header = [0; HEADER];
+        let mut header = [0; HEADER_BYTES];
         self.reader.read_exact(&mut header)?;
         let (key_length, value_length) = lengths(&header);
         self.has_value = value_length.is_some();

@@ -13,18 +13,18 @@ use std::time::{Duration, Instant};
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use redb::ReadableTable;
 
-use super::directory::Claim;
+use super::directory::TaskFileLock;
 use super::sorter::Sorter;
 use super::state_file::{Checkpoint, Checkpoints, FileResult, StateFile, Table};
-use crate::byte_store::{Blob, ByteStore, StoreWrites, Visit, bounds};
+use crate::byte_store::{Blob, ByteStore, StoreWrites, ScanVisitor, bounds};
 use crate::description::Description;
 use crate::error::StreamsError;
 
 /// A crash costs at most the restore of what was written in this time.
 pub(super) const SYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// State below both limits is restored so quickly that it gets no file.
-const SMALL_BYTES: usize = 1 << 20;
-const SMALL_WRITES: usize = 20_000;
+const MEMORY_ONLY_MAX_BYTES: usize = 1 << 20;
+const MEMORY_ONLY_MAX_WRITES: usize = 20_000;
 /// The per-entry memory overhead.
 const ENTRY_BYTES: usize = 96;
 
@@ -57,12 +57,12 @@ pub(super) struct TaskState {
     /// False if no later process can use the file.
     is_kept: bool,
     path: PathBuf,
-    _claim: Claim,
+    _claim: TaskFileLock,
 }
 
 impl TaskState {
     /// Opens the task's file, if there is one that can be read.
-    pub(super) fn open(description: Arc<Description>, claim: Claim, memory_bytes: usize, is_kept: bool) -> Result<TaskState, StreamsError> {
+    pub(super) fn open(description: Arc<Description>, claim: TaskFileLock, memory_bytes: usize, is_kept: bool) -> Result<TaskState, StreamsError> {
         let disk = Disk {
             file: None,
             checkpoints: Checkpoints::new(),
@@ -78,7 +78,7 @@ impl TaskState {
         if !state.path.is_file() {
             return Ok(state);
         }
-        let opened = state.guarded(|| {
+        let opened = state.catch_corruption(|| {
             let (file, checkpoints) = StateFile::open(&state.path, memory_bytes / 4)?;
             state.read_from(&file)?;
             let mut disk = state.disk();
@@ -103,7 +103,7 @@ impl TaskState {
     }
 
     /// Catches redb's panics on corrupt pages, which a task would blame on the current record.
-    fn guarded<T>(&self, work: impl FnOnce() -> FileResult<T>) -> Result<T, StreamsError> {
+    fn catch_corruption<T>(&self, work: impl FnOnce() -> FileResult<T>) -> Result<T, StreamsError> {
         let outcome = catch_unwind(AssertUnwindSafe(work)).map_err(|_| "it is damaged".to_owned());
         let outcome = outcome.and_then(|outcome| outcome.map_err(|error| error.to_string()));
         outcome.map_err(|cause| StreamsError::State(format!("the state in {} cannot be used: {cause}", self.path.display())))
@@ -116,12 +116,12 @@ impl TaskState {
         (disk.checkpoints, disk.recent_bytes, disk.unsynced) = (Checkpoints::new(), 0, 0);
         let file = disk.file.take();
         drop(catch_unwind(AssertUnwindSafe(|| drop(file))));
-        self.guarded(|| if self.path.is_file() { Ok(std::fs::remove_file(&self.path)?) } else { Ok(()) })
+        self.catch_corruption(|| if self.path.is_file() { Ok(std::fs::remove_file(&self.path)?) } else { Ok(()) })
     }
 
     /// Writes the state and closes its file, although others still hold the state.
     pub(super) fn close(&self) -> Result<(), StreamsError> {
-        self.end_term();
+        self.revoke_leases();
         let synced = self.sync(Duration::ZERO);
         self.rows.write().fill_with(Rows::default);
         self.disk().file = None;
@@ -173,13 +173,13 @@ impl TaskState {
 
     /// As [`TaskState::apply`], for any number of writes to one store.
     pub(super) fn load(&self, store: usize, sorter: Sorter, checkpoint: (String, Checkpoint)) -> Result<(), StreamsError> {
-        if sorter.runs() == 0 && sorter.memory_bytes() < SMALL_BYTES {
+        if sorter.runs() == 0 && sorter.memory_bytes() < MEMORY_ONLY_MAX_BYTES {
             let mut writes = Vec::new();
             let mut collect = |key: &[u8], value: Option<&[u8]>| {
                 writes.push((key.into(), value.map(Blob::from)));
                 Ok(())
             };
-            self.guarded(|| Ok(sorter.finish(&self.runs_path(), &mut collect)?))?;
+            self.catch_corruption(|| Ok(sorter.finish(&self.runs_path(), &mut collect)?))?;
             return self.apply(vec![StoreWrites { store, writes }], [checkpoint]);
         }
         let mut disk = self.disk();
@@ -190,7 +190,7 @@ impl TaskState {
 
     /// Frees the memory of a sorter.
     pub(super) fn spill(&self, sorter: &mut Sorter) -> Result<(), StreamsError> {
-        self.guarded(|| Ok(sorter.spill(&self.runs_path())?))
+        self.catch_corruption(|| Ok(sorter.spill(&self.runs_path())?))
     }
 
     fn runs_path(&self) -> PathBuf {
@@ -198,14 +198,14 @@ impl TaskState {
     }
 
     /// Gives the state a file however small it is, because its changelog may lose rows.
-    pub(super) fn need_file(&self) {
+    pub(super) fn force_persistence(&self) {
         self.disk().needs_file = true;
     }
 
     /// Makes the state survive a crash, unless it is small or was synced within `interval`.
     pub(super) fn sync(&self, interval: Duration) -> Result<(), StreamsError> {
         let mut disk = self.disk();
-        let is_small = !disk.needs_file && disk.file.is_none() && disk.recent_bytes < SMALL_BYTES && disk.unsynced < SMALL_WRITES;
+        let is_small = !disk.needs_file && disk.file.is_none() && disk.recent_bytes < MEMORY_ONLY_MAX_BYTES && disk.unsynced < MEMORY_ONLY_MAX_WRITES;
         if !self.is_kept || is_small || disk.unsynced == 0 || disk.synced_at.elapsed() < interval {
             return Ok(());
         }
@@ -217,7 +217,7 @@ impl TaskState {
         // A new file is synced at once, or after a crash it would look damaged.
         let syncs = self.is_kept && disk.file.is_none() || must_sync || disk.synced_at.elapsed() >= SYNC_INTERVAL;
         let name = |store: usize| &self.description.stores[store].name;
-        let outcome = self.guarded(|| {
+        let outcome = self.catch_corruption(|| {
             let file = match &mut disk.file {
                 Some(file) => file,
                 none => {
@@ -255,12 +255,12 @@ impl TaskState {
         Ok(())
     }
 
-    /// Returns the state for queries, which fail after [`TaskState::end_term`].
+    /// Returns the state for queries, which fail after [`TaskState::revoke_leases`].
     pub(super) fn lease(self: &Arc<TaskState>) -> Arc<dyn ByteStore> {
         Arc::new(Lease { state: Arc::downgrade(self), term: self.terms.load(Ordering::SeqCst) })
     }
 
-    pub(super) fn end_term(&self) {
+    pub(super) fn revoke_leases(&self) {
         self.terms.fetch_add(1, Ordering::SeqCst);
     }
 }
@@ -269,16 +269,16 @@ impl ByteStore for TaskState {
     fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
         let rows = &self.rows()[store];
         match (rows.recent.get(key), &rows.table) {
-            (None, Some(table)) => self.guarded(|| Ok(table.get(key)?.map(|value| value.value().into()))),
+            (None, Some(table)) => self.catch_corruption(|| Ok(table.get(key)?.map(|value| value.value().into()))),
             (value, _) => Ok(value.cloned().flatten()),
         }
     }
 
-    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError> {
+    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError> {
         let rows = &self.rows()[store];
         let mut range = rows.recent.range::<[u8], _>(bounds(from, to));
         let mut recent = std::iter::from_fn(|| if reverse { range.next_back() } else { range.next() }).peekable();
-        self.guarded(|| {
+        self.catch_corruption(|| {
             let mut stored = rows.table.as_ref().map(|table| table.range(bounds(from, to))).transpose()?;
             while let Some(entry) = stored.as_mut().and_then(|range| if reverse { range.next_back() } else { range.next() }) {
                 let (key, value) = entry?;
@@ -321,7 +321,7 @@ impl ByteStore for Lease {
         self.read(|state| state.get(store, key))
     }
 
-    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError> {
+    fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError> {
         self.read(|state| state.scan(store, from, to, reverse, visit))
     }
 }

@@ -12,7 +12,7 @@ use redb::{
     Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction,
 };
 
-use super::sorter::Visit;
+use super::sorter::EntryVisitor;
 
 type Bytes = &'static [u8];
 pub(super) type Table = ReadOnlyTable<Bytes, Bytes>;
@@ -72,7 +72,7 @@ impl StateFile {
 
 impl FileTransaction {
     /// Writes what `sorted` passes to its argument, in ascending order of the keys.
-    pub(super) fn write(&self, store: &str, sorted: impl FnOnce(&mut Visit<'_>) -> io::Result<()>) -> FileResult<()> {
+    pub(super) fn write(&self, store: &str, sorted: impl FnOnce(&mut EntryVisitor<'_>) -> io::Result<()>) -> FileResult<()> {
         let mut table = self.0.open_table(TableDefinition::<Bytes, Bytes>::new(&table_name(store)))?;
         if table.is_empty()? {
             // A cursor fills whole pages, without a search for each key.

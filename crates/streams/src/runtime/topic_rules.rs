@@ -10,17 +10,17 @@ use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 use super::config::Properties;
 
 pub(super) const MAX_SIZE: &str = "max.message.bytes";
-pub(super) const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
-pub(super) const MAX_BEHIND: &str = "message.timestamp.before.max.ms";
+pub(super) const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
+pub(super) const TIMESTAMP_BEFORE_MAX: &str = "message.timestamp.before.max.ms";
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-/// The configs that [`TopicRules::of`] reads.
-pub(super) const RULE_KEYS: [&str; 5] = [CLEANUP_POLICY, MAX_AHEAD, MAX_BEHIND, MAX_SIZE, TIMESTAMP_TYPE];
+/// The configs that [`TopicRules::from_configs`] reads.
+pub(super) const RULE_KEYS: [&str; 5] = [CLEANUP_POLICY, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, MAX_SIZE, TIMESTAMP_TYPE];
 
 /// The maximum key bytes shown in an error.
 const SHOWN_BYTES: usize = 100;
 /// The producer's message for valid records in a rejected batch. The error code is the same.
-const BESIDE_INVALID_RECORD: &str = "others in its batch are invalid";
+const BATCH_REJECTED_MESSAGE: &str = "others in its batch are invalid";
 
 #[derive(Clone, Copy)]
 pub(super) struct TopicRules {
@@ -32,18 +32,18 @@ pub(super) struct TopicRules {
 
 impl TopicRules {
     /// A config that is missing sets no rule.
-    pub(super) fn of(configs: &Properties) -> TopicRules {
+    pub(super) fn from_configs(configs: &Properties) -> TopicRules {
         let has_own_clock = configs.get(TIMESTAMP_TYPE).is_some_and(|kind| kind == "LogAppendTime");
         let time_limit = |key: &str| configs.get(key).and_then(|ms| ms.parse().ok()).filter(|_| !has_own_clock).unwrap_or(i64::MAX);
         TopicRules {
             max_bytes: configs.get(MAX_SIZE).and_then(|bytes| bytes.parse().ok()).unwrap_or(usize::MAX),
-            max_ahead_ms: time_limit(MAX_AHEAD),
-            max_behind_ms: time_limit(MAX_BEHIND),
+            max_ahead_ms: time_limit(TIMESTAMP_AFTER_MAX),
+            max_behind_ms: time_limit(TIMESTAMP_BEFORE_MAX),
             needs_key: configs.get(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact")),
         }
     }
 
-    pub(super) fn limits_time(&self) -> bool {
+    pub(super) fn has_timestamp_limits(&self) -> bool {
         self.max_ahead_ms < i64::MAX || self.max_behind_ms < i64::MAX
     }
 
@@ -55,10 +55,10 @@ impl TopicRules {
             Some(Rejection { flaw: Violation::Time, cause })
         };
         if timestamp.saturating_sub(now_ms) > self.max_ahead_ms {
-            return too_far("ahead of", MAX_AHEAD, self.max_ahead_ms);
+            return too_far("ahead of", TIMESTAMP_AFTER_MAX, self.max_ahead_ms);
         }
         if now_ms.saturating_sub(timestamp) > self.max_behind_ms {
-            return too_far("behind", MAX_BEHIND, self.max_behind_ms);
+            return too_far("behind", TIMESTAMP_BEFORE_MAX, self.max_behind_ms);
         }
         if self.needs_key && record.key.is_none() {
             let cause = format!("The topic is compacted: give the record a key, or change the topic's {CLEANUP_POLICY}.");
@@ -87,19 +87,19 @@ pub(super) struct Rejection {
 impl Rejection {
     /// Returns `None` unless the broker rejected this specific record. The producer splits an
     /// oversized batch down to a single record.
-    pub(super) fn of_broker(error: &ClientError) -> Option<Rejection> {
+    pub(super) fn from_broker_error(error: &ClientError) -> Option<Rejection> {
         let ClientError::Api(refusal) = error else { return None };
         let said = refusal.message().trim_end_matches('.');
         let flaw = match refusal.code {
             ErrorCode::MessageTooLarge => Violation::Size,
             ErrorCode::InvalidTimestamp => Violation::Time,
-            ErrorCode::InvalidRecord if said.contains(BESIDE_INVALID_RECORD) => return None,
+            ErrorCode::InvalidRecord if said.contains(BATCH_REJECTED_MESSAGE) => return None,
             // Per-record errors have a message but no error code of their own.
             ErrorCode::InvalidRecord if said.starts_with("Timestamp ") => Violation::Time,
             ErrorCode::InvalidRecord => Violation::Content,
             _ => return None,
         };
-        let suggested_fix = if flaw == Violation::Time { format!(" Raise the topic's {MAX_AHEAD} or {MAX_BEHIND}.") } else { String::new() };
+        let suggested_fix = if flaw == Violation::Time { format!(" Raise the topic's {TIMESTAMP_AFTER_MAX} or {TIMESTAMP_BEFORE_MAX}.") } else { String::new() };
         Some(Rejection { flaw, cause: format!("The broker says: {said}.{suggested_fix}") })
     }
 
@@ -132,16 +132,16 @@ pub(super) fn caused_by_rejection(error: &ClientError) -> bool {
 mod tests {
     use super::*;
 
-    fn flaw(configs: &[(&str, &str)], timestamp: i64) -> Option<Violation> {
-        let rules = TopicRules::of(&configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect());
+    fn find_violation(configs: &[(&str, &str)], timestamp: i64) -> Option<Violation> {
+        let rules = TopicRules::from_configs(&configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect());
         rules.check(&ProducerRecord { timestamp: Some(timestamp), ..Default::default() }, 1000, false).map(|refusal| refusal.flaw)
     }
 
     #[test]
     fn a_time_is_refused_only_beyond_a_limit_that_the_topic_applies() {
-        let limits = [(MAX_AHEAD, "10"), (MAX_BEHIND, "20"), (TIMESTAMP_TYPE, "LogAppendTime")];
-        assert_eq!([979, 980, 1010, 1011].map(|time| flaw(&limits[..2], time)), [Some(Violation::Time), None, None, Some(Violation::Time)]);
-        assert_eq!([0, i64::MAX].map(|time| flaw(&limits, time)), [None, None]);
-        assert_eq!([0, i64::MAX].map(|time| flaw(&[], time)), [None, None]);
+        let limits = [(TIMESTAMP_AFTER_MAX, "10"), (TIMESTAMP_BEFORE_MAX, "20"), (TIMESTAMP_TYPE, "LogAppendTime")];
+        assert_eq!([979, 980, 1010, 1011].map(|time| find_violation(&limits[..2], time)), [Some(Violation::Time), None, None, Some(Violation::Time)]);
+        assert_eq!([0, i64::MAX].map(|time| find_violation(&limits, time)), [None, None]);
+        assert_eq!([0, i64::MAX].map(|time| find_violation(&[], time)), [None, None]);
     }
 }

@@ -20,11 +20,11 @@ use crate::error::StreamsError;
 
 pub(super) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
-fn spare_group(app: &Application) -> String {
+fn backup_group_id(app: &Application) -> String {
     format!("{}-topology-change", app.id)
 }
 
-fn is_read(app: &Application, topic: &str) -> bool {
+fn is_input_topic(app: &Application, topic: &str) -> bool {
     app.topics(false).any(|read| read == topic) || app.description().is_matched(topic)
 }
 
@@ -54,8 +54,8 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         drop(app.changing_topology.lock().await);
         return Ok(());
     };
-    let (admin, group, spare) = (&app.admin, &app.id, spare_group(app));
-    let failed = |error| fault::failed(format!("the topology has changed, and the group {group} cannot be replaced"), &error);
+    let (admin, group, spare) = (&app.admin, &app.id, backup_group_id(app));
+    let failed = |error| fault::client_error(format!("the topology has changed, and the group {group} cannot be replaced"), &error);
     let described = match admin.describe_streams_groups(std::slice::from_ref(group)).await.remove(group) {
         Some(Ok(described)) => described,
         Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(failed(error)),
@@ -70,7 +70,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     let parts = described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
     if let Some(other) = others.first() {
         let theirs = parts.flat_map(|part| part.source_topics.clone()).collect();
-        if patterns::wait_for_others(app, theirs).await {
+        if patterns::back_off_if_matches_differ(app, theirs).await {
             return Ok(());
         }
         return Err(StreamsError::Cluster(format!(
@@ -80,9 +80,9 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         )));
     }
     let mut inputs: Vec<String> = parts.clone().flat_map(|part| part.source_topics.clone()).collect();
-    inputs.retain(|topic| is_read(app, topic));
+    inputs.retain(|topic| is_input_topic(app, topic));
     leftovers::await_pending_offsets(app, &inputs).await?;
-    leftovers::refuse(app, &Vec::from_iter(parts.flat_map(|part| &part.repartition_source_topics).map(|topic| topic.name.as_str())))
+    leftovers::check_no_stranded_records(app, &Vec::from_iter(parts.flat_map(|part| &part.repartition_source_topics).map(|topic| topic.name.as_str())))
         .await?;
     for member in own {
         // The directory is locked, so this member belongs to a predecessor that was killed.
@@ -104,8 +104,8 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
 }
 
 /// Returns the offsets that an unfinished change has left in the spare group.
-pub(super) async fn spare_offsets(app: &Application) -> Result<Offsets, ClientError> {
-    match offsets_of(&app.admin, &spare_group(app)).await {
+pub(super) async fn backup_offsets(app: &Application) -> Result<Offsets, ClientError> {
+    match offsets_of(&app.admin, &backup_group_id(app)).await {
         // Without permission on the spare group, no change can have begun.
         Err(error) if error.is(ErrorCode::GroupAuthorizationFailed) || error.is(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
         offsets => offsets,
@@ -114,14 +114,14 @@ pub(super) async fn spare_offsets(app: &Application) -> Result<Offsets, ClientEr
 
 /// Deletes the spare group if it is no longer needed. Returns whether it is gone. Only a member may
 /// call this, because a group with a member cannot be deleted again.
-pub(super) async fn finish(app: &Application) -> Result<bool, ClientError> {
-    let spare = spare_offsets(app).await?;
+pub(super) async fn delete_backup_group(app: &Application) -> Result<bool, ClientError> {
+    let spare = backup_offsets(app).await?;
     if spare.is_empty() {
         return Ok(true);
     }
     let own = offsets_of(&app.admin, &app.id).await?;
-    if spare.keys().any(|partition| !own.contains_key(partition) && is_read(app, &partition.topic)) {
+    if spare.keys().any(|partition| !own.contains_key(partition) && is_input_topic(app, &partition.topic)) {
         return Ok(false);
     }
-    delete(&app.admin, &spare_group(app)).await.map(|()| true)
+    delete(&app.admin, &backup_group_id(app)).await.map(|()| true)
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::application::{Application, Mode};
 use super::config::isolation_of;
-use super::fault::failed;
+use super::fault::client_error;
 use super::stalls::{TASK_STALL_TIME, WRITE_STALL_TIME};
 use super::status::{StreamsState, TaskId, TaskRole, TaskStatus};
 use crate::error::StreamsError;
@@ -23,12 +23,12 @@ use crate::error::StreamsError;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the brokers are asked for the ends of the inputs, and how long they may take.
-const ENDS_INTERVAL: Duration = Duration::from_secs(5);
-const ENDS_TIMEOUT: Duration = Duration::from_secs(10);
+const END_OFFSETS_INTERVAL: Duration = Duration::from_secs(5);
+const END_OFFSETS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs a thread's write or commit, and reports it as a stall if it takes long. Fails if a topic
 /// was deleted under it, for which the producer would wait until `delivery.timeout.ms`.
-pub(super) async fn watched<T>(
+pub(super) async fn with_stall_detection<T>(
     app: &Application,
     thread: usize,
     what: &str,
@@ -73,7 +73,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
     let names = Vec::from_iter(outputs.keys().cloned());
     let response = match timeout(PROBE_TIMEOUT, app.cluster.refresh(Topics::Named(&names), AutoCreate::Never)).await {
         Ok(Ok(response)) => response,
-        Ok(Err(error)) => return Ok(failed("no broker answers", &error).to_string()),
+        Ok(Err(error)) => return Ok(client_error("no broker answers", &error).to_string()),
         Err(_) => return Ok("no broker answers".to_owned()),
     };
     let mut cause = None;
@@ -86,7 +86,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
         if is_gone && id.is_some() {
             return Err(StreamsError::Unavailable(format!("the topic {name} was deleted")));
         }
-        cause = cause.or_else(|| defect(name, topic));
+        cause = cause.or_else(|| topic_problem(name, topic));
     }
     Ok(cause.unwrap_or_else(|| match names.is_empty() {
         true => "it waits for a coordinator or for map_async".to_owned(),
@@ -95,7 +95,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
 }
 
 /// Returns what may keep a topic from taking records.
-fn defect(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
+fn topic_problem(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
     match ErrorCode::from_code(topic.error_code) {
         ErrorCode::None => {}
         ErrorCode::UnknownTopicOrPartition => return Some(format!("the topic {name} does not exist")),
@@ -118,8 +118,8 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
     let idle = Duration::from_millis(app.settings.max_task_idle_ms.max(0).unsigned_abs());
     let threshold = (TASK_STALL_TIME + app.config.commit_interval).saturating_add(idle);
     loop {
-        sleep(ENDS_INTERVAL).await;
-        let unlisted = learn_ends(&app).await.err().map(|error| error.to_string());
+        sleep(END_OFFSETS_INTERVAL).await;
+        let unlisted = refresh_end_offsets(&app).await.err().map(|error| error.to_string());
 
         let is_unassigned = *app.state.borrow() == StreamsState::Rebalancing;
         unassigned_since = is_unassigned.then(|| unassigned_since.unwrap_or_else(Instant::now));
@@ -130,7 +130,7 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
 
         let mut tasks = app.status().tasks(true);
         tasks.retain(|task| should_advance(&app, task));
-        let stuck = standstills.longest(&tasks, Instant::now(), threshold).map(|task| {
+        let stuck = standstills.find_stalled_task(&tasks, Instant::now(), threshold).map(|task| {
             let work = if task.role == TaskRole::Restoring { "restored" } else { "committed" };
             let behind = Vec::from_iter(task.inputs.iter().filter(|it| it.offset < it.end_offset).map(|it| it.topic.as_str()));
             format!("the task {} has {work} nothing for {} s, although it is behind in {}", task.id, threshold.as_secs(), behind.join(", "))
@@ -157,8 +157,8 @@ fn should_advance(app: &Application, task: &TaskStatus) -> bool {
 }
 
 /// Fetches the end offsets of the inputs of all processing tasks.
-async fn learn_ends(app: &Application) -> Result<(), StreamsError> {
-    let admin = Admin::new(app.cluster.until(Instant::now() + ENDS_TIMEOUT));
+async fn refresh_end_offsets(app: &Application) -> Result<(), StreamsError> {
+    let admin = Admin::new(app.cluster.until(Instant::now() + END_OFFSETS_TIMEOUT));
     let (tasks, mut ends) = (app.status().tasks(true), BTreeMap::new());
     let mut outcome = Ok(());
     for (role, config) in [(TaskRole::Active, &app.config.input), (TaskRole::Global, &app.config.global)] {
@@ -172,7 +172,7 @@ async fn learn_ends(app: &Application) -> Result<(), StreamsError> {
         for (partition, listed) in admin.list_offsets(&specs, isolation_of(config)).await {
             match listed {
                 Ok(listed) => drop(ends.insert(partition, listed.offset)),
-                Err(error) => outcome = outcome.and(Err(unknown_end(&partition, error))),
+                Err(error) => outcome = outcome.and(Err(end_offset_error(&partition, error))),
             }
         }
     }
@@ -184,13 +184,13 @@ async fn learn_ends(app: &Application) -> Result<(), StreamsError> {
     outcome
 }
 
-/// A timeout is left out, since it would name the admin client's limit and not [`ENDS_TIMEOUT`].
-fn unknown_end(partition: &TopicPartition, error: ClientError) -> StreamsError {
+/// A timeout is left out, since it would name the admin client's limit and not [`END_OFFSETS_TIMEOUT`].
+fn end_offset_error(partition: &TopicPartition, error: ClientError) -> StreamsError {
     let what = format!("no broker returned the end offset of {partition}");
     match error {
         ClientError::TimedOut { last: None, .. } => StreamsError::Unavailable(what),
-        ClientError::TimedOut { last: Some(last), .. } => failed(what, &last),
-        error => failed(what, &error),
+        ClientError::TimedOut { last: Some(last), .. } => client_error(what, &last),
+        error => client_error(what, &error),
     }
 }
 
@@ -200,7 +200,7 @@ struct StallTracker(BTreeMap<TaskId, (i64, Instant)>);
 
 impl StallTracker {
     /// Updates the tracked progress, and returns a task that has been stalled for too long.
-    fn longest<'a>(&mut self, tasks: &'a [TaskStatus], now: Instant, threshold: Duration) -> Option<&'a TaskStatus> {
+    fn find_stalled_task<'a>(&mut self, tasks: &'a [TaskStatus], now: Instant, threshold: Duration) -> Option<&'a TaskStatus> {
         let before = std::mem::take(&mut self.0);
         for task in tasks.iter().filter(|task| task.lag() > 0) {
             let place = task.inputs.iter().map(|input| input.offset).sum();
@@ -223,7 +223,7 @@ mod tests {
         let mut is_stuck = |seconds: u64, offsets: [i64; 2]| {
             let inputs = offsets.map(|offset| InputStatus { topic: "t".to_owned(), offset, end_offset: 9 }).into();
             let task = TaskStatus { id: TaskId::new(0, 0), role: TaskRole::Active, inputs, stream_time: None, warnings: Vec::new() };
-            standstills.longest(&[task], start + Duration::from_secs(seconds), TASK_STALL_TIME).is_some()
+            standstills.find_stalled_task(&[task], start + Duration::from_secs(seconds), TASK_STALL_TIME).is_some()
         };
         let looks = [(0, [0, 0]), (29, [0, 0]), (30, [0, 0]), (60, [0, 1]), (90, [0, 1]), (120, [9, 9]), (150, [9, 9])];
         assert_eq!(looks.map(|(seconds, offsets)| is_stuck(seconds, offsets)), [false, false, true, false, true, false, false]);

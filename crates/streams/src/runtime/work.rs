@@ -11,9 +11,9 @@ use ottla_client::producer::Delivery;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{RecordHeader, RecordRef};
 
-use super::fault::unreadable;
+use super::fault::unreadable_batch_error;
 use super::offset_file::OffsetFile;
-use super::restore::Log;
+use super::restore::ChangelogPartition;
 use super::state::TaskState;
 use super::status::{InputStatus, TaskId, TaskRole, TaskStatus};
 use crate::error::StreamsError;
@@ -21,7 +21,7 @@ use crate::record::{Headers, Outputs};
 use crate::task::Task;
 
 /// The maximum records that a task processes before yielding to timers and other tasks.
-pub(super) const MAX_SLICE: usize = 512;
+pub(super) const MAX_SLICE_RECORDS: usize = 512;
 /// The queue size at which an input stops taking batches.
 const QUEUE_BYTES: usize = 1 << 20;
 /// The target duration of a slice. Slower slices are made smaller.
@@ -73,7 +73,7 @@ impl Input {
     /// Fills the task's queue, with records before `stop`. Returns whether it has taken a response.
     fn feed(&mut self, task: &mut Task, reader: &PartitionReader, stop: i64) -> Result<bool, StreamsError> {
         let mut has_taken = false;
-        while self.position < stop && task.queued(self.index) < MAX_SLICE && task.queued_bytes(self.index) < QUEUE_BYTES {
+        while self.position < stop && task.queued(self.index) < MAX_SLICE_RECORDS && task.queued_bytes(self.index) < QUEUE_BYTES {
             let batches = match &mut self.batches {
                 Some(batches) => batches,
                 none => match reader.take(&self.partition) {
@@ -97,7 +97,7 @@ impl Input {
                     task.push_copy(self.index, record.offset, record.timestamp, (record.key, record.value), headers_of(record));
                 }
             });
-            let has_batch = visited.map_err(|error| unreadable(&self.partition, self.position, &error))?;
+            let has_batch = visited.map_err(|error| unreadable_batch_error(&self.partition, self.position, &error))?;
             (self.position, self.leader_epoch) = (position, batches.position().1.or(self.leader_epoch));
             if is_past_stop || !has_batch {
                 self.position = batches.position().0.min(stop);
@@ -123,7 +123,7 @@ pub(super) struct OpenTask {
     pub(super) task: Task,
     pub(super) state: std::sync::Arc<TaskState>,
     pub(super) inputs: Vec<Input>,
-    pub(super) logs: Vec<Log>,
+    pub(super) logs: Vec<ChangelogPartition>,
     /// Forces a commit, to pin a reset starting offset or to keep offsets from expiring.
     pub(super) must_commit: bool,
     /// The last record for each store's changelog since the last commit.
@@ -149,12 +149,12 @@ impl OpenTask {
     }
 
     /// Returns whether the task has committed all that its inputs had when it was opened.
-    pub(super) fn has_reached_first_ends(&self) -> bool {
+    pub(super) fn has_reached_initial_ends(&self) -> bool {
         self.inputs.iter().all(|input| input.committed.offset >= input.first_end)
     }
 
     /// Records the committed offsets in the local offset file.
-    pub(super) fn copy_offsets(&self, file: &OffsetFile) {
+    pub(super) fn back_up_offsets(&self, file: &OffsetFile) {
         for input in self.inputs.iter().filter(|input| input.is_committed) {
             file.note(&input.partition, input.topic_id, &input.committed);
         }
@@ -206,7 +206,7 @@ impl OpenTask {
         if took > SLICE_TIME {
             self.slice = (steps as f64 * SLICE_TIME.div_duration_f64(took)).max(1.0) as usize;
         } else if steps >= self.slice {
-            self.slice = MAX_SLICE.min(self.slice * 2);
+            self.slice = MAX_SLICE_RECORDS.min(self.slice * 2);
         }
         Ok(steps > 0)
     }

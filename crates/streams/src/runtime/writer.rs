@@ -27,7 +27,7 @@ use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 use self::journal::{Entry, SendState, Journal};
 use super::application::Application;
 use super::config::Properties;
-use super::fault::failed;
+use super::fault::client_error;
 use super::membership::MemberLink;
 use super::status::TaskId;
 use super::topic_rules::{Violation, Rejection, TopicRules};
@@ -41,13 +41,13 @@ use crate::record::{Destination, Origin, Output, Outputs};
 /// How long a writer that is closed may take to abort its transaction.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The end and the start that follow a session's key in its changelog.
-const SESSION_BYTES: usize = 16;
+const SESSION_SUFFIX_BYTES: usize = 16;
 /// The journal size that forces a commit or flush, so that it can be emptied.
 const JOURNAL_BYTES: usize = 16 << 20;
 
 type Tasks = BTreeMap<TaskId, OpenTask>;
 /// The result of a producer call. An error includes the operation that failed.
-type Attempt = Result<(), (String, ClientError)>;
+type ProducerResult = Result<(), (String, ClientError)>;
 /// The undelivered records, by journal index.
 type Failures = Vec<(usize, ClientError)>;
 
@@ -62,7 +62,7 @@ impl OutputTopic {
     /// Fetches the topic's configs. Returns false if they are unavailable.
     async fn read_rules(&mut self, app: &Application) -> bool {
         let configs = internal_topics::configs_for_writing(app, &self.name, self.is_internal).await;
-        self.rules = TopicRules::of(configs.as_ref().unwrap_or(&Properties::new()));
+        self.rules = TopicRules::from_configs(configs.as_ref().unwrap_or(&Properties::new()));
         configs.is_some()
     }
 
@@ -76,13 +76,13 @@ impl OutputTopic {
             _ => format!(" for the record at offset {offset} of {source}-{}", work.id.partition),
         };
         match output.destination {
-            Destination::DeadLetters if entry.drop_flawed_part(refusal.flaw) => {
+            Destination::DeadLetters if entry.strip_rejected_part(refusal.flaw) => {
                 if refusal.flaw != Violation::Time {
                     tracing::warn!("writing the dead-letter record{origin} to {topic} without its value. {}", escape::line(&refusal.cause));
                 }
                 Ok(())
             }
-            Destination::DeadLetters | Destination::Changelog(_) => Err(failed(format_args!("cannot write to {topic}{origin}"), &error)),
+            Destination::DeadLetters | Destination::Changelog(_) => Err(client_error(format_args!("cannot write to {topic}{origin}"), &error)),
             _ => {
                 entry.state = SendState::Skipped;
                 work.task.refused(topic, output, error.into())
@@ -119,14 +119,14 @@ impl Writer {
         }
         let cluster = app.cluster.with_own_connections(Use::General, &config, &format!("{}-{thread}-producer", app.id));
         let producer = Producer::start(&config, cluster, AutoCreate::Never, Arc::clone(&app.clock));
-        let producer = producer.map_err(|error| failed("cannot start a producer", &error))?;
+        let producer = producer.map_err(|error| client_error("cannot start a producer", &error))?;
         let failures = Arc::<Mutex<Failures>>::default();
         let heard = Arc::clone(&failures);
         producer.set_failure_listener(Arc::new(move |tag, error| {
             heard.lock().push((tag as usize, error));
         }));
         if let Some(id) = &transactional_id {
-            producer.init_transactions().await.map_err(|error| failed(format_args!("cannot use the transactional id {id}"), &error))?;
+            producer.init_transactions().await.map_err(|error| client_error(format_args!("cannot use the transactional id {id}"), &error))?;
         }
         Ok(Writer {
             app: Arc::clone(app),
@@ -192,7 +192,7 @@ impl Writer {
             return self.write(tasks, id, unlogged, &|_| true).await;
         }
         let (target, _) = self.look_up(Destination::Changelog(store), None).await?;
-        for (at, part) in session_parts(&unlogged, self.topics[target].rules.max_bytes).into_iter().enumerate() {
+        for (at, part) in order_session_updates(&unlogged, self.topics[target].rules.max_bytes).into_iter().enumerate() {
             if at > 0 {
                 self.commit(tasks, None).await?;
             }
@@ -215,7 +215,7 @@ impl Writer {
             self.journal.parts.push((id, outputs));
             self.journal.entries.extend(entries);
         }
-        let attempt = self.hand_over(tasks, first..self.journal.entries.len()).await;
+        let attempt = self.send_unsent(tasks, first..self.journal.entries.len()).await;
         let must_empty = self.transactional_id.is_none() && self.is_full();
         if attempt.is_err() || must_empty || !self.failures().is_empty() {
             self.recover(tasks, attempt).await?;
@@ -292,7 +292,7 @@ impl Writer {
     }
 
     /// Gives the producer the unsent records in this range of the journal.
-    async fn hand_over(&mut self, tasks: &mut Tasks, range: Range<usize>) -> Attempt {
+    async fn send_unsent(&mut self, tasks: &mut Tasks, range: Range<usize>) -> ProducerResult {
         for at in range {
             let entry = self.journal.entries[at];
             if entry.state != SendState::Unsent {
@@ -350,11 +350,11 @@ impl Writer {
                 StreamsError::Cluster(format!("the output topic {name} does not exist; {suggested_fix}"))
             }
             Some(ErrorCode::UnknownTopicOrPartition) => StreamsError::Unavailable(format!("the internal topic {name} does not exist")),
-            _ => failed(format_args!("cannot write to {name}"), &error),
+            _ => client_error(format_args!("cannot write to {name}"), &error),
         })?;
         if index == self.topics.len() {
             app.status().stalls.note_output(self.thread, name, Some(topic.id));
-            let mut target = OutputTopic { destination, name: name.to_owned(), is_internal, rules: TopicRules::of(&Properties::new()) };
+            let mut target = OutputTopic { destination, name: name.to_owned(), is_internal, rules: TopicRules::from_configs(&Properties::new()) };
             target.read_rules(app).await;
             self.topics.push(target);
         }
@@ -384,7 +384,7 @@ impl Writer {
         self.empty_journal(tasks);
         match group {
             Some((link, offsets)) if self.transactional_id.is_none() => {
-                offsets::commit(&self.app, link, offsets).await.map_err(|error| failed("cannot commit", &error))
+                offsets::commit(&self.app, link, offsets).await.map_err(|error| client_error("cannot commit", &error))
             }
             _ => Ok(()),
         }
@@ -408,20 +408,20 @@ impl Writer {
     }
 
     /// Notes that the input offsets of all sent results are committed.
-    pub(super) fn forget_results(&mut self) {
+    pub(super) fn mark_results_committed(&mut self) {
         self.has_uncommitted_results = false;
     }
 
     /// Returns the error of a failed delivery if there is one, or else that of the call.
-    async fn explain(&self, attempt: Attempt) -> StreamsError {
+    async fn explain(&self, attempt: ProducerResult) -> StreamsError {
         // The listener may hear of a failure a moment after the transaction does.
         drop(tokio::time::timeout(Duration::from_millis(100), self.producer.flush()).await);
         let undelivered = self.failures().first().cloned();
         match (undelivered, attempt) {
             (Some((at, error)), attempt) if attempt.is_ok() || !error.is_of_transaction() => {
-                failed(format_args!("cannot write to {}", self.topics[self.journal.entries[at].target].name), &error)
+                client_error(format_args!("cannot write to {}", self.topics[self.journal.entries[at].target].name), &error)
             }
-            (_, Err((what, error))) => failed(what, &error),
+            (_, Err((what, error))) => client_error(what, &error),
             (_, Ok(())) => StreamsError::Unavailable("a record was not delivered".to_owned()),
         }
     }
@@ -434,7 +434,7 @@ impl Writer {
         self.producer.close(Duration::ZERO).await;
         self.app.status().stalls.forget_outputs(self.thread);
         // Only a broker's rejection proves that a record was not written.
-        self.note_failures(|error| matches!(error, ClientError::Api(_)));
+        self.mark_failed_unsent(|error| matches!(error, ClientError::Api(_)));
         if let Some(host) = self.app.settings.host.as_ref().filter(|_| self.has_uncommitted_results) {
             host.note_repeats();
         }
@@ -446,13 +446,13 @@ impl Writer {
 ///
 /// A broker still accepts the records after a rejected one. So a record near `limit` ends its part,
 /// which must be delivered before the next.
-fn session_parts(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
+fn order_session_updates(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
     let mut last = BTreeMap::new();
     for it in unlogged.iter() {
         last.insert(it.key.unwrap_or_default(), it);
     }
     let mut sorted = Vec::from_iter(last);
-    sorted.sort_by_key(|&(key, it)| (&key[..key.len().saturating_sub(SESSION_BYTES)], it.value.is_none()));
+    sorted.sort_by_key(|&(key, it)| (&key[..key.len().saturating_sub(SESSION_SUFFIX_BYTES)], it.value.is_none()));
     let (mut parts, mut part) = (Vec::new(), Outputs::default());
     for (_, it) in sorted {
         part.append(&it);

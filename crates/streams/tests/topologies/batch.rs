@@ -30,7 +30,7 @@ fn send(test: &mut TestDriver, (is_other, key, value, time): &Input) {
     test.send_at(Topic::<String, Option<i64>>::new(if *is_other { "other" } else { "in" }), key, *value, *time);
 }
 
-fn named(name: &str) -> Topic<String, i64> {
+fn topic_named(name: &str) -> Topic<String, i64> {
     Topic::named(name)
 }
 
@@ -46,14 +46,14 @@ fn mix(left: Option<&i64>, right: Option<&i64>) -> i64 {
 fn publish<K: ottla_streams::Data>(name: &str, table: &Table<K, i64>, key: fn(&K) -> String) {
     table.changes().key_by_with_key(move |old, _| key(&old)).to(Topic::named(name));
     let sum = table.group_by(|_| "sum".to_owned()).fold(format!("{name}-sum"), 0, |sum, value| *sum += value, |sum, value| *sum -= value);
-    sum.to(named(&format!("{name}-sum")));
+    sum.to(topic_named(&format!("{name}-sum")));
 }
 
 fn window_key(window: &Windowed<String>) -> String {
     format!("{} {} {}", window.key, window.start, window.end)
 }
 
-fn everything(app: &Topology, grace: std::time::Duration) {
+fn build_full_topology(app: &Topology, grace: std::time::Duration) {
     let (size, idle) = ((SIZE as u64).millis(), 1.hour());
     let (left, right, stream) = (app.table(IN), app.table(OTHER), app.stream(IN));
     let counts = stream.group_by(|value| (value % 4).to_string()).count("counts");
@@ -80,11 +80,11 @@ fn everything(app: &Topology, grace: std::time::Duration) {
         publish(&format!("final-{name}"), &table.when_closed(), window_key);
     }
     let within = Within::between(size, 3.millis()).grace(grace).close_after_idle(idle);
-    stream.outer_join_within("within", &app.stream(OTHER), within, mix).to(named("within"));
+    stream.outer_join_within("within", &app.stream(OTHER), within, mix).to(topic_named("within"));
 }
 
 /// What each table must be in the end, if no record is late.
-fn computed(inputs: &[Input]) -> BTreeMap<String, Rows> {
+fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
     let table = |is_other| -> Rows {
         let last: BTreeMap<_, _> = inputs.iter().filter(|input| input.0 == is_other).map(|input| (input.1.clone(), input.2)).collect();
         last.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
@@ -135,7 +135,7 @@ fn records(inputs: &[Input], is_other: bool) -> Vec<(String, i64, i64)> {
     inputs.iter().filter(|input| input.0 == is_other).filter_map(|(_, key, value, time)| Some((key.clone(), (*value)?, *time))).collect()
 }
 
-fn computed_pairs(inputs: &[Input]) -> Vec<(String, Option<i64>, i64)> {
+fn expected_join_pairs(inputs: &[Input]) -> Vec<(String, Option<i64>, i64)> {
     let (left, right, mut pairs) = (records(inputs, false), records(inputs, true), Vec::new());
     let near = |a: &(String, i64, i64), b: &(String, i64, i64)| a.0 == b.0 && (a.2 - SIZE..=a.2 + 3).contains(&b.2);
     for a in &left {
@@ -147,11 +147,11 @@ fn computed_pairs(inputs: &[Input]) -> Vec<(String, Option<i64>, i64)> {
 }
 
 #[test]
-fn every_table_ends_as_a_batch_computation_says() {
+fn final_tables_match_batch_computation() {
     for seed in seeds() {
         let mut random = Random::new(seed);
         let inputs = inputs(&mut random);
-        let mut test = TestDriver::new(|app| everything(app, 1.second()))
+        let mut test = TestDriver::new(|app| build_full_topology(app, 1.second()))
             .partitions(1 + random.below(3) as usize)
             .commit_every([1, 5, 40][random.below(3) as usize])
             .property("statestore.cache.max.bytes", ["0", "500", "1000000"][random.below(3) as usize]);
@@ -162,14 +162,14 @@ fn every_table_ends_as_a_batch_computation_says() {
             }
         }
         test.advance_clock(1.hour());
-        for (name, rows) in computed(&inputs) {
-            assert_eq!(test.latest(named(&name)), rows, "{name} with seed {seed}");
-            let sum = test.latest(named(&format!("{name}-sum"))).get("sum").copied().unwrap_or(0);
+        for (name, rows) in expected_tables(&inputs) {
+            assert_eq!(test.latest(topic_named(&name)), rows, "{name} with seed {seed}");
+            let sum = test.latest(topic_named(&format!("{name}-sum"))).get("sum").copied().unwrap_or(0);
             assert_eq!(sum, rows.values().sum::<i64>(), "the sum of {name} with seed {seed}");
             assert!(!name.starts_with("final") || test.records(&name).len() == rows.len(), "{name} repeats a result with seed {seed}");
         }
-        let mut pairs = test.read(named("within"));
-        for pair in computed_pairs(&inputs) {
+        let mut pairs = test.read(topic_named("within"));
+        for pair in expected_join_pairs(&inputs) {
             pairs.remove(pairs.iter().position(|found| *found == pair).unwrap_or_else(|| panic!("{pair:?} is missing with seed {seed}")));
         }
         // As in Java, a record that comes after its window has passed is emitted alone at once.
@@ -183,10 +183,10 @@ fn every_table_ends_as_a_batch_computation_says() {
 }
 
 #[test]
-fn crashes_change_no_byte_even_when_records_are_late() {
+fn output_is_identical_after_crashes_even_with_late_records() {
     for seed in seeds() {
         let mut random = Random::new(seed);
-        let [mut calm, mut crashing] = [(); 2].map(|()| TestDriver::new(|app| everything(app, (seed % 3).millis())));
+        let [mut calm, mut crashing] = [(); 2].map(|()| TestDriver::new(|app| build_full_topology(app, (seed % 3).millis())));
         for input in inputs(&mut random).iter().take(30) {
             send(&mut calm, input);
             send(&mut crashing, input);

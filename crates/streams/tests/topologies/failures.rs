@@ -8,7 +8,7 @@ fn record(value: &[u8], timestamp: i64) -> RawRecord {
     RawRecord::new(Some("k".into()), Some(value.to_vec().into()), timestamp)
 }
 
-fn resuming(topology: impl FnOnce(&Topology), stage: Stage) -> TestDriver {
+fn driver_skipping_errors(topology: impl FnOnce(&Topology), stage: Stage) -> TestDriver {
     TestDriver::new(topology).on_error(stage, |_| Response::Resume).property("errors.dead.letter.queue.topic.name", "dead")
 }
 
@@ -20,7 +20,7 @@ fn an_unreadable_record_stops_the_application_or_becomes_a_dead_letter() {
     let error = TestDriver::new(topology).pipe("in", record(&[0; 8], -1)).unwrap_err();
     assert!(error.to_string().ends_with("record timestamp -1 is negative"), "{error}");
 
-    let mut test = resuming(topology, Stage::Deserialization);
+    let mut test = driver_skipping_errors(topology, Stage::Deserialization);
     test.send(IN, "k", 1);
     test.pipe("in", record(b"abc", 7)).unwrap();
     test.send(IN, "k", 2);
@@ -36,10 +36,10 @@ fn an_error_or_a_panic_undoes_the_whole_record() {
     for cache in ["0", "1000000"] {
         let topology = |app: &Topology| {
             let input = app.stream(IN);
-            input.group_by_key().window(tens()).count("counts").to(WINDOWS);
+            input.group_by_key().window(ten_ms_windows()).count("counts").to(WINDOWS);
             input.try_map(|value| if value == 2 { Err("two") } else { Ok(100 / value) }).to(OUT);
         };
-        let mut test = resuming(topology, Stage::Processing).property("statestore.cache.max.bytes", cache).commit_every(100);
+        let mut test = driver_skipping_errors(topology, Stage::Processing).property("statestore.cache.max.bytes", cache).commit_every(100);
         // Had the failed records moved the windows' time, the last one would be late.
         [("k", 1, 1), ("k", 2, 2), ("new", 0, 500), ("k", 4, 3)]
             .into_iter()
@@ -51,14 +51,14 @@ fn an_error_or_a_panic_undoes_the_whole_record() {
 }
 
 #[test]
-fn a_change_in_the_cache_survives_failed_records_that_would_have_shrunk_it() {
+fn cached_change_survives_rollback_of_failed_records() {
     const COPY: Topic<String, String> = Topic::new("copy");
     let topology = |app: &Topology| {
         let input = app.stream(TEXTS);
         input.to_table("rows").to(COPY);
         input.try_filter(|text| if text == "bad" { Err("bad") } else { Ok(true) });
     };
-    let mut test = resuming(topology, Stage::Processing).property("statestore.cache.max.bytes", "1000000").commit_every(100);
+    let mut test = driver_skipping_errors(topology, Stage::Processing).property("statestore.cache.max.bytes", "1000000").commit_every(100);
     let long = "x".repeat(1000);
     [long.as_str(), "bad", "bad"].into_iter().for_each(|text| test.send(TEXTS, "k", text));
     assert_eq!(rows(&mut test, COPY), format!("k={long}"));
@@ -69,7 +69,7 @@ fn a_change_in_the_cache_survives_failed_records_that_would_have_shrunk_it() {
 fn restore_from_source_skips_a_record_whose_deserializer_panics() {
     let careless = Format::new(|_, number: &i64, out| number.encode(out), |_, bytes| Ok(i64::decode(bytes).unwrap()));
     let topology = |app: &Topology| drop(app.table_in(IN.value_format(careless), Store::named("rows").source_as_changelog()));
-    let mut test = resuming(topology, Stage::Processing);
+    let mut test = driver_skipping_errors(topology, Stage::Processing);
     test.send(IN, "k", 1);
     test.pipe("in", record(b"abc", 0)).unwrap();
     test.crash_and_restore();
@@ -83,7 +83,7 @@ fn a_table_whose_source_is_its_changelog_has_the_same_rows_after_a_restore() {
             let rows = app.table_in(IN, store.source_as_changelog());
             rows.changes().try_map(|value| value.filter(|value| *value != 2).ok_or("two")).to(OUT);
         };
-        let mut test = resuming(topology, Stage::Processing);
+        let mut test = driver_skipping_errors(topology, Stage::Processing);
         test.send(IN, "k", 1);
         test.send(IN, "k", 2);
         let row = |test: &mut TestDriver| test.store::<String, i64>("rows").unwrap().get(&"k".into()).unwrap();
@@ -96,10 +96,10 @@ fn a_table_whose_source_is_its_changelog_has_the_same_rows_after_a_restore() {
 #[test]
 fn failed_final_result_does_not_affect_other_records() {
     let topology = |app: &Topology| {
-        let counts = app.stream(IN).group_by_key().window(tens()).count("counts").when_closed();
+        let counts = app.stream(IN).group_by_key().window(ten_ms_windows()).count("counts").when_closed();
         counts.try_map(|count| if count == 2 { Err("two") } else { Ok(count) }).to(WINDOWS);
     };
-    let mut test = resuming(topology, Stage::Processing);
+    let mut test = driver_skipping_errors(topology, Stage::Processing);
     send_all(&mut test, "a@1 a@2 b@3 c@15 c@30");
     assert_eq!(windows(&mut test), "b[0,10]=1 c[10,20]=1");
     assert_eq!(test.records("dead").iter().map(|letter| letter.key.clone().unwrap()).collect::<Vec<_>>(), ["a"]);
@@ -111,7 +111,7 @@ fn unserializable_result_goes_to_the_production_handler_and_keeps_state() {
         |_, count: &i64, out| if count % 2 == 1 { count.encode(out) } else { Err("even".into()) },
         |_, bytes| i64::decode(bytes),
     );
-    let mut test = resuming(|app| app.stream(IN).group_by_key().count("counts").to(OUT.value_format(odd)), Stage::Production);
+    let mut test = driver_skipping_errors(|app| app.stream(IN).group_by_key().count("counts").to(OUT.value_format(odd)), Stage::Production);
     send_all(&mut test, "k@0 k@0 k@0");
     assert_eq!((rows(&mut test, OUT), test.counters().unwritten), ("k=1 k=3".into(), 1));
 }
@@ -119,13 +119,13 @@ fn unserializable_result_goes_to_the_production_handler_and_keeps_state() {
 #[test]
 fn no_handler_can_skip_a_record_for_an_outage() {
     let down = Format::new(|_, _: &i64, _| Ok(()), |_, _| Err(Unavailable::new("the registry is down").into()));
-    let mut test = resuming(|app| app.stream(IN.value_format(down)).to(OUT), Stage::Deserialization);
+    let mut test = driver_skipping_errors(|app| app.stream(IN.value_format(down)).to(OUT), Stage::Deserialization);
     assert_eq!(test.pipe("in", record(b"", 0)), Err(StreamsError::Unavailable("the registry is down".into())));
 }
 
 #[test]
 fn a_full_buffer_stops_the_application_whatever_the_handler_says() {
-    let mut test = resuming(|app| app.table(IN).suppress("held", 1.hour(), Buffer::unbounded().max_records(1)).to(OUT), Stage::Processing);
+    let mut test = driver_skipping_errors(|app| app.table(IN).suppress("held", 1.hour(), Buffer::unbounded().max_records(1)).to(OUT), Stage::Processing);
     test.send(IN, "other", 1);
     assert!(test.pipe("in", record(&[0; 8], 0)).unwrap_err().to_string().contains("held-store is over its limit"));
 }
@@ -138,7 +138,7 @@ fn the_largest_timestamps_and_durations_overflow_nowhere() {
             groups.window(Tumbling::of(length).grace(length)).count("a").when_closed();
             groups.window(Sliding::of(length).grace(length)).count("b").suppress_until_closed("c", Buffer::unbounded());
             groups.sessions(Sessions::with_gap(length).grace(length)).count("d").when_closed();
-            input.in_order("e", length).outer_join_within("f", &input, Within::of(length).grace(length), pair);
+            input.in_order("e", length).outer_join_within("f", &input, Within::of(length).grace(length), format_pair);
             input.to_table(Store::named("g").versioned(length));
         });
         send_all(&mut test, &format!("k@0 k@{0} k@{1} k@{0} k@1", i64::MAX, i64::MAX - 1));
@@ -165,7 +165,7 @@ fn a_topology_that_cannot_run_is_refused_with_the_reason() {
         (|app| drop(app.stream(IN).map(|_| Row).to_table("rows")), "the store rows needs a format"),
         (|app| drop(app.stream(WINDOWS)), "Topic::windowed"),
         (|app| drop(app.stream(IN).group_by_key().window(Tumbling::of(0.millis())).count("c")), "a size of at least 1 ms"),
-        (|app| drop(app.stream(IN).group_by_key().window(tens()).count(Store::named("c").retention(14.millis()))), "need 15 ms"),
+        (|app| drop(app.stream(IN).group_by_key().window(ten_ms_windows()).count(Store::named("c").retention(14.millis()))), "need 15 ms"),
         (|app| drop((app.stream(IN), app.store::<String, i64>("idle"))), "no processor uses the store"),
     ];
     for (topology, reason) in cases {

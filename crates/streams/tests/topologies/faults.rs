@@ -1,11 +1,11 @@
-//! Bugs of Kafka Streams 4.3. `as_java` reproduces them, and the oracle checks that against Java.
+//! Bugs of Kafka Streams 4.3. `java_compatible_driver` reproduces them, and the oracle checks that against Java.
 
 use super::*;
 
 /// Checks our result, and the one in Java's mode.
 fn check(topology: impl Fn(&Topology), run: impl Fn(&mut TestDriver) -> String, ours: &str, javas: &str) {
     assert_eq!(run(&mut TestDriver::new(&topology)), ours);
-    assert_eq!(run(&mut as_java(&topology)), javas);
+    assert_eq!(run(&mut java_compatible_driver(&topology)), javas);
 }
 
 fn windows_after(records: &str) -> impl Fn(&mut TestDriver) -> String {
@@ -22,7 +22,7 @@ fn a_final_result_is_not_lost_when_time_jumps() {
 
 #[test]
 fn a_restart_opens_no_closed_window() {
-    let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(tens()).count("counts").to(WINDOWS));
+    let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(ten_ms_windows()).count("counts").to(WINDOWS));
     send_all(&mut test, "k@1 j@16 k@2");
     test.crash_and_restore();
     send_all(&mut test, "k@3");
@@ -33,7 +33,7 @@ fn a_restart_opens_no_closed_window() {
 fn two_views_of_one_table_join_into_one_row() {
     let mut test = TestDriver::new(|app| {
         let table = app.table(IN);
-        let joined = table.map(|value| value + 1).join("join", &table.map(|value| value * 10), |a, b| pair(Some(a), Some(b)));
+        let joined = table.map(|value| value + 1).join("join", &table.map(|value| value * 10), |a, b| format_pair(Some(a), Some(b)));
         joined.to(TEXTS);
         joined.group_by(|_| "all".to_owned()).count("rows").to(OUT);
     });
@@ -82,9 +82,9 @@ fn a_sliding_window_is_suppressed_until_its_last_millisecond() {
 }
 
 #[test]
-fn an_unmatched_record_comes_as_soon_as_it_is_due() {
+fn unmatched_join_record_is_emitted_when_its_window_closes() {
     let topology = |app: &Topology| {
-        app.stream(IN).left_join_within("join", &app.stream(OTHER), Within::of(10.millis()), |a, b| pair(Some(a), b)).to(TEXTS);
+        app.stream(IN).left_join_within("join", &app.stream(OTHER), Within::of(10.millis()), |a, b| format_pair(Some(a), b)).to(TEXTS);
     };
     let run = |test: &mut TestDriver| {
         send_all(test, "a@0 b@5 c@9 d@11 e@16");
@@ -107,5 +107,5 @@ fn a_foreign_key_that_moves_to_a_missing_row_deletes_the_result() {
         test.send(IN, "k", 21);
         rows(&mut test, OUT)
     };
-    assert_eq!((run(TestDriver::new(topology)), run(as_java(topology))), ("k=110 k=-".into(), "k=110".into()));
+    assert_eq!((run(TestDriver::new(topology)), run(java_compatible_driver(topology))), ("k=110 k=-".into(), "k=110".into()));
 }

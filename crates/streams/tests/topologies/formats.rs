@@ -10,7 +10,7 @@ use ottla_streams::{Data, RawRecord};
 use super::*;
 
 #[test]
-fn a_key_of_two_fields_with_a_sum_and_a_count_needs_no_struct() {
+fn tuples_work_as_keys_and_aggregates() {
     const MEANS: Topic<(String, bool), (f64, usize)> = Topic::new("means");
     let mut test = TestDriver::new(|app| {
         let groups = app.stream(IN).key_by_with_key(|key, value| (key, value % 2 == 0)).group_by_key();
@@ -51,7 +51,7 @@ fn reading_json_into_a_bare_list_suggests_as_json() {
     test.pipe("in", json()).unwrap();
     assert_eq!(test.records("out")[0].value.as_deref(), Some(&br#"[2,"ab"]"#[..]));
     let mut test = TestDriver::new(|app| drop(app.stream(Topic::<(), Vec<String>>::new("in"))));
-    assert_says(test.pipe("in", json()), "wrap the type in AsJson");
+    assert_error_contains(test.pipe("in", json()), "wrap the type in AsJson");
 }
 
 /// Checks queries and scans of every range between `bounds` against a filter of the sorted `keys`.
@@ -106,7 +106,7 @@ fn a_key_whose_json_has_a_random_order_is_refused() {
     fn counted<K: Data + Default>() -> Result<(), StreamsError> {
         Topology::describe("app", |app| drop(app.stream(IN).group_by(|_| K::default()).count("counts"))).map(drop)
     }
-    assert_says(counted::<AsJson<HashMap<String, i64>>>(), "use a BTreeMap");
-    assert_says(counted::<(i64, AsJson<(Vec<u8>, HashSet<i64>)>)>(), "use a BTreeMap");
+    assert_error_contains(counted::<AsJson<HashMap<String, i64>>>(), "use a BTreeMap");
+    assert_error_contains(counted::<(i64, AsJson<(Vec<u8>, HashSet<i64>)>)>(), "use a BTreeMap");
     assert_eq!(counted::<(AsJson<Vec<i64>>, HashSet<i64>)>(), Ok(()));
 }

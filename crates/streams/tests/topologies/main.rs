@@ -19,7 +19,7 @@ const OUT: Topic<String, i64> = Topic::new("out");
 const TEXTS: Topic<String, String> = Topic::new("texts");
 const WINDOWS: Topic<Windowed<String>, i64> = Topic::new("windows");
 
-fn as_java(topology: impl FnOnce(&Topology)) -> TestDriver {
+fn java_compatible_driver(topology: impl FnOnce(&Topology)) -> TestDriver {
     TestDriver::new(topology).property("emit.final.compat", "in_memory")
 }
 
@@ -45,20 +45,20 @@ fn rows<V: ottla_streams::Data + ToString>(test: &mut TestDriver, topic: Topic<S
 }
 
 #[track_caller]
-fn assert_says(outcome: Result<(), StreamsError>, words: &str) {
+fn assert_error_contains(outcome: Result<(), StreamsError>, words: &str) {
     let error = outcome.unwrap_err().to_string();
     assert!(error.contains(words), "{error:?} does not say {words:?}");
 }
 
-fn pair(left: Option<&i64>, right: Option<&i64>) -> String {
+fn format_pair(left: Option<&i64>, right: Option<&i64>) -> String {
     [left, right].map(|side| side.map_or("null".into(), i64::to_string)).join("+")
 }
 
 /// Windows of 10 ms with 5 ms of grace.
-fn tens() -> ottla_streams::TimeWindows {
+fn ten_ms_windows() -> ottla_streams::TimeWindows {
     Tumbling::of(10.millis()).grace(5.millis())
 }
 
 fn final_counts(app: &Topology) {
-    app.stream(IN).group_by_key().window(tens()).count("counts").when_closed().to(WINDOWS);
+    app.stream(IN).group_by_key().window(ten_ms_windows()).count("counts").when_closed().to(WINDOWS);
 }

@@ -26,7 +26,7 @@ fn a_stream_that_is_merged_with_itself_gives_each_record_once() {
 
 #[test]
 fn a_window_goes_to_the_partition_of_its_key() {
-    let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(tens()).count("counts").to(WINDOWS)).partitions(7);
+    let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(ten_ms_windows()).count("counts").to(WINDOWS)).partitions(7);
     send_all(&mut test, "a@1 b@11 a@21 c@31 b@41");
     let partitions = |topic| test.records(topic).iter().map(|record| record.partition).collect::<Vec<_>>();
     assert_eq!(partitions("windows"), partitions("in"));
@@ -168,7 +168,7 @@ fn idle_time_releases_suppressed_rows_and_unmatched_records() {
     let mut test = TestDriver::new(|app| {
         app.table(OTHER).suppress("held", 2.seconds(), Buffer::unbounded().release_after_idle(1.second())).to(OUT);
         let within = Within::of(2.seconds()).close_after_idle(1.second());
-        app.stream(IN).left_join_within("join", &app.stream(Topic::new("none")), within, |a, b| pair(Some(a), b)).to(TEXTS);
+        app.stream(IN).left_join_within("join", &app.stream(Topic::new("none")), within, |a, b| format_pair(Some(a), b)).to(TEXTS);
     });
     test.send(OTHER, "k", 1);
     test.send(IN, "k", 2);
@@ -217,7 +217,7 @@ fn queries_find_keys_ranges_windows_and_sessions() {
     let mut test = TestDriver::new(|app| {
         let groups = app.stream(IN).group_by_key();
         groups.count("counts");
-        groups.window(tens()).count(Store::named("windows").retention(30.millis()));
+        groups.window(ten_ms_windows()).count(Store::named("windows").retention(30.millis()));
         groups.sessions(Sessions::with_gap(10.millis())).count(Store::named("sessions").retention(1.hour()));
     });
     send_all(&mut test, "a@1 b@11 ab@12 a@15 a@22 a@35");

@@ -13,7 +13,7 @@ fn a_final_result_comes_with_a_later_record_or_after_idle_time() {
     send_all(&mut test, "j@15");
     assert_eq!(windows(&mut test), "k[0,10]=2");
 
-    let idle = tens().close_after_idle(1.second());
+    let idle = ten_ms_windows().close_after_idle(1.second());
     let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(idle).count("counts").when_closed().to(WINDOWS));
     send_all(&mut test, "k@1 k@2");
     test.advance_clock(999.millis());
@@ -28,7 +28,7 @@ fn a_final_result_comes_with_a_later_record_or_after_idle_time() {
 
 #[test]
 fn records_made_late_by_a_future_timestamp_are_counted_kept_and_logged() {
-    let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(tens()).late_to(OUT).count("counts").to(WINDOWS));
+    let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(ten_ms_windows()).late_to(OUT).count("counts").to(WINDOWS));
     send_all(&mut test, "k@1 j@1000000 k@2 k@12");
     assert_eq!(windows(&mut test), "k[0,10]=1 j[1000000,1000010]=1");
     assert_eq!(test.read(OUT), [("k".into(), Some(1), 2), ("k".into(), Some(1), 12)]);
@@ -41,7 +41,7 @@ fn records_made_late_by_a_future_timestamp_are_counted_kept_and_logged() {
 fn only_an_eager_left_join_gives_null_before_the_match() {
     for (within, expected) in [(Within::of(10.millis()).eager(), "k=1+null k=1+2"), (Within::of(10.millis()), "k=1+2")] {
         let mut test =
-            TestDriver::new(|app| app.stream(IN).left_join_within("join", &app.stream(OTHER), within, |a, b| pair(Some(a), b)).to(TEXTS));
+            TestDriver::new(|app| app.stream(IN).left_join_within("join", &app.stream(OTHER), within, |a, b| format_pair(Some(a), b)).to(TEXTS));
         test.send_at(IN, "k", 1, 0);
         test.send_at(OTHER, "k", 2, 2);
         test.send_at(OTHER, "j", 3, 100);
@@ -55,8 +55,8 @@ fn a_null_foreign_key_leaves_no_old_row() {
         let mut test = TestDriver::new(|app| {
             let (orders, users, user) = (app.table(IN), app.table(OTHER), |order: &i64| (*order > 0).then(|| "u".to_owned()));
             let joined = match left {
-                true => orders.left_join_by("join", &users, user, |a, b| pair(Some(a), b)),
-                false => orders.join_by("join", &users, user, |a, b| pair(Some(a), Some(b))),
+                true => orders.left_join_by("join", &users, user, |a, b| format_pair(Some(a), b)),
+                false => orders.join_by("join", &users, user, |a, b| format_pair(Some(a), Some(b))),
             };
             joined.to(TEXTS);
         })
@@ -71,7 +71,7 @@ fn a_null_foreign_key_leaves_no_old_row() {
 }
 
 #[test]
-fn a_sum_does_not_dip_on_an_update() {
+fn table_update_emits_no_intermediate_sum() {
     let mut test = TestDriver::new(|app| {
         app.table(IN).group_by(|_| "all".to_owned()).fold("sum", 0, |sum, value| *sum += value, |sum, value| *sum -= value).to(OUT);
     });

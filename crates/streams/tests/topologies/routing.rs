@@ -4,7 +4,7 @@ use ottla_streams::RawRecord;
 
 use super::*;
 
-fn refusal(topology: impl FnOnce(&Topology)) -> Result<(), StreamsError> {
+fn try_build(topology: impl FnOnce(&Topology)) -> Result<(), StreamsError> {
     Topology::describe("test", topology).map(drop)
 }
 
@@ -12,14 +12,14 @@ fn partitions(test: &TestDriver, topic: &str) -> Vec<i32> {
     test.records(topic).iter().filter_map(|record| record.partition).collect()
 }
 
-fn by_length() -> Partitioner<String> {
+fn key_length_partitioner() -> Partitioner<String> {
     Partitioner::new(|key: &String| key.len() as u32)
 }
 
 #[test]
 fn a_record_goes_to_its_topic_with_that_topics_format_and_partitioner() {
     let decimal = Format::new(|_, value: &i64, out| value.to_string().encode(out), |_, bytes| Ok(String::decode(bytes)?.parse()?));
-    let large = Topic::new("large").value_format(decimal).partitioner(&by_length());
+    let large = Topic::new("large").value_format(decimal).partitioner(&key_length_partitioner());
     let mut test = TestDriver::new(|app| {
         app.stream(IN).route(move |value| if *value > 9 { large.clone() } else { OUT });
         app.stream(IN).route_with_context(|key, _, record| Ok(Topic::named(format!("{}-{key}", record.topic()))));
@@ -35,7 +35,7 @@ fn a_record_goes_to_its_topic_with_that_topics_format_and_partitioner() {
 #[test]
 fn routed_windowed_record_is_partitioned_by_its_inner_key() {
     let mut test = TestDriver::new(|app| {
-        let counts = app.stream(IN).group_by_key().window(tens()).count("counts");
+        let counts = app.stream(IN).group_by_key().window(ten_ms_windows()).count("counts");
         counts.changes().route(|_| Topic::new("routed"));
     })
     .partitions(7);
@@ -50,7 +50,7 @@ fn routing_to_a_forbidden_topic_calls_the_production_handler() {
     };
     for (name, words) in [("a b", "Topic name is invalid"), ("test-again-repartition", "internal topic"), ("texts-2", "a pattern")] {
         let record = || RawRecord::new(Some("k".into()), Some(name.into()), 0);
-        assert_says(TestDriver::new(topology).pipe("texts", record()), words);
+        assert_error_contains(TestDriver::new(topology).pipe("texts", record()), words);
         let mut test = TestDriver::new(topology).on_error(Stage::Production, |_| Response::Resume);
         assert_eq!((test.pipe("texts", record()), test.counters().unwritten), (Ok(()), 1));
     }
@@ -72,26 +72,26 @@ fn pattern_aggregates_across_topics_with_different_partition_counts() {
     test.send(IN, "a", 1);
     assert_eq!(Vec::from_iter(test.latest(OUT).into_values()), [4, 3, 3]);
     assert_eq!(Vec::from_iter(test.latest(TEXTS).into_values()), ["in", "in-late", "in-late"]);
-    assert_says(test.pipe("not-in", RawRecord::default()), "does not read the topic not-in");
+    assert_error_contains(test.pipe("not-in", RawRecord::default()), "does not read the topic not-in");
 }
 
 #[test]
 fn a_pattern_that_cannot_work_is_refused() {
     let pattern = |expression| Topic::<String, i64>::pattern(expression);
-    assert_says(refusal(|app| drop(app.stream(pattern("[")))), "not a regular expression");
-    assert_says(refusal(|app| app.stream(pattern("o.*")).to(OUT)), "/o.*/ matches out, which the application writes");
-    assert_says(refusal(|app| drop(app.stream(pattern("i.*")).merge(&app.stream(IN)))), "reads by its name");
-    assert_says(refusal(|app| drop(app.table(pattern("i.*")))), "only a stream can read");
-    assert_says(refusal(|app| app.stream(IN).to(pattern("o.*"))), "only a stream can read");
-    assert_says(refusal(|app| drop(app.stream(pattern("i.*")).assume_partitioned().to_table("rows"))), "repartition first");
+    assert_error_contains(try_build(|app| drop(app.stream(pattern("[")))), "not a regular expression");
+    assert_error_contains(try_build(|app| app.stream(pattern("o.*")).to(OUT)), "/o.*/ matches out, which the application writes");
+    assert_error_contains(try_build(|app| drop(app.stream(pattern("i.*")).merge(&app.stream(IN)))), "reads by its name");
+    assert_error_contains(try_build(|app| drop(app.table(pattern("i.*")))), "only a stream can read");
+    assert_error_contains(try_build(|app| app.stream(IN).to(pattern("o.*"))), "only a stream can read");
+    assert_error_contains(try_build(|app| drop(app.stream(pattern("i.*")).assume_partitioned().to_table("rows"))), "repartition first");
     let mut test = TestDriver::new(|app| drop(app.stream(pattern("i.*")).merge(&app.stream(pattern(".*n")))));
-    assert_says(test.pipe("in", RawRecord::default()), "both match in");
+    assert_error_contains(test.pipe("in", RawRecord::default()), "both match in");
 }
 
 #[test]
 fn a_partitioner_places_records_and_tombstones() {
     let mut test = TestDriver::new(|app| {
-        app.table(IN).to(OUT.partitioner(&by_length()));
+        app.table(IN).to(OUT.partitioner(&key_length_partitioner()));
         app.stream(IN).to_partition(OTHER, |value| *value as u32);
     })
     .partitions(4);
@@ -103,7 +103,7 @@ fn a_partitioner_places_records_and_tombstones() {
 
 #[test]
 fn a_join_finds_the_rows_that_a_partitioner_has_placed() {
-    let partitioner = by_length();
+    let partitioner = key_length_partitioner();
     let mut test = TestDriver::new(|app| {
         let placed = app.stream(IN).repartition_by("placed", &partitioner, None);
         placed.join("join", &app.table(OTHER.partitioner(&partitioner)), |left, right| left + right).to(OUT);
@@ -120,15 +120,15 @@ fn a_join_finds_the_rows_that_a_partitioner_has_placed() {
 
 #[test]
 fn topics_with_different_partitioners_share_no_state() {
-    let placed = || OTHER.partitioner(&by_length());
+    let placed = || OTHER.partitioner(&key_length_partitioner());
     let refusals = [
-        refusal(|app| drop(app.stream(IN).join("join", &app.table(placed()), |_, _| 0))),
-        refusal(|app| drop(app.stream(IN).key_by(i64::to_string).join("join", &app.table(placed()), |_, _| 0))),
-        refusal(|app| drop(app.stream(IN).repartition_by("other", &by_length(), None).join("join", &app.table(placed()), |_, _| 0))),
-        refusal(|app| drop(app.table(IN).join_by("join", &app.table(placed()), |value| Some(value.to_string()), |_, _| 0))),
-        refusal(|app| drop(app.stream(IN).merge(&app.stream(placed())).group_by_key().count("counts"))),
-        refusal(|app| drop((app.stream(OTHER), app.stream(placed())))),
+        try_build(|app| drop(app.stream(IN).join("join", &app.table(placed()), |_, _| 0))),
+        try_build(|app| drop(app.stream(IN).key_by(i64::to_string).join("join", &app.table(placed()), |_, _| 0))),
+        try_build(|app| drop(app.stream(IN).repartition_by("other", &key_length_partitioner(), None).join("join", &app.table(placed()), |_, _| 0))),
+        try_build(|app| drop(app.table(IN).join_by("join", &app.table(placed()), |value| Some(value.to_string()), |_, _| 0))),
+        try_build(|app| drop(app.stream(IN).merge(&app.stream(placed())).group_by_key().count("counts"))),
+        try_build(|app| drop((app.stream(OTHER), app.stream(placed())))),
     ];
-    refusals.into_iter().for_each(|refusal| assert_says(refusal, "different partitioners"));
-    assert_eq!(refusal(|app| drop(app.stream(IN).merge(&app.stream(placed())).repartition("same").to_table("rows"))), Ok(()));
+    refusals.into_iter().for_each(|refusal| assert_error_contains(refusal, "different partitioners"));
+    assert_eq!(try_build(|app| drop(app.stream(IN).merge(&app.stream(placed())).repartition("same").to_table("rows"))), Ok(()));
 }

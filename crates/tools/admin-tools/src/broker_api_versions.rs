@@ -10,7 +10,7 @@ use std::io::Write;
 
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args};
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, Table, TableCell, Tone, number, paint, print_json, text};
 use ottla_cli::session::Session;
@@ -48,7 +48,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// One API: the versions that a broker accepts, and the one that these tools can use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Api {
+struct ApiSupport {
     key: i16,
     name: &'static str,
     /// `None` if the broker does not accept the request.
@@ -63,7 +63,7 @@ struct Api {
 
 /// Returns the name of an API and the versions that these tools know, or with `compat` those that
 /// the tools of Kafka 4.3 know.
-fn known(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
+fn lookup_api(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
     let api = api_key::Api::from_code(key)?;
     let mut versions = api.all_versions();
     if compat {
@@ -78,13 +78,13 @@ fn known(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
     Some((api.name(), versions))
 }
 
-impl Api {
-    fn new(key: i16, theirs: Option<VersionRange>, compat: bool) -> Api {
-        let known = known(key, compat);
+impl ApiSupport {
+    fn new(key: i16, theirs: Option<VersionRange>, compat: bool) -> ApiSupport {
+        let known = lookup_api(key, compat);
         let usable = known
             .zip(theirs)
             .and_then(|((_, ours), theirs)| (ours.max >= theirs.min && theirs.max >= ours.min).then_some(ours.max.min(theirs.max)));
-        Api {
+        ApiSupport {
             key,
             name: known.map_or("UNKNOWN", |(name, _)| name),
             min_version: theirs.map(|theirs| theirs.min),
@@ -103,17 +103,17 @@ impl Api {
     }
 
     /// Returns Kafka's message for why no version is usable, or `None` for an unknown API.
-    fn unusable(&self) -> Option<&'static str> {
+    fn unusable_reason(&self) -> Option<&'static str> {
         let ours = self.known_version?;
         Some(if self.min_version.is_some_and(|min| ours < min) { "node too new" } else { "node too old" })
     }
 }
 
-impl std::fmt::Display for Api {
+impl std::fmt::Display for ApiSupport {
     /// Formats the request as Kafka's tool prints it.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}({}): {}", self.name, self.key, self.versions())?;
-        match (self.usable_version, self.unusable()) {
+        match (self.usable_version, self.unusable_reason()) {
             _ if self.min_version.is_none() => Ok(()),
             (Some(usable), _) => write!(f, " [usable: {usable}]"),
             (None, Some(reason)) => write!(f, " [unusable: {reason}]"),
@@ -123,12 +123,12 @@ impl std::fmt::Display for Api {
 }
 
 /// Returns the APIs that a broker supports, plus the client APIs that it lacks, ordered by key.
-fn apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<Api> {
+fn list_apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<ApiSupport> {
     let for_clients =
-        api_key::Api::all().filter(|api| api.on_broker_listener() && known(api.code(), compat).is_some()).map(|api| (api.code(), None));
+        api_key::Api::all().filter(|api| api.on_broker_listener() && lookup_api(api.code(), compat).is_some()).map(|api| (api.code(), None));
     let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect_map();
     all.extend(served.into_iter().map(|(key, versions)| (key, Some(versions))));
-    all.into_iter().map(|(key, versions)| Api::new(key, versions, compat)).collect()
+    all.into_iter().map(|(key, versions)| ApiSupport::new(key, versions, compat)).collect()
 }
 
 pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
@@ -137,9 +137,9 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
     for (id, answer) in session.with_progress("Asking the brokers", admin.describe_api_versions()).await {
         let Some(broker) = admin.cluster().metadata().brokers.get(&id).cloned() else { continue };
         match answer {
-            Ok(served) => answers.push((broker, apis(served, session.compat()))),
+            Ok(served) => answers.push((broker, list_apis(served, session.compat()))),
             Err(error) if session.compat() => {
-                writeln!(session.out, "{} -> ERROR: {}", node(&broker), java_exception::exception(&error))?;
+                writeln!(session.out, "{} -> ERROR: {}", format_node(&broker), java_exception::exception(&error))?;
             }
             Err(error) => {
                 exit = session.report(&Failure::new(format!("cannot query broker {id}: {error}")).caused_by(&error).into());
@@ -149,7 +149,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
     // Health checks run this tool, so a failure of this extra request must not fail it.
     if !session.compat()
         && !admin.cluster().is_of_controllers()
-        && let Ok(registered) = Registered::of(admin).await
+        && let Ok(registered) = RegisteredBrokers::fetch(admin).await
     {
         registered.warn_offline(session);
     }
@@ -157,7 +157,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
         Format::Plain => {
             for (broker, apis) in &answers {
                 let lines: Vec<String> = apis.iter().map(ToString::to_string).collect();
-                writeln!(session.out, "{} -> (\n\t{}\n)", node(broker), lines.join(",\n\t"))?;
+                writeln!(session.out, "{} -> (\n\t{}\n)", format_node(broker), lines.join(",\n\t"))?;
             }
         }
         Format::Json => {
@@ -165,7 +165,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
                 answers.iter().map(|(it, apis)| BrokerJson { id: it.id, node_id: it.id, host: &it.host, port: it.port, apis }).collect();
             print_json(session, &brokers)?;
         }
-        Format::Table => tables(session, answers)?,
+        Format::Table => print_tables(session, answers)?,
     }
     Ok(exit)
 }
@@ -177,18 +177,18 @@ struct BrokerJson<'a> {
     node_id: i32,
     host: &'a str,
     port: i32,
-    apis: &'a [Api],
+    apis: &'a [ApiSupport],
 }
 
 /// Formats a broker as Java prints a `Node`.
-fn node(broker: &Broker) -> String {
+fn format_node(broker: &Broker) -> String {
     let rack = broker.rack.as_deref().unwrap_or("null");
     format!("{}:{} (id: {} rack: {rack} isFenced: false)", broker.host, broker.port, broker.id)
 }
 
 /// Prints one table per set of brokers with identical APIs, so that differences stand out.
-fn tables(session: &mut Session, answers: Vec<(Broker, Vec<Api>)>) -> anyhow::Result<()> {
-    let mut alike: Vec<(Vec<Broker>, Vec<Api>)> = Vec::new();
+fn print_tables(session: &mut Session, answers: Vec<(Broker, Vec<ApiSupport>)>) -> anyhow::Result<()> {
+    let mut alike: Vec<(Vec<Broker>, Vec<ApiSupport>)> = Vec::new();
     for (broker, apis) in answers {
         match alike.iter_mut().find(|(_, known)| *known == apis) {
             Some((brokers, _)) => brokers.push(broker),
@@ -204,12 +204,12 @@ fn tables(session: &mut Session, answers: Vec<(Broker, Vec<Api>)>) -> anyhow::Re
         for api in apis {
             let usable = match (api.usable_version, api.min_version) {
                 (Some(usable), _) => TableCell::from(usable),
-                (None, Some(_)) => TableCell::toned(api.unusable().unwrap_or("-"), Tone::Warning),
+                (None, Some(_)) => TableCell::with_tone(api.unusable_reason().unwrap_or("-"), Tone::Warning),
                 (None, None) => TableCell::from("-"),
             };
             let versions = match api.min_version {
                 Some(_) => TableCell::from(api.versions()),
-                None => TableCell::toned("not served", Tone::Quiet),
+                None => TableCell::with_tone("not served", Tone::Quiet),
             };
             table.row([api.name.into(), api.key.into(), versions, usable]);
         }
@@ -224,12 +224,12 @@ mod tests {
 
     #[test]
     fn line_shows_broker_and_usable_versions() {
-        let line = |key, min, max| Api::new(key, Some(VersionRange::new(min, max)), false).to_string();
+        let line = |key, min, max| ApiSupport::new(key, Some(VersionRange::new(min, max)), false).to_string();
         assert_eq!(line(ApiKey::Metadata.code(), 0, 5), "Metadata(3): 0 to 5 [usable: 5]");
         assert_eq!(line(ApiKey::DeleteShareGroupState.code(), 0, 0), "DeleteShareGroupState(86): 0 [usable: 0]");
         assert_eq!(line(ApiKey::Metadata.code(), 90, 91), "Metadata(3): 90 to 91 [unusable: node too new]");
         assert_eq!(line(ApiKey::CreateAcls.code(), 0, 0), "CreateAcls(30): 0 [unusable: node too old]");
         assert_eq!(line(9999, 0, 3), "UNKNOWN(9999): 0 to 3");
-        assert_eq!(Api::new(ApiKey::Metadata.code(), None, false).to_string(), "Metadata(3): UNSUPPORTED");
+        assert_eq!(ApiSupport::new(ApiKey::Metadata.code(), None, false).to_string(), "Metadata(3): UNSUPPORTED");
     }
 }

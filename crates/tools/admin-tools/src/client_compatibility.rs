@@ -32,7 +32,7 @@ pub const TOOL: Tool = Tool { name: "kafka-client-compatibility", parser: Parser
 
 const NEW_TOPIC: &str = "newtopic";
 /// The size of a record that is larger than a fetch.
-const LARGE_RECORD: usize = 4096;
+const LARGE_RECORD_BYTES: usize = 4096;
 /// The time limit for reading both records, counted from the moment before they are sent.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -62,7 +62,7 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
-struct Request {
+struct CompatibilityTest {
     topic: String,
     nodes: Option<usize>,
     offsets_for_times: bool,
@@ -75,8 +75,8 @@ struct Request {
     consumer: ClientConfig,
 }
 
-impl Request {
-    fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+impl CompatibilityTest {
+    fn read(session: &mut Session, options: &Options) -> anyhow::Result<CompatibilityTest> {
         let mut required = ["topic", "bootstrap-server", "num-cluster-nodes"].into_iter().chain(FEATURES.map(|(name, _)| name));
         if let Some(missing) = required.find(|name| session.compat() && !options.has(name)) {
             return Err(Usage(format!("argument --{missing} is required")).into());
@@ -104,7 +104,7 @@ impl Request {
         };
         let idempotence: &[(&str, &str)] =
             if feature("idempotent-producer-supported", true)? { &[] } else { &[("enable.idempotence", "false")] };
-        Ok(Request {
+        Ok(CompatibilityTest {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             nodes: options.parsed("num-cluster-nodes")?,
             offsets_for_times: feature("offsets-for-times-supported", true)?,
@@ -120,7 +120,7 @@ impl Request {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let request = Request::read(session, options)?;
+    let request = CompatibilityTest::read(session, options)?;
     let tried = runtime()?.block_on(request.test(session));
     let failure = tried.err().map(|error| ottla_cli::exit::one_line(&error));
     match &failure {
@@ -132,7 +132,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Compares the outcome of a call with whether the brokers are expected to support it.
-fn compare<T>(feature: &str, supported: bool, outcome: Result<T, ClientError>) -> anyhow::Result<()> {
+fn check_support<T>(feature: &str, supported: bool, outcome: Result<T, ClientError>) -> anyhow::Result<()> {
     match (outcome, supported) {
         (Err(error), true) if error.is_unsupported_version() => {
             Err(Failure::new(format!("Expected {feature} to be supported, but it wasn't.")).into())
@@ -144,13 +144,13 @@ fn compare<T>(feature: &str, supported: bool, outcome: Result<T, ClientError>) -
     }
 }
 
-impl Request {
+impl CompatibilityTest {
     async fn test(&self, session: &Session) -> anyhow::Result<()> {
-        let admin = connect::reach::<Admin>(session, &self.admin).await?;
+        let admin = connect::connect_with_retry::<Admin>(session, &self.admin).await?;
         session.with_progress("Trying what clients do", self.test_admin(&admin, session.wait_limit())).await?;
         let (began, began_ms) = (Instant::now(), SystemClock::new().now_ms());
         let small = began_ms.to_be_bytes().to_vec();
-        let large: Vec<u8> = (0..LARGE_RECORD as i64).step_by(8).flat_map(|at| (began_ms + at).to_be_bytes()).collect();
+        let large: Vec<u8> = (0..LARGE_RECORD_BYTES as i64).step_by(8).flat_map(|at| (began_ms + at).to_be_bytes()).collect();
         self.produce(session, [&small, &large]).await?;
         self.consume(session, [&small, &large], began, began_ms).await
     }
@@ -180,10 +180,10 @@ impl Request {
         if configs.as_ref().is_ok_and(Vec::is_empty) {
             return Err(Failure::new("Expected to see config entries, but got zero entries").into());
         }
-        compare("describeConfigsSupported", self.describe_configs, configs)?;
+        check_support("describeConfigsSupported", self.describe_configs, configs)?;
         let topic = NewTopic { name: NEW_TOPIC.to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
         let created = admin.create_topics(&[topic], false).await.remove(NEW_TOPIC).context("the response does not include the new topic")?;
-        compare("createTopics", self.create_topics, created)?;
+        check_support("createTopics", self.create_topics, created)?;
         while self.create_topics && !admin.list_topics().await?.iter().any(|topic| topic.name == NEW_TOPIC) {
             sleep(RETRY_DELAY).await;
         }
@@ -203,11 +203,11 @@ impl Request {
             ErrorCode::None | ErrorCode::SecurityDisabled => Ok(()),
             code => Err(code.into()),
         });
-        compare("describeAclsSupported", self.describe_acls, acls)
+        check_support("describeAclsSupported", self.describe_acls, acls)
     }
 
     async fn produce(&self, session: &Session, values: [&[u8]; 2]) -> anyhow::Result<()> {
-        let producer = connect::reach::<Producer>(session, &self.producer).await?;
+        let producer = connect::connect_with_retry::<Producer>(session, &self.producer).await?;
         for value in values {
             let record = ProducerRecord { topic: &self.topic, value: Some(value), ..Default::default() };
             producer.send(record).await?.wait().await?;
@@ -217,25 +217,25 @@ impl Request {
     }
 
     async fn consume(&self, session: &Session, values: [&[u8]; 2], began: Instant, began_ms: i64) -> anyhow::Result<()> {
-        let consumer = connect::reach::<Consumer>(session, &self.consumer).await.map_err(connect::unwrapped)?;
-        let topic = consumer.partitions_for(&self.topic).await.map_err(connect::unwrapped)?;
+        let consumer = connect::connect_with_retry::<Consumer>(session, &self.consumer).await.map_err(connect::unwrap_client_error)?;
+        let topic = consumer.partitions_for(&self.topic).await.map_err(connect::unwrap_client_error)?;
         let partitions: Vec<TopicPartition> =
             topic.partitions.iter().map(|partition| TopicPartition::new(self.topic.clone(), partition.partition)).collect();
         let all = |place: OffsetSpec| partitions.iter().map(|partition| (partition.clone(), place)).collect_map();
         let offsets = consumer.available_offsets(&all(OffsetSpec::Timestamp(began_ms)), READ_TIMEOUT).await;
-        compare("offsetsForTimes", self.offsets_for_times, offsets.into_values().collect::<Result<Vec<_>, _>>())?;
+        check_support("offsetsForTimes", self.offsets_for_times, offsets.into_values().collect::<Result<Vec<_>, _>>())?;
         for place in [OffsetSpec::Earliest, OffsetSpec::Latest] {
             consumer.available_offsets(&all(place), READ_TIMEOUT).await.into_values().collect::<Result<Vec<_>, _>>()?;
         }
         consumer.assign(partitions.iter().cloned());
-        consumer.seek_to_beginning(&partitions).map_err(connect::unwrapped)?;
+        consumer.seek_to_beginning(&partitions).map_err(connect::unwrap_client_error)?;
         let mut read = Vec::new();
         while read.len() < values.len() {
             if began.elapsed() > READ_TIMEOUT {
                 return Err(Failure::new(format!("Timed out after {} ms.", READ_TIMEOUT.as_millis())).into());
             }
             read.extend(
-                consumer.poll(Duration::from_millis(100)).await.map_err(connect::unwrapped)?.into_iter().map(|record| record.value),
+                consumer.poll(Duration::from_millis(100)).await.map_err(connect::unwrap_client_error)?.into_iter().map(|record| record.value),
             );
         }
         // The records may arrive in any order, because they may be in different partitions.

@@ -50,7 +50,7 @@ fn command() -> Command {
             value("metrics", "PREFIX,...", "Metric name prefixes")
                 .long_help("Metric name prefixes, such as 'org.apache.kafka.producer.', or '*' for all metrics"),
             value("match", "SELECTOR=REGEX,...", "Apply only to matching clients")
-                .long_help(format!("Apply only to clients that match all selectors. Valid selectors: {}", args::listed(SELECTORS, "and"))),
+                .long_help(format!("Apply only to clients that match all selectors. Valid selectors: {}", args::join_names(SELECTORS, "and"))),
             flag("dry-run", "Validate the change without applying it"),
         ])
         .after_help(
@@ -76,7 +76,7 @@ fn arg_error(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
 }
 
 /// Checks the combination of flags and returns the action.
-fn check(session: &Session, options: &Options) -> anyhow::Result<Action> {
+fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> {
     let actions = [("alter", Action::Alter), ("delete", Action::Delete), ("describe", Action::Describe), ("list", Action::List)];
     let mut given = actions.iter().filter(|(name, _)| options.has(name));
     let (Some(&(_, action)), None) = (given.next(), given.next()) else {
@@ -91,7 +91,7 @@ fn check(session: &Session, options: &Options) -> anyhow::Result<Action> {
     options.conflict("describe", &of_alter)?;
     options.conflict("list", &["name"])?;
     options.conflict("list", &of_alter)?;
-    options.only_with("dry-run", &["alter", "delete"])?;
+    options.require_used_with("dry-run", &["alter", "delete"])?;
     match action {
         Action::Alter if options.has("name") == options.has("generate-name") => {
             let text = "One of --name or --generate-name must be specified with --alter.";
@@ -105,7 +105,7 @@ fn check(session: &Session, options: &Options) -> anyhow::Result<Action> {
 }
 
 /// Splits a flag's value at commas. Repeated commas count as one, as in Kafka's parser.
-fn items<'a>(options: &'a Options, name: &str) -> Option<Vec<&'a str>> {
+fn split_list_flag<'a>(options: &'a Options, name: &str) -> Option<Vec<&'a str>> {
     let items = |text: &'a str| {
         let items: Vec<&str> = text.split(',').filter(|item| !item.is_empty()).collect();
         if items.is_empty() { vec![text] } else { items }
@@ -114,7 +114,7 @@ fn items<'a>(options: &'a Options, name: &str) -> Option<Vec<&'a str>> {
 }
 
 /// Returns the configs to set. An empty value removes a config.
-fn changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMap<&'static str, String>> {
+fn parse_changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMap<&'static str, String>> {
     let mut changes = BTreeMap::new();
     if let Some(interval) = options.value("interval")? {
         let is_number = interval.is_empty() || interval.parse::<i32>().is_ok();
@@ -132,7 +132,7 @@ fn changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMap<&'st
         };
         changes.insert("interval.ms", interval);
     }
-    if let Some(selectors) = items(options, "match") {
+    if let Some(selectors) = split_list_flag(options, "match") {
         let mut names = selectors.iter().filter_map(|selector| Some(selector.split_once('=')?.0.trim()));
         if let Some(unknown) = names.find(|name| !session.compat() && !SELECTORS.contains(name))
             && let Some(near) = suggest::closest(unknown, SELECTORS)
@@ -141,15 +141,15 @@ fn changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMap<&'st
         }
         changes.insert("match", selectors.join(","));
     }
-    if let Some(metrics) = items(options, "metrics") {
+    if let Some(metrics) = split_list_flag(options, "metrics") {
         changes.insert("metrics", metrics.join(","));
     }
     Ok(changes)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = check(session, options)?;
-    let changes = changes(session, options)?;
+    let action = parse_action(session, options)?;
+    let changes = parse_changes(session, options)?;
     let config = match connect::admin_config(session, options, None) {
         // Kafka's tool prints only this message if it cannot read a file.
         Err(error) if session.compat() && error.downcast_ref().is_some_and(|it| matches!(it, connect::ConnectError::File { .. })) => {
@@ -179,7 +179,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Returns the message of the exception that Kafka's tool would have caught.
 fn kafka_message(error: anyhow::Error) -> String {
     match error.downcast_ref::<ClientError>() {
-        _ if connect::is_unresolvable(&error) => connect::NO_ADMIN_CLIENT.to_owned(),
+        _ if connect::is_unresolvable(&error) => connect::ADMIN_CREATION_ERROR.to_owned(),
         Some(ClientError::Api(error)) => error.message().to_owned(),
         // Kafka's tool times out before its client does, with an exception that has no message.
         Some(_) => "null".to_owned(),
@@ -192,7 +192,7 @@ fn subscription(name: &str) -> ConfigResource {
 }
 
 /// Returns the names of all subscriptions, sorted.
-async fn names(session: &Session, admin: &Admin) -> Result<Vec<String>, ClientError> {
+async fn list_names(session: &Session, admin: &Admin) -> Result<Vec<String>, ClientError> {
     let listing = admin.list_config_resources(ConfigResourceType::ClientMetrics);
     let mut names: Vec<String> = session.with_progress("Listing", listing).await?.into_iter().map(|resource| resource.name).collect();
     names.shared_sort();
@@ -202,16 +202,16 @@ async fn names(session: &Session, admin: &Admin) -> Result<Vec<String>, ClientEr
 async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     if session.format() == Format::Plain {
         // Kafka's tool prints an empty line if there is no subscription.
-        let names = names(session, admin).await?;
+        let names = list_names(session, admin).await?;
         writeln!(session.out, "{}", names.join("\n"))?;
         return Ok(Exit::SUCCESS);
     }
-    let names = names(session, admin).await?;
+    let names = list_names(session, admin).await?;
     show(session, &names, admin).await
 }
 
 async fn describe(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
-    let all = names(session, admin).await?;
+    let all = list_names(session, admin).await?;
     let chosen = match options.value("name")? {
         None => all,
         Some(name) if all.iter().any(|known| known == name) => vec![name.to_owned()],
@@ -219,12 +219,12 @@ async fn describe(session: &mut Session, options: &Options, admin: &Admin) -> an
             writeln!(session.out, "The client metric resource {name} doesn't exist and doesn't have dynamic config.")?;
             return Ok(Exit::SUCCESS);
         }
-        Some(name) => return Err(does_not_exist(name, &all).into()),
+        Some(name) => return Err(not_found_error(name, &all).into()),
     };
     show(session, &chosen, admin).await
 }
 
-fn does_not_exist(name: &str, all: &[String]) -> Failure {
+fn not_found_error(name: &str, all: &[String]) -> Failure {
     let failure = Failure::new(format!("subscription '{name}' does not exist"));
     match suggest::closest(name, all.iter().map(String::as_str)) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")),
@@ -272,7 +272,7 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
     Ok(Exit::SUCCESS)
 }
 
-async fn change(
+async fn apply_changes(
     session: &mut Session,
     admin: &Admin,
     name: &str,
@@ -307,17 +307,17 @@ async fn alter(session: &mut Session, options: &Options, changes: &BTreeMap<&str
     let dry_run = options.has("dry-run");
     let texts = [format!("Altered client metrics config for {name}."), format!("The client metrics config for {name} can be altered.")];
     let document = json!({"name": name, "change": "altered", "dryRun": dry_run, "configs": changes});
-    change(session, admin, &name, ops.collect(), dry_run, texts, document).await
+    apply_changes(session, admin, &name, ops.collect(), dry_run, texts, document).await
 }
 
 async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let name = options.value("name")?.unwrap_or_default();
     let dry_run = options.has("dry-run");
     if !session.compat() {
-        let all = names(session, admin).await?;
+        let all = list_names(session, admin).await?;
         if !all.iter().any(|known| known == name) {
             // Only a warning, because cleanup scripts do not care whether the subscription existed.
-            session.warn(does_not_exist(name, &all));
+            session.warn(not_found_error(name, &all));
         } else if !dry_run && !session.confirm(&format!("Delete the subscription '{name}'?"), false)? {
             return Ok(Exit::FAILURE);
         }
@@ -331,5 +331,5 @@ async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyh
     });
     let texts = [format!("Deleted client metrics config for {name}."), format!("The client metrics config for {name} would be deleted.")];
     let document = json!({"name": name, "change": "deleted", "dryRun": dry_run});
-    change(session, admin, name, ops.collect(), dry_run, texts, document).await
+    apply_changes(session, admin, name, ops.collect(), dry_run, texts, document).await
 }

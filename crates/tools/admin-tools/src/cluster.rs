@@ -19,7 +19,7 @@ mod unregister_controller;
 use std::io::Write;
 
 use clap::Command;
-use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, former_command_config, value};
+use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, deprecated_config_arg, value};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
@@ -34,19 +34,19 @@ use serde_json::json;
 
 use super::broker_api_versions;
 use crate::moves::{self, guard};
-use plan::{Goal, Request};
+use plan::{ResizeKind, ResizeRequest};
 
 pub const TOOL: Tool = Tool { name: "kafka-cluster", parser: Parser::Argparse4jOrFail, command, run };
 
-const CONNECTION: [&str; 4] = ["bootstrap-server", "bootstrap-controller", "command-config", args::FORMER_COMMAND_CONFIG];
+const CONNECTION_FLAGS: [&str; 4] = ["bootstrap-server", "bootstrap-controller", "command-config", args::FORMER_COMMAND_CONFIG];
 
 /// The options of the commands that move replicas. Controllers do not describe topics or disks.
-const RESIZING: [&str; 7] = [CONNECTION[0], CONNECTION[2], CONNECTION[3], "id", "dry-run", "throttle", "disable-rack-aware"];
+const RESIZE_FLAGS: [&str; 7] = [CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run", "throttle", "disable-rack-aware"];
 
-const REBALANCING: [&str; 11] = [
-    CONNECTION[0],
-    CONNECTION[2],
-    CONNECTION[3],
+const REBALANCE_FLAGS: [&str; 11] = [
+    CONNECTION_FLAGS[0],
+    CONNECTION_FLAGS[2],
+    CONNECTION_FLAGS[3],
     "dry-run",
     "throttle",
     "disable-rack-aware",
@@ -60,26 +60,26 @@ const REBALANCING: [&str; 11] = [
 const COMMANDS: Commands = Commands {
     shared: &[],
     commands: &[
-        ToolCommand { name: "cluster-id", options: &CONNECTION },
+        ToolCommand { name: "cluster-id", options: &CONNECTION_FLAGS },
         ToolCommand {
             name: "unregister",
-            options: &[CONNECTION[0], CONNECTION[1], CONNECTION[2], CONNECTION[3], "id", "dry-run", "force"],
+            options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[1], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run", "force"],
         },
         ToolCommand {
             name: "list-endpoints",
-            options: &[CONNECTION[0], CONNECTION[1], CONNECTION[2], CONNECTION[3], "include-fenced-brokers"],
+            options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[1], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "include-fenced-brokers"],
         },
-        ToolCommand { name: "add-broker", options: &RESIZING },
-        ToolCommand { name: "drain", options: &RESIZING },
-        ToolCommand { name: "decommission", options: &RESIZING },
-        ToolCommand { name: "rebalance", options: &REBALANCING },
-        ToolCommand { name: "balancer", options: &CONNECTION },
-        ToolCommand { name: "scrub", options: &[CONNECTION[0], CONNECTION[2], CONNECTION[3], "id"] },
+        ToolCommand { name: "add-broker", options: &RESIZE_FLAGS },
+        ToolCommand { name: "drain", options: &RESIZE_FLAGS },
+        ToolCommand { name: "decommission", options: &RESIZE_FLAGS },
+        ToolCommand { name: "rebalance", options: &REBALANCE_FLAGS },
+        ToolCommand { name: "balancer", options: &CONNECTION_FLAGS },
+        ToolCommand { name: "scrub", options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id"] },
         ToolCommand {
             name: "unregister-controller",
-            options: &[CONNECTION[0], CONNECTION[1], CONNECTION[2], CONNECTION[3], "id", "dry-run"],
+            options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[1], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run"],
         },
-        ToolCommand { name: "api-versions", options: &CONNECTION },
+        ToolCommand { name: "api-versions", options: &CONNECTION_FLAGS },
     ],
 };
 
@@ -104,7 +104,7 @@ fn command() -> Command {
             flag("force", "Proceed even if the broker holds the last replica of a partition (unregister)"),
             flag("include-fenced-brokers", "Include fenced brokers (list-endpoints)"),
         ])
-        .args([server.alias("b"), bootstrap_controller().alias("C"), config.alias("c"), former_command_config("config")])
+        .args([server.alias("b"), bootstrap_controller().alias("C"), config.alias("c"), deprecated_config_arg("config")])
         .after_help(
             "Commands:\n  \
              cluster-id             Show the cluster ID\n  \
@@ -138,9 +138,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return Err(Usage(format!("invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')")).into());
     }
     let request = match command {
-        "add-broker" => Some(resize_request(options, Goal::Add)?),
-        "drain" => Some(resize_request(options, Goal::Drain)?),
-        "decommission" => Some(resize_request(options, Goal::Decommission)?),
+        "add-broker" => Some(resize_request(options, ResizeKind::Add)?),
+        "drain" => Some(resize_request(options, ResizeKind::Drain)?),
+        "decommission" => Some(resize_request(options, ResizeKind::Decommission)?),
         _ => None,
     };
     let rebalancing = (command == "rebalance").then(|| rebalance::Request::read(options)).transpose()?;
@@ -186,16 +186,16 @@ fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
 }
 
 /// Reads the options of a command that moves replicas.
-fn resize_request(options: &Options, goal: Goal) -> Result<Request, Usage> {
+fn resize_request(options: &Options, goal: ResizeKind) -> Result<ResizeRequest, Usage> {
     let ids = broker_ids(options)?;
     if ids.is_empty() {
         return Err(Usage::new("--id is missing"));
     }
-    let throttle = match moves::rate(options, "throttle")? {
+    let throttle = match moves::parse_rate(options, "throttle")? {
         Some(..=0) => return Err(Usage::new("--throttle must be above 0; omit it for no limit")),
         rate => rate.map(i64::unsigned_abs),
     };
-    Ok(Request { goal, ids, throttle, ignores_racks: options.has("disable-rack-aware"), is_dry_run: options.has("dry-run") })
+    Ok(ResizeRequest { goal, ids, throttle, ignores_racks: options.has("disable-rack-aware"), is_dry_run: options.has("dry-run") })
 }
 
 async fn cluster_id(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
@@ -210,7 +210,7 @@ async fn cluster_id(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit
 
 /// If a broker is too old for the request, prints the message of Kafka's tool on standard output
 /// and returns success, as that tool does.
-fn too_old(session: &mut Session, error: &ClientError, kafkas: &str) -> anyhow::Result<Option<Exit>> {
+fn report_unsupported(session: &mut Session, error: &ClientError, kafkas: &str) -> anyhow::Result<Option<Exit>> {
     if !session.compat() || !error.is_unsupported_version() {
         return Ok(None);
     }
@@ -234,19 +234,19 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
         } else {
             let placements = guard::placements(admin).await?;
             if let Err(failure) = guard::check_empty(&placements, id) {
-                if !is_forced && placements.iter().any(|it| it.depends_on(id)) {
+                if !is_forced && placements.iter().any(|it| it.is_last_in_sync(id)) {
                     let advice = format!("use 'decommission --id {id}' to move them first, or --force to unregister it anyway");
                     return Err(failure.advise(advice).into());
                 }
                 session.warn(failure);
             }
-            if guard::may_lack_topics(admin).await {
+            if guard::may_have_hidden_topics(admin).await {
                 session
                     .warn(format_args!("no permission to describe all topics, so broker {id} may hold the last replica of a hidden topic"));
             }
         }
         if dry_run {
-            return preview(session, id, registered.is_some(), broker, &state);
+            return preview_unregister(session, id, registered.is_some(), broker, &state);
         }
         if !session.confirm(&format!("Unregister broker {id}{state}?"), false)? {
             return Ok(Exit::FAILURE);
@@ -258,7 +258,7 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
         Ok(()) => {}
         Err(error) => {
             let kafkas = "The target cluster does not support the broker unregistration API.";
-            return match too_old(session, &error, kafkas)? {
+            return match report_unsupported(session, &error, kafkas)? {
                 Some(exit) => Ok(exit),
                 None if error.is(ErrorCode::BrokerIdNotRegistered) && !session.compat() => Err(Failure::new(error.to_string())
                     .caused_by(&error)
@@ -276,7 +276,7 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
 }
 
 /// Prints what `unregister` would do.
-fn preview(session: &mut Session, id: i32, is_known: bool, broker: Option<&DescribedBroker>, state: &str) -> anyhow::Result<Exit> {
+fn preview_unregister(session: &mut Session, id: i32, is_known: bool, broker: Option<&DescribedBroker>, state: &str) -> anyhow::Result<Exit> {
     if broker.is_none() && is_known {
         return Err(Failure::new(format!("broker {id} is not registered")).into());
     }
@@ -317,7 +317,7 @@ async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> a
     }
     let cluster = match admin.describe_cluster(fenced).await {
         Ok(cluster) => cluster,
-        Err(error) => return too_old(session, &error, &error.to_string())?.map_or_else(|| Err(error.into()), Ok),
+        Err(error) => return report_unsupported(session, &error, &error.to_string())?.map_or_else(|| Err(error.into()), Ok),
     };
     let of_controllers = admin.cluster().is_of_controllers();
     let endpoints = cluster.brokers.iter().map(|it| Endpoint {
@@ -331,7 +331,7 @@ async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> a
     });
     let endpoints: Vec<Endpoint<'_>> = endpoints.collect();
     match session.format() {
-        Format::Plain => session.out.write_all(plain(&endpoints).as_bytes())?,
+        Format::Plain => session.out.write_all(format_plain(&endpoints).as_bytes())?,
         Format::Json => print_json(session, &endpoints)?,
         Format::Table => table(&endpoints, of_controllers).print(session)?,
     }
@@ -340,7 +340,7 @@ async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> a
 
 /// Formats the columns as Kafka's tool does: the columns of hosts and racks are as wide as the
 /// longest value, even if the heading is wider.
-fn plain(endpoints: &[Endpoint<'_>]) -> String {
+fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
     let longest = |texts: &mut dyn Iterator<Item = &str>, none: usize| texts.map(|text| text.encode_utf16().count()).max().unwrap_or(none);
     let host_width = longest(&mut endpoints.iter().map(|it| it.host), 100);
     let rack_width = longest(&mut endpoints.iter().filter_map(|it| it.rack).filter(|rack| !rack.is_empty()), 10);
@@ -367,7 +367,7 @@ fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
     for it in endpoints {
         let mut row = vec![it.id.into(), it.host.into(), it.port.into(), it.rack.unwrap_or("-").into()];
         if let Some(state) = it.state {
-            row.push(TableCell::toned(state, if state == "fenced" { Tone::Warning } else { Tone::Good }));
+            row.push(TableCell::with_tone(state, if state == "fenced" { Tone::Warning } else { Tone::Good }));
         }
         table.row(row);
     }
@@ -383,14 +383,14 @@ mod tests {
         let broker =
             |id, host, rack| Endpoint { id, node_id: id, host, port: 9092, rack, state: Some("unfenced"), endpoint_type: "broker" };
         assert_eq!(
-            plain(&[broker(1, "a", None), broker(2, "bcdef", Some("r1"))]),
+            format_plain(&[broker(1, "a", None), broker(2, "bcdef", Some("r1"))]),
             "ID         HOST  PORT       RACK STATE      ENDPOINT_TYPE  \n\
              1          a     9092       null unfenced   broker         \n\
              2          bcdef 9092       r1 unfenced   broker         \n"
         );
         let controller = Endpoint { id: 3, node_id: 3, host: "c", port: 9093, rack: None, state: None, endpoint_type: "controller" };
         assert_eq!(
-            plain(&[controller]),
+            format_plain(&[controller]),
             "ID         HOST PORT       RACK       ENDPOINT_TYPE  \n3          c 9093       null       controller     \n"
         );
     }

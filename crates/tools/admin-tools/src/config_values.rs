@@ -12,7 +12,7 @@ pub fn values(entries: &[ConfigEntry]) -> Configs {
 }
 
 /// Returns the configs that are set on the topic itself.
-pub fn own_values(entries: &[ConfigEntry]) -> Configs {
+pub fn topic_overrides(entries: &[ConfigEntry]) -> Configs {
     let own = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
     own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
 }

@@ -3,12 +3,12 @@
 use indicatif::HumanCount;
 
 /// Returns `1 replica` or `2 replicas`.
-pub fn counted(count: usize, noun: &str) -> String {
+pub fn pluralize(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", plural_suffix(count == 1))
 }
 
 /// Returns `1 record` or `1,200 records`.
-pub fn counted_with_commas(count: u64, noun: &str) -> String {
+pub fn pluralize_with_commas(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", HumanCount(count), plural_suffix(count == 1))
 }
 

@@ -12,7 +12,7 @@ use crate::topic_owner::TopicOwner;
 
 /// Returns whether a new value lets the brokers delete records that they keep now. `old` is `None`
 /// if it is not known, and `new` if the value is removed.
-fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
+fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     let limit = |value: Option<&str>| value?.trim().parse::<i64>().ok().map(|limit| if limit < 0 { i64::MAX } else { limit });
     let is_on = |value: Option<&str>| value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let has = |list: Option<&str>, item: &str| list.is_some_and(|list| list.split(',').any(|it| it.trim() == item));
@@ -32,11 +32,11 @@ fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
 
 /// Returns the warning about a config's new value as a clause, if it may delete records. `old` is
 /// `None` if it is not known, and `new` if the value is removed.
-pub fn config_loss(name: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
+pub fn data_loss_warning(name: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
     // A value below one second probably lacks its unit.
     let count = new.and_then(|new| new.trim().parse::<u16>().ok()).filter(|count| name.ends_with(".ms") && (1..1000).contains(count));
     let unit = count.map(|count| format!("; {count} is in milliseconds, and {count}d would be in days")).unwrap_or_default();
-    deletes_more(name, old, new).then(|| format!("with the new {name} the brokers may delete records that they currently retain{unit}"))
+    may_delete_records(name, old, new).then(|| format!("with the new {name} the brokers may delete records that they currently retain{unit}"))
 }
 
 /// Returns whether this is a short command that can prompt the user.
@@ -48,7 +48,7 @@ pub(crate) fn can_prompt(session: &Session, options: &Options) -> bool {
 pub(crate) async fn warn_internal_topics(session: &mut Session, admin: &Admin, topics: &[String]) -> anyhow::Result<bool> {
     let mut has_warned = false;
     for topic in topics {
-        if let Some(keeper) = TopicOwner::of(admin, topic).await? {
+        if let Some(keeper) = TopicOwner::detect(admin, topic).await? {
             session.warn(keeper.warning(topic));
             has_warned = true;
         }
@@ -78,7 +78,7 @@ pub(crate) async fn confirm(
         // Removing an item from a list, such as `cleanup.policy`, deletes nothing.
         for change in changes.iter().filter(|change| change.type_ != AlterConfigOpType::Subtract) {
             let old = entries.iter().flatten().find(|entry| entry.name == change.name).and_then(|entry| entry.value.as_deref());
-            if let Some(loss) = config_loss(&change.name, old, change.value.as_deref()) {
+            if let Some(loss) = data_loss_warning(&change.name, old, change.value.as_deref()) {
                 let now = old.map(|old| format!(" has {}={old}", change.name)).unwrap_or_default();
                 session.warn(format_args!("{what}{now}: {loss}"));
                 has_warned = true;
@@ -86,12 +86,12 @@ pub(crate) async fn confirm(
         }
         uncertain.extend(has_warned.then_some(what));
     }
-    if uncertain.is_empty() { Ok(true) } else { session.confirm(&format!("Change {}?", ottla_cli::args::listed(uncertain, "and")), false) }
+    if uncertain.is_empty() { Ok(true) } else { session.confirm(&format!("Change {}?", ottla_cli::args::join_names(uncertain, "and")), false) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::deletes_more;
+    use super::may_delete_records;
 
     #[test]
     fn detects_config_changes_that_may_delete_records() {
@@ -114,7 +114,7 @@ mod tests {
             ("unclean.leader.election.enable", Some("true"), None, false),
             ("segment.ms", Some("9"), Some("1"), false),
         ] {
-            assert_eq!(deletes_more(name, old, new), deletes, "{name}: {old:?} -> {new:?}");
+            assert_eq!(may_delete_records(name, old, new), deletes, "{name}: {old:?} -> {new:?}");
         }
     }
 }

@@ -126,7 +126,7 @@ impl Request {
     }
 
     /// Returns the first line that Kafka's tool prints.
-    fn announcement(&self, shows_secret: bool) -> String {
+    fn opening_line(&self, shows_secret: bool) -> String {
         let shown = |hmac| if shows_secret { hmac } else { HIDDEN };
         let list = |principals: &[KafkaPrincipal]| principals.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         match self {
@@ -159,11 +159,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(options)?;
     // Kafka's tool echoes a secret from the command line. A secret from a file is not printed.
     let is_from_file = options.value("hmac")?.is_some_and(|text| text.starts_with('@'));
-    let announcement = request.announcement(!is_from_file);
+    let opening_line = request.opening_line(!is_from_file);
     let mut is_announced = session.format() != Format::Plain;
     let result = connect::with_admin(session, options, request.call(), async |session, admin| {
         if !std::mem::replace(&mut is_announced, true) {
-            writeln!(session.out, "{announcement}")?;
+            writeln!(session.out, "{opening_line}")?;
         }
         execute(session, admin, &request).await
     });
@@ -174,7 +174,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         && !is_announced
         && connect::timeout_message(error).is_some()
     {
-        writeln!(session.out, "{announcement}")?;
+        writeln!(session.out, "{opening_line}")?;
     }
     result.map_err(|error| match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::DelegationTokenRequestNotAllowed => {
@@ -203,25 +203,25 @@ async fn execute(session: &mut Session, admin: &Admin, request: &Request) -> any
             show(session, &tokens)?;
         }
         Request::Renew { hmac, period_ms } => {
-            let expiry = admin.renew_delegation_token(&secret(hmac)?, *period_ms).await?;
-            expires(session, "renew", expiry)?;
+            let expiry = admin.renew_delegation_token(&decode_hmac(hmac)?, *period_ms).await?;
+            print_expiry(session, "renew", expiry)?;
         }
         Request::Expire { hmac, period_ms } => {
-            let expiry = admin.expire_delegation_token(&secret(hmac)?, *period_ms).await?;
-            expires(session, "expire", expiry)?;
+            let expiry = admin.expire_delegation_token(&decode_hmac(hmac)?, *period_ms).await?;
+            print_expiry(session, "expire", expiry)?;
         }
     }
     Ok(Exit::SUCCESS)
 }
 
-fn secret(hmac: &str) -> Result<Bytes, Failure> {
+fn decode_hmac(hmac: &str) -> Result<Bytes, Failure> {
     let malformed = |error| {
         Failure::new(format!("--hmac is not base64: {error}")).advise("copy the full value from the output of --create or --describe")
     };
     STANDARD.decode(hmac.trim()).map(Bytes::from).map_err(malformed)
 }
 
-fn expires(session: &mut Session, operation: &str, expiry_ms: i64) -> anyhow::Result<()> {
+fn print_expiry(session: &mut Session, operation: &str, expiry_ms: i64) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &json!({"expiryTimestamp": expiry_ms}))?,
         // Kafka's tool prints no line end here.
@@ -235,7 +235,7 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
     let renewers = |token: &DelegationToken| token.renewers.iter().map(ToString::to_string).collect::<Vec<_>>();
     let hmac = |token: &DelegationToken| STANDARD.encode(&token.hmac);
     match session.format() {
-        Format::Plain => session.out.write_all(plain(tokens).as_bytes())?,
+        Format::Plain => session.out.write_all(format_plain(tokens).as_bytes())?,
         Format::Json => {
             let object = |it: &DelegationToken| {
                 json!({"tokenId": it.token_id, "hmac": hmac(it), "owner": it.owner.to_string(), "requester": it.requester.to_string(),
@@ -257,7 +257,7 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
                 text("HMAC").optional(),
             ]);
             for it in tokens {
-                let expiry = TableCell::toned(
+                let expiry = TableCell::with_tone(
                     local_minute(it.expiry_timestamp),
                     if it.expiry_timestamp <= now_ms { Tone::Bad } else { Tone::Normal },
                 );
@@ -278,7 +278,7 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
 }
 
 /// Formats the columns of Kafka's tool, with an empty line before each line.
-fn plain(tokens: &[DelegationToken]) -> String {
+fn format_plain(tokens: &[DelegationToken]) -> String {
     let line = |cells: [&str; 8]| {
         let [id, hmac, owner, requester, renewers, issued, expiry, max] = cells;
         format!("\n{id:<15} {hmac:<30} {owner:<15} {requester:<15} {renewers:<25} {issued:<15} {expiry:<15} {max:<15}\n")
@@ -312,14 +312,14 @@ mod tests {
     #[test]
     fn first_output_line_matches_kafka() {
         assert_eq!(
-            read("--create --max-life-time-period -1 --renewer-principal User:a --renewer-principal User:b").announcement(true),
+            read("--create --max-life-time-period -1 --renewer-principal User:a --renewer-principal User:b").opening_line(true),
             "Calling create token operation with renewers :[User:a, User:b] , max-life-time-period :-1"
         );
         assert_eq!(
-            read("--renew --hmac aGk= --renew-time-period 5").announcement(true),
+            read("--renew --hmac aGk= --renew-time-period 5").opening_line(true),
             "Calling renew token operation with hmac :aGk= , renew-time-period :5"
         );
-        assert_eq!(read("--describe --owner-principal User:a").announcement(true), "Calling describe token operation for owners: [User:a]");
+        assert_eq!(read("--describe --owner-principal User:a").opening_line(true), "Calling describe token operation for owners: [User:a]");
     }
 
     #[test]
@@ -335,7 +335,7 @@ mod tests {
             expiry_timestamp: 0,
             max_timestamp: 0,
         };
-        let text = plain(&[token]);
+        let text = format_plain(&[token]);
         let lines: Vec<&str> = text.split('\n').collect();
         assert_eq!((lines.len(), lines[0], lines[2], lines[4]), (5, "", "", ""));
         assert!(

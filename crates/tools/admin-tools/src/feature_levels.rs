@@ -23,7 +23,7 @@ impl KnownLevels {
     pub(crate) const ALL: KnownLevels = KnownLevels { stable: LATEST_METADATA_VERSION };
     const OF_KAFKA_4_3: KnownLevels = KnownLevels { stable: MetadataVersion(30) };
 
-    pub(crate) fn of(session: &Session) -> KnownLevels {
+    pub(crate) fn from_session(session: &Session) -> KnownLevels {
         if session.compat() { KnownLevels::OF_KAFKA_4_3 } else { KnownLevels::ALL }
     }
 
@@ -65,9 +65,9 @@ pub(crate) async fn require_controller_unregistration(admin: &Admin) -> anyhow::
     Err(failure.advise("'kafka-features upgrade --feature metadata.version=33' raises it permanently").into())
 }
 
-pub(crate) fn version_mapping(session: &mut Session, asked: Option<&str>) -> anyhow::Result<Exit> {
+pub(crate) fn print_version_mapping(session: &mut Session, asked: Option<&str>) -> anyhow::Result<Exit> {
     let name = asked.unwrap_or_else(|| DEFAULT_RELEASE.name().unwrap_or_default());
-    let known = KnownLevels::of(session);
+    let known = KnownLevels::from_session(session);
     let version = known.release(name, true)?;
     if session.format() == Format::Json {
         let mut levels = Map::from_iter([(METADATA_VERSION.to_owned(), json!(version.0))]);
@@ -97,7 +97,7 @@ struct LevelDeps {
     needed: Vec<(&'static str, i16)>,
 }
 
-fn needs(argument: &str, wording: &LevelSyntax, known: KnownLevels) -> Result<LevelDeps, Failure> {
+fn lookup_dependencies(argument: &str, wording: &LevelSyntax, known: KnownLevels) -> Result<LevelDeps, Failure> {
     let (name, level) = (wording.parse)(argument)?;
     if name == METADATA_VERSION {
         let version_name = known.name(level);
@@ -111,10 +111,10 @@ fn needs(argument: &str, wording: &LevelSyntax, known: KnownLevels) -> Result<Le
     Ok(LevelDeps { name, level, version_name: None, needed: feature.dependencies_of(level).collect() })
 }
 
-pub(crate) fn dependencies(session: &mut Session, arguments: &[&str], wording: &LevelSyntax) -> anyhow::Result<Exit> {
+pub(crate) fn print_dependencies(session: &mut Session, arguments: &[&str], wording: &LevelSyntax) -> anyhow::Result<Exit> {
     let mut all: Vec<Value> = Vec::new();
     for argument in arguments {
-        let LevelDeps { name, level, version_name, needed } = needs(argument, wording, KnownLevels::of(session))?;
+        let LevelDeps { name, level, version_name, needed } = lookup_dependencies(argument, wording, KnownLevels::from_session(session))?;
         if session.format() == Format::Json {
             let requires: Map<String, Value> = needed.iter().map(|(name, level)| (name.to_string(), json!(level))).collect();
             all.push(json!({"feature": name, "level": level, "requires": requires}));

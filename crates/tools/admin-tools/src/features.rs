@@ -83,8 +83,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let in_one_line = |error: Usage| options.mistake(format!("Command line error: {error}. Type --help for help."), error.0.clone());
     let (command, node) = check().map_err(in_one_line)?;
     match command {
-        "version-mapping" => feature_levels::version_mapping(session, options.last("release-version")),
-        "feature-dependencies" => feature_levels::dependencies(session, &options.values("feature"), &LEVEL_SYNTAX),
+        "version-mapping" => feature_levels::print_version_mapping(session, options.last("release-version")),
+        "feature-dependencies" => feature_levels::print_dependencies(session, &options.values("feature"), &LEVEL_SYNTAX),
         "describe" => {
             connect::with_admin(session, options, "describeFeatures", async |session, admin| describe(session, admin, node).await)
         }
@@ -106,23 +106,23 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 const LEVEL_SYNTAX: LevelSyntax =
-    LevelSyntax { parse: name_and_level, unknown_level: |name, level| format!("No feature:{name} with feature level {level}") };
+    LevelSyntax { parse: parse_feature_level, unknown_level: |name, level| format!("No feature:{name} with feature level {level}") };
 
 /// Parses `FEATURE=LEVEL`.
-fn name_and_level(text: &str) -> Result<(String, i16), Failure> {
+fn parse_feature_level(text: &str) -> Result<(String, i16), Failure> {
     let cannot = |reason: String| Failure::new(format!("Can't parse feature=level string {text}: {reason}"));
     let (name, level) = text.split_once('=').ok_or_else(|| cannot("equals sign not found.".to_owned()))?;
     let level = level.trim();
     Ok((name.trim().to_owned(), level.parse().map_err(|_| cannot(format!("unable to parse {level} as a short.")))?))
 }
 
-/// Does the same as [`name_and_level`], and also accepts a metadata.version by its name.
-fn name_and_any_level(text: &str) -> Result<(String, i16), Failure> {
+/// Does the same as [`parse_feature_level`], and also accepts a metadata.version by its name.
+fn parse_level_or_name(text: &str) -> Result<(String, i16), Failure> {
     match text.split_once('=') {
         Some((name, level)) if name.trim() == METADATA_VERSION && level.contains('.') => {
             Ok((METADATA_VERSION.to_owned(), KnownLevels::ALL.release(level.trim(), true)?.0))
         }
-        _ => name_and_level(text),
+        _ => parse_feature_level(text),
     }
 }
 
@@ -149,7 +149,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
     if let Some(id) = node.filter(|id| *id < 0) {
         return Err(Failure::new(format!("Invalid node id {id}: must be non-negative.")).into());
     }
-    ottla_cli::brokers::require(session, admin, node).await?;
+    ottla_cli::brokers::require_online(session, admin, node).await?;
     let FeatureMetadata { finalized, finalized_epoch, supported } = admin.describe_features(node).await?;
     let features = supported.iter().map(|(feature, range)| FeatureJson {
         feature,
@@ -159,7 +159,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
         epoch: finalized_epoch,
     });
     let features: Vec<FeatureJson<'_>> = features.collect();
-    let known = KnownLevels::of(session);
+    let known = KnownLevels::from_session(session);
     match session.format() {
         Format::Json => print_json(session, &features)?,
         Format::Plain => {
@@ -186,7 +186,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
                 let tone = if in_use < it.supported_max_version { Tone::Warning } else { Tone::Normal };
                 let supported = format!("{} to {}", level(it.supported_min_version), level(it.supported_max_version));
                 let epoch = it.epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string());
-                table.row([it.feature.into(), TableCell::toned(level(in_use), tone), supported.into(), epoch.into()]);
+                table.row([it.feature.into(), TableCell::with_tone(level(in_use), tone), supported.into(), epoch.into()]);
             }
             table.print(session)?;
         }
@@ -208,7 +208,7 @@ impl Change {
             _ if options.has("unsafe") => UpgradeType::UnsafeDowngrade,
             _ => UpgradeType::SafeDowngrade,
         };
-        let known = KnownLevels::of(session);
+        let known = KnownLevels::from_session(session);
         let mut levels: BTreeMap<String, i16> = BTreeMap::new();
         let (release_version, metadata) = (options.last("release-version"), options.last("metadata"));
         if release_version.is_some() && (metadata.is_some() || options.has("feature")) {
@@ -225,7 +225,7 @@ impl Change {
             session.deprecated(" `metadata` flag is deprecated and may be removed in a future release.")?;
             levels.insert(METADATA_VERSION.to_owned(), known.release(text, true)?.0);
         }
-        let parse = if session.compat() { name_and_level } else { name_and_any_level };
+        let parse = if session.compat() { parse_feature_level } else { parse_level_or_name };
         for text in options.values("feature") {
             let (name, level) = if command == "disable" { (text.to_owned(), 0) } else { parse(text)? };
             if level == 0 && upgrade_type == UpgradeType::Upgrade {
@@ -252,7 +252,7 @@ impl Change {
     }
 
     /// Returns `group.version to 1`, or only the name for a feature that will be disabled.
-    fn object(&self, feature: &str) -> String {
+    fn describe_target(&self, feature: &str) -> String {
         match self.updates.get(feature) {
             Some(update) if self.command != "disable" => format!("{feature} to {}", update.max_version_level),
             _ => feature.to_owned(),
@@ -261,7 +261,7 @@ impl Change {
 
     fn failure(&self, feature: &str, reason: &str) -> String {
         let can = if self.dry_run { "Can not" } else { "Could not" };
-        format!("{can} {} {}. {reason}", self.command, self.object(feature))
+        format!("{can} {} {}. {reason}", self.command, self.describe_target(feature))
     }
 
     /// Returns the last line that Kafka's tool prints if something failed.
@@ -271,7 +271,7 @@ impl Change {
 
     async fn make(&self, session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
         if self.command != "upgrade" && !self.dry_run {
-            let what: Vec<String> = self.updates.keys().map(|feature| self.object(feature)).collect();
+            let what: Vec<String> = self.updates.keys().map(|feature| self.describe_target(feature)).collect();
             let verb = if self.command == "disable" { "Disable" } else { "Downgrade" };
             let unsafely = self.updates.values().any(|update| update.upgrade_type == UpgradeType::UnsafeDowngrade);
             let loss = if unsafely { " Metadata that the lower levels do not support will be lost." } else { "" };
@@ -325,14 +325,14 @@ mod tests {
 
     #[test]
     fn levels_are_numbers_and_metadata_versions_have_names() {
-        assert_eq!(name_and_level(" group.version = 1 "), Ok(("group.version".to_owned(), 1)));
+        assert_eq!(parse_feature_level(" group.version = 1 "), Ok(("group.version".to_owned(), 1)));
         assert_eq!(
-            name_and_level("metadata.version=4.3").unwrap_err().message,
+            parse_feature_level("metadata.version=4.3").unwrap_err().message,
             "Can't parse feature=level string metadata.version=4.3: unable to parse 4.3 as a short."
         );
-        assert_eq!(name_and_any_level("metadata.version=4.3"), Ok((METADATA_VERSION.to_owned(), 30)));
-        assert_eq!(name_and_any_level("metadata.version=29"), Ok((METADATA_VERSION.to_owned(), 29)));
-        assert!(name_and_any_level("group.version").unwrap_err().message.ends_with("equals sign not found."));
+        assert_eq!(parse_level_or_name("metadata.version=4.3"), Ok((METADATA_VERSION.to_owned(), 30)));
+        assert_eq!(parse_level_or_name("metadata.version=29"), Ok((METADATA_VERSION.to_owned(), 29)));
+        assert!(parse_level_or_name("group.version").unwrap_err().message.ends_with("equals sign not found."));
         assert_eq!(level_text(KnownLevels::ALL, METADATA_VERSION, 30), "4.3-IV0");
         assert_eq!(level_text(KnownLevels::ALL, METADATA_VERSION, 0), "UNKNOWN 0");
     }

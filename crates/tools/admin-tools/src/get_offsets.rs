@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Command;
-use ottla_cli::args::{self, Options, connection_args, flag, listed, value};
+use ottla_cli::args::{self, Options, connection_args, flag, join_names, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
 use ottla_cli::select::{self, Candidate};
@@ -75,7 +75,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             let words = java_exception::message(&error);
-            Err(Failure::new(format!("Error occurred: {words}")).thrown_as(java_exception::of_error(&error)).into())
+            Err(Failure::new(format!("Error occurred: {words}")).with_java_exception(java_exception::from_error(&error)).into())
         }
         other => other,
     }
@@ -86,12 +86,12 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return Err(Usage::new("--topic-partitions cannot be used with --topic or --partitions").into());
     }
     let spec = offset_spec(session, options)?;
-    let filters = filters(options)?;
+    let filters = parse_filters(options)?;
     let config = connect::admin_config(session, options, None)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listTopics").await?;
         let _printing = session.report_lost_brokers(admin.cluster());
-        let (partitions, mut exit) = matching(session, options, &admin, &filters).await?;
+        let (partitions, mut exit) = select_partitions(session, options, &admin, &filters).await?;
         let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition, spec)).collect_map();
         let results = session.with_progress("Reading offsets", admin.list_offsets(&specs, IsolationLevel::ReadUncommitted)).await;
         let mut offsets = Vec::new();
@@ -129,8 +129,8 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
         let message = format!("Malformed time argument {asked}. Please use {known}, or a specified long format timestamp");
         return Err(Failure::new(message).into());
     }
-    let moment = time::moment(asked, SystemClock::new().now_ms()).map_err(|error| {
-        let words = listed(TIME_KEYWORDS.map(|(word, ..)| word), "or");
+    let moment = time::parse_time(asked, SystemClock::new().now_ms()).map_err(|error| {
+        let words = join_names(TIME_KEYWORDS.map(|(word, ..)| word), "or");
         Usage(format!("--time: {error}; or one of {words}"))
     })?;
     if !session.quiet() {
@@ -139,12 +139,12 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
     Ok(OffsetSpec::Timestamp(moment.max(0)))
 }
 
-fn filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
+fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
     if let Some(rules) = options.value("topic-partitions")? {
         // Java's `split` drops empty parts at the end too.
         let kept = rules.trim_end_matches(',');
         let rules: Vec<&str> = if kept.is_empty() && !rules.is_empty() { Vec::new() } else { kept.split(',').collect() };
-        return rules.into_iter().map(|rule| Ok(filter(options, rule)?)).collect();
+        return rules.into_iter().map(|rule| Ok(parse_filter(options, rule)?)).collect();
     }
     let partitions = match options.value("partitions")?.filter(|text| !text.is_empty()) {
         // Kafka's tool does not accept ranges here.
@@ -163,9 +163,9 @@ fn filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
 }
 
 /// Parses `TOPIC:RANGE`, of which each half may be missing.
-fn filter(options: &Options, rule: &str) -> Result<Filter, Usage> {
+fn parse_filter(options: &Options, rule: &str) -> Result<Filter, Usage> {
     let (topic, range) = rule.split_once(':').unwrap_or((rule, ""));
-    let partitions = topic_partitions::range(range).map(Partitions::from).ok_or_else(|| {
+    let partitions = topic_partitions::parse_range(range).map(Partitions::from).ok_or_else(|| {
         options.mistake(
             format!("org.apache.kafka.tools.TerseException: Invalid rule specification: {rule}"),
             format!("--topic-partitions: '{rule}' is not TOPIC:PARTITION, as in orders:0, orders:0-3 or orders"),
@@ -176,7 +176,7 @@ fn filter(options: &Options, rule: &str) -> Result<Filter, Usage> {
 
 /// Returns the partitions that the filters select. If a filter names a topic or a partition that
 /// does not exist, reports an error and returns a failure as the exit code.
-async fn matching(
+async fn select_partitions(
     session: &mut Session,
     options: &Options,
     admin: &Admin,
@@ -191,7 +191,7 @@ async fn matching(
         let wanted: Vec<String> = filter.topic.iter().cloned().collect();
         let selection = select::select(&all, &wanted, options.has("exclude-internal-topics"), !session.compat())?;
         for name in &selection.missing {
-            failures.push(select::not_listed(admin, name, &all, false).await);
+            failures.push(select::unlisted_topic_error(admin, name, &all, false).await);
         }
         let topics = selection.names.iter().filter_map(|name| metadata.topic(name));
         let before = found.len();

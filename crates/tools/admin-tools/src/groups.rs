@@ -9,7 +9,7 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use ottla_cli::output::{Elide, Format, Table, TableCell, pad, print_json, text, widest};
+use ottla_cli::output::{Elide, Format, Table, TableCell, pad, print_json, text, max_width};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientError;
@@ -129,7 +129,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Returns the message of the exception that Kafka's tool would have caught.
 fn kafka_message(error: &anyhow::Error) -> String {
     if connect::is_unresolvable(error) {
-        return connect::NO_ADMIN_CLIENT.to_owned();
+        return connect::ADMIN_CREATION_ERROR.to_owned();
     }
     match (error.downcast_ref::<ClientError>(), error.downcast_ref::<ConnectError>()) {
         (Some(ClientError::Api(error)), _) => error.message().to_owned(),
@@ -144,7 +144,7 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
     let config = connect::admin_config(session, options, Some(TIMEOUT_MS))?;
     let runtime = runtime()?;
     let listed = runtime.block_on(async {
-        let admin = connect::reach::<Admin>(session, &config).await?;
+        let admin = connect::connect_with_retry::<Admin>(session, &config).await?;
         // Brokers before Kafka 3.8 do not know types, so the filter is applied here.
         session.with_progress("Listing groups", admin.list_groups(&ListGroupsFilter::default())).await
     });
@@ -162,15 +162,15 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
     match session.format() {
         Format::Json => print_json(session, &rows)?,
         Format::Table => table(&rows).print(session)?,
-        Format::Plain => session.out.write_all(plain(&rows).as_bytes())?,
+        Format::Plain => session.out.write_all(format_plain(&rows).as_bytes())?,
     }
     Ok(exit)
 }
 
 /// Formats the list as Kafka's tool does. All columns are as wide as the widest cell of any column,
 /// and a row has one more blank than the heading.
-fn plain(rows: &[Row]) -> String {
-    let width = widest(rows.iter().flat_map(|row| [row.group.as_str(), &row.group_type, &row.protocol]), 20);
+fn format_plain(rows: &[Row]) -> String {
+    let width = max_width(rows.iter().flat_map(|row| [row.group.as_str(), &row.group_type, &row.protocol]), 20);
     let mut lines = pad(&["GROUP", "TYPE", "PROTOCOL"].map(|heading| (heading, width))) + "\n";
     for row in rows {
         lines += &pad(&[(&row.group, width), (&row.group_type, width), (&row.protocol, width)]);
@@ -187,7 +187,7 @@ fn table(rows: &[Row]) -> Table {
             TableCell::from(&row.group),
             row.group_type.as_str().into(),
             row.protocol.as_str().into(),
-            TableCell::toned(state, state_tone(state)),
+            TableCell::with_tone(state, state_tone(state)),
         ]);
     }
     table
@@ -223,7 +223,7 @@ mod tests {
     fn columns_match_kafka() {
         let rows = [Row::from(group(Some(GroupType::Share), "share"))];
         assert_eq!(
-            plain(&rows),
+            format_plain(&rows),
             "GROUP                TYPE                 PROTOCOL            \n\
              g                    Share                share                \n"
         );

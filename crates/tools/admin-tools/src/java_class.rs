@@ -20,7 +20,7 @@ const CONFLUENT_CLASSES: [(&str, &str); 3] = [
 ];
 
 /// Name suffixes of the tools that run until stopped. The others are too short-lived to re-exec.
-const LONG_RUNNING: [&str; 6] = ["-consumer", "-producer", "-perf-test", "-e2e-latency", "-replica-verification", "-message-copier"];
+const LONG_RUNNING_TOOLS: [&str; 6] = ["-consumer", "-producer", "-perf-test", "-e2e-latency", "-replica-verification", "-message-copier"];
 
 fn classes() -> impl Iterator<Item = (&'static str, &'static str)> {
     CLASSES.iter().map(|(tool, class, _)| (*tool, *class)).chain(CONFLUENT_CLASSES)
@@ -34,7 +34,7 @@ pub(crate) fn class_args<'a>(tool: &str, file: Option<&'a str>) -> Vec<&'a str> 
 }
 
 /// Removes [`class_args`] from the end of the arguments. Returns whether they were there.
-pub fn strip(args: &mut Vec<OsString>) -> bool {
+pub fn strip_class_args(args: &mut Vec<OsString>) -> bool {
     let found = args.windows(2).rposition(|pair| pair[0] == FLAG && classes().any(|(_, class)| pair[1] == class));
     let Some(at) = found.filter(|at| args.len() - at <= 3) else { return false };
     args.truncate(at);
@@ -43,19 +43,19 @@ pub fn strip(args: &mut Vec<OsString>) -> bool {
 
 /// Re-executes a long-running tool with its Java class appended, because safe code cannot change
 /// its own command line. If that fails, the tool runs without the class.
-pub fn show(tool: &str, called: &OsStr, args: &[OsString]) {
+pub fn reexec_with_class(tool: &str, called: &OsStr, args: &[OsString]) {
     let words = class_args(tool, None);
-    if LONG_RUNNING.iter().any(|end| tool.ends_with(end))
+    if LONG_RUNNING_TOOLS.iter().any(|end| tool.ends_with(end))
         && !words.is_empty()
-        && let Some(program) = program(called)
+        && let Some(program) = program_path(called)
     {
         let _ = Command::new(program).arg0(called).args(args).args(words).exec();
     }
 }
 
 /// Returns the invoked symlink, or else the executable. It determines the process name.
-fn program(called: &OsStr) -> Option<PathBuf> {
-    let file = ottla_wire::internal::process::program().ok()?;
+fn program_path(called: &OsStr) -> Option<PathBuf> {
+    let file = ottla_wire::internal::process::executable_path().ok()?;
     let folders = if called.as_encoded_bytes().contains(&b'/') { ".".into() } else { std::env::var_os("PATH").unwrap_or_default() };
     let mut links = std::env::split_paths(&folders).map(|folder| folder.join(called));
     let link = links.find(|link| link.canonicalize().is_ok_and(|target| target == file));

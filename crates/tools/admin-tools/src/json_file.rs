@@ -32,30 +32,30 @@ pub(crate) fn read(path: &str, is_compat: bool) -> Result<Value, Failure> {
     if is_compat {
         let text = String::from_utf8_lossy(&bytes);
         let first = serde_json::Deserializer::from_str(&text).into_iter().next();
-        return first.and_then(Result::ok).ok_or_else(|| Failure::new(NOT_JSON));
+        return first.and_then(Result::ok).ok_or_else(|| Failure::new(NOT_JSON_MESSAGE));
     }
     parse(&text::decode(&bytes)).map_err(|failure| Failure { message: format!("{path}: {}", failure.message), ..failure })
 }
 
 /// Like [`read`], but invalid JSON gets Jackson's error message, as in some of Kafka's tools.
-pub(crate) fn read_explained(path: &str, is_compat: bool) -> Result<Value, Failure> {
+pub(crate) fn read_with_jackson_errors(path: &str, is_compat: bool) -> Result<Value, Failure> {
     read(path, is_compat).map_err(|failure| match std::fs::read_to_string(path) {
-        Ok(text) if is_compat && failure.message == NOT_JSON => Failure::new(jacksons_message(&text)),
+        Ok(text) if is_compat && failure.message == NOT_JSON_MESSAGE => Failure::new(jackson_error_message(&text)),
         _ => failure,
     })
 }
 
-const NOT_JSON: &str = "The input string is not a valid JSON";
+const NOT_JSON_MESSAGE: &str = "The input string is not a valid JSON";
 
 /// Returns Jackson's error message for empty input or an unrecognized token.
-fn jacksons_message(text: &str) -> String {
+fn jackson_error_message(text: &str) -> String {
     if text.is_empty() {
         return "The input string shouldn't be empty\n at [Source: UNKNOWN; byte offset: #UNKNOWN]".to_owned();
     }
     let start = text.find(|character: char| !character.is_whitespace()).unwrap_or_default();
     let word: String = text[start..].chars().take_while(|character| character.is_alphanumeric() || "_$".contains(*character)).collect();
     if !word.starts_with(char::is_alphabetic) {
-        return NOT_JSON.to_owned();
+        return NOT_JSON_MESSAGE.to_owned();
     }
     let before = &text[..start];
     let (line, column) = (before.matches('\n').count() + 1, before.len() - before.rfind('\n').map_or(0, |at| at + 1) + 1);
@@ -196,12 +196,12 @@ impl<'a> Node<'a> {
 mod tests {
     use super::*;
 
-    const KNOWN: [&str; 2] = ["partition", "log_dirs"];
+    const KNOWN_KEYS: [&str; 2] = ["partition", "log_dirs"];
 
     fn partition(text: &str, is_compat: bool) -> Result<i32, String> {
         let value = parse(text).map_err(|failure| failure.to_string())?;
         let root = Node::root(&value, "f", is_compat);
-        root.field("partition", &KNOWN).and_then(|node| node.integer("Integer")).map_err(|failure| failure.to_string())
+        root.field("partition", &KNOWN_KEYS).and_then(|node| node.integer("Integer")).map_err(|failure| failure.to_string())
     }
 
     #[test]
@@ -236,10 +236,10 @@ mod tests {
 
     #[test]
     fn invalid_token_error_matches_jackson() {
-        let message = jacksons_message("\n  nonsense here");
+        let message = jackson_error_message("\n  nonsense here");
         assert!(message.starts_with("Unrecognized token 'nonsense': was expecting (JSON String"), "{message}");
         assert!(message.ends_with("line: 2, column: 3]"), "{message}");
-        assert_eq!(jacksons_message("{"), NOT_JSON);
+        assert_eq!(jackson_error_message("{"), NOT_JSON_MESSAGE);
     }
 
     #[test]

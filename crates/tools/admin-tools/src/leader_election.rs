@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use clap::Command;
-use ottla_cli::args::{self, Options, connection_args, file, flag, former_command_config, value};
+use ottla_cli::args::{self, Options, connection_args, file, flag, deprecated_config_arg, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, text};
 use ottla_cli::session::Session;
@@ -32,12 +32,12 @@ pub const TOOL: Tool = Tool { name: "kafka-leader-election", parser: Parser::Jop
 /// The time limit of the call if the properties set none.
 const TIMEOUT_MS: &str = "30000";
 
-const SCOPES: [&str; 3] = ["topic", "all-topic-partitions", "path-to-json-file"];
+const SCOPE_FLAGS: [&str; 3] = ["topic", "all-topic-partitions", "path-to-json-file"];
 
 fn command() -> Command {
     let command = args::command("kafka-leader-election", "Trigger partition leader elections")
         .args(connection_args())
-        .arg(former_command_config("admin.config"))
+        .arg(deprecated_config_arg("admin.config"))
         .args([
             value("election-type", "TYPE", "Election type: preferred or unclean").long_help(
                 "Election type. preferred elects the first replica if it is in sync. unclean elects any live replica of a partition \
@@ -61,7 +61,7 @@ fn command() -> Command {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Scope {
+enum PartitionScope {
     All,
     /// All partitions of a topic.
     Topic(String),
@@ -88,7 +88,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         if election_type == ElectionType::Unclean {
             let what = match &partitions {
-                Some(partitions) => joined(partitions),
+                Some(partitions) => join_partitions(partitions),
                 None => "all partitions without a leader".to_owned(),
             };
             if !session.confirm(&format!("Elect any live replica for {what}? Records that it lacks will be lost."), false)? {
@@ -107,7 +107,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// it prints on standard error.
 fn kafka_error(session: &mut Session, error: anyhow::Error) -> anyhow::Result<anyhow::Error> {
     if connect::is_unresolvable(&error) {
-        return Ok(Failure::new(connect::NO_ADMIN_CLIENT).into());
+        return Ok(Failure::new(connect::ADMIN_CREATION_ERROR).into());
     }
     let message = match error.downcast_ref::<ClientError>() {
         None => return Ok(error),
@@ -131,15 +131,15 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
         missing.push("election-type");
     }
     if !missing.is_empty() {
-        let ours = args::listed(missing.iter().map(|name| format!("--{name}")), "and");
+        let ours = args::join_names(missing.iter().map(|name| format!("--{name}")), "and");
         let verb = if missing.len() == 1 { "is" } else { "are" };
         return Err(options.mistake(format!("Missing required option(s): {}", missing.join(", ")), format!("{ours} {verb} missing")));
     }
     options.conflict(args::FORMER_COMMAND_CONFIG, &["command-config"])?;
-    if SCOPES.iter().filter(|name| options.has(name)).count() != 1 {
-        let ours = args::listed(SCOPES.map(|name| format!("--{name}")), "or");
+    if SCOPE_FLAGS.iter().filter(|name| options.has(name)).count() != 1 {
+        let ours = args::join_names(SCOPE_FLAGS.map(|name| format!("--{name}")), "or");
         return Err(options.mistake(
-            format!("One and only one of the following options is required: {}", SCOPES.join(", ")),
+            format!("One and only one of the following options is required: {}", SCOPE_FLAGS.join(", ")),
             format!("select partitions with one of {ours}"),
         ));
     }
@@ -164,22 +164,22 @@ fn election_type(options: &Options) -> Result<ElectionType, Usage> {
     })
 }
 
-fn scope(session: &Session, options: &Options) -> anyhow::Result<Scope> {
+fn scope(session: &Session, options: &Options) -> anyhow::Result<PartitionScope> {
     if let Some(path) = options.value("path-to-json-file")? {
-        return Ok(Scope::Partitions(read(path, session.compat())?));
+        return Ok(PartitionScope::Partitions(read_partitions_file(path, session.compat())?));
     }
     let partition: Option<i32> = options.parsed("partition")?;
     Ok(match (options.value("topic")?, partition) {
-        (Some(topic), Some(partition)) => Scope::Partitions([TopicPartition::new(topic, partition)].into()),
-        (Some(topic), None) => Scope::Topic(topic.to_owned()),
-        (None, _) => Scope::All,
+        (Some(topic), Some(partition)) => PartitionScope::Partitions([TopicPartition::new(topic, partition)].into()),
+        (Some(topic), None) => PartitionScope::Topic(topic.to_owned()),
+        (None, _) => PartitionScope::All,
     })
 }
 
 /// Reads the partitions from a JSON file. `kafkas_way` accepts only what Kafka's tool accepts, and
 /// uses its messages.
-fn read(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPartition>, Failure> {
-    const ENTRY: [&str; 2] = ["topic", "partition"];
+fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPartition>, Failure> {
+    const ENTRY_KEYS: [&str; 2] = ["topic", "partition"];
     let value = json_file::read(path, kafkas_way).map_err(|failure| match std::fs::read(path) {
         Ok(_) if kafkas_way => Failure::new("Replica election data is empty"),
         Ok(_) => failure,
@@ -189,7 +189,7 @@ fn read(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPartition>, Failur
     let missing = || root.refuse("Replica election data is missing \"partitions\" field", "'partitions' is missing");
     let (mut partitions, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
     for entry in root.get("partitions", &["partitions", "version"])?.ok_or_else(missing)?.items()? {
-        let (topic, number) = (entry.field("topic", &ENTRY)?, entry.field("partition", &ENTRY)?);
+        let (topic, number) = (entry.field("topic", &ENTRY_KEYS)?, entry.field("partition", &ENTRY_KEYS)?);
         let partition = TopicPartition::new(topic.topic()?, number.integer("Integer")?);
         if !partitions.insert(partition.clone()) {
             duplicates.insert(partition);
@@ -198,21 +198,21 @@ fn read(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPartition>, Failur
     if duplicates.is_empty() {
         return Ok(partitions);
     }
-    let twice = joined(&duplicates);
+    let twice = join_partitions(&duplicates);
     Err(root
         .refuse(format!("Replica election data contains duplicate partitions: [{twice}]"), format_args!("more than one entry for {twice}")))
 }
 
-fn joined<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
+fn join_partitions<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
     partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Resolves the scope to a list of partitions, or `None` for all.
-async fn partitions(admin: &Admin, scope: Scope) -> Result<Option<Vec<TopicPartition>>, ClientError> {
+async fn partitions(admin: &Admin, scope: PartitionScope) -> Result<Option<Vec<TopicPartition>>, ClientError> {
     Ok(match scope {
-        Scope::All => None,
-        Scope::Partitions(partitions) => Some(partitions.into_iter().collect()),
-        Scope::Topic(topic) => {
+        PartitionScope::All => None,
+        PartitionScope::Partitions(partitions) => Some(partitions.into_iter().collect()),
+        PartitionScope::Topic(topic) => {
             let mut all = Vec::new();
             for (topic, described) in admin.describe_topics(&[topic]).await {
                 all.extend(described?.partitions.iter().map(|it| TopicPartition::new(topic.clone(), it.partition)));
@@ -251,10 +251,10 @@ async fn elect(
         print_json(session, &done.chain(noop.iter().map(|it| result(it, "not needed"))).collect::<Vec<_>>())?;
     } else {
         if !succeeded.is_empty() {
-            writeln!(session.out, "Successfully completed leader election ({election}) for partitions {}", joined(&succeeded))?;
+            writeln!(session.out, "Successfully completed leader election ({election}) for partitions {}", join_partitions(&succeeded))?;
         }
         if !noop.is_empty() {
-            writeln!(session.out, "Valid replica already elected for partitions {}", joined(&noop))?;
+            writeln!(session.out, "Valid replica already elected for partitions {}", join_partitions(&noop))?;
         }
         if succeeded.is_empty() && noop.is_empty() && failed.is_empty() && session.terminals.stdout && !session.compat() {
             writeln!(session.out, "No partition needs an election.")?;
@@ -263,7 +263,7 @@ async fn elect(
     if failed.is_empty() {
         return Ok(Exit::SUCCESS);
     }
-    let down = if session.compat() { Vec::new() } else { down_preferred(admin, failed.iter().map(|(partition, _)| partition)).await };
+    let down = if session.compat() { Vec::new() } else { find_offline_preferred(admin, failed.iter().map(|(partition, _)| partition)).await };
     for (partition, error) in &failed {
         if session.compat() {
             let exception = java_exception::exception(error);
@@ -283,8 +283,8 @@ async fn elect(
 }
 
 /// Returns those partitions whose first replica is on a broker that is down, each with that broker.
-async fn down_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPartition>) -> Vec<(TopicPartition, i32)> {
-    let down = ottla_cli::brokers::Registered::of(admin).await.map(|registered| registered.down()).unwrap_or_default();
+async fn find_offline_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPartition>) -> Vec<(TopicPartition, i32)> {
+    let down = ottla_cli::brokers::RegisteredBrokers::fetch(admin).await.map(|registered| registered.down()).unwrap_or_default();
     let topics: BTreeSet<String> = partitions.filter(|_| !down.is_empty()).map(|partition| partition.topic.clone()).collect_set();
     let mut found = Vec::new();
     for (topic, described) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await {
@@ -315,7 +315,7 @@ struct Candidate {
 }
 
 /// Returns what an election of this type would do to a partition.
-pub fn outlook(election_type: ElectionType, info: &TopicPartitionInfo) -> Option<String> {
+pub fn predict_outcome(election_type: ElectionType, info: &TopicPartitionInfo) -> Option<String> {
     let preferred = info.replicas.first().copied();
     match election_type {
         ElectionType::Preferred if info.leader == preferred => None,
@@ -350,7 +350,7 @@ async fn preview(
         for info in described.partitions {
             let partition = TopicPartition::new(topic.clone(), info.partition);
             if unknown.remove(&partition) || partitions.is_none() {
-                let outlook = outlook(election_type, &info);
+                let outlook = predict_outcome(election_type, &info);
                 candidates.push(Candidate { partition, leader: info.leader, replicas: info.replicas, outlook });
             }
         }
@@ -396,11 +396,11 @@ async fn preview(
 mod tests {
     use super::*;
 
-    fn written(content: &[u8], kafkas_way: bool) -> Result<String, String> {
+    fn parse_temp_file(content: &[u8], kafkas_way: bool) -> Result<String, String> {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(content).expect("written");
         let path = file.path().display().to_string();
-        read(&path, kafkas_way).map(|it| joined(&it)).map_err(|failure| failure.to_string().replace(&path, "FILE"))
+        read_partitions_file(&path, kafkas_way).map(|it| join_partitions(&it)).map_err(|failure| failure.to_string().replace(&path, "FILE"))
     }
 
     #[test]
@@ -408,11 +408,11 @@ mod tests {
         let plain = "{\"partitions\":\r\n [{\"topic\": \"b\", \"partition\": 1},\r\n {\"partition\": 0, \"topic\": \"a\"}]}\r\n";
         let utf16: Vec<u8> = std::iter::once(0xfeff).chain(plain.encode_utf16()).flat_map(u16::to_le_bytes).collect();
         for content in [plain.as_bytes(), format!("\u{feff}{plain}").as_bytes(), &utf16] {
-            assert_eq!(written(content, false), Ok("a-0, b-1".to_owned()));
+            assert_eq!(parse_temp_file(content, false), Ok("a-0, b-1".to_owned()));
         }
-        assert_eq!(written(plain.as_bytes(), true), Ok("a-0, b-1".to_owned()));
-        assert_eq!(written(b"{\"partitions\":[]} and more", true), Ok(String::new()));
-        assert_eq!(written(&utf16, true), Err("Replica election data is empty".to_owned()));
+        assert_eq!(parse_temp_file(plain.as_bytes(), true), Ok("a-0, b-1".to_owned()));
+        assert_eq!(parse_temp_file(b"{\"partitions\":[]} and more", true), Ok(String::new()));
+        assert_eq!(parse_temp_file(&utf16, true), Err("Replica election data is empty".to_owned()));
     }
 
     #[test]
@@ -425,7 +425,7 @@ mod tests {
             (r#"{"partitions":[{"topic":"a"}]}"#, "FILE: partitions[0]: 'partition' is missing"),
             (r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":1}]}"#, "FILE: more than one entry for a-1"),
         ] {
-            let error = written(content.as_bytes(), false).expect_err("refused");
+            let error = parse_temp_file(content.as_bytes(), false).expect_err("refused");
             assert!(error.starts_with(reason), "{error}");
         }
     }

@@ -12,7 +12,7 @@ use std::io::Write;
 use clap::Command;
 use indicatif::HumanBytes;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::{Session, runtime};
@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 pub const TOOL: Tool = Tool { name: "kafka-log-dirs", parser: Parser::Jopt, command, run };
 
 /// The directories of each broker, by path.
-type Brokers = BTreeMap<i32, BTreeMap<String, LogDirDescription>>;
+type LogDirsByBroker = BTreeMap<i32, BTreeMap<String, LogDirDescription>>;
 
 fn command() -> Command {
     let command = args::command("kafka-log-dirs", "Show the disk usage of broker log directories")
@@ -50,32 +50,32 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         options.require("describe")?;
     }
     match execute(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::with_kafka_message(&error)),
         other => other,
     }
 }
 
 /// Returns the parts of a comma-separated list without the empty ones.
-fn parts(list: Option<&str>) -> impl Iterator<Item = &str> {
+fn split_commas(list: Option<&str>) -> impl Iterator<Item = &str> {
     list.unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
 fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let topics: BTreeSet<&str> = parts(options.value("topic-list")?).collect_set();
+    let topics: BTreeSet<&str> = split_commas(options.value("topic-list")?).collect_set();
     let id = |text: &str| {
         let kafkas = format!("For input string: \"{text}\"");
         text.parse::<i32>().map_err(|_| options.mistake(kafkas, format!("--broker-list takes broker ids, not '{text}'")))
     };
-    let wanted: BTreeSet<i32> = parts(options.value("broker-list")?).map(id).collect::<Result<_, Usage>>()?;
+    let wanted: BTreeSet<i32> = split_commas(options.value("broker-list")?).map(id).collect::<Result<_, Usage>>()?;
     let config = connect::admin_config(session, options, None)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listNodes").await?;
         let _printing = session.report_lost_brokers(admin.cluster());
-        let registered = Registered::of(&admin).await?;
+        let registered = RegisteredBrokers::fetch(&admin).await?;
         let running = registered.running();
         let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
         if !unknown.is_empty() && session.compat() {
-            let (unknown, known) = (joined(&unknown), joined(&running));
+            let (unknown, known) = (join_ids(&unknown), join_ids(&running));
             let text = format!("The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}");
             return Err(Failure::new(format!("ERROR: {text}")).into());
         }
@@ -105,27 +105,27 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         match session.format() {
             Format::Plain => {
                 let asked = brokers.keys().copied().collect();
-                writeln!(session.out, "Received log directory information from brokers {}", joined(&asked))?;
-                writeln!(session.out, "{}", java_json::text(&document(&brokers, &topics, false)))?;
+                writeln!(session.out, "Received log directory information from brokers {}", join_ids(&asked))?;
+                writeln!(session.out, "{}", java_json::text(&to_json(&brokers, &topics, false)))?;
             }
-            Format::Json => print_json(session, &document(&brokers, &topics, true))?,
+            Format::Json => print_json(session, &to_json(&brokers, &topics, true))?,
             Format::Table => print_tables(session, &brokers, &topics)?,
         }
         Ok(exit)
     })
 }
 
-fn joined(ids: &BTreeSet<i32>) -> String {
+fn join_ids(ids: &BTreeSet<i32>) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn has_topic(brokers: &Brokers, topic: &str) -> bool {
+fn has_topic(brokers: &LogDirsByBroker, topic: &str) -> bool {
     brokers.values().flat_map(BTreeMap::values).any(|directory| directory.replicas.keys().any(|partition| partition.topic == topic))
 }
 
 /// Returns the successful results and reports failed brokers, which compatibility mode makes fatal.
-fn collect_results(session: &mut Session, results: Results<i32, BTreeMap<String, LogDirDescription>>) -> anyhow::Result<(Brokers, Exit)> {
-    let mut brokers = Brokers::new();
+fn collect_results(session: &mut Session, results: Results<i32, BTreeMap<String, LogDirDescription>>) -> anyhow::Result<(LogDirsByBroker, Exit)> {
+    let mut brokers = LogDirsByBroker::new();
     let mut exit = Exit::SUCCESS;
     for (broker, result) in results {
         match result {
@@ -140,7 +140,7 @@ fn collect_results(session: &mut Session, results: Results<i32, BTreeMap<String,
 }
 
 /// Returns Kafka's JSON, with fields in Java's `HashMap` order. `is_extended` adds ottla's fields.
-fn document(brokers: &Brokers, topics: &BTreeSet<&str>, is_extended: bool) -> Value {
+fn to_json(brokers: &LogDirsByBroker, topics: &BTreeSet<&str>, is_extended: bool) -> Value {
     let directory = |(path, directory): (&String, &LogDirDescription)| {
         let shown = directory.replicas.iter().filter(|(partition, _)| topics.is_empty() || topics.contains(partition.topic.as_str()));
         let partitions: Vec<Value> = shown
@@ -168,7 +168,7 @@ fn document(brokers: &Brokers, topics: &BTreeSet<&str>, is_extended: bool) -> Va
     json!({"brokers": brokers.iter().map(broker).collect::<Vec<Value>>(), "version": 1})
 }
 
-fn size(bytes: i64) -> String {
+fn format_size(bytes: i64) -> String {
     HumanBytes(bytes.max(0).unsigned_abs()).to_string()
 }
 
@@ -189,7 +189,7 @@ impl ReplicaTotals {
 }
 
 /// Prints the directories and then the topics, with the largest first.
-fn print_tables(session: &mut Session, brokers: &Brokers, topics: &BTreeSet<&str>) -> anyhow::Result<()> {
+fn print_tables(session: &mut Session, brokers: &LogDirsByBroker, topics: &BTreeSet<&str>) -> anyhow::Result<()> {
     let mut directories = Table::new([
         number("BROKER"),
         text("LOG-DIR").cut(Elide::Front),
@@ -212,18 +212,18 @@ fn print_tables(session: &mut Session, brokers: &Brokers, topics: &BTreeSet<&str
                 }
             }
             let state = match &directory.error {
-                Some(error) => TableCell::toned(error.message(), Tone::Bad),
-                None if directory.is_cordoned => TableCell::toned("cordoned", Tone::Warning),
-                None if total.moving > 0 => TableCell::toned(format!("{} moving in", total.moving), Tone::Warning),
-                None => TableCell::toned("ok", Tone::Good),
+                Some(error) => TableCell::with_tone(error.message(), Tone::Bad),
+                None if directory.is_cordoned => TableCell::with_tone("cordoned", Tone::Warning),
+                None if total.moving > 0 => TableCell::with_tone(format!("{} moving in", total.moving), Tone::Warning),
+                None => TableCell::with_tone("ok", Tone::Good),
             };
-            let free = directory.usable_bytes.map_or_else(|| "-".to_owned(), size);
-            let cells = [TableCell::from(broker), path.into(), total.replicas.into(), size(total.bytes).into(), free.into(), state];
+            let free = directory.usable_bytes.map_or_else(|| "-".to_owned(), format_size);
+            let cells = [TableCell::from(broker), path.into(), total.replicas.into(), format_size(total.bytes).into(), free.into(), state];
             directories.row(cells);
         }
     }
-    let label = |text| TableCell::toned(text, Tone::Quiet);
-    directories.row([label(""), label("TOTAL"), all.replicas.into(), size(all.bytes).into(), label(""), label("")]);
+    let label = |text| TableCell::with_tone(text, Tone::Quiet);
+    directories.row([label(""), label("TOTAL"), all.replicas.into(), format_size(all.bytes).into(), label(""), label("")]);
     directories.print(session)?;
     if by_topic.is_empty() {
         return Ok(());
@@ -232,7 +232,7 @@ fn print_tables(session: &mut Session, brokers: &Brokers, topics: &BTreeSet<&str
     let mut by_size: Vec<(&str, ReplicaTotals)> = by_topic.into_iter().collect();
     by_size.shared_sort_by_key(|(_, total)| -total.bytes);
     for (topic, total) in by_size {
-        table.row([TableCell::from(topic), total.replicas.into(), size(total.bytes).into()]);
+        table.row([TableCell::from(topic), total.replicas.into(), format_size(total.bytes).into()]);
     }
     writeln!(session.out)?;
     table.print(session)?;

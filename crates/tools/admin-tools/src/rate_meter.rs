@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 /// The number of samples to average, so that one slow response does not distort the rate.
-const WINDOW: usize = 5;
+const WINDOW_SAMPLES: usize = 5;
 
 /// The offsets of partitions at one moment.
 type Offsets = BTreeMap<TopicPartition, i64>;
@@ -18,7 +18,7 @@ impl Meter {
     /// Adds the offsets of one moment. `at_ms` is in milliseconds of the monotonic clock.
     pub fn add(&mut self, at_ms: u64, offsets: Offsets) {
         self.0.push_back((at_ms, offsets));
-        while self.0.len() > WINDOW + 1 {
+        while self.0.len() > WINDOW_SAMPLES + 1 {
             self.0.pop_front();
         }
     }

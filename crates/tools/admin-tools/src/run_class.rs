@@ -111,7 +111,7 @@ pub fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Result<Opti
     };
     let is_meant = |current: &str, former: &[&str]| current == class || (!session.compat() && former.contains(&class.as_str()));
     let Some(&(tool, current, _)) = CLASSES.iter().find(|(_, current, former)| is_meant(current, former)) else {
-        return Err(unknown(session, &class).into());
+        return Err(unknown_class_error(session, &class).into());
     };
     if current != class && !words.iter().any(|word| word == "--quiet") {
         session.warn_unless_scripted(format_args!("{class} is now called {current}, or {tool}"));
@@ -126,7 +126,7 @@ pub fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Result<Opti
 }
 
 /// Returns the error for a class without a tool.
-fn unknown(session: &Session, class: &str) -> Failure {
+fn unknown_class_error(session: &Session, class: &str) -> Failure {
     if session.compat() {
         return Failure::new(format!("Error: Could not find or load main class {class}"));
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crossterm::event::{self, KeyEvent};
 use crossterm::{cursor, execute, style, terminal};
 use ottla_cli::exit::Exit;
-use ottla_cli::signals::HUNG_UP;
+use ottla_cli::signals::EXIT_SIGHUP;
 use ottla_wire::internal::sync::Mutex;
 use rustix::event::{PollFd, PollFlags};
 use rustix::process::{self, Signal as Number};
@@ -31,8 +31,8 @@ pub enum Event {
 }
 
 /// The exit codes after a panic, and after SIGQUIT.
-const PANICKED: Exit = Exit(101);
-const QUIT: Exit = Exit(131);
+const EXIT_PANIC: Exit = Exit(101);
+const EXIT_SIGQUIT: Exit = Exit(131);
 
 enum State {
     Normal,
@@ -43,10 +43,10 @@ enum State {
 static STATE: Mutex<State> = Mutex::new(State::Normal);
 static PANIC: Notify = Notify::const_new();
 /// The number of running credential commands, which have exclusive use of the terminal.
-static COMMANDS: AtomicUsize = AtomicUsize::new(0);
+static CREDENTIAL_COMMANDS: AtomicUsize = AtomicUsize::new(0);
 static COMMAND_ENDED: Notify = Notify::const_new();
 /// Locked while a key may be read, which is for [`READ_TIMEOUT`] at a time.
-static READING: Mutex<()> = Mutex::new(());
+static KEY_READ_LOCK: Mutex<()> = Mutex::new(());
 const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
 fn state() -> MutexGuard<'static, State> {
@@ -66,8 +66,8 @@ pub struct Screen {
 
 impl Screen {
     pub fn open() -> io::Result<Screen> {
-        static HOOK: Once = Once::new();
-        HOOK.call_once(|| {
+        static PANIC_HOOK: Once = Once::new();
+        PANIC_HOOK.call_once(|| {
             ottla_security::internal::wrap_commands(yield_terminal);
             let report = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| {
@@ -104,9 +104,9 @@ impl Screen {
         loop {
             tokio::select! {
                 biased;
-                () = PANIC.notified() => return Event::Ended(PANICKED),
-                _ = self.quits.recv() => return Event::Ended(QUIT),
-                _ = self.stops.recv() => stop(),
+                () = PANIC.notified() => return Event::Ended(EXIT_PANIC),
+                _ = self.quits.recv() => return Event::Ended(EXIT_SIGQUIT),
+                _ = self.stops.recv() => suspend_process(),
                 _ = self.continues.recv() => self.awaits_foreground = true,
                 () = COMMAND_ENDED.notified() => self.awaits_foreground = true,
                 _ = self.looks.tick(), if self.awaits_foreground => {
@@ -114,7 +114,7 @@ impl Screen {
                     // running job.
                     self.awaits_foreground = termios::tcgetpgrp(io::stdout()).is_ok_and(|group| group != process::getpgrp());
                     if !self.awaits_foreground {
-                        return if enter_full_screen().is_ok() { Event::Redraw } else { Event::Ended(HUNG_UP) };
+                        return if enter_full_screen().is_ok() { Event::Redraw } else { Event::Ended(EXIT_SIGHUP) };
                     }
                 }
                 _ = self.resizes.recv() => return Event::Redraw,
@@ -153,7 +153,7 @@ impl Drop for Screen {
 
 fn enter_full_screen() -> io::Result<()> {
     let mut state = state();
-    if COMMANDS.load(Ordering::SeqCst) > 0 {
+    if CREDENTIAL_COMMANDS.load(Ordering::SeqCst) > 0 {
         return Ok(());
     }
     if matches!(*state, State::Normal) {
@@ -185,8 +185,8 @@ fn restore() {
 /// Hands the terminal to a credential command, which may prompt for a passphrase. Otherwise the
 /// screen would read some of its characters as key presses, and show them.
 fn yield_terminal(command: &dyn Fn()) {
-    COMMANDS.fetch_add(1, Ordering::SeqCst);
-    drop(READING.lock());
+    CREDENTIAL_COMMANDS.fetch_add(1, Ordering::SeqCst);
+    drop(KEY_READ_LOCK.lock());
     let was_shown = matches!(*state(), State::FullScreen(_));
     restore();
     let settings = termios::tcgetattr(io::stdin()).ok().filter(|_| was_shown);
@@ -198,12 +198,12 @@ fn yield_terminal(command: &dyn Fn()) {
     if let Some(settings) = settings {
         let _ = termios::tcsetattr(io::stdin(), OptionalActions::Flush, &settings);
     }
-    COMMANDS.fetch_sub(1, Ordering::SeqCst);
+    CREDENTIAL_COMMANDS.fetch_sub(1, Ordering::SeqCst);
     COMMAND_ENDED.notify_one();
 }
 
 /// Stops the process as Ctrl-Z usually does.
-fn stop() {
+fn suspend_process() {
     // A session leader's process group, as under `ssh -t`, has no shell to resume it.
     if process::getsid(None).is_ok_and(|session| session != process::getpgrp()) {
         restore();
@@ -217,7 +217,7 @@ fn read_keys(events: &mpsc::Sender<Event>) {
             Ok(Some(event::Event::Key(key))) => Event::Key(key),
             Ok(Some(event::Event::Paste(text))) => Event::Pasted(text),
             Ok(_) => continue,
-            Err(_) => Event::Ended(HUNG_UP),
+            Err(_) => Event::Ended(EXIT_SIGHUP),
         };
         if events.blocking_send(event).is_err() {
             return;
@@ -227,8 +227,8 @@ fn read_keys(events: &mpsc::Sender<Event>) {
 
 /// Polls for input, returning `None` on timeout. Reads nothing while a credential command runs.
 fn next_input() -> io::Result<Option<event::Event>> {
-    let reading = READING.lock();
-    if COMMANDS.load(Ordering::SeqCst) > 0 {
+    let reading = KEY_READ_LOCK.lock();
+    if CREDENTIAL_COMMANDS.load(Ordering::SeqCst) > 0 {
         drop(reading);
         std::thread::sleep(READ_TIMEOUT);
         return Ok(None);
@@ -243,7 +243,7 @@ fn await_hang_up(events: &mpsc::Sender<Event>) {
     let mut polled = [PollFd::new(&input, PollFlags::empty())];
     while rustix::event::poll(&mut polled, None) == Err(rustix::io::Errno::INTR) {}
     if polled[0].revents().contains(PollFlags::HUP) {
-        let _ = events.blocking_send(Event::Ended(HUNG_UP));
+        let _ = events.blocking_send(Event::Ended(EXIT_SIGHUP));
     }
 }
 
@@ -257,16 +257,16 @@ mod tests {
 
     use super::*;
 
-    const IN_CHILD: &str = "OTTLA_TEST_ON_TERMINAL";
+    const CHILD_PROCESS_VAR: &str = "OTTLA_TEST_ON_TERMINAL";
 
     /// The test re-executes itself on a pseudo-terminal, because `Screen` uses the process's own.
     #[test]
     fn a_panic_on_another_thread_restores_the_terminal_first_and_ends_the_command() {
-        if std::env::var_os(IN_CHILD).is_some() {
+        if std::env::var_os(CHILD_PROCESS_VAR).is_some() {
             return ottla_cli::session::runtime().unwrap().block_on(async {
                 let mut screen = Screen::open().unwrap();
                 std::thread::spawn(|| panic!("on purpose"));
-                assert!(matches!(screen.event().await, Event::Ended(PANICKED)));
+                assert!(matches!(screen.event().await, Event::Ended(EXIT_PANIC)));
                 screen.write(b"too late").unwrap();
             });
         }
@@ -276,7 +276,7 @@ mod tests {
         let inside = || File::options().read(true).write(true).open(&name).unwrap();
         let test = std::thread::current().name().unwrap().to_owned();
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", &test, "--nocapture"]).env(IN_CHILD, "1").stdin(inside()).stdout(inside()).stderr(inside());
+        command.args(["--exact", &test, "--nocapture"]).env(CHILD_PROCESS_VAR, "1").stdin(inside()).stdout(inside()).stderr(inside());
         let mut child = command.spawn().unwrap();
         drop(command);
         let (mut outside, mut shown) = (File::from(outside), Vec::new());

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::TopicPartition;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
-use ottla_tiered_storage::report::{self, Sizes, TierReport};
+use ottla_tiered_storage::report::{self, TierSizes, TierReport};
 use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::DescribeLogDirsRequest;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
 /// Returns the tiered storage sizes that the leaders report. Apache Kafka reports none.
-pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, Sizes> {
+pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, TierSizes> {
     let mut sizes = BTreeMap::new();
     if partitions.is_empty() {
         return sizes;
@@ -22,7 +22,7 @@ pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMa
         let topic = |(topic, partitions)| DescribableLogDirTopic { topic, partitions, ..Default::default() };
         let topics = by_topic(led.into_iter().map(|it| (it.topic, it.partition))).into_iter().map(topic).collect();
         let mut request = DescribeLogDirsRequest { topics: Some(topics), ..Default::default() };
-        report::request(&mut request.unknown_tagged_fields);
+        report::add_request_tag(&mut request.unknown_tagged_fields);
         let response = admin.cluster().send_to(leader, &request).await;
         let report = response.ok().and_then(|response| TierReport::from_fields(&response.unknown_tagged_fields)).unwrap_or_default();
         sizes.extend(report.partitions.into_iter().filter_map(|(name, it)| Some((name, it.sizes?))));

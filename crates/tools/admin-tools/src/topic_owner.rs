@@ -5,7 +5,7 @@
 
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::{Peek, peek};
+use ottla_client::internal::{PeekRequest, peek};
 use ottla_client::{ClientError, TopicPartition};
 use ottla_wire::internal::connect_records;
 use serde_json::value::RawValue;
@@ -28,13 +28,13 @@ pub enum TopicOwner {
 }
 
 /// The name suffixes of Connect's three internal topics.
-pub const CONNECT: [(TopicOwner, [&str; 2]); 3] = [
+pub const CONNECT_SUFFIXES: [(TopicOwner, [&str; 2]); 3] = [
     (TopicOwner::ConnectConfigs, ["configs", "config"]),
     (TopicOwner::ConnectOffsets, ["offsets", "offset"]),
     (TopicOwner::ConnectStates, ["statuses", "status"]),
 ];
 
-pub fn is_sql_commands(topic: &str) -> bool {
+pub fn is_sql_command_topic(topic: &str) -> bool {
     topic.starts_with("_confluent-ksql-") && topic.ends_with("_command_topic")
 }
 
@@ -45,18 +45,18 @@ pub fn is_service_group(protocol: &str) -> bool {
 
 impl TopicOwner {
     /// Returns the owner of an internal topic, detected by name or else by its first records.
-    pub async fn of(admin: &Admin, topic: &str) -> Result<Option<TopicOwner>, ClientError> {
+    pub async fn detect(admin: &Admin, topic: &str) -> Result<Option<TopicOwner>, ClientError> {
         // A Connect topic is recognized by name only if the other two exist.
-        let needs_others = TopicOwner::by_name(topic, &|_| true) != TopicOwner::by_name(topic, &|_| false);
+        let needs_others = TopicOwner::from_name(topic, &|_| true) != TopicOwner::from_name(topic, &|_| false);
         let others = if needs_others { admin.list_topics().await? } else { Vec::new() };
-        Ok(match TopicOwner::by_name(topic, &|name| others.iter().any(|other| other.name == name)) {
-            None => TopicOwner::by_content(admin, topic).await,
+        Ok(match TopicOwner::from_name(topic, &|name| others.iter().any(|other| other.name == name)) {
+            None => TopicOwner::from_content(admin, topic).await,
             named => named,
         })
     }
 
     /// Detects the owner from the topic's first records, if the user may read them.
-    async fn by_content(admin: &Admin, name: &str) -> Option<TopicOwner> {
+    async fn from_content(admin: &Admin, name: &str) -> Option<TopicOwner> {
         admin.cluster().expire_topic(name);
         let topic = admin.cluster().topic(name, AutoCreate::Never).await.ok()?;
         let list = async |spec| {
@@ -66,15 +66,15 @@ impl TopicOwner {
         let (starts, ends) = (list(OffsetSpec::Earliest).await, list(OffsetSpec::Latest).await);
         let filled = starts.iter().filter_map(|(partition, start)| {
             let (offset, end) = (start.as_ref().ok()?.offset, ends.get(partition)?.as_ref().ok()?.offset);
-            (offset < end).then_some(Peek { partition: partition.partition, offset, max_bytes: SAMPLED_BYTES })
+            (offset < end).then_some(PeekRequest { partition: partition.partition, offset, max_bytes: SAMPLED_BYTES })
         });
-        let mut wanted: Vec<Peek> = filled.take(SAMPLED_PARTITIONS).collect();
+        let mut wanted: Vec<PeekRequest> = filled.take(SAMPLED_PARTITIONS).collect();
         while let Some(first) = wanted.first().map(|it| it.partition) {
             let peeked = peek(admin.cluster(), name, &wanted, SAMPLED_PARTITIONS * SAMPLED_BYTES, IsolationLevel::ReadUncommitted).await;
             for mut peeked in peeked.ok()? {
                 wanted.retain(|it| it.partition != peeked.partition());
                 let mut records = std::iter::from_fn(|| peeked.next_record().ok()?).take(SAMPLED_RECORDS);
-                let found = records.find_map(|it| TopicOwner::by_record(it.key.as_deref()?, it.value.as_deref().unwrap_or_default()));
+                let found = records.find_map(|it| TopicOwner::from_record(it.key.as_deref()?, it.value.as_deref().unwrap_or_default()));
                 if found.is_some() {
                     return found;
                 }
@@ -85,20 +85,20 @@ impl TopicOwner {
     }
 
     /// Detects the owner from the topic's name. `exists` checks whether the cluster has a topic.
-    pub fn by_name(topic: &str, exists: &dyn Fn(&str) -> bool) -> Option<TopicOwner> {
+    pub fn from_name(topic: &str, exists: &dyn Fn(&str) -> bool) -> Option<TopicOwner> {
         match topic {
             "__consumer_offsets" | "__transaction_state" | "__share_group_state" | "__remote_log_metadata" | "__remote_log_owner" => {
                 Some(TopicOwner::Brokers)
             }
             "_schemas" => Some(TopicOwner::Registry),
-            _ if is_sql_commands(topic) => Some(TopicOwner::SqlCommands),
+            _ if is_sql_command_topic(topic) => Some(TopicOwner::SqlCommands),
             _ if topic.starts_with("_confluent-ksql-") => Some(TopicOwner::SqlQueries),
             _ if topic.ends_with("connect-configs") => Some(TopicOwner::ConnectConfigs),
             _ => {
                 let mirrors = topic.strip_prefix("mm2-").filter(|rest| rest.ends_with(".internal")).and_then(|rest| rest.split('.').next());
-                CONNECT.into_iter().find_map(|(keeper, words)| {
+                CONNECT_SUFFIXES.into_iter().find_map(|(keeper, words)| {
                     // A user's topic may be called "vpn-connect-status", so all three must exist.
-                    let is_whole = |stem: &str| CONNECT.iter().all(|(_, words)| words.iter().any(|word| exists(&format!("{stem}{word}"))));
+                    let is_whole = |stem: &str| CONNECT_SUFFIXES.iter().all(|(_, words)| words.iter().any(|word| exists(&format!("{stem}{word}"))));
                     let stem = words.iter().find_map(|word| topic.strip_suffix(word));
                     let is_workers = stem.is_some_and(|stem| (stem.contains("connect") || stem.contains("mirrormaker")) && is_whole(stem));
                     (is_workers || mirrors.is_some_and(|word| words.contains(&word))).then_some(keeper)
@@ -109,10 +109,10 @@ impl TopicOwner {
 
     /// Detects the owner from one record. Searches call this per record, so the key is tested
     /// first.
-    pub fn by_record(key: &[u8], value: &[u8]) -> Option<TopicOwner> {
+    pub fn from_record(key: &[u8], value: &[u8]) -> Option<TopicOwner> {
         if connect_records::config(key, value).is_some() || connect_records::session_key_algorithm(key, value).is_some() {
             Some(TopicOwner::ConnectConfigs)
-        } else if connect_records::is_state(key, value) {
+        } else if connect_records::is_status_record(key, value) {
             Some(TopicOwner::ConnectStates)
         } else if key.starts_with(b"[\"") && key.ends_with(b"}]") {
             serde_json::from_slice::<(String, &RawValue)>(key).is_ok().then_some(TopicOwner::ConnectOffsets)

@@ -24,7 +24,7 @@ impl Partitions {
 
     /// Parses a comma-separated list of numbers and ranges. Returns `None` if an item is neither.
     pub(crate) fn parse(text: &str) -> Option<Partitions> {
-        let part = |part: &str| range(part.trim()).filter(|range| !part.trim().is_empty() && !range.is_empty());
+        let part = |part: &str| parse_range(part.trim()).filter(|range| !part.trim().is_empty() && !range.is_empty());
         text.trim_end_matches(',').split(',').map(part).collect::<Option<_>>().map(Partitions)
     }
 
@@ -56,7 +56,7 @@ impl From<Range<i32>> for Partitions {
 }
 
 /// Parses `3`, `0-3`, `5-`, `-3`, or an empty string for all. The end of a range is exclusive.
-pub(crate) fn range(text: &str) -> Option<Range<i32>> {
+pub(crate) fn parse_range(text: &str) -> Option<Range<i32>> {
     // Java would accept a sign here, but Kafka's regular expression does not.
     let number = |text: &str| if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse::<i32>().ok() } else { None };
     let or = |text: &str, default| if text.is_empty() { Some(default) } else { number(text) };
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
     use ottla_cli::args;
 
-    fn parsed(argument: &str, is_compat: bool) -> Result<Vec<String>, String> {
+    fn parse_to_strings(argument: &str, is_compat: bool) -> Result<Vec<String>, String> {
         let options = Options::parse(args::command("t", ""), &[], is_compat).unwrap();
         let partitions = topic_partitions(&options, argument).map_err(|error| error.0)?;
         Ok(partitions.iter().map(ToString::to_string).collect())
@@ -112,23 +112,23 @@ mod tests {
     #[test]
     fn partitions_of_a_topic_are_listed_after_a_colon() {
         for is_compat in [false, true] {
-            assert_eq!(parsed("t:0,2", is_compat), Ok(vec!["t-0".into(), "t-2".into()]));
+            assert_eq!(parse_to_strings("t:0,2", is_compat), Ok(vec!["t-0".into(), "t-2".into()]));
         }
-        assert_eq!(parsed("t:x", true), Err("Invalid partition 'x' specified in topic arg 't:x''".into()));
-        assert_eq!(parsed("a:b:c", true), Err("Invalid topic arg 'a:b:c', expected topic name and partitions".into()));
-        assert!(parsed("t:", true).is_err());
-        assert!(parsed("t:0-2", true).is_err());
+        assert_eq!(parse_to_strings("t:x", true), Err("Invalid partition 'x' specified in topic arg 't:x''".into()));
+        assert_eq!(parse_to_strings("a:b:c", true), Err("Invalid topic arg 'a:b:c', expected topic name and partitions".into()));
+        assert!(parse_to_strings("t:", true).is_err());
+        assert!(parse_to_strings("t:0-2", true).is_err());
     }
 
     #[test]
     fn ranges_end_before_their_last_number() {
-        assert_eq!(parsed("t:0-2,5", false), Ok(vec!["t-0".into(), "t-1".into(), "t-5".into()]));
+        assert_eq!(parse_to_strings("t:0-2,5", false), Ok(vec!["t-0".into(), "t-1".into(), "t-5".into()]));
         for wrong in ["t", "t:", "t:3-3", "t:3-", "t:0-2147483647", "t:a", "t:1,,2"] {
-            assert_eq!(parsed(wrong, false), Err(format!("'{wrong}' is not TOPIC or TOPIC:PARTITION,..., as in orders:0,1")));
+            assert_eq!(parse_to_strings(wrong, false), Err(format!("'{wrong}' is not TOPIC or TOPIC:PARTITION,..., as in orders:0,1")));
         }
-        assert_eq!((range("3"), range("0-3"), range("5-")), (Some(3..4), Some(0..3), Some(5..i32::MAX)));
-        assert_eq!((range("-3"), range(""), range("-")), (Some(0..3), Some(0..i32::MAX), Some(0..i32::MAX)));
-        assert_eq!((range("a"), range("1-2-3"), range("99999999999")), (None, None, None));
+        assert_eq!((parse_range("3"), parse_range("0-3"), parse_range("5-")), (Some(3..4), Some(0..3), Some(5..i32::MAX)));
+        assert_eq!((parse_range("-3"), parse_range(""), parse_range("-")), (Some(0..3), Some(0..i32::MAX), Some(0..i32::MAX)));
+        assert_eq!((parse_range("a"), parse_range("1-2-3"), parse_range("99999999999")), (None, None, None));
     }
 
     #[test]

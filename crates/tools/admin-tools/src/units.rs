@@ -7,9 +7,9 @@ use ottla_cli::exit::Failure;
 use ottla_cli::time;
 
 /// Name suffixes of duration configs, each with its unit in milliseconds.
-const TIMES: [(&str, i64); 4] = [(".ms", 1), (".seconds", 1000), (".minutes", 60_000), (".hours", 3_600_000)];
+const DURATION_CONFIG_SUFFIXES: [(&str, i64); 4] = [(".ms", 1), (".seconds", 1000), (".minutes", 60_000), (".hours", 3_600_000)];
 /// Name suffixes of configs in bytes or bytes per second.
-const SIZES: [&str; 4] = [".bytes", "_byte_rate", ".throttled.rate", ".bytes.per.second"];
+const SIZE_CONFIG_SUFFIXES: [&str; 4] = [".bytes", "_byte_rate", ".throttled.rate", ".bytes.per.second"];
 /// Size suffixes with their power of 1024. Kafka's defaults use binary multiples too.
 const SUFFIXES: [(&str, u32); 12] =
     [("k", 1), ("ki", 1), ("kib", 1), ("m", 2), ("mi", 2), ("mib", 2), ("g", 3), ("gi", 3), ("gib", 3), ("t", 4), ("ti", 4), ("tib", 4)];
@@ -20,7 +20,7 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
     if value.is_empty() || value.parse::<f64>().is_ok() {
         return as_is();
     }
-    if let Some((unit, unit_ms)) = TIMES.iter().find(|(end, _)| name.ends_with(end)) {
+    if let Some((unit, unit_ms)) = DURATION_CONFIG_SUFFIXES.iter().find(|(end, _)| name.ends_with(end)) {
         return match time::duration_ms(value) {
             Ok(ms) if ms % unit_ms == 0 => Ok((ms / unit_ms).to_string()),
             Ok(_) => Err(Failure::new(format!("{name}={value} is not a whole number of {}", &unit[1..]))),
@@ -28,7 +28,7 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
             Err(_) => as_is(),
         };
     }
-    if SIZES.iter().any(|end| name.ends_with(end)) { bytes(name, value) } else { as_is() }
+    if SIZE_CONFIG_SUFFIXES.iter().any(|end| name.ends_with(end)) { bytes(name, value) } else { as_is() }
 }
 
 /// Returns a size in bytes, or the unchanged value if it has no unit. `name` is for the error.
@@ -50,7 +50,7 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
 
 /// Formats a topic config in milliseconds or bytes without rounding it, as in `1d 12h` or `512 MiB`.
 /// Returns `None` if that would not help.
-pub(crate) fn readable(name: &str, value: &str) -> Option<String> {
+pub(crate) fn format_with_unit(name: &str, value: &str) -> Option<String> {
     let mut rest: i64 = value.parse().ok()?;
     if rest == i64::MAX || (rest == -1 && name.contains("retention.")) {
         return Some("unlimited".to_owned());

@@ -37,11 +37,11 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use super::exit::Usage;
 use super::secret_text::is_secret;
-use rewrite::{Rewritten, rewrite};
+use rewrite::{RewrittenArgs, rewrite};
 
 pub use commands::{Commands, ToolCommand};
 pub use connection::called_through_ottla;
-pub use misplaced::as_option;
+pub use misplaced::suggest_option;
 pub use rewrite::resolve_flag;
 
 /// Defines a flag without a value.
@@ -124,11 +124,11 @@ pub fn with_general_args(mut command: Command) -> Command {
 }
 
 /// The id of `--timeout` in the tools that do not have this flag in Kafka.
-const WAIT_LIMIT: &str = "wait-limit";
+const TIMEOUT_ARG_ID: &str = "wait-limit";
 
 /// Defines `--timeout` for a tool that does not have it in Kafka. The session keeps its value.
 pub fn wait_limit(help: &'static str) -> Arg {
-    value(WAIT_LIMIT, "MS", help).long("timeout")
+    value(TIMEOUT_ARG_ID, "MS", help).long("timeout")
 }
 
 /// Defines the flags that say which cluster to connect to, and as which user.
@@ -154,11 +154,11 @@ pub fn bootstrap_controller() -> Arg {
 }
 
 /// Defines a tool's deprecated name for `--command-config`. It still works and prints a notice.
-pub fn former_command_config(long: &'static str) -> Arg {
+pub fn deprecated_config_arg(long: &'static str) -> Arg {
     file(FORMER_COMMAND_CONFIG, "Deprecated alias for --command-config").long(long).hide(true)
 }
 
-/// The clap id of [`former_command_config`], whatever its name on the command line.
+/// The clap id of [`deprecated_config_arg`], whatever its name on the command line.
 pub const FORMER_COMMAND_CONFIG: &str = "former-command-config";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -182,7 +182,7 @@ fn arity(arg: &Arg) -> Arity {
 }
 
 /// Joins names for a sentence: `a, b or c`.
-pub fn listed(names: impl IntoIterator<Item = impl Into<String>>, last: &str) -> String {
+pub fn join_names(names: impl IntoIterator<Item = impl Into<String>>, last: &str) -> String {
     let mut names: Vec<String> = names.into_iter().map(Into::into).collect();
     match names.pop() {
         Some(name) if names.is_empty() => name,
@@ -225,14 +225,14 @@ impl Options {
         if !strict {
             connection::expand(&command, &mut rewritten.words);
         }
-        Options::of_rewritten(command, rewritten, args, strict)?.check_mappings()
+        Options::from_rewritten(command, rewritten, args, strict)?.check_mappings()
     }
 
     /// Builds the underlying tool's options from a short command's. `words` are `--name` and
     /// `--name=value`, and their values are used verbatim.
-    pub fn translated(&self, command: Command, words: Vec<String>) -> Result<Options, Usage> {
-        let rewritten = Rewritten { words, notices: self.notices.clone(), ..Rewritten::default() };
-        Ok(Options { is_short: true, ..Options::of_rewritten(command, rewritten, &self.typed, false)? })
+    pub fn to_tool_options(&self, command: Command, words: Vec<String>) -> Result<Options, Usage> {
+        let rewritten = RewrittenArgs { words, notices: self.notices.clone(), ..RewrittenArgs::default() };
+        Ok(Options { is_short: true, ..Options::from_rewritten(command, rewritten, &self.typed, false)? })
     }
 
     /// Returns whether the user has typed a short command, such as `ottla consume orders`.
@@ -245,7 +245,7 @@ impl Options {
         &self.given
     }
 
-    fn of_rewritten(command: Command, rewritten: Rewritten, args: &[String], strict: bool) -> Result<Options, Usage> {
+    fn from_rewritten(command: Command, rewritten: RewrittenArgs, args: &[String], strict: bool) -> Result<Options, Usage> {
         let name = command.get_name().to_owned();
         let long = |word: &String| word.trim_start_matches('-').split('=').next().unwrap_or_default().to_owned();
         let renamed = command.get_arguments().filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())));
@@ -253,7 +253,7 @@ impl Options {
         let leading = rewritten.words.iter().take(rewritten.before_stray).map(long).collect();
         let given = rewritten.words.clone();
         let matches =
-            command.try_get_matches_from(std::iter::once(name).chain(rewritten.words)).map_err(|error| explain(&error, strict))?;
+            command.try_get_matches_from(std::iter::once(name).chain(rewritten.words)).map_err(|error| to_usage_error(&error, strict))?;
         let (typed, stray, notices) = (args.to_vec(), rewritten.stray, rewritten.notices);
         let stray_after = rewritten.stray_after;
         Ok(Options { matches, stray, stray_after, leading, notices, longs, in_kafkas_words: strict, typed, given, is_short: false })
@@ -306,7 +306,7 @@ impl Options {
     }
 
     /// Returns the name that a flag has on the command line, given its id.
-    pub(crate) fn long_of<'a>(&'a self, id: &'a str) -> &'a str {
+    pub(crate) fn long_name<'a>(&'a self, id: &'a str) -> &'a str {
         self.longs.get(id).map_or(id, String::as_str)
     }
 
@@ -356,7 +356,7 @@ impl Options {
 
     /// Returns the value of the flag that [`wait_limit`] defines.
     pub fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
-        let Some(text) = self.matches.try_get_many::<String>(WAIT_LIMIT).ok().flatten().and_then(Iterator::last) else { return Ok(None) };
+        let Some(text) = self.matches.try_get_many::<String>(TIMEOUT_ARG_ID).ok().flatten().and_then(Iterator::last) else { return Ok(None) };
         let millis: u64 =
             text.parse().map_err(|_| Usage(format!("--timeout takes a duration such as 5s, or milliseconds, not '{text}'")))?;
         Ok(Some(Duration::from_millis(millis)))
@@ -370,7 +370,7 @@ impl Options {
     /// Returns an error if `used` was given together with one of `others`.
     pub fn conflict(&self, used: &str, others: &[&str]) -> Result<(), Usage> {
         let other = others.iter().find(|other| self.has(used) && self.has(other));
-        let used = self.long_of(used);
+        let used = self.long_name(used);
         match other {
             Some(other) => Err(self.mistake(
                 format!("Option \"[{used}]\" can't be used with option \"[{other}]\""),
@@ -394,9 +394,9 @@ impl Options {
     }
 
     /// Returns an error if `name` was given without any of `with`.
-    pub fn only_with(&self, name: &str, with: &[&str]) -> Result<(), Usage> {
+    pub fn require_used_with(&self, name: &str, with: &[&str]) -> Result<(), Usage> {
         if self.has(name) && !with.iter().any(|other| self.has(other)) {
-            let with = listed(with.iter().map(|other| format!("--{other}")), "or");
+            let with = join_names(with.iter().map(|other| format!("--{other}")), "or");
             return Err(self.mistake(
                 format!("Option(s) [{name}] are unavailable given other options on the command line"),
                 format!("--{name} works only with {with}"),
@@ -407,7 +407,7 @@ impl Options {
 }
 
 /// Turns clap's message into one line in the style of our other messages.
-fn explain(error: &clap::Error, strict: bool) -> Usage {
+fn to_usage_error(error: &clap::Error, strict: bool) -> Usage {
     use clap::error::{ContextKind, ContextValue};
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.clone(),
@@ -425,14 +425,14 @@ fn explain(error: &clap::Error, strict: bool) -> Usage {
         return Usage(format!("Cannot parse argument '{value}' of option {option}"));
     }
     let valid = match error.get(ContextKind::ValidValue) {
-        Some(ContextValue::Strings(valid)) => listed(valid.iter().cloned(), "or"),
+        Some(ContextValue::Strings(valid)) => join_names(valid.iter().cloned(), "or"),
         _ => String::new(),
     };
     Usage(format!("--{option} takes {valid}, not '{value}'"))
 }
 
 /// Converts command-line arguments to strings. Kafka's names and patterns are always UTF-8.
-pub fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Usage> {
+pub fn args_to_utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Usage> {
     args.into_iter().map(|arg| arg.into_string().map_err(|arg| Usage(format!("{} is not UTF-8", arg.to_string_lossy())))).collect()
 }
 

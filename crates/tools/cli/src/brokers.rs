@@ -11,13 +11,13 @@ use crate::exit::Failure;
 use crate::session::Session;
 
 /// The brokers registered with the controller. Before Kafka 4.0, only live ones are listed.
-pub struct Registered(BTreeMap<i32, DescribedBroker>);
+pub struct RegisteredBrokers(BTreeMap<i32, DescribedBroker>);
 
-impl Registered {
-    pub async fn of(admin: &Admin) -> Result<Registered, ClientError> {
+impl RegisteredBrokers {
+    pub async fn fetch(admin: &Admin) -> Result<RegisteredBrokers, ClientError> {
         // Controllers describe each other, and none of them is ever fenced.
         let cluster = admin.describe_cluster(!admin.cluster().is_of_controllers()).await?;
-        Ok(Registered(cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect_map()))
+        Ok(RegisteredBrokers(cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect_map()))
     }
 
     pub fn all(&self) -> impl Iterator<Item = &DescribedBroker> {
@@ -63,12 +63,12 @@ pub fn down(id: i32) -> Failure {
 
 /// Returns an error if one of these brokers is down or does not exist. Checks nothing in
 /// compatibility mode, and nothing through controllers, which do not list brokers.
-pub async fn require(session: &Session, admin: &Admin, ids: impl IntoIterator<Item = i32>) -> anyhow::Result<()> {
+pub async fn require_online(session: &Session, admin: &Admin, ids: impl IntoIterator<Item = i32>) -> anyhow::Result<()> {
     let running = admin.cluster().metadata();
     let missing: Vec<i32> = ids.into_iter().filter(|id| !running.brokers.contains_key(id)).collect();
     if missing.is_empty() || session.compat() || admin.cluster().is_of_controllers() {
         return Ok(());
     }
-    let registered = Registered::of(admin).await?;
+    let registered = RegisteredBrokers::fetch(admin).await?;
     Ok(missing.into_iter().try_for_each(|id| registered.check(id))?)
 }

@@ -18,8 +18,8 @@ pub fn read_properties(path: &str) -> Result<BTreeMap<String, String>, ConnectEr
 /// Reads a file. Pipes such as `<(…)` are cached, because both the client and the schema registry
 /// lookup read the same path.
 fn read_bytes(path: &str) -> std::io::Result<Vec<u8>> {
-    static PIPES: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::new(BTreeMap::new());
-    let mut pipes = PIPES.lock();
+    static PIPE_CACHE: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::new(BTreeMap::new());
+    let mut pipes = PIPE_CACHE.lock();
     if let Some(bytes) = pipes.get(path) {
         return Ok(bytes.clone());
     }

@@ -22,8 +22,8 @@ use super::profile;
 use super::session::{Session, runtime};
 
 pub use super::client_properties::read_properties;
-pub use super::connect_error::{ConnectError, NO_ADMIN_CLIENT, advice, to_kafka_error, is_unresolvable, unwrapped};
-pub use waiting::{Client, call_limit, reach, connect_or_defer, connect_within};
+pub use super::connect_error::{ConnectError, ADMIN_CREATION_ERROR, advice, to_kafka_error, is_unresolvable, unwrap_client_error};
+pub use waiting::{Client, call_timeout, connect_with_retry, connect_or_defer, connect_within};
 
 pub fn describe_servers(config: &ClientConfig) -> String {
     config.bootstrap_servers().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
@@ -36,24 +36,24 @@ pub fn properties_file(session: &mut Session, path: &str) -> Result<BTreeMap<Str
         session.warn(format_args!("{path}: {warning}"));
     }
     if let Some(local) = session.local_broker() {
-        file.properties.keys().for_each(|name| local.consider(name));
+        file.properties.keys().for_each(|name| local.check_property(name));
     }
     Ok(file.properties)
 }
 
 /// Returns the brokers' addresses from the environment.
-fn environment(session: &Session) -> Option<String> {
+fn servers_from_env(session: &Session) -> Option<String> {
     session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)
 }
 
 /// Returns `KAFKA_BOOTSTRAP_SERVERS`, except in compatibility mode: Kafka's tools ignore it.
-pub fn environment_unless_compat(session: &Session) -> Option<String> {
-    environment(session).filter(|_| !session.compat())
+pub fn env_servers_unless_compat(session: &Session) -> Option<String> {
+    servers_from_env(session).filter(|_| !session.compat())
 }
 
 /// Returns the profile chooser. Every client config must use it, as profiles can forbid changes.
 pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
-    profile::active(session, session.asked_profile())
+    profile::active(session, session.requested_profile())
 }
 
 /// Returns a client's configuration from the environment, the files that the flags `files` name,
@@ -64,7 +64,7 @@ pub fn client_builder(
     kind: ClientKind,
     files: impl IntoIterator<Item = &'static str>,
 ) -> anyhow::Result<ClientConfigBuilder> {
-    let mut builder = ClientConfig::builder(kind).profile_from(profile(session)?).environment(environment_unless_compat(session));
+    let mut builder = ClientConfig::builder(kind).profile_from(profile(session)?).environment(env_servers_unless_compat(session));
     for name in files {
         if let Some(path) = options.value(name)? {
             builder = builder.file(properties_file(session, path)?);
@@ -88,9 +88,9 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
     }
     let says_where = |properties: &BTreeMap<String, String>| properties.keys().any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
     session.local_broker().is_some()
-        || environment(session).is_some()
+        || servers_from_env(session).is_some()
         // An invalid profile counts as an address here; its error is reported when it is used.
-        || profile::Choice::read(session, session.asked_profile()).map_or(true, |choice| choice.has_address())
+        || profile::ProfileSelection::read(session, session.requested_profile()).map_or(true, |choice| choice.has_address())
         || [options.value("command-config"), options.value_if_defined(FORMER_COMMAND_CONFIG)]
             .into_iter()
             .flatten()
@@ -136,7 +136,7 @@ pub fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option
     if let Some(timeout_ms) = timeout_ms {
         config = config.with_call_timeout(Duration::from_millis(timeout_ms));
     }
-    session.warn_of_config(config.warnings());
+    session.print_config_warnings(config.warnings());
     Ok(config)
 }
 
@@ -144,7 +144,7 @@ pub fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option
 fn command_config<'a>(session: &mut Session, options: &'a Options) -> anyhow::Result<Option<&'a str>> {
     let current = options.value("command-config")?;
     let Some(path) = options.value_if_defined(FORMER_COMMAND_CONFIG)? else { return Ok(current) };
-    let former = options.long_of(FORMER_COMMAND_CONFIG);
+    let former = options.long_name(FORMER_COMMAND_CONFIG);
     if current.is_some() {
         return Err(Usage(format!("--{former} and --command-config cannot be specified together.")).into());
     }
@@ -168,7 +168,7 @@ pub fn admin_builder(
     }
     let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile(session)?);
     if controllers.is_none() && !properties.contains_key("bootstrap.controllers") {
-        builder = builder.environment(environment(session));
+        builder = builder.environment(servers_from_env(session));
     }
     builder = builder.file(properties);
     if let Some(servers) = servers {
@@ -180,15 +180,15 @@ pub fn admin_builder(
     Ok(builder)
 }
 
-/// Connects an admin client as [`reach`] does. With `KAFKA_CLI_COMPAT`, an unreachable cluster is
+/// Connects an admin client as [`connect_with_retry`] does. With `KAFKA_CLI_COMPAT`, an unreachable cluster is
 /// reported as the timeout of `call`, the first admin call of Kafka's tool.
 pub async fn admin(session: &Session, config: &ClientConfig, call: &str) -> Result<Admin, ClientError> {
-    let connected = reach(session, config).await;
-    connected.map_err(|error| if session.compat() && is_unreached(&error) { no_node_assignment(call) } else { error })
+    let connected = connect_with_retry(session, config).await;
+    connected.map_err(|error| if session.compat() && is_unreachable_error(&error) { node_assignment_timeout(call) } else { error })
 }
 
 /// Returns whether Kafka's client would have retried until its call timed out.
-fn is_unreached(error: &ClientError) -> bool {
+fn is_unreachable_error(error: &ClientError) -> bool {
     match error {
         ClientError::Connect(failures) => failures.authentication().is_none() && !has_no_address(failures),
         ClientError::TimedOut { call, .. } => *call == "connect",
@@ -197,7 +197,7 @@ fn is_unreached(error: &ClientError) -> bool {
 }
 
 /// Returns the error of Kafka's admin client for a call that has found no broker.
-fn no_node_assignment(call: &str) -> ClientError {
+fn node_assignment_timeout(call: &str) -> ClientError {
     ApiError::new(ErrorCode::RequestTimedOut, Some(format!("Timed out waiting for a node assignment. Call: {call}"))).into()
 }
 
@@ -221,7 +221,7 @@ pub fn with_client(
 ) -> anyhow::Result<Exit> {
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin = reach::<Admin>(session, config).await?;
+        let admin = connect_with_retry::<Admin>(session, config).await?;
         let _printing = session.report_lost_brokers(admin.cluster());
         work(session, &admin).await
     });
@@ -241,7 +241,7 @@ pub fn timeout_message(error: &anyhow::Error) -> Option<String> {
 pub fn as_java_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         _ if !session.compat() || is_broken_pipe(&error) => error,
-        Some(cause) if is_unreached(cause) => Failure::new(java_exception::exception(&no_node_assignment(call))).into(),
-        _ => java_exception::caught(&error),
+        Some(cause) if is_unreachable_error(cause) => Failure::new(java_exception::exception(&node_assignment_timeout(call))).into(),
+        _ => java_exception::with_kafka_message(&error),
     }
 }

@@ -33,8 +33,8 @@ impl ConnectError {
                 _ => source.to_string(),
             },
             ConnectError::Malformed { .. } => "Malformed \\uxxxx encoding.".to_owned(),
-            ConnectError::Config(error) if error.key() == "bootstrap.servers" => NO_ADMIN_CLIENT.to_owned(),
-            ConnectError::Config(ConfigError::Rule { key, .. }) if key == "security.protocol" => NO_ADMIN_CLIENT.to_owned(),
+            ConnectError::Config(error) if error.key() == "bootstrap.servers" => ADMIN_CREATION_ERROR.to_owned(),
+            ConnectError::Config(ConfigError::Rule { key, .. }) if key == "security.protocol" => ADMIN_CREATION_ERROR.to_owned(),
             ConnectError::Config(error) => error.to_string(),
         }
     }
@@ -75,12 +75,12 @@ impl ConnectError {
 pub(crate) const CONFIG_EXCEPTION: &str = "org.apache.kafka.common.config.ConfigException";
 
 /// What Kafka's tools print if none of the addresses can be resolved.
-pub const NO_ADMIN_CLIENT: &str = "Failed to create new KafkaAdminClient";
+pub const ADMIN_CREATION_ERROR: &str = "Failed to create new KafkaAdminClient";
 
 /// Converts a [`ConnectError`] to the message of Kafka's exception.
 pub fn to_kafka_error(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ConnectError>() {
-        Some(connect) => Failure::new(connect.kafka_message()).thrown_as(connect.kafka_class().map(str::to_owned)).into(),
+        Some(connect) => Failure::new(connect.kafka_message()).with_java_exception(connect.kafka_class().map(str::to_owned)).into(),
         None => error,
     }
 }
@@ -94,7 +94,7 @@ pub fn is_unresolvable(error: &anyhow::Error) -> bool {
 }
 
 /// Returns advice for a client that connected to a controller instead of a broker, or vice versa.
-fn wrong_listener(error: &ClientError) -> Option<&'static str> {
+fn wrong_listener_hint(error: &ClientError) -> Option<&'static str> {
     match error {
         ClientError::Api(error) if error.code == ErrorCode::MismatchedEndpointType => {
             Some("a broker listens there: use --bootstrap-server for it")
@@ -107,7 +107,7 @@ fn wrong_listener(error: &ClientError) -> Option<&'static str> {
 }
 
 /// Unwraps a client's error, so that [`advice`] and other functions recognize it.
-pub fn unwrapped(error: ConsumerError) -> anyhow::Error {
+pub fn unwrap_client_error(error: ConsumerError) -> anyhow::Error {
     match error {
         ConsumerError::Client(error) => error.into(),
         other => other.into(),
@@ -116,7 +116,7 @@ pub fn unwrapped(error: ConsumerError) -> anyhow::Error {
 
 /// Returns advice for a connection that failed, if there is any.
 pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
-    if let Some(advice) = error.chain().find_map(|cause| wrong_listener(cause.downcast_ref()?)) {
+    if let Some(advice) = error.chain().find_map(|cause| wrong_listener_hint(cause.downcast_ref()?)) {
         return Some(advice);
     }
     let failures = error.chain().find_map(|cause| match cause.downcast_ref::<ClientError>() {

@@ -41,7 +41,7 @@ impl Consent {
     }
 
     /// Returns whether a prompt may still appear. A spinner would draw over it.
-    pub(crate) fn may_ask(&self) -> bool {
+    pub(crate) fn may_prompt(&self) -> bool {
         *self.state.lock() == State::Expected
     }
 
@@ -52,13 +52,13 @@ impl Consent {
             if !self.can_ask {
                 return Err(format!("profile '{profile}' requires confirmation; add --yes to proceed"));
             }
-            *state = if answer(profile).unwrap_or(false) { State::Given } else { State::Refused };
+            *state = if read_confirmation(profile).unwrap_or(false) { State::Given } else { State::Refused };
         }
         if *state == State::Given { Ok(()) } else { Err("nothing was changed".to_owned()) }
     }
 }
 
-fn answer(profile: &str) -> io::Result<bool> {
+fn read_confirmation(profile: &str) -> io::Result<bool> {
     write!(io::stderr(), "This changes '{}'. Continue? [y/N] ", escape::line(profile))?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;

@@ -3,12 +3,12 @@
 //! Many tools convert an error to Kafka's message long before printing it, so this module
 //! recognizes authorization errors by the phrases of Kafka's brokers, clients and tools.
 
-const PHRASES: [&str; 5] = ["authorization fail", "authorization_failed", "authorization error", "not authorized", " permission."];
+const DENIAL_PHRASES: [&str; 5] = ["authorization fail", "authorization_failed", "authorization error", "not authorized", " permission."];
 
 /// Returns advice if the message is an authorization error.
 pub(crate) fn advice(message: &str) -> Option<String> {
     let message = message.to_lowercase().replace("transactional id", "transactional-id");
-    PHRASES.iter().find(|phrase| message.contains(**phrase))?;
+    DENIAL_PHRASES.iter().find(|phrase| message.contains(**phrase))?;
     let is_refused = |kind: &str| message.contains(&format!("{kind} authorization")) || message.contains(&format!("to access {kind}"));
     let resource = match ["topic", "group", "transactional-id"].into_iter().find(|kind| is_refused(kind)) {
         Some(kind) => format!("--{kind} NAME"),

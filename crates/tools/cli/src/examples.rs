@@ -4,36 +4,36 @@
 //! with its value. Without the backslash, a pasted `--delete` would run without its `--dry-run`. The
 //! lines under `Commands:` are names with their descriptions.
 
-use crate::output::wrapped;
+use crate::output::wrap_words;
 
 /// Returns the text in lines of at most `width` columns. Only a longer word exceeds that.
-pub fn fitted(text: &str, width: usize) -> String {
+pub fn wrap_examples(text: &str, width: usize) -> String {
     let (mut lines, mut is_in_list) = (Vec::new(), false);
     for line in text.replace("\\\n", "").lines() {
         if !line.starts_with("  ") {
             is_in_list = line == "Commands:";
-            lines.extend(wrapped(line, width));
+            lines.extend(wrap_words(line, width));
         } else if is_in_list {
-            lines.push(described(line, width));
+            lines.push(wrap_description(line, width));
         } else {
-            lines.push(command(line, width));
+            lines.push(wrap_command(line, width));
         }
     }
     lines.join("\n")
 }
 
 /// Wraps the description after a name within its column, or below the name if that is too narrow.
-fn described(line: &str, width: usize) -> String {
+fn wrap_description(line: &str, width: usize) -> String {
     let description = line.trim_start().split_once("  ").map_or("", |(_, rest)| rest.trim_start());
     let name = &line[..line.len() - description.len()];
     let (first, indent) = if width >= name.len() + 30 { (name.to_owned(), name.len()) } else { (format!("{}\n    ", name.trim_end()), 4) };
-    first + &wrapped(description, width.saturating_sub(indent)).join(&format!("\n{:indent$}", ""))
+    first + &wrap_words(description, width.saturating_sub(indent)).join(&format!("\n{:indent$}", ""))
 }
 
 /// Indents a command, and continues it with backslashes.
-pub fn command(line: &str, width: usize) -> String {
+pub fn wrap_command(line: &str, width: usize) -> String {
     let mut lines = vec![" ".to_owned()];
-    let parts = parts(line, width.saturating_sub("       \\".len()));
+    let parts = split_at_breaks(line, width.saturating_sub("       \\".len()));
     for (at, part) in parts.iter().enumerate() {
         let end = if at + 1 < parts.len() { " \\".len() } else { 0 };
         match lines.last_mut().filter(|last| at == 0 || last.len() + 1 + part.len() + end <= width) {
@@ -46,7 +46,7 @@ pub fn command(line: &str, width: usize) -> String {
 
 /// Splits a command at the places where a line may end: before an option, or between words that
 /// together are longer than `longest`. Text in quotes stays whole.
-fn parts(line: &str, longest: usize) -> Vec<String> {
+fn split_at_breaks(line: &str, longest: usize) -> Vec<String> {
     let mut quote = None;
     let words = line.split(|character: char| {
         match character {

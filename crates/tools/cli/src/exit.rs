@@ -64,7 +64,7 @@ impl Failure {
         Failure { message: message.into(), advice: None, exception: None }
     }
 
-    pub fn thrown_as(mut self, exception: impl Into<Option<String>>) -> Failure {
+    pub fn with_java_exception(mut self, exception: impl Into<Option<String>>) -> Failure {
         self.exception = exception.into();
         self
     }

@@ -39,11 +39,11 @@ pub fn help(session: &mut Session, command: Command, words: &[impl AsRef<OsStr>]
 /// Prints the help of a Kafka tool in compatibility mode. Tools with jopt-simple print it on
 /// standard error and fail. Tools with argparse4j print it on standard output, and `is_success`
 /// says whether they succeed.
-pub fn compatible_help(session: &mut Session, command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
+pub fn print_compat_help(session: &mut Session, command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
     let program = session.program().to_owned();
     // Clap would wrap the examples as prose, so they are printed separately.
     let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
-    let examples = command.get_after_help().map(|text| format!("\n{}\n", examples::fitted(&text.to_string(), width))).unwrap_or_default();
+    let examples = command.get_after_help().map(|text| format!("\n{}\n", examples::wrap_examples(&text.to_string(), width))).unwrap_or_default();
     let mut command = command.after_help(None::<&'static str>);
     let text = command.clone().bin_name(program).render_help();
     if !by_argparse {
@@ -54,7 +54,7 @@ pub fn compatible_help(session: &mut Session, command: Command, by_argparse: boo
         return Ok(Exit::FAILURE);
     }
     if session.color() {
-        write!(session.out, "{}{examples}", terminal::trusted(&text.ansi().to_string()))?;
+        write!(session.out, "{}{examples}", terminal::mark_trusted(&text.ansi().to_string()))?;
     } else {
         write!(session.out, "{text}{examples}")?;
     }
@@ -79,7 +79,7 @@ pub fn version_with_commit(session: &mut Session, commit: &str) -> anyhow::Resul
 
 /// Returns the operands of a command whose only option is `--help`, and checks their number.
 /// Returns `None` after it has printed the help.
-pub fn operands<'a>(session: &mut Session, command: Command, words: &'a [OsString]) -> anyhow::Result<Option<&'a [OsString]>> {
+pub fn parse_operands<'a>(session: &mut Session, command: Command, words: &'a [OsString]) -> anyhow::Result<Option<&'a [OsString]>> {
     if words.iter().any(|word| ["-h", "--help", "-help"].iter().any(|help| word == help)) {
         help(session, command, words)?;
         return Ok(None);

@@ -8,28 +8,28 @@ use ottla_client::consumer::ConsumerError;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::connect_error::{CONFIG_EXCEPTION, ConnectError, NO_ADMIN_CLIENT, has_no_address, is_unresolvable};
+use crate::connect_error::{CONFIG_EXCEPTION, ConnectError, ADMIN_CREATION_ERROR, has_no_address, is_unresolvable};
 use crate::exit::{Failure, one_line};
 
 /// The package of most of Kafka's exceptions.
-const ERRORS: &str = "org.apache.kafka.common.errors";
+const ERRORS_PACKAGE: &str = "org.apache.kafka.common.errors";
 /// Separates an exception from its cause, which Java prints further down in the trace.
 pub(crate) const CAUSED_BY: &str = "; Caused by: ";
 
 impl Failure {
     /// Attaches the Java exception of the client error that this failure rewords.
     pub fn caused_by(self, error: &ClientError) -> Failure {
-        self.thrown_as(of_client(error))
+        self.with_java_exception(from_client_error(error))
     }
 
     /// Attaches the Java exception of an error code, for an error that the tool detects itself.
     pub fn with_code(self, code: ErrorCode) -> Failure {
-        self.thrown_as(of_code(code))
+        self.with_java_exception(class_name(code))
     }
 
     /// Attaches `IllegalArgumentException`, which Kafka's tools throw from their own checks.
     pub fn illegal_argument(self) -> Failure {
-        self.thrown_as("java.lang.IllegalArgumentException".to_owned())
+        self.with_java_exception("java.lang.IllegalArgumentException".to_owned())
     }
 }
 
@@ -46,7 +46,7 @@ pub struct KafkaFailure {
 /// Returns the message of the exception that Kafka's tool would have caught.
 pub fn message(error: &anyhow::Error) -> String {
     if is_unresolvable(error) {
-        return NO_ADMIN_CLIENT.to_owned();
+        return ADMIN_CREATION_ERROR.to_owned();
     }
     if let Some(failure) = error.downcast_ref::<KafkaFailure>() {
         return failure.kafka.clone();
@@ -58,8 +58,8 @@ pub fn message(error: &anyhow::Error) -> String {
 }
 
 /// Replaces an error's text with the result of [`message`].
-pub fn caught(error: &anyhow::Error) -> anyhow::Error {
-    Failure::new(message(error)).thrown_as(of_error(error)).into()
+pub fn with_kafka_message(error: &anyhow::Error) -> anyhow::Error {
+    Failure::new(message(error)).with_java_exception(from_error(error)).into()
 }
 
 /// Returns the text of a Java exception, which is its class and its message.
@@ -74,43 +74,43 @@ pub fn exception(error: &ClientError) -> String {
 }
 
 /// Returns an error's Java exception, which scripts match on, with Kafka's message if known.
-pub fn of_error(error: &anyhow::Error) -> Option<String> {
+pub fn from_error(error: &anyhow::Error) -> Option<String> {
     let typed = error.chain().find_map(|cause| {
         (cause.downcast_ref::<Failure>().and_then(|failure| failure.exception.clone()))
-            .or_else(|| of_client(cause.downcast_ref()?))
-            .or_else(|| of_consumer(cause.downcast_ref()?))
+            .or_else(|| from_client_error(cause.downcast_ref()?))
+            .or_else(|| from_consumer_error(cause.downcast_ref()?))
             .or_else(|| cause.downcast_ref::<ConnectError>()?.kafka_class().map(str::to_owned))
     });
     // A summary of several failures has only their messages, not their types.
     typed.or_else(|| {
         let text = one_line(error);
         let is_quoted = |code: &&ErrorCode| !code.message().is_empty() && text.contains(code.message().trim_end_matches('.'));
-        of_client(&(*ErrorCode::ALL.iter().find(is_quoted)?).into())
+        from_client_error(&(*ErrorCode::ALL.iter().find(is_quoted)?).into())
     })
 }
 
-/// As [`of_error`], for the error of a client.
-pub fn of_client(error: &ClientError) -> Option<String> {
+/// As [`from_error`], for the error of a client.
+pub fn from_client_error(error: &ClientError) -> Option<String> {
     match error {
         ClientError::Api(_) => Some(exception(error)),
         _ if matches!(error.authentication(), Some(AuthenticationError::Tls(_))) => {
             Some(format!("{}{CAUSED_BY}javax.net.ssl.SSLHandshakeException", exception(error)))
         }
         _ if error.authentication().is_some() => Some(exception(error)),
-        _ if error.is_unsupported_version() => Some(of_code(ErrorCode::UnsupportedVersion)),
+        _ if error.is_unsupported_version() => Some(class_name(ErrorCode::UnsupportedVersion)),
         ClientError::Config(_) => Some(CONFIG_EXCEPTION.to_owned()),
         ClientError::Connect(failures) if has_no_address(failures) => Some(CONFIG_EXCEPTION.to_owned()),
         ClientError::Connect(_) | ClientError::Request(_) | ClientError::TimedOut { .. } => {
-            let cause = error.code().filter(|code| *code != ErrorCode::RequestTimedOut).map(|code| format!(": {}", of_code(code)));
-            Some(of_code(ErrorCode::RequestTimedOut) + &cause.unwrap_or_default())
+            let cause = error.code().filter(|code| *code != ErrorCode::RequestTimedOut).map(|code| format!(": {}", class_name(code)));
+            Some(class_name(ErrorCode::RequestTimedOut) + &cause.unwrap_or_default())
         }
-        _ => error.code().map(of_code),
+        _ => error.code().map(class_name),
     }
 }
 
-fn of_consumer(error: &ConsumerError) -> Option<String> {
+fn from_consumer_error(error: &ConsumerError) -> Option<String> {
     let name = match error {
-        ConsumerError::Client(error) => return of_client(error),
+        ConsumerError::Client(error) => return from_client_error(error),
         ConsumerError::NoOffsetForPartition(_) => "NoOffsetForPartitionException",
         ConsumerError::OffsetOutOfRange { .. } => "OffsetOutOfRangeException",
         ConsumerError::LogTruncation { .. } => "LogTruncationException",
@@ -121,24 +121,24 @@ fn of_consumer(error: &ConsumerError) -> Option<String> {
 }
 
 /// Returns the class of the exception for a code.
-pub fn of_code(code: ErrorCode) -> String {
+pub fn class_name(code: ErrorCode) -> String {
     // Java has this one in another package.
-    let package = if code == ErrorCode::InvalidRecord { "org.apache.kafka.common" } else { ERRORS };
+    let package = if code == ErrorCode::InvalidRecord { "org.apache.kafka.common" } else { ERRORS_PACKAGE };
     format!("{package}.{}", code.exception())
 }
 
 /// Wraps an error as Kafka's tool does when it rethrows a future's exception inside another one.
-pub fn thrown(error: ClientError) -> anyhow::Error {
+pub fn wrap_rethrown(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: format!("java.util.concurrent.ExecutionException: {}", exception(&error)), error }.into()
 }
 
 /// Wraps an error as Kafka's tool sees it from `Future.get()`.
-pub fn awaited(error: ClientError) -> anyhow::Error {
+pub fn wrap_future_error(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: exception(&error), error }.into()
 }
 
 /// Wraps an error as Kafka's tool prints it after unwrapping the exception's cause.
-pub fn unwrapped(error: ClientError) -> anyhow::Error {
+pub fn wrap_cause(error: ClientError) -> anyhow::Error {
     KafkaFailure { kafka: bare_message(&error), error }.into()
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn bare_message(error: &ClientError) -> String {
 }
 
 /// Fails if some offsets of a group were not set, naming all such partitions as Kafka does.
-pub fn check_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()> {
+pub fn check_offsets_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()> {
     let failed: Vec<(String, ClientError)> =
         outcomes.into_iter().filter_map(|(partition, outcome)| Some((partition.to_string(), outcome.err()?))).collect();
     let names: Vec<&str> = failed.iter().map(|(partition, _)| partition.as_str()).collect();
@@ -163,7 +163,7 @@ pub fn check_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()
             let kafka = format!("Failed altering group offsets for the following partitions: [{names}]");
             Err(anyhow::Error::from(KafkaFailure { kafka, error: error.clone() }).context(format!("cannot set the offset of {names}")))
         }
-        Some((_, error)) => Err(unwrapped(error.clone())),
+        Some((_, error)) => Err(wrap_cause(error.clone())),
     }
 }
 
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn error_context_keeps_the_kafka_message() {
-        let error = thrown(ErrorCode::InvalidGroupId.into()).context("on the way");
+        let error = wrap_rethrown(ErrorCode::InvalidGroupId.into()).context("on the way");
         assert!(error.downcast_ref::<KafkaFailure>().is_some());
     }
 }

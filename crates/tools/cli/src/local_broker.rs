@@ -20,22 +20,22 @@ pub(crate) const ADVICE: &str = "start a local broker with 'ottla serve', or sel
 #[derive(Debug, Default)]
 pub(crate) struct LocalBroker {
     is_taken: AtomicBool,
-    is_ruled_out: AtomicBool,
+    is_fallback_disabled: AtomicBool,
 }
 
 impl LocalBroker {
     /// Disables the fallback if an unsupported property names brokers, such as rpk's `brokers` or
     /// Spring's `spring.kafka.bootstrap-servers`, because the user means another cluster.
-    pub(crate) fn consider(&self, property: &str) {
+    pub(crate) fn check_property(&self, property: &str) {
         let name = property.to_ascii_lowercase();
         let names_brokers = name.ends_with("brokers") || (name.contains("bootstrap") && name.contains("server"));
         if names_brokers && !BOOTSTRAP_PROPERTIES.contains(&property) {
-            self.is_ruled_out.store(true, Ordering::Relaxed);
+            self.is_fallback_disabled.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn is_ruled_out(&self) -> bool {
-        self.is_ruled_out.load(Ordering::Relaxed)
+    pub(crate) fn is_fallback_disabled(&self) -> bool {
+        self.is_fallback_disabled.load(Ordering::Relaxed)
     }
 
     pub(crate) fn take(&self) -> &'static str {
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
     use ottla_client::conn::{ConnectFailure, ConnectFailures};
 
-    fn refused_at(server: &str) -> ClientError {
+    fn connection_refused(server: &str) -> ClientError {
         let error = ConnectError::Io("connection refused".to_owned());
         ClientError::Connect(ConnectFailures { failures: vec![ConnectFailure { server: server.to_owned(), address: None, error }] })
     }
@@ -64,8 +64,8 @@ mod tests {
     #[test]
     fn only_the_fallback_address_counts_as_a_missing_local_broker() {
         let local = LocalBroker::default();
-        assert!(!local.is_absent(&refused_at(ADDRESS)));
-        assert!(local.is_absent(&refused_at(local.take())));
-        assert!(!local.is_absent(&refused_at("localhost:9093")));
+        assert!(!local.is_absent(&connection_refused(ADDRESS)));
+        assert!(local.is_absent(&connection_refused(local.take())));
+        assert!(!local.is_absent(&connection_refused("localhost:9093")));
     }
 }

@@ -16,10 +16,10 @@ use super::session::Session;
 use super::terminal::printable;
 
 /// A shorter outage, such as a broker's quick restart, is not reported.
-const GRACE: Duration = Duration::from_secs(1);
+const MIN_OUTAGE_TIME: Duration = Duration::from_secs(1);
 
 /// A client's notices about lost and recovered brokers, for a tool that prints them itself.
-pub struct Notices {
+pub struct OutageNotices {
     lost: watch::Receiver<LostBrokers>,
     reported: LostBrokers,
     waiting: VecDeque<String>,
@@ -28,9 +28,9 @@ pub struct Notices {
     flag: &'static str,
 }
 
-impl Notices {
-    pub fn of(cluster: &Cluster) -> Notices {
-        Notices {
+impl OutageNotices {
+    pub fn new(cluster: &Cluster) -> OutageNotices {
+        OutageNotices {
             lost: cluster.lost_brokers(),
             reported: LostBrokers::new(),
             waiting: VecDeque::new(),
@@ -51,7 +51,7 @@ impl Notices {
                     std::future::pending::<()>().await;
                 }
             }
-            tokio::time::sleep(GRACE).await;
+            tokio::time::sleep(MIN_OUTAGE_TIME).await;
             let now = self.lost.borrow().clone();
             match self.reachability.unreported_diagnosis() {
                 Some(problem) => self.waiting.push_back(advertised::explain(&problem, self.flag)),
@@ -77,16 +77,16 @@ impl Drop for NoticeGuard {
 impl Session {
     /// Prints notices about lost brokers until the guard is dropped, unless `--quiet` was given.
     pub fn report_lost_brokers(&self, cluster: &Cluster) -> NoticeGuard {
-        self.print_notices(Notices::of, cluster)
+        self.print_notices(OutageNotices::new, cluster)
     }
 
     /// Does the same as [`Session::report_lost_brokers`] for the target cluster of a copy.
     pub fn report_lost_target_brokers(&self, cluster: &Cluster) -> NoticeGuard {
         self.track_reachability(cluster, advertised::TARGET_FLAG);
-        self.print_notices(|cluster| Notices { flag: advertised::TARGET_FLAG, ..Notices::of(cluster) }, cluster)
+        self.print_notices(|cluster| OutageNotices { flag: advertised::TARGET_FLAG, ..OutageNotices::new(cluster) }, cluster)
     }
 
-    fn print_notices(&self, notices_of: fn(&Cluster) -> Notices, cluster: &Cluster) -> NoticeGuard {
+    fn print_notices(&self, notices_of: fn(&Cluster) -> OutageNotices, cluster: &Cluster) -> NoticeGuard {
         if self.has_quiet_flag() {
             return NoticeGuard(None);
         }

@@ -19,7 +19,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    pub fn of(items: usize) -> Outcome {
+    pub fn new(items: usize) -> Outcome {
         Outcome { several: items > 1, exit: Exit::SUCCESS, done: Vec::new() }
     }
 
@@ -39,7 +39,7 @@ impl Outcome {
         if !self.several || session.compat() {
             return Err(error);
         }
-        self.exit = session.report(&Failure::new(format!("{name}: {error}")).thrown_as(java_exception::of_error(&error)).into());
+        self.exit = session.report(&Failure::new(format!("{name}: {error}")).with_java_exception(java_exception::from_error(&error)).into());
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use serde::Serialize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::session::Session;
-use super::terminal::trusted;
+use super::terminal::mark_trusted;
 
 pub use super::format::Format;
 pub use super::terminal::printable;
@@ -45,11 +45,11 @@ pub fn paint(text: &str, tone: Tone, color: bool) -> String {
         Tone::Quiet => "2",
         Tone::Strong => "1",
     };
-    trusted(&format!("\u{1b}[{code}m{}\u{1b}[0m", printable(text)))
+    mark_trusted(&format!("\u{1b}[{code}m{}\u{1b}[0m", printable(text)))
 }
 
 /// Returns a cell in the same colour that [`paint`] uses for the tone.
-fn styled(cell: Cell, tone: Tone, color: bool) -> Cell {
+fn style_cell(cell: Cell, tone: Tone, color: bool) -> Cell {
     match tone {
         _ if !color => cell,
         Tone::Normal => cell,
@@ -74,7 +74,7 @@ impl<T: ToString> From<T> for TableCell {
 }
 
 impl TableCell {
-    pub fn toned(text: impl ToString, tone: Tone) -> TableCell {
+    pub fn with_tone(text: impl ToString, tone: Tone) -> TableCell {
         TableCell { text: text.to_string(), tone }
     }
 }
@@ -145,7 +145,7 @@ pub struct Table {
 }
 
 /// The number of blanks between two columns.
-pub const GAP: usize = 2;
+pub const COLUMN_GAP: usize = 2;
 /// The width at which truncated cells usually stay distinct. Below it, optional columns are
 /// dropped.
 const READABLE_WIDTH: usize = 20;
@@ -196,7 +196,7 @@ impl Table {
             if self.columns[at].numeric || self.columns[at].cut == Elide::Middle { width } else { width.min(READABLE_WIDTH) }
         };
         let fits = |widths: &mut dyn Iterator<Item = usize>| {
-            limit.is_none_or(|limit| widths.map(|width| width + GAP).sum::<usize>() <= limit + GAP)
+            limit.is_none_or(|limit| widths.map(|width| width + COLUMN_GAP).sum::<usize>() <= limit + COLUMN_GAP)
         };
         let mut shown: Vec<usize> = (0..self.columns.len()).collect();
         let mut short = false;
@@ -243,7 +243,7 @@ impl Table {
         }
         drawing.set_header(layout.columns.iter().map(|&(at, width)| {
             let heading = cut(self.columns[at].heading(layout.short_headings), width, self.columns[at].cut);
-            styled(Cell::new(heading), Tone::Strong, color)
+            style_cell(Cell::new(heading), Tone::Strong, color)
         }));
         let wraps: Vec<bool> = layout.columns.iter().map(|&(at, width)| self.wraps(at, width)).collect();
         // Lines that span all columns, keyed by the table line above them. The heading is line 0.
@@ -257,25 +257,25 @@ impl Table {
                     vec![cut(text, width, self.columns[at].cut)]
                 } else if cells.is_empty() {
                     // A long name in the first column reads better above the rest of its row.
-                    across.entry(last_line).or_default().extend(pieces(text, limit).iter().map(|piece| paint(piece, *tone, color)));
+                    across.entry(last_line).or_default().extend(split_by_width(text, limit).iter().map(|piece| paint(piece, *tone, color)));
                     Vec::new()
                 } else {
-                    pieces(text, width)
+                    split_by_width(text, width)
                 };
                 cells.push((lines, *tone));
             }
             for line in 0..cells.iter().map(|(lines, _)| lines.len()).max().unwrap_or(0) {
                 let cell =
-                    |(lines, tone): &(Vec<String>, Tone)| styled(Cell::new(lines.get(line).map_or("", String::as_str)), *tone, color);
+                    |(lines, tone): &(Vec<String>, Tone)| style_cell(Cell::new(lines.get(line).map_or("", String::as_str)), *tone, color);
                 drawing.add_row(cells.iter().map(cell));
                 last_line += 1;
             }
-            let note = self.notes.get(&index).into_iter().flat_map(|note| wrapped(note, limit.saturating_sub(NOTE_INDENT.len())));
+            let note = self.notes.get(&index).into_iter().flat_map(|note| wrap_words(note, limit.saturating_sub(NOTE_INDENT.len())));
             across.entry(last_line).or_default().extend(note.map(|line| [NOTE_INDENT, &paint(&line, Tone::Quiet, color)].concat()));
         }
         for (place, &(at, _)) in layout.columns.iter().enumerate() {
             if let Some(drawn) = drawing.column_mut(place) {
-                drawn.set_padding((0, if place + 1 == layout.columns.len() { 0 } else { GAP as u16 }));
+                drawn.set_padding((0, if place + 1 == layout.columns.len() { 0 } else { COLUMN_GAP as u16 }));
                 if self.columns[at].numeric {
                     drawn.set_cell_alignment(CellAlignment::Right);
                 }
@@ -284,7 +284,7 @@ impl Table {
         let mut text = String::new();
         for (number, line) in drawing.lines().enumerate() {
             // Cells are already escaped, so the only escape sequences in the line are its colors.
-            text.push_str(&if color { trusted(line.trim_end()) } else { line.trim_end().to_owned() });
+            text.push_str(&if color { mark_trusted(line.trim_end()) } else { line.trim_end().to_owned() });
             text.push('\n');
             text.extend(across.get(&number).into_iter().flatten().flat_map(|line| [line.as_str(), "\n"]));
         }
@@ -298,7 +298,7 @@ impl Table {
 }
 
 /// Wraps text into one or more lines of at most `width` columns. A longer word is not split.
-pub fn wrapped(text: &str, width: usize) -> Vec<String> {
+pub fn wrap_words(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
         match lines.last_mut().filter(|line| line.width() + 1 + word.width() <= width) {
@@ -310,7 +310,7 @@ pub fn wrapped(text: &str, width: usize) -> Vec<String> {
 }
 
 /// Splits `text` into one or more pieces of at most `width` columns, keeping every character.
-pub fn pieces(text: &str, width: usize) -> Vec<String> {
+pub fn split_by_width(text: &str, width: usize) -> Vec<String> {
     let (mut pieces, mut piece, mut used) = (Vec::new(), String::new(), 0);
     for character in text.chars() {
         let needed = character.width().unwrap_or(0);
@@ -368,7 +368,7 @@ pub fn pad(cells: &[(&str, usize)]) -> String {
 }
 
 /// Formats a table as `ToolsUtils.prettyPrintTable` does: padded cells, each followed by a tab.
-pub fn tabbed(headings: &[&str], rows: &[Vec<String>]) -> String {
+pub fn format_tab_table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let length = |text: &str| text.encode_utf16().count();
     let width = |at: usize| rows.iter().map(|row| length(&row[at])).chain([length(headings[at])]).max().unwrap_or(0);
     let widths: Vec<usize> = (0..headings.len()).map(width).collect();
@@ -389,12 +389,12 @@ pub fn tabbed(headings: &[&str], rows: &[Vec<String>]) -> String {
 pub const MISSING: &str = "-";
 
 /// Returns the value as text, or a dash if there is none.
-pub fn or_missing<T: ToString>(value: &Option<T>) -> String {
+pub fn or_dash<T: ToString>(value: &Option<T>) -> String {
     value.as_ref().map_or_else(|| MISSING.to_owned(), ToString::to_string)
 }
 
 /// Returns the width of the widest text, but at least `least`.
-pub fn widest<'a>(texts: impl IntoIterator<Item = &'a str>, least: usize) -> usize {
+pub fn max_width<'a>(texts: impl IntoIterator<Item = &'a str>, least: usize) -> usize {
     texts.into_iter().map(|text| text.chars().count()).max().unwrap_or(0).max(least)
 }
 
@@ -462,7 +462,7 @@ mod tests {
     #[test]
     fn uses_normal_not_bright_colors() {
         let mut table = Table::new([number("LAG"), text("STATE")]);
-        table.row([TableCell::toned(5, Tone::Warning), TableCell::toned("ok", Tone::Good)]);
+        table.row([TableCell::with_tone(5, Tone::Warning), TableCell::with_tone("ok", Tone::Good)]);
         assert_eq!(
             table.render(None, true),
             "\u{1b}[1mLAG  \u{1b}[0m\u{1b}[1mSTATE\u{1b}[0m\n\u{1b}[38;5;3m  5  \u{1b}[39m\u{1b}[38;5;2mok   \u{1b}[39m\n"
@@ -477,7 +477,7 @@ mod tests {
 
     #[test]
     fn tabs_end_the_cells() {
-        assert_eq!(tabbed(&["Id", "State"], &[]), "Id\tState\t\n");
-        assert_eq!(tabbed(&["Id", "State"], &[vec!["long".into(), "ok".into()]]), "Id  \tState\t\nlong\tok   \t\n");
+        assert_eq!(format_tab_table(&["Id", "State"], &[]), "Id\tState\t\n");
+        assert_eq!(format_tab_table(&["Id", "State"], &[vec!["long".into(), "ok".into()]]), "Id  \tState\t\nlong\tok   \t\n");
     }
 }

@@ -10,19 +10,19 @@ use std::time::Duration;
 use indicatif::ProgressBar;
 
 /// A spinner appears only after this time, because it would only flicker during shorter work.
-const PROGRESS_AFTER: Duration = Duration::from_millis(400);
+const SPINNER_DELAY: Duration = Duration::from_millis(400);
 
-pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+pub(crate) type BoxedFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 /// A future that polls a background future alongside the work, and drops it when the work ends.
 #[must_use = "the work runs only when it is awaited"]
 pub struct WithProgress<'a, T> {
-    work: Boxed<'a, T>,
-    background: Option<Boxed<'a, ()>>,
+    work: BoxedFuture<'a, T>,
+    background: Option<BoxedFuture<'a, ()>>,
 }
 
 impl<'a, T> WithProgress<'a, T> {
-    pub(crate) fn new(work: Boxed<'a, T>, background: Boxed<'a, ()>) -> WithProgress<'a, T> {
+    pub(crate) fn new(work: BoxedFuture<'a, T>, background: BoxedFuture<'a, ()>) -> WithProgress<'a, T> {
         WithProgress { work, background: Some(background) }
     }
 }
@@ -40,10 +40,10 @@ impl<T> Future for WithProgress<'_, T> {
 }
 
 /// Returns a never-ending future that shows a spinner with the message, if any, until dropped.
-pub(crate) fn spinner(message: Option<String>) -> Boxed<'static, ()> {
+pub(crate) fn spinner(message: Option<String>) -> BoxedFuture<'static, ()> {
     Box::pin(async move {
         let Some(message) = message else { return pending().await };
-        tokio::time::sleep(PROGRESS_AFTER).await;
+        tokio::time::sleep(SPINNER_DELAY).await;
         let spinner = Spinner(ProgressBar::new_spinner().with_message(message));
         spinner.0.enable_steady_tick(Duration::from_millis(100));
         pending().await

@@ -15,7 +15,7 @@ use ottla_serdes::internal::{self as serdes, Registry, RegistryConfig, RegistryU
 use crate::args::{Options, file, value};
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
 use crate::exit::{Failure, Usage};
-use crate::profile::{Choice, ChosenBy, ChosenProfile};
+use crate::profile::{ProfileSelection, ChosenBy, ChosenProfile};
 use crate::secret;
 use crate::session::Session;
 
@@ -23,7 +23,7 @@ pub use ottla_serdes::internal::is_registry_property;
 
 type Properties = BTreeMap<String, String>;
 
-const VARIABLE: &str = "KAFKA_SCHEMA_REGISTRY_URL";
+const URL_ENV_VAR: &str = "KAFKA_SCHEMA_REGISTRY_URL";
 
 /// The names of [`args`].
 pub const FLAGS: [&str; 4] = ["schema-registry", "schema-registry-user", "schema-registry-password-file", "schema-registry-ca"];
@@ -55,9 +55,9 @@ pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyho
     let named_brokers = options.value_if_defined("bootstrap-server")?.or(options.value_if_defined("broker-list")?);
     let named_brokers = named_brokers.or_else(|| BOOTSTRAP_PROPERTIES.iter().find_map(|key| given.get(*key).map(String::as_str)));
     let variable = |name| session.variable(name).filter(|value| !value.trim().is_empty() && !session.compat());
-    let choice = Choice::read(session, session.asked_profile())?;
+    let choice = ProfileSelection::read(session, session.requested_profile())?;
     let profile = choice.for_registry(named_brokers.or(variable("KAFKA_BOOTSTRAP_SERVERS")));
-    let Some((properties, notice)) = choose(given, variable(VARIABLE), profile.as_ref())? else {
+    let Some((properties, notice)) = choose(given, variable(URL_ENV_VAR), profile.as_ref())? else {
         return match FLAGS.iter().find(|flag| !options.values_if_defined(flag).is_empty()) {
             Some(flag) => Err(Usage(format!("--{flag} needs --schema-registry URL")).into()),
             None => Ok(None),
@@ -75,7 +75,7 @@ pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyho
 
 /// Does the same as [`find`] for a tool that cannot work without a registry.
 pub fn require(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Registry> {
-    let missing = || Usage(format!("--schema-registry URL must be specified (or the {URL} property, a profile, or {VARIABLE})"));
+    let missing = || Usage(format!("--schema-registry URL must be specified (or the {URL} property, a profile, or {URL_ENV_VAR})"));
     Ok(find(session, options, own)?.ok_or_else(missing)?)
 }
 
@@ -83,12 +83,12 @@ pub fn require(session: &mut Session, options: &Options, own: &Properties) -> an
 pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
     let is_naming =
         |key: &String| BOOTSTRAP_PROPERTIES.contains(&key.as_str()) || (is_registry_property(key) && key != serdes::RULES_DISABLED);
-    session.local_broker().is_some_and(|local| !local.is_ruled_out())
-        && session.asked_profile().is_none()
+    session.local_broker().is_some_and(|local| !local.is_fallback_disabled())
+        && session.requested_profile().is_none()
         && session.variable("KAFKA_BOOTSTRAP_SERVERS").is_none()
         && FLAGS.iter().chain(&["bootstrap-server", "connect-to"]).all(|flag| options.values_if_defined(flag).is_empty())
         && client_properties(options).is_ok_and(|layers| !layers.iter().flat_map(Properties::keys).any(is_naming))
-        && Choice::read(session, None).is_ok_and(|choice| !choice.has_address())
+        && ProfileSelection::read(session, None).is_ok_and(|choice| !choice.has_address())
 }
 
 /// Converts the schema registry flags to properties.
@@ -214,7 +214,7 @@ fn choose(
     let is_own = |url: &RegistryUrl| own.iter().any(|own| own.covers(url));
     if !urls(&given).iter().all(is_own) {
         if !is_typed && profile.by == ChosenBy::Variable {
-            let failure = Failure::new(format!("KAFKA_PROFILE selects '{name}', but {VARIABLE} points to a different schema registry"));
+            let failure = Failure::new(format!("KAFKA_PROFILE selects '{name}', but {URL_ENV_VAR} points to a different schema registry"));
             return Err(failure.advise(format!("unset one of them, or add --profile {name}")).into());
         }
         let is_missed = profile.by != ChosenBy::Use && has_credentials(&properties) && !has_credentials(&given);
@@ -238,7 +238,7 @@ mod tests {
     const PROFILE: &str = "schema.registry.url=https://own\nbasic.auth.user.info=ann:p\nschema.registry.ssl.keystore.location=k\nacks=all";
 
     /// Returns the values of the chosen properties, in the order of their keys.
-    fn chosen(given: &str, variable: Option<&str>, profile: &str, by: ChosenBy) -> String {
+    fn chosen_values(given: &str, variable: Option<&str>, profile: &str, by: ChosenBy) -> String {
         let parse = |text| ottla_wire::common::properties::parse(text).unwrap();
         match choose(parse(given), variable, Some(&ChosenProfile { name: "prod", properties: &parse(profile), by })) {
             Ok(found) => found.unwrap_or_default().0.into_values().collect::<Vec<_>>().join(" "),
@@ -249,13 +249,13 @@ mod tests {
     #[test]
     fn profile_credentials_go_only_to_its_registry() {
         for by in [ChosenBy::Flag, ChosenBy::Variable, ChosenBy::Use] {
-            assert_eq!(chosen("", None, PROFILE, by), "ann:p k https://own");
-            assert_eq!(chosen("schema.registry.url=https://OWN:443/", None, PROFILE, by), "ann:p k https://OWN:443/");
+            assert_eq!(chosen_values("", None, PROFILE, by), "ann:p k https://own");
+            assert_eq!(chosen_values("schema.registry.url=https://OWN:443/", None, PROFILE, by), "ann:p k https://OWN:443/");
             for other in ["https://other", "http://own", "https://own,https://other"] {
-                assert_eq!(chosen(&format!("{URL}={other}"), None, PROFILE, by), other);
+                assert_eq!(chosen_values(&format!("{URL}={other}"), None, PROFILE, by), other);
             }
-            assert_eq!(chosen("schema.registry.url=https://other", None, "basic.auth.user.info=ann:p", by), "https://other");
-            assert_eq!(chosen("schema.registry.url=https://own", None, "schema.registry.url=https://ann:p@own", by), "ann:p https://own");
+            assert_eq!(chosen_values("schema.registry.url=https://other", None, "basic.auth.user.info=ann:p", by), "https://other");
+            assert_eq!(chosen_values("schema.registry.url=https://own", None, "schema.registry.url=https://ann:p@own", by), "ann:p https://own");
         }
     }
 
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn env_var_overrides_the_current_but_not_a_named_profile() {
-        let with_variable = |by| chosen("", Some("http://other"), PROFILE, by);
+        let with_variable = |by| chosen_values("", Some("http://other"), PROFILE, by);
         assert_eq!(with_variable(ChosenBy::Flag), "ann:p k https://own");
         assert!(with_variable(ChosenBy::Variable).ends_with("unset one of them, or add --profile prod"));
         assert_eq!(with_variable(ChosenBy::Use), "http://other");
@@ -281,12 +281,12 @@ mod tests {
 
     #[test]
     fn flags_override_credentials_or_disable_the_registry() {
-        assert_eq!(chosen("bearer.auth.token=t", None, PROFILE, ChosenBy::Use), "t k https://own");
-        assert_eq!(chosen("schema.registry.url=", Some("http://other"), PROFILE, ChosenBy::Use), "");
+        assert_eq!(chosen_values("bearer.auth.token=t", None, PROFILE, ChosenBy::Use), "t k https://own");
+        assert_eq!(chosen_values("schema.registry.url=", Some("http://other"), PROFILE, ChosenBy::Use), "");
     }
 
     /// Returns the registry of a call while the read-only profile `prod` is in use.
-    fn found(line: &str) -> Option<Registry> {
+    fn find_with_prod_profile(line: &str) -> Option<Registry> {
         let home = tempfile::tempdir().unwrap();
         let prod = r#"{"properties": {"bootstrap.servers": "127.0.0.1:2", "schema.registry.url": "http://127.0.0.1:1"}, "readOnly": true}"#;
         std::fs::write(home.path().join("profiles.json"), format!(r#"{{"current": "prod", "profiles": {{"prod": {prod}}}}}"#)).unwrap();
@@ -300,15 +300,15 @@ mod tests {
 
     #[test]
     fn the_registry_of_the_profile_in_use_serves_only_its_own_cluster() {
-        assert!(found("").is_some() && found("--bootstrap-server localhost:2").is_some());
-        assert!(found("--bootstrap-server localhost:3").is_none());
-        assert!(found("--bootstrap-server localhost:3 --profile prod").is_some());
+        assert!(find_with_prod_profile("").is_some() && find_with_prod_profile("--bootstrap-server localhost:2").is_some());
+        assert!(find_with_prod_profile("--bootstrap-server localhost:3").is_none());
+        assert!(find_with_prod_profile("--bootstrap-server localhost:3 --profile prod").is_some());
     }
 
     #[tokio::test]
     async fn a_guard_protects_its_registry_however_the_url_is_given() {
         for line in ["", "--bootstrap-server localhost:3 --schema-registry http://localhost:1/contexts/.a"] {
-            let refusal = found(line).unwrap().delete_subject("orders-value", false).await.unwrap_err();
+            let refusal = find_with_prod_profile(line).unwrap().delete_subject("orders-value", false).await.unwrap_err();
             assert_eq!(refusal.to_string(), "profile 'prod' is read-only, and this would change the schema registry");
         }
     }

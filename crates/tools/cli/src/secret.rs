@@ -25,7 +25,7 @@ pub fn from_file(path: &str) -> anyhow::Result<String> {
 }
 
 /// Asks twice for a new password on the terminal. Returns `None` if the user presses Ctrl-C.
-pub fn ask(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
+pub fn prompt_new_password(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
     if !session.can_prompt() {
         let failure = Failure::new("cannot prompt for a password without a terminal");
         return Err(failure.advise("use --password-file FILE, which may be /dev/stdin").into());
@@ -53,14 +53,14 @@ fn read_hidden(session: &mut Session, question: &str) -> anyhow::Result<Option<S
     by_key.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
     tcsetattr(io::stdin(), OptionalActions::Now, &by_key).context("cannot ask")?;
     let restored = EchoGuard(before);
-    let typed = typed(io::stdin().lock());
+    let typed = read_raw_line(io::stdin().lock());
     drop(restored);
     writeln!(session.err).context("cannot ask")?;
     typed.context("cannot read the password")
 }
 
 /// Reads a line from raw key input. Returns `None` on Ctrl-C, or Ctrl-D on an empty line.
-fn typed(keys: impl BufRead) -> io::Result<Option<String>> {
+fn read_raw_line(keys: impl BufRead) -> io::Result<Option<String>> {
     let mut line = Vec::new();
     for key in keys.bytes() {
         match key? {
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn line_editing_works_without_echo() {
-        let typed = |keys: &str| typed(keys.as_bytes()).unwrap();
+        let typed = |keys: &str| read_raw_line(keys.as_bytes()).unwrap();
         assert_eq!(typed("secret\rrest").as_deref(), Some("secret"));
         assert_eq!(typed("aé\u{7f}b\n").as_deref(), Some("ab"));
         assert_eq!(typed("wrong\u{15}right\r").as_deref(), Some("right"));

@@ -7,11 +7,11 @@ pub const HIDDEN: &str = "[hidden]";
 
 /// Returns whether the value of this setting must not be shown. A misspelt password counts too.
 pub fn is_secret(name: &str) -> bool {
-    const PARTS: [&str; 11] =
+    const SECRET_KEYWORDS: [&str; 11] =
         ["passw", "pasw", "passphrase", "secret", "jaas", "keystore.key", "key.pem", "oauthbearer.config", "token", "hmac", "user.info"];
     const SAFE_SUFFIXES: [&str; 4] = [".url", "file", ".ms", "tokenauth"];
     let name = name.to_ascii_lowercase();
-    PARTS.iter().any(|part| name.contains(part)) && !SAFE_SUFFIXES.iter().any(|end| name.ends_with(end))
+    SECRET_KEYWORDS.iter().any(|part| name.contains(part)) && !SAFE_SUFFIXES.iter().any(|end| name.ends_with(end))
 }
 
 /// Returns the name of each secret in the text, and all that follows its `=`.
@@ -23,7 +23,7 @@ pub fn secrets(text: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// Redacts the first secret's value and everything after it.
-pub fn hide(text: &str) -> String {
+pub fn redact(text: &str) -> String {
     match secrets(text).next() {
         Some((_, rest)) => format!("{}{HIDDEN}{}", &text[..text.len() - rest.len()], if text.ends_with(']') { "]" } else { "" }),
         None => text.to_owned(),
@@ -36,7 +36,7 @@ pub fn url_credentials(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns a property's value with secrets redacted.
-pub fn shown_value(name: &str, value: &str) -> String {
+pub fn redacted_value(name: &str, value: &str) -> String {
     // Users need to see which program a profile runs. Its arguments may be secrets.
     if let Some(words) = split_command(value).ok().filter(|_| is_command(name)) {
         // Quotes around a whole command make the arguments part of the first word.
@@ -98,8 +98,8 @@ mod tests {
             ("retention.ms=1", "retention.ms=1"),
             ("basic.auth.user.info=ann:p", "basic.auth.user.info=[hidden]"),
         ] {
-            assert_eq!(hide(text), expected);
+            assert_eq!(redact(text), expected);
         }
-        assert_eq!(shown_value("schema.registry.url", "http://a:p@ss@one,http://two"), "http://[hidden]@one,http://two");
+        assert_eq!(redacted_value("schema.registry.url", "http://a:p@ss@one,http://two"), "http://[hidden]@one,http://two");
     }
 }

@@ -3,7 +3,7 @@
 //! In Kafka the argument is always a regular expression, so `--delete --topic a.b` also deletes
 //! `axb`. Here, if a topic has exactly this name, only that topic is selected; otherwise the text
 //! is a pattern. For a change, a text that could be the name of a topic is never a pattern
-//! ([`to_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
+//! ([`select_for_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
 //! `Topic.isInternal`.
 
 use ottla_client::Admin;
@@ -33,24 +33,24 @@ pub struct Selection {
 
 /// Selects topics from `all`. If `wanted` is empty, this selects all topics.
 pub fn select(all: &[Candidate], wanted: &[String], exclude_internal: bool, names_first: bool) -> Result<Selection, Failure> {
-    select_by(all, wanted, exclude_internal, if names_first { Names::First } else { Names::ArePatterns })
+    select_by(all, wanted, exclude_internal, if names_first { NameMatching::First } else { NameMatching::ArePatterns })
 }
 
 /// Selects topics to delete, alter or move. Dots in a valid topic name are literal, so that naming
 /// a deleted topic cannot match a similar one.
-pub fn to_change(all: &[Candidate], wanted: &[String], exclude_internal: bool) -> Result<Selection, Failure> {
-    select_by(all, wanted, exclude_internal, Names::AreNeverPatterns)
+pub fn select_for_change(all: &[Candidate], wanted: &[String], exclude_internal: bool) -> Result<Selection, Failure> {
+    select_by(all, wanted, exclude_internal, NameMatching::AreNeverPatterns)
 }
 
 /// How to interpret an argument that is valid both as a topic name and as a pattern.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Names {
+enum NameMatching {
     ArePatterns,
     First,
     AreNeverPatterns,
 }
 
-fn select_by(all: &[Candidate], wanted: &[String], exclude_internal: bool, rule: Names) -> Result<Selection, Failure> {
+fn select_by(all: &[Candidate], wanted: &[String], exclude_internal: bool, rule: NameMatching) -> Result<Selection, Failure> {
     let allowed = |candidate: &&Candidate| !(exclude_internal && candidate.internal);
     let mut selection = Selection::default();
     if wanted.is_empty() {
@@ -76,8 +76,8 @@ struct TopicMatches<'a> {
     by_pattern: bool,
 }
 
-fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: Names) -> Result<TopicMatches<'a>, Failure> {
-    let names_first = rule != Names::ArePatterns;
+fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: NameMatching) -> Result<TopicMatches<'a>, Failure> {
+    let names_first = rule != NameMatching::ArePatterns;
     if names_first {
         if let Some(exact) = all.iter().find(|candidate| candidate.name == argument) {
             return Ok(TopicMatches { matches: vec![exact], by_pattern: false });
@@ -91,7 +91,7 @@ fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: Names) -> Result<To
         }
     }
     let mut pattern = pattern_text(argument);
-    if rule == Names::AreNeverPatterns {
+    if rule == NameMatching::AreNeverPatterns {
         let literal = |part: &str| if topic_name::validate(part).is_ok() { part.replace('.', "\\.") } else { part.to_owned() };
         pattern = pattern.split('|').map(literal).collect::<Vec<_>>().join("|");
     }
@@ -117,11 +117,11 @@ fn pattern_text(argument: &str) -> String {
 
 /// Returns the error for a topic that is not among `all`. It asks the broker by name, because ACLs
 /// hide topics from lists.
-pub async fn not_listed(admin: &Admin, name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
+pub async fn unlisted_topic_error(admin: &Admin, name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
     if !kafkas_words && is_hidden(admin, name).await {
         return Failure::new(format!("not authorized to access topic '{name}'"));
     }
-    does_not_exist(name, all, kafkas_words)
+    not_found_error(name, all, kafkas_words)
 }
 
 /// Returns whether ACLs hide this topic's existence from the user.
@@ -131,7 +131,7 @@ pub async fn is_hidden(admin: &Admin, name: &str) -> bool {
 }
 
 /// Returns the error for a missing topic: Kafka's message, or ours with the most similar name.
-fn does_not_exist(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
+fn not_found_error(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
     if kafkas_words {
         return Failure::new(format!("Topic '{name}' does not exist as expected")).illegal_argument();
     }
@@ -197,7 +197,7 @@ mod tests {
     fn missing_topic_error_suggests_a_similar_name() {
         let selection = select(&all(), &["oders".into(), "axb".into()], false, true).unwrap();
         assert_eq!((selection.names, selection.missing), (vec!["axb".to_owned()], vec!["oders".to_owned()]));
-        assert_eq!(does_not_exist("oders", &all(), false).to_string(), "topic 'oders' does not exist; did you mean 'orders'?");
+        assert_eq!(not_found_error("oders", &all(), false).to_string(), "topic 'oders' does not exist; did you mean 'orders'?");
     }
 
     #[test]

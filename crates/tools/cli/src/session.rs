@@ -26,15 +26,15 @@ use super::consent::{Consent, is_yes};
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::format::{Format, wants_color};
 use super::local_broker::{self, LocalBroker};
-use super::progress::{self, WithProgress, Boxed};
+use super::progress::{self, WithProgress, BoxedFuture};
 use super::terminal::{EscapingWriter, printable};
 use super::{advertised, denied, java_exception, secret_text};
 
 /// How long to wait before notifying the user of an unresponsive cluster or a missing topic.
-pub const NOTICE_AFTER: Duration = Duration::from_secs(4);
+pub const NOTICE_DELAY: Duration = Duration::from_secs(4);
 
 /// The maximum number of clients whose connection failures a session tracks.
-const TRACKED_CLIENTS: usize = 8;
+const MAX_TRACKED_CLIENTS: usize = 8;
 
 /// Which of the standard streams are terminals.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,7 +67,7 @@ pub struct Session {
     yes: bool,
     /// The longest wait for the cluster, if `--timeout` sets it.
     wait_limit: Option<Duration>,
-    asked_profile: Option<String>,
+    requested_profile: Option<String>,
     /// The mappings of `--connect-to`, separated by commas.
     pub(crate) connect_to: Option<String>,
     /// The mappings of `--to-connect-to`.
@@ -91,7 +91,7 @@ impl Session {
     /// Creates a session with the streams and the environment of this process.
     ///
     /// It is not generic, so that the streams are compiled here and optimized for speed.
-    pub fn of_process(program: String, usage_exit: Exit) -> Session {
+    pub fn from_process(program: String, usage_exit: Exit) -> Session {
         let terminals =
             Terminals { stdin: io::stdin().is_terminal(), stdout: io::stdout().is_terminal(), stderr: io::stderr().is_terminal() };
         let environment =
@@ -132,7 +132,7 @@ impl Session {
             quiet: false,
             yes: false,
             wait_limit: None,
-            asked_profile: None,
+            requested_profile: None,
             connect_to: None,
             target_connect_to: None,
             clients: RefCell::default(),
@@ -216,12 +216,12 @@ impl Session {
         if self.yes {
             self.consent.give();
         }
-        self.asked_profile = options.profile().map(str::to_owned);
+        self.requested_profile = options.profile().map(str::to_owned);
         self.connect_to = options.mappings(advertised::FLAG);
         self.target_connect_to = options.mappings(advertised::TARGET_FLAG);
         if let Some(local) = &self.local_broker {
             for (_, pair) in options.occurrences(&["command-property", "consumer-property", "producer-property"]) {
-                local.consider(pair.split('=').next().unwrap_or_default());
+                local.check_property(pair.split('=').next().unwrap_or_default());
             }
         }
     }
@@ -236,8 +236,8 @@ impl Session {
     }
 
     /// Returns the profile that the command line names.
-    pub(crate) fn asked_profile(&self) -> Option<&str> {
-        self.asked_profile.as_deref()
+    pub(crate) fn requested_profile(&self) -> Option<&str> {
+        self.requested_profile.as_deref()
     }
 
     /// Sets the cluster name to show in prompts.
@@ -316,9 +316,9 @@ impl Session {
     }
 
     /// Keeps the secrets in these arguments out of all warnings and errors.
-    pub fn hide_secrets_of(&mut self, words: &[String]) {
+    pub fn redact_secrets_in(&mut self, words: &[String]) {
         let named = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}"));
-        self.secrets = named.map(|secret| (secret.clone(), secret_text::hide(&secret))).collect();
+        self.secrets = named.map(|secret| (secret.clone(), secret_text::redact(&secret))).collect();
         let logins = words.iter().flat_map(|word| secret_text::url_credentials(word));
         self.secrets.extend(logins.map(|login| (login.to_owned(), format!("{}@", secret_text::HIDDEN))));
         self.secrets.shared_sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
@@ -348,7 +348,7 @@ impl Session {
     }
 
     /// Returns a message on one line, without secrets. The first authorization error gets advice.
-    fn for_user(&mut self, message: String) -> Failure {
+    fn to_user_error(&mut self, message: String) -> Failure {
         let message = self.without_secrets(message);
         let message = self.wording.iter().fold(message, |message, (phrase, ours)| message.replace(phrase, ours));
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
@@ -364,9 +364,9 @@ impl Session {
     /// for; a terminal gets only its name. Compatibility mode keeps Kafka's line unchanged, and
     /// adds a second one in place of the stack trace.
     fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
-        let line = self.for_user(message).to_string();
+        let line = self.to_user_error(message).to_string();
         let stands_in = self.compat || self.program.starts_with("kafka-");
-        let Some(exception) = java_exception::of_error(error).filter(|_| stands_in) else { return line };
+        let Some(exception) = java_exception::from_error(error).filter(|_| stands_in) else { return line };
         let exception = self.without_secrets(exception);
         let exception = escape::line(&exception);
         let (thrown, cause) = exception.split_at(exception.find(java_exception::CAUSED_BY).unwrap_or(exception.len()));
@@ -383,25 +383,25 @@ impl Session {
     }
 
     /// Prints a non-fatal error.
-    pub fn warn_of(&mut self, error: &anyhow::Error) {
+    pub fn warn_error(&mut self, error: &anyhow::Error) {
         let line = self.with_exception(super::exit::one_line(error), error);
         let _ = writeln!(self.err, "{}: {line}", self.program);
     }
 
     /// Prints client config warnings. Compatibility mode omits those that Kafka's tools do not
     /// print in the same situation, because scripts count the lines.
-    pub fn warn_of_config<'a>(&mut self, warnings: impl IntoIterator<Item = &'a String>) {
-        const ONLY_ADVICE: [&str; 2] = ["are not known and have no effect", "and other users can read it"];
+    pub fn print_config_warnings<'a>(&mut self, warnings: impl IntoIterator<Item = &'a String>) {
+        const ADVISORY_PHRASES: [&str; 2] = ["are not known and have no effect", "and other users can read it"];
         let wants_advice = (!self.compat || self.terminals.stderr) && !self.is_script_on_terminal();
         for warning in warnings {
-            if wants_advice || !ONLY_ADVICE.iter().any(|words| warning.contains(words)) {
+            if wants_advice || !ADVISORY_PHRASES.iter().any(|words| warning.contains(words)) {
                 self.warn(warning);
             }
         }
     }
 
     pub fn warn(&mut self, message: impl std::fmt::Display) {
-        let message = self.for_user(message.to_string());
+        let message = self.to_user_error(message.to_string());
         // Standard error may be closed, which must not stop the work.
         let _ = writeln!(self.err, "{}: {message}", self.program);
     }
@@ -418,7 +418,7 @@ impl Session {
         let (mut clients, client) = (self.clients.borrow_mut(), reachability(cluster));
         clients.retain(|(other, _)| !Arc::ptr_eq(other, &client));
         clients.insert(0, (client, flag));
-        clients.truncate(TRACKED_CLIENTS);
+        clients.truncate(MAX_TRACKED_CLIENTS);
     }
 
     /// Returns why a client cannot reach the advertised addresses, unless already reported.
@@ -504,11 +504,11 @@ impl Session {
         WithProgress::new(Box::pin(work), self.spinner_then_notice(message, notice))
     }
 
-    fn spinner_then_notice<'a>(&'a mut self, message: &str, notice: &'a str) -> Boxed<'a, ()> {
+    fn spinner_then_notice<'a>(&'a mut self, message: &str, notice: &'a str) -> BoxedFuture<'a, ()> {
         let spinner = self.spinner(message);
         Box::pin(async move {
             // The spinner never ends by itself.
-            let _ = tokio::time::timeout(NOTICE_AFTER, spinner).await;
+            let _ = tokio::time::timeout(NOTICE_DELAY, spinner).await;
             self.warn_unless_scripted(notice);
         })
     }
@@ -528,8 +528,8 @@ impl Session {
         WithProgress::new(Box::pin(work), self.spinner(message))
     }
 
-    fn spinner(&self, message: &str) -> Boxed<'static, ()> {
-        let is_hidden = self.quiet || self.compat || !self.terminals.stderr || self.consent.may_ask();
+    fn spinner(&self, message: &str) -> BoxedFuture<'static, ()> {
+        let is_hidden = self.quiet || self.compat || !self.terminals.stderr || self.consent.may_prompt();
         progress::spinner((!is_hidden).then(|| printable(message)))
     }
 }
@@ -547,7 +547,7 @@ pub struct Runtime(tokio::runtime::Runtime);
 impl Runtime {
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         let mut output = None;
-        let work: Boxed<'_, ()> = Box::pin(async { output = Some(future.await) });
+        let work: BoxedFuture<'_, ()> = Box::pin(async { output = Some(future.await) });
         self.0.block_on(work);
         output.expect("the future has ended")
     }

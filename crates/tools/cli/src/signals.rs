@@ -1,7 +1,7 @@
 //! The signals that end a tool which runs until it is stopped.
 //!
 //! Invariant: a signal cancels a wait for work, but not work that has begun. A tool selects between
-//! [`Signals::next`] and the wait, and gives the work to [`Signals::let_finish`].
+//! [`Signals::next`] and the wait, and gives the work to [`Signals::run_deferring_signal`].
 
 use std::io::{self, Write};
 use std::pin::pin;
@@ -16,10 +16,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::exit::Exit;
 
 /// The exit code after SIGHUP, which a tool gets when its terminal is closed.
-pub const HUNG_UP: Exit = Exit(129);
+pub const EXIT_SIGHUP: Exit = Exit(129);
 
 /// How long a tool may run without yielding after a signal before it counts as stuck.
-const GRACE: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// The number of checks during the grace period. Suspending the process costs only one.
 const STUCK_CHECKS: u32 = 50;
 
@@ -29,7 +29,7 @@ pub struct Signals {
     terminate: Signal,
     /// `None` if the tool must continue after its terminal is closed.
     hangup: Option<Signal>,
-    /// A signal that came during [`Signals::let_finish`].
+    /// A signal that came during [`Signals::run_deferring_signal`].
     deferred: Option<Exit>,
 }
 
@@ -52,13 +52,13 @@ impl Signals {
         tokio::select! {
             _ = self.interrupt.recv() => Exit::INTERRUPTED,
             _ = self.terminate.recv() => Exit(143),
-            Some(()) = hangup => HUNG_UP,
+            Some(()) = hangup => EXIT_SIGHUP,
         }
     }
 
     /// Runs `work` to completion, deferring a signal to [`Signals::next`]. Fails with the exit code
     /// on a second signal, or when the timeout after the first expires.
-    pub async fn let_finish<T>(&mut self, max_wait: Duration, work: impl Future<Output = T>) -> Result<T, Exit> {
+    pub async fn run_deferring_signal<T>(&mut self, max_wait: Duration, work: impl Future<Output = T>) -> Result<T, Exit> {
         let mut work = pin!(work);
         let exit = tokio::select! {
             biased;
@@ -76,11 +76,11 @@ impl Signals {
 }
 
 /// Runs a tool that encodes or decodes records, and exits the process if it does not yield for
-/// `GRACE` after a signal, since it can handle signals only when it yields. A clean shutdown waits
+/// `GRACE_PERIOD` after a signal, since it can handle signals only when it yields. A clean shutdown waits
 /// for brokers, so it may take longer.
 ///
 /// The runtime must have a thread of its own, and the work must listen for signals from its start.
-pub async fn end_if_stuck<T>(program: String, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+pub async fn exit_if_stuck<T>(program: String, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let turns = Arc::new(PollCounter::default());
     let watching = async {
         let signals = Signals::listen().context("cannot listen for signals")?;
@@ -97,8 +97,8 @@ pub async fn end_if_stuck<T>(program: String, work: impl Future<Output = anyhow:
 
 async fn watch(program: String, mut signals: Signals, turns: Arc<PollCounter>) {
     let exit = signals.next().await;
-    turns.until_stuck(GRACE / STUCK_CHECKS).await;
-    let notice = format!("{program}: still busy {} s after the signal; exiting without committing or flushing", GRACE.as_secs());
+    turns.wait_until_stuck(GRACE_PERIOD / STUCK_CHECKS).await;
+    let notice = format!("{program}: still busy {} s after the signal; exiting without committing or flushing", GRACE_PERIOD.as_secs());
     // Standard error may be what the work is stuck on.
     let printing = tokio::task::spawn_blocking(move || writeln!(io::stderr(), "{notice}"));
     let _ = tokio::time::timeout(Duration::from_secs(1), printing).await;
@@ -122,7 +122,7 @@ impl PollCounter {
     }
 
     /// Waits until a single poll has lasted through all [`STUCK_CHECKS`].
-    async fn until_stuck(&self, interval: Duration) {
+    async fn wait_until_stuck(&self, interval: Duration) {
         let (mut turn, mut looks) = (0, 0);
         while looks < STUCK_CHECKS {
             tokio::time::sleep(interval).await;
@@ -144,7 +144,7 @@ mod tests {
         let turns = Arc::new(PollCounter::default());
         let (watched, (sender, stuck)) = (Arc::clone(&turns), std::sync::mpsc::channel());
         tokio::spawn(async move {
-            watched.until_stuck(INTERVAL).await;
+            watched.wait_until_stuck(INTERVAL).await;
             sender.send(())
         });
         turns.count(async { stuck.recv_timeout(Duration::from_secs(600)) }).await.unwrap();
@@ -156,7 +156,7 @@ mod tests {
         let turns = PollCounter::default();
         tokio::select! {
             biased;
-            () = turns.until_stuck(INTERVAL) => panic!("the work was only waiting"),
+            () = turns.wait_until_stuck(INTERVAL) => panic!("the work was only waiting"),
             () = turns.count(tokio::time::sleep(INTERVAL * STUCK_CHECKS * 10)) => {}
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a session writes to a terminal only through a `EscapingWriter` stream, which escapes every
 //! control character except line feeds and tabs. The tools' own colors and cursor movements pass
-//! because [`trusted`] wraps them in a marker. The marker is random and never leaves the process, so no
+//! because [`mark_trusted`] wraps them in a marker. The marker is random and never leaves the process, so no
 //! name can contain it.
 
 use std::hash::{BuildHasher, RandomState};
@@ -13,24 +13,24 @@ use memchr::memmem;
 use ottla_wire::common::escape;
 
 /// The marker around trusted escape sequences. Set only if a `EscapingWriter` stdout will strip it.
-static MARK: OnceLock<String> = OnceLock::new();
+static TRUST_MARKER: OnceLock<String> = OnceLock::new();
 
 /// Marks escape sequences for standard output as trusted, so that they are not escaped. The text
 /// must contain no untrusted input, and must be written in one piece.
-pub fn trusted(codes: &str) -> String {
-    let mark = MARK.get().map_or("", String::as_str);
+pub fn mark_trusted(codes: &str) -> String {
+    let mark = TRUST_MARKER.get().map_or("", String::as_str);
     [mark, codes, mark].concat()
 }
 
-/// Does the same as [`trusted`] for bytes.
-pub fn trusted_bytes(codes: &[u8]) -> Vec<u8> {
-    let mark = MARK.get().map_or(&[][..], String::as_bytes);
+/// Does the same as [`mark_trusted`] for bytes.
+pub fn mark_trusted_bytes(codes: &[u8]) -> Vec<u8> {
+    let mark = TRUST_MARKER.get().map_or(&[][..], String::as_bytes);
     [mark, codes, mark].concat()
 }
 
 /// Returns whether this output ends with a line feed, ignoring the trusted-output marker.
 pub fn ends_line(bytes: &[u8]) -> bool {
-    MARK.get().and_then(|mark| bytes.strip_suffix(mark.as_bytes())).unwrap_or(bytes).ends_with(b"\n")
+    TRUST_MARKER.get().and_then(|mark| bytes.strip_suffix(mark.as_bytes())).unwrap_or(bytes).ends_with(b"\n")
 }
 
 /// Escapes all control characters, including newlines and tabs. A group id may contain any.
@@ -43,7 +43,7 @@ pub(crate) struct EscapingWriter<W>(W);
 
 impl<W: Write> EscapingWriter<W> {
     pub(crate) fn output(out: W) -> EscapingWriter<W> {
-        MARK.get_or_init(|| format!("\u{1b}{:016x}", RandomState::new().hash_one(0)));
+        TRUST_MARKER.get_or_init(|| format!("\u{1b}{:016x}", RandomState::new().hash_one(0)));
         EscapingWriter(out)
     }
 
@@ -63,7 +63,7 @@ impl<W: Write> EscapingWriter<W> {
 impl<W: Write> Write for EscapingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let (mut start, mut is_own) = (0, false);
-        if let Some(mark) = MARK.get() {
+        if let Some(mark) = TRUST_MARKER.get() {
             for at in memmem::find_iter(bytes, mark.as_bytes()) {
                 let part = &bytes[start..at];
                 if is_own { self.0.write_all(part) } else { self.write_escaped(part) }?;

@@ -5,7 +5,7 @@
 //! date alone, `now`, `-2h`, `2h ago`, and milliseconds since 1970.
 //!
 //! Invariant: ambiguous input is rejected, and the error says what was probably meant. Every option
-//! that deletes or moves by time reads its value with [`past`] or [`ago`].
+//! that deletes or moves by time reads its value with [`parse_past_time`] or [`parse_time_ago`].
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{Offset, TimeZone};
@@ -25,11 +25,11 @@ pub fn kafka_datetime(text: &str) -> Result<i64, String> {
     if !time.contains('.') {
         return Err(unparseable());
     }
-    rfc3339(&zoned).ok_or_else(unparseable)
+    parse_rfc3339(&zoned).ok_or_else(unparseable)
 }
 
 /// Parses a human-friendly time into epoch milliseconds. "now" and "-2h" are relative to `now_ms`.
-pub fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
+pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     let text = text.trim();
     if text == "now" {
         return Ok(now_ms);
@@ -43,7 +43,7 @@ pub fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
     if text.len() > 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return wrong_unit_hint(text).map_or_else(|| text.parse().map_err(|_| format!("{text} is out of range")), Err);
     }
-    rfc3339(text).ok_or_else(|| match unsigned(text) {
+    parse_rfc3339(text).ok_or_else(|| match strip_sign(text) {
         length if duration_ms(length).is_err() => {
             format!("'{text}' is not a time; try -2h, 2026-01-31, 2026-01-31T08:30:00, the same with Z or +02:00, or now")
         }
@@ -52,10 +52,10 @@ pub fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
     })
 }
 
-/// Like [`moment`], for a time up to which records are deleted or skipped. A future time would
+/// Like [`parse_time`], for a time up to which records are deleted or skipped. A future time would
 /// select all records, so it is rejected, and the error suggests the flag `everything`.
-pub fn past(text: &str, now_ms: i64, everything: &str) -> Result<i64, String> {
-    let ms = moment(text, now_ms)?;
+pub fn parse_past_time(text: &str, now_ms: i64, everything: &str) -> Result<i64, String> {
+    let ms = parse_time(text, now_ms)?;
     if ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
         let (then, now) = (utc_text(ms), utc_text(now_ms));
         return Err(format!(
@@ -66,14 +66,14 @@ pub fn past(text: &str, now_ms: i64, everything: &str) -> Result<i64, String> {
     Ok(ms.max(0))
 }
 
-/// Parses a duration, with or without `ago`, and returns the time that long before `now_ms`.
-pub fn ago(text: &str, now_ms: i64) -> Result<i64, String> {
+/// Parses a duration, with or without `parse_time_ago`, and returns the time that long before `now_ms`.
+pub fn parse_time_ago(text: &str, now_ms: i64) -> Result<i64, String> {
     let length = duration_ms(text.trim().strip_suffix(" ago").unwrap_or(text))?;
     Ok(now_ms.saturating_sub(length).max(0))
 }
 
-/// Returns a duration without the signs before it and the `ago` after it.
-fn unsigned(text: &str) -> &str {
+/// Returns a duration without the signs before it and the `parse_time_ago` after it.
+fn strip_sign(text: &str) -> &str {
     text.trim().trim_start_matches(['-', '+']).trim_end_matches("ago").trim()
 }
 
@@ -97,7 +97,7 @@ pub fn wrong_unit_hint(number: &str) -> Option<String> {
 }
 
 /// Parses a date with or without a time of day. Without an offset it is in UTC.
-fn rfc3339(text: &str) -> Option<i64> {
+fn parse_rfc3339(text: &str) -> Option<i64> {
     if let Ok(timestamp) = text.parse::<Timestamp>() {
         return Some(timestamp.as_millisecond());
     }
@@ -173,7 +173,7 @@ pub fn duration_ms(text: &str) -> Result<i64, String> {
         return Err(format!("'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S"));
     };
     if length.is_negative() {
-        return Err(format!("'{text}' is a negative duration; did you mean {}?", unsigned(text).replace('-', "")));
+        return Err(format!("'{text}' is a negative duration; did you mean {}?", strip_sign(text).replace('-', "")));
     }
     let has_thousands = text.split(',').skip(1).any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
     if has_thousands && !text.starts_with(['P', 'p']) {
@@ -194,7 +194,7 @@ fn signed_duration(text: &str) -> Option<SignedDuration> {
     if let Ok(ms) = kafka_duration_ms(text) {
         return Some(SignedDuration::from_millis(ms));
     }
-    // A day has 24 hours here, as in Java. This parser reads `ago` as a minus sign.
+    // A day has 24 hours here, as in Java. This parser reads `parse_time_ago` as a minus sign.
     text.trim().parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()
 }
 
@@ -278,14 +278,14 @@ impl TimeFormat {
 mod tests {
     use super::*;
 
-    const MOMENT: i64 = 1_769_848_200_000; // 2026-01-31T08:30:00Z
+    const SAMPLE_TIME_MS: i64 = 1_769_848_200_000; // 2026-01-31T08:30:00Z
 
     #[test]
     fn kafka_datetime_requires_milliseconds() {
-        assert_eq!(kafka_datetime("2026-01-31T08:30:00.000"), Ok(MOMENT));
-        assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02:00"), Ok(MOMENT));
-        assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02"), Ok(MOMENT));
-        assert_eq!(kafka_datetime("2026-01-31T08:30:00.250Z"), Ok(MOMENT + 250));
+        assert_eq!(kafka_datetime("2026-01-31T08:30:00.000"), Ok(SAMPLE_TIME_MS));
+        assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02:00"), Ok(SAMPLE_TIME_MS));
+        assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02"), Ok(SAMPLE_TIME_MS));
+        assert_eq!(kafka_datetime("2026-01-31T08:30:00.250Z"), Ok(SAMPLE_TIME_MS + 250));
         assert_eq!(
             kafka_datetime("2026-01-31T08:30:00"),
             Err("java.text.ParseException: Unparseable date: \"2026-01-31T08:30:00Z\"".into())
@@ -297,13 +297,13 @@ mod tests {
     #[test]
     fn parses_short_time_forms() {
         for text in ["2026-01-31T08:30:00", "2026-01-31T08:30", "2026-01-31 08:30", "2026-01-31T10:30+02:00", "1769848200000"] {
-            assert_eq!(moment(text, 0), Ok(MOMENT), "{text}");
+            assert_eq!(parse_time(text, 0), Ok(SAMPLE_TIME_MS), "{text}");
         }
-        assert_eq!(moment("2026-01-31", 0), Ok(MOMENT - 30_600_000));
-        assert_eq!(moment("-2h", MOMENT), Ok(MOMENT - 7_200_000));
-        assert_eq!(moment("now", MOMENT), Ok(MOMENT));
-        assert!(moment("yesterday", MOMENT).unwrap_err().starts_with("'yesterday' is not a time; try -2h"));
-        assert!(moment("2h", MOMENT).unwrap_err().ends_with("did you mean -2h, that long ago?"));
+        assert_eq!(parse_time("2026-01-31", 0), Ok(SAMPLE_TIME_MS - 30_600_000));
+        assert_eq!(parse_time("-2h", SAMPLE_TIME_MS), Ok(SAMPLE_TIME_MS - 7_200_000));
+        assert_eq!(parse_time("now", SAMPLE_TIME_MS), Ok(SAMPLE_TIME_MS));
+        assert!(parse_time("yesterday", SAMPLE_TIME_MS).unwrap_err().starts_with("'yesterday' is not a time; try -2h"));
+        assert!(parse_time("2h", SAMPLE_TIME_MS).unwrap_err().ends_with("did you mean -2h, that long ago?"));
     }
 
     #[test]
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn timestamps_use_the_requested_format() {
-        let text = |format: &str| TimeFormat::parse(format).map(|format| format.text(MOMENT + 7));
+        let text = |format: &str| TimeFormat::parse(format).map(|format| format.text(SAMPLE_TIME_MS + 7));
         assert_eq!(text("ms"), Ok("1769848200007".into()));
         assert_eq!(text("UTC"), Ok("2026-01-31T08:30:00.007Z".into()));
         assert_eq!(text("%Y").unwrap(), "2026");
@@ -342,6 +342,6 @@ mod tests {
         assert!(text("iso").unwrap_err().starts_with("'iso' is not a valid time format; try utc"));
         assert!(text("%!").unwrap_err().starts_with("'%!' is not a valid time format ("));
         // The string depends on the local time zone, so compare the parsed instant.
-        assert_eq!(text("local").unwrap().parse::<Timestamp>().unwrap().as_millisecond(), MOMENT + 7);
+        assert_eq!(text("local").unwrap().parse::<Timestamp>().unwrap().as_millisecond(), SAMPLE_TIME_MS + 7);
     }
 }

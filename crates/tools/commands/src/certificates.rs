@@ -30,7 +30,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let path = match options.stray() {
         [path] if !path.is_empty() => Path::new(path),
         [_, extra, ..] => return Err(Usage(format!("unexpected argument '{extra}'; repeat --host or --user for each name")).into()),
@@ -46,7 +46,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let (request, revoked) =
         (Request { hosts: options.values("host"), aliases, users: options.values("user"), validity }, options.values("revoke"));
     let directory = Directory::revoke_and_update(path, &revoked, &request)?;
-    for gap in directory.gaps_in_revocation(&revoked) {
+    for gap in directory.revocation_warnings(&revoked) {
         session.warn(gap);
     }
     if session.format() == Format::Json {

@@ -6,15 +6,15 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::rc::Rc;
 
-pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
+pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff};
 use ottla_admin_tools::acls::explain;
 use ottla_admin_tools::group_tools::partitions::check_partitions;
-use ottla_admin_tools::group_tools::target::{self, Committed, Target};
+use ottla_admin_tools::group_tools::target::{self, CommittedOffsets, ResetTarget};
 use ottla_admin_tools::moves::guard::{self, Placement};
 use ottla_admin_tools::moves::stalls;
 use ottla_admin_tools::moves::summary::Move;
 use ottla_admin_tools::streams_groups::offsets::committed_in_inputs;
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::admin::{AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo};
@@ -24,13 +24,13 @@ use ottla_wire::protocol::acls::ResourceType;
 use serde_json::Value;
 
 /// The age at which a transaction that no coordinator knows counts as hanging.
-pub const HANGS_AFTER_MS: i64 = crate::health::OLD_AFTER_MS;
+pub const HANGING_TXN_AGE_MS: i64 = crate::health::MIN_HANGING_AGE_MS;
 
 /// Captures a tool's standard error.
 #[derive(Clone, Default)]
-struct Notices(Rc<RefCell<Vec<u8>>>);
+struct StderrCapture(Rc<RefCell<Vec<u8>>>);
 
-impl Write for Notices {
+impl Write for StderrCapture {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.borrow_mut().write(bytes)
     }
@@ -40,7 +40,7 @@ impl Write for Notices {
     }
 }
 
-impl Notices {
+impl StderrCapture {
     fn session(&self) -> Session {
         let mut session = Session::for_test(BTreeMap::new());
         session.err = Box::new(self.clone());
@@ -66,11 +66,11 @@ pub fn health_was_denied(report: &Value) -> bool {
 }
 
 /// Keeps those open transactions that no coordinator will end.
-pub async fn uncoordinated(
+pub async fn filter_hanging(
     admin: &Admin,
     open: Vec<(TopicPartition, ProducerState)>,
 ) -> anyhow::Result<Vec<(TopicPartition, ProducerState)>> {
-    ottla_admin_tools::transactions::hanging::without_live(&Notices::default().session(), admin, open).await
+    ottla_admin_tools::transactions::hanging::retain_hanging(&StderrCapture::default().session(), admin, open).await
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +83,7 @@ pub enum ResetTo {
 }
 
 /// The plan of `--reset-offsets`.
-pub struct Reset {
+pub struct OffsetResetPlan {
     pub old: BTreeMap<TopicPartition, i64>,
     pub new: BTreeMap<TopicPartition, i64>,
     pub notices: Vec<String>,
@@ -97,8 +97,8 @@ pub async fn plan_reset(
     kind: GroupType,
     named: Option<BTreeSet<TopicPartition>>,
     to: ResetTo,
-) -> anyhow::Result<Reset> {
-    let mut committed = Committed::new();
+) -> anyhow::Result<OffsetResetPlan> {
+    let mut committed = CommittedOffsets::new();
     match kind {
         GroupType::Share => {
             for offsets in admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await.into_values() {
@@ -116,16 +116,16 @@ pub async fn plan_reset(
                     .into());
             }
         }
-        _ => committed = target::committed(admin, group).await?,
+        _ => committed = target::fetch_committed(admin, group).await?,
     }
     let target = match to {
-        ResetTo::Earliest => Target::Earliest,
-        ResetTo::Latest => Target::Latest,
-        ResetTo::Offset(offset) => Target::Offset(offset),
-        ResetTo::ShiftBy(by) => Target::ShiftBy(by),
-        ResetTo::Since(moment) => Target::Since(moment),
+        ResetTo::Earliest => ResetTarget::Earliest,
+        ResetTo::Latest => ResetTarget::Latest,
+        ResetTo::Offset(offset) => ResetTarget::Offset(offset),
+        ResetTo::ShiftBy(by) => ResetTarget::ShiftBy(by),
+        ResetTo::Since(moment) => ResetTarget::Since(moment),
     };
-    let (notices, partitions) = (Notices::default(), named.unwrap_or_else(|| committed.keys().cloned().collect()));
+    let (notices, partitions) = (StderrCapture::default(), named.unwrap_or_else(|| committed.keys().cloned().collect()));
     let mut session = notices.session();
     check_partitions(&session, admin, &partitions).await?;
     let new = target::new_offsets(&mut session, admin, group, &partitions, &target, &committed).await?;
@@ -137,52 +137,52 @@ pub async fn plan_reset(
             .for_each(|it| session.warn(it));
     }
     let old = committed.into_iter().filter_map(|(partition, committed)| Some((partition, committed?.offset))).collect();
-    Ok(Reset { old, new, notices: notices.lines() })
+    Ok(OffsetResetPlan { old, new, notices: notices.lines() })
 }
 
 /// Returns the offsets that `kafka-delete-records` would remove. -1 stands for a partition's end.
 pub async fn plan_deletion(admin: &Admin, before: BTreeMap<TopicPartition, i64>) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
-    let notices = Notices::default();
+    let notices = StderrCapture::default();
     let doomed = ottla_admin_tools::delete_records::offsets_to_delete(&mut notices.session(), admin, before).await?;
     Ok(doomed.ok_or_else(|| Failure::new(notices.lines().into_iter().next().unwrap_or_default()))?)
 }
 
 /// Returns what an election would do to a partition, or `None` if it needs none.
-pub fn election_outlook(election_type: ElectionType, partition: &TopicPartitionInfo) -> Option<String> {
-    ottla_admin_tools::leader_election::outlook(election_type, partition)
+pub fn predict_election(election_type: ElectionType, partition: &TopicPartitionInfo) -> Option<String> {
+    ottla_admin_tools::leader_election::predict_outcome(election_type, partition)
 }
 
 /// Rejects moves that would lose a replica, and returns the warnings about the others. A move
 /// without targets is cancelled.
 pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)]) -> anyhow::Result<Vec<String>> {
-    let (registered, running) = (Registered::of(admin).await?, admin.list_partition_reassignments(None).await?);
+    let (registered, running) = (RegisteredBrokers::fetch(admin).await?, admin.list_partition_reassignments(None).await?);
     let mut copies = Vec::new();
     for (partition, TopicPartitionInfo { leader, replicas, isr, .. }, targets) in moves {
         let placement = Placement { partition: partition.clone(), leader: *leader, replicas: replicas.clone(), isr: isr.clone() };
         match (targets, running.get(partition)) {
             (Some(targets), _) => {
                 guard::check_targets(&registered, replicas, targets)?;
-                copies.push(Move::of_unknown_size(placement.partition, placement.replicas, targets.clone()));
+                copies.push(Move::with_unknown_size(placement.partition, placement.replicas, targets.clone()));
             }
             (None, Some(running)) => guard::check_cancel(&placement, &running.adding_replicas)?,
             (None, None) => return Err(Failure::new(format!("{partition} is not being moved")).into()),
         }
     }
-    let notices = Notices::default();
+    let notices = StderrCapture::default();
     stalls::warn(&mut notices.session(), admin, &copies).await;
     Ok(notices.lines())
 }
 
 /// Returns the JSON of `kafka-acls --explain` for the access that `asked` would allow.
 pub fn explain_access(acls: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> anyhow::Result<Value> {
-    Ok(explain::answer(acls, has_networks, asked, program)?)
+    Ok(explain::explain_as_json(acls, has_networks, asked, program)?)
 }
 
 /// Returns the arguments with which `--add` and `--remove` name exactly this ACL.
 pub fn acl_arguments(acl: &AclBinding) -> String {
-    explain::arguments(&explain::acl_of(acl.clone()))
+    explain::format_acl_flags(&explain::binding_to_acl(acl.clone()))
 }
 
 pub fn acl_is_about_topic(acl: &AclBinding, name: &str) -> bool {
-    explain::acl_of(acl.clone()).is_about(Resource { resource_type: ResourceType::Topic, name })
+    explain::binding_to_acl(acl.clone()).is_about(Resource { resource_type: ResourceType::Topic, name })
 }

@@ -128,7 +128,7 @@ pub fn main_of(name: &str, args: impl IntoIterator<Item = OsString>) -> ExitCode
 }
 
 /// Returns the tool for a name like `kafka-topics`, `/bin/kafka-topics.sh` or `kafka-topics.exe`.
-fn by_program_name(called: &OsString) -> Option<&'static Tool> {
+fn find_tool(called: &OsString) -> Option<&'static Tool> {
     let name = Path::new(called).file_name()?.to_str()?;
     let name = [".sh", ".bat", ".exe"].iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
     TOOLS.iter().find(|tool| tool.name == name)
@@ -136,18 +136,18 @@ fn by_program_name(called: &OsString) -> Option<&'static Tool> {
 
 /// Returns whether this is the name of one of Kafka's scripts, such as `kafka-topics.sh`.
 fn is_script_name(called: &OsString) -> bool {
-    called.as_encoded_bytes().ends_with(b".sh") && by_program_name(called).is_some()
+    called.as_encoded_bytes().ends_with(b".sh") && find_tool(called).is_some()
 }
 
 /// The tools that require a confirmation only for changes that Kafka's make without one, such as
 /// deleting topics by a pattern. The others require it for flags that Kafka does not have.
-const UNCONFIRMED_IN_KAFKA: [&str; 4] = ["kafka-consumer-groups", "kafka-share-groups", "kafka-streams-groups", "kafka-topics"];
+const TOOLS_WITHOUT_KAFKA_PROMPT: [&str; 4] = ["kafka-consumer-groups", "kafka-share-groups", "kafka-streams-groups", "kafka-topics"];
 
 /// Runs one call of a tool, from its arguments to its exit code.
 fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>, is_script: bool) -> Exit {
-    let mut session = Session::of_process(program, usage_exit);
+    let mut session = Session::from_process(program, usage_exit);
     if is_script {
-        session.enter_script_mode(UNCONFIRMED_IN_KAFKA.contains(&tool.name));
+        session.enter_script_mode(TOOLS_WITHOUT_KAFKA_PROMPT.contains(&tool.name));
     }
     if tool.name == run_class::TOOL.name {
         match run_class::resolve(&mut session, &args) {
@@ -160,7 +160,7 @@ fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>, is_s
         }
     }
     session.log_to_stderr();
-    let result = tool::parse_and_run(tool, &mut session, args, short::print_forms);
+    let result = tool::parse_and_run(tool, &mut session, args, short::print_short_commands);
     session.conclude(result)
 }
 
@@ -180,7 +180,7 @@ pub struct OwnCommand {
 }
 
 /// A command of `ottla` that this module implements.
-struct BuiltIn {
+struct BuiltInCommand {
     /// Defines the arguments. A hidden command is omitted from help, completions and man pages.
     command: fn() -> Command,
     /// Runs the command with the words after its name.
@@ -205,7 +205,7 @@ pub mod internal {
     use crate::OwnCommand;
     use crate::check::CheckStart;
     pub use crate::decisions::*;
-    pub use ottla_admin_tools::data_loss::config_loss;
+    pub use ottla_admin_tools::data_loss::data_loss_warning;
     pub use ottla_admin_tools::moves::balancer_status::balancer_status;
     pub use ottla_admin_tools::tiered::tier_sizes;
     pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
@@ -232,21 +232,21 @@ pub mod internal {
     }
 }
 
-const BUILT_IN: &[BuiltIn] = &[
-    BuiltIn { command: browse::command, run: |session, words, _| browse::run(session, words) },
-    BuiltIn { command: certificates::command, run: |session, words, _| certificates::run(session, words) },
-    BuiltIn { command: check::command, run: |session, words, it| check::run(session, words, it.check_start) },
-    BuiltIn { command: copy::command, run: |session, words, _| copy::run(session, words) },
-    BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },
-    BuiltIn { command: generate::completion_command, run: |session, words, _| generate::completion(session, words) },
-    BuiltIn { command: generate::command, run: |session, words, it| generate::run(session, words, it.commands) },
-    BuiltIn { command: generate::install::command, run: |session, words, it| generate::install::run(session, words, it.commands) },
-    BuiltIn { command: health::command, run: |session, words, _| health::run(session, words) },
-    BuiltIn { command: links::command, run: |session, words, _| links::run(session, words) },
-    BuiltIn { command: profile::command, run: |session, words, _| profile::run(session, words) },
-    BuiltIn { command: quickstart::command, run: |session, words, _| quickstart::run(session, words) },
-    BuiltIn { command: restore::command, run: |session, words, _| restore::run(session, words) },
-    BuiltIn { command: schemas::command, run: |session, words, _| schemas::run(session, words) },
+const BUILT_IN: &[BuiltInCommand] = &[
+    BuiltInCommand { command: browse::command, run: |session, words, _| browse::run(session, words) },
+    BuiltInCommand { command: certificates::command, run: |session, words, _| certificates::run(session, words) },
+    BuiltInCommand { command: check::command, run: |session, words, it| check::run(session, words, it.check_start) },
+    BuiltInCommand { command: copy::command, run: |session, words, _| copy::run(session, words) },
+    BuiltInCommand { command: environment::command, run: |session, words, _| environment::run(session, words) },
+    BuiltInCommand { command: generate::completion_command, run: |session, words, _| generate::completion(session, words) },
+    BuiltInCommand { command: generate::command, run: |session, words, it| generate::run(session, words, it.commands) },
+    BuiltInCommand { command: generate::install::command, run: |session, words, it| generate::install::run(session, words, it.commands) },
+    BuiltInCommand { command: health::command, run: |session, words, _| health::run(session, words) },
+    BuiltInCommand { command: links::command, run: |session, words, _| links::run(session, words) },
+    BuiltInCommand { command: profile::command, run: |session, words, _| profile::run(session, words) },
+    BuiltInCommand { command: quickstart::command, run: |session, words, _| quickstart::run(session, words) },
+    BuiltInCommand { command: restore::command, run: |session, words, _| restore::run(session, words) },
+    BuiltInCommand { command: schemas::command, run: |session, words, _| schemas::run(session, words) },
 ];
 
 /// Runs `ottla NOUN …`, which also accepts the full names of the tools. `others` are commands that
@@ -259,13 +259,13 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
     let mut args = args.into_iter().peekable();
     let called = args.next().unwrap_or_default();
     // The wrapper scripts run `ottla kafka-topics.sh`, because sh cannot set a program's name.
-    let called = args.next_if(|first| by_program_name(&called).is_none() && is_script_name(first)).unwrap_or(called);
+    let called = args.next_if(|first| find_tool(&called).is_none() && is_script_name(first)).unwrap_or(called);
     let mut args: Vec<OsString> = args.collect();
-    let shows_class = java_class::strip(&mut args);
-    if let Some(tool) = by_program_name(&called) {
+    let shows_class = java_class::strip_class_args(&mut args);
+    if let Some(tool) = find_tool(&called) {
         // A program that only embeds the tools may not expect to be re-executed.
         if !shows_class && check_start.is_some() {
-            java_class::show(tool.name, &called, &args);
+            java_class::reexec_with_class(tool.name, &called, &args);
         }
         return run(tool, tool.name.to_owned(), Exit::FAILURE, args, is_script_name(&called)).into();
     }
@@ -298,7 +298,7 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
         .collect();
     let built_in = BUILT_IN.iter().find(|it| (it.command)().get_name() == first);
     let program = if built_in.is_some() { format!("ottla {first}") } else { "ottla".to_owned() };
-    let mut session = Session::of_process(program, Exit(2));
+    let mut session = Session::from_process(program, Exit(2));
     let result = match (built_in, first.as_str()) {
         (Some(built_in), _) => {
             ottla_security::allow_commands();
@@ -331,7 +331,7 @@ fn commands(others: &[OwnCommand]) -> Vec<(String, String)> {
 }
 
 fn overview(session: &mut Session, others: &[OwnCommand], shows_all: bool) -> anyhow::Result<Exit> {
-    let print = if shows_all { overview::print_all } else { overview::print_everyday };
+    let print = if shows_all { overview::print_all } else { overview::print_common };
     print(session, &commands(others))?;
     Ok(Exit::SUCCESS)
 }

@@ -39,9 +39,9 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(words) = ottla_cli::help::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(words) = ottla_cli::help::parse_operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let dir = Path::new(&words[0]);
-    let program = ottla_wire::internal::process::program().context("cannot find this executable")?;
+    let program = ottla_wire::internal::process::executable_path().context("cannot find this executable")?;
     if dir.exists() && !dir.is_dir() {
         return Err(Failure::new(format!("{} is not a directory", dir.display())).into());
     }

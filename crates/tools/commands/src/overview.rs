@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use ottla_cli::exit::Usage;
-use ottla_cli::output::{Tone, paint, widest, wrapped};
+use ottla_cli::output::{Tone, paint, max_width, wrap_words};
 use ottla_cli::session::Session;
 use ottla_wire::common::suggest;
 
@@ -11,7 +11,7 @@ use ottla_wire::common::suggest;
 type Row = (&'static str, &'static str, &'static str);
 
 /// The commands of `ottla --help`. The text and the next shell prompt must fit in 24 lines.
-const EVERYDAY: &[(&str, &[Row])] = &[
+const COMMON_COMMANDS: &[(&str, &[Row])] = &[
     (
         "Common commands",
         &[
@@ -41,7 +41,7 @@ const EVERYDAY: &[(&str, &[Row])] = &[
 ];
 
 /// The commands of `ottla help --all` by subject, each list with the most used first. A command
-/// that is missing here is shown under [`OTHERS`].
+/// that is missing here is shown under [`OTHER_GROUP_TITLE`].
 const GROUPS: &[(&str, &[&str])] = &[
     ("Common commands", &["topics", "produce", "consume", "lag", "groups", "configs", "acls", "browse", "ui", "copy"]),
     ("Getting started", &["quickstart", "serve"]),
@@ -84,7 +84,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Setup", &["profile", "completion", "install-man", "links", "run-class"]),
 ];
-const OTHERS: &str = "Other commands";
+const OTHER_GROUP_TITLE: &str = "Other commands";
 
 /// Words that other programs for Kafka use, and the commands that do the same here.
 const SYNONYMS: &[(&[&str], &str)] = &[
@@ -116,12 +116,12 @@ const PURPOSE_COLUMNS: usize = 37;
 type Group<'a> = (&'a str, Vec<(&'a str, String)>);
 
 /// Prints the everyday commands. `commands` are the names and purposes of all that exist.
-pub(super) fn print_everyday(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
+pub(super) fn print_common(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
     let row = |&(name, about, tool): &(&'static str, &str, &str)| {
         let about = if tool.is_empty() { about.to_owned() } else { format!("{about:<PURPOSE_COLUMNS$}  ({tool})") };
         commands.iter().any(|(known, _)| known == name).then_some((name, about))
     };
-    let groups: Vec<Group> = EVERYDAY.iter().map(|(title, rows)| (*title, rows.iter().filter_map(row).collect())).collect();
+    let groups: Vec<Group> = COMMON_COMMANDS.iter().map(|(title, rows)| (*title, rows.iter().filter_map(row).collect())).collect();
     print(session, &groups)?;
     writeln!(session.out, "Run 'ottla COMMAND -h' for help, or 'ottla help --all' for all {} commands.", commands.len())
 }
@@ -131,7 +131,7 @@ pub(super) fn print_all(session: &mut Session, commands: &[(String, String)]) ->
     let rows = || commands.iter().map(|(name, about)| (name.as_str(), about.clone()));
     let named = |names: &[&str]| names.iter().filter_map(|name| rows().find(|(known, _)| known == name)).collect();
     let mut groups: Vec<Group> = GROUPS.iter().map(|(title, names)| (*title, named(names))).collect();
-    groups.push((OTHERS, rows().filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name))).collect()));
+    groups.push((OTHER_GROUP_TITLE, rows().filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name))).collect()));
     print(session, &groups)?;
     writeln!(session.out, "\nRun 'ottla COMMAND -h' for help on a command. Run 'ottla links DIR' to install")?;
     writeln!(session.out, "the tools under their Kafka names, such as kafka-topics.")
@@ -141,13 +141,13 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
     let color = session.color();
     let out = &mut session.out;
     writeln!(out, "Kafka as one native program: the broker and its command-line tools.\nUsage: ottla COMMAND [OPTIONS]")?;
-    let width = widest(groups.iter().flat_map(|(_, rows)| rows).map(|(name, _)| *name), 0);
+    let width = max_width(groups.iter().flat_map(|(_, rows)| rows).map(|(name, _)| *name), 0);
     for (title, rows) in groups.iter().filter(|(_, rows)| !rows.is_empty()) {
         writeln!(out, "\n{}", paint(&format!("{title}:"), Tone::Strong, color))?;
         for (name, about) in rows {
             let (mut name, room) = (*name, COLUMNS.saturating_sub(width + 4));
             // Wrapping would remove the blanks that align Kafka's tools.
-            for line in if about.len() <= room { vec![about.clone()] } else { wrapped(about, room) } {
+            for line in if about.len() <= room { vec![about.clone()] } else { wrap_words(about, room) } {
                 writeln!(out, "  {:<width$}  {line}", std::mem::take(&mut name))?;
             }
         }

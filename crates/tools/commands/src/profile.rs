@@ -11,7 +11,7 @@ use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{self, Format, Table, TableCell, Tone, text};
 use ottla_cli::profile::{Entry, Profiles, active};
-use ottla_cli::secret_text::shown_value;
+use ottla_cli::secret_text::redacted_value;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, schema_registry};
 use ottla_client::internal::{CONNECT_TO, prepare_login};
@@ -50,7 +50,7 @@ fn is_only_registry(properties: &BTreeMap<String, String>) -> bool {
 }
 
 /// Warns if an environment variable overrides the current profile.
-fn warn_of_variables(session: &mut Session, profiles: &Profiles) {
+fn warn_env_overrides(session: &mut Session, profiles: &Profiles) {
     let Some(current) = &profiles.current else { return };
     let overriding = ["KAFKA_PROFILE", "KAFKA_BOOTSTRAP_SERVERS"].into_iter().find_map(|name| {
         let value = session.variable(name).filter(|value| !value.trim().is_empty() && *value != current.as_str())?;
@@ -103,7 +103,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let mut words = options.stray().iter().map(String::as_str);
     let (action, name) = (words.next().unwrap_or("list"), words.next());
     if let Some(extra) = words.next() {
@@ -130,7 +130,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     match action {
         "list" if name.is_none() => {
             list(session, &profiles)?;
-            warn_of_variables(session, &profiles);
+            warn_env_overrides(session, &profiles);
         }
         "list" => return Err(Usage(format!("list takes no name; did you mean 'ottla profile show {}'?", name.unwrap_or_default())).into()),
         "show" => {
@@ -150,7 +150,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             if !session.quiet() {
                 session.warn(name.map_or("the current profile is unset".to_owned(), |name| format!("switched to profile '{name}'")));
             }
-            warn_of_variables(session, &profiles);
+            warn_env_overrides(session, &profiles);
             if let Some(name) = name {
                 cache_cluster_id(session, name, profiles.get(name)?)?;
             }
@@ -242,12 +242,12 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn shown(properties: &BTreeMap<String, String>) -> BTreeMap<&str, String> {
-    properties.iter().map(|(key, value)| (key.as_str(), shown_value(key, value))).collect_map()
+fn redact_properties(properties: &BTreeMap<String, String>) -> BTreeMap<&str, String> {
+    properties.iter().map(|(key, value)| (key.as_str(), redacted_value(key, value))).collect_map()
 }
 
 /// Returns the word for what a profile allows, and its tone.
-fn changes(entry: &Entry) -> (&'static str, Tone) {
+fn access_label(entry: &Entry) -> (&'static str, Tone) {
     match (entry.read_only, entry.ask_first) {
         (true, _) => ("read-only", Tone::Good),
         (false, true) => ("ask-first", Tone::Warning),
@@ -282,9 +282,9 @@ fn list(session: &mut Session, profiles: &Profiles) -> anyhow::Result<()> {
             }
             let mut table = Table::new([text(""), text("PROFILE"), text("CHANGES"), text("SERVERS")]);
             for (name, entry) in &profiles.profiles {
-                let (changes, tone) = changes(entry);
+                let (changes, tone) = access_label(entry);
                 let mark = if is_current(name) { "*" } else { "" };
-                table.row([mark.into(), name.into(), TableCell::toned(changes, tone), servers(entry).into()]);
+                table.row([mark.into(), name.into(), TableCell::with_tone(changes, tone), servers(entry).into()]);
             }
             Ok(table.print(session)?)
         }
@@ -298,7 +298,7 @@ fn as_json(name: &str, entry: &Entry, is_current: bool) -> serde_json::Value {
         "readOnly": entry.read_only,
         "askFirst": entry.ask_first,
         "file": entry.file,
-        "properties": shown(&entry.properties),
+        "properties": redact_properties(&entry.properties),
     })
 }
 
@@ -308,12 +308,12 @@ fn show(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
         return output::print_json(session, &as_json(name, entry, is_current));
     }
     // Except for the first lines, users can save this as a properties file.
-    writeln!(session.out, "# profile: {name}\n# changes: {}", changes(entry).0)?;
+    writeln!(session.out, "# profile: {name}\n# changes: {}", access_label(entry).0)?;
     if let Some(file) = &entry.file {
         writeln!(session.out, "# file: {file}")?;
     }
     let properties = entry.merged().map_err(|error| Failure::new(ottla_cli::exit::one_line(&error)))?;
-    for (key, value) in shown(&properties) {
+    for (key, value) in redact_properties(&properties) {
         writeln!(session.out, "{key}={value}")?;
     }
     Ok(())
@@ -325,11 +325,11 @@ mod tests {
 
     /// Finds source files that build a client's configuration without the profile, so that the
     /// client could change a cluster that the profile protects.
-    fn without_profile(folder: &Path, found: &mut Vec<String>) {
+    fn find_files_ignoring_profile(folder: &Path, found: &mut Vec<String>) {
         for entry in std::fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                without_profile(&path, found);
+                find_files_ignoring_profile(&path, found);
                 continue;
             }
             let text = std::fs::read_to_string(&path).unwrap();
@@ -344,7 +344,7 @@ mod tests {
     fn every_tool_builds_its_clients_with_the_profile() {
         let mut found = Vec::new();
         for folder in ["src", "../admin-tools/src", "../cli/src", "../record-tools/src"] {
-            without_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut found);
+            find_files_ignoring_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut found);
         }
         // This file builds a configuration only to check a new profile.
         found.retain(|path| !path.ends_with("src/profile.rs"));

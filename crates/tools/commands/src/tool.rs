@@ -7,7 +7,7 @@ use clap::Command;
 use clap::error::ErrorKind;
 use ottla_cli::args::{self, Options};
 use ottla_cli::exit::{Exit, Usage};
-use ottla_cli::help::{KAFKA_COMMIT, KAFKA_VERSION, Page, compatible_help, help, version, wants_summary};
+use ottla_cli::help::{KAFKA_COMMIT, KAFKA_VERSION, Page, print_compat_help, help, version, wants_summary};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 
@@ -22,8 +22,8 @@ pub(crate) fn parse_and_run(
     after_help: fn(&mut Session, &Tool) -> io::Result<()>,
 ) -> anyhow::Result<Exit> {
     let command = (tool.command)();
-    let words = args::utf8(words)?;
-    session.hide_secrets_of(&words);
+    let words = args::args_to_utf8(words)?;
+    session.redact_secrets_in(&words);
     let takes_words = command.get_positionals().next().is_some();
     let by_argparse = !matches!(tool.parser, Parser::Jopt | Parser::JoptWithRequired);
     let mut definition = command.clone();
@@ -41,7 +41,7 @@ pub(crate) fn parse_and_run(
     if options.has("help") || (session.compat() && asks_nothing) {
         let is_success = (takes_words || words.is_empty()) && tool.parser != Parser::Argparse4jOrFail;
         if session.compat() {
-            return compatible_help(session, command, by_argparse, is_success);
+            return print_compat_help(session, command, by_argparse, is_success);
         }
         let exit = help(session, command, &words)?;
         if !wants_summary(&words) {
@@ -69,14 +69,14 @@ pub(crate) fn parse_and_run(
         options.reject_split_values()?;
     }
     for word in options.stray().iter().filter(|_| !takes_words) {
-        session.warn_unless_scripted(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
+        session.warn_unless_scripted(format_args!("unexpected argument '{word}' ignored{}", args::suggest_option(&command, word)));
     }
-    warn_of_other_release(session);
+    warn_compat_version(session);
     run(tool, session, &options)
 }
 
 /// Warns if `KAFKA_CLI_COMPAT` names another release, because every value gives 4.3's output.
-fn warn_of_other_release(session: &mut Session) {
+fn warn_compat_version(session: &mut Session) {
     let asked = session.variable("KAFKA_CLI_COMPAT").unwrap_or_default().to_owned();
     if session.compat() && asked.contains('.') && !asked.split('.').take(2).eq(["4", "3"]) {
         session
@@ -96,9 +96,9 @@ pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyh
 }
 
 /// Parses an ottla-only command's arguments. Returns `None` after `--help` or `--version`.
-pub(crate) fn parse_own(session: &mut Session, command: Command, words: &[OsString]) -> anyhow::Result<Option<Options>> {
-    let words = args::utf8(words.iter().cloned())?;
-    session.hide_secrets_of(&words);
+pub(crate) fn parse_builtin_args(session: &mut Session, command: Command, words: &[OsString]) -> anyhow::Result<Option<Options>> {
+    let words = args::args_to_utf8(words.iter().cloned())?;
+    session.redact_secrets_in(&words);
     let options = Options::parse_among(other_tools, command.clone(), &words, false)?;
     session.choose(&options);
     if options.has("help") {
@@ -118,7 +118,7 @@ pub(crate) fn server_help(command: Command, words: &[OsString]) -> Option<Exit> 
         return None;
     }
     command.clone().no_binary_name(true).try_get_matches_from(words).err().filter(|error| error.kind() == ErrorKind::DisplayHelp)?;
-    let mut session = Session::of_process(format!("ottla {}", command.get_name()), Exit(2));
+    let mut session = Session::from_process(format!("ottla {}", command.get_name()), Exit(2));
     let result = help(&mut session, command, words);
     Some(session.conclude(result))
 }
@@ -129,11 +129,11 @@ mod tests {
     use crate::{BUILT_IN, TOOLS};
 
     /// Each line has a tool and its flags, with brackets around what users may leave out.
-    const RELEASED: &str = include_str!("../../../../tests/released/abbreviations.txt");
+    const RELEASED_FLAGS: &str = include_str!("../../../../tests/released/abbreviations.txt");
 
     #[test]
     fn a_released_abbreviation_keeps_its_meaning() {
-        for line in RELEASED.lines() {
+        for line in RELEASED_FLAGS.lines() {
             let (name, flags) = line.split_once(' ').unwrap();
             let command = match TOOLS.iter().find(|tool| tool.name == name) {
                 Some(tool) => (tool.command)(),

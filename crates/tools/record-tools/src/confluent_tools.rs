@@ -49,13 +49,13 @@ pub const PROTOBUF_PRODUCER: Tool = Tool {
     run: |session, options| console_producer::run(session, options, Some(SchemaType::Protobuf)),
 };
 
-const CALL: &str = "--bootstrap-server localhost:9092 --topic orders";
+const EXAMPLE_ARGS: &str = "--bootstrap-server localhost:9092 --topic orders";
 
 fn consumer(name: &'static str, about: &'static str) -> Command {
     (console_consumer::TOOL.command)().name(name).about(about).after_help(format!(
         "Examples:\n  \
-         {name} {CALL} --from-beginning\n  \
-         {name} {CALL} --formatter-property print.schema.ids=true\n\n\
+         {name} {EXAMPLE_ARGS} --from-beginning\n  \
+         {name} {EXAMPLE_ARGS} --formatter-property print.schema.ids=true\n\n\
          The default registry is http://localhost:8081."
     ))
 }
@@ -63,8 +63,8 @@ fn consumer(name: &'static str, about: &'static str) -> Command {
 fn producer(name: &'static str, about: &'static str, extension: &str) -> Command {
     (console_producer::TOOL.command)().name(name).about(about).after_help(format!(
         "Examples:\n  \
-         {name} {CALL} --reader-property value.schema.file=order.{extension}\n  \
-         {name} {CALL} --reader-property value.schema.id=7\n\n\
+         {name} {EXAMPLE_ARGS} --reader-property value.schema.file=order.{extension}\n  \
+         {name} {EXAMPLE_ARGS} --reader-property value.schema.id=7\n\n\
          The default registry is http://localhost:8081."
     ))
 }

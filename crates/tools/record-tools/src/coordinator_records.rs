@@ -27,50 +27,50 @@ pub(crate) struct RecordType {
 }
 
 /// Decodes a message into JSON. Bytes after the message are ignored, as in Kafka.
-fn body<M: Message>(bytes: Bytes, version: i16) -> Result<Value, DecodeError> {
+fn decode_to_json<M: Message>(bytes: Bytes, version: i16) -> Result<Value, DecodeError> {
     M::decode(&mut Reader::new(bytes), version).map(|message| message.to_json(version))
 }
 
-fn of<K: Message, V: Message>() -> Option<RecordType> {
-    Some(RecordType { key: |bytes| body::<K>(bytes, 0), value: body::<V>, value_versions: V::VERSIONS })
+fn type_decoder<K: Message, V: Message>() -> Option<RecordType> {
+    Some(RecordType { key: |bytes| decode_to_json::<K>(bytes, 0), value: decode_to_json::<V>, value_versions: V::VERSIONS })
 }
 
 impl Coordinator {
     /// Returns the record type with this number, or `None` for a type of a later release.
     pub(crate) fn record_type(self, number: i16) -> Option<RecordType> {
         match (self, number) {
-            (Coordinator::Group, 0) => of::<LegacyOffsetCommitKey, LegacyOffsetCommitValue>(),
-            (Coordinator::Group, 1) => of::<OffsetCommitKey, OffsetCommitValue>(),
-            (Coordinator::Group, 2) => of::<GroupMetadataKey, GroupMetadataValue>(),
-            (Coordinator::Group, 3) => of::<ConsumerGroupMetadataKey, ConsumerGroupMetadataValue>(),
-            (Coordinator::Group, 4) => of::<ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue>(),
-            (Coordinator::Group, 5) => of::<ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue>(),
-            (Coordinator::Group, 6) => of::<ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue>(),
-            (Coordinator::Group, 7) => of::<ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue>(),
-            (Coordinator::Group, 8) => of::<ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue>(),
-            (Coordinator::Group, 10) => of::<ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue>(),
-            (Coordinator::Group, 11) => of::<ShareGroupMetadataKey, ShareGroupMetadataValue>(),
-            (Coordinator::Group, 12) => of::<ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue>(),
-            (Coordinator::Group, 13) => of::<ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue>(),
-            (Coordinator::Group, 14) => of::<ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue>(),
-            (Coordinator::Group, 15) => of::<ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue>(),
-            (Coordinator::Group, 16) => of::<ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue>(),
-            (Coordinator::Group, 17) => of::<StreamsGroupMetadataKey, StreamsGroupMetadataValue>(),
-            (Coordinator::Group, 19) => of::<StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue>(),
-            (Coordinator::Group, 20) => of::<StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue>(),
-            (Coordinator::Group, 21) => of::<StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue>(),
-            (Coordinator::Group, 22) => of::<StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue>(),
-            (Coordinator::Group, 23) => of::<StreamsGroupTopologyKey, StreamsGroupTopologyValue>(),
-            (Coordinator::Transaction, 0) => of::<TransactionLogKey, TransactionLogValue>(),
-            (Coordinator::Share, 0) => of::<ShareSnapshotKey, ShareSnapshotValue>(),
-            (Coordinator::Share, 1) => of::<ShareUpdateKey, ShareUpdateValue>(),
+            (Coordinator::Group, 0) => type_decoder::<LegacyOffsetCommitKey, LegacyOffsetCommitValue>(),
+            (Coordinator::Group, 1) => type_decoder::<OffsetCommitKey, OffsetCommitValue>(),
+            (Coordinator::Group, 2) => type_decoder::<GroupMetadataKey, GroupMetadataValue>(),
+            (Coordinator::Group, 3) => type_decoder::<ConsumerGroupMetadataKey, ConsumerGroupMetadataValue>(),
+            (Coordinator::Group, 4) => type_decoder::<ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue>(),
+            (Coordinator::Group, 5) => type_decoder::<ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue>(),
+            (Coordinator::Group, 6) => type_decoder::<ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue>(),
+            (Coordinator::Group, 7) => type_decoder::<ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue>(),
+            (Coordinator::Group, 8) => type_decoder::<ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue>(),
+            (Coordinator::Group, 10) => type_decoder::<ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue>(),
+            (Coordinator::Group, 11) => type_decoder::<ShareGroupMetadataKey, ShareGroupMetadataValue>(),
+            (Coordinator::Group, 12) => type_decoder::<ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue>(),
+            (Coordinator::Group, 13) => type_decoder::<ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue>(),
+            (Coordinator::Group, 14) => type_decoder::<ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue>(),
+            (Coordinator::Group, 15) => type_decoder::<ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue>(),
+            (Coordinator::Group, 16) => type_decoder::<ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue>(),
+            (Coordinator::Group, 17) => type_decoder::<StreamsGroupMetadataKey, StreamsGroupMetadataValue>(),
+            (Coordinator::Group, 19) => type_decoder::<StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue>(),
+            (Coordinator::Group, 20) => type_decoder::<StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue>(),
+            (Coordinator::Group, 21) => type_decoder::<StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue>(),
+            (Coordinator::Group, 22) => type_decoder::<StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue>(),
+            (Coordinator::Group, 23) => type_decoder::<StreamsGroupTopologyKey, StreamsGroupTopologyValue>(),
+            (Coordinator::Transaction, 0) => type_decoder::<TransactionLogKey, TransactionLogValue>(),
+            (Coordinator::Share, 0) => type_decoder::<ShareSnapshotKey, ShareSnapshotValue>(),
+            (Coordinator::Share, 1) => type_decoder::<ShareUpdateKey, ShareUpdateValue>(),
             _ => None,
         }
     }
 }
 
 /// Splits off the first 16 bits.
-pub(crate) fn split(bytes: &Bytes) -> Option<(i16, Bytes)> {
+pub(crate) fn split_i16_prefix(bytes: &Bytes) -> Option<(i16, Bytes)> {
     let (number, _) = bytes.split_first_chunk::<2>()?;
     Some((i16::from_be_bytes(*number), bytes.slice(2..)))
 }

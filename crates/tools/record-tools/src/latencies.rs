@@ -6,9 +6,9 @@ use ottla_wire::internal::java::number::fixed;
 use serde_json::{Value, json};
 
 /// The largest latency, one day in microseconds. Longer ones are counted as this.
-const LONGEST_US: u64 = 86_400_000_000;
+const MAX_LATENCY_US: u64 = 86_400_000_000;
 /// With this number of digits, the error of a percentile is below one in a thousand.
-const DIGITS: u8 = 3;
+const SIGNIFICANT_DIGITS: u8 = 3;
 
 /// Latencies in microseconds.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub(crate) struct Latencies {
 
 impl Latencies {
     pub(crate) fn new() -> Latencies {
-        let histogram = Histogram::new_with_bounds(1, LONGEST_US, DIGITS).expect("the bounds are good ones");
+        let histogram = Histogram::new_with_bounds(1, MAX_LATENCY_US, SIGNIFICANT_DIGITS).expect("the bounds are good ones");
         Latencies { histogram, sum_us: 0, max_us: 0 }
     }
 

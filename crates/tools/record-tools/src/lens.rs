@@ -7,15 +7,15 @@ use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoder, Registry, SchemaId};
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::console_consumer::decoding::{Decoding, ErrorPolicy};
+use crate::console_consumer::decoding::{RecordDecoder, ErrorPolicy};
 use crate::console_consumer::deserializer::Deserializer;
-use crate::console_consumer::key::Key;
+use crate::console_consumer::key::KeySearch;
 use crate::query::Query;
 use crate::schema_options::PARTS;
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::{DataFormat, PrintableRecord};
 
 /// The backoff after a schema registry failure, so that not every record waits for it.
-const PAUSE_AFTER_OUTAGE: Duration = Duration::from_secs(30);
+const REGISTRY_RETRY_BACKOFF: Duration = Duration::from_secs(30);
 
 /// A validated search, which can be sent to another thread.
 #[derive(Clone)]
@@ -29,13 +29,13 @@ pub struct Search {
 
 impl Search {
     /// Finds text in a key, a value or a header. Case only matters if the text has a capital.
-    pub fn text(text: &str) -> Result<Search, String> {
+    pub fn from_text(text: &str) -> Result<Search, String> {
         let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(!text.contains(char::is_uppercase)).build();
         Ok(Search { typed: text.to_owned(), pattern: Some(pattern.map_err(|_| "the search text is too long")?), key: None })
     }
 
     /// Finds a regular expression in a key, a value or a header, in linear time.
-    pub fn expression(text: &str) -> Result<Search, String> {
+    pub fn from_regex(text: &str) -> Result<Search, String> {
         let pattern = RegexBuilder::new(text).size_limit(1 << 20).build();
         let pattern = pattern.map_err(|error| error.to_string().lines().last().unwrap_or_default().replace("error: ", ""))?;
         Ok(Search { typed: text.to_owned(), pattern: Some(pattern), key: None })
@@ -47,8 +47,8 @@ impl Search {
     }
 
     /// Finds the records for which a condition holds, as `--where` does.
-    pub fn condition(text: &str) -> Result<Search, String> {
-        Query::condition(text).map(|_| Search { typed: text.to_owned(), pattern: None, key: None })
+    pub fn from_condition(text: &str) -> Result<Search, String> {
+        Query::compile_condition(text).map(|_| Search { typed: text.to_owned(), pattern: None, key: None })
     }
 
     pub fn is_condition(&self) -> bool {
@@ -61,24 +61,24 @@ impl Search {
 }
 
 /// The decoded key and value of the current record.
-struct Parts {
-    decoding: Option<Decoding>,
+struct DecodedParts {
+    decoding: Option<RecordDecoder>,
     /// Whether `decoding` has the current record.
     is_decoded: bool,
     deserializers: [Option<Deserializer>; 2],
     /// What the deserializers of numbers and booleans have written.
     texts: [Vec<u8>; 2],
-    shown: [Shown; 2],
+    shown: [DataFormat; 2],
     /// Why a deserializer rejected the key or value.
     misfit: Option<String>,
 }
 
-impl Parts {
+impl DecodedParts {
     /// Returns false if a schema has to be fetched first.
     fn read(&mut self, record: &ConsumerRecord) -> bool {
-        let record = ToPrint::from(record);
+        let record = PrintableRecord::from(record);
         self.is_decoded = self.decoding.as_mut().is_none_or(|decoding| decoding.decode(&record));
-        (self.shown, self.misfit) = (*self.by_schemas(record).shown, None);
+        (self.shown, self.misfit) = (*self.schema_decoded_view(record).shown, None);
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             let text = &mut self.texts[at];
             text.clear();
@@ -92,77 +92,77 @@ impl Parts {
             if text == b"NaN" || text.ends_with(b"Infinity") {
                 *text = [b"\"", &text[..], b"\""].concat();
             }
-            self.shown[at] = Shown::Json(None);
+            self.shown[at] = DataFormat::Json(None);
         }
         self.is_decoded
     }
 
-    fn by_schemas<'a>(&'a self, record: ToPrint<'a>) -> ToPrint<'a> {
+    fn schema_decoded_view<'a>(&'a self, record: PrintableRecord<'a>) -> PrintableRecord<'a> {
         self.decoding.as_ref().filter(|_| self.is_decoded).map_or(record, |decoding| decoding.view(&record))
     }
 
-    fn view<'a>(&'a self, record: &'a ConsumerRecord) -> ToPrint<'a> {
-        let record = self.by_schemas(record.into());
+    fn view<'a>(&'a self, record: &'a ConsumerRecord) -> PrintableRecord<'a> {
+        let record = self.schema_decoded_view(record.into());
         let [key, value] = self.texts.each_ref().map(|text| Some(text.as_slice()).filter(|text| !text.is_empty()));
-        ToPrint { key: key.or(record.key), value: value.or(record.value), shown: &self.shown, ..record }
+        PrintableRecord { key: key.or(record.key), value: value.or(record.value), shown: &self.shown, ..record }
     }
 }
 
 /// Decodes records one at a time, and tests them against a search.
-pub struct Lens {
-    parts: Parts,
+pub struct RecordInspector {
+    parts: DecodedParts,
     /// When and why the registry has failed last.
     outage: Option<(Instant, String)>,
     pattern: Option<Regex>,
-    key: Option<Key>,
+    key: Option<KeySearch>,
     query: Option<Query>,
     failure: Option<String>,
 }
 
-impl Lens {
-    pub fn new(registry: Option<&Registry>, search: Option<&Search>) -> Lens {
-        Lens::with_deserializers(registry, search, [None; 2])
+impl RecordInspector {
+    pub fn new(registry: Option<&Registry>, search: Option<&Search>) -> RecordInspector {
+        RecordInspector::with_deserializers(registry, search, [None; 2])
     }
 
     /// A key or value with a deserializer skips schema decoding. Number and boolean deserializers
     /// produce JSON; the others keep the bytes.
-    pub fn with_deserializers(registry: Option<&Registry>, search: Option<&Search>, deserializers: [Option<Deserializer>; 2]) -> Lens {
+    pub fn with_deserializers(registry: Option<&Registry>, search: Option<&Search>, deserializers: [Option<Deserializer>; 2]) -> RecordInspector {
         let condition = search.filter(|search| search.is_condition());
         let options = CodecOptions { plain_json: true, bare_values: condition.is_some(), ..CodecOptions::default() };
         let decoder = |registry: &Registry, at: usize| Decoder::new(registry.clone(), PARTS[at], options.clone());
         let decoders = |registry| [0, 1].map(|at| deserializers[at].is_none().then(|| decoder(registry, at)));
-        let mut decoding = registry.map(|registry| Decoding::new(decoders(registry), ErrorPolicy::Mixed));
+        let mut decoding = registry.map(|registry| RecordDecoder::new(decoders(registry), ErrorPolicy::Mixed));
         if let Some(decoding) = &mut decoding {
             decoding.warns_of_unknown_fields = [true; 2];
         }
-        Lens {
-            parts: Parts { decoding, is_decoded: false, deserializers, texts: Default::default(), shown: [Shown::Bytes; 2], misfit: None },
+        RecordInspector {
+            parts: DecodedParts { decoding, is_decoded: false, deserializers, texts: Default::default(), shown: [DataFormat::Bytes; 2], misfit: None },
             outage: None,
             pattern: search.and_then(|search| search.pattern.clone()),
-            key: search.and_then(|search| Key::new(&search.typed, Some(search.key?)).ok()),
-            query: condition.map(|search| Query::condition(&search.typed).expect("it has compiled before")),
+            key: search.and_then(|search| KeySearch::new(&search.typed, Some(search.key?)).ok()),
+            query: condition.map(|search| Query::compile_condition(&search.typed).expect("it has compiled before")),
             failure: None,
         }
     }
 
-    /// Decodes a record. Returns false if [`Lens::decode_waiting`] must fetch its schemas.
+    /// Decodes a record. Returns false if [`RecordInspector::fetch_and_decode`] must fetch its schemas.
     pub fn decode(&mut self, record: &ConsumerRecord) -> bool {
-        self.parts.read(record) || self.outage.as_ref().is_some_and(|(at, _)| at.elapsed() < PAUSE_AFTER_OUTAGE)
+        self.parts.read(record) || self.outage.as_ref().is_some_and(|(at, _)| at.elapsed() < REGISTRY_RETRY_BACKOFF)
     }
 
     /// Asks the registry for the schemas of the current record. If that fails, it keeps its bytes.
-    pub async fn decode_waiting(&mut self, record: &ConsumerRecord) {
+    pub async fn fetch_and_decode(&mut self, record: &ConsumerRecord) {
         let Some(decoding) = &mut self.parts.decoding else { return };
         let has_failed = decoding.fetch(&record.into()).await.is_err();
         self.parts.read(record);
         if has_failed {
-            let why = self.parts.decoding.as_ref().and_then(Decoding::problem);
+            let why = self.parts.decoding.as_ref().and_then(RecordDecoder::problem);
             self.outage = Some((Instant::now(), why.unwrap_or("the registry did not respond").to_owned()));
         }
     }
 
     /// Returns the current record with its decoded parts replaced by JSON.
-    pub fn view<'a>(&'a self, record: &'a ConsumerRecord) -> ToPrint<'a> {
+    pub fn view<'a>(&'a self, record: &'a ConsumerRecord) -> PrintableRecord<'a> {
         self.parts.view(record)
     }
 
@@ -170,14 +170,14 @@ impl Lens {
     pub fn decoded<'a>(&'a self, record: &'a ConsumerRecord) -> [Option<(&'a [u8], SchemaId)>; 2] {
         let view = self.view(record);
         [(view.key, view.shown[0]), (view.value, view.shown[1])].map(|(json, shown)| match shown {
-            Shown::Json(id) => json.zip(id),
-            Shown::Bytes => None,
+            DataFormat::Json(id) => json.zip(id),
+            DataFormat::Bytes => None,
         })
     }
 
     /// Returns why the current record is not decoded although it names a schema or has a deserializer.
     pub fn problem(&self) -> Option<&str> {
-        let Parts { decoding, is_decoded, misfit, .. } = &self.parts;
+        let DecodedParts { decoding, is_decoded, misfit, .. } = &self.parts;
         misfit.as_deref().or_else(|| if *is_decoded { decoding.as_ref()?.problem() } else { self.outage() })
     }
 
@@ -188,11 +188,11 @@ impl Lens {
 
     /// Drains the decoders' pending warnings, such as about a schema rule that was not applied.
     pub fn notices(&self) -> Vec<String> {
-        self.parts.decoding.iter().flat_map(Decoding::notices).map(|notice| notice.text).collect()
+        self.parts.decoding.iter().flat_map(RecordDecoder::notices).map(|notice| notice.text).collect()
     }
 
-    /// Returns whether the search finds the current record. It finds none after a [`Lens::failure`].
-    pub fn finds(&mut self, record: &ConsumerRecord) -> bool {
+    /// Returns whether the search finds the current record. It finds none after a [`RecordInspector::failure`].
+    pub fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
         let (stored, record) = (record, self.parts.view(record));
         if let Some(key) = &mut self.key {
             return key.matches(&stored.into(), &record);

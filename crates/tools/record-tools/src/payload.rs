@@ -71,7 +71,7 @@ impl JavaRandom {
     }
 
     /// Returns `len` copies of one random letter, as `EndToEndLatency` does for its payloads.
-    pub(crate) fn one_letter(&mut self, len: usize) -> Vec<u8> {
+    pub(crate) fn repeat_random_letter(&mut self, len: usize) -> Vec<u8> {
         vec![self.letter(); len]
     }
 }
@@ -79,9 +79,9 @@ impl JavaRandom {
 /// Records of one size that consist of random letters.
 ///
 /// Generating each byte takes more time than all other work for a record, so the same records are
-/// used again after [`Letters::POOL`] bytes. That is much more than a batch contains, so
+/// used again after [`RandomPayloads::POOL_BYTES`] bytes. That is much more than a batch contains, so
 /// compression works no better than with new records.
-pub(crate) struct Letters {
+pub(crate) struct RandomPayloads {
     random: SplittableRandom,
     size: usize,
     records: Vec<u8>,
@@ -90,14 +90,14 @@ pub(crate) struct Letters {
     next: usize,
 }
 
-impl Letters {
-    const POOL: usize = 4 << 20;
+impl RandomPayloads {
+    const POOL_BYTES: usize = 4 << 20;
 
     /// With `fresh`, no record is reused. `size` and the producer's `batch_size` are in bytes.
-    pub(crate) fn new(seed: u64, size: usize, batch_size: usize, fresh: bool) -> Letters {
-        let pool = Letters::POOL.max(batch_size.saturating_mul(2));
+    pub(crate) fn new(seed: u64, size: usize, batch_size: usize, fresh: bool) -> RandomPayloads {
+        let pool = RandomPayloads::POOL_BYTES.max(batch_size.saturating_mul(2));
         let distinct = if fresh { 0 } else { pool.div_ceil(size.max(1)) };
-        Letters { random: SplittableRandom::new(seed), size, records: Vec::new(), distinct, next: 0 }
+        RandomPayloads { random: SplittableRandom::new(seed), size, records: Vec::new(), distinct, next: 0 }
     }
 
     pub(crate) fn next(&mut self) -> &[u8] {
@@ -123,10 +123,10 @@ mod tests {
     /// The expected records are what Kafka's own tool sends.
     #[test]
     fn random_payloads_match_kafkas_tool() {
-        let mut letters = Letters::new(0, 20, 16384, false);
+        let mut letters = RandomPayloads::new(0, 20, 16384, false);
         let records: Vec<String> = (0..3).map(|_| String::from_utf8_lossy(letters.next()).into_owned()).collect();
         assert_eq!(records, GOLDEN);
-        let mut fresh = Letters::new(0, 20, 16384, true);
+        let mut fresh = RandomPayloads::new(0, 20, 16384, true);
         assert!((0..3).all(|at| fresh.next() == GOLDEN[at].as_bytes()));
     }
 
@@ -134,13 +134,13 @@ mod tests {
 
     #[test]
     fn payloads_repeat_only_after_the_pool_is_exhausted() {
-        let mut letters = Letters::new(0, 1 << 20, 16384, false);
+        let mut letters = RandomPayloads::new(0, 1 << 20, 16384, false);
         let first = letters.next().to_vec();
         for _ in 0..3 {
             assert!(letters.next() != first);
         }
         assert!(letters.next() == first);
-        let mut empty = Letters::new(0, 0, 16384, false);
+        let mut empty = RandomPayloads::new(0, 0, 16384, false);
         assert!((0..10).all(|_| empty.next().is_empty()));
     }
 
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn e2e_latency_payloads_match_kafkas_tool() {
         let mut random = JavaRandom::new(0);
-        let drawn: Vec<Vec<u8>> = (0..6).map(|at| random.one_letter(at % 2)).collect();
+        let drawn: Vec<Vec<u8>> = (0..6).map(|at| random.repeat_random_letter(at % 2)).collect();
         assert_eq!(drawn, [&b""[..], b"S", b"", b"V", b"", b"J"]);
     }
 }

@@ -1,7 +1,7 @@
 //! Renders a key, value or header for people: JSON as tokens, text as text, and other bytes as hex.
 //! Each piece of output has a kind, by which the caller colours it.
 //!
-//! Invariant: only [`Kind::Break`] and [`Kind::Tab`] pieces contain terminal control characters. In
+//! Invariant: only [`TokenKind::Break`] and [`TokenKind::Tab`] pieces contain terminal control characters. In
 //! JSON, only the whitespace between tokens changes.
 
 use ottla_wire::common::escape;
@@ -15,7 +15,7 @@ const INDENT: usize = 2;
 
 /// The syntax class of a piece of output, for colouring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum TokenKind {
     /// Text that is not JSON, and the brackets, commas and blanks of JSON.
     Plain,
     /// The name of a member of an object, with its quotes.
@@ -34,17 +34,17 @@ pub enum Kind {
     Tab,
 }
 
-impl Kind {
+impl TokenKind {
     /// Returns the number of the kind's colour among a terminal's first eight. Yellow, blue, black
     /// and white are left out, because each is hard to read on a light or on a dark background.
     /// Names have no colour, and are bold.
     pub fn color(self) -> Option<u8> {
         match self {
-            Kind::Escape => Some(1),
-            Kind::String => Some(2),
-            Kind::Number | Kind::Literal => Some(5),
-            Kind::Hex => Some(6),
-            Kind::Plain | Kind::Name | Kind::Break | Kind::Tab => None,
+            TokenKind::Escape => Some(1),
+            TokenKind::String => Some(2),
+            TokenKind::Number | TokenKind::Literal => Some(5),
+            TokenKind::Hex => Some(6),
+            TokenKind::Plain | TokenKind::Name | TokenKind::Break | TokenKind::Tab => None,
         }
     }
 }
@@ -58,14 +58,14 @@ pub enum Layout {
 }
 
 /// Calls `each` with the pieces of `bytes` in their order.
-pub fn pieces(bytes: &[u8], layout: Layout, each: &mut dyn FnMut(Kind, &str)) {
+pub fn render_tokens(bytes: &[u8], layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
     match as_text(bytes) {
-        Some(text) if text.trim_ascii_start().starts_with(['{', '[']) && is_json(text) => json(text, layout, each),
-        Some(text) => plain(text, Kind::Plain, layout, each),
+        Some(text) if text.trim_ascii_start().starts_with(['{', '[']) && is_json(text) => render_json(text, layout, each),
+        Some(text) => render_text(text, TokenKind::Plain, layout, each),
         None => {
             let mut digits = b"0x".to_vec();
             append_hex(bytes, &mut digits);
-            each(Kind::Hex, &String::from_utf8_lossy(&digits));
+            each(TokenKind::Hex, &String::from_utf8_lossy(&digits));
         }
     }
 }
@@ -88,7 +88,7 @@ pub fn append_hex(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend(bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)]));
 }
 
-fn plain(text: &str, kind: Kind, layout: Layout, each: &mut dyn FnMut(Kind, &str)) {
+fn render_text(text: &str, kind: TokenKind, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
     let mut done = 0;
     for (at, control) in text.match_indices(escape::is_terminal_control) {
         if at > done {
@@ -96,9 +96,9 @@ fn plain(text: &str, kind: Kind, layout: Layout, each: &mut dyn FnMut(Kind, &str
         }
         done = at + control.len();
         match (control, layout) {
-            ("\n", Layout::Indented) => each(Kind::Break, control),
-            ("\t", Layout::Indented) => each(Kind::Tab, control),
-            _ => each(Kind::Escape, &escape::escaped(control, &[])),
+            ("\n", Layout::Indented) => each(TokenKind::Break, control),
+            ("\t", Layout::Indented) => each(TokenKind::Tab, control),
+            _ => each(TokenKind::Escape, &escape::escaped(control, &[])),
         }
     }
     if done < text.len() {
@@ -106,17 +106,17 @@ fn plain(text: &str, kind: Kind, layout: Layout, each: &mut dyn FnMut(Kind, &str
     }
 }
 
-fn json(text: &str, layout: Layout, each: &mut dyn FnMut(Kind, &str)) {
+fn render_json(text: &str, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
     let has_lines = |depth: usize| layout == Layout::Indented && depth * INDENT <= INDENTATION.len();
     let (mut tokens, mut depth) = (Tokens::new(text), 0);
     while let Some(token) = tokens.next() {
         match token.as_bytes()[0] {
             b'{' | b'[' if matches!(tokens.peek(), Some(b'}' | b']')) => {
-                each(Kind::Plain, token);
-                each(Kind::Plain, tokens.next().unwrap_or_default());
+                each(TokenKind::Plain, token);
+                each(TokenKind::Plain, tokens.next().unwrap_or_default());
             }
             first @ (b'{' | b'[' | b',') => {
-                each(Kind::Plain, token);
+                each(TokenKind::Plain, token);
                 depth += usize::from(first != b',');
                 if has_lines(depth) {
                     new_line(depth, each);
@@ -127,19 +127,19 @@ fn json(text: &str, layout: Layout, each: &mut dyn FnMut(Kind, &str)) {
                     new_line(depth - 1, each);
                 }
                 depth -= 1;
-                each(Kind::Plain, token);
+                each(TokenKind::Plain, token);
             }
-            b':' => each(Kind::Plain, if has_lines(depth) { ": " } else { ":" }),
-            b'"' => plain(token, if tokens.peek() == Some(b':') { Kind::Name } else { Kind::String }, layout, each),
-            b't' | b'f' | b'n' => each(Kind::Literal, token),
-            _ => each(Kind::Number, token),
+            b':' => each(TokenKind::Plain, if has_lines(depth) { ": " } else { ":" }),
+            b'"' => render_text(token, if tokens.peek() == Some(b':') { TokenKind::Name } else { TokenKind::String }, layout, each),
+            b't' | b'f' | b'n' => each(TokenKind::Literal, token),
+            _ => each(TokenKind::Number, token),
         }
     }
 }
 
-fn new_line(depth: usize, each: &mut dyn FnMut(Kind, &str)) {
-    each(Kind::Break, "\n");
+fn new_line(depth: usize, each: &mut dyn FnMut(TokenKind, &str)) {
+    each(TokenKind::Break, "\n");
     if depth > 0 {
-        each(Kind::Plain, &INDENTATION[..depth * INDENT]);
+        each(TokenKind::Plain, &INDENTATION[..depth * INDENT]);
     }
 }

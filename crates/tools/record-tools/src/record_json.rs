@@ -37,7 +37,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::json_tokens::Tokens;
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::{DataFormat, PrintableRecord};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordToWrite<'a> {
@@ -60,7 +60,7 @@ pub(crate) struct RecordToWrite<'a> {
 /// A record that was read, with the fields that a producer needs. The line may also contain the
 /// offset, the timestamp type and the leader epoch, but the log decides on those.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RecordRead {
+pub struct ParsedRecord {
     pub topic: Option<String>,
     pub partition: Option<i32>,
     /// Milliseconds since the epoch.
@@ -75,7 +75,7 @@ pub struct RecordRead {
 pub(crate) enum RecordJsonError {
     #[error("line {line} is not valid JSON: {reason}; write a record as in {{\"key\":\"k\",\"value\":\"v\"}}")]
     Syntax { line: u64, reason: String },
-    #[error("line {line}: {}expected {expected}, found {found}", named(.field))]
+    #[error("line {line}: {}expected {expected}, found {found}", field_prefix(.field))]
     Shape { line: u64, field: String, expected: &'static str, found: &'static str },
     #[error("line {line}: unknown field '{field}'; {}", unknown_field_hint(.field))]
     Unknown { line: u64, field: String },
@@ -87,7 +87,7 @@ pub(crate) enum RecordJsonError {
 
 impl RecordJsonError {
     /// Returns whether the input may still be valid as a multi-line record or as several records.
-    pub(crate) fn may_continue(&self) -> bool {
+    pub(crate) fn may_be_valid_with_more_input(&self) -> bool {
         match self {
             RecordJsonError::Syntax { reason, .. } => reason.starts_with("EOF ") || reason.starts_with("trailing characters"),
             RecordJsonError::Shape { field, found, .. } => field.is_empty() && *found == kind_of(&Value::Array(Vec::new())),
@@ -135,12 +135,12 @@ fn unknown_field_hint(field: &str) -> String {
     }
 }
 
-fn named(field: &str) -> String {
+fn field_prefix(field: &str) -> String {
     if field.is_empty() { String::new() } else { format!("{field}: ") }
 }
 
 /// Appends the line of a record that a consumer has read, including the line end.
-pub fn write_line(out: &mut Vec<u8>, record: &ToPrint<'_>) {
+pub fn write_line(out: &mut Vec<u8>, record: &PrintableRecord<'_>) {
     let record = RecordToWrite {
         topic: record.topic,
         partition: record.partition,
@@ -152,7 +152,7 @@ pub fn write_line(out: &mut Vec<u8>, record: &ToPrint<'_>) {
         headers: record.headers,
         key: record.key,
         value: record.value,
-        decoded: record.shown.map(|shown| if let Shown::Json(id) = shown { Some(id) } else { None }),
+        decoded: record.shown.map(|shown| if let DataFormat::Json(id) = shown { Some(id) } else { None }),
     };
     write(out, &record);
 }
@@ -213,11 +213,11 @@ fn write_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 
 /// Parses a record from a line. `line` is the line's number for the errors, counted from 1.
 /// `by_schema` says whether the key and the value are JSON that a schema will encode.
-pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<RecordRead, RecordJsonError> {
+pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<ParsedRecord, RecordJsonError> {
     let at = LineContext { line };
-    let syntax = |error: serde_json::Error| RecordJsonError::Syntax { line, reason: reason(&error) };
+    let syntax = |error: serde_json::Error| RecordJsonError::Syntax { line, reason: parse_error_message(&error) };
     if !text.trim_ascii_start().starts_with(b"{") {
-        return Err(at.wrong("", "an object", &serde_json::from_slice::<Value>(text).map_err(syntax)?));
+        return Err(at.type_error("", "an object", &serde_json::from_slice::<Value>(text).map_err(syntax)?));
     }
     let Fields(fields) = serde_json::from_slice(text).map_err(syntax)?;
     // Returns the text of a value that is neither a string nor bytes.
@@ -225,7 +225,7 @@ pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<Recor
         let fields: BTreeMap<Cow<'_, str>, &RawValue> = serde_json::from_slice(text).ok()?;
         fields.get(field).map(|value| Tokens::new(value.get()).collect::<String>().into())
     };
-    let mut record = RecordRead::default();
+    let mut record = ParsedRecord::default();
     let mut has_value = false;
     let mut was_decoded = [false; 2];
     let is_exported = fields.iter().any(|(field, _)| field == "offset");
@@ -289,7 +289,7 @@ fn is_json(value: &Value) -> bool {
 }
 
 /// Returns the parser's message without its line number, which would always be 1.
-fn reason(error: &serde_json::Error) -> String {
+fn parse_error_message(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let cut = text.rfind(" at line ").unwrap_or(text.len());
     format!("{} at column {}", &text[..cut], error.column())
@@ -313,21 +313,21 @@ struct LineContext {
 }
 
 impl LineContext {
-    fn wrong(self, field: &str, expected: &'static str, value: &Value) -> RecordJsonError {
+    fn type_error(self, field: &str, expected: &'static str, value: &Value) -> RecordJsonError {
         RecordJsonError::Shape { line: self.line, field: field.to_owned(), expected, found: kind_of(value) }
     }
 
     fn object(self, field: &str, value: Value) -> Result<Map<String, Value>, RecordJsonError> {
         match value {
             Value::Object(fields) => Ok(fields),
-            other => Err(self.wrong(field, "an object", &other)),
+            other => Err(self.type_error(field, "an object", &other)),
         }
     }
 
     fn text(self, field: &str, value: Value) -> Result<String, RecordJsonError> {
         match value {
             Value::String(text) => Ok(text),
-            other => Err(self.wrong(field, "a string", &other)),
+            other => Err(self.type_error(field, "a string", &other)),
         }
     }
 
@@ -335,7 +335,7 @@ impl LineContext {
         let number = match &value {
             Value::Null => return Ok(None),
             Value::Number(number) => number,
-            other => return Err(self.wrong(field, "a whole number", other)),
+            other => return Err(self.type_error(field, "a whole number", other)),
         };
         let fitting = number.as_i64().filter(|number| *number >= least).and_then(|number| N::try_from(number).ok());
         match fitting {
@@ -347,7 +347,7 @@ impl LineContext {
     fn timestamp(self, field: &str, value: Value) -> Result<Option<i64>, RecordJsonError> {
         let Value::String(text) = &value else { return Ok(self.number::<i64>(field, value, -1)?.filter(|ms| *ms != -1)) };
         let invalid = |reason: String| RecordJsonError::Invalid { line: self.line, field: field.to_owned(), reason };
-        match time::moment(&excerpt(text), SystemClock::new().now_ms()).map_err(invalid)? {
+        match time::parse_time(&excerpt(text), SystemClock::new().now_ms()).map_err(invalid)? {
             ..0 => Err(invalid("it is before 1970; Kafka timestamps cannot be negative".to_owned())),
             ms => Ok(Some(ms)),
         }
@@ -360,10 +360,10 @@ impl LineContext {
             Value::Object(fields) => {
                 let encoded = match fields.get("base64") {
                     Some(encoded) if fields.len() == 1 => encoded,
-                    _ => return Err(self.wrong(field, BYTES, &Value::Object(fields))),
+                    _ => return Err(self.type_error(field, EXPECTED_BYTES, &Value::Object(fields))),
                 };
                 let name = || format!("{field}.base64");
-                let Value::String(encoded) = encoded else { return Err(self.wrong(&name(), "a string", encoded)) };
+                let Value::String(encoded) = encoded else { return Err(self.type_error(&name(), "a string", encoded)) };
                 let bytes = STANDARD.decode(encoded);
                 bytes.map(|bytes| Some(bytes.into())).map_err(|error| RecordJsonError::Invalid {
                     line: self.line,
@@ -371,7 +371,7 @@ impl LineContext {
                     reason: error.to_string(),
                 })
             }
-            other => Err(self.wrong(field, BYTES, &other)),
+            other => Err(self.type_error(field, EXPECTED_BYTES, &other)),
         }
     }
 
@@ -387,7 +387,7 @@ impl LineContext {
             Value::Object(fields) if !(fields.contains_key("key") && fields.contains_key("value")) => {
                 fields.into_iter().map(|(key, value)| serde_json::json!({"key": key, "value": value})).collect()
             }
-            other => return Err(self.wrong("headers", HEADERS, &other)),
+            other => return Err(self.type_error("headers", EXPECTED_HEADERS, &other)),
         };
         headers.into_iter().enumerate().map(|(at, header)| self.header(&format!("headers[{at}]"), header)).collect()
     }
@@ -397,7 +397,7 @@ impl LineContext {
         for (field, content) in self.object(name, header)? {
             let part = format!("{name}.{field}");
             match field.as_str() {
-                "key" if content.is_null() => return Err(self.wrong(&part, BYTES_NOT_NULL, &content)),
+                "key" if content.is_null() => return Err(self.type_error(&part, EXPECTED_NON_NULL_BYTES, &content)),
                 "key" => key = self.bytes(&part, content)?,
                 "value" => value = self.bytes(&part, content)?,
                 _ => return Err(RecordJsonError::Unknown { line: self.line, field: part }),
@@ -408,15 +408,15 @@ impl LineContext {
     }
 }
 
-const HEADERS: &str = "a list, as in [{\"key\":\"k\",\"value\":\"v\"}]";
-const BYTES: &str = "a string, null or {\"base64\": \"…\"}";
-const BYTES_NOT_NULL: &str = "a string or {\"base64\": \"…\"}";
+const EXPECTED_HEADERS: &str = "a list, as in [{\"key\":\"k\",\"value\":\"v\"}]";
+const EXPECTED_BYTES: &str = "a string, null or {\"base64\": \"…\"}";
+const EXPECTED_NON_NULL_BYTES: &str = "a string or {\"base64\": \"…\"}";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError> {
+    fn read(text: &[u8], line: u64) -> Result<ParsedRecord, RecordJsonError> {
         super::read(text, line, [false; 2])
     }
 
@@ -425,12 +425,12 @@ mod tests {
     }
 
     /// Checks that the fast path reads the line, and agrees with `read` whichever byte is changed.
-    fn check_fast_path(line: &[u8], expected: &RecordRead) {
+    fn check_fast_path(line: &[u8], expected: &ParsedRecord) {
         let fast = |line: &[u8]| {
             let (mut parser, mut headers) = (exported::Parser::default(), Vec::new());
             let record = parser.parse(line, &mut headers)?;
             let [key, value] = [record.key, record.value].map(|bytes| bytes.map(Bytes::copy_from_slice));
-            Some(RecordRead {
+            Some(ParsedRecord {
                 topic: Some(record.topic.to_owned()),
                 partition: record.partition,
                 timestamp: record.timestamp,
@@ -495,7 +495,7 @@ mod tests {
             write(&mut line, &record);
             assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1, "one line");
             let read = read(&line, 1).unwrap();
-            let expected = RecordRead {
+            let expected = ParsedRecord {
                 topic: Some("t".to_owned()),
                 partition: Some(3),
                 timestamp: Some(1_700_000_000_000),
@@ -537,13 +537,13 @@ mod tests {
 
     #[test]
     fn only_the_value_is_needed() {
-        assert_eq!(read(b"{\"value\":\"x\"}", 1).unwrap(), RecordRead { value: Some("x".into()), ..RecordRead::default() });
-        assert_eq!(read(b"{\"value\":null,\"headers\":null,\"timestamp\":-1}", 1).unwrap(), RecordRead::default());
+        assert_eq!(read(b"{\"value\":\"x\"}", 1).unwrap(), ParsedRecord { value: Some("x".into()), ..ParsedRecord::default() });
+        assert_eq!(read(b"{\"value\":null,\"headers\":null,\"timestamp\":-1}", 1).unwrap(), ParsedRecord::default());
         assert_eq!(error("{\"key\":\"x\"}"), "line 7: value is missing; to delete a key, write \"value\":null");
     }
 
     #[test]
-    fn other_json_is_sent_as_its_text() {
+    fn non_string_json_is_sent_as_json_text() {
         let value = |text: &str| read(text.as_bytes(), 1).unwrap().value.unwrap();
         assert_eq!(
             value(r#"{"value": {"id": 1.0, "name": "a \"b : c\\", "big": 12345678901234567890123}}"#),

@@ -19,20 +19,20 @@ pub fn args(help: &'static str) -> [Arg; 2] {
     ]
 }
 
-pub struct Remote {
+pub struct RemoteOptions {
     url: String,
     properties: BTreeMap<String, String>,
 }
 
-impl Remote {
-    pub fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<Remote>> {
-        options.only_with("remote-config", &["remote"])?;
+impl RemoteOptions {
+    pub fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<RemoteOptions>> {
+        options.require_used_with("remote-config", &["remote"])?;
         let Some(url) = options.value("remote")? else { return Ok(None) };
-        Remote::at(session, url, options.value("remote-config")?).map(Some)
+        RemoteOptions::from_url(session, url, options.value("remote-config")?).map(Some)
     }
 
     /// `config` is the path of a broker's properties.
-    pub fn at(session: &mut Session, url: &str, config: Option<&str>) -> anyhow::Result<Remote> {
+    pub fn from_url(session: &mut Session, url: &str, config: Option<&str>) -> anyhow::Result<RemoteOptions> {
         let mut properties = match config {
             Some(path) => connect::properties_file(session, path)?,
             None => BTreeMap::new(),
@@ -41,12 +41,12 @@ impl Remote {
         retain_store_settings(&mut properties);
         config_providers::resolve(&mut properties)?;
         properties.retain(|name, _| !name.starts_with("config.providers"));
-        Ok(Remote { url: url.to_owned(), properties })
+        Ok(RemoteOptions { url: url.to_owned(), properties })
     }
 
     pub async fn open(&self, session: &mut Session) -> anyhow::Result<RemoteStorage> {
         let opening = RemoteStorage::discover(&self.url, &self.properties);
-        let storage = session.with_notice("Opening the bucket", "still waiting for the bucket", opening).await.map_err(explained)?;
+        let storage = session.with_notice("Opening the bucket", "still waiting for the bucket", opening).await.map_err(to_user_error)?;
         if !session.quiet() {
             storage.warnings().iter().for_each(|warning| session.warn(warning));
         }
@@ -70,7 +70,7 @@ fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
 }
 
 /// Adds advice on how to fix it to a remote storage error.
-pub fn explained(error: RemoteError) -> anyhow::Error {
+pub fn to_user_error(error: RemoteError) -> anyhow::Error {
     let failure = Failure::new(error.to_string());
     match error {
         RemoteError::Key(_) => failure.advise("pass these settings with --remote-config FILE").into(),
@@ -80,7 +80,7 @@ pub fn explained(error: RemoteError) -> anyhow::Error {
 }
 
 /// Returns the error for a bucket without segments.
-pub fn no_segments(storage: &RemoteStorage, of_what: &str) -> anyhow::Error {
+pub fn no_segments_error(storage: &RemoteStorage, of_what: &str) -> anyhow::Error {
     let advice = "only closed segments of tiered topics are uploaded, and the URL must end with the brokers' prefix";
     Failure::new(format!("{storage} has no segment{of_what}")).advise(advice).into()
 }

@@ -18,7 +18,7 @@ pub(crate) type Properties = BTreeMap<String, String>;
 pub(crate) const PARTS: [Part; 2] = [Part::Key, Part::Value];
 
 /// The default schema registry URL of Confluent's tools.
-const CONFLUENTS_URL: &str = "http://localhost:8081";
+const DEFAULT_REGISTRY_URL: &str = "http://localhost:8081";
 
 /// The prefixes of the properties of Confluent's serializers that these tools do not implement.
 const UNSUPPORTED: &[&str] = &[
@@ -61,7 +61,7 @@ pub(crate) fn file_args() -> [Arg; 5] {
 }
 
 /// Returns the name of a flag for keys or for values, such as `key-schema`.
-pub(crate) fn flag_of(part: Part, name: &str) -> String {
+pub(crate) fn flag_name(part: Part, name: &str) -> String {
     format!("{}-{name}", part.name())
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn load(
 }
 
 /// Returns the folders of `--schema-path`.
-pub(crate) fn folders(options: &Options) -> Result<Vec<PathBuf>, Usage> {
+pub(crate) fn schema_search_paths(options: &Options) -> Result<Vec<PathBuf>, Usage> {
     if options.has("schema-path") && !options.has("key-schema") && !options.has("value-schema") {
         return Err(Usage::new("--schema-path needs --value-schema FILE or --key-schema FILE"));
     }
@@ -135,7 +135,7 @@ pub(crate) fn registry(
         return Ok(found);
     }
     let mut own = own.clone();
-    own.entry(URL.to_owned()).or_insert_with(|| CONFLUENTS_URL.to_owned());
+    own.entry(URL.to_owned()).or_insert_with(|| DEFAULT_REGISTRY_URL.to_owned());
     schema_registry::find(session, options, &own)
 }
 

@@ -70,7 +70,7 @@ pub(crate) fn parse(template: &str) -> Result<Vec<Part>, String> {
                     }
                     parts.push(Part::Field(*field));
                 }
-                None => return Err(unknown(token)),
+                None => return Err(unknown_token_message(token)),
             },
         }
     }
@@ -81,7 +81,7 @@ pub(crate) fn parse(template: &str) -> Result<Vec<Part>, String> {
     Ok(parts)
 }
 
-fn unknown(token: Option<char>) -> String {
+fn unknown_token_message(token: Option<char>) -> String {
     let known: Vec<String> = FIELDS.iter().map(|(letter, _)| format!("%{letter}")).collect();
     let instead = match token {
         // These are the names in rpk.
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_of_kcats_documentation() {
+    fn parses_the_example_from_kcat_docs() {
         let parts = parse("Topic %t [%p] at offset %o: key %k: %s\\n").unwrap();
         let expected = [
             text(b"Topic "),
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_kcats() {
+    fn escapes_match_kcat() {
         assert_eq!(parse("\\t\\r\\x41\\x7e5\\0\\033\\10\\\\\\q\\"), Ok(vec![text(b"\t\r\x41~5\0\x1b\n\\q\\")]));
         assert_eq!(parse("100%%\\n"), Ok(vec![text(b"100%\n")]));
         assert_eq!(parse("ü\\ü"), Ok(vec![text("üü".as_bytes())]));

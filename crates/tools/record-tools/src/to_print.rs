@@ -6,16 +6,16 @@ use ottla_serdes::internal::SchemaId;
 
 /// Whether a key or value holds raw bytes or decoded JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub enum DataFormat {
     Bytes,
     /// The decoded text, and the schema that the record has named.
     Json(Option<SchemaId>),
 }
 
-pub const AS_BYTES: &[Shown; 2] = &[Shown::Bytes; 2];
+pub const AS_BYTES: &[DataFormat; 2] = &[DataFormat::Bytes; 2];
 
 #[derive(Clone, Copy, Debug)]
-pub struct ToPrint<'a> {
+pub struct PrintableRecord<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub offset: i64,
@@ -29,10 +29,10 @@ pub struct ToPrint<'a> {
     pub value: Option<&'a [u8]>,
     pub headers: &'a [RecordHeader],
     /// What `key` and `value` hold.
-    pub shown: &'a [Shown; 2],
+    pub shown: &'a [DataFormat; 2],
 }
 
-impl ToPrint<'_> {
+impl PrintableRecord<'_> {
     /// Returns a copy that outlives the fetch.
     pub fn to_record(self) -> ConsumerRecord {
         ConsumerRecord {
@@ -49,9 +49,9 @@ impl ToPrint<'_> {
     }
 }
 
-impl<'a> From<&'a ConsumerRecord> for ToPrint<'a> {
-    fn from(record: &'a ConsumerRecord) -> ToPrint<'a> {
-        ToPrint {
+impl<'a> From<&'a ConsumerRecord> for PrintableRecord<'a> {
+    fn from(record: &'a ConsumerRecord) -> PrintableRecord<'a> {
+        PrintableRecord {
             topic: &record.topic,
             partition: record.partition,
             offset: record.offset,

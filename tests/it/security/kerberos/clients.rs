@@ -15,16 +15,16 @@ fn a_client_authenticates_with_common_config_files() {
     let ibm = "sasl.jaas.config=com.ibm.security.auth.module.Krb5LoginModule required";
     for (properties, java_options, user) in [
         (
-            format!("{}\nsasl.kerberos.service.name=kafka", jaas(&format!("{BY_KEYTAB} doNotPrompt=true refreshKrb5Config=true"))),
+            format!("{}\nsasl.kerberos.service.name=kafka", jaas(&format!("{KEYTAB_OPTIONS} doNotPrompt=true refreshKrb5Config=true"))),
             "",
             "alice",
         ),
         (jaas("useTicketCache=true renewTGT=true"), "", "bob"),
         (jaas("useKeyTab=true principal=alice"), "", "alice"),
         (jaas("useTicketCache=true useKeyTab=true keyTab=\"alice.keytab\""), "", "bob"),
-        (jaas(&format!("useTicketCache=true {BY_KEYTAB}")), "", "alice"),
+        (jaas(&format!("useTicketCache=true {KEYTAB_OPTIONS}")), "", "alice"),
         (jaas("useKeyTab=true principal=alice"), "-Dsun.security.krb5.principal=bob", "bob"),
-        (jaas(&format!("useTicketCache=true ticketCache=old {BY_KEYTAB}")), "", "alice"),
+        (jaas(&format!("useTicketCache=true ticketCache=old {KEYTAB_OPTIONS}")), "", "alice"),
         (String::new(), "-Djava.security.auth.login.config=client.jaas -Dwho=bob", "bob"),
         (format!("{ibm} useKeytab=\"file:alice.keytab\" principal=alice credsType=both;"), "", "alice"),
         (format!("{ibm} useDefaultCcache=true;"), "", "bob"),
@@ -52,14 +52,14 @@ fn javas_options_name_the_realm() {
     for options in
         ["-Djava.security.krb5.conf=other.conf", &format!("-Djava.security.krb5.realm={REALM} -Djava.security.krb5.kdc={kdc}:{kdc}")]
     {
-        assert_eq!(realm.list(&node, &jaas(BY_KEYTAB), options), Ok(()), "{options}");
+        assert_eq!(realm.list(&node, &jaas(KEYTAB_OPTIONS), options), Ok(()), "{options}");
     }
     for (options, words) in [
         ("-Djava.security.krb5.conf=missing.conf", "-Djava.security.krb5.conf in KAFKA_OPTS"),
         ("-Djava.security.krb5.realm=R", "set both, or neither"),
         ("-Djava.security.krb5.conf=other.conf -Dorg.apache.kafka.allowed.login.modules=a.B", "does not allow it"),
     ] {
-        assert_one_line(&realm.list(&node, &jaas(BY_KEYTAB), options).expect_err(options), words);
+        assert_one_line(&realm.list(&node, &jaas(KEYTAB_OPTIONS), options).expect_err(options), words);
     }
 }
 
@@ -70,7 +70,7 @@ fn each_client_misconfiguration_gives_a_one_line_error() {
     realm.write("old", realm.kdc.ticket_cache("alice", -3600));
     realm.write("both.keytab", realm.kdc.keytab(&["alice", "bob"]));
     realm.kdc.add("bob", "another password");
-    let alice = jaas(BY_KEYTAB);
+    let alice = jaas(KEYTAB_OPTIONS);
     for (properties, words) in [
         (String::new(), "sasl.mechanism is not set; the broker offers GSSAPI"),
         ("sasl.username=alice\nsasl.password=s3cret".to_owned(), "sasl.mechanism is not set"),
@@ -83,9 +83,9 @@ fn each_client_misconfiguration_gives_a_one_line_error() {
         (jaas("useKeyTab=true keyTab=\"both.keytab\""), "name one as the principal"),
         (jaas("useKeyTab=true keyTab=\"bob.keytab\" principal=alice"), "bob@EXAMPLE.COM"),
         (jaas("useKeyTab=true keyTab=\"bob.keytab\""), "bob@EXAMPLE.COM"),
-        (jaas(&format!("{BY_KEYTAB} isInitiator=false")), "only accepts logins"),
-        (jaas(&format!("{BY_KEYTAB} renewTGT=true")), "renewTGT takes effect only with useTicketCache=true"),
-        (jaas(&format!("{BY_KEYTAB} serviceName=a")) + "\nsasl.kerberos.service.name=b", "contradicts serviceName"),
+        (jaas(&format!("{KEYTAB_OPTIONS} isInitiator=false")), "only accepts logins"),
+        (jaas(&format!("{KEYTAB_OPTIONS} renewTGT=true")), "renewTGT takes effect only with useTicketCache=true"),
+        (jaas(&format!("{KEYTAB_OPTIONS} serviceName=a")) + "\nsasl.kerberos.service.name=b", "contradicts serviceName"),
         (format!("{alice}\nsasl.kerberos.service.name=kafak"), "kafak/localhost"),
         (format!("{alice}\nsasl.kerberos.ticket.renew.jitter=7"), "sasl.kerberos.ticket.renew.jitter: 7 is not between 0 and 1"),
         (format!("{alice}\nsasl.mechanism=PLAIN"), "is for the mechanism GSSAPI only"),

@@ -31,7 +31,7 @@ fn the_rules_of_the_listener_name_the_user_or_keep_the_principal_out() {
     let prefix = "listener.name.sasl_plaintext";
     let node = realm.serve(BROKER_OPTIONS, &format!("{prefix}.{rules}=RULE:[1:$1@$0](a.*)s/@.*/-x//U\n{prefix}.gssapi.{rules}=DEFAULT"));
     node.logged(&format!("{prefix}.gssapi.{rules} is ignored"));
-    assert_eq!(realm.list(&node, &jaas(BY_KEYTAB), ""), Ok(()));
+    assert_eq!(realm.list(&node, &jaas(KEYTAB_OPTIONS), ""), Ok(()));
     assert_eq!(last_user(&node), "ALICE-X");
     let said = realm.list(&node, "sasl.kerberos.keytab=bob.keytab", "").expect_err("no rule");
     assert_one_line(&said, "invalid credentials with SASL mechanism GSSAPI");
@@ -60,11 +60,11 @@ fn a_new_key_applies_without_a_restart() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     realm.kdc.add(BROKER, "another password");
-    assert_one_line(&realm.list(&node, &jaas(BY_KEYTAB), "").expect_err("the old key"), "the broker's log has the reason");
+    assert_one_line(&realm.list(&node, &jaas(KEYTAB_OPTIONS), "").expect_err("the old key"), "the broker's log has the reason");
     assert!(node.logged("the login by GSSAPI failed").contains("broker.keytab"));
     realm.write("next.keytab", realm.kdc.keytab(&[BROKER]));
     std::fs::rename(realm.dir.path().join("next.keytab"), realm.dir.path().join("broker.keytab")).expect("replaced");
-    assert_eq!(realm.list(&node, &jaas(BY_KEYTAB), ""), Ok(()));
+    assert_eq!(realm.list(&node, &jaas(KEYTAB_OPTIONS), ""), Ok(()));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_listener_for_any_principal_takes_only_tickets_for_its_service() {
     realm.kdc.add("HTTP/localhost", SECRET);
     realm.write("shared.keytab", realm.kdc.keytab(&["HTTP/localhost", BROKER]));
     let node = realm.serve("useKeyTab=true keyTab=\"shared.keytab\" principal=\"*\" isInitiator=false", "");
-    assert_eq!(realm.list(&node, &jaas(BY_KEYTAB), ""), Ok(()));
-    realm.list(&node, &jaas(&format!("{BY_KEYTAB} serviceName=HTTP")), "").expect_err("another service");
+    assert_eq!(realm.list(&node, &jaas(KEYTAB_OPTIONS), ""), Ok(()));
+    realm.list(&node, &jaas(&format!("{KEYTAB_OPTIONS} serviceName=HTTP")), "").expect_err("another service");
     node.logged("not for the service kafka");
 }

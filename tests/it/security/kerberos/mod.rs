@@ -14,7 +14,7 @@ const REALM: &str = "EXAMPLE.COM";
 const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
 const BROKER: &str = "kafka/localhost";
 const BROKER_OPTIONS: &str = "useKeyTab=true storeKey=true keyTab=\"broker.keytab\" principal=\"kafka/localhost@EXAMPLE.COM\"";
-const BY_KEYTAB: &str = "useKeyTab=true keyTab=\"alice.keytab\" principal=\"alice\"";
+const KEYTAB_OPTIONS: &str = "useKeyTab=true keyTab=\"alice.keytab\" principal=\"alice\"";
 
 /// A KDC that knows the broker, alice and bob, and a directory with their keytabs.
 struct Realm {
@@ -53,16 +53,16 @@ impl Realm {
         self.write("server.properties", format!("{listeners}\n{jaas}\n{more}"));
     }
 
-    fn serve(&self, options: &str, more: &str) -> Secured {
+    fn serve(&self, options: &str, more: &str) -> SecuredBroker {
         self.configure(options, more);
         let dir = tempfile::tempdir().expect("a directory");
         let log = std::fs::File::create(dir.path().join("log")).expect("a file");
         let broker = Broker::start_command(self.ottla("serve server.properties --ephemeral").env("KAFKA_LOG", "debug").stderr(log));
-        Secured { broker, authority: new_authority("CN=unused"), dir }
+        SecuredBroker { broker, authority: new_authority("CN=unused"), dir }
     }
 
     /// Lists the topics with these properties and Java options. Returns the error, if there is one.
-    fn list(&self, node: &Secured, properties: &str, java_options: &str) -> Result<(), String> {
+    fn list(&self, node: &SecuredBroker, properties: &str, java_options: &str) -> Result<(), String> {
         let port = node.address("SASL_PLAINTEXT").port();
         self.write("client.properties", format!("bootstrap.servers=localhost:{port}\nsecurity.protocol=SASL_PLAINTEXT\n{properties}"));
         let output = self.ottla("topics --list --command-config client.properties").env("KAFKA_OPTS", java_options).output().expect("runs");
@@ -77,7 +77,7 @@ fn jaas(options: &str) -> String {
 }
 
 /// Returns the principal name of the last authenticated client.
-fn last_user(node: &Secured) -> String {
+fn last_user(node: &SecuredBroker) -> String {
     let log = std::fs::read_to_string(node.dir.path().join("log")).expect("the log");
     let (_, rest) = log.rsplit_once("authenticated with GSSAPI as \"").expect("a login");
     rest.split('"').next().expect("a name").to_owned()

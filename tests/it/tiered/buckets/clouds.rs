@@ -8,12 +8,12 @@ use bytes::Bytes;
 use ottla_object_storage::{Condition, ErrorKind};
 use test_support::wait::wait_until;
 
-use super::mock::{AZURE, EMPTY_LIST, GCS, Mock, S3, read_request, refusal, response};
+use super::mock::{AZURE, EMPTY_LIST, GCS, Mock, S3, read_request, error_response, response};
 
 #[tokio::test]
 async fn a_missing_bucket_or_another_server_is_not_a_missing_object() {
     for (settings, code) in [(S3, "NoSuchBucket"), (GCS, "NoSuchBucket"), (AZURE, "ContainerNotFound"), (S3, "")] {
-        let bucket = Mock::start(move |_| refusal(404, code)).bucket(settings);
+        let bucket = Mock::start(move |_| error_response(404, code)).bucket(settings);
         let reads = [bucket.get("a", 1).await.err(), bucket.head("a").await.err(), bucket.list("").await.err(), bucket.check().await.err()];
         for error in reads.into_iter().chain([bucket.delete("a").await.err()]).map(Option::unwrap) {
             assert!(error.kind() == ErrorKind::Unavailable && error.to_string().contains(code), "{error}");
@@ -56,7 +56,7 @@ async fn a_list_leaves_out_the_objects_that_stand_for_folders() {
 #[tokio::test]
 async fn an_unsupported_conditional_put_falls_back_to_a_plain_put() {
     let mock =
-        Mock::start(|request| if request.contains("if-none-match") { refusal(501, "NotImplemented") } else { response(200, EMPTY_LIST) });
+        Mock::start(|request| if request.contains("if-none-match") { error_response(501, "NotImplemented") } else { response(200, EMPTY_LIST) });
     mock.bucket(S3).try_put("plan", "1".into(), Condition::Absent).await.unwrap();
     assert_eq!((mock.count(&["PUT /b/plan"]), mock.count(&["PUT /b/plan", "if-none-match"])), (2, 1));
 }
@@ -66,8 +66,8 @@ async fn the_probe_recognizes_a_rejection_on_a_retry() {
     let writes = AtomicUsize::new(0);
     let mock = Mock::start(move |request| match request.starts_with("PUT").then(|| writes.fetch_add(1, Ordering::Relaxed)) {
         None | Some(0 | 1) => response(200, EMPTY_LIST),
-        Some(3) => refusal(503, "SlowDown"),
-        Some(_) => refusal(412, "PreconditionFailed"),
+        Some(3) => error_response(503, "SlowDown"),
+        Some(_) => error_response(412, "PreconditionFailed"),
     });
     assert_eq!(mock.bucket(S3).honours_conditions().await, Ok(true));
     assert_eq!(mock.count(&["PUT", "ottla-probe"]), 5);
@@ -75,7 +75,7 @@ async fn the_probe_recognizes_a_rejection_on_a_retry() {
 
 #[tokio::test]
 async fn an_expired_login_starts_no_probe() {
-    let mock = Mock::start(|_| refusal(400, "ExpiredToken"));
+    let mock = Mock::start(|_| error_response(400, "ExpiredToken"));
     mock.bucket(S3).try_put("owner", "1".into(), Condition::Absent).await.unwrap_err();
     assert_eq!(mock.count(&["ottla-probe"]), 0);
 }
@@ -100,7 +100,7 @@ async fn a_body_has_a_checksum_and_a_length() {
     let (sha256, md5) = ("x-amz-content-sha256: ba7816bf8f01cfea414140de5dae2223", "content-md5: kAFQmDzST7DWlj99KOF/cg==");
     let legacy = format!("{S3} s3.legacy.md5.plugin.enabled=true");
     for (settings, checksum) in [(S3, sha256), (legacy.as_str(), md5), (GCS, md5), (AZURE, md5)] {
-        let mut first = Some(refusal(400, "BadDigest"));
+        let mut first = Some(error_response(400, "BadDigest"));
         let mock = Mock::start(move |_| first.take().unwrap_or_else(|| response(200, "")));
         mock.bucket(settings).put("a", "abc".into()).await.unwrap();
         mock.bucket(settings).put("a", Bytes::new()).await.unwrap();
@@ -117,9 +117,9 @@ async fn an_unresponsive_server_hits_either_timeout() {
 }
 
 #[tokio::test]
-async fn a_conflict_after_a_lost_answer_may_be_with_the_write_itself() {
-    let mut first = Some(refusal(500, "InternalError"));
-    let bucket = Mock::start(move |_| first.take().unwrap_or_else(|| refusal(412, "PreconditionFailed"))).bucket(S3);
+async fn a_retried_put_may_conflict_with_its_own_first_attempt() {
+    let mut first = Some(error_response(500, "InternalError"));
+    let bucket = Mock::start(move |_| first.take().unwrap_or_else(|| error_response(412, "PreconditionFailed"))).bucket(S3);
     for kind in [ErrorKind::Unavailable, ErrorKind::Conflict] {
         assert_eq!(bucket.put_if("a", "1".into(), Condition::Absent).await.unwrap_err().kind(), kind);
     }
@@ -128,8 +128,8 @@ async fn a_conflict_after_a_lost_answer_may_be_with_the_write_itself() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_that_fails_or_is_dropped_is_aborted() {
     let mock = Mock::start(|request| match request {
-        _ if request.starts_with("PUT /b/part?") => refusal(403, "AccessDenied"),
-        _ if request.starts_with("POST /b/end?uploadId") => refusal(200, "InvalidPart"),
+        _ if request.starts_with("PUT /b/part?") => error_response(403, "AccessDenied"),
+        _ if request.starts_with("POST /b/end?uploadId") => error_response(200, "InvalidPart"),
         _ => response(200, "<Result><UploadId>7</UploadId><Key>SlowDown</Key><ETag>1</ETag></Result>"),
     });
     let bucket = mock.bucket(&format!("{S3} s3.multipart.upload.part.size=5242880 s3.storage.class=STANDARD_IA"));

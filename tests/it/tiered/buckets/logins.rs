@@ -6,13 +6,13 @@ use ottla_object_storage::{Bucket, ErrorKind};
 use serde_json::json;
 use test_support::broker::command;
 
-use super::mock::{EMPTY_LIST, Mock, refusal, response};
+use super::mock::{EMPTY_LIST, Mock, error_response, response};
 
 const KEYS: &str = r#"{"AccessKeyId":"GRANTED","SecretAccessKey":"s","Token":"session","Expiration":"2999-01-01T00:00:00Z"}"#;
 const TOKEN: &str = r#"{"access_token":"GRANTED","expires_in":"3600"}"#;
 
 /// Starts a mock of all credential services, and of a store without buckets.
-fn cloud() -> Mock {
+fn start_mock_cloud() -> Mock {
     Mock::start(|request| {
         let routes = [
             ("PUT /latest/api/token ", "ttl-seconds: ", "imds"),
@@ -29,12 +29,12 @@ fn cloud() -> Mock {
             ("POST /tenant/oauth2/v2.0/token ", "client_secret=proof", TOKEN),
         ];
         let route = routes.iter().find(|(line, proof, _)| request.starts_with(line) && request.contains(proof));
-        route.map_or_else(|| refusal(404, "NoSuchBucket"), |(.., body)| response(200, body))
+        route.map_or_else(|| error_response(404, "NoSuchBucket"), |(.., body)| response(200, body))
     })
 }
 
 /// Returns why a node with only these variables does not start. `{}` stands for the mock.
-fn refused_start(mock: &Mock, url: &str, variables: &str) -> String {
+fn startup_error(mock: &Mock, url: &str, variables: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
     let (key, issuer) = (include_str!("../../../golden/aiven/private.pem"), format!("{}/google", mock.url));
     let account = json!({"type": "service_account", "client_email": "a", "private_key": key, "token_uri": issuer});
@@ -64,18 +64,18 @@ fn a_role_is_used_only_if_the_user_asks_for_it() {
         ("az://b?", "AZURE_FEDERATED_TOKEN_FILE=token"),
         ("az://b?", "IDENTITY_ENDPOINT={}/host IDENTITY_HEADER=proof"),
     ] {
-        let mock = cloud();
-        let said = refused_start(&mock, url, variables);
+        let mock = start_mock_cloud();
+        let said = startup_error(&mock, url, variables);
         assert!(said.contains("add ?credentials=role") && mock.count(&[]) == 0, "{url} {variables}: {said}");
-        let said = refused_start(&mock, &format!("{url}credentials=role"), variables);
+        let said = startup_error(&mock, &format!("{url}credentials=role"), variables);
         assert!(said.contains("create the bucket") && mock.count(&["GET /b", "GRANTED"]) == 1, "{url} {variables}: {said}");
     }
-    let mock = cloud();
-    assert!(refused_start(&mock, "s3://b?credentials=role", "").contains("AWS_EC2_METADATA_DISABLED") && mock.count(&[]) == 0);
+    let mock = start_mock_cloud();
+    assert!(startup_error(&mock, "s3://b?credentials=role", "").contains("AWS_EC2_METADATA_DISABLED") && mock.count(&[]) == 0);
 }
 
 #[test]
-fn the_usual_variables_log_in() {
+fn standard_environment_variables_provide_credentials() {
     for (url, variables) in [
         ("s3://b?", "AWS_ACCESS_KEY_ID=GRANTED AWS_SECRET_ACCESS_KEY=s"),
         ("gs://b?", "GOOGLE_APPLICATION_CREDENTIALS=account"),
@@ -85,8 +85,8 @@ fn the_usual_variables_log_in() {
         ("az://b?", "AZURE_STORAGE_CONNECTION_STRING=AccountName=GRANTED;AccountKey=a2V5;BlobEndpoint={}"),
         ("az://b?", "AZURE_CLIENT_SECRET=proof"),
     ] {
-        let mock = cloud();
-        let said = refused_start(&mock, url, variables);
+        let mock = start_mock_cloud();
+        let said = startup_error(&mock, url, variables);
         assert!(said.contains("create the bucket") && mock.count(&["GET /b", "GRANTED"]) == 1, "{variables}: {said}");
     }
 }
@@ -94,7 +94,7 @@ fn the_usual_variables_log_in() {
 #[tokio::test]
 async fn instance_credentials_are_cached_until_due_for_refresh() {
     let class = "aws.credentials.provider.class=software.amazon.awssdk.auth.credentials.InstanceProfileCredentialsProvider";
-    let (settings, mock) = (format!("url=s3://b s3.endpoint.url={{}} credentials.endpoint={{}} {class}"), cloud());
+    let (settings, mock) = (format!("url=s3://b s3.endpoint.url={{}} credentials.endpoint={{}} {class}"), start_mock_cloud());
     let twice = async |bucket: Bucket| [bucket.check().await, bucket.check().await].map(|result| result.err().map(|error| error.kind()));
     twice(mock.bucket(&settings)).await;
     assert_eq!((mock.count(&["api/token"]), mock.count(&["Credential=GRANTED/", "x-amz-security-token: session"])), (1, 2));
@@ -109,7 +109,7 @@ async fn instance_credentials_are_cached_until_due_for_refresh() {
 }
 
 #[tokio::test]
-async fn a_file_of_keys_is_read_again() {
+async fn the_credentials_file_is_reloaded() {
     let (file, mock) = (tempfile::NamedTempFile::new().unwrap(), Mock::start(|_| response(200, EMPTY_LIST)));
     let bucket = mock.bucket(&format!("url=s3://b s3.endpoint.url={{}} aws.credentials.file={}", file.path().display()));
     for (prefix, id) in [("", "OLD"), ("rsm.config.storage.", "NEW")] {

@@ -66,7 +66,7 @@ pub(super) fn response(status: u16, body: &str) -> String {
     format!("HTTP/1.1 {status} \r\n{headers}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
-pub(super) fn refusal(status: u16, code: &str) -> String {
+pub(super) fn error_response(status: u16, code: &str) -> String {
     response(status, &format!("<Error><Code>{code}</Code></Error>"))
 }
 

@@ -11,13 +11,13 @@ use ottla::security::security_protocol::SecurityProtocol;
 use ottla::security::settings::Settings;
 use ottla::security::tls::{ClientTls, ServerTls};
 use ottla::security::transport::TlsStream;
-use ottla_object_storage::{AwsLogin, Bucket, Connection, Error, S3Options};
+use ottla_object_storage::{AwsLogin, Bucket, ConnectionSettings, Error, S3Options};
 use ottla_security::internal::AwsCredentials;
 use ottla_security::internal::http_client::ProxyMode;
 use test_support::wait::wait_until;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::mock::{Mock, S3, refusal, response};
+use super::mock::{Mock, S3, error_response, response};
 
 const ACCEPTED: &str = "<Result><UploadId>7</UploadId><ETag>1</ETag></Result>";
 /// Its CRC-32 is the check value of that algorithm.
@@ -37,7 +37,7 @@ fn store(mut answer: impl FnMut(&str) -> String + Send + 'static) -> Mock {
 /// Returns a bucket with parts as small as [`PART`].
 fn bucket(url: &str, tls: Option<ClientTls>) -> Bucket {
     let keys = AwsCredentials { access_key_id: "ID".into(), secret_access_key: Secret::new("s"), session_token: None, expires_at_ms: None };
-    let connection = Connection {
+    let connection = ConnectionSettings {
         way: ProxyMode::Direct,
         tls: tls.map(Arc::new),
         attempt_timeout: Duration::from_secs(60),
@@ -62,7 +62,7 @@ fn bucket(url: &str, tls: Option<ClientTls>) -> Bucket {
     Bucket::s3(options).unwrap()
 }
 
-async fn over_tls(mock: &Mock) -> Bucket {
+async fn tls_bucket(mock: &Mock) -> Bucket {
     let authority = Authority::new("CN=ca", Validity::days(1)).unwrap();
     let issued = authority.issue("CN=store", &["127.0.0.1"], Validity::days(1)).unwrap();
     let keys = [("ssl.keystore.key", issued.key.expose()), ("ssl.keystore.certificate.chain", issued.certificate.as_str())];
@@ -106,7 +106,7 @@ async fn uploads_share_four_part_slots_and_each_is_guaranteed_one() {
 
 #[tokio::test]
 async fn parts_keep_their_order_when_the_first_arrives_last() {
-    let mut first = Some(refusal(503, "SlowDown"));
+    let mut first = Some(error_response(503, "SlowDown"));
     let mock = store(move |request| {
         let number = if request.contains("partNumber=1") { "one" } else { "two" };
         first.take_if(|_| number == "one").unwrap_or_else(|| response(200, "").replace("\"1\"", number))
@@ -118,7 +118,7 @@ async fn parts_keep_their_order_when_the_first_arrives_last() {
 #[tokio::test]
 async fn a_confirmed_crc_replaces_the_sha_256_of_a_part_only_over_tls() {
     let mock = store(|_| with_header(CRC));
-    let secured = over_tls(&mock).await;
+    let secured = tls_bucket(&mock).await;
     upload_two_parts(&secured, "secured").await.unwrap();
     assert_eq!((mock.count(&["PUT"]), mock.count(&[CRC, "UNSIGNED-PAYLOAD", ";x-amz-checksum-crc32;"])), (2, 2));
     secured.put("whole", PART.into()).await.unwrap();
@@ -128,9 +128,9 @@ async fn a_confirmed_crc_replaces_the_sha_256_of_a_part_only_over_tls() {
 
 #[tokio::test]
 async fn a_part_whose_crc_is_not_confirmed_is_sent_again_with_its_sha_256() {
-    for answer in [response(200, ""), with_header("x-amz-checksum-crc32: AAAAAA=="), refusal(501, "NotImplemented")] {
+    for answer in [response(200, ""), with_header("x-amz-checksum-crc32: AAAAAA=="), error_response(501, "NotImplemented")] {
         let mock = store(move |request| if request.contains(CRC) { answer.clone() } else { response(200, "") });
-        let bucket = over_tls(&mock).await;
+        let bucket = tls_bucket(&mock).await;
         for key in ["first", "later"] {
             upload_two_parts(&bucket, key).await.unwrap();
             assert_eq!(mock.count(&[key, SHA256]), 2);
@@ -143,10 +143,10 @@ async fn a_part_whose_crc_is_not_confirmed_is_sent_again_with_its_sha_256() {
 async fn a_server_that_cannot_join_parts_with_crcs_gets_the_next_upload_without() {
     let mock = Mock::start(|request| match request {
         _ if request.starts_with("PUT") => with_header(CRC),
-        _ if request.starts_with("POST /b/first?uploadId") => refusal(400, "InvalidRequest"),
+        _ if request.starts_with("POST /b/first?uploadId") => error_response(400, "InvalidRequest"),
         _ => response(200, ACCEPTED),
     });
-    let bucket = over_tls(&mock).await;
+    let bucket = tls_bucket(&mock).await;
     upload_two_parts(&bucket, "first").await.unwrap_err();
     upload_two_parts(&bucket, "later").await.unwrap();
     assert_eq!((mock.count(&["first", CRC]), mock.count(&["later", SHA256])), (2, 2));

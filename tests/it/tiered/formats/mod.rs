@@ -24,7 +24,7 @@ const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/aiven");
 /// The timestamp of offset 0. Each later record is a millisecond newer.
 const TIME: i64 = 1_700_000_000_000;
 
-fn encrypted() -> String {
+fn encryption_settings() -> String {
     format!(
         "encryption.enabled=true;encryption.key.pair.id=k1;encryption.key.pairs=k1;\
          encryption.key.pairs.k1.public.key.file={GOLDEN}/public.pem;encryption.key.pairs.k1.private.key.file={GOLDEN}/private.pem"
@@ -141,7 +141,7 @@ fn snapshot(open: &BTreeMap<i64, i64>) -> Bytes {
 }
 
 /// Removes ottla's fields from all manifests, leaving what Aiven's plug-in would write.
-async fn as_the_plug_in(storage: &RemoteStorage) {
+async fn convert_to_aiven_manifests(storage: &RemoteStorage) {
     let bucket = storage.bucket();
     for object in bucket.list("").await.expect("listed").iter().filter(|object| object.key.ends_with("manifest")) {
         let text = String::from_utf8(bucket.get(&object.key, 1 << 20).await.expect("read").to_vec()).expect("text");

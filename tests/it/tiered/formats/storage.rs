@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_object_storage::{ErrorKind, Fault, Memory, Operation};
 use ottla_tiered_storage::{IndexType, Layout, RemoteError, RemoteStorage, SegmentMetadata};
 
-use super::{GOLDEN, Partition, TIME, as_the_plug_in, encrypted, settings};
+use super::{GOLDEN, Partition, TIME, convert_to_aiven_manifests, encryption_settings, settings};
 
 fn open(memory: &Memory, text: &str) -> RemoteStorage {
     RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &settings(text)).expect("valid settings")
@@ -38,8 +38,8 @@ async fn every_format_returns_what_was_uploaded() {
         String::new(),
         "chunk.size=7;key.prefix=a/b-".to_owned(),
         compressed.to_owned(),
-        encrypted(),
-        format!("{compressed};{}", encrypted()),
+        encryption_settings(),
+        format!("{compressed};{}", encryption_settings()),
     ];
     for (layout, text) in aivens.into_iter().map(|text| (Layout::Aiven, text)).chain([(Layout::LocalTieredStorage, String::new())]) {
         let memory = Memory::new();
@@ -80,7 +80,7 @@ async fn our_objects_match_aivens_except_for_our_extra_fields() {
     let memory = Memory::new();
     let ours = open(&memory, "chunk.size=512");
     ours.upload(&segment, data).await.unwrap();
-    as_the_plug_in(&ours).await;
+    convert_to_aiven_manifests(&ours).await;
     assert_eq!(memory.objects().len(), 3);
     for (key, bytes) in memory.objects() {
         assert_eq!(bytes, theirs.bucket().get(&key, 9999).await.unwrap());
@@ -111,7 +111,7 @@ async fn a_tool_needs_rights_only_below_the_prefix() {
 }
 
 #[tokio::test]
-async fn a_sweep_leaves_the_segments_of_a_longer_prefix() {
+async fn orphan_cleanup_keeps_segments_under_a_longer_prefix() {
     let memory = Memory::new();
     Partition::new(".").upload(&open(&memory, "key.prefix=other-"), 0..1).await;
     let storage = open(&memory, "");
@@ -144,7 +144,7 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
     let (segment, mut data) = log.segment(3..7);
     data.offset_index = [1, size as u32, 3, 3 * size as u32].into_iter().flat_map(u32::to_be_bytes).collect();
     storage.upload(&segment, data).await.unwrap();
-    as_the_plug_in(&storage).await;
+    convert_to_aiven_manifests(&storage).await;
     // Nothing protects a batch's leader epoch.
     let in_log = (0..4 * size).filter(|byte| !(12..16).contains(&(byte % size))).map(|byte| (".log", byte));
     for (suffix, byte) in in_log.chain((0..16).map(|byte| (".indexes", byte))) {
@@ -168,7 +168,7 @@ async fn aivens_transaction_index_is_trusted_only_if_two_reads_agree() {
     let (memory, log) = (Memory::new(), Partition::new("aA"));
     let storage = open(&memory, "");
     let segment = log.upload(&storage, 0..2).await;
-    as_the_plug_in(&storage).await;
+    convert_to_aiven_manifests(&storage).await;
     let mut fault = Some(Fault::FlipBit(70));
     memory.set_faults(move |_, key| fault.take_if(|_| key.ends_with("indexes")));
     assert!(storage.txn_index(&segment).await.is_err());
@@ -184,7 +184,7 @@ async fn a_lost_transaction_index_is_not_taken_for_an_empty_one() {
     memory.remove(&key(&memory, ".txnindex"));
     assert!(storage.txn_index(&aborted).await.is_err());
     let listed = storage.list(None).await.unwrap();
-    assert!(storage.aborted_in(&storage.histories(&listed).await.unwrap()[0], 0).await.is_err());
+    assert!(storage.aborted_txns_in(&storage.histories(&listed).await.unwrap()[0], 0).await.is_err());
     assert!(storage.txn_index(&of_an_old_broker).await.unwrap().is_empty());
 }
 
@@ -264,7 +264,7 @@ async fn readers_share_each_download() {
 }
 
 #[tokio::test]
-async fn a_read_asks_for_all_its_chunks_before_the_first_has_come() {
+async fn a_read_requests_its_chunks_concurrently() {
     let (memory, log) = (Memory::new(), Partition::new(&"#".repeat(20)));
     let storage = open(&memory, "");
     let segment = log.upload(&storage, 0..20).await;
@@ -323,7 +323,7 @@ async fn a_manifest_cannot_ask_for_gigabytes() {
     let memory = Memory::new();
     let storage = open(&memory, "compression.enabled=true");
     let segment = Partition::new(".").upload(&storage, 0..1).await;
-    as_the_plug_in(&storage).await;
+    convert_to_aiven_manifests(&storage).await;
     let key = key(&memory, "manifest");
     let mut manifest: serde_json::Value = serde_json::from_slice(&memory.objects()[&key]).unwrap();
     manifest["segmentIndexes"]["leaderEpoch"]["size"] = i32::MAX.into();
@@ -340,7 +340,7 @@ async fn a_manifest_cannot_ask_for_gigabytes() {
 
 #[test]
 fn an_encrypted_backup_opens_only_intact_and_under_its_name() {
-    let storage = open(&Memory::new(), &encrypted());
+    let storage = open(&Memory::new(), &encryption_settings());
     let keys = storage.keys().unwrap();
     let sealed = keys.seal("one", b"secret").unwrap();
     assert!(!String::from_utf8_lossy(&sealed).contains("secret"));
@@ -350,7 +350,7 @@ fn an_encrypted_backup_opens_only_intact_and_under_its_name() {
 
 #[test]
 fn an_ignored_setting_is_reported() {
-    let misfit = encrypted().replace("public.pem", "private.pem");
+    let misfit = encryption_settings().replace("public.pem", "private.pem");
     for (text, named) in [
         ("segment.format=iceberg", "segment.format=iceberg"),
         ("chunk.size=0", "chunk.size"),

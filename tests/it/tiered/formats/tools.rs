@@ -9,7 +9,7 @@ use ottla_tiered_storage::{Layout, RemoteStorage};
 use tempfile::TempDir;
 use test_support::programs::program;
 
-use super::{GOLDEN, Partition, TIME, as_the_plug_in, encrypted, settings};
+use super::{GOLDEN, Partition, TIME, convert_to_aiven_manifests, encryption_settings, settings};
 
 #[derive(Debug)]
 struct Call {
@@ -65,7 +65,7 @@ async fn bucket(layout: Layout, log: &Partition, segments: &[Range<i64>]) -> (Te
 #[test]
 fn the_plug_ins_own_objects_are_read_and_checked() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, format!("node.id=1;{}", encrypted()).replace(';', "\nrsm.config.")).unwrap();
+    std::fs::write(&file, format!("node.id=1;{}", encryption_settings()).replace(';', "\nrsm.config.")).unwrap();
     let all = (0..20).map(|n| format!("record {n}\n")).collect::<Vec<_>>().concat();
     for name in ["plain", "compressed", "encrypted", "compressed-encrypted"] {
         let (dir, keys) = (format!("{GOLDEN}/{name}"), format!("--remote-config {}", file.path().display()));
@@ -112,7 +112,7 @@ async fn no_aborted_record_is_printed_although_its_marker_is_not_uploaded() {
     let (dir, storage) = bucket(Layout::Aiven, &log, &[0..2, 2..5, 5..9]).await;
     consume(&dir, "").prints("0a1b2.4.6b7a8.");
     consume(&dir, COMMITTED).prints("1b2.4.6b8.");
-    as_the_plug_in(&storage).await;
+    convert_to_aiven_manifests(&storage).await;
     consume(&dir, COMMITTED).prints("1b2.4.").says("the offsets 6 to 8 of t-0 are left out");
     log.upload(&storage, 9..11).await;
     consume(&dir, COMMITTED).prints("1b2.4.6b8.");

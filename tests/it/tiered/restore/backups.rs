@@ -2,22 +2,22 @@
 
 use test_support::wait::wait_until;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, assert_refused, await_backup, end, loss, restore, row, send, serve, stated, try_restore};
-use crate::tiered::fixture::{LATEST_TIERED, Tiered};
+use super::fixture::{BACKUP, COMPACTED, Clients, assert_refused, await_backup, end, reported_loss, restore, partition_row, send, serve, reported_range, try_restore};
+use crate::tiered::fixture::{LATEST_TIERED, TieredCluster};
 
 #[test]
 fn a_new_schema_is_backed_up_immediately() {
-    let tiered = Tiered::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
+    let tiered = TieredCluster::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
     tiered.create("_schemas", "1", &COMPACTED);
     // The cluster has claimed its bucket.
     await_backup(&tiered, "", |_| true);
-    Clients::of(tiered.bootstrap()).write("_schemas", 0..1, true);
-    await_backup(&tiered, "", |it| stated(it, "_schemas") == (0..2));
+    Clients::new(tiered.bootstrap()).write("_schemas", 0..1, true);
+    await_backup(&tiered, "", |it| reported_range(it, "_schemas") == (0..2));
 }
 
 #[test]
 fn health_shows_a_broker_without_backups() {
-    let mut tiered = Tiered::formatted(2, &BACKUP);
+    let mut tiered = TieredCluster::formatted(2, &BACKUP);
     tiered.configure(2, &["remote.backup.enable=false"]);
     (0..=2).for_each(|id| tiered.start_node(id));
     let health = || String::from_utf8_lossy(&tiered.try_tool("ottla health --output json").stdout).into_owned();
@@ -26,11 +26,11 @@ fn health_shows_a_broker_without_backups() {
 
 #[test]
 fn a_backup_ages_while_a_transaction_holds_it_back() {
-    let tiered = Tiered::start(1, &BACKUP);
+    let tiered = TieredCluster::start(1, &BACKUP);
     let health = || String::from_utf8_lossy(&tiered.try_tool("ottla health --output json").stdout).into_owned();
     let age_s = || health().split("the backup is ").nth(1).and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok());
     tiered.create("state", "1", &COMPACTED);
-    let clients = Clients::of(tiered.bootstrap());
+    let clients = Clients::new(tiered.bootstrap());
     let producer = clients.producer("slow");
     wait_until("the backup is current", || age_s() == Some(0));
     producer.begin_transaction().expect("begun");
@@ -42,14 +42,14 @@ fn a_backup_ages_while_a_transaction_holds_it_back() {
 
 #[test]
 fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("state", "1", &COMPACTED);
-    let written = Clients::of(tiered.bootstrap()).write("state", 0..5, true);
-    let id = await_backup(&tiered, "", |it| stated(it, "state") == (0..6))["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    let written = Clients::new(tiered.bootstrap()).write("state", 0..5, true);
+    let id = await_backup(&tiered, "", |it| reported_range(it, "state") == (0..6))["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
     tiered.take(1).terminate();
     std::fs::remove_dir_all(tiered.data(1).join("state-0")).expect("removed");
     tiered.start_node(1);
-    Clients::of(tiered.bootstrap()).write("state", 9..10, true);
+    Clients::new(tiered.bootstrap()).write("state", 9..10, true);
     wait_until("health warns", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("partition's log was reset"));
 
     let data = tiered.data(9).display().to_string();
@@ -57,13 +57,13 @@ fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
     // The folder goes in one step, because the node writes to it as soon as the old index is gone.
     std::fs::rename(tiered.store().join(format!("ottla/backup/logs/{id}/0")), tiered.dir.path().join("given-up")).expect("moved");
     let copy = serve(&tiered, &["--data", &data]);
-    assert_eq!(Clients::of(copy.address.to_string()).read("state", None), written);
-    await_backup(&tiered, "", |it| stated(it, "state") == (0..2));
+    assert_eq!(Clients::new(copy.address.to_string()).read("state", None), written);
+    await_backup(&tiered, "", |it| reported_range(it, "state") == (0..2));
 }
 
 #[test]
 fn a_node_that_only_tiers_makes_no_backup() {
-    let tiered = Tiered::start(1, &[]);
+    let tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
     tiered.await_offset("t", LATEST_TIERED, 9);
@@ -73,16 +73,16 @@ fn a_node_that_only_tiers_makes_no_backup() {
 
 #[test]
 fn a_new_partition_is_backed_up_immediately() {
-    let tiered = Tiered::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
+    let tiered = TieredCluster::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
     tiered.create("t", "1", &[]);
-    await_backup(&tiered, "", |it| row(it, "t", 0).is_object());
+    await_backup(&tiered, "", |it| partition_row(it, "t", 0).is_object());
     tiered.tool("kafka-topics --alter --topic t --partitions 2");
-    await_backup(&tiered, "", |it| row(it, "t", 1).is_object());
+    await_backup(&tiered, "", |it| partition_row(it, "t", 1).is_object());
 }
 
 #[test]
 fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..55);
     tiered.await_offset("t", LATEST_TIERED, 49);
@@ -97,10 +97,10 @@ fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
             .for_each(|path| std::fs::remove_file(path).expect("removed"));
     }
     let report = restore(&tiered, "--dry-run");
-    assert_eq!(loss(&report, "t"), (35, false));
+    assert_eq!(reported_loss(&report, "t"), (35, false));
     for offsets in ["0 to 9", "20 to 29", "30 to 39"] {
         assert!(report["warnings"].to_string().contains(&format!("t-0 lacks the offsets {offsets}")), "{report}");
     }
     // A restore does not look at all segments, and says so.
-    assert!(loss(&restore(&tiered, &format!("--data {}", tiered.data(9).display())), "t").1);
+    assert!(reported_loss(&restore(&tiered, &format!("--data {}", tiered.data(9).display())), "t").1);
 }

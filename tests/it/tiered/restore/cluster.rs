@@ -12,23 +12,23 @@ use test_support::files::copy_dir;
 use test_support::ports::free_address;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, await_backup, content, end, lose_disks, new_id, ottla, restore, restore_and_start, send, serve, stated,
-    succeeded, try_restore,
+    BACKUP, COMPACTED, Clients, await_backup, content, end, lose_disks, new_id, ottla, restore, restore_and_start, send, serve, reported_range,
+    expect_success, try_restore,
 };
-use crate::tiered::fixture::{LATEST_TIERED, Tiered, files, value};
+use crate::tiered::fixture::{LATEST_TIERED, TieredCluster, files, value};
 
-const LOADED: [&str; 3] = ["orders", "payments", "state"];
+const LOAD_TOPICS: [&str; 3] = ["orders", "payments", "state"];
 
 /// By topic and offset: the records of the transactions whose commit was asked for.
 type Committed = Arc<Mutex<BTreeMap<&'static str, BTreeMap<i64, i64>>>>;
 
 /// Writes transactions over all topics until the cluster is gone, and aborts every third.
-async fn load(producer: Producer, first: i64, committed: Committed) -> Result<(), ClientError> {
+async fn run_transactional_load(producer: Producer, first: i64, committed: Committed) -> Result<(), ClientError> {
     for round in 0..2_000 {
         producer.begin_transaction()?;
         let (commits, mut written) = (round % 3 != 0, Vec::new());
         for at in 0..8 {
-            let (topic, number) = (LOADED[at as usize % 3], first + round * 8 + at);
+            let (topic, number) = (LOAD_TOPICS[at as usize % 3], first + round * 8 + at);
             written.push((topic, send(&producer, topic, number).await?, number));
         }
         for (topic, offset, number) in written.into_iter().filter(|_| commits) {
@@ -39,23 +39,23 @@ async fn load(producer: Producer, first: i64, committed: Committed) -> Result<()
     Ok(())
 }
 
-fn within(records: &BTreeMap<i64, i64>, offsets: Range<i64>) -> BTreeMap<i64, i64> {
+fn records_in_range(records: &BTreeMap<i64, i64>, offsets: Range<i64>) -> BTreeMap<i64, i64> {
     records.range(offsets).map(|(offset, number)| (*offset, *number)).collect()
 }
 
 #[test]
 fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
-    let (mut tiered, all) = (Tiered::start(3, &BACKUP), [0, 1, 2, 3]);
+    let (mut tiered, all) = (TieredCluster::start(3, &BACKUP), [0, 1, 2, 3]);
     tiered.create("orders", "1:2:3", &["min.insync.replicas=2"]);
     tiered.create("payments", "2:3:1", &[]);
     tiered.create("state", "3:1:2", &COMPACTED);
-    let (clients, committed) = (Clients::of(tiered.bootstrap()), Committed::default());
+    let (clients, committed) = (Clients::new(tiered.bootstrap()), Committed::default());
     let zombie = clients.producer("zombie");
-    let start = |n: i64| clients.runtime.spawn(load(clients.producer(&format!("writer-{n}")), n * 100_000, Arc::clone(&committed)));
+    let start = |n: i64| clients.runtime.spawn(run_transactional_load(clients.producer(&format!("writer-{n}")), n * 100_000, Arc::clone(&committed)));
     let writers = [0, 1].map(start);
     clients.commit("behind", "orders", 20);
     clients.commit("ahead", "orders", 1_000_000);
-    await_backup(&tiered, "", |it| LOADED.iter().all(|topic| stated(it, topic).end > 60) && it["groups"][1].is_object());
+    await_backup(&tiered, "", |it| LOAD_TOPICS.iter().all(|topic| reported_range(it, topic).end > 60) && it["groups"][1].is_object());
     clients.delete_records("payments", 13);
     assert!(!writers.iter().any(|writer| writer.is_finished()));
     lose_disks(&mut tiered, &all);
@@ -63,10 +63,10 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
 
     let dry = restore(&tiered, "--dry-run");
     let report = restore_and_start(&mut tiered, &all);
-    assert_eq!((&report["partitions"], stated(&report, "payments").start), (&dry["partitions"], 13));
+    assert_eq!((&report["partitions"], reported_range(&report, "payments").start), (&dry["partitions"], 13));
     assert_eq!(report["groups"], json!([{"group": "ahead", "moved": ["orders-0"]}, {"group": "behind", "moved": []}]));
-    let mut expected = LOADED.map(|topic| within(&committed.lock().expect("a lock")[topic], stated(&report, topic)));
-    assert_eq!(LOADED.map(|topic| clients.read(topic, None)), expected);
+    let mut expected = LOAD_TOPICS.map(|topic| records_in_range(&committed.lock().expect("a lock")[topic], reported_range(&report, topic)));
+    assert_eq!(LOAD_TOPICS.map(|topic| clients.read(topic, None)), expected);
     assert!(tiered.partition("orders").expect("restored").leader_epoch > 1_000_000);
 
     // A producer from before is refused, and its transactional id works for a new one.
@@ -79,35 +79,35 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     let described = tiered.tool("kafka-transactions describe --transactional-id writer-0");
     assert!(described.split_whitespace().any(|word| word.parse::<i64>().is_ok_and(|id| id >> 20 == 1 << 20)), "{described}");
     assert_eq!(clients.read("orders", Some("ahead")), new);
-    assert_eq!(clients.read("orders", Some("behind")), within(&expected[0], 20..i64::MAX));
+    assert_eq!(clients.read("orders", Some("behind")), records_in_range(&expected[0], 20..i64::MAX));
 
     // The restored cluster is lost too, and comes back as a single node.
-    await_backup(&tiered, "", |it| ["orders", "state"].iter().all(|topic| stated(it, topic).end > stated(&report, topic).end + 3));
+    await_backup(&tiered, "", |it| ["orders", "state"].iter().all(|topic| reported_range(it, topic).end > reported_range(&report, topic).end + 3));
     lose_disks(&mut tiered, &all);
     let data = tiered.dir.path().join("single").display().to_string();
     let second = restore(&tiered, &format!("--data {data}"));
     assert_eq!(second["oldClusterId"], report["clusterId"]);
     let node = serve(&tiered, &["--data", &data]);
-    let clients = Clients::of(node.address.to_string());
-    for (topic, records) in LOADED.iter().zip(&expected) {
-        assert_eq!(clients.read(topic, None), within(records, stated(&second, topic)), "{topic}");
+    let clients = Clients::new(node.address.to_string());
+    for (topic, records) in LOAD_TOPICS.iter().zip(&expected) {
+        assert_eq!(clients.read(topic, None), records_in_range(records, reported_range(&second, topic)), "{topic}");
     }
-    let mut unread = within(&new, stated(&second, "orders"));
+    let mut unread = records_in_range(&new, reported_range(&second, "orders"));
     unread.extend(clients.write("orders", 600_000..600_002, true));
     assert_eq!(clients.read("orders", Some("ahead")), unread);
 }
 
 #[test]
 fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() {
-    let mut tiered = Tiered::start(1, &BACKUP);
-    let clients = Clients::of(tiered.bootstrap());
+    let mut tiered = TieredCluster::start(1, &BACKUP);
+    let clients = Clients::new(tiered.bootstrap());
     for (topic, commits) in [("aborted", false), ("committed", true)] {
         tiered.create(topic, "1", &[]);
         clients.write(topic, 0..15, commits);
         tiered.await_offset(topic, LATEST_TIERED, 9);
     }
     let report =
-        await_backup(&tiered, "", |it| stated(it, "committed").end == 10 && it["tornTransactions"][0]["transactionalId"] == "writer-0");
+        await_backup(&tiered, "", |it| reported_range(it, "committed").end == 10 && it["tornTransactions"][0]["transactionalId"] == "writer-0");
     assert_eq!(report["tornTransactions"][0]["cut"], json!([{"partition": "committed-0", "firstOffset": 0}]));
     lose_disks(&mut tiered, &[1]);
 
@@ -128,37 +128,37 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
         std::thread::spawn(move || Broker::start_command(&mut command(&["--config", &file])))
     });
     let nodes = starting.map(|node| node.join().expect("started"));
-    let clients = Clients::of(nodes[0].address.to_string());
+    let clients = Clients::new(nodes[0].address.to_string());
     assert_eq!(clients.read("aborted", None), BTreeMap::new());
     assert_eq!(clients.read("committed", None), (0..10).map(|number| (number, number)).collect());
 }
 
 #[test]
 fn a_read_only_copy_leaves_the_bucket_alone() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &["retention.ms=9000000000000"]);
     tiered.produce("t", 0..125);
-    await_backup(&tiered, "", |it| stated(it, "t").end == 120);
+    await_backup(&tiered, "", |it| reported_range(it, "t").end == 120);
     tiered.take(1).kill();
     let (before, data) = (content(&tiered.store()), tiered.data(9).display().to_string());
-    succeeded(try_restore(&tiered, &format!("--data {data} --read-only --keep-expired")));
+    expect_success(try_restore(&tiered, &format!("--data {data} --read-only --keep-expired")));
     let node = serve(&tiered, &["--data", &data]);
-    assert_eq!(Clients::of(node.address.to_string()).read("t", None), (0..120).map(|number| (number, number)).collect());
-    assert!(succeeded(ottla(&format!("configs --describe --topic t --bootstrap-server {}", node.address))).contains(" retention.ms=-1"));
+    assert_eq!(Clients::new(node.address.to_string()).read("t", None), (0..120).map(|number| (number, number)).collect());
+    assert!(expect_success(ottla(&format!("configs --describe --topic t --bootstrap-server {}", node.address))).contains(" retention.ms=-1"));
     node.terminate();
     assert!(content(&tiered.store()) == before);
 }
 
 #[test]
 fn a_share_group_goes_on_at_the_restored_end() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..25);
     tiered.tool("kafka-configs --alter --group queue --add-config share.auto.offset.reset=earliest");
     let consume = |count: usize| format!("kafka-console-share-consumer --topic t --group queue --timeout-ms 60000 --max-messages {count}");
     tiered.tool(&consume(25));
     await_backup(&tiered, "", |it| {
-        stated(it, "t").end == 20 && it["groups"] == json!([{"group": "queue", "moved": ["t-0"]}]) && it["warnings"] == json!([])
+        reported_range(it, "t").end == 20 && it["groups"] == json!([{"group": "queue", "moved": ["t-0"]}]) && it["warnings"] == json!([])
     });
     lose_disks(&mut tiered, &[1]);
     restore_and_start(&mut tiered, &[1]);
@@ -167,8 +167,8 @@ fn a_share_group_goes_on_at_the_restored_end() {
 }
 
 #[test]
-fn the_first_format_stays_readable_and_a_damaged_version_gives_way_to_the_one_before() {
-    let mut tiered = Tiered::formatted(1, &BACKUP);
+fn the_first_format_is_readable_and_a_corrupt_backup_falls_back_to_the_previous() {
+    let mut tiered = TieredCluster::formatted(1, &BACKUP);
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     copy_dir(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-v1"), &tiered.store());
     let warnings = restore(&tiered, "--dry-run")["warnings"].take();
@@ -178,5 +178,5 @@ fn the_first_format_stays_readable_and_a_damaged_version_gives_way_to_the_one_be
     std::fs::write(newest, "ottla-backup").expect("written");
     assert!(restore_and_start(&mut tiered, &[1])["warnings"].to_string().contains("an older version is used"));
     tiered.assert_has("state", 0..5);
-    assert_eq!(Clients::of(tiered.bootstrap()).read("t", Some("readers")), BTreeMap::from([(3, 3), (4, 4)]));
+    assert_eq!(Clients::new(tiered.bootstrap()).read("t", Some("readers")), BTreeMap::from([(3, 3), (4, 4)]));
 }

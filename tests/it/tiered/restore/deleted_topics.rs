@@ -6,19 +6,19 @@ use ottla::client::admin::NewTopic;
 use ottla::protocol::messages::MetadataRequest;
 use test_support::wait::wait_until;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, restore, stated, try_restore};
-use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, Tiered, files};
+use super::fixture::{BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, restore, reported_range, try_restore};
+use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, TieredCluster, files};
 
 #[test]
 fn deleted_topics_come_back_into_the_running_cluster() {
-    let mut tiered = Tiered::start(2, &BACKUP);
-    let clients = Clients::of(tiered.bootstrap());
+    let mut tiered = TieredCluster::start(2, &BACKUP);
+    let clients = Clients::new(tiered.bootstrap());
     tiered.create("t", "1:2,2:1", &[]);
     tiered.create("state", "2:1", &COMPACTED);
     tiered.produce("t", 0..35);
     let state = clients.write("state", 0..5, true);
     clients.commit("readers", "t", 28);
-    await_backup(&tiered, "", |it| stated(it, "t").end == 30 && stated(it, "state").end == 6 && it["groups"][0].is_object());
+    await_backup(&tiered, "", |it| reported_range(it, "t").end == 30 && reported_range(it, "state").end == 6 && it["groups"][0].is_object());
     clients.delete_records("t", 12);
     let of_topic = |topic: &str| format!("--topic {topic} --bootstrap-server {}", clients.servers);
     assert_refused(&try_restore(&tiered, &of_topic("t")), "exists");
@@ -30,9 +30,9 @@ fn deleted_topics_come_back_into_the_running_cluster() {
             let known = || tiered.node(id).connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
             wait_until("the broker has heard of the deletion", || known().iter().all(|it| it.name.as_deref() != Some(topic)));
         }
-        assert_eq!(stated(&await_backup(&tiered, &of_topic(topic), |_| true), topic), offsets);
+        assert_eq!(reported_range(&await_backup(&tiered, &of_topic(topic), |_| true), topic), offsets);
         assert!(tiered.partition(topic).is_none(), "a dry run changes nothing");
-        assert_eq!(stated(&restore(&tiered, &of_topic(topic)), topic), offsets);
+        assert_eq!(reported_range(&restore(&tiered, &of_topic(topic)), topic), offsets);
         wait_until("both are in sync", || tiered.partition(topic).is_some_and(|it| it.isr_nodes.len() == 2));
     }
     assert_eq!(tiered.tool("kafka-configs --describe --topic t"), configs);
@@ -48,7 +48,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     }
 
     // After the grace time the backup of a compacted topic goes too.
-    let id = await_backup(&tiered, "", |it| stated(it, "state").end == 6)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    let id = await_backup(&tiered, "", |it| reported_range(it, "state").end == 6)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
     let folder = tiered.store().join("ottla/backup/logs").join(id);
     assert!(!files(&folder).is_empty());
     tiered.tool("kafka-configs --alter --broker-defaults --add-config remote.log.deleted.topic.retention.ms=500");
@@ -58,15 +58,15 @@ fn deleted_topics_come_back_into_the_running_cluster() {
 
 #[test]
 fn restoring_a_topic_needs_alter_on_the_cluster() {
-    let tiered = Tiered::start(1, &[&BACKUP[..], &[WITH_ACLS[0], "allow.everyone.if.no.acl.found=true"]].concat());
+    let tiered = TieredCluster::start(1, &[&BACKUP[..], &[WITH_ACLS[0], "allow.everyone.if.no.acl.found=true"]].concat());
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
-    let id = await_backup(&tiered, "", |it| stated(it, "t").end == 10)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    let id = await_backup(&tiered, "", |it| reported_range(it, "t").end == 10)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
     tiered.tool("kafka-topics --delete --topic t");
     let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
     await_backup(&tiered, &of_topic, |_| true);
     let configs = BTreeMap::from([("ottla.restore".to_owned(), format!("{id} 1000000 1:-5"))]);
-    let (topics, clients) = ([NewTopic { name: "t".to_owned(), configs, ..Default::default() }], Clients::of(tiered.bootstrap()));
+    let (topics, clients) = ([NewTopic { name: "t".to_owned(), configs, ..Default::default() }], Clients::new(tiered.bootstrap()));
     let create = || format!("{:?}", clients.runtime.block_on(clients.admin().create_topics(&topics, false)));
     assert!(create().contains("has stopped since it built its logs"));
     tiered.tool("kafka-acls --add --allow-principal User:* --cluster --operation Create --operation Describe --operation ClusterAction");

@@ -19,7 +19,7 @@ use test_support::programs::program;
 use test_support::wait::{eventually, wait_until};
 use tokio::runtime::Runtime;
 
-use crate::tiered::fixture::{Tiered, files, value};
+use crate::tiered::fixture::{TieredCluster, files, value};
 
 pub(crate) const BACKUP: [&str; 4] =
     ["remote.backup.enable=true", "remote.backup.interval.ms=200", "remote.log.deleted.topic.retention.ms=3600000", LONG_SHUTDOWN];
@@ -33,7 +33,7 @@ pub(super) fn ottla(line: &str) -> Output {
     program("ottla").args(line.split_whitespace()).output().expect("runs")
 }
 
-pub(super) fn succeeded(output: Output) -> String {
+pub(super) fn expect_success(output: Output) -> String {
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
@@ -42,21 +42,21 @@ pub(super) fn assert_refused(output: &Output, reason: &str) {
     assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason), "{reason}: {output:?}");
 }
 
-pub(super) fn try_restore(tiered: &Tiered, options: &str) -> Output {
+pub(super) fn try_restore(tiered: &TieredCluster, options: &str) -> Output {
     ottla(&format!("restore --from {} --output json {options}", tiered.store().display()))
 }
 
-pub(super) fn restore(tiered: &Tiered, options: &str) -> Value {
-    serde_json::from_str(&succeeded(try_restore(tiered, &format!("--yes {options}")))).expect("JSON")
+pub(super) fn restore(tiered: &TieredCluster, options: &str) -> Value {
+    serde_json::from_str(&expect_success(try_restore(tiered, &format!("--yes {options}")))).expect("JSON")
 }
 
 /// Waits until the report of a dry run satisfies `holds`.
-pub(crate) fn await_backup(tiered: &Tiered, options: &str, holds: impl Fn(&Value) -> bool) -> Value {
+pub(crate) fn await_backup(tiered: &TieredCluster, options: &str, holds: impl Fn(&Value) -> bool) -> Value {
     eventually("a backup", || serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout).ok().filter(&holds))
 }
 
 /// Returns the reported offset range of partition 0, unless the bucket has only its end so far.
-pub(crate) fn stated(report: &Value, topic: &str) -> Range<i64> {
+pub(crate) fn reported_range(report: &Value, topic: &str) -> Range<i64> {
     let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == 0);
     let is_only_local = report["notInBucket"]["topics"].as_array().expect("a list").contains(&json!(topic));
     let found = found.filter(|it| is_only_local || it["source"] != "none");
@@ -67,12 +67,12 @@ pub(super) fn new_id() -> Uuid {
     Uuid::random(&mut Random::from_entropy())
 }
 
-pub(super) fn lose_disks(tiered: &mut Tiered, ids: &[usize]) {
+pub(super) fn lose_disks(tiered: &mut TieredCluster, ids: &[usize]) {
     ids.iter().for_each(|&id| tiered.take(id).kill());
     ids.iter().for_each(|&id| std::fs::remove_dir_all(tiered.data(id)).expect("removed"));
 }
 
-pub(super) fn restore_and_start(tiered: &mut Tiered, ids: &[usize]) -> Value {
+pub(super) fn restore_and_start(tiered: &mut TieredCluster, ids: &[usize]) -> Value {
     let cluster_id = new_id();
     let of_node = |&id: &usize| restore(tiered, &format!("--config {} --cluster-id {cluster_id}", tiered.properties(id)));
     let reports: Vec<Value> = ids.iter().map(of_node).collect();
@@ -92,7 +92,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn of(servers: String) -> Clients {
+    pub(crate) fn new(servers: String) -> Clients {
         Clients { runtime: Runtime::new().expect("a runtime"), servers }
     }
 
@@ -170,30 +170,30 @@ pub(super) async fn end(producer: &Producer, commits: bool) -> Result<(), Client
 }
 
 /// Starts `ottla serve` in its short form on the fixture's bucket.
-pub(super) fn serve(tiered: &Tiered, options: &[&str]) -> Broker {
+pub(super) fn serve(tiered: &TieredCluster, options: &[&str]) -> Broker {
     Broker::start_command(command(options).args(["--listen", "127.0.0.1:0", "--remote"]).arg(tiered.store()))
 }
 
 /// Returns a report's line for a partition, or null.
-pub(super) fn row<'a>(report: &'a Value, topic: &str, partition: i32) -> &'a Value {
+pub(super) fn partition_row<'a>(report: &'a Value, topic: &str, partition: i32) -> &'a Value {
     let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == partition);
     found.unwrap_or(&Value::Null)
 }
 
 /// Returns how many offsets of partition 0 are lost, and whether there may be more.
-pub(super) fn loss(report: &Value, topic: &str) -> (i64, bool) {
-    let row = row(report, topic, 0);
+pub(super) fn reported_loss(report: &Value, topic: &str) -> (i64, bool) {
+    let row = partition_row(report, topic, 0);
     (row["lostOffsets"].as_i64().expect("a count"), row["mayHaveLostMore"].as_bool().expect("a flag"))
 }
 
 /// Makes the leader of `state` rewrite its whole backup. Returns the record that triggers it.
-pub(super) fn rewrite_backup(tiered: &Tiered, number: i64) -> BTreeMap<i64, i64> {
-    let report = await_backup(tiered, "", |it| stated(it, "state").end > 0);
-    let folder = tiered.store().join(format!("ottla/backup/logs/{}", row(&report, "state", 0)["topicId"].as_str().expect("an id")));
+pub(super) fn rewrite_backup(tiered: &TieredCluster, number: i64) -> BTreeMap<i64, i64> {
+    let report = await_backup(tiered, "", |it| reported_range(it, "state").end > 0);
+    let folder = tiered.store().join(format!("ottla/backup/logs/{}", partition_row(&report, "state", 0)["topicId"].as_str().expect("an id")));
     let pieces: Vec<PathBuf> = files(&folder).into_iter().filter(|path| path.to_string_lossy().contains("-piece-")).collect();
     assert!(!pieces.is_empty());
     pieces.iter().for_each(|path| std::fs::remove_file(path).expect("removed"));
-    let written = Clients::of(tiered.bootstrap()).write("state", number..number + 1, true);
-    await_backup(tiered, "", |it| stated(it, "state").end == stated(&report, "state").end + 2);
+    let written = Clients::new(tiered.bootstrap()).write("state", number..number + 1, true);
+    await_backup(tiered, "", |it| reported_range(it, "state").end == reported_range(&report, "state").end + 2);
     written
 }

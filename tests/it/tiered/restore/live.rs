@@ -5,20 +5,20 @@ use std::path::PathBuf;
 
 use ottla_object_storage::Memory;
 use ottla_tiered_storage::backup::partition::ScanDepth;
-use ottla_tiered_storage::backup::plan::{Plan, Request};
+use ottla_tiered_storage::backup::plan::{RestorePlan, RestoreRequest};
 use ottla_tiered_storage::backup::{Store, install};
 use ottla_tiered_storage::{Layout, RemoteStorage};
 use tokio::runtime::Runtime;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, await_backup, content, new_id, rewrite_backup, stated};
-use crate::tiered::fixture::Tiered;
+use super::fixture::{BACKUP, COMPACTED, Clients, await_backup, content, new_id, rewrite_backup, reported_range};
+use crate::tiered::fixture::TieredCluster;
 
 type Objects = BTreeMap<String, Vec<u8>>;
 
 /// Returns a cluster's bucket at two times. No version of the first backup is left in the second.
 fn two_buckets() -> [Objects; 2] {
-    let mut tiered = Tiered::start(1, &BACKUP);
-    let objects = |tiered: &mut Tiered| {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
+    let objects = |tiered: &mut TieredCluster| {
         tiered.take(1).terminate();
         let key = |path: PathBuf| path.strip_prefix(tiered.store()).expect("inside").display().to_string();
         content(&tiered.store()).into_iter().map(|(path, bytes)| (key(path), bytes)).collect::<Objects>()
@@ -26,8 +26,8 @@ fn two_buckets() -> [Objects; 2] {
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..25);
     tiered.create("state", "1", &COMPACTED);
-    Clients::of(tiered.bootstrap()).write("state", 0..70, true);
-    await_backup(&tiered, "", |it| stated(it, "t").end == 20 && stated(it, "state").end == 71);
+    Clients::new(tiered.bootstrap()).write("state", 0..70, true);
+    await_backup(&tiered, "", |it| reported_range(it, "t").end == 20 && reported_range(it, "state").end == 71);
     let first = objects(&mut tiered);
     tiered.start_node(1);
     tiered.delete_records("t", 10);
@@ -43,9 +43,9 @@ fn put(memory: &Memory, objects: &Objects) {
     objects.iter().for_each(|(key, bytes)| memory.insert(key, bytes.clone().into()));
 }
 
-fn request(reading: ScanDepth) -> Request {
+fn request(reading: ScanDepth) -> RestoreRequest {
     let (cluster_id, brokers) = (new_id().to_string(), Some([1, 2].into()));
-    Request {
+    RestoreRequest {
         cluster_id,
         of_cluster: None,
         brokers,
@@ -58,11 +58,11 @@ fn request(reading: ScanDepth) -> Request {
 }
 
 /// Runs the restore, and returns the verified end offset of `state`.
-async fn install(store: &Store, mut plan: Plan, is_copy: bool) -> i64 {
+async fn install(store: &Store, mut plan: RestorePlan, is_copy: bool) -> i64 {
     let dir = tempfile::tempdir().expect("a directory");
     let node = |id: i32| {
         let data = dir.path().join(id.to_string());
-        install::Node { id, is_broker: true, log_dirs: vec![data.clone()], metadata_log_dir: data, quorum: install::Quorum::Static }
+        install::Node { id, is_broker: true, log_dirs: vec![data.clone()], metadata_log_dir: data, quorum: install::QuorumRole::Static }
     };
     install::restore(store, &[node(1), node(2)], &mut plan, &[], is_copy).await.expect("restored");
     plan.partitions.iter().find(|it| it.topic == "state").expect("planned").end_offset
@@ -84,7 +84,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
                 None
             });
             let fresh = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
-            let plan = Plan::make(&fresh, &request(ScanDepth::All)).await.unwrap_or_else(|error| panic!("request {at}: {error}"));
+            let plan = RestorePlan::build(&fresh, &request(ScanDepth::All)).await.unwrap_or_else(|error| panic!("request {at}: {error}"));
             assert!(plan.warnings.is_empty() && plan.unknown_topics.is_empty(), "request {at}: {:?}", plan.warnings);
             if memory.objects().keys().eq(first.keys()) {
                 break;
@@ -94,11 +94,11 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
         // The bucket changes between plan and download, as it can during the confirmation prompt.
         for is_copy in [true, false] {
             put(&memory, &first);
-            let mut plan = Plan::make(&store, &request(ScanDepth::Least)).await.expect("a plan");
+            let mut plan = RestorePlan::build(&store, &request(ScanDepth::Least)).await.expect("a plan");
             put(&memory, &second);
             if !is_copy {
-                plan = plan.save(&store).await.expect("saved").take_bucket(&store, 1).await.expect("taken");
-                assert!(Plan::load(&store, &plan.cluster_id).await.expect("read") == Some(plan.clone()), "other nodes get the same");
+                plan = plan.save(&store).await.expect("saved").claim_bucket(&store, 1).await.expect("taken");
+                assert!(RestorePlan::load(&store, &plan.cluster_id).await.expect("read") == Some(plan.clone()), "other nodes get the same");
                 assert_eq!(plan.partitions.iter().find(|it| it.topic == "t").expect("planned").log_start_offset, 10);
             }
             assert_eq!(install(&store, plan, is_copy).await, 73);

@@ -3,24 +3,24 @@
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore, restore_and_start, row, serve,
-    stated, succeeded, try_restore,
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore, restore_and_start, partition_row, serve,
+    reported_range, expect_success, try_restore,
 };
-use crate::tiered::fixture::Tiered;
+use crate::tiered::fixture::TieredCluster;
 use crate::tiered::ownership::take_over;
 
 #[test]
 fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
-    let mut tiered = Tiered::formatted(1, &BACKUP);
+    let mut tiered = TieredCluster::formatted(1, &BACKUP);
     // The node gives itself an id that `--cluster-id` accepts.
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     tiered.start_node(1);
     tiered.create("state", "1", &COMPACTED);
-    let mut written = Clients::of(tiered.bootstrap()).write("state", 0..70, true);
-    await_backup(&tiered, "", |it| stated(it, "state").end == 71);
+    let mut written = Clients::new(tiered.bootstrap()).write("state", 0..70, true);
+    await_backup(&tiered, "", |it| reported_range(it, "state").end == 71);
     // This record is stored in the backup's index, so only the download reads the data object.
-    written.extend(Clients::of(tiered.bootstrap()).write("state", 70..71, true));
-    let report = await_backup(&tiered, "", |it| stated(it, "state").end == 73);
+    written.extend(Clients::new(tiered.bootstrap()).write("state", 70..71, true));
+    let report = await_backup(&tiered, "", |it| reported_range(it, "state").end == 73);
     tiered.take(1).kill();
     let (before, id, node) = (content(tiered.dir.path()), new_id(), format!("--config {}", tiered.properties(1)));
     let (old_id, elsewhere) = (report["oldClusterId"].as_str().expect("an id"), tiered.data(7).display().to_string());
@@ -53,30 +53,30 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     assert_refused(&try_restore(&tiered, &format!("--yes {node} --cluster-id {}", new_id())), &format!("--cluster-id {id}"));
     restore(&tiered, &whole);
     tiered.start_node(1);
-    assert_eq!(Clients::of(tiered.bootstrap()).read("state", None), written);
+    assert_eq!(Clients::new(tiered.bootstrap()).read("state", None), written);
 
     // The same command would now undo what the cluster has done since.
     tiered.create("later", "1", &COMPACTED[..2]);
     tiered.produce("later", 0..1);
-    await_backup(&tiered, "", |it| stated(it, "later").end == 1);
+    await_backup(&tiered, "", |it| reported_range(it, "later").end == 1);
     lose_disks(&mut tiered, &[1]);
     assert_refused(&try_restore(&tiered, &whole), "has run since");
 }
 
 #[test]
 fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..25);
-    await_backup(&tiered, "", |it| stated(it, "t").end == 20);
+    await_backup(&tiered, "", |it| reported_range(it, "t").end == 20);
     tiered.take(1).kill();
 
     // The empty cluster even has the same id, as with an image that formats at each start.
     let (before, aside) = (content(&tiered.store()), tiered.data(8));
     std::fs::rename(tiered.data(1), &aside).expect("moved");
     let old_id = restore(&tiered, "--dry-run")["oldClusterId"].as_str().expect("an id").to_owned();
-    succeeded(ottla(&format!("storage format --config {} --cluster-id {old_id}", tiered.properties(1))));
-    let is_refused = |tiered: &Tiered| {
+    expect_success(ottla(&format!("storage format --config {} --cluster-id {old_id}", tiered.properties(1))));
+    let is_refused = |tiered: &TieredCluster| {
         let health = String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).into_owned();
         health.lines().any(|line| line.contains("cannot back up") && line.contains("remote.log.storage.takeover"))
     };
@@ -92,35 +92,35 @@ fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
     assert_eq!(tiered.delete_records("t", 25), ottla::protocol::error_code::ErrorCode::KafkaStorageError);
     wait_until("the old cluster is refused", || is_refused(&tiered));
     let nodes = serve(&tiered, &["--data", &data, "--nodes", "2"]);
-    assert_eq!(Clients::of(nodes.address.to_string()).read("t", None).len(), 20);
+    assert_eq!(Clients::new(nodes.address.to_string()).read("t", None).len(), 20);
     nodes.terminate();
     assert_eq!(tiered.remote_segments("t"), [0, 10]);
 }
 
 #[test]
-fn a_node_that_is_formatted_with_the_restored_id_keeps_off_the_backup() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+fn a_node_formatted_with_the_restored_id_does_not_touch_the_backup() {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
-    let report = await_backup(&tiered, "", |it| stated(it, "t").end == 10);
+    let report = await_backup(&tiered, "", |it| reported_range(it, "t").end == 10);
     lose_disks(&mut tiered, &[1]);
     let id = new_id();
     restore(&tiered, &format!("--data {} --cluster-id {id}", tiered.data(9).display()));
-    succeeded(ottla(&format!("storage format --config {} --cluster-id {id}", tiered.properties(1))));
+    expect_success(ottla(&format!("storage format --config {} --cluster-id {id}", tiered.properties(1))));
     tiered.start_node(1);
     wait_until("it is refused", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("but a different history"));
     tiered.take(1).kill();
     for cluster in [id.to_string().as_str(), report["oldClusterId"].as_str().expect("an id")] {
-        assert_eq!(stated(&restore(&tiered, &format!("--dry-run --of-cluster {cluster}")), "t"), 0..10);
+        assert_eq!(reported_range(&restore(&tiered, &format!("--dry-run --of-cluster {cluster}")), "t"), 0..10);
     }
 }
 
 #[test]
 fn a_restored_cluster_takes_its_bucket_back_and_deletes_what_had_expired_before() {
-    let mut tiered = Tiered::start(1, &[&BACKUP[..], &["remote.log.delete.delay.ms=3600000"]].concat());
+    let mut tiered = TieredCluster::start(1, &[&BACKUP[..], &["remote.log.delete.delay.ms=3600000"]].concat());
     tiered.fill("t", "1");
     assert_eq!(tiered.delete_records("t", 35), ottla::protocol::error_code::ErrorCode::None);
-    await_backup(&tiered, "", |it| row(it, "t", 0)["startOffset"] == 35);
+    await_backup(&tiered, "", |it| partition_row(it, "t", 0)["startOffset"] == 35);
     lose_disks(&mut tiered, &[1]);
     tiered.configure(1, &["remote.log.sweep.interval.ms=200"]);
     let report = restore_and_start(&mut tiered, &[1]);

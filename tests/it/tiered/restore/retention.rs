@@ -10,9 +10,9 @@ use test_support::files::copy_dir;
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore_and_start, stated, succeeded, try_restore,
+    BACKUP, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore_and_start, reported_range, expect_success, try_restore,
 };
-use crate::tiered::fixture::Tiered;
+use crate::tiered::fixture::TieredCluster;
 
 const TIMERS: [&str; 5] = [
     "remote.log.manager.task.interval.ms=200",
@@ -23,7 +23,7 @@ const TIMERS: [&str; 5] = [
 ];
 
 /// Uploads 30 records each for `t` (broker default retention) and `control` (its own retention).
-fn fill(tiered: &Tiered, assignment: &str) {
+fn fill(tiered: &TieredCluster, assignment: &str) {
     for topic in ["t", "control"] {
         tiered.create(topic, assignment, &[]);
     }
@@ -32,12 +32,12 @@ fn fill(tiered: &Tiered, assignment: &str) {
         tiered.produce(topic, 0..35);
     }
     await_backup(tiered, "", |it| {
-        stated(it, "t") == (0..30) && stated(it, "control") == (0..30) && !it["warnings"].to_string().contains("lacks the retention")
+        reported_range(it, "t") == (0..30) && reported_range(it, "control") == (0..30) && !it["warnings"].to_string().contains("lacks the retention")
     });
 }
 
 fn tool(node: &Broker, line: &str) -> String {
-    succeeded(ottla(&format!("{line} --bootstrap-server {}", node.address)))
+    expect_success(ottla(&format!("{line} --bootstrap-server {}", node.address)))
 }
 
 fn await_expiry(node: &Broker, topic: &str) {
@@ -48,7 +48,7 @@ fn await_expiry(node: &Broker, topic: &str) {
 fn assert_keeps_records(node: &Broker) {
     tool(node, "configs --alter --topic control --add-config retention.ms=1");
     await_expiry(node, "control");
-    assert_eq!(Clients::of(node.address.to_string()).read("t", None), (0..30).map(|number| (number, number)).collect());
+    assert_eq!(Clients::new(node.address.to_string()).read("t", None), (0..30).map(|number| (number, number)).collect());
 }
 
 /// Returns the options of the `ottla serve` that a restore has printed.
@@ -63,19 +63,19 @@ fn start(options: &str) -> Broker {
 }
 
 /// Restores a cluster from its own copy of the bucket.
-fn restore_copy(tiered: &Tiered, dir: &Path, options: &str) -> Output {
+fn restore_copy(tiered: &TieredCluster, dir: &Path, options: &str) -> Output {
     let (store, data) = (dir.join("store"), dir.join("data"));
     copy_dir(&tiered.store(), &store);
     ottla(&format!("restore --from {} --data {} --yes --output json {options}", store.display(), data.display()))
 }
 
 fn warnings(output: Output) -> Value {
-    serde_json::from_str::<Value>(&succeeded(output)).expect("JSON")["warnings"].take()
+    serde_json::from_str::<Value>(&expect_success(output)).expect("JSON")["warnings"].take()
 }
 
 #[test]
 fn the_printed_command_keeps_what_the_old_properties_kept() {
-    let mut tiered = Tiered::start(1, &[&BACKUP[..], &["log.retention.hours=-1", "offsets.retention.minutes=999999"]].concat());
+    let mut tiered = TieredCluster::start(1, &[&BACKUP[..], &["log.retention.hours=-1", "offsets.retention.minutes=999999"]].concat());
     fill(&tiered, "1");
     lose_disks(&mut tiered, &[1]);
     let announced = warnings(try_restore(&tiered, "--dry-run"));
@@ -88,7 +88,7 @@ fn the_printed_command_keeps_what_the_old_properties_kept() {
         assert!(tool(&node, "configs --describe --broker 1 --all").contains(" offsets.retention.minutes=999999 "));
 
         let advice = announced[0].as_str().and_then(|text| text.split_once(": ottla ")).expect("a command").1;
-        succeeded(ottla(&advice.replace("HOST:PORT", &node.address.to_string())));
+        expect_success(ottla(&advice.replace("HOST:PORT", &node.address.to_string())));
         await_expiry(&node, "t");
         assert_eq!(node.terminate(), Some(0));
     }
@@ -96,19 +96,19 @@ fn the_printed_command_keeps_what_the_old_properties_kept() {
 
 #[test]
 fn a_topic_that_was_deleted_before_the_restore_keeps_its_records_too() {
-    let mut tiered = Tiered::start(1, &[&BACKUP[..], &["log.retention.hours=-1"]].concat());
+    let mut tiered = TieredCluster::start(1, &[&BACKUP[..], &["log.retention.hours=-1"]].concat());
     fill(&tiered, "1");
     tiered.tool("kafka-topics --delete --topic t");
     await_backup(&tiered, &format!("--topic t --bootstrap-server {}", tiered.bootstrap()), |_| true);
     lose_disks(&mut tiered, &[1]);
     let node = start(&printed_options(&try_restore(&tiered, &format!("--yes --data {}", tiered.data(9).display()))));
-    succeeded(try_restore(&tiered, &format!("--topic t --bootstrap-server {}", node.address)));
+    expect_success(try_restore(&tiered, &format!("--topic t --bootstrap-server {}", node.address)));
     assert_keeps_records(&node);
 }
 
 #[test]
 fn each_broker_needs_the_longest_retention_of_the_old_ones() {
-    let mut tiered = Tiered::formatted(2, &BACKUP);
+    let mut tiered = TieredCluster::formatted(2, &BACKUP);
     tiered.configure(1, &["log.retention.hours=-1"]);
     (0..=2).for_each(|id| tiered.start_node(id));
     fill(&tiered, "1");
@@ -131,9 +131,9 @@ fn each_broker_needs_the_longest_retention_of_the_old_ones() {
 
 #[test]
 fn a_cluster_with_the_default_retention_gets_no_config_and_no_warning() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.fill("t", "1");
-    await_backup(&tiered, "", |it| stated(it, "t") == (0..30) && it["warnings"] == json!([]));
+    await_backup(&tiered, "", |it| reported_range(it, "t") == (0..30) && it["warnings"] == json!([]));
     lose_disks(&mut tiered, &[1]);
     let output = try_restore(&tiered, &format!("--yes --data {}", tiered.data(9).display()));
     let options = printed_options(&output);

@@ -8,26 +8,26 @@ use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, lose_disks, new_id, restore, restore_and_start, stated,
+    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, lose_disks, new_id, restore, restore_and_start, reported_range,
     try_restore,
 };
-use crate::tiered::fixture::{EARLIEST, Tiered, value};
+use crate::tiered::fixture::{EARLIEST, TieredCluster, value};
 
 /// Byte patterns of secrets. A SCRAM record starts with name length, name and mechanism. The length
 /// is needed because the list of withheld secrets can end with the other two.
 const SECRETS: [&str; 3] = ["\u{6}alice\u{1}", "open-sesame", "0000777"];
 
-fn mentions(dir: &Path, text: &str) -> bool {
+fn any_file_contains(dir: &Path, text: &str) -> bool {
     content(dir).values().any(|bytes| String::from_utf8_lossy(bytes).contains(text))
 }
 
-fn assert_no_secrets(tiered: &Tiered) {
-    SECRETS.iter().for_each(|secret| assert!(!mentions(&tiered.store(), secret), "the bucket has {secret:?}"));
+fn assert_no_secrets(tiered: &TieredCluster) {
+    SECRETS.iter().for_each(|secret| assert!(!any_file_contains(&tiered.store(), secret), "the bucket has {secret:?}"));
 }
 
 /// Restores all kinds of metadata. Returns the report, and whether the bucket exposes a principal.
-fn restore_metadata(tiered: &mut Tiered) -> (Value, bool) {
-    let described = |tiered: &Tiered| {
+fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
+    let described = |tiered: &TieredCluster| {
         ["kafka-acls --list", "kafka-configs --describe --topic local", "kafka-configs --describe --client app"]
             .map(|line| tiered.tool(line))
     };
@@ -36,19 +36,19 @@ fn restore_metadata(tiered: &mut Tiered) -> (Value, bool) {
     tiered.tool("kafka-configs --alter --user alice --add-config SCRAM-SHA-256=[password=wonderland]");
     tiered.tool("kafka-configs --alter --broker 1 --add-config listener.name.plaintext.ssl.key.password=open-sesame");
     tiered.create("connect-configs", "1", &COMPACTED);
-    Clients::of(tiered.bootstrap()).write("connect-configs", 777..778, true);
+    Clients::new(tiered.bootstrap()).write("connect-configs", 777..778, true);
     tiered.create("local", "1", &COMPACTED[..2]);
     tiered.produce("local", 0..3);
     let before = described(tiered);
     let has_all = |it: &Value| {
-        stated(it, "local").end == 3 && (stated(it, "connect-configs") == (0..2) || it["notInBucket"]["secrets"][0].is_string())
+        reported_range(it, "local").end == 3 && (reported_range(it, "connect-configs") == (0..2) || it["notInBucket"]["secrets"][0].is_string())
     };
     await_backup(tiered, &format!("--config {}", tiered.properties(1)), has_all);
     tiered.take(1).kill();
-    assert!(SECRETS.iter().all(|secret| mentions(&tiered.data(1), secret)));
+    assert!(SECRETS.iter().all(|secret| any_file_contains(&tiered.data(1), secret)));
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     assert_no_secrets(tiered);
-    let is_plain = mentions(&tiered.store(), "bernadette");
+    let is_plain = any_file_contains(&tiered.store(), "bernadette");
     let report = restore_and_start(tiered, &[1]);
     assert_eq!(described(tiered), before);
     assert_eq!((&report["notInBucket"]["topics"], tiered.offset("local", EARLIEST)), (&json!(["local"]), 3));
@@ -57,17 +57,17 @@ fn restore_metadata(tiered: &mut Tiered) -> (Value, bool) {
 
 #[test]
 fn without_a_key_secrets_stay_out_of_the_bucket_and_are_named() {
-    let (report, is_plain) = restore_metadata(&mut Tiered::start(1, &[&BACKUP[..], &WITH_ACLS[..]].concat()));
+    let (report, is_plain) = restore_metadata(&mut TieredCluster::start(1, &[&BACKUP[..], &WITH_ACLS[..]].concat()));
     let secrets =
         ["the dynamic config listener.name.plaintext.ssl.key.password", "the password of the user alice", "the records of connect-configs"];
     assert_eq!((&report["notInBucket"]["secrets"], is_plain), (&json!(secrets), true));
 }
 
-fn start_encrypted() -> Tiered {
+fn start_encrypted() -> TieredCluster {
     let file = |half: &str| format!("key.pairs.k.{half}.key.file={}/tests/golden/aiven/{half}.pem", env!("CARGO_MANIFEST_DIR"));
     let keys =
         ["enabled=true", "key.pair.id=k", "key.pairs=k", &file("public"), &file("private")].map(|it| format!("rsm.config.encryption.{it}"));
-    Tiered::start(1, &keys.iter().map(String::as_str).chain(BACKUP).chain(WITH_ACLS).collect::<Vec<_>>())
+    TieredCluster::start(1, &keys.iter().map(String::as_str).chain(BACKUP).chain(WITH_ACLS).collect::<Vec<_>>())
 }
 
 #[test]
@@ -91,23 +91,23 @@ fn a_restored_broker_without_the_keys_uploads_nothing() {
     std::fs::write(tiered.properties(1), with_keys).expect("written");
     tiered.start_node(1);
     tiered.await_remote_segments("new", &[0, 10]);
-    assert!(!mentions(&tiered.store(), &value(7)));
+    assert!(!any_file_contains(&tiered.store(), &value(7)));
 }
 
 #[test]
-fn with_a_key_all_is_encrypted_and_comes_back() {
+fn with_a_key_the_backup_is_encrypted_and_fully_restored() {
     let mut tiered = start_encrypted();
     let (report, is_plain) = restore_metadata(&mut tiered);
     assert_eq!((&report["notInBucket"]["secrets"], is_plain), (&json!([]), false));
     assert!(tiered.tool("kafka-configs --describe --user alice").contains("SCRAM-SHA-256"));
-    assert_eq!(Clients::of(tiered.bootstrap()).read("connect-configs", None), BTreeMap::from([(0, 777)]));
+    assert_eq!(Clients::new(tiered.bootstrap()).read("connect-configs", None), BTreeMap::from([(0, 777)]));
     tiered.take(1).kill();
     assert_refused(&try_restore(&tiered, "--dry-run"), "is encrypted");
 }
 
 #[test]
-fn workers_of_any_group_keep_their_passwords_out() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+fn connect_passwords_are_not_backed_up_for_any_worker_group() {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     let records = [
         ("etl-offsets", r#"["db",{"table":"t"}]"#, "{}"),
         ("etl-status", "status-connector-db", "{}"),
@@ -115,7 +115,7 @@ fn workers_of_any_group_keep_their_passwords_out() {
         ("sensor-offsets", "a", "1"),
         ("sensor-configs", "a", "1"),
     ];
-    let clients = Clients::of(tiered.bootstrap());
+    let clients = Clients::new(tiered.bootstrap());
     let producer = clients.runtime.block_on(Producer::connect(&clients.config(ClientKind::Producer, &[]))).expect("connects");
     for (topic, key, value) in records {
         tiered.create(topic, "1", &COMPACTED);
@@ -123,18 +123,18 @@ fn workers_of_any_group_keep_their_passwords_out() {
         clients.runtime.block_on(async { producer.send(record).await.expect("sent").wait().await.expect("written") });
     }
     let report =
-        await_backup(&tiered, "", |it| ["etl-offsets", "sensor-offsets", "sensor-configs"].iter().all(|topic| stated(it, topic) == (0..1)));
+        await_backup(&tiered, "", |it| ["etl-offsets", "sensor-offsets", "sensor-configs"].iter().all(|topic| reported_range(it, topic) == (0..1)));
     assert_eq!(report["notInBucket"]["secrets"], json!(["the records of etl-configs"]));
     tiered.take(1).kill();
     assert_no_secrets(&tiered);
 }
 
 #[test]
-fn a_backup_that_withholds_only_a_password_has_no_secret() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+fn a_backup_omits_a_scram_password_and_reports_the_omission() {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.tool("kafka-configs --alter --user alice --add-config SCRAM-SHA-256=[password=wonderland]");
     await_backup(&tiered, "", |it| it["notInBucket"]["secrets"] == json!(["the password of the user alice"]));
     tiered.take(1).kill();
-    assert!(mentions(&tiered.store(), "the user alice\u{1}"));
+    assert!(any_file_contains(&tiered.store(), "the user alice\u{1}"));
     assert_no_secrets(&tiered);
 }

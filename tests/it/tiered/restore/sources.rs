@@ -7,15 +7,15 @@ use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::fixture::{BACKUP, COMPACTED, Clients, restore_and_start};
-use crate::tiered::fixture::{LATEST_TIERED, Tiered, value};
+use crate::tiered::fixture::{LATEST_TIERED, TieredCluster, value};
 
 #[test]
 fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     ["etl-positions", "etl-status", "lookalike"].iter().for_each(|topic| tiered.create(topic, "1", &COMPACTED));
     tiered.create("torn", "1", &[]);
     tiered.create("whole", "1", &["remote.upload.interval.ms=3600000"]);
-    let clients = Clients::of(tiered.bootstrap());
+    let clients = Clients::new(tiered.bootstrap());
     let producer = clients.runtime.block_on(Producer::connect(&clients.config(ClientKind::Producer, &[]))).expect("connects");
     let write = |topic: &str, minute: i64, key: &str, value: Option<&str>| {
         let (key, value, timestamp) = (Some(key.as_bytes()), value.map(str::as_bytes), Some(1_700_000_000_000 + minute * 60_000));

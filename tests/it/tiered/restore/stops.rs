@@ -6,19 +6,19 @@ use ottla_object_storage::{Fault, Operation};
 use serde_json::json;
 use test_support::wait::wait_until;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, LONG_SHUTDOWN, await_backup, lose_disks, loss, restore, restore_and_start, row, stated};
-use crate::tiered::fixture::{LATEST_TIERED, Tiered};
+use super::fixture::{BACKUP, COMPACTED, Clients, LONG_SHUTDOWN, await_backup, lose_disks, reported_loss, restore, restore_and_start, partition_row, reported_range};
+use crate::tiered::fixture::{LATEST_TIERED, TieredCluster};
 use crate::tiered::in_memory::Node;
 
-const RARELY: [&str; 3] = ["remote.backup.enable=true", "remote.backup.interval.ms=3600000", LONG_SHUTDOWN];
+const LONG_INTERVALS: [&str; 3] = ["remote.backup.enable=true", "remote.backup.interval.ms=3600000", LONG_SHUTDOWN];
 
 #[test]
 fn a_clean_stop_stores_all_and_counts_what_stays_on_the_disk() {
-    let mut tiered = Tiered::start(1, &RARELY);
+    let mut tiered = TieredCluster::start(1, &LONG_INTERVALS);
     tiered.create("slow", "1", &[]);
     tiered.create("prompt", "1", &["remote.upload.interval.ms=3600000"]);
     tiered.create("state", "1", &COMPACTED);
-    let clients = Clients::of(tiered.bootstrap());
+    let clients = Clients::new(tiered.bootstrap());
     let state = clients.write("state", 0..5, true);
     for topic in ["slow", "prompt"] {
         tiered.produce(topic, 0..15);
@@ -28,45 +28,45 @@ fn a_clean_stop_stores_all_and_counts_what_stays_on_the_disk() {
     tiered.tool("kafka-configs --alter --client app --add-config producer_byte_rate=12345");
     // The marker of the transaction is written after its commit is answered.
     tiered.await_offset("state", -1, 6);
-    let running = await_backup(&tiered, "", |it| stated(it, "slow").end == 10);
-    assert_eq!((&running["stoppedCleanly"], loss(&running, "slow").1), (&json!(false), true));
+    let running = await_backup(&tiered, "", |it| reported_range(it, "slow").end == 10);
+    assert_eq!((&running["stoppedCleanly"], reported_loss(&running, "slow").1), (&json!(false), true));
 
     assert_eq!(tiered.take(1).terminate(), Some(0));
     let stopped = restore(&tiered, "--dry-run");
-    assert_eq!(["slow", "prompt", "state"].map(|topic| stated(&stopped, topic)), [0..10, 0..15, 0..6]);
-    assert_eq!(["slow", "prompt", "state"].map(|topic| loss(&stopped, topic)), [(5, false), (0, false), (0, false)]);
+    assert_eq!(["slow", "prompt", "state"].map(|topic| reported_range(&stopped, topic)), [0..10, 0..15, 0..6]);
+    assert_eq!(["slow", "prompt", "state"].map(|topic| reported_loss(&stopped, topic)), [(5, false), (0, false), (0, false)]);
 
     // The next start clears the clean shutdown marker before it serves clients.
     tiered.start_node(1);
     lose_disks(&mut tiered, &[1]);
     let report = restore_and_start(&mut tiered, &[1]);
-    assert_eq!((&report["stoppedCleanly"], loss(&report, "state")), (&json!(false), (0, true)));
-    let clients = Clients::of(tiered.bootstrap());
+    assert_eq!((&report["stoppedCleanly"], reported_loss(&report, "state")), (&json!(false), (0, true)));
+    let clients = Clients::new(tiered.bootstrap());
     assert_eq!((clients.read("prompt", Some("readers")).len(), clients.read("state", None)), (3, state));
     assert!(tiered.tool("kafka-configs --describe --client app").contains("12345"));
 }
 
 #[test]
 fn the_last_of_several_brokers_backs_up_what_it_has_taken_over() {
-    let mut tiered = Tiered::start(2, &[&RARELY[..], &["rlmm.config.remote.log.metadata.topic.min.isr=2"]].concat());
+    let mut tiered = TieredCluster::start(2, &[&LONG_INTERVALS[..], &["rlmm.config.remote.log.metadata.topic.min.isr=2"]].concat());
     tiered.create("state", "1:2", &COMPACTED);
-    await_backup(&tiered, "", |it| row(it, "state", 0).is_object());
-    Clients::of(tiered.bootstrap()).write("state", 0..5, true);
+    await_backup(&tiered, "", |it| partition_row(it, "state", 0).is_object());
+    Clients::new(tiered.bootstrap()).write("state", 0..5, true);
     tiered.await_offset("state", -1, 6);
     tiered.take(1).terminate();
-    Clients::of(tiered.bootstrap()).write("state", 5..7, true);
+    Clients::new(tiered.bootstrap()).write("state", 5..7, true);
     tiered.await_offset("state", -1, 9);
-    assert!(loss(&restore(&tiered, "--dry-run"), "state").1, "a broker still runs");
+    assert!(reported_loss(&restore(&tiered, "--dry-run"), "state").1, "a broker still runs");
     tiered.take(2).terminate();
     let report = restore(&tiered, "--dry-run");
-    assert_eq!((stated(&report, "state"), loss(&report, "state")), (0..9, (0, false)));
+    assert_eq!((reported_range(&report, "state"), reported_loss(&report, "state")), (0..9, (0, false)));
 }
 
 #[test]
-fn a_last_backup_that_fails_says_so() {
-    let mut tiered = Tiered::start(1, &BACKUP);
+fn a_failed_shutdown_backup_is_reported() {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("state", "1", &COMPACTED);
-    await_backup(&tiered, "", |it| row(it, "state", 0).is_object());
+    await_backup(&tiered, "", |it| partition_row(it, "state", 0).is_object());
     restore(&tiered, &format!("--data {}", tiered.data(9).display()));
     assert_eq!(tiered.take(1).terminate(), Some(0));
     assert!(tiered.log(1).contains("the last backup has failed"));
@@ -74,7 +74,7 @@ fn a_last_backup_that_fails_says_so() {
 
 #[test]
 fn a_bucket_that_hangs_does_not_hold_up_a_stop() {
-    let node = Node::filled(1, &[("remote.backup.enable", "true"), ("remote.backup.shutdown.timeout.ms", "500")]);
+    let node = Node::start_with_records(1, &[("remote.backup.enable", "true"), ("remote.backup.shutdown.timeout.ms", "500")]);
     node.inject_fault(Operation::Put, "backup", Fault::Delay(Duration::from_secs(3600)));
     let store = node.store.clone();
     let stopping = std::thread::spawn(move || drop(node));

@@ -15,20 +15,20 @@ pub(super) struct Gate {
     pub(super) broker: Broker,
     /// The number of Produce requests that pass before one is held.
     passing: Arc<AtomicI64>,
-    held: Receiver<Held>,
+    held: Receiver<HeldRequest>,
 }
 
 /// A request that the broker has not seen. Dropping it closes its connection.
-pub(super) struct Held {
+pub(super) struct HeldRequest {
     frame: Vec<u8>,
     broker: SocketAddr,
     goes_on: Sender<()>,
 }
 
-impl Held {
+impl HeldRequest {
     /// Gives the request to the broker, and keeps the response from its sender.
-    pub(super) fn land(&self) {
-        let mut connection = Connection::to(self.broker);
+    pub(super) fn deliver_without_reply(&self) {
+        let mut connection = Connection::open(self.broker);
         connection.write(&self.frame);
         connection.read_frame().expect("a response");
     }
@@ -67,12 +67,12 @@ impl Gate {
         self.passing.store(requests as i64, Ordering::SeqCst);
     }
 
-    pub(super) fn held(&self) -> Held {
+    pub(super) fn held(&self) -> HeldRequest {
         self.held.recv_timeout(Duration::from_secs(60)).expect("a Produce request")
     }
 }
 
-fn forward(mut client: &TcpStream, broker: SocketAddr, passing: &AtomicI64, holds: &Sender<Held>) -> io::Result<()> {
+fn forward(mut client: &TcpStream, broker: SocketAddr, passing: &AtomicI64, holds: &Sender<HeldRequest>) -> io::Result<()> {
     let mut upstream = TcpStream::connect(broker)?;
     client.set_nodelay(true).and(upstream.set_nodelay(true))?;
     let (mut responses, mut to_client) = (upstream.try_clone()?, client.try_clone()?);
@@ -86,7 +86,7 @@ fn forward(mut client: &TcpStream, broker: SocketAddr, passing: &AtomicI64, hold
         let is_produce = frame[4..6] == [0, 0];
         if is_produce && passing.fetch_sub(1, Ordering::SeqCst) == 0 {
             let (goes_on, verdict) = channel();
-            holds.send(Held { frame: frame.clone(), broker, goes_on }).map_err(|_| io::ErrorKind::BrokenPipe)?;
+            holds.send(HeldRequest { frame: frame.clone(), broker, goes_on }).map_err(|_| io::ErrorKind::BrokenPipe)?;
             verdict.recv().map_err(io::Error::other)?;
         }
         upstream.write_all(&frame)?;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use ottla::protocol::compression::Compression;
 use test_support::broker::Broker;
 
-use super::{FOR_EVER, commit, committed, copy, json, write};
-use crate::tools::{at, done, refused};
+use super::{UNLIMITED_RETENTION, commit, committed, copy, json, write};
+use crate::tools::{call_at, run_ok, assert_fails};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_gets_the_offsets_of_another() {
@@ -16,32 +16,32 @@ async fn a_group_gets_the_offsets_of_another() {
     let copy = |words: &str| copy(dir.path(), &broker, words);
     let mut connection = broker.connect();
     for (topic, offset) in [("t", 3), ("u", 4)] {
-        connection.create_topic_with(topic, 1, &[FOR_EVER]);
+        connection.create_topic_with(topic, 1, &[UNLIMITED_RETENTION]);
         write(&mut connection, (topic, 0), 0..10, 10, Compression::None);
         commit(&broker, "billing", topic, offset).await;
     }
     let offsets = async |group: &str| (committed(&broker, group, "t").await, committed(&broker, group, "u").await);
-    done(copy("--from-group billing --to-group new --dry-run")).await;
+    run_ok(copy("--from-group billing --to-group new --dry-run")).await;
     assert_eq!(offsets("new").await, (None, None));
-    done(copy("t --from-group billing --to-group new")).await;
+    run_ok(copy("t --from-group billing --to-group new")).await;
     assert_eq!(offsets("new").await, (Some(3), None));
     commit(&broker, "new", "t", 9).await;
-    refused(copy("--from-group billing --to-group new"), "already has an offset for t-0").await;
-    refused(copy("--from-group biling --to-group new"), "did you mean 'billing'?").await;
-    done(copy("--from-group billing --to-group new --overwrite-offsets")).await;
+    assert_fails(copy("--from-group billing --to-group new"), "already has an offset for t-0").await;
+    assert_fails(copy("--from-group biling --to-group new"), "did you mean 'billing'?").await;
+    run_ok(copy("--from-group billing --to-group new --overwrite-offsets")).await;
     assert_eq!(offsets("new").await, (Some(3), Some(4)));
-    done(at(&broker, "kafka-consumer-groups|--reset-offsets|--group=reset|--topic=u|--from-group=billing|--execute")).await;
+    run_ok(call_at(&broker, "kafka-consumer-groups|--reset-offsets|--group=reset|--topic=u|--from-group=billing|--execute")).await;
     assert_eq!(offsets("reset").await, (None, Some(4)));
 
-    let mut member = at(&broker, "kafka-console-consumer|--topic=t|--group=billing|--command-property=enable.auto.commit=false");
+    let mut member = call_at(&broker, "kafka-console-consumer|--topic=t|--group=billing|--command-property=enable.auto.commit=false");
     let _member = member.command.stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     let began = Instant::now();
-    while !done(at(&broker, "kafka-consumer-groups|--describe|--group=billing|--state")).await.contains("Stable") {
+    while !run_ok(call_at(&broker, "kafka-consumer-groups|--describe|--group=billing|--state")).await.contains("Stable") {
         assert!(began.elapsed() < Duration::from_secs(60), "the member does not join");
     }
-    refused(copy("--from-group new --to-group billing"), "it is active in the target; stop its member first").await;
-    refused(copy("t v --group billing"), "it is active in the target").await;
-    done(copy("t v --all-groups")).await;
+    assert_fails(copy("--from-group new --to-group billing"), "it is active in the target; stop its member first").await;
+    assert_fails(copy("t v --group billing"), "it is active in the target").await;
+    run_ok(copy("t v --all-groups")).await;
     assert_eq!((committed(&broker, "billing", "v").await, committed(&broker, "new", "v").await), (None, Some(3)));
 }
 
@@ -50,10 +50,10 @@ async fn a_group_skips_the_records_of_others_only_on_request() {
     let (source, target, dir) = (Broker::start(), Broker::start(), tempfile::tempdir().unwrap());
     let copy = |words: &str| copy(dir.path(), &source, &format!("{words} --to-bootstrap-server {}", target.address));
     let mut connection = source.connect();
-    connection.create_topic_with("t", 1, &[FOR_EVER]);
+    connection.create_topic_with("t", 1, &[UNLIMITED_RETENTION]);
     write(&mut connection, ("t", 0), 0..10, 10, Compression::None);
     commit(&source, "g", "t", 3).await;
-    done(copy("t")).await;
+    run_ok(copy("t")).await;
     // The producers move to the target before the last records are copied.
     write(&mut connection, ("t", 0), 10..12, 10, Compression::None);
     write(&mut target.connect(), ("t", 0), 100..140, 10, Compression::None);

@@ -19,11 +19,11 @@ use test_support::broker::Broker;
 use test_support::call::{Call, call};
 use test_support::connection::Connection;
 
-use super::{at, done};
+use super::{call_at, run_ok};
 
 /// The first record's timestamp. It is old, so these topics have unlimited retention.
-const LONG_AGO: i64 = 1_600_000_000_000;
-const FOR_EVER: (&str, &str) = ("retention.ms", "-1");
+const OLD_TIMESTAMP_MS: i64 = 1_600_000_000_000;
+const UNLIMITED_RETENTION: (&str, &str) = ("retention.ms", "-1");
 
 /// A copy that keeps its journals and files in `dir`.
 fn copy(dir: &Path, broker: &Broker, words: &str) -> Call {
@@ -32,7 +32,7 @@ fn copy(dir: &Path, broker: &Broker, words: &str) -> Call {
 }
 
 async fn json(call: Call) -> Value {
-    serde_json::from_str(&done(call.argument("--output=json")).await).expect("one document")
+    serde_json::from_str(&run_ok(call.argument("--output=json")).await).expect("one document")
 }
 
 /// Writes one batch with a record for each number, of about `size` bytes each.
@@ -41,7 +41,7 @@ fn write(connection: &mut Connection, (topic, partition): (&str, i32), numbers: 
     for number in numbers {
         let headers = [RecordHeader { key: "n".into(), value: (number % 3 > 0).then(|| number.to_string().into()) }];
         let (key, value) = (format!("key {}", number % 7), format!("{number:<size$}"));
-        builder.append(LONG_AGO + number, Some(key.as_bytes()), (number % 11 < 10).then_some(value.as_bytes()), &headers).unwrap();
+        builder.append(OLD_TIMESTAMP_MS + number, Some(key.as_bytes()), (number % 11 < 10).then_some(value.as_bytes()), &headers).unwrap();
     }
     assert_eq!(connection.produce(topic, partition, builder.finish().unwrap(), -1).error_code, 0);
 }
@@ -77,13 +77,13 @@ fn assert_has(connection: &mut Connection, topic: &str, partition: i32, expected
 
 /// Sets a group's offset for partition 0.
 async fn commit(broker: &Broker, group: &str, topic: &str, offset: i64) {
-    done(at(broker, &format!("kafka-consumer-groups|--reset-offsets|--execute|--group={group}|--topic={topic}:0|--to-offset={offset}")))
+    run_ok(call_at(broker, &format!("kafka-consumer-groups|--reset-offsets|--execute|--group={group}|--topic={topic}:0|--to-offset={offset}")))
         .await;
 }
 
 /// Returns a group's offset for partition 0.
 async fn committed(broker: &Broker, group: &str, topic: &str) -> Option<i64> {
-    let output = at(broker, &format!("kafka-consumer-groups|--describe|--group={group}")).output().await;
+    let output = call_at(broker, &format!("kafka-consumer-groups|--describe|--group={group}")).output().await;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let mut rows = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     rows.find(|row| row.starts_with(&[group, topic, "0"]))?[3].parse().ok()
@@ -93,11 +93,11 @@ async fn committed(broker: &Broker, group: &str, topic: &str) -> Option<i64> {
 async fn trim(dir: &Path, broker: &Broker, topic: &str, offset: i64) {
     let path = dir.join("trim.json");
     std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{{"topic":"{topic}","partition":0,"offset":{offset}}}]}}"#)).unwrap();
-    done(at(broker, &format!("kafka-delete-records|--yes|--offset-json-file|{}", path.display()))).await;
+    run_ok(call_at(broker, &format!("kafka-delete-records|--yes|--offset-json-file|{}", path.display()))).await;
 }
 
 /// Returns the configs that are set on a topic, as `kafka-topics` prints them.
 async fn configs(broker: &Broker, topic: &str) -> String {
-    let described = done(at(broker, &format!("kafka-topics|--describe|--topic={topic}"))).await;
+    let described = run_ok(call_at(broker, &format!("kafka-topics|--describe|--topic={topic}"))).await;
     described.lines().next().and_then(|line| line.split("Configs: ").nth(1)).expect("configs").to_owned()
 }

@@ -8,15 +8,15 @@ use serde_json::json;
 use test_support::broker::Broker;
 use test_support::call::call;
 
-use super::{FOR_EVER, assert_has, commit, committed, configs, copy, json, read, trim, write};
+use super::{UNLIMITED_RETENTION, assert_has, commit, committed, configs, copy, json, read, trim, write};
 use crate::broker::transactions::Producer;
-use crate::tools::{at, done, refused};
+use crate::tools::{call_at, run_ok, assert_fails};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_records_arrive_with_their_configs_and_groups() {
     let (source, target, dir) = (Broker::start(), Broker::start(), tempfile::tempdir().unwrap());
     let (mut connection, mut transactions) = (source.connect(), source.connect());
-    connection.create_topic_with("t", 2, &[FOR_EVER, ("leader.replication.throttled.replicas", "0:1"), ("segment.ms", "777000")]);
+    connection.create_topic_with("t", 2, &[UNLIMITED_RETENTION, ("leader.replication.throttled.replicas", "0:1"), ("segment.ms", "777000")]);
     write(&mut connection, ("t", 0), 0..10, 10, Compression::Gzip);
     let mut producer = Producer::new(&mut transactions, "p", true);
     for (value, commits) in [("aborted", false), ("committed", true), ("aborted", false)] {
@@ -41,13 +41,13 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
     assert_eq!((&plan["planned"]["maxRecords"], &plan["target"]["created"]), (&json!(412), &json!(true)));
     assert_eq!(plan["configsLeftOut"], json!({"leader.replication.throttled.replicas": "it names the source's brokers"}));
     assert!(plan["warnings"][0].as_str().unwrap().contains("open transaction in 1 partition"), "{plan}");
-    assert_eq!(done(at(&target, "kafka-topics|--list|--exclude-internal")).await.trim(), "");
+    assert_eq!(run_ok(call_at(&target, "kafka-topics|--list|--exclude-internal")).await.trim(), "");
     assert!(!dir.path().join("ottla").exists());
 
     assert_eq!(json(run(&format!("t {other}"))).await["copied"]["records"], 407);
-    done(run("t --to-file t.ottla")).await;
+    run_ok(run("t --to-file t.ottla")).await;
     // A limit below the source's batches makes the copy split them.
-    done(copy(dir.path(), &target, "--from-file t.ottla restored --config max.message.bytes=20000")).await;
+    run_ok(copy(dir.path(), &target, "--from-file t.ottla restored --config max.message.bytes=20000")).await;
     let wanted = |connection: &mut _| -> Vec<Record> {
         read(connection, "t", 0, 4).into_iter().filter(|record| record.value.as_deref() != Some(&b"aborted"[..])).collect()
     };
@@ -74,13 +74,13 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
     for (group, offset) in [("inside", 10), ("at-aborted", 6), ("beyond", 8), ("gone", 3)] {
         assert_eq!(committed(&target, group, "t").await, Some(offset), "{group}");
     }
-    refused(run(&format!("t {other} --group gone")), "--overwrite-offsets replaces them").await;
+    assert_fails(run(&format!("t {other} --group gone")), "--overwrite-offsets replaces them").await;
     assert_eq!(json(run(&format!("t {other} --group gone --overwrite-offsets"))).await["copied"]["records"], 0);
     assert_eq!(committed(&target, "gone", "t").await, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gaps_of_compaction_close_and_append_times_stay() {
+async fn compaction_gaps_are_closed_and_append_times_preserved() {
     let (broker, dir) = (Broker::start_with(&["--ephemeral", "--override", "log.cleaner.backoff.ms=20"]), tempfile::tempdir().unwrap());
     let mut connection = broker.connect();
     let eager = [("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
@@ -94,7 +94,7 @@ async fn gaps_of_compaction_close_and_append_times_stay() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     // The file is a source that the cleaner cannot change any more.
-    done(copy(dir.path(), &broker, "t --to-file t.ottla")).await;
+    run_ok(copy(dir.path(), &broker, "t --to-file t.ottla")).await;
     let words = "--from-file t.ottla u --all-groups --config min.compaction.lag.ms=1d";
     assert_eq!(json(copy(dir.path(), &broker, words)).await["temporaryConfigs"], json!({"message.timestamp.type": "CreateTime"}));
     let (kept, copied) = (read(&mut connection, "t", 0, 0), read(&mut connection, "u", 0, 0));
@@ -110,16 +110,16 @@ async fn a_target_that_would_harm_records_is_refused() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
     let mut connection = broker.connect();
     for (topic, partitions, config) in
-        [("t", 1, FOR_EVER), ("wide", 2, FOR_EVER), ("used", 1, FOR_EVER), ("short", 1, ("retention.ms", "60000"))]
+        [("t", 1, UNLIMITED_RETENTION), ("wide", 2, UNLIMITED_RETENTION), ("used", 1, UNLIMITED_RETENTION), ("short", 1, ("retention.ms", "60000"))]
     {
         connection.create_topic_with(topic, partitions, &[config]);
     }
-    connection.create_topic_with("stamping", 1, &[FOR_EVER, ("message.timestamp.type", "LogAppendTime")]);
+    connection.create_topic_with("stamping", 1, &[UNLIMITED_RETENTION, ("message.timestamp.type", "LogAppendTime")]);
     for topic in ["t", "used", "stamping"] {
         write(&mut connection, (topic, 0), 0..5, 2000, Compression::None);
     }
     commit(&broker, "g", "t", 2).await;
-    let topics = done(at(&broker, "kafka-topics|--list|--exclude-internal")).await;
+    let topics = run_ok(call_at(&broker, "kafka-topics|--list|--exclude-internal")).await;
     let copy = |words: &str| copy(dir.path(), &broker, words);
     for (words, cause) in [
         (&*format!("t --to-bootstrap-server localhost:{}", broker.address.port()), "is the source itself"),
@@ -138,7 +138,7 @@ async fn a_target_that_would_harm_records_is_refused() {
         ("t new --group nobody", "has no offsets for topic 't'"),
         ("t new --journal-dir /dev/null/journals", "cannot write into"),
     ] {
-        refused(copy(words), cause).await;
+        assert_fails(copy(words), cause).await;
     }
     for words in ["", "t", "t u v", "t u/v", "t __consumer_offsets", "t --to-file f --append", "t u --overwrite", "--from-group g"] {
         assert_eq!(copy(format!("{words} --quiet").trim()).output().await.status.code(), Some(2), "{words}");
@@ -147,23 +147,23 @@ async fn a_target_that_would_harm_records_is_refused() {
     let stored = json!({"profiles": {"safe": {"properties": {"bootstrap.servers": broker.address.to_string()}, "readOnly": true}}});
     std::fs::write(dir.path().join("profiles.json"), stored.to_string()).unwrap();
     for words in ["t new --to-profile safe", "t new"] {
-        refused(profiles(copy(words)), "profile 'safe' is read-only").await;
+        assert_fails(profiles(copy(words)), "profile 'safe' is read-only").await;
     }
-    done(profiles(call("ottla copy t --profile safe --to-file t.ottla").within(dir.path()))).await;
-    assert_eq!(done(at(&broker, "kafka-topics|--list|--exclude-internal")).await, topics);
+    run_ok(profiles(call("ottla copy t --profile safe --to-file t.ottla").within(dir.path()))).await;
+    assert_eq!(run_ok(call_at(&broker, "kafka-topics|--list|--exclude-internal")).await, topics);
 
-    refused(copy("t small --config max.message.bytes=1000"), "the record at offset 0 of partition 0 needs").await;
+    assert_fails(copy("t small --config max.message.bytes=1000"), "the record at offset 0 of partition 0 needs").await;
     // Within a cluster a group gets offsets only on request, and these count from the older records.
-    done(copy("t used --append")).await;
+    run_ok(copy("t used --append")).await;
     assert_eq!(committed(&broker, "g", "used").await, None);
-    done(copy("t used --all-groups")).await;
+    run_ok(copy("t used --all-groups")).await;
     assert_eq!((committed(&broker, "g", "used").await, read(&mut connection, "used", 0, 0).len()), (Some(7), 10));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_target_gets_no_login_of_the_source() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
-    broker.connect().create_topic_with("t", 1, &[FOR_EVER]);
+    broker.connect().create_topic_with("t", 1, &[UNLIMITED_RETENTION]);
     let stored = json!({"profiles": {"login": {"properties": {"security.protocol": "SSL"}}}});
     std::fs::write(dir.path().join("profiles.json"), stored.to_string()).unwrap();
     // The source's own file overrides the profile. The target would fail with TLS.
@@ -173,7 +173,7 @@ async fn the_target_gets_no_login_of_the_source() {
             .variable("KAFKA_CONFIG_DIR", &dir.path().display().to_string())
             .variable("KAFKA_PROFILE", "login")
     };
-    let plan = done(run(&format!("--to-bootstrap-server {}", broker.address))).await;
+    let plan = run_ok(run(&format!("--to-bootstrap-server {}", broker.address))).await;
     assert!(plan.contains(&format!("topic 'u' at {}", broker.address)), "{plan}");
-    refused(run("--to-profile login"), "profile 'login' has no address").await;
+    assert_fails(run("--to-profile login"), "profile 'login' has no address").await;
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::tests::{LOOKS, MIB, Random};
+use crate::tests::{PARTITION_VISITS, MIB, Random};
 
 type Assignment = super::Assignment<usize>;
 type Sizes = BTreeMap<usize, u64>;
@@ -18,7 +18,7 @@ fn plan(old: &Assignment, sizes: &Sizes, brokers: &Brokers, wish: PlacementGoal)
     spread(old, &Assignment::new(), sizes, brokers, wish)
 }
 
-fn spread_out(replicas: &[&[i32]], brokers: &Brokers, wish: PlacementGoal) -> Vec<Vec<i32>> {
+fn plan_replicas(replicas: &[&[i32]], brokers: &Brokers, wish: PlacementGoal) -> Vec<Vec<i32>> {
     plan(&partitions(replicas), &Sizes::new(), brokers, wish).unwrap().into_values().collect()
 }
 
@@ -27,12 +27,12 @@ fn bytes_on(assignment: &Assignment, sizes: &Sizes, id: i32) -> u64 {
 }
 
 /// Returns the sizes of the replicas that a broker gets.
-fn copied_to(old: &Assignment, new: &Assignment, sizes: &Sizes, id: i32) -> Vec<u64> {
+fn sizes_copied_to(old: &Assignment, new: &Assignment, sizes: &Sizes, id: i32) -> Vec<u64> {
     new.iter().filter(|(name, replicas)| replicas.contains(&id) && !old[*name].contains(&id)).map(|(name, _)| sizes[name]).collect()
 }
 
 /// Returns partitions on random brokers from 1 to `brokers`. A quarter of them are empty.
-fn scattered(random: &mut Random, count: usize, brokers: i32, factor: usize) -> (Assignment, Sizes) {
+fn random_assignment(random: &mut Random, count: usize, brokers: i32, factor: usize) -> (Assignment, Sizes) {
     let (mut assignment, mut sizes) = (Assignment::new(), Sizes::new());
     let mut ids: Vec<i32> = (1..=brokers).collect();
     for number in 0..count {
@@ -47,22 +47,22 @@ fn scattered(random: &mut Random, count: usize, brokers: i32, factor: usize) -> 
 fn only_replicas_on_removed_brokers_move() {
     let mut left = brokers(&[None; 4]);
     left.remove(&3);
-    assert_eq!(spread_out(&[&[3, 1], &[1, 3], &[1, 2], &[3, 2]], &left, PlacementGoal::default()), [[4, 1], [1, 4], [1, 2], [2, 4]]);
+    assert_eq!(plan_replicas(&[&[3, 1], &[1, 3], &[1, 2], &[3, 2]], &left, PlacementGoal::default()), [[4, 1], [1, 4], [1, 2], [2, 4]]);
 }
 
 #[test]
 fn the_replication_factor_grows_into_other_racks_and_shrinks_from_the_end() {
     let brokers = brokers(&[Some("a"), Some("a"), Some("b")]);
     let to = |count| PlacementGoal { replication_factor: Some(count), ..PlacementGoal::default() };
-    assert_eq!(spread_out(&[&[1], &[3]], &brokers, to(2)), [[1, 3], [3, 2]]);
-    assert_eq!(spread_out(&[&[1, 3, 2]], &brokers, to(2)), [[1, 3]]);
+    assert_eq!(plan_replicas(&[&[1], &[3]], &brokers, to(2)), [[1, 3], [3, 2]]);
+    assert_eq!(plan_replicas(&[&[1, 3, 2]], &brokers, to(2)), [[1, 3]]);
     let error = plan(&partitions(&[&[1]]), &Sizes::new(), &brokers, to(4)).unwrap_err();
     assert_eq!((error.partition, error.count, error.usable), (0, 4, 3));
 }
 
 #[test]
 fn new_brokers_get_their_share() {
-    let new = spread_out(&[&[1], &[1], &[1], &[2], &[2], &[2]], &brokers(&[None; 3]), EVEN);
+    let new = plan_replicas(&[&[1], &[1], &[1], &[2], &[2], &[2]], &brokers(&[None; 3]), EVEN);
     for broker in 1..=3 {
         assert_eq!(new.iter().filter(|replicas| replicas[0] == broker).count(), 2, "{new:?}");
     }
@@ -109,7 +109,7 @@ fn random_plans_keep_placement_invariants() {
         let (factor, number) = (1 + random.below(count.min(4) as u64) as usize, random.below(30) as usize);
         // One broker is to be emptied in half of the cases.
         let leaving = random.below(2) as i32;
-        let (old, sizes) = scattered(&mut random, number, count + leaving, factor);
+        let (old, sizes) = random_assignment(&mut random, number, count + leaving, factor);
         let wish = PlacementGoal { replication_factor: None, is_even: random.one_in(2) };
         let is_free = |broker: &&Broker| broker.state == State::Open && broker.room.is_none();
         let Ok(new) = plan(&old, &sizes, &brokers, wish) else {
@@ -127,7 +127,7 @@ fn random_plans_keep_placement_invariants() {
             assert!(replicas[0] == old[name][0] || brokers[&replicas[0]].state.obstacle().is_none(), "seed {seed}: the leader of {name}");
         }
         for (id, broker) in &brokers {
-            let copied = copied_to(&old, &new, &sizes, *id);
+            let copied = sizes_copied_to(&old, &new, &sizes, *id);
             assert!(broker.state == State::Open || copied.is_empty(), "seed {seed}: broker {id} is {:?}", broker.state);
             assert!(copied.iter().sum::<u64>() <= broker.room.unwrap_or(u64::MAX), "seed {seed}: broker {id} lacks room");
         }
@@ -141,12 +141,12 @@ fn a_new_broker_gets_its_share_of_bytes_and_leaders_and_nothing_else_moves() {
         let mut random = Random::new(seed);
         let count = 4 + random.below(4) as i32;
         let factor = 2 + random.below(2) as usize;
-        let (old, sizes) = scattered(&mut random, 400, count - 1, factor);
+        let (old, sizes) = random_assignment(&mut random, 400, count - 1, factor);
         let mut brokers = brokers(&vec![None; count as usize]);
         brokers.values_mut().rev().skip(1).for_each(|broker| broker.state = State::Settled);
         let new = plan(&old, &sizes, &brokers, EVEN).unwrap();
         let share = sizes.values().sum::<u64>() * factor as u64 / count as u64;
-        let copied: u64 = (1..=count).flat_map(|id| copied_to(&old, &new, &sizes, id)).sum();
+        let copied: u64 = (1..=count).flat_map(|id| sizes_copied_to(&old, &new, &sizes, id)).sum();
         assert!(copied.abs_diff(share) <= share / 10, "seed {seed}: {copied} bytes for a share of {share}");
         for id in 1..=count {
             let leaders = new.values().filter(|replicas| replicas[0] == id).count();
@@ -159,9 +159,9 @@ fn a_new_broker_gets_its_share_of_bytes_and_leaders_and_nothing_else_moves() {
 #[test]
 fn drain_copies_only_the_drained_bytes_and_stays_balanced() {
     for seed in 0..40 {
-        let (old, sizes) = scattered(&mut Random::new(seed), 400, 5, 2);
+        let (old, sizes) = random_assignment(&mut Random::new(seed), 400, 5, 2);
         let new = plan(&old, &sizes, &brokers(&[None; 4]), PlacementGoal::default()).unwrap();
-        let copied: u64 = (1..=4).flat_map(|id| copied_to(&old, &new, &sizes, id)).sum();
+        let copied: u64 = (1..=4).flat_map(|id| sizes_copied_to(&old, &new, &sizes, id)).sum();
         assert_eq!(copied, bytes_on(&old, &sizes, 5), "seed {seed}");
         let share = sizes.values().sum::<u64>() * 2 / 4;
         assert!((1..=4).all(|id| bytes_on(&new, &sizes, id).abs_diff(share) <= share / 10), "seed {seed}");
@@ -174,11 +174,11 @@ fn planning_cost_is_linear_in_partitions() {
     let brokers = brokers(&["a", "b", "c", "a", "b", "c", "a"].map(Some));
     let looks = |count: usize| {
         let mut random = Random::new(1);
-        let (mut old, sizes) = scattered(&mut random, count, 3, 3);
+        let (mut old, sizes) = random_assignment(&mut random, count, 3, 3);
         old.values_mut().flatten().for_each(|id| *id += 3 * random.below(2) as i32);
-        LOOKS.set(0);
+        PARTITION_VISITS.set(0);
         plan(&old, &sizes, &brokers, EVEN).unwrap();
-        LOOKS.get() / count as u64
+        PARTITION_VISITS.get() / count as u64
     };
     let count = std::env::var("OTTLA_PARTITIONS").map_or(20_000, |text| text.parse().unwrap());
     let (few, many) = (looks(1_000), looks(count));

@@ -4,43 +4,43 @@
 use std::time::Duration;
 
 use super::MIB;
-use super::world::{Disk, MINUTE, SECOND, World, given_up, problems};
+use super::world::{Disk, MINUTE, SECOND, World, abandoned_move_causes, problems};
 use crate::ProblemKind::{Paused, Unfixed};
-use crate::{Balancer, Cause, Event, Measure, Move, Partition, Reason, Round, Timers};
+use crate::{Balancer, Cause, Event, LoadMetric, Move, Partition, Reason, RoundOutput, ActionDelays};
 
-fn continuous() -> Balancer {
-    Balancer::continuous(Timers::default(), false)
+fn continuous_balancer() -> Balancer {
+    Balancer::continuous(ActionDelays::default(), false)
 }
 
 /// Returns four brokers that are even, and each have two of four partitions.
-pub(super) fn ring() -> World {
-    (1..=4).fold(World::of("----"), |world, id| world.with("t", 1, &[id, id % 4 + 1], 100))
+pub(super) fn balanced_cluster() -> World {
+    (1..=4).fold(World::from_racks("----"), |world, id| world.with("t", 1, &[id, id % 4 + 1], 100))
 }
 
 /// Returns a cluster whose third broker is empty.
-pub(super) fn lopsided() -> World {
-    World::of("---").with("t", 15, &[1, 2], 100).with("t", 15, &[2, 1], 100)
+pub(super) fn skewed_cluster() -> World {
+    World::from_racks("---").with("t", 15, &[1, 2], 100).with("t", 15, &[2, 1], 100)
 }
 
-fn once(world: &World) -> Balancer {
-    Balancer::once(world.now, &world.view(), false, false).0
+fn one_off_balancer(world: &World) -> Balancer {
+    Balancer::with_one_off_plan(world.now, &world.view(), false, false).0
 }
 
-fn hindered(round: &Round) -> Vec<Cause> {
+fn blocking_causes(round: &RoundOutput) -> Vec<Cause> {
     round.events.iter().filter_map(|event| if let Event::Hindered(it) = event { Some(it.cause) } else { None }).collect()
 }
 
 /// Runs a round now and one after a time, and returns the second.
-pub(super) fn after(world: &mut World, balancer: &mut Balancer, time: Duration) -> Round {
+pub(super) fn run_round_after(world: &mut World, balancer: &mut Balancer, time: Duration) -> RoundOutput {
     assert_eq!(world.round(balancer, SECOND).begin, []);
     world.round(balancer, time)
 }
 
 #[test]
 fn dead_brokers_replicas_are_replaced_only_after_the_delay() {
-    let (mut world, mut balancer) = (ring(), continuous());
+    let (mut world, mut balancer) = (balanced_cluster(), continuous_balancer());
     world.stop(4);
-    assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::Waiting, Cause::Down(4)]);
+    assert_eq!(blocking_causes(&world.round(&mut balancer, SECOND)), [Cause::Waiting, Cause::Down(4)]);
     assert_eq!(balancer.next_timer(world.now), Some(world.now + 15 * MINUTE));
     let round = world.round(&mut balancer, 15 * MINUTE - SECOND);
     assert!(round.begin.is_empty() && round.events.is_empty(), "it is said once: {round:?}");
@@ -53,53 +53,53 @@ fn dead_brokers_replicas_are_replaced_only_after_the_delay() {
 
 #[test]
 fn repair_timer_resets_on_flapping_restart_or_lost_connection() {
-    let (mut world, mut balancer) = (ring(), continuous());
+    let (mut world, mut balancer) = (balanced_cluster(), continuous_balancer());
     let interruptions: [fn(&mut World, &mut Balancer); 3] = [
         |world, balancer| {
             world.start(4);
             world.round(balancer, SECOND);
             world.stop(4);
         },
-        |_, balancer| *balancer = continuous(),
+        |_, balancer| *balancer = continuous_balancer(),
         |_, balancer| balancer.reset_timers(),
     ];
     world.stop(4);
     for interrupt in interruptions {
-        assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
+        assert_eq!(run_round_after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
         interrupt(&mut world, &mut balancer);
     }
-    assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
+    assert_eq!(run_round_after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
     assert_eq!(world.round(&mut balancer, MINUTE).begin.len(), 2);
 }
 
 #[test]
 fn a_broker_that_is_stopped_to_repair_its_disk_gets_a_timer_of_its_own() {
-    let (mut world, mut balancer) = (World::of("---").with("t", 1, &[1, 2, 3], 100).with("u", 1, &[1, 2], 100), continuous());
+    let (mut world, mut balancer) = (World::from_racks("---").with("t", 1, &[1, 2, 3], 100).with("u", 1, &[1, 2], 100), continuous_balancer());
     world.machine(1).disks.push(Disk { total: MIB, is_offline: true, ..Disk::default() });
     world.logs[0].disks.insert(1, 1);
     world.settle();
-    assert_eq!(after(&mut world, &mut balancer, 20 * MINUTE).begin, []);
+    assert_eq!(run_round_after(&mut world, &mut balancer, 20 * MINUTE).begin, []);
     world.stop(1);
-    assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
+    assert_eq!(run_round_after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
 }
 
 #[test]
 fn healing_is_cancelled_if_the_broker_returns() {
-    let mut world = ring();
+    let mut world = balanced_cluster();
     world.stop(4);
-    let mut balancer = once(&world);
+    let mut balancer = one_off_balancer(&world);
     world.round(&mut balancer, SECOND);
     world.start(4);
     assert_eq!(world.round(&mut balancer, SECOND).cancel.len(), 2);
-    assert_eq!(given_up(&world.round(&mut balancer, SECOND)), [Cause::Returned(4); 2]);
+    assert_eq!(abandoned_move_causes(&world.round(&mut balancer, SECOND)), [Cause::Returned(4); 2]);
     assert_eq!(world.mib(), [200; 4]);
 }
 
 #[test]
 fn a_move_is_not_cancelled_if_only_its_new_replica_is_in_sync() {
-    let mut world = World::of("------").with("t", 1, &[1, 2], 100);
+    let mut world = World::from_racks("------").with("t", 1, &[1, 2], 100);
     world.stop(2);
-    let mut balancer = once(&world);
+    let mut balancer = one_off_balancer(&world);
     let target = world.round(&mut balancer, SECOND).begin[0].copies[0].broker;
     world.start(2);
     (world.logs[0].state.isr, world.logs[0].state.leader) = (vec![target], Some(target));
@@ -108,26 +108,26 @@ fn a_move_is_not_cancelled_if_only_its_new_replica_is_in_sync() {
 
 #[test]
 fn with_over_a_third_of_the_brokers_down_it_only_reports() {
-    let (mut world, mut balancer) = (ring(), continuous());
+    let (mut world, mut balancer) = (balanced_cluster(), continuous_balancer());
     world.stop(2);
     world.stop(4);
     assert_eq!(world.plan().moves, []);
     assert!(problems(&world.plan()).contains(&(Unfixed(Reason::BrokerDown(2)), Cause::TooManyDown)));
-    assert_eq!(after(&mut world, &mut balancer, 60 * MINUTE).begin, []);
+    assert_eq!(run_round_after(&mut world, &mut balancer, 60 * MINUTE).begin, []);
     world.start(2);
-    assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, [], "the other may be about to return too");
+    assert_eq!(run_round_after(&mut world, &mut balancer, 14 * MINUTE).begin, [], "the other may be about to return too");
     assert_ne!(world.round(&mut balancer, MINUTE).begin, []);
 }
 
 #[test]
 fn balancing_starts_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
-    let (mut world, mut balancer) = (lopsided(), continuous());
-    assert_eq!(after(&mut world, &mut balancer, 9 * MINUTE).begin, []);
+    let (mut world, mut balancer) = (skewed_cluster(), continuous_balancer());
+    assert_eq!(run_round_after(&mut world, &mut balancer, 9 * MINUTE).begin, []);
     world.stop(1);
-    assert_eq!(after(&mut world, &mut balancer, 5 * MINUTE).begin, []);
-    assert_eq!(problems(&Balancer::once(world.now, &world.view(), true, false).1), [(Paused, Cause::Down(1))]);
+    assert_eq!(run_round_after(&mut world, &mut balancer, 5 * MINUTE).begin, []);
+    assert_eq!(problems(&Balancer::with_one_off_plan(world.now, &world.view(), true, false).1), [(Paused, Cause::Down(1))]);
     world.start(1);
-    assert_eq!(after(&mut world, &mut balancer, 9 * MINUTE).begin, []);
+    assert_eq!(run_round_after(&mut world, &mut balancer, 9 * MINUTE).begin, []);
     assert_ne!(world.round(&mut balancer, MINUTE).begin, []);
     world.finish(&mut balancer);
     assert!(world.mib().iter().all(|mib| mib.abs_diff(2000) <= 100), "{:?}", world.mib());
@@ -135,31 +135,31 @@ fn balancing_starts_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
 
 #[test]
 fn skew_below_20_percent_is_fixed_only_by_manual_or_resumed_runs() {
-    let skewed = |count| World::of("--").with("t", count, &[1], 10).with("u", 200 - count, &[2], 10);
-    assert_eq!(after(&mut skewed(115), &mut continuous(), 60 * MINUTE).begin, []);
+    let skewed = |count| World::from_racks("--").with("t", count, &[1], 10).with("u", 200 - count, &[2], 10);
+    assert_eq!(run_round_after(&mut skewed(115), &mut continuous_balancer(), 60 * MINUTE).begin, []);
     assert_eq!(skewed(115).plan().moves.len(), 10);
     assert_eq!(skewed(108).plan().moves, []);
-    assert_eq!(Balancer::once(SECOND, &skewed(108).view(), false, true).1.moves.len(), 3);
+    assert_eq!(Balancer::with_one_off_plan(SECOND, &skewed(108).view(), false, true).1.moves.len(), 3);
 }
 
 #[test]
 fn converged_balancer_replans_when_load_changes_or_a_blocker_clears() {
-    let (mut world, mut balancer) = (World::of("--").with("t", 100, &[1], 10).with("u", 100, &[2], 10), continuous());
-    assert_eq!(after(&mut world, &mut balancer, 60 * MINUTE).begin, []);
+    let (mut world, mut balancer) = (World::from_racks("--").with("t", 100, &[1], 10).with("u", 100, &[2], 10), continuous_balancer());
+    assert_eq!(run_round_after(&mut world, &mut balancer, 60 * MINUTE).begin, []);
     world.logs[..100].iter_mut().for_each(|it| (it.state.size, it.state.min_isr) = (20 * MIB, 2));
-    assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::MinIsr]);
-    assert!(after(&mut world, &mut balancer, 60 * MINUTE).events.is_empty());
+    assert_eq!(blocking_causes(&world.round(&mut balancer, SECOND)), [Cause::MinIsr]);
+    assert!(run_round_after(&mut world, &mut balancer, 60 * MINUTE).events.is_empty());
     world.logs.iter_mut().for_each(|it| it.state.min_isr = 1);
-    assert_ne!(after(&mut world, &mut balancer, 10 * MINUTE).begin, []);
+    assert_ne!(run_round_after(&mut world, &mut balancer, 10 * MINUTE).begin, []);
 }
 
 #[test]
 fn a_partition_moves_at_most_once_in_six_hours() {
-    let (mut world, mut balancer) = (World::of("--").with("t", 4, &[1], 100), continuous());
-    after(&mut world, &mut balancer, 10 * MINUTE);
+    let (mut world, mut balancer) = (World::from_racks("--").with("t", 4, &[1], 100), continuous_balancer());
+    run_round_after(&mut world, &mut balancer, 10 * MINUTE);
     world.finish(&mut balancer);
     world.logs.iter_mut().filter(|it| it.state.replicas == [2]).for_each(|it| it.state.size *= 10);
-    assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::Cooldown]);
+    assert_eq!(blocking_causes(&world.round(&mut balancer, SECOND)), [Cause::Cooldown]);
     assert_eq!(world.round(&mut balancer, 300 * MINUTE).begin, []);
     world.round(&mut balancer, 60 * MINUTE);
     assert_ne!(world.round(&mut balancer, 10 * MINUTE).begin, []);
@@ -167,18 +167,18 @@ fn a_partition_moves_at_most_once_in_six_hours() {
 
 #[test]
 fn broker_has_at_most_five_concurrent_moves() {
-    let mut world = lopsided();
-    let mut balancer = once(&world);
-    let copies = |round: Round| round.begin.iter().filter(|it| !it.copies.is_empty()).count();
+    let mut world = skewed_cluster();
+    let mut balancer = one_off_balancer(&world);
+    let copies = |round: RoundOutput| round.begin.iter().filter(|it| !it.copies.is_empty()).count();
     assert_eq!([copies(world.round(&mut balancer, SECOND)), copies(world.round(&mut balancer, SECOND))], [5, 0]);
 }
 
 #[test]
 fn new_balancer_adopts_running_moves_and_plans_from_their_targets() {
-    let mut world = lopsided();
-    let (mut first, whole) = Balancer::once(world.now, &world.view(), false, false);
+    let mut world = skewed_cluster();
+    let (mut first, whole) = Balancer::with_one_off_plan(world.now, &world.view(), false, false);
     world.round(&mut first, SECOND);
-    let (mut second, rest) = Balancer::once(world.now, &world.view(), false, true);
+    let (mut second, rest) = Balancer::with_one_off_plan(world.now, &world.view(), false, true);
     assert_eq!(rest.moves.iter().filter(|it| it.reason == Reason::Resumed).count(), 5);
     let bytes = |moves: &[Move]| moves.iter().map(Move::bytes).sum::<u64>();
     assert_eq!(bytes(&rest.moves), bytes(&whole.moves));
@@ -188,18 +188,18 @@ fn new_balancer_adopts_running_moves_and_plans_from_their_targets() {
 
 #[test]
 fn replanning_counts_moves_already_leaving_a_full_volume() {
-    let mut world = World::of("--").with("t", 10, &[1], 100).with("u", 6, &[2], 100);
+    let mut world = World::from_racks("--").with("t", 10, &[1], 100).with("u", 6, &[2], 100);
     world.machine(1).disks[0].total = 1100 * MIB;
-    let mut first = once(&world);
+    let mut first = one_off_balancer(&world);
     assert_eq!(world.round(&mut first, SECOND).begin.len(), 2);
     assert!(world.plan().moves.iter().all(|it| it.reason == Reason::Resumed));
 }
 
 #[test]
 fn delayed_file_deletion_does_not_cause_extra_moves() {
-    let mut world = World::of("--").with("t", 90, &[1], 10).with("u", 60, &[2], 10);
+    let mut world = World::from_racks("--").with("t", 90, &[1], 10).with("u", 60, &[2], 10);
     world.machine(1).disks[0].total = 1000 * MIB;
-    let mut balancer = continuous();
+    let mut balancer = continuous_balancer();
     for _ in 0..12 {
         world.round(&mut balancer, 5 * SECOND);
         world.copy();
@@ -215,13 +215,13 @@ fn delayed_file_deletion_does_not_cause_extra_moves() {
 
 #[test]
 fn manual_reassignments_are_kept_and_pause_all_but_repairs() {
-    let mut world = lopsided().with("u", 1, &[1, 2], 100);
+    let mut world = skewed_cluster().with("u", 1, &[1, 2], 100);
     world.machines.insert(4, world.machines[&3].clone());
     world.reassign(30, &[1, 4]);
     assert_eq!((world.plan().moves, problems(&world.plan())), (vec![], vec![(Paused, Cause::OthersMove)]));
     world.stop(4);
-    let mut balancer = continuous();
-    let round = after(&mut world, &mut balancer, 60 * MINUTE);
+    let mut balancer = continuous_balancer();
+    let round = run_round_after(&mut world, &mut balancer, 60 * MINUTE);
     assert!(round.has_other_moves && round.cancel.is_empty() && round.begin.is_empty(), "{round:?}");
     world.stop(2);
     assert_eq!(world.plan().moves.len(), 30);
@@ -230,24 +230,24 @@ fn manual_reassignments_are_kept_and_pause_all_but_repairs() {
 #[test]
 fn manually_changed_or_cancelled_move_ends_the_plan() {
     for is_cancelled in [false, true] {
-        let mut world = lopsided();
-        let mut balancer = once(&world);
+        let mut world = skewed_cluster();
+        let mut balancer = one_off_balancer(&world);
         let one = world.round(&mut balancer, SECOND).begin.into_iter().find(|it| !it.copies.is_empty()).expect("a copy");
         if is_cancelled {
             world.cancel(&one.name);
-            assert_eq!(given_up(&world.round(&mut balancer, SECOND)), [], "the metadata may be old");
+            assert_eq!(abandoned_move_causes(&world.round(&mut balancer, SECOND)), [], "the metadata may be old");
         } else {
             world.reassign(one.name.partition as usize, &[one.to[1], one.to[0]]);
         }
-        assert_eq!(given_up(&world.round(&mut balancer, MINUTE))[..2], [Cause::Changed, Cause::Stopped]);
+        assert_eq!(abandoned_move_causes(&world.round(&mut balancer, MINUTE))[..2], [Cause::Changed, Cause::Stopped]);
         assert_eq!(balancer.waiting(), []);
     }
 }
 
 #[test]
 fn no_move_begins_while_another_seems_cancelled() {
-    let mut world = lopsided();
-    let mut balancer = once(&world);
+    let mut world = skewed_cluster();
+    let mut balancer = one_off_balancer(&world);
     let one = world.round(&mut balancer, SECOND).begin.into_iter().find(|it| !it.copies.is_empty()).expect("a copy");
     world.round(&mut balancer, SECOND);
     world.cancel(&one.name);
@@ -258,19 +258,19 @@ fn no_move_begins_while_another_seems_cancelled() {
 
 #[test]
 fn a_move_to_a_broker_that_dies_is_cancelled_and_planned_again() {
-    let (mut world, mut balancer) = (World::of("-----").with("t", 1, &[1, 2], 100), continuous());
+    let (mut world, mut balancer) = (World::from_racks("-----").with("t", 1, &[1, 2], 100), continuous_balancer());
     world.stop(2);
-    let first = after(&mut world, &mut balancer, 15 * MINUTE).begin[0].copies[0].broker;
+    let first = run_round_after(&mut world, &mut balancer, 15 * MINUTE).begin[0].copies[0].broker;
     world.stop(first);
     assert_eq!(world.round(&mut balancer, SECOND).cancel.len(), 1);
     let round = world.round(&mut balancer, SECOND);
-    assert!(given_up(&round) == [Cause::Down(first)] && round.begin[0].copies[0].broker != first, "{round:?}");
+    assert!(abandoned_move_causes(&round) == [Cause::Down(first)] && round.begin[0].copies[0].broker != first, "{round:?}");
 }
 
 #[test]
 fn a_target_that_fills_gets_no_more_and_its_moves_are_cancelled() {
-    let mut world = lopsided();
-    let mut balancer = once(&world);
+    let mut world = skewed_cluster();
+    let mut balancer = one_off_balancer(&world);
     world.round(&mut balancer, SECOND);
     world.machine(3).disks[0].other = 16_200 * MIB;
     assert_eq!(world.round(&mut balancer, SECOND).cancel.len(), 5);
@@ -281,18 +281,18 @@ fn a_target_that_fills_gets_no_more_and_its_moves_are_cancelled() {
 
 #[test]
 fn a_topic_may_be_deleted_while_it_moves() {
-    let mut world = lopsided();
-    let mut balancer = once(&world);
+    let mut world = skewed_cluster();
+    let mut balancer = one_off_balancer(&world);
     world.round(&mut balancer, SECOND);
     world.logs.clear();
-    assert!(given_up(&world.round(&mut balancer, SECOND)).iter().all(|cause| *cause == Cause::Deleted) && balancer.is_idle());
+    assert!(abandoned_move_causes(&world.round(&mut balancer, SECOND)).iter().all(|cause| *cause == Cause::Deleted) && balancer.is_idle());
 }
 
 #[test]
 fn stalled_move_is_reported_once_with_the_required_rate() {
-    let mut world = World::of("--").with("t", 4, &[1], 100);
+    let mut world = World::from_racks("--").with("t", 4, &[1], 100);
     world.logs.iter_mut().for_each(|it| it.state.rate = 3 * MIB);
-    let mut balancer = once(&world);
+    let mut balancer = one_off_balancer(&world);
     let mut stalled = |copied, time| {
         world.logs.iter_mut().for_each(|it| it.copied = copied);
         let events = world.round(&mut balancer, time).events;
@@ -311,18 +311,18 @@ fn a_partition_stays_if_its_move_would_refuse_writes_or_could_not_be_throttled()
         (|it| it.isr.truncate(1), Cause::OutOfSync),
     ];
     for (change, cause) in changes {
-        let mut world = lopsided();
-        let mut earlier = once(&world);
+        let mut world = skewed_cluster();
+        let mut earlier = one_off_balancer(&world);
         world.logs.iter_mut().for_each(|it| change(&mut it.state));
-        assert_eq!((world.plan().moves, problems(&world.plan())), (vec![], vec![(Unfixed(Reason::Skew(Measure::Bytes)), cause)]));
+        assert_eq!((world.plan().moves, problems(&world.plan())), (vec![], vec![(Unfixed(Reason::Skew(LoadMetric::Bytes)), cause)]));
         assert!(world.round(&mut earlier, SECOND).begin.iter().all(|it| it.copies.is_empty()), "{cause}");
     }
 }
 
 #[test]
-fn nothing_is_planned_on_metadata_from_before_the_end_of_a_move() {
-    let mut world = World::of("----").with("t", 1, &[1, 2], 100);
-    let mut balancer = Balancer::continuous(Timers { heal_after: Duration::ZERO, ..Timers::default() }, false);
+fn planning_waits_for_fresh_metadata_after_a_move() {
+    let mut world = World::from_racks("----").with("t", 1, &[1, 2], 100);
+    let mut balancer = Balancer::continuous(ActionDelays { heal_after: Duration::ZERO, ..ActionDelays::default() }, false);
     world.stop(2);
     world.finish(&mut balancer);
     world.logs[0].state.replicas.push(2);
@@ -332,29 +332,29 @@ fn nothing_is_planned_on_metadata_from_before_the_end_of_a_move() {
 
 #[test]
 fn a_refused_move_is_tried_again_after_a_pause() {
-    let (mut world, mut balancer) = (World::of("---").with("t", 1, &[1, 2], 100), continuous());
+    let (mut world, mut balancer) = (World::from_racks("---").with("t", 1, &[1, 2], 100), continuous_balancer());
     world.stop(2);
-    let name = after(&mut world, &mut balancer, 15 * MINUTE).begin.remove(0).name;
+    let name = run_round_after(&mut world, &mut balancer, 15 * MINUTE).begin.remove(0).name;
     world.cancel(&name);
     balancer.refused(world.now, &name);
-    assert_eq!(after(&mut world, &mut balancer, MINUTE).begin.len(), 1);
+    assert_eq!(run_round_after(&mut world, &mut balancer, MINUTE).begin.len(), 1);
 }
 
 #[test]
-fn a_lost_replica_goes_elsewhere_after_a_refusal() {
-    let (mut world, mut balancer) = (World::of("----").with("t", 1, &[1, 2], 100), continuous());
+fn rejected_repair_picks_another_destination() {
+    let (mut world, mut balancer) = (World::from_racks("----").with("t", 1, &[1, 2], 100), continuous_balancer());
     world.stop(2);
-    let first = after(&mut world, &mut balancer, 15 * MINUTE).begin.remove(0);
+    let first = run_round_after(&mut world, &mut balancer, 15 * MINUTE).begin.remove(0);
     world.cancel(&first.name);
     balancer.refused(world.now, &first.name);
-    assert_ne!(after(&mut world, &mut balancer, MINUTE).begin[0].to, first.to);
+    assert_ne!(run_round_after(&mut world, &mut balancer, MINUTE).begin[0].to, first.to);
 }
 
 #[test]
 fn move_to_a_directory_that_fills_up_is_cancelled() {
-    let mut world = World::of("-").with("a", 2, &[1], 7000);
+    let mut world = World::from_racks("-").with("a", 2, &[1], 7000);
     world.machine(1).disks.push(Disk { total: 16_000 * MIB, ..Disk::default() });
-    let mut balancer = continuous();
+    let mut balancer = continuous_balancer();
     let begun = world.round(&mut balancer, SECOND).begin;
     assert_eq!(begun.iter().map(Move::destinations).collect::<Vec<_>>(), ["1:1"]);
     assert_eq!(world.round(&mut balancer, SECOND).take_back, []);
@@ -362,5 +362,5 @@ fn move_to_a_directory_that_fills_up_is_cancelled() {
     world.machine(1).disks[1].other = 15_900 * MIB;
     assert_eq!(world.round(&mut balancer, SECOND).take_back, [(begun[0].name.clone(), 1, "0".to_owned())]);
     let round = world.round(&mut balancer, SECOND);
-    assert_eq!((given_up(&round), round.begin), (vec![Cause::Full(1)], Vec::new()));
+    assert_eq!((abandoned_move_causes(&round), round.begin), (vec![Cause::Full(1)], Vec::new()));
 }

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use super::world::{Disk, MINUTE, SECOND, World};
-use super::{LOOKS, MIB, Random};
-use crate::{Balancer, Measure, Move, Reason, Timers, ProblemKind};
+use super::{PARTITION_VISITS, MIB, Random};
+use crate::{Balancer, LoadMetric, Move, Reason, ActionDelays, ProblemKind};
 
-fn number(name: &str, default: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
 /// Runs a check for each seed, and fails with the seeds for which it returns an error.
-fn for_seeds(count: u64, check: impl Fn(&mut Random) -> Result<(), String>) {
-    let first = number("OTTLA_SEED", 0);
-    let seeds = first..first + number("OTTLA_HISTORIES", count);
+fn check_each_seed(count: u64, check: impl Fn(&mut Random) -> Result<(), String>) {
+    let first = env_number("OTTLA_SEED", 0);
+    let seeds = first..first + env_number("OTTLA_HISTORIES", count);
     let failed: Vec<String> =
         seeds.filter_map(|seed| Some(format!("OTTLA_SEED={seed}: {}", check(&mut Random::new(seed)).err()?))).collect();
     assert!(failed.is_empty(), "{} failed:\n{}", failed.len(), failed[..failed.len().min(12)].join("\n"));
@@ -28,7 +28,7 @@ fn check(holds: bool, failure: impl FnOnce() -> String) -> Result<(), String> {
 fn random_world(random: &mut Random) -> World {
     let (count, racks) = (2 + random.below(6), random.below(4));
     let rack = |at: u64| if racks == 0 { '-' } else { char::from(b'a' + (at % racks) as u8) };
-    let mut world = World::of(&(0..count).map(rack).collect::<String>());
+    let mut world = World::from_racks(&(0..count).map(rack).collect::<String>());
     for topic in ["a", "b", "c", "d", "e"].into_iter().take(1 + random.below(5) as usize) {
         let mut ids: Vec<i32> = (1..=(count - random.below(count.min(3))) as i32).collect();
         let (factor, mib) = (ids.len().min(1 + random.below(3) as usize), [0, 10, 100, 400][random.below(4) as usize]);
@@ -63,10 +63,10 @@ fn racks(world: &World, replicas: &[i32]) -> usize {
 
 #[test]
 fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
-    for_seeds(200, |random| {
+    check_each_seed(200, |random| {
         let mut world = random_world(random);
         let before = world.clone();
-        let (mut balancer, plan) = Balancer::once(world.now, &world.view(), false, false);
+        let (mut balancer, plan) = Balancer::with_one_off_plan(world.now, &world.view(), false, false);
         let given_up = world.finish(&mut balancer);
         check(given_up.is_empty(), || format!("gave up: {given_up:?}"))?;
         let names = |reason| plan.problems.iter().any(|it| it.trouble == ProblemKind::Unfixed(reason));
@@ -87,8 +87,8 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
 
 #[test]
 fn balancer_converges_under_fluctuating_load() {
-    for_seeds(200, |random| {
-        let (mut world, mut balancer) = (random_world(random), Balancer::continuous(Timers::default(), false));
+    check_each_seed(200, |random| {
+        let (mut world, mut balancer) = (random_world(random), Balancer::continuous(ActionDelays::default(), false));
         // A down broker pauses balancing until its repair timer expires.
         world.round(&mut balancer, SECOND);
         // Converged means no move for seven hours, which exceeds every timer.
@@ -121,7 +121,7 @@ fn balancer_converges_under_fluctuating_load() {
 /// Returns brokers in three racks, with partitions of 20 to 100 MiB. The last `empty` have none, and
 /// the first of each rack has more than its share.
 fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -> World {
-    let mut world = World::of(&"abc".chars().cycle().take(brokers as usize).collect::<String>());
+    let mut world = World::from_racks(&"abc".chars().cycle().take(brokers as usize).collect::<String>());
     world.machines.values_mut().for_each(|it| it.disks[0].total = 1 << 44);
     for topic in (0..partitions.div_ceil(50)).map(|number| format!("{number:06}")) {
         for _ in 0..50 {
@@ -136,7 +136,7 @@ fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -
 
 #[test]
 fn plan_balances_within_5_percent_with_near_minimal_copying() {
-    for_seeds(20, |random| {
+    check_each_seed(20, |random| {
         let (brokers, empty) = (6 + 3 * random.below(3), random.below(4));
         let mut world = large_world(random, brokers, empty, 600);
         let (loads, plan) = (world.mib(), world.plan());
@@ -160,7 +160,7 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
 /// With `OTTLA_PARTITIONS` and `--nocapture` it shows what a plan costs on 100 brokers.
 #[test]
 #[allow(clippy::print_stderr)]
-fn the_cost_of_a_partition_does_not_grow_with_their_number() {
+fn planning_cost_is_linear_in_partitions() {
     let looks = |count: u64| {
         let mut random = Random::new(1);
         let mut world = large_world(&mut random, 100, 10, count);
@@ -168,14 +168,14 @@ fn the_cost_of_a_partition_does_not_grow_with_their_number() {
         world.stop(50);
         let cluster = world.view();
         drop(world);
-        LOOKS.set(0);
+        PARTITION_VISITS.set(0);
         let began = Instant::now();
-        let (_, plan) = Balancer::once(SECOND, &cluster, false, false);
-        eprintln!("{count} partitions: {} moves in {:?}, {} looks", plan.moves.len(), began.elapsed(), LOOKS.get());
-        assert!(plan.skewed(Measure::Bytes).1.len() >= 10);
-        LOOKS.get() / count
+        let (_, plan) = Balancer::with_one_off_plan(SECOND, &cluster, false, false);
+        eprintln!("{count} partitions: {} moves in {:?}, {} looks", plan.moves.len(), began.elapsed(), PARTITION_VISITS.get());
+        assert!(plan.skewed(LoadMetric::Bytes).1.len() >= 10);
+        PARTITION_VISITS.get() / count
     };
-    let count = number("OTTLA_PARTITIONS", 12_000);
+    let count = env_number("OTTLA_PARTITIONS", 12_000);
     let (few, many) = (looks(3_000), looks(count));
     assert!(many <= 2 * few, "{few} looks at each of 3,000 partitions, {many} at each of {count}");
 }

@@ -11,12 +11,12 @@ use std::cell::Cell;
 pub(crate) const MIB: u64 = 1 << 20;
 
 thread_local! {
-    pub(crate) static LOOKS: Cell<u64> = const { Cell::new(0) };
+    pub(crate) static PARTITION_VISITS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Counts one partition visit by the planner, to measure its cost.
 pub(crate) fn count_visit() {
-    LOOKS.set(LOOKS.get() + 1);
+    PARTITION_VISITS.set(PARTITION_VISITS.get() + 1);
 }
 
 /// SplitMix64. Using the generator in `wire` would add that crate to the tests' build time.

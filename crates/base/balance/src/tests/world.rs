@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::MIB;
-use crate::{Balancer, Broker, Cause, Cluster, Directory, Event, Move, Name, Partition, Plan, Round, StoredReplica, ProblemKind};
+use crate::{Balancer, Broker, Cause, Cluster, Directory, Event, Move, PartitionName, Partition, Plan, RoundOutput, StoredReplica, ProblemKind};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ pub(super) struct Log {
     pub(super) state: Partition,
     /// The disk of each replica, also of those that are being added.
     pub(super) disks: BTreeMap<i32, usize>,
-    pub(super) futures: BTreeMap<i32, usize>,
+    pub(super) future_replicas: BTreeMap<i32, usize>,
     /// The bytes that each copy has so far.
     pub(super) copied: u64,
 }
@@ -46,7 +46,7 @@ pub(super) struct World {
 
 impl World {
     /// Returns brokers from 1 on, each with a disk of 16 GiB. Each letter is a rack, and `-` is none.
-    pub(super) fn of(racks: &str) -> World {
+    pub(super) fn from_racks(racks: &str) -> World {
         let machine = |rack: char| Machine {
             rack: (rack != '-').then(|| rack.to_string()),
             disks: vec![Disk { total: 16_384 * MIB, ..Disk::default() }],
@@ -59,7 +59,7 @@ impl World {
     pub(super) fn with(mut self, topic: &str, count: usize, replicas: &[i32], mib: u64) -> World {
         for _ in 0..count {
             let last = self.logs.last().map(|it| &it.state.name).filter(|it| *it.topic == *topic);
-            let name = last.map_or(Name { topic: topic.into(), partition: 0 }, |it| Name { partition: it.partition + 1, ..it.clone() });
+            let name = last.map_or(PartitionName { topic: topic.into(), partition: 0 }, |it| PartitionName { partition: it.partition + 1, ..it.clone() });
             let (replicas, isr, leader) = (replicas.to_vec(), replicas.to_vec(), replicas.first().copied());
             let disks = replicas.iter().map(|id| (*id, 0)).collect();
             let state = Partition { name, replicas, isr, leader, min_isr: 1, size: mib * MIB, ..Partition::default() };
@@ -96,7 +96,7 @@ impl World {
         let mut stored = BTreeMap::<_, Vec<StoredReplica>>::new();
         for (partition, log) in self.logs.iter().enumerate() {
             for (id, disk, is_future) in
-                log.disks.iter().map(|it| (it.0, it.1, false)).chain(log.futures.iter().map(|it| (it.0, it.1, true)))
+                log.disks.iter().map(|it| (it.0, it.1, false)).chain(log.future_replicas.iter().map(|it| (it.0, it.1, true)))
             {
                 let size = if is_future || !log.state.replicas.contains(id) { log.copied } else { log.state.size };
                 stored.entry((*id, *disk)).or_default().push(StoredReplica { partition, size, is_future });
@@ -129,7 +129,7 @@ impl World {
         cluster
     }
 
-    fn log(&mut self, name: &Name) -> &mut Log {
+    fn log(&mut self, name: &PartitionName) -> &mut Log {
         let at = self.logs.binary_search_by(|it| it.state.name.cmp(name)).expect("a partition");
         &mut self.logs[at]
     }
@@ -142,7 +142,7 @@ impl World {
         (log.state.target, log.state.is_marked) = (Some(to.to_vec()), false);
     }
 
-    pub(super) fn cancel(&mut self, name: &Name) {
+    pub(super) fn cancel(&mut self, name: &PartitionName) {
         let log = self.log(name);
         log.state.target.take().expect("a reassignment under way");
         log.disks.retain(|id, _| log.state.replicas.contains(id));
@@ -153,27 +153,27 @@ impl World {
         let machines = self.machines.clone();
         let log = self.log(&one.name);
         let state = &mut log.state;
-        assert!(state.leader.is_some() && state.target.is_none() && log.futures.is_empty() && state.replicas == one.from, "{one:?}");
+        assert!(state.leader.is_some() && state.target.is_none() && log.future_replicas.is_empty() && state.replicas == one.from, "{one:?}");
         assert_eq!(one.to.iter().collect::<BTreeSet<_>>().len(), one.from.len(), "the replication factor of {one:?}");
         for copy in &one.copies {
             let disks = &machines[&copy.broker].disks;
             let open = disks.iter().position(|it| !it.is_offline && !it.is_cordoned).expect("an open directory");
             let disk = copy.directory.as_ref().map_or(open, |path| path.parse().expect("a number"));
             assert!(!machines[&copy.broker].is_down && !disks[disk].is_offline && !disks[disk].is_cordoned, "{one:?}");
-            if one.from.contains(&copy.broker) { &mut log.futures } else { &mut log.disks }.insert(copy.broker, disk);
+            if one.from.contains(&copy.broker) { &mut log.future_replicas } else { &mut log.disks }.insert(copy.broker, disk);
         }
         assert!(one.to.iter().all(|id| log.disks.contains_key(id)), "{one:?}");
         if one.to.iter().all(|id| one.from.contains(id)) {
             state.replicas.clone_from(&one.to);
         } else {
-            assert!(one.reason.is_healing() || one.from.len() >= state.min_isr, "{one:?} refuses acks=all");
+            assert!(one.reason.is_replica_repair() || one.from.len() >= state.min_isr, "{one:?} refuses acks=all");
             state.target = Some(one.to.clone());
         }
         (state.is_marked, log.copied) = (true, 0);
     }
 
     /// Lets time pass, and runs one round.
-    pub(super) fn round(&mut self, balancer: &mut Balancer, after: Duration) -> Round {
+    pub(super) fn round(&mut self, balancer: &mut Balancer, after: Duration) -> RoundOutput {
         self.now += after;
         let round = balancer.round(self.now, &self.view());
         for name in &round.cancel {
@@ -183,7 +183,7 @@ impl World {
         for (name, id, path) in &round.take_back {
             let log = self.log(name);
             assert!(log.state.is_marked && log.disks[id].to_string() == *path, "{name} is not in {path}");
-            log.futures.remove(id).expect("a move between directories");
+            log.future_replicas.remove(id).expect("a move between directories");
         }
         round.begin.iter().for_each(|one| self.begin(one));
         for name in &round.elect {
@@ -197,7 +197,7 @@ impl World {
     /// Completes all copies.
     pub(super) fn copy(&mut self) {
         for log in &mut self.logs {
-            log.disks.append(&mut log.futures);
+            log.disks.append(&mut log.future_replicas);
             if let Some(target) = log.state.target.take() {
                 log.disks.retain(|id, _| target.contains(id));
                 log.state.replicas = target;
@@ -212,7 +212,7 @@ impl World {
         let mut causes = Vec::new();
         for _ in 0..200 {
             self.copy();
-            causes.extend(given_up(&self.round(balancer, 5 * SECOND)));
+            causes.extend(abandoned_move_causes(&self.round(balancer, 5 * SECOND)));
             if balancer.is_idle() {
                 return causes;
             }
@@ -221,12 +221,12 @@ impl World {
     }
 
     pub(super) fn plan(&self) -> Plan {
-        Balancer::once(self.now, &self.view(), false, false).1
+        Balancer::with_one_off_plan(self.now, &self.view(), false, false).1
     }
 
     /// Makes a one-off plan and executes it.
     pub(super) fn rebalance(&mut self) -> Plan {
-        let (mut balancer, plan) = Balancer::once(self.now, &self.view(), false, false);
+        let (mut balancer, plan) = Balancer::with_one_off_plan(self.now, &self.view(), false, false);
         assert_eq!(self.finish(&mut balancer), []);
         plan
     }
@@ -246,7 +246,7 @@ impl World {
     }
 }
 
-pub(super) fn given_up(round: &Round) -> Vec<Cause> {
+pub(super) fn abandoned_move_causes(round: &RoundOutput) -> Vec<Cause> {
     round.events.iter().filter_map(|event| if let Event::GivenUp(_, cause) = event { Some(*cause) } else { None }).collect()
 }
 

@@ -1,7 +1,7 @@
 //! The bytes of a ticket cache, in versions 3 and 4. KCM and the keyring use those of version 4.
 
 use crate::binary::Cursor;
-use crate::messages::{Times, TypedData};
+use crate::messages::{TicketTimes, TypedData};
 use crate::principal::Principal;
 
 pub(crate) struct Contents {
@@ -15,45 +15,45 @@ pub(crate) struct CachedTicket {
     pub(crate) client: Principal,
     pub(crate) service: Principal,
     pub(crate) key: TypedData,
-    pub(crate) times: Times,
+    pub(crate) times: TicketTimes,
     pub(crate) flags: u32,
     pub(crate) ticket: Vec<u8>,
 }
 
-pub(crate) fn file(bytes: &[u8]) -> Option<Contents> {
+pub(crate) fn parse_file(bytes: &[u8]) -> Option<Contents> {
     let mut file = Cursor(bytes);
     let version = file.u16().filter(|version| matches!(version, 0x0503 | 0x0504))?;
     if version == 0x0504 {
-        file.counted16()?;
+        file.read_u16_prefixed()?;
     }
-    let owner = principal(&mut file)?;
+    let owner = read_principal(&mut file)?;
     // Another program may be appending a ticket, so the list ends at the first that is not whole.
-    Some(Contents { owner, tickets: std::iter::from_fn(|| ticket(&mut file, version == 0x0503)).collect() })
+    Some(Contents { owner, tickets: std::iter::from_fn(|| read_ticket(&mut file, version == 0x0503)).collect() })
 }
 
-pub(crate) fn principal(bytes: &mut Cursor<'_>) -> Option<Principal> {
+pub(crate) fn read_principal(bytes: &mut Cursor<'_>) -> Option<Principal> {
     let (_name_type, count) = (bytes.u32()?, bytes.u32().filter(|count| *count <= 255)?);
-    let mut text = || Some(String::from_utf8_lossy(bytes.counted32()?).into_owned());
+    let mut text = || Some(String::from_utf8_lossy(bytes.read_u32_prefixed()?).into_owned());
     let realm = text()?;
     Some(Principal { components: (0..count).map(|_| text()).collect::<Option<_>>()?, realm })
 }
 
-pub(crate) fn ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<CachedTicket> {
-    let (client, service) = (principal(bytes)?, principal(bytes)?);
+pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<CachedTicket> {
+    let (client, service) = (read_principal(bytes)?, read_principal(bytes)?);
     if repeats_enctype {
         bytes.u16()?;
     }
-    let key = TypedData { kind: i64::from(bytes.u16()? as i16), bytes: bytes.counted32()?.to_vec() };
+    let key = TypedData { kind: i64::from(bytes.u16()? as i16), bytes: bytes.read_u32_prefixed()?.to_vec() };
     let mut time = || bytes.u32().map(i64::from);
     let (authenticated, start, end, renew_till) = (time()?, time()?, time()?, time()?);
-    let times = Times { start: if start == 0 { authenticated } else { start }, end, renew_till };
+    let times = TicketTimes { start: if start == 0 { authenticated } else { start }, end, renew_till };
     let (_is_user_to_user, flags) = (bytes.u8()?, bytes.u32()?);
     for _addresses_then_authorization in 0..2 {
         for _ in 0..bytes.u32()? {
             bytes.u16()?;
-            bytes.counted32()?;
+            bytes.read_u32_prefixed()?;
         }
     }
-    let (ticket, _second_ticket) = (bytes.counted32()?.to_vec(), bytes.counted32()?);
+    let (ticket, _second_ticket) = (bytes.read_u32_prefixed()?.to_vec(), bytes.read_u32_prefixed()?);
     Some(CachedTicket { client, service, key, times, flags, ticket })
 }

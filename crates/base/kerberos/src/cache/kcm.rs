@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use super::format::{self, Contents};
-use crate::binary::{Cursor, counted32};
+use crate::binary::{Cursor, with_u32_length};
 
 const GET_PRINCIPAL: u8 = 8;
 const GET_CRED_UUID_LIST: u8 = 9;
@@ -25,12 +25,12 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
     let missing = || io::Error::from(io::ErrorKind::NotFound);
     let name = if name.is_empty() { call(&mut daemon, GET_DEFAULT_CACHE, &[])?.ok_or_else(missing)? } else { name.into() };
     let name = [name.split(|byte| *byte == 0).next().unwrap_or_default(), &[0]].concat();
-    let owner = call(&mut daemon, GET_PRINCIPAL, &name)?.and_then(|reply| format::principal(&mut Cursor(&reply))).ok_or_else(missing)?;
+    let owner = call(&mut daemon, GET_PRINCIPAL, &name)?.and_then(|reply| format::read_principal(&mut Cursor(&reply))).ok_or_else(missing)?;
     let mut tickets = Vec::new();
     for id in call(&mut daemon, GET_CRED_UUID_LIST, &name)?.ok_or_else(missing)?.chunks_exact(16).take(MAX_TICKETS) {
         let reply = call(&mut daemon, GET_CRED_BY_UUID, &[&name, id].concat())?;
         tickets.extend(
-            reply.and_then(|reply| format::ticket(&mut Cursor(&reply), false)).filter(|ticket| ticket.service.granted_realm().is_some()),
+            reply.and_then(|reply| format::read_ticket(&mut Cursor(&reply), false)).filter(|ticket| ticket.service.granted_realm().is_some()),
         );
     }
     Ok(Contents { owner, tickets })
@@ -39,7 +39,7 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
 /// Returns `None` if the daemon responds with an error, as it does for missing entries.
 fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<Option<Vec<u8>>> {
     // Version 2.0 of the protocol, and the operation as 16 bits.
-    daemon.write_all(&counted32(&[&[2, 0, 0, operation], arguments].concat()))?;
+    daemon.write_all(&with_u32_length(&[&[2, 0, 0, operation], arguments].concat()))?;
     let mut number = || {
         let mut bytes = [0; 4];
         daemon.read_exact(&mut bytes).map(|()| u32::from_be_bytes(bytes))

@@ -16,14 +16,14 @@ const SESSION: i32 = KeyRingIdentifier::Session as i32;
 const MAX_KEY_BYTES: usize = 1 << 20;
 
 /// Returns the description and the content of a key. A keyring's content is the ids of its keys.
-type Keys<'a> = &'a dyn Fn(i32) -> Option<(String, Vec<u8>)>;
+type KeyReader<'a> = &'a dyn Fn(i32) -> Option<(String, Vec<u8>)>;
 
-/// `name` is `persistent:UID`, `user:NAME`, `session:NAME` or `NAME`, and may go on with `:CACHE`.
+/// `name` is `persistent_keyring_id:UID`, `user_keyring_id:NAME`, `session:NAME` or `NAME`, and may go on with `:CACHE`.
 pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Contents> {
     let mut parts = name.splitn(3, ':');
     let (anchor, collection) = match (parts.next().unwrap_or_default(), parts.next()) {
-        ("persistent", Some(uid)) => (persistent(uid)?, "_krb".to_owned()),
-        ("user", Some(name)) => (user(), format!("_krb_{name}")),
+        ("persistent", Some(uid)) => (persistent_keyring_id(uid)?, "_krb".to_owned()),
+        ("user", Some(name)) => (user_keyring_id(), format!("_krb_{name}")),
         ("session" | "legacy", Some(name)) | (name, None) => (SESSION, format!("_krb_{name}")),
         _ => return Err(io::Error::other("only a persistent, user or session keyring survives after kinit exits")),
     };
@@ -32,16 +32,16 @@ pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Content
 
 /// Returns the id of the user's persistent keyring. The kernel hands it out only as a link in
 /// another keyring, for which the process's own serves. Without one, MIT uses the user's keyring.
-fn persistent(uid: &str) -> io::Result<i32> {
+fn persistent_keyring_id(uid: &str) -> io::Result<i32> {
     if !uid.is_empty() && uid.parse() != Ok(rustix::process::geteuid().as_raw()) {
         return Err(io::Error::other("the keyring belongs to another user"));
     }
     let linked = KeyRing::get_persistent(KeyRingIdentifier::Process).ok().and_then(|_| members(&read_kernel_key, PROCESS));
-    Ok(linked.into_iter().flatten().find(|member| member.name.starts_with("_persistent.")).map_or_else(user, |member| member.id))
+    Ok(linked.into_iter().flatten().find(|member| member.name.starts_with("_persistent.")).map_or_else(user_keyring_id, |member| member.id))
 }
 
 /// Returns the id of the user's keyring, whose keys a process may read once it has a link to it.
-fn user() -> i32 {
+fn user_keyring_id() -> i32 {
     let _ = KeyRing::from_special_id(KeyRingIdentifier::Process, true).and_then(|own| own.link_keyring_id(KeyRingIdentifier::User));
     KeyRingIdentifier::User as i32
 }
@@ -58,22 +58,22 @@ struct Member {
     content: Vec<u8>,
 }
 
-fn members(keys: Keys<'_>, keyring: i32) -> Option<Vec<Member>> {
+fn members(keys: KeyReader<'_>, keyring: i32) -> Option<Vec<Member>> {
     let (_, ids) = keys(keyring)?;
     let ids = ids.as_chunks().0.iter().map(|id| i32::from_ne_bytes(*id));
     Some(ids.filter_map(|id| keys(id).map(|(name, content)| Member { id, name, content })).collect())
 }
 
 /// Returns the cache `named`; else that of `wanted`; else the primary one.
-fn find(keys: Keys<'_>, anchor: i32, collection: &str, named: Option<&str>, wanted: Option<&Principal>) -> Option<Contents> {
+fn find(keys: KeyReader<'_>, anchor: i32, collection: &str, named: Option<&str>, wanted: Option<&Principal>) -> Option<Contents> {
     let mut caches = members(keys, members(keys, anchor)?.iter().find(|member| member.name == collection)?.id)?;
     let primary = caches.swap_remove(caches.iter().position(|member| member.name == "krb_ccache:primary")?);
     // The primary cache's name comes after a 4-byte version number.
-    let name = named.map(str::as_bytes).or_else(|| Cursor(primary.content.get(4..)?).counted32())?;
+    let name = named.map(str::as_bytes).or_else(|| Cursor(primary.content.get(4..)?).read_u32_prefixed())?;
     let contents = |cache: &Member| {
         let members = members(keys, cache.id)?;
-        let owner = format::principal(&mut Cursor(&members.iter().find(|member| member.name == "__krb5_princ__")?.content))?;
-        Some(Contents { owner, tickets: members.iter().filter_map(|member| format::ticket(&mut Cursor(&member.content), false)).collect() })
+        let owner = format::read_principal(&mut Cursor(&members.iter().find(|member| member.name == "__krb5_princ__")?.content))?;
+        Some(Contents { owner, tickets: members.iter().filter_map(|member| format::read_ticket(&mut Cursor(&member.content), false)).collect() })
     };
     let chosen = caches.iter().find(|cache| cache.name.as_bytes() == name).and_then(contents);
     let is_wanted = |contents: &Contents| wanted.is_none_or(|wanted| wanted.eq_ignore_case(&contents.owner));
@@ -87,7 +87,7 @@ fn find(keys: Keys<'_>, anchor: i32, collection: &str, named: Option<&str>, want
 mod tests {
     use super::*;
     use crate::TestKdc;
-    use crate::test_kdc::{cached_name, cached_ticket};
+    use crate::test_kdc::{encode_cache_principal, encode_cache_ticket};
 
     /// Mocks the kernel keyring, because containers usually forbid its system calls.
     #[test]
@@ -101,9 +101,9 @@ mod tests {
             ("krb_ccache:primary", b"\0\0\0\x01\0\0\0\x03two".to_vec()),
             ("one", ring(&[5])),
             ("two", ring(&[6, 7, 99])),
-            ("__krb5_princ__", cached_name(&ann)),
-            ("__krb5_princ__", cached_name(&bob)),
-            ("krbtgt/A@A", cached_ticket(&realm.issue(&service, &realm.new_ticket(&bob)))),
+            ("__krb5_princ__", encode_cache_principal(&ann)),
+            ("__krb5_princ__", encode_cache_principal(&bob)),
+            ("krbtgt/A@A", encode_cache_ticket(&realm.issue(&service, &realm.new_ticket(&bob)))),
         ];
         let keys = |id| keys.get(id as usize).map(|(name, content)| ((*name).to_owned(), content.clone()));
         let found = |named, wanted| find(&keys, 0, "_krb", named, wanted).map(|contents| (contents.owner, contents.tickets.len()));

@@ -25,8 +25,8 @@ pub(crate) fn read(config: &Config, name: Option<&str>, wanted: Option<&Principa
     let name = name.map_or_else(|| config.default_cache(), |name| Ok(name.to_owned()))?;
     let kinit = wanted.map_or_else(|| "run kinit".to_owned(), |wanted| format!("run kinit {wanted}"));
     let contents = match name.split_once(':').filter(|(kind, _)| !kind.contains('/')).unwrap_or(("FILE", &name)) {
-        ("FILE" | "file", path) => file(Path::new(path)),
-        ("DIR", path) => path.strip_prefix(':').map_or_else(|| directory(Path::new(path), wanted), |path| file(Path::new(path))),
+        ("FILE" | "file", path) => read_cache_file(Path::new(path)),
+        ("DIR", path) => path.strip_prefix(':').map_or_else(|| read_cache_directory(Path::new(path), wanted), |path| read_cache_file(Path::new(path))),
         ("KCM", cache) => kcm::read(config.kcm_socket(), cache),
         #[cfg(target_os = "linux")]
         ("KEYRING", cache) => keyring::read(cache, wanted),
@@ -57,18 +57,18 @@ pub(crate) fn read(config: &Config, name: Option<&str>, wanted: Option<&Principa
     Ok(Credential { client: owner, service: best.service, key, flags: best.flags, times: best.times, ticket: best.ticket })
 }
 
-fn file(path: &Path) -> io::Result<Contents> {
-    format::file(&read_file(path, MAX_FILE_BYTES)?).ok_or_else(|| io::Error::other("it is not a ticket cache of version 3 or 4"))
+fn read_cache_file(path: &Path) -> io::Result<Contents> {
+    format::parse_file(&read_file(path, MAX_FILE_BYTES)?).ok_or_else(|| io::Error::other("it is not a ticket cache of version 3 or 4"))
 }
 
 /// Reads the primary cache of a collection, or another if that is the one of `wanted`.
-fn directory(folder: &Path, wanted: Option<&Principal>) -> io::Result<Contents> {
+fn read_cache_directory(folder: &Path, wanted: Option<&Principal>) -> io::Result<Contents> {
     let named = read_file(&folder.join("primary"), 1 << 20).map(|name| String::from_utf8_lossy(&name).trim_end().to_owned());
-    let primary = file(&folder.join(named.ok().filter(|name| name.starts_with("tkt") && !name.contains('/')).as_deref().unwrap_or("tkt")));
+    let primary = read_cache_file(&folder.join(named.ok().filter(|name| name.starts_with("tkt") && !name.contains('/')).as_deref().unwrap_or("tkt")));
     let is_wanted = |contents: &Contents| wanted.is_none_or(|wanted| wanted.eq_ignore_case(&contents.owner));
     if wanted.is_none() || primary.as_ref().is_ok_and(is_wanted) {
         return primary;
     }
     let others = folder.read_dir()?.flatten().filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"tkt"));
-    others.filter_map(|entry| file(&entry.path()).ok()).find(is_wanted).map_or(primary, Ok)
+    others.filter_map(|entry| read_cache_file(&entry.path()).ok()).find(is_wanted).map_or(primary, Ok)
 }

@@ -50,29 +50,29 @@ impl Config {
     /// Reads `path` (`java.security.krb5.conf`), else the files in `KRB5_CONFIG`, else
     /// `/etc/krb5.conf`. Only the last may be missing.
     pub fn load(path: Option<&Path>) -> Result<Config, Error> {
-        Config::read(&files(path, std::env::var_os("KRB5_CONFIG")))
+        Config::read(&config_files(path, std::env::var_os("KRB5_CONFIG")))
     }
 
     fn read(files: &[PathBuf]) -> Result<Config, Error> {
         let mut profile = Profile::default();
         files.iter().try_for_each(|file| profile.read(file, 0))?;
-        Config::of(profile)
+        Config::from_profile(profile)
     }
 
     pub fn parse(text: &str) -> Result<Config, Error> {
         let mut profile = Profile::default();
         profile.parse(text, "krb5.conf", 0)?;
-        Config::of(profile)
+        Config::from_profile(profile)
     }
 
-    fn of(profile: Profile) -> Result<Config, Error> {
+    fn from_profile(profile: Profile) -> Result<Config, Error> {
         let mut config = Config { profile, ..Config::default() };
-        let duration = |name| config.setting(name, seconds, "seconds, or a time such as 10h");
+        let duration = |name| config.setting(name, parse_duration_secs, "seconds, or a time such as 10h");
         let (skew, lifetime) = (duration("clockskew")?, duration("ticket_lifetime")?);
         let number = |name| config.setting(name, |text| text.parse::<u32>().ok().map(i64::from), "a number");
         let (limit, retries) = (number("udp_preference_limit")?, number("max_retries")?);
         let timeout_ms = config.setting("kdc_timeout", timeout_ms, "milliseconds, or a time such as 5s")?;
-        let switch = |name| config.setting(name, switch, "true or false");
+        let switch = |name| config.setting(name, parse_boolean, "true or false");
         let (lookup, canonicalize) = (switch("dns_lookup_kdc")?.or(switch("dns_fallback")?), switch("dns_canonicalize_hostname")?);
 
         config.clock_skew_secs = skew.unwrap_or(config.clock_skew_secs);
@@ -169,7 +169,7 @@ impl Config {
 }
 
 /// Skips missing files, as MIT does. If all are missing, keeps the first to report its error.
-fn files(path: Option<&Path>, variable: Option<OsString>) -> Vec<PathBuf> {
+fn config_files(path: Option<&Path>, variable: Option<OsString>) -> Vec<PathBuf> {
     let named: Vec<PathBuf> = match (path, variable.filter(|list| !list.is_empty())) {
         (Some(path), _) => vec![path.to_owned()],
         (None, Some(list)) => std::env::split_paths(&list).collect(),
@@ -184,7 +184,7 @@ fn words(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Reads `90`, `1d 2h3m4s` or `2:03:04`.
-fn seconds(text: &str) -> Option<i64> {
+fn parse_duration_secs(text: &str) -> Option<i64> {
     let number = |digits: &str| digits.trim().parse::<u32>().ok().map(i64::from);
     if let Some((hours, rest)) = text.split_once(':') {
         let (minutes, secs) = rest.split_once(':').unwrap_or((rest, "0"));
@@ -202,10 +202,10 @@ fn seconds(text: &str) -> Option<i64> {
 /// Java reads a bare number as milliseconds, and Heimdal as seconds. No KDC answers within 100 ms
 /// for certain, so a smaller number is Heimdal's.
 fn timeout_ms(text: &str) -> Option<i64> {
-    text.parse::<i64>().ok().filter(|ms| *ms >= 100).or_else(|| Some(seconds(text)? * 1000))
+    text.parse::<i64>().ok().filter(|ms| *ms >= 100).or_else(|| Some(parse_duration_secs(text)? * 1000))
 }
 
-fn switch(text: &str) -> Option<i64> {
+fn parse_boolean(text: &str) -> Option<i64> {
     match text.to_ascii_lowercase().as_str() {
         "y" | "yes" | "true" | "t" | "1" | "on" | "fallback" => Some(1),
         "n" | "no" | "false" | "nil" | "0" | "off" => Some(0),

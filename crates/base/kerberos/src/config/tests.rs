@@ -1,6 +1,6 @@
 use super::Enctype::{Aes128Sha1, Aes128Sha256, Aes256Sha1, Aes256Sha384};
 use super::*;
-use crate::error::has;
+use crate::error::assert_contains;
 
 const FILE: &str = r#"
 Text before the first section.
@@ -37,7 +37,7 @@ fn libdefaults(line: &str) -> Result<Config, Error> {
 }
 
 #[test]
-fn a_file_reads_the_same_however_it_was_saved() {
+fn parsing_is_independent_of_file_encoding() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let windows = format!("\u{feff}{}", FILE.trim().replace('\n', "\r\n"));
     for bytes in [FILE.into(), windows.encode_utf16().flat_map(u16::to_le_bytes).collect(), windows.into_bytes()] {
@@ -63,10 +63,10 @@ fn includes_are_ordered_and_cycles_are_rejected() {
     }
     std::fs::write(&main, format!("[realms]\nincludedir {}\nA = {{\nkdc = main\n}}", parts.display())).unwrap();
     let list = std::env::join_paths([folder.path().join("missing"), main.clone()]).unwrap();
-    assert_eq!(Config::read(&files(None, Some(list))).unwrap().kdcs("A"), ["a", "b.conf", "main"]);
-    has(Config::read(&files(None, Some(parts.join("missing").into()))).unwrap_err(), "cannot read");
+    assert_eq!(Config::read(&config_files(None, Some(list))).unwrap().kdcs("A"), ["a", "b.conf", "main"]);
+    assert_contains(Config::read(&config_files(None, Some(parts.join("missing").into()))).unwrap_err(), "cannot read");
     std::fs::write(parts.join("c"), format!("include {}", main.display())).unwrap();
-    has(Config::load(Some(&main)).unwrap_err(), "too many includes");
+    assert_contains(Config::load(Some(&main)).unwrap_err(), "too many includes");
 }
 
 #[test]
@@ -74,16 +74,16 @@ fn lists_of_encryption_types_have_families_and_exclusions() {
     let list = |line| libdefaults(line).unwrap().enctypes("default_tkt_enctypes");
     assert_eq!(list("permitted_enctypes = DEFAULT -aes128-cts").unwrap(), [Aes256Sha1, Aes256Sha384, Aes128Sha256]);
     assert_eq!(list("default_tkt_enctypes = rc4-hmac, aes128-cts aes-sha1").unwrap(), [Aes128Sha1, Aes256Sha1]);
-    has(list("default_tkt_enctypes = rc4-hmac").unwrap_err(), "\"rc4-hmac\", and only AES");
+    assert_contains(list("default_tkt_enctypes = rc4-hmac").unwrap_err(), "\"rc4-hmac\", and only AES");
 }
 
 #[test]
 fn config_errors_report_their_location() {
-    has(libdefaults("clockskew = soon").unwrap_err(), "clockskew in krb5.conf is \"soon\"");
-    has(libdefaults("default_realm A").unwrap_err(), "line 2: this is not a setting");
-    has(libdefaults("}").unwrap_err(), "line 2: unmatched }");
-    has(libdefaults("A = {\n[realms]").unwrap_err(), "line 3: a group before");
-    has(libdefaults(&"A = {\n".repeat(100)).unwrap_err(), "nested too deeply");
-    has(libdefaults(&"a = b\n".repeat(100_001)).unwrap_err(), "more than 100000 settings");
-    assert_eq!(["90", "1d 2h3m4s", "2:03", "1h30", "-1"].map(seconds), [Some(90), Some(93_784), Some(7380), Some(3630), None]);
+    assert_contains(libdefaults("clockskew = soon").unwrap_err(), "clockskew in krb5.conf is \"soon\"");
+    assert_contains(libdefaults("default_realm A").unwrap_err(), "line 2: this is not a setting");
+    assert_contains(libdefaults("}").unwrap_err(), "line 2: unmatched }");
+    assert_contains(libdefaults("A = {\n[realms]").unwrap_err(), "line 3: a group before");
+    assert_contains(libdefaults(&"A = {\n".repeat(100)).unwrap_err(), "nested too deeply");
+    assert_contains(libdefaults(&"a = b\n".repeat(100_001)).unwrap_err(), "more than 100000 settings");
+    assert_eq!(["90", "1d 2h3m4s", "2:03", "1h30", "-1"].map(parse_duration_secs), [Some(90), Some(93_784), Some(7380), Some(3630), None]);
 }

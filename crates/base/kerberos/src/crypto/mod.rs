@@ -36,9 +36,9 @@ pub(crate) enum Usage {
 }
 
 /// The last byte of the constant from which a key is derived.
-const FOR_CHECKSUM: u8 = 0x99;
-const FOR_ENCRYPTION: u8 = 0xaa;
-const FOR_INTEGRITY: u8 = 0x55;
+const CHECKSUM_KEY_SUFFIX: u8 = 0x99;
+const ENCRYPTION_KEY_SUFFIX: u8 = 0xaa;
+const INTEGRITY_KEY_SUFFIX: u8 = 0x55;
 
 #[derive(Clone)]
 pub(crate) struct Key {
@@ -71,14 +71,14 @@ impl Key {
         let least = enctype.default_iterations();
         let iterations = iterations.unwrap_or(least);
         match NonZeroU32::new(iterations).filter(|_| (least..=MAX_ITERATIONS).contains(&iterations)) {
-            Some(iterations) => Ok(Key::stretch(enctype, password, salt, iterations)),
+            Some(iterations) => Ok(Key::derive_with_pbkdf2(enctype, password, salt, iterations)),
             None => Err(Error::new(format!(
                 "the KDC asks for {iterations} iterations on the password, and only {least} to {MAX_ITERATIONS} are safe; use a keytab"
             ))),
         }
     }
 
-    fn stretch(enctype: Enctype, password: &str, salt: &[u8], iterations: NonZeroU32) -> Key {
+    fn derive_with_pbkdf2(enctype: Enctype, password: &str, salt: &[u8], iterations: NonZeroU32) -> Key {
         let named_salt = || [enctype.name().as_bytes(), &[0], salt].concat();
         let (algorithm, salt) = match enctype {
             Enctype::Aes128Sha1 | Enctype::Aes256Sha1 => (pbkdf2::PBKDF2_HMAC_SHA1, salt.to_vec()),
@@ -103,7 +103,7 @@ impl Key {
     }
 
     fn encrypt_confounded(&self, usage: Usage, confounded: &[u8]) -> Vec<u8> {
-        let cipher = Aes::new(&self.key_for(usage, FOR_ENCRYPTION)).encrypt(confounded);
+        let cipher = Aes::new(&self.derive_usage_key(usage, ENCRYPTION_KEY_SUFFIX)).encrypt(confounded);
         let tag = self.integrity_tag(usage, confounded, &cipher);
         [cipher, tag].concat()
     }
@@ -111,12 +111,12 @@ impl Key {
     /// Returns `None` if the key is wrong or the ciphertext was modified.
     pub(crate) fn decrypt(&self, usage: Usage, text: &[u8]) -> Option<Vec<u8>> {
         let (cipher, tag) = text.split_at(text.len().checked_sub(self.enctype.checksum_len()).filter(|len| *len >= BLOCK)?);
-        let confounded = Aes::new(&self.key_for(usage, FOR_ENCRYPTION)).decrypt(cipher);
+        let confounded = Aes::new(&self.derive_usage_key(usage, ENCRYPTION_KEY_SUFFIX)).decrypt(cipher);
         bool::from(self.integrity_tag(usage, &confounded, cipher).ct_eq(tag)).then(|| confounded[BLOCK..].to_vec())
     }
 
     pub(crate) fn checksum(&self, usage: Usage, message: &[u8]) -> Vec<u8> {
-        self.hmac(&self.key_for(usage, FOR_CHECKSUM), message, self.enctype.checksum_len())
+        self.hmac(&self.derive_usage_key(usage, CHECKSUM_KEY_SUFFIX), message, self.enctype.checksum_len())
     }
 
     pub(crate) fn verify(&self, usage: Usage, message: &[u8], checksum: &[u8]) -> bool {
@@ -126,11 +126,11 @@ impl Key {
     /// RFC 3962 covers the plain text, and RFC 8009 the initial vector and the cipher text.
     fn integrity_tag(&self, usage: Usage, confounded: &[u8], cipher: &[u8]) -> Vec<u8> {
         let covered = if self.enctype.is_sha1() { confounded } else { &[&[0; BLOCK], cipher].concat() };
-        self.hmac(&self.key_for(usage, FOR_INTEGRITY), covered, self.enctype.checksum_len())
+        self.hmac(&self.derive_usage_key(usage, INTEGRITY_KEY_SUFFIX), covered, self.enctype.checksum_len())
     }
 
-    fn key_for(&self, usage: Usage, purpose: u8) -> Vec<u8> {
-        let is_whole = purpose == FOR_ENCRYPTION || self.enctype.is_sha1();
+    fn derive_usage_key(&self, usage: Usage, purpose: u8) -> Vec<u8> {
+        let is_whole = purpose == ENCRYPTION_KEY_SUFFIX || self.enctype.is_sha1();
         self.derive(&[0, 0, 0, usage as u8, purpose], if is_whole { self.enctype.key_len() } else { self.enctype.checksum_len() })
     }
 
@@ -139,7 +139,7 @@ impl Key {
             return self.hmac(&self.bytes, &[&[0, 0, 0, 1], constant, &[0], &(len as u32 * 8).to_be_bytes()].concat(), len);
         }
         let aes = Aes::new(&self.bytes);
-        let first = aes.encrypt_block(fold(constant));
+        let first = aes.encrypt_block(n_fold(constant));
         [first, aes.encrypt_block(first)].as_flattened()[..len].to_vec()
     }
 
@@ -155,7 +155,7 @@ impl Key {
 
 /// The 128-fold of RFC 3961, 5.1, for a constant of up to 8 bytes: copies of it, each rotated 13
 /// bits further, fill whole blocks, which are added with an end-around carry.
-fn fold(constant: &[u8]) -> [u8; BLOCK] {
+fn n_fold(constant: &[u8]) -> [u8; BLOCK] {
     let bits = constant.len() * 8;
     let value = constant.iter().fold(0u128, |value, byte| value << 8 | u128::from(*byte));
     let mut copies = Vec::new();

@@ -9,7 +9,7 @@ fn hex(text: &str) -> Vec<u8> {
 
 #[test]
 fn folding_gives_the_vector_of_rfc_3961() {
-    assert_eq!(fold(b"kerberos").to_vec(), hex("6b65726265726f737b9b5b2b93132b93"));
+    assert_eq!(n_fold(b"kerberos").to_vec(), hex("6b65726265726f737b9b5b2b93132b93"));
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn passwords_give_the_keys_of_rfc_3962_and_8009() {
         (Aes128Sha256, &random, 32_768, "089bca48b105ea6ea77ca5d2f39dc5e7"),
         (Aes256Sha384, &random, 32_768, "45bd806dbf6a833a9cffc1c94589a222367a79bc21c413718906e9f578a78467"),
     ] {
-        assert_eq!(Key::stretch(enctype, "password", salt, NonZeroU32::new(iterations).unwrap()).bytes, hex(key));
+        assert_eq!(Key::derive_with_pbkdf2(enctype, "password", salt, NonZeroU32::new(iterations).unwrap()).bytes, hex(key));
     }
 }
 

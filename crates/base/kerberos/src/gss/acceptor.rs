@@ -15,7 +15,7 @@ use super::replay::ReplayCache;
 use super::token::{self, MUTUAL, MUTUAL_REQUIRED};
 use crate::config::Config;
 use crate::crypto::{Enctype, Key, Usage, random_number};
-use crate::error::{Error, Kind, clock_skew, date, first_few};
+use crate::error::{Error, Kind, clock_skew, date, format_first_items};
 use crate::keytab::Keytab;
 use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, INVALID, TypedData, flag};
 use crate::principal::Principal;
@@ -31,7 +31,7 @@ pub(super) const TRANSITED_POLICY_CHECKED: u32 = flag(12);
 /// The types of authorization data that a service may ignore: AD-IF-RELEVANT and AD-KDC-ISSUED.
 const OPTIONAL_AUTHORIZATION: [i64; 2] = [1, 4];
 
-static REPLAYS: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
+static REPLAY_CACHE: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
 
 /// The server side of a GSS context. All acceptors in a process share one replay cache.
 pub struct Acceptor {
@@ -66,7 +66,7 @@ impl Acceptor {
         if request.options & USE_SESSION_KEY != 0 {
             return Err(Error::new("the client wants user-to-user authentication, which is not supported; let it use a service ticket"));
         }
-        let (service, ticket) = self.open_ticket(&request)?;
+        let (service, ticket) = self.decrypt_ticket(&request)?;
         let (client, now) = (&ticket.client, SystemClock::new().now_ms() / 1000);
         let session_key = self.permitted_key(&ticket.key, client)?;
         let plain = request.authenticator.open(&session_key, Usage::Authenticator);
@@ -77,8 +77,8 @@ impl Acceptor {
         let flags = authenticator.checksum.as_ref().and_then(token::flags).ok_or_else(|| malformed("checksum"))?;
         let key = authenticator.subkey.as_ref().map_or_else(|| Ok(session_key.clone()), |subkey| self.permitted_key(subkey, client))?;
 
-        let mut replays = REPLAYS.lock();
-        replays.admit(client, authenticator.time, &request.authenticator.cipher, now, self.config.clock_skew_secs)?;
+        let mut replays = REPLAY_CACHE.lock();
+        replays.check_and_insert(client, authenticator.time, &request.authenticator.cipher, now, self.config.clock_skew_secs)?;
         drop(replays);
 
         let sequence = u64::from(authenticator.sequence.unwrap_or(0));
@@ -96,19 +96,19 @@ impl Acceptor {
             return Ok((context, None));
         }
         let (subkey, sequence) = (Key::random(context.key.enctype())?, random_number()?);
-        let reply = ApReply { time: authenticator.time, subkey: Some(TypedData::of_key(&subkey)), sequence: Some(sequence) };
+        let reply = ApReply { time: authenticator.time, subkey: Some(TypedData::from_key(&subkey)), sequence: Some(sequence) };
         (context.key, context.has_acceptor_subkey, context.next_sent) = (subkey, true, sequence.into());
         Ok((context, Some(token::frame(token::REPLY, &reply.seal(&session_key)?))))
     }
 
     /// Decrypts the ticket. Also returns the principal of the keytab key that decrypted it.
-    fn open_ticket(&self, request: &ApRequest) -> Result<(Principal, EncTicketPart), Error> {
+    fn decrypt_ticket(&self, request: &ApRequest) -> Result<(Principal, EncTicketPart), Error> {
         let (named, version) = (&request.service, request.ticket.key_version);
         if let Some(own) = self.principal.as_ref().filter(|own| !own.eq_ignore_case(named)) {
             return Err(Error::new(format!("the ticket is for {named}, but this service is {own}; connect by the name in its principal")));
         }
         let subject = format!("the ticket for {named}");
-        let enctype = self.permit(Enctype::require(request.ticket.enctype, &subject)?, &subject)?;
+        let enctype = self.check_enctype_permitted(Enctype::require(request.ticket.enctype, &subject)?, &subject)?;
         let mut keys = self.keytab.keys(Some(self.principal.as_ref().unwrap_or(named)))?;
         keys.retain(|entry| entry.key.enctype() == enctype);
         // Like Java, try other key versions too, because ktpass often writes a wrong one.
@@ -121,7 +121,7 @@ impl Acceptor {
             }
         }
         let (keytab, enctype) = (self.keytab.name(), enctype.name());
-        let versions = first_few(&keys.iter().map(|entry| entry.version.to_string()).collect::<Vec<_>>());
+        let versions = format_first_items(&keys.iter().map(|entry| entry.version.to_string()).collect::<Vec<_>>());
         Err(Error::new(match (keys.first(), version) {
             (None, _) => format!("{subject} needs a key of the type {enctype}, which {keytab} lacks; export the keytab again"),
             (Some(newest), Some(version)) if version != newest.version => {
@@ -147,7 +147,7 @@ impl Acceptor {
         if ticket.times.start - now > skew {
             let start = date(ticket.times.start);
             let text = format!("the ticket of {client} is not valid before {start}; set the clocks of the KDC and this machine by NTP");
-            return Err(Error::of(Kind::Transient, &text));
+            return Err(Error::with_kind(Kind::Transient, &text));
         }
         if now - ticket.times.end > skew {
             return refused(&format!("expired at {}; the client must run kinit", date(ticket.times.end)));
@@ -155,7 +155,7 @@ impl Acceptor {
         if client.components == ["WELLKNOWN", "ANONYMOUS"] {
             return refused("is anonymous; the client must run kinit with its name");
         }
-        if ticket.flags & TRANSITED_POLICY_CHECKED == 0 && !self.trusts(&ticket.transited.bytes, client, service) {
+        if ticket.flags & TRANSITED_POLICY_CHECKED == 0 && !self.trusts_transited_realms(&ticket.transited.bytes, client, service) {
             let realms = String::from_utf8_lossy(&ticket.transited.bytes);
             return refused(&format!("came through the realms {realms:.200}, which the KDC has not checked; list them in [capaths]"));
         }
@@ -167,7 +167,7 @@ impl Acceptor {
 
     /// Returns whether `[capaths]` lists each realm that a ticket came through. A name in one of
     /// the abbreviated forms of RFC 4120, 3.3.3.2, is in no list, and so is refused.
-    fn trusts(&self, transited: &[u8], client: &Principal, service: &Principal) -> bool {
+    fn trusts_transited_realms(&self, transited: &[u8], client: &Principal, service: &Principal) -> bool {
         let listed = self.config.realms_between(&client.realm, &service.realm);
         transited.is_empty() || transited.split(|byte| *byte == b',').all(|realm| listed.iter().any(|listed| listed.as_bytes() == realm))
     }
@@ -175,10 +175,10 @@ impl Acceptor {
     fn permitted_key(&self, key: &TypedData, client: &Principal) -> Result<Key, Error> {
         let subject = format!("the session with {client}");
         let key = key.to_key(&subject)?;
-        self.permit(key.enctype(), &subject).map(|_| key)
+        self.check_enctype_permitted(key.enctype(), &subject).map(|_| key)
     }
 
-    fn permit(&self, enctype: Enctype, subject: &str) -> Result<Enctype, Error> {
+    fn check_enctype_permitted(&self, enctype: Enctype, subject: &str) -> Result<Enctype, Error> {
         if self.permitted.contains(&enctype) {
             return Ok(enctype);
         }

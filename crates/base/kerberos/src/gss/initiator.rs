@@ -4,10 +4,10 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 
 use super::context::Context;
 use super::token::{self, MUTUAL, MUTUAL_REQUIRED, REPLAY_SEQUENCE_CONFIDENTIALITY_INTEGRITY};
-use crate::credential::{Credential, moment};
+use crate::credential::{Credential, unique_timestamp};
 use crate::crypto::{Key, Usage, random_number};
 use crate::error::{Error, clock_skew};
-use crate::messages::{ApReply, ApRequest, Authenticator, Encrypted, KrbError, Timestamp, TypedData};
+use crate::messages::{ApReply, ApRequest, Authenticator, EncryptedData, KrbError, Timestamp, TypedData};
 
 /// The client's side of a context that is not established yet.
 #[derive(Debug)]
@@ -21,18 +21,18 @@ pub struct Initiator {
 impl Initiator {
     /// Returns the initiator and the token for the acceptor.
     pub fn start(ticket: &Credential, mutual: bool) -> Result<(Initiator, Vec<u8>), Error> {
-        let (subkey, sequence, time) = (Key::random(ticket.key.enctype())?, random_number()?, moment(SystemClock::new().now_ms()));
+        let (subkey, sequence, time) = (Key::random(ticket.key.enctype())?, random_number()?, unique_timestamp(SystemClock::new().now_ms()));
         let (options, flags) = if mutual { (MUTUAL_REQUIRED, MUTUAL) } else { (0, 0) };
         let authenticator = Authenticator {
             client: ticket.client.clone(),
             checksum: Some(token::checksum(flags | REPLAY_SEQUENCE_CONFIDENTIALITY_INTEGRITY)),
             time,
-            subkey: Some(TypedData::of_key(&subkey)),
+            subkey: Some(TypedData::from_key(&subkey)),
             sequence: Some(sequence),
             authorization: Vec::new(),
         };
         let request =
-            ApRequest::write(options, &ticket.ticket, &Encrypted::new(&ticket.key, Usage::Authenticator, &authenticator.write())?);
+            ApRequest::write(options, &ticket.ticket, &EncryptedData::new(&ticket.key, Usage::Authenticator, &authenticator.write())?);
         let context = Context {
             client: authenticator.client,
             service: ticket.service.clone(),

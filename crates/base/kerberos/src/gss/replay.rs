@@ -20,7 +20,7 @@ const MAX_PER_CLIENT: usize = 1 << 16;
 /// Beyond this, a login evicts its client's oldest entry. Rejecting it would let one user lock out
 /// all others, since Active Directory issues tickets for any casing of a name.
 const MAX_ENTRIES: usize = 1 << 20;
-const SWEEP_SECS: u64 = 10;
+const SWEEP_INTERVAL_SECS: u64 = 10;
 
 pub(super) struct ReplayCache {
     pub(super) max_per_client: usize,
@@ -50,20 +50,20 @@ impl Default for ReplayCache {
 
 impl ReplayCache {
     /// Notes an authenticator by its cipher text, which nobody can vary without the session key.
-    pub(super) fn admit(&mut self, client: &Principal, time: Timestamp, cipher: &[u8], now: i64, skew_secs: i64) -> Result<(), Error> {
+    pub(super) fn check_and_insert(&mut self, client: &Principal, time: Timestamp, cipher: &[u8], now: i64, skew_secs: i64) -> Result<(), Error> {
         self.skew_secs = self.skew_secs.max(skew_secs);
-        if now.abs_diff(self.swept_at) >= SWEEP_SECS {
+        if now.abs_diff(self.swept_at) >= SWEEP_INTERVAL_SECS {
             self.sweep(now);
         }
         if self.clients.len() >= self.max_entries && !self.clients.contains_key(client) {
             let text = format!("{client} is refused, because {} principals fill the replay cache; connect again", self.clients.len());
-            return Err(Error::of(Kind::Transient, &text));
+            return Err(Error::with_kind(Kind::Transient, &text));
         }
         let (micros, hash) = (time.secs * 1_000_000 + i64::from(time.micros), digest(&SHA256, cipher));
         let seen = self.clients.entry(client.clone()).or_default();
         if micros <= self.floor.max(seen.floor) || !seen.authenticators.insert((micros, std::array::from_fn(|index| hash.as_ref()[index])))
         {
-            return Err(Error::of(Kind::Transient, &format!("the request of {client} is a replay, or too old to tell; connect again")));
+            return Err(Error::with_kind(Kind::Transient, &format!("the request of {client} is a replay, or too old to tell; connect again")));
         }
         let share = if self.len < self.max_entries { self.max_per_client } else { 1 };
         if seen.authenticators.len() <= share {

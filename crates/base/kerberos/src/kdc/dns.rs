@@ -26,14 +26,14 @@ pub(super) fn name_servers() -> Vec<SocketAddr> {
     String::from_utf8_lossy(&file).lines().filter_map(address).map(|ip| SocketAddr::new(ip, 53)).take(3).collect()
 }
 
-/// Returns the hosts and ports of the service `name`, the best first, or `None` without an answer.
-pub(super) async fn services(name_servers: &[SocketAddr], name: &str) -> Option<Vec<(String, u16)>> {
+/// Returns the hosts and ports of the service `read_name`, the best first, or `None` without an answer.
+pub(super) async fn lookup_srv(name_servers: &[SocketAddr], name: &str) -> Option<Vec<(String, u16)>> {
     let Some(query) = query(name) else { return Some(Vec::new()) };
     for &server in name_servers {
         let ask = async {
-            let answer = net::by_udp(server, &query, RESEND_INTERVAL).await.ok()?;
+            let answer = net::request_udp(server, &query, RESEND_INTERVAL).await.ok()?;
             let is_truncated = answer.get(2)? & 2 != 0;
-            if is_truncated { net::by_tcp(server, &query, 2).await.ok() } else { Some(answer) }
+            if is_truncated { net::request_tcp(server, &query, 2).await.ok() } else { Some(answer) }
         };
         let answer = tokio::time::timeout(TIMEOUT, ask).await.ok().flatten();
         if let Some(found) = answer.filter(|answer| answer.starts_with(&query[..2])).and_then(|answer| parse(&answer)) {
@@ -62,16 +62,16 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
         return None;
     }
     for _ in 0..questions {
-        name(&mut rest, message)?;
+        read_name(&mut rest, message)?;
         rest.u32()?;
     }
     let mut found = Vec::new();
     for _ in 0..answers {
-        name(&mut rest, message)?;
-        let (kind, _class, _lifetime, mut data) = (rest.u16()?, rest.u16()?, rest.u32()?, Cursor(rest.counted16()?));
+        read_name(&mut rest, message)?;
+        let (kind, _class, _lifetime, mut data) = (rest.u16()?, rest.u16()?, rest.u32()?, Cursor(rest.read_u16_prefixed()?));
         if kind == SRV {
             let (priority, weight, port) = (data.u16()?, data.u16()?, data.u16()?);
-            found.push(((priority, Reverse(weight)), name(&mut data, message)?, port));
+            found.push(((priority, Reverse(weight)), read_name(&mut data, message)?, port));
         }
     }
     found.shared_sort_by_key(|(rank, ..)| *rank);
@@ -79,7 +79,7 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
 }
 
 /// Reads a DNS name, following compression pointers into `message`, which may form a loop.
-fn name<'a>(start: &mut Cursor<'a>, message: &'a [u8]) -> Option<String> {
+fn read_name<'a>(start: &mut Cursor<'a>, message: &'a [u8]) -> Option<String> {
     let mut elsewhere = None;
     let mut labels = Vec::new();
     for _ in 0..128 {
@@ -98,7 +98,7 @@ fn name<'a>(start: &mut Cursor<'a>, message: &'a [u8]) -> Option<String> {
 
 /// Returns the full name of a short one. Like Java it takes only a name that continues the short
 /// one, so that a forged record cannot lead to the service of any other host.
-pub(crate) async fn full_name(host: &str) -> Option<String> {
+pub(crate) async fn resolve_fqdn(host: &str) -> Option<String> {
     let host = host.to_owned();
     let look_up = move || {
         let name = dns_lookup::lookup_addr(&dns_lookup::lookup_host(&host).ok()?.next()?).ok()?.to_ascii_lowercase();

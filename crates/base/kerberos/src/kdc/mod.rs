@@ -17,11 +17,11 @@ use self::refusal::{BAD_INTEGRITY, PREAUTH_FAILED, PREAUTH_REQUIRED};
 use self::secret::Secret;
 use self::transport::Transport;
 use crate::config::Config;
-use crate::credential::{Credential, moment};
+use crate::credential::{Credential, unique_timestamp};
 use crate::crypto::{Enctype, Usage, random_number};
 use crate::error::{Error, Kind, clock_skew};
 use crate::messages::{
-    AS_REQ, ApRequest, Authenticator, EncKdcReplyPart, Encrypted, EtypeInfo, KdcReply, KdcRequest, KrbError, PA_ENC_TIMESTAMP,
+    AS_REQ, ApRequest, Authenticator, EncKdcReplyPart, EncryptedData, EtypeInfo, KdcReply, KdcRequest, KrbError, PA_ENC_TIMESTAMP,
     PA_FX_COOKIE, PA_TGS_REQ, RENEWABLE, TGS_REQ, TypedData, flag,
 };
 use crate::principal::Principal;
@@ -33,15 +33,15 @@ pub(crate) const RENEW: u32 = flag(30);
 /// MIT's limit on the realms that one request may pass through.
 const MAX_HOPS: usize = 10;
 
-pub(crate) struct Kdcs {
+pub(crate) struct KdcClient {
     config: Arc<Config>,
     clock: Arc<dyn Clock>,
     transport: Transport,
 }
 
-impl Kdcs {
-    pub(crate) fn new(config: Arc<Config>, clock: Arc<dyn Clock>) -> Kdcs {
-        Kdcs { transport: Transport::new(config.clone()), config, clock }
+impl KdcClient {
+    pub(crate) fn new(config: Arc<Config>, clock: Arc<dyn Clock>) -> KdcClient {
+        KdcClient { transport: Transport::new(config.clone()), config, clock }
     }
 
     fn now(&self) -> i64 {
@@ -63,7 +63,7 @@ impl Kdcs {
                 Enctype::require(hint.enctype, &format!("the account {client}"))?;
             }
             let key = secret.keys(client, shared.unwrap_or(enctypes[0]), &hints).await?.swap_remove(0);
-            let timestamp = Encrypted::new(&key, Usage::Timestamp, &moment(self.clock.now_ms()).write())?;
+            let timestamp = EncryptedData::new(&key, Usage::Timestamp, &unique_timestamp(self.clock.now_ms()).write())?;
             let mut padata: Vec<TypedData> = demand.padata.into_iter().filter(|data| data.kind == PA_FX_COOKIE).collect();
             padata.push(TypedData { kind: PA_ENC_TIMESTAMP, bytes: timestamp.write() });
             (request.nonce, proven) = (random_number()?, Some(key));
@@ -72,22 +72,22 @@ impl Kdcs {
         if KrbError::read(&answer).is_some_and(|error| [PREAUTH_FAILED, BAD_INTEGRITY].contains(&error.code)) {
             // The KDC lists the account's usable keys. MIT's list is empty if there are none.
             let text = format!("the KDC has no key for {client} of an AES type that krb5.conf and the keytab allow; give it AES keys");
-            return Err(if hints.is_empty() && proven.is_some() { Error::of(Kind::WrongSecret, &text) } else { secret.is_wrong(client) });
+            return Err(if hints.is_empty() && proven.is_some() { Error::with_kind(Kind::WrongSecret, &text) } else { secret.wrong_secret_error(client) });
         }
         let reply = self.reply(&answer, AS_REQ, client, service)?;
         let mut plain = proven.and_then(|key| reply.encrypted.open(&key, Usage::AsReply));
         if plain.is_none() {
             let enctype = Enctype::require(reply.encrypted.enctype, &format!("the account {client}"))?;
             if !enctypes.contains(&enctype) {
-                return Err(mismatch(service, "encryption type"));
+                return Err(reply_mismatch_error(service, "encryption type"));
             }
             hints.splice(..0, EtypeInfo::find_all(&reply.padata));
             plain = secret.keys(client, enctype, &hints).await?.iter().find_map(|key| reply.encrypted.open(key, Usage::AsReply));
         }
-        let ticket = credential(reply, &plain.ok_or_else(|| secret.is_wrong(client))?, &request, client)?;
+        let ticket = credential_from_reply(reply, &plain.ok_or_else(|| secret.wrong_secret_error(client))?, &request, client)?;
         let ahead = ticket.times.start - self.now();
         if !ticket.service.eq_ignore_case(service) {
-            Err(mismatch(service, "service"))
+            Err(reply_mismatch_error(service, "service"))
         } else if ahead.abs() > self.config.clock_skew_secs {
             Err(clock_skew(&format!("the KDC of {}", client.realm), ahead))
         } else {
@@ -96,8 +96,8 @@ impl Kdcs {
     }
 
     pub(crate) async fn renew(&self, granting: &Credential) -> Result<Credential, Error> {
-        let renewed = self.ask(granting, &granting.service, RENEW | RENEWABLE, granting.times.renew_till).await?;
-        if renewed.service.eq_ignore_case(&granting.service) { Ok(renewed) } else { Err(mismatch(&granting.service, "service")) }
+        let renewed = self.send_tgs_request(granting, &granting.service, RENEW | RENEWABLE, granting.times.renew_till).await?;
+        if renewed.service.eq_ignore_case(&granting.service) { Ok(renewed) } else { Err(reply_mismatch_error(&granting.service, "service")) }
     }
 
     /// Returns a ticket for `service/host`. The realm is the one that krb5.conf gives the host.
@@ -115,9 +115,9 @@ impl Kdcs {
     }
 
     async fn follow_referrals(&self, home: &Credential, mut service: Principal) -> Result<Credential, Error> {
-        let mut granting = self.reach(home, &service.realm).await?;
+        let mut granting = self.get_cross_realm_tgt(home, &service.realm).await?;
         for _ in 0..MAX_HOPS {
-            let error = match self.ask(&granting, &service, CANONICALIZE, granting.times.end).await {
+            let error = match self.send_tgs_request(&granting, &service, CANONICALIZE, granting.times.end).await {
                 Ok(ticket) if ticket.service.eq_ignore_case(&service) => return Ok(ticket),
                 Ok(ticket) => match ticket.service.granted_realm().filter(|realm| !realm.eq_ignore_ascii_case(&service.realm)) {
                     Some(realm) => {
@@ -125,43 +125,43 @@ impl Kdcs {
                         granting = ticket;
                         continue;
                     }
-                    None => mismatch(&service, "service"),
+                    None => reply_mismatch_error(&service, "service"),
                 },
                 Err(error) if error.kind == Kind::Other => error,
                 Err(error) => return Err(error),
             };
             // Some KDCs reject CANONICALIZE, return the account's own name, or refer to themselves.
             // Retry without it, as MIT and Java do.
-            let ticket = self.ask(&granting, &service, 0, granting.times.end).await?;
+            let ticket = self.send_tgs_request(&granting, &service, 0, granting.times.end).await?;
             return if ticket.service.eq_ignore_case(&service) { Ok(ticket) } else { Err(error) };
         }
         Err(too_many_hops(&service))
     }
 
     /// Returns a cross-realm TGT for `target`, via intermediate realms if needed.
-    async fn reach(&self, home: &Credential, target: &str) -> Result<Credential, Error> {
+    async fn get_cross_realm_tgt(&self, home: &Credential, target: &str) -> Result<Credential, Error> {
         let mut path = self.config.realms_between(&home.client.realm, target);
         path.push(target);
         let (mut granting, mut ahead) = (home.clone(), &path[..]);
         for _ in 0..MAX_HOPS {
-            let here = granting.service.granted_realm().ok_or_else(|| mismatch(&granting.service, "service"))?;
+            let here = granting.service.granted_realm().ok_or_else(|| reply_mismatch_error(&granting.service, "service"))?;
             ahead = &ahead[ahead.iter().rposition(|realm| realm.eq_ignore_ascii_case(here)).map_or(0, |at| at + 1)..];
             let Some(next) = ahead.first() else { return Ok(granting) };
-            granting = self.ask(&granting, &Principal::ticket_granting(next, here), 0, granting.times.end).await?;
+            granting = self.send_tgs_request(&granting, &Principal::ticket_granting(next, here), 0, granting.times.end).await?;
         }
         Err(too_many_hops(&Principal::ticket_granting(target, &home.client.realm)))
     }
 
     /// Asks the KDC of the service's realm. The caller checks which service the ticket is for.
-    async fn ask(&self, granting: &Credential, service: &Principal, options: u32, till: i64) -> Result<Credential, Error> {
+    async fn send_tgs_request(&self, granting: &Credential, service: &Principal, options: u32, till: i64) -> Result<Credential, Error> {
         let (client, key) = (&granting.client, &granting.key);
         let enctypes = &self.config.enctypes("default_tgs_enctypes")?;
         let request = KdcRequest { options, client: None, service, till, nonce: random_number()?, enctypes };
         let proof = TypedData { kind: PA_TGS_REQ, bytes: self.proof(granting, &request)? };
         let answer = self.transport.send(&service.realm, &request.write(TGS_REQ, &[proof])).await?;
         let reply = self.reply(&answer, TGS_REQ, client, service)?;
-        let plain = reply.encrypted.open(key, Usage::TgsReply).ok_or_else(|| mismatch(service, "key"))?;
-        credential(reply, &plain, &request, client)
+        let plain = reply.encrypted.open(key, Usage::TgsReply).ok_or_else(|| reply_mismatch_error(service, "key"))?;
+        credential_from_reply(reply, &plain, &request, client)
     }
 
     fn proof(&self, granting: &Credential, request: &KdcRequest<'_>) -> Result<Vec<u8>, Error> {
@@ -169,42 +169,42 @@ impl Kdcs {
         let authenticator = Authenticator {
             client: granting.client.clone(),
             checksum: Some(TypedData { kind: key.enctype().checksum_type(), bytes: key.checksum(Usage::TgsChecksum, &request.body()) }),
-            time: moment(self.clock.now_ms()),
+            time: unique_timestamp(self.clock.now_ms()),
             subkey: None,
             sequence: None,
             authorization: Vec::new(),
         };
-        Ok(ApRequest::write(0, &granting.ticket, &Encrypted::new(key, Usage::TgsAuthenticator, &authenticator.write())?))
+        Ok(ApRequest::write(0, &granting.ticket, &EncryptedData::new(key, Usage::TgsAuthenticator, &authenticator.write())?))
     }
 
     fn reply(&self, answer: &[u8], request: u8, client: &Principal, service: &Principal) -> Result<KdcReply, Error> {
         match KrbError::read(answer) {
-            Some(error) => Err(refusal::explain(&error, client, service, self.now(), self.config.clock_skew_secs)),
-            None => KdcReply::read(answer, request).ok_or_else(|| mismatch(service, "form")),
+            Some(error) => Err(refusal::to_user_error(&error, client, service, self.now(), self.config.clock_skew_secs)),
+            None => KdcReply::read(answer, request).ok_or_else(|| reply_mismatch_error(service, "form")),
         }
     }
 }
 
 /// Checks that a reply answers this request of this client.
-fn credential(reply: KdcReply, plain: &[u8], request: &KdcRequest<'_>, client: &Principal) -> Result<Credential, Error> {
-    let part = EncKdcReplyPart::read(plain).ok_or_else(|| mismatch(request.service, "form"))?;
+fn credential_from_reply(reply: KdcReply, plain: &[u8], request: &KdcRequest<'_>, client: &Principal) -> Result<Credential, Error> {
+    let part = EncKdcReplyPart::read(plain).ok_or_else(|| reply_mismatch_error(request.service, "form"))?;
     if part.nonce != request.nonce {
-        return Err(mismatch(request.service, "nonce"));
+        return Err(reply_mismatch_error(request.service, "nonce"));
     }
     if !reply.client.eq_ignore_case(client) {
-        return Err(mismatch(request.service, "client"));
+        return Err(reply_mismatch_error(request.service, "client"));
     }
     if !part.service.realm.eq_ignore_ascii_case(&request.service.realm) {
-        return Err(mismatch(request.service, "realm"));
+        return Err(reply_mismatch_error(request.service, "realm"));
     }
     let key = part.key.to_key(&format!("the session with {}", part.service))?;
     if !request.enctypes.contains(&key.enctype()) {
-        return Err(mismatch(request.service, "encryption type"));
+        return Err(reply_mismatch_error(request.service, "encryption type"));
     }
     Ok(Credential { client: reply.client, service: part.service, key, flags: part.flags, times: part.times, ticket: reply.ticket })
 }
 
-fn mismatch(service: &Principal, what: &str) -> Error {
+fn reply_mismatch_error(service: &Principal, what: &str) -> Error {
     Error::new(format!("the answer to the request for {service} has the wrong {what}; check that krb5.conf names the realm's real KDC"))
 }
 

@@ -9,7 +9,7 @@ pub(super) const PREAUTH_REQUIRED: i64 = 25;
 pub(super) const BAD_INTEGRITY: i64 = 31;
 
 /// `now` and `allowed_skew` are in seconds.
-pub(super) fn explain(error: &KrbError, client: &Principal, service: &Principal, now: i64, allowed_skew: i64) -> Error {
+pub(super) fn to_user_error(error: &KrbError, client: &Principal, service: &Principal, now: i64, allowed_skew: i64) -> Error {
     let (kdc, ahead) = (format!("the KDC of {}", service.realm), error.server_time - now);
     let (kind, text) = match error.code {
         37 => return clock_skew(&kdc, ahead),
@@ -48,5 +48,5 @@ pub(super) fn explain(error: &KrbError, client: &Principal, service: &Principal,
             (Kind::Other, format!("{kdc} refuses {client} a ticket for {service} with error {code}{text}; see the KDC's log"))
         }
     };
-    Error::of(kind, &text)
+    Error::with_kind(kind, &text)
 }

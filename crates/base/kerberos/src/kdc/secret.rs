@@ -44,7 +44,7 @@ impl Secret<'_> {
         }
     }
 
-    pub(super) fn is_wrong(&self, client: &Principal) -> Error {
+    pub(super) fn wrong_secret_error(&self, client: &Principal) -> Error {
         let text = match self {
             Secret::Password(_) => format!("the password of {client} is wrong; check it with kinit"),
             Secret::Keys(keys, keytab) => {
@@ -52,6 +52,6 @@ impl Secret<'_> {
                 format!("the KDC has another key for {client} than version {version} in {keytab}; export the keytab again")
             }
         };
-        Error::of(Kind::WrongSecret, &text)
+        Error::with_kind(Kind::WrongSecret, &text)
     }
 }

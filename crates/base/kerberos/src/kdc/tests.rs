@@ -7,19 +7,19 @@ use super::*;
 use crate::TestKdc;
 use crate::asn1::Value;
 use crate::crypto::Key;
-use crate::error::has;
+use crate::error::assert_contains;
 
 /// Returns a client of these KDCs. `first` comes before their settings, and so wins.
-fn client(first: &str, kdcs: &[&TestKdc]) -> Kdcs {
+fn client(first: &str, kdcs: &[&TestKdc]) -> KdcClient {
     let text = kdcs.iter().fold(format!("{first}\n"), |text, kdc| text + &kdc.krb5_conf());
-    Kdcs::new(Arc::new(Config::parse(&text).unwrap()), SystemClock::shared())
+    KdcClient::new(Arc::new(Config::parse(&text).unwrap()), SystemClock::shared())
 }
 
-async fn log_in(kdcs: &Kdcs, name: &str) -> Result<Credential, Error> {
+async fn log_in(kdcs: &KdcClient, name: &str) -> Result<Credential, Error> {
     kdcs.log_in(&Principal::parse(name, Some("A")).unwrap(), &Secret::Password("p")).await
 }
 
-fn with_ann() -> TestKdc {
+fn kdc_with_user() -> TestKdc {
     let kdc = TestKdc::start("A");
     kdc.add("ann", "p");
     kdc
@@ -43,13 +43,13 @@ async fn serve_udp(mut answer: impl FnMut(&[u8]) -> Vec<u8> + Send + 'static) ->
     address
 }
 
-fn by_udp_first(addresses: &[SocketAddr]) -> String {
+fn udp_first_config(addresses: &[SocketAddr]) -> String {
     let entries: String = addresses.iter().map(|address| format!("kdc = udp/{address}\n")).collect();
     format!("[libdefaults]\nudp_preference_limit = 4000\n[realms]\nA = {{\n{entries}}}")
 }
 
 #[tokio::test]
-async fn the_salt_is_the_one_that_the_kdc_names() {
+async fn client_uses_the_salt_from_the_kdc() {
     let kdc = TestKdc::start("A");
     kdc.realm().salt = Some("AAnn.Before.Marriage".to_owned());
     kdc.add("ann", "p");
@@ -58,25 +58,25 @@ async fn the_salt_is_the_one_that_the_kdc_names() {
 
 #[tokio::test]
 async fn a_refusal_names_its_cause() {
-    let kdc = with_ann();
+    let kdc = kdc_with_user();
     let kdcs = client("", &[&kdc]);
-    has(log_in(&kdcs, "bob").await.unwrap_err(), "does not know the principal bob@A");
-    has(log_in(&kdcs, "ann@B").await.unwrap_err(), "no KDC is known for the realm B");
+    assert_contains(log_in(&kdcs, "bob").await.unwrap_err(), "does not know the principal bob@A");
+    assert_contains(log_in(&kdcs, "ann@B").await.unwrap_err(), "no KDC is known for the realm B");
     let granting = log_in(&kdcs, "ann").await.unwrap();
-    has(kdcs.service_ticket(&granting, "kafka", "b1").await.unwrap_err(), "does not know the service kafka/b1@A");
+    assert_contains(kdcs.service_ticket(&granting, "kafka", "b1").await.unwrap_err(), "does not know the service kafka/b1@A");
     kdc.realm().clock = Arc::new(ManualClock::new(1_000_000));
-    has(log_in(&kdcs, "ann").await.unwrap_err(), "clock skew too great: the clock of the KDC of A");
+    assert_contains(log_in(&kdcs, "ann").await.unwrap_err(), "clock skew too great: the clock of the KDC of A");
 }
 
 #[tokio::test]
 async fn unresponsive_non_kerberos_and_unavailable_kdcs_are_skipped() {
-    let kdc = with_ann();
+    let kdc = kdc_with_user();
     let (silent, unavailable) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), kdc.realm().error(29));
     let bad = [silent.local_addr().unwrap(), serve_udp(|_| b"HTTP/1.1 400".to_vec()).await, serve_udp(move |_| unavailable.clone()).await];
-    log_in(&client(&by_udp_first(&bad), &[&kdc]), "ann").await.unwrap();
+    log_in(&client(&udp_first_config(&bad), &[&kdc]), "ann").await.unwrap();
 
-    let error = log_in(&client(&format!("[libdefaults]\nkdc_timeout = 100\n{}", by_udp_first(&bad[..1])), &[]), "ann").await.unwrap_err();
-    has(&error, &format!("no KDC of A is reachable: tried {} by UDP (no answer in 100ms)", bad[0]));
+    let error = log_in(&client(&format!("[libdefaults]\nkdc_timeout = 100\n{}", udp_first_config(&bad[..1])), &[]), "ann").await.unwrap_err();
+    assert_contains(&error, &format!("no KDC of A is reachable: tried {} by UDP (no answer in 100ms)", bad[0]));
     assert!(error.is_retriable());
 }
 
@@ -84,32 +84,32 @@ async fn unresponsive_non_kerberos_and_unavailable_kdcs_are_skipped() {
 async fn a_reply_that_is_too_big_for_udp_comes_by_tcp() {
     // Another test may hold the same port for UDP.
     let (kdc, socket) =
-        std::iter::repeat_with(with_ann).find_map(|kdc| std::net::UdpSocket::bind(kdc.address).ok().map(|socket| (kdc, socket))).unwrap();
+        std::iter::repeat_with(kdc_with_user).find_map(|kdc| std::net::UdpSocket::bind(kdc.address).ok().map(|socket| (kdc, socket))).unwrap();
     let too_big = kdc.realm().error(52);
     let refuser = std::thread::spawn(move || {
         for _first_request_and_proof in 0..2 {
             socket.send_to(&too_big, socket.recv_from(&mut [0; 4096]).unwrap().1).unwrap();
         }
     });
-    log_in(&client(&by_udp_first(&[kdc.address]), &[]), "ann").await.unwrap();
+    log_in(&client(&udp_first_config(&[kdc.address]), &[]), "ann").await.unwrap();
     refuser.join().unwrap();
 }
 
 #[tokio::test]
 async fn replayed_kdc_reply_is_rejected() {
-    let (kdc, mut recorded) = (with_ann(), None);
+    let (kdc, mut recorded) = (kdc_with_user(), None);
     let replayer = serve_udp(move |request| {
         let answer = kdc.realm().answer(request);
         if KrbError::read(&answer).is_some() { answer } else { recorded.get_or_insert(answer).clone() }
     });
-    let kdcs = client(&by_udp_first(&[replayer.await]), &[]);
+    let kdcs = client(&udp_first_config(&[replayer.await]), &[]);
     log_in(&kdcs, "ann").await.unwrap();
-    has(log_in(&kdcs, "ann").await.unwrap_err(), "has the wrong nonce");
+    assert_contains(log_in(&kdcs, "ann").await.unwrap_err(), "has the wrong nonce");
 }
 
 #[tokio::test]
 async fn a_reply_for_another_service_or_client_is_refused() {
-    let kdc = with_ann();
+    let kdc = kdc_with_user();
     kdc.add("kafka/b2", "q");
     let granting = log_in(&client("", &[&kdc]), "ann").await.unwrap();
     let renamer = serve_udp(move |request| {
@@ -119,16 +119,16 @@ async fn a_reply_for_another_service_or_client_is_refused() {
         request[body_at + at + 3] = b'2';
         kdc.realm().answer(&request)
     });
-    let kdcs = client(&by_udp_first(&[renamer.await]), &[]);
-    has(kdcs.service_ticket(&granting, "kafka", "b1").await.unwrap_err(), "has the wrong service");
+    let kdcs = client(&udp_first_config(&[renamer.await]), &[]);
+    assert_contains(kdcs.service_ticket(&granting, "kafka", "b1").await.unwrap_err(), "has the wrong service");
     let of_bob = Credential { client: Principal::parse("bob@A", None).unwrap(), ..granting };
-    has(kdcs.service_ticket(&of_bob, "kafka", "b2").await.unwrap_err(), "has the wrong client");
+    assert_contains(kdcs.service_ticket(&of_bob, "kafka", "b2").await.unwrap_err(), "has the wrong client");
 }
 
 #[tokio::test]
 async fn request_is_retried_without_canonicalize() {
     for refuses in [true, false] {
-        let kdc = with_ann();
+        let kdc = kdc_with_user();
         let (service, granting) = (kdc.add("kafka/b1", "q"), log_in(&client("", &[&kdc]), "ann").await.unwrap());
         let own = service.clone();
         let old_kdc = serve_udp(move |request| {
@@ -143,25 +143,25 @@ async fn request_is_retried_without_canonicalize() {
             realm.accounts.insert(own.clone(), account);
             answer
         });
-        let kdcs = client(&by_udp_first(&[old_kdc.await]), &[]);
+        let kdcs = client(&udp_first_config(&[old_kdc.await]), &[]);
         assert_eq!(kdcs.service_ticket(&granting, "kafka", "b1").await.unwrap().service, service);
     }
 }
 
 #[tokio::test]
-async fn other_realms_are_reached_by_paths_and_referrals_but_not_in_circles() {
-    let (a, b, c) = (with_ann(), TestKdc::start("B"), TestKdc::start("C"));
+async fn cross_realm_follows_capaths_and_referrals_and_rejects_loops() {
+    let (a, b, c) = (kdc_with_user(), TestKdc::start("B"), TestKdc::start("C"));
     [(&a, &b, "krbtgt/B"), (&b, &c, "krbtgt/C"), (&c, &a, "krbtgt/A")].into_iter().for_each(|(from, to, name)| trust(from, to, name));
     let service = c.add("kafka/h.c", "q");
     let mapped = client("[domain_realm]\n.c = C\n[capaths]\nA = {\nC = B\n}", &[&a, &b, &c]);
     let granting = log_in(&mapped, "ann").await.unwrap();
     assert_eq!(mapped.service_ticket(&granting, "kafka", "h.c").await.unwrap().service, service);
-    has(client("[domain_realm]\n.c = C", &[&a]).service_ticket(&granting, "kafka", "h.c").await.unwrap_err(), "no trust");
+    assert_contains(client("[domain_realm]\n.c = C", &[&a]).service_ticket(&granting, "kafka", "h.c").await.unwrap_err(), "no trust");
 
     [(&a, "B"), (&b, "C"), (&c, "A")].into_iter().for_each(|(kdc, next)| kdc.realm().refers_to = Some(next.to_owned()));
     let unmapped = client("", &[&a, &b, &c]);
     assert_eq!(unmapped.service_ticket(&granting, "kafka", "h.c").await.unwrap().service, service);
-    has(unmapped.service_ticket(&granting, "kafka", "nowhere").await.unwrap_err(), "more than 10 realms");
+    assert_contains(unmapped.service_ticket(&granting, "kafka", "nowhere").await.unwrap_err(), "more than 10 realms");
 }
 
 /// Returns an answer to `query` with a record for each priority, target and port.
@@ -176,8 +176,8 @@ fn srv_answer(query: &[u8], records: &[(u8, &[u8], u16)]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn dns_names_the_kdc_of_a_realm_that_the_file_lacks() {
-    let kdc = with_ann();
+async fn unconfigured_kdc_is_discovered_via_dns() {
+    let kdc = kdc_with_user();
     let port = kdc.address.port();
     let name_server = serve_udp(move |query| {
         let is_known = query[12..].starts_with(b"\x09_kerberos\x04_tcp\x01A\0");
@@ -186,7 +186,7 @@ async fn dns_names_the_kdc_of_a_realm_that_the_file_lacks() {
     let (name_server, mut kdcs) = (name_server.await, client("[libdefaults]\nudp_preference_limit = 1", &[]));
     kdcs.transport.name_servers = Box::new(move || vec![name_server]);
     log_in(&kdcs, "ann").await.unwrap();
-    has(log_in(&kdcs, "ann@B").await.unwrap_err(), "DNS has no SRV record _kerberos._tcp.B");
+    assert_contains(log_in(&kdcs, "ann@B").await.unwrap_err(), "DNS has no SRV record _kerberos._tcp.B");
 }
 
 #[test]

@@ -16,11 +16,11 @@ use tokio::time::{Instant, timeout};
 use super::{dns, net};
 use crate::asn1::Value;
 use crate::config::Config;
-use crate::error::{Error, Kind, first_few};
+use crate::error::{Error, Kind, format_first_items};
 use crate::messages::{AS_REQ, KrbError, TGS_REQ};
 
 const PORT: u16 = 88;
-const HEAD_START: Duration = Duration::from_secs(1);
+const NEXT_ATTEMPT_DELAY: Duration = Duration::from_secs(1);
 /// No further address is tried after this time.
 const ATTEMPT_CUTOFF: Duration = Duration::from_secs(20);
 /// How long a failure is cached for the requests that were queued behind it.
@@ -36,20 +36,20 @@ enum Protocol {
 }
 
 #[derive(Clone, PartialEq)]
-enum Step {
+enum KdcAttempt {
     Resolve(String, u16, Protocol),
     Ask(SocketAddr, Protocol),
 }
 
-enum Outcome {
-    Addresses(Vec<Step>),
+enum AttemptOutcome {
+    Addresses(Vec<KdcAttempt>),
     Answer(Vec<u8>),
 }
 
 /// How the last request to a realm ended.
 #[derive(Clone)]
 enum LastResult {
-    AnsweredBy(Step),
+    AnsweredBy(KdcAttempt),
     Failed(Instant, Error),
 }
 
@@ -70,7 +70,7 @@ impl Transport {
         let last = self.last.lock().get(realm).cloned();
         let proven = match last {
             Some(LastResult::Failed(at, error)) if at.elapsed() < FAILURE_TTL => return Err(error),
-            Some(LastResult::AnsweredBy(Step::Ask(address, _))) if !is_short => Some(Step::Ask(address, Protocol::Tcp)),
+            Some(LastResult::AnsweredBy(KdcAttempt::Ask(address, _))) if !is_short => Some(KdcAttempt::Ask(address, Protocol::Tcp)),
             Some(LastResult::AnsweredBy(step)) => Some(step),
             _ => None,
         };
@@ -85,10 +85,10 @@ impl Transport {
         result.map(|(_, answer)| answer)
     }
 
-    async fn locate(&self, realm: &str, protocols: [Protocol; 2]) -> Result<Vec<Step>, Error> {
+    async fn locate(&self, realm: &str, protocols: [Protocol; 2]) -> Result<Vec<KdcAttempt>, Error> {
         let (entries, origin) = (self.config.kdcs(realm), self.config.origin());
         let mut steps =
-            in_order(entries.iter().map(|entry| protocols.iter().filter_map(|protocol| step(entry, *protocol)).collect()).collect());
+            interleave_attempts(entries.iter().map(|entry| protocols.iter().filter_map(|protocol| parse_kdc_entry(entry, *protocol)).collect()).collect());
         let mut cause = (Kind::Other, "dns_lookup_kdc is off".to_owned());
         if let Some(entry) = entries.first() {
             cause.1 = format!("\"{entry}\" is not HOST or HOST:PORT, and a KDC proxy is not supported");
@@ -96,13 +96,13 @@ impl Transport {
             let name_servers = (self.name_servers)();
             cause.1 = format!("DNS has no SRV record _kerberos._tcp.{realm}");
             for (service, offered) in [("_tcp", &protocols[..]), ("_udp", &[Protocol::Udp])] {
-                let Some(found) = dns::services(&name_servers, &format!("_kerberos.{service}.{realm}")).await else {
+                let Some(found) = dns::lookup_srv(&name_servers, &format!("_kerberos.{service}.{realm}")).await else {
                     cause = (Kind::Transient, "no name server answers".to_owned());
                     break;
                 };
                 let ways =
-                    |(host, port): &(String, u16)| offered.iter().map(|protocol| Step::Resolve(host.clone(), *port, *protocol)).collect();
-                steps = in_order(found.iter().map(ways).collect());
+                    |(host, port): &(String, u16)| offered.iter().map(|protocol| KdcAttempt::Resolve(host.clone(), *port, *protocol)).collect();
+                steps = interleave_attempts(found.iter().map(ways).collect());
                 if !steps.is_empty() {
                     break;
                 }
@@ -110,12 +110,12 @@ impl Transport {
         }
         if steps.is_empty() {
             let advice = format!("add {realm} = {{ kdc = HOST }} to [realms] in {origin}, or set KRB5_CONFIG");
-            return Err(Error::of(cause.0, &format!("no KDC is known for the realm {realm}: {}; {advice}", cause.1)));
+            return Err(Error::with_kind(cause.0, &format!("no KDC is known for the realm {realm}: {}; {advice}", cause.1)));
         }
         Ok(steps)
     }
 
-    async fn race(&self, realm: &str, mut steps: VecDeque<Step>, request: Arc<[u8]>) -> Result<(Step, Vec<u8>), Error> {
+    async fn race(&self, realm: &str, mut steps: VecDeque<KdcAttempt>, request: Arc<[u8]>) -> Result<(KdcAttempt, Vec<u8>), Error> {
         let (began, limit) = (Instant::now(), self.config.kdc_timeout);
         let (mut running, mut tried, mut failures) = (JoinSet::new(), Vec::new(), Vec::new());
         loop {
@@ -124,25 +124,25 @@ impl Transport {
                 tried.push(step.clone());
                 let (request, max_wait) = (request.clone(), limit / self.config.max_retries);
                 running.spawn(async move {
-                    let outcome = timeout(limit, take(&step, &request, max_wait)).await;
+                    let outcome = timeout(limit, run_attempt(&step, &request, max_wait)).await;
                     (step, outcome.unwrap_or_else(|_| Err(io::Error::other(format!("no answer in {limit:?}")))))
                 });
             }
-            match timeout(HEAD_START, running.join_next()).await {
-                Ok(Some(Ok((step, Ok(Outcome::Answer(answer)))))) => return Ok((step, answer)),
-                Ok(Some(Ok((_, Ok(Outcome::Addresses(found)))))) => found.into_iter().rev().for_each(|step| steps.push_front(step)),
+            match timeout(NEXT_ATTEMPT_DELAY, running.join_next()).await {
+                Ok(Some(Ok((step, Ok(AttemptOutcome::Answer(answer)))))) => return Ok((step, answer)),
+                Ok(Some(Ok((_, Ok(AttemptOutcome::Addresses(found)))))) => found.into_iter().rev().for_each(|step| steps.push_front(step)),
                 Ok(Some(Ok((step, Err(error))))) => failures.push(match step {
-                    Step::Resolve(host, ..) => format!("{host} ({error})"),
-                    Step::Ask(address, Protocol::Udp) => format!("{address} by UDP ({error})"),
-                    Step::Ask(address, Protocol::Tcp) => format!("{address} by TCP ({error})"),
+                    KdcAttempt::Resolve(host, ..) => format!("{host} ({error})"),
+                    KdcAttempt::Ask(address, Protocol::Udp) => format!("{address} by UDP ({error})"),
+                    KdcAttempt::Ask(address, Protocol::Tcp) => format!("{address} by TCP ({error})"),
                 }),
                 Ok(Some(Err(_))) | Err(_) => {}
                 Ok(None) => break,
             }
         }
         failures.dedup();
-        let (failures, origin) = (first_few(&failures), self.config.origin());
-        Err(Error::of(
+        let (failures, origin) = (format_first_items(&failures), self.config.origin());
+        Err(Error::with_kind(
             Kind::Transient,
             &format!("no KDC of {realm} is reachable: tried {failures}; check the network and the kdc in {origin}"),
         ))
@@ -151,15 +151,15 @@ impl Transport {
 
 /// Tries each KDC once before any by its other protocol, so that a dead one costs one wait. All but
 /// the first begin with TCP, because the silence may also be that of a firewall which drops UDP.
-fn in_order(mut kdcs: Vec<Vec<Step>>) -> Vec<Step> {
-    for ways in kdcs.iter_mut().skip(1).filter(|ways| matches!(ways.first(), Some(Step::Resolve(.., Protocol::Udp)))) {
+fn interleave_attempts(mut kdcs: Vec<Vec<KdcAttempt>>) -> Vec<KdcAttempt> {
+    for ways in kdcs.iter_mut().skip(1).filter(|ways| matches!(ways.first(), Some(KdcAttempt::Resolve(.., Protocol::Udp)))) {
         ways.reverse();
     }
     (0..2).flat_map(|round| kdcs.iter().filter_map(move |ways| ways.get(round).cloned())).collect()
 }
 
 /// Reads `host`, `host:88`, `[::1]:88`, or one of them behind Heimdal's `tcp/` or `udp/`.
-fn step(entry: &str, protocol: Protocol) -> Option<Step> {
+fn parse_kdc_entry(entry: &str, protocol: Protocol) -> Option<KdcAttempt> {
     let address = match entry.split_once('/') {
         None => entry,
         Some(("tcp", address)) if protocol == Protocol::Tcp => address,
@@ -170,19 +170,19 @@ fn step(entry: &str, protocol: Protocol) -> Option<Step> {
         Some((host, port)) => (host, port.parse().ok()?),
         None => (address, PORT),
     };
-    Some(Step::Resolve(host.trim_matches(['[', ']']).to_owned(), port, protocol))
+    Some(KdcAttempt::Resolve(host.trim_matches(['[', ']']).to_owned(), port, protocol))
 }
 
-async fn take(step: &Step, request: &[u8], max_wait: Duration) -> io::Result<Outcome> {
+async fn run_attempt(step: &KdcAttempt, request: &[u8], max_wait: Duration) -> io::Result<AttemptOutcome> {
     let code = |answer: &[u8]| KrbError::read(answer).map(|error| error.code);
     let answer = match *step {
-        Step::Resolve(ref host, port, protocol) => {
+        KdcAttempt::Resolve(ref host, port, protocol) => {
             let addresses = tokio::net::lookup_host((host.as_str(), port)).await?;
-            return Ok(Outcome::Addresses(addresses.map(|address| Step::Ask(address, protocol)).collect()));
+            return Ok(AttemptOutcome::Addresses(addresses.map(|address| KdcAttempt::Ask(address, protocol)).collect()));
         }
-        Step::Ask(address, Protocol::Tcp) => net::by_tcp(address, request, 4).await?,
-        Step::Ask(address, Protocol::Udp) => match net::by_udp(address, request, max_wait).await? {
-            answer if code(&answer) == Some(RESPONSE_TOO_BIG) => net::by_tcp(address, request, 4).await?,
+        KdcAttempt::Ask(address, Protocol::Tcp) => net::request_tcp(address, request, 4).await?,
+        KdcAttempt::Ask(address, Protocol::Udp) => match net::request_udp(address, request, max_wait).await? {
+            answer if code(&answer) == Some(RESPONSE_TOO_BIG) => net::request_tcp(address, request, 4).await?,
             answer => answer,
         },
     };
@@ -190,7 +190,7 @@ async fn take(step: &Step, request: &[u8], max_wait: Duration) -> io::Result<Out
     match code(&answer) {
         Some(SERVICE_UNAVAILABLE) => Err(io::Error::other("the KDC is out of service")),
         None if !is_reply() => Err(io::Error::other("the response is not Kerberos")),
-        _ => Ok(Outcome::Answer(answer)),
+        _ => Ok(AttemptOutcome::Answer(answer)),
     }
 }
 
@@ -203,7 +203,7 @@ mod tests {
         use Protocol::{Tcp, Udp};
         let transport = Transport::new(Arc::new(Config::parse("[realms]\nA = {\nkdc = a b udp/c\n}").unwrap()));
         let expected = [("a", Udp), ("b", Tcp), ("c", Udp), ("a", Tcp), ("b", Udp)];
-        let expected = expected.map(|(host, protocol)| Step::Resolve(host.to_owned(), PORT, protocol));
+        let expected = expected.map(|(host, protocol)| KdcAttempt::Resolve(host.to_owned(), PORT, protocol));
         assert!(transport.locate("A", [Udp, Tcp]).await.unwrap() == expected);
     }
 
@@ -212,10 +212,10 @@ mod tests {
         for (entry, host, port) in
             [("a", "a", 88), ("a:750", "a", 750), ("[::1]:7", "::1", 7), ("[::1]", "::1", 88), ("::1", "::1", 88), ("tcp/a:7", "a", 7)]
         {
-            assert!(step(entry, Protocol::Tcp) == Some(Step::Resolve(host.to_owned(), port, Protocol::Tcp)), "{entry}");
+            assert!(parse_kdc_entry(entry, Protocol::Tcp) == Some(KdcAttempt::Resolve(host.to_owned(), port, Protocol::Tcp)), "{entry}");
         }
         for entry in ["udp/a", "https://a/KdcProxy", "a:port", "a:65536"] {
-            assert!(step(entry, Protocol::Tcp).is_none(), "{entry}");
+            assert!(parse_kdc_entry(entry, Protocol::Tcp).is_none(), "{entry}");
         }
     }
 }

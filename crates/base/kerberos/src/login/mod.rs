@@ -20,12 +20,12 @@ use crate::credential::Credential;
 use crate::crypto::random;
 use crate::error::{Error, Kind, date};
 use crate::kdc::secret::Secret;
-use crate::kdc::{Kdcs, dns};
+use crate::kdc::{KdcClient, dns};
 use crate::keytab::Keytab;
 use crate::principal::Principal;
 
 /// A boxed future, which the crates that await it need not compile again.
-type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+type LoginFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 /// Where a login gets its ticket-granting ticket.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ pub enum Source {
 
 /// When a login replaces a ticket. The defaults are those of Kafka's `sasl.kerberos.*`.
 #[derive(Debug, Clone, Copy)]
-pub struct Refresh {
+pub struct RefreshPolicy {
     /// The fraction of a ticket's lifetime after which it is replaced.
     pub window_factor: f64,
     /// The maximum random fraction added to `window_factor`.
@@ -57,9 +57,9 @@ pub struct Refresh {
     pub min_time_before_relogin: Duration,
 }
 
-impl Default for Refresh {
-    fn default() -> Refresh {
-        Refresh { window_factor: 0.8, jitter: 0.05, min_time_before_relogin: Duration::from_secs(60) }
+impl Default for RefreshPolicy {
+    fn default() -> RefreshPolicy {
+        RefreshPolicy { window_factor: 0.8, jitter: 0.05, min_time_before_relogin: Duration::from_secs(60) }
     }
 }
 
@@ -70,9 +70,9 @@ pub struct Login(Arc<Shared>);
 struct Shared {
     config: Arc<Config>,
     sources: Vec<Source>,
-    refresh: Refresh,
+    refresh: RefreshPolicy,
     clock: Arc<dyn Clock>,
-    kdcs: Kdcs,
+    kdcs: KdcClient,
     state: Mutex<State>,
     /// Held while a KDC is asked, so that many connections cause one request.
     kdc_lock: tokio::sync::Mutex<()>,
@@ -106,22 +106,22 @@ impl fmt::Debug for Login {
 
 impl Login {
     /// Does no I/O and needs no runtime. Each login tries `sources` in order.
-    pub fn new(config: Arc<Config>, sources: Vec<Source>, refresh: Refresh) -> Login {
+    pub fn new(config: Arc<Config>, sources: Vec<Source>, refresh: RefreshPolicy) -> Login {
         Login::with_clock(config, sources, refresh, SystemClock::shared())
     }
 
-    pub(crate) fn with_clock(config: Arc<Config>, sources: Vec<Source>, refresh: Refresh, clock: Arc<dyn Clock>) -> Login {
-        let kdcs = Kdcs::new(config.clone(), clock.clone());
+    pub(crate) fn with_clock(config: Arc<Config>, sources: Vec<Source>, refresh: RefreshPolicy, clock: Arc<dyn Clock>) -> Login {
+        let kdcs = KdcClient::new(config.clone(), clock.clone());
         Login(Arc::new(Shared { config, sources, refresh, clock, kdcs, state: Mutex::default(), kdc_lock: tokio::sync::Mutex::new(()) }))
     }
 
     /// Logs in if that is due, and returns the client's name.
-    pub fn principal(&self) -> Pending<'_, Principal> {
+    pub fn principal(&self) -> LoginFuture<'_, Principal> {
         Box::pin(async { Ok(self.ticket(&TicketKind::Granting).await?.client) })
     }
 
     /// Returns a ticket for `service/host`, and logs in first if that is due.
-    pub fn service_ticket<'a>(&'a self, service: &'a str, host: &'a str) -> Pending<'a, Credential> {
+    pub fn service_ticket<'a>(&'a self, service: &'a str, host: &'a str) -> LoginFuture<'a, Credential> {
         let purpose = TicketKind::Service { service: service.to_owned(), host: host.trim_end_matches('.').to_ascii_lowercase() };
         Box::pin(async move { self.ticket(&purpose).await })
     }
@@ -135,9 +135,9 @@ impl Login {
         self.0.state.lock()
     }
 
-    fn ticket<'a>(&'a self, purpose: &'a TicketKind) -> Pending<'a, Credential> {
+    fn ticket<'a>(&'a self, purpose: &'a TicketKind) -> LoginFuture<'a, Credential> {
         Box::pin(async move {
-            let old = match self.claim(purpose) {
+            let old = match self.get_or_claim_refresh(purpose) {
                 Ok(ticket) => return Ok(ticket),
                 Err(old) => old,
             };
@@ -148,7 +148,7 @@ impl Login {
 
     /// Returns the cached ticket, or `Err` with the old one if the caller must refresh it. Others
     /// keep using the old one for a while, even if the caller is cancelled.
-    fn claim(&self, purpose: &TicketKind) -> Result<Credential, Option<Box<Credential>>> {
+    fn get_or_claim_refresh(&self, purpose: &TicketKind) -> Result<Credential, Option<Box<Credential>>> {
         let (now_ms, mut state) = (self.0.clock.now_ms(), self.state());
         let held = state.tickets.get_mut(purpose).filter(|held| now_ms < held.ticket.times.end * 1000).ok_or(None)?;
         if now_ms < held.due_ms {
@@ -161,18 +161,18 @@ impl Login {
     /// The backoff shrinks as the ticket nears its expiry, so that another attempt fits before it.
     fn next_attempt_ms(&self, ticket: &Credential) -> i64 {
         let now_ms = self.0.clock.now_ms();
-        now_ms + self.pause_ms().min((ticket.times.end * 1000 - now_ms) / 2)
+        now_ms + self.backoff_ms().min((ticket.times.end * 1000 - now_ms) / 2)
     }
 
-    fn pause_ms(&self) -> i64 {
+    fn backoff_ms(&self) -> i64 {
         self.0.refresh.min_time_before_relogin.as_millis().min(u32::MAX.into()) as i64
     }
 
     /// Fetches a new ticket. The caller must hold `kdc_lock`.
-    fn replace<'a>(&'a self, purpose: &'a TicketKind, old: Option<Box<Credential>>) -> Pending<'a, Credential> {
+    fn replace<'a>(&'a self, purpose: &'a TicketKind, old: Option<Box<Credential>>) -> LoginFuture<'a, Credential> {
         Box::pin(async move {
             // Without an old ticket, another caller may have got one in the meantime.
-            let old = match old.map_or_else(|| self.claim(purpose), |old| Err(Some(old))) {
+            let old = match old.map_or_else(|| self.get_or_claim_refresh(purpose), |old| Err(Some(old))) {
                 Ok(ticket) => return Ok(ticket),
                 Err(old) => old,
             };
@@ -181,7 +181,7 @@ impl Login {
                 TicketKind::Service { service, host } => self.fetch(service, host).await,
             };
             match (result, old.filter(|old| self.0.clock.now_ms() < old.times.end * 1000)) {
-                (Ok(ticket), _) => Ok(self.keep(purpose, ticket)),
+                (Ok(ticket), _) => Ok(self.cache_ticket(purpose, ticket)),
                 (Err(error), Some(old)) => {
                     tracing::warn!("failed to refresh the Kerberos {old:?}, which expires at {}: {error}", date(old.times.end));
                     Ok(*old)
@@ -191,8 +191,8 @@ impl Login {
         })
     }
 
-    fn keep(&self, purpose: &TicketKind, ticket: Credential) -> Credential {
-        let Refresh { window_factor, jitter, .. } = self.0.refresh;
+    fn cache_ticket(&self, purpose: &TicketKind, ticket: Credential) -> Credential {
+        let RefreshPolicy { window_factor, jitter, .. } = self.0.refresh;
         let chance = random::<1>().map_or(0.0, |[byte]| f64::from(byte) / 255.0);
         // Reserve the last 5% of the lifetime for the request and for clock skew.
         let part = (window_factor + jitter * chance).clamp(0.0, 0.95);
@@ -205,7 +205,7 @@ impl Login {
         let renews = self.0.sources.iter().any(|source| matches!(source, Source::Cache { .. }));
         while state.renewer.try_join_next().is_some() {}
         if renews && ticket.is_renewable() && state.renewer.is_empty() {
-            state.renewer.spawn(renew_in_time(Arc::downgrade(&self.0)));
+            state.renewer.spawn(run_renewal_loop(Arc::downgrade(&self.0)));
         }
         ticket
     }
@@ -217,12 +217,12 @@ impl Login {
             && error.kind == Kind::StaleTicket
         {
             // The old ticket stays if there is no other, since only one realm may have refused it.
-            granting = self.keep(&TicketKind::Granting, self.log_in(None, Some((&granting, error))).await?);
+            granting = self.cache_ticket(&TicketKind::Granting, self.log_in(None, Some((&granting, error))).await?);
             result = self.0.kdcs.service_ticket(&granting, service, host).await;
         }
         if result.as_ref().is_err_and(|error| error.kind == Kind::UnknownService)
             && self.0.config.dns_canonicalize_hostname
-            && let Some(host) = dns::full_name(host).await
+            && let Some(host) = dns::resolve_fqdn(host).await
         {
             return self.0.kdcs.service_ticket(&granting, service, &host).await;
         }
@@ -249,9 +249,9 @@ impl Login {
                 (Err(error), _) => error,
             };
             if error.kind == Kind::WrongSecret && refused.is_none() {
-                self.state().refused.insert(index, (error.clone(), self.0.clock.monotonic_ms() + self.pause_ms() as u64));
+                self.state().refused.insert(index, (error.clone(), self.0.clock.monotonic_ms() + self.backoff_ms() as u64));
             }
-            failure = if index == 0 { error } else { Error::of(error.kind, &format!("{error} (tried before: {failure})")) };
+            failure = if index == 0 { error } else { Error::with_kind(error.kind, &format!("{error} (tried before: {failure})")) };
         }
         Err(failure)
     }
@@ -273,7 +273,7 @@ impl Login {
 }
 
 /// Checks the wall clock every minute, because timers stop while the machine is suspended.
-async fn renew_in_time(shared: Weak<Shared>) {
+async fn run_renewal_loop(shared: Weak<Shared>) {
     while let Some(login) = shared.upgrade().map(Login) {
         // Errors are logged while the ticket is valid, and later returned to the next connection.
         let _ = login.principal().await;

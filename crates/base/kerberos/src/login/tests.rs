@@ -4,7 +4,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::*;
 use crate::TestKdc;
-use crate::error::has;
+use crate::error::assert_contains;
 
 const HOUR: i64 = 3_600_000;
 
@@ -25,7 +25,7 @@ impl Fixture {
     }
 
     fn login(&self, sources: Vec<Source>) -> Login {
-        Login::with_clock(Arc::new(Config::parse(&self.kdc.krb5_conf()).unwrap()), sources, Refresh::default(), self.clock.clone())
+        Login::with_clock(Arc::new(Config::parse(&self.kdc.krb5_conf()).unwrap()), sources, RefreshPolicy::default(), self.clock.clone())
     }
 
     fn password(&self, password: &str) -> Source {
@@ -77,17 +77,17 @@ async fn ticket_is_used_until_expiry_if_refresh_fails() {
     site.requests();
     assert_eq!((ticket(&login).await.unwrap().ticket, site.requests()), (old.ticket, 0));
     site.clock.advance(HOUR);
-    has(ticket(&login).await.unwrap_err(), "does not know the principal");
+    assert_contains(ticket(&login).await.unwrap_err(), "does not know the principal");
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_presented_once_a_minute() {
+async fn wrong_password_is_retried_once_per_minute() {
     let site = Fixture::new();
     let login = site.login(vec![site.cache(), site.password("hunter2")]);
     for (pause_ms, requests) in [(0, 2), (30_000, 0), (30_000, 2)] {
         site.clock.advance(pause_ms);
         let error = ticket(&login).await.unwrap_err();
-        has(&error, "the password of ann@A is wrong; check it with kinit (tried before: cannot read the ticket cache");
+        assert_contains(&error, "the password of ann@A is wrong; check it with kinit (tried before: cannot read the ticket cache");
         assert_eq!(site.requests(), requests);
         assert!(!format!("{error:?}{login:?}").contains("hunter2"));
     }
@@ -101,7 +101,7 @@ async fn a_new_keytab_and_a_new_key_of_the_kdc_need_no_restart() {
     std::fs::write(&site.file, site.kdc.keytab(&["ann"])).unwrap();
     let keytab = Keytab::open(site.file.path().to_str().unwrap()).unwrap();
     let login = site.login(vec![Source::Keytab { principal: site.kdc.add("ann", "new"), keytab }]);
-    has(login.principal().await.unwrap_err(), "another key for ann@A than version 1 in the keytab");
+    assert_contains(login.principal().await.unwrap_err(), "another key for ann@A than version 1 in the keytab");
     std::fs::write(&site.file, site.kdc.keytab(&["ann"])).unwrap();
     site.clock.advance(60_000);
     login.principal().await.unwrap();
@@ -114,7 +114,7 @@ async fn a_cached_ticket_that_the_kdc_refuses_gives_way_to_the_next_source() {
     let site = Fixture::new();
     site.kinit("ann");
     site.kdc.add("krbtgt/A", "new");
-    has(ticket(&site.login(vec![site.cache()])).await.unwrap_err(), "no longer accepts the ticket of ann@A (error 31); run kinit");
+    assert_contains(ticket(&site.login(vec![site.cache()])).await.unwrap_err(), "no longer accepts the ticket of ann@A (error 31); run kinit");
     ticket(&site.login(vec![site.cache(), site.password("p")])).await.unwrap();
 }
 
@@ -125,7 +125,7 @@ async fn expired_cache_needs_kinit_and_tickets_do_not_leak_between_users() {
     site.kinit("ann");
     ticket(&login).await.unwrap();
     site.clock.advance(10 * HOUR);
-    has(ticket(&login).await.unwrap_err(), "expired at 1970-02-12T02:00:00Z; run kinit");
+    assert_contains(ticket(&login).await.unwrap_err(), "expired at 1970-02-12T02:00:00Z; run kinit");
     site.kinit("ann");
     site.clock.advance(7 * HOUR);
     ticket(&login).await.unwrap();
@@ -155,7 +155,7 @@ async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
 }
 
 #[tokio::test]
-async fn other_tasks_go_on_while_the_kcm_daemon_is_asked() {
+async fn kcm_request_does_not_block_other_tasks() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("kcm");
     let listener = tokio::net::UnixListener::bind(&socket).unwrap();
@@ -167,6 +167,6 @@ async fn other_tasks_go_on_while_the_kcm_daemon_is_asked() {
     });
     let config = Config::parse(&format!("[libdefaults]\nkcm_socket = {}", socket.display())).unwrap();
     let source = Source::Cache { name: Some("KCM:".to_owned()), principal: None };
-    let login = Login::new(Arc::new(config), vec![source], Refresh::default());
-    has(login.principal().await.unwrap_err(), "there is no Kerberos ticket in KCM:");
+    let login = Login::new(Arc::new(config), vec![source], RefreshPolicy::default());
+    assert_contains(login.principal().await.unwrap_err(), "there is no Kerberos ticket in KCM:");
 }

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use hyper::{Request, Uri};
-use ottla_security::internal::{AwsCredentials, AwsSource, Lease, Renewing, ServerCredentials, variable};
+use ottla_security::internal::{AwsCredentials, AwsSource, Lease, RenewingCache, ServerCredentials, variable};
 use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 
@@ -18,11 +18,11 @@ const FILE: &str = "aws.credentials.file";
 const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 /// The agents of ECS and of EKS Pod Identity.
-const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
+const CONTAINER_AGENT_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
 
 pub struct AwsLogin {
     source: Source,
-    held: Renewing<Option<AwsCredentials>>,
+    held: RenewingCache<Option<AwsCredentials>>,
 }
 
 enum Source {
@@ -38,35 +38,35 @@ enum Source {
 impl AwsLogin {
     /// Without `keys`, uses the process's environment variables, web identity or profile.
     pub fn new(keys: Option<AwsCredentials>) -> AwsLogin {
-        AwsLogin::of(keys.map_or_else(|| Source::Process(Box::new(ServerCredentials::usual())), Source::Keys))
+        AwsLogin::from_source(keys.map_or_else(|| Source::Process(Box::new(ServerCredentials::from_default_chain())), Source::Keys))
     }
 
-    fn of(source: Source) -> AwsLogin {
-        AwsLogin { source, held: Renewing::new("key for S3") }
+    fn from_source(source: Source) -> AwsLogin {
+        AwsLogin { source, held: RenewingCache::new("key for S3") }
     }
 
     pub(super) fn read(settings: &mut Settings) -> Result<AwsLogin> {
-        settings.at_most_one(&[KEYS[0], FILE, CLASS, "credentials"])?;
+        settings.check_at_most_one(&[KEYS[0], FILE, CLASS, "credentials"])?;
         if let Some((access_key_id, secret)) = settings.pair(KEYS[0], KEYS[1])? {
             let (secret_access_key, session_token) = (Secret::new(secret), settings.text(KEYS[2]).map(Secret::new));
             return Ok(AwsLogin::new(Some(AwsCredentials { access_key_id, secret_access_key, session_token, expires_at_ms: None })));
         }
         if let Some(path) = settings.text(FILE) {
-            return Ok(AwsLogin::of(Source::File(path)));
+            return Ok(AwsLogin::from_source(Source::File(path)));
         }
         let class = settings.text(CLASS);
         let class = match class.as_deref() {
             Some(class) => class.trim_start_matches("software.amazon.awssdk.auth.credentials."),
-            None if !settings.wants_role()? => "DefaultCredentialsProvider",
+            None if !settings.uses_role_credentials()? => "DefaultCredentialsProvider",
             None if settings.has("credentials.endpoint") => "InstanceProfileCredentialsProvider",
             None if variable("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() => "WebIdentityTokenFileCredentialsProvider",
             None if variable(RELATIVE_URI).or(variable(FULL_URI)).is_some() => "ContainerCredentialsProvider",
             None => "InstanceProfileCredentialsProvider",
         };
         let among = |places: &'static [AwsSource], what: &str| {
-            Source::Process(Box::new(ServerCredentials::among(places, format!("there are no AWS credentials: set {what}"))))
+            Source::Process(Box::new(ServerCredentials::from_sources(places, format!("there are no AWS credentials: set {what}"))))
         };
-        Ok(AwsLogin::of(match class {
+        Ok(AwsLogin::from_source(match class {
             "DefaultCredentialsProvider" => among(
                 &[AwsSource::Variables, AwsSource::JavaOptions, AwsSource::Profile],
                 &format!("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; {ROLE_HINT}"),
@@ -97,24 +97,24 @@ impl AwsLogin {
         let keys = match &self.source {
             Source::Anonymous => return Ok(lease(None, None, now_ms)),
             Source::Keys(keys) => keys.clone(),
-            Source::File(path) => of_file(path)?,
+            Source::File(path) => read_credentials_file(path)?,
             Source::Process(credentials) => credentials.get(now_ms).await?,
-            Source::Container => of_container().await.map_err(|problem| no_role("container", problem))?,
-            Source::Instance(service) => of_instance(service.clone()).await.map_err(|problem| no_role("instance", problem))?,
+            Source::Container => fetch_container_credentials().await.map_err(|problem| no_role("container", problem))?,
+            Source::Instance(service) => fetch_instance_credentials(service.clone()).await.map_err(|problem| no_role("instance", problem))?,
         };
         let expires_at_ms = keys.expires_at_ms;
         Ok(lease(Some(keys), expires_at_ms, now_ms))
     }
 }
 
-fn of_file(path: &str) -> Result<AwsCredentials, String> {
+fn read_credentials_file(path: &str) -> Result<AwsCredentials, String> {
     let all = properties::parse(&read_file(path)?).map_err(|_| format!("{path} is not a valid properties file"))?;
     let value = |key: &str| all.get(&format!("rsm.config.storage.{key}")).or(all.get(key)).map(|value| value.trim().to_owned());
     AwsCredentials::named(KEYS, &value).ok().flatten().ok_or_else(|| format!("{path} must set {} and {}", KEYS[0], KEYS[1]))
 }
 
-async fn of_container() -> Result<AwsCredentials, String> {
-    let url = variable(RELATIVE_URI).map(|path| format!("http://{}{path}", AGENTS[0])).or(variable(FULL_URI));
+async fn fetch_container_credentials() -> Result<AwsCredentials, String> {
+    let url = variable(RELATIVE_URI).map(|path| format!("http://{}{path}", CONTAINER_AGENT_HOSTS[0])).or(variable(FULL_URI));
     let url = url.ok_or_else(|| format!("neither {RELATIVE_URI} nor {FULL_URI} is set"))?;
     if !is_agent(&url) {
         return Err(format!("{FULL_URI} must use https, loopback or the address of the container's agent"));
@@ -124,7 +124,7 @@ async fn of_container() -> Result<AwsCredentials, String> {
     if let Some(token) = of_file.or(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")) {
         request = request.header("authorization", token);
     }
-    of_response(&send_without_proxy(request).await?)
+    parse_credentials(&send_without_proxy(request).await?)
 }
 
 /// The token and the keys must not cross a network in the clear.
@@ -133,12 +133,12 @@ fn is_agent(url: &str) -> bool {
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     url.scheme_str() == Some("https")
         || host == "localhost"
-        || AGENTS.contains(&host)
+        || CONTAINER_AGENT_HOSTS.contains(&host)
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Fetches the instance role's credentials. Only IMDSv2 is supported.
-async fn of_instance(named: Option<String>) -> Result<AwsCredentials, String> {
+async fn fetch_instance_credentials(named: Option<String>) -> Result<AwsCredentials, String> {
     if named.is_none() && variable("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return Err("AWS_EC2_METADATA_DISABLED is true".to_owned());
     }
@@ -150,13 +150,13 @@ async fn of_instance(named: Option<String>) -> Result<AwsCredentials, String> {
         Request::get(format!("{service}/latest/meta-data/iam/security-credentials/{role}")).header("x-aws-ec2-metadata-token", token.trim())
     };
     let role = send_without_proxy(request("")).await?;
-    of_response(&send_without_proxy(request(role.trim())).await?)
+    parse_credentials(&send_without_proxy(request(role.trim())).await?)
 }
 
-fn of_response(text: &str) -> Result<AwsCredentials, String> {
+fn parse_credentials(text: &str) -> Result<AwsCredentials, String> {
     let response = json(text);
     let field = |name: &str| response[if name == "SessionToken" { "Token" } else { name }].as_str().map(str::to_owned);
-    AwsCredentials::of_fields(&field).map_err(|problem| format!("the response has {problem}"))
+    AwsCredentials::from_fields(&field).map_err(|problem| format!("the response has {problem}"))
 }
 
 #[cfg(test)]

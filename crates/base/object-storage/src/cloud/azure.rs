@@ -9,11 +9,11 @@ use object_store::StaticCredentialProvider;
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential, MicrosoftAzureBuilder, split_sas};
 use object_store::client::HttpRequest;
 use ottla_security::internal::http_client::ProxyMode;
-use ottla_security::internal::{Lease, Renewing, variable};
+use ottla_security::internal::{Lease, RenewingCache, variable};
 
 use super::hashes::add_md5;
-use super::tokens::{METADATA_SERVICE, access_token, send_without_proxy, form, post_form, read_file};
-use super::transport::{Connection, Dialect, Transport, header_value, no_retries};
+use super::tokens::{METADATA_SERVICE, access_token, send_without_proxy, encode_form, post_form, read_file};
+use super::transport::{ConnectionSettings, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, invalid};
 use crate::settings::{ROLE_HINT, Settings};
@@ -45,7 +45,7 @@ struct Azure {
     account: String,
     login: Login,
     way: ProxyMode,
-    token: Renewing<String>,
+    token: RenewingCache<String>,
 }
 
 pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
@@ -56,11 +56,11 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         return Err(invalid(format!("no Azure account is named: set AZURE_STORAGE_ACCOUNT or {}", settings.name(ACCOUNT))));
     }
     let account = if settings.has(ACCOUNT) { settings.word(ACCOUNT)? } else { String::new() };
-    settings.fall_back(ENDPOINT, &settings.name(ACCOUNT), Some(format!("https://{account}.blob.core.windows.net")))?;
+    settings.set_if_absent(ENDPOINT, &settings.name(ACCOUNT), Some(format!("https://{account}.blob.core.windows.net")))?;
     let endpoint = settings.endpoint(ENDPOINT)?.unwrap_or_default();
     let part_bytes = settings.number("azure.upload.block.size", (100 << 10)..=MAX_PART_BYTES)?.unwrap_or(PART_BYTES);
-    let (connection, login) = (Connection::read(settings)?, login(settings)?);
-    let dialect = Azure { account: account.clone(), login, way: connection.way.clone(), token: Renewing::new("token for Azure") };
+    let (connection, login) = (ConnectionSettings::read(settings)?, login(settings)?);
+    let dialect = Azure { account: account.clone(), login, way: connection.way.clone(), token: RenewingCache::new("token for Azure") };
     let transport = Transport::new(format!("{endpoint}/{container}"), connection, dialect);
     let api = MicrosoftAzureBuilder::new()
         .with_account(account)
@@ -83,11 +83,11 @@ fn add_variables(settings: &mut Settings) -> Result<()> {
     ];
     for (key, name) in logins {
         if ![CONNECTION_STRING, KEY, SAS, "credentials"].iter().any(|key| settings.has(key)) {
-            settings.fall_back(key, name, variable(name))?;
+            settings.set_if_absent(key, name, variable(name))?;
         }
     }
     for name in ["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"] {
-        settings.fall_back(ACCOUNT, name, variable(name).filter(|_| !settings.has(CONNECTION_STRING)))?;
+        settings.set_if_absent(ACCOUNT, name, variable(name).filter(|_| !settings.has(CONNECTION_STRING)))?;
     }
     Ok(())
 }
@@ -106,12 +106,12 @@ fn add_connection_string(settings: &mut Settings) -> Result<()> {
         }
     }
     let (scheme, suffix) = (field("DefaultEndpointsProtocol").unwrap_or("https"), field("EndpointSuffix").unwrap_or("core.windows.net"));
-    settings.fall_back(ENDPOINT, &whole, field("AccountName").map(|account| format!("{scheme}://{account}.blob.{suffix}")))
+    settings.set_if_absent(ENDPOINT, &whole, field("AccountName").map(|account| format!("{scheme}://{account}.blob.{suffix}")))
 }
 
 fn login(settings: &mut Settings) -> Result<Login> {
-    settings.at_most_one(&[KEY, "credentials"])?;
-    settings.at_most_one(&[SAS, "credentials"])?;
+    settings.check_at_most_one(&[KEY, "credentials"])?;
+    settings.check_at_most_one(&[SAS, "credentials"])?;
     if let Some(key) = settings.text(KEY) {
         let key = AzureAccessKey::try_new(&key).map_err(|_| settings.wrong(KEY, "expected a key in Base64"))?;
         return Ok(Login::Fixed(AzureCredential::AccessKey(key)));
@@ -120,7 +120,7 @@ fn login(settings: &mut Settings) -> Result<Login> {
         let pairs = split_sas(&token).map_err(|_| settings.wrong(SAS, "expected a token such as sv=...&sig=..."))?;
         return Ok(Login::Fixed(AzureCredential::SASToken(pairs)));
     }
-    if !settings.wants_role()? {
+    if !settings.uses_role_credentials()? {
         let variables = "AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN or AZURE_STORAGE_CONNECTION_STRING";
         let lack = || invalid(format!("there are no Azure credentials: set {variables}; {ROLE_HINT}"));
         return Ok(Login::Token(Issuer::Secret(variable("AZURE_CLIENT_SECRET").ok_or_else(lack)?)));
@@ -135,10 +135,10 @@ fn login(settings: &mut Settings) -> Result<Login> {
 impl Azure {
     async fn fetch(&self, issuer: &Issuer, now_ms: i64) -> Result<Lease<String>, String> {
         let response = match issuer {
-            Issuer::Secret(secret) => self.ask_entra(&[("client_secret", secret.as_str())]).await?,
+            Issuer::Secret(secret) => self.request_entra_token(&[("client_secret", secret.as_str())]).await?,
             Issuer::Federated(path) => {
                 let (kind, token) = ("urn:ietf:params:oauth:client-assertion-type:jwt-bearer", read_file(path)?);
-                self.ask_entra(&[("client_assertion_type", kind), ("client_assertion", token.as_str())]).await?
+                self.request_entra_token(&[("client_assertion_type", kind), ("client_assertion", token.as_str())]).await?
             }
             Issuer::Instance(service) => {
                 let url = format!("{}/metadata/identity/oauth2/token?{}", service.trim_end_matches('/'), identity_query("2018-02-01"));
@@ -152,7 +152,7 @@ impl Azure {
         access_token(&response, now_ms)
     }
 
-    async fn ask_entra(&self, proof: &[(&str, &str)]) -> Result<String, String> {
+    async fn request_entra_token(&self, proof: &[(&str, &str)]) -> Result<String, String> {
         let ids = variable("AZURE_TENANT_ID").zip(variable("AZURE_CLIENT_ID"));
         let (tenant, client) = ids.ok_or("AZURE_TENANT_ID or AZURE_CLIENT_ID is not set")?;
         let authority = variable("AZURE_AUTHORITY_HOST").unwrap_or_else(|| "https://login.microsoftonline.com".to_owned());
@@ -167,7 +167,7 @@ fn identity_query(version: &str) -> String {
     let client = variable("AZURE_CLIENT_ID");
     let mut fields = vec![("api-version", version), ("resource", RESOURCE)];
     fields.extend(client.as_deref().map(|id| ("client_id", id)));
-    form(&fields)
+    encode_form(&fields)
 }
 
 #[async_trait]

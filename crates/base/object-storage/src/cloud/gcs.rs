@@ -10,12 +10,12 @@ use object_store::StaticCredentialProvider;
 use object_store::client::HttpRequest;
 use object_store::gcp::{GcpCredential, GcpSigningCredential, GoogleCloudStorageBuilder};
 use ottla_security::internal::http_client::ProxyMode;
-use ottla_security::internal::{Lease, Renewing, sign_jwt, variable};
+use ottla_security::internal::{Lease, RenewingCache, sign_jwt, variable};
 use serde_json::Value;
 
 use super::hashes::add_md5;
 use super::tokens::{self, METADATA_SERVICE, access_token, send_without_proxy, lease, post_form, read_file};
-use super::transport::{Connection, Dialect, Transport, header_value, no_retries};
+use super::transport::{ConnectionSettings, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, excerpt, invalid};
 use crate::settings::{ROLE_HINT, Settings};
@@ -38,21 +38,21 @@ struct Gcs {
     /// Without one, requests are anonymous.
     source: Option<Source>,
     way: ProxyMode,
-    token: Renewing<String>,
+    token: RenewingCache<String>,
 }
 
 pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     let bucket = settings.word("gcs.bucket.name")?;
     let emulator = variable("STORAGE_EMULATOR_HOST").filter(|_| !settings.has("gcs.endpoint.url")).map(with_scheme);
     let source = source(settings, emulator.is_some())?;
-    settings.fall_back("gcs.endpoint.url", "STORAGE_EMULATOR_HOST", emulator)?;
+    settings.set_if_absent("gcs.endpoint.url", "STORAGE_EMULATOR_HOST", emulator)?;
     let endpoint = settings.endpoint("gcs.endpoint.url")?.unwrap_or_else(|| "https://storage.googleapis.com".to_owned());
     let part_bytes = settings.number(CHUNK_SIZE, (256 << 10)..=MAX_PART_BYTES)?.unwrap_or(PART_BYTES);
     if part_bytes < MIN_PART_BYTES {
         settings.warn(CHUNK_SIZE, "counts as 5 MiB, because ottla uploads in parts and GCS refuses smaller ones");
     }
-    let connection = Connection::read(settings)?;
-    let dialect = Gcs { source, way: connection.way.clone(), token: Renewing::new("token for GCS") };
+    let connection = ConnectionSettings::read(settings)?;
+    let dialect = Gcs { source, way: connection.way.clone(), token: RenewingCache::new("token for GCS") };
     let transport = Transport::new(format!("{endpoint}/{bucket}"), connection, dialect);
     let api = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&bucket)
@@ -70,29 +70,29 @@ fn with_scheme(host: String) -> String {
 }
 
 fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> {
-    settings.at_most_one(&[JSON, PATH, DEFAULT, "credentials"])?;
+    settings.check_at_most_one(&[JSON, PATH, DEFAULT, "credentials"])?;
     if let Some(text) = settings.text(JSON) {
         return Ok(Some(Source::Json(parse(&text).map_err(|problem| settings.wrong(JSON, &problem))?)));
     }
-    let (wants_role, wants_default) = (settings.wants_role()?, settings.flag(DEFAULT)?);
-    if wants_default == Some(false) || (is_emulator && !wants_role && !settings.has(PATH)) {
+    let (uses_role_credentials, wants_default) = (settings.uses_role_credentials()?, settings.flag(DEFAULT)?);
+    if wants_default == Some(false) || (is_emulator && !uses_role_credentials && !settings.has(PATH)) {
         return Ok(None);
     }
-    if !wants_role {
+    if !uses_role_credentials {
         let of_gcloud = std::env::home_dir().map(|home| home.join(".config/gcloud/application_default_credentials.json"));
         let of_gcloud = of_gcloud.filter(|path| path.exists()).map(|path| path.display().to_string());
-        settings.fall_back(PATH, "GOOGLE_APPLICATION_CREDENTIALS", variable("GOOGLE_APPLICATION_CREDENTIALS"))?;
-        settings.fall_back(PATH, "the login of gcloud", of_gcloud)?;
+        settings.set_if_absent(PATH, "GOOGLE_APPLICATION_CREDENTIALS", variable("GOOGLE_APPLICATION_CREDENTIALS"))?;
+        settings.set_if_absent(PATH, "the login of gcloud", of_gcloud)?;
     }
     if let Some(path) = settings.text(PATH) {
         read_file(&path).and_then(|text| parse(&text)).map_err(|problem| settings.wrong(PATH, &problem))?;
         return Ok(Some(Source::File(path)));
     }
     // Google's default credential chain ends with the instance role, so it opts in too.
-    if !wants_role && wants_default.is_none() {
+    if !uses_role_credentials && wants_default.is_none() {
         return Err(invalid(format!("there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS; {ROLE_HINT}")));
     }
-    settings.fall_back("credentials.endpoint", "GCE_METADATA_HOST", variable("GCE_METADATA_HOST").map(with_scheme))?;
+    settings.set_if_absent("credentials.endpoint", "GCE_METADATA_HOST", variable("GCE_METADATA_HOST").map(with_scheme))?;
     Ok(Some(Source::Instance(settings.endpoint("credentials.endpoint")?.unwrap_or_else(|| METADATA_SERVICE.to_owned()))))
 }
 

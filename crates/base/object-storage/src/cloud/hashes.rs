@@ -9,7 +9,7 @@ use object_store::client::HttpRequest;
 use crate::error::{Result, unavailable};
 
 /// Hashes a body. A part takes tens of milliseconds, so it is hashed on another thread.
-pub(super) async fn hashed(body: &Bytes, hash: fn(&[u8]) -> Vec<u8>) -> Result<Vec<u8>> {
+pub(super) async fn hash_body(body: &Bytes, hash: fn(&[u8]) -> Vec<u8>) -> Result<Vec<u8>> {
     if body.len() <= 64 << 10 {
         return Ok(hash(body));
     }
@@ -20,7 +20,7 @@ pub(super) async fn hashed(body: &Bytes, hash: fn(&[u8]) -> Vec<u8>) -> Result<V
 /// Adds `Content-MD5`, so that the server rejects a body corrupted in transit.
 pub(super) async fn add_md5(request: &mut HttpRequest, body: &Bytes) -> Result<()> {
     if request.method() == Method::PUT {
-        let digest = BASE64_STANDARD.encode(hashed(body, |body| Md5::digest(body).to_vec()).await?);
+        let digest = BASE64_STANDARD.encode(hash_body(body, |body| Md5::digest(body).to_vec()).await?);
         request.headers_mut().insert("content-md5", digest.try_into().expect("a header can hold base64"));
     }
     Ok(())

@@ -28,7 +28,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, PutMode, UpdateVersion};
 use ottla_wire::internal::Collect;
 
-use self::transport::{Expected, Transport};
+use self::transport::{ExpectedResponse, Transport};
 use crate::error::{Error, Result, conflict, excerpt, invalid, not_found, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
@@ -59,14 +59,14 @@ impl Cloud {
 
     async fn read(&self, key: &str, mut options: GetOptions, max_bytes: u64) -> Result<(Bytes, ObjectMeta)> {
         let is_head = options.head;
-        options.extensions.insert(Expected::AtMost(max_bytes));
+        options.extensions.insert(ExpectedResponse::AtMost(max_bytes));
         match self.api.get_opts(&path(key)?, options).await {
             Ok(found) if is_head => Ok((Bytes::new(), found.meta)),
             Ok(found) => {
                 let meta = found.meta.clone();
-                Ok((found.bytes().await.map_err(failure)?, meta))
+                Ok((found.bytes().await.map_err(convert_error)?, meta))
             }
-            Err(error) => Err(self.classify_404(key, failure(error)).await),
+            Err(error) => Err(self.classify_404(key, convert_error(error)).await),
         }
     }
 
@@ -84,8 +84,8 @@ impl Cloud {
     }
 
     async fn page(&self, prefix: &str, mut options: PaginatedListOptions) -> Result<PaginatedListResult> {
-        options.extensions.insert(Expected::List);
-        self.api.list_paginated((!prefix.is_empty()).then_some(prefix), options).await.map_err(failure)
+        options.extensions.insert(ExpectedResponse::List);
+        self.api.list_paginated((!prefix.is_empty()).then_some(prefix), options).await.map_err(convert_error)
     }
 
     async fn pages(&self, prefix: &str, mut options: PaginatedListOptions) -> Result<(Vec<Object>, Vec<String>)> {
@@ -113,7 +113,7 @@ impl Store for Cloud {
         let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
         let listed = self.api.list_paginated((!prefix.is_empty()).then_some(prefix), options).await;
         // The first key may be another program's, and one that `object_store` refuses.
-        listed.err().and_then(|error| of_transport(&error)).map_or(Ok(()), Err)
+        listed.err().and_then(|error| find_transport_error(&error)).map_or(Ok(()), Err)
     }
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
@@ -140,12 +140,12 @@ impl Store for Cloud {
             Some(Condition::Unchanged(Version(Tag::OfServer(version)))) => PutMode::Update(version),
             Some(Condition::Unchanged(_)) => return Err(conflict()),
         };
-        let written = self.api.put_opts(&path(key)?, data.into(), mode.into()).await.map_err(failure)?;
+        let written = self.api.put_opts(&path(key)?, data.into(), mode.into()).await.map_err(convert_error)?;
         Ok(Version(Tag::OfServer(written.into())))
     }
 
     fn writer(self: Arc<Self>, key: String) -> Box<dyn Writer> {
-        Box::new(parts::Parts::new(self, key))
+        Box::new(parts::MultipartWriter::new(self, key))
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Object>> {
@@ -187,13 +187,13 @@ fn object(meta: ObjectMeta) -> Object {
     Object { key: meta.location.into(), size: meta.size, modified_ms: meta.last_modified.timestamp_millis() }
 }
 
-fn of_transport(error: &object_store::Error) -> Option<Error> {
+fn find_transport_error(error: &object_store::Error) -> Option<Error> {
     let first: &(dyn std::error::Error + 'static) = error;
     std::iter::successors(Some(first), |&error| error.source()).find_map(|error| error.downcast_ref::<Error>()).cloned()
 }
 
 /// Converts an error. `object_store` sees no credentials or error responses, so it leaks none.
-fn failure(error: object_store::Error) -> Error {
+fn convert_error(error: object_store::Error) -> Error {
     let unusable = || unavailable(format!("the response is not usable: {}; check the endpoint", excerpt(&error.to_string())));
-    of_transport(&error).unwrap_or_else(unusable)
+    find_transport_error(&error).unwrap_or_else(unusable)
 }

@@ -11,7 +11,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use hyper::{Method, Request, Response};
 
-use super::hashes::hashed;
+use super::hashes::hash_body;
 use crate::error::Result;
 
 pub(super) const HEADER: &str = "x-amz-checksum-crc32";
@@ -31,7 +31,7 @@ impl PartCrcs {
         if !is_part || !self.are_used.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let crc = hashed(request.body(), |body| libdeflater::crc32(body).to_be_bytes().to_vec()).await?;
+        let crc = hash_body(request.body(), |body| libdeflater::crc32(body).to_be_bytes().to_vec()).await?;
         let mut request = request.clone();
         request.headers_mut().insert(HEADER, BASE64_STANDARD.encode(crc).try_into().expect("a header can hold base64"));
         Ok(Some(request))

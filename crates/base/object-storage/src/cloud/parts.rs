@@ -1,7 +1,7 @@
 //! Uploads an object with one request if it is small, and otherwise part by part.
 //!
 //! Each upload holds one part. It gets more, and so sends several at a time, while the parts of all
-//! uploads to the store fit [`SHARED_BYTES`].
+//! uploads to the store fit [`TOTAL_PART_MEMORY_BYTES`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,68 +12,68 @@ use bytes::Bytes;
 use object_store::multipart::PartId;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
-use super::{Cloud, failure, path};
+use super::{Cloud, convert_error, path};
 use crate::buffers::Buffer;
 use crate::error::{Result, unavailable};
 use crate::store::{Store, Writer};
 
 /// The memory for all uploads' parts. One part at a time could not keep up with a producer.
-const SHARED_BYTES: usize = 32 << 20;
+const TOTAL_PART_MEMORY_BYTES: usize = 32 << 20;
 
-pub(super) struct Parts {
+pub(super) struct MultipartWriter {
     cloud: Arc<Cloud>,
     key: String,
-    filling: Option<(Buffer, Share)>,
+    filling: Option<(Buffer, MemoryPermit)>,
     /// The id of the upload, while the server has one that is unfinished.
     id: Option<String>,
     sending: JoinSet<Result<(usize, PartId)>>,
     sent: BTreeMap<usize, PartId>,
 }
 
-/// What a part takes of [`SHARED_BYTES`].
-struct Share {
+/// What a part takes of [`TOTAL_PART_MEMORY_BYTES`].
+struct MemoryPermit {
     held_bytes: Arc<AtomicUsize>,
     bytes: usize,
 }
 
-impl Drop for Share {
+impl Drop for MemoryPermit {
     fn drop(&mut self) {
         self.held_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
-impl Parts {
-    pub(super) fn new(cloud: Arc<Cloud>, key: String) -> Parts {
-        Parts { cloud, key, filling: None, id: None, sending: JoinSet::new(), sent: BTreeMap::new() }
+impl MultipartWriter {
+    pub(super) fn new(cloud: Arc<Cloud>, key: String) -> MultipartWriter {
+        MultipartWriter { cloud, key, filling: None, id: None, sending: JoinSet::new(), sent: BTreeMap::new() }
     }
 
     /// Allocates a part. It waits only for this upload's parts, so a hung upload blocks no other.
-    async fn new_part(&mut self) -> Result<(Buffer, Share)> {
+    async fn new_part(&mut self) -> Result<(Buffer, MemoryPermit)> {
         while let Some(ended) = self.sending.try_join_next() {
             self.note(ended)?;
         }
         let (held_bytes, bytes) = (Arc::clone(&self.cloud.held_bytes), self.cloud.part_bytes);
-        while held_bytes.load(Ordering::Relaxed) + bytes > SHARED_BYTES
+        while held_bytes.load(Ordering::Relaxed) + bytes > TOTAL_PART_MEMORY_BYTES
             && let Some(ended) = self.sending.join_next().await
         {
             self.note(ended)?;
         }
         held_bytes.fetch_add(bytes, Ordering::Relaxed);
         // Pages that stay unused take no memory, and a vector that grows would be copied.
-        Ok((Buffer::with_capacity(bytes), Share { held_bytes, bytes }))
+        Ok((Buffer::with_capacity(bytes), MemoryPermit { held_bytes, bytes }))
     }
 
-    async fn begin_sending(&mut self, (part, share): (Buffer, Share)) -> Result<()> {
+    async fn begin_sending(&mut self, (part, share): (Buffer, MemoryPermit)) -> Result<()> {
         let (cloud, path) = (Arc::clone(&self.cloud), path(&self.key)?);
         let id = match self.id.take() {
             Some(id) => id,
-            None => cloud.api.create_multipart(&path).await.map_err(failure)?,
+            None => cloud.api.create_multipart(&path).await.map_err(convert_error)?,
         };
         let (id, number) = (self.id.insert(id).clone(), self.sent.len() + self.sending.len());
         self.sending.spawn(async move {
             let sent = cloud.api.put_part(&path, &id, number, part.freeze().into()).await;
             drop(share);
-            Ok((number, sent.map_err(failure)?))
+            Ok((number, sent.map_err(convert_error)?))
         });
         Ok(())
     }
@@ -90,7 +90,7 @@ impl Parts {
         let mut sending = std::mem::take(&mut self.sending);
         Some(tokio::runtime::Handle::try_current().ok()?.spawn(async move {
             sending.shutdown().await;
-            if let Err(error) = cloud.api.abort_multipart(&path, &id).await.map_err(failure)
+            if let Err(error) = cloud.api.abort_multipart(&path, &id).await.map_err(convert_error)
                 && error.answer().is_none_or(|answer| answer.code != "NoSuchUpload")
             {
                 tracing::warn!("The parts of {}/{path} stay in the bucket until a lifecycle rule removes them: {error}", cloud.url);
@@ -100,7 +100,7 @@ impl Parts {
 }
 
 #[async_trait]
-impl Writer for Parts {
+impl Writer for MultipartWriter {
     async fn write(&mut self, mut data: Bytes) -> Result<()> {
         let part_bytes = self.cloud.part_bytes;
         while !data.is_empty() {
@@ -131,7 +131,7 @@ impl Writer for Parts {
             self.note(ended)?;
         }
         let parts = std::mem::take(&mut self.sent).into_values().collect();
-        self.cloud.api.complete_multipart(&path(&self.key)?, &id, parts).await.map_err(failure)?;
+        self.cloud.api.complete_multipart(&path(&self.key)?, &id, parts).await.map_err(convert_error)?;
         self.id = None;
         Ok(())
     }
@@ -143,7 +143,7 @@ impl Writer for Parts {
     }
 }
 
-impl Drop for Parts {
+impl Drop for MultipartWriter {
     fn drop(&mut self) {
         self.begin_abort();
     }

@@ -14,14 +14,14 @@ use ottla_security::tls::ClientTls;
 use ring::digest::{SHA256, digest};
 
 use super::aws_login::AwsLogin;
-use super::hashes::{add_md5, hashed};
-use super::transport::{Connection, Dialect, Transport, header_value, no_retries};
+use super::hashes::{add_md5, hash_body};
+use super::transport::{ConnectionSettings, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES, part_crcs};
 use crate::error::{Result, excerpt, invalid};
 use crate::settings::{self, Settings};
 
 /// The storage classes whose objects can be read at once.
-const CLASSES: &[&str] = &[
+const READABLE_STORAGE_CLASSES: &[&str] = &[
     "STANDARD",
     "STANDARD_IA",
     "ONEZONE_IA",
@@ -46,7 +46,7 @@ pub struct S3Options {
     /// Whether a body has Content-MD5 beside its signed checksum.
     pub sends_md5: bool,
     pub part_bytes: u64,
-    pub connection: Connection,
+    pub connection: ConnectionSettings,
     /// The name of the credential settings in error messages.
     pub login_name: String,
     /// The name of the region setting in error messages.
@@ -59,12 +59,12 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         names.iter().find_map(|name| variable(name)).or_else(|| ServerCredentials::setting(&[], key).ok().flatten())
     };
     let bucket = settings.word("s3.bucket.name")?;
-    settings.fall_back("s3.endpoint.url", "AWS_ENDPOINT_URL", of_user(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"))?;
+    settings.set_if_absent("s3.endpoint.url", "AWS_ENDPOINT_URL", of_user(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"))?;
     let endpoint = settings.endpoint("s3.endpoint.url")?;
     let region = of_user(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region").or_else(|| region_of_host(endpoint.as_deref()?));
-    settings.fall_back("s3.region", "AWS_REGION", Some(region.unwrap_or_else(|| "us-east-1".to_owned())))?;
+    settings.set_if_absent("s3.region", "AWS_REGION", Some(region.unwrap_or_else(|| "us-east-1".to_owned())))?;
 
-    let mut connection = Connection::read(settings)?;
+    let mut connection = ConnectionSettings::read(settings)?;
     if let Some(ms) = settings.number("s3.api.call.attempt.timeout", 1..=i64::MAX as u64)? {
         connection.attempt_timeout = Duration::from_millis(ms);
         connection.call_timeout = connection.call_timeout.max(connection.attempt_timeout * 2);
@@ -80,8 +80,8 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         settings.warn("aws.certificate.check.enabled", "is false, but ottla always checks certificates; name yours in AWS_CA_BUNDLE");
     }
     let class = settings.text("s3.storage.class").filter(|class| class != "STANDARD");
-    if class.as_ref().is_some_and(|class| !CLASSES.contains(&class.as_str())) {
-        return Err(settings.wrong("s3.storage.class", &format!("ottla can read objects only in {}", CLASSES.join(", "))));
+    if class.as_ref().is_some_and(|class| !READABLE_STORAGE_CLASSES.contains(&class.as_str())) {
+        return Err(settings.wrong("s3.storage.class", &format!("ottla can read objects only in {}", READABLE_STORAGE_CLASSES.join(", "))));
     }
     let md5_flags = [settings.flag("s3.legacy.md5.plugin.enabled")?, settings.flag("aws.checksum.check.enabled")?];
     // AWS's certificate does not cover a host with further dots.
@@ -154,7 +154,7 @@ impl Dialect for S3 {
         let credential = AwsCredential { secret_key: keys.secret_access_key.expose().to_owned(), key_id: keys.access_key_id, token };
         let sha256 = match request.headers().contains_key(part_crcs::HEADER) {
             true => None,
-            false => Some(hashed(body, |body| digest(&SHA256, body).as_ref().to_vec()).await?),
+            false => Some(hash_body(body, |body| digest(&SHA256, body).as_ref().to_vec()).await?),
         };
         let signer = AwsAuthorizer::new(&credential, "s3", &self.region).with_sign_payload(sha256.is_some());
         signer.try_authorize(request, sha256.as_deref()).map_err(|error| invalid(error.to_string()))

@@ -16,27 +16,27 @@ use crate::error::excerpt;
 /// The metadata service of all three clouds.
 pub(super) const METADATA_SERVICE: &str = "http://169.254.169.254";
 /// The reload interval for credentials without an expiry, whose files may be rewritten.
-const REREAD_MS: i64 = 1000;
+const RELOAD_INTERVAL_MS: i64 = 1000;
 
 /// Sends a request without a proxy, which would see the credentials or obtain its own.
 pub(super) async fn send_without_proxy(request: Builder) -> Result<String, String> {
-    ask(ProxyMode::Direct, request, String::new()).await
+    send_request(ProxyMode::Direct, request, String::new()).await
 }
 
 pub(super) async fn post_form(way: &ProxyMode, url: &str, fields: &[(&str, &str)]) -> Result<String, String> {
-    ask(way.clone(), Request::post(url).header("content-type", "application/x-www-form-urlencoded"), form(fields)).await
+    send_request(way.clone(), Request::post(url).header("content-type", "application/x-www-form-urlencoded"), encode_form(fields)).await
 }
 
-pub(super) fn form(fields: &[(&str, &str)]) -> String {
+pub(super) fn encode_form(fields: &[(&str, &str)]) -> String {
     Serializer::new(String::new()).extend_pairs(fields).finish()
 }
 
-async fn ask(way: ProxyMode, request: Builder, body: String) -> Result<String, String> {
+async fn send_request(way: ProxyMode, request: Builder, body: String) -> Result<String, String> {
     let request = request.body(Bytes::from(body)).map_err(|_| "invalid address or token for the credentials service")?;
     let place =
         format!("{}{}", request.uri().host().unwrap_or_default(), request.uri().port().map(|port| format!(":{port}")).unwrap_or_default());
     let limits = Limits { connect_timeout: Duration::from_secs(5), response_timeout: Duration::from_secs(10), response_bytes: 1 << 20 };
-    let sending = HttpClient::by(way, None, limits).send(request);
+    let sending = HttpClient::with_proxy_mode(way, None, limits).send(request);
     let response = sending.await.map_err(|error| format!("{place}: {error}"))?;
     let text = String::from_utf8_lossy(response.body()).into_owned();
     if response.status().is_success() {
@@ -67,6 +67,6 @@ pub(super) fn access_token(response: &str, now_ms: i64) -> Result<Lease<String>,
 
 /// Credentials are renewed after half of the time that they have left.
 pub(super) fn lease<T>(value: T, expires_at_ms: Option<i64>, now_ms: i64) -> Lease<T> {
-    let keep_ms = expires_at_ms.map_or(0, |at_ms| at_ms.saturating_sub(now_ms) / 2).max(REREAD_MS);
+    let keep_ms = expires_at_ms.map_or(0, |at_ms| at_ms.saturating_sub(now_ms) / 2).max(RELOAD_INTERVAL_MS);
     Lease { value, renew_at_ms: now_ms.saturating_add(keep_ms), expires_at_ms: expires_at_ms.unwrap_or(i64::MAX) }
 }

@@ -27,14 +27,14 @@ use tokio::time::{Instant, sleep, timeout};
 use super::part_crcs::{self, PartCrcs};
 use super::threads;
 use crate::buffers::Buffer;
-use crate::error::{ErrorResponse, Error, ErrorKind, LATE_CONFLICT, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
+use crate::error::{ErrorResponse, Error, ErrorKind, AMBIGUOUS_CONFLICT_ERROR, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
 use crate::settings::Settings;
 
 /// The limit of a response that is not an object.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 /// The longest pause, unless the first one is longer.
-const MAX_PAUSE: Duration = Duration::from_secs(20);
-const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
+const MAX_BACKOFF: Duration = Duration::from_secs(20);
+const CONDITIONAL_HEADERS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
 /// Error codes that are retriable with any status. The last four mean corruption in transit.
 const TRANSIENT_CODES: &[&str] = &[
     "RequestTimeout",
@@ -49,7 +49,7 @@ const TRANSIENT_CODES: &[&str] = &[
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 /// The proxy, TLS, timeout and retry settings for a server.
-pub struct Connection {
+pub struct ConnectionSettings {
     pub way: ProxyMode,
     /// `None` trusts the system's CAs.
     pub tls: Option<Arc<ClientTls>>,
@@ -62,15 +62,15 @@ pub struct Connection {
     pub on_retry: Box<dyn Fn(String) + Send + Sync>,
 }
 
-impl Connection {
-    pub(super) fn read(settings: &mut Settings) -> Result<Connection> {
+impl ConnectionSettings {
+    pub(super) fn read(settings: &mut Settings) -> Result<ConnectionSettings> {
         let mut way = ProxyMode::OfEnvironment;
         if let Some((host, port)) = settings.pair("proxy.host", "proxy.port")? {
             let port = port.parse().map_err(|_| settings.wrong("proxy.port", "expected a port"))?;
             let login = settings.pair("proxy.username", "proxy.password")?;
             way = ProxyMode::Socks(Socks { host, port, login: login.map(|(user, password)| (Secret::new(user), Secret::new(password))) });
         }
-        Ok(Connection {
+        Ok(ConnectionSettings {
             way,
             tls: None,
             attempt_timeout: Duration::from_secs(60),
@@ -104,7 +104,7 @@ pub(super) trait Dialect: Send + Sync {
 
 /// What the response must be. A request carries it as an extension.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Expected {
+pub(super) enum ExpectedResponse {
     AtMost(u64),
     /// Only this many bytes are read.
     First(u64),
@@ -116,7 +116,7 @@ pub(super) struct Transport(Arc<Shared>);
 
 struct Shared {
     client: HttpClient,
-    connection: Connection,
+    connection: ConnectionSettings,
     dialect: Box<dyn Dialect>,
     part_crcs: PartCrcs,
     bucket_url: String,
@@ -130,9 +130,9 @@ enum Failure {
 }
 
 impl Transport {
-    pub(super) fn new(bucket_url: String, connection: Connection, dialect: impl Dialect + 'static) -> Transport {
+    pub(super) fn new(bucket_url: String, connection: ConnectionSettings, dialect: impl Dialect + 'static) -> Transport {
         let limits = Limits { response_timeout: connection.attempt_timeout, ..Limits::default() };
-        let client = HttpClient::by(connection.way.clone(), connection.tls.clone(), limits);
+        let client = HttpClient::with_proxy_mode(connection.way.clone(), connection.tls.clone(), limits);
         let server = bucket_url.split('/').take(3).collect::<Vec<_>>().join("/");
         let part_crcs = PartCrcs::new(dialect.signs_crcs(), &bucket_url);
         Transport(Arc::new(Shared { client, connection, dialect: Box::new(dialect), part_crcs, bucket_url, server }))
@@ -146,7 +146,7 @@ impl Transport {
     /// Reads directly: `object_store` rejects a whole object for a leading range; HTTP allows it.
     pub(super) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         let request = Request::builder().header(RANGE, format!("bytes={}-{}", range.start, range.end - 1));
-        let response = self.about(key, request.extension(Expected::First(range.end - range.start))).await?;
+        let response = self.about(key, request.extension(ExpectedResponse::First(range.end - range.start))).await?;
         let given = response.headers().get(CONTENT_RANGE).and_then(|given| given.to_str().ok()).unwrap_or("bytes 0-");
         if !given.starts_with(&format!("bytes {}-", range.start)) {
             return Err(unavailable(format!("{} returned a different byte range; check the endpoint and any proxy", self.0.server)));
@@ -166,8 +166,8 @@ impl Shared {
             let length = HeaderValue::from(request.body().len());
             request.headers_mut().insert(CONTENT_LENGTH, length);
         }
-        let Connection { call_timeout, retries, first_pause, .. } = self.connection;
-        let (began, pauses, mut failures) = (Instant::now(), Backoff::new(first_pause, MAX_PAUSE.max(first_pause)), 0);
+        let ConnectionSettings { call_timeout, retries, first_pause, .. } = self.connection;
+        let (began, pauses, mut failures) = (Instant::now(), Backoff::new(first_pause, MAX_BACKOFF.max(first_pause)), 0);
         let mut with_crc = self.part_crcs.add_to(&request).await?;
         loop {
             let left = call_timeout.saturating_sub(began.elapsed());
@@ -186,7 +186,7 @@ impl Shared {
                     return Err(error);
                 }
                 Err(Failure::Final(error)) if error.kind == ErrorKind::Conflict && failures > 0 => {
-                    return Err(unavailable(LATE_CONFLICT));
+                    return Err(unavailable(AMBIGUOUS_CONFLICT_ERROR));
                 }
                 Err(Failure::Final(error)) => return Err(error),
                 Err(Failure::Transient(error)) => error,
@@ -233,7 +233,7 @@ impl Shared {
             false => Failure::Final(unavailable(format!("{}: {error}", self.server))),
         })?;
         let (mut head, body) = response.into_parts();
-        let expected = request.extensions().get::<Expected>().copied().filter(|_| head.status.is_success());
+        let expected = request.extensions().get::<ExpectedResponse>().copied().filter(|_| head.status.is_success());
         let body = self.read(body, expected).await?;
         if request.method() == Method::GET {
             head.headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
@@ -253,19 +253,19 @@ impl Shared {
             let harmless = Bytes::from(text().replace("InternalError", "").replace("SlowDown", ""));
             return Ok(response.map(|_| harmless));
         }
-        if expected == Some(Expected::List) && !is_whole_page(&text()) {
+        if expected == Some(ExpectedResponse::List) && !is_complete_list_page(&text()) {
             return Err(self.lost("the response is not a whole list of objects"));
         }
         Ok(response)
     }
 
-    async fn read(&self, mut body: Incoming, expected: Option<Expected>) -> Result<Bytes, Failure> {
-        let max_bytes = if let Some(Expected::AtMost(bytes) | Expected::First(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES };
+    async fn read(&self, mut body: Incoming, expected: Option<ExpectedResponse>) -> Result<Bytes, Failure> {
+        let max_bytes = if let Some(ExpectedResponse::AtMost(bytes) | ExpectedResponse::First(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES };
         let mut data = Buffer::with_capacity(body.size_hint().lower().min(max_bytes).min(MAX_RESPONSE_BYTES) as usize);
         while let Some(frame) = body.frame().await {
             let piece = frame.map_err(|_| self.lost("the connection ended in the middle of the response"))?.into_data().unwrap_or_default();
             if (data.len() + piece.len()) as u64 > max_bytes {
-                if expected != Some(Expected::First(max_bytes)) {
+                if expected != Some(ExpectedResponse::First(max_bytes)) {
                     return Err(Failure::Final(too_large(max_bytes)));
                 }
                 let room = max_bytes as usize - data.len();
@@ -295,9 +295,9 @@ impl Shared {
             said = format!("{said}: {}", excerpt(detail));
         }
         let advised = |kind, advice: &str| Error::new(kind, format!("{}; {advice}", said.trim_end_matches('.')));
-        let is_conditional = CONDITIONS.iter().any(|name| request.headers().contains_key(*name));
+        let is_conditional = CONDITIONAL_HEADERS.iter().any(|name| request.headers().contains_key(*name));
         let is_write = [Method::PUT, Method::POST].contains(request.method());
-        let is_list = request.extensions().get() == Some(&Expected::List);
+        let is_list = request.extensions().get() == Some(&ExpectedResponse::List);
         let may_pass = matches!(status, 408 | 429 | 500 | 502..) || TRANSIENT_CODES.contains(&code.as_str());
         let mut error = match (status, code.as_str(), self.dialect.advice(response)) {
             (304 | 412, ..) | (409, "BlobAlreadyExists", _) | (404, "NoSuchKey" | "BlobNotFound", _) if is_conditional => conflict(),
@@ -322,7 +322,7 @@ fn ends_upload(request: &Request<Bytes>) -> bool {
 }
 
 /// Validates a list page. `object_store` accepts any XML, and treats a missing token as the end.
-fn is_whole_page(text: &str) -> bool {
+fn is_complete_list_page(text: &str) -> bool {
     let is_cut = xml_text(text, "IsTruncated").is_some_and(|value| value == "true");
     let can_go_on = xml_text(text, "NextContinuationToken").is_some_and(|token| !token.is_empty());
     (text.contains("</ListBucketResult>") || text.contains("</EnumerationResults>")) && (!is_cut || can_go_on)

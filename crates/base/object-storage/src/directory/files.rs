@@ -20,7 +20,7 @@ use crate::store::{Condition, Object};
 const WORK_DIR: &str = ".ottla-store";
 const LOST_AND_FOUND: &str = "lost+found";
 /// An unfinished file that has not grown for this long was left by a crash.
-const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+const STALE_TEMP_FILE_AGE: Duration = Duration::from_secs(3600);
 /// Attempts to create parent directories, which a concurrent delete removes while they are empty.
 const MAX_TRIES: usize = 100;
 
@@ -34,7 +34,7 @@ pub(super) struct TempFile {
 
 impl TempFile {
     pub(super) fn append(mut self, data: &[u8]) -> Result<TempFile> {
-        self.file.write_all(data).map_err(failure)?;
+        self.file.write_all(data).map_err(convert_io_error)?;
         Ok(self)
     }
 }
@@ -49,7 +49,7 @@ impl Root {
     pub(super) fn create(&self) -> Result<()> {
         let work = self.0.join(WORK_DIR);
         let missing = work.ancestors().take_while(|folder| !folder.exists()).count();
-        fs::create_dir_all(&work).and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync)).map_err(failure)
+        fs::create_dir_all(&work).and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync)).map_err(convert_io_error)
     }
 
     /// Fails if the directory is missing or empty, as a mount point without its file system is.
@@ -57,7 +57,7 @@ impl Root {
         if self.0.join(WORK_DIR).is_dir() {
             return Ok(());
         }
-        let state = match if_present(fs::read_dir(&self.0))?.map(|all| all.flatten().any(|entry| entry.file_name() != LOST_AND_FOUND)) {
+        let state = match ignore_not_found(fs::read_dir(&self.0))?.map(|all| all.flatten().any(|entry| entry.file_name() != LOST_AND_FOUND)) {
             Some(true) => return Ok(()),
             Some(false) => "is empty",
             None => "does not exist",
@@ -66,7 +66,7 @@ impl Root {
     }
 
     fn open(&self, key: &str) -> Result<(File, Metadata)> {
-        let opened = if_present(File::open(self.0.join(key)).and_then(|file| file.metadata().map(|metadata| (file, metadata))))?;
+        let opened = ignore_not_found(File::open(self.0.join(key)).and_then(|file| file.metadata().map(|metadata| (file, metadata))))?;
         opened.filter(|(_, metadata)| metadata.is_file()).ok_or_else(|| self.check().err().unwrap_or_else(not_found))
     }
 
@@ -77,7 +77,7 @@ impl Root {
             return Err(too_large(max_bytes));
         }
         data.resize(size as usize, 0);
-        file.read_exact_at(&mut data, range.start).map_err(failure)?;
+        file.read_exact_at(&mut data, range.start).map_err(convert_io_error)?;
         Ok(data.freeze())
     }
 
@@ -89,19 +89,19 @@ impl Root {
     fn work_folder(&self) -> Result<PathBuf> {
         self.check()?;
         let work = self.0.join(WORK_DIR);
-        make_folder(&work).map_err(failure)?;
+        make_folder(&work).map_err(convert_io_error)?;
         Ok(work)
     }
 
     pub(super) fn begin(&self) -> Result<TempFile> {
         let work = self.work_folder()?;
-        let path = work.join(format!("{}.tmp", crate::unique()));
-        let unfinished = TempFile { file: File::create_new(&path).map_err(failure)?, path };
+        let path = work.join(format!("{}.tmp", crate::unique_suffix()));
+        let unfinished = TempFile { file: File::create_new(&path).map_err(convert_io_error)?, path };
         // The clock of a file server may differ from ours.
-        let now = unfinished.file.metadata().and_then(|metadata| metadata.modified()).map_err(failure)?;
-        for entry in fs::read_dir(work).map_err(failure)?.flatten() {
+        let now = unfinished.file.metadata().and_then(|metadata| metadata.modified()).map_err(convert_io_error)?;
+        for entry in fs::read_dir(work).map_err(convert_io_error)?.flatten() {
             let age = entry.metadata().and_then(|metadata| metadata.modified()).ok().and_then(|then| now.duration_since(then).ok());
-            if age > Some(ABANDONED_AFTER) && entry.path().extension().is_some_and(|extension| extension == "tmp") {
+            if age > Some(STALE_TEMP_FILE_AGE) && entry.path().extension().is_some_and(|extension| extension == "tmp") {
                 let _ = fs::remove_file(entry.path());
             }
         }
@@ -109,8 +109,8 @@ impl Root {
     }
 
     pub(super) fn finish(&self, unfinished: &TempFile, key: &str, condition: Option<Condition>) -> Result<()> {
-        unfinished.file.sync_all().map_err(failure)?;
-        let _lock = condition.map(|condition| self.lock_if(key, &condition)).transpose()?;
+        unfinished.file.sync_all().map_err(convert_io_error)?;
+        let _lock = condition.map(|condition| self.lock_and_check_condition(key, &condition)).transpose()?;
         let folders: Vec<PathBuf> = self.folders_of(key).collect();
         for tries in 1.. {
             self.check()?;
@@ -118,17 +118,17 @@ impl Root {
             match made.and_then(|()| fs::rename(&unfinished.path, self.0.join(key))) {
                 Ok(()) => break,
                 Err(error) if error.kind() == io::ErrorKind::NotFound && tries < MAX_TRIES => {}
-                Err(error) => return Err(failure(error)),
+                Err(error) => return Err(convert_io_error(error)),
             }
         }
         // Sync existing directories too: another writer may have just created them.
-        folders.iter().chain([&self.0]).try_for_each(|folder| sync(folder)).map_err(failure)
+        folders.iter().chain([&self.0]).try_for_each(|folder| sync(folder)).map_err(convert_io_error)
     }
 
     /// Returns the lock that all conditional writers of all processes take.
-    fn lock_if(&self, key: &str, condition: &Condition) -> Result<File> {
-        let lock = File::options().append(true).create(true).open(self.0.join(WORK_DIR).join("lock")).map_err(failure)?;
-        lock.lock().map_err(failure)?;
+    fn lock_and_check_condition(&self, key: &str, condition: &Condition) -> Result<File> {
+        let lock = File::options().append(true).create(true).open(self.0.join(WORK_DIR).join("lock")).map_err(convert_io_error)?;
+        lock.lock().map_err(convert_io_error)?;
         let end = if matches!(condition, Condition::Absent) { 0 } else { u64::MAX };
         let current = match self.read(key, 0..end, u64::MAX, Buffer::default()) {
             Err(error) if error.is_not_found() => None,
@@ -140,10 +140,10 @@ impl Root {
     pub(super) fn delete(&self, key: &str) -> Result<()> {
         self.work_folder()?;
         let path = self.0.join(key);
-        if if_present(fs::remove_file(&path))?.is_none() {
+        if ignore_not_found(fs::remove_file(&path))?.is_none() {
             return self.check();
         }
-        if_present(sync(path.parent().unwrap_or(&self.0)))?;
+        ignore_not_found(sync(path.parent().unwrap_or(&self.0)))?;
         let _ = self.folders_of(key).rev().try_for_each(fs::remove_dir);
         Ok(())
     }
@@ -180,12 +180,12 @@ impl Root {
     fn entries(&self, prefix: &str) -> Result<Vec<(String, Metadata)>> {
         let (folder, beginning) = prefix.split_at(prefix.rfind('/').map_or(0, |slash| slash + 1));
         let mut entries = Vec::new();
-        for entry in if_present(fs::read_dir(self.0.join(folder)))?.into_iter().flatten() {
-            let entry = entry.map_err(failure)?;
+        for entry in ignore_not_found(fs::read_dir(self.0.join(folder)))?.into_iter().flatten() {
+            let entry = entry.map_err(convert_io_error)?;
             if let Ok(name) = entry.file_name().into_string()
                 && name.starts_with(beginning)
                 && ![WORK_DIR, LOST_AND_FOUND].contains(&name.as_str())
-                && let Some(metadata) = if_present(fs::metadata(entry.path()))?
+                && let Some(metadata) = ignore_not_found(fs::metadata(entry.path()))?
             {
                 entries.push((format!("{folder}{name}"), metadata));
             }
@@ -211,16 +211,16 @@ fn sync(folder: &Path) -> io::Result<()> {
 }
 
 /// Maps "not found" to `None`. A name that is too long cannot exist either.
-fn if_present<T>(result: io::Result<T>) -> Result<Option<T>> {
+fn ignore_not_found<T>(result: io::Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory | io::ErrorKind::InvalidFilename) => {
             Ok(None)
         }
-        result => result.map(Some).map_err(failure),
+        result => result.map(Some).map_err(convert_io_error),
     }
 }
 
-fn failure(error: io::Error) -> Error {
+fn convert_io_error(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             denied(format!("{error}; let this user read and write the directory"))

@@ -59,12 +59,12 @@ impl Acl {
     pub fn is_about(&self, resource: Resource<'_>) -> bool {
         self.resource_type == resource.resource_type
             && match self.pattern_type {
-                PatternType::Literal => self.is_about_all() || resource.name == self.resource_name,
+                PatternType::Literal => self.is_wildcard_resource() || resource.name == self.resource_name,
                 _ => resource.name.starts_with(&self.resource_name),
             }
     }
 
-    pub(super) fn is_about_all(&self) -> bool {
+    pub(super) fn is_wildcard_resource(&self) -> bool {
         self.pattern_type == PatternType::Literal && self.resource_name == WILDCARD
     }
 

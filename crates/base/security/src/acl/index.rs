@@ -23,17 +23,17 @@ impl Index {
     pub(super) fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);
         let acl = Arc::new(acl);
-        self.place_of(&acl).insert(Arc::clone(&acl));
+        self.patterns_for_acl(&acl).insert(Arc::clone(&acl));
         self.by_id.insert(id, acl);
     }
 
     pub(super) fn remove(&mut self, id: Uuid) {
         if let Some(acl) = self.by_id.remove(&id) {
-            self.place_of(&acl).remove(&acl);
+            self.patterns_for_acl(&acl).remove(&acl);
         }
     }
 
-    fn place_of(&mut self, acl: &Acl) -> &mut Patterns {
+    fn patterns_for_acl(&mut self, acl: &Acl) -> &mut Patterns {
         let by_type = if acl.pattern_type == PatternType::Literal { &mut self.literals } else { &mut self.prefixes };
         by_type.entry(acl.resource_type).or_default()
     }
@@ -43,10 +43,10 @@ impl Index {
     }
 
     /// Returns the patterns that match, from the most specific one to `*`.
-    pub(super) fn patterns_of(&self, resource: Resource<'_>) -> impl Iterator<Item = &Pattern> {
+    pub(super) fn matching_patterns(&self, resource: Resource<'_>) -> impl Iterator<Item = &PatternAcls> {
         let Resource { resource_type, name } = resource;
         let literal = |name: &str| self.literals.get(&resource_type)?.get(name);
-        let prefixes = self.prefixes.get(&resource_type).into_iter().flat_map(move |prefixes| prefixes.prefixes_of(name));
+        let prefixes = self.prefixes.get(&resource_type).into_iter().flat_map(move |prefixes| prefixes.matching_prefixes(name));
         literal(name).into_iter().chain(prefixes).chain(literal(WILDCARD))
     }
 }
@@ -54,24 +54,24 @@ impl Index {
 /// The patterns of one resource type and one pattern type.
 #[derive(Clone, Debug, Default)]
 struct Patterns {
-    by_name: imbl::HashMap<Arc<str>, Arc<Pattern>>,
+    by_name: imbl::HashMap<Arc<str>, Arc<PatternAcls>>,
     /// The number of ACLs for each length of a name.
     lengths: Arc<BTreeMap<usize, usize>>,
 }
 
 impl Patterns {
-    fn get(&self, name: &str) -> Option<&Pattern> {
+    fn get(&self, name: &str) -> Option<&PatternAcls> {
         self.by_name.get(name).map(Arc::as_ref)
     }
 
-    fn prefixes_of(&self, name: &str) -> impl Iterator<Item = &Pattern> {
+    fn matching_prefixes(&self, name: &str) -> impl Iterator<Item = &PatternAcls> {
         self.lengths.range(..=name.len()).rev().filter_map(move |(length, _)| self.get(name.get(..*length)?))
     }
 
     fn insert(&mut self, acl: Arc<Acl>) {
         *Arc::make_mut(&mut self.lengths).entry(acl.resource_name.len()).or_default() += 1;
         let pattern = Arc::make_mut(self.by_name.entry(acl.resource_name.as_str().into()).or_default());
-        pattern.0.insert(pattern.start_of(user_name(&acl)), acl);
+        pattern.0.insert(pattern.first_index_for_user(user_name(&acl)), acl);
     }
 
     fn remove(&mut self, acl: &Arc<Acl>) {
@@ -90,18 +90,18 @@ impl Patterns {
 
 /// The ACLs of one pattern, at least one, sorted by [`user_name`].
 #[derive(Clone, Debug, Default)]
-pub(super) struct Pattern(Vec<Arc<Acl>>);
+pub(super) struct PatternAcls(Vec<Arc<Acl>>);
 
-impl Pattern {
+impl PatternAcls {
     pub(super) fn acls_for(&self, principal: &Principal) -> impl Iterator<Item = &Acl> + Clone {
-        self.acls_of(&principal.name).chain(self.acls_of(WILDCARD)).filter(move |acl| acl.is_for(principal))
+        self.acls_for_user(&principal.name).chain(self.acls_for_user(WILDCARD)).filter(move |acl| acl.is_for(principal))
     }
 
-    fn acls_of(&self, name: &str) -> impl Iterator<Item = &Acl> + Clone {
-        self.0[self.start_of(name)..].iter().map(Arc::as_ref).take_while(move |acl| user_name(acl) == name)
+    fn acls_for_user(&self, name: &str) -> impl Iterator<Item = &Acl> + Clone {
+        self.0[self.first_index_for_user(name)..].iter().map(Arc::as_ref).take_while(move |acl| user_name(acl) == name)
     }
 
-    fn start_of(&self, name: &str) -> usize {
+    fn first_index_for_user(&self, name: &str) -> usize {
         self.0.partition_point(|acl| user_name(acl) < name)
     }
 }

@@ -122,7 +122,7 @@ impl Authorizer {
             return Decision::SuperUser;
         }
         let mut decision = if self.allows_if_no_acl_found { Decision::DefaultAllow } else { Decision::DefaultDeny };
-        for pattern in self.index.patterns_of(resource) {
+        for pattern in self.index.matching_patterns(resource) {
             let matching = pattern.acls_for(principal).filter(|acl| acl.covers(operation) && self.matches_host(acl, host));
             // Of several ACLs, Kafka names the first that denies or the last that allows.
             match matching.clone().max_by_key(|acl| (acl.permission_type != Allow, acl.rank())) {
@@ -145,9 +145,9 @@ impl Authorizer {
             return true;
         }
         let is_overruled = |allow: &Acl| {
-            let patterns = self.index.patterns_of(Resource { resource_type, name: &allow.resource_name });
+            let patterns = self.index.matching_patterns(Resource { resource_type, name: &allow.resource_name });
             let mut acls = patterns.flat_map(|pattern| pattern.acls_for(principal)).filter(|acl| self.matches_host(acl, host));
-            acls.any(|acl| acl.permission_type == Deny && acl.names(operation) && includes(acl, allow))
+            acls.any(|acl| acl.permission_type == Deny && acl.names(operation) && covers_resources(acl, allow))
         };
         let allows = |acl: &&Acl| acl.resource_type == resource_type && acl.permission_type == Allow && acl.names(operation);
         self.index.acls().filter(allows).any(|acl| acl.is_for(principal) && self.matches_host(acl, host) && !is_overruled(acl))
@@ -155,9 +155,9 @@ impl Authorizer {
 }
 
 /// Returns whether `outer`, which matches the name in `inner`, covers all resources of `inner`.
-fn includes(outer: &Acl, inner: &Acl) -> bool {
-    outer.is_about_all()
-        || !inner.is_about_all() && (outer.pattern_type == PatternType::Prefixed || inner.pattern_type == PatternType::Literal)
+fn covers_resources(outer: &Acl, inner: &Acl) -> bool {
+    outer.is_wildcard_resource()
+        || !inner.is_wildcard_resource() && (outer.pattern_type == PatternType::Prefixed || inner.pattern_type == PatternType::Literal)
 }
 
 /// Returns an address as ACLs must name it: IPv6 has all eight groups, as in `0:0:0:0:0:0:0:1`.

@@ -29,7 +29,7 @@ fn acls() -> impl Strategy<Value = Acl> {
 }
 
 /// A reference authorizer built on sets: granted and implied operations minus denied ones.
-fn allowed(acls: &BTreeMap<u8, Acl>, who: &str, topic: &str, is_open: bool) -> BTreeSet<AclOperation> {
+fn allowed_operations(acls: &BTreeMap<u8, Acl>, who: &str, topic: &str, is_open: bool) -> BTreeSet<AclOperation> {
     let about: Vec<&Acl> = acls.values().filter(|acl| acl.is_about(Resource::topic(topic))).collect();
     if who == "User:root" || is_open && about.is_empty() {
         return OPERATIONS.iter().copied().collect();
@@ -78,9 +78,9 @@ proptest! {
             for topic in &topics {
                 let may = |operation: &AclOperation| authorizer.decide(&principal, "here", *operation, Resource::topic(topic)).is_allowed();
                 let ours: BTreeSet<_> = OPERATIONS.iter().copied().filter(may).collect();
-                prop_assert_eq!(ours, allowed(&acls, who, topic, is_open), "{} on {}", who, topic);
+                prop_assert_eq!(ours, allowed_operations(&acls, who, topic, is_open), "{} on {}", who, topic);
             }
-            let may_write = |topic: &str, is_open| allowed(&acls, who, topic, is_open).contains(&Write);
+            let may_write = |topic: &str, is_open| allowed_operations(&acls, who, topic, is_open).contains(&Write);
             let expected = may_write("hardcode", is_open) || topics.iter().any(|topic| may_write(topic, false));
             prop_assert_eq!(authorizer.allows_any(&principal, "here", Write, ResourceType::Topic), expected, "{}", who);
         }
@@ -88,7 +88,7 @@ proptest! {
 }
 
 #[test]
-fn a_super_user_needs_a_type() {
+fn super_user_requires_a_principal_type() {
     let error = Authorizer::new(&Settings::from_iter([(SUPER_USERS, "User:a;admin")])).unwrap_err();
     assert_eq!(error.0, "super.users: admin has no principal type: use User:admin");
 }

@@ -31,7 +31,7 @@ impl AwsCredentials {
     }
 
     /// Reads the fields common to an STS response and `credential_process` output.
-    pub fn of_fields(field: &dyn Fn(&str) -> Option<String>) -> Result<AwsCredentials, &'static str> {
+    pub fn from_fields(field: &dyn Fn(&str) -> Option<String>) -> Result<AwsCredentials, &'static str> {
         let keys = AwsCredentials::named(["AccessKeyId", "SecretAccessKey", "SessionToken"], field);
         let keys = keys.ok().flatten().ok_or("no AccessKeyId or no SecretAccessKey")?;
         let expiration = field("Expiration").map(|text| text.parse::<Timestamp>()).transpose();
@@ -40,12 +40,12 @@ impl AwsCredentials {
     }
 
     /// Parses the output of a `credential_process`. The error completes "it printed".
-    pub fn of_process(output: &str) -> Result<AwsCredentials, &'static str> {
+    pub fn from_process_output(output: &str) -> Result<AwsCredentials, &'static str> {
         let json: Value = serde_json::from_str(output).map_err(|_| "something other than JSON")?;
         if json["Version"] != 1 {
             return Err("JSON without \"Version\": 1");
         }
-        AwsCredentials::of_fields(&|name| match &json[name] {
+        AwsCredentials::from_fields(&|name| match &json[name] {
             Value::Null => None,
             Value::String(text) => Some(text.clone()).filter(|text| !text.is_empty()),
             other => Some(other.to_string()),

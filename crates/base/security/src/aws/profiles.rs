@@ -49,13 +49,13 @@ impl Profiles {
     /// Returns the first of `variables` that is set, or else `key` of the profile: the one that
     /// `chosen` names, or that of `AWS_PROFILE`, or the default one.
     pub(crate) fn setting(&self, chosen: Option<&str>, variables: &[&str], key: &str) -> Option<String> {
-        let name = chosen.map(str::to_owned).or_else(chosen_by_environment);
+        let name = chosen.map(str::to_owned).or_else(profile_name_from_env);
         variables.iter().find_map(|name| variable(name)).or_else(|| value(self.get(name.as_deref().unwrap_or("default"))?, key))
     }
 }
 
 /// Returns the profile selected by Java system properties or an environment variable.
-pub(crate) fn chosen_by_environment() -> Option<String> {
+pub(crate) fn profile_name_from_env() -> Option<String> {
     let of_java = java_properties::get("aws.profile").ok().flatten().map(|option| option.value.clone());
     of_java.or_else(|| variable("AWS_PROFILE")).or_else(|| variable("AWS_DEFAULT_PROFILE"))
 }

@@ -9,7 +9,7 @@ use super::profiles::Profiles;
 use super::source::{AwsSource, BaseSource, Role, Source};
 use super::sts::{Sts, StsOptions};
 use crate::command::runner::{self, Runner};
-use crate::renewal::{Fetching, Lease, Renewing};
+use crate::renewal::{FetchFuture, Lease, RenewingCache};
 use crate::text_file;
 
 /// Which AWS credentials to use.
@@ -33,7 +33,7 @@ pub(crate) struct Provider {
     logs_caller: bool,
     /// Runs a `credential_process`. If `None`, that setting is rejected.
     runner: Option<Runner>,
-    held: Renewing<AwsCredentials>,
+    held: RenewingCache<AwsCredentials>,
 }
 
 /// A server's credentials, from the environment or default profile. Runs no `credential_process`.
@@ -41,14 +41,14 @@ pub struct ServerCredentials(Provider);
 
 impl ServerCredentials {
     /// Uses the default credential chain. Credentials are loaded on first use.
-    pub fn usual() -> ServerCredentials {
+    pub fn from_default_chain() -> ServerCredentials {
         let sts = StsOptions { region: None, uses_fips: false, max_retries: 3, max_backoff: Duration::from_secs(2) };
         ServerCredentials(Provider { runner: None, ..Provider::new(Identity::DefaultChain, sts, false, Duration::ZERO) })
     }
 
     /// Uses only these credential sources. `lack` is the error if none is configured.
-    pub fn among(places: &'static [AwsSource], lack: String) -> ServerCredentials {
-        ServerCredentials(Provider { identity: Identity::Among(places, lack), ..ServerCredentials::usual().0 })
+    pub fn from_sources(places: &'static [AwsSource], lack: String) -> ServerCredentials {
+        ServerCredentials(Provider { identity: Identity::Among(places, lack), ..ServerCredentials::from_default_chain().0 })
     }
 
     /// Returns the first of `variables` that is set, or else `key` of the default profile.
@@ -56,7 +56,7 @@ impl ServerCredentials {
         Ok(Profiles::load()?.setting(None, variables, key))
     }
 
-    pub fn get(&self, now_ms: i64) -> Fetching<'_, AwsCredentials> {
+    pub fn get(&self, now_ms: i64) -> FetchFuture<'_, AwsCredentials> {
         self.0.credentials(now_ms)
     }
 
@@ -68,16 +68,16 @@ impl ServerCredentials {
 impl Provider {
     /// `process_limit` is how long a `credential_process` may run. Nothing is read yet.
     pub(crate) fn new(identity: Identity, sts: StsOptions, logs_caller: bool, process_limit: Duration) -> Provider {
-        Provider { identity, sts, logs_caller, runner: Some(Runner::new(process_limit)), held: Renewing::new("key for AWS") }
+        Provider { identity, sts, logs_caller, runner: Some(Runner::new(process_limit)), held: RenewingCache::new("key for AWS") }
     }
 
-    pub(crate) fn credentials(&self, now_ms: i64) -> Fetching<'_, AwsCredentials> {
+    pub(crate) fn credentials(&self, now_ms: i64) -> FetchFuture<'_, AwsCredentials> {
         Box::pin(self.held.get(now_ms, Box::pin(self.fetch(now_ms))))
     }
 
     /// Returns the region of the user's variables or of the identity's profile.
     pub(crate) fn region(&self) -> Result<Option<String>, String> {
-        super::region::configured(&Profiles::load()?, self.profile())
+        super::region::configured_region(&Profiles::load()?, self.profile())
     }
 
     fn profile(&self) -> Option<&str> {
@@ -86,11 +86,11 @@ impl Provider {
 
     fn source(&self, profiles: &Profiles) -> Result<Source, String> {
         match &self.identity {
-            Identity::DefaultChain => Source::usual(profiles),
-            Identity::Among(places, lack) => Source::first_of(places, profiles)?.ok_or_else(|| lack.clone()),
-            Identity::Profile(name) => Source::of_profile(profiles, name),
+            Identity::DefaultChain => Source::from_default_chain(profiles),
+            Identity::Among(places, lack) => Source::first_configured(places, profiles)?.ok_or_else(|| lack.clone()),
+            Identity::Profile(name) => Source::from_profile(profiles, name),
             Identity::Role { role, keys } => {
-                let mut source = keys.clone().map_or_else(|| Source::usual(profiles), |keys| Ok(BaseSource::Keys(keys).into()))?;
+                let mut source = keys.clone().map_or_else(|| Source::from_default_chain(profiles), |keys| Ok(BaseSource::Keys(keys).into()))?;
                 source.roles.push(role.clone());
                 Ok(source)
             }
@@ -128,9 +128,9 @@ impl Provider {
     }
 
     async fn run(&self, words: &[String], now_ms: i64) -> Result<AwsCredentials, String> {
-        let printed = |what: &str| format!("{} printed {what}", runner::name(words));
+        let printed = |what: &str| format!("{} printed {what}", runner::program_name(words));
         let runner = self.runner.as_ref().ok_or("a server runs no commands: give it keys or a web identity")?;
-        let credentials = AwsCredentials::of_process(runner.output(words).await?.expose()).map_err(printed)?;
+        let credentials = AwsCredentials::from_process_output(runner.output(words).await?.expose()).map_err(printed)?;
         match credentials.expires_at_ms.filter(|expires_at_ms| *expires_at_ms <= now_ms) {
             Some(at_ms) => Err(printed(&format!("credentials that expired {} s ago: log in again", now_ms.abs_diff(at_ms) / 1000))),
             None => Ok(credentials),

@@ -19,13 +19,13 @@ pub fn region_of_host(host: &str) -> Option<String> {
 }
 
 /// Returns the configured region for the profile `chosen`, or else for the default profile.
-pub(crate) fn configured(profiles: &Profiles, chosen: Option<&str>) -> Result<Option<String>, String> {
+pub(crate) fn configured_region(profiles: &Profiles, chosen: Option<&str>) -> Result<Option<String>, String> {
     let of_java = java_properties::get("aws.region").map_err(|error| error.0)?.map(|option| option.value.clone());
-    of_java.or_else(|| profiles.setting(chosen, &["AWS_REGION", "AWS_DEFAULT_REGION"], "region")).map(checked).transpose()
+    of_java.or_else(|| profiles.setting(chosen, &["AWS_REGION", "AWS_DEFAULT_REGION"], "region")).map(validate_region).transpose()
 }
 
 /// Rejects a region that is not safe to embed in a host name.
-pub(crate) fn checked(region: String) -> Result<String, String> {
+pub(crate) fn validate_region(region: String) -> Result<String, String> {
     match region.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
         true => Ok(region),
         false => Err(format!("{} is not a valid AWS region, such as eu-west-1", quote(&region))),

@@ -11,15 +11,15 @@ use crate::percent::uri_encode;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 /// Names and values that are not encoded.
-pub(crate) type Pairs = Vec<(&'static str, String)>;
+pub(crate) type NameValuePairs = Vec<(&'static str, String)>;
 
 pub struct SignedRequest<'a> {
     pub method: &'a str,
     /// The path in its canonical form, which is already encoded.
     pub path: &'a str,
-    pub query: Pairs,
+    pub query: NameValuePairs,
     /// The headers to sign, with `host` among them. Their names are in lower case.
-    pub headers: Pairs,
+    pub headers: NameValuePairs,
     pub body: &'a [u8],
 }
 
@@ -32,14 +32,14 @@ pub struct Signer<'a> {
 
 impl Signer<'_> {
     /// Returns the request's query, with the parameters that sign it for some seconds.
-    pub fn presign(&self, mut request: SignedRequest<'_>, expires_seconds: u32) -> Pairs {
+    pub fn presign(&self, mut request: SignedRequest<'_>, expires_seconds: u32) -> NameValuePairs {
         request.headers.sort_unstable();
         request.query.extend([
             ("X-Amz-Algorithm", ALGORITHM.to_owned()),
             ("X-Amz-Credential", self.credential()),
             ("X-Amz-Date", self.time()),
             ("X-Amz-Expires", expires_seconds.to_string()),
-            ("X-Amz-SignedHeaders", names(&request.headers)),
+            ("X-Amz-SignedHeaders", signed_header_names(&request.headers)),
         ]);
         request.query.extend(self.session_token("X-Amz-Security-Token"));
         let signature = self.signature(&request);
@@ -48,12 +48,12 @@ impl Signer<'_> {
     }
 
     /// Returns the headers to add to the request.
-    pub fn sign(&self, mut request: SignedRequest<'_>) -> Pairs {
+    pub fn sign(&self, mut request: SignedRequest<'_>) -> NameValuePairs {
         let mut added = vec![("x-amz-date", self.time())];
         added.extend(self.session_token("x-amz-security-token"));
         request.headers.extend(added.clone());
         request.headers.sort_unstable();
-        let (credential, names, signature) = (self.credential(), names(&request.headers), self.signature(&request));
+        let (credential, names, signature) = (self.credential(), signed_header_names(&request.headers), self.signature(&request));
         added.push(("authorization", format!("{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={signature}")));
         added
     }
@@ -63,7 +63,7 @@ impl Signer<'_> {
         let SignedRequest { method, path, query, headers, body } = request;
         let line = |(name, value): &(&str, String)| format!("{name}:{}\n", value.split_ascii_whitespace().collect::<Vec<_>>().join(" "));
         let lines: String = headers.iter().map(line).collect();
-        let canonical = format!("{method}\n{path}\n{}\n{lines}\n{}\n{}", query_string(query), names(headers), sha256(body));
+        let canonical = format!("{method}\n{path}\n{}\n{lines}\n{}\n{}", query_string(query), signed_header_names(headers), sha256(body));
         let text = format!("{ALGORITHM}\n{}\n{}\n{}", self.time(), self.scope(), sha256(canonical.as_bytes()));
         let mut key = format!("AWS4{}", self.credentials.secret_access_key.expose()).into_bytes();
         for part in [self.date().as_str(), self.region, self.service, "aws4_request", &text] {
@@ -94,14 +94,14 @@ impl Signer<'_> {
 }
 
 /// Returns a query as a URL has it, in the canonical order.
-pub(crate) fn query_string(query: &Pairs) -> String {
+pub(crate) fn query_string(query: &NameValuePairs) -> String {
     // A space sorts before any character of a name, so this sorts by name, then by value.
     let mut parameters: Vec<String> = query.iter().map(|(name, value)| format!("{} {}", uri_encode(name), uri_encode(value))).collect();
     parameters.sort_unstable();
     parameters.join("&").replace(' ', "=")
 }
 
-fn names(headers: &Pairs) -> String {
+fn signed_header_names(headers: &NameValuePairs) -> String {
     headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";")
 }
 

@@ -14,10 +14,10 @@ use crate::java_properties;
 use crate::quote::quote;
 
 /// The maximum number of profiles in a chain of `source_profile`.
-const MAX_CHAIN: usize = 16;
+const MAX_PROFILE_CHAIN: usize = 16;
 /// Constant across renewals, because a server may treat a new session name as another principal.
 const SESSION_NAME: &str = "ottla";
-const EXPORT: &str = "credential_process = aws configure export-credentials --format process";
+const EXPORT_COMMAND_HINT: &str = "credential_process = aws configure export-credentials --format process";
 
 /// The base credentials, and the chain of roles to assume with them.
 pub(crate) struct Source {
@@ -70,7 +70,7 @@ impl AwsSource {
             }
             AwsSource::Profile => {
                 let usual = profiles.get("default").is_some_and(has_credentials).then(|| "default".to_owned());
-                return profiles::chosen_by_environment().or(usual).map(|name| Source::of_profile(profiles, &name)).transpose();
+                return profiles::profile_name_from_env().or(usual).map(|name| Source::from_profile(profiles, &name)).transpose();
             }
         };
         Ok(keys.map(|keys| BaseSource::Keys(keys).into()))
@@ -79,36 +79,36 @@ impl AwsSource {
 
 impl Source {
     /// Returns the first configured credential source.
-    pub(crate) fn first_of(places: &[AwsSource], profiles: &Profiles) -> Result<Option<Source>, String> {
+    pub(crate) fn first_configured(places: &[AwsSource], profiles: &Profiles) -> Result<Option<Source>, String> {
         places.iter().find_map(|place| place.read(profiles).transpose()).transpose()
     }
 
     /// Returns the source that the default credential chain selects.
-    pub(crate) fn usual(profiles: &Profiles) -> Result<Source, String> {
+    pub(crate) fn from_default_chain(profiles: &Profiles) -> Result<Source, String> {
         let all = [AwsSource::Variables, AwsSource::JavaOptions, AwsSource::WebIdentity, AwsSource::Profile];
-        if let Some(source) = Source::first_of(&all, profiles)? {
+        if let Some(source) = Source::first_configured(&all, profiles)? {
             return Ok(source);
         }
         let of_container = ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
         Err(match of_container.into_iter().find(|name| variable(name).is_some()) {
-            Some(name) => format!("the container role of {name} is not supported: use a profile with {EXPORT}"),
+            Some(name) => format!("the container role of {name} is not supported: use a profile with {EXPORT_COMMAND_HINT}"),
             None => format!(
                 "there are no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; \
-                 an instance role needs a profile with {EXPORT}"
+                 an instance role needs a profile with {EXPORT_COMMAND_HINT}"
             ),
         })
     }
 
-    pub(crate) fn of_profile(profiles: &Profiles, name: &str) -> Result<Source, String> {
+    pub(crate) fn from_profile(profiles: &Profiles, name: &str) -> Result<Source, String> {
         let (mut name, mut roles) = (name.to_owned(), Vec::new());
-        for _ in 0..MAX_CHAIN {
+        for _ in 0..MAX_PROFILE_CHAIN {
             let profile = profiles.get(&name).ok_or_else(|| format!("there is no AWS profile {} in {}", quote(&name), profiles.files))?;
-            match step(&name, profile, &mut roles).map_err(|problem| format!("the AWS profile {}: {problem}", quote(&name)))? {
+            match read_chain_step(&name, profile, &mut roles).map_err(|problem| format!("the AWS profile {}: {problem}", quote(&name)))? {
                 ChainStep::End(first) => return Ok(Source { first, roles: roles.into_iter().rev().collect() }),
                 ChainStep::Next(source) => name = source,
             }
         }
-        Err(format!("the source_profile of the AWS profile {} forms a cycle, or a chain of over {MAX_CHAIN} profiles", quote(&name)))
+        Err(format!("the source_profile of the AWS profile {} forms a cycle, or a chain of over {MAX_PROFILE_CHAIN} profiles", quote(&name)))
     }
 }
 
@@ -119,9 +119,9 @@ enum ChainStep {
 }
 
 /// Reads one profile of a chain, and adds its role to `roles`.
-fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<ChainStep, String> {
+fn read_chain_step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<ChainStep, String> {
     let value = |key: &str| profiles::value(profile, key);
-    let unsupported = |what: &str| format!("{what} is not supported: use another profile with {EXPORT} --profile {}", name.escape_debug());
+    let unsupported = |what: &str| format!("{what} is not supported: use another profile with {EXPORT_COMMAND_HINT} --profile {}", name.escape_debug());
     let keys = || AwsCredentials::named(["aws_access_key_id", "aws_secret_access_key", "aws_session_token"], &value);
     let Some(arn) = value("role_arn") else {
         if let Some(line) = value("credential_process") {

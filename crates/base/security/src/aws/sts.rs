@@ -13,7 +13,7 @@ use crate::settings::Settings;
 use crate::tls::ClientTls;
 
 /// The pseudo-region of the global STS endpoint.
-pub(crate) const GLOBAL: &str = "aws-global";
+pub(crate) const GLOBAL_REGION: &str = "aws-global";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The STS endpoint and retry settings.
@@ -34,8 +34,8 @@ pub(super) struct Sts {
 impl Sts {
     /// `chosen` is the name of the profile, if the user has named one.
     pub(super) fn new(options: &StsOptions, profiles: &Profiles, chosen: Option<&str>, now_ms: i64) -> Result<Sts, String> {
-        let region = options.region.clone().map_or_else(|| super::region::configured(profiles, chosen), |region| Ok(Some(region)))?;
-        let region = region.filter(|region| region != GLOBAL);
+        let region = options.region.clone().map_or_else(|| super::region::configured_region(profiles, chosen), |region| Ok(Some(region)))?;
+        let region = region.filter(|region| region != GLOBAL_REGION);
         let wants_fips = profiles.setting(chosen, &["AWS_USE_FIPS_ENDPOINT"], "use_fips_endpoint");
         let uses_fips = options.uses_fips || wants_fips.is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let url = profiles.setting(chosen, &["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"], "endpoint_url");
@@ -76,14 +76,14 @@ impl Sts {
 
     /// Returns the ARN of the user or the role to whom the credentials belong.
     pub(super) async fn caller_identity(&self, caller: &AwsCredentials) -> Result<String, String> {
-        let body = self.endpoint.fetch(Some(&self.signed(form("GetCallerIdentity"), caller))).await?;
+        let body = self.endpoint.fetch(Some(&self.signed(action_form("GetCallerIdentity"), caller))).await?;
         xml_text(&body, "Arn").ok_or_else(|| format!("the response of {} has no Arn", self.endpoint))
     }
 
     async fn assume(&self, role: &Role, form: Form) -> Result<AwsCredentials, String> {
         let failed = |problem: String| format!("cannot assume the role {} at {problem}", role.arn.escape_debug());
         let body = self.endpoint.fetch(Some(&form)).await.map_err(failed)?;
-        let credentials = AwsCredentials::of_fields(&|name| xml_text(&body, name));
+        let credentials = AwsCredentials::from_fields(&|name| xml_text(&body, name));
         credentials.map_err(|problem| failed(format!("{}: the response has {problem}", self.endpoint)))
     }
 
@@ -108,7 +108,7 @@ pub fn sts_url(region: Option<&str>, uses_fips: bool) -> String {
     format!("https://{service}.{region}.{domain}")
 }
 
-fn form(action: &str) -> Form {
+fn action_form(action: &str) -> Form {
     Form { headers: Vec::new(), fields: vec![("Action", action.to_owned()), ("Version", "2011-06-15".to_owned())] }
 }
 
@@ -119,7 +119,7 @@ fn role_form(action: &str, role: &Role, name: &'static str, value: Option<&str>)
         ("DurationSeconds", role.duration_seconds.as_deref()),
         (name, value),
     ];
-    let mut form = form(action);
+    let mut form = action_form(action);
     form.fields.extend(fields.into_iter().filter_map(|(name, value)| Some((name, uri_encode(value?)))));
     form
 }

@@ -17,7 +17,7 @@ use ring::digest::{SHA256, digest};
 
 use super::authority::{CertificatesError, Validity};
 use super::files::{self, Files};
-use super::state::{ADMIN, AUTHORITY_DAYS, NODE, State, host_name, is_word, user_name};
+use super::state::{ADMIN, CA_VALIDITY_DAYS, NODE_USER, State, validate_host_name, needs_no_escaping, validate_user_name};
 
 const STATE_FILE: &str = "authority.json";
 /// The temporary name under which a file is written before it is renamed.
@@ -63,9 +63,9 @@ impl Directory {
     /// removes those users. `admin` and the users of `request` get a new password and certificate.
     #[doc(hidden)]
     pub fn revoke_and_update(path: &Path, revoked: &[&str], request: &Request<'_>) -> Result<Directory, CertificatesError> {
-        let hosts = request.hosts.iter().copied().map(host_name).collect::<Result<Vec<_>, _>>()?;
-        let users = [ADMIN].iter().chain(&request.users).copied().map(user_name).collect::<Result<Vec<_>, _>>()?;
-        let path = usable_path(path)?;
+        let hosts = request.hosts.iter().copied().map(validate_host_name).collect::<Result<Vec<_>, _>>()?;
+        let users = [ADMIN].iter().chain(&request.users).copied().map(validate_user_name).collect::<Result<Vec<_>, _>>()?;
+        let path = validate_path(path)?;
         if !revoked.is_empty() && !path.join(STATE_FILE).exists() {
             return Err(CertificatesError(format!("{} has no {STATE_FILE}, so there is nothing to revoke", path.display())));
         }
@@ -76,14 +76,14 @@ impl Directory {
         let is_new = found.is_none();
         let mut state = found.map_or_else(State::new, Ok)?;
         state.advertised_host = state.advertised_host.or_else(|| hosts.iter().find(|host| !host.starts_with('*')).cloned());
-        request.aliases.iter().copied().flat_map(host_name).chain(hosts).for_each(|host| state.add_host(host));
+        request.aliases.iter().copied().flat_map(validate_host_name).chain(hosts).for_each(|host| state.add_host(host));
 
         let mut directory = Directory { path, state, is_new, has_edited_properties: false };
-        directory.note_present_certificates();
+        directory.record_existing_certificates();
         revoked.iter().try_for_each(|holder| directory.revoke(holder))?;
         users.into_iter().try_for_each(|user| directory.state.add_user(user))?;
         directory.write(request.validity)?;
-        for user in revoked.iter().filter(|user| is_word(user) && !directory.state.passwords.contains_key(**user)) {
+        for user in revoked.iter().filter(|user| needs_no_escaping(user) && !directory.state.passwords.contains_key(**user)) {
             // The files are useless now, and anything else in the folder is the user's own.
             let folder = directory.user_folder(user);
             files::USER_FILES.iter().for_each(|name| drop(fs::remove_file(folder.join(name))));
@@ -93,9 +93,9 @@ impl Directory {
     }
 
     /// Adds the existing certificates to the ledger, since older releases kept none.
-    fn note_present_certificates(&mut self) {
+    fn record_existing_certificates(&mut self) {
         let of_users = self.state.passwords.keys().map(|user| (user.clone(), self.user_folder(user).join("client.pem")));
-        let all: Vec<_> = of_users.chain([(NODE.to_owned(), self.server_folder().join("server.pem"))]).collect();
+        let all: Vec<_> = of_users.chain([(NODE_USER.to_owned(), self.server_folder().join("server.pem"))]).collect();
         for (holder, file) in all {
             self.state.ledger.note(&holder, &fs::read(file).unwrap_or_default());
         }
@@ -107,12 +107,12 @@ impl Directory {
             return Ok(());
         }
         let known = self.users().join(", ");
-        Err(CertificatesError(format!("'{}' has no certificate from this directory: choose from {known}, {NODE}", holder.escape_debug())))
+        Err(CertificatesError(format!("'{}' has no certificate from this directory: choose from {known}, {NODE_USER}", holder.escape_debug())))
     }
 
     /// Returns warnings about ways in which these revoked users could still connect.
     #[doc(hidden)]
-    pub fn gaps_in_revocation(&self, revoked: &[&str]) -> Vec<String> {
+    pub fn revocation_warnings(&self, revoked: &[&str]) -> Vec<String> {
         let unknown = revoked.iter().filter(|holder| self.state.ledger.incomplete.iter().any(|name| name == **holder)).map(|holder| {
             format!(
                 "an older release issued certificates for {holder} and recorded only the last: if an earlier one has leaked, start \
@@ -156,7 +156,7 @@ impl Directory {
 
     /// Returns the lines of `server.properties` that secure a node. They contain no secret.
     pub fn node_security(&self) -> String {
-        files::node_security(&self.server_folder())
+        files::node_security_properties(&self.server_folder())
     }
 
     /// Returns the shell command that starts a node.
@@ -172,12 +172,12 @@ impl Directory {
 
     fn write(&mut self, validity: Validity) -> Result<(), CertificatesError> {
         let authority = &self.state.authority;
-        let of_node = authority.issue(&format!("CN={NODE}"), &self.hosts(), validity)?;
+        let of_node = authority.issue(&format!("CN={NODE_USER}"), &self.hosts(), validity)?;
         let of_users = self.state.passwords.keys().map(|user| authority.issue(&format!("CN={user}"), &[], validity));
         let of_users = of_users.collect::<Result<Vec<_>, _>>()?;
-        let list = authority.revocation_list(self.state.ledger.revoked_serials(), Validity::days(AUTHORITY_DAYS))?;
+        let list = authority.revocation_list(self.state.ledger.revoked_serials(), Validity::days(CA_VALIDITY_DAYS))?;
         self.state.ledger.forget_expired(jiff::Timestamp::now().as_second());
-        for (holder, issued) in self.state.passwords.keys().map(String::as_str).zip(&of_users).chain([(NODE, &of_node)]) {
+        for (holder, issued) in self.state.passwords.keys().map(String::as_str).zip(&of_users).chain([(NODE_USER, &of_node)]) {
             self.state.ledger.note(holder, issued.certificate.as_bytes());
         }
         let mut of_nodes = files::node_files(&self.state, &of_node, list);
@@ -199,7 +199,7 @@ impl Directory {
 }
 
 /// Returns the absolute path, if `${file:PATH:key}` in a properties file can name it.
-fn usable_path(path: &Path) -> Result<PathBuf, CertificatesError> {
+fn validate_path(path: &Path) -> Result<PathBuf, CertificatesError> {
     let path = std::path::absolute(path).map_err(io_error("use", path))?;
     if path.to_str().is_none_or(|text| text.contains([':', '}', '\n'])) {
         return Err(CertificatesError(format!("cannot use {path:?} in a Kafka properties file: choose a path without ':' and '}}'")));
@@ -232,13 +232,13 @@ fn write_folder(folder: &Path, files: Files) -> Result<(), CertificatesError> {
     for (name, content) in files {
         let path = folder.join(name);
         if !fs::read(&path).is_ok_and(|found| found == content.as_bytes()) {
-            replace(&path, &content).map_err(io_error("write", &path))?;
+            replace_file(&path, &content).map_err(io_error("write", &path))?;
         }
     }
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(io_error("write", folder))
 }
 
-fn replace(path: &Path, content: &str) -> io::Result<()> {
+fn replace_file(path: &Path, content: &str) -> io::Result<()> {
     let unfinished = path.with_file_name(TEMP_FILE);
     // An interrupted run may have left a temporary file.
     let _ = fs::remove_file(&unfinished);

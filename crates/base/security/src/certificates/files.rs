@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::authority::Issued;
-use super::state::{ADMIN, NODE, State};
+use super::state::{ADMIN, NODE_USER, State};
 use crate::secret::Secret;
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -16,18 +16,18 @@ pub(super) const USER_FILES: [&str; 5] = ["ca.pem", "client.pem", "client.proper
 /// The names of files, each with its content.
 pub(super) type Files = Vec<(&'static str, String)>;
 
-/// Returns the node files that the properties from [`node_security`] refer to.
+/// Returns the node files that the properties from [`node_security_properties`] refer to.
 pub(super) fn node_files(state: &State, issued: &Issued, revocation_list: String) -> Files {
     let own = state.node_password.expose();
     let users: String = state.passwords.iter().map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose())).collect();
     let logins =
-        format!("{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE}\" password=\"{own}\" \\\n  user_{NODE}=\"{own}\"{users};\n");
+        format!("{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE_USER}\" password=\"{own}\" \\\n  user_{NODE_USER}=\"{own}\"{users};\n");
     let authority = state.authority.certificate().to_owned();
     vec![("ca.pem", authority), ("server.pem", issued.keystore()), ("crl.pem", revocation_list), ("logins.properties", logins)]
 }
 
 /// Returns the security properties for SASL_SSL, SSL and CONTROLLER, using files in `folder`.
-pub(super) fn node_security(folder: &Path) -> String {
+pub(super) fn node_security_properties(folder: &Path) -> String {
     let folder = escape(&folder.to_string_lossy());
     format!(
         "\
@@ -54,7 +54,7 @@ listener.name.sasl_ssl.plain.sasl.jaas.config=${{file:{folder}/logins.properties
 
 # All other users may do only what kafka-acls allows them.
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users=User:{NODE};User:{ADMIN}
+super.users=User:{NODE_USER};User:{ADMIN}
 "
     )
 }
@@ -84,7 +84,7 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 
 {}",
-        node_security(folder),
+        node_security_properties(folder),
         voter = if bound.is_empty() { "localhost" } else { host },
     )
 }

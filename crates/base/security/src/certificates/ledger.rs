@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::authority::first_certificate;
 
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct IssuedCertificates {
     entries: Vec<Entry>,
     /// The users that predate the ledger, for which only the last certificate is known.
     pub(super) incomplete: Vec<String>,
@@ -23,8 +23,8 @@ struct Entry {
     is_revoked: bool,
 }
 
-impl Ledger {
-    pub(super) fn from_json(json: &Value) -> Option<Ledger> {
+impl IssuedCertificates {
+    pub(super) fn from_json(json: &Value) -> Option<IssuedCertificates> {
         let entry = |json: &Value| {
             Some(Entry {
                 holder: json["holder"].as_str()?.to_owned(),
@@ -33,7 +33,7 @@ impl Ledger {
                 is_revoked: json["revoked"].as_bool()?,
             })
         };
-        Some(Ledger {
+        Some(IssuedCertificates {
             entries: json["certificates"].as_array()?.iter().map(entry).collect::<Option<_>>()?,
             incomplete: json["incomplete"].as_array()?.iter().map(|name| name.as_str().map(str::to_owned)).collect::<Option<_>>()?,
         })

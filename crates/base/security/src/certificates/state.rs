@@ -8,17 +8,17 @@ use ring::rand::{self, SystemRandom};
 use serde_json::{Value, json};
 
 use super::authority::{Authority, CertificatesError, Issued, Validity};
-use super::ledger::Ledger;
+use super::ledger::IssuedCertificates;
 use crate::secret::Secret;
 use crate::tls::server_name;
 
 /// The user that every directory has. It is a super user.
 pub const ADMIN: &str = "admin";
 /// The user as which nodes connect to each other. It is a super user too.
-pub(super) const NODE: &str = "ottla-node";
+pub(super) const NODE_USER: &str = "ottla-node";
 
 /// The CA should outlive the cluster, because replacing it means updating every client.
-pub(super) const AUTHORITY_DAYS: u32 = 30 * 365;
+pub(super) const CA_VALIDITY_DAYS: u32 = 30 * 365;
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -31,20 +31,20 @@ pub(super) struct State {
     pub(super) passwords: BTreeMap<String, Secret>,
     /// The hash of `server.properties` as it was written, which shows whether the user has edited it.
     pub(super) properties_hash: Option<String>,
-    pub(super) ledger: Ledger,
+    pub(super) ledger: IssuedCertificates,
 }
 
 impl State {
     pub(super) fn new() -> Result<State, CertificatesError> {
         Ok(State {
             // The random suffix distinguishes the CAs of different directories in error messages.
-            authority: Authority::new(&format!("CN=ottla CA {}", &random_hex()?[..8]), Validity::days(AUTHORITY_DAYS))?,
+            authority: Authority::new(&format!("CN=ottla CA {}", &random_hex()?[..8]), Validity::days(CA_VALIDITY_DAYS))?,
             hosts: ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into(),
             advertised_host: None,
             node_password: Secret::new(random_hex()?),
             passwords: BTreeMap::new(),
             properties_hash: None,
-            ledger: Ledger::default(),
+            ledger: IssuedCertificates::default(),
         })
     }
 
@@ -52,17 +52,17 @@ impl State {
     pub(super) fn from_json(json: &str) -> Option<State> {
         let json: Value = serde_json::from_str(json).ok()?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
-        let password = |value: &Value| text(value).filter(|password| is_word(password)).map(Secret::new);
-        let user = |(name, value): (&String, &Value)| Some((user_name(name).ok()?, password(value)?));
+        let password = |value: &Value| text(value).filter(|password| needs_no_escaping(password)).map(Secret::new);
+        let user = |(name, value): (&String, &Value)| Some((validate_user_name(name).ok()?, password(value)?));
         let passwords: BTreeMap<String, Secret> = json["passwords"].as_object()?.iter().map(user).collect::<Option<_>>()?;
-        let mut ledger = Ledger::default();
+        let mut ledger = IssuedCertificates::default();
         match json.get("issued") {
-            Some(issued) => ledger = Ledger::from_json(issued)?,
-            None => ledger.incomplete = passwords.keys().cloned().chain([NODE.to_owned()]).collect(),
+            Some(issued) => ledger = IssuedCertificates::from_json(issued)?,
+            None => ledger.incomplete = passwords.keys().cloned().chain([NODE_USER.to_owned()]).collect(),
         }
         Some(State {
             authority: Authority(Issued { certificate: text(&json["certificate"])?, key: Secret::new(text(&json["key"])?) }),
-            hosts: json["hosts"].as_array()?.iter().map(|host| host_name(host.as_str()?).ok()).collect::<Option<_>>()?,
+            hosts: json["hosts"].as_array()?.iter().map(|host| validate_host_name(host.as_str()?).ok()).collect::<Option<_>>()?,
             advertised_host: text(&json["advertisedHost"]),
             node_password: password(&json["nodePassword"])?,
             passwords,
@@ -102,7 +102,7 @@ impl State {
 }
 
 /// Checks a name, which may begin with `*.`, or an address. Returns it as a certificate has it.
-pub(super) fn host_name(host: &str) -> Result<String, CertificatesError> {
+pub(super) fn validate_host_name(host: &str) -> Result<String, CertificatesError> {
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) if address.is_unspecified() => {
             Err(CertificatesError(format!("clients cannot connect to {host}: name the machine's own address")))
@@ -115,17 +115,17 @@ pub(super) fn host_name(host: &str) -> Result<String, CertificatesError> {
     }
 }
 
-pub(super) fn user_name(user: &str) -> Result<String, CertificatesError> {
+pub(super) fn validate_user_name(user: &str) -> Result<String, CertificatesError> {
     let problem = match user {
-        NODE | "ANONYMOUS" => "is reserved: choose another name",
-        _ if !is_word(user) => "cannot be a user: begin with a letter or digit, and use up to 64 letters, digits, '.', '_' and '-'",
+        NODE_USER | "ANONYMOUS" => "is reserved: choose another name",
+        _ if !needs_no_escaping(user) => "cannot be a user: begin with a letter or digit, and use up to 64 letters, digits, '.', '_' and '-'",
         _ => return Ok(user.to_owned()),
     };
     Err(CertificatesError(format!("'{}' {problem}", user.escape_debug())))
 }
 
 /// Returns whether `text` needs no escapes in a path, a subject, a properties file or a JAAS text.
-pub(super) fn is_word(text: &str) -> bool {
+pub(super) fn needs_no_escaping(text: &str) -> bool {
     text.len() <= 64
         && !text.is_empty()
         && text.bytes().enumerate().all(|(at, byte)| byte.is_ascii_alphanumeric() || (at > 0 && b"._-".contains(&byte)))

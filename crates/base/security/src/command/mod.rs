@@ -48,7 +48,7 @@ pub(crate) fn reject_unused(settings: &Settings, used: Option<&str>) -> Result<(
 
 /// Rejects commands in a node's own SASL settings. These can be altered over the network, and a
 /// program that allows commands for its clients may embed a node.
-pub(crate) fn reject_in_node(settings: &Settings) -> Result<(), SettingError> {
+pub(crate) fn reject_in_node_config(settings: &Settings) -> Result<(), SettingError> {
     match COMMANDS.into_iter().find(|key| settings.text(key).is_some()) {
         Some(key) => Err(settings.error(key, "nodes run no commands to obtain credentials: remove this property")),
         None => Ok(()),
@@ -83,7 +83,7 @@ impl SecretCommand {
 
     /// Describes an output that cannot be used, without repeating it.
     pub(crate) fn printed(&self, what: &str) -> String {
-        format!("{}: {} printed {what}", self.key, runner::name(&self.words))
+        format!("{}: {} printed {what}", self.key, runner::program_name(&self.words))
     }
 }
 
@@ -101,7 +101,7 @@ mod tests {
 
     /// No test of this crate allows commands.
     #[tokio::test]
-    async fn nothing_runs_in_a_process_that_has_not_allowed_it() {
+    async fn commands_are_disabled_by_default() {
         for key in COMMANDS {
             let settings: Settings = [(key, "true")].into_iter().collect();
             assert!(SecretCommand::new(&settings, key).is_err_and(|error| error.0.contains("allow_commands")));

@@ -29,10 +29,10 @@ const RESULT_TTL: Duration = Duration::from_secs(10);
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Holds `None` while the program runs.
-type Run = watch::Receiver<Option<(Instant, Result<Secret, String>)>>;
+type SharedRunResult = watch::Receiver<Option<(Instant, Result<Secret, String>)>>;
 
 /// The latest run of each command, so that a tool with several clients prompts only once.
-static RUNS: Mutex<Vec<(Vec<String>, Run)>> = Mutex::new(Vec::new());
+static LATEST_RUNS: Mutex<Vec<(Vec<String>, SharedRunResult)>> = Mutex::new(Vec::new());
 static IS_ALLOWED: AtomicBool = AtomicBool::new(false);
 static WRAPPER: OnceLock<Wrapper> = OnceLock::new();
 
@@ -55,15 +55,15 @@ pub fn wrap_commands(wrapper: Wrapper) {
 }
 
 pub(super) fn check_allowed() -> Result<(), String> {
-    const REFUSAL: &str = "this program runs no commands, because it has not called allow_commands: give it the secret in another way";
-    if IS_ALLOWED.load(Ordering::Relaxed) { Ok(()) } else { Err(REFUSAL.to_owned()) }
+    const DISABLED_MESSAGE: &str = "this program runs no commands, because it has not called allow_commands: give it the secret in another way";
+    if IS_ALLOWED.load(Ordering::Relaxed) { Ok(()) } else { Err(DISABLED_MESSAGE.to_owned()) }
 }
 
 /// Runs commands for one client.
 pub(crate) struct Runner {
     limit: Duration,
     /// The last run that this client has used. Its next call needs a newer one.
-    taken: Mutex<Option<Run>>,
+    taken: Mutex<Option<SharedRunResult>>,
 }
 
 impl Runner {
@@ -75,13 +75,13 @@ impl Runner {
     pub(crate) async fn output(&self, words: &[String]) -> Result<Secret, String> {
         let mut run = self.join_or_start(words)?;
         let ended = run.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
-        let (_, output) = ended.ok_or_else(|| format!("failed to wait for command {}", name(words)))?;
+        let (_, output) = ended.ok_or_else(|| format!("failed to wait for command {}", program_name(words)))?;
         output.inspect(|_| *self.taken.lock() = Some(run))
     }
 
-    fn join_or_start(&self, words: &[String]) -> Result<Run, String> {
+    fn join_or_start(&self, words: &[String]) -> Result<SharedRunResult, String> {
         check_allowed()?;
-        let (mut runs, taken) = (RUNS.lock(), self.taken.lock());
+        let (mut runs, taken) = (LATEST_RUNS.lock(), self.taken.lock());
         runs.retain(|(_, run)| {
             let is_recent = run.borrow().as_ref().is_none_or(|(ended_at, _)| ended_at.elapsed() < RESULT_TTL);
             is_recent && !taken.as_ref().is_some_and(|taken| taken.same_channel(run))
@@ -93,14 +93,14 @@ impl Runner {
         let (command, limit) = (words.to_vec(), self.limit);
         let wait = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let output = runtime.map_err(|error| cannot_run(&command, &error)).and_then(|it| it.block_on(execute(&command, limit)));
+            let output = runtime.map_err(|error| spawn_error_message(&command, &error)).and_then(|it| it.block_on(execute(&command, limit)));
             sender.send_replace(Some((Instant::now(), output)));
         };
         let wrapped = move || match WRAPPER.get() {
             Some(wrapper) => wrapper(&wait),
             None => wait(),
         };
-        std::thread::Builder::new().name("command".to_owned()).spawn(wrapped).map_err(|error| cannot_run(words, &error))?;
+        std::thread::Builder::new().name("command".to_owned()).spawn(wrapped).map_err(|error| spawn_error_message(words, &error))?;
         runs.push((words.to_vec(), run.clone()));
         Ok(run)
     }
@@ -108,24 +108,24 @@ impl Runner {
 
 /// Returns the program's name for a message. It ends at the first space, because quotes around a whole
 /// command make the arguments part of the name.
-pub(crate) fn name(words: &[String]) -> String {
+pub(crate) fn program_name(words: &[String]) -> String {
     quote(words.first().and_then(|program| program.split_whitespace().next()).unwrap_or_default())
 }
 
-fn cannot_run(words: &[String], error: &std::io::Error) -> String {
+fn spawn_error_message(words: &[String], error: &std::io::Error) -> String {
     match error.kind() {
         ErrorKind::NotFound if words.first().is_some_and(|program| program.contains(char::is_whitespace)) => {
-            format!("cannot find the program whose name begins with {}: put no quotes around the whole command", name(words))
+            format!("cannot find the program whose name begins with {}: put no quotes around the whole command", program_name(words))
         }
-        ErrorKind::NotFound => format!("cannot find the program {}: install it, or give its whole path", name(words)),
-        _ => format!("cannot run {}: {error}", name(words)),
+        ErrorKind::NotFound => format!("cannot find the program {}: install it, or give its whole path", program_name(words)),
+        _ => format!("cannot run {}: {error}", program_name(words)),
     }
 }
 
 async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     let mut command = Command::new(words.first().map_or("", String::as_str));
     command.args(words.iter().skip(1)).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| cannot_run(words, &error))?;
+    let mut child = command.spawn().map_err(|error| spawn_error_message(words, &error))?;
     let (mut output, mut errors) = (Vec::new(), Vec::new());
     let pipes = (child.stdout.take(), child.stderr.take());
     let too_much = || format!("printed more than {} MiB", MAX_OUTPUT_BYTES >> 20);
@@ -153,7 +153,7 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     // The program may have ended already.
     let _ = child.kill().await;
     let said = last_line(&text::decode(&errors), &output, words).map(|line| format!(": {}", quote(&line)));
-    Err(format!("{} {problem}{}", name(words), said.unwrap_or_default()))
+    Err(format!("{} {problem}{}", program_name(words), said.unwrap_or_default()))
 }
 
 struct OutputTooLarge;

@@ -27,7 +27,7 @@ use super::url::{authority, host_and_port};
 use crate::tls::ClientTls;
 
 /// The maximum number of idle connections per server.
-const MAX_IDLE: usize = 16;
+const MAX_IDLE_CONNECTIONS: usize = 16;
 /// Servers often close idle connections after 30 seconds, and a request racing with that is lost.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -48,14 +48,14 @@ impl Default for Limits {
 }
 
 /// A response future. It is boxed, so that only this crate compiles hyper's client.
-pub type Sending<Body = Bytes> = Pin<Box<dyn Future<Output = Result<Response<Body>, HttpError>> + Send>>;
+pub type ResponseFuture<Body = Bytes> = Pin<Box<dyn Future<Output = Result<Response<Body>, HttpError>> + Send>>;
 
 /// Sends requests to any number of servers. Clones share their connections.
 #[derive(Clone, Debug)]
-pub struct HttpClient(Arc<Shared>);
+pub struct HttpClient(Arc<ClientInner>);
 
 #[derive(Debug)]
-struct Shared {
+struct ClientInner {
     pool: Client<PoolConnector, Full<Bytes>>,
     connector: Arc<Connector>,
     limits: Limits,
@@ -64,30 +64,30 @@ struct Shared {
 impl HttpClient {
     /// Without `tls`, an `https` server needs a certificate that the operating system trusts.
     pub fn new(tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
-        HttpClient::through(None, tls, limits)
+        HttpClient::with_proxy(None, tls, limits)
     }
 
     /// As [`HttpClient::new`], but every request goes through the proxy if there is one.
-    pub fn through(proxy: Option<Proxy>, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
-        HttpClient::by(proxy.map_or(ProxyMode::Direct, ProxyMode::Through), tls, limits)
+    pub fn with_proxy(proxy: Option<Proxy>, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
+        HttpClient::with_proxy_mode(proxy.map_or(ProxyMode::Direct, ProxyMode::Through), tls, limits)
     }
 
     /// As [`HttpClient::new`], with this proxy routing.
-    pub fn by(way: ProxyMode, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
+    pub fn with_proxy_mode(way: ProxyMode, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
         let connect_timeout = limits.connect_timeout;
-        HttpClient::over(Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None }, limits)
+        HttpClient::from_connector(Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None }, limits)
     }
 
-    pub(super) fn over(connector: Connector, limits: Limits) -> HttpClient {
+    pub(super) fn from_connector(connector: Connector, limits: Limits) -> HttpClient {
         let (connector, mut builder) = (Arc::new(connector), Client::builder(TokioExecutor::new()));
-        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).pool_max_idle_per_host(MAX_IDLE);
-        HttpClient(Arc::new(Shared { pool: builder.build(PoolConnector(Arc::clone(&connector))), connector, limits }))
+        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).pool_max_idle_per_host(MAX_IDLE_CONNECTIONS);
+        HttpClient(Arc::new(ClientInner { pool: builder.build(PoolConnector(Arc::clone(&connector))), connector, limits }))
     }
 
     /// Sends a request with an absolute URL, and returns the response whatever its status is. The
     /// client sets `Host` and the length of the body.
     #[inline(never)]
-    pub fn send(&self, request: Request<Bytes>) -> Sending {
+    pub fn send(&self, request: Request<Bytes>) -> ResponseFuture {
         let shared = Arc::clone(&self.0);
         Box::pin(async move { shared.send(request).await })
     }
@@ -95,13 +95,13 @@ impl HttpClient {
     /// As [`HttpClient::send`], for a response that may have no end. It returns with the headers.
     /// Dropping the body closes its connection.
     #[inline(never)]
-    pub fn open(&self, request: Request<Bytes>) -> Sending<Incoming> {
+    pub fn open(&self, request: Request<Bytes>) -> ResponseFuture<Incoming> {
         let shared = Arc::clone(&self.0);
         Box::pin(async move { Ok(shared.begin(request).await?.0) })
     }
 }
 
-impl Shared {
+impl ClientInner {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let Limits { response_timeout, response_bytes, .. } = self.limits;
         let again = (request.method() == Method::GET).then(|| request.clone());
@@ -112,14 +112,14 @@ impl Shared {
         };
         let (head, body) = response.into_parts();
         let reading = timeout(response_timeout.saturating_sub(began.elapsed()), Limited::new(body, response_bytes).collect());
-        match reading.await.map_err(|_| HttpErrorKind::TimedOut.late("response", response_timeout))? {
+        match reading.await.map_err(|_| HttpErrorKind::TimedOut.timeout_error("response", response_timeout))? {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
             Err(error) if error.is::<LengthLimitError>() => {
                 let whole = Some(response_bytes).filter(|bytes| bytes % (1 << 20) == 0);
                 let limit = whole.map_or_else(|| format!("{response_bytes} bytes"), |bytes| format!("{} MiB", bytes >> 20));
-                Err(HttpErrorKind::InvalidResponse.because(format!("the response is larger than {limit}")))
+                Err(HttpErrorKind::InvalidResponse.with_message(format!("the response is larger than {limit}")))
             }
-            Err(_) => Err(HttpErrorKind::Lost.because("the connection ended in the middle of the response")),
+            Err(_) => Err(HttpErrorKind::Lost.with_message("the connection ended in the middle of the response")),
         }
     }
 
@@ -139,17 +139,17 @@ impl Shared {
         let (began, limit) = (Instant::now(), self.limits.response_timeout);
         let response = match early {
             Some(response) => response,
-            None => timeout(limit, sending).await.map_err(|_| HttpErrorKind::TimedOut.late("response", limit))?,
+            None => timeout(limit, sending).await.map_err(|_| HttpErrorKind::TimedOut.timeout_error("response", limit))?,
         };
         Ok((response.map_err(|error| self.failure(&error))?, began))
     }
 
     /// Checks the URL, and sets the headers that belong to the connection.
     fn address(&self, request: &mut Request<Bytes>) -> Result<(), HttpError> {
-        let invalid = || HttpErrorKind::InvalidUrl.because("expected http://HOST[:PORT]/PATH or https://HOST[:PORT]/PATH");
+        let invalid = || HttpErrorKind::InvalidUrl.with_message("expected http://HOST[:PORT]/PATH or https://HOST[:PORT]/PATH");
         host_and_port(request.uri()).ok_or_else(invalid)?;
         let host = HeaderValue::from_str(authority(request.uri())).map_err(|_| invalid())?;
-        let login = self.connector.forwarder(request.uri()).and_then(Proxy::authorization);
+        let login = self.connector.forwarding_proxy(request.uri()).and_then(Proxy::authorization);
         // The caller may be forwarding a request that it received with another HTTP version.
         *request.version_mut() = Version::HTTP_11;
         // hyper states no length for an empty body, and object stores insist on one.
@@ -175,10 +175,10 @@ impl Shared {
             }
             if cause.downcast_ref().is_some_and(hyper::Error::is_parse) {
                 let message = "the response is not HTTP; check the port, and whether the server expects https://";
-                return HttpErrorKind::InvalidResponse.because(message);
+                return HttpErrorKind::InvalidResponse.with_message(message);
             }
         }
-        HttpErrorKind::Lost.because("the server closed the connection without a response")
+        HttpErrorKind::Lost.with_message("the server closed the connection without a response")
     }
 }
 
@@ -244,11 +244,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_named_proxy_gets_the_whole_url_of_plain_http_and_a_tunnel_for_https() {
+    async fn proxy_forwards_http_and_tunnels_https() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let proxy = Proxy::named("proxy.url", &url, Some(("ann", "secret"))).unwrap();
-        let client = HttpClient::through(Some(proxy), None, Limits::default());
+        let client = HttpClient::with_proxy(Some(proxy), None, Limits::default());
         let answer = async |response: &str| {
             let (mut socket, _) = listener.accept().await.unwrap();
             let mut head = Vec::new();

@@ -28,9 +28,9 @@ use crate::tls::ClientTls;
 use crate::transport::{self, TlsStream};
 
 /// How long the preferred route (direct or proxy) is tried before the other is raced against it.
-const HEAD_START: Duration = Duration::from_secs(1);
+const FALLBACK_DELAY: Duration = Duration::from_secs(1);
 
-type ConnectFuture<'a> = Pin<Box<dyn Future<Output = Result<Link, HttpError>> + Send + 'a>>;
+type ConnectFuture<'a> = Pin<Box<dyn Future<Output = Result<HttpConnection, HttpError>> + Send + 'a>>;
 
 /// Whether connections are made directly or through a proxy.
 #[derive(Clone, Debug)]
@@ -58,25 +58,25 @@ pub(super) struct Connector {
 impl Connector {
     /// Returns the proxy that gets the whole request for a URL. Many proxies open tunnels only to
     /// the port of HTTPS.
-    pub(super) fn forwarder(&self, url: &Uri) -> Option<&Proxy> {
+    pub(super) fn forwarding_proxy(&self, url: &Uri) -> Option<&Proxy> {
         if let ProxyMode::Through(proxy) = &self.way { Some(proxy).filter(|_| !is_secure(url)) } else { None }
     }
 
-    async fn open(&self, url: &Uri) -> Result<Link, HttpError> {
+    async fn open(&self, url: &Uri) -> Result<HttpConnection, HttpError> {
         match &self.way {
             ProxyMode::Direct | ProxyMode::Socks(_) => self.connect(url, None).await,
             ProxyMode::Through(proxy) => self.connect(url, Some(proxy)).await,
-            ProxyMode::OfEnvironment => match proxy_of_environment(url)? {
+            ProxyMode::OfEnvironment => match proxy_from_env(url)? {
                 None => self.connect(url, None).await,
-                Some(proxy) if proxy.is_preferred => first_ready(self.connect(url, Some(&proxy)), self.connect(url, None)).await,
-                Some(proxy) => first_ready(self.connect(url, None), self.connect(url, Some(&proxy))).await,
+                Some(proxy) if proxy.is_preferred => race_connections(self.connect(url, Some(&proxy)), self.connect(url, None)).await,
+                Some(proxy) => race_connections(self.connect(url, None), self.connect(url, Some(&proxy))).await,
             },
         }
     }
 
     fn connect<'a>(&'a self, url: &'a Uri, proxy: Option<&'a Proxy>) -> ConnectFuture<'a> {
         let (host, port) = host_and_port(url).unwrap_or_default();
-        let is_forwarded = self.forwarder(url).is_some();
+        let is_forwarded = self.forwarding_proxy(url).is_some();
         let open = async move {
             if let ProxyMode::Socks(socks) = &self.way {
                 return socks.tunnel(host, port).await;
@@ -89,29 +89,29 @@ impl Connector {
         };
         let secured = async move {
             let began = tokio::time::Instant::now();
-            let late = |_| HttpErrorKind::Unreachable.late("connection", self.connect_timeout);
-            let socket = timeout(self.connect_timeout, open).await.map_err(late)??;
+            let timeout_error = |_| HttpErrorKind::Unreachable.timeout_error("connection", self.connect_timeout);
+            let socket = timeout(self.connect_timeout, open).await.map_err(timeout_error)??;
             socket.set_nodelay(true).map_err(|error| HttpErrorKind::Unreachable.of(&error))?;
             if !is_secure(url) {
-                return Ok(Link { stream: TokioIo::new(Box::new(socket)), is_forwarded });
+                return Ok(HttpConnection { stream: TokioIo::new(Box::new(socket)), is_forwarded });
             }
             let stream = match self.handshake_timeout {
                 Some(limit) => {
-                    timeout(limit, self.secure(socket, host)).await.map_err(|_| HttpErrorKind::Unreachable.late("response", limit))
+                    timeout(limit, self.tls_handshake(socket, host)).await.map_err(|_| HttpErrorKind::Unreachable.timeout_error("response", limit))
                 }
-                None => timeout(self.connect_timeout.saturating_sub(began.elapsed()), self.secure(socket, host)).await.map_err(late),
+                None => timeout(self.connect_timeout.saturating_sub(began.elapsed()), self.tls_handshake(socket, host)).await.map_err(timeout_error),
             };
-            Ok(Link { stream: TokioIo::new(stream??), is_forwarded })
+            Ok(HttpConnection { stream: TokioIo::new(stream??), is_forwarded })
         };
         Box::pin(async move {
             secured.await.map_err(|error: HttpError| match proxy {
-                Some(proxy) => error.kind.because(format!("failed to connect through the proxy of {}: {error}", proxy.source)),
+                Some(proxy) => error.kind.with_message(format!("failed to connect through the proxy of {}: {error}", proxy.source)),
                 None => error,
             })
         })
     }
 
-    async fn secure(&self, socket: TcpStream, host: &str) -> Result<Box<dyn Stream>, HttpError> {
+    async fn tls_handshake(&self, socket: TcpStream, host: &str) -> Result<Box<dyn Stream>, HttpError> {
         match TlsStream::connect(socket, host, &*self.tls()?).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(self.tls_failure(&error).unwrap_or_else(|| HttpErrorKind::Unreachable.of(&error))),
@@ -122,7 +122,7 @@ impl Connector {
         let mut tls = self.tls.lock();
         let ready = match tls.take() {
             Some(ready) => ready,
-            None => Arc::new(ClientTls::new(&Settings::default()).map_err(|error| HttpErrorKind::Tls.because(error.0))?),
+            None => Arc::new(ClientTls::new(&Settings::default()).map_err(|error| HttpErrorKind::Tls.with_message(error.0))?),
         };
         Ok(Arc::clone(tls.insert(ready)))
     }
@@ -130,22 +130,22 @@ impl Connector {
     pub(super) fn tls_failure(&self, error: &io::Error) -> Option<HttpError> {
         let cause = transport::tls_error(error)?;
         if transport::is_not_tls(cause) {
-            return Some(HttpErrorKind::Tls.because("the server does not speak TLS; its URL probably begins with http://"));
+            return Some(HttpErrorKind::Tls.with_message("the server does not speak TLS; its URL probably begins with http://"));
         }
         let advice = self.tls_advice.map(|advice| format!(" ({advice})")).unwrap_or_default();
-        Some(HttpErrorKind::Tls.because(self.tls().ok()?.explain(cause) + &advice))
+        Some(HttpErrorKind::Tls.with_message(self.tls().ok()?.explain(cause) + &advice))
     }
 }
 
-pub(super) fn proxy_of_environment(url: &Uri) -> Result<Option<Proxy>, HttpError> {
+pub(super) fn proxy_from_env(url: &Uri) -> Result<Option<Proxy>, HttpError> {
     let (host, port) = host_and_port(url).unwrap_or_default();
-    let java = JavaOptions::of_process().map_err(|problem| HttpErrorKind::Proxy.because(problem))?;
+    let java = JavaOptions::from_env().map_err(|problem| HttpErrorKind::Proxy.with_message(problem))?;
     Ok(Proxy::find(url.scheme_str().unwrap_or_default(), host, port, java))
 }
 
 /// Races two connection attempts. `other` starts when `preferred` fails or its head start ends.
-async fn first_ready(mut preferred: ConnectFuture<'_>, mut other: ConnectFuture<'_>) -> Result<Link, HttpError> {
-    let (result, is_preferred) = match timeout(HEAD_START, &mut preferred).await {
+async fn race_connections(mut preferred: ConnectFuture<'_>, mut other: ConnectFuture<'_>) -> Result<HttpConnection, HttpError> {
+    let (result, is_preferred) = match timeout(FALLBACK_DELAY, &mut preferred).await {
         Ok(result) => (result, true),
         Err(_) => tokio::select! {
             biased;
@@ -158,7 +158,7 @@ async fn first_ready(mut preferred: ConnectFuture<'_>, mut other: ConnectFuture<
         Err(error) => error,
     };
     let last = if is_preferred { other.await } else { preferred.await };
-    last.map_err(|last| if first.kind.may_pass() { first.kind } else { last.kind }.because(format!("{first}; {last}")))
+    last.map_err(|last| if first.kind.may_pass() { first.kind } else { last.kind }.with_message(format!("{first}; {last}")))
 }
 
 /// Adapts the connector to hyper's connection pool.
@@ -166,7 +166,7 @@ async fn first_ready(mut preferred: ConnectFuture<'_>, mut other: ConnectFuture<
 pub(super) struct PoolConnector(pub(super) Arc<Connector>);
 
 impl tower_service::Service<Uri> for PoolConnector {
-    type Response = Link;
+    type Response = HttpConnection;
     type Error = HttpError;
     type Future = ConnectFuture<'static>;
 
@@ -180,25 +180,25 @@ impl tower_service::Service<Uri> for PoolConnector {
     }
 }
 
-pub(super) struct Link {
+pub(super) struct HttpConnection {
     stream: TokioIo<Box<dyn Stream>>,
     /// Whether requests go to a forward proxy, and so need absolute URLs.
     is_forwarded: bool,
 }
 
-impl Connection for Link {
+impl Connection for HttpConnection {
     fn connected(&self) -> Connected {
         Connected::new().proxy(self.is_forwarded)
     }
 }
 
-impl Read for Link {
+impl Read for HttpConnection {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
 
-impl Write for Link {
+impl Write for HttpConnection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }

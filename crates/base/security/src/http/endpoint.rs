@@ -12,10 +12,10 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::client::{HttpClient, Limits};
-use super::connector::{Connector, ProxyMode, proxy_of_environment};
+use super::connector::{Connector, ProxyMode, proxy_from_env};
 use super::url::authority;
 use crate::quote::quote;
-use crate::renewal::Fetching;
+use crate::renewal::FetchFuture;
 use crate::tls::ClientTls;
 
 const MAX_BODY_BYTES: usize = 1 << 20;
@@ -65,21 +65,21 @@ impl Endpoint {
     ///
     /// The future is boxed, because otherwise each crate that awaits it would compile hyper's client.
     #[inline(never)]
-    pub(crate) fn fetch<'a>(&'a self, form: Option<&'a Form>) -> Fetching<'a, String> {
-        Box::pin(self.retried(form))
+    pub(crate) fn fetch<'a>(&'a self, form: Option<&'a Form>) -> FetchFuture<'a, String> {
+        Box::pin(self.fetch_with_retries(form))
     }
 
     pub(crate) fn has_proxy(&self) -> bool {
-        proxy_of_environment(&self.url).is_ok_and(|proxy| proxy.is_some())
+        proxy_from_env(&self.url).is_ok_and(|proxy| proxy.is_some())
     }
 
-    async fn retried(&self, form: Option<&Form>) -> Result<String, String> {
+    async fn fetch_with_retries(&self, form: Option<&Form>) -> Result<String, String> {
         let (began, mut failures) = (Instant::now(), 0);
         let RetryPolicy { first_backoff, max_backoff, max_retries, retry_for, .. } = self.retry_policy;
         loop {
             let Failure { problem, may_pass } = match self.attempt(form).await {
                 Ok((status, body)) if status.is_success() => return Ok(body),
-                Ok((status, body)) => self.refusal(status, &body),
+                Ok((status, body)) => self.status_error(status, &body),
                 Err(failure) => failure,
             };
             let pause = Backoff::new(first_backoff, max_backoff).exact(failures);
@@ -103,7 +103,7 @@ impl Endpoint {
             handshake_timeout: Some(read_timeout),
         };
         let client =
-            HttpClient::over(connector, Limits { connect_timeout, response_timeout: read_timeout, response_bytes: MAX_BODY_BYTES });
+            HttpClient::from_connector(connector, Limits { connect_timeout, response_timeout: read_timeout, response_bytes: MAX_BODY_BYTES });
         let response = client.send(request).await.map_err(|error| Failure { may_pass: error.kind.may_pass(), problem: error.message })?;
         Ok((response.status(), text::decode(response.body()).into_owned()))
     }
@@ -120,7 +120,7 @@ impl Endpoint {
         request.method(Method::POST).header(header::CONTENT_TYPE, FORM_TYPE).body(form.body().into())
     }
 
-    fn refusal(&self, status: StatusCode, body: &str) -> Failure {
+    fn status_error(&self, status: StatusCode, body: &str) -> Failure {
         let mut parts = vec![format!("the server answered {status}")];
         parts.extend((self.explain)(body).iter().map(|part| quote(part)));
         parts.extend(status.is_redirection().then(|| "use the URL that it redirects to".to_owned()));

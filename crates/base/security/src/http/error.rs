@@ -35,19 +35,19 @@ impl HttpErrorKind {
         matches!(self, HttpErrorKind::Unreachable | HttpErrorKind::TimedOut | HttpErrorKind::Lost)
     }
 
-    pub(super) fn because(self, message: impl Into<String>) -> HttpError {
+    pub(super) fn with_message(self, message: impl Into<String>) -> HttpError {
         HttpError { kind: self, message: message.into() }
     }
 
-    pub(super) fn late(self, what: &str, limit: Duration) -> HttpError {
-        self.because(format!("no {what} within {} ms", limit.as_millis()))
+    pub(super) fn timeout_error(self, what: &str, limit: Duration) -> HttpError {
+        self.with_message(format!("no {what} within {} ms", limit.as_millis()))
     }
 
     pub(super) fn of(self, error: &io::Error) -> HttpError {
         let text = error.to_string();
         if text.starts_with("failed to lookup address") {
-            return self.because("the host name cannot be resolved");
+            return self.with_message("the host name cannot be resolved");
         }
-        self.because(text.split(" (os error").next().unwrap_or_default().to_lowercase())
+        self.with_message(text.split(" (os error").next().unwrap_or_default().to_lowercase())
     }
 }

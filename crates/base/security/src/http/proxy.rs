@@ -17,7 +17,7 @@ use crate::secret::Secret;
 
 const MAX_HEAD_BYTES: usize = 16 << 10;
 /// The `NO_PROXY` entry, from Chromium, that sends loopback traffic through the proxy too.
-const ALSO_LOOPBACK: &str = "<-loopback>";
+const PROXY_LOOPBACK_ENTRY: &str = "<-loopback>";
 
 #[derive(Clone, Debug)]
 pub struct Proxy {
@@ -43,7 +43,7 @@ impl Socks {
     pub(super) async fn tunnel(&self, host: &str, port: u16) -> Result<TcpStream, HttpError> {
         let failed = |error: std::io::Error| {
             let kind = if error.kind() == std::io::ErrorKind::PermissionDenied { HttpErrorKind::Proxy } else { HttpErrorKind::Unreachable };
-            kind.because(format!("failed to connect through the proxy {}:{}: {}", self.host, self.port, kind.of(&error)))
+            kind.with_message(format!("failed to connect through the proxy {}:{}: {}", self.host, self.port, kind.of(&error)))
         };
         let mut socket = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(failed)?;
         super::socks::connect(&mut socket, self.login.as_ref(), host, port).await.map_err(failed)?;
@@ -95,7 +95,7 @@ impl Proxy {
     }
 
     pub(super) async fn connect(&self) -> Result<TcpStream, HttpError> {
-        let server = self.server.as_ref().map_err(|problem| HttpErrorKind::Proxy.because(*problem))?;
+        let server = self.server.as_ref().map_err(|problem| HttpErrorKind::Proxy.with_message(*problem))?;
         TcpStream::connect((server.host.as_str(), server.port)).await.map_err(|error| HttpErrorKind::Unreachable.of(&error))
     }
 
@@ -123,7 +123,7 @@ impl Proxy {
             None => "the proxy does not speak HTTP: check its port".to_owned(),
         };
         let may_pass = status.is_some_and(|status| status >= 500);
-        Err(if may_pass { HttpErrorKind::Unreachable } else { HttpErrorKind::Proxy }.because(problem))
+        Err(if may_pass { HttpErrorKind::Unreachable } else { HttpErrorKind::Proxy }.with_message(problem))
     }
 }
 
@@ -173,7 +173,7 @@ pub fn is_no_proxy_host(list: &str, host: &str, port: u16) -> bool {
             Err(_) => is_in_domain(host, name.trim_start_matches('*')),
         }
     };
-    (is_loopback(host) && !items().any(|item| item == ALSO_LOOPBACK)) || items().any(matches)
+    (is_loopback(host) && !items().any(|item| item == PROXY_LOOPBACK_ENTRY)) || items().any(matches)
 }
 
 fn is_in_network(address: IpAddr, network: &str) -> bool {

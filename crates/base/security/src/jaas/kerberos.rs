@@ -1,6 +1,6 @@
 //! Finds the JAAS entry for GSSAPI. Other mechanisms ignore it, even if it is invalid.
 
-use super::{JaasContext, LoginModule, PROPERTY, expanded, parse_file, parse_property, read_file, sections};
+use super::{JaasContext, LoginModule, PROPERTY, expand_module_options, parse_file, parse_property, read_file, candidate_sections};
 use crate::java_properties;
 use crate::settings::{SettingError, Settings};
 
@@ -15,13 +15,13 @@ impl JaasContext {
     /// Returns all modules of a client, or of a listener whose `settings` are those for GSSAPI.
     pub(crate) fn for_kerberos(settings: &Settings, listener: Option<&str>) -> Result<JaasContext, SettingError> {
         if let Some(text) = settings.prefixed_text(PROPERTY) {
-            return parse_property(text).and_then(|module| checked(vec![module])).map_err(|problem| settings.error(PROPERTY, problem));
+            return parse_property(text).and_then(|module| validate_modules(vec![module])).map_err(|problem| settings.error(PROPERTY, problem));
         }
         let java_options = java_properties::all()?;
         let Some((path, text)) = read_file(java_options)? else { return Ok(JaasContext::default()) };
         let context = parse_file(&text).and_then(|mut file| {
-            let modules = sections(listener).iter().find_map(|section| file.remove(section)).unwrap_or_default();
-            checked(expanded(modules, java_options)?)
+            let modules = candidate_sections(listener).iter().find_map(|section| file.remove(section)).unwrap_or_default();
+            validate_modules(expand_module_options(modules, java_options)?)
         });
         context.map_err(|problem| SettingError(format!("the JAAS file {}: {problem}", path.display())))
     }
@@ -31,7 +31,7 @@ impl JaasContext {
     }
 }
 
-fn checked(modules: Vec<LoginModule>) -> Result<JaasContext, String> {
+fn validate_modules(modules: Vec<LoginModule>) -> Result<JaasContext, String> {
     let (kerberos, others): (Vec<_>, Vec<_>) = modules.into_iter().partition(is_kerberos);
     kerberos.iter().try_for_each(|module| java_properties::check_login_module(&module.class))?;
     let mut context = JaasContext::new(others)?;

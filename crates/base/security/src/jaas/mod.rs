@@ -30,7 +30,7 @@ fn read_file(java_options: &JavaOptions) -> Result<Option<(std::path::PathBuf, S
     Ok(Some((path, text)))
 }
 
-fn expanded(mut modules: Vec<LoginModule>, java_options: &JavaOptions) -> Result<Vec<LoginModule>, String> {
+fn expand_module_options(mut modules: Vec<LoginModule>, java_options: &JavaOptions) -> Result<Vec<LoginModule>, String> {
     for (key, value) in modules.iter_mut().flat_map(|module| &mut module.options) {
         *value = expand(value.expose(), java_options).ok_or(format!("{key} has a ${{NAME}}, but KAFKA_OPTS has no -DNAME=VALUE"))?;
     }
@@ -38,10 +38,10 @@ fn expanded(mut modules: Vec<LoginModule>, java_options: &JavaOptions) -> Result
 }
 
 /// Returns the modules of one section of the JAAS file, whatever their classes are.
-pub(crate) fn section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
+pub(crate) fn read_section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
     let java_options = java_properties::all()?;
     let Some((path, text)) = read_file(java_options)? else { return Ok(Vec::new()) };
-    let modules = parse_file(&text).and_then(|mut file| expanded(file.remove(name).unwrap_or_default(), java_options));
+    let modules = parse_file(&text).and_then(|mut file| expand_module_options(file.remove(name).unwrap_or_default(), java_options));
     modules.map_err(|problem| SettingError(format!("the JAAS file {}: {problem}", path.display())))
 }
 
@@ -52,30 +52,30 @@ pub(crate) struct JaasContext {
 }
 
 impl JaasContext {
-    pub(crate) fn of_client(settings: &Settings) -> Result<JaasContext, SettingError> {
+    pub(crate) fn load_for_client(settings: &Settings) -> Result<JaasContext, SettingError> {
         JaasContext::load(settings, None)
     }
 
     /// `settings` are those of one mechanism of `listener`.
-    pub(crate) fn of_listener(settings: &Settings, listener: &str) -> Result<JaasContext, SettingError> {
+    pub(crate) fn load_for_listener(settings: &Settings, listener: &str) -> Result<JaasContext, SettingError> {
         JaasContext::load(settings, Some(listener))
     }
 
     fn load(settings: &Settings, listener: Option<&str>) -> Result<JaasContext, SettingError> {
         let Some(text) = settings.prefixed_text(PROPERTY) else {
-            return JaasContext::of_file(java_properties::all()?, &sections(listener).iter().map(String::as_str).collect::<Vec<_>>());
+            return JaasContext::from_file(java_properties::all()?, &candidate_sections(listener).iter().map(String::as_str).collect::<Vec<_>>());
         };
         parse_property(text).and_then(|module| JaasContext::new(vec![module])).map_err(|problem| settings.error(PROPERTY, problem))
     }
 
-    /// Reads the first of `sections` that the file has.
-    fn of_file(java_options: &JavaOptions, sections: &[&str]) -> Result<JaasContext, SettingError> {
+    /// Reads the first of `candidate_sections` that the file has.
+    fn from_file(java_options: &JavaOptions, sections: &[&str]) -> Result<JaasContext, SettingError> {
         let Some((path, text)) = read_file(java_options)? else { return Ok(JaasContext::default()) };
         let context = parse_file(&text).and_then(|mut file| {
             let mut modules = sections.iter().find_map(|section| file.remove(*section)).unwrap_or_default();
             // All mechanisms share a section, but only GSSAPI needs its Kerberos modules.
             modules.retain(|module| !module.class.ends_with(".Krb5LoginModule"));
-            JaasContext::new(expanded(modules, java_options)?)
+            JaasContext::new(expand_module_options(modules, java_options)?)
         });
         context.map_err(|problem| SettingError(format!("the JAAS file {}: {problem}", path.display())))
     }
@@ -99,7 +99,7 @@ impl JaasContext {
 }
 
 /// Returns the sections of the JAAS file that may serve a listener or a client, the best one first.
-fn sections(listener: Option<&str>) -> Vec<String> {
+fn candidate_sections(listener: Option<&str>) -> Vec<String> {
     match listener {
         Some(listener) => vec![format!("{}.KafkaServer", listener.to_lowercase()), "KafkaServer".to_owned()],
         None => vec!["KafkaClient".to_owned()],

@@ -12,7 +12,7 @@ fn text_is_read_as_java_reads_it() {
 }
 
 #[test]
-fn an_error_gives_the_position_and_no_text() {
+fn parse_error_reports_the_position_without_the_input() {
     for (text, error) in [
         ("M required p=\"secret\"", "expected key=\"value\" or the closing ';' at the end"),
         ("M p=\"secret\";", "expected the word required at line 1, column 3"),
@@ -35,10 +35,10 @@ fn jaas_file_sections_are_read_in_any_encoding() {
     for bytes in [text.clone().into_bytes(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, bytes).unwrap();
-        let password = |more: &str, section| {
+        let password = |more: &str, read_section| {
             let mut options = JavaOptions::default();
             options.add("KAFKA_OPTS", &format!("-Xmx1G -Djava.security.auth.login.config={} {more}", file.path().display())).unwrap();
-            JaasContext::of_file(&options, &[section, "KafkaServer"])
+            JaasContext::from_file(&options, &[read_section, "KafkaServer"])
                 .map(|context| context.module(PLAIN_MODULE).text("user_a").unwrap().to_owned())
         };
         assert_eq!(password("", "y.KafkaServer").unwrap(), "all");

@@ -39,13 +39,13 @@ impl Assertion {
 
     pub(super) fn create(&self, now_ms: i64) -> Result<Secret, String> {
         match self {
-            Assertion::File(path) => Ok(Secret::new(text_file::read(path).map_err(about("file"))?.trim())),
+            Assertion::File(path) => Ok(Secret::new(text_file::read(path).map_err(error_prefixer("file"))?.trim())),
             Assertion::Signed(signer) => signer.sign(now_ms / 1000),
         }
     }
 }
 
-fn about(name: &str) -> impl Fn(String) -> String {
+fn error_prefixer(name: &str) -> impl Fn(String) -> String {
     move |problem| format!("{}: {problem}", key(name))
 }
 
@@ -78,7 +78,7 @@ impl Signer {
     }
 
     fn sign(&self, now_seconds: i64) -> Result<Secret, String> {
-        let template = self.template_file.as_deref().map(read_template).transpose().map_err(about("template.file"))?;
+        let template = self.template_file.as_deref().map(read_template).transpose().map_err(error_prefixer("template.file"))?;
         let (header, payload) = template.unwrap_or_default();
         let mut header = Value::from(header);
         header["alg"] = json!(self.algorithm);
@@ -91,7 +91,7 @@ impl Signer {
             claims["jti"] = json!(os_random::nonce()?);
         }
         SigningKey::read(&self.key_file, self.passphrase.as_ref(), &self.algorithm)
-            .map_err(about("private.key.file"))?
+            .map_err(error_prefixer("private.key.file"))?
             .sign(&header, &claims)
     }
 }
@@ -134,8 +134,8 @@ impl SigningKey {
             "ES256" => EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &SystemRandom::new()).map(SigningKey::P256).ok(),
             _ => None,
         };
-        const NEEDS: &str = "RS256 needs an RSA key of 2048 to 4096 bits, and ES256 a P-256 key in PKCS#8 with its public half";
-        parsed.ok_or_else(|| format!("{} cannot sign with {algorithm}: {NEEDS}", path.display()))
+        const KEY_REQUIREMENTS: &str = "RS256 needs an RSA key of 2048 to 4096 bits, and ES256 a P-256 key in PKCS#8 with its public half";
+        parsed.ok_or_else(|| format!("{} cannot sign with {algorithm}: {KEY_REQUIREMENTS}", path.display()))
     }
 
     pub(super) fn sign(&self, header: &Value, claims: &Value) -> Result<Secret, String> {

@@ -39,7 +39,7 @@ pub(super) fn endpoint(settings: &Settings, module: &LoginModule, key: &str, ret
             max_retries: u32::MAX,
             retry_for: millis(&format!("{retry_prefix}.retry.backoff.max.ms"), 10_000)?,
         },
-        explain,
+        explain: parse_error_fields,
     })
 }
 
@@ -56,7 +56,7 @@ fn tls_settings(module: &LoginModule) -> Result<Settings, SettingError> {
 }
 
 /// Returns the fields that RFC 6749 defines for an error.
-fn explain(body: &str) -> Vec<String> {
+fn parse_error_fields(body: &str) -> Vec<String> {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     ["error", "error_description"].iter().filter_map(|name| json[name].as_str()).map(str::to_owned).collect()
 }

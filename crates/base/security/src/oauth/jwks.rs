@@ -62,7 +62,7 @@ impl Jwks {
         if let (Some(id), None) = (id, keys.peek()) {
             return Err(format!("the token is signed with the key {}, which the JWKS does not have", quote(id)));
         }
-        if keys.any(|key| key.algorithm.as_deref().is_none_or(|only| only == name) && key.has_signed(&algorithm, jwt)) {
+        if keys.any(|key| key.algorithm.as_deref().is_none_or(|only| only == name) && key.verifies_signature(&algorithm, jwt)) {
             return Ok(());
         }
         Err("the token's signature matches no key of the JWKS".to_owned())
@@ -91,7 +91,7 @@ impl Key {
         Some(Key { id: text("kid").map(str::to_owned), algorithm: text("alg").map(str::to_owned), numbers })
     }
 
-    fn has_signed(&self, algorithm: &Algorithm, jwt: &Jwt<'_>) -> bool {
+    fn verifies_signature(&self, algorithm: &Algorithm, jwt: &Jwt<'_>) -> bool {
         match (&self.numbers, algorithm) {
             (KeyParams::Rsa(key), Algorithm::Rsa(parameters)) => key.verify(parameters, jwt.signed.as_bytes(), &jwt.signature).is_ok(),
             (KeyParams::Point { curve, point }, Algorithm::Curve(needed, algorithm)) if curve == needed => {

@@ -26,7 +26,7 @@ pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy)]
-pub(super) struct Timing {
+pub(super) struct RefreshTiming {
     pub(super) interval: Duration,
     /// The minimum time between two reloads.
     pub(super) pause: Duration,
@@ -44,17 +44,17 @@ pub(super) struct KeySource {
 
 impl KeySource {
     pub(super) async fn start(settings: &Settings, module: &LoginModule) -> Result<KeySource, SettingError> {
-        let location = Location::new(settings, module)?;
+        let location = JwksLocation::new(settings, module)?;
         const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
         let interval = Duration::from_millis(settings.number(REFRESH, 3_600_000)?);
         if interval.is_zero() {
             return Err(settings.error(REFRESH, "must be at least 1"));
         }
-        let timing = Timing { interval, pause: MIN_RELOAD_INTERVAL, max_age: Duration::MAX };
+        let timing = RefreshTiming { interval, pause: MIN_RELOAD_INTERVAL, max_age: Duration::MAX };
         KeySource::load(location, timing).await.map_err(|problem| settings.error(JWKS_URL, problem))
     }
 
-    pub(super) async fn load(location: Location, timing: Timing) -> Result<KeySource, String> {
+    pub(super) async fn load(location: JwksLocation, timing: RefreshTiming) -> Result<KeySource, String> {
         let keys = location.load().await?;
         if keys.is_empty() {
             return Err(format!("the JWKS has no key for {ALGORITHMS}; an RSA key needs at least 2048 bits"));
@@ -79,7 +79,7 @@ impl Drop for KeySource {
     }
 }
 
-async fn refresh(location: Location, timing: Timing, reload: Arc<Notify>, keys: watch::Sender<(Jwks, Instant)>) {
+async fn refresh(location: JwksLocation, timing: RefreshTiming, reload: Arc<Notify>, keys: watch::Sender<(Jwks, Instant)>) {
     let (interval, pause) = (timing.interval, timing.pause.min(timing.interval));
     let mut wait = interval;
     loop {
@@ -98,24 +98,24 @@ async fn refresh(location: Location, timing: Timing, reload: Arc<Notify>, keys: 
     }
 }
 
-pub(super) enum Location {
+pub(super) enum JwksLocation {
     File(PathBuf),
     Http(Box<Endpoint>),
 }
 
-impl Location {
-    pub(super) fn new(settings: &Settings, module: &LoginModule) -> Result<Location, SettingError> {
+impl JwksLocation {
+    pub(super) fn new(settings: &Settings, module: &LoginModule) -> Result<JwksLocation, SettingError> {
         java_properties::check_allowed(settings, JWKS_URL, java_properties::ALLOWED_URLS)?;
         Ok(match settings.text(JWKS_URL).and_then(text_file::path_of_url) {
-            Some(path) => Location::File(path),
-            None => Location::Http(Box::new(issuer::endpoint(settings, module, JWKS_URL, "sasl.oauthbearer.jwks.endpoint")?)),
+            Some(path) => JwksLocation::File(path),
+            None => JwksLocation::Http(Box::new(issuer::endpoint(settings, module, JWKS_URL, "sasl.oauthbearer.jwks.endpoint")?)),
         })
     }
 
     async fn load(&self) -> Result<Jwks, String> {
         let (name, text) = match self {
-            Location::File(path) => (path.display().to_string(), text_file::read(path)?),
-            Location::Http(endpoint) => (endpoint.to_string(), endpoint.fetch(None).await?),
+            JwksLocation::File(path) => (path.display().to_string(), text_file::read(path)?),
+            JwksLocation::Http(endpoint) => (endpoint.to_string(), endpoint.fetch(None).await?),
         };
         Jwks::parse(&text).map_err(|problem| format!("{name} is not a JWKS: {problem}"))
     }

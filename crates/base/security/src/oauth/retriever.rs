@@ -62,7 +62,7 @@ impl Retriever {
             let secret = settings.text(CLIENT_SECRET).or(module.text("clientSecret"));
             let credentials = client_id.zip(secret.or(settings.text("sasl.oauthbearer.client.secret")));
             let (id, secret) = credentials.ok_or_else(|| settings.error(TOKEN_URL, format!("also set {CLIENT_ID} and {CLIENT_SECRET}")))?;
-            form.headers.push(basic(&encode(id), &encode(secret)));
+            form.headers.push(basic_auth_header(&encode(id), &encode(secret)));
             None
         };
         form.fields.extend(settings.text("sasl.oauthbearer.scope").or(module.text("scope")).map(|scope| ("scope", encode(scope))));
@@ -90,7 +90,7 @@ pub(super) fn client_id<'a>(settings: &'a Settings, module: &'a LoginModule) -> 
 }
 
 /// Returns the header for a client's id and secret.
-pub(super) fn basic(id: &str, secret: &str) -> (&'static str, String) {
+pub(super) fn basic_auth_header(id: &str, secret: &str) -> (&'static str, String) {
     ("authorization", format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))))
 }
 

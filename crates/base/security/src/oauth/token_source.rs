@@ -12,7 +12,7 @@ use super::unsecured::UnsecuredLogin;
 use crate::command::{SecretCommand, TOKEN_COMMAND};
 use crate::jaas::{self, LoginModule};
 use crate::java_class::{JWT_RETRIEVER, JWT_VALIDATOR, LOGIN_HANDLER, UNSECURED_LOGIN};
-use crate::renewal::{Lease, Renewing};
+use crate::renewal::{Lease, RenewingCache};
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_properties, os_random, text_file};
@@ -32,7 +32,7 @@ enum Source {
 
 impl TokenSource {
     pub(crate) fn new(settings: &Settings, module: &LoginModule) -> Result<TokenSource, SettingError> {
-        TokenSource::with(settings, module, &|| Retriever::new(settings, module))
+        TokenSource::with_retriever(settings, module, &|| Retriever::new(settings, module))
     }
 
     pub(super) fn fixed(token: Secret) -> TokenSource {
@@ -40,7 +40,7 @@ impl TokenSource {
     }
 
     /// Calls `retriever` if the tokens come from an issuer.
-    pub(super) fn with(
+    pub(super) fn with_retriever(
         settings: &Settings,
         module: &LoginModule,
         retriever: &dyn Fn() -> Result<Retriever, SettingError>,
@@ -100,8 +100,8 @@ impl TokenSource {
 
 struct Cache {
     origin: Origin,
-    schedule: Schedule,
-    held: Renewing<Secret>,
+    schedule: RefreshSchedule,
+    held: RenewingCache<Secret>,
 }
 
 enum Origin {
@@ -111,13 +111,13 @@ enum Origin {
 
 impl Cache {
     fn source(origin: Origin, settings: &Settings) -> Result<Source, SettingError> {
-        Ok(Source::Renewed(Box::new(Cache { origin, schedule: Schedule::new(settings)?, held: Renewing::new("OAuth token") })))
+        Ok(Source::Renewed(Box::new(Cache { origin, schedule: RefreshSchedule::new(settings)?, held: RenewingCache::new("OAuth token") })))
     }
 
     async fn fetch(&self, now_ms: i64) -> Result<Lease<Secret>, String> {
         let Token { value, expires_at_ms } = match &self.origin {
             Origin::Issuer(retriever) => retriever.retrieve(now_ms).await?,
-            Origin::Command(command) => run(command, now_ms).await?,
+            Origin::Command(command) => run_token_command(command, now_ms).await?,
         };
         let [chance] = os_random::bytes()?;
         let delay_ms = self.schedule.delay_ms(expires_at_ms.saturating_sub(now_ms), f64::from(chance) / 256.0);
@@ -126,7 +126,7 @@ impl Cache {
 }
 
 /// A command prints a token alone, or the JSON response of an issuer.
-async fn run(command: &SecretCommand, now_ms: i64) -> Result<Token, String> {
+async fn run_token_command(command: &SecretCommand, now_ms: i64) -> Result<Token, String> {
     let output = command.output().await?;
     let text = output.expose().trim();
     let token = retriever::parse_response(text, now_ms, command.reuse_ms);
@@ -144,17 +144,17 @@ pub(crate) fn is_token(text: &str) -> bool {
 }
 
 /// The properties `sasl.login.refresh.*`.
-struct Schedule {
+struct RefreshSchedule {
     factor: f64,
     jitter: f64,
     min_period_ms: i64,
     buffer_ms: i64,
 }
 
-impl Schedule {
-    fn new(settings: &Settings) -> Result<Schedule, SettingError> {
+impl RefreshSchedule {
+    fn new(settings: &Settings) -> Result<RefreshSchedule, SettingError> {
         let millis = |key, default: u16| settings.number(key, default).map(|seconds| i64::from(seconds) * 1000);
-        Ok(Schedule {
+        Ok(RefreshSchedule {
             factor: settings.number("sasl.login.refresh.window.factor", 0.8)?,
             jitter: settings.number("sasl.login.refresh.window.jitter", 0.05)?,
             min_period_ms: millis("sasl.login.refresh.min.period.seconds", 60)?,

@@ -25,7 +25,7 @@ const UNVERIFIED_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const UNVERIFIED_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 
 /// The user name and expiry time of a valid token.
-pub(crate) struct Bearer {
+pub(crate) struct ValidatedToken {
     pub(crate) name: String,
     pub(crate) expires_at_ms: i64,
 }
@@ -49,12 +49,12 @@ pub(crate) struct Validator {
 }
 
 enum Rules {
-    Signed(Signed),
-    Unsecured(Unsecured),
+    Signed(SignedTokenRules),
+    Unsecured(UnsecuredTokenRules),
     Strimzi(strimzi::broker::Rules),
 }
 
-struct Signed {
+struct SignedTokenRules {
     keys: KeySource,
     audiences: Vec<String>,
     /// Applies only if `audiences` is empty.
@@ -62,7 +62,7 @@ struct Signed {
     issuer: Option<String>,
 }
 
-struct Unsecured {
+struct UnsecuredTokenRules {
     scope_claim: String,
     required_scopes: Vec<String>,
 }
@@ -70,7 +70,7 @@ struct Unsecured {
 impl Validator {
     pub(crate) async fn new(settings: &Settings, module: &LoginModule) -> Result<Validator, SettingError> {
         JWT_VALIDATOR.read(settings)?;
-        if strimzi::broker::is_named(settings) {
+        if strimzi::broker::is_handler_configured(settings) {
             let rules = Rules::Strimzi(strimzi::broker::Rules::new(settings, module).await?);
             return Ok(Validator { subject_claim: String::new(), clock_skew_ms: 0, rules });
         }
@@ -81,7 +81,7 @@ impl Validator {
         Ok(Validator {
             subject_claim: settings.text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
             clock_skew_ms: i64::from(settings.number("sasl.oauthbearer.clock.skew.seconds", 30u32)?) * 1000,
-            rules: Rules::Signed(Signed {
+            rules: Rules::Signed(SignedTokenRules {
                 keys: KeySource::start(settings, module).await?,
                 audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
                 allows_any_audience: settings.boolean(UNVERIFIED_AUDIENCE, false)?,
@@ -92,7 +92,7 @@ impl Validator {
 
     /// Checks that the properties name the issuer's keys, or a handler that needs no such property.
     pub(crate) fn check_source(settings: &Settings) -> Result<(), SettingError> {
-        let has_source = strimzi::broker::is_named(settings) || settings.text(JWKS_URL).is_some();
+        let has_source = strimzi::broker::is_handler_configured(settings) || settings.text(JWKS_URL).is_some();
         if has_source || SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
             return Ok(());
         }
@@ -103,10 +103,10 @@ impl Validator {
     }
 
     /// Returns a warning for each unverified claim, or an error if that is not allowed.
-    pub(crate) fn check_expectations(settings: &Settings) -> Result<Vec<String>, SettingError> {
+    pub(crate) fn check_expected_claims(settings: &Settings) -> Result<Vec<String>, SettingError> {
         let mut warnings = Vec::new();
         if settings.text(JWKS_URL).is_none()
-            || strimzi::broker::is_named(settings)
+            || strimzi::broker::is_handler_configured(settings)
             || SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR)
         {
             return Ok(warnings);
@@ -129,7 +129,7 @@ impl Validator {
         let option = |name, default| module.text(&format!("unsecuredValidator{name}")).unwrap_or(default);
         let skew: u32 =
             option("AllowableClockSkewMs", "0").parse().map_err(|_| "unsecuredValidatorAllowableClockSkewMs must be 0 or more")?;
-        let rules = Rules::Unsecured(Unsecured {
+        let rules = Rules::Unsecured(UnsecuredTokenRules {
             scope_claim: option("ScopeClaimName", "scope").to_owned(),
             required_scopes: option("RequiredScope", "").split_whitespace().map(str::to_owned).collect(),
         });
@@ -140,16 +140,16 @@ impl Validator {
         matches!(self.rules, Rules::Unsecured(_))
     }
 
-    pub(crate) fn validate(&self, token: &str, now_ms: i64) -> Result<Bearer, BadToken> {
+    pub(crate) fn validate(&self, token: &str, now_ms: i64) -> Result<ValidatedToken, BadToken> {
         let jwt = Jwt::parse(token)?;
         let start_claim = match &self.rules {
             Rules::Signed(rules) => rules.check(&jwt).map(|()| "nbf")?,
             Rules::Unsecured(rules) => rules.check(&jwt).map(|()| "iat")?,
-            Rules::Strimzi(rules) => return Ok(rules.check(&jwt, now_ms).map(|(name, expires_at_ms)| Bearer { name, expires_at_ms })?),
+            Rules::Strimzi(rules) => return Ok(rules.check(&jwt, now_ms).map(|(name, expires_at_ms)| ValidatedToken { name, expires_at_ms })?),
         };
         let name = jwt.claim(&self.subject_claim).and_then(Value::as_str).map(|name| name.trim_matches(|c| c <= ' '));
-        let name = name.filter(|name| !name.is_empty()).ok_or_else(|| missing(&self.subject_claim))?;
-        let expires_at_ms = jwt.time_ms("exp")?.ok_or_else(|| missing("exp"))?;
+        let name = name.filter(|name| !name.is_empty()).ok_or_else(|| missing_claim_message(&self.subject_claim))?;
+        let expires_at_ms = jwt.time_ms("exp")?.ok_or_else(|| missing_claim_message("exp"))?;
         let starts_at_ms = jwt.time_ms(start_claim)?.unwrap_or(0);
         let problem = if now_ms - self.clock_skew_ms >= expires_at_ms {
             format!("expired {} s ago", (now_ms - expires_at_ms) / 1000)
@@ -158,18 +158,18 @@ impl Validator {
         } else if expires_at_ms < starts_at_ms.max(jwt.time_ms("iat")?.unwrap_or(0)) {
             "expires before it becomes valid".to_owned()
         } else {
-            return Ok(Bearer { name: name.to_owned(), expires_at_ms });
+            return Ok(ValidatedToken { name: name.to_owned(), expires_at_ms });
         };
         Err(format!("the token of {} {problem}", quote(name)).into())
     }
 }
 
-impl Signed {
+impl SignedTokenRules {
     fn check(&self, jwt: &Jwt<'_>) -> Result<(), String> {
         self.keys.verify(jwt)?;
-        jwt.time_ms("iat")?.ok_or_else(|| missing("iat"))?;
+        jwt.time_ms("iat")?.ok_or_else(|| missing_claim_message("iat"))?;
         if let Some(expected) = &self.issuer {
-            let issuer = jwt.claim("iss").and_then(Value::as_str).ok_or_else(|| missing("iss"))?;
+            let issuer = jwt.claim("iss").and_then(Value::as_str).ok_or_else(|| missing_claim_message("iss"))?;
             if issuer != expected {
                 return Err(format!("the token's issuer is {}, but {ISSUER} is {expected:?}", quote(issuer)));
             }
@@ -179,14 +179,14 @@ impl Signed {
         match jwt.claim("aud") {
             None if self.audiences.is_empty() => Ok(()),
             Some(_) if self.audiences.is_empty() && self.allows_any_audience => Ok(()),
-            None => Err(missing("aud")),
+            None => Err(missing_claim_message("aud")),
             Some(_) if self.audiences.iter().any(|expected| audiences.contains(&expected.as_str())) => Ok(()),
             Some(_) => Err(format!("the token's audience is {}, which {AUDIENCE} does not list", quote(&audiences.join(",")))),
         }
     }
 }
 
-impl Unsecured {
+impl UnsecuredTokenRules {
     fn check(&self, jwt: &Jwt<'_>) -> Result<(), BadToken> {
         if jwt.algorithm() != "none" || !jwt.signature.is_empty() {
             return Err("the token is signed, but the listener has the handler for unsecured tokens".to_owned().into());
@@ -202,6 +202,6 @@ impl Unsecured {
     }
 }
 
-fn missing(claim: &str) -> String {
+fn missing_claim_message(claim: &str) -> String {
     format!("the token lacks the claim {claim}")
 }

@@ -18,7 +18,7 @@ use crate::jaas::{self, JaasContext, LoginModule};
 use crate::oauth::strimzi;
 use crate::oauth::token_source::TokenSource;
 use crate::quote::quote;
-use crate::renewal::Fetching;
+use crate::renewal::FetchFuture;
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_class, os_random};
@@ -57,13 +57,13 @@ impl SaslClient {
             return Ok(SaslClient { mechanism: mechanism.name(), credentials: Credentials::PasswordCommand(Arc::new(login)) });
         }
         if mechanism == Mechanism::Gssapi {
-            return SaslClient::with(mechanism, settings, &JaasContext::for_kerberos(settings, None)?);
+            return SaslClient::from_jaas(mechanism, settings, &JaasContext::for_kerberos(settings, None)?);
         }
         let context = match librdkafka_login(settings)? {
             Some(module) => JaasContext { modules: vec![module] },
-            None => JaasContext::of_client(settings)?,
+            None => JaasContext::load_for_client(settings)?,
         };
-        SaslClient::with(mechanism, settings, &context)
+        SaslClient::from_jaas(mechanism, settings, &context)
     }
 
     /// Returns whether neither `sasl.mechanism` nor credentials for the default, GSSAPI, are set.
@@ -74,19 +74,19 @@ impl SaslClient {
     /// Reads how a node logs in to `listener` of other nodes, from its properties for that listener.
     pub fn of_node(settings: &Settings, listener: &str, mechanism: &str) -> Result<SaslClient, SettingError> {
         let settings = settings.of_mechanism(mechanism);
-        command::reject_in_node(&settings)?;
+        command::reject_in_node_config(&settings)?;
         let mechanism = Mechanism::parse(mechanism)
             .map_err(|problem| SettingError(format!("invalid inter-node SASL mechanism on listener {listener}: {problem}")))?;
         if mechanism == Mechanism::Gssapi {
             let context = JaasContext::for_kerberos(&settings, Some(listener))?;
             // A node must not log in with the tickets of the person who has started it.
             gssapi::options::module(&settings, &context)?;
-            return SaslClient::with(mechanism, &settings, &context);
+            return SaslClient::from_jaas(mechanism, &settings, &context);
         }
-        SaslClient::with(mechanism, &settings, &JaasContext::of_listener(&settings, listener)?)
+        SaslClient::from_jaas(mechanism, &settings, &JaasContext::load_for_listener(&settings, listener)?)
     }
 
-    fn with(mechanism: Mechanism, settings: &Settings, context: &JaasContext) -> Result<SaslClient, SettingError> {
+    fn from_jaas(mechanism: Mechanism, settings: &Settings, context: &JaasContext) -> Result<SaslClient, SettingError> {
         let is_strimzi = mechanism == Mechanism::OAuthBearer && strimzi::client::is_named(settings);
         check_classes(settings, is_strimzi)?;
         let credentials = match mechanism {
@@ -102,7 +102,7 @@ impl SaslClient {
             Mechanism::OAuthBearer => {
                 let module = context.module(jaas::OAUTH_MODULE);
                 let (tokens, module) =
-                    if is_strimzi { strimzi::client::tokens(settings, &module)? } else { (TokenSource::new(settings, &module)?, module) };
+                    if is_strimzi { strimzi::client::build_token_source(settings, &module)? } else { (TokenSource::new(settings, &module)?, module) };
                 let extensions = oauthbearer::extensions(&module).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
                 Credentials::OAuthBearer { tokens: Arc::new(tokens), extensions }
             }
@@ -115,7 +115,7 @@ impl SaslClient {
     }
 
     /// Prefetches credentials that may outlast the connection timeout, as at a passphrase prompt.
-    pub(crate) fn prepare(&self, now_ms: i64) -> Fetching<'_, ()> {
+    pub(crate) fn prepare(&self, now_ms: i64) -> FetchFuture<'_, ()> {
         Box::pin(async move {
             match &self.credentials {
                 Credentials::PasswordCommand(command) => command.password(now_ms).await.map(drop),
@@ -129,11 +129,11 @@ impl SaslClient {
     /// Begins a login and returns its first message. OAUTHBEARER may have to fetch a token for it.
     /// A mechanism that needs the broker's host name fails; the client library passes that name.
     pub async fn begin(&self, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), String> {
-        self.begin_at("", now_ms).await.map_err(|failure| failure.reason)
+        self.begin_for_host("", now_ms).await.map_err(|failure| failure.reason)
     }
 
     /// `host` is the broker's name as the client was given it, or empty if it is not known.
-    pub(crate) async fn begin_at(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
+    pub(crate) async fn begin_for_host(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
         let (state, message) = match &self.credentials {
             Credentials::Gssapi(client) => {
                 let (exchange, message) = Box::pin(client.begin(host)).await?;
@@ -206,7 +206,7 @@ struct Account {
 impl Account {
     /// Prefers the module of `class`. As in Java, the name and password of another one work too.
     fn find(settings: &Settings, context: &JaasContext, class: &str) -> Result<Account, SettingError> {
-        [&context.module(class)].into_iter().chain(&context.modules).find_map(Account::of).ok_or_else(|| {
+        [&context.module(class)].into_iter().chain(&context.modules).find_map(Account::from_module).ok_or_else(|| {
             let property = settings.prefixed(jaas::PROPERTY);
             SettingError(format!(
                 "the login needs a user name and a password: set {property}={class} required username=\"NAME\" password=\"PASSWORD\";"
@@ -214,7 +214,7 @@ impl Account {
         })
     }
 
-    fn of(module: &LoginModule) -> Option<Account> {
+    fn from_module(module: &LoginModule) -> Option<Account> {
         let option = |key| module.options.get(key).filter(|value| !value.expose().is_empty());
         let is_token = module.text("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         Some(Account { user: option("username")?.expose().to_owned(), password: option("password")?.clone(), is_token })

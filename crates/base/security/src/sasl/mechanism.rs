@@ -4,7 +4,7 @@ use ottla_wire::common::scram;
 
 /// Kafka's default.
 pub(super) const GSSAPI: &str = "GSSAPI";
-pub(super) const CHOICES: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI";
+pub(super) const SUPPORTED_MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mechanism {
@@ -20,7 +20,7 @@ impl Mechanism {
             "PLAIN" => Ok(Mechanism::Plain),
             "OAUTHBEARER" => Ok(Mechanism::OAuthBearer),
             GSSAPI => Ok(Mechanism::Gssapi),
-            _ => scram::Mechanism::from_name(name).map(Mechanism::Scram).ok_or_else(|| format!("{name} is not supported; use {CHOICES}")),
+            _ => scram::Mechanism::from_name(name).map(Mechanism::Scram).ok_or_else(|| format!("{name} is not supported; use {SUPPORTED_MECHANISMS}")),
         }
     }
 

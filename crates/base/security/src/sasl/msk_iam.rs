@@ -13,13 +13,13 @@ use serde_json::{Value, json};
 use crate::aws::credentials::AwsCredentials;
 use crate::aws::provider::{Identity, Provider};
 use crate::aws::region;
-use crate::aws::signature::{self, Pairs, SignedRequest, Signer};
+use crate::aws::signature::{self, NameValuePairs, SignedRequest, Signer};
 use crate::aws::source::Role;
 use crate::aws::sts::{self, StsOptions};
 use crate::jaas::{self, JaasContext, LoginModule};
 use crate::java_class::{CLIENT_HANDLER, LOGIN, LOGIN_HANDLER};
 use crate::quote::quote;
-use crate::renewal::Fetching;
+use crate::renewal::FetchFuture;
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{command, oauth};
@@ -67,7 +67,7 @@ impl MskIam {
         if handler == OAUTH_HANDLER && settings.text(oauth::TOKEN_URL).is_some() {
             return Err(settings.error(oauth::TOKEN_URL, "conflicts with the AWS handler, which makes its own tokens: remove one of the two"));
         }
-        let context = JaasContext::of_client(settings)?;
+        let context = JaasContext::load_for_client(settings)?;
         // Read both modules' options, since ignoring one could select the wrong identity.
         let mut module = context.module(jaas::OAUTH_MODULE);
         module.options.extend(context.module(jaas::IAM_MODULE).options);
@@ -75,7 +75,7 @@ impl MskIam {
         Ok(Some(MskIam(provider)))
     }
 
-    pub(super) fn credentials(&self, now_ms: i64) -> Fetching<'_, AwsCredentials> {
+    pub(super) fn credentials(&self, now_ms: i64) -> FetchFuture<'_, AwsCredentials> {
         self.0.credentials(now_ms)
     }
 
@@ -105,7 +105,7 @@ impl MskIam {
         region.ok_or_else(|| "the broker's host name contains no AWS region: set AWS_REGION".to_owned())
     }
 
-    async fn presign(&self, host: &str, region: &str, now_ms: i64) -> Result<Pairs, String> {
+    async fn presign(&self, host: &str, region: &str, now_ms: i64) -> Result<NameValuePairs, String> {
         let credentials = &self.credentials(now_ms).await?;
         let (query, headers) = (vec![("Action", "kafka-cluster:Connect".to_owned())], vec![("host", host.to_owned())]);
         let request = SignedRequest { method: "GET", path: "/", query, headers, body: b"" };
@@ -148,9 +148,9 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
         (false, true) => return Err("awsAddDefaultProviders=false needs awsProfileName or awsRoleArn".to_owned()),
         _ => {}
     }
-    let region = module.text("awsStsRegion").or(module.text("awsRoleArn").map(|_| sts::GLOBAL));
+    let region = module.text("awsStsRegion").or(module.text("awsRoleArn").map(|_| sts::GLOBAL_REGION));
     let sts = StsOptions {
-        region: region.map(|region| region::checked(region.to_owned())).transpose()?,
+        region: region.map(|region| region::validate_region(region.to_owned())).transpose()?,
         uses_fips: flag("awsShouldUseFips", false)?,
         max_retries: number("awsMaxRetries", 3)?,
         max_backoff: Duration::from_millis(number("awsMaxBackOffTimeMs", 5_000)?.into()),

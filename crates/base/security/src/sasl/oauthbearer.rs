@@ -42,7 +42,7 @@ pub(super) enum TokenResult {
     BadToken(Refusal),
 }
 
-pub(super) fn check(validator: &Validator, message: &[u8], now_ms: i64) -> Result<TokenResult, Refusal> {
+pub(super) fn validate_client_message(validator: &Validator, message: &[u8], now_ms: i64) -> Result<TokenResult, Refusal> {
     let malformed = || Refusal::invalid_credentials(Mechanism::OAuthBearer.name(), "the OAUTHBEARER message is malformed");
     let (id, token) = parse(message).ok_or_else(malformed)?;
     let bearer = match validator.validate(token, now_ms) {
@@ -56,7 +56,7 @@ pub(super) fn check(validator: &Validator, message: &[u8], now_ms: i64) -> Resul
         );
         Refusal { told, ..refusal }
     })?;
-    Ok(TokenResult::Accepted(Login { expires_at_ms: Some(bearer.expires_at_ms), ..Login::of_user(&bearer.name) }))
+    Ok(TokenResult::Accepted(Login { expires_at_ms: Some(bearer.expires_at_ms), ..Login::from_user(&bearer.name) }))
 }
 
 /// Returns the authorization id and the token. The broker has no use for extensions.

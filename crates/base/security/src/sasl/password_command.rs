@@ -7,7 +7,7 @@ use ottla_wire::common::scram::Mechanism;
 use super::scram::client::ScramClient;
 use crate::command::{PASSWORD_COMMAND, SecretCommand};
 use crate::jaas::{self, JaasContext};
-use crate::renewal::{Fetching, Lease, Renewing};
+use crate::renewal::{FetchFuture, Lease, RenewingCache};
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 
@@ -17,7 +17,7 @@ pub(super) struct PasswordCommand {
     /// `None` stands for PLAIN.
     scram: Option<Mechanism>,
     is_token: bool,
-    held: Renewing<Password>,
+    held: RenewingCache<Password>,
 }
 
 #[derive(Clone)]
@@ -32,7 +32,7 @@ impl PasswordCommand {
         let Some(command) = SecretCommand::new(settings, PASSWORD_COMMAND)? else { return Ok(None) };
         // As with a literal password, the precedence is JAAS config, `sasl.username`, JAAS file.
         let named = settings.text("sasl.username").filter(|_| settings.text(jaas::PROPERTY).is_none());
-        let context = if named.is_some() { JaasContext::default() } else { JaasContext::of_client(settings)? };
+        let context = if named.is_some() { JaasContext::default() } else { JaasContext::load_for_client(settings)? };
         let own = context.module(if scram.is_some() { jaas::SCRAM_MODULE } else { jaas::PLAIN_MODULE });
         let module = context.modules.iter().find(|module| own.options.is_empty() && module.text("username").is_some()).unwrap_or(&own);
         if settings.text("sasl.password").or(module.text("password")).is_some() {
@@ -41,10 +41,10 @@ impl PasswordCommand {
         let user = module.text("username").or(settings.text("sasl.username"));
         let user = user.ok_or_else(|| settings.error(PASSWORD_COMMAND, "the login needs a user name: set sasl.username"))?.to_owned();
         let is_token = module.text("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        Ok(Some(PasswordCommand { command, user, scram, is_token, held: Renewing::new("password") }))
+        Ok(Some(PasswordCommand { command, user, scram, is_token, held: RenewingCache::new("password") }))
     }
 
-    pub(super) fn password(&self, now_ms: i64) -> Fetching<'_, Password> {
+    pub(super) fn password(&self, now_ms: i64) -> FetchFuture<'_, Password> {
         Box::pin(self.held.get(now_ms, Box::pin(self.run(now_ms))))
     }
 

@@ -48,6 +48,6 @@ impl PlainServer {
             return Err(Refusal::new(INVALID, format!("{problem} user {}", quote(user))));
         }
         check_authorization_id(authorization_id, user)?;
-        Ok(Step::Done { reply: Vec::new(), login: Login::of_user(user) })
+        Ok(Step::Done { reply: Vec::new(), login: Login::from_user(user) })
     }
 }

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::gssapi::server::{Accepted, GssapiServer, Progress};
+use super::gssapi::server::{AcceptedClient, GssapiServer, HandshakeStep};
 use super::mechanism::{GSSAPI, Mechanism};
 use super::oauthbearer::{self, TokenResult};
 use super::plain::PlainServer;
@@ -38,7 +38,7 @@ enum Authenticator {
 }
 
 /// A mechanism whose properties have been read.
-enum Prepared {
+enum ConfiguredMechanism {
     Ready(Authenticator),
     /// OAUTHBEARER, which has yet to load its keys.
     AwaitsKeys(LoginModule),
@@ -46,8 +46,8 @@ enum Prepared {
 
 /// Validates the SASL settings of `listener` for the next restart, without contacting an issuer.
 pub fn check_mechanisms(settings: &Settings, listener: &str) -> Result<(), SettingError> {
-    let prepared = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() }.prepare_all(settings, listener)?;
-    let mut with_keys = prepared.iter().filter(|(_, prepared)| matches!(prepared, Prepared::AwaitsKeys(_)));
+    let prepared = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() }.configure_mechanisms(settings, listener)?;
+    let mut with_keys = prepared.iter().filter(|(_, prepared)| matches!(prepared, ConfiguredMechanism::AwaitsKeys(_)));
     with_keys.try_for_each(|(name, _)| Validator::check_source(&settings.of_mechanism(name)))
 }
 
@@ -56,10 +56,10 @@ impl SaslServer {
     /// them current until the server and its exchanges are dropped.
     pub async fn new(settings: &Settings, listener: &str) -> Result<SaslServer, SettingError> {
         let mut server = SaslServer { mechanisms: Vec::new(), warnings: Vec::new() };
-        for (name, prepared) in server.prepare_all(settings, listener)? {
+        for (name, prepared) in server.configure_mechanisms(settings, listener)? {
             let checker = match prepared {
-                Prepared::Ready(checker) => checker,
-                Prepared::AwaitsKeys(module) => {
+                ConfiguredMechanism::Ready(checker) => checker,
+                ConfiguredMechanism::AwaitsKeys(module) => {
                     let validator = Validator::new(&settings.of_mechanism(name), &module).await?;
                     if validator.is_unsecured() {
                         server.warnings.push("OAUTHBEARER accepts tokens without a signature: anybody can log in as any user".to_owned());
@@ -72,7 +72,7 @@ impl SaslServer {
         Ok(server)
     }
 
-    fn prepare_all(&mut self, settings: &Settings, listener: &str) -> Result<Vec<(&'static str, Prepared)>, SettingError> {
+    fn configure_mechanisms(&mut self, settings: &Settings, listener: &str) -> Result<Vec<(&'static str, ConfiguredMechanism)>, SettingError> {
         let mut names = settings.list(ENABLED_MECHANISMS);
         if names.is_empty() {
             names.push(GSSAPI);
@@ -93,23 +93,23 @@ impl SaslServer {
         Ok(all)
     }
 
-    fn prepare(&mut self, mechanism: Mechanism, of_listener: &Settings, listener: &str) -> Result<Prepared, SettingError> {
+    fn prepare(&mut self, mechanism: Mechanism, of_listener: &Settings, listener: &str) -> Result<ConfiguredMechanism, SettingError> {
         let settings = &of_listener.of_mechanism(mechanism.name());
         // Strimzi's validator checks the other configured classes itself.
-        if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_named(settings) {
+        if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_handler_configured(settings) {
             for property in [java_class::SERVER_HANDLER, java_class::LOGIN, java_class::LOGIN_HANDLER] {
                 property.read(settings)?;
             }
         }
         let context = match mechanism {
             Mechanism::Gssapi => JaasContext::for_kerberos(settings, Some(listener))?,
-            _ => JaasContext::of_listener(settings, listener)?,
+            _ => JaasContext::load_for_listener(settings, listener)?,
         };
         let property = settings.prefixed(jaas::PROPERTY);
         if settings.text(jaas::PROPERTY).is_some() && settings.prefixed_text(jaas::PROPERTY).is_none() {
             self.warnings.push(format!("{} is ignored: a node reads {property}", settings.name(jaas::PROPERTY)));
         }
-        Ok(Prepared::Ready(match mechanism {
+        Ok(ConfiguredMechanism::Ready(match mechanism {
             Mechanism::Gssapi => Authenticator::Gssapi(Arc::new(GssapiServer::new(of_listener, &context, &mut self.warnings)?)),
             Mechanism::Plain => {
                 let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE));
@@ -120,10 +120,10 @@ impl SaslServer {
                 self.warnings.extend((!server.has_users()).then_some(no_users));
                 Authenticator::Plain(Arc::new(server))
             }
-            Mechanism::Scram(mechanism) => Authenticator::Scram(Arc::new(ScramServer::new(mechanism, TokenKey::of(settings)))),
+            Mechanism::Scram(mechanism) => Authenticator::Scram(Arc::new(ScramServer::new(mechanism, TokenKey::from_settings(settings)))),
             Mechanism::OAuthBearer => {
-                self.warnings.extend(Validator::check_expectations(settings)?);
-                return Ok(Prepared::AwaitsKeys(context.module(jaas::OAUTH_MODULE)));
+                self.warnings.extend(Validator::check_expected_claims(settings)?);
+                return Ok(ConfiguredMechanism::AwaitsKeys(context.module(jaas::OAUTH_MODULE)));
             }
         }))
     }
@@ -161,7 +161,7 @@ enum State {
     Begun(Authenticator),
     AwaitsProof(Arc<ScramServer>, Challenged),
     AwaitsAcknowledgement(Refusal),
-    HasTicket(Box<Accepted>),
+    HasTicket(Box<AcceptedClient>),
     Ended,
 }
 
@@ -173,15 +173,15 @@ impl ServerExchange {
 
     fn advance(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Result<Step, Refusal> {
         match std::mem::replace(&mut self.state, State::Ended) {
-            State::Begun(Authenticator::Gssapi(server)) => Ok(self.follow(server.accept(message)?)),
-            State::HasTicket(accepted) => Ok(self.follow(accepted.step(message)?)),
+            State::Begun(Authenticator::Gssapi(server)) => Ok(self.apply_gssapi_step(server.accept(message)?)),
+            State::HasTicket(accepted) => Ok(self.apply_gssapi_step(accepted.step(message)?)),
             State::Begun(Authenticator::Plain(server)) => server.check(message),
             State::Begun(Authenticator::Scram(server)) => {
                 let nonce = os_random::nonce().map_err(|reason| Refusal::invalid_credentials(self.mechanism, reason))?;
                 let challenged = server.challenge(message, users, &nonce)?;
                 Ok(self.challenge(challenged.challenge.clone(), State::AwaitsProof(server, challenged)))
             }
-            State::Begun(Authenticator::OAuthBearer(validator)) => Ok(match oauthbearer::check(&validator, message, now_ms)? {
+            State::Begun(Authenticator::OAuthBearer(validator)) => Ok(match oauthbearer::validate_client_message(&validator, message, now_ms)? {
                 TokenResult::Accepted(login) => Step::Done { reply: Vec::new(), login },
                 TokenResult::BadToken(refusal) => self.challenge(refusal.told.clone(), State::AwaitsAcknowledgement(refusal)),
             }),
@@ -196,13 +196,13 @@ impl ServerExchange {
         Step::Challenge(challenge.into_bytes())
     }
 
-    fn follow(&mut self, progress: Progress) -> Step {
+    fn apply_gssapi_step(&mut self, progress: HandshakeStep) -> Step {
         match progress {
-            Progress::Challenge(challenge, accepted) => {
+            HandshakeStep::Challenge(challenge, accepted) => {
                 self.state = State::HasTicket(accepted);
                 Step::Challenge(challenge)
             }
-            Progress::Done(login) => Step::Done { reply: Vec::new(), login },
+            HandshakeStep::Done(login) => Step::Done { reply: Vec::new(), login },
         }
     }
 

@@ -37,7 +37,7 @@ pub struct Login {
 }
 
 impl Login {
-    pub(super) fn of_user(name: &str) -> Login {
+    pub(super) fn from_user(name: &str) -> Login {
         Login { principal: Principal::user(name), token_authenticated: false, expires_at_ms: None }
     }
 }

@@ -16,7 +16,7 @@ use crate::settings::Settings;
 
 pub(crate) const NOW_MS: i64 = 1_500_000;
 const SALT: &str = "W22ZaJ0SNY7soEsUEjb6gQ==";
-const ODD_NAME: &str = "ü=2C,=";
+const NAME_WITH_SPECIAL_CHARS: &str = "ü=2C,=";
 /// The HMAC-SHA-512 of "token" under the key "key".
 const TOKEN_PASSWORD: &str = "MXwXosLHa6gu6JT0LIXM1kDvYiOpeofBm11xfCVsFvKEo3D2HDBKuhNdAq8b0hARY2JTSuXRDvvbfYpGMxHohg==";
 
@@ -32,7 +32,7 @@ impl Users for Cluster {
                 ScramUser { salt: salt.into(), stored_key: keys.stored_key.into(), server_key: keys.server_key.into(), iterations: 4096 }
             })
         });
-        matches!((user, mechanism), ("user" | ODD_NAME, _) | ("strong", ScramSha512))
+        matches!((user, mechanism), ("user" | NAME_WITH_SPECIAL_CHARS, _) | ("strong", ScramSha512))
             .then(|| STORED[usize::from(mechanism == ScramSha512)].clone())
     }
 
@@ -53,7 +53,7 @@ async fn full_server() -> SaslServer {
     let properties = [
         ("sasl.enabled.mechanisms", "GSSAPI,PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER"),
         ("delegation.token.secret.key", "key"),
-        ("listener.name.x.plain.sasl.jaas.config", &format!("{PLAIN_MODULE} required user_user=pencil 'user_{ODD_NAME}'=pencil;")),
+        ("listener.name.x.plain.sasl.jaas.config", &format!("{PLAIN_MODULE} required user_user=pencil 'user_{NAME_WITH_SPECIAL_CHARS}'=pencil;")),
         ("listener.name.x.oauthbearer.sasl.jaas.config", &format!("{OAUTH_MODULE} required unsecuredValidatorRequiredScope='a b';")),
         ("listener.name.x.oauthbearer.sasl.server.callback.handler.class", &full_name(UNSECURED_VALIDATOR)),
     ];
@@ -94,11 +94,11 @@ pub(crate) fn send(server: &SaslServer, mechanism: &str, message: &str) -> Resul
 }
 
 #[tokio::test]
-async fn only_the_log_tells_an_unknown_user_from_a_wrong_password() {
+async fn unknown_user_and_wrong_password_differ_only_in_the_log() {
     let server = full_server().await;
     for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"] {
         let attempt = async |name, password| log_in(&server, &user(mechanism, name, password), NOW_MS).await;
-        assert_eq!(attempt(ODD_NAME, "pencil").await, Ok(Login::of_user(ODD_NAME)));
+        assert_eq!(attempt(NAME_WITH_SPECIAL_CHARS, "pencil").await, Ok(Login::from_user(NAME_WITH_SPECIAL_CHARS)));
         let (wrong, unknown) = (attempt("user", "pen").await.unwrap_err(), attempt("a\nb", "pencil").await.unwrap_err());
         assert_eq!(wrong.told, unknown.told);
         assert_eq!([wrong.reason, unknown.reason], [r#"wrong password for user "user""#, r#"unknown user "a\nb""#]);
@@ -204,7 +204,7 @@ async fn unsecured_tokens_follow_the_jaas_options() {
     let server = full_server().await;
     let alice = |options| jaas("OAUTHBEARER", OAUTH_MODULE, &format!("unsecuredLoginStringClaim_sub=alice {options}"));
     let scoped = alice("unsecuredLoginListClaim_scope='|b|a' unsecuredLoginLifetimeSeconds='2' unsecuredLoginExtension_trace='1'").unwrap();
-    assert_eq!(log_in(&server, &scoped, NOW_MS).await, Ok(Login { expires_at_ms: Some(NOW_MS + 2000), ..Login::of_user("alice") }));
+    assert_eq!(log_in(&server, &scoped, NOW_MS).await, Ok(Login { expires_at_ms: Some(NOW_MS + 2000), ..Login::from_user("alice") }));
     for now_ms in [NOW_MS - 1, NOW_MS + 2000] {
         assert_eq!(log_in(&server, &scoped, now_ms).await.unwrap_err().told, r#"{"status":"invalid_token"}"#);
     }
@@ -244,7 +244,7 @@ async fn unsupported_broker_settings_are_reported() {
 }
 
 #[tokio::test]
-async fn a_node_logs_in_with_its_own_jaas_text() {
+async fn node_authenticates_with_its_own_jaas_config() {
     let text = format!("{PLAIN_MODULE} required username=user password=pencil;");
     let settings = Settings::from_iter([("listener.name.x.plain.sasl.jaas.config", text)]).of_listener("X");
     assert!(log_in(&full_server().await, &SaslClient::of_node(&settings, "X", "PLAIN").unwrap(), NOW_MS).await.is_ok());

@@ -7,7 +7,7 @@ use pkcs8::pkcs5::EncryptionScheme;
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA1_OUTPUT_LEN};
 use ring::hmac;
 
-use super::{StoreError, expect};
+use super::{StoreError, parse_or_corrupt};
 use crate::ber::{SEQUENCE, Value};
 
 /// Java's limit. Without one, a damaged file could take hours to read.
@@ -15,14 +15,14 @@ const MAX_ITERATIONS: u32 = 5_000_000;
 
 /// Decrypts an `EncryptedPrivateKeyInfo`.
 pub(super) fn decrypt_key(key: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    let [algorithm, data] = expect(|| <[Value; 2]>::try_from(Value::read(key)?.items()?).ok())?;
+    let [algorithm, data] = parse_or_corrupt(|| <[Value; 2]>::try_from(Value::read(key)?.items()?).ok())?;
     decrypt(algorithm, &data.octets(), password)?.ok_or(StoreError::KeyPassword)
 }
 
 /// Decrypts an ASN.1 sequence. Returns `None` if the password is wrong.
 pub(super) fn decrypt(algorithm: Value<'_>, data: &[u8], password: &str) -> Result<Option<Vec<u8>>, StoreError> {
-    let derivation = || expect(|| Derivation::new(&SHA1, password, &algorithm.item(1)?.items()?));
-    let plain = match expect(|| algorithm.item(0)?.oid())?.as_str() {
+    let derivation = || parse_or_corrupt(|| Pkcs12Kdf::new(&SHA1, password, &algorithm.item(1)?.items()?));
+    let plain = match parse_or_corrupt(|| algorithm.item(0)?.oid())?.as_str() {
         "1.2.840.113549.1.5.13" => pbes2(algorithm)?.decrypt(password, data).ok(),
         "1.2.840.113549.1.12.1.3" => derivation()?.decrypt::<des::TdesEde3>(24, data),
         "1.2.840.113549.1.12.1.5" => derivation()?.decrypt::<rc2::Rc2>(16, data),
@@ -37,7 +37,7 @@ pub(super) fn decrypt(algorithm: Value<'_>, data: &[u8], password: &str) -> Resu
 
 /// Checks `content` against the `MacData` of a PKCS12 file.
 pub(super) fn check_mac(mac: Value<'_>, content: &[u8], password: &str) -> Result<(), StoreError> {
-    let algorithm = match expect(|| mac.item(0)?.item(0)?.item(0)?.oid())?.as_str() {
+    let algorithm = match parse_or_corrupt(|| mac.item(0)?.item(0)?.item(0)?.oid())?.as_str() {
         "1.3.14.3.2.26" => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
         "2.16.840.1.101.3.4.2.1" => hmac::HMAC_SHA256,
         "2.16.840.1.101.3.4.2.2" => hmac::HMAC_SHA384,
@@ -45,8 +45,8 @@ pub(super) fn check_mac(mac: Value<'_>, content: &[u8], password: &str) -> Resul
         other => return Err(unsupported(other)),
     };
     let hash = algorithm.digest_algorithm();
-    let key = expect(|| Derivation::new(hash, password, mac.items()?.get(1..)?))?.derive(Purpose::Mac, hash.output_len());
-    hmac::verify(&hmac::Key::new(algorithm, &key), content, expect(|| mac.item(0)?.item(1))?.content).map_err(|_| StoreError::Password)
+    let key = parse_or_corrupt(|| Pkcs12Kdf::new(hash, password, mac.items()?.get(1..)?))?.derive(DerivedKeyPurpose::Mac, hash.output_len());
+    hmac::verify(&hmac::Key::new(algorithm, &key), content, parse_or_corrupt(|| mac.item(0)?.item(1))?.content).map_err(|_| StoreError::Password)
 }
 
 pub(super) fn utf16(password: &str) -> Vec<u8> {
@@ -76,30 +76,30 @@ fn decrypt_jks(data: &[u8], password: &[u8]) -> Option<Vec<u8>> {
 }
 
 #[derive(Clone, Copy)]
-enum Purpose {
+enum DerivedKeyPurpose {
     Key = 1,
     InitializationVector = 2,
     Mac = 3,
 }
 
 /// The key derivation of PKCS12.
-struct Derivation {
+struct Pkcs12Kdf {
     hash: &'static digest::Algorithm,
     /// The salt and the password, each repeated until it fills whole blocks of the hash.
     input: Vec<u8>,
     iterations: u32,
 }
 
-impl Derivation {
+impl Pkcs12Kdf {
     /// `parameters` are the salt and, unless it is 1, the number of iterations.
-    fn new(hash: &'static digest::Algorithm, password: &str, parameters: &[Value<'_>]) -> Option<Derivation> {
+    fn new(hash: &'static digest::Algorithm, password: &str, parameters: &[Value<'_>]) -> Option<Pkcs12Kdf> {
         let iterations = parameters.get(1).map_or(Some(1), |count| count.number()).filter(|count| *count <= MAX_ITERATIONS)?;
         let parts = [parameters.first()?.octets(), utf16(&format!("{password}\0"))];
         let input = parts.iter().flat_map(|part| part.iter().cycle().take(part.len().next_multiple_of(hash.block_len())));
-        Some(Derivation { hash, input: input.copied().collect(), iterations })
+        Some(Pkcs12Kdf { hash, input: input.copied().collect(), iterations })
     }
 
-    fn derive(&self, purpose: Purpose, length: usize) -> Vec<u8> {
+    fn derive(&self, purpose: DerivedKeyPurpose, length: usize) -> Vec<u8> {
         let mut input = [&vec![purpose as u8; self.hash.block_len()][..], &self.input].concat();
         let mut output = Vec::new();
         while output.len() < length {
@@ -119,8 +119,8 @@ impl Derivation {
     }
 
     fn decrypt<Cipher: BlockCipherDecrypt + KeyInit>(&self, key_length: usize, data: &[u8]) -> Option<Vec<u8>> {
-        let cipher = Cipher::new_from_slice(&self.derive(Purpose::Key, key_length)).ok()?;
-        let vector = self.derive(Purpose::InitializationVector, Cipher::block_size());
+        let cipher = Cipher::new_from_slice(&self.derive(DerivedKeyPurpose::Key, key_length)).ok()?;
+        let vector = self.derive(DerivedKeyPurpose::InitializationVector, Cipher::block_size());
         cbc::Decryptor::inner_iv_slice_init(cipher, &vector).ok()?.decrypt_padded_vec::<Pkcs7>(data).ok()
     }
 }

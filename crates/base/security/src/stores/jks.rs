@@ -4,15 +4,15 @@ use bytes::Buf;
 use ring::digest::SHA1_OUTPUT_LEN;
 
 use super::encryption::{sha1, utf16};
-use super::{Store, StoreError, StoredKey, expect};
+use super::{Store, StoreError, StoredKey, parse_or_corrupt};
 use crate::x509::certificate::Certificate;
 
 const KEY_ENTRY: u32 = 1;
 const CERTIFICATE_ENTRY: u32 = 2;
 
 pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreError> {
-    let (store, rest) = expect(|| entries(bytes))?;
-    let checksum = expect(|| rest.get(..SHA1_OUTPUT_LEN))?;
+    let (store, rest) = parse_or_corrupt(|| read_entries(bytes))?;
+    let checksum = parse_or_corrupt(|| rest.get(..SHA1_OUTPUT_LEN))?;
     match password {
         Some(password) if sha1(&[&utf16(password), b"Mighty Aphrodite", &bytes[..bytes.len() - rest.len()]]) != checksum => {
             Err(StoreError::Password)
@@ -22,15 +22,15 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
 }
 
 /// Returns the entries, and the bytes behind them.
-fn entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
+fn read_entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
     let input = &mut bytes.get(4..)?;
     input.try_get_u32().ok().filter(|version| *version == 2)?;
     let mut store = Store::default();
     for _ in 0..input.try_get_u32().ok()? {
-        let (kind, _alias, _created) = (input.try_get_u32().ok()?, field(input, 2)?, input.try_get_i64().ok()?);
+        let (kind, _alias, _created) = (input.try_get_u32().ok()?, read_length_prefixed(input, 2)?, input.try_get_i64().ok()?);
         match kind {
             KEY_ENTRY => {
-                let key = StoredKey::Encrypted(field(input, 4)?.to_vec());
+                let key = StoredKey::Encrypted(read_length_prefixed(input, 4)?.to_vec());
                 store.add_key(key, (0..input.try_get_u32().ok()?).map(|_| certificate(input)).collect::<Option<_>>()?);
             }
             CERTIFICATE_ENTRY => store.trusted.push(certificate(input)?),
@@ -41,12 +41,12 @@ fn entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
 }
 
 fn certificate(input: &mut &[u8]) -> Option<Certificate> {
-    let _type = field(input, 2)?;
-    Certificate::parse(field(input, 4)?)
+    let _type = read_length_prefixed(input, 2)?;
+    Certificate::parse(read_length_prefixed(input, 4)?)
 }
 
 /// Reads a length that is `width` bytes wide, and that many bytes.
-fn field<'a>(input: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
+fn read_length_prefixed<'a>(input: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
     let length = input.try_get_uint(width).ok()?;
     input.split_off(..length as usize)
 }

@@ -113,6 +113,6 @@ impl Store {
 }
 
 /// Runs a parser, mapping `None` to the error for a corrupt store.
-fn expect<T>(read: impl FnOnce() -> Option<T>) -> Result<T, StoreError> {
+fn parse_or_corrupt<T>(read: impl FnOnce() -> Option<T>) -> Result<T, StoreError> {
     read().ok_or(StoreError::Damaged)
 }

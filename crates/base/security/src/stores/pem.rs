@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use ottla_wire::common::text;
 
-use super::{Store, StoreError, StoredKey, expect};
+use super::{Store, StoreError, StoredKey, parse_or_corrupt};
 use crate::ber::Value;
 use crate::x509::certificate::Certificate;
 
@@ -16,7 +16,7 @@ fn blocks(bytes: &[u8]) -> Result<Vec<(String, String)>, StoreError> {
     // In an environment variable, line breaks often remain escaped.
     let text: String = text::decode(bytes).replace("\\n", "").replace("\\r", "").split_whitespace().collect();
     let (_, blocks) = text.split_once("--BEGIN").ok_or(StoreError::UnknownFormat)?;
-    let blocks = blocks.split("--BEGIN").map(|block| expect(|| block.split_once("--END")?.0.split_once('-')));
+    let blocks = blocks.split("--BEGIN").map(|block| parse_or_corrupt(|| block.split_once("--END")?.0.split_once('-')));
     blocks.map(|block| block.map(|(label, body)| (label.to_owned(), body.to_owned()))).collect()
 }
 
@@ -28,7 +28,7 @@ fn decode(body: &str) -> Option<Vec<u8>> {
 pub(crate) fn revocation_lists(bytes: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
     match blocks(bytes) {
         Err(StoreError::UnknownFormat) => Ok(vec![bytes.to_vec()]),
-        blocks => blocks?.iter().filter(|(label, _)| label == "X509CRL").map(|(_, body)| expect(|| decode(body))).collect(),
+        blocks => blocks?.iter().filter(|(label, _)| label == "X509CRL").map(|(_, body)| parse_or_corrupt(|| decode(body))).collect(),
     }
 }
 
@@ -38,15 +38,15 @@ pub(super) fn read(bytes: &[u8]) -> Result<Store, StoreError> {
         let decode = || decode(&body);
         if label.ends_with("CERTIFICATE") {
             // OpenSSL's TRUSTED CERTIFICATE has more data behind the certificate.
-            trusted.push(expect(|| Certificate::parse(Value::read(&decode()?)?.encoded))?);
+            trusted.push(parse_or_corrupt(|| Certificate::parse(Value::read(&decode()?)?.encoded))?);
         } else if label.ends_with("PRIVATEKEY") {
             key = Some(match label.as_str() {
                 _ if key.is_some() => StoredKey::Unusable(StoreError::SeveralKeys),
                 _ if body.contains("DEK-Info:") => {
                     StoredKey::Unusable(StoreError::UnsupportedProtection("OpenSSL's old PEM encryption".to_owned()))
                 }
-                "ENCRYPTEDPRIVATEKEY" => StoredKey::Encrypted(expect(decode)?),
-                _ => StoredKey::Plain(expect(decode)?),
+                "ENCRYPTEDPRIVATEKEY" => StoredKey::Encrypted(parse_or_corrupt(decode)?),
+                _ => StoredKey::Plain(parse_or_corrupt(decode)?),
             });
         }
     }

@@ -5,7 +5,7 @@
 //! empty to it. Here all are trusted if a store has neither such attributes nor keys.
 
 use super::encryption::{check_mac, decrypt};
-use super::{Store, StoreError, StoredKey, expect};
+use super::{Store, StoreError, StoredKey, parse_or_corrupt};
 use crate::ber::Value;
 use crate::x509::certificate::Certificate;
 
@@ -19,29 +19,29 @@ const LOCAL_KEY_ID: &str = "1.2.840.113549.1.9.21";
 const TRUSTED_BY_JAVA: &str = "2.16.840.1.113894.746875.1.1";
 
 pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreError> {
-    let file = expect(|| Value::read(bytes))?;
+    let file = parse_or_corrupt(|| Value::read(bytes))?;
     if file.item(0).and_then(Value::number) != Some(3) {
         return Err(StoreError::UnknownFormat);
     }
-    let content = open(expect(|| file.item(1))?, password)?;
+    let content = read_content_info(parse_or_corrupt(|| file.item(1))?, password)?;
     if let Some((mac, password)) = file.item(2).zip(password) {
         check_mac(mac, &content, password)?;
     }
     let mut bags = Bags::default();
-    for safe in expect(|| Value::read(&content)?.items())? {
-        let safe = open(safe, password)?;
-        expect(|| Value::read(&safe)?.items()?.into_iter().try_for_each(|bag| bags.add(bag)))?;
+    for safe in parse_or_corrupt(|| Value::read(&content)?.items())? {
+        let safe = read_content_info(safe, password)?;
+        parse_or_corrupt(|| Value::read(&safe)?.items()?.into_iter().try_for_each(|bag| bags.add(bag)))?;
     }
     Ok(bags.into_store())
 }
 
 /// Returns what is inside a `ContentInfo`.
-fn open(info: Value<'_>, password: Option<&str>) -> Result<Vec<u8>, StoreError> {
-    let content = expect(|| info.item(1)?.item(0))?;
-    match expect(|| info.item(0)?.oid())?.as_str() {
+fn read_content_info(info: Value<'_>, password: Option<&str>) -> Result<Vec<u8>, StoreError> {
+    let content = parse_or_corrupt(|| info.item(1)?.item(0))?;
+    match parse_or_corrupt(|| info.item(0)?.oid())?.as_str() {
         DATA => Ok(content.octets()),
         ENCRYPTED_DATA => {
-            let [_, algorithm, data] = expect(|| <[Value; 3]>::try_from(content.item(1)?.items()?).ok())?;
+            let [_, algorithm, data] = parse_or_corrupt(|| <[Value; 3]>::try_from(content.item(1)?.items()?).ok())?;
             decrypt(algorithm, &data.octets(), password.unwrap_or_default())?.ok_or(StoreError::Password)
         }
         _ => Err(StoreError::UnsupportedProtection("a public key".to_owned())),
@@ -86,7 +86,7 @@ impl Bags {
         let trusts_all = self.keys.is_empty() && self.with(|attributes| attributes.is_trusted).next().is_none();
         let mut store = Store { keys: Vec::new(), trusted: self.with(|attributes| trusts_all || attributes.is_trusted).cloned().collect() };
         for (key, attributes) in std::mem::take(&mut self.keys) {
-            store.add_key(key, self.chain_of(&attributes));
+            store.add_key(key, self.build_chain(&attributes));
         }
         store
     }
@@ -96,7 +96,7 @@ impl Bags {
     }
 
     /// Finds a key's certificate and follows its issuers, because the file does not order them.
-    fn chain_of(&self, key: &Attributes) -> Vec<Certificate> {
+    fn build_chain(&self, key: &Attributes) -> Vec<Certificate> {
         let by_id = self.with(|own| own.key_id.is_some() && own.key_id == key.key_id);
         let by_alias = self.with(|own| own.alias.is_some() && own.alias == key.alias);
         let mut next = by_id.chain(by_alias).chain(self.with(|_| true)).next();

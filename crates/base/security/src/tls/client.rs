@@ -10,9 +10,9 @@ use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
 
-use super::explain::explain;
+use super::explain::describe_tls_error;
 use super::validation::TlsUsage;
-use super::material::Material;
+use super::material::TlsStores;
 use super::protocols::Protocols;
 use super::server::CertificateInfo;
 use super::verifier::ServerVerifier;
@@ -30,12 +30,12 @@ pub struct ClientTls {
     protocols: Protocols,
     checks_name: bool,
     warnings: Vec<String>,
-    loaded: Mutex<Loaded>,
+    loaded: Mutex<LoadedConfig>,
 }
 
 #[derive(Debug)]
-struct Loaded {
-    material: Material,
+struct LoadedConfig {
+    material: TlsStores,
     trust: Arc<Trust>,
     /// Made when it is first needed.
     config: Option<Arc<ClientConfig>>,
@@ -45,8 +45,8 @@ struct Loaded {
     refusal: Option<SettingError>,
 }
 
-impl Loaded {
-    fn install(&mut self, material: Material) -> Result<(), SettingError> {
+impl LoadedConfig {
+    fn install(&mut self, material: TlsStores) -> Result<(), SettingError> {
         (self.trust, self.config) = (material.trust_for_peers()?, None);
         self.material = material;
         Ok(())
@@ -56,8 +56,8 @@ impl Loaded {
     fn refresh(&mut self, settings: &Settings, now: Instant) {
         self.next_reload = Some(now + RELOAD_INTERVAL);
         let duties = TlsUsage { connects: true, ..TlsUsage::default() };
-        let successor = self.material.successor(settings, |new| duties.check_change(&self.material, new, settings));
-        let refusal = successor.taken.and_then(|new| self.install(new).err()).or(successor.refusal);
+        let reload_stores = self.material.reload_stores(settings, |new| duties.check_change(&self.material, new, settings));
+        let refusal = reload_stores.taken.and_then(|new| self.install(new).err()).or(reload_stores.refusal);
         if let Some(error) = refusal.as_ref().filter(|_| refusal != self.refusal) {
             tracing::warn!("keeping the previous certificates: {error}");
         }
@@ -70,11 +70,11 @@ impl ClientTls {
     pub fn new(settings: &Settings) -> Result<ClientTls, SettingError> {
         let mut warnings = Vec::new();
         let protocols = Protocols::new(settings, Side::Client, &mut warnings)?;
-        let material = Material::read(settings)?;
+        let material = TlsStores::read(settings)?;
         warnings.extend(material.keys.warning.clone());
-        let next_reload = material.can_be_read_again().then(|| Instant::now() + RELOAD_INTERVAL);
-        let loaded = Mutex::new(Loaded { trust: material.trust_for_peers()?, material, config: None, next_reload, refusal: None });
-        Ok(ClientTls { settings: settings.clone(), protocols, checks_name: checks_name(settings)?, warnings, loaded })
+        let next_reload = material.is_reloadable().then(|| Instant::now() + RELOAD_INTERVAL);
+        let loaded = Mutex::new(LoadedConfig { trust: material.trust_for_peers()?, material, config: None, next_reload, refusal: None });
+        Ok(ClientTls { settings: settings.clone(), protocols, checks_name: verifies_host_name(settings)?, warnings, loaded })
     }
 
     /// Returns the config for a new connection. It reads the files again at most every few seconds.
@@ -94,16 +94,16 @@ impl ClientTls {
     /// Disables automatic reloading, because a node reloads these files together with its
     /// listener's. Takes over the certificates of `predecessor`, if any.
     #[doc(hidden)]
-    pub fn leave_renewals_to_node(&self, predecessor: Option<&ClientTls>) -> Result<(), SettingError> {
+    pub fn delegate_reload_to_node(&self, predecessor: Option<&ClientTls>) -> Result<(), SettingError> {
         self.loaded.lock().next_reload = None;
         predecessor.map_or(Ok(()), |predecessor| self.install(predecessor.material()))
     }
 
-    pub(super) fn material(&self) -> Material {
+    pub(super) fn material(&self) -> TlsStores {
         self.loaded.lock().material.clone()
     }
 
-    pub(super) fn install(&self, material: Material) -> Result<(), SettingError> {
+    pub(super) fn install(&self, material: TlsStores) -> Result<(), SettingError> {
         self.loaded.lock().install(material)
     }
 
@@ -135,10 +135,10 @@ impl ClientTls {
 
     /// Returns the cause of an error, as a clause that follows `host:port: `.
     pub fn explain(&self, error: &rustls::Error) -> String {
-        explain(error, Side::Client, &self.loaded.lock().material.keys.content, &self.protocols)
+        describe_tls_error(error, Side::Client, &self.loaded.lock().material.keys.content, &self.protocols)
     }
 
-    fn build(&self, loaded: &Loaded, checks_name: bool) -> Arc<ClientConfig> {
+    fn build(&self, loaded: &LoadedConfig, checks_name: bool) -> Arc<ClientConfig> {
         let verifier = Arc::new(ServerVerifier { trust: Arc::clone(&loaded.trust), checks_name });
         let builder = self.protocols.builder(ClientConfig::builder_with_provider).dangerous().with_custom_certificate_verifier(verifier);
         let mut config = builder.with_client_cert_resolver(loaded.material.keys.content.clone());
@@ -148,7 +148,7 @@ impl ClientTls {
     }
 }
 
-pub(super) fn checks_name(settings: &Settings) -> Result<bool, SettingError> {
+pub(super) fn verifies_host_name(settings: &Settings) -> Result<bool, SettingError> {
     const KEY: &str = "ssl.endpoint.identification.algorithm";
     match settings.raw(KEY).unwrap_or("https").to_lowercase().as_str() {
         "https" | "ldap" | "ldaps" => Ok(true),

@@ -8,11 +8,11 @@ use super::protocols::Protocols;
 use crate::x509::certificate::{Certificate, Side, expired_on, not_valid_before};
 
 /// Explains an error that `side` has got.
-pub(super) fn explain(error: &Error, side: Side, keys: &Keys, protocols: &Protocols) -> String {
+pub(super) fn describe_tls_error(error: &Error, side: Side, keys: &Keys, protocols: &Protocols) -> String {
     use PeerIncompatible::*;
     let peer = if side == Side::Client { "the broker" } else { "the client" };
     match error {
-        Error::InvalidCertificate(error) => of_peer_certificate(error),
+        Error::InvalidCertificate(error) => describe_certificate_error(error),
         Error::NoCertificatesPresented if side == Side::Server => {
             "the client sent no certificate, which ssl.client.auth requires: it has none, or none from an authority in the truststore"
                 .to_owned()
@@ -25,7 +25,7 @@ pub(super) fn explain(error: &Error, side: Side, keys: &Keys, protocols: &Protoc
             | Alert::CertificateUnknown
             | Alert::UnknownCA
             | Alert::UnsupportedCertificate),
-        ) => match keys.0.iter().map(|identity| identity.certificate()).min_by_key(|own| keys::problem(own, side).is_some()) {
+        ) => match keys.0.iter().map(|identity| identity.certificate()).min_by_key(|own| keys::certificate_problem(own, side).is_some()) {
             Some(own) => format!("{peer} refuses the certificate {}{}", own.subject, likely_cause(*alert, own, side)),
             None => "the broker requires a client certificate: set ssl.keystore.location".to_owned(),
         },
@@ -55,7 +55,7 @@ pub(super) fn explain(error: &Error, side: Side, keys: &Keys, protocols: &Protoc
     }
 }
 
-fn of_peer_certificate(error: &CertificateError) -> String {
+fn describe_certificate_error(error: &CertificateError) -> String {
     match error {
         CertificateError::Other(clause) => clause.to_string(),
         CertificateError::ExpiredContext { not_after, .. } => format!("the certificate {}", expired_on(not_after.as_secs() as i64)),
@@ -69,7 +69,7 @@ fn of_peer_certificate(error: &CertificateError) -> String {
 }
 
 fn likely_cause(alert: Alert, own: &Certificate, side: Side) -> String {
-    match keys::problem(own, side) {
+    match keys::certificate_problem(own, side) {
         Some(problem) => format!(", which {problem}"),
         None if alert == Alert::CertificateExpired => " as expired: check the clocks and the CA certificate's validity period".to_owned(),
         None if alert == Alert::CertificateRevoked => ", which is revoked".to_owned(),

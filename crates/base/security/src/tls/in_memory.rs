@@ -15,7 +15,7 @@ pub fn handshake_in_memory(client: &ClientTls, server: &ServerTls) -> Result<Pri
     let mut connecting =
         ClientConnection::new(client.config_for_any_host(), Ipv4Addr::LOCALHOST.into()).map_err(|error| client.explain(&error))?;
     let mut accepting = ServerConnection::new(server.config()).map_err(|error| server.explain(&error))?;
-    match shake_hands(&mut connecting, &mut accepting) {
+    match run_handshake(&mut connecting, &mut accepting) {
         Ok(()) => server.principal(accepting.peer_certificates()),
         Err((Side::Client, error)) => Err(client.explain(&error)),
         Err((Side::Server, error)) => Err(server.explain(&error)),
@@ -23,16 +23,16 @@ pub fn handshake_in_memory(client: &ClientTls, server: &ServerTls) -> Result<Pri
 }
 
 /// Runs a handshake to its end. An error comes with the side that found it.
-pub(super) fn shake_hands(client: &mut ClientConnection, server: &mut ServerConnection) -> Result<(), (Side, Error)> {
+pub(super) fn run_handshake(client: &mut ClientConnection, server: &mut ServerConnection) -> Result<(), (Side, Error)> {
     while client.wants_write() {
-        deliver(client, server).map_err(|error| (Side::Server, error))?;
-        deliver(server, client).map_err(|error| (Side::Client, error))?;
+        transfer_tls_bytes(client, server).map_err(|error| (Side::Server, error))?;
+        transfer_tls_bytes(server, client).map_err(|error| (Side::Client, error))?;
     }
     if client.is_handshaking() || server.is_handshaking() { Err((Side::Client, Error::HandshakeNotComplete)) } else { Ok(()) }
 }
 
 /// Passes on everything that `from` has to send.
-pub(super) fn deliver<A, B>(from: &mut ConnectionCommon<A>, to: &mut ConnectionCommon<B>) -> Result<(), Error> {
+pub(super) fn transfer_tls_bytes<A, B>(from: &mut ConnectionCommon<A>, to: &mut ConnectionCommon<B>) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::General(error.to_string());
     let mut bytes = Vec::new();
     while from.wants_write() {

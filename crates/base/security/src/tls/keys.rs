@@ -18,7 +18,7 @@ use crate::x509::name::Name;
 pub(super) struct Keys(pub(super) Vec<Identity>);
 
 /// Returns why peers will refuse `own` as the certificate of `side`.
-pub(super) fn problem(own: &Certificate, side: Side) -> Option<String> {
+pub(super) fn certificate_problem(own: &Certificate, side: Side) -> Option<String> {
     own.date_problem(UnixTime::now().as_secs() as i64).or(own.usage_problem(side).map(str::to_owned))
 }
 
@@ -33,7 +33,7 @@ impl ResolvesServerCert for Keys {
             let is_for_another_host = hello.server_name().is_some_and(|host| host_name::check(own, host, true).is_err());
             (
                 !can_sign(identity, hello.signature_schemes()),
-                problem(own, Side::Server).is_some(),
+                certificate_problem(own, Side::Server).is_some(),
                 is_for_another_host,
                 own.is_self_issued(),
             )
@@ -52,7 +52,7 @@ impl ResolvesClientCert for Keys {
             |link: &Certificate| authorities.is_empty() || authorities.contains(&link.issuer) || authorities.contains(&link.subject);
         let candidates = self.0.iter().filter(|identity| can_sign(identity, schemes) && identity.chain.iter().any(is_listed));
         candidates
-            .min_by_key(|identity| problem(identity.certificate(), Side::Client).is_some())
+            .min_by_key(|identity| certificate_problem(identity.certificate(), Side::Client).is_some())
             .map(|identity| Arc::clone(&identity.signer))
     }
 

@@ -3,9 +3,9 @@
 //!
 //! Invariant: both directions change together, to files that were read once and checked for both.
 
-use super::client::{ClientTls, checks_name};
+use super::client::{ClientTls, verifies_host_name};
 use super::validation::{self, TlsUsage};
-use super::material::{Material, ReloadResult};
+use super::material::{TlsStores, ReloadResult};
 use super::server::{ServerTls, would_ask_for_certificates};
 use crate::security_protocol::SecurityProtocol;
 use crate::settings::{SettingError, Settings};
@@ -33,12 +33,12 @@ impl Link<'_> {
     /// or settings. `other_voters` is 0 unless this node is a voter.
     pub fn check_start(&self, other_voters: usize) -> Result<Option<String>, SettingError> {
         let Some(own) = self.material().filter(|_| self.is_between_nodes) else { return Ok(None) };
-        let duties = TlsUsage { connects: self.asks_for_certificates(), ..self.duties() };
-        if let Some(doubt) = duties.check_start(&own, other_voters)? {
+        let tls_usage = TlsUsage { connects: self.asks_for_certificates(), ..self.tls_usage() };
+        if let Some(doubt) = tls_usage.check_start(&own, other_voters)? {
             return Ok(Some(doubt));
         }
-        let is_refused = duties.serves && !duties.hosts.iter().any(|host| validation::is_for(&own.keys.content, host));
-        Ok(duties
+        let is_refused = tls_usage.serves && !tls_usage.hosts.iter().any(|host| validation::matches_host(&own.keys.content, host));
+        Ok(tls_usage
             .hosts
             .first()
             .filter(|_| is_refused)
@@ -47,12 +47,12 @@ impl Link<'_> {
 
     /// Checks that [`Link::renew`] would accept all changed files.
     pub fn validate(&self) -> Result<(), SettingError> {
-        self.successor().whole().map(drop)
+        self.reload_stores().whole().map(drop)
     }
 
     /// Reloads the files, and applies the valid changes to new connections.
     pub fn renew(&self) -> Renewal {
-        let ReloadResult { taken, refusal } = self.successor();
+        let ReloadResult { taken, refusal } = self.reload_stores();
         let has_changed = taken.is_some();
         match self.install(taken) {
             Ok(()) => Renewal { has_changed, refusal },
@@ -60,25 +60,25 @@ impl Link<'_> {
         }
     }
 
-    fn install(&self, taken: Option<Material>) -> Result<(), SettingError> {
+    fn install(&self, taken: Option<TlsStores>) -> Result<(), SettingError> {
         if let Some((incoming, new)) = self.incoming.zip(taken.clone()) {
             incoming.install(new, &self.settings)?;
         }
         // At startup the server and client sides read the files separately, so they may differ.
         let Some((outgoing, new)) = self.outgoing.zip(taken.or_else(|| self.material())) else { return Ok(()) };
         let old = outgoing.material();
-        if old.has_keys_of(&new) && old.has_trust_of(&new) { Ok(()) } else { outgoing.install(new) }
+        if old.has_same_keystore(&new) && old.has_same_truststore(&new) { Ok(()) } else { outgoing.install(new) }
     }
 
-    fn successor(&self) -> ReloadResult {
+    fn reload_stores(&self) -> ReloadResult {
         let Some(old) = self.material() else { return ReloadResult::default() };
-        old.successor(&self.settings, |new| {
+        old.reload_stores(&self.settings, |new| {
             self.incoming.map_or(Ok(()), |incoming| incoming.check_change(new, &self.settings))?;
-            self.duties().check_change(&old, new, &self.settings)
+            self.tls_usage().check_change(&old, new, &self.settings)
         })
     }
 
-    fn material(&self) -> Option<Material> {
+    fn material(&self) -> Option<TlsStores> {
         self.incoming.map(ServerTls::material).or_else(|| self.outgoing.map(ClientTls::material))
     }
 
@@ -86,7 +86,7 @@ impl Link<'_> {
         self.incoming.map_or_else(|| would_ask_for_certificates(&self.settings, self.protocol), ServerTls::asks_for_certificates)
     }
 
-    fn duties(&self) -> TlsUsage<'_> {
+    fn tls_usage(&self) -> TlsUsage<'_> {
         // A broker's properties need not say whether the controllers ask for certificates.
         let connects = self.is_between_nodes && self.incoming.is_none_or(ServerTls::asks_for_certificates);
         TlsUsage {
@@ -94,7 +94,7 @@ impl Link<'_> {
             connects,
             is_between_nodes: self.is_between_nodes,
             is_known_by_subject: connects && !self.protocol.uses_sasl(),
-            hosts: if checks_name(&self.settings).unwrap_or(true) { &self.hosts[..] } else { &[] },
+            hosts: if verifies_host_name(&self.settings).unwrap_or(true) { &self.hosts[..] } else { &[] },
         }
     }
 }

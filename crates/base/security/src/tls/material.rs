@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use super::keys::Keys;
-use super::sources::{self, Fingerprint, Sources, system_trust};
+use super::sources::{self, Fingerprint, RawStore, system_trust};
 use crate::settings::{SettingError, Settings};
 use crate::x509::revocation;
 use crate::x509::trust::Trust;
 
 #[derive(Clone, Debug)]
-pub(super) struct Material {
+pub(super) struct TlsStores {
     pub(super) keys: LoadedStore<Arc<Keys>>,
     /// `None` means the system's CA certificates, which are loaded only when needed.
     pub(super) trust: LoadedStore<Option<Arc<Trust>>>,
@@ -23,51 +23,51 @@ pub(super) struct LoadedStore<T> {
     pub(super) content: T,
     pub(super) warning: Option<String>,
     fingerprint: Fingerprint,
-    can_be_read_again: bool,
+    is_reloadable: bool,
 }
 
 /// The result of a reload. The keystore may be accepted and the truststore rejected, or vice versa.
 #[derive(Default)]
 pub(super) struct ReloadResult {
-    pub(super) taken: Option<Material>,
+    pub(super) taken: Option<TlsStores>,
     pub(super) refusal: Option<SettingError>,
 }
 
 /// The properties and functions for loading either the keystore or the truststore.
-struct Reader<T> {
+struct StoreLoader<T> {
     properties: &'static [&'static [&'static str]],
-    read: fn(&Settings) -> Result<Sources<'_>, SettingError>,
-    decode: fn(&Sources<'_>) -> Result<T, SettingError>,
+    read: fn(&Settings) -> Result<RawStore<'_>, SettingError>,
+    decode: fn(&RawStore<'_>) -> Result<T, SettingError>,
 }
 
-const KEYS: Reader<Arc<Keys>> = Reader {
+const KEYSTORE_LOADER: StoreLoader<Arc<Keys>> = StoreLoader {
     properties: &sources::KEY_PROPERTIES,
-    read: |settings| Sources::of_keys(settings),
+    read: |settings| RawStore::read_keystore(settings),
     decode: |sources| Ok(Arc::new(Keys(sources.identities()?))),
 };
-const TRUST: Reader<Option<Arc<Trust>>> = Reader {
+const TRUSTSTORE_LOADER: StoreLoader<Option<Arc<Trust>>> = StoreLoader {
     properties: &sources::TRUST_PROPERTIES,
-    read: |settings| Sources::of_trust(settings),
+    read: |settings| RawStore::read_truststore(settings),
     decode: |sources| Ok(sources.truststore()?.map(Arc::new)),
 };
 
-impl<T> Reader<T> {
-    fn half(&self, sources: &Sources<'_>) -> Result<LoadedStore<T>, SettingError> {
-        let (fingerprint, can_be_read_again) = (sources.fingerprint(), sources.can_be_read_again());
-        Ok(LoadedStore { content: (self.decode)(sources)?, warning: sources.warning(), fingerprint, can_be_read_again })
+impl<T> StoreLoader<T> {
+    fn load_store(&self, sources: &RawStore<'_>) -> Result<LoadedStore<T>, SettingError> {
+        let (fingerprint, is_reloadable) = (sources.fingerprint(), sources.is_reloadable());
+        Ok(LoadedStore { content: (self.decode)(sources)?, warning: sources.warning(), fingerprint, is_reloadable })
     }
 
     fn changed(&self, old: &LoadedStore<T>, settings: &Settings) -> Result<Option<LoadedStore<T>>, SettingError> {
-        let settings = settings.resolved_again(&self.properties.concat())?;
+        let settings = settings.reload_provider_values(&self.properties.concat())?;
         let sources = (self.read)(&settings)?;
-        (sources.fingerprint() != old.fingerprint).then(|| self.half(&sources)).transpose()
+        (sources.fingerprint() != old.fingerprint).then(|| self.load_store(&sources)).transpose()
     }
 }
 
-impl Material {
-    pub(super) fn read(settings: &Settings) -> Result<Material, SettingError> {
-        let (keys, trust) = (Sources::of_keys(settings)?, Sources::of_trust(settings)?);
-        Ok(Material { keys: KEYS.half(&keys)?, trust: TRUST.half(&trust)? })
+impl TlsStores {
+    pub(super) fn read(settings: &Settings) -> Result<TlsStores, SettingError> {
+        let (keys, trust) = (RawStore::read_keystore(settings)?, RawStore::read_truststore(settings)?);
+        Ok(TlsStores { keys: KEYSTORE_LOADER.load_store(&keys)?, trust: TRUSTSTORE_LOADER.load_store(&trust)? })
     }
 
     /// Returns the trust anchors for verifying peers.
@@ -86,27 +86,27 @@ impl Material {
         self.trust.content.as_ref().is_some_and(|trust| trust.property.is_some())
     }
 
-    pub(super) fn can_be_read_again(&self) -> bool {
-        self.keys.can_be_read_again && self.trust.can_be_read_again
+    pub(super) fn is_reloadable(&self) -> bool {
+        self.keys.is_reloadable && self.trust.is_reloadable
     }
 
-    pub(super) fn has_keys_of(&self, other: &Material) -> bool {
+    pub(super) fn has_same_keystore(&self, other: &TlsStores) -> bool {
         self.keys.fingerprint == other.keys.fingerprint
     }
 
-    pub(super) fn has_trust_of(&self, other: &Material) -> bool {
+    pub(super) fn has_same_truststore(&self, other: &TlsStores) -> bool {
         self.trust.fingerprint == other.trust.fingerprint
     }
 
     /// Reads the files again, and returns as much of their change as `check` accepts.
-    pub(super) fn successor(&self, settings: &Settings, check: impl Fn(&Material) -> Result<(), SettingError>) -> ReloadResult {
-        let (keys, trust) = (KEYS.changed(&self.keys, settings), TRUST.changed(&self.trust, settings));
+    pub(super) fn reload_stores(&self, settings: &Settings, check: impl Fn(&TlsStores) -> Result<(), SettingError>) -> ReloadResult {
+        let (keys, trust) = (KEYSTORE_LOADER.changed(&self.keys, settings), TRUSTSTORE_LOADER.changed(&self.trust, settings));
         let mut refusal = keys.as_ref().err().or(trust.as_ref().err()).cloned();
         let (keys, trust) = (keys.ok().flatten(), trust.ok().flatten());
         let candidates = [
-            keys.clone().zip(trust.clone()).map(|(keys, trust)| Material { keys, trust }),
-            trust.map(|trust| Material { trust, ..self.clone() }),
-            keys.map(|keys| Material { keys, ..self.clone() }),
+            keys.clone().zip(trust.clone()).map(|(keys, trust)| TlsStores { keys, trust }),
+            trust.map(|trust| TlsStores { trust, ..self.clone() }),
+            keys.map(|keys| TlsStores { keys, ..self.clone() }),
         ];
         for candidate in candidates.into_iter().flatten() {
             match check(&candidate) {
@@ -120,7 +120,7 @@ impl Material {
 
 impl ReloadResult {
     /// Returns the change only if nothing of it is refused.
-    pub(super) fn whole(self) -> Result<Option<Material>, SettingError> {
+    pub(super) fn whole(self) -> Result<Option<TlsStores>, SettingError> {
         self.refusal.map_or(Ok(self.taken), Err)
     }
 }

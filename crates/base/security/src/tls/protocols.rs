@@ -19,13 +19,13 @@ const ENABLED_PROTOCOLS: &str = "ssl.enabled.protocols";
 const CIPHER_SUITES: &str = "ssl.cipher.suites";
 
 /// Properties that select JVM components, with the values that match ottla's behavior.
-const ONLY_FOR_JAVA: [(&str, &[&str]); 3] = [
+const JVM_ONLY_PROPERTIES: [(&str, &[&str]); 3] = [
     ("ssl.provider", &["SunJSSE"]),
     ("ssl.secure.random.implementation", &[]),
     ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"]),
 ];
 
-/// Like `ONLY_FOR_JAVA`, but other values could restrict peers, so they must not be ignored.
+/// Like `JVM_ONLY_PROPERTIES`, but other values could restrict peers, so they must not be ignored.
 const JAVA_PLUGINS: [(&str, &[&str]); 2] = [
     ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),
     ("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"]),
@@ -42,16 +42,16 @@ impl Protocols {
         check_java_settings(settings, warnings)?;
         java_properties::check_for_tls()?;
         let of_side = |[of_client, of_server]: [&'static str; 2]| if side == Side::Client { of_client } else { of_server };
-        let wanted = ConfiguredNames::of(settings, ENABLED_PROTOCOLS, of_side(java_properties::PROTOCOLS))?;
+        let wanted = ConfiguredNames::from_settings(settings, ENABLED_PROTOCOLS, of_side(java_properties::PROTOCOLS))?;
         let mut versions = select(wanted, &[&TLS12, &TLS13], version_name, warnings)?;
         // In Java, `ssl.protocol` only chooses a client's default suites.
-        if stops_at_tls12(settings)? && side == Side::Client && settings.list(CIPHER_SUITES).is_empty() {
+        if is_limited_to_tls12(settings)? && side == Side::Client && settings.list(CIPHER_SUITES).is_empty() {
             versions.retain(|version| **version == TLS12);
             if versions.is_empty() {
                 return Err(settings.error("ssl.protocol", format!("excludes TLSv1.3, the only version in {ENABLED_PROTOCOLS}")));
             }
         }
-        let wanted = ConfiguredNames::of(settings, CIPHER_SUITES, of_side(java_properties::CIPHER_SUITES))?;
+        let wanted = ConfiguredNames::from_settings(settings, CIPHER_SUITES, of_side(java_properties::CIPHER_SUITES))?;
         let mut cipher_suites = select(wanted, &PROVIDER.cipher_suites, suite_name, warnings)?;
         cipher_suites.retain(|suite| versions.contains(&suite.version()));
         versions.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));
@@ -59,13 +59,13 @@ impl Protocols {
             return Err(settings.error(CIPHER_SUITES, format!("has no suite for the versions in {}", settings.name(ENABLED_PROTOCOLS))));
         }
         let groups = [X25519, SECP256R1, SECP384R1];
-        let kx_groups = select(ConfiguredNames::of_java(java_properties::NAMED_GROUPS)?, &groups, group_name, warnings)?;
+        let kx_groups = select(ConfiguredNames::from_system_property(java_properties::NAMED_GROUPS)?, &groups, group_name, warnings)?;
         Ok(Protocols { provider: Arc::new(CryptoProvider { cipher_suites, kx_groups, ..PROVIDER.clone() }), versions })
     }
 
     /// Leaves out P-384 unless it is the only key exchange. A rustls server chooses it whenever
     /// both sides have it, which makes a handshake nine times as expensive.
-    pub(super) fn with_cheap_groups(&self) -> Protocols {
+    pub(super) fn with_fast_key_exchanges(&self) -> Protocols {
         let mut provider = CryptoProvider::clone(&self.provider);
         if provider.kx_groups.iter().any(|group| group.name() != SECP384R1.name()) {
             provider.kx_groups.retain(|group| group.name() != SECP384R1.name());
@@ -102,7 +102,7 @@ fn suite_name(suite: SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
-fn stops_at_tls12(settings: &Settings) -> Result<bool, SettingError> {
+fn is_limited_to_tls12(settings: &Settings) -> Result<bool, SettingError> {
     let protocol = settings.text("ssl.protocol").unwrap_or("TLS");
     match protocol.to_uppercase().as_str() {
         "TLS" | "SSL" | "TLSV1.3" => Ok(false),
@@ -120,12 +120,12 @@ struct ConfiguredNames<'a> {
 
 impl<'a> ConfiguredNames<'a> {
     /// Reads Kafka's property, falling back to Java's system property.
-    fn of(settings: &'a Settings, key: &str, of_java: &str) -> Result<ConfiguredNames<'a>, SettingError> {
+    fn from_settings(settings: &'a Settings, key: &str, of_java: &str) -> Result<ConfiguredNames<'a>, SettingError> {
         let names = settings.list(key);
-        if names.is_empty() { ConfiguredNames::of_java(of_java) } else { Ok(ConfiguredNames { property: settings.name(key), names }) }
+        if names.is_empty() { ConfiguredNames::from_system_property(of_java) } else { Ok(ConfiguredNames { property: settings.name(key), names }) }
     }
 
-    fn of_java(name: &str) -> Result<ConfiguredNames<'a>, SettingError> {
+    fn from_system_property(name: &str) -> Result<ConfiguredNames<'a>, SettingError> {
         Ok(java_properties::get(name)?.map(|option| ConfiguredNames { property: option.to_string(), names: option.list() }).unwrap_or_default())
     }
 }
@@ -155,7 +155,7 @@ fn check_java_settings(settings: &Settings, warnings: &mut Vec<String>) -> Resul
     if let Some((key, value)) = JAVA_PLUGINS.into_iter().find_map(unusual) {
         return Err(settings.error(key, format!("ottla cannot run {value}, which is Java code: remove the property")));
     }
-    let without_effect = ONLY_FOR_JAVA.into_iter().filter_map(unusual);
+    let without_effect = JVM_ONLY_PROPERTIES.into_iter().filter_map(unusual);
     warnings.extend(without_effect.map(|(key, _)| format!("{} has no effect, because it selects a JVM component", settings.name(key))));
     Ok(())
 }

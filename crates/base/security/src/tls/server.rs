@@ -17,10 +17,10 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::{NamedGroup, ServerConfig};
 
-use super::explain::explain;
+use super::explain::describe_tls_error;
 use super::validation::{TlsUsage, MAPPING_RULES};
 use super::keys::{self, Keys};
-use super::material::Material;
+use super::material::TlsStores;
 use super::protocols::Protocols;
 use super::verifier::ClientVerifier;
 use crate::principal::Principal;
@@ -47,7 +47,7 @@ pub struct ServerTls {
     client_auth: ClientAuth,
     rules: MappingRules,
     warnings: Vec<String>,
-    loaded: RwLock<Arc<Loaded>>,
+    loaded: RwLock<Arc<LoadedConfigs>>,
     /// Keeps a slow reload from overwriting a later one, without making handshakes wait.
     reloading: Mutex<()>,
 }
@@ -61,13 +61,13 @@ enum ClientAuth {
 
 /// The TLS configs built from the current keystore and truststore.
 #[derive(Debug)]
-struct Loaded {
+struct LoadedConfigs {
     config: Arc<ServerConfig>,
     /// For clients that offer none of the usual key exchanges.
     with_all_groups: Arc<ServerConfig>,
     /// The keys that an enabled cipher suite can use.
     keys: Arc<Keys>,
-    material: Material,
+    material: TlsStores,
     warnings: Vec<String>,
 }
 
@@ -79,7 +79,7 @@ impl ServerTls {
         let client_auth = ClientAuth::new(settings, protocol, &mut warnings)?;
         let rules = MappingRules::parse(settings.raw(MAPPING_RULES).unwrap_or("DEFAULT"));
         let rules = rules.map_err(|problem| settings.error(MAPPING_RULES, problem))?;
-        let loaded = RwLock::new(Arc::new(Loaded::new(settings, Material::read(settings)?, &protocols, client_auth)?));
+        let loaded = RwLock::new(Arc::new(LoadedConfigs::new(settings, TlsStores::read(settings)?, &protocols, client_auth)?));
         Ok(ServerTls { protocols, client_auth, rules, warnings, loaded, reloading: Mutex::new(()) })
     }
 
@@ -139,24 +139,24 @@ impl ServerTls {
 
     /// Returns the cause of an error, as a clause for the log.
     pub fn explain(&self, error: &rustls::Error) -> String {
-        explain(error, Side::Server, &self.loaded().keys, &self.protocols)
+        describe_tls_error(error, Side::Server, &self.loaded().keys, &self.protocols)
     }
 
-    fn loaded(&self) -> Arc<Loaded> {
+    fn loaded(&self) -> Arc<LoadedConfigs> {
         Arc::clone(&self.loaded.read())
     }
 
-    fn load_changes(&self, settings: &Settings) -> Result<Option<Material>, SettingError> {
+    fn load_changes(&self, settings: &Settings) -> Result<Option<TlsStores>, SettingError> {
         let (old, duties) = (self.material(), TlsUsage { serves: true, ..TlsUsage::default() });
-        old.successor(settings, |new| self.check_change(new, settings).and_then(|()| duties.check_change(&old, new, settings))).whole()
+        old.reload_stores(settings, |new| self.check_change(new, settings).and_then(|()| duties.check_change(&old, new, settings))).whole()
     }
 
-    pub(super) fn material(&self) -> Material {
+    pub(super) fn material(&self) -> TlsStores {
         self.loaded().material.clone()
     }
 
     /// Returns the truststore if clients are verified and a CA is allowed to have no CRL.
-    pub(crate) fn trust_with_partial_lists(&self) -> Option<Arc<Trust>> {
+    pub(crate) fn trust_with_partial_crls(&self) -> Option<Arc<Trust>> {
         self.loaded().material.trust.content.clone().filter(|trust| trust.revocations.are_partial && self.asks_for_certificates())
     }
 
@@ -165,17 +165,17 @@ impl ServerTls {
     }
 
     /// Checks that this listener can change to `new` while it runs.
-    pub(super) fn check_change(&self, new: &Material, settings: &Settings) -> Result<(), SettingError> {
+    pub(super) fn check_change(&self, new: &TlsStores, settings: &Settings) -> Result<(), SettingError> {
         let needs_restart = |change: &str| Err(SettingError(format!("cannot {change} a running listener: restart the node")));
         match (self.loaded().material.has_truststore(), new.has_truststore()) {
             (false, true) => needs_restart("add a truststore to"),
             (true, false) if self.asks_for_certificates() => needs_restart("remove the truststore of"),
-            _ => Loaded::new(settings, new.clone(), &self.protocols, self.client_auth).map(drop),
+            _ => LoadedConfigs::new(settings, new.clone(), &self.protocols, self.client_auth).map(drop),
         }
     }
 
-    pub(super) fn install(&self, new: Material, settings: &Settings) -> Result<(), SettingError> {
-        let loaded = Arc::new(Loaded::new(settings, new, &self.protocols, self.client_auth)?);
+    pub(super) fn install(&self, new: TlsStores, settings: &Settings) -> Result<(), SettingError> {
+        let loaded = Arc::new(LoadedConfigs::new(settings, new, &self.protocols, self.client_auth)?);
         *self.loaded.write() = loaded;
         Ok(())
     }
@@ -203,11 +203,11 @@ impl ClientAuth {
     }
 }
 
-impl Loaded {
-    fn new(settings: &Settings, material: Material, protocols: &Protocols, client_auth: ClientAuth) -> Result<Loaded, SettingError> {
+impl LoadedConfigs {
+    fn new(settings: &Settings, material: TlsStores, protocols: &Protocols, client_auth: ClientAuth) -> Result<LoadedConfigs, SettingError> {
         let keys = Arc::new(usable_keys(settings, material.keys.content.0.clone(), protocols)?);
         let refusal = |own: &Certificate| {
-            Some(format!("clients will refuse the certificate {}, which {}", own.subject, keys::problem(own, Side::Server)?))
+            Some(format!("clients will refuse the certificate {}, which {}", own.subject, keys::certificate_problem(own, Side::Server)?))
         };
         let refusals: Option<Vec<String>> = keys.0.iter().map(Identity::certificate).map(refusal).collect();
         let mut warnings: Vec<String> = refusals.into_iter().flatten().chain(material.keys.warning.clone()).collect();
@@ -236,8 +236,8 @@ impl Loaded {
             }
             Arc::new(config)
         };
-        let (config, with_all_groups) = (build(&protocols.with_cheap_groups()), build(protocols));
-        Ok(Loaded { config, with_all_groups, keys, material, warnings })
+        let (config, with_all_groups) = (build(&protocols.with_fast_key_exchanges()), build(protocols));
+        Ok(LoadedConfigs { config, with_all_groups, keys, material, warnings })
     }
 }
 

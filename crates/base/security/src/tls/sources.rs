@@ -30,7 +30,7 @@ const KEYSTORE_PASSWORD: &str = "ssl.keystore.password";
 const KEY_PASSWORD: &str = "ssl.key.password";
 const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
 
-/// The properties that [`Sources::of_keys`] and [`Sources::of_trust`] read.
+/// The properties that [`RawStore::read_keystore`] and [`RawStore::read_truststore`] read.
 pub(super) const KEY_PROPERTIES: [&[&str]; 3] = [KEY, CHAIN, &[KEYSTORE_PASSWORD, KEY_PASSWORD]];
 pub(super) const TRUST_PROPERTIES: [&[&str]; 2] = [TRUST, &[TRUSTSTORE_PASSWORD, revocation::PROPERTY]];
 
@@ -47,48 +47,48 @@ impl std::fmt::Debug for Fingerprint {
 }
 
 /// The undecoded contents of a keystore or a truststore.
-pub(super) struct Sources<'a> {
+pub(super) struct RawStore<'a> {
     settings: &'a Settings,
-    key: Option<Source<'a>>,
-    chain: Option<Source<'a>>,
-    trust: Option<Source<'a>>,
-    lists: Option<Source<'a>>,
+    key: Option<StoreSource<'a>>,
+    chain: Option<StoreSource<'a>>,
+    trust: Option<StoreSource<'a>>,
+    lists: Option<StoreSource<'a>>,
     passwords: Vec<Option<&'a str>>,
 }
 
 /// A file, or the value of a property.
-struct Source<'a> {
+struct StoreSource<'a> {
     property: &'static str,
     path: Option<&'a str>,
     bytes: Vec<u8>,
 }
 
-impl<'a> Sources<'a> {
-    pub(super) fn of_keys(settings: &'a Settings) -> Result<Sources<'a>, SettingError> {
-        let (key, chain) = (Source::read(settings, KEY)?, Source::read(settings, CHAIN)?);
+impl<'a> RawStore<'a> {
+    pub(super) fn read_keystore(settings: &'a Settings) -> Result<RawStore<'a>, SettingError> {
+        let (key, chain) = (StoreSource::read(settings, KEY)?, StoreSource::read(settings, CHAIN)?);
         check_type_and_password(settings, "keystore", key.is_some())?;
         let passwords = vec![settings.text(KEYSTORE_PASSWORD), settings.text(KEY_PASSWORD)];
         match (&key, &chain) {
             (None, Some(chain)) => Err(settings.error(chain.property, "the certificate needs its private key: set ssl.keystore.key")),
-            (Some(key), Some(chain)) if key.property == KEY[0] => Err(both_are_set(settings, key.property, chain.property)),
-            _ => Ok(Sources { settings, key, chain, trust: None, lists: None, passwords }),
+            (Some(key), Some(chain)) if key.property == KEY[0] => Err(conflict_error(settings, key.property, chain.property)),
+            _ => Ok(RawStore { settings, key, chain, trust: None, lists: None, passwords }),
         }
     }
 
     /// Reads the truststore. As in Kafka, falls back to the one in Java's system properties.
-    pub(super) fn of_trust(settings: &'a Settings) -> Result<Sources<'a>, SettingError> {
-        let mut trust = Source::read(settings, TRUST)?;
+    pub(super) fn read_truststore(settings: &'a Settings) -> Result<RawStore<'a>, SettingError> {
+        let mut trust = StoreSource::read(settings, TRUST)?;
         check_type_and_password(settings, "truststore", trust.is_some())?;
         if let Some(option) = java_properties::get(java_properties::TRUSTSTORE)?.filter(|_| trust.is_none()) {
             let path = option.value.as_str();
             let bytes = read_file(Path::new(path)).map_err(|error| SettingError(format!("{option}: cannot read {path}: {error}")))?;
-            trust = Some(Source { property: java_properties::TRUSTSTORE, path: Some(path), bytes });
+            trust = Some(StoreSource { property: java_properties::TRUSTSTORE, path: Some(path), bytes });
         }
-        let lists = Source::read(settings, &[revocation::PROPERTY])?;
-        Ok(Sources { settings, key: None, chain: None, trust, lists, passwords: vec![settings.text(TRUSTSTORE_PASSWORD)] })
+        let lists = StoreSource::read(settings, &[revocation::PROPERTY])?;
+        Ok(RawStore { settings, key: None, chain: None, trust, lists, passwords: vec![settings.text(TRUSTSTORE_PASSWORD)] })
     }
 
-    fn all(&self) -> [&Option<Source<'a>>; 4] {
+    fn all(&self) -> [&Option<StoreSource<'a>>; 4] {
         [&self.key, &self.chain, &self.trust, &self.lists]
     }
 
@@ -96,7 +96,7 @@ impl<'a> Sources<'a> {
         let stores = self.all().map(|source| source.as_ref().map(|source| &source.bytes[..]));
         let passwords = self.passwords.iter().map(|password| password.map(str::as_bytes));
         let mut hash = Context::new(&SHA256);
-        let partial = self.lists.as_ref().and(self.settings.text(revocation::PARTIAL)).map(str::as_bytes);
+        let partial = self.lists.as_ref().and(self.settings.text(revocation::PARTIAL_PROPERTY)).map(str::as_bytes);
         for part in stores.into_iter().chain(passwords).chain([partial]) {
             hash.update(&part.map_or(usize::MAX, <[u8]>::len).to_be_bytes());
             hash.update(part.unwrap_or_default());
@@ -105,7 +105,7 @@ impl<'a> Sources<'a> {
     }
 
     /// Returns whether all files can be read again, which a pipe cannot.
-    pub(super) fn can_be_read_again(&self) -> bool {
+    pub(super) fn is_reloadable(&self) -> bool {
         self.all().into_iter().flatten().filter_map(|source| source.path).map(Path::new).all(|path| path.is_file() || path.is_dir())
     }
 
@@ -135,7 +135,7 @@ impl<'a> Sources<'a> {
             (None, _) if self.lists.is_some() => (system_trust().certificates, None),
             (None, _) => return Ok(None),
         };
-        let are_partial = self.settings.boolean(revocation::PARTIAL, false)?;
+        let are_partial = self.settings.boolean(revocation::PARTIAL_PROPERTY, false)?;
         let revocations = Revocations { lists: self.revocation_lists()?, cover_authorities: revocation_property()?.is_some(), are_partial };
         Ok(Some(Trust { certificates, property, revocations }))
     }
@@ -157,7 +157,7 @@ impl<'a> Sources<'a> {
         Some(self.settings.error(key.property, format!("{path} has a private key, and other users can read it: run chmod o-r on it")).0)
     }
 
-    fn decode<T>(&self, source: &Source<'_>, password: &str, take: impl FnOnce(Store) -> Result<T, StoreError>) -> Result<T, SettingError> {
+    fn decode<T>(&self, source: &StoreSource<'_>, password: &str, take: impl FnOnce(Store) -> Result<T, StoreError>) -> Result<T, SettingError> {
         let settings = self.settings;
         Store::read(&source.bytes, settings.text(password)).and_then(take).map_err(|error| {
             let problem = match error {
@@ -178,14 +178,14 @@ impl<'a> Sources<'a> {
     }
 }
 
-impl<'a> Source<'a> {
-    fn read(settings: &'a Settings, properties: &[&'static str]) -> Result<Option<Source<'a>>, SettingError> {
+impl<'a> StoreSource<'a> {
+    fn read(settings: &'a Settings, properties: &[&'static str]) -> Result<Option<StoreSource<'a>>, SettingError> {
         let set: Vec<_> = properties.iter().filter_map(|property| Some((*property, settings.text(property)?))).collect();
         match set[..] {
             // With `probe`, librdkafka looks for the system's authorities.
             [] | [("ssl.ca.location", "probe")] => Ok(None),
-            [(one, _), (other, _), ..] => Err(both_are_set(settings, one, other)),
-            [(property, value)] if !property.ends_with(".location") => Ok(Some(Source { property, path: None, bytes: value.into() })),
+            [(one, _), (other, _), ..] => Err(conflict_error(settings, one, other)),
+            [(property, value)] if !property.ends_with(".location") => Ok(Some(StoreSource { property, path: None, bytes: value.into() })),
             // The value may be a key, so the message must not repeat it.
             [(property, value)] if value.contains("--BEGIN") => {
                 Err(settings.error(property, "must be the path of a file, not its content"))
@@ -193,7 +193,7 @@ impl<'a> Source<'a> {
             [(property, path)] => {
                 let read = if property == "ssl.ca.location" && Path::new(path).is_dir() { read_directory } else { read_file };
                 let bytes = read(Path::new(path)).map_err(|error| settings.error(property, format!("cannot read {path}: {error}")))?;
-                Ok(Some(Source { property, path: Some(path), bytes }))
+                Ok(Some(StoreSource { property, path: Some(path), bytes }))
             }
         }
     }
@@ -225,7 +225,7 @@ fn check_type_and_password(settings: &Settings, store: &str, is_set: bool) -> Re
     Ok(())
 }
 
-fn both_are_set(settings: &Settings, one: &str, other: &str) -> SettingError {
+fn conflict_error(settings: &Settings, one: &str, other: &str) -> SettingError {
     SettingError(format!("both {} and {} are set: remove one", settings.name(one), settings.name(other)))
 }
 

@@ -9,7 +9,7 @@
 use rustls::pki_types::UnixTime;
 
 use super::keys::{self, Keys};
-use super::material::Material;
+use super::material::TlsStores;
 use crate::principal::Principal;
 use crate::settings::{SettingError, Settings};
 use crate::stores::Identity;
@@ -38,7 +38,7 @@ pub(super) struct TlsUsage<'a> {
 impl TlsUsage<'_> {
     /// Fails if other nodes will certainly reject this node's certificate. Returns a warning if
     /// that depends on their files or settings.
-    pub(super) fn check_start(&self, own: &Material, other_voters: usize) -> Result<Option<String>, SettingError> {
+    pub(super) fn check_start(&self, own: &TlsStores, other_voters: usize) -> Result<Option<String>, SettingError> {
         let (keys, trust) = (&own.keys.content, own.trust_for_peers()?);
         // Nodes with self-signed certificates need only those of the others in their truststores.
         let is_pinned = keys.0.iter().all(|identity| identity.certificate().is_self_issued());
@@ -47,39 +47,39 @@ impl TlsUsage<'_> {
         let mut doubt = None;
         for side in self.sides() {
             if !self.serves {
-                let problem = check_own(keys, side).err();
+                let problem = check_own_certificate(keys, side).err();
                 return Ok(problem.map(|problem| format!("controllers that ask for a certificate will refuse this node: {problem}")));
             }
-            check_own(keys, side).map_err(SettingError)?;
-            match accepts(&trust, keys, side, CrlCheck::Nothing) {
+            check_own_certificate(keys, side).map_err(SettingError)?;
+            match verify_against_truststore(&trust, keys, side, CrlCheck::Nothing) {
                 _ if is_pinned => {}
                 Err(problem) if !needs_own_authority => {
                     doubt = Some(format!("nodes with this truststore will refuse this node: {problem}"))
                 }
-                _ => accepts(&trust, keys, side, CrlCheck::NotRevoked).map_err(SettingError)?,
+                _ => verify_against_truststore(&trust, keys, side, CrlCheck::NotRevoked).map_err(SettingError)?,
             }
         }
         Ok(doubt)
     }
 
-    pub(super) fn check_change(&self, old: &Material, new: &Material, settings: &Settings) -> Result<(), SettingError> {
-        if !new.has_trust_of(old) {
+    pub(super) fn check_change(&self, old: &TlsStores, new: &TlsStores, settings: &Settings) -> Result<(), SettingError> {
+        if !new.has_same_truststore(old) {
             check_crls(new)?;
             check_no_crl_is_lost(old, new)?;
         }
-        if !new.has_keys_of(old) {
+        if !new.has_same_keystore(old) {
             self.check_new_keys(old, new, settings)?;
         }
         if self.is_between_nodes {
             let (old_trust, new_trust) = (old.trust_for_peers()?, new.trust_for_peers()?);
             // Without `serves`, the node's own certificate stands in for that of the controllers.
             let sides = [Side::Server].into_iter().chain(self.connects.then_some(Side::Client));
-            for side in sides.filter(|side| accepts(&old_trust, &old.keys.content, *side, CrlCheck::Nothing).is_ok()) {
+            for side in sides.filter(|side| verify_against_truststore(&old_trust, &old.keys.content, *side, CrlCheck::Nothing).is_ok()) {
                 let mut pairs = vec![(&new_trust, old, CrlCheck::Coverage)];
-                if !new.has_keys_of(old) && self.sides().contains(&side) {
+                if !new.has_same_keystore(old) && self.sides().contains(&side) {
                     pairs.extend([(&new_trust, new, CrlCheck::NotRevoked), (&old_trust, new, CrlCheck::Nothing)]);
                 }
-                let all = pairs.into_iter().try_for_each(|(trust, holder, demand)| accepts(trust, &holder.keys.content, side, demand));
+                let all = pairs.into_iter().try_for_each(|(trust, holder, demand)| verify_against_truststore(trust, &holder.keys.content, side, demand));
                 all.map_err(|problem| SettingError(format!("other brokers could no longer connect: {problem}")))?;
             }
         }
@@ -90,7 +90,7 @@ impl TlsUsage<'_> {
         self.serves.then_some(Side::Server).into_iter().chain(self.connects.then_some(Side::Client)).collect()
     }
 
-    fn check_new_keys(&self, old: &Material, new: &Material, settings: &Settings) -> Result<(), SettingError> {
+    fn check_new_keys(&self, old: &TlsStores, new: &TlsStores, settings: &Settings) -> Result<(), SettingError> {
         let (old_keys, new_keys) = (&*old.keys.content, &*new.keys.content);
         let refuse = |problem: String| SettingError(format!("the new keystore would not work: {problem}"));
         if self.serves || self.is_known_by_subject {
@@ -102,9 +102,9 @@ impl TlsUsage<'_> {
         // Use as a client certificate is checked with the truststore, if it worked before.
         let side = if self.serves { Side::Server } else { Side::Client };
         if self.serves || old_keys.0.iter().any(|old| old.certificate().usage_problem(side).is_none()) {
-            check_own(new_keys, side).map_err(refuse)?;
+            check_own_certificate(new_keys, side).map_err(refuse)?;
         }
-        if let Some(host) = self.hosts.iter().find(|host| is_for(old_keys, host) && !is_for(new_keys, host)) {
+        if let Some(host) = self.hosts.iter().find(|host| matches_host(old_keys, host) && !matches_host(new_keys, host)) {
             return Err(refuse(format!("the certificate is not for the advertised host {host}")));
         }
         for (before, after) in old_keys.0.iter().flat_map(|before| new_keys.0.iter().map(move |after| (before, after))) {
@@ -117,16 +117,16 @@ impl TlsUsage<'_> {
         // Client truststores are unknown, but a certificate from the same CA must still verify.
         let has_old_issuer = |new: &Identity| old_keys.0.iter().any(|old| old.certificate().issuer == new.certificate().issuer);
         match &new.trust.content {
-            Some(trust) if new_keys.0.iter().all(has_old_issuer) && accepts(trust, old_keys, side, CrlCheck::Coverage).is_ok() => {
+            Some(trust) if new_keys.0.iter().all(has_old_issuer) && verify_against_truststore(trust, old_keys, side, CrlCheck::Coverage).is_ok() => {
                 let is_pinned = new_keys.0.iter().all(|identity| identity.certificate().is_self_issued());
-                if is_pinned { Ok(()) } else { accepts(trust, new_keys, side, CrlCheck::NotRevoked).map_err(refuse) }
+                if is_pinned { Ok(()) } else { verify_against_truststore(trust, new_keys, side, CrlCheck::NotRevoked).map_err(refuse) }
             }
             _ => Ok(()),
         }
     }
 }
 
-pub(super) fn is_for(keys: &Keys, host: &str) -> bool {
+pub(super) fn matches_host(keys: &Keys, host: &str) -> bool {
     keys.0.iter().any(|identity| host_name::check(identity.certificate(), host, true).is_ok())
 }
 
@@ -135,15 +135,15 @@ fn now() -> i64 {
 }
 
 /// Succeeds if one of the keys passes `check`. Without keys there is nothing to refuse.
-fn any_key(keys: &Keys, check: impl Fn(&Identity) -> Result<(), String>) -> Result<(), String> {
+fn check_any_key(keys: &Keys, check: impl Fn(&Identity) -> Result<(), String>) -> Result<(), String> {
     keys.0.iter().map(check).min_by_key(Result::is_err).unwrap_or(Ok(()))
 }
 
 /// Runs the certificate checks that do not depend on the peer's truststore.
-fn check_own(keys: &Keys, side: Side) -> Result<(), String> {
-    any_key(keys, |identity| {
+fn check_own_certificate(keys: &Keys, side: Side) -> Result<(), String> {
+    check_any_key(keys, |identity| {
         let own = identity.certificate();
-        if let Some(problem) = keys::problem(own, side) {
+        if let Some(problem) = keys::certificate_problem(own, side) {
             return Err(format!("the certificate {} {problem}", own.subject));
         }
         // Certificates higher in the chain may be old cross-signatures that peers do not need.
@@ -154,19 +154,19 @@ fn check_own(keys: &Keys, side: Side) -> Result<(), String> {
 }
 
 /// Verifies the chain against `trust`. An expired certificate is checked as of its last valid day.
-fn accepts(trust: &Trust, keys: &Keys, side: Side, demand: CrlCheck) -> Result<(), String> {
-    any_key(keys, |identity| {
+fn verify_against_truststore(trust: &Trust, keys: &Keys, side: Side, demand: CrlCheck) -> Result<(), String> {
+    check_any_key(keys, |identity| {
         let own = identity.certificate();
         trust.find_path(own, &identity.chain[1..], side, now().min(own.not_after), demand).map(drop)
     })
 }
 
 /// Rejects CRLs that would make all certificates of a CA fail verification.
-fn check_crls(new: &Material) -> Result<(), SettingError> {
+fn check_crls(new: &TlsStores) -> Result<(), SettingError> {
     let Some(trust) = &new.trust.content else { return Ok(()) };
     let lists = &trust.revocations.lists;
     let refuse = |problem: String| Err(SettingError(format!("{}: {problem}", revocation::PROPERTY)));
-    if let Some(ends) = lists.iter().map(|list| list.end_before(now())).collect::<Option<Vec<_>>>()
+    if let Some(ends) = lists.iter().map(|list| list.expiry_before(now())).collect::<Option<Vec<_>>>()
         && let Some(end) = ends.into_iter().max()
     {
         return refuse(format!("the list {}", expired_on(end)));
@@ -181,9 +181,9 @@ fn check_crls(new: &Material) -> Result<(), SettingError> {
     Ok(())
 }
 
-fn check_no_crl_is_lost(old: &Material, new: &Material) -> Result<(), SettingError> {
+fn check_no_crl_is_lost(old: &TlsStores, new: &TlsStores) -> Result<(), SettingError> {
     let (Some(before), Some(after)) = (&old.trust.content, &new.trust.content) else { return Ok(()) };
-    match after.lost_list(&before.listed_authorities()) {
+    match after.find_missing_crl(&before.issuers_with_crl()) {
         Some(name) => Err(SettingError(format!("{}: the revocation list of {name} is missing", revocation::PROPERTY))),
         None => Ok(()),
     }
@@ -198,7 +198,7 @@ fn check_principal(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), Se
     if before.is_empty() {
         return Ok(());
     }
-    let keeps_rights = any_key(new, |identity| match principal(identity)? {
+    let keeps_rights = check_any_key(new, |identity| match principal(identity)? {
         after if before.iter().any(is_super_user) && !is_super_user(&after) => Err(format!("super.users does not have {after:?}")),
         _ => Ok(()),
     });

@@ -109,7 +109,7 @@ impl Certificate {
             public_key: PublicKey { der: key.raw.to_vec(), bits: key.subject_public_key.data.to_vec(), algorithm },
             extensions,
             serial: parsed.serial.to_bytes_be(),
-            signature: Signature::of(der, &parsed.signature_value.data)?,
+            signature: Signature::from_der(der, &parsed.signature_value.data)?,
         })
     }
 
@@ -119,7 +119,7 @@ impl Certificate {
 
     /// Verifies the signature with `issuer`'s key. Returns `None` for an unsupported algorithm.
     pub(crate) fn is_signed_by(&self, issuer: &Certificate) -> Option<bool> {
-        self.signature.is_by(&issuer.public_key)
+        self.signature.is_made_by_key(&issuer.public_key)
     }
 
     /// Returns why the certificate is not valid at the time `now`, such as `expired on …`.
@@ -134,10 +134,10 @@ impl Certificate {
     /// Returns why `side` cannot present the certificate as its own.
     pub(crate) fn usage_problem(&self, side: Side) -> Option<&'static str> {
         let cannot_sign = self.extensions.forbids_signing_handshakes.then_some("is not for TLS: its key usage lacks digitalSignature");
-        self.side_problem(side).or(cannot_sign)
+        self.extended_usage_problem(side).or(cannot_sign)
     }
 
-    pub(crate) fn side_problem(&self, side: Side) -> Option<&'static str> {
+    pub(crate) fn extended_usage_problem(&self, side: Side) -> Option<&'static str> {
         self.extensions.forbidden_sides.contains(&side).then_some(match side {
             Side::Server => "is not for servers: its extended key usage lacks serverAuth",
             Side::Client => "is not for clients: its extended key usage lacks clientAuth",
@@ -147,26 +147,26 @@ impl Certificate {
 
 impl Signature {
     /// `value` is the signature that ends `der`.
-    pub(super) fn of(der: &[u8], value: &[u8]) -> Option<Signature> {
+    pub(super) fn from_der(der: &[u8], value: &[u8]) -> Option<Signature> {
         let [signed_part, algorithm, _] = Value::read(der)?.items()?[..] else { return None };
         Some(Signature { signed_part: signed_part.encoded.to_vec(), algorithm: algorithm.content.to_vec(), value: value.to_vec() })
     }
 
     /// Returns whether `key` made the signature, or `None` if the algorithm is not supported.
-    pub(super) fn is_by(&self, key: &PublicKey) -> Option<bool> {
-        if let Some(scheme) = self.slow_scheme(key) {
+    pub(super) fn is_made_by_key(&self, key: &PublicKey) -> Option<bool> {
+        if let Some(scheme) = self.fallback_scheme(key) {
             return Some(scheme.verifies(&key.bits, &self.signed_part, &self.value));
         }
-        let named = self.algorithms_of_ring();
+        let named = self.ring_algorithms();
         (!named.is_empty() && key.is_supported()).then(|| key.verifies(&named, &self.signed_part, &self.value))
     }
 
     /// Returns the scheme of a signature that ring cannot verify, and this crate can.
-    pub(super) fn slow_scheme(&self, key: &PublicKey) -> Option<ecdsa::Scheme> {
-        ecdsa::Scheme::of(&key.algorithm, &self.algorithm).filter(|_| !self.algorithms_of_ring().into_iter().any(|named| key.fits(named)))
+    pub(super) fn fallback_scheme(&self, key: &PublicKey) -> Option<ecdsa::Scheme> {
+        ecdsa::Scheme::from_algorithms(&key.algorithm, &self.algorithm).filter(|_| !self.ring_algorithms().into_iter().any(|named| key.supports_algorithm(named)))
     }
 
-    fn algorithms_of_ring(&self) -> Vec<&'static dyn SignatureVerificationAlgorithm> {
+    fn ring_algorithms(&self) -> Vec<&'static dyn SignatureVerificationAlgorithm> {
         let all = PROVIDER.signature_verification_algorithms.all.iter().copied();
         all.filter(|algorithm| algorithm.signature_alg_id().as_ref() == self.algorithm).collect()
     }
@@ -178,15 +178,15 @@ impl PublicKey {
 
     pub(crate) fn is_supported(&self) -> bool {
         let is_short_rsa = self.algorithm == rustls::pki_types::alg_id::RSA_ENCRYPTION.as_ref() && self.bits.len() < 2048 / 8;
-        !is_short_rsa && PROVIDER.signature_verification_algorithms.all.iter().any(|algorithm| self.fits(*algorithm))
+        !is_short_rsa && PROVIDER.signature_verification_algorithms.all.iter().any(|algorithm| self.supports_algorithm(*algorithm))
     }
 
     /// Returns whether this key signed `message` with one of the algorithms.
     pub(crate) fn verifies(&self, algorithms: &[&dyn SignatureVerificationAlgorithm], message: &[u8], signature: &[u8]) -> bool {
-        algorithms.iter().any(|algorithm| self.fits(*algorithm) && algorithm.verify_signature(&self.bits, message, signature).is_ok())
+        algorithms.iter().any(|algorithm| self.supports_algorithm(*algorithm) && algorithm.verify_signature(&self.bits, message, signature).is_ok())
     }
 
-    fn fits(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
+    fn supports_algorithm(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
         algorithm.public_key_alg_id().as_ref() == self.algorithm
     }
 }
@@ -194,7 +194,7 @@ impl PublicKey {
 impl Extensions {
     fn add(&mut self, extension: &X509Extension<'_>) {
         /// Key usage, alternative names, basic constraints, policy constraints, extended key usage.
-        const RESTRICTING: [&str; 5] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.36", "2.5.29.37"];
+        const RESTRICTING_EXTENSION_OIDS: [&str; 5] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.36", "2.5.29.37"];
         let oid = ber::oid(extension.oid.as_bytes()).unwrap_or_default();
         match oid.as_str() {
             "2.5.29.17" => self.encoded_alternative_names = Some(extension.value.to_vec()),
@@ -226,7 +226,7 @@ impl Extensions {
                 self.policies.required_after = limits.require_explicit_policy;
                 self.policies.no_mapping_after = limits.inhibit_policy_mapping;
             }
-            _ if extension.critical || RESTRICTING.contains(&oid.as_str()) => self.not_understood = Some(oid),
+            _ if extension.critical || RESTRICTING_EXTENSION_OIDS.contains(&oid.as_str()) => self.not_understood = Some(oid),
             _ => {}
         }
     }

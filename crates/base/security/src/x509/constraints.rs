@@ -6,7 +6,7 @@ use std::net::Ipv6Addr;
 
 use super::certificate::Certificate;
 use super::host_name;
-use super::name::{self, Name, printable};
+use super::name::{self, Name, sanitize_for_log};
 use crate::ber::Value;
 
 // The numbers that the forms of a `GeneralName` have in their tags.
@@ -52,7 +52,7 @@ pub(super) fn check(path: &[&Certificate]) -> Result<(), String> {
 }
 
 /// Returns whether all authorities of the path may sign for this host name.
-pub(super) fn allow_host(path: &[&Certificate], host: &str) -> bool {
+pub(super) fn permits_host(path: &[&Certificate], host: &str) -> bool {
     let host = GeneralName { form: DNS, content: host.as_bytes() };
     let mut all = path[1..].iter().filter_map(|authority| authority.extensions.name_constraints.as_deref());
     all.all(|encoded| Constraints::parse(encoded).is_some_and(|constraints| constraints.check_name(host).is_ok()))
@@ -74,7 +74,7 @@ impl<'a> Constraints<'a> {
                 if distances.iter().any(|distance| distance.encoded != [0x80, 1, 0]) {
                     return None;
                 }
-                list.push(GeneralName::of(*base));
+                list.push(GeneralName::from_ber(*base));
             }
         }
         Some(constraints)
@@ -82,13 +82,13 @@ impl<'a> Constraints<'a> {
 
     fn check_certificate(&self, certificate: &Certificate) -> Result<(), String> {
         const MALFORMED: &str = "a name is malformed";
-        let subject = name::parts(&certificate.subject.der).ok_or(MALFORMED)?;
+        let subject = name::parse_rdns(&certificate.subject.der).ok_or(MALFORMED)?;
         let mut names = Vec::new();
         names.extend((!subject.is_empty()).then_some(GeneralName { form: DIRECTORY, content: &certificate.subject.der }));
         let emails = subject.iter().flatten().filter(|(oid, _)| oid == EMAIL_ATTRIBUTE);
         names.extend(emails.map(|(_, email)| GeneralName { form: EMAIL, content: email }));
         if let Some(encoded) = &certificate.extensions.encoded_alternative_names {
-            names.extend(Value::read(encoded).and_then(Value::items).ok_or(MALFORMED)?.into_iter().map(GeneralName::of));
+            names.extend(Value::read(encoded).and_then(Value::items).ok_or(MALFORMED)?.into_iter().map(GeneralName::from_ber));
         }
         if names.len() * (self.permitted.len() + self.excluded.len()) > MAX_COMPARISONS {
             return Err("there are too many names to check against the constraints".to_owned());
@@ -115,7 +115,7 @@ impl<'a> Constraints<'a> {
 }
 
 impl<'a> GeneralName<'a> {
-    fn of(value: Value<'a>) -> GeneralName<'a> {
+    fn from_ber(value: Value<'a>) -> GeneralName<'a> {
         GeneralName { form: value.tag & 0x1f, content: value.content }
     }
 
@@ -138,12 +138,12 @@ impl<'a> GeneralName<'a> {
         match self.form {
             DNS => {
                 let (name, base) = (self.text()?, base.text()?);
-                Some(is_at(&name, &base) || name.ends_with(&format!(".{base}")))
+                Some(matches_domain(&name, &base) || name.ends_with(&format!(".{base}")))
             }
-            EMAIL => is_mailbox_at(&self.text()?, &base.text()?),
-            OTHER if self.kind()? == USER_PRINCIPAL_NAME => is_mailbox_at(&self.text()?, base.text()?.trim_start_matches('@')),
-            URI => Some(is_at(host_of_uri(&self.text()?)?, &base.text()?)),
-            DIRECTORY => Some(name::parts(self.content)?.starts_with(&name::parts(base.content)?)),
+            EMAIL => matches_mailbox(&self.text()?, &base.text()?),
+            OTHER if self.kind()? == USER_PRINCIPAL_NAME => matches_mailbox(&self.text()?, base.text()?.trim_start_matches('@')),
+            URI => Some(matches_domain(host_of_uri(&self.text()?)?, &base.text()?)),
+            DIRECTORY => Some(name::parse_rdns(self.content)?.starts_with(&name::parse_rdns(base.content)?)),
             ADDRESS => {
                 // Clients treat an IPv4-mapped IPv6 address as that IPv4 address.
                 let mapped = <[u8; 16]>::try_from(self.content).ok().and_then(|bytes| Ipv6Addr::from(bytes).to_ipv4_mapped());
@@ -163,14 +163,14 @@ impl<'a> GeneralName<'a> {
     }
 
     fn describe(self) -> String {
-        let text = || printable(&String::from_utf8_lossy(self.content));
+        let text = || sanitize_for_log(&String::from_utf8_lossy(self.content));
         match self.form {
             DNS => format!("the DNS name {}", text()),
             EMAIL => format!("the e-mail address {}", text()),
             URI => format!("the URI {}", text()),
             DIRECTORY => Name::from_der(self.content).map_or_else(|| "a subject".to_owned(), |name| format!("the subject {name}")),
             ADDRESS => "an IP address".to_owned(),
-            OTHER => format!("an otherName of the type {}", printable(&self.kind().unwrap_or_default())),
+            OTHER => format!("an otherName of the type {}", sanitize_for_log(&self.kind().unwrap_or_default())),
             REGISTERED_ID => "a registeredID".to_owned(),
             _ => "an X.400 or EDI name".to_owned(),
         }
@@ -178,13 +178,13 @@ impl<'a> GeneralName<'a> {
 }
 
 /// Returns whether `host` equals `base` or, if `base` starts with a dot, is a subdomain of it.
-fn is_at(host: &str, base: &str) -> bool {
+fn matches_domain(host: &str, base: &str) -> bool {
     base.is_empty() || host == base || (base.starts_with('.') && host.ends_with(base))
 }
 
-fn is_mailbox_at(mailbox: &str, base: &str) -> Option<bool> {
+fn matches_mailbox(mailbox: &str, base: &str) -> Option<bool> {
     let (_, host) = mailbox.rsplit_once('@')?;
-    Some(if base.contains('@') { mailbox == base } else { is_at(host, base) })
+    Some(if base.contains('@') { mailbox == base } else { matches_domain(host, base) })
 }
 
 /// Returns `None` unless the URI has a host name.

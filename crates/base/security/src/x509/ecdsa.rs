@@ -7,7 +7,7 @@ use ring::digest::{Algorithm, SHA256, SHA384, SHA512, digest};
 use rustls::pki_types::{AlgorithmIdentifier, alg_id};
 
 /// Takes a key, a hash and a signature.
-type Verify = fn(&[u8], &[u8], &[u8]) -> Option<()>;
+type VerifyFn = fn(&[u8], &[u8], &[u8]) -> Option<()>;
 
 macro_rules! verify_with {
     ($curve:ident) => {
@@ -18,14 +18,14 @@ macro_rules! verify_with {
     };
 }
 
-const CURVES: [(AlgorithmIdentifier, Verify); 3] =
+const CURVES: [(AlgorithmIdentifier, VerifyFn); 3] =
     [(alg_id::ECDSA_P256, verify_with!(p256)), (alg_id::ECDSA_P384, verify_with!(p384)), (alg_id::ECDSA_P521, verify_with!(p521))];
 
 /// A curve together with a hash.
-pub(super) struct Scheme(Verify, &'static Algorithm);
+pub(super) struct Scheme(VerifyFn, &'static Algorithm);
 
 impl Scheme {
-    pub(super) fn of(key_algorithm: &[u8], signature_algorithm: &[u8]) -> Option<Scheme> {
+    pub(super) fn from_algorithms(key_algorithm: &[u8], signature_algorithm: &[u8]) -> Option<Scheme> {
         let hashes = [(alg_id::ECDSA_SHA256, &SHA256), (alg_id::ECDSA_SHA384, &SHA384), (alg_id::ECDSA_SHA512, &SHA512)];
         let (_, hash) = hashes.into_iter().find(|(id, _)| id.as_ref() == signature_algorithm)?;
         let (_, verify) = CURVES.into_iter().find(|(id, _)| id.as_ref() == key_algorithm)?;

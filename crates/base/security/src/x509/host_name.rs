@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use super::certificate::{AlternativeName, Certificate};
-use super::name::printable;
+use super::name::sanitize_for_log;
 
 /// Checks that `certificate` is for `host`, which is a name or an address. With `may_use_subject`
 /// the CN counts as a name, unless the certificate has alternative DNS names.
@@ -29,7 +29,7 @@ pub(crate) fn check(certificate: &Certificate, host: &str, may_use_subject: bool
     Err(if names.is_empty() || names.iter().any(|name| name == host) {
         format!("the certificate needs the alternative name {}:{host}", if address.is_some() { "IP" } else { "DNS" })
     } else {
-        format!("the certificate is for {}, not for {host}", printable(&names.join(", ")))
+        format!("the certificate is for {}, not for {host}", sanitize_for_log(&names.join(", ")))
     })
 }
 
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wildcard_stays_in_the_first_label() {
+    fn wildcard_matches_only_the_first_label() {
         for template in ["kafka-1.example.com", "KAFKA-1.Example.com", "*.example.com", "kafka-*.example.com", "*-1.example.com"] {
             assert!(matches(template, "kafka-1.example.com") && matches(template, "Kafka-1.example.com."), "{template}");
         }

@@ -6,7 +6,7 @@
 
 use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
 
-use super::name::printable;
+use super::name::sanitize_for_log;
 
 /// The rules in their order. The first one that matches a subject counts.
 #[derive(Debug)]
@@ -15,11 +15,11 @@ pub struct MappingRules(Vec<Rule>);
 #[derive(Debug)]
 enum Rule {
     Default,
-    Replace(Box<Replace>),
+    Replace(Box<ReplaceRule>),
 }
 
 #[derive(Debug)]
-struct Replace {
+struct ReplaceRule {
     pattern: Regex,
     replacement: Replacement,
     change_case: fn(&str) -> String,
@@ -33,12 +33,12 @@ impl MappingRules {
             let fields = split_rule(rest);
             let tail = fields.map_or(rest, |(_, _, tail)| tail);
             let (word, next) = tail.split_once(',').unwrap_or((tail, ""));
-            let rule = printable(&rest[..rest.len() - tail.len() + word.len()]);
+            let rule = sanitize_for_log(&rest[..rest.len() - tail.len() + word.len()]);
             match (fields, word.trim_end()) {
                 (None, "") => {}
                 (None, "DEFAULT") => rules.push(Rule::Default),
                 (Some((pattern, replacement, _)), case @ ("" | "L" | "U")) => {
-                    let replace = Replace::new(pattern, replacement, case).map_err(|problem| format!("{rule}: {problem}"))?;
+                    let replace = ReplaceRule::new(pattern, replacement, case).map_err(|problem| format!("{rule}: {problem}"))?;
                     rules.push(Rule::Replace(Box::new(replace)));
                 }
                 _ => return Err(format!("{rule} is neither DEFAULT nor RULE:pattern/replacement/[LU]")),
@@ -50,7 +50,7 @@ impl MappingRules {
 
     /// Returns the user's name for `subject`, or why there is none.
     pub fn apply(&self, subject: &str) -> Result<String, String> {
-        let refusal = |problem: &str| format!("ssl.principal.mapping.rules {problem} \"{}\"", printable(subject));
+        let refusal = |problem: &str| format!("ssl.principal.mapping.rules {problem} \"{}\"", sanitize_for_log(subject));
         let found = self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(Ok(subject.to_owned())),
             Rule::Replace(replace) => replace.apply(subject).transpose(),
@@ -64,12 +64,12 @@ impl MappingRules {
     }
 }
 
-impl Replace {
-    fn new(pattern: &str, replacement: &str, case: &str) -> Result<Replace, String> {
-        let pattern = Regex::new(pattern).map_err(|problem| printable(&problem.to_string()))?;
+impl ReplaceRule {
+    fn new(pattern: &str, replacement: &str, case: &str) -> Result<ReplaceRule, String> {
+        let pattern = Regex::new(pattern).map_err(|problem| sanitize_for_log(&problem.to_string()))?;
         // Kafka takes the number of a missing group literally, unless the pattern has no groups.
         let replacement = pattern.replacement(replacement, MissingGroup::Literal)?;
-        Ok(Replace { pattern, replacement, change_case: change_of_case(case) })
+        Ok(ReplaceRule { pattern, replacement, change_case: case_converter(case) })
     }
 
     /// Replaces every match if the pattern matches the whole subject, so `RULE:.*/x/` gives `xx`.
@@ -82,7 +82,7 @@ impl Replace {
 }
 
 /// Returns what the `L` or `U` at the end of a rule does. Kerberos's rules end in the same way.
-pub(crate) fn change_of_case(letter: &str) -> fn(&str) -> String {
+pub(crate) fn case_converter(letter: &str) -> fn(&str) -> String {
     match letter {
         "L" => str::to_lowercase,
         "U" => str::to_uppercase,

@@ -2,27 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use super::name::printable;
+use super::name::sanitize_for_log;
 use super::trust::Trust;
 
 /// The names of the CAs that have a CRL, each with whether the CA is in the truststore.
-pub type ListedAuthorities = BTreeMap<String, bool>;
+pub type CrlIssuers = BTreeMap<String, bool>;
 
 impl Trust {
-    pub(crate) fn listed_authorities(&self) -> ListedAuthorities {
-        let mut listed = ListedAuthorities::new();
+    pub(crate) fn issuers_with_crl(&self) -> CrlIssuers {
+        let mut listed = CrlIssuers::new();
         for list in &self.revocations.lists {
             let trusted = self.certificates.iter().find(|it| it.subject == list.issuer);
-            listed.insert(printable(trusted.map_or(&list.issuer, |it| &it.subject).text()), trusted.is_some());
+            listed.insert(sanitize_for_log(trusted.map_or(&list.issuer, |it| &it.subject).text()), trusted.is_some());
         }
         listed
     }
 
     /// Returns a CA in `before` whose CRL is now missing, unless the CA was removed from the
     /// truststore. A CA that never was in it may be an intermediate that peers present.
-    pub(crate) fn lost_list(&self, before: &ListedAuthorities) -> Option<String> {
-        let now = self.listed_authorities();
-        let is_trusted = |name: &str| self.certificates.iter().any(|it| printable(it.subject.text()) == name);
+    pub(crate) fn find_missing_crl(&self, before: &CrlIssuers) -> Option<String> {
+        let now = self.issuers_with_crl();
+        let is_trusted = |name: &str| self.certificates.iter().any(|it| sanitize_for_log(it.subject.text()) == name);
         let lost = before.iter().find(|&(name, &was_trusted)| !now.contains_key(name) && (!was_trusted || is_trusted(name)));
         lost.filter(|_| self.revocations.are_partial).map(|(name, _)| format!("\"{name}\""))
     }

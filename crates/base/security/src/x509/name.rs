@@ -46,7 +46,7 @@ impl Name {
                 let [oid, value] = attribute.items()?[..] else { return None };
                 let oid = oid.oid()?;
                 if oid == COMMON_NAME && common_name.is_none() {
-                    common_name = string(value);
+                    common_name = decode_string(value);
                 }
                 attributes.push(attribute_text(&oid, value));
             }
@@ -72,12 +72,12 @@ impl PartialEq for Name {
 /// Shows the name in quotes, for messages.
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\"", printable(&self.text))
+        write!(f, "\"{}\"", sanitize_for_log(&self.text))
     }
 }
 
 /// Shortens text from a peer's certificate and keeps it on one line, so that it can be logged.
-pub(crate) fn printable(text: &str) -> String {
+pub(crate) fn sanitize_for_log(text: &str) -> String {
     const LIMIT: usize = 300;
     let shown = text.chars().take(LIMIT).map(|character| if character.is_control() { char::REPLACEMENT_CHARACTER } else { character });
     shown.chain(text.chars().nth(LIMIT).map(|_| '…')).collect()
@@ -87,12 +87,12 @@ pub(crate) fn printable(text: &str) -> String {
 pub(super) type Rdn = Vec<(String, Vec<u8>)>;
 
 /// Returns a name's RDNs from the root down, normalized for bytewise comparison.
-pub(super) fn parts(der: &[u8]) -> Option<Vec<Rdn>> {
+pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
     const UNIVERSAL: u8 = 0x1c;
     let attribute = |attribute: Value<'_>| {
         let [oid, value] = attribute.items()?[..] else { return None };
         let character = |unit: &[u8]| char::from_u32(u32::from_be_bytes(unit.try_into().ok()?));
-        let text: Option<String> = if value.tag == UNIVERSAL { value.content.chunks(4).map(character).collect() } else { string(value) };
+        let text: Option<String> = if value.tag == UNIVERSAL { value.content.chunks(4).map(character).collect() } else { decode_string(value) };
         let text = text.map(|text| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" "));
         Some((oid.oid()?, text.map_or_else(|| value.encoded.to_vec(), String::into_bytes)))
     };
@@ -112,14 +112,14 @@ pub(crate) fn oid_of(keyword: &str) -> Option<&'static str> {
 
 fn attribute_text(oid: &str, value: Value<'_>) -> String {
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
-    match keyword.zip(string(value)) {
+    match keyword.zip(decode_string(value)) {
         Some((keyword, text)) => format!("{keyword}={}", escape(&text)),
         None => format!("{}=#{}", keyword.unwrap_or(oid), value.encoded.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
     }
 }
 
 /// Decodes the types of string that Java writes as text.
-fn string(value: Value<'_>) -> Option<String> {
+fn decode_string(value: Value<'_>) -> Option<String> {
     const UTF8: u8 = 0x0c;
     const PRINTABLE: u8 = 0x13;
     const TELETEX: u8 = 0x14;

@@ -1,7 +1,7 @@
 //! Revocation lists. Source: RFC 5280, sections 5 and 6.3.
 //!
 //! Invariant: if CRLs are used, a peer is accepted only if an unexpired CRL signed by its CA covers
-//! its certificate and does not list it. Only [`PARTIAL`] exempts CAs without a CRL.
+//! its certificate and does not list it. Only [`PARTIAL_PROPERTY`] exempts CAs without a CRL.
 
 use std::sync::OnceLock;
 
@@ -13,7 +13,7 @@ use super::name::Name;
 use crate::ber::{self, Value};
 
 pub(crate) const PROPERTY: &str = "ssl.crl.location";
-pub(crate) const PARTIAL: &str = "ssl.crl.partial";
+pub(crate) const PARTIAL_PROPERTY: &str = "ssl.crl.partial";
 
 const ISSUING_DISTRIBUTION_POINT: &str = "2.5.29.28";
 const DELTA_INDICATOR: &str = "2.5.29.27";
@@ -82,19 +82,19 @@ impl RevocationList {
             next_update: parsed.next_update().map(|time| time.timestamp()),
             serials,
             scope,
-            signature: Signature::of(der, &parsed.signature_value.data).ok_or(DAMAGED)?,
+            signature: Signature::from_der(der, &parsed.signature_value.data).ok_or(DAMAGED)?,
             signer: OnceLock::new(),
         })
     }
 
     /// Returns when the list has expired, if that was before `now`.
-    pub(crate) fn end_before(&self, now: i64) -> Option<i64> {
+    pub(crate) fn expiry_before(&self, now: i64) -> Option<i64> {
         self.next_update.filter(|end| *end < now)
     }
 
     pub(crate) fn is_signed_by(&self, authority: &Certificate) -> bool {
         let key = &authority.public_key;
-        if self.signer.get().is_none() && self.signature.is_by(key) == Some(true) {
+        if self.signer.get().is_none() && self.signature.is_made_by_key(key) == Some(true) {
             self.signer.get_or_init(|| key.der.clone());
         }
         self.signer.get() == Some(&key.der) && !authority.extensions.forbids_signing_lists
@@ -142,7 +142,7 @@ impl Revocations {
                 return Err(if at == 0 { "is revoked".to_owned() } else { format!("chains to {}, which is revoked", certificate.subject) });
             }
             lists.retain(|list| list.scope.covers(certificate));
-            if needs_list && !lists.iter().any(|list| list.end_before(now).is_none()) {
+            if needs_list && !lists.iter().any(|list| list.expiry_before(now).is_none()) {
                 let name = &certificate.issuer;
                 return Err(match lists.iter().filter_map(|list| list.next_update).max() {
                     Some(end) => format!("may be revoked: the list of {name} in {PROPERTY} {}", expired_on(end)),

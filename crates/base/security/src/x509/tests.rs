@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::mapping_rules::MappingRules;
-use super::name::{Name, printable};
+use super::name::{Name, sanitize_for_log};
 
 fn map(rules: &str, subject: &str) -> Result<String, String> {
     MappingRules::parse(rules)?.apply(subject)
@@ -41,8 +41,8 @@ fn failed_principal_mapping_reports_its_reason() {
 
 #[test]
 fn a_name_cannot_forge_or_flood_the_log() {
-    assert_eq!(printable("a\nb\x1b"), "a\u{fffd}b\u{fffd}");
-    assert_eq!(printable(&"ä".repeat(9000)), "ä".repeat(300) + "…");
+    assert_eq!(sanitize_for_log("a\nb\x1b"), "a\u{fffd}b\u{fffd}");
+    assert_eq!(sanitize_for_log(&"ä".repeat(9000)), "ä".repeat(300) + "…");
 }
 
 proptest! {

@@ -19,13 +19,13 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, OtherError};
 
 use super::certificate::{Certificate, PublicKey, Side};
-use super::name::printable;
+use super::name::sanitize_for_log;
 use super::revocation::{CrlCheck, Revocations};
 use super::{constraints, host_name, policies};
 
 /// Limits on the verification work that a peer can cause.
 const MAX_CHAIN_LENGTH: usize = 10;
-const MAX_SIGNATURES: usize = 32;
+const MAX_SIGNATURE_CHECKS: usize = 32;
 /// The cost, in ordinary signatures, of one that needs the slow fallback instead of ring.
 const SLOW_SIGNATURE_COST: usize = 6;
 
@@ -38,7 +38,7 @@ pub(crate) struct Trust {
 }
 
 /// Converts the reason for rejecting a certificate to a rustls error.
-pub(crate) fn refusal(clause: impl Into<String>) -> CertificateError {
+pub(crate) fn to_certificate_error(clause: impl Into<String>) -> CertificateError {
     CertificateError::Other(OtherError(Box::<dyn std::error::Error + Send + Sync>::from(clause.into()).into()))
 }
 
@@ -54,14 +54,14 @@ impl Trust {
         time: UnixTime,
     ) -> Result<(), CertificateError> {
         if others.len() >= MAX_CHAIN_LENGTH {
-            return Err(refusal(too_long()));
+            return Err(to_certificate_error(chain_too_long_message()));
         }
         let own = Certificate::parse(own).ok_or(CertificateError::BadEncoding)?;
         let others: Vec<_> = others.iter().filter_map(|der| Certificate::parse(der)).collect();
         check_dates(&own, time)?;
-        let path = self.find_path(&own, &others, side, time.as_secs() as i64, CrlCheck::NotRevoked).map_err(refusal)?;
+        let path = self.find_path(&own, &others, side, time.as_secs() as i64, CrlCheck::NotRevoked).map_err(to_certificate_error)?;
         // Name constraints do not cover the CN, so use it only for a host that they allow.
-        host.map_or(Ok(()), |host| host_name::check(&own, host, constraints::allow_host(&path, host)).map_err(refusal))
+        host.map_or(Ok(()), |host| host_name::check(&own, host, constraints::permits_host(&path, host)).map_err(to_certificate_error))
     }
 
     /// Returns the path from `own` to the truststore. The caller checks the dates of `own`.
@@ -74,15 +74,15 @@ impl Trust {
         demand: CrlCheck,
     ) -> Result<Vec<&'a Certificate>, String> {
         if others.len() >= MAX_CHAIN_LENGTH {
-            return Err(too_long());
+            return Err(chain_too_long_message());
         }
-        let mut search = PathSearch { trust: self, others, side, now, demand, path: vec![own], signatures_left: MAX_SIGNATURES };
+        let mut search = PathSearch { trust: self, others, side, now, demand, path: vec![own], signatures_left: MAX_SIGNATURE_CHECKS };
         let is_trusted = self.certificates.iter().any(|trusted| trusted.der == own.der);
         let found = check_use(own, side).and_then(|()| if is_trusted { search.check_path() } else { search.extend(own) });
         found.map(|()| search.path).map_err(|problem| format!("the certificate {} {problem}", own.subject))
     }
 
-    fn lacks_issuer_of(&self, certificate: &Certificate) -> String {
+    fn unknown_issuer_message(&self, certificate: &Certificate) -> String {
         match &self.property {
             Some(property) => format!("is signed by {}, which {property} does not have", certificate.issuer),
             None => format!("is signed by {}, which this system does not trust: set ssl.truststore.location", certificate.issuer),
@@ -90,7 +90,7 @@ impl Trust {
     }
 }
 
-fn too_long() -> String {
+fn chain_too_long_message() -> String {
     format!("the certificate chain is longer than {MAX_CHAIN_LENGTH}")
 }
 
@@ -115,7 +115,7 @@ fn check_use(own: &Certificate, side: Side) -> Result<(), String> {
 }
 
 fn extension_problem(certificate: &Certificate) -> Option<String> {
-    certificate.extensions.not_understood.as_deref().map(|oid| format!("has the unknown or malformed extension {}", printable(oid)))
+    certificate.extensions.not_understood.as_deref().map(|oid| format!("has the unknown or malformed extension {}", sanitize_for_log(oid)))
 }
 
 /// A depth-first search for a certificate path. Errors complete "the certificate …".
@@ -149,11 +149,11 @@ impl PathSearch<'_> {
             };
             self.path.pop();
         }
-        Err(first_problem.unwrap_or_else(|| self.trust.lacks_issuer_of(last)))
+        Err(first_problem.unwrap_or_else(|| self.trust.unknown_issuer_message(last)))
     }
 
     fn check_signature(&mut self, certificate: &Certificate, issuer: &Certificate) -> Result<(), String> {
-        let cost = if certificate.signature.slow_scheme(&issuer.public_key).is_some() { SLOW_SIGNATURE_COST } else { 1 };
+        let cost = if certificate.signature.fallback_scheme(&issuer.public_key).is_some() { SLOW_SIGNATURE_COST } else { 1 };
         self.signatures_left = self.signatures_left.checked_sub(cost).ok_or("has too many possible issuers")?;
         let name = &issuer.subject;
         match certificate.is_signed_by(issuer) {
@@ -176,7 +176,7 @@ impl PathSearch<'_> {
         } else if is_trusted {
             None
         } else {
-            let wrong_side = issuer.side_problem(self.side).map(str::to_owned);
+            let wrong_side = issuer.extended_usage_problem(self.side).map(str::to_owned);
             issuer.date_problem(self.now).or(wrong_side).or_else(|| extension_problem(issuer))
         };
         problem.map_or(Ok(()), |problem| Err(format!("is signed by {}, which {problem}", issuer.subject)))
@@ -185,7 +185,7 @@ impl PathSearch<'_> {
     /// Checks the rules that concern a complete path.
     fn check_path(&self) -> Result<(), String> {
         constraints::check(&self.path)?;
-        if !policies::are_met(&self.path[..self.path.len() - 1]) {
+        if !policies::satisfies_policies(&self.path[..self.path.len() - 1]) {
             return Err("lacks a certificate policy that its authorities require".to_owned());
         }
         self.trust.revocations.check(&self.path, self.demand, self.now)

@@ -33,7 +33,7 @@ const NICENESS: i32 = 5;
 /// Returns the command for a service's process, and the node's end of its socket.
 pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream)> {
     use std::os::unix::process::CommandExt;
-    let program = match ottla_wire::internal::process::program() {
+    let program = match ottla_wire::internal::process::executable_path() {
         Ok(path) if path.exists() => path,
         // After an upgrade the path leads to another program, or to none.
         _ if cfg!(target_os = "linux") => "/proc/self/exe".into(),
@@ -83,21 +83,21 @@ fn lower_priority() {
     let _ = rustix::process::nice(NICENESS);
     #[cfg(target_os = "linux")]
     {
-        const SCORE: &str = "/proc/self/oom_score_adj";
-        let score = std::fs::read_to_string(SCORE).ok().and_then(|score| score.trim().parse::<i32>().ok()).unwrap_or(0);
-        let _ = std::fs::write(SCORE, (score.max(0) + 900).min(1000).to_string());
+        const OOM_SCORE: &str = "/proc/self/oom_score_adj";
+        let score = std::fs::read_to_string(OOM_SCORE).ok().and_then(|score| score.trim().parse::<i32>().ok()).unwrap_or(0);
+        let _ = std::fs::write(OOM_SCORE, (score.max(0) + 900).min(1000).to_string());
         let _ = rustix::thread::set_name(c"ottla");
         // This also kills a frozen process, which cannot notice that its socket has closed.
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     }
     #[cfg(not(target_os = "linux"))]
-    let _ = end_with_parent();
+    let _ = exit_with_parent();
 }
 
 /// Emulates Linux's parent-death signal. It has a thread of its own, because a runtime that is
 /// stuck does not notice that the socket to the node has closed.
 #[cfg(any(test, not(target_os = "linux")))]
-fn end_with_parent() -> io::Result<()> {
+fn exit_with_parent() -> io::Result<()> {
     use rustix::process::{Signal, getpid, getppid, kill_process};
     let parent = getppid();
     let watch = move || {
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn a_process_ends_with_its_parent_without_a_signal_from_the_kernel() {
         if std::env::var_os(IN_CHILD).is_some() {
-            end_with_parent().unwrap();
+            exit_with_parent().unwrap();
             writeln!(io::stdout(), "watching").unwrap();
             std::thread::sleep(Duration::from_secs(60));
             return writeln!(io::stdout(), "survived").unwrap();

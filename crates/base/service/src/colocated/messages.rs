@@ -8,7 +8,7 @@ use ottla_security::secret::Secret;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-use super::{Ready, Security, ServiceContext};
+use super::{ReadyInfo, Security, ServiceContext};
 
 pub enum ServiceCommand {
     Start(Box<ServiceContext>),
@@ -21,7 +21,7 @@ pub enum ServiceCommand {
 }
 
 pub enum Report {
-    Ready(Ready),
+    Ready(ReadyInfo),
     /// A heartbeat, with the process's logger names if there are new ones.
     Alive(Vec<String>),
     /// The process has got a signal to stop. The node decides when it does.
@@ -42,11 +42,11 @@ fn map<T>(value: &Value, read: fn(&Value) -> T) -> BTreeMap<String, T> {
     value.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), read(value))).collect_map()
 }
 
-fn line(kind: &str, content: &Value) -> String {
+fn encode_line(kind: &str, content: &Value) -> String {
     format!("{kind} {content}\n")
 }
 
-fn parts(line: &str) -> Option<(&str, Value)> {
+fn decode_line(line: &str) -> Option<(&str, Value)> {
     let (kind, content) = line.split_once(' ')?;
     Some((kind, serde_json::from_str(content).ok()?))
 }
@@ -65,16 +65,16 @@ impl ServiceCommand {
                     "inContainer": in_container, "siblings": siblings, "siblingTopics": sibling_topics,
                     "token": token.as_ref().map(Secret::expose),
                 });
-                line("start", &content)
+                encode_line("start", &content)
             }
-            ServiceCommand::Levels(levels) => line("levels", &json!(levels)),
-            ServiceCommand::Ping => line("ping", &Value::Null),
-            ServiceCommand::Stop => line("stop", &Value::Null),
+            ServiceCommand::Levels(levels) => encode_line("levels", &json!(levels)),
+            ServiceCommand::Ping => encode_line("ping", &Value::Null),
+            ServiceCommand::Stop => encode_line("stop", &Value::Null),
         }
     }
 
     pub(super) fn from_line(line: &str) -> Option<ServiceCommand> {
-        Some(match parts(line)? {
+        Some(match decode_line(line)? {
             ("start", it) => ServiceCommand::Start(Box::new(ServiceContext {
                 bootstrap_servers: text(&it["bootstrapServers"]),
                 listen: text(&it["listen"]),
@@ -102,18 +102,18 @@ impl ServiceCommand {
 impl Report {
     pub(super) fn to_line(&self) -> String {
         match self {
-            Report::Ready(Ready { line: text, url, topics, token }) => {
-                line("ready", &json!({ "line": text, "url": url, "topics": topics, "token": token.as_ref().map(Secret::expose) }))
+            Report::Ready(ReadyInfo { line: text, url, topics, token }) => {
+                encode_line("ready", &json!({ "line": text, "url": url, "topics": topics, "token": token.as_ref().map(Secret::expose) }))
             }
-            Report::Alive(loggers) => line("alive", &json!(loggers)),
-            Report::Signalled => line("signalled", &Value::Null),
-            Report::Failed(reason) => line("failed", &json!(reason)),
+            Report::Alive(loggers) => encode_line("alive", &json!(loggers)),
+            Report::Signalled => encode_line("signalled", &Value::Null),
+            Report::Failed(reason) => encode_line("failed", &json!(reason)),
         }
     }
 
     pub fn from_line(line: &str) -> Option<Report> {
-        Some(match parts(line)? {
-            ("ready", it) => Report::Ready(Ready {
+        Some(match decode_line(line)? {
+            ("ready", it) => Report::Ready(ReadyInfo {
                 line: text(&it["line"]),
                 url: text(&it["url"]),
                 topics: list(&it["topics"]),

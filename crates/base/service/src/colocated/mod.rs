@@ -30,7 +30,7 @@ pub struct ColocatedService {
     pub java_options: Option<&'static str>,
     /// Starts the service on the current runtime, and returns when it is ready for clients. Name a
     /// function that is not inlined: a closure would be compiled in the program, with the whole service.
-    pub start: fn(ServiceContext) -> Pending<'static, Result<Running, String>>,
+    pub start: fn(ServiceContext) -> Pending<'static, Result<RunningService, String>>,
 }
 
 /// The settings that a node passes to a co-located service.
@@ -49,7 +49,7 @@ pub struct ServiceContext {
     pub siblings: Properties,
     /// The internal topics of those services.
     pub sibling_topics: Vec<String>,
-    /// The token from [`Ready`], if the service is being restarted.
+    /// The token from [`ReadyInfo`], if the service is being restarted.
     pub token: Option<Secret>,
 }
 
@@ -104,7 +104,7 @@ pub struct Security {
 
 /// What a service reports when it is ready for clients.
 #[derive(Clone, Debug, Default)]
-pub struct Ready {
+pub struct ReadyInfo {
     /// The startup message for standard output.
     pub line: String,
     /// The URL of its first port.
@@ -115,17 +115,17 @@ pub struct Ready {
     pub token: Option<Secret>,
 }
 
-pub struct Running {
-    pub ready: Ready,
+pub struct RunningService {
+    pub ready: ReadyInfo,
     /// Resolves to the reason when the service fails.
     pub failed: Pending<'static, String>,
     /// Stops the service when it is awaited.
     pub stop: Pending<'static, ()>,
 }
 
-impl Running {
+impl RunningService {
     /// Wraps a service that runs until it is stopped.
-    pub fn until_stopped(ready: Ready, stop: Pending<'static, ()>) -> Running {
-        Running { ready, failed: Box::pin(std::future::pending()), stop }
+    pub fn until_stopped(ready: ReadyInfo, stop: Pending<'static, ()>) -> RunningService {
+        RunningService { ready, failed: Box::pin(std::future::pending()), stop }
     }
 }

@@ -21,41 +21,41 @@ const FRAME_HEAD_BYTES: usize = 9;
 const MAX_SETTINGS_BYTES: usize = 1 << 14;
 
 /// A HEADERS frame for `GET /` over `http` that opens and ends stream 1 (HPACK static table).
-const FIRST_REQUEST: [u8; 12] = [0, 0, 3, 1, 5, 0, 0, 0, 1, 0x82, 0x86, 0x84];
+const UPGRADE_HEADERS_FRAME: [u8; 12] = [0, 0, 3, 1, 5, 0, 0, 0, 1, 0x82, 0x86, 0x84];
 
-pub(super) struct Opened {
+pub(super) struct NegotiatedConnection {
     pub(super) stream: Box<dyn Stream>,
     pub(super) is_encrypted: bool,
     pub(super) is_http2: bool,
 }
 
 /// Performs the TLS handshake if the client starts one, and detects the HTTP version.
-pub(super) async fn open(tls: Option<&ServerTls>, mut stream: TcpStream, offers_http2: bool) -> io::Result<Opened> {
+pub(super) async fn open(tls: Option<&ServerTls>, mut stream: TcpStream, offers_http2: bool) -> io::Result<NegotiatedConnection> {
     let mut first = [0];
     stream.peek(&mut first).await?;
     if let Some(tls) = tls.filter(|_| first == [HANDSHAKE_RECORD]) {
         if !offers_http2 {
             let stream = TlsStream::accept(stream, tls).await.map_err(|(error, _)| error)?;
-            return Ok(Opened { stream: Box::new(stream), is_encrypted: true, is_http2: false });
+            return Ok(NegotiatedConnection { stream: Box::new(stream), is_encrypted: true, is_http2: false });
         }
         let mut config = (*tls.config()).clone();
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         let stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        return Ok(Opened { stream: Box::new(stream), is_encrypted: true, is_http2 });
+        return Ok(NegotiatedConnection { stream: Box::new(stream), is_encrypted: true, is_http2 });
     }
     // POST, PUT and PATCH share their first byte with the HTTP/2 preface.
     if !offers_http2 || first[0] != PREFACE[0] {
-        return Ok(Opened { stream: Box::new(stream), is_encrypted: false, is_http2: false });
+        return Ok(NegotiatedConnection { stream: Box::new(stream), is_encrypted: false, is_http2: false });
     }
     let mut start = vec![0; 4];
     stream.read_exact(&mut start).await?;
     let (is_http2, (reader, writer)) = (PREFACE.starts_with(&start), stream.into_split());
-    Ok(Opened { stream: Box::new(join(io::Cursor::new(start).chain(reader), writer)), is_encrypted: false, is_http2 })
+    Ok(NegotiatedConnection { stream: Box::new(join(io::Cursor::new(start).chain(reader), writer)), is_encrypted: false, is_http2 })
 }
 
 /// Returns whether an HTTP/1.1 request offers an upgrade to HTTP/2. Browsers never do.
-pub(super) fn is_offered(headers: &HeaderMap) -> bool {
+pub(super) fn offers_h2c_upgrade(headers: &HeaderMap) -> bool {
     headers.get(UPGRADE).is_some_and(|protocol| protocol == "h2c")
         && headers.contains_key("http2-settings")
         && !headers.contains_key(ORIGIN)
@@ -65,7 +65,7 @@ pub(super) fn is_offered(headers: &HeaderMap) -> bool {
 ///
 /// The client expects the response to its HTTP/1.1 request on stream 1, which hyper has not seen.
 /// So this injects a dummy request on that stream, and the server responds with the real result.
-pub(super) async fn upgraded(upgrade: OnUpgrade) -> io::Result<Box<dyn Stream>> {
+pub(super) async fn complete_upgrade(upgrade: OnUpgrade) -> io::Result<Box<dyn Stream>> {
     let mut stream = TokioIo::new(upgrade.await.map_err(io::Error::other)?);
     let mut start = vec![0; PREFACE.len() + FRAME_HEAD_BYTES];
     stream.read_exact(&mut start).await?;
@@ -75,7 +75,7 @@ pub(super) async fn upgraded(upgrade: OnUpgrade) -> io::Result<Box<dyn Stream>> 
     }
     start.resize(start.len() + settings, 0);
     stream.read_exact(&mut start[PREFACE.len() + FRAME_HEAD_BYTES..]).await?;
-    start.extend(FIRST_REQUEST);
+    start.extend(UPGRADE_HEADERS_FRAME);
     let (reader, writer) = split(stream);
     Ok(Box::new(join(io::Cursor::new(start).chain(reader), writer)))
 }

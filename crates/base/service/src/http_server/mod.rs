@@ -31,23 +31,23 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use self::http2::Opened;
-use self::requests::Admitted;
+use self::http2::NegotiatedConnection;
+use self::requests::AdmittedRequest;
 use self::slots::{Slot, ConnectionSlots};
 use crate::browsers::{CrossSiteGuard, AllowedHosts};
-use crate::endpoint::{Failure, Monitored, Pending};
+use crate::endpoint::{Failure, MonitoredServer, Pending};
 use crate::logins::Logins;
 use crate::open_files;
 use crate::routes::Rules;
 use crate::shares::FairQuota;
-use crate::streamed::Outgoing;
+use crate::streamed::OutgoingBody;
 use crate::throttle::Throttle;
 
 const MAX_HEAD_BYTES: usize = 64 << 10;
 /// Bounds memory, because each unauthenticated connection may buffer a request head.
 const MAX_CONNECTIONS_BEFORE_LOGIN: usize = 1024;
 /// The memory limit for large responses that clients have not read yet.
-const ALL_RESPONSES_BYTES: usize = 512 << 20;
+const MAX_TOTAL_RESPONSE_BYTES: usize = 512 << 20;
 /// A connection that begins no request for this long is closed. It bounds the time for which a
 /// client that does not read its response holds memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -55,10 +55,10 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an evicted connection may take to finish its last response.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A REST API.
-pub trait Api: Monitored {
+pub trait Api: MonitoredServer {
     /// Returns the rules of the route that [`Api::answer`] would take, if the API has one.
     fn rules(&self, method: &Method, path: &str) -> Option<Rules>;
 
@@ -166,7 +166,7 @@ struct Client {
     may_upgrade: bool,
     has_asked: AtomicBool,
     /// The request that is answered after the upgrade to HTTP/2.
-    upgrading: Mutex<Option<Admitted>>,
+    upgrading: Mutex<Option<AdmittedRequest>>,
 }
 
 struct Server {
@@ -195,7 +195,7 @@ pub fn serve(api: Arc<dyn Api>, options: Options, listeners: Vec<Listener>, stop
         pool: ConnectionSlots::new(connections, MAX_CONNECTIONS_BEFORE_LOGIN),
         requests: FairQuota::new(connections),
         bodies: FairQuota::new(all_bodies_bytes.max(body_bytes.saturating_mul(2))),
-        responses: FairQuota::new(ALL_RESPONSES_BYTES),
+        responses: FairQuota::new(MAX_TOTAL_RESPONSE_BYTES),
         stopping: watch::Sender::new(false),
         options,
     });
@@ -223,7 +223,7 @@ impl Server {
                     }
                     Err(error) => {
                         self.api.report(Failure::Accept(error));
-                        sleep(ACCEPT_PAUSE).await;
+                        sleep(ACCEPT_BACKOFF).await;
                     }
                 }
                 while connections.try_join_next().is_some() {}
@@ -245,7 +245,7 @@ impl Server {
             let _ = sockopt::set_socket_keepalive(&stream, true).and_then(|()| sockopt::set_tcp_keepidle(&stream, STALL_TIMEOUT));
         }
         let opening = self.step(address, &slot, http2::open(tls.as_deref(), stream, self.api.streams()));
-        let Some(Opened { mut stream, is_encrypted, is_http2 }) = opening.await else { return };
+        let Some(NegotiatedConnection { mut stream, is_encrypted, is_http2 }) = opening.await else { return };
         let client = Arc::new(Client {
             address,
             slot,
@@ -265,7 +265,7 @@ impl Server {
                         Some(admitted) => server.call(admitted).await,
                         None => server.answer(request, &client).await,
                     };
-                    Ok::<_, Infallible>(Outgoing::of(response))
+                    Ok::<_, Infallible>(OutgoingBody::from_response(response))
                 }
             })
         };
@@ -277,7 +277,7 @@ impl Server {
             let connection = builder.serve_connection(TokioIo::new(stream), service()).with_upgrades();
             self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
             let Some(mut admitted) = client.upgrading.lock().take() else { return };
-            let upgrading = http2::upgraded(hyper::upgrade::on(&mut admitted.request));
+            let upgrading = http2::complete_upgrade(hyper::upgrade::on(&mut admitted.request));
             let Some(upgraded) = self.step(address, &client.slot, upgrading).await else { return };
             (stream, *admitted.request.version_mut()) = (upgraded, Version::HTTP_2);
             *first.lock() = Some(admitted);
@@ -297,7 +297,7 @@ impl Server {
                 Ok(Err(error)) => Failure::Handshake(address, error),
                 Err(_) => Failure::TooLong(address),
             },
-            () = slot.must_leave() => Failure::Evicted(address),
+            () = slot.wait_for_eviction() => Failure::Evicted(address),
             () = self.stopped() => return None,
         };
         self.api.report(failure);
@@ -314,7 +314,7 @@ impl Server {
                     close(connection.as_mut());
                     break connection.await;
                 }
-                () = client.slot.must_leave() => {
+                () = client.slot.wait_for_eviction() => {
                     // A request may have arrived since it was chosen for eviction.
                     let mut may_stay = client.slot.is_admitted() || client.slot.is_busy();
                     close(connection.as_mut());

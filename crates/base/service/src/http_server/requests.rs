@@ -25,12 +25,12 @@ use crate::streamed::{BusyGuard, Upload};
 /// The server stops reading a refused body when nothing arrives for this long.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// A smaller response fits into the socket's buffer, or nearly, so it is not counted.
-const COUNTED_RESPONSE_BYTES: usize = 256 << 10;
+const METERED_RESPONSE_MIN_BYTES: usize = 256 << 10;
 
 type Refusal = (StatusCode, String);
 
 /// A request that has passed the guards, with its body.
-pub(super) struct Admitted {
+pub(super) struct AdmittedRequest {
     pub(super) request: Request<Bytes>,
     effect: Effect,
     memory: Option<Share>,
@@ -50,7 +50,7 @@ impl AsRef<[u8]> for MeteredBody {
 
 /// Reads the rest of a refused body. Many clients send all of it before they look at the response,
 /// and would only see a broken connection.
-async fn discard(mut body: Incoming) {
+async fn drain_body(mut body: Incoming) {
     while let Ok(Some(Ok(_))) = timeout(DISCARD_TIMEOUT, body.frame()).await {}
 }
 
@@ -85,7 +85,7 @@ impl Server {
         let rules = match listed {
             Some(rules) => rules,
             None if is_probe => READS.open(),
-            None if is_for_operators => READS.needing(AclOperation::Describe),
+            None if is_for_operators => READS.with_required_acl(AclOperation::Describe),
             None if method.is_safe() => READS,
             None => CHANGES,
         };
@@ -98,7 +98,7 @@ impl Server {
             Err(refusal) => {
                 // A body that is dropped resets its stream, and some clients then lose the response.
                 if request.version() == Version::HTTP_2 {
-                    tokio::spawn(timeout(self.options.limits.read_timeout, discard(request.into_body())));
+                    tokio::spawn(timeout(self.options.limits.read_timeout, drain_body(request.into_body())));
                 }
                 return self.refuse(&stranger, refusal);
             }
@@ -109,7 +109,7 @@ impl Server {
         request.extensions_mut().insert(caller.clone());
         request.extensions_mut().insert::<BusyGuard>(Arc::new(lease));
         if rules.is_upload {
-            return self.call(Admitted { request: Upload::attach(request), effect: rules.effect, memory: None }).await;
+            return self.call(AdmittedRequest { request: Upload::attach(request), effect: rules.effect, memory: None }).await;
         }
         let (head, mut body) = request.into_parts();
         let late = |_| (StatusCode::REQUEST_TIMEOUT, "The body of the request did not arrive in time".to_owned());
@@ -118,13 +118,13 @@ impl Server {
             Ok(read) => read,
             Err(refusal) => {
                 if refusal.0 != StatusCode::REQUEST_TIMEOUT {
-                    tokio::spawn(timeout(self.options.limits.read_timeout, discard(body)));
+                    tokio::spawn(timeout(self.options.limits.read_timeout, drain_body(body)));
                 }
                 return self.refuse(&caller, refusal);
             }
         };
-        let admitted = Admitted { request: Request::from_parts(head, body), effect: rules.effect, memory };
-        if client.may_upgrade && admitted.request.version() == Version::HTTP_11 && http2::is_offered(admitted.request.headers()) {
+        let admitted = AdmittedRequest { request: Request::from_parts(head, body), effect: rules.effect, memory };
+        if client.may_upgrade && admitted.request.version() == Version::HTTP_11 && http2::offers_h2c_upgrade(admitted.request.headers()) {
             *client.upgrading.lock() = Some(admitted);
             let mut response = Response::default();
             *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -155,7 +155,7 @@ impl Server {
         let logins = self.options.logins.as_ref();
         let needed = logins.filter(|logins| !rules.is_open && !logins.is_open(path));
         if let Some(logins) = needed {
-            let _waiting = self.request_share(&caller.holder())?;
+            let _waiting = self.reserve_request_slot(&caller.holder())?;
             let rights = logins.check(&self.throttle, &caller).await.map_err(|unwelcome| match unwelcome {
                 AuthError::Unknown(why) => {
                     caller.refused(why);
@@ -169,13 +169,13 @@ impl Server {
         if let Some(operation) = rules.needs {
             caller.require(operation, Resource::CLUSTER).map_err(|denied| (StatusCode::FORBIDDEN, denied.0))?;
         }
-        let share = self.request_share(&caller.holder())?;
+        let share = self.reserve_request_slot(&caller.holder())?;
         Ok((caller, client.slot.lease(needed.is_some() || logins.is_none(), Some(share))))
     }
 
-    fn request_share(&self, holder: &ClientKey) -> Result<Share, Refusal> {
+    fn reserve_request_slot(&self, holder: &ClientKey) -> Result<Share, Refusal> {
         self.requests.take(holder, 1).ok_or_else(|| {
-            let limits = format!("{} per client, {} in total", self.requests.for_one(), self.options.limits.connections);
+            let limits = format!("{} per client, {} in total", self.requests.per_client_limit(), self.options.limits.connections);
             (StatusCode::TOO_MANY_REQUESTS, format!("The limit of requests in progress is reached ({limits}); try again"))
         })
     }
@@ -190,8 +190,8 @@ impl Server {
         response
     }
 
-    pub(super) async fn call(&self, Admitted { request, effect, memory }: Admitted) -> Response<Bytes> {
-        let (caller, lease) = (Caller::of(&request), request.extensions().get::<BusyGuard>().cloned());
+    pub(super) async fn call(&self, AdmittedRequest { request, effect, memory }: AdmittedRequest) -> Response<Bytes> {
+        let (caller, lease) = (Caller::from_request(&request), request.extensions().get::<BusyGuard>().cloned());
         let mut response = if effect == Effect::Reads {
             let response = self.api.answer(request).await;
             audit_result(&caller, effect, response.status());
@@ -214,10 +214,10 @@ impl Server {
 
     /// Refuses a large response while its client has left others unread. The first always passes.
     fn counted(&self, caller: &Caller, response: Response<Bytes>) -> Response<Bytes> {
-        if response.body().len() < COUNTED_RESPONSE_BYTES {
+        if response.body().len() < METERED_RESPONSE_MIN_BYTES {
             return response;
         }
-        match self.responses.take(&caller.holder(), response.body().len().min(self.responses.for_one())) {
+        match self.responses.take(&caller.holder(), response.body().len().min(self.responses.per_client_limit())) {
             Some(share) => response.map(|body| Bytes::from_owner(MeteredBody { body, _share: share })),
             None => {
                 let message = "The memory limit for unread responses is reached; try again";

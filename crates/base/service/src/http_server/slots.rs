@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use crate::shares::{ClientKey, Share};
 
 /// How long an idle connection is safe from eviction. A kubelet's default probe timeout is 1 s.
-const GRACE: Duration = Duration::from_millis(100);
+const EVICTION_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 struct SlotState {
     holder: ClientKey,
@@ -23,7 +23,7 @@ struct SlotState {
     /// The requests in progress.
     requests: usize,
     idle_since: Instant,
-    must_leave: watch::Sender<bool>,
+    wait_for_eviction: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub(super) struct ConnectionSlots {
 pub(super) struct Slot {
     pool: Arc<ConnectionSlots>,
     number: u64,
-    must_leave: watch::Receiver<bool>,
+    wait_for_eviction: watch::Receiver<bool>,
 }
 
 /// Marks a connection as busy, until the response has ended.
@@ -65,27 +65,27 @@ impl ConnectionSlots {
                 let mut occupants = self.occupants.lock();
                 let is_full = occupants.by_number.len() >= self.limit;
                 if !is_full && occupants.unauthenticated < self.max_unauthenticated {
-                    let (number, (must_leave, told)) = (occupants.next, watch::channel(false));
-                    let holder = ClientKey::at(address);
+                    let (number, (wait_for_eviction, told)) = (occupants.next, watch::channel(false));
+                    let holder = ClientKey::from_address(address);
                     occupants
                         .by_number
-                        .insert(number, SlotState { holder, is_admitted: false, requests: 0, idle_since: Instant::now(), must_leave });
+                        .insert(number, SlotState { holder, is_admitted: false, requests: 0, idle_since: Instant::now(), wait_for_eviction });
                     (occupants.next, occupants.unauthenticated) = (number + 1, occupants.unauthenticated + 1);
-                    return Arc::new(Slot { pool: Arc::clone(self), number, must_leave: told });
+                    return Arc::new(Slot { pool: Arc::clone(self), number, wait_for_eviction: told });
                 }
-                occupants.evict_idle(is_full, &ClientKey::at(address));
+                occupants.evict_idle(is_full, &ClientKey::from_address(address));
             }
-            let _ = timeout(GRACE / 4, freed).await;
+            let _ = timeout(EVICTION_GRACE_PERIOD / 4, freed).await;
         }
     }
 }
 
 impl SlotTable {
     fn evict_idle(&self, is_full: bool, newcomer: &ClientKey) {
-        let idle = || self.by_number.values().filter(|it| it.requests == 0 && !*it.must_leave.borrow());
+        let idle = || self.by_number.values().filter(|it| it.requests == 0 && !*it.wait_for_eviction.borrow());
         // A few new unauthenticated connections are probably just about to send a request.
         let are_many = self.unauthenticated * 8 > self.by_number.len();
-        let is_silent = |it: &SlotState| !it.is_admitted && it.idle_since.elapsed() > GRACE * 10;
+        let is_silent = |it: &SlotState| !it.is_admitted && it.idle_since.elapsed() > EVICTION_GRACE_PERIOD * 10;
         let of_admitted = is_full && !are_many && !idle().any(is_silent) && idle().any(|it| it.is_admitted);
         let candidates = || idle().filter(|it| it.is_admitted == of_admitted);
         let mut counts = HashMap::<&ClientKey, usize>::new();
@@ -93,16 +93,16 @@ impl SlotTable {
         let chosen = candidates().max_by_key(|it| (counts[&it.holder], std::cmp::Reverse(it.idle_since)));
         // Otherwise one address could keep all connections by using each of them often.
         let has_too_many = |it: &SlotState| it.is_admitted && counts[&it.holder] > counts.get(newcomer).map_or(1, |own| own + 1);
-        if let Some(chosen) = chosen.filter(|it| it.idle_since.elapsed() >= GRACE || has_too_many(it)) {
-            chosen.must_leave.send_replace(true);
+        if let Some(chosen) = chosen.filter(|it| it.idle_since.elapsed() >= EVICTION_GRACE_PERIOD || has_too_many(it)) {
+            chosen.wait_for_eviction.send_replace(true);
         }
     }
 }
 
 impl Slot {
     /// Waits until the connection is evicted.
-    pub(super) async fn must_leave(&self) {
-        let _ = self.must_leave.clone().wait_for(|must| *must).await;
+    pub(super) async fn wait_for_eviction(&self) {
+        let _ = self.wait_for_eviction.clone().wait_for(|must| *must).await;
     }
 
     fn with<T: Default>(&self, work: impl FnOnce(&mut SlotState) -> T) -> T {
@@ -162,15 +162,15 @@ mod tests {
         let (pool, mut held) = (ConnectionSlots::new(5, 5), Vec::new());
         for address in ["10.0.0.1", "10.0.0.1", "10.0.0.2", "10.0.0.1", "10.0.0.1"] {
             held.push(pool.take(address.parse().unwrap()).await);
-            tokio::time::advance(GRACE).await;
+            tokio::time::advance(EVICTION_GRACE_PERIOD).await;
         }
         let _busy = held[0].lease(true, None);
         drop(held[1].lease(true, None));
         tokio::select! {
             _ = pool.take("10.0.0.3".parse().unwrap()) => panic!("there is no room yet"),
-            () = held[3].must_leave() => {}
+            () = held[3].wait_for_eviction() => {}
         }
-        assert_eq!(held.iter().filter(|slot| *slot.must_leave.borrow()).count(), 1);
+        assert_eq!(held.iter().filter(|slot| *slot.wait_for_eviction.borrow()).count(), 1);
         held.remove(3);
         pool.take("10.0.0.3".parse().unwrap()).await;
     }

@@ -14,7 +14,7 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 /// Writes events to standard error.
-pub(super) struct Lines;
+pub(super) struct JsonLogLayer;
 
 struct Fields(Map<String, Value>);
 
@@ -50,7 +50,7 @@ impl Visit for Fields {
     }
 }
 
-fn line(event: &Event<'_>) -> String {
+fn format_event(event: &Event<'_>) -> String {
     let metadata = event.metadata();
     let mut fields = Fields(Map::new());
     let timestamp = jiff::Timestamp::now();
@@ -61,10 +61,10 @@ fn line(event: &Event<'_>) -> String {
     format!("{}\n", escape::line(&Value::Object(fields.0).to_string()))
 }
 
-impl<S: Subscriber> Layer<S> for Lines {
+impl<S: Subscriber> Layer<S> for JsonLogLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         // If this fails, the line is lost, because reporting the error would mean writing again.
-        let _ = std::io::stderr().lock().write_all(line(event).as_bytes());
+        let _ = std::io::stderr().lock().write_all(format_event(event).as_bytes());
     }
 }
 
@@ -77,18 +77,18 @@ mod tests {
 
     use super::*;
 
-    struct Caught(Arc<Mutex<Vec<String>>>);
+    struct CapturedLines(Arc<Mutex<Vec<String>>>);
 
-    impl<S: Subscriber> Layer<S> for Caught {
+    impl<S: Subscriber> Layer<S> for CapturedLines {
         fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-            self.0.lock().push(line(event));
+            self.0.lock().push(format_event(event));
         }
     }
 
     #[test]
     fn an_event_is_one_object_on_one_line() {
         let caught = Arc::new(Mutex::new(Vec::new()));
-        let subscriber = tracing_subscriber::registry().with(Caught(Arc::clone(&caught)));
+        let subscriber = tracing_subscriber::registry().with(CapturedLines(Arc::clone(&caught)));
         tracing::subscriber::with_default(subscriber, || {
             tracing::warn!(offset = 7, topic = "a\n\"b\"", ratio = 0.5, ok = true, "two\nlines of {}", 1);
         });

@@ -8,7 +8,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 /// Runs `work`, and returns the warnings and errors that it logs on this thread.
-pub fn warnings_of(work: &mut dyn FnMut()) -> Vec<String> {
+pub fn capture_warnings(work: &mut dyn FnMut()) -> Vec<String> {
     let (sender, receiver) = mpsc::channel();
     tracing::subscriber::with_default(tracing_subscriber::registry().with(Warnings(sender)), work);
     receiver.try_iter().collect()

@@ -48,7 +48,7 @@ pub fn logins(keys: &mut Keys, own: Option<Users>, name: &str, java_options: &st
         bail!("{ROLES} is empty; name the roles that may log in, or ** for all users");
     }
     let roles = roles.unwrap_or_else(|| vec![default_role.to_owned()]);
-    Ok(Some(Logins { roles, open_paths, ..Logins::for_all(realm.as_deref().unwrap_or(name), users) }))
+    Ok(Some(Logins { roles, open_paths, ..Logins::allow_any_role(realm.as_deref().unwrap_or(name), users) }))
 }
 
 /// Returns the file that the realm's section of the JAAS file names.

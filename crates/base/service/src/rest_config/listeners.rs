@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
 use ottla_security::tls::{ClientTls, ServerTls};
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 use super::keys::Keys;
 
@@ -84,7 +84,7 @@ fn scheme_of<'a>(name: &'a str, protocols: &'a str) -> &'a str {
 
 /// Returns `listeners` for a port of localhost. It keeps the name of the first listener with TLS,
 /// because a port for a test must not turn off the TLS of a file.
-pub fn on_port(properties: &BTreeMap<String, String>, port: u16) -> String {
+pub fn localhost_listener(properties: &BTreeMap<String, String>, port: u16) -> String {
     let lower = |key: &str| properties.get(key).map(|value| value.to_ascii_lowercase()).unwrap_or_default();
     let (urls, protocols) = (lower("listeners"), lower("listener.protocol.map"));
     let mut names = urls.split(',').filter_map(|url| url.split_once("://")).map(|(name, _)| name.trim());
@@ -132,7 +132,7 @@ pub fn read(keys: &mut Keys, default_host: &str, default_port: u16, warnings: &m
     let mut endpoints = Vec::new();
     for url in urls {
         let parts = url.split_once("://").and_then(|(name, address)| {
-            let (host, port) = split_host_port(address.trim_end_matches('/'), Brackets::Any)?;
+            let (host, port) = split_host_port(address.trim_end_matches('/'), BracketMode::Any)?;
             Some((name.to_ascii_lowercase(), host.to_owned(), port.parse().ok()?))
         });
         let (name, host, port) =
@@ -192,7 +192,7 @@ mod tests {
     fn port_override_keeps_the_tls_listener() {
         let moved = |urls: &str, protocols: &str| {
             let properties = [("listeners", urls), ("listener.protocol.map", protocols)];
-            on_port(&BTreeMap::from(properties.map(|(key, value)| (key.to_owned(), value.to_owned()))), 9)
+            localhost_listener(&BTreeMap::from(properties.map(|(key, value)| (key.to_owned(), value.to_owned()))), 9)
         };
         assert_eq!(moved("", ""), "http://localhost:9");
         assert_eq!(moved("http://a:1, HTTPS://a:2", ""), "https://localhost:9");

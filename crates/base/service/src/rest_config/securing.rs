@@ -32,7 +32,7 @@ const SECURITY_PREFIXES: [&str; 18] = [
     "rest.extension.classes",
 ];
 /// Substrings that mark a security key after a client prefix.
-const PARTS: [&str; 4] = ["basic.auth.", "sasl.", "security.protocol", "ssl."];
+const SECURITY_KEY_SUBSTRINGS: [&str; 4] = ["basic.auth.", "sasl.", "security.protocol", "ssl."];
 /// Keys whose empty value is restrictive, or has its own meaning in Kafka.
 const MAY_BE_EMPTY: [&str; 7] = [
     "access.control.allow.headers",
@@ -44,14 +44,14 @@ const MAY_BE_EMPTY: [&str; 7] = [
     "ssl.endpoint.identification.algorithm",
 ];
 
-pub fn secures(key: &str) -> bool {
+pub fn is_security_key(key: &str) -> bool {
     let mut tails = std::iter::successors(Some(key), |key| Some(key.split_once('.')?.1));
-    SECURITY_PREFIXES.iter().any(|start| key.starts_with(start)) || tails.any(|tail| PARTS.iter().any(|part| tail.starts_with(part)))
+    SECURITY_PREFIXES.iter().any(|start| key.starts_with(start)) || tails.any(|tail| SECURITY_KEY_SUBSTRINGS.iter().any(|part| tail.starts_with(part)))
 }
 
 /// Fails if an empty value in `above` would erase a security setting in `below`.
 pub fn check_overlay<'a>(below: &Properties, above: impl IntoIterator<Item = (&'a String, &'a String)>) -> anyhow::Result<()> {
-    for (key, _) in above.into_iter().filter(|(key, value)| value.trim().is_empty() && secures(key)) {
+    for (key, _) in above.into_iter().filter(|(key, value)| value.trim().is_empty() && is_security_key(key)) {
         if below.get(key).is_some_and(|value| !value.trim().is_empty()) && !MAY_BE_EMPTY.iter().any(|end| key.ends_with(end)) {
             bail!("an empty variable or option would remove the value of {key}, which secures the server; give it a value, or unset it");
         }
@@ -67,9 +67,9 @@ pub fn overlay(below: &mut Properties, above: Properties) -> anyhow::Result<()> 
 }
 
 /// Returns the JVM system properties for REST API access, and those that `is_own` accepts.
-pub fn of_java_options(is_own: fn(&str) -> bool) -> anyhow::Result<Properties> {
+pub fn java_option_properties(is_own: fn(&str) -> bool) -> anyhow::Result<Properties> {
     let is_access = |name: &str| ["authentication.", "access.control.", "rest.extension."].iter().any(|start| name.starts_with(start));
-    let options = JavaOptions::of_process().map_err(anyhow::Error::msg)?.iter();
+    let options = JavaOptions::from_env().map_err(anyhow::Error::msg)?.iter();
     Ok(options.filter(|it| is_access(&it.name) || is_own(&it.name)).map(|it| (it.name.clone(), it.value.clone())).collect())
 }
 

@@ -5,7 +5,7 @@
 /// Which brackets around a host, as in `[::1]:9092`, are removed. Configs differ in this, and each
 /// keeps accepting what it always has.
 #[derive(Clone, Copy, Debug)]
-pub enum Brackets {
+pub enum BracketMode {
     /// One pair. A bracket without its partner makes the address invalid.
     Paired,
     /// One on each side, also without its partner.
@@ -15,13 +15,13 @@ pub enum Brackets {
 }
 
 /// Splits at the last colon into the host, without brackets, and the port. Either may be empty.
-pub fn split_host_port(address: &str, brackets: Brackets) -> Option<(&str, &str)> {
+pub fn split_host_port(address: &str, brackets: BracketMode) -> Option<(&str, &str)> {
     let (host, port) = address.rsplit_once(':')?;
     let opened = host.strip_prefix('[').unwrap_or(host);
     let host = match brackets {
-        Brackets::Paired if host.starts_with('[') != host.ends_with(']') => return None,
-        Brackets::Paired | Brackets::Optional => opened.strip_suffix(']').unwrap_or(opened),
-        Brackets::Any => host.trim_start_matches('[').trim_end_matches(']'),
+        BracketMode::Paired if host.starts_with('[') != host.ends_with(']') => return None,
+        BracketMode::Paired | BracketMode::Optional => opened.strip_suffix(']').unwrap_or(opened),
+        BracketMode::Any => host.trim_start_matches('[').trim_end_matches(']'),
     };
     Some((host, port))
 }
@@ -48,7 +48,7 @@ mod tests {
             ("[[::1]]:1", [Some("[::1]"), Some("[::1]"), Some("::1")]),
         ];
         for (address, hosts) in hosts {
-            let found = [Brackets::Paired, Brackets::Optional, Brackets::Any].map(|brackets| split_host_port(address, brackets));
+            let found = [BracketMode::Paired, BracketMode::Optional, BracketMode::Any].map(|brackets| split_host_port(address, brackets));
             assert_eq!(found, hosts.map(|host| host.zip(Some("1"))), "{address}");
         }
     }

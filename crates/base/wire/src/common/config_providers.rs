@@ -144,7 +144,7 @@ fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderErr
 /// Source: `AbstractConfig.automaticConfigProvidersFilter`.
 fn check_allowed(class: &str) -> Result<(), String> {
     let short = |class: &str| class.trim_start_matches(PACKAGE).to_owned();
-    match JavaOptions::of_process()?.get("org.apache.kafka.automatic.config.providers") {
+    match JavaOptions::from_env()?.get("org.apache.kafka.automatic.config.providers") {
         Some(allowed) if !allowed.list().into_iter().any(|it| short(it) == short(class)) => Err(format!("{allowed} does not list it")),
         _ => Ok(()),
     }
@@ -153,7 +153,7 @@ fn check_allowed(class: &str) -> Result<(), String> {
 /// Returns the `ssl.*` values that refer to files which can be read again, together with the
 /// providers. [`resolve`] finds renewed certificates with these.
 #[doc(hidden)]
-pub fn renewable(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+pub fn reloadable_ssl_values(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let can_change = |value: &str| Reference::find(value).map(|it| Path::new(it.path)).is_some_and(|path| path.is_file() || path.is_dir());
     let is_kept = |key: &str, value: &str| key.starts_with("config.providers") || (key.contains("ssl.") && can_change(value));
     values.iter().filter(|(key, value)| is_kept(key, value)).map(|(key, value)| (key.clone(), value.clone())).collect()
@@ -168,7 +168,7 @@ fn allowed_paths((key, value): (String, String)) -> Result<Option<Vec<PathBuf>>,
         return Ok(None);
     }
     let path = |text: &str| {
-        let path = normalized(Path::new(text));
+        let path = normalize_path(Path::new(text));
         let reason = match (path.is_absolute(), path.exists()) {
             (true, true) => return Ok(path),
             (false, _) => format!("Path {text} is not absolute"),
@@ -180,7 +180,7 @@ fn allowed_paths((key, value): (String, String)) -> Result<Option<Vec<PathBuf>>,
 }
 
 /// Returns the path without `.` and `..`, whatever exists on the disk.
-fn normalized(path: &Path) -> PathBuf {
+fn normalize_path(path: &Path) -> PathBuf {
     let mut normalized = PathBuf::new();
     for component in path.components() {
         match component {
@@ -222,7 +222,7 @@ fn look_up(key: &str, provider: &Provider, reference: &Reference<'_>) -> Result<
     let failed = |reason: String| ProviderError::Failed { key: key.to_owned(), reason };
     let path = match provider {
         // Read exactly the checked path: through a symlink, `link/..` may lead elsewhere.
-        Provider::File(Some(_)) | Provider::Directory(Some(_)) => normalized(Path::new(reference.path)),
+        Provider::File(Some(_)) | Provider::Directory(Some(_)) => normalize_path(Path::new(reference.path)),
         _ => PathBuf::from(reference.path),
     };
     let is_allowed =

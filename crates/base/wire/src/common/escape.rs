@@ -74,7 +74,7 @@ fn is_blank(character: char) -> bool {
 
 /// Escapes a name for a CSV cell. A name that looks like a formula, or would not survive CSV
 /// parsing, gets a leading apostrophe and escapes.
-pub fn cell(name: &str) -> Cow<'_, str> {
+pub fn escape_csv_cell(name: &str) -> Cow<'_, str> {
     let is_formula = name.trim_start_matches('\'').starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     let looks_escaped = name.starts_with('\'') && name.contains('\\');
     if !(is_formula || looks_escaped || name.contains(is_terminal_control) || name.trim_matches(is_blank) != name) {
@@ -92,9 +92,9 @@ pub fn cell(name: &str) -> Cow<'_, str> {
     text.into()
 }
 
-/// The inverse of [`cell`]. Any other string is returned unchanged.
-pub fn name_in_cell(text: &str) -> String {
-    text.strip_prefix('\'').and_then(unescaped).filter(|name| cell(name) == text).unwrap_or_else(|| text.to_owned())
+/// The inverse of [`escape_csv_cell`]. Any other string is returned unchanged.
+pub fn unescape_csv_cell(text: &str) -> String {
+    text.strip_prefix('\'').and_then(unescaped).filter(|name| escape_csv_cell(name) == text).unwrap_or_else(|| text.to_owned())
 }
 
 fn unescaped(text: &str) -> Option<String> {

@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Bucket bounds in milliseconds, from a page-cache hit to the longest common client timeout.
-const MILLISECONDS: [f64; 18] =
+const BUCKET_BOUNDS_MS: [f64; 18] =
     [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 2500.0, 5000.0, 10_000.0, 30_000.0];
 
 /// A histogram of durations.
 #[derive(Debug, Default)]
 pub struct Histogram {
     /// One counter per bound, and one for durations above all bounds. They are not cumulative.
-    buckets: [AtomicU64; MILLISECONDS.len() + 1],
+    buckets: [AtomicU64; BUCKET_BOUNDS_MS.len() + 1],
     sum_ns: AtomicU64,
 }
 
@@ -20,13 +20,13 @@ pub struct Histogram {
 pub struct Observations {
     sum_ns: u64,
     /// For each bound, the observations above the previous bound and not above this one.
-    buckets: [u64; MILLISECONDS.len() + 1],
+    buckets: [u64; BUCKET_BOUNDS_MS.len() + 1],
 }
 
 impl Histogram {
     pub fn observe(&self, duration: Duration) {
         let ms = duration.as_secs_f64() * 1000.0;
-        let bucket = MILLISECONDS.partition_point(|&bound| bound < ms);
+        let bucket = BUCKET_BOUNDS_MS.partition_point(|&bound| bound < ms);
         self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         self.sum_ns.fetch_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -62,7 +62,7 @@ impl Observations {
     /// Returns each upper bound in milliseconds, the last being infinite, with the number of
     /// observations that are not above it.
     pub fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
-        let bounds = MILLISECONDS.into_iter().chain([f64::INFINITY]);
+        let bounds = BUCKET_BOUNDS_MS.into_iter().chain([f64::INFINITY]);
         bounds.zip(self.buckets).scan(0, |below, (bound, count)| {
             *below += count;
             Some((bound, *below))
@@ -116,7 +116,7 @@ impl Observations {
 mod tests {
     use super::*;
 
-    fn observed(us: impl IntoIterator<Item = u64>) -> Histogram {
+    fn histogram_from(us: impl IntoIterator<Item = u64>) -> Histogram {
         let histogram = Histogram::default();
         us.into_iter().for_each(|us| histogram.observe(Duration::from_micros(us)));
         histogram
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn an_observation_is_in_the_first_bucket_that_holds_it() {
-        let read = observed([50, 51, 1000, 60_000_000]).read();
+        let read = histogram_from([50, 51, 1000, 60_000_000]).read();
         let risen: Vec<(f64, u64)> = read.cumulative().filter(|&(bound, _)| [0.05, 0.1, 0.5, 1.0, 30_000.0].contains(&bound)).collect();
         assert_eq!(risen, [(0.05, 1), (0.1, 2), (0.5, 2), (1.0, 3), (30_000.0, 3)]);
         assert_eq!((read.count(), read.cumulative().last()), (4, Some((f64::INFINITY, 4))));
@@ -134,16 +134,16 @@ mod tests {
     #[test]
     fn quantiles_are_estimated_within_a_bucket() {
         // 90 durations in the 0.5 to 1 ms bucket, and 10 in the 50 to 100 ms bucket.
-        let read = observed(std::iter::repeat_n(900, 90).chain(std::iter::repeat_n(80_000, 10))).read();
+        let read = histogram_from(std::iter::repeat_n(900, 90).chain(std::iter::repeat_n(80_000, 10))).read();
         assert!((read.quantile(0.5) - (0.5 + 0.5 * 50.0 / 90.0)).abs() < 1e-9, "{}", read.quantile(0.5));
         assert!((read.quantile(0.95) - 75.0).abs() < 1e-9, "{}", read.quantile(0.95));
-        assert_eq!(observed([60_000_000]).read().quantile(0.99), 30_000.0);
+        assert_eq!(histogram_from([60_000_000]).read().quantile(0.99), 30_000.0);
         assert_eq!(Observations::default().quantile(0.99), 0.0);
     }
 
     #[test]
     fn since_returns_only_newer_observations() {
-        let histogram = observed([900, 900]);
+        let histogram = histogram_from([900, 900]);
         let earlier = histogram.read();
         histogram.observe(Duration::from_millis(80));
         let since = histogram.read().since(&earlier);

@@ -16,7 +16,7 @@ struct Seeds {
 
 impl Seeds {
     /// Returns seeds for `usual` histories, unless the environment sets another number.
-    fn wanted(usual: u64, variable: impl Fn(&str) -> Option<String>) -> Seeds {
+    fn from_env(usual: u64, variable: impl Fn(&str) -> Option<String>) -> Seeds {
         let number = |name: &str| variable(name).map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")));
         Seeds { first: number("OTTLA_SEED").unwrap_or(0), count: number("OTTLA_HISTORIES").unwrap_or(usual) }
     }
@@ -33,7 +33,7 @@ impl Seeds {
 /// failure prints how to reproduce the test named `test`. Returns false if fewer than `usual` ran,
 /// so that the caller can skip coverage assertions.
 pub fn play(test: &str, usual: u64, history: impl FnMut(u64)) -> bool {
-    let seeds = Seeds::wanted(usual, |name| std::env::var(name).ok());
+    let seeds = Seeds::from_env(usual, |name| std::env::var(name).ok());
     seeds.play(test, history);
     seeds.count >= usual
 }
@@ -44,11 +44,11 @@ mod tests {
 
     #[test]
     fn environment_sets_count_and_first_seed() {
-        assert_eq!(Seeds::wanted(100, |_| None), Seeds { first: 0, count: 100 });
+        assert_eq!(Seeds::from_env(100, |_| None), Seeds { first: 0, count: 100 });
         let variables = |name: &str| Some(if name == "OTTLA_SEED" { "7" } else { "3" }.to_owned());
-        assert_eq!(Seeds::wanted(100, variables), Seeds { first: 7, count: 3 });
+        assert_eq!(Seeds::from_env(100, variables), Seeds { first: 7, count: 3 });
         let mut played = Vec::new();
-        Seeds::wanted(100, variables).play("it", |seed| played.push(seed));
+        Seeds::from_env(100, variables).play("it", |seed| played.push(seed));
         assert_eq!(played, [7, 8, 9]);
     }
 

@@ -23,10 +23,10 @@ pub const VARIABLES: [&str; 10] = [
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The options including a service-specific variable, such as `KSQL_OPTS`.
-static ADOPTED: OnceLock<Result<JavaOptions, String>> = OnceLock::new();
+static SERVICE_OPTIONS: OnceLock<Result<JavaOptions, String>> = OnceLock::new();
 
-pub(crate) fn adopt(variable: &'static str) {
-    ADOPTED.get_or_init(|| JavaOptions::of_variables(Some(variable)));
+pub(crate) fn add_service_variable(variable: &'static str) {
+    SERVICE_OPTIONS.get_or_init(|| JavaOptions::from_variables(Some(variable)));
 }
 
 /// One `-Dname=value`. It is displayed without its value, which may be a password.
@@ -58,12 +58,12 @@ pub struct JavaOptions(BTreeMap<String, SystemProperty>);
 
 impl JavaOptions {
     /// Returns an error if a variable names a file of options that cannot be read.
-    pub fn of_process() -> Result<&'static JavaOptions, String> {
-        static USUAL: LazyLock<Result<JavaOptions, String>> = LazyLock::new(|| JavaOptions::of_variables(None));
-        ADOPTED.get().unwrap_or_else(|| &USUAL).as_ref().map_err(String::clone)
+    pub fn from_env() -> Result<&'static JavaOptions, String> {
+        static DEFAULT_OPTIONS: LazyLock<Result<JavaOptions, String>> = LazyLock::new(|| JavaOptions::from_variables(None));
+        SERVICE_OPTIONS.get().unwrap_or_else(|| &DEFAULT_OPTIONS).as_ref().map_err(String::clone)
     }
 
-    fn of_variables(own: Option<&'static str>) -> Result<JavaOptions, String> {
+    fn from_variables(own: Option<&'static str>) -> Result<JavaOptions, String> {
         let mut options = JavaOptions::default();
         for variable in VARIABLES.into_iter().chain(own) {
             options.add(variable, &std::env::var_os(variable).unwrap_or_default().to_string_lossy())?;

@@ -38,7 +38,7 @@ impl Pattern {
 
     /// As [`Pattern::is_match`], in a text that need not be UTF-8.
     pub fn is_match_in(&self, text: &[u8]) -> Result<bool, PatternError> {
-        if self.is_whole { self.regex.matches(text) } else { self.regex.is_found_in(text) }.map_err(too_slow)
+        if self.is_whole { self.regex.matches(text) } else { self.regex.is_found_in(text) }.map_err(to_pattern_error)
     }
 
     /// Returns the byte ranges of the matches, from left to right, without an empty one directly
@@ -47,13 +47,13 @@ impl Pattern {
         if self.is_whole {
             return Ok(self.is_match_in(text)?.then_some(0..text.len()).into_iter().collect());
         }
-        let mut places = self.regex.places(text).collect::<Result<Vec<_>, _>>().map_err(too_slow)?;
+        let mut places = self.regex.places(text).collect::<Result<Vec<_>, _>>().map_err(to_pattern_error)?;
         places.dedup_by(|place, before| place.end == before.end);
         Ok(places)
     }
 }
 
-fn too_slow(error: TooSlow) -> PatternError {
+fn to_pattern_error(error: TooSlow) -> PatternError {
     PatternError(error.to_string())
 }
 

@@ -107,7 +107,7 @@ pub fn place(
             }
             since_shuffle = 0;
         }
-        placements.push(place_one(&mut racks, offset, round, replication_factor));
+        placements.push(place_partition(&mut racks, offset, round, replication_factor));
         round += 1;
         since_shuffle += 1;
         offset = (offset + 1) % racks.len();
@@ -115,7 +115,7 @@ pub fn place(
     Ok(placements)
 }
 
-fn place_one(racks: &mut [Rack], offset: usize, round: usize, replication_factor: usize) -> Vec<i32> {
+fn place_partition(racks: &mut [Rack], offset: usize, round: usize, replication_factor: usize) -> Vec<i32> {
     let count = racks.len();
     let mut replicas = Vec::with_capacity(replication_factor);
     let mut first = offset;

@@ -10,7 +10,7 @@ const SIGHUP: i32 = 1;
 
 /// Returns the file of this program. macOS reports the link through which the program was started,
 /// and a link such as `kafka-server-start` would run that tool again.
-pub fn program() -> io::Result<PathBuf> {
+pub fn executable_path() -> io::Result<PathBuf> {
     let path = std::env::current_exe()?;
     if cfg!(target_os = "linux") { Ok(path) } else { path.canonicalize() }
 }
@@ -52,7 +52,7 @@ mod tests {
         #[cfg(target_os = "linux")]
         assert_eq!(is_ignored_by_child(), Some(is_ignored_by_status().unwrap()));
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", r#"trap '' HUP; exec "$0" --exact "$1""#]).arg(program().unwrap()).arg(std::thread::current().name().unwrap());
+        shell.args(["-c", r#"trap '' HUP; exec "$0" --exact "$1""#]).arg(executable_path().unwrap()).arg(std::thread::current().name().unwrap());
         let printed = String::from_utf8(shell.env(IN_CHILD, "1").output().unwrap().stdout).unwrap();
         assert!(printed.contains(" 1 passed"), "{printed}");
     }

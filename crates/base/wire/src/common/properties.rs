@@ -16,7 +16,7 @@ use super::text::{self, Utf8Reader};
 /// The properties of TLS and SASL that Kafka does not define for a broker, and whether each is a
 /// secret. Most are librdkafka's.
 #[doc(hidden)]
-pub const BEYOND_KAFKA: [(&str, bool); 12] = [
+pub const EXTRA_SECURITY_PROPERTIES: [(&str, bool); 12] = [
     ("sasl.oauthbearer.client.id", false),
     ("sasl.oauthbearer.client.secret", true),
     ("sasl.oauthbearer.header.urlencode", false),
@@ -85,7 +85,7 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
         let error = ParsePropertiesError { line };
         let key = unescape(key).ok_or_else(|| error.clone())?;
         let mut value = unescape(value).ok_or(error)?;
-        if is_open_pem(&value) {
+        if is_unterminated_pem(&value) {
             // Otherwise each line of a private key would be logged as the name of an unknown config.
             while let Some((_, next)) = lines.next_if(|(_, next)| is_pem_line(next)) {
                 value.extend(["\n", &decode(next).0]);
@@ -104,7 +104,7 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
 }
 
 /// Returns whether `value` begins a PEM block and does not end it.
-fn is_open_pem(value: &str) -> bool {
+fn is_unterminated_pem(value: &str) -> bool {
     value.starts_with("-----BEGIN ") && !value.contains("-----END ")
 }
 
@@ -201,7 +201,7 @@ mod tests {
         parse(text).expect("well-formed").into_iter().collect()
     }
 
-    fn one(key: &str, value: &str) -> Vec<(String, String)> {
+    fn single_pair(key: &str, value: &str) -> Vec<(String, String)> {
         vec![(key.to_owned(), value.to_owned())]
     }
 
@@ -209,31 +209,31 @@ mod tests {
     fn multiline_pem_key_is_one_value() {
         let pem = "-----BEGIN PRIVATE KEY-----\nMIGH+/\nAg==\n-----END PRIVATE KEY-----";
         let file = read(format!("ssl.keystore.key={pem}\nacks=1\n").as_bytes()).expect("well-formed");
-        assert_eq!(Vec::from_iter(file.properties), [one("acks", "1"), one("ssl.keystore.key", pem)].concat());
+        assert_eq!(Vec::from_iter(file.properties), [single_pair("acks", "1"), single_pair("ssl.keystore.key", pem)].concat());
         assert_eq!(file.warnings.len(), 1);
     }
 
     #[test]
     fn separators_and_blanks_are_javas() {
         for text in ["a=b", "a = b", "a:b", "a b", " a\t:\tb", "a=b\r\n"] {
-            assert_eq!(pairs(text), one("a", "b"), "{text:?}");
+            assert_eq!(pairs(text), single_pair("a", "b"), "{text:?}");
         }
-        assert_eq!(pairs("a"), one("a", ""));
-        assert_eq!(pairs("a==b"), one("a", "=b"));
-        assert_eq!(pairs("a=b "), one("a", "b "));
+        assert_eq!(pairs("a"), single_pair("a", ""));
+        assert_eq!(pairs("a==b"), single_pair("a", "=b"));
+        assert_eq!(pairs("a=b "), single_pair("a", "b "));
     }
 
     #[test]
     fn comments_continuations_and_escapes() {
-        assert_eq!(pairs("# x\n! y\n\na=b,\\\n   c"), one("a", "b,c"));
-        assert_eq!(pairs(r"a\=b=c\\d"), one("a=b", r"c\d"));
-        assert_eq!(pairs(r"k=\u00e9\ud83d\ude00\t"), one("k", "é😀\t"));
+        assert_eq!(pairs("# x\n! y\n\na=b,\\\n   c"), single_pair("a", "b,c"));
+        assert_eq!(pairs(r"a\=b=c\\d"), single_pair("a=b", r"c\d"));
+        assert_eq!(pairs(r"k=\u00e9\ud83d\ude00\t"), single_pair("k", "é😀\t"));
         assert_eq!(parse("x=1\nk=\\u12"), Err(ParsePropertiesError { line: 2 }));
     }
 
     #[test]
     fn the_last_of_two_equal_keys_wins() {
-        assert_eq!(pairs("a=1\na=2"), one("a", "2"));
+        assert_eq!(pairs("a=1\na=2"), single_pair("a", "2"));
     }
     #[test]
     fn accepts_lf_crlf_and_cr() {
@@ -255,7 +255,7 @@ mod tests {
             ("UTF-16 without a mark", utf16(b"", u16::to_le_bytes)),
         ] {
             let file = read(&bytes).expect("well-formed");
-            assert_eq!((file.properties.into_iter().collect::<Vec<_>>(), file.warnings), (one("k", "für😀"), Vec::new()), "{name}");
+            assert_eq!((file.properties.into_iter().collect::<Vec<_>>(), file.warnings), (single_pair("k", "für😀"), Vec::new()), "{name}");
         }
     }
 

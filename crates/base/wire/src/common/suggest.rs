@@ -1,7 +1,7 @@
 //! Finds the known name that is most similar to a misspelt one, for "did you mean".
 
 /// Returns the edit distance, counting a swap of adjacent characters as one edit.
-fn distance(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     // The first row and column are the distances from the empty string.
     let mut rows: Vec<Vec<usize>> = (0..=a.len()).map(|i| (i..=i + b.len()).collect()).collect();
@@ -29,7 +29,7 @@ fn closest_of<'a>(name: &str, known: &mut dyn Iterator<Item = &'a str>) -> Optio
     known
         // Skip the distance computation for names of very different length.
         .filter(|candidate| candidate.chars().count().abs_diff(name.chars().count()) <= allowed)
-        .map(|candidate| (distance(&lower, &candidate.to_lowercase()), candidate))
+        .map(|candidate| (edit_distance(&lower, &candidate.to_lowercase()), candidate))
         .filter(|&(distance, _)| distance <= allowed)
         .min_by_key(|&(distance, _)| distance)
         .map(|(_, candidate)| candidate)

@@ -13,7 +13,7 @@ fn ignore_poison<G>(result: LockResult<G>) -> G {
     }
 }
 
-fn if_available<G>(result: TryLockResult<G>) -> Option<G> {
+fn guard_if_acquired<G>(result: TryLockResult<G>) -> Option<G> {
     match result {
         Ok(guard) => Some(guard),
         Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
@@ -34,7 +34,7 @@ impl<T> Mutex<T> {
     }
 
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
-        if_available(self.0.try_lock())
+        guard_if_acquired(self.0.try_lock())
     }
 
     pub fn get_mut(&mut self) -> &mut T {
@@ -63,11 +63,11 @@ impl<T> RwLock<T> {
     }
 
     pub fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
-        if_available(self.0.try_read())
+        guard_if_acquired(self.0.try_read())
     }
 
     pub fn try_write(&self) -> Option<RwLockWriteGuard<'_, T>> {
-        if_available(self.0.try_write())
+        guard_if_acquired(self.0.try_write())
     }
 }
 

@@ -156,7 +156,7 @@ mod tests {
     }
 
     /// Returns the text in every encoding that can represent it.
-    fn saved() -> Vec<Vec<u8>> {
+    fn encoded_samples() -> Vec<Vec<u8>> {
         vec![
             TEXT.as_bytes().to_vec(),
             format!("\u{feff}{TEXT}").into_bytes(),
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn all_encodings_decode_to_the_same_string() {
-        for bytes in saved() {
+        for bytes in encoded_samples() {
             assert_eq!(decode(&bytes), TEXT, "{bytes:x?}");
         }
         assert_eq!(decode(b"caf\xe9 \x80"), "café €");
@@ -196,12 +196,12 @@ mod tests {
     #[test]
     fn a_stream_is_converted_as_it_comes() {
         // Without a mark, UTF-16 is recognised only if its first two bytes arrive together.
-        for bytes in &saved()[..4] {
+        for bytes in &encoded_samples()[..4] {
             let mut text = String::new();
             Utf8Reader::new(OneByteReader(bytes)).read_to_string(&mut text).unwrap();
             assert_eq!(text, TEXT, "{bytes:x?}");
         }
-        for bytes in saved() {
+        for bytes in encoded_samples() {
             let mut text = String::new();
             Utf8Reader::new(bytes.as_slice()).read_to_string(&mut text).unwrap();
             assert_eq!(text, TEXT, "{bytes:x?}");

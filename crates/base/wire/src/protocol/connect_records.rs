@@ -15,9 +15,9 @@ const STATES: [&str; 7] = ["UNASSIGNED", "RUNNING", "PAUSED", "FAILED", "DESTROY
 const PLUGIN_ENDINGS: [&str; 4] = ["Connector", "Task", "Source", "Sink"];
 const COMMON_SETTINGS: [&str; 5] = ["name", "tasks.max", "topic", "topics", "topics.regex"];
 
-type Members<'a> = BTreeMap<String, &'a RawValue>;
+type JsonFields<'a> = BTreeMap<String, &'a RawValue>;
 
-fn members(json: &[u8]) -> Option<Members<'_>> {
+fn parse_json_fields(json: &[u8]) -> Option<JsonFields<'_>> {
     serde_json::from_slice(json).ok()
 }
 
@@ -26,18 +26,18 @@ fn text(raw: &RawValue) -> Option<String> {
 }
 
 /// Old workers wrap a value in an envelope with its schema.
-fn is_envelope(outer: &Members<'_>) -> bool {
+fn is_envelope(outer: &JsonFields<'_>) -> bool {
     outer.keys().eq(["payload", "schema"])
 }
 
 /// Returns the JSON objects in which a worker may look for a value's fields.
-fn levels<'a>(outer: &Members<'a>) -> impl Iterator<Item = Members<'a>> {
-    outer.get("payload").and_then(|&it| members(it.get().as_bytes())).into_iter().chain([outer.clone()])
+fn candidate_objects<'a>(outer: &JsonFields<'a>) -> impl Iterator<Item = JsonFields<'a>> {
+    outer.get("payload").and_then(|&it| parse_json_fields(it.get().as_bytes())).into_iter().chain([outer.clone()])
 }
 
-fn payload(value: &[u8]) -> Option<Members<'_>> {
-    let outer = members(value)?;
-    if is_envelope(&outer) { members(outer["payload"].get().as_bytes()) } else { Some(outer) }
+fn payload(value: &[u8]) -> Option<JsonFields<'_>> {
+    let outer = parse_json_fields(value)?;
+    if is_envelope(&outer) { parse_json_fields(outer["payload"].get().as_bytes()) } else { Some(outer) }
 }
 
 fn is_config_key(key: &[u8]) -> bool {
@@ -50,9 +50,9 @@ fn is_config_key(key: &[u8]) -> bool {
 /// matches if it names a class and has two more signs of a config.
 pub fn config(key: &[u8], value: &[u8]) -> Option<BTreeMap<String, Option<String>>> {
     let connector = key.strip_prefix(b"connector-");
-    let outer = (connector.is_some() || is_task_key(key)).then(|| members(value))??;
-    levels(&outer).find_map(|level| {
-        let properties = members(level.get("properties")?.get().as_bytes())?;
+    let outer = (connector.is_some() || is_task_key(key)).then(|| parse_json_fields(value))??;
+    candidate_objects(&outer).find_map(|level| {
+        let properties = parse_json_fields(level.get("properties")?.get().as_bytes())?;
         let classes: Vec<String> = ["connector.class", "task.class"].iter().filter_map(|name| text(properties.get(*name)?)).collect();
         let has_nothing_else = level.len() == 1 && (outer.len() == 1 || is_envelope(&outer));
         let name = properties.get("name").map(|it| text(it).unwrap_or_else(|| it.get().to_owned()));
@@ -81,8 +81,8 @@ pub fn session_key_algorithm(key: &[u8], value: &[u8]) -> Option<String> {
 }
 
 /// Returns whether a record has the state of a connector or a task.
-pub fn is_state(key: &[u8], value: &[u8]) -> bool {
-    let has_state = |members: Members<'_>| {
+pub fn is_status_record(key: &[u8], value: &[u8]) -> bool {
+    let has_state = |members: JsonFields<'_>| {
         members.contains_key("worker_id") && members.get("state").and_then(|it| text(it)).is_some_and(|it| STATES.contains(&it.as_str()))
     };
     (key.starts_with(b"status-connector-") || key.starts_with(b"status-task-")) && payload(value).is_some_and(has_state)
@@ -90,17 +90,17 @@ pub fn is_state(key: &[u8], value: &[u8]) -> bool {
 
 /// Returns whether a worker might apply this record. Workers ignore extra fields, so this matches
 /// more records than they write.
-pub fn may_configure(key: &[u8], value: &[u8]) -> bool {
-    let is_obeyed = |inner: Members<'_>| {
-        let config = inner.get("properties").and_then(|it| members(it.get().as_bytes())).unwrap_or_default();
+pub fn may_be_config_record(key: &[u8], value: &[u8]) -> bool {
+    let is_obeyed = |inner: JsonFields<'_>| {
+        let config = inner.get("properties").and_then(|it| parse_json_fields(it.get().as_bytes())).unwrap_or_default();
         if is_config_key(key) {
             config.keys().any(|name| name.ends_with(".class"))
         } else {
             inner.contains_key("key") && inner.contains_key("algorithm")
         }
     };
-    let Some(outer) = (is_config_key(key) || key == b"session-key").then(|| members(value)).flatten() else { return false };
-    levels(&outer).any(is_obeyed)
+    let Some(outer) = (is_config_key(key) || key == b"session-key").then(|| parse_json_fields(value)).flatten() else { return false };
+    candidate_objects(&outer).any(is_obeyed)
 }
 
 #[cfg(test)]
@@ -109,9 +109,9 @@ mod tests {
 
     use super::*;
 
-    fn is_of_worker(key: &str, value: &Value) -> bool {
+    fn is_worker_record(key: &str, value: &Value) -> bool {
         let (key, value) = (key.as_bytes(), value.to_string().into_bytes());
-        config(key, &value).is_some() || session_key_algorithm(key, &value).is_some() || is_state(key, &value)
+        config(key, &value).is_some() || session_key_algorithm(key, &value).is_some() || is_status_record(key, &value)
     }
 
     #[test]
@@ -122,8 +122,8 @@ mod tests {
             ("session-key", json!({"key": "AA==", "algorithm": "HmacSHA256", "creation-timestamp": 1})),
             ("status-task-a-0", json!({"state": "FAILED", "trace": "", "worker_id": "w", "generation": 1})),
         ] {
-            assert!(is_of_worker(key, &value) && is_of_worker(key, &json!({"schema": {}, "payload": value})), "{key}");
-            assert_eq!(may_configure(key.as_bytes(), value.to_string().as_bytes()), !key.starts_with("status"), "{key}");
+            assert!(is_worker_record(key, &value) && is_worker_record(key, &json!({"schema": {}, "payload": value})), "{key}");
+            assert_eq!(may_be_config_record(key.as_bytes(), value.to_string().as_bytes()), !key.starts_with("status"), "{key}");
         }
     }
 
@@ -145,7 +145,7 @@ mod tests {
             ("session-key", json!({"key": "C", "algorithm": "swing"})),
             ("status-task-7", json!({"state": "done", "worker_id": "ann"})),
         ] {
-            assert!(!is_of_worker(key, &value), "{value}");
+            assert!(!is_worker_record(key, &value), "{value}");
         }
     }
 
@@ -153,7 +153,7 @@ mod tests {
     fn may_configure_allows_extra_fields() {
         let config = json!({"properties": {"connector.class": "Sink"}, "more": 1});
         for value in [json!({"payload": config, "more": 1}), config] {
-            assert!(may_configure(b"connector-a", value.to_string().as_bytes()), "{value}");
+            assert!(may_be_config_record(b"connector-a", value.to_string().as_bytes()), "{value}");
         }
     }
 
@@ -164,9 +164,9 @@ mod tests {
         let copied = json!({"properties": {"connector.class": "Sink", "name": "b", "tasks.max": 1}});
         let renamed = json!({"properties": {"connector.class": "FileStreamSource", "name": "b"}, "comment": ""});
         let numbered = json!({"properties": {"connector.class": "Postgres", "name": 12}, "comment": ""});
-        assert!(is_of_worker("connector-12", &numbered));
+        assert!(is_worker_record("connector-12", &numbered));
         for value in [json!({"payload": config, "properties": {}}), config, task, copied, renamed] {
-            assert!(may_configure(b"connector-a", value.to_string().as_bytes()) && is_of_worker("connector-a", &value), "{value}");
+            assert!(may_be_config_record(b"connector-a", value.to_string().as_bytes()) && is_worker_record("connector-a", &value), "{value}");
         }
     }
 }

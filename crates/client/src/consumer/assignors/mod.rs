@@ -85,7 +85,7 @@ impl Assignor {
     /// coordinator's list. A subscribed topic that is not in `topics` does not exist yet.
     pub fn assign(self, topics: &TopicRacks, members: &[Member]) -> Assignment {
         let wanted = |topic: &str| members.iter().any(|member| member.topics.iter().any(|it| it == topic));
-        let topics: TopicRacks = topics.iter().filter(|(topic, racks)| !racks.is_empty() && wanted(topic)).map(own).collect_map();
+        let topics: TopicRacks = topics.iter().filter(|(topic, racks)| !racks.is_empty() && wanted(topic)).map(clone_entry).collect_map();
         if members.is_empty() {
             return Assignment::new();
         }
@@ -111,11 +111,11 @@ impl Assignor {
     }
 }
 
-fn own<K: Clone, V: Clone>((key, value): (&K, &V)) -> (K, V) {
+fn clone_entry<K: Clone, V: Clone>((key, value): (&K, &V)) -> (K, V) {
     (key.clone(), value.clone())
 }
 
-fn no_partitions(members: &[Member]) -> Assignment {
+fn empty_assignment(members: &[Member]) -> Assignment {
     members.iter().map(|member| (member.id.clone(), Vec::new())).collect()
 }
 

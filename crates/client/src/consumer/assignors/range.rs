@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::{Assignment, Member, TopicRacks, is_rack_aware, no_partitions};
+use super::{Assignment, Member, TopicRacks, is_rack_aware, empty_assignment};
 
 /// One topic during the assignment.
 struct Topic<'a> {
@@ -78,7 +78,7 @@ impl<'a> Topic<'a> {
 }
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
-    let mut assignment = no_partitions(members);
+    let mut assignment = empty_assignment(members);
     let mut states: Vec<Topic<'_>> = topics.iter().map(|(name, racks)| Topic::new(name, racks, members)).collect();
     let rack_aware = states.iter().any(|topic| topic.is_rack_aware);
     if rack_aware {

@@ -5,10 +5,10 @@
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 
-use super::{Assignment, Member, TopicRacks, no_partitions};
+use super::{Assignment, Member, TopicRacks, empty_assignment};
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
-    let mut assignment = no_partitions(members);
+    let mut assignment = empty_assignment(members);
     let mut order: Vec<&Member> = members.iter().collect();
     order.shared_sort_by_key(|member| member.order());
     let mut next = 0;

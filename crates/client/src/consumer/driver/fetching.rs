@@ -23,7 +23,7 @@ use crate::admin::IsolationLevel;
 use crate::consumer::fetch_session::{ResponseKind, FetchSession, FetchParams};
 use crate::consumer::fetched::CompletedFetch;
 use crate::consumer::settings::OffsetReset;
-use crate::consumer::state::{Prerequisite, State};
+use crate::consumer::state::{FetchPrerequisite, State};
 use crate::consumer::{ConsumerError, Shared};
 use crate::error::ClientError;
 use crate::metadata::Broker;
@@ -31,7 +31,7 @@ use crate::pool::Use;
 use crate::retry::{Recovery, recovery};
 
 /// The last version of Fetch that identifies topics by name.
-const LAST_BY_NAME: i16 = 12;
+const MAX_TOPIC_NAME_VERSION: i16 = 12;
 
 impl Driver {
     pub(super) fn finish_fetch(&mut self, asked: Vec<PartitionRequest>, session: &mut FetchSession, result: Result<FetchResponse, ClientError>) {
@@ -173,7 +173,7 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
                 _ => {
                     tracing::info!(partition = %asked.partition, offset = asked.offset, "the fetch position is out of range");
                     observe(&data);
-                    state.clear_position(&asked.partition, Prerequisite::Policy);
+                    state.clear_position(&asked.partition, FetchPrerequisite::Policy);
                     Ok(())
                 }
             }
@@ -183,7 +183,7 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
             assigned.back_off(pause);
             tracing::debug!(partition = %asked.partition, error = code.name(), "a fetch was refused");
             let leader = &data.current_leader;
-            let told = shared.cluster.apply_hint(&asked.partition, asked.topic_id, leader.leader_id, leader.leader_epoch);
+            let told = shared.cluster.apply_leader_hint(&asked.partition, asked.topic_id, leader.leader_id, leader.leader_epoch);
             match recovery(code) {
                 Recovery::RefreshMetadata if !told => shared.cluster.expire_topic(&asked.partition.topic),
                 Recovery::RefreshMetadata => assigned.retry_at = None,
@@ -218,7 +218,7 @@ pub(super) async fn fetch(
     });
     let wanted: BTreeMap<TopicPartition, FetchParams> = wanted.collect_map();
     let by_name = wanted.values().any(|wanted| wanted.topic_id.is_zero());
-    let version = connection.version_up_to::<FetchRequest>(if by_name { LAST_BY_NAME } else { i16::MAX })?;
+    let version = connection.version_up_to::<FetchRequest>(if by_name { MAX_TOPIC_NAME_VERSION } else { i16::MAX })?;
     let mut request = FetchRequest {
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: shared.settings.fetch_min_bytes,
@@ -227,7 +227,7 @@ pub(super) async fn fetch(
         rack_id: shared.settings.client_rack.clone(),
         ..Default::default()
     };
-    session.plan(wanted, version > LAST_BY_NAME, &mut request);
+    session.plan(wanted, version > MAX_TOPIC_NAME_VERSION, &mut request);
     let limit = shared.cluster.request_timeout().max(wait + Duration::from_secs(5));
     let pending = connection.start_at(&request, version, limit, true)?;
     tokio::select! {

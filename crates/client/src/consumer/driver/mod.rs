@@ -4,7 +4,7 @@
 //! metadata, the committed offset, a reset, a validation, or a fetch together with the other
 //! partitions of the same leader.
 //!
-//! Invariants: one fetch at a time per broker. While a partition has [`MAX_BUFFERED`] buffered
+//! Invariants: one fetch at a time per broker. While a partition has [`MAX_BUFFERED_FETCHES`] buffered
 //! responses, nothing is fetched from its leader, which could park a fetch for idle partitions. If
 //! the caller polls by partition, the others are still fetched, but with no wait.
 //!
@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use super::fetch_session::FetchSession;
 use super::seek_target::{self, SeekTarget, OffsetQuery};
 use super::seen_epochs::SeenEpochs;
-use super::state::{PartitionState, MAX_BUFFERED, Prerequisite, Subscription};
+use super::state::{PartitionState, MAX_BUFFERED_FETCHES, FetchPrerequisite, Subscription};
 use super::{ConsumerError, OffsetAndMetadata, Shared, offsets};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
 use crate::error::ClientError;
@@ -83,7 +83,7 @@ impl PartitionRequest {
 
 /// The next requests for the assigned partitions, grouped by broker.
 #[derive(Default)]
-struct Plan {
+struct RequestPlan {
     /// Topics whose metadata is missing, too old or without a leader.
     unknown: BTreeSet<String>,
     /// Whether the metadata of some partition does not fit its position.
@@ -120,7 +120,7 @@ struct Driver {
     metadata_in_flight: bool,
     metadata_retry_at: Option<Instant>,
     metadata_failures: u32,
-    /// See [`Plan::is_outdated`].
+    /// See [`RequestPlan::is_outdated`].
     metadata_is_outdated: bool,
     /// When the client last requested the topics of a subscription, and which topics these were.
     subscribed_at: Option<Instant>,
@@ -195,9 +195,9 @@ impl Driver {
             let metadata = shared.cluster.metadata();
             for partition in state.recreated_partitions(&metadata) {
                 tracing::warn!(%partition, "the topic was deleted and created again: the position is reset as auto.offset.reset says");
-                state.clear_position(&partition, Prerequisite::Policy);
+                state.clear_position(&partition, FetchPrerequisite::Policy);
             }
-            let mut plan = Plan::default();
+            let mut plan = RequestPlan::default();
             let (partitions, epochs) = state.assigned_with_epochs();
             for (partition, assigned) in partitions {
                 plan.choose_leader(&shared, &metadata, epochs, partition, assigned);
@@ -216,7 +216,7 @@ impl Driver {
             self.jobs.spawn(async move {
                 let group = shared.settings.group_id.clone().unwrap_or_default();
                 let partitions: Vec<_> = asked.iter().map(|asked| asked.partition.clone()).collect();
-                let result = offsets::committed_once(&shared, &group, &partitions).await;
+                let result = offsets::try_fetch_committed(&shared, &group, &partitions).await;
                 JobResult::Committed { asked, result }
             });
         }
@@ -229,7 +229,7 @@ impl Driver {
                     place: *place,
                 });
                 let sought: Vec<OffsetQuery> = sought.collect();
-                let result = seek_target::find(&shared, leader, &sought).await;
+                let result = seek_target::resolve_offsets(&shared, leader, &sought).await;
                 JobResult::Reset { asked: wanted.into_iter().map(|(asked, _)| asked).collect(), result }
             });
         }
@@ -349,7 +349,7 @@ impl Driver {
                 for topic in &response.topics {
                     let Some(name) = &topic.name else { continue };
                     let code = ErrorCode::from_code(topic.error_code);
-                    if code.is_error() && self.is_only_watched(name) {
+                    if code.is_error() && self.is_read_only_by_others(name) {
                         failed = true;
                     } else if code.is_error() {
                         tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
@@ -386,7 +386,7 @@ impl Driver {
     }
 
     /// Returns whether only other members read a topic, so that its errors are theirs to report.
-    fn is_only_watched(&self, topic: &str) -> bool {
+    fn is_read_only_by_others(&self, topic: &str) -> bool {
         let state = self.shared.state();
         state.group_topics.contains(topic) && !state.subscription.covers(topic)
     }
@@ -404,7 +404,7 @@ impl Driver {
     }
 }
 
-impl Plan {
+impl RequestPlan {
     /// Decides which broker counts as a partition's leader, and whether that needs newer metadata.
     fn choose_leader(
         &mut self,
@@ -440,25 +440,25 @@ impl Plan {
         if !assigned.is_due(now) {
             return;
         }
-        if assigned.need == Prerequisite::Committed {
+        if assigned.need == FetchPrerequisite::Committed {
             if settings.group_id.is_some() {
                 self.committed.push(PartitionRequest::new(partition, assigned, -1));
                 assigned.asked = true;
                 return;
             }
-            assigned.need = Prerequisite::Policy;
+            assigned.need = FetchPrerequisite::Policy;
         }
-        if assigned.need == Prerequisite::Policy {
+        if assigned.need == FetchPrerequisite::Policy {
             let Some(place) = settings.auto_offset_reset.place(&*shared.clock) else {
                 self.without_offset.push(partition.clone());
                 // This is reported once; a seek or a new assignment clears the mark.
                 assigned.asked = true;
                 return;
             };
-            assigned.need = Prerequisite::Find(place);
+            assigned.need = FetchPrerequisite::Find(place);
         }
         let Some((leader, epoch)) = assigned.leader else { return };
-        if let Prerequisite::Find(place) = assigned.need {
+        if let FetchPrerequisite::Find(place) = assigned.need {
             self.places.entry(leader).or_default().push((PartitionRequest::new(partition, assigned, epoch), place));
             assigned.asked = true;
             return;
@@ -466,7 +466,7 @@ impl Plan {
         let unchecked = assigned.offset_epoch.is_some() && epoch >= 0 && assigned.checked_epoch != Some(epoch);
         // Only delivered records can be validated by epoch, so drain the buffer first.
         if unchecked && assigned.waiting == 0 {
-            assigned.need = Prerequisite::Validation;
+            assigned.need = FetchPrerequisite::Validation;
             self.validations.entry(leader).or_default().push(PartitionRequest::new(partition, assigned, epoch));
             assigned.asked = true;
         } else if assigned.paused || unchecked || !assigned.is_readable() {
@@ -483,7 +483,7 @@ impl Plan {
                 None => leader,
             };
             // A caller that polls whole responses holds one more: the one it is reading.
-            if assigned.waiting + u32::from(settings.polls_by_partition) >= MAX_BUFFERED {
+            if assigned.waiting + u32::from(settings.polls_by_partition) >= MAX_BUFFERED_FETCHES {
                 self.full.insert(broker);
             } else {
                 let asked = PartitionRequest { is_for_follower: broker != leader, ..PartitionRequest::new(partition, assigned, epoch) };

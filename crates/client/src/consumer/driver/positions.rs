@@ -10,7 +10,7 @@ use ottla_wire::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeade
 
 use super::{PartitionRequest, Driver};
 use crate::consumer::settings::OffsetReset;
-use crate::consumer::state::Prerequisite;
+use crate::consumer::state::FetchPrerequisite;
 use crate::consumer::{ConsumerError, OffsetAndMetadata, Shared, seek_target};
 use crate::error::ClientError;
 use crate::pool::Use;
@@ -38,12 +38,12 @@ impl Driver {
                     assigned.succeeded();
                     match found.get(&asked.partition) {
                         Some(offset) => {
-                            assigned.need = Prerequisite::Nothing;
+                            assigned.need = FetchPrerequisite::Nothing;
                             assigned.offset = offset.offset;
                             assigned.fetch_offset = offset.offset;
                             assigned.offset_epoch = offset.leader_epoch;
                         }
-                        None => assigned.need = Prerequisite::Policy,
+                        None => assigned.need = FetchPrerequisite::Policy,
                     }
                 }
                 Err(error) => {
@@ -80,7 +80,7 @@ impl Driver {
             let error = match found {
                 Ok(offset) => {
                     assigned.succeeded();
-                    assigned.need = Prerequisite::Nothing;
+                    assigned.need = FetchPrerequisite::Nothing;
                     assigned.offset = offset;
                     assigned.fetch_offset = offset;
                     assigned.offset_epoch = None;
@@ -143,7 +143,7 @@ impl Driver {
             }
             if !comparable {
                 assigned.checked_epoch = Some(asked.leader_epoch);
-                assigned.need = Prerequisite::Nothing;
+                assigned.need = FetchPrerequisite::Nothing;
                 continue;
             }
             let Some(end) = ends.get(&asked.partition) else {
@@ -165,7 +165,7 @@ impl Driver {
             if !undefined && end.end_offset >= asked.offset {
                 assigned.succeeded();
                 assigned.checked_epoch = Some(asked.leader_epoch);
-                assigned.need = Prerequisite::Nothing;
+                assigned.need = FetchPrerequisite::Nothing;
                 continue;
             }
             tracing::warn!(partition = %asked.partition, offset = asked.offset, end_offset = end.end_offset, "the log was truncated");
@@ -174,7 +174,7 @@ impl Driver {
                 failure = Some(ConsumerError::LogTruncation { partition: asked.partition.clone(), offset: asked.offset, end_offset });
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
             } else if undefined {
-                state.clear_position(&asked.partition, Prerequisite::Policy);
+                state.clear_position(&asked.partition, FetchPrerequisite::Policy);
             } else {
                 state.seek(&asked.partition, end.end_offset, Some(end.leader_epoch));
             }

@@ -16,7 +16,7 @@ use ottla_wire::protocol::messages::consumer_group_heartbeat_request::TopicParti
 use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use crate::error::{ApiError, ClientError};
-use crate::group::heartbeat::{HeartbeatOutcome, refused};
+use crate::group::heartbeat::{HeartbeatOutcome, classify_heartbeat_error};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -117,7 +117,7 @@ impl Member {
     }
 
     /// Returns whether the next heartbeat is due at once.
-    pub(super) fn is_urgent(&self) -> bool {
+    pub(super) fn needs_heartbeat_now(&self) -> bool {
         matches!(self.state, MemberState::Joining | MemberState::Acknowledging)
     }
 
@@ -126,7 +126,7 @@ impl Member {
     }
 
     /// Returns the assignment that has to be applied, if it differs from the current one.
-    pub(super) fn to_reconcile(&self) -> Option<&Assignment> {
+    pub(super) fn pending_assignment(&self) -> Option<&Assignment> {
         self.target.as_ref().filter(|_| self.state == MemberState::Reconciling)
     }
 
@@ -220,7 +220,7 @@ impl Member {
             let message = format!("Invalid RE2J SubscriptionPattern provided in the call to subscribe. {message}");
             return HeartbeatOutcome::Fatal(ApiError::new(code, Some(message)).into());
         }
-        refused(code, response.error_message, &self.profile.group_id, NOT_SUPPORTED)
+        classify_heartbeat_error(code, response.error_message, &self.profile.group_id, NOT_SUPPORTED)
     }
 
     fn assigned(&mut self, partitions: Partitions) {
@@ -271,7 +271,7 @@ mod tests {
         SubscribedTopics { topics: topics.iter().map(|topic| (*topic).to_owned()).collect(), regex: None }
     }
 
-    fn fine(epoch: i32, partitions: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse {
+    fn ok_response(epoch: i32, partitions: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse {
         let topic = |partitions: &[i32]| consumer_group_heartbeat_response::TopicPartitions {
             topic_id: TOPIC,
             partitions: partitions.to_vec(),
@@ -284,7 +284,7 @@ mod tests {
         ConsumerGroupHeartbeatResponse { member_epoch: epoch, heartbeat_interval_ms: 5000, assignment, ..Default::default() }
     }
 
-    fn refused(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {
+    fn error_response(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {
         ConsumerGroupHeartbeatResponse { error_code: code.code(), ..Default::default() }
     }
 
@@ -293,27 +293,27 @@ mod tests {
     }
 
     fn take_over(member: &mut Member) {
-        let target = member.to_reconcile().expect("something to take over").clone();
+        let target = member.pending_assignment().expect("something to take over").clone();
         member.reconciled(&target, target.partitions.clone());
     }
 
     #[test]
     fn join_sends_all_fields_and_later_heartbeats_only_changes() {
         let mut member = member();
-        assert!(member.is_urgent());
+        assert!(member.needs_heartbeat_now());
         let request = member.heartbeat(&wanted(&["t"]));
         assert_eq!((request.member_epoch, request.rebalance_timeout_ms), (0, 300_000));
         assert_eq!(request.subscribed_topic_names, Some(vec!["t".to_owned()]));
         assert_eq!((request.topic_partitions, request.subscribed_topic_regex), (Some(Vec::new()), None));
         assert_eq!((request.server_assignor.as_deref(), request.rack_id.as_deref()), (Some("uniform"), Some("r")));
-        assert_eq!(member.answered(fine(3, Some(&[0, 1]))), HeartbeatOutcome::Fine(Duration::from_secs(5)));
+        assert_eq!(member.answered(ok_response(3, Some(&[0, 1]))), HeartbeatOutcome::Fine(Duration::from_secs(5)));
         take_over(&mut member);
-        assert!(member.is_urgent(), "the coordinator waits for it");
+        assert!(member.needs_heartbeat_now(), "the coordinator waits for it");
         let request = member.heartbeat(&wanted(&["t"]));
         assert_eq!((request.member_epoch, request.rebalance_timeout_ms), (3, -1));
         assert_eq!(request.topic_partitions.expect("acknowledged")[0].partitions, [0, 1]);
         assert_eq!((request.subscribed_topic_names, request.server_assignor, request.rack_id), (None, None, None));
-        assert!(!member.is_urgent());
+        assert!(!member.needs_heartbeat_now());
         assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions, None);
         assert!(member.has_changes(&wanted(&["u"])));
         assert_eq!(member.heartbeat(&wanted(&["u"])).subscribed_topic_names, Some(vec!["u".to_owned()]));
@@ -323,10 +323,10 @@ mod tests {
     fn assignment_is_acknowledged_only_after_it_is_applied() {
         let mut member = member();
         member.heartbeat(&wanted(&["t"]));
-        member.answered(fine(1, Some(&[0, 1])));
+        member.answered(ok_response(1, Some(&[0, 1])));
         take_over(&mut member);
         member.heartbeat(&wanted(&["t"]));
-        member.answered(fine(2, Some(&[0])));
+        member.answered(ok_response(2, Some(&[0])));
         assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions, None, "partition 1 is still being read");
         take_over(&mut member);
         assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions.expect("acknowledged")[0].partitions, [0]);
@@ -336,33 +336,33 @@ mod tests {
     fn target_received_while_acknowledging_is_applied_next() {
         let mut member = member();
         member.heartbeat(&wanted(&["t"]));
-        member.answered(fine(1, Some(&[0])));
-        let target = member.to_reconcile().expect("a target").clone();
-        member.answered(fine(2, Some(&[1])));
+        member.answered(ok_response(1, Some(&[0])));
+        let target = member.pending_assignment().expect("a target").clone();
+        member.answered(ok_response(2, Some(&[1])));
         member.reconciled(&target, partitions(&[0]));
         member.heartbeat(&wanted(&["t"]));
-        assert_eq!(member.to_reconcile().map(|target| &target.partitions), Some(&partitions(&[1])));
+        assert_eq!(member.pending_assignment().map(|target| &target.partitions), Some(&partitions(&[1])));
     }
 
     #[test]
     fn the_same_partitions_given_twice_are_acknowledged_twice() {
         let mut member = member();
         member.heartbeat(&wanted(&["t"]));
-        member.answered(fine(1, Some(&[])));
+        member.answered(ok_response(1, Some(&[])));
         take_over(&mut member);
         assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions, Some(Vec::new()));
-        member.answered(fine(2, Some(&[])));
-        assert_eq!(member.to_reconcile(), None, "nothing changed");
+        member.answered(ok_response(2, Some(&[])));
+        assert_eq!(member.pending_assignment(), None, "nothing changed");
     }
 
     #[test]
     fn heartbeat_after_error_resends_all_fields() {
         let mut member = member();
         member.heartbeat(&wanted(&["t"]));
-        member.answered(fine(1, Some(&[0])));
+        member.answered(ok_response(1, Some(&[0])));
         take_over(&mut member);
         member.heartbeat(&wanted(&["t"]));
-        assert_eq!(member.answered(refused(ErrorCode::CoordinatorLoadInProgress)), HeartbeatOutcome::Retry);
+        assert_eq!(member.answered(error_response(ErrorCode::CoordinatorLoadInProgress)), HeartbeatOutcome::Retry);
         let request = member.heartbeat(&wanted(&["t"]));
         assert_eq!(request.subscribed_topic_names, Some(vec!["t".to_owned()]));
         assert_eq!(request.topic_partitions.expect("again")[0].partitions, [0]);
@@ -374,8 +374,8 @@ mod tests {
         for code in [ErrorCode::FencedMemberEpoch, ErrorCode::UnknownMemberId] {
             let mut member = member();
             member.heartbeat(&wanted(&["t"]));
-            member.answered(fine(4, Some(&[0])));
-            assert_eq!(member.answered(refused(code)), HeartbeatOutcome::Fenced);
+            member.answered(ok_response(4, Some(&[0])));
+            assert_eq!(member.answered(error_response(code)), HeartbeatOutcome::Fenced);
             member.join();
             assert_eq!(member.epoch(), None);
             let request = member.heartbeat(&wanted(&["t"]));
@@ -388,7 +388,7 @@ mod tests {
         let mut member = member();
         let regex = SubscribedTopics { topics: BTreeSet::new(), regex: Some("t.*".to_owned()) };
         assert_eq!(member.heartbeat(&regex).subscribed_topic_regex.as_deref(), Some("t.*"));
-        member.answered(fine(1, Some(&[])));
+        member.answered(ok_response(1, Some(&[])));
         assert_eq!(member.heartbeat(&regex).subscribed_topic_regex, None);
         assert_eq!(member.heartbeat(&wanted(&["t"])).subscribed_topic_regex.as_deref(), Some(""));
     }
@@ -405,9 +405,9 @@ mod tests {
     fn heartbeat_errors_are_classified() {
         let mut member = member();
         for code in [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable] {
-            assert_eq!(member.answered(refused(code)), HeartbeatOutcome::FindCoordinator);
+            assert_eq!(member.answered(error_response(code)), HeartbeatOutcome::FindCoordinator);
         }
-        assert!(matches!(member.answered(refused(ErrorCode::TopicAuthorizationFailed)), HeartbeatOutcome::Nonfatal(_)));
+        assert!(matches!(member.answered(error_response(ErrorCode::TopicAuthorizationFailed)), HeartbeatOutcome::Nonfatal(_)));
         for code in [
             ErrorCode::GroupAuthorizationFailed,
             ErrorCode::InvalidRequest,
@@ -420,7 +420,7 @@ mod tests {
             ErrorCode::GroupIdNotFound,
             ErrorCode::UnknownServerError,
         ] {
-            assert!(matches!(member.answered(refused(code)), HeartbeatOutcome::Fatal(error) if error.is(code)), "{}", code.name());
+            assert!(matches!(member.answered(error_response(code)), HeartbeatOutcome::Fatal(error) if error.is(code)), "{}", code.name());
         }
     }
 }

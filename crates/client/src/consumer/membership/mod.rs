@@ -39,11 +39,11 @@ struct Reconciliation {
     resolved: Partitions,
     assigned: BTreeSet<TopicPartition>,
     taken: BTreeSet<TopicPartition>,
-    stage: Stage,
+    stage: ReconciliationStage,
 }
 
 #[derive(PartialEq, Eq)]
-enum Stage {
+enum ReconciliationStage {
     /// Waiting for a poll.
     Waiting,
     Committing,
@@ -119,7 +119,7 @@ impl HeartbeatProtocol for Membership {
         self.reconcile();
         // Differs: Kafka's consumer waits for the heartbeat interval to report a new subscription.
         let update = self.member.epoch().is_some() && self.member.has_changes(&wanted);
-        MemberAction::Stay { subscription: wanted, has_changes: self.member.is_urgent() || update }
+        MemberAction::Stay { subscription: wanted, has_changes: self.member.needs_heartbeat_now() || update }
     }
 
     fn next_turn(&self, now: Instant) -> Option<Instant> {
@@ -131,7 +131,7 @@ impl HeartbeatProtocol for Membership {
             biased;
             Some(_) = self.commits.join_next() => {
                 if let Some(reconciliation) = &mut self.reconciliation {
-                    reconciliation.stage = Stage::Done;
+                    reconciliation.stage = ReconciliationStage::Done;
                 }
             }
             Some(_) = self.lookups.join_next() => {}
@@ -231,7 +231,7 @@ impl Membership {
 
     fn needs_lookup(&self) -> bool {
         let unknown = |target: &Assignment| target.partitions.keys().any(|id| !self.names.contains_key(id));
-        self.reconciliation.is_none() && self.lookups.is_empty() && self.member.to_reconcile().is_some_and(unknown)
+        self.reconciliation.is_none() && self.lookups.is_empty() && self.member.pending_assignment().is_some_and(unknown)
     }
 
     fn look_up(&mut self, target: &Assignment) {
@@ -251,9 +251,9 @@ impl Membership {
 
     /// Takes the next step in applying the coordinator's assignment.
     fn reconcile(&mut self) {
-        let Some(target) = self.member.to_reconcile().cloned() else { return };
+        let Some(target) = self.member.pending_assignment().cloned() else { return };
         // If the old assignment still waits for a poll, the newer one replaces it.
-        if self.reconciliation.as_ref().is_some_and(|it| it.stage == Stage::Waiting && it.target != target)
+        if self.reconciliation.as_ref().is_some_and(|it| it.stage == ReconciliationStage::Waiting && it.target != target)
             && self.shared.state().cancel_rebalance()
         {
             self.shared.wake.notify_one();
@@ -279,10 +279,10 @@ impl Membership {
             let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect_set();
             let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
             let stage = if taken.is_empty() && self.shared.settings.auto_commit_interval.is_none() {
-                Stage::Done
+                ReconciliationStage::Done
             } else {
                 self.shared.request_permission(taken.clone());
-                Stage::Waiting
+                ReconciliationStage::Waiting
             };
             self.reconciliation = Some(Reconciliation { target, resolved, assigned, taken, stage });
         }
@@ -297,14 +297,14 @@ impl Membership {
             }
         };
         let Some(reconciliation) = &mut self.reconciliation else { return };
-        if let Some(positions) = granted.filter(|_| reconciliation.stage == Stage::Waiting) {
-            reconciliation.stage = Stage::Done;
+        if let Some(positions) = granted.filter(|_| reconciliation.stage == ReconciliationStage::Waiting) {
+            reconciliation.stage = ReconciliationStage::Done;
             if self.shared.settings.auto_commit_interval.is_some() && !positions.is_empty() {
-                reconciliation.stage = Stage::Committing;
+                reconciliation.stage = ReconciliationStage::Committing;
                 self.commit(positions);
             }
         }
-        if let Some(reconciliation) = self.reconciliation.take_if(|it| it.stage == Stage::Done) {
+        if let Some(reconciliation) = self.reconciliation.take_if(|it| it.stage == ReconciliationStage::Done) {
             self.take_over(reconciliation);
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-pub use self::protocol::{BoxFuture, GroupProtocol, Interruption, NextStep};
+pub use self::protocol::{BoxFuture, GroupProtocol, JoinInterruption, NextStep};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
@@ -30,9 +30,9 @@ use crate::retry::Recovery;
 /// this code belongs to the consumer's package.
 const LOGGER: &str = "ottla_client::consumer::group";
 /// Extra time for the JoinGroup response, on top of the rebalance timeout.
-const JOIN_GRACE: Duration = Duration::from_secs(5);
+const JOIN_TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 /// The first version of LeaveGroup that contains a list of members.
-const LEAVE_BY_MEMBER: i16 = 3;
+const MIN_BATCHED_LEAVE_VERSION: i16 = 3;
 
 /// The group of a member, and its time limits.
 #[derive(Clone, Debug)]
@@ -107,11 +107,11 @@ impl Group {
                             failures = 0;
                             self.stay(protocol).await
                         }
-                        Err(Interruption::Next(next)) => {
+                        Err(JoinInterruption::Next(next)) => {
                             failures = 0;
                             next
                         }
-                        Err(Interruption::Failed(error)) => {
+                        Err(JoinInterruption::Failed(error)) => {
                             let next = self.join_failed(protocol, error, failures).await;
                             failures = failures.saturating_add(1);
                             next
@@ -135,7 +135,7 @@ impl Group {
                 return;
             }
             let group = &self.settings.group_id;
-            match timeout(JOIN_GRACE, self.send_leave(reason)).await {
+            match timeout(JOIN_TIMEOUT_MARGIN, self.send_leave(reason)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
                     tracing::warn!(target: LOGGER, %error, group, "failed to leave the group; the coordinator will wait for the session timeout");
@@ -147,7 +147,7 @@ impl Group {
 
     /// Waits until the protocol is woken, or until a heartbeat is due and sends it. Returns `Err`
     /// as [`Group::heartbeat_until`].
-    pub(crate) async fn wake_or_beat(&mut self, protocol: &mut dyn GroupProtocol) -> Result<HeartbeatStatus, NextStep> {
+    pub(crate) async fn wait_or_heartbeat(&mut self, protocol: &mut dyn GroupProtocol) -> Result<HeartbeatStatus, NextStep> {
         tokio::select! {
             () = protocol.wake().notified() => Ok(HeartbeatStatus::Fine),
             () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => self.beat(protocol, Use::Coordinator).await,
@@ -185,7 +185,7 @@ impl Group {
     }
 
     /// Joins and syncs once. Returns `Ok` if this is now a member with an assignment.
-    async fn join(&mut self, protocol: &mut dyn GroupProtocol) -> Result<(), Interruption> {
+    async fn join(&mut self, protocol: &mut dyn GroupProtocol) -> Result<(), JoinInterruption> {
         protocol.on_join_prepare(self).await?;
         let response = self.send_join(protocol).await?;
         self.set_member(protocol, response.member_id.clone(), response.generation_id);
@@ -199,7 +199,7 @@ impl Group {
         protocol.on_join_complete(self, &name, assignment).await
     }
 
-    async fn send_join(&mut self, protocol: &mut dyn GroupProtocol) -> Result<JoinGroupResponse, Interruption> {
+    async fn send_join(&mut self, protocol: &mut dyn GroupProtocol) -> Result<JoinGroupResponse, JoinInterruption> {
         let supported = |(name, metadata)| JoinGroupRequestProtocol { name, metadata, ..Default::default() };
         let millis = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
         let request = JoinGroupRequest {
@@ -213,7 +213,7 @@ impl Group {
             reason: Some(self.reason.to_owned()),
             ..Default::default()
         };
-        let limit = (self.settings.rebalance_timeout + JOIN_GRACE).max(self.cluster.request_timeout());
+        let limit = (self.settings.rebalance_timeout + JOIN_TIMEOUT_MARGIN).max(self.cluster.request_timeout());
         let response = self.connection(Use::Coordinator).await?.send_within(&request, limit).await.map_err(ClientError::from)?;
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => Ok(response),
@@ -236,7 +236,7 @@ impl Group {
         protocol: &mut dyn GroupProtocol,
         name: &str,
         assignments: Vec<(String, Bytes)>,
-    ) -> Result<Bytes, Interruption> {
+    ) -> Result<Bytes, JoinInterruption> {
         let assigned = |(member_id, assignment)| SyncGroupRequestAssignment { member_id, assignment, ..Default::default() };
         let request = SyncGroupRequest {
             group_id: self.settings.group_id.clone(),
@@ -258,11 +258,11 @@ impl Group {
     }
 
     /// Handles the error codes that mean the same for JoinGroup and SyncGroup.
-    fn refused(&mut self, protocol: &mut dyn GroupProtocol, code: ErrorCode) -> Interruption {
+    fn refused(&mut self, protocol: &mut dyn GroupProtocol, code: ErrorCode) -> JoinInterruption {
         match code {
             ErrorCode::UnknownMemberId => self.forget_member(protocol),
             ErrorCode::IllegalGeneration => self.lose(protocol),
-            code => return Interruption::Failed(code.into()),
+            code => return JoinInterruption::Failed(code.into()),
         }
         NextStep::Wait.into()
     }
@@ -290,7 +290,7 @@ impl Group {
             if let Some(next) = protocol.check(self) {
                 return next;
             }
-            match self.wake_or_beat(protocol).await {
+            match self.wait_or_heartbeat(protocol).await {
                 Ok(HeartbeatStatus::Fine) => {}
                 Ok(HeartbeatStatus::Rebalancing) => {
                     self.reason = "group is already rebalancing";
@@ -383,7 +383,7 @@ impl Group {
         let connection = self.connection(Use::General).await?;
         let version = connection.version_of::<LeaveGroupRequest>()?;
         let mut request = LeaveGroupRequest { group_id: self.settings.group_id.clone(), ..Default::default() };
-        if version >= LEAVE_BY_MEMBER {
+        if version >= MIN_BATCHED_LEAVE_VERSION {
             let reason = Some(reason.to_owned());
             request.members = vec![MemberIdentity { member_id: self.member_id.clone(), reason, ..Default::default() }];
         } else {

@@ -30,22 +30,22 @@ pub enum NextStep {
 /// Why a join ends without an assignment.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum Interruption {
+pub enum JoinInterruption {
     /// The member has to do something else.
     Next(NextStep),
     /// The member backs off. Then it joins again, or waits if the error is not retriable.
     Failed(ClientError),
 }
 
-impl From<NextStep> for Interruption {
-    fn from(next: NextStep) -> Interruption {
-        Interruption::Next(next)
+impl From<NextStep> for JoinInterruption {
+    fn from(next: NextStep) -> JoinInterruption {
+        JoinInterruption::Next(next)
     }
 }
 
-impl From<ClientError> for Interruption {
-    fn from(error: ClientError) -> Interruption {
-        Interruption::Failed(error)
+impl From<ClientError> for JoinInterruption {
+    fn from(error: ClientError) -> JoinInterruption {
+        JoinInterruption::Failed(error)
     }
 }
 
@@ -82,7 +82,7 @@ pub trait GroupProtocol: Send {
         &'a mut self,
         group: &'a mut Group,
         response: &'a JoinGroupResponse,
-    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, Interruption>>;
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, JoinInterruption>>;
 
     /// Applies this member's assignment, which is in the format of the protocol `protocol_name`.
     fn on_join_complete<'a>(
@@ -90,7 +90,7 @@ pub trait GroupProtocol: Send {
         group: &'a mut Group,
         protocol_name: &'a str,
         assignment: Bytes,
-    ) -> BoxFuture<'a, Result<(), Interruption>>;
+    ) -> BoxFuture<'a, Result<(), JoinInterruption>>;
 
     /// Returns what a member with an assignment has to do; `None` if it stays. This is called after
     /// the join, after each heartbeat, and when [`GroupProtocol::wake`] is notified.

@@ -29,7 +29,7 @@ use super::Shared;
 use super::accumulator::DrainParams;
 use super::batch::{Batch, Outcome};
 use super::coordination;
-use super::result_order::Finished;
+use super::result_order::FinishedBatch;
 use super::sequences::ProducerIdAndEpoch;
 use super::transactions::{Job, JobResponse};
 use crate::cluster::{AutoCreate, Cluster, Topics};
@@ -40,9 +40,9 @@ use crate::pool::Use;
 use crate::retry::Backoff;
 
 /// The last version of Produce that identifies topics by name.
-const LAST_BY_NAME: i16 = 12;
+const MAX_TOPIC_NAME_VERSION: i16 = 12;
 /// The last version of Produce that does not imply `transaction.version` 2.
-const LAST_BEFORE_VERSION_2: i16 = 11;
+const MAX_PRODUCE_VERSION_FOR_TXN_V1: i16 = 11;
 
 #[derive(Clone, Debug)]
 pub(super) struct SenderConfig {
@@ -94,7 +94,7 @@ pub(super) struct Sender {
     brokers: HashMap<i32, BrokerState>,
     tasks: JoinSet<Event>,
     /// The results to report as soon as the accumulator is unlocked.
-    due: Vec<Finished>,
+    due: Vec<FinishedBatch>,
     identity: ProducerIdState,
     /// Partitions whose sequences restart in the next epoch. Any entry triggers an epoch bump.
     rewrite: BTreeSet<TopicPartition>,
@@ -161,8 +161,8 @@ impl Sender {
                 }
             };
             tokio::select! {
-                responses = responses(&mut self.brokers) => {
-                    for (sent, response) in responses {
+                next_responses = next_responses(&mut self.brokers) => {
+                    for (sent, response) in next_responses {
                         self.answered(sent, response);
                     }
                 }
@@ -194,7 +194,7 @@ impl Sender {
             accumulator.ready(&metadata, now, self.shared.memory_is_short(), &self.backoff)
         };
         self.metadata = metadata;
-        next = earlier(next, ready.next);
+        next = earliest_deadline(next, ready.next);
         let mut progress = false;
         for (broker, partitions) in &ready.brokers {
             progress |= self.serve(*broker, partitions, now, &mut next);
@@ -213,7 +213,7 @@ impl Sender {
             state.connection = None;
         }
         let is_ready = state.connection.is_some() && state.in_flight.count() < self.sending.max_in_flight;
-        self.shared.accumulator().note_broker(broker, is_ready, now);
+        self.shared.accumulator().update_broker_readiness(broker, is_ready, now);
         let Some(connection) = state.connection.clone() else {
             if !state.connecting {
                 state.connecting = true;
@@ -226,7 +226,7 @@ impl Sender {
             return false;
         }
         if let Some(until) = connection.throttled_until() {
-            *next = earlier(*next, Some(until));
+            *next = earliest_deadline(*next, Some(until));
             return false;
         }
         let producer = match &self.identity {
@@ -255,13 +255,13 @@ impl Sender {
                 Ok(None) => sealed.push(batch),
                 Ok(Some((compressed, uncompressed))) => {
                     if compressed != uncompressed {
-                        self.shared.accumulator().observe_ratio(&batch.topic_partition.topic, compressed, uncompressed);
+                        self.shared.accumulator().update_compression_ratio(&batch.topic_partition.topic, compressed, uncompressed);
                     }
                     sealed.push(batch);
                 }
                 Err(error) => {
                     self.shared.accumulator().end_in_flight(&batch.topic_partition);
-                    self.fail(batch, super::unwritable(&error), Vec::new());
+                    self.fail(batch, super::to_client_error(&error), Vec::new());
                 }
             }
         }
@@ -283,12 +283,12 @@ impl Sender {
             topics.entry(&batch.topic_partition.topic).or_default().push(data);
         }
         let known_by_id = topics.keys().all(|topic| !id(topic).is_zero());
-        let transactions = self.shared.accumulator().transactions.as_ref().map(|it| (it.id().to_string(), it.is_version_2()));
+        let transactions = self.shared.accumulator().transactions.as_ref().map(|it| (it.id().to_string(), it.is_transaction_v2()));
         let max = match transactions {
             // A later version would add the partitions to the transaction implicitly.
-            Some((_, false)) => LAST_BEFORE_VERSION_2,
+            Some((_, false)) => MAX_PRODUCE_VERSION_FOR_TXN_V1,
             _ if known_by_id => i16::MAX,
-            _ => LAST_BY_NAME,
+            _ => MAX_TOPIC_NAME_VERSION,
         };
         let version = connection.version_up_to::<ProduceRequest>(max);
         let topic_data = topics.into_iter().map(|(name, partition_data)| {
@@ -321,7 +321,7 @@ impl Sender {
                     Err(error) => {
                         tracing::debug!(broker, %error, "cannot connect");
                         self.refresh_wanted = true;
-                        self.cannot_reach_cluster(error);
+                        self.on_cluster_unreachable(error);
                     }
                 }
             }
@@ -363,7 +363,7 @@ impl Sender {
                     Err(error) => {
                         self.refresh_wanted = true;
                         self.refresh_failures += 1;
-                        self.cannot_reach_cluster(error);
+                        self.on_cluster_unreachable(error);
                     }
                 }
                 // Back off after a success too, to avoid a busy loop during leader elections.
@@ -373,7 +373,7 @@ impl Sender {
     }
 
     /// Keeps records queued while the cluster is unreachable, unless sending to it is forbidden.
-    fn cannot_reach_cluster(&mut self, error: ClientError) {
+    fn on_cluster_unreachable(&mut self, error: ClientError) {
         if error.is(ErrorCode::InconsistentClusterId) || matches!(error, ClientError::Request(RequestError::Guarded { .. })) {
             self.fail_all(&error);
         }
@@ -407,7 +407,7 @@ impl Sender {
         if let Some(job) = job {
             let cluster = self.cluster.clone();
             self.tasks.spawn(async move {
-                let (answer, raises_epochs) = coordination::perform(&cluster, &job).await;
+                let (answer, raises_epochs) = coordination::send_job(&cluster, &job).await;
                 Event::Coordinated { job, answer, raises_epochs }
             });
         }
@@ -429,7 +429,7 @@ impl Sender {
         }
         if let ProducerIdState::Wanted { after, failures } = self.identity {
             if let Some(after) = after.filter(|after| *after > now) {
-                *next = earlier(*next, Some(after));
+                *next = earliest_deadline(*next, Some(after));
                 return;
             }
             self.identity = ProducerIdState::Requested { failures };
@@ -455,7 +455,7 @@ impl Sender {
         }
         let due = if self.refresh_wanted { self.refresh_after } else { self.refreshed + self.sending.metadata_max_age };
         if due > now {
-            *next = earlier(*next, Some(due));
+            *next = earliest_deadline(*next, Some(due));
             return;
         }
         let (topics, idle) = self.shared.accumulator().topics_in_use(now, self.sending.metadata_max_idle);
@@ -476,7 +476,7 @@ impl Sender {
 }
 
 /// Waits until the oldest request of a broker has ended, and returns all that have by then.
-async fn responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(SentBatches, Response)> {
+async fn next_responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(SentBatches, Response)> {
     poll_fn(|context| {
         let mut ended = Vec::new();
         for broker in brokers.values_mut() {
@@ -487,7 +487,7 @@ async fn responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(SentBatches,
     .await
 }
 
-fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+fn earliest_deadline(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),
         (one, other) => one.or(other),

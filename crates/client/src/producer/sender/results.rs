@@ -13,7 +13,7 @@ use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
 use tokio::time::Instant;
 
 use super::in_flight::{Response, SentBatches};
-use super::{Sender, earlier};
+use super::{Sender, earliest_deadline};
 use crate::conn::RequestError;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
@@ -110,7 +110,7 @@ impl Sender {
             match self.split(&batch) {
                 Ok(parts) => {
                     let mut accumulator = self.shared.accumulator();
-                    accumulator.reset_ratio(&batch.topic_partition.topic);
+                    accumulator.reset_compression_ratio(&batch.topic_partition.topic);
                     let results = distribute_callbacks(&mut batch, parts);
                     let outcome = Outcome::Split(results.iter().map(|(first, part)| (*first, Arc::clone(&part.result))).collect());
                     accumulator.replace(batch.id, &batch.topic_partition, results.into_iter().map(|(_, part)| part).collect());
@@ -124,7 +124,7 @@ impl Sender {
         let what = recovery(code);
         if what == Recovery::RefreshMetadata {
             let leader = &answer.current_leader;
-            let told = self.cluster.apply_hint(&batch.topic_partition, topic_id, leader.leader_id, leader.leader_epoch);
+            let told = self.cluster.apply_leader_hint(&batch.topic_partition, topic_id, leader.leader_id, leader.leader_epoch);
             self.refresh_wanted |= !told;
         }
         let in_time = batch.created.elapsed() < self.sending.delivery_timeout;
@@ -224,7 +224,7 @@ impl Sender {
         for broker in self.brokers.values_mut() {
             let is_late = |batch: &Batch| {
                 let end = batch.created + timeout;
-                *next = earlier(*next, (end > now).then_some(end));
+                *next = earliest_deadline(*next, (end > now).then_some(end));
                 end <= now
             };
             broker.in_flight.take_expired(is_late, &mut expired);

@@ -67,7 +67,7 @@ impl State {
         }
     }
 
-    fn may_become(self, next: State) -> bool {
+    fn can_transition_to(self, next: State) -> bool {
         use State::{AbortableError, Aborting, Committing, FatalError, InTransaction, Initializing, Ready, Uninitialized};
         match next {
             Uninitialized => matches!(self, Ready | AbortableError),
@@ -84,7 +84,7 @@ impl State {
 
 /// The cluster's finalized `transaction.version`, and its features epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct AnnouncedVersion {
+pub(super) struct ClusterTxnVersion {
     pub(super) epoch: i64,
     pub(super) level: i16,
 }
@@ -120,11 +120,11 @@ pub(super) struct Transactions {
     transition: Option<Transition>,
 }
 
-fn api(code: ErrorCode, message: impl Into<String>) -> ClientError {
+fn api_error(code: ErrorCode, message: impl Into<String>) -> ClientError {
     ApiError::new(code, Some(message.into())).into()
 }
 
-fn invalid(message: String) -> ClientError {
+fn invalid_state_error(message: String) -> ClientError {
     TransactionError::InvalidState(message).into()
 }
 
@@ -160,7 +160,7 @@ impl Transactions {
         self.producer
     }
 
-    pub(super) fn is_version_2(&self) -> bool {
+    pub(super) fn is_transaction_v2(&self) -> bool {
         self.version_2
     }
 
@@ -183,9 +183,9 @@ impl Transactions {
     }
 
     fn move_to(&mut self, next: State) -> Result<(), ClientError> {
-        if !self.state.may_become(next) {
+        if !self.state.can_transition_to(next) {
             let (id, from, to) = (&self.id, self.state.name(), next.name());
-            return Err(invalid(format!("TransactionalId {id}: Invalid transition attempted from state {from} to state {to}")));
+            return Err(invalid_state_error(format!("TransactionalId {id}: Invalid transition attempted from state {from} to state {to}")));
         }
         tracing::debug!(from = self.state.name(), to = next.name(), "transaction state");
         self.state = next;
@@ -208,7 +208,7 @@ impl Transactions {
                 self.transition = None;
                 Ok(())
             }
-            Some(Transition { operation: earlier, .. }) => Err(invalid(format!(
+            Some(Transition { operation: earlier, .. }) => Err(invalid_state_error(format!(
                 "Cannot attempt operation `{operation}` because the previous call to `{earlier}` timed out and must be retried"
             ))),
             None => Ok(()),
@@ -259,7 +259,7 @@ impl Transactions {
 
     /// Stores which protocol the cluster uses. If it changes to version 2 between two transactions,
     /// the next one needs a new epoch, because markers of the previous one may still arrive.
-    pub(super) fn learn_version(&mut self, announced: AnnouncedVersion, initializing: bool) {
+    pub(super) fn update_txn_version(&mut self, announced: ClusterTxnVersion, initializing: bool) {
         if self.features_epoch >= announced.epoch {
             return;
         }
@@ -277,7 +277,7 @@ impl Transactions {
         self.move_to(State::InTransaction)
     }
 
-    pub(super) fn commit(&mut self, announced: Option<AnnouncedVersion>) -> Result<Arc<Completion>, ClientError> {
+    pub(super) fn commit(&mut self, announced: Option<ClusterTxnVersion>) -> Result<Arc<Completion>, ClientError> {
         self.in_transition(State::Committing, "commitTransaction", |this| {
             this.check_error()?;
             this.move_to(State::Committing)?;
@@ -285,7 +285,7 @@ impl Transactions {
         })
     }
 
-    pub(super) fn abort(&mut self, announced: Option<AnnouncedVersion>) -> Result<Arc<Completion>, ClientError> {
+    pub(super) fn abort(&mut self, announced: Option<ClusterTxnVersion>) -> Result<Arc<Completion>, ClientError> {
         self.in_transition(State::Aborting, "abortTransaction", |this| {
             if this.state != State::AbortableError {
                 this.check_error()?;
@@ -297,13 +297,13 @@ impl Transactions {
         })
     }
 
-    fn complete(&mut self, commit: bool, announced: Option<AnnouncedVersion>) -> Arc<Completion> {
+    fn complete(&mut self, commit: bool, announced: Option<ClusterTxnVersion>) -> Arc<Completion> {
         self.add_new_partitions();
         let done = Arc::<Completion>::default();
         // Enqueue before the version can change: a transaction must end in its original protocol.
         self.enqueue(TxnRequest::End { commit, version_2: self.version_2 }, Arc::clone(&done));
         if let Some(announced) = announced {
-            self.learn_version(announced, false);
+            self.update_txn_version(announced, false);
         }
         done
     }
@@ -313,7 +313,7 @@ impl Transactions {
         self.check_error()?;
         if self.state != State::InTransaction {
             let state = self.state.name();
-            return Err(invalid(format!("Cannot send offsets if a transaction is not in progress (currentState= {state})")));
+            return Err(invalid_state_error(format!("Cannot send offsets if a transaction is not in progress (currentState= {state})")));
         }
         let done = Arc::<Completion>::default();
         if self.version_2 {
@@ -333,9 +333,9 @@ impl Transactions {
         self.check_error()?;
         self.check_transition("send")?;
         if self.producer.is_none() {
-            return Err(invalid("Cannot send to a transaction before completing a call to initTransactions".to_owned()));
+            return Err(invalid_state_error("Cannot send to a transaction before completing a call to initTransactions".to_owned()));
         }
-        Err(invalid(format!("Cannot send to a transaction while in state {}", self.state.name())))
+        Err(invalid_state_error(format!("Cannot send to a transaction while in state {}", self.state.name())))
     }
 
     /// Notes that a record for the partition has been accepted.
@@ -458,7 +458,7 @@ impl Transactions {
         if self.state == State::Aborting {
             return error;
         }
-        if self.state.may_become(State::AbortableError) {
+        if self.state.can_transition_to(State::AbortableError) {
             tracing::info!(%error, "the transaction hit an abortable error and must be aborted");
             self.state = State::AbortableError;
             self.error = Some(error.clone());
@@ -514,7 +514,7 @@ impl Transactions {
             let exhausted = error.recovery().is_retriable() || code == Some(ErrorCode::InvalidTxnState);
             let error = match exhausted {
                 true => {
-                    api(ErrorCode::TransactionAbortable, format!("Transaction Request was aborted after exhausting retries. ({error})"))
+                    api_error(ErrorCode::TransactionAbortable, format!("Transaction Request was aborted after exhausting retries. ({error})"))
                 }
                 false => error.clone(),
             };
@@ -530,9 +530,9 @@ impl Transactions {
         let what = "The client hasn't received acknowledgment for some previously sent messages and can no longer retry them.";
         if self.can_abort() {
             self.bump_epoch |= self.client_bumps_epochs();
-            self.abortable(api(ErrorCode::TransactionAbortable, format!("{what} It is safe to abort the transaction and continue.")));
+            self.abortable(api_error(ErrorCode::TransactionAbortable, format!("{what} It is safe to abort the transaction and continue.")));
         } else {
-            self.fatal(api(ErrorCode::UnknownServerError, format!("{what} It isn't safe to continue.")));
+            self.fatal(api_error(ErrorCode::UnknownServerError, format!("{what} It isn't safe to continue.")));
         }
     }
 

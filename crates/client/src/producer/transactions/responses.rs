@@ -11,13 +11,13 @@ use ottla_wire::protocol::messages::{
 };
 use tokio::time::Instant;
 
-use super::{Job, State, Transactions, TxnRequest, api};
+use super::{Job, State, Transactions, TxnRequest, api_error};
 use crate::cluster::CoordinatorKind;
 use crate::error::ClientError;
 use crate::producer::sequences::ProducerIdAndEpoch;
 
 /// The backoff for a transaction's first AddPartitionsToTxn while the previous one completes.
-pub(super) const FIRST_PARTITIONS_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const ADD_PARTITIONS_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The response to a job, or why there is none.
 #[derive(Debug)]
@@ -126,7 +126,7 @@ impl Transactions {
                 Err(ErrorAction::Abortable(code.into()))
             }
             code @ (ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping | ErrorCode::UnknownProducerId) => {
-                Err(ErrorAction::Fatal(api(code, format!("Unexpected error in InitProducerIdResponse; {}", code.message()))))
+                Err(ErrorAction::Fatal(api_error(code, format!("Unexpected error in InitProducerIdResponse; {}", code.message()))))
             }
             code => Err(classify(code, |text| format!("Unexpected error in InitProducerIdResponse; {text}"))),
         }
@@ -143,7 +143,7 @@ impl Transactions {
                     ErrorCode::None => {}
                     // The previous transaction is still completing, which is usually quick.
                     ErrorCode::ConcurrentTransactions => {
-                        return Err(ErrorAction::Retry(self.partitions.is_empty().then_some(FIRST_PARTITIONS_PAUSE)));
+                        return Err(ErrorAction::Retry(self.partitions.is_empty().then_some(ADD_PARTITIONS_BACKOFF)));
                     }
                     ErrorCode::TopicAuthorizationFailed => {
                         unauthorized.insert(topic.name.clone());
@@ -159,11 +159,11 @@ impl Transactions {
         if !unauthorized.is_empty() {
             let topics: Vec<String> = unauthorized.into_iter().collect();
             let message = format!("Not authorized to access topics: [{}]", topics.join(", "));
-            return Err(ErrorAction::Abortable(api(ErrorCode::TopicAuthorizationFailed, message)));
+            return Err(ErrorAction::Abortable(api_error(ErrorCode::TopicAuthorizationFailed, message)));
         }
         if !errors.is_empty() {
             let message = format!("Could not add partitions to transaction due to errors: {{{}}}", errors.join(", "));
-            return Err(ErrorAction::Abortable(api(ErrorCode::UnknownServerError, message)));
+            return Err(ErrorAction::Abortable(api_error(ErrorCode::UnknownServerError, message)));
         }
         self.partitions.append(&mut partitions);
         self.started = true;
@@ -200,7 +200,7 @@ impl Transactions {
                     ErrorCode::GroupAuthorizationFailed | ErrorCode::FencedInstanceId => ErrorAction::Abortable(code.into()),
                     ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
                         let what = "Transaction offset Commit failed due to consumer group metadata mismatch";
-                        ErrorAction::Abortable(api(code, format!("{what}: {}", code.message())))
+                        ErrorAction::Abortable(api_error(code, format!("{what}: {}", code.message())))
                     }
                     code => classify(code, |text| format!("Unexpected error in TxnOffsetCommitResponse: {text}")),
                 };
@@ -232,7 +232,7 @@ impl Transactions {
                 Ok(self.reset(&job.done))
             }
             // If the abort itself fails with an abortable error, another abort would never end.
-            code @ ErrorCode::TransactionAbortable if is_abort => Err(ErrorAction::Fatal(api(code, "Failed to abort transaction"))),
+            code @ ErrorCode::TransactionAbortable if is_abort => Err(ErrorAction::Fatal(api_error(code, "Failed to abort transaction"))),
             code => Err(classify(code, |text| format!("Unhandled error in EndTxnResponse: {text}"))),
         }
     }
@@ -264,7 +264,7 @@ fn classify(code: ErrorCode, unexpected: impl Fn(&str) -> String) -> ErrorAction
         ErrorCode::UnknownProducerId => ErrorAction::AbortableIfPossible(code.into()),
         ErrorCode::TransactionAbortable => ErrorAction::Abortable(code.into()),
         code if ClientError::from(code).recovery().is_retriable() => ErrorAction::Retry(None),
-        code => ErrorAction::Fatal(api(code, unexpected(code.message()))),
+        code => ErrorAction::Fatal(api_error(code, unexpected(code.message()))),
     }
 }
 
@@ -277,7 +277,7 @@ fn no_coordinator(error: ClientError, job: &Job) -> ErrorAction {
             let (kind, key) = job.coordinator();
             let kind = if kind == CoordinatorKind::Group { "GROUP" } else { "TRANSACTION" };
             let message = format!("Could not find a coordinator with type {kind} with key {key} due to unexpected error: {error}");
-            ErrorAction::Fatal(api(code, message))
+            ErrorAction::Fatal(api_error(code, message))
         }
     }
 }

@@ -8,12 +8,12 @@ use ottla_wire::protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, TxnOffsetCommitResponse,
 };
 
-use super::responses::{FIRST_PARTITIONS_PAUSE, FollowUp};
+use super::responses::{ADD_PARTITIONS_BACKOFF, FollowUp};
 use super::*;
 use crate::consumer::OffsetAndMetadata;
 
-const LEVEL_1: AnnouncedVersion = AnnouncedVersion { epoch: 5, level: 1 };
-const LEVEL_2: AnnouncedVersion = AnnouncedVersion { epoch: 6, level: 2 };
+const LEVEL_1: ClusterTxnVersion = ClusterTxnVersion { epoch: 5, level: 1 };
+const LEVEL_2: ClusterTxnVersion = ClusterTxnVersion { epoch: 6, level: 2 };
 
 fn partition(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
@@ -39,22 +39,22 @@ impl Fixture {
     }
 
     /// Returns an initialized producer for this `transaction.version`, with epoch bumps supported.
-    fn ready(announced: AnnouncedVersion) -> Fixture {
+    fn ready(announced: ClusterTxnVersion) -> Fixture {
         let mut fixture = Fixture::new();
         let done = fixture.transactions.initialize().expect("begins");
-        fixture.answer(init(0, ErrorCode::None));
+        fixture.answer(init_response(0, ErrorCode::None));
         fixture.see(&done).expect("initialized");
-        fixture.transactions.learn_version(announced, true);
+        fixture.transactions.update_txn_version(announced, true);
         fixture
     }
 
     /// As `ready`, in a transaction that its coordinator knows.
-    fn in_transaction(announced: AnnouncedVersion) -> Fixture {
+    fn in_transaction(announced: ClusterTxnVersion) -> Fixture {
         let mut fixture = Fixture::ready(announced);
         fixture.transactions.begin().expect("begins");
         fixture.transactions.add_partition(&partition(0));
         if announced.level < 2 {
-            fixture.answer(added(&[(0, ErrorCode::None)]));
+            fixture.answer(add_partitions_response(&[(0, ErrorCode::None)]));
         }
         fixture
     }
@@ -91,7 +91,7 @@ impl Fixture {
     }
 }
 
-fn init(epoch: i16, code: ErrorCode) -> JobResponse {
+fn init_response(epoch: i16, code: ErrorCode) -> JobResponse {
     JobResponse::InitProducerId(InitProducerIdResponse {
         producer_id: 7,
         producer_epoch: epoch,
@@ -100,7 +100,7 @@ fn init(epoch: i16, code: ErrorCode) -> JobResponse {
     })
 }
 
-fn added(results: &[(i32, ErrorCode)]) -> JobResponse {
+fn add_partitions_response(results: &[(i32, ErrorCode)]) -> JobResponse {
     let result = |(partition_index, code): &(i32, ErrorCode)| AddPartitionsToTxnPartitionResult {
         partition_index: *partition_index,
         partition_error_code: code.code(),
@@ -118,7 +118,7 @@ fn offsets_added(code: ErrorCode) -> JobResponse {
     JobResponse::AddOffsets(AddOffsetsToTxnResponse { error_code: code.code(), ..Default::default() })
 }
 
-fn committed(results: &[(i32, ErrorCode)]) -> JobResponse {
+fn offset_commit_response(results: &[(i32, ErrorCode)]) -> JobResponse {
     let result = |(partition_index, code): &(i32, ErrorCode)| TxnOffsetCommitResponsePartition {
         partition_index: *partition_index,
         error_code: code.code(),
@@ -129,7 +129,7 @@ fn committed(results: &[(i32, ErrorCode)]) -> JobResponse {
     JobResponse::CommitOffsets(TxnOffsetCommitResponse { topics: vec![topic], ..Default::default() })
 }
 
-fn ended(producer: Option<(i64, i16)>, code: ErrorCode) -> JobResponse {
+fn end_txn_response(producer: Option<(i64, i16)>, code: ErrorCode) -> JobResponse {
     let (producer_id, producer_epoch) = producer.unwrap_or((-1, -1));
     JobResponse::End(EndTxnResponse { producer_id, producer_epoch, error_code: code.code(), ..Default::default() })
 }
@@ -154,13 +154,13 @@ fn before_version_2_partitions_are_added_before_anything_is_sent_to_them() {
     fixture.transactions.add_partition(&partition(1));
     assert!(!fixture.transactions.may_send_to(&partition(0)));
     assert_eq!(fixture.work(), Some(TxnRequest::AddPartitions(BTreeSet::from([partition(0), partition(1)]))));
-    fixture.answer(added(&[(0, ErrorCode::None), (1, ErrorCode::None)]));
+    fixture.answer(add_partitions_response(&[(0, ErrorCode::None), (1, ErrorCode::None)]));
     assert!(fixture.transactions.may_send_to(&partition(0)) && fixture.transactions.may_send_to(&partition(1)));
     fixture.transactions.add_partition(&partition(0));
     assert_eq!(fixture.work(), None, "once");
     let done = fixture.transactions.commit(None).expect("begins");
     assert_eq!(fixture.work(), Some(TxnRequest::End { commit: true, version_2: false }));
-    assert_eq!(fixture.answer(ended(None, ErrorCode::None)), FollowUp::default(), "the epoch stays");
+    assert_eq!(fixture.answer(end_txn_response(None, ErrorCode::None)), FollowUp::default(), "the epoch stays");
     assert_eq!(Fixture::outcome(&done), Some(Ok(())));
     assert_eq!(fixture.transactions.producer(), Some(ProducerIdAndEpoch { id: 7, epoch: 0 }));
 }
@@ -174,11 +174,11 @@ fn with_version_2_leaders_add_partitions_and_each_end_raises_the_epoch() {
     assert_eq!(fixture.work(), None, "nothing to ask for");
     let sent = fixture.transactions.send_offsets(offsets(), group()).expect("begins");
     assert!(matches!(fixture.work(), Some(TxnRequest::CommitOffsets { .. })));
-    fixture.answer(committed(&[(0, ErrorCode::None), (1, ErrorCode::None)]));
+    fixture.answer(offset_commit_response(&[(0, ErrorCode::None), (1, ErrorCode::None)]));
     assert_eq!(Fixture::outcome(&sent), Some(Ok(())));
     let done = fixture.transactions.commit(None).expect("begins");
     assert_eq!(fixture.work(), Some(TxnRequest::End { commit: true, version_2: true }));
-    assert!(fixture.answer(ended(Some((7, 1)), ErrorCode::None)).reset_sequences);
+    assert!(fixture.answer(end_txn_response(Some((7, 1)), ErrorCode::None)).reset_sequences);
     assert_eq!(fixture.see(&done), Ok(()));
     assert_eq!(fixture.transactions.producer(), Some(ProducerIdAndEpoch { id: 7, epoch: 1 }));
     assert!(!fixture.transactions.may_send_to(&partition(0)), "the next transaction adds it anew");
@@ -213,11 +213,11 @@ fn offsets_are_added_and_then_committed_before_version_2() {
     fixture.answer(offsets_added(ErrorCode::None));
     assert_eq!(Fixture::outcome(&done), None);
     let again = [(0, ErrorCode::None), (1, ErrorCode::CoordinatorLoadInProgress)];
-    fixture.answer(committed(&again));
+    fixture.answer(offset_commit_response(&again));
     let left = BTreeMap::from([(partition(1), OffsetAndMetadata::from(8))]);
     assert_eq!(fixture.work(), Some(TxnRequest::CommitOffsets { group: group(), offsets: left }), "only what was not taken");
-    assert!(fixture.answer(committed(&[(1, ErrorCode::NotCoordinator)])).find_coordinator);
-    fixture.answer(committed(&[(1, ErrorCode::None)]));
+    assert!(fixture.answer(offset_commit_response(&[(1, ErrorCode::NotCoordinator)])).find_coordinator);
+    fixture.answer(offset_commit_response(&[(1, ErrorCode::None)]));
     assert_eq!(Fixture::outcome(&done), Some(Ok(())));
 }
 
@@ -245,7 +245,7 @@ fn a_call_whose_outcome_was_not_seen_can_only_be_repeated() {
     assert!(Arc::ptr_eq(&done, &fixture.transactions.commit(None).expect("again")), "the same");
     let error = fixture.transactions.abort(None).expect_err("another").to_string();
     assert!(error.contains("the previous call to `commitTransaction` timed out and must be retried"), "{error}");
-    fixture.answer(ended(Some((7, 1)), ErrorCode::None));
+    fixture.answer(end_txn_response(Some((7, 1)), ErrorCode::None));
     assert!(fixture.transactions.begin().is_err(), "not seen yet");
     assert_eq!(fixture.see(&done), Ok(()));
     fixture.transactions.begin().expect("seen");
@@ -257,9 +257,9 @@ fn retries_transient_errors_and_finds_moved_coordinator() {
     let done = fixture.transactions.initialize().expect("begins");
     for (answer, find) in [
         (JobResponse::NoCoordinator(ErrorCode::CoordinatorNotAvailable.into()), true),
-        (init(0, ErrorCode::NotCoordinator), true),
-        (init(0, ErrorCode::ConcurrentTransactions), false),
-        (init(0, ErrorCode::CoordinatorLoadInProgress), false),
+        (init_response(0, ErrorCode::NotCoordinator), true),
+        (init_response(0, ErrorCode::ConcurrentTransactions), false),
+        (init_response(0, ErrorCode::CoordinatorLoadInProgress), false),
     ] {
         assert_eq!(fixture.answer(answer).find_coordinator, find);
         assert_eq!(Fixture::outcome(&done), None);
@@ -267,19 +267,19 @@ fn retries_transient_errors_and_finds_moved_coordinator() {
         assert!(fixture.transactions.next_job(false, fixture.now, &mut next).is_none(), "after a pause");
         assert_eq!(next, Some(fixture.now + Duration::from_millis(100)));
     }
-    fixture.answer(init(3, ErrorCode::None));
+    fixture.answer(init_response(3, ErrorCode::None));
     assert_eq!(fixture.see(&done), Ok(()));
 }
 
 #[test]
-fn the_first_partitions_are_added_again_soon_while_the_transaction_before_is_being_completed() {
+fn first_add_partitions_retries_quickly_on_concurrent_transactions() {
     let mut fixture = Fixture::ready(LEVEL_1);
     fixture.transactions.begin().expect("begins");
     fixture.transactions.add_partition(&partition(0));
-    fixture.answer(added(&[(0, ErrorCode::ConcurrentTransactions)]));
+    fixture.answer(add_partitions_response(&[(0, ErrorCode::ConcurrentTransactions)]));
     let mut next = None;
     assert!(fixture.transactions.next_job(false, fixture.now, &mut next).is_none());
-    assert_eq!(next, Some(fixture.now + FIRST_PARTITIONS_PAUSE));
+    assert_eq!(next, Some(fixture.now + ADD_PARTITIONS_BACKOFF));
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn a_fenced_producer_can_only_be_closed() {
         for announced in [LEVEL_1, LEVEL_2] {
             let mut fixture = Fixture::in_transaction(announced);
             let done = fixture.transactions.commit(None).expect("begins");
-            fixture.answer(ended(None, code));
+            fixture.answer(end_txn_response(None, code));
             assert!(is_fenced(&fixture.see(&done).expect_err("fenced")));
             assert!(is_fenced(&fixture.transactions.abort(None).expect_err("fenced")));
             assert!(is_fenced(&fixture.transactions.check_send().expect_err("fenced")));
@@ -311,7 +311,7 @@ fn fatal_errors_end_the_producer() {
     ] {
         let mut fixture = Fixture::in_transaction(LEVEL_2);
         let done = fixture.transactions.commit(None).expect("begins");
-        fixture.answer(ended(None, code));
+        fixture.answer(end_txn_response(None, code));
         let error = fixture.see(&done).expect_err("fatal");
         assert!(is_fatal(&error) && error.is(code), "{error}");
         assert!(is_fatal(&fixture.transactions.abort(None).expect_err("fatal")));
@@ -351,7 +351,7 @@ fn after_an_abortable_error_only_the_abort_is_sent() {
         assert!(fixture.transactions.error_for_unsent().is_some());
         let done = fixture.transactions.abort(None).expect("fits");
         assert_eq!(fixture.work(), Some(TxnRequest::End { commit: false, version_2: true }));
-        fixture.answer(ended(Some((7, 1)), ErrorCode::None));
+        fixture.answer(end_txn_response(Some((7, 1)), ErrorCode::None));
         assert_eq!(fixture.see(&done), Ok(()));
         fixture.transactions.begin().expect("the next begins");
     }
@@ -374,11 +374,11 @@ fn before_version_2_the_epoch_is_raised_after_an_error() {
     fixture.transactions.delivery_failed(&ErrorCode::OutOfOrderSequenceNumber.into());
     let done = fixture.transactions.abort(None).expect("fits");
     assert_eq!(fixture.work(), Some(TxnRequest::End { commit: false, version_2: false }));
-    fixture.answer(ended(None, ErrorCode::None));
+    fixture.answer(end_txn_response(None, ErrorCode::None));
     assert_eq!(Fixture::outcome(&done), None, "the abort includes the new epoch");
     let job = fixture.next().expect("a request");
     assert_eq!((&job.work, job.producer), (&TxnRequest::InitProducerId { raise: true }, Some(ProducerIdAndEpoch { id: 7, epoch: 0 })));
-    let follow_up = fixture.transactions.answered(job, init(1, ErrorCode::None), Some(true), fixture.now);
+    let follow_up = fixture.transactions.answered(job, init_response(1, ErrorCode::None), Some(true), fixture.now);
     assert!(follow_up.reset_sequences);
     assert_eq!(fixture.see(&done), Ok(()));
     assert_eq!(fixture.transactions.producer(), Some(ProducerIdAndEpoch { id: 7, epoch: 1 }));
@@ -391,9 +391,9 @@ fn before_version_2_a_failure_during_the_abort_raises_the_epoch_too() {
         let mut fixture = Fixture::in_transaction(LEVEL_1);
         let done = fixture.transactions.abort(None).expect("fits");
         fail(&mut fixture.transactions);
-        fixture.answer(ended(None, ErrorCode::None));
+        fixture.answer(end_txn_response(None, ErrorCode::None));
         assert_eq!(fixture.work(), Some(TxnRequest::InitProducerId { raise: true }));
-        fixture.answer(init(1, ErrorCode::None));
+        fixture.answer(init_response(1, ErrorCode::None));
         assert_eq!(fixture.see(&done), Ok(()));
         assert_eq!(fixture.transactions.begin(), Ok(()));
     }
@@ -404,12 +404,12 @@ fn a_cluster_that_moves_to_version_2_between_transactions_gives_a_new_epoch_firs
     let mut fixture = Fixture::in_transaction(LEVEL_1);
     fixture.transactions.commit(Some(LEVEL_2)).expect("fits");
     assert_eq!(fixture.work(), Some(TxnRequest::End { commit: true, version_2: false }), "as it began");
-    fixture.answer(ended(None, ErrorCode::None));
+    fixture.answer(end_txn_response(None, ErrorCode::None));
     assert_eq!(fixture.work(), Some(TxnRequest::InitProducerId { raise: true }));
-    fixture.answer(init(1, ErrorCode::None));
-    assert!(fixture.transactions.is_version_2());
-    fixture.transactions.learn_version(LEVEL_1, false);
-    assert!(fixture.transactions.is_version_2(), "old news");
+    fixture.answer(init_response(1, ErrorCode::None));
+    assert!(fixture.transactions.is_transaction_v2());
+    fixture.transactions.update_txn_version(LEVEL_1, false);
+    assert!(fixture.transactions.is_transaction_v2(), "old news");
 }
 
 #[test]
@@ -439,11 +439,11 @@ fn an_unknown_producer_id_is_fatal_where_epochs_cannot_be_raised() {
 fn abortable_error_during_abort_is_fatal() {
     let mut fixture = Fixture::in_transaction(LEVEL_2);
     let done = fixture.transactions.abort(None).expect("fits");
-    fixture.answer(ended(None, ErrorCode::TransactionAbortable));
+    fixture.answer(end_txn_response(None, ErrorCode::TransactionAbortable));
     assert!(is_fatal(&fixture.see(&done).expect_err("fatal")));
     let mut fixture = Fixture::in_transaction(LEVEL_2);
     let done = fixture.transactions.commit(None).expect("fits");
-    fixture.answer(ended(None, ErrorCode::TransactionAbortable));
+    fixture.answer(end_txn_response(None, ErrorCode::TransactionAbortable));
     assert!(is_abortable(&fixture.see(&done).expect_err("abortable")));
 }
 
@@ -452,7 +452,7 @@ fn errors_of_partitions_and_groups_are_abortable() {
     let mut fixture = Fixture::ready(LEVEL_1);
     fixture.transactions.begin().expect("begins");
     fixture.transactions.add_partition(&partition(0));
-    fixture.answer(added(&[(0, ErrorCode::TopicAuthorizationFailed), (1, ErrorCode::OperationNotAttempted)]));
+    fixture.answer(add_partitions_response(&[(0, ErrorCode::TopicAuthorizationFailed), (1, ErrorCode::OperationNotAttempted)]));
     assert_eq!(
         fixture.transactions.check_send().expect_err("refused").to_string(),
         "the transaction must be aborted: Not authorized to access topics: [t]"
@@ -466,7 +466,7 @@ fn errors_of_partitions_and_groups_are_abortable() {
     ] {
         let mut fixture = Fixture::in_transaction(LEVEL_2);
         let done = fixture.transactions.send_offsets(offsets(), group()).expect("begins");
-        fixture.answer(committed(&[(0, code), (1, ErrorCode::None)]));
+        fixture.answer(offset_commit_response(&[(0, code), (1, ErrorCode::None)]));
         let error = Fixture::outcome(&done).expect("an outcome").expect_err("an error");
         assert!(is_abortable(&error) && error.is(code), "{error}");
     }
@@ -477,11 +477,11 @@ fn a_producer_that_was_not_authorized_may_be_initialized_again() {
     for code in [ErrorCode::TransactionalIdAuthorizationFailed, ErrorCode::ClusterAuthorizationFailed] {
         let mut fixture = Fixture::new();
         let done = fixture.transactions.initialize().expect("begins");
-        fixture.answer(init(0, code));
+        fixture.answer(init_response(0, code));
         assert!(fixture.see(&done).expect_err("refused").is(code));
         assert!(fixture.transactions.leave_authorization_error().is_some());
         let done = fixture.transactions.initialize().expect("begins again");
-        fixture.answer(init(0, ErrorCode::None));
+        fixture.answer(init_response(0, ErrorCode::None));
         assert_eq!(fixture.see(&done), Ok(()));
     }
     let mut fixture = Fixture::new();

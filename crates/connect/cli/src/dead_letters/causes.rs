@@ -11,10 +11,10 @@ use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use super::queue::{HEADERS_KEY, Queue, header, lacks_record};
+use super::queue::{HEADERS_KEY, Queue, header, is_pointer_only};
 use crate::client::Client;
 use crate::detail_table::DetailTable;
-use crate::status::cause;
+use crate::status::root_cause;
 
 /// Further causes count as one, so that messages which quote their records cannot fill the memory.
 const MAX_CAUSES: usize = 1000;
@@ -35,11 +35,11 @@ fn without_numbers(message: &str) -> String {
     excerpt(message.split(|letter: char| letter.is_ascii_digit()).collect::<String>())
 }
 
-fn message(record: &ConsumerRecord) -> String {
+fn error_message(record: &ConsumerRecord) -> String {
     // Java's own message often only says that a converter has failed.
-    let inner = header(record, "exception.stacktrace").filter(|trace| trace.contains("\nCaused by: ")).map(|trace| cause(&trace));
-    let own = || header(record, "exception.message").or_else(|| header(record, "exception.class.name")).map(|text| cause(&text));
-    let unknown = || match lacks_record(record) {
+    let inner = header(record, "exception.stacktrace").filter(|trace| trace.contains("\nCaused by: ")).map(|trace| root_cause(&trace));
+    let own = || header(record, "exception.message").or_else(|| header(record, "exception.class.name")).map(|text| root_cause(&text));
+    let unknown = || match is_pointer_only(record) {
         true => "unknown, because the queue's max.message.bytes left no room for it".to_owned(),
         false => format!("unknown, because {HEADERS_KEY} was not true"),
     };
@@ -48,19 +48,19 @@ fn message(record: &ConsumerRecord) -> String {
 
 pub(crate) async fn list(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Exit> {
     let mut queue = Queue::open(session, options, client, connector).await?;
-    let causes = causes(&mut queue, !options.has("all")).await?;
+    let causes = count_by_cause(&mut queue, !options.has("all")).await?;
     print(session, &queue, &causes)?;
     Ok(Exit::SUCCESS)
 }
 
 /// Returns the causes, the most frequent first.
-pub async fn causes(queue: &mut Queue, skips_resent: bool) -> anyhow::Result<Vec<Cause>> {
+pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Result<Vec<Cause>> {
     queue.rewind(skips_resent).await?;
     let mut causes: BTreeMap<(String, String), Cause> = BTreeMap::new();
     while let Some(records) = queue.next().await? {
         for record in &records {
             let (mut stage, mut message) =
-                (header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)), message(record));
+                (header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)), error_message(record));
             let mut key = (stage.clone(), without_numbers(&message));
             if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
                 (key, stage, message) = (Default::default(), MISSING.to_owned(), format!("other causes, such as: {message}"));

@@ -1,4 +1,4 @@
-//! The dead letters of a sink: `queue` reads them, `causes` lists them, and `resend` sends them again.
+//! The dead letters of a sink: `queue` reads them, `count_by_cause` lists them, and `resend` sends them again.
 //!
 //! Invariant: nothing here deletes a dead letter.
 
@@ -7,7 +7,7 @@ mod queue;
 mod resend;
 
 pub(crate) use causes::list;
-pub use causes::{Cause, causes};
+pub use causes::{Cause, count_by_cause};
 pub use queue::{CONSUMER_PROPERTIES, Queue, dead_letter_topic};
 pub use resend::ResendJob;
 pub(crate) use resend::resend;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_cli::args::Options;
-use ottla_cli::connect::{admin_config, client_builder, reach};
+use ottla_cli::connect::{admin_config, client_builder, connect_with_retry};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::admin::{OffsetAndMetadata, OffsetSpec};
@@ -16,15 +16,15 @@ use ottla_client::{Admin, ClientKind, Consumer, ConsumerRecord, ErrorCode, Topic
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::client::{Client, text};
-use crate::lag::{offsets, partitions_of};
+use crate::client::{Client, json_str};
+use crate::lag::{list_offsets, partitions_of};
 use crate::subscription::Subscription;
 
 /// The prefix of the error headers that a worker adds.
-pub(super) const HEADERS: &str = "__connect.errors.";
+pub(super) const ERROR_HEADER_PREFIX: &str = "__connect.errors.";
 pub(super) const HEADERS_KEY: &str = "errors.deadletterqueue.context.headers.enable";
 const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
-const POLL: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub const CONSUMER_PROPERTIES: [(&str, &str); 4] = [
     ("enable.auto.commit", "false"),
@@ -35,17 +35,17 @@ pub const CONSUMER_PROPERTIES: [(&str, &str); 4] = [
 
 /// Returns the topic of a connector's dead letters. `info` is the answer to `GET /connectors/NAME`.
 pub fn dead_letter_topic(info: &Value) -> Result<&str, Failure> {
-    let topic = text(&info["config"][TOPIC_KEY]).trim();
+    let topic = json_str(&info["config"][TOPIC_KEY]).trim();
     if topic.is_empty() {
         let advice = format!("a sink gets one with errors.tolerance=all, {TOPIC_KEY}=TOPIC and {HEADERS_KEY}=true");
-        return Err(Failure::new(format!("the connector '{}' has no dead letter queue", text(&info["name"]))).advise(advice));
+        return Err(Failure::new(format!("the connector '{}' has no dead letter queue", json_str(&info["name"]))).advise(advice));
     }
     Ok(topic)
 }
 
 /// Returns a header that the worker has added. A record that has failed twice may have two.
 pub(super) fn header<'a>(record: &'a ConsumerRecord, name: &str) -> Option<Cow<'a, str>> {
-    let found = record.headers.iter().rfind(|header| header.key.strip_prefix(HEADERS.as_bytes()) == Some(name.as_bytes()))?;
+    let found = record.headers.iter().rfind(|header| header.key.strip_prefix(ERROR_HEADER_PREFIX.as_bytes()) == Some(name.as_bytes()))?;
     found.value.as_deref().map(String::from_utf8_lossy)
 }
 
@@ -55,7 +55,7 @@ pub(super) fn record_time(letter: &ConsumerRecord) -> i64 {
 }
 
 /// Returns whether a dead letter only points to its record, which was too large for the queue.
-pub(super) fn lacks_record(letter: &ConsumerRecord) -> bool {
+pub(super) fn is_pointer_only(letter: &ConsumerRecord) -> bool {
     header(letter, "omitted.bytes").is_some()
 }
 
@@ -82,29 +82,29 @@ impl Queue {
         let info = client.connector(connector).await?;
         dead_letter_topic(&info)?;
         let config = admin_config(session, options, None)?;
-        let admin: Admin = reach(session, &config).await?;
+        let admin: Admin = connect_with_retry(session, &config).await?;
         client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;
         let mut config = client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
         for (key, value) in CONSUMER_PROPERTIES {
             config = config.flag(key, value);
         }
-        let consumer: Consumer = reach(session, &config.build()?).await?;
-        Queue::of(&info, admin, consumer).await
+        let consumer: Consumer = connect_with_retry(session, &config.build()?).await?;
+        Queue::from_info(&info, admin, consumer).await
     }
 
     /// `info` is the answer to `GET /connectors/NAME`, and the clients are of the worker's cluster.
-    pub async fn of(info: &Value, admin: Admin, consumer: Consumer) -> anyhow::Result<Queue> {
-        let (connector, topic) = (text(&info["name"]), dead_letter_topic(info)?.to_owned());
+    pub async fn from_info(info: &Value, admin: Admin, consumer: Consumer) -> anyhow::Result<Queue> {
+        let (connector, topic) = (json_str(&info["name"]), dead_letter_topic(info)?.to_owned());
         let (topic_id, partitions) = match admin.cluster().topic(&topic, AutoCreate::Never).await {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => (String::new(), Vec::new()),
             found => (found?.id.to_string(), partitions_of(&admin, &topic).await?),
         };
         Ok(Queue {
             connector: connector.to_owned(),
-            subscription: Subscription::of(info),
-            is_tolerant: text(&info["config"]["errors.tolerance"]).trim().eq_ignore_ascii_case("all"),
+            subscription: Subscription::from_info(info),
+            is_tolerant: json_str(&info["config"]["errors.tolerance"]).trim().eq_ignore_ascii_case("all"),
             group: format!("ottla-dead-letters-{connector}"),
-            ends: offsets(&admin, &partitions, OffsetSpec::Latest).await?,
+            ends: list_offsets(&admin, &partitions, OffsetSpec::Latest).await?,
             unread: Vec::new(),
             topic,
             admin,
@@ -118,7 +118,7 @@ impl Queue {
         self.unread = self.ends.keys().cloned().collect();
         self.consumer.assign([]);
         self.consumer.assign(self.unread.clone());
-        let mut starts = offsets(&self.admin, &self.unread, OffsetSpec::Earliest).await?;
+        let mut starts = list_offsets(&self.admin, &self.unread, OffsetSpec::Earliest).await?;
         if skips_resent && !self.unread.is_empty() {
             for (partition, committed) in self.admin.list_group_offsets(&self.group, Some(&self.unread), false).await? {
                 if let Some(committed) = committed?.filter(|committed| committed.metadata == self.topic_id) {
@@ -146,7 +146,7 @@ impl Queue {
             if self.unread.is_empty() {
                 return Ok(None);
             }
-            let mut records = self.consumer.poll(POLL).await?;
+            let mut records = self.consumer.poll(POLL_TIMEOUT).await?;
             if !records.is_empty() {
                 records.retain(|record| self.ends.get(&partition_of(record)).is_some_and(|end| record.offset < *end));
                 records.retain(|record| header(record, "connector.name").is_none_or(|name| name == self.connector));

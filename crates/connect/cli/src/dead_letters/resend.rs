@@ -10,8 +10,8 @@ use std::hash::BuildHasher;
 use std::io::Write;
 
 use anyhow::Context;
-use ottla_cli::args::{Options, listed};
-use ottla_cli::connect::{client_builder, reach};
+use ottla_cli::args::{Options, join_names};
+use ottla_cli::connect::{client_builder, connect_with_retry};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
@@ -21,14 +21,14 @@ use ottla_client::{ClientKind, ConsumerRecord, Producer, ProducerRecord, RecordH
 use ottla_wire::common::escape::{line, shell_word};
 use serde_json::json;
 
-use super::queue::{HEADERS, Queue, header, lacks_record, record_time};
+use super::queue::{ERROR_HEADER_PREFIX, Queue, header, is_pointer_only, record_time};
 use crate::client::Client;
 use crate::lag::partitions_of;
 
-const INCOMPLETE: &str = "some dead letters were not sent; run the command again to resume";
-const OWN_TOPIC: &str = "subscribe the connector to a dedicated topic, and pass that with --to-topic";
+const PARTIAL_RESEND_HINT: &str = "some dead letters were not sent; run the command again to resume";
+const OWN_TOPIC_HINT: &str = "subscribe the connector to a dedicated topic, and pass that with --to-topic";
 /// The deduplication window, in dead letters. Duplicates further apart are both sent.
-const MAX_SEEN: usize = 1_000_000;
+const DEDUP_WINDOW_RECORDS: usize = 1_000_000;
 /// The default maximum size of a dead-letter record.
 const MAX_LETTER_BYTES: &str = "67108864";
 /// The maximum number of individual warnings about dead letters that lack their record.
@@ -42,7 +42,7 @@ struct Deduplicator(HashSet<(i64, u64)>);
 impl Deduplicator {
     fn is_repeat(&mut self, record: &ConsumerRecord) -> bool {
         let Some(offset) = header(record, "offset").and_then(|offset| offset.parse::<i64>().ok()) else { return false };
-        if self.0.len() >= MAX_SEEN {
+        if self.0.len() >= DEDUP_WINDOW_RECORDS {
             self.0.clear();
         }
         // A re-created topic has different records at the same offsets.
@@ -53,14 +53,14 @@ impl Deduplicator {
 }
 
 /// Warns if the sink fails on bad records, because it then retries them itself.
-fn reread_warning(queue: &Queue, plan: &Plan) -> Option<String> {
+fn reread_warning(queue: &Queue, plan: &ResendPlan) -> Option<String> {
     let connector = &queue.connector;
     (!queue.is_tolerant && !plan.is_empty())
         .then(|| format!("'{connector}' lacks errors.tolerance=all, so it reads a bad record again by itself, and would get it twice"))
 }
 
 #[derive(Default)]
-struct Target {
+struct TargetTopic {
     count: u64,
     has_keys: bool,
     partitions: usize,
@@ -68,10 +68,10 @@ struct Target {
     other_groups: Vec<String>,
 }
 
-impl Target {
-    fn duplicates(&self, topic: &str) -> Option<String> {
+impl TargetTopic {
+    fn duplicate_warning(&self, topic: &str) -> Option<String> {
         let groups = Some(&self.other_groups).filter(|groups| !groups.is_empty())?;
-        Some(format!("{} would get these records too, as readers of {topic}", listed(groups, "and")))
+        Some(format!("{} would get these records too, as readers of {topic}", join_names(groups, "and")))
     }
 
     fn upserts(&self, topic: &str) -> Option<String> {
@@ -79,17 +79,17 @@ impl Target {
     }
 }
 
-type Plan = BTreeMap<String, Target>;
+type ResendPlan = BTreeMap<String, TargetTopic>;
 
 /// The dead letters that cannot be resent because they only point to their records.
 #[derive(Default)]
-struct Omitted {
+struct OmittedRecords {
     count: usize,
     /// For the first ones, the command that shows the record.
     commands: Vec<String>,
 }
 
-impl Omitted {
+impl OmittedRecords {
     fn add(&mut self, letter: &ConsumerRecord) {
         self.count += 1;
         if self.commands.len() < MAX_WARNINGS {
@@ -110,13 +110,13 @@ impl Omitted {
 /// The pending dead letters, validated and ready to resend.
 pub struct ResendJob {
     pub queue: Queue,
-    plan: Plan,
-    omitted: Omitted,
+    plan: ResendPlan,
+    omitted: OmittedRecords,
 }
 
 impl ResendJob {
     pub async fn plan(mut queue: Queue) -> anyhow::Result<ResendJob> {
-        let (plan, omitted) = prepare(&mut queue, None).await?;
+        let (plan, omitted) = plan_resend(&mut queue, None).await?;
         Ok(ResendJob { queue, plan, omitted })
     }
 
@@ -131,32 +131,32 @@ impl ResendJob {
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        let of_topics = self.plan.iter().flat_map(|(topic, target)| [target.duplicates(topic), target.upserts(topic)]);
+        let of_topics = self.plan.iter().flat_map(|(topic, target)| [target.duplicate_warning(topic), target.upserts(topic)]);
         of_topics.flatten().chain(reread_warning(&self.queue, &self.plan)).chain(self.omitted.warnings()).collect()
     }
 
     /// The producer's transactional id must be the queue's group.
     pub async fn send(&mut self, producer: &Producer) -> anyhow::Result<()> {
-        send(&mut self.queue, producer, None, &mut self.plan).await.context(INCOMPLETE)
+        send(&mut self.queue, producer, None, &mut self.plan).await.context(PARTIAL_RESEND_HINT)
     }
 }
 
-async fn prepare(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<(Plan, Omitted)> {
+async fn plan_resend(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<(ResendPlan, OmittedRecords)> {
     // The records would go to a topic of the same name in the wrong cluster, and count as sent.
     if queue.subscription.has_own_brokers {
         let connector = &queue.connector;
         let message = format!("'{connector}' has consumer.override.bootstrap.servers, so it may read another cluster than the worker's");
         return Err(Failure::new(message).advise("send its dead letters there with 'ottla copy'").into());
     }
-    let (mut plan, omitted) = count(queue, to_topic).await?;
-    inspect(queue, &mut plan).await?;
+    let (mut plan, omitted) = count_by_topic(queue, to_topic).await?;
+    check_target_topics(queue, &mut plan).await?;
     Ok((plan, omitted))
 }
 
 pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Client, connector: &str) -> anyhow::Result<Exit> {
     let (to_topic, is_dry) = (options.value("to-topic")?, options.has("dry-run"));
     let mut queue = Queue::open(session, options, client, connector).await?;
-    let (mut plan, omitted) = prepare(&mut queue, to_topic).await?;
+    let (mut plan, omitted) = plan_resend(&mut queue, to_topic).await?;
     omitted.warnings().for_each(|message| session.warn(message));
     if let Some(message) = reread_warning(&queue, &plan) {
         if !options.has("allow-duplicates") {
@@ -165,9 +165,9 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
         session.warn(message);
     }
     for (topic, target) in &plan {
-        if let Some(message) = target.duplicates(topic) {
+        if let Some(message) = target.duplicate_warning(topic) {
             if !options.has("allow-duplicates") {
-                return Err(Failure::new(message).advise(format!("accept that with --allow-duplicates, or {OWN_TOPIC}")).into());
+                return Err(Failure::new(message).advise(format!("accept that with --allow-duplicates, or {OWN_TOPIC_HINT}")).into());
             }
             session.warn(message);
         }
@@ -177,16 +177,16 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
     }
     if !plan.is_empty() && !is_dry {
         let counts = plan.iter().map(|(topic, target)| format!("{} to {topic}", target.count));
-        if !session.confirm(&format!("Send the dead letters of '{connector}' again: {}?", listed(counts, "and")), true)? {
+        if !session.confirm(&format!("Send the dead letters of '{connector}' again: {}?", join_names(counts, "and")), true)? {
             return Ok(Exit::FAILURE);
         }
         let config = client_builder(session, options, ClientKind::Producer, ["command-config"])?.flag("transactional.id", &queue.group);
         let config = config.build()?.or_default("max.request.size", MAX_LETTER_BYTES)?.or_default("buffer.memory", MAX_LETTER_BYTES)?;
-        let producer: Producer = reach(session, &config).await?;
-        send(&mut queue, &producer, to_topic, &mut plan).await.context(INCOMPLETE)?;
+        let producer: Producer = connect_with_retry(session, &config).await?;
+        send(&mut queue, &producer, to_topic, &mut plan).await.context(PARTIAL_RESEND_HINT)?;
     }
     if session.format() == Format::Json {
-        let row = |(topic, it): (&String, &Target)| json!({"topic": topic, "count": it.count, "other_groups": it.other_groups, "dry_run": is_dry});
+        let row = |(topic, it): (&String, &TargetTopic)| json!({"topic": topic, "count": it.count, "other_groups": it.other_groups, "dry_run": is_dry});
         print_json(session, &plan.iter().map(row).collect::<Vec<_>>())?;
         return Ok(Exit::SUCCESS);
     }
@@ -200,7 +200,7 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
 }
 
 /// Anybody who may write to the queue can set a header, so the topic must be one of the connector's.
-fn target_of(queue: &Queue, record: &ConsumerRecord, to_topic: Option<&str>) -> Result<String, Failure> {
+fn target_topic(queue: &Queue, record: &ConsumerRecord, to_topic: Option<&str>) -> Result<String, Failure> {
     let place = || format!("the dead letter at {}:{}", record.partition, record.offset);
     let advice = "choose one topic for all records with --to-topic";
     match (to_topic, header(record, "topic")) {
@@ -215,16 +215,16 @@ fn target_of(queue: &Queue, record: &ConsumerRecord, to_topic: Option<&str>) -> 
     }
 }
 
-async fn count(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<(Plan, Omitted)> {
-    let (mut plan, mut omitted, mut seen) = (Plan::new(), Omitted::default(), Deduplicator::default());
+async fn count_by_topic(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<(ResendPlan, OmittedRecords)> {
+    let (mut plan, mut omitted, mut seen) = (ResendPlan::new(), OmittedRecords::default(), Deduplicator::default());
     queue.rewind(true).await?;
     while let Some(records) = queue.next().await? {
         for record in records.iter().filter(|record| !seen.is_repeat(record)) {
-            if lacks_record(record) {
+            if is_pointer_only(record) {
                 omitted.add(record);
                 continue;
             }
-            let target = plan.entry(target_of(queue, record, to_topic)?).or_default();
+            let target = plan.entry(target_topic(queue, record, to_topic)?).or_default();
             target.count += 1;
             target.has_keys |= record.key.is_some();
         }
@@ -233,14 +233,14 @@ async fn count(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<(Pla
 }
 
 /// Finds other consumers of the topics. Rejects compacted ones, where a resend erases newer data.
-async fn inspect(queue: &Queue, plan: &mut Plan) -> anyhow::Result<()> {
+async fn check_target_topics(queue: &Queue, plan: &mut ResendPlan) -> anyhow::Result<()> {
     for (topic, target) in plan.iter_mut() {
         target.partitions = partitions_of(&queue.admin, topic).await.with_context(|| format!("cannot send to {topic}"))?.len();
         for (_, entries) in queue.admin.describe_configs(&[ConfigResource::topic(topic.as_str())], None, false, false).await {
             let entries = entries.with_context(|| format!("cannot check whether {topic} is compacted"))?;
             if entries.iter().any(|it| it.name == "cleanup.policy" && it.value.as_ref().is_some_and(|policy| policy.contains("compact"))) {
                 let message = format!("{topic} is compacted, so a dead letter would erase the newer record of its key");
-                return Err(Failure::new(message).advise(OWN_TOPIC).into());
+                return Err(Failure::new(message).advise(OWN_TOPIC_HINT).into());
             }
         }
     }
@@ -263,7 +263,7 @@ async fn inspect(queue: &Queue, plan: &mut Plan) -> anyhow::Result<()> {
 }
 
 /// Sends the records, and counts them again, because another run may have sent some meanwhile.
-async fn send(queue: &mut Queue, producer: &Producer, to_topic: Option<&str>, plan: &mut Plan) -> anyhow::Result<()> {
+async fn send(queue: &mut Queue, producer: &Producer, to_topic: Option<&str>, plan: &mut ResendPlan) -> anyhow::Result<()> {
     // This ends the transaction of an earlier run, so the offsets are final after it.
     producer.init_transactions().await?;
     queue.rewind(true).await?;
@@ -289,17 +289,17 @@ async fn write(
     producer: &Producer,
     records: &[ConsumerRecord],
     to_topic: Option<&str>,
-    plan: &mut Plan,
+    plan: &mut ResendPlan,
     seen: &mut Deduplicator,
 ) -> anyhow::Result<()> {
     for record in records {
-        if lacks_record(record) || seen.is_repeat(record) {
+        if is_pointer_only(record) || seen.is_repeat(record) {
             continue;
         }
-        let topic = target_of(queue, record, to_topic)?;
+        let topic = target_topic(queue, record, to_topic)?;
         let target = plan.get_mut(&topic).with_context(|| format!("the queue changed during the resend: new dead letter from {topic}"))?;
         let original = header(record, "partition").filter(|_| to_topic.is_none()).and_then(|partition| partition.parse::<i32>().ok());
-        let headers: Vec<RecordHeader> = record.headers.iter().filter(|it| !it.key.starts_with(HEADERS.as_bytes())).cloned().collect();
+        let headers: Vec<RecordHeader> = record.headers.iter().filter(|it| !it.key.starts_with(ERROR_HEADER_PREFIX.as_bytes())).cloned().collect();
         let again = ProducerRecord {
             topic: &topic,
             partition: original.filter(|partition| usize::try_from(*partition).is_ok_and(|partition| partition < target.partitions)),

@@ -13,15 +13,15 @@ use ottla_data::registry::{self, Options, ValueCodec};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{CodecOptions, Dependency, SchemaType, Strictness, limits};
 use ottla_serdes::internal::{
-    Cache, DISABLE_RULES, Frame, Framed, IdLocation, Notices, Part, Permit, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText,
-    Version, Writers, fetch_writer, is_registry_property, strategy_of_class, subject_name,
+    Cache, DISABLE_RULES_HINT, Frame, Framed, IdLocation, Notices, Part, NoWriteRules, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText,
+    Version, WriterSchemaCache, fetch_writer, is_registry_property, strategy_of_class, subject_name,
 };
 use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
 
 use super::options;
 use crate::nulls::ReplacedNulls;
 
-const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
+const LATEST_SCHEMA_TTL: Duration = Duration::from_secs(60);
 const SCHEMA_NOT_FOUND: i32 = 40403;
 
 pub(super) fn new(schema_type: SchemaType, config: &Config, is_key: bool) -> Result<Box<dyn Converter>> {
@@ -46,7 +46,7 @@ pub(super) fn new(schema_type: SchemaType, config: &Config, is_key: bool) -> Res
         normalize: config.boolean("normalize.schemas"),
         by_address: Cache::default(),
         by_text: Cache::default(),
-        writers: Writers::default(),
+        writers: WriterSchemaCache::default(),
         notices: Notices::default(),
     }))
 }
@@ -61,18 +61,18 @@ struct RegistryConverter {
     choice: SchemaChoice,
     normalize: bool,
     /// Keyed by topic and schema pointer. The entry holds the schema, so the pointer is not reused.
-    by_address: Cache<(String, usize), (Option<SchemaRef>, Arc<Target>)>,
+    by_address: Cache<(String, usize), (Option<SchemaRef>, Arc<TargetSchema>)>,
     /// Keyed by topic, schema name and schema text, for connectors that keep rebuilding equal
     /// schemas. With the latest version the text is omitted, and the name selects the Protobuf
     /// message.
-    by_text: Cache<(String, Option<String>, String), Arc<Target>>,
-    writers: Writers<Arc<WriterSchema>>,
+    by_text: Cache<(String, Option<String>, String), Arc<TargetSchema>>,
+    writers: WriterSchemaCache<Arc<WriterSchema>>,
     notices: Notices,
     nulls: ReplacedNulls,
 }
 
 /// The schema framing and conversion plan for serializing records.
-struct Target {
+struct TargetSchema {
     frame: Frame,
     plan: Box<dyn ValueCodec>,
 }
@@ -80,7 +80,7 @@ struct Target {
 struct WriterSchema {
     schema: ResolvedSchema,
     /// One plan per Protobuf message type seen, or a single plan for other formats.
-    plans: ottla_wire::internal::sync::Mutex<Plans>,
+    plans: ottla_wire::internal::sync::Mutex<CodecsByMessage>,
     /// Parsed lazily, only for records that may lack Protobuf message indexes.
     parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
 }
@@ -92,9 +92,9 @@ impl WriterSchema {
 }
 
 /// The plans of one schema, by the indexes of their messages.
-type Plans = Cache<Vec<i32>, Result<Arc<dyn ValueCodec>>>;
+type CodecsByMessage = Cache<Vec<i32>, Result<Arc<dyn ValueCodec>>>;
 
-fn of_registry(error: &SerdesError) -> ConnectError {
+fn from_registry_error(error: &SerdesError) -> ConnectError {
     if error.is_retriable() { ConnectError::retriable(error) } else { ConnectError::failed(error) }
 }
 
@@ -103,11 +103,11 @@ impl RegistryConverter {
         self.notices.warn(&format!("in topic {topic}, {text}"));
     }
 
-    fn lifetime(&self) -> Option<Duration> {
-        (self.choice == SchemaChoice::Latest).then_some(KEEP_LATEST_FOR)
+    fn cache_ttl(&self) -> Option<Duration> {
+        (self.choice == SchemaChoice::Latest).then_some(LATEST_SCHEMA_TTL)
     }
 
-    async fn target(&mut self, topic: &str, schema: Option<&SchemaRef>) -> Result<Arc<Target>> {
+    async fn target(&mut self, topic: &str, schema: Option<&SchemaRef>) -> Result<Arc<TargetSchema>> {
         let address = (topic.to_owned(), schema.map_or(0, |schema| Arc::as_ptr(schema).addr()));
         if let Some((_, target)) = self.by_address.get(&address) {
             return Ok(target.clone());
@@ -121,22 +121,22 @@ impl RegistryConverter {
             Some(target) => target.clone(),
             None => {
                 let target = Arc::new(self.fetch_target(topic, &key.2, key.1.as_deref()).await?);
-                self.by_text.insert(key, target.clone(), weight, self.lifetime());
+                self.by_text.insert(key, target.clone(), weight, self.cache_ttl());
                 target
             }
         };
-        self.by_address.insert(address, (schema.cloned(), target.clone()), weight, self.lifetime());
+        self.by_address.insert(address, (schema.cloned(), target.clone()), weight, self.cache_ttl());
         Ok(target)
     }
 
-    async fn fetch_target(&self, topic: &str, text: &str, own_name: Option<&str>) -> Result<Target> {
+    async fn fetch_target(&self, topic: &str, text: &str, own_name: Option<&str>) -> Result<TargetSchema> {
         let schema_type = self.schema_type;
         let invalid = |error| ConnectError::failed(format!("cannot convert the record's schema to {schema_type}: {error}"));
         let own = (!text.is_empty()).then(|| ottla_schema::parse(schema_type, text, &[], Strictness::New)).transpose().map_err(invalid)?;
         let name = own.as_ref().and_then(|own| own.name());
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref().or(own_name)).map_err(ConnectError::config)?;
-        let about = |error: SerdesError| of_registry(&error).context(format_args!("the subject {subject}"));
-        let permit = Permit::ask(&self.registry, Some(&subject), DISABLE_RULES).await.map_err(|error| of_registry(&error))?;
+        let about = |error: SerdesError| from_registry_error(&error).context(format_args!("the subject {subject}"));
+        let permit = NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT).await.map_err(|error| from_registry_error(&error))?;
         let (registered, parsed, dependencies) = match own.filter(|_| self.choice != SchemaChoice::Latest) {
             Some(own) => {
                 let text = SchemaText { schema_type, text: own.canonical().into(), references: Vec::new() };
@@ -147,7 +147,7 @@ impl RegistryConverter {
                 (registered.map_err(about)?, own, Vec::new())
             }
             None => {
-                let latest = self.registry.own_version(&subject, Version::Latest, false).await.map_err(about)?;
+                let latest = self.registry.version_in_context(&subject, Version::Latest, false).await.map_err(about)?;
                 let latest = self.registry.resolve(latest).await.map_err(about)?;
                 let parsed = latest.parse().map_err(about)?;
                 (latest.registered, parsed, latest.dependencies)
@@ -162,13 +162,13 @@ impl RegistryConverter {
         };
         let plan = self.plan(&*parsed, &dependencies, &path);
         let plan = plan.map_err(|error| ConnectError::failed(format!("the subject {subject}: {error}")))?;
-        Ok(Target { frame: permit.frame(&registered, self.place, &path).map_err(about)?, plan })
+        Ok(TargetSchema { frame: permit.frame(&registered, self.place, &path).map_err(about)?, plan })
     }
 
     fn plan(&self, parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32]) -> Result<Box<dyn ValueCodec>> {
         match (parsed.schema_type(), self.schema_type) {
             // The records of a schema that this converter cannot map are good, so none may be skipped.
-            (found, own) if found == own => registry::plan(parsed, dependencies, path, self.options).map_err(ConnectError::failed),
+            (found, own) if found == own => registry::build_codec(parsed, dependencies, path, self.options).map_err(ConnectError::failed),
             (found, own) => Err(ConnectError::data(format!("the schema type is {found}, but the converter expects {own}"))),
         }
     }
@@ -187,7 +187,7 @@ impl RegistryConverter {
             Some(SCHEMA_NOT_FOUND) => ConnectError::data(error),
             // A wrong path or a proxy also answers with 404, and does so for every record.
             _ if error.is_not_found() => ConnectError::failed(format!("{error}; check schema.registry.url")),
-            _ => of_registry(&error),
+            _ => from_registry_error(&error),
         })
     }
 
@@ -231,7 +231,7 @@ impl Converter for RegistryConverter {
         let writer = self.writer(topic, framed.id).await?;
         let mut buffer = [0; limits::DEPTH];
         let (path, data) = match writer.schema.registered.schema.schema_type {
-            SchemaType::Protobuf => framed.certain_message(&mut buffer, |path| writer.has_message(path)).map_err(ConnectError::data)?,
+            SchemaType::Protobuf => framed.unambiguous_message(&mut buffer, |path| writer.has_message(path)).map_err(ConnectError::data)?,
             _ => (&[][..], framed.data()),
         };
         let read = self.reader(&writer, path).and_then(|plan| plan.read(bytes.slice_ref(data), &|text| self.warn(topic, text)));

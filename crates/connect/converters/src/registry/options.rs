@@ -4,29 +4,29 @@ use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigType};
 use ottla_data::registry::Options;
 use ottla_serdes::internal::{RULES_DISABLED, URL, USER_INFO, strategy_of_class};
 
-const fn text(name: &'static str, doc: &'static str) -> ConfigKey {
+const fn string_key(name: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::String, doc)
 }
 
-const fn flag(name: &'static str, default: &'static str, doc: &'static str) -> ConfigKey {
+const fn bool_key(name: &'static str, default: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::Boolean, doc).default(default)
 }
 
-const fn fixed(name: &'static str, default: &'static str) -> ConfigKey {
-    flag(name, default, "Only the default is supported.").fixed("only the default is supported")
+const fn default_only_key(name: &'static str, default: &'static str) -> ConfigKey {
+    bool_key(name, default, "Only the default is supported.").fixed("only the default is supported")
 }
 
-const fn number(name: &'static str, doc: &'static str) -> ConfigKey {
+const fn number_key(name: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::Int, doc).at_least(0)
 }
 
-const fn strategy(name: &'static str) -> ConfigKey {
+const fn subject_strategy_key(name: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::Class, "How the subject is named.").default("TopicNameStrategy").check(|class| {
         strategy_of_class(class).map(drop).ok_or_else(|| "use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy".to_owned())
     })
 }
 
-const fn serializer(name: &'static str) -> ConfigKey {
+const fn id_serializer_key(name: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::Class, "Whether the schema is named in front of the data or in a header.")
         .default("PrefixSchemaIdSerializer")
         .check(|class| match class.trim_start_matches("io.confluent.kafka.serializers.schema.id.") {
@@ -35,74 +35,74 @@ const fn serializer(name: &'static str) -> ConfigKey {
         })
 }
 
-const SCRUB: ConfigKey = flag("scrub.invalid.names", "false", "Whether characters that the format forbids in a name are replaced.");
+const SCRUB_NAMES_KEY: ConfigKey = bool_key("scrub.invalid.names", "false", "Whether characters that the format forbids in a name are replaced.");
 
-fn common() -> ConfigDef {
+fn common_config_def() -> ConfigDef {
     ConfigDef::new(&[
-        text(URL, "The URLs of the registry.").required(),
-        text("basic.auth.credentials.source", "USER_INFO or URL."),
+        string_key(URL, "The URLs of the registry.").required(),
+        string_key("basic.auth.credentials.source", "USER_INFO or URL."),
         ConfigKey::new(USER_INFO, ConfigType::Password, "USER:PASSWORD for the registry."),
         ConfigKey::new("schema.registry.basic.auth.user.info", ConfigType::Password, "The older name of basic.auth.user.info."),
-        text("bearer.auth.credentials.source", "STATIC_TOKEN."),
+        string_key("bearer.auth.credentials.source", "STATIC_TOKEN."),
         ConfigKey::new("bearer.auth.token", ConfigType::Password, "A token for the registry."),
-        text("bearer.auth.logical.cluster", "The registry's id in Confluent Cloud."),
-        text("bearer.auth.identity.pool.id", "The identity pool in Confluent Cloud."),
-        text("proxy.host", "The HTTP proxy through which the registry is reached."),
+        string_key("bearer.auth.logical.cluster", "The registry's id in Confluent Cloud."),
+        string_key("bearer.auth.identity.pool.id", "The identity pool in Confluent Cloud."),
+        string_key("proxy.host", "The HTTP proxy through which the registry is reached."),
         ConfigKey::new("proxy.port", ConfigType::Int, "The port of that proxy."),
-        number("http.connect.timeout.ms", "The connection timeout."),
-        number("http.read.timeout.ms", "The response timeout."),
-        number("max.retries", "The maximum number of retries."),
-        number("retries.wait.ms", "The initial retry backoff."),
-        number("retries.max.wait.ms", "The maximum retry backoff."),
-        flag("auto.register.schemas", "true", "Whether a new schema is registered."),
-        flag("use.latest.version", "false", "Whether records are written with the latest version. It needs auto.register.schemas=false."),
-        flag("latest.compatibility.strict", "true", "No effect: records must always match the latest schema."),
-        flag("normalize.schemas", "false", "Whether the registry normalizes a schema."),
-        flag(RULES_DISABLED, "false", "Whether records are written although their schema has rules, which are never run."),
-        flag("ignore.default.for.nullables", "false", "Whether a null stays null although its field has a default."),
-        strategy("key.subject.name.strategy"),
-        strategy("value.subject.name.strategy"),
-        serializer("key.schema.id.serializer"),
-        serializer("value.schema.id.serializer"),
-        fixed("generalized.sum.type.support", "false"),
+        number_key("http.connect.timeout.ms", "The connection timeout."),
+        number_key("http.read.timeout.ms", "The response timeout."),
+        number_key("max.retries", "The maximum number of retries."),
+        number_key("retries.wait.ms", "The initial retry backoff."),
+        number_key("retries.max.wait.ms", "The maximum retry backoff."),
+        bool_key("auto.register.schemas", "true", "Whether a new schema is registered."),
+        bool_key("use.latest.version", "false", "Whether records are written with the latest version. It needs auto.register.schemas=false."),
+        bool_key("latest.compatibility.strict", "true", "No effect: records must always match the latest schema."),
+        bool_key("normalize.schemas", "false", "Whether the registry normalizes a schema."),
+        bool_key(RULES_DISABLED, "false", "Whether records are written although their schema has rules, which are never run."),
+        bool_key("ignore.default.for.nullables", "false", "Whether a null stays null although its field has a default."),
+        subject_strategy_key("key.subject.name.strategy"),
+        subject_strategy_key("value.subject.name.strategy"),
+        id_serializer_key("key.schema.id.serializer"),
+        id_serializer_key("value.schema.id.serializer"),
+        default_only_key("generalized.sum.type.support", "false"),
     ])
     .with_prefix("schema.registry.ssl.")
 }
 
 pub(super) fn avro() -> ConfigDef {
-    common().with_keys(&[
-        flag("enhanced.avro.schema.support", "false", "Whether enums stay enums, and the members of a union keep their namespaces."),
-        flag("connect.meta.data", "true", "Whether the Avro schema keeps Connect's names, versions and parameters."),
-        SCRUB,
-        fixed("allow.optional.map.keys", "false"),
-        fixed("flatten.singleton.unions", "true"),
-        fixed("discard.type.doc.default", "false"),
+    common_config_def().with_keys(&[
+        bool_key("enhanced.avro.schema.support", "false", "Whether enums stay enums, and the members of a union keep their namespaces."),
+        bool_key("connect.meta.data", "true", "Whether the Avro schema keeps Connect's names, versions and parameters."),
+        SCRUB_NAMES_KEY,
+        default_only_key("allow.optional.map.keys", "false"),
+        default_only_key("flatten.singleton.unions", "true"),
+        default_only_key("discard.type.doc.default", "false"),
     ])
 }
 
 pub(super) fn protobuf() -> ConfigDef {
-    common().with_keys(&[
-        flag("enhanced.protobuf.schema.support", "false", "Whether Connect's schemas have the packages in their names."),
-        flag("optional.for.nullables", "false", "Whether an optional field gets the label optional, so that a null survives."),
-        flag("wrapper.for.nullables", "false", "Whether an optional field gets a wrapper type, so that a null survives."),
-        SCRUB,
-        fixed("optional.for.proto2", "true"),
-        fixed("wrapper.for.raw.primitives", "true"),
-        fixed("int.for.enums", "false"),
-        fixed("generate.struct.for.nulls", "false"),
-        fixed("generate.index.for.unions", "true"),
-        fixed("flatten.unions", "false"),
+    common_config_def().with_keys(&[
+        bool_key("enhanced.protobuf.schema.support", "false", "Whether Connect's schemas have the packages in their names."),
+        bool_key("optional.for.nullables", "false", "Whether an optional field gets the label optional, so that a null survives."),
+        bool_key("wrapper.for.nullables", "false", "Whether an optional field gets a wrapper type, so that a null survives."),
+        SCRUB_NAMES_KEY,
+        default_only_key("optional.for.proto2", "true"),
+        default_only_key("wrapper.for.raw.primitives", "true"),
+        default_only_key("int.for.enums", "false"),
+        default_only_key("generate.struct.for.nulls", "false"),
+        default_only_key("generate.index.for.unions", "true"),
+        default_only_key("flatten.unions", "false"),
     ])
 }
 
 pub(super) fn json_schema() -> ConfigDef {
-    common().with_keys(&[
-        flag("object.additional.properties", "true", "Whether the schema allows properties that it does not name."),
-        flag("use.optional.for.nonrequired", "false", "Whether a property that is not required becomes an optional field."),
-        flag("json.fail.invalid.schema", "false", "Whether each record is validated against its JSON Schema."),
-        text("decimal.format", "How decimals are written.").default("BASE64").one_of(&["BASE64", "NUMERIC"]),
-        fixed("flatten.singleton.unions", "true"),
-        fixed("preserve.additional.properties", "false"),
+    common_config_def().with_keys(&[
+        bool_key("object.additional.properties", "true", "Whether the schema allows properties that it does not name."),
+        bool_key("use.optional.for.nonrequired", "false", "Whether a property that is not required becomes an optional field."),
+        bool_key("json.fail.invalid.schema", "false", "Whether each record is validated against its JSON Schema."),
+        string_key("decimal.format", "How decimals are written.").default("BASE64").one_of(&["BASE64", "NUMERIC"]),
+        default_only_key("flatten.singleton.unions", "true"),
+        default_only_key("preserve.additional.properties", "false"),
     ])
 }
 

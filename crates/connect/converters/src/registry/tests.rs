@@ -7,7 +7,7 @@ use ottla_connect_api::{Bytes, Data, ErrorKind, Field, Properties, Schema, Schem
 use ottla_schema::SchemaType;
 
 /// Returns the URL of a registry that answers every request with this version.
-fn registry_of(version: String) -> String {
+fn start_mock_registry(version: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     std::thread::spawn(move || {
@@ -24,7 +24,7 @@ fn registry_of(version: String) -> String {
 async fn latest_version_selects_the_protobuf_message_by_name() {
     let text = r#"syntax = "proto3"; message Paid { int64 id = 1; } message Refunded { int64 id = 1; }"#;
     let version = serde_json::json!({"subject": "t-value", "id": 1, "version": 1, "schemaType": "PROTOBUF", "schema": text});
-    let url = registry_of(version.to_string());
+    let url = start_mock_registry(version.to_string());
     let settings = [("schema.registry.url", url.as_str()), ("auto.register.schemas", "false"), ("use.latest.version", "true")];
     let properties: Properties = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let config = super::options::protobuf().parse(&properties).expect("a config");
@@ -40,7 +40,7 @@ async fn latest_version_selects_the_protobuf_message_by_name() {
 #[tokio::test]
 async fn a_rule_fails_a_source_and_warns_a_sink_once_unless_rules_are_disabled() {
     let rules = serde_json::json!({"domainRules": [{"name": "hide", "type": "ENCRYPT"}]});
-    let url = registry_of(serde_json::json!({"id": 1, "version": 1, "schema": "\"string\"", "ruleSet": rules}).to_string());
+    let url = start_mock_registry(serde_json::json!({"id": 1, "version": 1, "schema": "\"string\"", "ruleSet": rules}).to_string());
     for (disabled, expected, warnings) in [("false", Err(ErrorKind::Failed), 1), ("true", Ok(()), 0)] {
         let settings = [
             ("schema.registry.url", url.as_str()),
@@ -62,7 +62,7 @@ async fn a_rule_fails_a_source_and_warns_a_sink_once_unless_rules_are_disabled()
 #[tokio::test]
 async fn a_null_read_as_its_default_is_recorded_in_the_ledger() {
     let text = r#"{"type": "object", "properties": {"n": {"oneOf": [{"type": "null"}, {"type": "integer", "default": 7}]}}}"#;
-    let url = registry_of(serde_json::json!({"id": 1, "version": 1, "schemaType": "JSON", "schema": text}).to_string());
+    let url = start_mock_registry(serde_json::json!({"id": 1, "version": 1, "schemaType": "JSON", "schema": text}).to_string());
     for (keeps_nulls, given, read, entries) in [("false", "null", Some(7), 1), ("false", "7", Some(7), 0), ("true", "null", None, 0)] {
         let settings = [("schema.registry.url", url.as_str()), ("ignore.default.for.nullables", keeps_nulls)];
         let properties: Properties = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();

@@ -4,19 +4,19 @@
 use std::collections::BTreeMap;
 
 use ottla_client::ClientKind;
-use ottla_connect_api::internal::{PluginSpec, near_miss};
+use ottla_connect_api::internal::{PluginSpec, find_near_miss};
 use ottla_connect_api::{ConfigDef, ConfigKey, Properties};
 
-use super::clients::{is_only_for_workers, is_without_effect};
+use super::clients::{is_only_for_workers, is_ignored_property};
 use super::connector_keys::check_version;
 use super::java_classes::drop_reporting_classes;
-use super::layout::{parts, with_prefix_removed};
-use super::originals::{RuleKey, KeyPolicy, OLD_CLASSES, Successor, drivers, entries_of, old_defaults};
+use super::layout::{sub_plugins, with_prefix_removed};
+use super::originals::{RuleKey, KeyPolicy, OLD_CLASSES, ReplacementKey, drivers, rule_keys_for_class, old_defaults};
 use super::diagnostic::{Diagnostic, Severity};
 use super::worker::is_security_key;
 use crate::plugins::Plugins;
 
-pub(super) struct Adapted {
+pub(super) struct AdaptedConfig {
     pub(super) properties: Properties,
     pub(super) remarks: Vec<Diagnostic>,
     /// Maps each renamed key to the old name that the user wrote.
@@ -25,9 +25,9 @@ pub(super) struct Adapted {
     defaults: BTreeMap<String, Vec<String>>,
 }
 
-impl Adapted {
-    pub(super) fn new(plugins: &Plugins, connector: &PluginSpec, given: &Properties) -> Adapted {
-        let mut this = Adapted::unchanged(given);
+impl AdaptedConfig {
+    pub(super) fn new(plugins: &Plugins, connector: &PluginSpec, given: &Properties) -> AdaptedConfig {
+        let mut this = AdaptedConfig::unchanged(given);
         for (shows_age, key, value) in old_defaults(connector.class, given) {
             this.defaults.entry(shows_age).or_default().push(format!("{key}={value}"));
             this.properties.insert(key, value);
@@ -36,46 +36,46 @@ impl Adapted {
         this.remarks.extend(warnings.into_iter().map(|problem| Diagnostic { weight: Severity::Warning, problem }));
         this.drop_versions();
         this.adapt_plugin("", connector);
-        for part in parts(plugins, given) {
+        for part in sub_plugins(plugins, given) {
             let Ok(plugin) = part.plugin else { continue };
-            this.note_old_class(&part.class_key, plugin);
+            this.warn_deprecated_class(&part.class_key, plugin);
             this.adapt_plugin(&part.prefix, plugin);
         }
         this
     }
 
-    fn unchanged(given: &Properties) -> Adapted {
-        Adapted { properties: given.clone(), remarks: Vec::new(), old_names: BTreeMap::new(), defaults: BTreeMap::new() }
+    fn unchanged(given: &Properties) -> AdaptedConfig {
+        AdaptedConfig { properties: given.clone(), remarks: Vec::new(), old_names: BTreeMap::new(), defaults: BTreeMap::new() }
     }
 
     /// Adapts only the keys below the prefix of one plugin.
-    pub(super) fn of_part(prefix: &str, plugin: &PluginSpec, given: &Properties) -> Adapted {
-        let mut this = Adapted::unchanged(given);
+    pub(super) fn from_sub_plugin(prefix: &str, plugin: &PluginSpec, given: &Properties) -> AdaptedConfig {
+        let mut this = AdaptedConfig::unchanged(given);
         this.adapt_plugin(prefix, plugin);
         this
     }
 
     fn drop_versions(&mut self) {
         let others = self.properties.extract_if(.., |key, value| key.ends_with(".plugin.version") && check_version(value.trim()).is_err());
-        self.remarks.extend(others.map(|(key, _)| missed(&key, "ottla has only one version of each plugin")));
+        self.remarks.extend(others.map(|(key, _)| reject_if_new(&key, "ottla has only one version of each plugin")));
     }
 
-    fn note_old_class(&mut self, key: &str, plugin: &PluginSpec) {
+    fn warn_deprecated_class(&mut self, key: &str, plugin: &PluginSpec) {
         let class = self.properties.get(key).and_then(|class| class.trim().rsplit('.').next());
         if let Some(old) = OLD_CLASSES.into_iter().find(|old| class == Some(old)) {
-            let message = format!("{key} has the old class {old}. Replace it with {key}={}{}.", plugin.class, self.also_set(key));
+            let message = format!("{key} has the old class {old}. Replace it with {key}={}{}.", plugin.class, self.old_defaults_hint(key));
             self.remarks.push(Diagnostic::new(Severity::Warning, key, message));
         }
     }
 
     /// Returns a hint suffix that lists the old defaults to set when `key` is replaced.
-    fn also_set(&self, key: &str) -> String {
+    fn old_defaults_hint(&self, key: &str) -> String {
         self.defaults.get(key).map(|settings| format!(", and set {}", settings.join(" and "))).unwrap_or_default()
     }
 
     /// The connector's own keys have no prefix.
     fn adapt_plugin(&mut self, prefix: &str, plugin: &PluginSpec) {
-        let entries = entries_of(plugin.class, prefix.is_empty());
+        let entries = rule_keys_for_class(plugin.class, prefix.is_empty());
         if entries.is_empty() {
             return;
         }
@@ -89,15 +89,15 @@ impl Adapted {
         }
         let definition = (plugin.config_def)();
         for (name, value) in with_prefix_removed(&self.properties, prefix) {
-            if let Some(entry) = entries.iter().find(|entry| entry.rest_of(&name).is_some()) {
+            if let Some(entry) = entries.iter().find(|entry| entry.match_suffix(&name).is_some()) {
                 let key = format!("{prefix}{name}");
                 let written = self.old_names.get(&key).unwrap_or(&key).clone();
-                self.apply(entry, &definition, &Setting { key, written, name: &name, value: &value });
+                self.apply(entry, &definition, &ConfigEntry { key, written, name: &name, value: &value });
             }
         }
     }
 
-    fn rename(&mut self, old: &str, new: &str, successor: Successor) {
+    fn rename(&mut self, old: &str, new: &str, successor: ReplacementKey) {
         let Some(given) = self.properties.remove(old) else { return };
         let is_overruled = self.properties.contains_key(new) && !successor.old_key_wins;
         if is_overruled && let Some(settings) = self.defaults.get(old) {
@@ -106,19 +106,19 @@ impl Adapted {
             return self.remarks.push(Diagnostic::new(Severity::Warning, old, message));
         }
         if is_overruled {
-            return self.remarks.push(Diagnostic::idle(old, &format!("{new} has replaced it and is set")));
+            return self.remarks.push(Diagnostic::no_effect(old, &format!("{new} has replaced it and is set")));
         }
         let present = |item: &str| successor.values.iter().find(|(old, _)| old.eq_ignore_ascii_case(item.trim())).map(|(_, new)| *new);
         let value = given.split(',').map(|item| present(item).unwrap_or(item)).collect::<Vec<_>>().join(",");
         let advice = if value == given { format!("Rename it to {new}") } else { format!("Replace it with {new}={value}") };
         let message =
-            format!("{old} is an old name. It is obeyed, although newer originals may ignore it. {advice}{}.", self.also_set(old));
+            format!("{old} is an old name. It is obeyed, although newer originals may ignore it. {advice}{}.", self.old_defaults_hint(old));
         self.remarks.push(Diagnostic::new(Severity::Warning, old, message));
         self.old_names.insert(new.to_owned(), old.to_owned());
         self.properties.insert(new.to_owned(), value);
     }
 
-    fn apply(&mut self, entry: &RuleKey, definition: &ConfigDef, setting: &Setting<'_>) {
+    fn apply(&mut self, entry: &RuleKey, definition: &ConfigDef, setting: &ConfigEntry<'_>) {
         let key = &setting.written;
         let remark = match entry.policy {
             KeyPolicy::OldValue(new) if entry.lists(setting.value) => {
@@ -133,7 +133,7 @@ impl Adapted {
             }
             KeyPolicy::Url if drivers::is_unsupported_url(setting.value) => {
                 let advice = "ottla has drivers only for PostgreSQL, MySQL, MariaDB and SQLite. Run it in Java with connector.runtime=java";
-                return self.remarks.push(lacking(key, advice));
+                return self.remarks.push(unsupported_key_error(key, advice));
             }
             KeyPolicy::Outdated(advice) => {
                 let message = format!("{key} is obeyed, although newer originals ignore it. {advice}.");
@@ -142,20 +142,20 @@ impl Adapted {
             KeyPolicy::Renamed(_) | KeyPolicy::OldValue(_) | KeyPolicy::Fallback(..) | KeyPolicy::Url => return,
             // If the plugin gains support for a key, the rules need no update.
             _ if setting.is_accepted_by(definition) => return,
-            _ if entry.is_prefix && setting.defined_in(definition).is_some() => return,
+            _ if entry.is_prefix && setting.find_definition(definition).is_some() => return,
             KeyPolicy::Unsupported(_) if definition.has(setting.name) => return,
-            KeyPolicy::ClientPrefix(_) | KeyPolicy::ConnectionPrefix => match setting.remark_as_property(entry) {
+            KeyPolicy::ClientPrefix(_) | KeyPolicy::ConnectionPrefix => match setting.diagnose_client_property(entry) {
                 None => return,
                 remark => remark,
             },
-            KeyPolicy::DriverPrefix | KeyPolicy::DebeziumDriverPrefix => match setting.remark_as_parameter(entry, definition) {
+            KeyPolicy::DriverPrefix | KeyPolicy::DebeziumDriverPrefix => match setting.diagnose_driver_parameter(entry, definition) {
                 None => return,
                 remark => remark,
             },
             _ if entry.lists(setting.value) || setting.value.trim().is_empty() => None,
-            KeyPolicy::NoEffect(reason) => Some(Diagnostic::idle(key, reason)),
-            KeyPolicy::Ignored(result) => Some(missed(key, result)),
-            KeyPolicy::Unsupported(advice) => Some(lacking(key, advice)),
+            KeyPolicy::NoEffect(reason) => Some(Diagnostic::no_effect(key, reason)),
+            KeyPolicy::Ignored(result) => Some(reject_if_new(key, result)),
+            KeyPolicy::Unsupported(advice) => Some(unsupported_key_error(key, advice)),
         };
         self.properties.remove(&setting.key);
         if self.old_names.remove(&setting.key).is_some() {
@@ -166,15 +166,15 @@ impl Adapted {
     }
 }
 
-fn missed(key: &str, result: &str) -> Diagnostic {
+fn reject_if_new(key: &str, result: &str) -> Diagnostic {
     Diagnostic::new(Severity::RejectNew, key, format!("{key} is not supported: {result}. Remove it."))
 }
 
-fn lacking(key: &str, advice: &str) -> Diagnostic {
+fn unsupported_key_error(key: &str, advice: &str) -> Diagnostic {
     Diagnostic::new(Severity::RejectAll, key, format!("{key} is not supported: {advice}."))
 }
 
-struct Setting<'a> {
+struct ConfigEntry<'a> {
     key: String,
     /// The key as the user wrote it, which may be an old name.
     written: String,
@@ -183,48 +183,48 @@ struct Setting<'a> {
     value: &'a str,
 }
 
-impl Setting<'_> {
-    fn defined_in<'a>(&self, definition: &'a ConfigDef) -> Option<&'a ConfigKey> {
+impl ConfigEntry<'_> {
+    fn find_definition<'a>(&self, definition: &'a ConfigDef) -> Option<&'a ConfigKey> {
         definition.keys().iter().find(|key| key.facts().name == self.name)
     }
 
     fn is_accepted_by(&self, definition: &ConfigDef) -> bool {
-        let Some(key) = self.defined_in(definition) else { return false };
+        let Some(key) = self.find_definition(definition) else { return false };
         ConfigDef::new(std::slice::from_ref(key)).problems(&[(self.name.to_owned(), self.value.to_owned())].into()).is_empty()
     }
 
     /// Diagnoses a JDBC driver parameter, unless the plugin or the unknown-key check handles it.
-    fn remark_as_parameter(&self, entry: &RuleKey, definition: &ConfigDef) -> Option<Diagnostic> {
-        let parameter = entry.rest_of(self.name).filter(|_| !self.value.trim().is_empty())?;
+    fn diagnose_driver_parameter(&self, entry: &RuleKey, definition: &ConfigDef) -> Option<Diagnostic> {
+        let parameter = entry.match_suffix(self.name).filter(|_| !self.value.trim().is_empty())?;
         let has_driver = matches!(entry.policy, KeyPolicy::DriverPrefix);
         if has_driver && drivers::SUPPORTED.split_whitespace().any(|taken| taken.eq_ignore_ascii_case(parameter)) {
             return None;
         }
         let weighty = drivers::significant_rule(parameter, has_driver).filter(|weighty| !weighty.lists(self.value));
         if let Some(RuleKey { policy: KeyPolicy::Unsupported(advice), .. }) = weighty {
-            return Some(lacking(&self.written, advice));
+            return Some(unsupported_key_error(&self.written, advice));
         }
         let defined = definition.keys().iter().filter_map(|key| key.facts().name.strip_prefix(entry.name));
-        has_driver.then(|| match near_miss(parameter, drivers::SUPPORTED.split_whitespace().chain(defined)) {
-            Some(meant) => Diagnostic::near_miss(&self.written, &format!("{}{meant}", entry.name)),
-            None => Diagnostic::idle(&self.written, "ottla's drivers do not use that parameter"),
+        has_driver.then(|| match find_near_miss(parameter, drivers::SUPPORTED.split_whitespace().chain(defined)) {
+            Some(meant) => Diagnostic::misspelled_key(&self.written, &format!("{}{meant}", entry.name)),
+            None => Diagnostic::no_effect(&self.written, "ottla's drivers do not use that parameter"),
         })
     }
 
     /// Diagnoses a pass-through property that the Kafka client does not support.
-    fn remark_as_property(&self, entry: &RuleKey) -> Option<Diagnostic> {
+    fn diagnose_client_property(&self, entry: &RuleKey) -> Option<Diagnostic> {
         // The validation rejects these.
-        let property = entry.rest_of(self.name).filter(|property| !is_only_for_workers(property))?;
+        let property = entry.match_suffix(self.name).filter(|property| !is_only_for_workers(property))?;
         let is_of_connection = |property: &str| property == "bootstrap.servers" || is_security_key(property);
         let (kind, reason) = match entry.policy {
-            KeyPolicy::ClientPrefix(kind) if is_without_effect(kind, property, self.value) => (kind, "the client does not use that property"),
+            KeyPolicy::ClientPrefix(kind) if is_ignored_property(kind, property, self.value) => (kind, "the client does not use that property"),
             KeyPolicy::ConnectionPrefix if !is_of_connection(property) => (ClientKind::Admin, "this prefix accepts only addresses and credentials"),
             _ => return None,
         };
         let known = ottla_client::internal::properties(kind);
-        Some(match near_miss(property, known.iter().map(|(name, _)| *name)).filter(|meant| *meant != property) {
-            Some(meant) => Diagnostic::near_miss(&self.written, &format!("{}{meant}", entry.name)),
-            None => Diagnostic::idle(&self.written, reason),
+        Some(match find_near_miss(property, known.iter().map(|(name, _)| *name)).filter(|meant| *meant != property) {
+            Some(meant) => Diagnostic::misspelled_key(&self.written, &format!("{}{meant}", entry.name)),
+            None => Diagnostic::no_effect(&self.written, reason),
         })
     }
 }

@@ -23,7 +23,7 @@ fn build(kind: ClientKind, properties: &Properties) -> Result<ClientConfig, Conf
     ClientConfig::builder(kind).file(properties.clone()).build()
 }
 
-fn role(kind: ClientKind) -> &'static str {
+fn client_kind_name(kind: ClientKind) -> &'static str {
     match kind {
         ClientKind::Producer => "producer",
         ClientKind::Consumer => "consumer",
@@ -33,7 +33,7 @@ fn role(kind: ClientKind) -> &'static str {
 
 /// Returns whether a connector's key overrides a property of a client.
 pub(super) fn is_override(key: &str) -> bool {
-    KINDS.iter().any(|kind| key.strip_prefix(role(*kind)).is_some_and(|rest| rest.starts_with(".override.")))
+    KINDS.iter().any(|kind| key.strip_prefix(client_kind_name(*kind)).is_some_and(|rest| rest.starts_with(".override.")))
 }
 
 /// The clients of one connector.
@@ -49,9 +49,9 @@ impl Clients<'_> {
         let clients = Clients { worker, connector: &Properties::new() };
         let mut warnings = Vec::new();
         for kind in KINDS {
-            let context = |error| ConnectError::config(format!("invalid {} properties: {error}", role(kind)));
-            let config = build(kind, &clients.merged(kind, "connector", Properties::new())).map_err(context)?;
-            warnings.extend(config.warnings().iter().map(|warning| format!("the {}: {warning}", role(kind))));
+            let context = |error| ConnectError::config(format!("invalid {} properties: {error}", client_kind_name(kind)));
+            let config = build(kind, &clients.merge_properties(kind, "connector", Properties::new())).map_err(context)?;
+            warnings.extend(config.warnings().iter().map(|warning| format!("the {}: {warning}", client_kind_name(kind))));
         }
         Ok(warnings)
     }
@@ -59,9 +59,9 @@ impl Clients<'_> {
     /// Returns the properties of a client. Fails if the connector overrides what it may not.
     pub fn properties(&self, kind: ClientKind, client_id: &str) -> Result<Properties> {
         let overrides = self.overrides(kind);
-        match overrides.iter().find_map(|(key, value)| self.refusal(key, value)) {
+        match overrides.iter().find_map(|(key, value)| self.override_denial_reason(key, value)) {
             Some(reason) => Err(ConnectError::config(reason)),
-            None => Ok(self.merged(kind, client_id, overrides)),
+            None => Ok(self.merge_properties(kind, client_id, overrides)),
         }
     }
 
@@ -77,7 +77,7 @@ impl Clients<'_> {
             config = config.or_default("max.in.flight.requests.per.connection", "1").map_err(ConnectError::config)?;
         }
         // Kafka's tasks wait for their brokers. Ours fail, which shows the reason, and restart.
-        Ok(if self.worker.like_kafka() { config.connecting_later() } else { config })
+        Ok(if self.worker.like_kafka() { config.with_lazy_connect() } else { config })
     }
 
     /// Returns the clients for a source's own offsets, which are in the cluster that gets its
@@ -101,17 +101,17 @@ impl Clients<'_> {
     }
 
     pub fn group(&self) -> String {
-        self.merged(ClientKind::Consumer, "", self.overrides(ClientKind::Consumer)).remove("group.id").unwrap_or_default()
+        self.merge_properties(ClientKind::Consumer, "", self.overrides(ClientKind::Consumer)).remove("group.id").unwrap_or_default()
     }
 
     fn overrides(&self, kind: ClientKind) -> Properties {
-        let prefix = format!("{}.override.", role(kind));
+        let prefix = format!("{}.override.", client_kind_name(kind));
         self.connector.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))).collect()
     }
 
-    fn merged(&self, kind: ClientKind, client_id: &str, overrides: Properties) -> Properties {
+    fn merge_properties(&self, kind: ClientKind, client_id: &str, overrides: Properties) -> Properties {
         let values = self.worker.values();
-        let mut given = values.with_prefix(&format!("{}.", role(kind)));
+        let mut given = values.with_prefix(&format!("{}.", client_kind_name(kind)));
         // `admin.listeners` configures the REST server, not the admin client.
         given.retain(|key, _| !key.starts_with("listeners"));
         given.extend(overrides);
@@ -160,7 +160,7 @@ impl Clients<'_> {
     }
 
     /// Returns why a connector may not set this property of a client.
-    fn refusal(&self, key: &str, value: &str) -> Option<String> {
+    fn override_denial_reason(&self, key: &str, value: &str) -> Option<String> {
         let values = self.worker.values();
         let policy = values.string("connector.client.config.override.policy");
         let policy = policy.rsplit('.').next().unwrap_or(policy).trim_end_matches("ConnectorClientConfigOverridePolicy");
@@ -189,13 +189,13 @@ impl Clients<'_> {
         for kind in KINDS {
             let overrides = self.overrides(kind);
             let Some(first) = overrides.keys().next() else { continue };
-            let problem = |key: &str, message: String| ConfigProblem::new(format!("{}.override.{key}", role(kind)), message);
+            let problem = |key: &str, message: String| ConfigProblem::new(format!("{}.override.{key}", client_kind_name(kind)), message);
             let before = problems.len();
             for (key, value) in &overrides {
-                problems.extend(self.refusal(key, value).map(|reason| problem(key, reason)));
+                problems.extend(self.override_denial_reason(key, value).map(|reason| problem(key, reason)));
             }
             if problems.len() == before
-                && let Err(error) = build(kind, &self.merged(kind, "connector", overrides.clone()))
+                && let Err(error) = build(kind, &self.merge_properties(kind, "connector", overrides.clone()))
             {
                 problems.push(problem(if overrides.contains_key(error.key()) { error.key() } else { first }, error.to_string()));
             }
@@ -210,7 +210,7 @@ pub(super) fn is_only_for_workers(key: &str) -> bool {
 }
 
 /// Returns whether the client does not know a property, or ignores it.
-pub(super) fn is_without_effect(kind: ClientKind, key: &str, value: &str) -> bool {
+pub(super) fn is_ignored_property(kind: ClientKind, key: &str, value: &str) -> bool {
     if ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == key) {
         return false;
     }

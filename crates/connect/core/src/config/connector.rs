@@ -7,24 +7,24 @@ use std::sync::Arc;
 use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{Config, ConfigDef, ConnectError, Converter, HeaderConverter, Predicate, Properties, Result, Transformation};
 
-use super::adaptation::Adapted;
+use super::adaptation::AdaptedConfig;
 use super::clients::Clients;
 use super::connector_keys::{self, TRANSFORM_KEYS};
-use super::layout::{CONVERTERS, SubPlugin, items};
+use super::layout::{CONVERTERS, SubPlugin, list_values};
 use super::references::{Redactor, ResolvedConfig};
 use super::topic_creation::TopicCreation;
-use super::unknown_keys::{KeyOwner, is_leftover};
+use super::unknown_keys::{KeyOwner, is_converter_setting};
 use super::worker::WorkerConfig;
 use crate::plugins::{PluginType, Plugins};
 
 /// A plugin instance, with its class name for messages.
-pub struct Stage<T: ?Sized> {
+pub struct NamedPlugin<T: ?Sized> {
     pub class: &'static str,
     pub plugin: Box<T>,
 }
 
 /// A transform, and the predicate that must have this result for the transform to apply.
-pub type Transform = (Stage<dyn Transformation>, Option<(Stage<dyn Predicate>, bool)>);
+pub type Transform = (NamedPlugin<dyn Transformation>, Option<(NamedPlugin<dyn Predicate>, bool)>);
 
 pub struct ConnectorConfig {
     pub worker: Arc<WorkerConfig>,
@@ -37,9 +37,9 @@ pub struct ConnectorConfig {
 
 impl ConnectorConfig {
     pub fn new(worker: &Arc<WorkerConfig>, plugins: &Arc<Plugins>, resolved: &ResolvedConfig) -> Result<ConnectorConfig> {
-        let plugin = connector(plugins, &resolved.properties)?.clone();
-        let adapted = Adapted::new(plugins, &plugin, &resolved.properties);
-        let values = connector_keys::definition(PluginType::of(&plugin)).parse(&adapted.properties)?;
+        let plugin = find_connector_plugin(plugins, &resolved.properties)?.clone();
+        let adapted = AdaptedConfig::new(plugins, &plugin, &resolved.properties);
+        let values = connector_keys::definition(PluginType::from_spec(&plugin)).parse(&adapted.properties)?;
         Ok(ConnectorConfig { worker: worker.clone(), plugins: plugins.clone(), plugin, values, redactor: resolved.redactor.clone() })
     }
 
@@ -47,8 +47,8 @@ impl ConnectorConfig {
     pub fn check_worker(worker: &WorkerConfig, plugins: &Plugins) -> Result<()> {
         for (key, ty) in CONVERTERS {
             let part = SubPlugin::converter(plugins, key, ty, worker.values().string(key));
-            make(&part, worker.values().originals()).map_err(|error| error.context(key))?;
-            for warning in warnings_of_converter(plugins, &part, worker.values().originals()) {
+            instantiate_plugin(&part, worker.values().originals()).map_err(|error| error.context(key))?;
+            for warning in converter_warnings(plugins, &part, worker.values().originals()) {
                 tracing::warn!("{warning}");
             }
         }
@@ -66,7 +66,7 @@ impl ConnectorConfig {
 
     /// Returns the config that a task reads. Its properties have the keys as the user wrote them.
     pub fn of_task(&self, task: &Properties) -> Result<Config> {
-        (self.plugin.config_def)().parse(&Adapted::new(&self.plugins, &self.plugin, task).properties)
+        (self.plugin.config_def)().parse(&AdaptedConfig::new(&self.plugins, &self.plugin, task).properties)
     }
 
     /// Returns the `topics` and the `topics.regex` of a sink's task. The connector's config may be
@@ -74,7 +74,7 @@ impl ConnectorConfig {
     pub fn subscription<'a>(&'a self, task: &'a Properties) -> (Vec<&'a str>, Option<&'a str>) {
         let of = |config: &'a Properties| {
             let regex = config.get("topics.regex").map(|regex| regex.trim()).filter(|regex| !regex.is_empty());
-            (items(config, "topics").collect::<Vec<_>>(), regex)
+            (list_values(config, "topics").collect::<Vec<_>>(), regex)
         };
         match of(task) {
             (topics, None) if topics.is_empty() => of(self.values.originals()),
@@ -88,9 +88,9 @@ impl ConnectorConfig {
     }
 
     /// A connector that names a converter gets none of the worker's settings for it, as in Java.
-    fn any_converter(&self, key: &str, ty: PluginType) -> Result<(&'static str, Instance)> {
+    fn create_converter(&self, key: &str, ty: PluginType) -> Result<(&'static str, PluginInstance)> {
         let values = if self.values.is_set(key) { &self.values } else { self.worker.values() };
-        make(&SubPlugin::converter(&self.plugins, key, ty, values.string(key)), values.originals()).map_err(|error| error.context(key))
+        instantiate_plugin(&SubPlugin::converter(&self.plugins, key, ty, values.string(key)), values.originals()).map_err(|error| error.context(key))
     }
 
     /// Returns the class of each converter, whether the connector or the worker names it.
@@ -102,16 +102,16 @@ impl ConnectorConfig {
     }
 
     /// `key` is `key.converter` or `value.converter`.
-    pub fn converter(&self, key: &str) -> Result<Stage<dyn Converter>> {
-        match self.any_converter(key, PluginType::Converter)? {
-            (class, Instance::Converter(plugin)) => Ok(Stage { class, plugin }),
+    pub fn converter(&self, key: &str) -> Result<NamedPlugin<dyn Converter>> {
+        match self.create_converter(key, PluginType::Converter)? {
+            (class, PluginInstance::Converter(plugin)) => Ok(NamedPlugin { class, plugin }),
             _ => unreachable!("plugin lookup returned the wrong type"),
         }
     }
 
-    pub fn header_converter(&self) -> Result<Stage<dyn HeaderConverter>> {
-        match self.any_converter("header.converter", PluginType::HeaderConverter)? {
-            (class, Instance::HeaderConverter(plugin)) => Ok(Stage { class, plugin }),
+    pub fn header_converter(&self) -> Result<NamedPlugin<dyn HeaderConverter>> {
+        match self.create_converter("header.converter", PluginType::HeaderConverter)? {
+            (class, PluginInstance::HeaderConverter(plugin)) => Ok(NamedPlugin { class, plugin }),
             _ => unreachable!("plugin lookup returned the wrong type"),
         }
     }
@@ -119,18 +119,18 @@ impl ConnectorConfig {
     pub fn transforms(&self) -> Result<Vec<Transform>> {
         let config = self.values.originals();
         let mut transforms = Vec::new();
-        for alias in items(config, "transforms") {
-            let part = SubPlugin::aliased(&self.plugins, config, PluginType::Transformation, alias);
-            let (class, Instance::Transformation(plugin)) = make(&part, config)? else { unreachable!("plugin lookup returned the wrong type") };
+        for alias in list_values(config, "transforms") {
+            let part = SubPlugin::from_alias(&self.plugins, config, PluginType::Transformation, alias);
+            let (class, PluginInstance::Transformation(plugin)) = instantiate_plugin(&part, config)? else { unreachable!("plugin lookup returned the wrong type") };
             let common = ConfigDef::new(TRANSFORM_KEYS).parse(&part.settings(config))?;
             let predicate = match common.optional("predicate") {
-                Some(alias) => match make(&SubPlugin::aliased(&self.plugins, config, PluginType::Predicate, alias), config)? {
-                    (class, Instance::Predicate(plugin)) => Some((Stage { class, plugin }, !common.boolean("negate"))),
+                Some(alias) => match instantiate_plugin(&SubPlugin::from_alias(&self.plugins, config, PluginType::Predicate, alias), config)? {
+                    (class, PluginInstance::Predicate(plugin)) => Some((NamedPlugin { class, plugin }, !common.boolean("negate"))),
                     _ => unreachable!("plugin lookup returned the wrong type"),
                 },
                 None => None,
             };
-            transforms.push((Stage { class, plugin }, predicate));
+            transforms.push((NamedPlugin { class, plugin }, predicate));
         }
         Ok(transforms)
     }
@@ -138,35 +138,35 @@ impl ConnectorConfig {
 
 /// Returns a warning for each worker setting that its converter ignores. These are not fatal,
 /// because connectors may use other converters.
-pub(super) fn warnings_of_converter(plugins: &Plugins, part: &SubPlugin<'_>, properties: &Properties) -> Vec<String> {
+pub(super) fn converter_warnings(plugins: &Plugins, part: &SubPlugin<'_>, properties: &Properties) -> Vec<String> {
     let Ok(plugin) = &part.plugin else { return Vec::new() };
-    let Adapted { properties, mut remarks, .. } = Adapted::of_part(&part.prefix, plugin, properties);
+    let AdaptedConfig { properties, mut remarks, .. } = AdaptedConfig::from_sub_plugin(&part.prefix, plugin, properties);
     let definition = (plugin.config_def)();
     let owner = KeyOwner { config: &properties, prefix: &part.prefix, class: plugin.class, definition: &definition };
-    let unknown = part.settings(&properties).into_keys().filter(|name| !definition.has(name) && !is_leftover(plugins, name));
+    let unknown = part.settings(&properties).into_keys().filter(|name| !definition.has(name) && !is_converter_setting(plugins, name));
     remarks.extend(unknown.map(|name| owner.diagnose(&name)));
     remarks.into_iter().map(|remark| remark.problem.message).collect()
 }
 
-pub(super) fn connector<'a>(plugins: &'a Plugins, config: &Properties) -> Result<&'a PluginSpec> {
+pub(super) fn find_connector_plugin<'a>(plugins: &'a Plugins, config: &Properties) -> Result<&'a PluginSpec> {
     plugins.connector(config.get("connector.class").ok_or_else(|| ConnectError::config("Connector config contains no connector type"))?)
 }
 
-pub(super) enum Instance {
+pub(super) enum PluginInstance {
     Converter(Box<dyn Converter>),
     HeaderConverter(Box<dyn HeaderConverter>),
     Transformation(Box<dyn Transformation>),
     Predicate(Box<dyn Predicate>),
 }
 
-pub(super) fn make(part: &SubPlugin<'_>, config: &Properties) -> Result<(&'static str, Instance)> {
+pub(super) fn instantiate_plugin(part: &SubPlugin<'_>, config: &Properties) -> Result<(&'static str, PluginInstance)> {
     let plugin = part.plugin.clone()?;
     let config = (plugin.config_def)().parse(&part.settings(config))?;
     let instance = match plugin.factory {
-        Factory::Converter(make) => Instance::Converter(make(&config, part.class_key == "key.converter")?),
-        Factory::HeaderConverter(make) => Instance::HeaderConverter(make(&config)?),
-        Factory::Transformation(make) => Instance::Transformation(make(&config)?),
-        Factory::Predicate(make) => Instance::Predicate(make(&config)?),
+        Factory::Converter(make) => PluginInstance::Converter(make(&config, part.class_key == "key.converter")?),
+        Factory::HeaderConverter(make) => PluginInstance::HeaderConverter(make(&config)?),
+        Factory::Transformation(make) => PluginInstance::Transformation(make(&config)?),
+        Factory::Predicate(make) => PluginInstance::Predicate(make(&config)?),
         Factory::Source(_) | Factory::Sink(_) => unreachable!("a connector cannot be a sub-plugin"),
     };
     Ok((plugin.class, instance))

@@ -15,26 +15,26 @@ use crate::plugins::{PLUGIN_VERSION, PluginType};
 pub(super) struct UiLayout(pub(super) &'static str, pub(super) i32, pub(super) &'static str, pub(super) &'static str);
 
 /// With the value `java`, a new connector runs in Java although this program has its classes.
-pub const RUNTIME: &str = "connector.runtime";
+pub const RUNTIME_KEY: &str = "connector.runtime";
 
-const ERRORS: &str = "Error Handling";
+const ERROR_GROUP: &str = "Error Handling";
 const EXACTLY_ONCE: &str = "Exactly Once Support";
 
 const fn key(name: &'static str, ty: ConfigType, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, ty, doc)
 }
 
-pub(super) const fn version(name: &'static str) -> ConfigKey {
+pub(super) const fn plugin_version_key(name: &'static str) -> ConfigKey {
     key(name, Text, "The version of the plugin. There is only one.").default(PLUGIN_VERSION).check(check_version)
 }
 
 #[rustfmt::skip]
-const COMMON: &[(ConfigKey, UiLayout)] = &[
+const COMMON_KEYS: &[(ConfigKey, UiLayout)] = &[
     (key("name", Text, "The connector's name, which is unique in the cluster.").required().check(check_name),
         UiLayout("Common", 1, "MEDIUM", "Connector name")),
     (key("connector.class", Text, "The connector's class, with or without its package.").required(),
         UiLayout("Common", 2, "LONG", "Connector class")),
-    (version("connector.plugin.version"),
+    (plugin_version_key("connector.plugin.version"),
         UiLayout("Common", 3, "MEDIUM", "Connector version")),
     (key("tasks.max", Int, "The largest number of tasks.").default("1").between(1, 10_000).importance(High),
         UiLayout("Common", 4, "SHORT", "Tasks max")),
@@ -42,15 +42,15 @@ const COMMON: &[(ConfigKey, UiLayout)] = &[
         UiLayout("Common", 5, "SHORT", "Enforce tasks max")),
     (key("key.converter", Class, "The converter of keys, in place of the worker's.").importance(Low),
         UiLayout("Common", 6, "SHORT", "Key converter class")),
-    (version("key.converter.plugin.version").importance(Low),
+    (plugin_version_key("key.converter.plugin.version").importance(Low),
         UiLayout("Common", 7, "SHORT", "Key converter version")),
     (key("value.converter", Class, "The converter of values, in place of the worker's.").importance(Low),
         UiLayout("Common", 8, "SHORT", "Value converter class")),
-    (version("value.converter.plugin.version").importance(Low),
+    (plugin_version_key("value.converter.plugin.version").importance(Low),
         UiLayout("Common", 9, "SHORT", "Value converter version")),
     (key("header.converter", Class, "The converter of headers, in place of the worker's.").importance(Low),
         UiLayout("Common", 10, "SHORT", "Header converter class")),
-    (version("header.converter.plugin.version").importance(Low),
+    (plugin_version_key("header.converter.plugin.version").importance(Low),
         UiLayout("Common", 11, "SHORT", "Header converter version")),
     (key("transforms", List, "The aliases of the transforms, in the order in which they apply.").default("").importance(Low),
         UiLayout("Transforms", 12, "LONG", "Transforms")),
@@ -60,38 +60,38 @@ const COMMON: &[(ConfigKey, UiLayout)] = &[
         .default("restart").one_of(&["none", "restart"]).importance(Low),
         UiLayout("Common", 14, "MEDIUM", "Reload Action")),
     (key("errors.retry.timeout", Long, "How many milliseconds a task tries a converter or transform again. -1 is forever.").default("0"),
-        UiLayout(ERRORS, 1, "MEDIUM", "Retry Timeout for Errors")),
+        UiLayout(ERROR_GROUP, 1, "MEDIUM", "Retry Timeout for Errors")),
     (key("errors.retry.delay.max.ms", Long, "The maximum backoff between retries.").default("60000").at_least(0),
-        UiLayout(ERRORS, 2, "MEDIUM", "Maximum Delay Between Retries for Errors")),
+        UiLayout(ERROR_GROUP, 2, "MEDIUM", "Maximum Delay Between Retries for Errors")),
     (key("errors.tolerance", Text, "Whether a bad record fails the task (none) or is skipped (all).").default("none").one_of(&["none", "all"]),
-        UiLayout(ERRORS, 3, "SHORT", "Error Tolerance")),
+        UiLayout(ERROR_GROUP, 3, "SHORT", "Error Tolerance")),
     (key("errors.log.enable", Boolean, "Whether the log has a line for each bad record.").default("false"),
-        UiLayout(ERRORS, 4, "SHORT", "Log Errors")),
+        UiLayout(ERROR_GROUP, 4, "SHORT", "Log Errors")),
     (key("errors.log.include.messages", Boolean, "Whether error logs include the source record or sink record position.").default("false"),
-        UiLayout(ERRORS, 5, "SHORT", "Log Error Details")),
+        UiLayout(ERROR_GROUP, 5, "SHORT", "Log Error Details")),
     (key("errors.restart.enable", Boolean, "Whether a failed connector or task restarts by itself. The default is the worker's."),
-        UiLayout(ERRORS, 9, "SHORT", "Restart After Failures")),
+        UiLayout(ERROR_GROUP, 9, "SHORT", "Restart After Failures")),
     (key("errors.restart.delay.max.ms", Long, "The longest pause before a restart. The default is the worker's."),
-        UiLayout(ERRORS, 10, "MEDIUM", "Maximum Delay Before a Restart")),
+        UiLayout(ERROR_GROUP, 10, "MEDIUM", "Maximum Delay Before a Restart")),
 ];
 
 #[rustfmt::skip]
-const SINK: &[(ConfigKey, UiLayout)] = &[
+const SINK_KEYS: &[(ConfigKey, UiLayout)] = &[
     (key("topics", List, "The topics to read.").default("").importance(High),
         UiLayout("Common", 4, "LONG", "Topics")),
     (key("topics.regex", Text, "A regular expression for the whole names of the topics to read.").default("").check(check_regex).importance(High),
         UiLayout("Common", 4, "LONG", "Topics regex")),
     (key("errors.deadletterqueue.topic.name", Text, "The topic that gets bad records.").default("").check(check_optional_topic),
-        UiLayout(ERRORS, 6, "MEDIUM", "Dead Letter Queue Topic Name")),
+        UiLayout(ERROR_GROUP, 6, "MEDIUM", "Dead Letter Queue Topic Name")),
     (key("errors.deadletterqueue.topic.replication.factor", Short, "The dead letter topic's replication factor, capped at the broker count.").default("3"),
-        UiLayout(ERRORS, 7, "MEDIUM", "Dead Letter Queue Topic Replication Factor")),
+        UiLayout(ERROR_GROUP, 7, "MEDIUM", "Dead Letter Queue Topic Replication Factor")),
     (key("errors.deadletterqueue.context.headers.enable", Boolean, "Whether dead letters get headers with their origin and the error.")
         .default("false"),
-        UiLayout(ERRORS, 8, "MEDIUM", "Enable Error Context Headers")),
+        UiLayout(ERROR_GROUP, 8, "MEDIUM", "Enable Error Context Headers")),
 ];
 
 #[rustfmt::skip]
-const SOURCE: &[(ConfigKey, UiLayout)] = &[
+const SOURCE_KEYS: &[(ConfigKey, UiLayout)] = &[
     (key("topic.creation.groups", List, "The aliases of the groups of settings for new topics.").default("").importance(Low),
         UiLayout("Topic Creation", 1, "LONG", "Topic Creation Groups")),
     (key("exactly.once.support", Text, "Whether the config is refused unless each record is written exactly once (required).")
@@ -113,7 +113,7 @@ pub(super) const TRANSFORM_KEYS: &[ConfigKey] = &[
 ];
 
 pub(super) fn keys(ty: PluginType) -> impl Iterator<Item = &'static (ConfigKey, UiLayout)> {
-    COMMON.iter().chain(if ty == PluginType::Sink { SINK } else { SOURCE })
+    COMMON_KEYS.iter().chain(if ty == PluginType::Sink { SINK_KEYS } else { SOURCE_KEYS })
 }
 
 pub(super) fn definition(ty: PluginType) -> ConfigDef {

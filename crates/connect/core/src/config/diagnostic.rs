@@ -22,11 +22,11 @@ impl Diagnostic {
     }
 
     /// Warns that a key has no effect. `reason` must show that removing it changes nothing.
-    pub(super) fn idle(key: &str, reason: &str) -> Diagnostic {
+    pub(super) fn no_effect(key: &str, reason: &str) -> Diagnostic {
         Diagnostic::new(Severity::Warning, key, format!("{key} has no effect, because {reason}. Remove it."))
     }
 
-    pub(super) fn near_miss(key: &str, meant: &str) -> Diagnostic {
+    pub(super) fn misspelled_key(key: &str, meant: &str) -> Diagnostic {
         // Quotes make leading or trailing whitespace visible.
         let shown = if key == key.trim() { key.to_owned() } else { format!("'{key}'") };
         Diagnostic::new(Severity::RejectNew, key, format!("Unknown configuration {shown}. Did you mean {meant}?"))

@@ -28,7 +28,7 @@ pub(super) struct KeyInfo {
 }
 
 impl KeyInfo {
-    pub(super) fn of(key: &KeySpec) -> KeyInfo {
+    pub(super) fn from_spec(key: &KeySpec) -> KeyInfo {
         let recommended = if let Validator::OneOf(words) = key.validator { words.to_vec() } else { Vec::new() };
         let default = key.default.map(|text| if key.ty == ConfigType::Password { HIDDEN } else { text }.to_owned());
         KeyInfo { key: Some(key.clone()), default, recommended, ..KeyInfo::default() }
@@ -73,13 +73,13 @@ impl ConfigInfos {
     /// Begins with a plugin's keys and, for a connector, those that the worker reads.
     pub(super) fn new(class: &str, plugin: &PluginSpec) -> ConfigInfos {
         let mut infos = IndexMap::new();
-        let ty = PluginType::of(plugin);
+        let ty = PluginType::from_spec(plugin);
         for (key, UiLayout(group, order, width, label)) in connector_keys::keys(ty).filter(|_| ty.is_connector()) {
-            let info = KeyInfo { recommended: Vec::new(), ..KeyInfo::of(key.facts()) };
+            let info = KeyInfo { recommended: Vec::new(), ..KeyInfo::from_spec(key.facts()) };
             infos.insert(key.facts().name.to_owned(), info.placed(group, *order, width, label));
         }
         for key in (plugin.config_def)().keys() {
-            infos.entry(key.facts().name.to_owned()).or_insert_with(|| KeyInfo::of(key.facts()));
+            infos.entry(key.facts().name.to_owned()).or_insert_with(|| KeyInfo::from_spec(key.facts()));
         }
         ConfigInfos { class: class.to_owned(), infos, old_names: BTreeMap::new() }
     }

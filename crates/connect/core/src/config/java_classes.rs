@@ -4,7 +4,7 @@
 use ottla_connect_api::{ConfigProblem, Properties};
 
 /// The suffixes of the keys that list classes.
-const LISTS: [&str; 2] = ["interceptor.classes", "rest.extension.classes"];
+const CLASS_LIST_SUFFIXES: [&str; 2] = ["interceptor.classes", "rest.extension.classes"];
 
 /// Class name prefixes of monitoring-only interceptors and REST extensions.
 const MONITORING_CLASSES: [&str; 9] = [
@@ -20,7 +20,7 @@ const MONITORING_CLASSES: [&str; 9] = [
 ];
 
 /// Third-party config providers, each with its Kafka equivalent.
-const EQUIVALENTS: [(&str, &str); 1] =
+const PROVIDER_EQUIVALENTS: [(&str, &str); 1] =
     [("io.strimzi.kafka.EnvVarConfigProvider", "org.apache.kafka.common.config.provider.EnvVarConfigProvider")];
 
 /// Class name prefixes of unsupported config providers that are often configured but unused.
@@ -31,7 +31,7 @@ const UNSUPPORTED_PROVIDERS: [&str; 3] =
 pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem> {
     let mut warnings = Vec::new();
     properties.retain(|key, value| {
-        if !LISTS.iter().any(|ending| key.ends_with(ending)) {
+        if !CLASS_LIST_SUFFIXES.iter().any(|ending| key.ends_with(ending)) {
             return true;
         }
         let classes = value.split(',').map(str::trim);
@@ -48,13 +48,13 @@ pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem>
 /// Replaces config providers with their Kafka equivalents, and removes unsupported ones. Returns
 /// the removed names, so that references to them can fail.
 pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
-    const LIST: &str = "config.providers";
-    let names: Vec<String> = super::layout::items(properties, LIST).map(str::to_owned).collect();
+    const PROVIDERS_KEY: &str = "config.providers";
+    let names: Vec<String> = super::layout::list_values(properties, PROVIDERS_KEY).map(str::to_owned).collect();
     let (mut kept, mut lacking) = (Vec::new(), Vec::new());
     for name in names {
-        let key = format!("{LIST}.{name}.class");
+        let key = format!("{PROVIDERS_KEY}.{name}.class");
         let class = properties.get(&key).map_or("", |class| class.trim()).to_owned();
-        if let Some((_, twin)) = EQUIVALENTS.iter().find(|(original, _)| *original == class) {
+        if let Some((_, twin)) = PROVIDER_EQUIVALENTS.iter().find(|(original, _)| *original == class) {
             properties.insert(key, (*twin).to_owned());
         }
         let reference = format!("${{{name}:");
@@ -65,7 +65,7 @@ pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
         }
     }
     if !lacking.is_empty() {
-        properties.insert(LIST.to_owned(), kept.join(","));
+        properties.insert(PROVIDERS_KEY.to_owned(), kept.join(","));
     }
     lacking
 }

@@ -30,7 +30,7 @@ impl<'a> SubPlugin<'a> {
         SubPlugin { ty, prefix: format!("{key}."), alias: "", class_key: key.to_owned(), plugin: plugins.find(ty, class) }
     }
 
-    pub(super) fn aliased(plugins: &'a Plugins, config: &Properties, ty: PluginType, alias: &'a str) -> SubPlugin<'a> {
+    pub(super) fn from_alias(plugins: &'a Plugins, config: &Properties, ty: PluginType, alias: &'a str) -> SubPlugin<'a> {
         let prefix = format!("{}.{alias}.", if ty == PluginType::Predicate { "predicates" } else { "transforms" });
         let class_key = format!("{prefix}type");
         let plugin = match config.get(&class_key) {
@@ -51,15 +51,15 @@ pub(super) fn with_prefix_removed(config: &Properties, prefix: &str) -> Properti
     own.map(|(key, value)| (key.to_owned(), value.clone())).collect()
 }
 
-pub(super) fn items<'a>(config: &'a Properties, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+pub(super) fn list_values<'a>(config: &'a Properties, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     config.get(key).map_or("", String::as_str).split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 /// Returns the converters, transforms and predicates that the config itself names.
-pub(super) fn parts<'a>(plugins: &'a Plugins, config: &'a Properties) -> Vec<SubPlugin<'a>> {
+pub(super) fn sub_plugins<'a>(plugins: &'a Plugins, config: &'a Properties) -> Vec<SubPlugin<'a>> {
     let mut parts = Vec::new();
     for (key, ty) in [("transforms", PluginType::Transformation), ("predicates", PluginType::Predicate)] {
-        parts.extend(items(config, key).take(MAX_ALIASES).map(|alias| SubPlugin::aliased(plugins, config, ty, alias)));
+        parts.extend(list_values(config, key).take(MAX_ALIASES).map(|alias| SubPlugin::from_alias(plugins, config, ty, alias)));
     }
     parts.extend(CONVERTERS.iter().filter_map(|(key, ty)| Some(SubPlugin::converter(plugins, key, *ty, config.get(*key)?))));
     parts

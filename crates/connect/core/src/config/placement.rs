@@ -9,12 +9,12 @@ use ottla_connect_rest::secrets::{HIDDEN, is_reference};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::Value;
 
-use super::adaptation::Adapted;
+use super::adaptation::AdaptedConfig;
 use super::clients::{Clients, is_override};
-use super::connector::connector;
-use super::connector_keys::RUNTIME;
+use super::connector::find_connector_plugin;
+use super::connector_keys::RUNTIME_KEY;
 use super::infos::ConfigInfos;
-use super::layout::{parts, with_prefix_removed};
+use super::layout::{sub_plugins, with_prefix_removed};
 use super::originals::note_implicit_settings;
 use super::references::{Redactor, ResolvedConfig};
 use super::validation::validate_offline;
@@ -22,17 +22,17 @@ use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
 /// Fragments of typical names of secret providers that exist only as jars.
-const FOREIGN_PROVIDERS: [&str; 9] = ["vault", "secretsmanager", "secretmanager", "ssm", "aws", "azure", "gcp", "securepass", "configmap"];
+const JAVA_ONLY_PROVIDERS: [&str; 9] = ["vault", "secretsmanager", "secretmanager", "ssm", "aws", "azure", "gcp", "securepass", "configmap"];
 
-pub fn asks_for_java(config: &Properties) -> bool {
-    config.get(RUNTIME).is_some_and(|runtime| runtime.trim().eq_ignore_ascii_case("java"))
+pub fn requests_java_runtime(config: &Properties) -> bool {
+    config.get(RUNTIME_KEY).is_some_and(|runtime| runtime.trim().eq_ignore_ascii_case("java"))
 }
 
 /// Returns the connector, converters, transforms and predicates that a config names and this
 /// program lacks, each with the prefix of its keys.
 pub fn missing_plugins(plugins: &Plugins, config: &Properties) -> Vec<(String, String)> {
     let connector = config.get("connector.class").filter(|class| plugins.connector(class).is_err()).map(|class| (String::new(), class));
-    let others = parts(plugins, config).into_iter().filter(|part| part.plugin.is_err());
+    let others = sub_plugins(plugins, config).into_iter().filter(|part| part.plugin.is_err());
     let all = connector.into_iter().chain(others.filter_map(|part| Some((part.prefix, config.get(&part.class_key)?))));
     all.map(|(prefix, class)| (prefix, class.trim().to_owned())).filter(|(_, class)| !class.is_empty() && !class.contains("${")).collect()
 }
@@ -43,17 +43,17 @@ pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Prop
         let is_name = text.contains(char::is_uppercase) && text.chars().all(|it| it.is_alphanumeric() || "._$".contains(it));
         is_name && (["com.", "io.", "net.", "org."].iter().any(|top| text.starts_with(top)) || text.matches('.').count() > 2)
     };
-    let of_plugins: Vec<String> = parts(plugins, config).into_iter().map(|part| part.class_key).collect();
+    let of_plugins: Vec<String> = sub_plugins(plugins, config).into_iter().map(|part| part.class_key).collect();
     let names_class =
         |key: &String| key != "connector.class" && !of_plugins.contains(key) && config[key].split(',').map(str::trim).any(is_class);
     let keys: Vec<&String> = config.keys().filter(|key| names_class(key)).collect();
-    !keys.is_empty() && offline(worker, plugins, &as_written(config)).is_ok_and(|infos| keys.iter().any(|key| infos.has_error(key)))
+    !keys.is_empty() && validate_config_offline(worker, plugins, &unresolved_config(config)).is_ok_and(|infos| keys.iter().any(|key| infos.has_error(key)))
 }
 
 /// Runs the worker's and the connector's validation without contacting an external system.
-fn offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigInfos> {
-    let (mut infos, plugin) = (validate_offline(worker, plugins, resolved)?, connector(plugins, &resolved.properties)?);
-    let (definition, mut adapted) = ((plugin.config_def)(), Adapted::new(plugins, plugin, &resolved.properties).properties);
+fn validate_config_offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigInfos> {
+    let (mut infos, plugin) = (validate_offline(worker, plugins, resolved)?, find_connector_plugin(plugins, &resolved.properties)?);
+    let (definition, mut adapted) = ((plugin.config_def)(), AdaptedConfig::new(plugins, plugin, &resolved.properties).properties);
     // A reference instead of a number must not keep the other keys from being checked.
     let invalid: BTreeSet<String> = definition.problems(&adapted).into_iter().map(|problem| problem.key).collect_set();
     adapted.retain(|key, value| !(invalid.contains(key) && has_reference(value)));
@@ -68,17 +68,17 @@ fn offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) 
 
 /// Maps each renamed key to the old name that the config uses.
 pub fn old_names(plugins: &Plugins, config: &Properties) -> BTreeMap<String, String> {
-    if let Ok(plugin) = connector(plugins, config) {
-        let mut names = Adapted::new(plugins, plugin, config).old_names;
+    if let Ok(plugin) = find_connector_plugin(plugins, config) {
+        let mut names = AdaptedConfig::new(plugins, plugin, config).old_names;
         // Every Debezium passes this one on to its driver, although its validation does not list it.
         names.retain(|_, old| old != "database.ssl");
         return names;
     }
     // A jar's connector may have transforms that this program knows.
     let mut all = BTreeMap::new();
-    for part in parts(plugins, config) {
+    for part in sub_plugins(plugins, config) {
         let Ok(plugin) = part.plugin else { continue };
-        let names = Adapted::new(plugins, plugin, &with_prefix_removed(config, &part.prefix)).old_names;
+        let names = AdaptedConfig::new(plugins, plugin, &with_prefix_removed(config, &part.prefix)).old_names;
         all.extend(names.into_iter().map(|(new, old)| (format!("{}{new}", part.prefix), format!("{}{old}", part.prefix))));
     }
     all
@@ -98,7 +98,7 @@ fn providers_of(value: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Leaves `${…}` references unresolved, so that no local secret is read.
-fn as_written(config: &Properties) -> ResolvedConfig {
+fn unresolved_config(config: &Properties) -> ResolvedConfig {
     ResolvedConfig { properties: config.clone(), redactor: Redactor::default(), problems: Vec::new() }
 }
 
@@ -110,7 +110,7 @@ impl ResolvedConfig {
 }
 
 /// Checks whether a config stored by another cluster would run here.
-pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> ConfigCompat {
+pub fn check_compatibility(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> ConfigCompat {
     let mut lacking: Vec<String> = missing_plugins(plugins, config).into_iter().map(|(_, class)| class).collect();
     lacking.shared_sort();
     lacking.dedup();
@@ -120,14 +120,14 @@ pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Con
     }
     // ottla workers mask passwords, and any placeholder will do for this check.
     let config: Properties = config.iter().map(|(key, value)| (key.clone(), value.replace(HIDDEN, "hidden"))).collect();
-    let resolved = as_written(&config).hiding_passwords(plugins);
-    let mut fit = findings(worker, plugins, &resolved).unwrap_or_else(|error| ConfigCompat { errors: vec![error.to_string()], ..ConfigCompat::default() });
+    let resolved = unresolved_config(&config).redact_passwords(plugins);
+    let mut fit = find_compat_problems(worker, plugins, &resolved).unwrap_or_else(|error| ConfigCompat { errors: vec![error.to_string()], ..ConfigCompat::default() });
     if let Some(connector) = config.get("connector.class").and_then(|class| plugins.connector(class).ok()) {
         note_implicit_settings(connector.class, &config, &mut fit);
     }
     for provider in providers_in(&config) {
         let reads = "ottla supports the env, file and directory providers";
-        if FOREIGN_PROVIDERS.iter().any(|foreign| provider.to_ascii_lowercase().contains(foreign)) {
+        if JAVA_ONLY_PROVIDERS.iter().any(|foreign| provider.to_ascii_lowercase().contains(foreign)) {
             fit.errors.push(format!("By its name, the provider {provider} needs a jar; {reads}."));
         } else {
             fit.differences.push(format!("Its references to the provider {provider} were not checked; {reads}."));
@@ -137,8 +137,8 @@ pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Con
     fit
 }
 
-fn findings(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigCompat> {
-    let (infos, config, mut fit) = (offline(worker, plugins, resolved)?.to_json(), &resolved.properties, ConfigCompat::default());
+fn find_compat_problems(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigCompat> {
+    let (infos, config, mut fit) = (validate_config_offline(worker, plugins, resolved)?.to_json(), &resolved.properties, ConfigCompat::default());
     for key in infos["configs"].as_array().into_iter().flatten() {
         let name = key["value"]["name"].as_str().unwrap_or_default();
         // The value of a reference is unknown, but a key that does not exist is wrong with any.
@@ -217,7 +217,7 @@ mod tests {
         let own = pairs("bootstrap.servers=b:1 key.converter=JsonConverter value.converter=JsonConverter offset.storage.file.filename=f");
         let worker = WorkerConfig::new(Mode::Standalone, own, &|_| false, false).expect("a worker");
         let config = |more: &str| pairs(&format!("name=n connector.class=demo.Picky topics=t {more}"));
-        let errors = |more: &str| fit(&worker, &plugins, &config(more)).errors;
+        let errors = |more: &str| check_compatibility(&worker, &plugins, &config(more)).errors;
         for more in ["driver=oracle", "driver=oracle port=${env:PORT}"] {
             assert_eq!(errors(more), ["no oracle"], "{more}");
         }

@@ -19,9 +19,9 @@ use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
 /// The names that people give their providers. Any other `${a:b}` may be a plugin's own syntax.
-const USUAL_PROVIDERS: [&str; 7] = ["env", "file", "dir", "directory", "secrets", "vault", "secretsmanager"];
+const COMMON_PROVIDER_NAMES: [&str; 7] = ["env", "file", "dir", "directory", "secrets", "vault", "secretsmanager"];
 /// A shorter secret counts only as a whole word, because it may be a part of any word.
-pub(super) const DISTINCT_LENGTH: usize = 8;
+pub(super) const MIN_SUBSTRING_MATCH_LEN: usize = 8;
 /// Limits the cost of redacting messages. No real config has more secrets.
 const MAX_SECRETS: usize = 64;
 const MAX_USERS: usize = 4;
@@ -61,7 +61,7 @@ impl Redactor {
         let (mut rest, mut after_word) = (message, false);
         while let Some(first) = rest.chars().next() {
             let is_whole = |secret: &str| !after_word && !rest[secret.len()..].starts_with(char::is_alphanumeric);
-            let found = self.0.iter().find(|(secret, _)| rest.starts_with(secret) && (secret.len() >= DISTINCT_LENGTH || is_whole(secret)));
+            let found = self.0.iter().find(|(secret, _)| rest.starts_with(secret) && (secret.len() >= MIN_SUBSTRING_MATCH_LEN || is_whole(secret)));
             let (length, text) =
                 found.map_or((first.len_utf8(), &rest[..first.len_utf8()]), |(secret, text)| (secret.len(), text.as_str()));
             shown.push_str(text);
@@ -89,20 +89,20 @@ impl ResolvedConfig {
 
     /// Makes the redactor hide the config's own passwords too, as another system may repeat them in
     /// an error: plain, decoded, escaped in JSON, or with their user in a header.
-    pub fn hiding_passwords(self, plugins: &Plugins) -> ResolvedConfig {
+    pub fn redact_passwords(self, plugins: &Plugins) -> ResolvedConfig {
         let shown = hide_secrets(plugins, &self.properties);
-        self.hiding_all_but(&shown)
+        self.redact_masked_values(&shown)
     }
 
     /// Redacts the secrets that are masked in `shown`.
-    pub(super) fn hiding_all_but(mut self, shown: &Properties) -> ResolvedConfig {
+    pub(super) fn redact_masked_values(mut self, shown: &Properties) -> ResolvedConfig {
         let is_user = |key: &str| key.ends_with("user") || key.ends_with("username");
         let users: Vec<_> = self.properties.iter().filter(|(key, _)| is_user(key)).map(|(_, user)| user.trim()).take(MAX_USERS).collect();
         for secret in secrets_in(&self.properties, shown).into_iter().take(MAX_SECRETS) {
             let decoded = percent_decode_str(secret).decode_utf8_lossy().into_owned();
             let logins = users.iter().map(|user| format!("{user}:{secret}")).chain([secret.to_owned()]).map(|login| STANDARD.encode(login));
             // Hiding a password that is also the user's name, or a word, would give it away.
-            let is_distinct = |text: &String| text.len() >= DISTINCT_LENGTH && !shown.values().any(|value| value.contains(text));
+            let is_distinct = |text: &String| text.len() >= MIN_SUBSTRING_MATCH_LEN && !shown.values().any(|value| value.contains(text));
             for text in [secret.to_owned(), decoded].into_iter().chain(logins).filter(is_distinct) {
                 [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text].iter().for_each(|text| self.redactor.add(text, HIDDEN));
             }
@@ -134,14 +134,14 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
             let (before, reference) = piece.split_at(piece.rfind("${").filter(|_| piece.ends_with('}')).unwrap_or(piece.len()));
             resolved.push_str(before);
             let provider = reference.get(2..).and_then(|inner| inner.split_once(':')).map(|(provider, _)| provider);
-            if !provider.is_some_and(|provider| USUAL_PROVIDERS.contains(&provider) || names.iter().any(|name| name == provider)) {
+            if !provider.is_some_and(|provider| COMMON_PROVIDER_NAMES.contains(&provider) || names.iter().any(|name| name == provider)) {
                 resolved.push_str(reference);
                 continue;
             }
             // Aliases become the names of keys, which a validation shows.
             let found = match key.as_str() {
                 "transforms" | "predicates" => Err(format!("an alias cannot come from {reference}; use a literal value")),
-                _ => look_up(providers, reference),
+                _ => resolve_reference(providers, reference),
             };
             match found {
                 Ok(secret) => {
@@ -162,7 +162,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
     ResolvedConfig { properties, redactor, problems }
 }
 
-fn look_up(providers: &Properties, reference: &str) -> Result<String, String> {
+fn resolve_reference(providers: &Properties, reference: &str) -> Result<String, String> {
     let mut values = providers.clone();
     values.insert(String::new(), reference.to_owned());
     match resolve_strictly(&mut values, |_| true) {

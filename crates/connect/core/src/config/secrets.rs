@@ -7,19 +7,19 @@ use std::collections::BTreeMap;
 use ottla_connect_api::{ConfigType, Properties};
 use ottla_connect_rest::secrets::{HIDDEN, has_only_references, is_named_as_secret, password_ranges, is_connection_key, mask_url_passwords};
 
-use super::layout::parts;
+use super::layout::sub_plugins;
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
 /// Returns a connector or task config as shown in REST responses.
-pub fn shown_config(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Properties {
+pub fn config_for_display(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Properties {
     if worker.hides_passwords() { hide_secrets(plugins, config) } else { config.clone() }
 }
 
 /// Returns a connector's or a task's config without its secrets. References stay.
 pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties {
     let connector = config.get("connector.class").and_then(|class| plugins.connector(class).ok());
-    let parts = parts(plugins, config);
+    let parts = sub_plugins(plugins, config);
     let named = parts.iter().filter_map(|part| Some((part.prefix.as_str(), *part.plugin.as_ref().ok()?)));
     let mut types = BTreeMap::new();
     for (prefix, plugin) in connector.map(|plugin| ("", plugin)).into_iter().chain(named) {

@@ -6,21 +6,21 @@ use ottla_connect_api::{
     SinkConnector, SinkTask, SourceConnector, SourceTask, async_trait,
 };
 
-use super::adaptation::Adapted;
-use super::connector::warnings_of_converter;
+use super::adaptation::AdaptedConfig;
+use super::connector::converter_warnings;
 use super::layout::SubPlugin;
 use super::diagnostic::Severity;
 use super::secrets::hide_secrets;
-use super::{Clients, ConnectorConfig, Mode, ResolvedConfig, WorkerConfig, check, fit, restore_secrets, shown_config, validate};
+use super::{Clients, ConnectorConfig, Mode, ResolvedConfig, WorkerConfig, check, check_compatibility, restore_secrets, config_for_display, validate};
 use crate::plugins::{PluginType, Plugins};
 
 const SINK: &str = "name=n connector.class=DemoSink topics=t";
 const SOURCE: &str = "name=n connector.class=DemoSource";
 
-struct Demo;
+struct DemoConnector;
 
 #[async_trait]
-impl Connector for Demo {
+impl Connector for DemoConnector {
     async fn validate(&self, config: &Config) -> Vec<ConfigProblem> {
         assert_ne!(config.string("url"), "panic");
         config.optional("url").map(|url| ConfigProblem::new("url", format!("{url} does not answer"))).into_iter().collect()
@@ -28,14 +28,14 @@ impl Connector for Demo {
 }
 
 #[async_trait]
-impl SinkConnector for Demo {
+impl SinkConnector for DemoConnector {
     async fn start_task(&self, _: &Config, _: Context) -> Result<Box<dyn SinkTask>> {
         Err(ConnectError::failed("it only validates"))
     }
 }
 
 #[async_trait]
-impl SourceConnector for Demo {
+impl SourceConnector for DemoConnector {
     async fn start_task(&self, _: &Config, _: Context, _: Offsets) -> Result<Box<dyn SourceTask>> {
         Err(ConnectError::failed("it only validates"))
     }
@@ -52,8 +52,8 @@ fn plugins() -> Plugins {
         ConfigDef::new(&types.map(|(name, ty)| ConfigKey::new(name, ty, "")))
     };
     Plugins::new(vec![
-        Plugin::sink("demo.DemoSinkConnector", keys, || Box::new(Demo)),
-        Plugin::source("demo.DemoSourceConnector", keys, || Box::new(Demo)).with_aliases(&["old.OldSourceConnector"]),
+        Plugin::sink("demo.DemoSinkConnector", keys, || Box::new(DemoConnector)),
+        Plugin::source("demo.DemoSourceConnector", keys, || Box::new(DemoConnector)).with_aliases(&["old.OldSourceConnector"]),
     ])
 }
 
@@ -66,7 +66,7 @@ fn worker(more: &str) -> WorkerConfig {
     WorkerConfig::new(Mode::Standalone, properties(&format!("{usual} {more}")), &|_| false, false).expect("a worker")
 }
 
-async fn errors(worker: &WorkerConfig, base: &str, more: &str) -> String {
+async fn validation_errors(worker: &WorkerConfig, base: &str, more: &str) -> String {
     match validate(worker, &plugins(), &properties(&format!("{base} {more}"))).await {
         Ok(infos) => infos.errors().join("\n"),
         Err(error) => error.to_string(),
@@ -87,7 +87,7 @@ async fn typical_configs_are_valid() {
         (SOURCE, "connector.class=OldSource topic.creation.enable=true pin=pa${ss}word"),
         (SOURCE, "topic.creation.default.partitions=-1 topic.creation.default.replication.factor=1 topic.creation.default.retention.ms=5"),
     ] {
-        assert_eq!(errors(&worker(""), base, more).await, "", "{more}");
+        assert_eq!(validation_errors(&worker(""), base, more).await, "", "{more}");
     }
 }
 
@@ -128,13 +128,13 @@ async fn errors_name_the_invalid_key() {
         (SOURCE, "transaction.boundary=connector", "does not support connector-defined"),
         (SOURCE, "topic.creation.default.partitions=1", "\"topic.creation.default.replication.factor\""),
     ] {
-        let errors = errors(&worker(""), base, more).await;
+        let errors = validation_errors(&worker(""), base, more).await;
         assert!(errors.contains(error), "{more}: {errors}");
     }
 }
 
 #[tokio::test]
-async fn what_java_ignores_passes_with_a_warning() {
+async fn keys_that_java_ignores_only_cause_a_warning() {
     let monitoring = "interceptor.classes=io.confluent.monitoring.clients.interceptor.MonitoringConsumerInterceptor";
     for (base, more, warning) in [
         (SINK, "schemas.enable=false", "schemas.enable has no effect"),
@@ -178,7 +178,7 @@ async fn a_stored_config_is_rejected_only_if_records_would_differ() {
         (&format!("{avro}.rule.executors=encrypt"), false),
     ] {
         let text = format!("{SINK} {more}");
-        assert_ne!(errors(&worker, &text, "").await, "", "{more}");
+        assert_ne!(validation_errors(&worker, &text, "").await, "", "{more}");
         let checked = check(&worker, &plugins(), &ResolvedConfig::new(&worker, &properties(&text)).await.expect("resolved"));
         assert_eq!(checked.ok().map(|warnings| warnings.len()), runs.then_some(1), "{more}");
     }
@@ -209,22 +209,22 @@ async fn a_new_key_wins_over_its_old_name() {
 }
 
 #[tokio::test]
-async fn a_worker_starts_with_the_classes_of_well_known_images() {
+async fn worker_tolerates_java_classes_from_common_docker_images() {
     let worker = worker(
         "producer.interceptor.classes=io.confluent.monitoring.clients.interceptor.MonitoringProducerInterceptor \
          config.providers=e,maps config.providers.e.class=io.strimzi.kafka.EnvVarConfigProvider \
          config.providers.maps.class=io.strimzi.kafka.KubernetesConfigMapConfigProvider",
     );
     assert_eq!((worker.warnings().len(), Clients::check_worker(&worker).expect("clients").len()), (2, 0));
-    assert_eq!(errors(&worker, SINK, "pin=${e:PATH}").await, "");
-    assert!(errors(&worker, SINK, "pin=${maps:a/b:pin}").await.contains("names no provider 'maps'"));
+    assert_eq!(validation_errors(&worker, SINK, "pin=${e:PATH}").await, "");
+    assert!(validation_errors(&worker, SINK, "pin=${maps:a/b:pin}").await.contains("names no provider 'maps'"));
 }
 
 #[test]
 fn a_worker_can_show_passwords_as_java_does() {
     let config = properties(&format!("{SINK} pin=1"));
     assert_eq!(
-        ["", "rest.hide.passwords=false"].map(|key| shown_config(&worker(key), &plugins(), &config)["pin"].clone()),
+        ["", "rest.hide.passwords=false"].map(|key| config_for_display(&worker(key), &plugins(), &config)["pin"].clone()),
         ["[hidden]", "1"]
     );
 }
@@ -232,12 +232,12 @@ fn a_worker_can_show_passwords_as_java_does() {
 #[tokio::test]
 async fn the_policy_limits_overrides() {
     let worker = worker("connector.client.config.override.policy=Allowlist connector.client.config.override.allowlist=linger.ms");
-    assert_eq!(errors(&worker, SOURCE, "producer.override.linger.ms=1").await, "");
-    assert!(errors(&worker, SOURCE, "producer.override.acks=1").await.starts_with("The 'Allowlist' policy does not allow 'acks'"));
+    assert_eq!(validation_errors(&worker, SOURCE, "producer.override.linger.ms=1").await, "");
+    assert!(validation_errors(&worker, SOURCE, "producer.override.acks=1").await.starts_with("The 'Allowlist' policy does not allow 'acks'"));
 }
 
 #[tokio::test]
-async fn a_result_shows_references_and_no_secret() {
+async fn validation_result_shows_references_but_no_secrets() {
     let (allowed, other) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let [inside, outside] = [&allowed, &other].map(|folder| {
         std::fs::write(folder.path().join("secret"), "hunter2").expect("written");
@@ -260,7 +260,7 @@ async fn a_result_shows_references_and_no_secret() {
 }
 
 #[test]
-fn a_config_that_was_read_can_be_sent_back() {
+fn resubmitting_a_masked_config_keeps_its_secrets() {
     let stored =
         properties(&format!("{SINK} pin=1 url=redis://:2@h consumer.override.sasl.jaas.config=3 key.converter.basic.auth.user.info=4"));
     let mut shown = hide_secrets(&plugins(), &stored);
@@ -330,7 +330,7 @@ fn ignored_worker_converter_settings_are_reported() {
     let plugins = plugins();
     let settings = "schemas.enable=false normalize.schemas=true auto.register.schema=false use.schema.id=5";
     let settings = properties(&settings.split(' ').map(|pair| format!("value.converter.{pair} ")).collect::<String>());
-    let warnings = warnings_of_converter(&plugins, &SubPlugin::converter(&plugins, "value.converter", PluginType::Converter, "Avro"), &settings);
+    let warnings = converter_warnings(&plugins, &SubPlugin::converter(&plugins, "value.converter", PluginType::Converter, "Avro"), &settings);
     let [lacking, misspelt] = &warnings[..] else { panic!("{warnings:?}") };
     assert!(lacking.contains("use.schema.id is not supported") && misspelt.ends_with("value.converter.auto.register.schemas?"));
 }
@@ -345,16 +345,16 @@ fn database_plugins() -> Plugins {
         let names = ["topic.prefix", "database.sslmode", "plugin.name", "snapshot.mode", "connection.url", "connection.attempts"];
         ConfigDef::new(&names.map(|name| ConfigKey::new(name, ConfigType::String, ""))).with_prefix("connection.")
     };
-    Plugins::new([POSTGRES, MYSQL, JDBC].map(|class| Plugin::source(class, keys, || Box::new(Demo))).into())
+    Plugins::new([POSTGRES, MYSQL, JDBC].map(|class| Plugin::source(class, keys, || Box::new(DemoConnector))).into())
 }
 
-fn adapted(class: &str, text: &str) -> Adapted {
+fn adapt_config(class: &str, text: &str) -> AdaptedConfig {
     let plugins = database_plugins();
-    Adapted::new(&plugins, plugins.connector(class).expect("a class"), &properties(text))
+    AdaptedConfig::new(&plugins, plugins.connector(class).expect("a class"), &properties(text))
 }
 
 #[test]
-fn debezium_1_skips_truncates_besides_what_a_config_lists() {
+fn debezium_1_configs_add_truncate_to_skipped_operations() {
     for (class, text, skipped) in [
         (POSTGRES, "database.server.name=a skipped.operations=d", "d,t"),
         (MYSQL, "database.server.name=a skipped.operations=none", "t"),
@@ -362,7 +362,7 @@ fn debezium_1_skips_truncates_besides_what_a_config_lists() {
         (POSTGRES, "database.server.name=a truncate.handling.mode=include skipped.operations=d", "d"),
         (POSTGRES, "topic.prefix=a skipped.operations=d", "d"),
     ] {
-        let Adapted { properties, remarks, .. } = adapted(class, text);
+        let AdaptedConfig { properties, remarks, .. } = adapt_config(class, text);
         assert_eq!(properties["skipped.operations"], skipped, "{text}");
         let is_advised = remarks.iter().any(|remark| remark.problem.message.ends_with(&format!("skipped.operations={skipped}.")));
         assert_eq!(is_advised, skipped.ends_with('t'), "{text}: {remarks:?}");
@@ -370,7 +370,7 @@ fn debezium_1_skips_truncates_besides_what_a_config_lists() {
 }
 
 #[test]
-fn a_parameter_of_a_driver_is_refused_only_if_it_matters() {
+fn only_driver_parameters_that_change_behavior_are_rejected() {
     for (class, setting, weight, left) in [
         (JDBC, "connection.colour=red", Some(Severity::Warning), ""),
         (JDBC, "connection.tinyInt1isBit=true", Some(Severity::Warning), ""),
@@ -390,7 +390,7 @@ fn a_parameter_of_a_driver_is_refused_only_if_it_matters() {
         (MYSQL, "driver.connectionTimeZone=UTC", None, "driver.connectionTimeZone=UTC"),
         (MYSQL, "snapshot.mode=never", Some(Severity::RejectNew), "snapshot.mode=no_data"),
     ] {
-        let adapted = adapted(class, setting);
+        let adapted = adapt_config(class, setting);
         let weights: Vec<Severity> = adapted.remarks.iter().map(|remark| remark.weight).collect();
         assert_eq!((weights, adapted.properties), (Vec::from_iter(weight), properties(left)), "{setting}");
     }
@@ -404,7 +404,7 @@ fn debezium_driver_parameters_are_not_reported_as_renamed() {
 
 #[test]
 fn compatibility_check_considers_the_slot_plugin() {
-    let found = |more: &str| fit(&worker(""), &database_plugins(), &properties(&format!("name=n connector.class={POSTGRES} {more}")));
+    let found = |more: &str| check_compatibility(&worker(""), &database_plugins(), &properties(&format!("name=n connector.class={POSTGRES} {more}")));
     assert!(found("plugin.name=wal2json").errors.concat().contains("only a slot of pgoutput"));
     assert!(found("plugin.name=pgoutput").errors.is_empty() && found("plugin.name=pgoutput").differences.is_empty());
 }

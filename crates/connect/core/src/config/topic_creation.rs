@@ -6,7 +6,7 @@ use ottla_client::admin::NewTopic;
 use ottla_connect_api::{ConfigProblem, Properties};
 use ottla_wire::common::pattern::Pattern;
 
-use super::layout::items;
+use super::layout::list_values;
 
 pub(super) const PREFIX: &str = "topic.creation.";
 
@@ -24,23 +24,23 @@ pub struct TopicCreation {
 impl TopicCreation {
     /// Returns `None` for a config that leaves new topics to the brokers.
     pub(super) fn parse(config: &Properties) -> Result<Option<TopicCreation>, ConfigProblem> {
-        let mut names = items(config, "topic.creation.groups").filter(|name| *name != "default").peekable();
+        let mut names = list_values(config, "topic.creation.groups").filter(|name| *name != "default").peekable();
         if names.peek().is_none() && !config.keys().any(|key| key.starts_with("topic.creation.default.")) {
             return Ok(None);
         }
-        let default = topic(config, "default", None)?;
+        let default = parse_topic_settings(config, "default", None)?;
         let mut groups = Vec::new();
         for name in names {
             let (include, exclude) = (pattern(config, name, "include")?, pattern(config, name, "exclude")?);
-            groups.push(Group { include, exclude, topic: topic(config, name, Some(&default))? });
+            groups.push(Group { include, exclude, topic: parse_topic_settings(config, name, Some(&default))? });
         }
         Ok(Some(TopicCreation { groups, default }))
     }
 
     /// Returns whether a key belongs to a group that exists.
-    pub(super) fn has(config: &Properties, key: &str) -> bool {
+    pub(super) fn is_group_key(config: &Properties, key: &str) -> bool {
         let Some(rest) = key.strip_prefix(PREFIX) else { return false };
-        let mut groups = items(config, "topic.creation.groups").chain(["default"]);
+        let mut groups = list_values(config, "topic.creation.groups").chain(["default"]);
         groups.any(|group| rest.strip_prefix(group).is_some_and(|setting| setting.starts_with('.')))
     }
 
@@ -54,12 +54,12 @@ impl TopicCreation {
 
 fn pattern(config: &Properties, group: &str, setting: &str) -> Result<Pattern, ConfigProblem> {
     let key = format!("{PREFIX}{group}.{setting}");
-    let regex = items(config, &key).collect::<Vec<_>>().join("|");
+    let regex = list_values(config, &key).collect::<Vec<_>>().join("|");
     Pattern::whole(&regex).map_err(|error| ConfigProblem::new(&key, format!("Invalid value {regex} for configuration {key}: {error}")))
 }
 
 /// A group takes only its partitions and its replication factor from the default group.
-fn topic(config: &Properties, group: &str, default: Option<&NewTopic>) -> Result<NewTopic, ConfigProblem> {
+fn parse_topic_settings(config: &Properties, group: &str, default: Option<&NewTopic>) -> Result<NewTopic, ConfigProblem> {
     let prefix = format!("{PREFIX}{group}.");
     let count = |setting: &str, max: i32, inherited: Option<Option<i32>>| {
         let key = format!("{prefix}{setting}");

@@ -2,22 +2,22 @@
 
 use ottla_client::ClientKind;
 use ottla_client::internal::properties;
-use ottla_connect_api::internal::near_miss;
+use ottla_connect_api::internal::find_near_miss;
 use ottla_connect_api::{ConfigDef, Properties};
 
-use super::connector_keys::RUNTIME;
-use super::originals::{KeyPolicy, entries_of, is_fully_known};
+use super::connector_keys::RUNTIME_KEY;
+use super::originals::{KeyPolicy, rule_keys_for_class, has_complete_rules};
 use super::diagnostic::{Diagnostic, Severity};
 use super::worker::is_security_key;
 use super::worker_keys::{COMMON, DISTRIBUTED, STANDALONE};
 use crate::plugins::{PluginType, Plugins};
 
 /// Prefixes of keys often pasted into any connector: bare converter settings, licenses, notes.
-const STRAYS: [&str; 6] = ["schemas.enable", "schema.registry.", "internal.", "confluent.", "plugin.path", "_"];
+const MISPLACED_KEY_PREFIXES: [&str; 6] = ["schemas.enable", "schema.registry.", "internal.", "confluent.", "plugin.path", "_"];
 /// Prefixes of keys used as comments, which JSON lacks.
-const COMMENTS: [&str; 5] = ["comment", "_comment", "__comment", "#", "//"];
+const COMMENT_KEY_PREFIXES: [&str; 5] = ["comment", "_comment", "__comment", "#", "//"];
 /// Settings that people keep beside a converter that has no use for them.
-const LEFTOVERS: [&str; 5] = ["schemas.enable", "converter.type", "schema.registry.", "basic.auth.", "plugin.version"];
+const LEFTOVER_CONVERTER_KEYS: [&str; 5] = ["schemas.enable", "converter.type", "schema.registry.", "basic.auth.", "plugin.version"];
 
 /// The plugin that a config key belongs to.
 pub(super) struct KeyOwner<'a> {
@@ -33,15 +33,15 @@ impl KeyOwner<'_> {
     pub(super) fn diagnose(&self, name: &str) -> Diagnostic {
         let key = format!("{}{name}", self.prefix);
         if let Some(meant) = self.intended_key(name) {
-            return Diagnostic::near_miss(&key, &format!("{}{meant}", self.prefix));
+            return Diagnostic::misspelled_key(&key, &format!("{}{meant}", self.prefix));
         }
         let (short_class, is_of_connector) = (self.class.rsplit('.').next().unwrap_or(self.class), self.prefix.is_empty());
         let ending = [".list", ".ms"].into_iter().find(|ending| self.definition.has(&format!("{name}{ending}")));
-        match as_override(name).filter(|_| is_of_connector).or(ending.map(|ending| format!("{key}{ending}"))) {
+        match to_override_key(name).filter(|_| is_of_connector).or(ending.map(|ending| format!("{key}{ending}"))) {
             Some(meant) => {
                 Diagnostic::new(Severity::Warning, &key, format!("{key} has no effect. Remove it, or make it count by the name {meant}."))
             }
-            None if is_fully_known(self.class) || is_stray(name) => Diagnostic::idle(&key, &format!("{short_class} does not read it")),
+            None if has_complete_rules(self.class) || is_misplaced_key(name) => Diagnostic::no_effect(&key, &format!("{short_class} does not read it")),
             None => {
                 let message = format!("Unknown configuration {key}. Remove it if {short_class} may do without it.");
                 Diagnostic::new(Severity::RejectNew, &key, message)
@@ -52,20 +52,20 @@ impl KeyOwner<'_> {
     /// Returns the key that was probably intended, excluding keys that are already set.
     fn intended_key(&self, name: &str) -> Option<&'static str> {
         let by_old_name = || {
-            entries_of(self.class, false).into_iter().find_map(|entry| match entry.policy {
+            rule_keys_for_class(self.class, false).into_iter().find_map(|entry| match entry.policy {
                 KeyPolicy::Renamed(successor) if successor.values.is_empty() && !entry.is_prefix => {
-                    near_miss(name, [entry.name]).map(|_| successor.name)
+                    find_near_miss(name, [entry.name]).map(|_| successor.name)
                 }
                 _ => None,
             })
         };
-        let meant = near_miss(name, self.definition.keys().iter().map(|key| key.facts().name)).or_else(by_old_name)?;
+        let meant = find_near_miss(name, self.definition.keys().iter().map(|key| key.facts().name)).or_else(by_old_name)?;
         Some(meant).filter(|meant| !self.config.contains_key(&format!("{}{meant}", self.prefix)))
     }
 }
 
 /// Maps a worker-style key such as `producer.X` to its connector form, `producer.override.X`.
-fn as_override(name: &str) -> Option<String> {
+fn to_override_key(name: &str) -> Option<String> {
     let (role, property) = name.split_once('.')?;
     let kind = match role {
         "producer" => ClientKind::Producer,
@@ -77,29 +77,29 @@ fn as_override(name: &str) -> Option<String> {
 }
 
 pub(super) fn is_comment(key: &str) -> bool {
-    COMMENTS.iter().any(|beginning| key.starts_with(beginning))
+    COMMENT_KEY_PREFIXES.iter().any(|beginning| key.starts_with(beginning))
 }
 
 /// Returns whether a setting belongs to some converter. People change the class and keep these.
-pub(super) fn is_leftover(plugins: &Plugins, setting: &str) -> bool {
-    let mut converters = plugins.iter().filter(|plugin| PluginType::of(plugin) == PluginType::Converter);
-    LEFTOVERS.iter().any(|leftover| setting.starts_with(leftover)) || converters.any(|plugin| (plugin.config_def)().has(setting))
+pub(super) fn is_converter_setting(plugins: &Plugins, setting: &str) -> bool {
+    let mut converters = plugins.iter().filter(|plugin| PluginType::from_spec(plugin) == PluginType::Converter);
+    LEFTOVER_CONVERTER_KEYS.iter().any(|leftover| setting.starts_with(leftover)) || converters.any(|plugin| (plugin.config_def)().has(setting))
 }
 
 /// Returns the remark on `connector.runtime` in a config that is to run natively.
 pub(super) fn diagnose_runtime(value: &str) -> Diagnostic {
     let message = match value.to_ascii_lowercase().as_str() {
-        "native" | "" => return Diagnostic::idle(RUNTIME, "a new connector runs natively wherever it can"),
+        "native" | "" => return Diagnostic::no_effect(RUNTIME_KEY, "a new connector runs natively wherever it can"),
         "java" => format!(
-            "{RUNTIME}=java needs Java's worker. Set plugin.path and java.kafka.libs on this worker; a stored connector then needs \
+            "{RUNTIME_KEY}=java needs Java's worker. Set plugin.path and java.kafka.libs on this worker; a stored connector then needs \
              `ottla connect move NAME --java`."
         ),
-        _ => format!("{RUNTIME} takes only the value java. Correct it, or remove it."),
+        _ => format!("{RUNTIME_KEY} takes only the value java. Correct it, or remove it."),
     };
-    Diagnostic::new(Severity::RejectNew, RUNTIME, message)
+    Diagnostic::new(Severity::RejectNew, RUNTIME_KEY, message)
 }
 
-fn is_stray(name: &str) -> bool {
+fn is_misplaced_key(name: &str) -> bool {
     let is_of_worker = [COMMON, STANDALONE, DISTRIBUTED].into_iter().flatten().any(|key| key.facts().name == name);
-    is_of_worker || is_security_key(name) || STRAYS.iter().any(|beginning| name.starts_with(beginning))
+    is_of_worker || is_security_key(name) || MISPLACED_KEY_PREFIXES.iter().any(|beginning| name.starts_with(beginning))
 }

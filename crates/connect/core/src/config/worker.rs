@@ -8,7 +8,7 @@ use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
 
 use super::java_classes::{adapt_providers, drop_reporting_classes};
-use super::worker_keys::{COMMON, DISTRIBUTED, KAFKAS_DEFAULTS, STANDALONE, WITHOUT_EFFECT};
+use super::worker_keys::{COMMON, DISTRIBUTED, KAFKAS_DEFAULTS, STANDALONE, IGNORED_KEYS};
 use crate::storage::InternalTopic;
 
 const OFFSET_FILE: &str = "offset.storage.file.filename";
@@ -47,8 +47,8 @@ impl WorkerConfig {
         for name in &lacking_providers {
             warnings.push(format!("the config provider {name} is a Java class, so a connector that refers to it will fail"));
         }
-        warnings.extend(properties.keys().filter(|key| !is_rest_key(key)).filter_map(|key| warning(&definition, key)));
-        properties.retain(|key, _| is_rest_key(key) || why_without_effect(key).is_none());
+        warnings.extend(properties.keys().filter(|key| !is_rest_key(key)).filter_map(|key| ignored_key_warning(&definition, key)));
+        properties.retain(|key, _| is_rest_key(key) || ignored_key_reason(key).is_none());
         if mode == Mode::Distributed {
             // It would count as a config of the topic of offsets.
             properties.remove(OFFSET_FILE);
@@ -168,12 +168,12 @@ pub fn is_security_key(key: &str) -> bool {
         || (key.starts_with("ssl.") && key != "ssl.client.auth")
 }
 
-fn why_without_effect(key: &str) -> Option<&'static str> {
-    WITHOUT_EFFECT.iter().find(|(beginning, _)| key.starts_with(beginning)).map(|(_, reason)| *reason)
+fn ignored_key_reason(key: &str) -> Option<&'static str> {
+    IGNORED_KEYS.iter().find(|(beginning, _)| key.starts_with(beginning)).map(|(_, reason)| *reason)
 }
 
-fn warning(definition: &ConfigDef, key: &str) -> Option<String> {
-    if let Some(reason) = why_without_effect(key) {
+fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
+    if let Some(reason) = ignored_key_reason(key) {
         return Some(format!("{key} has no effect: {reason}"));
     }
     let is_of = |kind| ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == key);

@@ -6,7 +6,7 @@ use ottla_connect_api::ConfigKey;
 use ottla_connect_api::ConfigType::{Boolean, Class, Int, List, Long, Short, String};
 use ottla_wire::common::topic_name;
 
-const POLICIES: &[&str] = &[
+const OVERRIDE_POLICIES: &[&str] = &[
     "All",
     "None",
     "Principal",
@@ -21,7 +21,7 @@ const POLICIES: &[&str] = &[
     "AllowlistConnectorClientConfigOverridePolicy",
 ];
 
-const MACS: &[&str] = &["HmacSHA1", "HmacSHA256", "HmacSHA384", "HmacSHA512"];
+const HMAC_ALGORITHMS: &[&str] = &["HmacSHA1", "HmacSHA256", "HmacSHA384", "HmacSHA512"];
 
 pub(super) const COMMON: &[ConfigKey] = &[
     ConfigKey::new("bootstrap.servers", List, "The brokers to connect to first.").required(),
@@ -35,7 +35,7 @@ pub(super) const COMMON: &[ConfigKey] = &[
     ConfigKey::new("config.providers", List, "The names of the config providers."),
     ConfigKey::new("connector.client.config.override.policy", String, "Which client properties a connector may override.")
         .default("All")
-        .one_of(POLICIES),
+        .one_of(OVERRIDE_POLICIES),
     ConfigKey::new("connector.client.config.override.allowlist", List, "The properties that the policy Allowlist allows."),
     ConfigKey::new("topic.creation.enable", Boolean, "Whether sources may create their topics.").default("true"),
     ConfigKey::new("topic.tracking.enable", Boolean, "Whether the worker tracks the topics of each connector.").default("true"),
@@ -85,14 +85,14 @@ pub(super) const DISTRIBUTED: &[ConfigKey] = &[
         .default("300000")
         .at_least(0),
     ConfigKey::new("inter.worker.key.ttl.ms", Int, "How long a session key lasts.").default("3600000").at_least(0),
-    ConfigKey::new("inter.worker.key.generation.algorithm", String, "The algorithm of session keys.").default("HmacSHA256").one_of(MACS),
+    ConfigKey::new("inter.worker.key.generation.algorithm", String, "The algorithm of session keys.").default("HmacSHA256").one_of(HMAC_ALGORITHMS),
     ConfigKey::new("inter.worker.key.size", Int, "The size of session keys, in bits."),
-    ConfigKey::new("inter.worker.signature.algorithm", String, "The algorithm that signs requests.").default("HmacSHA256").one_of(MACS),
+    ConfigKey::new("inter.worker.signature.algorithm", String, "The algorithm that signs requests.").default("HmacSHA256").one_of(HMAC_ALGORITHMS),
     ConfigKey::new("inter.worker.verification.algorithms", List, "The algorithms of accepted signatures.").default("HmacSHA256"),
 ];
 
 /// Prefixes of common worker properties that have no effect here, each with the reason.
-pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
+pub(super) const IGNORED_KEYS: &[(&str, &str)] = &[
     ("plugin.", "Java plug-ins run only if java.kafka.libs names the folder of Apache Kafka's jars"),
     ("rest.port", "as in Kafka 3, the port belongs in listeners=http://HOST:PORT"),
     ("rest.host.name", "as in Kafka 3, the address belongs in listeners=http://HOST:PORT"),

@@ -54,7 +54,7 @@ impl StoredConnector {
 
 /// The last task count record of a connector.
 #[derive(Clone, Copy)]
-pub struct Fenced {
+pub struct TaskCountRecord {
     pub tasks: u32,
     pub revision: Revision,
 }
@@ -68,7 +68,7 @@ pub struct ConfigState {
     pub connectors: BTreeMap<String, Arc<StoredConnector>>,
     pub session_key: Option<SessionKey>,
     /// An entry outlives its connector, because the producers of its tasks may too.
-    pub fenced: BTreeMap<String, Fenced>,
+    pub fenced: BTreeMap<String, TaskCountRecord>,
     /// An entry may precede its connector.
     target_states: BTreeMap<String, TargetState>,
     uncommitted: BTreeMap<String, BTreeMap<u32, Properties>>,
@@ -97,7 +97,7 @@ impl ConfigState {
             ConfigRecord::TargetState(name, None) => drop(self.target_states.remove(&name)),
             ConfigRecord::Task(name, task, config) => drop(self.uncommitted.entry(name).or_default().insert(task, config)),
             ConfigRecord::Commit(name, count) => self.commit(&name, count),
-            ConfigRecord::TaskCount(name, tasks) => drop(self.fenced.insert(name, Fenced { tasks, revision })),
+            ConfigRecord::TaskCount(name, tasks) => drop(self.fenced.insert(name, TaskCountRecord { tasks, revision })),
             ConfigRecord::SessionKey(key) => self.session_key = Some(key),
             ConfigRecord::Restart(_) | ConfigRecord::LogLevel { .. } => {}
         }
@@ -171,14 +171,14 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_of_two_billion_tasks_costs_nothing() {
+    fn a_commit_with_a_huge_task_count_is_cheap() {
         let mut log = TestLog::default();
         log.append([ConfigRecord::Connector("a".into(), Some(config(0))), ConfigRecord::Commit("a".into(), u32::MAX)]);
         assert_eq!(log.read().jobs().len(), 1);
     }
 
     #[test]
-    fn the_tasks_of_a_deleted_connector_do_not_return_with_its_name() {
+    fn a_recreated_connector_does_not_inherit_old_tasks() {
         let mut log = TestLog::default();
         log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
         log.append(task_records("a", &[config(1)]));

@@ -17,12 +17,12 @@ use tracing::warn;
 
 use super::config_record::{ConfigRecord, RestartRequest};
 use super::config_state::{ConfigState, Revision};
-use super::failure::failure;
+use super::failure::client_failure;
 use super::log::{KeyValue, LogClients, TopicLog, config_with, send_all, start_producer};
 use super::topic::InternalTopic;
 
 /// A short timeout, because a killed leader's open transaction blocks workers reading to the end.
-const TRANSACTIONAL: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];
+const TXN_PRODUCER_CONFIG: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];
 
 /// An event that the worker handles once. Records written before its start raise none.
 pub enum ConfigEvent {
@@ -82,12 +82,12 @@ struct Topic {
 }
 
 /// The transactional producer, and the term of leadership in which it fenced its predecessors.
-type Claim = Option<(u64, Producer)>;
+type LeaderProducer = Option<(u64, Producer)>;
 
 pub struct ConfigStore {
     reader: Arc<Reader>,
     topic: Option<Topic>,
-    claim: Arc<Mutex<Claim>>,
+    claim: Arc<Mutex<LeaderProducer>>,
 }
 
 impl ConfigStore {
@@ -105,7 +105,7 @@ impl ConfigStore {
         notices: mpsc::UnboundedSender<ConfigEvent>,
     ) -> Result<ConfigStore> {
         let of_leader =
-            |(id, properties)| config_with(ClientKind::Producer, properties, &[TRANSACTIONAL, &[("transactional.id", id)]].concat());
+            |(id, properties)| config_with(ClientKind::Producer, properties, &[TXN_PRODUCER_CONFIG, &[("transactional.id", id)]].concat());
         let transactional = transactional_id.zip(clients.producer.as_ref()).map(of_leader).transpose()?;
         let reader = Arc::new(Reader { state: watch::Sender::default(), notices, has_caught_up: AtomicBool::new(false) });
         let of_log = Arc::clone(&reader);
@@ -164,7 +164,7 @@ impl ConfigStore {
 /// The leader's write lock, held while it checks and then changes the state.
 pub struct Writer {
     store: Arc<ConfigStore>,
-    claim: OwnedMutexGuard<Claim>,
+    claim: OwnedMutexGuard<LeaderProducer>,
 }
 
 impl Writer {
@@ -173,7 +173,7 @@ impl Writer {
         if let Some(Topic { name, transactional: Some(config), .. }) = &self.store.topic
             && self.claim.as_ref().is_none_or(|(claimed, _)| *claimed != term)
         {
-            let failed = |error| failure(format_args!("failed to claim write access to the topic {name}"), &error);
+            let failed = |error| client_failure(format_args!("failed to claim write access to the topic {name}"), &error);
             *self.claim = None;
             let producer = start_producer(config).await.map_err(failed)?;
             producer.init_transactions().await.map_err(failed)?;
@@ -192,7 +192,7 @@ impl Writer {
                 if let Err(error) = written {
                     // This fails if the producer is fenced, and then the brokers have aborted.
                     let _ = producer.abort_transaction().await;
-                    return Err(failure(format_args!("cannot write to the topic {name}"), &error));
+                    return Err(client_failure(format_args!("cannot write to the topic {name}"), &error));
                 }
                 *self.claim = Some((term, producer));
                 return self.store.refresh().await.map(drop);

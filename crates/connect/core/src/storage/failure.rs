@@ -5,7 +5,7 @@ use std::fmt::Display;
 use ottla_client::ClientError;
 use ottla_connect_api::ConnectError;
 
-pub fn failure(doing: impl Display, error: &ClientError) -> ConnectError {
+pub fn client_failure(doing: impl Display, error: &ClientError) -> ConnectError {
     let is_passing = error.authentication().is_none()
         && (matches!(error, ClientError::TimedOut { .. } | ClientError::Connect(_)) || error.recovery().is_retriable());
     let message = format!("{doing}: {error}");

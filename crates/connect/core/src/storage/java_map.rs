@@ -8,22 +8,22 @@ use std::collections::BTreeMap;
 pub type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The stream's magic, the class of the map, and its load factor.
-const MAP: &[u8] = b"\xac\xed\0\x05sr\0\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\0\x02\
+const MAP_HEADER: &[u8] = b"\xac\xed\0\x05sr\0\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\0\x02\
                      F\0\x0aloadFactorI\0\x09thresholdxp\x3f\x40\0\0";
 /// The eight bytes that the map writes itself follow: the numbers of its buckets and its entries.
-const COUNTS: &[u8] = b"\x77\x08";
+const COUNTS_BLOCK_HEADER: &[u8] = b"\x77\x08";
 /// The first array describes its class, and the others refer to that description.
-const FIRST_ARRAY: &[u8] = b"ur\0\x02[B\xac\xf3\x17\xf8\x06\x08\x54\xe0\x02\0\0xp";
-const NEXT_ARRAY: &[u8] = b"uq\0\x7e\0\x02";
+const FIRST_ARRAY_HEADER: &[u8] = b"ur\0\x02[B\xac\xf3\x17\xf8\x06\x08\x54\xe0\x02\0\0xp";
+const NEXT_ARRAY_HEADER: &[u8] = b"uq\0\x7e\0\x02";
 const NULL: &[u8] = b"p";
 const END: &[u8] = b"x";
 
 pub(super) fn encode(entries: &Entries) -> Vec<u8> {
     let number = |number: usize| (number as u32).to_be_bytes();
     let buckets = (entries.len() * 2).next_power_of_two().max(16);
-    let mut bytes = [MAP, &number(buckets / 4 * 3), COUNTS, &number(buckets), &number(entries.len())].concat();
+    let mut bytes = [MAP_HEADER, &number(buckets / 4 * 3), COUNTS_BLOCK_HEADER, &number(buckets), &number(entries.len())].concat();
     for (index, array) in entries.iter().flat_map(|(key, value)| [key, value]).enumerate() {
-        bytes.extend([if index == 0 { FIRST_ARRAY } else { NEXT_ARRAY }, &number(array.len()), array].concat());
+        bytes.extend([if index == 0 { FIRST_ARRAY_HEADER } else { NEXT_ARRAY_HEADER }, &number(array.len()), array].concat());
     }
     bytes.extend(END);
     bytes
@@ -31,23 +31,23 @@ pub(super) fn encode(entries: &Entries) -> Vec<u8> {
 
 /// Returns `None` for any other format, or truncated input.
 pub(super) fn decode(bytes: &[u8]) -> Option<Entries> {
-    let rest = bytes.strip_prefix(MAP)?.get(4..)?.strip_prefix(COUNTS)?.get(4..)?;
+    let rest = bytes.strip_prefix(MAP_HEADER)?.get(4..)?.strip_prefix(COUNTS_BLOCK_HEADER)?.get(4..)?;
     let (count, mut rest) = rest.split_first_chunk()?;
     let mut entries = Entries::new();
     for _ in 0..u32::from_be_bytes(*count) {
-        if let (Some(key), Some(value)) = (array(&mut rest)?, array(&mut rest)?) {
+        if let (Some(key), Some(value)) = (read_byte_array(&mut rest)?, read_byte_array(&mut rest)?) {
             entries.insert(key.to_vec(), value.to_vec());
         }
     }
     (rest == END).then_some(entries)
 }
 
-fn array<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+fn read_byte_array<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     if let Some(after) = rest.strip_prefix(NULL) {
         *rest = after;
         return Some(None);
     }
-    let (length, after) = rest.strip_prefix(NEXT_ARRAY).or_else(|| rest.strip_prefix(FIRST_ARRAY))?.split_first_chunk()?;
+    let (length, after) = rest.strip_prefix(NEXT_ARRAY_HEADER).or_else(|| rest.strip_prefix(FIRST_ARRAY_HEADER))?.split_first_chunk()?;
     let (array, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
     *rest = after;
     Some(Some(array))
@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn only_a_whole_map_is_read(entries in btree_map(vec(any::<u8>(), 0..9), vec(any::<u8>(), 0..9), 0..20), cut: usize, byte: u8) {
+        fn a_truncated_map_is_rejected(entries in btree_map(vec(any::<u8>(), 0..9), vec(any::<u8>(), 0..9), 0..20), cut: usize, byte: u8) {
             let mut bytes = encode(&entries);
             let cut = cut % bytes.len();
             prop_assert_eq!(decode(&bytes), Some(entries));

@@ -23,7 +23,7 @@ impl Job {
     }
 
     /// Returns the range of a connector and its tasks.
-    pub fn all_of(connector: &str) -> std::ops::RangeInclusive<Job> {
+    pub fn connector_range(connector: &str) -> std::ops::RangeInclusive<Job> {
         Job::connector(connector)..=Job::task(connector, u32::MAX)
     }
 

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_that_is_found_again_keeps_its_time() {
+    fn a_repeated_condition_keeps_its_first_timestamp() {
         let mut known = entry(0, 10);
         known.add(Entry { problem: known.problem.clone(), ..entry(0, 20) });
         assert_eq!(known, entry(0, 10));

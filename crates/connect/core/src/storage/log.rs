@@ -20,27 +20,27 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::failure::failure;
+use super::failure::client_failure;
 use super::topic::InternalTopic;
 
 /// The poll timeout while a caller waits for progress. It is short because a poll does not return
 /// when it only passes a transaction marker.
-const WATCHED_POLL: Duration = Duration::from_millis(5);
-const IDLE_POLL: Duration = Duration::from_secs(60);
+const ACTIVE_POLL_TIMEOUT: Duration = Duration::from_millis(5);
+const IDLE_POLL_TIMEOUT: Duration = Duration::from_secs(60);
 const ERROR_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Must be below the herder's 30-second read timeout, which equals the client's default. The client
 /// looks for a frozen leader's replacement only after a request times out.
 const ADMIN_REQUEST_TIMEOUT_MS: &str = "10000";
 
-const CONSUMER: &[(&str, &str)] = &[
+const CONSUMER_CONFIG: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "false"),
     ("auto.offset.reset", "earliest"),
     ("enable.auto.commit", "false"),
     ("isolation.level", "read_committed"),
 ];
 /// One in-flight request keeps order without idempotence, which needs an ACL on old brokers.
-const PRODUCER: &[(&str, &str)] =
+const PRODUCER_CONFIG: &[(&str, &str)] =
     &[("acks", "all"), ("enable.idempotence", "false"), ("linger.ms", "0"), ("max.in.flight.requests.per.connection", "1")];
 
 /// A key, and its value. `None` removes the key.
@@ -57,7 +57,7 @@ pub struct LogClients {
 }
 
 /// A callback that receives records in partition order. It must not block.
-pub(crate) type Apply = Box<dyn FnMut(&[ConsumerRecord]) + Send>;
+pub(crate) type RecordCallback = Box<dyn FnMut(&[ConsumerRecord]) + Send>;
 
 #[derive(Default)]
 struct Progress {
@@ -89,9 +89,9 @@ pub struct TopicLog {
 impl TopicLog {
     /// Creates or checks the topic, and starts to hand its committed records to `apply`. It does not
     /// wait for them: [`TopicLog::read_to_end`] does.
-    pub async fn open(topic: &InternalTopic, clients: &LogClients, apply: Apply) -> Result<TopicLog> {
+    pub async fn open(topic: &InternalTopic, clients: &LogClients, apply: RecordCallback) -> Result<TopicLog> {
         let name = topic.name.clone();
-        let failed = |error: ClientError| failure(format_args!("failed to open the topic {}", topic.name), &error);
+        let failed = |error: ClientError| client_failure(format_args!("failed to open the topic {}", topic.name), &error);
         let mut admin = clients.admin.clone();
         admin.entry("request.timeout.ms".to_owned()).or_insert_with(|| ADMIN_REQUEST_TIMEOUT_MS.to_owned());
         let admin = Admin::connect(&config_with(ClientKind::Admin, &admin, &[])?).await.map_err(failed)?;
@@ -99,10 +99,10 @@ impl TopicLog {
         let (id, count) = id_and_partition_count(admin.cluster(), &name).await.map_err(failed)?;
         let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(name.as_str(), partition)).collect();
         let producer = match &clients.producer {
-            Some(properties) => Some(start_producer(&config_with(ClientKind::Producer, properties, PRODUCER)?).await.map_err(failed)?),
+            Some(properties) => Some(start_producer(&config_with(ClientKind::Producer, properties, PRODUCER_CONFIG)?).await.map_err(failed)?),
             None => None,
         };
-        let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER)?;
+        let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER_CONFIG)?;
         let consumer = Consumer::new(&consumer).await.map_err(|error| read_failure(&name, error))?;
         // The consumer would log a line for each partition whose beginning it looks up.
         let positions = list_offsets(&admin, &partitions, OffsetSpec::Earliest).await.map_err(failed)?;
@@ -112,7 +112,7 @@ impl TopicLog {
         }
         let shared = Arc::new(Shared::default());
         shared.progress.send_modify(|progress| progress.positions = positions);
-        let reader = tokio::spawn(follow(name.clone(), consumer, partitions.clone(), Arc::clone(&shared), apply));
+        let reader = tokio::spawn(run_consumer_loop(name.clone(), consumer, partitions.clone(), Arc::clone(&shared), apply));
         Ok(TopicLog { name, id, partitions, admin, producer, shared, reader })
     }
 
@@ -129,7 +129,7 @@ impl TopicLog {
     /// transactions that are open now, so callers limit its time.
     pub async fn read_to_end(&self) -> Result<()> {
         let ends = list_offsets(&self.admin, &self.partitions, OffsetSpec::Latest).await;
-        let ends = ends.map_err(|error| failure(format_args!("cannot find the end of the topic {}", self.name), &error))?;
+        let ends = ends.map_err(|error| client_failure(format_args!("cannot find the end of the topic {}", self.name), &error))?;
         let is_at_end = |progress: &Progress| progress.positions.iter().zip(&ends).all(|(position, end)| position >= end);
         let mut progress = self.shared.progress.subscribe();
         self.shared.watched.notify_one();
@@ -144,7 +144,7 @@ impl TopicLog {
         let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} was opened read-only", self.name)))?;
         send_all(producer, &self.name, self.partitions.len(), records)
             .await
-            .map_err(|error| failure(format_args!("cannot write to the topic {}", self.name), &error))
+            .map_err(|error| client_failure(format_args!("cannot write to the topic {}", self.name), &error))
     }
 }
 
@@ -167,7 +167,7 @@ pub(super) async fn start_producer(config: &ClientConfig) -> Result<Producer, Cl
 
 /// Builds a record with an explicit partition. A user's `partitioner.*` could otherwise scatter the
 /// values of a key, and readers could not determine the latest.
-pub fn keyed<'a>(topic: &'a str, partitions: usize, (key, value): &'a KeyValue) -> ProducerRecord<'a> {
+pub fn partitioned_record<'a>(topic: &'a str, partitions: usize, (key, value): &'a KeyValue) -> ProducerRecord<'a> {
     let partition = Some(partition_for_key(key, partitions.max(1)));
     ProducerRecord { topic, partition, key: Some(key), value: value.as_deref(), ..Default::default() }
 }
@@ -175,7 +175,7 @@ pub fn keyed<'a>(topic: &'a str, partitions: usize, (key, value): &'a KeyValue) 
 pub(super) async fn send_all(producer: &Producer, topic: &str, partitions: usize, records: &[KeyValue]) -> Result<(), ClientError> {
     let mut deliveries = Vec::new();
     for record in records {
-        deliveries.push(producer.send(keyed(topic, partitions, record)).await?);
+        deliveries.push(producer.send(partitioned_record(topic, partitions, record)).await?);
     }
     for delivery in deliveries {
         delivery.wait().await?;
@@ -203,17 +203,17 @@ async fn list_offsets(admin: &Admin, partitions: &[TopicPartition], spec: Offset
 
 fn read_failure(topic: &str, error: ConsumerError) -> ConnectError {
     match error {
-        ConsumerError::Client(error) => failure(format_args!("cannot read the topic {topic}"), &error),
+        ConsumerError::Client(error) => client_failure(format_args!("cannot read the topic {topic}"), &error),
         error => ConnectError::failed(format!("cannot read the topic {topic}: {error}")),
     }
 }
 
-async fn follow(topic: String, consumer: Consumer, partitions: Vec<TopicPartition>, shared: Arc<Shared>, mut apply: Apply) {
+async fn run_consumer_loop(topic: String, consumer: Consumer, partitions: Vec<TopicPartition>, shared: Arc<Shared>, mut apply: RecordCallback) {
     loop {
         let is_watched = shared.progress.receiver_count() > 0;
         let polled = tokio::select! {
             biased;
-            polled = consumer.poll(if is_watched { WATCHED_POLL } else { IDLE_POLL }) => polled,
+            polled = consumer.poll(if is_watched { ACTIVE_POLL_TIMEOUT } else { IDLE_POLL_TIMEOUT }) => polled,
             () = shared.watched.notified() => Ok(Vec::new()),
         };
         match polled {

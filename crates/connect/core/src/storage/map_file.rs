@@ -23,15 +23,15 @@ pub struct MapFile {
 }
 
 impl MapFile {
-    pub fn of_offsets(path: &str) -> MapFile {
+    pub fn offsets_file(path: &str) -> MapFile {
         let if_damaged = "it is not a file of offsets, or is damaged; name another file, or remove it to let all sources start over";
         MapFile::new(path.into(), "which offset.storage.file.filename names", if_damaged)
     }
 
     /// Ledgers get a separate file, so that Java's worker can still read the offsets file.
-    pub fn of_ledgers(offsets: &str) -> MapFile {
+    pub fn ledgers_file(offsets: &str) -> MapFile {
         let if_damaged = "it is damaged; remove it to start with empty ledgers";
-        MapFile::new(MapFile::of_offsets(offsets).path.with_added_extension("ledger"), "which keeps the ledgers", if_damaged)
+        MapFile::new(MapFile::offsets_file(offsets).path.with_added_extension("ledger"), "which keeps the ledgers", if_damaged)
     }
 
     fn new(path: PathBuf, role: &'static str, if_damaged: &'static str) -> MapFile {
@@ -40,14 +40,14 @@ impl MapFile {
     }
 
     pub async fn read(&self) -> Result<Entries> {
-        self.blocking("read", read).await
+        self.run_blocking("read", read).await
     }
 
     pub async fn write(&self, changes: Vec<KeyValue>) -> Result<()> {
-        self.blocking("write", move |path| write(path, changes)).await
+        self.run_blocking("write", move |path| write(path, changes)).await
     }
 
-    async fn blocking<T: Send + 'static>(&self, verb: &str, step: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Result<T> {
+    async fn run_blocking<T: Send + 'static>(&self, verb: &str, step: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Result<T> {
         let path = self.path.clone();
         let result = tokio::task::spawn_blocking(move || step(&path)).await.map_err(ConnectError::failed)?;
         result.map_err(|error| {

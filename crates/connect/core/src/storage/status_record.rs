@@ -57,7 +57,7 @@ pub struct Status {
 
 /// Which task first used a topic, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Discovery {
+pub struct TopicFirstUse {
     pub task: u32,
     pub timestamp: i64,
 }
@@ -69,7 +69,7 @@ pub enum StatusRecord {
     Topic {
         connector: String,
         topic: String,
-        discovery: Option<Discovery>,
+        discovery: Option<TopicFirstUse>,
     },
     Entry(String, EntryKey, Option<Entry>),
     /// A snapshot of a connector, with its id.
@@ -83,7 +83,7 @@ impl StatusRecord {
                 (format!("status-{}-{job}", if job.task.is_some() { "task" } else { "connector" }), status.as_ref().map(to_json))
             }
             StatusRecord::Topic { connector, topic, discovery } => {
-                let to_json = |Discovery { task, timestamp }| json!({"topic": {"name": topic, "connector": connector, "task": task, "discoverTimestamp": timestamp}});
+                let to_json = |TopicFirstUse { task, timestamp }| json!({"topic": {"name": topic, "connector": connector, "task": task, "discoverTimestamp": timestamp}});
                 (format!("status-topic-{topic}:connector-{connector}"), discovery.map(to_json))
             }
             StatusRecord::Entry(connector, EntryKey { table, column, kind, task }, entry) => {
@@ -113,7 +113,7 @@ impl StatusRecord {
         if let Some(names) = key.strip_prefix("status-topic-") {
             let (topic, connector) = names.split_once(":connector-")?;
             let discovery = match value.as_ref().map(|value| &value["topic"]) {
-                Some(it) => Some(Discovery { task: it["task"].as_u64()?.try_into().ok()?, timestamp: it["discoverTimestamp"].as_i64()? }),
+                Some(it) => Some(TopicFirstUse { task: it["task"].as_u64()?.try_into().ok()?, timestamp: it["discoverTimestamp"].as_i64()? }),
                 None => None,
             };
             return Some(StatusRecord::Topic { connector: connector.to_owned(), topic: topic.to_owned(), discovery });

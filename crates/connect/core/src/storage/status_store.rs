@@ -38,7 +38,7 @@ pub struct Statuses {
 }
 
 /// Sets or removes a per-connector value, and drops the connector's map once it is empty.
-fn set<K: Ord, V>(all: &mut BTreeMap<String, BTreeMap<K, V>>, connector: String, key: K, value: Option<V>) {
+fn set_or_remove<K: Ord, V>(all: &mut BTreeMap<String, BTreeMap<K, V>>, connector: String, key: K, value: Option<V>) {
     match value {
         Some(value) => drop(all.entry(connector).or_default().insert(key, value)),
         None if all.get_mut(&connector).is_some_and(|own| own.remove(&key).is_some() && own.is_empty()) => drop(all.remove(&connector)),
@@ -57,13 +57,13 @@ impl Statuses {
                     self.jobs.insert(job, status);
                 }
             }
-            StatusRecord::Entry(connector, key, entry) => set(&mut self.ledgers, connector, key, entry),
+            StatusRecord::Entry(connector, key, entry) => set_or_remove(&mut self.ledgers, connector, key, entry),
             StatusRecord::Snapshot(connector, id, mut snapshot) => {
                 // A task may report progress before it learns of the cancellation.
                 if let Some(snapshot) = snapshot.as_mut().filter(|_| self.is_cancelled(&connector, &id)) {
                     (snapshot.state, snapshot.error) = (SnapshotState::Cancelled, None);
                 }
-                set(&mut self.snapshots, connector, id, snapshot);
+                set_or_remove(&mut self.snapshots, connector, id, snapshot);
             }
             StatusRecord::Job(job, None) => drop(self.jobs.remove(&job)),
             StatusRecord::Topic { connector, topic, discovery: Some(_) } => drop(self.topics.entry(connector).or_default().insert(topic)),
@@ -104,14 +104,14 @@ impl Statuses {
     }
 }
 
-type Unwritten = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+type PendingWrites = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 pub struct StatusStore {
     statuses: watch::Sender<Statuses>,
     log: Option<TopicLog>,
     file: Option<MapFile>,
     /// An entry stays until the brokers have it.
-    unwritten: watch::Sender<Unwritten>,
+    unwritten: watch::Sender<PendingWrites>,
 }
 
 impl StatusStore {
@@ -179,11 +179,11 @@ impl StatusStore {
 
     /// Waits until the brokers acknowledge all pending writes. The caller must apply a timeout.
     pub async fn flush(&self) {
-        let _ = self.unwritten.subscribe().wait_for(Unwritten::is_empty).await;
+        let _ = self.unwritten.subscribe().wait_for(PendingWrites::is_empty).await;
     }
 
     /// The background loop that writes pending records to the topic.
-    pub async fn keep_writing(self: Arc<StatusStore>) {
+    pub async fn run_write_loop(self: Arc<StatusStore>) {
         let Some(log) = &self.log else { return };
         let (mut unwritten, mut last_error) = (self.unwritten.subscribe(), None);
         while unwritten.wait_for(|unwritten| !unwritten.is_empty()).await.is_ok() {

@@ -10,10 +10,10 @@ use ottla_connect_api::{ConnectError, Properties, Result};
 use ottla_wire::common::escape::shell_word;
 use tracing::{info, warn};
 
-use super::failure::failure;
+use super::failure::client_failure;
 
 /// Java's default, which needs three brokers there.
-const USUAL_REPLICAS: usize = 3;
+const DEFAULT_REPLICAS: usize = 3;
 
 /// A compacted internal topic, and the settings to create it with.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ impl InternalTopic {
         match admin.cluster().topic(&self.name, AutoCreate::Never).await {
             Ok(_) => self.check(admin).await.map(|()| false),
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => self.create(admin).await,
-            Err(error) => Err(failure(format_args!("cannot look up the topic {}", self.name), &error)),
+            Err(error) => Err(client_failure(format_args!("cannot look up the topic {}", self.name), &error)),
         }
     }
 
@@ -56,7 +56,7 @@ impl InternalTopic {
             )));
         }
         let brokers = admin.cluster().metadata().brokers.len();
-        let replicas = self.replication_factor.unwrap_or(brokers.clamp(1, USUAL_REPLICAS) as i16);
+        let replicas = self.replication_factor.unwrap_or(brokers.clamp(1, DEFAULT_REPLICAS) as i16);
         let mut configs = self.configs.clone();
         configs.retain(|key, _| !["partitions", "replication.factor", "topic"].contains(&key.as_str()));
         configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
@@ -82,8 +82,8 @@ impl InternalTopic {
                     reason.trim_end_matches('.')
                 )))
             }
-            Some(Err(error)) => Err(failure(format_args!("cannot create the topic {name}"), &error)),
-            _ if self.replication_factor.is_none() && brokers < USUAL_REPLICAS => {
+            Some(Err(error)) => Err(client_failure(format_args!("cannot create the topic {name}"), &error)),
+            _ if self.replication_factor.is_none() && brokers < DEFAULT_REPLICAS => {
                 info!("created the topic {name} with the replication factor {replicas}, because the cluster has no more brokers");
                 Ok(true)
             }
@@ -109,7 +109,7 @@ impl InternalTopic {
                 warn!("cannot check that the topic {name} has cleanup.policy=compact, because this user lacks DescribeConfigs on it");
                 Ok(())
             }
-            Err(error) => Err(failure(format_args!("cannot read the config of the topic {name}"), &error)),
+            Err(error) => Err(client_failure(format_args!("cannot read the config of the topic {name}"), &error)),
         }
     }
 

@@ -28,7 +28,7 @@ impl AppliedSecrets {
         self.of_connectors.retain(|name, _| tasks_revision(name).is_some());
     }
 
-    pub(super) fn is_noted(&self, name: &str) -> bool {
+    pub(super) fn has_fingerprint(&self, name: &str) -> bool {
         self.of_tasks.contains_key(name)
     }
 
@@ -62,18 +62,18 @@ mod tests {
     const NEW: u64 = 2;
 
     /// Returns the state of a worker whose connector has just had its task configs stored.
-    fn started() -> AppliedSecrets {
+    fn state_after_start() -> AppliedSecrets {
         let mut secrets = AppliedSecrets::default();
         secrets.compare("c", 10, -1, OLD);
         secrets
     }
 
     #[test]
-    fn a_secret_that_changes_before_it_is_noted_restarts_the_tasks() {
-        let mut noted_first = started();
+    fn a_secret_change_before_fingerprinting_restarts_tasks() {
+        let mut noted_first = state_after_start();
         noted_first.note("c", 11, Some(NEW));
         noted_first.compare("c", 10, 11, NEW);
-        let mut restarted_first = started();
+        let mut restarted_first = state_after_start();
         restarted_first.compare("c", 10, 11, NEW);
         restarted_first.note("c", 11, Some(NEW));
         assert!(noted_first.have_changed("c", 11) && restarted_first.have_changed("c", 11));
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn tasks_restart_once_for_a_change_and_never_without_one() {
-        let mut secrets = started();
+        let mut secrets = state_after_start();
         secrets.note("c", 11, Some(OLD));
         secrets.compare("c", 10, 11, OLD);
         assert!(!secrets.have_changed("c", 11));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_connect_api::Properties;
-use ottla_connect_core::config::{restore_secrets, shown_config, validate};
+use ottla_connect_core::config::{restore_secrets, config_for_display, validate};
 use ottla_connect_core::storage::{ConfigRecord, Job, RestartRequest, State, StoredConnector, properties};
 use ottla_connect_rest::bodies::TargetState;
 use ottla_connect_worker::OffsetChanges;
@@ -18,7 +18,7 @@ use super::Herder;
 use super::responses::ConnectorInfo;
 use super::core::{Core, CONFIG_TIMEOUT, timeout_error};
 use super::error::{HerderError, Result};
-use super::leader::{ConfigChange, rebalancing};
+use super::leader::{ConfigChange, rebalance_error};
 use super::leader_client::{LeaderCall, Signature};
 
 /// The group's protocol has 32,767 bytes for a name, and the ids of clients contain it.
@@ -27,26 +27,26 @@ const MAX_NAME_BYTES: usize = 10_000;
 const STATUS_WAIT: Duration = Duration::from_secs(1);
 
 /// Computes a connector's new config from its current one.
-type Edit<'a> = &'a (dyn Fn(Option<&Properties>) -> Result<Properties> + Sync);
+type ConfigEditFn<'a> = &'a (dyn Fn(Option<&Properties>) -> Result<Properties> + Sync);
 
 impl Core {
     async fn put_config(
         self: &Arc<Core>,
         name: &str,
-        edit: Edit<'_>,
+        edit: ConfigEditFn<'_>,
         state: Option<TargetState>,
         may_replace: bool,
     ) -> Result<(bool, ConnectorInfo)> {
-        const ONLY_THE_LEADER: &str = "Only the leader can set connector configs.";
+        const NOT_LEADER_ERROR: &str = "Only the leader can set connector configs.";
         // Validation may wait for an external system, so it runs without the config write lock.
         let (change, stored, config) = loop {
-            let stored = self.begin_change(ONLY_THE_LEADER).await?.configs.connectors.get(name).cloned();
+            let stored = self.begin_change(NOT_LEADER_ERROR).await?.configs.connectors.get(name).cloned();
             let mut config = edit(stored.as_ref().map(|stored| &stored.config))?;
             if let Some(stored) = &stored {
                 restore_secrets(self.worker.plugins(), &mut config, &stored.config);
             }
             self.validate(name, &config).await?;
-            let change = self.begin_change(ONLY_THE_LEADER).await?;
+            let change = self.begin_change(NOT_LEADER_ERROR).await?;
             if change.configs.connectors.get(name).map(|latest| latest.revision) == stored.as_ref().map(|stored| stored.revision) {
                 break (change, stored, config);
             }
@@ -63,7 +63,7 @@ impl Core {
             false => ConfigRecord::Connector(name.to_owned(), Some(config.clone())),
         };
         change.write(vec![state, vec![record]]).await?;
-        let _ = timeout(STATUS_WAIT, self.shown(name)).await;
+        let _ = timeout(STATUS_WAIT, self.wait_for_status(name)).await;
         // As in Java, only a standalone worker answers with the tasks of the new config.
         let counted = if self.cluster.is_some() { stored.clone() } else { self.configs.snapshot().connectors.get(name).cloned() };
         let task_count = counted.map_or(0, |connector| connector.task_count());
@@ -79,7 +79,7 @@ impl Core {
                 "Connector name configuration ({other}) doesn't match connector name in the URL ({name})"
             )));
         }
-        let infos = validate(self.worker.config(), self.worker.plugins(), config).await.map_err(HerderError::of_request)?;
+        let infos = validate(self.worker.config(), self.worker.plugins(), config).await.map_err(HerderError::from_request_error)?;
         match infos.errors() {
             errors if errors.is_empty() => Ok(()),
             errors => Err(HerderError::BadRequest(format!(
@@ -92,7 +92,7 @@ impl Core {
     }
 
     /// Waits until the connector has a status. A standalone worker also waits for its tasks.
-    async fn shown(&self, name: &str) {
+    async fn wait_for_status(&self, name: &str) {
         let (mut configs, mut statuses) = (self.configs.subscribe(), self.statuses.subscribe());
         loop {
             let known = self.configs.snapshot();
@@ -159,7 +159,7 @@ impl Herder {
     pub(crate) async fn patch_connector_config(&self, name: &str, patch: BTreeMap<String, Option<String>>) -> Result<ConnectorInfo> {
         let edit = |stored: Option<&Properties>| {
             // Masked secrets are restored, unless the patch changes where they are sent.
-            let mut config = shown_config(&self.config, &self.plugins, stored.ok_or_else(|| HerderError::connector_not_found(name))?);
+            let mut config = config_for_display(&self.config, &self.plugins, stored.ok_or_else(|| HerderError::connector_not_found(name))?);
             for (key, value) in &patch {
                 match value {
                     Some(value) => config.insert(key.clone(), value.clone()),
@@ -182,7 +182,7 @@ impl Herder {
             .write(vec![vec![ConfigRecord::Connector(name.to_owned(), None)], vec![ConfigRecord::TargetState(name.to_owned(), None)]])
             .await?;
         core.settle(&|job| job.connector == name).await;
-        core.forget_deleted();
+        core.purge_deleted_statuses();
         // The connector is gone, so an error would mislead the caller.
         if let Err(error) = core.forget_ledger(name).await {
             tracing::warn!("the ledger of a deleted connector may still be stored: {error}");
@@ -196,7 +196,7 @@ impl Herder {
         if state == TargetState::Stopped {
             return core.stop_connector(name).await;
         }
-        if !core.configs_with(name).await.connectors.contains_key(name) {
+        if !core.configs_including(name).await.connectors.contains_key(name) {
             return Err(HerderError::NotFound(format!("Unknown connector {name}")));
         }
         core.announce(ConfigRecord::TargetState(name.to_owned(), Some(state))).await
@@ -219,16 +219,16 @@ impl Herder {
         core.settle(&|job| job.connector == name).await;
         let (mut membership, tasks) = (core.membership.subscribe(), Job::task(name, 0)..=Job::task(name, u32::MAX));
         let released = membership.wait_for(|group| group.owners.range(tasks.clone()).next().is_none());
-        timeout(CONFIG_TIMEOUT, released).await.map(drop).map_err(|_| rebalancing())?;
+        timeout(CONFIG_TIMEOUT, released).await.map(drop).map_err(|_| rebalance_error())?;
         if self.config.exactly_once() && core.is_source(&connector) {
             core.fence_zombies(name).await?;
         }
         // The connector may have been resumed and stopped again meanwhile.
         let latest = core.stopped_connector(name).await?;
         if latest.tasks_revision != connector.tasks_revision {
-            return Err(rebalancing());
+            return Err(rebalance_error());
         }
-        core.worker.modify_offsets(name, &latest.config, offsets).await.map_err(HerderError::of_request)
+        core.worker.modify_offsets(name, &latest.config, offsets).await.map_err(HerderError::from_request_error)
     }
 
     /// Makes every worker, this one too, set the level. The caller has checked it.

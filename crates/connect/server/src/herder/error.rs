@@ -46,7 +46,7 @@ impl HerderError {
     }
 
     /// Converts an error that may be caused by the user's input.
-    pub(super) fn of_request(error: ConnectError) -> HerderError {
+    pub(super) fn from_request_error(error: ConnectError) -> HerderError {
         match error.kind() {
             ErrorKind::Config => HerderError::BadRequest(error.to_string()),
             _ => error.into(),

@@ -22,7 +22,7 @@ use super::core::{Core, CONFIG_TIMEOUT};
 use super::error::{HerderError, Result};
 use super::leader_client::LeaderCall;
 
-const ONLY_THE_LEADER: &str = "Only the leader may perform zombie fencing.";
+const NOT_LEADER_ERROR: &str = "Only the leader may perform zombie fencing.";
 /// A task's retry backoffs, in total long enough to cover a leader change.
 const BACKOFFS_MS: [u64; 5] = [100, 400, 1500, 4000, 8000];
 
@@ -40,7 +40,7 @@ impl Core {
         // A concurrent round would fence the tasks that the first round allowed to start.
         let round = self.fencing_lock(name).await;
         let _round = round.lock().await;
-        let configs = self.begin_change(ONLY_THE_LEADER).await?.configs;
+        let configs = self.begin_change(NOT_LEADER_ERROR).await?.configs;
         let connector = configs.connectors.get(name).ok_or_else(|| HerderError::connector_not_found(name))?;
         if self.worker.plugins().connector_type(&connector.config) == Some(PluginType::Sink) {
             return Err(HerderError::BadRequest(format!("Connector {name} is not a source connector")));
@@ -52,7 +52,7 @@ impl Core {
         if before > 0 && (before, now) != (1, 1) {
             self.worker.fence_zombies(name, before, &connector.config).await?;
         }
-        let change = self.begin_change(ONLY_THE_LEADER).await?;
+        let change = self.begin_change(NOT_LEADER_ERROR).await?;
         if change.configs.connectors.get(name).is_none_or(|latest| latest.tasks_revision != connector.tasks_revision) {
             return Err(HerderError::RebalanceNeeded(
                 "Fencing failed because new task configurations were generated for the connector".to_owned(),

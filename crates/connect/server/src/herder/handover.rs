@@ -18,19 +18,19 @@ impl Herder {
     }
 
     /// Returns the URL of the leader, if that is known to be another worker.
-    pub(crate) fn other_leader(&self) -> Option<String> {
+    pub(crate) fn remote_leader_url(&self) -> Option<String> {
         if let Leader::Other { url } = &self.started()?.membership.borrow().leader { Some(url.clone()) } else { None }
     }
 
-    pub(crate) async fn until_leader(&self) {
-        self.until(|leader| matches!(leader, Leader::This { .. })).await;
+    pub(crate) async fn wait_until_leader(&self) {
+        self.wait_for_leader_state(|leader| matches!(leader, Leader::This { .. })).await;
     }
 
-    pub(crate) async fn until_follower(&self) {
-        self.until(|leader| matches!(leader, Leader::Other { .. })).await;
+    pub(crate) async fn wait_until_follower(&self) {
+        self.wait_for_leader_state(|leader| matches!(leader, Leader::Other { .. })).await;
     }
 
-    async fn until(&self, condition: fn(&Leader) -> bool) {
+    async fn wait_for_leader_state(&self, condition: fn(&Leader) -> bool) {
         let Ok(core) = self.core().await else { return pending().await };
         let _ = core.membership.subscribe().wait_for(|group| condition(&group.leader)).await;
     }
@@ -53,7 +53,7 @@ impl Herder {
     }
 
     /// Returns whether this worker has the class and the secrets of a config.
-    pub(crate) async fn can_read(&self, config: &Properties) -> Result<bool> {
+    pub(crate) async fn can_load_config(&self, config: &Properties) -> Result<bool> {
         Ok(self.core().await?.worker.resolve(config).await.is_ok())
     }
 
@@ -64,6 +64,6 @@ impl Herder {
 
     /// Changes the offsets of a connector that is stopped, or does not exist yet.
     pub(crate) async fn set_offsets_for(&self, name: &str, config: &Properties, changes: OffsetChanges) -> Result<()> {
-        self.core().await?.worker.modify_offsets(name, config, Some(changes)).await.map(drop).map_err(HerderError::of_request)
+        self.core().await?.worker.modify_offsets(name, config, Some(changes)).await.map(drop).map_err(HerderError::from_request_error)
     }
 }

@@ -40,7 +40,7 @@ impl Core {
             Leader::This { .. } if is_known(&group) => Ok(()),
             Leader::Other { url } if is_known(&group) => Err(HerderError::Forward { url: url.clone(), reason }),
             Leader::Unknown(cause) => Err(HerderError::RebalanceNeeded(format!("Request cannot be completed because {cause}"))),
-            _ => Err(rebalancing()),
+            _ => Err(rebalance_error()),
         }
     }
 
@@ -49,11 +49,11 @@ impl Core {
         self.require_leader(reason).await?;
         let claiming = async {
             let mut writer = self.configs.writer().await;
-            let term = self.membership.borrow().term().ok_or_else(rebalancing)?;
+            let term = self.membership.borrow().term().ok_or_else(rebalance_error)?;
             let configs = writer.claim(term).await?;
             // Leadership may have been lost while claiming the writer.
             let still_leads = self.membership.borrow().term() == Some(term);
-            if still_leads { Ok(ConfigChange { writer, configs }) } else { Err(rebalancing()) }
+            if still_leads { Ok(ConfigChange { writer, configs }) } else { Err(rebalance_error()) }
         };
         timeout(CONFIG_TIMEOUT, claiming).await.map_err(|_| timeout_error(CONFIG_TIMEOUT))?
     }
@@ -96,6 +96,6 @@ impl Core {
     }
 }
 
-pub(super) fn rebalancing() -> HerderError {
+pub(super) fn rebalance_error() -> HerderError {
     HerderError::RebalanceNeeded("Request cannot be completed because a rebalance is expected".to_owned())
 }

@@ -50,7 +50,7 @@ impl Herder {
         if self.config.like_kafka() {
             return refuse("A worker with KAFKA_CLI_COMPAT takes no requests for snapshots; send the connector a signal".to_owned());
         }
-        if !core.worker.reads_tables_again(&info.config).await.map_err(HerderError::of_request)? {
+        if !core.worker.reads_tables_again(&info.config).await.map_err(HerderError::from_request_error)? {
             return refuse(format!("Connector {name} cannot read a table again; only sources that follow a database's log can"));
         }
         if tables.iter().any(|table| table.trim().is_empty() || table.len() > MAX_TABLE_BYTES) {

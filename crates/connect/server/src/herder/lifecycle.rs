@@ -12,7 +12,7 @@ use ottla_client::retry::Backoff;
 use ottla_client::{ClientKind, Cluster};
 use ottla_connect_api::{ErrorKind, Properties, Result};
 use ottla_connect_core::config::client_config;
-use ottla_connect_core::storage::{ConfigStore, LogClients, MapFile, ConfigEvent, StatusStore, failure};
+use ottla_connect_core::storage::{ConfigStore, LogClients, MapFile, ConfigEvent, StatusStore, client_failure};
 use ottla_connect_worker::Worker;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -72,7 +72,7 @@ impl Herder {
         let (sender, notices) = mpsc::unbounded_channel();
         let (cluster, (configs, statuses), mut schedule, leader) = match &self.cluster {
             None => {
-                let file = MapFile::of_ledgers(self.config.values().string("offset.storage.file.filename"));
+                let file = MapFile::ledgers_file(self.config.values().string("offset.storage.file.filename"));
                 let stores = (ConfigStore::in_memory(sender), StatusStore::standalone(file).await?);
                 (None, stores, Schedule::standalone(), Leader::This { term: 0 })
             }
@@ -109,7 +109,7 @@ impl Herder {
         let own_id = format!("connect-{}", self.context.worker_id);
         let id = self.config.values().optional("client.id").unwrap_or(&own_id);
         let config = client_config(ClientKind::Admin, &self.client_properties(ClientKind::Admin, id))?;
-        Cluster::connect(&config, id).await.map_err(|error| failure("cannot reach the brokers", &error))
+        Cluster::connect(&config, id).await.map_err(|error| client_failure("cannot reach the brokers", &error))
     }
 
     async fn open_stores(&self, settings: &ClusterSettings, notices: mpsc::UnboundedSender<ConfigEvent>) -> Result<(ConfigStore, StatusStore)> {
@@ -128,7 +128,7 @@ impl Herder {
     async fn work(&self, core: &Arc<Core>, notices: ConfigEvents, cluster: Option<Cluster>, stop: BoxFuture<'_, ()>) -> anyhow::Result<()> {
         let mut reconciler = JoinSet::new();
         reconciler.spawn(Arc::clone(core).publish_task_configs());
-        reconciler.spawn(Arc::clone(core).note_secrets());
+        reconciler.spawn(Arc::clone(core).track_task_secrets());
         self.phase.send_replace(Phase::Running(Arc::clone(core)));
         let working = async {
             tokio::select! {
@@ -141,9 +141,9 @@ impl Herder {
             self.halt(core).await;
             return result;
         };
-        reconciler.spawn(Arc::clone(&core.statuses).keep_writing());
+        reconciler.spawn(Arc::clone(&core.statuses).run_write_loop());
         reconciler.spawn(Arc::clone(core).reconcile_statuses());
-        reconciler.spawn(Arc::clone(core).keep_leading());
+        reconciler.spawn(Arc::clone(core).run_leader_loop());
         let (lease, mut group) = (Lease::new(core, cluster.clone(), &settings.group), Group::new(cluster, settings.group.clone()));
         let keeping = async {
             let is_recognizable = self.config.values().optional("client.id").is_none() && self.context.leader_client.is_some();

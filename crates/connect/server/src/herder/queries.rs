@@ -17,18 +17,18 @@ use super::responses::{ConnectorInfo, ConnectorStateInfo};
 use super::core::Core;
 use super::error::{HerderError, Result};
 
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Core {
     /// Returns the configs. It catches up first if they lack the connector, which a user may just
     /// have created through another worker.
-    pub(super) async fn configs_with(&self, name: &str) -> Arc<ConfigState> {
+    pub(super) async fn configs_including(&self, name: &str) -> Arc<ConfigState> {
         let known = self.configs.snapshot();
-        if known.connectors.contains_key(name) { known } else { self.latest_configs(CATCH_UP).await.unwrap_or(known) }
+        if known.connectors.contains_key(name) { known } else { self.latest_configs(CATCH_UP_TIMEOUT).await.unwrap_or(known) }
     }
 
     async fn connector(&self, name: &str) -> Result<Arc<StoredConnector>> {
-        self.configs_with(name).await.connectors.get(name).cloned().ok_or_else(|| HerderError::connector_not_found(name))
+        self.configs_including(name).await.connectors.get(name).cloned().ok_or_else(|| HerderError::connector_not_found(name))
     }
 
     pub(super) fn kind(&self, config: &Properties) -> &'static str {
@@ -79,7 +79,7 @@ impl Herder {
 
     pub(crate) async fn connector_status(&self, name: &str) -> Result<ConnectorStateInfo> {
         let core = self.core().await?;
-        let configs = core.configs_with(name).await;
+        let configs = core.configs_including(name).await;
         let info = core.connector_status(&configs, name).map(|info| core.with_ledger(info));
         info.ok_or_else(|| HerderError::NotFound(format!("No status found for connector {name}")))
     }

@@ -22,7 +22,7 @@ use super::leader_client::LeaderCall;
 
 /// The grace period for in-flight statuses, before they count as overwritten.
 const STATUS_GRACE: Duration = Duration::from_millis(500);
-const LEAD_PAUSE: Duration = Duration::from_secs(1);
+const LEADER_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 impl Core {
     /// Starts and stops jobs as the configs change. Returns only if the config topic is damaged.
@@ -57,7 +57,7 @@ impl Core {
         loop {
             let names: Vec<String> = reported.borrow_and_update().keys().cloned().collect();
             for name in names {
-                if !busy.contains(&name) && self.unpublished(&name).is_some() {
+                if !busy.contains(&name) && self.pending_task_configs(&name).is_some() {
                     busy.insert(name.clone());
                     publishing.push(self.publish(name));
                 }
@@ -70,7 +70,7 @@ impl Core {
         }
     }
 
-    fn unpublished(&self, name: &str) -> Option<Arc<[Properties]>> {
+    fn pending_task_configs(&self, name: &str) -> Option<Arc<[Properties]>> {
         let (configs, job) = (self.configs.snapshot(), Job::connector(name));
         // A connector's task configs are cleared before it restarts with a new config.
         let is_current = self.schedule.borrow().runs(&job, configs.revision_of(&job));
@@ -85,7 +85,7 @@ impl Core {
     }
 
     /// Records the secrets that tasks start with. Any worker may get their connector later.
-    pub(super) async fn note_secrets(self: Arc<Core>) {
+    pub(super) async fn track_task_secrets(self: Arc<Core>) {
         let mut changes = self.configs.subscribe();
         loop {
             let configs = {
@@ -96,7 +96,7 @@ impl Core {
                 configs
             };
             for (name, stored) in configs.connectors.iter().filter(|(_, stored)| !stored.tasks.is_empty()) {
-                if self.reports.applied_secrets().is_noted(name) || !stored.config.values().any(|value| value.contains("${")) {
+                if self.reports.applied_secrets().has_fingerprint(name) || !stored.config.values().any(|value| value.contains("${")) {
                     continue;
                 }
                 let resolved = ResolvedConfig::new(self.worker.config(), &stored.config).await.and_then(ResolvedConfig::complete);
@@ -111,9 +111,9 @@ impl Core {
 
     async fn publish(&self, name: String) -> String {
         let (backoff, mut attempts) = (Backoff::new(Duration::from_millis(100), Duration::from_secs(10)), 0);
-        while let Some(wanted) = self.unpublished(&name) {
+        while let Some(wanted) = self.pending_task_configs(&name) {
             let stored = self.store_task_configs(&name, &wanted).await;
-            if self.unpublished(&name).is_none() {
+            if self.pending_task_configs(&name).is_none() {
                 break;
             }
             // The first attempts often fail during a leader change.
@@ -154,8 +154,8 @@ impl Core {
                 self.reports.repair();
             }
             if leads {
-                self.forget_deleted();
-                self.forget_late_entries();
+                self.purge_deleted_statuses();
+                self.purge_late_ledger_entries();
             }
             tokio::select! {
                 _ = statuses.changed() => {}
@@ -165,7 +165,7 @@ impl Core {
         }
     }
 
-    pub(super) fn forget_deleted(&self) {
+    pub(super) fn purge_deleted_statuses(&self) {
         let (statuses, configs) = (self.statuses.read(), self.configs.snapshot());
         let jobs: Vec<_> = statuses.jobs.keys().filter(|job| configs.revision_of(job).is_none()).cloned().collect();
         let connectors: Vec<_> = statuses.topics.keys().filter(|name| !configs.connectors.contains_key(*name)).cloned().collect();
@@ -175,7 +175,7 @@ impl Core {
     }
 
     /// Removes what a task on another worker has stored after its connector was deleted.
-    fn forget_late_entries(&self) {
+    fn purge_late_ledger_entries(&self) {
         let (statuses, configs) = (self.statuses.read(), self.configs.snapshot());
         let deleted = statuses.ledgers.keys().chain(statuses.snapshots.keys()).filter(|name| !configs.connectors.contains_key(*name));
         let removals: Vec<_> = deleted.flat_map(|name| statuses.removals(name)).collect();
@@ -184,7 +184,7 @@ impl Core {
     }
 
     /// Calls [`Core::lead`] after each rebalance as leader, and when a session key is due.
-    pub(super) async fn keep_leading(self: Arc<Core>) {
+    pub(super) async fn run_leader_loop(self: Arc<Core>) {
         let mut membership = self.membership.subscribe();
         loop {
             let leads = {
@@ -195,9 +195,9 @@ impl Core {
                 Ok(pause) => pause,
                 Err(HerderError::Failed(error)) => {
                     warn!("{error}; trying again");
-                    LEAD_PAUSE
+                    LEADER_RETRY_BACKOFF
                 }
-                Err(_) => LEAD_PAUSE,
+                Err(_) => LEADER_RETRY_BACKOFF,
             };
             tokio::select! {
                 _ = membership.changed() => {}

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
 use ottla_connect_api::Properties;
-use ottla_connect_core::storage::{ConfigStore, Discovery, Job, LastError, State, Status, StatusRecord, StatusStore};
+use ottla_connect_core::storage::{ConfigStore, TopicFirstUse, Job, LastError, State, Status, StatusRecord, StatusStore};
 use ottla_connect_worker::{Report, RunState, StatusListener, TaskId};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::sync::Mutex;
@@ -111,7 +111,7 @@ impl StatusListener for StatusReporter {
 
     fn on_topic(&self, task: &TaskId, topic: &str) {
         if !self.statuses.read().topics.get(&task.connector).is_some_and(|topics| topics.contains(topic)) {
-            let discovery = Some(Discovery { task: task.task, timestamp: SystemClock::new().now_ms() });
+            let discovery = Some(TopicFirstUse { task: task.task, timestamp: SystemClock::new().now_ms() });
             self.statuses.put(StatusRecord::Topic { connector: task.connector.clone(), topic: topic.to_owned(), discovery });
         }
     }

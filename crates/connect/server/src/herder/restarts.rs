@@ -10,11 +10,11 @@ use super::Herder;
 use super::responses::ConnectorStateInfo;
 use super::core::Core;
 use super::error::{HerderError, Result};
-use super::leader::rebalancing;
+use super::leader::rebalance_error;
 
-const ONLY_THE_LEADER: &str = "Only the leader can process restart requests.";
+const NOT_LEADER_ERROR: &str = "Only the leader can process restart requests.";
 
-fn is_restarted(request: &RestartRequest, is_task: bool, state: State) -> bool {
+fn should_restart(request: &RestartRequest, is_task: bool, state: State) -> bool {
     (request.include_tasks || !is_task) && (!request.only_failed || state == State::Failed)
 }
 
@@ -22,13 +22,13 @@ impl Core {
     /// Returns the jobs that a request is for, on whichever worker they are.
     pub(super) fn restart_plan(&self, request: &RestartRequest) -> Vec<Job> {
         let statuses = self.statuses.read();
-        let jobs = statuses.jobs.range(Job::all_of(&request.connector));
-        jobs.filter(|(job, status)| is_restarted(request, job.task.is_some(), status.state)).map(|(job, _)| job.clone()).collect()
+        let jobs = statuses.jobs.range(Job::connector_range(&request.connector));
+        jobs.filter(|(job, status)| should_restart(request, job.task.is_some(), status.state)).map(|(job, _)| job.clone()).collect()
     }
 
     /// Restarts a local job. Only the leader knows the owner of a remote one.
     async fn restart(self: &Arc<Core>, job: Job) -> Result<()> {
-        let configs = self.configs_with(&job.connector).await;
+        let configs = self.configs_including(&job.connector).await;
         if !configs.connectors.contains_key(&job.connector) {
             return Err(HerderError::unknown_connector(&job.connector));
         }
@@ -41,9 +41,9 @@ impl Core {
             self.settle(&|stopping| *stopping == job).await;
             return Ok(());
         }
-        self.require_leader(ONLY_THE_LEADER).await?;
+        self.require_leader(NOT_LEADER_ERROR).await?;
         let url =
-            self.membership.borrow().owners.get(&job).filter(|url| **url != self.context.url).cloned().ok_or_else(rebalancing)?;
+            self.membership.borrow().owners.get(&job).filter(|url| **url != self.context.url).cloned().ok_or_else(rebalance_error)?;
         Err(HerderError::Forward { url, reason: "Cannot restart it since it is not assigned to this member" })
     }
 }
@@ -66,7 +66,7 @@ impl Herder {
         only_failed: bool,
     ) -> Result<ConnectorStateInfo> {
         let core = self.core().await?;
-        let change = core.begin_change(ONLY_THE_LEADER).await?;
+        let change = core.begin_change(NOT_LEADER_ERROR).await?;
         if !change.configs.connectors.contains_key(name) {
             return Err(HerderError::unknown_connector(name));
         }
@@ -74,7 +74,7 @@ impl Herder {
         let mut info = status.ok_or_else(|| HerderError::NotFound(format!("Status for connector {name} not found")))?;
         let request = RestartRequest { connector: name.to_owned(), include_tasks, only_failed };
         for (is_task, status) in info.tasks.iter_mut().map(|(_, status)| (true, status)).chain([(false, &mut info.connector)]) {
-            if is_restarted(&request, is_task, status.state) {
+            if should_restart(&request, is_task, status.state) {
                 status.state = State::Restarting;
             }
         }

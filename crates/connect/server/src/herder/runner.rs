@@ -8,7 +8,7 @@ use ottla_connect_worker::{SourceGate, TaskId};
 
 use super::core::Core;
 use super::fencing::FencingGate;
-use super::schedule::{Schedule, Step};
+use super::schedule::{Schedule, JobAction};
 
 impl Core {
     /// Applies `change` to the schedule, then starts and stops jobs accordingly.
@@ -18,9 +18,9 @@ impl Core {
             let configs = self.configs.snapshot();
             for step in schedule.plan(&configs) {
                 match step {
-                    Step::Start(job) => self.start(&job, &configs, schedule.target_state(&job)),
-                    Step::Stop(job) => self.stop(job),
-                    Step::SetTargetState(job, state) => self.worker.set_target_state(&job.connector, job.task, state),
+                    JobAction::Start(job) => self.start(&job, &configs, schedule.target_state(&job)),
+                    JobAction::Stop(job) => self.stop(job),
+                    JobAction::SetTargetState(job, state) => self.worker.set_target_state(&job.connector, job.task, state),
                 }
             }
         });

@@ -16,7 +16,7 @@ use ottla_connect_core::storage::{ConfigState, Job, Jobs, Revision};
 use ottla_connect_rest::bodies::TargetState;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum JobAction {
     Start(Job),
     /// [`Schedule::stopped`] must follow.
     Stop(Job),
@@ -108,29 +108,29 @@ impl Schedule {
         self.slots.remove(job).is_some_and(|slot| slot.must_restart)
     }
 
-    pub(super) fn plan(&mut self, configs: &ConfigState) -> Vec<Step> {
+    pub(super) fn plan(&mut self, configs: &ConfigState) -> Vec<JobAction> {
         let mut wanted = self.held.clone().unwrap_or_else(|| configs.jobs());
         wanted.retain(|job| job.task.is_none() || configs.target_state(&job.connector) != TargetState::Stopped);
         let mut steps = Vec::new();
         for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_stopping) {
             let is_working = slot.target_state == TargetState::Started;
-            let target_state = if is_working { configs.target_state(&job.connector) } else { first_state(job, configs, &self.announced) };
+            let target_state = if is_working { configs.target_state(&job.connector) } else { initial_target_state(job, configs, &self.announced) };
             if slot.must_restart || !wanted.contains(job) || configs.revision_of(job) != Some(slot.revision) {
                 slot.is_stopping = true;
-                steps.push(Step::Stop(job.clone()));
+                steps.push(JobAction::Stop(job.clone()));
             } else if std::mem::replace(&mut slot.target_state, target_state) != target_state {
-                steps.push(Step::SetTargetState(job.clone(), target_state));
+                steps.push(JobAction::SetTargetState(job.clone(), target_state));
             }
         }
         for job in wanted {
             let Some(revision) = configs.revision_of(&job).filter(|_| !self.slots.contains_key(&job)) else { continue };
             // All local tasks share one revision, because none starts while an outdated one runs.
-            let mut tasks = self.slots.range(Job::all_of(&job.connector)).filter(|(job, _)| job.task.is_some());
+            let mut tasks = self.slots.range(Job::connector_range(&job.connector)).filter(|(job, _)| job.task.is_some());
             if job.task.is_none() || (revision <= self.assigned_at && tasks.next().is_none_or(|(_, slot)| slot.revision == revision)) {
                 let slot =
-                    StartedJob { revision, target_state: first_state(&job, configs, &self.announced), is_stopping: false, must_restart: false };
+                    StartedJob { revision, target_state: initial_target_state(&job, configs, &self.announced), is_stopping: false, must_restart: false };
                 self.slots.insert(job.clone(), slot);
-                steps.push(Step::Start(job));
+                steps.push(JobAction::Start(job));
             }
         }
         steps
@@ -138,7 +138,7 @@ impl Schedule {
 }
 
 /// Returns the target state for a job that is not running yet.
-fn first_state(job: &Job, configs: &ConfigState, announced: &StartupConfigs) -> TargetState {
+fn initial_target_state(job: &Job, configs: &ConfigState, announced: &StartupConfigs) -> TargetState {
     let is_replaced =
         configs.connectors.get(&job.connector).filter(|_| job.task.is_some()).is_some_and(|stored| {
             stored.has_outdated_tasks() || announced.get(&job.connector).is_some_and(|config| *config != stored.config)
@@ -159,12 +159,12 @@ mod tests {
         log.append(task_records("a", &[config(1), config(1)]));
         assert_eq!(schedule.plan(&log.read()).len(), 3);
         log.append(task_records("a", &[config(2)]));
-        assert_eq!(schedule.plan(&log.read()), [Step::Stop(Job::task("a", 0)), Step::Stop(Job::task("a", 1))]);
+        assert_eq!(schedule.plan(&log.read()), [JobAction::Stop(Job::task("a", 0)), JobAction::Stop(Job::task("a", 1))]);
         schedule.stopped(&Job::task("a", 0));
         log.append([ConfigRecord::Connector("b".into(), Some(config(0)))]);
-        assert_eq!(schedule.plan(&log.read()), [Step::Start(Job::connector("b"))]);
+        assert_eq!(schedule.plan(&log.read()), [JobAction::Start(Job::connector("b"))]);
         schedule.stopped(&Job::task("a", 1));
-        assert_eq!(schedule.plan(&log.read()), [Step::Start(Job::task("a", 0))]);
+        assert_eq!(schedule.plan(&log.read()), [JobAction::Start(Job::task("a", 0))]);
     }
 
     #[test]
@@ -173,13 +173,13 @@ mod tests {
         log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
         log.append(task_records("a", &[config(1)]));
         schedule.assign([Job::task("a", 0)].into(), log.end());
-        assert_eq!(schedule.plan(&log.read()), [Step::Start(Job::task("a", 0))]);
+        assert_eq!(schedule.plan(&log.read()), [JobAction::Start(Job::task("a", 0))]);
         log.append(task_records("a", &[config(2)]));
-        assert_eq!(schedule.plan(&log.read()), [Step::Stop(Job::task("a", 0))]);
+        assert_eq!(schedule.plan(&log.read()), [JobAction::Stop(Job::task("a", 0))]);
         schedule.stopped(&Job::task("a", 0));
         assert!(schedule.plan(&log.read()).is_empty() && schedule.needs_rebalance(&log.read()));
         schedule.assign(Jobs::new(), log.end());
-        assert_eq!(schedule.plan(&log.read()), [Step::Start(Job::task("a", 0))]);
+        assert_eq!(schedule.plan(&log.read()), [JobAction::Start(Job::task("a", 0))]);
     }
 
     #[test]
@@ -188,7 +188,7 @@ mod tests {
         let mut state_after = |schedule: &mut Schedule, records: Vec<ConfigRecord>| {
             log.append(records);
             for step in schedule.plan(&log.read()) {
-                if let Step::Stop(job) = step {
+                if let JobAction::Stop(job) = step {
                     schedule.stopped(&job);
                 }
             }

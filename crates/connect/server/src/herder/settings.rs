@@ -15,7 +15,7 @@ use ottla_connect_core::config::WorkerConfig;
 use super::group::protocol::Protocol;
 use super::leader_client::LeaderClient;
 use super::schedule::StartupConfigs;
-use super::signing::Signing;
+use super::signing::RequestSigner;
 
 /// What a worker without a port advertises, as in Java.
 pub(crate) const NO_URL: &str = "NOTUSED";
@@ -43,7 +43,7 @@ pub(super) struct ClusterSettings {
     pub(super) max_delay: Duration,
     pub(super) sync_timeout: Duration,
     pub(super) unsync_backoff: Duration,
-    pub(super) signing: Signing,
+    pub(super) signing: RequestSigner,
 }
 
 impl ClusterSettings {
@@ -62,11 +62,11 @@ impl ClusterSettings {
         let zero_unless_set = |key: &str| if values.is_set(key) || config.like_kafka() { values.millis(key) } else { Duration::ZERO };
         Ok(ClusterSettings {
             group: GroupSettings::new(values.string("group.id").to_owned(), heartbeat, session, values.millis("rebalance.timeout.ms")),
-            protocol: Protocol::named(values.string("connect.protocol")),
+            protocol: Protocol::from_name(values.string("connect.protocol")),
             max_delay: zero_unless_set("scheduled.rebalance.max.delay.ms"),
             sync_timeout: values.millis("worker.sync.timeout.ms"),
             unsync_backoff: zero_unless_set("worker.unsync.backoff.ms"),
-            signing: Signing::new(values)?,
+            signing: RequestSigner::new(values)?,
         })
     }
 }

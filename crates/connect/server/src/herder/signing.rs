@@ -25,7 +25,7 @@ const KEY_BITS: std::ops::RangeInclusive<i64> = 40..=65_536;
 
 type Algorithm = &'static (&'static str, &'static hmac::Algorithm, usize);
 
-pub(super) struct Signing {
+pub(super) struct RequestSigner {
     key_algorithm: Algorithm,
     key_bytes: usize,
     /// Zero keeps a key forever.
@@ -34,8 +34,8 @@ pub(super) struct Signing {
     accepts: Vec<Algorithm>,
 }
 
-impl Signing {
-    pub(super) fn new(config: &Config) -> anyhow::Result<Signing> {
+impl RequestSigner {
+    pub(super) fn new(config: &Config) -> anyhow::Result<RequestSigner> {
         let find = |key: &str, name: &str| {
             let found = ALGORITHMS.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
             found.with_context(|| format!("invalid {key} value {name}; use HmacSHA256, HmacSHA384, HmacSHA512 or HmacSHA1"))
@@ -47,7 +47,7 @@ impl Signing {
         let bits = config.optional_integer("inter.worker.key.size");
         ensure!(bits.is_none_or(|bits| KEY_BITS.contains(&bits)), "inter.worker.key.size must be between 40 and 65536 bits");
         let key_bytes = bits.map_or(key_algorithm.2, |bits| (bits as usize).div_ceil(8));
-        Ok(Signing { key_algorithm, key_bytes, key_ttl_ms: config.integer("inter.worker.key.ttl.ms"), signs_with, accepts })
+        Ok(RequestSigner { key_algorithm, key_bytes, key_ttl_ms: config.integer("inter.worker.key.ttl.ms"), signs_with, accepts })
     }
 
     /// Returns how long the leader may keep this key.
@@ -92,13 +92,13 @@ impl Signing {
 mod tests {
     use super::*;
 
-    fn signing(key_ttl_ms: i64) -> Signing {
-        Signing { key_algorithm: &ALGORITHMS[1], key_bytes: 32, key_ttl_ms, signs_with: &ALGORITHMS[1], accepts: vec![&ALGORITHMS[1]] }
+    fn test_signer(key_ttl_ms: i64) -> RequestSigner {
+        RequestSigner { key_algorithm: &ALGORITHMS[1], key_bytes: 32, key_ttl_ms, signs_with: &ALGORITHMS[1], accepts: vec![&ALGORITHMS[1]] }
     }
 
     #[test]
     fn a_signature_is_valid_only_for_its_key_and_body() {
-        let signing = signing(0);
+        let signing = test_signer(0);
         let (key, other) = (signing.new_key(0).unwrap(), signing.new_key(0).unwrap());
         let signature = Some(signing.sign(&key, b"[]"));
         assert_eq!(signing.verify(Some(&key), b"[]", signature.clone()), Ok(()));
@@ -109,10 +109,10 @@ mod tests {
 
     #[test]
     fn a_key_is_replaced_when_it_is_old_or_of_another_size() {
-        let key = signing(0).new_key(1000).unwrap();
-        assert_eq!(signing(500).time_left(Some(&key), 1100), Duration::from_millis(400));
-        assert_eq!(signing(500).time_left(Some(&key), 1600), Duration::ZERO);
-        assert_eq!(signing(0).time_left(Some(&key), i64::MAX), Duration::MAX);
-        assert_eq!(signing(0).time_left(Some(&SessionKey { bytes: vec![1], ..key }), 0), Duration::ZERO);
+        let key = test_signer(0).new_key(1000).unwrap();
+        assert_eq!(test_signer(500).time_left(Some(&key), 1100), Duration::from_millis(400));
+        assert_eq!(test_signer(500).time_left(Some(&key), 1600), Duration::ZERO);
+        assert_eq!(test_signer(0).time_left(Some(&key), i64::MAX), Duration::MAX);
+        assert_eq!(test_signer(0).time_left(Some(&SessionKey { bytes: vec![1], ..key }), 0), Duration::ZERO);
     }
 }

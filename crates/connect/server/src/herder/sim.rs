@@ -16,7 +16,7 @@ use ottla_wire::common::random::Random;
 
 use super::group::assignor::{Assignor, Members};
 use super::group::protocol::{Assignment, Protocol, WorkerState};
-use super::schedule::{Schedule, Step};
+use super::schedule::{Schedule, JobAction};
 
 struct Node {
     id: String,
@@ -33,7 +33,7 @@ struct Node {
 impl Node {
     fn reschedule(&mut self) {
         for step in self.schedule.plan(&self.configs) {
-            if let Step::Start(job) = step {
+            if let JobAction::Start(job) = step {
                 let connector = &self.configs.connectors[&job.connector];
                 let config = job.task.map_or(&connector.config, |task| &connector.tasks[task as usize]);
                 assert!(self.running.insert(job, config.clone()).is_none());
@@ -43,11 +43,11 @@ impl Node {
 }
 
 /// Generates a connector's task configs.
-fn tasks_of(connector: &Properties) -> Vec<Properties> {
+fn generate_task_configs(connector: &Properties) -> Vec<Properties> {
     vec![connector.clone(); connector["version"].parse::<usize>().unwrap() % 5]
 }
 
-struct World {
+struct SimCluster {
     random: Random,
     protocol: Protocol,
     max_delay: Duration,
@@ -60,8 +60,8 @@ struct World {
     serial: u64,
 }
 
-impl World {
-    fn disturb(&mut self) {
+impl SimCluster {
+    fn inject_random_event(&mut self) {
         self.serial += 1;
         let name = format!("c{}", self.random.below(4));
         match self.random.below(8) {
@@ -104,7 +104,7 @@ impl World {
             2 => {
                 let is_current = |job: &Job| job.task.is_none() && node.schedule.runs(job, node.configs.revision_of(job));
                 let mut wanted =
-                    node.running.iter().filter(|(job, _)| is_current(job)).map(|(job, config)| (&job.connector, tasks_of(config)));
+                    node.running.iter().filter(|(job, _)| is_current(job)).map(|(job, config)| (&job.connector, generate_task_configs(config)));
                 if let Some((name, tasks)) = wanted.find(|(name, tasks)| node.configs.needs_task_configs(name, tasks))
                     && self.log.read().connectors.contains_key(name)
                 {
@@ -172,7 +172,7 @@ impl World {
         let mut wanted = BTreeMap::new();
         for (name, connector) in &self.log.read().connectors {
             wanted.insert(Job::connector(name), connector.config.clone());
-            wanted.extend((0..).zip(tasks_of(&connector.config)).map(|(task, config)| (Job::task(name, task), config)));
+            wanted.extend((0..).zip(generate_task_configs(&connector.config)).map(|(task, config)| (Job::task(name, task), config)));
         }
         let counts = || self.nodes.iter().map(|node| node.running.keys().filter(|job| job.task.is_some()).count());
         let is_balanced = counts().max() <= counts().min().map(|least| least + 1);
@@ -188,10 +188,10 @@ fn no_job_runs_twice_or_is_lost_in_any_of_the_histories() {
         let max_delay = Duration::from_secs(5 * random.below(3));
         let (log, assignor) = (TestLog::default(), Assignor::new(max_delay));
         let mut world =
-            World { random, protocol, max_delay, log, nodes: Vec::new(), assignor, is_rebalancing: false, now: Duration::ZERO, serial: 0 };
+            SimCluster { random, protocol, max_delay, log, nodes: Vec::new(), assignor, is_rebalancing: false, now: Duration::ZERO, serial: 0 };
         world.add_node();
         for _ in 0..30 {
-            world.disturb();
+            world.inject_random_event();
             (0..world.random.below(40)).for_each(|_| world.step(true));
         }
         let mut rounds = 0..200;

@@ -25,27 +25,27 @@ const OCTET_STRING: u8 = 0x04;
 const KEY_PROTECTOR: &[u8] = b"\x30\x0e\x06\x0a\x2b\x06\x01\x04\x01\x2a\x02\x11\x01\x01\x05\x00";
 const DIGEST_BYTES: usize = 20;
 /// A key lasts for one run of the worker, however long that is.
-const DAYS: u32 = 20 * 365;
+const VALIDITY_DAYS: u32 = 20 * 365;
 
 /// Returns a new keystore for Java, also used as its truststore, and matching client TLS.
 pub(super) fn new_key() -> anyhow::Result<(Vec<u8>, ClientTls)> {
-    let authority = Authority::new("CN=ottla connect", Validity::days(DAYS))?;
-    let issued = authority.issue("CN=localhost", &["localhost", HOST], Validity::days(DAYS))?;
+    let authority = Authority::new("CN=ottla connect", Validity::days(VALIDITY_DAYS))?;
+    let issued = authority.issue("CN=localhost", &["localhost", HOST], Validity::days(VALIDITY_DAYS))?;
     let tls = ClientTls::new(&Settings::from_iter([
         ("ssl.truststore.certificates", authority.certificate()),
         ("ssl.keystore.certificate.chain", issued.certificate.as_str()),
         ("ssl.keystore.key", issued.key.expose()),
     ]))?;
-    Ok((store(&der(issued.key.expose())?, &der(&issued.certificate)?, &der(authority.certificate())?)?, tls))
+    Ok((encode_keystore(&pem_to_der(issued.key.expose())?, &pem_to_der(&issued.certificate)?, &pem_to_der(authority.certificate())?)?, tls))
 }
 
 /// Returns the content of the first block of a PEM text.
-fn der(pem: &str) -> anyhow::Result<Vec<u8>> {
+fn pem_to_der(pem: &str) -> anyhow::Result<Vec<u8>> {
     let base64: String = pem.trim_start().lines().skip(1).take_while(|line| !line.starts_with('-')).collect();
     STANDARD.decode(base64).context("the generated key is not valid PEM")
 }
 
-fn store(key: &[u8], certificate: &[u8], authority: &[u8]) -> anyhow::Result<Vec<u8>> {
+fn encode_keystore(key: &[u8], certificate: &[u8], authority: &[u8]) -> anyhow::Result<Vec<u8>> {
     let password: Vec<u8> = PASSWORD.encode_utf16().flat_map(u16::to_be_bytes).collect();
     let number = |number: u32| number.to_be_bytes().to_vec();
     let name = |name: &str| [&(name.len() as u16).to_be_bytes()[..], name.as_bytes()].concat();
@@ -53,7 +53,7 @@ fn store(key: &[u8], certificate: &[u8], authority: &[u8]) -> anyhow::Result<Vec
     let head = |kind: u32, alias: &str| [number(kind), name(alias), 0_u64.to_be_bytes().to_vec()].concat();
     let x509 = |der: &[u8]| [name("X.509"), sized(der)].concat();
 
-    let of_key = [head(KEY_ENTRY, "worker"), sized(&protected(key, &password)?), number(1), x509(certificate)].concat();
+    let of_key = [head(KEY_ENTRY, "worker"), sized(&encrypt_private_key(key, &password)?), number(1), x509(certificate)].concat();
     let of_authority = [head(TRUSTED_ENTRY, "authority"), x509(authority)].concat();
     let mut store = [number(MAGIC), number(VERSION), number(2), of_key, of_authority].concat();
     store.extend(sha1(&[&password, b"Mighty Aphrodite", &store]));
@@ -61,7 +61,7 @@ fn store(key: &[u8], certificate: &[u8], authority: &[u8]) -> anyhow::Result<Vec
 }
 
 /// Returns an `EncryptedPrivateKeyInfo`.
-fn protected(key: &[u8], password: &[u8]) -> anyhow::Result<Vec<u8>> {
+fn encrypt_private_key(key: &[u8], password: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut pad = vec![0; DIGEST_BYTES];
     getrandom::fill(&mut pad).map_err(|error| anyhow!("cannot get random bytes: {error}"))?;
     let mut protected = pad.clone();
@@ -70,10 +70,10 @@ fn protected(key: &[u8], password: &[u8]) -> anyhow::Result<Vec<u8>> {
         protected.extend(block.iter().zip(&pad).map(|(byte, mask)| byte ^ mask));
     }
     protected.extend(sha1(&[password, key]));
-    Ok(element(SEQUENCE, &[KEY_PROTECTOR, &element(OCTET_STRING, &protected)].concat()))
+    Ok(der_element(SEQUENCE, &[KEY_PROTECTOR, &der_element(OCTET_STRING, &protected)].concat()))
 }
 
-fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+fn der_element(tag: u8, content: &[u8]) -> Vec<u8> {
     let head = match (content.len() as u16).to_be_bytes() {
         [0, short @ 0..=0x7f] => vec![tag, short],
         [0, low] => vec![tag, 0x81, low],

@@ -13,7 +13,7 @@ const MAX_CAUSE_CHARS: usize = 500;
 
 /// The files for Kafka 4's log4j and for Kafka 3's, each with the option that names it. Apache's own
 /// classes log hundreds of lines at each start, so only plugins keep the level INFO.
-pub(super) const CONFIGS: [(&str, &str, &str); 2] = [
+pub(super) const LOG4J_CONFIGS: [(&str, &str, &str); 2] = [
     (
         "log4j2.properties",
         "-Dlog4j2.configurationFile=",
@@ -32,7 +32,7 @@ pub(super) const CONFIGS: [(&str, &str, &str); 2] = [
 ];
 
 /// The JVM options that configure SLF4J's simple logger and JDK logging.
-pub(super) const OPTIONS: [&str; 4] = [
+pub(super) const JVM_LOG_OPTIONS: [&str; 4] = [
     "-Dorg.slf4j.simpleLogger.showThreadName=false",
     "-Dorg.slf4j.simpleLogger.log.org.apache.kafka=warn",
     "-Dorg.slf4j.simpleLogger.log.org.eclipse.jetty=warn",
@@ -40,7 +40,7 @@ pub(super) const OPTIONS: [&str; 4] = [
 ];
 
 /// How many recent configs stay redacted. The JVM may still log rejected or replaced ones.
-const MAX_RECENT: usize = 64;
+const MAX_RECENT_CONFIGS: usize = 64;
 
 #[derive(Default)]
 struct Redactors {
@@ -55,7 +55,7 @@ impl LogSecrets {
     pub(super) fn add(&self, redactor: Redactor) {
         let recent = &mut self.0.lock().recent;
         recent.push_front(redactor);
-        recent.truncate(MAX_RECENT);
+        recent.truncate(MAX_RECENT_CONFIGS);
     }
 
     pub(super) fn set_stored(&self, stored: Vec<Redactor>) {
@@ -69,14 +69,14 @@ impl LogSecrets {
 }
 
 /// The parser state for one output stream.
-struct Lines {
+struct LogLineParser {
     /// A line without a level, as in a stack trace, has that of the line before.
     level: Level,
     /// The last line that may say why the worker has ended.
     cause: Option<String>,
 }
 
-impl Lines {
+impl LogLineParser {
     /// Returns the line without its level.
     fn read<'a>(&mut self, line: &'a str) -> &'a str {
         let (level, text) = match line.split_once(' ') {
@@ -95,8 +95,8 @@ impl Lines {
 }
 
 /// Returns the last error at the end of the stream. Lines before the first level have `level`.
-pub(super) async fn copy(output: impl AsyncRead + Unpin, level: Level, secrets: Arc<LogSecrets>) -> Option<String> {
-    let (mut output, mut lines, mut bytes) = (BufReader::new(output), Lines { level, cause: None }, Vec::new());
+pub(super) async fn forward_output(output: impl AsyncRead + Unpin, level: Level, secrets: Arc<LogSecrets>) -> Option<String> {
+    let (mut output, mut lines, mut bytes) = (BufReader::new(output), LogLineParser { level, cause: None }, Vec::new());
     while (&mut output).take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes).await.is_ok_and(|count| count > 0) {
         let line = secrets.redact(String::from_utf8_lossy(&bytes).into_owned());
         bytes.clear();
@@ -133,15 +133,15 @@ mod tests {
         let config = pairs("pin=first-line\nsecond-line db.password=by-its-name table=customers");
         let secrets = Arc::new(LogSecrets::default());
         secrets.add(of_jar.redactor(&worker, &config).await.expect("a redactor"));
-        let cause = copy(&b"ERROR second-line by-its-name customers"[..], Level::INFO, secrets).await;
+        let cause = forward_output(&b"ERROR second-line by-its-name customers"[..], Level::INFO, secrets).await;
         assert_eq!(cause.as_deref(), Some("[hidden] [hidden] customers"));
     }
 
     #[tokio::test]
     async fn exit_cause_is_the_innermost_exception_of_the_last_error() {
         let output = b"ERROR Stopping\na.Outer: x\n\tat a.B\nCaused by: a.Inner: full\n\t... 3 more\n\nINFO bye\n\xff more";
-        assert_eq!(copy(&output[..], Level::INFO, Arc::default()).await.as_deref(), Some("a.Inner: full"));
-        assert_eq!(copy(&b"WARN slow\nreally"[..], Level::ERROR, Arc::default()).await, None);
-        assert_eq!(copy(&vec![b'x'; 1 << 16][..], Level::ERROR, Arc::default()).await.map(|cause| cause.len()), Some(MAX_CAUSE_CHARS));
+        assert_eq!(forward_output(&output[..], Level::INFO, Arc::default()).await.as_deref(), Some("a.Inner: full"));
+        assert_eq!(forward_output(&b"WARN slow\nreally"[..], Level::ERROR, Arc::default()).await, None);
+        assert_eq!(forward_output(&vec![b'x'; 1 << 16][..], Level::ERROR, Arc::default()).await.map(|cause| cause.len()), Some(MAX_CAUSE_CHARS));
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits};
 use ottla_security::tls::ClientTls;
 use ottla_wire::internal::java::trim;
@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 /// Marks forwarded requests, to detect a `java.url` that points at an ottla worker and may loop.
-pub(crate) const FROM_OTTLA: &str = "x-ottla-java";
+pub(crate) const FORWARDED_HEADER: &str = "x-ottla-java";
 /// Slightly below this worker's request timeout, so that the error can name the Java worker.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(85);
 const REBALANCE_PAUSE: Duration = Duration::from_millis(250);
@@ -44,7 +44,7 @@ fn is_rebalance(status: StatusCode, body: &Value) -> bool {
     status == StatusCode::INTERNAL_SERVER_ERROR && body["message"].as_str().is_some_and(|text| text.ends_with("a rebalance is expected"))
 }
 
-fn conflict(mut body: Value) -> Value {
+fn to_conflict_body(mut body: Value) -> Value {
     body["error_code"] = StatusCode::CONFLICT.as_u16().into();
     body
 }
@@ -65,7 +65,7 @@ impl JavaClient {
     }
 
     /// Rotates the URLs, so that a hung worker does not block the ones after it.
-    pub(super) fn prefer_next(&self) {
+    pub(super) fn rotate_urls(&self) {
         self.first.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -87,7 +87,7 @@ impl JavaClient {
 
     /// On failure, returns the reason and whether the request may have taken effect.
     async fn send_to(&self, url: &str, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value), (String, bool)> {
-        let mut request = Request::builder().method(method).uri(format!("{url}{target}")).header(FROM_OTTLA, "true");
+        let mut request = Request::builder().method(method).uri(format!("{url}{target}")).header(FORWARDED_HEADER, "true");
         request = request.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json");
         if let Some(login) = &self.authorization {
             request = request.header(AUTHORIZATION, login);
@@ -101,7 +101,7 @@ impl JavaClient {
         match status {
             StatusCode::UNAUTHORIZED => Err(("it refuses the login; check java.user and java.password".to_owned(), false)),
             StatusCode::LOOP_DETECTED => Err(("this is a forwarding ottla worker, not a Java worker; correct java.url".to_owned(), false)),
-            _ if is_rebalance(status, &json) => Ok((StatusCode::CONFLICT, conflict(json))),
+            _ if is_rebalance(status, &json) => Ok((StatusCode::CONFLICT, to_conflict_body(json))),
             _ if is_connects => Ok((status, json)),
             // A starting worker, or a proxy in front of one, responds like this.
             _ => Err((format!("received HTTP {status}, which is not a Kafka Connect response"), status.is_server_error())),
@@ -119,7 +119,7 @@ impl JavaClient {
     /// after the worker has read its configs. The caller sets the timeout.
     pub(super) async fn info(&self, name: &str) -> Result<Option<Value>, Unavailable> {
         loop {
-            match self.send(&Method::GET, &format!("/connectors/{}", encoded(name)), &Value::Null).await? {
+            match self.send(&Method::GET, &format!("/connectors/{}", encode_segment(name)), &Value::Null).await? {
                 (StatusCode::OK, info) => return Ok(Some(info)),
                 (StatusCode::NOT_FOUND, _) => return Ok(None),
                 (StatusCode::CONFLICT, _) => sleep(REBALANCE_PAUSE).await,

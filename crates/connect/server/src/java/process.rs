@@ -20,15 +20,15 @@ use tracing::{Level, warn};
 use super::keystore::{HOST, PASSWORD, new_key};
 use super::log::{self, LogSecrets};
 use super::port::JavaClient;
-use super::properties::file_text;
+use super::properties::to_properties_text;
 use super::settings::ChildSettings;
 
 const MAIN_CLASS: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
 /// A shell leads the process group of the child. Its input ends when this process closes the pipe or
 /// dies, and then it removes the child's folder and kills the group.
-const GUARD: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$1"; kill -s KILL 0"#;
+const WATCHDOG_SCRIPT: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$1"; kill -s KILL 0"#;
 /// The environment variables of Kafka's scripts, with their defaults.
-const VARIABLES: [(&str, &str); 5] = [
+const ENV_DEFAULTS: [(&str, &str); 5] = [
     ("KAFKA_HEAP_OPTS", "-Xmx2G"),
     ("KAFKA_JVM_PERFORMANCE_OPTS", "-XX:+ExitOnOutOfMemoryError -Djava.awt.headless=true"),
     ("KAFKA_JMX_OPTS", ""),
@@ -80,7 +80,7 @@ impl Process {
     pub(super) fn start(settings: &ChildSettings, secrets: &Arc<LogSecrets>) -> anyhow::Result<Process> {
         let (folder, (store, tls)) = (PrivateDir::new()?, new_key()?);
         let mut guard = Command::new("/bin/sh");
-        guard.args(["-c", GUARD, "ottla-java-guard"]).arg(&folder.0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        guard.args(["-c", WATCHDOG_SCRIPT, "ottla-java-guard"]).arg(&folder.0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut guard = guard.process_group(0).spawn().context("cannot run /bin/sh")?;
         let group = guard.id().and_then(|id| i32::try_from(id).ok()).context("/bin/sh exited immediately")?;
 
@@ -90,13 +90,13 @@ impl Process {
         let file = folder.write("worker.properties", worker_file(settings, &url, &folder.write("worker.jks", &store)?).as_bytes())?;
 
         let mut command = Command::new(&settings.java);
-        command.args(options(&folder)?).arg("-cp").arg(&settings.class_path).arg(MAIN_CLASS).arg(file);
+        command.args(jvm_options(&folder)?).arg("-cp").arg(&settings.class_path).arg(MAIN_CLASS).arg(file);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(group).kill_on_drop(true);
         let mut java = command.spawn().with_context(|| format!("cannot run {}", settings.java.display()))?;
         let mut copiers = Vec::new();
         // The JVM itself reports on either stream why it cannot start.
-        copiers.extend(java.stdout.take().map(|output| tokio::spawn(log::copy(output, Level::ERROR, Arc::clone(secrets)))));
-        copiers.extend(java.stderr.take().map(|output| tokio::spawn(log::copy(output, Level::ERROR, Arc::clone(secrets)))));
+        copiers.extend(java.stdout.take().map(|output| tokio::spawn(log::forward_output(output, Level::ERROR, Arc::clone(secrets)))));
+        copiers.extend(java.stderr.take().map(|output| tokio::spawn(log::forward_output(output, Level::ERROR, Arc::clone(secrets)))));
         let port = Arc::new(JavaClient::new(vec![url], Some(tls), None));
         Ok(Process { java, guard_input: guard.stdin.take(), guard, copiers, folder, port })
     }
@@ -148,16 +148,16 @@ fn worker_file(settings: &ChildSettings, url: &str, store: &Path) -> String {
         set(&format!("{kind}.location"), &store.to_string_lossy());
         set(&format!("{kind}.password"), PASSWORD);
     }
-    file_text(&properties)
+    to_properties_text(&properties)
 }
 
-fn options(folder: &PrivateDir) -> anyhow::Result<Vec<String>> {
+fn jvm_options(folder: &PrivateDir) -> anyhow::Result<Vec<String>> {
     let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
-    let mut options = log::OPTIONS.map(str::to_owned).to_vec();
-    for (name, option, content) in log::CONFIGS.into_iter().filter(|_| variable(LOG_VARIABLE).is_none()) {
+    let mut options = log::JVM_LOG_OPTIONS.map(str::to_owned).to_vec();
+    for (name, option, content) in log::LOG4J_CONFIGS.into_iter().filter(|_| variable(LOG_VARIABLE).is_none()) {
         options.push(format!("{option}{}", folder.write(name, content.as_bytes())?.display()));
     }
-    for (name, default) in VARIABLES {
+    for (name, default) in ENV_DEFAULTS {
         options.extend(variable(name).as_deref().unwrap_or(default).split_whitespace().map(str::to_owned));
     }
     Ok(options)

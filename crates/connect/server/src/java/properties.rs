@@ -10,7 +10,7 @@ use ottla_connect_core::config::{WorkerConfig, is_security_key};
 pub(super) const CHILD_PREFIX: &str = "java.worker.";
 
 /// Prefixes of keys that cannot be overridden: security, listing and moves depend on them.
-const FIXED: [&str; 11] = [
+const RESERVED_KEY_PREFIXES: [&str; 11] = [
     "admin.listeners",
     "bootstrap.servers",
     "config.storage.",
@@ -25,7 +25,7 @@ const FIXED: [&str; 11] = [
 ];
 
 /// `given` has references instead of secrets, and Java resolves them.
-pub(super) fn of_child(
+pub(super) fn child_properties(
     worker: &WorkerConfig,
     given: &Properties,
     is_rest_key: fn(&str) -> bool,
@@ -49,7 +49,7 @@ pub(super) fn of_child(
         set(&format!("{store}.storage.replication.factor"), "-1");
     }
     for (key, value) in given.iter().filter_map(|(key, value)| Some((key.strip_prefix(CHILD_PREFIX)?, value))) {
-        if FIXED.iter().any(|fixed| key.starts_with(fixed)) {
+        if RESERVED_KEY_PREFIXES.iter().any(|fixed| key.starts_with(fixed)) {
             bail!("{CHILD_PREFIX}{key} cannot be set, because ottla chooses it; for a Java worker of your own, use java.url");
         }
         set(key, value);
@@ -69,11 +69,11 @@ fn share_credentials(child: &mut Properties) {
 }
 
 /// Returns the text of a file, which Java reads as Latin-1.
-pub(super) fn file_text(properties: &Properties) -> String {
-    properties.iter().map(|(key, value)| escaped(key) + "=" + &escaped(value) + "\n").collect()
+pub(super) fn to_properties_text(properties: &Properties) -> String {
+    properties.iter().map(|(key, value)| escape_property(key) + "=" + &escape_property(value) + "\n").collect()
 }
 
-fn escaped(text: &str) -> String {
+fn escape_property(text: &str) -> String {
     let mut escaped = String::new();
     for unit in text.encode_utf16() {
         match u8::try_from(unit) {
@@ -103,7 +103,7 @@ mod tests {
              java.password=p java.worker.value.converter=Avro",
         );
         let worker = WorkerConfig::new(Mode::Distributed, given.clone(), &|_| false, false).expect("a worker");
-        let child = of_child(&worker, &given, |key| key == "listeners", "c-java", "s-java").expect("properties");
+        let child = child_properties(&worker, &given, |key| key == "listeners", "c-java", "s-java").expect("properties");
         let expected = "group.id=g-java config.storage.topic=c-java offset.storage.topic=o producer.security.protocol=SSL \
                         consumer.security.protocol=PLAINTEXT value.converter=Avro offset.flush.interval.ms=5000";
         properties(expected).iter().for_each(|(key, value)| assert_eq!(child.get(key), Some(value), "{key}"));
@@ -113,7 +113,7 @@ mod tests {
     proptest! {
         #[test]
         fn properties_round_trip(all in prop::collection::btree_map("[ #!=:a\\\\]{1,4}|.{1,4}", "[ \n\\\\u=]{0,4}|.{0,4}", 0..4)) {
-            let text = file_text(&all);
+            let text = to_properties_text(&all);
             prop_assert!(text.is_ascii());
             prop_assert_eq!(ottla_wire::common::properties::parse(&text).ok(), Some(all));
         }

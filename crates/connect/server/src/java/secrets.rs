@@ -35,7 +35,7 @@ impl JavaWorkers {
     }
 
     /// Registers the secrets of the child's properties and of all stored configs for redaction.
-    pub(super) async fn note_stored(&self, worker: &WorkerConfig, plugins: &Plugins, child: &ChildSettings) -> Option<()> {
+    pub(super) async fn register_stored_secrets(&self, worker: &WorkerConfig, plugins: &Plugins, child: &ChildSettings) -> Option<()> {
         let by_name = JavaSecrets { plugins, passwords: Some(BTreeSet::new()) };
         let mut stored = vec![by_name.redactor(worker, &child.properties).await.ok()?];
         for connector in self.connectors().await.ok()?.into_values() {

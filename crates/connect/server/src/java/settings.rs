@@ -14,9 +14,9 @@ use ottla_connect_core::storage::InternalTopic;
 use ottla_security::tls::ClientTls;
 
 use super::port::JavaClient;
-use super::properties::{CHILD_PREFIX, of_child};
+use super::properties::{CHILD_PREFIX, child_properties};
 
-const LIBS: &str = "java.kafka.libs";
+const LIBS_KEY: &str = "java.kafka.libs";
 const URL: &str = "java.url";
 const USER: &str = "java.user";
 const PASSWORD: &str = "java.password";
@@ -24,10 +24,10 @@ const GROUP: &str = "java.group.id";
 const TLS_PREFIX: &str = "java.ssl.";
 
 pub(crate) fn is_java_key(key: &str) -> bool {
-    key == LIBS || key == URL || is_for_url(key)
+    key == LIBS_KEY || key == URL || is_external_worker_key(key)
 }
 
-fn is_for_url(key: &str) -> bool {
+fn is_external_worker_key(key: &str) -> bool {
     [USER, PASSWORD, GROUP].contains(&key) || key.starts_with(TLS_PREFIX)
 }
 
@@ -39,7 +39,7 @@ fn text<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
 /// provider of secrets that only Java has.
 pub(crate) fn without_keys_of_child(given: &Properties) -> Properties {
     let mut own = given.clone();
-    if text(given, LIBS).is_some() {
+    if text(given, LIBS_KEY).is_some() {
         own.retain(|key, _| !key.starts_with("plugin.") && !key.starts_with(CHILD_PREFIX));
     }
     own
@@ -66,25 +66,25 @@ impl JavaSettings {
     /// Returns `None` for a worker without jars. `given` are its properties as the user wrote them.
     pub(crate) fn new(worker: &WorkerConfig, given: &Properties, is_rest_key: fn(&str) -> bool) -> anyhow::Result<Option<JavaSettings>> {
         let resolved = worker.values().originals();
-        let (libs, urls) = (text(resolved, LIBS), text(resolved, URL));
-        if let Some(key) = resolved.keys().find(|key| urls.is_none() && is_for_url(key) && text(resolved, key).is_some()) {
+        let (libs, urls) = (text(resolved, LIBS_KEY), text(resolved, URL));
+        if let Some(key) = resolved.keys().find(|key| urls.is_none() && is_external_worker_key(key) && text(resolved, key).is_some()) {
             bail!("{key} is for the workers that {URL} names; set that key, or remove this one");
         }
         Ok(match (libs, urls) {
             (None, None) => None,
-            (Some(_), Some(_)) => bail!("{LIBS} starts a Java worker, and {URL} names existing ones; remove one of them"),
+            (Some(_), Some(_)) => bail!("{LIBS_KEY} starts a Java worker, and {URL} names existing ones; remove one of them"),
             (Some(libs), None) => Some(JavaSettings::Child(Box::new(ChildSettings::new(worker, given, is_rest_key, Path::new(libs))?))),
             (None, Some(urls)) => {
                 let group = text(resolved, GROUP).map(str::to_owned);
                 let is_own = group.is_some() && group.as_deref() == text(resolved, "group.id");
                 ensure!(!is_own, "{GROUP} is this worker's own group; give it another group.id, and other storage topics");
-                Some(JavaSettings::Existing { port: Arc::new(existing_port(resolved, urls)?), group })
+                Some(JavaSettings::Existing { port: Arc::new(external_worker_client(resolved, urls)?), group })
             }
         })
     }
 }
 
-fn existing_port(properties: &Properties, urls: &str) -> anyhow::Result<JavaClient> {
+fn external_worker_client(properties: &Properties, urls: &str) -> anyhow::Result<JavaClient> {
     ensure!(!urls.contains('@'), "{URL} has a login; give it with {USER} and {PASSWORD}");
     let urls: Vec<String> = urls.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
     let is_url = |url: &&String| url.parse().is_ok_and(|uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")));
@@ -107,12 +107,12 @@ impl ChildSettings {
     fn new(worker: &WorkerConfig, given: &Properties, is_rest_key: fn(&str) -> bool, libs: &Path) -> anyhow::Result<ChildSettings> {
         ensure!(
             worker.mode() == Mode::Distributed,
-            "{LIBS} needs a distributed worker, because two processes cannot share a file of offsets; use --mode distributed, or {URL}"
+            "{LIBS_KEY} needs a distributed worker, because two processes cannot share a file of offsets; use --mode distributed, or {URL}"
         );
         let [configs, statuses] = topics_of_child(worker);
-        let properties = of_child(worker, given, is_rest_key, &configs.name, &statuses.name)?;
+        let properties = child_properties(worker, given, is_rest_key, &configs.name, &statuses.name)?;
         let overridden = given.keys().filter_map(|key| key.strip_prefix(CHILD_PREFIX)).map(str::to_owned).collect();
-        Ok(ChildSettings { class_path: class_path(libs)?, java: java()?, properties, configs, statuses, overridden })
+        Ok(ChildSettings { class_path: class_path(libs)?, java: find_java_binary()?, properties, configs, statuses, overridden })
     }
 }
 
@@ -126,9 +126,9 @@ pub(crate) fn topics_of_child(worker: &WorkerConfig) -> [InternalTopic; 2] {
 /// Takes the folder of the jars, or that of a whole distribution.
 fn class_path(given: &Path) -> anyhow::Result<OsString> {
     let libs = Some(given.join("libs")).filter(|libs| libs.is_dir()).unwrap_or_else(|| given.to_owned());
-    let files = std::fs::read_dir(&libs).with_context(|| format!("{LIBS}: cannot read {}", libs.display()))?;
+    let files = std::fs::read_dir(&libs).with_context(|| format!("{LIBS_KEY}: cannot read {}", libs.display()))?;
     let has_worker = files.flatten().any(|file| file.file_name().to_string_lossy().starts_with("connect-runtime"));
-    ensure!(has_worker, "{LIBS}: {} has no connect-runtime-*.jar; name the folder libs of Apache Kafka's download", libs.display());
+    ensure!(has_worker, "{LIBS_KEY}: {} has no connect-runtime-*.jar; name the folder libs of Apache Kafka's download", libs.display());
     let mut path = libs.join("*").into_os_string();
     // Kafka's scripts add this variable too.
     if let Some(more) = std::env::var_os("CLASSPATH").filter(|more| !more.is_empty()) {
@@ -138,22 +138,22 @@ fn class_path(given: &Path) -> anyhow::Result<OsString> {
     Ok(path)
 }
 
-fn java() -> anyhow::Result<PathBuf> {
+fn find_java_binary() -> anyhow::Result<PathBuf> {
     if let Some(home) = std::env::var_os("JAVA_HOME").filter(|home| !home.is_empty()) {
         let java = Path::new(&home).join("bin/java");
-        ensure!(java.is_file(), "{LIBS} needs Java, but there is no {}; correct JAVA_HOME", java.display());
+        ensure!(java.is_file(), "{LIBS_KEY} needs Java, but there is no {}; correct JAVA_HOME", java.display());
         return Ok(java);
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|folder| folder.join("java")).find(|java| java.is_file());
-    found.with_context(|| format!("{LIBS} needs Java, but PATH has no java; install it, or set JAVA_HOME"))
+    found.with_context(|| format!("{LIBS_KEY} needs Java, but PATH has no java; install it, or set JAVA_HOME"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn refusal(mode: Mode, more: &str) -> Option<String> {
+    fn settings_error(mode: Mode, more: &str) -> Option<String> {
         let usual = "bootstrap.servers=b:1 key.converter=Json value.converter=Json offset.storage.file.filename=f group.id=g \
                      config.storage.topic=c offset.storage.topic=o status.storage.topic=s";
         let pairs = usual.split(' ').chain(more.split(' ')).filter_map(|pair| pair.split_once('='));
@@ -176,11 +176,11 @@ mod tests {
             ("java.group.id=g", "set that key"),
             ("java.url=http://a java.group.id=g", "this worker's own group"),
         ] {
-            assert!(refusal(Mode::Distributed, more).is_some_and(|said| said.contains(reason)), "{more}");
+            assert!(settings_error(Mode::Distributed, more).is_some_and(|said| said.contains(reason)), "{more}");
         }
-        assert!(refusal(Mode::Standalone, "java.kafka.libs=src").is_some_and(|said| said.contains("needs a distributed worker")));
+        assert!(settings_error(Mode::Standalone, "java.kafka.libs=src").is_some_and(|said| said.contains("needs a distributed worker")));
         for more in ["plugin.path=/plugins", "java.kafka.libs= java.url= java.user=", "java.url=http://a,https://b/connect/"] {
-            assert_eq!(refusal(Mode::Standalone, more), None, "{more}");
+            assert_eq!(settings_error(Mode::Standalone, more), None, "{more}");
         }
     }
 }

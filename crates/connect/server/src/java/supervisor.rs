@@ -12,7 +12,7 @@ use ottla_client::{Admin, ClientKind};
 use ottla_connect_api::Result;
 use ottla_connect_core::config::{WorkerConfig, client_config};
 use ottla_connect_core::plugins::Plugins;
-use ottla_connect_core::storage::{ConfigStore, LogClients, failure};
+use ottla_connect_core::storage::{ConfigStore, LogClients, client_failure};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
@@ -26,9 +26,9 @@ use crate::herder::Herder;
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The restart backoff resets after a run of this length.
-const STEADY_AFTER: Duration = Duration::from_secs(120);
-const START_POLL: Duration = Duration::from_millis(250);
-const POLL: Duration = Duration::from_secs(5);
+const BACKOFF_RESET_UPTIME: Duration = Duration::from_secs(120);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// A reference may name a file whose read blocks.
 const SECRETS_TIMEOUT: Duration = Duration::from_secs(60);
 /// A child whose port is silent for this long is killed.
@@ -46,7 +46,7 @@ pub(crate) async fn supervise(
     let working = async {
         match &java.settings {
             JavaSettings::Child(settings) => supervisor.run(settings).await,
-            JavaSettings::Existing { .. } => watch_existing(&java).await,
+            JavaSettings::Existing { .. } => poll_external_workers(&java).await,
         }
     };
     tokio::select! {
@@ -71,7 +71,7 @@ pub(crate) async fn warn_of_orphaned_connectors(worker: &WorkerConfig) -> Option
 }
 
 /// Refreshes the cached connector list, which is served while the Java workers are down.
-async fn watch_existing(java: &JavaWorkers) -> Infallible {
+async fn poll_external_workers(java: &JavaWorkers) -> Infallible {
     let mut last = None;
     loop {
         let result = java.poll().await;
@@ -81,7 +81,7 @@ async fn watch_existing(java: &JavaWorkers) -> Infallible {
             Err(reason) => warn!("{reason}"),
         }
         last = Some(result);
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -102,11 +102,11 @@ impl Supervisor<'_> {
             // A worker that has lost its brokers keeps its child, which finds them again too.
             tokio::select! {
                 biased;
-                () = herder.until_follower() => {}
+                () = herder.wait_until_follower() => {}
                 never = self.keep_running(settings) => match never {},
             }
             self.stop("Java's worker runs only on the leader, and this worker is a follower").await;
-            herder.until_leader().await;
+            herder.wait_until_leader().await;
             self.java.set_link(LinkState::Starting(Unavailable::starting()));
         }
     }
@@ -139,7 +139,7 @@ impl Supervisor<'_> {
         loop {
             let began = Instant::now();
             let (what, had_started) = self.run_once(settings).await;
-            failures = if had_started && began.elapsed() >= STEADY_AFTER { 0 } else { failures };
+            failures = if had_started && began.elapsed() >= BACKOFF_RESET_UPTIME { 0 } else { failures };
             let pause = Backoff::new(MIN_BACKOFF, MAX_BACKOFF).pause(failures);
             failures = failures.saturating_add(1);
             error!("Java's worker {what}; starting it again in {} ms", pause.as_millis());
@@ -153,7 +153,7 @@ impl Supervisor<'_> {
     /// Runs the child once. Returns how it exited, and whether it ever responded.
     async fn run_once(&mut self, settings: &ChildSettings) -> (String, bool) {
         let (java, worker, plugins) = (self.java, self.worker, self.plugins);
-        let note_secrets = || timeout(SECRETS_TIMEOUT, java.note_stored(worker, plugins, settings));
+        let note_secrets = || timeout(SECRETS_TIMEOUT, java.register_stored_secrets(worker, plugins, settings));
         let _ = note_secrets().await;
         let process = match Process::start(settings, &java.log_secrets) {
             Ok(process) => self.process.insert(process),
@@ -163,18 +163,18 @@ impl Supervisor<'_> {
         let (port, mut had_started) = (Arc::clone(&process.port), false);
         let serving = async {
             while port.has_started().await.is_err() {
-                sleep(START_POLL).await;
+                sleep(STARTUP_POLL_INTERVAL).await;
             }
             had_started = true;
             java.set_link(LinkState::Up(Arc::clone(&port)));
             info!("Java's worker is ready");
             let mut answered = Instant::now();
             while answered.elapsed() < LIVENESS_TIMEOUT {
-                if answers(java, &port).await {
+                if is_responsive(java, &port).await {
                     let _ = note_secrets().await;
                     answered = Instant::now();
                 }
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let what = tokio::select! {
@@ -193,16 +193,16 @@ impl Supervisor<'_> {
     }
 }
 
-async fn answers(java: &JavaWorkers, port: &JavaClient) -> bool {
+async fn is_responsive(java: &JavaWorkers, port: &JavaClient) -> bool {
     // `GET /` responds even while the worker waits for its brokers.
-    java.poll().await.is_ok() || timeout(POLL, port.get("/")).await.is_ok_and(|root| root.is_ok())
+    java.poll().await.is_ok() || timeout(POLL_INTERVAL, port.get("/")).await.is_ok_and(|root| root.is_ok())
 }
 
 /// Also creates the topic of statuses, with as many replicas as this worker's own.
 async fn open_configs(worker: &WorkerConfig, settings: &ChildSettings) -> Result<ConfigStore> {
     let (admin, consumer) = (worker.client_properties(ClientKind::Admin), worker.client_properties(ClientKind::Consumer));
     let connected = Admin::connect(&client_config(ClientKind::Admin, &admin)?).await;
-    settings.statuses.ensure(&connected.map_err(|error| failure("cannot reach the brokers", &error))?).await?;
+    settings.statuses.ensure(&connected.map_err(|error| client_failure("cannot reach the brokers", &error))?).await?;
     let (notices, _) = mpsc::unbounded_channel();
     ConfigStore::open(&settings.configs, &LogClients { admin, consumer, producer: None }, None, notices).await
 }

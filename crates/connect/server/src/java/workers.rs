@@ -10,7 +10,7 @@ use hyper::{Method, StatusCode};
 use ottla_connect_api::Properties;
 use ottla_connect_core::storage::{ConfigState, ConfigStore, properties};
 use ottla_connect_rest::bodies::TargetState;
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use serde_json::Value;
@@ -23,7 +23,7 @@ use super::settings::{ChildSettings, JavaSettings};
 
 /// The read timeout. Short, because a read delays the listing of native connectors too.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a change waits for a worker that is starting, or for the configs.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
 
@@ -50,7 +50,7 @@ pub(crate) struct JavaConnector {
 }
 
 impl JavaConnector {
-    fn of_info(info: &Value) -> Option<JavaConnector> {
+    fn from_info(info: &Value) -> Option<JavaConnector> {
         let task_count = info["tasks"].as_array().map_or(0, |tasks| u32::try_from(tasks.len()).unwrap_or(u32::MAX));
         let kind = ["source", "sink"].into_iter().find(|kind| info["type"] == *kind).unwrap_or("unknown");
         Some(JavaConnector { config: properties(&info["config"])?, task_count, kind, target_state: None })
@@ -179,35 +179,35 @@ impl JavaWorkers {
 
     async fn with_read_timeout<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
         let is_silent = self.memory.lock().is_silent;
-        if is_silent { Err(silent()) } else { self.within_limit(reading).await }
+        if is_silent { Err(timeout_error()) } else { self.run_with_timeout(reading).await }
     }
 
-    async fn within_limit<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn run_with_timeout<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
         let answer = timeout(READ_TIMEOUT, reading).await;
         self.memory.lock().is_silent = answer.is_err();
-        answer.map_err(|_| silent())?
+        answer.map_err(|_| timeout_error())?
     }
 
     /// Refreshes the connector list, even after a timeout.
     pub(super) async fn poll(&self) -> Result<()> {
-        let result = self.within_limit(self.fetch_connectors()).await;
+        let result = self.run_with_timeout(self.fetch_connectors()).await;
         if result.is_err() {
             self.memory.lock().passwords.clear();
         }
-        if let (true, Ok(port)) = (result == Err(silent()), self.port()) {
-            port.prefer_next();
+        if let (true, Ok(port)) = (result == Err(timeout_error()), self.port()) {
+            port.rotate_urls();
         }
         result
     }
 
     async fn fetch_connectors(&self) -> Result<()> {
         let port = self.port()?;
-        let mut connectors = listed_by(&port).await?;
+        let mut connectors = list_connectors(&port).await?;
         // A worker that starts lists only what it has read so far.
         let has_all = self.memory.lock().connectors.as_ref().is_some_and(|known| known.keys().all(|name| connectors.contains_key(name)));
         if !has_all {
             port.has_started().await?;
-            connectors = listed_by(&port).await?;
+            connectors = list_connectors(&port).await?;
         }
         self.memory.lock().connectors = Some(connectors);
         Ok(())
@@ -216,23 +216,23 @@ impl JavaWorkers {
     /// Caches a connector's info. `None` means that it does not exist.
     pub(crate) fn remember(&self, name: &str, info: Option<&Value>) {
         if let Some(known) = &mut self.memory.lock().connectors {
-            match info.and_then(JavaConnector::of_info) {
+            match info.and_then(JavaConnector::from_info) {
                 Some(connector) => known.insert(name.to_owned(), connector),
                 None => known.remove(name),
             };
         }
     }
 
-    fn remembered(&self, name: &str) -> Option<JavaConnector> {
+    fn cached_connector(&self, name: &str) -> Option<JavaConnector> {
         self.memory.lock().connectors.as_ref()?.get(name).cloned()
     }
 
     async fn store(&self) -> Result<Arc<ConfigStore>> {
         let _ = timeout(CHANGE_TIMEOUT, self.configs.subscribe().wait_for(Option::is_some)).await;
-        self.configs.borrow().clone().unwrap_or_else(|| Err(unread()))
+        self.configs.borrow().clone().unwrap_or_else(|| Err(config_topic_error()))
     }
 
-    fn of_stored(&self, configs: &ConfigState, name: &str) -> Option<JavaConnector> {
+    fn stored_connector(&self, configs: &ConfigState, name: &str) -> Option<JavaConnector> {
         let (stored, target_state) = (configs.connectors.get(name)?, Some(configs.target_state(name)));
         let kind = self.memory.lock().connectors.as_ref().and_then(|known| known.get(name)).map_or("unknown", |known| known.kind);
         Some(JavaConnector { config: stored.config.clone(), task_count: stored.task_count(), kind, target_state })
@@ -242,36 +242,36 @@ impl JavaWorkers {
     pub(crate) async fn connectors(&self) -> Result<Connectors> {
         if !self.is_child() {
             let asked = self.with_read_timeout(self.fetch_connectors()).await;
-            return self.memory.lock().connectors.clone().ok_or_else(|| asked.err().unwrap_or_else(silent));
+            return self.memory.lock().connectors.clone().ok_or_else(|| asked.err().unwrap_or_else(timeout_error));
         }
         let store = self.store().await?;
-        let _ = timeout(CATCH_UP, store.refresh()).await;
+        let _ = timeout(CATCH_UP_TIMEOUT, store.refresh()).await;
         let configs = store.snapshot();
-        Ok(configs.connectors.keys().filter_map(|name| Some((name.clone(), self.of_stored(&configs, name)?))).collect())
+        Ok(configs.connectors.keys().filter_map(|name| Some((name.clone(), self.stored_connector(&configs, name)?))).collect())
     }
 
     /// Returns a connector from the cache.
     pub(crate) fn known(&self, name: &str) -> Option<JavaConnector> {
         if !self.is_child() {
-            return self.remembered(name);
+            return self.cached_connector(name);
         }
         let store = self.configs.borrow().clone()?.ok()?;
-        self.of_stored(&store.snapshot(), name)
+        self.stored_connector(&store.snapshot(), name)
     }
 
     /// Fetches a connector's current state.
     pub(crate) async fn find(&self, name: &str) -> Result<Option<JavaConnector>> {
         if self.is_child() {
-            let refreshed = timeout(CHANGE_TIMEOUT, self.store().await?.refresh()).await.map_err(|_| unread())?;
+            let refreshed = timeout(CHANGE_TIMEOUT, self.store().await?.refresh()).await.map_err(|_| config_topic_error())?;
             refreshed.map_err(|cause| Unavailable(format!("Java's connectors are unknown: {cause}")))?;
             return Ok(self.known(name));
         }
         if !is_addressable(name) {
-            return self.poll().await.map(|()| self.remembered(name));
+            return self.poll().await.map(|()| self.cached_connector(name));
         }
-        let info = timeout(READ_TIMEOUT, self.port()?.info(name)).await.map_err(|_| silent())??;
+        let info = timeout(READ_TIMEOUT, self.port()?.info(name)).await.map_err(|_| timeout_error())??;
         self.remember(name, info.as_ref());
-        Ok(info.as_ref().and_then(JavaConnector::of_info))
+        Ok(info.as_ref().and_then(JavaConnector::from_info))
     }
 
     /// Returns all plugins, falling back to the cached list.
@@ -305,20 +305,20 @@ impl JavaWorkers {
     }
 }
 
-async fn listed_by(port: &JavaClient) -> Result<Connectors> {
+async fn list_connectors(port: &JavaClient) -> Result<Connectors> {
     let all = port.get("/connectors?expand=info").await?;
     let all = all.as_object().ok_or_else(|| Unavailable("Java's worker returned no connector list; check java.url".to_owned()))?;
-    Ok(all.iter().filter_map(|(name, it)| Some((name.clone(), JavaConnector::of_info(&it["info"])?))).collect())
+    Ok(all.iter().filter_map(|(name, it)| Some((name.clone(), JavaConnector::from_info(&it["info"])?))).collect())
 }
 
 fn path_of_plugin(class: &str) -> String {
-    format!("/connector-plugins/{}/config", encoded(class.trim()))
+    format!("/connector-plugins/{}/config", encode_segment(class.trim()))
 }
 
-fn silent() -> Unavailable {
+fn timeout_error() -> Unavailable {
     Unavailable(format!("Java's worker has not answered within {} seconds", READ_TIMEOUT.as_secs()))
 }
 
-fn unread() -> Unavailable {
+fn config_topic_error() -> Unavailable {
     Unavailable("Java's connectors are unknown, because their config topic cannot be read; check the brokers".to_owned())
 }

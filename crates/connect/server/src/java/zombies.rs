@@ -9,10 +9,10 @@ use ottla_client::{Admin, ClientKind, ErrorCode};
 use ottla_connect_api::{ConnectError, Properties, Result};
 use ottla_connect_core::config::{Clients, ResolvedConfig, WorkerConfig, client_config};
 use ottla_connect_core::plugins::{PluginType, Plugins};
-use ottla_connect_core::storage::failure;
+use ottla_connect_core::storage::client_failure;
 use tokio::time::sleep;
 
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The largest `tasks.max` that a worker accepts.
 const MAX_TASKS: u32 = 10_000;
 
@@ -24,11 +24,11 @@ pub(crate) async fn exclude_old_tasks(
     group: &str,
     task_count: u32,
 ) -> Result<()> {
-    let (resolved, kind) = (ResolvedConfig::new(worker, config).await?.hiding_passwords(plugins), plugins.connector_type(config));
+    let (resolved, kind) = (ResolvedConfig::new(worker, config).await?.redact_passwords(plugins), plugins.connector_type(config));
     let (name, clients) = (config.get("name").map_or("", String::as_str), resolved.clients(worker));
     let excluding = async {
         if kind != Some(PluginType::Source) {
-            until_group_is_empty(clients, name).await?;
+            wait_for_empty_group(clients, name).await?;
         }
         if kind != Some(PluginType::Sink) && worker.exactly_once() {
             // A connector that was stopped before has no tasks to count.
@@ -45,13 +45,13 @@ fn client_id(name: &str) -> String {
     format!("connector-worker-adminclient-{name}")
 }
 
-async fn until_group_is_empty(clients: Clients<'_>, name: &str) -> Result<()> {
+async fn wait_for_empty_group(clients: Clients<'_>, name: &str) -> Result<()> {
     let group = clients.group();
-    let failed = |error| failure(format_args!("cannot describe the group {group}"), &error);
+    let failed = |error| client_failure(format_args!("cannot describe the group {group}"), &error);
     let admin = Admin::connect(&clients.config(ClientKind::Admin, &client_id(name))?).await.map_err(failed)?;
     loop {
         match admin.describe_consumer_groups(std::slice::from_ref(&group)).await.remove(&group) {
-            Some(Ok(described)) if !described.members.is_empty() => sleep(PAUSE).await,
+            Some(Ok(described)) if !described.members.is_empty() => sleep(POLL_INTERVAL).await,
             Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(failed(error)),
             _ => return Ok(()),
         }
@@ -59,7 +59,7 @@ async fn until_group_is_empty(clients: Clients<'_>, name: &str) -> Result<()> {
 }
 
 async fn fence(clients: Clients<'_>, name: &str, ids: &[String]) -> Result<()> {
-    let failed = |error| failure(format_args!("cannot fence the earlier tasks of {name}"), &error);
+    let failed = |error| client_failure(format_args!("cannot fence the earlier tasks of {name}"), &error);
     let admin = Admin::connect(&client_config(ClientKind::Admin, &clients.of_offsets(&client_id(name))?.admin)?).await.map_err(failed)?;
     admin.fence_producers(ids).await.into_values().try_for_each(|result| result.map(drop)).map_err(failed)
 }

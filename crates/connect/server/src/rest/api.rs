@@ -9,7 +9,7 @@ use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use ottla_connect_core::config::WorkerConfig;
 use ottla_connect_core::plugins::Plugins;
-use ottla_service::endpoint::{Failure, Monitored, Pending};
+use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::http_server::Api;
 use ottla_service::routes::{NoRoute, Rules, list_methods};
@@ -20,7 +20,7 @@ use tracing::{debug, info, warn};
 
 use super::call::{Call, decoded_segments};
 use super::connectors::{self, Connectors};
-use super::error::{RestError, Result, ok, with_error, with_json};
+use super::error::{RestError, Result, ok, error_response, json_response};
 use super::forward::Peers;
 use super::java::{self, HybridRequest};
 use super::routes::{self, Route};
@@ -45,7 +45,7 @@ pub(crate) struct Backend {
 
 /// Which routes a listener serves.
 #[derive(Clone)]
-pub(crate) enum Scope {
+pub(crate) enum RouteScope {
     All(Arc<Backend>),
     WithoutAdmin(Arc<Backend>),
     Admin(Arc<Backend>),
@@ -54,7 +54,7 @@ pub(crate) enum Scope {
 }
 
 pub(super) struct Rest {
-    pub(super) scope: Scope,
+    pub(super) scope: RouteScope,
     pub(super) peers: Peers,
     /// The scheme of the URLs in responses.
     pub(super) scheme: &'static str,
@@ -63,14 +63,14 @@ pub(super) struct Rest {
 impl Rest {
     fn backend(&self) -> Option<&Backend> {
         match &self.scope {
-            Scope::All(backend) | Scope::WithoutAdmin(backend) | Scope::Admin(backend) => Some(backend),
-            Scope::Flows(_) => None,
+            RouteScope::All(backend) | RouteScope::WithoutAdmin(backend) | RouteScope::Admin(backend) => Some(backend),
+            RouteScope::Flows(_) => None,
         }
     }
 
     fn healths(&self) -> Vec<Health> {
         match &self.scope {
-            Scope::Flows(herders) => herders.values().map(|herder| herder.health()).collect(),
+            RouteScope::Flows(herders) => herders.values().map(|herder| herder.health()).collect(),
             _ => self.backend().iter().map(|backend| backend.herder.health()).collect(),
         }
     }
@@ -97,24 +97,24 @@ impl Rest {
         let (method, path) = (call.request.method(), call.path.iter().map(String::as_str).collect::<Vec<_>>());
         let is_admin = path.first() == Some(&"admin");
         let backend = match (&self.scope, &path[..]) {
-            (Scope::All(backend), _) => backend,
-            (Scope::WithoutAdmin(backend), _) if !is_admin => backend,
-            (Scope::Admin(backend), _) if is_admin => backend,
-            (Scope::Flows(herders), [source, target, below @ ..]) => {
+            (RouteScope::All(backend), _) => backend,
+            (RouteScope::WithoutAdmin(backend), _) if !is_admin => backend,
+            (RouteScope::Admin(backend), _) if is_admin => backend,
+            (RouteScope::Flows(herders), [source, target, below @ ..]) => {
                 let herder = herders.get(&((*source).to_owned(), (*target).to_owned()));
                 let herder = herder.ok_or_else(|| RestError::not_found(format!("No replication flow exists for {source}->{target}")))?;
                 let Ok(Route::Internal(kind)) = routes::find(method, below).map(|route| route.handler) else {
-                    return Err(RestError::plain(StatusCode::NOT_FOUND));
+                    return Err(RestError::from_status(StatusCode::NOT_FOUND));
                 };
-                return connectors::internal(herder, call, kind, below[1]).await;
+                return connectors::handle_internal_call(herder, call, kind, below[1]).await;
             }
-            _ => return Err(RestError::plain(StatusCode::NOT_FOUND)),
+            _ => return Err(RestError::from_status(StatusCode::NOT_FOUND)),
         };
         let route = match routes::find(method, &path) {
             Ok(route) => route,
-            Err(NoRoute::Path) => return Err(RestError::plain(StatusCode::NOT_FOUND)),
+            Err(NoRoute::Path) => return Err(RestError::from_status(StatusCode::NOT_FOUND)),
             Err(NoRoute::Method(methods)) => {
-                return Ok(list_methods(method, &methods, || with_error(StatusCode::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed")));
+                return Ok(list_methods(method, &methods, || error_response(StatusCode::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed")));
             }
         };
         let (herder, plugins) = (&*backend.herder, &*backend.plugins);
@@ -127,13 +127,13 @@ impl Rest {
         }
         let connectors = Connectors { herder, worker: &backend.config, plugins, call };
         match route.handler {
-            Route::Root => Ok(root(backend).await),
+            Route::Root => Ok(root_response(backend).await),
             Route::Health => Ok(health(herder.health())),
             Route::Progress => progress::cluster_progress(herder, &backend.worker_id, &self.peers, call).await,
             Route::List => connectors.list().await,
             Route::Create => connectors.create().await,
             Route::Connector(route) => connectors.one(route).await,
-            Route::Internal(kind) => connectors::internal(herder, call, kind, path[1]).await,
+            Route::Internal(kind) => connectors::handle_internal_call(herder, call, kind, path[1]).await,
             Route::Plugins => plugins::list(plugins, call),
             Route::PluginConfig => plugins::describe(plugins, call),
             Route::Validate => plugins::validate(&backend.config, plugins, herder, call).await,
@@ -144,7 +144,7 @@ impl Rest {
     }
 }
 
-async fn root(backend: &Backend) -> Response<Bytes> {
+async fn root_response(backend: &Backend) -> Response<Bytes> {
     let cluster_id = backend.cluster_id.clone().wait_for(Option::is_some).await.ok().and_then(|id| id.clone());
     let commit = concat!("ottla-", env!("CARGO_PKG_VERSION"));
     ok(&json!({"version": backend.kafka_version, "commit": commit, "kafka_cluster_id": cluster_id}))
@@ -156,11 +156,11 @@ fn health(health: Health) -> Response<Bytes> {
         Health::Starting(_) => (StatusCode::SERVICE_UNAVAILABLE, "starting"),
         Health::Unhealthy(_) => (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy"),
     };
-    let message = trouble(health).unwrap_or_else(|| "Worker has completed startup and is ready to handle requests.".to_owned());
-    with_json(code, &json!({"status": status, "message": message}))
+    let message = unhealthy_reason(health).unwrap_or_else(|| "Worker has completed startup and is ready to handle requests.".to_owned());
+    json_response(code, &json!({"status": status, "message": message}))
 }
 
-fn trouble(health: Health) -> Option<String> {
+fn unhealthy_reason(health: Health) -> Option<String> {
     match health {
         Health::Healthy => None,
         Health::Starting(detail) => Some(format!("Worker is still starting up: {detail}")),
@@ -175,8 +175,8 @@ impl Api for Rest {
         Box::pin(async move {
             let response = match self.respond(&request).await {
                 Ok(response) => response,
-                Err(RestError::Status(status, message)) => with_error(status, &message),
-                Err(RestError::Forward(url)) => with_error(StatusCode::CONFLICT, &format!("This request must be handled by the worker at {url}")),
+                Err(RestError::Status(status, message)) => error_response(status, &message),
+                Err(RestError::Forward(url)) => error_response(StatusCode::CONFLICT, &format!("This request must be handled by the worker at {url}")),
             };
             debug!("{} {}: {}", request.method(), request.uri(), response.status().as_u16());
             response
@@ -184,7 +184,7 @@ impl Api for Rest {
     }
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
-        with_error(status, message)
+        error_response(status, message)
     }
 
     fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
@@ -199,12 +199,12 @@ impl Api for Rest {
     }
 }
 
-impl Monitored for Rest {
+impl MonitoredServer for Rest {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
-        if let Scope::Flows(herders) = &self.scope {
-            return Box::pin(std::future::ready(flow_metrics::text(herders, format)));
+        if let RouteScope::Flows(herders) = &self.scope {
+            return Box::pin(std::future::ready(flow_metrics::render_metrics(herders, format)));
         }
-        let text = self.backend().map(|backend| metrics::text(&backend.herder, &backend.worker_id, format));
+        let text = self.backend().map(|backend| metrics::render_metrics(&backend.herder, &backend.worker_id, format));
         Box::pin(async move {
             match self.backend() {
                 Some(Backend { herder, java: Some(java), .. }) => java::metrics(herder, java, format).await + &text.unwrap_or_default(),
@@ -223,7 +223,7 @@ impl Monitored for Rest {
     }
 
     fn unready(&self) -> Option<String> {
-        if let Scope::Flows(herders) = &self.scope { flow_metrics::unready(herders) } else { self.healths().into_iter().find_map(trouble) }
+        if let RouteScope::Flows(herders) = &self.scope { flow_metrics::not_ready_reason(herders) } else { self.healths().into_iter().find_map(unhealthy_reason) }
     }
 
     fn report(&self, failure: Failure) {

@@ -10,12 +10,12 @@ use percent_encoding::percent_decode_str;
 
 use super::error::{RestError, Result};
 
-fn decoded(text: &str) -> Result<String> {
+fn percent_decode(text: &str) -> Result<String> {
     percent_decode_str(text).decode_utf8().map(Cow::into_owned).map_err(|_| RestError::bad_request("The URL is not UTF-8"))
 }
 
 pub(super) fn decoded_segments(path: &str) -> Result<Vec<String>> {
-    segments(path).into_iter().map(decoded).collect()
+    segments(path).into_iter().map(percent_decode).collect()
 }
 
 pub(super) struct Call<'a> {
@@ -28,12 +28,12 @@ impl<'a> Call<'a> {
     pub(super) fn new(request: &'a Request<Bytes>) -> Result<Call<'a>> {
         let path = decoded_segments(request.uri().path())?;
         if path.iter().any(String::is_empty) {
-            return Err(RestError::plain(StatusCode::NOT_FOUND));
+            return Err(RestError::from_status(StatusCode::NOT_FOUND));
         }
         let mut query = Vec::new();
         for pair in request.uri().query().unwrap_or_default().replace('+', " ").split_terminator('&') {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            query.push((decoded(name)?, decoded(value)?));
+            query.push((percent_decode(name)?, percent_decode(value)?));
         }
         Ok(Call { request, path, query })
     }

@@ -22,7 +22,7 @@ use ottla_service::logins::{Logins, Users};
 use ottla_service::rest_config::listeners::{default_host, default_urls};
 use ottla_wire::common::properties;
 use ottla_wire::common::suggest::closest;
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tracing::warn;
 
 const TLS_PREFIX: &str = "listeners.https.";
@@ -170,7 +170,7 @@ impl RestConfig<'_> {
         let mut endpoints = Vec::new();
         for given in urls {
             let parts = given.split_once("://").and_then(|(scheme, address)| {
-                let (host, port) = split_host_port(address.trim_end_matches('/'), Brackets::Any)?;
+                let (host, port) = split_host_port(address.trim_end_matches('/'), BracketMode::Any)?;
                 let scheme = ["http", "https"].into_iter().find(|known| known.eq_ignore_ascii_case(scheme))?;
                 Some((scheme, host.to_owned(), port.parse::<u16>().ok()?))
             });
@@ -244,7 +244,7 @@ impl RestConfig<'_> {
         if let Some(protocol) = self.text("connect.protocol").filter(|protocol| !protocol.eq_ignore_ascii_case("sessioned")) {
             bail!("with connect.protocol={protocol} workers do not sign their requests, so the login would not protect task configs");
         }
-        Ok(Some(Logins::for_all(REALM, users)))
+        Ok(Some(Logins::allow_any_role(REALM, users)))
     }
 
     pub(super) fn cors(&self) -> anyhow::Result<Option<Cors>> {

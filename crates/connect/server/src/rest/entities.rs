@@ -2,7 +2,7 @@
 //!
 //! Source: `org.apache.kafka.connect.runtime.rest.entities`.
 
-use ottla_connect_core::config::{WorkerConfig, shown_config};
+use ottla_connect_core::config::{WorkerConfig, config_for_display};
 use ottla_connect_core::plugins::Plugins;
 use ottla_connect_core::storage::{Entry, EntryKey, Snapshot, Status};
 use serde_json::{Map, Value, json};
@@ -15,7 +15,7 @@ pub(super) fn task_id(connector: &str, task: usize) -> Value {
 
 pub(super) fn connector(worker: &WorkerConfig, plugins: &Plugins, info: &ConnectorInfo) -> Value {
     let tasks: Vec<Value> = (0..info.task_count as usize).map(|task| task_id(&info.name, task)).collect();
-    json!({"name": info.name, "config": shown_config(worker, plugins, &info.config), "tasks": tasks, "type": info.kind})
+    json!({"name": info.name, "config": config_for_display(worker, plugins, &info.config), "tasks": tasks, "type": info.kind})
 }
 
 /// Differs: Java has no `ledger` and no `snapshots`. Both are left out while they are empty.
@@ -23,7 +23,7 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
     let tasks: Vec<Value> = info.tasks.iter().map(|(task, it)| status(Some(*task), it)).collect();
     let mut json = json!({"name": info.name, "connector": status(None, &info.connector), "tasks": tasks, "type": info.kind});
     if !info.ledger.is_empty() {
-        json["connector"]["ledger"] = info.ledger.iter().map(|(key, it)| entry(key, it)).collect();
+        json["connector"]["ledger"] = info.ledger.iter().map(|(key, it)| ledger_entry_json(key, it)).collect();
     }
     if !info.snapshots.is_empty() {
         json["snapshots"] = info.snapshots.iter().map(|(id, it)| snapshot(id, it)).collect();
@@ -31,19 +31,19 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
     json
 }
 
-fn entry(key: &EntryKey, entry: &Entry) -> Value {
+fn ledger_entry_json(key: &EntryKey, entry: &Entry) -> Value {
     let place = key.column.as_ref().map_or_else(|| key.table.clone(), |column| format!("{}.{column}", key.table));
     let message = format!("{place}: {}; {}", entry.problem, entry.suggested_fix);
-    let mut json = joined(json!({"message": message, "table": key.table, "column": key.column}), entry.to_json());
+    let mut json = merge_objects(json!({"message": message, "table": key.table, "column": key.column}), entry.to_json());
     (json["count"], json["kind"]) = (entry.cases().into(), json!(key.kind));
     json
 }
 
 pub(super) fn snapshot(id: &str, snapshot: &Snapshot) -> Value {
-    joined(json!({"id": id}), snapshot.to_json())
+    merge_objects(json!({"id": id}), snapshot.to_json())
 }
 
-fn joined(mut front: Value, back: Value) -> Value {
+fn merge_objects(mut front: Value, back: Value) -> Value {
     if let (Value::Object(front), Value::Object(back)) = (&mut front, back) {
         front.extend(back);
     }

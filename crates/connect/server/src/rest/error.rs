@@ -28,7 +28,7 @@ impl RestError {
     }
 
     /// Returns an error whose message is just the HTTP status, like Jersey's.
-    pub(super) fn plain(status: StatusCode) -> RestError {
+    pub(super) fn from_status(status: StatusCode) -> RestError {
         RestError::Status(status, format!("HTTP {status}"))
     }
 }
@@ -54,7 +54,7 @@ pub(super) fn empty(status: StatusCode) -> Response<Bytes> {
     response
 }
 
-pub(super) fn with_json(status: StatusCode, body: &Value) -> Response<Bytes> {
+pub(super) fn json_response(status: StatusCode, body: &Value) -> Response<Bytes> {
     let mut response = empty(status);
     *response.body_mut() = body.to_string().into();
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -62,15 +62,15 @@ pub(super) fn with_json(status: StatusCode, body: &Value) -> Response<Bytes> {
 }
 
 pub(super) fn ok(body: &Value) -> Response<Bytes> {
-    with_json(StatusCode::OK, body)
+    json_response(StatusCode::OK, body)
 }
 
-pub(super) fn with_error(status: StatusCode, message: &str) -> Response<Bytes> {
-    with_json(status, &json!({"error_code": status.as_u16(), "message": message}))
+pub(super) fn error_response(status: StatusCode, message: &str) -> Response<Bytes> {
+    json_response(status, &json!({"error_code": status.as_u16(), "message": message}))
 }
 
 /// Returns the error message in another worker's response, or else its status.
-pub(super) fn message_of(response: &Response<Bytes>) -> String {
+pub(super) fn error_message(response: &Response<Bytes>) -> String {
     let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     body["message"].as_str().map_or_else(|| format!("HTTP {}", response.status()), str::to_owned)
 }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use ottla_connect_core::storage::{Job, State};
-use ottla_service::endpoint::{Failure, Monitored, Pending};
+use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::http_server;
-use ottla_service::metrics_port::{self, Guard};
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_service::metrics_port::{self, MetricsSecurity};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tokio::net::TcpListener;
 use tracing::{debug, info, warn};
 
@@ -24,7 +24,7 @@ use crate::herder::{Health, Herder};
 pub(crate) type Herders = BTreeMap<(String, String), Arc<Herder>>;
 
 /// Returns why a flow is unhealthy here. Omits task errors, as probes are unauthenticated.
-fn trouble(herder: &Herder) -> Option<String> {
+fn unhealthy_reason(herder: &Herder) -> Option<String> {
     if let Health::Starting(reason) | Health::Unhealthy(reason) = herder.health() {
         return Some(reason);
     }
@@ -38,16 +38,16 @@ fn trouble(herder: &Herder) -> Option<String> {
     herder.gauges().into_iter().find_map(|(connector, gauges)| Some(format!("{connector} has stalled: {}", gauges.stall()?)))
 }
 
-pub(super) fn unready(herders: &Herders) -> Option<String> {
-    herders.iter().find_map(|((source, target), herder)| Some(format!("{source}->{target}: {}", trouble(herder)?)))
+pub(super) fn not_ready_reason(herders: &Herders) -> Option<String> {
+    herders.iter().find_map(|((source, target), herder)| Some(format!("{source}->{target}: {}", unhealthy_reason(herder)?)))
 }
 
-pub(super) fn text(herders: &Herders, format: Format) -> String {
+pub(super) fn render_metrics(herders: &Herders, format: Format) -> String {
     let (mut samples, mut states, mut out) = (Samples::default(), Vec::new(), Exposition::new(format));
     for ((source, target), herder) in herders {
         let flow = format!("{source}->{target}");
         samples.add(herder, herder.worker_id(), &[("flow", &flow)]);
-        states.push((Labels::one("flow", &flow), f64::from(trouble(herder).is_none())));
+        states.push((Labels::one("flow", &flow), f64::from(unhealthy_reason(herder).is_none())));
     }
     samples.write(&mut out);
     out.gauge("kafka_connect_mirror_flow_healthy", "1 if nothing of the flow has failed or stalled in this process.", states);
@@ -63,7 +63,7 @@ pub(crate) struct MetricsPort {
 impl MetricsPort {
     pub(crate) async fn bind(address: &str) -> anyhow::Result<MetricsPort> {
         let plain = address.trim().trim_start_matches("http://");
-        let parts = split_host_port(plain, Brackets::Paired).filter(|(host, _)| !host.contains('/'));
+        let parts = split_host_port(plain, BracketMode::Paired).filter(|(host, _)| !host.contains('/'));
         let parts = parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?)));
         let (host, port) =
             parts.with_context(|| format!("metrics.listener has {address:?}; expected HOST:PORT, such as localhost:9404"))?;
@@ -74,15 +74,15 @@ impl MetricsPort {
 
     /// Serves requests until the future is dropped.
     pub(crate) fn serve(self, herders: Arc<Herders>) -> Pending<'static, ()> {
-        metrics_port::serve(Arc::new(FlowProbes(herders)), Guard { host: Some(self.host), ..Guard::default() }, vec![self.socket])
+        metrics_port::serve(Arc::new(FlowProbes(herders)), MetricsSecurity { host: Some(self.host), ..MetricsSecurity::default() }, vec![self.socket])
     }
 }
 
 struct FlowProbes(Arc<Herders>);
 
-impl Monitored for FlowProbes {
+impl MonitoredServer for FlowProbes {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
-        Box::pin(std::future::ready(text(&self.0, format)))
+        Box::pin(std::future::ready(render_metrics(&self.0, format)))
     }
 
     fn unhealthy(&self) -> Option<&'static str> {
@@ -94,7 +94,7 @@ impl Monitored for FlowProbes {
     }
 
     fn unready(&self) -> Option<String> {
-        unready(&self.0)
+        not_ready_reason(&self.0)
     }
 
     fn report(&self, failure: Failure) {

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT, WWW_AUTHENTICATE};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response, StatusCode};
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_security::internal::http_client::{HttpClient, HttpErrorKind};
 use ottla_service::routes::segments;
 
 use super::call::Call;
-use super::error::{RestError, Result, empty, message_of};
+use super::error::{RestError, Result, empty, error_message};
 use crate::herder::{LeaderCall, LeaderClient, LeaderRequest};
 
 pub(super) const SIGNATURE: &str = "x-connect-authorization";
@@ -39,7 +39,7 @@ impl Peers {
         if may_forward == Some(false) {
             return Err(conflict("Cannot complete request because of a conflicting operation (e.g. worker rebalance)".to_owned()));
         }
-        self.check_other(url).map_err(conflict)?;
+        self.reject_own_url(url).map_err(conflict)?;
         let uri = call.request.uri();
         let mut query: Vec<&str> = uri.query().unwrap_or_default().split_terminator('&').filter(|it| !it.starts_with("forward=")).collect();
         query.insert(0, if may_forward.is_none() { "forward=true" } else { "forward=false" });
@@ -60,7 +60,7 @@ impl Peers {
     }
 
     /// Rejects this worker's own URL, which workers on other hosts share if they use localhost.
-    fn check_other(&self, url: &str) -> std::result::Result<(), String> {
+    fn reject_own_url(&self, url: &str) -> std::result::Result<(), String> {
         if url != self.own_url {
             return Ok(());
         }
@@ -87,13 +87,13 @@ impl LeaderClient for Peers {
             LeaderCall::TaskConfigs => (Method::POST, "tasks"),
             LeaderCall::Fence => (Method::PUT, "fence"),
         };
-        self.check_other(call.leader_url)?;
-        let target = format!("{}/connectors/{}/{resource}?forward=false", self.prefix, encoded(call.connector));
+        self.reject_own_url(call.leader_url)?;
+        let target = format!("{}/connectors/{}/{resource}?forward=false", self.prefix, encode_segment(call.connector));
         let mut builder = request(&method, call.leader_url, &target);
         if let Some(signature) = &call.signature {
             builder = builder.header(SIGNATURE, &signature.authorization).header(SIGNATURE_ALGORITHM, &signature.algorithm);
         }
         let response = self.exchange(call.leader_url, builder, call.body).await?;
-        if response.status().is_success() { Ok(()) } else { Err(format!("{}: {}", call.leader_url, message_of(&response))) }
+        if response.status().is_success() { Ok(()) } else { Err(format!("{}: {}", call.leader_url, error_message(&response))) }
     }
 }

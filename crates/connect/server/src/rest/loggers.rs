@@ -38,14 +38,14 @@ const ALIASES: [(&str, &str); 12] = [
 ];
 
 /// When each logger's level last changed. Loggers are process-wide.
-static MODIFIED: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
+static LEVEL_CHANGE_TIMES: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
 
-fn modified() -> MutexGuard<'static, BTreeMap<String, i64>> {
-    MODIFIED.lock()
+fn level_change_times() -> MutexGuard<'static, BTreeMap<String, i64>> {
+    LEVEL_CHANGE_TIMES.lock()
 }
 
-fn all(known: &[&str]) -> Map<String, Value> {
-    let modified = modified();
+fn list_logger_levels(known: &[&str]) -> Map<String, Value> {
+    let modified = level_change_times();
     let entry = |(name, level): (String, String)| (name.clone(), json!({"level": level, "last_modified": modified.get(&name)}));
     loggers().list(known).into_iter().map(entry).collect()
 }
@@ -69,7 +69,7 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
     let is_below = |name: &str| logger == ROOT || name.strip_prefix(logger).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
     let mut known = ALWAYS_LISTED.to_vec();
     known.extend(Some(logger).filter(|logger| *logger != ROOT));
-    let (mut modified, now) = (modified(), SystemClock::shared().now_ms());
+    let (mut modified, now) = (level_change_times(), SystemClock::shared().now_ms());
     let mut affected = Vec::new();
     for (name, before) in loggers().list(&known).into_iter().filter(|(name, _)| is_below(name)) {
         // This fails only if the process has no log.
@@ -82,23 +82,23 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
     affected
 }
 
-fn unknown(name: &str) -> RestError {
+fn unknown_logger_error(name: &str) -> RestError {
     RestError::not_found(format!("Logger {name} not found."))
 }
 
 pub(super) fn list() -> Response<Bytes> {
-    ok(&Value::Object(all(&ALWAYS_LISTED)))
+    ok(&Value::Object(list_logger_levels(&ALWAYS_LISTED)))
 }
 
 pub(super) fn get(call: &Call<'_>) -> Result<Response<Bytes>> {
-    let logger = find(&call.path[2]).ok_or_else(|| unknown(&call.path[2]))?;
+    let logger = find(&call.path[2]).ok_or_else(|| unknown_logger_error(&call.path[2]))?;
     let known = Vec::from_iter(Some(logger).filter(|logger| *logger != ROOT));
-    all(&known).get(logger).map(ok).ok_or_else(|| unknown(logger))
+    list_logger_levels(&known).get(logger).map(ok).ok_or_else(|| unknown_logger_error(logger))
 }
 
 pub(super) async fn put(herder: &Herder, call: &Call<'_>) -> Result<Response<Bytes>> {
     let logger = call.path[2].as_str();
-    let level = bodies::patch(call.body()?).map_err(RestError::bad_request)?.remove("level").flatten();
+    let level = bodies::parse_patch(call.body()?).map_err(RestError::bad_request)?.remove("level").flatten();
     let level = level.ok_or_else(|| RestError::bad_request("Desired 'level' parameter was not specified in request."))?;
     if !LEVELS.contains(&level.as_str()) && !["OFF", "ALL"].contains(&level.as_str()) {
         return Err(RestError::not_found(format!("invalid log level '{level}'.")));

@@ -71,14 +71,14 @@ fn largest_lag(standing: &ProgressSnapshot) -> Option<f64> {
     standing.lags().map(|(_, lag)| lag as f64).reduce(f64::max)
 }
 
-pub(super) fn text(herder: &Herder, worker_id: &str, format: Format) -> String {
+pub(super) fn render_metrics(herder: &Herder, worker_id: &str, format: Format) -> String {
     let (mut samples, mut out) = (Samples::default(), Exposition::new(format));
     samples.add(herder, worker_id, &[]);
     samples.write(&mut out);
     out.into_text()
 }
 
-struct Task {
+struct TaskMetrics {
     labels: Labels,
     kind: &'static str,
     counts: Arc<Counts>,
@@ -95,7 +95,7 @@ pub(crate) struct Samples {
     task_states: Vec<(Labels, f64)>,
     discrepancies: Vec<(Labels, f64)>,
     partition_lags: Vec<(Labels, f64)>,
-    tasks: Vec<Task>,
+    tasks: Vec<TaskMetrics>,
     own_gauges: PluginGauges,
 }
 
@@ -129,7 +129,7 @@ impl Samples {
                     let labels = labels(&[connector, task, ("topic", &partition.topic), ("partition", &partition.partition.to_string())]);
                     self.partition_lags.push((labels, lag as f64));
                 }
-                self.tasks.push(Task { labels: labels(&[connector, task]), kind: info.kind, counts, standing });
+                self.tasks.push(TaskMetrics { labels: labels(&[connector, task]), kind: info.kind, counts, standing });
             }
         }
         self.own_gauges.add(herder, common);

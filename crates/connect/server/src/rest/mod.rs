@@ -25,7 +25,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::{Method, Request, StatusCode};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::bodies::NewConnector;
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_security::internal::http_client::{self, HttpClient};
 use ottla_service::browsers::AllowedHosts;
 use ottla_service::http_server::{self, Api, Limits, Options};
@@ -34,7 +34,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::warn;
 
-pub(crate) use self::api::{Backend, Scope};
+pub(crate) use self::api::{Backend, RouteScope};
 use self::api::{REQUEST_TIMEOUT, Rest};
 pub use self::config::is_rest_key;
 use self::config::{Endpoint, RestConfig};
@@ -91,15 +91,15 @@ impl BoundListeners {
 
     /// Returns the client of a herder. `namespace` is empty, or the source and target of its flow.
     pub(crate) fn leader_client(&self, namespace: &[&str]) -> Arc<dyn LeaderClient> {
-        let prefix = namespace.iter().map(|name| format!("/{}", encoded(name))).collect();
+        let prefix = namespace.iter().map(|name| format!("/{}", encode_segment(name))).collect();
         Arc::new(Peers { prefix, ..self.peers.clone() })
     }
 
-    pub(crate) fn serve(self, scope: Scope) -> RestServer {
+    pub(crate) fn serve(self, scope: RouteScope) -> RestServer {
         let (stop, mut servers) = (watch::Sender::new(()), JoinSet::new());
         let mut serve = |ListenerGroup { endpoints, options }, scope| {
             let scheme = if endpoints.iter().all(|endpoint| endpoint.listener.tls.is_some()) { "https" } else { "http" };
-            let is_protected = options.logins.is_some() || matches!(scope, Scope::Flows(_) | Scope::Admin(_));
+            let is_protected = options.logins.is_some() || matches!(scope, RouteScope::Flows(_) | RouteScope::Admin(_));
             for open in endpoints.iter().filter(|it| !is_protected && it.needs_login()) {
                 warn!("{} has no login, so all who reach it can read and write files here; set authentication.password.file", open.url());
             }
@@ -109,9 +109,9 @@ impl BoundListeners {
             api
         };
         let api = match (self.admin, scope) {
-            (Some(admin), Scope::All(backend)) => {
-                serve(admin, Scope::Admin(Arc::clone(&backend)));
-                serve(self.usual, Scope::WithoutAdmin(backend))
+            (Some(admin), RouteScope::All(backend)) => {
+                serve(admin, RouteScope::Admin(Arc::clone(&backend)));
+                serve(self.usual, RouteScope::WithoutAdmin(backend))
             }
             (_, scope) => serve(self.usual, scope),
         };
@@ -130,13 +130,13 @@ impl RestServer {
     /// Creates a connector, or replaces its config, as a client would. A follower forwards this.
     pub(crate) async fn store(&self, connector: &NewConnector, exists: bool) -> Result<(), (StatusCode, String)> {
         let (method, path, body) = match exists {
-            true => (Method::PUT, format!("/connectors/{}/config", encoded(&connector.name)), serde_json::json!(connector.config)),
+            true => (Method::PUT, format!("/connectors/{}/config", encode_segment(&connector.name)), serde_json::json!(connector.config)),
             false => (Method::POST, "/connectors".to_owned(), connector.to_json()),
         };
         let request =
             Request::builder().method(method).uri(path).header(CONTENT_TYPE, "application/json").body(Bytes::from(body.to_string()));
         let response = self.api.answer(request.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?).await;
-        if response.status().is_success() { Ok(()) } else { Err((response.status(), error::message_of(&response))) }
+        if response.status().is_success() { Ok(()) } else { Err((response.status(), error::error_message(&response))) }
     }
 
     /// Closes the ports, and lets the requests in progress end.

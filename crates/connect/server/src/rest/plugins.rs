@@ -16,8 +16,8 @@ use crate::herder::{Health, Herder};
 
 pub(super) fn list(plugins: &Plugins, call: &Call<'_>) -> Result<Response<Bytes>> {
     let has_all = call.flag("connectorsOnly")? == Some(false);
-    let listed = plugins.iter().filter(|plugin| has_all || PluginType::of(plugin).is_connector());
-    let info = |plugin: &PluginSpec| json!({"class": plugin.class, "type": PluginType::of(plugin).name(), "version": PLUGIN_VERSION});
+    let listed = plugins.iter().filter(|plugin| has_all || PluginType::from_spec(plugin).is_connector());
+    let info = |plugin: &PluginSpec| json!({"class": plugin.class, "type": PluginType::from_spec(plugin).name(), "version": PLUGIN_VERSION});
     Ok(ok(&listed.map(info).collect()))
 }
 
@@ -32,7 +32,7 @@ pub(super) fn describe(plugins: &Plugins, call: &Call<'_>) -> Result<Response<By
 
 pub(super) async fn validate(worker: &WorkerConfig, plugins: &Plugins, herder: &Herder, call: &Call<'_>) -> Result<Response<Bytes>> {
     let name = call.path[1].as_str();
-    let mut config = bodies::config(call.body()?).map_err(RestError::bad_request)?;
+    let mut config = bodies::parse_config(call.body()?).map_err(RestError::bad_request)?;
     if let Some(class) = config.get("connector.class") {
         let short = |name: &str| name.strip_suffix("Connector").filter(|short| !short.is_empty()).unwrap_or(name).to_owned();
         let class_of = |name: &str| plugins.connector(name).ok().map(|plugin| plugin.class);

@@ -51,13 +51,13 @@ pub(super) enum ConnectorRoute {
     Move,
 }
 
-const STATES: Rules = READS.needing(AclOperation::Describe);
-const CONFIGS: Rules = READS.needing(AclOperation::DescribeConfigs);
+const READ_STATUS: Rules = READS.with_required_acl(AclOperation::Describe);
+const READ_CONFIG: Rules = READS.with_required_acl(AclOperation::DescribeConfigs);
 /// A connector accesses files and topics as the worker, so changing one requires Alter on the
 /// cluster. Such a user can grant themselves any ACL anyway.
-const ALTERS: Rules = CHANGES.needing(AclOperation::Alter);
+const ALTER_RULES: Rules = CHANGES.with_required_acl(AclOperation::Alter);
 /// A validation opens the files and hosts that its config names.
-const VALIDATES: Rules = MAY_CHANGE.needing(AclOperation::Alter);
+const VALIDATE_RULES: Rules = MAY_CHANGE.with_required_acl(AclOperation::Alter);
 /// Internal requests are authenticated by their signature, which the herder checks.
 const SIGNED: Rules = CHANGES.open();
 
@@ -67,39 +67,39 @@ const ROUTES: &[routes::Route<Route>] = {
     &[
         route("GET", "", READS, Route::Root),
         route("GET", "health", READS.open(), Route::Health),
-        route("GET", "progress", STATES, Route::Progress),
-        route("GET", "connectors", STATES, Route::List),
-        route("POST", "connectors", ALTERS, Route::Create),
-        route("GET", "connectors/*", CONFIGS, C(Info)),
-        route("DELETE", "connectors/*", ALTERS, C(Delete)),
-        route("GET", "connectors/*/config", CONFIGS, C(Config)),
-        route("PUT", "connectors/*/config", ALTERS, C(PutConfig)),
-        route("PATCH", "connectors/*/config", ALTERS, C(PatchConfig)),
-        route("GET", "connectors/*/status", STATES, C(Status)),
-        route("GET", "connectors/*/topics", STATES, C(Topics)),
-        route("PUT", "connectors/*/topics/reset", ALTERS, C(ResetTopics)),
-        route("POST", "connectors/*/restart", ALTERS, C(Restart)),
-        route("PUT", "connectors/*/stop", ALTERS, C(Stop)),
-        route("PUT", "connectors/*/pause", ALTERS, C(Pause)),
-        route("PUT", "connectors/*/resume", ALTERS, C(Resume)),
-        route("GET", "connectors/*/tasks", CONFIGS, C(Tasks)),
+        route("GET", "progress", READ_STATUS, Route::Progress),
+        route("GET", "connectors", READ_STATUS, Route::List),
+        route("POST", "connectors", ALTER_RULES, Route::Create),
+        route("GET", "connectors/*", READ_CONFIG, C(Info)),
+        route("DELETE", "connectors/*", ALTER_RULES, C(Delete)),
+        route("GET", "connectors/*/config", READ_CONFIG, C(Config)),
+        route("PUT", "connectors/*/config", ALTER_RULES, C(PutConfig)),
+        route("PATCH", "connectors/*/config", ALTER_RULES, C(PatchConfig)),
+        route("GET", "connectors/*/status", READ_STATUS, C(Status)),
+        route("GET", "connectors/*/topics", READ_STATUS, C(Topics)),
+        route("PUT", "connectors/*/topics/reset", ALTER_RULES, C(ResetTopics)),
+        route("POST", "connectors/*/restart", ALTER_RULES, C(Restart)),
+        route("PUT", "connectors/*/stop", ALTER_RULES, C(Stop)),
+        route("PUT", "connectors/*/pause", ALTER_RULES, C(Pause)),
+        route("PUT", "connectors/*/resume", ALTER_RULES, C(Resume)),
+        route("GET", "connectors/*/tasks", READ_CONFIG, C(Tasks)),
         route("POST", "connectors/*/tasks", SIGNED, Route::Internal(LeaderCall::TaskConfigs)),
-        route("GET", "connectors/*/tasks/*/status", STATES, C(TaskStatus)),
-        route("POST", "connectors/*/tasks/*/restart", ALTERS, C(RestartTask)),
-        route("GET", "connectors/*/offsets", CONFIGS, C(Offsets)),
-        route("PATCH", "connectors/*/offsets", ALTERS, C(AlterOffsets)),
-        route("DELETE", "connectors/*/offsets", ALTERS, C(ResetOffsets)),
-        route("DELETE", "connectors/*/ledger", ALTERS, C(ClearLedger)),
-        route("POST", "connectors/*/snapshots", ALTERS, C(RequestSnapshots)),
-        route("DELETE", "connectors/*/snapshots", ALTERS, C(CancelSnapshots)),
-        route("POST", "connectors/*/move", ALTERS, C(Move)),
+        route("GET", "connectors/*/tasks/*/status", READ_STATUS, C(TaskStatus)),
+        route("POST", "connectors/*/tasks/*/restart", ALTER_RULES, C(RestartTask)),
+        route("GET", "connectors/*/offsets", READ_CONFIG, C(Offsets)),
+        route("PATCH", "connectors/*/offsets", ALTER_RULES, C(AlterOffsets)),
+        route("DELETE", "connectors/*/offsets", ALTER_RULES, C(ResetOffsets)),
+        route("DELETE", "connectors/*/ledger", ALTER_RULES, C(ClearLedger)),
+        route("POST", "connectors/*/snapshots", ALTER_RULES, C(RequestSnapshots)),
+        route("DELETE", "connectors/*/snapshots", ALTER_RULES, C(CancelSnapshots)),
+        route("POST", "connectors/*/move", ALTER_RULES, C(Move)),
         route("PUT", "connectors/*/fence", SIGNED, Route::Internal(LeaderCall::Fence)),
         route("GET", "connector-plugins", READS, Route::Plugins),
         route("GET", "connector-plugins/*/config", READS, Route::PluginConfig),
-        route("PUT", "connector-plugins/*/config/validate", VALIDATES, Route::Validate),
-        route("GET", "admin/loggers", STATES, Route::Loggers),
-        route("GET", "admin/loggers/*", STATES, Route::Logger),
-        route("PUT", "admin/loggers/*", ALTERS, Route::SetLevel),
+        route("PUT", "connector-plugins/*/config/validate", VALIDATE_RULES, Route::Validate),
+        route("GET", "admin/loggers", READ_STATUS, Route::Loggers),
+        route("GET", "admin/loggers/*", READ_STATUS, Route::Logger),
+        route("PUT", "admin/loggers/*", ALTER_RULES, Route::SetLevel),
     ]
 };
 

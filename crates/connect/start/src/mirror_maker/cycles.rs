@@ -6,13 +6,13 @@ use ottla_connector_mirror::flow::Flow;
 use ottla_wire::internal::Collect;
 
 /// An enabled flow, with the file's cluster names, which may differ from the flow's aliases.
-pub(super) struct Edge<'a> {
+pub(super) struct FlowEdge<'a> {
     pub(super) source: &'a str,
     pub(super) target: &'a str,
     pub(super) flow: Flow,
 }
 
-pub(super) fn refuse(edges: &[Edge<'_>], file: &Properties) -> anyhow::Result<()> {
+pub(super) fn reject_flow_cycles(edges: &[FlowEdge<'_>], file: &Properties) -> anyhow::Result<()> {
     reject_shared_aliases(edges, file)?;
     reject_growing_names(edges)?;
     reject_hidden_origins(edges)?;
@@ -20,7 +20,7 @@ pub(super) fn refuse(edges: &[Edge<'_>], file: &Properties) -> anyhow::Result<()
 }
 
 /// Keeps only the flows that are part of a cycle or lead into one.
-fn cyclic_flows<'e, 'a>(mut edges: Vec<&'e Edge<'a>>) -> Vec<&'e Edge<'a>> {
+fn cyclic_flows<'e, 'a>(mut edges: Vec<&'e FlowEdge<'a>>) -> Vec<&'e FlowEdge<'a>> {
     loop {
         let (sources, count) = (edges.iter().map(|edge| edge.source).collect_set(), edges.len());
         edges.retain(|edge| sources.contains(edge.target));
@@ -32,8 +32,8 @@ fn cyclic_flows<'e, 'a>(mut edges: Vec<&'e Edge<'a>>) -> Vec<&'e Edge<'a>> {
 
 /// An alias without a flow prefix renames the cluster in all flows, as in Java. The reverse flow
 /// then cannot recognize a remote topic's origin by its name.
-fn reject_shared_aliases(edges: &[Edge<'_>], file: &Properties) -> anyhow::Result<()> {
-    for Edge { source, target, .. } in cyclic_flows(edges.iter().collect()).into_iter().filter(|edge| !edge.flow.policy.is_identity) {
+fn reject_shared_aliases(edges: &[FlowEdge<'_>], file: &Properties) -> anyhow::Result<()> {
+    for FlowEdge { source, target, .. } in cyclic_flows(edges.iter().collect()).into_iter().filter(|edge| !edge.flow.policy.is_identity) {
         for (key, alias) in [("source.cluster.alias", source), ("target.cluster.alias", target)] {
             let own_key = format!("{source}->{target}.{key}");
             let Some(shared) = file.get(key).filter(|_| !file.contains_key(&own_key)) else { continue };
@@ -49,8 +49,8 @@ fn reject_shared_aliases(edges: &[Edge<'_>], file: &Properties) -> anyhow::Resul
 
 /// Rejects a prefixing flow whose reverse flow keeps topic names. Such a name hides that the topic
 /// came from the target, so each round trip would add a topic to both clusters.
-fn reject_growing_names(edges: &[Edge<'_>]) -> anyhow::Result<()> {
-    for Edge { source, target, flow } in edges.iter().filter(|edge| !edge.flow.policy.is_identity) {
+fn reject_growing_names(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
+    for FlowEdge { source, target, flow } in edges.iter().filter(|edge| !edge.flow.policy.is_identity) {
         let back = edges.iter().find(|it| it.flow.policy.is_identity && it.source == *target && it.target == *source);
         let Some(back) = back else { continue };
         for topic in flow.config.list("topics") {
@@ -65,7 +65,7 @@ fn reject_growing_names(edges: &[Edge<'_>]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn reject_hidden_origins(edges: &[Edge<'_>]) -> anyhow::Result<()> {
+fn reject_hidden_origins(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
     // Each expression stands for the topics that it selects.
     for topic in edges.iter().flat_map(|edge| edge.flow.config.list("topics")).collect_set() {
         let has = |flow: &Flow, key| flow.config.list(key).contains(topic);
@@ -84,8 +84,8 @@ fn reject_hidden_origins(edges: &[Edge<'_>]) -> anyhow::Result<()> {
 
 /// Rejects opposite flows of which neither knows the prefix that the other adds. Each round would
 /// make one more topic in both clusters.
-fn reject_unknown_prefixes(edges: &[Edge<'_>]) -> anyhow::Result<()> {
-    for Edge { source, target, flow } in edges {
+fn reject_unknown_prefixes(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
+    for FlowEdge { source, target, flow } in edges {
         let Some(back) = edges.iter().find(|it| it.source == *target && it.target == *source) else { continue };
         // The reverse flow writes heartbeats to this source, and both policies prefix them.
         let heartbeats = back.flow.config.boolean("emit.heartbeats.enabled").then_some("heartbeats");

@@ -54,14 +54,14 @@ pub fn command() -> Command {
 }
 
 pub fn main(words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
-    let mut session = Session::of_process("ottla mirror-maker".to_owned(), Exit(2));
+    let mut session = Session::from_process("ottla mirror-maker".to_owned(), Exit(2));
     let result = run(&mut session, words, plugins);
     session.conclude(result).into()
 }
 
 fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> anyhow::Result<Exit> {
-    let words = args::utf8(words)?;
-    session.hide_secrets_of(&words);
+    let words = args::args_to_utf8(words)?;
+    session.redact_secrets_in(&words);
     let options = Options::parse(command(), &words, false)?;
     let like_kafka = session.compat();
     session.choose(&options);

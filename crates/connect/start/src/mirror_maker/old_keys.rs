@@ -14,21 +14,21 @@ pub(super) const REMOVED: [(&str, &str); 3] = [
 ];
 
 /// Returns each old key with its new name. They are the same for all three connectors.
-pub(super) fn renamed() -> Vec<(&'static str, &'static str)> {
+pub(super) fn renamed_key_pairs() -> Vec<(&'static str, &'static str)> {
     renamed_keys(SOURCE_CLASS)
 }
 
-pub(super) fn successor(key: &str) -> Option<&'static str> {
-    renamed().into_iter().find(|(old, _)| *old == key).map(|(_, new)| new)
+pub(super) fn replacement_key(key: &str) -> Option<&'static str> {
+    renamed_key_pairs().into_iter().find(|(old, _)| *old == key).map(|(_, new)| new)
 }
 
-pub(super) fn why_removed(key: &str) -> Option<&'static str> {
+pub(super) fn removal_reason(key: &str) -> Option<&'static str> {
     REMOVED.into_iter().find(|(old, _)| *old == key).map(|(_, why)| why)
 }
 
 /// Renames deprecated keys. As in Kafka 3, a new key wins over its old one.
 pub(super) fn rename(config: &mut Properties) {
-    for (old, new) in renamed() {
+    for (old, new) in renamed_key_pairs() {
         if let Some(value) = config.remove(old) {
             config.entry(new.to_owned()).or_insert(value);
         }

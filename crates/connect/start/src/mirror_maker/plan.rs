@@ -11,12 +11,12 @@ use anyhow::{bail, ensure};
 use ottla_connect::{FlowSettings, is_rest_key, is_source_key};
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::flow::{Flow, why_unused};
-use ottla_connector_mirror::keys::{BYTES, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_connection_key, is_own};
+use ottla_connector_mirror::keys::{BYTE_CONVERTER, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_connection_key, is_connector_key};
 use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::Collect;
 
-use super::cycles::{self, Edge};
+use super::cycles::{self, FlowEdge};
 use super::old_keys;
 
 const METRICS: &str = "metrics.listener";
@@ -40,7 +40,7 @@ pub(super) struct Plan {
     pub(super) warnings: Vec<String>,
 }
 
-struct File<'a> {
+struct Mm2Properties<'a> {
     properties: &'a Properties,
     clusters: BTreeSet<&'a str>,
     /// The source and the target of each flow that has a worker, here or in another process.
@@ -50,14 +50,14 @@ struct File<'a> {
 impl Plan {
     /// Without `targets`, the plan has the flows to all clusters.
     pub(super) fn new(properties: &Properties, targets: &[&str], like_kafka: bool) -> anyhow::Result<Plan> {
-        let file = File::new(properties, like_kafka)?;
+        let file = Mm2Properties::new(properties, like_kafka)?;
         if let Some(unknown) = targets.iter().find(|target| !file.clusters.contains(*target)) {
             bail!("--clusters names {unknown}, which clusters does not list");
         }
         let has_rest = file.flag(INTERNAL_REST)?.unwrap_or(false);
-        let warning = |key: &String| match file.why_unused(key, has_rest) {
+        let warning = |key: &String| match file.unused_key_reason(key, has_rest) {
             Some(why) => Some(format!("{key} has no effect: {why}")),
-            None => file.old_name(key),
+            None => file.deprecation_warning(key),
         };
         let warnings: Vec<_> = properties.keys().filter_map(warning).collect();
         file.reject_cycles()?;
@@ -74,12 +74,12 @@ impl Plan {
     }
 }
 
-impl<'a> File<'a> {
-    fn new(properties: &'a Properties, like_kafka: bool) -> anyhow::Result<File<'a>> {
+impl<'a> Mm2Properties<'a> {
+    fn new(properties: &'a Properties, like_kafka: bool) -> anyhow::Result<Mm2Properties<'a>> {
         let listed = properties.get("clusters").map_or("", String::as_str);
         let clusters: BTreeSet<_> = listed.split(',').map(str::trim).filter(|alias| !alias.is_empty()).collect_set();
         ensure!((2..=MAX_CLUSTERS).contains(&clusters.len()), "clusters must list from 2 to {MAX_CLUSTERS} aliases, as in clusters=A,B");
-        let mut file = File { properties, clusters: clusters.clone(), pairs: Vec::new() };
+        let mut file = Mm2Properties { properties, clusters: clusters.clone(), pairs: Vec::new() };
         let has_heartbeats = file.flag("emit.heartbeats.enabled")?.unwrap_or(like_kafka);
         for source in &clusters {
             for target in clusters.iter().filter(|target| *target != source) {
@@ -133,9 +133,9 @@ impl<'a> File<'a> {
             ("offset.storage.topic", topic("offsets")),
             ("status.storage.topic", topic("status")),
             ("config.storage.topic", topic("configs")),
-            ("key.converter", BYTES.to_owned()),
-            ("value.converter", BYTES.to_owned()),
-            ("header.converter", BYTES.to_owned()),
+            ("key.converter", BYTE_CONVERTER.to_owned()),
+            ("value.converter", BYTE_CONVERTER.to_owned()),
+            ("header.converter", BYTE_CONVERTER.to_owned()),
         ] {
             worker.entry(key.to_owned()).or_insert(value);
         }
@@ -171,7 +171,7 @@ impl<'a> File<'a> {
 
     /// Returns what the connectors of a flow share. References to secrets stay references.
     fn connector(&self, source: &str, target: &str) -> Properties {
-        let mut config = self.select(&is_shared);
+        let mut config = self.select(&is_shared_connector_key);
         for (side, alias) in [("source", source), ("target", target)] {
             for (key, value) in self.cluster(alias) {
                 let has_role = ROLES.iter().any(|role| key.starts_with(role));
@@ -182,12 +182,12 @@ impl<'a> File<'a> {
         }
         config.extend(self.with_prefix(&format!("{source}->{target}.")));
         old_keys::rename(&mut config);
-        config.retain(|key, _| why_not_of_connector(key).is_none());
+        config.retain(|key, _| unknown_flow_key_reason(key).is_none());
         config.entry("enabled".to_owned()).or_insert_with(|| "false".to_owned());
         config
     }
 
-    fn why_unused(&self, key: &str, has_rest: bool) -> Option<String> {
+    fn unused_key_reason(&self, key: &str, has_rest: bool) -> Option<String> {
         if let Some((source, rest)) = key.split_once("->") {
             let Some((target, own)) = self.split_alias(rest).filter(|(target, _)| self.clusters.contains(source) && *target != source)
             else {
@@ -199,13 +199,13 @@ impl<'a> File<'a> {
                 _ if own.starts_with("producer.") && !own.starts_with("producer.override.") => {
                     Some(format!("it applies only to offset syncs; for the records, write {target}.{own}"))
                 }
-                _ => why_not_of_connector(old_keys::successor(own).unwrap_or(own)),
+                _ => unknown_flow_key_reason(old_keys::replacement_key(own).unwrap_or(own)),
             };
         }
-        if let Some(why) = old_keys::why_removed(key) {
+        if let Some(why) = old_keys::removal_reason(key) {
             return Some(why.to_owned());
         }
-        if ["clusters", INTERNAL_REST, METRICS].contains(&key) || is_shared(key) || is_connection_key(key) {
+        if ["clusters", INTERNAL_REST, METRICS].contains(&key) || is_shared_connector_key(key) || is_connection_key(key) {
             return None;
         }
         if let Some((alias, own)) = self.split_alias(key) {
@@ -217,7 +217,7 @@ impl<'a> File<'a> {
                 true => why_unused(&format!("source.{own}")),
                 // The worker reports its own unknown keys.
                 false if is_target || is_connection_key(own) => None,
-                false if is_own(own) => Some(format!("it is a key of a flow, as in {alias}->TARGET.{own}")),
+                false if is_connector_key(own) => Some(format!("it is a key of a flow, as in {alias}->TARGET.{own}")),
                 false => {
                     Some(format!("{alias} is only a source, so only its address, credentials and consumer., producer. or admin. keys apply"))
                 }
@@ -234,12 +234,12 @@ impl<'a> File<'a> {
     }
 
     /// Returns the warning about a key that has a new name.
-    fn old_name(&self, key: &str) -> Option<String> {
+    fn deprecation_warning(&self, key: &str) -> Option<String> {
         let own = match key.split_once("->") {
             Some((_, rest)) => self.split_alias(rest)?.1,
             None => key,
         };
-        let new = old_keys::successor(own)?;
+        let new = old_keys::replacement_key(own)?;
         let renamed = format!("{}{new}", key.strip_suffix(own)?);
         Some(match [renamed.as_str(), new].into_iter().find(|new| self.properties.contains_key(*new)) {
             Some(winner) => format!("{key} has no effect: it is the old name of {winner}, which is set too"),
@@ -258,21 +258,21 @@ impl<'a> File<'a> {
             // Connector validation reports errors later, after resolving references.
             let config = definition().parse(&self.connector(source, target)).ok().filter(|config| config.boolean("enabled"));
             let flow = config.and_then(|config| Flow::new(&config, &Properties::new()).ok());
-            edges.extend(flow.map(|flow| Edge { source, target, flow }));
+            edges.extend(flow.map(|flow| FlowEdge { source, target, flow }));
         }
-        cycles::refuse(&edges, self.properties)
+        cycles::reject_flow_cycles(&edges, self.properties)
     }
 }
 
 /// Returns whether a key without a prefix is for the connectors of all flows.
-fn is_shared(key: &str) -> bool {
-    is_own(key)
-        || old_keys::successor(key).is_some()
+fn is_shared_connector_key(key: &str) -> bool {
+    is_connector_key(key)
+        || old_keys::replacement_key(key).is_some()
         || (is_source_key(key) && !WORKER_PREFIXES.iter().any(|beginning| key.starts_with(beginning)))
 }
 
-fn why_not_of_connector(key: &str) -> Option<String> {
-    if let Some(why) = old_keys::why_removed(key) {
+fn unknown_flow_key_reason(key: &str) -> Option<String> {
+    if let Some(why) = old_keys::removal_reason(key) {
         return Some(why.to_owned());
     }
     let definition = definition();
@@ -299,15 +299,15 @@ mod tests {
         Plan::new(&pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(), targets, false)
     }
 
-    fn names(lines: &str, targets: &[&str]) -> Vec<String> {
+    fn flow_names(lines: &str, targets: &[&str]) -> Vec<String> {
         plan(lines, targets).unwrap().flows.iter().map(FlowSettings::name).collect()
     }
 
     #[test]
     fn only_the_flows_that_were_asked_for_run() {
-        assert_eq!(names("", &[]), ["A->B"]);
-        assert_eq!(names("B->A.emit.heartbeats.enabled=true", &[]), ["A->B", "B->A"]);
-        assert_eq!(names("B->C.enabled=true", &["C"]), ["B->C"]);
+        assert_eq!(flow_names("", &[]), ["A->B"]);
+        assert_eq!(flow_names("B->A.emit.heartbeats.enabled=true", &[]), ["A->B", "B->A"]);
+        assert_eq!(flow_names("B->C.enabled=true", &["C"]), ["B->C"]);
         assert!(plan("", &["A"]).is_err() && plan("", &["D"]).is_err() && plan("B->C.enabled=yes", &[]).is_err());
     }
 
@@ -344,9 +344,9 @@ mod tests {
 
     #[test]
     fn deprecated_keys_apply_with_a_warning() {
-        assert_eq!(old_keys::successor("topics.blacklist"), Some("topics.exclude"));
+        assert_eq!(old_keys::replacement_key("topics.blacklist"), Some("topics.exclude"));
         for (prefix, (old, new)) in
-            ["", "A->B."].into_iter().flat_map(|prefix| old_keys::renamed().into_iter().map(move |keys| (prefix, keys)))
+            ["", "A->B."].into_iter().flat_map(|prefix| old_keys::renamed_key_pairs().into_iter().map(move |keys| (prefix, keys)))
         {
             let alone = plan(&format!("{prefix}{old}=x"), &[]).unwrap();
             assert_eq!(alone.flows[0].connectors[0].1[new], "x");

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use ottla_client::admin::OffsetAndMetadata;
 use ottla_client::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::{ConnectError, JsonMap, Result, TopicPartition};
-use ottla_connect_core::storage::failure;
+use ottla_connect_core::storage::client_failure;
 use serde_json::{Value, json};
 
 use super::records::OffsetChanges;
 
 pub(crate) async fn sink_offsets(admin: &Admin, group: &str) -> Result<Vec<(JsonMap, JsonMap)>> {
-    let unreadable = |error: ClientError| failure(format_args!("cannot read the offsets of the group {group}"), &error);
+    let unreadable = |error: ClientError| client_failure(format_args!("cannot read the offsets of the group {group}"), &error);
     let mut offsets = Vec::new();
     for (partition, found) in admin.list_group_offsets(group, None, false).await.map_err(unreadable)? {
         let Some(committed) = found.map_err(unreadable)? else { continue };
@@ -37,7 +37,7 @@ pub(crate) async fn modify_sink_offsets(admin: &Admin, group: &str, changes: Opt
                  resumed. Try again while it is stopped"
             )))
         }
-        result => result.map_err(|error| failure(format_args!("cannot change the offsets of the group {group}"), &error)),
+        result => result.map_err(|error| client_failure(format_args!("cannot change the offsets of the group {group}"), &error)),
     };
     let Some(changes) = changes else { return admin.delete_groups(&[group.to_owned()]).await.into_values().try_for_each(check) };
     let (mut altered, mut removed) = (BTreeMap::new(), Vec::new());

@@ -25,7 +25,7 @@ pub(super) fn parse_key(key: &[u8]) -> Option<(String, JsonMap)> {
     serde_json::from_slice(key).ok()
 }
 
-fn as_hash_map(map: &JsonMap) -> Value {
+fn to_java_map_order(map: &JsonMap) -> Value {
     let mut fields: Vec<(&String, &Value)> = map.iter().collect();
     // Fields of one bucket keep their order, which must not depend on the order of `map`.
     fields.shared_sort_by_key(|(name, _)| *name);
@@ -34,7 +34,7 @@ fn as_hash_map(map: &JsonMap) -> Value {
 }
 
 fn canonical_key(connector: &str, partition: &JsonMap) -> Vec<u8> {
-    json!([connector, as_hash_map(partition)]).to_string().into_bytes()
+    json!([connector, to_java_map_order(partition)]).to_string().into_bytes()
 }
 
 #[derive(Default)]
@@ -87,7 +87,7 @@ impl StoredOffsets {
 
     /// Appends the records that give a partition an offset, or remove it.
     pub(super) fn change(&self, connector: &str, partition: &JsonMap, offset: Option<&JsonMap>, changes: &mut Vec<Change>) {
-        let (key, value) = (canonical_key(connector, partition), offset.map(|offset| as_hash_map(offset).to_string().into_bytes()));
+        let (key, value) = (canonical_key(connector, partition), offset.map(|offset| to_java_map_order(offset).to_string().into_bytes()));
         match self.partitions.get(&key) {
             Some(row) => changes.extend(row.keys.iter().map(|key| (key.clone(), value.clone()))),
             None => changes.push((key, value)),

@@ -42,13 +42,13 @@ impl LatestRecords {
     }
 }
 
-enum Backing {
+enum OffsetBackend {
     File(MapFile),
     Topic { name: String, log: Box<TopicLog>, table: EntriesByConnector },
 }
 
-impl Backing {
-    async fn topic(topic: &InternalTopic, clients: &LogClients) -> Result<Backing> {
+impl OffsetBackend {
+    async fn topic(topic: &InternalTopic, clients: &LogClients) -> Result<OffsetBackend> {
         let table = EntriesByConnector::default();
         let (shared, mut places) = (table.clone(), LatestRecords::default());
         let apply = move |records: &[ConsumerRecord]| {
@@ -65,14 +65,14 @@ impl Backing {
                 };
             }
         };
-        Ok(Backing::Topic { name: topic.name.clone(), log: Box::new(TopicLog::open(topic, clients, Box::new(apply)).await?), table })
+        Ok(OffsetBackend::Topic { name: topic.name.clone(), log: Box::new(TopicLog::open(topic, clients, Box::new(apply)).await?), table })
     }
 
     /// Returns at least the entries of this connector.
     async fn read(&self, connector: &str) -> Result<Entries> {
         match self {
-            Backing::File(file) => file.read().await,
-            Backing::Topic { name, log, table } => {
+            OffsetBackend::File(file) => file.read().await,
+            OffsetBackend::Topic { name, log, table } => {
                 let reason = "the brokers are unreachable, or a transaction in it is still open";
                 timeout(TIMEOUT, log.read_to_end()).await.map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
                 Ok(table.lock().get(connector).cloned().unwrap_or_default())
@@ -83,8 +83,8 @@ impl Backing {
     async fn write(&self, changes: Vec<Change>, limit: Duration) -> Result<()> {
         match self {
             // No timeout: an abandoned write could still complete, and overwrite a later one.
-            Backing::File(file) => file.write(changes).await,
-            Backing::Topic { name, log, .. } => {
+            OffsetBackend::File(file) => file.write(changes).await,
+            OffsetBackend::Topic { name, log, .. } => {
                 let late = || format!("the brokers have not acknowledged a write to {name} within {} ms", limit.as_millis());
                 timeout(limit, log.write(&changes)).await.map_err(|_| ConnectError::retriable(late()))?
             }
@@ -93,14 +93,14 @@ impl Backing {
 }
 
 /// The worker's global offset store.
-pub(crate) struct OffsetStore(Backing);
+pub(crate) struct OffsetStore(OffsetBackend);
 
 impl OffsetStore {
     pub(crate) async fn open(config: &WorkerConfig) -> Result<OffsetStore> {
         if config.mode() == Mode::Standalone {
-            let file = MapFile::of_offsets(config.values().string("offset.storage.file.filename"));
+            let file = MapFile::offsets_file(config.values().string("offset.storage.file.filename"));
             file.read().await?;
-            return Ok(OffsetStore(Backing::File(file)));
+            return Ok(OffsetStore(OffsetBackend::File(file)));
         }
         let client = |kind| {
             let mut properties = config.client_properties(kind);
@@ -112,7 +112,7 @@ impl OffsetStore {
             consumer: client(ClientKind::Consumer),
             producer: Some(client(ClientKind::Producer)),
         };
-        Backing::topic(&config.internal_topic("offset"), &clients).await.map(OffsetStore)
+        OffsetBackend::topic(&config.internal_topic("offset"), &clients).await.map(OffsetStore)
     }
 
     /// Leaves out a connector's own topic, and so needs no config.
@@ -125,14 +125,14 @@ impl OffsetStore {
     /// Returns the stores of a source, and creates its own topic if it has one.
     pub(crate) async fn of(&self, config: &ConnectorConfig, client_id: &str) -> Result<ConnectorOffsets<'_>> {
         let mut own = None;
-        if let Backing::Topic { name, .. } = &self.0 {
+        if let OffsetBackend::Topic { name, .. } = &self.0 {
             let (clients, named) = (config.clients().of_offsets(client_id)?, config.values.optional("offsets.storage.topic"));
             let is_elsewhere = clients.admin.get("bootstrap.servers") != config.worker.values().originals().get("bootstrap.servers");
             // A transaction cannot span two clusters, so the offsets go where the records go.
             if named.is_some_and(|own| own != name) || (is_elsewhere && (named.is_some() || config.worker.exactly_once())) {
                 let name = named.unwrap_or(name).to_owned();
                 let topic = InternalTopic { name, key: "offsets.storage.topic", ..config.worker.internal_topic("offset") };
-                own = Some(Backing::topic(&topic, &clients).await?);
+                own = Some(OffsetBackend::topic(&topic, &clients).await?);
             }
         }
         let (connector, write_limit) = (config.values.string("name").to_owned(), config.worker.values().millis("offset.flush.timeout.ms"));
@@ -143,21 +143,21 @@ impl OffsetStore {
 /// A connector's view of the global offset store and its own offsets topic.
 pub(crate) struct ConnectorOffsets<'a> {
     connector: String,
-    of_worker: &'a Backing,
-    own: Option<Backing>,
+    of_worker: &'a OffsetBackend,
+    own: Option<OffsetBackend>,
     /// The result of the last read.
     stored: StoredOffsets,
     write_limit: Duration,
 }
 
 impl ConnectorOffsets<'_> {
-    fn primary(&self) -> &Backing {
+    fn primary(&self) -> &OffsetBackend {
         self.own.as_ref().unwrap_or(self.of_worker)
     }
 
     /// Returns the primary offsets topic and its partition count, or `None` for a file.
     pub(crate) fn topic(&self) -> Option<(&str, usize)> {
-        if let Backing::Topic { name, log, .. } = self.primary() { Some((name, log.partition_count())) } else { None }
+        if let OffsetBackend::Topic { name, log, .. } = self.primary() { Some((name, log.partition_count())) } else { None }
     }
 
     async fn load(&mut self) -> Result<()> {
@@ -177,7 +177,7 @@ impl ConnectorOffsets<'_> {
 
     /// Fails if the file cannot be written, before a task writes records that it would write again.
     pub(crate) async fn check_writable(&self) -> Result<()> {
-        if let Backing::File(file) = self.primary() { file.write(Vec::new()).await } else { Ok(()) }
+        if let OffsetBackend::File(file) = self.primary() { file.write(Vec::new()).await } else { Ok(()) }
     }
 
     pub(crate) fn records(&self, offsets: &Offsets) -> Vec<Change> {
@@ -197,7 +197,7 @@ impl ConnectorOffsets<'_> {
     /// Differs: Java compares the addresses, and then makes such copies.
     pub(crate) async fn copy_to_worker(&self, offsets: &Offsets) -> Result<()> {
         match (&self.own, self.of_worker) {
-            (Some(Backing::Topic { log: own, .. }), Backing::Topic { log, .. }) if !own.is_same_topic(log) => {
+            (Some(OffsetBackend::Topic { log: own, .. }), OffsetBackend::Topic { log, .. }) if !own.is_same_topic(log) => {
                 self.of_worker.write(self.records(offsets), self.write_limit).await
             }
             _ => Ok(()),

@@ -27,7 +27,7 @@ pub(super) fn write_record(writer: &AvroWriter, value: &Value, out: &mut Vec<u8>
 }
 
 /// Returns the file for the records of an open object, and the length of its header.
-pub(super) fn container(writer: &AvroWriter, codec: &'static str, records: Content) -> (Content, usize) {
+pub(super) fn build_container_file(writer: &AvroWriter, codec: &'static str, records: Content) -> (Content, usize) {
     let mut header = b"Obj\x01".to_vec();
     write_long(&mut header, 2);
     for text in ["avro.schema", writer.text(), "avro.codec", codec] {
@@ -64,7 +64,7 @@ impl Blocks {
             }
         }
         let Some(marker) = self.marker.filter(|_| count > 0) else { return Ok(out) };
-        let data = compressed(self.codec, data)?;
+        let data = compress_block(self.codec, data)?;
         write_long(&mut out, count);
         write_bytes(&mut out, &data);
         out.extend(marker);
@@ -81,7 +81,7 @@ impl Read for Blocks {
     }
 }
 
-fn compressed(codec: &str, data: Vec<u8>) -> io::Result<Vec<u8>> {
+fn compress_block(codec: &str, data: Vec<u8>) -> io::Result<Vec<u8>> {
     match codec {
         "deflate" => {
             let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());

@@ -4,7 +4,7 @@ use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
 use ottla_connect_api::{Config, ConnectError, Data, Result, SchemaRef, Value};
 use ottla_connector_kit::json;
-use ottla_connector_kit::keys::{Checked, problem};
+use ottla_connector_kit::keys::{ConfigResult, problem};
 use ottla_data::registry::AvroWriter;
 
 use super::avro;
@@ -13,7 +13,7 @@ use super::store::Content;
 
 pub(super) const AVRO_CODECS: &[&str] = &["null", "deflate", "snappy"];
 /// How much of an existing object is compared with the one that would replace it.
-const COMPARED_BYTES: usize = 4096;
+const COMPARED_PREFIX_BYTES: usize = 4096;
 const MAX_AVRO_WRITERS: usize = 256;
 
 enum Kind {
@@ -56,7 +56,7 @@ pub(super) struct Format {
 }
 
 impl Format {
-    pub(super) fn new(config: &Config) -> Checked<Format> {
+    pub(super) fn new(config: &Config) -> ConfigResult<Format> {
         let level = u32::try_from(config.integer("s3.compression.level")).map_or_else(|_| Compression::default(), Compression::new);
         let gzip = (config.string("s3.compression.type") == "gzip").then_some(level);
         let (kind, extension) = match simple_name(config.string("format.class")) {
@@ -97,9 +97,9 @@ impl Format {
 
     /// Returns the uncompressed object, and the length of the prefix that any replay reproduces.
     pub(super) fn finish(&mut self, schema: &Option<SchemaRef>, records: Content) -> Result<(Content, usize)> {
-        let Kind::Avro(format) = &mut self.kind else { return Ok((records, COMPARED_BYTES)) };
+        let Kind::Avro(format) = &mut self.kind else { return Ok((records, COMPARED_PREFIX_BYTES)) };
         let codec = format.codec;
-        Ok(avro::container(format.writer(schema)?, codec, records))
+        Ok(avro::build_container_file(format.writer(schema)?, codec, records))
     }
 
     pub(super) fn compressed(&self, content: Content) -> Content {

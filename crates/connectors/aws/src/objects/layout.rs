@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{Config, ConnectError, Data, Result, SinkRecord, TopicPartition, Value};
 use ottla_connector_kit::bad_records::{shape_error, missing_field};
-use ottla_connector_kit::keys::{Checked, problem};
+use ottla_connector_kit::keys::{ConfigResult, problem};
 use ottla_java::time::{DateTimeFormatter, Temporal, ZoneId};
 
 /// The usual file name limit of file systems.
@@ -24,7 +24,7 @@ enum Partitioner {
     Time { duration_ms: i64, format: DateTimeFormatter },
 }
 
-enum Extractor {
+enum TimestampExtractor {
     Wallclock,
     Record,
     Field(String),
@@ -33,7 +33,7 @@ enum Extractor {
 pub(super) struct Layout {
     topics_dir: String,
     partitioner: Partitioner,
-    extractor: Extractor,
+    extractor: TimestampExtractor,
     zone: TimeZone,
     delimiter: String,
     offset_digits: usize,
@@ -45,7 +45,7 @@ pub(super) fn simple_name(class: &str) -> &str {
 }
 
 impl Layout {
-    pub(super) fn new(config: &Config, extension: String) -> Checked<Layout> {
+    pub(super) fn new(config: &Config, extension: String) -> ConfigResult<Layout> {
         let by_time = |duration_ms: i64, pattern: &str| {
             let format = joda_format(pattern, config.string("locale")).map_err(|reason| problem("path.format", &reason))?;
             path(&format, 0, &ZoneId::UTC).map_err(|reason| problem("path.format", &reason))?;
@@ -69,9 +69,9 @@ impl Layout {
             }
         };
         let extractor = match simple_name(config.string("timestamp.extractor")).trim_end_matches("TimestampExtractor") {
-            "Wallclock" => Extractor::Wallclock,
-            "Record" => Extractor::Record,
-            "RecordField" => Extractor::Field(config.string("timestamp.field").to_owned()),
+            "Wallclock" => TimestampExtractor::Wallclock,
+            "Record" => TimestampExtractor::Record,
+            "RecordField" => TimestampExtractor::Field(config.string("timestamp.field").to_owned()),
             _ => return Err(problem("timestamp.extractor", "expected Wallclock, Record or RecordField")),
         };
         let zone = config.optional("timezone").map_or(Ok(TimeZone::UTC), TimeZone::get);
@@ -84,7 +84,7 @@ impl Layout {
             return Err(problem("format.bytearray.extension", "the value must not contain a slash"));
         }
         Ok(Layout {
-            topics_dir: clean(config.string("topics.dir")).map_err(|reason| problem("topics.dir", reason))?,
+            topics_dir: normalize_path(config.string("topics.dir")).map_err(|reason| problem("topics.dir", reason))?,
             partitioner,
             extractor,
             zone: zone.map_err(|_| problem("timezone", "expected a zone such as UTC or Europe/Berlin"))?,
@@ -94,20 +94,20 @@ impl Layout {
         })
     }
 
-    pub(super) fn is_by_time(&self) -> bool {
+    pub(super) fn is_time_based(&self) -> bool {
         matches!(self.partitioner, Partitioner::Time { .. })
     }
 
     pub(super) fn uses_wallclock(&self) -> bool {
-        matches!(self.extractor, Extractor::Wallclock)
+        matches!(self.extractor, TimestampExtractor::Wallclock)
     }
 
     /// Returns the time that `timestamp.extractor` gives a record.
     pub(super) fn time_of(&self, given: &SinkRecord, now_ms: i64) -> Result<i64> {
         match &self.extractor {
-            Extractor::Wallclock => Ok(now_ms),
-            Extractor::Record => given.record.timestamp.ok_or_else(|| ConnectError::data("the record has no timestamp")),
-            Extractor::Field(name) => {
+            TimestampExtractor::Wallclock => Ok(now_ms),
+            TimestampExtractor::Record => given.record.timestamp.ok_or_else(|| ConnectError::data("the record has no timestamp")),
+            TimestampExtractor::Field(name) => {
                 let unfit = || format!("the field {name} holds neither milliseconds nor a time of ISO 8601");
                 let time_ms = match field(&given.record.value, name)? {
                     Value::Timestamp(ms) => Some(*ms),
@@ -128,7 +128,7 @@ impl Layout {
 
     /// Returns the folder of a record whose time is `time_ms`.
     pub(super) fn folder(&self, given: &SinkRecord, time_ms: i64) -> Result<String> {
-        let mut folder = format!("{}/{}", self.topics_dir, segment(&given.record.topic));
+        let mut folder = format!("{}/{}", self.topics_dir, escape_segment(&given.record.topic));
         match &self.partitioner {
             Partitioner::Default => _ = write!(folder, "/partition={}", given.origin.partition.partition),
             Partitioner::Fields(names) => {
@@ -140,7 +140,7 @@ impl Layout {
                             format!("the field {name} is neither a string, an integer nor a boolean"),
                         ));
                     }
-                    _ = write!(folder, "/{}", segment(&format!("{name}={value}")));
+                    _ = write!(folder, "/{}", escape_segment(&format!("{name}={value}")));
                 }
             }
             Partitioner::Time { duration_ms, format } => {
@@ -165,7 +165,7 @@ impl Layout {
     }
 
     /// Returns the first multiple of an interval after `now_ms`, counted from the zone's midnight.
-    pub(super) fn next_on_schedule(&self, now_ms: i64, interval_ms: i64) -> i64 {
+    pub(super) fn next_rotation_ms(&self, now_ms: i64, interval_ms: i64) -> i64 {
         let midnight_ms = self.period(now_ms, 24 * HOUR_MS).map_or(now_ms, |start| start.timestamp().as_millisecond());
         let next_ms = (now_ms - (now_ms - midnight_ms).rem_euclid(interval_ms)).saturating_add(interval_ms);
         let next_day_ms = self.period(midnight_ms + 36 * HOUR_MS, 24 * HOUR_MS).map(|start| start.timestamp().as_millisecond());
@@ -175,7 +175,7 @@ impl Layout {
     /// Uses the original topic name, because the offsets belong to that topic.
     pub(super) fn name(&self, folder: &str, partition: &TopicPartition, offset: i64) -> String {
         let Layout { delimiter, offset_digits, extension, .. } = self;
-        format!("{folder}/{}{delimiter}{}{delimiter}{offset:0offset_digits$}{extension}", segment(&partition.topic), partition.partition)
+        format!("{folder}/{}{delimiter}{}{delimiter}{offset:0offset_digits$}{extension}", escape_segment(&partition.topic), partition.partition)
     }
 }
 
@@ -186,7 +186,7 @@ fn field<'a>(data: &'a Data, name: &str) -> Result<&'a Value> {
 }
 
 /// Escapes text from a record as Hive does, so that it is one segment.
-fn segment(text: &str) -> String {
+fn escape_segment(text: &str) -> String {
     match text {
         "" => return "%".to_owned(),
         "." | ".." => return text.replace('.', "%2E"),
@@ -203,18 +203,18 @@ fn segment(text: &str) -> String {
 }
 
 /// Returns a path of the config without its empty segments.
-fn clean(path: &str) -> Result<String, &'static str> {
+fn normalize_path(path: &str) -> Result<String, &'static str> {
     let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
     if segments.iter().any(|segment| matches!(*segment, "." | "..")) { Err("a path must not have . or ..") } else { Ok(segments.join("/")) }
 }
 
 fn path(format: &DateTimeFormatter, time_ms: i64, zone: &ZoneId) -> Result<String, String> {
-    Ok(clean(&format.format(Temporal::instant(time_ms, zone))?)?)
+    Ok(normalize_path(&format.format(Temporal::instant(time_ms, zone))?)?)
 }
 
 fn joda_format(pattern: &str, locale: &str) -> Result<DateTimeFormatter, String> {
     let format = DateTimeFormatter::of_joda_pattern(pattern)?;
-    if format.has_names() && !locale.is_empty() && !locale.starts_with("en") && locale != "US" {
+    if format.has_text_fields() && !locale.is_empty() && !locale.starts_with("en") && locale != "US" {
         return Err("months and days only have English names: use numbers, or locale=en".to_owned());
     }
     Ok(format)
@@ -227,7 +227,7 @@ mod tests {
 
     use super::*;
 
-    fn layout(pairs: &[(&str, &str)]) -> Checked<Layout> {
+    fn layout(pairs: &[(&str, &str)]) -> ConfigResult<Layout> {
         let pairs = [("flush.size", "1"), ("format.class", "JsonFormat")].iter().chain(pairs);
         let config =
             ConfigDef::new(crate::objects::KEYS).parse(&pairs.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect());
@@ -239,7 +239,7 @@ mod tests {
         SinkRecord { record: Record::new(topic, Data::default(), value), origin: Origin::new(TopicPartition::new("t", 3), 0) }
     }
 
-    fn ms(text: &str) -> i64 {
+    fn parse_epoch_ms(text: &str) -> i64 {
         text.parse::<Timestamp>().unwrap().as_millisecond()
     }
 
@@ -277,9 +277,9 @@ mod tests {
     fn days_and_schedules_follow_the_zone() {
         let mut daily = layout(&[("partitioner.class", "DailyPartitioner")]).unwrap();
         daily.zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        assert_eq!(daily.folder(&record("t", ""), ms("2026-03-29T22:30:00Z")).unwrap(), "topics/t/year=2026/month=03/day=30");
-        assert_eq!(daily.next_on_schedule(ms("2026-01-01T01:00:00Z"), 7 * HOUR_MS), ms("2026-01-01T06:00:00Z"));
-        assert_eq!(daily.next_on_schedule(ms("2026-01-01T21:00:00Z"), 7 * HOUR_MS), ms("2026-01-01T23:00:00Z"));
+        assert_eq!(daily.folder(&record("t", ""), parse_epoch_ms("2026-03-29T22:30:00Z")).unwrap(), "topics/t/year=2026/month=03/day=30");
+        assert_eq!(daily.next_rotation_ms(parse_epoch_ms("2026-01-01T01:00:00Z"), 7 * HOUR_MS), parse_epoch_ms("2026-01-01T06:00:00Z"));
+        assert_eq!(daily.next_rotation_ms(parse_epoch_ms("2026-01-01T21:00:00Z"), 7 * HOUR_MS), parse_epoch_ms("2026-01-01T23:00:00Z"));
     }
 
     proptest! {
@@ -287,7 +287,7 @@ mod tests {
         fn record_fields_cannot_cause_path_traversal(topic in "[./\\\\%a\\x00]{0,4}", value in "[./\\\\%a\\x00]{0,6}") {
             let layout = layout(&[("partitioner.class", "FieldPartitioner"), ("partition.field.name", "f")]).unwrap();
             let folder = layout.folder(&record(&topic, &value), 0).unwrap();
-            prop_assert!(clean(&folder) == Ok(folder.clone()) && folder.split('/').count() == 3 && !folder.contains(['\0', '\\']));
+            prop_assert!(normalize_path(&folder) == Ok(folder.clone()) && folder.split('/').count() == 3 && !folder.contains(['\0', '\\']));
         }
     }
 

@@ -11,11 +11,11 @@ mod tests;
 
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigKey, ConfigProblem, ConfigType, Connector, Context, Properties, Result, SinkConnector, SinkTask};
-use ottla_connector_kit::keys::{Checked, choice, flag, default_only, list, number, config_error, text};
+use ottla_connector_kit::keys::{ConfigResult, choice, flag, default_only, list, number, config_error, text};
 
 use self::format::Format;
 use self::layout::Layout;
-pub(crate) use self::store::{Content, Store, blocking};
+pub(crate) use self::store::{Content, Store, run_blocking};
 use self::task::ObjectTask;
 
 const GENERATOR: &str = "io.confluent.connect.storage.hive.schema.DefaultSchemaGenerator";
@@ -56,10 +56,10 @@ pub(crate) const KEYS: &[ConfigKey] = &[
 ];
 
 /// Holds a function that creates the store without connecting to it.
-pub(crate) struct ObjectSink(pub(crate) fn(&Config, Context) -> Checked<Box<dyn Store>>);
+pub(crate) struct ObjectSink(pub(crate) fn(&Config, Context) -> ConfigResult<Box<dyn Store>>);
 
 impl ObjectSink {
-    fn parts(&self, config: &Config, context: Context) -> Checked<(Box<dyn Store>, Format, Layout)> {
+    fn parts(&self, config: &Config, context: Context) -> ConfigResult<(Box<dyn Store>, Format, Layout)> {
         let format = Format::new(config)?;
         let layout = Layout::new(config, format.extension.clone())?;
         Ok((self.0(config, context)?, format, layout))

@@ -71,7 +71,7 @@ impl Spool {
     pub(super) fn into_objects(self) -> Vec<(String, i64, Content)> {
         let content = |object: Object| -> Content {
             match &self.file {
-                Some(file) => Box::new(Spilled { file: Arc::clone(file), ranges: object.spilled }.chain(Cursor::new(object.tail))),
+                Some(file) => Box::new(SpillReader { file: Arc::clone(file), ranges: object.spilled }.chain(Cursor::new(object.tail))),
                 None => Box::new(Cursor::new(object.tail)),
             }
         };
@@ -79,12 +79,12 @@ impl Spool {
     }
 }
 
-struct Spilled {
+struct SpillReader {
     file: Arc<File>,
     ranges: VecDeque<Range<u64>>,
 }
 
-impl Read for Spilled {
+impl Read for SpillReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(range) = self.ranges.front_mut() else { return Ok(0) };
         let length = (range.end - range.start).min(buffer.len() as u64);

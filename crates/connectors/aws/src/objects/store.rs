@@ -32,6 +32,6 @@ pub(crate) trait Store: Send + Sync {
 }
 
 /// Runs file I/O on a blocking thread.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
+pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)?.map_err(ConnectError::failed)
 }

@@ -12,14 +12,14 @@ use jiff::Timestamp;
 use ottla_connect_api::{
     Config, ConnectError, Context, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
 };
-use ottla_connector_kit::bad_records::{OnBadRecord, FatalOffsets, null_value, skipped_tombstone};
+use ottla_connector_kit::bad_records::{OnBadRecord, FatalOffsets, null_value_error, record_skipped_tombstone};
 use ottla_connector_kit::time_slice;
 use ottla_wire::internal::SharedSort;
 
 use super::format::{Format, is_same_schema};
 use super::layout::Layout;
 use super::spool::Spool;
-use super::store::{Content, Store, blocking};
+use super::store::{Content, Store, run_blocking};
 
 /// The memory of all open objects of a task. What exceeds it goes to temporary files.
 const MAX_MEMORY_BYTES: usize = 16 << 20;
@@ -78,11 +78,11 @@ impl ObjectTask {
             flush_size: config.count("flush.size"),
             interval_ms,
             schedule_ms: positive("rotate.schedule.interval.ms"),
-            rotates_per_period: interval_ms.is_some() && layout.is_by_time() && config.boolean("rotate.file.on.partition.change"),
+            rotates_per_period: interval_ms.is_some() && layout.is_time_based() && config.boolean("rotate.file.on.partition.change"),
             max_objects: positive("partitioner.max.open.files").map_or(MAX_OPEN_OBJECTS, |number| number as usize),
             skips_nulls: config.string("behavior.on.null.values") == "ignore",
             checks_existing: config.boolean("enable.conditional.writes"),
-            time_slice: time_slice::of(config),
+            time_slice: time_slice::max_put_duration(config),
             on_bad: OnBadRecord::new(config, "fail"),
             stops: FatalOffsets::default(),
             open: BTreeMap::new(),
@@ -100,9 +100,9 @@ impl ObjectTask {
     async fn add(&mut self, given: &SinkRecord, now_ms: i64, bytes: &mut Vec<u8>) -> Result<()> {
         let (data, partition, offset) = (&given.record.value, &*given.origin.partition, given.origin.offset);
         if data.value.is_null() {
-            return self.skips_nulls.then(|| skipped_tombstone(given, None, &self.context)).ok_or_else(|| null_value("ignore"));
+            return self.skips_nulls.then(|| record_skipped_tombstone(given, None, &self.context)).ok_or_else(|| null_value_error("ignore"));
         }
-        let time_ms = if self.layout.is_by_time() || self.interval_ms.is_some() { self.layout.time_of(given, now_ms)? } else { now_ms };
+        let time_ms = if self.layout.is_time_based() || self.interval_ms.is_some() { self.layout.time_of(given, now_ms)? } else { now_ms };
         let folder = self.layout.folder(given, time_ms)?;
         bytes.clear();
         self.format.write(data, bytes)?;
@@ -117,7 +117,7 @@ impl ObjectTask {
             self.rotate(partition).await?;
         }
         if !self.open.contains_key(partition) {
-            let scheduled = self.schedule_ms.map(|interval_ms| self.layout.next_on_schedule(now_ms, interval_ms));
+            let scheduled = self.schedule_ms.map(|interval_ms| self.layout.next_rotation_ms(now_ms, interval_ms));
             let elapsed = self.interval_ms.filter(|_| self.layout.uses_wallclock()).map(|interval_ms| now_ms.saturating_add(interval_ms));
             let due_ms = scheduled.into_iter().chain(elapsed).min().unwrap_or(i64::MAX);
             let (spool, schema) = (Spool::default(), data.schema.clone());
@@ -155,7 +155,7 @@ impl ObjectTask {
         let (mut spool, directory) = (std::mem::take(&mut open.spool), self.store.scratch());
         self.memory_bytes -= spool.memory_bytes();
         let doing = format!("Cannot keep records in a temporary file in {}", directory.display());
-        open.spool = blocking(move || spool.spill(&directory).map(|()| spool)).await.map_err(|error| error.context(doing))?;
+        open.spool = run_blocking(move || spool.spill(&directory).map(|()| spool)).await.map_err(|error| error.context(doing))?;
         Ok(())
     }
 
@@ -181,7 +181,7 @@ impl ObjectTask {
             let (mut old, mut new) = (Vec::new(), Vec::new());
             // Decompressing a truncated object fails, but only after yielding the available bytes.
             let _ = existing.take(compared as u64).read_to_end(&mut old);
-            (new, content) = blocking(move || content.by_ref().take(compared as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
+            (new, content) = run_blocking(move || content.by_ref().take(compared as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
             if old.is_empty() || !(old.starts_with(&new) || new.starts_with(&old)) {
                 return Err(ConnectError::failed(
                     "it exists, and holds other records. If the topic was made again or the config has changed, choose another topics.dir. \

@@ -12,7 +12,7 @@ use tokio::task::AbortHandle;
 use super::names::CapturedTable;
 use super::plan::{Definition, Plan};
 use super::queue::Job;
-use super::read::{Chunk, ReadResult, Read, Reader, read};
+use super::read::{Chunk, ReadResult, ChunkRead, Reader, read};
 use super::snapshots::Snapshots;
 use crate::events::{Change, Events, ChangePosition};
 use crate::filter::TableId;
@@ -22,11 +22,11 @@ use crate::window::RereadReason;
 const CHUNK_SIZE: &str = "incremental.snapshot.chunk.size";
 /// The poll interval for snapshot requests and signals.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// How long a snapshot may stall before the status shows the reason.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum reads of a chunk whose rows cannot be matched with concurrent changes.
-const ATTEMPTS: u32 = 30;
+const MAX_READ_ATTEMPTS: u32 = 30;
 
 /// A connector's change stream, as seen between two transactions.
 pub trait Log {
@@ -48,10 +48,10 @@ pub trait Log {
         described: <Self::Reader as Reader>::Described,
         columns: &[usize],
         rows: Vec<<Self::Reader as Reader>::Row>,
-    ) -> Result<Converted>;
+    ) -> Result<ConvertedRows>;
 }
 
-pub struct Converted {
+pub struct ConvertedRows {
     pub table: Table,
     pub rows: Vec<Vec<Value>>,
     /// The `source` field of the rows' events.
@@ -76,9 +76,9 @@ pub struct Chunks<R: Reader> {
 enum Stage<R: Reader> {
     Idle,
     /// Looking up the tables for the commands with these ids.
-    Listing(Vec<String>, Background<(R, Vec<CapturedTable>)>),
-    Reading(Background<(R, Read<R>)>),
-    Waiting(Read<R>),
+    Listing(Vec<String>, BackgroundQuery<(R, Vec<CapturedTable>)>),
+    Reading(BackgroundQuery<(R, ChunkRead<R>)>),
+    Waiting(ChunkRead<R>),
 }
 
 struct ActiveTable {
@@ -91,15 +91,15 @@ struct ActiveTable {
 }
 
 /// A background query, cancelled on drop.
-struct Background<T> {
+struct BackgroundQuery<T> {
     result: oneshot::Receiver<Result<T>>,
     task: AbortHandle,
 }
 
-impl<T: Send + 'static> Background<T> {
-    fn spawn(work: impl Future<Output = Result<T>> + Send + 'static) -> Background<T> {
+impl<T: Send + 'static> BackgroundQuery<T> {
+    fn spawn(work: impl Future<Output = Result<T>> + Send + 'static) -> BackgroundQuery<T> {
         let (sender, result) = oneshot::channel();
-        Background { result, task: tokio::spawn(async move { drop(sender.send(work.await)) }).abort_handle() }
+        BackgroundQuery { result, task: tokio::spawn(async move { drop(sender.send(work.await)) }).abort_handle() }
     }
 
     fn take(&mut self) -> Option<Result<T>> {
@@ -111,7 +111,7 @@ impl<T: Send + 'static> Background<T> {
     }
 }
 
-impl<T> Drop for Background<T> {
+impl<T> Drop for BackgroundQuery<T> {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -155,7 +155,7 @@ impl<R: Reader> Chunks<R> {
         match std::mem::replace(&mut self.stage, Stage::Idle) {
             Stage::Waiting(read) if log.has_passed(&read.mark) => self.finish(read, log, now, out),
             // A new command should not wait for a lagging stream, and this read is cheap to repeat.
-            Stage::Waiting(Read { found: ReadResult::Definition(_), .. }) if !self.snapshots.orders().is_empty() => {}
+            Stage::Waiting(ChunkRead { found: ReadResult::Definition(_), .. }) if !self.snapshots.orders().is_empty() => {}
             stage @ Stage::Waiting(_) => {
                 self.stage = stage;
                 self.report_stall(log, now, "waiting until the stream has caught up with the server");
@@ -181,15 +181,15 @@ impl<R: Reader> Chunks<R> {
                 }
                 self.active = current.map(|(table, job)| ActiveTable { job, table, plan: None, room: usize::MAX, last_progress: now, unmatched: 0 });
                 if let Some(ActiveTable { table, job, .. }) = &self.active {
-                    self.check_own_query(table, job, log.events());
+                    self.warn_of_query_override(table, job, log.events());
                 }
             }
         }
     }
 
-    fn check_own_query(&self, table: &TableId, job: &Job, events: &mut Events) {
+    fn warn_of_query_override(&self, table: &TableId, job: &Job, events: &mut Events) {
         let (name, listed) = (table.to_string(), self.snapshots.config().list("snapshot.select.statement.overrides"));
-        if job.condition.is_none() && listed.iter().any(|listed| crate::filter::unquoted(listed) == name) {
+        if job.condition.is_none() && listed.iter().any(|listed| crate::filter::strip_quotes(listed) == name) {
             let suggested_fix = "a signal with additional-conditions limits them";
             events.warn_once(&format!(
                 "all rows of {name} are read, as only a full snapshot has snapshot.select.statement.overrides: {suggested_fix}"
@@ -205,7 +205,7 @@ impl<R: Reader> Chunks<R> {
         self.since = now;
         if !orders.is_empty() || !self.has_checked_signal_table {
             let mut reader = self.reader.take().unwrap_or_else(|| log.reader());
-            self.stage = Stage::Listing(orders, Background::spawn(async move { reader.tables().await.map(|tables| (reader, tables)) }));
+            self.stage = Stage::Listing(orders, BackgroundQuery::spawn(async move { reader.tables().await.map(|tables| (reader, tables)) }));
         } else if let Some(ActiveTable { job, table, plan, room, .. }) = &self.active {
             if let Some(plan) = plan {
                 log.events().window.open(plan.table.clone(), plan.identity.clone());
@@ -214,7 +214,7 @@ impl<R: Reader> Chunks<R> {
             let limit = self.snapshots.config().count(CHUNK_SIZE).min(*room);
             let (job, table, plan) = (job.clone(), table.clone(), plan.clone());
             let work = async move { read(&mut reader, floor, &table, &job, plan, limit).await.map(|read| (reader, read)) };
-            self.stage = Stage::Reading(Background::spawn(work));
+            self.stage = Stage::Reading(BackgroundQuery::spawn(work));
         } else if let Some(reader) = self.reader.take() {
             tokio::spawn(reader.close());
         }
@@ -252,7 +252,7 @@ impl<R: Reader> Chunks<R> {
         match &mut self.active {
             // A smaller chunk may avoid the lock or the timeout.
             Some(active) => active.room = active.room.min(self.snapshots.config().count(CHUNK_SIZE)).div_ceil(2),
-            None if self.failures == ATTEMPTS / 3 => self.snapshots.warn(&format!("cannot look up the tables for a snapshot yet: {error}")),
+            None if self.failures == MAX_READ_ATTEMPTS / 3 => self.snapshots.warn(&format!("cannot look up the tables for a snapshot yet: {error}")),
             None => {}
         }
         self.retry(log, now, &error.to_string());
@@ -269,7 +269,7 @@ impl<R: Reader> Chunks<R> {
         self.snapshots.warn(&format!("no signal can come from {wanted}, because {problem}"));
     }
 
-    fn finish(&mut self, read: Read<R>, log: &mut impl Log<Reader = R>, now: Instant, out: &mut Vec<Record>) {
+    fn finish(&mut self, read: ChunkRead<R>, log: &mut impl Log<Reader = R>, now: Instant, out: &mut Vec<Record>) {
         let place = std::mem::replace(&mut log.events().place, ChangePosition::Snapshot);
         let result = match read.found {
             ReadResult::Definition(definition) => self.plan(definition, read.described, log),
@@ -281,7 +281,7 @@ impl<R: Reader> Chunks<R> {
 
     fn plan(&mut self, definition: Definition, described: R::Described, log: &mut impl Log<Reader = R>) -> Result<()> {
         let Some(active) = &mut self.active else { return Ok(()) };
-        let Converted { table, .. } = log.convert(&active.table, described, &[], Vec::new())?;
+        let ConvertedRows { table, .. } = log.convert(&active.table, described, &[], Vec::new())?;
         active.plan = Some(Arc::new(Plan::new(definition, table, active.job.surrogate_key.as_deref())?));
         Ok(())
     }
@@ -300,7 +300,7 @@ impl<R: Reader> Chunks<R> {
         if let Some(spoiled) = window.spoiled {
             return self.read_again(spoiled, log, now);
         }
-        let Converted { table, rows, source } = log.convert(&active.table, described, &plan.columns, chunk.rows)?;
+        let ConvertedRows { table, rows, source } = log.convert(&active.table, described, &plan.columns, chunk.rows)?;
         let rows = window.reconcile(rows);
         if self.snapshots.advance(&active.job.id, rows.len(), chunk.cursor) {
             // Reuse equal schemas, because converters cache by schema pointer.
@@ -327,7 +327,7 @@ impl<R: Reader> Chunks<R> {
             active.plan = None;
         }
         active.unmatched += u32::from(matches!(spoiled, RereadReason::OtherColumns | RereadReason::Unidentified));
-        if active.unmatched >= ATTEMPTS {
+        if active.unmatched >= MAX_READ_ATTEMPTS {
             return Err(ConnectError::failed(reason));
         }
         self.report_stall(log, now, reason);
@@ -336,7 +336,7 @@ impl<R: Reader> Chunks<R> {
 
     fn retry(&mut self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
         // Retry the first failure at once: usually the server has closed an idle session.
-        self.not_before = now + (Duration::from_millis(10) * ((1 << self.failures.min(10)) - 1)).min(LONGEST_BACKOFF);
+        self.not_before = now + (Duration::from_millis(10) * ((1 << self.failures.min(10)) - 1)).min(MAX_BACKOFF);
         (self.next_poll, self.failures) = (self.next_poll.min(self.not_before), self.failures + 1);
         self.report_stall(log, now, reason);
     }

@@ -9,10 +9,10 @@ use ottla_connect_api::{Config, ConfigKey, ConfigProblem};
 
 use crate::filter::signal_table;
 
-pub(crate) const CONSUMER: &str = "signal.consumer.";
+pub(crate) const CONSUMER_PREFIX: &str = "signal.consumer.";
 const CHANNELS: &str = "signal.enabled.channels";
 const TABLE: &str = "signal.data.collection";
-const WRITES_NOTHING: &str = "Has no effect: a snapshot writes nothing to the database.";
+const READ_ONLY_DOC: &str = "Has no effect: a snapshot writes nothing to the database.";
 
 const fn secret(name: &'static str) -> ConfigKey {
     ConfigKey::new(name, Password, "A secret for the signal consumer.")
@@ -38,13 +38,13 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         .default("1024")
         .at_least(1),
     ConfigKey::new("incremental.snapshot.allow.schema.changes", Boolean, "Has no effect: schema changes are always allowed.").default("false"),
-    ConfigKey::new("incremental.snapshot.watermarking.strategy", Text, WRITES_NOTHING).default("insert_insert").check(|word| {
+    ConfigKey::new("incremental.snapshot.watermarking.strategy", Text, READ_ONLY_DOC).default("insert_insert").check(|word| {
         match ["insert_insert", "insert_delete"].iter().any(|known| known.eq_ignore_ascii_case(word)) {
             true => Ok(()),
             false => Err("use insert_insert or insert_delete".to_owned()),
         }
     }),
-    ConfigKey::new("read.only", Boolean, WRITES_NOTHING).default("false"),
+    ConfigKey::new("read.only", Boolean, READ_ONLY_DOC).default("false"),
 ];
 
 pub(super) fn has_channel(config: &Config, channel: &str) -> bool {
@@ -71,9 +71,9 @@ pub(crate) fn problems(config: &Config) -> Vec<ConfigProblem> {
         refuse(CHANNELS, format!("Add kafka to {CHANNELS}, or signal.kafka.topic has no effect."));
     }
     let known = properties(ClientKind::Consumer);
-    for key in config.with_prefix(CONSUMER).into_keys() {
+    for key in config.with_prefix(CONSUMER_PREFIX).into_keys() {
         if !known.iter().any(|(name, _)| *name == key) && !key.starts_with("sasl.") && !key.starts_with("ssl.") {
-            refuse(&format!("{CONSUMER}{key}"), format!("The signal consumer does not support {key}. Remove it."));
+            refuse(&format!("{CONSUMER_PREFIX}{key}"), format!("The signal consumer does not support {key}. Remove it."));
         }
     }
     problems

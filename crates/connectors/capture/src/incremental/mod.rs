@@ -45,7 +45,7 @@ mod snapshots;
 mod task;
 mod topic;
 
-pub use self::chunks::{Chunks, Converted, Log};
+pub use self::chunks::{Chunks, ConvertedRows, Log};
 pub use self::names::CapturedTable;
 pub use self::plan::{Definition, SortColumn};
 pub use self::queue::Key;

@@ -7,9 +7,9 @@ use ottla_wire::common::pattern::Pattern;
 use ottla_wire::internal::SharedSort;
 
 use super::queue::{Condition, Job, SnapshotCommand};
-use crate::filter::{TableId, unquoted};
+use crate::filter::{TableId, strip_quotes};
 
-const SHOWN_NAMES: usize = 20;
+const MAX_LISTED_TABLES: usize = 20;
 
 pub struct CapturedTable {
     pub id: TableId,
@@ -20,14 +20,14 @@ pub struct CapturedTable {
 }
 
 /// A table's name in a signal: a plain one, whose parts may be quoted, or a regular expression.
-pub(super) struct Name {
+pub(super) struct TableNamePattern {
     plain: String,
     pattern: Option<Pattern>,
 }
 
-impl Name {
-    pub(super) fn new(text: &str) -> Name {
-        Name { plain: unquoted(text), pattern: Pattern::whole(&format!("(?iu){text}")).ok() }
+impl TableNamePattern {
+    pub(super) fn new(text: &str) -> TableNamePattern {
+        TableNamePattern { plain: strip_quotes(text), pattern: Pattern::whole(&format!("(?iu){text}")).ok() }
     }
 
     pub(super) fn is_exactly(&self, table: &str) -> bool {
@@ -41,16 +41,16 @@ impl Name {
 
 /// The jobs that a snapshot command resolves to, and the unreadable tables with reasons.
 #[derive(Default)]
-pub(super) struct Resolved {
+pub(super) struct ResolvedJobs {
     pub(super) jobs: Vec<Job>,
     pub(super) failures: Vec<(SnapshotRequest, String)>,
 }
 
-pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Resolved {
+pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> ResolvedJobs {
     let tables: Vec<(String, &CapturedTable)> = captured.iter().map(|table| (table.id.to_string(), table)).collect();
-    let conditions: Vec<(Name, &Condition)> = order.conditions.iter().map(|it| (Name::new(&it.tables), it)).collect();
-    let stopped: Vec<Name> = order.stopped.iter().map(|name| Name::new(name)).collect();
-    let (mut resolved, mut taken, mut names) = (Resolved::default(), HashSet::new(), Vec::new());
+    let conditions: Vec<(TableNamePattern, &Condition)> = order.conditions.iter().map(|it| (TableNamePattern::new(&it.tables), it)).collect();
+    let stopped: Vec<TableNamePattern> = order.stopped.iter().map(|name| TableNamePattern::new(name)).collect();
+    let (mut resolved, mut taken, mut names) = (ResolvedJobs::default(), HashSet::new(), Vec::new());
     let mut numbers = 1..;
     let mut request = |table: &str| {
         let id = if order.is_signal { format!("{}-{:04}", order.id, numbers.next().unwrap_or(0)) } else { order.id.clone() };
@@ -87,20 +87,20 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
     resolved
 }
 
-type Named<'a> = (String, &'a CapturedTable);
+type NamedTable<'a> = (String, &'a CapturedTable);
 
-fn find<'a, 'b>(wanted: &str, is_signal: bool, tables: &'a [Named<'b>]) -> Result<Vec<&'a Named<'b>>, String> {
-    let all = |test: &dyn Fn(&Named<'b>) -> bool| tables.iter().filter(|table| test(table)).collect::<Vec<_>>();
-    let plain = unquoted(wanted);
+fn find<'a, 'b>(wanted: &str, is_signal: bool, tables: &'a [NamedTable<'b>]) -> Result<Vec<&'a NamedTable<'b>>, String> {
+    let all = |test: &dyn Fn(&NamedTable<'b>) -> bool| tables.iter().filter(|table| test(table)).collect::<Vec<_>>();
+    let plain = strip_quotes(wanted);
     let mut found = all(&|(name, _)| name == wanted || *name == plain);
     if found.is_empty() && is_signal {
-        let pattern = Name::new(wanted);
+        let pattern = TableNamePattern::new(wanted);
         found = all(&|(name, _)| pattern.matches(name));
     } else if found.is_empty() {
         found = all(&|(_, table)| table.id.name == wanted);
     }
     if found.len() > 1 && !is_signal {
-        return Err(format!("several captured tables have that name: write {}", listed(&found)));
+        return Err(format!("several captured tables have that name: write {}", format_table_list(&found)));
     }
     if !found.is_empty() {
         return Ok(found);
@@ -110,13 +110,13 @@ fn find<'a, 'b>(wanted: &str, is_signal: bool, tables: &'a [Named<'b>]) -> Resul
     others.shared_sort_by_key(|(name, _)| !name.to_lowercase().contains(&bare));
     Err(match others.is_empty() {
         true => "the connector captures no table: check table.include.list".to_owned(),
-        false => format!("no captured table has that name: add it to table.include.list, or choose among {}", listed(&others)),
+        false => format!("no captured table has that name: add it to table.include.list, or choose among {}", format_table_list(&others)),
     })
 }
 
-fn listed(tables: &[&Named<'_>]) -> String {
-    let names = tables.iter().take(SHOWN_NAMES).map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
-    if tables.len() > SHOWN_NAMES { format!("{names} and {} more", tables.len() - SHOWN_NAMES) } else { names }
+fn format_table_list(tables: &[&NamedTable<'_>]) -> String {
+    let names = tables.iter().take(MAX_LISTED_TABLES).map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+    if tables.len() > MAX_LISTED_TABLES { format!("{names} and {} more", tables.len() - MAX_LISTED_TABLES) } else { names }
 }
 
 #[cfg(test)]
@@ -127,39 +127,39 @@ mod tests {
     use super::*;
 
     /// Returns each job as its parts and its condition, and each failure as its reason.
-    fn outcome(order: &SnapshotCommand) -> Vec<String> {
+    fn describe_resolution(order: &SnapshotCommand) -> Vec<String> {
         let id = |name: &str| name.split_once('.').map(|(namespace, name)| TableId::new(namespace, name)).unwrap();
         let tables = [("a.t", "a.t"), ("b.t", "b.t"), ("a.log", "a.log1 a.log2"), ("a.log1", "a.log1"), ("a.log2", "a.log2")];
         let readable =
             |(name, parts): (&str, &str)| CapturedTable { id: id(name), parts: parts.split(' ').map(id).collect(), is_streamed: true };
-        let Resolved { jobs, failures } = resolve(order, &tables.map(readable));
+        let ResolvedJobs { jobs, failures } = resolve(order, &tables.map(readable));
         let parts = |job: &Job| job.parts.iter().map(|(namespace, name)| format!("{namespace}.{name}")).collect::<Vec<_>>().join("+");
         let jobs = jobs.iter().map(|job| parts(job) + job.condition.as_deref().unwrap_or(""));
         jobs.chain(failures.into_iter().map(|(_, reason)| reason)).collect()
     }
 
-    fn order(names: &[&str], is_signal: bool) -> SnapshotCommand {
+    fn snapshot_command(names: &[&str], is_signal: bool) -> SnapshotCommand {
         SnapshotCommand { names: names.iter().map(|name| (*name).to_owned()).collect(), is_signal, ..SnapshotCommand::default() }
     }
 
     #[test]
     fn a_request_matches_one_table_by_literal_name() {
-        assert_eq!(outcome(&order(&["b.t"], false)), ["b.t"]);
-        assert_eq!(outcome(&order(&["log"], false)), ["a.log1+a.log2"]);
-        assert_eq!(outcome(&order(&["t"], false)), ["several captured tables have that name: write a.t, b.t"]);
-        assert!(outcome(&order(&["a.*"], false))[0].starts_with("no captured table"));
-        assert!(outcome(&order(&["c.LOG2"], false))[0].ends_with("choose among a.log2, a.t, b.t, a.log, a.log1"));
+        assert_eq!(describe_resolution(&snapshot_command(&["b.t"], false)), ["b.t"]);
+        assert_eq!(describe_resolution(&snapshot_command(&["log"], false)), ["a.log1+a.log2"]);
+        assert_eq!(describe_resolution(&snapshot_command(&["t"], false)), ["several captured tables have that name: write a.t, b.t"]);
+        assert!(describe_resolution(&snapshot_command(&["a.*"], false))[0].starts_with("no captured table"));
+        assert!(describe_resolution(&snapshot_command(&["c.LOG2"], false))[0].ends_with("choose among a.log2, a.t, b.t, a.log, a.log1"));
     }
 
     #[test]
     fn a_signal_reads_each_table_once_and_never_without_its_condition() {
-        let mut signal = order(&["a.*", r#""b"."t""#], true);
-        assert_eq!(outcome(&signal), ["a.t", "a.log1+a.log2", "b.t"]);
+        let mut signal = snapshot_command(&["a.*", r#""b"."t""#], true);
+        assert_eq!(describe_resolution(&signal), ["a.t", "a.log1+a.log2", "b.t"]);
         signal.conditions.push(Condition { tables: "B.T".to_owned(), filter: " if".to_owned() });
         signal.stopped.push("a.log.*".to_owned());
-        assert_eq!(outcome(&signal), ["a.t", "b.t if", "a signal has stopped it"]);
+        assert_eq!(describe_resolution(&signal), ["a.t", "b.t if", "a signal has stopped it"]);
         signal.conditions[0].tables = "t".to_owned();
-        assert_eq!(outcome(&signal).iter().filter(|reason| reason.contains("none of its tables")).count(), 2);
+        assert_eq!(describe_resolution(&signal).iter().filter(|reason| reason.contains("none of its tables")).count(), 2);
     }
 
     #[test]
@@ -167,7 +167,7 @@ mod tests {
         let key = "incremental_snapshot_collections";
         let entry = format!(r#"[{{"{key}_id": "a.t", "{key}_additional_condition": " if"}}]"#);
         let queue = Queue::from_offset(&JsonMap::from_iter([(key.to_owned(), entry.into())])).unwrap();
-        assert_eq!(outcome(&queue.orders[0]), ["a.t if"]);
+        assert_eq!(describe_resolution(&queue.orders[0]), ["a.t if"]);
         assert_eq!(Queue::from_offset(&queue.to_entry().into_iter().collect()), Ok(queue));
         assert_eq!(Queue::default().to_entry(), None);
     }

@@ -64,10 +64,10 @@ impl Plan {
 
     /// Describes the sort order, to detect when a stored cursor is no longer valid.
     pub(super) fn order_text(&self) -> String {
-        self.in_order().map(|column| format!("{} {}", column.name, column.sorting)).collect::<Vec<_>>().join(", ")
+        self.sort_columns().map(|column| format!("{} {}", column.name, column.sorting)).collect::<Vec<_>>().join(", ")
     }
 
-    pub(super) fn in_order(&self) -> impl Iterator<Item = &SortColumn> {
+    pub(super) fn sort_columns(&self) -> impl Iterator<Item = &SortColumn> {
         self.order.iter().map(|&column| &self.definition.columns[column])
     }
 }

@@ -11,7 +11,7 @@ use crate::filter::TableId;
 
 /// The queue's key in the offset. Its value is a JSON string, because offsets must be flat.
 const OFFSET_KEY: &str = "incremental_snapshots";
-const DEBEZIUMS_KEY: &str = "incremental_snapshot_collections";
+const DEBEZIUM_OFFSET_KEY: &str = "incremental_snapshot_collections";
 /// The offset has to fit into a record, also with its quotation marks escaped.
 const MAX_BYTES: usize = 400_000;
 
@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 400_000;
 pub type Key = Vec<String>;
 
 /// The next offset in each partition of the topic of signals.
-pub(super) type Positions = BTreeMap<i32, i64>;
+pub(super) type SignalOffsets = BTreeMap<i32, i64>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -32,7 +32,7 @@ pub(super) struct Queue {
     pub(super) is_paused: bool,
     /// The consumed signal positions, kept until the signal topic's own offset is stored.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) signals: Positions,
+    pub(super) signals: SignalOffsets,
 }
 
 /// A request or a signal whose tables have yet to be looked up.
@@ -104,19 +104,19 @@ impl Job {
 impl Queue {
     pub(super) fn from_offset(offset: &JsonMap) -> Result<Queue> {
         let unreadable = |key: &str| ConnectError::config(format!("{key} in the offset cannot be read: remove it to end those snapshots"));
-        match (offset.get(OFFSET_KEY), offset.get(DEBEZIUMS_KEY)) {
+        match (offset.get(OFFSET_KEY), offset.get(DEBEZIUM_OFFSET_KEY)) {
             (Some(own), _) => own.as_str().and_then(|text| serde_json::from_str(text).ok()).ok_or_else(|| unreadable(OFFSET_KEY)),
-            (None, Some(Json::String(text))) => Queue::of_debezium(text).ok_or_else(|| unreadable(DEBEZIUMS_KEY)),
+            (None, Some(Json::String(text))) => Queue::from_debezium_offset(text).ok_or_else(|| unreadable(DEBEZIUM_OFFSET_KEY)),
             _ => Ok(Queue::default()),
         }
     }
 
     /// Debezium's cursor is a serialized Java object, so its current table starts over.
-    fn of_debezium(text: &str) -> Option<Queue> {
+    fn from_debezium_offset(text: &str) -> Option<Queue> {
         let mut queue = Queue::default();
         for (number, entry) in serde_json::from_str::<Vec<JsonMap>>(text).ok()?.iter().enumerate() {
             let field = |name: &str| {
-                let text = entry.get(&format!("{DEBEZIUMS_KEY}_{name}"))?.as_str();
+                let text = entry.get(&format!("{DEBEZIUM_OFFSET_KEY}_{name}"))?.as_str();
                 text.filter(|text| !text.is_empty()).map(str::to_owned)
             };
             let conditions = field("additional_condition").map(|filter| Condition { tables: ".*".to_owned(), filter });

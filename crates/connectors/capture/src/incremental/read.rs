@@ -12,8 +12,8 @@ use crate::filter::TableId;
 /// A chunk ends with the row that takes it beyond this size.
 const CHUNK_BYTES: usize = 4 << 20;
 /// The memory overhead per row and per value.
-const ROW_BYTES: usize = 128;
-const CELL_BYTES: usize = 16;
+const ROW_OVERHEAD_BYTES: usize = 128;
+const CELL_OVERHEAD_BYTES: usize = 16;
 /// The maximum number of rows in a table without a key.
 const MAX_KEYLESS_ROWS: usize = 10_000;
 
@@ -80,7 +80,7 @@ impl<Row> ChunkRows<Row> {
     pub fn push(&mut self, row: Row, cells: usize, bytes: usize) -> bool {
         self.is_cut = self.bytes >= CHUNK_BYTES;
         if !self.is_cut {
-            self.bytes += ROW_BYTES + cells * CELL_BYTES + bytes;
+            self.bytes += ROW_OVERHEAD_BYTES + cells * CELL_OVERHEAD_BYTES + bytes;
             self.rows.push(row);
         }
         !self.is_cut
@@ -92,7 +92,7 @@ impl<Row> ChunkRows<Row> {
     }
 }
 
-pub(super) struct Read<R: Reader> {
+pub(super) struct ChunkRead<R: Reader> {
     pub(super) found: ReadResult<R::Row>,
     pub(super) described: R::Described,
     pub(super) mark: R::Mark,
@@ -119,17 +119,17 @@ pub(super) async fn read<R: Reader>(
     job: &Job,
     plan: Option<Arc<Plan>>,
     limit: usize,
-) -> Result<Read<R>> {
+) -> Result<ChunkRead<R>> {
     let (definition, described) = reader.open(table, floor).await?;
     let found = match plan.filter(|plan| plan.definition == definition) {
         None => ReadResult::Definition(definition),
-        Some(plan) if plan.order.is_empty() => ReadResult::Chunk(whole(reader, job, &plan).await?),
-        Some(plan) => ReadResult::Chunk(next(reader, job, &plan, limit).await?),
+        Some(plan) if plan.order.is_empty() => ReadResult::Chunk(read_keyless_table(reader, job, &plan).await?),
+        Some(plan) => ReadResult::Chunk(read_next_chunk(reader, job, &plan, limit).await?),
     };
-    Ok(Read { found, described, mark: reader.mark().await? })
+    Ok(ChunkRead { found, described, mark: reader.mark().await? })
 }
 
-async fn whole<R: Reader>(reader: &mut R, job: &Job, plan: &Plan) -> Result<Chunk<R::Row>> {
+async fn read_keyless_table<R: Reader>(reader: &mut R, job: &Job, plan: &Plan) -> Result<Chunk<R::Row>> {
     let condition = job.condition.as_deref();
     let piece =
         reader.scan(&Scan { columns: &plan.columns, order: &[], after: None, last: None, condition, limit: MAX_KEYLESS_ROWS + 1 }).await?;
@@ -140,13 +140,13 @@ async fn whole<R: Reader>(reader: &mut R, job: &Job, plan: &Plan) -> Result<Chun
     Ok(Chunk { room: piece.room(), rows: piece.rows, cursor: None })
 }
 
-async fn next<R: Reader>(reader: &mut R, job: &Job, plan: &Plan, limit: usize) -> Result<Chunk<R::Row>> {
+async fn read_next_chunk<R: Reader>(reader: &mut R, job: &Job, plan: &Plan, limit: usize) -> Result<Chunk<R::Row>> {
     let order = plan.order_text();
     let is_usable = |cursor: &&Cursor| cursor.order == order && [&cursor.after, &cursor.last].iter().all(|it| it.len() == plan.order.len());
     let (after, last) = match job.cursor.as_ref().filter(is_usable) {
         Some(cursor) => (Some(&cursor.after), cursor.last.clone()),
         None => {
-            check_order(reader, plan).await?;
+            check_sort_key(reader, plan).await?;
             let Some(last) = reader.last_key(&plan.order).await? else { return Ok(Chunk { rows: Vec::new(), cursor: None, room: limit }) };
             (None, last)
         }
@@ -163,7 +163,7 @@ async fn next<R: Reader>(reader: &mut R, job: &Job, plan: &Plan, limit: usize) -
 
 /// Rejects a sort key with nulls, which no comparison matches, or duplicates, which a chunk
 /// boundary could lose. Rows that get such values later have their own events.
-async fn check_order<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
+async fn check_sort_key<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
     let optional: Vec<usize> = plan.order.iter().copied().filter(|&column| !plan.definition.columns[column].is_required).collect();
     let flaw = if !optional.is_empty() && reader.has_nulls(&optional).await? {
         "has nulls"
@@ -172,7 +172,7 @@ async fn check_order<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
     } else {
         return Ok(());
     };
-    let names = plan.in_order().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
+    let names = plan.sort_columns().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
     let suggested_fix = "read it by a primary key, or by a surrogate-key that is unique and never null";
     Err(ConnectError::failed(format!("{} would be read by ({names}), which {flaw}: {suggested_fix}", plan.table.id)))
 }

@@ -34,7 +34,7 @@ pub(super) enum Action {
 
 impl Signal {
     /// Returns the signal in a record, if that is an insert into `table`.
-    pub(super) fn of_record(record: &Record, table: &TableId) -> Option<Signal> {
+    pub(super) fn from_table_record(record: &Record, table: &TableId) -> Option<Signal> {
         let event = &record.value.value;
         let source = event.get("source")?;
         let is = |value: Option<&Value>, name: &str| value.and_then(Value::as_str).is_some_and(|text| text.eq_ignore_ascii_case(name));
@@ -47,7 +47,7 @@ impl Signal {
         // As in Debezium, columns are matched by position, not by name.
         Some(match row.values() {
             [id, Value::String(kind), data @ (Value::String(_) | Value::Null)] => {
-                Signal { id: id.to_string(), millis, action: json(data.as_str().unwrap_or("").as_bytes()).and_then(|it| action(kind, it)) }
+                Signal { id: id.to_string(), millis, action: json(data.as_str().unwrap_or("").as_bytes()).and_then(|it| parse_action(kind, it)) }
             }
             _ => {
                 let problem = format!("the events of {table} must have three columns: an id, and the strings type and data");
@@ -57,7 +57,7 @@ impl Signal {
     }
 
     /// Parses a record value from the signal topic. `place` is the fallback id.
-    pub(super) fn of_message(bytes: &[u8], place: String, millis: i64) -> Signal {
+    pub(super) fn from_topic_message(bytes: &[u8], place: String, millis: i64) -> Signal {
         let mut message = match json(bytes) {
             Ok(message) => message,
             Err(problem) => return Signal { id: place, millis, action: Err(problem) },
@@ -65,7 +65,7 @@ impl Signal {
         let id = message.get("id").and_then(Json::as_str).map_or(place, str::to_owned);
         let data = message.get_mut("data").map(Json::take).unwrap_or_default();
         let kind = message.get("type").and_then(Json::as_str).ok_or_else(|| "the signal has no type, such as execute-snapshot".to_owned());
-        Signal { id, millis, action: kind.and_then(|kind| action(kind, data)) }
+        Signal { id, millis, action: kind.and_then(|kind| parse_action(kind, data)) }
     }
 }
 
@@ -77,18 +77,18 @@ fn json(bytes: &[u8]) -> Result<Json, String> {
     }
 }
 
-fn action(kind: &str, data: Json) -> Result<Action, String> {
+fn parse_action(kind: &str, data: Json) -> Result<Action, String> {
     let data = match data {
         Json::Object(data) => data,
         Json::Null => JsonMap::new(),
         _ => return Err("its data is not a JSON object".to_owned()),
     };
     match kind.trim() {
-        "execute-snapshot" => execute(&data),
-        "stop-snapshot" => check_type(&data).and_then(|()| names(&data)).map(Action::Stop),
+        "execute-snapshot" => parse_execute_snapshot(&data),
+        "stop-snapshot" => check_type(&data).and_then(|()| parse_table_names(&data)).map(Action::Stop),
         "pause-snapshot" => Ok(Action::Pause),
         "resume-snapshot" => Ok(Action::Resume),
-        "log" => text(&data, "message")?.map(Action::Log).ok_or_else(|| "its data has no message".to_owned()),
+        "log" => string_field(&data, "message")?.map(Action::Log).ok_or_else(|| "its data has no message".to_owned()),
         "snapshot-window-open" | "snapshot-window-close" => Ok(Action::Nothing),
         other => {
             Err(format!("{other} is not a type of signal: use execute-snapshot, stop-snapshot, pause-snapshot, resume-snapshot or log"))
@@ -96,38 +96,38 @@ fn action(kind: &str, data: Json) -> Result<Action, String> {
     }
 }
 
-fn execute(data: &JsonMap) -> Result<Action, String> {
+fn parse_execute_snapshot(data: &JsonMap) -> Result<Action, String> {
     check_type(data)?;
-    let (names, mut conditions) = (names(data)?, Vec::new());
+    let (names, mut conditions) = (parse_table_names(data)?, Vec::new());
     if names.is_empty() {
         return Err(r#"its data names no table, as {"data-collections": ["public.orders"]} does"#.to_owned());
     }
-    for entry in list(data, "additional-conditions")? {
-        let field = |name| entry.as_object().and_then(|entry| text(entry, name).ok()?);
+    for entry in list_field(data, "additional-conditions")? {
+        let field = |name| entry.as_object().and_then(|entry| string_field(entry, name).ok()?);
         let (Some(tables), Some(filter)) = (field("data-collection"), field("filter")) else {
             return Err("each additional-conditions entry must have the strings data-collection and filter".to_owned());
         };
         conditions.push(Condition { tables, filter });
     }
-    conditions.extend(text(data, "additional-condition")?.map(|filter| Condition { tables: ".*".to_owned(), filter }));
-    let order = SnapshotCommand { names, conditions, surrogate_key: text(data, "surrogate-key")?, is_signal: true, ..SnapshotCommand::default() };
+    conditions.extend(string_field(data, "additional-condition")?.map(|filter| Condition { tables: ".*".to_owned(), filter }));
+    let order = SnapshotCommand { names, conditions, surrogate_key: string_field(data, "surrogate-key")?, is_signal: true, ..SnapshotCommand::default() };
     Ok(Action::Execute(order, data.keys().filter(|key| !FIELDS.contains(&key.as_str())).cloned().collect()))
 }
 
 fn check_type(data: &JsonMap) -> Result<(), String> {
-    match text(data, "type")? {
+    match string_field(data, "type")? {
         Some(kind) if !kind.eq_ignore_ascii_case("incremental") => Err(format!("{kind} snapshots are not supported: ask for incremental")),
         _ => Ok(()),
     }
 }
 
-fn names(data: &JsonMap) -> Result<Vec<String>, String> {
+fn parse_table_names(data: &JsonMap) -> Result<Vec<String>, String> {
     let name =
         |name: &Json| name.as_str().map(|name| name.trim().to_owned()).ok_or_else(|| "its data-collections must be strings".to_owned());
-    list(data, "data-collections")?.iter().map(name).collect()
+    list_field(data, "data-collections")?.iter().map(name).collect()
 }
 
-fn list<'a>(data: &'a JsonMap, field: &str) -> Result<&'a [Json], String> {
+fn list_field<'a>(data: &'a JsonMap, field: &str) -> Result<&'a [Json], String> {
     match data.get(field) {
         None | Some(Json::Null) => Ok(&[]),
         Some(Json::Array(items)) => Ok(items),
@@ -136,7 +136,7 @@ fn list<'a>(data: &'a JsonMap, field: &str) -> Result<&'a [Json], String> {
 }
 
 /// Treats a blank string as absent.
-fn text(data: &JsonMap, field: &str) -> Result<Option<String>, String> {
+fn string_field(data: &JsonMap, field: &str) -> Result<Option<String>, String> {
     match data.get(field) {
         None | Some(Json::Null) => Ok(None),
         Some(Json::String(text)) => Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty())),
@@ -148,11 +148,11 @@ fn text(data: &JsonMap, field: &str) -> Result<Option<String>, String> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::names::Name;
+    use super::super::names::TableNamePattern;
     use super::*;
 
     fn read(message: &str) -> Result<Action, String> {
-        Signal::of_message(message.as_bytes(), "0@1".to_owned(), 0).action
+        Signal::from_topic_message(message.as_bytes(), "0@1".to_owned(), 0).action
     }
 
     #[test]
@@ -189,7 +189,7 @@ mod tests {
         #[test]
         fn arbitrary_signals_never_panic(field in prop::sample::select(&FIELDS[..]), value in r#"[\[\]{}",:a1(* ]{0,12}"#) {
             let _ = read(&format!(r#"{{"type": "execute-snapshot", "data": {{"data-collections": ["a"], "{field}": {value}}}}}"#));
-            Name::new(&value).matches("s.a");
+            TableNamePattern::new(&value).matches("s.a");
         }
     }
 }

@@ -13,9 +13,9 @@ use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
 
 use super::*;
-use crate::{Change, Column, Events, Flavor, Snapshot, Source, Table, TableId, config_def};
+use crate::{Change, Column, Events, DatabaseFlavor, Snapshot, Source, Table, TableId, config_def};
 
-const KEYS: u64 = 40;
+const KEY_COUNT: u64 = 40;
 const PLACEHOLDER: &str = "unavailable";
 
 /// Maps each id to a version and a string that the log omits unless it changed.
@@ -62,7 +62,7 @@ impl Database {
     }
 
     fn write(&mut self) {
-        let [id, other] = [(); 2].map(|()| self.random.below(KEYS) as i64);
+        let [id, other] = [(); 2].map(|()| self.random.below(KEY_COUNT) as i64);
         let [has_row, has_other] = [id, other].map(|id| self.states[self.log.len()].0.contains_key(&id));
         let entry = match self.random.below(400) {
             0 => Entry::Truncate,
@@ -76,9 +76,9 @@ impl Database {
 }
 
 #[derive(Clone)]
-struct World(Arc<Mutex<Database>>);
+struct SharedDatabase(Arc<Mutex<Database>>);
 
-impl World {
+impl SharedDatabase {
     fn lock(&self) -> MutexGuard<'_, Database> {
         self.0.lock()
     }
@@ -97,7 +97,7 @@ impl World {
     }
 }
 
-impl Requests for World {
+impl Requests for SharedDatabase {
     fn requests(&self) -> Vec<SnapshotRequest> {
         self.lock().request.iter().cloned().collect()
     }
@@ -115,7 +115,7 @@ fn id() -> TableId {
 }
 
 #[async_trait]
-impl Reader for World {
+impl Reader for SharedDatabase {
     type Floor = usize;
     type Mark = usize;
     type Described = ();
@@ -175,7 +175,7 @@ fn values(id: i64, (version, text): &(i64, String)) -> Vec<Value> {
 
 /// A task's in-memory state, which is lost when it is killed.
 struct Stream {
-    world: World,
+    world: SharedDatabase,
     snapshots: Snapshots,
     events: Events,
     table: Option<Arc<Table>>,
@@ -188,9 +188,9 @@ fn partition() -> JsonMap {
 }
 
 impl Stream {
-    fn start(world: &World, config: &Config, stored: &Offsets, has_placeholders: bool) -> (Stream, Chunks<World>) {
+    fn start(world: &SharedDatabase, config: &Config, stored: &Offsets, has_placeholders: bool) -> (Stream, Chunks<SharedDatabase>) {
         let context = Context::new("c", Some(0), |_| {}).with_snapshots(Arc::new(world.clone()));
-        let events = Events::new(config, &context, Flavor { connector: "x", source_fields: Vec::new(), placeholder: PLACEHOLDER.into() });
+        let events = Events::new(config, &context, DatabaseFlavor { connector: "x", source_fields: Vec::new(), placeholder: PLACEHOLDER.into() });
         let (snapshots, position) = (Snapshots::open(config, &context, stored).unwrap(), stored.get(&partition()).unwrap()["pos"].as_u64());
         let (world, events, position) = (world.clone(), events.unwrap(), position.unwrap() as usize);
         (Stream { world, snapshots: snapshots.clone(), events, table: None, position, has_placeholders }, Chunks::new(snapshots))
@@ -241,9 +241,9 @@ impl Stream {
 }
 
 impl Log for Stream {
-    type Reader = World;
+    type Reader = SharedDatabase;
 
-    fn reader(&self) -> World {
+    fn reader(&self) -> SharedDatabase {
         self.world.clone()
     }
 
@@ -259,8 +259,8 @@ impl Log for Stream {
         &mut self.events
     }
 
-    fn convert(&mut self, _: &TableId, (): (), _: &[usize], rows: Vec<Vec<Value>>) -> Result<Converted> {
-        Ok(Converted { table: self.table(), rows, source: self.source() })
+    fn convert(&mut self, _: &TableId, (): (), _: &[usize], rows: Vec<Vec<Value>>) -> Result<ConvertedRows> {
+        Ok(ConvertedRows { table: self.table(), rows, source: self.source() })
     }
 }
 
@@ -274,7 +274,7 @@ fn row_of(record: &Record) -> (i64, (i64, String)) {
 }
 
 /// Returns the table of a sink that keeps its value where an event has the placeholder.
-fn copy(topic: &[Record]) -> Rows {
+fn replay_into_sink(topic: &[Record]) -> Rows {
     let mut rows = Rows::new();
     for record in topic {
         match op(record) {
@@ -292,14 +292,14 @@ fn copy(topic: &[Record]) -> Rows {
 }
 
 /// Builds a table that is missing from the topic, with unread changes and a migration.
-fn world(seed: u64) -> World {
-    let rows = (0..KEYS as i64).map(|id| (id, (0, "old".to_owned()))).collect();
+fn world(seed: u64) -> SharedDatabase {
+    let rows = (0..KEY_COUNT as i64).map(|id| (id, (0, "old".to_owned()))).collect();
     let request = Some(SnapshotRequest { id: "1".into(), table: "t".into() });
     let mut database = Database { random: Random::new(seed), log: Vec::new(), states: vec![(rows, 0)], visible: 0, request, outcome: None };
     (0..seed % 5 * 20).for_each(|_| database.write());
     database.commit(Entry::Migration);
     database.visible = database.log.len();
-    World(Arc::new(Mutex::new(database)))
+    SharedDatabase(Arc::new(Mutex::new(database)))
 }
 
 async fn simulate(seed: u64) {
@@ -354,7 +354,7 @@ async fn simulate(seed: u64) {
 
     let database = world.lock();
     let read: Vec<i64> = topic.iter().filter(|record| op(record) == "r").map(|record| row_of(record).0).collect();
-    let (table, copy) = (&database.states[database.log.len()].0, copy(&topic));
+    let (table, copy) = (&database.states[database.log.len()].0, replay_into_sink(&topic));
     match skips_updates {
         true => assert!(copy.keys().eq(table.keys()), "seed {seed}: {copy:?}"),
         false => assert_eq!(&copy, table, "seed {seed}"),

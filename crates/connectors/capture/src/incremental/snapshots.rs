@@ -10,8 +10,8 @@ use ottla_wire::internal::sync::Mutex;
 use serde_json::Value as Json;
 
 use super::config::{has_channel, signal_topic};
-use super::names::{Name, CapturedTable, resolve};
-use super::queue::{Cursor, Job, SnapshotCommand, Positions, Queue};
+use super::names::{TableNamePattern, CapturedTable, resolve};
+use super::queue::{Cursor, Job, SnapshotCommand, SignalOffsets, Queue};
 use super::signals::{Action, Signal};
 use crate::filter::{TableId, signal_table};
 
@@ -40,8 +40,8 @@ struct State {
     ended: HashSet<String>,
     /// The signal positions covered by a stored queue. Only these may be stored as consumed,
     /// because a crash can occur between the two offset writes.
-    signals_taken: Positions,
-    signals_stored: Positions,
+    signals_taken: SignalOffsets,
+    signals_stored: SignalOffsets,
 }
 
 impl Snapshots {
@@ -64,14 +64,14 @@ impl Snapshots {
             state: Mutex::new(State { entry: queue.to_entry(), queue, ..State::default() }),
         }));
         snapshots.stored(offsets);
-        snapshots.end_cancelled();
+        snapshots.stop_cancelled_jobs();
         Ok(snapshots)
     }
 
     /// Validates the snapshot state in a user's offset. Returns true for the signal topic's.
     pub fn check_offset(config: &Config, partition: &JsonMap, offset: &JsonMap) -> Result<bool> {
         match *partition == signals_partition(config) {
-            true => positions(offset).map(|_| true),
+            true => parse_signal_offsets(offset).map(|_| true),
             false => Queue::from_offset(offset).map(|_| false),
         }
     }
@@ -80,7 +80,7 @@ impl Snapshots {
     /// drops never get here, so no signal is applied twice.
     pub fn attach(&self, batch: &mut SourceBatch) {
         if let Some(table) = &self.0.signal_table {
-            for signal in batch.records.iter().filter_map(|record| Signal::of_record(record, table)) {
+            for signal in batch.records.iter().filter_map(|record| Signal::from_table_record(record, table)) {
                 self.apply_signal(&mut self.lock(), signal);
             }
         }
@@ -137,15 +137,15 @@ impl Snapshots {
                 (state.signals_taken, state.is_dirty) = (queue.signals, true);
             }
         }
-        if let Some(positions) = offsets.get(&self.0.signals_partition).and_then(|offset| positions(offset).ok()) {
+        if let Some(positions) = offsets.get(&self.0.signals_partition).and_then(|offset| parse_signal_offsets(offset).ok()) {
             if state.queue.signals == positions {
-                (state.queue.signals, state.is_dirty) = (Positions::new(), true);
+                (state.queue.signals, state.is_dirty) = (SignalOffsets::new(), true);
             }
             state.signals_stored = positions;
         }
     }
 
-    fn end_cancelled(&self) {
+    fn stop_cancelled_jobs(&self) {
         let (mut state, cancelled) = (self.lock(), self.0.context.cancelled_snapshots());
         let mut ended: Vec<_> = state.queue.jobs.extract_if(.., |job| cancelled.contains(&job.id)).map(|job| job.request()).collect();
         ended.extend(state.queue.orders.extract_if(.., |order| cancelled.contains(&order.id)).map(|order| order.request()));
@@ -156,7 +156,7 @@ impl Snapshots {
 
     /// Takes the new requests, and forgets the snapshots that the worker knows to be over.
     pub(super) fn take_requests(&self) {
-        self.end_cancelled();
+        self.stop_cancelled_jobs();
         let mut guard = self.lock();
         let (State { queue, ended, is_dirty, .. }, requests) = (&mut *guard, self.0.context.snapshot_requests());
         let is_open = |id: &String| requests.iter().any(|request| request.id == *id);
@@ -236,13 +236,13 @@ impl Snapshots {
         state.is_dirty = true;
     }
 
-    pub(super) fn signal_positions(&self) -> Positions {
+    pub(super) fn signal_positions(&self) -> SignalOffsets {
         let state = self.lock();
         if state.queue.signals.is_empty() { state.signals_stored.clone() } else { state.queue.signals.clone() }
     }
 
     /// Applies a signal from the topic, atomically with the positions after its record.
-    pub(super) fn take_message(&self, signal: Option<Signal>, positions: &Positions) {
+    pub(super) fn apply_topic_signal(&self, signal: Option<Signal>, positions: &SignalOffsets) {
         let mut state = self.lock();
         if let Some(signal) = signal {
             self.apply_signal(&mut state, signal);
@@ -286,7 +286,7 @@ impl Snapshots {
 
     /// Returns whether the signal stopped a snapshot, or may stop an unresolved one.
     fn stop(&self, state: &mut State, signal: &str, names: &[String]) -> bool {
-        let patterns: Vec<Name> = names.iter().map(|name| Name::new(name)).collect();
+        let patterns: Vec<TableNamePattern> = names.iter().map(|name| TableNamePattern::new(name)).collect();
         let is_named = |table: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(table));
         let is_meant = |job: &mut Job| job.table().is_some_and(|part| is_named(&job.name) || is_named(&part.to_string()));
         let mut stopped: Vec<SnapshotRequest> = state.queue.jobs.extract_if(.., is_meant).map(|job| job.request()).collect();
@@ -303,11 +303,11 @@ fn signals_partition(config: &Config) -> JsonMap {
     JsonMap::from_iter([("server".to_owned(), config.string("topic.prefix").into()), ("signals".to_owned(), signal_topic(config).into())])
 }
 
-fn signals_offset(positions: &Positions) -> JsonMap {
+fn signals_offset(positions: &SignalOffsets) -> JsonMap {
     positions.iter().map(|(partition, offset)| (partition.to_string(), (*offset).into())).collect()
 }
 
-fn positions(offset: &JsonMap) -> Result<Positions> {
+fn parse_signal_offsets(offset: &JsonMap) -> Result<SignalOffsets> {
     let positions = offset.iter().map(|(partition, offset)| Some((partition.parse().ok()?, offset.as_i64().filter(|it| *it >= 0)?)));
     positions.collect::<Option<_>>().ok_or_else(|| ConnectError::config(r#"an offset in the topic of signals has the form {"0": 42}"#))
 }

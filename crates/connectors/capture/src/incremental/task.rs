@@ -11,7 +11,7 @@ use super::topic;
 
 impl Snapshots {
     /// Wraps `task`, which must call [`attach`](Self::attach) on its batches.
-    pub fn around(self, task: impl SourceTask + 'static) -> Box<dyn SourceTask> {
+    pub fn wrap_task(self, task: impl SourceTask + 'static) -> Box<dyn SourceTask> {
         let listener = has_channel(self.config(), "kafka").then(|| tokio::spawn(topic::listen(self.clone())));
         Box::new(SnapshotTask { task: Box::new(task), snapshots: self, listener, rest: VecDeque::new() })
     }

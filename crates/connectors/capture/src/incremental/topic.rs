@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_client::{ClientConfig, ClientKind, Consumer, ConsumerRecord, TopicPartition};
 use ottla_connect_api::{ConnectError, Result};
 
-use super::config::{CONSUMER, signal_topic};
+use super::config::{CONSUMER_PREFIX, signal_topic};
 use super::signals::Signal;
 use super::snapshots::Snapshots;
 
@@ -52,7 +52,7 @@ impl Listener {
             ("isolation.level", "read_committed"),
         ];
         properties.extend(defaults.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        properties.extend(config.with_prefix(CONSUMER));
+        properties.extend(config.with_prefix(CONSUMER_PREFIX));
         ClientConfig::builder(ClientKind::Consumer).file(properties).build().map_err(ConnectError::config)
     }
 
@@ -74,7 +74,7 @@ impl Listener {
             for record in consumer.poll(INTERVAL).await.map_err(ConnectError::failed)? {
                 positions.insert(record.partition, record.offset + 1);
                 let signal = self.signal(&record);
-                self.snapshots.take_message(signal, &positions);
+                self.snapshots.apply_topic_signal(signal, &positions);
             }
         }
     }
@@ -84,7 +84,7 @@ impl Listener {
         let place = format!("{}-{}@{}", self.topic, record.partition, record.offset);
         let key = record.key.as_deref();
         if key == Some(prefix.as_bytes()) {
-            return Some(Signal::of_message(value, place, record.timestamp.max(0)));
+            return Some(Signal::from_topic_message(value, place, record.timestamp.max(0)));
         }
         // Connectors may share the topic, so warn only once about signals for another.
         let is_mistake = key.is_none_or(|key| key == self.snapshots.context().connector.as_bytes());

@@ -9,8 +9,8 @@ pub(super) const TIMESTAMP: &str = "table.field.event.timestamp";
 pub(super) const VERSION: &str = "table.field.event.schema.version";
 pub(super) const ROUTE: &str = "route.by.field";
 pub(super) const PLACEMENT: &str = "table.fields.additional.placement";
-pub(super) const MISSING: &str = "table.field.additional.missing";
-pub(super) const OLD_MISSING: &str = "table.fields.additional.error.on.missing";
+pub(super) const ON_MISSING_KEY: &str = "table.field.additional.missing";
+pub(super) const LEGACY_ON_MISSING_KEY: &str = "table.fields.additional.error.on.missing";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Placement {
@@ -20,14 +20,14 @@ enum Placement {
 }
 
 /// An entry of `table.fields.additional.placement`.
-struct Additional {
+struct AdditionalField {
     column: String,
     placement: Placement,
     alias: String,
 }
 
-impl Additional {
-    fn parse(entry: &str) -> Result<Additional> {
+impl AdditionalField {
+    fn parse(entry: &str) -> Result<AdditionalField> {
         let invalid = || ConnectError::config(format!("{PLACEMENT} has {entry}: write COLUMN:header, envelope or partition[:ALIAS]"));
         let (column, placement, alias) = match entry.split(':').map(str::trim).collect::<Vec<_>>()[..] {
             ["", ..] => return Err(invalid()),
@@ -41,7 +41,7 @@ impl Additional {
             "partition" => Placement::Partition,
             _ => return Err(invalid()),
         };
-        Ok(Additional { column: column.to_owned(), placement, alias: alias.to_owned() })
+        Ok(AdditionalField { column: column.to_owned(), placement, alias: alias.to_owned() })
     }
 }
 
@@ -61,15 +61,15 @@ pub(super) struct Layout {
 
 pub(super) struct Columns {
     config: Config,
-    additional: Vec<Additional>,
+    additional: Vec<AdditionalField>,
 }
 
 impl Columns {
     pub(super) fn new(config: &Config) -> Result<Columns> {
         let entries = config.list(PLACEMENT).iter().filter(|entry| !entry.is_empty());
-        let additional = entries.map(|entry| Additional::parse(entry)).collect::<Result<Vec<_>>>()?;
+        let additional = entries.map(|entry| AdditionalField::parse(entry)).collect::<Result<Vec<_>>>()?;
         let mut names = vec!["payload"];
-        for Additional { alias, .. } in additional.iter().filter(|it| it.placement == Placement::Envelope) {
+        for AdditionalField { alias, .. } in additional.iter().filter(|it| it.placement == Placement::Envelope) {
             if names.contains(&alias.as_str()) {
                 return Err(ConnectError::config(format!("{PLACEMENT} gives the envelope a second field {alias}: choose another alias")));
             }
@@ -99,8 +99,8 @@ impl Columns {
             headers: Vec::new(),
             envelope: has_envelope.then(Vec::new),
         };
-        let may_lack = if config.is_set(MISSING) { config.string(MISSING) == "ignore" } else { !config.boolean(OLD_MISSING) };
-        for Additional { column, placement, alias } in self.additional.iter().filter(|it| !may_lack || row.index_of(&it.column).is_some()) {
+        let may_lack = if config.is_set(ON_MISSING_KEY) { config.string(ON_MISSING_KEY) == "ignore" } else { !config.boolean(LEGACY_ON_MISSING_KEY) };
+        for AdditionalField { column, placement, alias } in self.additional.iter().filter(|it| !may_lack || row.index_of(&it.column).is_some()) {
             let place = find(column, PLACEMENT)?;
             match placement {
                 Placement::Header => layout.headers.push((place, alias.clone())),
@@ -123,7 +123,7 @@ impl Layout {
             _ => Ok(()),
         };
         check(Some(self.route), ROUTE, "text", |schema| schema.ty == Type::String)?;
-        check(self.timestamp, TIMESTAMP, "a timestamp", |schema| Unit::of(schema).is_some())?;
+        check(self.timestamp, TIMESTAMP, "a timestamp", |schema| TimestampUnit::from_schema(schema).is_some())?;
         check(self.version, VERSION, "an integer", is_integer)?;
         check(self.partition, PLACEMENT, "an integer", is_integer)
     }
@@ -134,18 +134,18 @@ fn is_integer(schema: &Schema) -> bool {
 }
 
 /// The representation of a timestamp column.
-enum Unit {
+enum TimestampUnit {
     PerMilli(i64),
     Text,
 }
 
-impl Unit {
-    fn of(schema: &Schema) -> Option<Unit> {
+impl TimestampUnit {
+    fn from_schema(schema: &Schema) -> Option<TimestampUnit> {
         match schema.name.as_deref()? {
-            "io.debezium.time.Timestamp" | "org.apache.kafka.connect.data.Timestamp" => Some(Unit::PerMilli(1)),
-            "io.debezium.time.MicroTimestamp" => Some(Unit::PerMilli(1_000)),
-            "io.debezium.time.NanoTimestamp" => Some(Unit::PerMilli(1_000_000)),
-            "io.debezium.time.ZonedTimestamp" | "io.debezium.time.IsoTimestamp" => Some(Unit::Text),
+            "io.debezium.time.Timestamp" | "org.apache.kafka.connect.data.Timestamp" => Some(TimestampUnit::PerMilli(1)),
+            "io.debezium.time.MicroTimestamp" => Some(TimestampUnit::PerMilli(1_000)),
+            "io.debezium.time.NanoTimestamp" => Some(TimestampUnit::PerMilli(1_000_000)),
+            "io.debezium.time.ZonedTimestamp" | "io.debezium.time.IsoTimestamp" => Some(TimestampUnit::Text),
             _ => None,
         }
     }
@@ -174,28 +174,28 @@ impl Row<'_> {
     }
 
     pub(super) fn route(&self, place: usize) -> Result<&str> {
-        self.fields.values()[place].as_str().ok_or_else(|| self.bad(place, "is null, so the row has no topic"))
+        self.fields.values()[place].as_str().ok_or_else(|| self.column_error(place, "is null, so the row has no topic"))
     }
 
     /// Returns a partition or a version.
     pub(super) fn number(&self, place: Option<usize>) -> Result<Option<i32>> {
         let Some((place, number)) = place.and_then(|place| Some((place, self.fields.values()[place].as_i64()?))) else { return Ok(None) };
         let number = i32::try_from(number).ok().filter(|number| *number >= 0);
-        number.map(Some).ok_or_else(|| self.bad(place, "is not between 0 and 2147483647"))
+        number.map(Some).ok_or_else(|| self.column_error(place, "is not between 0 and 2147483647"))
     }
 
     pub(super) fn millis(&self, place: Option<usize>) -> Result<Option<i64>> {
         let Some(place) = place else { return Ok(None) };
-        let millis = match (&self.fields.values()[place], Unit::of(&self.fields.schema().fields()[place].schema)) {
+        let millis = match (&self.fields.values()[place], TimestampUnit::from_schema(&self.fields.schema().fields()[place].schema)) {
             (Value::Null, _) => return Ok(None),
-            (Value::Int64(count) | Value::Timestamp(count), Some(Unit::PerMilli(units))) => Some(count.div_euclid(units)),
-            (Value::String(text), Some(Unit::Text)) => text.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_millisecond),
+            (Value::Int64(count) | Value::Timestamp(count), Some(TimestampUnit::PerMilli(units))) => Some(count.div_euclid(units)),
+            (Value::String(text), Some(TimestampUnit::Text)) => text.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_millisecond),
             _ => None,
         };
-        millis.filter(|millis| *millis >= 0).map(Some).ok_or_else(|| self.bad(place, "is not a valid record timestamp (1970 or later)"))
+        millis.filter(|millis| *millis >= 0).map(Some).ok_or_else(|| self.column_error(place, "is not a valid record timestamp (1970 or later)"))
     }
 
-    fn bad(&self, place: usize, problem: &str) -> ConnectError {
+    fn column_error(&self, place: usize, problem: &str) -> ConnectError {
         ConnectError::data(format!("{}.{} {problem}", self.table, self.name(place)))
     }
 }

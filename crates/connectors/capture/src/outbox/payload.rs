@@ -13,9 +13,9 @@ use ottla_java::decimal;
 use ottla_java::json::{self, Dialect, Json, is_integer};
 
 use super::recent::RecentSchemas;
-use crate::names::Adjustment;
+use crate::names::NameAdjustment;
 
-pub(super) const NULLS: &str = "table.json.payload.null.behavior";
+pub(super) const NULL_BEHAVIOR_KEY: &str = "table.json.payload.null.behavior";
 pub(super) const EMPTY_ARRAYS: &str = "table.json.payload.empty.array.behavior";
 
 /// The converters read no deeper JSON, and they add levels of their own.
@@ -26,7 +26,7 @@ pub(super) type ExpandError = &'static str;
 
 /// Information lost when a JSON payload is expanded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Loss {
+pub(super) enum ExpansionLoss {
     Digits,
     Null,
     EmptyArray,
@@ -34,53 +34,53 @@ pub(super) enum Loss {
 
 /// The inferred type of all values at one path of a document.
 #[derive(Default)]
-enum Shape<'a> {
+enum InferredType<'a> {
     /// The items of an empty array.
     #[default]
     Unseen,
     Null,
     Boolean,
-    Number(Width),
+    Number(NumberWidth),
     String,
-    Array(Box<Shape<'a>>),
-    Object(IndexMap<&'a str, Shape<'a>>),
+    Array(Box<InferredType<'a>>),
+    Object(IndexMap<&'a str, InferredType<'a>>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Width {
+enum NumberWidth {
     Int32,
     Int64,
     Float64,
 }
 
-impl Width {
-    fn of(number: &str) -> Result<Width, ExpandError> {
+impl NumberWidth {
+    fn from_literal(number: &str) -> Result<NumberWidth, ExpandError> {
         if !is_integer(number) {
-            return Ok(Width::Float64);
+            return Ok(NumberWidth::Float64);
         }
         let integer = number.parse::<i64>().map_err(|_| "it has an integer of more than 64 bits")?;
-        Ok(if i32::try_from(integer).is_ok() { Width::Int32 } else { Width::Int64 })
+        Ok(if i32::try_from(integer).is_ok() { NumberWidth::Int32 } else { NumberWidth::Int64 })
     }
 }
 
-impl<'a> Shape<'a> {
+impl<'a> InferredType<'a> {
     /// Widens the shape until it holds this value too.
     fn add(&mut self, json: &'a Json<'_>) -> Result<(), ExpandError> {
-        if matches!(self, Shape::Unseen | Shape::Null) {
+        if matches!(self, InferredType::Unseen | InferredType::Null) {
             *self = match json {
-                Json::Null => Shape::Null,
-                Json::Bool(_) => Shape::Boolean,
-                Json::Number(_) | Json::Double(_) => Shape::Number(Width::Int32),
-                Json::String(_) => Shape::String,
-                Json::Array(_) => Shape::Array(Box::default()),
-                Json::Object(_) => Shape::Object(IndexMap::new()),
+                Json::Null => InferredType::Null,
+                Json::Bool(_) => InferredType::Boolean,
+                Json::Number(_) | Json::Double(_) => InferredType::Number(NumberWidth::Int32),
+                Json::String(_) => InferredType::String,
+                Json::Array(_) => InferredType::Array(Box::default()),
+                Json::Object(_) => InferredType::Object(IndexMap::new()),
             };
         }
         match (self, json) {
-            (_, Json::Null) | (Shape::Boolean, Json::Bool(_)) | (Shape::String, Json::String(_)) => Ok(()),
-            (Shape::Number(width), Json::Number(number)) => Width::of(number).map(|needed| *width = needed.max(*width)),
-            (Shape::Array(shape), Json::Array(items)) => items.iter().try_for_each(|item| shape.add(item)),
-            (Shape::Object(fields), Json::Object(members)) => {
+            (_, Json::Null) | (InferredType::Boolean, Json::Bool(_)) | (InferredType::String, Json::String(_)) => Ok(()),
+            (InferredType::Number(width), Json::Number(number)) => NumberWidth::from_literal(number).map(|needed| *width = needed.max(*width)),
+            (InferredType::Array(shape), Json::Array(items)) => items.iter().try_for_each(|item| shape.add(item)),
+            (InferredType::Object(fields), Json::Object(members)) => {
                 members.keys().zip(members.values()).try_for_each(|(name, value)| fields.entry(name).or_default().add(value))
             }
             _ => Err("it has an array whose items differ in type"),
@@ -92,7 +92,7 @@ impl<'a> Shape<'a> {
 struct Rules {
     keeps_nulls: bool,
     keeps_empty_arrays: bool,
-    names: Adjustment,
+    names: NameAdjustment,
 }
 
 pub(super) struct Expander {
@@ -103,21 +103,21 @@ pub(super) struct Expander {
 impl Expander {
     pub(super) fn new(config: &Config) -> Expander {
         let rules = Rules {
-            keeps_nulls: config.string(NULLS) != "ignore",
+            keeps_nulls: config.string(NULL_BEHAVIOR_KEY) != "ignore",
             keeps_empty_arrays: config.string(EMPTY_ARRAYS) != "ignore",
-            names: Adjustment::of(config.string("field.name.adjustment.mode")),
+            names: NameAdjustment::from_mode(config.string("field.name.adjustment.mode")),
         };
         Expander { rules, schemas: RecentSchemas::default() }
     }
 
     /// `name` becomes the name of the outermost struct.
-    pub(super) fn expand(&mut self, name: &str, text: &str) -> Result<(Data, BTreeSet<Loss>), ExpandError> {
+    pub(super) fn expand(&mut self, name: &str, text: &str) -> Result<(Data, BTreeSet<ExpansionLoss>), ExpandError> {
         let json =
             json::read(text, DIALECT).map_err(|error| if error.is_too_deep { "it is nested too deeply" } else { "it is not JSON" })?;
         if !matches!(json, Json::Object(_) | Json::Array(_)) {
             return Err("it is neither an object nor an array");
         }
-        let mut shape = Shape::Unseen;
+        let mut shape = InferredType::Unseen;
         shape.add(&json)?;
         let mut expansion = Expansion { rules: self.rules, budget: 8 * text.len() + (64 << 10), losses: BTreeSet::new() };
         let schema = self.schemas.share(expansion.schema(&mut shape, Some(name))?);
@@ -131,29 +131,29 @@ struct Expansion {
     /// The remaining budget of fields and name bytes. Both can grow quadratically: a struct's name
     /// repeats its path, and each array item gets the fields of all the others.
     budget: usize,
-    losses: BTreeSet<Loss>,
+    losses: BTreeSet<ExpansionLoss>,
 }
 
 impl Expansion {
-    fn spend(&mut self, amount: usize) -> Result<(), ExpandError> {
+    fn charge_size_budget(&mut self, amount: usize) -> Result<(), ExpandError> {
         self.budget = self.budget.checked_sub(amount).ok_or("its expanded form would be too large")?;
         Ok(())
     }
 
     /// Returns the schema of a shape, from which it removes the fields that are to be left out.
-    fn schema(&mut self, shape: &mut Shape<'_>, name: Option<&str>) -> Result<SchemaRef, ExpandError> {
+    fn schema(&mut self, shape: &mut InferredType<'_>, name: Option<&str>) -> Result<SchemaRef, ExpandError> {
         let ty = match shape {
-            Shape::Null => Type::Bytes,
-            Shape::Boolean => Type::Boolean,
-            Shape::Number(Width::Int32) => Type::Int32,
-            Shape::Number(Width::Int64) => Type::Int64,
-            Shape::Number(Width::Float64) => Type::Float64,
-            Shape::Unseen | Shape::String => Type::String,
-            Shape::Array(items) => {
-                let name = name.filter(|_| matches!(**items, Shape::Object(_)));
+            InferredType::Null => Type::Bytes,
+            InferredType::Boolean => Type::Boolean,
+            InferredType::Number(NumberWidth::Int32) => Type::Int32,
+            InferredType::Number(NumberWidth::Int64) => Type::Int64,
+            InferredType::Number(NumberWidth::Float64) => Type::Float64,
+            InferredType::Unseen | InferredType::String => Type::String,
+            InferredType::Array(items) => {
+                let name = name.filter(|_| matches!(**items, InferredType::Object(_)));
                 Type::Array(self.schema(items, name)?)
             }
-            Shape::Object(members) => {
+            InferredType::Object(members) => {
                 let mut schema = Schema::structure(self.fields(members, name)?).with_optional(true);
                 schema.name = name.map(str::to_owned);
                 return Ok(schema.into());
@@ -162,11 +162,11 @@ impl Expansion {
         Ok(Schema::shared(ty, true))
     }
 
-    fn fields(&mut self, members: &mut IndexMap<&str, Shape<'_>>, parent: Option<&str>) -> Result<Vec<Field>, ExpandError> {
+    fn fields(&mut self, members: &mut IndexMap<&str, InferredType<'_>>, parent: Option<&str>) -> Result<Vec<Field>, ExpandError> {
         members.retain(|_, shape| {
             let loss = match shape {
-                Shape::Null if !self.rules.keeps_nulls => Loss::Null,
-                Shape::Array(items) if matches!(**items, Shape::Unseen) && !self.rules.keeps_empty_arrays => Loss::EmptyArray,
+                InferredType::Null if !self.rules.keeps_nulls => ExpansionLoss::Null,
+                InferredType::Array(items) if matches!(**items, InferredType::Unseen) && !self.rules.keeps_empty_arrays => ExpansionLoss::EmptyArray,
                 _ => return true,
             };
             self.losses.insert(loss);
@@ -175,30 +175,30 @@ impl Expansion {
         let mut fields = Vec::with_capacity(members.len());
         for (member, shape) in members {
             let name = self.rules.names.field(member);
-            let path = matches!(shape, Shape::Object(_) | Shape::Array(_))
+            let path = matches!(shape, InferredType::Object(_) | InferredType::Array(_))
                 .then(|| parent.map_or_else(|| name.clone(), |parent| format!("{parent}.{name}")));
-            self.spend(path.as_ref().map_or(0, String::len))?;
+            self.charge_size_budget(path.as_ref().map_or(0, String::len))?;
             fields.push(Field::new(name, self.schema(shape, path.as_deref())?));
         }
         let mut names = HashSet::new();
-        if self.rules.names != Adjustment::None && !fields.iter().all(|field| names.insert(field.name.clone())) {
+        if self.rules.names != NameAdjustment::None && !fields.iter().all(|field| names.insert(field.name.clone())) {
             return Err("field.name.adjustment.mode gives two of its fields one name");
         }
         Ok(fields)
     }
 
-    fn value(&mut self, json: &Json<'_>, shape: &Shape<'_>, schema: &SchemaRef) -> Result<Value, ExpandError> {
+    fn value(&mut self, json: &Json<'_>, shape: &InferredType<'_>, schema: &SchemaRef) -> Result<Value, ExpandError> {
         Ok(match (json, shape, &schema.ty) {
             (Json::Bool(value), ..) => Value::Boolean(*value),
             (Json::String(text), ..) => Value::from(&**text),
             (Json::Number(_), _, Type::Int32) => json.as_int().into(),
             (Json::Number(_), _, Type::Int64) => json.as_long().into(),
             (Json::Number(number), ..) => self.double(number)?.into(),
-            (Json::Array(items), Shape::Array(shape), Type::Array(schema)) => {
+            (Json::Array(items), InferredType::Array(shape), Type::Array(schema)) => {
                 Value::Array(items.iter().map(|item| self.value(item, shape, schema)).collect::<Result<_, _>>()?)
             }
-            (Json::Object(members), Shape::Object(shapes), Type::Struct(fields)) => {
-                self.spend(fields.len())?;
+            (Json::Object(members), InferredType::Object(shapes), Type::Struct(fields)) => {
+                self.charge_size_budget(fields.len())?;
                 let mut values = Vec::with_capacity(fields.len());
                 for ((name, shape), field) in shapes.iter().zip(fields) {
                     values.push(members.get(name).map_or(Ok(Value::Null), |member| self.value(member, shape, &field.schema))?);
@@ -214,7 +214,7 @@ impl Expansion {
         let double =
             number.parse::<f64>().ok().filter(|double| double.is_finite()).ok_or("it has a number beyond the range of a double")?;
         if decimal::parse(number) != decimal::parse(&format!("{double:e}")) {
-            self.losses.insert(Loss::Digits);
+            self.losses.insert(ExpansionLoss::Digits);
         }
         Ok(double)
     }

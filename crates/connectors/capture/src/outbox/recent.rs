@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use ottla_connect_api::{Schema, SchemaRef, Type};
 
 const MAX_SCHEMAS: usize = 64;
-const MAX_BYTES_OF_ONE: usize = 256 << 10;
+const MAX_SCHEMA_BYTES: usize = 256 << 10;
 
 /// The schemas that were used last, the newest first.
 #[derive(Default)]
@@ -15,7 +15,7 @@ impl RecentSchemas {
     pub fn share(&mut self, schema: SchemaRef) -> SchemaRef {
         let shared = match self.0.iter().position(|known| *known == schema).and_then(|place| self.0.remove(place)) {
             Some(known) => known,
-            None if bytes_of(&schema) > MAX_BYTES_OF_ONE => return schema,
+            None if schema_size_bytes(&schema) > MAX_SCHEMA_BYTES => return schema,
             None => schema,
         };
         self.0.truncate(MAX_SCHEMAS - 1);
@@ -24,10 +24,10 @@ impl RecentSchemas {
     }
 }
 
-fn bytes_of(schema: &Schema) -> usize {
+fn schema_size_bytes(schema: &Schema) -> usize {
     let inner = match &schema.ty {
-        Type::Array(items) => bytes_of(items),
-        _ => schema.fields().iter().map(|field| field.name.len() + bytes_of(&field.schema)).sum(),
+        Type::Array(items) => schema_size_bytes(items),
+        _ => schema.fields().iter().map(|field| field.name.len() + schema_size_bytes(&field.schema)).sum(),
     };
     size_of::<Schema>() + schema.name.as_ref().map_or(0, String::len) + inner
 }

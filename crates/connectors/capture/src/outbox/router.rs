@@ -10,22 +10,22 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
-use ottla_connect_api::internal::{Discrepancy, is_envelope, row_of, table_of};
+use ottla_connect_api::internal::{Discrepancy, is_envelope, extract_row, table_or_topic_name};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Data, Field, Header, Origin, Record, Result};
 use ottla_connect_api::{Schema, Struct, Transformation, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_transforms::regex::{self, Pattern, Replacement};
 
-use super::columns::{Columns, ID, KEY, Layout, MISSING, OLD_MISSING, PAYLOAD, PLACEMENT, ROUTE, Row, TIMESTAMP, VERSION};
-use super::payload::{EMPTY_ARRAYS, Expander, Loss, NULLS, ExpandError};
+use super::columns::{Columns, ID, KEY, Layout, ON_MISSING_KEY, LEGACY_ON_MISSING_KEY, PAYLOAD, PLACEMENT, ROUTE, Row, TIMESTAMP, VERSION};
+use super::payload::{EMPTY_ARRAYS, Expander, ExpansionLoss, NULL_BEHAVIOR_KEY, ExpandError};
 use super::recent::RecentSchemas;
-use crate::names::Adjustment;
+use crate::names::NameAdjustment;
 
-const UPDATES: &str = "table.op.invalid.behavior";
-const SNAPSHOTS: &str = "route.incremental.snapshots";
-const EXPAND: &str = "table.expand.json.payload";
+const ON_UPDATE_KEY: &str = "table.op.invalid.behavior";
+const ROUTE_SNAPSHOTS_KEY: &str = "route.incremental.snapshots";
+const EXPAND_JSON_KEY: &str = "table.expand.json.payload";
 const NO_TRACING: &str = "ottla records no spans; table.fields.additional.placement can put their context into a header";
-const SEND_TEXT: &str = "to send the text unchanged, set table.expand.json.payload=false and use StringConverter for values";
+const SEND_AS_TEXT_HINT: &str = "to send the text unchanged, set table.expand.json.payload=false and use StringConverter for values";
 const MAX_ROUTES: usize = 1000;
 
 const KEYS: &[ConfigKey] = &[
@@ -35,21 +35,21 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new(PAYLOAD, Text, "The column for the record's value.").default("payload"),
     ConfigKey::new(TIMESTAMP, Text, "The column for the record's timestamp, in place of the time of the capture."),
     ConfigKey::new(PLACEMENT, List, "Further columns, each as COLUMN:header, envelope or partition, and optionally :ALIAS."),
-    ConfigKey::new(MISSING, Text, "How to handle a missing additional column.").default("error").one_of(&["error", "ignore"]),
-    ConfigKey::new(OLD_MISSING, Boolean, "The older key for missing columns.").default("true"),
+    ConfigKey::new(ON_MISSING_KEY, Text, "How to handle a missing additional column.").default("error").one_of(&["error", "ignore"]),
+    ConfigKey::new(LEGACY_ON_MISSING_KEY, Boolean, "The older key for missing columns.").default("true"),
     ConfigKey::new(VERSION, Text, "The column for the version of the envelope's schema."),
-    ConfigKey::new(UPDATES, Text, "An update is dropped, or with fatal is a bad record.")
+    ConfigKey::new(ON_UPDATE_KEY, Text, "An update is dropped, or with fatal is a bad record.")
         .default("warn")
         .one_of(&["warn", "error", "fatal"]),
-    ConfigKey::new(EXPAND, Boolean, "Turns a payload of JSON text into a struct.").default("false"),
-    ConfigKey::new(NULLS, Text, "Whether expanded payloads keep null fields.").default("ignore").one_of(&["ignore", "optional_bytes"]),
+    ConfigKey::new(EXPAND_JSON_KEY, Boolean, "Turns a payload of JSON text into a struct.").default("false"),
+    ConfigKey::new(NULL_BEHAVIOR_KEY, Text, "Whether expanded payloads keep null fields.").default("ignore").one_of(&["ignore", "optional_bytes"]),
     ConfigKey::new(EMPTY_ARRAYS, Text, "Whether expanded payloads keep empty arrays.").default("ignore").one_of(&["ignore", "optional_string"]),
-    ConfigKey::new("field.name.adjustment.mode", Text, "Makes payload field names valid for Avro.").default("none").one_of(Adjustment::NAMES),
+    ConfigKey::new("field.name.adjustment.mode", Text, "Makes payload field names valid for Avro.").default("none").one_of(NameAdjustment::NAMES),
     ConfigKey::new(ROUTE, Text, "The column that chooses the topic.").default("aggregatetype"),
     ConfigKey::new("route.topic.regex", Text, "Takes that column's value apart.").default("(?<routedByValue>.*)").check(regex::check),
     ConfigKey::new("route.topic.replacement", Text, "The topic, if the value matches.").default("outbox.event.${routedByValue}"),
     ConfigKey::new("route.tombstone.on.empty.payload", Boolean, "Makes a tombstone of a null or blank payload.").default("false"),
-    ConfigKey::new(SNAPSHOTS, Boolean, "Sends the rows of an incremental snapshot as messages again.").default("false"),
+    ConfigKey::new(ROUTE_SNAPSHOTS_KEY, Boolean, "Sends the rows of an incremental snapshot as messages again.").default("false"),
     ConfigKey::new("tracing.span.context.field", Text, "The column with a span's context.").default("tracingspancontext").fixed(NO_TRACING),
     ConfigKey::new("tracing.operation.name", Text, "The name of the capture's span.").default("debezium-read").fixed(NO_TRACING),
     ConfigKey::new("tracing.with.context.field.only", Boolean, "Traces only rows with a context.").default("false").fixed(NO_TRACING),
@@ -91,16 +91,16 @@ impl Topics {
 struct ValueBuilder {
     expander: Option<Expander>,
     /// The losses that the config explicitly accepts, which the ledger does not record.
-    accepted: Vec<Loss>,
+    accepted: Vec<ExpansionLoss>,
     makes_tombstones: bool,
     envelopes: RecentSchemas,
 }
 
 impl ValueBuilder {
     fn new(config: &Config) -> ValueBuilder {
-        let choices = [(NULLS, Loss::Null), (EMPTY_ARRAYS, Loss::EmptyArray)];
+        let choices = [(NULL_BEHAVIOR_KEY, ExpansionLoss::Null), (EMPTY_ARRAYS, ExpansionLoss::EmptyArray)];
         ValueBuilder {
-            expander: config.boolean(EXPAND).then(|| Expander::new(config)),
+            expander: config.boolean(EXPAND_JSON_KEY).then(|| Expander::new(config)),
             accepted: choices.into_iter().filter(|(key, _)| config.is_set(key)).map(|(_, loss)| loss).collect(),
             makes_tombstones: config.boolean("route.tombstone.on.empty.payload"),
             envelopes: RecentSchemas::default(),
@@ -128,11 +128,11 @@ impl ValueBuilder {
         match payload.value.as_str().ok_or("its column is not text").and_then(|text| expander.expand(column, text)) {
             Ok((expanded, losses)) => {
                 let update = losses.into_iter().filter(|loss| !self.accepted.contains(loss));
-                discrepancies.extend(update.map(|loss| lost(loss, table).in_column(column)));
+                discrepancies.extend(update.map(|loss| loss_discrepancy(loss, table).in_column(column)));
                 expanded
             }
             Err(refusal) => {
-                discrepancies.push(unexpanded(refusal, table).in_column(column));
+                discrepancies.push(unexpanded_discrepancy(refusal, table).in_column(column));
                 payload
             }
         }
@@ -148,29 +148,29 @@ fn envelope_name(row: &Schema, route: &str) -> String {
     }
 }
 
-fn lost(loss: Loss, table: &str) -> Discrepancy {
+fn loss_discrepancy(loss: ExpansionLoss, table: &str) -> Discrepancy {
     let (kind, what, suggested_fix) = match loss {
-        Loss::Digits => ("rounded-payload-number", "rounded a number of a payload to a double", SEND_TEXT.to_owned()),
-        Loss::Null => ("dropped-payload-null", "left a null out of a payload", format!("set {NULLS}=optional_bytes")),
-        Loss::EmptyArray => {
+        ExpansionLoss::Digits => ("rounded-payload-number", "rounded a number of a payload to a double", SEND_AS_TEXT_HINT.to_owned()),
+        ExpansionLoss::Null => ("dropped-payload-null", "left a null out of a payload", format!("set {NULL_BEHAVIOR_KEY}=optional_bytes")),
+        ExpansionLoss::EmptyArray => {
             ("dropped-payload-array", "left an empty array out of a payload", format!("set {EMPTY_ARRAYS}=optional_string"))
         }
     };
     Discrepancy::new(kind, table, format!("EventRouter has {what}"), suggested_fix)
 }
 
-fn unexpanded(refusal: ExpandError, table: &str) -> Discrepancy {
-    Discrepancy::new("unexpanded-payload", table, format!("EventRouter has not expanded a payload, because {refusal}"), SEND_TEXT)
+fn unexpanded_discrepancy(refusal: ExpandError, table: &str) -> Discrepancy {
+    Discrepancy::new("unexpanded-payload", table, format!("EventRouter has not expanded a payload, because {refusal}"), SEND_AS_TEXT_HINT)
 }
 
 fn is_incremental_row(event: &Value) -> bool {
     event.get("source").and_then(|source| source.get("snapshot")).and_then(Value::as_str) == Some("incremental")
 }
 
-fn not_repeated(table: &str) -> Discrepancy {
+fn dropped_row_discrepancy(table: &str) -> Discrepancy {
     let problem = "EventRouter has dropped a row of an incremental snapshot, because its message may have been sent";
     let suggested_fix =
-        format!("if messages are missing and consumers recognize repeated ones, set {SNAPSHOTS}=true and ask for the snapshot again");
+        format!("if messages are missing and consumers recognize repeated ones, set {ROUTE_SNAPSHOTS_KEY}=true and ask for the snapshot again");
     Discrepancy::new("dropped-outbox-snapshot", table, problem, suggested_fix)
 }
 
@@ -191,15 +191,15 @@ impl EventRouter {
             layouts: SchemaCache::default(),
             topics: Topics::new(config)?,
             values: ValueBuilder::new(config),
-            rejects_updates: config.string(UPDATES) == "fatal",
-            repeats_messages: config.boolean(SNAPSHOTS),
+            rejects_updates: config.string(ON_UPDATE_KEY) == "fatal",
+            repeats_messages: config.boolean(ROUTE_SNAPSHOTS_KEY),
             discrepancies: Vec::new(),
         })
     }
 
     fn drop_update(&mut self, table: &str) -> Result<()> {
         if self.rejects_updates {
-            return Err(ConnectError::data(format!("a row of the outbox {table} was updated: set {UPDATES}=warn to drop the update")));
+            return Err(ConnectError::data(format!("a row of the outbox {table} was updated: set {ON_UPDATE_KEY}=warn to drop the update")));
         }
         let problem = "EventRouter has dropped an update, because only an insert makes a message";
         let suggested_fix = "insert a new row for each message; if the update is no message, set the connector's skipped.operations=u,t";
@@ -216,17 +216,17 @@ impl Transformation for EventRouter {
             _ => return Ok(Some(record)),
         }
         let event = std::mem::take(&mut record.value).value;
-        let table = table_of(&event, &record.topic);
+        let table = table_or_topic_name(&event, &record.topic);
         match event.get("op").and_then(Value::as_str) {
             Some("d" | "t") => return Ok(None),
             Some("u") => return self.drop_update(&table).map(|()| None),
             Some("r") if !self.repeats_messages && is_incremental_row(&event) => {
-                self.discrepancies.push(not_repeated(&table));
+                self.discrepancies.push(dropped_row_discrepancy(&table));
                 return Ok(None);
             }
             _ => {}
         }
-        let fields = row_of(&event).ok_or_else(|| ConnectError::data(format!("a change event of {table} has no new row")))?;
+        let fields = extract_row(&event).ok_or_else(|| ConnectError::data(format!("a change event of {table} has no new row")))?;
         let layout = self.layouts.get(fields.schema(), || self.columns.layout(fields.schema(), &table))?;
         let row = Row { fields, table: &table };
         record.topic = self.topics.of(row.route(layout.route)?)?;

@@ -43,7 +43,7 @@ fn text(value: impl Into<Value>) -> Data {
     Data::new(Schema::shared(Type::String, true), value)
 }
 
-fn structure(name: &str, fields: Vec<(&str, Data)>) -> Data {
+fn struct_data(name: &str, fields: Vec<(&str, Data)>) -> Data {
     let schema = Schema::structure(fields.iter().map(|(name, data)| Field::new(*name, data.schema.clone().unwrap())).collect());
     let schema = SchemaRef::new(schema.with_name(name));
     Data::new(schema.clone(), Struct::new(schema, fields.into_iter().map(|(_, data)| data.value).collect()))
@@ -58,18 +58,18 @@ fn event_of(snapshot: &str, op: &str, columns: Vec<(&str, Data)>) -> Record {
     let mut row = vec![("id", text("e1")), ("aggregatetype", text("order")), ("aggregateid", text("42")), ("payload", text("{}"))];
     row.retain(|(name, _)| columns.iter().all(|(given, _)| given != name));
     row.extend(columns);
-    let source = structure("Source", vec![("schema", text("s")), ("table", text("outbox")), ("snapshot", text(snapshot))]);
+    let source = struct_data("Source", vec![("schema", text("s")), ("table", text("outbox")), ("snapshot", text(snapshot))]);
     let time = Data::new(Schema::shared(Type::Int64, true), 77_i64);
-    let fields = vec![("after", structure("p.s.outbox.Value", row)), ("source", source), ("op", text(op)), ("ts_ms", time)];
-    Record::new("p.s.outbox", text("e1"), structure("p.s.outbox.Envelope", fields))
+    let fields = vec![("after", struct_data("p.s.outbox.Value", row)), ("source", source), ("op", text(op)), ("ts_ms", time)];
+    Record::new("p.s.outbox", text("e1"), struct_data("p.s.outbox.Envelope", fields))
 }
 
-fn routed(keys: &str, columns: Vec<(&str, Data)>) -> Result<Record> {
+fn route_insert(keys: &str, columns: Vec<(&str, Data)>) -> Result<Record> {
     Ok(router(keys)?.apply(event("c", columns), None)?.unwrap())
 }
 
 /// Returns the value as JSON, and the kinds of its ledger entries.
-fn expanded(router: &mut EventRouter, payload: &str) -> (String, String) {
+fn expand_payload(router: &mut EventRouter, payload: &str) -> (String, String) {
     let record = router.apply(event("c", vec![("payload", text(payload))]), None).unwrap().unwrap();
     let entries = router.take_discrepancies();
     assert!(entries.iter().all(|it| it.table == "s.outbox" && it.column.as_deref() == Some("payload")));
@@ -89,7 +89,7 @@ fn an_insert_and_a_row_of_a_snapshot_become_messages() {
         assert_eq!((headers(&record).as_str(), record.key, record.value), ("id=e1", text("42"), text("{}")));
         assert!(router.take_discrepancies().is_empty());
     }
-    assert_eq!(routed("table.field.event.key=", Vec::new()).unwrap().key, Data::default());
+    assert_eq!(route_insert("table.field.event.key=", Vec::new()).unwrap().key, Data::default());
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn outbox_cleanup_events_are_dropped_and_other_records_pass() {
     for record in [event("d", Vec::new()), event("t", Vec::new()), Record::new("p.s.outbox", text("e1"), Data::default())] {
         assert_eq!(router.apply(record, None).unwrap(), None);
     }
-    for value in [structure("io.debezium.connector.common.Heartbeat", vec![("ts_ms", text("1"))]), Data::schemaless("text")] {
+    for value in [struct_data("io.debezium.connector.common.Heartbeat", vec![("ts_ms", text("1"))]), Data::schemaless("text")] {
         let record = Record::new("other", Data::default(), value);
         assert_eq!(router.apply(record.clone(), None).unwrap(), Some(record));
     }
@@ -132,9 +132,9 @@ fn an_update_goes_to_the_ledger_or_is_a_bad_record() {
 fn an_unmatched_route_value_is_used_as_the_topic() {
     let keys = "route.by.field=to route.topic.regex=(?<kind>.*)Event route.topic.replacement=${kind}.events";
     for (route, topic) in [("PaidEvent", "Paid.events"), ("PaidEvents", "PaidEvents")] {
-        assert_eq!(&*routed(keys, vec![("to", text(route))]).unwrap().topic, topic);
+        assert_eq!(&*route_insert(keys, vec![("to", text(route))]).unwrap().topic, topic);
     }
-    assert_eq!(routed(keys, vec![("to", text(Value::Null))]).unwrap_err().kind(), ErrorKind::Data);
+    assert_eq!(route_insert(keys, vec![("to", text(Value::Null))]).unwrap_err().kind(), ErrorKind::Data);
 }
 
 #[test]
@@ -160,12 +160,12 @@ fn a_missing_or_mistyped_column_fails_with_the_config_key() {
     let keys = ["id", "key", "payload", "timestamp"].map(|it| format!("table.field.event.{it}=gone"));
     let others = ["route.by.field=gone", "table.fields.additional.placement=gone:header", "table.fields.additional.placement=id:partition"];
     for setting in keys.iter().map(String::as_str).chain(others).chain(["table.field.event.timestamp=id"]) {
-        let error = routed(setting, Vec::new()).unwrap_err();
+        let error = route_insert(setting, Vec::new()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{setting}");
         assert!(error.to_string().starts_with("s.outbox") && error.to_string().contains(setting.split('=').next().unwrap()), "{error}");
     }
     for setting in ["table.field.additional.missing=ignore", "table.fields.additional.error.on.missing=false"] {
-        let record = routed(&format!("{setting} table.fields.additional.placement=gone:header,gone:envelope"), Vec::new()).unwrap();
+        let record = route_insert(&format!("{setting} table.fields.additional.placement=gone:header,gone:envelope"), Vec::new()).unwrap();
         assert_eq!((headers(&record).as_str(), json(&record.value).as_str()), ("id=e1", r#"{"payload":"{}"}"#));
     }
 }
@@ -192,7 +192,7 @@ fn each_form_of_a_timestamp_gives_milliseconds() {
     for (name, value, wanted) in cases {
         let schema = Schema::new(if name == "ZonedTimestamp" { Type::String } else { Type::Int64 });
         let column = Data::new(schema.with_name(format!("io.debezium.time.{name}")), value);
-        assert_eq!(routed("table.field.event.timestamp=at", vec![("at", column)]).ok().and_then(|it| it.timestamp), wanted, "{name}");
+        assert_eq!(route_insert("table.field.event.timestamp=at", vec![("at", column)]).ok().and_then(|it| it.timestamp), wanted, "{name}");
     }
 }
 
@@ -201,21 +201,21 @@ fn only_a_null_or_blank_payload_is_a_tombstone_and_only_on_request() {
     let keys = format!("{EXPAND} route.tombstone.on.empty.payload=true table.fields.additional.placement=id:envelope");
     let no_bytes = Data::new(Schema::new(Type::Bytes), Bytes::new());
     for (payload, is_tombstone) in [(text(Value::Null), true), (text(" \n"), true), (text("{}"), false), (no_bytes, false)] {
-        assert_eq!(routed(&keys, vec![("payload", payload.clone())]).unwrap().value == Data::default(), is_tombstone);
-        assert_eq!(routed("", vec![("payload", payload.clone())]).unwrap().value, payload);
+        assert_eq!(route_insert(&keys, vec![("payload", payload.clone())]).unwrap().value == Data::default(), is_tombstone);
+        assert_eq!(route_insert("", vec![("payload", payload.clone())]).unwrap().value, payload);
     }
 }
 
 #[test]
 fn a_null_does_not_become_its_default() {
     let null = Data::new(Schema::new(Type::String).with_optional(true).with_default("{}".into()), Value::Null);
-    assert_eq!(json(&routed("", vec![("payload", null)]).unwrap().value), "null");
+    assert_eq!(json(&route_insert("", vec![("payload", null)]).unwrap().value), "null");
 }
 
 #[test]
 fn an_expanded_payload_has_debeziums_schema() {
     let payload = r#"{"i":1,"l":3000000000,"d":1.5,"o":{"b":true},"a":[{"s":"x"}]}"#;
-    let schema = routed(EXPAND, vec![("payload", text(payload))]).unwrap().value.schema.unwrap();
+    let schema = route_insert(EXPAND, vec![("payload", text(payload))]).unwrap().value.schema.unwrap();
     let types: Vec<_> = schema.fields().iter().map(|it| it.schema.ty.name()).collect();
     assert_eq!(types, ["INT32", "INT64", "FLOAT64", "STRUCT", "ARRAY"]);
     let Type::Array(item) = &schema.fields()[4].schema.ty else { panic!("a is an array") };
@@ -243,7 +243,7 @@ fn lossy_expansion_is_recorded_in_the_ledger() {
         ("table.expand.json.payload=true field.name.adjustment.mode=avro", r#"{"a-b":1}"#, r#"{"a_b":1}"#, ""),
     ];
     for (keys, payload, wanted, kinds) in cases {
-        assert_eq!(expanded(&mut router(keys).unwrap(), payload), (wanted.to_owned(), kinds.to_owned()), "{payload}");
+        assert_eq!(expand_payload(&mut router(keys).unwrap(), payload), (wanted.to_owned(), kinds.to_owned()), "{payload}");
     }
 }
 
@@ -254,7 +254,7 @@ fn a_payload_that_cannot_be_expanded_stays_text_and_goes_to_the_ledger() {
     let long_paths = format!(r#"{{"{}":{{{}"z":1}}}}"#, "k".repeat(9000), (0..900).map(|n| format!(r#""f{n}":{{}},"#)).collect::<String>());
     let small = ["", "7", "{", "{} x", r#"[1,"a"]"#, "[18446744073709551615]", "[1e999]", r#"{"a-b":1,"a_b":2}"#];
     for payload in small.into_iter().chain([&*deep, &*sparse, &*long_paths]) {
-        let result = expanded(&mut router(&format!("{EXPAND} field.name.adjustment.mode=avro")).unwrap(), payload);
+        let result = expand_payload(&mut router(&format!("{EXPAND} field.name.adjustment.mode=avro")).unwrap(), payload);
         assert!(result == (json(&text(payload)), "unexpanded-payload".to_owned()), "{payload:.40}");
     }
 }
@@ -290,8 +290,8 @@ fn expansion_is_lossless_or_recorded_in_the_ledger() {
     let [keeping, usual] = [KEEP_ALL, EXPAND].map(|keys| RefCell::new(router(keys).unwrap()));
     proptest!(|(document in documents())| {
         let payload = format!("[{document}]");
-        prop_assert_eq!(expanded(&mut keeping.borrow_mut(), &payload), (payload.clone(), String::new()));
-        let (value, kinds) = expanded(&mut usual.borrow_mut(), &payload);
+        prop_assert_eq!(expand_payload(&mut keeping.borrow_mut(), &payload), (payload.clone(), String::new()));
+        let (value, kinds) = expand_payload(&mut usual.borrow_mut(), &payload);
         prop_assert_eq!(value == payload, kinds.is_empty());
     });
 }

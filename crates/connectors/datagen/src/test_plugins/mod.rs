@@ -1,6 +1,6 @@
 //! The connectors that Apache's system tests use to verify a worker.
 //!
-//! Kafka's releases lack them too, so a worker has them only if [`VARIABLE`] is 1.
+//! Kafka's releases lack them too, so a worker has them only if [`ENABLE_ENV_VAR`] is 1.
 //!
 //! Source: `org.apache.kafka.connect.tools` in `connect/test-plugins`.
 
@@ -11,10 +11,10 @@ mod source;
 
 use ottla_connect_api::{ConfigDef, Plugin};
 
-const VARIABLE: &str = "OTTLA_TEST_CONNECTORS";
+const ENABLE_ENV_VAR: &str = "OTTLA_TEST_CONNECTORS";
 
 pub(crate) fn plugins() -> Vec<Plugin> {
-    if std::env::var_os(VARIABLE).is_none_or(|value| value != "1") {
+    if std::env::var_os(ENABLE_ENV_VAR).is_none_or(|value| value != "1") {
         return Vec::new();
     }
     vec![

@@ -40,11 +40,11 @@ impl Task {
     fn event(&self, SinkRecord { record, origin }: &SinkRecord) -> Result<Json> {
         Ok(json!({
             "name": self.context.connector,
-            "task": plain(&record.key)?,
+            "task": to_plain_json(&record.key)?,
             "sinkTask": self.context.task,
             "topic": &*record.topic,
             "time_ms": events::now_ms(),
-            "seqno": plain(&record.value)?,
+            "seqno": to_plain_json(&record.value)?,
             "offset": origin.offset,
         }))
     }
@@ -73,7 +73,7 @@ impl SinkTask for Task {
     }
 }
 
-fn plain(data: &Data) -> Result<Json> {
+fn to_plain_json(data: &Data) -> Result<Json> {
     let mut text = Vec::new();
     write_plain(&mut text, data, Style::default())?;
     serde_json::from_slice(&text).map_err(ConnectError::failed)

@@ -19,18 +19,18 @@ use super::events;
 
 const TOPIC: &str = "topic";
 const THROUGHPUT: &str = "throughput";
-const COMPLETE: &str = "complete.record.data";
+const COMPLETE_RECORD_KEY: &str = "complete.record.data";
 const SEQNO: &str = "seqno";
 
 /// How long a poll waits for more records to become due.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_WAIT: Duration = Duration::from_millis(100);
 const BATCH_RECORDS: i64 = 500;
 
 pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new(&[
         ConfigKey::new(TOPIC, ConfigType::String, "The topic that gets the records.").required(),
         ConfigKey::new(THROUGHPUT, ConfigType::Long, "Records per second per task. Negative means unlimited.").required(),
-        ConfigKey::new(COMPLETE, ConfigType::Boolean, "Whether values hold all fields, or only the sequence number.").default("false"),
+        ConfigKey::new(COMPLETE_RECORD_KEY, ConfigType::Boolean, "Whether values hold all fields, or only the sequence number.").default("false"),
     ])
 }
 
@@ -47,13 +47,13 @@ impl Connector for Source {
 impl SourceConnector for Source {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let id = context.task.unwrap_or(0).cast_signed();
-        let first = offsets.get(&partition(id)).map_or(Ok(0), number_after)?;
+        let first = offsets.get(&partition(id)).map_or(Ok(0), next_seqno)?;
         Ok(Box::new(Task {
             name: context.connector,
             id,
             topic: config.string(TOPIC).into(),
             throughput: u128::try_from(config.integer(THROUGHPUT)).ok(),
-            complete_schema: config.boolean(COMPLETE).then(complete_schema),
+            complete_schema: config.boolean(COMPLETE_RECORD_KEY).then(complete_schema),
             started: Instant::now(),
             first,
             next: first,
@@ -98,7 +98,7 @@ impl Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         if self.due() < BATCH_RECORDS {
-            sleep(POLL).await;
+            sleep(POLL_WAIT).await;
         }
         let (mut batch, mut sent, time_ms) = (SourceBatch::default(), Vec::new(), events::now_ms());
         let end = self.next.saturating_add(self.due());
@@ -125,7 +125,7 @@ fn partition(id: i32) -> JsonMap {
     JsonMap::from_iter([("id".to_owned(), id.into())])
 }
 
-fn number_after(offset: &JsonMap) -> Result<i64> {
+fn next_seqno(offset: &JsonMap) -> Result<i64> {
     let next = offset.get(SEQNO).and_then(|last| last.as_i64()?.checked_add(1));
     next.ok_or_else(|| ConnectError::failed(format!("an offset needs the number {SEQNO}")))
 }

@@ -15,7 +15,7 @@ const MIN_SECRET_BYTES: usize = 8;
 const MIN_SEGMENT_BYTES: usize = 16;
 
 /// Returns a string as it was sent, decoded, and as the JSON writers of PHP and Gson escape it.
-fn spellings(sent: &str) -> impl Iterator<Item = String> + use<> {
+fn encoded_variants(sent: &str) -> impl Iterator<Item = String> + use<> {
     let decoded = percent_decode_str(sent).decode_utf8_lossy().into_owned();
     [sent.to_owned(), decoded].into_iter().flat_map(|text| [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text])
 }
@@ -36,7 +36,7 @@ pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> St
         }
     }
     secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
-    let mut secrets: Vec<String> = secrets.into_iter().flat_map(spellings).collect();
+    let mut secrets: Vec<String> = secrets.into_iter().flat_map(encoded_variants).collect();
     secrets.shared_sort_by_key(|secret| Reverse(secret.len()));
     secrets.into_iter().fold(body, |body, secret| body.replace(&secret, "[hidden]"))
 }

@@ -11,10 +11,10 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, Result, Value};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
-use ottla_connector_kit::bad_records::{null_value, place, skipped_tombstone};
-use ottla_connector_kit::batches::{BatchLimits, BatchTask, BatchItem, Receiver};
+use ottla_connector_kit::bad_records::{null_value_error, describe_record, record_skipped_tombstone};
+use ottla_connector_kit::batches::{BatchLimits, BatchTask, BatchItem, BatchDestination};
 use ottla_connector_kit::client::{Reply, is_transient};
-use ottla_connector_kit::keys::{Checked, config_error};
+use ottla_connector_kit::keys::{ConfigResult, config_error};
 use ottla_connector_kit::time_slice;
 use ottla_data::java_text::exact_text;
 
@@ -26,18 +26,18 @@ const MAX_BATCH_BYTES: usize = 16 << 20;
 pub(crate) fn plugins() -> Vec<Plugin> {
     vec![
         Plugin::sink("io.confluent.connect.http.HttpSinkConnector", settings::confluent_keys, || {
-            Box::new(HttpSink(Settings::of_confluent))
+            Box::new(HttpSink(Settings::from_confluent))
         }),
-        Plugin::sink("io.aiven.kafka.connect.http.HttpSinkConnector", settings::aiven_keys, || Box::new(HttpSink(Settings::of_aiven))),
+        Plugin::sink("io.aiven.kafka.connect.http.HttpSinkConnector", settings::aiven_keys, || Box::new(HttpSink(Settings::from_aiven))),
     ]
 }
 
-struct HttpSink(fn(&Config) -> Checked<Settings>);
+struct HttpSink(fn(&Config) -> ConfigResult<Settings>);
 
 #[async_trait]
 impl Connector for HttpSink {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
-        Vec::from_iter(self.0(config).map_or_else(Some, |settings| settings.on_error.hides_dead_letters(config, "behavior.on.error")))
+        Vec::from_iter(self.0(config).map_or_else(Some, |settings| settings.on_error.check_dlq_bypass(config, "behavior.on.error")))
     }
 
     async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
@@ -49,7 +49,7 @@ impl Connector for HttpSink {
 impl SinkConnector for HttpSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let settings = self.0(config).map_err(config_error)?;
-        let limits = BatchLimits { records: settings.batch_size, bytes: MAX_BATCH_BYTES, time_slice: time_slice::of(config) };
+        let limits = BatchLimits { records: settings.batch_size, bytes: MAX_BATCH_BYTES, time_slice: time_slice::max_put_duration(config) };
         let on_error = settings.on_error;
         Ok(Box::new(BatchTask::new(Box::new(Endpoint { settings, context: context.clone() }), limits, on_error, context)))
     }
@@ -98,19 +98,19 @@ impl Endpoint {
 }
 
 #[async_trait]
-impl Receiver for Endpoint {
+impl BatchDestination for Endpoint {
     fn prepare(&mut self, given: &SinkRecord) -> Result<Option<BatchItem>> {
         let (settings, record) = (&self.settings, &given.record);
         let body = match (&record.value.value, settings.format) {
             (Value::Null, _) => match settings.on_null.as_str() {
                 "delete" => None,
                 "fail" if settings.format == Format::TextOrJson => return Err(ConnectError::data("the record's value is null")),
-                "fail" => return Err(null_value("ignore or delete")),
+                "fail" => return Err(null_value_error("ignore or delete")),
                 word => {
                     if word == "log" {
-                        tracing::info!("Skipped {}, whose value is null", place(given));
+                        tracing::info!("Skipped {}, whose value is null", describe_record(given));
                     }
-                    skipped_tombstone(given, Some("set behavior.on.null.values=delete"), &self.context);
+                    record_skipped_tombstone(given, Some("set behavior.on.null.values=delete"), &self.context);
                     return Ok(None);
                 }
             },
@@ -123,7 +123,7 @@ impl Receiver for Endpoint {
             }
         };
         let group = settings.batch_key.as_ref().filter(|_| body.is_some()).map(|key| key.fill(record)).transpose()?;
-        let url = if body.is_some() { settings.url.fill_url(record) } else { settings.url.for_deletions().fill_url(record) }?;
+        let url = if body.is_some() { settings.url.fill_url(record) } else { settings.url.to_delete_template().fill_url(record) }?;
         Ok(Some(BatchItem { url, group: group.unwrap_or_default(), body }))
     }
 

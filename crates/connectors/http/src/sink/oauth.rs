@@ -5,8 +5,8 @@ use std::time::Duration;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConnectError, Result};
-use ottla_connector_kit::client::{Client, basic, bearer};
-use ottla_connector_kit::keys::{Checked, problem};
+use ottla_connector_kit::client::{Client, basic_auth, bearer};
+use ottla_connector_kit::keys::{ConfigResult, problem};
 use ottla_connector_kit::url;
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ pub(super) struct Oauth {
 }
 
 impl Oauth {
-    pub(super) fn new(config: &Config, keys: &OauthKeys) -> Checked<Oauth> {
+    pub(super) fn new(config: &Config, keys: &OauthKeys) -> ConfigResult<Oauth> {
         let needed = |key| config.optional(key).ok_or_else(|| problem(key, "required for OAuth 2 authentication"));
         let (url, id, secret) = (needed(keys.url)?, needed("oauth2.client.id")?, needed("oauth2.client.secret")?);
         url::parse(url).map_err(|reason| problem(keys.url, reason))?;
@@ -37,7 +37,7 @@ impl Oauth {
         let mut fields = vec![("grant_type", "client_credentials")];
         fields.extend(config.optional("oauth2.client.scope").map(|scope| ("scope", scope)));
         if config.string(keys.mode) == "header" {
-            headers.insert(AUTHORIZATION, basic(id, secret));
+            headers.insert(AUTHORIZATION, basic_auth(id, secret));
         } else {
             fields.extend([("client_id", id), ("client_secret", secret)]);
         }

@@ -7,8 +7,8 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
 use ottla_connector_kit::bad_records::OnBadRecord;
-use ottla_connector_kit::client::{Client, basic};
-use ottla_connector_kit::keys::{Checked, choice, flag, default_only, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::client::{Client, basic_auth};
+use ottla_connector_kit::keys::{ConfigResult, choice, flag, default_only, number, problem, secret, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::tls::client_tls;
@@ -16,7 +16,7 @@ use ottla_connector_kit::tls::client_tls;
 use super::oauth::{Oauth, OauthKeys};
 use super::template::Template;
 
-const SHARED: &[ConfigKey] = &[
+const SHARED_KEYS: &[ConfigKey] = &[
     text("batch.prefix", "The text before the records of a batch."),
     text("batch.suffix", "The text after the records of a batch."),
     text("batch.separator", "The text between the records of a batch."),
@@ -79,12 +79,12 @@ const PROXY: ProxyKeys =
 
 pub(super) fn confluent_keys() -> ConfigDef {
     with_confluent_keys(
-        ConfigDef::new(CONFLUENT).with_keys(&PROXY.keys()).with_keys(SHARED).with_keys(ottla_connector_kit::tls_keys!("https.")),
+        ConfigDef::new(CONFLUENT).with_keys(&PROXY.keys()).with_keys(SHARED_KEYS).with_keys(ottla_connector_kit::tls_keys!("https.")),
     )
 }
 
 pub(super) fn aiven_keys() -> ConfigDef {
-    ConfigDef::new(AIVEN).with_keys(&PROXY.keys()).with_keys(SHARED)
+    ConfigDef::new(AIVEN).with_keys(&PROXY.keys()).with_keys(SHARED_KEYS)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -118,7 +118,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn of_confluent(config: &Config) -> Checked<Settings> {
+    pub(super) fn from_confluent(config: &Config) -> ConfigResult<Settings> {
         let mut headers = HeaderMap::new();
         for key in ["headers", "sensitive.headers"] {
             add_headers(&mut headers, key, &mut config.string(key).split(config.optional("header.separator").unwrap_or("|")))?;
@@ -128,12 +128,12 @@ impl Settings {
         headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
         let login = config.string("auth.type");
         match (login, config.optional("connection.user")) {
-            ("BASIC", Some(user)) => _ = headers.insert(AUTHORIZATION, basic(user, config.string("connection.password"))),
+            ("BASIC", Some(user)) => _ = headers.insert(AUTHORIZATION, basic_auth(user, config.string("connection.password"))),
             ("BASIC", None) => return Err(problem("connection.user", "auth.type=BASIC needs it")),
             _ => {}
         }
         let oauth = OauthKeys { url: "oauth2.token.url", mode: "oauth2.client.auth.mode", property: "oauth2.token.property" };
-        let [mut prefix, mut separator, mut suffix] = framing(config, ["", ",", ""]);
+        let [mut prefix, mut separator, mut suffix] = batch_delimiters(config, ["", ",", ""]);
         if format == Format::Json && config.boolean("batch.json.as.array") {
             if separator.trim() != "," {
                 return Err(problem("batch.separator", "an array is separated by commas: set batch.json.as.array=false"));
@@ -167,11 +167,11 @@ impl Settings {
             on_null: config.string("behavior.on.null.values").to_owned(),
             on_error: OnBadRecord::new(config, config.string("behavior.on.error")),
             retries: Retries::new(config.count("max.retries"), config.millis("retry.backoff.ms")),
-            retried_statuses: config.optional("retry.on.status.codes").map(statuses).transpose()?,
+            retried_statuses: config.optional("retry.on.status.codes").map(parse_status_ranges).transpose()?,
         })
     }
 
-    pub(super) fn of_aiven(config: &Config) -> Checked<Settings> {
+    pub(super) fn from_aiven(config: &Config) -> ConfigResult<Settings> {
         let mut headers = HeaderMap::new();
         add_headers(&mut headers, "http.headers.additional", &mut config.string("http.headers.additional").split(','))?;
         let login = config.string("http.authorization.type");
@@ -200,7 +200,7 @@ impl Settings {
             has_numeric_decimals: config.string("decimal.format") == "NUMERIC",
             batch_size: if is_batching { config.count("batch.max.size") } else { 1 },
             batch_key: None,
-            framing: if is_batching { framing(config, ["", "\n", "\n"]) } else { Default::default() },
+            framing: if is_batching { batch_delimiters(config, ["", "\n", "\n"]) } else { Default::default() },
             on_null: "fail".to_owned(),
             on_error: OnBadRecord::new(config, "fail"),
             retries: Retries::new(config.count("max.retries"), config.millis("retry.backoff.ms")),
@@ -210,12 +210,12 @@ impl Settings {
 }
 
 /// Reads the values as they were given, because parsing trims a line break away.
-fn framing(config: &Config, [prefix, separator, suffix]: [&str; 3]) -> [String; 3] {
+fn batch_delimiters(config: &Config, [prefix, separator, suffix]: [&str; 3]) -> [String; 3] {
     [("batch.prefix", prefix), ("batch.separator", separator), ("batch.suffix", suffix)]
         .map(|(key, default)| config.originals().get(key).map_or(default, String::as_str).to_owned())
 }
 
-fn add_headers(headers: &mut HeaderMap, key: &str, lines: &mut dyn Iterator<Item = &str>) -> Checked<()> {
+fn add_headers(headers: &mut HeaderMap, key: &str, lines: &mut dyn Iterator<Item = &str>) -> ConfigResult<()> {
     for (number, line) in (1..).zip(lines.filter(|line| !line.trim().is_empty())) {
         let parse = |(name, value): (&str, &str)| name.trim().parse::<HeaderName>().ok().zip(HeaderValue::from_str(value.trim()).ok());
         let (name, value) =
@@ -231,7 +231,7 @@ fn add_headers(headers: &mut HeaderMap, key: &str, lines: &mut dyn Iterator<Item
     Ok(())
 }
 
-fn statuses(text: &str) -> Checked<Vec<RangeInclusive<u16>>> {
+fn parse_status_ranges(text: &str) -> ConfigResult<Vec<RangeInclusive<u16>>> {
     let range = |item: &str| {
         let (from, to) = item.split_once('-').unwrap_or((item, item));
         let range = from.trim().parse().ok()?..=if to.trim().is_empty() { 999 } else { to.trim().parse().ok()? };
@@ -245,9 +245,9 @@ fn statuses(text: &str) -> Checked<Vec<RangeInclusive<u16>>> {
 mod tests {
     use super::*;
 
-    fn settings(pairs: &[(&str, &str)]) -> Checked<Settings> {
+    fn settings(pairs: &[(&str, &str)]) -> ConfigResult<Settings> {
         let pairs = [("http.api.url", "http://h/")].iter().chain(pairs).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        Settings::of_confluent(&confluent_keys().parse(&pairs.collect()).unwrap())
+        Settings::from_confluent(&confluent_keys().parse(&pairs.collect()).unwrap())
     }
 
     #[test]
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(settings(&[json]).unwrap().framing, ["[", ",", "]"]);
         assert_eq!(settings(&[json, ("batch.prefix", "{\"a\":["), ("batch.suffix", "]}")]).unwrap().framing, ["{\"a\":[", ",", "]}"]);
         assert_eq!(settings(&[("batch.separator", "\n")]).unwrap().framing, ["", "\n", ""]);
-        assert_eq!(statuses("404, 408-409,500-").unwrap(), [404..=404, 408..=409, 500..=999]);
+        assert_eq!(parse_status_ranges("404, 408-409,500-").unwrap(), [404..=404, 408..=409, 500..=999]);
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl Template {
 
     /// Returns the URL of a deletion. One that names no record gets the key as its last segment, or
     /// else a tombstone would delete the whole collection.
-    pub(super) fn for_deletions(&self) -> Template {
+    pub(super) fn to_delete_template(&self) -> Template {
         let mut parts = self.0.clone();
         if !self.depends_on_record() {
             let place = parts.iter().position(|part| part.contains('?')).unwrap_or(parts.len() - 1);
@@ -67,14 +67,14 @@ impl Template {
     fn fill_with(&self, record: &Record, escape: &dyn Fn(&str, String) -> Result<String>) -> Result<String> {
         let mut text = self.0[0].clone();
         for pair in self.0[1..].chunks(2) {
-            text += &escape(&pair[0], variable(&pair[0], record)?)?;
+            text += &escape(&pair[0], resolve_variable(&pair[0], record)?)?;
             text += &pair[1];
         }
         Ok(text)
     }
 }
 
-fn variable(name: &str, record: &Record) -> Result<String> {
+fn resolve_variable(name: &str, record: &Record) -> Result<String> {
     let whole = &record.value.value;
     let (data, value) = match name {
         "topic" => return Ok(record.topic.to_string()),
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn a_delete_url_identifies_its_record() {
         let record = Record::new("t", Data::schemaless("k"), Data::default());
-        let deleted = |url| Template::parse_url(url).unwrap().for_deletions().fill_url(&record).unwrap();
+        let deleted = |url| Template::parse_url(url).unwrap().to_delete_template().fill_url(&record).unwrap();
         let urls = ["http://h", "http://h/${topic}/?in=${topic}", "http://h/a?id=${key}"];
         assert_eq!(urls.map(deleted), ["http://h/k", "http://h/t/k?in=t", "http://h/a?id=k"]);
     }
@@ -149,7 +149,7 @@ mod tests {
         let schema: SchemaRef = Schema::structure(vec![Field::new("a", inner)]).into();
         let data = Data::new(schema.clone(), Struct::new(schema, vec![Value::Null]));
         let kinds = ["key", "typo", "a.typo", "a", "a.b"]
-            .map(|name| variable(name, &Record::new("t", data.clone(), data.clone())).unwrap_err().kind());
+            .map(|name| resolve_variable(name, &Record::new("t", data.clone(), data.clone())).unwrap_err().kind());
         assert_eq!(kinds, [ErrorKind::Failed, ErrorKind::Failed, ErrorKind::Failed, ErrorKind::Data, ErrorKind::Data]);
     }
 }

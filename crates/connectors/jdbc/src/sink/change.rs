@@ -45,7 +45,7 @@ pub(super) struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub(super) fn of(sunk: &'a SinkRecord, event: &Event<'a>, settings: &'a Settings) -> Result<Change<'a>> {
+    pub(super) fn from_record(sunk: &'a SinkRecord, event: &Event<'a>, settings: &'a Settings) -> Result<Change<'a>> {
         let is_whole = sunk.record.headers.iter().any(|header| header.key == WHOLE_DOCUMENT);
         let change = |operation, entries, key_count| {
             Ok(Change { operation, entries, key_count, is_captured: event.is_captured, is_whole, hides_id: false, origin: &sunk.origin })
@@ -60,7 +60,7 @@ impl<'a> Change<'a> {
         let (record, row) = (&sunk.record, KeyOrValue { name: "value", value: event.row, schema: event.schema });
         let mut entries = match settings.pk_mode {
             PkMode::None => Vec::new(),
-            PkMode::Kafka => coordinates(sunk, settings),
+            PkMode::Kafka => kafka_coordinates(sunk, settings),
             PkMode::RecordKey => {
                 KeyOrValue { name: "key", value: &record.key.value, schema: record.key.schema.as_deref() }.key(record, settings)?
             }
@@ -79,7 +79,7 @@ impl<'a> Change<'a> {
             (None, Some(column)) if row.schema.is_some() && row.value.as_str().is_some() => vec![Entry::new(column, row.schema, row.value)],
             (None, _) => return Err(row.shape_error("the value has no fields; check value.converter, or wrap it with HoistField")),
         };
-        let hides_id = is_whole && settings.fields.includes(&record.topic, "id") && have_other_ids(&entries, &fields);
+        let hides_id = is_whole && settings.fields.includes(&record.topic, "id") && have_different_ids(&entries, &fields);
         for mut field in fields {
             if settings.fields.includes(&record.topic, field.name) && !entries[..key_count].iter().any(|key| key.name == field.name) {
                 let named = field.schema.filter(|_| settings.original == Flavor::Debezium).and_then(|it| it.parameters.get(COLUMN_NAME));
@@ -95,7 +95,7 @@ impl<'a> Change<'a> {
 }
 
 /// `ExtractNewDocumentState` calls the key's field `id`, and many documents have that name too.
-fn have_other_ids(keys: &[Entry], fields: &[Entry]) -> bool {
+fn have_different_ids(keys: &[Entry], fields: &[Entry]) -> bool {
     fn id_of(entries: &[Entry]) -> Option<String> {
         entries.iter().find(|it| it.name == "id" && !it.value.is_null()).map(|it| exact_text(&it.value))
     }
@@ -153,7 +153,7 @@ impl<'a> KeyOrValue<'a> {
             return Err(self.shape_error(&format!("the {part} is empty, so the row has no primary key")));
         }
         if !settings.pk_fields.is_empty() {
-            return chosen(fields, settings)
+            return select_key_fields(fields, settings)
                 .map_err(|name| self.shape_error(&format!("the {part} has no field {name}, which {pk_fields} names")));
         }
         if settings.original == Flavor::Debezium {
@@ -169,7 +169,7 @@ impl<'a> KeyOrValue<'a> {
 }
 
 /// Selects the configured key fields. The error is the name of a missing one.
-fn chosen<'a>(mut fields: Vec<Entry<'a>>, settings: &'a Settings) -> Result<Vec<Entry<'a>>, &'a str> {
+fn select_key_fields<'a>(mut fields: Vec<Entry<'a>>, settings: &'a Settings) -> Result<Vec<Entry<'a>>, &'a str> {
     let take = |name: &'a String| match fields.iter().position(|field| field.name == name) {
         Some(index) => Ok(fields.swap_remove(index)),
         None => Err(name.as_str()),
@@ -185,12 +185,12 @@ fn headers<'a>(record: &'a Record, settings: &'a Settings) -> Result<Vec<Entry<'
     } else if settings.pk_fields.is_empty() {
         Ok(all)
     } else {
-        chosen(all, settings).map_err(|name| ConnectError::data(format!("the record has no header {name}, which primary.key.fields names")))
+        select_key_fields(all, settings).map_err(|name| ConnectError::data(format!("the record has no header {name}, which primary.key.fields names")))
     }
 }
 
 /// Uses the original topic, partition and offset, which stay unique if topics are merged.
-fn coordinates<'a>(sunk: &SinkRecord, settings: &'a Settings) -> Vec<Entry<'a>> {
+fn kafka_coordinates<'a>(sunk: &SinkRecord, settings: &'a Settings) -> Vec<Entry<'a>> {
     static SCHEMAS: LazyLock<[Schema; 3]> = LazyLock::new(|| [Type::String, Type::Int32, Type::Int64].map(Schema::new));
     let origin = &sunk.origin;
     let values = [Value::String(origin.partition.topic.to_string()), origin.partition.partition.into(), origin.offset.into()];

@@ -6,7 +6,7 @@ use ottla_connect_api::{Config, ConfigProblem};
 use ottla_connector_datum::Placeholder;
 
 use super::encoding::Encoding;
-use super::keys::{PASSTHROUGH, TUNING};
+use super::keys::{PASSTHROUGH, IGNORED_TUNING_KEYS};
 use super::naming::{Naming, Rule};
 use crate::database::{Database, Drivers, table_kinds};
 use crate::dialect::Dialect;
@@ -72,7 +72,7 @@ pub(super) struct FieldFilter {
 }
 
 impl FieldFilter {
-    fn of_debezium(config: &Config) -> Result<FieldFilter, ConfigProblem> {
+    fn from_debezium(config: &Config) -> Result<FieldFilter, ConfigProblem> {
         let (included, excluded) = (config.list("field.include.list"), config.list("field.exclude.list"));
         if !included.is_empty() && !excluded.is_empty() {
             return Err(ConfigProblem::new("field.exclude.list", "set either this key or field.include.list"));
@@ -94,7 +94,7 @@ impl FieldFilter {
     }
 
     /// Returns whether the config names each field that is written.
-    pub(super) fn are_named(&self) -> bool {
+    pub(super) fn has_include_list(&self) -> bool {
         !self.listed.is_empty() && !self.are_excluded
     }
 
@@ -131,27 +131,27 @@ pub(super) struct Settings {
 pub(super) fn read(drivers: Drivers, config: &Config, original: Flavor) -> Result<(Database, Settings), ConfigProblem> {
     if original == Flavor::Confluent {
         let database = Database::new(drivers, config, config.boolean("auto.create"))?;
-        let settings = Settings::of_confluent(config, database.dialect())?;
+        let settings = Settings::from_confluent(config, database.dialect())?;
         return Ok((database, settings));
     }
     let mut parameters = config.with_prefix("connection.");
-    parameters.retain(|name, _| TUNING.iter().all(|key| key.facts().name.strip_prefix("connection.") != Some(name)));
+    parameters.retain(|name, _| IGNORED_TUNING_KEYS.iter().all(|key| key.facts().name.strip_prefix("connection.") != Some(name)));
     if let Some(user) = parameters.remove("username") {
         parameters.insert("user".to_owned(), user);
     }
-    let zone_key = either(config, "use.time.zone", "database.time_zone");
-    let database = Database::with(drivers, config, config.string("schema.evolution") == "basic", zone_key, parameters)?;
-    let settings = Settings::of_debezium(config, database.dialect())?;
+    let zone_key = new_or_legacy_key(config, "use.time.zone", "database.time_zone");
+    let database = Database::with_parameters(drivers, config, config.string("schema.evolution") == "basic", zone_key, parameters)?;
+    let settings = Settings::from_debezium(config, database.dialect())?;
     Ok((database, settings))
 }
 
 /// Returns the older name of a key if the config has only that.
-fn either(config: &Config, new: &'static str, old: &'static str) -> &'static str {
+fn new_or_legacy_key(config: &Config, new: &'static str, old: &'static str) -> &'static str {
     if config.is_set(old) && !config.is_set(new) { old } else { new }
 }
 
 impl Settings {
-    fn of_confluent(config: &Config, dialect: Dialect) -> Result<Settings, ConfigProblem> {
+    fn from_confluent(config: &Config, dialect: Dialect) -> Result<Settings, ConfigProblem> {
         let pair = |entry: &String| match entry.split_once(':') {
             Some((topic, table)) => Ok((topic.trim().to_owned(), table.trim().to_owned())),
             None => Err(ConfigProblem::new("topics.to.tables.mapping", format!("write {entry} as TOPIC:TABLE"))),
@@ -183,13 +183,13 @@ impl Settings {
             backoff: config.millis("retry.backoff.ms"),
             naming: Naming::new(config.string("table.name.format"), rule, dialect, quotes),
             placeholder: Placeholder::new(config),
-            encoding: Encoding::of(config),
+            encoding: Encoding::from_config(config),
         })
     }
 
-    fn of_debezium(config: &Config, dialect: Dialect) -> Result<Settings, ConfigProblem> {
-        let format = config.string(either(config, "collection.name.format", "table.name.format"));
-        let keeps_dots = config.string(either(config, "collection.naming.strategy", "table.naming.strategy")) == PASSTHROUGH;
+    fn from_debezium(config: &Config, dialect: Dialect) -> Result<Settings, ConfigProblem> {
+        let format = config.string(new_or_legacy_key(config, "collection.name.format", "table.name.format"));
+        let keeps_dots = config.string(new_or_legacy_key(config, "collection.naming.strategy", "table.naming.strategy")) == PASSTHROUGH;
         let (operation, pk_mode, pk_fields) = write_mode(config, &DEBEZIUM_NAMES)?;
         if config.boolean("use.reduction.buffer") && operation == Operation::Insert && !matches!(pk_mode, PkMode::None | PkMode::Kafka) {
             return Err(ConfigProblem::new("use.reduction.buffer", "the sink writes every change, so set insert.mode=upsert"));
@@ -205,7 +205,7 @@ impl Settings {
             deletes: config.boolean("delete.enabled"),
             truncates: config.boolean("truncate.enabled"),
             kinds: TableKind::ALL.to_vec(),
-            fields: FieldFilter::of_debezium(config)?,
+            fields: FieldFilter::from_debezium(config)?,
             creates: evolves,
             evolves,
             uses_defaults: false,
@@ -215,7 +215,7 @@ impl Settings {
             backoff: config.millis("flush.retry.delay.ms"),
             naming: Naming::new(format, Rule::Debezium { keeps_dots }, dialect, config.boolean("quote.identifiers")),
             placeholder: Placeholder::new(config),
-            encoding: Encoding::of(config),
+            encoding: Encoding::from_config(config),
         })
     }
 }

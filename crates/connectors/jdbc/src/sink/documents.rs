@@ -31,21 +31,21 @@ impl DocumentColumns {
 }
 
 /// Returns the data loss from storing a value in a column typed after another document.
-pub(super) fn loss_of(value: &Value, ty: &SqlType, is_key: bool) -> Option<Loss> {
+pub(super) fn detect_loss(value: &Value, ty: &SqlType, is_key: bool) -> Option<Loss> {
     let is_number_column = matches!(ty, SqlType::Integer(_) | SqlType::Unsigned | SqlType::Float32 | SqlType::Float64 | SqlType::Boolean);
     let has_other_type = match value {
         Value::String(_) => is_number_column,
         Value::Int32(_) | Value::Int64(_) | Value::Float64(_) | Value::Boolean(_) => matches!(ty, SqlType::Text(_)),
         _ => false,
     };
-    if is_key && has_other_type { Some(Loss::ConvertedKey) } else { is_respelled(value, ty).then_some(Loss::RespelledText) }
+    if is_key && has_other_type { Some(Loss::ConvertedKey) } else { would_be_reformatted(value, ty).then_some(Loss::RespelledText) }
 }
 
 /// Returns whether the column would reformat a string, as an integer does with 01067.
-fn is_respelled(value: &Value, ty: &SqlType) -> bool {
+fn would_be_reformatted(value: &Value, ty: &SqlType) -> bool {
     match (value, ty) {
-        (Value::Array(items), _) => items.iter().any(|item| is_respelled(item, ty)),
-        (_, SqlType::Array(element)) => is_respelled(value, element),
+        (Value::Array(items), _) => items.iter().any(|item| would_be_reformatted(item, ty)),
+        (_, SqlType::Array(element)) => would_be_reformatted(value, element),
         (Value::String(text), SqlType::Integer(_) | SqlType::Unsigned) => !text.parse::<i128>().is_ok_and(|it| it.to_string() == *text),
         (Value::String(text), SqlType::Float32 | SqlType::Float64) => !text.parse::<f64>().is_ok_and(|it| it.to_string() == *text),
         (Value::String(text), SqlType::Boolean) => text != "true" && text != "false",
@@ -74,7 +74,7 @@ mod tests {
             (1.into(), int(), true, None),
         ];
         for (value, ty, is_key, expected) in cases {
-            assert_eq!(loss_of(&value, &ty, is_key), expected, "{value} in {ty:?}");
+            assert_eq!(detect_loss(&value, &ty, is_key), expected, "{value} in {ty:?}");
         }
     }
 }

@@ -14,7 +14,7 @@ pub(super) enum Encoding {
 }
 
 impl Encoding {
-    pub(super) fn of(config: &Config) -> Option<Encoding> {
+    pub(super) fn from_config(config: &Config) -> Option<Encoding> {
         config.is_set("binary.handling.mode").then(|| match config.string("binary.handling.mode") {
             "base64" => Encoding::Base64,
             "base64-url-safe" => Encoding::Base64UrlSafe,

@@ -30,14 +30,14 @@ pub(super) struct Event<'a> {
 }
 
 impl<'a> Event<'a> {
-    pub(super) fn of(sunk: &'a SinkRecord, original: Flavor) -> Result<Event<'a>> {
+    pub(super) fn from_record(sunk: &'a SinkRecord, original: Flavor) -> Result<Event<'a>> {
         let record = &sunk.record;
         let (value, schema) = (&record.value.value, record.value.schema.as_deref());
         // Protobuf's converter usually leaves a name's namespace out.
         let is_named = |schema: Option<&Schema>, end: &str| {
             schema.and_then(|schema| schema.name.as_deref()).is_some_and(|name| name.ends_with(end) || end.strip_prefix('.') == Some(name))
         };
-        let flat = |kind| Ok(Event { kind, row: value, schema, source: None, is_captured: is_captured(sunk) });
+        let flat = |kind| Ok(Event { kind, row: value, schema, source: None, is_captured: is_unwrapped_cdc_row(sunk) });
         if value.is_null() {
             return flat(Kind::Tombstone);
         } else if original == Flavor::Confluent {
@@ -75,7 +75,7 @@ impl<'a> Event<'a> {
 
 /// Returns whether a plain row was unwrapped from a change event. The schema name `Value` is too
 /// common, so it also needs Debezium's headers, logical types or topic-based schema name.
-fn is_captured(SinkRecord { record, origin, .. }: &SinkRecord) -> bool {
+fn is_unwrapped_cdc_row(SinkRecord { record, origin, .. }: &SinkRecord) -> bool {
     let topic: &str = origin.partition.topic.as_ref();
     let is_adjusted = |(own, given): (char, char)| own == given || own == '_';
     let is_topic =
@@ -106,7 +106,7 @@ mod tests {
             let event = Struct::new(schema.clone(), vec!["d".into(), Value::Null, "s".into()]);
             let record = Record::new("t", Data::default(), Data::new(schema, event));
             let sunk = SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 0), 0) };
-            assert_eq!(Event::of(&sunk, Flavor::Debezium).unwrap().kind == Kind::Delete, expected, "{name}");
+            assert_eq!(Event::from_record(&sunk, Flavor::Debezium).unwrap().kind == Kind::Delete, expected, "{name}");
         }
     }
 
@@ -117,7 +117,7 @@ mod tests {
         let event = Struct::new(schema.clone(), vec!["c".into(), "{}".into(), "s".into(), Value::Null]);
         let record = Record::new("t", Data::default(), Data::new(schema, event));
         let sunk = SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 0), 0) };
-        assert!(Event::of(&sunk, Flavor::Debezium).is_err_and(|error| error.to_string().contains("ExtractNewDocumentState")));
+        assert!(Event::from_record(&sunk, Flavor::Debezium).is_err_and(|error| error.to_string().contains("ExtractNewDocumentState")));
     }
 
     #[test]
@@ -138,7 +138,7 @@ mod tests {
             let mut record = Record::new("renamed", Data::default(), Data::new(schema.clone(), Struct::new(schema, vec![1.into()])));
             record.headers.push(Header { key: header.to_owned(), data: Data::default() });
             let sunk = SinkRecord { record, origin: Origin::new(TopicPartition::new(topic, 0), 0) };
-            assert_eq!(Event::of(&sunk, Flavor::Confluent).unwrap().is_captured, expected, "{name} in {topic}");
+            assert_eq!(Event::from_record(&sunk, Flavor::Confluent).unwrap().is_captured, expected, "{name} in {topic}");
         }
     }
 }

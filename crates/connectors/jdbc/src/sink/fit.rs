@@ -14,44 +14,44 @@ use jiff::{SignedDuration, Timestamp};
 use ottla_connect_api::{Schema, Type, Value};
 use ottla_connector_datum::{Datum, bit_text, debezium_name, hex};
 use ottla_data::java_text::exact_text;
+use ottla_connector_datum::time::{Moment, format_time, to_units, format_extended_year, parse_extended_year, sql_text, with_era};
 
 use super::change::Entry;
 use super::encoding::Encoding;
 use super::loss::Loss;
 use crate::dialect::Dialect;
 use crate::driver::{Cell, Column, SqlType};
-use crate::time::{Moment, clock, count, far_text, parse_far, sql_text, with_era};
 
 /// The maximum digit count and exponent. Arithmetic on larger numbers is too slow.
 const MAX_DIGITS: usize = 20_000;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum FitError {
+pub(super) enum ConvertError {
     /// Why this value does not fit, phrased to follow "the value".
     Value(&'static str),
     /// No value of this kind fits the column.
     Type(&'static str),
 }
 
-const OUT_OF_RANGE: FitError = FitError::Value("is out of range");
-const TOO_EXACT: FitError = FitError::Value("has more digits than the column keeps");
-const NOT_A_NUMBER: FitError = FitError::Value("is not a number");
-const HAS_TIME: FitError = FitError::Value("has a time of day, which the column does not keep");
-const TOO_FINE: FitError = FitError::Value("has a finer fraction of a second than the column keeps");
+const OUT_OF_RANGE: ConvertError = ConvertError::Value("is out of range");
+const TOO_MANY_DIGITS: ConvertError = ConvertError::Value("has more digits than the column keeps");
+const NOT_A_NUMBER: ConvertError = ConvertError::Value("is not a number");
+const TIME_PART_LOST: ConvertError = ConvertError::Value("has a time of day, which the column does not keep");
+const SUBSECONDS_LOST: ConvertError = ConvertError::Value("has a finer fraction of a second than the column keeps");
 
-pub(super) struct Fitter<'a> {
+pub(super) struct ValueConverter<'a> {
     pub(super) dialect: Dialect,
     pub(super) zone: &'a TimeZone,
     pub(super) encoding: Option<Encoding>,
 }
 
-impl Fitter<'_> {
+impl ValueConverter<'_> {
     /// Converts a field to a cell, with any data loss. `is_in_utc` describes MySQL's session.
-    pub(super) fn fit(&self, entry: &Entry, column: &Column, is_captured: bool, is_in_utc: bool) -> Result<(Cell, Option<Loss>), FitError> {
+    pub(super) fn fit(&self, entry: &Entry, column: &Column, is_captured: bool, is_in_utc: bool) -> Result<(Cell, Option<Loss>), ConvertError> {
         let (schema, value) = (entry.schema, &*entry.value);
         let cell = match (&column.ty, value) {
             // The server may store the current time instead.
-            (SqlType::SessionTimestamp { .. }, Value::Null) if !column.nullable => return Err(FitError::Value("is null")),
+            (SqlType::SessionTimestamp { .. }, Value::Null) if !column.nullable => return Err(ConvertError::Value("is null")),
             (_, Value::Null) => return Ok((Cell::Null, None)),
             (SqlType::Unsigned, Value::Int64(number @ ..0)) if is_captured => {
                 return Ok((Cell::Unsigned(number.cast_unsigned()), Some(Loss::NegativeUnsigned)));
@@ -82,7 +82,7 @@ impl Fitter<'_> {
         Ok((cell, loss))
     }
 
-    pub(super) fn cell(&self, schema: Option<&Schema>, value: &Value, ty: &SqlType) -> Result<Cell, FitError> {
+    pub(super) fn cell(&self, schema: Option<&Schema>, value: &Value, ty: &SqlType) -> Result<Cell, ConvertError> {
         // A table that Java's sink has created keeps Debezium's times as plain numbers.
         match (value.as_i64(), ty) {
             _ if value.is_null() => return Ok(Cell::Null),
@@ -91,7 +91,7 @@ impl Fitter<'_> {
             }
             _ => {}
         }
-        let datum = Datum::of(schema, value).ok_or(OUT_OF_RANGE)?;
+        let datum = Datum::from_value(schema, value).ok_or(OUT_OF_RANGE)?;
         let is_sqlite = self.dialect == Dialect::Sqlite;
         if is_sqlite
             && matches!(ty, SqlType::Integer(_) | SqlType::Any | SqlType::Numeric)
@@ -106,7 +106,7 @@ impl Fitter<'_> {
             SqlType::Decimal(limits) => self.decimal(&datum, *limits),
             SqlType::Text(most) => match self.text(schema, &datum)? {
                 text if most.is_some_and(|most| text.len() > most && text.chars().count() > most) => {
-                    Err(FitError::Value("is longer than the column"))
+                    Err(ConvertError::Value("is longer than the column"))
                 }
                 text => Ok(Cell::Text(text)),
             },
@@ -118,9 +118,9 @@ impl Fitter<'_> {
                 Datum::Bytes(bytes) | Datum::Bits(bytes, _) => Ok(Cell::Bytes(bytes.to_vec())),
                 Datum::Text(text) => {
                     let bytes = self.encoding.unwrap_or(Encoding::Bytes).decode(text);
-                    bytes.map(Cell::Bytes).ok_or(FitError::Value("is not in the form that binary.handling.mode names"))
+                    bytes.map(Cell::Bytes).ok_or(ConvertError::Value("is not in the form that binary.handling.mode names"))
                 }
-                _ => Err(FitError::Type(datum.noun())),
+                _ => Err(ConvertError::Type(datum.noun())),
             },
             SqlType::Date | SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_) => match datum {
                 Datum::Integer(number) if is_sqlite => Ok(Cell::Integer(number)),
@@ -130,7 +130,7 @@ impl Fitter<'_> {
             SqlType::Array(element) => match datum {
                 Datum::Nested(Value::Array(items)) => self.array(schema, items, element).map(Cell::Text),
                 Datum::Text(text) => Ok(Cell::Text(text.to_owned())),
-                _ => Err(FitError::Type(datum.noun())),
+                _ => Err(ConvertError::Type(datum.noun())),
             },
             SqlType::Any | SqlType::Numeric => match datum {
                 Datum::Boolean(_) => boolean(&datum),
@@ -142,14 +142,14 @@ impl Fitter<'_> {
             },
             SqlType::SessionTimestamp { digits, .. } => self.temporal(&datum, &SqlType::Timestamp(*digits)).map(Cell::Text),
             SqlType::Unsigned => {
-                exact(&datum).and_then(|number| if number.is_negative() { Err(OUT_OF_RANGE) } else { self.integer(&datum) })
+                to_exact_decimal(&datum).and_then(|number| if number.is_negative() { Err(OUT_OF_RANGE) } else { self.integer(&datum) })
             }
             SqlType::ScaledFloat { is_single, scale } => vendor_types::scaled_float(&datum, *is_single, *scale),
             SqlType::Money { scale, point } => self.money(&datum, *scale, point),
             SqlType::Bits { is_varying } => self.bits(schema, &datum, *is_varying),
-            SqlType::Labels { labels, .. } => vendor_types::label(self.text(schema, &datum)?, labels),
+            SqlType::Labels { labels, .. } => vendor_types::convert_enum_label(self.text(schema, &datum)?, labels),
             SqlType::Year => self.year(&datum),
-            SqlType::ZonedTime(digits) => vendor_types::with_fraction(self.text(schema, &datum)?, *digits),
+            SqlType::ZonedTime(digits) => vendor_types::check_fraction_digits(self.text(schema, &datum)?, *digits),
             SqlType::Interval(unit) => self.interval(schema, &datum, *unit),
             SqlType::Hstore => vendor_types::hstore(&datum),
             SqlType::Point => vendor_types::point(&datum),
@@ -160,34 +160,34 @@ impl Fitter<'_> {
     }
 
     /// Returns a date or time as Java's driver for SQLite stores it.
-    fn millis(&self, datum: &Datum) -> Option<Result<i64, FitError>> {
+    fn millis(&self, datum: &Datum) -> Option<Result<i64, ConvertError>> {
         let since = match datum {
             Datum::Date(date) => Moment::Local((*date).into()).instant(&TimeZone::UTC),
             Datum::Time(time) => *time,
             Datum::Moment(moment) => moment.instant(self.zone),
             _ => return None,
         };
-        Some(check_digits(since.subsec_nanos(), 3).and_then(|()| count(since, 1_000_000).ok_or(OUT_OF_RANGE)))
+        Some(check_digits(since.subsec_nanos(), 3).and_then(|()| to_units(since, 1_000_000).ok_or(OUT_OF_RANGE)))
     }
 
-    fn integer(&self, datum: &Datum) -> Result<Cell, FitError> {
+    fn integer(&self, datum: &Datum) -> Result<Cell, ConvertError> {
         if let Datum::Text(text) = datum
             && let Ok(number) = text.parse()
         {
             return Ok(Cell::Integer(number));
         }
-        let number = exact(datum)?;
+        let number = to_exact_decimal(datum)?;
         match (number.is_integer(), number.to_i64(), number.to_u64()) {
-            (false, ..) => Err(TOO_EXACT),
+            (false, ..) => Err(TOO_MANY_DIGITS),
             (_, Some(number), _) => Ok(Cell::Integer(number)),
             (_, _, Some(unsigned)) if self.dialect == Dialect::Mysql => Ok(Cell::Unsigned(unsigned)),
             _ => Err(OUT_OF_RANGE),
         }
     }
 
-    fn float(&self, datum: &Datum, is_single: bool) -> Result<Cell, FitError> {
-        if let Some(special) = self.special(datum) {
-            return special;
+    fn float(&self, datum: &Datum, is_single: bool) -> Result<Cell, ConvertError> {
+        if let Some(convert_non_finite) = self.convert_non_finite(datum) {
+            return convert_non_finite;
         }
         if let Datum::Float(number, text) = datum {
             let meant = text.parse().unwrap_or(*number);
@@ -197,19 +197,19 @@ impl Fitter<'_> {
                 _ => {}
             }
         }
-        let number = exact(datum)?;
+        let number = to_exact_decimal(datum)?;
         nearest_float(&number, is_single).map(Cell::Float)
     }
 
-    fn decimal(&self, datum: &Datum, limits: Option<(u32, i32)>) -> Result<Cell, FitError> {
-        if let Some(special) = self.special(datum) {
-            return special;
+    fn decimal(&self, datum: &Datum, limits: Option<(u32, i32)>) -> Result<Cell, ConvertError> {
+        if let Some(convert_non_finite) = self.convert_non_finite(datum) {
+            return convert_non_finite;
         }
-        let mut number = exact(datum)?;
+        let mut number = to_exact_decimal(datum)?;
         if let Some((_, scale)) = limits.filter(|(_, scale)| number.fractional_digit_count() > (*scale).into()) {
             let shorter = number.with_scale(scale.into());
             if shorter != *number {
-                return Err(TOO_EXACT);
+                return Err(TOO_MANY_DIGITS);
             }
             number = Cow::Owned(shorter);
         }
@@ -224,7 +224,7 @@ impl Fitter<'_> {
     }
 
     /// Handles NaN and the infinities, which only PostgreSQL stores.
-    fn special(&self, datum: &Datum) -> Option<Result<Cell, FitError>> {
+    fn convert_non_finite(&self, datum: &Datum) -> Option<Result<Cell, ConvertError>> {
         let number = match datum {
             Datum::Float(number, _) if !number.is_finite() => *number,
             Datum::Text("NaN" | "NAN") => f64::NAN,
@@ -235,26 +235,26 @@ impl Fitter<'_> {
         Some(if self.dialect == Dialect::Postgres { Ok(Cell::Float(number)) } else { Err(NOT_A_NUMBER) })
     }
 
-    fn temporal(&self, datum: &Datum, ty: &SqlType) -> Result<String, FitError> {
+    fn temporal(&self, datum: &Datum, ty: &SqlType) -> Result<String, ConvertError> {
         if let SqlType::Time(digits) = ty {
             let time = match datum {
                 Datum::Time(time) => *time,
-                Datum::Text(text) => parse_clock(text).ok_or(FitError::Value("is not a time such as 13:45:00"))?,
-                _ => return Err(FitError::Type(datum.noun())),
+                Datum::Text(text) => parse_time_of_day(text).ok_or(ConvertError::Value("is not a time such as 13:45:00"))?,
+                _ => return Err(ConvertError::Type(datum.noun())),
             };
-            return check_digits(time.subsec_nanos(), *digits).map(|()| clock(time));
+            return check_digits(time.subsec_nanos(), *digits).map(|()| format_time(time));
         }
         let moment = match datum {
             Datum::Date(date) => Moment::Local((*date).into()),
-            Datum::Far(since) => return self.far(*since, ty),
-            Datum::Moment(Moment::Instant(since)) if utc(*since).is_err() => return self.far(*since, ty),
+            Datum::Far(since) => return self.convert_extended_year(*since, ty),
+            Datum::Moment(Moment::Instant(since)) if utc(*since).is_err() => return self.convert_extended_year(*since, ty),
             Datum::Moment(moment) => *moment,
             Datum::Text(text) => match Moment::parse(text.trim()) {
                 Some(moment) => moment,
-                None => return self.far(parse_far(text.trim()).ok_or(FitError::Value("is not a date or timestamp in ISO 8601"))?, ty),
+                None => return self.convert_extended_year(parse_extended_year(text.trim()).ok_or(ConvertError::Value("is not a date or timestamp in ISO 8601"))?, ty),
             },
-            Datum::Integer(_) => return Err(FitError::Type("a number without a unit, which the transform TimestampConverter can convert")),
-            _ => return Err(FitError::Type(datum.noun())),
+            Datum::Integer(_) => return Err(ConvertError::Type("a number without a unit, which the transform TimestampConverter can convert")),
+            _ => return Err(ConvertError::Type(datum.noun())),
         };
         let (local, suffix) = match ty {
             SqlType::ZonedTimestamp(_) => (utc(moment.instant(self.zone))?, if self.dialect == Dialect::Postgres { "+00" } else { "" }),
@@ -265,52 +265,52 @@ impl Fitter<'_> {
                 check_digits(local.subsec_nanosecond(), *digits).map(|()| sql_text(local) + suffix)
             }
             _ if local.time() == Time::midnight() => Ok(local.date().to_string()),
-            _ => Err(HAS_TIME),
+            _ => Err(TIME_PART_LOST),
         }?;
         Ok(if self.dialect == Dialect::Postgres { with_era(text, local.year()) } else { text })
     }
 
     /// Only PostgreSQL has years beyond 9999, and no zone but UTC has rules for them.
-    fn far(&self, since: SignedDuration, ty: &SqlType) -> Result<String, FitError> {
+    fn convert_extended_year(&self, since: SignedDuration, ty: &SqlType) -> Result<String, ConvertError> {
         if self.dialect != Dialect::Postgres || since.is_negative() || *self.zone != TimeZone::UTC {
             return Err(OUT_OF_RANGE);
         }
-        let text = far_text(since).trim_start_matches('+').replace('T', " ");
+        let text = format_extended_year(since).trim_start_matches('+').replace('T', " ");
         match ty {
             SqlType::Timestamp(digits) => check_digits(since.subsec_nanos(), *digits).map(|()| text),
             SqlType::ZonedTimestamp(digits) => check_digits(since.subsec_nanos(), *digits).map(|()| text + " UTC"),
-            _ if text.contains(' ') => Err(HAS_TIME),
+            _ if text.contains(' ') => Err(TIME_PART_LOST),
             _ => Ok(text),
         }
     }
 
-    fn text(&self, schema: Option<&Schema>, datum: &Datum) -> Result<String, FitError> {
+    fn text(&self, schema: Option<&Schema>, datum: &Datum) -> Result<String, ConvertError> {
         Ok(match datum {
             Datum::Boolean(value) => value.to_string(),
             Datum::Integer(number) => number.to_string(),
             Datum::Float(_, text) => text.clone(),
-            Datum::Decimal(_) => exact(datum)?.to_plain_string(),
+            Datum::Decimal(_) => to_exact_decimal(datum)?.to_plain_string(),
             Datum::Text(text) => (*text).to_owned(),
-            Datum::Bytes(bytes) => str::from_utf8(bytes).map_err(|_| FitError::Value("is not UTF-8"))?.to_owned(),
+            Datum::Bytes(bytes) => str::from_utf8(bytes).map_err(|_| ConvertError::Value("is not UTF-8"))?.to_owned(),
             Datum::Bits(bytes, length) => bit_text(bytes, *length),
             Datum::Date(date) => date.to_string(),
-            Datum::Time(time) => clock(*time),
+            Datum::Time(time) => format_time(*time),
             Datum::Moment(Moment::Local(local)) => local.to_string(),
             Datum::Moment(Moment::Instant(instant)) => format!("{}Z", utc(*instant)?),
-            Datum::Far(since) => far_text(*since),
+            Datum::Far(since) => format_extended_year(*since),
             Datum::Nested(value) => self.json(schema, value)?,
         })
     }
 
     /// Unlike `JsonConverter`, this writes decimals and times so that SQL can read them.
-    fn json(&self, schema: Option<&Schema>, value: &Value) -> Result<String, FitError> {
+    fn json(&self, schema: Option<&Schema>, value: &Value) -> Result<String, ConvertError> {
         let string = |text: &str| serde_json::Value::from(text).to_string();
         let member = |name: &str, schema, value| Ok(format!("{}:{}", string(name), self.json(schema, value)?));
         let inner = inner_schema(schema);
         if value.is_null() {
             return Ok("null".to_owned());
         }
-        let (open, close, parts): (char, char, Result<Vec<String>, FitError>) = match Datum::of(schema, value).ok_or(OUT_OF_RANGE)? {
+        let (open, close, parts): (char, char, Result<Vec<String>, ConvertError>) = match Datum::from_value(schema, value).ok_or(OUT_OF_RANGE)? {
             Datum::Nested(Value::Array(items)) => ('[', ']', items.iter().map(|item| self.json(inner, item)).collect()),
             Datum::Nested(Value::Map(pairs)) => {
                 ('{', '}', pairs.iter().map(|(key, value)| member(&exact_text(key), inner, value)).collect())
@@ -328,7 +328,7 @@ impl Fitter<'_> {
     }
 
     /// Writes an array as PostgreSQL reads it.
-    fn array(&self, schema: Option<&Schema>, items: &[Value], element: &SqlType) -> Result<String, FitError> {
+    fn array(&self, schema: Option<&Schema>, items: &[Value], element: &SqlType) -> Result<String, ConvertError> {
         let inner = inner_schema(schema);
         let part = |item: &Value| match item {
             Value::Array(items) if *element != SqlType::Json => self.array(inner, items, element),
@@ -363,20 +363,20 @@ fn is_number(text: &str) -> bool {
     text.contains(|it: char| it.is_ascii_digit()) && text.trim_ascii().parse::<f64>().is_ok()
 }
 
-fn boolean(datum: &Datum) -> Result<Cell, FitError> {
+fn boolean(datum: &Datum) -> Result<Cell, ConvertError> {
     let is_any = |text: &str, words: [&str; 4]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
     match datum {
         Datum::Boolean(value) => Ok(Cell::Integer((*value).into())),
         Datum::Integer(number @ (0 | 1)) => Ok(Cell::Integer(*number)),
         Datum::Text(text) if is_any(text, ["true", "t", "yes", "1"]) => Ok(Cell::Integer(1)),
         Datum::Text(text) if is_any(text, ["false", "f", "no", "0"]) => Ok(Cell::Integer(0)),
-        Datum::Integer(_) | Datum::Text(_) => Err(FitError::Value("is neither true nor false")),
-        _ => Err(FitError::Type(datum.noun())),
+        Datum::Integer(_) | Datum::Text(_) => Err(ConvertError::Value("is neither true nor false")),
+        _ => Err(ConvertError::Type(datum.noun())),
     }
 }
 
 /// Returns the number that a value stands for. MySQL's booleans are the numbers 0 and 1.
-fn exact<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, FitError> {
+fn to_exact_decimal<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, ConvertError> {
     let parse = |text: &str| if text.len() > MAX_DIGITS { Err(OUT_OF_RANGE) } else { text.trim().parse().map_err(|_| NOT_A_NUMBER) };
     let number: Cow<BigDecimal> = match datum {
         Datum::Decimal(number) => Cow::Borrowed(number),
@@ -386,7 +386,7 @@ fn exact<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, FitError> {
         Datum::Float(_, text) => Cow::Owned(parse(text)?),
         Datum::Text(text) => Cow::Owned(parse(text)?),
         Datum::Bits(bytes, _) if bytes.len() <= 8 => Cow::Owned(bytes.iter().rev().fold(0, |all, byte| all << 8 | u64::from(*byte)).into()),
-        _ => return Err(FitError::Type(datum.noun())),
+        _ => return Err(ConvertError::Type(datum.noun())),
     };
     let (digits, scale) = number.as_bigint_and_scale();
     let is_huge = scale.unsigned_abs() > MAX_DIGITS as u64 || digits.bits() > 4 * MAX_DIGITS as u64;
@@ -394,7 +394,7 @@ fn exact<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, FitError> {
 }
 
 /// Returns the float that prints as this number, if one does.
-fn nearest_float(number: &BigDecimal, is_single: bool) -> Result<f64, FitError> {
+fn nearest_float(number: &BigDecimal, is_single: bool) -> Result<f64, ConvertError> {
     let text = number.to_scientific_notation();
     let (float, shortest) = if is_single {
         text.parse::<f32>().map(|float| (f64::from(float), format!("{float:e}"))).map_err(|_| NOT_A_NUMBER)?
@@ -403,21 +403,21 @@ fn nearest_float(number: &BigDecimal, is_single: bool) -> Result<f64, FitError> 
     };
     match shortest.parse::<BigDecimal>() {
         Ok(printed) if printed == *number => Ok(float),
-        Ok(_) => Err(TOO_EXACT),
+        Ok(_) => Err(TOO_MANY_DIGITS),
         Err(_) => Err(OUT_OF_RANGE),
     }
 }
 
-fn utc(instant: SignedDuration) -> Result<DateTime, FitError> {
+fn utc(instant: SignedDuration) -> Result<DateTime, ConvertError> {
     Moment::Instant(instant).local(&TimeZone::UTC).ok_or(OUT_OF_RANGE)
 }
 
-fn check_digits(nanos: i32, digits: u8) -> Result<(), FitError> {
+fn check_digits(nanos: i32, digits: u8) -> Result<(), ConvertError> {
     let fits = nanos % 10_i32.pow(9 - u32::from(digits.min(9))) == 0;
-    if fits { Ok(()) } else { Err(TOO_FINE) }
+    if fits { Ok(()) } else { Err(SUBSECONDS_LOST) }
 }
 
-fn parse_clock(text: &str) -> Option<SignedDuration> {
+fn parse_time_of_day(text: &str) -> Option<SignedDuration> {
     let (hours, rest) = text.trim().split_once(':')?;
     if !rest.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte)) {
         return None;

@@ -2,11 +2,10 @@
 
 use ottla_connect_api::ConfigType::{Boolean, Int, List, Long, String as Text};
 use ottla_connect_api::{ConfigDef, ConfigKey};
-use ottla_connector_datum::Placeholder;
 use ottla_wire::common::pattern::Pattern;
+use ottla_connector_datum::{Placeholder, time};
 
 use crate::database::{self, CONNECTION_KEYS};
-use crate::time;
 
 const OTTLA_KEYS: &[ConfigKey] = &[
     ConfigKey::new("query.timeout.ms", Int, "The database response timeout.").default("60000").at_least(1),
@@ -104,15 +103,15 @@ const DEBEZIUM: &[ConfigKey] = &[
         .fixed("use collection.name.format"),
 ];
 
-const NO_POOL: &str = "Has no effect, because a task has one connection.";
+const NO_POOL_DOC: &str = "Has no effect, because a task has one connection.";
 
 /// Debezium's tuning keys, which have no effect here.
-pub(super) const TUNING: &[ConfigKey] = &[
-    ConfigKey::new("connection.provider", Text, NO_POOL),
-    ConfigKey::new("connection.pool.min_size", Int, NO_POOL).default("5"),
-    ConfigKey::new("connection.pool.max_size", Int, NO_POOL).default("32"),
-    ConfigKey::new("connection.pool.acquire_increment", Int, NO_POOL).default("32"),
-    ConfigKey::new("connection.pool.timeout", Long, NO_POOL).default("1800"),
+pub(super) const IGNORED_TUNING_KEYS: &[ConfigKey] = &[
+    ConfigKey::new("connection.provider", Text, NO_POOL_DOC),
+    ConfigKey::new("connection.pool.min_size", Int, NO_POOL_DOC).default("5"),
+    ConfigKey::new("connection.pool.max_size", Int, NO_POOL_DOC).default("32"),
+    ConfigKey::new("connection.pool.acquire_increment", Int, NO_POOL_DOC).default("32"),
+    ConfigKey::new("connection.pool.timeout", Long, NO_POOL_DOC).default("1800"),
     ConfigKey::new("connection.restart.on.errors", Boolean, "Has no effect, because a task always connects again.").default("false"),
     ConfigKey::new("use.reduction.buffer", Boolean, "Has no effect, because every change is written.").default("false"),
     ConfigKey::new("hibernate.dialect", Text, "Has no effect, because the URL decides the kind of SQL."),
@@ -129,7 +128,7 @@ pub(super) fn patterns(list: &str) -> Result<Vec<Pattern>, String> {
 }
 
 fn check_zone(name: &str) -> Result<(), String> {
-    time::zone(name).map(drop)
+    time::parse_zone(name).map(drop)
 }
 
 pub(crate) fn confluent_keys() -> ConfigDef {
@@ -137,5 +136,5 @@ pub(crate) fn confluent_keys() -> ConfigDef {
 }
 
 pub(crate) fn debezium_keys() -> ConfigDef {
-    ConfigDef::new(CONNECTION_KEYS).with_keys(DEBEZIUM).with_keys(OTTLA_KEYS).with_keys(TUNING).with_prefix("connection.")
+    ConfigDef::new(CONNECTION_KEYS).with_keys(DEBEZIUM).with_keys(OTTLA_KEYS).with_keys(IGNORED_TUNING_KEYS).with_prefix("connection.")
 }

@@ -8,9 +8,9 @@ use super::config::Settings;
 use super::keys::SINGLE_SOURCE;
 use crate::dialect::TableId;
 
-const READ_AGAIN: &str = "read the table again with ottla connect snapshot on the source connector";
+const RESNAPSHOT_HINT: &str = "read the table again with ottla connect snapshot on the source connector";
 /// The repair advice for records that may not come from CDC.
-const WRITE_AGAIN: &str = "and move the offsets back to upsert those records again";
+const REPLAY_HINT: &str = "and move the offsets back to upsert those records again";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
@@ -48,7 +48,7 @@ impl Loss {
             Loss::NullReplaced => (
                 "null-replaced",
                 "a null has become the default of its field",
-                format!("set replace.null.with.default=false, {WRITE_AGAIN}"),
+                format!("set replace.null.with.default=false, {REPLAY_HINT}"),
             ),
             Loss::Unavailable => (
                 "unavailable-value",
@@ -58,40 +58,40 @@ impl Loss {
             Loss::OldRows { have_default: false } => (
                 "unknown-old-values",
                 "the rows from before this column have null in it, and no event says what the source has",
-                READ_AGAIN.to_owned(),
+                RESNAPSHOT_HINT.to_owned(),
             ),
             Loss::OldRows { have_default: true } => (
                 "unknown-old-values",
                 "the rows from before this column have its default, and no event says what the source has",
-                READ_AGAIN.to_owned(),
+                RESNAPSHOT_HINT.to_owned(),
             ),
             Loss::NegativeUnsigned => (
                 "negative-unsigned",
                 "a negative number was taken for the unsigned one that has the same 64 bits",
-                format!("set bigint.unsigned.handling.mode=precise in the source, and {READ_AGAIN}"),
+                format!("set bigint.unsigned.handling.mode=precise in the source, and {RESNAPSHOT_HINT}"),
             ),
             Loss::TextAsBytes => (
                 "text-as-bytes",
                 "a string that may be Base64 or hexadecimal was stored as its own bytes",
-                format!("set binary.handling.mode to what the source has, and {READ_AGAIN}"),
+                format!("set binary.handling.mode to what the source has, and {RESNAPSHOT_HINT}"),
             ),
             Loss::PaddedBytes => {
-                ("padded-bytes", "the column has filled a shorter value with zeros", format!("make it a VARBINARY, {WRITE_AGAIN}"))
+                ("padded-bytes", "the column has filled a shorter value with zeros", format!("make it a VARBINARY, {REPLAY_HINT}"))
             }
             Loss::LengthOfBits => (
                 "unknown-length-of-bits",
                 "events lack the length of a string of bits, so it has lost its leading zeros",
-                format!("give the source's column a fixed length or the type text, and {READ_AGAIN}"),
+                format!("give the source's column a fixed length or the type text, and {RESNAPSHOT_HINT}"),
             ),
             Loss::SessionZone => (
                 "other-time-zone",
                 "the server reads a TIMESTAMP in another zone than the sink has written it in",
-                format!("set {} to the server's zone, {WRITE_AGAIN}", settings.words.zone),
+                format!("set {} to the server's zone, {REPLAY_HINT}", settings.words.zone),
             ),
             Loss::JsonFraction => (
                 "rounded-json-number",
                 "MySQL changes the last digits of a long number in JSON",
-                format!("make the column a LONGTEXT, {WRITE_AGAIN}"),
+                format!("make the column a LONGTEXT, {REPLAY_HINT}"),
             ),
             Loss::HiddenId => (
                 "hidden-field",
@@ -101,68 +101,68 @@ impl Loss {
             Loss::RespelledText => (
                 "converted-text",
                 "a document's string has become a number or a boolean that reads otherwise, as 01067 becomes 1067",
-                format!("give the column the type TEXT, and {READ_AGAIN}"),
+                format!("give the column the type TEXT, and {RESNAPSHOT_HINT}"),
             ),
             Loss::ConvertedKey => (
                 "converted-key",
                 "a document's _id has another type than its column, so two such as \"1\" and 1 would share a row",
-                format!("give every _id of the collection and the column one type, empty the table, and {READ_AGAIN}"),
+                format!("give every _id of the collection and the column one type, empty the table, and {RESNAPSHOT_HINT}"),
             ),
             Loss::KeptColumn => (
                 "kept-column",
                 "a row has kept a value that its document lacks, because no document since the task's start has had that column",
                 format!(
-                    "if the column is your own, leave it out with {}; otherwise empty the table, and {READ_AGAIN}",
+                    "if the column is your own, leave it out with {}; otherwise empty the table, and {RESNAPSHOT_HINT}",
                     settings.words.field_list
                 ),
             ),
             Loss::UpdateWithoutRow => {
-                ("update-without-row", "a record was skipped, because no row has its key", format!("set insert.mode=upsert, {WRITE_AGAIN}"))
+                ("update-without-row", "a record was skipped, because no row has its key", format!("set insert.mode=upsert, {REPLAY_HINT}"))
             }
             Loss::UpdateInserted => (
                 "update-inserted",
                 "an update has become a new row, and the old one stays",
-                format!("set insert.mode=upsert and primary.key.mode=record_key, empty the table, give it that key, and {READ_AGAIN}"),
+                format!("set insert.mode=upsert and primary.key.mode=record_key, empty the table, give it that key, and {RESNAPSHOT_HINT}"),
             ),
             Loss::DeleteSkipped => (
                 "skipped-delete",
                 "a delete or a tombstone was skipped, so its row stays",
-                format!("set delete.enabled=true and primary.key.mode=record_key, empty the table, and {READ_AGAIN}"),
+                format!("set delete.enabled=true and primary.key.mode=record_key, empty the table, and {RESNAPSHOT_HINT}"),
             ),
             Loss::TombstoneWithoutTable => (
                 "tombstone-without-table",
                 "a tombstone came without its delete, as after a compaction, so it names no table and its row may stay",
-                format!("name the table without ${{source.…}} in collection.name.format, empty it, and {READ_AGAIN}"),
+                format!("name the table without ${{source.…}} in collection.name.format, empty it, and {RESNAPSHOT_HINT}"),
             ),
             Loss::TruncateSkipped => (
                 "skipped-truncate",
                 "a truncate was skipped, so the old rows stay",
-                format!("set truncate.enabled=true, empty the table, and {READ_AGAIN}"),
+                format!("set truncate.enabled=true, empty the table, and {RESNAPSHOT_HINT}"),
             ),
             Loss::TruncateInPartitions => (
                 "unordered-truncate",
                 "a truncate was skipped, because newer rows may have come before it through the topic's other partitions",
-                format!("empty the table and {READ_AGAIN}; only a topic with one partition can truncate"),
+                format!("empty the table and {RESNAPSHOT_HINT}; only a topic with one partition can truncate"),
             ),
             Loss::TruncateOfSharedTable => (
                 "truncate-of-shared-table",
                 "a truncate was skipped, because another topic or source leads to the same table",
-                format!("give each source a table of its own, empty that table, and {READ_AGAIN}"),
+                format!("give each source a table of its own, empty that table, and {RESNAPSHOT_HINT}"),
             ),
             Loss::TruncateOfUnknownSources => (
                 "truncate-of-unknown-sources",
                 "a truncate was skipped, because the config does not rule out that the table has the rows of another source",
-                format!("if it has only one source, name it in {SINGLE_SOURCE}, empty it, and {READ_AGAIN}"),
+                format!("if it has only one source, name it in {SINGLE_SOURCE}, empty it, and {RESNAPSHOT_HINT}"),
             ),
             Loss::SharedTableEmptied => (
                 "emptied-shared-table",
                 "the table has a second source, whose rows an earlier truncate may have deleted",
-                format!("give each source a table of its own, and for each {READ_AGAIN}"),
+                format!("give each source a table of its own, and for each {RESNAPSHOT_HINT}"),
             ),
             Loss::TruncateWithCascade => (
                 "cascading-truncate",
                 "a truncate was skipped, because a foreign key would delete or change the rows of another table",
-                format!("drop the foreign keys that refer to the table, empty it, and {READ_AGAIN}"),
+                format!("drop the foreign keys that refer to the table, empty it, and {RESNAPSHOT_HINT}"),
             ),
         };
         Discrepancy { column: column.map(str::to_owned), ..Discrepancy::new(kind, table, problem, suggested_fix) }

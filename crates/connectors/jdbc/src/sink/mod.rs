@@ -34,13 +34,13 @@ pub(crate) use self::config::Flavor;
 use self::config::{Operation, Settings};
 use self::documents::DocumentColumns;
 use self::event::{Event, Kind};
-use self::fit::Fitter;
+use self::fit::ValueConverter;
 pub(crate) use self::keys::{confluent_keys, debezium_keys};
 use self::loss::{Loss, Losses};
-use self::run::Run;
-use self::structure::Structure;
+use self::run::ChangeRun;
+use self::structure::SchemaEvolver;
 use self::truncates::{Truncates, has_cascade, may_be_merged};
-use crate::database::{Connection, Database, Drivers, invalid};
+use crate::database::{Connection, Database, Drivers, config_error};
 use crate::dialect::{Dialect, TableId};
 use crate::driver::Table;
 
@@ -63,7 +63,7 @@ impl Connector for JdbcSink {
 #[async_trait]
 impl SinkConnector for JdbcSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        let (database, settings) = config::read(self.drivers, config, self.original).map_err(invalid)?;
+        let (database, settings) = config::read(self.drivers, config, self.original).map_err(config_error)?;
         // Connect now, so that a wrong password fails at startup.
         let connection = Some(database.connect(&context).await?);
         let (truncates, documents) = (Truncates::new(config), DocumentColumns::default());
@@ -127,13 +127,13 @@ impl Task {
     async fn write(&mut self, connection: &mut Connection, records: &[SinkRecord]) -> Result<()> {
         let Task { database, settings, context, truncates, documents, after_delete, .. } = self;
         let (settings, context) = (&*settings, &*context);
-        let fitter = &Fitter { dialect: settings.dialect, zone: &database.zone, encoding: settings.encoding };
+        let fitter = &ValueConverter { dialect: settings.dialect, zone: &database.zone, encoding: settings.encoding };
         let mut plan =
             TransactionPlan { settings, context, fitter, documents, tables: BTreeMap::new(), runs: Vec::new(), losses: Losses::new(settings) };
         let mut named: Option<(&str, TableId)> = None;
         let mut deleting = after_delete.clone();
         for sunk in records {
-            let (topic, origin, event) = (&*sunk.record.topic, &sunk.origin, Event::of(sunk, settings.original)?);
+            let (topic, origin, event) = (&*sunk.record.topic, &sunk.origin, Event::from_record(sunk, settings.original)?);
             if settings.naming.uses_source {
                 let follows_delete = deleting.remove(&origin.partition);
                 if event.kind == Kind::Delete {
@@ -172,12 +172,12 @@ impl Task {
                 continue;
             }
             if event.kind == Kind::Truncate {
-                truncates.emptied(id);
+                truncates.mark_truncated(id);
             } else if event.kind == Kind::Update && settings.operation == Operation::Insert {
                 plan.losses.add(Loss::UpdateInserted, id, None, origin);
             }
-            let change = Change::of(sunk, &event, settings)?;
-            plan.add(connection, topic, id, &change).await.map_err(|error| in_table(id, error))?;
+            let change = Change::from_record(sunk, &event, settings)?;
+            plan.add(connection, topic, id, &change).await.map_err(|error| add_table_context(id, error))?;
         }
         plan.commit(connection).await?;
         *after_delete = deleting;
@@ -188,10 +188,10 @@ impl Task {
 struct TransactionPlan<'a> {
     settings: &'a Settings,
     context: &'a Context,
-    fitter: &'a Fitter<'a>,
+    fitter: &'a ValueConverter<'a>,
     documents: &'a mut DocumentColumns,
     tables: BTreeMap<TableId, Option<Table>>,
-    runs: Vec<Run<'a>>,
+    runs: Vec<ChangeRun<'a>>,
     losses: Losses<'a>,
 }
 
@@ -203,7 +203,7 @@ impl<'a> TransactionPlan<'a> {
                 Entry::Occupied(known) => (known.into_mut(), true),
                 Entry::Vacant(place) => (place.insert(connection.describe(id).await?), false),
             };
-            let prepared = Structure { connection, id, settings, fitter, context, awaits_rows }.prepare(table, change).await;
+            let prepared = SchemaEvolver { connection, id, settings, fitter, context, awaits_rows }.prepare(table, change).await;
             if let Err(error) = prepared {
                 let has_dots =
                     table.is_none() && error.kind() == ErrorKind::Failed && topic.contains('.') && id.to_string().contains(topic);
@@ -213,7 +213,7 @@ impl<'a> TransactionPlan<'a> {
             if change.is_whole {
                 self.documents.see(id, table, change);
             }
-            self.runs.push(Run::new(topic, id, table, change, self.documents, settings)?);
+            self.runs.push(ChangeRun::new(topic, id, table, change, self.documents, settings)?);
         }
         self.runs.last_mut().map_or(Ok(()), |run| run.push(change, fitter, &mut self.losses))
     }
@@ -222,7 +222,7 @@ impl<'a> TransactionPlan<'a> {
         // SQLite waits for another writer only if the transaction asks for the lock at its start.
         connection.command(if self.settings.dialect == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" }).await?;
         for run in &mut self.runs {
-            run.write(connection, &mut self.losses).await.map_err(|error| in_table(run.table(), error))?;
+            run.write(connection, &mut self.losses).await.map_err(|error| add_table_context(run.table(), error))?;
         }
         connection.command("COMMIT").await?;
         self.losses.record(self.context);
@@ -230,6 +230,6 @@ impl<'a> TransactionPlan<'a> {
     }
 }
 
-fn in_table(id: &TableId, error: ConnectError) -> ConnectError {
+fn add_table_context(id: &TableId, error: ConnectError) -> ConnectError {
     error.context(format_args!("cannot write to {id}"))
 }

@@ -10,7 +10,7 @@ use crate::dialect::{Dialect, TableId};
 
 const SOURCE: &str = "${source.";
 /// `SOURCE` without its dot, so that the name is not split there.
-const SOURCE_IN_PART: &str = "${source:";
+const DOTLESS_SOURCE_PREFIX: &str = "${source:";
 
 pub(super) enum Rule {
     Confluent { normalizes: bool, tables: Vec<(String, String)> },
@@ -33,7 +33,7 @@ impl Naming {
     }
 
     /// Applies the database's case folding to a name, according to the quoting config.
-    pub(super) fn folded(&self, name: &str) -> String {
+    pub(super) fn fold_case(&self, name: &str) -> String {
         if self.folds_case { name.to_ascii_lowercase() } else { name.to_owned() }
     }
 
@@ -51,11 +51,11 @@ impl Naming {
             }
             Rule::Debezium { keeps_dots } => {
                 let topic = if *keeps_dots { topic.to_owned() } else { topic.replace('.', "_") };
-                let pattern = TableId::parse(&self.format.replace(SOURCE, SOURCE_IN_PART).replace("${topic}", &topic));
-                pattern.parts().iter().map(|part| with_source(part, source)).collect::<Result<_, _>>().map_err(unusable)?
+                let pattern = TableId::parse(&self.format.replace(SOURCE, DOTLESS_SOURCE_PREFIX).replace("${topic}", &topic));
+                pattern.parts().iter().map(|part| substitute_source_fields(part, source)).collect::<Result<_, _>>().map_err(unusable)?
             }
         };
-        let id = TableId::of_parts(parts.iter().map(|part| self.folded(part)).collect());
+        let id = TableId::from_parts(parts.iter().map(|part| self.fold_case(part)).collect());
         if id.parts().len() > if self.dialect == Dialect::Postgres { 3 } else { 2 } {
             return Err(unusable(format!("{id} has too many parts.{}", self.advice_for_dots())));
         }
@@ -73,9 +73,9 @@ impl Naming {
     }
 }
 
-fn with_source(part: &str, source: Option<&Value>) -> Result<String, String> {
+fn substitute_source_fields(part: &str, source: Option<&Value>) -> Result<String, String> {
     let (mut name, mut rest) = (String::new(), part);
-    while let Some((before, after)) = rest.split_once(SOURCE_IN_PART) {
+    while let Some((before, after)) = rest.split_once(DOTLESS_SOURCE_PREFIX) {
         let (field, after) = after.split_once('}').ok_or("collection.name.format lacks a }")?;
         let source = source.ok_or_else(|| format!("source.{field} needs whole change events, so remove ExtractNewRecordState"))?;
         let text = source.get(field).and_then(Value::as_str).ok_or_else(|| format!("its events have no text in source.{field}"))?;

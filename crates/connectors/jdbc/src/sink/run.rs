@@ -4,26 +4,26 @@ use std::collections::HashSet;
 
 use ottla_connect_api::{ConnectError, ErrorKind, Origin, Result};
 use ottla_connector_datum::debezium_name;
+use ottla_connector_datum::time::Moment;
 
 use super::change::{Change, Entry};
 use super::config::{Operation, Settings};
 use super::documents::{self, DocumentColumns};
-use super::fit::{Fitter, FitError};
+use super::fit::{ValueConverter, ConvertError};
 use super::loss::{Loss, Losses};
-use super::sql::{Layout, Role, TargetColumn};
-use crate::database::{Connection, not_data};
+use super::sql::{StatementLayout, ColumnRole, TargetColumn};
+use crate::database::{Connection, to_fatal_error};
 use crate::dialect::TableId;
 use crate::driver::{Cell, Column, Row, SqlType, Statement, Table, TableKind, find_column};
-use crate::time::Moment;
 
 /// The maximum number of pipelined statements under one timeout.
-const PIPELINE: usize = 100;
-const WIDEN: &str = "; documents differ in their types, so use a wider column type, such as DOUBLE PRECISION or TEXT";
+const MAX_PIPELINED_STATEMENTS: usize = 100;
+const WIDEN_COLUMN_HINT: &str = "; documents differ in their types, so use a wider column type, such as DOUBLE PRECISION or TEXT";
 
-pub(super) struct Run<'a> {
+pub(super) struct ChangeRun<'a> {
     settings: &'a Settings,
     operation: Operation,
-    layout: Layout<'a>,
+    layout: StatementLayout<'a>,
     /// Whether MySQL's session uses UTC for this run, since DST makes local times ambiguous.
     is_in_utc: bool,
     /// A view's triggers may write rows that its statements do not count.
@@ -37,7 +37,7 @@ pub(super) struct Run<'a> {
     origins: Vec<&'a Origin>,
 }
 
-impl<'a> Run<'a> {
+impl<'a> ChangeRun<'a> {
     /// Starts a run for a change whose fields all have columns.
     pub(super) fn new(
         topic: &str,
@@ -46,10 +46,10 @@ impl<'a> Run<'a> {
         change: &Change<'a>,
         known: &DocumentColumns,
         settings: &'a Settings,
-    ) -> Result<Run<'a>> {
+    ) -> Result<ChangeRun<'a>> {
         let target = |(at, entry): (usize, &Entry<'a>)| {
             let column = find_column(&table.columns, entry.name)?.clone();
-            Some(TargetColumn { field: entry.name, role: role(change, at, &column, settings), column })
+            Some(TargetColumn { field: entry.name, role: column_role(change, at, &column, settings), column })
         };
         let targets: Vec<TargetColumn> = change.entries.iter().enumerate().filter_map(target).collect();
         let has_schema = change.entries.iter().all(|entry| entry.schema.is_some());
@@ -69,15 +69,15 @@ impl<'a> Run<'a> {
             is_absent && column.nullable && !is_filled(column) && settings.fields.includes_column(topic, &column.name)
         };
         let left = table.columns.iter().filter(is_left).map(|column| column.name.clone());
-        let (cleared, kept): (Vec<String>, Vec<String>) = left.partition(|name| settings.fields.are_named() || known.has(id, name));
-        Ok(Run {
+        let (cleared, kept): (Vec<String>, Vec<String>) = left.partition(|name| settings.fields.has_include_list() || known.has(id, name));
+        Ok(ChangeRun {
             settings,
             operation: change.operation,
             is_in_utc: has_instant(&targets, change),
             is_view: table.kind == TableKind::View,
             is_whole: change.is_whole,
             unfilled: unfilled.map(|column| column.name.clone()).collect(),
-            layout: Layout { dialect: settings.dialect, table: id.clone(), targets, key_count: change.key_count, cleared },
+            layout: StatementLayout { dialect: settings.dialect, table: id.clone(), targets, key_count: change.key_count, cleared },
             kept,
             rows: Vec::new(),
             origins: Vec::new(),
@@ -89,36 +89,36 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn takes(&self, table: &TableId, change: &Change) -> bool {
-        let Layout { targets, key_count, .. } = &self.layout;
+        let StatementLayout { targets, key_count, .. } = &self.layout;
         let is_same =
-            |(at, it): (usize, &TargetColumn)| it.field == change.entries[at].name && it.role == role(change, at, &it.column, self.settings);
+            |(at, it): (usize, &TargetColumn)| it.field == change.entries[at].name && it.role == column_role(change, at, &it.column, self.settings);
         (self.table(), self.operation, *key_count, targets.len()) == (table, change.operation, change.key_count, change.entries.len())
             && targets.iter().enumerate().all(is_same)
             && self.is_whole == change.is_whole
             && self.is_in_utc == has_instant(targets, change)
     }
 
-    pub(super) fn push(&mut self, change: &Change<'a>, fitter: &Fitter, losses: &mut Losses<'a>) -> Result<()> {
+    pub(super) fn push(&mut self, change: &Change<'a>, fitter: &ValueConverter, losses: &mut Losses<'a>) -> Result<()> {
         let mut row = Vec::with_capacity(self.layout.targets.len());
         for (at, (TargetColumn { column, role, .. }, entry)) in self.layout.targets.iter().zip(&change.entries).enumerate() {
             let fitted = match role {
-                Role::Unavailable => Ok((self.unavailable(entry, column, fitter), None)),
+                ColumnRole::Unavailable => Ok((self.unavailable(entry, column, fitter), None)),
                 // The first enum label is a temporary value until the row is written.
-                Role::NoLabel => Ok((Cell::Integer(1), None)),
-                Role::Given if column.is_computed && at >= change.key_count => Ok((Cell::Null, None)),
-                Role::Given => fitter.fit(entry, column, change.is_captured, self.is_in_utc),
+                ColumnRole::NoLabel => Ok((Cell::Integer(1), None)),
+                ColumnRole::Given if column.is_computed && at >= change.key_count => Ok((Cell::Null, None)),
+                ColumnRole::Given => fitter.fit(entry, column, change.is_captured, self.is_in_utc),
             };
-            let advice = if change.is_whole { WIDEN } else { "" };
+            let advice = if change.is_whole { WIDEN_COLUMN_HINT } else { "" };
             let (cell, mut loss) = fitted.map_err(|misfit| match misfit {
-                FitError::Value(reason) => ConnectError::data(format!("the value for the column {} {reason}{advice}", column.name)),
-                FitError::Type(noun) => {
+                ConvertError::Value(reason) => ConnectError::data(format!("the value for the column {} {reason}{advice}", column.name)),
+                ConvertError::Type(noun) => {
                     let message = format!("the type of the column {} cannot hold {noun}{advice}", column.name);
                     // With a schema, the next records have that type too, unless they are documents.
                     if entry.schema.is_some() && !change.is_whole { ConnectError::failed(message) } else { ConnectError::data(message) }
                 }
             })?;
-            if change.is_whole && *role == Role::Given {
-                loss = loss.or_else(|| documents::loss_of(&entry.value, &column.ty, at < change.key_count));
+            if change.is_whole && *role == ColumnRole::Given {
+                loss = loss.or_else(|| documents::detect_loss(&entry.value, &column.ty, at < change.key_count));
             }
             if let Some(loss) = entry.was_null.then_some(Loss::NullReplaced).or(loss) {
                 losses.add(loss, self.table(), Some(&column.name), change.origin);
@@ -134,7 +134,7 @@ impl<'a> Run<'a> {
     }
 
     /// Returns a new row's cell for an unavailable value: the placeholder only if required.
-    fn unavailable(&self, entry: &Entry, column: &Column, fitter: &Fitter) -> Cell {
+    fn unavailable(&self, entry: &Entry, column: &Column, fitter: &ValueConverter) -> Cell {
         // MariaDB's JSON is a text with a check, so the schema counts too.
         let is_json = column.ty == SqlType::Json || entry.schema.and_then(debezium_name) == Some("data.Json");
         let text = self.settings.placeholder.text();
@@ -162,15 +162,15 @@ impl<'a> Run<'a> {
     async fn write_rows(&self, mut rows: Vec<Row>, connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
         let layout = &self.layout;
         if self.operation == Operation::Truncate {
-            return execute(connection, vec![layout.truncate()]).await.map(drop).map_err(not_data);
+            return execute(connection, vec![layout.truncate()]).await.map(drop).map_err(to_fatal_error);
         }
-        self.record_kept(&rows, connection, losses).await?;
+        self.record_stale_values(&rows, connection, losses).await?;
         let with_role = |role| layout.targets.iter().filter(move |it| it.role == role);
         let updates = |rows: &[Row], clears_labels| rows.iter().map(|row| layout.update(row, clears_labels)).collect::<Vec<_>>();
-        let clearing = if with_role(Role::NoLabel).next().is_some() { updates(&rows, true) } else { Vec::new() };
+        let clearing = if with_role(ColumnRole::NoLabel).next().is_some() { updates(&rows, true) } else { Vec::new() };
         let mut origins = self.origins.clone();
         // An upsert would have to offer a value for a placeholder, and the table's checks would see it.
-        let has_placeholder = with_role(Role::Unavailable).next().is_some();
+        let has_placeholder = with_role(ColumnRole::Unavailable).next().is_some();
         if layout.can_update() && (self.operation == Operation::Update || self.operation == Operation::Upsert && has_placeholder) {
             let counts = execute(connection, updates(&rows, false)).await?;
             (rows, origins) = rows.into_iter().zip(origins).zip(counts).filter(|(_, count)| *count == 0).map(|(pair, _)| pair).unzip();
@@ -181,7 +181,7 @@ impl<'a> Run<'a> {
             }
         } else {
             self.write_batches(rows, connection).await?;
-            for TargetColumn { column, .. } in with_role(Role::Unavailable) {
+            for TargetColumn { column, .. } in with_role(ColumnRole::Unavailable) {
                 origins.iter().for_each(|origin| losses.add(Loss::Unavailable, self.table(), Some(&column.name), origin));
             }
         }
@@ -189,7 +189,7 @@ impl<'a> Run<'a> {
     }
 
     /// Records a loss for each row that has a value in a `kept` column.
-    async fn record_kept(&self, rows: &[Row], connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
+    async fn record_stale_values(&self, rows: &[Row], connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
         if self.kept.is_empty() || !matches!(self.operation, Operation::Upsert | Operation::Update) {
             return Ok(());
         }
@@ -204,7 +204,7 @@ impl<'a> Run<'a> {
     async fn write_batches(&self, rows: Vec<Row>, connection: &mut Connection) -> Result<()> {
         let expected = rows.len() as u64;
         let written: u64 = execute(connection, self.layout.batches(self.operation, rows, self.settings.batch_rows)).await?.iter().sum();
-        match self.layout.unchangeable().next() {
+        match self.layout.immutable_columns().next() {
             Some(column) if self.operation == Operation::Upsert && self.layout.can_update() && written < expected => {
                 let name = &column.name;
                 Err(ConnectError::data(format!("the row has another value in the identity column {name}; make it GENERATED BY DEFAULT")))
@@ -223,7 +223,7 @@ impl<'a> Run<'a> {
             ConnectError::data("a row with another key has the same value in a unique index")
         } else if let Some(name) = self.unfilled.iter().find(is_named) {
             ConnectError::failed(format!("the column {name} needs a value, and the records have no such field; give the column a default"))
-        } else if let Some(kept) = self.layout.targets.iter().find(|it| it.role == Role::Unavailable && !it.column.nullable) {
+        } else if let Some(kept) = self.layout.targets.iter().find(|it| it.role == ColumnRole::Unavailable && !it.column.nullable) {
             ConnectError::data(format!("{message}; the event lacks the value of {}, so let that column be null", kept.column.name))
         } else {
             error
@@ -231,15 +231,15 @@ impl<'a> Run<'a> {
     }
 }
 
-fn role(change: &Change, at: usize, column: &Column, settings: &Settings) -> Role {
+fn column_role(change: &Change, at: usize, column: &Column, settings: &Settings) -> ColumnRole {
     let value = &*change.entries[at].value;
     match &column.ty {
-        _ if at < change.key_count || column.is_computed => Role::Given,
-        _ if settings.placeholder.matches(value) => Role::Unavailable,
+        _ if at < change.key_count || column.is_computed => ColumnRole::Given,
+        _ if settings.placeholder.matches(value) => ColumnRole::Unavailable,
         SqlType::Labels { labels, is_set: false } if change.is_captured && change.key_count > 0 && value.as_str() == Some("") => {
-            if labels.iter().any(String::is_empty) { Role::Given } else { Role::NoLabel }
+            if labels.iter().any(String::is_empty) { ColumnRole::Given } else { ColumnRole::NoLabel }
         }
-        _ => Role::Given,
+        _ => ColumnRole::Given,
     }
 }
 
@@ -257,7 +257,7 @@ fn has_instant(targets: &[TargetColumn], change: &Change) -> bool {
 async fn execute(connection: &mut Connection, statements: Vec<Statement>) -> Result<Vec<u64>> {
     let (mut counts, mut statements) = (Vec::new(), statements.into_iter().peekable());
     while statements.peek().is_some() {
-        counts.extend(connection.execute(statements.by_ref().take(PIPELINE).collect()).await?);
+        counts.extend(connection.execute(statements.by_ref().take(MAX_PIPELINED_STATEMENTS).collect()).await?);
     }
     Ok(counts)
 }

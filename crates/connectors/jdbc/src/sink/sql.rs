@@ -14,7 +14,7 @@ const MAX_BYTES: usize = 1 << 20;
 const MAX_DELETES: usize = 500;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum ColumnRole {
     Given,
     /// The event has a placeholder, so a row that exists keeps its value.
     Unavailable,
@@ -25,22 +25,22 @@ pub(super) enum Role {
 pub(super) struct TargetColumn<'a> {
     pub(super) field: &'a str,
     pub(super) column: Column,
-    pub(super) role: Role,
+    pub(super) role: ColumnRole,
 }
 
 impl TargetColumn<'_> {
     fn is_inserted(&self) -> bool {
-        let takes_default = self.role == Role::Unavailable && !self.column.nullable && self.column.has_default;
+        let takes_default = self.role == ColumnRole::Unavailable && !self.column.nullable && self.column.has_default;
         !self.column.is_computed && !takes_default
     }
 
     fn is_assigned(&self) -> bool {
-        !self.column.is_computed && !self.column.is_identity && self.role != Role::Unavailable
+        !self.column.is_computed && !self.column.is_identity && self.role != ColumnRole::Unavailable
     }
 }
 
 /// The columns that a statement writes. A row has one cell per target.
-pub(super) struct Layout<'a> {
+pub(super) struct StatementLayout<'a> {
     pub(super) dialect: Dialect,
     pub(super) table: TableId,
     /// Primary key columns come first.
@@ -50,12 +50,12 @@ pub(super) struct Layout<'a> {
     pub(super) cleared: Vec<String>,
 }
 
-impl Layout<'_> {
+impl StatementLayout<'_> {
     fn keys(&self) -> &[TargetColumn<'_>] {
         &self.targets[..self.key_count]
     }
 
-    fn others(&self) -> &[TargetColumn<'_>] {
+    fn non_key_columns(&self) -> &[TargetColumn<'_>] {
         &self.targets[self.key_count..]
     }
 
@@ -63,7 +63,7 @@ impl Layout<'_> {
         self.dialect.quote(&target.column.name)
     }
 
-    fn clearings(&self) -> Vec<String> {
+    fn clear_assignments(&self) -> Vec<String> {
         self.cleared.iter().map(|name| format!("{}=NULL", self.dialect.quote(name))).collect()
     }
 
@@ -72,13 +72,13 @@ impl Layout<'_> {
     }
 
     /// Returns the immutable non-key columns. An update skips rows that differ in one.
-    pub(super) fn unchangeable(&self) -> impl Iterator<Item = &Column> {
-        self.others().iter().map(|it| &it.column).filter(|column| column.is_identity)
+    pub(super) fn immutable_columns(&self) -> impl Iterator<Item = &Column> {
+        self.non_key_columns().iter().map(|it| &it.column).filter(|column| column.is_identity)
     }
 
     /// Returns whether an update would have a column to set.
     pub(super) fn can_update(&self) -> bool {
-        !self.cleared.is_empty() || self.others().iter().any(|it| it.is_assigned() || it.role == Role::Unavailable)
+        !self.cleared.is_empty() || self.non_key_columns().iter().any(|it| it.is_assigned() || it.role == ColumnRole::Unavailable)
     }
 
     /// `TRUNCATE` would commit on MySQL, and PostgreSQL refuses it for a table that others refer to.
@@ -131,7 +131,7 @@ impl Layout<'_> {
         let mut sql = self.sql(format!("DELETE FROM {} WHERE ", self.table.quoted(self.dialect)));
         if let [key] = &self.targets[..] {
             sql.add(&format!("{} IN (", self.name(key)));
-            sql.each(0..rows.len(), ",", |sql, _| sql.compared(&key.column));
+            sql.each(0..rows.len(), ",", |sql, _| sql.push_comparison_param(&key.column));
             sql.add(")");
         } else {
             sql.each(0..rows.len(), " OR ", |sql, _| sql.each(&self.targets, " AND ", |sql, key| sql.equals(&key.column)));
@@ -153,55 +153,55 @@ impl Layout<'_> {
     }
 
     fn on_conflict(&self) -> String {
-        let changed = self.others().iter().filter(|it| it.is_assigned()).map(|it| self.name(it));
+        let changed = self.non_key_columns().iter().filter(|it| it.is_assigned()).map(|it| self.name(it));
         if self.dialect == Dialect::Mysql {
             // MySQL also updates a row with another key if it collides on some unique index. It has
             // no function that raises an error, so the largest integer overflows in that case.
             let keys = self.keys().iter().filter(|it| !it.column.is_computed).map(|it| self.name(it));
             let guards = keys.map(|key| format!("{key}=IF(~0+(({key}<=>VALUES({key}))=0),{key},{key})"));
             let assignments: Vec<String> =
-                guards.chain(changed.map(|name| format!("{name}=VALUES({name})"))).chain(self.clearings()).collect();
+                guards.chain(changed.map(|name| format!("{name}=VALUES({name})"))).chain(self.clear_assignments()).collect();
             return format!(" ON DUPLICATE KEY UPDATE {}", assignments.join(","));
         }
         let keys: Vec<String> = self.keys().iter().map(|it| self.name(it)).collect();
-        let assignments: Vec<String> = changed.map(|name| format!("{name}=EXCLUDED.{name}")).chain(self.clearings()).collect();
+        let assignments: Vec<String> = changed.map(|name| format!("{name}=EXCLUDED.{name}")).chain(self.clear_assignments()).collect();
         if assignments.is_empty() {
             return format!(" ON CONFLICT ({}) DO NOTHING", keys.join(","));
         }
         let mut text = format!(" ON CONFLICT ({}) DO UPDATE SET {}", keys.join(","), assignments.join(","));
-        for (at, column) in self.unchangeable().enumerate() {
+        for (at, column) in self.immutable_columns().enumerate() {
             let (table, name) = (self.dialect.quote(self.table.name()), self.dialect.quote(&column.name));
             let _ = write!(text, " {} {table}.{name}=EXCLUDED.{name}", if at == 0 { "WHERE" } else { "AND" });
         }
         text
     }
 
-    /// Returns the statement that updates a row, which needs [`Layout::can_update`]. With
+    /// Returns the statement that updates a row, which needs [`StatementLayout::can_update`]. With
     /// `clears_labels` it repeats a write that the server has checked, and adds what it would refuse.
     pub(super) fn update(&self, row: &Row, clears_labels: bool) -> Statement {
         let cells = || self.targets.iter().zip(row).enumerate();
         let assigned = || cells().filter(|(at, (it, _))| *at >= self.key_count && it.is_assigned()).map(|(_, pair)| pair);
-        let compared = || cells().filter(|(at, (it, _))| *at < self.key_count || it.column.is_identity).map(|(_, pair)| pair);
+        let push_comparison_param = || cells().filter(|(at, (it, _))| *at < self.key_count || it.column.is_identity).map(|(_, pair)| pair);
         let mut sql = self.sql(format!("UPDATE {}{} SET ", if clears_labels { "IGNORE " } else { "" }, self.table.quoted(self.dialect)));
         sql.each(assigned(), ",", |sql, (it, _)| {
             sql.add(&format!("{}=", self.name(it)));
             sql.parameter();
         });
         let mut is_bare = sql.parameters == 0;
-        for clearing in self.clearings() {
+        for clearing in self.clear_assignments() {
             sql.add(if is_bare { "" } else { "," });
             sql.add(&clearing);
             is_bare = false;
         }
         // A row with only a key and a placeholder must still be checked for existence.
-        if let Some(kept) = self.others().iter().find(|it| it.role == Role::Unavailable).filter(|_| is_bare) {
+        if let Some(kept) = self.non_key_columns().iter().find(|it| it.role == ColumnRole::Unavailable).filter(|_| is_bare) {
             sql.add(&format!("{0}={0}", self.name(kept)));
         }
         sql.add(" WHERE ");
-        sql.each(compared(), " AND ", |sql, (it, _)| sql.equals(&it.column));
+        sql.each(push_comparison_param(), " AND ", |sql, (it, _)| sql.equals(&it.column));
         let cell =
-            |(it, cell): (&TargetColumn, &Cell)| if clears_labels && it.role == Role::NoLabel { Cell::Text(String::new()) } else { cell.clone() };
-        Statement { sql: sql.text, parameters: assigned().chain(compared()).map(cell).collect() }
+            |(it, cell): (&TargetColumn, &Cell)| if clears_labels && it.role == ColumnRole::NoLabel { Cell::Text(String::new()) } else { cell.clone() };
+        Statement { sql: sql.text, parameters: assigned().chain(push_comparison_param()).map(cell).collect() }
     }
 }
 
@@ -232,7 +232,7 @@ impl SqlBuilder {
     }
 
     /// MySQL would compare a decimal with a string as floats, and so match nearby keys.
-    fn compared(&mut self, column: &Column) {
+    fn push_comparison_param(&mut self, column: &Column) {
         match (self.dialect, &column.ty) {
             (Dialect::Mysql, SqlType::Decimal(Some((_, scale)))) => self.add(&format!("CAST(? AS DECIMAL(65,{scale}))")),
             _ => self.parameter(),
@@ -241,7 +241,7 @@ impl SqlBuilder {
 
     fn equals(&mut self, column: &Column) {
         self.add(&format!("{}=", self.dialect.quote(&column.name)));
-        self.compared(column);
+        self.push_comparison_param(column);
     }
 }
 
@@ -249,9 +249,9 @@ impl SqlBuilder {
 mod tests {
     use super::*;
 
-    fn layout(dialect: Dialect, width: usize) -> Layout<'static> {
-        let target = |field| TargetColumn { field, column: Column::new(field, SqlType::Integer(64)), role: Role::Given };
-        Layout {
+    fn layout(dialect: Dialect, width: usize) -> StatementLayout<'static> {
+        let target = |field| TargetColumn { field, column: Column::new(field, SqlType::Integer(64)), role: ColumnRole::Given };
+        StatementLayout {
             dialect,
             table: TableId::new(None, "t"),
             targets: ["id", "a\"`", "b"].into_iter().take(width).map(target).collect(),
@@ -260,7 +260,7 @@ mod tests {
         }
     }
 
-    fn statements(layout: &Layout, operation: Operation, keys: &[i64]) -> Vec<String> {
+    fn statements(layout: &StatementLayout, operation: Operation, keys: &[i64]) -> Vec<String> {
         let rows = keys.iter().map(|key| vec![Cell::Integer(*key); layout.targets.len()]).collect();
         layout.batches(operation, rows, 3).into_iter().map(|statement| statement.sql).collect()
     }
@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn columns_missing_from_a_document_are_cleared() {
-        let clearing = |dialect, width| Layout { cleared: vec!["x".to_owned(), "y".to_owned()], ..layout(dialect, width) };
+        let clearing = |dialect, width| StatementLayout { cleared: vec!["x".to_owned(), "y".to_owned()], ..layout(dialect, width) };
         let upsert = |dialect| statements(&clearing(dialect, 1), Operation::Upsert, &[1]).remove(0);
         assert!(upsert(Dialect::Postgres).ends_with(r#"DO UPDATE SET "x"=NULL,"y"=NULL"#));
         assert!(upsert(Dialect::Mysql).ends_with("),`x`=NULL,`y`=NULL"));

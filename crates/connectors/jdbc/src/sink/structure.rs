@@ -9,27 +9,27 @@ use bigdecimal::Zero;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{ConnectError, Context, ErrorKind, Logical, Result, Schema, Type, Value};
 use ottla_connector_datum::{Datum, debezium_name, hex};
+use ottla_connector_datum::time::EPOCH;
 
 use super::change::{Change, Entry};
 use super::config::{Operation, Settings, KeyNames};
-use super::fit::Fitter;
+use super::fit::ValueConverter;
 use super::loss::Loss;
-use crate::database::{Connection, not_data};
+use crate::database::{Connection, to_fatal_error};
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Cell, SqlType, Table, find_column};
-use crate::time::EPOCH;
 
-pub(super) struct Structure<'a> {
+pub(super) struct SchemaEvolver<'a> {
     pub(super) connection: &'a mut Connection,
     pub(super) id: &'a TableId,
     pub(super) settings: &'a Settings,
-    pub(super) fitter: &'a Fitter<'a>,
+    pub(super) fitter: &'a ValueConverter<'a>,
     pub(super) context: &'a Context,
     /// Whether the transaction has earlier changes for this table, which are not written yet.
     pub(super) awaits_rows: bool,
 }
 
-impl Structure<'_> {
+impl SchemaEvolver<'_> {
     /// Brings `table` up to what the change needs. It stays `None` for a delete from a table that the
     /// sink has yet to create, because a key alone does not say which columns it will have.
     pub(super) async fn prepare(mut self, table: &mut Option<Table>, change: &Change<'_>) -> Result<()> {
@@ -96,12 +96,12 @@ impl Structure<'_> {
             Some(schema) => schema,
         };
         // A row that actually holds the zero shows that it is a real default, not a function.
-        let is_real = |default: &Value| !change.is_captured || !is_stand_in(schema, default) || !entry.was_null && *entry.value == *default;
+        let is_real = |default: &Value| !change.is_captured || !is_placeholder_default(schema, default) || !entry.was_null && *entry.value == *default;
         let has_default = schema.default.as_ref().is_some_and(is_real);
         let definition = self.definition(entry, !change.is_captured, has_default)?;
         // Record the loss first, because a retry would not find the column missing.
         if change.is_captured && self.has_rows().await? {
-            let (loss, column) = (Loss::OldRows { have_default: has_default }, self.settings.naming.folded(entry.name));
+            let (loss, column) = (Loss::OldRows { have_default: has_default }, self.settings.naming.fold_case(entry.name));
             self.context.record(&loss.discrepancy(self.id, Some(&column), self.settings), change.origin);
         }
         self.alter(&format!("ALTER TABLE {} ADD {definition}", self.id.quoted(self.settings.dialect)), Some(entry.name)).await
@@ -125,7 +125,7 @@ impl Structure<'_> {
     /// Runs a statement that creates the table or a column. It may fail if another task was faster.
     async fn alter(&mut self, sql: &str, column: Option<&str>) -> Result<Table> {
         tracing::info!("running {sql}");
-        let result = self.connection.command(sql).await.map_err(not_data);
+        let result = self.connection.command(sql).await.map_err(to_fatal_error);
         if let Err(error) = &result
             && error.kind() == ErrorKind::Retriable
         {
@@ -137,7 +137,7 @@ impl Structure<'_> {
     }
 
     fn quoted(&self, entry: &Entry) -> String {
-        self.settings.dialect.quote(&self.settings.naming.folded(entry.name))
+        self.settings.dialect.quote(&self.settings.naming.fold_case(entry.name))
     }
 
     /// Returns the type of a new column, and its name and type in SQL.
@@ -175,8 +175,8 @@ impl Structure<'_> {
 }
 
 /// Returns whether a default is the zero that Debezium's schemas also have for a function.
-fn is_stand_in(schema: &Schema, default: &Value) -> bool {
-    match Datum::of(Some(schema), default) {
+fn is_placeholder_default(schema: &Schema, default: &Value) -> bool {
+    match Datum::from_value(Some(schema), default) {
         Some(Datum::Boolean(value)) => !value,
         Some(Datum::Integer(number)) => number == 0,
         Some(Datum::Float(number, _)) => number == 0.0,

@@ -15,27 +15,27 @@ use std::fmt::Display;
 
 use ottla_client::{Admin, ClientConfig, ClientKind};
 use ottla_connect_api::{Config, ConnectError, Context, Origin, Record, Result, Value};
-use ottla_connector_datum::MAY_SHARE_TOPIC;
+use ottla_connector_datum::SHARED_TOPIC_HEADER;
 use ottla_wire::common::pattern::Pattern;
 
 use super::keys::{SINGLE_SOURCE, patterns};
 use super::loss::Loss;
 use super::naming::Naming;
-use crate::database::{Connection, not_data};
+use crate::database::{Connection, to_fatal_error};
 use crate::dialect::{Dialect, TableId};
 use crate::driver::find_column;
 
 /// Bounds memory when table names keep changing, as with daily tables.
 pub(super) const MAX_TABLES: usize = 10_000;
 /// The field with which `ByLogicalTableRouter` keeps the keys of its tables apart.
-const ROUTERS_KEY: &str = "__dbz__physicalTableIdentifier";
+const ROUTER_KEY_FIELD: &str = "__dbz__physicalTableIdentifier";
 
 /// The origin of events: topic, connector, database, schema and table.
-type Feed<T> = [T; 5];
+type EventSource<T> = [T; 5];
 
 struct TableHistory {
     /// `None` if the table has several sources.
-    feed: Option<Feed<String>>,
+    feed: Option<EventSource<String>>,
     was_emptied: bool,
 }
 
@@ -48,7 +48,7 @@ pub(super) struct Truncates {
     seen: BTreeMap<TableId, TableHistory>,
 }
 
-fn feed<'a>(origin: &'a Origin, source: Option<&'a Value>) -> Feed<&'a str> {
+fn event_source<'a>(origin: &'a Origin, source: Option<&'a Value>) -> EventSource<&'a str> {
     let field = |name| source.and_then(|source| source.get(name)?.as_str()).unwrap_or_default();
     [origin.partition.topic.as_ref(), field("name"), field("db"), field("schema"), field("table")]
 }
@@ -67,7 +67,7 @@ impl Truncates {
 
     /// Records an event's source. Returns true if a second source first appears after a truncate.
     pub(super) fn see(&mut self, table: &TableId, origin: &Origin, source: Option<&Value>) -> bool {
-        let feed = feed(origin, source);
+        let feed = event_source(origin, source);
         if let Some(seen) = self.seen.get_mut(table) {
             return seen.feed.take_if(|known| *known != feed).is_some() && seen.was_emptied;
         } else if self.seen.len() < MAX_TABLES {
@@ -76,7 +76,7 @@ impl Truncates {
         false
     }
 
-    pub(super) fn emptied(&mut self, table: &TableId) {
+    pub(super) fn mark_truncated(&mut self, table: &TableId) {
         if let Some(seen) = self.seen.get_mut(table) {
             seen.was_emptied = true;
         }
@@ -92,7 +92,7 @@ impl Truncates {
         may_be_merged: bool,
         context: &Context,
     ) -> Result<Option<Loss>> {
-        let feed = feed(origin, source);
+        let feed = event_source(origin, source);
         let topic = feed[0];
         let unknown =
             |error: &dyn Display| ConnectError::retriable(format!("cannot count the partitions of {topic} for its truncate: {error}"));
@@ -113,7 +113,7 @@ impl Truncates {
     }
 
     /// `others` are the connector's other topics.
-    fn other_sources(&self, table: &TableId, naming: &Naming, feed: Feed<&str>, others: &[String], may_be_merged: bool) -> Option<Loss> {
+    fn other_sources(&self, table: &TableId, naming: &Naming, feed: EventSource<&str>, others: &[String], may_be_merged: bool) -> Option<Loss> {
         let name = table.to_string();
         let topics_name_tables = !self.has_transforms && !naming.uses_source;
         let leads_here = |other: &String| naming.table_of(other, None).is_ok_and(|it| it.to_string().eq_ignore_ascii_case(&name));
@@ -133,10 +133,10 @@ impl Truncates {
 /// Returns whether a router in the source may send other tables into a truncate's topic. Debezium's
 /// own sources set no header, but its router leaves a column.
 pub(super) async fn may_be_merged(connection: &mut Connection, table: &TableId, truncate: &Record) -> Result<bool> {
-    if truncate.headers.iter().any(|header| header.key == MAY_SHARE_TOPIC) {
+    if truncate.headers.iter().any(|header| header.key == SHARED_TOPIC_HEADER) {
         return Ok(true);
     }
-    Ok(connection.describe(table).await?.is_some_and(|table| find_column(&table.columns, ROUTERS_KEY).is_some()))
+    Ok(connection.describe(table).await?.is_some_and(|table| find_column(&table.columns, ROUTER_KEY_FIELD).is_some()))
 }
 
 /// Returns whether deleting a table's rows would delete or change those of another table, whose own
@@ -159,9 +159,9 @@ pub(super) async fn has_cascade(connection: &mut Connection, table: &TableId, di
                AND k.on_delete IN {actions}"
         ),
     };
-    connection.query(&query).await.map_err(not_data)?;
+    connection.query(&query).await.map_err(to_fatal_error)?;
     let mut is_found = false;
-    while connection.next_row().await.map_err(not_data)?.is_some() {
+    while connection.next_row().await.map_err(to_fatal_error)?.is_some() {
         is_found = true;
     }
     Ok(is_found)
@@ -212,7 +212,7 @@ mod tests {
         let (mut truncates, table) = (truncates("single=.*"), TableId::new(None, "t"));
         let origin = |topic: &str| Origin::new(TopicPartition::new(topic, 0), 0);
         assert!(!truncates.see(&table, &origin("a"), None));
-        truncates.emptied(&table);
+        truncates.mark_truncated(&table);
         assert_eq!(["a", "b", "b"].map(|topic| truncates.see(&table, &origin(topic), None)), [false, true, false]);
         let naming = Naming::new("t", Rule::Debezium { keeps_dots: false }, Dialect::Postgres, true);
         assert_eq!(truncates.other_sources(&table, &naming, ["a"; 5], &[], false), Some(Loss::TruncateOfSharedTable));

@@ -23,9 +23,9 @@ use tokio::task::JoinHandle;
 use self::config::Settings;
 pub(crate) use self::config::config_def;
 use self::position::Position;
-use self::reader::{Input, Reader};
+use self::reader::{PollTarget, Reader};
 use self::tables::TableFilter;
-use crate::database::{Database, Drivers, invalid};
+use crate::database::{Database, Drivers, config_error};
 use crate::dialect::{Dialect, TableId};
 
 /// The property that has a task's tables, as a JSON array of quoted names.
@@ -56,7 +56,7 @@ impl Connector for JdbcSource {
     }
 
     async fn task_configs(&mut self, config: &Config, context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
-        let (database, settings, filter) = self.read(config).map_err(invalid)?;
+        let (database, settings, filter) = self.read(config).map_err(config_error)?;
         if settings.query.is_some() {
             return Ok(vec![Properties::new()]);
         }
@@ -92,7 +92,7 @@ impl Connector for JdbcSource {
 #[async_trait]
 impl SourceConnector for JdbcSource {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        let (database, settings, _) = self.read(config).map_err(invalid)?;
+        let (database, settings, _) = self.read(config).map_err(config_error)?;
         let tables = if settings.query.is_some() {
             vec![None]
         } else {
@@ -100,7 +100,7 @@ impl SourceConnector for JdbcSource {
             let names = names.ok_or_else(|| ConnectError::failed("the task has no list of tables; restart the connector"))?;
             names.iter().map(|name| Some(TableId::parse(name))).collect()
         };
-        let inputs = tables.into_iter().map(|table| Input::new(table, &settings, &offsets)).collect::<Result<_>>()?;
+        let inputs = tables.into_iter().map(|table| PollTarget::new(table, &settings, &offsets)).collect::<Result<_>>()?;
         let (sender, batches) = mpsc::channel(1);
         let reader = tokio::spawn(Reader { database, settings, context, batches: sender }.run(inputs));
         Ok(Box::new(Task { batches, reader }))

@@ -5,9 +5,9 @@
 use jiff::SignedDuration;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{ConnectError, JsonMap, Offsets, Result};
+use ottla_connector_datum::time::{Moment, to_units};
 
 use crate::dialect::TableId;
-use crate::time::{Moment, count};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
@@ -37,7 +37,7 @@ impl Position {
             offset.insert("incrementing".to_owned(), id.into());
         }
         if let Some(instant) = self.timestamp.map(|moment| moment.instant(zone)) {
-            offset.insert("timestamp".to_owned(), count(instant, 1_000_000).into());
+            offset.insert("timestamp".to_owned(), to_units(instant, 1_000_000).into());
             offset.insert("timestamp_nanos".to_owned(), instant.subsec_nanos().rem_euclid(1_000_000_000).into());
         }
         offset
@@ -58,7 +58,7 @@ pub(super) fn partition(table: Option<&TableId>) -> JsonMap {
 
 /// Also finds the offset under the name with the database in front, which newer versions of
 /// PostgreSQL's Java driver give a table, and under the bare name of the first protocol.
-pub(super) fn stored<'a>(offsets: &'a Offsets, table: Option<&TableId>) -> Option<&'a JsonMap> {
+pub(super) fn find_stored_offset<'a>(offsets: &'a Offsets, table: Option<&TableId>) -> Option<&'a JsonMap> {
     offsets.get(&partition(table)).or_else(|| {
         let id = table?;
         let is_longer_name = |(partition, _): &(&JsonMap, &JsonMap)| {
@@ -96,7 +96,7 @@ mod tests {
         let forms = [json!({"table": "orders"}), json!({"protocol": "1", "table": "shop.public.orders"}), partition(Some(&id)).into()];
         for (number, form) in forms.into_iter().enumerate() {
             offsets.insert(map(form), map(json!({"incrementing": number})));
-            assert_eq!(stored(&offsets, Some(&id)).unwrap()["incrementing"], number);
+            assert_eq!(find_stored_offset(&offsets, Some(&id)).unwrap()["incrementing"], number);
         }
     }
 }

@@ -7,20 +7,20 @@
 use jiff::SignedDuration;
 use jiff::civil::date;
 use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_datum::time::{Moment, to_units, offset_at, sql_text};
 
 use super::config::Settings;
 use super::position::Position;
 use crate::database::Connection;
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Cell, Column, Row, SqlType, find_column};
-use crate::time::{Moment, count, offset_at, sql_text};
 
 /// Where a table without an offset starts. It lies after MySQL's zero date and `-infinity`.
-const BEGINNING: Moment = Moment::Local(date(1, 1, 2).at(0, 0, 0, 0));
+const MIN_TIMESTAMP: Moment = Moment::Local(date(1, 1, 2).at(0, 0, 0, 0));
 /// The start of the year 10000. Larger values use a finer unit, and no poll would reach them.
-const END_MS: i64 = 253_402_300_800_000;
-/// `END_MS` in seconds. Read as milliseconds, it lies in January 1978.
-const END_SECONDS: i64 = END_MS / 1000;
+const YEAR_10000_MS: i64 = 253_402_300_800_000;
+/// `YEAR_10000_MS` in seconds. Read as milliseconds, it lies in January 1978.
+const YEAR_10000_SECONDS: i64 = YEAR_10000_MS / 1000;
 
 pub(super) struct Query {
     pub(super) sql: String,
@@ -32,7 +32,7 @@ pub(super) struct Query {
 }
 
 impl Query {
-    pub(super) async fn after(
+    pub(super) async fn from_position(
         position: Position,
         table: Option<&TableId>,
         settings: &Settings,
@@ -63,8 +63,8 @@ impl Query {
         let condition = match &timestamp {
             None => later_id.unwrap_or_default(),
             Some(TimestampSql { time, or_unreadable, has_date }) => {
-                let begin = literal(position.timestamp.unwrap_or(BEGINNING), settings)?;
-                let end = end_of_poll(connection, settings, *has_date).await?;
+                let begin = literal(position.timestamp.unwrap_or(MIN_TIMESTAMP), settings)?;
+                let end = poll_upper_bound(connection, settings, *has_date).await?;
                 let before_end = format!("{time} < {}{}", literal(end, settings)?, unless_later_seconds(time, &from, end, settings));
                 match later_id {
                     Some(later) => format!("{time} >= {begin} AND {before_end} AND ({time} > {begin} OR {later}){or_unreadable}"),
@@ -96,7 +96,7 @@ impl Query {
             position.id = Some(id.ok_or_else(|| ConnectError::failed("a value of the incrementing column is not an integer of 64 bits"))?);
         }
         if self.has_timestamp {
-            position.timestamp = Some(moment(row.pop())?);
+            position.timestamp = Some(parse_timestamp(row.pop())?);
         }
         Ok(position)
     }
@@ -107,7 +107,7 @@ fn column<'a>(columns: &'a [Column], name: &str) -> Result<&'a Column, String> {
     find_column(columns, name).ok_or_else(|| format!("the column {name} does not exist; the columns are {}", known()))
 }
 
-fn nullable(names: &str) -> String {
+fn nullable_column_error(names: &str) -> String {
     format!("{names} may be null, and a poll cannot find such rows; declare it NOT NULL, or set validate.non.null=false")
 }
 
@@ -120,7 +120,7 @@ fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialec
     if !matches!(column.ty, Integer(_) | Unsigned | Year | Decimal(None | Some((_, 0))) | ScaledFloat { scale: 0, .. } | Any | Numeric) {
         Err(format!("the incrementing column {} does not hold integers", column.name))
     } else if refuses_nulls && column.nullable {
-        Err(nullable(&column.name))
+        Err(nullable_column_error(&column.name))
     } else {
         Ok(format!("t.{}", dialect.quote(&column.name)))
     }
@@ -140,7 +140,7 @@ fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dial
     if let Some(column) = columns.iter().find(|column| dialect != Dialect::Sqlite && !is_temporal(&column.ty)) {
         return Err(format!("the column {} does not hold timestamps", column.name));
     } else if refuses_nulls && columns.iter().all(|column| column.nullable) {
-        return Err(nullable(&names.join(" and ")));
+        return Err(nullable_column_error(&names.join(" and ")));
     }
     let quoted: Vec<String> = columns.iter().map(|column| format!("t.{}", dialect.quote(&column.name))).collect();
     let first = if quoted.len() == 1 { quoted.concat() } else { format!("COALESCE({})", quoted.join(", ")) };
@@ -155,11 +155,11 @@ fn timestamp_sql(names: &[String], columns: &[Column], refuses_nulls: bool, dial
 
 /// Normalizes SQLite's times (milliseconds or several text formats) so that they sort.
 fn sqlite_millis(time: &str) -> String {
-    let integer = format!("CASE WHEN {time} < {END_MS} THEN {time} END");
+    let integer = format!("CASE WHEN {time} < {YEAR_10000_MS} THEN {time} END");
     format!("(CASE typeof({time}) WHEN 'integer' THEN {integer} ELSE CAST(round(unixepoch({time}, 'subsec') * 1000) AS INTEGER) END)")
 }
 
-fn moment(cell: Option<Cell>) -> Result<Moment> {
+fn parse_timestamp(cell: Option<Cell>) -> Result<Moment> {
     let moment = match cell {
         Some(Cell::Integer(ms)) => Some(Moment::Instant(SignedDuration::from_millis(ms))),
         Some(Cell::Text(text)) => Moment::parse(&text),
@@ -176,12 +176,12 @@ pub(super) async fn now(connection: &mut Connection, dialect: Dialect) -> Result
     while let Some(mut row) = connection.next_row().await? {
         last = row.pop();
     }
-    moment(last)
+    parse_timestamp(last)
 }
 
 /// A poll ends at a whole second, because a column that keeps only seconds may still get rows with
 /// the current one. For the same reason it ends at midnight if a column keeps only dates.
-async fn end_of_poll(connection: &mut Connection, settings: &Settings, has_date: bool) -> Result<Moment> {
+async fn poll_upper_bound(connection: &mut Connection, settings: &Settings, has_date: bool) -> Result<Moment> {
     let now = now(connection, settings.dialect).await?.instant(&settings.zone);
     let delay = SignedDuration::try_from(settings.delay).unwrap_or(SignedDuration::MAX);
     let end = Moment::Instant(SignedDuration::from_secs(now.saturating_sub(delay).as_secs()));
@@ -195,13 +195,13 @@ fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings
         return String::new();
     }
     let first = end.instant(&settings.zone).as_secs();
-    format!(" AND ({time} < {first} OR EXISTS (SELECT 1 FROM {from} WHERE {time} >= {END_SECONDS}))")
+    format!(" AND ({time} < {first} OR EXISTS (SELECT 1 FROM {from} WHERE {time} >= {YEAR_10000_SECONDS}))")
 }
 
 fn literal(moment: Moment, settings: &Settings) -> Result<String> {
     let (zone, instant) = (&settings.zone, moment.instant(&settings.zone));
     let text = match settings.dialect {
-        Dialect::Sqlite => count(instant, 1_000_000).map(|ms| ms.to_string()),
+        Dialect::Sqlite => to_units(instant, 1_000_000).map(|ms| ms.to_string()),
         Dialect::Mysql => moment.local(zone).map(|local| format!("'{}'", sql_text(local))),
         // PostgreSQL ignores the offset if the column has no zone.
         Dialect::Postgres => moment.local(zone).map(|local| format!("'{}{}'", sql_text(local), offset_at(instant, zone))),

@@ -9,22 +9,22 @@ use jiff::SignedDuration;
 use ottla_connect_api::{ConnectError, Context, Data, ErrorKind, Offsets, Record, Result, SourceBatch};
 use tokio::sync::mpsc::Sender;
 use tokio::time::Instant;
+use ottla_connector_datum::time::Moment;
 
 use super::batcher::{Batcher, RowBatch};
 use super::config::Settings;
 use super::position::{self, Position};
 use super::query::{self, Query};
 use super::rows::RowReader;
-use crate::database::{Connection, Database, not_data};
+use crate::database::{Connection, Database, to_fatal_error};
 use crate::dialect::{Dialect, TableId};
 use crate::driver::Cell;
-use crate::time::Moment;
 
 /// How long a query stays open while the task is not polled. It holds locks and row versions.
-const STALL: Duration = Duration::from_secs(10);
+const IDLE_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The polling state of a table or of the custom query.
-pub(super) struct Input {
+pub(super) struct PollTarget {
     table: Option<TableId>,
     topic: Arc<str>,
     /// The position after the rows that the worker has got.
@@ -36,12 +36,12 @@ pub(super) struct Input {
     failures: usize,
 }
 
-impl Input {
-    pub(super) fn new(table: Option<TableId>, settings: &Settings, offsets: &Offsets) -> Result<Input> {
-        let stored = position::stored(offsets, table.as_ref()).map(Position::from_offset).transpose()?.unwrap_or_default();
+impl PollTarget {
+    pub(super) fn new(table: Option<TableId>, settings: &Settings, offsets: &Offsets) -> Result<PollTarget> {
+        let stored = position::find_stored_offset(offsets, table.as_ref()).map(Position::from_offset).transpose()?.unwrap_or_default();
         let first_ms = settings.first_ms.filter(|_| settings.timestamps.is_some() && stored.timestamp.is_none());
         let timestamp = stored.timestamp.or(first_ms.map(|ms| Moment::Instant(SignedDuration::from_millis(ms))));
-        Ok(Input {
+        Ok(PollTarget {
             topic: format!("{}{}", settings.topic_prefix, table.as_ref().map_or("", TableId::name)).into(),
             table,
             position: Position { timestamp, id: stored.id.or(settings.first_id) },
@@ -62,7 +62,7 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Runs until the task ends, or sends it the error that fails it.
-    pub(super) async fn run(self, mut inputs: Vec<Input>) {
+    pub(super) async fn run(self, mut inputs: Vec<PollTarget>) {
         let mut connection = None;
         // Initial offsets are stored immediately only if they precede all rows, so they go first.
         while let Some(input) = inputs.iter_mut().min_by_key(|input| (!input.starts_now, input.due)) {
@@ -78,12 +78,12 @@ impl Reader {
             };
             connection = None;
             input.failures += 1;
-            let error = if self.settings.is_masked { without_quotations(error) } else { error };
+            let error = if self.settings.is_masked { strip_quoted_values(error) } else { error };
             let error = error.context(format_args!("cannot read {}", input.table.as_ref().map_or("the query".into(), TableId::to_string)));
             let is_retriable = error.kind() == ErrorKind::Retriable;
             // A new query would repeat rows, so the task fails, which aborts its transaction.
             if !is_retriable || input.is_midway || self.settings.retries.is_some_and(|most| input.failures > most) {
-                let _ = self.batches.send(Err(if is_retriable { ConnectError::failed(error) } else { not_data(error) })).await;
+                let _ = self.batches.send(Err(if is_retriable { ConnectError::failed(error) } else { to_fatal_error(error) })).await;
                 return;
             }
             self.context.warn(&format!("{error}; the next poll tries again"));
@@ -105,7 +105,7 @@ impl Reader {
     }
 
     /// Leaves the connection in `idle` if its query has ended.
-    async fn poll(&self, input: &mut Input, idle: &mut Option<Connection>) -> Result<()> {
+    async fn poll(&self, input: &mut PollTarget, idle: &mut Option<Connection>) -> Result<()> {
         let settings = &self.settings;
         let mut connection = match Connection::reuse(idle).await {
             Some(connection) => connection,
@@ -119,7 +119,7 @@ impl Reader {
             *idle = Some(connection);
             return Ok(());
         }
-        let query = Query::after(input.position, input.table.as_ref(), settings, &mut connection).await?;
+        let query = Query::from_position(input.position, input.table.as_ref(), settings, &mut connection).await?;
         let mut columns = connection.query(&query.sql).await?;
         columns.truncate(columns.len().saturating_sub(query.added()));
         for column in &mut columns {
@@ -136,7 +136,7 @@ impl Reader {
             })?;
             let record = Record::new(input.topic.clone(), Data::default(), value);
             let Some(cut) = batcher.push(record, size_bytes, position) else { continue };
-            if cut.1.is_some() && tokio::time::timeout(STALL, self.batches.reserve()).await.is_err() {
+            if cut.1.is_some() && tokio::time::timeout(IDLE_QUERY_TIMEOUT, self.batches.reserve()).await.is_err() {
                 drop(connection);
                 self.send(input, cut).await;
                 return Ok(());
@@ -150,7 +150,7 @@ impl Reader {
         Ok(())
     }
 
-    async fn send(&self, input: &mut Input, (records, position): RowBatch) {
+    async fn send(&self, input: &mut PollTarget, (records, position): RowBatch) {
         let mut batch = SourceBatch::default();
         batch.records = records;
         let partition = position::partition(input.table.as_ref());
@@ -170,10 +170,10 @@ impl Reader {
 }
 
 /// Masks everything between the outermost quotes, because server errors quote the query.
-fn without_quotations(error: ConnectError) -> ConnectError {
-    const MARKS: [char; 2] = ['\'', '"'];
+fn strip_quoted_values(error: ConnectError) -> ConnectError {
+    const QUOTE_CHARS: [char; 2] = ['\'', '"'];
     let message = error.to_string();
-    let Some((first, last)) = message.find(MARKS).zip(message.rfind(MARKS)).filter(|(first, last)| first < last) else { return error };
+    let Some((first, last)) = message.find(QUOTE_CHARS).zip(message.rfind(QUOTE_CHARS)).filter(|(first, last)| first < last) else { return error };
     let message = format!("{}[hidden]{}", &message[..first], &message[last + 1..]);
     match error.kind() {
         ErrorKind::Retriable => ConnectError::retriable(message),

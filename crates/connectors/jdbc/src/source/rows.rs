@@ -9,13 +9,13 @@ use jiff::SignedDuration;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{ConnectError, Data, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+use ottla_connector_datum::time::{INFINITY, MINUS_INFINITY, Moment, to_units};
 
 use super::config::Settings;
 use crate::driver::{Cell, Column, Row, SqlType};
-use crate::time::{INFINITY, MINUS_INFINITY, Moment, count};
 
 /// The scale that Java gives a decimal whose column has none.
-const OPEN_SCALE: i32 = 127;
+const UNSPECIFIED_SCALE: i32 = 127;
 
 const DAY_NS: i128 = 86_400_000_000_000;
 
@@ -40,7 +40,7 @@ impl<'a> RowReader<'a> {
     }
 
     pub(super) fn read(&mut self, row: Row) -> Result<Data> {
-        self.follow_types(&row);
+        self.infer_untyped_columns(&row);
         let mut values = Vec::with_capacity(row.len());
         for ((cell, column), field) in row.into_iter().zip(&self.columns).zip(self.schema.fields()) {
             let unreadable = || {
@@ -53,7 +53,7 @@ impl<'a> RowReader<'a> {
     }
 
     /// Gives each column of SQLite that has no type the type of its value in this row.
-    fn follow_types(&mut self, row: &Row) {
+    fn infer_untyped_columns(&mut self, row: &Row) {
         for (at, (cell, _)) in
             row.iter().zip(&self.columns).enumerate().filter(|(_, (_, column))| matches!(column.ty, SqlType::Any | SqlType::Numeric))
         {
@@ -97,7 +97,7 @@ fn field_schema(ty: &SqlType, settings: &Settings) -> Schema {
 
 fn decimal_schema(limits: Option<(u32, i32)>, mapping: &str) -> Schema {
     let Some((precision, scale)) = limits else {
-        return if mapping == "best_fit_eager_double" { Schema::new(Type::Float64) } else { Schema::decimal(OPEN_SCALE) };
+        return if mapping == "best_fit_eager_double" { Schema::new(Type::Float64) } else { Schema::decimal(UNSPECIFIED_SCALE) };
     };
     let digits = precision + scale.min(0).unsigned_abs();
     Schema::new(match (mapping, scale, digits) {
@@ -121,7 +121,7 @@ fn value(cell: Cell, ty: &SqlType, schema: &Schema, settings: &Settings) -> Opti
             return match cell.as_text() {
                 Some("infinity") => Some(Value::Date(i32::MAX)),
                 Some("-infinity") => Some(Value::Date(i32::MIN)),
-                _ => count(moment(&cell)?.instant(&TimeZone::UTC), DAY_NS)?.try_into().ok().map(Value::Date),
+                _ => to_units(moment(&cell)?.instant(&TimeZone::UTC), DAY_NS)?.try_into().ok().map(Value::Date),
             };
         }
         SqlType::Time(_) => {
@@ -195,7 +195,7 @@ fn timestamp(cell: &Cell, settings: &Settings) -> Option<Value> {
     let counted = || match cell.as_text() {
         Some("infinity") => Some(INFINITY),
         Some("-infinity") => Some(MINUS_INFINITY),
-        _ => count(moment(cell)?.instant(&settings.zone), unit_ns),
+        _ => to_units(moment(cell)?.instant(&settings.zone), unit_ns),
     };
     Some(match form {
         "logical" => Value::Timestamp(counted()?),

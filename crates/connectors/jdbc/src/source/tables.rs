@@ -47,7 +47,7 @@ impl TableFilter {
     pub(super) fn choose(&self, mut entries: Vec<TableEntry>) -> Result<(Vec<TableId>, Vec<String>)> {
         entries.retain(|entry| self.takes(entry));
         let missing =
-            self.whitelist.iter().filter(|name| !entries.iter().any(|entry| names(name, entry))).map(TableId::to_string).collect();
+            self.whitelist.iter().filter(|name| !entries.iter().any(|entry| matches_table(name, entry))).map(TableId::to_string).collect();
         let mut ids: Vec<TableId> =
             entries.into_iter().map(|it| if self.qualifies { it.id } else { TableId::new(None, it.id.name()) }).collect();
         ids.shared_sort_by(|one, other| (one.name(), one).cmp(&(other.name(), other)));
@@ -66,18 +66,18 @@ impl TableFilter {
         let finds =
             |pattern: &Pattern| is_match(pattern, &entry.id.to_string()) || is_match(pattern, &format!("{}.{}", entry.catalog, entry.id));
         let is_near = !entry.is_elsewhere || self.catalog.is_some();
-        let is_listed = self.whitelist.iter().any(|name| names(name, entry) && (is_near || name.qualifier().is_some()));
+        let is_listed = self.whitelist.iter().any(|name| matches_table(name, entry) && (is_near || name.qualifier().is_some()));
         let is_wanted = is_listed || self.included.iter().any(finds) || is_near && self.whitelist.is_empty() && self.included.is_empty();
         is_wanted
             && self.kinds.contains(&entry.kind)
             && self.catalog.as_ref().is_none_or(|pattern| is_match(pattern, &entry.catalog))
             && self.schema.as_ref().is_none_or(|pattern| is_match(pattern, entry.id.qualifier().unwrap_or_default()))
-            && !self.blacklist.iter().any(|name| names(name, entry))
+            && !self.blacklist.iter().any(|name| matches_table(name, entry))
             && !self.excluded.iter().any(finds)
     }
 }
 
-fn names(name: &TableId, entry: &TableEntry) -> bool {
+fn matches_table(name: &TableId, entry: &TableEntry) -> bool {
     let own = entry.id.parts();
     own.ends_with(name.parts()) || name.parts().split_first() == Some((&entry.catalog, own)) || name.to_string() == entry.id.name()
 }
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
     use crate::source::config_def;
 
-    fn chosen(dialect: Dialect, key: &str, value: &str) -> Result<String> {
+    fn selected_tables(dialect: Dialect, key: &str, value: &str) -> Result<String> {
         let properties = [("connection.url", "-"), ("mode", "bulk"), (key, value)].map(|(key, value)| (key.to_owned(), value.to_owned()));
         let entry = |name| {
             let id = TableId::parse(name);
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn lists_and_patterns_choose_tables() {
-        let postgres = |key, value| chosen(Dialect::Postgres, key, value);
+        let postgres = |key, value| selected_tables(Dialect::Postgres, key, value);
         assert_eq!(postgres("table.whitelist", "users,db.old.orders,gone").unwrap(), "old.orders shop.users !gone");
         assert_eq!(postgres("schema.pattern", "s_o%").unwrap(), "shop.orders shop.users");
         assert_eq!(postgres("table.exclude.list", ".*orders").unwrap(), "shop.users");
@@ -124,8 +124,8 @@ mod tests {
 
     #[test]
     fn another_database_is_read_only_if_it_is_named() {
-        assert_eq!(chosen(Dialect::Mysql, "table.whitelist", "orders").unwrap(), "shop.orders");
-        assert_eq!(chosen(Dialect::Mysql, "table.whitelist", "old.orders").unwrap(), "old.orders");
-        assert_eq!(chosen(Dialect::Mysql, "catalog.pattern", "old").unwrap(), "old.orders");
+        assert_eq!(selected_tables(Dialect::Mysql, "table.whitelist", "orders").unwrap(), "shop.orders");
+        assert_eq!(selected_tables(Dialect::Mysql, "table.whitelist", "old.orders").unwrap(), "old.orders");
+        assert_eq!(selected_tables(Dialect::Mysql, "catalog.pattern", "old").unwrap(), "old.orders");
     }
 }

@@ -18,15 +18,15 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// A fetch that waits at the end of one partition would hold up the next comparison.
 const SHORT_FETCH_WAIT: (&str, &str) = ("fetch.max.wait.ms", "50");
 
-pub(super) struct Comparison {
+pub(super) struct LogComparer {
     source: Reader,
     target: Reader,
 }
 
-impl Comparison {
-    pub(super) async fn connect(flow: &Flow) -> Result<Comparison> {
+impl LogComparer {
+    pub(super) async fn connect(flow: &Flow) -> Result<LogComparer> {
         let source = Reader::connect(flow, Side::Source, &[SHORT_FETCH_WAIT]).await?;
-        Ok(Comparison { source, target: Reader::connect(flow, Side::Target, &[SHORT_FETCH_WAIT, ("isolation.level", "read_committed")]).await? })
+        Ok(LogComparer { source, target: Reader::connect(flow, Side::Target, &[SHORT_FETCH_WAIT, ("isolation.level", "read_committed")]).await? })
     }
 
     /// Advances `pair` towards the source `offset`. Returns whether it ran out of time.
@@ -35,7 +35,7 @@ impl Comparison {
         let walk = async {
             self.source.seek(partitions[0], Some(pair.upstream))?;
             self.target.seek(partitions[1], Some(pair.downstream))?;
-            let (source_end, target_end) = (offset.min(self.source.stable_end().await?), self.target.stable_end().await?);
+            let (source_end, target_end) = (offset.min(self.source.last_stable_offset().await?), self.target.last_stable_offset().await?);
             while let Some(original) = self.source.next(source_end).await? {
                 let Some(copy) = self.target.next(target_end).await?.filter(|copy| is_copy(&original, copy)) else { break };
                 *pair = OffsetPair { upstream: original.offset + 1, downstream: copy.offset + 1 };

@@ -26,13 +26,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use self::progress::Progress;
-use self::rounds::Rounds;
+use self::rounds::CheckpointLoop;
 use crate::flow::{Flow, Side, interval};
 use crate::formats::{Checkpoint, check_offsets, json_map};
 use crate::topics::{ensure_compacted, ensure_offset_syncs};
 
-const ASSIGNED: &str = "task.assigned.groups";
-const LONGEST_POLL: Duration = Duration::from_millis(500);
+const ASSIGNED_GROUPS_KEY: &str = "task.assigned.groups";
+const MAX_POLL_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) struct MirrorCheckpoint;
 
@@ -73,14 +73,14 @@ impl Connector for MirrorCheckpoint {
             if offsets.is_ok_and(|offsets| !offsets.keys().any(|partition| flow.selects_topic(&partition.topic))) {
                 continue;
             } else if group.contains(',') {
-                context.warn(&format!("the group {group} gets no checkpoints, because {ASSIGNED} cannot hold a name with a comma"));
+                context.warn(&format!("the group {group} gets no checkpoints, because {ASSIGNED_GROUPS_KEY} cannot hold a name with a comma"));
                 continue;
             }
             groups.push(group);
         }
         let shares = groups.chunks(groups.len().div_ceil(max_tasks).max(1));
         let task =
-            |(index, share): (usize, &[String])| [(ASSIGNED.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())];
+            |(index, share): (usize, &[String])| [(ASSIGNED_GROUPS_KEY.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())];
         Ok(shares.enumerate().map(task).map(Properties::from).collect())
     }
 
@@ -94,10 +94,10 @@ impl SourceConnector for MirrorCheckpoint {
     async fn start_task(&self, config: &Config, context: Context, _offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let flow = Flow::new(config, &context.admin)?;
         let groups: BTreeSet<String> =
-            config.originals().get(ASSIGNED).iter().flat_map(|all| all.split(',')).map(str::to_owned).collect_set();
+            config.originals().get(ASSIGNED_GROUPS_KEY).iter().flat_map(|all| all.split(',')).map(str::to_owned).collect_set();
         let (topic, (sender, checkpoints), mut rounds) = (flow.checkpoints_topic(), mpsc::channel(1), JoinSet::new());
-        let progress = Progress::of(&flow, &context, &groups);
-        rounds.spawn(Rounds::start(flow, groups, context).await?.run(sender, Arc::clone(&progress)));
+        let progress = Progress::register(&flow, &context, &groups);
+        rounds.spawn(CheckpointLoop::start(flow, groups, context).await?.run(sender, Arc::clone(&progress)));
         Ok(Box::new(Task { topic, checkpoints, rounds, progress, in_flight: VecDeque::new() }))
     }
 
@@ -121,7 +121,7 @@ impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
         // The worker reports what is written only between polls, which would add to the latency.
-        let longest = if self.in_flight.is_empty() { LONGEST_POLL } else { LONGEST_POLL / 10 };
+        let longest = if self.in_flight.is_empty() { MAX_POLL_WAIT } else { MAX_POLL_WAIT / 10 };
         let Ok(received) = timeout(longest, self.checkpoints.recv()).await else { return Ok(batch) };
         let Some(checkpoints) = received else {
             self.rounds.join_next().await.transpose().map_err(ConnectError::failed)?.transpose()?;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_connect_api::internal::{Gauge, Gauges, Report};
+use ottla_connect_api::internal::{Gauge, Gauges, SampleCallback};
 use ottla_connect_api::{Context, TopicPartition};
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::Instant;
@@ -37,13 +37,13 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn of(flow: &Flow, context: &Context, groups: &BTreeSet<String>) -> Arc<Progress> {
+    pub(super) fn register(flow: &Flow, context: &Context, groups: &BTreeSet<String>) -> Arc<Progress> {
         let new = |name: &String| (name.clone(), Group { translated_at: Instant::now(), untranslated: 0, latencies: BTreeMap::new() });
         context.gauges(|| Progress { aliases: flow.aliases(), groups: Mutex::new(groups.iter().map(new).collect()) })
     }
 
     /// Records a round, started at `began`, that succeeded for this group.
-    pub(super) fn note_round(&self, name: &str, began: Instant, untranslated: usize) {
+    pub(super) fn record_round(&self, name: &str, began: Instant, untranslated: usize) {
         if let Some(group) = self.groups.lock().get_mut(name) {
             (group.translated_at, group.untranslated) = (began, untranslated);
         }
@@ -52,13 +52,13 @@ impl Progress {
     /// Records a checkpoint that the target has acknowledged.
     pub(super) fn note_written(&self, name: &str, partition: TopicPartition, made_at: Instant) {
         if let Some(group) = self.groups.lock().get_mut(name) {
-            group.latencies.entry(partition).or_default().add(&Stats::of(made_at.elapsed().as_millis() as f64), Instant::now());
+            group.latencies.entry(partition).or_default().add(&Stats::from_value(made_at.elapsed().as_millis() as f64), Instant::now());
         }
     }
 }
 
 impl Gauges for Progress {
-    fn read(&self, report: &mut Report<'_>) {
+    fn read(&self, report: &mut SampleCallback<'_>) {
         let ([source, target], now) = (&self.aliases, Instant::now());
         for (name, group) in self.groups.lock().iter() {
             let of_group: [(&str, &str); 3] = [("source", source), ("target", target), ("group", name)];

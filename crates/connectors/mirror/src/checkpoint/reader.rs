@@ -10,7 +10,7 @@ use ottla_connect_api::{Result, TopicPartition};
 use crate::flow::{Flow, Side};
 
 /// The poll timeout, and so the delay in noticing that only transaction markers remain.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
 pub(super) struct Reader {
     consumer: Consumer,
@@ -35,7 +35,7 @@ impl Reader {
     }
 
     /// Returns the last stable offset.
-    pub(super) async fn stable_end(&self) -> Result<i64, ConsumerError> {
+    pub(super) async fn last_stable_offset(&self) -> Result<i64, ConsumerError> {
         let (admin, latest) = (Admin::new(self.consumer.cluster().clone()), [(self.partition.clone(), OffsetSpec::Latest)].into());
         let listed = admin.list_offsets(&latest, IsolationLevel::ReadCommitted).await.remove(&self.partition);
         Ok(listed.transpose()?.map_or(0, |listed| listed.offset))
@@ -46,7 +46,7 @@ impl Reader {
         loop {
             match self.fetched.as_slice().first() {
                 Some(record) if record.offset < end => return Ok(self.fetched.next()),
-                None if self.consumer.position(&self.partition).await? < end => self.fetched = self.consumer.poll(POLL).await?.into_iter(),
+                None if self.consumer.position(&self.partition).await? < end => self.fetched = self.consumer.poll(POLL_TIMEOUT).await?.into_iter(),
                 _ => return Ok(None),
             }
         }

@@ -18,29 +18,29 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::commits::commit;
-use super::comparison::Comparison;
+use super::comparison::LogComparer;
 use super::progress::Progress;
 use super::reader::Reader;
-use crate::extents::{OffsetRanges, extents};
+use crate::extents::{OffsetRanges, fetch_offset_ranges};
 use crate::flow::{Flow, Side, cluster_id};
 use crate::formats::{Checkpoint, TaskStart, has_other_target, is_from_zombie, read_sync, target_header};
-use crate::runs::{OffsetPair, Runs, Translation};
+use crate::runs::{OffsetPair, OffsetRuns, Translation};
 
 /// The maximum number of offset runs across all partitions, at 32 bytes each.
 const MAX_RUNS: usize = 500_000;
 /// After this time, a round leaves further comparisons to the next one.
-const COMPARING_TIME: Duration = Duration::from_secs(10);
+const COMPARISON_BUDGET: Duration = Duration::from_secs(10);
 
 /// The progress of a log comparison for an offset that no sync covers.
 #[derive(Clone, Copy)]
-struct Search {
+struct ComparisonState {
     start: OffsetPair,
     reached: OffsetPair,
     is_over: bool,
 }
 
 /// The offsets that a group has committed in the source.
-type Positions = BTreeMap<TopicPartition, OffsetAndMetadata>;
+type CommittedOffsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
 #[derive(Default)]
 struct GroupResult {
@@ -50,32 +50,32 @@ struct GroupResult {
     has_error: bool,
 }
 
-pub(super) struct Rounds {
+pub(super) struct CheckpointLoop {
     flow: Flow,
     context: Context,
     groups: BTreeSet<String>,
     source: Admin,
     target: Admin,
     syncs: Reader,
-    runs: HashMap<TopicPartition, Runs>,
+    runs: HashMap<TopicPartition, OffsetRuns>,
     /// The start of the latest task that has written a sync for each partition.
     starts: HashMap<TopicPartition, TaskStart>,
     /// The last checkpoint of each group for each partition of the target.
     written: HashMap<(String, TopicPartition), OffsetPair>,
     /// The searches of the current and of the previous round.
-    searches: [HashMap<(TopicPartition, i64), Search>; 2],
+    searches: [HashMap<(TopicPartition, i64), ComparisonState>; 2],
     /// Kept for one round only.
-    comparison: Option<Comparison>,
+    comparison: Option<LogComparer>,
     comparing_time: Duration,
 }
 
-impl Rounds {
-    pub(super) async fn start(flow: Flow, groups: BTreeSet<String>, context: Context) -> Result<Rounds> {
+impl CheckpointLoop {
+    pub(super) async fn start(flow: Flow, groups: BTreeSet<String>, context: Context) -> Result<CheckpointLoop> {
         let (source, target) = (flow.admin(Side::Source).await?, flow.admin(Side::Target).await?);
         let (side, topic) = flow.offset_syncs();
         let syncs = open(&flow, side, &topic).await?;
         let (runs, starts, written, searches) = Default::default();
-        Ok(Rounds {
+        Ok(CheckpointLoop {
             flow,
             context,
             groups,
@@ -113,7 +113,7 @@ impl Rounds {
                 }
                 // A round that only emits checkpoints does not show that offset commits work.
                 if !has_error && (commits || commit_interval.is_none()) {
-                    progress.note_round(&group, now, untranslated);
+                    progress.record_round(&group, now, untranslated);
                 }
                 checkpoints
                     .retain(|it| emits && self.written.insert((group.clone(), it.partition.clone()), it.offsets) != Some(it.offsets));
@@ -169,9 +169,9 @@ impl Rounds {
         let committed = || positions.iter().flat_map(|(_, offsets)| offsets);
         let of_target: BTreeSet<_> = committed().map(|(partition, _)| self.flow.remote_partition(partition)).collect_set();
         // Query as few source partitions as possible: a leaderless one would stall the round.
-        let uncovered = committed().filter(|(partition, it)| !self.has_run_before(partition, it.offset));
+        let uncovered = committed().filter(|(partition, it)| !self.has_sync_before(partition, it.offset));
         let of_source: BTreeSet<_> = uncovered.map(|(partition, _)| partition.clone()).collect_set();
-        let (copies, originals) = (extents(&self.target, of_target).await, extents(&self.source, of_source).await);
+        let (copies, originals) = (fetch_offset_ranges(&self.target, of_target).await, fetch_offset_ranges(&self.source, of_source).await);
         self.searches = [HashMap::new(), std::mem::take(&mut self.searches[0])];
         self.comparing_time = Duration::ZERO;
         let mut all = Vec::new();
@@ -183,11 +183,11 @@ impl Rounds {
         Ok(all)
     }
 
-    fn has_run_before(&self, partition: &TopicPartition, offset: i64) -> bool {
+    fn has_sync_before(&self, partition: &TopicPartition, offset: i64) -> bool {
         self.runs.get(partition).is_some_and(|runs| !matches!(runs.translate(offset), Translation::Between { before: None, .. }))
     }
 
-    async fn translate_group(&mut self, group: &str, offsets: Positions, originals: &OffsetRanges, copies: &OffsetRanges) -> GroupResult {
+    async fn translate_group(&mut self, group: &str, offsets: CommittedOffsets, originals: &OffsetRanges, copies: &OffsetRanges) -> GroupResult {
         let mut outcome = GroupResult::default();
         for (original, OffsetAndMetadata { offset, metadata, .. }) in offsets {
             let partition = self.flow.remote_partition(&original);
@@ -216,7 +216,7 @@ impl Rounds {
     }
 
     /// Returns the offsets that the groups have committed in the selected topics of the source.
-    async fn positions(&self) -> Vec<(String, Positions)> {
+    async fn positions(&self) -> Vec<(String, CommittedOffsets)> {
         let mut all = Vec::new();
         for group in &self.groups {
             match self.source.list_group_offsets(group, None, false).await {
@@ -245,9 +245,9 @@ impl Rounds {
         let start = before.or(last)?;
         let key = (partitions[0].clone(), offset);
         let known = self.searches.iter().find_map(|searches| searches.get(&key)).filter(|search| search.start == start).copied();
-        let mut search = known.unwrap_or(Search { start, reached: start, is_over: start.upstream == offset });
+        let mut search = known.unwrap_or(ComparisonState { start, reached: start, is_over: start.upstream == offset });
         // A busy group is usually a little ahead of the last sync, and the next one will cover it.
-        if (after.is_some() || known.is_some()) && !search.is_over && self.comparing_time < COMPARING_TIME {
+        if (after.is_some() || known.is_some()) && !search.is_over && self.comparing_time < COMPARISON_BUDGET {
             let began = Instant::now();
             let result = self.compare(partitions, &mut search.reached, offset).await;
             self.comparing_time += began.elapsed();
@@ -262,7 +262,7 @@ impl Rounds {
     async fn compare(&mut self, partitions: [&TopicPartition; 2], pair: &mut OffsetPair, offset: i64) -> Result<bool> {
         let mut comparison = match self.comparison.take() {
             Some(comparison) => comparison,
-            None => Comparison::connect(&self.flow).await?,
+            None => LogComparer::connect(&self.flow).await?,
         };
         let result = comparison.advance(partitions, pair, offset).await;
         // After an error, its consumers may hold another one that would hit the next partition.
@@ -295,7 +295,7 @@ type RecordVisitor<'a> = dyn FnMut(&[u8], &[u8], &ConsumerRecord) + Send + 'a;
 
 async fn read_to_end(flow: &Flow, side: Side, topic: &str, reader: &mut Reader, visit: &mut RecordVisitor<'_>) -> Result<()> {
     let (doing, limit) = (format!("read {topic}"), flow.config.millis("admin.timeout.ms"));
-    let end = reader.stable_end().await.map_err(|error| flow.failure(side, &doing, &error))?;
+    let end = reader.last_stable_offset().await.map_err(|error| flow.failure(side, &doing, &error))?;
     loop {
         let next =
             timeout(limit, reader.next(end)).await.map_err(|_| flow.failure(side, &doing, &"no record received within admin.timeout.ms"))?;

@@ -21,30 +21,30 @@ pub(super) type DesiredConfigs = BTreeMap<String, Option<String>>;
 pub(super) struct ConfigHistory {
     /// The last value that the source had for each config, unless its broker's file gave it.
     values: BTreeMap<String, String>,
-    /// The configs that [`ConfigHistory::strays`] has already reported.
+    /// The configs that [`ConfigHistory::divergent_configs`] has already reported.
     reported: BTreeSet<String>,
 }
 
 /// A config set on the remote topic that differs from the source's static broker config.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Stray {
+pub(super) struct DivergentConfig {
     pub(super) name: String,
     pub(super) of_copy: String,
     pub(super) of_source: String,
 }
 
 /// Returns a config that is set on the topic itself.
-pub(super) fn own_value<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
+pub(super) fn topic_level_value<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
     entries.iter().find(|it| it.name == name && it.source == ConfigSource::DynamicTopicConfig)?.value.as_deref()
 }
 
-fn copied<'a>(flow: &'a Flow, entries: &'a [ConfigEntry]) -> impl Iterator<Item = &'a ConfigEntry> {
+fn mirrored_configs<'a>(flow: &'a Flow, entries: &'a [ConfigEntry]) -> impl Iterator<Item = &'a ConfigEntry> {
     entries.iter().filter(|it| !it.is_read_only && !it.is_sensitive && !flow.excluded_configs.has(&it.name))
 }
 
 fn keep_tiered(wanted: &mut DesiredConfigs, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
     let is_tiered =
-        |entries: &[ConfigEntry]| own_value(entries, "remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+        |entries: &[ConfigEntry]| topic_level_value(entries, "remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
     match copy {
         _ if is_tiered(source) => {}
         Some(copy) if is_tiered(copy) => wanted.retain(|name, _| !name.starts_with("remote.") && !name.starts_with("local.retention.")),
@@ -59,14 +59,14 @@ impl ConfigHistory {
     pub(super) fn wanted(&mut self, flow: &Flow, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) -> DesiredConfigs {
         let copies_defaults = flow.config.string("use.defaults.from") == "source";
         let mut wanted = DesiredConfigs::new();
-        for entry in copied(flow, source) {
+        for entry in mirrored_configs(flow, source) {
             let name = &entry.name;
             if entry.source != ConfigSource::StaticBrokerConfig {
                 let value = entry.value.clone().filter(|_| copies_defaults || !entry.is_default());
                 self.values.extend(value.clone().map(|value| (name.clone(), value)));
                 wanted.insert(name.clone(), value);
             } else if let Some(last) = self.values.get(name) {
-                if copy.is_none_or(|copy| own_value(copy, name) == Some(last.as_str())) {
+                if copy.is_none_or(|copy| topic_level_value(copy, name) == Some(last.as_str())) {
                     wanted.insert(name.clone(), None);
                 } else {
                     self.values.remove(name);
@@ -78,15 +78,15 @@ impl ConfigHistory {
     }
 
     /// Returns, once each, the remote topic's configs that are kept as their origin is unknown.
-    pub(super) fn strays(&mut self, flow: &Flow, source: &[ConfigEntry], copy: &[ConfigEntry]) -> Vec<Stray> {
-        let mut strays = Vec::new();
-        for entry in copied(flow, source).filter(|it| it.source == ConfigSource::StaticBrokerConfig) {
-            let Some((of_copy, of_source)) = own_value(copy, &entry.name).zip(entry.value.as_deref()) else { continue };
+    pub(super) fn divergent_configs(&mut self, flow: &Flow, source: &[ConfigEntry], copy: &[ConfigEntry]) -> Vec<DivergentConfig> {
+        let mut divergent_configs = Vec::new();
+        for entry in mirrored_configs(flow, source).filter(|it| it.source == ConfigSource::StaticBrokerConfig) {
+            let Some((of_copy, of_source)) = topic_level_value(copy, &entry.name).zip(entry.value.as_deref()) else { continue };
             if of_copy != of_source && !self.values.contains_key(&entry.name) && self.reported.insert(entry.name.clone()) {
-                strays.push(Stray { name: entry.name.clone(), of_copy: of_copy.to_owned(), of_source: of_source.to_owned() });
+                divergent_configs.push(DivergentConfig { name: entry.name.clone(), of_copy: of_copy.to_owned(), of_source: of_source.to_owned() });
             }
         }
-        strays
+        divergent_configs
     }
 }
 
@@ -125,13 +125,13 @@ mod tests {
         // The first attempt to remove it may fail.
         for _ in 0..2 {
             assert_eq!(followed.wanted(&flow, &of_broker, Some(&short))["retention.ms"], None);
-            assert_eq!(followed.strays(&flow, &of_broker, &short), []);
+            assert_eq!(followed.divergent_configs(&flow, &of_broker, &short), []);
         }
         let of_user = retention("-1", DynamicTopicConfig);
         assert!(followed.wanted(&flow, &of_broker, Some(&of_user)).is_empty());
-        let stray = Stray { name: "retention.ms".to_owned(), of_copy: "-1".to_owned(), of_source: "1000".to_owned() };
-        assert_eq!(followed.strays(&flow, &of_broker, &of_user), [stray]);
-        assert_eq!(followed.strays(&flow, &of_broker, &of_user), []);
+        let stray = DivergentConfig { name: "retention.ms".to_owned(), of_copy: "-1".to_owned(), of_source: "1000".to_owned() };
+        assert_eq!(followed.divergent_configs(&flow, &of_broker, &of_user), [stray]);
+        assert_eq!(followed.divergent_configs(&flow, &of_broker, &of_user), []);
         assert!(ConfigHistory::default().wanted(&flow, &of_broker, Some(&short)).is_empty());
     }
 }

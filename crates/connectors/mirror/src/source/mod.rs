@@ -18,11 +18,11 @@ use ottla_connect_api::{
 };
 use tokio::time::{Instant, timeout};
 
-use self::target::{Clusters, Histories, PartitionCounts};
-use self::task::{ASSIGNED, Task};
+use self::target::{Clusters, ConfigHistories, PartitionCounts};
+use self::task::{ASSIGNED_PARTITIONS_KEY, Task};
 use crate::flow::{Flow, interval};
 use crate::formats::check_offsets;
-use crate::keys::{AWS_POLICY, BYTES, DEFAULT_POLICY, IDENTITY_POLICY};
+use crate::keys::{AWS_POLICY, BYTE_CONVERTER, DEFAULT_POLICY, IDENTITY_POLICY};
 use crate::topics::ensure_offset_syncs;
 
 const TOPICS: &str = "refresh.topics";
@@ -35,7 +35,7 @@ const VALIDATION_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct MirrorSource {
     /// The topics being mirrored. `None` before the first refresh.
     topics: Option<PartitionCounts>,
-    memory: Histories,
+    memory: ConfigHistories,
     /// When each activity last began.
     began: BTreeMap<&'static str, Instant>,
 }
@@ -117,7 +117,7 @@ impl Connector for MirrorSource {
             }
         }
         let task =
-            |(index, share): (usize, &Vec<String>)| [(ASSIGNED.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())];
+            |(index, share): (usize, &Vec<String>)| [(ASSIGNED_PARTITIONS_KEY.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())];
         Ok(shares.iter().enumerate().map(task).map(Properties::from).collect())
     }
 
@@ -133,9 +133,9 @@ impl Connector for MirrorSource {
 impl SourceConnector for MirrorSource {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let keys = ["key.converter", "value.converter", "header.converter"].into_iter();
-        let others: Vec<_> = keys.filter(|key| config.originals().get(*key).is_some_and(|class| class != BYTES)).collect();
+        let others: Vec<_> = keys.filter(|key| config.originals().get(*key).is_some_and(|class| class != BYTE_CONVERTER)).collect();
         if !others.is_empty() {
-            context.warn(&format!("the copies differ from their originals, as Base64 for example; set {} to {BYTES}", others.join(", ")));
+            context.warn(&format!("the copies differ from their originals, as Base64 for example; set {} to {BYTE_CONVERTER}", others.join(", ")));
         }
         Ok(Box::new(Task::start(Flow::new(config, &context.admin)?, context, &offsets).await?))
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::{Admin, ClientConfig, ClientKind};
-use ottla_connect_api::internal::{Gauge, Gauges, Report};
+use ottla_connect_api::internal::{Gauge, Gauges, SampleCallback};
 use ottla_connect_api::{Context, Result, TopicPartition};
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
@@ -25,8 +25,8 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a leaderless partition may delay fetching the other end offsets.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a typical transaction, whose records count only after its commit.
-const STALL: Duration = Duration::from_secs(120);
-const MAX_ENDS: usize = 64;
+const STALL_THRESHOLD: Duration = Duration::from_secs(120);
+const MAX_TRACKED_END_OFFSETS: usize = 64;
 
 macro_rules! gauge {
     ($name:literal, $help:literal) => {
@@ -40,9 +40,9 @@ const AGE: Gauge<'_> = gauge!("record_age_ms", "The age of records when they wer
 const LATENCY: Gauge<'_> = gauge!("replication_latency_ms", "The age of records when the target acknowledged them.");
 const LAG: Gauge<'_> = gauge!("lag", "The offsets of the source that are not copied yet.");
 const STALENESS: Gauge<'_> = gauge!("staleness_ms", "How far the target is behind the source, in milliseconds.");
-const LOST: Gauge<'_> = gauge!("lost_offsets", "The offsets that the source deleted before they were copied.");
+const LOST_OFFSETS: Gauge<'_> = gauge!("lost_offsets", "The offsets that the source deleted before they were copied.");
 const LAST_COMMIT: Gauge<'_> = gauge!("last_commit_timestamp_seconds", "When the partition's position was last stored.");
-const UNCOPIED: Gauge<'_> = gauge!("uncopied_topics", "The selected topics that are not fully mirrored.");
+const UNMIRRORED_TOPICS: Gauge<'_> = gauge!("uncopied_topics", "The selected topics that are not fully mirrored.");
 
 pub(super) struct PartitionMetrics {
     remote_topic: String,
@@ -96,8 +96,8 @@ impl PartitionMetrics {
 
     /// Counts records that the target has acknowledged.
     pub(super) fn count(&mut self, records: usize, bytes: usize, ages: &Stats, now: Instant) {
-        self.records.add(&Stats::of(records as f64), now);
-        self.bytes.add(&Stats::of(bytes as f64), now);
+        self.records.add(&Stats::from_value(records as f64), now);
+        self.bytes.add(&Stats::from_value(bytes as f64), now);
         self.latency.add(ages, now);
     }
 
@@ -105,22 +105,22 @@ impl PartitionMetrics {
         if self.copied.replace(copied).is_some_and(|before| before < copied) {
             self.moved_at = now;
         }
-        self.pass_reached_ends();
+        self.drop_reached_end_offsets();
     }
 
-    fn note_end(&mut self, end: i64, seen_at: Instant) {
+    fn record_end_offset(&mut self, end: i64, seen_at: Instant) {
         self.end = Some(end);
         // A newer sample of the same end supersedes the old, and a higher end was truncated.
         self.unreached.retain(|(_, earlier)| *earlier < end);
-        if self.unreached.len() >= MAX_ENDS {
+        if self.unreached.len() >= MAX_TRACKED_END_OFFSETS {
             let mut index = 0..;
             self.unreached.retain(|_| index.next().is_some_and(|index| index % 2 == 0));
         }
         self.unreached.push_back((seen_at, end));
-        self.pass_reached_ends();
+        self.drop_reached_end_offsets();
     }
 
-    fn pass_reached_ends(&mut self) {
+    fn drop_reached_end_offsets(&mut self) {
         while let Some(&(seen_at, _)) = self.unreached.front().filter(|(_, end)| Some(*end) <= self.copied) {
             self.unreached.pop_front();
             (self.complete_at, self.backlog_ms) = (seen_at, Some(0.0));
@@ -155,7 +155,7 @@ impl Progress {
         });
         let client = flow.client(Side::Source, ClientKind::Admin, &[], &[])?.with_call_timeout(WATCH_TIMEOUT);
         let mut watcher = JoinSet::new();
-        watcher.spawn(watch_ends(Arc::downgrade(&progress), client, partitions.to_vec()));
+        watcher.spawn(poll_end_offsets(Arc::downgrade(&progress), client, partitions.to_vec()));
         *progress.watcher.lock() = watcher;
         Ok(progress)
     }
@@ -166,7 +166,7 @@ impl Progress {
 }
 
 /// Errors are not reported here: the task hits them too, and staleness shows them.
-async fn watch_ends(progress: Weak<Progress>, client: ClientConfig, partitions: Vec<TopicPartition>) {
+async fn poll_end_offsets(progress: Weak<Progress>, client: ClientConfig, partitions: Vec<TopicPartition>) {
     let source = loop {
         match Admin::connect(&client).await {
             Ok(source) => break source,
@@ -181,7 +181,7 @@ async fn watch_ends(progress: Weak<Progress>, client: ClientConfig, partitions: 
         let Some(progress) = progress.upgrade() else { return };
         for (lane, partition) in progress.lanes().iter_mut().zip(&partitions) {
             if let Some(Ok(end)) = ends.get(partition) {
-                lane.note_end(end.offset, asked_at);
+                lane.record_end_offset(end.offset, asked_at);
             }
         }
         drop(progress);
@@ -190,17 +190,17 @@ async fn watch_ends(progress: Weak<Progress>, client: ClientConfig, partitions: 
 }
 
 impl Gauges for Progress {
-    fn read(&self, report: &mut Report<'_>) {
+    fn read(&self, report: &mut SampleCallback<'_>) {
         let ([source, target], now) = (&self.aliases, Instant::now());
         for lane in self.lanes().iter() {
             let labels: &[(&str, &str)] =
                 &[("source", source), ("target", target), ("topic", &lane.remote_topic), ("partition", &lane.partition)];
-            lane.records.report_amount(RECORDS, labels, now, report);
-            lane.bytes.report_amount(BYTES, labels, now, report);
+            lane.records.report_count_and_rate(RECORDS, labels, now, report);
+            lane.bytes.report_count_and_rate(BYTES, labels, now, report);
             lane.age.report_values(AGE, labels, now, report);
             lane.latency.report_values(LATENCY, labels, now, report);
             report(STALENESS, labels, lane.staleness_ms(now));
-            report(LOST, labels, lane.lost as f64);
+            report(LOST_OFFSETS, labels, lane.lost as f64);
             if let Some(lag) = lane.lag() {
                 report(LAG, labels, lag as f64);
             }
@@ -211,33 +211,33 @@ impl Gauges for Progress {
     }
 
     fn stall(&self) -> Option<&'static str> {
-        let has_stalled = self.lanes().iter().any(|lane| lane.moved_at.elapsed() >= STALL);
+        let has_stalled = self.lanes().iter().any(|lane| lane.moved_at.elapsed() >= STALL_THRESHOLD);
         has_stalled.then_some("for two minutes a lagging partition has made no progress, or the source was unreachable")
     }
 }
 
 /// The connector-level metrics: unmirrored topics and stalled topic refreshes.
-pub(super) struct Coverage {
+pub(super) struct ConnectorMetrics {
     aliases: [String; 2],
     uncopied: AtomicUsize,
     /// When the topic refresh counts as stalled. `None` if refreshing is disabled.
     stalls_at: Mutex<Option<Instant>>,
 }
 
-impl Coverage {
-    fn new(aliases: [String; 2]) -> Coverage {
-        Coverage { aliases, uncopied: AtomicUsize::new(0), stalls_at: Mutex::new(None) }
+impl ConnectorMetrics {
+    fn new(aliases: [String; 2]) -> ConnectorMetrics {
+        ConnectorMetrics { aliases, uncopied: AtomicUsize::new(0), stalls_at: Mutex::new(None) }
     }
 
     /// Records a successful topic refresh.
     pub(super) fn set(flow: &Flow, context: &Context, uncopied: usize) {
-        let coverage = context.gauges(|| Coverage::new(flow.aliases()));
+        let coverage = context.gauges(|| ConnectorMetrics::new(flow.aliases()));
         coverage.uncopied.store(uncopied, Ordering::Relaxed);
         coverage.expect_refresh(flow.interval(super::TOPICS).map(|pause| Instant::now() + pause));
     }
 
     fn expect_refresh(&self, due: Option<Instant>) {
-        *self.stalls_at.lock() = due.map(|due| due + STALL);
+        *self.stalls_at.lock() = due.map(|due| due + STALL_THRESHOLD);
     }
 
     fn has_stalled(&self, now: Instant) -> bool {
@@ -245,10 +245,10 @@ impl Coverage {
     }
 }
 
-impl Gauges for Coverage {
-    fn read(&self, report: &mut Report<'_>) {
+impl Gauges for ConnectorMetrics {
+    fn read(&self, report: &mut SampleCallback<'_>) {
         let [source, target] = &self.aliases;
-        report(UNCOPIED, &[("source", source), ("target", target)], self.uncopied.load(Ordering::Relaxed) as f64);
+        report(UNMIRRORED_TOPICS, &[("source", source), ("target", target)], self.uncopied.load(Ordering::Relaxed) as f64);
     }
 
     /// Each refresh opens new connections, so it can fail while the tasks keep working.
@@ -263,13 +263,13 @@ mod tests {
 
     #[test]
     fn an_overdue_topic_refresh_is_a_stall() {
-        let (coverage, due) = (Coverage::new(Default::default()), Instant::now());
+        let (coverage, due) = (ConnectorMetrics::new(Default::default()), Instant::now());
         coverage.expect_refresh(Some(due));
-        assert_eq!([due, due + STALL].map(|now| coverage.has_stalled(now)), [false, true]);
-        coverage.expect_refresh(Some(due + STALL));
-        assert!(!coverage.has_stalled(due + STALL));
+        assert_eq!([due, due + STALL_THRESHOLD].map(|now| coverage.has_stalled(now)), [false, true]);
+        coverage.expect_refresh(Some(due + STALL_THRESHOLD));
+        assert!(!coverage.has_stalled(due + STALL_THRESHOLD));
         coverage.expect_refresh(None);
-        assert!(!coverage.has_stalled(due + 10 * STALL));
+        assert!(!coverage.has_stalled(due + 10 * STALL_THRESHOLD));
     }
 
     #[test]
@@ -277,9 +277,9 @@ mod tests {
         let now = Instant::now();
         let mut lane = PartitionMetrics::new("A.t".to_owned(), 0, now);
         lane.advance(5, now);
-        lane.note_read(5, &Stats::of(600_000.0), now);
-        lane.note_end(10, now);
-        lane.note_read(6, &Stats::of(900_000.0), now);
+        lane.note_read(5, &Stats::from_value(600_000.0), now);
+        lane.record_end_offset(10, now);
+        lane.note_read(6, &Stats::from_value(900_000.0), now);
         assert_eq!((lane.lag(), lane.staleness_ms(now + Duration::from_secs(1))), (Some(5), 601_000.0));
         lane.advance(10, now);
         assert_eq!(lane.staleness_ms(now), 0.0);
@@ -291,25 +291,25 @@ mod tests {
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut lane = PartitionMetrics::new("A.t".to_owned(), 0, start);
         let state = |lane: &PartitionMetrics| (lane.lag(), (lane.complete_at - start).as_secs(), (lane.moved_at - start).as_secs());
-        lane.note_end(10, at(1));
+        lane.record_end_offset(10, at(1));
         assert_eq!(state(&lane), (None, 0, 0));
         lane.advance(0, at(2));
-        lane.note_end(20, at(3));
+        lane.record_end_offset(20, at(3));
         // Repeated restarts from the same offset are not progress.
         lane.advance(0, at(4));
         assert_eq!(state(&lane), (Some(20), 0, 0));
         lane.advance(15, at(5));
         assert_eq!(state(&lane), (Some(5), 1, 5));
         lane.advance(20, at(6));
-        lane.note_end(20, at(500));
+        lane.record_end_offset(20, at(500));
         assert_eq!(state(&lane), (Some(0), 500, 500));
 
-        (21..1000).for_each(|end| lane.note_end(end, at(500 + end as u64)));
-        assert!(lane.unreached.len() <= MAX_ENDS);
+        (21..1000).for_each(|end| lane.record_end_offset(end, at(500 + end as u64)));
+        assert!(lane.unreached.len() <= MAX_TRACKED_END_OFFSETS);
         assert_eq!(state(&lane), (Some(979), 500, 500));
         // The topic was re-created.
         lane.advance(0, at(1600));
-        lane.note_end(0, at(1601));
+        lane.record_end_offset(0, at(1601));
         assert_eq!(state(&lane), (Some(0), 1601, 1601));
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::flow::{Flow, Side, cluster_id};
 use crate::formats::{start_header, sync_key, sync_value, target_header};
-use crate::runs::Run;
+use crate::runs::OffsetRun;
 
 /// The maximum delay between copying a record and writing its offset sync.
 const MAX_DELAY: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ struct Partition {
     key: Vec<u8>,
     /// The last run of the last sync, and those after it. Each sync repeats that run from its
     /// start, so it outlives the compaction of the earlier syncs.
-    runs: Vec<Run>,
+    runs: Vec<OffsetRun>,
     /// The records that no sync covers yet.
     unsynced: i64,
 }
@@ -55,7 +55,7 @@ impl OffsetSyncWriter {
     pub(super) async fn connect(flow: &Flow, partitions: &[TopicPartition], context: &Context) -> Result<OffsetSyncWriter> {
         let (side, topic) = flow.offset_syncs();
         let target = target_header(cluster_id(&flow.admin(Side::Target).await?));
-        let start = start_header(end_of(&flow.admin(side).await?, &topic).await, SystemClock::new().now_ms());
+        let start = start_header(fetch_end_offset(&flow.admin(side).await?, &topic).await, SystemClock::new().now_ms());
         let config = flow.client(side, ClientKind::Producer, &[("max.block.ms", "2000"), ("linger.ms", "50")], &[])?;
         let producer = Producer::connect(&config).await.map_err(|error| flow.failure(side, "connect", &error))?;
         let partitions = partitions.iter().map(|it| Partition { key: sync_key(it), runs: Vec::new(), unsynced: 0 }).collect();
@@ -77,7 +77,7 @@ impl OffsetSyncWriter {
     }
 
     /// Records a copied record, and returns whether [`OffsetSyncWriter::send`] is due for its partition.
-    pub(super) fn note(&mut self, index: usize, copy: Run) -> bool {
+    pub(super) fn note(&mut self, index: usize, copy: OffsetRun) -> bool {
         let partition = &mut self.partitions[index];
         // Java translates no offset before the first sync.
         let is_first = partition.runs.is_empty();
@@ -135,7 +135,7 @@ impl OffsetSyncWriter {
 }
 
 /// Errors are not reported here, because the first sync hits them too.
-async fn end_of(admin: &Admin, topic: &str) -> Option<i64> {
+async fn fetch_end_offset(admin: &Admin, topic: &str) -> Option<i64> {
     let partition = TopicPartition::new(topic, 0);
     let latest = [(partition.clone(), OffsetSpec::Latest)].into();
     let mut ends = timeout(START_TIMEOUT, admin.list_offsets(&latest, IsolationLevel::ReadUncommitted)).await.ok()?;

@@ -14,16 +14,16 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use tracing::{info, warn};
 
-use super::configs::{ConfigHistory, Stray, own_value};
-use super::progress::Coverage;
+use super::configs::{ConfigHistory, DivergentConfig, topic_level_value};
+use super::progress::ConnectorMetrics;
 use crate::flow::{Flow, Side, cluster_id};
-use crate::topics::{not_created, replicas};
+use crate::topics::{topic_creation_error, replicas};
 
 /// The number of partitions of each topic, by its name in the source.
 pub(super) type PartitionCounts = BTreeMap<String, i32>;
 
 /// Keyed by source topic name.
-pub(super) type Histories = BTreeMap<String, ConfigHistory>;
+pub(super) type ConfigHistories = BTreeMap<String, ConfigHistory>;
 
 pub(super) struct Clusters<'a> {
     flow: &'a Flow,
@@ -83,7 +83,7 @@ impl<'a> Clusters<'a> {
 
     /// Creates what the target lacks, and returns the partitions that both have. A topic that
     /// cannot be created does not hold up the others.
-    pub(super) async fn prepare(&self, names: &[String], memory: &mut Histories, context: &Context) -> Result<PartitionCounts> {
+    pub(super) async fn prepare(&self, names: &[String], memory: &mut ConfigHistories, context: &Context) -> Result<PartitionCounts> {
         let flow = self.flow;
         let mut counts = self.partition_counts(Side::Source, names, context).await?;
         memory.retain(|name, _| counts.contains_key(name));
@@ -103,7 +103,7 @@ impl<'a> Clusters<'a> {
                 uncopied += 1;
             }
         }
-        Coverage::set(flow, context, uncopied);
+        ConnectorMetrics::set(flow, context, uncopied);
         Ok(counts)
     }
 
@@ -126,10 +126,10 @@ impl<'a> Clusters<'a> {
     }
 
     /// Creates remote topics, and returns the source topics that now have one.
-    async fn create(&self, names: &[String], counts: &PartitionCounts, memory: &mut Histories, context: &Context) -> BTreeSet<String> {
+    async fn create(&self, names: &[String], counts: &PartitionCounts, memory: &mut ConfigHistories, context: &Context) -> BTreeSet<String> {
         let (flow, key) = (self.flow, "replication.factor");
         let (mut topics, mut origins) = (Vec::new(), BTreeMap::new());
-        for (resource, entries) in configs(&self.source, names.to_vec()).await {
+        for (resource, entries) in describe_topic_configs(&self.source, names.to_vec()).await {
             // With the target's defaults, a copy could delete records that the source keeps.
             let Some(entries) = self.readable(Side::Source, &resource, entries, context) else { continue };
             let name = flow.remote_topic(&resource.name);
@@ -150,7 +150,7 @@ impl<'a> Clusters<'a> {
             match result {
                 Ok(_) => info!("created the topic {name} in the cluster {}", flow.label(Side::Target)),
                 Err(error) => {
-                    context.warn(&not_created(flow, Side::Target, &name, key, &error).to_string());
+                    context.warn(&topic_creation_error(flow, Side::Target, &name, key, &error).to_string());
                     origins.remove(&name);
                 }
             }
@@ -158,17 +158,17 @@ impl<'a> Clusters<'a> {
         origins.into_values().collect()
     }
 
-    fn readable(&self, side: Side, topic: &ConfigResource, entries: Described, context: &Context) -> Option<Vec<ConfigEntry>> {
+    fn readable(&self, side: Side, topic: &ConfigResource, entries: DescribeConfigsResult, context: &Context) -> Option<Vec<ConfigEntry>> {
         let warn = |error: &_| context.warn(&self.flow.failure(side, &format!("read the config of {}", topic.name), error).to_string());
         entries.inspect_err(|error: &ottla_client::ClientError| warn(error)).ok()
     }
 
     /// Changes only the configs that differ.
-    pub(super) async fn sync_configs(&self, topics: &PartitionCounts, memory: &mut Histories, context: &Context) {
+    pub(super) async fn sync_configs(&self, topics: &PartitionCounts, memory: &mut ConfigHistories, context: &Context) {
         let flow = self.flow;
         let remote_names: Vec<_> = topics.keys().map(|name| flow.remote_topic(name)).collect();
-        let (mut of_target, mut changes) = (configs(&self.target, remote_names).await, BTreeMap::new());
-        for (resource, entries) in configs(&self.source, topics.keys().cloned().collect::<Vec<_>>()).await {
+        let (mut of_target, mut changes) = (describe_topic_configs(&self.target, remote_names).await, BTreeMap::new());
+        for (resource, entries) in describe_topic_configs(&self.source, topics.keys().cloned().collect::<Vec<_>>()).await {
             let Some(entries) = self.readable(Side::Source, &resource, entries, context) else { continue };
             let remote = ConfigResource::topic(flow.remote_topic(&resource.name));
             // Without permission to describe the target's configs, all are written.
@@ -176,7 +176,7 @@ impl<'a> Clusters<'a> {
             let followed = memory.entry(resource.name).or_default();
             let mut operations = Vec::new();
             for (name, value) in followed.wanted(flow, &entries, present.as_deref()) {
-                let old = present.as_deref().map(|present| own_value(present, &name));
+                let old = present.as_deref().map(|present| topic_level_value(present, &name));
                 if old == Some(value.as_deref()) {
                     continue;
                 }
@@ -192,7 +192,7 @@ impl<'a> Clusters<'a> {
                 let type_ = if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
                 operations.push(AlterConfigOp { name, type_, value });
             }
-            for Stray { name, of_copy, of_source } in followed.strays(flow, &entries, present.as_deref().unwrap_or_default()) {
+            for DivergentConfig { name, of_copy, of_source } in followed.divergent_configs(flow, &entries, present.as_deref().unwrap_or_default()) {
                 context.warn(&format!(
                     "{} in the cluster {} keeps its own {name}={of_copy}, while its source has {of_source} from its broker's file; \
                      remove it with kafka-configs if it is left over, or else add {name} to config.properties.exclude",
@@ -220,7 +220,7 @@ impl<'a> Clusters<'a> {
             Err(error) if error.is(ErrorCode::SecurityDisabled) => return Ok(()),
             result => result.map_err(|error| self.flow.failure(Side::Source, "read the ACLs", &error))?,
         };
-        let copies: BTreeSet<_> = bindings.into_iter().filter_map(|binding| copy_of(self.flow, binding)).collect_set();
+        let copies: BTreeSet<_> = bindings.into_iter().filter_map(|binding| translate_acl(self.flow, binding)).collect_set();
         if copies.is_empty() {
             return Ok(());
         }
@@ -229,15 +229,15 @@ impl<'a> Clusters<'a> {
     }
 }
 
-type Described = Result<Vec<ConfigEntry>, ottla_client::ClientError>;
+type DescribeConfigsResult = Result<Vec<ConfigEntry>, ottla_client::ClientError>;
 
-async fn configs(admin: &Admin, names: Vec<String>) -> Results<ConfigResource, Vec<ConfigEntry>> {
+async fn describe_topic_configs(admin: &Admin, names: Vec<String>) -> Results<ConfigResource, Vec<ConfigEntry>> {
     let resources: Vec<_> = names.into_iter().map(ConfigResource::topic).collect();
     if resources.is_empty() { Results::new() } else { admin.describe_configs(&resources, None, false, false).await }
 }
 
 /// Translates an ACL for the target. Write is never granted, as only the flow writes there.
-fn copy_of(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
+fn translate_acl(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
     match (binding.entry.permission_type, binding.entry.operation) {
         _ if !flow.copies(&binding.pattern.name) => return None,
         // Under the identity policy it would open all topics of the target, not only the copies.
@@ -277,11 +277,11 @@ mod tests {
             pattern: ResourcePattern { resource_type: ResourceType::Topic, name: topic.to_owned(), pattern_type: PatternType::Literal },
             entry: AccessControlEntry { principal: "User:ann".to_owned(), host: "*".to_owned(), operation, permission_type },
         };
-        assert_eq!(copy_of(&flow, acl("t", Allow, Write)), None);
-        assert_eq!(copy_of(&flow, acl("other", Allow, Read)), None);
-        assert_eq!(copy_of(&flow, acl("*", Allow, Read)), None);
-        assert_eq!(copy_of(&flow, acl("t", Allow, All)), Some(acl("A.t", Allow, Read)));
-        assert_eq!(copy_of(&flow, acl("t", Allow, Describe)), Some(acl("A.t", Allow, Describe)));
-        assert_eq!(copy_of(&flow, acl("t", Deny, All)), Some(acl("A.t", Deny, All)));
+        assert_eq!(translate_acl(&flow, acl("t", Allow, Write)), None);
+        assert_eq!(translate_acl(&flow, acl("other", Allow, Read)), None);
+        assert_eq!(translate_acl(&flow, acl("*", Allow, Read)), None);
+        assert_eq!(translate_acl(&flow, acl("t", Allow, All)), Some(acl("A.t", Allow, Read)));
+        assert_eq!(translate_acl(&flow, acl("t", Allow, Describe)), Some(acl("A.t", Allow, Describe)));
+        assert_eq!(translate_acl(&flow, acl("t", Deny, All)), Some(acl("A.t", Deny, All)));
     }
 }

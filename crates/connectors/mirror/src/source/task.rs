@@ -24,17 +24,17 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::Progress;
 use super::syncs::OffsetSyncWriter;
-use crate::extents::extents;
+use crate::extents::fetch_offset_ranges;
 use crate::flow::{Flow, Side};
 use crate::formats::json_map;
-use crate::runs::Run;
+use crate::runs::OffsetRun;
 use crate::window::Stats;
 
-pub(super) const ASSIGNED: &str = "task.assigned.partitions";
+pub(super) const ASSIGNED_PARTITIONS_KEY: &str = "task.assigned.partitions";
 const TOPIC_ID: &str = "topic_id";
-const LONGEST_POLL: Duration = Duration::from_millis(500);
+const MAX_POLL_WAIT: Duration = Duration::from_millis(500);
 /// The minimum interval between logging the same consumer error.
-const REPEAT_AFTER: Duration = Duration::from_secs(60);
+const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the metrics are updated with the positions of idle partitions.
 const POSITIONS_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for checking at startup whether the remote topics already have records.
@@ -54,9 +54,9 @@ struct Partition {
 }
 
 /// Records of one partition that have consecutive offsets, and are on their way to the target.
-struct Span {
+struct InFlightRange {
     index: usize,
-    /// See [`Run::from`].
+    /// See [`OffsetRun::from`].
     from: i64,
     upstream: i64,
     count: usize,
@@ -70,7 +70,7 @@ pub(super) struct Task {
     consumer: Consumer,
     partitions: Vec<Partition>,
     indexes: HashMap<TopicPartition, usize>,
-    in_flight: VecDeque<Vec<Span>>,
+    in_flight: VecDeque<Vec<InFlightRange>>,
     /// The partitions whose records the target rejects, and when to resume them.
     held: Vec<(usize, Instant)>,
     syncs: Option<OffsetSyncWriter>,
@@ -82,11 +82,11 @@ pub(super) struct Task {
 
 impl Task {
     pub(super) async fn start(flow: Flow, context: Context, offsets: &Offsets) -> Result<Task> {
-        let assigned = flow.config.originals().get(ASSIGNED).map_or("", String::as_str);
+        let assigned = flow.config.originals().get(ASSIGNED_PARTITIONS_KEY).map_or("", String::as_str);
         let parse =
             |text: &str| text.trim().rsplit_once('-').and_then(|(topic, index)| Some(TopicPartition::new(topic, index.parse().ok()?)));
         let ids: Option<Vec<_>> = assigned.split(',').map(parse).collect();
-        let ids = ids.ok_or_else(|| ConnectError::config(format!("{ASSIGNED} is not a list of partitions; restart the connector")))?;
+        let ids = ids.ok_or_else(|| ConnectError::config(format!("{ASSIGNED_PARTITIONS_KEY} is not a list of partitions; restart the connector")))?;
         let progress = Progress::watch(&flow, &context, &ids)?;
         let consumer = flow.consumer(Side::Source, &[]).await?;
         let mut names: Vec<_> = ids.iter().map(|id| id.topic.clone()).collect();
@@ -136,7 +136,7 @@ impl Task {
             let partition = &mut self.partitions[index];
             match (last, stored_id.zip(partition.topic_id.as_deref())) {
                 (None, _) => new.push(partition.id.clone()),
-                (_, Some((stored, present))) if stored != present => self.begin_again(index)?,
+                (_, Some((stored, present))) if stored != present => self.restart_recreated_topic(index)?,
                 (Some(last), _) => {
                     partition.next = last.saturating_add(1);
                     self.consumer.seek(&partition.id, partition.next)?;
@@ -170,7 +170,7 @@ impl Task {
         offset
     }
 
-    fn begin_again(&mut self, index: usize) -> Result<(), ConsumerError> {
+    fn restart_recreated_topic(&mut self, index: usize) -> Result<(), ConsumerError> {
         let Partition { id, remote_topic, next, skips_old, .. } = &mut self.partitions[index];
         self.context.warn(&format!(
             "the topic {} was deleted and made again in the cluster {}; {id} is copied from its start, after the old records in \
@@ -189,7 +189,7 @@ impl Task {
         let topic = self.consumer.partitions_for(&id.topic).await?;
         let partition = &mut self.partitions[index];
         if !topic.id.is_zero() && partition.topic_id.replace(topic.id.to_string()).is_some_and(|old| old != topic.id.to_string()) {
-            return self.begin_again(index);
+            return self.restart_recreated_topic(index);
         }
         let start = self.consumer.beginning_offsets(std::slice::from_ref(id)).await.remove(id).transpose()?.map_or(0, |it| it.offset);
         let (cluster, next) = (self.flow.label(Side::Source), partition.next);
@@ -225,7 +225,7 @@ impl Task {
             }
             // A topic that this user may not read must not hold up the others.
             ConsumerError::Client(cause) if cause.authentication().is_none() => {
-                if self.last_error.as_ref().is_none_or(|(last, said)| *last != error || said.elapsed() >= REPEAT_AFTER) {
+                if self.last_error.as_ref().is_none_or(|(last, said)| *last != error || said.elapsed() >= ERROR_LOG_INTERVAL) {
                     self.context.warn(&self.flow.failure(Side::Source, "read", &error).to_string());
                     self.last_error = Some((error, Instant::now()));
                 }
@@ -238,7 +238,7 @@ impl Task {
     }
 
     fn convert(&mut self, records: Vec<ConsumerRecord>) -> SourceBatch {
-        let (mut batch, mut spans) = (SourceBatch::default(), Vec::<Span>::new());
+        let (mut batch, mut spans) = (SourceBatch::default(), Vec::<InFlightRange>::new());
         batch.records.reserve(records.len());
         let data = |bytes: Option<Bytes>| Data { schema: Some(self.schema.clone()), value: bytes.map_or(Value::Null, Value::Bytes) };
         let mut index = 0;
@@ -249,7 +249,7 @@ impl Task {
             }
             let partition = &mut self.partitions[index];
             let value_bytes = record.value.as_ref().map_or(0, Bytes::len);
-            let timestamps = if record.timestamp < 0 { Stats::default() } else { Stats::of(record.timestamp as f64) };
+            let timestamps = if record.timestamp < 0 { Stats::default() } else { Stats::from_value(record.timestamp as f64) };
             match spans.last_mut() {
                 Some(span) if span.index == index && partition.next == record.offset => {
                     span.count += 1;
@@ -258,7 +258,7 @@ impl Task {
                 }
                 _ => {
                     let from = partition.next.min(record.offset);
-                    spans.push(Span { index, from, upstream: record.offset, count: 1, value_bytes, timestamps });
+                    spans.push(InFlightRange { index, from, upstream: record.offset, count: 1, value_bytes, timestamps });
                 }
             }
             partition.next = record.offset + 1;
@@ -279,14 +279,14 @@ impl Task {
         batch
     }
 
-    fn note_read(&self, spans: &[Span]) {
+    fn note_read(&self, spans: &[InFlightRange]) {
         let (mut lanes, now, now_ms) = (self.progress.lanes(), Instant::now(), SystemClock::new().now_ms());
         for span in spans {
             lanes[span.index].note_read(span.upstream, &span.timestamps.ages(now_ms), now);
         }
     }
 
-    fn note_written(&self, spans: &[Span], mut records: &[Option<Written>]) {
+    fn note_written(&self, spans: &[InFlightRange], mut records: &[Option<Written>]) {
         let (mut lanes, now, now_ms) = (self.progress.lanes(), Instant::now(), SystemClock::new().now_ms());
         for span in spans {
             let own = records.split_off(..span.count).unwrap_or_default();
@@ -299,7 +299,7 @@ impl Task {
 
     /// Advances `offsets` past the transaction markers and aborted records that the consumer
     /// skipped. They would otherwise count as lag, and as lost once retention deletes them.
-    async fn note_positions(&mut self, offsets: &mut Offsets) -> Result<(), ConsumerError> {
+    async fn advance_past_markers(&mut self, offsets: &mut Offsets) -> Result<(), ConsumerError> {
         self.positions_due = Instant::now() + POSITIONS_INTERVAL;
         let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect_set();
         for index in 0..self.partitions.len() {
@@ -324,7 +324,7 @@ impl Task {
 /// cannot reject, because a task that was killed before its first commit looks the same.
 async fn warn_of_earlier_copies(flow: &Flow, context: &Context, partitions: &[TopicPartition], offsets: &Offsets) {
     let Ok(target) = flow.admin(Side::Target).await else { return };
-    let mut copies = extents(&target, partitions.iter().map(|id| flow.remote_partition(id)).collect()).await;
+    let mut copies = fetch_offset_ranges(&target, partitions.iter().map(|id| flow.remote_partition(id)).collect()).await;
     let has_records = |id: &&TopicPartition| matches!(copies.remove(&flow.remote_partition(id)), Some(Ok(range)) if !range.is_empty());
     let filled: Vec<_> = partitions.iter().filter(has_records).collect();
     let Some(first) = filled.first() else { return };
@@ -349,7 +349,7 @@ impl SourceTask for Task {
         self.release_due();
         let mut passed = SourceBatch::default();
         if Instant::now() >= self.positions_due
-            && let Err(error) = self.note_positions(&mut passed.offsets).await
+            && let Err(error) = self.advance_past_markers(&mut passed.offsets).await
         {
             self.handle(error).await?;
         }
@@ -357,7 +357,7 @@ impl SourceTask for Task {
             return Ok(passed);
         }
         // Acknowledgements are reported only between polls, which must not delay the syncs.
-        let longest = if self.in_flight.is_empty() { LONGEST_POLL } else { LONGEST_POLL / 10 };
+        let longest = if self.in_flight.is_empty() { MAX_POLL_WAIT } else { MAX_POLL_WAIT / 10 };
         match self.consumer.poll(self.flow.config.millis("consumer.poll.timeout.ms").min(longest)).await {
             Ok(records) => Ok(self.convert(records)),
             Err(error) => self.handle(error).await.map(|()| SourceBatch::default()),
@@ -369,7 +369,7 @@ impl SourceTask for Task {
         self.note_written(&spans, records);
         let Some(syncs) = &mut self.syncs else { return Ok(()) };
         let mut records = records.iter();
-        for Span { index, mut from, upstream, count, .. } in spans {
+        for InFlightRange { index, mut from, upstream, count, .. } in spans {
             for (upstream, written) in (upstream..).zip(records.by_ref().take(count)) {
                 // A transform may have dropped the record, or moved it to another partition.
                 let Some(written) = written.filter(|it| it.partition == self.partitions[index].id.partition && it.offset >= 0) else {
@@ -379,7 +379,7 @@ impl SourceTask for Task {
                 if std::mem::take(&mut self.partitions[index].skips_old) && written.offset > 0 {
                     from = upstream;
                 }
-                if syncs.note(index, Run { from, upstream, downstream: written.offset, count: 1 }) {
+                if syncs.note(index, OffsetRun { from, upstream, downstream: written.offset, count: 1 }) {
                     syncs.send(index).await;
                 }
                 from = upstream + 1;

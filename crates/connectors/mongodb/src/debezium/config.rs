@@ -10,9 +10,9 @@ use ottla_connect_api::ConfigType::{Boolean, Class, Int, List, Long, Password, S
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, Result};
 
 use super::fields::{self, EXCLUDES, RENAMES};
-use super::filter::{Names, SNAPSHOT_LIST};
+use super::filter::{NamePatterns, SNAPSHOT_LIST};
 use crate::connection::{self, Connection};
-use crate::documents::{parse, stages};
+use crate::documents::{parse, parse_pipeline};
 use crate::scope::{Namespace, Scope};
 
 pub(super) const URI: &str = "mongodb.connection.string";
@@ -25,13 +25,13 @@ pub(super) const THRESHOLD: &str = "cursor.oversize.skip.threshold";
 pub(super) const OVERRIDES: &str = "snapshot.collection.filter.overrides";
 const OVERRIDE: &str = "snapshot.collection.filter.overrides.";
 const TIMEOUT: &str = "mongodb.socket.timeout.ms";
-const NO_STORES: &str = "name PEM files in mongodb.connection.string, as tlsCAFile and tlsCertificateKeyFile";
+const USE_PEM_HINT: &str = "name PEM files in mongodb.connection.string, as tlsCAFile and tlsCertificateKeyFile";
 const NO_SIGNALS: &str = "signals are not read; ottla connect snapshot reads a collection again";
-const NO_CLASSES: &str = "Java classes do not run here";
-const NO_HISTORY: &str = "Has no effect, as in Debezium.";
+const NO_JAVA_REASON: &str = "Java classes do not run here";
+const HISTORY_KEY_DOC: &str = "Has no effect, as in Debezium.";
 
 /// The keys that mean the same as for relational databases.
-const SHARED: [&str; 22] = [
+const SHARED_CDC_KEYS: [&str; 22] = [
     "topic.prefix",
     "topic.delimiter",
     "topic.heartbeat.prefix",
@@ -103,27 +103,27 @@ const KEYS: &[ConfigKey] = &[
         .at_least(0),
     ConfigKey::new("cursor.max.await.time.ms", Int, "The maximum wait for events, capped at 200 ms.").default("0").at_least(0),
     ConfigKey::new(PIPELINE, Text, "The stages that filter and change the events.")
-        .check(|text| stages(text).map(drop).map_err(|error| error.to_string())),
+        .check(|text| parse_pipeline(text).map(drop).map_err(|error| error.to_string())),
     ConfigKey::new("cursor.pipeline.order", Text, "The order of these stages relative to the connector's own filter.")
         .default("internal_first")
         .one_of(&["internal_first", "user_first", "user_only"]),
     ConfigKey::new(OVERSIZE, Text, "How to handle an event above 16 MB.").default("fail").one_of(&["fail", "skip", "split"]),
     ConfigKey::new(THRESHOLD, Int, "The document size in bytes above which skip mode drops the event.").default("0").at_least(0),
-    ConfigKey::new("schema.history.internal.kafka.bootstrap.servers", Text, NO_HISTORY),
-    ConfigKey::new("database.history.kafka.bootstrap.servers", Text, NO_HISTORY),
+    ConfigKey::new("schema.history.internal.kafka.bootstrap.servers", Text, HISTORY_KEY_DOC),
+    ConfigKey::new("database.history.kafka.bootstrap.servers", Text, HISTORY_KEY_DOC),
     ConfigKey::new("mongodb.ssl.invalid.hostname.allowed", Boolean, "Accepts a certificate for another host.")
         .default("false")
         .fixed("the host's name is always checked"),
-    ConfigKey::new("mongodb.ssl.keystore", Text, "The client's certificate.").fixed(NO_STORES),
-    ConfigKey::new("mongodb.ssl.keystore.password", Password, "Its password.").fixed(NO_STORES),
-    ConfigKey::new("mongodb.ssl.keystore.type", Text, "Its format.").default("PKCS12").fixed(NO_STORES),
-    ConfigKey::new("mongodb.ssl.truststore", Text, "The certificates to trust.").fixed(NO_STORES),
-    ConfigKey::new("mongodb.ssl.truststore.password", Password, "Their password.").fixed(NO_STORES),
-    ConfigKey::new("mongodb.ssl.truststore.type", Text, "Their format.").default("PKCS12").fixed(NO_STORES),
+    ConfigKey::new("mongodb.ssl.keystore", Text, "The client's certificate.").fixed(USE_PEM_HINT),
+    ConfigKey::new("mongodb.ssl.keystore.password", Password, "Its password.").fixed(USE_PEM_HINT),
+    ConfigKey::new("mongodb.ssl.keystore.type", Text, "Its format.").default("PKCS12").fixed(USE_PEM_HINT),
+    ConfigKey::new("mongodb.ssl.truststore", Text, "The certificates to trust.").fixed(USE_PEM_HINT),
+    ConfigKey::new("mongodb.ssl.truststore.password", Password, "Their password.").fixed(USE_PEM_HINT),
+    ConfigKey::new("mongodb.ssl.truststore.type", Text, "Their format.").default("PKCS12").fixed(USE_PEM_HINT),
     ConfigKey::new("mongodb.authentication.class", Text, "The authentication class.")
         .default("io.debezium.connector.mongodb.connection.DefaultMongoDbAuthProvider")
-        .fixed(NO_CLASSES),
-    ConfigKey::new("post.processors", List, "Java classes that change events.").fixed(NO_CLASSES),
+        .fixed(NO_JAVA_REASON),
+    ConfigKey::new("post.processors", List, "Java classes that change events.").fixed(NO_JAVA_REASON),
     ConfigKey::new("topic.naming.strategy", Class, "The class that names topics.")
         .default("io.debezium.schema.DefaultTopicNamingStrategy")
         .fixed("rename topics with a transform, such as RegexRouter"),
@@ -137,7 +137,7 @@ const KEYS: &[ConfigKey] = &[
 
 pub(crate) fn config_def() -> ConfigDef {
     let relational = ottla_connector_capture::config_def();
-    let shared: Vec<ConfigKey> = relational.keys().iter().filter(|key| SHARED.contains(&key.facts().name)).cloned().collect();
+    let shared: Vec<ConfigKey> = relational.keys().iter().filter(|key| SHARED_CDC_KEYS.contains(&key.facts().name)).cloned().collect();
     ConfigDef::new(&shared).with_keys(KEYS).with_prefix(OVERRIDE)
 }
 
@@ -148,7 +148,7 @@ pub(super) fn with_relational_defaults(config: &Config) -> Result<Config> {
 }
 
 pub(super) fn has_pipeline(config: &Config) -> bool {
-    stages(config.string(PIPELINE)).is_ok_and(|stages| !stages.is_empty())
+    parse_pipeline(config.string(PIPELINE)).is_ok_and(|stages| !stages.is_empty())
 }
 
 /// Returns the advice for a snapshot that would emit data that the pipeline filters out.
@@ -178,7 +178,7 @@ pub(super) fn scope(config: &Config) -> Result<Scope, &'static str> {
 }
 
 /// Returns the filters of the snapshot, by their collections.
-pub(super) fn overrides(config: &Config) -> Result<HashMap<Namespace, Document>, String> {
+pub(super) fn snapshot_filters(config: &Config) -> Result<HashMap<Namespace, Document>, String> {
     let (listed, given) = (config.list(OVERRIDES), config.with_prefix(OVERRIDE));
     if let Some(name) = given.keys().find(|name| !listed.contains(name)) {
         return Err(format!("List {name} in {OVERRIDES}, or its filter has no effect."));
@@ -201,14 +201,14 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
         let has_both = config.optional(&include).and(config.optional(&exclude)).is_some();
         add(&exclude, has_both.then(|| format!("Set either {include} or {exclude}, not both.")));
         for key in [&include, &exclude] {
-            add(key, Names::of(config, key).err().map(|error| error.to_string()));
+            add(key, NamePatterns::from_config(config, key).err().map(|error| error.to_string()));
         }
     }
-    add(SNAPSHOT_LIST, Names::of(config, SNAPSHOT_LIST).err().map(|error| error.to_string()));
+    add(SNAPSHOT_LIST, NamePatterns::from_config(config, SNAPSHOT_LIST).err().map(|error| error.to_string()));
     let unknown = config.list("skipped.operations").iter().find(|code| !["c", "u", "d", "t", "none"].contains(&code.as_str()));
     add("skipped.operations", unknown.map(|code| format!("{code} is not an operation: use c, u, d or none.")));
     add("capture.target", scope(config).err().map(str::to_owned));
-    add(OVERRIDES, overrides(config).err());
+    add(OVERRIDES, snapshot_filters(config).err());
     let lacks_threshold = config.string(OVERSIZE) == "skip" && config.integer(THRESHOLD) == 0;
     add(THRESHOLD, lacks_threshold.then(|| format!("{OVERSIZE}=skip needs {THRESHOLD}.")));
     let ignores_time = config.integer(START_TIME) >= 0 && super::takes_snapshots(config);
@@ -235,7 +235,7 @@ pub(super) async fn connect(config: &Config) -> Result<Connection> {
     options.server_selection_timeout.get_or_insert(config.millis("mongodb.server.selection.timeout.ms"));
     options.heartbeat_freq.get_or_insert(config.millis("mongodb.heartbeat.frequency.ms"));
     let limit = Some((config.millis(TIMEOUT), TIMEOUT)).filter(|(limit, _)| !limit.is_zero());
-    Connection::with(options, limit, login).await
+    Connection::from_options(options, limit, login).await
 }
 
 #[cfg(test)]
@@ -249,7 +249,7 @@ pub(super) mod tests {
 
     #[test]
     fn every_shared_key_exists() {
-        assert_eq!(SHARED.iter().find(|name| !config_def().has(name)), None);
+        assert_eq!(SHARED_CDC_KEYS.iter().find(|name| !config_def().has(name)), None);
     }
 
     #[test]

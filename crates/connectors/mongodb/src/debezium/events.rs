@@ -8,16 +8,16 @@ use std::sync::Arc;
 use mongodb::bson::{Bson, Document, doc};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Config, ConnectError, Context, Data, Field, JsonMap, Record, Result, Schema, SchemaRef, Struct, Type, Value};
-use ottla_connector_capture::types::logical;
-use ottla_connector_capture::{Adjustment, Events, Flavor, Patterns, Snapshot, Source, legal_topic, now_nanos};
+use ottla_connector_capture::types::logical_schema;
+use ottla_connector_capture::{NameAdjustment, Events, DatabaseFlavor, Patterns, Snapshot, Source, legal_topic, now_nanos};
 
 use super::config::{self, MODE, OVERSIZE};
-use super::fields::{self, EXCLUDES, Fields, RENAMES, Rule};
+use super::fields::{self, EXCLUDES, FieldRules, RENAMES, Rule};
 use super::filter::{Filter, UnmatchedEntries, SNAPSHOT_LIST};
 use super::offset;
-use crate::copy::Copied;
+use crate::copy::SnapshotDocument;
 use crate::json::Formatter;
-use crate::losses::Losses;
+use crate::losses::LossRecorder;
 use crate::scope::Namespace;
 use crate::task::Format;
 
@@ -44,8 +44,8 @@ struct Schemas {
 }
 
 impl Schemas {
-    fn new(events: &Events, adjustment: Adjustment) -> Schemas {
-        let json: SchemaRef = logical(Type::String, "io.debezium.data.Json").with_optional(true).into();
+    fn new(events: &Events, adjustment: NameAdjustment) -> Schemas {
+        let json: SchemaRef = logical_schema(Type::String, "io.debezium.data.Json").with_optional(true).into();
         let named = |name, fields| {
             Schema::structure(fields).with_name(format!("io.debezium.connector.mongodb.changestream.{name}")).with_version(1)
         };
@@ -77,7 +77,7 @@ struct Collection {
     topic: Arc<str>,
     key: SchemaRef,
     envelope: SchemaRef,
-    fields: Fields,
+    fields: FieldRules,
 }
 
 /// The values of an envelope that tell what has changed.
@@ -88,11 +88,11 @@ struct Change {
     update: Value,
 }
 
-pub(super) struct Envelopes {
+pub(super) struct EnvelopeBuilder {
     config: Config,
     events: Events,
     schemas: Schemas,
-    adjustment: Adjustment,
+    adjustment: NameAdjustment,
     filter: Filter,
     rules: Vec<Rule>,
     snapshot: Patterns,
@@ -101,33 +101,33 @@ pub(super) struct Envelopes {
     collections: HashMap<Namespace, Option<Arc<Collection>>>,
     /// The first collection that has used each topic.
     topics: HashMap<Arc<str>, String>,
-    losses: Losses,
+    losses: LossRecorder,
 }
 
-impl Envelopes {
-    pub(super) fn new(config: &Config, context: &Context) -> Result<Envelopes> {
+impl EnvelopeBuilder {
+    pub(super) fn new(config: &Config, context: &Context) -> Result<EnvelopeBuilder> {
         let mut source_fields = vec![field("collection", Type::String, false), field("ord", Type::Int32, false)];
         source_fields.extend([
             field("lsid", Type::String, true),
             field("txnNumber", Type::Int64, true),
             field("wallTime", Type::Int64, true),
         ]);
-        let flavor = Flavor { connector: "mongodb", source_fields, placeholder: Vec::new() };
+        let flavor = DatabaseFlavor { connector: "mongodb", source_fields, placeholder: Vec::new() };
         let events = Events::new(&config::with_relational_defaults(config)?, context, flavor)?;
-        let adjustment = Adjustment::of(config.string("schema.name.adjustment.mode"));
+        let adjustment = NameAdjustment::from_mode(config.string("schema.name.adjustment.mode"));
         let rules = |key| fields::rules(config.string(key), key == RENAMES).map_err(ConnectError::config);
-        Ok(Envelopes {
+        Ok(EnvelopeBuilder {
             config: config.clone(),
             schemas: Schemas::new(&events, adjustment),
             events,
             adjustment,
             filter: Filter::new(config)?,
             rules: [rules(EXCLUDES)?, rules(RENAMES)?].concat(),
-            snapshot: Patterns::of(config, SNAPSHOT_LIST)?,
-            overrides: config::overrides(config).map_err(ConnectError::config)?,
+            snapshot: Patterns::from_config(config, SNAPSHOT_LIST)?,
+            overrides: config::snapshot_filters(config).map_err(ConnectError::config)?,
             collections: HashMap::new(),
             topics: HashMap::new(),
-            losses: Losses(context.clone()),
+            losses: LossRecorder(context.clone()),
         })
     }
 
@@ -159,7 +159,7 @@ impl Envelopes {
         }
         let schema = |suffix, fields| Schema::structure(fields).with_name(self.adjustment.schema(&format!("{topic}.{suffix}"))).into();
         let (key, envelope) = (schema("Key", vec![field("id", Type::String, false)]), schema("Envelope", self.schemas.envelope.clone()));
-        Ok(Collection { name, topic, key, envelope, fields: Fields::of(&self.rules, namespace)? })
+        Ok(Collection { name, topic, key, envelope, fields: FieldRules::from_rules(&self.rules, namespace)? })
     }
 
     /// Returns an event's `source`. Snapshot documents get the current time.
@@ -232,12 +232,12 @@ impl Envelopes {
             missing("missing-post-image", "after", format!("{ENABLE_IMAGES}, and {suggested_fix}"));
         } else {
             let suggested_fix = format!("{ENABLE_IMAGES}, and set capture.mode.full.update.type=post_image");
-            self.losses.gone_before_lookup(&collection.name, event, &suggested_fix);
+            self.losses.record_failed_lookup(&collection.name, event, &suggested_fix);
         }
     }
 
     /// Returns whether a snapshot of a collection may send what `cursor.pipeline` leaves out.
-    fn evades_pipeline(&self, namespace: &Namespace) -> bool {
+    fn bypasses_pipeline(&self, namespace: &Namespace) -> bool {
         config::has_pipeline(&self.config) && !self.overrides.contains_key(namespace)
     }
 
@@ -254,13 +254,13 @@ impl Envelopes {
     }
 }
 
-fn id_of(document: Option<&Document>) -> Result<String> {
+fn document_id(document: Option<&Document>) -> Result<String> {
     let id = document.and_then(|document| document.get("_id"));
     let id = id.ok_or_else(|| ConnectError::config("an event has no document key; let cursor.pipeline keep the field documentKey"))?;
     Ok(Formatter::DEBEZIUM_KEY.value_text(id))
 }
 
-impl Format for Envelopes {
+impl Format for EnvelopeBuilder {
     fn partition(&self) -> JsonMap {
         offset::partition(self.config.string("topic.prefix"))
     }
@@ -282,21 +282,21 @@ impl Format for Envelopes {
     }
 
     fn check_names(&mut self, collections: &[Namespace], views: &[Namespace]) -> Result<()> {
-        let misses = UnmatchedEntries::of(&self.config, collections, views)?;
+        let misses = UnmatchedEntries::find(&self.config, collections, views)?;
         misses.found.iter().for_each(|found| self.events.note(found));
         misses.warnings.iter().for_each(|warning| self.events.warn_once(warning));
         Ok(())
     }
 
     fn check_reread(&self, namespace: &Namespace) -> Result<()> {
-        if self.evades_pipeline(namespace) {
+        if self.bypasses_pipeline(namespace) {
             return Err(ConnectError::config(config::pipeline_advice(&namespace.to_string())));
         }
         Ok(())
     }
 
     fn warn_of_copy(&mut self, namespaces: &[Namespace]) {
-        let unfiltered = Vec::from_iter(namespaces.iter().filter(|namespace| self.evades_pipeline(namespace)));
+        let unfiltered = Vec::from_iter(namespaces.iter().filter(|namespace| self.bypasses_pipeline(namespace)));
         let Some((first, others)) = unfiltered.split_first() else { return };
         let more = if others.is_empty() { String::new() } else { format!(". Other collections without a filter: {}", others.len()) };
         self.events.warn_once(&format!("{}{more}", config::pipeline_advice(&first.to_string())));
@@ -317,9 +317,9 @@ impl Format for Envelopes {
         }
     }
 
-    fn copied(&mut self, Copied { namespace, read, is_last }: Copied, out: &mut Vec<Record>) -> Result<()> {
+    fn copied(&mut self, SnapshotDocument { namespace, read, is_last }: SnapshotDocument, out: &mut Vec<Record>) -> Result<()> {
         let Some(collection) = self.collection(&namespace)? else { return Ok(()) };
-        let (id, no_event) = (id_of(Some(&read.document))?, Document::new());
+        let (id, no_event) = (document_id(Some(&read.document))?, Document::new());
         let document = collection.fields.document(read.document).map_err(|error| error.context(&namespace))?;
         let change = Change { after: self.json(Formatter::DEBEZIUM, &document, &collection, &no_event), ..Change::default() };
         let source = self.source(&namespace, &no_event, if is_last { Snapshot::Last } else { Snapshot::True });
@@ -334,7 +334,7 @@ impl Format for Envelopes {
         if op.is_none() && kind != OVERSIZED {
             return Ok(());
         }
-        let namespace = Namespace::of(&event, "ns").ok_or_else(|| lacks("ns"))?;
+        let namespace = Namespace::from_event(&event, "ns").ok_or_else(|| lacks("ns"))?;
         let Some(collection) = self.collection(&namespace)? else { return Ok(()) };
         let Some(op) = op else {
             let problem = "a change of a document above cursor.oversize.skip.threshold was left out";
@@ -342,7 +342,7 @@ impl Format for Envelopes {
             self.losses.record(&Discrepancy::new("skipped-large-event", &namespace, problem, suggested_fix), Some(&event));
             return Ok(());
         };
-        let id = id_of(event.get_document("documentKey").ok())?;
+        let id = document_id(event.get_document("documentKey").ok())?;
         let change = Change {
             before: self.image(&mut event, "fullDocumentBeforeChange", &collection).map_err(|error| error.context(&namespace))?,
             after: self.image(&mut event, "fullDocument", &collection).map_err(|error| error.context(&namespace))?,

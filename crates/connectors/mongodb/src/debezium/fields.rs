@@ -15,7 +15,7 @@ use crate::scope::Namespace;
 pub(super) const EXCLUDES: &str = "field.exclude.list";
 pub(super) const RENAMES: &str = "field.renames";
 /// An entry that is written as a regular expression would match nothing, and so hide nothing.
-const OPERATORS: [char; 11] = ['\\', '(', ')', '[', ']', '{', '}', '|', '+', '?', '^'];
+const REGEX_METACHARS: [char; 11] = ['\\', '(', ')', '[', ']', '{', '}', '|', '+', '?', '^'];
 
 #[derive(Clone)]
 pub(super) struct Rule {
@@ -38,7 +38,7 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
             None if !renames => (entry, None),
             _ => return Err(invalid()),
         };
-        if name.contains(OPERATORS) {
+        if name.contains(REGEX_METACHARS) {
             return Err(format!("{entry} is not read as a regular expression: give each field an entry, with * as the only wildcard"));
         }
         let parts: Vec<&str> = name.split('.').collect();
@@ -86,7 +86,7 @@ impl Rule {
         Err(ConnectError::config(format!("{key} has {entry}, which lacks the database's name: write it as DATABASE.{entry}")))
     }
 
-    fn reach(&self, dotted: &str) -> PathMatch<'_> {
+    fn match_path(&self, dotted: &str) -> PathMatch<'_> {
         let (mut nodes, mut rest): (Vec<&str>, _) = (dotted.split('.').collect(), &self.path[..]);
         for (place, node) in dotted.split('.').enumerate() {
             match rest {
@@ -103,7 +103,7 @@ impl Rule {
         PathMatch::Above(rest)
     }
 
-    fn apply_in(&self, document: &mut Document, path: &[String]) -> Result<()> {
+    fn apply_to_document(&self, document: &mut Document, path: &[String]) -> Result<()> {
         match path {
             [] => Ok(()),
             [name] => match (document.remove(name), &self.new_name) {
@@ -111,14 +111,14 @@ impl Rule {
                 (Some(value), Some(new_name)) => insert_renamed(document, new_name, value),
                 _ => Ok(()),
             },
-            [name, deeper @ ..] => document.get_mut(name).map_or(Ok(()), |value| self.apply_below(value, deeper)),
+            [name, deeper @ ..] => document.get_mut(name).map_or(Ok(()), |value| self.apply_to_nested(value, deeper)),
         }
     }
 
-    fn apply_below(&self, value: &mut Bson, path: &[String]) -> Result<()> {
+    fn apply_to_nested(&self, value: &mut Bson, path: &[String]) -> Result<()> {
         match value {
-            Bson::Document(document) => self.apply_in(document, path),
-            Bson::Array(items) => items.iter_mut().try_for_each(|item| self.apply_below(item, path)),
+            Bson::Document(document) => self.apply_to_document(document, path),
+            Bson::Array(items) => items.iter_mut().try_for_each(|item| self.apply_to_nested(item, path)),
             _ => Ok(()),
         }
     }
@@ -126,9 +126,9 @@ impl Rule {
     fn apply_to_update(&self, updated: Document) -> Result<Document> {
         let (mut kept, mut renamed) = (Document::new(), Vec::new());
         for (dotted, mut value) in updated {
-            match self.reach(&dotted) {
+            match self.match_path(&dotted) {
                 PathMatch::Apart => {}
-                PathMatch::Above(rest) => self.apply_below(&mut value, rest)?,
+                PathMatch::Above(rest) => self.apply_to_nested(&mut value, rest)?,
                 PathMatch::Changed(name) => {
                     self.check_database()?;
                     renamed.extend(name.map(|name| (name, value)));
@@ -150,10 +150,10 @@ fn insert_renamed(document: &mut Document, name: &str, value: Bson) -> Result<()
 }
 
 /// The rules of one collection.
-pub(super) struct Fields(Vec<Rule>);
+pub(super) struct FieldRules(Vec<Rule>);
 
-impl Fields {
-    pub(super) fn of(rules: &[Rule], namespace: &Namespace) -> Result<Fields> {
+impl FieldRules {
+    pub(super) fn from_rules(rules: &[Rule], namespace: &Namespace) -> Result<FieldRules> {
         let (name, mut own) = (namespace.to_string(), Vec::<Rule>::new());
         for rule in rules {
             own.extend(rule.namespaces.is_match(&name).map_err(ConnectError::config)?.then(|| rule.clone()));
@@ -162,11 +162,11 @@ impl Fields {
         let (mut own, mut misread): (Vec<Rule>, Vec<Rule>) = own.into_iter().partition(|rule| !rule.lacks_database);
         misread.retain(|rule| own.iter().all(|fitting| fitting.entry != rule.entry));
         own.extend(misread);
-        Ok(Fields(own))
+        Ok(FieldRules(own))
     }
 
     pub(super) fn document(&self, mut document: Document) -> Result<Document> {
-        self.0.iter().try_for_each(|rule| rule.apply_in(&mut document, &rule.path))?;
+        self.0.iter().try_for_each(|rule| rule.apply_to_document(&mut document, &rule.path))?;
         Ok(document)
     }
 
@@ -177,7 +177,7 @@ impl Fields {
 
     /// Returns the path under which a removed field or a truncated array is reported, if it is.
     pub(super) fn path(&self, dotted: &str) -> Option<String> {
-        self.0.iter().filter(|rule| !rule.lacks_database).try_fold(dotted.to_owned(), |dotted, rule| match rule.reach(&dotted) {
+        self.0.iter().filter(|rule| !rule.lacks_database).try_fold(dotted.to_owned(), |dotted, rule| match rule.match_path(&dotted) {
             PathMatch::Changed(name) => name,
             _ => Some(dotted),
         })
@@ -190,9 +190,9 @@ mod tests {
 
     use super::*;
 
-    fn fields() -> Fields {
+    fn fields() -> FieldRules {
         let all = [rules("*.Users.cards.pin, other.users.name", false).unwrap(), rules("shop.u*.name:title", true).unwrap()].concat();
-        Fields::of(&all, &Namespace::new("shop", "users")).unwrap()
+        FieldRules::from_rules(&all, &Namespace::new("shop", "users")).unwrap()
     }
 
     #[test]
@@ -210,13 +210,13 @@ mod tests {
     #[test]
     fn a_field_is_excluded_from_a_collection_with_a_dot() {
         let all = rules("shop.fs.files.owner, shop.*.files.size", false).unwrap();
-        let fields = Fields::of(&all, &Namespace::new("shop", "fs.files")).unwrap();
+        let fields = FieldRules::from_rules(&all, &Namespace::new("shop", "fs.files")).unwrap();
         assert_eq!(fields.document(doc! {"owner": 1, "size": 2}), Ok(doc! {"size": 2}));
     }
 
     #[test]
     fn an_exclude_without_a_database_name_never_leaks_the_field() {
-        let fields = |list, database| Fields::of(&rules(list, false).unwrap(), &Namespace::new(database, "users")).unwrap();
+        let fields = |list, database| FieldRules::from_rules(&rules(list, false).unwrap(), &Namespace::new(database, "users")).unwrap();
         let lacking = fields("users.cards.pin", "shop");
         assert!(lacking.document(doc! {"cards": [{"pin": 1}]}).unwrap_err().to_string().contains("DATABASE.users.cards.pin"));
         assert!(lacking.update(doc! {"cards.0.pin": 1}).is_err() && lacking.update(doc! {"cards": {"pin": 1}}).is_err());

@@ -21,14 +21,14 @@ const COLLECTION_LISTS: [&str; 3] = [INCLUDES, "collection.exclude.list", SNAPSH
 /// The types of the events that become records, with Debezium's codes for them.
 const OPERATIONS: [(&str, &str); 4] = [("insert", "c"), ("update", "u"), ("replace", "u"), ("delete", "d")];
 
-struct Name {
+struct NamePattern {
     written: String,
     /// A regular expression for whole names, valid in both Java and MongoDB.
     expression: String,
     pattern: Pattern,
 }
 
-impl Name {
+impl NamePattern {
     fn matches(&self, name: &str) -> Result<bool> {
         self.pattern.is_match(name).map_err(ConnectError::config)
     }
@@ -44,10 +44,10 @@ impl Name {
 }
 
 /// A list of databases or collections.
-pub(super) struct Names(Vec<Name>);
+pub(super) struct NamePatterns(Vec<NamePattern>);
 
-impl Names {
-    pub(super) fn of(config: &Config, key: &str) -> Result<Names> {
+impl NamePatterns {
+    pub(super) fn from_config(config: &Config, key: &str) -> Result<NamePatterns> {
         let is_literal = config.string("filters.match.mode") == "literal" && key != SNAPSHOT_LIST;
         let compile = |entry: String| {
             // An escape or a class may stand for the dot.
@@ -58,9 +58,9 @@ impl Names {
             // Debezium streams only exact names, but ignores case when it excludes one.
             let expression = if is_literal && key.ends_with("include.list") { body } else { format!("(?i){body}") };
             let pattern = Pattern::whole(&expression).map_err(|error| ConnectError::config(format!("{key} has {entry}: {error}")))?;
-            Ok(Name { written: entry, expression, pattern })
+            Ok(NamePattern { written: entry, expression, pattern })
         };
-        Patterns::expressions(config.string(key)).into_iter().map(compile).collect::<Result<_>>().map(Names)
+        Patterns::expressions(config.string(key)).into_iter().map(compile).collect::<Result<_>>().map(NamePatterns)
     }
 
     fn matches(&self, name: &str) -> Result<bool> {
@@ -69,19 +69,19 @@ impl Names {
 
     /// Returns the server-side expression that matches `name` against the list.
     fn test(&self, name: &Bson) -> Document {
-        let one = |Name { expression, .. }: &Name| doc! {"$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")}};
+        let one = |NamePattern { expression, .. }: &NamePattern| doc! {"$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")}};
         doc! {"$or": self.0.iter().map(one).collect::<Vec<_>>()}
     }
 }
 
 struct Selection {
-    include: Names,
-    exclude: Names,
+    include: NamePatterns,
+    exclude: NamePatterns,
 }
 
 impl Selection {
-    fn of(config: &Config, what: &str) -> Result<Selection> {
-        let list = |kind| Names::of(config, &format!("{what}.{kind}.list"));
+    fn from_config(config: &Config, what: &str) -> Result<Selection> {
+        let list = |kind| NamePatterns::from_config(config, &format!("{what}.{kind}.list"));
         Ok(Selection { include: list("include")?, exclude: list("exclude")? })
     }
 
@@ -113,10 +113,10 @@ pub(super) struct UnmatchedEntries {
 }
 
 impl UnmatchedEntries {
-    pub(super) fn of(config: &Config, collections: &[Namespace], views: &[Namespace]) -> Result<UnmatchedEntries> {
+    pub(super) fn find(config: &Config, collections: &[Namespace], views: &[Namespace]) -> Result<UnmatchedEntries> {
         let mut misses = UnmatchedEntries::default();
         for key in COLLECTION_LISTS {
-            for name in Names::of(config, key)?.0 {
+            for name in NamePatterns::from_config(config, key)?.0 {
                 let has_view = key == INCLUDES && misses.add_views(&name, views)?;
                 if has_view || name.first_match(collections, Namespace::to_string)?.is_some() {
                     continue;
@@ -137,7 +137,7 @@ impl UnmatchedEntries {
     }
 
     /// Reports the views that an entry names, other than by an open pattern like `shop\..*`.
-    fn add_views(&mut self, name: &Name, views: &[Namespace]) -> Result<bool> {
+    fn add_views(&mut self, name: &NamePattern, views: &[Namespace]) -> Result<bool> {
         let start = self.found.len();
         for view in views {
             if name.matches(&view.to_string())? && !name.matches(&format!("{view}x"))? {
@@ -160,7 +160,7 @@ impl Filter {
     pub(super) fn new(config: &Config) -> Result<Filter> {
         let is_wanted = |(_, code): &(&str, &str)| config.list("skipped.operations").iter().all(|skipped| skipped != code);
         let operations = OPERATIONS.into_iter().filter(is_wanted).collect();
-        Ok(Filter { databases: Selection::of(config, "database")?, collections: Selection::of(config, "collection")?, operations })
+        Ok(Filter { databases: Selection::from_config(config, "database")?, collections: Selection::from_config(config, "collection")?, operations })
     }
 
     pub(super) fn includes(&self, namespace: &Namespace) -> Result<bool> {
@@ -209,12 +209,12 @@ mod tests {
     #[test]
     fn an_entry_that_matches_nothing_is_rejected_or_reported() {
         for key in COLLECTION_LISTS {
-            assert!(Names::of(&config(&[(key, "shop.a, (users|orders)")]), key).is_err(), "{key}");
+            assert!(NamePatterns::from_config(&config(&[(key, "shop.a, (users|orders)")]), key).is_err(), "{key}");
         }
         let misses = |key, list| {
             let (collections, views) =
                 ([Namespace::new("shop", "users"), Namespace::new("shop", "fs.files")], [Namespace::new("shop", "open")]);
-            let UnmatchedEntries { found, warnings } = UnmatchedEntries::of(&config(&[(key, list)]), &collections, &views).unwrap();
+            let UnmatchedEntries { found, warnings } = UnmatchedEntries::find(&config(&[(key, list)]), &collections, &views).unwrap();
             (found.iter().map(|it| format!("{} {}", it.table, it.kind)).collect::<Vec<_>>().join(", "), warnings.len())
         };
         assert_eq!(misses(INCLUDES, r"shop\..*, shop.users"), (String::new(), 0));

@@ -17,11 +17,11 @@ use ottla_connect_api::{
 
 pub(crate) use self::config::config_def;
 use self::config::{MODE, OVERSIZE, PIPELINE, SNAPSHOT, START_TIME, THRESHOLD, URI};
-use self::events::{Envelopes, OVERSIZED};
+use self::events::{EnvelopeBuilder, OVERSIZED};
 use self::filter::Filter;
 use self::offset::Position;
-use crate::documents::stages;
-use crate::stream::{Request, Stream, WAIT};
+use crate::documents::parse_pipeline;
+use crate::stream::{Request, Stream, MAX_AWAIT_TIME};
 use crate::task::{Plan, Task};
 
 pub(crate) struct MongoDbConnector;
@@ -44,9 +44,9 @@ impl Connector for MongoDbConnector {
 #[async_trait]
 impl SourceConnector for MongoDbConnector {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        let stored = offset::stored(config.string("topic.prefix"), &offsets)?;
+        let stored = offset::stored_position(config.string("topic.prefix"), &offsets)?;
         let plan = plan(config, stored.as_ref())?;
-        let mut request = request(config)?;
+        let mut request = change_stream_request(config)?;
         let Position { token, time, has_incremental_snapshot, .. } = stored.unwrap_or_default();
         request.options.start_at_operation_time = time.or_else(|| start_time(config));
         if has_incremental_snapshot {
@@ -59,7 +59,7 @@ impl SourceConnector for MongoDbConnector {
             ));
         }
         let stream = Stream::new(config::connect(config).await?, request, token);
-        Task::start(Envelopes::new(config, &context)?, plan, stream, context).await
+        Task::start(EnvelopeBuilder::new(config, &context)?, plan, stream, context).await
     }
 
     fn supports_exactly_once(&self, config: &Config) -> bool {
@@ -76,7 +76,7 @@ impl SourceConnector for MongoDbConnector {
             if *partition != own {
                 return Err(ConnectError::failed(format!("the partition must be {}", serde_json::Value::from(own))));
             }
-            Position::of(offset)?;
+            Position::from_offset(offset)?;
         }
         Ok(true)
     }
@@ -106,7 +106,7 @@ fn plan(config: &Config, stored: Option<&Position>) -> Result<Plan> {
     })
 }
 
-fn request(config: &Config) -> Result<Request> {
+fn change_stream_request(config: &Config) -> Result<Request> {
     let mut options = ChangeStreamOptions::default();
     if config.string(MODE).contains("update_full") {
         options.full_document =
@@ -114,7 +114,7 @@ fn request(config: &Config) -> Result<Request> {
     }
     options.full_document_before_change = config::has_pre_images(config).then_some(FullDocumentBeforeChangeType::WhenAvailable);
     options.max_await_time =
-        Some(Some(config.millis("cursor.max.await.time.ms")).filter(|wait| !wait.is_zero()).map_or(WAIT, |wait| wait.min(WAIT)));
+        Some(Some(config.millis("cursor.max.await.time.ms")).filter(|wait| !wait.is_zero()).map_or(MAX_AWAIT_TIME, |wait| wait.min(MAX_AWAIT_TIME)));
     Ok(Request {
         scope: config::scope(config).map_err(ConnectError::config)?,
         options,
@@ -126,7 +126,7 @@ fn request(config: &Config) -> Result<Request> {
 }
 
 fn pipeline(config: &Config) -> Result<Vec<Document>> {
-    let (internal, own) = (vec![Filter::new(config)?.stage()], stages(config.string(PIPELINE))?);
+    let (internal, own) = (vec![Filter::new(config)?.stage()], parse_pipeline(config.string(PIPELINE))?);
     let mut pipeline = match config.string("cursor.pipeline.order") {
         "user_first" => [own, internal].concat(),
         "user_only" => own,
@@ -134,14 +134,14 @@ fn pipeline(config: &Config) -> Result<Vec<Document>> {
     };
     match config.string(OVERSIZE) {
         "split" => pipeline.push(doc! {"$changeStreamSplitLargeEvent": {}}),
-        "skip" => pipeline.push(without_large_documents(config.integer(THRESHOLD))),
+        "skip" => pipeline.push(oversize_filter_stage(config.integer(THRESHOLD))),
         _ => {}
     }
     Ok(pipeline)
 }
 
 /// Debezium drops an oversized event. Here a stub replaces it, so the ledger can record it.
-fn without_large_documents(threshold: i64) -> Document {
+fn oversize_filter_stage(threshold: i64) -> Document {
     let is_large = |field: &str| doc! {"$gt": [{"$bsonSize": field}, threshold]};
     let stand_in = doc! {"_id": "$_id", "ns": "$ns", "clusterTime": "$clusterTime", "operationType": OVERSIZED};
     let either = doc! {"$or": [is_large("$fullDocument"), is_large("$fullDocumentBeforeChange")]};

@@ -9,7 +9,7 @@ use ottla_connect_api::{ConnectError, JsonMap, Offsets, Result};
 use serde_json::Value as Json;
 
 use crate::documents;
-use crate::stream::time_of;
+use crate::stream::token_timestamp;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Position {
@@ -21,10 +21,10 @@ pub(super) struct Position {
 }
 
 impl Position {
-    pub(super) fn of(offset: &JsonMap) -> Result<Position> {
+    pub(super) fn from_offset(offset: &JsonMap) -> Result<Position> {
         let number = |key| offset.get(key).and_then(Json::as_u64).and_then(|number| u32::try_from(number).ok());
         let position = Position {
-            token: offset.get("resume_token").filter(|token| !token.is_null()).map(token).transpose()?,
+            token: offset.get("resume_token").filter(|token| !token.is_null()).map(parse_resume_token).transpose()?,
             time: number("sec").filter(|time| *time > 0).map(|time| Timestamp { time, increment: number("ord").unwrap_or(0) }),
             is_copying: offset.get("initsync").is_some_and(|flag| *flag == true),
             has_incremental_snapshot: offset.contains_key("incremental_snapshot_collections"),
@@ -37,12 +37,12 @@ impl Position {
 }
 
 /// Reads a token's BSON in Base64, or only its `_data`, which older releases have stored.
-fn token(json: &Json) -> Result<Document> {
+fn parse_resume_token(json: &Json) -> Result<Document> {
     let text = json.as_str().unwrap_or_default();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(doc! {"_data": text});
     }
-    let token = STANDARD.decode(text).ok().and_then(|bytes| documents::raw(&bytes).ok()).filter(|token| token.contains_key("_data"));
+    let token = STANDARD.decode(text).ok().and_then(|bytes| documents::parse_bson(&bytes).ok()).filter(|token| token.contains_key("_data"));
     token.ok_or_else(|| ConnectError::config("the offset's resume_token is not a token of MongoDB, in Base64 or as its _data"))
 }
 
@@ -51,7 +51,7 @@ pub(super) fn partition(prefix: &str) -> JsonMap {
 }
 
 pub(super) fn offset(token: &Document, is_copying: bool) -> Result<JsonMap> {
-    let (seconds, order) = time_of(token).map_or((-1, -1), |time| (i64::from(time.time), i64::from(time.increment)));
+    let (seconds, order) = token_timestamp(token).map_or((-1, -1), |time| (i64::from(time.time), i64::from(time.increment)));
     let mut offset = JsonMap::from_iter([("sec".to_owned(), seconds.into()), ("ord".to_owned(), order.into())]);
     offset.extend(is_copying.then(|| ("initsync".to_owned(), true.into())));
     offset.insert("resume_token".to_owned(), STANDARD.encode(token.to_vec().map_err(ConnectError::failed)?).into());
@@ -59,14 +59,14 @@ pub(super) fn offset(token: &Document, is_copying: bool) -> Result<JsonMap> {
 }
 
 /// Returns the stored position. Older releases also keyed it by replica set or shard.
-pub(super) fn stored(prefix: &str, offsets: &Offsets) -> Result<Option<Position>> {
+pub(super) fn stored_position(prefix: &str, offsets: &Offsets) -> Result<Option<Position>> {
     if let Some(offset) = offsets.get(&partition(prefix)) {
-        return Position::of(offset).map(Some);
+        return Position::from_offset(offset).map(Some);
     }
     let older: Vec<_> = offsets.iter().filter(|(partition, _)| partition.get("server_id").is_some_and(|id| *id == prefix)).collect();
     match older[..] {
         [] => Ok(None),
-        [(_, offset)] => Position::of(offset).map(Some),
+        [(_, offset)] => Position::from_offset(offset).map(Some),
         _ => Err(ConnectError::config("the stored offsets are per shard, which is unsupported; stop the connector, and reset its offsets")),
     }
 }
@@ -87,11 +87,11 @@ mod tests {
         for (partition, offset) in [(partition("p"), own), (map(json!({"server_id": "p", "rs": "rs0"})), older)] {
             let mut offsets = Offsets::default();
             offsets.insert(partition, offset);
-            assert_eq!(stored("p", &offsets).unwrap().unwrap().token.as_ref(), Some(&token));
-            assert_eq!(stored("other", &offsets), Ok(None));
+            assert_eq!(stored_position("p", &offsets).unwrap().unwrap().token.as_ref(), Some(&token));
+            assert_eq!(stored_position("other", &offsets), Ok(None));
         }
-        assert!(Position::of(&map(json!({"sec": -1, "ord": -1, "initsync": true}))).unwrap().is_copying);
-        assert!(Position::of(&map(json!({"sec": -1, "ord": -1}))).is_err());
-        assert!(Position::of(&map(json!({"sec": 5, "resume_token": "no token"}))).is_err());
+        assert!(Position::from_offset(&map(json!({"sec": -1, "ord": -1, "initsync": true}))).unwrap().is_copying);
+        assert!(Position::from_offset(&map(json!({"sec": -1, "ord": -1}))).is_err());
+        assert!(Position::from_offset(&map(json!({"sec": 5, "resume_token": "no token"}))).is_err());
     }
 }

@@ -11,16 +11,16 @@ use ottla_connect_api::ConfigType::{Boolean, String as Text};
 use ottla_connect_api::internal::{Discrepancy, is_envelope};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Data, Header, Origin, Properties, Record, Result};
 use ottla_connect_api::{Schema, Struct, Transformation, Type, Value};
-use ottla_connector_capture::{Adjustment, DeleteMode, EXTRACT_KEYS, RecentSchemas, Reference};
+use ottla_connector_capture::{NameAdjustment, DeleteMode, EXTRACT_KEYS, RecentSchemas, FieldReference};
 use ottla_connector_datum::WHOLE_DOCUMENT;
 
-use super::structs::Structs;
+use super::structs::StructConverter;
 use super::{collection_of, delegate, document};
 use crate::documents::parse;
 
-const ADDS_ID: &str = "delete.tombstone.handling.mode.rewrite-with-id";
+const REWRITE_WITH_ID_KEY: &str = "delete.tombstone.handling.mode.rewrite-with-id";
 const DELIMITER: &str = "flatten.struct.delimiter";
-const NAMES: &str = "field.name.adjustment.mode";
+const NAME_ADJUSTMENT_KEY: &str = "field.name.adjustment.mode";
 
 const KEYS: &[ConfigKey] = &[
     ConfigKey::new("array.encoding", Text, "Whether arrays stay arrays, or become structs that can mix types.")
@@ -28,8 +28,8 @@ const KEYS: &[ConfigKey] = &[
         .one_of(&["array", "document"]),
     ConfigKey::new("flatten.struct", Boolean, "Moves the fields of subdocuments to the top.").default("false"),
     ConfigKey::new(DELIMITER, Text, "The delimiter in flattened field names.").default("_"),
-    ConfigKey::new(ADDS_ID, Boolean, "Whether a rewritten delete gets the key's _id.").default("false"),
-    ConfigKey::new(NAMES, Text, "Makes the names of fields fit Avro.").default("none").one_of(Adjustment::NAMES),
+    ConfigKey::new(REWRITE_WITH_ID_KEY, Boolean, "Whether a rewritten delete gets the key's _id.").default("false"),
+    ConfigKey::new(NAME_ADJUSTMENT_KEY, Text, "Makes the names of fields fit Avro.").default("none").one_of(NameAdjustment::NAMES),
     ConfigKey::new("route.by.field", Text, "Has no effect in Debezium.").fixed("only ExtractNewRecordState routes by a field"),
 ];
 
@@ -41,9 +41,9 @@ pub(super) struct ExtractNewDocumentState {
     deletes: DeleteMode,
     keeps_tombstones: bool,
     adds_id: bool,
-    structs: Structs,
-    fields: Vec<Reference>,
-    headers: Vec<Reference>,
+    structs: StructConverter,
+    fields: Vec<FieldReference>,
+    headers: Vec<FieldReference>,
     /// `Flatten`, and its delimiter.
     flatten: Option<(Box<dyn Transformation>, String)>,
     schemas: RecentSchemas,
@@ -54,20 +54,20 @@ pub(super) struct ExtractNewDocumentState {
 
 impl ExtractNewDocumentState {
     pub(super) fn new(config: &Config) -> Result<ExtractNewDocumentState> {
-        let (deletes, keeps_tombstones) = DeleteMode::of(config);
+        let (deletes, keeps_tombstones) = DeleteMode::from_config(config);
         let delimiter = config.string(DELIMITER).to_owned();
         let properties = Properties::from([("delimiter".to_owned(), delimiter.clone())]);
         let flatten = || delegate(&ottla_connect_transforms::plugins(), "org.apache.kafka.connect.transforms.Flatten$Value", &properties);
         Ok(ExtractNewDocumentState {
             deletes,
             keeps_tombstones,
-            adds_id: config.boolean(ADDS_ID),
-            structs: Structs {
+            adds_id: config.boolean(REWRITE_WITH_ID_KEY),
+            structs: StructConverter {
                 numbers_items: config.string("array.encoding") == "document",
-                adjustment: Adjustment::of(config.string(NAMES)),
+                adjustment: NameAdjustment::from_mode(config.string(NAME_ADJUSTMENT_KEY)),
             },
-            fields: Reference::all(config, "add.fields"),
-            headers: Reference::all(config, "add.headers"),
+            fields: FieldReference::parse_list(config, "add.fields"),
+            headers: FieldReference::parse_list(config, "add.headers"),
             flatten: if config.boolean("flatten.struct") { Some((flatten()?, delimiter)) } else { None },
             schemas: RecentSchemas::default(),
             has_object_ids: HashMap::new(),
@@ -173,7 +173,7 @@ impl Transformation for ExtractNewDocumentState {
         };
         let (id, table) = (parse(id_text(&record.key.value).unwrap_or_default())?, collection_of(&event, &record.topic));
         let Value::Struct(envelope) = &event else {
-            let delete = |it: &Reference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
+            let delete = |it: &FieldReference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
             record.headers.extend(self.headers.iter().filter(|it| it.field == "op").map(delete));
             (record.key, record.value) = (self.key(id, &table)?, Data::default());
             return Ok(self.keeps_tombstones.then_some(record));

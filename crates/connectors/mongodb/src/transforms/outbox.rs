@@ -9,9 +9,9 @@ use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
 use ottla_connect_api::internal::{Discrepancy, is_envelope};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Data, Field, Origin, Properties, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Type, Value};
-use ottla_connector_capture::{Adjustment, RecentSchemas};
+use ottla_connector_capture::{NameAdjustment, RecentSchemas};
 
-use super::structs::Structs;
+use super::structs::StructConverter;
 use super::{collection_of, delegate, document};
 use crate::json::Formatter;
 
@@ -22,7 +22,7 @@ const TIMESTAMP: &str = "collection.field.event.timestamp";
 const EXPAND: &str = "collection.expand.json.payload";
 
 /// JavaScript stores `Date.now()` as a double. A smaller one, from before 1973, counts seconds.
-const DOUBLE_MILLIS: Range<f64> = 1e11..1e14;
+const EPOCH_MILLIS_RANGE: Range<f64> = 1e11..1e14;
 
 const KEYS: &[ConfigKey] = &[
     ConfigKey::new(ID, Text, "The field for the header id.").default("_id"),
@@ -39,7 +39,7 @@ const KEYS: &[ConfigKey] = &[
 ];
 
 /// Returns whether a key of `EventRouter` has the same name here.
-fn is_shared(key: &str) -> bool {
+fn is_shared_router_key(key: &str) -> bool {
     key.starts_with("route.") || key.starts_with("tracing.") || key == "table.op.invalid.behavior"
 }
 
@@ -47,12 +47,12 @@ pub(super) fn config_def() -> ConfigDef {
     let plugins = ottla_connector_capture::plugins();
     let router =
         plugins.iter().find(|plugin| plugin.facts().class == ROUTER).map(|plugin| (plugin.facts().config_def)()).unwrap_or_default();
-    let shared: Vec<ConfigKey> = router.keys().iter().filter(|key| is_shared(key.facts().name)).cloned().collect();
+    let shared: Vec<ConfigKey> = router.keys().iter().filter(|key| is_shared_router_key(key.facts().name)).cloned().collect();
     ConfigDef::new(KEYS).with_keys(&shared)
 }
 
 /// Puts the names of this transform's keys into a message of `EventRouter`.
-fn reworded(error: &ConnectError) -> String {
+fn rename_keys_in_error(error: &ConnectError) -> String {
     error.to_string().replace("table.field", "collection.field")
 }
 
@@ -67,9 +67,9 @@ impl MongoEventRouter {
     pub(super) fn new(config: &Config) -> Result<MongoEventRouter> {
         let mut properties = Properties::from([("table.field.event.id".to_owned(), config.string(ID).to_owned())]);
         properties.extend(config.with_prefix("collection.field").into_iter().map(|(rest, value)| (format!("table.field{rest}"), value)));
-        properties.extend(config.originals().clone().into_iter().filter(|(key, _)| is_shared(key)));
+        properties.extend(config.originals().clone().into_iter().filter(|(key, _)| is_shared_router_key(key)));
         let router =
-            delegate(&ottla_connector_capture::plugins(), ROUTER, &properties).map_err(|error| ConnectError::config(reworded(&error)))?;
+            delegate(&ottla_connector_capture::plugins(), ROUTER, &properties).map_err(|error| ConnectError::config(rename_keys_in_error(&error)))?;
         Ok(MongoEventRouter { config: config.clone(), router, schemas: RecentSchemas::default(), discrepancies: Vec::new() })
     }
 
@@ -79,7 +79,7 @@ impl MongoEventRouter {
         {
             *time = match *time {
                 Bson::Int64(millis) => DateTime::from_millis(millis).into(),
-                Bson::Double(millis) if DOUBLE_MILLIS.contains(&millis) => DateTime::from_millis(millis as i64).into(),
+                Bson::Double(millis) if EPOCH_MILLIS_RANGE.contains(&millis) => DateTime::from_millis(millis as i64).into(),
                 Bson::DateTime(_) | Bson::Timestamp(_) => std::mem::take(time),
                 _ => {
                     let advice = format!("store a date or epoch milliseconds, or remove {TIMESTAMP}");
@@ -93,7 +93,7 @@ impl MongoEventRouter {
             *payload = Formatter::DEBEZIUM_PAYLOAD.text(own).into();
         }
         // Debezium's row keeps the name that `after` had as text.
-        let (structs, name) = (Structs { numbers_items: false, adjustment: Adjustment::None }, "io.debezium.data.Json");
+        let (structs, name) = (StructConverter { numbers_items: false, adjustment: NameAdjustment::None }, "io.debezium.data.Json");
         let (fields, values) = structs.convert(document, name, table, &mut self.discrepancies)?;
         let schema = self.schemas.share(Schema::structure(fields).with_name(name).into());
         Ok((schema.clone(), Struct::new(schema, values).into()))
@@ -124,7 +124,7 @@ impl Transformation for MongoEventRouter {
             other => record.value.value = other,
         }
         // The documents of a collection differ, so one that lacks a field is only a bad record.
-        let routed = self.router.apply(record, origin).map_err(|error| ConnectError::data(reworded(&error)));
+        let routed = self.router.apply(record, origin).map_err(|error| ConnectError::data(rename_keys_in_error(&error)));
         self.discrepancies.extend(self.router.take_discrepancies().into_iter().map(|found| Discrepancy { table: table.clone(), ..found }));
         routed
     }

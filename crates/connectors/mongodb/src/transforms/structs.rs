@@ -9,21 +9,21 @@ use indexmap::IndexMap;
 use mongodb::bson::{Bson, DateTime, Document, doc};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Bytes, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
-use ottla_connector_capture::Adjustment;
+use ottla_connector_capture::NameAdjustment;
 
 /// The size limit for a document's schema names and struct values. They can grow quadratically,
 /// because each document in an array gets the fields of all the others.
 const MAX_BYTES: usize = 128 << 20;
-const KEEP_JSON: &str = "read the JSON in the event's after, without the transform";
+const KEEP_JSON_HINT: &str = "read the JSON in the event's after, without the transform";
 
 #[derive(Clone, Copy)]
-pub(super) struct Structs {
+pub(super) struct StructConverter {
     /// Whether an array becomes a struct with the fields `_0`, `_1` and so on.
     pub(super) numbers_items: bool,
-    pub(super) adjustment: Adjustment,
+    pub(super) adjustment: NameAdjustment,
 }
 
-impl Structs {
+impl StructConverter {
     /// Returns a document's fields and their values. The names of inner structs begin with `name`.
     pub(super) fn convert(
         self,
@@ -32,27 +32,27 @@ impl Structs {
         table: &str,
         losses: &mut Vec<Discrepancy>,
     ) -> Result<(Vec<Field>, Vec<Value>)> {
-        let (mut fields, mut values, mut budget) = (IndexMap::<_, _, std::hash::RandomState>::default(), Vec::new(), Budget(MAX_BYTES));
+        let (mut fields, mut values, mut budget) = (IndexMap::<_, _, std::hash::RandomState>::default(), Vec::new(), SizeBudget(MAX_BYTES));
         for (own, value) in document {
             let in_field = |error: ConnectError| error.context(format!("the field {own} of {table}"));
             let mut lose = |kind: &'static str, problem: &str| {
-                let loss = Discrepancy::new(kind, table, problem, KEEP_JSON).in_column(own.as_str());
+                let loss = Discrepancy::new(kind, table, problem, KEEP_JSON_HINT).in_column(own.as_str());
                 if losses.last() != Some(&loss) {
                     losses.push(loss);
                 }
             };
-            let (adjusted, value, mut shape) = (self.adjustment.field(&own), self.plain(value, &mut lose).map_err(in_field)?, Shape::Null);
+            let (adjusted, value, mut shape) = (self.adjustment.field(&own), self.plain(value, &mut lose).map_err(in_field)?, InferredType::Null);
             shape.widen(&value).map_err(in_field)?;
             let schema = shape.schema(&format!("{name}.{adjusted}"), &mut budget).map_err(in_field)?;
             values.push(convert(value, &schema, &mut budget).map_err(in_field)?);
             if fields.insert(adjusted, schema).is_some() {
-                return Err(in_field(same_name()));
+                return Err(in_field(name_collision_error()));
             }
         }
         Ok((fields.into_iter().map(|(name, schema)| Field::new(name, schema)).collect(), values))
     }
 
-    /// Leaves only the types that a [`Shape`] has, and adjusts the names.
+    /// Leaves only the types that a [`InferredType`] has, and adjusts the names.
     fn plain(self, value: Bson, lose: &mut dyn FnMut(&'static str, &str)) -> Result<Bson> {
         Ok(match value {
             Bson::ObjectId(id) => id.to_hex().into(),
@@ -78,7 +78,7 @@ impl Structs {
                 let mut plain = Document::new();
                 for (name, value) in document {
                     if plain.insert(self.adjustment.field(&name), self.plain(value, lose)?).is_some() {
-                        return Err(same_name());
+                        return Err(name_collision_error());
                     }
                 }
                 plain.into()
@@ -88,15 +88,15 @@ impl Structs {
     }
 }
 
-fn same_name() -> ConnectError {
+fn name_collision_error() -> ConnectError {
     ConnectError::data("two fields get the same name; set field.name.adjustment.mode=avro_unicode")
 }
 
-struct Budget(usize);
+struct SizeBudget(usize);
 
-impl Budget {
+impl SizeBudget {
     fn spend(&mut self, bytes: usize) -> Result<()> {
-        let too_large = || ConnectError::data(format!("its struct would take more than {} MB; {KEEP_JSON}", MAX_BYTES >> 20));
+        let too_large = || ConnectError::data(format!("its struct would take more than {} MB; {KEEP_JSON_HINT}", MAX_BYTES >> 20));
         self.0 = self.0.checked_sub(bytes).ok_or_else(too_large)?;
         Ok(())
     }
@@ -104,64 +104,64 @@ impl Budget {
 
 /// The inferred type of all values at one path of a document.
 #[derive(PartialEq)]
-enum Shape {
+enum InferredType {
     Null,
     Scalar(Type),
     Time,
     Regex,
-    Array(Box<Shape>),
-    Struct(IndexMap<String, Shape, std::hash::RandomState>),
+    Array(Box<InferredType>),
+    Struct(IndexMap<String, InferredType, std::hash::RandomState>),
 }
 
-impl Shape {
-    fn of(value: &Bson) -> Shape {
+impl InferredType {
+    fn from_bson(value: &Bson) -> InferredType {
         match value {
-            Bson::Boolean(_) => Shape::Scalar(Type::Boolean),
-            Bson::Int32(_) => Shape::Scalar(Type::Int32),
-            Bson::Int64(_) => Shape::Scalar(Type::Int64),
-            Bson::Double(_) => Shape::Scalar(Type::Float64),
-            Bson::String(_) => Shape::Scalar(Type::String),
-            Bson::Binary(_) => Shape::Scalar(Type::Bytes),
-            Bson::DateTime(_) => Shape::Time,
-            Bson::RegularExpression(_) => Shape::Regex,
-            Bson::Array(_) => Shape::Array(Box::new(Shape::Null)),
-            Bson::Document(_) => Shape::Struct(IndexMap::default()),
-            _ => Shape::Null,
+            Bson::Boolean(_) => InferredType::Scalar(Type::Boolean),
+            Bson::Int32(_) => InferredType::Scalar(Type::Int32),
+            Bson::Int64(_) => InferredType::Scalar(Type::Int64),
+            Bson::Double(_) => InferredType::Scalar(Type::Float64),
+            Bson::String(_) => InferredType::Scalar(Type::String),
+            Bson::Binary(_) => InferredType::Scalar(Type::Bytes),
+            Bson::DateTime(_) => InferredType::Time,
+            Bson::RegularExpression(_) => InferredType::Regex,
+            Bson::Array(_) => InferredType::Array(Box::new(InferredType::Null)),
+            Bson::Document(_) => InferredType::Struct(IndexMap::default()),
+            _ => InferredType::Null,
         }
     }
 
     /// Widens the type to fit `value` too.
     fn widen(&mut self, value: &Bson) -> Result<()> {
-        if matches!((&*self, value), (Shape::Null, _) | (Shape::Scalar(Type::Int32), Bson::Int64(_) | Bson::Double(_))) {
-            *self = Shape::of(value);
+        if matches!((&*self, value), (InferredType::Null, _) | (InferredType::Scalar(Type::Int32), Bson::Int64(_) | Bson::Double(_))) {
+            *self = InferredType::from_bson(value);
         }
         match (self, value) {
-            (_, Bson::Null) | (Shape::Scalar(Type::Int64 | Type::Float64), Bson::Int32(_)) => Ok(()),
-            (Shape::Array(shape), Bson::Array(items)) => items.iter().try_for_each(|item| shape.widen(item)),
-            (Shape::Struct(fields), Bson::Document(document)) => {
-                document.iter().try_for_each(|(name, value)| fields.entry(name.clone()).or_insert(Shape::Null).widen(value))
+            (_, Bson::Null) | (InferredType::Scalar(Type::Int64 | Type::Float64), Bson::Int32(_)) => Ok(()),
+            (InferredType::Array(shape), Bson::Array(items)) => items.iter().try_for_each(|item| shape.widen(item)),
+            (InferredType::Struct(fields), Bson::Document(document)) => {
+                document.iter().try_for_each(|(name, value)| fields.entry(name.clone()).or_insert(InferredType::Null).widen(value))
             }
-            (shape, _) if *shape == Shape::of(value) => Ok(()),
+            (shape, _) if *shape == InferredType::from_bson(value) => Ok(()),
             _ => Err(ConnectError::data(
                 "an array has values of different types; ExtractNewDocumentState takes it with array.encoding=document",
             )),
         }
     }
 
-    fn schema(self, name: &str, budget: &mut Budget) -> Result<SchemaRef> {
+    fn schema(self, name: &str, budget: &mut SizeBudget) -> Result<SchemaRef> {
         budget.spend(name.len())?;
         let text = || Schema::shared(Type::String, true);
         let schema = match self {
-            Shape::Null => return Ok(text()),
-            Shape::Scalar(ty) => return Ok(Schema::shared(ty, true)),
-            Shape::Time => Schema::timestamp(),
-            Shape::Regex => {
+            InferredType::Null => return Ok(text()),
+            InferredType::Scalar(ty) => return Ok(Schema::shared(ty, true)),
+            InferredType::Time => Schema::timestamp(),
+            InferredType::Regex => {
                 Schema::structure(vec![Field::new("regex", text()), Field::new("options", text())]).with_name("io.debezium.mongodb.regex")
             }
-            Shape::Array(items) => Schema::new(Type::Array(items.schema(name, budget)?)),
-            Shape::Struct(fields) if fields.is_empty() => Schema::structure(Vec::new()),
-            Shape::Struct(fields) => {
-                let field = |(own, shape): (String, Shape)| Ok(Field::new(&own, shape.schema(&format!("{name}.{own}"), budget)?));
+            InferredType::Array(items) => Schema::new(Type::Array(items.schema(name, budget)?)),
+            InferredType::Struct(fields) if fields.is_empty() => Schema::structure(Vec::new()),
+            InferredType::Struct(fields) => {
+                let field = |(own, shape): (String, InferredType)| Ok(Field::new(&own, shape.schema(&format!("{name}.{own}"), budget)?));
                 Schema::structure(fields.into_iter().map(field).collect::<Result<_>>()?).with_name(name)
             }
         };
@@ -169,7 +169,7 @@ impl Shape {
     }
 }
 
-fn convert(value: Bson, schema: &SchemaRef, budget: &mut Budget) -> Result<Value> {
+fn convert(value: Bson, schema: &SchemaRef, budget: &mut SizeBudget) -> Result<Value> {
     Ok(match (value, &schema.ty) {
         (Bson::Boolean(value), _) => value.into(),
         (Bson::Int32(number), Type::Int64) => i64::from(number).into(),

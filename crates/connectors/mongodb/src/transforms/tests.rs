@@ -12,24 +12,24 @@ fn transform(name: &str, keys: &[(&str, &str)]) -> Box<dyn Transformation> {
     delegate(&plugins(), &format!("io.debezium.connector.mongodb.transforms.{name}"), &properties).unwrap()
 }
 
-fn texts(name: &str, fields: &[(&str, Option<&str>)]) -> Data {
+fn string_struct(name: &str, fields: &[(&str, Option<&str>)]) -> Data {
     let schemas = fields.iter().map(|(name, _)| Field::new(*name, Schema::shared(Type::String, true)));
     let schema: SchemaRef = Schema::structure(schemas.collect()).with_name(name).into();
     Data::new(schema.clone(), Struct::new(schema, fields.iter().map(|(_, text)| (*text).into()).collect()))
 }
 
 fn event(op: &str, after: Option<&str>) -> Record {
-    let value = texts("p.d.c.Envelope", &[("before", None), ("after", after), ("op", Some(op))]);
-    Record::new("p.d.c", texts("p.d.c.Key", &[("id", Some("7"))]), value)
+    let value = string_struct("p.d.c.Envelope", &[("before", None), ("after", after), ("op", Some(op))]);
+    Record::new("p.d.c", string_struct("p.d.c.Key", &[("id", Some("7"))]), value)
 }
 
-fn extracted(keys: &[(&str, &str)], after: &str) -> Value {
+fn apply_extract(keys: &[(&str, &str)], after: &str) -> Value {
     transform(EXTRACT, keys).apply(event("c", Some(after)), None).unwrap().unwrap().value.value
 }
 
 #[test]
 fn the_items_of_an_array_get_one_type() {
-    let value = extracted(&[], r#"{"n": [1, null, 2.5], "d": [{"a": {"x": 1}}, {"a": {"y": "z"}, "b": []}]}"#);
+    let value = apply_extract(&[], r#"{"n": [1, null, 2.5], "d": [{"a": {"x": 1}}, {"a": {"y": "z"}, "b": []}]}"#);
     assert_eq!(value.get("n"), Some(&Value::Array(vec![1.0.into(), Value::Null, 2.5.into()])));
     let Some(Value::Array(items)) = value.get("d") else { panic!("{value:?}") };
     let inner = |index: usize, name| items[index].get("a").unwrap().get(name).cloned().unwrap();
@@ -38,7 +38,7 @@ fn the_items_of_an_array_get_one_type() {
     let mixed = r#"{"m": [1, "a"]}"#;
     let error = transform(EXTRACT, &[]).apply(event("c", Some(mixed)), None).unwrap_err();
     assert!(error.kind() == ErrorKind::Data && error.to_string().contains("array.encoding=document"), "{error}");
-    assert_eq!(extracted(&[("array.encoding", "document"), ("flatten.struct", "true")], mixed).get("m__1"), Some(&"a".into()));
+    assert_eq!(apply_extract(&[("array.encoding", "document"), ("flatten.struct", "true")], mixed).get("m__1"), Some(&"a".into()));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn mixed_object_ids_and_hex_strings_are_recorded_in_the_ledger() {
     let kinds = |ids: &[&str]| {
         let mut extract = transform(EXTRACT, &[]);
         for id in ids {
-            let key = texts("p.d.c.Key", &[("id", Some(id))]);
+            let key = string_struct("p.d.c.Key", &[("id", Some(id))]);
             extract.apply(Record::new("p.d.c", key, event("c", Some("{}")).value), None).unwrap();
         }
         Vec::from_iter(extract.take_discrepancies().iter().map(|found| found.kind))

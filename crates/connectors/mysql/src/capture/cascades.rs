@@ -14,7 +14,7 @@ use super::catalog::Catalog;
 use super::definition::{ForeignKey, FkAction, has_name, same_name};
 
 /// A foreign key with a cascading action.
-pub(super) struct Link {
+pub(super) struct CascadingKey {
     child: TableId,
     is_captured: bool,
     key: ForeignKey,
@@ -27,7 +27,7 @@ pub(super) struct Link {
 /// A delete of parent rows, or an update of the columns that a foreign key references.
 #[derive(Clone)]
 pub(super) struct Cascade {
-    link: Arc<Link>,
+    link: Arc<CascadingKey>,
     is_delete: bool,
 }
 
@@ -45,7 +45,7 @@ impl Cascade {
 
 /// The links of each parent that lead to a captured table, in one step or several.
 #[derive(Default)]
-pub(super) struct Cascades(HashMap<TableId, Vec<Arc<Link>>>);
+pub(super) struct Cascades(HashMap<TableId, Vec<Arc<CascadingKey>>>);
 
 impl Cascades {
     /// `counts` selects the foreign keys that exist on the server.
@@ -69,7 +69,7 @@ impl Cascades {
                     waiting.push(key.parent.clone());
                 }
                 let parent = catalog.table(&key.parent).ok().filter(|_| !key.parent_columns.is_empty());
-                let link = Link {
+                let link = CascadingKey {
                     child: child.clone(),
                     is_captured: captured.contains(&child),
                     key: key.clone(),
@@ -121,7 +121,7 @@ impl Cascades {
         let (mut cascades, mut done, mut found) = (vec![first.clone()], 0, Vec::new());
         while let Some(cascade) = cascades.get(done).cloned() {
             done += 1;
-            let Link { child, is_captured, key, child_key, .. } = &*cascade.link;
+            let CascadingKey { child, is_captured, key, child_key, .. } = &*cascade.link;
             if !has_rows(child) {
                 continue;
             }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use ottla_connector_capture::TableId;
 
-use super::ddl::{Body, Changes, NewColumn, CreateOutcome, Parsed, Place, Statement, PartitionMove};
+use super::ddl::{CreateTableBody, Changes, NewColumn, CreateOutcome, Parsed, Place, Statement, PartitionMove};
 use super::definition::{ColumnDefinition, ForeignKey, Kind, PRIMARY, TableDefinition, has_name, same_encoding, same_name};
 
-const ABSENT: &str = "the schema history does not have it";
+const NOT_IN_HISTORY: &str = "the schema history does not have it";
 /// Older releases wrongly treated such a statement's definition as the table's.
-pub(super) const MISREAD: &str = "the schema history has only a no-op CREATE TABLE IF NOT EXISTS for it";
+pub(super) const NOOP_CREATE_REASON: &str = "the schema history has only a no-op CREATE TABLE IF NOT EXISTS for it";
 
 /// A definition, or why it is unknown.
 pub(super) type MaybeDefinition = Parsed<Arc<TableDefinition>>;
@@ -29,7 +29,7 @@ pub(super) struct Catalog {
 
 impl Catalog {
     pub(super) fn table(&self, id: &TableId) -> MaybeDefinition {
-        self.tables.get(id).cloned().unwrap_or_else(|| Err(ABSENT.to_owned()))
+        self.tables.get(id).cloned().unwrap_or_else(|| Err(NOT_IN_HISTORY.to_owned()))
     }
 
     pub(super) fn has_table(&self, id: &TableId) -> bool {
@@ -54,7 +54,7 @@ impl Catalog {
         let or_server = |charset: &Option<String>| charset.clone().filter(|it| it != "default").or(server_charset);
         match statement {
             Statement::SetCharset(charset) => self.server_charset = Some(charset.clone()),
-            Statement::CreateDatabase { name, condition: Some(CreateOutcome::Uncertain), .. } => self.has_seen_database(name),
+            Statement::CreateDatabase { name, condition: Some(CreateOutcome::Uncertain), .. } => self.mark_database_seen(name),
             Statement::CreateDatabase { name, condition: Some(CreateOutcome::Untold), .. } if self.has_database(name) => {}
             Statement::CreateDatabase { name, charset, replaces, .. } => {
                 if *replaces {
@@ -63,7 +63,7 @@ impl Catalog {
                 self.databases.insert(name.clone(), or_server(charset));
             }
             Statement::AlterDatabase { name, charset: charset @ Some(_) } => drop(self.databases.insert(name.clone(), or_server(charset))),
-            Statement::AlterDatabase { name, .. } => self.has_seen_database(name),
+            Statement::AlterDatabase { name, .. } => self.mark_database_seen(name),
             Statement::DropDatabase(name) => {
                 self.databases.remove(name);
                 self.tables.retain(|id, _| id.namespace != *name);
@@ -96,21 +96,21 @@ impl Catalog {
         }
     }
 
-    fn has_seen_database(&mut self, name: &str) {
+    fn mark_database_seen(&mut self, name: &str) {
         if !self.has_database(name) {
             self.databases.insert(name.to_owned(), None);
         }
     }
 
     fn insert(&mut self, id: &TableId, known: MaybeDefinition) {
-        self.has_seen_database(&id.namespace);
+        self.mark_database_seen(&id.namespace);
         self.tables.insert(id.clone(), known);
     }
 
     /// Returns a table's definition after a CREATE, which may have been a no-op.
-    fn created(&self, id: &TableId, body: &Body, condition: Option<CreateOutcome>) -> MaybeDefinition {
+    fn created(&self, id: &TableId, body: &CreateTableBody, condition: Option<CreateOutcome>) -> MaybeDefinition {
         match (condition, self.tables.get(id)) {
-            (Some(CreateOutcome::Untold), Some(Err(reason))) if reason == ABSENT => return Err(MISREAD.to_owned()),
+            (Some(CreateOutcome::Untold), Some(Err(reason))) if reason == NOT_IN_HISTORY => return Err(NOOP_CREATE_REASON.to_owned()),
             (Some(CreateOutcome::Untold | CreateOutcome::Uncertain), Some(known)) => return known.clone(),
             (Some(CreateOutcome::Uncertain), None) => return Err("its CREATE TABLE IF NOT EXISTS may have been a no-op".to_owned()),
             (Some(CreateOutcome::Made), Some(Ok(_))) => return Err("it was created again without being dropped".to_owned()),
@@ -118,13 +118,13 @@ impl Catalog {
         }
         let empty = TableDefinition { charset: self.database_charset(&id.namespace).map(str::to_owned), ..TableDefinition::default() };
         Ok(Arc::new(match body {
-            Body::Changes(changes) => self.changed(id, &empty, changes)?.0,
-            Body::Like(original) => {
+            CreateTableBody::Changes(changes) => self.changed(id, &empty, changes)?.0,
+            CreateTableBody::Like(original) => {
                 let (foreign_keys, added_columns, former_columns) = Default::default();
                 TableDefinition { foreign_keys, added_columns, former_columns, ..Arc::unwrap_or_clone(self.table(original)?) }
             }
-            Body::Query => return Err("its columns come from a query".to_owned()),
-            Body::Sequence => TableDefinition { is_sequence: true, ..TableDefinition::default() },
+            CreateTableBody::Query => return Err("its columns come from a query".to_owned()),
+            CreateTableBody::Sequence => TableDefinition { is_sequence: true, ..TableDefinition::default() },
         }))
     }
 
@@ -138,7 +138,7 @@ impl Catalog {
             }
         }
         self.insert(new, known);
-        self.keys_to(old).for_each(|key| key.parent = new.clone());
+        self.foreign_keys_to(old).for_each(|key| key.parent = new.clone());
     }
 
     fn rename_parent_columns(&mut self, parent: &TableId, changes: &Changes) {
@@ -148,7 +148,7 @@ impl Catalog {
         if pairs.is_empty() {
             return;
         }
-        for name in self.keys_to(parent).flat_map(|key| &mut key.parent_columns) {
+        for name in self.foreign_keys_to(parent).flat_map(|key| &mut key.parent_columns) {
             if let Some((_, new)) = pairs.iter().find(|(old, _)| same_name(old, name)) {
                 name.clone_from(new);
             }
@@ -156,7 +156,7 @@ impl Catalog {
     }
 
     /// Returns the foreign keys that refer to a table.
-    fn keys_to<'a>(&'a mut self, parent: &'a TableId) -> impl Iterator<Item = &'a mut ForeignKey> {
+    fn foreign_keys_to<'a>(&'a mut self, parent: &'a TableId) -> impl Iterator<Item = &'a mut ForeignKey> {
         let children = self.tables.values_mut().flatten().filter(|table| table.foreign_keys.iter().any(|key| key.parent == *parent));
         children.flat_map(|table| &mut Arc::make_mut(table).foreign_keys).filter(|key| key.parent == *parent)
     }

@@ -2,7 +2,7 @@
 
 use encoding_rs::Encoding;
 
-use super::charset_exceptions::{self as exceptions, Run};
+use super::charset_exceptions::{self as exceptions, CodeRange};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Charset {
@@ -13,11 +13,11 @@ pub(super) enum Charset {
     Iso(&'static Encoding),
     Other(&'static Encoding),
     /// An encoding with the code ranges that the server maps differently.
-    Except(&'static Encoding, &'static [Run]),
+    Except(&'static Encoding, &'static [CodeRange]),
 }
 
 impl Charset {
-    pub(super) fn named(name: &str) -> Option<Charset> {
+    pub(super) fn from_name(name: &str) -> Option<Charset> {
         Some(Charset::Other(match name {
             "utf8" | "utf8mb3" | "utf8mb4" | "binary" => return Some(Charset::Utf8),
             "ascii" => return Some(Charset::Ascii),
@@ -53,7 +53,7 @@ impl Charset {
     }
 
     /// Decodes bytes, and also returns whether they were all valid.
-    pub(super) fn decode_exactly(self, bytes: &[u8]) -> (String, bool) {
+    pub(super) fn decode_checked(self, bytes: &[u8]) -> (String, bool) {
         const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
         match self {
             Charset::Ascii => (self.decode(bytes), bytes.is_ascii()),
@@ -87,13 +87,13 @@ impl Charset {
                 let text = encoding.decode_without_bom_handling(bytes).0;
                 text.chars().zip(bytes).map(|(character, &byte)| if byte < 0xa0 { byte.into() } else { character }).collect()
             }
-            Charset::Except(encoding, runs) => decode_except(encoding, runs, bytes),
+            Charset::Except(encoding, runs) => decode_with_overrides(encoding, runs, bytes),
             Charset::Other(encoding) => encoding.decode_without_bom_handling(bytes).0.into_owned(),
         }
     }
 }
 
-fn decode_except(encoding: &'static Encoding, runs: &[Run], bytes: &[u8]) -> String {
+fn decode_with_overrides(encoding: &'static Encoding, runs: &[CodeRange], bytes: &[u8]) -> String {
     let (mut text, mut done, mut at) = (String::new(), 0, 0);
     while let Some(&first) = bytes.get(at) {
         let width = match first {
@@ -103,7 +103,7 @@ fn decode_except(encoding: &'static Encoding, runs: &[Run], bytes: &[u8]) -> Str
             _ => 1,
         };
         let code = bytes[at..].iter().take(width).fold(0, |code, byte| code << 8 | u32::from(*byte));
-        if let Some(character) = exception(encoding, runs, code) {
+        if let Some(character) = find_override(encoding, runs, code) {
             text.push_str(&encoding.decode_without_bom_handling(&bytes[done..at]).0);
             text.push(character);
             done = bytes.len().min(at + width);
@@ -113,7 +113,7 @@ fn decode_except(encoding: &'static Encoding, runs: &[Run], bytes: &[u8]) -> Str
     text + &encoding.decode_without_bom_handling(&bytes[done..]).0
 }
 
-fn exception(encoding: &'static Encoding, runs: &[Run], code: u32) -> Option<char> {
+fn find_override(encoding: &'static Encoding, runs: &[CodeRange], code: u32) -> Option<char> {
     // The last ten rows of each EUC-JP plane are user-defined characters.
     if let (true, [_, plane, row @ 0xf5..=0xfe, cell @ 0xa1..=0xfe]) = (encoding == encoding_rs::EUC_JP, code.to_be_bytes()) {
         return char::from_u32(0xe000 + (u32::from(row - 0xf5) + if plane == 0 { 0 } else { 10 }) * 94 + u32::from(cell - 0xa1));
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn decoding_matches_the_server() {
-        let decoded = |name, bytes: &[u8]| Charset::named(name).unwrap().decode(bytes);
+        let decoded = |name, bytes: &[u8]| Charset::from_name(name).unwrap().decode(bytes);
         // The second character ends with the byte with which the wave dash begins.
         assert_eq!(decoded("sjis", b"\xb1\x82\x81\x60\x81\x60a"), "ｱａ`\u{301c}a");
         assert_eq!(decoded("cp932", b"\x81\x60"), "\u{ff5e}");

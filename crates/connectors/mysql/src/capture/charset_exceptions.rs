@@ -3,10 +3,10 @@
 //! Source: what `CONVERT(… USING utf8mb4)` returns for each code.
 
 /// A code, its character, and how many codes from there on have consecutive characters.
-pub(super) type Run = (u32, u16, u8);
+pub(super) type CodeRange = (u32, u16, u8);
 
 #[rustfmt::skip]
-pub(super) const BIG5: &[Run] = &[
+pub(super) const BIG5: &[CodeRange] = &[
     (0xa145, 0x2022, 1), (0xa14e, 0xff64, 1), (0xa1c2, 0x203e, 1), (0xa1e3, 0x223c, 1), (0xa1f2, 0x2641, 1), (0xa1f3, 0x2609, 1),
     (0xa241, 0xff0f, 1), (0xa242, 0xff3c, 1), (0xa244, 0xa5, 1), (0xa246, 0xa2, 2), (0xc6a1, 0x30fe, 1), (0xc6a2, 0x309d, 2),
     (0xc6a4, 0x3005, 1), (0xc6a5, 0x3041, 83), (0xc6f8, 0x30a1, 7), (0xc740, 0x30a8, 63), (0xc7a1, 0x30e7, 16), (0xc7b1, 0x414, 2),
@@ -15,12 +15,12 @@ pub(super) const BIG5: &[Run] = &[
 ];
 
 #[rustfmt::skip]
-pub(super) const CP866: &[Run] = &[
+pub(super) const CP866: &[CodeRange] = &[
     (0xfc, 0x207f, 1), (0xfd, 0xb2, 1),
 ];
 
 #[rustfmt::skip]
-pub(super) const EUCJPMS: &[Run] = &[
+pub(super) const EUCJPMS: &[CodeRange] = &[
     (0x8fa2c3, 0xffe4, 1), (0x8ff3f3, 0x2170, 10), (0x8ff3fd, 0x2160, 2), (0x8ff4a1, 0x2162, 8), (0x8ff4a9, 0xff07, 1),
     (0x8ff4aa, 0xff02, 1), (0x8ff4ab, 0x3231, 1), (0x8ff4ac, 0x2116, 1), (0x8ff4ad, 0x2121, 1), (0x8ff4ae, 0x70bb, 1),
     (0x8ff4af, 0x4efc, 1), (0x8ff4b0, 0x50f4, 1), (0x8ff4b1, 0x51ec, 1), (0x8ff4b2, 0x5307, 1), (0x8ff4b3, 0x5324, 1),
@@ -40,39 +40,39 @@ pub(super) const EUCJPMS: &[Run] = &[
 ];
 
 #[rustfmt::skip]
-pub(super) const GB2312: &[Run] = &[
+pub(super) const GB2312: &[CodeRange] = &[
     (0xa1a4, 0x30fb, 1), (0xa1aa, 0x2015, 1),
 ];
 
 #[rustfmt::skip]
-pub(super) const GREEK: &[Run] = &[
+pub(super) const GREEK: &[CodeRange] = &[
     (0xa1, 0x2bd, 1), (0xa2, 0x2bc, 1),
 ];
 
 #[rustfmt::skip]
-pub(super) const HEBREW: &[Run] = &[
+pub(super) const HEBREW: &[CodeRange] = &[
     (0xaf, 0x203e, 1),
 ];
 
 #[rustfmt::skip]
-pub(super) const KOI8U: &[Run] = &[
+pub(super) const KOI8U: &[CodeRange] = &[
     (0x95, 0x2022, 1), (0xae, 0x255d, 1), (0xbe, 0x256c, 1),
 ];
 
 #[rustfmt::skip]
-pub(super) const SJIS: &[Run] = &[
+pub(super) const SJIS: &[CodeRange] = &[
     (0x815f, 0x5c, 1), (0x8160, 0x301c, 1), (0x8161, 0x2016, 1), (0x817c, 0x2212, 1), (0x8191, 0xa2, 2), (0x81ca, 0xac, 1),
 ];
 
 #[rustfmt::skip]
-pub(super) const UJIS: &[Run] = &[
+pub(super) const UJIS: &[CodeRange] = &[
     (0xa1c0, 0x5c, 1), (0xa1c1, 0x301c, 1), (0xa1c2, 0x2016, 1), (0xa1dd, 0x2212, 1), (0xa1f1, 0xa2, 2), (0xa2cc, 0xac, 1),
     (0x8fa2b7, 0x7e, 1),
 ];
 
 /// None of these codes is half of a four-byte code.
 #[rustfmt::skip]
-pub(super) const GB18030: &[Run] = &[
+pub(super) const GB18030: &[CodeRange] = &[
     (0xa3a0, 0xe5e5, 1), (0xa6d9, 0xe78d, 7), (0xa6ec, 0xe794, 2), (0xa6f3, 0xe796, 1), (0xfe59, 0xe81e, 1), (0xfe61, 0xe826, 1),
     (0xfe66, 0xe82b, 2), (0xfe6d, 0xe832, 1), (0xfe7e, 0xe843, 1), (0xfe90, 0xe854, 1), (0xfea0, 0xe864, 1),
 ];

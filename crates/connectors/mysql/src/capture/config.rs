@@ -9,7 +9,7 @@ use ottla_connect_api::ConfigType::{Boolean, Class, Int, Long, Password, String 
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, Context, Result};
 use ottla_connector_capture::{Filter, Patterns, TableId, now_nanos};
 
-use crate::connection::{LARGEST_PACKET, Options, TlsMode};
+use crate::connection::{MAX_PACKET_BYTES, Options, TlsMode};
 
 pub(super) const KAFKA_HISTORY: &str = "io.debezium.storage.kafka.history.KafkaSchemaHistory";
 pub(super) const FILE_HISTORY: &str = "io.debezium.storage.file.history.FileSchemaHistory";
@@ -22,10 +22,10 @@ const SNAPSHOT_MODES: &[&str] =
 const LOCKING_MODES: &[&str] = &["minimal", "extended", "none"];
 const TIME_MODES: &[&str] = &["adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"];
 const FAILURE_MODES: &[&str] = &["fail", "warn", "skip", "ignore"];
-const ALL_SOURCES: &str = "the transactions of all servers are captured";
+const NO_GTID_FILTER_REASON: &str = "the transactions of all servers are captured";
 const ONLY_PEM: &str = "the store must be a PEM file without a password";
-const ANY_ZONE: &str = "Has no effect: the connector reads a TIMESTAMP in UTC.";
-const NO_WAITS: &str = "Has no effect: the history is read to its end without pauses.";
+const TIME_ZONE_DOC: &str = "Has no effect: the connector reads a TIMESTAMP in UTC.";
+const HISTORY_RECOVERY_DOC: &str = "Has no effect: the history is read to its end without pauses.";
 
 macro_rules! client_secrets {
     ($($client:literal),*) => {&[$(
@@ -60,8 +60,8 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("database.allowPublicKeyRetrieval", Boolean, "Lets a login without TLS ask for the server's key.")
         .default("true")
         .fixed("set database.ssl.mode=verify_identity to check the server"),
-    ConfigKey::new("database.connectionTimeZone", Text, ANY_ZONE),
-    ConfigKey::new("database.serverTimezone", Text, ANY_ZONE),
+    ConfigKey::new("database.connectionTimeZone", Text, TIME_ZONE_DOC),
+    ConfigKey::new("database.serverTimezone", Text, TIME_ZONE_DOC),
     ConfigKey::new("connect.timeout.ms", Int, "The connection and login timeout.").default("30000").at_least(1),
     ConfigKey::new("connect.keep.alive", Boolean, "Connects again at once after a connection is lost.").default("true"),
     ConfigKey::new("connect.keep.alive.interval.ms", Long, "The binlog inactivity timeout.").default("60000").at_least(1000),
@@ -84,8 +84,8 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("inconsistent.schema.handling.mode", Text, "How to handle rows whose columns are unknown.")
         .default("fail")
         .one_of(FAILURE_MODES),
-    ConfigKey::new("gtid.source.includes", Text, "The GTID sources to include.").fixed(ALL_SOURCES),
-    ConfigKey::new("gtid.source.excludes", Text, "The GTID sources to exclude.").fixed(ALL_SOURCES),
+    ConfigKey::new("gtid.source.includes", Text, "The GTID sources to include.").fixed(NO_GTID_FILTER_REASON),
+    ConfigKey::new("gtid.source.excludes", Text, "The GTID sources to exclude.").fixed(NO_GTID_FILTER_REASON),
     ConfigKey::new("topic.naming.strategy", Class, "The class that names topics.")
         .default("io.debezium.schema.DefaultTopicNamingStrategy")
         .fixed("rename topics with a transform, such as RegexRouter"),
@@ -95,8 +95,8 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("schema.history.internal.file.filename", Text, "The file of a FileSchemaHistory."),
     ConfigKey::new("schema.history.internal.kafka.topic", Text, "The history's topic. The default is schema-history.PREFIX."),
     ConfigKey::new("schema.history.internal.kafka.bootstrap.servers", Text, "The history's cluster. The default is the worker's."),
-    ConfigKey::new("schema.history.internal.kafka.recovery.poll.interval.ms", Int, NO_WAITS).default("100").at_least(0),
-    ConfigKey::new("schema.history.internal.kafka.recovery.attempts", Int, NO_WAITS).default("100").at_least(0),
+    ConfigKey::new("schema.history.internal.kafka.recovery.poll.interval.ms", Int, HISTORY_RECOVERY_DOC).default("100").at_least(0),
+    ConfigKey::new("schema.history.internal.kafka.recovery.attempts", Int, HISTORY_RECOVERY_DOC).default("100").at_least(0),
     ConfigKey::new("schema.history.internal.kafka.query.timeout.ms", Int, "The schema history request timeout.").at_least(1),
     ConfigKey::new("schema.history.internal.kafka.create.timeout.ms", Int, "The timeout for creating the history topic.").at_least(1),
     ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Stores DDL only for captured tables.").default("false"),
@@ -131,7 +131,7 @@ impl Settings {
         options.truststore = config.optional("database.ssl.truststore").map(PathBuf::from);
         options.keystore = config.optional("database.ssl.keystore").map(PathBuf::from);
         options.connect_timeout = config.millis("connect.timeout.ms");
-        options.max_packet = Some(LARGEST_PACKET);
+        options.max_packet = Some(MAX_PACKET_BYTES);
         let statements = config.string("database.initial.statements").replace(";;", "\0");
         options.init = statements.split(';').filter(|it| !it.trim().is_empty()).map(|it| it.replace('\0', ";")).collect();
         // Fetch text unconverted, as in the binlog. The timeout must cover a paused task.
@@ -153,25 +153,25 @@ impl Settings {
     }
 
     pub(super) fn captures(&self, table: &TableId) -> Result<bool> {
-        Ok(!is_system(&table.namespace) && self.filter.includes(table)?)
+        Ok(!is_system_database(&table.namespace) && self.filter.includes(table)?)
     }
 
     /// Returns whether the schema history tracks a database.
-    pub(super) fn follows_database(&self, name: &str) -> Result<bool> {
-        Ok(!is_system(name) && (self.follows_all() || self.filter.includes_namespace(name)?))
+    pub(super) fn tracks_database(&self, name: &str) -> Result<bool> {
+        Ok(!is_system_database(name) && (self.tracks_all_tables() || self.filter.includes_namespace(name)?))
     }
 
     /// Returns whether the history tracks a table, which may be renamed to a captured one.
     pub(super) fn follows(&self, table: &TableId) -> Result<bool> {
-        if self.follows_only_captured() { self.captures(table) } else { self.follows_database(&table.namespace) }
+        if self.tracks_only_captured() { self.captures(table) } else { self.tracks_database(&table.namespace) }
     }
 
     /// Returns whether the history has all databases and tables that the user may see.
-    pub(super) fn follows_all(&self) -> bool {
-        !self.follows_only_captured() && !self.config.boolean("schema.history.internal.store.only.captured.databases.ddl")
+    pub(super) fn tracks_all_tables(&self) -> bool {
+        !self.tracks_only_captured() && !self.config.boolean("schema.history.internal.store.only.captured.databases.ddl")
     }
 
-    fn follows_only_captured(&self) -> bool {
+    fn tracks_only_captured(&self) -> bool {
         self.config.boolean("schema.history.internal.store.only.captured.tables.ddl")
     }
 
@@ -185,7 +185,7 @@ impl Settings {
     }
 }
 
-pub(super) fn is_system(database: &str) -> bool {
+pub(super) fn is_system_database(database: &str) -> bool {
     SYSTEM_DATABASES.iter().any(|name| name.eq_ignore_ascii_case(database))
 }
 

@@ -13,40 +13,40 @@ use super::definition::{ColumnDefinition, Kind, Literal};
 const ZERO: Moment = Moment { year: 0, month: 0, day: 0, micros: 0 };
 
 /// Evaluates a constant default. A TIMESTAMP is in the column's `default_zone`.
-pub(super) fn cell(column: &ColumnDefinition) -> Option<Cell<'static>> {
+pub(super) fn evaluate_default(column: &ColumnDefinition) -> Option<Cell<'static>> {
     match (column.default.as_ref()?, column.kind) {
         (Literal::Now | Literal::Expression, _) | (_, Kind::Point | Kind::Geometry | Kind::Vector) => None,
         (Literal::Bytes(bytes), kind) if kind.integer_bits().is_some() => Some(Cell::Integer(big_endian(bytes))),
         (Literal::Bytes(bytes), kind) if kind.has_charset() => {
-            let (text, is_exact) = Charset::named(column.charset.as_deref()?)?.decode_exactly(bytes);
-            of_text(column, Some(&text).filter(|_| is_exact)?)
+            let (text, is_exact) = Charset::from_name(column.charset.as_deref()?)?.decode_checked(bytes);
+            from_text(column, Some(&text).filter(|_| is_exact)?)
         }
         (Literal::Bytes(bytes), _) => Some(Cell::Bytes(bytes.clone().into())),
-        (Literal::Number(number), _) => of_number(column, number),
+        (Literal::Number(number), _) => from_number(column, number),
         // MariaDB shows bytes as they are, so those that are not UTF-8 have been lost.
         (Literal::Text(text), _) if text.contains(char::REPLACEMENT_CHARACTER) => None,
-        (Literal::Text(text), _) => of_text(column, text),
+        (Literal::Text(text), _) => from_text(column, text),
     }
 }
 
-fn of_number(column: &ColumnDefinition, number: &str) -> Option<Cell<'static>> {
+fn from_number(column: &ColumnDefinition, number: &str) -> Option<Cell<'static>> {
     let has_exponent = number.contains(['e', 'E']);
     match column.kind {
         Kind::Enum => Some(Cell::Integer(number.parse().ok()?)),
         Kind::Set => None,
         Kind::Year if number.parse() == Ok(0_u8) => Some(Cell::Integer(0)),
-        Kind::Float | Kind::Real | Kind::Double | Kind::Decimal => of_text(column, number),
+        Kind::Float | Kind::Real | Kind::Double | Kind::Decimal => from_text(column, number),
         // A number with an exponent is a DOUBLE, which rounds half to even.
         kind if has_exponent && kind.integer_bits().is_some() => {
-            of_text(column, &number.parse::<f64>().ok()?.round_ties_even().to_string())
+            from_text(column, &number.parse::<f64>().ok()?.round_ties_even().to_string())
         }
         _ if has_exponent => None,
         Kind::Bit => integer(number).map(Cell::Integer),
-        _ => of_text(column, &exact(number)?.to_plain_string()),
+        _ => from_text(column, &parse_decimal(number)?.to_plain_string()),
     }
 }
 
-fn of_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
+fn from_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
     let (trimmed, digits) = (text.trim(), column.length.unwrap_or(0));
     Some(match column.kind {
         Kind::TinyInt | Kind::SmallInt | Kind::MediumInt | Kind::Int | Kind::BigInt | Kind::Boolean => Cell::Integer(integer(trimmed)?),
@@ -61,10 +61,10 @@ fn of_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
             if column.kind == Kind::Float { Cell::Float(number as f32) } else { Cell::Double(number) }
         }
         Kind::Decimal => {
-            Cell::Text(exact(trimmed)?.with_scale_round(column.scale.unwrap_or(0).min(100).into(), RoundingMode::HalfUp).to_plain_string())
+            Cell::Text(parse_decimal(trimmed)?.with_scale_round(column.scale.unwrap_or(0).min(100).into(), RoundingMode::HalfUp).to_plain_string())
         }
-        Kind::Date => Cell::Moment(Moment { micros: 0, ..moment(trimmed, 6)? }),
-        Kind::DateTime | Kind::Timestamp => Cell::Moment(moment(trimmed, digits)?),
+        Kind::Date => Cell::Moment(Moment { micros: 0, ..parse_datetime(trimmed, 6)? }),
+        Kind::DateTime | Kind::Timestamp => Cell::Moment(parse_datetime(trimmed, digits)?),
         Kind::Time => Cell::Micros(trimmed.strip_prefix('-').map_or_else(|| time(trimmed, digits), |rest| Some(-time(rest, digits)?))?),
         Kind::Bit | Kind::Binary | Kind::VarBinary | Kind::Blob => Cell::Bytes(text.as_bytes().to_vec().into()),
         Kind::Enum => Cell::Integer(label_index(column, text)? as i64 + 1),
@@ -89,14 +89,14 @@ fn label_index(column: &ColumnDefinition, text: &str) -> Option<usize> {
     labels.iter().position(|label| label == text).or_else(|| labels.iter().position(|label| label.to_lowercase() == lower))
 }
 
-fn exact(text: &str) -> Option<BigDecimal> {
+fn parse_decimal(text: &str) -> Option<BigDecimal> {
     let rounded = || types::decimal(&text.parse::<f64>().ok()?.to_string()).ok();
     types::decimal(text).ok().or_else(rounded)
 }
 
 /// Returns the bits of the nearest integer, which may be unsigned.
 fn integer(text: &str) -> Option<i64> {
-    let number: BigInt = exact(text)?.with_scale_round(0, RoundingMode::HalfUp).into_bigint_and_exponent().0;
+    let number: BigInt = parse_decimal(text)?.with_scale_round(0, RoundingMode::HalfUp).into_bigint_and_exponent().0;
     Some(number.to_i128()? as i64)
 }
 
@@ -113,7 +113,7 @@ pub(super) fn big_endian(bytes: &[u8]) -> i64 {
 }
 
 /// Reads `Y-M-D` with an optional time of day, or the same digits without signs between them.
-fn moment(text: &str, digits: u32) -> Option<Moment> {
+fn parse_datetime(text: &str, digits: u32) -> Option<Moment> {
     if text == "0" {
         return Some(ZERO);
     }

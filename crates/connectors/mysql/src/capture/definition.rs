@@ -124,18 +124,18 @@ impl ColumnDefinition {
 
     /// The server shows definitions in utf8mb3, with `?` for any four-byte character.
     pub(super) fn may_have_lost_labels(&self) -> bool {
-        !self.has_exact_labels && self.has_all_characters() && self.labels.iter().any(|label| label.contains('?'))
+        !self.has_exact_labels && self.has_full_unicode() && self.labels.iter().any(|label| label.contains('?'))
     }
 
     /// Returns whether its character set has all of Unicode.
-    pub(super) fn has_all_characters(&self) -> bool {
+    pub(super) fn has_full_unicode(&self) -> bool {
         matches!(self.charset.as_deref(), Some("utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030"))
     }
 
     /// As on the server, text in the character set `binary` is bytes.
     pub(super) fn set_charset(&mut self, charset: &str) {
         for (place, bytes) in self.undecoded_labels.drain(..) {
-            self.labels[place] = Charset::named(charset).unwrap_or(Charset::Utf8).decode(&bytes).trim_end_matches(' ').to_owned();
+            self.labels[place] = Charset::from_name(charset).unwrap_or(Charset::Utf8).decode(&bytes).trim_end_matches(' ').to_owned();
         }
         (self.kind, self.charset) = match (self.kind, charset) {
             (Kind::Char, "binary") => (Kind::Binary, None),

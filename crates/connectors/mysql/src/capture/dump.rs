@@ -16,12 +16,12 @@ use super::ddl::Statement;
 use super::offset::{FIRST_POSITION, Offset, file_number};
 use super::server::{ServerInfo, Server};
 use super::transactions::{Action, Step, Transactions};
-use crate::connection::{classify, code, within};
+use crate::connection::{classify, code, with_timeout};
 
 /// The timeout of a single wait for an event.
-const TICK: Duration = Duration::from_millis(250);
+const EVENT_WAIT: Duration = Duration::from_millis(250);
 const CANNOT_SEND_BINLOG: u16 = 1236;
-const SAME_ID: u16 = 4052;
+const DUPLICATE_SERVER_ID: u16 = 4052;
 
 #[derive(Clone)]
 pub(super) struct StartPosition {
@@ -39,7 +39,7 @@ pub(super) enum ReadMode {
     ScanStatements,
 }
 
-pub(super) enum Next {
+pub(super) enum NextEvent {
     Step(Step),
     /// Nothing arrived within the poll timeout.
     Idle,
@@ -81,7 +81,7 @@ impl Dump {
                     .with_gtid_set(sources.collect::<Result<Vec<_>, _>>().map_err(ConnectError::config)?)
             }
         };
-        let stream = within(limit, server.into_connection().get_binlog_stream(request)).await;
+        let stream = with_timeout(limit, server.into_connection().get_binlog_stream(request)).await;
         let stream = stream.map_err(|error| error.context("cannot read the binlog, which needs the privilege REPLICATION SLAVE"))?;
         let transactions = Transactions::new(settings.clone(), facts.clone(), purpose != ReadMode::ScanStatements);
         Ok(Dump { stream, transactions, silence: Duration::ZERO, limit })
@@ -92,19 +92,19 @@ impl Dump {
     }
 
     /// With `waits`, it waits a moment for the server. Otherwise it only takes what has arrived.
-    pub(super) async fn next(&mut self, waits: bool) -> Result<Next> {
+    pub(super) async fn next(&mut self, waits: bool) -> Result<NextEvent> {
         loop {
             if let Some(step) = self.transactions.steps.pop_front() {
-                return Ok(Next::Step(step));
+                return Ok(NextEvent::Step(step));
             }
             let read: Option<mysql_async::Result<Event>> = match self.stream.next().now_or_never() {
                 Some(read) => read,
-                None if !waits => return Ok(Next::Idle),
-                None => match tokio::time::timeout(TICK, self.stream.next()).await {
+                None if !waits => return Ok(NextEvent::Idle),
+                None => match tokio::time::timeout(EVENT_WAIT, self.stream.next()).await {
                     Ok(read) => read,
                     Err(_) if self.silence < self.limit => {
-                        self.silence += TICK;
-                        return Ok(Next::Idle);
+                        self.silence += EVENT_WAIT;
+                        return Ok(NextEvent::Idle);
                     }
                     Err(_) => {
                         let limit = self.limit.as_millis();
@@ -116,12 +116,12 @@ impl Dump {
             };
             self.silence = Duration::ZERO;
             match read {
-                None => return Ok(Next::End),
+                None => return Ok(NextEvent::End),
                 Some(Ok(event)) => self.transactions.push(&event)?,
-                Some(Err(error)) if code(&error) == Some(SAME_ID) || error.to_string().contains("same server_uuid/server_id") => {
+                Some(Err(error)) if code(&error) == Some(DUPLICATE_SERVER_ID) || error.to_string().contains("same server_uuid/server_id") => {
                     return Err(ConnectError::config("another replica has connected with this database.server.id: give each its own"));
                 }
-                Some(Err(error)) if code(&error) == Some(CANNOT_SEND_BINLOG) => return Ok(Next::Refused(classify(&error).to_string())),
+                Some(Err(error)) if code(&error) == Some(CANNOT_SEND_BINLOG) => return Ok(NextEvent::Refused(classify(&error).to_string())),
                 Some(Err(error)) => return Err(classify(&error).context("cannot read the binlog")),
             }
         }
@@ -132,7 +132,7 @@ impl Dump {
         self.transactions.place().map(|(file, pos)| (file_number(file), pos))
     }
 
-    /// Adopts the results of [`find_prepared`], and emits the rows of `xid` if they are known.
+    /// Adopts the results of [`find_prepared_xa`], and emits the rows of `xid` if they are known.
     pub(super) fn commit_prepared(&mut self, mut found: HashMap<String, Vec<Step>>, xid: &str) -> bool {
         let steps = found.remove(xid);
         self.transactions.prepared.extend(found);
@@ -143,10 +143,10 @@ impl Dump {
     async fn scan(&mut self) -> Result<Option<Step>> {
         loop {
             match self.next(true).await? {
-                Next::Step(step) => return Ok(Some(step)),
-                Next::Idle => {}
-                Next::End => return Ok(None),
-                Next::Refused(reason) => return Err(ConnectError::failed(format!("the server cannot send its binlog: {reason}"))),
+                NextEvent::Step(step) => return Ok(Some(step)),
+                NextEvent::Idle => {}
+                NextEvent::End => return Ok(None),
+                NextEvent::Refused(reason) => return Err(ConnectError::failed(format!("the server cannot send its binlog: {reason}"))),
             }
         }
     }
@@ -157,9 +157,9 @@ pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, sta
     let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
     loop {
         match dump.next(true).await? {
-            Next::Step(Step { action: Action::File(_), seconds, .. }) => return Ok(Ok(seconds.into())),
-            Next::Refused(reason) => return Ok(Err(reason)),
-            Next::End => return Err(ConnectError::retriable("the server closed the binlog stream")),
+            NextEvent::Step(Step { action: Action::File(_), seconds, .. }) => return Ok(Ok(seconds.into())),
+            NextEvent::Refused(reason) => return Ok(Err(reason)),
+            NextEvent::End => return Err(ConnectError::retriable("the server closed the binlog stream")),
             _ => {}
         }
     }
@@ -216,7 +216,7 @@ impl DdlChanges {
 
 /// Finds the XA transactions that were prepared and not finished at `place`. It reads file after
 /// file backwards, until it has found `xid` or no file is left.
-pub(super) async fn find_prepared(
+pub(super) async fn find_prepared_xa(
     settings: &Arc<Settings>,
     facts: &Arc<ServerInfo>,
     place: &Offset,

@@ -83,7 +83,7 @@ impl GtidSet {
     }
 
     /// Always false for MariaDB, whose sequence numbers need not ascend.
-    pub(super) fn surely_has(&self, gtid: &Gtid) -> bool {
+    pub(super) fn definitely_contains(&self, gtid: &Gtid) -> bool {
         matches!(gtid, Gtid::MySql { source, number } if self.has_range(source, (*number, *number)))
     }
 
@@ -127,7 +127,7 @@ mod tests {
         fn a_set_has_what_was_added(numbers in prop::collection::vec(1u64..30, 0..30)) {
             let (mut set, gtid) = (GtidSet::default(), |number| Gtid::MySql { source: "a".to_owned(), number });
             numbers.iter().for_each(|number| set.add(&gtid(*number)));
-            prop_assert_eq!((0..31).filter(|it| set.surely_has(&gtid(*it))).collect::<BTreeSet<_>>(), numbers.into_iter().collect::<BTreeSet<_>>());
+            prop_assert_eq!((0..31).filter(|it| set.definitely_contains(&gtid(*it))).collect::<BTreeSet<_>>(), numbers.into_iter().collect::<BTreeSet<_>>());
             prop_assert_eq!(GtidSet::parse(&set.to_string()), Some(set));
         }
     }

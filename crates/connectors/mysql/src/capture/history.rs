@@ -48,7 +48,7 @@ impl Entry {
         entry.to_string()
     }
 
-    pub(super) fn of_lists(place: &Offset, lists: TableLists) -> Entry {
+    pub(super) fn from_table_lists(place: &Offset, lists: TableLists) -> Entry {
         Entry { lists: Some(lists), ..Entry::new(place, true, Sql::default()) }
     }
 
@@ -120,11 +120,11 @@ mod tests {
     use super::ReplayAction::{Apply, Restart, Skip};
     use super::*;
 
-    fn at(origin: &str, pos: u64) -> Offset {
+    fn binlog_offset(origin: &str, pos: u64) -> Offset {
         Offset { file: "b.000001".to_owned(), pos, origin: Some(origin.to_owned()), ..Offset::default() }
     }
 
-    fn verdicts<const N: usize>(offset: &Offset, entries: [(Offset, &str); N]) -> [ReplayAction; N] {
+    fn replay_actions<const N: usize>(offset: &Offset, entries: [(Offset, &str); N]) -> [ReplayAction; N] {
         let mut replay = Replay::new(offset);
         entries.map(|(place, text)| {
             let stored = Entry::new(&place, text.starts_with("SET"), Sql::new("d", text)).to_json("p");
@@ -137,14 +137,14 @@ mod tests {
         let entries =
             [(10, "SET character_set_server=x"), (10, "swap"), (20, "swap"), (10, "swap"), (20, "swap"), (30, "swap"), (40, "next")];
         assert_eq!(
-            verdicts(&at("a", 40), entries.map(|(pos, text)| (at("a", pos), text))),
+            replay_actions(&binlog_offset("a", 40), entries.map(|(pos, text)| (binlog_offset("a", pos), text))),
             [Restart, Apply, Apply, Skip, Skip, Apply, Skip]
         );
     }
 
     #[test]
     fn the_positions_of_another_server_do_not_count() {
-        let entries = [(at("a", 10), "SET character_set_server=x"), (at("a", 20), "one"), (at("b", 15), "SET character_set_server=x")];
-        assert_eq!(verdicts(&at("b", 40), entries), [Skip, Skip, Restart]);
+        let entries = [(binlog_offset("a", 10), "SET character_set_server=x"), (binlog_offset("a", 20), "one"), (binlog_offset("b", 15), "SET character_set_server=x")];
+        assert_eq!(replay_actions(&binlog_offset("b", 40), entries), [Skip, Skip, Restart]);
     }
 }

@@ -53,14 +53,14 @@ impl Layout {
             if let (Some(loss), Ok(_)) = (loss, &value) {
                 events.record(&loss.discrepancy(&self.table.id, &converter.column, events));
             }
-            row.push(value.or_else(|reason| events.unconvertible(&self.table, place, reason))?);
+            row.push(value.or_else(|reason| events.handle_unconvertible(&self.table, place, reason))?);
         }
         Ok(row)
     }
 }
 
 /// Checks the history's definition against a table map without column names.
-pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &ServerInfo) -> Parsed<TableDefinition> {
+pub(super) fn check_against_table_map(known: &TableDefinition, map: &TableMap, facts: &ServerInfo) -> Parsed<TableDefinition> {
     // MariaDB adds a hidden hash column for each unique index too long for a B-tree.
     let is_text = |name: &String| {
         known.column_index(name).is_some_and(|place| {
@@ -78,7 +78,7 @@ pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &ServerInf
     }
     let mut table = known.clone();
     for (column, mapped) in table.columns.iter_mut().zip(&map.columns) {
-        if !fits(column, mapped.stored) {
+        if !matches_storage_type(column, mapped.stored) {
             return Err(format!("its column {} is not the {} that the schema history has", column.name, column.type_name));
         }
         column.is_optional |= mapped.is_optional;
@@ -92,13 +92,13 @@ pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &ServerInf
 
 /// Returns the definition that a map with names has. The history adds what a map lacks, such as
 /// defaults, to the columns on which both agree.
-pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: &ServerInfo) -> TableDefinition {
+pub(super) fn definition_from_table_map(known: Option<&TableDefinition>, map: &TableMap, facts: &ServerInfo) -> TableDefinition {
     let is_hash = |column: &&MapColumn| facts.is_mariadb && column.name.starts_with("DB_ROW_HASH_") && column.stored == StorageType::Integer(8);
     let visible = &map.columns[..map.columns.len() - map.columns.iter().rev().take_while(is_hash).count()];
     let mut table = TableDefinition { is_versioned: known.is_some_and(|known| known.is_versioned), ..TableDefinition::default() };
     for mapped in visible {
         let plain = column(mapped, facts);
-        let same = known.and_then(|known| Some(&known.columns[known.column_index(&mapped.name)?])).filter(|it| fits(it, mapped.stored));
+        let same = known.and_then(|known| Some(&known.columns[known.column_index(&mapped.name)?])).filter(|it| matches_storage_type(it, mapped.stored));
         let agrees = |it: &&ColumnDefinition| match it.kind {
             Kind::Json | Kind::Uuid | Kind::Inet4 | Kind::Inet6 | Kind::Year | Kind::Vector => true,
             kind => it.is_unsigned == plain.is_unsigned && kind.has_charset() == plain.kind.has_charset(),
@@ -162,12 +162,12 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
     }
     if let Some(charset) = charset.filter(|_| kind.has_charset()) {
         column.set_charset(charset);
-        column.labels = mapped.labels.iter().map(|label| Charset::named(charset).unwrap_or(Charset::Utf8).decode(label)).collect();
+        column.labels = mapped.labels.iter().map(|label| Charset::from_name(charset).unwrap_or(Charset::Utf8).decode(label)).collect();
     }
     column
 }
 
-fn fits(column: &ColumnDefinition, stored: StorageType) -> bool {
+fn matches_storage_type(column: &ColumnDefinition, stored: StorageType) -> bool {
     let length = column.length.unwrap_or(0);
     match (column.kind, stored) {
         (Kind::Decimal, StorageType::Decimal(precision, scale)) => (length, column.scale) == (precision.into(), Some(scale.into())),

@@ -13,7 +13,7 @@ const KEYS: [&str; 4] = ["database.include.list", "database.exclude.list", "tabl
 pub(super) struct TableLists([String; 4]);
 
 impl TableLists {
-    pub(super) fn of(config: &Config) -> TableLists {
+    pub(super) fn from_config(config: &Config) -> TableLists {
         TableLists(KEYS.map(|key| config.string(key).to_owned()))
     }
 
@@ -26,15 +26,15 @@ impl TableLists {
     }
 
     /// Returns those of the tables that the lists leave out.
-    pub(super) fn left_out(&self, tables: Vec<TableId>) -> Result<Vec<TableId>> {
+    pub(super) fn excluded_tables(&self, tables: Vec<TableId>) -> Result<Vec<TableId>> {
         let lists = self.0.iter().map(|list| Patterns::parse(list).map_err(ConnectError::config)).collect::<Result<Vec<_>>>()?;
         let admits = |pair: &[Patterns], name: &str| Result::Ok((pair[0].is_empty() || pair[0].matches(name)?) && !pair[1].matches(name)?);
-        let mut left_out = Vec::new();
+        let mut excluded_tables = Vec::new();
         for table in tables {
             if !admits(&lists[..2], &table.namespace)? || !admits(&lists[2..], &table.to_string())? {
-                left_out.push(table);
+                excluded_tables.push(table);
             }
         }
-        Ok(left_out)
+        Ok(excluded_tables)
     }
 }

@@ -35,13 +35,13 @@ impl Loss {
                     true => "a date whose month or day is zero has become null",
                     false => "a date whose month or day is zero has become the column's default, or 1970",
                 };
-                return correct("zero-date", table, column, problem, "replace such dates in the table, because no field can hold them");
+                return fixable_discrepancy("zero-date", table, column, problem, "replace such dates in the table, because no field can hold them");
             }
             Loss::CutMicros => ("cut-fraction", "a time has lost its digits after the milliseconds", MICROSECONDS),
             Loss::EndOfDay => ("end-of-day", "24:00:00 has become 00:00:00", MICROSECONDS),
             Loss::InvalidLabel => {
                 let problem = "the server's mark for an invalid value has become an empty string, which the ENUM does not allow";
-                return correct("invalid-label", table, column, problem, "give a label to the rows in which the column equals 0");
+                return fixable_discrepancy("invalid-label", table, column, problem, "give a label to the rows in which the column equals 0");
             }
             Loss::LostLabel => (
                 "lost-label",
@@ -50,11 +50,11 @@ impl Loss {
             ),
             Loss::Character => {
                 let problem = "bytes that are no character in the column's character set have been replaced";
-                return correct("unmapped-character", table, column, problem, "correct the text in the table");
+                return fixable_discrepancy("unmapped-character", table, column, problem, "correct the text in the table");
             }
             Loss::NoShape => {
                 let problem = "a row without a shape has got an empty one, or the point (0 0)";
-                return correct("no-shape", table, column, problem, "give those rows a shape");
+                return fixable_discrepancy("no-shape", table, column, problem, "give those rows a shape");
             }
         };
         Discrepancy::new(kind, table, problem, format!("{change}, and then {}", events.read_again(table))).in_column(&column.name)
@@ -62,6 +62,6 @@ impl Loss {
 }
 
 /// For a loss fixed by updating the row, which emits an event and so needs no snapshot.
-fn correct(kind: &'static str, table: &TableId, column: &ColumnDefinition, problem: &str, suggested_fix: &str) -> Discrepancy {
+fn fixable_discrepancy(kind: &'static str, table: &TableId, column: &ColumnDefinition, problem: &str, suggested_fix: &str) -> Discrepancy {
     Discrepancy::new(kind, table, problem, suggested_fix).in_column(&column.name)
 }

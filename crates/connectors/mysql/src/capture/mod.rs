@@ -56,15 +56,15 @@ use self::task::Task;
 
 pub(crate) fn plugins() -> Vec<Plugin> {
     vec![
-        Plugin::source("io.debezium.connector.mysql.MySqlConnector", config_def, || Box::new(Capture("mysql"))),
-        Plugin::source("io.debezium.connector.mariadb.MariaDbConnector", config_def, || Box::new(Capture("mariadb"))),
+        Plugin::source("io.debezium.connector.mysql.MySqlConnector", config_def, || Box::new(CdcConnector("mysql"))),
+        Plugin::source("io.debezium.connector.mariadb.MariaDbConnector", config_def, || Box::new(CdcConnector("mariadb"))),
     ]
 }
 
 /// Holds the connector name shown in events.
-struct Capture(&'static str);
+struct CdcConnector(&'static str);
 
-impl Capture {
+impl CdcConnector {
     async fn check_server(&self, config: &Config) -> Result<()> {
         let settings = Settings::new(config, Context::new("", None, |_| {}), self.0)?;
         let mut server = Server::connect(&settings).await?;
@@ -78,7 +78,7 @@ impl Capture {
 }
 
 #[async_trait]
-impl Connector for Capture {
+impl Connector for CdcConnector {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
         const FILE: &str = "schema.history.internal.file.filename";
         let mut problems = ottla_connector_capture::problems(config);
@@ -100,12 +100,12 @@ impl Connector for Capture {
 }
 
 #[async_trait]
-impl SourceConnector for Capture {
+impl SourceConnector for CdcConnector {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let offset = offsets.get(&partition(config.string("topic.prefix"))).map(parse_offset).transpose()?;
         let snapshots = Snapshots::open(config, &context, &offsets)?;
         let task = Task::start(Settings::new(config, context, self.0)?, offset, snapshots.clone())?;
-        Ok(snapshots.around(task))
+        Ok(snapshots.wrap_task(task))
     }
 
     fn reads_tables_again(&self) -> bool {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ottla_connect_api::{ConnectError, Field, JsonMap, Record, Result, Schema, SourceBatch, Type, Value};
 use ottla_connector_capture::incremental::Snapshots;
-use ottla_connector_capture::{Events, Flavor, Snapshot, Source};
+use ottla_connector_capture::{Events, DatabaseFlavor, Snapshot, Source};
 use tokio::sync::mpsc::Sender;
 
 use super::catalog::Catalog;
@@ -65,7 +65,7 @@ pub(super) fn events(settings: &Settings) -> Result<Events> {
         ("query", Type::String, true),
     ];
     let source_fields = fields.map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional))).into();
-    Events::new(&settings.config, &settings.context, Flavor { connector: settings.connector, source_fields, placeholder: Vec::new() })
+    Events::new(&settings.config, &settings.context, DatabaseFlavor { connector: settings.connector, source_fields, placeholder: Vec::new() })
 }
 
 impl Output {
@@ -111,7 +111,7 @@ impl Output {
         let Some(schema_changes) = &self.schema_changes else { return Ok(()) };
         let (changes, database) = (table_changes(statement), statement.database().unwrap_or(&sql.database));
         let first = self.records.len();
-        if changes.is_empty() && (database.is_empty() || self.settings.follows_database(database)?) {
+        if changes.is_empty() && (database.is_empty() || self.settings.tracks_database(database)?) {
             self.records.push(schema_changes.record(database, &sql.text, None, catalog, self.source(database, None, at)));
         }
         for change in &changes {

@@ -13,10 +13,10 @@ pub(super) fn keeps_values(old: &ColumnDefinition, new: &ColumnDefinition, chang
     // The server replaces a null TIMESTAMP with the current time.
     let replaces_nulls = old.is_optional && !new.is_optional && (!changes.is_strict || new.kind == Kind::Timestamp);
     let numbers_zeros = new.is_auto_increment && !old.is_auto_increment;
-    !replaces_nulls && !numbers_zeros && holds(old, new, changes)
+    !replaces_nulls && !numbers_zeros && can_hold_old_values(old, new, changes)
 }
 
-fn holds(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> bool {
+fn can_hold_old_values(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> bool {
     use Kind::*;
     let is_strict = changes.is_strict;
     let keeps_sign = is_strict || old.is_unsigned || !new.is_unsigned;
@@ -32,7 +32,7 @@ fn holds(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> b
         _ if is_strict || old.charset == new.charset => true,
         (Some(one), Some(other)) if one != "utf8mb4" && same_encoding(one, other) => true,
         // The length of a TEXT is in bytes, and only CONVERT TO adapts it.
-        _ => new.has_all_characters() && (new.kind != Text || changes.converted.is_some()),
+        _ => new.has_full_unicode() && (new.kind != Text || changes.converted.is_some()),
     };
     match (old.kind, new.kind) {
         (Decimal, Decimal) => {
@@ -55,7 +55,7 @@ fn holds(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> b
             old.labels.iter().all(|label| rest.any(|other| other == label))
         }
         (Bit, Bit) => old.length == new.length,
-        (Json, Json) => is_strict || new.charset.is_none() || old.charset == new.charset || new.has_all_characters(),
+        (Json, Json) => is_strict || new.charset.is_none() || old.charset == new.charset || new.has_full_unicode(),
         (one, other) => one == other,
     }
 }

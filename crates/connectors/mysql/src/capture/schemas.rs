@@ -11,7 +11,7 @@ use ottla_connector_capture::{Events, TableId};
 use self::lookup::LookupState;
 use super::catalog::Catalog;
 use super::config::Settings;
-use super::ddl::{Body, Sql, Statement, parse};
+use super::ddl::{CreateTableBody, Sql, Statement, parse};
 use super::history::{Entry, Replay, ReplayAction};
 use super::lists::TableLists;
 use super::offset::Offset;
@@ -38,7 +38,7 @@ pub(super) fn replay(catalog: &mut Catalog, sql: &Sql, facts: &ServerInfo) {
 }
 
 /// Parses the output of `SHOW CREATE TABLE`.
-pub(super) fn defined(table: &TableId, sql: &Sql, facts: &ServerInfo) -> super::catalog::MaybeDefinition {
+pub(super) fn parse_show_create(table: &TableId, sql: &Sql, facts: &ServerInfo) -> super::catalog::MaybeDefinition {
     let mut catalog = Catalog::default();
     replay(&mut catalog, sql, facts);
     catalog.table(table)
@@ -88,35 +88,35 @@ impl Schemas {
     }
 
     /// Stores the config's lists, with which the binlog is read from `place` on.
-    pub(super) async fn keep_lists(&mut self, place: &Offset) -> Result<()> {
-        let lists = TableLists::of(&self.settings.config);
-        self.store([Entry::of_lists(place, lists.clone())].into_iter()).await?;
+    pub(super) async fn store_table_lists(&mut self, place: &Offset) -> Result<()> {
+        let lists = TableLists::from_config(&self.settings.config);
+        self.store([Entry::from_table_lists(place, lists.clone())].into_iter()).await?;
         self.lists = Some(lists);
         Ok(())
     }
 
     /// Reports the tables added to the lists since `place`, which no snapshot has read.
-    pub(super) async fn compare_lists(&mut self, server: &mut Server, place: &Offset, events: &Events) -> Result<()> {
+    pub(super) async fn report_added_tables(&mut self, server: &mut Server, place: &Offset, events: &Events) -> Result<()> {
         match &self.lists {
-            Some(old) if *old == TableLists::of(&self.settings.config) => return Ok(()),
+            Some(old) if *old == TableLists::from_config(&self.settings.config) => return Ok(()),
             Some(old) if self.settings.snapshot_mode() != "no_data" && !place.is_in_snapshot => {
-                for table in old.left_out(server.captured_tables(&self.settings, &self.facts).await?)? {
+                for table in old.excluded_tables(server.captured_tables(&self.settings, &self.facts).await?)? {
                     let problem = "the table was added to the lists, and its older rows have no events";
                     events.note(&Discrepancy::new("unread-table", &table, problem, events.read_again(&table)));
                 }
             }
             _ => {}
         }
-        self.keep_lists(place).await
+        self.store_table_lists(place).await
     }
 
     /// Stores and applies a binlog statement, unless it affects nothing that is tracked.
     pub(super) async fn change(&mut self, place: &Offset, sql: &Sql, statement: &Statement) -> Result<()> {
         let mut tables = statement.tables();
-        if let Statement::CreateTable { body: Body::Like(original), .. } = statement {
+        if let Statement::CreateTable { body: CreateTableBody::Like(original), .. } = statement {
             tables.push(original);
         }
-        let mut matters = statement.database().map_or(Ok(false), |name| self.settings.follows_database(name))?;
+        let mut matters = statement.database().map_or(Ok(false), |name| self.settings.tracks_database(name))?;
         for table in tables {
             self.lookups.forget(table);
             matters |= self.catalog.has_table(table) || self.settings.follows(table)?;

@@ -11,13 +11,13 @@ use ottla_connector_capture::TableId;
 use ottla_wire::internal::SharedSort;
 
 use super::config::Settings;
-use super::ddl::{Sql, folded};
+use super::ddl::{Sql, fold_case};
 use super::gtid::GtidSet;
 use super::offset::Offset;
-use crate::connection::{classify, code, quote, timed_out, within};
+use crate::connection::{classify, code, quote, timed_out, with_timeout};
 
 /// The error codes for an object that was dropped or that the user may not see.
-const NOT_THERE: &[u16] = &[1044, 1049, 1142, 1143, 1146, 1932];
+const NOT_FOUND_CODES: &[u16] = &[1044, 1049, 1142, 1143, 1146, 1932];
 
 /// The server properties that a binlog reader needs.
 pub(super) struct ServerInfo {
@@ -47,7 +47,7 @@ impl ServerInfo {
     }
 
     pub(super) fn id(&self, database: &str, table: &str) -> TableId {
-        TableId::new(folded(database, self.folds), folded(table, self.folds))
+        TableId::new(fold_case(database, self.folds), fold_case(table, self.folds))
     }
 
     /// Checks that the binlog has all columns of every changed row.
@@ -90,7 +90,7 @@ impl Server {
 
     /// Disconnects cleanly, so that the server logs no aborted connection.
     pub(super) async fn close(self) {
-        let _ = within(Duration::from_secs(1), self.into_connection().disconnect()).await;
+        let _ = with_timeout(Duration::from_secs(1), self.into_connection().disconnect()).await;
     }
 
     /// Returns the rows as text, or nothing after one of the `expected` errors.
@@ -171,7 +171,7 @@ impl Server {
         let sql =
             "SELECT SCHEMA_NAME, CONCAT(DEFAULT_CHARACTER_SET_NAME, ' COLLATE ', DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA";
         let statement = |(name, charset): (String, String)| {
-            let name = folded(&name, facts.folds);
+            let name = fold_case(&name, facts.folds);
             let sql = Sql::new(&name, format!("CREATE DATABASE {} CHARSET {charset}", quote(&name)));
             (name, sql)
         };
@@ -199,7 +199,7 @@ impl Server {
 
     /// Returns a table's current CREATE statement.
     pub(super) async fn definition(&mut self, table: &TableId) -> Result<Option<Sql>> {
-        let rows = self.try_query(&format!("SHOW CREATE TABLE {}", quoted(table)), NOT_THERE).await?;
+        let rows = self.try_query(&format!("SHOW CREATE TABLE {}", quoted(table)), NOT_FOUND_CODES).await?;
         let is_sequence = |text: &str| text.rsplit_once("\n)").is_some_and(|(_, options)| options.contains(" SEQUENCE=1"));
         Ok(rows.into_iter().flatten().find_map(pair).map(|(_, text)| {
             let text = if is_sequence(&text) { format!("CREATE SEQUENCE {}", quote(&table.name)) } else { text };

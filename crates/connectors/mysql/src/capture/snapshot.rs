@@ -24,15 +24,15 @@ use super::gtid::GtidSet;
 use super::layout::Layout;
 use super::offset::Offset;
 use super::output::{Output, Provenance};
-use super::schemas::defined;
+use super::schemas::parse_show_create;
 use super::server::{ServerInfo, Server, quoted};
-use crate::connection::{quote, within};
+use crate::connection::{quote, with_timeout};
 
 /// How often a snapshot begins again because a table has changed meanwhile.
-const ATTEMPTS: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 /// The assumed delay from binlog write to commit, when it cannot be observed.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
-const DENIED: &[u16] = &[1044, 1045, 1142, 1227];
+const ACCESS_DENIED_CODES: &[u16] = &[1044, 1045, 1142, 1227];
 
 pub(super) struct Snapshot {
     settings: Arc<Settings>,
@@ -56,12 +56,12 @@ struct PendingRow {
 
 impl Snapshot {
     pub(super) async fn begin(settings: &Arc<Settings>, facts: &Arc<ServerInfo>) -> Result<Snapshot> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             if let Some(snapshot) = Snapshot::try_begin(settings, facts).await? {
                 return Ok(snapshot);
             }
         }
-        Err(ConnectError::retriable(format!("tables have changed at each of {ATTEMPTS} attempts to begin a snapshot")))
+        Err(ConnectError::retriable(format!("tables have changed at each of {MAX_ATTEMPTS} attempts to begin a snapshot")))
     }
 
     async fn try_begin(settings: &Arc<Settings>, facts: &Arc<ServerInfo>) -> Result<Option<Snapshot>> {
@@ -95,7 +95,7 @@ impl Snapshot {
             }
         }
         for (name, create) in server.databases(facts).await? {
-            if !settings.follows_database(&name)? {
+            if !settings.tracks_database(&name)? {
                 continue;
             }
             let statement = |verb: &str| Sql::new(&name, format!("{verb} {}", quote(&name)));
@@ -163,14 +163,14 @@ impl Snapshot {
         self.server.query("SAVEPOINT tables_closed").await?;
         for (table, sql) in std::mem::take(&mut self.captured) {
             let in_table = |error: ConnectError| error.context(escape::line(&format!("the snapshot of {table}")));
-            let definition = defined(&table, &sql, &self.facts).map_err(|reason| in_table(ConnectError::failed(reason)))?;
+            let definition = parse_show_create(&table, &sql, &self.facts).map_err(|reason| in_table(ConnectError::failed(reason)))?;
             if definition.is_sequence || !has_rows || !self.settings.filter.snapshots(&table)? {
                 continue;
             }
             let layout = Arc::new(Layout::new(&table, &definition, output.forms, &mut output.events)?);
             // From its first query until the rollback, the table cannot change.
             let is_there = self.server.try_query(&format!("SELECT 1 FROM {} LIMIT 1", quoted(&table)), &[1146, 1412]).await?.is_some();
-            let present = self.server.definition(&table).await?.and_then(|sql| defined(&table, &sql, &self.facts).ok());
+            let present = self.server.definition(&table).await?.and_then(|sql| parse_show_create(&table, &sql, &self.facts).ok());
             if !is_there || present.is_none_or(|present| present.columns != definition.columns) {
                 return Err(in_table(ConnectError::retriable("the table has changed since the snapshot began; restarting the snapshot")));
             }
@@ -204,18 +204,18 @@ impl Snapshot {
         let own = self.settings.filter.query_override(&table.id);
         let sql = own.map(str::to_owned).unwrap_or_else(|| format!("SELECT {columns} FROM {}", quoted(&table.id)));
         // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
-        let mut result = within(limit, self.server.connection().exec_iter(sql, ())).await?;
+        let mut result = with_timeout(limit, self.server.connection().exec_iter(sql, ())).await?;
         let place = |name: &str| result.columns_ref().iter().position(|column| same_name(&column.name_str(), name));
         let places: Vec<_> = table.columns.iter().map(|column| place(&column.name)).collect();
         let mut mark = if waiting.is_none() { Mark::First } else { Mark::FirstInTable };
-        while let Some(row) = within(limit, result.next()).await? {
+        while let Some(row) = with_timeout(limit, result.next()).await? {
             let mut raw = Row::unwrap(row);
             output.bytes += raw.iter().map(|value| if let Raw::Bytes(bytes) = value { bytes.len() } else { 8 }).sum::<usize>();
             let mut take = |place: &Option<usize>| place.map_or(Raw::NULL, |place| std::mem::replace(&mut raw[place], Raw::NULL));
             let mut cells = Vec::with_capacity(places.len());
             for (column, (place, converter)) in places.iter().zip(&layout.converters).enumerate() {
                 let (value, kind) = (take(place), converter.column.kind);
-                cells.push(if table.key_columns.contains(&column) { as_in_binlog(value, kind) } else { cell(value, kind) });
+                cells.push(if table.key_columns.contains(&column) { to_binlog_cell(value, kind) } else { cell(value, kind) });
             }
             let row = layout.row(cells, &mut output.events)?;
             if let Some(mut before) = waiting.replace(PendingRow { layout: layout.clone(), row, mark }) {
@@ -265,7 +265,7 @@ fn cell(value: Raw, kind: Kind) -> Cell<'static> {
 
 /// Debezium's snapshot leaves out the last zeros of a TIMESTAMP. In a key, that would name another
 /// row than the stream does.
-pub(super) fn as_in_binlog(value: Raw, kind: Kind) -> Cell<'static> {
+pub(super) fn to_binlog_cell(value: Raw, kind: Kind) -> Cell<'static> {
     match cell(value, kind) {
         Cell::Moment(moment) if kind == Kind::Timestamp && moment.month == 0 => Cell::Micros(0),
         Cell::Moment(moment) if kind == Kind::Timestamp => {
@@ -289,12 +289,12 @@ async fn lock(settings: &Settings, facts: &ServerInfo, server: &mut Server) -> R
     }
     let mut session = Server::connect(settings).await?;
     session.query(&format!("SET lock_wait_timeout = {}", lock_seconds(settings))).await?;
-    if session.try_query("FLUSH TABLES WITH READ LOCK", DENIED).await?.is_some() {
+    if session.try_query("FLUSH TABLES WITH READ LOCK", ACCESS_DENIED_CODES).await?.is_some() {
         return Ok((Some(session), true));
     }
     let tables: Vec<_> = server.captured_tables(settings, facts).await?.iter().map(|table| format!("{} READ", quoted(table))).collect();
     let statement = format!("LOCK TABLES {}", tables.join(", "));
-    if !tables.is_empty() && session.try_query(&statement, DENIED).await?.is_none() {
+    if !tables.is_empty() && session.try_query(&statement, ACCESS_DENIED_CODES).await?.is_none() {
         let suggested_fix = "grant the user RELOAD or LOCK TABLES, or set snapshot.locking.mode=none";
         return Err(ConnectError::config(format!("the snapshot cannot lock the tables: {suggested_fix}")));
     }

@@ -63,7 +63,7 @@ pub(super) fn client_problems(config: &Config) -> Vec<ConfigProblem> {
     problems
 }
 
-fn unavailable(error: ClientError) -> ConnectError {
+fn unavailable_error(error: ClientError) -> ConnectError {
     if matches!(error, ClientError::Api(_)) { ConnectError::failed(error) } else { ConnectError::retriable(error) }
 }
 
@@ -80,13 +80,13 @@ impl Store {
 
     async fn open_topic(settings: &Settings, name: &str) -> Result<Store> {
         let admin =
-            Cluster::connect(&client_config(settings, ClientKind::Admin, "create")?, "schema-history").await.map_err(unavailable)?;
+            Cluster::connect(&client_config(settings, ClientKind::Admin, "create")?, "schema-history").await.map_err(unavailable_error)?;
         let mut topic = NewTopic { name: name.to_owned(), num_partitions: Some(1), ..NewTopic::default() };
         let kept = [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
         topic.configs.extend(kept.map(|(key, value)| (key.to_owned(), value.to_owned())));
         if admin.topic(name, AutoCreate::Never).await.is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition)) {
             match Admin::new(admin).create_topics(&[topic.clone()], false).await.remove(name) {
-                Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => return Err(unavailable(error)),
+                Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => return Err(unavailable_error(error)),
                 _ => {}
             }
         } else {
@@ -100,9 +100,9 @@ impl Store {
             }
         }
         let cluster =
-            Cluster::connect(&client_config(settings, ClientKind::Consumer, "query")?, "schema-history").await.map_err(unavailable)?;
-        let reader = Box::new(CompactedTopic::open(&cluster, topic).await.map_err(unavailable)?);
-        let producer = Producer::connect(&client_config(settings, ClientKind::Producer, "query")?).await.map_err(unavailable)?;
+            Cluster::connect(&client_config(settings, ClientKind::Consumer, "query")?, "schema-history").await.map_err(unavailable_error)?;
+        let reader = Box::new(CompactedTopic::open(&cluster, topic).await.map_err(unavailable_error)?);
+        let producer = Producer::connect(&client_config(settings, ClientKind::Producer, "query")?).await.map_err(unavailable_error)?;
         Ok(Store::Topic { name: name.to_owned(), producer, reader, has_events: name == settings.config.string("topic.prefix") })
     }
 
@@ -112,7 +112,7 @@ impl Store {
         match self {
             Store::File(path) => {
                 let path = path.clone();
-                let bytes = blocking(move || {
+                let bytes = run_blocking(move || {
                     std::fs::read(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) })
                 });
                 let bytes = bytes.await.map_err(|error| error.context(doing()))?;
@@ -151,9 +151,9 @@ impl Store {
         let appended = match self {
             Store::File(path) => {
                 let path = path.clone();
-                blocking(move || append_lines(&path, &entries)).await
+                run_blocking(move || append_lines(&path, &entries)).await
             }
-            Store::Topic { name, producer, .. } => produce(producer, name, &entries).await.map_err(unavailable),
+            Store::Topic { name, producer, .. } => produce(producer, name, &entries).await.map_err(unavailable_error),
         };
         appended.map_err(|error| error.context(format!("cannot write the schema history {self}")))
     }
@@ -191,7 +191,7 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
     file.sync_all()
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)?.map_err(ConnectError::failed)
 }
 

@@ -15,12 +15,12 @@ use ottla_wire::common::escape;
 
 use super::binlog::{Decoded, Images, GroupStart, Operation, operation, row_bytes};
 use super::cascades::Cascades;
-use super::config::{Settings, is_system};
+use super::config::{Settings, is_system_database};
 use super::ddl::{Parsed, Sql, Statement, parse};
-use super::dump::{Dump, Next, ReadMode, StartPosition, find_prepared};
+use super::dump::{Dump, NextEvent, ReadMode, StartPosition, find_prepared_xa};
 use super::gtid::Gtid;
 use super::incremental::{Incremental, StreamPosition};
-use super::layout::{Layout, checked, described};
+use super::layout::{Layout, check_against_table_map, definition_from_table_map};
 use super::offset::Offset;
 use super::output::{Output, Provenance, events};
 use super::schemas::Schemas;
@@ -31,7 +31,7 @@ use super::watch::watch;
 
 /// How long a record may wait for its batch to fill while other tables keep the reader busy.
 const LINGER: Duration = Duration::from_millis(100);
-const INCOMPLETE: &str = "event.deserialization.failure.handling.mode";
+const INCOMPLETE_MODE_KEY: &str = "event.deserialization.failure.handling.mode";
 const UNKNOWN_TABLE: &str = "inconsistent.schema.handling.mode";
 
 #[derive(Default)]
@@ -106,20 +106,20 @@ impl Stream<'_> {
             let progress = StreamPosition { offset: &self.offset, place: dump.place(), is_seeking: self.is_seeking };
             incremental.step(progress, &self.schemas.catalog, self.output).await?;
             let may_flush = match incremental.next(dump, self.output).await? {
-                Next::Step(step) => {
+                NextEvent::Step(step) => {
                     let is_close = matches!(step.action, Action::Close);
                     self.step(step, dump).await?;
                     // The offset cannot stand between a single statement and its end.
                     (is_close || self.transaction.is_begun) && (self.output.is_full() || flushed.elapsed() > LINGER)
                 }
-                Next::Idle => true,
-                Next::End => return Err(ConnectError::retriable("the server closed the binlog connection")),
-                Next::Refused(reason) => {
+                NextEvent::Idle => true,
+                NextEvent::End => return Err(ConnectError::retriable("the server closed the binlog connection")),
+                NextEvent::Refused(reason) => {
                     return Err(ConnectError::failed(format!("the server cannot send its binlog after {}: {reason}", self.offset)));
                 }
             };
             if may_flush {
-                self.check_suspects().await?;
+                self.recheck_suspect_tables().await?;
                 self.heartbeat().await?;
                 self.output.flush(Some(&self.offset)).await?;
                 flushed = Instant::now();
@@ -127,8 +127,8 @@ impl Stream<'_> {
         }
     }
 
-    async fn check_suspects(&mut self) -> Result<()> {
-        if Box::pin(self.schemas.check_suspects(&self.offset, &self.output.events)).await? {
+    async fn recheck_suspect_tables(&mut self) -> Result<()> {
+        if Box::pin(self.schemas.recheck_suspect_tables(&self.offset, &self.output.events)).await? {
             self.layouts.clear();
         }
         Ok(())
@@ -209,7 +209,7 @@ impl Stream<'_> {
                     self.watch_cascades(dump).await?;
                 }
             }
-            _ if self.transaction.is_known => self.unseen.lose_track(),
+            _ if self.transaction.is_known => self.unseen.forget_empty_tables(),
             Action::Close => self.close(&step),
             Action::Begin(thread) => {
                 self.watch_cascades(dump).await?;
@@ -232,18 +232,18 @@ impl Stream<'_> {
             Action::Statement(statement) => Box::pin(self.statement(&statement.0, &statement.1, &step)).await?,
             Action::CommitXa(xid) => {
                 self.watch_cascades(dump).await?;
-                let found = Box::pin(find_prepared(&self.settings, &self.facts, &self.offset, xid, &self.cascades)).await?;
+                let found = Box::pin(find_prepared_xa(&self.settings, &self.facts, &self.offset, xid, &self.cascades)).await?;
                 if !dump.commit_prepared(found, xid) {
-                    self.gap(&step, None, "commits an XA transaction whose rows have been purged")?;
+                    self.handle_missed_event(&step, None, "commits an XA transaction whose rows have been purged")?;
                 }
             }
-            Action::Gap(reason) => self.gap(&step, None, reason)?,
+            Action::Gap(reason) => self.handle_missed_event(&step, None, reason)?,
         }
         Ok(())
     }
 
     fn open(&mut self, opening: &GroupStart, step: &Step) {
-        let is_known = self.offset.gtids.as_ref().zip(opening.gtid.as_ref()).is_some_and(|(gtids, gtid)| gtids.surely_has(gtid));
+        let is_known = self.offset.gtids.as_ref().zip(opening.gtid.as_ref()).is_some_and(|(gtids, gtid)| gtids.definitely_contains(gtid));
         let gtid = opening.gtid.clone().map(|gtid| {
             let text = gtid.to_string();
             (gtid, text)
@@ -276,7 +276,7 @@ impl Stream<'_> {
     }
 
     /// Fails, unless the mode in `key` allows to go on.
-    fn tolerate(&self, key: &str, problem: &str, suggested_fix: &str) -> Result<()> {
+    fn fail_unless_tolerated(&self, key: &str, problem: &str, suggested_fix: &str) -> Result<()> {
         if self.settings.config.string(key) == "fail" {
             return Err(ConnectError::failed(escape::line(&format!("{problem}. {suggested_fix}, or set {key}=warn to skip it"))));
         }
@@ -284,8 +284,8 @@ impl Stream<'_> {
     }
 
     /// Records missed changes in the ledger, under `topic.prefix` if the table is unknown.
-    fn miss(&mut self, kind: &'static str, table: Option<&TableId>, problem: String) {
-        self.unseen.lose_track();
+    fn record_missed_changes(&mut self, kind: &'static str, table: Option<&TableId>, problem: String) {
+        self.unseen.forget_empty_tables();
         let events = &self.output.events;
         events.record(&match table {
             Some(table) => Discrepancy::new(kind, table, problem, events.refill_advice(table)),
@@ -296,28 +296,28 @@ impl Stream<'_> {
         });
     }
 
-    fn gap(&mut self, step: &Step, table: Option<&TableId>, reason: &str) -> Result<()> {
+    fn handle_missed_event(&mut self, step: &Step, table: Option<&TableId>, reason: &str) -> Result<()> {
         if !self.is_new(step) {
-            self.unseen.lose_track();
+            self.unseen.forget_empty_tables();
             return Ok(());
         }
         let of_table = table.map_or(String::new(), |table| format!(" of {table}"));
         let problem = format!("the event at {}:{}{of_table} {reason}", self.file.0, step.pos);
-        self.tolerate(INCOMPLETE, &problem, "Remove the connector's offset to take a new snapshot")?;
-        self.miss("skipped-change", table, format!("an event was skipped that {reason}"));
+        self.fail_unless_tolerated(INCOMPLETE_MODE_KEY, &problem, "Remove the connector's offset to take a new snapshot")?;
+        self.record_missed_changes("skipped-change", table, format!("an event was skipped that {reason}"));
         Ok(())
     }
 
     async fn statement(&mut self, sql: &Sql, statement: &Parsed<Statement>, step: &Step) -> Result<()> {
-        const SKIPS: &str = "schema.history.internal.skip.unparseable.ddl";
+        const SKIP_DDL_KEY: &str = "schema.history.internal.skip.unparseable.ddl";
         match statement {
-            Err(_) if self.settings.config.boolean(SKIPS) => {
+            Err(_) if self.settings.config.boolean(SKIP_DDL_KEY) => {
                 self.schemas.skipped_statement();
-                self.miss("skipped-statement", None, "a statement was skipped that may have changed a table".to_owned());
+                self.record_missed_changes("skipped-statement", None, "a statement was skipped that may have changed a table".to_owned());
             }
             Err(reason) => {
                 let place = format!("{}:{}", self.file.0, step.pos);
-                return Err(ConnectError::failed(format!("the statement at {place} cannot be read, as {reason}: set {SKIPS}=true to skip it")));
+                return Err(ConnectError::failed(format!("the statement at {place} cannot be read, as {reason}: set {SKIP_DDL_KEY}=true to skip it")));
             }
             Ok(Statement::Write(tables)) => self.write(tables, step)?,
             Ok(Statement::Truncate(id)) if self.settings.captures(id)? && self.is_new(step) => self.truncate(id, step).await?,
@@ -341,12 +341,12 @@ impl Stream<'_> {
     fn write(&mut self, tables: &[TableId], step: &Step) -> Result<()> {
         for table in tables {
             if self.schemas.catalog.has_table(table) && self.settings.captures(table)? {
-                self.gap(step, Some(table), "has no rows, because its session did not have binlog_format=ROW")?;
+                self.handle_missed_event(step, Some(table), "has no rows, because its session did not have binlog_format=ROW")?;
             }
         }
-        if !tables.iter().any(|table| is_system(&table.namespace)) {
+        if !tables.iter().any(|table| is_system_database(&table.namespace)) {
             let problem = "a session did not have binlog_format=ROW, so what its triggers, views and functions changed has no events";
-            self.miss("logged-as-statement", None, problem.to_owned());
+            self.record_missed_changes("logged-as-statement", None, problem.to_owned());
         }
         Ok(())
     }
@@ -360,7 +360,7 @@ impl Stream<'_> {
             self.schemas.ask(vec![id.clone()], &self.offset, &self.output.events).await?;
         }
         let Ok(definition) = self.schemas.catalog.table(id) else {
-            self.miss("skipped-truncate", Some(id), "the table was truncated while its columns were unknown".to_owned());
+            self.record_missed_changes("skipped-truncate", Some(id), "the table was truncated while its columns were unknown".to_owned());
             return Ok(());
         };
         let layout = Layout::new(id, &definition, self.output.forms, &mut self.output.events)?;
@@ -387,13 +387,13 @@ impl Stream<'_> {
 
     async fn layout(&mut self, table: &MappedTable, step: &Step) -> Result<Option<Arc<Layout>>> {
         let MappedTable { id, map, number, .. } = table;
-        self.unseen.saw_rows(id);
+        self.unseen.mark_has_rows(id);
         if self.schemas.catalog.table(id).is_err() {
             self.schemas.ask(vec![id.clone()], &self.offset, &self.output.events).await?;
             self.has_stale_cascades = true;
-        } else if !map.has_names {
+        } else if !map.has_text_fields {
             self.schemas.record_table_id(id, *number);
-            self.check_suspects().await?;
+            self.recheck_suspect_tables().await?;
         }
         let known = self.schemas.catalog.table(id);
         let suggested_fix = match known {
@@ -402,15 +402,15 @@ impl Stream<'_> {
         };
         let definition = match known {
             Ok(known) if known.is_sequence => return Ok(None),
-            known if map.has_names => Ok(described(known.as_deref().ok(), map, &self.facts)),
-            known => known.and_then(|known| checked(&known, map, &self.facts)),
+            known if map.has_text_fields => Ok(definition_from_table_map(known.as_deref().ok(), map, &self.facts)),
+            known => known.and_then(|known| check_against_table_map(&known, map, &self.facts)),
         };
         match definition {
             Ok(definition) => Ok(Some(Arc::new(Layout::new(id, &definition, self.output.forms, &mut self.output.events)?))),
             Err(reason) => {
                 let problem = format!("the columns of {id} at {}:{} are unknown: {reason}", self.file.0, step.pos);
-                self.tolerate(UNKNOWN_TABLE, &problem, suggested_fix)?;
-                self.miss("skipped-change", Some(id), format!("its rows are skipped, because its columns are unknown: {reason}"));
+                self.fail_unless_tolerated(UNKNOWN_TABLE, &problem, suggested_fix)?;
+                self.record_missed_changes("skipped-change", Some(id), format!("its rows are skipped, because its columns are unknown: {reason}"));
                 Ok(None)
             }
         }
@@ -419,7 +419,7 @@ impl Stream<'_> {
     async fn rows(&mut self, rows: &Rows, step: &Step) -> Result<()> {
         // The metadata of a transaction also counts the rows that an earlier task has read.
         if !self.is_new(step) && !self.output.events.has_transactions() {
-            self.unseen.saw_rows(&rows.table.id);
+            self.unseen.mark_has_rows(&rows.table.id);
             return Ok(());
         }
         let layout = match self.layouts.get(&rows.table.id) {
@@ -433,7 +433,7 @@ impl Stream<'_> {
         if let Some(layout) = layout
             && let Err(reason) = self.changes(&layout, rows, step).await?
         {
-            self.gap(step, Some(&rows.table.id), reason)?;
+            self.handle_missed_event(step, Some(&rows.table.id), reason)?;
         }
         self.finish(step);
         Ok(())

@@ -20,7 +20,7 @@ use super::schemas::Schemas;
 use super::server::{ServerInfo, Server};
 use super::snapshot::Snapshot;
 use super::stream::Stream;
-use super::watch::note_unlogged;
+use super::watch::report_unlogged_tables;
 
 const POLL_WAIT: Duration = Duration::from_millis(400);
 /// A connection that lasts this long counts as successful, even without any change.
@@ -108,7 +108,7 @@ impl Reader {
         let facts = server.facts().await?;
         facts.check(&settings)?;
         if mode != "initial_only" {
-            note_unlogged(&settings, &facts, &mut server, &self.output.events).await?;
+            report_unlogged_tables(&settings, &facts, &mut server, &self.output.events).await?;
         }
         let mut resumed = None;
         if let Some(offset) = stored.as_ref().filter(|_| mode != "initial_only") {
@@ -116,7 +116,7 @@ impl Reader {
                 Ok(start) => {
                     let mut schemas = Schemas::open(&settings, &facts, Some(&start.offset)).await?;
                     schemas.complete(&mut server, &start, &self.output.events).await?;
-                    schemas.compare_lists(&mut server, &start.offset, &self.output.events).await?;
+                    schemas.report_added_tables(&mut server, &start.offset, &self.output.events).await?;
                     resumed = Some((schemas, start));
                 }
                 Err(reason) => {
@@ -168,7 +168,7 @@ impl Reader {
             Some(start) => start,
             None => {
                 schemas.define(&snapshot.start.offset, &snapshot.statements).await?;
-                schemas.keep_lists(&snapshot.start.offset).await?;
+                schemas.store_table_lists(&snapshot.start.offset).await?;
                 snapshot.describe(&mut self.output).await?;
                 snapshot.start.clone()
             }

@@ -23,11 +23,11 @@ use super::ddl::{CreateOutcome, Parsed, Sql, Statement, parse};
 use super::server::ServerInfo;
 
 /// The maximum bytes of events buffered for one transaction.
-const MAX_HELD: usize = 128 << 20;
+const MAX_BUFFERED_BYTES: usize = 128 << 20;
 /// The buffer limit for a transaction held only because it may end with ROLLBACK.
-const MAX_UNDECIDED: usize = 16 << 20;
+const MAX_ROLLBACK_BUFFER_BYTES: usize = 16 << 20;
 /// Bounds the table map cache: a table gets a new id each time the server opens it.
-const MAX_MAPS: usize = 10_000;
+const MAX_TABLE_MAPS: usize = 10_000;
 
 pub(super) struct MappedTable {
     pub(super) id: TableId,
@@ -96,7 +96,7 @@ struct OpenTransaction {
 impl OpenTransaction {
     /// Returns the buffer limit in bytes, or `None` if steps are not buffered.
     fn buffer_limit(&self) -> Option<usize> {
-        if self.xid.is_some() || !self.savepoints.is_empty() { Some(MAX_HELD) } else { self.is_undecided.then_some(MAX_UNDECIDED) }
+        if self.xid.is_some() || !self.savepoints.is_empty() { Some(MAX_BUFFERED_BYTES) } else { self.is_undecided.then_some(MAX_ROLLBACK_BUFFER_BYTES) }
     }
 }
 
@@ -168,7 +168,7 @@ impl Transactions {
             }
             Ok(Content::Format) => {
                 self.maps.clear();
-                self.pass(Action::File(self.file.clone()));
+                self.emit_or_buffer(Action::File(self.file.clone()));
             }
             Ok(Content::Opening(opening)) => self.open(opening),
             Ok(Content::Query(query)) => self.query(query),
@@ -200,7 +200,7 @@ impl Transactions {
     }
 
     /// Emits a step, or buffers it if it may still be rolled back.
-    fn pass(&mut self, action: Action) {
+    fn emit_or_buffer(&mut self, action: Action) {
         let step = self.step(action);
         match &mut self.open {
             Some(open) if open.buffer_limit().is_some() => open.held.push(step),
@@ -214,7 +214,7 @@ impl Transactions {
     }
 
     fn gap(&mut self, reason: &'static str) {
-        self.pass(Action::Gap(reason));
+        self.emit_or_buffer(Action::Gap(reason));
         if self.open.as_ref().is_some_and(|open| !open.is_begun) {
             self.close();
         }
@@ -222,12 +222,12 @@ impl Transactions {
 
     fn open(&mut self, opening: GroupStart) {
         self.abandon();
-        if self.maps.len() > MAX_MAPS {
+        if self.maps.len() > MAX_TABLE_MAPS {
             self.maps.clear();
         }
         let (begins, is_xa, is_void) = (opening.begins, opening.is_xa, opening.is_void);
         self.index = 0;
-        self.pass(Action::Open(opening));
+        self.emit_or_buffer(Action::Open(opening));
         self.open = Some(OpenTransaction { is_void, ..OpenTransaction::default() });
         if begins {
             self.begin(None, is_xa);
@@ -238,20 +238,20 @@ impl Transactions {
         if let Some(open) = self.open.as_mut().filter(|open| !open.is_begun) {
             (open.is_begun, open.next_index, open.xid) = (true, 1, is_xa.then(String::new));
             open.is_undecided = self.facts.is_mariadb;
-            self.pass(Action::Begin(thread));
+            self.emit_or_buffer(Action::Begin(thread));
         }
     }
 
     fn close(&mut self) {
         if let Some(open) = self.open.take() {
             self.steps.extend(open.held);
-            self.pass(Action::Close);
+            self.emit_or_buffer(Action::Close);
         }
     }
 
     fn abandon(&mut self) {
         if self.open.take().is_some() {
-            self.pass(Action::Gap("follows a transaction that has no end"));
+            self.emit_or_buffer(Action::Gap("follows a transaction that has no end"));
             self.steps.push_back(Step { pos: self.range.0, ..self.step(Action::Close) });
         }
     }
@@ -261,7 +261,7 @@ impl Transactions {
         // A statement may outlive the rollback, as the DROP of a failed CREATE OR REPLACE does.
         open.held.retain(|step| step.index <= index || !matches!(step.action, Action::Rows(_)));
         if open.last_released.is_some_and(|released| released > index) {
-            self.pass(Action::Gap("rolls back rows that have been passed on already"));
+            self.emit_or_buffer(Action::Gap("rolls back rows that have been passed on already"));
         }
     }
 
@@ -271,7 +271,7 @@ impl Transactions {
             self.open(GroupStart::default());
         }
         let charset = |place: usize| query.collations.and_then(|numbers| self.facts.charsets.get(&numbers[place]));
-        let text = charset(0).and_then(|name| Charset::named(name)).unwrap_or(Charset::Utf8).decode(&query.text);
+        let text = charset(0).and_then(|name| Charset::from_name(name)).unwrap_or(Charset::Utf8).decode(&query.text);
         // CREATE TABLE … SELECT is complete, and stands in a transaction.
         let is_alone = self.open.as_ref().is_some_and(|open| !open.is_begun);
         // A procedure's own statements have the flag too, once it has used a temporary table. The
@@ -305,7 +305,7 @@ impl Transactions {
             match self.prepared.remove(&xid) {
                 Some(steps) => self.steps.extend(steps),
                 None if xid.ends_with("ONE PHASE") => {}
-                None => self.pass(Action::CommitXa(xid)),
+                None => self.emit_or_buffer(Action::CommitXa(xid)),
             }
             self.close();
         } else if let Some(xid) = xid("XA ROLLBACK ") {
@@ -325,13 +325,13 @@ impl Transactions {
                     let index = open.savepoints.get(&name).copied();
                     // The server also treats savepoint names that differ only in accents as equal.
                     if index.is_none() && open.is_undecided && open.held_bytes > 0 {
-                        self.pass(Action::Gap("rolls back to a savepoint that has not been read"));
+                        self.emit_or_buffer(Action::Gap("rolls back to a savepoint that has not been read"));
                     } else {
                         self.roll_back_to(index.unwrap_or(0));
                     }
                 }
                 Ok(Statement::Other) => {}
-                statement => self.pass(Action::Statement(Box::new((sql, statement)))),
+                statement => self.emit_or_buffer(Action::Statement(Box::new((sql, statement)))),
             }
             if !is_begun {
                 self.close();
@@ -366,19 +366,19 @@ impl Transactions {
         let mut cascades = self.cascades.triggered_by(&table.id, &table.map, event.header().event_type_raw(), event.data());
         cascades.retain(|cascade| !open.cascades.contains(cascade));
         open.cascades.extend(cascades.iter().cloned());
-        cascades.into_iter().for_each(|cascade| self.pass(Action::Cascade(cascade)));
+        cascades.into_iter().for_each(|cascade| self.emit_or_buffer(Action::Cascade(cascade)));
         let Some(open) = self.open.as_mut().filter(|_| table.is_captured) else { return Ok(()) };
         let rows = Rows { table, event_type: event.header().event_type_raw(), event: event.data().to_vec(), query: open.query.clone() };
         if open.buffer_limit().is_some() {
             open.held_bytes += rows.event.len() + size_of::<Step>();
         }
-        if open.held_bytes > MAX_HELD && open.xid.is_some() {
-            let (file, pos, limit) = (&self.file, self.range.0, MAX_HELD >> 20);
+        if open.held_bytes > MAX_BUFFERED_BYTES && open.xid.is_some() {
+            let (file, pos, limit) = (&self.file, self.range.0, MAX_BUFFERED_BYTES >> 20);
             return Err(ConnectError::failed(format!(
                 "the XA transaction at {file}:{pos} has more than {limit} MiB of rows: remove the connector's offset to take a new snapshot"
             )));
         }
-        self.pass(Action::Rows(rows));
+        self.emit_or_buffer(Action::Rows(rows));
         // Logged rollbacks are rare, so release these rows. A later rollback is reported as a gap.
         if let Some(open) = self.open.as_mut().filter(|open| open.buffer_limit().is_some_and(|buffer_limit| open.held_bytes > buffer_limit)) {
             (open.last_released, open.held_bytes, open.is_undecided) = (Some(self.index), 0, false);

@@ -11,7 +11,7 @@ use ottla_connector_capture::{Events, TableId};
 
 use super::catalog::Catalog;
 use super::config::Settings;
-use super::ddl::{Body, Changes, Parsed, Statement, PartitionMove};
+use super::ddl::{CreateTableBody, Changes, Parsed, Statement, PartitionMove};
 use super::definition::{ColumnDefinition, Kind, TableDefinition, has_name, same_name};
 use super::rewrites::keeps_values;
 use super::values::{Converter, ValueModes};
@@ -28,7 +28,7 @@ pub(super) struct UnloggedChanges {
 }
 
 /// Collects the discrepancies of one statement.
-struct Findings<'a> {
+struct DiscrepancyCollector<'a> {
     unseen: &'a UnloggedChanges,
     /// The tables before the statement.
     catalog: &'a Catalog,
@@ -45,19 +45,19 @@ impl UnloggedChanges {
         !self.empty.contains(table)
     }
 
-    pub(super) fn saw_rows(&mut self, table: &TableId) {
+    pub(super) fn mark_has_rows(&mut self, table: &TableId) {
         self.empty.remove(table);
         self.announced.insert(table.clone());
     }
 
     /// Forgets which tables are empty, because rows may have been missed.
-    pub(super) fn lose_track(&mut self) {
+    pub(super) fn forget_empty_tables(&mut self) {
         self.empty.clear();
     }
 
     /// Returns a statement's unlogged row changes. `catalog` is the state before it.
     pub(super) fn statement(&mut self, statement: &Statement, catalog: &Catalog, events: &Events) -> Result<Vec<Discrepancy>> {
-        let mut findings = Findings { unseen: self, catalog, events, found: Vec::new() };
+        let mut findings = DiscrepancyCollector { unseen: self, catalog, events, found: Vec::new() };
         findings.statement(statement)?;
         let found = findings.found;
         self.follow(statement, catalog)?;
@@ -67,7 +67,7 @@ impl UnloggedChanges {
     fn follow(&mut self, statement: &Statement, catalog: &Catalog) -> Result<()> {
         match statement {
             Statement::CreateTable { .. } if statement.may_be_noop() => {}
-            Statement::CreateTable { table, body: Body::Changes(_) | Body::Like(_), .. } if self.settings.captures(table)? => {
+            Statement::CreateTable { table, body: CreateTableBody::Changes(_) | CreateTableBody::Like(_), .. } if self.settings.captures(table)? => {
                 self.empty.insert(table.clone());
             }
             Statement::AlterTable { table, changes: Ok(changes), new_name, .. } if changes.moves_rows.is_none() => {
@@ -104,7 +104,7 @@ impl UnloggedChanges {
     }
 }
 
-impl Findings<'_> {
+impl DiscrepancyCollector<'_> {
     fn captures(&self, table: &TableId) -> Result<bool> {
         Ok(self.unseen.settings.captures(table)? && !self.catalog.table(table).is_ok_and(|known| known.is_sequence))
     }
@@ -117,7 +117,7 @@ impl Findings<'_> {
         match statement {
             Statement::CreateTable { .. } if statement.may_be_noop() => Ok(()),
             Statement::CreateTable { table, body, condition } => {
-                self.replaced(table, condition.is_none() && self.had_rows(table), matches!(body, Body::Query))
+                self.replaced(table, condition.is_none() && self.had_rows(table), matches!(body, CreateTableBody::Query))
             }
             Statement::DropTables(tables) => tables.iter().try_for_each(|table| self.replaced(table, self.had_rows(table), false)),
             Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } => {
@@ -132,7 +132,7 @@ impl Findings<'_> {
                 }
                 match new_name {
                     Some(new_name) if new_name != table => self.renamed([(table, new_name)].into_iter()),
-                    _ if self.captures(table)? => self.altered(table, changes),
+                    _ if self.captures(table)? => self.check_alter(table, changes),
                     _ => Ok(()),
                 }
             }
@@ -171,7 +171,7 @@ impl Findings<'_> {
         Ok(())
     }
 
-    fn altered(&mut self, table: &TableId, changes: &Parsed<Box<Changes>>) -> Result<()> {
+    fn check_alter(&mut self, table: &TableId, changes: &Parsed<Box<Changes>>) -> Result<()> {
         if let Some(clause) = changes.as_ref().ok().and_then(|changes| changes.moves_rows) {
             let problem = format!("{clause} may have removed or added rows without events");
             self.found.push(Discrepancy::new("moved-rows", table, problem, self.events.refill_advice(table)));
@@ -210,10 +210,10 @@ impl Findings<'_> {
             problems.push(problem);
         }
         // An expression may depend on any column that has changed.
-        let is_rewritten = problems.contains(&Some(REWRITTEN));
+        let is_rewritten = problems.contains(&Some(COLUMN_REWRITTEN));
         let mut changes_keys = key(old) != new_key;
         for (column, problem) in new.columns.iter().zip(problems) {
-            let Some((kind, problem)) = problem.or((is_rewritten && column.is_generated).then_some(REWRITTEN)) else { continue };
+            let Some((kind, problem)) = problem.or((is_rewritten && column.is_generated).then_some(COLUMN_REWRITTEN)) else { continue };
             changes_keys |= new_key.contains(&column.name);
             if self.events.includes_column(table, &column.name)? {
                 self.found.push(Discrepancy::new(kind, table, problem, self.events.read_again(table)).in_column(&column.name));
@@ -240,34 +240,34 @@ impl Findings<'_> {
         let is_unannounced = has_name(&definition.added_columns, &old.name) && !self.unseen.announced.contains(table);
         let may_lose_nulls = old.is_optional && new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults;
         if old.name != new.name {
-            Some(RENAMED)
+            Some(COLUMN_RENAMED)
         } else if (new.is_generated || may_lose_nulls) && is_redefined() || !keeps_values(old, new, changes) {
-            Some(REWRITTEN)
+            Some(COLUMN_REWRITTEN)
         } else {
-            (is_unannounced && old.default != new.default).then_some(FILLED)
+            (is_unannounced && old.default != new.default).then_some(COLUMN_BACKFILLED)
         }
     }
 
     fn added_column(&self, old: &TableDefinition, new: &ColumnDefinition) -> Option<Problem> {
         if old.column_index(&new.name).is_some() || has_name(&old.former_columns, &new.name) {
-            return Some(REUSED);
+            return Some(COLUMN_NAME_REUSED);
         }
         let is_told = match new.default {
             _ if new.is_generated || new.is_auto_increment => false,
             None => new.is_optional && !(new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults),
             Some(_) => Converter::new(new.clone(), ValueModes::new(&self.unseen.settings.config)).exact_default().is_some(),
         };
-        (!is_told).then_some(FILLED)
+        (!is_told).then_some(COLUMN_BACKFILLED)
     }
 }
 
 /// The kind of a column's discrepancy, and its text.
 type Problem = (&'static str, &'static str);
 
-const FILLED: Problem = ("added-column", "the column was added, and no event has the values that the older rows got");
-const REUSED: Problem = ("added-column", "the column was added under the name of an earlier one, whose values the copy still has");
-const RENAMED: Problem = ("renamed-column", "the column was renamed, and the events of the older rows have its values under the old name");
-const REWRITTEN: Problem = ("rewritten-column", "ALTER TABLE may have changed its values without events");
+const COLUMN_BACKFILLED: Problem = ("added-column", "the column was added, and no event has the values that the older rows got");
+const COLUMN_NAME_REUSED: Problem = ("added-column", "the column was added under the name of an earlier one, whose values the copy still has");
+const COLUMN_RENAMED: Problem = ("renamed-column", "the column was renamed, and the events of the older rows have its values under the old name");
+const COLUMN_REWRITTEN: Problem = ("rewritten-column", "ALTER TABLE may have changed its values without events");
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ottla_connect_api::{Bytes, Config, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connector_capture::Modes;
-use ottla_connector_capture::types::{self, Converted, DAY_MICROS, DecimalMode, TimeMode, epoch_days, logical, zoned_timestamp};
+use ottla_connector_capture::types::{self, ConversionResult, DAY_MICROS, DecimalMode, TimeMode, epoch_days, logical_schema, zoned_timestamp};
 
 use super::binlog::{Cell, Moment, uuid};
 use super::charset::Charset;
@@ -19,7 +19,7 @@ use super::defaults::{self, big_endian, full_year};
 use super::definition::{ColumnDefinition, Kind, Literal};
 use super::loss::Loss;
 
-const MISFIT: &str = "does not fit its column's type";
+const TYPE_MISMATCH: &str = "does not fit its column's type";
 const EPOCH: Moment = Moment { year: 1970, month: 1, day: 1, micros: 0 };
 
 /// The config settings that control value conversion.
@@ -45,7 +45,7 @@ pub(super) struct Converter {
     forms: ValueModes,
 }
 
-fn digits(column: &ColumnDefinition) -> u8 {
+fn fractional_digits(column: &ColumnDefinition) -> u8 {
     column.length.unwrap_or(0).min(6) as u8
 }
 
@@ -57,32 +57,32 @@ fn schema(column: &ColumnDefinition, forms: ValueModes) -> Schema {
         (Kind::TinyInt, _) | (Kind::SmallInt, false) => Type::Int16,
         (Kind::SmallInt | Kind::MediumInt, _) | (Kind::Int, false) => Type::Int32,
         (Kind::Int | Kind::BigInt, _) => Type::Int64,
-        (Kind::Bit, _) if length > 1 => return types::bits(length),
+        (Kind::Bit, _) if length > 1 => return types::bits_schema(length),
         (Kind::Bit | Kind::Boolean, _) => Type::Boolean,
         (Kind::Float, _) if column.scale.is_none() => Type::Float32,
         (Kind::Float | Kind::Real | Kind::Double, _) => Type::Float64,
         (Kind::Char | Kind::VarChar | Kind::Text | Kind::Inet4 | Kind::Inet6, _) => Type::String,
         (Kind::Decimal, _) => return decimal.schema(length, column.scale.unwrap_or(0) as i32),
-        (Kind::Year, _) => return logical(Type::Int32, "time.Year"),
+        (Kind::Year, _) => return logical_schema(Type::Int32, "time.Year"),
         (Kind::Date, _) => return time.date_schema(),
-        (Kind::Time, _) => return time.time_schema(digits(column)),
-        (Kind::DateTime, _) => return time.timestamp_schema(digits(column)),
-        (Kind::Timestamp, _) => return logical(Type::String, "time.ZonedTimestamp"),
+        (Kind::Time, _) => return time.time_schema(fractional_digits(column)),
+        (Kind::DateTime, _) => return time.timestamp_schema(fractional_digits(column)),
+        (Kind::Timestamp, _) => return logical_schema(Type::String, "time.ZonedTimestamp"),
         (Kind::Binary | Kind::VarBinary | Kind::Blob, _) => return binary.schema(),
-        (Kind::Enum, _) => return types::enumeration(&allowed()),
-        (Kind::Set, _) => return logical(Type::String, "data.EnumSet").with_parameter("allowed", allowed()),
-        (Kind::Json, _) => return logical(Type::String, "data.Json"),
-        (Kind::Uuid, _) => return logical(Type::String, "data.Uuid"),
+        (Kind::Enum, _) => return types::enum_schema(&allowed()),
+        (Kind::Set, _) => return logical_schema(Type::String, "data.EnumSet").with_parameter("allowed", allowed()),
+        (Kind::Json, _) => return logical_schema(Type::String, "data.Json"),
+        (Kind::Uuid, _) => return logical_schema(Type::String, "data.Uuid"),
         (Kind::Point, _) => return types::point(),
         (Kind::Geometry, _) => return types::geometry("Geometry"),
-        (Kind::Vector, _) => return logical(Type::Array(Schema::shared(Type::Float32, false)), "data.FloatVector"),
+        (Kind::Vector, _) => return logical_schema(Type::Array(Schema::shared(Type::Float32, false)), "data.FloatVector"),
     })
 }
 
 impl Converter {
     pub(super) fn new(column: ColumnDefinition, forms: ValueModes) -> Converter {
         let schema = schema(&column, forms).with_optional(column.is_optional);
-        let charset = column.charset.as_deref().map_or(Some(Charset::Utf8), Charset::named);
+        let charset = column.charset.as_deref().map_or(Some(Charset::Utf8), Charset::from_name);
         let mut converter = Converter { schema: schema.clone().into(), column, charset, forms };
         if let Some(default) = converter.default() {
             converter.schema = schema.with_default(default).into();
@@ -92,7 +92,7 @@ impl Converter {
 
     /// Sets `loss` if the value is not the cell's. A zero date gives null, which a required field
     /// replaces by its default or the epoch.
-    pub(super) fn value(&self, cell: Cell<'_>, loss: &mut Option<Loss>) -> Converted {
+    pub(super) fn value(&self, cell: Cell<'_>, loss: &mut Option<Loss>) -> ConversionResult {
         let (column, modes) = (&self.column, self.forms.modes);
         Ok(match (cell, column.kind) {
             (Cell::Null, _) => Value::Null,
@@ -108,12 +108,12 @@ impl Converter {
                 *loss = matches!(value, Value::Float64(number) if !is_same_number(&text, number)).then_some(Loss::RoundedDecimal);
                 value
             }
-            (Cell::Text(text), Kind::Inet6) => text.parse::<Ipv6Addr>().map_err(|_| MISFIT)?.to_string().into(),
+            (Cell::Text(text), Kind::Inet6) => text.parse::<Ipv6Addr>().map_err(|_| TYPE_MISMATCH)?.to_string().into(),
             (Cell::Text(text), _) => text.into(),
             (Cell::Bytes(bytes), _) => self.bytes(&bytes, loss)?,
-            (Cell::Micros(micros), Kind::Timestamp) => zoned_timestamp(micros, digits(column)).into(),
+            (Cell::Micros(micros), Kind::Timestamp) => zoned_timestamp(micros, fractional_digits(column)).into(),
             (Cell::Micros(micros), _) => {
-                let value = modes.time.time(micros, digits(column))?;
+                let value = modes.time.time(micros, fractional_digits(column))?;
                 *loss = match modes.time {
                     TimeMode::Connect if micros % 1000 != 0 => Some(Loss::CutMicros),
                     TimeMode::IsoString if micros == DAY_MICROS => Some(Loss::EndOfDay),
@@ -134,7 +134,7 @@ impl Converter {
         }
     }
 
-    fn moment(&self, moment: Moment, loss: &mut Option<Loss>) -> Converted {
+    fn moment(&self, moment: Moment, loss: &mut Option<Loss>) -> ConversionResult {
         let (column, time) = (&self.column, self.forms.modes.time);
         let year = if self.forms.adjusts_years { full_year(moment.year.into()) as i32 } else { moment.year.into() };
         let days = epoch_days(year, moment.month, moment.day);
@@ -150,11 +150,11 @@ impl Converter {
             Kind::Date => Ok(time.date(days as i32)),
             // Debezium leaves out the last zeros of a fraction, except in the stream.
             Kind::Timestamp => Ok(zoned_timestamp(days * DAY_MICROS + moment.micros, 0).into()),
-            _ => time.timestamp(days * DAY_MICROS + moment.micros, digits(column)),
+            _ => time.timestamp(days * DAY_MICROS + moment.micros, fractional_digits(column)),
         }
     }
 
-    fn integer(&self, number: i64, loss: &mut Option<Loss>) -> Converted {
+    fn integer(&self, number: i64, loss: &mut Option<Loss>) -> ConversionResult {
         let column = &self.column;
         let number = match column.kind {
             Kind::TinyInt if column.is_unsigned => number & 0xff,
@@ -192,14 +192,14 @@ impl Converter {
                 }
                 text.into()
             }
-            _ => return Err(MISFIT),
+            _ => return Err(TYPE_MISMATCH),
         })
     }
 
-    fn bytes(&self, bytes: &[u8], loss: &mut Option<Loss>) -> Converted {
+    fn bytes(&self, bytes: &[u8], loss: &mut Option<Loss>) -> ConversionResult {
         // The binlog leaves out the zeros at the end of a value whose length is fixed.
         let padded = |length: usize| bytes.iter().copied().chain(std::iter::repeat(0)).take(length.max(bytes.len())).collect::<Vec<_>>();
-        let sixteen = || <[u8; 16]>::try_from(padded(16)).map_err(|_| MISFIT);
+        let sixteen = || <[u8; 16]>::try_from(padded(16)).map_err(|_| TYPE_MISMATCH);
         Ok(match self.column.kind {
             Kind::Binary => self.forms.modes.binary.value(padded(self.column.length.unwrap_or(1).min(255) as usize)),
             Kind::VarBinary | Kind::Blob => self.forms.modes.binary.value(bytes.to_vec()),
@@ -214,27 +214,27 @@ impl Converter {
                 Value::Null
             }
             Kind::Point | Kind::Geometry => {
-                let (srid, wkb) = bytes.split_first_chunk().ok_or(MISFIT)?;
+                let (srid, wkb) = bytes.split_first_chunk().ok_or(TYPE_MISMATCH)?;
                 let srid = Some(i32::from_le_bytes(*srid)).filter(|srid| *srid != 0);
                 match (self.column.kind, wkb.get(5..).unwrap_or_default().as_chunks().0) {
                     (Kind::Point, [x, y]) => types::point_value(&self.schema, f64::from_le_bytes(*x), f64::from_le_bytes(*y), srid),
-                    (Kind::Point, _) => return Err(MISFIT),
+                    (Kind::Point, _) => return Err(TYPE_MISMATCH),
                     _ => Struct::new(self.schema.clone(), vec![Bytes::copy_from_slice(wkb).into(), srid.into()]).into(),
                 }
             }
             Kind::Enum if bytes.is_empty() && !self.column.labels.iter().any(String::is_empty) => self.integer(0, loss)?,
             _ if self.schema.ty == Type::String => {
-                let (text, is_exact) = self.charset.ok_or(MISFIT)?.decode_exactly(bytes);
+                let (text, is_exact) = self.charset.ok_or(TYPE_MISMATCH)?.decode_checked(bytes);
                 *loss = (!is_exact).then_some(Loss::Character);
                 text.into()
             }
-            _ => return Err(MISFIT),
+            _ => return Err(TYPE_MISMATCH),
         })
     }
 
     /// Returns the column's default, if that is a constant which the field holds as it is.
     pub(super) fn exact_default(&self) -> Option<Value> {
-        let cell = match defaults::cell(&self.column)? {
+        let cell = match defaults::evaluate_default(&self.column)? {
             Cell::Moment(Moment { year, month: month @ 1..=12, day: day @ 1.., micros }) if self.column.kind == Kind::Timestamp => {
                 let local = epoch_days(year.into(), month, day) * DAY_MICROS + micros;
                 return Some(zoned_timestamp(local - self.column.default_zone? * 1_000_000, 0).into());
@@ -250,7 +250,7 @@ impl Converter {
     /// field. In an optional one, a converter would put it instead of each null.
     fn default(&self) -> Option<Value> {
         let column = &self.column;
-        let is_zero = || matches!(defaults::cell(column), Some(Cell::Moment(Moment { month: 0, .. } | Moment { day: 0, .. })));
+        let is_zero = || matches!(defaults::evaluate_default(column), Some(Cell::Moment(Moment { month: 0, .. } | Moment { day: 0, .. })));
         let is_moment = matches!(column.kind, Kind::Date | Kind::DateTime | Kind::Timestamp);
         if is_moment && !column.is_optional && (column.default == Some(Literal::Now) || is_zero()) {
             return self.moment(EPOCH, &mut None).ok();

@@ -8,7 +8,7 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connector_capture::Events;
 
 use super::config::Settings;
-use super::ddl::folded;
+use super::ddl::fold_case;
 use super::server::{ServerInfo, Server};
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -31,13 +31,13 @@ async fn check(settings: &Settings, facts: &ServerInfo, events: &mut Events) -> 
     if let Err(error) = facts.check(settings) {
         events.warn_once(&format!("{error}, or the task fails when it next connects"));
     }
-    note_unlogged(settings, &facts, &mut server, events).await?;
+    report_unlogged_tables(settings, &facts, &mut server, events).await?;
     server.close().await;
     Ok(())
 }
 
 /// Reports the tables that can be snapshotted but whose changes are not in the binlog.
-pub(super) async fn note_unlogged(settings: &Settings, facts: &ServerInfo, server: &mut Server, events: &Events) -> Result<()> {
+pub(super) async fn report_unlogged_tables(settings: &Settings, facts: &ServerInfo, server: &mut Server, events: &Events) -> Result<()> {
     let logs_updates = ["log_slave_updates", "log_replica_updates"].iter().all(|name| facts.variable(name) != "OFF");
     let lacks_updates = !logs_updates && is_replica(facts, server).await?;
     let row = server.status(facts).await?.pop().unwrap_or_default();
@@ -46,7 +46,7 @@ pub(super) async fn note_unlogged(settings: &Settings, facts: &ServerInfo, serve
         return Ok(());
     }
     for table in server.captured_tables(settings, facts).await? {
-        let is_in = |list: &str| list.split(',').any(|name| folded(name, facts.folds) == table.namespace);
+        let is_in = |list: &str| list.split(',').any(|name| fold_case(name, facts.folds) == table.namespace);
         let is_logged = if only.is_empty() { !is_in(ignored) } else { is_in(only) };
         let (problem, option) = match (is_logged, lacks_updates) {
             (false, _) => ("binlog_do_db or binlog_ignore_db keeps its changes out of the binlog", "without that option"),

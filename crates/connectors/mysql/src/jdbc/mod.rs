@@ -49,8 +49,8 @@ struct MysqlSession {
 }
 
 impl MysqlSession {
-    async fn texts(&mut self, sql: &str) -> Result<Vec<TextRow>> {
-        let rows: Vec<mysql_async::Row> = self.connection.query(sql).await.map_err(failure)?;
+    async fn query_text_rows(&mut self, sql: &str) -> Result<Vec<TextRow>> {
+        let rows: Vec<mysql_async::Row> = self.connection.query(sql).await.map_err(to_connect_error)?;
         let text = |value| if let Value::Bytes(bytes) = value { String::from_utf8_lossy(&bytes).into_owned() } else { String::new() };
         Ok(rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect())
     }
@@ -83,14 +83,14 @@ impl MysqlSession {
 #[async_trait]
 impl Session for MysqlSession {
     async fn command(&mut self, sql: &str) -> Result<()> {
-        self.connection.query_drop(sql).await.map_err(failure)
+        self.connection.query_drop(sql).await.map_err(to_connect_error)
     }
 
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>> {
         let mut counts = Vec::with_capacity(statements.len());
         for Statement { sql, parameters } in statements {
             let parameters = Params::from(parameters.into_iter().map(value).collect::<Vec<_>>());
-            self.connection.exec_drop(sql, parameters).await.map_err(failure)?;
+            self.connection.exec_drop(sql, parameters).await.map_err(to_connect_error)?;
             counts.push(self.connection.affected_rows());
         }
         Ok(counts)
@@ -99,24 +99,24 @@ impl Session for MysqlSession {
     async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
         // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
         // The rows stay with the connection when the result is dropped.
-        let result = self.connection.exec_iter(sql, ()).await.map_err(failure)?;
+        let result = self.connection.exec_iter(sql, ()).await.map_err(to_connect_error)?;
         let columns = result.columns_ref();
         self.columns = columns.iter().map(|it| (catalog::result_type(it), it.column_type() == ColumnType::MYSQL_TYPE_BIT)).collect();
         Ok(columns.iter().zip(&self.columns).map(|(column, (ty, _))| Column::new(column.name_str(), ty.clone())).collect())
     }
 
     async fn next_row(&mut self) -> Result<Option<Row>> {
-        let row = QueryResult::<BinaryProtocol>::new(&mut self.connection).next().await.map_err(failure)?;
+        let row = QueryResult::<BinaryProtocol>::new(&mut self.connection).next().await.map_err(to_connect_error)?;
         Ok(row.map(|row| row.unwrap().into_iter().zip(&self.columns).map(|(value, column)| self.cell(value, column)).collect()))
     }
 
     async fn tables(&mut self) -> Result<Vec<TableEntry>> {
-        Ok(self.texts(catalog::TABLES).await?.iter().map(catalog::entry).collect())
+        Ok(self.query_text_rows(catalog::TABLES).await?.iter().map(catalog::entry).collect())
     }
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
         let [tables, columns, indexes] = catalog::describe_queries(id);
-        Ok(catalog::table([self.texts(&tables).await?, self.texts(&columns).await?, self.texts(&indexes).await?]))
+        Ok(catalog::table([self.query_text_rows(&tables).await?, self.query_text_rows(&columns).await?, self.query_text_rows(&indexes).await?]))
     }
 }
 
@@ -131,7 +131,7 @@ fn value(cell: Cell) -> Value {
     }
 }
 
-fn failure(error: Error) -> ConnectError {
+fn to_connect_error(error: Error) -> ConnectError {
     match code(&error) {
         // A missing partition, which all the next rows lack too.
         Some(1526) => ConnectError::failed(classify(&error)),

@@ -9,7 +9,7 @@ use crate::connection::{Options, TlsMode};
 
 /// What only tunes Java's drivers, or asks for what this one always does: it reconnects, speaks
 /// UTF-8, fetches the server's key and keeps to the URL's database. `db.timezone` decides the zone.
-const TUNING: &[&str] = &[
+const IGNORED_PARAMETERS: &[&str] = &[
     "allowMultiQueries",
     "allowPublicKeyRetrieval",
     "autoReconnect",
@@ -56,7 +56,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
     parameters.choice("characterEncoding", &[("UTF-8", ()), ("utf8", ()), ("utf8mb4", ())])?;
     let zero_dates = [("CONVERT_TO_NULL", true), ("convertToNull", true), ("EXCEPTION", false)];
     let nulls_zero_dates = parameters.choice("zeroDateTimeBehavior", &zero_dates)?.unwrap_or(url.is_mariadb);
-    parameters.finish(TUNING)?;
+    parameters.finish(IGNORED_PARAMETERS)?;
     Ok((options, nulls_zero_dates))
 }
 

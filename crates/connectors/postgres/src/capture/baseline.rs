@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, HashMap};
 
 use md5::{Digest, Md5};
 use ottla_connect_api::{JsonMap, Result};
-use ottla_connector_capture::{Selection, TableId};
+use ottla_connector_capture::{IncludeExcludeList, TableId};
 use serde_json::{Value as Json, json};
 
-use super::catalog::{KEY_INDEX, PgTable};
+use super::catalog::{KEY_INDEX_SQL, PgTable};
 use super::config::Settings;
-use super::coverage::Coverage;
+use super::coverage::PublicationView;
 use super::session::Session;
 
 /// How many former names of columns a table keeps.
-const MAX_FORMER: usize = 64;
-const LISTS: [&str; 4] = ["schema.include.list", "schema.exclude.list", "table.include.list", "table.exclude.list"];
+const MAX_FORMER_COLUMN_NAMES: usize = 64;
+const TABLE_LIST_KEYS: [&str; 4] = ["schema.include.list", "schema.exclude.list", "table.include.list", "table.exclude.list"];
 const COLUMN_LISTS: [&str; 2] = ["column.include.list", "column.exclude.list"];
 
 pub(super) fn partition(prefix: &str) -> JsonMap {
@@ -95,14 +95,14 @@ impl Baseline {
     pub(super) async fn read(
         session: &mut Session,
         settings: &Settings,
-        coverage: &Coverage,
+        coverage: &PublicationView,
         before: Option<&Baseline>,
     ) -> Result<(Baseline, HashMap<i64, TableDetails>)> {
-        let lists = LISTS.map(|key| settings.config.string(key)).join("\n");
+        let lists = TABLE_LIST_KEYS.map(|key| settings.config.string(key)).join("\n");
         let mut now = Baseline { lists: digest(&lists), publication: coverage.publication.version, ..Baseline::default() };
         now.tables = coverage.leaves().filter_map(|leaf| Some((leaf.oid, TableState::new(coverage, leaf)?))).collect();
         let digests = format!(
-            "SELECT t, (SELECT hashtext(indkey::text) FROM pg_index WHERE indrelid = t AND {KEY_INDEX}),
+            "SELECT t, (SELECT hashtext(indkey::text) FROM pg_index WHERE indrelid = t AND {KEY_INDEX_SQL}),
                (SELECT sum(hashtext(concat(attnum, ' ', xmin))) FROM pg_attribute WHERE attrelid = t AND attnum > 0)
              FROM unnest(ARRAY{:?}::oid[]) t",
             now.tables.keys().collect::<Vec<_>>()
@@ -118,8 +118,8 @@ impl Baseline {
                 None => changed.push(row.number(0)),
             }
         }
-        let details = if changed.is_empty() { HashMap::new() } else { details(session, &changed).await? };
-        let selection = Selection::of(&settings.config, "column")?;
+        let details = if changed.is_empty() { HashMap::new() } else { fetch_table_details(session, &changed).await? };
+        let selection = IncludeExcludeList::from_config(&settings.config, "column")?;
         for (oid, details) in &details {
             if let Some(known) = now.tables.get_mut(oid) {
                 known.set_columns(details, before.and_then(|before| before.tables.get(oid)));
@@ -157,7 +157,7 @@ impl Baseline {
     }
 }
 
-async fn details(session: &mut Session, tables: &[i64]) -> Result<HashMap<i64, TableDetails>> {
+async fn fetch_table_details(session: &mut Session, tables: &[i64]) -> Result<HashMap<i64, TableDetails>> {
     // Nothing alters the row of the system's column -1 after the table's creation.
     let query = format!(
         "SELECT attrelid, attnum, attname, a.xmin, attisdropped, attnum = ANY (indkey), atthasmissing, array_to_string(attmissingval, '')
@@ -178,7 +178,7 @@ async fn details(session: &mut Session, tables: &[i64]) -> Result<HashMap<i64, T
 }
 
 impl TableState {
-    fn new(coverage: &Coverage, leaf: &PgTable) -> Option<TableState> {
+    fn new(coverage: &PublicationView, leaf: &PgTable) -> Option<TableState> {
         let carrier = coverage.carrier(leaf)?;
         let membership = coverage.receiver(leaf).and(coverage.memberships(leaf).next()).unwrap_or(0);
         let (name, columns, former) = (carrier.id.clone(), Vec::new(), Vec::new());
@@ -192,11 +192,11 @@ impl TableState {
         let Some(old) = old else { return };
         let retired = old.columns.iter().zip(&self.columns).filter(|(old, new)| old.name != new.name).map(|(old, _)| old.name);
         self.former = old.former.iter().copied().chain(retired).collect();
-        self.former.drain(..self.former.len().saturating_sub(MAX_FORMER));
+        self.former.drain(..self.former.len().saturating_sub(MAX_FORMER_COLUMN_NAMES));
     }
 
     /// Returns whether a column has or has had a name.
-    pub(super) fn knows(&self, name: u16) -> bool {
+    pub(super) fn has_or_had_column(&self, name: u16) -> bool {
         self.former.contains(&name) || self.columns.iter().any(|column| column.name == name)
     }
 
@@ -208,8 +208,8 @@ impl TableState {
     }
 
     fn from_json(text: &str) -> Option<TableState> {
-        type Form = (String, String, [i64; 6], Vec<(u16, u16, u8)>, Vec<u16>);
-        let (namespace, name, [carrier, membership, link, file, key, shape], columns, former): Form = serde_json::from_str(text).ok()?;
+        type SerializedState = (String, String, [i64; 6], Vec<(u16, u16, u8)>, Vec<u16>);
+        let (namespace, name, [carrier, membership, link, file, key, shape], columns, former): SerializedState = serde_json::from_str(text).ok()?;
         let column =
             |(name, version, flags): (u16, u16, u8)| ColumnState { name, version, is_unsent: flags & 1 != 0, is_left_out: flags & 2 != 0 };
         let columns = columns.into_iter().map(column).collect();

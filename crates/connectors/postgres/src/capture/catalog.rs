@@ -64,10 +64,10 @@ pub(super) async fn version(session: &mut Session) -> Result<i64> {
 }
 
 /// SQL for an LSN that follows every commit visible to queries.
-pub(super) const LOG_END: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END";
+pub(super) const WAL_END_SQL: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END";
 
 pub(super) async fn log_end(session: &mut Session) -> Result<Lsn> {
-    Lsn::parse(session.query_one(&format!("SELECT {LOG_END}")).await?.text(0))
+    Lsn::parse(session.query_one(&format!("SELECT {WAL_END_SQL}")).await?.text(0))
 }
 
 pub(super) fn sql_name(id: &TableId) -> String {
@@ -138,7 +138,7 @@ pub(super) struct Attribute {
 }
 
 /// The SQL suffix that selects from `pg_index` the index used as the record key.
-pub(super) const KEY_INDEX: &str = "indisunique AND (indisvalid OR indisprimary) AND indexprs IS NULL AND indpred IS NULL
+pub(super) const KEY_INDEX_SQL: &str = "indisunique AND (indisvalid OR indisprimary) AND indexprs IS NULL AND indpred IS NULL
     ORDER BY indisprimary DESC, indisreplident DESC, indexrelid::regclass::name LIMIT 1";
 
 /// Returns the columns of the table that currently has this name, if any.
@@ -161,7 +161,7 @@ pub(super) async fn attributes(session: &mut Session, oid: i64) -> Result<Vec<At
            (SELECT place FROM unnest(indkey::int2[]) WITH ORDINALITY k(number, place) WHERE number = attnum AND place <= indnkeyatts LIMIT 1),
             attgenerated <> ''
          FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
-           LEFT JOIN (SELECT indkey, indnkeyatts FROM pg_index WHERE indrelid = {oid} AND {KEY_INDEX}) i ON true
+           LEFT JOIN (SELECT indkey, indnkeyatts FROM pg_index WHERE indrelid = {oid} AND {KEY_INDEX_SQL}) i ON true
          WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
     );
     let attribute = |row: &Row| Attribute {
@@ -180,11 +180,11 @@ pub(super) async fn attributes(session: &mut Session, oid: i64) -> Result<Vec<At
 #[derive(Clone, Debug)]
 pub(super) struct PgType {
     pub(super) name: String,
-    pub(super) shape: Shape,
+    pub(super) shape: TypeKind,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Shape {
+pub(super) enum TypeKind {
     /// A type of the system or of an extension, which its name identifies.
     Base,
     /// The underlying type and its modifier.
@@ -218,11 +218,11 @@ pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Re
     let mut types = Types::default();
     for row in session.query(&query).await? {
         let shape = match row.text(2) {
-            "b" => Shape::Base,
-            "d" => Shape::Domain(row.number(3) as u32, row.number(4) as i32),
-            "a" => Shape::Array(row.number(5) as u32, row.text(6).chars().next().unwrap_or(',')),
-            "e" => Shape::Enum(row.text(7).to_owned()),
-            _ => Shape::Other,
+            "b" => TypeKind::Base,
+            "d" => TypeKind::Domain(row.number(3) as u32, row.number(4) as i32),
+            "a" => TypeKind::Array(row.number(5) as u32, row.text(6).chars().next().unwrap_or(',')),
+            "e" => TypeKind::Enum(row.text(7).to_owned()),
+            _ => TypeKind::Other,
         };
         types.by_oid.insert(row.number(0) as u32, PgType { name: row.text(1).to_owned(), shape });
         types.money_scale = row.number(8);

@@ -11,29 +11,29 @@ use std::sync::Arc;
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Context, Data, Field, Record, Result, Schema, SchemaRef, Struct, Type, Value};
-use ottla_connector_capture::{Change, Events, ChangePosition, Selection, Snapshot, now_nanos};
+use ottla_connector_capture::{Change, Events, ChangePosition, IncludeExcludeList, Snapshot, now_nanos};
 
 use super::config::Settings;
 use super::unverified::UnverifiedValues;
 use super::kinds::ValueModes;
 use super::pgoutput::{Cell, Message, RowChange};
-use super::position::{Lsn, Partial, Position};
+use super::position::{Lsn, PartialTransaction, Position};
 use super::reader::malformed;
-use super::tables::{Captured, Provenance, flavor};
+use super::tables::{TableVersion, Provenance, flavor};
 
 pub(super) struct Changes {
     pub(super) events: Events,
     pub(super) forms: ValueModes,
     pub(super) position: Position,
     /// The tables that the stream has described. Those that are not captured have `None`.
-    pub(super) tables: HashMap<u32, Option<Captured>>,
+    pub(super) tables: HashMap<u32, Option<TableVersion>>,
     pub(super) doubts: UnverifiedValues,
     provenance: Provenance,
     /// Whether the open transaction is still replaying changes that were already sent.
     is_repeating: bool,
     /// The LSN of the open transaction's last change, and the number of changes at that LSN.
     seen: (Lsn, u64),
-    prefixes: Selection,
+    prefixes: IncludeExcludeList,
     message_topic: Arc<str>,
     /// The schemas of a logical message's key, of its value, and of the `message` in that.
     message_schemas: [SchemaRef; 3],
@@ -65,7 +65,7 @@ impl Changes {
             provenance: Provenance { database: settings.database().to_owned(), ..Provenance::default() },
             is_repeating: false,
             seen: (Lsn(0), 0),
-            prefixes: Selection::of(config, "message.prefix")?,
+            prefixes: IncludeExcludeList::from_config(config, "message.prefix")?,
             message_topic: format!("{}.message", config.string("topic.prefix")).into(),
             message_schemas: [named("MessageKey", vec![prefix]), named("MessageValue", fields), block],
         })
@@ -142,7 +142,7 @@ impl Changes {
             }
             self.is_repeating = false;
         }
-        self.position.partial = Some(Partial { xid, kind, lsn, count: Some(self.seen.1) });
+        self.position.partial = Some(PartialTransaction { xid, kind, lsn, count: Some(self.seen.1) });
         Ok(())
     }
 
@@ -150,7 +150,7 @@ impl Changes {
         (self.provenance.xid, self.provenance.micros, self.position.micros, self.seen) = (Some(xid), micros, micros, (Lsn(0), 0));
         self.is_repeating = self.position.partial.is_some_and(|partial| partial.xid == xid);
         if !self.is_repeating {
-            self.position.partial = Some(Partial { xid, kind: "BEGIN", lsn: Lsn(0), count: Some(0) });
+            self.position.partial = Some(PartialTransaction { xid, kind: "BEGIN", lsn: Lsn(0), count: Some(0) });
         }
         if self.events.has_transactions() {
             let mut repeated = Vec::new();
@@ -159,7 +159,7 @@ impl Changes {
     }
 
     fn committed(&mut self, end: Lsn) {
-        self.position = Position::at(self.position.commit.max(end), self.provenance.micros);
+        self.position = Position::from_lsn(self.position.commit.max(end), self.provenance.micros);
         (self.provenance.xid, self.provenance.origin, self.provenance.last_commit) = (None, None, Some(end));
     }
 
@@ -178,14 +178,14 @@ impl Changes {
         let Some(captured) = self.tables.get_mut(&relation).ok_or_else(malformed)? else { return Ok(kind) };
         let (events, forms) = (&mut self.events, &self.forms);
         for row in rows.into_iter().flatten() {
-            if let Some(relaxed) = captured.relaxed_for(row, forms, events)? {
+            if let Some(relaxed) = captured.with_optional_columns(row, forms, events)? {
                 *captured = relaxed;
             }
         }
         let mut unlogged_keys = captured.table.key_columns.iter().copied().filter(|&index| !captured.attributes[index].in_identity);
         if kind != "INSERT" && unlogged_keys.clone().next().is_some() {
             let problem = "its key is not in its replica identity, so deletes lack it, and a change of it removes no row";
-            let suggested_fix = format!("run {}; then {}", captured.full_identity(), events.refill_advice(&captured.table.id));
+            let suggested_fix = format!("run {}; then {}", captured.full_identity_sql(), events.refill_advice(&captured.table.id));
             let discrepancy = Discrepancy::new("unlogged-key", &captured.table.id, problem, suggested_fix);
             // Nothing shows whether an update has changed the key.
             if kind == "DELETE" { events.record(&discrepancy) } else { events.note(&discrepancy) }
@@ -247,7 +247,7 @@ mod tests {
         let settings = test_settings("provide.transaction.metadata=true");
         let mut changes = Changes::new(&settings, &Context::new("x", Some(0), |_| {})).unwrap();
         let id = Attribute { name: "id".into(), is_required: true, key_position: Some(1), in_identity: true, ..Attribute::default() };
-        let table = Captured::new(TableId::new("public", "t"), vec![id], Types::default(), &changes.forms, &mut changes.events);
+        let table = TableVersion::new(TableId::new("public", "t"), vec![id], Types::default(), &changes.forms, &mut changes.events);
         changes.tables.insert(1, Some(table.unwrap()));
         changes
     }
@@ -294,7 +294,7 @@ mod tests {
     fn resuming_a_debezium_offset_skips_only_records_known_to_be_sent() {
         let (all, _) = run(Position::default(), 9);
         let after =
-            |lsn| run(Position { commit: Lsn(31), partial: Some(Partial { xid: 1, kind: "INSERT", lsn, count: None }), micros: 0 }, 9).0;
+            |lsn| run(Position { commit: Lsn(31), partial: Some(PartialTransaction { xid: 1, kind: "INSERT", lsn, count: None }), micros: 0 }, 9).0;
         assert_eq!(after(Lsn(10)), all[5..]);
         assert_eq!(after(Lsn(25)), all[8..]);
     }

@@ -5,20 +5,20 @@ use ottla_connector_capture::Events;
 
 use super::catalog::{PgTable, sql_name};
 use super::config::Settings;
-use super::coverage::{Coverage, OPERATIONS};
+use super::coverage::{PublicationView, OPERATIONS};
 use crate::connection::quoted;
 
 /// The maximum number of tables listed in a message.
 const MAX_NAMES: usize = 5;
 
-pub(super) const GENERATED_ADVICE: &str = "give the publication publish_generated_columns = stored, or, for a virtual column, \
+pub(super) const GENERATED_COLUMN_HINT: &str = "give the publication publish_generated_columns = stored, or, for a virtual column, \
                                            choose another REPLICA IDENTITY";
 
-pub(super) fn check(coverage: &Coverage, settings: &Settings, events: &mut Events) {
+pub(super) fn check(coverage: &PublicationView, settings: &Settings, events: &mut Events) {
     for leaf in coverage.leaves() {
         match (coverage.receiver(leaf), coverage.carrier(leaf)) {
             (Some(receiver), _) => check_published(coverage, settings, leaf, receiver, events),
-            (None, Some(carrier)) => events.note(&unpublished(coverage, settings, leaf, carrier, events)),
+            (None, Some(carrier)) => events.note(&unpublished_discrepancy(coverage, settings, leaf, carrier, events)),
             (None, None) => {}
         }
     }
@@ -28,7 +28,7 @@ pub(super) fn check(coverage: &Coverage, settings: &Settings, events: &mut Event
     }
 }
 
-fn unpublished(coverage: &Coverage, settings: &Settings, leaf: &PgTable, carrier: &PgTable, events: &Events) -> Discrepancy {
+fn unpublished_discrepancy(coverage: &PublicationView, settings: &Settings, leaf: &PgTable, carrier: &PgTable, events: &Events) -> Discrepancy {
     let (name, subject) = (settings.publication(), if leaf.oid == carrier.oid { "it" } else { "a partition" });
     let alter = format!("ALTER PUBLICATION {}", quoted(name));
     let (kind, problem, remedy) = match coverage.sender(leaf) {
@@ -56,13 +56,13 @@ fn unpublished(coverage: &Coverage, settings: &Settings, leaf: &PgTable, carrier
     Discrepancy::new(kind, &carrier.id, problem, format!("{remedy}; then {}", events.refill_advice(&carrier.id)))
 }
 
-fn check_published(coverage: &Coverage, settings: &Settings, leaf: &PgTable, receiver: &PgTable, events: &Events) {
+fn check_published(coverage: &PublicationView, settings: &Settings, leaf: &PgTable, receiver: &PgTable, events: &Events) {
     let (name, id) = (settings.publication(), &receiver.id);
     let note = |kind, problem: &str, remedy: String| {
         events.note(&Discrepancy::new(kind, id, problem, format!("{remedy}; then {}", events.refill_advice(id))));
     };
     let operations = OPERATIONS.iter().zip(coverage.publication.operations);
-    let missing = operations.filter(|((code, _), is_published)| settings.wants(code) && !is_published).map(|((_, word), _)| *word);
+    let missing = operations.filter(|((code, _), is_published)| settings.emits_operation(code) && !is_published).map(|((_, word), _)| *word);
     let missing = missing.collect::<Vec<_>>().join(", ");
     if !missing.is_empty() {
         let remedy = format!("run ALTER PUBLICATION {} SET (publish = 'insert, update, delete, truncate')", quoted(name));
@@ -76,7 +76,7 @@ fn check_published(coverage: &Coverage, settings: &Settings, leaf: &PgTable, rec
         let problem = "its key is deferrable, so a sink loses a row that takes another's key in one transaction";
         note("deferrable-key", problem, "make the primary key NOT DEFERRABLE".to_owned());
     }
-    if leaf.identity != "FULL" && coverage.lineage(leaf).any(|table| table.is_captured && table.identity == "FULL") {
+    if leaf.identity != "FULL" && coverage.self_and_ancestors(leaf).any(|table| table.is_captured && table.identity == "FULL") {
         let problem = "a partition lacks the REPLICA IDENTITY FULL of its table, so its old rows have only the key";
         events.note(&Discrepancy::new(
             "partial-identity",
@@ -87,9 +87,9 @@ fn check_published(coverage: &Coverage, settings: &Settings, leaf: &PgTable, rec
     }
 }
 
-fn check_inheritance(coverage: &Coverage, settings: &Settings, events: &Events) {
+fn check_inheritance(coverage: &PublicationView, settings: &Settings, events: &Events) {
     for (heir, parent) in coverage.inheritors.iter().filter_map(|(heir, parent)| Some((coverage.table(*heir), coverage.table(*parent)?))) {
-        for PgTable { id, .. } in coverage.lineage(parent).filter(|table| table.is_captured) {
+        for PgTable { id, .. } in coverage.self_and_ancestors(parent).filter(|table| table.is_captured) {
             let (kind, problem, suggested_fix) = match heir {
                 Some(heir) if heir.is_captured && settings.filter.query_override(id).is_some() => continue,
                 Some(heir) => (
@@ -105,18 +105,18 @@ fn check_inheritance(coverage: &Coverage, settings: &Settings, events: &Events) 
 }
 
 /// Returns warnings about problems that do not affect the events.
-fn warnings(coverage: &Coverage, settings: &Settings) -> Vec<String> {
+fn warnings(coverage: &PublicationView, settings: &Settings) -> Vec<String> {
     let (publication, routed_elsewhere) = (&coverage.publication, coverage.routed_elsewhere());
     let published = || coverage.tables.iter().filter(|table| table.is_logged && coverage.memberships(table).next().is_some());
     let refuses = format!("the server refuses updates and deletes in tables of the publication {}", settings.publication());
-    let keyless = names(published().filter(|table| publication.needs_identities() && table.lacks_identity));
-    let generated = names(published().filter(|table| publication.blocks_updates(table)));
+    let keyless = format_table_names(published().filter(|table| publication.needs_identities() && table.lacks_identity));
+    let generated = format_table_names(published().filter(|table| publication.blocks_updates(table)));
     let split =
-        names(coverage.tables.iter().filter(|table| !publication.is_via_root && table.parent == 0 && routed_elsewhere.contains_key(&table.oid)));
+        format_table_names(coverage.tables.iter().filter(|table| !publication.is_via_root && table.parent == 0 && routed_elsewhere.contains_key(&table.oid)));
     let is_idle = !coverage.tables.iter().any(|table| table.is_captured);
     let warnings = [
         keyless.map(|names| format!("{refuses} without a primary key or REPLICA IDENTITY: {names}")),
-        generated.map(|names| format!("{refuses} whose replica identity has a generated column: {names}; {GENERATED_ADVICE}")),
+        generated.map(|names| format!("{refuses} whose replica identity has a generated column: {names}; {GENERATED_COLUMN_HINT}")),
         split.map(|names| {
             let advice = "a publication with publish_via_partition_root = true gives each table one topic";
             format!("the rows of these tables go to the topics of their partitions: {names}; {advice}")
@@ -127,7 +127,7 @@ fn warnings(coverage: &Coverage, settings: &Settings) -> Vec<String> {
 }
 
 /// Returns the first names of some tables, unless there are none.
-pub(super) fn names<'a>(tables: impl Iterator<Item = &'a PgTable>) -> Option<String> {
+pub(super) fn format_table_names<'a>(tables: impl Iterator<Item = &'a PgTable>) -> Option<String> {
     let mut names: Vec<String> = tables.take(MAX_NAMES + 1).map(|table| table.id.to_string()).collect();
     if names.len() > MAX_NAMES {
         names[MAX_NAMES] = "and more".to_owned();

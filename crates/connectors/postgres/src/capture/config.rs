@@ -14,9 +14,9 @@ use super::session::Session;
 use crate::connection::{Options, SslMode, TlsOptions, quoted};
 
 const SNAPSHOT_MODES: &[&str] = &["initial", "initial_only", "no_data", "never", "always", "when_needed"];
-const CONFIRMS: &str = "the slot is always confirmed up to the stored offset";
+const LSN_FLUSH_NOTE: &str = "the slot is always confirmed up to the stored offset";
 
-const fn patterns(name: &'static str, doc: &'static str) -> ConfigKey {
+const fn regex_list_key(name: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, Text, doc).check(Patterns::check)
 }
 
@@ -46,11 +46,11 @@ const KEYS: &[ConfigKey] = &[
         .one_of(&["all_tables", "filtered", "no_tables", "disabled"]),
     ConfigKey::new("publish.via.partition.root", Boolean, "Makes a publication that reports partitions as their table.").default("false"),
     ConfigKey::new("replica.identity.autoset.values", Text, "Sets replica identities: TABLE:FULL,TABLE:INDEX NAME")
-        .check(|text| identities(text).map(drop)),
-    patterns("schema.include.list", "Regular expressions for the schemas to capture."),
-    patterns("schema.exclude.list", "Regular expressions for the schemas to leave out."),
-    patterns("message.prefix.include.list", "Regular expressions for the prefixes of the logical messages to capture."),
-    patterns("message.prefix.exclude.list", "Regular expressions for the prefixes to leave out."),
+        .check(|text| parse_replica_identities(text).map(drop)),
+    regex_list_key("schema.include.list", "Regular expressions for the schemas to capture."),
+    regex_list_key("schema.exclude.list", "Regular expressions for the schemas to leave out."),
+    regex_list_key("message.prefix.include.list", "Regular expressions for the prefixes of the logical messages to capture."),
+    regex_list_key("message.prefix.exclude.list", "Regular expressions for the prefixes to leave out."),
     ConfigKey::new("snapshot.mode", Text, "When to take a snapshot.").default("initial").one_of(SNAPSHOT_MODES),
     ConfigKey::new("snapshot.locking.mode", Text, "With shared, no table can be altered from the start of a snapshot.")
         .default("none")
@@ -80,7 +80,7 @@ const KEYS: &[ConfigKey] = &[
         .default("10000")
         .at_least(1),
     ConfigKey::new("include.schema.changes", Boolean, "Has no effect: PostgreSQL has no schema change events.").default("true"),
-    ConfigKey::new("flush.lsn.source", Boolean, "Confirms the slot.").default("true").fixed(CONFIRMS),
+    ConfigKey::new("flush.lsn.source", Boolean, "Confirms the slot.").default("true").fixed(LSN_FLUSH_NOTE),
     ConfigKey::new("lsn.flush.mode", Text, "With both, the slot also moves while only other tables change.")
         .default("connector")
         .one_of(&["connector", "connector_and_driver"]),
@@ -102,7 +102,7 @@ fn check_slot(name: &str) -> Result<(), String> {
 }
 
 /// Reads `replica.identity.autoset.values` as tables, and the words after `REPLICA IDENTITY`.
-pub(super) fn identities(text: &str) -> Result<Vec<(Patterns, String)>, String> {
+pub(super) fn parse_replica_identities(text: &str) -> Result<Vec<(Patterns, String)>, String> {
     let entry = |entry: &str| {
         let (tables, identity) = entry.rsplit_once(':').unwrap_or_default();
         let words = match identity.split_whitespace().collect::<Vec<_>>()[..] {
@@ -164,7 +164,7 @@ impl Settings {
     }
 
     /// Returns whether `skipped.operations` lacks a code.
-    pub(super) fn wants(&self, code: &str) -> bool {
+    pub(super) fn emits_operation(&self, code: &str) -> bool {
         !self.config.list("skipped.operations").iter().any(|skipped| skipped == code)
     }
 

@@ -62,49 +62,49 @@ impl Publication {
 }
 
 /// A table that the publication names.
-pub(super) struct Member {
+pub(super) struct PublishedTable {
     /// The OID of the membership, which changes with each `ADD TABLE`.
     pub(super) oid: i64,
     /// Whether it has a row filter or a column list.
     pub(super) is_narrowed: bool,
 }
 
-pub(super) struct Coverage {
+pub(super) struct PublicationView {
     pub(super) publication: Publication,
     pub(super) tables: Vec<PgTable>,
     places: HashMap<i64, usize>,
-    pub(super) members: HashMap<i64, Member>,
+    pub(super) members: HashMap<i64, PublishedTable>,
     /// The published schemas, each with the OID of its membership.
     schemas: HashMap<i64, i64>,
     /// Tables that inherit from another, and foreign partitions, each with its parent.
     pub(super) inheritors: Vec<(i64, i64)>,
 }
 
-impl Coverage {
-    pub(super) fn new(publication: Publication, tables: Vec<PgTable>) -> Coverage {
+impl PublicationView {
+    pub(super) fn new(publication: Publication, tables: Vec<PgTable>) -> PublicationView {
         let places = tables.iter().enumerate().map(|(place, table)| (table.oid, place)).collect();
-        Coverage { publication, tables, places, members: HashMap::new(), schemas: HashMap::new(), inheritors: Vec::new() }
+        PublicationView { publication, tables, places, members: HashMap::new(), schemas: HashMap::new(), inheritors: Vec::new() }
     }
 
     /// Returns nothing if the publication does not exist. It locks no table.
-    pub(super) async fn read(session: &mut Session, settings: &Settings) -> Result<Option<Coverage>> {
+    pub(super) async fn read(session: &mut Session, settings: &Settings) -> Result<Option<PublicationView>> {
         let Some(publication) = Publication::look_up(session, settings).await? else { return Ok(None) };
         let oid = publication.oid;
-        let mut coverage = Coverage::new(publication, catalog::tables(session, settings).await?);
+        let mut coverage = PublicationView::new(publication, catalog::tables(session, settings).await?);
         let members = format!(
             "SELECT prrelid, oid, coalesce(j->>'prqual', j->>'prattrs') IS NOT NULL FROM pg_publication_rel r, to_jsonb(r) j
              WHERE prpubid = {oid}"
         );
         for row in session.query(&members).await? {
-            coverage.members.insert(row.number(0), Member { oid: row.number(1), is_narrowed: row.flag(2) });
+            coverage.members.insert(row.number(0), PublishedTable { oid: row.number(1), is_narrowed: row.flag(2) });
         }
         if catalog::version(session).await? >= 150_000 {
             let rows = session.query(&format!("SELECT pnnspid, oid FROM pg_publication_namespace WHERE pnpubid = {oid}")).await?;
             coverage.schemas = rows.iter().map(|row| (row.number(0), row.number(1))).collect();
         }
-        const HEIRS: &str = "SELECT inhrelid, inhparent FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid
+        const CHILD_TABLES_SQL: &str = "SELECT inhrelid, inhparent FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid
             WHERE relkind = 'f' OR relkind = 'r' AND NOT relispartition AND relpersistence <> 't'";
-        coverage.inheritors = session.query(HEIRS).await?.iter().map(|row| (row.number(0), row.number(1))).collect();
+        coverage.inheritors = session.query(CHILD_TABLES_SQL).await?.iter().map(|row| (row.number(0), row.number(1))).collect();
         Ok(Some(coverage))
     }
 
@@ -118,7 +118,7 @@ impl Coverage {
     }
 
     /// Returns a table and its partition ancestors, nearest first.
-    pub(super) fn lineage<'a>(&'a self, table: &'a PgTable) -> impl Iterator<Item = &'a PgTable> {
+    pub(super) fn self_and_ancestors<'a>(&'a self, table: &'a PgTable) -> impl Iterator<Item = &'a PgTable> {
         std::iter::successors(Some(table), |table| self.table(table.parent))
     }
 
@@ -130,12 +130,12 @@ impl Coverage {
 
     /// Like `own_memberships`, including those of the table's partition ancestors.
     pub(super) fn memberships<'a>(&'a self, table: &'a PgTable) -> impl Iterator<Item = i64> {
-        self.lineage(table).flat_map(|table| self.own_memberships(table))
+        self.self_and_ancestors(table).flat_map(|table| self.own_memberships(table))
     }
 
     /// Returns the table under whose name a leaf's changes are published, if they are.
     pub(super) fn sender<'a>(&'a self, leaf: &'a PgTable) -> Option<&'a PgTable> {
-        let topmost = self.lineage(leaf).filter(|table| self.own_memberships(table).next().is_some()).last();
+        let topmost = self.self_and_ancestors(leaf).filter(|table| self.own_memberships(table).next().is_some()).last();
         topmost.filter(|_| leaf.is_logged).map(|topmost| if self.publication.is_via_root { topmost } else { leaf })
     }
 
@@ -146,7 +146,7 @@ impl Coverage {
 
     /// Returns the captured table whose topic gets, or should get, a leaf's changes.
     pub(super) fn carrier<'a>(&'a self, leaf: &'a PgTable) -> Option<&'a PgTable> {
-        self.receiver(leaf).or_else(|| self.lineage(leaf).find(|table| table.is_captured))
+        self.receiver(leaf).or_else(|| self.self_and_ancestors(leaf).find(|table| table.is_captured))
     }
 
     /// Maps each captured table that is published only under other captured names (those of its
@@ -155,14 +155,14 @@ impl Coverage {
         let (mut receivers, mut needed) = (HashMap::<i64, Vec<&PgTable>>::new(), Vec::new());
         for leaf in self.leaves() {
             let receiver = self.receiver(leaf);
-            for table in self.lineage(leaf).filter(|table| table.is_captured) {
+            for table in self.self_and_ancestors(leaf).filter(|table| table.is_captured) {
                 match receiver.filter(|receiver| receiver.oid != table.oid) {
                     Some(receiver) => receivers.entry(table.oid).or_default().push(receiver),
                     None => needed.push(table.oid),
                 }
             }
         }
-        let with_heirs = self.inheritors.iter().filter_map(|(_, parent)| self.table(*parent)).flat_map(|parent| self.lineage(parent));
+        let with_heirs = self.inheritors.iter().filter_map(|(_, parent)| self.table(*parent)).flat_map(|parent| self.self_and_ancestors(parent));
         for oid in needed.into_iter().chain(with_heirs.map(|table| table.oid)) {
             receivers.remove(&oid);
         }
@@ -175,12 +175,12 @@ mod tests {
     use super::*;
 
     /// The table 1 has the partitions 2 and 3, and 3 has the partition 4.
-    fn family(captured: &[i64], published: &[i64], is_via_root: bool) -> Coverage {
+    fn partition_tree(captured: &[i64], published: &[i64], is_via_root: bool) -> PublicationView {
         let table =
             |(oid, parent, holds_rows)| PgTable { oid, parent, holds_rows, is_captured: captured.contains(&oid), ..PgTable::example() };
         let tables = [(1, 0, false), (2, 1, true), (3, 1, false), (4, 3, true)].map(table);
-        let mut coverage = Coverage::new(Publication { is_via_root, ..Publication::default() }, tables.into());
-        coverage.members = published.iter().map(|&oid| (oid, Member { oid, is_narrowed: false })).collect();
+        let mut coverage = PublicationView::new(Publication { is_via_root, ..Publication::default() }, tables.into());
+        coverage.members = published.iter().map(|&oid| (oid, PublishedTable { oid, is_narrowed: false })).collect();
         coverage
     }
 
@@ -195,7 +195,7 @@ mod tests {
             (&[2], &[1], true, "[None, None] []"),
         ];
         for (captured, published, is_via_root, wanted) in cases {
-            let coverage = family(captured, published, is_via_root);
+            let coverage = partition_tree(captured, published, is_via_root);
             let receivers: Vec<_> = coverage.leaves().map(|leaf| coverage.receiver(leaf).map(|table| table.oid)).collect();
             let mut routed_elsewhere: Vec<i64> = coverage.routed_elsewhere().into_keys().collect();
             routed_elsewhere.sort_unstable();

@@ -14,25 +14,25 @@ use ottla_connect_api::{SchemaRef, Value};
 use ottla_connector_capture::types::decimal;
 
 use super::kinds::{ValueModes, Kind};
-use super::values::constant;
+use super::values::convert_literal;
 
 /// A real default does not nest deeper than this.
 const MAX_DEPTH: usize = 32;
-const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
-const FRACTIONS: [&str; 3] = ["numeric", "real", "double precision"];
-const TEXTS: [&str; 2] = ["text", "character varying"];
+const INTEGER_TYPES: [&str; 3] = ["smallint", "integer", "bigint"];
+const FRACTIONAL_TYPES: [&str; 3] = ["numeric", "real", "double precision"];
+const TEXT_TYPES: [&str; 2] = ["text", "character varying"];
 
 /// `expression` is what `pg_get_expr` prints.
 pub(super) fn default_of(type_name: &str, kind: &Kind, schema: &SchemaRef, forms: &ValueModes, expression: &str, is_key: bool) -> Option<Value> {
-    let is_known_to_debezium = !expression.starts_with('(') && (zero(type_name).is_some() || matches!(kind, Kind::Enum(_)));
+    let is_known_to_debezium = !expression.starts_with('(') && (zero_literal(type_name).is_some() || matches!(kind, Kind::Enum(_)));
     // A key's bytes depend on its schema, and determine partitioning and compaction.
     let given = evaluate(expression).filter(|_| is_known_to_debezium || !(schema.optional || is_key));
-    let text = given.or_else(|| zero(type_name).filter(|_| !schema.optional && is_call(expression)).map(str::to_owned))?;
-    constant(kind, schema, forms, &text).filter(fits_a_schema)
+    let text = given.or_else(|| zero_literal(type_name).filter(|_| !schema.optional && is_call(expression)).map(str::to_owned))?;
+    convert_literal(kind, schema, forms, &text).filter(is_valid_schema_default)
 }
 
 /// Java's `JsonConverter` fails on struct defaults, and Avro on defaults with optional items.
-fn fits_a_schema(value: &Value) -> bool {
+fn is_valid_schema_default(value: &Value) -> bool {
     match value {
         Value::Struct(_) => false,
         Value::Array(items) => items.is_empty(),
@@ -41,7 +41,7 @@ fn fits_a_schema(value: &Value) -> bool {
     }
 }
 
-fn zero(type_name: &str) -> Option<&'static str> {
+fn zero_literal(type_name: &str) -> Option<&'static str> {
     Some(match type_name {
         "bool" | "bit" | "varbit" | "int2" | "int4" | "int8" | "float4" | "float8" => "0",
         "numeric" => "0.0",
@@ -74,15 +74,15 @@ struct Term<'a> {
 
 impl Term<'_> {
     fn number(&self) -> Option<BigDecimal> {
-        decimal(&self.text).ok().filter(|_| INTEGERS.contains(&self.type_name) || self.type_name.starts_with("numeric"))
+        decimal(&self.text).ok().filter(|_| INTEGER_TYPES.contains(&self.type_name) || self.type_name.starts_with("numeric"))
     }
 
     /// A cast that may round, truncate or run a function makes the value unknown.
     fn survives_cast(&self, target: &str) -> bool {
         match self.number() {
-            Some(_) if !self.text.contains('.') && (INTEGERS.contains(&target) || target.starts_with("numeric(")) => true,
-            Some(_) => FRACTIONS.contains(&target) || TEXTS.contains(&target),
-            None => TEXTS.contains(&self.type_name) && TEXTS.contains(&target),
+            Some(_) if !self.text.contains('.') && (INTEGER_TYPES.contains(&target) || target.starts_with("numeric(")) => true,
+            Some(_) => FRACTIONAL_TYPES.contains(&target) || TEXT_TYPES.contains(&target),
+            None => TEXT_TYPES.contains(&self.type_name) && TEXT_TYPES.contains(&target),
         }
     }
 }
@@ -111,7 +111,7 @@ impl<'a> Parser<'a> {
         } else if depth < MAX_DEPTH && self.eat("(") {
             self.operation(depth + 1).filter(|_| self.eat(")"))?
         } else {
-            self.bare()?
+            self.parse_unquoted()?
         };
         while self.eat("::") {
             let type_name = self.type_name();
@@ -133,7 +133,7 @@ impl<'a> Parser<'a> {
             " + " => numeric(left.number()? + right.number()?),
             " - " => numeric(left.number()? - right.number()?),
             " * " => numeric(left.number()? * right.number()?),
-            _ if TEXTS.contains(&left.type_name) && TEXTS.contains(&right.type_name) => Term { text: left.text + &right.text, ..right },
+            _ if TEXT_TYPES.contains(&left.type_name) && TEXT_TYPES.contains(&right.type_name) => Term { text: left.text + &right.text, ..right },
             _ => return None,
         })
     }
@@ -150,7 +150,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn bare(&mut self) -> Option<Term<'a>> {
+    fn parse_unquoted(&mut self) -> Option<Term<'a>> {
         let word = self.take(self.rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '.').unwrap_or(self.rest.len()));
         let type_name = match word {
             "true" | "false" => "boolean",

@@ -11,7 +11,7 @@ use ottla_connector_capture::{Events, TableId};
 
 use super::baseline::{Baseline, ColumnDetail, TableDetails, TableState};
 use super::catalog::{self, PgTable};
-use super::coverage::Coverage;
+use super::coverage::PublicationView;
 use super::kinds::ValueModes;
 use super::position::Lsn;
 use super::probes;
@@ -20,7 +20,7 @@ use super::tables::has_default;
 
 /// What the stream has shown of the tables since the last comparison.
 #[derive(Default)]
-pub(super) struct Evidence {
+pub(super) struct StreamObservations {
     /// The digests of the names of columns, by table.
     pub(super) columns: HashMap<i64, HashSet<u16>>,
     /// The tables that the stream described under a different name than the baseline's.
@@ -34,10 +34,10 @@ pub(super) struct Evidence {
 
 pub(super) struct Comparison<'a> {
     pub(super) session: &'a mut Session,
-    pub(super) coverage: &'a Coverage,
+    pub(super) coverage: &'a PublicationView,
     pub(super) events: &'a mut Events,
     pub(super) forms: &'a ValueModes,
-    pub(super) evidence: &'a Evidence,
+    pub(super) evidence: &'a StreamObservations,
     /// How far the stream has come.
     pub(super) reached: Lsn,
     /// SQL for a transaction id below which the previous comparison has seen everything.
@@ -52,12 +52,12 @@ pub(super) struct Drift {
     pub(super) suspects: HashMap<i64, Lsn>,
 }
 
-pub(super) fn dropped(name: &TableId, events: &Events) -> Discrepancy {
+pub(super) fn dropped_table_entry(name: &TableId, events: &Events) -> Discrepancy {
     let suggested_fix = format!("empty its copy; if another table has its name, also {}", events.read_again(name));
     Discrepancy::new("dropped-table", name, "it was dropped, and no event removes its rows", suggested_fix)
 }
 
-fn renamed(name: &TableId, events: &Events) -> Discrepancy {
+fn renamed_table_entry(name: &TableId, events: &Events) -> Discrepancy {
     let suggested_fix = format!("empty its copy; if a table has its name, also {}", events.read_again(name));
     Discrepancy::new("renamed-table", name, "it was renamed, and changes under another name do not reach its topic", suggested_fix)
 }
@@ -84,23 +84,23 @@ impl Comparison<'_> {
         }
         for (oid, labels) in &now.enums {
             if before.enums.get(oid).is_some_and(|old| old.iter().any(|label| !labels.contains(label))) {
-                self.relabeled(*oid, now).await?;
+                self.report_enum_rename(*oid, now).await?;
             }
         }
         Ok(self.drift)
     }
 
     /// Reports rows that are missing or stale in the topic.
-    fn stale(&mut self, kind: &'static str, name: &TableId, problem: &str) {
+    fn report_stale_rows(&mut self, kind: &'static str, name: &TableId, problem: &str) {
         self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.read_again(name)));
     }
 
     /// Reports rows that may also have been deleted without an event.
-    fn left_over(&mut self, kind: &'static str, name: &TableId, problem: &str) {
+    fn report_missed_deletes(&mut self, kind: &'static str, name: &TableId, problem: &str) {
         self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.refill_advice(name)));
     }
 
-    fn stale_column(&mut self, kind: &'static str, name: &TableId, column: &str, is_key: bool, problem: &str) -> Result<()> {
+    fn report_stale_column(&mut self, kind: &'static str, name: &TableId, column: &str, is_key: bool, problem: &str) -> Result<()> {
         if is_key || self.events.includes_column(name, column)? {
             let suggested_fix = if is_key { self.events.refill_advice(name) } else { self.events.read_again(name) };
             self.drift.found.push(Discrepancy::new(kind, name, problem, suggested_fix).in_column(column));
@@ -111,24 +111,24 @@ impl Comparison<'_> {
     /// Reports a leaf table that has left the table under whose name it was captured.
     fn table_removed(&mut self, oid: i64, old: &TableState) {
         let coverage = self.coverage;
-        let is_partition = |leaf| coverage.lineage(leaf).any(|table| table.oid == old.carrier);
+        let is_partition = |leaf| coverage.self_and_ancestors(leaf).any(|table| table.oid == old.carrier);
         match coverage.table(old.carrier) {
-            None => self.drift.found.push(dropped(&old.name, self.events)),
+            None => self.drift.found.push(dropped_table_entry(&old.name, self.events)),
             Some(carrier) if carrier.id != old.name || self.evidence.other_names.contains(&oid) => {
-                self.drift.found.push(renamed(&old.name, self.events))
+                self.drift.found.push(renamed_table_entry(&old.name, self.events))
             }
             Some(_) if coverage.table(oid).is_some_and(is_partition) => {}
-            Some(_) => self.left_over("removed-partition", &old.name, "a partition was detached or dropped, and no event removes its rows"),
+            Some(_) => self.report_missed_deletes("removed-partition", &old.name, "a partition was detached or dropped, and no event removes its rows"),
         }
     }
 
     fn table_added(&mut self, leaf: &PgTable, known: &TableState) {
         match known.carrier == leaf.oid {
             true => {
-                self.stale("joined-table", &known.name, "it had rows before it joined the capture under this name, and they have no events")
+                self.report_stale_rows("joined-table", &known.name, "it had rows before it joined the capture under this name, and they have no events")
             }
             false => {
-                self.stale("attached-partition", &known.name, "a partition had rows before it joined the capture, and they have no events")
+                self.report_stale_rows("attached-partition", &known.name, "a partition had rows before it joined the capture, and they have no events")
             }
         }
     }
@@ -143,11 +143,11 @@ impl Comparison<'_> {
                 self.table_added(leaf, known);
             }
         } else if is_altered_in_vain || self.coverage.memberships(leaf).all(|membership| membership != old.membership) {
-            self.left_over("altered-publication", &known.name, "the publication was altered, and may have left out its changes for a time");
+            self.report_missed_deletes("altered-publication", &known.name, "the publication was altered, and may have left out its changes for a time");
         } else if old.link != known.link && old.link != 0 && known.link != 0 {
             let is_sent_alone = known.carrier == leaf.oid && self.coverage.own_memberships(leaf).next().is_some();
             if !is_sent_alone {
-                self.left_over(
+                self.report_missed_deletes(
                     "removed-partition",
                     &known.name,
                     "a partition was detached for a time, and its changes of that time are lost",
@@ -162,7 +162,7 @@ impl Comparison<'_> {
         let vacuum = if is_rewritten { self.harmless_rewrite(leaf, known).await? } else { None };
         let start = self.drift.found.len();
         if old.key != known.key {
-            self.left_over("changed-key", &known.name, "its key has changed, so the earlier records of its rows have other keys");
+            self.report_missed_deletes("changed-key", &known.name, "its key has changed, so the earlier records of its rows have other keys");
         }
         let is_explained = match details {
             Some(details) => self.columns(old, known, details, vacuum).await?,
@@ -172,7 +172,7 @@ impl Comparison<'_> {
             self.drift.found.truncate(start);
         }
         let is_open = is_rewritten && !is_explained && !self.is_protected(leaf, known);
-        if is_open && (vacuum.is_none() || self.may_hide_another(leaf, known).await?) {
+        if is_open && (vacuum.is_none() || self.may_hide_other_rewrite(leaf, known).await?) {
             self.rewrite(leaf, old.file, known).await?;
         }
         Ok(())
@@ -194,14 +194,14 @@ impl Comparison<'_> {
     /// Returns the transaction of the last rewrite, if that has changed no row without an event. The
     /// rows show that only until all of them have been updated.
     async fn harmless_rewrite(&mut self, leaf: &PgTable, known: &TableState) -> Result<Option<i64>> {
-        match probes::vacuum_of(self.session, leaf).await? {
-            None if self.sends_truncates(leaf, known) => probes::vacuum_or_truncate_of(self.session, leaf).await,
+        match probes::last_vacuum_full_xid(self.session, leaf).await? {
+            None if self.sends_truncates(leaf, known) => probes::vacuum_or_truncate_xid(self.session, leaf).await,
             vacuum => Ok(vacuum),
         }
     }
 
     /// Returns whether a harmless rewrite may have followed one that has changed the rows.
-    async fn may_hide_another(&mut self, leaf: &PgTable, known: &TableState) -> Result<bool> {
+    async fn may_hide_other_rewrite(&mut self, leaf: &PgTable, known: &TableState) -> Result<bool> {
         // The rewrite that made the table a suspect is already older than the horizon.
         if self.evidence.suspects.contains_key(&leaf.oid) {
             return Ok(true);
@@ -218,7 +218,7 @@ impl Comparison<'_> {
         let sent = self.evidence.columns.get(&known.carrier);
         // A column may have come and gone, or have been renamed, between two comparisons.
         let has_unseen_past = details.columns.iter().skip(old.columns.len()).any(|detail| detail.is_dropped)
-            || sent.is_some_and(|sent| sent.iter().any(|name| !old.knows(*name) && !known.knows(*name)));
+            || sent.is_some_and(|sent| sent.iter().any(|name| !old.has_or_had_column(*name) && !known.has_or_had_column(*name)));
         for (index, detail) in details.columns.iter().enumerate().filter(|(_, detail)| !detail.is_dropped) {
             let (before, column) = (old.columns.get(index), known.columns[index]);
             let is_altered = before.is_none_or(|before| before.version != column.version && vacuum != Some(detail.xid));
@@ -232,7 +232,7 @@ impl Comparison<'_> {
                 ("added-column", "the config has left it out until now, so the earlier records lack its values")
             } else if !is_added {
                 continue;
-            } else if has_unseen_past || (before.is_none() && old.knows(column.name)) {
+            } else if has_unseen_past || (before.is_none() && old.has_or_had_column(column.name)) {
                 ("added-column", "it may have taken the name or the place of another column, whose values a copy still has")
             } else if is_altered && (is_rewritten || !self.is_default(known, detail).await?) {
                 (
@@ -243,7 +243,7 @@ impl Comparison<'_> {
                 known.columns[index].is_unsent = !sent.is_some_and(|sent| sent.contains(&column.name));
                 continue;
             };
-            self.stale_column(kind, &known.name, &detail.name, detail.is_key, problem)?;
+            self.report_stale_column(kind, &known.name, &detail.name, detail.is_key, problem)?;
         }
         Ok(is_explained)
     }
@@ -258,7 +258,7 @@ impl Comparison<'_> {
 
     /// Classifies a rewrite that no column change explains. `file` is the previous file node.
     async fn rewrite(&mut self, leaf: &PgTable, file: i64, known: &mut TableState) -> Result<()> {
-        let Evidence { truncated, truncated_earlier, suspects, .. } = self.evidence;
+        let StreamObservations { truncated, truncated_earlier, suspects, .. } = self.evidence;
         if known.membership == 0 || truncated.contains(&known.carrier) || truncated_earlier.contains(&known.carrier) {
             return Ok(());
         }
@@ -274,7 +274,7 @@ impl Comparison<'_> {
             known.file = file;
         } else {
             let problem = "it or a partition was rewritten, which changes rows without events if it was by TRUNCATE or around SET UNLOGGED";
-            self.left_over("rewritten-table", &known.name, problem);
+            self.report_missed_deletes("rewritten-table", &known.name, problem);
         }
         Ok(())
     }
@@ -284,10 +284,10 @@ impl Comparison<'_> {
     async fn check_new_table(&mut self, leaf: &PgTable, known: &mut TableState, details: Option<&TableDetails>, has_other_lists: bool) -> Result<()> {
         let coverage = self.coverage;
         let (Some(carrier), Some(details)) = (coverage.receiver(leaf), details) else { return Ok(()) };
-        let lineage: Vec<&PgTable> = coverage.lineage(leaf).collect();
+        let self_and_ancestors: Vec<&PgTable> = coverage.self_and_ancestors(leaf).collect();
         let has_joined = match has_other_lists {
             true => probes::has_rows(self.session, leaf).await?,
-            false => probes::has_joined_late(self.session, &lineage, carrier, known.membership).await?,
+            false => probes::had_rows_before_capture(self.session, &self_and_ancestors, carrier, known.membership).await?,
         };
         if has_joined {
             self.table_added(leaf, known);
@@ -307,7 +307,7 @@ impl Comparison<'_> {
                 || probes::has_rows_before(self.session, leaf, &mark).await?
             {
                 let problem = "it was added or altered after rows were written, which may have changed them without events";
-                self.stale_column("altered-column", &known.name, &detail.name, detail.is_key, problem)?;
+                self.report_stale_column("altered-column", &known.name, &detail.name, detail.is_key, problem)?;
             }
         }
         // A new table has no old rows that would show that its rewrites were all harmless.
@@ -318,7 +318,7 @@ impl Comparison<'_> {
     }
 
     /// Reports the columns of an enum type whose label was renamed.
-    async fn relabeled(&mut self, enum_oid: i64, now: &Baseline) -> Result<()> {
+    async fn report_enum_rename(&mut self, enum_oid: i64, now: &Baseline) -> Result<()> {
         let query = format!(
             "WITH RECURSIVE users(id) AS (SELECT {enum_oid}::oid UNION SELECT t.oid FROM users, pg_type t WHERE id IN (typbasetype, typelem))
              SELECT attrelid, attname, attnum = ANY (indkey) FROM pg_attribute LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary
@@ -327,7 +327,7 @@ impl Comparison<'_> {
         for row in self.session.query(&query).await? {
             if let Some(known) = now.tables.get(&row.number(0)) {
                 let problem = "a label of its enum was renamed, which changes values without events";
-                self.stale_column("renamed-label", &known.name, row.text(1), row.flag(2), problem)?;
+                self.report_stale_column("renamed-label", &known.name, row.text(1), row.flag(2), problem)?;
             }
         }
         Ok(())

@@ -3,12 +3,12 @@
 //! Source: `PostgresValueConverter.schemaBuilder`, and the JDBC driver's `TypeInfoCache`.
 
 use ottla_connect_api::{Config, ConnectError, Result, Schema, SchemaRef, Type};
-use ottla_connector_capture::types::{self, DecimalMode, logical};
+use ottla_connector_capture::types::{self, DecimalMode, logical_schema};
 use ottla_connector_capture::{Modes, Reselect, Reselectors, TableId};
 use ottla_connector_datum::Placeholder;
 
 use self::Kind::*;
-use super::catalog::{Shape, Types};
+use super::catalog::{TypeKind, Types};
 
 /// The length that the JDBC driver gives to a type that has none.
 const UNLIMITED: i64 = i32::MAX as i64;
@@ -39,7 +39,7 @@ impl ValueModes {
             includes_unknown: config.boolean("include.unknown.datatypes"),
             placeholder: Placeholder::new(config),
             wants_placeholder: config.is_set("unavailable.value.placeholder"),
-            reselectors: Reselectors::of(config).map_err(|problem| ConnectError::config(problem.message))?,
+            reselectors: Reselectors::from_config(config).map_err(|problem| ConnectError::config(problem.message))?,
         })
     }
 
@@ -98,27 +98,27 @@ pub(super) struct ResolvedType {
 }
 
 pub(super) fn resolve(types: &Types, oid: u32, modifier: i32) -> ResolvedType {
-    resolve_below(types, oid, modifier, 0)
+    resolve_at_depth(types, oid, modifier, 0)
 }
 
-fn resolve_below(types: &Types, oid: u32, modifier: i32, depth: usize) -> ResolvedType {
+fn resolve_at_depth(types: &Types, oid: u32, modifier: i32, depth: usize) -> ResolvedType {
     let plain = |kind| ResolvedType { kind, size: (UNLIMITED, 0) };
     // A type that has been dropped since the change still has its text.
     let Some(found) = types.by_oid.get(&oid).filter(|_| depth < MAX_DEPTH) else { return plain(Text(None)) };
     match &found.shape {
-        Shape::Base => base(&found.name, modifier, types.money_scale),
-        Shape::Domain(below, modifier) => resolve_below(types, *below, *modifier, depth + 1),
-        Shape::Enum(labels) => plain(Enum(labels.clone())),
-        Shape::Other => plain(Unknown),
-        Shape::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => plain(Omitted),
-        Shape::Array(element, delimiter) => {
-            let element = resolve_below(types, *element, modifier, depth + 1);
+        TypeKind::Base => resolve_base_type(&found.name, modifier, types.money_scale),
+        TypeKind::Domain(below, modifier) => resolve_at_depth(types, *below, *modifier, depth + 1),
+        TypeKind::Enum(labels) => plain(Enum(labels.clone())),
+        TypeKind::Other => plain(Unknown),
+        TypeKind::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => plain(Omitted),
+        TypeKind::Array(element, delimiter) => {
+            let element = resolve_at_depth(types, *element, modifier, depth + 1);
             ResolvedType { kind: Array(element.kind.into(), *delimiter), size: element.size }
         }
     }
 }
 
-fn base(name: &str, modifier: i32, money_scale: i64) -> ResolvedType {
+fn resolve_base_type(name: &str, modifier: i32, money_scale: i64) -> ResolvedType {
     let precision = if modifier & 0xffff <= 6 { modifier as u8 } else { 6 };
     let timed = |width: i64| (width + [0, 3, 3, 4, 5, 6, 7][usize::from(precision)], precision.into());
     let length = |overhead: i32| if modifier < overhead { UNLIMITED } else { (modifier - overhead).into() };
@@ -188,26 +188,26 @@ impl Kind {
             Money(_) if decimal == DecimalMode::Precise => Schema::decimal(forms.money_scale),
             Money(_) => decimal.schema(0, 0),
             Text(None) => Schema::new(Type::String),
-            Text(Some(name)) => logical(Type::String, name),
-            Enum(labels) => types::enumeration(labels),
+            Text(Some(name)) => logical_schema(Type::String, name),
+            Enum(labels) => types::enum_schema(labels),
             Bytes => binary.schema(),
-            Bits(length) => types::bits(*length),
+            Bits(length) => types::bits_schema(*length),
             Date => time.date_schema(),
             Time(precision) => time.time_schema(*precision),
-            ZonedTime => logical(Type::String, "time.ZonedTime"),
+            ZonedTime => logical_schema(Type::String, "time.ZonedTime"),
             Timestamp(precision) => time.timestamp_schema(*precision),
-            ZonedTimestamp(_) => logical(Type::String, "time.ZonedTimestamp"),
-            Interval if forms.interval_as_text => logical(Type::String, "time.Interval"),
-            Interval => logical(Type::Int64, "time.MicroDuration"),
+            ZonedTimestamp(_) => logical_schema(Type::String, "time.ZonedTimestamp"),
+            Interval if forms.interval_as_text => logical_schema(Type::String, "time.Interval"),
+            Interval => logical_schema(Type::Int64, "time.MicroDuration"),
             Hstore if forms.hstore_as_map => {
                 Schema::new(Type::Map(Schema::shared(Type::String, false), Schema::shared(Type::String, true)))
             }
-            Hstore => logical(Type::String, "data.Json"),
+            Hstore => logical_schema(Type::String, "data.Json"),
             Point => types::point(),
             Spatial(name) => types::geometry(name),
             Vector(element) => {
                 let name = if **element == Float64 { "data.DoubleVector" } else { "data.FloatVector" };
-                logical(Type::Array(element.schema(forms)?.into()), name)
+                logical_schema(Type::Array(element.schema(forms)?.into()), name)
             }
             Array(element, _) => {
                 let is_optional = !matches!(**element, Enum(_));

@@ -8,7 +8,7 @@ use ottla_connector_capture::now_nanos;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::config::Settings;
-use super::outlet::{Outlet, stopped};
+use super::outlet::{BatchSender, task_stopped_error};
 use super::pgoutput::EPOCH_MICROS;
 use super::position::Lsn;
 use super::session::{READ_BYTES, Session, literal};
@@ -39,7 +39,7 @@ impl ReplicationLink {
     /// Starts to stream the transactions that were committed from `from` on. With 0, that is all
     /// that the slot has. `catalog` is an ordinary session.
     pub(super) async fn open(settings: &Settings, catalog: &mut Session, from: Lsn) -> Result<ReplicationLink> {
-        slot::when_free(catalog, settings).await?;
+        slot::wait_until_inactive(catalog, settings).await?;
         let mut session = settings.connect_to_replicate().await?;
         let query =
             "SELECT setting, current_setting('server_version_num'), pg_backend_pid() FROM pg_settings WHERE name = 'wal_sender_timeout'";
@@ -51,8 +51,8 @@ impl ReplicationLink {
 
         // The server would silently start at a later LSN. The slot cannot move while we hold it.
         let found = slot::look_up(catalog, settings).await?;
-        if let Some(gap) = slot::gap(found.as_ref(), settings, from).filter(|_| from != Lsn(0)) {
-            return Err(slot::lost(&gap, from));
+        if let Some(gap) = slot::find_wal_gap(found.as_ref(), settings, from).filter(|_| from != Lsn(0)) {
+            return Err(slot::lost_changes_error(&gap, from));
         }
         // A responsive server replies within half of its `wal_sender_timeout`.
         let servers_limit = Duration::from_millis(u64::try_from(facts.number(0)).ok().filter(|ms| *ms > 0).unwrap_or(60_000));
@@ -73,7 +73,7 @@ impl ReplicationLink {
     }
 
     /// Confirms the stored LSN to the server, and requests a keepalive.
-    async fn report(&mut self, outlet: &mut Outlet) -> Result<()> {
+    async fn report(&mut self, outlet: &mut BatchSender) -> Result<()> {
         self.confirmed = self.confirmed.max(*outlet.stored.borrow_and_update());
         self.next_report = Instant::now() + self.interval;
         self.send_status(self.confirmed, true).await
@@ -97,7 +97,7 @@ impl ReplicationLink {
     }
 
     /// Waits for more bytes, but not beyond `deadline`.
-    pub(super) async fn wait(&mut self, outlet: &mut Outlet, settings: &Settings, deadline: Instant) -> Result<()> {
+    pub(super) async fn wait(&mut self, outlet: &mut BatchSender, settings: &Settings, deadline: Instant) -> Result<()> {
         if std::mem::take(&mut self.is_drained) {
             self.session.pause(READ_LINGER).await?;
         }
@@ -112,22 +112,22 @@ impl ReplicationLink {
                 Ok(())
             }
             () = sleep_until(deadline.min(self.next_report)) => {
-                if self.last_heard.elapsed() > self.limit { self.check_silence(outlet, settings).await } else { Ok(()) }
+                if self.last_heard.elapsed() > self.limit { self.check_liveness(outlet, settings).await } else { Ok(()) }
             }
         }
     }
 
     /// The server is silent while it decodes a large transaction with no published changes.
     /// Reconnecting would restart that work, so this fails only if the WAL sender is not busy.
-    async fn check_silence(&mut self, outlet: &mut Outlet, settings: &Settings) -> Result<()> {
+    async fn check_liveness(&mut self, outlet: &mut BatchSender, settings: &Settings) -> Result<()> {
         let question = timeout(MIN_QUERY_TIMEOUT, is_sender_busy(settings, self.pid));
-        match self.during(outlet, question).await? {
+        match self.run_with_keepalive(outlet, question).await? {
             Ok(Ok(true)) => tracing::info!("the server is decoding a large transaction, and has sent nothing for {:?}", self.limit),
             // A server without a free connection is alive, and would not take a new stream.
             Ok(Err(error)) if has_code(&error, "53300") => {}
             // The WAL sender may have just finished decoding.
             _ => {
-                timeout(self.limit / 3, self.session.fill()).await.map_err(|_| self.session.silent(self.limit))??;
+                timeout(self.limit / 3, self.session.fill()).await.map_err(|_| self.session.timeout_error(self.limit))??;
             }
         }
         self.last_heard = Instant::now();
@@ -135,7 +135,7 @@ impl ReplicationLink {
     }
 
     /// Awaits `work`, and keeps sending status updates meanwhile.
-    pub(super) async fn during<T>(&mut self, outlet: &mut Outlet, work: impl Future<Output = T>) -> Result<T> {
+    pub(super) async fn run_with_keepalive<T>(&mut self, outlet: &mut BatchSender, work: impl Future<Output = T>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         loop {
             tokio::select! {
@@ -147,7 +147,7 @@ impl ReplicationLink {
     }
 
     /// Hands a batch to the worker, and keeps sending status updates meanwhile.
-    pub(super) async fn deliver(&mut self, batch: SourceBatch, outlet: &mut Outlet, settings: &Settings) -> Result<()> {
+    pub(super) async fn deliver(&mut self, batch: SourceBatch, outlet: &mut BatchSender, settings: &Settings) -> Result<()> {
         let (batches, start) = (outlet.batches.clone(), Instant::now());
         let mut next_probe = start + Duration::from_secs(5);
         loop {
@@ -155,7 +155,7 @@ impl ReplicationLink {
                 biased;
                 changed = outlet.stored.changed() => self.on_stored(changed.is_ok(), outlet).await?,
                 permit = batches.reserve() => {
-                    permit.map_err(|_| stopped())?.send(Ok(batch));
+                    permit.map_err(|_| task_stopped_error())?.send(Ok(batch));
                     // Time in which we did not read does not count as server silence.
                     self.last_heard += start.elapsed();
                     return Ok(());
@@ -171,9 +171,9 @@ impl ReplicationLink {
         }
     }
 
-    async fn on_stored(&mut self, is_running: bool, outlet: &mut Outlet) -> Result<()> {
+    async fn on_stored(&mut self, is_running: bool, outlet: &mut BatchSender) -> Result<()> {
         self.report(outlet).await?;
-        if is_running { Ok(()) } else { Err(stopped()) }
+        if is_running { Ok(()) } else { Err(task_stopped_error()) }
     }
 }
 

@@ -52,19 +52,19 @@ const BITS: Loss = Loss {
     problem: "a string of bits has become a number, without its length",
     remedy: "give the column the type bit(N) or text",
 };
-const BOUNDS: Loss = Loss {
+const ARRAY_BOUNDS: Loss = Loss {
     kind: "array-without-bounds",
     problem: "an array does not begin at the index 1, and events have only its elements",
     remedy: "let the arrays begin at 1, or give the column the type text",
 };
-pub(super) const LOOKALIKE: Loss = Loss {
+pub(super) const PLACEHOLDER_COLLISION: Loss = Loss {
     kind: "text-like-placeholder",
     problem: "a value equals the placeholder of unchanged large values, so sinks do not write it",
     remedy: "set another unavailable.value.placeholder in the source and in its sinks",
 };
 
 /// A fast check of whether [`loss`] can report anything for this kind.
-pub(super) fn is_possible(kind: &Kind, forms: &ValueModes) -> bool {
+pub(super) fn can_be_lossy(kind: &Kind, forms: &ValueModes) -> bool {
     match kind {
         Kind::Numeric(_) => forms.modes.decimal == DecimalMode::Double,
         Kind::Interval => !forms.interval_as_text,
@@ -95,8 +95,8 @@ pub(super) fn loss(kind: &Kind, forms: &ValueModes, text: &str) -> Option<Loss> 
         Kind::Time(_) if times == TimeMode::IsoString => (text::time(text)? == DAY_MICROS).then_some(MIDNIGHT),
         Kind::ZonedTime => (!text.ends_with("+00") || text.starts_with("24")).then_some(ZONE),
         Kind::Bits(length) => (text.len() as i64 != *length).then_some(BITS),
-        Kind::Array(..) if text.starts_with('[') => Some(BOUNDS),
-        Kind::Array(element, delimiter) if is_possible(element, forms) => {
+        Kind::Array(..) if text.starts_with('[') => Some(ARRAY_BOUNDS),
+        Kind::Array(element, delimiter) if can_be_lossy(element, forms) => {
             text::array(text, *delimiter)?.iter().flatten().find_map(|item| loss(element, forms, item))
         }
         _ => None,
@@ -133,12 +133,12 @@ mod tests {
             ("", Kind::ZonedTime, "12:00:00+00", "12:00:00+00:30", ZONE),
             ("", Kind::ZonedTime, "00:00:00+00", "24:00:00+00", ZONE),
             ("", Kind::Bits(4), "0001", "001", BITS),
-            ("", array(Kind::Int32), "{4,5}", "[0:1]={4,5}", BOUNDS),
+            ("", array(Kind::Int32), "{4,5}", "[0:1]={4,5}", ARRAY_BOUNDS),
             ("", array(Kind::Date), "{2024-02-29,NULL}", "{NULL,infinity}", INFINITY),
         ];
         for (keys, kind, exact, approximated, wanted) in cases {
             let forms = ValueModes::new(&test_settings(keys).config).unwrap();
-            assert!(is_possible(&kind, &forms), "{kind:?}");
+            assert!(can_be_lossy(&kind, &forms), "{kind:?}");
             assert_eq!([loss(&kind, &forms, exact), loss(&kind, &forms, approximated)], [None, Some(wanted)], "{approximated}");
         }
     }

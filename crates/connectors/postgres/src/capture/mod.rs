@@ -93,7 +93,7 @@ impl SourceConnector for PostgresConnector {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let snapshots = Snapshots::open(config, &context, &offsets)?;
         let task = CaptureTask::start(Settings::new(config)?, context, &offsets, snapshots.clone()).await?;
-        Ok(snapshots.around(task))
+        Ok(snapshots.wrap_task(task))
     }
 
     fn reads_tables_again(&self) -> bool {

@@ -6,12 +6,12 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::unverified;
-use super::position::{LOST, Lsn, Position};
+use super::position::{LOSS_REASON_KEY, Lsn, Position};
 
 /// A batch ends when the text of its rows has reached this size.
 const BATCH_BYTES: usize = 1 << 20;
 
-pub(super) struct Outlet {
+pub(super) struct BatchSender {
     /// It holds one batch, so a worker that does not poll makes the capture wait.
     pub(super) batches: mpsc::Sender<Result<SourceBatch>>,
     /// The commit of the offset that the worker has stored last.
@@ -26,11 +26,11 @@ pub(super) struct Outlet {
 }
 
 /// Returns the error that ends a capture whose task has stopped. Nobody sees it.
-pub(super) fn stopped() -> ConnectError {
+pub(super) fn task_stopped_error() -> ConnectError {
     ConnectError::failed("the task has stopped")
 }
 
-impl Outlet {
+impl BatchSender {
     pub(super) fn is_full(&self, records: &[Record], bytes: usize) -> bool {
         records.len() >= self.max_records || bytes >= BATCH_BYTES
     }
@@ -55,13 +55,13 @@ impl Outlet {
     /// Stores a position again, with the reason why the stream cannot continue it.
     pub(super) async fn send_loss(&self, position: Position, reason: String) -> Result<()> {
         let (mut batch, mut offset) = (SourceBatch::default(), position.to_offset());
-        offset.insert(LOST.to_owned(), reason.into());
+        offset.insert(LOSS_REASON_KEY.to_owned(), reason.into());
         batch.offsets.insert(self.partition.clone(), offset);
         self.snapshots.attach(&mut batch);
-        self.batches.send(Ok(batch)).await.map_err(|_| stopped())
+        self.batches.send(Ok(batch)).await.map_err(|_| task_stopped_error())
     }
 
     pub(super) async fn send(&self, records: Vec<Record>, position: Option<Position>) -> Result<()> {
-        self.batches.send(Ok(self.batch(records, position))).await.map_err(|_| stopped())
+        self.batches.send(Ok(self.batch(records, position))).await.map_err(|_| task_stopped_error())
     }
 }

@@ -16,7 +16,7 @@ use super::reader::{Reader, malformed};
 pub(super) const EPOCH_MICROS: i64 = 946_684_800_000_000;
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Streamed<'a> {
+pub(super) enum ReplicationMessage<'a> {
     Message(Lsn, Message<'a>),
     /// Outside a transaction, the server has sent all that was committed before `end`.
     Keepalive {
@@ -100,12 +100,12 @@ pub(super) enum Cell<'a> {
 }
 
 /// Reads the body of a `CopyData`.
-pub(super) fn parse(body: &[u8]) -> Result<Streamed<'_>> {
+pub(super) fn parse(body: &[u8]) -> Result<ReplicationMessage<'_>> {
     let mut reader = Reader::new(body);
     let (kind, lsn) = (reader.u8()?, Lsn(reader.u64()?));
     match kind {
-        b'k' => Ok(Streamed::Keepalive { end: lsn, wants_reply: reader.bytes(9)?[8] != 0 }),
-        b'w' => reader.bytes(16).and_then(|_| message(reader)).map(|message| Streamed::Message(lsn, message)),
+        b'k' => Ok(ReplicationMessage::Keepalive { end: lsn, wants_reply: reader.bytes(9)?[8] != 0 }),
+        b'w' => reader.bytes(16).and_then(|_| message(reader)).map(|message| ReplicationMessage::Message(lsn, message)),
         _ => Err(malformed()),
     }
 }
@@ -142,7 +142,7 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
             let (count, _options) = (reader.u32()?, reader.u8()?);
             Message::Truncate((0..count).map(|_| reader.u32()).collect::<Result<_>>()?)
         }
-        b'M' => Message::Logical { is_transactional: reader.bytes(9)?[0] & 1 == 1, prefix: reader.text()?, content: reader.counted()? },
+        b'M' => Message::Logical { is_transactional: reader.bytes(9)?[0] & 1 == 1, prefix: reader.text()?, content: reader.length_prefixed()? },
         _ => return Err(malformed()),
     })
 }
@@ -154,7 +154,7 @@ fn tuple<'a>(reader: &mut Reader<'a>) -> Result<(u8, Tuple<'a>)> {
         cells.push(match reader.u8()? {
             b'n' => Cell::Null,
             b'u' => Cell::Unchanged,
-            b't' => Cell::Text(reader.counted()?),
+            b't' => Cell::Text(reader.length_prefixed()?),
             _ => return Err(malformed()),
         });
     }
@@ -167,23 +167,23 @@ mod tests {
 
     use super::*;
 
-    fn framed(message: &[u8]) -> Vec<u8> {
+    fn wrap_in_xlog_data(message: &[u8]) -> Vec<u8> {
         [b"w", &7u64.to_be_bytes()[..], &[0; 16], message].concat()
     }
 
     #[test]
     fn a_key_update_has_both_rows_and_fails_if_truncated() {
-        let bytes = framed(b"U\0\0\0\x09K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012u");
+        let bytes = wrap_in_xlog_data(b"U\0\0\0\x09K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012u");
         let old = Some(Tuple { cells: vec![Cell::Text(b"1"), Cell::Null], is_partial: true });
         let new = Tuple { cells: vec![Cell::Text(b"2"), Cell::Unchanged], is_partial: false };
-        assert_eq!(parse(&bytes), Ok(Streamed::Message(Lsn(7), Message::Row { relation: 9, change: RowChange::Update(old, new) })));
+        assert_eq!(parse(&bytes), Ok(ReplicationMessage::Message(Lsn(7), Message::Row { relation: 9, change: RowChange::Update(old, new) })));
         assert!((0..bytes.len()).all(|length| parse(&bytes[..length]).is_err()));
     }
 
     proptest! {
         #[test]
         fn arbitrary_messages_never_panic(kind in prop::sample::select(&b"BCORYIUDTM"[..]), rest in prop::collection::vec(prop::sample::select(&b"\0\0\0\x01\x02NKOtnu\xff"[..]), 0..60)) {
-            let _ = parse(&framed(&[&[kind][..], &rest].concat()));
+            let _ = parse(&wrap_in_xlog_data(&[&[kind][..], &rest].concat()));
         }
     }
 }

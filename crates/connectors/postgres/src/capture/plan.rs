@@ -50,7 +50,7 @@ pub(super) async fn connect(settings: &Settings) -> Result<Session> {
 }
 
 /// `known_gap` is what an earlier task has noted in the offset.
-pub(super) async fn make(
+pub(super) async fn plan_startup(
     settings: &Settings,
     context: &Context,
     stored: Option<Position>,
@@ -62,7 +62,7 @@ pub(super) async fn make(
     if mode == "initial_only" {
         return snapshot_only(session, stored).await;
     }
-    let mut found = slot::when_free(&mut session, settings).await?;
+    let mut found = slot::wait_until_inactive(&mut session, settings).await?;
     let is_published = Publication::look_up(&mut session, settings).await?.is_some();
     let log_end = Lsn::parse(session.query_one("IDENTIFY_SYSTEM").await?.text(2))?;
 
@@ -73,7 +73,7 @@ pub(super) async fn make(
         let is_restored = commit > log_end && !session.query_one("SELECT pg_is_in_recovery()").await?.flag(0);
         let gap = known_gap
             .map(str::to_owned)
-            .or_else(|| slot::gap(found.as_ref(), settings, commit))
+            .or_else(|| slot::find_wal_gap(found.as_ref(), settings, commit))
             .or_else(|| (!is_published).then(|| format!("the publication {} does not exist", settings.publication())))
             .or_else(|| (commit > log_end).then(|| format!("the server's log has ended at {log_end}, as after a restore from a backup")));
         match (gap, &found) {
@@ -83,9 +83,9 @@ pub(super) async fn make(
             }
             (Some(gap), Some(_)) if is_restored && known_gap.is_none() => {
                 session.close().await;
-                return Ok(Plan { failure: Some(slot::lost(&gap, commit)), loss: Some((position, gap)), ..Plan::default() });
+                return Ok(Plan { failure: Some(slot::lost_changes_error(&gap, commit)), loss: Some((position, gap)), ..Plan::default() });
             }
-            (Some(gap), _) => return Err(slot::lost(&gap, commit)),
+            (Some(gap), _) => return Err(slot::lost_changes_error(&gap, commit)),
             (None, Some(slot)) if slot.confirmed > commit => {
                 missed = Some(format!("its changes from {commit} to {} are skipped, as offset.mismatch.strategy allows", slot.confirmed));
             }
@@ -102,7 +102,7 @@ pub(super) async fn make(
         }
         None => *survey = CatalogMonitor::new(None),
     }
-    publication::prepare(&mut session, settings).await?;
+    publication::ensure_publication(&mut session, settings).await?;
     survey.check_catalog(&mut catalog, settings, changes, is_read_next).await?;
     catalog.close().await;
     if found.take_if(|slot| slot.is_invalid).is_some() {
@@ -143,7 +143,7 @@ pub(super) async fn make(
             Some(slot) => slot.confirmed,
             None => slot::create(&mut session, settings, false).await?,
         };
-        plan.first = Some(Position::at(lsn, now_nanos() / 1000));
+        plan.first = Some(Position::from_lsn(lsn, now_nanos() / 1000));
     }
     session.close().await;
     Ok(plan)

@@ -33,16 +33,16 @@ impl Display for Lsn {
 pub(super) struct Position {
     /// All transactions committed before this LSN have been sent.
     pub(super) commit: Lsn,
-    pub(super) partial: Option<Partial>,
+    pub(super) partial: Option<PartialTransaction>,
     /// The time of the last transaction.
     pub(super) micros: i64,
 }
 
 /// The last message sent from an unfinished transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Partial {
+pub(super) struct PartialTransaction {
     pub(super) xid: u32,
-    /// One of [`KINDS`].
+    /// One of [`MESSAGE_TYPES`].
     pub(super) kind: &'static str,
     /// 0 for the BEGIN message.
     pub(super) lsn: Lsn,
@@ -50,17 +50,17 @@ pub(super) struct Partial {
     pub(super) count: Option<u64>,
 }
 
-const KINDS: [&str; 6] = ["BEGIN", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "MESSAGE"];
+const MESSAGE_TYPES: [&str; 6] = ["BEGIN", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "MESSAGE"];
 
 /// The offset key that records why later changes are lost, as the server may stop showing it.
-pub(super) const LOST: &str = "lost";
+pub(super) const LOSS_REASON_KEY: &str = "lost";
 
 pub(super) fn partition(prefix: &str) -> JsonMap {
     JsonMap::from_iter([("server".to_owned(), prefix.into())])
 }
 
 impl Position {
-    pub(super) fn at(commit: Lsn, micros: i64) -> Position {
+    pub(super) fn from_lsn(commit: Lsn, micros: i64) -> Position {
         Position { commit, partial: None, micros }
     }
 
@@ -74,14 +74,14 @@ impl Position {
         let lsn = Lsn(number("lsn")?.ok_or_else(|| ConnectError::config("the offset has no lsn"))?);
         let micros = number("ts_usec")?.unwrap_or(0) as i64;
         if is_true("snapshot") || offset.get("snapshot").and_then(Json::as_str) == Some("INITIAL") {
-            return Ok((is_true("snapshot_completed") || is_true("last_snapshot_record")).then_some(Position::at(lsn, micros)));
+            return Ok((is_true("snapshot_completed") || is_true("last_snapshot_record")).then_some(Position::from_lsn(lsn, micros)));
         }
         // Without a commit, the change belongs to the first transaction, whose commit follows it.
         let commit = number("lsn_commit")?.or(number("lsn_proc")?).map_or(lsn, Lsn);
-        let kind = KINDS.into_iter().find(|kind| offset.get("messageType").and_then(Json::as_str) == Some(kind));
+        let kind = MESSAGE_TYPES.into_iter().find(|kind| offset.get("messageType").and_then(Json::as_str) == Some(kind));
         let partial = match (kind, number("txId")?.map(|xid| xid as u32)) {
-            (Some(kind @ "BEGIN"), Some(xid)) => Some(Partial { xid, kind, lsn: Lsn(0), count: Some(0) }),
-            (Some(kind), Some(xid)) => Some(Partial { xid, kind, lsn, count: number("lsn_count")? }),
+            (Some(kind @ "BEGIN"), Some(xid)) => Some(PartialTransaction { xid, kind, lsn: Lsn(0), count: Some(0) }),
+            (Some(kind), Some(xid)) => Some(PartialTransaction { xid, kind, lsn, count: number("lsn_count")? }),
             _ => None,
         };
         Ok(Some(Position { commit, partial, micros }))
@@ -117,15 +117,15 @@ mod tests {
     #[test]
     fn debeziums_offsets_are_understood() {
         assert_eq!(read(r#"{"lsn":5,"snapshot":"INITIAL","snapshot_completed":false}"#), Ok(None));
-        assert_eq!(read(r#"{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":true}"#), Ok(Some(Position::at(Lsn(5), 0))));
+        assert_eq!(read(r#"{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":true}"#), Ok(Some(Position::from_lsn(Lsn(5), 0))));
         let inside = read(r#"{"lsn":7,"lsn_proc":7,"lsn_commit":9,"txId":3,"messageType":"INSERT"}"#).unwrap().unwrap();
-        assert_eq!((inside.commit, inside.partial), (Lsn(9), Some(Partial { xid: 3, kind: "INSERT", lsn: Lsn(7), count: None })));
+        assert_eq!((inside.commit, inside.partial), (Lsn(9), Some(PartialTransaction { xid: 3, kind: "INSERT", lsn: Lsn(7), count: None })));
         assert!(read(r#"{"lsn":"0/16"}"#).is_err() && read("{}").is_err());
     }
 
     #[test]
     fn positions_round_trip_through_offsets() {
-        let partial = |kind, lsn, count| Some(Partial { xid: u32::MAX, kind, lsn: Lsn(lsn), count });
+        let partial = |kind, lsn, count| Some(PartialTransaction { xid: u32::MAX, kind, lsn: Lsn(lsn), count });
         for partial in [None, partial("BEGIN", 0, Some(0)), partial("UPDATE", 9, Some(2)), partial("DELETE", 3, None)] {
             let position = Position { commit: Lsn(9), partial, micros: 1 };
             assert_eq!(Position::from_offset(&position.to_offset()), Ok(Some(position)));

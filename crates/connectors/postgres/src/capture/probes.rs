@@ -9,7 +9,7 @@ use super::catalog::{PgTable, sql_name};
 use super::session::Session;
 
 /// The oldest rows of a table are among its first ones.
-const SAMPLE: usize = 10_000;
+const SAMPLE_ROWS: usize = 10_000;
 
 /// Returns the first value of a query's last row, unless the server has rejected it.
 async fn probe(session: &mut Session, query: &str) -> Result<Option<String>> {
@@ -19,17 +19,17 @@ async fn probe(session: &mut Session, query: &str) -> Result<Option<String>> {
     Ok(answer.filter(|_| refusal.is_none()))
 }
 
-async fn may_hold(session: &mut Session, condition: &str) -> Result<bool> {
+async fn may_be_true(session: &mut Session, condition: &str) -> Result<bool> {
     Ok(probe(session, &format!("SELECT {condition}")).await?.as_deref() != Some("f"))
 }
 
-fn sample(table: &PgTable) -> String {
-    format!("(SELECT xmin, cmin FROM ONLY {} LIMIT {SAMPLE}) sampled", sql_name(&table.id))
+fn sample_query(table: &PgTable) -> String {
+    format!("(SELECT xmin, cmin FROM ONLY {} LIMIT {SAMPLE_ROWS}) sampled", sql_name(&table.id))
 }
 
 /// Uses the table's size, which includes uncommitted rows and needs no table privilege.
 pub(super) async fn has_rows(session: &mut Session, table: &PgTable) -> Result<bool> {
-    may_hold(session, &format!("pg_relation_size({}) > 0", table.oid)).await
+    may_be_true(session, &format!("pg_relation_size({}) > 0", table.oid)).await
 }
 
 /// Returns whether a table has a row that is older than one of the catalog's rows that `marks`
@@ -38,13 +38,13 @@ pub(super) async fn has_rows_before(session: &mut Session, table: &PgTable, mark
     let condition = format!(
         "EXISTS (SELECT FROM {}, ({marks}) mark WHERE age(mark.xmin) >= 0 AND (age(sampled.xmin) NOT BETWEEN 0 AND age(mark.xmin)
            OR sampled.xmin = mark.xmin AND sampled.cmin::text::bigint < mark.cmin::text::bigint))",
-        sample(table)
+        sample_query(table)
     );
-    Ok(has_rows(session, table).await? && may_hold(session, &condition).await?)
+    Ok(has_rows(session, table).await? && may_be_true(session, &condition).await?)
 }
 
 /// Returns whether a new table had rows before it was renamed, attached or published.
-pub(super) async fn has_joined_late(session: &mut Session, lineage: &[&PgTable], carrier: &PgTable, membership: i64) -> Result<bool> {
+pub(super) async fn had_rows_before_capture(session: &mut Session, lineage: &[&PgTable], carrier: &PgTable, membership: i64) -> Result<bool> {
     let leaf = lineage[0];
     let partitions: Vec<i64> = lineage.iter().filter(|table| table.parent != 0).map(|table| table.oid).collect();
     // Publishing does not block writers, so a row's age proves nothing here.
@@ -53,7 +53,7 @@ pub(super) async fn has_joined_late(session: &mut Session, lineage: &[&PgTable],
            WHERE r.oid = {membership} AND attrelid = {} AND attnum = -1 AND age(r.xmin) BETWEEN 0 AND age(birth.xmin) - 1)",
         leaf.oid
     );
-    if may_hold(session, &is_published_later).await? {
+    if may_be_true(session, &is_published_later).await? {
         return has_rows(session, leaf).await;
     }
     let marks = format!(
@@ -68,7 +68,7 @@ pub(super) async fn has_joined_late(session: &mut Session, lineage: &[&PgTable],
 /// Returns the transaction of a table's last rewrite, if that has kept its TOAST table. `VACUUM
 /// FULL`, `CLUSTER` and `TRUNCATE` give that a new file, and `ALTER TABLE` replaces it. One
 /// transaction may do both, so it must also be from another transaction.
-pub(super) async fn vacuum_or_truncate_of(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
+pub(super) async fn vacuum_or_truncate_xid(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
     let query = format!(
         "SELECT c.xmin FROM pg_class c JOIN pg_class toast ON toast.oid = c.reltoastrelid
            JOIN pg_attribute birth ON attrelid = toast.oid AND attnum = -1
@@ -80,13 +80,13 @@ pub(super) async fn vacuum_or_truncate_of(session: &mut Session, table: &PgTable
 
 /// Returns the transaction of a table's last rewrite, if that was a `VACUUM FULL` or a `CLUSTER`.
 /// Those keep the age of the rows, and all others write the rows as their own.
-pub(super) async fn vacuum_of(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
+pub(super) async fn last_vacuum_full_xid(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
     // A rewrite renews the indexes too, which a later GRANT leaves alone.
     let query = format!(
         "SELECT xmin FROM pg_class WHERE oid = {oid} AND (
            SELECT bool_and(sampled.xmin <> renewed.xmin) AND bool_or(age(sampled.xmin) NOT BETWEEN 0 AND age(renewed.xmin))
            FROM {}, pg_class renewed WHERE renewed.oid = ANY ({oid}::oid || ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = {oid})))",
-        sample(table),
+        sample_query(table),
         oid = table.oid
     );
     Ok(probe(session, &query).await?.and_then(|xid| xid.parse().ok()))
@@ -95,7 +95,7 @@ pub(super) async fn vacuum_of(session: &mut Session, table: &PgTable) -> Result<
 /// Returns whether a table has a row that is older than the transaction `horizon`. `ALTER TABLE`
 /// rewrites all rows, and a later `VACUUM FULL` keeps that age.
 pub(super) async fn has_old_row(session: &mut Session, table: &PgTable, horizon: &str) -> Result<bool> {
-    let query = format!("SELECT EXISTS (SELECT FROM {} WHERE age(xmin) NOT BETWEEN 0 AND age({horizon}))", sample(table));
+    let query = format!("SELECT EXISTS (SELECT FROM {} WHERE age(xmin) NOT BETWEEN 0 AND age({horizon}))", sample_query(table));
     Ok(probe(session, &query).await?.as_deref() == Some("t"))
 }
 

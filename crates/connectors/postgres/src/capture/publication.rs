@@ -11,14 +11,14 @@ use ottla_connector_capture::Events;
 use ottla_wire::common::escape;
 
 use super::catalog::{self, PgTable, sql_name};
-use super::conditions::{GENERATED_ADVICE, names};
-use super::config::{Settings, identities};
-use super::coverage::{Coverage, OPERATIONS, Publication};
+use super::conditions::{GENERATED_COLUMN_HINT, format_table_names};
+use super::config::{Settings, parse_replica_identities};
+use super::coverage::{PublicationView, OPERATIONS, Publication};
 use super::session::{Session, literal};
 use crate::connection::{has_code, quoted};
 
 /// Must precede creating the slot, as each change is decoded with the catalog of its time.
-pub(super) async fn prepare(session: &mut Session, settings: &Settings) -> Result<()> {
+pub(super) async fn ensure_publication(session: &mut Session, settings: &Settings) -> Result<()> {
     // While ALTER TABLE waits for its lock, all other queries of that table wait behind it.
     session.query(&format!("SET lock_timeout = {}", settings.config.integer("snapshot.lock.timeout.ms"))).await?;
     set_identities(session, settings).await?;
@@ -37,7 +37,7 @@ pub(super) async fn prepare(session: &mut Session, settings: &Settings) -> Resul
 }
 
 async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()> {
-    let rules = identities(settings.config.string("replica.identity.autoset.values")).map_err(ConnectError::config)?;
+    let rules = parse_replica_identities(settings.config.string("replica.identity.autoset.values")).map_err(ConnectError::config)?;
     if rules.is_empty() {
         return Ok(());
     }
@@ -73,7 +73,7 @@ async fn set_identity(session: &mut Session, table: &PgTable, identity: &str) ->
     let block = format!("DO {}", literal(&format!("BEGIN {statement}; {} END", trials.concat())));
     session.query(&block).await.map(drop).map_err(|error| match has_code(&error, "42P10") {
         true => ConnectError::config(escape::line(&format!(
-            "{statement} was undone, because a publication lacks columns of that identity: remove its column list, or {GENERATED_ADVICE}: {error}"
+            "{statement} was undone, because a publication lacks columns of that identity: remove its column list, or {GENERATED_COLUMN_HINT}: {error}"
         ))),
         false => error.context(escape::line(&statement)),
     })
@@ -81,33 +81,33 @@ async fn set_identity(session: &mut Session, table: &PgTable, identity: &str) ->
 
 /// Returns the statement that makes the publication as the config wants it, if one is needed.
 async fn statement(session: &mut Session, settings: &Settings) -> Result<Option<String>> {
-    match Coverage::read(session, settings).await? {
-        None => creation(session, settings).await.map(Some),
+    match PublicationView::read(session, settings).await? {
+        None => create_sql(session, settings).await.map(Some),
         Some(_) if !settings.is_filtered() => Ok(None),
         Some(found) if found.publication.is_for_all => {
-            Err(refusal(settings, &format!("{} is for all tables: choose another publication.name", settings.publication())))
+            Err(autocreate_error(settings, &format!("{} is for all tables: choose another publication.name", settings.publication())))
         }
-        Some(found) => alteration(session, settings, &found).await,
+        Some(found) => alter_sql(session, settings, &found).await,
     }
 }
 
-fn refusal(settings: &Settings, problem: &str) -> ConnectError {
+fn autocreate_error(settings: &Settings, problem: &str) -> ConnectError {
     let mode = settings.config.string("publication.autocreate.mode");
     ConnectError::config(escape::line(&format!("publication.autocreate.mode is {mode}, but {problem}")))
 }
 
-async fn creation(session: &mut Session, settings: &Settings) -> Result<String> {
+async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String> {
     let (config, name) = (&settings.config, settings.publication());
     // By default truncates are published too, so that a later config can have them.
-    let operations = OPERATIONS.map(|(code, _)| !config.is_set("skipped.operations") || settings.wants(code));
+    let operations = OPERATIONS.map(|(code, _)| !config.is_set("skipped.operations") || settings.emits_operation(code));
     let has_generated = catalog::version(session).await? >= 180_000;
     let future =
-        Coverage::new(Publication { operations, has_generated, ..Publication::default() }, catalog::tables(session, settings).await?);
+        PublicationView::new(Publication { operations, has_generated, ..Publication::default() }, catalog::tables(session, settings).await?);
     let wanted: Vec<&PgTable> = future.tables.iter().filter(|table| table.is_captured && table.is_logged).collect();
     let (target, joining) = match config.string("publication.autocreate.mode") {
-        "disabled" => return Err(refusal(settings, &format!("the publication {name} does not exist: create it with CREATE PUBLICATION"))),
+        "disabled" => return Err(autocreate_error(settings, &format!("the publication {name} does not exist: create it with CREATE PUBLICATION"))),
         "filtered" if wanted.is_empty() => {
-            return Err(refusal(settings, "no table matches: check table.include.list, whose names have a schema"));
+            return Err(autocreate_error(settings, "no table matches: check table.include.list, whose names have a schema"));
         }
         "filtered" => (format!(" FOR TABLE {}", list(&wanted)), wanted),
         "all_tables" => (" FOR ALL TABLES".to_owned(), future.tables.iter().collect()),
@@ -122,12 +122,12 @@ async fn creation(session: &mut Session, settings: &Settings) -> Result<String> 
 }
 
 /// Fails if publishing these tables and their partitions would make the server reject updates.
-fn check_updates(coverage: &Coverage, settings: &Settings, joining: &[&PgTable]) -> Result<()> {
+fn check_updates(coverage: &PublicationView, settings: &Settings, joining: &[&PgTable]) -> Result<()> {
     let joining: HashSet<i64> = joining.iter().map(|table| table.oid).collect();
     let blocked = coverage.leaves().filter(|leaf| leaf.is_logged && coverage.publication.blocks_updates(leaf));
-    let Some(names) = names(blocked.filter(|leaf| coverage.lineage(leaf).any(|table| joining.contains(&table.oid)))) else { return Ok(()) };
+    let Some(names) = format_table_names(blocked.filter(|leaf| coverage.self_and_ancestors(leaf).any(|table| joining.contains(&table.oid)))) else { return Ok(()) };
     let problem = format!("the server would refuse updates in published tables whose replica identity has a generated column: {names}");
-    Err(refusal(settings, &format!("{problem}; {GENERATED_ADVICE}")))
+    Err(autocreate_error(settings, &format!("{problem}; {GENERATED_COLUMN_HINT}")))
 }
 
 fn list(tables: &[&PgTable]) -> String {
@@ -136,7 +136,7 @@ fn list(tables: &[&PgTable]) -> String {
 
 /// Returns the statements that give a publication the captured tables. It keeps its other tables if
 /// another slot may read it, because that one would silently lose their changes.
-async fn alteration(session: &mut Session, settings: &Settings, coverage: &Coverage) -> Result<Option<String>> {
+async fn alter_sql(session: &mut Session, settings: &Settings, coverage: &PublicationView) -> Result<Option<String>> {
     let wanted: Vec<&PgTable> = coverage.tables.iter().filter(|it| it.is_captured && it.is_logged).collect();
     if wanted.is_empty() {
         return Ok(None);
@@ -153,7 +153,7 @@ async fn alteration(session: &mut Session, settings: &Settings, coverage: &Cover
 }
 
 /// Returns the captured tables that may join a filtered publication while the task runs.
-pub(super) fn new_tables(coverage: &Coverage) -> Vec<&PgTable> {
+pub(super) fn new_tables(coverage: &PublicationView) -> Vec<&PgTable> {
     // The server would begin to reject the updates of the application that fills such a table.
     let unfit = coverage.tables.iter().filter(|table| table.lacks_identity || coverage.publication.blocks_updates(table));
     let unfit: HashSet<i64> = unfit.map(|table| table.root).collect();

@@ -46,7 +46,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads length-prefixed bytes.
-    pub(super) fn counted(&mut self) -> Result<&'a [u8]> {
+    pub(super) fn length_prefixed(&mut self) -> Result<&'a [u8]> {
         let count = self.u32()?;
         self.bytes(count as usize)
     }

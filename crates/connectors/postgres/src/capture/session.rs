@@ -46,7 +46,7 @@ pub(super) struct Frame {
 
 impl Frame {
     fn checked(self) -> Result<Frame> {
-        if self.tag == b'E' { Err(reported(&self.body)?) } else { Ok(self) }
+        if self.tag == b'E' { Err(parse_error_response(&self.body)?) } else { Ok(self) }
     }
 }
 
@@ -87,7 +87,7 @@ impl Session {
             session.log_in(options, replicates).await?;
             Ok(Session { server: options.server(), ..session })
         };
-        options.within_limit(login).await
+        options.with_login_timeout(login).await
     }
 
     async fn log_in(&mut self, options: &Options, replicates: bool) -> Result<()> {
@@ -142,7 +142,7 @@ impl Session {
         };
         match tokio::time::timeout(self.limit, sent).await {
             Ok(result) => result.map_err(|error| self.lost(&error)),
-            Err(_) => Err(self.silent(self.limit)),
+            Err(_) => Err(self.timeout_error(self.limit)),
         }
     }
 
@@ -152,7 +152,7 @@ impl Session {
     }
 
     /// Peeks at the bodies of the fully buffered `CopyData` messages.
-    pub(super) fn upcoming(&self) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn peek_copy_data(&self) -> impl Iterator<Item = &[u8]> {
         let mut reader = Reader::new(&self.input);
         std::iter::from_fn(move || {
             let (tag, length) = (reader.u8().ok()?, reader.u32().ok()?.checked_sub(4)?);
@@ -191,7 +191,7 @@ impl Session {
 
     /// Sleeps, and is not woken by what arrives meanwhile.
     pub(super) async fn pause(&mut self, time: Duration) -> Result<()> {
-        self.socket.unwatch().map_err(|error| self.lost(&error))?;
+        self.socket.deregister().map_err(|error| self.lost(&error))?;
         tokio::time::sleep(time).await;
         Ok(())
     }
@@ -206,7 +206,7 @@ impl Session {
                 return Ok(frame);
             }
             let filled = tokio::time::timeout(self.limit, self.fill()).await;
-            filled.map_err(|_| self.silent(self.limit).context("database.query.timeout.ms has passed"))??;
+            filled.map_err(|_| self.timeout_error(self.limit).context("database.query.timeout.ms has passed"))??;
         }
     }
 
@@ -241,7 +241,7 @@ impl Session {
             let frame = self.next_frame().await.map_err(|lost| refusal.take().unwrap_or(lost))?;
             match frame.tag {
                 b'D' => take(&Reader::new(&frame.body).data_row()?),
-                b'E' => refusal = Some(reported(&frame.body)?),
+                b'E' => refusal = Some(parse_error_response(&frame.body)?),
                 b'Z' => return Ok(refusal),
                 _ => {}
             }
@@ -265,13 +265,13 @@ impl Session {
         ConnectError::retriable(format!("the connection to {} is lost: {cause}", self.server))
     }
 
-    pub(super) fn silent(&self, limit: Duration) -> ConnectError {
+    pub(super) fn timeout_error(&self, limit: Duration) -> ConnectError {
         ConnectError::retriable(format!("{} has not answered for {limit:?}", self.server))
     }
 }
 
 /// Reads an error or a notice.
-pub(super) fn reported(body: &[u8]) -> Result<ConnectError> {
+pub(super) fn parse_error_response(body: &[u8]) -> Result<ConnectError> {
     let (mut reader, mut fields) = (Reader::new(body), Vec::new());
     while let kind @ 1.. = reader.u8()? {
         fields.push((kind, reader.text()?));

@@ -41,7 +41,7 @@ pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Resul
 }
 
 /// Waits until the slot is inactive. The server takes a moment to notice a stopped task.
-pub(super) async fn when_free(session: &mut Session, settings: &Settings) -> Result<Option<Slot>> {
+pub(super) async fn wait_until_inactive(session: &mut Session, settings: &Settings) -> Result<Option<Slot>> {
     let max_wait = settings.config.millis("slot.retry.delay.ms").saturating_mul(settings.config.count("slot.max.retries") as u32);
     let start = Instant::now();
     loop {
@@ -57,7 +57,7 @@ pub(super) async fn when_free(session: &mut Session, settings: &Settings) -> Res
 }
 
 /// Returns why the changes from `wanted` on are unavailable, if they are.
-pub(super) fn gap(slot: Option<&Slot>, settings: &Settings, wanted: Lsn) -> Option<String> {
+pub(super) fn find_wal_gap(slot: Option<&Slot>, settings: &Settings, wanted: Lsn) -> Option<String> {
     let name = settings.slot();
     match slot {
         None => Some(format!("the replication slot {name} does not exist")),
@@ -69,7 +69,7 @@ pub(super) fn gap(slot: Option<&Slot>, settings: &Settings, wanted: Lsn) -> Opti
     }
 }
 
-pub(super) fn lost(gap: &str, wanted: Lsn) -> ConnectError {
+pub(super) fn lost_changes_error(gap: &str, wanted: Lsn) -> ConnectError {
     let advice = "To read the tables again, set snapshot.mode=when_needed; to go on without the changes, delete the connector's offsets \
                   and its slot, and set snapshot.mode=no_data";
     ConnectError::failed(format!("{gap}, so changes after the stored offset ({wanted}) are lost. {advice}"))

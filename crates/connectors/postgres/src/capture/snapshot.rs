@@ -17,18 +17,18 @@ use ottla_wire::internal::SharedSort;
 use super::catalog::{self, PgTable, sql_name};
 use super::changes::Changes;
 use super::config::Settings;
-use super::coverage::Coverage;
+use super::coverage::PublicationView;
 use super::narrowing::PublicationFilter;
-use super::outlet::Outlet;
+use super::outlet::BatchSender;
 use super::pgoutput::{Cell, Tuple};
 use super::position::{Lsn, Position};
 use super::reader::Reader;
 use super::session::{Session, literal};
-use super::tables::{Captured, Provenance};
+use super::tables::{TableVersion, Provenance};
 use crate::connection::quoted;
 
 /// Reads all tables in the session's open transaction, which is consistent with `lsn`.
-pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, changes: &mut Changes, outlet: &Outlet) -> Result<()> {
+pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, changes: &mut Changes, outlet: &BatchSender) -> Result<()> {
     let (listed, mut tables) = (catalog::tables(&mut session, settings).await?, Vec::new());
     let captured: Vec<_> = listed.iter().filter(|table| table.is_captured).map(|table| &table.id).collect();
     settings.filter.check_queries(&captured, |warning| changes.events.warn_once(warning))?;
@@ -46,18 +46,18 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
     let next_xid = session.query_one("SELECT txid_snapshot_xmax(txid_current_snapshot())").await?;
     if settings.config.string("snapshot.locking.mode") == "shared" {
         for (_, table) in &tables {
-            session.query(&format!("SELECT FROM {} LIMIT 0", sql_name(&table.id))).await.map_err(|error| failure(error, table))?;
+            session.query(&format!("SELECT FROM {} LIMIT 0", sql_name(&table.id))).await.map_err(|error| add_table_context(error, table))?;
         }
     }
     let (database, micros, xid) = (settings.database().to_owned(), now_nanos() / 1000, Some(next_xid.number(0) as u32));
     let provenance = Provenance { database, micros, xid, ..Provenance::default() };
     let mut reading = SnapshotReader { session, lsn, provenance, settings, changes, outlet, held: None, records: Vec::new(), bytes: 0 };
     for (index, (_, table)) in tables.iter().enumerate() {
-        reading.table(table, index == 0).await.map_err(|error| failure(error, table))?;
+        reading.table(table, index == 0).await.map_err(|error| add_table_context(error, table))?;
     }
     reading.release(|_| Snapshot::Last);
     reading.session.close().await;
-    reading.changes.position = Position::at(lsn, micros);
+    reading.changes.position = Position::from_lsn(lsn, micros);
     outlet.send(reading.records, Some(reading.changes.position)).await
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
 /// Differs: Debezium reads both a partitioned table and its partitions, leaving a stale topic.
 async fn repeated_tables(session: &mut Session, settings: &Settings, events: &mut Events) -> Result<HashSet<i64>> {
     let streams = settings.config.string("snapshot.mode") != "initial_only";
-    let Some(coverage) = Coverage::read(session, settings).await?.filter(|_| streams) else { return Ok(HashSet::new()) };
+    let Some(coverage) = PublicationView::read(session, settings).await?.filter(|_| streams) else { return Ok(HashSet::new()) };
     let mut repeated = HashSet::new();
     for (oid, receivers) in coverage.routed_elsewhere() {
         let Some(PgTable { id, .. }) = coverage.table(oid) else { continue };
@@ -82,7 +82,7 @@ async fn repeated_tables(session: &mut Session, settings: &Settings, events: &mu
     Ok(repeated)
 }
 
-fn failure(error: ConnectError, table: &PgTable) -> ConnectError {
+fn add_table_context(error: ConnectError, table: &PgTable) -> ConnectError {
     error.context(escape::line(&format!("in the snapshot of {}", table.id)))
 }
 
@@ -92,9 +92,9 @@ struct SnapshotReader<'a> {
     provenance: Provenance,
     settings: &'a Settings,
     changes: &'a mut Changes,
-    outlet: &'a Outlet,
+    outlet: &'a BatchSender,
     /// The last row, whose event must say whether another follows.
-    held: Option<(Arc<Captured>, Vec<Value>, Snapshot)>,
+    held: Option<(Arc<TableVersion>, Vec<Value>, Snapshot)>,
     records: Vec<Record>,
     bytes: usize,
 }
@@ -110,7 +110,7 @@ impl SnapshotReader<'_> {
         narrowing.choose_key(&mut attributes);
         attributes.retain(|attribute| narrowing.keeps(attribute));
         let types = catalog::types(&mut self.session, &attributes).await?;
-        let mut captured = Arc::new(Captured::new(listed.id.clone(), attributes, types, &self.changes.forms, &mut self.changes.events)?);
+        let mut captured = Arc::new(TableVersion::new(listed.id.clone(), attributes, types, &self.changes.forms, &mut self.changes.events)?);
         // The user may lack the privilege to read the excluded columns.
         let needed: Vec<usize> = (0..captured.attributes.len()).filter(|&index| captured.table.needs(index)).collect();
         let columns: Vec<String> = needed.iter().map(|&index| quoted(&captured.attributes[index].name)).collect();
@@ -136,7 +136,7 @@ impl SnapshotReader<'_> {
                     }
                     let row = Tuple { cells, is_partial: false };
                     // A query of the user's may leave required columns out.
-                    if let Some(relaxed) = captured.relaxed_for(&row, &self.changes.forms, &mut self.changes.events)? {
+                    if let Some(relaxed) = captured.with_optional_columns(&row, &self.changes.forms, &mut self.changes.events)? {
                         captured = Arc::new(relaxed);
                     }
                     let row = captured.values(&row.cells, &self.changes.forms, &mut self.changes.events)?;

@@ -27,7 +27,7 @@ impl Socket {
     }
 
     /// Deregisters until the next read or write. None may be pending, or it would never wake.
-    pub(super) fn unwatch(&self) -> io::Result<()> {
+    pub(super) fn deregister(&self) -> io::Result<()> {
         let mut state = self.state();
         *state = match state.take() {
             Some(State::Watched(stream)) => Some(State::Unwatched(stream.into_std()?)),
@@ -41,7 +41,7 @@ impl Socket {
         self.0.lock()
     }
 
-    fn watched<T>(&self, poll: impl FnOnce(Pin<&mut TcpStream>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn poll_registered<T>(&self, poll: impl FnOnce(Pin<&mut TcpStream>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         let mut state = self.state();
         let mut stream = match state.take().ok_or(io::ErrorKind::NotConnected).map_err(io::Error::from)? {
             State::Watched(stream) => stream,
@@ -55,21 +55,21 @@ impl Socket {
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.watched(|stream| stream.poll_read(context, buffer))
+        self.poll_registered(|stream| stream.poll_read(context, buffer))
     }
 }
 
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.watched(|stream| stream.poll_write(context, bytes))
+        self.poll_registered(|stream| stream.poll_write(context, bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.watched(|stream| stream.poll_flush(context))
+        self.poll_registered(|stream| stream.poll_flush(context))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.watched(|stream| stream.poll_shutdown(context))
+        self.poll_registered(|stream| stream.poll_shutdown(context))
     }
 }
 
@@ -86,15 +86,15 @@ mod tests {
         let mut socket = Socket::new(TcpStream::connect(listener.local_addr()?).await?);
         let (mut server, _) = listener.accept().await?;
         for byte in 0..3 {
-            socket.unwatch()?;
+            socket.deregister()?;
             server.write_u8(byte).await?;
-            socket.unwatch()?;
+            socket.deregister()?;
             assert_eq!(socket.read_u8().await?, byte);
-            socket.unwatch()?;
+            socket.deregister()?;
             socket.write_u8(byte).await?;
             assert_eq!(server.read_u8().await?, byte);
         }
-        socket.unwatch()?;
+        socket.deregister()?;
         drop(server);
         assert_eq!(socket.read(&mut [0]).await?, 0);
         Ok(())

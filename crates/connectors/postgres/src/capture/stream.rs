@@ -14,13 +14,13 @@ use super::changes::Changes;
 use super::config::Settings;
 use super::incremental::Incremental;
 use super::link::{ReplicationLink, MIN_QUERY_TIMEOUT};
-use super::outlet::Outlet;
-use super::pgoutput::{self, Message, Relation, RowChange, Streamed};
+use super::outlet::BatchSender;
+use super::pgoutput::{self, Message, Relation, RowChange, ReplicationMessage};
 use super::position::Lsn;
 use super::reader::malformed;
-use super::session::{Session, reported};
+use super::session::{Session, parse_error_response};
 use super::survey::CatalogMonitor;
-use super::tables::{Captured, attributes_at_change};
+use super::tables::{TableVersion, attributes_at_change};
 use super::unchanged::{LookupResult, LookupCache, Lookup, wait_until_visible};
 use super::{drift, slot};
 use crate::connection::has_code;
@@ -40,7 +40,7 @@ pub(super) enum StreamRange {
     RemovalsBefore(Lsn),
 }
 
-pub(super) async fn follow(part: StreamRange, settings: &Settings, changes: &mut Changes, survey: &mut CatalogMonitor, outlet: &mut Outlet) -> Result<()> {
+pub(super) async fn follow(part: StreamRange, settings: &Settings, changes: &mut Changes, survey: &mut CatalogMonitor, outlet: &mut BatchSender) -> Result<()> {
     let mut catalog = settings.connect().await?;
     let link = ReplicationLink::open(settings, &mut catalog, changes.position.commit).await?;
     let mut incremental = Incremental::new((part == StreamRange::All).then(|| outlet.snapshots.clone()), settings, &mut catalog).await?;
@@ -63,7 +63,7 @@ pub(super) async fn follow(part: StreamRange, settings: &Settings, changes: &mut
         catalog.close().await;
     }
     // Emit the changes before an error, so that the task stops exactly at its cause.
-    let position = keep_wanted(part, settings, &mut records).then_some(changes.position);
+    let position = filter_records(part, settings, &mut records).then_some(changes.position);
     if !records.is_empty() {
         outlet.doubts = changes.doubts.settle(changes.position.commit);
         outlet.send(records, position).await?;
@@ -73,7 +73,7 @@ pub(super) async fn follow(part: StreamRange, settings: &Settings, changes: &mut
         Err(error) if position.is_some() && lacks_publication(&error, settings) => {
             let gap = format!("the publication {} does not exist, or did not at the time of a change", settings.publication());
             outlet.send_loss(changes.position, gap.clone()).await?;
-            Err(slot::lost(&gap, changes.position.commit))
+            Err(slot::lost_changes_error(&gap, changes.position.commit))
         }
         result => result,
     }
@@ -89,12 +89,12 @@ fn is_locked(error: &ConnectError) -> bool {
 }
 
 /// Drops the records that are not wanted, and returns whether the others have an offset.
-fn keep_wanted(part: StreamRange, settings: &Settings, records: &mut Vec<Record>) -> bool {
+fn filter_records(part: StreamRange, settings: &Settings, records: &mut Vec<Record>) -> bool {
     let StreamRange::RemovalsBefore(_) = part else { return true };
     records.retain(|record| {
         let event = &record.value.value;
         match event.get("op").and_then(Value::as_str) {
-            Some("c" | "u") => !is_read_whole(event, settings),
+            Some("c" | "u") => !is_fully_snapshotted(event, settings),
             Some(_) => true,
             None => event.is_null(),
         }
@@ -103,13 +103,13 @@ fn keep_wanted(part: StreamRange, settings: &Settings, records: &mut Vec<Record>
 }
 
 /// Returns whether a snapshot has all rows of an event's table.
-fn is_read_whole(event: &Value, settings: &Settings) -> bool {
+fn is_fully_snapshotted(event: &Value, settings: &Settings) -> bool {
     let name = |field: &str| event.get("source").and_then(|source| source.get(field)).and_then(Value::as_str).unwrap_or("").to_owned();
     let table = TableId::new(name("schema"), name("table"));
     settings.filter.query_override(&table).is_none() && settings.filter.snapshots(&table).unwrap_or(false)
 }
 
-fn described(tables: &HashMap<u32, Option<Captured>>, relation: u32) -> Result<&Captured> {
+fn table_by_oid(tables: &HashMap<u32, Option<TableVersion>>, relation: u32) -> Result<&TableVersion> {
     tables.get(&relation).and_then(Option::as_ref).ok_or_else(malformed)
 }
 
@@ -118,7 +118,7 @@ struct Stream<'a> {
     settings: &'a Settings,
     changes: &'a mut Changes,
     survey: &'a mut CatalogMonitor,
-    outlet: &'a mut Outlet,
+    outlet: &'a mut BatchSender,
     link: ReplicationLink,
     /// An ordinary session. It is dropped after an error.
     catalog: Option<Session>,
@@ -151,28 +151,28 @@ impl Stream<'_> {
                         return Err(ConnectError::retriable("PostgreSQL has ended the stream, as it does when it shuts down"));
                     }
                     b'N' => {
-                        self.notice(reported(&frame.body)?)?;
+                        self.notice(parse_error_response(&frame.body)?)?;
                         continue;
                     }
                     _ => continue,
                 }
                 match pgoutput::parse(&frame.body)? {
-                    Streamed::Keepalive { end: lsn, wants_reply } => {
+                    ReplicationMessage::Keepalive { end: lsn, wants_reply } => {
                         self.link.received = self.link.received.max(lsn);
                         self.changes.keepalive(lsn.min(end));
                         if wants_reply {
                             self.link.answer().await?;
                         }
                     }
-                    Streamed::Message(_, Message::Begin { commit, .. }) if commit >= end => return Ok(()),
-                    Streamed::Message(lsn, Message::Logical { is_transactional: false, .. }) if lsn > end => return Ok(()),
-                    Streamed::Message(_, Message::Relation(relation)) => self.describe(relation).await?,
-                    Streamed::Message(lsn, Message::Row { relation, change }) => bytes += self.row(lsn, relation, change).await?,
-                    Streamed::Message(lsn, Message::Truncate(relations)) => {
+                    ReplicationMessage::Message(_, Message::Begin { commit, .. }) if commit >= end => return Ok(()),
+                    ReplicationMessage::Message(lsn, Message::Logical { is_transactional: false, .. }) if lsn > end => return Ok(()),
+                    ReplicationMessage::Message(_, Message::Relation(relation)) => self.describe(relation).await?,
+                    ReplicationMessage::Message(lsn, Message::Row { relation, change }) => bytes += self.row(lsn, relation, change).await?,
+                    ReplicationMessage::Message(lsn, Message::Truncate(relations)) => {
                         self.survey.truncated(&relations);
                         self.changes.apply(lsn, Message::Truncate(relations), &mut self.records)?;
                     }
-                    Streamed::Message(lsn, message) => self.changes.apply(lsn, message, &mut self.records)?,
+                    ReplicationMessage::Message(lsn, message) => self.changes.apply(lsn, message, &mut self.records)?,
                 }
                 if self.changes.position.commit >= end {
                     return Ok(());
@@ -185,14 +185,14 @@ impl Stream<'_> {
             if let Some(heartbeat) = self.changes.events.heartbeat() {
                 self.records.push(heartbeat);
                 // No change depends on the query, so its failure is only reported.
-                if let Err(error) = self.run_action().await {
+                if let Err(error) = self.run_heartbeat_query().await {
                     self.changes.events.warn_once(&format!("heartbeat.action.query has failed: {error}"));
                 }
             }
             if self.part == StreamRange::All && self.survey.is_due() {
                 self.check_catalog().await?;
             }
-            let position = keep_wanted(self.part, self.settings, &mut self.records).then_some(self.changes.position);
+            let position = filter_records(self.part, self.settings, &mut self.records).then_some(self.changes.position);
             let is_dirty = position.is_some_and(|position| position != sent || !self.outlet.waiting().is_empty());
             let has_chunk_updates = position.is_some() && self.outlet.snapshots.is_dirty();
             if !self.records.is_empty() || has_chunk_updates || (is_dirty && sent_at.elapsed() >= IDLE_INTERVAL) {
@@ -231,7 +231,7 @@ impl Stream<'_> {
         };
         let answer = self.answer(relation, &lookup).await?;
         let (mut change, Changes { tables, events, doubts, .. }) = (change, &mut *self.changes);
-        let captured = described(tables, relation)?;
+        let captured = table_by_oid(tables, relation)?;
         lookup.track_unverified(&answer, relation, captured, doubts, events);
         let bytes = lookup.fill(&answer, &mut change, captured, events)?;
         self.changes.apply(lsn, Message::Row { relation, change }, &mut self.records).map(|()| bytes)
@@ -248,7 +248,7 @@ impl Stream<'_> {
                 // The server or a firewall may have ended the session while it was idle.
                 Err(_) => self.look_up(&relation).await?,
             };
-            let table = Captured::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?;
+            let table = TableVersion::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?;
             table.check_generated(&now, &mut self.changes.events)?;
             let is_key_unknown = now.is_empty() && relation.identity == b'f';
             if table.table.key_columns.is_empty() && (is_key_unknown || now.iter().any(|it| it.key_position.is_some())) {
@@ -280,7 +280,7 @@ impl Stream<'_> {
         }
         // A migration may have replaced the table, and the topic then uses the new one's key.
         if now.is_empty() {
-            self.changes.events.note(&drift::dropped(&relation.id, &self.changes.events));
+            self.changes.events.note(&drift::dropped_table_entry(&relation.id, &self.changes.events));
             now = catalog::attributes_by_name(&mut session, &relation.id).await?;
         }
         let attributes = attributes_at_change(relation, &now);
@@ -294,8 +294,8 @@ impl Stream<'_> {
         if let Some(answer) = answers.take(lookup) {
             return Ok(answer);
         }
-        let captured = described(&self.changes.tables, relation)?;
-        let lookups = answers.plan(lookup, relation, captured, self.link.session.upcoming());
+        let captured = table_by_oid(&self.changes.tables, relation)?;
+        let lookups = answers.plan(lookup, relation, captured, self.link.session.peek_copy_data());
         let (settings, idle) = (self.settings, self.catalog.take());
         let lock_ms = settings.config.integer("snapshot.lock.timeout.ms");
         let fetch = async {
@@ -310,7 +310,7 @@ impl Stream<'_> {
             answers.fetch(&mut session, relation, &lookups, lock_ms).await.map(|answer| (answer, session))
         };
         // A migration may hold the table's lock for longer than the server waits for us.
-        let fetched = match self.link.during(self.outlet, Box::pin(fetch)).await? {
+        let fetched = match self.link.run_with_keepalive(self.outlet, Box::pin(fetch)).await? {
             // All changes wait behind this one, so the task must not say that it is running.
             Err(error) if is_locked(&error) => Err(ConnectError::retriable(
                 "the table has been locked for snapshot.lock.timeout.ms: end the transaction that pg_locks shows, or wait for it",
@@ -342,7 +342,7 @@ impl Stream<'_> {
             };
             self.survey.check_catalog(&mut session, settings, self.changes, false).await.map(|()| session)
         };
-        let looked = self.link.during(self.outlet, timeout(limit, check_catalog)).await?;
+        let looked = self.link.run_with_keepalive(self.outlet, timeout(limit, check_catalog)).await?;
         let mut interval = settings.config.millis("status.update.interval.ms");
         match looked.unwrap_or_else(|_| Err(ConnectError::retriable("the server has not answered the catalog query in time"))) {
             Ok(session) => (self.catalog, self.failed_checks) = (Some(session), 0),
@@ -358,7 +358,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    async fn run_action(&mut self) -> Result<()> {
+    async fn run_heartbeat_query(&mut self) -> Result<()> {
         if let Some(query) = self.settings.config.optional("heartbeat.action.query") {
             let mut session = self.take_catalog().await?;
             session.query(query).await?;

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use super::baseline::{self, Baseline, digest};
 use super::changes::Changes;
 use super::config::Settings;
-use super::coverage::Coverage;
-use super::drift::{Comparison, Drift, Evidence};
-use super::outlet::Outlet;
+use super::coverage::PublicationView;
+use super::drift::{Comparison, Drift, StreamObservations};
+use super::outlet::BatchSender;
 use super::pgoutput::Relation;
 use super::session::{Session, literal};
 use super::{conditions, publication};
@@ -26,7 +26,7 @@ const MAX_OFFSET_BYTES: usize = 512 << 10;
 pub(super) struct CatalogMonitor {
     baseline: Option<Baseline>,
     is_stored: bool,
-    evidence: Evidence,
+    evidence: StreamObservations,
     /// The tables that have a new name in the baseline, which the stream has not used yet.
     ahead: HashSet<i64>,
     /// The oldest transaction that the last check may have missed.
@@ -39,7 +39,7 @@ impl CatalogMonitor {
     /// Without a baseline, the first check creates one.
     pub(super) fn new(baseline: Option<Baseline>) -> CatalogMonitor {
         let (now, is_stored) = (Instant::now(), baseline.is_some());
-        CatalogMonitor { is_stored, baseline, evidence: Evidence::default(), ahead: HashSet::new(), horizon: None, earliest: now, due: now }
+        CatalogMonitor { is_stored, baseline, evidence: StreamObservations::default(), ahead: HashSet::new(), horizon: None, earliest: now, due: now }
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -74,7 +74,7 @@ impl CatalogMonitor {
     /// Uses the current state as the baseline, if there is none.
     pub(super) async fn begin(&mut self, session: &mut Session, settings: &Settings) -> Result<()> {
         if self.baseline.is_none()
-            && let Some(coverage) = Coverage::read(session, settings).await?
+            && let Some(coverage) = PublicationView::read(session, settings).await?
         {
             self.baseline = Some(Baseline::read(session, settings, &coverage, None).await?.0);
         }
@@ -92,13 +92,13 @@ impl CatalogMonitor {
         const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
         let Changes { events, forms, position, .. } = changes;
         session.query(BEGIN).await?;
-        let mut coverage = Coverage::read(session, settings).await?;
+        let mut coverage = PublicationView::read(session, settings).await?;
         let new_tables = coverage.as_ref().filter(|_| settings.is_filtered()).map(publication::new_tables).unwrap_or_default();
         if !new_tables.is_empty() {
             session.query("COMMIT").await?;
             publication::add(session, settings, &new_tables, events).await?;
             session.query(BEGIN).await?;
-            coverage = Coverage::read(session, settings).await?;
+            coverage = PublicationView::read(session, settings).await?;
         }
         let Some(coverage) = coverage else {
             events.warn_once(&format!("the publication {} has been dropped, so the next change fails the task", settings.publication()));
@@ -134,7 +134,7 @@ impl CatalogMonitor {
         drift.found.iter().filter(|it| entered.insert((it.kind, &it.table, &it.column))).for_each(|found| events.record(found));
 
         let truncated_earlier = std::mem::take(&mut self.evidence.truncated);
-        self.evidence = Evidence { truncated_earlier, suspects: drift.suspects, ..Evidence::default() };
+        self.evidence = StreamObservations { truncated_earlier, suspects: drift.suspects, ..StreamObservations::default() };
         self.ahead.retain(|oid| now.tables.contains_key(oid));
         self.is_stored &= self.baseline.as_ref() == Some(&now);
         self.baseline = Some(now);
@@ -148,7 +148,7 @@ impl CatalogMonitor {
     }
 
     /// Stores the baseline with the next position, if it has changed since the last call.
-    pub(super) fn store(&mut self, settings: &Settings, events: &mut Events, outlet: &mut Outlet) {
+    pub(super) fn store(&mut self, settings: &Settings, events: &mut Events, outlet: &mut BatchSender) {
         let Some(baseline) = self.baseline.as_ref().filter(|_| !self.is_stored) else { return };
         let mut offset = baseline.to_offset();
         if offset.iter().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum::<usize>() > MAX_OFFSET_BYTES {

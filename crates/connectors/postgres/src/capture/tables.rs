@@ -2,8 +2,8 @@
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
-use ottla_connector_capture::types::Converted;
-use ottla_connector_capture::{Column, Events, Flavor, Reselect, Snapshot, Source, Table, TableId};
+use ottla_connector_capture::types::ConversionResult;
+use ottla_connector_capture::{Column, Events, DatabaseFlavor, Reselect, Snapshot, Source, Table, TableId};
 use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 
@@ -14,12 +14,12 @@ use super::position::Lsn;
 use super::reader::malformed;
 use super::{defaults, losses, values};
 
-pub(super) fn flavor(forms: &ValueModes) -> Flavor {
+pub(super) fn flavor(forms: &ValueModes) -> DatabaseFlavor {
     let (text, long) = (Type::String, Type::Int64);
     let fields =
         [("schema", &text), ("table", &text), ("txId", &long), ("lsn", &long), ("xmin", &long), ("origin", &text), ("origin_lsn", &long)];
     let field = |(index, (name, ty)): (usize, (&str, &Type))| Field::new(name, Schema::shared(ty.clone(), index > 1));
-    Flavor {
+    DatabaseFlavor {
         connector: "postgresql",
         source_fields: fields.into_iter().enumerate().map(field).collect(),
         placeholder: forms.placeholder.bytes().to_vec(),
@@ -126,7 +126,7 @@ struct Conversion {
     has_placeholder: bool,
 }
 
-pub(super) struct Captured {
+pub(super) struct TableVersion {
     pub(super) table: Table,
     pub(super) attributes: Vec<Attribute>,
     types: Types,
@@ -136,22 +136,22 @@ pub(super) struct Captured {
     pub(super) reselects_nulls: bool,
 }
 
-impl Captured {
-    pub(super) fn new(id: TableId, attributes: Vec<Attribute>, types: Types, forms: &ValueModes, events: &mut Events) -> Result<Captured> {
+impl TableVersion {
+    pub(super) fn new(id: TableId, attributes: Vec<Attribute>, types: Types, forms: &ValueModes, events: &mut Events) -> Result<TableVersion> {
         let (mut columns, mut conversions) = (Vec::new(), Vec::new());
         for attribute in &attributes {
             let (name, type_name) = (attribute.name.clone(), type_name(attribute, &types).to_owned());
             let kinds::ResolvedType { kind, size: (length, scale) } = kinds::resolve(&types, attribute.type_oid, attribute.modifier);
-            let is_key = attribute.key_position.is_some() || events.chooses_for_key(&id, &name)?;
+            let is_key = attribute.key_position.is_some() || events.is_custom_key_column(&id, &name)?;
             let schema = schema_of(attribute, &kind, &types, forms, is_key);
             if let Some(misfit) = type_discrepancy(&id, attribute, &types, &kind, schema.is_some(), events)
                 && events.includes_column(&id, &name)?
             {
                 events.note(&misfit.in_column(&name));
             }
-            let absent = schema.as_ref().map(|schema| values::absent(&kind, schema, forms)).unwrap_or_default();
-            let has_placeholder = schema.as_ref().is_some_and(|schema| values::unavailable(&kind, schema, forms).is_ok());
-            conversions.push(Conversion { absent, may_lose: losses::is_possible(&kind, forms), has_placeholder, kind });
+            let absent = schema.as_ref().map(|schema| values::missing_field_value(&kind, schema, forms)).unwrap_or_default();
+            let has_placeholder = schema.as_ref().is_some_and(|schema| values::toast_placeholder(&kind, schema, forms).is_ok());
+            conversions.push(Conversion { absent, may_lose: losses::can_be_lossy(&kind, forms), has_placeholder, kind });
             columns.push(Column { name, schema, type_name, length: Some(length), scale: Some(scale) });
         }
         let mut key: Vec<usize> = (0..attributes.len()).filter(|&index| attributes[index].key_position.is_some()).collect();
@@ -162,13 +162,13 @@ impl Captured {
             events.note(&Discrepancy::new("nullable-key", &table.id, problem, "give it a primary key, or set message.key.columns"));
         }
         let mut reselects = vec![Reselect::default(); columns.len()];
-        for index in (0..columns.len()).filter(|&index| table.needs(index) && !table.hides(index)) {
+        for index in (0..columns.len()).filter(|&index| table.needs(index) && !table.is_column_masked(index)) {
             reselects[index] = forms.reselect(&table.id, &columns[index].name)?;
             // A null instead of the placeholder would be mistaken for the real value.
             reselects[index].if_unavailable |= !conversions[index].has_placeholder;
         }
         let reselects_nulls = reselects.iter().any(|reselect| reselect.if_null);
-        Ok(Captured { table, attributes, types, conversions, reselects, reselects_nulls })
+        Ok(TableVersion { table, attributes, types, conversions, reselects, reselects_nulls })
     }
 
     /// Reports the generated columns that the table has `now`, and that its changes lack.
@@ -193,7 +193,7 @@ impl Captured {
 
     /// If `row` has nulls in required columns, returns a version in which they are optional, as
     /// they were when the row was written.
-    pub(super) fn relaxed_for(&self, row: &Tuple<'_>, forms: &ValueModes, events: &mut Events) -> Result<Option<Captured>> {
+    pub(super) fn with_optional_columns(&self, row: &Tuple<'_>, forms: &ValueModes, events: &mut Events) -> Result<Option<TableVersion>> {
         if row.cells.len() != self.attributes.len() {
             return Err(malformed());
         }
@@ -207,7 +207,7 @@ impl Captured {
             // A converter would put the default instead of the null.
             (attributes[index].is_required, attributes[index].default) = (false, String::new());
         }
-        Captured::new(self.table.id.clone(), attributes, self.types.clone(), forms, events).map(Some)
+        TableVersion::new(self.table.id.clone(), attributes, self.types.clone(), forms, events).map(Some)
     }
 
     /// Returns whether a column's field holds the text of any type.
@@ -216,11 +216,11 @@ impl Captured {
     }
 
     /// Returns the substitute for an unchanged TOAST value whose row no longer exists.
-    pub(super) fn gone(&self, index: usize, events: &Events) -> Cell<'static> {
+    pub(super) fn missing_toast_cell(&self, index: usize, events: &Events) -> Cell<'static> {
         let (cell, stand_in) = if self.conversions[index].has_placeholder { (Cell::Gone, "the placeholder") } else { (Cell::Null, "null") };
         let problem =
             format!("an update has {stand_in} for an unchanged large value, because its row was deleted or moved before it was read");
-        let suggested_fix = format!("the later event corrects a copy; {} puts such values into the log", self.full_identity());
+        let suggested_fix = format!("the later event corrects a copy; {} puts such values into the log", self.full_identity_sql());
         events.record(&self.discrepancy("value-of-removed-row", index, problem, suggested_fix));
         cell
     }
@@ -228,14 +228,14 @@ impl Captured {
     pub(super) fn record_later_value(&self, index: usize, events: &Events) {
         let problem = "an event may have the value of a later change, which was made before the value was read from the table";
         let remedy = match self.reselects[index].if_null {
-            true => format!("set reselect.null.values=false, and run {}", self.full_identity()),
-            false => format!("run {}", self.full_identity()),
+            true => format!("set reselect.null.values=false, and run {}", self.full_identity_sql()),
+            false => format!("run {}", self.full_identity_sql()),
         };
         let suggested_fix = format!("the later event corrects a copy; to get each event's own value, {remedy}");
         events.record(&self.discrepancy("value-of-later-change", index, problem, suggested_fix));
     }
 
-    pub(super) fn full_identity(&self) -> String {
+    pub(super) fn full_identity_sql(&self) -> String {
         format!("ALTER TABLE {} REPLICA IDENTITY FULL", sql_name(&self.table.id))
     }
 
@@ -248,7 +248,7 @@ impl Captured {
             true => "let the connector's user read the table",
             false => "remove unavailable.value.placeholder and post.processors",
         };
-        let suggested_fix = format!("{remedy}, or run {}; then {}", self.full_identity(), events.read_again(&self.table.id));
+        let suggested_fix = format!("{remedy}, or run {}; then {}", self.full_identity_sql(), events.read_again(&self.table.id));
         events.record(&self.discrepancy(
             "placeholder",
             index,
@@ -262,23 +262,23 @@ impl Captured {
         events.record(&self.discrepancy(loss.kind, index, loss.problem, suggested_fix));
     }
 
-    /// Converts a row that [`Captured::relaxed_for`] has seen.
+    /// Converts a row that [`TableVersion::with_optional_columns`] has seen.
     pub(super) fn values(&self, cells: &[Cell<'_>], forms: &ValueModes, events: &mut Events) -> Result<Vec<Value>> {
         let mut row = Vec::with_capacity(cells.len());
         for (index, cell) in cells.iter().enumerate().take(self.conversions.len()) {
-            row.push(self.value(index, *cell, forms, events).or_else(|reason| events.unconvertible(&self.table, index, reason))?);
+            row.push(self.value(index, *cell, forms, events).or_else(|reason| events.handle_unconvertible(&self.table, index, reason))?);
         }
         Ok(row)
     }
 
-    fn value(&self, index: usize, cell: Cell<'_>, forms: &ValueModes, events: &Events) -> Converted {
+    fn value(&self, index: usize, cell: Cell<'_>, forms: &ValueModes, events: &Events) -> ConversionResult {
         let Some(schema) = self.table.columns[index].schema.as_ref().filter(|_| self.table.needs(index)) else { return Ok(Value::Null) };
         let Conversion { kind, absent, may_lose, .. } = &self.conversions[index];
         match cell {
             Cell::Null => Ok(absent.clone()),
             Cell::Unchanged | Cell::Gone => {
-                let value = values::unavailable(kind, schema, forms)?;
-                if cell == Cell::Unchanged && !self.table.hides(index) {
+                let value = values::toast_placeholder(kind, schema, forms)?;
+                if cell == Cell::Unchanged && !self.table.is_column_masked(index) {
                     self.record_placeholder(index, events);
                 }
                 Ok(value)
@@ -290,8 +290,8 @@ impl Captured {
                 if *may_lose && let Some(loss) = losses::loss(kind, forms, text) {
                     self.record_loss(index, loss, events);
                 }
-                if forms.placeholder.matches(&value) && !self.table.hides(index) {
-                    self.record_loss(index, losses::LOOKALIKE, events);
+                if forms.placeholder.matches(&value) && !self.table.is_column_masked(index) {
+                    self.record_loss(index, losses::PLACEHOLDER_COLLISION, events);
                 }
                 Ok(value)
             }
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn custom_key_columns_get_only_debeziums_defaults() {
-        use super::super::catalog::{PgType, Shape};
+        use super::super::catalog::{PgType, TypeKind};
         use super::super::{changes::Changes, config::test_settings};
 
         for (keys, has_default) in [("", true), ("message.key.columns=s.t:n", false)] {
@@ -328,8 +328,8 @@ mod tests {
             let Changes { mut events, forms, .. } = Changes::new(&test_settings(keys), &context).unwrap();
             let column =
                 Attribute { name: "n".into(), type_oid: 23, is_required: true, default: "(60 * 60)".into(), ..Attribute::default() };
-            let types = Types { by_oid: [(23, PgType { name: "int4".into(), shape: Shape::Base })].into(), money_scale: 2 };
-            let captured = Captured::new(TableId::new("s", "t"), vec![column], types, &forms, &mut events).unwrap();
+            let types = Types { by_oid: [(23, PgType { name: "int4".into(), shape: TypeKind::Base })].into(), money_scale: 2 };
+            let captured = TableVersion::new(TableId::new("s", "t"), vec![column], types, &forms, &mut events).unwrap();
             assert_eq!(captured.table.columns[0].schema.as_ref().unwrap().default.is_some(), has_default, "{keys}");
         }
     }

@@ -13,9 +13,9 @@ use super::baseline::{self, Baseline};
 use super::changes::Changes;
 use super::config::Settings;
 use super::unverified::UnverifiedValues;
-use super::outlet::Outlet;
+use super::outlet::BatchSender;
 use super::plan::{self, Plan};
-use super::position::{self, LOST, Lsn, Position};
+use super::position::{self, LOSS_REASON_KEY, Lsn, Position};
 use super::snapshot;
 use super::stream::{self, StreamRange};
 use super::survey::CatalogMonitor;
@@ -39,14 +39,14 @@ impl CaptureTask {
         let mut changes = Changes::new(&settings, &context)?;
         let tables = baseline::partition(settings.config.string("topic.prefix"));
         let mut survey = CatalogMonitor::new(offsets.get(&tables).and_then(Baseline::from_offset));
-        let known_gap = offsets.get(&partition).and_then(|offset| offset.get(LOST)).and_then(|reason| reason.as_str());
-        let plan = plan::make(&settings, &context, stored, known_gap, &mut changes, &mut survey).await?;
+        let known_gap = offsets.get(&partition).and_then(|offset| offset.get(LOSS_REASON_KEY)).and_then(|reason| reason.as_str());
+        let plan = plan::plan_startup(&settings, &context, stored, known_gap, &mut changes, &mut survey).await?;
         changes.doubts = plan.resume.and(offsets.get(&partition)).map(UnverifiedValues::from_offset).unwrap_or_default();
 
         let (sender, batches) = mpsc::channel(1);
         let (stored, receiver) = watch::channel(plan.resume.map_or(Lsn(0), |position| position.commit));
         let max_records = settings.config.count("max.batch.size");
-        let mut outlet = Outlet {
+        let mut outlet = BatchSender {
             batches: sender,
             stored: receiver,
             partition: partition.clone(),
@@ -72,7 +72,7 @@ async fn run(
     context: &Context,
     mut changes: Changes,
     mut survey: CatalogMonitor,
-    outlet: &mut Outlet,
+    outlet: &mut BatchSender,
 ) -> Result<()> {
     if let Some((position, reason)) = plan.loss {
         outlet.send_loss(position, reason).await?;
@@ -114,7 +114,7 @@ impl SourceTask for CaptureTask {
 
     async fn commit(&mut self, stored: &Offsets) -> Result<()> {
         // An offset before a gap may lie beyond the server's WAL, so it is never confirmed.
-        let offset = stored.get(&self.partition).filter(|offset| !offset.contains_key(LOST));
+        let offset = stored.get(&self.partition).filter(|offset| !offset.contains_key(LOSS_REASON_KEY));
         let position = offset.map(Position::from_offset).transpose()?.flatten();
         if let (Some(position), Some(sender)) = (position, &self.stored) {
             sender.send_if_modified(|commit| std::mem::replace(commit, position.commit) != position.commit);

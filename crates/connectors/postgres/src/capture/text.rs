@@ -5,11 +5,11 @@ use ottla_connector_capture::types::{DAY_MICROS, epoch_days};
 
 /// Returns the days since the epoch, of `2024-02-29` or `0044-03-15 BC`.
 pub(super) fn date(text: &str) -> Option<i64> {
-    let (text, is_bc) = era(text);
+    let (text, is_bc) = split_era(text);
     days(text, is_bc)
 }
 
-fn era(text: &str) -> (&str, bool) {
+fn split_era(text: &str) -> (&str, bool) {
     text.strip_suffix(" BC").map_or((text, false), |text| (text, true))
 }
 
@@ -20,7 +20,7 @@ fn days(text: &str, is_bc: bool) -> Option<i64> {
 }
 
 /// Returns the microseconds of `H[:MM[:SS[.FFFFFF]]]`.
-fn clock(text: &str) -> Option<i64> {
+fn parse_time_micros(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let mut micros = i64::from(fraction.parse::<u32>().ok()?) * 10i64.pow(6u32.checked_sub(fraction.len().try_into().ok()?)?);
     for (part, unit) in whole.splitn(3, ':').zip([3_600_000_000, 60_000_000, 1_000_000]) {
@@ -31,14 +31,14 @@ fn clock(text: &str) -> Option<i64> {
 
 /// Parses a time as microseconds since midnight UTC. An offset may move it to another day.
 pub(super) fn time(text: &str) -> Option<i64> {
-    let Some(at) = text.bytes().position(|byte| byte == b'+' || byte == b'-') else { return clock(text) };
-    let offset = clock(&text[at + 1..])?;
-    clock(&text[..at])?.checked_add(if text[at..].starts_with('-') { offset } else { -offset })
+    let Some(at) = text.bytes().position(|byte| byte == b'+' || byte == b'-') else { return parse_time_micros(text) };
+    let offset = parse_time_micros(&text[at + 1..])?;
+    parse_time_micros(&text[..at])?.checked_add(if text[at..].starts_with('-') { offset } else { -offset })
 }
 
 /// Returns the microseconds since the epoch, of a timestamp with or without an offset.
 pub(super) fn timestamp(text: &str) -> Option<i64> {
-    let (text, is_bc) = era(text);
+    let (text, is_bc) = split_era(text);
     let (date, rest) = text.split_once(' ')?;
     days(date, is_bc)?.checked_mul(DAY_MICROS)?.checked_add(time(rest)?)
 }
@@ -60,7 +60,7 @@ pub(super) fn interval(text: &str) -> Option<Interval> {
             Some("mon") => interval.months = word.parse().ok()?,
             Some("day") => interval.days = word.parse().ok()?,
             Some(_) => return None,
-            None => interval.micros = clock(word.trim_start_matches(['+', '-']))? * if word.starts_with('-') { -1 } else { 1 },
+            None => interval.micros = parse_time_micros(word.trim_start_matches(['+', '-']))? * if word.starts_with('-') { -1 } else { 1 },
         }
     }
     Some(interval)
@@ -80,7 +80,7 @@ pub(super) fn bits(text: &str) -> Vec<u8> {
 }
 
 /// Consumes a quoted item, or an unquoted one up to `end`. An unquoted `NULL` is `None`.
-fn item(rest: &mut &str, end: char) -> Option<Option<String>> {
+fn take_item(rest: &mut &str, end: char) -> Option<Option<String>> {
     let Some(quoted) = rest.strip_prefix('"') else {
         let (bare, after) = rest.split_at(rest.find(end).unwrap_or(rest.len()));
         *rest = after;
@@ -104,7 +104,7 @@ pub(super) fn array(text: &str, delimiter: char) -> Option<Vec<Option<String>>> 
     let mut rest = text.split_once('{')?.1.strip_suffix('}').filter(|inside| !inside.starts_with('{'))?;
     let mut items = Vec::new();
     while !rest.is_empty() {
-        items.push(item(&mut rest, delimiter)?);
+        items.push(take_item(&mut rest, delimiter)?);
         rest = if rest.is_empty() { rest } else { rest.strip_prefix(delimiter)? };
     }
     Some(items)
@@ -114,9 +114,9 @@ pub(super) fn array(text: &str, delimiter: char) -> Option<Vec<Option<String>>> 
 pub(super) fn hstore(mut rest: &str) -> Option<Vec<(String, Option<String>)>> {
     let mut entries = Vec::new();
     while !rest.is_empty() {
-        let key = item(&mut rest, '=')??;
+        let key = take_item(&mut rest, '=')??;
         rest = rest.strip_prefix("=>")?;
-        entries.push((key, item(&mut rest, ',')?));
+        entries.push((key, take_item(&mut rest, ',')?));
         rest = if rest.is_empty() { rest } else { rest.strip_prefix(", ")? };
     }
     Some(entries)

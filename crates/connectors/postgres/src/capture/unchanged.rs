@@ -17,12 +17,12 @@ use ottla_connector_capture::Events;
 use ottla_wire::common::escape;
 use tokio::time::{Instant, sleep};
 
-use super::catalog::{LOG_END, sql_name};
+use super::catalog::{WAL_END_SQL, sql_name};
 use super::unverified::{self, UnverifiedValues};
-use super::pgoutput::{self, Cell, Message, RowChange, Streamed};
+use super::pgoutput::{self, Cell, Message, RowChange, ReplicationMessage};
 use super::position::Lsn;
 use super::session::{Session, literal};
-use super::tables::Captured;
+use super::tables::TableVersion;
 use crate::connection::{has_code, quoted};
 
 /// Keepalives may go unanswered meanwhile, so this is well below `wal_sender_timeout`.
@@ -74,7 +74,7 @@ pub(super) enum LookupResult {
 
 impl Lookup {
     /// Returns the query for a change, if it needs one and its row can be found.
-    pub(super) fn new(captured: &Captured, xid: u32, change: &RowChange<'_>) -> Option<Lookup> {
+    pub(super) fn new(captured: &TableVersion, xid: u32, change: &RowChange<'_>) -> Option<Lookup> {
         let (old, new) = match change {
             RowChange::Insert(new) => (None, new),
             RowChange::Update(old, new) => (old.as_ref(), new),
@@ -84,7 +84,7 @@ impl Lookup {
         if new.cells.len() != attributes.len() || !(captured.reselects_nulls || new.cells.contains(&Cell::Unchanged)) {
             return None;
         }
-        let cell = |index: usize| unverified::logged(old, new, index);
+        let cell = |index: usize| unverified::logged_cell(old, new, index);
         let is_wanted = |&index: &usize| match cell(index) {
             Cell::Unchanged => captured.reselects[index].if_unavailable,
             Cell::Null => captured.reselects[index].if_null,
@@ -126,13 +126,13 @@ impl Lookup {
     }
 
     /// Records result values known to be from another change, and tracks those that may be.
-    pub(super) fn track_unverified(&self, answer: &LookupResult, oid: u32, captured: &Captured, doubts: &mut UnverifiedValues, events: &Events) {
+    pub(super) fn track_unverified(&self, answer: &LookupResult, oid: u32, captured: &TableVersion, doubts: &mut UnverifiedValues, events: &Events) {
         let LookupResult::Row(values, writer) = answer else { return };
         let name = |&index: &usize| captured.attributes[index].name.clone();
         for (index, value) in self.columns.iter().zip(values) {
             let end = match (self.nulls.contains(index), value, writer) {
                 (true, None, _) | (false, Some(_), WrittenBy::Change) => continue,
-                (false, Some(_), WrittenBy::Transaction) => doubts.own_end(),
+                (false, Some(_), WrittenBy::Transaction) => doubts.after_commit_lsn(),
                 (false, Some(_), WrittenBy::Before(end)) => *end,
                 // A null in the log is the row's own, and a large value is never null.
                 (true, Some(_), _) | (false, None, _) | (false, Some(_), WrittenBy::Other) => {
@@ -149,7 +149,7 @@ impl Lookup {
         &self,
         answer: &'a LookupResult,
         change: &mut RowChange<'a>,
-        captured: &Captured,
+        captured: &TableVersion,
         events: &mut Events,
     ) -> Result<usize> {
         let (RowChange::Insert(new) | RowChange::Update(_, new) | RowChange::Delete(new)) = change;
@@ -173,7 +173,7 @@ impl Lookup {
         }
         for &index in &self.columns {
             if new.cells[index] == Cell::Unchanged {
-                new.cells[index] = captured.gone(index, events);
+                new.cells[index] = captured.missing_toast_cell(index, events);
             }
         }
         Ok(0)
@@ -186,24 +186,24 @@ pub(super) struct LookupCache {
     ready: VecDeque<(Lookup, LookupResult)>,
     /// How many later changes the next round trip prefetches. Adapts to the value sizes.
     reach: usize,
-    access: Option<Access>,
+    access: Option<TableAccess>,
     denied: Option<(Instant, LookupResult)>,
 }
 
 /// How a table is queried.
 #[derive(Clone, Copy)]
-struct Access {
+struct TableAccess {
     is_partitioned: bool,
     /// Whether system columns are readable, which column-level privileges do not cover.
     sees_versions: bool,
 }
 
-impl Access {
-    async fn of(session: &mut Session, oid: u32) -> Result<Access> {
+impl TableAccess {
+    async fn query(session: &mut Session, oid: u32) -> Result<TableAccess> {
         let query = format!("SELECT relkind = 'p', has_table_privilege(oid, 'SELECT') FROM pg_class WHERE oid = {oid}");
         let row = session.query(&query).await?.pop();
         let flag = |column| row.as_ref().is_some_and(|row| row.flag(column));
-        Ok(Access { is_partitioned: flag(0), sees_versions: flag(1) })
+        Ok(TableAccess { is_partitioned: flag(0), sees_versions: flag(1) })
     }
 }
 
@@ -220,14 +220,14 @@ impl LookupCache {
     }
 
     /// Returns `first`, and the lookups of the same table in the messages that follow it.
-    pub(super) fn plan<'a>(&self, first: &Lookup, oid: u32, captured: &Captured, later: impl Iterator<Item = &'a [u8]>) -> Vec<Lookup> {
+    pub(super) fn plan<'a>(&self, first: &Lookup, oid: u32, captured: &TableVersion, later: impl Iterator<Item = &'a [u8]>) -> Vec<Lookup> {
         let (mut lookups, mut xid) = (vec![first.clone()], first.xid);
         for body in later {
             match pgoutput::parse(body) {
                 _ if lookups.len() > self.reach => break,
-                Ok(Streamed::Message(_, Message::Begin { xid: next, .. })) => xid = next,
-                Ok(Streamed::Message(_, Message::Relation(relation))) if relation.oid == oid => break,
-                Ok(Streamed::Message(_, Message::Row { relation, change })) if relation == oid => {
+                Ok(ReplicationMessage::Message(_, Message::Begin { xid: next, .. })) => xid = next,
+                Ok(ReplicationMessage::Message(_, Message::Relation(relation))) if relation.oid == oid => break,
+                Ok(ReplicationMessage::Message(_, Message::Row { relation, change })) if relation == oid => {
                     lookups.extend(Lookup::new(captured, xid, &change));
                 }
                 _ => {}
@@ -241,9 +241,9 @@ impl LookupCache {
         loop {
             let access = match self.access {
                 Some(access) => access,
-                None => *self.access.insert(Access::of(session, oid).await?),
+                None => *self.access.insert(TableAccess::query(session, oid).await?),
             };
-            let mut round = Round { answers: vec![LookupResult::Gone; lookups.len()], unseen: Vec::new(), bytes: 0 };
+            let mut round = LookupBatch { answers: vec![LookupResult::Gone; lookups.len()], unseen: Vec::new(), bytes: 0 };
             let sql = format!("SET LOCAL lock_timeout = {lock_ms}; {}", statements(lookups, oid, access));
             match session.attempt(&sql, |cells| round.add(cells)).await? {
                 None => {}
@@ -274,10 +274,10 @@ impl LookupCache {
 
 /// Each row begins with the number of its lookup, or with null if it names an unseen transaction.
 /// The last one begins with `end`, and follows all that the others have seen.
-fn statements(lookups: &[Lookup], oid: u32, access: Access) -> String {
+fn statements(lookups: &[Lookup], oid: u32, access: TableAccess) -> String {
     let mut xids: Vec<u32> = lookups.iter().map(|lookup| lookup.xid).collect();
     xids.dedup();
-    let mut sql = unseen(&xids);
+    let mut sql = invisible_xids_sql(&xids);
     // A table that inherits may have a row with the same key.
     let from = if access.is_partitioned { "FROM" } else { "FROM ONLY" };
     for (number, Lookup { xid, table, values, condition, has_same_text, .. }) in lookups.iter().enumerate() {
@@ -290,19 +290,19 @@ fn statements(lookups: &[Lookup], oid: u32, access: Access) -> String {
         let writer = format!("CASE WHEN NOT ({has_same_text}) THEN 'other' {own} END");
         let _ = write!(sql, "; SELECT {number}, {writer}, {values} {from} {table} WHERE {condition} LIMIT 2");
     }
-    let _ = write!(sql, "; SELECT 'end', {LOG_END}, {}::regclass::oid = {oid}", literal(&lookups[0].table));
+    let _ = write!(sql, "; SELECT 'end', {WAL_END_SQL}, {}::regclass::oid = {oid}", literal(&lookups[0].table));
     sql
 }
 
 /// The parsed results of [`statements`].
-struct Round {
+struct LookupBatch {
     /// Truncated once the values grow too large. The remaining lookups run again.
     answers: Vec<LookupResult>,
     unseen: Vec<u32>,
     bytes: usize,
 }
 
-impl Round {
+impl LookupBatch {
     fn add(&mut self, cells: &[Option<&[u8]>]) {
         let number = |cell: &Option<&[u8]>| str::from_utf8((*cell)?).ok()?.parse::<u32>().ok();
         match cells {
@@ -352,7 +352,7 @@ impl Round {
 }
 
 /// Returns a query that selects those of `xids` that are not yet visible.
-fn unseen(xids: &[u32]) -> String {
+fn invisible_xids_sql(xids: &[u32]) -> String {
     // The stream has only the low 32 bits of an id. The snapshot's end supplies the others.
     format!(
         "SELECT NULL, id FROM unnest(ARRAY{xids:?}::bigint[]) id, txid_current_snapshot() now, txid_snapshot_xmax(now) edge
@@ -363,7 +363,7 @@ fn unseen(xids: &[u32]) -> String {
 /// The stream has a transaction as soon as its commit is in the log. Queries see it later, and with
 /// synchronous replication only after a standby has confirmed it.
 pub(super) async fn wait_until_visible(session: &mut Session, xid: u32) -> Result<()> {
-    let (query, began) = (unseen(&[xid]), Instant::now());
+    let (query, began) = (invisible_xids_sql(&[xid]), Instant::now());
     while !session.query(&query).await?.is_empty() {
         if began.elapsed() >= VISIBILITY_TIMEOUT {
             return Err(ConnectError::retriable(format!(

@@ -14,7 +14,7 @@ use ottla_connector_capture::Events;
 
 use super::pgoutput::{Cell, RowChange, Tuple};
 use super::position::Lsn;
-use super::tables::Captured;
+use super::tables::TableVersion;
 
 pub(super) const OFFSET_KEY: &str = "values_in_doubt";
 /// The maximum keys tracked in memory and in an offset. Beyond that, any row's change counts.
@@ -22,9 +22,9 @@ const MAX_KEYS: usize = 200_000;
 const MAX_STORED_KEYS: usize = 1000;
 
 /// A table, a column, and the columns by which the rows were found.
-pub(super) type Subject = (u32, String, Vec<String>);
+pub(super) type TrackedColumn = (u32, String, Vec<String>);
 /// A subject with its `any_key` and its `keys`.
-type Stored = (Subject, u64, Vec<(u64, u64)>);
+type StoredEntry = (TrackedColumn, u64, Vec<(u64, u64)>);
 
 /// The rows with unverified values. Each applies to commits that begin before its LSN.
 #[derive(Default)]
@@ -37,15 +37,15 @@ struct UnverifiedRows {
 
 #[derive(Default)]
 pub(super) struct UnverifiedValues {
-    subjects: BTreeMap<Subject, UnverifiedRows>,
+    subjects: BTreeMap<TrackedColumn, UnverifiedRows>,
     /// Where the commit of the latest transaction begins.
     pub(super) commit: Lsn,
 }
 
 /// Returns the cell of a change's new row, or the old row's if the log has it only there.
-pub(super) fn logged<'a>(old: Option<&Tuple<'a>>, new: &Tuple<'a>, index: usize) -> Cell<'a> {
+pub(super) fn logged_cell<'a>(old: Option<&Tuple<'a>>, new: &Tuple<'a>, index: usize) -> Cell<'a> {
     match (new.cells[index], old.and_then(|old| old.cells.get(index))) {
-        (Cell::Unchanged, Some(logged @ Cell::Text(_))) => *logged,
+        (Cell::Unchanged, Some(logged_cell @ Cell::Text(_))) => *logged_cell,
         (cell, _) => cell,
     }
 }
@@ -65,19 +65,19 @@ impl UnverifiedValues {
     /// Returns an empty set for an offset in another format.
     pub(super) fn from_offset(offset: &JsonMap) -> UnverifiedValues {
         let text = offset.get(OFFSET_KEY).and_then(|text| text.as_str());
-        let stored: Vec<Stored> = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-        let restored = |(subject, any_key, keys): Stored| {
+        let stored: Vec<StoredEntry> = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let restored = |(subject, any_key, keys): StoredEntry| {
             (subject, UnverifiedRows { keys: keys.into_iter().map(|(key, end)| (key, Lsn(end))).collect(), any_key: Lsn(any_key) })
         };
         UnverifiedValues { subjects: stored.into_iter().map(restored).collect(), commit: Lsn(0) }
     }
 
     /// Returns the LSN just after the start of the open transaction's commit record.
-    pub(super) fn own_end(&self) -> Lsn {
+    pub(super) fn after_commit_lsn(&self) -> Lsn {
         Lsn(self.commit.0.saturating_add(1))
     }
 
-    pub(super) fn add(&mut self, subject: Subject, key: u64, end: Lsn) {
+    pub(super) fn add(&mut self, subject: TrackedColumn, key: u64, end: Lsn) {
         let is_full = self.subjects.values().map(|rows| rows.keys.len()).sum::<usize>() >= MAX_KEYS;
         let rows = self.subjects.entry(subject).or_default();
         let known = if is_full && !rows.keys.contains_key(&key) { &mut rows.any_key } else { rows.keys.entry(key).or_default() };
@@ -85,7 +85,7 @@ impl UnverifiedValues {
     }
 
     /// Records in the ledger the unverified values that this change has written.
-    pub(super) fn see(&mut self, relation: u32, captured: &Captured, change: &RowChange<'_>, events: &Events) {
+    pub(super) fn see(&mut self, relation: u32, captured: &TableVersion, change: &RowChange<'_>, events: &Events) {
         let (old, new) = match change {
             RowChange::Insert(new) => (None, new),
             RowChange::Update(old, new) => (old.as_ref(), new),
@@ -96,11 +96,11 @@ impl UnverifiedValues {
         let of_table = self.subjects.range_mut((relation, String::new(), Vec::new())..).take_while(|(subject, _)| subject.0 == relation);
         for ((_, column, key), rows) in of_table {
             let (Some(column), Some(key)) = (place(column), key.iter().map(place).collect::<Option<Vec<_>>>()) else { continue };
-            let has_moved = old.is_some_and(|old| key.iter().any(|&index| old.cells.get(index) != Some(&logged(Some(old), new, index))));
+            let has_moved = old.is_some_and(|old| key.iter().any(|&index| old.cells.get(index) != Some(&logged_cell(Some(old), new, index))));
             if new.cells[column] == Cell::Unchanged && !has_moved {
                 continue;
             }
-            let end = digest(key.iter().map(|&index| logged(old, new, index))).and_then(|key| rows.keys.remove(&key));
+            let end = digest(key.iter().map(|&index| logged_cell(old, new, index))).and_then(|key| rows.keys.remove(&key));
             if self.commit < end.unwrap_or_default().max(rows.any_key) {
                 captured.record_later_value(column, events);
             }
@@ -114,7 +114,7 @@ impl UnverifiedValues {
             rows.keys.retain(|_, end| *end > reached);
             !rows.keys.is_empty() || rows.any_key > reached
         });
-        let (horizon, mut room, mut stored) = (self.own_end().max(reached), MAX_STORED_KEYS, Vec::<Stored>::new());
+        let (horizon, mut room, mut stored) = (self.after_commit_lsn().max(reached), MAX_STORED_KEYS, Vec::<StoredEntry>::new());
         for (subject, rows) in &self.subjects {
             let mut open = rows.keys.iter().filter(|(_, end)| **end > horizon).map(|(key, end)| (*key, end.0));
             let keys: Vec<_> = open.by_ref().take(room).collect();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     /// Marks the bodies of the first `count` rows as unverified up to LSN 20.
-    fn doubts(count: usize) -> UnverifiedValues {
+    fn with_unverified_rows(count: usize) -> UnverifiedValues {
         let mut doubts = UnverifiedValues::default();
         for id in (0..count).map(|id| id.to_string()) {
             doubts.add((1, "body".into(), vec!["id".into()]), digest([Cell::Text(id.as_bytes())].into_iter()).unwrap(), Lsn(20));
@@ -154,11 +154,11 @@ mod tests {
         doubts
     }
 
-    fn restarted(mut doubts: UnverifiedValues) -> UnverifiedValues {
+    fn simulate_restart(mut doubts: UnverifiedValues) -> UnverifiedValues {
         UnverifiedValues::from_offset(&doubts.settle(Lsn(5)).map(|text| (OFFSET_KEY.to_owned(), text.into())).into_iter().collect())
     }
 
-    fn is_entered(mut doubts: UnverifiedValues, commit: u64, change: &RowChange<'_>) -> bool {
+    fn adds_ledger_entry(mut doubts: UnverifiedValues, commit: u64, change: &RowChange<'_>) -> bool {
         let entries = Arc::new(AtomicUsize::new(0));
         let counted = entries.clone();
         let count = move |text: &str| {
@@ -166,7 +166,7 @@ mod tests {
         };
         let Changes { mut events, forms, .. } = Changes::new(&test_settings(""), &Context::new("x", Some(0), count)).unwrap();
         let attributes = ["id", "body"].map(|name| Attribute { name: name.into(), ..Attribute::default() });
-        let captured = Captured::new(TableId::new("s", "t"), attributes.into(), Types::default(), &forms, &mut events).unwrap();
+        let captured = TableVersion::new(TableId::new("s", "t"), attributes.into(), Types::default(), &forms, &mut events).unwrap();
         doubts.commit = Lsn(commit);
         doubts.see(1, &captured, change, &events);
         entries.load(Ordering::Relaxed) > 0
@@ -187,15 +187,15 @@ mod tests {
             (20, RowChange::Update(None, row("0", text)), false),
         ];
         for (commit, change, wanted) in cases {
-            assert_eq!([doubts(1), restarted(doubts(1))].map(|it| is_entered(it, commit, &change)), [wanted; 2], "{commit} {change:?}");
+            assert_eq!([with_unverified_rows(1), simulate_restart(with_unverified_rows(1))].map(|it| adds_ledger_entry(it, commit, &change)), [wanted; 2], "{commit} {change:?}");
         }
-        assert_eq!(doubts(1).settle(Lsn(20)), None);
+        assert_eq!(with_unverified_rows(1).settle(Lsn(20)), None);
     }
 
     #[test]
     fn beyond_the_key_limit_every_row_counts() {
         let other = RowChange::Insert(row("other", Cell::Null));
         let counts = [MAX_STORED_KEYS, MAX_STORED_KEYS + 1];
-        assert_eq!(counts.map(|count| is_entered(restarted(doubts(count)), 19, &other)), [false, true]);
+        assert_eq!(counts.map(|count| adds_ledger_entry(simulate_restart(with_unverified_rows(count)), 19, &other)), [false, true]);
     }
 }

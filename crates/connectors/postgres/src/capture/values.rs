@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use bigdecimal::RoundingMode;
 use ottla_connect_api::{BigDecimal, Bytes, SchemaRef, Struct, Type, Value};
 use ottla_connector_capture::Modes;
-use ottla_connector_capture::types::{self, BinaryMode, Converted, DAY_MICROS, DecimalMode, TimeMode};
+use ottla_connector_capture::types::{self, BinaryMode, ConversionResult, DAY_MICROS, DecimalMode, TimeMode};
 use ottla_connector_datum::hex;
 use ottla_wire::internal::java::hash::sort_as_map;
 use ottla_wire::internal::java::number::double;
@@ -15,22 +15,22 @@ use ottla_wire::internal::java::number::double;
 use super::kinds::{ValueModes, Kind};
 use super::text::{self, Interval};
 
-const UNREADABLE: &str = "is out of the range of its field";
+const OUT_OF_RANGE: &str = "is out of the range of its field";
 
 /// The sentinels that pgjdbc, and so Debezium, uses for `infinity` and `-infinity`.
 const INFINITE_TIMESTAMPS: [i64; 2] = [9_223_372_036_825_200_000, -9_223_372_036_832_400_000];
 const INFINITE_DAYS: [i32; 2] = [-2_147_472_692, -2_147_472_691];
 
-pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text: &str) -> Converted {
+pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text: &str) -> ConversionResult {
     let Modes { decimal, time, binary } = forms.modes;
     let infinity = || ["infinity", "-infinity"].iter().position(|word| *word == text);
     Ok(match kind {
         Kind::Boolean | Kind::Bits(1) => Value::Boolean(matches!(text, "t" | "true" | "1")),
-        Kind::Int16 => Value::Int16(text.parse().map_err(|_| UNREADABLE)?),
-        Kind::Int32 => Value::Int32(text.parse().map_err(|_| UNREADABLE)?),
-        Kind::Int64 => Value::Int64(text.parse().map_err(|_| UNREADABLE)?),
-        Kind::Float32 => Value::Float32(text.parse().map_err(|_| UNREADABLE)?),
-        Kind::Float64 => Value::Float64(text.parse().map_err(|_| UNREADABLE)?),
+        Kind::Int16 => Value::Int16(text.parse().map_err(|_| OUT_OF_RANGE)?),
+        Kind::Int32 => Value::Int32(text.parse().map_err(|_| OUT_OF_RANGE)?),
+        Kind::Int64 => Value::Int64(text.parse().map_err(|_| OUT_OF_RANGE)?),
+        Kind::Float32 => Value::Float32(text.parse().map_err(|_| OUT_OF_RANGE)?),
+        Kind::Float64 => Value::Float64(text.parse().map_err(|_| OUT_OF_RANGE)?),
         Kind::Text(_) | Kind::Enum(_) => text.into(),
         Kind::Numeric(size) => match (decimal, size, text) {
             (DecimalMode::String, _, "NaN") => "NAN".into(),
@@ -40,36 +40,36 @@ pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text:
             _ => decimal.value(text, size.map_or(0, |(_, scale)| scale))?,
         },
         Kind::Money(scale) => {
-            let number = text::money(text, *scale).ok_or(UNREADABLE)?;
+            let number = text::money(text, *scale).ok_or(OUT_OF_RANGE)?;
             match decimal {
                 DecimalMode::Precise => number.with_scale_round(forms.money_scale.into(), RoundingMode::HalfUp).into(),
                 _ => decimal.value(&number.to_plain_string(), 0)?,
             }
         }
-        Kind::Bytes => binary.value(text.strip_prefix("\\x").and_then(hex::decode).ok_or(UNREADABLE)?),
+        Kind::Bytes => binary.value(text.strip_prefix("\\x").and_then(hex::decode).ok_or(OUT_OF_RANGE)?),
         Kind::Bits(_) => Value::Bytes(text::bits(text).into()),
         Kind::Date => {
             let days = infinity().map(|sign| INFINITE_DAYS[sign]).or_else(|| text::date(text)?.try_into().ok());
-            time.date(days.ok_or(UNREADABLE)?)
+            time.date(days.ok_or(OUT_OF_RANGE)?)
         }
-        Kind::Time(precision) => time.time(text::time(text).ok_or(UNREADABLE)?, *precision)?,
-        Kind::ZonedTime => types::zoned_time(text::time(text).ok_or(UNREADABLE)?).into(),
+        Kind::Time(precision) => time.time(text::time(text).ok_or(OUT_OF_RANGE)?, *precision)?,
+        Kind::ZonedTime => types::zoned_time(text::time(text).ok_or(OUT_OF_RANGE)?).into(),
         Kind::Timestamp(precision) => match infinity() {
             Some(sign) if time == TimeMode::Nanoseconds => Value::Int64([i64::MAX, i64::MIN][sign]),
             Some(sign) if time == TimeMode::Connect => Value::Timestamp(INFINITE_TIMESTAMPS[sign] / 1000),
             Some(sign) => time.timestamp(INFINITE_TIMESTAMPS[sign], *precision)?,
-            None => time.timestamp(text::timestamp(text).ok_or(UNREADABLE)?, *precision)?,
+            None => time.timestamp(text::timestamp(text).ok_or(OUT_OF_RANGE)?, *precision)?,
         },
         Kind::ZonedTimestamp(_) if infinity().is_some() => text.into(),
-        Kind::ZonedTimestamp(precision) => types::zoned_timestamp(text::timestamp(text).ok_or(UNREADABLE)?, *precision).into(),
+        Kind::ZonedTimestamp(precision) => types::zoned_timestamp(text::timestamp(text).ok_or(OUT_OF_RANGE)?, *precision).into(),
         Kind::Interval => interval(text, forms)?,
-        Kind::Hstore => hstore(text::hstore(text).ok_or(UNREADABLE)?, forms),
+        Kind::Hstore => hstore(text::hstore(text).ok_or(OUT_OF_RANGE)?, forms),
         Kind::Point => {
-            let (x, y) = text.trim_matches(['(', ')']).split_once(',').ok_or(UNREADABLE)?;
-            types::point_value(schema, x.parse().map_err(|_| UNREADABLE)?, y.parse().map_err(|_| UNREADABLE)?, None)
+            let (x, y) = text.trim_matches(['(', ')']).split_once(',').ok_or(OUT_OF_RANGE)?;
+            types::point_value(schema, x.parse().map_err(|_| OUT_OF_RANGE)?, y.parse().map_err(|_| OUT_OF_RANGE)?, None)
         }
         Kind::Spatial(_) => {
-            let wkb = hex::decode(text).ok_or(UNREADABLE)?;
+            let wkb = hex::decode(text).ok_or(OUT_OF_RANGE)?;
             let srid = srid(&wkb);
             Struct::new(schema.clone(), vec![Bytes::from(wkb).into(), srid.into()]).into()
         }
@@ -78,7 +78,7 @@ pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text:
             Value::Array(numbers.map(|number| convert(element, schema, forms, number)).collect::<Result<_, _>>()?)
         }
         Kind::Array(element, delimiter) => {
-            let Type::Array(schema) = &schema.ty else { return Err(UNREADABLE) };
+            let Type::Array(schema) = &schema.ty else { return Err(OUT_OF_RANGE) };
             let item = |item: Option<String>| match item {
                 Some(text) => convert(element, schema, forms, &text),
                 None if schema.optional => Ok(Value::Null),
@@ -87,7 +87,7 @@ pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text:
             let items = text::array(text, *delimiter).ok_or("is an array of several dimensions")?;
             Value::Array(items.into_iter().map(item).collect::<Result<_, _>>()?)
         }
-        Kind::Figure => binary.value(figure(text).into()),
+        Kind::Figure => binary.value(format_geometric(text).into()),
         Kind::Unknown | Kind::Omitted => binary.value(text.into()),
     })
 }
@@ -111,14 +111,14 @@ pub(super) fn key_text<'a>(kind: &Kind, forms: &ValueModes, text: &'a str) -> Co
 }
 
 /// Differs: Debezium adds in floating point, which can lose a microsecond.
-fn interval(text: &str, forms: &ValueModes) -> Converted {
+fn interval(text: &str, forms: &ValueModes) -> ConversionResult {
     const TOO_LONG: &str = "is too long for microseconds, which needs interval.handling.mode=string";
     /// A twelfth of 365.25 days.
     const MONTH_MICROS: i128 = 2_629_800_000_000;
     if text.ends_with("infinity") {
         return if forms.interval_as_text { Ok(text.into()) } else { Err(TOO_LONG) };
     }
-    let Interval { years, months, days, micros } = text::interval(text).ok_or(UNREADABLE)?;
+    let Interval { years, months, days, micros } = text::interval(text).ok_or(OUT_OF_RANGE)?;
     if forms.interval_as_text {
         let (hours, minutes) = (micros / 3_600_000_000, micros / 60_000_000 % 60);
         let seconds = BigDecimal::new((micros % 60_000_000).into(), 6).normalized().to_plain_string();
@@ -145,17 +145,17 @@ fn srid(wkb: &[u8]) -> Option<i32> {
 }
 
 /// Formats the numbers in a geometric value as Java does.
-fn figure(text: &str) -> String {
-    const MARKS: [char; 9] = ['(', ')', '[', ']', '{', '}', '<', '>', ','];
+fn format_geometric(text: &str) -> String {
+    const DELIMITERS: [char; 9] = ['(', ')', '[', ']', '{', '}', '<', '>', ','];
     let piece = |piece: &str| {
-        let (number, mark) = piece.split_at(piece.trim_end_matches(MARKS).len());
+        let (number, mark) = piece.split_at(piece.trim_end_matches(DELIMITERS).len());
         number.parse().map_or_else(|_| piece.to_owned(), |number| double(number) + mark)
     };
-    text.split_inclusive(MARKS).map(piece).collect()
+    text.split_inclusive(DELIMITERS).map(piece).collect()
 }
 
 /// Converts a literal whose scale may differ from the column's.
-pub(super) fn constant(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text: &str) -> Option<Value> {
+pub(super) fn convert_literal(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text: &str) -> Option<Value> {
     let (scale, number) = match (kind, types::decimal(text)) {
         (Kind::Numeric(Some((_, scale))), number) => ((*scale).into(), number.ok()?),
         (Kind::Money(scale), Ok(number)) => (*scale, number),
@@ -165,7 +165,7 @@ pub(super) fn constant(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text
 }
 
 /// Returns a required field's value when a deleted row lacks it. Null defers to the schema.
-pub(super) fn absent(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -> Value {
+pub(super) fn missing_field_value(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -> Value {
     let zero = match kind {
         _ if schema.optional || schema.default.is_some() => None,
         Kind::Numeric(_) | Kind::Money(_) => Some("0"),
@@ -174,11 +174,11 @@ pub(super) fn absent(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -> Val
         Kind::Spatial(_) => Some("010700000000000000"),
         _ => None,
     };
-    zero.and_then(|zero| constant(kind, schema, forms, zero)).unwrap_or_default()
+    zero.and_then(|zero| convert_literal(kind, schema, forms, zero)).unwrap_or_default()
 }
 
 /// Returns the placeholder for an unchanged TOAST value.
-pub(super) fn unavailable(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -> Converted {
+pub(super) fn toast_placeholder(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -> ConversionResult {
     let (bytes, text) = (forms.placeholder.bytes(), || forms.placeholder.text().to_owned());
     let numbers = |make: fn(i8) -> Value| Value::Array(bytes.iter().map(|byte| make(*byte as i8)).collect());
     Ok(match (kind, &schema.ty) {
@@ -189,7 +189,7 @@ pub(super) fn unavailable(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -
             (_, Type::Int32) if items.logical().is_none() => numbers(|byte| Value::Int32(byte.into())),
             (_, Type::Int64) if items.logical().is_none() => numbers(|byte| Value::Int64(byte.into())),
             (Kind::Text(Some("data.Uuid")), _) => Value::Array(vec![forms.placeholder.uuid().into()]),
-            _ => Value::Array(vec![unavailable(element, items, forms)?]),
+            _ => Value::Array(vec![toast_placeholder(element, items, forms)?]),
         },
         _ => return Err("is large, unchanged and not in the log, which needs REPLICA IDENTITY FULL on the table"),
     })

@@ -36,7 +36,7 @@ pub(crate) fn has_code(error: &ConnectError, code: &str) -> bool {
     error.to_string().contains(&format!("(SQLSTATE {code})"))
 }
 
-pub(crate) fn error_of(error: &tokio_postgres::Error) -> ConnectError {
+pub(crate) fn from_driver_error(error: &tokio_postgres::Error) -> ConnectError {
     if let Some(error) = error.as_db_error() {
         return server_error(error.code().code(), error.message(), error.detail(), error.hint());
     }

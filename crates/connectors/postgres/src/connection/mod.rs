@@ -12,7 +12,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
-pub(crate) use self::errors::{error_of, has_code, server_error};
+pub(crate) use self::errors::{from_driver_error, has_code, server_error};
 pub(crate) use self::tls::{SslMode, TlsOptions};
 
 /// The kernel gives up a peer that has vanished after about a minute.
@@ -67,11 +67,11 @@ impl Options {
         if let Some(options) = &self.server_options {
             config.options(options);
         }
-        let login = async { config.connect_raw(self.secure(self.dial().await?).await?, NoTls).await.map_err(|error| error_of(&error)) };
-        let (client, connection) = self.within_limit(login).await?;
+        let login = async { config.connect_raw(self.secure(self.dial().await?).await?, NoTls).await.map_err(|error| from_driver_error(&error)) };
+        let (client, connection) = self.with_login_timeout(login).await?;
         let driver = tokio::spawn(async move {
             if let Err(error) = connection.await {
-                tracing::debug!("a connection to PostgreSQL has ended: {}", error_of(&error));
+                tracing::debug!("a connection to PostgreSQL has ended: {}", from_driver_error(&error));
             }
         });
         Ok(Connection { client, driver })
@@ -92,7 +92,7 @@ impl Options {
     }
 
     /// Runs a login within the timeout, and names the server in its errors.
-    pub(crate) async fn within_limit<T>(&self, login: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(crate) async fn with_login_timeout<T>(&self, login: impl Future<Output = Result<T>>) -> Result<T> {
         let late = |_| Err(ConnectError::retriable(format!("it has not answered within {:?}", self.connect_timeout)));
         let result = tokio::time::timeout(self.connect_timeout, login).await.unwrap_or_else(late);
         result.map_err(|error| error.context(format_args!("cannot connect to {}", self.server())))

@@ -72,7 +72,7 @@ impl TlsOptions {
         // As in libpq, a root certificate makes `require` check the chain.
         if self.mode == SslMode::Prefer || (self.mode == SslMode::Require && self.root_certificate.is_none()) {
             let schemes = config.crypto_provider().signature_verification_algorithms.supported_schemes();
-            config.dangerous().set_certificate_verifier(Arc::new(AnyServer(schemes)));
+            config.dangerous().set_certificate_verifier(Arc::new(AcceptAnyCertificate(schemes)));
         }
         let name = server_name(host).map_err(ConnectError::config)?;
         let explain = |error: io::Error| match tls_error(&error) {
@@ -118,7 +118,7 @@ fn der_key_as_pem(path: &str) -> Option<String> {
 
 /// Replaces the names of Kafka's properties in a message.
 fn with_postgres_keys(message: &str) -> String {
-    const WORDS: [(&str, &str); 11] = [
+    const KEY_REPLACEMENTS: [(&str, &str); 11] = [
         ("ssl.key.pem", "sslkey"),
         ("the broker", "the server"),
         ("ssl.ca.location", "sslrootcert"),
@@ -131,17 +131,17 @@ fn with_postgres_keys(message: &str) -> String {
         ("ssl.key.password", "sslpassword"),
         ("ssl.endpoint.identification.algorithm=", "sslmode=verify-ca"),
     ];
-    WORDS.iter().fold(message.to_owned(), |message, (kafka, postgres)| message.replace(kafka, postgres))
+    KEY_REPLACEMENTS.iter().fold(message.to_owned(), |message, (kafka, postgres)| message.replace(kafka, postgres))
 }
 
 /// Accepts any server certificate, as `prefer` and `require` do. Signatures by an untrusted key
 /// prove nothing, so they are not checked either.
 #[derive(Debug)]
-struct AnyServer(Vec<SignatureScheme>);
+struct AcceptAnyCertificate(Vec<SignatureScheme>);
 
-type Verified = Result<HandshakeSignatureValid, rustls::Error>;
+type VerifyResult = Result<HandshakeSignatureValid, rustls::Error>;
 
-impl ServerCertVerifier for AnyServer {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -153,11 +153,11 @@ impl ServerCertVerifier for AnyServer {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verified {
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> VerifyResult {
         Ok(HandshakeSignatureValid::assertion())
     }
 
-    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verified {
+    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> VerifyResult {
         Ok(HandshakeSignatureValid::assertion())
     }
 

@@ -14,7 +14,7 @@ use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, ConnectOptions, Row, S
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, SimpleQueryStream};
 
-use crate::connection::{Connection, error_of, server_error};
+use crate::connection::{Connection, from_driver_error, server_error};
 
 pub struct PostgresDriver;
 
@@ -51,12 +51,12 @@ struct PostgresSession {
 
 impl PostgresSession {
     async fn all_rows(&mut self, sql: &str) -> Result<Vec<SimpleQueryRow>> {
-        let messages = self.connection.client.simple_query(sql).await.map_err(failure)?;
+        let messages = self.connection.client.simple_query(sql).await.map_err(to_connect_error)?;
         Ok(messages.into_iter().filter_map(|message| if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None }).collect())
     }
 
     fn row(&self, row: &SimpleQueryRow) -> Result<Row> {
-        let cell = |(at, is_binary): (usize, &bool)| match row.try_get(at).map_err(failure)? {
+        let cell = |(at, is_binary): (usize, &bool)| match row.try_get(at).map_err(to_connect_error)? {
             None => Ok(Cell::Null),
             Some(text) if *is_binary => unhex(text).map(Cell::Bytes).ok_or_else(|| ConnectError::failed("a bytea is not hexadecimal")),
             Some(text) => Ok(Cell::Text(text.to_owned())),
@@ -68,7 +68,7 @@ impl PostgresSession {
 #[async_trait]
 impl Session for PostgresSession {
     async fn command(&mut self, sql: &str) -> Result<()> {
-        self.connection.client.batch_execute(sql).await.map_err(failure)
+        self.connection.client.batch_execute(sql).await.map_err(to_connect_error)
     }
 
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>> {
@@ -93,19 +93,19 @@ impl Session for PostgresSession {
         let client = &self.connection.client;
         // Only a prepared statement tells the types, and only a simple query returns text. The lock
         // that the transaction keeps from the first prevents a change of the table between them.
-        client.batch_execute("BEGIN").await.map_err(failure)?;
-        let statement = client.prepare(sql).await.map_err(failure)?;
+        client.batch_execute("BEGIN").await.map_err(to_connect_error)?;
+        let statement = client.prepare(sql).await.map_err(to_connect_error)?;
         let columns = statement.columns().iter().map(|it| Column::new(it.name(), catalog::sql_type(it.type_(), it.type_modifier())));
         let columns: Vec<Column> = columns.collect();
         self.is_binary = columns.iter().map(|column| column.ty == SqlType::Bytes).collect();
         drop(statement);
-        self.rows = Some(Box::pin(client.simple_query_raw(&format!("{sql}\n; COMMIT")).await.map_err(failure)?));
+        self.rows = Some(Box::pin(client.simple_query_raw(&format!("{sql}\n; COMMIT")).await.map_err(to_connect_error)?));
         Ok(columns)
     }
 
     async fn next_row(&mut self) -> Result<Option<Row>> {
         while let Some(rows) = &mut self.rows {
-            match rows.next().await.transpose().map_err(failure)? {
+            match rows.next().await.transpose().map_err(to_connect_error)? {
                 Some(SimpleQueryMessage::Row(row)) => return self.row(&row).map(Some),
                 Some(_) => {}
                 None => self.rows = None,
@@ -126,7 +126,7 @@ impl Session for PostgresSession {
 async fn run(client: &Client, statement: Statement) -> Result<u64> {
     let values: Vec<Parameter> = statement.parameters.into_iter().map(Parameter).collect();
     let parameters: Vec<(&(dyn ToSql + Sync), Type)> = values.iter().map(|value| (value as _, Type::UNKNOWN)).collect();
-    client.execute_typed(&statement.sql, &parameters).await.map_err(failure)
+    client.execute_typed(&statement.sql, &parameters).await.map_err(to_connect_error)
 }
 
 #[derive(Debug)]
@@ -163,8 +163,8 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Gives the errors of a row's values the kind `Data`, and leaves out the row that they quote.
-fn failure(error: tokio_postgres::Error) -> ConnectError {
-    let Some(refusal) = error.as_db_error() else { return error_of(&error) };
+fn to_connect_error(error: tokio_postgres::Error) -> ConnectError {
+    let Some(refusal) = error.as_db_error() else { return from_driver_error(&error) };
     let is_data = match refusal.code().code() {
         // A check without a name is a missing partition, which all the next rows lack too.
         "23514" => refusal.constraint().is_some(),
@@ -173,5 +173,5 @@ fn failure(error: tokio_postgres::Error) -> ConnectError {
         "54000" => refusal.message().contains("index row"),
         code => code.starts_with("22") || code.starts_with("23"),
     };
-    if is_data { ConnectError::data(server_error(refusal.code().code(), refusal.message(), None, None)) } else { error_of(&error) }
+    if is_data { ConnectError::data(server_error(refusal.code().code(), refusal.message(), None, None)) } else { from_driver_error(&error) }
 }

@@ -8,7 +8,7 @@ use ottla_security::secret::Secret;
 use crate::connection::{Options, SslMode};
 
 /// Parameters that only tune Java's driver. Strings suit any column, as with `stringtype`.
-const TUNING: &[&str] = &[
+const IGNORED_PARAMETERS: &[&str] = &[
     "assumeMinServerVersion",
     "binaryTransfer",
     "defaultRowFetchSize",
@@ -45,7 +45,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, Option<String>), String> {
     options.tls.key = parameters.take("sslkey");
     options.tls.key_password = parameters.take("sslpassword").map(Secret::new);
     let schemas = parameters.take("currentSchema");
-    parameters.finish(TUNING)?;
+    parameters.finish(IGNORED_PARAMETERS)?;
     Ok((options, schemas))
 }
 
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ssl_alone_checks_the_server() {
+    fn ssl_without_sslmode_verifies_the_server() {
         let mode = |more: &str| options(&Url::parse(&format!("jdbc:postgresql://db/?user=app{more}")).unwrap()).map(|(it, _)| it.tls.mode);
         assert_eq!(mode("&stringtype=unspecified"), Ok(SslMode::Prefer));
         assert_eq!(mode("&ssl=true"), Ok(SslMode::VerifyFull));

@@ -7,16 +7,16 @@ use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
 use super::server::{catalog, properties};
-use super::statements::{Effect, Step, steps, tidied};
+use super::statements::{Effect, ScriptStatement, split_script, shorten_error};
 use crate::api::dependents;
 use crate::api::internal_topics::{self, TopicAction};
-use crate::call::Call;
-use crate::fields::{Fields, items_in};
-use crate::plan::{Plan, pluralize, flag};
+use crate::call::ApiCall;
+use crate::fields::{Fields, array_or_empty};
+use crate::plan::{ChangePlan, pluralize, flag};
 use crate::problem::{Cause, Result};
 
-pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
-    let (statements, properties) = (steps(call.text("sql")?)?, properties(call)?);
+pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
+    let (statements, properties) = (split_script(call.text("sql")?)?, properties(call)?);
     let (mut dropped, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
     let (mut kept, mut written) = (Vec::new(), Vec::new());
     let needs_catalog = statements.iter().any(|step| matches!(step.does, Effect::DropWithTopic(_) | Effect::Insert(_)));
@@ -24,8 +24,8 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
         call.clients().require_connectors_allowed()?;
     }
     let known = if needs_catalog { catalog(call).await? } else { Value::Null };
-    let topic_of = |name: &str| items_in(&known["sources"]).iter().find(|source| source["name"] == name)?["topic"].as_str();
-    for (at, Step { does, .. }) in statements.iter().enumerate() {
+    let topic_of = |name: &str| array_or_empty(&known["sources"]).iter().find(|source| source["name"] == name)?["topic"].as_str();
+    for (at, ScriptStatement { does, .. }) in statements.iter().enumerate() {
         match does {
             Effect::Select | Effect::Describe => return Err(Cause::Invalid.because("a statement that returns rows must run alone")),
             Effect::Drop(name) | Effect::Connector(Some(name)) => dropped.push(name.clone()),
@@ -41,11 +41,11 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
                 let named = topic.map(|topic| format!(", which is '{topic}'")).unwrap_or_default();
                 warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}{named}, and any schemas of that topic"));
                 if let Some(topic) = topic {
-                    kept.push((topic.to_owned(), internal_topics::guard(call, topic, TopicAction::Alter).await?));
-                    warnings.extend(dependents::of(call, topic).await?);
+                    kept.push((topic.to_owned(), internal_topics::check_action(call, topic, TopicAction::Alter).await?));
+                    warnings.extend(dependents::collect_warnings(call, topic).await?);
                 }
             }
-            Effect::Declare { topic, .. } => kept.push((topic.clone(), internal_topics::guard(call, topic, TopicAction::Declare).await?)),
+            Effect::Declare { topic, .. } => kept.push((topic.clone(), internal_topics::check_action(call, topic, TopicAction::Declare).await?)),
             Effect::Insert(name) => written.extend(topic_of(name)),
             Effect::Change | Effect::Connector(None) => {}
         }
@@ -56,7 +56,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
         }
         _ => problem,
     })?;
-    let changing = call.clients().changing(rest).await?;
+    let write_access = call.clients().write_access(rest).await?;
     let shown: Vec<String> = statements.iter().map(|step| mask_url_passwords(&mask_secrets(&step.text))).collect();
     let setting = if call.flag("fromStart")? { "SET 'auto.offset.reset'='earliest'; " } else { "" };
     let mut command = format!("ottla sql{} --execute {}", flag("url", rest.url()), shell_word(&format!("{setting}{}", shown.join(" "))));
@@ -71,19 +71,19 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     let names = (!dropped.is_empty()).then(|| dropped.join(", "));
     let apply = async move {
         let mut messages = Vec::new();
-        for (done, Step { text, .. }) in statements.iter().enumerate() {
-            let answer = changing.send(Method::POST, "/ksql", Some(&json!({"ksql": text, "streamsProperties": properties}))).await;
+        for (done, ScriptStatement { text, .. }) in statements.iter().enumerate() {
+            let answer = write_access.send(Method::POST, "/ksql", Some(&json!({"ksql": text, "streamsProperties": properties}))).await;
             let answer = answer
                 .and_then(|answer| answer[0]["errorMessage"].as_str().map_or(Ok(answer.clone()), |text| Err(Cause::Failed.because(text))));
             let answer = answer
-                .map_err(tidied)
+                .map_err(shorten_error)
                 .map_err(|problem| if done == 0 { problem } else { problem.of(&format!("only {} ran", pluralize(done, "statement"))) })?;
-            messages.push(crate::problem::sentence(answer[0]["commandStatus"]["message"].as_str().unwrap_or("done")));
+            messages.push(crate::problem::to_sentence(answer[0]["commandStatus"]["message"].as_str().unwrap_or("done")));
         }
         Ok(messages.join(" "))
     };
-    let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Statement"], shown.into_iter().map(|text| vec![text]).collect());
+    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Statement"], shown.into_iter().map(|text| vec![text]).collect());
     Ok(kept
         .iter()
-        .fold(plan.warn(warnings).about(written).confirmed_by(names.as_deref()), |plan, (topic, keeper)| plan.touching(topic, *keeper)))
+        .fold(plan.warn(warnings).about(written).require_confirmation(names.as_deref()), |plan, (topic, keeper)| plan.pin_topic(topic, *keeper)))
 }

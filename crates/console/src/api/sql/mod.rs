@@ -12,6 +12,6 @@ mod statements;
 mod topics;
 
 pub(crate) use self::changes::execute;
-pub(crate) use self::query::{kind, query};
+pub(crate) use self::query::{script_kind, query};
 pub(crate) use self::server::catalog;
-pub(crate) use self::statements::first_rows_of;
+pub(crate) use self::statements::preview_query;

@@ -5,44 +5,44 @@ use ottla_sql_language::parse_statement;
 use ottla_sql_topics::{AnyType, ServerCatalog, is_ad_hoc};
 use serde_json::{Value, json};
 
-use super::rows::{ResultBuffer, Origin};
+use super::rows::{ResultBuffer, QueryBackend};
 use super::server;
-use super::statements::{Effect, Step, described_topic, steps, tidied};
+use super::statements::{Effect, ScriptStatement, described_topic, split_script, shorten_error};
 use super::topics::Reader;
-use crate::call::{Call, Events};
-use crate::fields::{Fields, wrong};
+use crate::call::{ApiCall, EventStream};
+use crate::fields::{Fields, invalid_field};
 use crate::problem::{Cause, Result};
-use crate::rest::Rest;
+use crate::rest::RestClient;
 
 /// Returns the statement that gives rows and the declarations before it, unless the script is a
 /// change. Without a server to store them, declarations hold only for the query that follows.
-fn as_query<'a>(call: &Call, steps: &'a [Step]) -> Option<(&'a Step, &'a [Step])> {
+fn as_query<'a>(call: &ApiCall, steps: &'a [ScriptStatement]) -> Option<(&'a ScriptStatement, &'a [ScriptStatement])> {
     let (last, before) = steps.split_last()?;
-    let only_declares = || call.clients().settings.sql.is_none() && before.iter().all(Step::is_declaration);
+    let only_declares = || call.clients().settings.sql.is_none() && before.iter().all(ScriptStatement::is_declaration);
     (matches!(last.does, Effect::Select | Effect::Describe) && (before.is_empty() || only_declares())).then_some((last, before))
 }
 
-pub(crate) async fn kind(call: &Call) -> Result<Value> {
-    let steps = steps(call.text("sql")?)?;
+pub(crate) async fn script_kind(call: &ApiCall) -> Result<Value> {
+    let steps = split_script(call.text("sql")?)?;
     let query = as_query(call, &steps).map(|(query, _)| query);
     Ok(json!({"isChange": query.is_none(), "isEndless": query.is_some_and(|it| it.does == Effect::Select && !is_ad_hoc(&it.text))}))
 }
 
-pub(crate) async fn query(call: &Call, events: &Events) -> Result<()> {
-    let steps = steps(call.text("sql")?)?;
-    let (query, declarations) = as_query(call, &steps).ok_or_else(|| wrong("sql", "one statement that only reads"))?;
-    answer(call, query, declarations, events).await.map_err(tidied)
+pub(crate) async fn query(call: &ApiCall, events: &EventStream) -> Result<()> {
+    let steps = split_script(call.text("sql")?)?;
+    let (query, declarations) = as_query(call, &steps).ok_or_else(|| invalid_field("sql", "one statement that only reads"))?;
+    route_query(call, query, declarations, events).await.map_err(shorten_error)
 }
 
-async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Events) -> Result<()> {
+async fn route_query(call: &ApiCall, query: &ScriptStatement, declarations: &[ScriptStatement], events: &EventStream) -> Result<()> {
     let (text, has_server) = (&query.text, call.clients().settings.sql.is_some());
     if !has_server && let Ok(Statement::List(Listing::Topics { all, .. })) = parse_statement(text, &AnyType) {
-        return Reader::connect(call).await?.send_names(all, events).await;
+        return Reader::connect(call).await?.send_topic_list(all, events).await;
     }
     if !is_ad_hoc(text) && described_topic(text).is_none() {
-        return from_server(call, call.clients().sql().await?, query, events).await;
+        return run_on_server(call, call.clients().sql().await?, query, events).await;
     }
-    let mut answer = ResultBuffer::new(Origin::Topics);
+    let mut answer = ResultBuffer::new(QueryBackend::Topics);
     let (rest, catalog) = match server_with_catalog(call).await {
         Ok(known) => known,
         Err(problem) => {
@@ -56,19 +56,19 @@ async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Event
     };
     if catalog.knows_no_source_of(text) {
         let reader = Reader::connect(call).await?;
-        if catalog.leaves_to(reader.topics(), text).await {
+        if catalog.should_run_directly(reader.topics(), text).await {
             return reader.send(query, answer, events).await;
         }
     }
     if query.does == Effect::Describe {
         return server::send_description(rest, text, events).await;
     }
-    match server::start(call, rest, text).await {
+    match server::start_query(call, rest, text).await {
         Ok(lines) => server::send_rows(lines, text, events).await,
         Err(refusal) if matches!(refusal.cause, Cause::Invalid | Cause::NotFound | Cause::Failed) => {
             let mut reader = Reader::connect(call).await?;
             match catalog.stand_in(reader.topics_mut(), text).await {
-                true => reader.send(query, ResultBuffer::new(Origin::Fallback), events).await,
+                true => reader.send(query, ResultBuffer::new(QueryBackend::Fallback), events).await,
                 false => Err(refusal),
             }
         }
@@ -76,14 +76,14 @@ async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Event
     }
 }
 
-async fn from_server(call: &Call, rest: &Rest, query: &Step, events: &Events) -> Result<()> {
+async fn run_on_server(call: &ApiCall, rest: &RestClient, query: &ScriptStatement, events: &EventStream) -> Result<()> {
     match query.does {
         Effect::Describe => server::send_description(rest, &query.text, events).await,
-        _ => server::send_rows(server::start(call, rest, &query.text).await?, &query.text, events).await,
+        _ => server::send_rows(server::start_query(call, rest, &query.text).await?, &query.text, events).await,
     }
 }
 
-async fn server_with_catalog(call: &Call) -> Result<(&Rest, ServerCatalog)> {
+async fn server_with_catalog(call: &ApiCall) -> Result<(&RestClient, ServerCatalog)> {
     let rest = call.clients().sql().await?;
-    Ok((rest, server::sources(rest).await?))
+    Ok((rest, server::fetch_catalog(rest).await?))
 }

@@ -7,8 +7,8 @@ use ottla_sql_language::is_secret_name;
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
-use crate::call::Events;
-use crate::fields::text_in;
+use crate::call::EventStream;
+use crate::fields::str_or_empty;
 use crate::problem::Result;
 
 pub(super) const EVENT_INTERVAL: Duration = Duration::from_millis(200);
@@ -17,11 +17,11 @@ pub(super) const MAX_ROWS: usize = 1000;
 const MAX_BYTES: usize = 4 << 20;
 const CELL_OVERHEAD: usize = 64;
 const MAX_CELL_BYTES: usize = 2000;
-const MAX_REMARKS: usize = 50;
+const MAX_WARNINGS: usize = 50;
 
 /// Where a statement is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum QueryBackend {
     Server,
     Topics,
     /// On the topics with the server's column definitions, because the server rejected the query.
@@ -30,7 +30,7 @@ pub(super) enum Origin {
 
 /// Buffers query results between server-sent events.
 pub(super) struct ResultBuffer {
-    origin: Origin,
+    origin: QueryBackend,
     pub(super) columns: Value,
     rows: Vec<Value>,
     warnings: Vec<Value>,
@@ -47,7 +47,7 @@ pub(super) struct ResultBuffer {
 }
 
 impl ResultBuffer {
-    pub(super) fn new(origin: Origin) -> ResultBuffer {
+    pub(super) fn new(origin: QueryBackend) -> ResultBuffer {
         ResultBuffer {
             origin,
             columns: Value::Null,
@@ -68,13 +68,13 @@ impl ResultBuffer {
         self.is_cut |= self.row_count == MAX_ROWS || self.bytes >= MAX_BYTES;
         if !self.is_cut {
             let cells = cells();
-            self.bytes += cells.iter().map(|cell| text_in(cell).len() + CELL_OVERHEAD).sum::<usize>();
-            self.add_live(cells);
+            self.bytes += cells.iter().map(|cell| str_or_empty(cell).len() + CELL_OVERHEAD).sum::<usize>();
+            self.add_push_row(cells);
         }
     }
 
     /// Adds a row of a push query, of which the page keeps only the newest.
-    pub(super) fn add_live(&mut self, cells: Vec<Value>) {
+    pub(super) fn add_push_row(&mut self, cells: Vec<Value>) {
         self.row_count += 1;
         self.rows.push(cells.into());
     }
@@ -103,8 +103,8 @@ impl ResultBuffer {
     fn remark(&mut self, text: &str) -> Option<Value> {
         self.remark_count += 1;
         match self.remark_count {
-            ..MAX_REMARKS => Some(cell(text)),
-            MAX_REMARKS => Some("further warnings are suppressed".into()),
+            ..MAX_WARNINGS => Some(cell(text)),
+            MAX_WARNINGS => Some("further warnings are suppressed".into()),
             _ => None,
         }
     }
@@ -112,9 +112,9 @@ impl ResultBuffer {
     /// Returns what is new since the last event.
     pub(super) fn take_event(&mut self, is_last: bool) -> Value {
         let origin = match self.origin {
-            Origin::Server => "server",
-            Origin::Topics => "topics",
-            Origin::Fallback => "standIn",
+            QueryBackend::Server => "server",
+            QueryBackend::Topics => "topics",
+            QueryBackend::Fallback => "standIn",
         };
         let mut event = json!({"origin": origin, "skipped": self.skipped.to_string(), "isCut": self.is_cut, "isLast": is_last});
         (event["columns"], event["progress"]) = (self.columns.take(), self.progress.clone().filter(|_| !is_last).into());
@@ -124,7 +124,7 @@ impl ResultBuffer {
         event
     }
 
-    pub(super) async fn send(&mut self, events: &Events, is_last: bool) -> Result<()> {
+    pub(super) async fn send(&mut self, events: &EventStream, is_last: bool) -> Result<()> {
         events.send(self.take_event(is_last)).await
     }
 }
@@ -151,7 +151,7 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Value>>) {
     if let Some(items) = first.as_array().filter(|items| items.iter().all(Value::is_object)) {
         let columns: Vec<String> =
             items.first().and_then(Value::as_object).map_or_else(|| vec![(*name).clone()], |it| it.keys().cloned().collect());
-        let is_secret = |item: &Value, column: &str| column == "value" && is_secret_name(text_in(&item["name"]));
+        let is_secret = |item: &Value, column: &str| column == "value" && is_secret_name(str_or_empty(&item["name"]));
         let row = |item: &Value| {
             columns.iter().map(|column| if is_secret(item, column) { "[hidden]".into() } else { text(&item[column]) }).collect()
         };

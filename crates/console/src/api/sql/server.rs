@@ -9,61 +9,61 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::rows::{ResultBuffer, MAX_ROWS, Origin, EVENT_INTERVAL, cell};
-use crate::call::{Call, Events};
-use crate::fields::{Fields, items_in, text_in};
+use super::rows::{ResultBuffer, MAX_ROWS, QueryBackend, EVENT_INTERVAL, cell};
+use crate::call::{ApiCall, EventStream};
+use crate::fields::{Fields, array_or_empty, str_or_empty};
 use crate::problem::{Cause, Result};
 use crate::records::secrets::redact;
-use crate::rest::{Lines, Rest};
+use crate::rest::{LineStream, RestClient};
 
 /// The maximum rows per push query event. The first events, with the backlog, may have more.
-const LIVE_ROWS: usize = 50;
+const MAX_ROWS_PER_EVENT: usize = 50;
 
-pub(super) fn properties(call: &Call) -> Result<Value> {
+pub(super) fn properties(call: &ApiCall) -> Result<Value> {
     Ok(if call.flag("fromStart")? { json!({"auto.offset.reset": "earliest"}) } else { json!({}) })
 }
 
 /// Runs a read-only statement and returns its result.
-async fn describe(rest: &Rest, text: &str) -> Result<Value> {
+async fn describe(rest: &RestClient, text: &str) -> Result<Value> {
     let answer = rest.ask(Method::POST, "/ksql", &json!({"ksql": text})).await?;
-    Ok(items_in(&answer).first().cloned().unwrap_or_default())
+    Ok(array_or_empty(&answer).first().cloned().unwrap_or_default())
 }
 
-pub(crate) async fn catalog(call: &Call) -> Result<Value> {
+pub(crate) async fn catalog(call: &ApiCall) -> Result<Value> {
     let rest = call.clients().sql().await?;
     let (streams, tables, queries) =
         tokio::try_join!(describe(rest, "SHOW STREAMS;"), describe(rest, "SHOW TABLES;"), describe(rest, "SHOW QUERIES;"))?;
     let source =
-        |it: &Value, kind: &str| json!({"name": it["name"], "type": kind, "topic": it["topic"], "format": text_in(&it["valueFormat"])});
-    let (streams, tables) = (items_in(&streams["streams"]).iter(), items_in(&tables["tables"]).iter());
+        |it: &Value, kind: &str| json!({"name": it["name"], "type": kind, "topic": it["topic"], "format": str_or_empty(&it["valueFormat"])});
+    let (streams, tables) = (array_or_empty(&streams["streams"]).iter(), array_or_empty(&tables["tables"]).iter());
     let sources: Value = streams.map(|it| source(it, "STREAM")).chain(tables.map(|it| source(it, "TABLE"))).collect();
-    let query = |it: &Value| json!({"id": it["id"], "state": text_in(&it["state"]), "text": mask_url_passwords(text_in(&it["queryString"])), "sinks": items_in(&it["sinks"])});
-    Ok(json!({"sources": sources, "queries": items_in(&queries["queries"]).iter().map(query).collect::<Value>()}))
+    let query = |it: &Value| json!({"id": it["id"], "state": str_or_empty(&it["state"]), "text": mask_url_passwords(str_or_empty(&it["queryString"])), "sinks": array_or_empty(&it["sinks"])});
+    Ok(json!({"sources": sources, "queries": array_or_empty(&queries["queries"]).iter().map(query).collect::<Value>()}))
 }
 
 /// Fetches the server's catalog, which determines where a query runs.
-pub(super) async fn sources(rest: &Rest) -> Result<ServerCatalog> {
+pub(super) async fn fetch_catalog(rest: &RestClient) -> Result<ServerCatalog> {
     let request = json!({"ksql": ServerCatalog::STATEMENTS});
     let (info, described) = tokio::try_join!(rest.get("/info"), rest.ask(Method::POST, "/ksql", &request))?;
     Ok(ServerCatalog::new(&info, &described))
 }
 
 /// Answers SHOW, DESCRIBE or EXPLAIN.
-pub(super) async fn send_description(rest: &Rest, text: &str, events: &Events) -> Result<()> {
-    let (mut entity, mut answer) = (describe(rest, text).await?, ResultBuffer::new(Origin::Server));
+pub(super) async fn send_description(rest: &RestClient, text: &str, events: &EventStream) -> Result<()> {
+    let (mut entity, mut answer) = (describe(rest, text).await?, ResultBuffer::new(QueryBackend::Server));
     // ksqlDB describes a query with the settings of the session that has started it.
     redact(&mut entity, "");
     answer.add_entity(&entity);
     answer.send(events, true).await
 }
 
-pub(super) async fn start(call: &Call, rest: &Rest, text: &str) -> Result<Lines> {
+pub(super) async fn start_query(call: &ApiCall, rest: &RestClient, text: &str) -> Result<LineStream> {
     let request = json!({"sql": text, "properties": properties(call)?});
     rest.stream("/query-stream", "application/vnd.ksqlapi.delimited.v1", &request).await
 }
 
 /// Returns a row's cells with the digits that the server has sent.
-fn cells(line: &[u8]) -> Vec<Value> {
+fn parse_row(line: &[u8]) -> Vec<Value> {
     let text = |raw: &RawValue| match raw.get() {
         "null" => Value::Null,
         json => cell(serde_json::from_str::<String>(json).as_deref().unwrap_or(json)),
@@ -71,8 +71,8 @@ fn cells(line: &[u8]) -> Vec<Value> {
     serde_json::from_slice::<Vec<&RawValue>>(line).unwrap_or_default().into_iter().map(text).collect()
 }
 
-pub(super) async fn send_rows(mut lines: Lines, text: &str, events: &Events) -> Result<()> {
-    let (mut answer, has_end) = (ResultBuffer::new(Origin::Server), is_ad_hoc(text));
+pub(super) async fn send_rows(mut lines: LineStream, text: &str, events: &EventStream) -> Result<()> {
+    let (mut answer, has_end) = (ResultBuffer::new(QueryBackend::Server), is_ad_hoc(text));
     let (mut newest, mut has_changes, mut ticks) = (VecDeque::new(), false, interval(EVENT_INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -85,25 +85,25 @@ pub(super) async fn send_rows(mut lines: Lines, text: &str, events: &Events) -> 
         for line in arrived.iter().flatten().flat_map(|text| text.split(|byte| *byte == b'\n')) {
             has_changes |= !line.is_empty();
             if line.starts_with(b"[") && has_end {
-                answer.add(|| cells(line));
+                answer.add(|| parse_row(line));
             } else if line.starts_with(b"[") {
                 newest.push_back(line.to_vec());
-                if newest.len() > MAX_ROWS.saturating_sub(answer.row_count()).max(LIVE_ROWS) {
+                if newest.len() > MAX_ROWS.saturating_sub(answer.row_count()).max(MAX_ROWS_PER_EVENT) {
                     newest.pop_front();
                     answer.skipped += 1;
                 }
             } else if let Ok(object) = serde_json::from_slice::<Value>(line) {
                 failure = failure.or(object["message"].as_str().map(|message| Cause::Failed.because(message)));
                 if let Some(names) = object["columnNames"].as_array() {
-                    let types = items_in(&object["columnTypes"]);
+                    let types = array_or_empty(&object["columnTypes"]);
                     answer.columns =
-                        names.iter().zip(types).map(|(name, kind)| json!({"name": cell(text_in(name)), "type": kind})).collect();
+                        names.iter().zip(types).map(|(name, kind)| json!({"name": cell(str_or_empty(name)), "type": kind})).collect();
                 }
             }
         }
         let is_last = (arrived == Some(None) || answer.is_cut) && failure.is_none();
         if is_last || ((arrived.is_none() || failure.is_some()) && std::mem::take(&mut has_changes)) {
-            newest.drain(..).for_each(|line| answer.add_live(cells(&line)));
+            newest.drain(..).for_each(|line| answer.add_push_row(parse_row(&line)));
             answer.send(events, is_last).await?;
         }
         if is_last || failure.is_some() {

@@ -6,7 +6,7 @@ use ottla_sql_language::{Grammar, StatementText, SqlError, parse_statement, quot
 use ottla_sql_topics::{AnyType, Topics, is_ad_hoc, sources_in, with_quoted_topics, without_links};
 use ottla_wire::common::escape;
 
-use crate::fields::wrong;
+use crate::fields::invalid_field;
 use crate::problem::{Cause, Problem, Result};
 
 const MAX_STATEMENTS: usize = 100;
@@ -30,7 +30,7 @@ pub(super) enum Effect {
     Connector(Option<String>),
 }
 
-fn declares(name: &Identifier, properties: &Properties) -> Effect {
+fn declaration_effect(name: &Identifier, properties: &Properties) -> Effect {
     let topic = match properties.get("KAFKA_TOPIC").map(|property| &property.value) {
         // The servers trim the name: ottla's of white space, and ksqlDB's of control characters too.
         Some(ottla_sql_language::Value::String(topic)) => topic.trim_matches(|it: char| !it.is_ascii_graphic()).to_owned(),
@@ -53,8 +53,8 @@ fn classify(statement: &Statement) -> Result<Effect> {
             Statement::Query(_) | Statement::CreateAsSelect(_) | Statement::InsertInto(_) => Effect::Describe,
             _ => return refused("EXPLAIN of this statement", "explain a query"),
         },
-        Statement::CreateSource(it) => declares(&it.name, &it.properties),
-        Statement::CreateAsSelect(it) => declares(&it.name, &it.properties),
+        Statement::CreateSource(it) => declaration_effect(&it.name, &it.properties),
+        Statement::CreateAsSelect(it) => declaration_effect(&it.name, &it.properties),
         Statement::InsertInto(it) => Effect::Insert(it.target.name.to_string()),
         Statement::InsertValues(it) => Effect::Insert(it.target.name.to_string()),
         Statement::AlterSource { .. } | Statement::CreateType { .. } | Statement::Pause(_) | Statement::Resume(_) => Effect::Change,
@@ -69,7 +69,7 @@ fn classify(statement: &Statement) -> Result<Effect> {
 }
 
 /// Puts a message on one line, and drops its copy of the statement, which the editor has.
-pub(super) fn tidied(mut problem: Problem) -> Problem {
+pub(super) fn shorten_error(mut problem: Problem) -> Problem {
     // The message may quote field names, which are untrusted producer input.
     let message = without_links(&escape::escaped(&problem.message, &['\n']));
     let lines = message.lines().take_while(|line| !line.starts_with("Statement: "));
@@ -79,15 +79,15 @@ pub(super) fn tidied(mut problem: Problem) -> Problem {
 }
 
 /// Converts a SQL error whose position refers to `script`.
-pub(super) fn refused(error: &SqlError, script: &str) -> Problem {
+pub(super) fn to_problem(error: &SqlError, script: &str) -> Problem {
     let units = |bytes: u32| script[..script.floor_char_boundary(bytes as usize)].encode_utf16().count();
-    let mut problem = tidied(Cause::Invalid.because(&error.message));
+    let mut problem = shorten_error(Cause::Invalid.because(&error.message));
     problem.place = error.place.map(|place| units(place.start)..units(place.end));
     problem
 }
 
 /// One statement of a script.
-pub(super) struct Step {
+pub(super) struct ScriptStatement {
     /// The statement's text, including its semicolon.
     pub(super) text: String,
     pub(super) does: Effect,
@@ -95,7 +95,7 @@ pub(super) struct Step {
     start: usize,
 }
 
-impl Step {
+impl ScriptStatement {
     /// Returns whether the statement only declares a topic's columns or a type name.
     pub(super) fn is_declaration(&self) -> bool {
         matches!(parse_statement(&self.text, &AnyType), Ok(Statement::CreateSource(_) | Statement::CreateType { .. }))
@@ -103,29 +103,29 @@ impl Step {
 
     /// Returns the statement, left-padded so that error positions match the script.
     pub(super) fn in_place(&self, script: &str) -> String {
-        in_place(&self.text, &script[..self.start])
+        pad_to_position(&self.text, &script[..self.start])
     }
 }
 
-fn in_place(text: &str, before: &str) -> String {
+fn pad_to_position(text: &str, before: &str) -> String {
     before.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).chain(text.chars()).collect()
 }
 
-pub(super) fn steps(script: &str) -> Result<Vec<Step>> {
+pub(super) fn split_script(script: &str) -> Result<Vec<ScriptStatement>> {
     let pieces = |script| split(script).into_iter().filter(|piece| !piece.text.is_empty()).collect::<Vec<_>>();
     let typed = pieces(script);
     let Some(last) = typed.last().filter(|_| typed.len() <= MAX_STATEMENTS) else {
-        return Err(wrong("sql", &format!("1 to {MAX_STATEMENTS} statements")));
+        return Err(invalid_field("sql", &format!("1 to {MAX_STATEMENTS} statements")));
     };
     let terminated = format!("{}{}", &script[..last.place.end as usize], if last.terminated { "" } else { ";" });
-    let step = |piece: StatementText<'_>| Ok(Step { does: does(&piece, script)?, text: piece.text.to_owned(), start: piece.place.start as usize });
+    let step = |piece: StatementText<'_>| Ok(ScriptStatement { does: statement_effect(&piece, script)?, text: piece.text.to_owned(), start: piece.place.start as usize });
     pieces(&terminated).into_iter().map(step).collect()
 }
 
-fn does(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
+fn statement_effect(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
     let error = match piece.parse(&AnyType, Grammar::Server) {
         Ok(statement) => return classify(&statement),
-        Err(_) if is_ad_hoc(piece.text) => match parse_query(&in_place(piece.text, &script[..piece.place.start as usize]), &AnyType) {
+        Err(_) if is_ad_hoc(piece.text) => match parse_query(&pad_to_position(piece.text, &script[..piece.place.start as usize]), &AnyType) {
             Ok(_) => return Ok(Effect::Select),
             Err(error) => error,
         },
@@ -133,7 +133,7 @@ fn does(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
         Err(_) if described_topic(piece.text).is_some() => return Ok(Effect::Describe),
         Err(error) => error,
     };
-    Err(refused(&error, script))
+    Err(to_problem(&error, script))
 }
 
 /// Returns the name in a `DESCRIBE`, and the text to which its position refers.
@@ -144,8 +144,8 @@ pub(super) fn described_topic(statement: &str) -> Option<(Identifier, String)> {
 }
 
 /// Builds a query on a topic. Quotes are used only if needed, as they would miss a server's stream.
-pub(crate) fn first_rows_of(topic: &str) -> String {
+pub(crate) fn preview_query(topic: &str) -> String {
     let query = |name: &str| format!("SELECT * FROM {name} LIMIT 100;");
-    let is_read_whole = sources_in(&query(topic)).is_some_and(|names| matches!(&names[..], [name] if Topics::stands_for(name, topic)));
+    let is_read_whole = sources_in(&query(topic)).is_some_and(|names| matches!(&names[..], [name] if Topics::matches_topic(name, topic)));
     if is_read_whole { query(topic) } else { query(&quoted(topic)) }
 }

@@ -13,32 +13,32 @@ use std::time::Duration;
 use ottla_client::Admin;
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::{Column, LogicalSchema, Namespace, SqlError, SqlType};
-use ottla_sql_topics::{Cell, Confinement, DiskLimit, Progress, Request, Sink, Topics, cell_of};
+use ottla_sql_topics::{Cell, Confinement, DiskLimitExceeded, Progress, Request, Sink, Topics, cell_of};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::rows::{ResultBuffer, MAX_ROWS, Origin, EVENT_INTERVAL, cell};
-use super::statements::{Step, described_topic, refused};
-use crate::call::{Call, Events};
+use super::rows::{ResultBuffer, MAX_ROWS, QueryBackend, EVENT_INTERVAL, cell};
+use super::statements::{ScriptStatement, described_topic, to_problem};
+use crate::call::{ApiCall, EventStream};
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result};
 use crate::records::secrets::redacted_parts;
 
 const MAX_MEMORY_BYTES: usize = 128 << 20;
 const MAX_WRITTEN_BYTES: u64 = 2 << 30;
-const MAX_TIME: Duration = Duration::from_secs(120);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
 const LIMIT_HINT: &str = "choose fewer records with WHERE, or run the query with 'ottla sql'";
 
 /// Limits concurrent queries globally. Each principal has a smaller limit in its `Clients`.
-static RUNNING: Semaphore = Semaphore::const_new(4);
+static QUERY_SLOTS: Semaphore = Semaphore::const_new(4);
 
 type QueryPermit = (OwnedSemaphorePermit, SemaphorePermit<'static>);
 
 /// Reads topics for one statement, on fresh connections so that it sees new partitions.
 pub(super) struct Reader<'a> {
-    call: &'a Call,
+    call: &'a ApiCall,
     /// `None` only during `drop`.
     topics: Option<Topics>,
     turn: Option<QueryPermit>,
@@ -46,7 +46,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) async fn connect(call: &'a Call) -> Result<Reader<'a>> {
+    pub(super) async fn connect(call: &'a ApiCall) -> Result<Reader<'a>> {
         let consumer = call.clients().consumer().await?;
         let registry = call.clients().registry().ok().map(|it| HttpRegistry::on_runtime(it.clone(), Handle::current()));
         let registry = registry.map(|it| Arc::new(it) as Arc<dyn SchemaRegistry>);
@@ -56,8 +56,8 @@ impl<'a> Reader<'a> {
             redacted_parts(topic, key, value).inspect(|_| notes_hiding.store(true, Ordering::Relaxed))
         };
         let confinement = Confinement { mask: Some(Box::new(mask)), max_written_bytes: Some(MAX_WRITTEN_BYTES), holds_rows: true };
-        let topics = Topics::confined(Admin::new(consumer.cluster().clone()), consumer, registry, MAX_MEMORY_BYTES, confinement);
-        Ok(Reader { call, topics: Some(topics.map_err(|error| refused(&error, ""))?), turn: None, has_hidden })
+        let topics = Topics::with_confinement(Admin::new(consumer.cluster().clone()), consumer, registry, MAX_MEMORY_BYTES, confinement);
+        Ok(Reader { call, topics: Some(topics.map_err(|error| to_problem(&error, ""))?), turn: None, has_hidden })
     }
 
     pub(super) fn topics(&self) -> &Topics {
@@ -68,29 +68,29 @@ impl<'a> Reader<'a> {
         self.topics.as_mut().expect("only drop takes them")
     }
 
-    pub(super) async fn declare(&mut self, declarations: &[Step]) -> Result<()> {
+    pub(super) async fn declare(&mut self, declarations: &[ScriptStatement]) -> Result<()> {
         let script = self.call.text("sql")?;
         for text in declarations.iter().map(|step| step.in_place(script)) {
-            let statement = self.topics().engine().parse(&text).map_err(|error| refused(&error, script))?;
-            self.topics_mut().declare(&statement, &text, &BTreeMap::new()).await.map_err(|error| problem_of(error, script))?;
+            let statement = self.topics().engine().parse(&text).map_err(|error| to_problem(&error, script))?;
+            self.topics_mut().declare(&statement, &text, &BTreeMap::new()).await.map_err(|error| query_problem(error, script))?;
         }
         Ok(())
     }
 
     /// Answers SHOW TOPICS, or SHOW ALL TOPICS.
-    pub(super) async fn send_names(self, shows_all: bool, events: &Events) -> Result<()> {
-        let (names, mut answer) = (self.topics().names().await?, ResultBuffer::new(Origin::Topics));
+    pub(super) async fn send_topic_list(self, shows_all: bool, events: &EventStream) -> Result<()> {
+        let (names, mut answer) = (self.topics().names().await?, ResultBuffer::new(QueryBackend::Topics));
         let listed: Value = names.iter().filter(|name| shows_all || !name.starts_with('_')).map(|name| json!({"name": name})).collect();
         answer.add_entity(&json!({"topics": listed}));
         answer.send(events, true).await
     }
 
     /// Answers a query or a DESCRIBE. Dropping the future cancels it.
-    pub(super) async fn send(mut self, query: &Step, mut answer: ResultBuffer, events: &Events) -> Result<()> {
+    pub(super) async fn send(mut self, query: &ScriptStatement, mut answer: ResultBuffer, events: &EventStream) -> Result<()> {
         self.turn = Some(self.acquire_permit(&mut answer, events).await?);
         let answer = RefCell::new(answer);
         let outcome = {
-            let (mut work, mut deadline, mut ticks) = (pin!(self.run(query, &answer)), pin!(sleep(MAX_TIME)), interval(EVENT_INTERVAL));
+            let (mut work, mut deadline, mut ticks) = (pin!(self.run(query, &answer)), pin!(sleep(QUERY_TIMEOUT)), interval(EVENT_INTERVAL));
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {
@@ -115,9 +115,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Queries wait in the order of their arrival, and none runs for long.
-    async fn acquire_permit(&self, answer: &mut ResultBuffer, events: &Events) -> Result<QueryPermit> {
+    async fn acquire_permit(&self, answer: &mut ResultBuffer, events: &EventStream) -> Result<QueryPermit> {
         let own = Arc::clone(&self.call.clients().queries);
-        let mut turn = pin!(async { Ok::<QueryPermit, AcquireError>((own.acquire_owned().await?, RUNNING.acquire().await?)) });
+        let mut turn = pin!(async { Ok::<QueryPermit, AcquireError>((own.acquire_owned().await?, QUERY_SLOTS.acquire().await?)) });
         // The events also keep proxies from closing the stream.
         let mut ticks = interval(25 * EVENT_INTERVAL);
         loop {
@@ -135,17 +135,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    async fn run(&self, query: &Step, answer: &RefCell<ResultBuffer>) -> Result<()> {
+    async fn run(&self, query: &ScriptStatement, answer: &RefCell<ResultBuffer>) -> Result<()> {
         let script = self.call.text("sql")?;
         if let Some((name, text)) = described_topic(&query.text) {
             let described = self.topics().describe(&name, &text).await.map_err(|error| {
                 // The error's position refers to a differently quoted text.
-                let mut problem = problem_of(error, script);
+                let mut problem = query_problem(error, script);
                 problem.place = None;
                 problem
             })?;
             let mut answer = answer.borrow_mut();
-            let fields: Value = described.source.schema.columns.iter().map(field_of).collect();
+            let fields: Value = described.source.schema.columns.iter().map(column_json).collect();
             answer.add_entity(&json!({"sourceDescription": {"fields": fields}}));
             described.hint.iter().for_each(|hint| answer.notice(hint));
             return Ok(());
@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
         // One extra row detects truncation.
         let request = Request { text: &query.in_place(script), properties: &BTreeMap::new(), row_limit: Some(MAX_ROWS as u64 + 1) };
         let mut sink = BrowserSink { answer, types: Vec::new() };
-        self.topics().answer(request, &mut sink).await.map(drop).map_err(|error| problem_of(error, script))
+        self.topics().answer(request, &mut sink).await.map(drop).map_err(|error| query_problem(error, script))
     }
 }
 
@@ -171,7 +171,7 @@ impl Drop for Reader<'_> {
 }
 
 /// Returns a column as a server describes it.
-fn field_of(column: &Column) -> Value {
+fn column_json(column: &Column) -> Value {
     let role = match column.namespace {
         Namespace::Key => Some("KEY"),
         Namespace::Headers(_) => Some("HEADER"),
@@ -180,13 +180,13 @@ fn field_of(column: &Column) -> Value {
     json!({"name": &*column.name, "schema": {"type": column.sql_type.base_name()}, "type": role})
 }
 
-fn problem_of(error: anyhow::Error, script: &str) -> Problem {
+fn query_problem(error: anyhow::Error, script: &str) -> Problem {
     let message = error.to_string();
     // The console has no such flag.
     let needs_memory = message.split_once(" Raise --max-memory").map(|(cause, _)| cause);
-    match (needs_memory.or(error.is::<DiskLimit>().then_some(message.as_str())), error.downcast_ref::<SqlError>()) {
+    match (needs_memory.or(error.is::<DiskLimitExceeded>().then_some(message.as_str())), error.downcast_ref::<SqlError>()) {
         (Some(cause), _) => Cause::Limit.because(cause).advise(LIMIT_HINT),
-        (None, Some(refusal)) => refused(refusal, script),
+        (None, Some(refusal)) => to_problem(refusal, script),
         (None, None) => error.into(),
     }
 }

@@ -10,14 +10,14 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_java::json::{self, Dialect, Json, Members, is_integer};
 use ottla_java::time::calendar::DAY_MS;
 
-use super::write::in_field;
+use super::write::add_field_context;
 use crate::validation::validate_value;
 use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value};
 use crate::{decimal, maps};
 
 /// The maximum memory for the nulls and defaults filled into one record. Without it, an array of
 /// empty objects would be multiplied by a schema with many fields.
-const MAX_FILLED_BYTES: usize = 256 << 20;
+const MAX_DEFAULT_FILL_BYTES: usize = 256 << 20;
 
 /// The deepest nesting of arrays and objects. Everything that walks a value recurses.
 pub const MAX_DEPTH: usize = 200;
@@ -32,7 +32,7 @@ pub const DIALECT: Dialect = Dialect {
 };
 
 /// Returns the text of a document in UTF-8 or UTF-16, without its byte order mark.
-pub fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
+pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
     let (bytes, unit): (_, fn([u8; 2]) -> u16) = match bytes {
         [0, 0, ..] => return Err(ConnectError::data("the data starts with zero bytes, like the Schema Registry wire format. Use a Schema Registry converter")),
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
@@ -48,10 +48,10 @@ pub fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
     String::from_utf16(&units).map(Cow::Owned).map_err(|_| ConnectError::data("the bytes are neither UTF-8 nor UTF-16"))
 }
 
-/// Like [`text_of`], but allows non-UTF-8 bytes after the first value, such as the window suffix of
+/// Like [`decode_text`], but allows non-UTF-8 bytes after the first value, such as the window suffix of
 /// a key. `is_document` returns whether the caller can parse a string.
-pub fn leading_text(bytes: &[u8], is_document: impl FnOnce(&str) -> bool) -> Result<Cow<'_, str>> {
-    text_of(bytes).or_else(|error| {
+pub fn decode_leading_text(bytes: &[u8], is_document: impl FnOnce(&str) -> bool) -> Result<Cow<'_, str>> {
+    decode_text(bytes).or_else(|error| {
         let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         // The appended U+FFFD makes parsing fail unless the value ends before the invalid bytes.
         let text = format!("{}\u{fffd}", valid.trim_start_matches('\u{feff}'));
@@ -63,17 +63,17 @@ pub fn leading_text(bytes: &[u8], is_document: impl FnOnce(&str) -> bool) -> Res
 /// members keep their order, a number that neither `Int64` nor `Float64` can hold is a `Decimal`,
 /// and text after the document is an error.
 pub fn read_plain(bytes: &[u8]) -> Result<Value> {
-    schemaless(&json::read(&text_of(bytes)?, DIALECT).map_err(ConnectError::data)?, true)
+    to_schemaless_value(&json::read(&decode_text(bytes)?, DIALECT).map_err(ConnectError::data)?, true)
 }
 
-fn schemaless(node: &Json<'_>, is_exact: bool) -> Result<Value> {
+fn to_schemaless_value(node: &Json<'_>, is_exact: bool) -> Result<Value> {
     Ok(match node {
         Json::Null => Value::Null,
         Json::Bool(value) => Value::Boolean(*value),
         Json::String(text) => Value::String(text.as_ref().to_owned()),
         Json::Number(text) => match text.parse() {
             Ok(number) => Value::Int64(number),
-            Err(_) if is_exact && !fits_64_bits(text) => exact(text)?.into(),
+            Err(_) if is_exact && !fits_64_bits(text) => parse_decimal(text)?.into(),
             Err(_) if is_integer(text) => Value::Int64(long_value(node)?),
             Err(_) => Value::Float64(float_text(node).parse().unwrap_or_default()),
         },
@@ -81,16 +81,16 @@ fn schemaless(node: &Json<'_>, is_exact: bool) -> Result<Value> {
         Json::Array(items) => {
             let mut values = Vec::with_capacity(items.len());
             for item in items {
-                values.push(schemaless(item, is_exact)?);
+                values.push(to_schemaless_value(item, is_exact)?);
             }
             Value::Array(values)
         }
         Json::Object(members) => {
             let mut entries = Vec::with_capacity(members.len());
             for (name, member) in members {
-                entries.push((name.as_ref().into(), schemaless(member, is_exact)?));
+                entries.push((name.as_ref().into(), to_schemaless_value(member, is_exact)?));
             }
-            if is_exact { Value::Map(maps::unique(entries)) } else { hash_map(entries) }
+            if is_exact { Value::Map(maps::dedup_keys(entries)) } else { to_hash_ordered_map(entries) }
         }
     })
 }
@@ -107,20 +107,20 @@ fn fits_64_bits(text: &str) -> bool {
     }
 }
 
-fn hash_map(entries: maps::Entries) -> Value {
-    let mut entries = maps::unique(entries);
+fn to_hash_ordered_map(entries: maps::Entries) -> Value {
+    let mut entries = maps::dedup_keys(entries);
     maps::sort_as_hash_map(&mut entries, 16);
     Value::Map(entries)
 }
 
-fn exact(text: &str) -> Result<BigDecimal> {
+fn parse_decimal(text: &str) -> Result<BigDecimal> {
     ottla_java::decimal::parse(text).ok_or_else(|| ConnectError::data("A number's exponent is beyond the limit of 16383."))
 }
 
 /// As in Jackson, a number that is too large wraps around, and what is not a number is zero.
 pub(super) fn long_value(node: &Json<'_>) -> Result<i64> {
     match node {
-        Json::Number(text) => text.parse().or_else(|_| Ok(ottla_java::decimal::long_value(&exact(text)?))),
+        Json::Number(text) => text.parse().or_else(|_| Ok(ottla_java::decimal::long_value(&parse_decimal(text)?))),
         _ => Ok(0),
     }
 }
@@ -133,7 +133,7 @@ fn float_text<'a>(node: &'a Json<'_>) -> &'a str {
     }
 }
 
-fn binary(text: &str) -> Result<Vec<u8>> {
+fn decode_base64(text: &str) -> Result<Vec<u8>> {
     let without_space = || text.bytes().filter(|byte| *byte > b' ').collect::<Vec<_>>();
     STANDARD.decode(text).or_else(|_| STANDARD.decode(without_space())).map_err(|_| ConnectError::data("the value is not Base64"))
 }
@@ -163,7 +163,7 @@ impl Reader {
     }
 
     pub fn read(&mut self, schema: Option<&SchemaRef>, node: &Json<'_>) -> Result<Value> {
-        let Some(schema) = schema else { return schemaless(node, false) };
+        let Some(schema) = schema else { return to_schemaless_value(node, false) };
         let value = self.typed(schema, node)?;
         if std::mem::take(&mut self.has_made_null) && !value.is_null() {
             validate_value(schema, &value, None)?;
@@ -173,29 +173,29 @@ impl Reader {
 
     fn typed(&mut self, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
         match (&schema.ty, node) {
-            (_, Json::Null) => self.absent(schema),
-            (Type::Struct(_), Json::Object(members)) => self.structure(schema, members),
+            (_, Json::Null) => self.null_or_default(schema),
+            (Type::Struct(_), Json::Object(members)) => self.read_struct(schema, members),
             (Type::Array(of), Json::Array(items)) => self.array(of, &mut items.iter()),
             (Type::Array(of), Json::Object(members)) => self.array(of, &mut members.values()),
             (Type::Map(keys, values), _) => self.map(keys, values, node),
-            _ => self.simple(schema, node),
+            _ => self.read_primitive(schema, node),
         }
     }
 
-    fn absent(&mut self, schema: &SchemaRef) -> Result<Value> {
+    fn null_or_default(&mut self, schema: &SchemaRef) -> Result<Value> {
         let value = match &schema.default {
             Some(default) if self.replace_null_with_default => default,
             _ if schema.optional => &Value::Null,
             _ => return Err(ConnectError::data(format!("Invalid null value for required {} field", schema.ty.name()))),
         };
         self.filled_bytes += size_of_value(value);
-        if self.filled_bytes > MAX_FILLED_BYTES {
+        if self.filled_bytes > MAX_DEFAULT_FILL_BYTES {
             return Err(ConnectError::data("The record's nulls and defaults exceed the limit of 256 MiB."));
         }
         Ok(value.clone())
     }
 
-    fn simple(&mut self, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
+    fn read_primitive(&mut self, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
         if let Some(logical) = schema.logical() {
             return logical_value(logical, schema, node);
         }
@@ -213,7 +213,7 @@ impl Reader {
             (Type::Float32, _) => Value::Float32(float_text(node).parse().unwrap_or_default()),
             (Type::Float64, _) => Value::Float64(float_text(node).parse().unwrap_or_default()),
             (Type::String, Json::String(text)) => text.as_ref().into(),
-            (Type::Bytes, Json::String(text)) => Value::Bytes(binary(text).map_err(|error| error.context("Invalid bytes field"))?.into()),
+            (Type::Bytes, Json::String(text)) => Value::Bytes(decode_base64(text).map_err(|error| error.context("Invalid bytes field"))?.into()),
             (Type::Array(_), _) => Value::Array(Vec::new()),
             (Type::Struct(_), _) => return Err(structure_error("Structs should be encoded as JSON objects, but found", node)),
             _ => {
@@ -251,10 +251,10 @@ impl Reader {
             }
             _ => return Err(structure_error("Maps with non-string fields should be encoded as JSON array of tuples, but found", node)),
         }
-        Ok(hash_map(entries))
+        Ok(to_hash_ordered_map(entries))
     }
 
-    fn structure(&mut self, schema: &SchemaRef, members: &Members<'_>) -> Result<Value> {
+    fn read_struct(&mut self, schema: &SchemaRef, members: &Members<'_>) -> Result<Value> {
         let fields = schema.fields();
         let is_in_order = fields.len() == members.len() && fields.iter().zip(members.iter()).all(|(field, (name, _))| field.name == *name);
         let by_name: Option<HashMap<&str, &Json<'_>>> =
@@ -265,7 +265,7 @@ impl Reader {
                 Some(by_name) => by_name.get(field.name.as_str()).copied().unwrap_or(&Json::Null),
                 None => &members[index].1,
             };
-            values.push(self.typed(&field.schema, node).map_err(|error| in_field(&error, &field.name))?);
+            values.push(self.typed(&field.schema, node).map_err(|error| add_field_context(&error, &field.name))?);
         }
         Ok(Struct::new(schema.clone(), values).into())
     }
@@ -274,9 +274,9 @@ impl Reader {
 fn logical_value(logical: Logical, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
     let wrong = |wanted| structure_error(&format!("Invalid type for {logical:?}, underlying representation should be {wanted} but was"), node);
     match (logical, node) {
-        (Logical::Decimal, Json::Number(text)) => exact(text).map(Value::from),
+        (Logical::Decimal, Json::Number(text)) => parse_decimal(text).map(Value::from),
         (Logical::Decimal, Json::String(text)) => {
-            let number = binary(text).and_then(|bytes| decimal::from_bytes(schema, &bytes));
+            let number = decode_base64(text).and_then(|bytes| decimal::from_bytes(schema, &bytes));
             number.map(Value::from).map_err(|error| error.context("Invalid bytes for Decimal field"))
         }
         (Logical::Decimal, _) => Err(wrong("numeric or bytes")),

@@ -13,7 +13,7 @@ use super::read::{Reader, long_value};
 use super::write::Style;
 use crate::{ConnectError, Field, Result, Schema, SchemaRef, Type};
 
-const SIMPLE: [(&str, Type); 9] = [
+const PRIMITIVE_TYPES: [(&str, Type); 9] = [
     ("string", Type::String),
     ("int8", Type::Int8),
     ("int16", Type::Int16),
@@ -35,25 +35,25 @@ pub fn write(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Sty
         Type::Map(keys, values) => {
             out.extend_from_slice(b"\"map\",\"keys\":");
             write(out, keys, None, style)?;
-            member(out, "values");
+            write_key(out, "values");
             write(out, values, None, style)?;
         }
         Type::Struct(fields) => {
             out.extend_from_slice(b"\"struct\",\"fields\":");
             list(out, b"[]", fields, |out, field| write(out, &field.schema, Some(&field.name), style))?;
         }
-        simple => string(out, SIMPLE.iter().find(|(_, ty)| ty == simple).map_or("", |(name, _)| name)),
+        simple => string(out, PRIMITIVE_TYPES.iter().find(|(_, ty)| ty == simple).map_or("", |(name, _)| name)),
     }
-    member(out, "optional");
+    write_key(out, "optional");
     out.extend_from_slice(if schema.optional { b"true" } else { b"false" });
-    text_member(out, "name", schema.name.as_deref());
+    write_string_member(out, "name", schema.name.as_deref());
     if let Some(version) = schema.version {
-        member(out, "version");
+        write_key(out, "version");
         integer(out, version.into());
     }
-    text_member(out, "doc", schema.doc.as_deref());
+    write_string_member(out, "doc", schema.doc.as_deref());
     if !schema.parameters.is_empty() {
-        member(out, "parameters");
+        write_key(out, "parameters");
         out.push(b'{');
         for (key, value) in &schema.parameters {
             string(out, key);
@@ -64,23 +64,23 @@ pub fn write(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Sty
         close(out, b'}');
     }
     if let Some(default) = schema.default.as_ref().filter(|default| !default.is_null()) {
-        member(out, "default");
+        write_key(out, "default");
         style.write(out, Some(schema), default)?;
     }
-    text_member(out, "field", field);
+    write_string_member(out, "field", field);
     out.push(b'}');
     Ok(())
 }
 
-fn member(out: &mut Vec<u8>, name: &str) {
+fn write_key(out: &mut Vec<u8>, name: &str) {
     out.push(b',');
     string(out, name);
     out.push(b':');
 }
 
-fn text_member(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
+fn write_string_member(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
     if let Some(text) = text {
-        member(out, name);
+        write_key(out, name);
         string(out, text);
     }
 }
@@ -97,17 +97,17 @@ pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
             let keys = inner("keys", "Map schema did not specify the key type")?;
             Type::Map(keys, inner("values", "Map schema did not specify the value type")?)
         }
-        "struct" => Type::Struct(fields(node, reader)?),
-        other => match SIMPLE.iter().find(|(name, _)| *name == other) {
+        "struct" => Type::Struct(read_fields(node, reader)?),
+        other => match PRIMITIVE_TYPES.iter().find(|(name, _)| *name == other) {
             Some((_, ty)) => ty.clone(),
             None => return Err(ConnectError::data(format!("Unknown schema type: {}", other.escape_debug()))),
         },
     };
-    with_attributes(ty, node, reader)
+    build_schema(ty, node, reader)
 }
 
 /// Builds a schema from `ty` and the other attributes in `node`.
-fn with_attributes(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
+fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     let text = |name| node.get(name).and_then(Json::as_str).map(str::to_owned);
     let mut schema = Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));
     (schema.name, schema.doc) = (text("name"), text("doc"));
@@ -132,7 +132,7 @@ fn with_attributes(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<Sch
     Ok(schema.into())
 }
 
-fn fields(node: &Json<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
+fn read_fields(node: &Json<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
     let Some(Json::Array(nodes)) = node.get("fields") else {
         return Err(ConnectError::data("Struct schema's \"fields\" argument is not an array."));
     };

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use ottla_java::json::{base64, integer, list, stream_string as string};
-use ottla_java::time::calendar::{DAY_MS, clock_text, date_text, timestamp_text};
+use ottla_java::time::calendar::{DAY_MS, format_time, format_date, format_timestamp};
 
 use crate::decimal;
 use crate::validation::{has_type, java_class};
@@ -109,10 +109,10 @@ impl Style {
             Value::Time(ms) if !(0..=DAY_MS).contains(&ms.into()) => {
                 return Err(ConnectError::data("Kafka Connect Time type should not have any date fields set to non-zero values."));
             }
-            Value::Date(days) if self.times == Times::Iso => string(out, &date_text(days.into())),
+            Value::Date(days) if self.times == Times::Iso => string(out, &format_date(days.into())),
             Value::Time(ms) if self.times == Times::Iso && i64::from(ms) == DAY_MS => string(out, "24:00:00.000"),
-            Value::Time(ms) if self.times == Times::Iso => string(out, &clock_text(ms.into())),
-            Value::Timestamp(ms) if self.times == Times::Iso => string(out, &(timestamp_text(ms) + "Z")),
+            Value::Time(ms) if self.times == Times::Iso => string(out, &format_time(ms.into())),
+            Value::Timestamp(ms) if self.times == Times::Iso => string(out, &(format_timestamp(ms) + "Z")),
             Value::Date(number) | Value::Time(number) => integer(out, number.into()),
             Value::Timestamp(ms) => integer(out, ms),
             _ => out.extend_from_slice(value.to_string().as_bytes()),
@@ -151,13 +151,13 @@ impl Style {
         list(out, b"{}", own.fields().iter().zip(fields.values()), |out, (field, value)| {
             string(out, &field.name);
             out.push(b':');
-            self.write(out, Some(&field.schema), value).map_err(|error| in_field(&error, &field.name))
+            self.write(out, Some(&field.schema), value).map_err(|error| add_field_context(&error, &field.name))
         })
     }
 }
 
 /// Adds the field name to an error, because Java's messages omit it.
 #[cold]
-pub(super) fn in_field(error: &ConnectError, name: &str) -> ConnectError {
+pub(super) fn add_field_context(error: &ConnectError, name: &str) -> ConnectError {
     ConnectError::data(format!("{error} (in field {name:?})"))
 }

@@ -25,7 +25,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
     };
     let formats = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
     let mut readers = 0;
-    for own in formats.into_iter().filter_map(|format| plan(format, &text, options)) {
+    for own in formats.into_iter().filter_map(|format| try_build_codec(format, &text, options)) {
         let data = match own.read(Bytes::copy_from_slice(record), &|_| ()) {
             Ok(data) => data,
             Err(error) => {
@@ -35,7 +35,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
         };
         readers += 1;
         let others =
-            formats.into_iter().filter_map(|format| plan(format, &super::text(format, data.schema.as_deref(), options).ok()?, options));
+            formats.into_iter().filter_map(|format| try_build_codec(format, &super::text(format, data.schema.as_deref(), options).ok()?, options));
         for writer in others.chain([own]) {
             let _ = writer.write(&data.value, &mut Vec::new(), &|_| ());
         }
@@ -43,7 +43,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
     readers
 }
 
-fn plan(format: SchemaType, text: &str, options: Options) -> Option<Box<dyn ValueCodec>> {
+fn try_build_codec(format: SchemaType, text: &str, options: Options) -> Option<Box<dyn ValueCodec>> {
     let parsed = ottla_schema::parse(format, text, &[], Strictness::New).ok()?;
-    super::plan(&*parsed, &[], &[0], options).ok()
+    super::build_codec(&*parsed, &[], &[0], options).ok()
 }

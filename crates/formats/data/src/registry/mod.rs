@@ -23,17 +23,17 @@ use crate::{Result, Schema};
 /// Returns the text to register for a schema, or for values without one.
 pub fn text(schema_type: SchemaType, schema: Option<&Schema>, options: Options) -> Result<String> {
     match schema_type {
-        SchemaType::Avro => avro::text::text(schema, options),
-        SchemaType::Json => json_schema::text::text(schema, options),
-        SchemaType::Protobuf => protobuf::text::text(schema, options),
+        SchemaType::Avro => avro::text::generate_schema(schema, options),
+        SchemaType::Json => json_schema::text::generate_schema(schema, options),
+        SchemaType::Protobuf => protobuf::text::generate_schema(schema, options),
     }
 }
 
 /// Returns the reader and writer of a schema's records. `path` holds the indexes of a Protobuf message.
-pub fn plan(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32], options: Options) -> Result<Box<dyn ValueCodec>> {
+pub fn build_codec(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32], options: Options) -> Result<Box<dyn ValueCodec>> {
     match parsed.schema_type() {
-        SchemaType::Avro => avro::plan::plan(parsed, options),
-        SchemaType::Json => json_schema::plan(parsed, dependencies, options),
+        SchemaType::Avro => avro::plan::build_codec(parsed, options),
+        SchemaType::Json => json_schema::build_codec(parsed, dependencies, options),
         SchemaType::Protobuf => protobuf::plan::plan(parsed, path, options),
     }
 }

@@ -33,19 +33,19 @@ pub trait ValueCodec: Send + Sync {
 }
 
 /// Limits the types or values created from an input, because a few bytes can expand to many.
-pub(super) struct Budget(usize);
+pub(super) struct ExpansionBudget(usize);
 
-impl Budget {
-    pub(super) fn of_schema() -> Budget {
-        Budget(MAX_TYPES)
+impl ExpansionBudget {
+    pub(super) fn new_for_schema() -> ExpansionBudget {
+        ExpansionBudget(MAX_TYPES)
     }
 
-    pub(super) fn of_protobuf_schema() -> Budget {
-        Budget(MAX_PROTOBUF_TYPES)
+    pub(super) fn new_for_protobuf() -> ExpansionBudget {
+        ExpansionBudget(MAX_PROTOBUF_TYPES)
     }
 
-    pub(super) fn of_record(bytes: usize) -> Budget {
-        Budget(bytes.saturating_mul(4).saturating_add(1_000_000))
+    pub(super) fn from_record_size(bytes: usize) -> ExpansionBudget {
+        ExpansionBudget(bytes.saturating_mul(4).saturating_add(1_000_000))
     }
 
     pub(super) fn spend(&mut self, count: usize) -> Result<()> {
@@ -60,7 +60,7 @@ impl Budget {
     }
 }
 
-pub(super) fn deeper(depth: usize) -> Result<usize> {
+pub(super) fn increment_depth(depth: usize) -> Result<usize> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("the input nests deeper than {MAX_DEPTH} levels"))) }
 }
 
@@ -106,7 +106,7 @@ pub(super) fn to_integer(value: &Value, schema: &Schema) -> Result<i64> {
 }
 
 /// Returns the number for a value, if the schema holds it without rounding.
-pub(super) fn to_real(value: &Value, schema: &Schema) -> Result<f64> {
+pub(super) fn to_double(value: &Value, schema: &Schema) -> Result<f64> {
     let number = match *value {
         Value::Float32(number) => Some(number.into()),
         Value::Float64(number) => Some(number),
@@ -133,7 +133,7 @@ pub(super) fn to_bytes<'a>(value: &'a Value, schema: &Schema) -> Result<Cow<'a, 
 }
 
 /// Returns the names and values of a struct's fields. A default replaces a null.
-pub(super) fn members(fields: &Struct, options: Options) -> impl Iterator<Item = (&str, &Value)> {
+pub(super) fn field_values(fields: &Struct, options: Options) -> impl Iterator<Item = (&str, &Value)> {
     fields.schema().fields().iter().zip(fields.values()).map(move |(field, value)| {
         let default = field.schema.default.as_ref().filter(|_| value.is_null() && !(options.keeps_nulls && field.schema.optional));
         (field.name.as_str(), default.unwrap_or(value))
@@ -179,7 +179,7 @@ pub(super) fn align_fields<'a, T>(
         Ok(())
     };
     match value {
-        Value::Struct(own) => members(own, options).enumerate().try_for_each(|(index, (name, member))| place(index, name, member))?,
+        Value::Struct(own) => field_values(own, options).enumerate().try_for_each(|(index, (name, member))| place(index, name, member))?,
         Value::Map(entries) => {
             for (index, (key, member)) in entries.iter().enumerate() {
                 place(index, key.as_str().ok_or_else(|| type_mismatch(value, schema))?, member)?;
@@ -192,12 +192,12 @@ pub(super) fn align_fields<'a, T>(
 
 /// Finds a field by its scrubbed name. Only Protobuf puts a letter before a leading underscore.
 fn find_scrubbed<T>(fields: &IndexMap<String, T>, name: &str) -> Option<usize> {
-    let scrubbed = scrubbed(name);
+    let scrubbed = scrub_name(name);
     fields.get_index_of(&scrubbed).or_else(|| fields.get_index_of(&format!("x{scrubbed}")))
 }
 
 /// Replaces each invalid byte in a name with `_` and its code, as Confluent does.
-pub(super) fn scrubbed(name: &str) -> String {
+pub(super) fn scrub_name(name: &str) -> String {
     let mut valid = String::from(if name.starts_with(|first: char| first.is_ascii_digit()) { "x" } else { "" });
     for byte in name.bytes() {
         match byte {
@@ -210,8 +210,8 @@ pub(super) fn scrubbed(name: &str) -> String {
 }
 
 /// Returns the name as a valid Avro or Protobuf identifier.
-pub(super) fn identifier(name: &str, options: Options) -> Result<String> {
-    let valid = scrubbed(name);
+pub(super) fn to_identifier(name: &str, options: Options) -> Result<String> {
+    let valid = scrub_name(name);
     if !name.is_empty() && (options.scrubs_names || valid == name) {
         return Ok(valid);
     }
@@ -219,7 +219,7 @@ pub(super) fn identifier(name: &str, options: Options) -> Result<String> {
 }
 
 /// Returns the symbols and their mapped values, for a string schema that represents an enum.
-pub(super) fn symbols<'a>(schema: &'a Schema, parameter: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+pub(super) fn enum_symbols<'a>(schema: &'a Schema, parameter: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
     schema.parameters.iter().filter_map(move |(key, value)| Some((key.strip_prefix(parameter)?.strip_prefix('.')?, value.as_str())))
 }
 
@@ -229,7 +229,7 @@ pub(super) fn is_plain_key(key: &Schema) -> bool {
 }
 
 /// Keeps the last entry of each key, as a map on the wire may repeat one.
-pub(super) fn map_of(entries: Vec<(Value, Value)>) -> Value {
+pub(super) fn map_from_entries(entries: Vec<(Value, Value)>) -> Value {
     if entries.len() < 2 {
         return Value::Map(entries);
     }

@@ -8,27 +8,27 @@ use crate::{BigDecimal, Bytes, Data, ErrorKind, Field, Result, Schema, SchemaRef
 
 static FORMATS: [SchemaType; 3] = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
 
-fn plan(format: SchemaType, text: &str, options: Options) -> Result<Box<dyn ValueCodec>> {
+fn codec_from_text(format: SchemaType, text: &str, options: Options) -> Result<Box<dyn ValueCodec>> {
     let parsed = ottla_schema::parse(format, text, &[], Strictness::New).unwrap_or_else(|error| panic!("{error}: {text}"));
-    super::plan(&*parsed, &[], &[0], options)
+    super::build_codec(&*parsed, &[], &[0], options)
 }
 
-fn written(format: SchemaType, data: &Data, options: Options) -> (String, Vec<u8>) {
+fn serialize(format: SchemaType, data: &Data, options: Options) -> (String, Vec<u8>) {
     let (text, mut bytes) = (super::text(format, data.schema.as_deref(), options).expect("a text"), Vec::new());
-    plan(format, &text, options).expect("a plan").write(&data.value, &mut bytes, &|_| ()).expect("written");
+    codec_from_text(format, &text, options).expect("a plan").write(&data.value, &mut bytes, &|_| ()).expect("written");
     (text, bytes)
 }
 
-fn structure(name: &str, fields: Vec<(&str, Schema, Value)>) -> Data {
+fn struct_data(name: &str, fields: Vec<(&str, Schema, Value)>) -> Data {
     let schema = SchemaRef::new(Schema::structure(fields.iter().map(|it| Field::new(it.0, it.1.clone())).collect()).with_name(name));
     Data::new(schema.clone(), Struct::new(schema, fields.into_iter().map(|it| it.2).collect()))
 }
 
-fn order() -> Data {
+fn sample_order() -> Data {
     let of = Schema::new;
-    let line = structure("shop.Line", vec![("sku", of(Type::String), "ä".into())]);
+    let line = struct_data("shop.Line", vec![("sku", of(Type::String), "ä".into())]);
     let line_schema = line.schema.clone().expect("a schema");
-    structure(
+    struct_data(
         "shop.Order",
         vec![
             ("tiny", of(Type::Int8), Value::Int8(-8)),
@@ -51,29 +51,29 @@ fn order() -> Data {
     )
 }
 
-fn with_nulls() -> Options {
+fn null_keeping_options() -> Options {
     Options { optional_for_nullables: true, ..Options::default() }
 }
 
 #[test]
 fn a_record_round_trips_in_each_format() {
     let wrappers = Options { wrapper_for_nullables: true, numeric_decimals: true, validates: true, ..Options::default() };
-    for (format, options) in FORMATS.into_iter().flat_map(|format| [(format, with_nulls()), (format, wrappers)]) {
-        for data in [order(), Data::new(Schema::new(Type::String), "key"), Data::new(Schema::new(Type::Bytes), Bytes::from_static(b"k"))] {
-            let (text, bytes) = written(format, &data, options);
-            let read = plan(format, &text, options).expect("a plan").read(bytes.clone().into(), &|_| ()).expect("read");
+    for (format, options) in FORMATS.into_iter().flat_map(|format| [(format, null_keeping_options()), (format, wrappers)]) {
+        for data in [sample_order(), Data::new(Schema::new(Type::String), "key"), Data::new(Schema::new(Type::Bytes), Bytes::from_static(b"k"))] {
+            let (text, bytes) = serialize(format, &data, options);
+            let read = codec_from_text(format, &text, options).expect("a plan").read(bytes.clone().into(), &|_| ()).expect("read");
             assert_eq!(read.value.to_string(), data.value.to_string(), "{text}");
-            assert_eq!(written(format, &read, options).1, bytes, "what was read is written alike: {text}");
+            assert_eq!(serialize(format, &read, options).1, bytes, "what was read is written alike: {text}");
         }
     }
 }
 
 #[test]
-fn the_decoders_of_the_tools_read_the_records() {
+fn cli_decoders_read_converter_output() {
     for (format, part) in
         FORMATS.into_iter().zip([r#""price":"-12345678901234567890.10""#, r#""at":"1969-12-31T23:59:59.999Z""#, r#""day":-1"#])
     {
-        let (text, bytes) = written(format, &order(), with_nulls());
+        let (text, bytes) = serialize(format, &sample_order(), null_keeping_options());
         let parsed = ottla_schema::parse(format, &text, &[], Strictness::New).expect("valid");
         let (codec, mut json) = (parsed.codec(&CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() }), Vec::new());
         codec.expect("a codec").decode(&[], &bytes, &mut json).expect("decoded");
@@ -86,31 +86,31 @@ fn the_decoders_of_the_tools_read_the_records() {
 fn an_avro_schema_has_the_properties_that_confluents_converter_reads() {
     let amount = Schema::decimal(2).with_optional(true);
     let data =
-        structure("a.B", vec![("n", Schema::new(Type::Int16).with_default(Value::Int16(1)), Value::Null), ("d", amount, Value::Null)]);
+        struct_data("a.B", vec![("n", Schema::new(Type::Int16).with_default(Value::Int16(1)), Value::Null), ("d", amount, Value::Null)]);
     let expected = concat!(
         r#"{"type":"record","name":"B","namespace":"a","fields":["#,
         r#"{"name":"n","type":{"type":"int","connect.default":1,"connect.type":"int16"},"default":1},"#,
         r#"{"name":"d","type":["null",{"type":"bytes","scale":2,"precision":64,"connect.version":1,"connect.parameters":{"scale":"2"},"#,
         r#""connect.name":"org.apache.kafka.connect.data.Decimal","logicalType":"decimal"}],"default":null}],"connect.name":"a.B"}"#
     );
-    assert_eq!(written(SchemaType::Avro, &data, Options::default()), (expected.to_owned(), vec![2, 0]));
+    assert_eq!(serialize(SchemaType::Avro, &data, Options::default()), (expected.to_owned(), vec![2, 0]));
 }
 
 #[test]
 fn avro_can_reuse_a_struct_with_a_nan_default() {
     let column = Schema::new(Type::Float64).with_default(Value::Float64(f64::NAN));
-    let row = structure("a.Row", vec![("x", column, Value::Float64(0.0))]);
+    let row = struct_data("a.Row", vec![("x", column, Value::Float64(0.0))]);
     let of_row = Schema::clone(row.schema.as_ref().expect("a schema"));
-    let change = structure("a.Change", vec![("before", of_row.clone(), row.value.clone()), ("after", of_row, row.value)]);
-    assert_eq!(written(SchemaType::Avro, &change, Options::default()).1, [0u8; 16]);
+    let change = struct_data("a.Change", vec![("before", of_row.clone(), row.value.clone()), ("after", of_row, row.value)]);
+    assert_eq!(serialize(SchemaType::Avro, &change, Options::default()).1, [0u8; 16]);
 }
 
 #[test]
 fn a_schemaless_value_round_trips() {
     let data = Data::schemaless(Value::Map(vec![("a".into(), Value::Array(vec![Value::Int64(1), Value::Null, Value::Float64(0.5)]))]));
     for format in [SchemaType::Avro, SchemaType::Json] {
-        let (text, bytes) = written(format, &data, Options::default());
-        assert_eq!(plan(format, &text, Options::default()).expect("a plan").read(bytes.into(), &|_| ()), Ok(data.clone()));
+        let (text, bytes) = serialize(format, &data, Options::default());
+        assert_eq!(codec_from_text(format, &text, Options::default()).expect("a plan").read(bytes.into(), &|_| ()), Ok(data.clone()));
     }
 }
 
@@ -139,8 +139,8 @@ fn unions_and_enums_of_other_writers_are_read_and_written_again() {
     ];
     for (format, text, bytes, expected) in cases {
         let options = Options { is_enhanced: true, ..Options::default() };
-        let read = plan(format, text, options).expect("a plan").read(Bytes::from_static(bytes), &|_| ()).expect("read");
-        assert_eq!((read.value.to_string().as_str(), &written(format, &read, options).1[..]), (expected, bytes));
+        let read = codec_from_text(format, text, options).expect("a plan").read(Bytes::from_static(bytes), &|_| ()).expect("read");
+        assert_eq!((read.value.to_string().as_str(), &serialize(format, &read, options).1[..]), (expected, bytes));
     }
 }
 
@@ -148,7 +148,7 @@ fn unions_and_enums_of_other_writers_are_read_and_written_again() {
 fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
     let union = |names: [&str; 2]| {
         let [first, second] = names.map(|name| format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"n","type":"int"}}]}}"#));
-        plan(SchemaType::Avro, &format!("[{first},{second}]"), Options::default()).expect("a plan")
+        codec_from_text(SchemaType::Avro, &format!("[{first},{second}]"), Options::default()).expect("a plan")
     };
     for [first, second] in [["a.U", "U"], ["U", "a.U"], ["a.U", "b.U"]] {
         for branch in [0, 2] {
@@ -170,12 +170,12 @@ fn a_type_name_resolves_in_its_original_namespace() {
     let dependencies = dependencies.map(|(name, text)| ottla_schema::Dependency { name: name.to_owned(), text: text.into() });
     let text = format!(r#"["U",{},"a.V"]"#, with("a.U", r#""boolean""#));
     let parsed = ottla_schema::parse(SchemaType::Avro, &text, &dependencies, Strictness::New).expect("valid");
-    let read = super::plan(&*parsed, &dependencies, &[], Options::default()).expect("a plan").read(vec![4, 8].into(), &|_| ());
+    let read = super::build_codec(&*parsed, &dependencies, &[], Options::default()).expect("a plan").read(vec![4, 8].into(), &|_| ());
     assert_eq!(read.expect("read").value.to_string(), "Struct{V=Struct{n=Struct{n=4}}}");
 }
 
 #[test]
-fn connect_and_the_tools_agree_on_odd_avro_records() {
+fn connect_and_cli_decode_unusual_avro_identically() {
     let (ints, too_long) = (r#"{"type":"array","items":"int"}"#, [&[0x80; 9][..], &[2]].concat());
     let cases: [(&str, &[u8], Option<&str>); 7] = [
         (r#""boolean""#, &[2], None),
@@ -187,7 +187,7 @@ fn connect_and_the_tools_agree_on_odd_avro_records() {
         (ints, &[1, 2, 6, 0], Some("[3]")),
     ];
     for (text, bytes, expected) in cases {
-        let connect = plan(SchemaType::Avro, text, Options { rejects_trailing_bytes: true, ..Options::default() }).expect("a plan");
+        let connect = codec_from_text(SchemaType::Avro, text, Options { rejects_trailing_bytes: true, ..Options::default() }).expect("a plan");
         assert_eq!(
             connect.read(Bytes::copy_from_slice(bytes), &|_| ()).ok().map(|data| data.value.to_string()).as_deref(),
             expected,
@@ -203,7 +203,7 @@ fn connect_and_the_tools_agree_on_odd_avro_records() {
 fn an_avro_default_may_be_of_any_branch_of_its_union() {
     let text = r#"{"type":"record","name":"R","fields":[{"name":"u","type":["null","int","string"],"default":"x"}]}"#;
     let mut out = Vec::new();
-    plan(SchemaType::Avro, text, Options::default()).expect("a plan").write(&Value::Map(Vec::new()), &mut out, &|_| ()).expect("written");
+    codec_from_text(SchemaType::Avro, text, Options::default()).expect("a plan").write(&Value::Map(Vec::new()), &mut out, &|_| ()).expect("written");
     assert_eq!(out, [4, 2, b'x']);
 }
 
@@ -211,7 +211,7 @@ fn an_avro_default_may_be_of_any_branch_of_its_union() {
 fn a_fixed_decimal_keeps_a_default_of_one_zero_byte() {
     let decimal = r#"{"type":"fixed","name":"F","size":4,"logicalType":"decimal","precision":5,"scale":2}"#;
     let text = format!(r#"{{"type":"record","name":"R","fields":[{{"name":"d","type":{decimal},"default":"\u0000"}}]}}"#);
-    let plan = plan(SchemaType::Avro, &text, Options::default()).expect("a plan");
+    let plan = codec_from_text(SchemaType::Avro, &text, Options::default()).expect("a plan");
     let default = plan.schema().expect("a schema").fields()[0].schema.default.as_ref();
     assert_eq!(default.map(Value::to_string).as_deref(), Some("0.00"));
 }
@@ -226,7 +226,7 @@ fn an_ambiguous_avro_name_is_rejected() {
 }
 
 #[test]
-fn an_avro_file_keeps_the_member_of_any_union() {
+fn an_avro_file_preserves_the_union_branch() {
     let cases: [(SchemaType, &str, &[u8], &str); 5] = [
         (SchemaType::Protobuf, r#"syntax = "proto3"; message R { oneof u { int32 a = 1; int64 b = 2; } }"#, &[16, 5], "{b=5}"),
         (SchemaType::Protobuf, r#"syntax = "proto3"; message R { oneof u { string a = 1; string b = 2; } }"#, &[18, 1, b'x'], "{b=x}"),
@@ -240,12 +240,12 @@ fn an_avro_file_keeps_the_member_of_any_union() {
         (SchemaType::Avro, r#"["string",{"type":"enum","name":"a.E","symbols":["A"]}]"#, &[2, 0], "E=A}"),
     ];
     for (format, text, bytes, expected) in cases {
-        let data = plan(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes), &|_| ()).expect("read");
+        let data = codec_from_text(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes), &|_| ()).expect("read");
         for (is_enhanced, keeps_meta_data) in [(true, true), (false, false)] {
             let (writer, mut out) =
                 (super::AvroWriter::new(data.schema.as_deref(), is_enhanced, keeps_meta_data).expect("a writer"), Vec::new());
             writer.write(&data.value, &mut out).expect("written");
-            let read = plan(SchemaType::Avro, writer.text(), Options::default()).expect("a plan").read(out.into(), &|_| ()).expect("read");
+            let read = codec_from_text(SchemaType::Avro, writer.text(), Options::default()).expect("a plan").read(out.into(), &|_| ()).expect("read");
             assert!(read.value.to_string().contains(expected), "{} of {}", read.value, writer.text());
         }
     }
@@ -255,7 +255,7 @@ fn an_avro_file_keeps_the_member_of_any_union() {
 fn a_json_union_takes_the_branch_that_keeps_the_nested_members() {
     let branch = |name: &str| format!(r#"{{"properties":{{"data":{{"properties":{{"{name}":{{"type":"integer"}}}}}}}}}}"#);
     let text = format!(r#"{{"oneOf":[{},{}]}}"#, branch("paid"), branch("refunded"));
-    let plan = plan(SchemaType::Json, &text, Options::default()).expect("a plan");
+    let plan = codec_from_text(SchemaType::Json, &text, Options::default()).expect("a plan");
     for (record, expected) in
         [(r#"{"data":{"refunded":5},"more":1}"#, "field.1=Struct{data=Struct{refunded=5}}"), (r#"{"data":{}}"#, "field.0=")]
     {
@@ -273,7 +273,7 @@ fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
         (array(id), array(r#"{"type":"object","required":["id"]}"#), r#"{"data":[{"id":1}]}"#, "Struct{data=[Struct{id=1}]}"),
     ] {
         let text = format!(r#"{{"allOf":[{{"properties":{{"data":{base}}}}},{{"properties":{{"data":{own}}}}}]}}"#);
-        let read = plan(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
+        let read = codec_from_text(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
         assert_eq!(read.value.to_string(), expected);
     }
 }
@@ -294,15 +294,15 @@ fn json_all_of_merges_map_array_and_integer_types() {
         let of_member = format!(r#"{{"properties":{{"data":{{"allOf":[{base},{own}]}}}}}}"#);
         for text in [of_objects, of_member] {
             let record = format!(r#"{{"data":{value}}}"#);
-            let read = plan(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
+            let read = codec_from_text(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
             assert_eq!(read.value.to_string(), format!("Struct{{data={expected}}}"), "{text}");
         }
     }
 }
 
 #[test]
-fn a_json_union_takes_the_branch_that_keeps_the_digits() {
-    let plan = plan(SchemaType::Json, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
+fn a_json_union_picks_the_branch_without_precision_loss() {
+    let plan = codec_from_text(SchemaType::Json, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
     let read = plan.read("9007199254740993".into(), &|_| ()).expect("read").value.to_string();
     assert!(read.contains("field.1=9007199254740993"), "{read}");
 }
@@ -312,7 +312,7 @@ fn values_that_do_not_fit_the_latest_schema_are_rejected() {
     let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
     let write = |entries: &[(&str, i64)]| {
         let (value, mut out) = (Value::Map(entries.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()), Vec::new());
-        plan(SchemaType::Avro, latest, Options::default())?.write(&value, &mut out, &|_| ()).map(|()| out)
+        codec_from_text(SchemaType::Avro, latest, Options::default())?.write(&value, &mut out, &|_| ()).map(|()| out)
     };
     assert_eq!(write(&[("a", 1)]), Ok(vec![2, 2, b'x']));
     for entries in [&[("a", 1 << 31)][..], &[("a", 1), ("c", 1)], &[]] {
@@ -323,7 +323,7 @@ fn values_that_do_not_fit_the_latest_schema_are_rejected() {
 #[test]
 fn a_message_without_a_required_field_is_not_written() {
     let text = r#"syntax = "proto2"; message R { required int32 a = 1; optional int32 b = 2; }"#;
-    let latest = plan(SchemaType::Protobuf, text, Options::default()).expect("a plan");
+    let latest = codec_from_text(SchemaType::Protobuf, text, Options::default()).expect("a plan");
     let write = |name: &str| {
         latest.write(&Value::Map(vec![(name.into(), Value::Int32(1))]), &mut Vec::new(), &|_| ()).map_err(|error| error.kind())
     };
@@ -345,7 +345,7 @@ fn protobuf_groups_and_edition_features_are_applied() {
         ),
         (edition, &[], "Struct{b=0,m={},r=[]}"),
     ] {
-        let (plan, mut again) = (plan(SchemaType::Protobuf, text, Options::default()).expect("a plan"), Vec::new());
+        let (plan, mut again) = (codec_from_text(SchemaType::Protobuf, text, Options::default()).expect("a plan"), Vec::new());
         let unknown_group = [0x7b, 8, 1, 0x7c];
         let read = plan.read([bytes, &unknown_group].concat().into(), &|_| ()).expect("read");
         assert_eq!(read.value.to_string(), expected);
@@ -356,14 +356,14 @@ fn protobuf_groups_and_edition_features_are_applied() {
 
 #[test]
 fn milliseconds_are_not_written_as_microseconds() {
-    let micros = plan(SchemaType::Avro, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
+    let micros = codec_from_text(SchemaType::Avro, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
     assert!(micros.write(&Value::Timestamp(1), &mut Vec::new(), &|_| ()).is_err());
     assert!(micros.write(&Value::Int64(1), &mut Vec::new(), &|_| ()).is_ok());
 }
 
 #[test]
 fn an_invalid_name_is_rejected_or_scrubbed_and_never_injected() {
-    let data = structure("R", vec![("1 a;}", Schema::new(Type::Int32), Value::Int32(1))]);
+    let data = struct_data("R", vec![("1 a;}", Schema::new(Type::Int32), Value::Int32(1))]);
     for format in [SchemaType::Avro, SchemaType::Protobuf] {
         assert!(
             super::text(format, data.schema.as_deref(), Options::default())
@@ -371,7 +371,7 @@ fn an_invalid_name_is_rejected_or_scrubbed_and_never_injected() {
                 .to_string()
                 .contains("scrub.invalid.names")
         );
-        assert!(written(format, &data, Options { scrubs_names: true, ..Options::default() }).0.contains("x1_a_3B_7D"));
+        assert!(serialize(format, &data, Options { scrubs_names: true, ..Options::default() }).0.contains("x1_a_3B_7D"));
     }
 }
 
@@ -383,14 +383,14 @@ fn a_recursive_type_and_an_endless_array_are_refused() {
         r##"{"properties":{"next":{"$ref":"#"}}}"##,
     ];
     for (format, text) in FORMATS.into_iter().zip(texts) {
-        assert!(plan(format, text, Options::default()).err().is_some_and(|error| error.to_string().contains("itself")), "{text}");
+        assert!(codec_from_text(format, text, Options::default()).err().is_some_and(|error| error.to_string().contains("itself")), "{text}");
     }
-    let empty = plan(SchemaType::Avro, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
+    let empty = codec_from_text(SchemaType::Avro, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
     assert!(empty.expect("a plan").read(Bytes::from_static(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f]), &|_| ()).is_err());
 }
 
 #[test]
-fn defaults_cannot_multiply_a_small_record() {
+fn default_expansion_is_limited_by_record_size() {
     let long = "A".repeat(50_000);
     let of_json = format!(r#"{{"type":"array","items":{{"properties":{{"a":{{"type":"string","default":"{long}"}}}}}}}}"#);
     let cases: [(SchemaType, &str, Vec<u8>); 2] = [
@@ -398,7 +398,7 @@ fn defaults_cannot_multiply_a_small_record() {
         (SchemaType::Json, &of_json, format!("[{}{{}}]", r#"{"a":null},"#.repeat(2000)).into()),
     ];
     for (format, text, bytes) in cases {
-        let error = plan(format, text, Options::default()).expect("a plan").read(bytes.into(), &|_| ()).err();
+        let error = codec_from_text(format, text, Options::default()).expect("a plan").read(bytes.into(), &|_| ()).err();
         assert!(error.is_some_and(|error| error.to_string().contains("too many")), "{format}");
     }
 }
@@ -406,8 +406,8 @@ fn defaults_cannot_multiply_a_small_record() {
 #[test]
 fn corrupt_records_do_not_panic() {
     for format in FORMATS {
-        let (text, bytes) = written(format, &order(), with_nulls());
-        let plan = plan(format, &text, with_nulls()).expect("a plan");
+        let (text, bytes) = serialize(format, &sample_order(), null_keeping_options());
+        let plan = codec_from_text(format, &text, null_keeping_options()).expect("a plan");
         proptest!(|(changes in prop::collection::vec((0..bytes.len(), any::<u8>()), 1..4))| {
             let mut damaged = bytes.clone();
             changes.into_iter().for_each(|(at, byte)| damaged[at] = byte);
@@ -419,7 +419,7 @@ fn corrupt_records_do_not_panic() {
 #[test]
 fn corrupt_schemas_and_options_do_not_panic() {
     for format in FORMATS {
-        let (text, record) = written(format, &order(), with_nulls());
+        let (text, record) = serialize(format, &sample_order(), null_keeping_options());
         let input = [&[8][..], text.replace('\n', " ").as_bytes(), &b"\n"[..], &record[..]].concat();
         assert!(super::fuzz_registry(&input) > 0, "{text}");
         proptest!(ProptestConfig::with_cases(32), |(flags in any::<u8>(), at in 0..input.len(), byte in 32..127u8)| {

@@ -71,7 +71,7 @@ pub fn find(name: &str) -> Result<&'static Quickstart, String> {
 }
 
 /// Finds a quickstart by its resource name in Confluent's jar, such as `users_schema.avro`.
-pub fn of_resource(file: &str) -> Option<&'static Quickstart> {
+pub fn find_by_resource(file: &str) -> Option<&'static Quickstart> {
     let name = match file.strip_suffix(".avro")?.trim_end_matches("_schema") {
         "purchase" => "purchases",
         "users_array_map" => "users_",

@@ -9,7 +9,7 @@ use ottla_wire::internal::SharedSort;
 use super::tree::Json;
 
 /// Up to this many members, a linear search is faster than hashing.
-const MAX_UNINDEXED: usize = 16;
+const MAX_LINEAR_SEARCH_LEN: usize = 16;
 
 type Member<'a> = (Cow<'a, str>, Json<'a>);
 
@@ -24,7 +24,7 @@ pub struct Members<'a> {
 
 impl<'a> Members<'a> {
     /// Keeps duplicate names. Lookups then search linearly from the end.
-    pub(super) fn as_written(list: Vec<Member<'a>>) -> Members<'a> {
+    pub(super) fn with_duplicates(list: Vec<Member<'a>>) -> Members<'a> {
         Members { list, places: None }
     }
 
@@ -70,10 +70,10 @@ impl<'a> Members<'a> {
     /// Adds, removes or moves members, and then merges those that have one name.
     pub fn edit(&mut self, change: impl FnOnce(&mut Vec<Member<'a>>)) {
         change(&mut self.list);
-        self.merge_repeated();
+        self.merge_duplicates();
     }
 
-    pub fn merge_repeated(&mut self) {
+    pub fn merge_duplicates(&mut self) {
         *self = std::mem::take(&mut self.list).into();
     }
 
@@ -85,7 +85,7 @@ impl<'a> Members<'a> {
 
 impl<'a> From<Vec<Member<'a>>> for Members<'a> {
     fn from(mut list: Vec<Member<'a>>) -> Members<'a> {
-        let mut places = (list.len() > MAX_UNINDEXED).then(|| Box::new(HashMap::with_capacity(list.len())));
+        let mut places = (list.len() > MAX_LINEAR_SEARCH_LEN).then(|| Box::new(HashMap::with_capacity(list.len())));
         let mut distinct = 0;
         for index in 0..list.len() {
             let name = &list[index].0;

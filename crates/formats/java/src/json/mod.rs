@@ -17,4 +17,4 @@ mod write;
 pub use self::members::Members;
 pub use self::parser::{Dialect, Parser, SyntaxError, read};
 pub use self::tree::{Json, is_integer};
-pub use self::write::{base64, close, escape, formatted, indented, integer, is_verbatim, latin1, list, real, stream_string, string, value};
+pub use self::write::{base64, close, escape, write_formatted, pretty_print, integer, is_plain_ascii, latin1, list, real, stream_string, string, value};

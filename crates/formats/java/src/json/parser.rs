@@ -86,7 +86,7 @@ impl<'a> Parser<'a> {
     }
 
     pub fn value(&mut self) -> Result<Json<'a>> {
-        self.nested(0)
+        self.parse_nested(0)
     }
 
     /// Checks that only white space is left.
@@ -116,13 +116,13 @@ impl<'a> Parser<'a> {
     }
 
     #[cold]
-    fn too_deep(&self) -> SyntaxError {
+    fn depth_limit_error(&self) -> SyntaxError {
         let what = format!("arrays and objects nest deeper than the limit of {} levels", self.dialect.max_depth);
         SyntaxError { is_too_deep: true, ..self.error(&what) }
     }
 
     #[cold]
-    fn too_many(&self, limit: usize, what: &str) -> SyntaxError {
+    fn count_limit_error(&self, limit: usize, what: &str) -> SyntaxError {
         self.error(&format!("there are more than {limit} {what}"))
     }
 
@@ -225,11 +225,11 @@ impl<'a> Parser<'a> {
 
     /// Reads a value. One function per JSON type keeps the stack frames small in debug builds.
     #[inline]
-    fn nested(&mut self, depth: usize) -> Result<Json<'a>> {
+    fn parse_nested(&mut self, depth: usize) -> Result<Json<'a>> {
         self.values += 1;
         match self.peek() {
-            _ if self.values > self.dialect.max_values => Err(self.too_many(self.dialect.max_values, "values")),
-            Some(b'[' | b'{') if depth >= self.dialect.max_depth => Err(self.too_deep()),
+            _ if self.values > self.dialect.max_values => Err(self.count_limit_error(self.dialect.max_values, "values")),
+            Some(b'[' | b'{') if depth >= self.dialect.max_depth => Err(self.depth_limit_error()),
             Some(b'[') => self.array(depth + 1),
             Some(b'{') => self.object(depth + 1),
             Some(b'"') => {
@@ -245,7 +245,7 @@ impl<'a> Parser<'a> {
         self.at += 1;
         let (mut items, mut is_closed) = (Vec::new(), self.eat(b']'));
         while !is_closed {
-            items.push(self.nested(depth)?);
+            items.push(self.parse_nested(depth)?);
             is_closed = self.closes(b']')?;
         }
         Ok(Json::Array(items))
@@ -255,10 +255,10 @@ impl<'a> Parser<'a> {
         self.at += 1;
         let (mut members, mut is_closed) = (Vec::new(), self.eat(b'}'));
         while !is_closed {
-            members.push((self.name()?, self.nested(depth)?));
+            members.push((self.name()?, self.parse_nested(depth)?));
             is_closed = self.closes(b'}')?;
         }
-        Ok(Json::Object(if self.dialect.keeps_repeated_names { Members::as_written(members) } else { members.into() }))
+        Ok(Json::Object(if self.dialect.keeps_repeated_names { Members::with_duplicates(members) } else { members.into() }))
     }
 
     fn word(&mut self) -> Result<Json<'a>> {
@@ -269,12 +269,12 @@ impl<'a> Parser<'a> {
         } else if self.eat_text("false") {
             Ok(Json::Bool(false))
         } else {
-            self.not_finite()
+            self.parse_non_finite()
         }
     }
 
     #[cold]
-    fn not_finite(&mut self) -> Result<Json<'a>> {
+    fn parse_non_finite(&mut self) -> Result<Json<'a>> {
         let rest = self.rest();
         let word = &rest[..rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-_".contains(byte)).count()];
         let name = match word {
@@ -298,7 +298,7 @@ impl<'a> Parser<'a> {
     fn number(&mut self) -> Result<Json<'a>> {
         let start = self.at;
         if self.text.as_bytes()[start..].starts_with(b"-I") {
-            return self.not_finite();
+            return self.parse_non_finite();
         }
         self.at += usize::from(self.byte() == Some(b'-'));
         let begins_with_zero = self.byte() == Some(b'0');
@@ -318,7 +318,7 @@ impl<'a> Parser<'a> {
         }
         if digits > self.dialect.max_digits {
             self.at = start;
-            return Err(self.too_many(self.dialect.max_digits, "digits in the number"));
+            return Err(self.count_limit_error(self.dialect.max_digits, "digits in the number"));
         }
         Ok(Json::Number(self.text[start..self.at].into()))
     }
@@ -328,7 +328,7 @@ impl<'a> Parser<'a> {
     fn string(&mut self) -> Result<Cow<'a, str>> {
         let plain = self.plain();
         if self.byte() != Some(b'"') {
-            return self.unescaped(plain).map(Cow::Owned);
+            return self.unescape_rest(plain).map(Cow::Owned);
         }
         self.at += 1;
         Ok(plain.into())
@@ -344,7 +344,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the rest of a string whose `start` did not end in the closing quote.
-    fn unescaped(&mut self, start: &str) -> Result<String> {
+    fn unescape_rest(&mut self, start: &str) -> Result<String> {
         let mut text = start.to_owned();
         while self.byte() == Some(b'\\') {
             text.push(self.escape()?);

@@ -9,7 +9,7 @@ use crate::decimal;
 fn exact_text(mut json: Json<'_>) -> String {
     json.edit(&mut |json| {
         if let Json::Number(text) = json {
-            *text = decimal::text(&decimal::parse(text).unwrap()).into();
+            *text = decimal::to_java_string(&decimal::parse(text).unwrap()).into();
         }
     });
     json.to_string()

@@ -138,7 +138,7 @@ impl<'a> From<&'a Value> for Json<'a> {
             Value::String(text) => Json::String(text.into()),
             Value::Array(items) => Json::Array(items.iter().map(Json::from).collect()),
             Value::Object(members) => {
-                Json::Object(Members::as_written(members.iter().map(|(name, value)| (name.into(), value.into())).collect()))
+                Json::Object(Members::with_duplicates(members.iter().map(|(name, value)| (name.into(), value.into())).collect()))
             }
         }
     }

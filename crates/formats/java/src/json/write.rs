@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::tree::Json;
 
-pub fn formatted(out: &mut Vec<u8>, arguments: fmt::Arguments<'_>) {
+pub fn write_formatted(out: &mut Vec<u8>, arguments: fmt::Arguments<'_>) {
     out.write_fmt(arguments).expect("a vector takes all bytes");
 }
 
@@ -32,24 +32,24 @@ pub fn escape(out: &mut Vec<u8>, unit: u16) {
 /// Returns whether the bytes are ASCII and need no escape. It has no early exit, so that the
 /// compiler can test many bytes at once.
 #[inline]
-pub fn is_verbatim(bytes: &[u8]) -> bool {
+pub fn is_plain_ascii(bytes: &[u8]) -> bool {
     !bytes.iter().fold(false, |found, &byte| found | needs_escape(byte) | (byte >= 0x80))
 }
 
 /// Writes a string as Jackson does into a Java string, such as a schema's text.
 pub fn string(out: &mut Vec<u8>, text: &str) {
-    string_with(out, text, false);
+    write_string(out, text, false);
 }
 
 /// Writes a string as Jackson does into bytes, such as a record. There it also escapes both halves
 /// of a character above U+FFFF.
 pub fn stream_string(out: &mut Vec<u8>, text: &str) {
-    string_with(out, text, true);
+    write_string(out, text, true);
 }
 
 /// Inlined, so that `escapes_surrogates` is a compile-time constant.
 #[inline(always)]
-fn string_with(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
+fn write_string(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
     // UTF-8 begins a character above U+FFFF with 0xf0 or more, and never has 0xff.
     let first_escaped = if escapes_surrogates { 0xf0 } else { 0xff };
     let is_escaped = |byte: u8| !(b' '..first_escaped).contains(&byte) | (byte == b'"') | (byte == b'\\');
@@ -104,15 +104,15 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &
     }
     let (start, is_plain) = (out.len(), wide == 0.0 || (1e-3..1e7).contains(&wide.abs()));
     if is_plain {
-        formatted(out, format_args!("{value:?}"));
+        write_formatted(out, format_args!("{value:?}"));
     } else {
-        formatted(out, format_args!("{value:E}"));
+        write_formatted(out, format_args!("{value:E}"));
     }
     let end = out.len();
     let digits = out[start..].split(|&byte| byte == b'E').next().unwrap_or_default();
     let Some(point) = digits.iter().position(|&byte| byte == b'.') else {
         out.truncate(start);
-        return formatted(out, format_args!("{value:.1E}"));
+        return write_formatted(out, format_args!("{value:.1E}"));
     };
     // If two shortest representations tie, Java rounds to even, as Rust does when given a
     // precision. Ties occur only close to the type's full precision.
@@ -121,9 +121,9 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &
     }
     let places = digits.len() - point - 1;
     if is_plain {
-        formatted(out, format_args!("{value:.places$?}"));
+        write_formatted(out, format_args!("{value:.places$?}"));
     } else {
-        formatted(out, format_args!("{value:.places$E}"));
+        write_formatted(out, format_args!("{value:.places$E}"));
     }
     let is_same = str::from_utf8(&out[end..]).is_ok_and(|text| text.parse::<T>().is_ok_and(|parsed| parsed == value));
     let unwanted = if is_same { start..end } else { end..out.len() };
@@ -194,7 +194,7 @@ pub fn close(out: &mut Vec<u8>, bracket: u8) {
     }
 }
 
-pub fn indented(json: &str) -> String {
+pub fn pretty_print(json: &str) -> String {
     // Deeper lines are not indented further, or spaces could make a text a hundred times as long.
     const MAX_LEVELS: usize = 32;
     let mut out = String::new();

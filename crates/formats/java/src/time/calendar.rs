@@ -6,7 +6,7 @@ use super::text::push_number;
 
 pub const DAY_MS: i64 = 86_400_000;
 /// 15 October 1582, the first day of the Gregorian calendar.
-pub(super) const CUTOVER: i64 = -141_427;
+pub(super) const GREGORIAN_START_DAY: i64 = -141_427;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Calendar {
@@ -40,11 +40,11 @@ impl Calendar {
 
     /// Returns the Sunday that begins the week of 1 January, which is the first week in America.
     pub(super) fn first_week(self, year: i64) -> i64 {
-        last_sunday(self.epoch_day(year, 1, 1))
+        week_start(self.epoch_day(year, 1, 1))
     }
 
     fn is_gregorian(self, days: i64) -> bool {
-        self == Calendar::Iso || self == Calendar::Historical && days >= CUTOVER
+        self == Calendar::Iso || self == Calendar::Historical && days >= GREGORIAN_START_DAY
     }
 }
 
@@ -63,12 +63,12 @@ pub fn month_length(year: i64, month: i64) -> i64 {
 }
 
 /// Returns the Sunday that begins the week of a day.
-pub(super) fn last_sunday(days: i64) -> i64 {
+pub(super) fn week_start(days: i64) -> i64 {
     days - (days + 4).rem_euclid(7)
 }
 
 /// Prints days since 1970 as `LocalDate.toString` does: `2026-03-07`, or `+12026-03-07`.
-pub fn date_text(days: i64) -> String {
+pub fn format_date(days: i64) -> String {
     let (year, month, day) = civil(days);
     // Most callers append a time.
     let mut text = String::with_capacity(32);
@@ -84,12 +84,12 @@ pub fn date_text(days: i64) -> String {
 }
 
 /// Prints the time of day as `14:30:00.000`.
-pub fn clock_text(ms: i64) -> String {
+pub fn format_time(ms: i64) -> String {
     let ms = ms.rem_euclid(DAY_MS);
     format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
 }
 
 /// Prints milliseconds since 1970 as `2026-03-07T14:30:00.000`.
-pub fn timestamp_text(ms: i64) -> String {
-    format!("{}T{}", date_text(ms.div_euclid(DAY_MS)), clock_text(ms))
+pub fn format_timestamp(ms: i64) -> String {
+    format!("{}T{}", format_date(ms.div_euclid(DAY_MS)), format_time(ms))
 }

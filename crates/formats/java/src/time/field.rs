@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use super::calendar::{Calendar, last_sunday};
-use super::text::take;
+use super::calendar::{Calendar, week_start};
+use super::text::eat_ignore_case;
 
 const MAX_YEAR: i64 = 999_999_999;
 pub(super) const DAY_NANOS: i64 = 86_400_000_000_000;
@@ -44,7 +44,7 @@ pub(super) enum Field {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Style {
+pub(super) enum NameStyle {
     Short,
     Long,
     Narrow,
@@ -54,7 +54,7 @@ impl Field {
     pub(super) const COUNT: usize = Field::NanoOfDay as usize + 1;
 
     /// Maps a letter that means the same in `SimpleDateFormat` and `DateTimeFormatter`.
-    pub(super) fn of_letter(letter: char) -> Option<Field> {
+    pub(super) fn from_letter(letter: char) -> Option<Field> {
         Some(match letter {
             'G' => Field::Era,
             'y' => Field::YearOfEra,
@@ -76,7 +76,7 @@ impl Field {
         })
     }
 
-    pub(super) fn is_of_date(self) -> bool {
+    pub(super) fn is_date_field(self) -> bool {
         self <= Field::Weekday
     }
 
@@ -105,11 +105,11 @@ impl Field {
     }
 
     /// Returns the name of a value, or nothing if the value is out of range.
-    pub(super) fn name(self, value: i64, style: Style) -> Option<&'static str> {
+    pub(super) fn name(self, value: i64, style: NameStyle) -> Option<&'static str> {
         let names: &[&str] = match (self, style) {
-            (Field::Era, Style::Short) => &["BC", "AD"],
+            (Field::Era, NameStyle::Short) => &["BC", "AD"],
             (Field::Era, _) => &["Before Christ", "Anno Domini"],
-            (Field::Quarter, Style::Short) => &["Q1", "Q2", "Q3", "Q4"],
+            (Field::Quarter, NameStyle::Short) => &["Q1", "Q2", "Q3", "Q4"],
             (Field::Quarter, _) => &["1st quarter", "2nd quarter", "3rd quarter", "4th quarter"],
             (Field::Month, _) => {
                 &["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"]
@@ -119,20 +119,20 @@ impl Field {
         };
         let name = names.get(usize::try_from(value - self.range().start()).ok()?)?;
         Some(match style {
-            Style::Short => name.get(..3).unwrap_or(name),
-            Style::Long => name,
-            Style::Narrow => &name[..1],
+            NameStyle::Short => name.get(..3).unwrap_or(name),
+            NameStyle::Long => name,
+            NameStyle::Narrow => &name[..1],
         })
     }
 
     /// Parses a name to its value, ignoring case. A short name is accepted for a long one.
-    pub(super) fn read_name(self, rest: &mut &str, style: Style) -> Option<i64> {
-        let mut named = |style| self.range().find(|value| self.name(*value, style).and_then(|name| take(rest, name)).is_some());
-        named(style).or_else(|| if style == Style::Long { named(Style::Short) } else { None })
+    pub(super) fn read_name(self, rest: &mut &str, style: NameStyle) -> Option<i64> {
+        let mut named = |style| self.range().find(|value| self.name(*value, style).and_then(|name| eat_ignore_case(rest, name)).is_some());
+        named(style).or_else(|| if style == NameStyle::Long { named(NameStyle::Short) } else { None })
     }
 
     /// Returns the value of this time field at `nanos` after midnight.
-    pub(super) fn of_time(self, nanos: i64) -> i64 {
+    pub(super) fn value_at_nanos(self, nanos: i64) -> i64 {
         let seconds = nanos / 1_000_000_000;
         let hour = seconds / 3600;
         match self {
@@ -166,7 +166,7 @@ impl Date {
 
     pub(super) fn get(&self, field: Field) -> i64 {
         let Date { calendar, days, civil: (year, month, day) } = *self;
-        let week_year = || calendar.civil(last_sunday(days) + 6).0;
+        let week_year = || calendar.civil(week_start(days) + 6).0;
         // October 1582 lacks ten days, so this cannot be derived from the day of the month.
         let first_of_month = || calendar.epoch_day(year, month, 1);
         match field {
@@ -177,13 +177,13 @@ impl Date {
             Field::Quarter => (month + 2) / 3,
             Field::Month => month,
             Field::WeekOfYear => (days - calendar.first_week(week_year())) / 7 + 1,
-            Field::WeekOfMonth => (days - last_sunday(first_of_month())) / 7 + 1,
+            Field::WeekOfMonth => (days - week_start(first_of_month())) / 7 + 1,
             Field::AlignedWeek => (days - first_of_month()) / 7 + 1,
             Field::AlignedDay => (days - first_of_month()) % 7 + 1,
             Field::JulianDay => days + JULIAN_DAY_OF_EPOCH,
             Field::DayOfYear => days - calendar.epoch_day(year, 1, 1) + 1,
-            Field::IsoWeekday => days - last_sunday(days - 1),
-            Field::Weekday => days - last_sunday(days) + 1,
+            Field::IsoWeekday => days - week_start(days - 1),
+            Field::Weekday => days - week_start(days) + 1,
             _ => day,
         }
     }

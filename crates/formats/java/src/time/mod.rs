@@ -14,7 +14,7 @@ mod tests;
 mod text;
 mod zone;
 
-pub use formatter::{DateTimeFormatter, Parsed};
+pub use formatter::{DateTimeFormatter, ParsedFields};
 pub use print::Temporal;
 pub use simple::SimpleDateFormat;
 pub use zone::ZoneId;

@@ -1,13 +1,13 @@
 //! The compiled form of `SimpleDateFormat` and `DateTimeFormatter` patterns.
 
-use super::field::{Field, Style};
-use super::text::{OffsetFormat, Token, tokens};
+use super::field::{Field, NameStyle};
+use super::text::{OffsetFormat, Token, tokenize};
 
 #[derive(Clone, Debug)]
 pub(super) enum Part {
     Literal(char),
-    Number(Number),
-    Name(Field, Style),
+    Number(NumberField),
+    Name(Field, NameStyle),
     /// A UTC offset, with the string to print if it is zero.
     Offset {
         form: OffsetFormat,
@@ -24,7 +24,7 @@ pub(super) enum Part {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Number {
+pub(super) struct NumberField {
     pub(super) field: Field,
     pub(super) least: usize,
     pub(super) most: usize,
@@ -47,11 +47,11 @@ pub(super) enum NumberStyle {
 
 impl Part {
     /// Returns the name or number part for a field whose pattern letter repeats `count` times.
-    pub(super) fn of_field(field: Field, count: usize, form: NumberStyle) -> Part {
+    pub(super) fn from_field(field: Field, count: usize, form: NumberStyle) -> Part {
         match (field, count) {
-            (Field::Month | Field::Weekday, 4..) => Part::Name(field, Style::Long),
-            (Field::Month, 3) | (Field::Era | Field::Weekday | Field::HalfDay, _) => Part::Name(field, Style::Short),
-            _ => Part::Number(Number { field, least: count, most: count, form }),
+            (Field::Month | Field::Weekday, 4..) => Part::Name(field, NameStyle::Long),
+            (Field::Month, 3) | (Field::Era | Field::Weekday | Field::HalfDay, _) => Part::Name(field, NameStyle::Short),
+            _ => Part::Number(NumberField { field, least: count, most: count, form }),
         }
     }
 }
@@ -59,7 +59,7 @@ impl Part {
 /// Compiles a pattern without sections, which `SimpleDateFormat` and Joda-Time have.
 pub(super) fn compile_flat(pattern: &str, part: fn(char, usize) -> Result<Part, String>) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
-    for token in tokens(pattern) {
+    for token in tokenize(pattern) {
         match token {
             Token::Letter(letter, count) => parts.push(part(letter, count)?),
             Token::Quoted(text) => parts.extend(text.chars().map(Part::Literal)),

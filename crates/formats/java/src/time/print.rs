@@ -2,7 +2,7 @@
 
 use super::calendar::{Calendar, DAY_MS};
 use super::field::{Date, Field};
-use super::part::{NumberStyle, Number, Part};
+use super::part::{NumberStyle, NumberField, Part};
 use super::text::push_number;
 use super::zone::ZoneId;
 
@@ -27,10 +27,10 @@ impl<'a> Temporal<'a> {
     }
 
     pub fn instant(ms: i64, zone: &'a ZoneId) -> Temporal<'a> {
-        Temporal::in_calendar(Calendar::Iso, ms, zone)
+        Temporal::from_calendar_instant(Calendar::Iso, ms, zone)
     }
 
-    pub(super) fn in_calendar(calendar: Calendar, ms: i64, zone: &'a ZoneId) -> Temporal<'a> {
+    pub(super) fn from_calendar_instant(calendar: Calendar, ms: i64, zone: &'a ZoneId) -> Temporal<'a> {
         let time = ms.rem_euclid(DAY_MS) + zone.offset_at(ms) * 1000;
         let date = Date::new(calendar, ms.div_euclid(DAY_MS) + time.div_euclid(DAY_MS));
         Temporal { date: Some(date), zone: Some((zone, ms)), ..Temporal::time(time) }
@@ -43,7 +43,7 @@ impl<'a> Temporal<'a> {
     }
 
     fn get(&self, field: Field) -> Result<i64, String> {
-        let value = if field.is_of_date() { self.date.map(|date| date.get(field)) } else { self.nanos.map(|nanos| field.of_time(nanos)) };
+        let value = if field.is_date_field() { self.date.map(|date| date.get(field)) } else { self.nanos.map(|nanos| field.value_at_nanos(nanos)) };
         value.ok_or_else(|| format!("{UNSUPPORTED}: {field:?}"))
     }
 
@@ -90,7 +90,7 @@ fn print(part: &Part, temporal: &Temporal, out: &mut String) -> Result<(), Strin
     Ok(())
 }
 
-fn print_number(number: &Number, value: i64, out: &mut String) {
+fn print_number(number: &NumberField, value: i64, out: &mut String) {
     let width = number.least;
     match number.form {
         NumberStyle::Year if value.checked_ilog10().is_some_and(|log| log as usize >= width) => out.push('+'),

@@ -5,7 +5,7 @@ use super::calendar::DAY_MS;
 use super::{DateTimeFormatter, SimpleDateFormat, Temporal, ZoneId};
 
 /// Checks the last two columns of a table that tests/golden/dates/Cases.java generates.
-fn check(table: &str, ours: impl Fn(&str, &[Value]) -> [Value; 2]) {
+fn check_golden_table(table: &str, ours: impl Fn(&str, &[Value]) -> [Value; 2]) {
     let table = std::fs::read_to_string(format!("{}/../../../tests/golden/dates/{table}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let wrong = |line: &str| {
         let row: Vec<Value> = serde_json::from_str(line).unwrap();
@@ -21,22 +21,22 @@ fn simple_parse(pattern: &str, text: &str) -> Option<i64> {
 }
 
 fn parse(pattern: &str, text: &str) -> Result<i64, String> {
-    DateTimeFormatter::of_pattern(pattern)?.parse(text)?.instant(&ZoneId::UTC)
+    DateTimeFormatter::from_pattern(pattern)?.parse(text)?.instant(&ZoneId::UTC)
 }
 
 #[test]
 fn times_are_printed_as_by_java() {
-    check("format.jsonl", |pattern, row| {
-        let (zone, ms) = (ZoneId::of(row[1].as_str().unwrap()).unwrap(), row[2].as_i64().unwrap());
-        let simple = SimpleDateFormat::new(pattern).map(|format| format.format_in(ms, &zone));
-        let formatted = DateTimeFormatter::of_pattern(pattern).and_then(|format| format.format(Temporal::instant(ms, &zone)));
+    check_golden_table("format.jsonl", |pattern, row| {
+        let (zone, ms) = (ZoneId::parse(row[1].as_str().unwrap()).unwrap(), row[2].as_i64().unwrap());
+        let simple = SimpleDateFormat::new(pattern).map(|format| format.format_in_zone(ms, &zone));
+        let formatted = DateTimeFormatter::from_pattern(pattern).and_then(|format| format.format(Temporal::instant(ms, &zone)));
         [json!(simple.ok()), json!(formatted.ok())]
     });
 }
 
 #[test]
 fn times_are_read_as_by_java() {
-    check("parse.jsonl", |pattern, row| {
+    check_golden_table("parse.jsonl", |pattern, row| {
         let text = row[1].as_str().unwrap();
         [json!(simple_parse(pattern, text)), json!(parse(pattern, text).ok())]
     });
@@ -83,8 +83,8 @@ proptest! {
 
     #[test]
     fn a_formatter_reads_what_it_printed(ms in -(1_i64 << 55)..1 << 55, zone in "Z|\\+05:45|America/St_Johns") {
-        let (pattern, zone) = ("EEEE uuuu-MMM-dd hh:mm:ss.SSS a XXXXX", ZoneId::of(&zone).unwrap());
-        let text = DateTimeFormatter::of_pattern(pattern).unwrap().format(Temporal::instant(ms, &zone)).unwrap();
+        let (pattern, zone) = ("EEEE uuuu-MMM-dd hh:mm:ss.SSS a XXXXX", ZoneId::parse(&zone).unwrap());
+        let text = DateTimeFormatter::from_pattern(pattern).unwrap().format(Temporal::instant(ms, &zone)).unwrap();
         prop_assert_eq!(parse(pattern, &text), Ok(ms));
     }
 
@@ -92,7 +92,7 @@ proptest! {
     fn no_pattern_or_text_panics(pattern in "[GuyYQMLwWFgDdEeaHkKhmsSnANVzOXxZp' :\\[\\]-]{0,6}", text in "[0-9 :+é٢ZGMT-]{0,24}", ms: i64) {
         let mut texts = vec![text];
         texts.extend(SimpleDateFormat::new(&pattern).map(|format| format.format(ms)));
-        for compile in [DateTimeFormatter::of_pattern, DateTimeFormatter::of_joda_pattern] {
+        for compile in [DateTimeFormatter::from_pattern, DateTimeFormatter::of_joda_pattern] {
             texts.extend(compile(&pattern).and_then(|format| format.format(Temporal::instant(ms, &ZoneId::UTC))));
         }
         for text in texts {

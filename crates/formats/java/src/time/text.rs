@@ -9,7 +9,7 @@ pub(super) enum Token {
     Other(char),
 }
 
-pub(super) fn tokens(pattern: &str) -> impl Iterator<Item = Token> {
+pub(super) fn tokenize(pattern: &str) -> impl Iterator<Item = Token> {
     let mut rest = pattern.chars().peekable();
     std::iter::from_fn(move || {
         let first = rest.next()?;
@@ -47,7 +47,7 @@ pub(super) fn push_number(out: &mut String, number: i64, width: usize) {
 }
 
 /// Strips `word` from the start of `rest`, ignoring case.
-pub(super) fn take(rest: &mut &str, word: &str) -> Option<()> {
+pub(super) fn eat_ignore_case(rest: &mut &str, word: &str) -> Option<()> {
     *rest = rest.split_at_checked(word.len()).filter(|(front, _)| front.eq_ignore_ascii_case(word))?.1;
     Some(())
 }

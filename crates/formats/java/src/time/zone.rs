@@ -7,11 +7,11 @@ use std::sync::LazyLock;
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
-use super::text::{OffsetFormat, take};
+use super::text::{OffsetFormat, eat_ignore_case};
 
 /// The parsable zone names: short name, long name, the region for `DateTimeFormatter`, and the UTC
 /// offset in hours if `SimpleDateFormat` accepts it too. For a duplicate short name, the last wins.
-const READ_NAMES: [(&str, &str, &str, Option<i64>); 32] = [
+const PARSABLE_NAMES: [(&str, &str, &str, Option<i64>); 32] = [
     ("UTC", "Coordinated Universal Time", "UTC", Some(0)),
     ("GMT", "Greenwich Mean Time", "GMT", Some(0)),
     ("BST", "British Summer Time", "Europe/London", None),
@@ -58,7 +58,7 @@ static PRINTED_NAMES: LazyLock<HashMap<&str, [&str; 4]>> = LazyLock::new(|| {
     names
 });
 
-pub(super) const MAX_OFFSET: i64 = 18 * 3600;
+pub(super) const MAX_OFFSET_SECS: i64 = 18 * 3600;
 
 #[derive(Clone, Debug)]
 pub struct ZoneId {
@@ -78,19 +78,19 @@ impl ZoneId {
     pub const UTC: ZoneId = ZoneId { id: Cow::Borrowed("UTC"), rules: TimeZone::UTC, parsed_name: None };
 
     /// Reads `Z`, `+01:00`, `UTC`, `GMT+1` or `Europe/Paris`.
-    pub fn of(id: &str) -> Result<ZoneId, String> {
+    pub fn parse(id: &str) -> Result<ZoneId, String> {
         let prefix = ["UTC", "GMT", "UT"].into_iter().find(|prefix| id.starts_with(prefix)).unwrap_or("");
         let found = match &id[prefix.len()..] {
             "Z" if prefix.is_empty() => ZoneId::fixed("", 0),
             "" if !prefix.is_empty() => ZoneId::fixed(prefix, 0),
-            offset if offset.starts_with(['+', '-']) => seconds_of(offset).and_then(|seconds| ZoneId::fixed(prefix, seconds)),
+            offset if offset.starts_with(['+', '-']) => parse_offset_secs(offset).and_then(|seconds| ZoneId::fixed(prefix, seconds)),
             _ => TimeZone::get(id).ok().filter(|rules| !rules.is_unknown()).map(ZoneId::from),
         };
         found.ok_or_else(|| format!("Unknown time-zone ID: {id}"))
     }
 
     pub(super) fn fixed(prefix: &str, seconds: i64) -> Option<ZoneId> {
-        let offset = Offset::from_seconds(seconds as i32).ok().filter(|_| seconds.abs() <= MAX_OFFSET)?;
+        let offset = Offset::from_seconds(seconds as i32).ok().filter(|_| seconds.abs() <= MAX_OFFSET_SECS)?;
         let mut id = prefix.to_owned();
         match seconds {
             0 if prefix.is_empty() => id.push('Z'),
@@ -101,25 +101,25 @@ impl ZoneId {
     }
 
     /// Reads the name with which `text` begins, and returns its length too.
-    pub(super) fn named(text: &str) -> Option<(ZoneId, usize)> {
+    pub(super) fn parse_name_prefix(text: &str) -> Option<(ZoneId, usize)> {
         let begins = |name: &str| text.get(..name.len()).is_some_and(|front| front.eq_ignore_ascii_case(name));
-        let names = READ_NAMES.iter().flat_map(|(short, long, region, _)| [(short, *short, region), (long, *short, region)]);
+        let names = PARSABLE_NAMES.iter().flat_map(|(short, long, region, _)| [(short, *short, region), (long, *short, region)]);
         let (name, short, region) = names.filter(|(name, ..)| begins(name)).max_by_key(|(name, ..)| name.len())?;
-        Some((ZoneId { parsed_name: Some(short), ..ZoneId::of(region).ok()? }, name.len()))
+        Some((ZoneId { parsed_name: Some(short), ..ZoneId::parse(region).ok()? }, name.len()))
     }
 
     /// Returns the seconds east of Greenwich at an instant.
     pub fn offset_at(&self, ms: i64) -> i64 {
-        self.rules.to_offset(instant(ms)).seconds().into()
+        self.rules.to_offset(clamped_timestamp(ms)).seconds().into()
     }
 
     /// Returns the UTC offset of a local time. In a gap or overlap this is the offset before the
     /// transition, unless the parsed abbreviation is the one that applies after the overlap.
     pub(super) fn offset_of_local(&self, local_ms: i64) -> i64 {
         let is_meant = |offset: Offset| {
-            self.parsed_name == Some(self.rules.to_offset_info(instant(local_ms - i64::from(offset.seconds()) * 1000)).abbreviation())
+            self.parsed_name == Some(self.rules.to_offset_info(clamped_timestamp(local_ms - i64::from(offset.seconds()) * 1000)).abbreviation())
         };
-        match self.rules.to_ambiguous_timestamp(Offset::UTC.to_datetime(instant(local_ms))).offset() {
+        match self.rules.to_ambiguous_timestamp(Offset::UTC.to_datetime(clamped_timestamp(local_ms))).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,
             AmbiguousOffset::Fold { after, .. } if is_meant(after) => after,
             AmbiguousOffset::Gap { before, .. } | AmbiguousOffset::Fold { before, .. } => before,
@@ -133,7 +133,7 @@ impl ZoneId {
     ///
     /// Differs: Java has the two names of Windhoek the wrong way round.
     pub(super) fn push_name(&self, ms: i64, is_long: bool, out: &mut String) {
-        let info = self.rules.to_offset_info(instant(ms));
+        let info = self.rules.to_offset_info(clamped_timestamp(ms));
         let is_daylight = match &*self.id {
             // Unlike Java, the tz database treats winter here as negative daylight time.
             "Europe/Dublin" | "Eire" | "Africa/Casablanca" | "Africa/El_Aaiun" => info.offset().is_positive(),
@@ -149,19 +149,19 @@ impl ZoneId {
 
 /// Reads the name of a zone as `SimpleDateFormat` does, and returns its seconds east of Greenwich.
 pub(super) fn read_named_offset(rest: &mut &str) -> Option<i64> {
-    READ_NAMES.iter().find_map(|(short, long, _, hours)| {
+    PARSABLE_NAMES.iter().find_map(|(short, long, _, hours)| {
         let seconds = (*hours)? * 3600;
-        take(rest, long).or_else(|| take(rest, short)).map(|()| seconds)
+        eat_ignore_case(rest, long).or_else(|| eat_ignore_case(rest, short)).map(|()| seconds)
     })
 }
 
 /// Clamps to the years -9999 to 9999, so the outermost offsets also apply beyond them.
-fn instant(ms: i64) -> Timestamp {
+fn clamped_timestamp(ms: i64) -> Timestamp {
     Timestamp::from_millisecond(ms).unwrap_or(if ms < 0 { Timestamp::MIN } else { Timestamp::MAX })
 }
 
 /// Reads `+h`, `+hh`, `+hhmm`, `+hh:mm`, `+hhmmss` or `+hh:mm:ss`.
-fn seconds_of(offset: &str) -> Option<i64> {
+fn parse_offset_secs(offset: &str) -> Option<i64> {
     let (sign, rest) = offset.split_at_checked(1)?;
     let parts: Vec<&[u8]> =
         if rest.contains(':') { rest.split(':').map(str::as_bytes).collect() } else { rest.as_bytes().chunks(2).collect() };

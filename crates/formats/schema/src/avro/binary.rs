@@ -111,14 +111,14 @@ impl<'a> Input<'a> {
 
     #[inline]
     pub fn string(&mut self) -> Result<&'a str, Fault> {
-        utf8(self.bytes()?)
+        decode_utf8(self.bytes()?)
     }
 
     /// Checks a string and returns its bytes. For ASCII this is faster than making a `str`.
     #[inline]
     pub(super) fn string_bytes(&mut self) -> Result<&'a [u8], Fault> {
         let bytes = self.bytes()?;
-        if bytes.is_ascii() { Ok(bytes) } else { utf8(bytes).map(str::as_bytes) }
+        if bytes.is_ascii() { Ok(bytes) } else { decode_utf8(bytes).map(str::as_bytes) }
     }
 
     /// Returns the position of one of a union's `count` branches.
@@ -155,7 +155,7 @@ impl<'a> Input<'a> {
 }
 
 #[inline]
-pub(super) fn utf8(bytes: &[u8]) -> Result<&str, Fault> {
+pub(super) fn decode_utf8(bytes: &[u8]) -> Result<&str, Fault> {
     str::from_utf8(bytes).map_err(|error| Fault::new(format!("the string is not UTF-8 at its byte {}", error.valid_up_to())))
 }
 
@@ -183,7 +183,7 @@ pub fn end_block(out: &mut Vec<u8>, count: usize) {
 }
 
 /// Removes the length prefix at `start`, which a top-level `bytes` value does not have.
-pub fn drop_length(out: &mut Vec<u8>, start: usize) {
+pub fn strip_length_prefix(out: &mut Vec<u8>, start: usize) {
     if let Some(last) = out[start..].iter().position(|&byte| byte < 0x80) {
         out.drain(start..=start + last);
     }

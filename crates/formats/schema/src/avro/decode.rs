@@ -3,9 +3,9 @@
 //! Differs from `kafka-avro-console-consumer`: bytes after the value and strings that are not UTF-8 are
 //! errors, and a record without fields is `{}`, where Java prints nothing.
 
-use super::binary::{Input, utf8};
+use super::binary::{Input, decode_utf8};
 use super::map_order::MapOrder;
-use super::plan::Plan;
+use super::plan::CodecPlan;
 use super::scalar::Notation;
 use super::syntax;
 use super::types::{Id, Kind, Node, Record};
@@ -13,7 +13,7 @@ use super::{text, union};
 use crate::fault::Fault;
 use crate::limits::{self, AVRO_DEPTH};
 
-pub(super) fn decode(plan: &Plan, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
+pub(super) fn decode(plan: &CodecPlan, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
     let (start, limit) = (out.len(), limits::avro_converted_bytes(bytes.len()));
     // Each item prints at least a character and a comma.
     let input = Input::new(bytes, limit / 2);
@@ -32,7 +32,7 @@ pub(super) fn decode(plan: &Plan, bytes: &[u8], out: &mut Vec<u8>) -> Result<(),
 }
 
 struct Decoder<'a> {
-    plan: &'a Plan,
+    plan: &'a CodecPlan,
     input: Input<'a>,
     out: &'a mut Vec<u8>,
     /// Where the record begins in `out`, and how long it may get.
@@ -144,7 +144,7 @@ impl<'a> Decoder<'a> {
                 prepared.has_record || first_key.is_some_and(|key| prepared.positions.contains_key(key))
             }
             _ if prepared.has_ambiguous_scalars => {
-                let json = str::from_utf8(printed).ok().and_then(|printed| syntax::read(printed, syntax::RECORD).ok());
+                let json = str::from_utf8(printed).ok().and_then(|printed| syntax::read(printed, syntax::RECORD_DIALECT).ok());
                 json.and_then(|json| union::choose_branch(types, branches, &json, Notation::Plain)) != Some(position)
             }
             _ => false,
@@ -188,13 +188,13 @@ impl<'a> Decoder<'a> {
     /// Prints a string and returns its bytes.
     fn string(&mut self) -> Result<&'a [u8], Fault> {
         let bytes = self.input.bytes()?;
-        if text::is_verbatim(bytes) {
+        if text::is_plain_ascii(bytes) {
             self.out.push(b'"');
             self.out.extend_from_slice(bytes);
             self.out.push(b'"');
         } else {
             let write = if self.plan.is_plain { text::string } else { text::stream_string };
-            write(self.out, utf8(bytes)?);
+            write(self.out, decode_utf8(bytes)?);
         }
         Ok(bytes)
     }
@@ -202,7 +202,7 @@ impl<'a> Decoder<'a> {
     fn bytes(&mut self, node: &Node, bytes: &[u8]) {
         match self.plan.is_plain && node.logical.is_some_and(|logical| logical.write_bytes(bytes, self.out)) {
             true => {}
-            false if self.plan.marks_bytes => text::string(self.out, &crate::model::marked(bytes)),
+            false if self.plan.marks_bytes => text::string(self.out, &crate::model::to_marked_string(bytes)),
             false => text::latin1(self.out, bytes),
         }
     }

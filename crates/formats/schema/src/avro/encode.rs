@@ -4,24 +4,24 @@
 //! namely an unknown field, a character above U+00FF in bytes, and a number beyond the range of a
 //! float. A missing field takes its default, and `"NaN"` is a number.
 
-use super::binary::{drop_length, end_block, write_bytes, write_long};
-use super::plan::Plan;
+use super::binary::{strip_length_prefix, end_block, write_bytes, write_long};
+use super::plan::CodecPlan;
 use super::scalar::{self, Notation};
 use super::syntax::{self, Json, Members};
-use super::text::{described, listed, quoted};
+use super::text::{describe_json, join_first_names, quote_excerpt};
 use super::types::{Field, Id, Kind, Node, Record, Types};
 use super::{defaults, union};
 use crate::fault::Fault;
 use crate::limits::{self, AVRO_DEPTH};
 
-pub(super) fn encode(plan: &Plan, text: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
-    let json = syntax::read(text, syntax::RECORD).map_err(|error| Fault::new(error.to_string()))?;
+pub(super) fn encode(plan: &CodecPlan, text: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
+    let json = syntax::read(text, syntax::RECORD_DIALECT).map_err(|error| Fault::new(error.to_string()))?;
     let start = out.len();
     let limit = limits::avro_converted_bytes(text.len());
     let mut encoder = Encoder { types: &plan.types, plan: Some(plan), out, start, limit, work: 0, depth: 0 };
     encoder.value(plan.types.root, &json, if plan.is_plain { Notation::Plain } else { Notation::Avro })?;
     if plan.types.is_bare() {
-        drop_length(out, start);
+        strip_length_prefix(out, start);
     }
     Ok(())
 }
@@ -38,7 +38,7 @@ pub fn write_default(types: &Types, id: Id, default: &Json<'_>, depth: usize, ou
 struct Encoder<'a> {
     types: &'a Types,
     /// `None` when encoding a default, which never names a union branch.
-    plan: Option<&'a Plan>,
+    plan: Option<&'a CodecPlan>,
     out: &'a mut Vec<u8>,
     /// Where the record begins in `out`, and how long it may get.
     start: usize,
@@ -76,7 +76,7 @@ impl Encoder<'_> {
     }
 
     fn scalar(&mut self, node: &Node, json: &Json<'_>, notation: Notation) -> Result<(), Fault> {
-        let value = scalar::read(node, json, notation).ok_or_else(|| unexpected(&scalar::expectation(node, notation), json, notation))?;
+        let value = scalar::read(node, json, notation).ok_or_else(|| mismatch_error(&scalar::expectation(node, notation), json, notation))?;
         let size = if let Kind::Fixed(size) = node.kind { Some(size) } else { None };
         // A short decimal is padded to the size, so check before writing.
         if size.is_some_and(|size| size > self.limit) {
@@ -92,7 +92,7 @@ impl Encoder<'_> {
             check_keys(record, members)?;
         }
         for (name, field) in &record.fields {
-            let result = match (member(record, name, field, members), &field.default) {
+            let result = match (find_field_member(record, name, field, members), &field.default) {
                 (Some((_, json)), _) => self.value(field.id, json, notation),
                 (None, Some(default)) => self.value(field.id, default, Notation::Default),
                 (None, None) => Err(Fault::new("the field is missing and has no default")),
@@ -144,7 +144,7 @@ impl Encoder<'_> {
         }
         self.spend(branches.len() / 8)?;
         let bare = match (notation, json) {
-            (Notation::Default, Json::Object(_)) => defaults::branch(types, branches, json, &mut self.work),
+            (Notation::Default, Json::Object(_)) => defaults::find_default_branch(types, branches, json, &mut self.work),
             _ => may_be_bare.then(|| union::choose_branch(types, branches, json, notation)).flatten(),
         };
         // If there is only one candidate branch, report its more specific error.
@@ -156,15 +156,15 @@ impl Encoder<'_> {
             meant.next().filter(|_| meant.next().is_none()).map(|position| (position, json))
         };
         bare.map(|position| (position, json)).or(named).or_else(only).ok_or_else(|| {
-            let names = listed(branches.iter().map(|&branch| types[branch].full_name()));
+            let names = join_first_names(branches.iter().map(|&branch| types[branch].full_name()));
             let expected = if may_be_bare { "a value of one of the types" } else { "{\"TYPE\": value} with one of the types" };
-            unexpected(&format!("{expected} {names}"), json, notation)
+            mismatch_error(&format!("{expected} {names}"), json, notation)
         })
     }
 }
 
 /// Returns the position and the value of the member that has the name or an alias of a field.
-fn member<'j, 't>(record: &Record, name: &str, field: &Field, members: &'j Members<'t>) -> Option<(usize, &'j Json<'t>)> {
+fn find_field_member<'j, 't>(record: &Record, name: &str, field: &Field, members: &'j Members<'t>) -> Option<(usize, &'j Json<'t>)> {
     let mut aliases = field.aliases.iter().filter(|alias| !record.fields.contains_key(*alias));
     let found = members.get_full(name).or_else(|| aliases.find_map(|alias| members.get_full(alias.as_str())));
     found.map(|(position, _, json)| (position, json))
@@ -175,20 +175,20 @@ fn check_keys(record: &Record, members: &Members<'_>) -> Result<(), Fault> {
         return Ok(());
     }
     let mut is_used = vec![false; members.len()];
-    for (position, _) in record.fields.iter().filter_map(|(name, field)| member(record, name, field, members)) {
+    for (position, _) in record.fields.iter().filter_map(|(name, field)| find_field_member(record, name, field, members)) {
         is_used[position] = true;
     }
     match members.keys().zip(is_used).find(|(_, is_used)| !is_used) {
         Some((key, _)) => Err(Fault::new(format!(
             "there is no field {}; the fields are {}",
-            quoted(key),
-            listed(record.fields.keys().map(String::as_str))
+            quote_excerpt(key),
+            join_first_names(record.fields.keys().map(String::as_str))
         ))),
         None => Ok(()),
     }
 }
 
-fn unexpected(expected: &str, json: &Json<'_>, notation: Notation) -> Fault {
+fn mismatch_error(expected: &str, json: &Json<'_>, notation: Notation) -> Fault {
     let source = if notation == Notation::Default { " in the schema's default" } else { "" };
-    Fault::new(format!("expected {expected}, found {}{source}", described(json)))
+    Fault::new(format!("expected {expected}, found {}{source}", describe_json(json)))
 }

@@ -19,7 +19,7 @@ impl Fault {
 
     #[cold]
     pub(super) fn in_entry(mut self, key: &[u8]) -> Fault {
-        self.0.steps.push(format!("[{}]", text::quoted(&String::from_utf8_lossy(key))));
+        self.0.steps.push(format!("[{}]", text::quote_excerpt(&String::from_utf8_lossy(key))));
         self
     }
 

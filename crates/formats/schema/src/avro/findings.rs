@@ -4,14 +4,14 @@
 
 use ottla_wire::internal::SharedSort;
 
-use super::printer::{self, Style};
-use super::text::listed;
+use super::printer::{self, PrintStyle};
+use super::text::join_first_names;
 use super::types::{Enum, Id, Kind, Node, Types};
 use crate::limits::{AVRO_INCOMPATIBILITIES, TEXT_BYTES};
 use crate::model::{Incompatibility, SchemaError};
 
 /// The position of an entry in [`Findings`], or `None` if the types are compatible.
-pub(super) type Outcome = Option<usize>;
+pub(super) type FindingsRef = Option<usize>;
 
 /// A path in the reader's schema, stored as the index of its last step.
 #[derive(Clone, Copy)]
@@ -22,7 +22,7 @@ impl PathId {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Step<'a> {
+pub(super) enum PathStep<'a> {
     /// A field with its position, name and type.
     Field(usize, &'a str, Id),
     Type,
@@ -46,7 +46,7 @@ pub(super) enum Mismatch<'a> {
     /// The writer lacks this field, and only the field's enum type has a default.
     EnumField,
     /// No union branch matches. Holds the mismatch of the branch with the same name, if any.
-    Branch(Outcome),
+    Branch(FindingsRef),
 }
 
 struct Finding<'a> {
@@ -64,28 +64,28 @@ enum Entry<'a> {
 #[derive(Default)]
 pub(super) struct Findings<'a> {
     entries: Vec<Entry<'a>>,
-    steps: Vec<(PathId, Step<'a>)>,
+    steps: Vec<(PathId, PathStep<'a>)>,
 }
 
 impl<'a> Findings<'a> {
-    pub(super) fn step(&mut self, from: PathId, step: Step<'a>) -> PathId {
+    pub(super) fn step(&mut self, from: PathId, step: PathStep<'a>) -> PathId {
         self.steps.push((from, step));
         PathId(Some(self.steps.len() - 1))
     }
 
-    pub(super) fn add(&mut self, mismatch: Mismatch<'a>, reader: Id, writer: Id, place: PathId) -> Outcome {
+    pub(super) fn add(&mut self, mismatch: Mismatch<'a>, reader: Id, writer: Id, place: PathId) -> FindingsRef {
         self.entries.push(Entry::One(Finding { mismatch, reader, writer, place }));
         Some(self.entries.len() - 1)
     }
 
-    pub(super) fn join(&mut self, first: Outcome, second: Outcome) -> Outcome {
+    pub(super) fn join(&mut self, first: FindingsRef, second: FindingsRef) -> FindingsRef {
         let (Some(one), Some(other)) = (first, second) else { return first.or(second) };
         self.entries.push(Entry::Both(one, other));
         Some(self.entries.len() - 1)
     }
 
     /// Returns the findings of an outcome in the order in which they were found.
-    fn list(&self, outcome: Outcome) -> impl Iterator<Item = &Finding<'a>> {
+    fn list(&self, outcome: FindingsRef) -> impl Iterator<Item = &Finding<'a>> {
         let mut stack = Vec::from_iter(outcome);
         std::iter::from_fn(move || {
             loop {
@@ -97,7 +97,7 @@ impl<'a> Findings<'a> {
         })
     }
 
-    pub(super) fn report(&self, outcome: Outcome, reader: &Types, writer: &Types) -> Vec<Incompatibility> {
+    pub(super) fn report(&self, outcome: FindingsRef, reader: &Types, writer: &Types) -> Vec<Incompatibility> {
         let (mut report, mut bytes) = (Vec::new(), 0);
         for finding in self.list(outcome).take(AVRO_INCOMPATIBILITIES) {
             let (kind, message) = self.message(finding, &reader[finding.reader], &writer[finding.writer]);
@@ -108,7 +108,7 @@ impl<'a> Findings<'a> {
             {
                 cause = inner;
             }
-            let (field, reason) = (self.field(cause.place, reader), reason(cause, reader, writer));
+            let (field, reason) = (self.field(cause.place, reader), explain_finding(cause, reader, writer));
             bytes += message.len() + field.len() + reason.len();
             // Finding a missing symbol scans all symbols, so count that work.
             if let Mismatch::Symbols(_, theirs) = cause.mismatch {
@@ -122,7 +122,7 @@ impl<'a> Findings<'a> {
         report
     }
 
-    fn path_steps(&self, place: PathId) -> Vec<Step<'a>> {
+    fn path_steps(&self, place: PathId) -> Vec<PathStep<'a>> {
         let positions = std::iter::successors(place.0, |&position| self.steps[position].0.0);
         let mut path_steps: Vec<_> = positions.map(|position| self.steps[position].1).collect();
         path_steps.reverse();
@@ -133,9 +133,9 @@ impl<'a> Findings<'a> {
         let mut field = reader[reader.root].simple_name().to_owned();
         for step in self.path_steps(place) {
             match step {
-                Step::Field(_, name, _) => field.extend([".", name]),
-                Step::Items | Step::Values => field.push_str("[]"),
-                Step::Type | Step::Branch(_) | Step::Restart => {}
+                PathStep::Field(_, name, _) => field.extend([".", name]),
+                PathStep::Items | PathStep::Values => field.push_str("[]"),
+                PathStep::Type | PathStep::Branch(_) | PathStep::Restart => {}
             }
         }
         field
@@ -145,12 +145,12 @@ impl<'a> Findings<'a> {
         let mut parts = Vec::new();
         for step in self.path_steps(place) {
             match step {
-                Step::Field(position, ..) => parts.push(format!("fields/{position}")),
-                Step::Type => parts.push("type".to_owned()),
-                Step::Items => parts.push("items".to_owned()),
-                Step::Values => parts.push("values".to_owned()),
-                Step::Branch(position) => parts.push(position.to_string()),
-                Step::Restart => parts.clear(),
+                PathStep::Field(position, ..) => parts.push(format!("fields/{position}")),
+                PathStep::Type => parts.push("type".to_owned()),
+                PathStep::Items => parts.push("items".to_owned()),
+                PathStep::Values => parts.push("values".to_owned()),
+                PathStep::Branch(position) => parts.push(position.to_string()),
+                PathStep::Restart => parts.clear(),
             }
         }
         parts.extend(last.map(str::to_owned));
@@ -164,7 +164,7 @@ impl<'a> Findings<'a> {
             Mismatch::Type | Mismatch::EnumField => (
                 "TYPE_MISMATCH",
                 format!("The type (path '{}') of a field in the {new} schema does not match with the {old} schema", path(None)),
-                format!("reader type: {} not compatible with writer type: {}", upper(reader), upper(writer)),
+                format!("reader type: {} not compatible with writer type: {}", uppercase_type_name(reader), uppercase_type_name(writer)),
             ),
             Mismatch::Name => (
                 "NAME_MISMATCH",
@@ -196,14 +196,14 @@ impl<'a> Findings<'a> {
             Mismatch::Branch(_) => (
                 "MISSING_UNION_BRANCH",
                 format!("The {new} schema is missing a type inside a union field at path '{}' in the {old} schema", path(None)),
-                format!("reader union lacking writer type: {}", upper(writer)),
+                format!("reader union lacking writer type: {}", uppercase_type_name(writer)),
             ),
         };
         (kind, format!("{{errorType:'{kind}', description:'{description}', additionalInfo:'{detail}'}}"))
     }
 }
 
-fn upper(node: &Node) -> String {
+fn uppercase_type_name(node: &Node) -> String {
     node.kind.name().to_ascii_uppercase()
 }
 
@@ -213,9 +213,9 @@ fn missing_symbols<'a>(reader: &'a Enum, writer: &'a Enum) -> Vec<&'a str> {
     symbols
 }
 
-fn reason(finding: &Finding<'_>, reader: &Types, writer: &Types) -> String {
+fn explain_finding(finding: &Finding<'_>, reader: &Types, writer: &Types) -> String {
     let name = |types: &Types, id: Id| match &types[id].kind {
-        Kind::Union(branches) => format!("[{}]", listed(branches.iter().map(|&branch| types[branch].simple_name()))),
+        Kind::Union(branches) => format!("[{}]", join_first_names(branches.iter().map(|&branch| types[branch].simple_name()))),
         kind if types[id].named.is_some() => format!("the {} {}", kind.name(), types[id].full_name().escape_debug()),
         kind => kind.name().to_owned(),
     };
@@ -227,7 +227,7 @@ fn reason(finding: &Finding<'_>, reader: &Types, writer: &Types) -> String {
         Mismatch::Symbols(ours, theirs) => {
             format!(
                 "the writer can write {}, which the reader's enum lacks, and that has no default",
-                listed(missing_symbols(ours, theirs).into_iter())
+                join_first_names(missing_symbols(ours, theirs).into_iter())
             )
         }
         Mismatch::Default(_) | Mismatch::EnumField => "the writer lacks this field, and the reader has no default for it".to_owned(),
@@ -236,7 +236,7 @@ fn reason(finding: &Finding<'_>, reader: &Types, writer: &Types) -> String {
 
 /// Reports that the reader's field at `place` matches several fields of the writer's `record`. Java
 /// aborts the check there, so it is the only finding and has no `errorType`.
-pub(super) fn ambiguous(
+pub(super) fn ambiguous_field_error(
     findings: &Findings<'_>,
     place: PathId,
     record: Id,
@@ -244,7 +244,7 @@ pub(super) fn ambiguous(
     writer: &Types,
 ) -> Result<Incompatibility, SchemaError> {
     let field = match findings.path_steps(place).last() {
-        Some(&Step::Field(position, name, id)) => format!("{name} type:{} pos:{position}", upper(&reader[id])),
+        Some(&PathStep::Field(position, name, id)) => format!("{name} type:{} pos:{position}", uppercase_type_name(&reader[id])),
         _ => String::new(),
     };
     Ok(Incompatibility {
@@ -253,7 +253,7 @@ pub(super) fn ambiguous(
         reason: "the name and the aliases of the reader's field match more than one field of the writer".to_owned(),
         message: format!(
             "Unexpected exception during compatibility check: Reader record field {field} matches multiple fields in writer record schema {}",
-            printer::print(writer, record, Style::Resolved)?
+            printer::print(writer, record, PrintStyle::Resolved)?
         ),
     })
 }

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::logical::Logical;
 use super::matching::{self, BranchIndex};
-use super::text::listed;
+use super::text::join_first_names;
 use super::types::{Enum, Id, Kind, Node, Record, Types};
 use super::types_of;
-use crate::hazards::{Direction, Report};
+use crate::hazards::{Direction, HazardReport};
 use crate::model::{Schema, SchemaError};
 
-pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut Report) -> Result<(), SchemaError> {
+pub(crate) fn find_hazards(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut HazardReport) -> Result<(), SchemaError> {
     let (Some(reader), Some(writer)) = (types_of(reader), types_of(writer)) else { return Ok(()) };
-    let mut search = Search { reader, writer, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
+    let mut search = HazardSearch { reader, writer, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
     search.visit(reader.root, writer.root, "")?;
     while let Some((ours, theirs, field)) = search.waiting.pop_front() {
         search.pair(ours, theirs, &field)?;
@@ -21,28 +21,28 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direc
     Ok(())
 }
 
-pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
+pub(crate) fn collect_tags(schema: &dyn Schema, report: &mut HazardReport) -> Result<(), SchemaError> {
     for node in types_of(schema).iter().flat_map(|types| &types.nodes) {
         let Kind::Record(record) = &node.kind else { continue };
         for (name, field) in &record.fields {
             let name = report.name(node.full_name(), name)?;
-            report.tag(&name, super::tags::tags_in(&field.properties));
+            report.tag(&name, super::tags::read_tags(&field.properties));
         }
     }
     Ok(())
 }
 
-struct Search<'a> {
+struct HazardSearch<'a> {
     reader: &'a Types,
     writer: &'a Types,
     direction: Direction,
-    report: &'a mut Report,
+    report: &'a mut HazardReport,
     seen: HashSet<(Id, Id)>,
     /// The queue of (reader type, writer type, field name) still to compare.
     waiting: VecDeque<(Id, Id, String)>,
 }
 
-impl Search<'_> {
+impl HazardSearch<'_> {
     fn visit(&mut self, ours: Id, theirs: Id, field: &str) -> Result<(), SchemaError> {
         self.report.spend(1 + field.len() / 32)?;
         if self.seen.insert((ours, theirs)) {
@@ -63,7 +63,7 @@ impl Search<'_> {
             (Kind::Record(read), Kind::Record(written)) => self.records(reader[ours].simple_name(), read, written),
             (Kind::Enum(read), Kind::Enum(written)) => self.enums(read, written, field),
             _ => {
-                if let Some((kind, reason)) = changed_meaning(&reader[ours], &writer[theirs]) {
+                if let Some((kind, reason)) = find_semantic_change(&reader[ours], &writer[theirs]) {
                     self.report.add(kind, field, reason);
                 } else if let Some(reason) = lossy_promotion(&reader[ours].kind, &writer[theirs].kind) {
                     self.report.add("LOSSY_PROMOTION", field, reason);
@@ -81,7 +81,7 @@ impl Search<'_> {
         for &theirs in written {
             let candidates = index.candidates(&writer[theirs]);
             self.report.spend(candidates.len())?;
-            if let Some(position) = matching::branch(reader, read, candidates.iter().copied(), &writer[theirs]) {
+            if let Some(position) = matching::best_reader_branch(reader, read, candidates.iter().copied(), &writer[theirs]) {
                 self.visit(read[position], theirs, field)?;
             }
         }
@@ -93,7 +93,7 @@ impl Search<'_> {
         for (position, (name, field)) in ours.fields.iter().enumerate() {
             self.report.spend(field.aliases.len())?;
             let place = self.report.name(record, name)?;
-            match matching::sources(name, field, theirs).next() {
+            match matching::matching_writer_fields(name, field, theirs).next() {
                 Some(source) => {
                     read.insert(source);
                     self.visit(field.id, theirs.fields[source].id, &place)?;
@@ -131,7 +131,7 @@ impl Search<'_> {
         if let (Direction::Backward, Some(default)) = (self.direction, &ours.default)
             && !theirs.symbols.is_subset(&ours.symbols)
         {
-            let lost = listed(theirs.symbols.difference(&ours.symbols).map(String::as_str));
+            let lost = join_first_names(theirs.symbols.difference(&ours.symbols).map(String::as_str));
             self.report.add("ENUM_SYMBOL_REMOVED", field, format!("the writer can write {lost}, which the reader reads as {default}"));
         }
         Ok(())
@@ -140,7 +140,7 @@ impl Search<'_> {
 
 /// Returns the names of the types that a field can hold besides null. The details are their logical
 /// types, and the types in arrays and maps.
-fn type_names<'a>(types: &'a Types, id: Id, with_details: bool, report: &mut Report) -> Result<Vec<&'a str>, SchemaError> {
+fn type_names<'a>(types: &'a Types, id: Id, with_details: bool, report: &mut HazardReport) -> Result<Vec<&'a str>, SchemaError> {
     let (mut names, mut left) = (Vec::new(), vec![id]);
     while let Some(id) = left.pop() {
         report.spend(1)?;
@@ -178,7 +178,7 @@ fn semantic_type(node: &Node) -> Option<&str> {
     node.text_property(key)
 }
 
-fn changed_meaning(ours: &Node, theirs: &Node) -> Option<(&'static str, String)> {
+fn find_semantic_change(ours: &Node, theirs: &Node) -> Option<(&'static str, String)> {
     if let (Some(Logical::Decimal { precision, scale }), Some(Logical::Decimal { precision: digits, scale: written })) =
         (ours.logical, theirs.logical)
     {
@@ -196,6 +196,6 @@ fn changed_meaning(ours: &Node, theirs: &Node) -> Option<(&'static str, String)>
         return None;
     }
     let [read, written] = [(read, ours), (written, theirs)]
-        .map(|(meaning, node)| meaning.map_or_else(|| format!("plain {}", node.kind.name()), |name| listed([name].into_iter())));
+        .map(|(meaning, node)| meaning.map_or_else(|| format!("plain {}", node.kind.name()), |name| join_first_names([name].into_iter())));
     Some(("LOGICAL_TYPE_CHANGED", format!("the writer writes {written}, which the reader takes for {read} without converting it")))
 }

@@ -36,7 +36,7 @@ pub(super) enum Logical {
 
 /// The underlying type that a logical type annotates.
 #[derive(Clone, Copy)]
-pub(super) enum Underlying {
+pub(super) enum BaseType {
     Int,
     Long,
     Bytes,
@@ -51,7 +51,7 @@ pub(super) enum Underlying {
 
 impl Logical {
     /// Returns the logical type that a definition states. Avro ignores an invalid one.
-    pub(super) fn of(definition: &Json<'_>, underlying: Underlying) -> Option<Logical> {
+    pub(super) fn from_json(definition: &Json<'_>, underlying: BaseType) -> Option<Logical> {
         // These choose a Java class for the values, as a logical type would.
         let class_keys = ["avro.java.string", "java-class", "java-key-class", "java-element-class"];
         if class_keys.iter().any(|key| definition.get(key).and_then(Json::as_str).is_some()) {
@@ -63,17 +63,17 @@ impl Logical {
             (precision > 0 && precision as f64 <= max_precision && scale <= precision).then_some(Logical::Decimal { precision, scale })
         };
         Some(match (definition.get("logicalType")?.as_str()?, underlying) {
-            ("decimal", Underlying::Bytes) => decimal(f64::INFINITY)?,
-            ("decimal", Underlying::Fixed(size)) => decimal(std::f64::consts::LOG10_2 * (8.0 * size as f64 - 1.0))?,
-            ("date", Underlying::Int) => Logical::Date,
-            ("time-millis", Underlying::Int) => Logical::Time { digits: 3 },
-            ("time-micros", Underlying::Long) => Logical::Time { digits: 6 },
-            ("uuid", Underlying::String | Underlying::Fixed(16)) => Logical::Uuid,
-            ("big-decimal", Underlying::Bytes)
-            | ("duration", Underlying::Fixed(12))
-            | ("map", Underlying::Entries)
-            | ("variant", Underlying::Variant) => Logical::Other,
-            (name, Underlying::Long) => {
+            ("decimal", BaseType::Bytes) => decimal(f64::INFINITY)?,
+            ("decimal", BaseType::Fixed(size)) => decimal(std::f64::consts::LOG10_2 * (8.0 * size as f64 - 1.0))?,
+            ("date", BaseType::Int) => Logical::Date,
+            ("time-millis", BaseType::Int) => Logical::Time { digits: 3 },
+            ("time-micros", BaseType::Long) => Logical::Time { digits: 6 },
+            ("uuid", BaseType::String | BaseType::Fixed(16)) => Logical::Uuid,
+            ("big-decimal", BaseType::Bytes)
+            | ("duration", BaseType::Fixed(12))
+            | ("map", BaseType::Entries)
+            | ("variant", BaseType::Variant) => Logical::Other,
+            (name, BaseType::Long) => {
                 let global = name.strip_prefix("local-");
                 let digits = match global.unwrap_or(name) {
                     "timestamp-millis" => 3,
@@ -103,15 +103,15 @@ impl Logical {
         }
         out.push(b'"');
         if !is_time {
-            padded(out, b"", moment.year().into(), 4);
-            padded(out, b"-", moment.month().into(), 2);
-            padded(out, b"-", moment.day().into(), 2);
+            write_padded(out, b"", moment.year().into(), 4);
+            write_padded(out, b"-", moment.month().into(), 2);
+            write_padded(out, b"-", moment.day().into(), 2);
         }
         if digits > 0 {
-            padded(out, if is_time { b"" } else { b"T" }, moment.hour().into(), 2);
-            padded(out, b":", moment.minute().into(), 2);
-            padded(out, b":", moment.second().into(), 2);
-            padded(out, b".", fraction, digits);
+            write_padded(out, if is_time { b"" } else { b"T" }, moment.hour().into(), 2);
+            write_padded(out, b":", moment.minute().into(), 2);
+            write_padded(out, b":", moment.second().into(), 2);
+            write_padded(out, b".", fraction, digits);
         }
         out.extend_from_slice(if matches!(self, Logical::Timestamp { is_local: false, .. }) { b"Z\"" } else { b"\"" });
         true
@@ -147,9 +147,9 @@ impl Logical {
             (Logical::Decimal { scale, .. }, 1..=16) => {
                 let mut wide = [if bytes[0] < 0x80 { 0 } else { 0xff }; 16];
                 wide[16 - bytes.len()..].copy_from_slice(bytes);
-                scaled(out, itoa::Buffer::new().format(i128::from_be_bytes(wide)), scale);
+                write_decimal(out, itoa::Buffer::new().format(i128::from_be_bytes(wide)), scale);
             }
-            (Logical::Decimal { scale, .. }, 17..=AVRO_DIGITS) => scaled(out, &BigInt::from_signed_bytes_be(bytes).to_string(), scale),
+            (Logical::Decimal { scale, .. }, 17..=AVRO_DIGITS) => write_decimal(out, &BigInt::from_signed_bytes_be(bytes).to_string(), scale),
             (Logical::Uuid, 16) => {
                 out.push(b'"');
                 for (position, byte) in bytes.iter().enumerate() {
@@ -164,7 +164,7 @@ impl Logical {
     }
 
     /// Describes the expected input, for error messages.
-    pub(super) fn expectation(self) -> Option<String> {
+    pub(super) fn describe_expected(self) -> Option<String> {
         let fraction = |digits: u32| "0".repeat(digits as usize);
         Some(match self {
             Logical::Decimal { precision, scale } if scale <= AVRO_DIGITS => {
@@ -181,7 +181,7 @@ impl Logical {
     }
 }
 
-fn padded(out: &mut Vec<u8>, before: &[u8], mut value: i64, width: u32) {
+fn write_padded(out: &mut Vec<u8>, before: &[u8], mut value: i64, width: u32) {
     out.extend_from_slice(before);
     let start = out.len();
     out.resize(start + width as usize, b'0');
@@ -192,7 +192,7 @@ fn padded(out: &mut Vec<u8>, before: &[u8], mut value: i64, width: u32) {
 }
 
 /// Writes an integer with a point before its last `scale` digits.
-fn scaled(out: &mut Vec<u8>, integer: &str, scale: usize) {
+fn write_decimal(out: &mut Vec<u8>, integer: &str, scale: usize) {
     let digits = integer.trim_start_matches('-');
     out.extend((digits.len() < integer.len()).then_some(b'-'));
     out.resize(out.len() + (scale + 1).saturating_sub(digits.len()), b'0');
@@ -203,10 +203,10 @@ fn scaled(out: &mut Vec<u8>, integer: &str, scale: usize) {
 }
 
 /// Returns `number * 10^scale`, if that is an integer of at most `precision` digits.
-pub(super) fn unscaled(number: &str, precision: usize, scale: usize) -> Option<BigInt> {
-    let number = decimal::parse_within(number, number.len(), u64::MAX)?;
+pub(super) fn parse_unscaled(number: &str, precision: usize, scale: usize) -> Option<BigInt> {
+    let number = decimal::parse_with_limits(number, number.len(), u64::MAX)?;
     let is_zero = number.sign() == num_bigint::Sign::NoSign;
-    if !is_zero && decimal::whole_digits(&number) + scale as i64 > precision as i64 {
+    if !is_zero && decimal::integer_digit_count(&number) + scale as i64 > precision as i64 {
         return None;
     }
     Some(decimal::set_scale(&number, scale as i64)?.into_bigint_and_scale().0)

@@ -49,18 +49,18 @@ pub(super) fn is_promotion(read: &Kind, written: &Kind) -> bool {
 }
 
 /// Returns the first of the best-matching `candidates` in the reader's union for a writer's type.
-pub(super) fn branch(reader: &Types, branches: &[Id], candidates: impl Iterator<Item = usize> + Clone, written: &Node) -> Option<usize> {
+pub(super) fn best_reader_branch(reader: &Types, branches: &[Id], candidates: impl Iterator<Item = usize> + Clone, written: &Node) -> Option<usize> {
     let mut ranked = candidates.filter_map(|position| Some((match_quality(&reader[branches[position]], written)?, position)));
     let (best, first) = ranked.clone().min()?;
     let (MatchQuality::SimpleName, Kind::Record(theirs)) = (best, &written.kind) else { return Some(first) };
     // Records in different namespaces can share a name. The registry needs only one to match.
-    let is_given = |(name, field): (&String, &Field)| field.default.is_some() || sources(name, field, theirs).next().is_some();
+    let is_given = |(name, field): (&String, &Field)| field.default.is_some() || matching_writer_fields(name, field, theirs).next().is_some();
     let fits = |id: Id| matches!(&reader[id].kind, Kind::Record(ours) if ours.fields.iter().all(is_given));
     Some(ranked.find(|&(rank, position)| rank == best && fits(branches[position])).map_or(first, |(_, position)| position))
 }
 
 /// Returns the indexes of the writer's fields that match a reader's field by name, then by alias.
-pub(super) fn sources<'a>(name: &'a str, field: &'a Field, theirs: &'a Record) -> impl Iterator<Item = usize> {
+pub(super) fn matching_writer_fields<'a>(name: &'a str, field: &'a Field, theirs: &'a Record) -> impl Iterator<Item = usize> {
     [name].into_iter().chain(field.aliases.iter().map(String::as_str)).filter_map(|name| theirs.fields.get_index_of(name))
 }
 

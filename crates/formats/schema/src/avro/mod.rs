@@ -48,9 +48,9 @@ mod validate;
 use std::sync::Arc;
 
 pub use self::encode::write_default;
-pub use self::parser::{Outline, outline};
-use self::plan::Plan;
-use self::printer::Style;
+pub use self::parser::{SchemaNames, scan_names};
+use self::plan::CodecPlan;
+use self::printer::PrintStyle;
 pub use self::resolver::{Resolver, ExtraFields};
 pub use self::syntax::Json;
 use self::types::{Kind, Types};
@@ -60,7 +60,7 @@ use crate::model::{Codec, CodecError, CodecOptions, Dependency, Incompatibility,
 
 pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
     let types = parser::parse(text, dependencies, strictness)?;
-    let canonical = printer::print(&types, types.root, Style::Canonical)?;
+    let canonical = printer::print(&types, types.root, PrintStyle::Canonical)?;
     Ok(Arc::new(AvroSchema { types: Arc::new(types), canonical, dependencies: dependencies.to_vec(), strictness }))
 }
 
@@ -70,8 +70,8 @@ pub fn types_of(schema: &dyn Schema) -> Option<&Arc<Types>> {
 }
 
 /// Returns a schema's text as standard JSON, or `None` if it is not JSON even with comments allowed.
-pub fn without_comments(schema: &str) -> Option<String> {
-    syntax::to_stored(&syntax::read(schema, syntax::SCHEMA).ok()?, 2 * crate::limits::DEPTH).map(|json| json.to_string())
+pub fn strip_comments(schema: &str) -> Option<String> {
+    syntax::to_stored(&syntax::read(schema, syntax::SCHEMA_DIALECT).ok()?, 2 * crate::limits::DEPTH).map(|json| json.to_string())
 }
 
 #[derive(Debug)]
@@ -93,14 +93,14 @@ impl Schema for AvroSchema {
 
     fn normalized(&self) -> Result<String, SchemaError> {
         // Parsing again affects the result: a type without a namespace inherits the enclosing one.
-        let sorted = printer::print(&self.types, self.types.root, Style::Sorted)?;
+        let sorted = printer::print(&self.types, self.types.root, PrintStyle::Sorted)?;
         let types = parser::parse(&sorted, &self.dependencies, self.strictness)?;
-        printer::print(&types, types.root, Style::Canonical)
+        printer::print(&types, types.root, PrintStyle::Canonical)
     }
 
     fn formatted(&self, format: &str) -> Result<String, SchemaError> {
         if format.eq_ignore_ascii_case("resolved") {
-            printer::print(&self.types, self.types.root, Style::Resolved)
+            printer::print(&self.types, self.types.root, PrintStyle::Resolved)
         } else {
             Ok(self.canonical.clone())
         }
@@ -117,17 +117,17 @@ impl Schema for AvroSchema {
 
     fn incompatibilities(&self, writer: &dyn Schema, _policy: Policy) -> Result<Vec<Incompatibility>, SchemaError> {
         match types_of(writer) {
-            Some(writer) => resolution::incompatibilities(&self.types, writer),
+            Some(writer) => resolution::find_incompatibilities(&self.types, writer),
             None => Err(SchemaError::Invalid(format!("an AVRO schema cannot be compared with a {} schema", writer.schema_type()))),
         }
     }
 
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {
-        Ok(Box::new(Plan::new(Arc::clone(&self.types), options)))
+        Ok(Box::new(CodecPlan::new(Arc::clone(&self.types), options)))
     }
 }
 
-impl Codec for Plan {
+impl Codec for CodecPlan {
     fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
         decode::decode(self, bytes, out).map_err(|fault| fault.with_path(&self.types))
     }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::syntax::Json;
-use super::text::quoted;
+use super::text::quote_excerpt;
 use super::types::{Field, Id, Kind, Properties, Types};
 use crate::limits::AVRO_NAME_BYTES;
 use crate::model::SchemaError;
@@ -12,7 +12,7 @@ pub(super) fn check_length(name: &str) -> Result<(), SchemaError> {
     if name.len() > AVRO_NAME_BYTES {
         return Err(SchemaError::TooLarge(format!(
             "the name {} has {} bytes, and the limit is {AVRO_NAME_BYTES}",
-            quoted(name),
+            quote_excerpt(name),
             name.len()
         )));
     }
@@ -20,12 +20,12 @@ pub(super) fn check_length(name: &str) -> Result<(), SchemaError> {
 }
 
 /// Validates a name in a new schema, which must be ASCII.
-pub(super) fn check_new(what: &str, name: &str) -> Result<(), SchemaError> {
+pub(super) fn check_new_name(what: &str, name: &str) -> Result<(), SchemaError> {
     check(what, name, '\x7f')
 }
 
 /// A stored name may have the letters and digits of any script, and any namespace or alias is valid.
-pub(super) fn check_stored(types: &Types) -> Result<(), SchemaError> {
+pub(super) fn check_stored_names(types: &Types) -> Result<(), SchemaError> {
     let check = |what, name: &str| check(what, name, '\u{ffff}');
     let (mut waiting, mut seen) = (vec![types.root], vec![false; types.nodes.len()]);
     while let Some(id) = waiting.pop() {
@@ -52,8 +52,8 @@ fn check(what: &str, name: &str, last: char) -> Result<(), SchemaError> {
     Err(SchemaError::Invalid(match wrong {
         None if name.is_empty() => format!("the {what} is empty"),
         None => return Ok(()),
-        Some((0, c)) => format!("the {what} {} starts with {c:?}; use a letter from A to Z or '_'", quoted(name)),
-        Some((_, c)) => format!("the {what} {} contains {c:?}; use letters from A to Z, digits and '_'", quoted(name)),
+        Some((0, c)) => format!("the {what} {} starts with {c:?}; use a letter from A to Z or '_'", quote_excerpt(name)),
+        Some((_, c)) => format!("the {what} {} contains {c:?}; use letters from A to Z, digits and '_'", quote_excerpt(name)),
     }))
 }
 

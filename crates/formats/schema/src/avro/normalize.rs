@@ -19,28 +19,28 @@ pub(super) fn leading_keys(node: &Node) -> &'static [&'static str] {
     }
 }
 
-pub(super) fn properties(properties: &Properties, leading: &[&str]) -> Result<Properties, &'static str> {
+pub(super) fn sort_properties(properties: &Properties, leading: &[&str]) -> Result<Properties, &'static str> {
     let mut result = Vec::with_capacity(properties.len());
     for (key, value) in properties {
-        result.push((key.clone(), sorted(value)?));
+        result.push((key.clone(), sort_keys(value)?));
     }
     let rank = |key: &str| leading.iter().position(|leader| *leader == key).unwrap_or(leading.len());
     result.shared_sort_by(|(one, _), (other, _)| rank(one).cmp(&rank(other)).then_with(|| compare_text(one, other)));
     Ok(result)
 }
 
-fn sorted(value: &Json<'static>) -> Result<Json<'static>, &'static str> {
+fn sort_keys(value: &Json<'static>) -> Result<Json<'static>, &'static str> {
     match value {
         Json::Number(_) if value.as_long().is_none() => Err("an integer has more than 64 bits"),
-        Json::Array(items) => items.iter().map(sorted).collect::<Result<_, _>>().map(Json::Array),
-        Json::Object(members) => sorted_object(members, &|_, member| sorted(member)),
+        Json::Array(items) => items.iter().map(sort_keys).collect::<Result<_, _>>().map(Json::Array),
+        Json::Object(members) => sorted_object(members, &|_, member| sort_keys(member)),
         _ => Ok(value.clone()),
     }
 }
 
-type Convert<'a> = dyn Fn(&str, &Json<'static>) -> Result<Json<'static>, &'static str> + 'a;
+type ConvertFn<'a> = dyn Fn(&str, &Json<'static>) -> Result<Json<'static>, &'static str> + 'a;
 
-fn sorted_object(members: &Members<'static>, convert: &Convert<'_>) -> Result<Json<'static>, &'static str> {
+fn sorted_object(members: &Members<'static>, convert: &ConvertFn<'_>) -> Result<Json<'static>, &'static str> {
     let converted = members.iter().map(|(key, member)| Ok((key.clone(), convert(key, member)?)));
     let mut result = converted.collect::<Result<Members<'static>, &'static str>>()?;
     result.sort();
@@ -49,12 +49,12 @@ fn sorted_object(members: &Members<'static>, convert: &Convert<'_>) -> Result<Js
 
 /// Returns `None` where the registry drops the default: for a number or a string that does not suit
 /// the type, or the first branch of a union.
-pub(super) fn default(types: &Types, id: Id, value: &Json<'static>) -> Result<Option<Json<'static>>, &'static str> {
-    let part = |id: Id, value: &Json<'static>| default(types, id, value)?.ok_or(INVALID_DEFAULT);
+pub(super) fn normalize_default(types: &Types, id: Id, value: &Json<'static>) -> Result<Option<Json<'static>>, &'static str> {
+    let part = |id: Id, value: &Json<'static>| normalize_default(types, id, value)?.ok_or(INVALID_DEFAULT);
     // A float keeps the digits that it is printed with.
     let float = |number: f64| Json::Double((number as f32).to_string().parse().unwrap_or(number));
     Ok(match (&types[id].kind, value) {
-        (Kind::Union(branches), _) => default(types, *branches.first().ok_or(INVALID_DEFAULT)?, value)?,
+        (Kind::Union(branches), _) => normalize_default(types, *branches.first().ok_or(INVALID_DEFAULT)?, value)?,
         (_, Json::Null | Json::Bool(_)) | (Kind::Double, Json::Double(_)) | (Kind::String | Kind::Enum(_), Json::String(_)) => {
             Some(value.clone())
         }
@@ -71,7 +71,7 @@ pub(super) fn default(types: &Types, id: Id, value: &Json<'static>) -> Result<Op
         (Kind::Record(record), Json::Object(members)) => {
             Some(sorted_object(members, &|key, member| part(record.fields.get(key).ok_or(INVALID_DEFAULT)?.id, member))?)
         }
-        (_, Json::Array(_) | Json::Object(_)) => Some(sorted(value)?),
+        (_, Json::Array(_) | Json::Object(_)) => Some(sort_keys(value)?),
         _ => None,
     })
 }

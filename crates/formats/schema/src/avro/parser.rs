@@ -8,12 +8,12 @@ use indexmap::{IndexMap, IndexSet};
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number::parse_double;
 
-use super::defaults::DefaultCheck;
-use super::logical::{Logical, Underlying};
+use super::defaults::DefaultValidator;
+use super::logical::{Logical, BaseType};
 use super::names;
 use super::syntax::{self, Json, has_big_integer, to_stored};
-use super::text::{described, quoted};
-use super::types::{Enum, Field, Id, Kind, FullName, Named, Node, Properties, Record, Types};
+use super::text::{describe_json, quote_excerpt};
+use super::types::{Enum, Field, Id, Kind, FullName, NamedType, Node, Properties, Record, Types};
 use crate::limits::{DEPTH, TOTAL_BYTES};
 use crate::model::{Dependency, SchemaError, Strictness};
 
@@ -23,38 +23,38 @@ const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "alias
 pub(super) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Types, SchemaError> {
     let mut parser = Parser { is_new: strictness == Strictness::New, ..Parser::default() };
     for dependency in dependencies {
-        let id = parser.document(&dependency.text).map_err(|error| error.within(&format!("the reference {}", quoted(&dependency.name))))?;
+        let id = parser.document(&dependency.text).map_err(|error| error.within(&format!("the reference {}", quote_excerpt(&dependency.name))))?;
         parser.types.referenced.push(id);
     }
     parser.types.root = parser.document(text)?;
     if !parser.is_new {
-        names::check_stored(&parser.types)?;
+        names::check_stored_names(&parser.types)?;
     }
     Ok(parser.types)
 }
 
 /// The full names that a schema defines and those that it references, in source order.
-pub struct Outline {
+pub struct SchemaNames {
     pub defined: Vec<String>,
     pub foreign: Vec<String>,
 }
 
 /// Scans a schema for the names that are needed to find its dependencies. Stops silently at the
 /// first error, which a full parse reports.
-pub fn outline(text: &str) -> Outline {
+pub fn scan_names(text: &str) -> SchemaNames {
     let mut parser = Parser { outlined: Some(Vec::new()), ..Parser::default() };
     _ = parser.document(text);
     let defined = parser.outlined.unwrap_or_default();
     let mut seen: HashSet<String> = defined.iter().cloned().collect();
     let pending = parser.types.nodes.into_iter().filter_map(|node| if let Kind::Pending(name) = node.kind { Some(name) } else { None });
-    Outline { defined, foreign: pending.filter(|name| seen.insert(name.clone())).collect() }
+    SchemaNames { defined, foreign: pending.filter(|name| seen.insert(name.clone())).collect() }
 }
 
 fn invalid<T>(reason: String) -> Result<T, SchemaError> {
     Err(SchemaError::Invalid(reason))
 }
 
-fn too_deep(what: &str) -> SchemaError {
+fn depth_limit_error(what: &str) -> SchemaError {
     SchemaError::TooLarge(format!("{what} deeper than the limit of {DEPTH} levels"))
 }
 
@@ -63,22 +63,22 @@ struct Parser {
     types: Types,
     by_name: HashMap<String, Id>,
     is_new: bool,
-    defaults: DefaultCheck,
+    defaults: DefaultValidator,
     /// The path from the root type to the current field. It is left intact on error.
     place: Vec<String>,
     /// The total length of all expanded full names, which can far exceed that of the source.
     name_bytes: usize,
-    /// The names defined so far, when scanning for an [`Outline`].
+    /// The names defined so far, when scanning for an [`SchemaNames`].
     outlined: Option<Vec<String>>,
 }
 
 impl Parser {
     fn document(&mut self, text: &str) -> Result<Id, SchemaError> {
-        let json = syntax::read(text, syntax::SCHEMA)?;
+        let json = syntax::read(text, syntax::SCHEMA_DIALECT)?;
         let first = self.types.nodes.len();
         let root = self
-            .any_type(&json, None, 0)
-            .map_err(|error| if self.place.is_empty() { error } else { error.within(&quoted(&self.place.join("."))) })?;
+            .parse_type(&json, None, 0)
+            .map_err(|error| if self.place.is_empty() { error } else { error.within(&quote_excerpt(&self.place.join("."))) })?;
         self.link(first)?;
         let root = self.target(root)?;
         // If a name is defined twice, the first definition wins.
@@ -90,9 +90,9 @@ impl Parser {
         self.types.nodes.len() - 1
     }
 
-    fn any_type(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<Id, SchemaError> {
+    fn parse_type(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<Id, SchemaError> {
         match json {
-            Json::String(name) => self.by_reference(name, namespace),
+            Json::String(name) => self.parse_reference(name, namespace),
             Json::Object(_) => self.definition(json, namespace, depth),
             Json::Array(branches) => {
                 let mut ids = Vec::with_capacity(branches.len());
@@ -100,22 +100,22 @@ impl Parser {
                     if matches!(branch, Json::Array(_)) {
                         return invalid("a union cannot contain a union".to_owned());
                     }
-                    ids.push(self.any_type(branch, namespace, depth)?);
+                    ids.push(self.parse_type(branch, namespace, depth)?);
                 }
-                Ok(self.add(Node::bare(Kind::Union(ids))))
+                Ok(self.add(Node::from_kind(Kind::Union(ids))))
             }
-            _ => invalid(format!("a type must be a name, an object or an array, not {}", described(json))),
+            _ => invalid(format!("a type must be a name, an object or an array, not {}", describe_json(json))),
         }
     }
 
-    fn by_reference(&mut self, name: &str, namespace: Option<&str>) -> Result<Id, SchemaError> {
+    fn parse_reference(&mut self, name: &str, namespace: Option<&str>) -> Result<Id, SchemaError> {
         if let Some(kind) = Kind::primitive(name) {
-            return Ok(self.add(Node::bare(kind)));
+            return Ok(self.add(Node::from_kind(kind)));
         }
-        let full = self.joined(namespace.filter(|_| !name.contains('.')), name)?;
+        let full = self.qualify_name(namespace.filter(|_| !name.contains('.')), name)?;
         match self.by_name.get(&full).or_else(|| self.by_name.get(name)) {
             Some(&id) => Ok(id),
-            None => Ok(self.add(Node::bare(Kind::Pending(full)))),
+            None => Ok(self.add(Node::from_kind(Kind::Pending(full)))),
         }
     }
 
@@ -128,18 +128,18 @@ impl Parser {
             self.place.extend(named.as_ref().map(|named| named.name.simple().to_owned()));
         }
         let kind = match keyword {
-            "record" | "error" | "array" | "map" if depth >= DEPTH => return Err(too_deep("the types nest")),
+            "record" | "error" | "array" | "map" if depth >= DEPTH => return Err(depth_limit_error("the types nest")),
             "record" | "error" => {
                 let fields = self.fields(json, named.as_ref().and_then(|named| named.name.namespace()), depth + 1)?;
                 Kind::Record(Box::new(Record { fields, is_error: keyword == "error" }))
             }
-            "array" => Kind::Array(self.any_type(required(json, "items")?, namespace, depth + 1)?),
-            "map" => Kind::Map(self.any_type(required(json, "values")?, namespace, depth + 1)?),
-            "enum" => self.enumeration(json)?,
-            "fixed" => fixed(json)?,
+            "array" => Kind::Array(self.parse_type(required_member(json, "items")?, namespace, depth + 1)?),
+            "map" => Kind::Map(self.parse_type(required_member(json, "values")?, namespace, depth + 1)?),
+            "enum" => self.parse_enum(json)?,
+            "fixed" => parse_fixed(json)?,
             _ => match Kind::primitive(keyword) {
                 Some(kind) => kind,
-                None => return self.by_reference(keyword, namespace),
+                None => return self.parse_reference(keyword, namespace),
             },
         };
         let id = self.finish(json, kind, named)?;
@@ -150,15 +150,15 @@ impl Parser {
     }
 
     /// Adds a type with its properties, and defines its name.
-    fn finish(&mut self, json: &Json<'_>, kind: Kind, named: Option<Box<Named>>) -> Result<Id, SchemaError> {
+    fn finish(&mut self, json: &Json<'_>, kind: Kind, named: Option<Box<NamedType>>) -> Result<Id, SchemaError> {
         let is_enum = matches!(kind, Kind::Enum(_));
-        let properties = properties(json, &|key| TYPE_KEYS.contains(&key) || (is_enum && key == "default"))?;
+        let properties = parse_properties(json, &|key| TYPE_KEYS.contains(&key) || (is_enum && key == "default"))?;
         let mut node = Node { kind, named, properties, logical: None };
-        node.logical = Logical::of(json, self.underlying(&node.kind));
+        node.logical = Logical::from_json(json, self.underlying(&node.kind));
         // Java copies these three kinds when it links names, which affects the canonical text.
         if matches!(node.kind, Kind::Record(_) | Kind::Array(_) | Kind::Map(_)) {
             if let Some((key, _)) = node.properties.iter().find(|(_, value)| has_big_integer(value)) {
-                return invalid(format!("the property {} has an integer of more than 64 bits", quoted(key)));
+                return invalid(format!("the property {} has an integer of more than 64 bits", quote_excerpt(key)));
             }
             if node.logical.is_some() {
                 node.properties.shared_sort_by_key(|(key, _)| key != "logicalType");
@@ -175,49 +175,49 @@ impl Parser {
         Ok(id)
     }
 
-    fn underlying(&self, kind: &Kind) -> Underlying {
+    fn underlying(&self, kind: &Kind) -> BaseType {
         match kind {
-            Kind::Int => Underlying::Int,
-            Kind::Long => Underlying::Long,
-            Kind::Bytes => Underlying::Bytes,
-            Kind::String => Underlying::String,
-            Kind::Fixed(size) => Underlying::Fixed(*size),
+            Kind::Int => BaseType::Int,
+            Kind::Long => BaseType::Long,
+            Kind::Bytes => BaseType::Bytes,
+            Kind::String => BaseType::String,
+            Kind::Fixed(size) => BaseType::Fixed(*size),
             Kind::Array(items) => match &self.types[*items].kind {
-                Kind::Record(record) if record.fields.keys().eq(["key", "value"]) => Underlying::Entries,
-                _ => Underlying::Other,
+                Kind::Record(record) if record.fields.keys().eq(["key", "value"]) => BaseType::Entries,
+                _ => BaseType::Other,
             },
             Kind::Record(record) => {
                 let is_bytes = |name| record.fields.get(name).is_some_and(|field| matches!(self.types[field.id].kind, Kind::Bytes));
-                if record.fields.len() == 2 && is_bytes("metadata") && is_bytes("value") { Underlying::Variant } else { Underlying::Other }
+                if record.fields.len() == 2 && is_bytes("metadata") && is_bytes("value") { BaseType::Variant } else { BaseType::Other }
             }
-            _ => Underlying::Other,
+            _ => BaseType::Other,
         }
     }
 
-    fn named(&mut self, json: &Json<'_>, namespace: Option<&str>) -> Result<Named, SchemaError> {
+    fn named(&mut self, json: &Json<'_>, namespace: Option<&str>) -> Result<NamedType, SchemaError> {
         let name = self.name(required_text(json, "name")?, json.get("namespace").and_then(Json::as_str).or(namespace))?;
         self.outlined.iter_mut().for_each(|defined| defined.push(name.0.clone()));
         self.check_name("name", name.simple())?;
         if Kind::primitive(&name.0).is_some() {
-            return invalid(format!("a type cannot be named {}: the name is reserved for a primitive type", quoted(&name.0)));
+            return invalid(format!("a type cannot be named {}: the name is reserved for a primitive type", quote_excerpt(&name.0)));
         }
         let mut full_aliases = IndexSet::new();
-        for alias in aliases(json)? {
+        for alias in parse_aliases(json)? {
             full_aliases.insert(self.name(&alias, name.namespace())?);
         }
         for part in name.namespace().into_iter().flat_map(|namespace| namespace.split('.')) {
             self.check_name("namespace part", part)?;
         }
         full_aliases.iter().try_for_each(|alias| self.check_name("alias", alias.simple()))?;
-        Ok(Named { name, doc: optional_text(json, "doc"), aliases: full_aliases })
+        Ok(NamedType { name, doc: optional_text(json, "doc"), aliases: full_aliases })
     }
 
     fn name(&mut self, written: &str, namespace: Option<&str>) -> Result<FullName, SchemaError> {
         let (namespace, simple) = written.rsplit_once('.').map_or((namespace, written), |(own, simple)| (Some(own), simple));
-        self.joined(namespace.filter(|namespace| !namespace.is_empty()), simple).map(FullName)
+        self.qualify_name(namespace.filter(|namespace| !namespace.is_empty()), simple).map(FullName)
     }
 
-    fn joined(&mut self, namespace: Option<&str>, simple: &str) -> Result<String, SchemaError> {
+    fn qualify_name(&mut self, namespace: Option<&str>, simple: &str) -> Result<String, SchemaError> {
         self.name_bytes += namespace.map_or(0, str::len) + simple.len();
         if self.name_bytes > TOTAL_BYTES {
             return Err(SchemaError::TooLarge(format!("the full names together exceed the limit of {TOTAL_BYTES} bytes")));
@@ -229,7 +229,7 @@ impl Parser {
     /// The names of a stored schema are checked at the end, and only those that it uses.
     fn check_name(&self, what: &str, name: &str) -> Result<(), SchemaError> {
         names::check_length(name)?;
-        if self.is_new { names::check_new(what, name) } else { Ok(()) }
+        if self.is_new { names::check_new_name(what, name) } else { Ok(()) }
     }
 
     fn fields(&mut self, json: &Json<'_>, namespace: Option<&str>, depth: usize) -> Result<IndexMap<String, Field>, SchemaError> {
@@ -239,7 +239,7 @@ impl Parser {
             let name = required_text(entry, "name")?;
             self.check_name("field name", name)?;
             self.place.push(name.to_owned());
-            let id = self.any_type(required(entry, "type")?, namespace, depth)?;
+            let id = self.parse_type(required_member(entry, "type")?, namespace, depth)?;
             if fields.insert(name.to_owned(), self.field(entry, id)?).is_some() {
                 return invalid("the record has two fields of this name".to_owned());
             }
@@ -255,36 +255,36 @@ impl Parser {
                 Some("ASCENDING") => None,
                 Some("DESCENDING") => Some("descending"),
                 Some("IGNORE") => Some("ignore"),
-                _ => return invalid(format!("the order must be ascending, descending or ignore, not {}", described(order))),
+                _ => return invalid(format!("the order must be ascending, descending or ignore, not {}", describe_json(order))),
             },
         };
         let default = match (json.get("default"), &self.types[id].kind) {
             (None, _) => None,
             (Some(Json::String(text)), Kind::Float | Kind::Double) => match parse_double(text) {
                 Some(number) => Some(Json::Double(number)),
-                None => return invalid(format!("the default {} is not a number", quoted(text))),
+                None => return invalid(format!("the default {} is not a number", quote_excerpt(text))),
             },
-            (Some(default), _) => Some(to_stored(default, DEPTH).ok_or_else(|| too_deep("the default nests"))?),
+            (Some(default), _) => Some(to_stored(default, DEPTH).ok_or_else(|| depth_limit_error("the default nests"))?),
         };
-        let properties = properties(json, &|key| FIELD_KEYS.contains(&key))?;
-        let field = Field { id, doc: optional_text(json, "doc"), default, order, aliases: aliases(json)?, properties };
+        let properties = parse_properties(json, &|key| FIELD_KEYS.contains(&key))?;
+        let field = Field { id, doc: optional_text(json, "doc"), default, order, aliases: parse_aliases(json)?, properties };
         if self.is_new {
             self.defaults.check(&self.types, &field, None)?;
         }
         Ok(field)
     }
 
-    fn enumeration(&self, json: &Json<'_>) -> Result<Kind, SchemaError> {
+    fn parse_enum(&self, json: &Json<'_>) -> Result<Kind, SchemaError> {
         let mut symbols = IndexSet::new();
         for entry in required_array(json, "symbols")? {
-            let Some(symbol) = entry.as_str() else { return invalid(format!("an enum symbol must be a string, not {}", described(entry))) };
+            let Some(symbol) = entry.as_str() else { return invalid(format!("an enum symbol must be a string, not {}", describe_json(entry))) };
             self.check_name("symbol", symbol)?;
             if !symbols.insert(symbol.to_owned()) {
-                return invalid(format!("the enum has the symbol {} twice", quoted(symbol)));
+                return invalid(format!("the enum has the symbol {} twice", quote_excerpt(symbol)));
             }
         }
         match optional_text(json, "default") {
-            Some(default) if !symbols.contains(&default) => invalid(format!("the enum's default {} is not a symbol", quoted(&default))),
+            Some(default) if !symbols.contains(&default) => invalid(format!("the enum's default {} is not a symbol", quote_excerpt(&default))),
             default => Ok(Kind::Enum(Box::new(Enum { symbols, default }))),
         }
     }
@@ -301,7 +301,7 @@ impl Parser {
         let ids = first..self.types.nodes.len();
         let mut targets = Vec::with_capacity(ids.len());
         for id in ids.clone() {
-            targets.push(self.target(id).map_err(|error| self.at_use_of(id, error))?);
+            targets.push(self.target(id).map_err(|error| self.add_field_context(id, error))?);
         }
         let link = |id: &mut Id| *id = id.checked_sub(first).map_or(*id, |offset| targets[offset]);
         for node in &mut self.types.nodes[first..] {
@@ -317,13 +317,13 @@ impl Parser {
                 Kind::Union(branches) => {
                     let mut seen = HashSet::new();
                     if let Some(name) = branches.iter().map(|&branch| self.types[branch].full_name()).find(|name| !seen.insert(*name)) {
-                        return Err(self.at_use_of(id, SchemaError::Invalid(format!("the union has the type {} twice", quoted(name)))));
+                        return Err(self.add_field_context(id, SchemaError::Invalid(format!("the union has the type {} twice", quote_excerpt(name)))));
                     }
                 }
                 Kind::Record(record) if self.is_new => {
                     for (name, field) in &record.fields {
                         let checked = self.defaults.check(&self.types, field, Some(id));
-                        checked.map_err(|error| error.within(&quoted(&format!("{}.{name}", self.types[id].simple_name()))))?;
+                        checked.map_err(|error| error.within(&quote_excerpt(&format!("{}.{name}", self.types[id].simple_name()))))?;
                     }
                 }
                 _ => {}
@@ -333,14 +333,14 @@ impl Parser {
     }
 
     /// Adds the field that uses the unnamed type `id` to an error. Types follow their children.
-    fn at_use_of(&self, mut id: Id, error: SchemaError) -> SchemaError {
+    fn add_field_context(&self, mut id: Id, error: SchemaError) -> SchemaError {
         for (position, node) in self.types.nodes.iter().enumerate().skip(id) {
             match &node.kind {
                 Kind::Array(inner) | Kind::Map(inner) if *inner == id => id = position,
                 Kind::Union(branches) if branches.contains(&id) => id = position,
                 Kind::Record(record) => {
                     if let Some((name, _)) = record.fields.iter().find(|(_, field)| field.id == id) {
-                        return error.within(&quoted(&format!("{}.{name}", node.simple_name())));
+                        return error.within(&quote_excerpt(&format!("{}.{name}", node.simple_name())));
                     }
                 }
                 _ => {}
@@ -350,49 +350,49 @@ impl Parser {
     }
 }
 
-fn fixed(json: &Json<'_>) -> Result<Kind, SchemaError> {
-    let size = required(json, "size")?;
+fn parse_fixed(json: &Json<'_>) -> Result<Kind, SchemaError> {
+    let size = required_member(json, "size")?;
     // Java's maximum array length is `i32::MAX - 8`.
     match size.as_int().filter(|&size| size <= i32::MAX - 8).map(usize::try_from) {
         Some(Ok(size)) => Ok(Kind::Fixed(size)),
-        _ => invalid(format!("the size must be a number of bytes, not {}", described(size))),
+        _ => invalid(format!("the size must be a number of bytes, not {}", describe_json(size))),
     }
 }
 
-fn properties(json: &Json<'_>, is_reserved: &dyn Fn(&str) -> bool) -> Result<Properties, SchemaError> {
+fn parse_properties(json: &Json<'_>, is_reserved: &dyn Fn(&str) -> bool) -> Result<Properties, SchemaError> {
     let Json::Object(members) = json else { return Ok(Vec::new()) };
     let mut properties = Vec::new();
     for (key, value) in members.iter().filter(|(key, _)| !is_reserved(key)) {
-        properties.push((key.to_string(), to_stored(value, DEPTH).ok_or_else(|| too_deep(&format!("the property {} nests", quoted(key))))?));
+        properties.push((key.to_string(), to_stored(value, DEPTH).ok_or_else(|| depth_limit_error(&format!("the property {} nests", quote_excerpt(key))))?));
     }
     Ok(properties)
 }
 
-fn aliases(json: &Json<'_>) -> Result<Vec<String>, SchemaError> {
+fn parse_aliases(json: &Json<'_>) -> Result<Vec<String>, SchemaError> {
     if json.get("aliases").is_none() {
         return Ok(Vec::new());
     }
     let mut aliases = IndexSet::new();
     for entry in required_array(json, "aliases")? {
-        let Some(alias) = entry.as_str() else { return invalid(format!("an alias must be a string, not {}", described(entry))) };
+        let Some(alias) = entry.as_str() else { return invalid(format!("an alias must be a string, not {}", describe_json(entry))) };
         aliases.insert(alias.to_owned());
     }
     Ok(aliases.into_iter().collect())
 }
 
-fn required<'j, 'a>(json: &'j Json<'a>, key: &str) -> Result<&'j Json<'a>, SchemaError> {
+fn required_member<'j, 'a>(json: &'j Json<'a>, key: &str) -> Result<&'j Json<'a>, SchemaError> {
     json.get(key).ok_or_else(|| SchemaError::Invalid(format!("\"{key}\" is missing")))
 }
 
 fn required_text<'j>(json: &'j Json<'_>, key: &str) -> Result<&'j str, SchemaError> {
-    let value = required(json, key)?;
-    value.as_str().ok_or_else(|| SchemaError::Invalid(format!("\"{key}\" must be a string here, not {}", described(value))))
+    let value = required_member(json, key)?;
+    value.as_str().ok_or_else(|| SchemaError::Invalid(format!("\"{key}\" must be a string here, not {}", describe_json(value))))
 }
 
 fn required_array<'j, 'a>(json: &'j Json<'a>, key: &str) -> Result<&'j [Json<'a>], SchemaError> {
-    match required(json, key)? {
+    match required_member(json, key)? {
         Json::Array(items) => Ok(items),
-        other => invalid(format!("\"{key}\" must be an array, not {}", described(other))),
+        other => invalid(format!("\"{key}\" must be an array, not {}", describe_json(other))),
     }
 }
 

@@ -8,26 +8,26 @@ use super::text;
 use super::types::{Id, Kind, Node, Types};
 use crate::model::CodecOptions;
 
-pub(super) struct Plan {
+pub(super) struct CodecPlan {
     pub(super) types: Arc<Types>,
     pub(super) is_plain: bool,
     /// Whether unions are always decoded without the branch name, even if that is ambiguous.
     pub(super) is_bare: bool,
     pub(super) marks_bytes: bool,
     /// Indexed by type id.
-    pub(super) prepared: Vec<Prepared>,
+    pub(super) prepared: Vec<TypePlan>,
 }
 
 #[derive(Default)]
-pub(super) struct Prepared {
+pub(super) struct TypePlan {
     /// Ready JSON: `"name":` for each field, `"symbol"` for each symbol, `{"name":` for each branch.
     pub(super) texts: Vec<Vec<u8>>,
     /// Whether a map's keys are Java's own strings, which have another hash code than Avro's.
     pub(super) has_java_keys: bool,
-    pub(super) union: Option<Box<PreparedUnion>>,
+    pub(super) union: Option<Box<UnionPlan>>,
 }
 
-pub(super) struct PreparedUnion {
+pub(super) struct UnionPlan {
     pub(super) positions: HashMap<String, usize>,
     /// Whether more than one branch is written as a number or a string.
     pub(super) has_ambiguous_scalars: bool,
@@ -36,10 +36,10 @@ pub(super) struct PreparedUnion {
     pub(super) needs_name: Vec<OnceLock<bool>>,
 }
 
-impl Plan {
-    pub(super) fn new(types: Arc<Types>, options: &CodecOptions) -> Plan {
-        let prepared = types.nodes.iter().map(|node| prepare(&types, node)).collect();
-        Plan {
+impl CodecPlan {
+    pub(super) fn new(types: Arc<Types>, options: &CodecOptions) -> CodecPlan {
+        let prepared = types.nodes.iter().map(|node| plan_type(&types, node)).collect();
+        CodecPlan {
             types,
             is_plain: options.plain_json || options.bare_values,
             is_bare: options.bare_values,
@@ -48,19 +48,19 @@ impl Plan {
         }
     }
 
-    pub(super) fn union(&self, id: Id) -> &PreparedUnion {
+    pub(super) fn union(&self, id: Id) -> &UnionPlan {
         self.prepared[id].union.as_deref().expect("every union is prepared")
     }
 }
 
-fn prepare(types: &Types, node: &Node) -> Prepared {
+fn plan_type(types: &Types, node: &Node) -> TypePlan {
     let ready = |before: &str, name: &str, after: &str| {
         let mut out = before.as_bytes().to_vec();
         text::string(&mut out, name);
         out.extend_from_slice(after.as_bytes());
         out
     };
-    let mut prepared = Prepared::default();
+    let mut prepared = TypePlan::default();
     match &node.kind {
         Kind::Record(record) => prepared.texts = record.fields.keys().map(|name| ready("", name, ":")).collect(),
         Kind::Enum(enumeration) => prepared.texts = enumeration.symbols.iter().map(|symbol| ready("", symbol, "")).collect(),
@@ -70,7 +70,7 @@ fn prepare(types: &Types, node: &Node) -> Prepared {
             let is_rival =
                 |node: &&Node| !matches!(node.kind, Kind::Null | Kind::Boolean | Kind::Array(_) | Kind::Map(_) | Kind::Record(_));
             prepared.texts = nodes().map(|node| ready("{", node.full_name(), ":")).collect();
-            prepared.union = Some(Box::new(PreparedUnion {
+            prepared.union = Some(Box::new(UnionPlan {
                 positions: nodes().map(|node| node.full_name().to_owned()).zip(0..).collect(),
                 has_ambiguous_scalars: nodes().filter(is_rival).count() > 1,
                 has_record: nodes().any(|node| matches!(node.kind, Kind::Record(_))),

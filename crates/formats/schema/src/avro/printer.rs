@@ -6,13 +6,13 @@ use ottla_wire::internal::SharedSort;
 
 use super::normalize;
 use super::syntax::Json;
-use super::text::{self, quoted};
-use super::types::{Field, Id, Kind, Named, Node, Properties, Types};
+use super::text::{self, quote_excerpt};
+use super::types::{Field, Id, Kind, NamedType, Node, Properties, Types};
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Style {
+pub(super) enum PrintStyle {
     /// The top types of the dependencies appear by name.
     Canonical,
     /// Every type is defined where it is first used.
@@ -21,38 +21,38 @@ pub(super) enum Style {
     Sorted,
 }
 
-pub(super) fn print(types: &Types, id: Id, style: Style) -> Result<String, SchemaError> {
-    let referenced = types.referenced.iter().filter(|_| style != Style::Resolved);
+pub(super) fn print(types: &Types, id: Id, style: PrintStyle) -> Result<String, SchemaError> {
+    let referenced = types.referenced.iter().filter(|_| style != PrintStyle::Resolved);
     let mut printer = Printer { types, style, defined: referenced.map(|&id| types[id].full_name()).collect(), out: Vec::new() };
-    printer.any_type(id, None, 0)?;
+    printer.print_type(id, None, 0)?;
     Ok(String::from_utf8(printer.out).expect("the printer writes only text"))
 }
 
 struct Printer<'a> {
     types: &'a Types,
-    style: Style,
+    style: PrintStyle,
     defined: HashSet<&'a str>,
     out: Vec<u8>,
 }
 
 impl<'a> Printer<'a> {
-    fn any_type(&mut self, id: Id, namespace: Option<&str>, depth: usize) -> Result<(), SchemaError> {
+    fn print_type(&mut self, id: Id, namespace: Option<&str>, depth: usize) -> Result<(), SchemaError> {
         let node = &self.types[id];
         match (&node.kind, &node.named) {
             (_, Some(named)) if !self.defined.insert(&named.name.0) => {
-                text::string(&mut self.out, named.name.within(namespace.filter(|_| self.style != Style::Sorted)));
+                text::string(&mut self.out, named.name.within(namespace.filter(|_| self.style != PrintStyle::Sorted)));
             }
             (Kind::Union(branches), _) => {
                 self.out.push(b'[');
                 for &branch in branches {
-                    self.any_type(branch, namespace, depth)?;
+                    self.print_type(branch, namespace, depth)?;
                     self.out.push(b',');
                 }
                 text::close(&mut self.out, b']');
             }
             // A definition moves to its first use, so this text can nest deeper than the one that was read.
             (Kind::Record(_) | Kind::Array(_) | Kind::Map(_), _) if depth >= DEPTH => {
-                let name = quoted(node.full_name());
+                let name = quote_excerpt(node.full_name());
                 return Err(SchemaError::TooLarge(format!("{name}: the types nest deeper than the limit of {DEPTH} levels")));
             }
             (Kind::Array(_) | Kind::Map(_), _) | (_, Some(_)) => self.definition(node, namespace, depth + 1)?,
@@ -63,16 +63,16 @@ impl<'a> Printer<'a> {
     }
 
     fn definition(&mut self, node: &'a Node, namespace: Option<&str>, depth: usize) -> Result<(), SchemaError> {
-        let is_error = matches!(&node.kind, Kind::Record(record) if record.is_error && self.style != Style::Sorted);
+        let is_error = matches!(&node.kind, Kind::Record(record) if record.is_error && self.style != PrintStyle::Sorted);
         self.out.extend_from_slice(b"{\"type\":");
         text::string(&mut self.out, if is_error { "error" } else { node.kind.name() });
         if let Some(named) = &node.named {
-            self.name_and_doc(named, namespace);
+            self.print_name_and_doc(named, namespace);
         }
         match &node.kind {
             Kind::Array(inner) | Kind::Map(inner) => {
                 self.key(if matches!(node.kind, Kind::Array(_)) { "items" } else { "values" });
-                self.any_type(*inner, namespace, depth)?;
+                self.print_type(*inner, namespace, depth)?;
             }
             Kind::Record(record) => {
                 self.key("fields");
@@ -81,8 +81,8 @@ impl<'a> Printer<'a> {
                     self.out.extend_from_slice(b"{\"name\":");
                     text::string(&mut self.out, name);
                     self.key("type");
-                    self.any_type(field.id, node.named.as_ref().and_then(|named| named.name.namespace()), depth)?;
-                    self.field_attributes(field).map_err(|reason| normalize_error(&format!("{}.{name}", node.simple_name()), reason))?;
+                    self.print_type(field.id, node.named.as_ref().and_then(|named| named.name.namespace()), depth)?;
+                    self.print_field_attributes(field).map_err(|reason| normalize_error(&format!("{}.{name}", node.simple_name()), reason))?;
                     self.out.extend_from_slice(b"},");
                 }
                 text::close(&mut self.out, b']');
@@ -91,12 +91,12 @@ impl<'a> Printer<'a> {
                 self.strings("symbols", enumeration.symbols.iter().map(String::as_str));
                 self.optional("default", enumeration.default.as_deref());
             }
-            Kind::Fixed(size) => text::formatted(&mut self.out, format_args!(",\"size\":{size}")),
+            Kind::Fixed(size) => text::write_formatted(&mut self.out, format_args!(",\"size\":{size}")),
             _ => {}
         }
         self.properties(&node.properties, normalize::leading_keys(node)).map_err(|reason| normalize_error(node.simple_name(), reason))?;
         match &node.named {
-            Some(named) if self.style == Style::Sorted => self.aliases(named.listed_aliases().collect()),
+            Some(named) if self.style == PrintStyle::Sorted => self.aliases(named.listed_aliases().collect()),
             Some(named) => self.aliases(named.aliases.iter().map(|alias| alias.within(named.name.namespace()).to_owned()).collect()),
             None => {}
         }
@@ -104,8 +104,8 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    fn name_and_doc(&mut self, named: &Named, namespace: Option<&str>) {
-        if self.style == Style::Sorted {
+    fn print_name_and_doc(&mut self, named: &NamedType, namespace: Option<&str>) {
+        if self.style == PrintStyle::Sorted {
             self.optional("name", Some(&named.name.0));
             self.optional("doc", named.doc.as_deref().filter(|doc| !doc.is_empty()));
         } else {
@@ -116,11 +116,11 @@ impl<'a> Printer<'a> {
         }
     }
 
-    fn field_attributes(&mut self, field: &Field) -> Result<(), &'static str> {
+    fn print_field_attributes(&mut self, field: &Field) -> Result<(), &'static str> {
         self.optional("doc", field.doc.as_deref());
         match &field.default {
-            Some(default) if self.style == Style::Sorted => {
-                if let Some(default) = normalize::default(self.types, field.id, default)? {
+            Some(default) if self.style == PrintStyle::Sorted => {
+                if let Some(default) = normalize::normalize_default(self.types, field.id, default)? {
                     self.member("default", &default);
                 }
             }
@@ -133,8 +133,8 @@ impl<'a> Printer<'a> {
     }
 
     fn properties(&mut self, properties: &Properties, leading: &[&str]) -> Result<(), &'static str> {
-        if self.style == Style::Sorted {
-            normalize::properties(properties, leading)?.iter().for_each(|(key, value)| self.member(key, value));
+        if self.style == PrintStyle::Sorted {
+            normalize::sort_properties(properties, leading)?.iter().for_each(|(key, value)| self.member(key, value));
         } else {
             properties.iter().for_each(|(key, value)| self.member(key, value));
         }
@@ -142,7 +142,7 @@ impl<'a> Printer<'a> {
     }
 
     fn aliases(&mut self, mut aliases: Vec<String>) {
-        if self.style == Style::Sorted {
+        if self.style == PrintStyle::Sorted {
             aliases.shared_sort_by(|one, other| ottla_java::string::compare_text(one, other));
         }
         if !aliases.is_empty() {
@@ -173,5 +173,5 @@ impl<'a> Printer<'a> {
 }
 
 fn normalize_error(place: &str, reason: &str) -> SchemaError {
-    SchemaError::Invalid(format!("{}: the schema cannot be normalized, because {reason}", quoted(place)))
+    SchemaError::Invalid(format!("{}: the schema cannot be normalized, because {reason}", quote_excerpt(place)))
 }

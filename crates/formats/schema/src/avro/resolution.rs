@@ -5,33 +5,33 @@
 
 use std::collections::HashMap;
 
-use super::findings::{self, Findings, Mismatch, Outcome, PathId, Step};
+use super::findings::{self, Findings, Mismatch, FindingsRef, PathId, PathStep};
 use super::matching::{self, BranchIndex, names_match, is_promotion};
 use super::types::{Field, Id, Kind, Record, Types};
 use crate::limits::{AVRO_DEPTH, AVRO_STEPS};
 use crate::model::{Incompatibility, SchemaError};
 
 /// The step limit for the exhaustive comparison, which follows Java's order.
-const EXHAUSTIVE_STEPS: usize = 100_000;
+const MAX_EXHAUSTIVE_STEPS: usize = 100_000;
 
-pub(super) fn incompatibilities(reader: &Types, writer: &Types) -> Result<Vec<Incompatibility>, SchemaError> {
+pub(super) fn find_incompatibilities(reader: &Types, writer: &Types) -> Result<Vec<Incompatibility>, SchemaError> {
     // Java compares every branch of a union with every other in depth, which decides where a shared
     // type is first met. That takes quadratic time, so large schemas pair their branches by name.
-    for (is_exhaustive, steps_left) in [(true, EXHAUSTIVE_STEPS), (false, AVRO_STEPS)] {
+    for (is_exhaustive, steps_left) in [(true, MAX_EXHAUSTIVE_STEPS), (false, AVRO_STEPS)] {
         let (outcomes, branch_indexes, findings) = Default::default();
         let mut comparison = Comparison { reader, writer, is_exhaustive, steps_left, depth: 0, outcomes, branch_indexes, findings };
         match comparison.pair(reader.root, writer.root, PathId::ROOT) {
             Ok(outcome) => return Ok(comparison.findings.report(outcome, reader, writer)),
-            Err(Abort::Ambiguous(place, record)) => {
-                return Ok(vec![findings::ambiguous(&comparison.findings, place, record, reader, writer)?]);
+            Err(AbortReason::Ambiguous(place, record)) => {
+                return Ok(vec![findings::ambiguous_field_error(&comparison.findings, place, record, reader, writer)?]);
             }
-            Err(Abort::TooLarge) => {}
+            Err(AbortReason::TooLarge) => {}
         }
     }
     Err(SchemaError::TooLarge(format!("comparing the schemas exceeds the limit of {AVRO_STEPS} steps or {AVRO_DEPTH} levels")))
 }
 
-enum Abort {
+enum AbortReason {
     TooLarge,
     /// The field at this place matches several fields of this record of the writer.
     Ambiguous(PathId, Id),
@@ -43,52 +43,52 @@ struct Comparison<'a> {
     is_exhaustive: bool,
     steps_left: usize,
     depth: usize,
-    outcomes: HashMap<(Id, Id), Outcome>,
+    outcomes: HashMap<(Id, Id), FindingsRef>,
     branch_indexes: HashMap<Id, BranchIndex<'a>>,
     findings: Findings<'a>,
 }
 
 impl<'a> Comparison<'a> {
-    fn spend(&mut self, steps: usize) -> Result<(), Abort> {
-        self.steps_left = self.steps_left.checked_sub(steps).ok_or(Abort::TooLarge)?;
+    fn spend(&mut self, steps: usize) -> Result<(), AbortReason> {
+        self.steps_left = self.steps_left.checked_sub(steps).ok_or(AbortReason::TooLarge)?;
         Ok(())
     }
 
-    fn pair(&mut self, reader: Id, writer: Id, place: PathId) -> Result<Outcome, Abort> {
+    fn pair(&mut self, reader: Id, writer: Id, place: PathId) -> Result<FindingsRef, AbortReason> {
         self.spend(1)?;
         if let Some(&outcome) = self.outcomes.get(&(reader, writer)) {
             return Ok(outcome);
         }
         if self.depth >= AVRO_DEPTH {
-            return Err(Abort::TooLarge);
+            return Err(AbortReason::TooLarge);
         }
         self.outcomes.insert((reader, writer), None);
         self.depth += 1;
         let outcome = match (&self.reader[reader].kind, &self.writer[writer].kind) {
-            (_, Kind::Union(branches)) => self.each_branch(reader, branches, place),
-            (Kind::Union(branches), _) => self.any_branch(reader, branches, writer, place),
+            (_, Kind::Union(branches)) => self.compare_writer_union(reader, branches, place),
+            (Kind::Union(branches), _) => self.compare_reader_union(reader, branches, writer, place),
             (Kind::Record(ours), Kind::Record(theirs)) => self.records((reader, ours), (writer, theirs), place),
-            (Kind::Array(ours), Kind::Array(theirs)) => self.below(*ours, *theirs, place, Step::Items),
-            (Kind::Map(ours), Kind::Map(theirs)) => self.below(*ours, *theirs, place, Step::Values),
-            _ => self.leaves(reader, writer, place),
+            (Kind::Array(ours), Kind::Array(theirs)) => self.compare_child(*ours, *theirs, place, PathStep::Items),
+            (Kind::Map(ours), Kind::Map(theirs)) => self.compare_child(*ours, *theirs, place, PathStep::Values),
+            _ => self.compare_leaf_types(reader, writer, place),
         }?;
         self.depth -= 1;
         self.outcomes.insert((reader, writer), outcome);
         Ok(outcome)
     }
 
-    fn below(&mut self, reader: Id, writer: Id, place: PathId, step: Step<'a>) -> Result<Outcome, Abort> {
+    fn compare_child(&mut self, reader: Id, writer: Id, place: PathId, step: PathStep<'a>) -> Result<FindingsRef, AbortReason> {
         let place = self.findings.step(place, step);
         self.pair(reader, writer, place)
     }
 
     /// The reader must read every branch of the writer's union.
-    fn each_branch(&mut self, reader: Id, branches: &[Id], place: PathId) -> Result<Outcome, Abort> {
+    fn compare_writer_union(&mut self, reader: Id, branches: &[Id], place: PathId) -> Result<FindingsRef, AbortReason> {
         let mut outcome = None;
         for (position, &branch) in branches.iter().enumerate() {
-            let place = self.findings.step(place, Step::Branch(position));
+            let place = self.findings.step(place, PathStep::Branch(position));
             let found = if matches!(self.reader[reader].kind, Kind::Union(_)) {
-                let cause = self.below(reader, branch, place, Step::Restart)?;
+                let cause = self.compare_child(reader, branch, place, PathStep::Restart)?;
                 cause.and_then(|_| self.findings.add(Mismatch::Branch(cause), reader, branch, place))
             } else {
                 self.pair(reader, branch, place)?
@@ -99,11 +99,11 @@ impl<'a> Comparison<'a> {
     }
 
     /// One branch of the reader's union must read the writer's type.
-    fn any_branch(&mut self, reader: Id, branches: &'a [Id], writer: Id, place: PathId) -> Result<Outcome, Abort> {
+    fn compare_reader_union(&mut self, reader: Id, branches: &'a [Id], writer: Id, place: PathId) -> Result<FindingsRef, AbortReason> {
         let mut cause = None;
         for position in self.candidates(reader, branches, writer) {
             let branch = branches[position];
-            let outcome = self.below(branch, writer, place, Step::Restart)?;
+            let outcome = self.compare_child(branch, writer, place, PathStep::Restart)?;
             if outcome.is_none() {
                 return Ok(None);
             }
@@ -125,16 +125,16 @@ impl<'a> Comparison<'a> {
         positions
     }
 
-    fn names(&mut self, reader: Id, writer: Id, place: PathId) -> Outcome {
+    fn names(&mut self, reader: Id, writer: Id, place: PathId) -> FindingsRef {
         if names_match(&self.reader[reader], &self.writer[writer]) { None } else { self.findings.add(Mismatch::Name, reader, writer, place) }
     }
 
-    fn records(&mut self, (reader, ours): (Id, &'a Record), (writer, theirs): (Id, &Record), place: PathId) -> Result<Outcome, Abort> {
+    fn records(&mut self, (reader, ours): (Id, &'a Record), (writer, theirs): (Id, &Record), place: PathId) -> Result<FindingsRef, AbortReason> {
         let mut outcome = self.names(reader, writer, place);
         for (position, (name, field)) in ours.fields.iter().enumerate() {
-            let place = self.findings.step(place, Step::Field(position, name, field.id));
+            let place = self.findings.step(place, PathStep::Field(position, name, field.id));
             let found = match self.source(name, field, (writer, theirs), place)? {
-                Some(source) => self.below(field.id, source, place, Step::Type)?,
+                Some(source) => self.compare_child(field.id, source, place, PathStep::Type)?,
                 None if field.default.is_some() => None,
                 None => self.missing(reader, name, field, writer, place),
             };
@@ -144,23 +144,23 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the type of the writer's field that has the name or an alias of the reader's.
-    fn source(&mut self, name: &str, field: &Field, (writer, theirs): (Id, &Record), place: PathId) -> Result<Option<Id>, Abort> {
+    fn source(&mut self, name: &str, field: &Field, (writer, theirs): (Id, &Record), place: PathId) -> Result<Option<Id>, AbortReason> {
         self.spend(1 + field.aliases.len())?;
-        let mut sources = matching::sources(name, field, theirs);
+        let mut sources = matching::matching_writer_fields(name, field, theirs);
         let first = sources.next().map(|position| theirs.fields[position].id);
-        if sources.next().is_some() { Err(Abort::Ambiguous(place, writer)) } else { Ok(first) }
+        if sources.next().is_some() { Err(AbortReason::Ambiguous(place, writer)) } else { Ok(first) }
     }
 
-    fn missing(&mut self, reader: Id, name: &'a str, field: &Field, writer: Id, place: PathId) -> Outcome {
+    fn missing(&mut self, reader: Id, name: &'a str, field: &Field, writer: Id, place: PathId) -> FindingsRef {
         if !matches!(&self.reader[field.id].kind, Kind::Enum(enumeration) if enumeration.default.is_some()) {
             return self.findings.add(Mismatch::Default(name), reader, writer, place);
         }
         // Java compares such an enum with the writer's whole record, and so reports a wrong type.
-        let place = self.findings.step(place, Step::Type);
+        let place = self.findings.step(place, PathStep::Type);
         *self.outcomes.entry((field.id, writer)).or_insert_with(|| self.findings.add(Mismatch::EnumField, field.id, writer, place))
     }
 
-    fn leaves(&mut self, reader: Id, writer: Id, place: PathId) -> Result<Outcome, Abort> {
+    fn compare_leaf_types(&mut self, reader: Id, writer: Id, place: PathId) -> Result<FindingsRef, AbortReason> {
         let mismatch = match (&self.reader[reader].kind, &self.writer[writer].kind) {
             (Kind::Fixed(ours), Kind::Fixed(theirs)) => (ours != theirs).then_some(Mismatch::Size(*ours, *theirs)),
             (Kind::Enum(ours), Kind::Enum(theirs)) => {

@@ -15,7 +15,7 @@ use super::matching;
 use super::types::{Enum, Field, Id, Kind, Node, Record, Types};
 use super::validate::skip;
 use crate::fault::Fault;
-use crate::limits::{AVRO_DEPTH, avro_values};
+use crate::limits::{AVRO_DEPTH, max_avro_values};
 use crate::model::CodecError;
 
 /// How to handle a field that only the writer has.
@@ -28,16 +28,16 @@ pub enum ExtraFields {
 pub struct Resolver {
     writer: Arc<Types>,
     reader: Arc<Types>,
-    surplus: ExtraFields,
+    handle_extra_field: ExtraFields,
     /// Indexed by type id.
-    written_units: Vec<Option<Unit>>,
-    read_units: Vec<Option<Unit>>,
+    written_units: Vec<Option<LogicalUnit>>,
+    read_units: Vec<Option<LogicalUnit>>,
 }
 
 impl Resolver {
-    pub fn new(writer: &Arc<Types>, reader: &Arc<Types>, surplus: ExtraFields) -> Resolver {
-        let [written_units, read_units] = [writer, reader].map(|types| types.nodes.iter().map(Unit::of).collect::<Vec<_>>());
-        Resolver { writer: Arc::clone(writer), reader: Arc::clone(reader), surplus, written_units, read_units }
+    pub fn new(writer: &Arc<Types>, reader: &Arc<Types>, handle_extra_field: ExtraFields) -> Resolver {
+        let [written_units, read_units] = [writer, reader].map(|types| types.nodes.iter().map(LogicalUnit::from_node).collect::<Vec<_>>());
+        Resolver { writer: Arc::clone(writer), reader: Arc::clone(reader), handle_extra_field, written_units, read_units }
     }
 
     pub fn reader(&self) -> &Types {
@@ -46,7 +46,7 @@ impl Resolver {
 
     /// Appends the resolved value to `out`. Top-level `bytes` are length-prefixed on both sides.
     pub fn resolve(&self, value: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
-        let mut pass = RecordRewriter { resolver: self, input: Input::new(value, avro_values(value.len())), out };
+        let mut pass = RecordRewriter { resolver: self, input: Input::new(value, max_avro_values(value.len())), out };
         let result = pass.value(self.writer.root, self.reader.root, 0).and_then(|()| pass.input.finish());
         result.map_err(|fault| if fault.has_path() { fault.with_path(&self.writer) } else { CodecError(fault.to_string()) })
     }
@@ -62,8 +62,8 @@ impl Resolver {
     }
 
     /// Returns whether a record is valid for the writer's schema, regardless of the reader's.
-    pub fn fits_writer(&self, data: &[u8]) -> bool {
-        let mut input = Input::new(data, avro_values(data.len()));
+    pub fn matches_writer_schema(&self, data: &[u8]) -> bool {
+        let mut input = Input::new(data, max_avro_values(data.len()));
         self.writer.is_bare() || skip(&self.writer, self.writer.root, 0, &mut input).and_then(|()| input.finish()).is_ok()
     }
 
@@ -88,10 +88,10 @@ impl Resolver {
         let (theirs, ours) = (&self.writer[written], &self.reader[read]);
         Err(Fault::new(match (self.written_units[written], self.read_units[read]) {
             _ if matching::match_quality(ours, theirs).is_none() => format!("{} cannot be read as {}", theirs.full_name(), ours.full_name()),
-            (Some(Unit::Scale(a)), Some(Unit::Scale(b))) if a != b => {
+            (Some(LogicalUnit::Scale(a)), Some(LogicalUnit::Scale(b))) if a != b => {
                 format!("a decimal with the scale {a} cannot be read with the scale {b}")
             }
-            (Some(Unit::Time(a)), Some(Unit::Time(b))) if a != b => format!("a time in {a} cannot be read in {b}"),
+            (Some(LogicalUnit::Time(a)), Some(LogicalUnit::Time(b))) if a != b => format!("a time in {a} cannot be read in {b}"),
             _ => return Ok(()),
         }))
     }
@@ -99,21 +99,21 @@ impl Resolver {
 
 /// The decimal scale or time unit of a logical type. Reader and writer must agree on it.
 #[derive(Clone, Copy, PartialEq)]
-enum Unit {
+enum LogicalUnit {
     Scale(i64),
     Time(&'static str),
 }
 
-impl Unit {
+impl LogicalUnit {
     /// A logical type that Avro ignores, such as a decimal without precision, still has a unit.
-    fn of(node: &Node) -> Option<Unit> {
+    fn from_node(node: &Node) -> Option<LogicalUnit> {
         Some(match node.text_property("logicalType")?.trim_start_matches("local-") {
-            "decimal" if matches!(node.kind, Kind::Bytes | Kind::Fixed(_)) => Unit::Scale(node.long_property("scale").unwrap_or(0)),
+            "decimal" if matches!(node.kind, Kind::Bytes | Kind::Fixed(_)) => LogicalUnit::Scale(node.long_property("scale").unwrap_or(0)),
             _ if !matches!(node.kind, Kind::Int | Kind::Long) => return None,
-            "date" => Unit::Time("days"),
-            "time-millis" | "timestamp-millis" => Unit::Time("milliseconds"),
-            "time-micros" | "timestamp-micros" => Unit::Time("microseconds"),
-            "timestamp-nanos" => Unit::Time("nanoseconds"),
+            "date" => LogicalUnit::Time("days"),
+            "time-millis" | "timestamp-millis" => LogicalUnit::Time("milliseconds"),
+            "time-micros" | "timestamp-micros" => LogicalUnit::Time("microseconds"),
+            "timestamp-nanos" => LogicalUnit::Time("nanoseconds"),
             _ => return None,
         })
     }
@@ -126,14 +126,14 @@ struct RecordRewriter<'a> {
 }
 
 struct ReaderField {
-    /// The position of the writer's field, or [`NO_SOURCE`].
+    /// The position of the writer's field, or [`NO_WRITER_FIELD`].
     source: usize,
     position: usize,
     /// The range of the field's value in the output.
     span: Range<usize>,
 }
 
-const NO_SOURCE: usize = usize::MAX;
+const NO_WRITER_FIELD: usize = usize::MAX;
 
 impl RecordRewriter<'_> {
     fn value(&mut self, written: Id, read: Id, depth: usize) -> Result<(), Fault> {
@@ -162,7 +162,7 @@ impl RecordRewriter<'_> {
         // Untrusted names can be long and are compared for every value, so charge for their length.
         self.input.spend(theirs.named.as_ref().map_or(0, |named| named.name.0.len() / 256))?;
         if let Kind::Union(branches) = &reader[read].kind {
-            let position = matching::branch(reader, branches, 0..branches.len(), theirs);
+            let position = matching::best_reader_branch(reader, branches, 0..branches.len(), theirs);
             let position = position.ok_or_else(|| Fault::new(format!("the reader's union has no branch for {}", theirs.full_name())))?;
             write_long(self.out, position as i64);
             read = branches[position];
@@ -219,11 +219,11 @@ impl RecordRewriter<'_> {
     /// Writes the fields in the writer's order and then the defaults, and reorders them at the end.
     fn record(&mut self, theirs: &Record, ours: &Record, depth: usize) -> Result<(), Fault> {
         self.input.spend(theirs.fields.len().max(ours.fields.len()))?;
-        let (start, mut parts) = (self.out.len(), parts(theirs, ours)?);
+        let (start, mut parts) = (self.out.len(), match_reader_fields(theirs, ours)?);
         let mut waiting = parts.iter_mut().peekable();
         for (source, (name, field)) in theirs.fields.iter().enumerate() {
             if waiting.peek().is_none_or(|part| part.source != source) {
-                self.surplus(field.id, depth).map_err(|fault| fault.in_field(name))?;
+                self.handle_extra_field(field.id, depth).map_err(|fault| fault.in_field(name))?;
             }
             // Through an alias, several of the reader's fields can have one source.
             let before = self.input.rest();
@@ -242,8 +242,8 @@ impl RecordRewriter<'_> {
         Ok(())
     }
 
-    fn surplus(&mut self, written: Id, depth: usize) -> Result<(), Fault> {
-        match self.resolver.surplus {
+    fn handle_extra_field(&mut self, written: Id, depth: usize) -> Result<(), Fault> {
+        match self.resolver.handle_extra_field {
             ExtraFields::Drop => skip(&self.resolver.writer, written, depth, &mut self.input),
             ExtraFields::Refuse => Err(Fault::new("the schema has no such field, so its value would be lost")),
         }
@@ -269,18 +269,18 @@ impl RecordRewriter<'_> {
 }
 
 /// Returns the reader's fields in the order of their sources.
-fn parts(theirs: &Record, ours: &Record) -> Result<Vec<ReaderField>, Fault> {
+fn match_reader_fields(theirs: &Record, ours: &Record) -> Result<Vec<ReaderField>, Fault> {
     let mut parts = Vec::with_capacity(ours.fields.len());
     // Most fields keep their order, so trying the next one saves the search.
     let mut next = 0;
     for (position, (name, field)) in ours.fields.iter().enumerate() {
         let has_name = |source: usize| theirs.fields.get_index(source).is_some_and(|(written, _)| written == name);
-        let mut sources = matching::sources(name, field, theirs);
-        let source = if has_name(next) { next } else { sources.next().unwrap_or(NO_SOURCE) };
+        let mut sources = matching::matching_writer_fields(name, field, theirs);
+        let source = if has_name(next) { next } else { sources.next().unwrap_or(NO_WRITER_FIELD) };
         if !has_name(source) && sources.next().is_some() {
             return Err(Fault::new("the field's aliases match several writer fields").in_field(name));
         }
-        if source != NO_SOURCE {
+        if source != NO_WRITER_FIELD {
             next = source + 1;
         }
         parts.push(ReaderField { source, position, span: 0..0 });

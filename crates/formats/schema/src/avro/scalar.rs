@@ -7,7 +7,7 @@ use num_bigint::{BigInt, Sign};
 use super::binary::{Input, write_bytes, write_long};
 use super::logical::{self, Logical};
 use super::syntax::{self, Json};
-use super::text::listed;
+use super::text::join_first_names;
 use super::types::{Kind, Node};
 use crate::limits::AVRO_DIGITS;
 
@@ -43,7 +43,7 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
         (Kind::Boolean, Json::Bool(value)) => Some(Scalar::Boolean(*value)),
         (Kind::Int | Kind::Long, _) => {
             let value = match json {
-                Json::Number(text) => json.as_long().or_else(|| logical::unscaled(text, 19, 0)?.try_into().ok()),
+                Json::Number(text) => json.as_long().or_else(|| logical::parse_unscaled(text, 19, 0)?.try_into().ok()),
                 Json::String(text) => logical?.read_number(text),
                 _ => None,
             }?;
@@ -67,14 +67,14 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
             Some(Scalar::Decimal(BigInt::ZERO))
         }
         (Kind::Bytes | Kind::Fixed(_), _) => match logical {
-            Some(Logical::Decimal { precision, scale }) if scale <= AVRO_DIGITS => decimal(json, precision, scale).map(Scalar::Decimal),
+            Some(Logical::Decimal { precision, scale }) if scale <= AVRO_DIGITS => parse_decimal(json, precision, scale).map(Scalar::Decimal),
             Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid),
             // These decimals are shown as bytes, so a quoted number would be misread.
-            Some(Logical::Decimal { .. } | Logical::Other) if matches!(node.kind, Kind::Bytes) && number(json).is_some() => None,
+            Some(Logical::Decimal { .. } | Logical::Other) if matches!(node.kind, Kind::Bytes) && number_text(json).is_some() => None,
             Some(Logical::Other) if matches!(node.kind, Kind::Bytes) => {
-                latin1(node, json).filter(|text| is_big_decimal(text)).map(Scalar::Latin1)
+                as_latin1(node, json).filter(|text| is_big_decimal(text)).map(Scalar::Latin1)
             }
-            _ => latin1(node, json).map(Scalar::Latin1),
+            _ => as_latin1(node, json).map(Scalar::Latin1),
         },
         _ => None,
     }
@@ -84,7 +84,7 @@ fn is_short_zero(text: &str, size: usize) -> bool {
     text.len() < size && text.bytes().all(|byte| byte == 0)
 }
 
-fn latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
+fn as_latin1<'a>(node: &Node, json: &'a Json<'_>) -> Option<&'a str> {
     let text = json.as_str().filter(|text| text.chars().all(|c| c <= '\u{ff}'))?;
     (!matches!(node.kind, Kind::Fixed(size) if size != text.chars().count())).then_some(text)
 }
@@ -97,10 +97,10 @@ fn is_big_decimal(text: &str) -> bool {
 }
 
 /// Returns the text of a number, which may stand in quotes.
-fn number<'a>(json: &'a Json<'_>) -> Option<Cow<'a, str>> {
+fn number_text<'a>(json: &'a Json<'_>) -> Option<Cow<'a, str>> {
     match json {
         Json::Number(text) => Some(Cow::Borrowed(text)),
-        Json::String(text) => match syntax::read(text, syntax::RECORD) {
+        Json::String(text) => match syntax::read(text, syntax::RECORD_DIALECT) {
             Ok(Json::Number(text)) => Some(text),
             _ => None,
         },
@@ -108,15 +108,15 @@ fn number<'a>(json: &'a Json<'_>) -> Option<Cow<'a, str>> {
     }
 }
 
-fn decimal(json: &Json<'_>, precision: usize, scale: usize) -> Option<BigInt> {
+fn parse_decimal(json: &Json<'_>, precision: usize, scale: usize) -> Option<BigInt> {
     // With an exponent, a short text could claim any number of digits.
-    logical::unscaled(&number(json)?, precision.min(2 * AVRO_DIGITS), scale)
+    logical::parse_unscaled(&number_text(json)?, precision.min(2 * AVRO_DIGITS), scale)
 }
 
 /// Describes the expected input, for error messages.
 pub(super) fn expectation(node: &Node, notation: Notation) -> String {
-    if let Some(expectation) = node.logical.filter(|_| notation == Notation::Plain).and_then(Logical::expectation) {
-        return expectation;
+    if let Some(describe_expected) = node.logical.filter(|_| notation == Notation::Plain).and_then(Logical::describe_expected) {
+        return describe_expected;
     }
     match &node.kind {
         Kind::Null => "null".to_owned(),
@@ -128,7 +128,7 @@ pub(super) fn expectation(node: &Node, notation: Notation) -> String {
         }
         Kind::Bytes => "bytes (a string of characters up to \\u00FF)".to_owned(),
         Kind::Fixed(size) => format!("{size} bytes (a string of characters up to \\u00FF)"),
-        Kind::Enum(enumeration) => format!("one of the symbols {}", listed(enumeration.symbols.iter().map(String::as_str))),
+        Kind::Enum(enumeration) => format!("one of the symbols {}", join_first_names(enumeration.symbols.iter().map(String::as_str))),
         Kind::Array(_) => "an array".to_owned(),
         Kind::Map(_) | Kind::Record(_) => "an object".to_owned(),
         kind => format!("a {}", kind.name()),

@@ -7,9 +7,9 @@ use ottla_java::json::{Dialect, Parser, SyntaxError};
 use crate::limits::{AVRO_DEPTH, AVRO_DIGITS};
 
 /// Three extra digits allow for a decimal's leading zero, and for numbers in stored schemas.
-pub(super) const RECORD: Dialect = Dialect { max_depth: AVRO_DEPTH, max_digits: AVRO_DIGITS + 3, ..Dialect::STANDARD };
+pub(super) const RECORD_DIALECT: Dialect = Dialect { max_depth: AVRO_DEPTH, max_digits: AVRO_DIGITS + 3, ..Dialect::STANDARD };
 /// Half of a surrogate pair becomes `?` when Java encodes the canonical text.
-pub(super) const SCHEMA: Dialect = Dialect { has_comments: true, lone_surrogate: Some('?'), ..RECORD };
+pub(super) const SCHEMA_DIALECT: Dialect = Dialect { has_comments: true, lone_surrogate: Some('?'), ..RECORD_DIALECT };
 
 /// Only what Java's `trim` removes may follow the value, so a comment may not.
 pub(super) fn read(text: &str, dialect: Dialect) -> Result<Json<'_>, SyntaxError> {

@@ -8,7 +8,7 @@ use super::AvroSchema;
 use super::syntax::{self, Json};
 use super::types::{Field, Id, Kind, Properties};
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, TagCollector, PROPERTY, concrete, listed, replace};
+use crate::tags::{Edit, Entity, TagCollector, TAGS_PROPERTY, downcast_schema, parse_tag_list, replace};
 
 /// A work list item. The search is iterative, because references can nest types very deeply.
 enum WorkItem<'a> {
@@ -18,12 +18,12 @@ enum WorkItem<'a> {
 
 /// Finds the schema's tags, including those of referenced records.
 pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), SchemaError> {
-    let types = &*concrete::<AvroSchema>(schema)?.types;
+    let types = &*downcast_schema::<AvroSchema>(schema)?.types;
     let (mut pending, mut visited) = (vec![WorkItem::Type(types.root)], HashSet::new());
     while let Some(next) = pending.pop() {
         match next {
             WorkItem::Field { record, name, field } => {
-                found.add(Entity::Field, || format!("{record}.{name}"), tags_in(&field.properties))?;
+                found.add(Entity::Field, || format!("{record}.{name}"), read_tags(&field.properties))?;
                 pending.push(WorkItem::Type(field.id));
             }
             WorkItem::Type(id) => match &types[id].kind {
@@ -31,7 +31,7 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), 
                 Kind::Union(branches) => pending.extend(branches.iter().rev().copied().map(WorkItem::Type)),
                 Kind::Record(definition) if visited.insert(id) => {
                     let record = types[id].full_name();
-                    found.add(Entity::Record, || record.to_owned(), tags_in(&types[id].properties))?;
+                    found.add(Entity::Record, || record.to_owned(), read_tags(&types[id].properties))?;
                     pending.extend(definition.fields.iter().rev().map(|(name, field)| WorkItem::Field { record, name, field }));
                 }
                 _ => {}
@@ -41,18 +41,18 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), 
     Ok(())
 }
 
-pub(super) fn tags_in(properties: &Properties) -> IndexSet<String> {
-    listed(properties.iter().find(|(name, _)| name == PROPERTY).map(|(_, value)| value)).unwrap_or_default()
+pub(super) fn read_tags(properties: &Properties) -> IndexSet<String> {
+    parse_tag_list(properties.iter().find(|(name, _)| name == TAGS_PROPERTY).map(|(_, value)| value)).unwrap_or_default()
 }
 
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {
-    let mut root = syntax::read(schema.canonical(), syntax::SCHEMA)?;
-    let index = Index::of(&root);
+    let mut root = syntax::read(schema.canonical(), syntax::SCHEMA_DIALECT)?;
+    let index = RecordIndex::from_json(&root);
     let mut changed: HashMap<usize, IndexSet<String>> = HashMap::new();
     for edit in edits {
-        let target = index.find(edit).ok_or_else(|| edit.unmatched("'com.example.Order.id', in a record that this text defines"))?;
-        let tags = changed.remove(&target.address()).or_else(|| listed(target.get(PROPERTY)));
-        let mut tags = tags.ok_or_else(|| edit.not_a_list())?;
+        let target = index.find(edit).ok_or_else(|| edit.unmatched_path_error("'com.example.Order.id', in a record that this text defines"))?;
+        let tags = changed.remove(&target.address()).or_else(|| parse_tag_list(target.get(TAGS_PROPERTY)));
+        let mut tags = tags.ok_or_else(|| edit.not_a_list_error())?;
         edit.apply(&mut tags);
         changed.insert(target.address(), tags);
     }
@@ -62,7 +62,7 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, Sc
 
 /// The records and fields that a canonical text defines.
 #[derive(Default)]
-struct Index<'a> {
+struct RecordIndex<'a> {
     /// The records by namespace and name.
     records: HashMap<(&'a str, &'a str), &'a Json<'a>>,
     /// The outermost record of each name, used for paths without a namespace.
@@ -71,10 +71,10 @@ struct Index<'a> {
     fields: HashMap<(usize, &'a str), &'a Json<'a>>,
 }
 
-impl<'a> Index<'a> {
-    fn of(root: &'a Json<'a>) -> Index<'a> {
+impl<'a> RecordIndex<'a> {
+    fn from_json(root: &'a Json<'a>) -> RecordIndex<'a> {
         let text = |json: &'a Json<'a>, key: &str| json.get(key).and_then(Json::as_str);
-        let (mut index, mut pending) = (Index::default(), VecDeque::from([(root, "")]));
+        let (mut index, mut pending) = (RecordIndex::default(), VecDeque::from([(root, "")]));
         while let Some((json, outer)) = pending.pop_front() {
             match (json, text(json, "type")) {
                 (Json::Array(branches), _) => pending.extend(branches.iter().map(|branch| (branch, outer))),

@@ -1,11 +1,11 @@
 //! Quotes users' text in messages.
 
-pub(super) use ottla_java::json::{close, formatted, integer, is_verbatim, latin1, real, stream_string, string, value};
+pub(super) use ottla_java::json::{close, write_formatted, integer, is_plain_ascii, latin1, real, stream_string, string, value};
 
 use super::syntax::Json;
 
 /// Returns the start of a user's text in quotes, with its control characters escaped.
-pub(super) fn quoted(text: &str) -> String {
+pub(super) fn quote_excerpt(text: &str) -> String {
     match text.char_indices().nth(100) {
         Some((end, _)) => format!("{:?}...", &text[..end]),
         None => format!("{text:?}"),
@@ -13,21 +13,21 @@ pub(super) fn quoted(text: &str) -> String {
 }
 
 /// Describes a JSON value briefly, for error messages.
-pub(super) fn described(json: &Json<'_>) -> String {
+pub(super) fn describe_json(json: &Json<'_>) -> String {
     match json {
         Json::Null => "null".to_owned(),
         Json::Bool(flag) => flag.to_string(),
         Json::Number(text) if text.len() > 100 => format!("{}...", &text[..100]),
         Json::Number(text) => text.to_string(),
         Json::Double(number) => format!("{number:?}"),
-        Json::String(text) => quoted(text),
+        Json::String(text) => quote_excerpt(text),
         Json::Array(_) => "an array".to_owned(),
         Json::Object(_) => "an object".to_owned(),
     }
 }
 
 /// Joins the first few names, for error messages.
-pub(super) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
+pub(super) fn join_first_names<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let mut shown: Vec<String> = names.by_ref().take(12).map(|name| name.escape_debug().take(200).collect()).collect();
     shown.extend(names.next().map(|_| "...".to_owned()));
     shown.join(", ")

@@ -40,14 +40,14 @@ impl Index<Id> for Types {
 pub struct Node {
     pub kind: Kind,
     /// Set for records, enums and fixed types.
-    pub named: Option<Box<Named>>,
+    pub named: Option<Box<NamedType>>,
     pub properties: Properties,
     /// The logical type, if the properties state one that is valid for the kind.
     pub(super) logical: Option<Logical>,
 }
 
 impl Node {
-    pub(super) fn bare(kind: Kind) -> Node {
+    pub(super) fn from_kind(kind: Kind) -> Node {
         Node { kind, named: None, properties: Vec::new(), logical: None }
     }
 
@@ -129,13 +129,13 @@ impl Kind {
 }
 
 #[derive(Debug)]
-pub struct Named {
+pub struct NamedType {
     pub(super) name: FullName,
     pub doc: Option<String>,
     pub(super) aliases: IndexSet<FullName>,
 }
 
-impl Named {
+impl NamedType {
     /// Returns the aliases as Java lists them: one without a namespace starts with a dot if the type
     /// has a namespace. It then matches no writer's name.
     pub(super) fn listed_aliases(&self) -> impl Iterator<Item = String> {

@@ -9,32 +9,32 @@ use crate::fault::Fault;
 use crate::limits::AVRO_DEPTH;
 
 /// The base value budget per record. Lower than a consumer's, as a broker serves many producers.
-const BASE_VALUES: usize = 1 << 16;
+const BASE_VALUE_BUDGET: usize = 1 << 16;
 const VALUES_PER_BYTE: usize = 64;
 
 pub(super) fn validate(types: &Types, bytes: &[u8]) -> Result<(), Fault> {
     if types.is_bare() {
         return Ok(());
     }
-    let input = Input::new(bytes, bytes.len().saturating_mul(VALUES_PER_BYTE).saturating_add(BASE_VALUES));
-    let mut walk = Walk { types, input, checks_strings: true };
+    let input = Input::new(bytes, bytes.len().saturating_mul(VALUES_PER_BYTE).saturating_add(BASE_VALUE_BUDGET));
+    let mut walk = RecordValidator { types, input, checks_strings: true };
     walk.value(types.root, 0)?;
     walk.input.finish()
 }
 
 /// Skips a value. As in Java, its strings need not be UTF-8.
 pub(super) fn skip(types: &Types, id: Id, depth: usize, input: &mut Input<'_>) -> Result<(), Fault> {
-    let mut walk = Walk { types, input: *input, checks_strings: false };
+    let mut walk = RecordValidator { types, input: *input, checks_strings: false };
     walk.value(id, depth).map(|()| *input = walk.input)
 }
 
-struct Walk<'t, 'a> {
+struct RecordValidator<'t, 'a> {
     types: &'t Types,
     input: Input<'a>,
     checks_strings: bool,
 }
 
-impl<'a> Walk<'_, 'a> {
+impl<'a> RecordValidator<'_, 'a> {
     fn value(&mut self, id: Id, depth: usize) -> Result<(), Fault> {
         if depth >= AVRO_DEPTH {
             return Err(Fault::too_deep());
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn depth_and_values_without_bytes_are_limited() {
+    fn nesting_and_zero_byte_values_are_limited() {
         let (list, nodes) = (codec("['null','R']"), |count: usize| [vec![2; count - 1], vec![0]].concat());
         assert_eq!(validate(&*list, &nodes(499)), Ok(()));
         assert!(validate(&*list, &nodes(500)).unwrap_err().contains("nest deeper"));
@@ -136,7 +136,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_accepts_what_decoding_accepts(bytes in prop::collection::vec(prop_oneof![9 => 0..24_u8, 1 => any::<u8>()], 0..24)) {
+        fn validation_agrees_with_decoding(bytes in prop::collection::vec(prop_oneof![9 => 0..24_u8, 1 => any::<u8>()], 0..24)) {
             let named = "{'type':'enum','name':'E','symbols':['A','B']},{'type':'fixed','name':'F','size':2}";
             let containers = "{'type':'map','values':'R'},{'type':'array','items':'R'}";
             let codec = codec(&format!("['null',{containers},'boolean','string','bytes','int','long','float','double',{named}]"));

@@ -37,43 +37,43 @@ pub enum Direction {
 pub type Tags = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the hazards of reading `writer`'s records with the compatible schema `reader`.
-pub fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, policy: Policy) -> Result<Vec<Hazard>, SchemaError> {
-    let mut report = Report::default();
+pub fn find_in_change(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, policy: Policy) -> Result<Vec<Hazard>, SchemaError> {
+    let mut report = HazardReport::default();
     match reader.schema_type() {
-        SchemaType::Avro => avro::hazards::between(reader, writer, direction, &mut report),
-        SchemaType::Json => json::hazards::between(reader, writer, policy, &mut report),
+        SchemaType::Avro => avro::hazards::find_hazards(reader, writer, direction, &mut report),
+        SchemaType::Json => json::hazards::find_hazards(reader, writer, policy, &mut report),
         SchemaType::Protobuf => protobuf::hazards::between(reader, writer, direction, &mut report),
     }?;
     Ok(report.found)
 }
 
 /// Returns the flaws of a single schema that a registry would accept.
-pub fn within(schema: &dyn Schema) -> Result<Vec<Hazard>, SchemaError> {
-    let mut report = Report::default();
+pub fn find_in_schema(schema: &dyn Schema) -> Result<Vec<Hazard>, SchemaError> {
+    let mut report = HazardReport::default();
     protobuf::hazards::within(schema, &mut report)?;
     Ok(report.found)
 }
 
 /// Returns the inline tags of a schema and its dependencies.
-pub fn tags(schema: &dyn Schema) -> Result<Tags, SchemaError> {
-    let mut report = Report::default();
+pub fn collect_tags(schema: &dyn Schema) -> Result<Tags, SchemaError> {
+    let mut report = HazardReport::default();
     match schema.schema_type() {
-        SchemaType::Avro => avro::hazards::tags(schema, &mut report),
-        SchemaType::Json => json::hazards::tags(schema, &mut report),
-        SchemaType::Protobuf => protobuf::hazards::tags(schema, &mut report),
+        SchemaType::Avro => avro::hazards::collect_tags(schema, &mut report),
+        SchemaType::Json => json::hazards::find_tags(schema, &mut report),
+        SchemaType::Protobuf => protobuf::hazards::find_tags(schema, &mut report),
     }?;
     Ok(report.tags)
 }
 
 /// The results and step count of a hazard search.
 #[derive(Default)]
-pub(crate) struct Report {
+pub(crate) struct HazardReport {
     found: Vec<Hazard>,
     tags: Tags,
     steps: usize,
 }
 
-impl Report {
+impl HazardReport {
     pub(crate) fn spend(&mut self, steps: usize) -> Result<(), SchemaError> {
         self.steps = self.steps.saturating_add(steps);
         if self.steps > MAX_STEPS {

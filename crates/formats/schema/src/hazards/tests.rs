@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{Direction, between, tags, within};
+use super::{Direction, find_in_change, collect_tags, find_in_schema};
 use crate::compatibility::Policy;
 use crate::{Dependency, Schema, SchemaType, Strictness};
 
@@ -27,10 +27,10 @@ fn json_schema(schema: &Value) -> Arc<dyn Schema> {
 
 /// Returns the kind and the field of each hazard for the new schema as the reader.
 #[track_caller]
-fn found(old: &dyn Schema, new: &dyn Schema) -> String {
+fn list_hazards(old: &dyn Schema, new: &dyn Schema) -> String {
     assert_eq!(new.incompatibilities(old, Policy::Strict).unwrap(), []);
-    assert_eq!(between(new, new, Direction::Backward, Policy::Strict).unwrap(), []);
-    let hazards = between(new, old, Direction::Backward, Policy::Strict).unwrap();
+    assert_eq!(find_in_change(new, new, Direction::Backward, Policy::Strict).unwrap(), []);
+    let hazards = find_in_change(new, old, Direction::Backward, Policy::Strict).unwrap();
     hazards.iter().map(|hazard| format!("{} {}", hazard.kind, hazard.field)).collect::<Vec<_>>().join(", ")
 }
 
@@ -58,8 +58,8 @@ fn avro_semantic_changes_are_found_at_any_nesting() {
         (suits(&["A", "B"]), suits(&["A"]), "ENUM_SYMBOL_REMOVED"),
         (suits(&["A"]), suits(&["B", "A"]), ""),
     ];
-    type Wrap = fn(&Value) -> Value;
-    let places: [(Wrap, &str); 4] = [
+    type WrapFn = fn(&Value) -> Value;
+    let places: [(WrapFn, &str); 4] = [
         (Value::clone, "R.a"),
         (|of| json!(["null", of]), "R.a"),
         (|of| json!({"type": "map", "values": {"type": "array", "items": of}}), "R.a[][]"),
@@ -68,7 +68,7 @@ fn avro_semantic_changes_are_found_at_any_nesting() {
     for (old, new, kind) in &changes {
         for (wrap, field) in places {
             let [old, new] = [old, new].map(|of| record(json!([{"name": "a", "type": wrap(of)}])));
-            assert_eq!(found(&*old, &*new), if kind.is_empty() { String::new() } else { format!("{kind} {field}") }, "{}", new.canonical());
+            assert_eq!(list_hazards(&*old, &*new), if kind.is_empty() { String::new() } else { format!("{kind} {field}") }, "{}", new.canonical());
         }
     }
 }
@@ -76,9 +76,9 @@ fn avro_semantic_changes_are_found_at_any_nesting() {
 #[test]
 fn an_avro_field_keeps_its_values_under_a_new_name_only_with_an_alias() {
     let old = record(json!([{"name": "mail", "type": "string"}]));
-    assert_eq!(found(&*old, &*record(json!([{"name": "email", "type": ["null", "string"], "default": null}]))), "FIELD_RENAMED R.email");
-    assert_eq!(found(&*old, &*record(json!([{"name": "email", "type": "string", "aliases": ["mail"]}]))), "");
-    assert_eq!(found(&*old, &*record(json!([{"name": "note", "type": "string", "default": ""}, {"name": "mail", "type": "string"}]))), "");
+    assert_eq!(list_hazards(&*old, &*record(json!([{"name": "email", "type": ["null", "string"], "default": null}]))), "FIELD_RENAMED R.email");
+    assert_eq!(list_hazards(&*old, &*record(json!([{"name": "email", "type": "string", "aliases": ["mail"]}]))), "");
+    assert_eq!(list_hazards(&*old, &*record(json!([{"name": "note", "type": "string", "default": ""}, {"name": "mail", "type": "string"}]))), "");
 }
 
 #[test]
@@ -87,11 +87,11 @@ fn an_avro_field_that_is_renamed_and_moved_is_found() {
         record(fields.iter().map(|(name, of)| json!({"name": name, "type": ["null", of], "default": null})).collect())
     };
     let old = fields(&[("mail", "string"), ("id", "long")]);
-    assert_eq!(found(&*old, &*fields(&[("id", "long"), ("email", "string")])), "FIELD_RENAMED R.email");
-    assert_eq!(found(&*old, &*fields(&[("key", "long"), ("email", "string")])), "FIELD_RENAMED R.key, FIELD_RENAMED R.email");
-    assert_eq!(found(&*old, &*fields(&[("id", "long"), ("age", "int")])), "");
+    assert_eq!(list_hazards(&*old, &*fields(&[("id", "long"), ("email", "string")])), "FIELD_RENAMED R.email");
+    assert_eq!(list_hazards(&*old, &*fields(&[("key", "long"), ("email", "string")])), "FIELD_RENAMED R.key, FIELD_RENAMED R.email");
+    assert_eq!(list_hazards(&*old, &*fields(&[("id", "long"), ("age", "int")])), "");
     // Each removed field is paired with one new field, preferably the one at its position.
-    assert_eq!(found(&*old, &*fields(&[("count", "long"), ("key", "long"), ("mail", "string")])), "FIELD_RENAMED R.key");
+    assert_eq!(list_hazards(&*old, &*fields(&[("count", "long"), ("key", "long"), ("mail", "string")])), "FIELD_RENAMED R.key");
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn an_unrelated_avro_field_is_not_reported_as_moved() {
     ] {
         let old = record(json!([{"name": "gone", "type": gone}, {"name": "id", "type": "int"}]));
         let new = record(json!([{"name": "id", "type": "int"}, {"name": "added", "type": ["null", added], "default": null}]));
-        assert_eq!(found(&*old, &*new), expected, "{}", new.canonical());
+        assert_eq!(list_hazards(&*old, &*new), expected, "{}", new.canonical());
     }
 }
 
@@ -114,7 +114,7 @@ fn an_unrelated_avro_field_is_not_reported_as_moved() {
 fn new_enum_symbols_are_safe_for_an_older_reader() {
     let suits =
         |symbols: &[&str]| record(json!([{"name": "a", "type": {"type": "enum", "name": "E", "symbols": symbols, "default": "A"}}]));
-    assert_eq!(between(&*suits(&["A"]), &*suits(&["A", "B"]), Direction::Forward, Policy::Strict).unwrap(), []);
+    assert_eq!(find_in_change(&*suits(&["A"]), &*suits(&["A", "B"]), Direction::Forward, Policy::Strict).unwrap(), []);
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn a_protobuf_number_that_changes_its_meaning_is_found() {
         ("message N { M m = 1; sint64 a = 2; }", "message N { M m = 1; sint32 a = 2; }", "TYPE_NARROWED N.a"),
     ] {
         let [old, new] = [old, new].map(|fields| proto(&format!("message M {{ {fields} }}")));
-        assert_eq!(found(&*old, &*new), expected, "{}", new.canonical());
+        assert_eq!(list_hazards(&*old, &*new), expected, "{}", new.canonical());
     }
 }
 
@@ -154,7 +154,7 @@ fn a_changed_meaning_of_an_unset_protobuf_field_is_found() {
         (edition, "int32 a = 1;", "int32 a = 1 [features.field_presence = LEGACY_REQUIRED];", "REQUIRED_ADDED M.a"),
     ] {
         let [old, new] = [old, new].map(|fields| parse(SchemaType::Protobuf, &format!("{head} message M {{ {fields} }}")));
-        assert_eq!(found(&*old, &*new), expected, "{}", new.canonical());
+        assert_eq!(list_hazards(&*old, &*new), expected, "{}", new.canonical());
     }
 }
 
@@ -172,7 +172,7 @@ fn a_protobuf_group_differs_from_a_length_prefixed_message() {
         (&format!("{all_delimited} optional string g = 1; map<int32, N> m = 2;"), "optional string g = 1; map<int32, N> m = 2;", ""),
     ] {
         let [one, other] = [one, other].map(|fields| parse(SchemaType::Protobuf, &format!("message M {{ {fields} }} message N {{}}")));
-        assert_eq!([found(&*one, &*other), found(&*other, &*one)], [expected; 2], "{}", one.canonical());
+        assert_eq!([list_hazards(&*one, &*other), list_hazards(&*other, &*one)], [expected; 2], "{}", one.canonical());
     }
 }
 
@@ -183,23 +183,23 @@ fn a_protobuf_import_is_searched_too() {
         let text = "syntax = \"proto3\"; import \"m.proto\"; message M { Money total = 1; }";
         crate::parse(SchemaType::Protobuf, text, &[money], Strictness::New).unwrap()
     });
-    assert_eq!(found(&*old, &*new), "FIELD_NUMBER_CHANGED Money.units, FIELD_NUMBER_CHANGED Money.nanos");
+    assert_eq!(list_hazards(&*old, &*new), "FIELD_NUMBER_CHANGED Money.units, FIELD_NUMBER_CHANGED Money.nanos");
 }
 
 #[test]
-fn a_number_that_a_compiler_would_refuse_is_found_without_an_earlier_version() {
+fn an_invalid_field_number_is_reported_for_a_single_schema() {
     for (declarations, expected) in [
         ("message M { message N { string a = 1; oneof o { string b = 1; } } }", &["NUMBER_USED_TWICE"][..]),
         ("message M { reserved 1; string a = 1; }", &["RESERVED_NUMBER_USED"]),
         ("enum E { A = 0; B = 0; }", &["NUMBER_USED_TWICE"]),
         ("enum E { option allow_alias = true; A = 0; B = 0; }", &[]),
     ] {
-        assert_eq!(within(&*proto(declarations)).unwrap().iter().map(|hazard| hazard.kind).collect::<Vec<_>>(), expected);
+        assert_eq!(find_in_schema(&*proto(declarations)).unwrap().iter().map(|hazard| hazard.kind).collect::<Vec<_>>(), expected);
     }
 }
 
 #[test]
-fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
+fn tightened_json_constraints_that_the_registry_misses_are_reported() {
     let nullable = |of: &str| json!({"oneOf": [{"type": "null"}, {"type": of}]});
     let closed = |names: Value| json!({"properties": names, "additionalProperties": false});
     let titled = |values: &[u8]| json!({"oneOf": values.iter().map(|value| json!({"const": value, "title": "t"})).collect::<Vec<_>>()});
@@ -280,7 +280,7 @@ fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
     ];
     for (old, new, expected) in &changes {
         for wrap in places {
-            assert_eq!(found(&*json_schema(&wrap(old)), &*json_schema(&wrap(new))), *expected, "{}", wrap(new));
+            assert_eq!(list_hazards(&*json_schema(&wrap(old)), &*json_schema(&wrap(new))), *expected, "{}", wrap(new));
         }
     }
 }
@@ -290,19 +290,19 @@ fn moving_a_constraint_into_a_branch_is_safe() {
     let schema = |kind: &str, always: &[&str], then: &[&str]| {
         json_schema(&json!({"required": always, "if": {"properties": {"kind": {"const": kind}}}, "then": {"required": then}}))
     };
-    assert_eq!(found(&*schema("a", &[], &["x"]), &*schema("a", &[], &["x", "y"])), "REQUIRED_ADDED y");
-    assert_eq!(found(&*schema("a", &["y"], &["x"]), &*schema("a", &[], &["x", "y"])), "");
-    assert_eq!(found(&*schema("a", &[], &["x"]), &*schema("b", &[], &["x"])), "CONDITION_CHANGED ");
+    assert_eq!(list_hazards(&*schema("a", &[], &["x"]), &*schema("a", &[], &["x", "y"])), "REQUIRED_ADDED y");
+    assert_eq!(list_hazards(&*schema("a", &["y"], &["x"]), &*schema("a", &[], &["x", "y"])), "");
+    assert_eq!(list_hazards(&*schema("a", &[], &["x"]), &*schema("b", &[], &["x"])), "CONDITION_CHANGED ");
 }
 
 #[test]
-fn each_version_has_its_own_definitions_under_not() {
+fn refs_under_the_not_keyword_resolve_per_version() {
     let refusing = |values: &[u8]| {
         let definitions = json!({"a": {"$ref": "#/definitions/b"}, "b": {"enum": values}});
         json_schema(&json!({"not": {"$ref": "#/definitions/a"}, "definitions": definitions}))
     };
-    assert_eq!(found(&*refusing(&[1]), &*refusing(&[1, 2])), "CONSTRAINT_CHANGED ");
-    assert_eq!(found(&*refusing(&[1, 2]), &*refusing(&[1])), "");
+    assert_eq!(list_hazards(&*refusing(&[1]), &*refusing(&[1, 2])), "CONSTRAINT_CHANGED ");
+    assert_eq!(list_hazards(&*refusing(&[1, 2]), &*refusing(&[1])), "");
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn tags_are_read_in_every_format() {
         json_schema(&json!({"properties": {"R": {"properties": {"card": {"oneOf": [{"confluent:tags": ["PII"]}]}, "n": {}}}}})),
     ];
     for schema in schemas {
-        let tags = tags(&*schema).unwrap();
+        let tags = collect_tags(&*schema).unwrap();
         assert!(tags["R.card"].iter().eq(["PII"]) && tags["R.n"].is_empty(), "{tags:?}");
     }
 }
@@ -323,7 +323,7 @@ fn tags_are_read_in_every_format() {
 fn a_protobuf_tag_belongs_to_one_field_and_to_confluents_option() {
     let item = |option: &str| format!("message Item {{ string card = 1 [({option}).tags = 'PII']; }}");
     let text = format!("package p; message A {{ {} }} message B {{ {} }}", item("confluent.field_meta"), item("my.confluent.field_meta"));
-    let tags = tags(&*proto(&text)).unwrap();
+    let tags = collect_tags(&*proto(&text)).unwrap();
     assert!(tags["p.A.Item.card"].iter().eq(["PII"]) && tags["p.B.Item.card"].is_empty(), "{tags:?}");
 }
 
@@ -353,7 +353,7 @@ proptest! {
     #[test]
     fn an_unchanged_json_schema_has_no_hazards_and_searches_terminate(one in any_json_schema(), other in any_json_schema()) {
         let (schema, other) = (json_schema(&one), json_schema(&other));
-        prop_assert_eq!(between(&*schema, &*schema, Direction::Backward, Policy::Strict), Ok(Vec::new()), "{}", one);
-        prop_assert!(between(&*schema, &*other, Direction::Backward, Policy::Strict).is_ok());
+        prop_assert_eq!(find_in_change(&*schema, &*schema, Direction::Backward, Policy::Strict), Ok(Vec::new()), "{}", one);
+        prop_assert!(find_in_change(&*schema, &*other, Direction::Backward, Policy::Strict).is_ok());
     }
 }

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use super::graph::Rules;
-use super::report::{Change, Breakage, Step};
+use super::graph::Constraints;
+use super::report::{Change, Breakage, PathStep};
 
 /// A bound with its changes: added, removed, increased and decreased.
 macro_rules! bound {
@@ -35,10 +35,10 @@ const BOUNDS: [Bound; 10] = [
     bound!("maxItems", "MAX_ITEMS", None, Lowered),
     bound!("minItems", "MIN_ITEMS", Raised, None),
 ];
-const CONTAINS: [Bound; 2] = [bound!("maxContains", "MAX_CONTAINS", None, Lowered), bound!("minContains", "MIN_CONTAINS", Raised, None)];
+const CONTAINS_BOUNDS: [Bound; 2] = [bound!("maxContains", "MAX_CONTAINS", None, Lowered), bound!("minContains", "MIN_CONTAINS", Raised, None)];
 
 /// Returns the changes between two sets of rules for one type, in the registry's order.
-pub(super) fn changes(old: &Rules, new: &Rules) -> Vec<(Step<'static>, Change)> {
+pub(super) fn diff_assertions(old: &Constraints, new: &Constraints) -> Vec<(PathStep<'static>, Change)> {
     let bound = |(keyword, [added, removed, increased, decreased]): &Bound| {
         let change = match (old.bound(keyword), new.bound(keyword)) {
             (None, Some(_)) => added,
@@ -47,7 +47,7 @@ pub(super) fn changes(old: &Rules, new: &Rules) -> Vec<(Step<'static>, Change)> 
             (old, new) if old > new => decreased,
             _ => return None,
         };
-        Some((Step::Keyword(keyword), *change))
+        Some((PathStep::Keyword(keyword), *change))
     };
     let pattern = match (old.pattern, new.pattern) {
         (None, Some(_)) => Some(Change("PATTERN_ADDED", Breakage::KeywordAdded)),
@@ -58,7 +58,7 @@ pub(super) fn changes(old: &Rules, new: &Rules) -> Vec<(Step<'static>, Change)> 
         (None, None) => None,
         (None, Some(_)) => Some(Change("MULTIPLE_OF_ADDED", Breakage::KeywordAdded)),
         (Some(_), None) => Some(Change("MULTIPLE_OF_REMOVED", Breakage::None)),
-        (Some(old), Some(new)) if old.has_value_of(new) => None,
+        (Some(old), Some(new)) if old.equals_numerically(new) => None,
         (Some(old), Some(new)) if new.is_multiple_of(old) => Some(Change("MULTIPLE_OF_EXPANDED", Breakage::Raised)),
         (Some(old), Some(new)) if old.is_multiple_of(new) => Some(Change("MULTIPLE_OF_REDUCED", Breakage::None)),
         _ => Some(Change("MULTIPLE_OF_CHANGED", Breakage::ValueChanged)),
@@ -67,22 +67,22 @@ pub(super) fn changes(old: &Rules, new: &Rules) -> Vec<(Step<'static>, Change)> 
     let integer = flag(old.is_integer, new.is_integer, Change("TYPE_NARROWED", Breakage::TypeChanged), "TYPE_EXTENDED");
     let unique = flag(old.has_unique_items, new.has_unique_items, Change("UNIQUE_ITEMS_ADDED", Breakage::KeywordAdded), "UNIQUE_ITEMS_REMOVED");
     let others = [
-        (Step::Keyword("pattern"), pattern),
-        (Step::Keyword("multipleOf"), multiple_of),
-        (Step::Here, integer),
-        (Step::Keyword("uniqueItems"), unique),
+        (PathStep::Keyword("pattern"), pattern),
+        (PathStep::Keyword("multipleOf"), multiple_of),
+        (PathStep::Here, integer),
+        (PathStep::Keyword("uniqueItems"), unique),
     ];
     let others = others.into_iter().filter_map(|(step, change)| Some((step, change?)));
-    BOUNDS.iter().filter_map(bound).chain(others).chain(CONTAINS.iter().filter_map(bound)).collect()
+    BOUNDS.iter().filter_map(bound).chain(others).chain(CONTAINS_BOUNDS.iter().filter_map(bound)).collect()
 }
 
 /// Returns how `new` relates to `old`, or `None` if neither contains the other.
-fn inclusion(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ordering> {
+fn compare_sets(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ordering> {
     (old.is_subset(new) || new.is_subset(old)).then(|| new.len().cmp(&old.len()))
 }
 
 pub(super) fn enum_change(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Change> {
-    match inclusion(old, new) {
+    match compare_sets(old, new) {
         Some(Ordering::Equal) => None,
         Some(Ordering::Greater) => Some(Change("ENUM_ARRAY_EXTENDED", Breakage::None)),
         Some(Ordering::Less) => Some(Change("ENUM_ARRAY_NARROWED", Breakage::Fewer)),
@@ -94,7 +94,7 @@ pub(super) fn enum_change(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ch
 pub(super) fn dependency_change(old: Option<&BTreeSet<u64>>, new: Option<&BTreeSet<u64>>) -> Option<Change> {
     let Some(old) = old else { return Some(Change("DEPENDENCY_ARRAY_ADDED", Breakage::KeywordAdded)) };
     let Some(new) = new else { return Some(Change("DEPENDENCY_ARRAY_REMOVED", Breakage::None)) };
-    match inclusion(old, new) {
+    match compare_sets(old, new) {
         Some(Ordering::Equal) => None,
         Some(Ordering::Greater) => Some(Change("DEPENDENCY_ARRAY_EXTENDED", Breakage::More)),
         Some(Ordering::Less) => Some(Change("DEPENDENCY_ARRAY_NARROWED", Breakage::None)),

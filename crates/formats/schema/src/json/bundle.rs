@@ -10,18 +10,18 @@ use fancy_regex::Expr;
 use jsonschema::PatternSyntax;
 use serde_json::{Map, Value};
 
-use super::documents::{Documents, Draft, SCHEMA_MAPS, Target};
+use super::documents::{Documents, Draft, SCHEMA_MAP_KEYWORDS, RefTarget};
 use super::load::typed_keyword;
 use super::matching::MatchCost;
-use super::pattern::{calls_group, has_horizontal_space, states, with_ascii_classes, with_posix_classes};
+use super::pattern::{has_subroutine_call, has_horizontal_space, estimate_states, make_classes_ascii, expand_posix_classes};
 use super::text::Json;
-use super::extra_costs::{ENUM_SET, EnumSet, ExtraCost, is_only_reference};
+use super::extra_costs::{ENUM_SET_KEYWORD, EnumSet, ExtraCost, is_only_reference};
 use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::SchemaError;
 
 /// What the smallest compiled pattern costs, in states.
-const BASE_STATES: usize = 200;
+const MIN_PATTERN_STATES: usize = 200;
 
 pub(super) struct Bundle {
     pub(super) schema: Value,
@@ -37,7 +37,7 @@ pub(super) struct Bundle {
 }
 
 pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result<Bundle, SchemaError> {
-    let mut copier = Copier {
+    let mut copier = BundleBuilder {
         documents,
         indexes: HashMap::new(),
         targets: Vec::new(),
@@ -53,7 +53,7 @@ pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result
     while let Some((index, schema)) = copier.targets.pop() {
         definitions.insert(index.to_string(), copier.copy(schema, index)?);
     }
-    let (chain, order) = measure(&copier.subschemas)?;
+    let (chain, order) = sort_and_measure_depth(&copier.subschemas)?;
     // A cycle through `contains` can hide part of a chain, so also check without following it.
     for follows_contains in [false, true] {
         check_unevaluated(&copier.subschemas, follows_contains)?;
@@ -62,7 +62,7 @@ pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result
     shorten_references(&mut definitions, &copier.subschemas, &order);
     // A custom keyword bypasses the meta-schema, which is stricter than a registry.
     let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
-    let visits = if copier.has_alternatives { visits(&copier.subschemas, &order, root) } else { Vec::new() };
+    let visits = if copier.has_alternatives { count_visits(&copier.subschemas, &order, root) } else { Vec::new() };
     let is_for_java = copier.patterns.keys().any(|pattern| has_horizontal_space(pattern));
     Ok(Bundle { schema, tolls: copier.tolls, chain, visits, is_for_java })
 }
@@ -95,7 +95,7 @@ struct Subschema<'a> {
     has_unevaluated: bool,
 }
 
-struct Copier<'a> {
+struct BundleBuilder<'a> {
     documents: &'a Documents<'a>,
     /// The index of each subschema that is referred to, by its address.
     indexes: HashMap<usize, usize>,
@@ -109,7 +109,7 @@ struct Copier<'a> {
     tolls: Vec<ExtraCost>,
 }
 
-impl<'a> Copier<'a> {
+impl<'a> BundleBuilder<'a> {
     fn target(&mut self, schema: &'a Json, place: &'a str) -> usize {
         *self.indexes.entry(schema.address()).or_insert_with(|| {
             self.targets.push((self.subschemas.len(), schema));
@@ -161,7 +161,7 @@ impl<'a> Copier<'a> {
                 "type" => value.to_value(),
                 "enum" => {
                     let values = value.to_value();
-                    copy.insert(if EnumSet::suits(&values) { ENUM_SET } else { "enum" }.to_owned(), values);
+                    copy.insert(if EnumSet::is_worth_hashing(&values) { ENUM_SET_KEYWORD } else { "enum" }.to_owned(), values);
                     continue;
                 }
                 "const" if draft > Draft::Four => value.to_value(),
@@ -174,7 +174,7 @@ impl<'a> Copier<'a> {
                     }
                 }
                 "dependentRequired" | "required" => value.to_value(),
-                keyword if SCHEMA_MAPS.contains(&keyword) => {
+                keyword if SCHEMA_MAP_KEYWORDS.contains(&keyword) => {
                     let mut map = Map::new();
                     for (name, member) in value.members().into_iter().flatten() {
                         let mut key = if keyword == "patternProperties" { self.pattern(name)? } else { name.to_string() };
@@ -191,11 +191,11 @@ impl<'a> Copier<'a> {
             };
             copy.insert(name.to_string(), copied);
         }
-        Ok(self.toll(schema, &copy, index).attach(copy, &mut self.tolls))
+        Ok(self.extra_cost(schema, &copy, index).attach(copy, &mut self.tolls))
     }
 
     /// Returns the validation cost of a copied subschema.
-    fn toll(&self, schema: &Json, copy: &Map<String, Value>, index: usize) -> ExtraCost {
+    fn extra_cost(&self, schema: &Json, copy: &Map<String, Value>, index: usize) -> ExtraCost {
         let copied = |keyword: &str| schema.get(keyword).filter(|_| copy.contains_key(keyword));
         let matching = |pattern: &str| self.patterns.get(pattern).cloned();
         let names = copied("patternProperties").and_then(Json::members).into_iter().flat_map(|patterns| patterns.keys());
@@ -210,24 +210,24 @@ impl<'a> Copier<'a> {
 
     /// Translates a pattern to the validator's regex syntax.
     fn pattern(&mut self, pattern: &'a str) -> Result<String, SchemaError> {
-        let escaped = with_posix_classes(&with_literal_hyphens(pattern));
+        let escaped = expand_posix_classes(&escape_literal_hyphens(pattern));
         if !self.patterns.contains_key(pattern) {
             let matching = self.spend(&escaped, pattern)?;
             self.patterns.insert(pattern, Arc::new(matching));
         }
-        Ok(if matches!(self.syntax, PatternSyntax::Engine) { with_ascii_classes(&escaped) } else { escaped })
+        Ok(if matches!(self.syntax, PatternSyntax::Engine) { make_classes_ascii(&escaped) } else { escaped })
     }
 
     /// Counts a pattern's states and returns its matching cost. `written` is the original text.
     fn spend(&mut self, pattern: &str, written: &str) -> Result<MatchCost, SchemaError> {
         let refusal = |why: &str| format!("cannot validate records: the pattern '{}' {why}", excerpt(written));
-        let pattern = with_ascii_classes(pattern);
+        let pattern = make_classes_ascii(pattern);
         let tree = Expr::parse_tree(&pattern)
             .map_err(|error| SchemaError::Invalid(refusal(&format!("is not supported: {}", excerpt(&error.to_string())))))?;
-        if calls_group(&tree.expr) {
+        if has_subroutine_call(&tree.expr) {
             return Err(SchemaError::Invalid(refusal("calls a group")));
         }
-        self.states = (self.states + BASE_STATES).saturating_add(states(&tree.expr));
+        self.states = (self.states + MIN_PATTERN_STATES).saturating_add(estimate_states(&tree.expr));
         if self.states > limits::JSON_PATTERN_STATES {
             return Err(SchemaError::TooLarge(refusal(&format!(
                 "and the preceding patterns need more than {} states",
@@ -240,8 +240,8 @@ impl<'a> Copier<'a> {
     fn reference(&mut self, schema: &'a Json, value: &'a Json, index: usize) -> Result<Value, SchemaError> {
         let reference = value.as_str().unwrap_or_default();
         Ok(match self.documents.resolve(schema, reference).map_err(SchemaError::Invalid)? {
-            Target::Meta(url) => url.into(),
-            Target::Schema(target) => {
+            RefTarget::Meta(url) => url.into(),
+            RefTarget::Schema(target) => {
                 let target = self.target(target, reference);
                 self.subschemas[index].applies.push(target);
                 format!("#/subschemas/{target}").into()
@@ -251,7 +251,7 @@ impl<'a> Copier<'a> {
 }
 
 /// Escapes the hyphen in `[\w-.]`, which Java reads as itself and the validator as a bad range.
-fn with_literal_hyphens(pattern: &str) -> String {
+fn escape_literal_hyphens(pattern: &str) -> String {
     let escape = |piece: &str| {
         ["\\w", "\\d", "\\s"].iter().fold(piece.to_owned(), |text, class| text.replace(&format!("{class}-"), &format!("{class}\\-")))
     };
@@ -260,10 +260,10 @@ fn with_literal_hyphens(pattern: &str) -> String {
 
 /// Returns the longest subschema chain and a topological order (applied subschemas first). Rejects
 /// cycles, and graphs with too many paths to validate in reasonable time.
-fn measure(subschemas: &[Subschema<'_>]) -> Result<(usize, Vec<usize>), SchemaError> {
+fn sort_and_measure_depth(subschemas: &[Subschema<'_>]) -> Result<(usize, Vec<usize>), SchemaError> {
     // For each finished subschema: its longest chain, and how many subschemas it applies.
     let mut sizes: Vec<Option<(usize, usize)>> = vec![None; subschemas.len()];
-    let most = limits::json_applied(subschemas.len());
+    let most = limits::max_applied_subschemas(subschemas.len());
     let mut order = Vec::new();
     let mut is_entered = vec![false; subschemas.len()];
     let mut stack: Vec<(usize, bool)> = (0..subschemas.len()).rev().map(|index| (index, false)).collect();
@@ -300,12 +300,12 @@ fn check_unevaluated(subschemas: &[Subschema<'_>], follows_contains: bool) -> Re
         let next = applies.iter().copied().chain(contains.filter(|_| follows_contains));
         if is_leaving {
             counts[index] = usize::from(*has_unevaluated) + next.map(|other| counts[other]).max().unwrap_or(0);
-            if counts[index] > limits::JSON_UNEVALUATED {
+            if counts[index] > limits::JSON_UNEVALUATED_DEPTH {
                 return Err(SchemaError::TooLarge(format!(
                     "cannot validate records: '{}' nests more than {} subschemas with unevaluatedProperties or unevaluatedItems; \
                      remove the keyword from the inner ones, or turn validation off",
                     excerpt(place),
-                    limits::JSON_UNEVALUATED
+                    limits::JSON_UNEVALUATED_DEPTH
                 )));
             }
         } else if !std::mem::replace(&mut is_entered[index], true) {
@@ -324,19 +324,19 @@ fn check_evaluated_names(subschemas: &[Subschema<'_>], order: &[usize]) -> Resul
         let Subschema { place, applies, properties, inner, has_unevaluated, .. } = &subschemas[index];
         names[index] = applies.iter().map(|other| names[*other]).fold(1 + properties.len() + inner.len(), usize::saturating_add);
         copied = copied.saturating_add(if *has_unevaluated { names[index] } else { 0 });
-        if copied > limits::JSON_EVALUATED {
+        if copied > limits::JSON_UNEVALUATED_INPUTS {
             return Err(SchemaError::TooLarge(format!(
                 "cannot validate records: with '{}', unevaluatedProperties and unevaluatedItems depend on more than {} subschemas; \
                  use additionalProperties or items instead, or turn validation off",
                 excerpt(place),
-                limits::JSON_EVALUATED
+                limits::JSON_UNEVALUATED_INPUTS
             )));
         }
     }
     Ok(())
 }
 
-fn visits(subschemas: &[Subschema<'_>], order: &[usize], root: usize) -> Vec<usize> {
+fn count_visits(subschemas: &[Subschema<'_>], order: &[usize], root: usize) -> Vec<usize> {
     let sum = |counts: &[usize], indexes: &[usize]| indexes.iter().map(|index| counts[*index]).fold(0, usize::saturating_add);
     let (mut visits, mut shallower) = (Vec::new(), vec![0; subschemas.len()]);
     for _ in 0..=limits::DEPTH {

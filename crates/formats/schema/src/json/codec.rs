@@ -7,18 +7,18 @@ use serde_json::Value;
 
 use super::bundle::{Bundle, bundle};
 use super::documents::{Documents, Draft};
-use super::meter::{self, Counted, Metered};
-use super::text::{dialect, with_java_numbers};
-use super::extra_costs::{ENUM_SET, EnumSet, COST_KEYWORD, without_costs};
+use super::meter::{self, MeteredValue, MeteredJson};
+use super::text::{dialect, normalize_numbers};
+use super::extra_costs::{ENUM_SET_KEYWORD, EnumSet, COST_KEYWORD, strip_cost_keywords};
 use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Codec, CodecError, SchemaError};
 
 /// The fixed cost of one validation error, in equivalent bytes of JSON.
-const ERROR_BYTES: usize = 16;
+const ERROR_COST_BYTES: usize = 16;
 
 pub(super) struct JsonCodec {
-    validator: Option<Validator<Metered>>,
+    validator: Option<Validator<MeteredJson>>,
     max_depth: usize,
     /// The [`visits`](Bundle::visits) of the schema. To find the place of an error,
     /// the validator follows every alternative at every level, and copies the value for each.
@@ -42,7 +42,7 @@ impl JsonCodec {
                 .map_err(|error| SchemaError::Invalid(format!("cannot validate records with this schema: {error}")))?,
         };
         let mut quoted_bytes = 0;
-        size(&copy.schema, &mut quoted_bytes);
+        estimate_size(&copy.schema, &mut quoted_bytes);
         Ok(JsonCodec {
             validator: Some(validator),
             max_depth: (limits::JSON_VALIDATION_DEPTH / copy.chain).min(limits::DEPTH),
@@ -52,9 +52,9 @@ impl JsonCodec {
     }
 
     /// Validates a record that was parsed from `text`.
-    fn validate(&self, validator: &Validator<Metered>, record: &Value, text: &str) -> Result<(), String> {
+    fn validate(&self, validator: &Validator<MeteredJson>, record: &Value, text: &str) -> Result<(), String> {
         let steps = limits::json_validation_steps(text.len());
-        let is_valid = meter::with_budget(steps, || validator.is_valid(Counted(record))).ok_or_else(|| {
+        let is_valid = meter::with_budget(steps, || validator.is_valid(MeteredValue(record))).ok_or_else(|| {
             format!(
                 "validating the record takes more than the limit of {steps} steps; simplify the schema's alternatives, patterns \
                  and unevaluated keywords, or turn validation off"
@@ -63,23 +63,23 @@ impl JsonCodec {
         if is_valid {
             return Ok(());
         }
-        match self.can_explain(text).then(|| meter::with_budget(steps, || validator.validate(Counted(record)))).flatten() {
-            Some(verdict) => verdict.map_err(|error| describe(&error)),
+        match self.can_locate_error(text).then(|| meter::with_budget(steps, || validator.validate(MeteredValue(record)))).flatten() {
+            Some(verdict) => verdict.map_err(|error| describe_error(&error)),
             None => Err("the record does not fit the schema, and is too large or nests too deep to search for the place".to_owned()),
         }
     }
 
     /// Returns whether locating the record's validation error is cheap enough.
-    fn can_explain(&self, text: &str) -> bool {
-        let bytes = text.len() + self.quoted_bytes + ERROR_BYTES;
+    fn can_locate_error(&self, text: &str) -> bool {
+        let bytes = text.len() + self.quoted_bytes + ERROR_COST_BYTES;
         let levels = self.visits.partition_point(|visits| visits.saturating_mul(bytes) <= limits::JSON_ERROR_BYTES);
         self.visits.is_empty() || levels.checked_sub(1).is_some_and(|depth| json::read(text, dialect(depth)).is_ok())
     }
 }
 
-fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Validator<Metered>, String> {
+fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Validator<MeteredJson>, String> {
     let tolls = bundle.tolls.clone();
-    jsonschema::options_for::<Metered>()
+    jsonschema::options_for::<MeteredJson>()
         .offline()
         .with_draft(if is_modern { jsonschema::Draft::Draft202012 } else { jsonschema::Draft::Draft7 })
         .with_pattern_options(PatternOptions::fancy_regex().syntax(syntax).backtrack_limit(limits::JSON_BACKTRACKS))
@@ -87,28 +87,28 @@ fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Va
             let toll = index.as_u64().and_then(|index| tolls.get(index as usize));
             Ok(Box::new(toll.cloned().unwrap_or_default()))
         })
-        .with_keyword(ENUM_SET, |_, values, _| Ok(Box::new(EnumSet::new(values))))
+        .with_keyword(ENUM_SET_KEYWORD, |_, values, _| Ok(Box::new(EnumSet::new(values))))
         .build(&bundle.schema)
         .map_err(|error| excerpt(&error.to_string()))
 }
 
 /// The value stays out of the message, because it can be long or secret.
-fn describe(error: &ValidationError<'_>) -> String {
+fn describe_error(error: &ValidationError<'_>) -> String {
     let reason = match error.kind() {
-        ValidationErrorKind::Not { schema } => format!("{} is not allowed for the value", without_costs(schema)),
+        ValidationErrorKind::Not { schema } => format!("{} is not allowed for the value", strip_cost_keywords(schema)),
         _ => error.masked_with("the value").to_string(),
     };
     format!("#{}: {}", excerpt(&error.instance_path().to_string()), excerpt(&reason))
 }
 
 /// Estimates a schema's size, and raises `quoted` to the largest part that an error can copy.
-fn size(schema: &Value, quoted: &mut usize) -> usize {
+fn estimate_size(schema: &Value, quoted: &mut usize) -> usize {
     2 + match schema {
         Value::String(text) => text.len(),
-        Value::Array(items) => items.iter().map(|item| size(item, quoted)).sum(),
+        Value::Array(items) => items.iter().map(|item| estimate_size(item, quoted)).sum(),
         Value::Object(members) => {
             let member = |(name, value): (&String, &Value)| {
-                let bytes = size(value, quoted);
+                let bytes = estimate_size(value, quoted);
                 if matches!(name.as_str(), "enum" | "const" | "not" | "pattern" | "required") {
                     *quoted = bytes.max(*quoted);
                 }
@@ -129,7 +129,7 @@ impl Codec for JsonCodec {
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
         let text = json.strip_prefix('\u{feff}').unwrap_or(json);
         let record = json::read(text, dialect(self.max_depth))
-            .and_then(|record| with_java_numbers(record, true))
+            .and_then(|record| normalize_numbers(record, true))
             .map_err(|error| CodecError(error.to_string()))?;
         if let Some(validator) = &self.validator {
             self.validate(validator, &record.to_value(), text).map_err(CodecError)?;

@@ -5,29 +5,29 @@ use ottla_java::decimal::{self, BigDecimal};
 
 /// Reads a number of JSON's grammar. Returns `None` if its exponent does not fit 32 bits.
 pub(super) fn parse(text: &str) -> Option<BigDecimal> {
-    let number = decimal::parse_within(text, decimal::MAX_TEXT, i32::MAX as u64)?;
-    i32::try_from(decimal::whole_digits(&number)).is_ok().then_some(number)
+    let number = decimal::parse_with_limits(text, decimal::MAX_NUMBER_CHARS, i32::MAX as u64)?;
+    i32::try_from(decimal::integer_digit_count(&number)).is_ok().then_some(number)
 }
 
 /// The value of `multipleOf`. It has no trailing zeros, so that no comparison has to scale it.
 #[derive(Clone, Debug)]
-pub(super) struct Factor(BigDecimal);
+pub(super) struct MultipleOf(BigDecimal);
 
-impl Factor {
-    pub(super) fn parse(text: &str) -> Option<Factor> {
-        parse(text).map(|number| Factor(number.normalized()))
+impl MultipleOf {
+    pub(super) fn parse(text: &str) -> Option<MultipleOf> {
+        parse(text).map(|number| MultipleOf(number.normalized()))
     }
 
     pub(super) fn is_zero(&self) -> bool {
         self.0.sign() == Sign::NoSign
     }
 
-    pub(super) fn has_value_of(&self, other: &Factor) -> bool {
+    pub(super) fn equals_numerically(&self, other: &MultipleOf) -> bool {
         self.0.as_bigint_and_scale() == other.0.as_bigint_and_scale()
     }
 
     /// Returns whether `divisor` divides this number. A divisor over 128 bits divides only zero.
-    pub(super) fn is_multiple_of(&self, divisor: &Factor) -> bool {
+    pub(super) fn is_multiple_of(&self, divisor: &MultipleOf) -> bool {
         if self.is_zero() || divisor.is_zero() {
             return !divisor.is_zero();
         }
@@ -44,8 +44,8 @@ mod tests {
 
     #[test]
     fn a_huge_exponent_is_cheap() {
-        let [huge, tiny, three] = ["1e2000000000", "25e-2000000000", "3.0"].map(|text| Factor::parse(text).unwrap());
-        assert!(huge.is_multiple_of(&tiny) && !tiny.is_multiple_of(&huge) && !huge.is_multiple_of(&three) && !huge.has_value_of(&tiny));
-        assert!(three.has_value_of(&Factor::parse("0.3e1").unwrap()) && parse("10e2147483646").is_none());
+        let [huge, tiny, three] = ["1e2000000000", "25e-2000000000", "3.0"].map(|text| MultipleOf::parse(text).unwrap());
+        assert!(huge.is_multiple_of(&tiny) && !tiny.is_multiple_of(&huge) && !huge.is_multiple_of(&three) && !huge.equals_numerically(&tiny));
+        assert!(three.equals_numerically(&MultipleOf::parse("0.3e1").unwrap()) && parse("10e2147483646").is_none());
     }
 }

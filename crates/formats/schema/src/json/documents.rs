@@ -5,13 +5,13 @@ use std::rc::Rc;
 
 use ottla_java::json::Parser;
 
-use super::text::{Json, dialect, with_java_numbers};
+use super::text::{Json, dialect, normalize_numbers};
 use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Dependency, SchemaError};
 
 /// The keywords whose values hold subschemas by name.
-pub(super) const SCHEMA_MAPS: [&str; 6] = ["properties", "patternProperties", "dependencies", "dependentSchemas", "definitions", "$defs"];
+pub(super) const SCHEMA_MAP_KEYWORDS: [&str; 6] = ["properties", "patternProperties", "dependencies", "dependentSchemas", "definitions", "$defs"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Draft {
@@ -23,7 +23,7 @@ pub(super) enum Draft {
 }
 
 impl Draft {
-    fn of_url(url: &str) -> Option<Draft> {
+    fn from_url(url: &str) -> Option<Draft> {
         match specification_path(url.strip_suffix('#').unwrap_or(url))? {
             "schema" | "draft-04/schema" => Some(Draft::Four),
             "draft-06/schema" => Some(Draft::Six),
@@ -33,8 +33,8 @@ impl Draft {
         }
     }
 
-    fn of_document(document: &Json) -> Option<Draft> {
-        Draft::of_url(document.get("$schema")?.as_str()?)
+    fn from_document(document: &Json) -> Option<Draft> {
+        Draft::from_url(document.get("$schema")?.as_str()?)
     }
 
     pub(super) fn id_keyword(self) -> &'static str {
@@ -47,9 +47,9 @@ fn specification_path(url: &str) -> Option<&str> {
 }
 
 /// Returns the usual spelling of the URL of a meta-schema, which needs no dependency.
-fn meta_schema(url: &str) -> Option<String> {
+fn meta_schema_url(url: &str) -> Option<String> {
     let path = specification_path(url)?;
-    let is_known = Draft::of_url(url).is_some() || path.starts_with("draft/2019-09/meta/") || path.starts_with("draft/2020-12/meta/");
+    let is_known = Draft::from_url(url).is_some() || path.starts_with("draft/2019-09/meta/") || path.starts_with("draft/2020-12/meta/");
     is_known.then(|| format!("{}://json-schema.org/{path}", if path.starts_with("draft/") { "https" } else { "http" }))
 }
 
@@ -57,7 +57,7 @@ fn meta_schema(url: &str) -> Option<String> {
 pub(super) fn read(text: &str) -> Result<Json, SchemaError> {
     // A subschema is up to two levels of JSON below its parent.
     let root = Parser::new(text, dialect(2 * limits::DEPTH + 2)).first()?;
-    Ok(with_java_numbers(root, false)?.into_owned())
+    Ok(normalize_numbers(root, false)?.into_owned())
 }
 
 pub(super) fn read_all(dependencies: &[Dependency]) -> Result<Vec<(&str, Json)>, SchemaError> {
@@ -69,7 +69,7 @@ pub(super) fn read_all(dependencies: &[Dependency]) -> Result<Vec<(&str, Json)>,
     Ok(documents)
 }
 
-pub(super) enum Target<'a> {
+pub(super) enum RefTarget<'a> {
     Schema(&'a Json),
     /// The URL of a meta-schema, or of a part of one.
     Meta(String),
@@ -98,7 +98,7 @@ pub(super) struct Documents<'a> {
 
 impl<'a> Documents<'a> {
     pub(super) fn new(root: &'a Json, dependencies: &'a [(&'a str, Json)]) -> Result<Documents<'a>, SchemaError> {
-        let draft = Draft::of_document(root).unwrap_or(Draft::Seven);
+        let draft = Draft::from_document(root).unwrap_or(Draft::Seven);
         let root_scope = Scope { base: "".into(), draft, is_dependency: false };
         let mut documents = Documents {
             root,
@@ -114,10 +114,10 @@ impl<'a> Documents<'a> {
         let mut scopes = Vec::new();
         // Names come before ids, because two versions of one schema often share their id.
         for (name, document) in dependencies {
-            let base = join(&root_base, without_fragment(name))?;
+            let base = resolve_uri(&root_base, without_fragment(name))?;
             documents.named.insert(without_fragment(name), document);
             documents.resources.entry(base.clone()).or_insert(document);
-            let own = Draft::of_document(document).filter(|own| *own != Draft::Modern && draft != Draft::Modern);
+            let own = Draft::from_document(document).filter(|own| *own != Draft::Modern && draft != Draft::Modern);
             scopes.push((document, Scope { base: base.into(), draft: own.unwrap_or(draft), is_dependency: true }));
         }
         for (document, scope) in scopes {
@@ -156,7 +156,7 @@ impl<'a> Documents<'a> {
         for (keyword, child) in members {
             match child.members() {
                 _ if matches!(&**keyword, "enum" | "const" | "default" | "examples") => {}
-                Some(map) if SCHEMA_MAPS.contains(&&**keyword) => map.values().try_for_each(|child| self.index(child, &scope))?,
+                Some(map) if SCHEMA_MAP_KEYWORDS.contains(&&**keyword) => map.values().try_for_each(|child| self.index(child, &scope))?,
                 _ => self.index(child, &scope)?,
             }
         }
@@ -171,7 +171,7 @@ impl<'a> Documents<'a> {
         if let Some(id) = text(scope.draft.id_keyword()) {
             let (address, fragment) = id.split_once('#').unwrap_or((id, ""));
             if !address.is_empty() {
-                scope.base = join(&outer.base, address)?.into();
+                scope.base = resolve_uri(&outer.base, address)?.into();
                 self.register(scope.base.to_string(), schema)?;
             }
             anchors[2] = Some(fragment).filter(|fragment| !fragment.is_empty());
@@ -185,24 +185,24 @@ impl<'a> Documents<'a> {
     }
 
     /// Resolves the `$ref` of the subschema `from`.
-    pub(super) fn resolve(&self, from: &Json, reference: &str) -> Result<Target<'a>, String> {
+    pub(super) fn resolve(&self, from: &Json, reference: &str) -> Result<RefTarget<'a>, String> {
         let (address, fragment) = reference.split_once('#').unwrap_or((reference, ""));
-        let uri = join(&self.scope(from).base, address).map_err(|error| error.to_string())?;
+        let uri = resolve_uri(&self.scope(from).base, address).map_err(|error| error.to_string())?;
         let named = || self.named.get(address).or_else(|| self.named.get(address.strip_prefix("./")?));
         let Some(&resource) = self.resources.get(&uri).or_else(named) else {
-            return meta_schema(&uri).map(|url| Target::Meta(format!("{url}#{fragment}"))).ok_or_else(|| {
+            return meta_schema_url(&uri).map(|url| RefTarget::Meta(format!("{url}#{fragment}"))).ok_or_else(|| {
                 format!("no reference of the schema is named '{}', and a $ref never opens a file or a URL", excerpt(address))
             });
         };
         let found = match fragment {
             "" => Some(resource),
-            _ => follow(resource, fragment)
+            _ => resolve_pointer(resource, fragment)
                 .or_else(|| self.resources.get(&format!("{}#{fragment}", self.scope(resource).base)).copied())
                 // Some generators give subschemas ids such as "item", but use root-relative
                 // pointers.
-                .or_else(|| follow(self.root, fragment).filter(|_| address.is_empty())),
+                .or_else(|| resolve_pointer(self.root, fragment).filter(|_| address.is_empty())),
         };
-        found.map(Target::Schema).ok_or_else(|| format!("'{}' points to nothing", excerpt(reference)))
+        found.map(RefTarget::Schema).ok_or_else(|| format!("'{}' points to nothing", excerpt(reference)))
     }
 
     /// Returns the URI against which the `$ref` of a subschema is resolved.
@@ -219,9 +219,9 @@ impl<'a> Documents<'a> {
     pub(super) fn missing(&self) -> impl Iterator<Item = Result<(&'a Json, &'a str, String), SchemaError>> {
         let resolved = self.references.iter().map(|&(schema, reference)| {
             let address = without_fragment(reference);
-            join(self.base(schema), address).map(|uri| (schema, address, uri))
+            resolve_uri(self.base(schema), address).map(|uri| (schema, address, uri))
         });
-        resolved.filter(|found| !matches!(found, Ok((_, _, uri)) if self.resources.contains_key(uri) || meta_schema(uri).is_some()))
+        resolved.filter(|found| !matches!(found, Ok((_, _, uri)) if self.resources.contains_key(uri) || meta_schema_url(uri).is_some()))
     }
 }
 
@@ -230,17 +230,17 @@ fn without_fragment(uri: &str) -> &str {
 }
 
 /// Follows a JSON pointer. At the top, `$defs` also finds what stands under `definitions`.
-fn follow<'a>(document: &'a Json, fragment: &str) -> Option<&'a Json> {
+fn resolve_pointer<'a>(document: &'a Json, fragment: &str) -> Option<&'a Json> {
     let walk = |start: &'a Json, pointer: &str| {
         pointer.split('/').try_fold(start, |value, token| {
-            let token = percent_decoded(token).replace("~1", "/").replace("~0", "~");
+            let token = percent_decode(token).replace("~1", "/").replace("~0", "~");
             if let Json::Array(items) = value { items.get(token.parse::<usize>().ok()?) } else { value.get(&token) }
         })
     };
     walk(document, fragment.strip_prefix('/')?).or_else(|| walk(document.get("definitions")?, fragment.strip_prefix("/$defs/")?))
 }
 
-fn percent_decoded(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     let mut pieces = text.split('%');
     let mut bytes = Vec::from(pieces.next().unwrap_or_default());
     for piece in pieces {
@@ -259,7 +259,7 @@ pub(super) fn split_origin(uri: &str) -> (&str, &str) {
 }
 
 /// Resolves `address`. Unlike in RFC 3986, `base` may be relative: reference names are arbitrary.
-pub(super) fn join(base: &str, address: &str) -> Result<String, SchemaError> {
+pub(super) fn resolve_uri(base: &str, address: &str) -> Result<String, SchemaError> {
     if base.len() + address.len() > limits::JSON_URI_BYTES {
         return Err(SchemaError::TooLarge(format!("the URI '{}' exceeds {} bytes", excerpt(address), limits::JSON_URI_BYTES)));
     }

@@ -11,16 +11,16 @@ use jsonschema::{Keyword, ValidationError};
 use serde_json::{Map, Value, json};
 
 use super::matching::MatchCost;
-use super::meter::{Counted, Metered, key, metered_key, spend};
-use super::pattern::{calls_group, states};
+use super::meter::{MeteredValue, MeteredJson, equality_key, metered_key, charge_steps};
+use super::pattern::{has_subroutine_call, estimate_states};
 
 /// The keyword for a [`ExtraCost`]. Its value is an index into the bundle's list of them.
 pub(super) const COST_KEYWORD: &str = "toll";
 /// The keyword of an [`EnumSet`]. Its value is that of the `enum` which it replaces.
-pub(super) const ENUM_SET: &str = "enumSet";
+pub(super) const ENUM_SET_KEYWORD: &str = "enumSet";
 
 /// The maximum number of `enum` values or cheap name patterns that are tried one by one.
-const MAX_LINEAR: usize = 16;
+const MAX_LINEAR_SEARCH_LEN: usize = 16;
 /// The cost in steps of an exact division of small numbers.
 const DIVISION_STEPS: usize = 20;
 /// The steps of compiling one state of a pattern.
@@ -44,7 +44,7 @@ impl ExtraCost {
     /// Adds the cost keyword to a subschema and registers it, unless the cost is negligible.
     pub(super) fn attach(self, mut schema: Map<String, Value>, tolls: &mut Vec<ExtraCost>) -> Value {
         let toll = json!({ COST_KEYWORD: tolls.len() });
-        let is_costly = self.names.len() > MAX_LINEAR || self.pattern.iter().chain(&self.names).any(|pattern| !pattern.is_cheap());
+        let is_costly = self.names.len() > MAX_LINEAR_SEARCH_LEN || self.pattern.iter().chain(&self.names).any(|pattern| !pattern.is_cheap());
         // The validator runs an added keyword last, but `allOf` before the other combinations.
         if is_costly || self.divisor.is_some() || self.compiles {
             schema = Map::from_iter([("allOf".to_owned(), Value::Array(vec![toll, Value::Object(schema)]))]);
@@ -61,13 +61,13 @@ impl ExtraCost {
     }
 
     fn pay(&self, value: &Value) -> bool {
-        spend(self.subschemas)
+        charge_steps(self.subschemas)
             && match value {
                 Value::String(text) => {
-                    self.pattern.as_ref().is_none_or(|pattern| pattern.pay(text)) && (!self.compiles || spend(compiling_steps(text)))
+                    self.pattern.as_ref().is_none_or(|pattern| pattern.pay(text)) && (!self.compiles || charge_steps(regex_compile_cost(text)))
                 }
                 Value::Object(members) => self.names.iter().all(|pattern| members.keys().all(|name| pattern.pay(name))),
-                Value::Number(number) => self.divisor.is_none_or(|divisor| spend(dividing_steps(number.as_f64().unwrap_or(1.0), divisor))),
+                Value::Number(number) => self.divisor.is_none_or(|divisor| charge_steps(division_cost(number.as_f64().unwrap_or(1.0), divisor))),
                 _ => true,
             }
     }
@@ -78,35 +78,35 @@ pub(super) fn is_only_reference(schema: &Map<String, Value>) -> bool {
 }
 
 /// An exact division works on integers with as many bits as the exponents say.
-fn dividing_steps(number: f64, divisor: f64) -> usize {
+fn division_cost(number: f64, divisor: f64) -> usize {
     let bits = |number: f64| if number == 0.0 { 0 } else { number.abs().log2().abs() as usize };
     DIVISION_STEPS + 4 * (bits(number) + bits(divisor))
 }
 
-fn compiling_steps(pattern: &str) -> usize {
+fn regex_compile_cost(pattern: &str) -> usize {
     match Expr::parse_tree(pattern) {
-        Ok(tree) if calls_group(&tree.expr) => usize::MAX,
-        Ok(tree) => states(&tree.expr).saturating_add(pattern.len()).saturating_mul(STATE_STEPS),
+        Ok(tree) if has_subroutine_call(&tree.expr) => usize::MAX,
+        Ok(tree) => estimate_states(&tree.expr).saturating_add(pattern.len()).saturating_mul(STATE_STEPS),
         Err(_) => pattern.len(),
     }
 }
 
-impl<'i> Keyword<'i, Metered> for ExtraCost {
-    fn validate(&self, value: Counted<&'i Value>) -> Result<(), ValidationError<'i>> {
+impl<'i> Keyword<'i, MeteredJson> for ExtraCost {
+    fn validate(&self, value: MeteredValue<&'i Value>) -> Result<(), ValidationError<'i>> {
         if self.pay(value.0) { Ok(()) } else { Err(ValidationError::custom("the validation step limit is exceeded")) }
     }
 
-    fn is_valid(&self, value: Counted<&'i Value>) -> bool {
+    fn is_valid(&self, value: MeteredValue<&'i Value>) -> bool {
         self.pay(value.0)
     }
 }
 
 /// Strips the cost keywords from a bundled subschema, for error messages.
-pub(super) fn without_costs(schema: &Value) -> Value {
+pub(super) fn strip_cost_keywords(schema: &Value) -> Value {
     match schema {
-        Value::Array(items) => items.iter().filter(|item| !item.get(COST_KEYWORD).is_some_and(Value::is_u64)).map(without_costs).collect(),
+        Value::Array(items) => items.iter().filter(|item| !item.get(COST_KEYWORD).is_some_and(Value::is_u64)).map(strip_cost_keywords).collect(),
         Value::Object(members) => {
-            let members = members.iter().map(|(name, member)| (name.clone(), without_costs(member)));
+            let members = members.iter().map(|(name, member)| (name.clone(), strip_cost_keywords(member)));
             members.filter(|(name, member)| name != "allOf" || *member != json!([])).collect()
         }
         other => other.clone(),
@@ -118,26 +118,26 @@ pub(super) struct EnumSet(HashSet<Vec<u8>>);
 
 impl EnumSet {
     /// Returns whether the validator would do a linear search through many values.
-    pub(super) fn suits(values: &Value) -> bool {
+    pub(super) fn is_worth_hashing(values: &Value) -> bool {
         let Value::Array(values) = values else { return false };
         let all_are = |is_of_type: fn(&Value) -> bool| values.iter().all(|value| value.is_null() || is_of_type(value));
-        values.len() > MAX_LINEAR && !all_are(Value::is_string) && !all_are(Value::is_i64)
+        values.len() > MAX_LINEAR_SEARCH_LEN && !all_are(Value::is_string) && !all_are(Value::is_i64)
     }
 
     pub(super) fn new(values: &Value) -> EnumSet {
-        EnumSet(values.as_array().into_iter().flatten().map(key).collect())
+        EnumSet(values.as_array().into_iter().flatten().map(equality_key).collect())
     }
 }
 
-impl<'i> Keyword<'i, Metered> for EnumSet {
-    fn validate(&self, value: Counted<&'i Value>) -> Result<(), ValidationError<'i>> {
+impl<'i> Keyword<'i, MeteredJson> for EnumSet {
+    fn validate(&self, value: MeteredValue<&'i Value>) -> Result<(), ValidationError<'i>> {
         if self.is_valid(value) {
             return Ok(());
         }
         Err(ValidationError::custom(format!("the value is not one of the {} enum values", self.0.len())))
     }
 
-    fn is_valid(&self, value: Counted<&'i Value>) -> bool {
+    fn is_valid(&self, value: MeteredValue<&'i Value>) -> bool {
         metered_key(value.0).is_some_and(|key| self.0.contains(&key))
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 
-use super::decimal::Factor;
+use super::decimal::MultipleOf;
 
 /// An index into [`Graph::nodes`].
 pub(super) type NodeId = usize;
@@ -21,7 +21,7 @@ pub(super) struct Graph {
 /// One subschema. Values that are only tested for equality are held as fingerprints.
 #[derive(Debug, Default)]
 pub(super) struct Node {
-    pub(super) shape: Shape,
+    pub(super) shape: NodeKind,
     pub(super) id: Option<u64>,
     pub(super) title: Option<u64>,
     pub(super) description: Option<u64>,
@@ -31,7 +31,7 @@ pub(super) struct Node {
 }
 
 #[derive(Debug, Default)]
-pub(super) enum Shape {
+pub(super) enum NodeKind {
     /// `{}` or `true`.
     #[default]
     Anything,
@@ -39,7 +39,7 @@ pub(super) enum Shape {
     Nothing,
     /// `if`, `then` and `else`, or a meta-schema. The registry does not look inside.
     Opaque,
-    Typed(Type, Box<Rules>),
+    Typed(Type, Box<Constraints>),
     Const(u64),
     Enum(BTreeSet<u64>),
     Not(NodeId),
@@ -58,25 +58,25 @@ pub(super) enum Type {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Criterion {
+pub(super) enum Combinator {
     All,
     Any,
     One,
 }
 
-impl Criterion {
+impl Combinator {
     pub(super) fn keyword(self) -> &'static str {
         match self {
-            Criterion::All => "allOf",
-            Criterion::Any => "anyOf",
-            Criterion::One => "oneOf",
+            Combinator::All => "allOf",
+            Combinator::Any => "anyOf",
+            Combinator::One => "oneOf",
         }
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Combination {
-    pub(super) criterion: Criterion,
+    pub(super) criterion: Combinator,
     /// The members by their fingerprints, so that a repeated one counts once.
     pub(super) members: IndexMap<u64, NodeId>,
     /// Whether exactly one member was written.
@@ -87,7 +87,7 @@ pub(super) struct Combination {
 
 /// The rule for additional properties or items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Additional {
+pub(super) enum AdditionalRule {
     #[default]
     Allowed,
     Forbidden,
@@ -96,11 +96,11 @@ pub(super) enum Additional {
 
 /// The keywords of one type.
 #[derive(Debug, Default)]
-pub(super) struct Rules {
+pub(super) struct Constraints {
     /// The values of `minimum`, `maxLength` and the like.
     pub(super) bounds: Vec<(&'static str, f64)>,
     pub(super) is_integer: bool,
-    pub(super) multiple_of: Option<Factor>,
+    pub(super) multiple_of: Option<MultipleOf>,
     pub(super) pattern: Option<u64>,
     pub(super) has_unique_items: bool,
     /// The schema of all items.
@@ -112,11 +112,11 @@ pub(super) struct Rules {
     pub(super) required: BTreeSet<String>,
     pub(super) dependent_required: IndexMap<String, BTreeSet<u64>>,
     pub(super) dependent_schemas: IndexMap<String, NodeId>,
-    pub(super) additional: Additional,
+    pub(super) additional: AdditionalRule,
     pub(super) unevaluated: Option<NodeId>,
 }
 
-impl Rules {
+impl Constraints {
     pub(super) fn bound(&self, keyword: &str) -> Option<f64> {
         self.bounds.iter().find(|bound| bound.0 == keyword).map(|bound| bound.1)
     }

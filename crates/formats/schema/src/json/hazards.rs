@@ -7,28 +7,28 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::JsonSchema;
-use super::decimal::Factor;
-use super::documents::{self, Documents, Draft, SCHEMA_MAPS};
+use super::decimal::MultipleOf;
+use super::documents::{self, Documents, Draft, SCHEMA_MAP_KEYWORDS};
 use super::graph::Type;
 use super::load::typed_keyword;
 use super::text::Json;
-use super::value_types::{SchemaSide, TypeSet, applied, items, texts};
+use super::value_types::{SchemaSide, TypeSet, expand_refs_and_all_of, array_items, string_or_strings};
 use crate::compatibility::Policy;
 use crate::excerpt::excerpt;
-use crate::hazards::Report;
+use crate::hazards::HazardReport;
 use crate::model::{Schema, SchemaError};
 
 /// The keywords that demand something of an object if it has a certain property.
-const DEPENDENCIES: [&str; 3] = ["dependencies", "dependentRequired", "dependentSchemas"];
+const DEPENDENCY_KEYWORDS: [&str; 3] = ["dependencies", "dependentRequired", "dependentSchemas"];
 
-pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, report: &mut Report) -> Result<(), SchemaError> {
+pub(crate) fn find_hazards(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, report: &mut HazardReport) -> Result<(), SchemaError> {
     let (Some(reader), Some(writer)) = (reader.downcast::<JsonSchema>(), writer.downcast::<JsonSchema>()) else { return Ok(()) };
     let (our_root, our_dependencies) = (documents::read(&reader.canonical)?, documents::read_all(&reader.dependencies)?);
     let (their_root, their_dependencies) = (documents::read(&writer.canonical)?, documents::read_all(&writer.dependencies)?);
     let (ours, theirs) = (Documents::new(&our_root, &our_dependencies)?, Documents::new(&their_root, &their_dependencies)?);
     let (seen, waiting, fingerprints, retyped) = Default::default();
     let parties = [[SchemaSide::reader(&ours), SchemaSide::writer(&theirs)], [SchemaSide::reader(&theirs), SchemaSide::writer(&ours)]];
-    let mut search = Search { reader: &ours, writer: &theirs, parties, policy, report, seen, waiting, fingerprints, retyped };
+    let mut search = HazardSearch { reader: &ours, writer: &theirs, parties, policy, report, seen, waiting, fingerprints, retyped };
     let place = Location { field: excerpt(reader.title.as_deref().unwrap_or_default()), branch: None, is_negated: false };
     search.visit(&our_root, vec![&their_root], &place)?;
     while let Some((schema, written, place)) = search.waiting.pop_front() {
@@ -38,21 +38,21 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, 
     Ok(())
 }
 
-pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
+pub(crate) fn find_tags(schema: &dyn Schema, report: &mut HazardReport) -> Result<(), SchemaError> {
     let Some(schema) = schema.downcast::<JsonSchema>() else { return Ok(()) };
     collect_tags(&documents::read(&schema.canonical)?, "", report)?;
     documents::read_all(&schema.dependencies)?.iter().try_for_each(|(name, document)| collect_tags(document, name, report))
 }
 
-fn collect_tags(schema: &Json, field: &str, report: &mut Report) -> Result<(), SchemaError> {
+fn collect_tags(schema: &Json, field: &str, report: &mut HazardReport) -> Result<(), SchemaError> {
     if let Json::Array(items) = schema {
         return items.iter().try_for_each(|item| collect_tags(item, field, report));
     }
     let Some(members) = schema.members() else { return Ok(()) };
     report.spend(1 + field.len() / 32)?;
-    report.tag(field, crate::tags::listed(schema.get(crate::tags::PROPERTY)).unwrap_or_default());
+    report.tag(field, crate::tags::parse_tag_list(schema.get(crate::tags::TAGS_PROPERTY)).unwrap_or_default());
     for (keyword, value) in members {
-        match value.members().filter(|_| SCHEMA_MAPS.contains(&&**keyword)) {
+        match value.members().filter(|_| SCHEMA_MAP_KEYWORDS.contains(&&**keyword)) {
             Some(named) => {
                 for (name, member) in named {
                     let field = report.name(field, name)?;
@@ -79,18 +79,18 @@ impl Location {
         Location { field: excerpt(field), ..*self }
     }
 
-    fn under(&self, keyword: &'static str) -> Location {
+    fn under_keyword(&self, keyword: &'static str) -> Location {
         Location { branch: Some(keyword), ..self.clone() }
     }
 }
 
-struct Search<'a, 'r> {
+struct HazardSearch<'a, 'r> {
     reader: &'a Documents<'a>,
     writer: &'a Documents<'a>,
     /// The reader and the writer, and then both as they are under `not`.
     parties: [[SchemaSide<'a>; 2]; 2],
     policy: Policy,
-    report: &'r mut Report,
+    report: &'r mut HazardReport,
     /// The addresses of the subschemas that have already been queued.
     seen: HashSet<(usize, Vec<usize>)>,
     waiting: VecDeque<(&'a Json, Vec<&'a Json>, Location)>,
@@ -99,7 +99,7 @@ struct Search<'a, 'r> {
     retyped: HashSet<String>,
 }
 
-impl<'a> Search<'a, '_> {
+impl<'a> HazardSearch<'a, '_> {
     /// Queues a comparison. An empty `written` means that the writer allows every value.
     fn visit(&mut self, schema: &'a Json, written: Vec<&'a Json>, place: &Location) -> Result<(), SchemaError> {
         self.report.spend(4 + written.len() + place.field.len() / 32)?;
@@ -121,16 +121,16 @@ impl<'a> Search<'a, '_> {
         self.report.add(kind, &place.field, format!("{branch}{reason}"));
     }
 
-    fn inside(&mut self, place: &Location, name: &str) -> Result<Location, SchemaError> {
+    fn child_location(&mut self, place: &Location, name: &str) -> Result<Location, SchemaError> {
         Ok(place.at(&self.report.name(&place.field, name)?))
     }
 
     fn pair(&mut self, schema: &'a Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
-        let (read, written) = (applied(self.reader, &[schema], self.report)?, applied(self.writer, written, self.report)?);
+        let (read, written) = (expand_refs_and_all_of(self.reader, &[schema], self.report)?, expand_refs_and_all_of(self.writer, written, self.report)?);
         if written.iter().any(|schema| matches!(schema, Json::Bool(false))) {
             return Ok(());
         }
-        let has = |keywords: [&str; 2]| keywords.iter().any(|keyword| values(&written, keyword).next().is_some());
+        let has = |keywords: [&str; 2]| keywords.iter().any(|keyword| keyword_values(&written, keyword).next().is_some());
         let (has_alternatives, has_constants) = (has(["anyOf", "oneOf"]), has(["enum", "const"]));
         let lists_all = !has_alternatives || constant_lists(&written).next().is_some();
         let written_types = self.types(&read, &written, place)?;
@@ -153,10 +153,10 @@ impl<'a> Search<'a, '_> {
                 }
                 // The writer's alternatives or constants may imply an omitted constraint.
                 self.descend(schema, (keyword, value), &written, !has_alternatives && !has_constants, place)?;
-                let is_stated = values(&written, keyword).next().is_some();
+                let is_stated = keyword_values(&written, keyword).next().is_some();
                 match &**keyword {
                     _ if has_constants || (has_alternatives && !is_stated) => {}
-                    "not" => self.negation(value, &written, written_types, place)?,
+                    "not" => self.compare_not(value, &written, written_types, place)?,
                     "required" => self.required(schema, &written, place)?,
                     "additionalProperties" if matches!(value, Json::Bool(false)) => self.closed(schema, &written, place)?,
                     _ if constrained.is_some() || (keyword == "format" && is_stated) => self.assertion(keyword, value, &written, place),
@@ -181,8 +181,8 @@ impl<'a> Search<'a, '_> {
             ("properties" | "patternProperties", Json::Object(members)) => {
                 for (name, member) in members.iter() {
                     self.report.spend(written.len() / 8)?;
-                    let place = self.inside(place, name)?;
-                    let same: Vec<&Json> = values(written, keyword).filter_map(|map| map.get(name)).collect();
+                    let place = self.child_location(place, name)?;
+                    let same: Vec<&Json> = keyword_values(written, keyword).filter_map(|map| map.get(name)).collect();
                     // Undeclared properties are rare, but a `not` that drops one rejects more.
                     if !same.is_empty() || (is_complete && place.is_negated) {
                         self.visit(member, same, &place)?;
@@ -195,14 +195,14 @@ impl<'a> Search<'a, '_> {
                 .iter()
                 .enumerate()
                 .try_for_each(|(index, item)| self.item(item, index, written, is_complete, &place.at(&format!("{}[{index}]", place.field)))),
-            ("items" | "additionalItems", _) if further_items(schema).is_some_and(|further| further.address() == value.address()) => {
-                let first = tuple(schema).len();
-                let last = written.iter().map(|other| tuple(other).len()).fold(first, usize::max);
+            ("items" | "additionalItems", _) if additional_items(schema).is_some_and(|further| further.address() == value.address()) => {
+                let first = prefix_items(schema).len();
+                let last = written.iter().map(|other| prefix_items(other).len()).fold(first, usize::max);
                 let place = place.at(&format!("{}[]", place.field));
                 (first..=last).try_for_each(|index| self.item(value, index, written, is_complete, &place))
             }
             ("contains" | "additionalProperties" | "propertyNames", Json::Object(_)) => {
-                let same: Vec<&Json> = values(written, keyword).collect();
+                let same: Vec<&Json> = keyword_values(written, keyword).collect();
                 // Adding either of the other two keywords is reported as a new assertion.
                 let may_be_new = is_complete && keyword == "additionalProperties" && self.policy != Policy::Lenient;
                 if same.is_empty() && !may_be_new {
@@ -210,8 +210,8 @@ impl<'a> Search<'a, '_> {
                 }
                 self.visit(value, same, &place.at(&format!("{}[]", place.field)))
             }
-            ("anyOf" | "oneOf", Json::Array(alternatives)) => self.alternatives(alternatives, written, place),
-            ("if", _) if self.reader.draft(schema) >= Draft::Seven => self.conditional(schema, value, written, place),
+            ("anyOf" | "oneOf", Json::Array(compare_alternatives)) => self.compare_alternatives(compare_alternatives, written, place),
+            ("if", _) if self.reader.draft(schema) >= Draft::Seven => self.compare_conditional(schema, value, written, place),
             _ => Ok(()),
         }
     }
@@ -219,8 +219,8 @@ impl<'a> Search<'a, '_> {
     /// Pairs the reader's subschema for the item at `index` with the writer's.
     fn item(&mut self, ours: &'a Json, index: usize, written: &[&'a Json], is_complete: bool, place: &Location) -> Result<(), SchemaError> {
         self.report.spend(1 + written.len() / 8)?;
-        let theirs: Vec<&Json> = written.iter().filter_map(|&other| tuple(other).get(index).or_else(|| further_items(other))).collect();
-        let ends_before = values(written, "maxItems").filter_map(number).any(|most| most <= index as f64);
+        let theirs: Vec<&Json> = written.iter().filter_map(|&other| prefix_items(other).get(index).or_else(|| additional_items(other))).collect();
+        let ends_before = keyword_values(written, "maxItems").filter_map(number).any(|most| most <= index as f64);
         if ends_before || (theirs.is_empty() && !is_complete) { Ok(()) } else { self.visit(ours, theirs, place) }
     }
 
@@ -232,10 +232,10 @@ impl<'a> Search<'a, '_> {
         is_complete: bool,
         place: &Location,
     ) -> Result<(), SchemaError> {
-        let place = Location { branch: DEPENDENCIES.into_iter().find(|known| *known == keyword), ..place.clone() };
+        let place = Location { branch: DEPENDENCY_KEYWORDS.into_iter().find(|known| *known == keyword), ..place.clone() };
         for (name, dependency) in ours.members().into_iter().flatten() {
             self.report.spend(1 + written.len() / 2)?;
-            let maps = DEPENDENCIES.into_iter().flat_map(|keyword| values(written, keyword));
+            let maps = DEPENDENCY_KEYWORDS.into_iter().flat_map(|keyword| keyword_values(written, keyword));
             let same: Vec<&Json> = maps.filter_map(|map| map.get(name)).collect();
             if (is_complete || !same.is_empty()) && !written.iter().any(|other| forbids_property(other, name)) {
                 self.visit(dependency, [&same[..], written].concat(), &place)?;
@@ -245,31 +245,31 @@ impl<'a> Search<'a, '_> {
     }
 
     /// Pairs a `not` with the writer's identical `not`, or else with its only one.
-    fn negation(&mut self, ours: &'a Json, written: &[&'a Json], written_types: TypeSet, place: &Location) -> Result<(), SchemaError> {
-        let refused = applied(self.reader, &[ours], self.report)?;
+    fn compare_not(&mut self, ours: &'a Json, written: &[&'a Json], written_types: TypeSet, place: &Location) -> Result<(), SchemaError> {
+        let refused = expand_refs_and_all_of(self.reader, &[ours], self.report)?;
         if !self.parties[usize::from(place.is_negated)][0].types(&refused, self.report)?.meets(written_types) {
             return Ok(());
         }
-        let (text, theirs) = (ours.fingerprint(&mut self.fingerprints), values(written, "not").collect::<Vec<_>>());
+        let (text, theirs) = (ours.fingerprint(&mut self.fingerprints), keyword_values(written, "not").collect::<Vec<_>>());
         let alike = theirs.iter().find(|other| other.fingerprint(&mut self.fingerprints) == text);
         let Some(&partner) = alike.or(theirs.first().filter(|_| theirs.len() == 1)) else {
             self.add("CONSTRAINT_ADDED", place, "the reader has a \"not\" that the writer lacks".to_owned());
             return Ok(());
         };
-        self.visit(partner, vec![ours], &Location { is_negated: !place.is_negated, ..place.under("not") })
+        self.visit(partner, vec![ours], &Location { is_negated: !place.is_negated, ..place.under_keyword("not") })
     }
 
     /// Pairs each alternative of the writer with the reader's of the same text, or else with the only
     /// one of its type. Any other pairing would be a guess.
-    fn alternatives(&mut self, ours: &'a [Json], written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
-        let lists: Vec<&Json> = values(written, "anyOf").chain(values(written, "oneOf")).collect();
+    fn compare_alternatives(&mut self, ours: &'a [Json], written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
+        let lists: Vec<&Json> = keyword_values(written, "anyOf").chain(keyword_values(written, "oneOf")).collect();
         let [theirs] = lists[..] else { return Ok(()) };
         let (mut by_text, mut by_type) = (HashMap::new(), HashMap::<_, Vec<&Json>>::new());
         for alternative in ours {
             by_text.insert(alternative.fingerprint(&mut self.fingerprints), alternative);
             by_type.entry(self.type_of(self.reader, alternative)?).or_default().push(alternative);
         }
-        for alternative in items(Some(theirs)) {
+        for alternative in array_items(Some(theirs)) {
             let alike = by_type.get(&self.type_of(self.writer, alternative)?).filter(|alike| alike.len() == 1).map(|alike| alike[0]);
             if let Some(partner) = by_text.get(&alternative.fingerprint(&mut self.fingerprints)).copied().or(alike) {
                 self.visit(partner, vec![alternative], place)?;
@@ -279,12 +279,12 @@ impl<'a> Search<'a, '_> {
     }
 
     fn type_of(&mut self, documents: &Documents<'a>, schema: &'a Json) -> Result<Option<u64>, SchemaError> {
-        let applied = applied(documents, &[schema], self.report)?;
-        let first = values(&applied, "type").next();
+        let applied = expand_refs_and_all_of(documents, &[schema], self.report)?;
+        let first = keyword_values(&applied, "type").next();
         Ok(first.map(|names| names.fingerprint(&mut self.fingerprints)))
     }
 
-    fn conditional(&mut self, schema: &'a Json, condition: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
+    fn compare_conditional(&mut self, schema: &'a Json, condition: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         self.report.spend(written.len())?;
         let text = condition.fingerprint(&mut self.fingerprints);
         let is_alike = |other: &&Json| other.get("if").is_some_and(|other| other.fingerprint(&mut self.fingerprints) == text);
@@ -296,8 +296,8 @@ impl<'a> Search<'a, '_> {
         }
         for branch in ["then", "else"] {
             let Some(ours) = schema.get(branch) else { continue };
-            let theirs = values(&alike, branch).chain(written.iter().copied()).collect();
-            self.visit(ours, theirs, &place.under(branch))?;
+            let theirs = keyword_values(&alike, branch).chain(written.iter().copied()).collect();
+            self.visit(ours, theirs, &place.under_keyword(branch))?;
         }
         Ok(())
     }
@@ -306,7 +306,7 @@ impl<'a> Search<'a, '_> {
     fn types(&mut self, read: &[&'a Json], written: &[&'a Json], place: &Location) -> Result<TypeSet, SchemaError> {
         let [reader, writer] = &mut self.parties[usize::from(place.is_negated)];
         let (ours, theirs) = (reader.types(read, self.report)?, writer.types(written, self.report)?);
-        if ours != TypeSet::NONE && !theirs.is_within(ours) && self.retyped.insert(place.field.clone()) {
+        if ours != TypeSet::NONE && !theirs.is_subset_of(ours) && self.retyped.insert(place.field.clone()) {
             self.add("TYPE_CHANGED", place, format!("the writer can write {theirs}, and the reader takes only {ours}"));
         }
         Ok(theirs)
@@ -330,7 +330,7 @@ impl<'a> Search<'a, '_> {
         // A registry allows this on purpose, because Confluent's deserializer fills in the default.
         let has_default = |name: &str| schema.get("properties").and_then(|properties| properties.get(name)?.get("default")).is_some();
         for name in required_names(schema).filter(|name| !present.contains(name) && !has_default(name)) {
-            let place = self.inside(place, name)?;
+            let place = self.child_location(place, name)?;
             self.add("REQUIRED_ADDED", &place, "the reader requires it, and the writer may leave it out".to_owned());
         }
         Ok(())
@@ -351,7 +351,7 @@ impl<'a> Search<'a, '_> {
                 return Ok(());
             }
         }
-        let place = lost.map_or_else(|| Ok(place.clone()), |(name, _)| self.inside(place, name))?;
+        let place = lost.map_or_else(|| Ok(place.clone()), |(name, _)| self.child_location(place, name))?;
         self.add(
             "PROPERTY_FORBIDDEN",
             &place,
@@ -364,17 +364,17 @@ impl<'a> Search<'a, '_> {
         let is_subschema = matches!(keyword, "contains" | "propertyNames");
         let is_assertion =
             matches!(ours, Json::Number(_) | Json::String(_)) || matches!((keyword, ours), ("uniqueItems", Json::Bool(true)));
-        if !(is_subschema || is_assertion) || values(written, keyword).any(|theirs| is_subschema || implies(keyword, theirs, ours)) {
+        if !(is_subschema || is_assertion) || keyword_values(written, keyword).any(|theirs| is_subschema || implies(keyword, theirs, ours)) {
             return;
         }
         if is_redundant(keyword, ours, written) {
             return;
         }
-        let (kind, theirs) = match values(written, keyword).next() {
-            Some(theirs) => ("CONSTRAINT_CHANGED", shown(theirs)),
+        let (kind, theirs) = match keyword_values(written, keyword).next() {
+            Some(theirs) => ("CONSTRAINT_CHANGED", format_value(theirs)),
             None => ("CONSTRAINT_ADDED", "not set".to_owned()),
         };
-        self.add(kind, place, format!("{keyword} is {} for the reader and {theirs} for the writer", shown(ours)));
+        self.add(kind, place, format!("{keyword} is {} for the reader and {theirs} for the writer", format_value(ours)));
     }
 }
 
@@ -385,8 +385,8 @@ fn constants<'a>(keyword: &str, value: &'a Json) -> Option<Vec<&'a Json>> {
     match keyword {
         "const" => Some(vec![value]),
         "type" if value.as_str() == Some("null") => Some(vec![&Json::Null]),
-        "enum" => Some(items(Some(value)).iter().collect()),
-        "anyOf" | "oneOf" => items(Some(value)).iter().map(of_alternative).collect::<Option<Vec<_>>>().map(|lists| lists.concat()),
+        "enum" => Some(array_items(Some(value)).iter().collect()),
+        "anyOf" | "oneOf" => array_items(Some(value)).iter().map(of_alternative).collect::<Option<Vec<_>>>().map(|lists| lists.concat()),
         _ => None,
     }
 }
@@ -394,14 +394,14 @@ fn constants<'a>(keyword: &str, value: &'a Json) -> Option<Vec<&'a Json>> {
 /// Returns the enumerated values of each subschema that has them.
 fn constant_lists<'a>(schemas: &[&'a Json]) -> impl Iterator<Item = Vec<&'a Json>> {
     let keywords = ["enum", "const", "type", "anyOf", "oneOf"].into_iter();
-    keywords.flat_map(move |keyword| values(schemas, keyword).filter_map(move |value| constants(keyword, value)))
+    keywords.flat_map(move |keyword| keyword_values(schemas, keyword).filter_map(move |value| constants(keyword, value)))
 }
 
 /// Returns whether the writer's constraint `theirs` implies the reader's constraint `ours`.
 fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
     match (theirs, ours) {
         (Json::Number(theirs), Json::Number(ours)) if keyword == "multipleOf" => {
-            theirs == ours || Factor::parse(theirs).zip(Factor::parse(ours)).is_some_and(|(theirs, ours)| theirs.is_multiple_of(&ours))
+            theirs == ours || MultipleOf::parse(theirs).zip(MultipleOf::parse(ours)).is_some_and(|(theirs, ours)| theirs.is_multiple_of(&ours))
         }
         (Json::Number(theirs), Json::Number(ours)) => {
             let [theirs, ours] = [theirs, ours].map(|number| number.parse::<f64>().unwrap_or_default());
@@ -417,7 +417,7 @@ fn is_redundant(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
     let Some(bound) = number(ours) else {
         return keyword == "pattern" && matches!(ours, Json::String(pattern) if pattern.is_empty() || pattern == ".*");
     };
-    let theirs = |keyword: &'static str| values(written, keyword).filter_map(number);
+    let theirs = |keyword: &'static str| keyword_values(written, keyword).filter_map(number);
     match keyword {
         "minLength" | "minItems" | "minProperties" => bound == 0.0,
         "minContains" => bound == 0.0 || (bound == 1.0 && theirs("minContains").next().is_none()),
@@ -425,7 +425,7 @@ fn is_redundant(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
         "maximum" => theirs("exclusiveMaximum").any(|other| other <= bound),
         "exclusiveMinimum" => theirs("minimum").any(|other| other > bound),
         "exclusiveMaximum" => theirs("maximum").any(|other| other < bound),
-        "multipleOf" => bound == 1.0 && values(written, "type").any(|names| texts(Some(names)).all(|name| name != "number")),
+        "multipleOf" => bound == 1.0 && keyword_values(written, "type").any(|names| string_or_strings(Some(names)).all(|name| name != "number")),
         _ => false,
     }
 }
@@ -436,7 +436,7 @@ fn number(value: &Json) -> Option<f64> {
 
 /// Returns the names that a subschema requires, or that a dependency lists.
 fn required_names(schema: &Json) -> impl Iterator<Item = &str> {
-    items(Some(schema.get("required").unwrap_or(schema))).iter().filter_map(Json::as_str)
+    array_items(Some(schema.get("required").unwrap_or(schema))).iter().filter_map(Json::as_str)
 }
 
 fn forbids_property(schema: &Json, name: &str) -> bool {
@@ -445,12 +445,12 @@ fn forbids_property(schema: &Json, name: &str) -> bool {
 }
 
 /// Returns the subschemas of an array's first items.
-fn tuple(schema: &Json) -> &[Json] {
-    items(schema.get("prefixItems").or(schema.get("items")))
+fn prefix_items(schema: &Json) -> &[Json] {
+    array_items(schema.get("prefixItems").or(schema.get("items")))
 }
 
 /// Returns the subschema for the items after the tuple prefix.
-fn further_items(schema: &Json) -> Option<&Json> {
+fn additional_items(schema: &Json) -> Option<&Json> {
     schema.get("items").and_then(|items| if let Json::Array(_) = items { schema.get("additionalItems") } else { Some(items) })
 }
 
@@ -462,14 +462,14 @@ fn allows_type(written: &[&Json], of: Type) -> bool {
             (Type::Number, "number" | "integer") | (Type::String, "string") | (Type::Array, "array") | (Type::Object, "object")
         )
     };
-    values(written, "type").all(|names| texts(Some(names)).any(fits))
+    keyword_values(written, "type").all(|names| string_or_strings(Some(names)).any(fits))
 }
 
 /// Returns the value of a keyword in each subschema that has it.
-fn values<'a>(schemas: &[&'a Json], keyword: &str) -> impl Iterator<Item = &'a Json> {
+fn keyword_values<'a>(schemas: &[&'a Json], keyword: &str) -> impl Iterator<Item = &'a Json> {
     schemas.iter().filter_map(move |&schema| schema.get(keyword))
 }
 
-fn shown(value: &Json) -> String {
+fn format_value(value: &Json) -> String {
     excerpt(&value.to_string())
 }

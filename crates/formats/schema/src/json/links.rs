@@ -13,7 +13,7 @@ use crate::model::SchemaError;
 
 /// The document to which a `$ref` leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Link {
+pub struct ExternalRef {
     /// The `$ref` without its fragment.
     pub written: String,
     /// The `$ref` resolved against the enclosing `$id`s.
@@ -27,18 +27,18 @@ pub struct Links {
     /// The ids of the document and of its subschemas.
     pub ids: Vec<String>,
     /// The other documents, each once and in the order of the text.
-    pub references: Vec<Link>,
+    pub references: Vec<ExternalRef>,
 }
 
 impl Links {
-    pub fn of(text: &str) -> Result<Links, SchemaError> {
+    pub fn parse(text: &str) -> Result<Links, SchemaError> {
         limits::check_size(text, &[])?;
         let root = documents::read(text)?;
         let documents = Documents::new(&root, &[])?;
         let mut references = IndexSet::new();
         for missing in documents.missing() {
             let (_, written, uri) = missing?;
-            references.insert(Link { written: written.to_owned(), uri });
+            references.insert(ExternalRef { written: written.to_owned(), uri });
             if references.len() > limits::DEPENDENCIES {
                 return Err(SchemaError::TooLarge(format!("the schema refers to more than {} other schemas", limits::DEPENDENCIES)));
             }
@@ -50,7 +50,7 @@ impl Links {
 
 /// Resolves an address against a base, as a registry does for a `$ref` and for a reference's name.
 pub fn resolve(base: &str, address: &str) -> Result<String, SchemaError> {
-    documents::join(base, address)
+    documents::resolve_uri(base, address)
 }
 
 /// Returns what follows the scheme and the host, or `None` for a relative URI.
@@ -61,9 +61,9 @@ pub fn absolute_path(uri: &str) -> Option<&str> {
 
 /// Reduces each `$ref` in `own` to its fragment. Those references use the schema's own file name,
 /// which a registry does not know.
-pub fn without_own_name(text: &str, own: &[Link]) -> Result<String, SchemaError> {
+pub fn localize_self_refs(text: &str, own: &[ExternalRef]) -> Result<String, SchemaError> {
     let mut root = documents::read(text)?;
-    let referrers = own_referrers(&root, own)?;
+    let referrers = find_self_refs(&root, own)?;
     root.edit(&mut |value| {
         if referrers.contains(&value.address())
             && let Json::Object(members) = value
@@ -76,7 +76,7 @@ pub fn without_own_name(text: &str, own: &[Link]) -> Result<String, SchemaError>
 }
 
 /// Returns the addresses of the subschemas whose `$ref` is among `own`.
-fn own_referrers(root: &Json, own: &[Link]) -> Result<HashSet<usize>, SchemaError> {
+fn find_self_refs(root: &Json, own: &[ExternalRef]) -> Result<HashSet<usize>, SchemaError> {
     let documents = Documents::new(root, &[])?;
     let own: HashSet<&str> = own.iter().map(|link| link.uri.as_str()).collect();
     let mut referrers = HashSet::new();

@@ -4,16 +4,16 @@ use std::sync::OnceLock;
 
 use fancy_regex::{Assertion, Expr, Regex, RegexBuilder};
 
-use super::meter::spend;
+use super::meter::charge_steps;
 use crate::limits;
 
 /// The number of active regex positions that cost one step per byte. The engine rarely has to track
 /// them individually.
 const POSITIONS_PER_STEP: usize = 4;
 /// With fewer active positions than this, a match costs about as much as reading the string.
-const CHEAP_POSITIONS: usize = 8;
+const MAX_CHEAP_POSITIONS: usize = 8;
 /// The bytes per step for a scan that does not track individual positions.
-const STEP_SCAN_BYTES: usize = 64;
+const SCAN_BYTES_PER_STEP: usize = 64;
 /// The increasing backtrack limits that are tried before the validator's own.
 const BACKTRACK_LIMITS: [usize; 3] = [64, 1_024, 16_384];
 
@@ -29,28 +29,28 @@ pub(super) struct MatchCost {
 impl MatchCost {
     /// `tree` is the parsed `pattern`.
     pub(super) fn new(pattern: &str, mut tree: Expr) -> MatchCost {
-        let backtracking = backtracks(&tree).then(|| (pattern.to_owned(), Default::default()));
+        let backtracking = needs_backtracking(&tree).then(|| (pattern.to_owned(), Default::default()));
         drop_optional_end(&mut tree);
-        let extent = measure(&tree, if is_anchored(&tree) { 1 } else { usize::MAX });
+        let extent = estimate_cost(&tree, if is_anchored(&tree) { 1 } else { usize::MAX });
         MatchCost { places: extent.places, rescans: extent.rescans, backtracking }
     }
 
     /// Returns whether a match costs about as much as reading the string.
     pub(super) fn is_cheap(&self) -> bool {
-        self.places < CHEAP_POSITIONS && self.backtracking.is_none()
+        self.places < MAX_CHEAP_POSITIONS && self.backtracking.is_none()
     }
 
     /// Charges the cost of a match, and returns whether any budget is left.
     pub(super) fn pay(&self, text: &str) -> bool {
-        let scan = 1 + text.len() / STEP_SCAN_BYTES;
+        let scan = 1 + text.len() / SCAN_BYTES_PER_STEP;
         let rescans = if self.rescans { scan.saturating_mul(text.len()) } else { 0 };
-        if !spend(1 + self.places.saturating_mul(text.len()) / POSITIONS_PER_STEP) || !spend(rescans) {
+        if !charge_steps(1 + self.places.saturating_mul(text.len()) / POSITIONS_PER_STEP) || !charge_steps(rescans) {
             return false;
         }
         let Some((pattern, compiled)) = &self.backtracking else { return true };
         // The engine does not say how often it has backtracked, only whether a limit was enough.
         for (limit, regex) in BACKTRACK_LIMITS.into_iter().zip(compiled) {
-            if !spend(limit.saturating_mul(scan)) {
+            if !charge_steps(limit.saturating_mul(scan)) {
                 return false;
             }
             let regex = regex.get_or_init(|| RegexBuilder::new(pattern).backtrack_limit(limit).build().ok());
@@ -58,16 +58,16 @@ impl MatchCost {
                 return true;
             }
         }
-        spend(limits::JSON_BACKTRACKS.saturating_mul(scan))
+        charge_steps(limits::JSON_BACKTRACKS.saturating_mul(scan))
     }
 }
 
 /// Returns whether the pattern has something that an automaton cannot match.
-fn backtracks(expr: &Expr) -> bool {
+fn needs_backtracking(expr: &Expr) -> bool {
     match expr {
         Expr::Empty | Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => false,
         Expr::Assertion(Assertion::StartText | Assertion::EndText | Assertion::StartLine { .. } | Assertion::EndLine { .. }) => false,
-        Expr::Concat(_) | Expr::Alt(_) | Expr::Group(_) | Expr::Repeat { .. } => expr.children_iter().any(backtracks),
+        Expr::Concat(_) | Expr::Alt(_) | Expr::Group(_) | Expr::Repeat { .. } => expr.children_iter().any(needs_backtracking),
         _ => true,
     }
 }
@@ -92,14 +92,14 @@ fn drop_optional_end(expr: &mut Expr) {
 
 /// The length range of a subexpression, and its contribution to the matching cost.
 #[derive(Clone, Copy, Default)]
-struct Extent {
+struct SubexprCost {
     shortest: usize,
     longest: usize,
     places: usize,
     rescans: bool,
 }
 
-impl Extent {
+impl SubexprCost {
     /// Returns at how many offsets the part can end if it can start at `starts` of them.
     fn ends(self, starts: usize) -> usize {
         starts.saturating_add(self.longest.saturating_sub(self.shortest))
@@ -108,44 +108,44 @@ impl Extent {
 
 /// `starts` is the number of offsets at which the subexpression can begin. If it is 1, only one of
 /// the 5,000 positions of `.{5000}` is active at a time.
-fn measure(expr: &Expr, starts: usize) -> Extent {
+fn estimate_cost(expr: &Expr, starts: usize) -> SubexprCost {
     match expr {
-        Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => Extent { shortest: 1, longest: 1, places: 1, rescans: false },
-        Expr::Backref { .. } => Extent { shortest: 0, longest: usize::MAX, places: 1, rescans: starts > 1 },
+        Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => SubexprCost { shortest: 1, longest: 1, places: 1, rescans: false },
+        Expr::Backref { .. } => SubexprCost { shortest: 0, longest: usize::MAX, places: 1, rescans: starts > 1 },
         Expr::LookAround(inner, _) => {
-            let inner = measure(inner, 1);
-            let rescans = inner.rescans || starts > 1 && inner.longest > STEP_SCAN_BYTES;
-            Extent { shortest: 0, longest: 0, places: inner.places.saturating_mul(starts.min(inner.longest).min(STEP_SCAN_BYTES)), rescans }
+            let inner = estimate_cost(inner, 1);
+            let rescans = inner.rescans || starts > 1 && inner.longest > SCAN_BYTES_PER_STEP;
+            SubexprCost { shortest: 0, longest: 0, places: inner.places.saturating_mul(starts.min(inner.longest).min(SCAN_BYTES_PER_STEP)), rescans }
         }
         Expr::Alt(branches) => {
-            let either = |one: Extent, other: Extent| Extent {
+            let either = |one: SubexprCost, other: SubexprCost| SubexprCost {
                 shortest: one.shortest.min(other.shortest),
                 longest: one.longest.max(other.longest),
                 places: one.places.saturating_add(other.places),
                 rescans: one.rescans || other.rescans,
             };
-            branches.iter().map(|branch| measure(branch, starts)).reduce(either).unwrap_or_default()
+            branches.iter().map(|branch| estimate_cost(branch, starts)).reduce(either).unwrap_or_default()
         }
         Expr::Repeat { child, lo, hi, .. } => {
-            let once = measure(child, if *hi > 1 { usize::MAX } else { starts });
+            let once = estimate_cost(child, if *hi > 1 { usize::MAX } else { starts });
             let copies = if *hi == usize::MAX { *lo } else { *hi }.max(1);
             let candidates = if once.shortest == once.longest { copies.min(starts) } else { copies };
             let (shortest, longest) = (once.shortest.saturating_mul(*lo), once.longest.saturating_mul(*hi));
-            Extent { shortest, longest, places: once.places.saturating_mul(candidates), rescans: once.rescans }
+            SubexprCost { shortest, longest, places: once.places.saturating_mul(candidates), rescans: once.rescans }
         }
         _ => {
-            let (mut whole, mut widest) = (Extent::default(), 0);
+            let (mut whole, mut widest) = (SubexprCost::default(), 0);
             for part in expr.children_iter() {
-                let part = measure(part, whole.ends(starts));
+                let part = estimate_cost(part, whole.ends(starts));
                 widest = part.places.max(widest);
-                whole = Extent {
+                whole = SubexprCost {
                     shortest: whole.shortest.saturating_add(part.shortest),
                     longest: whole.longest.saturating_add(part.longest),
                     places: whole.places.saturating_add(part.places),
                     rescans: whole.rescans || part.rescans,
                 };
             }
-            Extent { places: whole.places.min(widest.saturating_mul(whole.ends(starts))), ..whole }
+            SubexprCost { places: whole.places.min(widest.saturating_mul(whole.ends(starts))), ..whole }
         }
     }
 }

@@ -12,9 +12,9 @@ use jsonschema::json::{Array, Json, Node, NodeIdentity, Object, SerdeJson, cmp};
 use serde_json::{Map, Number, Value};
 
 /// The bytes of a string that one step reads.
-const STEP_BYTES: usize = 8;
+const BYTES_PER_STEP: usize = 8;
 /// Up to this many items are compared in pairs, which is quicker than hashing them.
-const FEW_ITEMS: usize = 8;
+const MAX_PAIRWISE_ITEMS: usize = 8;
 
 thread_local! {
     /// The remaining steps. Thread-local, because the validator also creates values of its own.
@@ -30,22 +30,22 @@ pub(super) fn with_budget<T>(steps: usize, validation: impl FnOnce() -> T) -> Op
 
 /// Charges `steps`, and returns whether any budget is left.
 #[inline]
-pub(super) fn spend(steps: usize) -> bool {
+pub(super) fn charge_steps(steps: usize) -> bool {
     let left = STEPS_LEFT.get().saturating_sub(steps);
     STEPS_LEFT.set(left);
     left > 0
 }
 
 #[inline]
-fn spend_on(text: &str) -> bool {
-    spend(1 + text.len() / STEP_BYTES)
+fn charge_for_string(text: &str) -> bool {
+    charge_steps(1 + text.len() / BYTES_PER_STEP)
 }
 
 /// The JSON representation that makes the validator charge steps for each access.
-pub(super) struct Metered;
+pub(super) struct MeteredJson;
 
-impl Json for Metered {
-    type Node<'a> = Counted<&'a Value>;
+impl Json for MeteredJson {
+    type Node<'a> = MeteredValue<&'a Value>;
     type PreparedKey = String;
     type StringBuffer = ();
 
@@ -56,35 +56,35 @@ impl Json for Metered {
         key.to_owned()
     }
 
-    fn with_string_node<T>(buffer: &mut (), string: &str, visit: impl FnOnce(Counted<&Value>) -> T) -> T {
-        SerdeJson::with_string_node(buffer, string, |value| visit(Counted(value)))
+    fn with_string_node<T>(buffer: &mut (), string: &str, visit: impl FnOnce(MeteredValue<&Value>) -> T) -> T {
+        SerdeJson::with_string_node(buffer, string, |value| visit(MeteredValue(value)))
     }
 }
 
 /// A part of a record, or an iterator over parts, whose every use costs steps.
 #[derive(Clone, Copy)]
-pub(super) struct Counted<T>(pub(super) T);
+pub(super) struct MeteredValue<T>(pub(super) T);
 
-impl<'a> Node<'a, Metered> for Counted<&'a Value> {
-    type Object = Counted<&'a Map<String, Value>>;
-    type Array = Counted<&'a [Value]>;
+impl<'a> Node<'a, MeteredJson> for MeteredValue<&'a Value> {
+    type Object = MeteredValue<&'a Map<String, Value>>;
+    type Array = MeteredValue<&'a [Value]>;
     type Number = &'a Number;
 
     fn as_object(&self) -> Option<Self::Object> {
-        spend(1).then_some(self.0).and_then(Value::as_object).map(Counted)
+        charge_steps(1).then_some(self.0).and_then(Value::as_object).map(MeteredValue)
     }
 
     fn as_array(&self) -> Option<Self::Array> {
-        spend(1).then_some(self.0).and_then(Value::as_array).map(|items| Counted(items.as_slice()))
+        charge_steps(1).then_some(self.0).and_then(Value::as_array).map(|items| MeteredValue(items.as_slice()))
     }
 
     fn as_string(&self) -> Option<Cow<'a, str>> {
         let text = self.0.as_str();
-        if spend_on(text.unwrap_or_default()) { text.map(Cow::Borrowed) } else { None }
+        if charge_for_string(text.unwrap_or_default()) { text.map(Cow::Borrowed) } else { None }
     }
 
     fn as_number(&self) -> Option<&'a Number> {
-        spend(1).then_some(self.0).and_then(Value::as_number)
+        charge_steps(1).then_some(self.0).and_then(Value::as_number)
     }
 
     fn as_boolean(&self) -> Option<bool> {
@@ -112,48 +112,48 @@ impl<'a> Node<'a, Metered> for Counted<&'a Value> {
     }
 }
 
-impl<'a> Object<'a, Metered> for Counted<&'a Map<String, Value>> {
-    type Node = Counted<&'a Value>;
+impl<'a> Object<'a, MeteredJson> for MeteredValue<&'a Map<String, Value>> {
+    type Node = MeteredValue<&'a Value>;
     type MemberName = &'a str;
-    type MembersIter = Counted<serde_json::map::Iter<'a>>;
+    type MembersIter = MeteredValue<serde_json::map::Iter<'a>>;
 
     fn len(&self) -> usize {
         self.0.len()
     }
 
     fn get(&self, key: &String) -> Option<Self::Node> {
-        if spend_on(key) { <&Map<String, Value> as Object<'a, SerdeJson>>::get(&self.0, key).map(Counted) } else { None }
+        if charge_for_string(key) { <&Map<String, Value> as Object<'a, SerdeJson>>::get(&self.0, key).map(MeteredValue) } else { None }
     }
 
     fn members(&self) -> Self::MembersIter {
-        Counted(self.0.iter())
+        MeteredValue(self.0.iter())
     }
 }
 
-impl<'a> Iterator for Counted<serde_json::map::Iter<'a>> {
-    type Item = (&'a str, Counted<&'a Value>);
+impl<'a> Iterator for MeteredValue<serde_json::map::Iter<'a>> {
+    type Item = (&'a str, MeteredValue<&'a Value>);
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next().filter(|(name, _)| spend_on(name)).map(|(name, value)| (name.as_str(), Counted(value)))
+        self.0.next().filter(|(name, _)| charge_for_string(name)).map(|(name, value)| (name.as_str(), MeteredValue(value)))
     }
 }
 
-impl<'a> Array<'a, Metered> for Counted<&'a [Value]> {
-    type Node = Counted<&'a Value>;
-    type ElementsIter = Counted<std::slice::Iter<'a, Value>>;
+impl<'a> Array<'a, MeteredJson> for MeteredValue<&'a [Value]> {
+    type Node = MeteredValue<&'a Value>;
+    type ElementsIter = MeteredValue<std::slice::Iter<'a, Value>>;
 
     fn len(&self) -> usize {
         self.0.len()
     }
 
     fn elements(&self) -> Self::ElementsIter {
-        Counted(self.0.iter())
+        MeteredValue(self.0.iter())
     }
 
     /// The validator's own hash ignores how arrays nest, so a record could make all items collide.
     fn is_unique(&self) -> bool {
         let items = self.0;
-        if items.len() <= FEW_ITEMS {
+        if items.len() <= MAX_PAIRWISE_ITEMS {
             return items.iter().enumerate().all(|(index, item)| !items[..index].iter().any(|earlier| are_equal(item, earlier)));
         }
         let mut seen = HashSet::new();
@@ -161,37 +161,37 @@ impl<'a> Array<'a, Metered> for Counted<&'a [Value]> {
     }
 }
 
-impl<'a> Iterator for Counted<std::slice::Iter<'a, Value>> {
-    type Item = Counted<&'a Value>;
+impl<'a> Iterator for MeteredValue<std::slice::Iter<'a, Value>> {
+    type Item = MeteredValue<&'a Value>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next().filter(|_| spend(1)).map(Counted)
+        self.0.next().filter(|_| charge_steps(1)).map(MeteredValue)
     }
 }
 
 /// Compares values. The validator's version is exponential in depth if member order differs.
 fn are_equal(one: &Value, other: &Value) -> bool {
     match (one, other) {
-        _ if !spend(1) => false,
-        (Value::String(one), Value::String(other)) => one.len() == other.len() && spend(one.len() / STEP_BYTES) && one == other,
+        _ if !charge_steps(1) => false,
+        (Value::String(one), Value::String(other)) => one.len() == other.len() && charge_steps(one.len() / BYTES_PER_STEP) && one == other,
         (Value::Array(one), Value::Array(other)) => one.len() == other.len() && one.iter().zip(other).all(|(a, b)| are_equal(a, b)),
         (Value::Object(one), Value::Object(other)) => {
-            one.len() == other.len() && one.iter().all(|(name, a)| spend_on(name) && other.get(name).is_some_and(|b| are_equal(a, b)))
+            one.len() == other.len() && one.iter().all(|(name, a)| charge_for_string(name) && other.get(name).is_some_and(|b| are_equal(a, b)))
         }
         _ => cmp::equal(one, other),
     }
 }
 
 /// Returns bytes that two values share exactly if JSON Schema calls them equal.
-pub(super) fn key(value: &Value) -> Vec<u8> {
+pub(super) fn equality_key(value: &Value) -> Vec<u8> {
     let mut key = Vec::new();
     write_key(value, &mut key);
     key
 }
 
-/// Returns the [`key`] of a part of a record, unless that uses up the steps.
+/// Returns the [`equality_key`] of a part of a record, unless that uses up the steps.
 pub(super) fn metered_key(value: &Value) -> Option<Vec<u8>> {
-    spend(4).then(|| key(value)).filter(|key| spend(key.len() / 4))
+    charge_steps(4).then(|| equality_key(value)).filter(|key| charge_steps(key.len() / 4))
 }
 
 fn write_key(value: &Value, key: &mut Vec<u8>) {
@@ -255,7 +255,7 @@ mod tests {
         fn keys_and_comparisons_agree_with_the_validators(values in prop::collection::vec(values(), 30)) {
             for (one, other) in values.iter().flat_map(|one| values.iter().map(move |other| (one, other))) {
                 let expected = cmp::equal(one, other);
-                prop_assert_eq!(key(one) == key(other), expected, "{} and {}", one, other);
+                prop_assert_eq!(equality_key(one) == equality_key(other), expected, "{} and {}", one, other);
                 prop_assert_eq!(with_budget(1_000, || are_equal(one, other)), Some(expected));
             }
         }

@@ -7,7 +7,7 @@ use fancy_regex::Expr;
 
 /// The maximum cost of one repeated class. The engine refuses to compile more, and the validator
 /// only counts the characters for `^.{1,100000}$`.
-const CLASS_STATES: usize = 200_000;
+const MAX_CLASS_STATES: usize = 200_000;
 
 /// The members of Java's `\h`.
 const HORIZONTAL_SPACE: &str = r"\t\x20\xA0\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}";
@@ -30,7 +30,7 @@ const POSIX_CLASSES: [(&str, &[u8]); 12] = [
 
 /// Spells out `\p{Alnum}` and its relatives, which hold all of Unicode in our engine, and `\<` and
 /// `\>`, which are the ends of a word there. The result means the same in ECMA 262.
-pub(super) fn with_posix_classes(pattern: &str) -> String {
+pub(super) fn expand_posix_classes(pattern: &str) -> String {
     // Under this flag they hold all of Unicode in Java too.
     let classes = if pattern.contains("(?U") { &[][..] } else { &POSIX_CLASSES };
     let (mut out, mut chars, mut is_in_class) = (String::new(), pattern.chars(), false);
@@ -39,7 +39,7 @@ pub(super) fn with_posix_classes(pattern: &str) -> String {
         let class = classes.iter().find_map(|(name, bounds)| Some((*bounds, chars.as_str().strip_prefix(name)?)));
         match (escaped, class) {
             (Some(letter @ ('p' | 'P')), Some((bounds, rest))) => {
-                let members = ranges(bounds, letter == 'P');
+                let members = format_class_ranges(bounds, letter == 'P');
                 out.push_str(&if is_in_class { members } else { format!("[{members}]") });
                 chars = rest.chars();
             }
@@ -55,7 +55,7 @@ pub(super) fn with_posix_classes(pattern: &str) -> String {
 }
 
 /// Returns the members of a class. ECMA 262 nests no classes, so a negated one lists the gaps.
-fn ranges(bounds: &[u8], is_negated: bool) -> String {
+fn format_class_ranges(bounds: &[u8], is_negated: bool) -> String {
     let spelled = |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!(r"\x{byte:02x}") };
     let range = |first: u8, last: u8| format!("{}-{}", spelled(first), spelled(last));
     if !is_negated {
@@ -73,7 +73,7 @@ fn ranges(bounds: &[u8], is_negated: bool) -> String {
 /// which cannot even compile `\w{1,255}` for its size. It also spells out `\cA`,
 /// which our engine lacks, and `\h`, which is a hex digit there. ECMA 262 has no `\h`, so Java's
 /// meaning holds.
-pub(super) fn with_ascii_classes(pattern: &str) -> String {
+pub(super) fn make_classes_ascii(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
     while let Some(c) = chars.next() {
@@ -104,20 +104,20 @@ pub(super) fn has_horizontal_space(pattern: &str) -> bool {
 
 /// Returns whether a pattern calls a group, as `\g<1>` does. Java has no such calls, and our engine
 /// copies the group for each, so a short pattern can fill the memory.
-pub(super) fn calls_group(expr: &Expr) -> bool {
-    matches!(expr, Expr::SubroutineCall(_)) || expr.children_iter().any(calls_group)
+pub(super) fn has_subroutine_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::SubroutineCall(_)) || expr.children_iter().any(has_subroutine_call)
 }
 
 /// Estimates the states of the compiled pattern, which has a copy for each counted repetition.
-pub(super) fn states(expr: &Expr) -> usize {
+pub(super) fn estimate_states(expr: &Expr) -> usize {
     match expr {
         Expr::Repeat { child, lo, hi, .. } => {
-            let all = states(child).saturating_mul(if *hi == usize::MAX { *lo } else { *hi }.max(1));
-            if matches!(**child, Expr::Delegate { .. } | Expr::Any { .. }) { all.min(CLASS_STATES) } else { all }
+            let all = estimate_states(child).saturating_mul(if *hi == usize::MAX { *lo } else { *hi }.max(1));
+            if matches!(**child, Expr::Delegate { .. } | Expr::Any { .. }) { all.min(MAX_CLASS_STATES) } else { all }
         }
         Expr::Delegate { inner, .. } if inner.contains(r"\p") || inner.contains(r"\P") => 1_000 + inner.len(),
         Expr::Delegate { inner, .. } => 10 + inner.len(),
         Expr::Any { .. } => 10,
-        _ => expr.children_iter().map(states).fold(1, usize::saturating_add),
+        _ => expr.children_iter().map(estimate_states).fold(1, usize::saturating_add),
     }
 }

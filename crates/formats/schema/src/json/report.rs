@@ -7,7 +7,7 @@ use crate::limits;
 use crate::model::Incompatibility;
 
 /// The breaking changes that the policy LENIENT allows.
-const LENIENT: [&str; 9] = [
+const LENIENT_ALLOWED_CHANGES: [&str; 9] = [
     "ADDITIONAL_PROPERTIES_NARROWED",
     "ADDITIONAL_PROPERTIES_REMOVED",
     "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
@@ -44,7 +44,7 @@ pub(super) struct Change(pub(super) &'static str, pub(super) Breakage);
 
 impl Change {
     pub(super) fn breaks(self, policy: Policy) -> bool {
-        self.1 != Breakage::None && !(policy == Policy::Lenient && LENIENT.contains(&self.0))
+        self.1 != Breakage::None && !(policy == Policy::Lenient && LENIENT_ALLOWED_CHANGES.contains(&self.0))
     }
 
     fn description(self, path: &str) -> String {
@@ -110,7 +110,7 @@ impl Change {
 
 /// A path segment from a subschema to one of its keywords or children.
 #[derive(Clone, Copy)]
-pub(super) enum Step<'a> {
+pub(super) enum PathStep<'a> {
     Here,
     Keyword(&'static str),
     Name(&'static str, &'a str),
@@ -125,14 +125,14 @@ pub(super) enum Finding {
 
 /// The differences between two subschemas.
 #[derive(Default)]
-pub(super) struct Outcome<'a> {
-    pub(super) findings: Vec<(Step<'a>, Finding)>,
+pub(super) struct SubschemaDiff<'a> {
+    pub(super) findings: Vec<(PathStep<'a>, Finding)>,
     pub(super) breaks: bool,
 }
 
 /// All results of a comparison. Shared subschemas share a result, which avoids a path explosion.
 pub(super) struct Report<'a> {
-    pub(super) outcomes: Vec<Outcome<'a>>,
+    pub(super) outcomes: Vec<SubschemaDiff<'a>>,
     pub(super) root: usize,
 }
 
@@ -140,14 +140,14 @@ impl Report<'_> {
     /// Lists the breaking changes. `title` is the display name of the root record.
     pub(super) fn incompatibilities(&self, policy: Policy, title: &str) -> Vec<Incompatibility> {
         let (mut found, mut bytes) = (Vec::new(), 0);
-        let mut stack = vec![(Step::Here, self.outcomes[self.root].findings.iter())];
+        let mut stack = vec![(PathStep::Here, self.outcomes[self.root].findings.iter())];
         while let Some((_, findings)) = stack.last_mut().filter(|_| bytes < limits::JSON_REPORT_BYTES) {
             match findings.next() {
                 None => _ = stack.pop(),
                 Some((step, Finding::Below(id))) if self.outcomes[*id].breaks => stack.push((*step, self.outcomes[*id].findings.iter())),
                 Some((step, Finding::Change(change))) if change.breaks(policy) => {
-                    let steps: Vec<Step<'_>> = stack.iter().map(|(step, _)| *step).chain([*step]).collect();
-                    let entry = describe(*change, &steps, title);
+                    let steps: Vec<PathStep<'_>> = stack.iter().map(|(step, _)| *step).chain([*step]).collect();
+                    let entry = to_incompatibility(*change, &steps, title);
                     bytes += entry.message.len() + entry.field.len() + steps.len();
                     found.push(entry);
                 }
@@ -159,35 +159,35 @@ impl Report<'_> {
 }
 
 /// Returns the registry's path, such as `#/properties/id/maxLength`.
-pub(super) fn path(steps: &[Step<'_>]) -> String {
+pub(super) fn format_path(steps: &[PathStep<'_>]) -> String {
     let texts = steps.iter().filter_map(|step| match step {
-        Step::Here => None,
-        Step::Keyword(keyword) => Some((*keyword).to_owned()),
-        Step::Name(keyword, name) => Some(format!("{keyword}/{name}")),
-        Step::Index(keyword, index) => Some(format!("{keyword}/{index}")),
+        PathStep::Here => None,
+        PathStep::Keyword(keyword) => Some((*keyword).to_owned()),
+        PathStep::Name(keyword, name) => Some(format!("{keyword}/{name}")),
+        PathStep::Index(keyword, index) => Some(format!("{keyword}/{index}")),
     });
     format!("#/{}", texts.collect::<Vec<_>>().join("/"))
 }
 
-fn describe(change: Change, steps: &[Step<'_>], title: &str) -> Incompatibility {
+fn to_incompatibility(change: Change, steps: &[PathStep<'_>], title: &str) -> Incompatibility {
     let mut field = title.to_owned();
     for (index, step) in steps.iter().enumerate() {
         let dot = if field.is_empty() { "" } else { "." };
         let _ = match step {
-            Step::Name(_, name) => write!(field, "{dot}{name}"),
-            Step::Index("items", item) => write!(field, "[{item}]"),
+            PathStep::Name(_, name) => write!(field, "{dot}{name}"),
+            PathStep::Index("items", item) => write!(field, "[{item}]"),
             _ if index + 1 == steps.len() => Ok(()),
-            Step::Keyword("items" | "additionalItems" | "unevaluatedItems") => write!(field, "[]"),
-            Step::Keyword("additionalProperties" | "unevaluatedProperties") => write!(field, "{dot}*"),
+            PathStep::Keyword("items" | "additionalItems" | "unevaluatedItems") => write!(field, "[]"),
+            PathStep::Keyword("additionalProperties" | "unevaluatedProperties") => write!(field, "{dot}*"),
             _ => Ok(()),
         };
     }
-    let keyword = if let Some(Step::Keyword(keyword)) = steps.last() { keyword } else { "" };
+    let keyword = if let Some(PathStep::Keyword(keyword)) = steps.last() { keyword } else { "" };
     Incompatibility {
         kind: change.0,
         field: if field.is_empty() { "the record".to_owned() } else { field },
         reason: change.reason(keyword),
         // The quotes do not match in Confluent's message either, and clients compare it.
-        message: format!("{{errorType:\"{}\", description:\"{}'}}", change.0, change.description(&path(steps))),
+        message: format!("{{errorType:\"{}\", description:\"{}'}}", change.0, change.description(&format_path(steps))),
     }
 }

@@ -9,23 +9,23 @@ use serde_json::{Value, json};
 use super::*;
 use crate::limits;
 
-const MODERN: &str = "https://json-schema.org/draft/2020-12/schema";
+const MODERN_DRAFT_URL: &str = "https://json-schema.org/draft/2020-12/schema";
 
-fn with(schema: &Value, dependencies: &[(&str, Value)]) -> Result<Arc<dyn Schema>, SchemaError> {
+fn parse_with_references(schema: &Value, dependencies: &[(&str, Value)]) -> Result<Arc<dyn Schema>, SchemaError> {
     let dependency = |(name, text): &(&str, Value)| Dependency { name: (*name).to_owned(), text: text.to_string().into() };
     parse(&schema.to_string(), &dependencies.iter().map(dependency).collect::<Vec<_>>(), Strictness::New)
 }
 
 fn schema(value: &Value) -> Arc<dyn Schema> {
-    with(value, &[]).unwrap()
+    parse_with_references(value, &[]).unwrap()
 }
 
-fn breaks(old: &Value, new: &Value) -> Vec<String> {
+fn breaking_changes(old: &Value, new: &Value) -> Vec<String> {
     let found = schema(new).incompatibilities(&*schema(old), Policy::Strict).unwrap();
     found.iter().map(|found| format!("{} {}", found.kind, found.field)).collect()
 }
 
-fn validating(schema: &dyn Schema) -> Result<Box<dyn Codec>, SchemaError> {
+fn validating_codec(schema: &dyn Schema) -> Result<Box<dyn Codec>, SchemaError> {
     schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })
 }
 
@@ -36,7 +36,7 @@ fn encode(codec: &dyn Codec, record: &str) -> Result<String, String> {
 }
 
 /// Returns `count` definitions that each link to the next, and a last one.
-fn chain(count: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
+fn ref_chain(count: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
     let next = |index: usize| json!({"$ref": format!("#/definitions/d{index}")});
     let links = (0..count).map(|index| (format!("d{index}"), link(next(index + 1))));
     json!({"$ref": "#/definitions/d0", "definitions": links.chain([(format!("d{count}"), last)]).collect::<Value>()})
@@ -79,17 +79,17 @@ fn a_parse_error_reports_its_location() {
 
 #[test]
 fn references_reach_dependencies_ids_and_anchors() {
-    let root = json!({"$schema": MODERN, "$id": "https://shop.example/v1/order.json", "properties": {
+    let root = json!({"$schema": MODERN_DRAFT_URL, "$id": "https://shop.example/v1/order.json", "properties": {
         "a": {"$ref": "../money.json#amount"}, "b": {"$ref": "item"}, "c": {"$ref": "../money.json#/$defs/n"}},
         "$defs": {"item": {"$id": "item", "type": "string"}}});
-    let written: BTreeSet<_> = links::Links::of(&root.to_string()).unwrap().references.into_iter().map(|link| link.written).collect();
+    let written: BTreeSet<_> = links::Links::parse(&root.to_string()).unwrap().references.into_iter().map(|link| link.written).collect();
     assert_eq!(Vec::from_iter(written), ["../money.json"]);
     let version = |of: &str| {
-        with(&root, &[("https://shop.example/money.json", json!({"definitions": {"n": {"$anchor": "amount", "type": of}}}))]).unwrap()
+        parse_with_references(&root, &[("https://shop.example/money.json", json!({"definitions": {"n": {"$anchor": "amount", "type": of}}}))]).unwrap()
     };
     let found = version("integer").incompatibilities(&*version("number"), Policy::Strict).unwrap();
     assert_eq!(found.iter().map(|found| found.field.as_str()).collect::<Vec<_>>(), ["a", "c"]);
-    let codec = validating(&*version("integer")).unwrap();
+    let codec = validating_codec(&*version("integer")).unwrap();
     assert_eq!(encode(&*codec, r#"{"a": 1.5}"#).unwrap_err(), r#"#/a: the value is not of type "integer""#);
     assert!(encode(&*codec, r#"{"b": 1}"#).is_err());
 }
@@ -117,13 +117,13 @@ fn a_change_breaks_in_one_direction() {
         (closed(json!({"a": {}})), closed(json!({})), "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL a"),
         (json!({"items": []}), json!({"items": [{"type": "null"}]}), "ITEM_ADDED_TO_OPEN_CONTENT_MODEL [0]"),
         (
-            json!({"$schema": MODERN, "type": "object"}),
-            json!({"$schema": MODERN, "unevaluatedProperties": false}),
+            json!({"$schema": MODERN_DRAFT_URL, "type": "object"}),
+            json!({"$schema": MODERN_DRAFT_URL, "unevaluatedProperties": false}),
             "UNEVALUATED_PROPERTIES_REMOVED the record",
         ),
     ] {
-        assert_eq!(breaks(&wide, &narrow), [change]);
-        assert_eq!(breaks(&narrow, &wide), [""; 0]);
+        assert_eq!(breaking_changes(&wide, &narrow), [change]);
+        assert_eq!(breaking_changes(&narrow, &wide), [""; 0]);
     }
 }
 
@@ -137,8 +137,8 @@ fn lenient_lets_an_open_object_gain_a_property() {
 #[test]
 fn alternatives_are_reassigned_to_find_a_complete_matching() {
     let any = |a: u32, b: u32| json!({"anyOf": [{"maxLength": a}, {"maxLength": b}]});
-    assert_eq!(breaks(&any(1, 5), &any(9, 2)), [""; 0]);
-    assert_eq!(breaks(&any(3, 5), &any(9, 2)), ["COMBINED_TYPE_SUBSCHEMAS_CHANGED the record"]);
+    assert_eq!(breaking_changes(&any(1, 5), &any(9, 2)), [""; 0]);
+    assert_eq!(breaking_changes(&any(3, 5), &any(9, 2)), ["COMBINED_TYPE_SUBSCHEMAS_CHANGED the record"]);
 }
 
 #[test]
@@ -148,21 +148,21 @@ fn an_incompatibility_in_a_ref_cycle_is_found_from_every_entry() {
             "a": {"properties": {"next": {"$ref": "#/$defs/b"}, "value": {"type": of}}},
             "b": {"properties": {"next": {"$ref": "#/$defs/a"}}}}})
     };
-    assert!(breaks(&version("string"), &version("null")).contains(&"COMBINED_TYPE_SUBSCHEMAS_CHANGED b".to_owned()));
+    assert!(breaking_changes(&version("string"), &version("null")).contains(&"COMBINED_TYPE_SUBSCHEMAS_CHANGED b".to_owned()));
 }
 
 #[test]
-fn long_shared_and_wide_schemas_do_not_explode() {
-    let long = |of: &str| chain(1_500, |next| json!({"properties": {"n": next}}), json!({"type": of}));
-    assert_eq!(breaks(&long("string"), &long("null")).len(), 1);
-    assert!(encode(&*validating(&*schema(&long("null"))).unwrap(), r#"{"n":{}}"#).is_ok());
+fn large_schemas_compare_in_bounded_time() {
+    let long = |of: &str| ref_chain(1_500, |next| json!({"properties": {"n": next}}), json!({"type": of}));
+    assert_eq!(breaking_changes(&long("string"), &long("null")).len(), 1);
+    assert!(encode(&*validating_codec(&*schema(&long("null"))).unwrap(), r#"{"n":{}}"#).is_ok());
 
-    let shared = |of: &str| chain(80, |next| json!({"properties": {"a": next, "b": next}}), json!({"type": of}));
-    assert_eq!(breaks(&shared("integer"), &shared("number")), [""; 0]);
-    assert!((1..2_000).contains(&breaks(&shared("number"), &shared("integer")).len()));
+    let shared = |of: &str| ref_chain(80, |next| json!({"properties": {"a": next, "b": next}}), json!({"type": of}));
+    assert_eq!(breaking_changes(&shared("integer"), &shared("number")), [""; 0]);
+    assert!((1..2_000).contains(&breaking_changes(&shared("number"), &shared("integer")).len()));
 
     let wide = |values: std::ops::Range<u32>| json!({"oneOf": values.map(|value| json!({"const": value})).collect::<Value>()});
-    assert_eq!(breaks(&wide(1..5_000), &wide(0..5_000)), [""; 0]);
+    assert_eq!(breaking_changes(&wide(1..5_000), &wide(0..5_000)), [""; 0]);
 }
 
 #[test]
@@ -178,14 +178,14 @@ fn a_pattern_matches_the_names_that_it_matches_in_java() {
     {
         let old = json!({"patternProperties": {pattern: {"type": "null"}}});
         let new = |name: &str| json!({"patternProperties": old["patternProperties"], "properties": {name: {"type": "string"}}});
-        assert!(breaks(&old, &new(matched)).contains(&format!("TYPE_CHANGED {matched}")), "{pattern}");
-        assert_eq!(breaks(&old, &new(other)), [""; 0]);
+        assert!(breaking_changes(&old, &new(matched)).contains(&format!("TYPE_CHANGED {matched}")), "{pattern}");
+        assert_eq!(breaking_changes(&old, &new(other)), [""; 0]);
     }
 }
 
 #[test]
 fn a_pattern_that_would_fill_the_memory_is_not_compiled() {
-    assert!(with(&json!({"pattern": r"(a)(\g<1>\g<1>)"}), &[]).unwrap_err().to_string().contains("calls a group"));
+    assert!(parse_with_references(&json!({"pattern": r"(a)(\g<1>\g<1>)"}), &[]).unwrap_err().to_string().contains("calls a group"));
     let old = schema(&json!({"patternProperties": {"(?=(?:a{100}){2000})".repeat(11): {}}}));
     let refusal = schema(&json!({"properties": {"a": {}}})).incompatibilities(&*old, Policy::Strict).unwrap_err();
     assert!(refusal.to_string().contains("steps"));
@@ -197,26 +197,26 @@ fn the_patterns_of_a_validator_share_one_limit() {
     let values = json!({"allOf": many(60).map(|pattern| json!({"pattern": pattern})).collect::<Value>()});
     let names = json!({"patternProperties": many(60).map(|pattern| (pattern, json!({"type": "null"}))).collect::<Value>()});
     for value in [values, names] {
-        assert!(matches!(validating(&*schema(&value)), Err(SchemaError::TooLarge(_))));
+        assert!(matches!(validating_codec(&*schema(&value)), Err(SchemaError::TooLarge(_))));
     }
-    assert!(validating(&*schema(&json!({"allOf": vec![json!({"pattern": "^.{1,1000000}$"}); 60]}))).is_ok());
-    assert!(validating(&*schema(&json!({"pattern": r"\cA(a)\1(\g<1>)"}))).err().unwrap().to_string().contains("calls a group"));
+    assert!(validating_codec(&*schema(&json!({"allOf": vec![json!({"pattern": "^.{1,1000000}$"}); 60]}))).is_ok());
+    assert!(validating_codec(&*schema(&json!({"pattern": r"\cA(a)\1(\g<1>)"}))).err().unwrap().to_string().contains("calls a group"));
 }
 
 #[test]
-fn an_error_does_not_copy_much_for_each_alternative() {
-    let error = |value: &Value, record: Value| encode(&*validating(&*schema(value)).unwrap(), &record.to_string()).unwrap_err();
+fn validation_errors_use_bounded_memory_per_alternative() {
+    let error = |value: &Value, record: Value| encode(&*validating_codec(&*schema(value)).unwrap(), &record.to_string()).unwrap_err();
     let wide = json!({"properties": {"a": {"anyOf": (0..300).map(|at| json!({"const": at})).collect::<Value>()}}});
     assert!(error(&wide, json!({"a": [[[[1]]]]})).starts_with("#/a: "));
     assert!(error(&wide, json!({"a": "x".repeat(100_000)})).contains("too large"));
-    let forks = chain(8, |next| json!({"anyOf": [next, next]}), json!({"const": "x".repeat(100_000)}));
+    let forks = ref_chain(8, |next| json!({"anyOf": [next, next]}), json!({"const": "x".repeat(100_000)}));
     assert!(error(&forks, json!(1)).contains("too large"));
 }
 
 #[test]
 fn java_character_classes_stay_ascii() {
     let names = json!({r"^\d$": {"minimum": 1}, "^[0-9]$": {"maximum": 2}});
-    let codec = validating(&*schema(&json!({"pattern": r"(?i)^x\w{1,255}$", "patternProperties": names}))).unwrap();
+    let codec = validating_codec(&*schema(&json!({"pattern": r"(?i)^x\w{1,255}$", "patternProperties": names}))).unwrap();
     for (record, fits) in [(r#""Xa""#, true), (r#""Xé""#, false), (r#"{"1":0}"#, false), (r#"{"1":1,"٣":0}"#, true), (r#"{"1":3}"#, false)]
     {
         assert_eq!(encode(&*codec, record).is_ok(), fits, "{record}");
@@ -232,17 +232,17 @@ fn the_h_escape_matches_horizontal_space_and_not_hex_digits() {
         (r"^(?!x)\h$", "\u{2003}", "0"),
         (r"^\\h$", r"\h", " "),
     ] {
-        let codec = validating(&*schema(&json!({"pattern": pattern}))).unwrap();
+        let codec = validating_codec(&*schema(&json!({"pattern": pattern}))).unwrap();
         assert_eq!([matched, other].map(|text| encode(&*codec, &json!(text).to_string()).is_ok()), [true, false], "{pattern}");
         let old = json!({"patternProperties": {pattern: {"type": "null"}}});
         let new = |name: &str| json!({"patternProperties": old["patternProperties"], "properties": {name: {"type": "string"}}});
-        assert_eq!([matched, other].map(|name| breaks(&old, &new(name)).is_empty()), [false, true], "{pattern}");
+        assert_eq!([matched, other].map(|name| breaking_changes(&old, &new(name)).is_empty()), [false, true], "{pattern}");
     }
 }
 
 /// Returns a matcher for the pattern, or `None` if the pattern is rejected.
-fn finder(pattern: &str) -> Option<impl Fn(&str) -> bool + use<>> {
-    let codec = validating(&*with(&json!({"pattern": pattern}), &[]).ok()?).ok()?;
+fn compile_matcher(pattern: &str) -> Option<impl Fn(&str) -> bool + use<>> {
+    let codec = validating_codec(&*parse_with_references(&json!({"pattern": pattern}), &[]).ok()?).ok()?;
     Some(move |text: &str| encode(&*codec, &json!(text).to_string()).is_ok())
 }
 
@@ -251,17 +251,17 @@ fn posix_classes_match_java() {
     for name in "Alnum Alpha Blank Cntrl Digit Graph Lower Print Punct Space Upper XDigit".split(' ') {
         for shape in [r"^\p{N}$", r"^\P{N}$", r"^[é\P{N}]$", r"^[^\p{N}-é]$", r"^\[?\p{N}\h?$", r"(?=\p{N})\<?"] {
             let pattern = shape.replace('N', name);
-            let (ours, javas) = (finder(&pattern).expect(&pattern), Regex::new(&pattern).unwrap());
+            let (ours, javas) = (compile_matcher(&pattern).expect(&pattern), Regex::new(&pattern).unwrap());
             for text in ('\0'..='\u{80}').chain("\u{a0}§éÉ٣😀".chars()).map(String::from) {
                 assert_eq!(Ok(ours(&text)), javas.is_found_in(&text), "{pattern} in {text:?}");
             }
         }
     }
     let names = json!({"patternProperties": {r"^\p{Alnum}+$": {"type": "null"}}});
-    let codec = validating(&*schema(&names)).unwrap();
+    let codec = validating_codec(&*schema(&names)).unwrap();
     for (name, is_matched) in [("a", true), ("é", false)] {
         let new = json!({"patternProperties": names["patternProperties"], "properties": {name: {"type": "string"}}});
-        assert_eq!([encode(&*codec, &json!({name: 1}).to_string()).is_err(), !breaks(&names, &new).is_empty()], [is_matched; 2]);
+        assert_eq!([encode(&*codec, &json!({name: 1}).to_string()).is_err(), !breaking_changes(&names, &new).is_empty()], [is_matched; 2]);
     }
 }
 
@@ -273,7 +273,7 @@ fn a_pattern_finds_what_java_finds_except_for_the_known_differences() {
     let (mut different, mut refused) = (BTreeSet::new(), 0);
     for line in include_str!("../../../../../tests/golden/regex/cases.jsonl").lines() {
         let (pattern, text, _, _, replaced, _): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
-        match finder(&pattern) {
+        match compile_matcher(&pattern) {
             Some(finds) => different.extend((finds(&text) != (replaced != text)).then_some(pattern)),
             None => refused += 1,
         }
@@ -287,19 +287,19 @@ fn the_deepest_schema_fits_the_stack() {
     let nested = |depth: usize| format!("{}{{}}{}", r#"{"items":"#.repeat(depth), "}".repeat(depth));
     let deepest = parse(&nested(2 * limits::DEPTH + 1), &[], Strictness::New).unwrap();
     assert_eq!(deepest.incompatibilities(&*deepest, Policy::Strict).unwrap(), []);
-    assert!(validating(&*deepest).is_ok());
+    assert!(validating_codec(&*deepest).is_ok());
     assert!(matches!(parse(&nested(2 * limits::DEPTH + 2), &[], Strictness::New), Err(SchemaError::TooLarge(_))));
 }
 
 #[test]
 fn references_cannot_overflow_the_validators_stack() {
-    let refusal = |value: &Value| validating(&*schema(value)).err().unwrap().to_string();
+    let refusal = |value: &Value| validating_codec(&*schema(value)).err().unwrap().to_string();
     assert!(refusal(&json!({"anyOf": [{"$ref": "#"}]})).contains("refers to itself"));
-    assert!(refusal(&chain(500, |next| next, json!({}))).contains("starts a chain"));
-    assert!(refusal(&chain(15, |next| json!({"allOf": [next, next]}), json!({}))).contains("applies more than"));
+    assert!(refusal(&ref_chain(500, |next| next, json!({}))).contains("starts a chain"));
+    assert!(refusal(&ref_chain(15, |next| json!({"allOf": [next, next]}), json!({}))).contains("applies more than"));
     for links in [1, 9, 45] {
-        let looped = chain(links, |next| json!({"anyOf": [next, {"type": "null"}]}), json!({"type": "array", "items": {"$ref": "#"}}));
-        let codec = validating(&*schema(&looped)).unwrap();
+        let looped = ref_chain(links, |next| json!({"anyOf": [next, {"type": "null"}]}), json!({"type": "array", "items": {"$ref": "#"}}));
+        let codec = validating_codec(&*schema(&looped)).unwrap();
         let nested = |depth: usize, inner: &str| encode(&*codec, &format!("{}{inner}{}", "[".repeat(depth), "]".repeat(depth)));
         let depth = (limits::JSON_VALIDATION_DEPTH / (2 * links + 3)).min(limits::DEPTH);
         assert!(nested(depth, "").is_ok() && nested(depth, "1").is_err());
@@ -310,8 +310,8 @@ fn references_cannot_overflow_the_validators_stack() {
 #[test]
 fn a_chain_may_have_twelve_unevaluated_keywords() {
     let modern = |mut value: Value| {
-        value["$schema"] = MODERN.into();
-        validating(&*schema(&value))
+        value["$schema"] = MODERN_DRAFT_URL.into();
+        validating_codec(&*schema(&value))
     };
     for (keyword, fits, unfit) in [("unevaluatedProperties", "{}", r#"{"a":1}"#), ("unevaluatedItems", "[]", "[1]")] {
         let links: [&dyn Fn(Value) -> Value; 6] = [
@@ -323,11 +323,11 @@ fn a_chain_may_have_twelve_unevaluated_keywords() {
             &|next| json!({"$ref": next["$ref"], keyword: false}),
         ];
         for link in links {
-            assert!(modern(chain(12, link, json!({}))).is_ok());
-            let Err(SchemaError::TooLarge(message)) = modern(chain(13, link, json!({}))) else { panic!("{}", link(json!({}))) };
+            assert!(modern(ref_chain(12, link, json!({}))).is_ok());
+            let Err(SchemaError::TooLarge(message)) = modern(ref_chain(13, link, json!({}))) else { panic!("{}", link(json!({}))) };
             assert!(message.contains("'#/definitions/d0' nests more than 12") && message.ends_with("turn validation off"), "{message}");
         }
-        let longest = modern(chain(12, links[0], json!({}))).unwrap();
+        let longest = modern(ref_chain(12, links[0], json!({}))).unwrap();
         assert!(encode(&*longest, fits).is_ok() && encode(&*longest, unfit).is_err());
         // Sibling subschemas are on different chains.
         assert!(modern(json!({"anyOf": vec![json!({keyword: false}); 13]})).is_ok());
@@ -339,8 +339,8 @@ fn a_chain_may_have_twelve_unevaluated_keywords() {
 }
 
 fn modern_codec(mut value: Value) -> Result<Box<dyn Codec>, SchemaError> {
-    value["$schema"] = MODERN.into();
-    validating(&*schema(&value))
+    value["$schema"] = MODERN_DRAFT_URL.into();
+    validating_codec(&*schema(&value))
 }
 
 fn nest(depth: usize, innermost: Value, wrap: impl Fn(Value) -> Value) -> Value {
@@ -389,7 +389,7 @@ fn only_costly_patterns_hit_the_step_limit() {
 }
 
 #[test]
-fn large_enums_and_unique_items_take_steps_in_proportion() {
+fn large_enums_and_unique_items_have_linear_cost() {
     let objects: Value = (0..20_000).map(|at| json!({"a": at, "b": [true]})).collect();
     let codec = modern_codec(json!({"items": {"enum": objects}, "uniqueItems": true})).unwrap();
     assert!(encode(&*codec, &objects.to_string()).is_ok() && encode(&*codec, r#"[{"b":[true],"a":7.0}]"#).is_ok());
@@ -420,7 +420,7 @@ fn cost_keywords_stay_out_of_errors_and_fit_the_stack() {
     assert_eq!(encode(&*codec, "null").unwrap_err(), r#"#: {"anyOf":[{"type":"null"}]} is not allowed for the value"#);
     for links in [2, 45] {
         let link = |next| json!({"anyOf": [next, {"type": "null"}], "multipleOf": 0.5});
-        let codec = validating(&*schema(&chain(links, link, json!({"type": "array", "items": {"$ref": "#"}})))).unwrap();
+        let codec = validating_codec(&*schema(&ref_chain(links, link, json!({"type": "array", "items": {"$ref": "#"}})))).unwrap();
         let depth = limits::JSON_VALIDATION_DEPTH / (2 * links + 3);
         let nested = |inner: Value| encode(&*codec, &nest(depth, inner, |inner| json!([inner])).to_string());
         assert!(nested(json!(null)).is_ok() && nested(json!(1)).is_err());
@@ -430,7 +430,7 @@ fn cost_keywords_stay_out_of_errors_and_fit_the_stack() {
 #[test]
 fn a_deep_record_that_fits_no_alternative_is_refused() {
     let list = |least: u32| json!({"type": "array", "minItems": least, "items": {"$ref": "#"}});
-    let codec = validating(&*schema(&json!({"anyOf": [list(0), list(1)]}))).unwrap();
+    let codec = validating_codec(&*schema(&json!({"anyOf": [list(0), list(1)]}))).unwrap();
     let nested = |depth: usize, inner: &str| encode(&*codec, &format!("{}{inner}{}", "[".repeat(depth), "]".repeat(depth)));
     assert!(nested(60, "").is_ok());
     assert!(nested(3, "1").unwrap_err().starts_with("#: "));
@@ -448,7 +448,7 @@ fn a_record_becomes_one_line_with_exact_numbers() {
 #[test]
 fn patterns_that_were_written_for_java_validate() {
     for (pattern, fits, fails) in [(r"^[\w-\.]+$", "a-b.c", "a b"), ("(?i)^yes$", "YES", "no")] {
-        let codec = validating(&*schema(&json!({"pattern": pattern}))).unwrap();
+        let codec = validating_codec(&*schema(&json!({"pattern": pattern}))).unwrap();
         assert!(encode(&*codec, &json!(fits).to_string()).is_ok() && encode(&*codec, &json!(fails).to_string()).is_err());
     }
 }
@@ -456,7 +456,7 @@ fn patterns_that_were_written_for_java_validate() {
 #[test]
 fn draft_4_marks_a_bound_as_exclusive() {
     let positive = schema(&json!({"$schema": "http://json-schema.org/draft-04/schema#", "minimum": 0, "exclusiveMinimum": true}));
-    let codec = validating(&*positive).unwrap();
+    let codec = validating_codec(&*positive).unwrap();
     assert!(encode(&*codec, "1").is_ok() && encode(&*codec, "0").is_err());
 }
 
@@ -477,9 +477,9 @@ proptest! {
     #[test]
     fn a_schema_is_compatible_with_itself(mut value in schemas(), is_modern: bool) {
         if is_modern {
-            value["$schema"] = MODERN.into();
+            value["$schema"] = MODERN_DRAFT_URL.into();
         }
-        prop_assert_eq!(breaks(&value, &value), [""; 0]);
+        prop_assert_eq!(breaking_changes(&value, &value), [""; 0]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(super) fn dialect(max_depth: usize) -> Dialect {
 /// Formats numbers like `BigDecimal`. This affects only exponents, -0 and very small fractions.
 ///
 /// With `keeps_signs`, -0.0 stays, because a reader of doubles tells it from 0.0.
-pub(super) fn with_java_numbers(mut root: json::Json<'_>, keeps_signs: bool) -> Result<json::Json<'_>, SyntaxError> {
+pub(super) fn normalize_numbers(mut root: json::Json<'_>, keeps_signs: bool) -> Result<json::Json<'_>, SyntaxError> {
     let mut refused = None;
     root.edit(&mut |value| {
         if let json::Json::Number(text) = value
@@ -26,7 +26,7 @@ pub(super) fn with_java_numbers(mut root: json::Json<'_>, keeps_signs: bool) -> 
         {
             match decimal::parse(text) {
                 Some(number) if keeps_signs && text.starts_with("-0.") && number.sign() == Sign::NoSign => {}
-                Some(number) => *text = ottla_java::decimal::text(&number).into(),
+                Some(number) => *text = ottla_java::decimal::to_java_string(&number).into(),
                 None => refused = Some(format!("the exponent of {} is out of range", excerpt(text))),
             }
         }

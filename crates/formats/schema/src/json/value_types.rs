@@ -3,13 +3,13 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
-use super::documents::{Documents, Draft, Target};
+use super::documents::{Documents, Draft, RefTarget};
 use super::text::Json;
-use crate::hazards::Report;
+use crate::hazards::HazardReport;
 use crate::model::SchemaError;
 
 /// The maximum nesting of alternatives that is followed.
-const DEPTH: usize = 32;
+const MAX_DEPTH: usize = 32;
 
 /// A set of types. The numbers with a fraction have a bit of their own.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,7 +21,7 @@ impl TypeSet {
     pub(super) const NONE: TypeSet = TypeSet(0);
     const ALL: TypeSet = TypeSet(127);
 
-    pub(super) fn is_within(self, other: TypeSet) -> bool {
+    pub(super) fn is_subset_of(self, other: TypeSet) -> bool {
         self.0 & !other.0 == 0
     }
 
@@ -29,7 +29,7 @@ impl TypeSet {
         self.0 & other.0 != 0
     }
 
-    fn named<'a>(names: impl Iterator<Item = &'a str>) -> TypeSet {
+    fn from_names<'a>(names: impl Iterator<Item = &'a str>) -> TypeSet {
         TypeSet(names.filter_map(|name| NAMES.iter().find(|known| known.0 == name)).fold(0, |all, (_, bits)| all | bits))
     }
 }
@@ -68,29 +68,29 @@ impl<'a> SchemaSide<'a> {
         SchemaSide { is_writer: true, ..SchemaSide::reader(documents) }
     }
 
-    /// Returns the types that all of these subschemas allow. They come from [`applied`].
-    pub(super) fn types(&mut self, schemas: &[&'a Json], report: &mut Report) -> Result<TypeSet, SchemaError> {
+    /// Returns the types that all of these subschemas allow. They come from [`expand_refs_and_all_of`].
+    pub(super) fn types(&mut self, schemas: &[&'a Json], report: &mut HazardReport) -> Result<TypeSet, SchemaError> {
         self.common(schemas, 0, report)
     }
 
-    fn common(&mut self, schemas: &[&'a Json], depth: usize, report: &mut Report) -> Result<TypeSet, SchemaError> {
+    fn common(&mut self, schemas: &[&'a Json], depth: usize, report: &mut HazardReport) -> Result<TypeSet, SchemaError> {
         let mut common = TypeSet::ALL;
         for &schema in schemas {
             if matches!(schema, Json::Bool(false)) {
                 return Ok(TypeSet::NONE);
             }
             if let Some(names) = schema.get("type") {
-                common.0 &= TypeSet::named(texts(Some(names))).0;
+                common.0 &= TypeSet::from_names(string_or_strings(Some(names))).0;
             }
             // A reader's constants get a warning of their own.
-            let constants = schema.get("const").map_or_else(|| items(schema.get("enum")), std::slice::from_ref);
+            let constants = schema.get("const").map_or_else(|| array_items(schema.get("enum")), std::slice::from_ref);
             if self.is_writer && !constants.is_empty() {
                 report.spend(constants.len() / 16)?;
-                common.0 &= TypeSet::named(constants.iter().map(type_name)).0;
+                common.0 &= TypeSet::from_names(constants.iter().map(type_name)).0;
             }
             for list in ["anyOf", "oneOf"].into_iter().filter_map(|keyword| schema.get(keyword)) {
                 let mut any = TypeSet::NONE;
-                for alternative in items(Some(list)) {
+                for alternative in array_items(Some(list)) {
                     any.0 |= self.alternative(alternative, depth + 1, report)?.0;
                 }
                 common.0 &= any.0;
@@ -99,15 +99,15 @@ impl<'a> SchemaSide<'a> {
         Ok(common)
     }
 
-    fn alternative(&mut self, schema: &'a Json, depth: usize, report: &mut Report) -> Result<TypeSet, SchemaError> {
+    fn alternative(&mut self, schema: &'a Json, depth: usize, report: &mut HazardReport) -> Result<TypeSet, SchemaError> {
         report.spend(1)?;
         let in_doubt = if self.is_writer { TypeSet::NONE } else { TypeSet::ALL };
-        if let Some(types) = self.known.get(&schema.address()).copied().or((depth > DEPTH).then_some(in_doubt)) {
+        if let Some(types) = self.known.get(&schema.address()).copied().or((depth > MAX_DEPTH).then_some(in_doubt)) {
             return Ok(types);
         }
         // An alternative may lead back to itself.
         self.known.insert(schema.address(), in_doubt);
-        let types = self.common(&applied(self.documents, &[schema], report)?, depth, report)?;
+        let types = self.common(&expand_refs_and_all_of(self.documents, &[schema], report)?, depth, report)?;
         self.known.insert(schema.address(), types);
         Ok(types)
     }
@@ -126,7 +126,7 @@ fn type_name(value: &Json) -> &'static str {
 }
 
 /// Returns the subschemas together with all that they apply through `$ref` and `allOf`.
-pub(super) fn applied<'a>(documents: &Documents<'a>, schemas: &[&'a Json], report: &mut Report) -> Result<Vec<&'a Json>, SchemaError> {
+pub(super) fn expand_refs_and_all_of<'a>(documents: &Documents<'a>, schemas: &[&'a Json], report: &mut HazardReport) -> Result<Vec<&'a Json>, SchemaError> {
     let (mut all, mut seen, mut left) = (Vec::new(), HashSet::new(), schemas.to_vec());
     while let Some(schema) = left.pop() {
         report.spend(1)?;
@@ -134,23 +134,23 @@ pub(super) fn applied<'a>(documents: &Documents<'a>, schemas: &[&'a Json], repor
             continue;
         }
         let reference = schema.get("$ref").and_then(Json::as_str);
-        if let Some(Ok(Target::Schema(target))) = reference.map(|reference| documents.resolve(schema, reference)) {
+        if let Some(Ok(RefTarget::Schema(target))) = reference.map(|reference| documents.resolve(schema, reference)) {
             left.push(target);
         }
         // Up to draft 7, a `$ref` overrides its sibling keywords.
         if reference.is_none() || documents.draft(schema) == Draft::Modern {
-            left.extend(items(schema.get("allOf")));
+            left.extend(array_items(schema.get("allOf")));
             all.push(schema);
         }
     }
     Ok(all)
 }
 
-pub(super) fn items(list: Option<&Json>) -> &[Json] {
+pub(super) fn array_items(list: Option<&Json>) -> &[Json] {
     if let Some(Json::Array(items)) = list { items } else { &[] }
 }
 
 /// Returns a string, or those in a list.
-pub(super) fn texts(value: Option<&Json>) -> impl Iterator<Item = &str> {
-    value.into_iter().chain(items(value)).filter_map(Json::as_str)
+pub(super) fn string_or_strings(value: Option<&Json>) -> impl Iterator<Item = &str> {
+    value.into_iter().chain(array_items(value)).filter_map(Json::as_str)
 }

@@ -4,14 +4,14 @@ use std::sync::LazyLock;
 
 use prost_reflect::DescriptorPool;
 
-use super::tree::{Budget, File};
+use super::tree::{ElementBudget, File};
 use super::{descriptor, parser};
 
 /// The `google/protobuf` files that are up to date in `prost-reflect`.
 const WELL_KNOWN: [&str; 8] = ["any", "duration", "empty", "field_mask", "source_context", "struct", "timestamp", "wrappers"];
 
 /// Copies of the files that are outdated in `prost-reflect`. Each states its origin.
-const COPIED: [(&str, &str); 3] = [
+const VENDORED_FILES: [(&str, &str); 3] = [
     ("api", include_str!("built_in/api.proto")),
     ("descriptor", include_str!("built_in/descriptor.proto")),
     ("type", include_str!("built_in/type.proto")),
@@ -21,7 +21,7 @@ const COPIED: [(&str, &str); 3] = [
 const LANGUAGE_FEATURES: [&str; 3] = ["cpp_features", "go_features", "java_features"];
 
 /// The other files, without `.proto`, and their declarations. The folder is the package.
-const DECLARED: [(&str, &str); 19] = [
+const INLINE_FILES: [(&str, &str); 19] = [
     (
         "confluent/meta",
         "message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; repeated Rule rules = 4; }
@@ -85,8 +85,8 @@ const DECLARED: [(&str, &str); 19] = [
 /// Returns whether a schema may import this path without a reference.
 pub fn is_built_in(import: &str) -> bool {
     import.strip_suffix(".proto").is_some_and(|stem| match stem.strip_prefix("google/protobuf/") {
-        Some(name) => WELL_KNOWN.contains(&name) || LANGUAGE_FEATURES.contains(&name) || COPIED.iter().any(|copied| copied.0 == name),
-        None => DECLARED.iter().any(|declared| declared.0 == stem),
+        Some(name) => WELL_KNOWN.contains(&name) || LANGUAGE_FEATURES.contains(&name) || VENDORED_FILES.iter().any(|copied| copied.0 == name),
+        None => INLINE_FILES.iter().any(|declared| declared.0 == stem),
     })
 }
 
@@ -96,14 +96,14 @@ pub(super) fn files() -> &'static [(String, File)] {
         let well_known = WELL_KNOWN.iter().map(|name| {
             let path = format!("google/protobuf/{name}.proto");
             let bytes = pool.get_file_by_name(&path).expect("the global pool has the well-known types").encode_to_vec();
-            (path, descriptor::read(&bytes, &mut Budget::default()))
+            (path, descriptor::read(&bytes, &mut ElementBudget::default()))
         });
         let copied =
-            COPIED.iter().map(|(name, text)| (format!("google/protobuf/{name}.proto"), parser::parse(text, &mut Budget::default())));
-        let declared = DECLARED.iter().map(|(stem, declarations)| {
+            VENDORED_FILES.iter().map(|(name, text)| (format!("google/protobuf/{name}.proto"), parser::parse(text, &mut ElementBudget::default())));
+        let declared = INLINE_FILES.iter().map(|(stem, declarations)| {
             let package = stem.rsplit_once('/').map_or("", |parts| parts.0).replace('/', ".");
             let text = format!("syntax = \"proto3\"; package {package}; {declarations}");
-            (format!("{stem}.proto"), parser::parse(&text, &mut Budget::default()))
+            (format!("{stem}.proto"), parser::parse(&text, &mut ElementBudget::default()))
         });
         well_known.chain(copied).chain(declared).map(|(path, file)| (path, file.expect("a built-in file is valid"))).collect()
     });

@@ -11,7 +11,7 @@ use ottla_wire::internal::java::hash::sort_as_map;
 use ottla_wire::internal::{Collect, SharedSort};
 
 use super::features::{Features, Presence};
-use super::names::{Definition, Names, Scope};
+use super::names::{Definition, SymbolTable, Scope};
 use super::tree::{Field, File, Label, Message, Oneof, Type, scalar_number};
 use crate::limits::DEPTH;
 use crate::model::Incompatibility;
@@ -19,15 +19,15 @@ use crate::model::Incompatibility;
 const MAX_INCOMPATIBILITIES: usize = 1_000;
 /// An imported message is reported once for each field that leads to it, which can be exponential.
 /// After this many fields and messages, each pair of imported messages is compared only once more.
-const THOROUGH_STEPS: usize = 20_000;
+const MAX_EXHAUSTIVE_STEPS: usize = 20_000;
 
 /// A schema and its symbol table.
-pub(super) struct Side<'a> {
+pub(super) struct SchemaSide<'a> {
     pub(super) file: &'a File,
-    pub(super) names: &'a Names<'a>,
+    pub(super) names: &'a SymbolTable<'a>,
 }
 
-pub(super) fn compare<'a>(reader: Side<'a>, writer: Side<'a>) -> Vec<Incompatibility> {
+pub(super) fn compare<'a>(reader: SchemaSide<'a>, writer: SchemaSide<'a>) -> Vec<Incompatibility> {
     let (new, old) = (reader.file, writer.file);
     let root = Cursor { reader: reader.names.package(new), writer: writer.names.package(old), path: Vec::new(), depth: 0 };
     let mut comparison =
@@ -98,7 +98,7 @@ impl Change {
 
 /// One segment of the registry's path.
 #[derive(Clone, Copy)]
-enum Step<'a> {
+enum PathStep<'a> {
     Message(&'a str),
     Oneof(&'a str),
     Number(i32),
@@ -109,13 +109,13 @@ enum Step<'a> {
 struct Cursor<'a> {
     reader: Scope,
     writer: Scope,
-    path: Vec<Step<'a>>,
+    path: Vec<PathStep<'a>>,
     /// The message nesting depth.
     depth: usize,
 }
 
 impl<'a> Cursor<'a> {
-    fn then(&self, step: Step<'a>) -> Cursor<'a> {
+    fn then(&self, step: PathStep<'a>) -> Cursor<'a> {
         let mut place = self.clone();
         place.path.push(step);
         place
@@ -123,7 +123,7 @@ impl<'a> Cursor<'a> {
 
     fn at_field(&self, (field, oneof): Member<'a>) -> Cursor<'a> {
         let mut place = self.clone();
-        place.path.extend(oneof.map(|oneof| Step::Oneof(&oneof.name)).into_iter().chain([Step::Number(field.number)]));
+        place.path.extend(oneof.map(|oneof| PathStep::Oneof(&oneof.name)).into_iter().chain([PathStep::Number(field.number)]));
         place
     }
 }
@@ -131,7 +131,7 @@ impl<'a> Cursor<'a> {
 type Member<'a> = (&'a Field, Option<&'a Oneof>);
 
 /// What a type is on the wire.
-enum Shape<'a> {
+enum WireKind<'a> {
     /// A family of wire-compatible scalar types.
     Scalar(&'a str),
     Map(&'a Type, &'a Type),
@@ -139,24 +139,24 @@ enum Shape<'a> {
     Message(&'a str, Option<Scope>),
 }
 
-impl<'a> Side<'a> {
-    fn shape(&self, scope: Scope, kind: &'a Type, in_map: bool) -> Shape<'a> {
+impl<'a> SchemaSide<'a> {
+    fn shape(&self, scope: Scope, kind: &'a Type, in_map: bool) -> WireKind<'a> {
         let name = match kind {
-            Type::Map(key, value) => return Shape::Map(key, value),
+            Type::Map(key, value) => return WireKind::Map(key, value),
             Type::Named(name) => name.as_str(),
         };
         match name {
-            "int32" | "int64" | "uint32" | "uint64" | "bool" => Shape::Scalar("int64"),
-            "sint32" => Shape::Scalar("sint64"),
-            "sfixed32" | "sfixed64" => Shape::Scalar(&name[1..]),
-            "string" => Shape::Scalar("bytes"),
-            _ if scalar_number(name).is_some() => Shape::Scalar(name),
+            "int32" | "int64" | "uint32" | "uint64" | "bool" => WireKind::Scalar("int64"),
+            "sint32" => WireKind::Scalar("sint64"),
+            "sfixed32" | "sfixed64" => WireKind::Scalar(&name[1..]),
+            "string" => WireKind::Scalar("bytes"),
+            _ if scalar_number(name).is_some() => WireKind::Scalar(name),
             _ => match self.names.find_type(scope, name) {
-                Some(found) if self.names.message(found).is_none() => Shape::Scalar("int64"),
+                Some(found) if self.names.message(found).is_none() => WireKind::Scalar("int64"),
                 // Treat a nested map entry as a message, to avoid infinite recursion.
                 found => match found.and_then(|found| self.names.node(found).map_entry).filter(|_| !in_map) {
-                    Some((key, value)) => Shape::Map(key, value),
-                    None => Shape::Message(name, found),
+                    Some((key, value)) => WireKind::Map(key, value),
+                    None => WireKind::Message(name, found),
                 },
             },
         }
@@ -174,8 +174,8 @@ impl<'a> Side<'a> {
 }
 
 struct Comparison<'a> {
-    reader: Side<'a>,
-    writer: Side<'a>,
+    reader: SchemaSide<'a>,
+    writer: SchemaSide<'a>,
     found: Vec<Incompatibility>,
     steps: usize,
     /// The writer's messages whose fields are being compared.
@@ -195,12 +195,12 @@ impl<'a> Comparison<'a> {
         let mut field = Vec::new();
         for step in &place.path {
             path.push(match *step {
-                Step::Message(name) => {
+                PathStep::Message(name) => {
                     field.push(name);
                     name.to_owned()
                 }
-                Step::Oneof(name) => name.to_owned(),
-                Step::Number(number) => number.to_string(),
+                PathStep::Oneof(name) => name.to_owned(),
+                PathStep::Number(number) => number.to_string(),
             });
         }
         field.extend(Some(name).filter(|name| !name.is_empty()));
@@ -219,7 +219,7 @@ impl<'a> Comparison<'a> {
         self.steps += pairs.len();
         for (name, pair) in pairs {
             let (reader, writer) = (self.reader.names.enter(outer.reader, name), self.writer.names.enter(outer.writer, name));
-            let place = Cursor { reader, writer, depth: outer.depth + 1, ..outer.then(Step::Message(name)) };
+            let place = Cursor { reader, writer, depth: outer.depth + 1, ..outer.then(PathStep::Message(name)) };
             match pair {
                 [Some(new), Some(old)] => self.message(&place, new, old),
                 [None, Some(old)] if old.map_entry().is_none() => {
@@ -242,8 +242,8 @@ impl<'a> Comparison<'a> {
         for number in new_fields.keys().chain(old_fields.keys()).collect_set() {
             match (new_fields.get(number), old_fields.get(number)) {
                 (Some(&new), Some(&(old, _))) => self.types(&place.at_field(new), [new.0, old], [&new.0.kind, &old.kind], false),
-                (Some(&new), None) => self.added(place, new),
-                (None, Some(&old)) => self.removed(place, old, &kept),
+                (Some(&new), None) => self.check_added_field(place, new),
+                (None, Some(&old)) => self.check_removed_field(place, old, &kept),
                 (None, None) => {}
             }
         }
@@ -255,7 +255,7 @@ impl<'a> Comparison<'a> {
         self.reader.file.has_edition() || self.writer.file.has_edition()
     }
 
-    fn is_required(&self, side: &Side<'a>, scope: Scope, field: &Field) -> bool {
+    fn is_required(&self, side: &SchemaSide<'a>, scope: Scope, field: &Field) -> bool {
         field.label == Some(Label::Required) || self.applies_features() && side.features(scope, field).presence == Presence::Required
     }
 
@@ -265,14 +265,14 @@ impl<'a> Comparison<'a> {
             && self.reader.features(place.reader, new).is_delimited != self.writer.features(place.writer, old).is_delimited
     }
 
-    fn added(&mut self, place: &Cursor<'a>, member: Member<'a>) {
+    fn check_added_field(&mut self, place: &Cursor<'a>, member: Member<'a>) {
         if self.is_required(&self.reader, place.reader, member.0) {
             let reason = "the reader requires this field, and the writer does not have it".to_owned();
             self.report(Change::RequiredAdded, &place.at_field(member), &member.0.name, reason);
         }
     }
 
-    fn removed(&mut self, place: &Cursor<'a>, member: Member<'a>, kept_oneofs: &HashSet<&str>) {
+    fn check_removed_field(&mut self, place: &Cursor<'a>, member: Member<'a>, kept_oneofs: &HashSet<&str>) {
         let (change, reason) = match member {
             (_, Some(oneof)) if kept_oneofs.contains(oneof.name.as_str()) => (
                 Change::OneofFieldRemoved,
@@ -302,15 +302,15 @@ impl<'a> Comparison<'a> {
         if let [first, second, ..] = independent[..] {
             let change = if free.len() > 1 { Change::SeveralMovedToOneof } else { Change::MovedToOneof };
             let reason = format!("the writer can set both {} and {}, and the reader keeps only one of them", first.name, second.name);
-            self.report(change, &place.then(Step::Oneof(&oneof.name)), &oneof.name, reason);
+            self.report(change, &place.then(PathStep::Oneof(&oneof.name)), &oneof.name, reason);
         }
     }
 
     /// Compares the types of two fields, or a part of them if they are maps.
     fn types(&mut self, place: &Cursor<'a>, fields: [&'a Field; 2], [new, old]: [&'a Type; 2], in_map: bool) {
         let change = match (self.reader.shape(place.reader, new, in_map), self.writer.shape(place.writer, old, in_map)) {
-            (Shape::Scalar(new), Shape::Scalar(old)) if new != old => Change::ScalarKind,
-            (Shape::Scalar(family), Shape::Scalar(_)) => {
+            (WireKind::Scalar(new), WireKind::Scalar(old)) if new != old => Change::ScalarKind,
+            (WireKind::Scalar(family), WireKind::Scalar(_)) => {
                 if let [Some(new), Some(old)] = fields.map(|field| field.label)
                     && (new != old && family != "bytes" && !in_map)
                 {
@@ -319,20 +319,20 @@ impl<'a> Comparison<'a> {
                 }
                 return;
             }
-            (Shape::Map(new_key, new_value), Shape::Map(old_key, old_value)) => {
+            (WireKind::Map(new_key, new_value), WireKind::Map(old_key, old_value)) => {
                 self.types(place, fields, [new_key, old_key], true);
                 return self.types(place, fields, [new_value, old_value], true);
             }
-            (Shape::Message(..), Shape::Message(..)) if !in_map && self.differ_in_encoding(place, fields) => {
+            (WireKind::Message(..), WireKind::Message(..)) if !in_map && self.differ_in_encoding(place, fields) => {
                 let reason = "the message has a length on one side, and is DELIMITED on the other".to_owned();
                 return self.report(Change::Kind, place, &fields[0].name, reason);
             }
-            (Shape::Message(new_name, reader), Shape::Message(old_name, writer)) => {
+            (WireKind::Message(new_name, reader), WireKind::Message(old_name, writer)) => {
                 match (self.reader.definition(reader), self.writer.definition(writer), reader.zip(writer)) {
                     (Some(new), Some(old), Some((reader, writer))) if new.1 == old.1 => {
-                        let inner = Cursor { reader, writer, path: new.1.into_iter().map(Step::Message).collect(), depth: place.depth + 1 };
+                        let inner = Cursor { reader, writer, path: new.1.into_iter().map(PathStep::Message).collect(), depth: place.depth + 1 };
                         // Messages of the schemas themselves are compared where they are declared.
-                        if (new.2 || old.2) && !self.imported(inner, new.0, old.0) {
+                        if (new.2 || old.2) && !self.compare_imported(inner, new.0, old.0) {
                             let reason = format!("the reader's {} cannot read the writer's", new_name.trim_start_matches('.'));
                             self.report(Change::NamedType, place, &fields[0].name, reason);
                         }
@@ -353,10 +353,10 @@ impl<'a> Comparison<'a> {
     }
 
     /// Compares two messages of which one or both are imported, and returns whether nothing broke.
-    fn imported(&mut self, place: Cursor<'a>, new: &'a Message, old: &'a Message) -> bool {
+    fn compare_imported(&mut self, place: Cursor<'a>, new: &'a Message, old: &'a Message) -> bool {
         let before = self.found.len();
         let too_deep = place.depth > DEPTH;
-        if (too_deep || self.steps > THOROUGH_STEPS) && !self.seen.insert((place.reader, place.writer)) {
+        if (too_deep || self.steps > MAX_EXHAUSTIVE_STEPS) && !self.seen.insert((place.reader, place.writer)) {
             return true;
         }
         if too_deep {

@@ -4,7 +4,7 @@
 //! label `optional` on every singular field, and the features. Only editions have features, so such
 //! a text gets the defaults of an edition. One without any cannot be told from proto2.
 
-use super::tree::{Enum, Extend, Field, File, Label, Message, Oneof, ProtoOption, Syntax, Type, Value, flag};
+use super::tree::{Enum, Extend, Field, File, Label, Message, Oneof, ProtoOption, Syntax, Type, Value, bool_option};
 use crate::model::SchemaError;
 
 /// The features that decide how records are encoded, and their values.
@@ -15,7 +15,7 @@ const ENCODING_FEATURES: [(&str, &[&str]); 4] = [
     ("message_encoding", &["LENGTH_PREFIXED", "DELIMITED"]),
 ];
 /// The features that do not affect encoding. Language features such as `pb.cpp` do not either.
-const IGNORED: [&str; 4] = ["utf8_validation", "json_format", "enforce_naming_style", "default_symbol_visibility"];
+const IGNORED_FEATURES: [&str; 4] = ["utf8_validation", "json_format", "enforce_naming_style", "default_symbol_visibility"];
 
 /// Field presence: whether an unset field can be distinguished from a zero or empty one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,12 +42,12 @@ pub(super) struct Features {
 }
 
 impl Features {
-    pub(super) fn of_file(file: &File) -> Features {
+    pub(super) fn from_file(file: &File) -> Features {
         let edition = Features { is_open: true, is_packed: true, lacks_groups: true, ..Features::default() };
         let defaults = match file.syntax {
             Some(Syntax::Proto3) => Features { presence: Presence::Implicit, is_proto3: true, ..edition },
             Some(Syntax::Edition2023 | Syntax::Edition2024) => edition,
-            None if all_options(file).into_iter().any(|options| !settings(options).is_empty()) => edition,
+            None if all_options(file).into_iter().any(|options| !feature_values(options).is_empty()) => edition,
             None | Some(Syntax::Proto2) => Features::default(),
         };
         defaults.with(&file.options)
@@ -55,7 +55,7 @@ impl Features {
 
     /// Returns the features of an inner declaration that has these options.
     pub(super) fn with(mut self, options: &[ProtoOption]) -> Features {
-        for (name, value) in settings(options) {
+        for (name, value) in feature_values(options) {
             match (name, value) {
                 ("field_presence", "EXPLICIT") => self.presence = Presence::Explicit,
                 ("field_presence", "IMPLICIT") => self.presence = Presence::Implicit,
@@ -70,7 +70,7 @@ impl Features {
     }
 
     /// Returns the features of a oneof's fields. Call it once for all of them.
-    pub(super) fn of_oneof(self, oneof: &Oneof) -> Features {
+    pub(super) fn resolve_for_oneof(self, oneof: &Oneof) -> Features {
         Features { presence: Presence::Explicit, ..self.with(&oneof.options) }
     }
 
@@ -83,17 +83,17 @@ impl Features {
             Some(Label::Optional) if own.is_proto3 => Presence::Explicit,
             Some(Label::Optional) | None => own.presence,
         };
-        let is_packed = flag(&field.options, "packed").unwrap_or(own.is_packed);
+        let is_packed = bool_option(&field.options, "packed").unwrap_or(own.is_packed);
         Features { presence, is_packed, is_delimited: own.is_delimited || field.is_group, ..own }
     }
 }
 
 /// Refuses a feature whose effect on records is not known.
-pub(super) fn check(file: &File) -> Result<(), SchemaError> {
-    for (name, value) in all_options(file).into_iter().flat_map(settings) {
+pub(super) fn reject_unknown(file: &File) -> Result<(), SchemaError> {
+    for (name, value) in all_options(file).into_iter().flat_map(feature_values) {
         let problem = match ENCODING_FEATURES.iter().find(|feature| feature.0 == name) {
             Some((_, values)) if !values.contains(&value) => format!("features.{name} is {value:?}; use one of {}", values.join(", ")),
-            None if !IGNORED.contains(&name) && !name.starts_with('[') => format!("editions 2023 and 2024 have no feature {name}"),
+            None if !IGNORED_FEATURES.contains(&name) && !name.starts_with('[') => format!("editions 2023 and 2024 have no feature {name}"),
             _ => continue,
         };
         return Err(SchemaError::Invalid(problem));
@@ -102,7 +102,7 @@ pub(super) fn check(file: &File) -> Result<(), SchemaError> {
 }
 
 /// Returns the features in `options` and their values. Language features start with a bracket.
-fn settings(options: &[ProtoOption]) -> Vec<(&str, &str)> {
+fn feature_values(options: &[ProtoOption]) -> Vec<(&str, &str)> {
     fn text(value: &Value) -> &str {
         value.literal().unwrap_or_default()
     }

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::ProtobufSchema;
 use super::features::Presence;
-use super::names::{Definition, Names, Scope};
-use super::tree::{Enum, Field, File, Label, Message, Span, Type, flag};
-use crate::hazards::{Direction, Report};
+use super::names::{Definition, SymbolTable, Scope};
+use super::tree::{Enum, Field, File, Label, Message, Span, Type, bool_option};
+use crate::hazards::{Direction, HazardReport};
 use crate::model::{Schema, SchemaError};
 use crate::tags::Entity;
 
-pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut Report) -> Result<(), SchemaError> {
+pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut HazardReport) -> Result<(), SchemaError> {
     let (Some(reader), Some(writer)) = (reader.downcast::<ProtobufSchema>(), writer.downcast::<ProtobufSchema>()) else { return Ok(()) };
     let (ours, theirs) = (reader.names(), writer.names());
-    let mut search = Search { reader: &ours, writer: &theirs, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
+    let mut search = HazardSearch { reader: &ours, writer: &theirs, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
     let file = reader.record_file();
     search.declared([ours.package(file), theirs.package(writer.record_file())], &file.messages, &file.enums)?;
     while let Some(scopes) = search.waiting.pop_front() {
@@ -28,16 +28,16 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direc
 }
 
 /// Reports field and enum numbers that `protoc` would reject.
-pub(crate) fn within(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
+pub(crate) fn within(schema: &dyn Schema, report: &mut HazardReport) -> Result<(), SchemaError> {
     for file in files(schema) {
-        file.enums.iter().try_for_each(|enumeration| duplicate_constants(enumeration, report))?;
+        file.enums.iter().try_for_each(|enumeration| report_duplicate_constants(enumeration, report))?;
         for message in all_messages(file) {
-            message.enums.iter().try_for_each(|enumeration| duplicate_constants(enumeration, report))?;
+            message.enums.iter().try_for_each(|enumeration| report_duplicate_constants(enumeration, report))?;
             let mut names = HashMap::new();
             for (Field { name, number, .. }, _) in message.all_fields() {
                 let place = report.name(&message.name, name)?;
                 if let Some(other) = names.insert(number, name) {
-                    used_twice(&place, other, *number, report);
+                    report_duplicate_number(&place, other, *number, report);
                 } else if is_reserved(message, *number, report)? {
                     report.add("RESERVED_NUMBER_USED", &place, format!("its message reserves the number {number}"));
                 }
@@ -47,17 +47,17 @@ pub(crate) fn within(schema: &dyn Schema, report: &mut Report) -> Result<(), Sch
     Ok(())
 }
 
-pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
+pub(crate) fn find_tags(schema: &dyn Schema, report: &mut HazardReport) -> Result<(), SchemaError> {
     files(schema).try_for_each(|file| collect_tags(&file.messages, file.package.as_deref().unwrap_or_default(), report))
 }
 
 /// Uses full field names, so that a tag on one `Item.card` cannot mask its removal from another.
-fn collect_tags(messages: &[Message], outer: &str, report: &mut Report) -> Result<(), SchemaError> {
+fn collect_tags(messages: &[Message], outer: &str, report: &mut HazardReport) -> Result<(), SchemaError> {
     for message in messages {
         let owner = report.name(outer, &message.name)?;
         for (field, _) in message.all_fields() {
             let name = report.name(&owner, &field.name)?;
-            report.tag(&name, super::tags::tags_in(&field.options, Entity::Field));
+            report.tag(&name, super::tags::read_tags(&field.options, Entity::Field));
         }
         collect_tags(&message.messages, &owner, report)?;
     }
@@ -74,41 +74,41 @@ fn all_messages(file: &File) -> impl Iterator<Item = &Message> {
     std::iter::from_fn(move || waiting.pop_front().inspect(|&message| waiting.extend(&message.messages)))
 }
 
-fn duplicate_constants(enumeration: &Enum, report: &mut Report) -> Result<(), SchemaError> {
-    if flag(&enumeration.options, "allow_alias") == Some(true) {
+fn report_duplicate_constants(enumeration: &Enum, report: &mut HazardReport) -> Result<(), SchemaError> {
+    if bool_option(&enumeration.options, "allow_alias") == Some(true) {
         return Ok(());
     }
     let mut names = HashMap::new();
     for constant in &enumeration.constants {
         if let Some(other) = names.insert(constant.number, &constant.name) {
-            used_twice(&report.name(&enumeration.name, &constant.name)?, other, constant.number, report);
+            report_duplicate_number(&report.name(&enumeration.name, &constant.name)?, other, constant.number, report);
         }
     }
     Ok(())
 }
 
-fn used_twice(place: &str, other: &str, number: i32, report: &mut Report) {
+fn report_duplicate_number(place: &str, other: &str, number: i32, report: &mut HazardReport) {
     report.add("NUMBER_USED_TWICE", place, format!("{other} has the number {number} too, so no record can tell them apart"));
 }
 
-fn is_reserved(message: &Message, number: i32, report: &mut Report) -> Result<bool, SchemaError> {
+fn is_reserved(message: &Message, number: i32, report: &mut HazardReport) -> Result<bool, SchemaError> {
     report.spend(message.reserved.len() + message.reserved.iter().map(Vec::len).sum::<usize>() / 16)?;
     Ok(message.reserved.iter().flatten().filter_map(Span::bounds).any(|(first, last)| (first..=last).contains(&number)))
 }
 
 /// A scope of the reader and one of the writer.
-type Scopes = [Scope; 2];
+type ScopePair = [Scope; 2];
 
-struct Search<'a> {
-    reader: &'a Names<'a>,
-    writer: &'a Names<'a>,
+struct HazardSearch<'a> {
+    reader: &'a SymbolTable<'a>,
+    writer: &'a SymbolTable<'a>,
     direction: Direction,
-    report: &'a mut Report,
-    seen: HashSet<Scopes>,
-    waiting: VecDeque<Scopes>,
+    report: &'a mut HazardReport,
+    seen: HashSet<ScopePair>,
+    waiting: VecDeque<ScopePair>,
 }
 
-impl Search<'_> {
+impl HazardSearch<'_> {
     fn visit(&mut self, ours: Option<Scope>, theirs: Option<Scope>) -> Result<(), SchemaError> {
         if let (Some(ours), Some(theirs)) = (ours, theirs)
             && self.seen.insert([ours, theirs])
@@ -119,12 +119,12 @@ impl Search<'_> {
     }
 
     /// Pairs the types that the reader declares in a scope with the writer's of the same names.
-    fn declared(&mut self, [ours, theirs]: Scopes, messages: &[Message], enums: &[Enum]) -> Result<(), SchemaError> {
+    fn declared(&mut self, [ours, theirs]: ScopePair, messages: &[Message], enums: &[Enum]) -> Result<(), SchemaError> {
         let mut names = messages.iter().map(|message| &message.name).chain(enums.iter().map(|enumeration| &enumeration.name));
         names.try_for_each(|name| self.visit(self.reader.below(ours, name), self.writer.below(theirs, name)))
     }
 
-    fn messages(&mut self, scopes: Scopes, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
+    fn messages(&mut self, scopes: ScopePair, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
         let by_name: HashMap<&str, &Field> = theirs.all_fields().map(|(field, _)| (field.name.as_str(), field)).collect();
         let by_number: HashMap<i32, &Field> = theirs.all_fields().map(|(field, _)| (field.number, field)).collect();
         let own_names: HashSet<&str> = ours.all_fields().map(|(field, _)| field.name.as_str()).collect();
@@ -158,7 +158,7 @@ impl Search<'_> {
     }
 
     /// Reports fields that are a group on only one side. Generated code treats them as unknown.
-    fn encodings(&mut self, scopes: Scopes, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
+    fn encodings(&mut self, scopes: ScopePair, ours: &Message, theirs: &Message) -> Result<(), SchemaError> {
         let written = encodings(self.writer, scopes[1], theirs);
         self.report.spend(written.len())?;
         for (number, (name, reads_group)) in encodings(self.reader, scopes[0], ours) {
@@ -171,7 +171,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn fields(&mut self, scopes: Scopes, place: &str, ours: &Field, theirs: &Field) -> Result<(), SchemaError> {
+    fn fields(&mut self, scopes: ScopePair, place: &str, ours: &Field, theirs: &Field) -> Result<(), SchemaError> {
         let is_repeated = |field: &Field| field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
         if is_repeated(theirs) && !is_repeated(ours) {
             self.report.add(
@@ -180,14 +180,14 @@ impl Search<'_> {
                 "the writer can write several values, and the reader keeps at most one".to_owned(),
             );
         }
-        let is_required = |names: &Names<'_>, scope, field| names.node(scope).features.of_field(field).presence == Presence::Required;
+        let is_required = |names: &SymbolTable<'_>, scope, field| names.node(scope).features.of_field(field).presence == Presence::Required;
         let is_always_written = is_required(self.writer, scopes[1], theirs);
         if is_required(self.reader, scopes[0], ours) && !is_always_written {
             self.report.add("REQUIRED_ADDED", place, "the reader requires it, and the writer may leave it out".to_owned());
         }
         if !(is_always_written || is_repeated(ours) || is_repeated(theirs)) {
-            let (read, read_number) = default_of(self.reader, scopes[0], ours, self.report)?;
-            let (written, written_number) = default_of(self.writer, scopes[1], theirs, self.report)?;
+            let (read, read_number) = field_default(self.reader, scopes[0], ours, self.report)?;
+            let (written, written_number) = field_default(self.writer, scopes[1], theirs, self.report)?;
             if read != written && (read_number.is_none() || read_number != written_number) {
                 let reason =
                     format!("the default is {written:.100} for the writer and {read:.100} for the reader, and records do not hold it");
@@ -197,7 +197,7 @@ impl Search<'_> {
         self.types(scopes, place, &ours.kind, &theirs.kind)
     }
 
-    fn types(&mut self, scopes: Scopes, place: &str, ours: &Type, theirs: &Type) -> Result<(), SchemaError> {
+    fn types(&mut self, scopes: ScopePair, place: &str, ours: &Type, theirs: &Type) -> Result<(), SchemaError> {
         match (ours, theirs) {
             (Type::Map(our_key, our_value), Type::Map(their_key, their_value)) => {
                 self.types(scopes, place, our_key, their_key)?;
@@ -205,7 +205,7 @@ impl Search<'_> {
             }
             (Type::Named(read), Type::Named(written)) => {
                 let (ours, theirs) = (self.reader.find_type(scopes[0], read), self.writer.find_type(scopes[1], written));
-                let is_narrower = match (range(self.reader, ours, read), range(self.writer, theirs, written)) {
+                let is_narrower = match (integer_value_range(self.reader, ours, read), integer_value_range(self.writer, theirs, written)) {
                     (Some(read), Some(written)) => written.0 < read.0 || written.1 > read.1,
                     _ => read == "string" && written == "bytes",
                 };
@@ -249,11 +249,11 @@ impl Search<'_> {
 }
 
 /// Returns for each number the name of its field, and whether that is encoded as a group.
-fn encodings(names: &Names<'_>, scope: Scope, message: &Message) -> BTreeMap<i32, (String, bool)> {
+fn encodings(names: &SymbolTable<'_>, scope: Scope, message: &Message) -> BTreeMap<i32, (String, bool)> {
     let node = names.node(scope);
     let is_plain_message = |found: Scope| names.message(found).is_some() && names.node(found).map_entry.is_none();
     let may_be_group = |field: &Field| field.kind.name().and_then(|name| names.find_type(scope, name)).is_some_and(is_plain_message);
-    let oneofs = message.oneofs.iter().map(|oneof| (node.features.of_oneof(oneof), &oneof.fields, &oneof.groups));
+    let oneofs = message.oneofs.iter().map(|oneof| (node.features.resolve_for_oneof(oneof), &oneof.fields, &oneof.groups));
     let mut found = BTreeMap::new();
     for (features, fields, groups) in oneofs.chain([(node.features, &message.fields, &message.groups)]) {
         let is_group = |field: &Field| features.of_field(field).is_delimited && node.map_entry.is_none() && may_be_group(field);
@@ -265,7 +265,7 @@ fn encodings(names: &Names<'_>, scope: Scope, message: &Message) -> BTreeMap<i32
 
 /// Returns a field's default as text and, if numeric, as a number. An enum's is its first constant,
 /// unless the field declares another.
-fn default_of<'a>(names: &Names<'a>, scope: Scope, field: &'a Field, report: &mut Report) -> Result<(&'a str, Option<f64>), SchemaError> {
+fn field_default<'a>(names: &SymbolTable<'a>, scope: Scope, field: &'a Field, report: &mut HazardReport) -> Result<(&'a str, Option<f64>), SchemaError> {
     let (type_name, stated) = (field.kind.name().unwrap_or_default(), field.default.as_deref());
     if let Some((Definition::Enum(enumeration), _)) = names.find_type(scope, type_name).and_then(|found| names.node(found).definition) {
         report.spend(stated.map_or(0, |_| enumeration.constants.len() / 16))?;
@@ -289,7 +289,7 @@ fn is_renamed(ours: &Field, theirs: &Field) -> bool {
 }
 
 /// Returns the least and the greatest value of an integer, a boolean or an enum.
-fn range(names: &Names<'_>, definition: Option<Scope>, name: &str) -> Option<(i128, i128)> {
+fn integer_value_range(names: &SymbolTable<'_>, definition: Option<Scope>, name: &str) -> Option<(i128, i128)> {
     let is_enum = definition.is_some_and(|scope| names.message(scope).is_none());
     Some(match if is_enum { "int32" } else { name } {
         "bool" => (0, 1),

@@ -32,25 +32,25 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_PAD_INDIFFERENT};
 use prost_reflect::FileDescriptor;
 
 pub use self::built_in::is_built_in;
-use self::compare::Side;
-use self::names::Names;
+use self::compare::SchemaSide;
+use self::names::SymbolTable;
 use self::printer::PrintMode;
-use self::tree::{Budget, File};
+use self::tree::{ElementBudget, File};
 use crate::compatibility::Policy;
 use crate::model::{Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
 
 pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
-    let mut budget = Budget::default();
-    let file = read(text, &mut budget)?;
+    let mut budget = ElementBudget::default();
+    let file = parse_file(text, &mut budget)?;
     let mut imported = Vec::new();
     for Dependency { name, text } in dependencies {
-        imported.push((name.clone(), read(text, &mut budget).map_err(|error| error.within(&format!("in the reference {name:?}")))?));
+        imported.push((name.clone(), parse_file(text, &mut budget).map_err(|error| error.within(&format!("in the reference {name:?}")))?));
     }
     let schema = ProtobufSchema { canonical: printer::print(&file, PrintMode::Everything)?, file, dependencies: imported };
     if strictness == Strictness::New {
         schema.normalized()?;
         // A registry stores this text and must be able to read it again.
-        parser::parse(&schema.canonical, &mut Budget::default()).map_err(|error| error.within("in the canonical text"))?;
+        parser::parse(&schema.canonical, &mut ElementBudget::default()).map_err(|error| error.within("in the canonical text"))?;
     }
     Ok(Arc::new(schema))
 }
@@ -58,29 +58,29 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
 /// Returns the text to register for a compiled file. It is the text that a registry makes of the
 /// descriptor which Python's serializer sends for the same file.
 pub fn descriptor_text(file: &FileDescriptor) -> Result<String, SchemaError> {
-    let mut file = descriptor::read(&file.encode_to_vec(), &mut Budget::default())?;
+    let mut file = descriptor::read(&file.encode_to_vec(), &mut ElementBudget::default())?;
     descriptor::drop_default_json_names(&mut file.messages, &mut file.extends);
     printer::print(&file, PrintMode::Everything)
 }
 
 /// Returns the paths that a schema imports, each once. The built-in ones are among them.
 pub fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
-    let file = read(text, &mut Budget::default())?;
+    let file = parse_file(text, &mut ElementBudget::default())?;
     let mut seen = HashSet::new();
     let all = [file.imports, file.public_imports, file.weak_imports, file.option_imports];
     Ok(all.into_iter().flatten().filter(|path| seen.insert(path.clone())).collect())
 }
 
-fn read(text: &str, budget: &mut Budget) -> Result<File, SchemaError> {
+fn parse_file(text: &str, budget: &mut ElementBudget) -> Result<File, SchemaError> {
     // Every declaration has a `;` or a `{`, so source text is never valid base64.
     let file = match STANDARD_PAD_INDIFFERENT.decode(text) {
         Ok(bytes) if !text.starts_with("//") => descriptor::read(&bytes, budget),
         _ => parser::parse(text, budget),
     }?;
     if file.has_edition() {
-        features::check(&file)?;
+        features::reject_unknown(&file)?;
     }
-    names::check(&file, budget).map(|()| file)
+    names::check_name_limits(&file, budget).map(|()| file)
 }
 
 struct ProtobufSchema {
@@ -91,14 +91,14 @@ struct ProtobufSchema {
 
 impl ProtobufSchema {
     /// Returns all that the schema can import. A dependency replaces the built-in file of its path.
-    fn importable(&self) -> Vec<(&str, &File)> {
+    fn importable_files(&self) -> Vec<(&str, &File)> {
         let replaced = |path: &String| self.dependencies.iter().any(|dependency| dependency.0 == *path);
         let built_in = built_in::files().iter().filter(|(path, _)| !replaced(path));
         built_in.chain(&self.dependencies).map(|(path, file)| (path.as_str(), file)).collect()
     }
 
-    fn names(&self) -> Names<'_> {
-        Names::new(&self.importable().into_iter().map(|(_, file)| file).chain([&self.file]).collect::<Vec<_>>())
+    fn names(&self) -> SymbolTable<'_> {
+        SymbolTable::new(&self.importable_files().into_iter().map(|(_, file)| file).chain([&self.file]).collect::<Vec<_>>())
     }
 
     /// Returns the file with the record types: the imported one if the schema is one public import.
@@ -106,7 +106,7 @@ impl ProtobufSchema {
         let File { messages, enums, imports, services, extends, public_imports, .. } = &self.file;
         let is_empty = messages.is_empty() && enums.is_empty() && imports.is_empty() && services.is_empty() && extends.is_empty();
         match &public_imports[..] {
-            [only] if is_empty => self.importable().into_iter().find(|(path, _)| path == only).map_or(&self.file, |(_, file)| file),
+            [only] if is_empty => self.importable_files().into_iter().find(|(path, _)| path == only).map_or(&self.file, |(_, file)| file),
             _ => &self.file,
         }
     }
@@ -129,7 +129,7 @@ impl Schema for ProtobufSchema {
 
     fn normalized(&self) -> Result<String, SchemaError> {
         let text = printer::print(&normalize::normalize(&self.file, &self.names())?, PrintMode::Everything)?;
-        parser::parse(&text, &mut Budget::default()).map_err(|error| error.within("in the normalized text"))?;
+        parser::parse(&text, &mut ElementBudget::default()).map_err(|error| error.within("in the normalized text"))?;
         Ok(text)
     }
 
@@ -137,7 +137,7 @@ impl Schema for ProtobufSchema {
         match format.to_ascii_lowercase().as_str() {
             "ignore_extensions" => printer::print(&self.file, PrintMode::NoExtensions),
             "serialized" => {
-                let known = self.importable().into_iter().map(|(path, _)| path).collect();
+                let known = self.importable_files().into_iter().map(|(path, _)| path).collect();
                 Ok(STANDARD.encode(descriptor::write(&self.file, &self.names(), &known)))
             }
             _ => Ok(self.canonical.clone()),
@@ -162,7 +162,7 @@ impl Schema for ProtobufSchema {
         let other_format =
             || SchemaError::Invalid(format!("a Protobuf schema cannot be compared with one of type {}", writer.schema_type()));
         let writer: &ProtobufSchema = writer.downcast().ok_or_else(other_format)?;
-        Ok(compare::compare(Side { file: &self.file, names: &self.names() }, Side { file: &writer.file, names: &writer.names() }))
+        Ok(compare::compare(SchemaSide { file: &self.file, names: &self.names() }, SchemaSide { file: &writer.file, names: &writer.names() }))
     }
 
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {

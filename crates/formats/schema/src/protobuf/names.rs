@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use super::features::Features;
-use super::tree::{Budget, Enum, Extend, Field, File, Message, Type};
+use super::tree::{ElementBudget, Enum, Extend, Field, File, Message, Type};
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
 
@@ -17,12 +17,12 @@ const BYTES_OF_DECLARATION: usize = 64;
 
 /// Refuses a file whose names cost far more than their text. Each part of a declared name is a
 /// scope that a search passes, and a descriptor repeats an extended message's name for each field.
-pub(super) fn check(file: &File, budget: &mut Budget) -> Result<(), SchemaError> {
+pub(super) fn check_name_limits(file: &File, budget: &mut ElementBudget) -> Result<(), SchemaError> {
     let parts = file.package.as_ref().map_or(Ok(0), |package| check_name(package, 0, budget))?;
     check_scope(parts, &file.messages, &file.enums, &file.extends, budget)
 }
 
-fn check_scope(parts: usize, messages: &[Message], enums: &[Enum], extends: &[Extend], budget: &mut Budget) -> Result<(), SchemaError> {
+fn check_scope(parts: usize, messages: &[Message], enums: &[Enum], extends: &[Extend], budget: &mut ElementBudget) -> Result<(), SchemaError> {
     for extend in extends {
         budget.spend(extend.name.len() / BYTES_OF_DECLARATION * extend.fields.len())?;
     }
@@ -36,7 +36,7 @@ fn check_scope(parts: usize, messages: &[Message], enums: &[Enum], extends: &[Ex
 }
 
 /// Checks a name, and returns the number of segments in its full name.
-fn check_name(name: &str, outer_parts: usize, budget: &mut Budget) -> Result<usize, SchemaError> {
+fn check_name(name: &str, outer_parts: usize, budget: &mut ElementBudget) -> Result<usize, SchemaError> {
     let dots = name.matches('.').count();
     if outer_parts + dots >= MAX_SEGMENTS {
         return Err(SchemaError::TooLarge(format!("the full name of {:?} has more than {MAX_SEGMENTS} parts", format!("{name:.40}"))));
@@ -73,18 +73,18 @@ pub(super) struct Node<'a> {
     parent: Option<Scope>,
 }
 
-pub(super) struct Names<'a> {
+pub(super) struct SymbolTable<'a> {
     nodes: Vec<Node<'a>>,
     children: HashMap<(Scope, &'a str), Scope>,
 }
 
-impl<'a> Names<'a> {
+impl<'a> SymbolTable<'a> {
     /// Collects the names in the files. For duplicates, the last definition wins.
-    pub(super) fn new(files: &[&'a File]) -> Names<'a> {
-        let mut names = Names { nodes: vec![Node::default()], children: HashMap::new() };
+    pub(super) fn new(files: &[&'a File]) -> SymbolTable<'a> {
+        let mut names = SymbolTable { nodes: vec![Node::default()], children: HashMap::new() };
         for file in files {
             let package = file.package.as_ref().map_or(Scope::ROOT, |package| names.declare(Scope::ROOT, package));
-            names.collect(file, (package, Features::of_file(file)), &file.messages, &file.enums, &file.extends);
+            names.collect(file, (package, Features::from_file(file)), &file.messages, &file.enums, &file.extends);
         }
         names
     }
@@ -158,10 +158,10 @@ impl<'a> Names<'a> {
 
     fn find(&self, scope: Scope, name: &str, fits: fn(&Node<'_>) -> bool) -> Option<Scope> {
         let (scope, name) = name.strip_prefix('.').map_or((scope, name), |absolute| (Scope::ROOT, absolute));
-        self.outwards(scope).filter_map(|outer| self.below(outer, name)).find(|&found| fits(self.node(found)))
+        self.enclosing_scopes(scope).filter_map(|outer| self.below(outer, name)).find(|&found| fits(self.node(found)))
     }
 
-    fn outwards(&self, scope: Scope) -> impl Iterator<Item = Scope> {
+    fn enclosing_scopes(&self, scope: Scope) -> impl Iterator<Item = Scope> {
         std::iter::successors(Some(scope), |&inner| self.node(inner).parent)
     }
 
@@ -174,7 +174,7 @@ impl<'a> Names<'a> {
 
     /// Returns the names that lead from `outer` to `scope`.
     pub(super) fn path(&self, outer: Scope, scope: Scope) -> Vec<&'a str> {
-        let mut path: Vec<&str> = self.outwards(scope).take_while(|&inner| inner != outer).map(|inner| self.node(inner).name).collect();
+        let mut path: Vec<&str> = self.enclosing_scopes(scope).take_while(|&inner| inner != outer).map(|inner| self.node(inner).name).collect();
         path.reverse();
         path
     }

@@ -9,15 +9,15 @@ use std::mem::take;
 use indexmap::IndexMap;
 use ottla_wire::internal::SharedSort;
 
-use super::names::{Names, Scope};
+use super::names::{SymbolTable, Scope};
 use super::number;
 use super::tree::{Enum, Extend, Extensions, Field, File, Group, Label, Message, ProtoOption, Span, Syntax, Type, Value, scalar_number};
 use crate::limits::TEXT_BYTES;
 use crate::model::SchemaError;
 
-type Outcome<T = ()> = Result<T, SchemaError>;
+type NormalizeResult<T = ()> = Result<T, SchemaError>;
 
-pub(super) fn normalize(file: &File, names: &Names<'_>) -> Outcome<File> {
+pub(super) fn normalize(file: &File, names: &SymbolTable<'_>) -> NormalizeResult<File> {
     let mut normalizer = Normalizer { names, name_bytes: 0, fields_by_name: HashMap::new() };
     let scope = names.package(file);
     let mut file = file.clone();
@@ -56,7 +56,7 @@ impl OptionField<'_> {
 }
 
 struct Normalizer<'a> {
-    names: &'a Names<'a>,
+    names: &'a SymbolTable<'a>,
     /// The bytes of all full names so far. A short name can stand for a very long one.
     name_bytes: usize,
     /// The fields of the messages that are the types of options.
@@ -64,7 +64,7 @@ struct Normalizer<'a> {
 }
 
 impl<'a> Normalizer<'a> {
-    fn resolve(&self, scope: Scope, name: &str, user: &str) -> Outcome<Scope> {
+    fn resolve(&self, scope: Scope, name: &str, user: &str) -> NormalizeResult<Scope> {
         self.names.find_type(scope, name).ok_or_else(|| {
             let place = format!("{}.{user}", self.names.full_name(scope));
             let (name, place) = (name.escape_debug(), place.trim_start_matches('.').escape_debug());
@@ -72,12 +72,12 @@ impl<'a> Normalizer<'a> {
         })
     }
 
-    fn full_name(&mut self, scope: Scope) -> Outcome<String> {
+    fn full_name(&mut self, scope: Scope) -> NormalizeResult<String> {
         let name = self.names.full_name(scope);
         self.count(name.len()).map(|()| name)
     }
 
-    fn count(&mut self, name_bytes: usize) -> Outcome {
+    fn count(&mut self, name_bytes: usize) -> NormalizeResult {
         self.name_bytes += name_bytes;
         if self.name_bytes > TEXT_BYTES {
             return Err(SchemaError::TooLarge(format!("with full names the schema has more than {TEXT_BYTES} bytes")));
@@ -85,11 +85,11 @@ impl<'a> Normalizer<'a> {
         Ok(())
     }
 
-    fn absolute(&mut self, scope: Scope) -> Outcome<String> {
+    fn absolute(&mut self, scope: Scope) -> NormalizeResult<String> {
         Ok(format!(".{}", self.full_name(scope)?))
     }
 
-    fn types(&mut self, scope: Scope, messages: &mut Vec<Message>, enums: &mut [Enum]) -> Outcome {
+    fn types(&mut self, scope: Scope, messages: &mut Vec<Message>, enums: &mut [Enum]) -> NormalizeResult {
         messages.retain(|message| message.map_entry().is_none());
         for message in messages {
             let scope = self.names.enter(scope, &message.name);
@@ -105,7 +105,7 @@ impl<'a> Normalizer<'a> {
         Ok(())
     }
 
-    fn members(&mut self, scope: Scope, message: &mut Message) -> Outcome {
+    fn members(&mut self, scope: Scope, message: &mut Message) -> NormalizeResult {
         sort_reserved(&mut message.reserved);
         self.options(scope, &mut message.options)?;
         self.fields(scope, &mut message.fields)?;
@@ -119,20 +119,20 @@ impl<'a> Normalizer<'a> {
         message.oneofs.shared_sort_by_key(|oneof| oneof.fields[0].number);
         for Extensions { spans, mut options } in take(&mut message.extensions) {
             self.options(scope, &mut options)?;
-            let ranges = spans.iter().filter_map(Span::bounds).map(|(first, last)| Span::between(first, last));
+            let ranges = spans.iter().filter_map(Span::bounds).map(|(first, last)| Span::from_range(first, last));
             message.extensions.extend(ranges.map(|span| Extensions { spans: vec![span], options: options.clone() }));
         }
         message.extensions.shared_sort_by_key(|extensions| extensions.spans[0].bounds().map(|bounds| bounds.0));
         self.extends(scope, &mut message.extends)
     }
 
-    fn groups(&mut self, scope: Scope, groups: &mut [Group]) -> Outcome {
+    fn groups(&mut self, scope: Scope, groups: &mut [Group]) -> NormalizeResult {
         groups.shared_sort_by_key(|group| group.number);
         groups.iter_mut().try_for_each(|group| self.fields(scope, &mut group.fields))
     }
 
     /// Joins the blocks that extend the same message.
-    fn extends(&mut self, scope: Scope, extends: &mut Vec<Extend>) -> Outcome {
+    fn extends(&mut self, scope: Scope, extends: &mut Vec<Extend>) -> NormalizeResult {
         let mut by_message: IndexMap<Scope, Vec<Field>> = IndexMap::new();
         for extend in take(extends).into_iter().filter(|extend| !extend.fields.is_empty()) {
             by_message.entry(self.resolve(scope, &extend.name, &extend.fields[0].name)?).or_default().extend(extend.fields);
@@ -144,7 +144,7 @@ impl<'a> Normalizer<'a> {
         Ok(())
     }
 
-    fn fields(&mut self, scope: Scope, fields: &mut [Field]) -> Outcome {
+    fn fields(&mut self, scope: Scope, fields: &mut [Field]) -> NormalizeResult {
         fields.shared_sort_by_key(|field| field.number);
         for field in fields {
             if let Some(name) = field.kind.name().filter(|name| scalar_number(name).is_none()) {
@@ -171,7 +171,7 @@ impl<'a> Normalizer<'a> {
         Ok(())
     }
 
-    fn options(&mut self, scope: Scope, options: &mut Vec<ProtoOption>) -> Outcome {
+    fn options(&mut self, scope: Scope, options: &mut Vec<ProtoOption>) -> NormalizeResult {
         let mut by_name: IndexMap<String, Vec<ProtoOption>> = IndexMap::new();
         for mut option in take(options) {
             if let Some(found) = self.names.find_extension(scope, &option.name).filter(|_| option.custom) {
@@ -199,7 +199,7 @@ impl<'a> Normalizer<'a> {
             return values.swap_remove(last);
         }
         let mut merged = IndexMap::new();
-        for (key, mut values) in by_key(values.split_off(replaced.map_or(0, |last| last + 1))) {
+        for (key, mut values) in group_by_key(values.split_off(replaced.map_or(0, |last| last + 1))) {
             let value = match self.field_of(scope, field, &key) {
                 _ if values.len() == 1 => values.remove(0),
                 Some(inner) if inner.is_singular() => self.merge(scope, inner, values),
@@ -229,14 +229,14 @@ impl<'a> Normalizer<'a> {
     }
 
     /// Normalizes what follows an option's `=`, where a list of one stays a list.
-    fn option_value(&mut self, scope: Scope, value: &mut Value) -> Outcome {
+    fn option_value(&mut self, scope: Scope, value: &mut Value) -> NormalizeResult {
         match value {
             Value::List(items) => items.iter_mut().try_for_each(|item| self.value(scope, item)),
             other => self.value(scope, other),
         }
     }
 
-    fn value(&mut self, scope: Scope, value: &mut Value) -> Outcome {
+    fn value(&mut self, scope: Scope, value: &mut Value) -> NormalizeResult {
         match value {
             Value::Text(_) | Value::Word(_) => {}
             Value::Number(text) => *text = number::normal(text).unwrap_or_else(|| take(text)),
@@ -267,7 +267,7 @@ impl<'a> Normalizer<'a> {
 }
 
 /// Groups the values of these messages by key.
-pub(super) fn by_key(messages: Vec<Value>) -> IndexMap<String, Vec<Value>> {
+pub(super) fn group_by_key(messages: Vec<Value>) -> IndexMap<String, Vec<Value>> {
     let mut by_key: IndexMap<String, Vec<Value>> = IndexMap::new();
     for message in messages {
         if let Value::Map(map) = message {
@@ -291,5 +291,5 @@ fn sort_reserved(statements: &mut Vec<Vec<Span>>) {
         Span::Range(first, last) => (*first, format!("{first}..{last}")),
         Span::Name(name) => (i32::MAX, name.clone()),
     });
-    statements.extend(spans.into_iter().map(|span| vec![span.bounds().map_or(span, |(first, last)| Span::between(first, last))]));
+    statements.extend(spans.into_iter().map(|span| vec![span.bounds().map_or(span, |(first, last)| Span::from_range(first, last))]));
 }

@@ -1,7 +1,7 @@
 //! The numbers in options and defaults, which a tree keeps as they were written.
 
 /// Parses a decimal, hexadecimal or octal integer.
-pub(super) fn integer(text: &str) -> Option<i128> {
+pub(super) fn parse_integer(text: &str) -> Option<i128> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
     let (radix, digits) = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &digits[2..]),
@@ -13,7 +13,7 @@ pub(super) fn integer(text: &str) -> Option<i128> {
 
 /// Normalizes a number to plain decimal, rounded to three places. `None` for `inf` and `nan`.
 pub(super) fn normal(text: &str) -> Option<String> {
-    if let Some(integer) = integer(text.strip_suffix(['l', 'L']).unwrap_or(text)) {
+    if let Some(integer) = parse_integer(text.strip_suffix(['l', 'L']).unwrap_or(text)) {
         return Some(integer.to_string());
     }
     if !text.contains(['.', 'e', 'E', 'f', 'F', 'd', 'D']) {

@@ -6,7 +6,7 @@ use super::names::Scope;
 use crate::model::{Schema, SchemaError};
 
 /// Returns the full name of the message at these indexes.
-fn name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
+fn message_name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
     let file = schema.record_file();
     let (mut names, mut messages) = (Vec::new(), &file.messages);
     for &index in path {
@@ -18,7 +18,7 @@ fn name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
 }
 
 pub fn message_name(schema: &dyn Schema, path: &[i32]) -> Option<String> {
-    schema.downcast().and_then(|schema| name_at(schema, path))
+    schema.downcast().and_then(|schema| message_name_at(schema, path))
 }
 
 pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
@@ -33,10 +33,10 @@ pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
 }
 
 /// Resolves the message at `path` (at index 0) and the types it uses, without extensions.
-pub fn types_at(schema: &dyn Schema, path: &[i32]) -> Result<Types, SchemaError> {
+pub fn resolve_message_types(schema: &dyn Schema, path: &[i32]) -> Result<Types, SchemaError> {
     let invalid = |reason: &str| SchemaError::Invalid(reason.to_owned());
     let schema: &ProtobufSchema = schema.downcast().ok_or_else(|| invalid("the schema is not a Protobuf schema"))?;
     let names = schema.names();
-    let root = name_at(schema, path).and_then(|name| names.below(Scope::ROOT, &name)).filter(|root| names.message(*root).is_some());
+    let root = message_name_at(schema, path).and_then(|name| names.below(Scope::ROOT, &name)).filter(|root| names.message(*root).is_some());
     reachable_types(&names, root.ok_or_else(|| invalid("the schema has no such message"))?)
 }

@@ -10,26 +10,26 @@ use indexmap::map::Entry;
 
 use super::scanner::Scanner;
 use super::tree::{
-    Budget, Constant, Enum, Extend, Extensions, Field, File, Group, Label, MAX_NUMBER, Message, Method, Oneof, Payload, Service, ProtoOption,
+    ElementBudget, Constant, Enum, Extend, Extensions, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Method, Oneof, RpcMessageType, Service, ProtoOption,
     Span, Syntax, Type, Value, Visibility,
 };
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
 
-type Parsed<T> = Result<T, SchemaError>;
+type ParseResult<T> = Result<T, SchemaError>;
 
-pub(super) fn parse(text: &str, budget: &mut Budget) -> Parsed<File> {
+pub(super) fn parse(text: &str, budget: &mut ElementBudget) -> ParseResult<File> {
     Parser { input: Scanner::new(text), budget, syntax: Syntax::Proto2 }.file()
 }
 
 struct Parser<'a> {
     input: Scanner<'a>,
-    budget: &'a mut Budget,
+    budget: &'a mut ElementBudget,
     syntax: Syntax,
 }
 
 impl<'a> Parser<'a> {
-    fn file(&mut self) -> Parsed<File> {
+    fn file(&mut self) -> ParseResult<File> {
         let mut file = File::default();
         let mut declared = HashSet::new();
         self.input.peek()?;
@@ -72,7 +72,7 @@ impl<'a> Parser<'a> {
         Ok(file)
     }
 
-    fn syntax_statement(&mut self, keyword: &str) -> Parsed<Syntax> {
+    fn syntax_statement(&mut self, keyword: &str) -> ParseResult<Syntax> {
         let known = if keyword == "edition" { Syntax::EDITIONS } else { [Syntax::Proto2, Syntax::Proto3] };
         self.input.expect('=')?;
         let name = self.input.string()?;
@@ -87,7 +87,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the visibility of a declaration that starts with `word`, and the word after that.
-    fn visibility(&mut self, word: &'a str) -> Parsed<(Option<Visibility>, &'a str)> {
+    fn visibility(&mut self, word: &'a str) -> ParseResult<(Option<Visibility>, &'a str)> {
         let visibility = Visibility::ALL.into_iter().find(|visibility| self.syntax == Syntax::Edition2024 && visibility.name() == word);
         // Unless `message` or `enum` follows, the word is a field's type name.
         if visibility.is_some() && matches!(self.input.clone().word(), Ok("message" | "enum")) {
@@ -96,7 +96,7 @@ impl<'a> Parser<'a> {
         Ok((None, word))
     }
 
-    fn import(&mut self, file: &mut File) -> Parsed<()> {
+    fn import(&mut self, file: &mut File) -> ParseResult<()> {
         let modifier = if self.input.at_string()? { "" } else { self.input.word()? };
         let imports = match modifier {
             "" => &mut file.imports,
@@ -110,7 +110,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the first word of the next statement of a block, or nothing at the block's end.
-    fn statement(&mut self) -> Parsed<Option<&'a str>> {
+    fn statement(&mut self) -> ParseResult<Option<&'a str>> {
         while self.input.take(';')? {}
         if self.input.take('}')? {
             return Ok(None);
@@ -122,14 +122,14 @@ impl<'a> Parser<'a> {
         self.input.word().map(Some)
     }
 
-    fn check_depth(&self, depth: usize) -> Parsed<()> {
+    fn check_depth(&self, depth: usize) -> ParseResult<()> {
         if depth > DEPTH {
             return Err(SchemaError::TooLarge(format!("the schema nests more than {DEPTH} levels deep at {}", self.input.place())));
         }
         Ok(())
     }
 
-    fn message(&mut self, name: &str, visibility: Option<Visibility>, depth: usize) -> Parsed<Message> {
+    fn message(&mut self, name: &str, visibility: Option<Visibility>, depth: usize) -> ParseResult<Message> {
         self.check_depth(depth)?;
         let mut message = Message { name: name.to_owned(), visibility, ..Message::default() };
         self.input.expect('{')?;
@@ -145,7 +145,7 @@ impl<'a> Parser<'a> {
         Ok(message)
     }
 
-    fn member(&mut self, word: &'a str, visibility: Option<Visibility>, message: &mut Message) -> Parsed<()> {
+    fn member(&mut self, word: &'a str, visibility: Option<Visibility>, message: &mut Message) -> ParseResult<()> {
         match word {
             "enum" => {
                 let name = self.input.word()?;
@@ -165,7 +165,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the label of a field that starts with `word`, and the first word of its type.
-    fn label(&mut self, word: &'a str) -> Parsed<(Option<Label>, &'a str)> {
+    fn label(&mut self, word: &'a str) -> ParseResult<(Option<Label>, &'a str)> {
         match Label::ALL.into_iter().find(|label| label.name() == word) {
             Some(Label::Optional | Label::Required) if self.has_edition() => {
                 Err(self.input.error(&format!("editions have no label '{word}'; use features.field_presence")))
@@ -179,13 +179,13 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn field(&mut self, label: Option<Label>, word: &str) -> Parsed<Field> {
+    fn field(&mut self, label: Option<Label>, word: &str) -> ParseResult<Field> {
         if label.is_some() && word == "map" {
             return Err(self.input.error("a map field must not have a label"));
         }
         let kind = self.field_type(word, 1)?;
         let name = self.input.word()?;
-        let mut field = Field::new(label, kind, name.to_owned(), self.number_of(name)?);
+        let mut field = Field::new(label, kind, name.to_owned(), self.parse_field_number(name)?);
         for option in self.bracketed_options()? {
             let slot = match option.name.as_str() {
                 "default" => &mut field.default,
@@ -203,7 +203,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the `= 1` after the name of a field or a constant.
-    fn number_of(&mut self, name: &str) -> Parsed<i32> {
+    fn parse_field_number(&mut self, name: &str) -> ParseResult<i32> {
         if name.starts_with(|first: char| first.is_ascii_digit()) {
             return Err(self.input.error(&format!("the name {name} starts with a digit")));
         }
@@ -211,7 +211,7 @@ impl<'a> Parser<'a> {
         self.input.integer()
     }
 
-    fn field_type(&mut self, word: &str, depth: usize) -> Parsed<Type> {
+    fn field_type(&mut self, word: &str, depth: usize) -> ParseResult<Type> {
         if word != "map" {
             return Ok(Type::Named(word.to_owned()));
         }
@@ -228,12 +228,12 @@ impl<'a> Parser<'a> {
         Ok(Type::Map(Box::new(key), Box::new(value)))
     }
 
-    fn group(&mut self, label: Option<Label>) -> Parsed<Group> {
+    fn group(&mut self, label: Option<Label>) -> ParseResult<Group> {
         if self.has_edition() {
             return Err(self.input.error("editions have no groups; use a message with features.message_encoding = DELIMITED"));
         }
         let name = self.input.word()?;
-        let mut group = Group { label, name: name.to_owned(), number: self.number_of(name)?, fields: Vec::new() };
+        let mut group = Group { label, name: name.to_owned(), number: self.parse_field_number(name)?, fields: Vec::new() };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             match self.label(word)? {
@@ -244,7 +244,7 @@ impl<'a> Parser<'a> {
         Ok(group)
     }
 
-    fn oneof(&mut self) -> Parsed<Oneof> {
+    fn oneof(&mut self) -> ParseResult<Oneof> {
         let mut oneof = Oneof { name: self.input.word()?.to_owned(), ..Oneof::default() };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
@@ -257,7 +257,7 @@ impl<'a> Parser<'a> {
         Ok(oneof)
     }
 
-    fn extend(&mut self) -> Parsed<Extend> {
+    fn extend(&mut self) -> ParseResult<Extend> {
         let mut extend = Extend { name: self.input.word()?.to_owned(), fields: Vec::new() };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
@@ -270,13 +270,13 @@ impl<'a> Parser<'a> {
         Ok(extend)
     }
 
-    fn reserved(&mut self) -> Parsed<Vec<Span>> {
+    fn reserved(&mut self) -> ParseResult<Vec<Span>> {
         let spans = self.spans(true)?;
         self.input.expect(';')?;
         Ok(spans)
     }
 
-    fn extensions(&mut self) -> Parsed<Extensions> {
+    fn extensions(&mut self) -> ParseResult<Extensions> {
         let spans = self.spans(false)?;
         let start = self.input.offset();
         let options = self.bracketed_options()?;
@@ -286,7 +286,7 @@ impl<'a> Parser<'a> {
         Ok(Extensions { spans, options })
     }
 
-    fn spans(&mut self, takes_names: bool) -> Parsed<Vec<Span>> {
+    fn spans(&mut self, takes_names: bool) -> ParseResult<Vec<Span>> {
         let mut spans = Vec::new();
         while spans.is_empty() || self.input.take(',')? {
             self.budget.spend(1)?;
@@ -300,7 +300,7 @@ impl<'a> Parser<'a> {
         Ok(spans)
     }
 
-    fn range(&mut self) -> Parsed<Span> {
+    fn range(&mut self) -> ParseResult<Span> {
         let first = self.input.integer()?;
         if matches!(self.input.peek()?, Some(',' | ';' | '[')) {
             return Ok(Span::Number(first));
@@ -309,12 +309,12 @@ impl<'a> Parser<'a> {
             return Err(self.input.error("expected ',', ';' or 'to'"));
         }
         match self.input.word()? {
-            "max" => Ok(Span::Range(first, MAX_NUMBER)),
+            "max" => Ok(Span::Range(first, MAX_FIELD_NUMBER)),
             last => last.parse().map(|last| Span::Range(first, last)).map_err(|_| self.input.error("expected a decimal number or 'max'")),
         }
     }
 
-    fn enumeration(&mut self, name: &str, visibility: Option<Visibility>) -> Parsed<Enum> {
+    fn enumeration(&mut self, name: &str, visibility: Option<Visibility>) -> ParseResult<Enum> {
         let mut enumeration = Enum { name: name.to_owned(), visibility, ..Enum::default() };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
@@ -322,7 +322,7 @@ impl<'a> Parser<'a> {
                 "option" => enumeration.options.push(self.option_statement()?),
                 "reserved" => enumeration.reserved.push(self.reserved()?),
                 name => {
-                    let number = self.number_of(name)?;
+                    let number = self.parse_field_number(name)?;
                     enumeration.constants.push(Constant { name: name.to_owned(), number, options: self.bracketed_options()? });
                     self.input.expect(';')?;
                 }
@@ -331,7 +331,7 @@ impl<'a> Parser<'a> {
         Ok(enumeration)
     }
 
-    fn service(&mut self, name: &str) -> Parsed<Service> {
+    fn service(&mut self, name: &str) -> ParseResult<Service> {
         let mut service = Service { name: name.to_owned(), ..Service::default() };
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
@@ -344,7 +344,7 @@ impl<'a> Parser<'a> {
         Ok(service)
     }
 
-    fn method(&mut self) -> Parsed<Method> {
+    fn method(&mut self) -> ParseResult<Method> {
         let name = self.input.word()?.to_owned();
         let request = self.payload()?;
         if self.input.word()? != "returns" {
@@ -364,22 +364,22 @@ impl<'a> Parser<'a> {
         Ok(method)
     }
 
-    fn payload(&mut self) -> Parsed<Payload> {
+    fn payload(&mut self) -> ParseResult<RpcMessageType> {
         self.input.expect('(')?;
         let word = self.input.word()?;
         let stream = word == "stream";
         let name = if stream { self.input.word()? } else { word }.to_owned();
         self.input.expect(')')?;
-        Ok(Payload { stream, name })
+        Ok(RpcMessageType { stream, name })
     }
 
-    fn option_statement(&mut self) -> Parsed<ProtoOption> {
+    fn option_statement(&mut self) -> ParseResult<ProtoOption> {
         let option = self.option('=', 1)?;
         self.input.expect(';')?;
         Ok(option)
     }
 
-    fn bracketed_options(&mut self) -> Parsed<Vec<ProtoOption>> {
+    fn bracketed_options(&mut self) -> ParseResult<Vec<ProtoOption>> {
         let mut options = Vec::new();
         if self.input.take('[')? {
             while options.is_empty() || self.input.take(',')? {
@@ -390,7 +390,7 @@ impl<'a> Parser<'a> {
         Ok(options)
     }
 
-    fn option(&mut self, separator: char, depth: usize) -> Parsed<ProtoOption> {
+    fn option(&mut self, separator: char, depth: usize) -> ParseResult<ProtoOption> {
         let (name, custom) = self.option_name()?;
         let mut members = Vec::new();
         while self.input.take('.')? {
@@ -413,7 +413,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns a name, and whether it stands in parentheses.
-    fn option_name(&mut self) -> Parsed<(String, bool)> {
+    fn option_name(&mut self) -> ParseResult<(String, bool)> {
         if self.input.take('(')? {
             let name = self.input.word()?.to_owned();
             self.input.expect(')').map(|()| (name, true))
@@ -425,7 +425,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn value(&mut self, depth: usize) -> Parsed<Value> {
+    fn value(&mut self, depth: usize) -> ParseResult<Value> {
         self.check_depth(depth)?;
         self.budget.spend(1)?;
         if self.input.take('{')? {
@@ -440,7 +440,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn map(&mut self, depth: usize) -> Parsed<Value> {
+    fn map(&mut self, depth: usize) -> ParseResult<Value> {
         let mut map = IndexMap::new();
         while !self.input.take('}')? {
             add_entry(&mut map, self.option(':', depth + 1)?);
@@ -451,7 +451,7 @@ impl<'a> Parser<'a> {
         Ok(Value::Map(map))
     }
 
-    fn list(&mut self, depth: usize) -> Parsed<Value> {
+    fn list(&mut self, depth: usize) -> ParseResult<Value> {
         let mut items = Vec::new();
         while !self.input.take(']')? {
             items.push(self.value(depth + 1)?);

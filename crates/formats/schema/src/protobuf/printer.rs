@@ -3,7 +3,7 @@
 
 use super::scanner::ESCAPES;
 use super::tree::{
-    Enum, Extend, Field, File, Group, Label, MAX_NUMBER, Message, Oneof, Payload, Service, ProtoOption, Span, Value, Visibility,
+    Enum, Extend, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Oneof, RpcMessageType, Service, ProtoOption, Span, Value, Visibility,
 };
 use crate::limits::TEXT_BYTES;
 use crate::model::SchemaError;
@@ -54,7 +54,7 @@ impl Printer {
     }
 
     /// Prints a part of a block, one level deeper.
-    fn indented<T>(&mut self, items: &[T], print: fn(&mut Printer, &T)) {
+    fn print_indented<T>(&mut self, items: &[T], print: fn(&mut Printer, &T)) {
         self.section(!items.is_empty());
         self.indent += 1;
         items.iter().for_each(|item| print(self, item));
@@ -103,17 +103,17 @@ impl Printer {
     fn message(&mut self, message: &Message) {
         self.visibility(message.visibility);
         self.put(&["message ", &message.name, " {"]);
-        self.indented(&message.reserved, |printer, spans| printer.reserved(spans));
+        self.print_indented(&message.reserved, |printer, spans| printer.reserved(spans));
         self.option_statements(&message.options);
-        self.indented(&message.fields, Printer::field);
-        self.indented(&message.oneofs, Printer::oneof);
-        self.indented(&message.groups, Printer::group);
+        self.print_indented(&message.fields, Printer::field);
+        self.print_indented(&message.oneofs, Printer::oneof);
+        self.print_indented(&message.groups, Printer::group);
         if self.show == PrintMode::Everything {
-            self.indented(&message.extensions, |printer, extensions| {
+            self.print_indented(&message.extensions, |printer, extensions| {
                 printer.spans("extensions ", &extensions.spans);
                 printer.end_with_options(printer.shown(&extensions.options));
             });
-            self.indented(&message.extends, Printer::extend);
+            self.print_indented(&message.extends, Printer::extend);
         }
         self.section(!message.messages.is_empty() || !message.enums.is_empty());
         self.indent += 1;
@@ -140,21 +140,21 @@ impl Printer {
     fn oneof(&mut self, oneof: &Oneof) {
         self.put(&["oneof ", &oneof.name, " {"]);
         self.option_statements(&oneof.options);
-        self.indented(&oneof.fields, Printer::field);
-        self.indented(&oneof.groups, Printer::group);
+        self.print_indented(&oneof.fields, Printer::field);
+        self.print_indented(&oneof.groups, Printer::group);
         self.put(&["}\n"]);
     }
 
     fn group(&mut self, group: &Group) {
         self.label(group.label);
         self.put(&["group ", &group.name, " = ", &group.number.to_string(), " {"]);
-        self.indented(&group.fields, Printer::field);
+        self.print_indented(&group.fields, Printer::field);
         self.put(&["}\n"]);
     }
 
     fn extend(&mut self, extend: &Extend) {
         self.put(&["extend ", &extend.name, " {"]);
-        self.indented(&extend.fields, Printer::field);
+        self.print_indented(&extend.fields, Printer::field);
         self.put(&["}\n"]);
     }
 
@@ -167,7 +167,7 @@ impl Printer {
         for (index, span) in spans.iter().enumerate() {
             let text = match span {
                 Span::Number(number) => number.to_string(),
-                Span::Range(first, MAX_NUMBER..) => format!("{first} to max"),
+                Span::Range(first, MAX_FIELD_NUMBER..) => format!("{first} to max"),
                 Span::Range(first, last) => format!("{first} to {last}"),
                 Span::Name(name) if self.has_edition => name.clone(),
                 Span::Name(name) => format!("\"{name}\""),
@@ -195,8 +195,8 @@ impl Printer {
     fn service(&mut self, service: &Service) {
         self.put(&["service ", &service.name, " {"]);
         self.option_statements(&service.options);
-        self.indented(&service.methods, |printer, method| {
-            let payload = |payload: &Payload| format!("({}{})", if payload.stream { "stream " } else { "" }, payload.name);
+        self.print_indented(&service.methods, |printer, method| {
+            let payload = |payload: &RpcMessageType| format!("({}{})", if payload.stream { "stream " } else { "" }, payload.name);
             printer.put(&["rpc ", &method.name, " ", &payload(&method.request), " returns ", &payload(&method.response)]);
             if !printer.shown(&method.options).is_empty() {
                 printer.put(&[" {"]);
@@ -209,7 +209,7 @@ impl Printer {
     }
 
     fn option_statements(&mut self, options: &[ProtoOption]) {
-        self.indented(&self.shown(options), |printer, option| printer.option_statement(option));
+        self.print_indented(&self.shown(options), |printer, option| printer.option_statement(option));
     }
 
     fn option_statement(&mut self, option: &ProtoOption) {
@@ -221,13 +221,13 @@ impl Printer {
     fn end_with_options(&mut self, options: Vec<&ProtoOption>) {
         if !options.is_empty() {
             self.put(&[" "]);
-            self.bracketed(&options, |printer, option| printer.option(option));
+            self.print_bracketed(&options, |printer, option| printer.option(option));
         }
         self.put(&[";\n"]);
     }
 
     /// Prints a bracketed list, on one line if it has a single item.
-    fn bracketed<T>(&mut self, items: &[T], print: fn(&mut Printer, &T)) {
+    fn print_bracketed<T>(&mut self, items: &[T], print: fn(&mut Printer, &T)) {
         if let [only] = items {
             self.put(&["["]);
             print(self, only);
@@ -253,14 +253,14 @@ impl Printer {
         let (open, close) = if option.custom { ("(", ")") } else { ("", "") };
         self.put(&[open, &option.name, close, if matches!(option.value, Value::Member(_)) { "." } else { " = " }]);
         match &option.value {
-            Value::List(items) => self.bracketed(items, Printer::value),
+            Value::List(items) => self.print_bracketed(items, Printer::value),
             value => self.value(value),
         }
     }
 
     fn value(&mut self, value: &Value) {
         match value {
-            Value::Text(text) => self.put(&["\"", &escaped(text), "\""]),
+            Value::Text(text) => self.put(&["\"", &escape_string(text), "\""]),
             Value::Number(text) | Value::Word(text) => self.put(&[text]),
             Value::Member(member) => self.option(member),
             Value::List(items) => self.lines(["[\n", "]"], items, Printer::value),
@@ -272,7 +272,7 @@ impl Printer {
     }
 }
 
-fn escaped(text: &str) -> String {
+fn escape_string(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         match ESCAPES.iter().find(|escape| escape.1 == character) {

@@ -114,9 +114,9 @@ impl<'a> Scanner<'a> {
         }
         let mut text = String::new();
         while self.at_string()? {
-            let quote = self.next_in_string()?;
+            let quote = self.next_string_char()?;
             loop {
-                match self.next_in_string()? {
+                match self.next_string_char()? {
                     '\\' => text.push(self.escape()?),
                     found if found == quote => break,
                     found => text.push(found),
@@ -126,7 +126,7 @@ impl<'a> Scanner<'a> {
         Ok(text)
     }
 
-    fn next_in_string(&mut self) -> Result<char, SchemaError> {
+    fn next_string_char(&mut self) -> Result<char, SchemaError> {
         let next = self.rest.chars().next().ok_or_else(|| self.error("the string is not terminated"))?;
         self.rest = &self.rest[next.len_utf8()..];
         Ok(next)
@@ -136,7 +136,7 @@ impl<'a> Scanner<'a> {
         if self.rest.starts_with(|first: char| first.is_digit(8)) {
             return self.code(8, 3);
         }
-        Ok(match self.next_in_string()? {
+        Ok(match self.next_string_char()? {
             'x' | 'X' => return self.code(16, 2),
             letter => ESCAPES.iter().find(|escape| escape.0 == letter).map_or(letter, |escape| escape.1),
         })

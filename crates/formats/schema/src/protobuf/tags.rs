@@ -9,11 +9,11 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use super::ProtobufSchema;
-use super::normalize::{by_key, distinct_items};
+use super::normalize::{group_by_key, distinct_items};
 use super::printer::{self, PrintMode};
 use super::tree::{Field, Message, ProtoOption, Value};
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, TagCollector, concrete};
+use crate::tags::{Edit, Entity, TagCollector, downcast_schema};
 
 /// The member of the option that lists the tags.
 const TAGS: &str = "tags";
@@ -30,26 +30,26 @@ fn plain_name(option: &ProtoOption) -> &str {
 }
 
 pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), SchemaError> {
-    find_in(&concrete::<ProtobufSchema>(schema)?.file.messages, &mut Vec::new(), found)
+    find_in_messages(&downcast_schema::<ProtobufSchema>(schema)?.file.messages, &mut Vec::new(), found)
 }
 
 /// `outer` holds the names of the enclosing messages.
-fn find_in<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut TagCollector) -> Result<(), SchemaError> {
+fn find_in_messages<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut TagCollector) -> Result<(), SchemaError> {
     for message in messages {
         outer.push(&message.name);
-        found.add(Entity::Record, || outer.join("."), tags_in(&message.options, Entity::Record))?;
+        found.add(Entity::Record, || outer.join("."), read_tags(&message.options, Entity::Record))?;
         for field in message.oneofs.iter().flat_map(|oneof| &oneof.fields).chain(&message.fields) {
-            found.add(Entity::Field, || format!("{}.{}", outer.join("."), field.name), tags_in(&field.options, Entity::Field))?;
+            found.add(Entity::Field, || format!("{}.{}", outer.join("."), field.name), read_tags(&field.options, Entity::Field))?;
         }
-        find_in(&message.messages, outer, found)?;
+        find_in_messages(&message.messages, outer, found)?;
         outer.pop();
     }
     Ok(())
 }
 
-pub(super) fn tags_in(options: &[ProtoOption], entity: Entity) -> IndexSet<String> {
+pub(super) fn read_tags(options: &[ProtoOption], entity: Entity) -> IndexSet<String> {
     let metas = options.iter().filter(|option| plain_name(option) == meta_option(entity));
-    let lists = by_key(metas.map(|option| option.value.clone().into_aggregate()).collect()).swap_remove(TAGS).unwrap_or_default();
+    let lists = group_by_key(metas.map(|option| option.value.clone().into_aggregate()).collect()).swap_remove(TAGS).unwrap_or_default();
     lists.into_iter().flat_map(Value::into_items).filter_map(|tag| tag.literal().map(str::to_owned)).collect()
 }
 
@@ -57,24 +57,24 @@ pub(super) fn tags_in(options: &[ProtoOption], entity: Entity) -> IndexSet<Strin
 type PendingEdit<'a> = (&'a Edit<'a>, &'a str);
 
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {
-    let mut file = concrete::<ProtobufSchema>(schema)?.file.clone();
-    let mut pending = Pending::of(edits.iter().map(|edit| (edit, edit.path)));
+    let mut file = downcast_schema::<ProtobufSchema>(schema)?.file.clone();
+    let mut pending = PendingEdits::from_edits(edits.iter().map(|edit| (edit, edit.path)));
     pending.edit_messages(&mut file.messages)?;
     pending.finish()?;
     printer::print(&file, PrintMode::Everything)
 }
 
 /// The edits below one message or file, by the next name of their paths.
-struct Pending<'a> {
+struct PendingEdits<'a> {
     /// The edits whose path ends at a message. `fields` has those that end at a field.
     records: IndexMap<&'a str, &'a Edit<'a>>,
     fields: IndexMap<&'a str, &'a Edit<'a>>,
     below: IndexMap<&'a str, Vec<PendingEdit<'a>>>,
 }
 
-impl<'a> Pending<'a> {
-    fn of(edits: impl IntoIterator<Item = PendingEdit<'a>>) -> Pending<'a> {
-        let mut pending = Pending { records: IndexMap::new(), fields: IndexMap::new(), below: IndexMap::new() };
+impl<'a> PendingEdits<'a> {
+    fn from_edits(edits: impl IntoIterator<Item = PendingEdit<'a>>) -> PendingEdits<'a> {
+        let mut pending = PendingEdits { records: IndexMap::new(), fields: IndexMap::new(), below: IndexMap::new() };
         for (edit, path) in edits {
             match path.split_once('.') {
                 Some((name, rest)) => pending.below.entry(name).or_default().push((edit, rest)),
@@ -85,8 +85,8 @@ impl<'a> Pending<'a> {
         pending
     }
 
-    fn enter(&mut self, name: &str) -> Pending<'a> {
-        Pending::of(self.below.swap_remove(name).unwrap_or_default())
+    fn enter(&mut self, name: &str) -> PendingEdits<'a> {
+        PendingEdits::from_edits(self.below.swap_remove(name).unwrap_or_default())
     }
 
     fn edit_messages(&mut self, messages: &mut [Message]) -> Result<(), SchemaError> {
@@ -115,12 +115,12 @@ impl<'a> Pending<'a> {
     fn finish(self) -> Result<(), SchemaError> {
         let below = self.below.into_values().flatten().map(|(edit, _)| edit);
         let left = self.records.into_values().chain(self.fields.into_values()).chain(below).next();
-        left.map_or(Ok(()), |edit| Err(edit.unmatched("'Order.Item.id', without the package")))
+        left.map_or(Ok(()), |edit| Err(edit.unmatched_path_error("'Order.Item.id', without the package")))
     }
 }
 
 /// Applies a field's edits in request order. A oneof member is reachable by two paths.
-fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut Pending<'_>; N]) {
+fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut PendingEdits<'_>; N]) {
     let mut edits = scopes.map(|scope| scope.fields.swap_remove(field.name.as_str()));
     edits.shared_sort_by_key(|edit| edit.map(std::ptr::from_ref));
     edits.into_iter().flatten().for_each(|edit| edit_options(&mut field.options, edit));
@@ -142,7 +142,7 @@ fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
     let mut groups: Vec<_> = by_name.into_iter().rev().collect();
     sort_as_map(&mut groups, |(name, _)| name.as_str());
     for (name, same) in groups {
-        let mut joined = join(same, name == meta);
+        let mut joined = merge_options(same, name == meta);
         if name == meta && !edit.removed.is_empty() {
             joined.retain_mut(|option| remove_tags(&mut option.value, edit));
         }
@@ -152,14 +152,14 @@ fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
 
 /// Merges options of the same name into one aggregate. If a member repeats, merging would need its
 /// type, so the options are left unchanged unless `repeats_are_lists`.
-fn join(mut same: Vec<ProtoOption>, repeats_are_lists: bool) -> Vec<ProtoOption> {
+fn merge_options(mut same: Vec<ProtoOption>, repeats_are_lists: bool) -> Vec<ProtoOption> {
     let values: Vec<Value> = same.iter().map(|option| option.value.clone().into_aggregate()).collect();
     let mut seen = HashSet::new();
     let can_join =
         values.iter().all(|value| matches!(value, Value::Map(map) if repeats_are_lists || map.keys().all(|key| seen.insert(key))));
     let Some(last) = same.pop_if(|last| last.custom && can_join) else { return same };
     let member = |mut values: Vec<Value>| if values.len() == 1 { values.remove(0) } else { Value::List(distinct_items(values)) };
-    vec![ProtoOption { value: Value::Map(by_key(values).into_iter().map(|(key, values)| (key, member(values))).collect()), ..last }]
+    vec![ProtoOption { value: Value::Map(group_by_key(values).into_iter().map(|(key, values)| (key, member(values))).collect()), ..last }]
 }
 
 /// Returns whether anything remains of the option.

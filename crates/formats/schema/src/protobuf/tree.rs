@@ -8,16 +8,16 @@ use indexmap::IndexMap;
 use crate::model::SchemaError;
 
 /// The highest number of a field, for which a range says `max`.
-pub(super) const MAX_NUMBER: i32 = (1 << 29) - 1;
+pub(super) const MAX_FIELD_NUMBER: i32 = (1 << 29) - 1;
 pub(super) const MAX_NAME_BYTES: usize = 1024;
 /// The maximum number of declarations and option values in a schema and its dependencies.
 const MAX_ELEMENTS: usize = 500_000;
 
 /// Counts the elements of trees while they grow, because a few bytes of input make a large node.
 #[derive(Default)]
-pub(super) struct Budget(usize);
+pub(super) struct ElementBudget(usize);
 
-impl Budget {
+impl ElementBudget {
     pub(super) fn spend(&mut self, elements: usize) -> Result<(), SchemaError> {
         self.0 = self.0.saturating_add(elements);
         if self.0 > MAX_ELEMENTS {
@@ -128,7 +128,7 @@ impl Message {
 
     /// Returns the types of key and value if this is the message that a compiler makes for a map.
     pub(super) fn map_entry(&self) -> Option<(&Type, &Type)> {
-        if flag(&self.options, "map_entry") != Some(true) {
+        if bool_option(&self.options, "map_entry") != Some(true) {
             return None;
         }
         let type_of = |name| self.fields.iter().find(|field| field.name == name).map(|field| &field.kind);
@@ -155,7 +155,7 @@ impl Field {
     }
 
     /// Returns the fields of the message that a compiler makes for a map.
-    pub(super) fn of_entry(key: &Type, value: &Type) -> [Field; 2] {
+    pub(super) fn map_entry_fields(key: &Type, value: &Type) -> [Field; 2] {
         [Field::new(None, key.clone(), "key".to_owned(), 1), Field::new(None, value.clone(), "value".to_owned(), 2)]
     }
 
@@ -279,7 +279,7 @@ pub(super) enum Span {
 
 impl Span {
     /// Returns the shortest way to write a range.
-    pub(super) fn between(first: i32, last: i32) -> Span {
+    pub(super) fn from_range(first: i32, last: i32) -> Span {
         if first == last { Span::Number(first) } else { Span::Range(first, last) }
     }
 
@@ -330,13 +330,13 @@ pub(super) struct Service {
 #[derive(Clone)]
 pub(super) struct Method {
     pub(super) name: String,
-    pub(super) request: Payload,
-    pub(super) response: Payload,
+    pub(super) request: RpcMessageType,
+    pub(super) response: RpcMessageType,
     pub(super) options: Vec<ProtoOption>,
 }
 
 #[derive(Clone)]
-pub(super) struct Payload {
+pub(super) struct RpcMessageType {
     pub(super) stream: bool,
     pub(super) name: String,
 }
@@ -356,7 +356,7 @@ impl ProtoOption {
 }
 
 /// Returns the last value of a boolean option.
-pub(super) fn flag(options: &[ProtoOption], name: &str) -> Option<bool> {
+pub(super) fn bool_option(options: &[ProtoOption], name: &str) -> Option<bool> {
     options.iter().rfind(|option| option.name == name).map(|option| option.value.is_true())
 }
 

@@ -5,7 +5,7 @@ use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_va
 
 /// One value as it is on the wire.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Raw<'a> {
+pub enum WireValue<'a> {
     Varint(u64),
     Four(u32),
     Eight(u64),
@@ -28,32 +28,32 @@ pub enum Malformed {
     Group,
 }
 
-impl<'a> Raw<'a> {
+impl<'a> WireValue<'a> {
     /// Encodes an `int32` or enum number, sign-extended to 64 bits.
     #[inline]
-    pub fn int32(number: i32) -> Raw<'a> {
-        Raw::Varint(i64::from(number) as u64)
+    pub fn int32(number: i32) -> WireValue<'a> {
+        WireValue::Varint(i64::from(number) as u64)
     }
 
     /// Reads the next field, and returns it with its number.
     #[inline]
-    pub fn read_field(bytes: &mut &'a [u8]) -> Result<(u32, Raw<'a>), Malformed> {
+    pub fn read_field(bytes: &mut &'a [u8]) -> Result<(u32, WireValue<'a>), Malformed> {
         match decode_key(bytes).map_err(|_| Malformed::Key)? {
-            (number, WireType::StartGroup) => Ok((number, Raw::Group(read_group(number, bytes)?))),
-            (number, wire_type) => Ok((number, Raw::read(wire_type, bytes)?)),
+            (number, WireType::StartGroup) => Ok((number, WireValue::Group(read_group(number, bytes)?))),
+            (number, wire_type) => Ok((number, WireValue::read(wire_type, bytes)?)),
         }
     }
 
     /// Reads a value without a key, as a packed field has them.
     #[inline]
-    pub(super) fn read(wire_type: WireType, bytes: &mut &'a [u8]) -> Result<Raw<'a>, Malformed> {
+    pub(super) fn read(wire_type: WireType, bytes: &mut &'a [u8]) -> Result<WireValue<'a>, Malformed> {
         match wire_type {
-            WireType::Varint => decode_varint(bytes).map(Raw::Varint).map_err(|_| Malformed::Varint),
-            WireType::ThirtyTwoBit => bytes.try_get_u32_le().map(Raw::Four).map_err(|_| Malformed::Truncated),
-            WireType::SixtyFourBit => bytes.try_get_u64_le().map(Raw::Eight).map_err(|_| Malformed::Truncated),
+            WireType::Varint => decode_varint(bytes).map(WireValue::Varint).map_err(|_| Malformed::Varint),
+            WireType::ThirtyTwoBit => bytes.try_get_u32_le().map(WireValue::Four).map_err(|_| Malformed::Truncated),
+            WireType::SixtyFourBit => bytes.try_get_u64_le().map(WireValue::Eight).map_err(|_| Malformed::Truncated),
             WireType::LengthDelimited => {
                 let len = decode_varint(bytes).map_err(|_| Malformed::Varint)?;
-                usize::try_from(len).ok().and_then(|len| bytes.split_off(..len)).map(Raw::Sized).ok_or(Malformed::Truncated)
+                usize::try_from(len).ok().and_then(|len| bytes.split_off(..len)).map(WireValue::Sized).ok_or(Malformed::Truncated)
             }
             WireType::StartGroup | WireType::EndGroup => Err(Malformed::Group),
         }
@@ -62,11 +62,11 @@ impl<'a> Raw<'a> {
     #[inline]
     pub(super) fn wire_type(&self) -> WireType {
         match self {
-            Raw::Varint(_) => WireType::Varint,
-            Raw::Four(_) => WireType::ThirtyTwoBit,
-            Raw::Eight(_) => WireType::SixtyFourBit,
-            Raw::Sized(_) => WireType::LengthDelimited,
-            Raw::Group(_) => WireType::StartGroup,
+            WireValue::Varint(_) => WireType::Varint,
+            WireValue::Four(_) => WireType::ThirtyTwoBit,
+            WireValue::Eight(_) => WireType::SixtyFourBit,
+            WireValue::Sized(_) => WireType::LengthDelimited,
+            WireValue::Group(_) => WireType::StartGroup,
         }
     }
 
@@ -74,28 +74,28 @@ impl<'a> Raw<'a> {
     /// text that a registry makes of a descriptor does not say which fields were groups.
     pub fn message(self) -> Option<&'a [u8]> {
         match self {
-            Raw::Sized(fields) | Raw::Group(fields) => Some(fields),
+            WireValue::Sized(fields) | WireValue::Group(fields) => Some(fields),
             _ => None,
         }
     }
 
     #[inline]
     pub fn is_zero(&self) -> bool {
-        matches!(self, Raw::Varint(0) | Raw::Four(0) | Raw::Eight(0) | Raw::Sized([]))
+        matches!(self, WireValue::Varint(0) | WireValue::Four(0) | WireValue::Eight(0) | WireValue::Sized([]))
     }
 
     /// Writes the value without a key, as a packed field has them.
     #[inline]
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Raw::Varint(number) => encode_varint(*number, out),
-            Raw::Four(number) => out.extend(number.to_le_bytes()),
-            Raw::Eight(number) => out.extend(number.to_le_bytes()),
-            Raw::Sized(bytes) => {
+            WireValue::Varint(number) => encode_varint(*number, out),
+            WireValue::Four(number) => out.extend(number.to_le_bytes()),
+            WireValue::Eight(number) => out.extend(number.to_le_bytes()),
+            WireValue::Sized(bytes) => {
                 encode_varint(bytes.len() as u64, out);
                 out.extend_from_slice(bytes);
             }
-            Raw::Group(fields) => out.extend_from_slice(fields),
+            WireValue::Group(fields) => out.extend_from_slice(fields),
         }
     }
 
@@ -103,7 +103,7 @@ impl<'a> Raw<'a> {
     pub fn write_field(&self, number: u32, out: &mut Vec<u8>) {
         encode_key(number, self.wire_type(), out);
         self.write(out);
-        if matches!(self, Raw::Group(_)) {
+        if matches!(self, WireValue::Group(_)) {
             encode_key(number, WireType::EndGroup, out);
         }
     }
@@ -118,7 +118,7 @@ fn read_group<'a>(number: u32, bytes: &mut &'a [u8]) -> Result<&'a [u8], Malform
             (_, WireType::StartGroup) => inner_groups += 1,
             (_, WireType::EndGroup) if inner_groups > 0 => inner_groups -= 1,
             (end, WireType::EndGroup) if end == number => return Ok(&all[..len]),
-            (_, wire_type) => _ = Raw::read(wire_type, bytes)?,
+            (_, wire_type) => _ = WireValue::read(wire_type, bytes)?,
         }
     }
     Err(Malformed::Truncated)
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn a_group_ends_at_its_matching_end_tag() {
         let mut bytes = &[0x13, 0x13, 0x0a, 1, 0x14, 0x14, 0x14, 8, 1][..];
-        assert_eq!(Raw::read_field(&mut bytes), Ok((2, Raw::Group(&[0x13, 0x0a, 1, 0x14, 0x14][..]))));
+        assert_eq!(WireValue::read_field(&mut bytes), Ok((2, WireValue::Group(&[0x13, 0x0a, 1, 0x14, 0x14][..]))));
         assert_eq!(bytes, [8, 1]);
     }
 
@@ -146,7 +146,7 @@ mod tests {
             (&[0, 0], Malformed::Key),
             (&[8, 0x80], Malformed::Varint),
         ] {
-            assert_eq!(Raw::read_field(&mut bytes), Err(expected));
+            assert_eq!(WireValue::read_field(&mut bytes), Err(expected));
         }
     }
 }

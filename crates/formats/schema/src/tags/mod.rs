@@ -10,15 +10,15 @@ use indexmap::{IndexMap, IndexSet};
 use ottla_java::json::Json;
 use serde_json::{Value, json};
 
-use crate::fields::{Fields, object};
+use crate::fields::{Fields, object_without_empty};
 use crate::limits::TEXT_BYTES;
 use crate::model::{Schema, SchemaError};
 
 /// The property that holds the tags in Avro and in JSON Schema.
-pub(crate) const PROPERTY: &str = "confluent:tags";
+pub(crate) const TAGS_PROPERTY: &str = "confluent:tags";
 
 /// The maximum number of path characters quoted in an error.
-const QUOTED_CHARS: usize = 300;
+const MAX_QUOTED_CHARS: usize = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Entity {
@@ -37,18 +37,18 @@ impl Entity {
 
 /// The tags of one record or field.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Tagged {
+pub struct EntityTags {
     entity: Entity,
     path: String,
     pub tags: Vec<String>,
 }
 
-impl Tagged {
-    pub fn from_json(value: &Value) -> Result<Tagged, String> {
-        let fields = Fields::of(value, "an entry of a list of tags")?;
-        let place = Fields::of(fields.get("schemaEntity").unwrap_or(&Value::Null), "'schemaEntity'")?;
+impl EntityTags {
+    pub fn from_json(value: &Value) -> Result<EntityTags, String> {
+        let fields = Fields::from_value(value, "an entry of a list of tags")?;
+        let place = Fields::from_value(fields.get("schemaEntity").unwrap_or(&Value::Null), "'schemaEntity'")?;
         let name = place.choice("entityType", &[Entity::Record.name(), Entity::Field.name()])?.ok_or("'entityType' is missing")?;
-        Ok(Tagged {
+        Ok(EntityTags {
             entity: if name == Entity::Record.name() { Entity::Record } else { Entity::Field },
             path: place.text("entityPath")?.ok_or("'entityPath' is missing")?,
             tags: fields.text_list("tags")?,
@@ -56,14 +56,14 @@ impl Tagged {
     }
 
     pub fn to_json(&self) -> Value {
-        object(vec![("schemaEntity", json!({"entityPath": self.path, "entityType": self.entity.name()})), ("tags", json!(self.tags))])
+        object_without_empty(vec![("schemaEntity", json!({"entityPath": self.path, "entityType": self.entity.name()})), ("tags", json!(self.tags))])
     }
 }
 
 /// Collects tagged entities under a size limit, because full paths can outgrow the schema.
 #[derive(Default)]
 pub(crate) struct TagCollector {
-    list: Vec<Tagged>,
+    list: Vec<EntityTags>,
     path_bytes: usize,
 }
 
@@ -78,11 +78,11 @@ impl TagCollector {
         if self.path_bytes > TEXT_BYTES {
             return Err(SchemaError::TooLarge(format!("the paths of the schema's tags have more than the limit of {TEXT_BYTES} bytes")));
         }
-        self.list.push(Tagged { entity, path, tags: tags.into_iter().collect() });
+        self.list.push(EntityTags { entity, path, tags: tags.into_iter().collect() });
         Ok(())
     }
 
-    pub(crate) fn into_list(self) -> Vec<Tagged> {
+    pub(crate) fn into_list(self) -> Vec<EntityTags> {
         self.list
     }
 }
@@ -103,28 +103,28 @@ impl Edit<'_> {
     }
 
     /// Returns the error for a path that leads nowhere. `example` is a path of the format.
-    pub(crate) fn unmatched(&self, example: &str) -> SchemaError {
+    pub(crate) fn unmatched_path_error(&self, example: &str) -> SchemaError {
         let (path, entity) = (self.quoted_path(), self.entity.name());
         SchemaError::Invalid(format!(
             "No matching path '{path}' found in the schema for an {entity}; the path of a field is like {example}"
         ))
     }
 
-    /// Returns the error for an entity whose [`PROPERTY`] an edit would destroy.
-    pub(crate) fn not_a_list(&self) -> SchemaError {
-        SchemaError::Invalid(format!("'{}' has a {PROPERTY} that is not a list; register the schema with a list there", self.quoted_path()))
+    /// Returns the error for an entity whose [`TAGS_PROPERTY`] an edit would destroy.
+    pub(crate) fn not_a_list_error(&self) -> SchemaError {
+        SchemaError::Invalid(format!("'{}' has a {TAGS_PROPERTY} that is not a list; register the schema with a list there", self.quoted_path()))
     }
 
     fn quoted_path(&self) -> String {
-        self.path.chars().take(QUOTED_CHARS).flat_map(char::escape_debug).collect()
+        self.path.chars().take(MAX_QUOTED_CHARS).flat_map(char::escape_debug).collect()
     }
 }
 
 /// Joins the entries that have the same path.
-pub(crate) fn edits<'a>(added: &'a [Tagged], removed: &'a [Tagged]) -> Vec<Edit<'a>> {
+pub(crate) fn group_edits_by_path<'a>(added: &'a [EntityTags], removed: &'a [EntityTags]) -> Vec<Edit<'a>> {
     let mut edits = IndexMap::new();
     for (entries, adds) in [(added, true), (removed, false)] {
-        for Tagged { entity, path, tags } in entries {
+        for EntityTags { entity, path, tags } in entries {
             let (entity, path) = (*entity, path.strip_prefix('.').unwrap_or(path));
             let edit =
                 edits.entry((entity, path)).or_insert_with(|| Edit { entity, path, added: IndexSet::new(), removed: IndexSet::new() });
@@ -135,8 +135,8 @@ pub(crate) fn edits<'a>(added: &'a [Tagged], removed: &'a [Tagged]) -> Vec<Edit<
     edits.into_values().collect()
 }
 
-/// Returns the tags in the value of [`PROPERTY`], or `None` if that is not a list.
-pub(crate) fn listed(property: Option<&Json<'_>>) -> Option<IndexSet<String>> {
+/// Returns the tags in the value of [`TAGS_PROPERTY`], or `None` if that is not a list.
+pub(crate) fn parse_tag_list(property: Option<&Json<'_>>) -> Option<IndexSet<String>> {
     match property {
         None => Some(IndexSet::new()),
         Some(Json::Array(tags)) => Some(tags.iter().map(|tag| tag.as_str().map_or_else(|| tag.to_string(), str::to_owned)).collect()),
@@ -149,13 +149,13 @@ pub(crate) fn replace(root: &mut Json<'_>, mut changed: HashMap<usize, IndexSet<
     root.edit(&mut |json| {
         let (Some(tags), Json::Object(members)) = (changed.remove(&json.address()), json) else { return };
         members.edit(|list| match tags.is_empty() {
-            true => list.retain(|(name, _)| name != PROPERTY),
-            false => list.push((PROPERTY.into(), Json::Array(tags.into_iter().map(|tag| Json::String(tag.into())).collect()))),
+            true => list.retain(|(name, _)| name != TAGS_PROPERTY),
+            false => list.push((TAGS_PROPERTY.into(), Json::Array(tags.into_iter().map(|tag| Json::String(tag.into())).collect()))),
         });
     });
 }
 
 /// Downcasts a schema to its format's type.
-pub(crate) fn concrete<T: Schema>(schema: &dyn Schema) -> Result<&T, SchemaError> {
+pub(crate) fn downcast_schema<T: Schema>(schema: &dyn Schema) -> Result<&T, SchemaError> {
     schema.downcast().ok_or_else(|| SchemaError::Invalid(format!("this {} schema has no tags", schema.schema_type())))
 }

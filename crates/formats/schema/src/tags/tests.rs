@@ -13,22 +13,22 @@ fn parse(schema_type: SchemaType, text: &str) -> Arc<dyn Schema> {
 }
 
 /// Reads entries such as `field Order.id A B`.
-fn tagged(entries: &[&str]) -> Vec<Tagged> {
+fn parse_tag_entries(entries: &[&str]) -> Vec<EntityTags> {
     let read = |entry: &&str| {
         let words: Vec<&str> = entry.split(' ').collect();
         let entity = json!({"entityType": format!("sr_{}", words[0]), "entityPath": words[1]});
-        Tagged::from_json(&json!({"schemaEntity": entity, "tags": words[2..]})).unwrap()
+        EntityTags::from_json(&json!({"schemaEntity": entity, "tags": words[2..]})).unwrap()
     };
     entries.iter().map(read).collect()
 }
 
 fn edit(schema: &dyn Schema, added: &[&str], removed: &[&str]) -> Arc<dyn Schema> {
-    parse(schema.schema_type(), &edit_tags(schema, &tagged(added), &tagged(removed)).unwrap())
+    parse(schema.schema_type(), &edit_tags(schema, &parse_tag_entries(added), &parse_tag_entries(removed)).unwrap())
 }
 
 fn assert_unmatched(schema: &dyn Schema, entries: &[&str]) {
     for entry in entries {
-        let refusal = edit_tags(schema, &[], &tagged(&[entry])).expect_err(entry).to_string();
+        let refusal = edit_tags(schema, &[], &parse_tag_entries(&[entry])).expect_err(entry).to_string();
         assert!(refusal.starts_with("No matching path"), "{refusal}");
     }
 }
@@ -48,7 +48,7 @@ fn avro_tags_go_to_records_and_fields_at_any_depth() {
     let properties = [r#""Z","A""#, r#""I""#, r#""L""#, r#""C","D""#].map(|tags| format!(r#","confluent:tags":[{tags}]"#));
     assert_eq!(edited.canonical(), text(properties.each_ref().map(String::as_str)));
     let all = ["record a.Order Z A", "field a.Order.id I", "record b.Line L", "field b.Line.card C D"];
-    assert_eq!(find_tags(&*edited).unwrap(), tagged(&all));
+    assert_eq!(find_tags(&*edited).unwrap(), parse_tag_entries(&all));
     assert_eq!(edit(&*edited, &[], &all).canonical(), plain.canonical());
     assert_unmatched(&*plain, &["record a.Line", "field Order", "field Order.card", "record Order.id", "field "]);
 }
@@ -57,7 +57,7 @@ fn avro_tags_go_to_records_and_fields_at_any_depth() {
 fn an_avro_record_of_a_reference_has_tags_that_cannot_be_edited() {
     let text = r#"{"type":"record","name":"Card","fields":[],"confluent:tags":["PII"]}"#;
     let schema = crate::parse(Avro, r#"["Card"]"#, &[Dependency { name: "Card".into(), text: text.into() }], Strictness::New).unwrap();
-    assert_eq!(find_tags(&*schema).unwrap(), tagged(&["record Card PII"]));
+    assert_eq!(find_tags(&*schema).unwrap(), parse_tag_entries(&["record Card PII"]));
     assert_unmatched(&*schema, &["record Card"]);
 }
 
@@ -65,7 +65,7 @@ fn an_avro_record_of_a_reference_has_tags_that_cannot_be_edited() {
 fn tags_that_are_not_a_list_are_not_overwritten() {
     let avro = parse(Avro, r#"{"type":"record","name":"object","fields":[],"confluent:tags":"PII"}"#);
     for schema in [avro, parse(Json, r#"{"type":"object","confluent:tags":"PII"}"#)] {
-        assert!(edit_tags(&*schema, &tagged(&["record object A"]), &[]).unwrap_err().to_string().contains("not a list"));
+        assert!(edit_tags(&*schema, &parse_tag_entries(&["record object A"]), &[]).unwrap_err().to_string().contains("not a list"));
     }
 }
 
@@ -87,7 +87,7 @@ fn protobuf_tags_merge_into_existing_options() {
         message Line { option (confluent.message_meta) = { tags: ["L"] }; }
     }"#;
     assert_eq!(edited.canonical(), parse(Protobuf, expected).canonical());
-    assert_eq!(find_tags(&*edited).unwrap(), tagged(&["field Order.card P Q", "field Order.id A C", "record Order.Line L"]));
+    assert_eq!(find_tags(&*edited).unwrap(), parse_tag_entries(&["field Order.card P Q", "field Order.id A C", "record Order.Line L"]));
     assert_unmatched(&*schema, &["record p.Order", "field Order", "field Order.pay.id", "record Order.id", "field Order.Line.id"]);
 }
 
@@ -135,11 +135,11 @@ fn json_tag_paths_number_members_by_kind_and_content() {
         ("field object.definitions.a.b.object.d", "/definitions/a.b/properties/d", ""),
     ] {
         let mut expected = schema.clone();
-        expected.pointer_mut(pointer).unwrap()[PROPERTY] = json!(["T"]);
+        expected.pointer_mut(pointer).unwrap()[TAGS_PROPERTY] = json!(["T"]);
         let edited = edit(&*plain, &[&format!("{entry} T")], &[]);
         assert_eq!(edited.canonical(), expected.to_string(), "{entry}");
         let listed = format!("{} T", if listed.is_empty() { entry } else { listed });
-        assert_eq!(find_tags(&*edited).unwrap(), tagged(&[&listed]));
+        assert_eq!(find_tags(&*edited).unwrap(), parse_tag_entries(&[&listed]));
         assert_eq!(edit(&*edited, &[], &[&listed]).canonical(), plain.canonical());
     }
     assert_unmatched(
@@ -150,10 +150,10 @@ fn json_tag_paths_number_members_by_kind_and_content() {
 
 #[test]
 fn paths_cannot_outgrow_the_limits() {
-    let properties: Value = (0..9_000).map(|at| (at.to_string(), json!({PROPERTY: ["T"]}))).collect();
+    let properties: Value = (0..9_000).map(|at| (at.to_string(), json!({TAGS_PROPERTY: ["T"]}))).collect();
     let schema = parse(Json, &json!({"properties": {"x".repeat(1_000): {"properties": properties}}}).to_string());
     assert!(matches!(find_tags(&*schema), Err(SchemaError::TooLarge(_))));
-    let cycle = parse(Json, &json!({"title": "x".repeat(100_000), "oneOf": vec![json!({"$ref": "#", PROPERTY: ["T"]}); 300]}).to_string());
+    let cycle = parse(Json, &json!({"title": "x".repeat(100_000), "oneOf": vec![json!({"$ref": "#", TAGS_PROPERTY: ["T"]}); 300]}).to_string());
     assert!(find_tags(&*cycle).unwrap_err().to_string().contains("steps"));
 }
 
@@ -163,7 +163,7 @@ fn json_schemas() -> impl Strategy<Value = (Value, Value)> {
     leaves.prop_map(|leaf| (leaf.clone(), leaf)).prop_recursive(4, 20, 2, |inner| {
         (inner.clone(), inner, 0..7, "[A-Z]{3}").prop_map(|(a, b, shape, tag)| {
             let build = |a: Value, b: Value, tag: Option<&str>| {
-                let field = tag.map_or(json!({}), |tag| json!({PROPERTY: [tag]}));
+                let field = tag.map_or(json!({}), |tag| json!({TAGS_PROPERTY: [tag]}));
                 match shape {
                     0 => json!({"properties": {"f": field, "definitions": a}, "$defs": {"d": b}}),
                     1 => json!({"oneOf": [a, b], "type": ["null", "object"], "properties": {"f": field}}),
@@ -194,7 +194,7 @@ proptest! {
         for (schema_type, text) in
             [(Avro, r#"{"type":"record","name":"object","fields":[]}"#), (Json, r#"{"type":"object"}"#), (Protobuf, "message object {}")]
         {
-            let added = [Tagged { entity: Entity::Record, path: "object".to_owned(), tags: vec![tag.clone()] }];
+            let added = [EntityTags { entity: Entity::Record, path: "object".to_owned(), tags: vec![tag.clone()] }];
             let edited = edit_tags(&*parse(schema_type, text), &added, &[]).unwrap();
             prop_assert_eq!(&find_tags(&*parse(schema_type, &edited)).unwrap(), &added);
         }

@@ -18,29 +18,29 @@ use serde::de::DeserializeOwned;
 use crate::error::{Result, SerdesError, invalid_record, invalid_schema};
 
 /// The Avro schema of the application's Rust type.
-pub(crate) struct OwnSchema {
+pub(crate) struct RustTypeSchema {
     pub(crate) types: Arc<Types>,
     schema: apache_avro::Schema,
 }
 
-impl OwnSchema {
-    pub(crate) fn new(schema: &dyn Schema) -> Result<OwnSchema> {
+impl RustTypeSchema {
+    pub(crate) fn new(schema: &dyn Schema) -> Result<RustTypeSchema> {
         // `apache_avro` has one process-wide depth limit, which includes the top-level value. It is
         // fixed on first use, which can be parsing a default. An application's own setting is kept.
         static RAISE_LIMIT: Once = Once::new();
         RAISE_LIMIT.call_once(|| _ = apache_avro::util::max_decode_recursion_depth(limits::DEPTH + 1));
         let text = schema.formatted("resolved").map_err(invalid_schema)?;
-        Ok(OwnSchema { types: types(schema)?, schema: apache_avro::Schema::parse_str(&text).map_err(invalid_schema)? })
+        Ok(RustTypeSchema { types: types(schema)?, schema: apache_avro::Schema::parse_str(&text).map_err(invalid_schema)? })
     }
 
     pub(crate) fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
-        GenericDatumWriter::builder(&self.schema).build().map_err(invalid_schema)?.write_ser(out, value).map(drop).map_err(mismatch)
+        GenericDatumWriter::builder(&self.schema).build().map_err(invalid_schema)?.write_ser(out, value).map(drop).map_err(to_mismatch_error)
     }
 
     /// Reads a record that a [`Resolver`] has written for this schema.
     pub(crate) fn read<T: DeserializeOwned>(&self, mut resolved: &[u8]) -> Result<T> {
         let reader = GenericDatumReader::builder(&self.schema).build().map_err(invalid_schema)?;
-        reader.read_deser(&mut resolved).map_err(mismatch)
+        reader.read_deser(&mut resolved).map_err(to_mismatch_error)
     }
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn types(schema: &dyn Schema) -> Result<Arc<Types>> {
 }
 
 /// Leaves out the dump of the schema that the library's own messages have.
-fn mismatch(error: apache_avro::Error) -> SerdesError {
+fn to_mismatch_error(error: apache_avro::Error) -> SerdesError {
     invalid_record(match error.details() {
         Details::DeserializeSchemaAware { value_type, value, .. } | Details::SerializeValueWithSchema { value_type, value, .. } => {
             format!("a Rust {value_type} does not fit the schema: {value}")
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn a_value_may_nest_100_levels_deep() {
         let text = r#"{"type": "record", "name": "Node", "fields": [{"name": "next", "type": ["null", "Node"], "default": null}]}"#;
-        let own = OwnSchema::new(&*crate::Schema::avro(text).unwrap().local.parsed).unwrap();
+        let own = RustTypeSchema::new(&*crate::Schema::avro(text).unwrap().local.parsed).unwrap();
         let list = |nodes: usize| own.read::<Node>(&resolve_avro(text, text, &[vec![2; nodes - 1], vec![0]].concat())?);
         assert_eq!(std::iter::successors(Some(&list(50).unwrap()), |node| node.next.as_deref()).count(), 50);
         assert!([51, 499, 500].into_iter().all(|nodes| list(nodes).is_err()));

@@ -5,20 +5,20 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Once};
 
-use ottla_schema::avro::binary::drop_length;
+use ottla_schema::avro::binary::strip_length_prefix;
 use ottla_schema::avro::types::{Types, strip_namespace};
 use ottla_schema::avro::{Resolver, ExtraFields, types_of};
 use ottla_schema::{CodecOptions, Schema, SchemaType};
 
 use super::Decoded;
-use super::reader::{Messages, Reader};
+use super::reader::{ProtobufMessages, Reader};
 use crate::avro;
 use crate::error::{Result, SerdesError, invalid_record};
 use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::schema::expect_type;
 use crate::wire::{Framed, SchemaId};
-use crate::writers::Writers;
+use crate::writers::WriterSchemaCache;
 
 pub(super) struct FileReader {
     reader: Reader,
@@ -27,17 +27,17 @@ pub(super) struct FileReader {
     normalized: Option<String>,
     avro: Option<Arc<Types>>,
     pub(super) registry: Option<Registry>,
-    writers: Writers<Writer>,
+    writers: WriterSchemaCache<WriterSchema>,
     unchecked_notice: Once,
 }
 
 /// How records of one writer schema are converted to the file's schema.
-enum Writer {
+enum WriterSchema {
     /// No conversion: the schemas are equal, or the records are self-describing.
     Alike,
     Avro(Resolver),
     /// The writer's messages, and a map from their indexes to those in the file.
-    Protobuf(Messages, HashMap<Vec<i32>, Vec<i32>>),
+    Protobuf(ProtobufMessages, HashMap<Vec<i32>, Vec<i32>>),
     Unusable(SerdesError),
 }
 
@@ -49,7 +49,7 @@ impl FileReader {
             normalized: schema.normalized().ok(),
             avro: types_of(schema).cloned(),
             registry: None,
-            writers: Writers::default(),
+            writers: WriterSchemaCache::default(),
             unchecked_notice: Once::new(),
         })
     }
@@ -65,21 +65,21 @@ impl FileReader {
         let bare = |out: &mut Vec<u8>| self.reader.read(None, &[], bytes, out);
         let Some(framed) = framed else { return bare(out) };
         // An unframed Avro record can also start with 0 or 1, so both readings may be valid.
-        if !framed.is_likely() {
+        if !framed.has_plausible_id() {
             return bare(out).or_else(|error| self.framed(topic, &framed, notices, out).map_err(|_| error));
         }
         self.framed(topic, &framed, notices, out).or_else(|error| match self.writers.get(topic, framed.id) {
-            Some(Ok(Writer::Avro(resolver))) if resolver.fits_writer(framed.data()) => Err(error),
+            Some(Ok(WriterSchema::Avro(resolver))) if resolver.matches_writer_schema(framed.data()) => Err(error),
             _ => bare(out).map_err(|_| error),
         })
     }
 
-    pub(super) fn misses(&self, topic: &str, id: SchemaId) -> bool {
+    pub(super) fn is_cache_miss(&self, topic: &str, id: SchemaId) -> bool {
         self.registry.is_some() && self.writers.get(topic, id).is_none()
     }
 
     /// Caches the result of fetching a schema id: the schema and its size.
-    pub(super) fn learn(&mut self, topic: &str, id: SchemaId, fetched: Result<(Arc<dyn Schema>, usize)>, notices: &Notices) {
+    pub(super) fn cache_fetch_result(&mut self, topic: &str, id: SchemaId, fetched: Result<(Arc<dyn Schema>, usize)>, notices: &Notices) {
         match fetched {
             // Retrying would stall a reader that can work without the registry.
             Err(error) if !error.is_not_found() && !matches!(error, SerdesError::Schema(_)) => {
@@ -88,38 +88,38 @@ impl FileReader {
                 self.unchecked_notice.call_once(|| {});
             }
             fetched => {
-                let writer = fetched.map(|(schema, size)| (self.writer(id, &*schema, notices).unwrap_or_else(Writer::Unusable), size));
+                let writer = fetched.map(|(schema, size)| (self.writer(id, &*schema, notices).unwrap_or_else(WriterSchema::Unusable), size));
                 self.writers.put(topic, id, writer);
             }
         }
     }
 
-    fn writer(&self, id: SchemaId, schema: &dyn Schema, notices: &Notices) -> Result<Writer> {
+    fn writer(&self, id: SchemaId, schema: &dyn Schema, notices: &Notices) -> Result<WriterSchema> {
         expect_type(schema.schema_type(), self.reader.schema_type)?;
         Ok(match (schema.schema_type(), &self.avro) {
             (SchemaType::Avro, Some(own)) => {
                 let resolver = Resolver::new(&avro::types(schema)?, own, ExtraFields::Drop);
-                if resolver.is_identity() { Writer::Alike } else { Writer::Avro(resolver) }
+                if resolver.is_identity() { WriterSchema::Alike } else { WriterSchema::Avro(resolver) }
             }
             (SchemaType::Protobuf, _) => {
                 if schema.normalized().ok() != self.normalized {
                     notices.warn(&format!("schema {id} differs from the schema file, whose fields are matched with it by their numbers"));
                 }
-                let written = Messages::of(schema);
+                let written = ProtobufMessages::from_schema(schema);
                 let places = map_messages(&written, &self.reader.messages);
-                Writer::Protobuf(written, places)
+                WriterSchema::Protobuf(written, places)
             }
-            _ => Writer::Alike,
+            _ => WriterSchema::Alike,
         })
     }
 
     fn framed(&self, topic: &str, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
         let id = framed.id;
         match self.writers.get(topic, id) {
-            Some(Ok(writer)) => self.written_by(writer, framed, notices, out).map_err(|error| error.about(format_args!("schema {id}"))),
+            Some(Ok(writer)) => self.decode_with_writer(writer, framed, notices, out).map_err(|error| error.about(format_args!("schema {id}"))),
             None if self.registry.is_some() => Ok(Decoded::Miss),
             unknown => {
-                let decoded = self.as_own(framed, notices, out)?;
+                let decoded = self.decode_with_file_schema(framed, notices, out)?;
                 if self.reader.schema_type != SchemaType::Json {
                     self.unchecked_notice.call_once(|| match unknown {
                         Some(Err(error)) => notices.warn(&format!("using the schema file as the writer schema: {error}")),
@@ -132,40 +132,40 @@ impl FileReader {
     }
 
     /// Reads a record with the file as its writer schema.
-    fn as_own(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+    fn decode_with_file_schema(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
         if self.has_chosen_message {
             return self.reader.messages.read(framed, notices, |_, data| self.reader.read(Some(framed.id), &[], data, out));
         }
         self.reader.framed(framed, notices, out)
     }
 
-    fn written_by(&self, writer: &Writer, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
+    fn decode_with_writer(&self, writer: &WriterSchema, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
         let id = Some(framed.id);
         match writer {
-            Writer::Unusable(error) => Err(error.clone()),
-            Writer::Avro(resolver) => self.reader.read(id, &[], &resolved(resolver, framed.data())?, out),
-            Writer::Protobuf(written, places) => written.read(framed, notices, |path, data| {
+            WriterSchema::Unusable(error) => Err(error.clone()),
+            WriterSchema::Avro(resolver) => self.reader.read(id, &[], &resolve_to_vec(resolver, framed.data())?, out),
+            WriterSchema::Protobuf(written, places) => written.read(framed, notices, |path, data| {
                 let name = written.names.get(path).ok_or_else(|| invalid_record("the schema has no message at the record's indexes"))?;
                 let lacking = || invalid_record(format_args!("the schema file has no message {name}; specify which message type to use"));
                 let place: &[i32] = if self.has_chosen_message { &[] } else { places.get(path).ok_or_else(lacking)? };
                 self.reader.read(id, place, data, out)
             }),
-            Writer::Alike => self.as_own(framed, notices, out),
+            WriterSchema::Alike => self.decode_with_file_schema(framed, notices, out),
         }
     }
 }
 
-fn resolved(resolver: &Resolver, data: &[u8]) -> Result<Vec<u8>> {
+fn resolve_to_vec(resolver: &Resolver, data: &[u8]) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(data.len());
     resolver.resolve_record(data, &mut out).map_err(invalid_record)?;
     if resolver.reader().is_bare() {
-        drop_length(&mut out, 0);
+        strip_length_prefix(&mut out, 0);
     }
     Ok(out)
 }
 
 /// Maps the writer's messages to the file's by full name, or else by unique simple name.
-fn map_messages(written: &Messages, own: &Messages) -> HashMap<Vec<i32>, Vec<i32>> {
+fn map_messages(written: &ProtobufMessages, own: &ProtobufMessages) -> HashMap<Vec<i32>, Vec<i32>> {
     let (mut by_full_name, mut by_simple_name) = (HashMap::new(), HashMap::new());
     for (path, name) in &own.names {
         by_full_name.insert(name.as_str(), path);

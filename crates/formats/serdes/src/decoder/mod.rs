@@ -13,11 +13,11 @@ use ottla_wire::protocol::batch::RecordHeader;
 
 use self::file::FileReader;
 use self::reader::Reader;
-use crate::error::{Boxed, Result, SerdesError};
+use crate::error::{BoxedFuture, Result, SerdesError};
 use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::wire::{Framed, Part, SchemaId};
-use crate::writers::{self, Writers};
+use crate::writers::{self, WriterSchemaCache};
 
 /// The result of [`Decoder::decode`]. Only `Json` appends output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,29 +39,29 @@ pub fn unknown_fields_notice(part: Part) -> String {
 pub struct Decoder {
     part: Part,
     options: CodecOptions,
-    source: Source,
+    source: SchemaSource,
     notices: Notices,
 }
 
-enum Source {
-    Registry(Registry, Box<Writers<Reader>>),
+enum SchemaSource {
+    Registry(Registry, Box<WriterSchemaCache<Reader>>),
     Local(Box<FileReader>),
 }
 
 impl Decoder {
     /// Reads each record with the schema that it names.
     pub fn new(registry: Registry, part: Part, options: CodecOptions) -> Decoder {
-        Decoder { part, options, notices: Notices::default(), source: Source::Registry(registry, Box::default()) }
+        Decoder { part, options, notices: Notices::default(), source: SchemaSource::Registry(registry, Box::default()) }
     }
 
     /// Decodes all records with one local schema, whether or not they have a schema id.
     pub fn local(schema: &dyn Schema, part: Part, options: CodecOptions) -> Result<Decoder> {
-        Ok(Decoder { part, source: Source::Local(Box::new(FileReader::new(schema, &options)?)), options, notices: Notices::default() })
+        Ok(Decoder { part, source: SchemaSource::Local(Box::new(FileReader::new(schema, &options)?)), options, notices: Notices::default() })
     }
 
     /// Lets a [local](Decoder::local) decoder read each record with the schema that wrote it.
-    pub fn check_ids(&mut self, registry: &Registry) {
-        if let Source::Local(file) = &mut self.source {
+    pub fn enable_id_lookup(&mut self, registry: &Registry) {
+        if let SchemaSource::Local(file) = &mut self.source {
             file.registry = Some(registry.clone());
         }
     }
@@ -78,12 +78,12 @@ impl Decoder {
     /// Appends the JSON of a key or value to `out`. After an error `out` is as it was before.
     pub fn decode(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
         match (&self.source, self.framed(headers, bytes)) {
-            (Source::Registry(..), None) => Ok(Decoded::NoSchema),
-            (Source::Registry(_, writers), Some(framed)) => match writers.get(topic, framed.id) {
+            (SchemaSource::Registry(..), None) => Ok(Decoded::NoSchema),
+            (SchemaSource::Registry(_, writers), Some(framed)) => match writers.get(topic, framed.id) {
                 Some(reader) => reader?.framed(&framed, &self.notices, out).map_err(|it| it.about(format_args!("schema {}", framed.id))),
                 None => Ok(Decoded::Miss),
             },
-            (Source::Local(file), framed) => file.decode(topic, framed, bytes, &self.notices, out),
+            (SchemaSource::Local(file), framed) => file.decode(topic, framed, bytes, &self.notices, out),
         }
     }
 
@@ -95,40 +95,40 @@ impl Decoder {
     /// Returns whether bytes that look framed are treated as a long instead. Every long from 2^24
     /// to 2^56 looks framed, so only an explicitly configured registry is consulted for them.
     pub fn treats_as_long(&self, bytes: &[u8]) -> bool {
-        bytes.len() == size_of::<i64>() && self.needed_registry().is_some_and(Registry::is_discovered)
+        bytes.len() == size_of::<i64>() && self.required_registry().is_some_and(Registry::is_discovered)
     }
 
     /// Returns the registry, if this decoder cannot work without one.
-    pub fn needed_registry(&self) -> Option<&Registry> {
-        if let Source::Registry(registry, _) = &self.source { Some(registry) } else { None }
+    pub fn required_registry(&self) -> Option<&Registry> {
+        if let SchemaSource::Registry(registry, _) = &self.source { Some(registry) } else { None }
     }
 
     /// Returns the id to fetch if [`Decoder::decode`] returns a miss.
     pub fn missing(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8]) -> Option<SchemaId> {
         self.framed(headers, bytes).map(|framed| framed.id).filter(|id| match &self.source {
-            Source::Registry(_, writers) => writers.get(topic, *id).is_none(),
-            Source::Local(file) => file.misses(topic, *id),
+            SchemaSource::Registry(_, writers) => writers.get(topic, *id).is_none(),
+            SchemaSource::Local(file) => file.is_cache_miss(topic, *id),
         })
     }
 
     /// Asks the registry for a schema. If that fails, [`Decoder::decode`] returns the error, or does
     /// without the answer if it has a local schema. The future may be dropped.
-    pub fn fetch<'a>(&'a mut self, topic: &'a str, id: SchemaId) -> Boxed<'a, ()> {
+    pub fn fetch<'a>(&'a mut self, topic: &'a str, id: SchemaId) -> BoxedFuture<'a, ()> {
         Box::pin(async move {
             let registry = match &self.source {
-                Source::Registry(registry, _) => Some(registry),
-                Source::Local(file) => file.registry.as_ref(),
+                SchemaSource::Registry(registry, _) => Some(registry),
+                SchemaSource::Local(file) => file.registry.as_ref(),
             };
             let Some(registry) = registry else { return };
             let about = |error: SerdesError| error.about(format_args!("schema {id}"));
             let fetched = writers::fetch(registry, topic, self.part, id, &self.notices).await;
             let fetched = fetched.and_then(|schema| Ok((schema.parse().map_err(about)?, schema.size())));
             match &mut self.source {
-                Source::Registry(_, writers) => {
+                SchemaSource::Registry(_, writers) => {
                     let reader = fetched.and_then(|(schema, size)| Ok((Reader::new(&*schema, &self.options).map_err(about)?, size)));
                     writers.put(topic, id, reader);
                 }
-                Source::Local(file) => file.learn(topic, id, fetched, &self.notices),
+                SchemaSource::Local(file) => file.cache_fetch_result(topic, id, fetched, &self.notices),
             }
         })
     }

@@ -14,13 +14,13 @@ use crate::wire::{FIRST_MESSAGE, Framed, SchemaId};
 pub(super) struct Reader {
     pub(super) schema_type: SchemaType,
     codec: Box<dyn Codec>,
-    pub(super) messages: Messages,
+    pub(super) messages: ProtobufMessages,
 }
 
 impl Reader {
     pub(super) fn new(schema: &dyn Schema, options: &CodecOptions) -> Result<Reader> {
         let codec = schema.codec(options).map_err(invalid_schema)?;
-        Ok(Reader { schema_type: schema.schema_type(), codec, messages: Messages::of(schema) })
+        Ok(Reader { schema_type: schema.schema_type(), codec, messages: ProtobufMessages::from_schema(schema) })
     }
 
     /// Reads a record that this schema has written.
@@ -39,14 +39,14 @@ impl Reader {
 }
 
 /// The messages of a Protobuf schema. A schema of another format has none.
-pub(super) struct Messages {
+pub(super) struct ProtobufMessages {
     /// The full name at each path.
     pub(super) names: HashMap<Vec<i32>, String>,
     pathless_notice: Once,
 }
 
-impl Messages {
-    pub(super) fn of(schema: &dyn Schema) -> Messages {
+impl ProtobufMessages {
+    pub(super) fn from_schema(schema: &dyn Schema) -> ProtobufMessages {
         let (mut names, mut parents) = (HashMap::new(), vec![Vec::new()]);
         while let Some(parent) = parents.pop() {
             for path in (0..).map(|index| [&parent[..], &[index]].concat()) {
@@ -55,7 +55,7 @@ impl Messages {
                 parents.push(path);
             }
         }
-        Messages { names, pathless_notice: Once::new() }
+        ProtobufMessages { names, pathless_notice: Once::new() }
     }
 
     /// Calls `read` with a record's message indexes and data. If it is unclear whether the record
@@ -68,18 +68,18 @@ impl Messages {
     ) -> Result<Decoded> {
         let mut buffer = [0; limits::DEPTH];
         let stated = framed.message(&mut buffer);
-        let Some(whole) = framed.without_path() else { return stated.and_then(|(path, data)| read(path, data)) };
+        let Some(whole) = framed.payload_without_indexes() else { return stated.and_then(|(path, data)| read(path, data)) };
         let has_known_path = stated.as_ref().is_ok_and(|(path, _)| self.names.contains_key(*path));
         let mut attempt = |follows_path: bool| {
             if follows_path {
                 return stated.clone().and_then(|(path, data)| read(path, data));
             }
-            read(FIRST_MESSAGE, whole).inspect(|_| self.pathless_notice.call_once(|| notices.warn(&pathless(framed.id))))
+            read(FIRST_MESSAGE, whole).inspect(|_| self.pathless_notice.call_once(|| notices.warn(&missing_indexes_notice(framed.id))))
         };
         attempt(has_known_path).or_else(|error| attempt(!has_known_path).map_err(|_| error))
     }
 }
 
-fn pathless(id: SchemaId) -> String {
+fn missing_indexes_notice(id: SchemaId) -> String {
     format!("records of schema {id} do not say which Protobuf message they are, so they are read as the first, unless a flag names another")
 }

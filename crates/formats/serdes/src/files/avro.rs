@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 
-use ottla_schema::avro::outline;
+use ottla_schema::avro::scan_names;
 use ottla_schema::avro::types::strip_namespace;
 
-use super::folders::{Folders, SearchDepth};
+use super::folders::{ImportFolders, SearchDepth};
 
 /// An index of the `.avsc` files in the search folders, built when a name is first unresolved.
 #[derive(Default)]
@@ -29,7 +29,7 @@ impl AvroFiles {
     /// Returns the import name and file that define `wanted`. `opened` has the imports so far.
     pub(super) fn find(
         &mut self,
-        folders: &Folders,
+        folders: &ImportFolders,
         wanted: &str,
         opened: &HashMap<String, PathBuf>,
     ) -> Result<Option<(String, PathBuf)>, String> {
@@ -65,10 +65,10 @@ impl AvroFiles {
         }
     }
 
-    fn search(&mut self, folders: &Folders, reach: SearchDepth) -> Result<(), String> {
+    fn search(&mut self, folders: &ImportFolders, reach: SearchDepth) -> Result<(), String> {
         *self = AvroFiles { searched: Some(reach), ..AvroFiles::default() };
         folders.search("avsc", reach, |path, text, found_in, text_hash| {
-            let defined = outline(text).defined;
+            let defined = scan_names(text).defined;
             let Some(name) = defined.first().cloned() else { return };
             let index = self.files.len();
             self.files.push(AvroFile { path, name, is_in_subfolder: found_in == SearchDepth::Subfolders, text_hash });

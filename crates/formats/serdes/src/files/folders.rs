@@ -34,13 +34,13 @@ pub(super) fn extension(path: &Path) -> String {
 }
 
 /// Canonicalizes a user-supplied folder path.
-pub(super) fn real_folder(folder: &Path) -> Result<PathBuf> {
+pub(super) fn canonicalize_folder(folder: &Path) -> Result<PathBuf> {
     fs::canonicalize(folder).map_err(|error| SerdesError::Config(format!("cannot read {}: {error}", folder.display())))
 }
 
 /// Returns the canonical path of a file's parent folder.
-pub(super) fn folder_of(path: &Path) -> Result<PathBuf> {
-    real_folder(path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")))
+pub(super) fn parent_folder(path: &Path) -> Result<PathBuf> {
+    canonicalize_folder(path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub(super) enum SearchDepth {
 }
 
 /// The import search path. All paths are canonical.
-pub(super) struct Folders {
+pub(super) struct ImportFolders {
     /// As with protoc, the include folders come first, and then the file's own.
     pub(super) roots: Vec<PathBuf>,
     /// The subfolders that a search does not enter.
@@ -59,9 +59,9 @@ pub(super) struct Folders {
     pub(super) flat: Option<PathBuf>,
 }
 
-impl Folders {
+impl ImportFolders {
     /// Returns the real path of a regular file that lies in one of the folders.
-    pub(super) fn confined(&self, path: &Path) -> Option<PathBuf> {
+    pub(super) fn resolve_inside(&self, path: &Path) -> Option<PathBuf> {
         fs::canonicalize(path).ok().filter(|path| self.roots.iter().any(|folder| path.starts_with(folder)) && path.is_file())
     }
 
@@ -102,7 +102,7 @@ impl Folders {
                 }
                 let (path, name) = (entry.path(), entry.file_name());
                 if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    here.extend(Some(path).filter(|path| extension(path) == wanted).and_then(|path| self.confined(&path)));
+                    here.extend(Some(path).filter(|path| extension(path) == wanted).and_then(|path| self.resolve_inside(&path)));
                 } else if descends && !name.as_encoded_bytes().starts_with(b".") && name != "node_modules" {
                     below.extend(Some(path).filter(|path| !self.skipped.contains(path)));
                 }

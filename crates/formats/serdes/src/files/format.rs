@@ -11,7 +11,7 @@ const JSON_TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string",
 /// The types that Avro has and JSON Schema lacks.
 const AVRO_TYPES: [&str; 10] = ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
 /// JSON Schema keywords that are also common field names in data.
-const COMMON_WORDS: [&str; 8] = ["const", "contains", "enum", "format", "items", "not", "pattern", "required"];
+const AMBIGUOUS_KEYWORDS: [&str; 8] = ["const", "contains", "enum", "format", "items", "not", "pattern", "required"];
 const ANNOTATIONS: [&str; 9] =
     ["$comment", "$schema", "default", "deprecated", "description", "examples", "readOnly", "title", "writeOnly"];
 /// The version property that identifies each API description format.
@@ -31,15 +31,15 @@ pub(super) enum Format {
 /// Returns the first JSON value of a text, which may have Avro's comments.
 pub(super) fn first_value(text: &str) -> Option<Value> {
     let read = |text: &str| serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok();
-    read(text).or_else(|| read(&avro::without_comments(text)?))
+    read(text).or_else(|| read(&avro::strip_comments(text)?))
 }
 
 /// Returns whether the value is a REST API request or response that wraps a schema string.
-pub(super) fn is_wrapper(json: &Value) -> bool {
+pub(super) fn is_rest_envelope(json: &Value) -> bool {
     json["schema"].is_string() && !is_avro(json) && !is_json_schema(json)
 }
 
-pub(super) fn of_extension(path: &Path) -> Option<SchemaType> {
+pub(super) fn from_extension(path: &Path) -> Option<SchemaType> {
     match extension(path).as_str() {
         "avsc" | "avro" => Some(SchemaType::Avro),
         "proto" => Some(SchemaType::Protobuf),
@@ -49,7 +49,7 @@ pub(super) fn of_extension(path: &Path) -> Option<SchemaType> {
 
 /// `json` is the [`first_value`] of the text.
 pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
-    if let Some(schema_type) = of_extension(path) {
+    if let Some(schema_type) = from_extension(path) {
         return Format::Evident(schema_type);
     }
     let is_named_json = extension(path) == "json";
@@ -63,16 +63,16 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
         };
     };
     let api = API_FORMATS.iter().find(|(member, _)| json[*member].is_string() || json[*member].is_number());
-    if let Some((_, name)) = api.filter(|_| !constrains(json) && !is_avro(json)) {
+    if let Some((_, name)) = api.filter(|_| !has_constraints(json) && !is_avro(json)) {
         Format::Api(name)
-    } else if names_a_draft(json) {
+    } else if declares_json_draft(json) {
         Format::Evident(SchemaType::Json)
     } else if is_avro(json) || json.is_array() || json.is_string() {
         Format::Guessed(SchemaType::Avro)
     } else if json.is_boolean() || matches!(json["type"].as_str(), Some("null" | "boolean" | "string")) {
         // Both formats have these types, with different encodings, so this is a guess.
         Format::Guessed(SchemaType::Json)
-    } else if constrains(json) {
+    } else if has_constraints(json) {
         as_json
     } else if json.as_object().is_some_and(|members| members.iter().all(|member| is_annotation(member.0) || is_keyword(member))) {
         // This schema accepts every record.
@@ -83,7 +83,7 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
 }
 
 /// Returns whether `$schema` names a JSON Schema draft. Data files can have `$schema` too.
-fn names_a_draft(json: &Value) -> bool {
+fn declares_json_draft(json: &Value) -> bool {
     json["$schema"].as_str().is_some_and(|url| url.contains("json-schema.org/"))
 }
 
@@ -100,17 +100,17 @@ fn is_avro(json: &Value) -> bool {
 }
 
 fn is_json_schema(json: &Value) -> bool {
-    names_a_draft(json) || constrains(json)
+    declares_json_draft(json) || has_constraints(json)
 }
 
 /// Returns whether an object demands something of records. Other documents have `definitions`, an
 /// `$id` or empty `properties` too, and as schemas they would take every record.
-fn constrains(json: &Value) -> bool {
+fn has_constraints(json: &Value) -> bool {
     let Some(members) = json.as_object() else { return false };
     let is_idle = |(name, value): (&String, &Value)| {
         matches!(name.as_str(), "$id" | "$defs" | "definitions") || *value == json!({}) || *value == json!([])
     };
-    let is_common = |name: &String| COMMON_WORDS.contains(&name.as_str()) || is_bound(name);
+    let is_common = |name: &String| AMBIGUOUS_KEYWORDS.contains(&name.as_str()) || is_bound(name);
     let has_only_keywords = members.iter().all(|member| is_common(member.0) || is_annotation(member.0) || is_keyword(member));
     members.iter().any(|member| is_keyword(member) && !is_idle(member)) || (has_only_keywords && members.keys().any(is_common))
 }

@@ -6,13 +6,13 @@
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
-use ottla_schema::json::links::{Link, Links, absolute_path};
+use ottla_schema::json::links::{ExternalRef, Links, absolute_path};
 use percent_encoding::percent_decode_str;
 
-use super::folders::{Folders, SearchDepth, read_text};
+use super::folders::{ImportFolders, SearchDepth, read_text};
 
 /// How many of the last segments of a URL are tried as the path of a file.
-const URL_SEGMENTS: usize = 8;
+const MAX_URL_SEGMENTS: usize = 8;
 
 #[derive(Default)]
 pub(super) struct JsonFiles {
@@ -26,22 +26,22 @@ pub(super) struct JsonFiles {
 
 impl JsonFiles {
     /// Finds the target file. `uri` is the link resolved against the referrer's URI.
-    pub(super) fn find(&mut self, folders: &Folders, link: &Link, uri: &str, referrer: &Path) -> Result<Option<PathBuf>, String> {
+    pub(super) fn find(&mut self, folders: &ImportFolders, link: &ExternalRef, uri: &str, referrer: &Path) -> Result<Option<PathBuf>, String> {
         // People write `file://a.json` for the file beside the referrer.
         let relative = link.written.strip_prefix("file://").or(Some(link.written.as_str()).filter(|written| !is_absolute(written)));
-        let spelled = relative.and_then(|relative| at_path(folders, referrer, relative).into_iter().next());
+        let spelled = relative.and_then(|relative| find_by_relative_path(folders, referrer, relative).into_iter().next());
         if let Some(path) = &spelled
-            && (!is_absolute(uri) || !is_absolute(self.id(path)) || is_named(self.id(path), uri))
+            && (!is_absolute(uri) || !is_absolute(self.id(path)) || matches_name(self.id(path), uri))
         {
             return Ok(spelled);
         }
-        let similar = at_end_of_url(folders, referrer, uri);
-        if let Some(path) = similar.iter().find(|path| is_named(self.id(path), uri)) {
+        let similar = find_by_url_suffix(folders, referrer, uri);
+        if let Some(path) = similar.iter().find(|path| matches_name(self.id(path), uri)) {
             return Ok(Some(path.clone()));
         }
         // A URL that merely ends in the referrer's file name is not a self-reference.
         let unnamed = similar.iter().find(|path| path.as_path() != referrer && !is_absolute(self.id(path))).cloned();
-        match self.by_id.get_or_insert_with(|| index(folders)) {
+        match self.by_id.get_or_insert_with(|| index_by_id(folders)) {
             Ok(by_id) => match by_id.get(uri).or_else(|| by_id.get(&format!("{uri}.json"))).map_or(&[][..], Vec::as_slice) {
                 [] => {}
                 [path] => return Ok(Some(path.clone())),
@@ -67,12 +67,12 @@ impl JsonFiles {
     }
 
     /// Returns candidate subject names for a file, best first.
-    pub(super) fn subjects(&mut self, folders: &Folders, path: &Path, uri: &str) -> Vec<String> {
+    pub(super) fn subjects(&mut self, folders: &ImportFolders, path: &Path, uri: &str) -> Vec<String> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let id = self.id(path);
         // Generators give all their files one `$id`, which then does not mention the file's name.
         let is_own_id = is_absolute(id) && !is_absolute(uri) && id.to_lowercase().contains(name.split('.').next().unwrap_or_default());
-        let absolute = Some(if is_own_id || is_named(id, uri) { id } else { uri }).filter(|name| is_absolute(name)).map(str::to_owned);
+        let absolute = Some(if is_own_id || matches_name(id, uri) { id } else { uri }).filter(|name| is_absolute(name)).map(str::to_owned);
         let root = folders.roots.iter().find(|root| path.starts_with(root));
         let relative = root.into_iter().flat_map(|root| root.ancestors()).filter_map(|folder| path.strip_prefix(folder).ok());
         let with_slashes = |path: &Path| path.iter().map(|part| part.to_string_lossy()).collect::<Vec<_>>().join("/");
@@ -80,7 +80,7 @@ impl JsonFiles {
     }
 
     fn id(&mut self, path: &Path) -> &str {
-        self.ids.entry(path.to_owned()).or_insert_with(|| read_text(path).map(|text| id_of(&text)).unwrap_or_default())
+        self.ids.entry(path.to_owned()).or_insert_with(|| read_text(path).map(|text| read_schema_id(&text)).unwrap_or_default())
     }
 
     fn assign_url(&mut self, path: PathBuf, uri: &str) -> Result<PathBuf, String> {
@@ -97,27 +97,27 @@ pub(super) fn is_absolute(uri: &str) -> bool {
 }
 
 /// Web servers commonly serve `feed.json` as `feed` too.
-fn is_named(id: &str, uri: &str) -> bool {
+fn matches_name(id: &str, uri: &str) -> bool {
     matches!(id.strip_prefix(uri), Some("" | ".json"))
 }
 
 /// Returns whether two URLs differ at most in `http` for `https`, and in a final `.json`.
 fn is_equivalent_url(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|url| url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or(url));
-    is_named(one, other) || is_named(other, one)
+    matches_name(one, other) || matches_name(other, one)
 }
 
-fn id_of(text: &str) -> String {
+fn read_schema_id(text: &str) -> String {
     // Draft 4 uses `id`, which is also a common field name.
     let may_have_id = text.contains("\"$id\"") || (text.contains("\"id\"") && text.contains("json-schema.org/"));
-    may_have_id.then(|| Links::of(text).ok()).flatten().map(|links| links.id).unwrap_or_default()
+    may_have_id.then(|| Links::parse(text).ok()).flatten().map(|links| links.id).unwrap_or_default()
 }
 
-fn index(folders: &Folders) -> Result<HashMap<String, Vec<PathBuf>>, String> {
+fn index_by_id(folders: &ImportFolders) -> Result<HashMap<String, Vec<PathBuf>>, String> {
     let mut by_id: HashMap<String, Vec<PathBuf>> = HashMap::new();
     let mut texts = HashSet::new();
     folders.search("json", SearchDepth::Subfolders, |path, text, _, text_hash| {
-        if let Some(id) = texts.insert(text_hash).then(|| id_of(text)).filter(|id| !id.is_empty()) {
+        if let Some(id) = texts.insert(text_hash).then(|| read_schema_id(text)).filter(|id| !id.is_empty()) {
             by_id.entry(id).or_default().push(path);
         }
     })?;
@@ -125,17 +125,17 @@ fn index(folders: &Folders) -> Result<HashMap<String, Vec<PathBuf>>, String> {
 }
 
 /// Returns the files that a relative path can mean, with the one beside the referrer first.
-fn at_path(folders: &Folders, referrer: &Path, relative: &str) -> Vec<PathBuf> {
+fn find_by_relative_path(folders: &ImportFolders, referrer: &Path, relative: &str) -> Vec<PathBuf> {
     let decoded = percent_decode_str(relative).decode_utf8_lossy();
     let mut spellings = vec![relative.to_owned(), decoded.to_string(), format!("{decoded}.json")];
     spellings.dedup();
     let places = || referrer.parent().into_iter().chain(folders.roots.iter().map(PathBuf::as_path));
-    spellings.iter().flat_map(|spelling| places().filter_map(move |folder| folders.confined(&folder.join(spelling)))).collect()
+    spellings.iter().flat_map(|spelling| places().filter_map(move |folder| folders.resolve_inside(&folder.join(spelling)))).collect()
 }
 
 /// Returns the files whose paths end as an absolute URI does, with the longest match first.
-fn at_end_of_url(folders: &Folders, referrer: &Path, uri: &str) -> Vec<PathBuf> {
+fn find_by_url_suffix(folders: &ImportFolders, referrer: &Path, uri: &str) -> Vec<PathBuf> {
     let segments: Vec<&str> = absolute_path(uri).unwrap_or_default().split('/').filter(|segment| !segment.is_empty()).collect();
-    let starts = segments.len().saturating_sub(URL_SEGMENTS)..segments.len();
-    starts.flat_map(|start| at_path(folders, referrer, &segments[start..].join("/"))).collect()
+    let starts = segments.len().saturating_sub(MAX_URL_SEGMENTS)..segments.len();
+    starts.flat_map(|start| find_by_relative_path(folders, referrer, &segments[start..].join("/"))).collect()
 }

@@ -4,22 +4,22 @@ use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_schema::avro::outline;
-use ottla_schema::json::links::{self, Link, Links};
+use ottla_schema::avro::scan_names;
+use ottla_schema::json::links::{self, ExternalRef, Links};
 use ottla_schema::{SchemaType, limits, protobuf};
 
 use super::avro::AvroFiles;
-use super::folders::Folders;
+use super::folders::ImportFolders;
 use super::json::{JsonFiles, is_absolute};
 use super::read_import;
-use super::shadowing::{Check, Document};
+use super::shadowing::{ShadowingCheck, Document};
 use crate::entities::References;
 use crate::error::{Result, SerdesError, excerpt, invalid_schema};
 use crate::local::{Import, UnversionedRef};
 
 pub(super) struct Loader {
     schema_type: SchemaType,
-    folders: Folders,
+    folders: ImportFolders,
     /// The names that the registry provides.
     provided: HashSet<String>,
     /// The imports, in dependency order.
@@ -41,12 +41,12 @@ pub(super) struct Loader {
 struct OpenFile {
     import: Import,
     document: Document,
-    reached_by: Link,
+    reached_by: ExternalRef,
     /// The absolute URI under which the file was found, or an empty string.
     uri: String,
-    left: std::vec::IntoIter<Link>,
+    left: std::vec::IntoIter<ExternalRef>,
     /// The links that lead back to the file itself.
-    own: Vec<Link>,
+    own: Vec<ExternalRef>,
 }
 
 impl OpenFile {
@@ -56,17 +56,17 @@ impl OpenFile {
         }
     }
 
-    fn link(&mut self, link: Link, name: String, import: usize) {
+    fn link(&mut self, link: ExternalRef, name: String, import: usize) {
         self.add(name, Some(import));
         self.document.targets.push((link, import));
     }
 }
 
 impl Loader {
-    pub(super) fn new(schema_type: SchemaType, folders: Folders, registered: &References) -> Loader {
+    pub(super) fn new(schema_type: SchemaType, folders: ImportFolders, registered: &References) -> Loader {
         let mut provided: HashSet<String> = registered.dependencies.iter().map(|dependency| dependency.name.clone()).collect();
         if schema_type == SchemaType::Avro {
-            provided.extend(registered.dependencies.iter().flat_map(|dependency| outline(&dependency.text).defined));
+            provided.extend(registered.dependencies.iter().flat_map(|dependency| scan_names(&dependency.text).defined));
         }
         let (imports, documents, positions, files, subjects, avro_files, json_files) = Default::default();
         Loader {
@@ -109,21 +109,21 @@ impl Loader {
     fn open(&mut self, path: PathBuf, import: Import) -> Result<OpenFile> {
         self.bytes += import.text.len();
         let of_names = |names: Vec<String>| Links {
-            references: names.into_iter().map(|written| Link { written, uri: String::new() }).collect(),
+            references: names.into_iter().map(|written| ExternalRef { written, uri: String::new() }).collect(),
             ..Links::default()
         };
         let links = match self.schema_type {
-            SchemaType::Avro => Ok(of_names(outline(&import.text).foreign)),
-            SchemaType::Json => Links::of(&import.text),
+            SchemaType::Avro => Ok(of_names(scan_names(&import.text).foreign)),
+            SchemaType::Json => Links::parse(&import.text),
             SchemaType::Protobuf => protobuf::imports(&import.text).map(of_names),
         };
         let Links { id, ids, references } = links.map_err(|error| invalid_schema(error).about(path.display()))?;
         let document = Document { path, id, ids, targets: Vec::new() };
-        Ok(OpenFile { import, document, reached_by: Link::default(), uri: String::new(), left: references.into_iter(), own: Vec::new() })
+        Ok(OpenFile { import, document, reached_by: ExternalRef::default(), uri: String::new(), left: references.into_iter(), own: Vec::new() })
     }
 
     /// Returns the file to which a link leads, unless that needs no loading.
-    fn follow(&mut self, link: Link, current: &mut OpenFile, above: &[OpenFile]) -> Result<Option<OpenFile>> {
+    fn follow(&mut self, link: ExternalRef, current: &mut OpenFile, above: &[OpenFile]) -> Result<Option<OpenFile>> {
         let referrer = current.document.path.clone();
         let refusal = |problem: String| SerdesError::Schema(excerpt(&format!("{} needs {}, {problem}", referrer.display(), link.written)));
         let uri = links::resolve(&current.uri, &link.uri).map_err(|error| refusal(format!("but {error}")))?;
@@ -156,12 +156,12 @@ impl Loader {
     }
 
     /// Returns the name of the import that a link wants, and its file.
-    fn find(&mut self, link: &Link, uri: &str, referrer: &Path) -> Result<(String, PathBuf), String> {
+    fn find(&mut self, link: &ExternalRef, uri: &str, referrer: &Path) -> Result<(String, PathBuf), String> {
         let (folders, as_written) = (&self.folders, |path: PathBuf| (link.written.clone(), path));
         let found = match self.schema_type {
             SchemaType::Avro => self.avro_files.find(folders, &link.written, &self.files)?,
             SchemaType::Json => self.json_files.find(folders, link, uri, referrer)?.map(as_written),
-            SchemaType::Protobuf => folders.roots.iter().find_map(|root| folders.confined(&root.join(&link.written))).map(as_written),
+            SchemaType::Protobuf => folders.roots.iter().find_map(|root| folders.resolve_inside(&root.join(&link.written))).map(as_written),
         };
         found.ok_or_else(|| {
             let roots: Vec<String> = folders.roots.iter().map(|root| root.display().to_string()).collect();
@@ -193,9 +193,9 @@ impl Loader {
         let OpenFile { import, document, own, .. } = open;
         let refusal = |problem: String| invalid_schema(problem).about(document.path.display());
         if !own.is_empty() {
-            import.text = links::without_own_name(&import.text, own).map_err(|error| refusal(error.to_string()))?.into();
+            import.text = links::localize_self_refs(&import.text, own).map_err(|error| refusal(error.to_string()))?.into();
         }
-        let mut check = Check { top: document, imports: &self.imports, documents: &self.documents, steps: &mut self.steps };
+        let mut check = ShadowingCheck { top: document, imports: &self.imports, documents: &self.documents, steps: &mut self.steps };
         import.needs = check.references(std::mem::take(&mut import.needs)).map_err(refusal)?;
         Ok(())
     }

@@ -24,7 +24,7 @@ use ottla_schema::SchemaType;
 use ottla_wire::internal::SharedSort;
 use serde_json::Value;
 
-use self::folders::{Folders, folder_of, read_text, real_folder};
+use self::folders::{ImportFolders, parent_folder, read_text, canonicalize_folder};
 use self::format::Format;
 use self::loader::Loader;
 pub use self::sides::{SharedFile, Side};
@@ -59,7 +59,7 @@ impl SchemaFile {
     pub fn read(path: &Path, stated: Option<SchemaType>) -> Result<SchemaFile> {
         let text = read_text(path)?;
         let json = format::first_value(&text);
-        if let Some(json) = json.as_ref().filter(|json| format::is_wrapper(json)) {
+        if let Some(json) = json.as_ref().filter(|json| format::is_rest_envelope(json)) {
             return SchemaFile::unwrap(path, stated, json.clone());
         }
         let (schema_type, is_guessed) = match stated.map_or_else(|| format::guess(path, &text, json.as_ref()), Format::Evident) {
@@ -67,7 +67,7 @@ impl SchemaFile {
             Format::Guessed(schema_type) => (schema_type, true),
             Format::Unknown => {
                 let advice = r#"if it is meant as one, add "$schema": "http://json-schema.org/draft-07/schema#""#;
-                return Err(refusal(
+                return Err(file_error(
                     path,
                     &format!("has no keyword of Avro or JSON Schema that constrains a record, so it is not a schema; {advice}"),
                 ));
@@ -76,7 +76,7 @@ impl SchemaFile {
                 let file = path.file_name().unwrap_or_default().display();
                 let place = if name == "Swagger" { "definitions" } else { "components/schemas" };
                 let advice = format!(r#"name one of its schemas in a file beside it: {{"$ref": "{file}#/{place}/NAME"}}"#);
-                return Err(refusal(path, &format!("describes an API in {name}, so it is not a schema; {advice}")));
+                return Err(file_error(path, &format!("describes an API in {name}, so it is not a schema; {advice}")));
             }
         };
         let (references, others) = Default::default();
@@ -86,12 +86,12 @@ impl SchemaFile {
     fn unwrap(path: &Path, stated: Option<SchemaType>, json: Value) -> Result<SchemaFile> {
         let has_type = json["schemaType"].is_string();
         let Some(RegisteredSchema { schema, others, .. }) = RegisteredSchema::from_json(json) else {
-            return Err(refusal(path, "needs AVRO, PROTOBUF or JSON as schemaType, and a name, a subject and a version in each reference"));
+            return Err(file_error(path, "needs AVRO, PROTOBUF or JSON as schemaType, and a name, a subject and a version in each reference"));
         };
         if let Some(stated) = stated.filter(|stated| has_type && *stated != schema.schema_type) {
-            return Err(refusal(path, &format!("has the schemaType {}, and not {stated}", schema.schema_type)));
+            return Err(file_error(path, &format!("has the schemaType {}, and not {stated}", schema.schema_type)));
         }
-        let named = if has_type { Some(schema.schema_type) } else { stated.or_else(|| format::of_extension(path)) };
+        let named = if has_type { Some(schema.schema_type) } else { stated.or_else(|| format::from_extension(path)) };
         Ok(SchemaFile {
             path: path.to_owned(),
             // A registry treats a request without `schemaType` as Avro.
@@ -108,7 +108,7 @@ impl SchemaFile {
     }
 
     /// Refuses to register a file with rules.
-    pub fn check_without_rules(&self) -> Result<()> {
+    pub fn check_no_rules(&self) -> Result<()> {
         self.refuse_rules("which would be left out; send the file to the REST API, or remove its ruleSet")
     }
 
@@ -117,26 +117,26 @@ impl SchemaFile {
         if Rule::all(&self.others).next().is_none() {
             return Ok(());
         }
-        Err(refusal(&self.path, &format!("has a ruleSet, {explanation}")))
+        Err(file_error(&self.path, &format!("has a ruleSet, {explanation}")))
     }
 
     /// Refuses references that `registered` lacks, because a file of that name may be another version.
-    fn check_complete(&self, registered: &References) -> Result<()> {
+    fn check_references_registered(&self, registered: &References) -> Result<()> {
         let is_missing = |reference: &&Reference| registered.direct.iter().all(|known| known.name != reference.name);
         let Some(Reference { subject, version, .. }) = self.references.iter().find(is_missing) else { return Ok(()) };
         let advice = "save the texts of the schema and of its imports as files";
-        Err(refusal(&self.path, &format!("refers to version {version} of '{subject}' in a registry; {advice}")))
+        Err(file_error(&self.path, &format!("refers to version {version} of '{subject}' in a registry; {advice}")))
     }
 
     /// Loads the imports. Names that are among `registered` are not looked for in files.
     pub fn load(&self, includes: &[PathBuf], registered: References) -> Result<LocalSchema> {
-        let roots = includes.iter().map(|folder| real_folder(folder)).chain([folder_of(&self.path)]).collect::<Result<_>>()?;
-        Ok(self.load_from(Folders { roots, skipped: Vec::new(), flat: None }, registered)?.0)
+        let roots = includes.iter().map(|folder| canonicalize_folder(folder)).chain([parent_folder(&self.path)]).collect::<Result<_>>()?;
+        Ok(self.load_from(ImportFolders { roots, skipped: Vec::new(), flat: None }, registered)?.0)
     }
 
     /// Returns the schema, and the real paths of its imports.
-    fn load_from(&self, folders: Folders, registered: References) -> Result<(LocalSchema, Vec<PathBuf>)> {
-        self.check_complete(&registered)?;
+    fn load_from(&self, folders: ImportFolders, registered: References) -> Result<(LocalSchema, Vec<PathBuf>)> {
+        self.check_references_registered(&registered)?;
         let mut loader = Loader::new(self.schema_type, folders, &registered);
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
         let Import { text, needs, .. } = loader.load(path, Arc::clone(&self.text))?;
@@ -151,14 +151,14 @@ impl SchemaFile {
 /// Returns the text of an imported file. A `$ref` may point to any member, even one called `schema`.
 fn read_import(path: &Path) -> Result<Arc<str>> {
     let text = read_text(path)?;
-    let is_saved = |json: Value| format::is_wrapper(&json) && json["schemaType"].is_string();
+    let is_saved = |json: Value| format::is_rest_envelope(&json) && json["schemaType"].is_string();
     // Read as a JSON Schema, such a file would accept every record.
     if text.contains("\"schemaType\"") && format::first_value(&text).is_some_and(is_saved) {
-        return Err(refusal(path, "is a registry request or response, which cannot be imported; save only the text of its schema"));
+        return Err(file_error(path, "is a registry request or response, which cannot be imported; save only the text of its schema"));
     }
     Ok(text.into())
 }
 
-fn refusal(path: &Path, problem: &str) -> SerdesError {
+fn file_error(path: &Path, problem: &str) -> SerdesError {
     SerdesError::Schema(excerpt(&format!("{} {problem}", path.display())))
 }

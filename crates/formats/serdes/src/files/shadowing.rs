@@ -8,7 +8,7 @@
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
-use ottla_schema::json::links::{self, Link};
+use ottla_schema::json::links::{self, ExternalRef};
 use ottla_schema::limits;
 use ottla_wire::internal::SharedSort;
 
@@ -26,10 +26,10 @@ pub(super) struct Document {
     /// The ids of the file and of its subschemas.
     pub(super) ids: Vec<String>,
     /// Each link with the position of its import.
-    pub(super) targets: Vec<(Link, usize)>,
+    pub(super) targets: Vec<(ExternalRef, usize)>,
 }
 
-pub(super) struct Check<'a> {
+pub(super) struct ShadowingCheck<'a> {
     pub(super) top: &'a Document,
     pub(super) imports: &'a [Import],
     /// Parallel to `imports`.
@@ -37,14 +37,14 @@ pub(super) struct Check<'a> {
     pub(super) steps: &'a mut usize,
 }
 
-impl<'a> Check<'a> {
+impl<'a> ShadowingCheck<'a> {
     /// Returns references that resolve every link correctly: `needs` itself if possible.
     pub(super) fn references(&mut self, needs: Vec<UnversionedRef>) -> Result<Vec<UnversionedRef>, String> {
         if self.shadowed_file(&needs)?.is_none() {
             return Ok(needs);
         }
-        let mut all = self.names_from_top()?;
-        let hidden = self.hidden_names(&all)?;
+        let mut all = self.references_from_root()?;
+        let hidden = self.shadowed_names(&all)?;
         // Imports have lower indexes than their dependents, so their names are listed first.
         all.shared_sort_by_key(|need| (!hidden.contains(&need.name), need.import));
         all.extend(needs.into_iter().filter(|need| need.import.is_none()));
@@ -95,7 +95,7 @@ impl<'a> Check<'a> {
     }
 
     /// Returns a reference for each name under which the top schema reaches a file.
-    fn names_from_top(&mut self) -> Result<Vec<UnversionedRef>, String> {
+    fn references_from_root(&mut self) -> Result<Vec<UnversionedRef>, String> {
         let (top, documents) = (self.top, self.documents);
         let mut waiting = Vec::new();
         for (link, import) in &top.targets {
@@ -119,7 +119,7 @@ impl<'a> Check<'a> {
     }
 
     /// Returns those names of `needs` that an import uses for another file.
-    fn hidden_names(&mut self, needs: &[UnversionedRef]) -> Result<HashSet<String>, String> {
+    fn shadowed_names(&mut self, needs: &[UnversionedRef]) -> Result<HashSet<String>, String> {
         let (top, imports, documents) = (self.top, self.imports, self.documents);
         let mut meanings: HashMap<String, HashSet<&Path>> = HashMap::new();
         for inner in needs.iter().filter_map(|need| need.import).flat_map(|import| &imports[import].needs) {

@@ -6,7 +6,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use super::SchemaFile;
-use super::folders::{Folders, folder_of, read_text, real_folder};
+use super::folders::{ImportFolders, parent_folder, read_text, canonicalize_folder};
 use crate::entities::References;
 use crate::error::Result;
 use crate::local::LocalSchema;
@@ -29,19 +29,19 @@ pub struct SharedFile {
 impl Side {
     /// Loads a file. Include folders in the trees of `others` are mapped into the file's own tree.
     pub fn load(file: &SchemaFile, includes: &[PathBuf], others: &[&SchemaFile]) -> Result<Side> {
-        let folder = folder_of(&file.path)?;
+        let folder = parent_folder(&file.path)?;
         let mut all_trees = Vec::new();
         for other in others {
-            all_trees.extend(Trees::of(&folder, &folder_of(&other.path)?));
+            all_trees.extend(VersionRoots::from_paths(&folder, &parent_folder(&other.path)?));
         }
         let (mut roots, mut foreign) = (Vec::new(), Vec::new());
         for include in includes {
-            let include = real_folder(include)?;
+            let include = canonicalize_folder(include)?;
             let counterparts: Vec<PathBuf> = all_trees.iter().filter_map(|trees| trees.counterpart(&include)).collect();
             if counterparts.is_empty() {
                 roots.push(include);
             } else {
-                roots.extend(counterparts.iter().find_map(|counterpart| real_folder(counterpart).ok()));
+                roots.extend(counterparts.iter().find_map(|counterpart| canonicalize_folder(counterpart).ok()));
                 foreign.push(include);
             }
         }
@@ -50,7 +50,7 @@ impl Side {
         roots.push(folder.clone());
         let skipped: Vec<PathBuf> = all_trees.into_iter().map(|trees| trees.other).collect();
         let load =
-            |roots: Vec<PathBuf>| file.load_from(Folders { roots, skipped: skipped.clone(), flat: flat.clone() }, References::default());
+            |roots: Vec<PathBuf>| file.load_from(ImportFolders { roots, skipped: skipped.clone(), flat: flat.clone() }, References::default());
         let (schema, files) = match load(roots.clone()) {
             // The earlier version may be a single file that was saved without its imports.
             Err(error) if !foreign.is_empty() => load([roots, foreign].concat()).map_err(|_| error),
@@ -62,13 +62,13 @@ impl Side {
     /// Returns the files that both sides import, as far as they belong to one of them. Versions in
     /// one folder share all their imports on purpose.
     pub fn shared_with(&self, other: &Side) -> Vec<SharedFile> {
-        let Some(trees) = Trees::of(&self.folder, &other.folder) else { return Vec::new() };
+        let Some(trees) = VersionRoots::from_paths(&self.folder, &other.folder) else { return Vec::new() };
         let mut shared = Vec::new();
         for path in self.files.iter().filter(|path| other.files.contains(path)) {
-            let is_mine = trees.is_own(path);
+            let is_mine = trees.is_in_own_tree(path);
             let is_owned = is_mine || path.starts_with(&trees.other);
             let (home, away) = if is_mine || !is_owned { (self, other) } else { (other, self) };
-            let twin = moved(path, &home.folder, &away.folder).filter(|twin| twin != path && twin.is_file());
+            let twin = rebase_path(path, &home.folder, &away.folder).filter(|twin| twin != path && twin.is_file());
             match twin {
                 Some(twin) if read_text(&twin) == read_text(path) => {}
                 None if !is_owned => {}
@@ -81,14 +81,14 @@ impl Side {
 
 /// The folders at which the paths of two files diverge, such as `new` and `old` for
 /// `new/shop/a.proto` and `old/shop/a.proto`. One may lie in the other.
-struct Trees {
+struct VersionRoots {
     own: PathBuf,
     other: PathBuf,
 }
 
-impl Trees {
-    fn of(own: &Path, other: &Path) -> Option<Trees> {
-        let mut trees = Trees { own: own.to_owned(), other: other.to_owned() };
+impl VersionRoots {
+    fn from_paths(own: &Path, other: &Path) -> Option<VersionRoots> {
+        let mut trees = VersionRoots { own: own.to_owned(), other: other.to_owned() };
         while trees.own.file_name().is_some() && trees.own.file_name() == trees.other.file_name() {
             trees.own.pop();
             trees.other.pop();
@@ -96,18 +96,18 @@ impl Trees {
         (own != other).then_some(trees)
     }
 
-    fn is_own(&self, path: &Path) -> bool {
+    fn is_in_own_tree(&self, path: &Path) -> bool {
         path.starts_with(&self.own) && !(path.starts_with(&self.other) && self.other.starts_with(&self.own))
     }
 
     /// Maps a path in the other tree to this tree.
     fn counterpart(&self, path: &Path) -> Option<PathBuf> {
-        Some(self.own.join(path.strip_prefix(&self.other).ok().filter(|_| !self.is_own(path))?))
+        Some(self.own.join(path.strip_prefix(&self.other).ok().filter(|_| !self.is_in_own_tree(path))?))
     }
 }
 
 /// Rebases `path` from `from` onto `to`, and canonicalizes it.
-fn moved(path: &Path, from: &Path, to: &Path) -> Option<PathBuf> {
+fn rebase_path(path: &Path, from: &Path, to: &Path) -> Option<PathBuf> {
     let (up, below) = from.ancestors().enumerate().find_map(|(up, common)| Some((up, path.strip_prefix(common).ok()?)))?;
     let way: PathBuf = std::iter::repeat_n(Component::ParentDir, up).collect();
     std::fs::canonicalize(to.join(way).join(below)).ok()

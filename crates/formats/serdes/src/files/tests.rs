@@ -13,12 +13,12 @@ use super::{SchemaFile, Side, load_schema};
 use crate::entities::References;
 use crate::local::LocalSchema;
 
-struct Tree(TempDir);
+struct TempTree(TempDir);
 
-impl Tree {
+impl TempTree {
     /// Saves the files as PowerShell does: in UTF-16, with a byte order mark and CRLF.
-    fn of(files: &[(&str, impl ToString)]) -> Tree {
-        let tree = Tree(tempfile::tempdir().unwrap());
+    fn from_files(files: &[(&str, impl ToString)]) -> TempTree {
+        let tree = TempTree(tempfile::tempdir().unwrap());
         files.iter().for_each(|(name, text)| tree.write(name, &text.to_string()));
         tree
     }
@@ -56,7 +56,7 @@ fn record(name: &str, field_type: &str) -> String {
     format!(r#"{{"type": "record", "name": "{name}", "namespace": "shop", "fields": [{{"name": "f", "type": {field_type}}}]}}"#)
 }
 
-fn takes(schema: &LocalSchema, value: &Value) -> bool {
+fn accepts_record(schema: &LocalSchema, value: &Value) -> bool {
     let codec = schema.parsed.codec(&CodecOptions { validate: true, ..CodecOptions::default() }).unwrap();
     codec.encode(&value.to_string(), &mut Vec::new()).is_ok()
 }
@@ -92,7 +92,7 @@ fn the_format_is_detected_from_content_if_the_extension_is_ambiguous() {
         ("a.avsc", json!({"schema": order, "id": 1, "subject": "a", "references": []}).to_string(), (Avro, false)),
         ("a.json", json!({"schema": proto, "schemaType": "PROTOBUF"}).to_string(), (Protobuf, false)),
     ] {
-        let tree = Tree::of(&[(name, &text)]);
+        let tree = TempTree::from_files(&[(name, &text)]);
         let file = SchemaFile::read(&tree.path(name), None).unwrap();
         assert_eq!((tree.load(name, &[]).unwrap().parsed.schema_type(), file.is_guessed), expected, "{text}");
     }
@@ -113,10 +113,10 @@ fn a_data_file_is_not_mistaken_for_a_schema() {
         r#"{"schema": {"type": "struct"}, "payload": {}}"#,
         "{\"id\": 1}\n{\"id\": 2}",
     ] {
-        let tree = Tree::of(&[("a.json", text)]);
+        let tree = TempTree::from_files(&[("a.json", text)]);
         assert!(tree.load("a.json", &[]).unwrap_err().contains("so it is not a schema"), "{text}");
     }
-    assert!(SchemaFile::read(&Tree::of(&[("a.json", r#"{"id": 1}"#)]).path("a.json"), Some(SchemaType::Json)).is_ok());
+    assert!(SchemaFile::read(&TempTree::from_files(&[("a.json", r#"{"id": 1}"#)]).path("a.json"), Some(SchemaType::Json)).is_ok());
 }
 
 #[test]
@@ -128,12 +128,12 @@ fn an_api_description_is_rejected_with_a_working_hint() {
         ("OpenAPI", json!({"openapi": "3.1.0", "$schema": draft, "components": {"schemas": named}})),
         ("AsyncAPI", json!({"asyncapi": "3.0.0", "components": {"schemas": named}})),
     ] {
-        let tree = Tree::of(&[("api.json", api)]);
+        let tree = TempTree::from_files(&[("api.json", api)]);
         let refusal = tree.load("api.json", &[]).unwrap_err();
         assert!(refusal.contains(&format!("describes an API in {name}")), "{refusal}");
         tree.write("a.json", refusal.split_once("beside it: ").unwrap().1);
         let schema = tree.load("a.json", &[]).unwrap();
-        assert!(takes(&schema, &json!(1)) && !takes(&schema, &json!("a")), "{name}");
+        assert!(accepts_record(&schema, &json!(1)) && !accepts_record(&schema, &json!("a")), "{name}");
     }
 }
 
@@ -146,24 +146,24 @@ fn no_field_of_a_saved_request_is_silently_dropped() {
     ] {
         let mut request = more;
         request["schema"] = "\"int\"".into();
-        assert!(Tree::of(&[("a.json", request)]).load("a.json", &[]).unwrap_err().contains(problem));
+        assert!(TempTree::from_files(&[("a.json", request)]).load("a.json", &[]).unwrap_err().contains(problem));
     }
     let saved = json!({"schemaType": "JSON", "schema": r#"{"type": "integer"}"#});
-    let tree = Tree::of(&[("a.json", json!({"$ref": "b.json"})), ("b.json", saved)]);
+    let tree = TempTree::from_files(&[("a.json", json!({"$ref": "b.json"})), ("b.json", saved)]);
     assert!(tree.load("a.json", &[]).unwrap_err().contains("which cannot be imported"));
 }
 
 #[test]
 fn an_import_may_have_a_member_called_schema() {
     let definitions = json!({"schema": "v1", "count": {"type": "integer"}});
-    let schema = Tree::of(&[("a.json", json!({"$ref": "b.json#/count"})), ("b.json", definitions)]).load("a.json", &[]).unwrap();
-    assert!(takes(&schema, &json!(1)) && !takes(&schema, &json!("a")));
+    let schema = TempTree::from_files(&[("a.json", json!({"$ref": "b.json#/count"})), ("b.json", definitions)]).load("a.json", &[]).unwrap();
+    assert!(accepts_record(&schema, &json!(1)) && !accepts_record(&schema, &json!("a")));
 }
 
 #[test]
 fn an_avro_type_is_found_in_the_file_that_defines_it() {
     let address = record("Address", r#""string""#);
-    let tree = Tree::of(&[
+    let tree = TempTree::from_files(&[
         ("order.json", record("Order", r#"["Customer", "shop.Address"]"#)),
         ("c.avsc", format!("// With a comment.\n{}", record("Customer", r#""Address""#))),
         ("a1.avsc", address.clone()),
@@ -182,7 +182,7 @@ fn an_avro_type_is_found_in_the_file_that_defines_it() {
 #[test]
 fn an_avro_type_is_found_in_a_subfolder() {
     let money = |of: &str| record("Money", of);
-    let tree = Tree::of(&[
+    let tree = TempTree::from_files(&[
         ("shop/order.avsc", record("Order", r#""Money""#)),
         ("types/com/shop/Money.avsc", money(r#""long""#)),
         ("types/.git/Money.avsc", money(r#""int""#)),
@@ -196,8 +196,8 @@ fn an_avro_type_is_found_in_a_subfolder() {
 }
 
 #[test]
-fn the_advice_for_a_type_in_too_large_a_folder_works() {
-    let tree = Tree::of(&[("order.avsc", record("Order", r#""Money""#)), ("types/Money.avsc", record("Money", r#""long""#))]);
+fn following_the_search_limit_hint_resolves_the_type() {
+    let tree = TempTree::from_files(&[("order.avsc", record("Order", r#""Money""#)), ("types/Money.avsc", record("Money", r#""long""#))]);
     (0..200).for_each(|number| tree.write(&format!("logs/{number}"), ""));
     let refusal = tree.imports("order.avsc", &[]).unwrap_err();
     assert!(refusal.ends_with("entries; correct the name, or name its folder as an include folder"), "{refusal}");
@@ -207,7 +207,7 @@ fn the_advice_for_a_type_in_too_large_a_folder_works() {
 #[test]
 fn an_import_comes_only_from_the_named_folders() {
     let order = "syntax = \"proto3\";\nimport \"money.proto\";\nimport \"google/protobuf/any.proto\";\nmessage O { M m = 1; }";
-    let tree = Tree::of(&[
+    let tree = TempTree::from_files(&[
         ("shop/order.proto", order),
         ("common/money.proto", "syntax = \"proto3\";\nmessage M {}"),
         ("shop/order.json", r#"{"$ref": "../other.json"}"#),
@@ -223,13 +223,13 @@ fn an_import_comes_only_from_the_named_folders() {
 
 #[test]
 fn circular_imports_are_rejected() {
-    let tree = Tree::of(&[("a.avsc", record("A", r#""B""#)), ("b.avsc", record("B", r#""A""#))]);
+    let tree = TempTree::from_files(&[("a.avsc", record("A", r#""B""#)), ("b.avsc", record("B", r#""A""#))]);
     assert!(tree.imports("a.avsc", &[]).unwrap_err().contains("needs shop.A, which needs it in turn"));
 }
 
 #[test]
 fn a_ref_leads_to_the_file_with_its_id() {
-    let tree = Tree::of(&[
+    let tree = TempTree::from_files(&[
         ("user.json", json!({"$id": "https://example.com/user.json", "const": "first"})),
         ("deep/down/any.json", json!({"$id": "https://example.com/v2/user.json", "const": "second"})),
         ("feed-1.json", json!({"$id": "https://example.com/feed-1.json", "const": "feed"})),
@@ -260,7 +260,7 @@ fn a_ref_leads_to_the_file_with_its_id() {
         ("", "file:plain.json", "plain"),
     ] {
         let schema = refer(id, reference).unwrap();
-        assert!(takes(&schema, &json!(value)) && !takes(&schema, &json!("other")), "{reference} in {id}");
+        assert!(accepts_record(&schema, &json!(value)) && !accepts_record(&schema, &json!("other")), "{reference} in {id}");
     }
     assert!(refer("", "https://example.com/v9/user.json").unwrap_err().contains("user.json has the $id https://example.com/user.json"));
     assert!(refer("", "https://example.com/v9/event.json").unwrap_err().contains("which is not in"));
@@ -277,10 +277,10 @@ fn a_ref_leads_to_the_file_with_its_id() {
 fn a_file_may_refer_to_itself_by_its_name() {
     let node = json!({"properties": {"next": {"$ref": "node.json"}, "n": {"$ref": "./node.json#/definitions/n"}},
         "definitions": {"n": {"type": "integer"}}});
-    let tree = Tree::of(&[("list/node.json", node), ("top.json", json!({"$ref": "list/node.json"}))]);
+    let tree = TempTree::from_files(&[("list/node.json", node), ("top.json", json!({"$ref": "list/node.json"}))]);
     for name in ["list/node.json", "top.json"] {
         let schema = tree.load(name, &[]).unwrap();
-        assert!(takes(&schema, &json!({"next": {"n": 1}})) && !takes(&schema, &json!({"next": {"n": "a"}})));
+        assert!(accepts_record(&schema, &json!({"next": {"n": 1}})) && !accepts_record(&schema, &json!({"next": {"n": "a"}})));
     }
 }
 
@@ -288,7 +288,7 @@ fn a_file_may_refer_to_itself_by_its_name() {
 const LAYOUT: [&str; 7] = ["top.json", "a/x.json", "b/x.json", "x.json", "a/id.json", "b/id.json", "id.json"];
 
 /// Returns a tree in which each schema requires its own file name, and the only valid record.
-fn linked(edges: &[bool], has_ids: bool) -> (Tree, Value) {
+fn linked_schema_tree(edges: &[bool], has_ids: bool) -> (TempTree, Value) {
     let (mut files, mut records) = (Vec::new(), vec![Value::Null; LAYOUT.len()]);
     for (from, name) in LAYOUT.iter().enumerate().rev() {
         let mut schema = json!({"properties": {"name": {"const": name}}});
@@ -306,7 +306,7 @@ fn linked(edges: &[bool], has_ids: bool) -> (Tree, Value) {
         }
         files.push((*name, schema));
     }
-    (Tree::of(&files), records.swap_remove(0))
+    (TempTree::from_files(&files), records.swap_remove(0))
 }
 
 #[test]
@@ -316,11 +316,11 @@ fn two_folders_may_each_have_a_file_of_one_name() {
         edges[from * LAYOUT.len() + to] = true;
     }
     for has_ids in [false, true] {
-        let (tree, mut record) = linked(&edges, has_ids);
+        let (tree, mut record) = linked_schema_tree(&edges, has_ids);
         let schema = tree.load("top.json", &[]).unwrap();
-        assert!(takes(&schema, &record));
+        assert!(accepts_record(&schema, &record));
         record["2"]["5"]["name"] = "a/id.json".into();
-        assert!(!takes(&schema, &record));
+        assert!(!accepts_record(&schema, &record));
     }
 }
 
@@ -329,16 +329,16 @@ proptest! {
 
     #[test]
     fn each_ref_leads_to_its_own_file_or_the_schema_is_refused(edges in prop::collection::vec(any::<bool>(), 49), has_ids: bool) {
-        let (tree, record) = linked(&edges, has_ids);
+        let (tree, record) = linked_schema_tree(&edges, has_ids);
         match tree.load("top.json", &[]) {
-            Ok(schema) => prop_assert!(takes(&schema, &record)),
+            Ok(schema) => prop_assert!(accepts_record(&schema, &record)),
             Err(error) => prop_assert!(error.contains("a registry would resolve the wrong file"), "{}", error),
         }
     }
 }
 
 /// Returns the names and texts of an order that imports money, in each format.
-fn shop(is_new: bool) -> [[(&'static str, String); 2]; 3] {
+fn order_schema_files(is_new: bool) -> [[(&'static str, String); 2]; 3] {
     let of = |old: &'static str| if is_new { "string" } else { old };
     [
         [
@@ -353,10 +353,10 @@ fn shop(is_new: bool) -> [[(&'static str, String); 2]; 3] {
     ]
 }
 
-fn two_shops(new: &str, old: &str) -> Tree {
-    let tree = Tree(tempfile::tempdir().unwrap());
+fn two_version_tree(new: &str, old: &str) -> TempTree {
+    let tree = TempTree(tempfile::tempdir().unwrap());
     for (root, is_new) in [(new, true), (old, false)] {
-        shop(is_new).iter().flatten().for_each(|(name, text)| tree.write(&format!("{root}/{name}"), text));
+        order_schema_files(is_new).iter().flatten().for_each(|(name, text)| tree.write(&format!("{root}/{name}"), text));
     }
     tree
 }
@@ -371,8 +371,8 @@ fn each_version_takes_its_imports_from_its_own_tree() {
         (".", "released", &["."]),
         ("work/next", "work", &["work/next"]),
     ] {
-        let tree = two_shops(new, old);
-        for [(name, _), _] in shop(true) {
+        let tree = two_version_tree(new, old);
+        for [(name, _), _] in order_schema_files(true) {
             let [new, old] = tree.sides([&format!("{new}/{name}"), &format!("{old}/{name}")], includes);
             assert_eq!(new.shared_with(&old), []);
             assert!(new.schema.dependencies()[0].text.contains("string"), "{name} with {includes:?}");
@@ -383,7 +383,7 @@ fn each_version_takes_its_imports_from_its_own_tree() {
 
 #[test]
 fn a_shared_import_is_reported_with_its_counterpart() {
-    let tree = two_shops("new", "old");
+    let tree = two_version_tree("new", "old");
     fs::rename(tree.path("old/shop"), tree.path("old/store")).unwrap();
     let twins = |names: [&str; 2], includes: &[&str]| {
         let [new, old] = tree.sides(names, includes);
@@ -392,11 +392,11 @@ fn a_shared_import_is_reported_with_its_counterpart() {
     let twin = fs::canonicalize(tree.path("old/common/money.proto")).ok();
     assert_eq!(twins(["new/shop/order.proto", "old/store/order.proto"], &["new"]), [twin]);
 
-    tree.write("single/shop/order.proto", &shop(false)[0][0].1);
+    tree.write("single/shop/order.proto", &order_schema_files(false)[0][0].1);
     assert_eq!(twins(["new/shop/order.proto", "single/shop/order.proto"], &["new"]), [None]);
-    ["new/order.avsc", "single/order.avsc"].iter().for_each(|name| tree.write(name, &shop(false)[1][0].1));
+    ["new/order.avsc", "single/order.avsc"].iter().for_each(|name| tree.write(name, &order_schema_files(false)[1][0].1));
     tree.write("single/stray/Money.avsc", &record("Money", r#""int""#));
     assert_eq!(twins(["new/order.avsc", "single/order.avsc"], &["new/common"]), [None]);
-    tree.write("other/shop/order.proto", &shop(false)[0][0].1);
+    tree.write("other/shop/order.proto", &order_schema_files(false)[0][0].1);
     assert_eq!(twins(["other/shop/order.proto", "single/shop/order.proto"], &["new"]), [], "a library of both");
 }

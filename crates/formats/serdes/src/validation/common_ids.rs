@@ -13,19 +13,19 @@ type Prefix = [u8; 5];
 pub(super) fn common_ids(mut records: &[u8], checks_keys: bool, checks_values: bool) -> Option<[Option<SchemaId>; 2]> {
     let (mut of_keys, mut of_values) = (None, None);
     while !records.is_empty() {
-        let (_attributes, mut record) = nullable(&mut records)??.split_first()?;
-        let _timestamp_delta = zigzag(&mut record)?;
-        let _offset_delta = zigzag(&mut record)?;
-        let (key, value) = (nullable(&mut record)?, nullable(&mut record)?);
+        let (_attributes, mut record) = read_nullable_bytes(&mut records)??.split_first()?;
+        let _timestamp_delta = read_zigzag_varint(&mut record)?;
+        let _offset_delta = read_zigzag_varint(&mut record)?;
+        let (key, value) = (read_nullable_bytes(&mut record)?, read_nullable_bytes(&mut record)?);
         if (checks_keys && !has_same_prefix(key, &mut of_keys)) || (checks_values && !has_same_prefix(value, &mut of_values)) {
             return None;
         }
-        for _ in 0..zigzag(&mut record)? >> 1 {
+        for _ in 0..read_zigzag_varint(&mut record)? >> 1 {
             // Such a header may name another schema.
-            if let [b'_', b'_', ..] = nullable(&mut record)?? {
+            if let [b'_', b'_', ..] = read_nullable_bytes(&mut record)?? {
                 return None;
             }
-            nullable(&mut record)?;
+            read_nullable_bytes(&mut record)?;
         }
     }
     let id = |prefix: Option<Prefix>| match prefix {
@@ -49,8 +49,8 @@ fn has_same_prefix(bytes: Option<&[u8]>, first: &mut Option<Prefix>) -> bool {
 
 /// Takes a length and that many bytes. A negative length stands for null.
 #[inline(always)]
-fn nullable<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    let length = zigzag(bytes)?;
+fn read_nullable_bytes<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    let length = read_zigzag_varint(bytes)?;
     if length & 1 == 1 {
         return Some(None);
     }
@@ -61,7 +61,7 @@ fn nullable<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 
 /// Takes a varint of at most three bytes, and leaves its sign in the lowest bit.
 #[inline(always)]
-fn zigzag(bytes: &mut &[u8]) -> Option<usize> {
+fn read_zigzag_varint(bytes: &mut &[u8]) -> Option<usize> {
     let (number, rest) = match *bytes {
         [low @ ..0x80, rest @ ..] => (usize::from(*low), rest),
         [low, high @ ..0x80, rest @ ..] => (usize::from(low & 0x7f) | usize::from(*high) << 7, rest),
@@ -94,7 +94,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_finds_the_ids_that_a_reader_finds(records in prop::collection::vec((bytes(), bytes(), header(), 0..100_000_i64), 1..5)) {
+        fn the_fast_path_agrees_with_the_record_reader(records in prop::collection::vec((bytes(), bytes(), header(), 0..100_000_i64), 1..5)) {
             let (mut builder, mut ids, mut has_id_header) = (BatchBuilder::new(Compression::None), [Vec::new(), Vec::new()], false);
             for (key, value, header, timestamp) in &records {
                 has_id_header |= *header == Some(Part::Value.header());

@@ -42,14 +42,14 @@ impl IdQuery<'_> {
     pub(super) async fn ask(&self) -> Result<QueryResult> {
         let id = self.id;
         match self.decide().await {
-            Err(error) if self.means_unknown(&error) => Ok(self.unknown()),
+            Err(error) if self.is_unknown_schema_error(&error) => Ok(self.unknown()),
             Err(SerdesError::Schema(cause)) => Ok(QueryResult::No(format!("schema {id} cannot be used: {cause}"))),
             outcome => outcome,
         }
     }
 
     /// A 404 without a registry error code means a wrong URL, or a registry without GUID support.
-    fn means_unknown(&self, error: &SerdesError) -> bool {
+    fn is_unknown_schema_error(&self, error: &SerdesError) -> bool {
         error.is_not_found() && (error.error_code() != Some(404) || matches!(self.id, SchemaId::Guid(_)))
     }
 
@@ -60,14 +60,14 @@ impl IdQuery<'_> {
     async fn decide(&self) -> Result<QueryResult> {
         let Rule { strategy, is_full } = self.rule;
         let context = self.registry.url().context().unwrap_or_else(|| names::DEFAULT_CONTEXT.to_owned());
-        let Some(number) = self.number_in(&context).await? else { return Ok(self.unknown()) };
+        let Some(number) = self.id_in_context(&context).await? else { return Ok(self.unknown()) };
         let fixed_subject = subject_name(strategy, self.topic, self.part, None).ok();
         let usages = self.registry.usages(number, fixed_subject.as_deref(), false).await?;
-        let subjects: HashSet<String> = usages.iter().filter_map(|(subject, _)| name_in(&context, subject)).map(str::to_owned).collect();
+        let subjects: HashSet<String> = usages.iter().filter_map(|(subject, _)| strip_context(&context, subject)).map(str::to_owned).collect();
 
         if let Some(subject) = &fixed_subject {
-            if !self.is_among(subject, &subjects, &context).await? {
-                return Ok(QueryResult::No(not_registered(self.id, subject)));
+            if !self.matches_any_subject(subject, &subjects, &context).await? {
+                return Ok(QueryResult::No(not_registered_message(self.id, subject)));
             }
             return Ok(QueryResult::Yes(if is_full { self.load(number, Some(subject)).await?.1 } else { RecordChecks::default() }));
         }
@@ -77,11 +77,11 @@ impl IdQuery<'_> {
             return Ok(QueryResult::Yes(RecordChecks { subjects: Some(subjects), size, ..permit }));
         }
         let subject = subject_name(strategy, self.topic, self.part, name.as_deref()).map_err(invalid_schema)?;
-        let is_registered = self.is_among(&subject, &subjects, &context).await?;
-        Ok(if is_registered { QueryResult::Yes(permit) } else { QueryResult::No(not_registered(self.id, &subject)) })
+        let is_registered = self.matches_any_subject(&subject, &subjects, &context).await?;
+        Ok(if is_registered { QueryResult::Yes(permit) } else { QueryResult::No(not_registered_message(self.id, &subject)) })
     }
 
-    async fn number_in(&self, context: &str) -> Result<Option<i32>> {
+    async fn id_in_context(&self, context: &str) -> Result<Option<i32>> {
         match self.id {
             SchemaId::Id(number) => Ok(Some(number)),
             SchemaId::Guid(guid) => {
@@ -92,19 +92,19 @@ impl IdQuery<'_> {
     }
 
     /// Returns whether a subject is one of `subjects`, or an alias of one.
-    async fn is_among(&self, subject: &str, subjects: &HashSet<String>, context: &str) -> Result<bool> {
+    async fn matches_any_subject(&self, subject: &str, subjects: &HashSet<String>, context: &str) -> Result<bool> {
         if subjects.contains(subject) {
             return Ok(true);
         }
         let target = self.registry.alias(subject).await?;
-        Ok(target.is_some_and(|target| name_in(context, &target).is_some_and(|name| subjects.contains(name))))
+        Ok(target.is_some_and(|target| strip_context(context, &target).is_some_and(|name| subjects.contains(name))))
     }
 
     /// Returns the name of the schema, and a permit with its codec if records need that.
     async fn load(&self, number: i32, subject: Option<&str>) -> Result<(Option<String>, RecordChecks)> {
         let registered = self.registry.schema(SchemaId::Id(number), subject).await?;
         let resolved = self.registry.resolve(registered).await;
-        let resolved = resolved.map_err(|error| if self.means_unknown(&error) { invalid_schema(error) } else { error })?;
+        let resolved = resolved.map_err(|error| if self.is_unknown_schema_error(&error) { invalid_schema(error) } else { error })?;
         let Rule { strategy, is_full } = self.rule;
         let prepare = move || {
             let schema = resolved.parse()?;
@@ -123,10 +123,10 @@ impl IdQuery<'_> {
 }
 
 /// Returns a subject without its context, unless it lies in another one.
-fn name_in<'a>(context: &str, subject: &'a str) -> Option<&'a str> {
+fn strip_context<'a>(context: &str, subject: &'a str) -> Option<&'a str> {
     (!names::has_context(subject) || names::context_of(subject) == context).then(|| names::without_context(subject))
 }
 
-pub(super) fn not_registered(id: SchemaId, subject: &str) -> String {
+pub(super) fn not_registered_message(id: SchemaId, subject: &str) -> String {
     format!("schema {id} is not registered under the subject {subject}")
 }

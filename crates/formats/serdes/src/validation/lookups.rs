@@ -1,6 +1,6 @@
 //! Caches schema id lookups, and runs new ones in background tasks.
 //!
-//! Invariant: whatever producers send, at most [`MAX_CONCURRENT`] lookups begin in each [`PAUSE`]. A topic has
+//! Invariant: whatever producers send, at most [`MAX_CONCURRENT`] lookups begin in each [`MIN_LOOKUP_TIME`]. A topic has
 //! one at a time, so a flood of ids in one topic does not delay the others.
 //! Invariant: refusals have their own cache, so they never displace a schema.
 
@@ -15,16 +15,16 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::id_query::{QueryResult, RecordChecks, IdQuery};
 use super::rule::Rule;
-use super::settings::{Settings, with_broker_names};
+use super::settings::{Settings, use_broker_property_names};
 use crate::cache::Cache;
-use crate::error::Boxed;
+use crate::error::BoxedFuture;
 use crate::registry::Registry;
 use crate::wire::{Part, SchemaId};
 
 const MAX_CONCURRENT: usize = 4;
 /// The minimum time for which a lookup holds its slot, after success and after failure.
-pub(super) const PAUSE: Duration = Duration::from_millis(20);
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
+pub(super) const MIN_LOOKUP_TIME: Duration = Duration::from_millis(20);
+const FAILURE_BACKOFF: Duration = Duration::from_millis(500);
 /// The maximum number of batches per topic that wait for lookups, and their timeout.
 const QUEUE_CAPACITY: usize = 64;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,18 +36,18 @@ const OUTAGE_THRESHOLD: Duration = Duration::from_secs(2);
 const OUTAGE_TTL: Duration = Duration::from_secs(5);
 
 /// An id in the keys or the values of a topic.
-pub(super) type PartId = (Part, SchemaId);
-/// The number of a [`Topic`], and an id in it.
-type Key = (u64, PartId);
+pub(super) type PartSchemaId = (Part, SchemaId);
+/// The number of a [`TopicLookups`], and an id in it.
+type CacheKey = (u64, PartSchemaId);
 
 /// An id that the registry has confirmed.
-pub(super) struct Accepted {
+pub(super) struct AcceptedId {
     pub(super) asked: Instant,
     pub(super) permit: RecordChecks,
 }
 
 pub(super) enum IdStatus {
-    Accepted(Arc<Accepted>),
+    Accepted(Arc<AcceptedId>),
     Refused(Arc<str>),
     Unknown,
 }
@@ -61,9 +61,9 @@ struct Outage {
 pub(super) struct Lookups {
     registry: Registry,
     cache_ttl: Duration,
-    accepted: Mutex<Cache<Key, Arc<Accepted>>>,
+    accepted: Mutex<Cache<CacheKey, Arc<AcceptedId>>>,
     /// Rejected ids, with the time of the lookup and the reason.
-    refused: Mutex<Cache<Key, (Instant, Arc<str>)>>,
+    refused: Mutex<Cache<CacheKey, (Instant, Arc<str>)>>,
     slots: Semaphore,
     outage: watch::Sender<Option<Outage>>,
     topics: AtomicU64,
@@ -100,7 +100,7 @@ impl Lookups {
         let outcome = loop {
             match timeout(OUTAGE_THRESHOLD, &mut asking).await {
                 Ok(outcome) => break outcome,
-                Err(_) => self.note_outage(format!("the schema registry at {} does not answer in time", self.registry.url())),
+                Err(_) => self.record_outage(format!("the schema registry at {} does not answer in time", self.registry.url())),
             }
         };
         match &outcome {
@@ -108,13 +108,13 @@ impl Lookups {
             Ok(_) => {}
             Err(error) => {
                 self.failed.fetch_add(1, Ordering::Relaxed);
-                self.note_outage(with_broker_names(&error.to_string()));
+                self.record_outage(use_broker_property_names(&error.to_string()));
             }
         }
         outcome.ok()
     }
 
-    fn note_outage(&self, cause: String) {
+    fn record_outage(&self, cause: String) {
         let line = format!("only records with known schema ids pass, and producers must retry the others: {cause}");
         if self.outage.send_replace(Some(Outage { seen: Instant::now(), cause })).is_none() {
             (self.warn)(&line);
@@ -123,7 +123,7 @@ impl Lookups {
 }
 
 /// The lookups for one topic with one set of rules.
-pub(super) struct Topic {
+pub(super) struct TopicLookups {
     lookups: Arc<Lookups>,
     number: u64,
     pub(super) name: String,
@@ -133,9 +133,9 @@ pub(super) struct Topic {
     turn: tokio::sync::Mutex<()>,
 }
 
-impl Topic {
-    pub(super) fn new(lookups: Arc<Lookups>, name: &str, rules: [Option<Rule>; 2]) -> Arc<Topic> {
-        Arc::new(Topic {
+impl TopicLookups {
+    pub(super) fn new(lookups: Arc<Lookups>, name: &str, rules: [Option<Rule>; 2]) -> Arc<TopicLookups> {
+        Arc::new(TopicLookups {
             number: lookups.topics.fetch_add(1, Ordering::Relaxed),
             lookups,
             name: name.to_owned(),
@@ -151,7 +151,7 @@ impl Topic {
     }
 
     /// Returns an id's status. Entries refresh at half their TTL, so busy producers never wait.
-    pub(super) fn id_status(self: &Arc<Self>, wanted: PartId, arrived: Instant) -> IdStatus {
+    pub(super) fn id_status(self: &Arc<Self>, wanted: PartSchemaId, arrived: Instant) -> IdStatus {
         let Some(accepted) = self.accepted(wanted) else {
             return self.refusal_since(wanted, arrived).map_or(IdStatus::Unknown, IdStatus::Refused);
         };
@@ -165,17 +165,17 @@ impl Topic {
         IdStatus::Accepted(accepted)
     }
 
-    fn accepted(&self, wanted: PartId) -> Option<Arc<Accepted>> {
+    fn accepted(&self, wanted: PartSchemaId) -> Option<Arc<AcceptedId>> {
         self.lookups.accepted.lock().get(&(self.number, wanted)).cloned()
     }
 
-    fn refusal_since(&self, wanted: PartId, arrived: Instant) -> Option<Arc<str>> {
+    fn refusal_since(&self, wanted: PartSchemaId, arrived: Instant) -> Option<Arc<str>> {
         let refused = self.lookups.refused.lock();
         refused.get(&(self.number, wanted)).filter(|(asked, _)| *asked >= arrived).map(|(_, reason)| Arc::clone(reason))
     }
 
     /// Starts background lookups, unless one is already running.
-    pub(super) fn look_up_if_idle(self: &Arc<Self>, ids: &[PartId], arrived: Instant) {
+    pub(super) fn look_up_if_idle(self: &Arc<Self>, ids: &[PartSchemaId], arrived: Instant) {
         if self.places.available_permits() == QUEUE_CAPACITY {
             drop(self.look_up(ids.to_vec(), arrived));
         }
@@ -183,7 +183,7 @@ impl Topic {
 
     /// Starts lookups, unless the queue is full. The future completes when they finish or an outage
     /// is reported. Dropping it does not cancel them.
-    pub(super) fn look_up(self: &Arc<Self>, ids: Vec<PartId>, arrived: Instant) -> Option<Boxed<'static, ()>> {
+    pub(super) fn look_up(self: &Arc<Self>, ids: Vec<PartSchemaId>, arrived: Instant) -> Option<BoxedFuture<'static, ()>> {
         let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
         let (topic, mut outage, (done, ended)) = (Arc::clone(self), self.lookups.outage.subscribe(), oneshot::channel());
         tokio::spawn(async move {
@@ -201,7 +201,7 @@ impl Topic {
     }
 
     /// Looks up the ids one at a time. Drops `done` before the final rate-limiting pause.
-    async fn look_up_serially(&self, ids: &[PartId], arrived: Instant, done: oneshot::Sender<()>) {
+    async fn look_up_serially(&self, ids: &[PartSchemaId], arrived: Instant, done: oneshot::Sender<()>) {
         let (mut done, mut refusals) = (Some(done), 0);
         for (position, &wanted) in ids.iter().enumerate() {
             let is_refused = || self.refusal_since(wanted, arrived).is_some();
@@ -216,7 +216,7 @@ impl Topic {
             if !is_answered || refusals == MAX_REFUSED_IDS || position + 1 == ids.len() {
                 done = None;
             }
-            sleep_until(asked + if is_answered { PAUSE } else { PAUSE_AFTER_FAILURE }).await;
+            sleep_until(asked + if is_answered { MIN_LOOKUP_TIME } else { FAILURE_BACKOFF }).await;
             if done.is_none() {
                 return;
             }
@@ -224,13 +224,13 @@ impl Topic {
     }
 
     /// Queries the registry and caches the result. Returns `false` if the query failed.
-    async fn answer(&self, (part, id): PartId, asked: Instant) -> bool {
+    async fn answer(&self, (part, id): PartSchemaId, asked: Instant) -> bool {
         let (lookups, key) = (&self.lookups, (self.number, (part, id)));
         let Some(rule) = self.rules[part as usize] else { return true };
         match lookups.ask(IdQuery { registry: &lookups.registry, topic: &self.name, part, rule, id }).await {
             Some(QueryResult::Yes(permit)) => {
                 let size = permit.size;
-                lookups.accepted.lock().insert(key, Arc::new(Accepted { asked, permit }), size, None);
+                lookups.accepted.lock().insert(key, Arc::new(AcceptedId { asked, permit }), size, None);
             }
             Some(QueryResult::No(reason)) => {
                 let size = reason.len();

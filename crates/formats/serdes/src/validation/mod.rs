@@ -25,9 +25,9 @@ use std::sync::Arc;
 
 use ottla_wire::protocol::batch::{BatchError, BatchView};
 
-use self::lookups::{Lookups, Topic};
+use self::lookups::{Lookups, TopicLookups};
 pub use self::rule::Rule;
-pub use self::scan::{Attempt, BatchValidity, is_refusal};
+pub use self::scan::{Attempt, BatchValidity, is_validation_error};
 use self::settings::Settings;
 
 /// A broker's client of its registry.
@@ -43,7 +43,7 @@ impl Validator {
 
     /// A key or a value without a rule is not checked.
     pub fn for_topic(&self, topic: &str, key: Option<Rule>, value: Option<Rule>) -> TopicValidator {
-        TopicValidator(Topic::new(Arc::clone(&self.0), topic, [key, value]))
+        TopicValidator(TopicLookups::new(Arc::clone(&self.0), topic, [key, value]))
     }
 
     /// Returns how many ids were looked up, and how many of those lookups have failed.
@@ -53,7 +53,7 @@ impl Validator {
 }
 
 /// Checks the batches of one topic.
-pub struct TopicValidator(Arc<Topic>);
+pub struct TopicValidator(Arc<TopicLookups>);
 
 impl TopicValidator {
     /// Needs a Tokio runtime. A malformed batch may pass, so the caller must check its structure.

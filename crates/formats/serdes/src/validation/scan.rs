@@ -12,29 +12,29 @@ use ottla_wire::protocol::compression::Compression;
 use tokio::time::Instant;
 
 use super::common_ids::common_ids;
-use super::lookups::{Accepted, MAX_REFUSED_IDS, IdStatus, Topic, PartId};
-use super::id_query::not_registered;
+use super::lookups::{AcceptedId, MAX_REFUSED_IDS, IdStatus, TopicLookups, PartSchemaId};
+use super::id_query::not_registered_message;
 use super::rule::Rule;
-use crate::error::Boxed;
+use crate::error::BoxedFuture;
 use crate::subject::subject_name;
 use crate::wire::{Framed, Part, PathBuffer, SchemaId};
 
 /// The time limits of a brief attempt (which blocks other requests) and of a full one.
-const BRIEF_TIME: Duration = Duration::from_millis(2);
-const LONGEST_TIME: Duration = Duration::from_secs(10);
+const INLINE_TIME_LIMIT: Duration = Duration::from_millis(2);
+const FULL_TIME_LIMIT: Duration = Duration::from_secs(10);
 /// The maximum number of bytes that a brief attempt validates.
-const BRIEF_BYTES: usize = 256 << 10;
+const MAX_INLINE_BYTES: usize = 256 << 10;
 /// The units of work between deadline checks. Checking one id costs 1.
 const WORK_PER_TIME_CHECK: u32 = 512;
-const WORK_OF_AVRO: u32 = 16;
+const AVRO_WORK_UNITS: u32 = 16;
 /// The maximum number of ids for which one pass starts lookups.
 const MAX_UNKNOWN_IDS: usize = 100;
 /// The maximum length of a record error, because a response may have thousands.
-const REASON_CHARACTERS: usize = 300;
+const MAX_REASON_CHARS: usize = 300;
 
 /// The error prefixes for keys and values. Producers identify validation errors only by these.
 const ERROR_PREFIXES: [&str; 2] = ["Invalid key: ", "Invalid value: "];
-const NO_ID: &str = "no schema id is in front of the data or in a header; write it with a serializer of the Schema Registry";
+const NO_ID_ERROR: &str = "no schema id is in front of the data or in a header; write it with a serializer of the Schema Registry";
 
 /// The parameters of one validation attempt.
 pub struct Attempt {
@@ -57,7 +57,7 @@ pub enum BatchValidity {
         errors: Vec<(i32, String)>,
     },
     /// The registry is being asked. Await this, and check again.
-    Pending(Boxed<'static, ()>),
+    Pending(BoxedFuture<'static, ()>),
     /// Validation is currently impossible, for this reason.
     Unavailable(String),
     /// The check needs more time than the attempt has.
@@ -65,28 +65,28 @@ pub enum BatchValidity {
 }
 
 /// Returns whether a broker's reason for INVALID_RECORD is one of a [`BatchValidity::Invalid`].
-pub fn is_refusal(reason: &str) -> bool {
+pub fn is_validation_error(reason: &str) -> bool {
     ERROR_PREFIXES.iter().any(|opening| reason.starts_with(opening))
 }
 
-pub(super) fn check(topic: &Arc<Topic>, batch: &BatchView<'_>, attempt: &Attempt) -> Result<BatchValidity, BatchError> {
+pub(super) fn check(topic: &Arc<TopicLookups>, batch: &BatchView<'_>, attempt: &Attempt) -> Result<BatchValidity, BatchError> {
     if topic.rules.iter().flatten().any(|rule| rule.is_full) {
-        if attempt.is_brief && batch.payload().len() > BRIEF_BYTES {
+        if attempt.is_brief && batch.payload().len() > MAX_INLINE_BYTES {
             return Ok(BatchValidity::TooLong);
         }
     } else if has_only_accepted_ids(topic, batch, attempt.arrived) {
         return Ok(BatchValidity::Valid);
     }
-    let mut scan = Scan::new(topic, attempt);
+    let mut scan = BatchScan::new(topic, attempt);
     match batch.visit_records(attempt.limits, |record| scan.record(&record)) {
         Ok(()) => Ok(scan.verdict()),
-        Err(Stop::TooLong) => Ok(BatchValidity::TooLong),
-        Err(Stop::Malformed(error)) => Err(error),
+        Err(StopReason::TooLong) => Ok(BatchValidity::TooLong),
+        Err(StopReason::Malformed(error)) => Err(error),
     }
 }
 
 /// The fast path. Also returns `false` if it cannot decide.
-fn has_only_accepted_ids(topic: &Arc<Topic>, batch: &BatchView<'_>, arrived: Instant) -> bool {
+fn has_only_accepted_ids(topic: &Arc<TopicLookups>, batch: &BatchView<'_>, arrived: Instant) -> bool {
     if batch.header().compression() != Ok(Compression::None) {
         return false;
     }
@@ -95,30 +95,30 @@ fn has_only_accepted_ids(topic: &Arc<Topic>, batch: &BatchView<'_>, arrived: Ins
     key.is_none_or(|id| passes(Part::Key, id)) && value.is_none_or(|id| passes(Part::Value, id))
 }
 
-enum Stop {
+enum StopReason {
     Malformed(BatchError),
     TooLong,
 }
 
-impl From<BatchError> for Stop {
-    fn from(error: BatchError) -> Stop {
-        Stop::Malformed(error)
+impl From<BatchError> for StopReason {
+    fn from(error: BatchError) -> StopReason {
+        StopReason::Malformed(error)
     }
 }
 
 /// The statuses of a batch's ids. Each is fetched once, because the shared cache takes a lock.
 #[derive(Default)]
-struct Ids {
+struct IdStatuses {
     statuses: Vec<IdStatus>,
-    positions: HashMap<PartId, usize>,
+    positions: HashMap<PartSchemaId, usize>,
     /// The id of the last key and that of the last value, with their positions.
     last: [Option<(SchemaId, usize)>; 2],
     refused: usize,
 }
 
-impl Ids {
+impl IdStatuses {
     /// Returns `None` for a new id if the pass `has_enough` unknown ones.
-    fn id_status(&mut self, topic: &Arc<Topic>, (part, id): PartId, arrived: Instant, has_enough: bool) -> Option<&IdStatus> {
+    fn id_status(&mut self, topic: &Arc<TopicLookups>, (part, id): PartSchemaId, arrived: Instant, has_enough: bool) -> Option<&IdStatus> {
         if let Some((_, position)) = self.last[part as usize].filter(|(last, _)| *last == id) {
             return self.statuses.get(position);
         }
@@ -140,14 +140,14 @@ impl Ids {
 
 /// The validation results so far.
 struct Findings<'a> {
-    topic: &'a Arc<Topic>,
+    topic: &'a Arc<TopicLookups>,
     attempt: &'a Attempt,
     /// The index of the current record.
     index: i32,
     count: usize,
     last_invalid: Option<i32>,
     errors: Vec<(i32, String)>,
-    unknown: Vec<PartId>,
+    unknown: Vec<PartSchemaId>,
     work: u32,
     path: PathBuffer,
     scratch: Vec<u8>,
@@ -162,19 +162,19 @@ impl Findings<'_> {
         }
         self.count += 1;
         if self.errors.len() < self.attempt.max_errors {
-            let message: String = format!("{}{reason}", ERROR_PREFIXES[part as usize]).chars().take(REASON_CHARACTERS).collect();
+            let message: String = format!("{}{reason}", ERROR_PREFIXES[part as usize]).chars().take(MAX_REASON_CHARS).collect();
             self.errors.push((self.index, escape::line(&message).into_owned()));
         }
     }
 
-    fn want(&mut self, wanted: PartId) {
+    fn queue_lookup(&mut self, wanted: PartSchemaId) {
         if self.unknown.len() < MAX_UNKNOWN_IDS && !self.unknown.contains(&wanted) {
             self.unknown.push(wanted);
         }
     }
 
     /// Validates the payload, and the subject if it depends on the Protobuf message.
-    fn content(&mut self, part: Part, rule: Rule, framed: &Framed<'_>, accepted: &Accepted) -> Result<(), Stop> {
+    fn content(&mut self, part: Part, rule: Rule, framed: &Framed<'_>, accepted: &AcceptedId) -> Result<(), StopReason> {
         let Some((schema_type, codec)) = &accepted.permit.codec else { return Ok(()) };
         let (id, mut path, mut data) = (framed.id, &[][..], framed.data());
         if *schema_type == SchemaType::Protobuf {
@@ -190,11 +190,11 @@ impl Findings<'_> {
             match subject_name(rule.strategy, &self.topic.name, part, codec.message_name(path)) {
                 Ok(subject) if subjects.contains(&subject) => {}
                 Ok(_) if accepted.asked < self.attempt.arrived => {
-                    self.want((part, id));
+                    self.queue_lookup((part, id));
                     return Ok(());
                 }
                 Ok(subject) => {
-                    self.refuse(part, &not_registered(id, &subject));
+                    self.refuse(part, &not_registered_message(id, &subject));
                     return Ok(());
                 }
                 Err(_) => {
@@ -208,8 +208,8 @@ impl Findings<'_> {
         }
         // Only Avro's validation time is bounded by the record size.
         self.work += match schema_type {
-            SchemaType::Avro => WORK_OF_AVRO,
-            _ if self.attempt.is_brief => return Err(Stop::TooLong),
+            SchemaType::Avro => AVRO_WORK_UNITS,
+            _ if self.attempt.is_brief => return Err(StopReason::TooLong),
             _ => WORK_PER_TIME_CHECK,
         };
         if let Err(error) = codec.validate(path, data, &mut self.scratch) {
@@ -219,14 +219,14 @@ impl Findings<'_> {
     }
 }
 
-struct Scan<'a> {
-    ids: Ids,
+struct BatchScan<'a> {
+    ids: IdStatuses,
     findings: Findings<'a>,
     deadline: Instant,
 }
 
-impl<'a> Scan<'a> {
-    fn new(topic: &'a Arc<Topic>, attempt: &'a Attempt) -> Scan<'a> {
+impl<'a> BatchScan<'a> {
+    fn new(topic: &'a Arc<TopicLookups>, attempt: &'a Attempt) -> BatchScan<'a> {
         let findings = Findings {
             topic,
             attempt,
@@ -239,14 +239,14 @@ impl<'a> Scan<'a> {
             path: [0; limits::DEPTH],
             scratch: Vec::new(),
         };
-        Scan { ids: Ids::default(), findings, deadline: Instant::now() + if attempt.is_brief { BRIEF_TIME } else { LONGEST_TIME } }
+        BatchScan { ids: IdStatuses::default(), findings, deadline: Instant::now() + if attempt.is_brief { INLINE_TIME_LIMIT } else { FULL_TIME_LIMIT } }
     }
 
-    fn record(&mut self, record: &RecordRef<'_>) -> Result<(), Stop> {
+    fn record(&mut self, record: &RecordRef<'_>) -> Result<(), StopReason> {
         if self.findings.work >= WORK_PER_TIME_CHECK {
             self.findings.work = 0;
             if Instant::now() > self.deadline {
-                return Err(Stop::TooLong);
+                return Err(StopReason::TooLong);
             }
         }
         self.part(Part::Key, record.key, record)?;
@@ -256,19 +256,19 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    fn part(&mut self, part: Part, bytes: Option<&[u8]>, record: &RecordRef<'_>) -> Result<(), Stop> {
+    fn part(&mut self, part: Part, bytes: Option<&[u8]>, record: &RecordRef<'_>) -> Result<(), StopReason> {
         let findings = &mut self.findings;
         let (Some(rule), Some(bytes)) = (findings.topic.rules[part as usize], bytes) else { return Ok(()) };
         let header = record.headers().filter(|(name, _)| *name == part.header().as_bytes()).last().and_then(|(_, value)| value);
         let Some(framed) = Framed::with_header(header, bytes) else {
-            findings.refuse(part, &NO_ID);
+            findings.refuse(part, &NO_ID_ERROR);
             return Ok(());
         };
         let has_enough = findings.unknown.len() == MAX_UNKNOWN_IDS;
         match self.ids.id_status(findings.topic, (part, framed.id), findings.attempt.arrived, has_enough) {
             Some(IdStatus::Accepted(accepted)) => findings.content(part, rule, &framed, accepted)?,
             Some(IdStatus::Refused(reason)) => findings.refuse(part, reason),
-            Some(IdStatus::Unknown) | None => findings.want((part, framed.id)),
+            Some(IdStatus::Unknown) | None => findings.queue_lookup((part, framed.id)),
         }
         Ok(())
     }

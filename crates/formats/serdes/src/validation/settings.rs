@@ -14,7 +14,7 @@ const NEGATIVE_CACHE_PREFIX: &str = "confluent.missing.";
 /// Shorter timeouts than other clients have, because producers wait for the result.
 const DEFAULTS: [(&str, &str); 4] =
     [("http.connect.timeout.ms", "2000"), ("http.read.timeout.ms", "5000"), ("max.retries", "1"), ("retries.wait.ms", "50")];
-const CALL_LIMIT: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Settings {
     pub(super) registry: RegistryConfig,
@@ -27,11 +27,11 @@ pub(super) struct Settings {
 impl Settings {
     pub(super) fn read(properties: &BTreeMap<String, String>) -> Result<Settings, String> {
         let mut client = BTreeMap::from(DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        client.extend(properties.iter().filter_map(|(name, value)| Some((name_for_client(name)?, value.clone()))));
-        let mut registry = RegistryConfig::new(&client).map_err(|error| with_broker_names(&error.to_string()))?;
-        registry.call_limit = Some(CALL_LIMIT);
+        client.extend(properties.iter().filter_map(|(name, value)| Some((to_client_property(name)?, value.clone()))));
+        let mut registry = RegistryConfig::new(&client).map_err(|error| use_broker_property_names(&error.to_string()))?;
+        registry.call_limit = Some(CALL_TIMEOUT);
 
-        let mut warnings: Vec<String> = registry.warnings.iter().map(|warning| with_broker_names(warning)).collect();
+        let mut warnings: Vec<String> = registry.warnings.iter().map(|warning| use_broker_property_names(warning)).collect();
         let idle = properties.keys().filter(|name| name.starts_with(NEGATIVE_CACHE_PREFIX));
         warnings.extend(idle.map(|name| format!("{name} has no effect: the registry is queried before each rejection, at a limited rate")));
 
@@ -48,13 +48,13 @@ impl Settings {
     }
 }
 
-fn name_for_client(name: &str) -> Option<String> {
+fn to_client_property(name: &str) -> Option<String> {
     let bare = name.strip_prefix("confluent.").filter(|_| name != MAX_CACHE_SIZE && !name.starts_with(NEGATIVE_CACHE_PREFIX))?;
     Some(if bare.starts_with("ssl.") { format!("schema.registry.{bare}") } else { bare.to_owned() })
 }
 
 /// Rewrites the client property names in an error message to the broker's names.
-pub(super) fn with_broker_names(message: &str) -> String {
+pub(super) fn use_broker_property_names(message: &str) -> String {
     let renamed = |word: &str| {
         let name = word.trim_start_matches('(');
         let before = &word[..word.len() - name.len()];

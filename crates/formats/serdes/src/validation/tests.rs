@@ -9,7 +9,7 @@ use ottla_wire::protocol::batch::{BatchBuilder, DecompressionLimits};
 use ottla_wire::protocol::compression::Compression;
 use tokio::time::Instant;
 
-use super::lookups::{MAX_REFUSED_IDS, PAUSE};
+use super::lookups::{MAX_REFUSED_IDS, MIN_LOOKUP_TIME};
 use super::*;
 use crate::subject::SubjectNameStrategy;
 
@@ -81,7 +81,7 @@ impl Fixture {
         loop {
             match self.attempt(ids).await {
                 Ok(invalid) => return invalid,
-                Err(_) => tokio::time::sleep(PAUSE).await,
+                Err(_) => tokio::time::sleep(MIN_LOOKUP_TIME).await,
             }
         }
     }
@@ -139,8 +139,8 @@ async fn validation_errors_are_distinguishable_from_other_broker_errors() {
     let batch = builder.finish_vec().unwrap();
     let Ok(BatchValidity::Invalid { errors, .. }) = topic.check(&BatchView::parse(&batch).unwrap(), &attempt()) else { panic!("no refusal") };
     assert_eq!(
-        errors.iter().map(|(_, reason)| (&reason[..11], is_refusal(reason))).collect::<Vec<_>>(),
+        errors.iter().map(|(_, reason)| (&reason[..11], is_validation_error(reason))).collect::<Vec<_>>(),
         [("Invalid key", true), ("Invalid val", true)]
     );
-    assert!(!is_refusal("Compacted topic cannot accept message without key in topic partition t-0"));
+    assert!(!is_validation_error("Compacted topic cannot accept message without key in topic partition t-0"));
 }

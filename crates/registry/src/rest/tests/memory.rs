@@ -23,7 +23,7 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    pub(super) fn of(records: &[(&str, Option<&str>)]) -> Arc<Topic> {
+    pub(super) fn from_records(records: &[(&str, Option<&str>)]) -> Arc<Topic> {
         let records = records.iter().map(|(key, value)| Record { key: (*key).into(), value: value.map(Into::into) }).collect();
         Arc::new(Topic { records: Mutex::new(records), ..Topic::default() })
     }
@@ -121,14 +121,14 @@ pub(super) struct Registry {
 
 impl Registry {
     pub(super) fn start(topic: Arc<Topic>) -> Registry {
-        Registry::with(topic, Settings::default(), None)
+        Registry::start_with(topic, Settings::default(), None)
     }
 
     pub(super) fn follower(&self) -> Registry {
-        Registry::with(self.topic.clone(), Settings::default(), Some(self.router.clone()))
+        Registry::start_with(self.topic.clone(), Settings::default(), Some(self.router.clone()))
     }
 
-    pub(super) fn with(topic: Arc<Topic>, settings: Settings, leader: Option<Router>) -> Registry {
+    pub(super) fn start_with(topic: Arc<Topic>, settings: Settings, leader: Option<Router>) -> Registry {
         let instance = Arc::new(Instance {
             topic: topic.clone(),
             store: RwLock::new(Store::new(settings)),
@@ -159,10 +159,10 @@ impl Registry {
 
     /// Registers a schema that differs for each number, and is compatible with all others.
     pub(super) async fn register(&self, subject: &str, number: u64) -> Value {
-        self.ask(&format!("POST /subjects/{subject}/versions {{\"schema\":{}}}", numbered(number))).await
+        self.ask(&format!("POST /subjects/{subject}/versions {{\"schema\":{}}}", numbered_schema(number))).await
     }
 }
 
-pub(super) fn numbered(number: u64) -> Value {
+pub(super) fn numbered_schema(number: u64) -> Value {
     format!(r#"{{"type":"record","name":"R","doc":"{number}","fields":[]}}"#).into()
 }

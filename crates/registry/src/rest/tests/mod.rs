@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use self::memory::{Registry, Topic, numbered, send};
+use self::memory::{Registry, Topic, numbered_schema, send};
 use crate::store::{SearchLimits, Settings};
 
 /// The schemas of `conversation.txt`. A name that starts another one comes after it.
@@ -24,10 +24,10 @@ const SCHEMAS: [(&str, &str); 5] = [
 ];
 
 /// Returns whether the response contains `expected`. Objects may have extra fields.
-fn fits(answer: &Value, expected: &Value) -> bool {
+fn matches_expected(answer: &Value, expected: &Value) -> bool {
     match (answer, expected) {
-        (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, value)| fits(&answer[name], value)),
-        (Value::Array(all), Value::Array(wanted)) => all.len() == wanted.len() && all.iter().zip(wanted).all(|(a, b)| fits(a, b)),
+        (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, value)| matches_expected(&answer[name], value)),
+        (Value::Array(all), Value::Array(wanted)) => all.len() == wanted.len() && all.iter().zip(wanted).all(|(a, b)| matches_expected(a, b)),
         _ => answer == expected,
     }
 }
@@ -39,14 +39,14 @@ async fn run_script(mut next: impl FnMut() -> Registry) {
         let (request, expected) = expanded.split_once(" =>").unwrap();
         let expected = if expected.is_empty() { Value::Null } else { serde_json::from_str(expected).unwrap() };
         let answer = next().ask(request).await;
-        assert!(fits(&answer, &expected), "{line}\nbut the answer is {answer}");
+        assert!(matches_expected(&answer, &expected), "{line}\nbut the answer is {answer}");
     }
 }
 
 #[tokio::test]
 async fn scripted_requests_alternate_between_leader_and_follower() {
     for first in 0..2 {
-        let leader = Registry::start(Topic::of(&[]));
+        let leader = Registry::start(Topic::from_records(&[]));
         let mut instances = [leader.follower(), leader].into_iter().cycle().skip(first);
         run_script(|| instances.next().unwrap()).await;
     }
@@ -54,7 +54,7 @@ async fn scripted_requests_alternate_between_leader_and_follower() {
 
 #[tokio::test]
 async fn compactions_and_restarts_do_not_change_responses() {
-    let mut topic = Topic::of(&[]);
+    let mut topic = Topic::from_records(&[]);
     run_script(|| {
         topic = topic.compacted();
         Registry::start(topic.clone())
@@ -64,7 +64,7 @@ async fn compactions_and_restarts_do_not_change_responses() {
 
 #[tokio::test]
 async fn responses_have_confluents_order_of_fields() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     let schema = r#""guid":"ef524ea1-b91e-7317-3d93-8ade36c1db32","schemaType":"AVRO","schema":"\"int\"""#;
     for (request, start, end) in [
         (r#"POST /subjects/s/versions {"schema":"\"int\""}"#, r#""id":1,"version":1,"#, ""),
@@ -82,7 +82,7 @@ async fn responses_have_confluents_order_of_fields() {
 
 #[tokio::test]
 async fn the_subjects_of_an_id_have_confluents_order() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     for subject in ["a1", "b1", "c1"] {
         registry.register(subject, 0).await;
     }
@@ -91,7 +91,7 @@ async fn the_subjects_of_an_id_have_confluents_order() {
 
 #[tokio::test]
 async fn media_types_are_negotiated() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     let v1 = "application/vnd.schemaregistry.v1+json";
     for (header, value, status, media_type) in [
         ("accept", "application/json, */*", 200, v1),
@@ -108,12 +108,12 @@ async fn media_types_are_negotiated() {
 
 #[tokio::test]
 async fn options_lists_the_methods() {
-    assert_eq!(Registry::start(Topic::of(&[])).text("OPTIONS /subjects").await, "HEAD, GET, OPTIONS");
+    assert_eq!(Registry::start(Topic::from_records(&[])).text("OPTIONS /subjects").await, "HEAD, GET, OPTIONS");
 }
 
 #[tokio::test]
 async fn the_global_context_inherits_from_the_top_level() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     registry.ask(r#"PUT /config {"compatibility":"NONE","normalize":true}"#).await;
     let config = registry.ask("GET /config/:.__GLOBAL:?defaultToGlobal=true").await;
     assert_eq!(config, json!({"normalize": true, "compatibilityLevel": "BACKWARD"}));
@@ -121,7 +121,7 @@ async fn the_global_context_inherits_from_the_top_level() {
 
 #[tokio::test]
 async fn validate_fields_requires_protobuf_imports() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     let register = |subject: &str, text: &str, references: Value| {
         let body = json!({"schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; {text}"), "references": references});
         format!("POST /subjects/{subject}/versions {body}")
@@ -138,36 +138,36 @@ async fn validate_fields_requires_protobuf_imports() {
 
 #[tokio::test]
 async fn rules_are_merged_inherited_and_validated() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     let rules = |name: &str, mode: &str| json!({"domainRules": [{"name": name, "type": "CEL", "mode": mode}]});
-    let register = |rules: Value| format!("POST /subjects/s/versions {}", json!({"schema": numbered(0), "ruleSet": rules}));
+    let register = |rules: Value| format!("POST /subjects/s/versions {}", json!({"schema": numbered_schema(0), "ruleSet": rules}));
     registry.ask(&format!("PUT /config/s {}", json!({"overrideRuleSet": rules("last", "READ")}))).await;
     assert_eq!(registry.ask(&register(rules("own", "UPGRADE"))).await, 42210);
     let both = json!({"ruleSet": {"domainRules": [{"name": "own", "kind": "TRANSFORM"}, {"name": "last"}]}});
-    assert!(fits(&registry.ask(&register(rules("own", "WRITE"))).await, &both));
-    assert!(fits(&registry.register("s", 1).await, &both));
-    assert!(fits(&registry.ask("GET /schemas?ruleType=CEL").await, &json!([both, both])));
+    assert!(matches_expected(&registry.ask(&register(rules("own", "WRITE"))).await, &both));
+    assert!(matches_expected(&registry.register("s", 1).await, &both));
+    assert!(matches_expected(&registry.ask("GET /schemas?ruleType=CEL").await, &json!([both, both])));
     assert_eq!(registry.ask("GET /schemas?ruleType=ENCRYPT").await, json!([]));
 }
 
 #[tokio::test]
 async fn a_follower_catches_up_unless_it_has_the_id_and_forwards_once() {
-    let leader = Registry::start(Topic::of(&[]));
+    let leader = Registry::start(Topic::from_records(&[]));
     let follower = leader.follower();
     leader.register("s", 0).await;
     for _ in 0..2 {
-        assert_eq!(follower.ask("GET /schemas/ids/1").await["schema"], numbered(0));
+        assert_eq!(follower.ask("GET /schemas/ids/1").await["schema"], numbered_schema(0));
         assert_eq!(follower.instance.catch_ups.load(Ordering::Relaxed), 1);
     }
     // The id 1 that the follower knows is not the one of this subject.
     leader.register(":.c:t", 1).await;
-    assert_eq!(follower.ask("GET /schemas/ids/1?subject=t").await["schema"], numbered(1));
+    assert_eq!(follower.ask("GET /schemas/ids/1?subject=t").await["schema"], numbered_schema(1));
     assert_eq!(follower.follower().register("s", 2).await, 50004);
 }
 
 #[tokio::test]
 async fn registrations_at_the_same_time_get_one_id_for_each_schema() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..24 {
         let registry = registry.clone();
@@ -180,18 +180,18 @@ async fn registrations_at_the_same_time_get_one_id_for_each_schema() {
 
 #[tokio::test]
 async fn an_import_does_not_replace_a_live_version() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     registry.register("s", 0).await;
     registry.ask(r#"PUT /mode/s?force=true {"mode":"IMPORT"}"#).await;
     assert_eq!(registry.ask(r#"POST /subjects/s/versions {"schema":"\"int\"","id":2,"version":1}"#).await, 42205);
-    assert_eq!(registry.ask("GET /schemas/ids/1").await["schema"], numbered(0));
+    assert_eq!(registry.ask("GET /schemas/ids/1").await["schema"], numbered_schema(0));
 }
 
 #[tokio::test]
 async fn settings_take_effect() {
     let subject_search = SearchLimits { default: 1, max: 2 };
     let settings = Settings { mode_mutability: false, reject_empty_subject: true, subject_search, ..Settings::default() };
-    let registry = Registry::with(Topic::of(&[]), settings, None);
+    let registry = Registry::start_with(Topic::from_records(&[]), settings, None);
     for subject in ["a", "b", "c"] {
         registry.register(subject, 0).await;
     }
@@ -203,7 +203,7 @@ async fn settings_take_effect() {
 
 #[tokio::test]
 async fn unsupported_features_are_rejected_by_name() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     for (request, name) in [
         ("POST /associations {}", "associations"),
         ("GET /dek-registry/v1/keks", "encryption"),

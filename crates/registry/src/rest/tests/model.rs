@@ -6,13 +6,13 @@ use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
 use serde_json::Value;
 
-use super::memory::{Registry, Topic, numbered};
+use super::memory::{Registry, Topic, numbered_schema};
 
 const SUBJECTS: [&str; 4] = ["a", "b", ":.c:a", ":.c:b"];
-const EVERYTHING: &str = "GET /schemas?subjectPrefix=:*:&deleted=true";
+const LIST_ALL_REQUEST: &str = "GET /schemas?subjectPrefix=:*:&deleted=true";
 
 /// Returns the text of each id in a list of versions, by context.
-fn ids(versions: &Value) -> BTreeMap<(bool, i64), Value> {
+fn schemas_by_id(versions: &Value) -> BTreeMap<(bool, i64), Value> {
     let mut ids = BTreeMap::new();
     for version in versions.as_array().unwrap() {
         let id = (version["subject"].as_str().unwrap().starts_with(':'), version["id"].as_i64().unwrap());
@@ -24,16 +24,16 @@ fn ids(versions: &Value) -> BTreeMap<(bool, i64), Value> {
 #[test]
 fn no_id_is_given_twice_or_lost_in_random_histories() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    histories::play("no_id_is_given_twice_or_lost_in_random_histories", 3, |seed| runtime.block_on(play(seed)));
+    histories::play("no_id_is_given_twice_or_lost_in_random_histories", 3, |seed| runtime.block_on(run_random_history(seed)));
 }
 
-async fn play(seed: u64) {
+async fn run_random_history(seed: u64) {
     let mut random = Random::new(seed);
-    let mut registry = Registry::start(Topic::of(&[]));
+    let mut registry = Registry::start(Topic::from_records(&[]));
     let (mut ever, mut before) = (BTreeMap::new(), BTreeMap::new());
     for step in 0..150 {
         let subject = SUBJECTS[random.below(4) as usize];
-        let (schema, version) = (numbered(random.below(6)), 1 + random.below(4));
+        let (schema, version) = (numbered_schema(random.below(6)), 1 + random.below(4));
         let request = match random.below(12) {
             0..4 => format!("POST /subjects/{subject}/versions {{\"schema\":{schema}}}"),
             4 | 5 => format!("DELETE /subjects/{subject}"),
@@ -50,8 +50,8 @@ async fn play(seed: u64) {
         let place = format!("seed {seed}, step {step}: {request} => {answer}");
         assert_ne!(answer, 500, "{place}");
 
-        let everything = registry.ask(EVERYTHING).await;
-        let now = ids(&everything);
+        let everything = registry.ask(LIST_ALL_REQUEST).await;
+        let now = schemas_by_id(&everything);
         for (id, text) in &now {
             assert!(before.contains_key(id) || !ever.contains_key(id), "{id:?} came back; {place}");
             assert_eq!(ever.entry(*id).or_insert_with(|| text.clone()), text, "{place}");
@@ -65,7 +65,7 @@ async fn play(seed: u64) {
 
         if random.one_in(4) {
             registry = Registry::start(if random.one_in(4) { registry.topic } else { registry.topic.compacted() });
-            assert_eq!(registry.ask(EVERYTHING).await, everything, "{place}");
+            assert_eq!(registry.ask(LIST_ALL_REQUEST).await, everything, "{place}");
             assert_eq!(*registry.instance.skipped.lock(), [""; 0], "{place}");
         }
     }

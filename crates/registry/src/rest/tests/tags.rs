@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::fits;
+use super::matches_expected;
 use super::memory::{Registry, Topic};
 
 fn record(names: &[&str]) -> String {
@@ -16,7 +16,7 @@ fn field(path: &str, tags: &[&str]) -> Value {
 
 /// Returns a follower of a registry whose subject `s` has one version with the fields `a` and `b`.
 async fn start() -> Registry {
-    let registry = Registry::start(Topic::of(&[])).follower();
+    let registry = Registry::start(Topic::from_records(&[])).follower();
     register(&registry, json!({"schema": record(&["a", "b"]), "metadata": {"properties": {"owner": "x"}}})).await;
     registry
 }
@@ -39,7 +39,7 @@ async fn an_edit_registers_a_copy_of_a_version() {
     let (a, b) = (field("R.a", &["PII", "OLD"]), field("R.b", &["KEY"]));
     let answer = edit(&registry, "latest", json!({"tagsToAdd": [a, b], "newVersion": 2})).await;
     assert!(
-        fits(&answer, &json!({"id": 2, "version": 2, "metadata": {"properties": {"owner": "x", "confluent:version": "2"}}})),
+        matches_expected(&answer, &json!({"id": 2, "version": 2, "metadata": {"properties": {"owner": "x", "confluent:version": "2"}}})),
         "{answer}"
     );
     assert_eq!(latest_tags(&registry).await, json!([a, b]));
@@ -52,7 +52,7 @@ async fn an_edit_registers_a_copy_of_a_version() {
     assert_eq!(answer["metadata"], json!({"properties": {"confluent:version": "3", "k": "v"}}));
     assert_eq!(latest_tags(&registry).await, json!([field("R.a", &["PII"])]));
     let answer = edit(&registry, "1", json!({})).await;
-    assert!(fits(&answer, &json!({"version": 4, "schema": record(&["a", "b"]), "metadata": {"properties": {"owner": "x"}}})), "{answer}");
+    assert!(matches_expected(&answer, &json!({"version": 4, "schema": record(&["a", "b"]), "metadata": {"properties": {"owner": "x"}}})), "{answer}");
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn an_edit_changes_the_latest_rules_by_name() {
         (json!({"ruleSet": rules(&["e"])}), &["e"]),
     ] {
         let answer = edit(&registry, "1", body).await;
-        assert!(fits(&answer["ruleSet"], &rules(expected)), "{answer}");
+        assert!(matches_expected(&answer["ruleSet"], &rules(expected)), "{answer}");
     }
     edit(&registry, "1", json!({"rulesToRemove": ["e"]})).await;
     assert_eq!(registry.ask("GET /subjects/s/versions/6").await["ruleSet"], json!({}));
@@ -98,7 +98,7 @@ async fn an_edit_changes_the_latest_rules_by_name() {
 
 #[tokio::test]
 async fn a_registration_edits_and_propagates_tags() {
-    let registry = Registry::start(Topic::of(&[])).follower();
+    let registry = Registry::start(Topic::from_records(&[])).follower();
     register(&registry, json!({"schema": record(&["a", "b"])})).await;
     let added = json!({"schema": record(&["a", "b"]), "schemaTagsToAdd": [field("R.a", &["PII", "X"])], "schemaTagsToRemove": [field("R.a", &["X"])]});
     assert_eq!(register(&registry, added).await["metadata"]["properties"]["confluent:version"], "2");

@@ -8,7 +8,7 @@ use crate::store::{Counts, Settings, Store};
 
 #[tokio::test]
 async fn records_have_confluents_bytes() {
-    let registry = Registry::start(Topic::of(&[]));
+    let registry = Registry::start(Topic::from_records(&[]));
     for request in [
         r#"POST /subjects/:.c:s/versions {"schema":"\"int\"","metadata":{"properties":{"a":1}}}"#,
         r#"PUT /config {"compatibility":"full","normalize":true}"#,
@@ -38,7 +38,7 @@ const VALUE: &str = r#"{"subject":"s","version":1,"id":21,"schema":"\"int\""}"#;
 
 #[tokio::test]
 async fn a_version_of_an_old_release_stays_deleted() {
-    let registry = Registry::start(Topic::of(&[
+    let registry = Registry::start(Topic::from_records(&[
         (r#"{"subject":"s","version":1,"magic":0,"keytype":"SCHEMA"}"#, Some(VALUE)),
         (r#"{"subject":null,"magic":0,"keytype":"CONFIG"}"#, Some(r#"{"compatibilityLevel":"NONE"}"#)),
     ]));
@@ -52,7 +52,7 @@ async fn a_version_of_an_old_release_stays_deleted() {
 
 #[tokio::test]
 async fn a_skipped_record_still_reserves_its_id_and_version() {
-    let registry = Registry::start(Topic::of(&[
+    let registry = Registry::start(Topic::from_records(&[
         (KEY, Some(VALUE)),
         (r#"{"keytype":"SCHEMA","subject":"t","version":1,"magic":1}"#, Some(r#"{"id":21,"schema":"\"long\""}"#)),
         (r#"{"keytype":"SCHEMA","subject":"u","version":4,"magic":1}"#, Some(r#"{"subject":"u","id":30,"schema":"{\"id\":99"#)),
@@ -69,7 +69,7 @@ async fn a_skipped_record_still_reserves_its_id_and_version() {
 
 #[tokio::test]
 async fn the_next_write_reserves_an_id_deleted_by_another_registry() {
-    let registry = Registry::start(Topic::of(&[
+    let registry = Registry::start(Topic::from_records(&[
         (KEY, Some(VALUE)),
         (r#"{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}"#, Some(r#"{"subject":"s","version":1}"#)),
         (r#"{"keytype":"CLEAR_SUBJECT","subject":null,"magic":0}"#, Some("{}")),
@@ -81,7 +81,7 @@ async fn the_next_write_reserves_an_id_deleted_by_another_registry() {
 
 #[tokio::test]
 async fn stored_associations_are_not_reported_as_absent() {
-    let registry = Registry::start(Topic::of(&[(r#"{"keytype":"ASSOC","subject":"s","magic":0}"#, Some("{}"))]));
+    let registry = Registry::start(Topic::from_records(&[(r#"{"keytype":"ASSOC","subject":"s","magic":0}"#, Some("{}"))]));
     assert_eq!(registry.ask("GET /associations/resources/-/orders").await, 42205);
 }
 
@@ -105,8 +105,8 @@ proptest! {
         prop_assert_eq!(store.versions_in("").count(), store.counts().versions);
         for version in store.versions_in("") {
             let context = store.context_of(&version.subject).unwrap();
-            prop_assert!(version.id <= context.highest_id && context.holder_in(version.id, &version.subject).is_some());
-            prop_assert!(context.holders(version.id).all(|holder| holder.content.text == version.content.text));
+            prop_assert!(version.id <= context.highest_id && context.subject_version_with_id(version.id, &version.subject).is_some());
+            prop_assert!(context.versions_holding_id(version.id).all(|holder| holder.content.text == version.content.text));
             prop_assert!(context.ids_of(version.guid).any(|(id, _)| id == version.id));
         }
     }

@@ -7,12 +7,12 @@ use ottla_log::metadata::image::ScramImage;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::internal::Collect;
 
-use super::gate::Gate;
+use super::gate::ListenerSecurity;
 use crate::config::{BrokerConfig, Endpoint};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// How many days before a certificate expires the warnings begin.
-const NOTICE_DAYS: i64 = 30;
+const EXPIRY_WARNING_DAYS: i64 = 30;
 
 /// Warns about externally reachable listeners without TLS on an otherwise secured node.
 pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
@@ -29,7 +29,7 @@ pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
 }
 
 /// Returns a warning if the listener offers only SCRAM, and nobody has a password for it.
-pub(super) fn no_users(gate: &Gate, users: &ScramImage) -> Option<String> {
+pub(super) fn no_scram_users_warning(gate: &ListenerSecurity, users: &ScramImage) -> Option<String> {
     let offered: Vec<Mechanism> = gate.mechanisms().into_iter().map(Mechanism::from_name).collect::<Option<_>>()?;
     let first = offered.first()?.name();
     let has_user = users.credentials.keys().any(|(code, _)| offered.iter().any(|mechanism| mechanism.code() == *code));
@@ -49,7 +49,7 @@ pub(super) fn restart_warnings(old: &BrokerConfig, new: &BrokerConfig) -> BTreeS
 }
 
 /// Returns a warning for each certificate that expires soon. Its text changes once a day.
-pub(super) fn expiring_certificates(gate: &Gate, now_ms: i64) -> Vec<String> {
+pub(super) fn expiring_certificates(gate: &ListenerSecurity, now_ms: i64) -> Vec<String> {
     let certificates = gate.tls.iter().flat_map(|tls| tls.certificates());
     let warnings = certificates.filter_map(|certificate| {
         let when = match certificate.not_after_ms.saturating_sub(now_ms).div_euclid(DAY_MS) {
@@ -57,8 +57,8 @@ pub(super) fn expiring_certificates(gate: &Gate, now_ms: i64) -> Vec<String> {
             0 => "expires within a day".to_owned(),
             // Many certificate authorities issue a new CRL every week.
             _ if certificate.store == "crl" => return None,
-            days @ 1..NOTICE_DAYS => format!("expires within {} days", days + 1),
-            NOTICE_DAYS.. => return None,
+            days @ 1..EXPIRY_WARNING_DAYS => format!("expires within {} days", days + 1),
+            EXPIRY_WARNING_DAYS.. => return None,
         };
         if certificate.store == "crl" {
             return Some(format!("listener {}: the revocation list of \"{}\" {when}", gate.listener, certificate.subject));

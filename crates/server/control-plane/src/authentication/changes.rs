@@ -15,11 +15,11 @@ use ottla_security::settings::SettingError;
 use ottla_security::tls::{Link, ServerTls};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::internal::Collect;
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tracing::{info, warn};
 
 use super::gate::check_principal_builder;
-use super::{Authentication, Gate, advice};
+use super::{Authentication, ListenerSecurity, advice};
 use crate::config::endpoint::is_wildcard;
 use crate::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
 
@@ -28,7 +28,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Authentication {
     /// Reloads what has changed, for as long as the future is polled.
-    pub async fn follow_changes(self: Arc<Self>, configs: Arc<DynamicConfig>, clock: Arc<dyn Clock>) {
+    pub async fn run_reload_loop(self: Arc<Self>, configs: Arc<DynamicConfig>, clock: Arc<dyn Clock>) {
         let (mut logged, mut config) = (BTreeSet::new(), configs.current());
         loop {
             let earlier = std::mem::replace(&mut config, configs.current());
@@ -51,14 +51,14 @@ impl Authentication {
     fn reload(&self, config: &Arc<BrokerConfig>, now_ms: i64) -> BTreeSet<String> {
         self.outgoing.follow(config);
         let mut warnings = BTreeSet::new();
-        self.for_each_link(config, |listener, link| {
+        self.for_each_tls_listener(config, |listener, link| {
             let renewal = link.renew();
             if renewal.has_changed {
                 info!("listener {listener} uses its new certificates");
             }
             warnings.extend(renewal.refusal.map(|error| format!("listener {listener} keeps its certificates: reload failed: {error}")));
         });
-        warnings.extend(self.note_listed_authorities(config).err().map(|error| error.0));
+        warnings.extend(self.save_crl_issuers(config).err().map(|error| error.0));
         warnings.extend(self.gates().iter().flat_map(|gate| advice::expiring_certificates(gate, now_ms)));
         warnings
     }
@@ -68,7 +68,7 @@ impl Authentication {
         let mut errors = Vec::new();
         let is_voter = config.quorum_voters().any(|(id, _)| id == config.node_id);
         let other_voters = config.quorum_voters().filter(|(id, _)| is_voter && *id != config.node_id).count();
-        self.for_each_link(config, |listener, link| match link.check_start(other_voters) {
+        self.for_each_tls_listener(config, |listener, link| match link.check_start(other_voters) {
             Ok(Some(warning)) if config.roles_are_given() => warn!("listener {listener}: {warning}"),
             Ok(_) => {}
             Err(error) => errors.push(SettingError(format!("listener {listener}: {error}"))),
@@ -77,7 +77,7 @@ impl Authentication {
     }
 
     /// Visits every listener for which the node has certificates, in either direction.
-    fn for_each_link(&self, config: &BrokerConfig, mut visit: impl FnMut(&str, Link<'_>)) {
+    fn for_each_tls_listener(&self, config: &BrokerConfig, mut visit: impl FnMut(&str, Link<'_>)) {
         let (gates, outgoing, settings) = (self.gates(), self.outgoing.with_tls(), config.settings());
         let open = gates.iter().filter(|gate| gate.tls.is_some()).map(|gate| &gate.listener);
         for listener in open.chain(outgoing.keys()).collect_set() {
@@ -94,7 +94,7 @@ impl Authentication {
         }
     }
 
-    fn open_gate(&self, listener: &str) -> Option<Arc<Gate>> {
+    fn open_listener_security(&self, listener: &str) -> Option<Arc<ListenerSecurity>> {
         self.gates().into_iter().find(|gate| gate.listener == listener)
     }
 
@@ -108,7 +108,7 @@ impl Authentication {
             }
             let prefix = format!("listener.name.{}.", listener.to_lowercase());
             let mut changed = new.differences(old).filter_map(|name| name.strip_prefix(&prefix));
-            if self.open_gate(listener).is_some() && !changed.all(is_reconfigurable) {
+            if self.open_listener_security(listener).is_some() && !changed.all(is_reconfigurable) {
                 return Err(format!(
                     "Configs cannot be updated dynamically for existing listener ListenerName({listener}), restart broker or create a new \
                      listener for update"
@@ -119,9 +119,9 @@ impl Authentication {
     }
 
     /// Validates SASL settings that apply at the next start, when they could no longer be fixed.
-    fn validate_next_start(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+    fn validate_for_restart(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
         let is_changed = |prefix: &str| new.differences(old).any(|name| name.starts_with(prefix));
-        let check = |gate: &Gate| -> Result<(), SettingError> {
+        let check = |gate: &ListenerSecurity| -> Result<(), SettingError> {
             let settings = new.settings().of_listener(&gate.listener);
             if is_changed("principal.builder.class") {
                 check_principal_builder(&settings)?;
@@ -147,7 +147,7 @@ fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
     let advertised = advertised.filter(|endpoint| endpoint.listener == listener).filter_map(|endpoint| endpoint.host.as_deref());
     let is_of_quorum = config.controller_listener_names.first().is_some_and(|first| first == listener);
     let as_voter = config.quorum_voters().filter(|(id, _)| is_of_quorum && *id == config.node_id);
-    let as_voter = as_voter.filter_map(|(_, address)| split_host_port(address, Brackets::Any)).map(|(host, _)| host);
+    let as_voter = as_voter.filter_map(|(_, address)| split_host_port(address, BracketMode::Any)).map(|(host, _)| host);
     advertised.chain(as_voter).filter(|host| !host.is_empty() && !is_wildcard(host)).map(str::to_owned).collect()
 }
 
@@ -166,9 +166,9 @@ impl Reconfigurable for Authentication {
                 ServerTls::new(&new.settings().of_listener(listener), *security_protocol).map_err(|error| refuse(listener, error))?;
             }
         }
-        self.validate_next_start(old, new)?;
+        self.validate_for_restart(old, new)?;
         let mut verdict = Ok(());
-        self.for_each_link(new, |listener, link| {
+        self.for_each_tls_listener(new, |listener, link| {
             if verdict.is_ok() && is_changed(listener) {
                 verdict = link.validate().map_err(|error| refuse(listener, error));
             }

@@ -12,13 +12,13 @@ use tokio::sync::Semaphore;
 
 use crate::config::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, connections_max_idle};
 
-const DEFAULT_FIRST_MESSAGE_MS: NonZero<u32> = NonZero::new(10_000).expect("it is not 0");
+const DEFAULT_FIRST_MESSAGE_TIMEOUT_MS: NonZero<u32> = NonZero::new(10_000).expect("it is not 0");
 
 const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
 /// The outcome of an authentication attempt, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
+pub enum AuthOutcome {
     Authenticated,
     Refused,
     Reauthenticated,
@@ -28,7 +28,7 @@ pub enum Outcome {
 }
 
 #[derive(Debug)]
-pub struct Gate {
+pub struct ListenerSecurity {
     pub listener: String,
     pub protocol: SecurityProtocol,
     pub tls: Option<ServerTls>,
@@ -46,12 +46,12 @@ pub struct Gate {
     max_session_ms: BTreeMap<&'static str, i64>,
     turns: Semaphore,
     /// Counts by outcome and SASL mechanism (empty if the client chose none).
-    outcomes: Mutex<BTreeMap<(Outcome, &'static str), u64>>,
+    outcomes: Mutex<BTreeMap<(AuthOutcome, &'static str), u64>>,
 }
 
-impl Gate {
+impl ListenerSecurity {
     /// Reads the listener's keys, users and key sets.
-    pub(super) async fn new(endpoint: &Endpoint, config: &BrokerConfig) -> Result<Gate, SettingError> {
+    pub(super) async fn new(endpoint: &Endpoint, config: &BrokerConfig) -> Result<ListenerSecurity, SettingError> {
         let (listener, protocol) = (endpoint.listener.clone(), endpoint.security_protocol);
         let settings = config.settings().of_listener(&listener);
         check_principal_builder(&settings)?;
@@ -59,8 +59,8 @@ impl Gate {
         let sasl = if protocol.uses_sasl() { Some(SaslServer::new(&settings, &listener).await?) } else { None };
         let max_session_ms = |mechanism| Ok((mechanism, settings.of_mechanism(mechanism).number("connections.max.reauth.ms", 0)?));
         let number = |key: &str| settings.number(key, config.long(key));
-        let first_message_ms = settings.number(FIRST_MESSAGE_TIMEOUT, DEFAULT_FIRST_MESSAGE_MS)?;
-        Ok(Gate {
+        let first_message_ms = settings.number(FIRST_MESSAGE_TIMEOUT, DEFAULT_FIRST_MESSAGE_TIMEOUT_MS)?;
+        Ok(ListenerSecurity {
             time_limit: Duration::from_millis(first_message_ms.get().into()).min(connections_max_idle(config)),
             step_limit: connections_max_idle(config),
             failure_delay: Duration::from_millis(u64::try_from(number("connection.failed.authentication.delay.ms")?).unwrap_or(0)),
@@ -89,12 +89,12 @@ impl Gate {
         configured.into_iter().chain(token_ms).min().map(|ms| ms.max(1))
     }
 
-    pub fn count(&self, outcome: Outcome, mechanism: &'static str) {
+    pub fn count(&self, outcome: AuthOutcome, mechanism: &'static str) {
         *self.outcomes.lock().entry((outcome, mechanism)).or_default() += 1;
     }
 
     /// Returns how often `outcome` has happened with each mechanism, and without one.
-    pub fn counted(&self, outcome: Outcome) -> Vec<(&'static str, u64)> {
+    pub fn counted(&self, outcome: AuthOutcome) -> Vec<(&'static str, u64)> {
         let outcomes = self.outcomes.lock();
         let mechanisms = std::iter::once("").chain(self.mechanisms());
         mechanisms.map(|mechanism| (mechanism, outcomes.get(&(outcome, mechanism)).copied().unwrap_or(0))).collect()

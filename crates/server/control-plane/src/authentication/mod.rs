@@ -1,6 +1,6 @@
 //! Authenticates a node's clients, and the node itself to other nodes.
 //!
-//! Each secured listener has a [`Gate`], which holds the state for TLS handshakes and SASL
+//! Each secured listener has a [`ListenerSecurity`], which holds the state for TLS handshakes and SASL
 //! authentication. A PLAINTEXT listener has none, and no overhead.
 //!
 //! Invariant: a secured listener opens only with its gate.
@@ -11,7 +11,7 @@
 mod advice;
 mod changes;
 mod gate;
-mod listed_authorities;
+mod crl_issuers;
 mod outgoing;
 mod users;
 
@@ -21,28 +21,28 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
 
-pub use self::gate::{Gate, Outcome};
+pub use self::gate::{ListenerSecurity, AuthOutcome};
 use ottla_log::metadata::image::{MetadataImage, ScramImage};
 use ottla_security::sasl::{SaslServer, Users};
 use ottla_security::settings::SettingError;
 use ottla_security::tls::ServerTls;
 
-use self::outgoing::Outgoing;
+use self::outgoing::InterNodeCredentials;
 use self::users::MetadataUsers;
 use super::config::{BrokerConfig, Endpoint, SecurityProtocol};
 
 #[derive(Debug)]
 pub struct Authentication {
-    pub outgoing: Outgoing,
+    pub outgoing: InterNodeCredentials,
     /// The listeners own their gates.
-    gates: Mutex<Vec<Weak<Gate>>>,
+    gates: Mutex<Vec<Weak<ListenerSecurity>>>,
     stored_users: OnceLock<ScramImage>,
     reload_wanted: Notify,
 }
 
 impl Authentication {
     pub fn new(config: &Arc<BrokerConfig>) -> Arc<Authentication> {
-        let outgoing = Outgoing::new(config);
+        let outgoing = InterNodeCredentials::new(config);
         Arc::new(Authentication { outgoing, gates: Mutex::default(), stored_users: OnceLock::new(), reload_wanted: Notify::new() })
     }
 
@@ -55,12 +55,12 @@ impl Authentication {
     }
 
     /// Returns a gate for a listener that is about to open, or `None` if it is PLAINTEXT.
-    pub async fn gate(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Arc<Gate>>, SettingError> {
+    pub async fn gate(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Arc<ListenerSecurity>>, SettingError> {
         if endpoint.security_protocol == SecurityProtocol::Plaintext {
             return Ok(None);
         }
-        let gate = Arc::new(Gate::new(endpoint, config).await?);
-        listed_authorities::check(&gate, config)?;
+        let gate = Arc::new(ListenerSecurity::new(endpoint, config).await?);
+        crl_issuers::check_no_crl_removed(&gate, config)?;
         for warning in gate.tls.iter().flat_map(ServerTls::warnings).chain(gate.sasl.iter().flat_map(SaslServer::warnings)) {
             warn!("listener {}: {warning}", gate.listener);
         }
@@ -71,7 +71,7 @@ impl Authentication {
     }
 
     /// Returns the gates of the open listeners.
-    pub fn gates(&self) -> Vec<Arc<Gate>> {
+    pub fn gates(&self) -> Vec<Arc<ListenerSecurity>> {
         self.gates.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
@@ -82,7 +82,7 @@ impl Authentication {
     /// Logs what is probably a mistake in the settings of a node that has started.
     pub fn advise(&self, config: &BrokerConfig, image: &MetadataImage) {
         let gates = if image.features.metadata_version.is_some() { self.gates() } else { Vec::new() };
-        let without_users = gates.iter().filter_map(|gate| advice::no_users(gate, &image.scram));
+        let without_users = gates.iter().filter_map(|gate| advice::no_scram_users_warning(gate, &image.scram));
         without_users.chain(advice::unencrypted_listeners(config)).for_each(|warning| warn!("{warning}"));
     }
 }

@@ -15,28 +15,28 @@ use tokio::sync::watch;
 
 use crate::config::BrokerConfig;
 
-type Loaded = Result<Credentials, SettingError>;
+type LoadedCredentials = Result<Credentials, SettingError>;
 
 /// The credentials for connecting to other nodes. A single-node cluster tolerates errors here.
 #[derive(Debug)]
-pub struct Outgoing {
-    brokers: watch::Sender<Loaded>,
-    controllers: watch::Sender<Loaded>,
+pub struct InterNodeCredentials {
+    brokers: watch::Sender<LoadedCredentials>,
+    controllers: watch::Sender<LoadedCredentials>,
     /// The configs from which they were read.
     config: Mutex<Arc<BrokerConfig>>,
 }
 
-impl Outgoing {
-    pub(super) fn new(config: &Arc<BrokerConfig>) -> Outgoing {
-        let [brokers, controllers] = targets(config).map(|target| watch::Sender::new(load(config, target, None)));
-        Outgoing { brokers, controllers, config: Mutex::new(Arc::clone(config)) }
+impl InterNodeCredentials {
+    pub(super) fn new(config: &Arc<BrokerConfig>) -> InterNodeCredentials {
+        let [brokers, controllers] = target_listeners(config).map(|target| watch::Sender::new(load_credentials(config, target, None)));
+        InterNodeCredentials { brokers, controllers, config: Mutex::new(Arc::clone(config)) }
     }
 
-    pub fn to_brokers(&self) -> NodeCredentials {
+    pub fn broker_credentials(&self) -> NodeCredentials {
         self.brokers.subscribe()
     }
 
-    pub fn to_controllers(&self) -> NodeCredentials {
+    pub fn controller_credentials(&self) -> NodeCredentials {
         self.controllers.subscribe()
     }
 
@@ -47,14 +47,14 @@ impl Outgoing {
 
     /// Returns an error if credentials that work now could not be read from `config`.
     pub(super) fn validate(&self, config: &BrokerConfig) -> Result<(), SettingError> {
-        let all = [&self.brokers, &self.controllers].into_iter().zip(targets(config));
-        all.filter(|(current, _)| current.borrow().is_ok()).try_for_each(|(_, target)| load(config, target, None).map(drop))
+        let all = [&self.brokers, &self.controllers].into_iter().zip(target_listeners(config));
+        all.filter(|(current, _)| current.borrow().is_ok()).try_for_each(|(_, target)| load_credentials(config, target, None).map(drop))
     }
 
     /// Returns the credentials that have TLS, by the listener that they are for.
     pub(super) fn with_tls(&self) -> BTreeMap<String, Credentials> {
         let config = Arc::clone(&self.config.lock());
-        let all = targets(&config).into_iter().zip([&self.brokers, &self.controllers]);
+        let all = target_listeners(&config).into_iter().zip([&self.brokers, &self.controllers]);
         let loaded = all.filter_map(|((listener, _), loaded)| Some((listener?.clone(), loaded.borrow().clone().ok()?)));
         loaded.filter(|(_, credentials)| credentials.tls().is_some()).collect_map()
     }
@@ -75,9 +75,9 @@ impl Outgoing {
         if !config.differences(&old).any(|name| name.contains("ssl.") || name.contains("sasl.")) {
             return;
         }
-        for (current, target) in [&self.brokers, &self.controllers].into_iter().zip(targets(config)) {
+        for (current, target) in [&self.brokers, &self.controllers].into_iter().zip(target_listeners(config)) {
             let predecessor = current.borrow().clone().ok();
-            match load(config, target, predecessor.as_ref().filter(|_| keeps_certificates)) {
+            match load_credentials(config, target, predecessor.as_ref().filter(|_| keeps_certificates)) {
                 Err(error) if predecessor.is_some() => tracing::warn!("failed to reload the inter-node credentials, keeping the old ones: {error}"),
                 loaded => drop(current.send_replace(loaded)),
             }
@@ -86,21 +86,21 @@ impl Outgoing {
 }
 
 /// A listener of other nodes, and the config that names the mechanism for it.
-type Target<'a> = (Option<&'a String>, &'static str);
+type TargetListener<'a> = (Option<&'a String>, &'static str);
 
 /// Returns the listener of brokers, and that of controllers.
-fn targets(config: &BrokerConfig) -> [Target<'_>; 2] {
+fn target_listeners(config: &BrokerConfig) -> [TargetListener<'_>; 2] {
     [
         (config.is_broker().then_some(&config.inter_broker_listener_name), "sasl.mechanism.inter.broker.protocol"),
         (config.controller_listener_names.first(), "sasl.mechanism.controller.protocol"),
     ]
 }
 
-fn load(config: &BrokerConfig, (listener, mechanism_key): Target<'_>, predecessor: Option<&Credentials>) -> Loaded {
+fn load_credentials(config: &BrokerConfig, (listener, mechanism_key): TargetListener<'_>, predecessor: Option<&Credentials>) -> LoadedCredentials {
     let Some(listener) = listener else { return Ok(Credentials::default()) };
     let credentials = Credentials::of_node(config.security_protocol(listener), &config.settings(), listener, mechanism_key)?;
     if let Some(tls) = credentials.tls() {
-        tls.leave_renewals_to_node(predecessor.and_then(Credentials::tls))?;
+        tls.delegate_reload_to_node(predecessor.and_then(Credentials::tls))?;
     }
     Ok(credentials)
 }

@@ -2,30 +2,30 @@
 //!
 //! A controller has no credentials for the brokers' listeners, so it cannot send DescribeLogDirs
 //! and AlterReplicaLogDirs. Each broker therefore keeps a [`Poll`] waiting at the active
-//! controller, which answers with an [`BrokerCommand`]; the next poll brings the [`Report`]. Both travel in
+//! controller, which answers with an [`BrokerCommand`]; the next poll brings the [`BrokerReport`]. Both travel in
 //! a tagged field of an AssignReplicasToDirs without directories, to which Apache Kafka responds
 //! with nothing.
 
 use bytes::Bytes;
-use ottla_balance::Name;
+use ottla_balance::PartitionName;
 use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField, TaggedFields, Writer};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
 /// The tagged field's number. Fields may be appended; other changes need a new tag.
-const TAG: u32 = 10_020;
+const POLL_TAG: u32 = 10_020;
 
 pub struct Poll {
     pub broker_id: i32,
     pub broker_epoch: i64,
-    pub report: Option<Report>,
+    pub report: Option<BrokerReport>,
 }
 
 /// Tells a broker to move replicas between log directories and then send a report.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerCommand {
     pub number: i64,
-    pub directories: Vec<(Name, String)>,
+    pub directories: Vec<(PartitionName, String)>,
     /// Present if the broker is to delete its replaced replicas: the `stored_bits` of the settings.
     pub deletes_strays: Option<i32>,
     /// The broker needs the metadata up to this offset, which has the throttles of the moves.
@@ -36,7 +36,7 @@ pub struct BrokerCommand {
 pub struct PollResponse(pub Result<Option<BrokerCommand>, ErrorCode>);
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Report {
+pub struct BrokerReport {
     /// The sequence number of the command that this report answers.
     pub number: i64,
     /// One error code for each directory in the command.
@@ -46,11 +46,11 @@ pub struct Report {
     /// Whether the broker's properties throttle moves between log directories.
     pub has_directory_rate: bool,
     /// Empty while a disk is unresponsive.
-    pub directories: Vec<Directory>,
+    pub directories: Vec<DirectoryReport>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Directory {
+pub struct DirectoryReport {
     pub path: String,
     /// Zero if it is not known.
     pub total_bytes: u64,
@@ -58,11 +58,11 @@ pub struct Directory {
     pub stray_bytes: u64,
     pub is_offline: bool,
     pub is_cordoned: bool,
-    pub topics: Vec<(String, Vec<Replica>)>,
+    pub topics: Vec<(String, Vec<ReplicaReport>)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Replica {
+pub struct ReplicaReport {
     pub partition: i32,
     pub is_future: bool,
     pub size: u64,
@@ -72,21 +72,21 @@ pub struct Replica {
 }
 
 /// Encodes an optional value. On an error it is omitted, so the broker counts as silent.
-fn tagged<T>(value: Option<&T>, write: fn(&T, &mut Writer) -> Result<(), EncodeError>) -> TaggedFields {
+fn encode_tagged_field<T>(value: Option<&T>, write: fn(&T, &mut Writer) -> Result<(), EncodeError>) -> TaggedFields {
     let (mut writer, mut fields) = (Writer::new(), TaggedFields::default());
     let is_written = value.is_some_and(|value| write(value, &mut writer).is_ok());
-    fields.push(TaggedField { tag: TAG, data: if is_written { writer.into_bytes() } else { Bytes::new() } });
+    fields.push(TaggedField { tag: POLL_TAG, data: if is_written { writer.into_bytes() } else { Bytes::new() } });
     fields
 }
 
 /// Returns `None` if the tag is absent, and `Some(None)` if it has no readable value.
-fn untagged<T>(fields: &TaggedFields, read: fn(&mut Reader) -> Result<T, DecodeError>) -> Option<Option<T>> {
-    fields.as_slice().iter().find(|field| field.tag == TAG).map(|field| read(&mut Reader::new(field.data.clone())).ok())
+fn decode_tagged_field<T>(fields: &TaggedFields, read: fn(&mut Reader) -> Result<T, DecodeError>) -> Option<Option<T>> {
+    fields.as_slice().iter().find(|field| field.tag == POLL_TAG).map(|field| read(&mut Reader::new(field.data.clone())).ok())
 }
 
 impl Poll {
     pub fn to_request(&self) -> AssignReplicasToDirsRequest {
-        let unknown_tagged_fields = tagged(self.report.as_ref(), Report::write);
+        let unknown_tagged_fields = encode_tagged_field(self.report.as_ref(), BrokerReport::write);
         AssignReplicasToDirsRequest {
             broker_id: self.broker_id,
             broker_epoch: self.broker_epoch,
@@ -95,15 +95,15 @@ impl Poll {
         }
     }
 
-    pub fn in_request(request: &AssignReplicasToDirsRequest) -> Option<Poll> {
-        let report = untagged(&request.unknown_tagged_fields, Report::read).filter(|_| request.directories.is_empty())?;
+    pub fn from_request(request: &AssignReplicasToDirsRequest) -> Option<Poll> {
+        let report = decode_tagged_field(&request.unknown_tagged_fields, BrokerReport::read).filter(|_| request.directories.is_empty())?;
         Some(Poll { broker_id: request.broker_id, broker_epoch: request.broker_epoch, report })
     }
 }
 
 impl PollResponse {
     pub fn into_response(self) -> AssignReplicasToDirsResponse {
-        let unknown_tagged_fields = tagged(self.0.as_ref().ok().and_then(Option::as_ref), BrokerCommand::write);
+        let unknown_tagged_fields = encode_tagged_field(self.0.as_ref().ok().and_then(Option::as_ref), BrokerCommand::write);
         AssignReplicasToDirsResponse {
             error_code: self.0.err().unwrap_or(ErrorCode::None).code(),
             unknown_tagged_fields,
@@ -112,8 +112,8 @@ impl PollResponse {
     }
 
     /// The error is UNSUPPORTED_VERSION if the controller has no balancer.
-    pub fn in_response(response: &AssignReplicasToDirsResponse) -> PollResponse {
-        let order = untagged(&response.unknown_tagged_fields, BrokerCommand::read).ok_or(ErrorCode::UnsupportedVersion);
+    pub fn from_response(response: &AssignReplicasToDirsResponse) -> PollResponse {
+        let order = decode_tagged_field(&response.unknown_tagged_fields, BrokerCommand::read).ok_or(ErrorCode::UnsupportedVersion);
         PollResponse(ErrorCode::from_code(response.error_code).into_result().and(order))
     }
 }
@@ -134,7 +134,7 @@ impl BrokerCommand {
 
     fn read(from: &mut Reader) -> Result<BrokerCommand, DecodeError> {
         let directory = |from: &mut Reader| {
-            Ok((Name { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
+            Ok((PartitionName { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
         };
         let (number, deletes_strays, directories) = (from.i64()?, from.bool()?, from.array(true, "directories", directory)?);
         // Older controllers omit both, and allow deletion without `balancer.delete.strays`.
@@ -143,7 +143,7 @@ impl BrokerCommand {
     }
 }
 
-impl Report {
+impl BrokerReport {
     fn write(&self, out: &mut Writer) -> Result<(), EncodeError> {
         out.i64(self.number);
         out.array(true, &self.error_codes, |out, code| {
@@ -155,18 +155,18 @@ impl Report {
         out.array(true, &self.directories, |out, it| it.write(out))
     }
 
-    fn read(from: &mut Reader) -> Result<Report, DecodeError> {
-        Ok(Report {
+    fn read(from: &mut Reader) -> Result<BrokerReport, DecodeError> {
+        Ok(BrokerReport {
             number: from.i64()?,
             error_codes: from.array(true, "error codes", Reader::i16)?,
             min_isr: from.i32()?,
             has_directory_rate: from.bool()?,
-            directories: from.array(true, "directories", Directory::read)?,
+            directories: from.array(true, "directories", DirectoryReport::read)?,
         })
     }
 }
 
-impl Directory {
+impl DirectoryReport {
     fn write(&self, out: &mut Writer) -> Result<(), EncodeError> {
         out.string(true, &self.path)?;
         out.i64(self.total_bytes.cast_signed());
@@ -185,9 +185,9 @@ impl Directory {
         })
     }
 
-    fn read(from: &mut Reader) -> Result<Directory, DecodeError> {
+    fn read(from: &mut Reader) -> Result<DirectoryReport, DecodeError> {
         let replica = |from: &mut Reader| {
-            Ok(Replica {
+            Ok(ReplicaReport {
                 partition: from.i32()?,
                 is_future: from.bool()?,
                 size: from.i64()?.cast_unsigned(),
@@ -195,7 +195,7 @@ impl Directory {
                 end: from.i64()?,
             })
         };
-        Ok(Directory {
+        Ok(DirectoryReport {
             path: from.string(true, "path")?,
             total_bytes: from.i64()?.cast_unsigned(),
             usable_bytes: from.i64()?.cast_unsigned(),
@@ -214,9 +214,9 @@ mod tests {
 
     #[test]
     fn a_report_round_trips_and_a_corrupt_one_never_panics() {
-        let replica = Replica { partition: 7, is_future: true, size: u64::MAX, start: -1, end: 9 };
+        let replica = ReplicaReport { partition: 7, is_future: true, size: u64::MAX, start: -1, end: 9 };
         let topics = vec![("é".to_owned(), vec![replica; 3])];
-        let directory = Directory {
+        let directory = DirectoryReport {
             path: "/a".to_owned(),
             total_bytes: 9,
             usable_bytes: 4,
@@ -225,15 +225,15 @@ mod tests {
             is_cordoned: true,
             topics,
         };
-        let report = Report { number: 5, error_codes: vec![0, 9], min_isr: 2, has_directory_rate: true, directories: vec![directory; 2] };
+        let report = BrokerReport { number: 5, error_codes: vec![0, 9], min_isr: 2, has_directory_rate: true, directories: vec![directory; 2] };
         let request = Poll { broker_id: 1, broker_epoch: 2, report: Some(report.clone()) }.to_request();
-        assert_eq!(Poll::in_request(&request).and_then(|poll| poll.report), Some(report));
+        assert_eq!(Poll::from_request(&request).and_then(|poll| poll.report), Some(report));
         let (bytes, mut random) = (&request.unknown_tagged_fields.as_slice()[0].data, Random::new(1));
         for end in 0..bytes.len() {
-            assert!(Report::read(&mut Reader::new(bytes.slice(..end))).is_err(), "{end} bytes");
+            assert!(BrokerReport::read(&mut Reader::new(bytes.slice(..end))).is_err(), "{end} bytes");
             let mut damaged = bytes.to_vec();
             damaged[end] = random.next_u64() as u8;
-            let _ = (Report::read(&mut Reader::new(damaged.clone().into())), BrokerCommand::read(&mut Reader::new(damaged.into())));
+            let _ = (BrokerReport::read(&mut Reader::new(damaged.clone().into())), BrokerCommand::read(&mut Reader::new(damaged.into())));
         }
     }
 
@@ -243,11 +243,11 @@ mod tests {
             number: 3,
             deletes_strays: Some(5),
             metadata_offset: 8,
-            directories: vec![(Name { topic: "t".into(), partition: 1 }, "/b".to_owned())],
+            directories: vec![(PartitionName { topic: "t".into(), partition: 1 }, "/b".to_owned())],
         };
         for answer in [Ok(None), Ok(Some(order)), Err(ErrorCode::StaleBrokerEpoch)] {
-            assert_eq!(PollResponse::in_response(&PollResponse(answer.clone()).into_response()).0, answer);
+            assert_eq!(PollResponse::from_response(&PollResponse(answer.clone()).into_response()).0, answer);
         }
-        assert_eq!(PollResponse::in_response(&AssignReplicasToDirsResponse::default()).0, Err(ErrorCode::UnsupportedVersion));
+        assert_eq!(PollResponse::from_response(&AssignReplicasToDirsResponse::default()).0, Err(ErrorCode::UnsupportedVersion));
     }
 }

@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_balance::Name;
+use ottla_balance::PartitionName;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::poll::{PollResponse, BrokerCommand, Poll, Report};
+use super::poll::{PollResponse, BrokerCommand, Poll, BrokerReport};
 
 /// The maximum duration of a poll, well below the broker's connection timeout.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(20);
@@ -22,7 +22,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 struct RegistryState {
     number: i64,
     orders: BTreeMap<i32, BrokerCommand>,
-    reports: BTreeMap<i32, Report>,
+    reports: BTreeMap<i32, BrokerReport>,
     /// Brokers that missed a command and have not polled since (e.g. Kafka's). Not waited for.
     silent: BTreeSet<i32>,
 }
@@ -57,10 +57,10 @@ impl PollRegistry {
     /// Sends directory moves to brokers, and returns the reports that arrive in time.
     pub async fn ask(
         &self,
-        orders: BTreeMap<i32, Vec<(Name, String)>>,
+        orders: BTreeMap<i32, Vec<(PartitionName, String)>>,
         deletes_strays: Option<i32>,
         metadata_offset: i64,
-    ) -> BTreeMap<i32, Report> {
+    ) -> BTreeMap<i32, BrokerReport> {
         self.0.send_modify(|state| {
             state.number += 1;
             state.orders = orders

@@ -8,7 +8,7 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use ottla_balance::json::{of_hindrance, of_move};
+use ottla_balance::json::{problem_to_json, move_to_json};
 use ottla_balance::{Cause, PlanProblem, Mode, Move, Reason, ProblemKind};
 use ottla_controller::balancer::stored_settings;
 use ottla_log::metadata::config::ConfigError;
@@ -18,15 +18,15 @@ use ottla_wire::internal::sync::Mutex;
 use serde_json::{Value, json};
 
 use crate::config::BrokerConfig;
-use crate::config::balancer::{BalancerConfig, misspelt};
+use crate::config::balancer::{BalancerConfig, misspelling_warnings};
 
 /// The maximum number of planned moves listed, and likewise of finished ones.
-pub const MAX_LISTED: usize = 100;
+pub const MAX_LISTED_MOVES: usize = 100;
 
 pub const ENABLE_HINT: &str =
     "to let it act, run 'kafka-configs --alter --entity-type brokers --entity-default --add-config balancer.mode=balance', or heal";
 
-const STATES: [&str; 10] = ["starting", "idle", "waiting", "advising", "moving", "blocked", "stalled", "paused", "off", "misconfigured"];
+const STATE_NAMES: [&str; 10] = ["starting", "idle", "waiting", "advising", "moving", "blocked", "stalled", "paused", "off", "misconfigured"];
 
 pub fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
@@ -78,30 +78,30 @@ pub struct BalancerStatus {
 }
 
 #[derive(Default)]
-pub struct StatusBoard(Mutex<BalancerStatus>);
+pub struct SharedBalancerStatus(Mutex<BalancerStatus>);
 
-pub fn counted(moves: usize) -> String {
+pub fn format_move_count(moves: usize) -> String {
     format!("{moves} move{}", if moves == 1 { "" } else { "s" })
 }
 
 /// Returns whether an obstacle needs an operator. Others are temporary or only leave a skew.
-pub fn is_blocking(it: &PlanProblem) -> bool {
+pub fn needs_operator(it: &PlanProblem) -> bool {
     it.trouble.is_serious() && it.trouble != ProblemKind::Paused && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
 }
 
-fn state_at_end(begun: &StartedMove) -> &'static str {
+fn final_move_state(begun: &StartedMove) -> &'static str {
     if begun.problem.is_some() { "abandoned" } else { "done" }
 }
 
 impl BalancerStatus {
-    pub fn add_ended(&mut self, begun: StartedMove, monotonic_ms: u64, timestamp_ms: i64) {
-        *self.totals.entry((begun.one.reason.kind(), state_at_end(&begun))).or_default() += 1;
+    pub fn record_finished_move(&mut self, begun: StartedMove, monotonic_ms: u64, timestamp_ms: i64) {
+        *self.totals.entry((begun.one.reason.kind(), final_move_state(&begun))).or_default() += 1;
         self.copied_bytes = self.copied_bytes.saturating_add(begun.copied);
-        self.ended.drain(..(self.ended.len() + 1).saturating_sub(MAX_LISTED));
+        self.ended.drain(..(self.ended.len() + 1).saturating_sub(MAX_LISTED_MOVES));
         self.ended.push_back(FinishedMove { elapsed_ms: monotonic_ms.saturating_sub(begun.since_ms), begun, timestamp_ms });
     }
 
-    /// Returns one of [`STATES`], a phrase that completes "The balancer", and advice.
+    /// Returns one of [`STATE_NAMES`], a phrase that completes "The balancer", and advice.
     fn state(&self, config: &Result<BalancerConfig, ConfigError>, now_ms: u64) -> (&'static str, String, Option<String>) {
         let advice = |text: &str| Some(text.to_owned());
         let rules = match config {
@@ -117,9 +117,9 @@ impl BalancerStatus {
         }
         let none = RoundSummary::default();
         let sight = self.sight.as_ref().unwrap_or(&none);
-        let planned = format!("{} with {} to copy", counted(sight.planned_moves), HumanBytes(sight.planned_bytes));
+        let planned = format!("{} with {} to copy", format_move_count(sight.planned_moves), HumanBytes(sight.planned_bytes));
         let under_way =
-            if sight.moving.is_empty() { String::new() } else { format!(", and has {} under way", counted(sight.moving.len())) };
+            if sight.moving.is_empty() { String::new() } else { format!(", and has {} under way", format_move_count(sight.moving.len())) };
         let next_timer = sight.timers.iter().filter(|(_, at_ms)| *at_ms > now_ms).min_by_key(|(_, at_ms)| *at_ms);
         if let Some((it, problem)) = sight.moving.iter().find_map(|it| Some((it, it.problem.as_ref()?))) {
             ("stalled", format!("cannot finish the move of {}: {problem}", it.one.name), None)
@@ -132,13 +132,13 @@ impl BalancerStatus {
         } else if rules.mode == Mode::Advise && sight.planned_moves > 0 {
             ("advising", format!("advises {planned}{under_way}"), advice(ENABLE_HINT))
         } else if !sight.moving.is_empty() {
-            ("moving", format!("has {} under way, and has planned {planned}", counted(sight.moving.len())), None)
-        } else if let Some(it) = sight.unresolved.iter().find(|it| is_blocking(it) && rules.acts()) {
-            ("blocked", format!("cannot mend all: {it}"), it.cause.advice_of_controller())
+            ("moving", format!("has {} under way, and has planned {planned}", format_move_count(sight.moving.len())), None)
+        } else if let Some(it) = sight.unresolved.iter().find(|it| needs_operator(it) && rules.allows_moves()) {
+            ("blocked", format!("cannot mend all: {it}"), it.cause.controller_advice())
         } else if let Some((loss, at_ms)) = next_timer {
             let (verb, left) =
-                (if rules.acts() { "replaces" } else { "only advises, and plans for" }, Duration::from_millis(at_ms - now_ms));
-            ("waiting", format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)), advice(ENABLE_HINT).filter(|_| !rules.acts()))
+                (if rules.allows_moves() { "replaces" } else { "only advises, and plans for" }, Duration::from_millis(at_ms - now_ms));
+            ("waiting", format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)), advice(ENABLE_HINT).filter(|_| !rules.allows_moves()))
         } else if sight.planned_moves > 0 {
             ("waiting", format!("waits for room or for replicas to catch up, and has planned {planned}"), None)
         } else if sight.unresolved.iter().any(|it| it.trouble.is_serious() || it.cause == Cause::Waiting) {
@@ -150,30 +150,30 @@ impl BalancerStatus {
 }
 
 fn started_move_json(it: &StartedMove, state: &str, elapsed_ms: u64) -> Value {
-    let mut fields = of_move(&it.one);
+    let mut fields = move_to_json(&it.one);
     (fields["state"], fields["copiedBytes"], fields["elapsedMs"]) = (state.into(), it.copied.into(), elapsed_ms.into());
     fields["problem"] = it.problem.clone().into();
     fields
 }
 
-impl StatusBoard {
+impl SharedBalancerStatus {
     pub fn shown(&self) -> MutexGuard<'_, BalancerStatus> {
         self.0.lock()
     }
 
     /// The settings come from `image`, so that a change shows before the next round.
     pub fn to_json(&self, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) -> Value {
-        let (config, shown, none) = (BalancerConfig::in_effect(node.originals(), &stored_settings(image)), self.shown(), RoundSummary::default());
+        let (config, shown, none) = (BalancerConfig::with_overrides(node.originals(), &stored_settings(image)), self.shown(), RoundSummary::default());
         let ((state, message, advice), sight) = (shown.state(&config, now_ms), shown.sight.as_ref().unwrap_or(&none));
         let moving =
             |it: &StartedMove| started_move_json(it, if it.problem.is_some() { "stalled" } else { "moving" }, now_ms.saturating_sub(it.since_ms));
         let planned = |one: &Move| {
-            let mut fields = of_move(one);
+            let mut fields = move_to_json(one);
             fields["state"] = "planned".into();
             fields
         };
         let ended = |it: &FinishedMove| {
-            let mut fields = started_move_json(&it.begun, state_at_end(&it.begun), it.elapsed_ms);
+            let mut fields = started_move_json(&it.begun, final_move_state(&it.begun), it.elapsed_ms);
             fields["timestamp"] = it.timestamp_ms.into();
             fields
         };
@@ -189,8 +189,8 @@ impl StatusBoard {
             "plannedBytes": sight.planned_bytes,
             "planned": sight.planned.iter().map(planned).collect::<Value>(),
             "ended": shown.ended.iter().map(ended).collect::<Value>(),
-            "unmended": sight.unresolved.iter().map(|it| of_hindrance(it, it.cause.advice_of_controller().as_deref())).collect::<Value>(),
-            "notes": sight.notes.iter().cloned().chain(misspelt(image)).collect::<Value>(),
+            "unmended": sight.unresolved.iter().map(|it| problem_to_json(it, it.cause.controller_advice().as_deref())).collect::<Value>(),
+            "notes": sight.notes.iter().cloned().chain(misspelling_warnings(image)).collect::<Value>(),
         })
     }
 
@@ -200,12 +200,12 @@ impl StatusBoard {
         if shown.overdue_at_ms.is_none() {
             return;
         }
-        let (state, ..) = shown.state(&BalancerConfig::in_effect(node.originals(), &stored_settings(image)), now_ms);
+        let (state, ..) = shown.state(&BalancerConfig::with_overrides(node.originals(), &stored_settings(image)), now_ms);
         let sight = shown.sight.as_ref().unwrap_or(&none);
         out.gauge(
             "ottla_balancer_state",
             "1 for the balancer's state.",
-            STATES.map(|it| (Labels::one("state", it), f64::from(it == state))),
+            STATE_NAMES.map(|it| (Labels::one("state", it), f64::from(it == state))),
         );
         out.value("ottla_balancer_planned_moves", "Moves that are planned or advised, and have not begun.", sight.planned_moves as f64);
         out.value("ottla_balancer_planned_bytes", "Bytes that the planned moves would copy.", sight.planned_bytes as f64);

@@ -10,10 +10,10 @@ const ENABLE: &str = "remote.backup.enable";
 const INTERVAL_MS: &str = "remote.backup.interval.ms";
 const SECRET_TOPICS: &str = "remote.backup.secret.topics";
 const SHUTDOWN_TIMEOUT_MS: &str = "remote.backup.shutdown.timeout.ms";
-pub(super) const NAMES: [&str; 4] = [ENABLE, INTERVAL_MS, SECRET_TOPICS, SHUTDOWN_TIMEOUT_MS];
+pub(super) const CONFIG_NAMES: [&str; 4] = [ENABLE, INTERVAL_MS, SECRET_TOPICS, SHUTDOWN_TIMEOUT_MS];
 
 /// The usual names of the topics in which Connect and MirrorMaker keep their connectors' passwords.
-const CONNECT_CONFIGS: &str = ".*connect.*config.*|mm2-configs.*";
+const CONNECT_CONFIG_TOPICS: &str = ".*connect.*config.*|mm2-configs.*";
 
 pub struct BackupConfig {
     pub interval: Duration,
@@ -25,7 +25,7 @@ pub struct BackupConfig {
 
 impl BackupConfig {
     /// Returns `None` if the node makes no backups.
-    pub(crate) fn of(properties: &BTreeMap<String, String>) -> Result<Option<BackupConfig>, ConfigError> {
+    pub(crate) fn from_properties(properties: &BTreeMap<String, String>) -> Result<Option<BackupConfig>, ConfigError> {
         let text = |name: &str| properties.get(name).map(|text| text.trim());
         let invalid = |name: &str, reason: &str| ConfigError::Config(format!("{name}={}: {reason}", text(name).unwrap_or_default()));
         let is_on = |name: &str| text(name).map_or(Ok(false), |text| text.to_ascii_lowercase().parse::<bool>());
@@ -41,7 +41,7 @@ impl BackupConfig {
         let interval_ms = interval_ms.ok_or_else(|| invalid(INTERVAL_MS, "expected a whole number above 0"))?;
         let shutdown_timeout_ms = text(SHUTDOWN_TIMEOUT_MS).map_or(Ok(8000), str::parse::<u32>);
         let shutdown_timeout_ms = shutdown_timeout_ms.map_err(|_| invalid(SHUTDOWN_TIMEOUT_MS, "expected a non-negative integer"))?;
-        let secret_topics = Pattern::whole(text(SECRET_TOPICS).unwrap_or(CONNECT_CONFIGS));
+        let secret_topics = Pattern::whole(text(SECRET_TOPICS).unwrap_or(CONNECT_CONFIG_TOPICS));
         let secret_topics = secret_topics.map_err(|error| invalid(SECRET_TOPICS, &error.to_string()))?;
         Ok(Some(BackupConfig {
             interval: Duration::from_millis(interval_ms.into()),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use ottla_balance::{DiskLimit, Mode, Rules, Timers, excluded_topics};
+use ottla_balance::{DiskLimit, Mode, Rules, ActionDelays, excluded_topics};
 use ottla_controller::balancer::{StoredSettings, stored_settings};
 pub(super) use ottla_controller::config_names::BALANCER_CONFIGS as NAMES;
 use ottla_log::metadata::config::ConfigError;
@@ -16,12 +16,12 @@ use ottla_wire::common::suggest;
 type Properties = BTreeMap<String, String>;
 
 /// The valid range of durations. Less than a second is probably a unit mistake.
-const TIMES_MS: RangeInclusive<u64> = 1000..=i64::MAX as u64;
+const DURATION_RANGE_MS: RangeInclusive<u64> = 1000..=i64::MAX as u64;
 
 #[derive(Clone)]
 pub struct BalancerConfig {
     pub rules: Rules,
-    pub timers: Timers,
+    pub timers: ActionDelays,
     pub bytes_per_second: u64,
     excluded: Option<Pattern>,
     delete_strays: bool,
@@ -31,12 +31,12 @@ impl Default for BalancerConfig {
     /// The defaults are passive: an upgrade must not move data or delete a stray's only copy.
     fn default() -> BalancerConfig {
         let rules = Rules { mode: Mode::Advise, ..Rules::default() };
-        BalancerConfig { rules, timers: Timers::default(), bytes_per_second: 50 << 20, excluded: None, delete_strays: false }
+        BalancerConfig { rules, timers: ActionDelays::default(), bytes_per_second: 50 << 20, excluded: None, delete_strays: false }
     }
 }
 
 impl BalancerConfig {
-    pub(crate) fn of(properties: &Properties) -> Result<BalancerConfig, ConfigError> {
+    pub(crate) fn from_properties(properties: &Properties) -> Result<BalancerConfig, ConfigError> {
         let [mode, paused, failure_ms, skew_ms, disk_percent, throttle, max_moves, exclude, delete_strays] = NAMES;
         let text = |name: &str| properties.get(name).map(|text| text.trim());
         let invalid = |name: &str, reason: &str| ConfigError::Config(format!("{name}={}: {reason}", text(name).unwrap_or_default()));
@@ -46,7 +46,7 @@ impl BalancerConfig {
             let number = text(name).map_or(Some(default), |text| text.parse().ok().filter(|number| range.contains(number)));
             number.ok_or_else(|| invalid(name, &format!("expected a whole number {bounds}")))
         };
-        let time = |name: &str, default: Duration| number(name, TIMES_MS, default.as_millis() as u64).map(Duration::from_millis);
+        let time = |name: &str, default: Duration| number(name, DURATION_RANGE_MS, default.as_millis() as u64).map(Duration::from_millis);
         let BalancerConfig { rules, timers, bytes_per_second, .. } = BalancerConfig::default();
         let chosen = text(mode).map_or(Some(rules.mode), |text| Mode::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(text)));
         let is_on = |name: &str| {
@@ -60,7 +60,7 @@ impl BalancerConfig {
                 disk_limit: DiskLimit(number(disk_percent, 10..=90, rules.disk_limit.0.into())? as u8),
                 max_moves: number(max_moves, 1..=100, rules.max_moves as u64)? as usize,
             },
-            timers: Timers { heal_after: time(failure_ms, timers.heal_after)?, even_after: time(skew_ms, timers.even_after)? },
+            timers: ActionDelays { heal_after: time(failure_ms, timers.heal_after)?, even_after: time(skew_ms, timers.even_after)? },
             bytes_per_second: number(throttle, 1024..=i64::MAX as u64, bytes_per_second)?,
             excluded: excluded.transpose().map_err(|error| invalid(exclude, &error.to_string()))?,
             delete_strays: is_on(delete_strays)?,
@@ -69,14 +69,14 @@ impl BalancerConfig {
 
     /// Merges the stored settings over the file. Invalid ones are an error, because skipping them
     /// could move topics that an operator meant to exclude.
-    pub fn in_effect(file: &Properties, stored: &StoredSettings) -> Result<BalancerConfig, ConfigError> {
+    pub fn with_overrides(file: &Properties, stored: &StoredSettings) -> Result<BalancerConfig, ConfigError> {
         let set =
             NAMES.iter().zip(stored).filter_map(|(name, value)| Some(((*name).to_owned(), value.as_ref().or(file.get(*name))?.clone())));
-        BalancerConfig::of(&set.collect())
+        BalancerConfig::from_properties(&set.collect())
     }
 
     pub fn deletes_strays(&self) -> bool {
-        self.delete_strays && self.rules.acts()
+        self.delete_strays && self.rules.allows_moves()
     }
 
     pub fn excludes(&self, topic: &str) -> bool {
@@ -85,7 +85,7 @@ impl BalancerConfig {
 }
 
 /// Returns a bit for each setting that is stored.
-pub fn stored_bits(stored: &StoredSettings) -> i32 {
+pub fn stored_settings_bitmask(stored: &StoredSettings) -> i32 {
     stored.iter().rev().fold(0, |bits, value| bits << 1 | i32::from(value.is_some()))
 }
 
@@ -94,16 +94,16 @@ pub fn stored_bits(stored: &StoredSettings) -> i32 {
 ///
 /// Returns `None` if the stored settings forbid it now, or one of those is gone. The controller's
 /// file then counts in its place, and a balancer that it turns off sends no further command.
-pub fn comparison_rate(image: &MetadataImage, ordered_with: i32) -> Option<u64> {
-    let stored = Some(stored_settings(image)).filter(|stored| ordered_with & !stored_bits(stored) == 0)?;
+pub fn stray_comparison_rate(image: &MetadataImage, ordered_with: i32) -> Option<u64> {
+    let stored = Some(stored_settings(image)).filter(|stored| ordered_with & !stored_settings_bitmask(stored) == 0)?;
     let [mode, .., delete_strays] = NAMES;
     let file = [(mode, Mode::Heal.name()), (delete_strays, "true")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-    BalancerConfig::in_effect(&file.into(), &stored).ok().filter(BalancerConfig::deletes_strays).map(|config| config.bytes_per_second)
+    BalancerConfig::with_overrides(&file.into(), &stored).ok().filter(BalancerConfig::deletes_strays).map(|config| config.bytes_per_second)
 }
 
 /// Returns a note on each stored config that was probably meant for the balancer. A cluster takes any
 /// name, because it may be a plug-in's.
-pub(crate) fn misspelt(image: &MetadataImage) -> impl Iterator<Item = String> {
+pub(crate) fn misspelling_warnings(image: &MetadataImage) -> impl Iterator<Item = String> {
     let names = image.configs.resource(&ConfigResource::broker_default()).into_iter().flat_map(|configs| configs.keys());
     names.filter(|name| name.starts_with("balancer.") && !NAMES.contains(&name.as_str())).map(|name| {
         let hint = suggest::closest(name, NAMES).map(|near| format!(", and probably means {near}")).unwrap_or_default();
@@ -112,16 +112,16 @@ pub(crate) fn misspelt(image: &MetadataImage) -> impl Iterator<Item = String> {
 }
 
 /// Checks the dynamic configs of one broker, or of all.
-pub(super) fn check_dynamic(configs: &Properties, per_broker: bool) -> Result<(), ConfigError> {
+pub(super) fn check_dynamic_configs(configs: &Properties, per_broker: bool) -> Result<(), ConfigError> {
     match NAMES.iter().find(|name| per_broker && configs.contains_key(**name)) {
         Some(name) => Err(ConfigError::Config(format!("{name} is a cluster-wide config; set it with --entity-default"))),
-        None => BalancerConfig::of(configs).map(drop),
+        None => BalancerConfig::from_properties(configs).map(drop),
     }
 }
 
 /// Checks a node's file, and returns a warning if the settings there have no effect.
-pub(super) fn check_file(properties: &Properties, is_controller: bool) -> Result<Option<String>, ConfigError> {
-    BalancerConfig::of(properties)?;
+pub(super) fn check_static_configs(properties: &Properties, is_controller: bool) -> Result<Option<String>, ConfigError> {
+    BalancerConfig::from_properties(properties)?;
     let idle = NAMES.iter().find(|name| !is_controller && properties.contains_key(**name));
     Ok(idle.map(|name| format!("{name} has no effect on this node; set it on every controller, or with kafka-configs --entity-default")))
 }

@@ -25,7 +25,7 @@ use crate::loggers;
 type Properties = BTreeMap<String, String>;
 
 /// An error code and an optional message that overrides the code's default.
-type Refusal = (ErrorCode, Option<String>);
+type DescribeError = (ErrorCode, Option<String>);
 
 /// Describes one resource of a DescribeConfigs request.
 pub fn describe(
@@ -72,7 +72,7 @@ struct Describer<'a> {
 }
 
 impl Describer<'_> {
-    fn entries(&self, image: &MetadataImage, resource: &DescribeConfigsResource) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+    fn entries(&self, image: &MetadataImage, resource: &DescribeConfigsResource) -> Result<Vec<DescribeConfigsResourceResult>, DescribeError> {
         let name = resource.resource_name.as_str();
         let invalid_request = |message: String| Err((ErrorCode::InvalidRequest, Some(message)));
         let Some(type_) = ConfigResourceType::from_code(resource.resource_type) else {
@@ -108,14 +108,14 @@ impl Describer<'_> {
                 invalid_request("Client metrics subscription name must not be empty".to_owned())
             }
             ConfigResourceType::ClientMetrics => {
-                Ok(self.overridden(config::client_metrics(), set, CLIENT_METRICS, |_| None, |_| Vec::new()))
+                Ok(self.describe_with_overrides(config::client_metrics(), set, CLIENT_METRICS, |_| None, |_| Vec::new()))
             }
             ConfigResourceType::Group if name.is_empty() => invalid_request("Group name must not be empty".to_owned()),
             ConfigResourceType::Group => Ok(self.group(set)),
         }
     }
 
-    fn require_own_id(&self, name: &str, alternative: &str) -> Result<(), Refusal> {
+    fn require_own_id(&self, name: &str, alternative: &str) -> Result<(), DescribeError> {
         let id = self.node_id;
         let message = match name.parse::<i32>() {
             Ok(given) if given == id => return Ok(()),
@@ -131,7 +131,7 @@ impl Describer<'_> {
         let synonyms = |definition: &Definition| {
             definition.synonym.map(|synonym| self.broker_synonyms(synonym, definition.is_sensitive())).unwrap_or_default()
         };
-        self.overridden(config::topic(), set, DYNAMIC_TOPIC, inherited, synonyms)
+        self.describe_with_overrides(config::topic(), set, DYNAMIC_TOPIC, inherited, synonyms)
     }
 
     fn group(&self, set: &Properties) -> Vec<DescribeConfigsResourceResult> {
@@ -145,11 +145,11 @@ impl Describer<'_> {
             (None, DefaultValue::Text(text)) => vec![synonym(definition.name, Some(text.to_owned()), DEFAULT)],
             (None, _) => Vec::new(),
         };
-        self.overridden(config::group(), set, GROUP, inherited, synonyms)
+        self.describe_with_overrides(config::group(), set, GROUP, inherited, synonyms)
     }
 
     /// Resolves each config from the resource, then `inherited`, then the default.
-    fn overridden(
+    fn describe_with_overrides(
         &self,
         definitions: &config::ConfigDef,
         set: &Properties,
@@ -158,7 +158,7 @@ impl Describer<'_> {
         below: impl Fn(&Definition) -> Vec<DescribeConfigsSynonym>,
     ) -> Vec<DescribeConfigsResourceResult> {
         let entry = |definition: &'static Definition| {
-            let own = set.get(definition.name).map(|text| normalised(definition, text));
+            let own = set.get(definition.name).map(|text| normalize_value(definition, text));
             let value = own
                 .clone()
                 .or_else(|| inherited(definition))
@@ -204,7 +204,7 @@ impl Describer<'_> {
     fn broker_entry(&self, name: &str, value: Option<String>) -> DescribeConfigsResourceResult {
         let definition = broker_definition(name);
         // The value of an unknown config may be a secret.
-        let is_sensitive = definition.is_none_or(Definition::is_sensitive) && !super::is_open_extension(name);
+        let is_sensitive = definition.is_none_or(Definition::is_sensitive) && !super::is_non_secret_extension(name);
         let synonyms = self.broker_synonyms(name, is_sensitive);
         let exact = config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
         DescribeConfigsResourceResult {
@@ -255,7 +255,7 @@ fn synonym(name: &str, value: Option<String>, source: i8) -> DescribeConfigsSyno
 }
 
 /// Returns a value without blanks and duplicates, or unchanged if it cannot be parsed.
-fn normalised(definition: &Definition, text: &str) -> String {
+fn normalize_value(definition: &Definition, text: &str) -> String {
     let value = definition.parse(text).or_else(|_| ConfigValue::parse(definition.name, definition.config_type, text));
     match (definition.config_type, value) {
         (ConfigType::Password, _) | (_, Err(_)) => text.to_owned(),
@@ -278,10 +278,10 @@ mod tests {
     use super::*;
 
     // The output of `kafka-configs --describe --all` from Kafka 4.4.
-    const BROKER: &str = include_str!("../../../../../tests/golden/configs/broker.txt");
-    const TOPIC: &str = include_str!("../../../../../tests/golden/configs/topic.txt");
-    const TUNED_TOPIC: &str = include_str!("../../../../../tests/golden/configs/tuned.txt");
-    const GROUP: &str = include_str!("../../../../../tests/golden/configs/group.txt");
+    const GOLDEN_BROKER: &str = include_str!("../../../../../tests/golden/configs/broker.txt");
+    const GOLDEN_TOPIC: &str = include_str!("../../../../../tests/golden/configs/topic.txt");
+    const GOLDEN_TUNED_TOPIC: &str = include_str!("../../../../../tests/golden/configs/tuned.txt");
+    const GOLDEN_GROUP: &str = include_str!("../../../../../tests/golden/configs/group.txt");
 
     /// Returns the node and the cluster that the golden files show.
     fn node() -> (DynamicConfig, Arc<MetadataImage>) {
@@ -328,7 +328,7 @@ mod tests {
     }
 
     /// Returns the description in the form in which the tool prints it.
-    fn printed(type_: ConfigResourceType, name: &str) -> String {
+    fn format_description(type_: ConfigResourceType, name: &str) -> String {
         let (config, image) = node();
         let resource = DescribeConfigsResource { resource_type: type_.code(), resource_name: name.to_owned(), ..Default::default() };
         let mut result = describe(&config, &image, &resource, true, false);
@@ -363,21 +363,21 @@ mod tests {
 
     #[test]
     fn a_broker_is_described_as_kafka_describes_it() {
-        assert_same(&printed(ConfigResourceType::Broker, "1"), BROKER);
+        assert_same(&format_description(ConfigResourceType::Broker, "1"), GOLDEN_BROKER);
     }
 
     #[test]
     fn topics_are_described_as_kafka_describes_them() {
-        assert_same(&printed(ConfigResourceType::Topic, "plain"), TOPIC);
-        assert_same(&printed(ConfigResourceType::Topic, "tuned"), TUNED_TOPIC);
+        assert_same(&format_description(ConfigResourceType::Topic, "plain"), GOLDEN_TOPIC);
+        assert_same(&format_description(ConfigResourceType::Topic, "tuned"), GOLDEN_TUNED_TOPIC);
     }
 
     #[test]
     fn groups_are_described_as_kafka_describes_them() {
-        assert_same(&printed(ConfigResourceType::Group, "g"), GROUP);
+        assert_same(&format_description(ConfigResourceType::Group, "g"), GOLDEN_GROUP);
     }
 
-    fn refusal(type_: i8, name: &str) -> (i16, Option<String>) {
+    fn describe_error(type_: i8, name: &str) -> (i16, Option<String>) {
         let (config, image) = node();
         let resource = DescribeConfigsResource { resource_type: type_, resource_name: name.to_owned(), ..Default::default() };
         let result = describe(&config, &image, &resource, false, true);
@@ -387,13 +387,13 @@ mod tests {
 
     #[test]
     fn invalid_resources_get_an_error_message() {
-        assert_eq!(refusal(2, "absent"), (3, Some(String::new())));
-        assert_eq!(refusal(2, "a b").0, 17);
-        assert_eq!(refusal(4, "2"), (42, Some("Unexpected broker id, expected 1 or empty string, but received 2".to_owned())));
-        assert_eq!(refusal(4, "x"), (42, Some("Broker id must be an integer, but it is: x".to_owned())));
-        assert_eq!(refusal(8, ""), (42, Some("Broker id must not be empty".to_owned())));
-        assert_eq!(refusal(16, ""), (42, Some("Client metrics subscription name must not be empty".to_owned())));
-        assert_eq!(refusal(32, ""), (42, Some("Group name must not be empty".to_owned())));
+        assert_eq!(describe_error(2, "absent"), (3, Some(String::new())));
+        assert_eq!(describe_error(2, "a b").0, 17);
+        assert_eq!(describe_error(4, "2"), (42, Some("Unexpected broker id, expected 1 or empty string, but received 2".to_owned())));
+        assert_eq!(describe_error(4, "x"), (42, Some("Broker id must be an integer, but it is: x".to_owned())));
+        assert_eq!(describe_error(8, ""), (42, Some("Broker id must not be empty".to_owned())));
+        assert_eq!(describe_error(16, ""), (42, Some("Client metrics subscription name must not be empty".to_owned())));
+        assert_eq!(describe_error(32, ""), (42, Some("Group name must not be empty".to_owned())));
     }
 
     #[test]
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_of_all_brokers_are_only_what_is_set_for_them() {
+    fn cluster_defaults_list_only_explicitly_set_configs() {
         let (config, image) = node();
         let resource = DescribeConfigsResource { resource_type: 4, ..Default::default() };
         let result = describe(&config, &image, &resource, true, false);

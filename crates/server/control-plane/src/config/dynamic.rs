@@ -14,19 +14,19 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use ottla_log::internal::unapplied::{FALL_BACK, PROVIDERS, is_reference};
+use ottla_log::internal::unapplied::{DROPPED_CONFIGS_WARNING, PROVIDERS, is_provider_reference};
 use ottla_log::metadata::config::{self, ConfigError, UpdateMode, synonyms};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_log::storage::config::LogConfig;
-use ottla_wire::common::properties::BEYOND_KAFKA;
+use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
-use super::mentions::LoggedWarnings;
-use super::references::{self, resolved};
+use super::stored_warnings::LoggedWarnings;
+use super::references::{self, resolve_all};
 use super::{BrokerConfig, Endpoint, fallbacks};
 use crate::config::authorizer::AUTHORIZER_CONFIGS;
 
@@ -39,13 +39,13 @@ const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connec
 const LISTENER_PREFIXES: [&str; 5] = ["listener", "advertised.listeners", "ssl.", "sasl.", "principal."];
 
 const TIMESTAMP_TYPE: &str = "log.message.timestamp.type";
-const REFUSES_RECORDS: &str = "; topics that do not override message.timestamp.type reject records until this config is set again";
+const TIMESTAMP_TYPE_WARNING: &str = "; topics that do not override message.timestamp.type reject records until this config is set again";
 
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
 
 /// Dynamic configs (other than listeners') that need a restart, with their warnings.
-const READ_AT_START: [(&str, &str); 2] = [
+const RESTART_REQUIRED_CONFIGS: [(&str, &str); 2] = [
     ("num.replica.fetchers", "takes effect only after a restart of this broker"),
     ("num.recovery.threads.per.data.dir", "takes effect only after a restart of this broker, and only in its properties file"),
 ];
@@ -57,24 +57,24 @@ pub trait Reconfigurable: std::fmt::Debug + Send + Sync {
 
 /// A config as it is stored, and with its references resolved.
 #[derive(Clone, Debug, PartialEq)]
-struct Entry {
+struct ConfigEntry {
     text: String,
     value: String,
 }
 
-impl Entry {
-    fn literal(text: &str) -> Entry {
-        Entry { text: text.to_owned(), value: text.to_owned() }
+impl ConfigEntry {
+    fn literal(text: &str) -> ConfigEntry {
+        ConfigEntry { text: text.to_owned(), value: text.to_owned() }
     }
 }
 
 /// The configs for all brokers, and then those for this one.
-type Layers = [BTreeMap<String, Entry>; 2];
+type ConfigLayers = [BTreeMap<String, ConfigEntry>; 2];
 
 /// The stored configs that are individually valid, and the errors to log.
 #[derive(Debug, Default, PartialEq)]
 struct ParsedLayers {
-    layers: Layers,
+    layers: ConfigLayers,
     errors: BTreeSet<String>,
     lacks_timestamp_type: bool,
 }
@@ -83,7 +83,7 @@ struct ParsedLayers {
 #[derive(Debug, Default)]
 struct LastUpdate {
     seen: ParsedLayers,
-    applied: Layers,
+    applied: ConfigLayers,
     logged: BTreeSet<String>,
 }
 
@@ -128,7 +128,7 @@ impl DynamicConfig {
 
     /// Adds `part` to the checks of [`DynamicConfig::validate`].
     #[doc(hidden)]
-    pub fn validate_with(&self, part: Arc<dyn Reconfigurable>) {
+    pub fn add_validator(&self, part: Arc<dyn Reconfigurable>) {
         self.reconfigurable.get_or_init(|| AssertUnwindSafe(part));
     }
 
@@ -164,7 +164,7 @@ impl DynamicConfig {
     /// Returns whether a log of `topic` with these configs has its true timestamp type. No guess is safe:
     /// `CreateTime` lets old timestamps expire at once, and `LogAppendTime` replaces them.
     #[doc(hidden)]
-    pub fn is_timestamp_type_right(&self, image: &MetadataImage, topic: &str, of_log: &LogConfig) -> bool {
+    pub fn has_correct_timestamp_type(&self, image: &MetadataImage, topic: &str, of_log: &LogConfig) -> bool {
         let is_own = image.configs.value(&ConfigResource::topic(topic), "message.timestamp.type").is_some();
         // A log gets its new configs a moment after the node.
         (is_own || !self.lacks_timestamp_type.load(Ordering::Acquire))
@@ -200,9 +200,9 @@ impl DynamicConfig {
         }
         last.seen = seen;
         let ParsedLayers { layers: wanted, mut errors, lacks_timestamp_type } = self.read(image, &last.applied, true);
-        let (layers, current) = match self.config_of(&wanted) {
+        let (layers, current) = match self.build_config(&wanted) {
             Ok(current) => (wanted, Arc::new(current)),
-            Err(_) => self.closest(&last.applied, &wanted, &mut errors),
+            Err(_) => self.apply_valid_changes(&last.applied, &wanted, &mut errors),
         };
         for error in errors.difference(&last.logged) {
             tracing::error!("{error}");
@@ -213,7 +213,7 @@ impl DynamicConfig {
             self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Release);
             return false;
         }
-        let [defaults, broker] = texts(&layers);
+        let [defaults, broker] = to_properties(&layers);
         self.snapshot.send_replace(Arc::new(Snapshot { defaults, broker, current }));
         self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Release);
         last.applied = layers;
@@ -222,7 +222,7 @@ impl DynamicConfig {
 
     /// Reads the configs that `image` sets for this node. Those in `applied` are resolved again only
     /// with `refresh`, and keep their value if the file behind a reference is missing.
-    fn read(&self, image: &MetadataImage, applied: &Layers, refresh: bool) -> ParsedLayers {
+    fn read(&self, image: &MetadataImage, applied: &ConfigLayers, refresh: bool) -> ParsedLayers {
         let own = ConfigResource { type_: ConfigResourceType::Broker, name: self.static_config.node_id.to_string() };
         let mut reading = ParsedLayers::default();
         for (resource, per_broker, scope) in [(ConfigResource::broker_default(), false, "all brokers"), (own, true, "this broker")] {
@@ -232,24 +232,24 @@ impl DynamicConfig {
                 let known = applied[at].get(name).filter(|entry| entry.text == *text);
                 let value = match known {
                     Some(entry) if !refresh => Ok(entry.value.clone()),
-                    _ => applicable(name, text, set, per_broker, &self.static_config),
+                    _ => resolve_dynamic_value(name, text, set, per_broker, &self.static_config),
                 };
-                let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_reference(text));
-                if value.is_err() && is_reference(text) && self.static_config.is_broker() {
+                let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_provider_reference(text));
+                if value.is_err() && is_provider_reference(text) && self.static_config.is_broker() {
                     let advice = "fix or delete the config before starting an Apache Kafka broker";
-                    reading.errors.insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {FALL_BACK}; {advice}"));
+                    reading.errors.insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {DROPPED_CONFIGS_WARNING}; {advice}"));
                 }
                 let entry = match value {
-                    Ok(value) => Some(Entry { text: text.clone(), value }),
+                    Ok(value) => Some(ConfigEntry { text: text.clone(), value }),
                     Err(error) if known.is_some() => {
                         reading.errors.insert(format!("a dynamic broker config keeps its last value: {name} of {scope}: {error}"));
                         known.cloned()
                     }
                     Err(error) => {
-                        let stand_in = fallbacks::of_broker_config(name);
-                        let remark = if decides_timestamps { REFUSES_RECORDS.to_owned() } else { fallbacks::remark(stand_in) };
+                        let stand_in = fallbacks::broker_config_fallback(name);
+                        let remark = if decides_timestamps { TIMESTAMP_TYPE_WARNING.to_owned() } else { fallbacks::warning_suffix(stand_in) };
                         reading.errors.insert(format!("a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"));
-                        stand_in.map(Entry::literal)
+                        stand_in.map(ConfigEntry::literal)
                     }
                 };
                 if decides_timestamps {
@@ -263,7 +263,7 @@ impl DynamicConfig {
 
     /// Makes each change from `applied` to `wanted` that leaves the configs valid, and adds the others
     /// to `errors`. A config changes in both layers at once, so that a hidden default stays hidden.
-    fn closest(&self, applied: &Layers, wanted: &Layers, errors: &mut BTreeSet<String>) -> (Layers, Arc<BrokerConfig>) {
+    fn apply_valid_changes(&self, applied: &ConfigLayers, wanted: &ConfigLayers, errors: &mut BTreeSet<String>) -> (ConfigLayers, Arc<BrokerConfig>) {
         let names = applied.iter().chain(wanted).flat_map(BTreeMap::keys).map(String::as_str);
         let changed = names.filter(|name| applied.iter().zip(wanted).any(|(old, new)| old.get(*name) != new.get(*name))).collect_set();
         let (of_listeners, others): (Vec<&str>, Vec<&str>) =
@@ -275,12 +275,12 @@ impl DynamicConfig {
             for (layer, wanted) in layers.iter_mut().zip(wanted) {
                 for &name in names {
                     match wanted.get(name) {
-                        Some(entry) => layer.insert(name.to_owned(), stand_in.map_or_else(|| entry.clone(), Entry::literal)),
+                        Some(entry) => layer.insert(name.to_owned(), stand_in.map_or_else(|| entry.clone(), ConfigEntry::literal)),
                         None => layer.remove(name),
                     };
                 }
             }
-            let current = Arc::new(self.config_of(&layers)?);
+            let current = Arc::new(self.build_config(&layers)?);
             reached = (layers, current);
             Ok(())
         };
@@ -294,16 +294,16 @@ impl DynamicConfig {
         }
         for names in &steps {
             let Err(error) = take(names, None) else { continue };
-            let stand_in = names.first().copied().and_then(fallbacks::of_broker_config);
-            let remark = fallbacks::remark(stand_in.filter(|_| take(names, stand_in).is_ok()));
+            let stand_in = names.first().copied().and_then(fallbacks::broker_config_fallback);
+            let remark = fallbacks::warning_suffix(stand_in.filter(|_| take(names, stand_in).is_ok()));
             errors.insert(format!("a dynamic broker config could not be applied: {}: {error}{remark}", names.join(", ")));
         }
         reached
     }
 
-    fn config_of(&self, layers: &Layers) -> Result<BrokerConfig, ConfigError> {
+    fn build_config(&self, layers: &ConfigLayers) -> Result<BrokerConfig, ConfigError> {
         let entries = layers.iter().flatten().filter(|(name, _)| !name.starts_with(PROVIDERS));
-        self.overridden(entries.map(|(name, entry)| (name.clone(), entry.value.clone())).collect(), &texts(layers).each_ref())
+        self.apply_overrides(entries.map(|(name, entry)| (name.clone(), entry.value.clone())).collect(), &to_properties(layers).each_ref())
     }
 
     /// Validates the full set of dynamic configs for this broker (`per_broker`) or the cluster.
@@ -317,11 +317,11 @@ impl DynamicConfig {
         };
         let named = |wanted: fn(&str) -> bool| configs.keys().map(String::as_str).filter(|name| wanted(name)).collect_set();
         none(named(is_static), "Cannot update these configs dynamically")?;
-        none(named(is_security), "These security configs can be dynamically updated only per-listener using the listener prefix")?;
-        super::balancer::check_dynamic(configs, per_broker)?;
+        none(named(is_ssl_config), "These security configs can be dynamically updated only per-listener using the listener prefix")?;
+        super::balancer::check_dynamic_configs(configs, per_broker)?;
         let snapshot = self.snapshot();
         references::check_request(configs, if per_broker { &snapshot.broker } else { &snapshot.defaults }, &self.static_config)?;
-        validate_values(&resolved(configs, &self.static_config)?)?;
+        validate_values(&resolve_all(configs, &self.static_config)?)?;
         if !per_broker {
             none(named(is_per_broker), "Cannot update these configs at default cluster level, broker id must be specified")?;
         }
@@ -337,14 +337,14 @@ impl DynamicConfig {
     fn merged(&self, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
         let mut values = Vec::new();
         for layer in layers {
-            values.extend(resolved(layer, &self.static_config)?);
+            values.extend(resolve_all(layer, &self.static_config)?);
         }
-        self.overridden(values, layers)
+        self.apply_overrides(values, layers)
     }
 
     /// Returns the node's properties, overridden by the resolved `values` of `layers`. A config also
     /// replaces its earlier synonyms.
-    fn overridden(&self, values: Vec<(String, String)>, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
+    fn apply_overrides(&self, values: Vec<(String, String)>, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
         let mut merged = self.static_config.originals().clone();
         for (name, value) in values {
             if synonyms::without_listener_prefix(&name).is_none() {
@@ -354,8 +354,8 @@ impl DynamicConfig {
             }
             merged.insert(name, value);
         }
-        let mut config = BrokerConfig::reparsed(merged, &self.static_config)?;
-        config.references = references::renewable(layers, &self.static_config);
+        let mut config = BrokerConfig::reparse(merged, &self.static_config)?;
+        config.references = references::certificate_references(layers, &self.static_config);
         Ok(config)
     }
 
@@ -366,19 +366,19 @@ impl DynamicConfig {
             let (old, new) = (current.long(name), new.long(name));
             let count = format!("Dynamic thread count update validation failed for {name}={new}");
             if new < old / 2 {
-                return Err(refused(&format!("{count}, value should be at least half the current value {old}")));
+                return Err(reconfiguration_error(&format!("{count}, value should be at least half the current value {old}")));
             }
             if new > old * 2 {
-                return Err(refused(&format!("{count}, value should not be greater than double the current value {old}")));
+                return Err(reconfiguration_error(&format!("{count}, value should not be greater than double the current value {old}")));
             }
         }
         let (old, new_threads) = (current.log_cleaner_threads, new.log_cleaner_threads);
         if new_threads < 1 {
-            return Err(refused("Log cleaner threads should be at least 1"));
+            return Err(reconfiguration_error("Log cleaner threads should be at least 1"));
         } else if new_threads < old / 2 {
-            return Err(refused(&format!("Log cleaner threads cannot be reduced to less than half the current value {old}")));
+            return Err(reconfiguration_error(&format!("Log cleaner threads cannot be reduced to less than half the current value {old}")));
         } else if new_threads > old * 2 {
-            return Err(refused(&format!("Log cleaner threads cannot be increased to more than double the current value {old}")));
+            return Err(reconfiguration_error(&format!("Log cleaner threads cannot be increased to more than double the current value {old}")));
         }
         for (name, whole, local) in [
             ("retention.ms", new.log_retention_ms(), new.long("log.local.retention.ms")),
@@ -390,16 +390,16 @@ impl DynamicConfig {
                 _ if whole > -1 && local > whole => format!("Value must not be more than log.{name} property value: {whole}"),
                 _ => continue,
             };
-            return Err(refused(&ConfigError::invalid_value(&format!("log.local.{name}"), local, &reason).to_string()));
+            return Err(reconfiguration_error(&ConfigError::invalid_value(&format!("log.local.{name}"), local, &reason).to_string()));
         }
         for (unit, retention) in [("ms", new.log_retention_ms()), ("bytes", new.long("log.retention.bytes"))] {
             let checked = ottla_log::internal::check_remote_copy_lag(unit, retention, &|name| new.long(name));
-            checked.map_err(|error| refused(&error.to_string()))?;
+            checked.map_err(|error| reconfiguration_error(&error.to_string()))?;
         }
         let moved = |new: &&Endpoint| self.static_config.listeners.iter().any(|old| old.listener == new.listener && old != *new);
         if let Some(Endpoint { listener, .. }) = new.listeners.iter().find(moved) {
             let text = format!("listener {listener} has its address in the node's properties, and only a restart changes it");
-            return Err(refused(&text));
+            return Err(reconfiguration_error(&text));
         }
         let names = |endpoints: &[Endpoint]| endpoints.iter().map(|endpoint| endpoint.listener.clone()).collect::<Vec<_>>();
         // Differs: if `advertised.listeners` is not set, it has the value of `listeners`, and Kafka
@@ -408,19 +408,19 @@ impl DynamicConfig {
         let (advertised, listeners) = (names(advertised), names(&new.listeners));
         if !advertised.iter().all(|listener| listeners.contains(listener)) {
             let sets = (advertised.join(", "), listeners.join(", "));
-            return Err(refused(&format!("Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'", sets.0, sets.1)));
+            return Err(reconfiguration_error(&format!("Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'", sets.0, sets.1)));
         }
-        self.reconfigurable.get().map_or(Ok(()), |part| part.validate(&current, new).map_err(|reason| refused(&reason)))
+        self.reconfigurable.get().map_or(Ok(()), |part| part.validate(&current, new).map_err(|reason| reconfiguration_error(&reason)))
     }
 }
 
-fn texts(layers: &Layers) -> [Properties; 2] {
+fn to_properties(layers: &ConfigLayers) -> [Properties; 2] {
     layers.each_ref().map(|layer| layer.iter().map(|(name, entry)| (name.clone(), entry.text.clone())).collect_map())
 }
 
 /// Returns Kafka's text for a change that a part of the node cannot follow. The text is odd because
 /// Kafka mixes up the cause and the message of its exception.
-fn refused(reason: &str) -> ConfigError {
+fn reconfiguration_error(reason: &str) -> ConfigError {
     ConfigError::Config(format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration Invalid dynamic configuration"
     ))
@@ -429,8 +429,8 @@ fn refused(reason: &str) -> ConfigError {
 impl DynamicConfig {
     /// Logs the config warnings for `image`, as its first publication would.
     #[doc(hidden)]
-    pub fn mention_all(&self, image: &MetadataImage) {
-        self.mentions.tell(image, &self.static_config, image.configs.iter().map(|(resource, _)| resource));
+    pub fn log_config_warnings(&self, image: &MetadataImage) {
+        self.mentions.log_warnings(image, &self.static_config, image.configs.iter().map(|(resource, _)| resource));
     }
 }
 
@@ -443,11 +443,11 @@ impl Publisher for DynamicConfig {
         let old = self.current();
         if self.update(image) && old.is_broker() {
             let new = self.current();
-            for (name, advice) in READ_AT_START.into_iter().filter(|(name, _)| old.long(name) != new.long(name)) {
+            for (name, advice) in RESTART_REQUIRED_CONFIGS.into_iter().filter(|(name, _)| old.long(name) != new.long(name)) {
                 tracing::warn!("{name}={} {advice}", new.long(name));
             }
         }
-        self.mentions.tell(image, &self.static_config, delta.changed_configs());
+        self.mentions.log_warnings(image, &self.static_config, delta.changed_configs());
     }
 }
 
@@ -456,15 +456,15 @@ pub(super) fn is_static(name: &str) -> bool {
     AUTHORIZER_CONFIGS.contains(&name)
         || super::metrics::is_known(name)
         || super::schema_validation::is_known(name)
-        || super::backup::NAMES.contains(&name)
-        || super::scrub::NAMES.contains(&name)
-        || ottla_controller::topic_policy::NAMES.contains(&name)
+        || super::backup::CONFIG_NAMES.contains(&name)
+        || super::scrub::CONFIG_NAMES.contains(&name)
+        || ottla_controller::topic_policy::CONFIG_NAMES.contains(&name)
         || name == super::HANG_TIMEOUT
         || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
 }
 
 /// Returns whether this is a config for keys and certificates without the prefix of a listener.
-fn is_security(name: &str) -> bool {
+fn is_ssl_config(name: &str) -> bool {
     const CONFIGS: [&str; 10] = [
         "ssl.keystore.type",
         "ssl.keystore.location",
@@ -477,12 +477,12 @@ fn is_security(name: &str) -> bool {
         "ssl.truststore.password",
         "ssl.truststore.certificates",
     ];
-    CONFIGS.contains(&name) || (name.starts_with("ssl.") && BEYOND_KAFKA.iter().any(|(known, _)| *known == name))
+    CONFIGS.contains(&name) || (name.starts_with("ssl.") && EXTRA_SECURITY_PROPERTIES.iter().any(|(known, _)| *known == name))
 }
 
 /// Returns whether an open listener follows a change of this config, given without its prefix.
 pub(crate) fn is_reconfigurable(name: &str) -> bool {
-    is_security(name) || CLUSTER_WIDE_LISTENER_CONFIGS.contains(&name)
+    is_ssl_config(name) || CLUSTER_WIDE_LISTENER_CONFIGS.contains(&name)
 }
 
 /// Returns whether this config must not be set for all brokers at once.
@@ -509,11 +509,11 @@ fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
 
 /// Returns the value of one of `configs`. Refuses static configs, invalid values, and per-broker
 /// configs that are set for all brokers.
-fn applicable(name: &str, text: &str, configs: &Properties, per_broker: bool, node: &BrokerConfig) -> Result<String, ConfigError> {
+fn resolve_dynamic_value(name: &str, text: &str, configs: &Properties, per_broker: bool, node: &BrokerConfig) -> Result<String, ConfigError> {
     let value = references::resolve(name, text, configs, node)?;
     validate_values(&BTreeMap::from([(name.to_owned(), value.clone())]))?;
     let is_misplaced = if per_broker { super::balancer::NAMES.contains(&name) } else { is_per_broker(name) };
-    if is_static(name) || is_security(name) || is_misplaced {
+    if is_static(name) || is_ssl_config(name) || is_misplaced {
         return Err(ConfigError::Config("the config cannot be set dynamically at this level".to_owned()));
     }
     Ok(value)
@@ -569,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_apply_is_ignored() {
+    fn inapplicable_dynamic_configs_are_ignored() {
         let node = node(&[]);
         node.update(&image(&[
             ("", "num.partitions", "7"),

@@ -2,7 +2,7 @@
 //!
 //! Sources: `SocketServerConfigs.listenerListToEndPoints`, `SecurityProtocol`.
 
-use ottla_wire::internal::address::{Brackets, has_host_characters, split_host_port};
+use ottla_wire::internal::address::{BracketMode, has_host_characters, split_host_port};
 
 pub use ottla_security::security_protocol::SecurityProtocol;
 
@@ -21,7 +21,7 @@ pub struct Endpoint {
 /// address.
 pub fn split(text: &str) -> Option<(&str, &str, &str)> {
     let (name, address) = text.rsplit_once("://")?;
-    let (host, port) = split_host_port(address, Brackets::Optional)?;
+    let (host, port) = split_host_port(address, BracketMode::Optional)?;
     let digits = port.strip_prefix('-').unwrap_or(port);
     let is_port = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     (has_host_characters(host) && is_port).then_some((name, host, port))

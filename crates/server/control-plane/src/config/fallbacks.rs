@@ -5,7 +5,7 @@
 use ottla_log::metadata::config::{self, ConfigValue, Definition};
 
 /// Returns the safe fallback value of a topic config, if it has one.
-pub(super) fn of_topic_config(name: &str) -> Option<&'static str> {
+pub(super) fn topic_config_fallback(name: &str) -> Option<&'static str> {
     match name {
         "retention.ms" | "retention.bytes" => Some("-1"),
         "cleanup.policy" => Some(""),
@@ -20,20 +20,20 @@ pub(super) fn of_topic_config(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the safe fallback value of a broker config, if it has one.
-pub(super) fn of_broker_config(name: &str) -> Option<&'static str> {
+pub(super) fn broker_config_fallback(name: &str) -> Option<&'static str> {
     match name {
         // A year.
         "remote.log.deleted.topic.retention.ms" | "remote.log.delete.delay.ms" => Some("31536000000"),
-        _ => of_topic_config(config::topic().iter().find(|definition| definition.synonym == Some(name))?.name),
+        _ => topic_config_fallback(config::topic().iter().find(|definition| definition.synonym == Some(name))?.name),
     }
 }
 
 /// Parses a topic's config value, or returns its fallback if `text` is invalid.
-pub(super) fn topic_value(definition: &Definition, text: &str) -> Option<ConfigValue> {
-    definition.parse(text).ok().or_else(|| definition.parse(of_topic_config(definition.name)?).ok())
+pub(super) fn parse_or_fallback(definition: &Definition, text: &str) -> Option<ConfigValue> {
+    definition.parse(text).ok().or_else(|| definition.parse(topic_config_fallback(definition.name)?).ok())
 }
 
 /// Returns the suffix of the warning about an ignored config.
-pub(super) fn remark(stand_in: Option<&str>) -> String {
+pub(super) fn warning_suffix(stand_in: Option<&str>) -> String {
     stand_in.map(|value| format!("; to protect records, '{value}' applies until it is corrected")).unwrap_or_default()
 }

@@ -16,7 +16,7 @@ use super::{BrokerConfig, Endpoint, SecurityProtocol};
 /// The security protocol of each listener, by the listener's name in upper case.
 pub(super) type Protocols = BTreeMap<String, SecurityProtocol>;
 
-fn list<'a>(values: &'a ConfigValues, name: &str) -> &'a [String] {
+fn get_list<'a>(values: &'a ConfigValues, name: &str) -> &'a [String] {
     values.get(name).and_then(ConfigValue::as_list).unwrap_or_default()
 }
 
@@ -39,16 +39,16 @@ pub(super) fn security_protocols(originals: &BTreeMap<String, String>, values: &
         return Ok(protocols);
     }
     let is_secured = |name: &str| matches!(name, "SSL" | "SASL_SSL" | "SASL_PLAINTEXT");
-    let controllers = list(values, "controller.listener.names");
+    let controllers = get_list(values, "controller.listener.names");
     let listener_is_secured = |listener: &String| listener.split_once(':').is_some_and(|(name, _)| is_secured(&name.to_uppercase()));
-    if !controllers.iter().any(|name| is_secured(name)) && !list(values, "listeners").iter().any(listener_is_secured) {
+    if !controllers.iter().any(|name| is_secured(name)) && !get_list(values, "listeners").iter().any(listener_is_secured) {
         protocols.extend(controllers.iter().map(|name| (name.clone(), SecurityProtocol::Plaintext)));
     }
     Ok(protocols)
 }
 
 /// Parses `listeners` or `advertised.listeners`.
-pub(super) fn endpoints(texts: &[String], protocols: &Protocols, distinct_ports: bool) -> Result<Vec<Endpoint>, ConfigError> {
+pub(super) fn parse_endpoints(texts: &[String], protocols: &Protocols, distinct_ports: bool) -> Result<Vec<Endpoint>, ConfigError> {
     let error = |reason: String| ConfigError::Config(format!("Error creating broker listeners from '[{}]': {reason}", texts.join(", ")));
     let endpoint = |text: &String| {
         let (name, host, port) = split(text).ok_or_else(|| error(format!("Unable to parse {text} to a broker endpoint")))?;

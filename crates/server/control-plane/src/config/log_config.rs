@@ -23,7 +23,7 @@ impl BrokerConfig {
     pub fn log_config(&self, overrides: &BTreeMap<String, String>) -> Arc<LogConfig> {
         let parsed = overrides.iter().filter_map(|(name, text)| {
             let definition = config::topic().get(name)?;
-            Some((definition.name, fallbacks::topic_value(definition, text)?))
+            Some((definition.name, fallbacks::parse_or_fallback(definition, text)?))
         });
         let parsed: Vec<_> = parsed.collect();
         if parsed.is_empty() {
@@ -38,7 +38,7 @@ impl BrokerConfig {
     #[doc(hidden)]
     pub fn tier_config(&self, image: &MetadataImage, topic: &str) -> TierConfig {
         let resource = ConfigResource::topic(topic);
-        let own = |name: &str| fallbacks::topic_value(config::topic().get(name)?, image.configs.value(&resource, name)?);
+        let own = |name: &str| fallbacks::parse_or_fallback(config::topic().get(name)?, image.configs.value(&resource, name)?);
         let value = |name: &str| own(name).or_else(|| self.topic_values.get(name).cloned()).unwrap_or(ConfigValue::Null);
         let long = |name: &str| value(name).as_i64().unwrap_or(-1);
         let local = |name: &str, whole: &str| if long(name) == -2 { long(whole) } else { long(name) };
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_own_configs_come_first_and_the_brokers_next() {
+    fn topic_configs_override_broker_configs() {
         let node = properties(&[("log.retention.hours", "2"), ("log.segment.bytes", "2000000"), ("compression.type", "zstd")]);
         let config = BrokerConfig::from_properties(&node).expect("valid");
         let log = config.log_config(&properties(&[("segment.bytes", "3000000"), ("cleanup.policy", "compact")]));

@@ -17,7 +17,7 @@ pub mod endpoint;
 mod group_bounds;
 mod listeners;
 mod log_config;
-mod mentions;
+mod stored_warnings;
 mod metrics;
 mod prefixes;
 #[doc(hidden)]
@@ -58,7 +58,7 @@ use ottla_log::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, 
 use ottla_log::storage::config::LogConfig;
 use ottla_security::acl::Authorizer;
 use ottla_security::settings::Settings;
-use ottla_wire::common::properties::BEYOND_KAFKA;
+use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 use ottla_wire::common::{config_providers, suggest};
 
 use crate::config::authorizer as access_settings;
@@ -86,7 +86,7 @@ pub enum ProcessRole {
 
 /// A cluster of one node sets these configs to 1, because it has no brokers for more replicas.
 #[doc(hidden)]
-pub const ONE_REPLICA: [&str; 5] = [
+pub const SINGLE_NODE_REPLICA_CONFIGS: [&str; 5] = [
     "offsets.topic.replication.factor",
     "share.coordinator.state.topic.min.isr",
     "share.coordinator.state.topic.replication.factor",
@@ -222,7 +222,7 @@ impl BrokerConfig {
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<BrokerConfig, ConfigError> {
         let mut originals = properties.clone();
         // The start checks the names of directories, because it accepts those that exist.
-        let matters = |name: &str| is_known(name) && !directory_names::CONFIGS.contains(&name);
+        let matters = |name: &str| is_known(name) && !directory_names::DIRECTORY_CONFIGS.contains(&name);
         let unresolved =
             config_providers::resolve_strictly(&mut originals, matters).map_err(|error| ConfigError::Config(error.to_string()))?;
         // Validate before copying the id to its synonym, so that an error has the original name.
@@ -240,7 +240,7 @@ impl BrokerConfig {
         };
         let roles_are_given = originals.contains_key("process.roles");
         if !roles_are_given {
-            for name in ONE_REPLICA {
+            for name in SINGLE_NODE_REPLICA_CONFIGS {
                 originals.entry(name.to_owned()).or_insert_with(|| "1".to_owned());
             }
         }
@@ -252,17 +252,17 @@ impl BrokerConfig {
         originals.entry("controller.listener.names".to_owned()).or_insert_with(|| "CONTROLLER".to_owned());
 
         let mut config = BrokerConfig::parse(originals, roles_are_given)?;
-        config.references = config_providers::renewable(properties);
+        config.references = config_providers::reloadable_ssl_values(properties);
         if !unresolved.is_empty() {
             config.warnings.push(unresolved.join("; "));
         }
         config.warnings.extend(config.topic_policy.warning_for_roles(config.is_broker(), config.is_controller()));
-        config.warnings.extend(balancer::check_file(&config.originals, config.is_controller())?);
+        config.warnings.extend(balancer::check_static_configs(&config.originals, config.is_controller())?);
         // A dynamic config may belong to a listener that a later change adds, and one that is stored
         // must not keep all others from being applied. So only the properties are checked for these.
         config.warnings.extend(prefixes::check(&config)?);
         structured::check_properties(&config)?;
-        parse_trust(&config.originals)?;
+        parse_trust_compressed_batches(&config.originals)?;
         parse_hang_timeout(&config.originals)?;
         // Only the properties are checked for this, because Kafka accepts any lags in a change at
         // runtime.
@@ -279,12 +279,12 @@ impl BrokerConfig {
     /// Returns `log.trust.compressed.batches`.
     #[doc(hidden)]
     pub fn trusts_compressed_batches(&self) -> bool {
-        parse_trust(&self.originals).unwrap_or(false)
+        parse_trust_compressed_batches(&self.originals).unwrap_or(false)
     }
 
     /// Parses other properties for the same node. [`BrokerConfig::from_properties`] has already
     /// added the missing ones.
-    fn reparsed(originals: BTreeMap<String, String>, node: &BrokerConfig) -> Result<BrokerConfig, ConfigError> {
+    fn reparse(originals: BTreeMap<String, String>, node: &BrokerConfig) -> Result<BrokerConfig, ConfigError> {
         let mut config = BrokerConfig::parse(originals, node.roles_are_given)?;
         // An old dynamic protocol map must not weaken the security set in the properties.
         let fixed = node.listeners.iter().map(|endpoint| &endpoint.listener).chain(&node.controller_listener_names);
@@ -317,9 +317,9 @@ impl BrokerConfig {
         let metadata_log_dir = string("metadata.log.dir").map(PathBuf::from).or_else(|| log_dirs.first().cloned()).unwrap_or_default();
         let controller_listener_names = list("controller.listener.names").unwrap_or_default();
         let protocols = listeners::security_protocols(&originals, &values)?;
-        let listeners = listeners::endpoints(&list("listeners").unwrap_or_default(), &protocols, true)?;
+        let listeners = listeners::parse_endpoints(&list("listeners").unwrap_or_default(), &protocols, true)?;
         let advertised = match list("advertised.listeners") {
-            Some(advertised) => listeners::endpoints(&advertised, &protocols, false)?,
+            Some(advertised) => listeners::parse_endpoints(&advertised, &protocols, false)?,
             None => listeners.clone(),
         };
         let (advertised_controller_listeners, advertised_listeners) =
@@ -399,7 +399,7 @@ impl BrokerConfig {
             metadata_max_idle_interval_ms: int("metadata.max.idle.interval.ms"),
             metadata_log_max_record_bytes_between_snapshots: long("metadata.log.max.record.bytes.between.snapshots"),
             metadata_log_max_snapshot_interval_ms: long("metadata.log.max.snapshot.interval.ms"),
-            authorizer: access_settings::authorizer(&originals).map_err(|error| ConfigError::Config(error.0))?,
+            authorizer: access_settings::build_authorizer(&originals).map_err(|error| ConfigError::Config(error.0))?,
             topic_policy: Arc::new(TopicPolicy::of(&originals)?),
             warnings: warnings(&originals),
             roles_are_given,
@@ -483,7 +483,7 @@ impl BrokerConfig {
 
     /// Returns `remote.log.storage.system.enable`.
     #[doc(hidden)]
-    pub fn can_tier(&self) -> bool {
+    pub fn is_remote_storage_enabled(&self) -> bool {
         self.value("remote.log.storage.system.enable").as_bool().unwrap_or(false)
     }
 
@@ -549,7 +549,7 @@ impl BrokerConfig {
             return Err(ConfigError::Config(format!("{DEATH_WATCH_ENABLE}={text}: expected true or false")));
         }
         ScrubConfig::of(&self.originals)?;
-        BackupConfig::of(&self.originals)?;
+        BackupConfig::from_properties(&self.originals)?;
         self.originals.iter().try_for_each(|(name, text)| definition(name).map_or(Ok(()), |definition| definition.check_effect(text)))?;
         let require = |holds: bool, text: &str| if holds { Ok(()) } else { Err(ConfigError::Requirement(text.to_owned())) };
         if self.value("broker.id") != self.value("node.id") {
@@ -625,7 +625,7 @@ fn parse_hang_timeout(originals: &BTreeMap<String, String>) -> Result<u64, Confi
     parsed.ok_or_else(|| ConfigError::Config(format!("{HANG_TIMEOUT}={text}: expected milliseconds, at least 1000")))
 }
 
-fn parse_trust(originals: &BTreeMap<String, String>) -> Result<bool, ConfigError> {
+fn parse_trust_compressed_batches(originals: &BTreeMap<String, String>) -> Result<bool, ConfigError> {
     let Some(text) = originals.get(TRUST_COMPRESSED_BATCHES) else { return Ok(false) };
     let parsed = text.trim().to_ascii_lowercase().parse();
     parsed.map_err(|_| ConfigError::Config(format!("{TRUST_COMPRESSED_BATCHES}={text}: expected true or false")))
@@ -639,18 +639,18 @@ pub fn is_secret(name: &str) -> bool {
         || schema_validation::is_secret(name)
         || tiering::is_secret(name)
         || definition(name).is_some_and(Definition::is_sensitive)
-        || BEYOND_KAFKA.contains(&(variables::without_prefixes(name), true))
+        || EXTRA_SECURITY_PROPERTIES.contains(&(variables::strip_prefixes(name), true))
 }
 
 /// As [`is_secret`], and true for the config of a plug-in, which may be anything.
 #[doc(hidden)]
 pub fn may_be_secret(name: &str) -> bool {
-    is_secret(name) || (definition(name).is_none() && !is_open_extension(name))
+    is_secret(name) || (definition(name).is_none() && !is_non_secret_extension(name))
 }
 
 /// Returns whether this is a config that Kafka does not have, and whose value may be shown.
-fn is_open_extension(name: &str) -> bool {
-    topic_policy::NAMES.contains(&name) || balancer::NAMES.contains(&name)
+fn is_non_secret_extension(name: &str) -> bool {
+    topic_policy::CONFIG_NAMES.contains(&name) || balancer::NAMES.contains(&name)
 }
 
 /// Returns whether a config is known, or belongs to a plug-in that is rejected elsewhere.
@@ -659,22 +659,22 @@ fn is_known(name: &str) -> bool {
     [METRICS_LISTENER, TRUST_COMPRESSED_BATCHES, HANG_TIMEOUT, DEATH_WATCH_ENABLE].contains(&name)
         || metrics::is_known(name)
         || schema_validation::is_known(name)
-        || backup::NAMES.contains(&name)
-        || scrub::NAMES.contains(&name)
-        || is_open_extension(name)
+        || backup::CONFIG_NAMES.contains(&name)
+        || scrub::CONFIG_NAMES.contains(&name)
+        || is_non_secret_extension(name)
         || variables::is_known(name)
         || access_settings::AUTHORIZER_CONFIGS.contains(&name)
         || definition(name).is_some()
-        || variables::without_prefixes(name) == FIRST_MESSAGE_TIMEOUT
+        || variables::strip_prefixes(name) == FIRST_MESSAGE_TIMEOUT
         || prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 fn similar_config(name: &str) -> Option<&'static str> {
-    config::suggestion(name, config::broker()).or_else(|| suggest::closest(name, topic_policy::NAMES.into_iter().chain(balancer::NAMES)))
+    config::suggestion(name, config::broker()).or_else(|| suggest::closest(name, topic_policy::CONFIG_NAMES.into_iter().chain(balancer::NAMES)))
 }
 
 /// Returns the warning about a setting that a node does not know.
-fn unknown_config(name: &str) -> String {
+fn unknown_config_warning(name: &str) -> String {
     let hint = similar_config(name).map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
     format!("unknown configuration '{name}' is ignored{hint}")
 }
@@ -682,10 +682,10 @@ fn unknown_config(name: &str) -> String {
 /// Returns warnings about unknown and ignored settings.
 fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
     let mut warnings = Vec::new();
-    let unknown: Vec<&String> = originals.keys().filter(|name| !is_known(name) && !tiering::has_own_prefix(originals, name)).collect();
+    let unknown: Vec<&String> = originals.keys().filter(|name| !is_known(name) && !tiering::has_custom_prefix(originals, name)).collect();
     match unknown[..] {
         [] => {}
-        [name] => warnings.push(unknown_config(name)),
+        [name] => warnings.push(unknown_config_warning(name)),
         _ => {
             let hint = |name: &str| similar_config(name).map(|near| format!(" (did you mean '{near}'?)")).unwrap_or_default();
             let names: Vec<String> = unknown.iter().map(|name| format!("'{name}'{}", hint(name))).collect();
@@ -745,7 +745,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_must_agree() {
+    fn conflicting_settings_are_rejected() {
         for (pairs, text) in [
             (&[("log.roll.ms", "0")][..], "log.roll.ms must be greater than or equal to 1"),
             (&[("log.retention.ms", "0")], "log.retention.ms must be unlimited (-1) or, greater than or equal to 1"),

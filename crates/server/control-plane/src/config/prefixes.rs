@@ -14,7 +14,7 @@ use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, is_
 const KERBEROS_RULES: &str = "sasl.kerberos.principal.to.local.rules";
 
 /// The name prefixes of the configs that restrict access to a listener.
-const RESTRICTIONS: [&str; 16] = [
+const ACCESS_CONFIG_PREFIXES: [&str; 16] = [
     "connections.max.reauth.ms",
     "max.connection",
     "sasl.enabled.mechanisms",
@@ -34,7 +34,7 @@ const RESTRICTIONS: [&str; 16] = [
 ];
 
 /// Access restrictions whose absence causes no visible error. Near-miss names are rejected.
-const SILENT_RESTRICTIONS: [&str; 7] = [
+const FAIL_OPEN_CONFIGS: [&str; 7] = [
     "authorizer.class.name",
     KERBEROS_RULES,
     "sasl.oauthbearer.expected.audience",
@@ -45,7 +45,7 @@ const SILENT_RESTRICTIONS: [&str; 7] = [
 ];
 
 /// The configs that each listener has for itself, besides those of TLS and SASL.
-const PER_LISTENER: [&str; 6] = [
+const PER_LISTENER_CONFIGS: [&str; 6] = [
     FIRST_MESSAGE_TIMEOUT,
     "connections.max.reauth.ms",
     "max.connection.creation.rate",
@@ -56,18 +56,18 @@ const PER_LISTENER: [&str; 6] = [
 
 /// The properties of `ottla certificates` and `--secure` have this map, and prepare a listener SSL
 /// that a node need not open. That is not worth a warning.
-const GENERATED_MAP: &str = "SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL";
-const GENERATED_SPARE: &str = "listener.name.ssl.ssl.client.auth";
+const GENERATED_PROTOCOL_MAP: &str = "SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL";
+const GENERATED_OPTIONAL_CONFIG: &str = "listener.name.ssl.ssl.client.auth";
 /// The super user that identifies generated properties even if the map was edited.
 const GENERATED_USER: &str = "User:ottla-node";
 
 /// Warns about, or rejects, each setting that applies to no listener.
 pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
-    let is_generated = config.originals().get("listener.security.protocol.map").is_some_and(|map| map.trim() == GENERATED_MAP);
-    for (name, value) in config.originals().iter().filter(|(name, _)| !is_generated || *name != GENERATED_SPARE) {
-        let Some(UnusedSetting { problem, may_be_meant }) = misspelt(config, name).or_else(|| misdirected(config, name)) else { continue };
-        if may_be_meant && !["", "none"].contains(&value.trim()) && !is_left_over(config, name) {
+    let is_generated = config.originals().get("listener.security.protocol.map").is_some_and(|map| map.trim() == GENERATED_PROTOCOL_MAP);
+    for (name, value) in config.originals().iter().filter(|(name, _)| !is_generated || *name != GENERATED_OPTIONAL_CONFIG) {
+        let Some(UnusedSetting { problem, may_be_meant }) = detect_misspelt_name(config, name).or_else(|| detect_wrong_prefix(config, name)) else { continue };
+        if may_be_meant && !["", "none"].contains(&value.trim()) && !is_stale_generated_setting(config, name) {
             return Err(ConfigError::Config(format!("{name} would not restrict access: {problem}; correct the name, or remove the setting")));
         }
         warnings.push(format!("{name} has no effect: {problem}"));
@@ -77,7 +77,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
 
 /// Recognizes a generated setting for a listener that the user replaced, unless the new one lacks
 /// the restriction. A SASL listener without credentials accepts nobody.
-fn is_left_over(config: &BrokerConfig, name: &str) -> bool {
+fn is_stale_generated_setting(config: &BrokerConfig, name: &str) -> bool {
     let is_set = |name: &str| config.originals().contains_key(name);
     let is_guarded = |endpoint: &Endpoint| {
         let own = format!("listener.name.{}.ssl.client.auth", endpoint.listener.to_lowercase());
@@ -85,7 +85,7 @@ fn is_left_over(config: &BrokerConfig, name: &str) -> bool {
     };
     let is_login = name.starts_with("listener.name.sasl_ssl.") && name.ends_with(".sasl.jaas.config");
     config.originals().get("super.users").is_some_and(|users| users.contains(GENERATED_USER))
-        && (is_login || (name == GENERATED_SPARE && config.listeners.iter().all(is_guarded)))
+        && (is_login || (name == GENERATED_OPTIONAL_CONFIG && config.listeners.iter().all(is_guarded)))
 }
 
 /// A setting that applies to no listener.
@@ -96,25 +96,25 @@ struct UnusedSetting {
 }
 
 /// Recognizes a misspelling of an access restriction that is not set.
-fn misspelt(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
-    let base = variables::without_prefixes(name);
+fn detect_misspelt_name(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
+    let base = variables::strip_prefixes(name);
     if is_known(name) {
         return None;
     }
-    let near = config::suggestion(base, config::broker()).filter(|near| SILENT_RESTRICTIONS.contains(near) && is_needed(config, near))?;
+    let near = config::suggestion(base, config::broker()).filter(|near| FAIL_OPEN_CONFIGS.contains(near) && is_restriction_required(config, near))?;
     let meant = format!("{}{near}", &name[..name.len() - base.len()]);
     let is_set = config.originals().contains_key(&meant);
     (!is_set).then(|| UnusedSetting { problem: format!("the config is unknown, and probably means {meant}"), may_be_meant: true })
 }
 
 /// Recognises a name whose prefix leads to no listener that reads the config.
-fn misdirected(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
+fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
     let lower = name.to_lowercase();
     if !lower.starts_with("listener") {
         return None;
     }
-    let guard = RESTRICTIONS.into_iter().find(|guard| lower.contains(&format!(".{guard}")) && is_needed(config, guard));
-    let could_read = |endpoint: &&Endpoint| guard.is_some_and(|guard| reads(endpoint.security_protocol, guard));
+    let guard = ACCESS_CONFIG_PREFIXES.into_iter().find(|guard| lower.contains(&format!(".{guard}")) && is_restriction_required(config, guard));
+    let could_read = |endpoint: &&Endpoint| guard.is_some_and(|guard| protocol_uses_config(endpoint.security_protocol, guard));
     let readers: Vec<&Endpoint> = config.listeners.iter().filter(could_read).collect();
     let Some((listener, rest)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
         let problem = "the settings of a listener begin with listener.name.NAME. in lower case".to_owned();
@@ -138,23 +138,23 @@ fn misdirected(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
         let is_of_other_node = is_of_other_node && listener == listener.to_lowercase() && is_known(name);
         return Some(UnusedSetting { problem, may_be_meant: !readers.is_empty() && !is_of_other_node });
     }
-    let base = variables::without_prefixes(name);
+    let base = variables::strip_prefixes(name);
     let protocol = config.security_protocol(listener);
-    let is_read = guard.is_some_and(|guard| reads(protocol, guard));
+    let is_read = guard.is_some_and(|guard| protocol_uses_config(protocol, guard));
     if !is_known(base) {
         // Names that do not restrict access are listed with the other unknown configs.
         let problem = format!("a listener has no setting '{rest}'; the name of a SASL mechanism is in lower case, as in scram-sha-256");
         return (is_known(name) || guard.is_some()).then_some(UnusedSetting { problem, may_be_meant: is_read });
     }
-    if !base.starts_with("ssl.") && !base.starts_with("sasl.") && !PER_LISTENER.contains(&base) {
+    if !base.starts_with("ssl.") && !base.starts_with("sasl.") && !PER_LISTENER_CONFIGS.contains(&base) {
         return Some(UnusedSetting { problem: format!("{base} applies only to the whole node, without a prefix"), may_be_meant: is_read });
     }
-    (!reads(protocol, base)).then(|| UnusedSetting { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
+    (!protocol_uses_config(protocol, base)).then(|| UnusedSetting { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
 }
 
 /// Kerberos rules are required only if a listener has no other mechanism. With GSSAPI and another
 /// mechanism, wrong Kerberos settings only cause a warning.
-fn is_needed(config: &BrokerConfig, guard: &str) -> bool {
+fn is_restriction_required(config: &BrokerConfig, guard: &str) -> bool {
     let has_only_gssapi = |endpoint: &Endpoint| {
         let settings = config.settings().of_listener(&endpoint.listener);
         endpoint.security_protocol.uses_sasl() && settings.list("sasl.enabled.mechanisms").iter().all(|name| *name == "GSSAPI")
@@ -163,7 +163,7 @@ fn is_needed(config: &BrokerConfig, guard: &str) -> bool {
 }
 
 /// Returns whether a listener with this protocol reads a config.
-fn reads(protocol: SecurityProtocol, config: &str) -> bool {
+fn protocol_uses_config(protocol: SecurityProtocol, config: &str) -> bool {
     if config.starts_with("ssl.") {
         matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
     } else if config.starts_with("sasl.") || config == "connections.max.reauth.ms" {

@@ -24,7 +24,7 @@ const ALLOWED_VARIABLES: &str = "param.allowlist.pattern";
 const ALLOWED_PATHS: &str = "param.allowed.paths";
 
 /// Returns the configs with their references resolved, and without those that name providers.
-pub(super) fn resolved(configs: &Properties, node: &BrokerConfig) -> Result<Properties, ConfigError> {
+pub(super) fn resolve_all(configs: &Properties, node: &BrokerConfig) -> Result<Properties, ConfigError> {
     let values = configs.iter().filter(|(name, _)| !name.starts_with(PROVIDERS));
     values.map(|(name, text)| Ok((name.clone(), resolve(name, text, configs, node)?))).try_collect_map()
 }
@@ -36,11 +36,11 @@ pub(super) fn resolve(name: &str, text: &str, configs: &Properties, node: &Broke
     if !has_reference(name, text, &providers) {
         return Ok(text.to_owned());
     }
-    let value = look_up(name, text, &providers)?.ok_or_else(|| refusal(name, "has a reference that its provider cannot resolve"))?;
+    let value = look_up(name, text, &providers)?.ok_or_else(|| reference_error(name, "has a reference that its provider cannot resolve"))?;
     if is_secret(name) || name.ends_with(".pem") || may_be_shown(name, &value) {
         return Ok(value);
     }
-    Err(refusal(name, "needs a valid value: a config provider may only supply a secret, a number, an enum value or a file path"))
+    Err(reference_error(name, "needs a valid value: a config provider may only supply a secret, a number, an enum value or a file path"))
 }
 
 /// Checks the references that a request adds to the `stored` configs. Stored ones stay in effect,
@@ -51,18 +51,18 @@ pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &Br
         look_up("", "", &named)?;
     }
     let mut confined = own.clone();
-    confined.extend(named.into_iter().map(|(name, provider)| (name, within_limits(provider, &own))));
+    confined.extend(named.into_iter().map(|(name, provider)| (name, apply_allowlists(provider, &own))));
     for (name, text) in configs.iter().filter(|(name, text)| stored.get(*name) != Some(*text) && has_reference(name, text, &confined)) {
-        check_number(name, text, node)?;
+        check_numeric_reference(name, text, node)?;
         if look_up(name, text, &confined)?.is_none() {
-            return Err(refusal(name, "has a reference that its provider cannot resolve within the limits in the node's properties"));
+            return Err(reference_error(name, "has a reference that its provider cannot resolve within the limits in the node's properties"));
         }
     }
     Ok(())
 }
 
 /// Requires a provider that the operator has restricted, since a number may be a PIN.
-pub fn check_number(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
+pub fn check_numeric_reference(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
     use ConfigType::{Double, Int, Long, Short};
     if !has_reference(name, text, &Providers::new())
         || !definition(name).is_some_and(|it| matches!(it.config_type, Double | Int | Long | Short))
@@ -70,17 +70,17 @@ pub fn check_number(name: &str, text: &str, node: &BrokerConfig) -> Result<(), C
         return Ok(());
     }
     let mut limited = providers_of(&node.originals);
-    limited.retain(|_, provider| limit(provider).is_some());
+    limited.retain(|_, provider| provider_allowlist(provider).is_some());
     match look_up(name, text, &limited)? {
         Some(_) => Ok(()),
         None => {
-            Err(refusal(name, "needs a valid value from a provider in the node's properties that has allowed.paths or allowlist.pattern"))
+            Err(reference_error(name, "needs a valid value from a provider in the node's properties that has allowed.paths or allowlist.pattern"))
         }
     }
 }
 
 /// Returns the references that may yield renewed certificates, after applying `layers`.
-pub(super) fn renewable(layers: &[&Properties], node: &BrokerConfig) -> Properties {
+pub(super) fn certificate_references(layers: &[&Properties], node: &BrokerConfig) -> Properties {
     let (mut all, mut providers) = (node.references.clone(), providers_of(&node.references));
     for (at, layer) in layers.iter().enumerate() {
         let named = providers_of(layer);
@@ -98,10 +98,10 @@ pub(super) fn renewable(layers: &[&Properties], node: &BrokerConfig) -> Properti
         }
     }
     all.extend(as_properties(&providers));
-    config_providers::renewable(&all)
+    config_providers::reloadable_ssl_values(&all)
 }
 
-fn refusal(name: &str, problem: &str) -> ConfigError {
+fn reference_error(name: &str, problem: &str) -> ConfigError {
     ConfigError::Config(format!("{name} {problem}"))
 }
 
@@ -148,7 +148,7 @@ fn as_properties(providers: &Providers) -> Properties {
     properties
 }
 
-fn limit_key(provider: &Properties) -> &'static str {
+fn allowlist_key(provider: &Properties) -> &'static str {
     if provider.get("class").is_some_and(|class| class.trim().ends_with("EnvVarConfigProvider")) {
         ALLOWED_VARIABLES
     } else {
@@ -156,14 +156,14 @@ fn limit_key(provider: &Properties) -> &'static str {
     }
 }
 
-fn limit(provider: &Properties) -> Option<&str> {
-    provider.get(limit_key(provider)).map(|limit| limit.trim()).filter(|limit| !["", ".*"].contains(limit))
+fn provider_allowlist(provider: &Properties) -> Option<&str> {
+    provider.get(allowlist_key(provider)).map(|limit| limit.trim()).filter(|limit| !["", ".*"].contains(limit))
 }
 
 /// Restricts `provider` like the node's `own` providers of its kind, if all are restricted.
-fn within_limits(mut provider: Properties, own: &Providers) -> Properties {
-    let key = limit_key(&provider);
-    let limits: Option<Vec<&str>> = own.values().filter(|own| limit_key(own) == key).map(limit).collect();
+fn apply_allowlists(mut provider: Properties, own: &Providers) -> Properties {
+    let key = allowlist_key(&provider);
+    let limits: Option<Vec<&str>> = own.values().filter(|own| allowlist_key(own) == key).map(provider_allowlist).collect();
     if let Some(limits) = limits.filter(|limits| !limits.is_empty()) {
         provider.insert(key.to_owned(), limits.join(if key == ALLOWED_PATHS { "," } else { "|" }));
     }

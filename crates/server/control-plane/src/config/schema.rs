@@ -51,7 +51,7 @@ impl NodeConfigSchema {
             let mut applied =
                 synonyms.iter().filter(|(name, _)| layer.contains_key(*name) && (source == STATIC_BROKER || !is_static(name)));
             if let Some((value, unit_ms)) = applied.find_map(|(name, unit_ms)| Some((layer.get(*name)?, *unit_ms))) {
-                return (Some(in_milliseconds(value, unit_ms)), source);
+                return (Some(to_millis_string(value, unit_ms)), source);
             }
         }
         (default_text(definition), DEFAULT)
@@ -59,7 +59,7 @@ impl NodeConfigSchema {
 }
 
 /// Converts hours or minutes to milliseconds. A non-numeric (invalid) value is unchanged.
-fn in_milliseconds(text: &str, unit_ms: i64) -> String {
+fn to_millis_string(text: &str, unit_ms: i64) -> String {
     match text.trim().parse::<i64>() {
         Ok(count) if unit_ms != 1 => count.saturating_mul(unit_ms).to_string(),
         _ => text.to_owned(),
@@ -116,7 +116,7 @@ impl ConfigSchema for NodeConfigSchema {
         let checked = match resource.type_ {
             ConfigResourceType::Topic => set().and_then(|configs| {
                 let current = self.config.current();
-                rules::validate_topic(existing, &configs, &current.topic_defaults(), current.can_tier()).map(drop)
+                rules::validate_topic(existing, &configs, &current.topic_defaults(), current.is_remote_storage_enabled()).map(drop)
             }),
             ConfigResourceType::ClientMetrics => set().and_then(|configs| rules::validate_client_metrics(&resource.name, &configs)),
             ConfigResourceType::Group => set().and_then(|configs| rules::validate_group(&configs, self.config.current().values())),
@@ -194,7 +194,7 @@ mod tests {
         NodeConfigSchema::new(Arc::new(DynamicConfig::new(Arc::new(config))))
     }
 
-    fn refusal(resource: (ConfigResourceType, &str), configs: &[(&str, Option<&str>)]) -> (ErrorCode, String) {
+    fn validation_error(resource: (ConfigResourceType, &str), configs: &[(&str, Option<&str>)]) -> (ErrorCode, String) {
         let resource = ConfigResource { type_: resource.0, name: resource.1.to_owned() };
         let configs = configs.iter().map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned))).collect();
         let refused = schema(&[]).validate(&resource, &configs, &Properties::new()).expect_err("refused");
@@ -223,22 +223,22 @@ mod tests {
     #[test]
     fn refusals_have_kafkas_code_and_text() {
         use ConfigResourceType::{Broker, Group, Topic};
-        assert_eq!(refusal((Topic, "t"), &[("nope", Some("1"))]), (ErrorCode::InvalidConfig, "Unknown topic config name: nope".to_owned()));
+        assert_eq!(validation_error((Topic, "t"), &[("nope", Some("1"))]), (ErrorCode::InvalidConfig, "Unknown topic config name: nope".to_owned()));
         assert_eq!(
-            refusal((Topic, "t"), &[("retention.ms", Some("x"))]),
+            validation_error((Topic, "t"), &[("retention.ms", Some("x"))]),
             (ErrorCode::InvalidConfig, "Invalid value x for configuration retention.ms: Not a number of type LONG".to_owned())
         );
         assert_eq!(
-            refusal((Topic, "t"), &[("retention.ms", None)]),
+            validation_error((Topic, "t"), &[("retention.ms", None)]),
             (ErrorCode::InvalidConfig, "Null value not supported for topic configs: retention.ms".to_owned())
         );
-        assert_eq!(refusal((Topic, ""), &[]), (ErrorCode::InvalidRequest, "Default topic resources are not allowed.".to_owned()));
-        assert_eq!(refusal((Broker, "x"), &[]).0, ErrorCode::InvalidRequest);
-        assert_eq!(refusal((Group, ""), &[]).1, "Default group resources are not allowed.");
+        assert_eq!(validation_error((Topic, ""), &[]), (ErrorCode::InvalidRequest, "Default topic resources are not allowed.".to_owned()));
+        assert_eq!(validation_error((Broker, "x"), &[]).0, ErrorCode::InvalidRequest);
+        assert_eq!(validation_error((Group, ""), &[]).1, "Default group resources are not allowed.");
     }
 
     #[test]
-    fn lists_are_known() {
+    fn list_configs_are_recognized() {
         let schema = schema(&[]);
         assert!(schema.is_list(ConfigResourceType::Topic, "cleanup.policy"));
         assert!(!schema.is_list(ConfigResourceType::Topic, "retention.ms"));

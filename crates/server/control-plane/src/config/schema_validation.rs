@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-pub const URL: &str = "confluent.schema.registry.url";
+pub const REGISTRY_URL: &str = "confluent.schema.registry.url";
 const CACHE_TTL: &str = "schema.validation.cache.ttl.ms";
 /// The prefixes of Confluent's config names.
-const GROUPS: [&str; 5] =
+const CONFIG_PREFIXES: [&str; 5] =
     ["confluent.schema.registry.", "confluent.basic.auth.", "confluent.bearer.auth.", "confluent.ssl.", "confluent.missing."];
 
 pub(super) fn is_known(name: &str) -> bool {
-    name == CACHE_TTL || GROUPS.iter().any(|group| name.starts_with(group))
+    name == CACHE_TTL || CONFIG_PREFIXES.iter().any(|group| name.starts_with(group))
 }
 
 pub(super) fn is_secret(name: &str) -> bool {

@@ -6,7 +6,7 @@ use ottla_log::metadata::config::ConfigError;
 
 const INTERVAL_MS: &str = "log.scrub.interval.ms";
 const BYTES_PER_SECOND: &str = "log.scrub.io.max.bytes.per.second";
-pub(super) const NAMES: [&str; 2] = [INTERVAL_MS, BYTES_PER_SECOND];
+pub(super) const CONFIG_NAMES: [&str; 2] = [INTERVAL_MS, BYTES_PER_SECOND];
 
 #[derive(Clone, Copy)]
 pub struct ScrubConfig {

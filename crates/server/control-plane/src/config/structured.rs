@@ -8,10 +8,10 @@ use ottla_log::metadata::config::{self, ConfigError, ConfigType};
 
 use super::{BrokerConfig, definition};
 
-const OVERRIDES: &str = "max.connections.per.ip.overrides";
+const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
 /// Lists of pairs, each with the character between a key and its value.
-const MAPS: [(&str, char); 3] = [("controller.quorum.voters", '@'), ("listener.security.protocol.map", ':'), (OVERRIDES, ':')];
+const MAP_VALUED_CONFIGS: [(&str, char); 3] = [("controller.quorum.voters", '@'), ("listener.security.protocol.map", ':'), (PER_IP_OVERRIDES, ':')];
 
 /// Checks properties or dynamic configs, without asking the network.
 pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
@@ -27,15 +27,15 @@ pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigErro
             })?;
         }
     }
-    configs.get(OVERRIDES).map_or(Ok(()), |text| pairs(text).try_for_each(|pair| host_and_limit(pair).map(drop)))
+    configs.get(PER_IP_OVERRIDES).map_or(Ok(()), |text| split_pairs(text).try_for_each(|pair| parse_host_and_limit(pair).map(drop)))
 }
 
 /// Checks the properties of a node.
 pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError> {
     check(config.originals())?;
-    for (name, separator) in MAPS {
+    for (name, separator) in MAP_VALUED_CONFIGS {
         let mut seen = BTreeMap::new();
-        for pair in config.originals().get(name).into_iter().flat_map(|text| pairs(text)) {
+        for pair in config.originals().get(name).into_iter().flat_map(|text| split_pairs(text)) {
             let Some((key, value)) = pair.rsplit_once(separator) else { continue };
             let [key, value] = [key, value].map(|text| text.trim().to_uppercase());
             if seen.insert(key.clone(), value.clone()).is_some_and(|earlier| earlier != value) {
@@ -50,20 +50,20 @@ pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError>
 /// host name needs a request to the network.
 pub fn connection_overrides(config: &BrokerConfig) -> Vec<Result<(IpAddr, usize), ConfigError>> {
     let entry = |pair: &str| {
-        let (host, limit) = host_and_limit(pair)?;
+        let (host, limit) = parse_host_and_limit(pair)?;
         let address: Option<IpAddr> = host.parse().ok().or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip()));
-        let unknown = || ConfigError::Config(format!("{OVERRIDES}: the host {host} cannot be resolved; write its address"));
+        let unknown = || ConfigError::Config(format!("{PER_IP_OVERRIDES}: the host {host} cannot be resolved; write its address"));
         Ok((address.ok_or_else(unknown)?.to_canonical(), limit))
     };
-    pairs(config.value(OVERRIDES).as_str().unwrap_or_default()).map(entry).collect()
+    split_pairs(config.value(PER_IP_OVERRIDES).as_str().unwrap_or_default()).map(entry).collect()
 }
 
-fn pairs(text: &str) -> impl Iterator<Item = &str> {
+fn split_pairs(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|pair| !pair.is_empty())
 }
 
 /// Parses `host:count`. The host may be an IPv6 address, which itself contains colons.
-fn host_and_limit(pair: &str) -> Result<(&str, usize), ConfigError> {
+fn parse_host_and_limit(pair: &str) -> Result<(&str, usize), ConfigError> {
     let is_name = |host: &str| {
         host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
             && host.bytes().any(|byte| byte.is_ascii_alphabetic())
@@ -73,5 +73,5 @@ fn host_and_limit(pair: &str) -> Result<(&str, usize), ConfigError> {
         let without_zone = host.split('%').next().unwrap_or(host);
         (without_zone.parse::<IpAddr>().is_ok() || is_name(host)).then_some((host, limit.trim().parse().ok()?))
     });
-    parsed.ok_or_else(|| ConfigError::Config(format!("{OVERRIDES}: '{pair}' is not HOST:COUNT, as in 127.0.0.1:100,app.example.org:20")))
+    parsed.ok_or_else(|| ConfigError::Config(format!("{PER_IP_OVERRIDES}: '{pair}' is not HOST:COUNT, as in 127.0.0.1:100,app.example.org:20")))
 }

@@ -10,9 +10,9 @@ use ottla_wire::internal::Collect;
 
 use super::{BrokerConfig, SecurityProtocol};
 
-const TOPIC_BASED: &str = "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
+const TOPIC_BASED_RLMM_CLASS: &str = "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
 /// The prefixes of Kafka's three clients, merged into one here. Later prefixes win.
-const CLIENTS: [&str; 4] = ["common.client.", "admin.", "consumer.", "producer."];
+const CLIENT_CONFIG_PREFIXES: [&str; 4] = ["common.client.", "admin.", "consumer.", "producer."];
 
 pub struct TieringConfig {
     pub storage: RemoteStorage,
@@ -31,16 +31,16 @@ pub struct TieringConfig {
 impl TieringConfig {
     /// Returns `None` for a node that does not tier. It sends no request.
     pub fn of(config: &BrokerConfig) -> Result<Option<TieringConfig>, String> {
-        if !config.can_tier() || !config.is_broker() {
+        if !config.is_remote_storage_enabled() || !config.is_broker() {
             return Ok(None);
         }
         let text = |name: &str| config.value(name).as_str().unwrap_or_default().trim();
         let keeper = text("remote.log.metadata.manager.class.name");
-        if keeper != TOPIC_BASED {
+        if keeper != TOPIC_BASED_RLMM_CLASS {
             return Err(format!("remote.log.metadata.manager.class.name={keeper}: ottla has only Kafka's default, which uses a topic"));
         }
         let (class, prefix) = (text("remote.log.storage.manager.class.name"), text("remote.log.storage.manager.impl.prefix"));
-        let of_store = below(config.originals(), prefix);
+        let of_store = configs_with_prefix(config.originals(), prefix);
         if class.is_empty() && of_store.is_empty() {
             return Err(format!("remote.log.storage.system.enable=true needs a store; set {prefix}storage.url=s3://BUCKET/PREFIX"));
         }
@@ -49,8 +49,8 @@ impl TieringConfig {
         storage.expire_indexes_after(u64::try_from(config.long("remote.log.index.file.cache.ttl.ms")).ok().map(Duration::from_millis));
 
         let prefix = format!("{}remote.log.metadata.", text("remote.log.metadata.manager.impl.prefix"));
-        let mut settings = below(config.originals(), &prefix);
-        let client = client(config, &settings).map_err(|reason| format!("{prefix}common.client.*: {reason}"))?;
+        let mut settings = configs_with_prefix(config.originals(), &prefix);
+        let client = metadata_client_config(config, &settings).map_err(|reason| format!("{prefix}common.client.*: {reason}"))?;
         let mut number = |name: &str, default: i64, least: i64, most: i64| {
             let Some(text) = settings.remove(name) else { return Ok(default) };
             let number = text.trim().parse::<i64>().ok().filter(|number| (least..=most).contains(number));
@@ -69,14 +69,14 @@ impl TieringConfig {
             storage,
         };
         // Kafka stops a broker whose topic is not ready in time. This one serves on and keeps trying.
-        settings.retain(|name, _| !name.starts_with("initialization.retry.") && !CLIENTS.iter().any(|client| name.starts_with(client)));
+        settings.retain(|name, _| !name.starts_with("initialization.retry.") && !CLIENT_CONFIG_PREFIXES.iter().any(|client| name.starts_with(client)));
         tiering.warnings.extend(settings.keys().map(|name| format!("unknown configuration '{prefix}{name}' is ignored")));
         Ok(Some(tiering))
     }
 }
 
-fn client(config: &BrokerConfig, settings: &BTreeMap<String, String>) -> Result<Option<(String, Credentials)>, String> {
-    let properties: BTreeMap<String, String> = CLIENTS.iter().flat_map(|prefix| below(settings, prefix)).collect_map();
+fn metadata_client_config(config: &BrokerConfig, settings: &BTreeMap<String, String>) -> Result<Option<(String, Credentials)>, String> {
+    let properties: BTreeMap<String, String> = CLIENT_CONFIG_PREFIXES.iter().flat_map(|prefix| configs_with_prefix(settings, prefix)).collect_map();
     let servers = properties.get("bootstrap.servers");
     let port_of = |server: &str| server.rsplit(':').next().and_then(|port| port.trim().parse::<u16>().ok());
     let mut endpoints = config.advertised_listeners.iter().chain(config.broker_listeners());
@@ -96,7 +96,7 @@ fn client(config: &BrokerConfig, settings: &BTreeMap<String, String>) -> Result<
 }
 
 /// Returns whether a setting belongs to the store or its topic, under a prefix that the user chose.
-pub(super) fn has_own_prefix(properties: &BTreeMap<String, String>, name: &str) -> bool {
+pub(super) fn has_custom_prefix(properties: &BTreeMap<String, String>, name: &str) -> bool {
     let configs = ["remote.log.storage.manager.impl.prefix", "remote.log.metadata.manager.impl.prefix"];
     configs.iter().filter_map(|config| properties.get(*config)).any(|prefix| name.starts_with(prefix.trim()))
 }
@@ -107,6 +107,6 @@ pub(super) fn is_secret(name: &str) -> bool {
     (name.starts_with("rsm.config.") || name.starts_with("rlmm.config.")) && ends.iter().any(|end| name.ends_with(end))
 }
 
-fn below(settings: &BTreeMap<String, String>, prefix: &str) -> BTreeMap<String, String> {
+fn configs_with_prefix(settings: &BTreeMap<String, String>, prefix: &str) -> BTreeMap<String, String> {
     settings.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))).collect_map()
 }

@@ -19,14 +19,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A circuit breaker for waiting on the controller.
 #[derive(Debug, Default)]
-pub(crate) struct WaitBreaker {
+pub(crate) struct WaitCircuitBreaker {
     /// The last attempt to reach a controller in another process has failed.
     is_unreachable: AtomicBool,
     /// When a wait last ran out.
     last_timeout: Mutex<Option<Instant>>,
 }
 
-impl WaitBreaker {
+impl WaitCircuitBreaker {
     pub(super) fn set_unreachable(&self, is_unreachable: bool) {
         self.is_unreachable.store(is_unreachable, Ordering::Relaxed);
     }
@@ -57,15 +57,15 @@ mod tests {
 
     use super::*;
 
-    fn waits(max_wait: &WaitBreaker, is_away: bool) -> bool {
+    fn does_wait(max_wait: &WaitCircuitBreaker, is_away: bool) -> bool {
         std::pin::pin!(max_wait.wait(|| is_away, pending())).poll(&mut Context::from_waker(Waker::noop())).is_pending()
     }
 
     #[tokio::test]
     async fn a_controller_that_is_away_or_was_too_slow_is_not_waited_for() {
-        let max_wait = WaitBreaker::default();
-        assert_eq!((waits(&max_wait, false), waits(&max_wait, true)), (true, false));
+        let max_wait = WaitCircuitBreaker::default();
+        assert_eq!((does_wait(&max_wait, false), does_wait(&max_wait, true)), (true, false));
         max_wait.wait(|| false, pending()).await;
-        assert!(!waits(&max_wait, false));
+        assert!(!does_wait(&max_wait, false));
     }
 }

@@ -48,11 +48,11 @@ pub fn is_forwardable(key: Api) -> bool {
 }
 
 /// Puts `request` of the client of `ctx` into an Envelope.
-pub(crate) fn seal<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) -> Result<EnvelopeRequest, EncodeError> {
-    seal_frame(ctx, encode_request(ctx.correlation_id, ctx.client_id.as_deref(), request, version)?)
+pub(crate) fn wrap_request<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) -> Result<EnvelopeRequest, EncodeError> {
+    wrap_frame(ctx, encode_request(ctx.correlation_id, ctx.client_id.as_deref(), request, version)?)
 }
 
-fn seal_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, EncodeError> {
+fn wrap_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, EncodeError> {
     let address = match ctx.client_address.ip().to_canonical() {
         IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
         IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
@@ -67,13 +67,13 @@ fn seal_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, Enc
 }
 
 /// Decodes the controller's response to a request forwarded at `version`.
-pub(crate) fn open_response<Q: Request>(response: EnvelopeResponse, version: i16) -> Result<Q::Response, ErrorCode> {
-    let mut reader = open_body(response, Q::API, version)?;
+pub(crate) fn decode_response<Q: Request>(response: EnvelopeResponse, version: i16) -> Result<Q::Response, ErrorCode> {
+    let mut reader = response_body_reader(response, Q::API, version)?;
     Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
 }
 
 /// Returns a reader at the body of the controller's response.
-fn open_body(response: EnvelopeResponse, api: Api, version: i16) -> Result<Reader, ErrorCode> {
+fn response_body_reader(response: EnvelopeResponse, api: Api, version: i16) -> Result<Reader, ErrorCode> {
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => {}
         code @ (ErrorCode::NotController | ErrorCode::UnsupportedVersion) => return Err(code),
@@ -86,7 +86,7 @@ fn open_body(response: EnvelopeResponse, api: Api, version: i16) -> Result<Reade
 }
 
 /// Returns the client whose request is in an Envelope that came with `ctx`.
-pub fn client(ctx: &RequestContext, request: &EnvelopeRequest) -> Result<Peer, ErrorCode> {
+pub fn original_client(ctx: &RequestContext, request: &EnvelopeRequest) -> Result<Peer, ErrorCode> {
     let principal = request.request_principal.clone().and_then(deserialize).ok_or(ErrorCode::PrincipalDeserializationFailure)?;
     let address = request.client_host_address.as_ref();
     let ip = <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));

@@ -21,14 +21,14 @@ pub struct HeartbeatConnections {
 
 impl HeartbeatConnections {
     /// Notes that a heartbeat of this broker has come over `connection`.
-    pub fn heard(&self, broker_id: i32, connection: &Arc<ConnectionFacts>) {
+    pub fn record_heartbeat(&self, broker_id: i32, connection: &Arc<ConnectionFacts>) {
         self.known.lock().insert(broker_id, Some(Arc::downgrade(connection)));
         self.claimed.lock().remove(&broker_id);
     }
 
     /// Notes that another process claims this broker's id in the quorum's `epoch`. Returns for how
     /// long that has been so without a heartbeat of the broker.
-    pub fn claimed_for_ms(&self, broker_id: i32, epoch: i32, now_ms: u64) -> u64 {
+    pub fn track_duplicate_id_ms(&self, broker_id: i32, epoch: i32, now_ms: u64) -> u64 {
         let mut claimed = self.claimed.lock();
         let first = claimed.entry(broker_id).or_insert((epoch, now_ms));
         if first.0 != epoch {
@@ -57,7 +57,7 @@ impl HeartbeatConnections {
     }
 
     /// Forgets the connections that have ended. After a change of the leader they prove nothing.
-    pub fn forget_lost(&self) {
+    pub fn remove_closed(&self) {
         self.known.lock().retain(|_, known| known.is_some());
     }
 
@@ -75,8 +75,8 @@ mod tests {
     async fn a_broker_is_connected_until_its_last_connection_ends() {
         let connections = HeartbeatConnections::default();
         let (old, new, other) = (Arc::default(), Arc::default(), Arc::default());
-        connections.heard(1, &old);
-        connections.heard(1, &new);
+        connections.record_heartbeat(1, &old);
+        connections.record_heartbeat(1, &new);
         connections.closed(&old);
         connections.closed(&other);
         assert!(connections.has(1) && !connections.has(2));
@@ -86,11 +86,11 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_or_another_controller_voids_a_claim() {
+    fn a_heartbeat_or_new_epoch_resets_the_duplicate_id_timer() {
         let connections = HeartbeatConnections::default();
-        assert_eq!([100, 400].map(|now_ms| connections.claimed_for_ms(1, 5, now_ms)), [0, 300]);
-        assert_eq!([500, 600].map(|now_ms| connections.claimed_for_ms(1, 6, now_ms)), [0, 100]);
-        connections.heard(1, &Arc::default());
-        assert_eq!(connections.claimed_for_ms(1, 6, 700), 0);
+        assert_eq!([100, 400].map(|now_ms| connections.track_duplicate_id_ms(1, 5, now_ms)), [0, 300]);
+        assert_eq!([500, 600].map(|now_ms| connections.track_duplicate_id_ms(1, 6, now_ms)), [0, 100]);
+        connections.record_heartbeat(1, &Arc::default());
+        assert_eq!(connections.track_duplicate_id_ms(1, 6, 700), 0);
     }
 }

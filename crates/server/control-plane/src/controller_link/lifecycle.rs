@@ -29,15 +29,15 @@ use crate::config::BrokerConfig;
 use crate::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
 
 /// How long to wait before the next attempt to register.
-const REGISTRATION_PAUSE: Duration = Duration::from_millis(500);
+const REGISTRATION_BACKOFF: Duration = Duration::from_millis(500);
 /// How often a fenced broker asks to be unfenced.
-const FENCED_INTERVAL: Duration = Duration::from_millis(100);
+const FENCED_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// A heartbeat gets a new connection after one heartbeat interval without a response, but not before
 /// this time, because the response waits for a commit.
-const SHORTEST_RESPONSE_LIMIT: Duration = Duration::from_secs(1);
+const MIN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why the controller answers a registration with BROKER_ID_NOT_REGISTERED.
-pub const NOT_RESTORED: &str = "the cluster was restored from a backup but this broker was not, so it joins only when restored brokers lead all its partitions; \
+pub const NOT_RESTORED_MESSAGE: &str = "the cluster was restored from a backup but this broker was not, so it joins only when restored brokers lead all its partitions; \
  start those brokers, or empty its directories and run 'ottla restore' with the cluster's id";
 
 /// Returns the log directories that take no new replicas (`cordoned.log.dirs`).
@@ -92,17 +92,17 @@ impl Drop for Lifecycle {
 
 impl Lifecycle {
     pub fn start(controller: &ControllerHandle, metadata: Arc<MetadataCache>, options: LifecycleOptions) -> Lifecycle {
-        let response_limit = options.heartbeat_interval.max(SHORTEST_RESPONSE_LIMIT).min(options.heartbeat_timeout);
-        let controller = controller.within(options.heartbeat_timeout, response_limit);
+        let response_limit = options.heartbeat_interval.max(MIN_RESPONSE_TIMEOUT).min(options.heartbeat_timeout);
+        let controller = controller.with_timeouts(options.heartbeat_timeout, response_limit);
         let is_unfenced = metadata.image().cluster.is_active(controller.node_id()) && controller.broker_epoch() >= 0;
         let (sender, state) = watch::channel(if is_unfenced { State::Running } else { State::Starting });
-        let task = Task { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender, is_unanswered: false };
+        let task = LifecycleTask { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender, is_unanswered: false };
         Lifecycle { controller, metadata, state, heartbeats: tokio::spawn(boxed(task.run())) }
     }
 
     /// Waits until the controller has unfenced the broker and this node knows it. From then on the
     /// broker can lead partitions, and it should accept connections.
-    pub async fn unfenced(&self) -> Result<(), ErrorCode> {
+    pub async fn wait_until_unfenced(&self) -> Result<(), ErrorCode> {
         let mut state = self.state.clone();
         // The task only ends after it has left the `Starting` state.
         let reached = state.wait_for(|state| *state != State::Starting).await.map_or(State::Starting, |state| *state);
@@ -128,7 +128,7 @@ impl Lifecycle {
             tokio::select! {
                 granted = self.controller.controlled_shutdown() => granted,
                 // A whole cluster is being stopped, and nobody is left to take over.
-                () = self.controller.majority_ended() => Err(ErrorCode::BrokerNotAvailable),
+                () = self.controller.wait_for_majority_loss() => Err(ErrorCode::BrokerNotAvailable),
             }
         };
         let granted = timeout(limit, granted).await.unwrap_or(Err(ErrorCode::RequestTimedOut));
@@ -138,7 +138,7 @@ impl Lifecycle {
     }
 }
 
-struct Task {
+struct LifecycleTask {
     controller: ControllerHandle,
     metadata: Arc<MetadataCache>,
     options: LifecycleOptions,
@@ -147,7 +147,7 @@ struct Task {
     is_unanswered: bool,
 }
 
-impl Task {
+impl LifecycleTask {
     async fn run(mut self) {
         let started = Instant::now();
         let (mut images, mut leader) = (self.metadata.subscribe(), self.controller.leader());
@@ -171,9 +171,9 @@ impl Task {
                     }
                     Err(code) => {
                         if refusal.replace(code) != Some(code) {
-                            self.explain(code);
+                            self.log_registration_failure(code);
                         }
-                        REGISTRATION_PAUSE
+                        REGISTRATION_BACKOFF
                     }
                 }
             };
@@ -225,14 +225,14 @@ impl Task {
     }
 
     /// Logs why the broker is not registered yet.
-    fn explain(&self, code: ErrorCode) {
+    fn log_registration_failure(&self, code: ErrorCode) {
         let id = self.controller.node_id();
         match code {
             ErrorCode::DuplicateBrokerRegistration => {
                 info!("waiting for the previous session of broker {id} to expire, unless another broker has this id");
             }
             ErrorCode::RequestTimedOut => warn!("broker {id} is not registered yet, because no active controller can be reached"),
-            ErrorCode::BrokerIdNotRegistered => warn!("broker {id} waits: {NOT_RESTORED}"),
+            ErrorCode::BrokerIdNotRegistered => warn!("broker {id} waits: {NOT_RESTORED_MESSAGE}"),
             _ => warn!("the controller refuses to register broker {id}: {}", code.name()),
         }
     }
@@ -250,13 +250,13 @@ impl Task {
             _ => {}
         }
         match code {
-            ErrorCode::None if response.is_fenced => FENCED_INTERVAL,
+            ErrorCode::None if response.is_fenced => FENCED_HEARTBEAT_INTERVAL,
             ErrorCode::None => {
                 self.state.send_if_modified(|state| std::mem::replace(state, State::Running) != State::Running);
                 self.options.heartbeat_interval
             }
             // No controller could be reached for a while. The session may run out soon.
-            ErrorCode::RequestTimedOut => FENCED_INTERVAL,
+            ErrorCode::RequestTimedOut => FENCED_HEARTBEAT_INTERVAL,
             // Two processes can register one after the other, because a session begins with a heartbeat.
             ErrorCode::StaleBrokerEpoch if *self.state.borrow() == State::Starting && self.is_replaced() => {
                 self.state.send_replace(State::NotRegistered(ErrorCode::DuplicateBrokerRegistration));

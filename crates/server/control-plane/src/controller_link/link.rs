@@ -26,12 +26,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::envelope;
-use super::brief_wait::WaitBreaker;
+use super::brief_wait::WaitCircuitBreaker;
 
 /// How long a request without a time limit of its own is tried. Source: `BrokerServer`.
-const TIME_LIMIT: Duration = Duration::from_secs(60);
+const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for a leader change before retrying.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// How long it may take to connect to a controller.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// A longer response closes the connection.
@@ -41,7 +41,7 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a leader may still respond after another one has been elected.
 const OLD_LEADER_GRACE: Duration = Duration::from_millis(500);
 /// The maximum time that a response waits for its change to be published locally.
-const PUBLICATION_LIMIT: Duration = Duration::from_secs(5);
+const METADATA_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The leader of the metadata quorum, which is the active controller, as this node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl From<NodeError> for SendError {
     }
 }
 
-fn log_lost(api: Api, leader: i32, reason: &str) {
+fn log_lost_request(api: Api, leader: i32, reason: &str) {
     tracing::debug!(api = api.name(), leader, reason, "the controller did not answer, trying again");
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct ControllerLink {
     last_connection: Arc<Mutex<Option<Connection>>>,
     /// A quorum epoch, and the recent failures of requests to its leader.
     troubles: Arc<Mutex<(i32, OutageLog)>>,
-    wait_breaker: Arc<WaitBreaker>,
+    wait_breaker: Arc<WaitCircuitBreaker>,
     /// The offset of the last record that this node has published.
     pub(crate) published_offset: watch::Receiver<i64>,
     /// How long a request without a time limit of its own is tried.
@@ -122,7 +122,7 @@ impl LeaderSearch {
     /// Waits briefly for a leader change. Returns false on timeout or if the quorum has stopped.
     pub(crate) async fn wait(&mut self) -> bool {
         let left = self.deadline.saturating_duration_since(Instant::now());
-        !left.is_zero() && !matches!(timeout(RETRY_PAUSE.min(left), self.leader.changed()).await, Ok(Err(_)))
+        !left.is_zero() && !matches!(timeout(RETRY_BACKOFF.min(left), self.leader.changed()).await, Ok(Err(_)))
     }
 }
 
@@ -141,7 +141,7 @@ impl ControllerLink {
             troubles: Arc::default(),
             wait_breaker: Arc::default(),
             published_offset,
-            time_limit: TIME_LIMIT,
+            time_limit: DEFAULT_REQUEST_TIMEOUT,
             response_limit: SOCKET_TIMEOUT,
             client: None,
         }
@@ -157,7 +157,7 @@ impl ControllerLink {
         LeaderSearch { leader: self.leader.clone(), deadline: Instant::now() + time_limit.unwrap_or(self.time_limit) }
     }
 
-    /// Waits a limited time for background work of the controller; see [`WaitBreaker`].
+    /// Waits a limited time for background work of the controller; see [`WaitCircuitBreaker`].
     pub(crate) async fn wait_briefly(&self, done: impl Future<Output = ()>) {
         let is_away = || {
             let leader = self.leader.borrow().id;
@@ -177,13 +177,13 @@ impl ControllerLink {
                 return Some(request.refuse(ErrorCode::NotController));
             }
             if let Some((host, port)) = &leader.address {
-                let answered = self.ask((host, *port), request, &leader, search.deadline).await;
-                self.note(&leader, (host, *port), answered.as_ref().err());
+                let answered = self.send_to_leader((host, *port), request, &leader, search.deadline).await;
+                self.log_send_result(&leader, (host, *port), answered.as_ref().err());
                 self.wait_breaker.set_unreachable(matches!(answered, Err(SendError::Lost(_))));
                 match answered {
                     Ok(response) => return Some(response),
                     Err(SendError::Refused(code)) => return Some(request.refuse(code)),
-                    Err(SendError::Lost(reason)) => log_lost(Q::API, leader.id, &reason),
+                    Err(SendError::Lost(reason)) => log_lost_request(Q::API, leader.id, &reason),
                 }
             }
             if !search.wait().await {
@@ -193,7 +193,7 @@ impl ControllerLink {
     }
 
     /// Logs persistent failures to use the active controller, and the recovery.
-    fn note(&self, asked: &QuorumLeader, address: (&str, u16), failure: Option<&SendError>) {
+    fn log_send_result(&self, asked: &QuorumLeader, address: (&str, u16), failure: Option<&SendError>) {
         // Do not log failures that a client sees itself, or those of a replaced controller.
         if self.client.is_some() || *self.leader.borrow() != *asked {
             return;
@@ -210,7 +210,7 @@ impl ControllerLink {
         known.1.failed(address, format!("this node cannot work with the active controller, node {}: {cause}", asked.id));
     }
 
-    async fn ask<Q: Request>(
+    async fn send_to_leader<Q: Request>(
         &self,
         address: (&str, u16),
         request: &Q,
@@ -222,7 +222,7 @@ impl ControllerLink {
         let response = tokio::select! {
             biased;
             response = self.exchange(address, request) => response?,
-            reason = self.give_up(asked, deadline) => return Err(reason),
+            reason = self.wait_for_abort(asked, deadline) => return Err(reason),
         };
         let mut is_active = true;
         response.each_error_code(&mut |code| is_active &= code != ErrorCode::NotController.code());
@@ -230,7 +230,7 @@ impl ControllerLink {
     }
 
     /// Waits for the deadline or a leader change, and returns it as an error.
-    async fn give_up(&self, asked: &QuorumLeader, deadline: Instant) -> SendError {
+    async fn wait_for_abort(&self, asked: &QuorumLeader, deadline: Instant) -> SendError {
         let mut leader = self.leader.clone();
         let replaced = async {
             if leader.wait_for(|now| now != asked).await.is_err() {
@@ -246,7 +246,7 @@ impl ControllerLink {
     }
 
     /// Picks a connection, so that slow requests do not delay heartbeats or internal ones.
-    fn purpose(&self, api: Api) -> Purpose {
+    fn connection_purpose(&self, api: Api) -> Purpose {
         match api {
             Api::BrokerRegistration | Api::BrokerHeartbeat => Purpose::Heartbeats,
             _ if self.client.is_none() => Purpose::Coordination(api.key()),
@@ -255,7 +255,7 @@ impl ControllerLink {
     }
 
     async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, SendError> {
-        let connection = self.connections.connection(self.purpose(api), host, port).await.map_err(NodeError::from)?;
+        let connection = self.connections.connection(self.connection_purpose(api), host, port).await.map_err(NodeError::from)?;
         *self.last_connection.lock() = Some(connection.clone());
         Ok(connection)
     }
@@ -270,9 +270,9 @@ impl ControllerLink {
             true => client.api_version,
             false => connection.version_of::<Q>().map_err(NodeError::from)?,
         };
-        let sealed = envelope::seal(client, request, version).map_err(|_| SendError::Refused(ErrorCode::UnknownServerError))?;
+        let sealed = envelope::wrap_request(client, request, version).map_err(|_| SendError::Refused(ErrorCode::UnknownServerError))?;
         let response = connection.send_within(&sealed, self.response_limit).await.map_err(NodeError::from)?;
-        envelope::open_response::<Q>(response, version).map_err(|code| match code {
+        envelope::decode_response::<Q>(response, version).map_err(|code| match code {
             ErrorCode::NotController => SendError::Lost("it is not the active controller".to_owned()),
             code => SendError::Refused(code),
         })
@@ -288,7 +288,7 @@ impl ControllerLink {
     /// Waits until this node has published all that the active controller has committed by now, so
     /// that a client which was told of a change finds it here.
     pub(crate) async fn catch_up(&self) {
-        if timeout(PUBLICATION_LIMIT, self.read_committed()).await.is_err() {
+        if timeout(METADATA_CATCH_UP_TIMEOUT, self.read_committed()).await.is_err() {
             tracing::warn!("this node lags behind the active controller; a client may not see its own change yet");
         }
     }

@@ -63,7 +63,7 @@ async fn serve(mut stream: TcpStream, answer: impl Fn(&mut MockRequest)) -> std:
         let mut body = Reader::new(Bytes::from(frame));
         let header = decode_request_header(&mut body).expect("a header");
         let mut asked = MockRequest { header, body, response: None, stalls: false };
-        asked.on(|_: ApiVersionsRequest| ApiVersionsResponse { api_keys: served(), ..Default::default() });
+        asked.on(|_: ApiVersionsRequest| ApiVersionsResponse { api_keys: supported_api_versions(), ..Default::default() });
         answer(&mut asked);
         if asked.stalls {
             return tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop);
@@ -73,7 +73,7 @@ async fn serve(mut stream: TcpStream, answer: impl Fn(&mut MockRequest)) -> std:
     }
 }
 
-fn served() -> Vec<ApiVersion> {
+fn supported_api_versions() -> Vec<ApiVersion> {
     let controllers = Api::all().filter(|key| key.on_controller_listener());
     let version = |key: Api| {
         let versions = key.versions();

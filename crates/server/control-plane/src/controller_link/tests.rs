@@ -59,17 +59,17 @@ fn context(listener_kind: ListenerKind) -> RequestContext {
     }
 }
 
-fn create(name: &str) -> CreateTopicsRequest {
+fn create_topics_request(name: &str) -> CreateTopicsRequest {
     CreateTopicsRequest { topics: vec![CreatableTopic { name: name.to_owned(), ..Default::default() }], ..Default::default() }
 }
 
-fn created(request: &CreateTopicsRequest, code: ErrorCode) -> CreateTopicsResponse {
+fn create_topics_response(request: &CreateTopicsRequest, code: ErrorCode) -> CreateTopicsResponse {
     let topics =
         request.topics.iter().map(|it| CreatableTopicResult { name: it.name.clone(), error_code: code.code(), ..Default::default() });
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
 }
 
-fn codes(response: &CreateTopicsResponse) -> Vec<ErrorCode> {
+fn error_codes(response: &CreateTopicsResponse) -> Vec<ErrorCode> {
     response.topics.iter().map(|topic| ErrorCode::from_code(topic.error_code)).collect()
 }
 
@@ -80,13 +80,13 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
         let committed = Arc::clone(&committed);
         Mock::start(2, move |asked: &mut MockRequest| {
             asked.on(|request: EnvelopeRequest| {
-                let client = envelope::client(&context(ListenerKind::Controller), &request).expect("a client");
+                let client = envelope::original_client(&context(ListenerKind::Controller), &request).expect("a client");
                 assert_eq!((client.principal.to_string().as_str(), client.address.ip().to_string().as_str()), ("User:alice", "10.1.2.3"));
                 let mut reader = Reader::new(request.request_data);
                 let header = decode_request_header(&mut reader).expect("a header");
                 assert_eq!((header.request_api_version, header.client_id.as_deref()), (5, Some("me")), "as the client has sent it");
                 let request = CreateTopicsRequest::decode(&mut reader, 5).expect("a request");
-                let frame = encode_response(header.correlation_id, ApiKey::CreateTopics, &created(&request, ErrorCode::None), 5);
+                let frame = encode_response(header.correlation_id, ApiKey::CreateTopics, &create_topics_response(&request, ErrorCode::None), 5);
                 EnvelopeResponse { response_data: Some(frame.expect("encodes").to_bytes().slice(4..)), ..Default::default() }
             });
             asked.on(|_: DescribeQuorumRequest| {
@@ -108,8 +108,8 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
         node.published.send_replace(7);
     };
     let create = async {
-        let response = node.controller.on_behalf_of(&context(ListenerKind::Broker)).create_topics(create("a"), None).await;
-        assert_eq!(codes(&response), [ErrorCode::None]);
+        let response = node.controller.on_behalf_of(&context(ListenerKind::Broker)).create_topics(create_topics_request("a"), None).await;
+        assert_eq!(error_codes(&response), [ErrorCode::None]);
         assert!(is_published.load(Ordering::SeqCst), "the answer came too early");
     };
     tokio::join!(create, publish);
@@ -118,9 +118,9 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
 #[tokio::test]
 async fn a_request_finds_the_next_leader() {
     let old =
-        Mock::start(2, |asked: &mut MockRequest| asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::NotController))).await;
+        Mock::start(2, |asked: &mut MockRequest| asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::NotController))).await;
     let new = Mock::start(3, |asked: &mut MockRequest| {
-        asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::TopicAlreadyExists));
+        asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::TopicAlreadyExists));
     });
     let new = new.await;
     let node = node(&old.leader);
@@ -129,44 +129,44 @@ async fn a_request_finds_the_next_leader() {
         tokio::task::yield_now().await;
         node.leader.send_replace(new.leader.clone());
     };
-    let (response, ()) = tokio::join!(node.controller.create_topics(create("a"), None), elected);
-    assert_eq!(codes(&response), [ErrorCode::TopicAlreadyExists]);
+    let (response, ()) = tokio::join!(node.controller.create_topics(create_topics_request("a"), None), elected);
+    assert_eq!(error_codes(&response), [ErrorCode::TopicAlreadyExists]);
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_made_again() {
+async fn the_link_reconnects_after_a_disconnect() {
     let count = Arc::new(AtomicUsize::new(0));
     let mock = Mock::start(2, move |asked: &mut MockRequest| {
         if count.fetch_add(1, Ordering::SeqCst) > 3 {
-            asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::TopicAlreadyExists));
+            asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::TopicAlreadyExists));
         }
     });
     let mock = mock.await;
-    let response = node(&mock.leader).controller.create_topics(create("a"), None).await;
-    assert_eq!(codes(&response), [ErrorCode::TopicAlreadyExists]);
+    let response = node(&mock.leader).controller.create_topics(create_topics_request("a"), None).await;
+    assert_eq!(error_codes(&response), [ErrorCode::TopicAlreadyExists]);
 }
 
 #[tokio::test]
 async fn a_request_times_out_without_a_leader() {
     let node = node(&QuorumLeader { id: -1, epoch: 1, address: None });
-    let response = node.controller.create_topics(CreateTopicsRequest { timeout_ms: 30, ..create("a") }, None).await;
-    assert_eq!(codes(&response), [ErrorCode::RequestTimedOut]);
+    let response = node.controller.create_topics(CreateTopicsRequest { timeout_ms: 30, ..create_topics_request("a") }, None).await;
+    assert_eq!(error_codes(&response), [ErrorCode::RequestTimedOut]);
 }
 
 #[tokio::test]
 async fn a_controller_does_not_forward_what_its_own_listener_gets() {
-    let mock = Mock::start(2, |asked: &mut MockRequest| asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::None))).await;
+    let mock = Mock::start(2, |asked: &mut MockRequest| asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::None))).await;
     let controller = node(&mock.leader).controller.on_behalf_of(&context(ListenerKind::Controller));
-    assert_eq!(codes(&controller.create_topics(create("a"), None).await), [ErrorCode::NotController]);
+    assert_eq!(error_codes(&controller.create_topics(create_topics_request("a"), None).await), [ErrorCode::NotController]);
 }
 
 #[test]
 fn an_envelope_carries_only_what_brokers_forward() {
     let ctx = context(ListenerKind::Broker);
-    let error = |request: EnvelopeRequest| envelope::client(&ctx, &request).err();
-    let sealed = envelope::seal(&ctx, &create("a"), 5).expect("encodes");
+    let error = |request: EnvelopeRequest| envelope::original_client(&ctx, &request).err();
+    let sealed = envelope::wrap_request(&ctx, &create_topics_request("a"), 5).expect("encodes");
     assert_eq!(error(sealed.clone()), None);
-    assert_eq!(error(envelope::seal(&ctx, &MetadataRequest::default(), 9).expect("encodes")), Some(ErrorCode::InvalidRequest));
+    assert_eq!(error(envelope::wrap_request(&ctx, &MetadataRequest::default(), 9).expect("encodes")), Some(ErrorCode::InvalidRequest));
     assert_eq!(error(EnvelopeRequest { request_data: Default::default(), ..sealed.clone() }), Some(ErrorCode::UnsupportedVersion));
     assert_eq!(error(EnvelopeRequest { client_host_address: vec![1, 2, 3].into(), ..sealed.clone() }), Some(ErrorCode::InvalidRequest));
     for principal in [None, Some(vec![0].into()), Some(vec![0, 9, 1].into())] {
@@ -204,8 +204,8 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
             asked.on(|request: BrokerHeartbeatRequest| {
                 assert_eq!((request.broker_id, request.broker_epoch), (1, 40));
                 log.lock().push(request.want_shut_down);
-                let unfenced = BrokerRegistrationChangeRecord { broker_id: 1, broker_epoch: 40, fenced: -1, ..Default::default() };
-                write(unfenced.into());
+                let wait_until_unfenced = BrokerRegistrationChangeRecord { broker_id: 1, broker_epoch: 40, fenced: -1, ..Default::default() };
+                write(wait_until_unfenced.into());
                 BrokerHeartbeatResponse { is_fenced: false, should_shut_down: request.want_shut_down, ..Default::default() }
             });
         })
@@ -228,7 +228,7 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
         cordoned: Box::new(Vec::new),
     };
     let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&metadata), options);
-    lifecycle.unfenced().await.expect("registered");
+    lifecycle.wait_until_unfenced().await.expect("registered");
     assert!(metadata.image().cluster.is_active(1));
     assert_eq!(node.controller.broker_epoch(), 40);
 
@@ -255,7 +255,7 @@ async fn a_silent_connection_is_closed_even_after_its_caller_gave_up() {
     });
     let mock = mock.await;
     // Each heartbeat gives up long before its response is overdue.
-    let controller = node(&mock.leader).controller.within(Duration::from_millis(100), Duration::from_millis(500));
+    let controller = node(&mock.leader).controller.with_timeouts(Duration::from_millis(100), Duration::from_millis(500));
     let answered = async { while controller.heartbeat(controller.heartbeat_request()).await.error_code != ErrorCode::None.code() {} };
     tokio::time::timeout(Duration::from_secs(20), answered).await.expect("a heartbeat goes over a new connection");
 }

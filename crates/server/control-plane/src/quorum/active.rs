@@ -29,15 +29,15 @@ use super::metadata_log::MetadataLog;
 /// The largest batch that one operation may write. Raft's batches have the same limit.
 const MAX_BATCH_BYTES: usize = 8 << 20;
 /// The most records in one batch of an operation that may write several.
-const MAX_DIVIDED_RECORDS: usize = 20_000;
+const MAX_RECORDS_PER_SPLIT_BATCH: usize = 20_000;
 /// The maximum number of config records in such a batch. Each value can have 96 KiB.
-const MAX_DIVIDED_CONFIGS: usize = 80;
+const MAX_CONFIGS_PER_SPLIT_BATCH: usize = 80;
 /// How long a periodic task waits after its records found no space on the disk.
-const RETRY_MS: u64 = 1000;
+const DISK_FULL_RETRY_MS: u64 = 1000;
 
 /// The intervals of the controller's periodic tasks.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Intervals {
+pub(super) struct PeriodicTaskIntervals {
     /// `leader.imbalance.check.interval.seconds`, or `None` if `auto.leader.rebalance.enable` is
     /// off.
     pub(super) balance_ms: Option<u64>,
@@ -53,7 +53,7 @@ pub(super) struct ControllerParameters {
     pub(super) schema: Arc<dyn ConfigSchema>,
     /// `broker.session.timeout.ms`.
     pub(super) session_timeout_ms: u64,
-    pub(super) intervals: Intervals,
+    pub(super) intervals: PeriodicTaskIntervals,
     /// Whether the file system of the metadata log ignores case.
     pub(super) ignores_case: bool,
     pub(super) topic_policy: Arc<TopicPolicy>,
@@ -98,21 +98,21 @@ impl ControllerParameters {
             controller.resume_transaction();
         }
         let activation = controller.activation_records(&self.bootstrap);
-        let decision = Decision::of_activation(&controller, &activation);
+        let decision = Decision::from_activation(&controller, &activation);
         let mut active = ActiveController::new(controller, clock, leadership.epoch, self.intervals);
         active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append(activation, usize::MAX, log)?;
         let reconciled = active.controller.reconcile_backups();
-        let decision = Decision::of_restored_configs(&active.controller, &reconciled);
+        let decision = Decision::from_restored_configs(&active.controller, &reconciled);
         active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
-        active.append_divided(reconciled, MAX_DIVIDED_CONFIGS, usize::MAX, log)?;
+        active.append_in_batches(reconciled, MAX_CONFIGS_PER_SPLIT_BATCH, usize::MAX, log)?;
         // An old metadata.version does not know registrations of controllers and refuses this one.
         // The cluster works without it.
         active.execute(&self.registration.clone().into(), &mut unlimited, usize::MAX, log)?;
-        let elections = active.controller.missed_elections();
-        let decision = Decision::of_missed_elections(&active.controller, &elections);
+        let elections = active.controller.missed_election_records();
+        let decision = Decision::from_missed_elections(&active.controller, &elections);
         active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
-        active.append_divided(elections, MAX_DIVIDED_RECORDS, usize::MAX, log)?;
+        active.append_in_batches(elections, MAX_RECORDS_PER_SPLIT_BATCH, usize::MAX, log)?;
         Ok(active)
     }
 }
@@ -165,7 +165,7 @@ pub(super) struct ActiveController {
     responses: VecDeque<(i64, WaitingResponse)>,
     /// The lines for the node's log that wait for their batches, each with its batch's offset.
     decisions: VecDeque<(i64, Decision)>,
-    intervals: Intervals,
+    intervals: PeriodicTaskIntervals,
     next_fencing_ms: u64,
     /// Never reached if leaders are not balanced automatically.
     next_balance_ms: u64,
@@ -174,7 +174,7 @@ pub(super) struct ActiveController {
 }
 
 impl ActiveController {
-    fn new(controller: Controller, clock: Arc<dyn Clock>, epoch: i32, intervals: Intervals) -> ActiveController {
+    fn new(controller: Controller, clock: Arc<dyn Clock>, epoch: i32, intervals: PeriodicTaskIntervals) -> ActiveController {
         let now = clock.monotonic_ms();
         ActiveController {
             controller,
@@ -223,7 +223,7 @@ impl ActiveController {
     }
 
     /// Lets the controller decide about `operation`, and appends the resulting records in one batch
-    /// of at most `max_batch_bytes`, or in several if the operation [`is_divisible`].
+    /// of at most `max_batch_bytes`, or in several if the operation [`may_span_batches`].
     ///
     /// If the error concerns the records themselves or the space for them, their batch has changed
     /// nothing. Any other error is fatal.
@@ -240,14 +240,14 @@ impl ActiveController {
             tracing::debug!(operation = operation.name(), records = records.len(), offset = log.end_offset(), "appending");
         }
         let decision = Decision::of(&self.controller, operation, &records).map(|decision| (log.end_offset(), decision));
-        let together = if is_divisible(operation) { MAX_DIVIDED_RECORDS } else { usize::MAX };
-        self.append_divided(records, together, max_batch_bytes, log)?;
+        let together = if may_span_batches(operation) { MAX_RECORDS_PER_SPLIT_BATCH } else { usize::MAX };
+        self.append_in_batches(records, together, max_batch_bytes, log)?;
         self.decisions.extend(decision);
         Ok(response)
     }
 
     /// Appends records in batches of at most `together`.
-    fn append_divided(
+    fn append_in_batches(
         &mut self,
         records: Vec<VersionedRecord>,
         together: usize,
@@ -306,7 +306,7 @@ impl ActiveController {
         self.controller.set_time(now);
         if now >= self.next_fencing_ms && self.controller.next_session_expiry_ms().is_some_and(|expiry_ms| now >= expiry_ms) {
             let has_more = self.run_periodic(PeriodicTask::FenceStaleBroker, log)?;
-            self.next_fencing_ms = now + if has_more { 0 } else { RETRY_MS };
+            self.next_fencing_ms = now + if has_more { 0 } else { DISK_FULL_RETRY_MS };
         }
         if let Some(interval_ms) = self.intervals.balance_ms
             && now >= self.next_balance_ms
@@ -321,7 +321,7 @@ impl ActiveController {
         if now >= self.next_no_op_ms(has_followers) {
             // The NoOpRecord lets followers verify that they are still replicating (KIP-835).
             self.last_append_ms = now;
-            unless_full(self.append(vec![VersionedRecord::new(NoOpRecord::default(), 0)], usize::MAX, log))?;
+            ignore_disk_full(self.append(vec![VersionedRecord::new(NoOpRecord::default(), 0)], usize::MAX, log))?;
         }
         Ok(())
     }
@@ -362,7 +362,7 @@ impl ActiveController {
 /// Returns whether an operation writes a record for each partition of a broker. These may be too
 /// many for one batch, and each is valid without the others. Source: Kafka's
 /// `ControllerResult.isAtomic`.
-fn is_divisible(operation: &Operation) -> bool {
+fn may_span_batches(operation: &Operation) -> bool {
     matches!(
         operation,
         Operation::AssignReplicasToDirs(_)
@@ -375,7 +375,7 @@ fn is_divisible(operation: &Operation) -> bool {
 }
 
 /// Ignores the one append error that a node survives: the disk had no space for the log.
-fn unless_full(appended: Result<(), QuorumError>) -> Result<(), QuorumError> {
+fn ignore_disk_full(appended: Result<(), QuorumError>) -> Result<(), QuorumError> {
     match appended {
         Err(QuorumError::Log(RaftLogError::Full(_))) => Ok(()),
         appended => appended,

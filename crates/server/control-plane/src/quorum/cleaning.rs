@@ -12,7 +12,7 @@ use super::snapshot_files::SnapshotFiles;
 
 /// Deletes the snapshots that the policy does not keep, oldest first. With each snapshot it deletes
 /// the segments before the next one, because nothing else needs them.
-pub(super) fn clean(policy: &SnapshotPolicy, snapshots: &SnapshotFiles, log: &mut MetadataLog, now_ms: i64) -> Result<(), QuorumError> {
+pub(super) fn delete_old_snapshots(policy: &SnapshotPolicy, snapshots: &SnapshotFiles, log: &mut MetadataLog, now_ms: i64) -> Result<(), QuorumError> {
     let mut stored = Vec::new();
     for (id, size_bytes) in snapshots.list()? {
         stored.push(StoredSnapshot { id, size_bytes, last_timestamp_ms: 0 });
@@ -54,10 +54,10 @@ mod tests {
     /// Returns a log of 40 batches of about 1100 bytes each, in segments of four. The batches
     /// are one second apart, and there is a snapshot after every tenth one.
     fn log(dir: &Path) -> (MetadataLog, SnapshotFiles) {
-        log_with(dir, SystemClock::shared())
+        log_with_clock(dir, SystemClock::shared())
     }
 
-    fn log_with(dir: &Path, clock: Arc<dyn Clock>) -> (MetadataLog, SnapshotFiles) {
+    fn log_with_clock(dir: &Path, clock: Arc<dyn Clock>) -> (MetadataLog, SnapshotFiles) {
         let config = MetadataLogConfig { segment_bytes: 4600, ..MetadataLogConfig::default() };
         let mut log = MetadataLog::open(dir, 0, &config, clock).expect("opened");
         for offset in 0..40 {
@@ -75,7 +75,7 @@ mod tests {
         (log, snapshots)
     }
 
-    fn ends(snapshots: &SnapshotFiles) -> Vec<i64> {
+    fn snapshot_end_offsets(snapshots: &SnapshotFiles) -> Vec<i64> {
         snapshots.list().expect("listed").iter().map(|(id, _)| id.end_offset).collect()
     }
 
@@ -85,14 +85,14 @@ mod tests {
         let (mut log, snapshots) = log(dir.path());
         let whole = log.size_bytes();
         let policy = |retention_bytes| SnapshotPolicy { retention_bytes, retention_ms: -1, ..SnapshotPolicy::default() };
-        clean(&policy(whole as i64 * 2), &snapshots, &mut log, 0).expect("cleaned");
-        assert_eq!((ends(&snapshots), log.start_offset()), (vec![10, 20, 30, 40], 0));
+        delete_old_snapshots(&policy(whole as i64 * 2), &snapshots, &mut log, 0).expect("cleaned");
+        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![10, 20, 30, 40], 0));
         // One snapshot is deleted, and with it the segments before the next one. That is enough.
-        clean(&policy(whole as i64 - 5000), &snapshots, &mut log, 0).expect("cleaned");
-        assert_eq!((ends(&snapshots), log.start_offset()), (vec![20, 30, 40], 20));
+        delete_old_snapshots(&policy(whole as i64 - 5000), &snapshots, &mut log, 0).expect("cleaned");
+        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![20, 30, 40], 20));
         assert!(log.size_bytes() < whole - 5000, "{} of {whole}", log.size_bytes());
-        clean(&policy(0), &snapshots, &mut log, 0).expect("cleaned");
-        assert_eq!((ends(&snapshots), log.start_offset()), (vec![40], 40));
+        delete_old_snapshots(&policy(0), &snapshots, &mut log, 0).expect("cleaned");
+        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![40], 40));
     }
 
     #[test]
@@ -100,19 +100,19 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         let (mut log, snapshots) = log(dir.path());
         let policy = SnapshotPolicy { retention_bytes: -1, retention_ms: 5000, ..SnapshotPolicy::default() };
-        clean(&policy, &snapshots, &mut log, 25_000).expect("cleaned");
-        assert_eq!((ends(&snapshots), log.start_offset()), (vec![30, 40], 30));
-        clean(&policy, &snapshots, &mut log, 1_000_000).expect("cleaned");
-        assert_eq!((ends(&snapshots), log.start_offset()), (vec![40], 40));
+        delete_old_snapshots(&policy, &snapshots, &mut log, 25_000).expect("cleaned");
+        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![30, 40], 30));
+        delete_old_snapshots(&policy, &snapshots, &mut log, 1_000_000).expect("cleaned");
+        assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![40], 40));
     }
 
     #[test]
     fn the_files_of_deleted_segments_go_after_their_delay() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let clock = Arc::new(ManualClock::new(1_700_000_000_000));
-        let (mut log, snapshots) = log_with(dir.path(), clock.clone());
+        let (mut log, snapshots) = log_with_clock(dir.path(), clock.clone());
         let policy = SnapshotPolicy { retention_bytes: 0, ..SnapshotPolicy::default() };
-        clean(&policy, &snapshots, &mut log, 0).expect("cleaned");
+        delete_old_snapshots(&policy, &snapshots, &mut log, 0).expect("cleaned");
         let left = || {
             let files = std::fs::read_dir(dir.path().join(METADATA_DIR)).expect("listed");
             files.filter(|file| file.as_ref().expect("a file").path().to_string_lossy().ends_with(".log.deleted")).count()
@@ -132,7 +132,7 @@ mod tests {
         std::fs::remove_file(&path).expect("removed");
         std::fs::write(&path, b"damaged").expect("written");
         let policy = SnapshotPolicy { retention_bytes: -1, retention_ms: 0, ..SnapshotPolicy::default() };
-        clean(&policy, &snapshots, &mut log, 1_000_000).expect("cleaned");
-        assert_eq!(ends(&snapshots), [10, 20, 30, 40]);
+        delete_old_snapshots(&policy, &snapshots, &mut log, 1_000_000).expect("cleaned");
+        assert_eq!(snapshot_end_offsets(&snapshots), [10, 20, 30, 40]);
     }
 }

@@ -16,7 +16,7 @@ pub(super) struct QuorumEventLog {
 
 impl QuorumEventLog {
     /// Records why the leader was lost, if the event says so.
-    pub(super) fn hear(&mut self, event: &Event) {
+    pub(super) fn record_leader_loss(&mut self, event: &Event) {
         let (leader, ending) = match *event {
             Event::LeaderResigned { leader_id, epoch, .. } => ((leader_id, epoch), "resigned"),
             Event::LeaderEnded { leader_id, epoch } => ((leader_id, epoch), "stopped or resigned"),
@@ -60,7 +60,7 @@ impl QuorumEventLog {
             if old_version != version {
                 tracing::info!(cause = "the request UpdateFeatures", "changed the feature kraft.version from {old_version} to {version}");
             }
-            for (change, cause) in changes(old, new) {
+            for (change, cause) in describe_voter_changes(old, new) {
                 let ids: Vec<i32> = new.iter().map(|voter| voter.key.id).collect();
                 tracing::info!(cause, "{change}; the voters are {ids:?}");
             }
@@ -69,7 +69,7 @@ impl QuorumEventLog {
 }
 
 /// Returns each difference between two sets of voters, with its cause.
-fn changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'static str)> {
+fn describe_voter_changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'static str)> {
     // The voters of a static quorum have no directories, and get them when it becomes dynamic.
     let is_same = |old: &Voter, new: &Voter| old.key.directory_id.is_zero() || old.key == new.key;
     let address = |voter: &Voter| voter.endpoints.first().map(|it| format!("{}:{}", it.host, it.port)).unwrap_or_default();
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn each_change_of_the_voters_is_named() {
         let told = |old: &[(i32, u128, u16)], new: &[(i32, u128, u16)]| {
-            changes(&voters(old), &voters(new)).into_iter().map(|(change, _)| change).collect::<Vec<_>>().join("; ")
+            describe_voter_changes(&voters(old), &voters(new)).into_iter().map(|(change, _)| change).collect::<Vec<_>>().join("; ")
         };
         assert_eq!(told(&[(1, 7, 1)], &[(1, 7, 1), (2, 8, 2)]), "added voter 2 at h:2");
         assert_eq!(told(&[(1, 7, 1), (2, 8, 2)], &[(2, 8, 2)]), "removed voter 1");
@@ -120,10 +120,10 @@ mod tests {
     #[test]
     fn an_election_is_attributed_to_the_loss_of_the_last_leader() {
         let mut event_log = QuorumEventLog { leader: Some((2, 5)), ..QuorumEventLog::default() };
-        event_log.hear(&Event::LeaderEnded { leader_id: 3, epoch: 5 });
+        event_log.record_leader_loss(&Event::LeaderEnded { leader_id: 3, epoch: 5 });
         assert_eq!(event_log.cause_of_election(1), "node 2 did not answer in time");
-        event_log.hear(&Event::LeaderResigned { leader_id: 2, epoch: 5, successors: Vec::new() });
-        event_log.hear(&Event::LeaderEnded { leader_id: 2, epoch: 5 });
+        event_log.record_leader_loss(&Event::LeaderResigned { leader_id: 2, epoch: 5, successors: Vec::new() });
+        event_log.record_leader_loss(&Event::LeaderEnded { leader_id: 2, epoch: 5 });
         assert_eq!(event_log.cause_of_election(1), "node 2 resigned");
     }
 }

@@ -33,7 +33,7 @@ const SNAPSHOT_RETRY_MS: u64 = 60_000;
 /// How often the feed checks whether the last snapshot is too old while no records arrive.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How much of the log is read at once.
-const READ_BYTES: usize = 1 << 20;
+const READ_CHUNK_BYTES: usize = 1 << 20;
 
 /// A batch of the metadata log that the controller has replayed.
 pub(super) struct ReplayedBatch {
@@ -60,7 +60,7 @@ impl WaitingResponse {
 }
 
 /// A commit notification from the quorum thread to the feed.
-pub(super) struct Committed {
+pub(super) struct CommitNotification {
     /// Everything before this offset is committed.
     pub(super) high_watermark: i64,
     /// Batches that this node has written itself. The feed reads all others from the log.
@@ -71,7 +71,7 @@ pub(super) struct Committed {
 }
 
 /// Publishes committed metadata as images, and writes snapshots.
-pub(super) struct Feed {
+pub(super) struct MetadataFeed {
     pub(super) metadata: RecoveredMetadata,
     pub(super) log: MetadataLogReader,
     pub(super) publishers: Vec<Arc<dyn Publisher>>,
@@ -86,9 +86,9 @@ pub(super) struct Feed {
     pub(super) next_snapshot_ms: u64,
 }
 
-impl Feed {
+impl MetadataFeed {
     /// Publishes the records that arrive until no sender exists any more.
-    pub(super) fn run(&mut self, committed: &Receiver<Committed>) -> Result<(), QuorumError> {
+    pub(super) fn run(&mut self, committed: &Receiver<CommitNotification>) -> Result<(), QuorumError> {
         loop {
             self.take_snapshot_if_due()?;
             match committed.recv_timeout(SNAPSHOT_CHECK_INTERVAL) {
@@ -100,7 +100,7 @@ impl Feed {
     }
 
     /// Passes committed records to the publishers, and then sends the answers.
-    pub(super) fn publish(&mut self, committed: Committed) -> Result<(), QuorumError> {
+    pub(super) fn publish(&mut self, committed: CommitNotification) -> Result<(), QuorumError> {
         for ReplayedBatch { base_offset, epoch, timestamp_ms, size_bytes, records } in committed.batches {
             self.read_log(base_offset)?;
             if base_offset < self.metadata.next_offset() {
@@ -121,7 +121,7 @@ impl Feed {
         committed.responses.into_iter().for_each(WaitingResponse::send);
         if let Some(epoch) = committed.awaited_in {
             let (image, in_transaction) = (Arc::clone(self.metadata.loader.image()), self.metadata.loader.in_transaction());
-            self.tell(RaftMessage::ImagePublished { epoch, image, in_transaction });
+            self.send_to_quorum(RaftMessage::ImagePublished { epoch, image, in_transaction });
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ impl Feed {
                 self.bytes_since_snapshot = 0;
                 continue;
             }
-            let bytes = match self.log.read(offset, READ_BYTES) {
+            let bytes = match self.log.read(offset, READ_CHUNK_BYTES) {
                 // The log was replaced between the two calls.
                 Err(_) if offset < self.log.start_offset() => continue,
                 read => read?,
@@ -163,7 +163,7 @@ impl Feed {
         Ok(())
     }
 
-    fn tell(&self, message: RaftMessage) {
+    fn send_to_quorum(&self, message: RaftMessage) {
         if let Some(thread) = self.thread.upgrade() {
             let _ = thread.send(Message::Raft(message));
         }
@@ -191,7 +191,7 @@ impl Feed {
         tracing::info!(end_offset = id.end_offset, epoch = id.epoch, bytes = content.len(), "wrote a metadata snapshot");
         self.bytes_since_snapshot = 0;
         self.last_snapshot_ms = self.clock.monotonic_ms();
-        self.tell(RaftMessage::SnapshotWritten);
+        self.send_to_quorum(RaftMessage::SnapshotWritten);
         Ok(())
     }
 }

@@ -37,7 +37,7 @@ fn replay(end_offset: i64) -> Arc<MetadataImage> {
 }
 
 /// Formats a record with sorted lists, because Kafka writes them in hash order.
-fn canonical(record: &MetadataRecord) -> String {
+fn to_canonical_string(record: &MetadataRecord) -> String {
     let mut record = record.clone();
     if let MetadataRecord::RegisterBroker(registration) = &mut record {
         registration.features.shared_sort_by(|a, b| a.name.cmp(&b.name));
@@ -49,7 +49,7 @@ fn canonical(record: &MetadataRecord) -> String {
 }
 
 #[test]
-fn kafkas_log_gives_the_image() {
+fn replaying_kafkas_log_builds_the_expected_image() {
     let image = replay(i64::MAX);
     assert_eq!(image.features.metadata_version, Some(30));
     let levels: Vec<_> = image.features.finalized.iter().map(|(name, &level)| (name.as_str(), level)).collect();
@@ -81,12 +81,12 @@ fn kafkas_log_gives_the_image() {
 }
 
 #[test]
-fn our_snapshot_holds_the_records_of_kafkas() {
+fn our_snapshot_has_the_same_records_as_kafkas() {
     let ours = snapshot::records(&replay(SNAPSHOT_END));
-    let mut ours: Vec<String> = ours.iter().map(|record| canonical(&record.record)).collect();
+    let mut ours: Vec<String> = ours.iter().map(|record| to_canonical_string(&record.record)).collect();
     let theirs = Snapshot::parse(&Bytes::from_static(SNAPSHOT)).expect("a whole snapshot");
     let mut theirs: Vec<String> =
-        theirs.values.into_iter().map(|value| canonical(&MetadataRecord::from_value(value).expect("a record").0)).collect();
+        theirs.values.into_iter().map(|value| to_canonical_string(&MetadataRecord::from_value(value).expect("a record").0)).collect();
     ours.shared_sort();
     theirs.shared_sort();
     assert_eq!(ours, theirs);

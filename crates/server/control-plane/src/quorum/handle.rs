@@ -9,7 +9,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::description::QuorumDescription;
-use super::measures::{MetricsRecorder, QuorumMeasures};
+use super::metrics_recorder::{MetricsRecorder, QuorumMetrics};
 use super::messages::RaftMessage;
 use super::snapshot_files::SnapshotFiles;
 use crate::controller_link::link::ControllerLink;
@@ -106,7 +106,7 @@ impl ControllerHandle {
 
     /// Returns a handle for requests that fail after `time_limit`, and that go over a new connection
     /// when the controller has not responded within `response_limit`.
-    pub(crate) fn within(&self, time_limit: Duration, response_limit: Duration) -> ControllerHandle {
+    pub(crate) fn with_timeouts(&self, time_limit: Duration, response_limit: Duration) -> ControllerHandle {
         let mut handle = self.clone();
         (handle.link.time_limit, handle.link.response_limit) = (time_limit, response_limit);
         handle
@@ -128,7 +128,7 @@ impl ControllerHandle {
 
     /// Sends `request` to the active controller and waits for the response. The controller in this
     /// process receives it as `operation(request)`.
-    async fn ask<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> RoutedResponse<Q::Response>
+    async fn send_to_controller<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> RoutedResponse<Q::Response>
     where
         Q: Refuse,
         Q::Response: TryFrom<OperationResponse>,
@@ -142,7 +142,7 @@ impl ControllerHandle {
                 return RoutedResponse { response, is_remote: true };
             }
             let operation = next.take().unwrap_or_else(|| operation(request.clone()));
-            let response = self.submit(operation, quota.as_ref().map(shared)).await;
+            let response = self.submit(operation, quota.as_ref().map(share_quota)).await;
             // This node has become the leader but is not active yet, or it has lost the leadership.
             let is_inactive = response == Err(ErrorCode::NotController);
             if !is_inactive || !self.link.may_forward() || !search.wait().await {
@@ -157,7 +157,7 @@ impl ControllerHandle {
         Q: Refuse + Into<Operation>,
         Q::Response: TryFrom<OperationResponse>,
     {
-        self.ask(request, None, Into::into).await.response
+        self.send_to_controller(request, None, Into::into).await.response
     }
 
     /// Sends a request that changes the metadata for a client. When the function returns, the change
@@ -168,12 +168,12 @@ impl ControllerHandle {
         Q: Refuse,
         Q::Response: TryFrom<OperationResponse>,
     {
-        let RoutedResponse { response, is_remote } = self.ask(request, quota, operation).await;
+        let RoutedResponse { response, is_remote } = self.send_to_controller(request, quota, operation).await;
         let mut has_succeeded = false;
         response.each_error_code(&mut |code| has_succeeded |= code == ErrorCode::None.code());
         match (has_succeeded, is_remote, self.link.may_forward()) {
             (true, true, true) => self.link.catch_up().await,
-            (true, false, false) => drop(tokio::time::timeout(PUBLICATION_TIMEOUT, self.published()).await),
+            (true, false, false) => drop(tokio::time::timeout(PUBLICATION_TIMEOUT, self.wait_until_published()).await),
             _ => {}
         }
         response
@@ -182,13 +182,13 @@ impl ControllerHandle {
     /// Waits until this node has published all that the active controller has committed by now.
     /// Returns false if that cannot be known.
     #[doc(hidden)]
-    pub async fn confirm_current(&self) -> bool {
+    pub async fn wait_until_caught_up(&self) -> bool {
         let confirmed = async {
             let leads = self.leader().borrow().id == self.node_id();
             let answer = if leads { None } else { Some(self.link.read_committed().await) };
             // A node that may not describe the cluster relies on its last fetch from the quorum.
             if matches!(answer, None | Some(ErrorCode::ClusterAuthorizationFailed)) {
-                self.published().await;
+                self.wait_until_published().await;
                 return self.is_caught_up();
             }
             answer == Some(ErrorCode::None)
@@ -197,7 +197,7 @@ impl ControllerHandle {
     }
 
     /// Waits until this node has published all that it knows to be committed.
-    async fn published(&self) {
+    async fn wait_until_published(&self) {
         let Some(quorum) = self.describe_quorum().await else { return };
         let _ = self.link.published_offset.clone().wait_for(|&offset| offset + 1 >= quorum.high_watermark).await;
     }
@@ -416,7 +416,7 @@ impl ControllerHandle {
     }
 
     #[doc(hidden)]
-    pub fn measures(&self) -> QuorumMeasures {
+    pub fn measures(&self) -> QuorumMetrics {
         self.measuring.read()
     }
 
@@ -479,7 +479,7 @@ impl ControllerHandle {
 }
 
 /// Returns the same quota for another attempt.
-fn shared(quota: &Arc<Mutex<PartitionChangeQuota>>) -> PartitionChangeQuota {
+fn share_quota(quota: &Arc<Mutex<PartitionChangeQuota>>) -> PartitionChangeQuota {
     let quota = Arc::clone(quota);
     Box::new(move |partitions| {
         let mut quota = quota.lock();

@@ -29,11 +29,11 @@ pub(super) enum RaftMessage {
 }
 
 /// The channel for the response to a peer's request.
-pub(super) type Reply<T> = oneshot::Sender<Answered<T>>;
+pub(super) type Reply<T> = oneshot::Sender<ResponseWithLeader<T>>;
 
 /// A response to a peer, with the leader's address for discovery.
 #[derive(Debug)]
-pub struct Answered<T> {
+pub struct ResponseWithLeader<T> {
     pub answer: T,
     /// The address of the leader that the answer names, if it is known.
     pub leader_address: Option<Address>,
@@ -57,16 +57,16 @@ pub(super) enum PeerRequest {
     FetchSnapshot {
         from: ReplicaKey,
         epoch: i32,
-        reply: Reply<LeaderAnswer>,
+        reply: Reply<LeaderResponse>,
     },
     LeaderAnnounced {
-        announcement: Announcement,
-        reply: Reply<LeaderAnswer>,
+        announcement: QuorumEpochRequest,
+        reply: Reply<LeaderResponse>,
     },
     LeaderResigned {
-        announcement: Announcement,
+        announcement: QuorumEpochRequest,
         successors: Vec<ReplicaKey>,
-        reply: Reply<LeaderAnswer>,
+        reply: Reply<LeaderResponse>,
     },
     ChangeVoters {
         change: VoterChange,
@@ -78,7 +78,7 @@ pub(super) enum PeerRequest {
 
 /// The content of a BeginQuorumEpoch or EndQuorumEpoch request.
 #[derive(Debug)]
-pub struct Announcement {
+pub struct QuorumEpochRequest {
     pub leader_id: i32,
     pub epoch: i32,
     pub address: Option<Address>,
@@ -88,7 +88,7 @@ pub struct Announcement {
 
 /// A response with only an error code and the current leader.
 #[derive(Debug, Clone, Copy)]
-pub struct LeaderAnswer {
+pub struct LeaderResponse {
     pub error: ErrorCode,
     pub epoch: i32,
     pub leader_id: Option<i32>,
@@ -109,9 +109,9 @@ pub(super) enum ResponseBody {
         answer: VoteAnswer,
     },
     /// The response to BeginQuorumEpoch.
-    Announcement(LeaderAnswer),
+    Announcement(LeaderResponse),
     /// The response to EndQuorumEpoch, or `None` if the node was unreachable.
-    Resignation(Option<LeaderAnswer>),
+    Resignation(Option<LeaderResponse>),
     /// This epoch's leader accepted UpdateRaftVoter, or does not support it.
     VoterUpdate {
         epoch: i32,
@@ -120,18 +120,18 @@ pub(super) enum ResponseBody {
     Fetch {
         number: u64,
         asked: FetchAsked,
-        answer: Result<FetchAnswer, NoResponse>,
+        answer: Result<FetchAnswer, NoResponseReason>,
     },
     /// The answer to the fetch with this number; `None` if the node could not be reached.
     SnapshotPart {
         number: u64,
-        part: Option<SnapshotPart>,
+        part: Option<SnapshotChunk>,
     },
 }
 
 /// Why a node did not answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NoResponse {
+pub(super) enum NoResponseReason {
     /// No process listens at its address.
     Refused,
     Lost,
@@ -139,8 +139,8 @@ pub(super) enum NoResponse {
 
 /// A part of the leader's snapshot.
 #[derive(Debug)]
-pub(super) struct SnapshotPart {
-    pub(super) leader: LeaderAnswer,
+pub(super) struct SnapshotChunk {
+    pub(super) leader: LeaderResponse,
     pub(super) id: SnapshotId,
     /// The size of the whole snapshot.
     pub(super) size_bytes: u64,

@@ -60,7 +60,7 @@ impl MetadataLogReader {
     /// Reads about `max_bytes` of whole batches from `offset`: at least one, except at the end.
     pub(super) fn read(&self, offset: i64, max_bytes: usize) -> Result<Bytes, RaftLogError> {
         let _unreplaced = self.replacement.read();
-        self.log.read_verified(offset, max_bytes).map_err(failed)
+        self.log.read_verified(offset, max_bytes).map_err(to_raft_log_error)
     }
 
     /// Returns the first offset that can be read.
@@ -69,7 +69,7 @@ impl MetadataLogReader {
     }
 }
 
-fn failed(error: impl std::fmt::Display) -> RaftLogError {
+fn to_raft_log_error(error: impl std::fmt::Display) -> RaftLogError {
     RaftLogError::Failed(format!("metadata log: {error}"))
 }
 
@@ -98,7 +98,7 @@ impl MetadataLog {
             ..LogOptions::new(metadata_log_dir.join(METADATA_DIR), topic_partition, Arc::new(config), clock)
         };
         Ok(MetadataLog {
-            log: Arc::new(Log::open(options).map_err(failed)?),
+            log: Arc::new(Log::open(options).map_err(to_raft_log_error)?),
             replacement: Arc::default(),
             writes_without_space: Arc::default(),
         })
@@ -115,42 +115,42 @@ impl MetadataLog {
 
     /// Removes the files of segments that were deleted some time ago.
     pub(super) fn remove_deleted_files(&mut self) -> Result<(), RaftLogError> {
-        self.log.remove_deleted_files().map_err(failed)
+        self.log.remove_deleted_files().map_err(to_raft_log_error)
     }
 
-    pub(super) fn note_no_space(&self) {
+    pub(super) fn record_disk_full(&self) {
         self.writes_without_space.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn refused(&self, error: AppendError) -> RaftLogError {
+    fn map_append_error(&self, error: AppendError) -> RaftLogError {
         match error {
             AppendError::Storage(storage) if storage.is_full() && self.log.is_online() => {
-                self.note_no_space();
+                self.record_disk_full();
                 RaftLogError::Full(format!("metadata log: {storage}"))
             }
-            other => failed(other),
+            other => to_raft_log_error(other),
         }
     }
 
     /// Writes everything to disk and closes the log, so that the next start finds it complete.
     pub(super) fn close(&mut self) -> Result<(), RaftLogError> {
-        self.log.flush().map_err(failed)?;
-        self.log.close().map_err(failed)
+        self.log.flush().map_err(to_raft_log_error)?;
+        self.log.close().map_err(to_raft_log_error)
     }
 }
 
 impl RaftLog for MetadataLog {
     fn append_as_leader(&mut self, batch: &[u8], epoch: i32) -> Result<(), RaftLogError> {
         let appended = self.log.append_as_leader(batch, epoch, AppendOrigin::RaftLeader);
-        appended.map(drop).map_err(|error| self.refused(error))
+        appended.map(drop).map_err(|error| self.map_append_error(error))
     }
 
     fn append_as_follower(&mut self, batches: &[u8]) -> Result<(), RaftLogError> {
-        self.log.append_as_follower(batches).map(drop).map_err(|error| self.refused(error))
+        self.log.append_as_follower(batches).map(drop).map_err(|error| self.map_append_error(error))
     }
 
     fn flush(&mut self) -> Result<(), RaftLogError> {
-        self.log.flush().map(drop).map_err(failed)
+        self.log.flush().map(drop).map_err(to_raft_log_error)
     }
 
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Bytes, RaftLogError> {
@@ -174,17 +174,17 @@ impl RaftLog for MetadataLog {
     }
 
     fn truncate_to(&mut self, offset: i64) -> Result<(), RaftLogError> {
-        self.log.truncate_to(offset).map(drop).map_err(failed)
+        self.log.truncate_to(offset).map(drop).map_err(to_raft_log_error)
     }
 
     fn truncate_fully_and_start_at(&mut self, offset: i64) -> Result<(), RaftLogError> {
         let _replacing = self.replacement.write();
-        self.log.truncate_fully_and_start_at(offset).map_err(failed)
+        self.log.truncate_fully_and_start_at(offset).map_err(to_raft_log_error)
     }
 
     fn delete_before(&mut self, offset: i64) -> Result<(), RaftLogError> {
-        self.log.maybe_increment_log_start_offset(offset).map_err(failed)?;
-        self.log.delete_old_segments().map(drop).map_err(failed)
+        self.log.maybe_increment_log_start_offset(offset).map_err(to_raft_log_error)?;
+        self.log.delete_old_segments().map(drop).map_err(to_raft_log_error)
     }
 
     fn size_bytes(&self) -> u64 {

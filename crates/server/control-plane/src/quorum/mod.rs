@@ -33,7 +33,7 @@ mod committed_offset;
 mod description;
 mod feed;
 mod handle;
-mod measures;
+mod metrics_recorder;
 mod messages;
 mod metadata_log;
 mod peer_requests;
@@ -52,14 +52,14 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use self::active::{ControllerParameters, Intervals};
+use self::active::{ControllerParameters, PeriodicTaskIntervals};
 pub use self::description::{QuorumDescription, ReplicaDescription};
 pub use self::handle::{ControllerHandle, QuorumLeader};
 #[doc(hidden)]
-pub use self::measures::QuorumMeasures;
+pub use self::metrics_recorder::QuorumMetrics;
 pub use self::messages::Address;
 #[doc(hidden)]
-pub use self::messages::Announcement;
+pub use self::messages::QuorumEpochRequest;
 use self::metadata_log::MetadataLog;
 pub use self::metadata_log::{METADATA_DIR, METADATA_TOPIC_ID, MetadataLogConfig};
 use self::peers::{PeerOptions, Peers};
@@ -270,22 +270,22 @@ impl Quorum {
     /// Checks whether [`Quorum::open`] would accept the directory. The function reads all of it and
     /// changes nothing.
     pub fn check(options: QuorumOptions) -> Result<(), QuorumError> {
-        Quorum::check_beside(&options, std::slice::from_ref(&options.metadata_log_dir))
+        Quorum::check_with_log_dirs(&options, std::slice::from_ref(&options.metadata_log_dir))
     }
 
     /// As [`Quorum::check`], for a node that keeps its partitions in `log_dirs`.
     #[doc(hidden)]
-    pub fn check_beside(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<(), QuorumError> {
+    pub fn check_with_log_dirs(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<(), QuorumError> {
         StoredQuorum::read(options, log_dirs).map(drop)
     }
 
-    /// Like [`Quorum::check_beside`], and returns the metadata that startup would load.
+    /// Like [`Quorum::check_with_log_dirs`], and returns the metadata that startup would load.
     #[doc(hidden)]
-    pub fn read_beside(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredMetadata, QuorumError> {
+    pub fn read_with_log_dirs(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredMetadata, QuorumError> {
         let StoredQuorum { local, whole, bootstrap, .. } = StoredQuorum::read(options, log_dirs)?;
         let image = whole.loader.next().clone();
         let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
-        Ok(StoredMetadata { users: stored_state::users(&image, &bootstrap), image, is_alone })
+        Ok(StoredMetadata { users: stored_state::scram_users(&image, &bootstrap), image, is_alone })
     }
 
     /// Sets the rules that this node enforces while it is the active controller.
@@ -297,12 +297,12 @@ impl Quorum {
     /// Loads the metadata log and recovers it.
     pub fn open(options: QuorumOptions) -> Result<Quorum, QuorumError> {
         let log_dirs = [options.metadata_log_dir.clone()];
-        Quorum::open_beside(options, &log_dirs)
+        Quorum::open_with_log_dirs(options, &log_dirs)
     }
 
     /// As [`Quorum::open`], for a node that keeps its partitions in `log_dirs`.
     #[doc(hidden)]
-    pub fn open_beside(options: QuorumOptions, log_dirs: &[PathBuf]) -> Result<Quorum, QuorumError> {
+    pub fn open_with_log_dirs(options: QuorumOptions, log_dirs: &[PathBuf]) -> Result<Quorum, QuorumError> {
         let StoredQuorum {
             meta,
             metadata_dir,
@@ -392,7 +392,7 @@ impl Quorum {
                     cluster_id: meta.cluster_id,
                     schema: options.schema,
                     session_timeout_ms: options.session_timeout_ms,
-                    intervals: Intervals {
+                    intervals: PeriodicTaskIntervals {
                         balance_ms: options.leader_rebalance_interval_ms,
                         unclean_election_ms: options.unclean_election_interval_ms,
                         max_idle_ms: options.max_idle_interval_ms,
@@ -450,7 +450,7 @@ impl Quorum {
 
     #[doc(hidden)]
     pub fn stored_users(&self) -> ScramImage {
-        stored_state::users(&self.image, &self.parts.controller.bootstrap)
+        stored_state::scram_users(&self.image, &self.parts.controller.bootstrap)
     }
 
     /// Returns what this node reports of itself as a controller.
@@ -489,7 +489,7 @@ impl Quorum {
         let snapshots = self.parts.snapshots.clone();
         let mut thread = QuorumThread::new(self.parts, publishers, peers, Arc::downgrade(&sender));
         if is_alone {
-            thread.start_alone(broker)?;
+            thread.start_as_sole_voter(broker)?;
         }
         let handle = ControllerHandle {
             sender,
@@ -514,7 +514,7 @@ impl Quorum {
 
 /// Returns the features with which this node registers.
 fn supported_features() -> impl Iterator<Item = (&'static str, VersionRange)> {
-    features::SUPPORTED.into_iter().chain(registry::feature())
+    features::SUPPORTED.into_iter().chain(registry::supported_feature())
 }
 
 fn controller_registration(node_id: i32, endpoint: &VoterEndpoint, random: &mut Random) -> ControllerRegistrationRequest {

@@ -18,16 +18,16 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::oneshot;
 
 use super::handle::{ControllerHandle, Message};
-use super::messages::{Announcement, Answered, LeaderAnswer, PeerRequest, RaftMessage, Reply};
+use super::messages::{QuorumEpochRequest, ResponseWithLeader, LeaderResponse, PeerRequest, RaftMessage, Reply};
 
 /// How long a change of the voters may take.
 const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often [`ControllerHandle::majority_ended`] looks for the voters.
+/// How often [`ControllerHandle::wait_for_majority_loss`] looks for the voters.
 const MAJORITY_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl ControllerHandle {
-    async fn ask_thread<T>(&self, request: impl FnOnce(Reply<T>) -> PeerRequest) -> Option<Answered<T>> {
+    async fn call_quorum_thread<T>(&self, request: impl FnOnce(Reply<T>) -> PeerRequest) -> Option<ResponseWithLeader<T>> {
         let (reply, answer) = oneshot::channel();
         self.sender.send(Message::Raft(RaftMessage::Request(request(reply)))).ok()?;
         answer.await.ok()
@@ -41,21 +41,21 @@ impl ControllerHandle {
 
     /// Handles a Vote request. The vote is on disk when this returns.
     #[doc(hidden)]
-    pub async fn vote(&self, asked: VoteAsked) -> Option<Answered<VoteAnswer>> {
-        self.ask_thread(|reply| PeerRequest::Vote { asked, reply }).await
+    pub async fn vote(&self, asked: VoteAsked) -> Option<ResponseWithLeader<VoteAnswer>> {
+        self.call_quorum_thread(|reply| PeerRequest::Vote { asked, reply }).await
     }
 
     /// Returns what follows another replica's log. If there is nothing new, this waits at most
     /// `max_wait_ms` for records or for a high watermark above `high_watermark`.
     #[doc(hidden)]
-    pub async fn fetch_metadata_log(&self, asked: FetchAsked, high_watermark: i64, max_wait_ms: u64) -> Option<Answered<FetchAnswer>> {
-        self.ask_thread(|reply| PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply }).await
+    pub async fn fetch_metadata_log(&self, asked: FetchAsked, high_watermark: i64, max_wait_ms: u64) -> Option<ResponseWithLeader<FetchAnswer>> {
+        self.call_quorum_thread(|reply| PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply }).await
     }
 
     /// Decides whether another replica may read a snapshot here.
     #[doc(hidden)]
-    pub async fn fetch_snapshot(&self, from: ReplicaKey, epoch: i32) -> Option<Answered<LeaderAnswer>> {
-        self.ask_thread(|reply| PeerRequest::FetchSnapshot { from, epoch, reply }).await
+    pub async fn fetch_snapshot(&self, from: ReplicaKey, epoch: i32) -> Option<ResponseWithLeader<LeaderResponse>> {
+        self.call_quorum_thread(|reply| PeerRequest::FetchSnapshot { from, epoch, reply }).await
     }
 
     /// Opens a snapshot's file, and returns it with its size; `None` if there is none.
@@ -74,14 +74,14 @@ impl ControllerHandle {
 
     /// Handles a BeginQuorumEpoch request.
     #[doc(hidden)]
-    pub async fn leader_announced(&self, announcement: Announcement) -> Option<Answered<LeaderAnswer>> {
-        self.ask_thread(|reply| PeerRequest::LeaderAnnounced { announcement, reply }).await
+    pub async fn handle_begin_quorum_epoch(&self, announcement: QuorumEpochRequest) -> Option<ResponseWithLeader<LeaderResponse>> {
+        self.call_quorum_thread(|reply| PeerRequest::LeaderAnnounced { announcement, reply }).await
     }
 
     /// Handles an EndQuorumEpoch request, whose successors are in order of preference.
     #[doc(hidden)]
-    pub async fn leader_resigned(&self, announcement: Announcement, successors: Vec<ReplicaKey>) -> Option<Answered<LeaderAnswer>> {
-        self.ask_thread(|reply| PeerRequest::LeaderResigned { announcement, successors, reply }).await
+    pub async fn leader_resigned(&self, announcement: QuorumEpochRequest, successors: Vec<ReplicaKey>) -> Option<ResponseWithLeader<LeaderResponse>> {
+        self.call_quorum_thread(|reply| PeerRequest::LeaderResigned { announcement, successors, reply }).await
     }
 
     /// Adds, removes or updates a voter. Returns when the change is committed, or, unless
@@ -111,7 +111,7 @@ impl ControllerHandle {
     }
 
     /// Waits until too many voters are down (refuse connections) for anything to commit.
-    pub(crate) async fn majority_ended(&self) {
+    pub(crate) async fn wait_for_majority_loss(&self) {
         loop {
             tokio::time::sleep(MAJORITY_CHECK_INTERVAL).await;
             let Some(quorum) = self.describe_quorum().await else { return };

@@ -4,7 +4,7 @@
 //! Each voter has one task for votes and announcements. Only the newest of them matters, so it
 //! replaces one that was not delivered yet. Source: Kafka's `RequestManager`, `KafkaNetworkChannel`.
 
-mod forms;
+mod raft_rpc;
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::handle::Message;
-use super::messages::{Address, ResponseBody, NoResponse, PeerResponse, RaftMessage};
+use super::messages::{Address, ResponseBody, NoResponseReason, PeerResponse, RaftMessage};
 
 /// The first version of Vote that knows pre-votes (KIP-996).
 const PRE_VOTE_VERSION: i16 = 2;
@@ -64,7 +64,7 @@ pub(super) enum ElectionRequest {
 
 /// A request that awaits delivery.
 #[derive(Debug, Clone)]
-struct Delivery {
+struct PendingRequest {
     to: ReplicaKey,
     notice: ElectionRequest,
     /// The node is not tried again after this time.
@@ -84,7 +84,7 @@ pub(super) struct Peers {
     runtime: Handle,
     line: Arc<PeerChannel>,
     /// The newest notice for each voter, and where the voter listens.
-    deliveries: BTreeMap<i32, (Address, watch::Sender<Option<Delivery>>)>,
+    deliveries: BTreeMap<i32, (Address, watch::Sender<Option<PendingRequest>>)>,
 }
 
 impl Peers {
@@ -101,11 +101,11 @@ impl Peers {
         let is_known = self.deliveries.get(&to.id).is_some_and(|(known, _)| *known == address);
         if !is_known {
             let (sender, receiver) = watch::channel(None);
-            self.runtime.spawn(boxed(deliver(Arc::clone(&self.line), address.clone(), receiver)));
+            self.runtime.spawn(boxed(run_delivery_loop(Arc::clone(&self.line), address.clone(), receiver)));
             self.deliveries.insert(to.id, (address, sender));
         }
         if let Some((_, deliveries)) = self.deliveries.get(&to.id) {
-            deliveries.send_replace(Some(Delivery { to, notice, until: Instant::now() + retry_timeout }));
+            deliveries.send_replace(Some(PendingRequest { to, notice, until: Instant::now() + retry_timeout }));
         }
     }
 
@@ -113,12 +113,12 @@ impl Peers {
     pub(super) fn fetch(&self, (host, port): Address, number: u64, asked: FetchAsked, high_watermark: Option<i64>) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
-            let request = forms::fetch_request(&line.options, &asked, high_watermark);
+            let request = raft_rpc::fetch_request(&line.options, &asked, high_watermark);
             let response = line.exchange(Purpose::Metadata, (&host, port), &request).await;
             let (leader, answer) = match response {
-                Ok(response) => forms::fetch_answer(response).map_or((None, Err(NoResponse::Lost)), |(leader, answer)| (leader, Ok(answer))),
-                Err(NodeError::Unreachable(failures)) if failures.is_refused() => (None, Err(NoResponse::Refused)),
-                Err(_) => (None, Err(NoResponse::Lost)),
+                Ok(response) => raft_rpc::parse_fetch_response(response).map_or((None, Err(NoResponseReason::Lost)), |(leader, answer)| (leader, Ok(answer))),
+                Err(NodeError::Unreachable(failures)) if failures.is_refused() => (None, Err(NoResponseReason::Refused)),
+                Err(_) => (None, Err(NoResponseReason::Lost)),
             };
             line.tell(leader, ResponseBody::Fetch { number, asked, answer });
         }));
@@ -128,9 +128,9 @@ impl Peers {
     pub(super) fn fetch_snapshot(&self, (host, port): Address, number: u64, epoch: i32, id: SnapshotId, position: u64) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
-            let request = forms::fetch_snapshot_request(&line.options, epoch, id, position);
+            let request = raft_rpc::fetch_snapshot_request(&line.options, epoch, id, position);
             let response = line.call(Purpose::Metadata, (&host, port), &request).await;
-            let read = response.and_then(forms::snapshot_part);
+            let read = response.and_then(raft_rpc::parse_snapshot_response);
             let (leader, part) = read.map_or((None, None), |(leader, part)| (leader, Some(part)));
             line.tell(leader, ResponseBody::SnapshotPart { number, part });
         }));
@@ -143,7 +143,7 @@ impl Peers {
             let Ok(connection) = line.connections.connection(Purpose::Votes, &host, port).await else { return };
             let mut error = ErrorCode::UnsupportedVersion;
             if connection.version_of::<UpdateRaftVoterRequest>().is_ok() {
-                let request = forms::update_voter_request(&line.options, epoch);
+                let request = raft_rpc::update_voter_request(&line.options, epoch);
                 let Some(response) = line.call(Purpose::Votes, (&host, port), &request).await else { return };
                 error = ErrorCode::from_code(response.error_code);
             }
@@ -157,12 +157,12 @@ impl Peers {
 
     /// Asks the leader to make this node a voter.
     pub(super) fn add_voter(&self, leader: Address) {
-        self.send(leader, forms::add_voter_request(&self.line.options));
+        self.send(leader, raft_rpc::add_voter_request(&self.line.options));
     }
 
     /// Asks the leader to remove a voter.
     pub(super) fn remove_voter(&self, leader: Address, voter: ReplicaKey) {
-        self.send(leader, forms::remove_voter_request(&self.line.options, voter));
+        self.send(leader, raft_rpc::remove_voter_request(&self.line.options, voter));
     }
 
     /// Sends a request whose answer changes nothing here. Errors are logged.
@@ -182,11 +182,11 @@ impl Peers {
 }
 
 /// Delivers the notices for one voter, one after the other.
-async fn deliver(line: Arc<PeerChannel>, address: Address, mut deliveries: watch::Receiver<Option<Delivery>>) {
+async fn run_delivery_loop(line: Arc<PeerChannel>, address: Address, mut deliveries: watch::Receiver<Option<PendingRequest>>) {
     while deliveries.changed().await.is_ok() {
         loop {
             let newest = deliveries.borrow_and_update().clone();
-            let Some(Delivery { to, notice, until }) = newest else { break };
+            let Some(PendingRequest { to, notice, until }) = newest else { break };
             let is_answered = line.notify(to, &address, &notice).await;
             if is_answered {
                 break;
@@ -209,13 +209,13 @@ impl PeerChannel {
         let answered = match notice {
             ElectionRequest::Vote(asked) => self.ask_for_vote(to, (host, port), asked).await,
             ElectionRequest::Leading { epoch } => {
-                let request = forms::begin_quorum_epoch_request(&self.options, to, *epoch);
-                let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(forms::begin_quorum_epoch_answer);
+                let request = raft_rpc::begin_quorum_epoch_request(&self.options, to, *epoch);
+                let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(raft_rpc::parse_begin_epoch_response);
                 answer.map(|(leader, answer)| (leader, ResponseBody::Announcement(answer)))
             }
             ElectionRequest::Resigned { epoch, successors } => {
-                let request = forms::end_quorum_epoch_request(&self.options, *epoch, successors);
-                let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(forms::end_quorum_epoch_answer);
+                let request = raft_rpc::end_quorum_epoch_request(&self.options, *epoch, successors);
+                let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(raft_rpc::parse_end_epoch_response);
                 answer.map(|(leader, answer)| (leader, ResponseBody::Resignation(Some(answer))))
             }
         };
@@ -241,10 +241,10 @@ impl PeerChannel {
             let unsupported = VoteAnswer { error: ErrorCode::UnsupportedVersion, epoch: -1, leader_id: None, granted: false };
             return Some(answer((None, unsupported)));
         }
-        let request = forms::vote_request(&self.options, to, asked);
+        let request = raft_rpc::vote_request(&self.options, to, asked);
         let answered = connection.send_within(&request, self.options.request_timeout).await.map_err(NodeError::from);
-        self.note::<VoteRequest>((host, port), &answered);
-        forms::vote_answer(answered.ok()?).map(answer)
+        self.log_peer_failure::<VoteRequest>((host, port), &answered);
+        raft_rpc::parse_vote_response(answered.ok()?).map(answer)
     }
 
     async fn call<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Option<R::Response> {
@@ -253,12 +253,12 @@ impl PeerChannel {
 
     async fn exchange<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Result<R::Response, NodeError> {
         let answered = self.connections.call(purpose, address, request, self.options.request_timeout).await;
-        self.note::<R>(address, &answered);
+        self.log_peer_failure::<R>(address, &answered);
         answered
     }
 
     /// Logs why requests to a reachable peer fail. Connection failures are logged elsewhere.
-    fn note<R: Request>(&self, (host, port): (&str, u16), answered: &Result<R::Response, NodeError>) {
+    fn log_peer_failure<R: Request>(&self, (host, port): (&str, u16), answered: &Result<R::Response, NodeError>) {
         let mut cause = None;
         match answered {
             Err(NodeError::Unreachable(_)) => return,

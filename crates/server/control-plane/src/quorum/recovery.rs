@@ -18,7 +18,7 @@ use ottla_log::raft::voters::VoterHistory;
 use ottla_wire::protocol::messages::LeaderChangeMessage;
 
 use super::QuorumError;
-use super::segments::{self, ReadLog};
+use super::segments::{self, LogAfterSnapshot};
 use super::snapshot_files::SnapshotFiles;
 
 /// The state built by replaying the metadata log.
@@ -78,7 +78,7 @@ impl RecoveredMetadata {
 
     /// Replays the log in `dir` that follows `snapshot`, which must be loaded. `None` if the log has
     /// no snapshot.
-    pub(super) fn load_log(&mut self, dir: &Path, snapshot: Option<SnapshotId>) -> Result<ReadLog, QuorumError> {
+    pub(super) fn load_log(&mut self, dir: &Path, snapshot: Option<SnapshotId>) -> Result<LogAfterSnapshot, QuorumError> {
         segments::read(dir, snapshot.unwrap_or(SnapshotId { end_offset: 0, epoch: 0 }), |batch| self.load_batch(batch))
     }
 

@@ -20,16 +20,16 @@ pub enum Refusal {
 
 /// The states of a ZooKeeper migration in which a node may start: there was no migration, or it is
 /// complete.
-const SETTLED: [i8; 2] = [0, 3];
+const SUPPORTED_MIGRATION_STATES: [i8; 2] = [0, 3];
 
 /// Checks whether this build can serve a cluster with this image.
 pub(super) fn check(image: &MetadataImage) -> Result<(), Refusal> {
     let levels = &image.features;
     if let Some(level) = levels.metadata_version {
-        check_level(features::METADATA_VERSION, level)?;
+        check_feature_level(features::METADATA_VERSION, level)?;
     }
-    levels.finalized.iter().try_for_each(|(name, &level)| check_level(name, level))?;
-    if !SETTLED.contains(&levels.zk_migration_state) {
+    levels.finalized.iter().try_for_each(|(name, &level)| check_feature_level(name, level))?;
+    if !SUPPORTED_MIGRATION_STATES.contains(&levels.zk_migration_state) {
         return Err(Refusal::ZooKeeperMigration { state: levels.zk_migration_state });
     }
     Ok(())
@@ -38,12 +38,12 @@ pub(super) fn check(image: &MetadataImage) -> Result<(), Refusal> {
 /// Checks whether this build can serve a cluster that begins with these records.
 pub(super) fn check_bootstrap(records: &[VersionedRecord]) -> Result<(), Refusal> {
     records.iter().try_for_each(|versioned| match &versioned.record {
-        MetadataRecord::FeatureLevel(record) => check_level(&record.name, record.feature_level),
+        MetadataRecord::FeatureLevel(record) => check_feature_level(&record.name, record.feature_level),
         _ => Ok(()),
     })
 }
 
-fn check_level(name: &str, level: i16) -> Result<(), Refusal> {
+fn check_feature_level(name: &str, level: i16) -> Result<(), Refusal> {
     let name = name.to_owned();
     match features::supported(&name) {
         Some(range) if !range.contains(level) => Err(Refusal::FeatureLevel { name, level, min: range.min, max: range.max }),

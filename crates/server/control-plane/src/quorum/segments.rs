@@ -22,7 +22,7 @@ use super::QuorumError;
 
 /// The part of the log that continues a snapshot.
 #[derive(Debug)]
-pub(super) struct ReadLog {
+pub(super) struct LogAfterSnapshot {
     /// The base offset of its first segment, or the snapshot's end if it has none.
     pub(super) start_offset: i64,
     /// The offset after its last record.
@@ -35,7 +35,7 @@ pub(super) struct ReadLog {
     overlong: Vec<(PathBuf, u64)>,
 }
 
-impl ReadLog {
+impl LogAfterSnapshot {
     /// Removes leftover segments and bytes, which recovery would adopt or truncate at.
     pub(super) fn remove_leftovers(&self, dir: &Path) -> Result<(), StorageError> {
         for (path, size_bytes) in &self.overlong {
@@ -57,7 +57,7 @@ impl ReadLog {
 }
 
 /// Segments that follow each other without a gap.
-struct SegmentRun {
+struct ContiguousSegments {
     /// The index of the first one.
     first: usize,
     start_offset: i64,
@@ -68,9 +68,9 @@ struct SegmentRun {
     lengths: Vec<Option<u64>>,
 }
 
-impl SegmentRun {
-    fn new(first: usize, start_offset: i64, snapshot: SnapshotId) -> SegmentRun {
-        SegmentRun { first, start_offset, end_offset: start_offset, continues: start_offset == snapshot.end_offset, lengths: Vec::new() }
+impl ContiguousSegments {
+    fn new(first: usize, start_offset: i64, snapshot: SnapshotId) -> ContiguousSegments {
+        ContiguousSegments { first, start_offset, end_offset: start_offset, continues: start_offset == snapshot.end_offset, lengths: Vec::new() }
     }
 }
 
@@ -79,9 +79,9 @@ pub(super) fn read(
     dir: &Path,
     snapshot: SnapshotId,
     mut load: impl FnMut(LogBatch) -> Result<(), QuorumError>,
-) -> Result<ReadLog, QuorumError> {
+) -> Result<LogAfterSnapshot, QuorumError> {
     let mut segments = list(dir)?;
-    let mut run = SegmentRun::new(0, segments.first().map_or(snapshot.end_offset, |(base_offset, _)| *base_offset), snapshot);
+    let mut run = ContiguousSegments::new(0, segments.first().map_or(snapshot.end_offset, |(base_offset, _)| *base_offset), snapshot);
     let (mut size_bytes, mut is_stale) = (0, false);
     for (index, (base_offset, path)) in segments.iter().enumerate() {
         if *base_offset != run.end_offset {
@@ -89,7 +89,7 @@ pub(super) fn read(
                 break;
             }
             // The snapshot holds everything up to this segment, so nothing is missing.
-            (run, is_stale) = (SegmentRun::new(index, *base_offset, snapshot), false);
+            (run, is_stale) = (ContiguousSegments::new(index, *base_offset, snapshot), false);
         }
         let file = LogFile::open(path)?;
         let (mut batches, mut length) = (file.batches(0, file.size_bytes()), 0);
@@ -124,14 +124,14 @@ pub(super) fn read(
         return Err(QuorumError::NoSnapshot { start_offset: run.start_offset });
     }
     if !run.continues {
-        run = SegmentRun::new(0, snapshot.end_offset, snapshot);
+        run = ContiguousSegments::new(0, snapshot.end_offset, snapshot);
     }
     let kept: Vec<_> = segments.drain(run.first..run.first + run.lengths.len()).collect();
     // Recovery truncates the last segment itself.
     run.lengths.pop();
     let overlong = kept.into_iter().zip(run.lengths).filter_map(|((_, path), length)| Some((path, length?))).collect();
     let surplus = segments.into_iter().map(|(_, path)| path).collect();
-    Ok(ReadLog { start_offset: run.start_offset, end_offset: run.end_offset, size_bytes, surplus, overlong })
+    Ok(LogAfterSnapshot { start_offset: run.start_offset, end_offset: run.end_offset, size_bytes, surplus, overlong })
 }
 
 /// Returns the log's segments with their base offsets, oldest first.

@@ -75,7 +75,7 @@ impl SnapshotFiles {
         if let Err(SnapshotFileError::Malformed { path, source }) = &read {
             let bytes = fs::read(path)?;
             let sound = Batches::new(&bytes).map_while(|batch| batch.ok().filter(|batch| batch.verify_crc().is_ok()));
-            damage::announce(path, sound.map(|batch| batch.bytes().len() as u64).sum(), format_args!("({source})"));
+            damage::report_damage(path, sound.map(|batch| batch.bytes().len() as u64).sum(), format_args!("({source})"));
         }
         read
     }
@@ -87,7 +87,7 @@ impl SnapshotFiles {
         }
         let is_damaged = match self.read(id) {
             Err(SnapshotFileError::Storage(error)) if error.is_unreadable() => {
-                damage::announce(&error.path, 0, format_args!("or later ({})", error.reason));
+                damage::report_damage(&error.path, 0, format_args!("or later ({})", error.reason));
                 true
             }
             read => matches!(read, Err(SnapshotFileError::Malformed { .. })),

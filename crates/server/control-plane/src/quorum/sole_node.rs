@@ -18,7 +18,7 @@ use super::metadata_log::METADATA_DIR;
 
 /// The file in the log's directory which says that the cluster has another quorum. Apache Kafka
 /// ignores it.
-const OTHER_QUORUM: &str = "other-quorum";
+const OTHER_QUORUM_MARKER_FILE: &str = "other-quorum";
 
 /// The node belongs to a cluster of several nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +30,7 @@ pub struct OtherNodes {
 }
 
 impl OtherNodes {
-    fn in_directory(found: String) -> OtherNodes {
+    fn with_default_advice(found: String) -> OtherNodes {
         let advice = "start this node with the properties file that it has in its cluster (--config FILE), or a new cluster in an empty \
                       directory (--data DIR)";
         OtherNodes { found, advice: advice.to_owned() }
@@ -40,19 +40,19 @@ impl OtherNodes {
 /// Returns why the only voter of the log in `dir` must stop: `leader_id` leads the cluster's real
 /// quorum. The reason is stored, because with each restart the node would serve an empty cluster for
 /// a moment, and raise its epoch towards that of the real one.
-pub(super) fn note_other_quorum(dir: &Path, leader_id: i32) -> OtherNodes {
-    if let Err(error) = fs::write_atomically(&dir.join(OTHER_QUORUM), format!("Node {leader_id} leads another quorum.\n").as_bytes()) {
+pub(super) fn write_other_quorum_marker(dir: &Path, leader_id: i32) -> OtherNodes {
+    if let Err(error) = fs::write_atomically(&dir.join(OTHER_QUORUM_MARKER_FILE), format!("Node {leader_id} leads another quorum.\n").as_bytes()) {
         tracing::error!(%error, "failed to write the marker file for a conflicting quorum");
     }
-    other_quorum(dir)
+    other_quorum_error(dir)
 }
 
 /// Checks that no leader of another quorum has claimed the node whose log is in `dir`.
 pub(super) fn check_no_other_quorum(dir: &Path) -> Result<(), OtherNodes> {
-    if fs::exists(&dir.join(OTHER_QUORUM)) { Err(other_quorum(dir)) } else { Ok(()) }
+    if fs::exists(&dir.join(OTHER_QUORUM_MARKER_FILE)) { Err(other_quorum_error(dir)) } else { Ok(()) }
 }
 
-fn other_quorum(dir: &Path) -> OtherNodes {
+fn other_quorum_error(dir: &Path) -> OtherNodes {
     OtherNodes {
         found: "this node is the only controller of its quorum, but another quorum with its cluster ID counts it among its voters"
             .to_owned(),
@@ -60,7 +60,7 @@ fn other_quorum(dir: &Path) -> OtherNodes {
             "if this node has the cluster's topics, stop the other controllers and delete {}; if they have them, move this node's \
              directories away and run kafka-storage format without --standalone (with --no-initial-controllers, or with all voters in \
              controller.quorum.voters)",
-            dir.join(OTHER_QUORUM).display()
+            dir.join(OTHER_QUORUM_MARKER_FILE).display()
         ),
     }
 }
@@ -69,12 +69,12 @@ fn other_quorum(dir: &Path) -> OtherNodes {
 pub(super) fn check_quorum_state(path: &Path, state: &QuorumState, voters: &[i32], node_id: i32) -> Result<(), OtherNodes> {
     let others = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
     let found = match (state.leader_id, state.voted) {
-        _ if others(voters) => format!("names {} as voters", nodes(&voters.iter().copied().collect())),
+        _ if others(voters) => format!("names {} as voters", format_nodes(&voters.iter().copied().collect())),
         (Some(leader), _) if leader != node_id => format!("names node {leader} as the leader"),
         (_, Some(voted)) if voted.id != node_id => format!("has a vote for node {}", voted.id),
         _ => return Ok(()),
     };
-    Err(OtherNodes::in_directory(format!("{} {found}, and this is node {node_id}", path.display())))
+    Err(OtherNodes::with_default_advice(format!("{} {found}, and this is node {node_id}", path.display())))
 }
 
 /// Checks that this node was the only voter when the last leader was elected. With kraft.version 0
@@ -89,13 +89,13 @@ pub(super) fn check_voters(dir: &Path, voters: &BTreeSet<i32>, node_id: i32) -> 
     if voters.iter().all(|&id| id == node_id) {
         return Ok(());
     }
-    let found = format!("the metadata log in {} names {} as voters, and this is node {node_id}", dir.display(), nodes(voters));
-    Err(OtherNodes::in_directory(found))
+    let found = format!("the metadata log in {} names {} as voters, and this is node {node_id}", dir.display(), format_nodes(voters));
+    Err(OtherNodes::with_default_advice(found))
 }
 
 /// Returns the refusal of a directory that was formatted without voters. Such a node gets the
 /// voters from the controllers of its cluster, unless the properties name them.
-pub(super) fn no_voters(dir: &Path, node_id: i32) -> OtherNodes {
+pub(super) fn no_voters_error(dir: &Path, node_id: i32) -> OtherNodes {
     OtherNodes {
         found: format!("{} was formatted without controllers, to join those of a cluster", dir.display()),
         advice: format!(
@@ -133,12 +133,12 @@ pub(super) fn check_brokers(dir: &Path, image: &MetadataImage, node_id: i32) -> 
     if others.is_empty() {
         return Ok(());
     }
-    let found = format!("the metadata log in {} also registers {}", dir.display(), nodes(&others));
-    Err(OtherNodes::in_directory(found))
+    let found = format!("the metadata log in {} also registers {}", dir.display(), format_nodes(&others));
+    Err(OtherNodes::with_default_advice(found))
 }
 
 /// Returns, for example, "node 1" or "nodes 1, 2, 3".
-fn nodes(ids: &BTreeSet<i32>) -> String {
+fn format_nodes(ids: &BTreeSet<i32>) -> String {
     let list = ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
     if ids.len() == 1 { format!("node {list}") } else { format!("nodes {list}") }
 }

@@ -20,7 +20,7 @@ use ottla_wire::internal::Collect;
 use super::committed_offset::{COMMITTED_OFFSET, CommittedOffset};
 use super::metadata_log::METADATA_DIR;
 use super::recovery::RecoveredMetadata;
-use super::segments::ReadLog;
+use super::segments::LogAfterSnapshot;
 use super::snapshot_files::{SnapshotFiles, read_snapshot};
 use super::{QuorumError, QuorumOptions, refusal, sole_node};
 
@@ -41,7 +41,7 @@ pub(super) struct StoredQuorum {
     /// the newest snapshot, because a leader may still truncate the records after it.
     pub(super) committed: RecoveredMetadata,
     pub(super) committed_offset: CommittedOffset,
-    pub(super) read: ReadLog,
+    pub(super) read: LogAfterSnapshot,
     pub(super) bootstrap: Vec<VersionedRecord>,
     pub(super) quorum_state: Option<QuorumState>,
 }
@@ -55,7 +55,7 @@ pub struct StoredMetadata {
 }
 
 /// Returns the SCRAM users in the log or, in a new cluster, those of `kafka-storage format`.
-pub(super) fn users(image: &MetadataImage, bootstrap: &[VersionedRecord]) -> ScramImage {
+pub(super) fn scram_users(image: &MetadataImage, bootstrap: &[VersionedRecord]) -> ScramImage {
     if image.features.metadata_version.is_some() {
         return image.scram.clone();
     }
@@ -109,7 +109,7 @@ impl StoredQuorum {
         let mut committed = whole.clone();
         let read = whole.load_log(&metadata_dir, newest)?;
         if read.end_offset < committed_offset.get() {
-            return Err(lacks_committed_records(&metadata_dir, read.end_offset, committed_offset.get()));
+            return Err(missing_committed_error(&metadata_dir, read.end_offset, committed_offset.get()));
         }
         if read.end_offset == 0 && !has_other_controllers(options, local, &whole) {
             sole_node::check_no_partitions(&metadata_dir, log_dirs)?;
@@ -152,7 +152,7 @@ impl StoredQuorum {
 
 /// Returns the error for a log that lost committed records. A crash cannot cause that, so the log
 /// is corrupt, and recovery would truncate everything after the corruption.
-fn lacks_committed_records(dir: &Path, end_offset: i64, committed_offset: i64) -> QuorumError {
+fn missing_committed_error(dir: &Path, end_offset: i64, committed_offset: i64) -> QuorumError {
     QuorumError::Log(RaftLogError::Failed(format!(
         "the metadata log in {} is damaged or incomplete at offset {end_offset}, but was committed up to {committed_offset}; restore the \
          directory, or delete its file {COMMITTED_OFFSET} to cut the log there (a node of a cluster then fetches the rest again, a single \
@@ -184,7 +184,7 @@ fn configured_voters(options: &QuorumOptions, metadata: &RecoveredMetadata, was_
     let was_alone = match &metadata.last_election {
         Some(election) => sole_node::check_last_election(dir, election, node_id),
         None if was_voter || !options.static_voters.is_empty() => Ok(()),
-        None => Err(sole_node::no_voters(dir, node_id)),
+        None => Err(sole_node::no_voters_error(dir, node_id)),
     };
     match was_alone {
         Ok(()) if options.is_controller => {
@@ -192,7 +192,7 @@ fn configured_voters(options: &QuorumOptions, metadata: &RecoveredMetadata, was_
             Ok(Some(VoterSet::new([Voter { key, endpoints: vec![options.controller_endpoint.clone()], kraft_versions: KRAFT_VERSIONS }])))
         }
         _ if options.joins_others && !options.bootstrap_servers.is_empty() => Ok(None),
-        Ok(()) => Err(sole_node::no_voters(dir, node_id).into()),
+        Ok(()) => Err(sole_node::no_voters_error(dir, node_id).into()),
         Err(error) => Err(error.into()),
     }
 }
@@ -215,15 +215,15 @@ fn check_voters(options: &QuorumOptions, local: ReplicaKey, metadata: &Recovered
 /// which every release reads.
 fn bootstrap_records(dir: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
     let first_snapshot = dir.join(METADATA_DIR).join(SnapshotId { end_offset: 0, epoch: 0 }.file_name());
-    let records = if fs::exists(&first_snapshot) { records_in(&first_snapshot)? } else { Vec::new() };
+    let records = if fs::exists(&first_snapshot) { read_records(&first_snapshot)? } else { Vec::new() };
     if !records.is_empty() {
         return Ok(records);
     }
     let own_file = dir.join(format::BOOTSTRAP);
-    if fs::exists(&own_file) { records_in(&own_file) } else { Ok(format::bootstrap_records()) }
+    if fs::exists(&own_file) { read_records(&own_file) } else { Ok(format::bootstrap_records()) }
 }
 
-fn records_in(path: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
+fn read_records(path: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
     let file = || path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let values = read_snapshot(path)?.values.into_iter();
     let records = values.map(|value| match MetadataRecord::from_value(value) {

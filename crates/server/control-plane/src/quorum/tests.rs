@@ -18,11 +18,11 @@ use crate::controller_link::link::connection_options;
 
 /// Records what is published.
 #[derive(Default)]
-struct Recorder {
+struct RecordingPublisher {
     published: Mutex<Vec<(i64, Vec<String>)>>,
 }
 
-impl Publisher for Recorder {
+impl Publisher for RecordingPublisher {
     fn name(&self) -> &str {
         "Recorder"
     }
@@ -37,7 +37,7 @@ impl Publisher for Recorder {
 struct Node {
     handle: ControllerHandle,
     cache: Arc<MetadataCache>,
-    recorder: Arc<Recorder>,
+    recorder: Arc<RecordingPublisher>,
 }
 
 impl Node {
@@ -84,7 +84,7 @@ impl Node {
             previous_broker_epoch,
             incarnation_id: Uuid::random(&mut random),
         };
-        let (cache, recorder) = (Arc::new(MetadataCache::new()), Arc::new(Recorder::default()));
+        let (cache, recorder) = (Arc::new(MetadataCache::new()), Arc::new(RecordingPublisher::default()));
         let publishers: Vec<Arc<dyn Publisher>> = vec![cache.clone(), recorder.clone()];
         Ok(Node { handle: quorum.start(Some(broker), publishers)?, cache, recorder })
     }
@@ -154,7 +154,7 @@ async fn concurrent_operations_all_get_responses() {
 }
 
 #[tokio::test]
-async fn a_clean_restart_finds_everything() {
+async fn a_clean_restart_recovers_all_metadata() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let node = Node::start(dir.path(), 3, SnapshotPolicy::default(), -1).expect("started");
     node.create("kept", 3).await;
@@ -202,7 +202,7 @@ async fn snapshots_replace_the_log() {
 }
 
 #[tokio::test]
-async fn a_copy_of_the_directory_at_any_moment_starts() {
+async fn a_node_starts_from_a_live_copy_of_its_directory() {
     // When a node is killed, its files stay as they are. A copy between two operations has the same
     // effect.
     let dir = tempfile::tempdir().expect("temporary directory");

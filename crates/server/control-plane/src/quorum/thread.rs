@@ -50,9 +50,9 @@ use super::active::{ControllerParameters, ControllerState, CommittedWork};
 use super::cleaning;
 use super::committed_offset::CommittedOffset;
 use super::description::QuorumDescription;
-use super::feed::{Committed, Feed, WaitingResponse};
+use super::feed::{CommitNotification, MetadataFeed, WaitingResponse};
 use super::handle::{Message, QuorumLeader};
-use super::measures::MetricsRecorder;
+use super::metrics_recorder::MetricsRecorder;
 use super::messages::{Address, RaftMessage};
 use super::metadata_log::MetadataLog;
 use super::peers::{ElectionRequest, Peers};
@@ -63,7 +63,7 @@ use super::event_log::QuorumEventLog;
 use super::{BrokerOptions, QuorumError};
 
 /// The largest number of operations that share one fsync.
-const MAX_OPERATIONS_TOGETHER: usize = 256;
+const MAX_OPERATIONS_PER_COMMIT: usize = 256;
 /// How often old snapshots are deleted.
 const CLEANING_INTERVAL_MS: u64 = 60_000;
 /// The timeout for each step of a leader's shutdown: replication, then EndQuorumEpoch.
@@ -72,13 +72,13 @@ const RESIGNATION_TIMEOUT_MS: u64 = 1000;
 /// Receives the committed records. During the start the records go directly to the feed, so that
 /// everything is published before the node continues. Later they go to the feed's thread.
 enum FeedHandle {
-    Starting(Box<Feed>),
-    Running { sender: Sender<Committed>, thread: JoinHandle<()> },
+    Starting(Box<MetadataFeed>),
+    Running { sender: Sender<CommitNotification>, thread: JoinHandle<()> },
     Closed,
 }
 
 /// The state of the thread's shutdown.
-struct Closing {
+struct ShutdownState {
     reply: oneshot::Sender<()>,
     /// The number of outstanding EndQuorumEpoch responses. `None` before resigning.
     unanswered: Option<usize>,
@@ -148,7 +148,7 @@ pub(super) struct QuorumThread {
     next_cleaning_ms: u64,
     /// How long batches took to become durable.
     commit_times: Histogram,
-    closing: Option<Closing>,
+    closing: Option<ShutdownState>,
 }
 
 /// A quorum that is open but does not run yet: the parts with which its thread begins.
@@ -186,7 +186,7 @@ impl QuorumThread {
     ) -> QuorumThread {
         let (now, kraft_version) = (parts.clock.monotonic_ms(), parts.engine.voters().kraft_version());
         let (publishing, published_offset) = watch::channel(parts.metadata.loader.image().provenance.offset);
-        let feed = Feed {
+        let feed = MetadataFeed {
             metadata: parts.metadata,
             log: parts.log.reader(),
             publishers,
@@ -248,7 +248,7 @@ impl QuorumThread {
     /// Makes the only voter the leader, completes the log, registers the broker and unfences it.
     /// All of this is one commit, and the publishers get one image. No client sees the broker too
     /// early, because the node accepts connections only after all publishers have returned.
-    pub(super) fn start_alone(&mut self, broker: Option<BrokerOptions>) -> Result<(), QuorumError> {
+    pub(super) fn start_as_sole_voter(&mut self, broker: Option<BrokerOptions>) -> Result<(), QuorumError> {
         self.handle(Event::Tick)?;
         let (FeedHandle::Starting(feed), &ControllerState::Elected { epoch, .. }) = (&self.feed, &self.controlling) else {
             return Err(QuorumError::NotOnlyVoter { node_id: self.node_id });
@@ -308,8 +308,8 @@ impl QuorumThread {
             }
             Err(error) => {
                 tracing::error!(%error, "the controller stops: its state cannot be trusted any more");
-                self.end_controller(ErrorCode::UnknownServerError);
-                fail(&self.failure, &error);
+                self.deactivate_controller(ErrorCode::UnknownServerError);
+                report_fatal_error(&self.failure, &error);
             }
         }
     }
@@ -331,7 +331,7 @@ impl QuorumThread {
             let _inside = runtime.as_ref().map(|runtime| runtime.enter());
             if let Err(error) = feed.run(&committed) {
                 tracing::error!(%error, "the metadata cannot be published any more");
-                fail(&failure, &error);
+                report_fatal_error(&failure, &error);
             }
         };
         let thread = std::thread::Builder::new().name("metadata-feed".to_owned()).spawn(run);
@@ -350,7 +350,7 @@ impl QuorumThread {
 
     fn serve(&mut self, messages: &Receiver<Message>) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
         loop {
-            self.follow();
+            self.fetch_if_due();
             self.publish_leader();
             let wait = self.next_deadline_ms().saturating_sub(self.clock.monotonic_ms());
             let mut message = match messages.recv_timeout(Duration::from_millis(wait)) {
@@ -362,7 +362,7 @@ impl QuorumThread {
             while let Some(current) = message.take() {
                 self.receive(current)?;
                 taken += 1;
-                if taken < MAX_OPERATIONS_TOGETHER && self.closing.is_none() {
+                if taken < MAX_OPERATIONS_PER_COMMIT && self.closing.is_none() {
                     message = messages.try_recv().ok();
                 }
             }
@@ -406,7 +406,7 @@ impl QuorumThread {
                 Ok(())
             }
             Message::Raft(RaftMessage::Request(request)) => self.answer(request),
-            Message::Raft(RaftMessage::Answer(answer)) => self.take_answer(answer),
+            Message::Raft(RaftMessage::Answer(answer)) => self.handle_peer_response(answer),
             Message::Raft(RaftMessage::ImagePublished { epoch, image, in_transaction }) => match self.controlling {
                 ControllerState::Elected { epoch: current, .. } if current == epoch => self.activate(epoch, image, in_transaction),
                 _ => Ok(()),
@@ -414,11 +414,11 @@ impl QuorumThread {
             Message::Raft(RaftMessage::SnapshotWritten) => {
                 // An older snapshot may be deletable now.
                 self.next_cleaning_ms = self.clock.monotonic_ms();
-                self.note_snapshots()
+                self.refresh_snapshot_range()
             }
             Message::Close(reply) => {
                 let deadline_ms = self.clock.monotonic_ms() + RESIGNATION_TIMEOUT_MS;
-                self.closing = Some(Closing { reply, unanswered: None, deadline_ms });
+                self.closing = Some(ShutdownState { reply, unanswered: None, deadline_ms });
                 Ok(())
             }
         }
@@ -444,12 +444,12 @@ impl QuorumThread {
                 (closing.unanswered, closing.deadline_ms) = (Some(unanswered), now + RESIGNATION_TIMEOUT_MS);
             }
         }
-        let is_over = |closing: &mut Closing| closing.unanswered == Some(0) || now >= closing.deadline_ms;
+        let is_over = |closing: &mut ShutdownState| closing.unanswered == Some(0) || now >= closing.deadline_ms;
         Ok(self.closing.take_if(is_over).map(|closing| closing.reply))
     }
 
     fn next_deadline_ms(&self) -> u64 {
-        let mut deadline = self.next_cleaning_ms.min(self.engine.next_deadline_ms().unwrap_or(u64::MAX)).min(self.next_following_ms());
+        let mut deadline = self.next_cleaning_ms.min(self.engine.next_deadline_ms().unwrap_or(u64::MAX)).min(self.next_fetch_deadline_ms());
         if let ControllerState::Active(active) = &self.controlling
             && self.closing.is_none()
         {
@@ -471,7 +471,7 @@ impl QuorumThread {
     fn tick(&mut self) -> Result<(), QuorumError> {
         self.handle(Event::Tick)?;
         let now = self.clock.monotonic_ms();
-        self.load_image_if_late(now)?;
+        self.load_image_on_timeout(now)?;
         let has_followers = self.has_followers();
         if let ControllerState::Active(active) = &mut self.controlling
             && self.closing.is_none()
@@ -480,9 +480,9 @@ impl QuorumThread {
         }
         if now >= self.next_cleaning_ms {
             self.next_cleaning_ms = now + CLEANING_INTERVAL_MS;
-            cleaning::clean(&self.policy, &self.snapshots, &mut self.log, self.clock.now_ms())?;
+            cleaning::delete_old_snapshots(&self.policy, &self.snapshots, &mut self.log, self.clock.now_ms())?;
             self.log.remove_deleted_files()?;
-            self.note_snapshots()?;
+            self.refresh_snapshot_range()?;
         }
         self.commit()
     }
@@ -500,7 +500,7 @@ impl QuorumThread {
         self.answer_waiting_fetches()?;
         let state = self.unwritten_state.take();
         if state.is_some() || !self.engine.is_flushed() {
-            let state = state.map(|state| self.state_text(&state));
+            let state = state.map(|state| self.format_quorum_state(&state));
             let (log, path) = (&mut self.log, &self.dir.join(QUORUM_STATE));
             let persist = || {
                 std::thread::scope(|scope| {
@@ -520,9 +520,9 @@ impl QuorumThread {
     }
 
     fn handle(&mut self, event: Event) -> Result<(), QuorumError> {
-        self.event_log.hear(&event);
+        self.event_log.record_leader_loss(&event);
         let commands = self.engine.handle(event, self.clock.monotonic_ms());
-        self.measuring.look_at(&self.engine);
+        self.measuring.sample_engine(&self.engine);
         self.execute_commands(commands)
     }
 
@@ -554,7 +554,7 @@ impl QuorumThread {
                 }
                 Command::LostLeadership { epoch } => {
                     tracing::info!(epoch, "no longer leading the metadata quorum");
-                    self.end_controller(ErrorCode::NotController);
+                    self.deactivate_controller(ErrorCode::NotController);
                 }
                 Command::HighWatermark(offset) => self.log.note_high_watermark(offset),
                 Command::FetchSnapshot(id) => self.begin_snapshot(id)?,
@@ -610,17 +610,17 @@ impl QuorumThread {
         if state.leader_id.is_some() {
             self.committed_offset.sync()?;
         }
-        fs::write_atomically(&self.dir.join(QUORUM_STATE), self.state_text(&state).as_bytes())?;
+        fs::write_atomically(&self.dir.join(QUORUM_STATE), self.format_quorum_state(&state).as_bytes())?;
         Ok(())
     }
 
-    fn state_text(&self, state: &QuorumState) -> String {
+    fn format_quorum_state(&self, state: &QuorumState) -> String {
         let voters = self.engine.voters();
         let ids: Vec<i32> = voters.latest().map(|voters| voters.iter().map(|voter| voter.key.id).collect()).unwrap_or_default();
         state.to_text(voters.kraft_version(), ids.into_iter())
     }
 
-    fn note_snapshots(&mut self) -> Result<(), QuorumError> {
+    fn refresh_snapshot_range(&mut self) -> Result<(), QuorumError> {
         // The feed may have finished a snapshot after a newer one from the leader replaced the log.
         self.snapshots.delete_before(self.log.start_offset())?;
         self.engine.set_snapshots(self.snapshots.range()?);
@@ -644,7 +644,7 @@ impl QuorumThread {
             return Ok(());
         }
         self.published_high_watermark = high_watermark;
-        let committed = Committed { high_watermark, batches, responses, awaited_in };
+        let committed = CommitNotification { high_watermark, batches, responses, awaited_in };
         match &mut self.feed {
             FeedHandle::Starting(feed) => feed.publish(committed),
             FeedHandle::Running { sender, .. } => sender.send(committed).map_err(|_| QuorumError::FeedEnded),
@@ -664,7 +664,7 @@ impl QuorumThread {
 }
 
 /// Stores the reason why the node must stop, unless there is one already.
-fn fail(failure: &watch::Sender<Option<String>>, error: &QuorumError) {
+fn report_fatal_error(failure: &watch::Sender<Option<String>>, error: &QuorumError) {
     failure.send_if_modified(|reason| {
         let is_first = reason.is_none();
         reason.get_or_insert_with(|| error.to_string());

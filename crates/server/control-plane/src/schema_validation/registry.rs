@@ -3,38 +3,38 @@
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
 
-use ottla_controller::schema_validation::FEATURE;
+use ottla_controller::schema_validation::VALIDATION_FEATURE;
 use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::codec::VersionRange;
 use tracing::warn;
 
-use super::validator::{OpenValidator, Validator};
-use crate::config::schema_validation::{URL, settings};
+use super::validator::{ValidatorFactory, Validator};
+use crate::config::schema_validation::{REGISTRY_URL, settings};
 
 type Properties = BTreeMap<String, String>;
 
 static VALIDATOR: OnceLock<Box<dyn Validator>> = OnceLock::new();
 /// How to open the registry of `--with schema-registry` once it runs, and the user's settings.
-static COLOCATED_SETUP: OnceLock<(OpenValidator, Properties)> = OnceLock::new();
+static COLOCATED_SETUP: OnceLock<(ValidatorFactory, Properties)> = OnceLock::new();
 
 /// Sets up validation before registration. A configured URL overrides a co-located registry.
-pub fn prepare(open: OpenValidator, properties: &Properties, has_own: bool) {
+pub fn init_validator(open: ValidatorFactory, properties: &Properties, has_own: bool) {
     let settings = settings(properties);
-    if has_own && !settings.contains_key(URL) {
+    if has_own && !settings.contains_key(REGISTRY_URL) {
         COLOCATED_SETUP.get_or_init(|| (open, settings));
     } else if let Some(validator) = try_open(open, &settings) {
         VALIDATOR.get_or_init(|| validator);
     }
 }
 
-/// Logs the warnings that [`prepare`] would for a node without a registry of its own.
-pub fn check(open: OpenValidator, properties: &Properties) {
+/// Logs the warnings that [`init_validator`] would for a node without a registry of its own.
+pub fn log_config_warnings(open: ValidatorFactory, properties: &Properties) {
     try_open(open, &settings(properties));
 }
 
 /// Uses the co-located registry, once it has started.
-pub fn use_own(own: &Properties) {
+pub fn use_colocated_registry(own: &Properties) {
     let Some((open, given)) = COLOCATED_SETUP.get().filter(|_| VALIDATOR.get().is_none()) else { return };
     let mut all = own.clone();
     for group in [&[".basic.auth.", ".bearer.auth."][..], &[".ssl.truststore."]] {
@@ -51,11 +51,11 @@ pub fn use_own(own: &Properties) {
 
 /// A mistake does not stop the node, because files from Confluent have these settings even if no topic
 /// needs them. The node then refuses validation, or the records that need it.
-fn try_open(open: OpenValidator, settings: &Properties) -> Option<Box<dyn Validator>> {
-    if !settings.contains_key(URL) {
+fn try_open(open: ValidatorFactory, settings: &Properties) -> Option<Box<dyn Validator>> {
+    if !settings.contains_key(REGISTRY_URL) {
         if !settings.is_empty() {
             let names: Vec<&str> = settings.keys().map(String::as_str).collect();
-            warn!("these settings have no effect without {URL}: {}", names.join(", "));
+            warn!("these settings have no effect without {REGISTRY_URL}: {}", names.join(", "));
         }
         return None;
     }
@@ -74,8 +74,8 @@ pub fn warn_rate_limited(line: &str) {
 }
 
 /// Returns the feature with which the node registers if it has a registry, or is about to.
-pub(crate) fn feature() -> Option<(&'static str, VersionRange)> {
-    (VALIDATOR.get().is_some() || COLOCATED_SETUP.get().is_some()).then_some((FEATURE, VersionRange::new(0, 1)))
+pub(crate) fn supported_feature() -> Option<(&'static str, VersionRange)> {
+    (VALIDATOR.get().is_some() || COLOCATED_SETUP.get().is_some()).then_some((VALIDATION_FEATURE, VersionRange::new(0, 1)))
 }
 
 /// Returns the validator, or why there is none.

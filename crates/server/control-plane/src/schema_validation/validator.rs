@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 
-use ottla_controller::schema_validation::Rules;
+use ottla_controller::schema_validation::ValidationRules;
 use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 use tokio::time::Instant;
 
 /// Returns a validator for a node's settings without connecting, or what is wrong with them. It gives
 /// `warn` its lines for the log.
-pub type OpenValidator = fn(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Box<dyn Validator>, String>;
+pub type ValidatorFactory = fn(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Box<dyn Validator>, String>;
 
 /// A node's client of its registry.
 pub trait Validator: Send + Sync {
-    fn for_topic(&self, topic: &str, rules: Rules) -> Box<dyn TopicValidator>;
+    fn for_topic(&self, topic: &str, rules: ValidationRules) -> Box<dyn TopicValidator>;
 
     /// Returns how many ids were looked up, and how many of those lookups have failed.
     fn lookups(&self) -> (u64, u64);
@@ -21,12 +21,12 @@ pub trait Validator: Send + Sync {
 
 pub trait TopicValidator: Send + Sync {
     /// Validates a batch without blocking. It need not detect a malformed batch.
-    fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<SchemaCheck, BatchError>;
+    fn check(&self, batch: &BatchView<'_>, attempt: &ValidationAttempt) -> Result<SchemaCheck, BatchError>;
 }
 
 /// The parameters of one validation attempt.
 #[derive(Clone, Copy)]
-pub struct Attempt {
+pub struct ValidationAttempt {
     /// When the batch arrived. Older registry responses are never grounds for rejection.
     pub arrived: Instant,
     pub limits: DecompressionLimits,

@@ -7,7 +7,7 @@ use std::fmt::Arguments;
 
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
-use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
+use ottla_log::metadata::record::{NewerKafkaRecord, MetadataRecord, VersionedRecord};
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
@@ -17,9 +17,9 @@ use crate::config_names::BALANCER_CONFIGS;
 use crate::validation_backup;
 
 /// The maximum number of partitions listed for each kind of change.
-const NAMED_PARTITIONS: usize = 3;
+const MAX_LISTED_PARTITIONS: usize = 3;
 /// The maximum number of other items (topics, configs, ACLs) listed for each kind of change.
-const NAMED_OTHERS: usize = 20;
+const MAX_LISTED_ITEMS: usize = 20;
 /// An example is truncated after this many bytes. A list of throttled replicas can have megabytes.
 const MAX_EXAMPLE_BYTES: usize = 300;
 
@@ -74,7 +74,7 @@ change_kinds! {
 }
 
 #[derive(Default)]
-struct Tally {
+struct ChangeTally {
     count: usize,
     examples: Vec<String>,
 }
@@ -82,7 +82,7 @@ struct Tally {
 /// A summary of the changes in one decision.
 #[derive(Default)]
 pub(super) struct ChangeSummary {
-    tallies: BTreeMap<ChangeKind, Tally>,
+    tallies: BTreeMap<ChangeKind, ChangeTally>,
     /// The number of partitions that are created, changed or deleted.
     pub(super) partitions: usize,
 }
@@ -90,7 +90,7 @@ pub(super) struct ChangeSummary {
 impl ChangeSummary {
     /// Returns `None` if the records do nothing that is worth a line. `is_from_leader` says that
     /// their ISRs come from the partitions' leaders, so that even a new member has all records.
-    pub(super) fn of(image: &MetadataImage, records: &[VersionedRecord], is_from_leader: bool) -> Option<ChangeSummary> {
+    pub(super) fn from_records(image: &MetadataImage, records: &[VersionedRecord], is_from_leader: bool) -> Option<ChangeSummary> {
         let mut change_kinds = ChangeSummary::default();
         // The number of new partitions of each topic, and their replication factor.
         let mut added: BTreeMap<Uuid, (usize, usize)> = BTreeMap::new();
@@ -104,7 +104,7 @@ impl ChangeSummary {
         for record in records {
             if let MetadataRecord::Topic(topic) = &record.record {
                 let (count, replicas) = added.get(&topic.topic_id).copied().unwrap_or_default();
-                let (name, count) = (&topic.name, partitions(count));
+                let (name, count) = (&topic.name, format_partition_count(count));
                 change_kinds.add(ChangeKind::CreatedTopic, format_args!("{name} with {count} and replication factor {replicas}"));
             }
         }
@@ -124,13 +124,13 @@ impl ChangeSummary {
 
     pub(super) fn text(&self) -> String {
         let mut clauses = Vec::new();
-        for (&change_kind, Tally { count, examples }) in &self.tallies {
+        for (&change_kind, ChangeTally { count, examples }) in &self.tallies {
             let (words, mut named) = (WORDS[change_kind as usize], examples.join(", "));
             if *count > examples.len() {
                 named = format!("{named} and {} more", count - examples.len());
             }
             clauses.push(if change_kind >= ChangeKind::BeganMove {
-                format!("{words} {} ({named})", partitions(*count))
+                format!("{words} {} ({named})", format_partition_count(*count))
             } else {
                 format!("{words} {named}")
             });
@@ -142,7 +142,7 @@ impl ChangeSummary {
     fn add(&mut self, change_kind: ChangeKind, example: Arguments<'_>) {
         let tally = self.tallies.entry(change_kind).or_default();
         tally.count += 1;
-        let limit = if change_kind >= ChangeKind::BeganMove { NAMED_PARTITIONS } else { NAMED_OTHERS };
+        let limit = if change_kind >= ChangeKind::BeganMove { MAX_LISTED_PARTITIONS } else { MAX_LISTED_ITEMS };
         if tally.count <= limit {
             let mut example = example.to_string();
             if example.len() > MAX_EXAMPLE_BYTES {
@@ -170,7 +170,7 @@ impl ChangeSummary {
             MetadataRecord::RemoveTopic(removed) => {
                 let Some(topic) = image.topics.topic_by_id(removed.topic_id) else { return };
                 self.partitions += topic.partition_count();
-                self.add(ChangeKind::DeletedTopic, format_args!("{} with {}", topic.name, partitions(topic.partition_count())));
+                self.add(ChangeKind::DeletedTopic, format_args!("{} with {}", topic.name, format_partition_count(topic.partition_count())));
             }
             MetadataRecord::FeatureLevel(feature) => {
                 let (name, before, after) = (&feature.name, image.features.level(&feature.name), feature.feature_level);
@@ -201,7 +201,7 @@ impl ChangeSummary {
             }
             MetadataRecord::RemoveDelegationToken(token) => self.add(ChangeKind::RemovedToken, format_args!("{}", token.token_id)),
             MetadataRecord::NoOp(_) => {
-                if let Some(LaterRecord::UnregisterController(controller)) = record.later() {
+                if let Some(NewerKafkaRecord::UnregisterController(controller)) = record.later() {
                     self.add(ChangeKind::UnregisteredController, format_args!("{}", controller.controller_id));
                 }
             }
@@ -289,7 +289,7 @@ impl ChangeSummary {
         let (name, index, leader) = (&topic.name, change.partition_id, change.leader);
         let Some(before) = topic.partition(index) else { return };
         self.partitions += 1;
-        let moved = step_of_move(before, change);
+        let moved = classify_reassignment(before, change);
         if let Some((change_kind, target)) = &moved {
             self.add(*change_kind, format_args!("{name}-{index} to {target:?}"));
         }
@@ -310,7 +310,7 @@ impl ChangeSummary {
 }
 
 /// Returns how a change affects a reassignment, and the target replicas.
-fn step_of_move(before: &PartitionRegistration, change: &PartitionChangeRecord) -> Option<(ChangeKind, Vec<i32>)> {
+fn classify_reassignment(before: &PartitionRegistration, change: &PartitionChangeRecord) -> Option<(ChangeKind, Vec<i32>)> {
     if change.replicas.is_none() && change.adding_replicas.is_none() && change.removing_replicas.is_none() {
         return None;
     }
@@ -329,6 +329,6 @@ fn step_of_move(before: &PartitionRegistration, change: &PartitionChangeRecord) 
     Some((change_kind, target))
 }
 
-fn partitions(count: usize) -> String {
+fn format_partition_count(count: usize) -> String {
     format!("{count} partition{}", if count == 1 { "" } else { "s" })
 }

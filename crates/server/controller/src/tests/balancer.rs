@@ -1,19 +1,19 @@
 //! Tests of balancer steps that were planned on outdated metadata.
 
-use ottla_balance::Name;
-use ottla_balance::marks::{FOLLOWER, LEADER};
+use ottla_balance::PartitionName;
+use ottla_balance::throttle_markers::{FOLLOWER, LEADER};
 
 use super::*;
 use crate::balancer::{BalancerOutcome, BalancerStep, Reassignment, Throttles};
 
-fn one(from: &[i32], to: &[i32]) -> Vec<Reassignment> {
-    vec![Reassignment { name: Name { topic: "t".into(), partition: 0 }, from: from.to_vec(), to: to.to_vec() }]
+fn single_reassignment(from: &[i32], to: &[i32]) -> Vec<Reassignment> {
+    vec![Reassignment { name: PartitionName { topic: "t".into(), partition: 0 }, from: from.to_vec(), to: to.to_vec() }]
 }
 
 impl Cluster {
     fn with_partition() -> Cluster {
         let mut cluster = Cluster::new(&[1, 2, 3, 4, 5]);
-        cluster.create_one(assigned("t", &[(0, &[1, 2, 3])]));
+        cluster.create_one(topic_with_assignment("t", &[(0, &[1, 2, 3])]));
         cluster
     }
 
@@ -40,27 +40,27 @@ impl Cluster {
 #[test]
 fn an_outdated_or_paused_move_does_not_start() {
     let mut cluster = Cluster::with_partition();
-    assert_eq!(cluster.step(Vec::new(), one(&[2, 1, 3], &[2, 1, 4])).outdated.len(), 1);
-    assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 3], &[1, 2])).refused.len(), 1, "the replication factor");
-    assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 3], &[1, 2, 4])), BalancerOutcome::default());
-    assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 4, 3], &[1, 2, 5])).outdated.len(), 1);
+    assert_eq!(cluster.step(Vec::new(), single_reassignment(&[2, 1, 3], &[2, 1, 4])).outdated.len(), 1);
+    assert_eq!(cluster.step(Vec::new(), single_reassignment(&[1, 2, 3], &[1, 2])).refused.len(), 1, "the replication factor");
+    assert_eq!(cluster.step(Vec::new(), single_reassignment(&[1, 2, 3], &[1, 2, 4])), BalancerOutcome::default());
+    assert_eq!(cluster.step(Vec::new(), single_reassignment(&[1, 2, 4, 3], &[1, 2, 5])).outdated.len(), 1);
     assert_eq!(cluster.partition("t", 0).adding_replicas, [4]);
 
     let mut cluster = Cluster::with_partition();
     cluster.store(&ConfigResource::broker_default(), "balancer.paused", "true");
-    assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 3], &[1, 2, 4])).outdated.len(), 1);
+    assert_eq!(cluster.step(Vec::new(), single_reassignment(&[1, 2, 3], &[1, 2, 4])).outdated.len(), 1);
     assert!(!cluster.partition("t", 0).is_reassigning());
 }
 
 #[test]
-fn a_cancellation_spares_another_move_and_keeps_a_new_replica_in_place_of_a_lost_one() {
+fn cancel_ignores_other_reassignments_and_keeps_a_lost_replicas_replacement() {
     let mut cluster = Cluster::with_partition();
     cluster.heartbeat(3, true);
-    cluster.step(Vec::new(), one(&[1, 2, 3], &[1, 4, 5]));
+    cluster.step(Vec::new(), single_reassignment(&[1, 2, 3], &[1, 4, 5]));
     cluster.force_isr(&[1, 4]);
-    cluster.step(one(&[1, 2, 3], &[1, 2, 5]), Vec::new());
+    cluster.step(single_reassignment(&[1, 2, 3], &[1, 2, 5]), Vec::new());
     assert!(cluster.partition("t", 0).is_reassigning());
-    cluster.step(one(&[1, 2, 3], &[1, 4, 5]), Vec::new());
+    cluster.step(single_reassignment(&[1, 2, 3], &[1, 4, 5]), Vec::new());
     let partition = cluster.partition("t", 0);
     assert_eq!((&partition.replicas, &partition.isr, partition.is_reassigning()), (&vec![1, 2, 4], &vec![1, 4], false));
 }
@@ -69,10 +69,10 @@ fn a_cancellation_spares_another_move_and_keeps_a_new_replica_in_place_of_a_lost
 fn a_cancellation_never_elects_an_unclean_leader() {
     let mut cluster = Cluster::with_partition();
     cluster.store(&ConfigResource::topic("t"), "unclean.leader.election.enable", "true");
-    cluster.step(Vec::new(), one(&[1, 2, 3], &[1, 2, 4]));
+    cluster.step(Vec::new(), single_reassignment(&[1, 2, 3], &[1, 2, 4]));
     cluster.force_isr(&[]);
     let before = cluster.partition("t", 0);
-    cluster.step(one(&[1, 2, 3], &[1, 2, 4]), Vec::new());
+    cluster.step(single_reassignment(&[1, 2, 3], &[1, 2, 4]), Vec::new());
     assert_eq!(cluster.partition("t", 0), before);
 }
 
@@ -98,11 +98,11 @@ fn operator_throttles_set_after_planning_are_kept() {
 fn a_cancellation_restores_the_order_and_a_lost_replica_need_not_be_registered() {
     let mut cluster = Cluster::with_partition();
     cluster.run(|controller| controller.unregister_broker(&UnregisterBrokerRequest { broker_id: 3, ..Default::default() }));
-    assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 3], &[4, 2, 3])), BalancerOutcome::default());
-    cluster.step(one(&[1, 2, 3], &[4, 2, 3]), Vec::new());
+    assert_eq!(cluster.step(Vec::new(), single_reassignment(&[1, 2, 3], &[4, 2, 3])), BalancerOutcome::default());
+    cluster.step(single_reassignment(&[1, 2, 3], &[4, 2, 3]), Vec::new());
     assert_eq!(cluster.partition("t", 0).replicas, [1, 2, 3]);
     cluster.heartbeat(5, true);
-    assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 3], &[1, 2, 5])).outdated.len(), 1, "the target is stopping");
+    assert_eq!(cluster.step(Vec::new(), single_reassignment(&[1, 2, 3], &[1, 2, 5])).outdated.len(), 1, "the target is stopping");
 }
 
 #[test]

@@ -59,34 +59,34 @@ impl LoggedCluster {
 }
 
 #[track_caller]
-fn begins(line: String, beginning: &str) {
+fn assert_starts_with(line: String, beginning: &str) {
     assert!(line.starts_with(beginning), "{line:?} does not begin with {beginning:?}");
 }
 
-fn brokers_die_and_return(log: &mut LoggedCluster) {
-    let created = log.create(assigned("t", &[(0, &[1, 2]), (1, &[2, 1])]));
+fn check_broker_failure_logs(log: &mut LoggedCluster) {
+    let created = log.create(topic_with_assignment("t", &[(0, &[1, 2]), (1, &[2, 1])]));
     assert_eq!(created, "INFO created topic t with 2 partitions and replication factor 2 | the request CreateTopics | 2");
     assert_eq!(
         log.kill(1),
         "WARN fenced broker 1; elected a leader for 1 partition (t-0 on broker 2); shrank the ISR of 2 partitions (t-0 to [2], t-1 to [2]) \
          | the broker's process has ended | 2"
     );
-    begins(log.kill(2), "WARN fenced broker 2; found no leader for 2 partitions (t-0, t-1)");
-    begins(log.heartbeat(1, Default::default()), "INFO unfenced broker 1 | the broker sends heartbeats");
+    assert_starts_with(log.kill(2), "WARN fenced broker 2; found no leader for 2 partitions (t-0, t-1)");
+    assert_starts_with(log.heartbeat(1, Default::default()), "INFO unfenced broker 1 | the broker sends heartbeats");
     assert_eq!(log.heartbeat(1, Default::default()), "");
     let unclean = ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
-    begins(log.decide(unclean.into()), "WARN elected an unclean leader for 2 partitions (t-0 on broker 1, t-1 on broker 1)");
+    assert_starts_with(log.decide(unclean.into()), "WARN elected an unclean leader for 2 partitions (t-0 on broker 1, t-1 on broker 1)");
     assert!(log.decide(registration(2, 2, -1).into()).contains("| the broker has started after an unclean stop |"));
 }
 
-fn a_broker_joins_gets_a_partition_and_leaves(log: &mut LoggedCluster) {
+fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
     let (first, second) = (directory(4), directory(44));
     let joining = BrokerRegistrationRequest { log_dirs: vec![first, second], ..registration(4, 1, -1) };
-    begins(log.decide(joining.into()), "INFO registered broker 4 with epoch ");
+    assert_starts_with(log.decide(joining.into()), "INFO registered broker 4 with epoch ");
     log.heartbeat(4, Default::default());
-    log.create(assigned("u", &[(0, &[3])]));
-    begins(log.reassign(Some(vec![4])), "INFO began to move 1 partition (u-0 to [4]) | the request AlterPartitionReassignments");
-    begins(log.reassign(None), "INFO cancelled the move of 1 partition (u-0 to [3])");
+    log.create(topic_with_assignment("u", &[(0, &[3])]));
+    assert_starts_with(log.reassign(Some(vec![4])), "INFO began to move 1 partition (u-0 to [4]) | the request AlterPartitionReassignments");
+    assert_starts_with(log.reassign(None), "INFO cancelled the move of 1 partition (u-0 to [3])");
     log.reassign(Some(vec![4]));
 
     let known = log.cluster.partition("u", 0);
@@ -99,26 +99,26 @@ fn a_broker_joins_gets_a_partition_and_leaves(log: &mut LoggedCluster) {
     let topic_id = log.cluster.controller.image().topics.topic("u").expect("created").id;
     let topics = vec![alter_partition_request::TopicData { topic_id, partitions, ..Default::default() }];
     let caught_up = AlterPartitionRequest { broker_id: 3, broker_epoch: log.cluster.epoch(3), topics, ..Default::default() };
-    begins(log.decide(caught_up.into()), "INFO finished the move of 1 partition (u-0 to [4]); elected a leader for 1 partition");
+    assert_starts_with(log.decide(caught_up.into()), "INFO finished the move of 1 partition (u-0 to [4]); elected a leader for 1 partition");
 
     let cordon = |directories: Vec<Uuid>| BrokerHeartbeatRequest { cordoned_log_dirs: Some(directories), ..Default::default() };
-    begins(log.heartbeat(4, cordon(vec![second])), &format!("INFO cordoned the log directory {second} of broker 4 |"));
-    begins(log.heartbeat(4, cordon(Vec::new())), &format!("INFO reopened the log directory {second} of broker 4 |"));
+    assert_starts_with(log.heartbeat(4, cordon(vec![second])), &format!("INFO cordoned the log directory {second} of broker 4 |"));
+    assert_starts_with(log.heartbeat(4, cordon(Vec::new())), &format!("INFO reopened the log directory {second} of broker 4 |"));
     let failed = BrokerHeartbeatRequest { offline_log_dirs: vec![second], ..Default::default() };
-    begins(log.heartbeat(4, failed), &format!("WARN gave up the log directory {second} of broker 4 | the broker reported a failed"));
+    assert_starts_with(log.heartbeat(4, failed), &format!("WARN gave up the log directory {second} of broker 4 | the broker reported a failed"));
     let stopping = BrokerHeartbeatRequest { want_shut_down: true, ..Default::default() };
-    begins(log.heartbeat(4, stopping), "WARN began the controlled shutdown of broker 4; found no leader for 1 partition (u-0)");
-    begins(log.decide(UnregisterBrokerRequest { broker_id: 4, ..Default::default() }.into()), "INFO unregistered broker 4");
+    assert_starts_with(log.heartbeat(4, stopping), "WARN began the controlled shutdown of broker 4; found no leader for 1 partition (u-0)");
+    assert_starts_with(log.decide(UnregisterBrokerRequest { broker_id: 4, ..Default::default() }.into()), "INFO unregistered broker 4");
 }
 
-fn topics_and_configs_change(log: &mut LoggedCluster) {
+fn check_topic_and_config_logs(log: &mut LoggedCluster) {
     let grown =
         create_partitions_request::CreatePartitionsTopic { name: "t".to_owned(), count: 3, assignments: None, ..Default::default() };
     let grown = CreatePartitionsRequest { topics: vec![grown], ..Default::default() };
-    begins(log.decide(grown.into()), "INFO grew topic t from 2 to 3 partitions |");
-    let set = log.decide(alter(2, "t", &[("min.insync.replicas", 0, Some("2"))]).into());
-    begins(set, "INFO set the config min.insync.replicas of topic t to 2; cleared the eligible leader replicas of topic t |");
-    begins(log.decide(alter(2, "t", &[("min.insync.replicas", 1, None)]).into()), "INFO removed the config min.insync.replicas of topic t");
+    assert_starts_with(log.decide(grown.into()), "INFO grew topic t from 2 to 3 partitions |");
+    let set = log.decide(alter_configs_request(2, "t", &[("min.insync.replicas", 0, Some("2"))]).into());
+    assert_starts_with(set, "INFO set the config min.insync.replicas of topic t to 2; cleared the eligible leader replicas of topic t |");
+    assert_starts_with(log.decide(alter_configs_request(2, "t", &[("min.insync.replicas", 1, None)]).into()), "INFO removed the config min.insync.replicas of topic t");
     for name in ["ssl.key.password", "listener.name.ssl.plain.sasl.jaas.config", "of.a.plug.in"] {
         let (resource_name, value) = ("1".to_owned(), Some("hunter2".to_owned()));
         let record = ConfigRecord { resource_type: 4, resource_name, name: name.to_owned(), value, ..Default::default() };
@@ -132,7 +132,7 @@ fn topics_and_configs_change(log: &mut LoggedCluster) {
     log.expect(UnregisterControllerRecord { controller_id: 100, ..Default::default() }, "unregistered controller 100");
 }
 
-fn permissions_change(log: &mut LoggedCluster) {
+fn check_permission_logs(log: &mut LoggedCluster) {
     let entity = vec![client_quota_record::EntityData { entity_type: "user".to_owned(), entity_name: None, ..Default::default() }];
     let quota = ClientQuotaRecord { entity, key: "producer_byte_rate".to_owned(), value: 1024.0, ..Default::default() };
     log.expect(quota.clone(), "set the quota producer_byte_rate of user=<default> to 1024");
@@ -169,12 +169,12 @@ fn permissions_change(log: &mut LoggedCluster) {
 }
 
 #[test]
-fn every_kind_of_decision_has_its_line_and_is_in_the_manual() {
+fn every_decision_kind_is_logged_and_documented() {
     let mut log = LoggedCluster::new(&[1, 2, 3]);
-    brokers_die_and_return(&mut log);
-    a_broker_joins_gets_a_partition_and_leaves(&mut log);
-    topics_and_configs_change(&mut log);
-    permissions_change(&mut log);
+    check_broker_failure_logs(&mut log);
+    check_broker_lifecycle_logs(&mut log);
+    check_topic_and_config_logs(&mut log);
+    check_permission_logs(&mut log);
     let manual = include_str!("../../../../../docs/broker/logging.md");
     for words in WORDS {
         assert!(log.texts.iter().flat_map(|text| text.split("; ")).any(|clause| clause.starts_with(words)), "nothing above {words}");
@@ -198,7 +198,7 @@ fn a_long_value_is_truncated_at_a_character_boundary() {
     let mut log = LoggedCluster::new(&[1]);
     log.create(topic("t", 1, 1));
     for value in ["é".repeat(1000), format!("x{}", "é".repeat(1000))] {
-        let line = log.decide(alter(2, "t", &[("cleanup.policy", 0, Some(value.as_str()))]).into());
+        let line = log.decide(alter_configs_request(2, "t", &[("cleanup.policy", 0, Some(value.as_str()))]).into());
         assert!(line.contains("é... |") && line.len() < 400, "{line}");
     }
 }

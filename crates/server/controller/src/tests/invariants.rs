@@ -10,7 +10,7 @@ use super::*;
 use crate::operation::{Operation, OperationResponse};
 
 /// An operation and its results.
-pub(super) struct Step {
+pub(super) struct ExecutedOperation {
     pub(super) operation: Operation,
     pub(super) response: OperationResponse,
     pub(super) records: Vec<VersionedRecord>,
@@ -20,10 +20,10 @@ pub(super) struct Step {
     pub(super) after: Arc<MetadataImage>,
 }
 
-impl Step {
+impl ExecutedOperation {
     pub(super) fn check(&self) {
         refused_operations_write_nothing(self);
-        validated_operations_write_nothing(self);
+        validate_only_writes_nothing(self);
         every_partition_is_charged_to_the_quota(self);
         epochs_rise_with_every_change(self);
         partitions_are_consistent(&self.after);
@@ -90,13 +90,13 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
     }
 }
 
-fn refused_operations_write_nothing(step: &Step) {
+fn refused_operations_write_nothing(step: &ExecutedOperation) {
     if error_codes(&step.response).iter().all(|&code| code != 0) {
         assert_eq!(step.records, [], "{:?} was refused: {:?}", step.operation, step.response);
     }
 }
 
-fn validated_operations_write_nothing(step: &Step) {
+fn validate_only_writes_nothing(step: &ExecutedOperation) {
     let validate_only = match &step.operation {
         Operation::AlterClientQuotas(operation) => operation.request.validate_only,
         Operation::AlterConfigs(request) => request.validate_only,
@@ -113,14 +113,14 @@ fn partitions(image: &MetadataImage) -> BTreeSet<(Uuid, i32)> {
     image.topics.iter().flat_map(|topic| topic.partitions.keys().map(|&index| (topic.id, index))).collect()
 }
 
-fn every_partition_is_charged_to_the_quota(step: &Step) {
+fn every_partition_is_charged_to_the_quota(step: &ExecutedOperation) {
     if !step.records.is_empty() {
         let changed = partitions(&step.before).symmetric_difference(&partitions(&step.after)).count();
         assert_eq!(changed, step.charged, "partitions that {:?} created or deleted", step.operation);
     }
 }
 
-fn epochs_rise_with_every_change(step: &Step) {
+fn epochs_rise_with_every_change(step: &ExecutedOperation) {
     for topic in step.after.topics.iter() {
         let Some(old) = step.before.topics.topic_by_id(topic.id) else { continue };
         for (index, new) in &topic.partitions {

@@ -7,16 +7,16 @@ use ottla_wire::protocol::messages::create_partitions_request::CreatePartitionsT
 use super::*;
 use crate::configs::config_record;
 
-const REFUSED: ErrorCode = ErrorCode::PolicyViolation;
+const POLICY_ERROR: ErrorCode = ErrorCode::PolicyViolation;
 
 type Configs = BTreeMap<String, String>;
 
 /// Resolves three configs, which have the same name in every layer.
-struct Layers {
+struct LayeredSchema {
     file: Configs,
 }
 
-impl ConfigSchema for Layers {
+impl ConfigSchema for LayeredSchema {
     fn is_list(&self, _: ConfigResourceType, _: &str) -> bool {
         false
     }
@@ -61,11 +61,11 @@ impl ConfigSchema for Layers {
 fn restart_with(cluster: &mut Cluster, properties: &[(&str, &str)]) {
     let properties = properties.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect_map();
     cluster.controller.set_topic_policy(Arc::new(topic_policy::TopicPolicy::of(&properties).expect("valid")));
-    cluster.controller.schema = Arc::new(Layers { file: properties });
+    cluster.controller.schema = Arc::new(LayeredSchema { file: properties });
 }
 
 /// Replaces all configs of the resource by one.
-fn replace(cluster: &mut Cluster, resource: ConfigResource, name: &str, value: &str) -> ErrorCode {
+fn replace_configs(cluster: &mut Cluster, resource: ConfigResource, name: &str, value: &str) -> ErrorCode {
     let configs = vec![AlterableConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() }];
     let resource =
         AlterConfigsResource { resource_type: resource.type_.code(), resource_name: resource.name, configs, ..Default::default() };
@@ -73,7 +73,7 @@ fn replace(cluster: &mut Cluster, resource: ConfigResource, name: &str, value: &
     ErrorCode::from_code(cluster.run(|controller| controller.alter_configs(&request)).responses[0].error_code)
 }
 
-fn move_to(cluster: &mut Cluster, name: &str, replicas: &[i32]) -> ErrorCode {
+fn reassign_to(cluster: &mut Cluster, name: &str, replicas: &[i32]) -> ErrorCode {
     let partitions = vec![ReassignablePartition { replicas: Some(replicas.to_vec()), ..Default::default() }];
     let topics = vec![ReassignableTopic { name: name.to_owned(), partitions, ..Default::default() }];
     let request = AlterPartitionReassignmentsRequest { topics, allow_replication_factor_change: true, ..Default::default() };
@@ -81,79 +81,79 @@ fn move_to(cluster: &mut Cluster, name: &str, replicas: &[i32]) -> ErrorCode {
 }
 
 #[test]
-fn replicas_cannot_fall_below_the_rule_but_an_older_topic_can_move() {
+fn min_replicas_is_enforced_but_existing_topics_can_be_reassigned() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
-    cluster.create_one(assigned("old", &[(0, &[1])]));
+    cluster.create_one(topic_with_assignment("old", &[(0, &[1])]));
     restart_with(&mut cluster, &[("topic.policy.min.replication.factor", "3")]);
-    for wanted in [topic("a", 1, 2), topic("a", 1, -1), assigned("a", &[(0, &[1, 2])])] {
+    for wanted in [topic("a", 1, 2), topic("a", 1, -1), topic_with_assignment("a", &[(0, &[1, 2])])] {
         let (code, message) = cluster.create_one(wanted);
-        assert_eq!(code, REFUSED);
+        assert_eq!(code, POLICY_ERROR);
         assert!(message.expect("a message").contains("topic.policy.min.replication.factor=3"));
     }
     assert_eq!(cluster.create_one(topic("a", 1, 3)).0, ErrorCode::None);
-    assert_eq!(move_to(&mut cluster, "a", &[1, 2]), REFUSED);
-    assert_eq!(move_to(&mut cluster, "old", &[2]), ErrorCode::None);
+    assert_eq!(reassign_to(&mut cluster, "a", &[1, 2]), POLICY_ERROR);
+    assert_eq!(reassign_to(&mut cluster, "old", &[2]), ErrorCode::None);
 }
 
 #[test]
-fn min_insync_replicas_counts_wherever_it_comes_from() {
+fn min_isr_policy_applies_to_every_config_source() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.create_one(topic("old", 1, 3));
     restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2")]);
-    assert_eq!(cluster.create_one(topic("a", 1, 3)).0, REFUSED);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), "retention.ms", "5"), ErrorCode::None);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), config_names::MIN_ISR, "2"), ErrorCode::None);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), "retention.ms", "5"), REFUSED);
-    assert_eq!(replace(&mut cluster, ConfigResource::broker_default(), config_names::MIN_ISR, "2"), ErrorCode::None);
-    assert_eq!(cluster.create_one(topic("a", 1, 1)).0, REFUSED);
+    assert_eq!(cluster.create_one(topic("a", 1, 3)).0, POLICY_ERROR);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("old"), "retention.ms", "5"), ErrorCode::None);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("old"), config_names::MIN_ISR, "2"), ErrorCode::None);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("old"), "retention.ms", "5"), POLICY_ERROR);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::broker_default(), config_names::MIN_ISR, "2"), ErrorCode::None);
+    assert_eq!(cluster.create_one(topic("a", 1, 1)).0, POLICY_ERROR);
     assert_eq!(cluster.create_one(topic("a", 1, 3)).0, ErrorCode::None);
     for resource in [ConfigResource::topic("a"), ConfigResource::broker_default()] {
-        assert_eq!(replace(&mut cluster, resource, config_names::MIN_ISR, "1"), REFUSED);
+        assert_eq!(replace_configs(&mut cluster, resource, config_names::MIN_ISR, "1"), POLICY_ERROR);
     }
 }
 
 #[test]
 fn a_separate_controller_does_not_guess_the_retention_of_the_brokers() {
-    const MONTH: &str = "2592000000";
+    const MONTH_MS: &str = "2592000000";
     let protected = ("topic.policy.protected.pattern", ".*");
     let mut cluster = Cluster::new(&[1]);
     cluster.create(vec![topic("a", 1, 1), topic("b", 1, 1)]);
     restart_with(&mut cluster, &[protected]);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", MONTH), REFUSED);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("b"), "retention.ms", "-1"), ErrorCode::None);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), "retention.ms", MONTH_MS), POLICY_ERROR);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("b"), "retention.ms", "-1"), ErrorCode::None);
     restart_with(&mut cluster, &[protected, ("retention.ms", "1000")]);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", MONTH), ErrorCode::None);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), "retention.ms", MONTH_MS), ErrorCode::None);
 }
 
 #[test]
 fn a_separate_controller_does_not_guess_the_compaction_lag_of_the_brokers() {
-    const LAG: &str = "min.compaction.lag.ms";
+    const COMPACTION_LAG: &str = "min.compaction.lag.ms";
     let protected = ("topic.policy.protected.pattern", ".*");
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 1, 1));
     restart_with(&mut cluster, &[protected]);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), LAG, "5000"), REFUSED);
-    restart_with(&mut cluster, &[protected, (LAG, "1000")]);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), LAG, "5000"), ErrorCode::None);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), COMPACTION_LAG, "5000"), POLICY_ERROR);
+    restart_with(&mut cluster, &[protected, (COMPACTION_LAG, "1000")]);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), COMPACTION_LAG, "5000"), ErrorCode::None);
 }
 
 #[test]
 fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
     for is_new in [false, true] {
         let mut cluster = Cluster::new(&[1, 2]);
-        cluster.create_one(assigned("a", &[(0, &[2])]));
+        cluster.create_one(topic_with_assignment("a", &[(0, &[2])]));
         restart_with(&mut cluster, &[("topic.policy.protected.pattern", "a"), ("retention.ms", if is_new { "5" } else { "-1" })]);
-        assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
-        assert_eq!(replace(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
-        assert_eq!(replace(&mut cluster, ConfigResource::broker(2), "retention.ms", if is_new { "-1" } else { "5" }), ErrorCode::None);
+        assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
+        assert_eq!(replace_configs(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
+        assert_eq!(replace_configs(&mut cluster, ConfigResource::broker(2), "retention.ms", if is_new { "-1" } else { "5" }), ErrorCode::None);
         Arc::make_mut(&mut cluster.controller.image).cluster.brokers.remove(&2);
-        assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "segment.ms", "5"), REFUSED);
+        assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), "segment.ms", "5"), POLICY_ERROR);
     }
 }
 
 #[test]
 fn min_isr_policy_covers_future_brokers_but_not_removed_ones() {
-    for (default, wanted) in [("1", REFUSED), ("2", ErrorCode::None)] {
+    for (default, wanted) in [("1", POLICY_ERROR), ("2", ErrorCode::None)] {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2")]);
         // A request can set these only without ELR.
@@ -169,21 +169,21 @@ fn min_isr_policy_covers_future_brokers_but_not_removed_ones() {
 #[test]
 fn a_protected_topic_cannot_move_to_brokers_with_lower_retention() {
     let mut cluster = Cluster::new(&[1, 2]);
-    cluster.create_one(assigned("a", &[(0, &[1])]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1])]));
     restart_with(&mut cluster, &[("topic.policy.protected.pattern", "a"), ("retention.ms", "5")]);
-    assert_eq!(replace(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
-    assert_eq!(move_to(&mut cluster, "a", &[2]), REFUSED);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
+    assert_eq!(reassign_to(&mut cluster, "a", &[2]), POLICY_ERROR);
     let topics = vec![CreatePartitionsTopic { name: "a".to_owned(), count: 5, assignments: None, ..Default::default() }];
     let request = CreatePartitionsRequest { topics, ..Default::default() };
-    assert_eq!(cluster.run(|controller| controller.create_partitions(&request, &mut |_| true)).results[0].error_code, REFUSED.code());
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
-    assert_eq!(move_to(&mut cluster, "a", &[2]), ErrorCode::None);
+    assert_eq!(cluster.run(|controller| controller.create_partitions(&request, &mut |_| true)).results[0].error_code, POLICY_ERROR.code());
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
+    assert_eq!(reassign_to(&mut cluster, "a", &[2]), ErrorCode::None);
 }
 
 #[test]
-fn one_request_cannot_mix_two_targets_of_a_partition() {
+fn conflicting_reassignments_in_one_request_are_rejected() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4]);
-    cluster.create_one(assigned("a", &[(0, &[1, 2])]));
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])]));
     let topics = [vec![3, 4], vec![1, 2, 3]].map(|replicas| {
         let partitions = vec![ReassignablePartition { replicas: Some(replicas), ..Default::default() }];
         ReassignableTopic { name: "a".to_owned(), partitions, ..Default::default() }
@@ -198,6 +198,6 @@ fn the_controller_reads_a_padded_min_insync_replicas_as_brokers_do() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.create_one(topic("a", 1, 3));
     restart_with(&mut cluster, &[]);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), config_names::MIN_ISR, "2 "), ErrorCode::None);
+    assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), config_names::MIN_ISR, "2 "), ErrorCode::None);
     assert_eq!(cluster.controller.min_isr(cluster.controller.image.topics.topic("a").expect("created")), 2);
 }

@@ -4,12 +4,12 @@
 
 use ottla_wire::common::histories;
 
-use super::invariants::{self, Step};
+use super::invariants::{self, ExecutedOperation};
 use super::*;
 use crate::operation::{AlterClientQuotasOperation, EndedBroker, Operation, PeriodicTask};
 
-const HISTORIES: u64 = 100;
-const STEPS: usize = 80;
+const SIMULATION_RUNS: u64 = 100;
+const STEPS_PER_RUN: usize = 80;
 
 /// Two of these names collide.
 const TOPICS: [&str; 5] = ["a", "b", "c.d", "c_d", "e"];
@@ -60,7 +60,7 @@ impl Sim {
         assert!(Arc::ptr_eq(&before, self.cluster.controller.image()), "{operation:?} changed the image before its records did");
         self.append(&records);
         let after = Arc::clone(self.cluster.controller.image());
-        let step = Step { operation, response, records, charged, before, after };
+        let step = ExecutedOperation { operation, response, records, charged, before, after };
         step.check();
         if step.is_idempotent() && !is_over_quota && self.random.one_in(2) {
             self.repeat(&step);
@@ -72,7 +72,7 @@ impl Sim {
     }
 
     /// Retries the operation, as a client would, and checks that nothing changes.
-    fn repeat(&mut self, step: &Step) {
+    fn repeat(&mut self, step: &ExecutedOperation) {
         let records = self.cluster.controller.execute(&step.operation, &mut unlimited).records;
         self.append(&records);
         let again = self.cluster.controller.image();
@@ -187,7 +187,7 @@ impl Sim {
                 false => {
                     let replicas: Vec<Vec<i32>> = (0..1 + self.random.below(2)).map(|_| self.brokers()).collect();
                     let assignments: Vec<(i32, &[i32])> = (0..).zip(replicas.iter().map(Vec::as_slice)).collect();
-                    assigned(name, &assignments)
+                    topic_with_assignment(name, &assignments)
                 }
             };
             if self.random.one_in(3) {
@@ -237,7 +237,7 @@ impl Sim {
         let (type_, name) = self.config_resource();
         let (config, value) = self.pick(&CONFIGS);
         let operation = self.random.below(4) as i8;
-        let request = alter(type_, &name, &[(config, operation, Some(value).filter(|_| operation != 1))]);
+        let request = alter_configs_request(type_, &name, &[(config, operation, Some(value).filter(|_| operation != 1))]);
         IncrementalAlterConfigsRequest { validate_only: self.random.one_in(10), ..request }
     }
 
@@ -348,9 +348,9 @@ impl Sim {
 
 #[test]
 fn every_operation_keeps_the_invariants_in_random_histories() {
-    histories::play("controller::tests::sim::every_operation_keeps_the_invariants_in_random_histories", HISTORIES, |seed| {
+    histories::play("controller::tests::sim::every_operation_keeps_the_invariants_in_random_histories", SIMULATION_RUNS, |seed| {
         let mut sim = Sim::new(seed);
-        for _ in 0..STEPS {
+        for _ in 0..STEPS_PER_RUN {
             sim.step();
         }
     });

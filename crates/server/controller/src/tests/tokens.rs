@@ -8,7 +8,7 @@ use ottla_wire::protocol::messages::create_delegation_token_request::CreatableRe
 use super::*;
 use crate::tokens::{TokenOperation, TokenSweep};
 
-fn by<Q>(user: &str, now_ms: i64, request: Q) -> TokenOperation<Q> {
+fn token_operation<Q>(user: &str, now_ms: i64, request: Q) -> TokenOperation<Q> {
     TokenOperation {
         request,
         requester: Principal::user(user),
@@ -29,18 +29,18 @@ impl Cluster {
             max_lifetime_ms,
             ..Default::default()
         };
-        self.run(|controller| controller.create_token(&by("admin", 0, request)))
+        self.run(|controller| controller.create_token(&token_operation("admin", 0, request)))
     }
 
     fn renew(&mut self, user: &str, now_ms: i64, hmac: &Bytes, renew_period_ms: i64) -> Result<i64, ErrorCode> {
         let request = RenewDelegationTokenRequest { hmac: hmac.clone(), renew_period_ms, ..Default::default() };
-        let response = self.run(|controller| controller.renew_token(&by(user, now_ms, request)));
+        let response = self.run(|controller| controller.renew_token(&token_operation(user, now_ms, request)));
         ErrorCode::from_code(response.error_code).into_result().map(|()| response.expiry_timestamp_ms)
     }
 
     fn expire(&mut self, user: &str, now_ms: i64, hmac: &Bytes, expiry_time_period_ms: i64) -> Result<i64, ErrorCode> {
         let request = ExpireDelegationTokenRequest { hmac: hmac.clone(), expiry_time_period_ms, ..Default::default() };
-        let response = self.run(|controller| controller.expire_token(&by(user, now_ms, request)));
+        let response = self.run(|controller| controller.expire_token(&token_operation(user, now_ms, request)));
         ErrorCode::from_code(response.error_code).into_result().map(|()| response.expiry_timestamp_ms)
     }
 }
@@ -53,7 +53,7 @@ fn the_configs_limit_a_lifetime() {
 }
 
 #[test]
-fn the_owner_and_the_renewers_move_the_expiry() {
+fn the_owner_and_renewers_can_change_the_expiry() {
     let mut cluster = Cluster::new(&[]);
     let hmac = &cluster.create_token(-1).hmac;
     assert_eq!(cluster.renew("alice", 0, &hmac.slice(..63), -1), Err(ErrorCode::DelegationTokenNotFound));

@@ -42,7 +42,7 @@ impl GroupShard {
     /// Returns the groups with one of these states and one of these types, in any letter case. An
     /// empty filter accepts everything.
     pub fn list_groups(&self, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
-        list(self.groups(), states_filter, types_filter)
+        list_matching_groups(self.groups(), states_filter, types_filter)
     }
 
     /// Deletes the groups that exist and have no members, together with their offsets.
@@ -63,7 +63,7 @@ impl GroupShard {
     }
 }
 
-pub(super) fn list<'a>(groups: impl Iterator<Item = &'a Group>, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
+pub(super) fn list_matching_groups<'a>(groups: impl Iterator<Item = &'a Group>, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
     let is_in = |filter: &[String], name: &str| filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name));
     groups
         .filter(|group| is_in(states_filter, group.state_name()) && is_in(types_filter, group.group_type().name()))

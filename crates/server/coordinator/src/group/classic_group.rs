@@ -459,7 +459,7 @@ impl ClassicGroup {
             self.protocol_name.as_deref().and_then(|protocol| {
                 let mut all = BTreeSet::new();
                 for member in self.members.values() {
-                    match super::subscription::topics(member.metadata(protocol)?) {
+                    match super::subscription::decode_topics(member.metadata(protocol)?) {
                         Some(topics) => all.extend(topics),
                         None => {
                             tracing::warn!(group = self.group_id, member = member.member_id, "cannot read the member's subscription");

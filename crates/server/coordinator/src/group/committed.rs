@@ -6,19 +6,19 @@
 use ottla_wire::protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_wire::protocol::messages::list_groups_response::ListedGroup;
 
-use super::admin::list;
+use super::admin::list_matching_groups;
 use super::{Group, GroupShard};
 use crate::runtime::reads::View;
 
 /// Returns the latest shard state for a classic group, and the committed state for others.
-fn source<'a>(view: &View<'a, GroupShard>, group_id: &str) -> &'a GroupShard {
+fn select_shard_state<'a>(view: &View<'a, GroupShard>, group_id: &str) -> &'a GroupShard {
     let is_classic = |shard: &GroupShard| matches!(shard.group(group_id), Some(Group::Classic(_)));
     if is_classic(view.committed) && is_classic(view.latest) { view.latest } else { view.committed }
 }
 
 /// See [`GroupShard::describe_group`].
 pub fn describe_group(view: &View<'_, GroupShard>, group_id: &str, api_version: i16) -> DescribedGroup {
-    source(view, group_id).describe_group(group_id, api_version)
+    select_shard_state(view, group_id).describe_group(group_id, api_version)
 }
 
 /// See [`GroupShard::list_groups`].
@@ -26,6 +26,6 @@ pub fn list_groups(view: &View<'_, GroupShard>, states_filter: &[String], types_
     if std::ptr::eq(view.committed, view.latest) {
         return view.latest.list_groups(states_filter, types_filter);
     }
-    let groups = view.committed.groups().filter_map(|group| source(view, group.group_id()).group(group.group_id()));
-    list(groups, states_filter, types_filter)
+    let groups = view.committed.groups().filter_map(|group| select_shard_state(view, group.group_id()).group(group.group_id()));
+    list_matching_groups(groups, states_filter, types_filter)
 }

@@ -81,7 +81,7 @@ impl GroupShard {
 
     /// Removes a group whose first record could not be written, and responds to the requests that
     /// wait in it. Only members have waiting requests.
-    pub(super) fn undo_group(&mut self, group_id: &str, error: ErrorCode) -> Effects {
+    pub(super) fn revert_group_creation(&mut self, group_id: &str, error: ErrorCode) -> Effects {
         let mut effects = Effects::default();
         if self.classic_group(group_id).is_some()
             && let Some(Group::Classic(mut group)) = self.groups.remove(group_id)
@@ -202,7 +202,7 @@ impl ClassicGroup {
     fn rejoin(&mut self, request: &JoinGroupRequest, protocols: Vec<MemberProtocol>, waiter: WaiterId, step: &mut OpContext<'_>) {
         self.fence_earlier_join(&request.member_id, step);
         self.update_member(&request.member_id, protocols, request.rebalance_timeout_ms, request.session_timeout_ms, Some(waiter));
-        self.maybe_prepare_rebalance_or_complete_join(&reason("member rejoins", request), step);
+        self.maybe_prepare_rebalance_or_complete_join(&format_join_reason("member rejoins", request), step);
     }
 
     /// Ends the member's earlier JoinGroup, which it has abandoned by sending a new one. The old
@@ -212,7 +212,7 @@ impl ClassicGroup {
     }
 
     fn add_member(&mut self, client: &ClientContext, request: JoinGroupRequest, member_id: String, waiter: WaiterId, step: &mut OpContext<'_>) {
-        let why = reason("new member", &request);
+        let why = format_join_reason("new member", &request);
         let member = ClassicGroupMember {
             member_id: member_id.clone(),
             client_id: client.client_id.clone(),
@@ -274,11 +274,11 @@ impl ClassicGroup {
                 })));
             }
             ClassicGroupState::Stable => {
-                self.maybe_prepare_rebalance_or_complete_join(&reason("static member changes the protocol", &request), step);
+                self.maybe_prepare_rebalance_or_complete_join(&format_join_reason("static member changes the protocol", &request), step);
             }
             // The leader may assign to the old member id, so it needs a new member list.
             ClassicGroupState::CompletingRebalance => {
-                self.prepare_rebalance(&reason("static member rejoins", &request), step);
+                self.prepare_rebalance(&format_join_reason("static member rejoins", &request), step);
             }
             _ => self.maybe_complete_join_phase(step),
         }
@@ -344,7 +344,7 @@ fn protocols(request: &JoinGroupRequest) -> Vec<MemberProtocol> {
 }
 
 /// Returns the reason for the log: what happened, and the reason that the client gave.
-fn reason(what: &str, request: &JoinGroupRequest) -> String {
+fn format_join_reason(what: &str, request: &JoinGroupRequest) -> String {
     let client_reason = request.reason.as_deref().filter(|reason| !reason.is_empty()).unwrap_or("not provided");
     format!("{what}; client reason: {client_reason}")
 }

@@ -60,7 +60,7 @@ impl ClassicGroup {
         let reason = member.reason.as_deref().unwrap_or("not provided");
         tracing::info!(group = self.group_id, member = member_id, reason, "member left");
         step.cancel_heartbeat(&self.group_id, &member_id);
-        self.answer_and_remove(&member_id, step);
+        self.respond_and_remove_member(&member_id, step);
         Ok(())
     }
 }

@@ -358,17 +358,17 @@ impl GroupShard {
     }
 
     /// Handles a deadline of a member in a group that is not classic.
-    fn poll_member(&mut self, now: Now, key: TimerKey, action: TimerAction) -> Effects {
+    fn on_member_timer(&mut self, now: Now, key: TimerKey, action: TimerAction) -> Effects {
         let effects = match (&key, &action) {
-            (TimerKey::Session { group_id, member_id }, _) => self.fence_by_timer(now, group_id, member_id, "the member session expired"),
+            (TimerKey::Session { group_id, member_id }, _) => self.fence_on_timeout(now, group_id, member_id, "the member session expired"),
             (TimerKey::Rebalance { group_id, member_id }, &TimerAction::FenceIfInEpoch { member_epoch }) => {
-                self.end_rebalance_by_timer(now, group_id, member_id, member_epoch)
+                self.on_rebalance_timeout(now, group_id, member_id, member_epoch)
             }
             (TimerKey::ClassicJoin { group_id, member_id }, _) => {
-                self.fence_by_timer(now, group_id, member_id, "the classic member failed to join within the rebalance timeout")
+                self.fence_on_timeout(now, group_id, member_id, "the classic member failed to join within the rebalance timeout")
             }
             (TimerKey::ClassicSync { group_id, member_id }, _) => {
-                self.fence_by_timer(now, group_id, member_id, "the member failed to sync within timeout")
+                self.fence_on_timeout(now, group_id, member_id, "the member failed to sync within timeout")
             }
             _ => Effects::default(),
         };
@@ -380,7 +380,7 @@ impl GroupShard {
     }
 
     /// Handles a member's expired deadline according to its group's type.
-    fn fence_by_timer(&mut self, now: Now, group_id: &str, member_id: &str, reason: &str) -> Effects {
+    fn fence_on_timeout(&mut self, now: Now, group_id: &str, member_id: &str, reason: &str) -> Effects {
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.fence_consumer_member(now, group_id, member_id, reason),
             Some(Group::Share(_)) => self.fence_share_member(group_id, member_id, reason),
@@ -390,7 +390,7 @@ impl GroupShard {
     }
 
     /// Fences a member that is still in this epoch when its rebalance timeout expires.
-    fn end_rebalance_by_timer(&mut self, now: Now, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
+    fn on_rebalance_timeout(&mut self, now: Now, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.end_consumer_rebalance(now, group_id, member_id, member_epoch),
             // Members of share groups have nothing to release.
@@ -462,7 +462,7 @@ impl Shard for GroupShard {
             (TimerKey::Sync { .. }, _) => Effects::default(),
             (TimerKey::Expiration, _) => self.expire_offsets(now),
             (TimerKey::InitialRebalance { group_id }, _) => self.initial_streams_rebalance(now, &group_id),
-            (key, action) => self.poll_member(now, key, action),
+            (key, action) => self.on_member_timer(now, key, action),
         })
     }
 
@@ -470,7 +470,7 @@ impl Shard for GroupShard {
         match after {
             AfterCommit::GroupCreated { group_id } => match result {
                 Ok(()) => Effects::default(),
-                Err(error) => self.undo_group(&group_id, operation_error(error)),
+                Err(error) => self.revert_group_creation(&group_id, operation_error(error)),
             },
             AfterCommit::GroupEmptied { group_id } => {
                 if let Err(error) = result {

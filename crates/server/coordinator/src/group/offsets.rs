@@ -213,7 +213,7 @@ impl GroupShard {
                 }
             }
             GroupRecord::GroupMetadata(key, Some(value)) => {
-                let group = Group::Classic(Box::new(loaded_group(&key.group, value)));
+                let group = Group::Classic(Box::new(group_from_record(&key.group, value)));
                 self.groups.insert(key.group, group);
             }
             GroupRecord::ConsumerGroupMetadata(..)
@@ -499,7 +499,7 @@ fn utf16_len_exceeds(text: &str, limit: usize) -> bool {
 }
 
 /// Rebuilds a classic group from its metadata record.
-fn loaded_group(group_id: &str, value: GroupMetadataValue) -> ClassicGroup {
+fn group_from_record(group_id: &str, value: GroupMetadataValue) -> ClassicGroup {
     let mut group = ClassicGroup::empty(group_id, (value.current_state_timestamp != -1).then_some(value.current_state_timestamp));
     group.state = if value.members.is_empty() { ClassicGroupState::Empty } else { ClassicGroupState::Stable };
     group.generation_id = value.generation;

@@ -133,7 +133,7 @@ impl ClassicGroup {
             return;
         }
         tracing::info!(group = self.group_id, member = member_id, "member has failed");
-        self.answer_and_remove(member_id, step);
+        self.respond_and_remove_member(member_id, step);
         match self.state {
             ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance => {
                 self.maybe_prepare_rebalance_or_complete_join("a member's heartbeat expired", step);
@@ -145,7 +145,7 @@ impl ClassicGroup {
 
     /// Removes a member whose JoinGroup may be parked. If the client is alive after all,
     /// UNKNOWN_MEMBER_ID makes it start again.
-    pub(super) fn answer_and_remove(&mut self, member_id: &str, step: &mut OpContext<'_>) {
+    pub(super) fn respond_and_remove_member(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         self.complete_join(member_id, join_error("", ErrorCode::UnknownMemberId), &mut step.effects);
         self.drop_parked_sync(member_id, step);
         self.remove(member_id);
@@ -164,7 +164,7 @@ impl ClassicGroup {
         }
         let pending = std::mem::take(&mut self.pending_sync_members);
         for member_id in &pending {
-            self.answer_and_remove(member_id, step);
+            self.respond_and_remove_member(member_id, step);
             step.cancel_heartbeat(&self.group_id, member_id);
         }
         tracing::info!(group = self.group_id, members = ?pending, "removed members that have not synced");

@@ -49,12 +49,12 @@ macro_rules! group_records {
                             -1 => OFFSET_COMMIT_VALUE_VERSION,
                             _ => OFFSET_COMMIT_VALUE_VERSION_WITH_EXPIRY,
                         };
-                        let value = value.as_ref().map(|value| prefixed(version(value), value, version(value))).transpose()?;
-                        Ok((prefixed(OFFSET_COMMIT, key, 0)?, value))
+                        let value = value.as_ref().map(|value| encode_with_prefix(version(value), value, version(value))).transpose()?;
+                        Ok((encode_with_prefix(OFFSET_COMMIT, key, 0)?, value))
                     }
                     $(GroupRecord::$variant(key, value) => {
-                        let value = value.as_ref().map(|value| prefixed($version, value, $version)).transpose()?;
-                        Ok((prefixed($type, key, 0)?, value))
+                        let value = value.as_ref().map(|value| encode_with_prefix($version, value, $version)).transpose()?;
+                        Ok((encode_with_prefix($type, key, 0)?, value))
                     })*
                 }
             }
@@ -67,9 +67,9 @@ macro_rules! group_records {
                 Ok(match record_type {
                     LEGACY_OFFSET_COMMIT => Some(legacy_offset_commit(LegacyOffsetCommitKey::decode(&mut key, 0)?, value)?),
                     OFFSET_COMMIT => {
-                        Some(GroupRecord::OffsetCommit(OffsetCommitKey::decode(&mut key, 0)?, value.map(versioned).transpose()?))
+                        Some(GroupRecord::OffsetCommit(OffsetCommitKey::decode(&mut key, 0)?, value.map(decode_versioned).transpose()?))
                     }
-                    $($type => Some(GroupRecord::$variant($key::decode(&mut key, 0)?, value.map(versioned).transpose()?)),)*
+                    $($type => Some(GroupRecord::$variant($key::decode(&mut key, 0)?, value.map(decode_versioned).transpose()?)),)*
                     _ => None,
                 })
             }
@@ -102,7 +102,7 @@ group_records! {
 }
 
 fn legacy_offset_commit(key: LegacyOffsetCommitKey, value: Option<Bytes>) -> Result<GroupRecord, DecodeError> {
-    let value = value.map(versioned::<LegacyOffsetCommitValue>).transpose()?;
+    let value = value.map(decode_versioned::<LegacyOffsetCommitValue>).transpose()?;
     let key = OffsetCommitKey { group: key.group, topic: key.topic, partition: key.partition, ..OffsetCommitKey::default() };
     let value = value.map(|value| OffsetCommitValue {
         offset: value.offset,
@@ -113,14 +113,14 @@ fn legacy_offset_commit(key: LegacyOffsetCommitKey, value: Option<Bytes>) -> Res
     Ok(GroupRecord::OffsetCommit(key, value))
 }
 
-fn prefixed<M: Message>(prefix: i16, message: &M, version: i16) -> Result<Bytes, EncodeError> {
+fn encode_with_prefix<M: Message>(prefix: i16, message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(prefix);
     message.encode(&mut writer, version)?;
     Ok(writer.into_bytes())
 }
 
-fn versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
+fn decode_versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;
     M::decode(&mut reader, version)

@@ -12,10 +12,10 @@ use super::tests::Harness;
 use super::tests::acknowledged::Acknowledged;
 use super::*;
 
-const HISTORIES: u64 = 1_000;
+const RUN_COUNT: u64 = 1_000;
 /// One in this many random runs is long. Many short runs find more bugs than a few long ones.
-const LONG_EVERY: u64 = 200;
-const STEPS: [usize; 2] = [40, 1_500];
+const LONG_RUN_INTERVAL: u64 = 200;
+const STEPS_PER_RUN: [usize; 2] = [40, 1_500];
 
 #[derive(Clone, Debug, PartialEq)]
 enum ClientState {
@@ -71,7 +71,7 @@ impl Sim {
                 protocols: 1,
             })
             .collect();
-        let h = Harness::with(config);
+        let h = Harness::with_config(config);
         let (acknowledged, sent) = (Acknowledged::default(), BTreeSet::new());
         Sim { seed, random, h, clients, generation: 0, acknowledged, committed: 0, next_offset: 0, sent }
     }
@@ -94,14 +94,14 @@ impl Sim {
             }
             _ => {
                 let at = self.random.below(self.clients.len() as u64) as usize;
-                self.act(at);
+                self.step_client(at);
             }
         }
-        self.deliver();
+        self.deliver_responses();
         self.check();
     }
 
-    fn act(&mut self, at: usize) {
+    fn step_client(&mut self, at: usize) {
         let client = self.clients[at].clone();
         match client.doing {
             ClientState::Nothing => self.join(at),
@@ -206,7 +206,7 @@ impl Sim {
         if self.h.held.is_some() {
             let ends: Vec<usize> = self.h.batch_ends.iter().copied().filter(|end| *end > self.committed).collect();
             let kept = self.random.below(ends.len() as u64 + 1) as usize;
-            self.h.lose(if kept == 0 { self.committed } else { ends[kept - 1] });
+            self.h.truncate_log(if kept == 0 { self.committed } else { ends[kept - 1] });
         }
         let waiters = self.h.waiters;
         self.h = self.h.restarted();
@@ -224,23 +224,23 @@ impl Sim {
     }
 
     /// Delivers the available responses to the clients.
-    fn deliver(&mut self) {
+    fn deliver_responses(&mut self) {
         for at in 0..self.clients.len() {
             match self.clients[at].doing {
                 ClientState::Joining(waiter) => {
                     let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter) else { continue };
-                    self.joined(at, response);
+                    self.on_join_response(at, response);
                 }
                 ClientState::Syncing(waiter) => {
                     let Some(ParkedResponse::Sync(response)) = self.h.answers.remove(&waiter) else { continue };
-                    self.synced(at, &response);
+                    self.on_sync_response(at, &response);
                 }
                 _ => {}
             }
         }
     }
 
-    fn joined(&mut self, at: usize, response: JoinGroupResponse) {
+    fn on_join_response(&mut self, at: usize, response: JoinGroupResponse) {
         let client = &mut self.clients[at];
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
@@ -263,7 +263,7 @@ impl Sim {
         }
     }
 
-    fn synced(&mut self, at: usize, response: &SyncGroupResponse) {
+    fn on_sync_response(&mut self, at: usize, response: &SyncGroupResponse) {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 self.assignments_are_given_only_to_members_of_their_generation(at, response);
@@ -371,9 +371,9 @@ fn every_member_has_a_deadline_or_waits(shard: &GroupShard, group: &ClassicGroup
 fn histories_of_classic_groups_keep_every_invariant() {
     let mut stable = 0;
     let test = "coordinator::group::sim::histories_of_classic_groups_keep_every_invariant";
-    let is_usual = histories::play(test, HISTORIES, |seed| {
+    let is_usual = histories::play(test, RUN_COUNT, |seed| {
         let mut sim = Sim::new(seed);
-        for _ in 0..STEPS[usize::from(seed.is_multiple_of(LONG_EVERY))] {
+        for _ in 0..STEPS_PER_RUN[usize::from(seed.is_multiple_of(LONG_RUN_INTERVAL))] {
             sim.step();
             stable += usize::from(sim.h.shard.classic_group("g").is_some_and(|g| g.is_in(ClassicGroupState::Stable)));
         }

@@ -20,7 +20,7 @@ pub(super) fn subscription(metadata: &Bytes) -> Option<ConsumerProtocolSubscript
 }
 
 /// Decodes an assignment. An unknown version is read as the newest known one.
-pub(super) fn assignment(assignment: &Bytes) -> Option<ConsumerProtocolAssignment> {
+pub(super) fn decode_assignment(assignment: &Bytes) -> Option<ConsumerProtocolAssignment> {
     decode(assignment)
 }
 
@@ -49,7 +49,7 @@ pub(super) fn encode_assignment(assignment: &ConsumerProtocolAssignment, version
 }
 
 /// Returns the topics of a subscription, or `None` if it is unreadable.
-pub(super) fn topics(metadata: &Bytes) -> Option<Vec<String>> {
+pub(super) fn decode_topics(metadata: &Bytes) -> Option<Vec<String>> {
     let mut reader = Reader::new(metadata.clone());
     let version = reader.i16().ok()?;
     if version < 0 {
@@ -77,14 +77,14 @@ mod tests {
     #[test]
     fn topics_of_every_version_are_read() {
         for version in 0..=3 {
-            assert_eq!(topics(&subscription(version, &["a", "b"])), Some(vec!["a".to_owned(), "b".to_owned()]));
+            assert_eq!(decode_topics(&subscription(version, &["a", "b"])), Some(vec!["a".to_owned(), "b".to_owned()]));
         }
     }
 
     #[test]
     fn malformed_subscription_is_rejected() {
-        assert_eq!(topics(&Bytes::new()), None);
-        assert_eq!(topics(&Bytes::from_static(&[0xff, 0xff, 0, 0, 0, 0])), None);
-        assert_eq!(topics(&Bytes::from_static(&[0, 0, 0x7f, 0xff, 0xff, 0xff])), None);
+        assert_eq!(decode_topics(&Bytes::new()), None);
+        assert_eq!(decode_topics(&Bytes::from_static(&[0xff, 0xff, 0, 0, 0, 0])), None);
+        assert_eq!(decode_topics(&Bytes::from_static(&[0, 0, 0x7f, 0xff, 0xff, 0xff])), None);
     }
 }

@@ -19,13 +19,13 @@ impl GroupShard {
         match self.groups.get(&request.group_id) {
             Some(Group::Consumer(group)) if !group.is_empty() => {
                 let response = self.sync_consumer_group(now, &request);
-                Effects { completed: vec![answer(waiter, response)], ..Effects::default() }
+                Effects { completed: vec![completed_sync(waiter, response)], ..Effects::default() }
             }
             Some(Group::Classic(group)) if !group.is_in(ClassicGroupState::Empty) => {
                 let group_id = request.group_id.clone();
                 self.with_group(now, &group_id, |group, step| group.sync(request, waiter, step))
             }
-            _ => Effects { completed: vec![answer(waiter, sync_response(ErrorCode::UnknownMemberId))], ..Effects::default() },
+            _ => Effects { completed: vec![completed_sync(waiter, sync_response(ErrorCode::UnknownMemberId))], ..Effects::default() },
         }
     }
 
@@ -43,11 +43,11 @@ impl GroupShard {
 impl ClassicGroup {
     fn sync(&mut self, request: SyncGroupRequest, waiter: WaiterId, step: &mut OpContext<'_>) {
         if let Err(error) = self.validate_sync(&request) {
-            return step.effects.completed.push(answer(waiter, sync_response(error)));
+            return step.effects.completed.push(completed_sync(waiter, sync_response(error)));
         }
         match self.state {
             ClassicGroupState::PreparingRebalance => {
-                step.effects.completed.push(answer(waiter, sync_response(ErrorCode::RebalanceInProgress)));
+                step.effects.completed.push(completed_sync(waiter, sync_response(ErrorCode::RebalanceInProgress)));
             }
             ClassicGroupState::CompletingRebalance => {
                 // A second SyncGroup replaces the first one, which its sender has abandoned.
@@ -69,10 +69,10 @@ impl ClassicGroup {
                     assignment,
                     ..SyncGroupResponse::default()
                 };
-                step.effects.completed.push(answer(waiter, response));
+                step.effects.completed.push(completed_sync(waiter, response));
             }
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
-                step.effects.completed.push(answer(waiter, sync_response(ErrorCode::UnknownMemberId)));
+                step.effects.completed.push(completed_sync(waiter, sync_response(ErrorCode::UnknownMemberId)));
             }
         }
     }
@@ -194,7 +194,7 @@ impl ClassicGroup {
     }
 }
 
-fn answer(waiter: WaiterId, response: SyncGroupResponse) -> Completed {
+fn completed_sync(waiter: WaiterId, response: SyncGroupResponse) -> Completed {
     Completed { waiter, response: ParkedResponse::Sync(response) }
 }
 

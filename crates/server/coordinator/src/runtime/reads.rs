@@ -11,19 +11,19 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::{Task, is_any_stalled, unless_stalled};
+use ottla_log::internal::{Task, is_any_stalled, run_unless_stalled};
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
-use super::{NewShard, PartitionLoader, Shard, operation_error};
+use super::{ShardFactory, PartitionLoader, Shard, operation_error};
 
 /// Reads stop waiting for a batch that has been uncommitted for this time.
 const COMMIT_STALL_MS: u64 = 200;
 /// The committed copy is dropped when no read has needed it for this time.
 const COPY_IDLE_TIMEOUT_MS: u64 = 60_000;
 /// The backoff after a committed copy failed to load.
-const RETRY_MS: u64 = 5000;
+const LOAD_BACKOFF_MS: u64 = 5000;
 
 /// The shard states visible to a read. They differ only while a commit is stalled.
 pub struct View<'a, S> {
@@ -93,9 +93,9 @@ pub(super) struct CommittedCopy<S> {
 }
 
 /// A shard's pending reads and its committed copy.
-pub(super) struct Reads<S> {
+pub(super) struct PendingReads<S> {
     partition: i32,
-    new_shard: NewShard<S>,
+    new_shard: ShardFactory<S>,
     loads: Arc<Semaphore>,
     /// In the order of their arrival.
     waiting: Vec<WaitingRead<S>>,
@@ -111,9 +111,9 @@ pub(super) struct Reads<S> {
     retry_ms: u64,
 }
 
-impl<S: Shard> Reads<S> {
-    pub(super) fn new(partition: i32, new_shard: NewShard<S>, loads: Arc<Semaphore>) -> Reads<S> {
-        Reads {
+impl<S: Shard> PendingReads<S> {
+    pub(super) fn new(partition: i32, new_shard: ShardFactory<S>, loads: Arc<Semaphore>) -> PendingReads<S> {
+        PendingReads {
             partition,
             new_shard,
             loads,
@@ -147,7 +147,7 @@ impl<S: Shard> Reads<S> {
         }
     }
 
-    /// Returns whether [`Reads::poll`] has nothing to do.
+    /// Returns whether [`PendingReads::poll`] has nothing to do.
     pub(super) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.copy.is_none()
     }
@@ -161,7 +161,7 @@ impl<S: Shard> Reads<S> {
             self.needed_ms = now_ms;
         }
         self.copy.take_if(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS) <= now_ms);
-        self.answer_from_copy(latest);
+        self.serve_from_committed_copy(latest);
         self.waiting.extract_if(.., |it| it.deadline_ms <= now_ms).for_each(|it| it.read.finish(Err(ErrorCode::RequestTimedOut)));
         let wants_load = self.loading.is_none() && self.waiting.iter().any(|it| it.min_offset.is_some());
         let mut load_ms = wants_load.then(|| if self.copy.is_some() { now_ms } else { overdue_ms.max(self.retry_ms) });
@@ -172,7 +172,7 @@ impl<S: Shard> Reads<S> {
         load_ms.into_iter().chain(drop_ms).chain(self.waiting.first().map(|it| it.deadline_ms)).min()
     }
 
-    fn answer_from_copy(&mut self, latest: &S) {
+    fn serve_from_committed_copy(&mut self, latest: &S) {
         let Some(copy) = self.copy.as_mut().filter(|_| !self.waiting.is_empty()) else { return };
         copy.shard.copy_context(latest);
         let view = View { committed: &copy.shard, latest, may_lack_acknowledged: copy.end_offset < self.loaded_offset };
@@ -190,7 +190,7 @@ impl<S: Shard> Reads<S> {
         let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy { shard: self.new_shard(), end_offset: 0 });
         self.loading = Some(tokio::spawn(Task::new(async move {
             // Loads stuck on a hung disk may hold all semaphore permits.
-            let permit = unless_stalled(is_any_stalled, loads.acquire_owned()).await;
+            let permit = run_unless_stalled(is_any_stalled, loads.acquire_owned()).await;
             let loaded = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 copy.end_offset = log.load_committed(partition, copy.end_offset, &mut |entry| copy.shard.load(entry))?;
@@ -202,21 +202,21 @@ impl<S: Shard> Reads<S> {
     }
 
     /// Waits for the end of the copy's load, or for ever if there is none. It may be cancelled.
-    pub(super) async fn load_ended(&mut self) -> Result<CommittedCopy<S>, ErrorCode> {
+    pub(super) async fn wait_for_load(&mut self) -> Result<CommittedCopy<S>, ErrorCode> {
         let Some(loading) = &mut self.loading else { return std::future::pending().await };
         let loaded = loading.await.unwrap_or(Err(ErrorCode::UnknownServerError));
         self.loading = None;
         loaded
     }
 
-    pub(super) fn take_copy(&mut self, loaded: Result<CommittedCopy<S>, ErrorCode>, now_ms: u64) {
+    pub(super) fn on_copy_loaded(&mut self, loaded: Result<CommittedCopy<S>, ErrorCode>, now_ms: u64) {
         match loaded {
             Ok(copy) => self.copy = Some(copy),
             Err(error) => {
                 if error != ErrorCode::NotLeaderOrFollower {
                     tracing::warn!(partition = self.partition, %error, "could not load a coordinator's committed state, so reads wait");
                 }
-                self.retry_ms = now_ms.saturating_add(RETRY_MS);
+                self.retry_ms = now_ms.saturating_add(LOAD_BACKOFF_MS);
             }
         }
     }

@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_log::internal::{is_any_stalled, unless_stalled};
+use ottla_log::internal::{is_any_stalled, run_unless_stalled};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::reads::Reads;
+use super::reads::PendingReads;
 use super::{
-    ACTIVE, Completed, EffectsOf, FAILED, Job, PartitionLoader, PartitionWriter, Reply, Shard, TransactionMarker, TransactionalProducer,
+    ACTIVE, Completed, EffectsOf, FAILED, ShardJob, PartitionLoader, PartitionWriter, Reply, Shard, TransactionMarker, TransactionalProducer,
     WaiterId,
 };
 use crate::timers::Now;
@@ -29,7 +29,7 @@ const MAX_BATCH_BYTES: usize = 512 * 1024;
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A response or a step that waits for a commit.
-enum Pending<S: Shard> {
+enum CommitWaiter<S: Shard> {
     Reply(Reply),
     After(S::AfterCommit),
 }
@@ -40,7 +40,7 @@ struct Batch<S: Shard> {
     size_bytes: usize,
     /// Records to apply to the state, with their index in the batch.
     replay: Vec<(usize, S::Record)>,
-    pending: Vec<Pending<S>>,
+    pending: Vec<CommitWaiter<S>>,
     /// The producer whose transaction the records belong to.
     producer: Option<TransactionalProducer>,
 }
@@ -59,11 +59,11 @@ impl<S: Shard> Default for Batch<S> {
 
 /// The end offset of a part of the log that is not known to be committed, and the responses and
 /// steps that wait for its commit.
-struct Uncommitted<S: Shard> {
+struct UncommittedBatch<S: Shard> {
     end_offset: i64,
     /// When it was appended, in monotonic milliseconds.
     since_ms: u64,
-    pending: Vec<Pending<S>>,
+    pending: Vec<CommitWaiter<S>>,
     /// When `pending` stops waiting, in monotonic milliseconds.
     deadline_ms: u64,
 }
@@ -74,7 +74,7 @@ pub(super) struct ShardTask<S: Shard, W> {
     /// The leader epoch in which the shard was loaded.
     since_epoch: i32,
     shard: S,
-    reads: Reads<S>,
+    reads: PendingReads<S>,
     log: Arc<W>,
     clock: Arc<dyn Clock>,
     commit_timeout: Duration,
@@ -84,7 +84,7 @@ pub(super) struct ShardTask<S: Shard, W> {
     batches: VecDeque<Batch<S>>,
     /// In the order of the log. An entry stays until it is committed, even if nothing waits for it
     /// any more, because readers must not see what it contains.
-    uncommitted: VecDeque<Uncommitted<S>>,
+    uncommitted: VecDeque<UncommittedBatch<S>>,
 }
 
 type CommitWait = Pin<Box<dyn Future<Output = Result<(), ErrorCode>> + Send>>;
@@ -94,7 +94,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         partition: i32,
         since_epoch: i32,
         shard: S,
-        reads: Reads<S>,
+        reads: PendingReads<S>,
         log: Arc<W>,
         clock: Arc<dyn Clock>,
         commit_timeout: Duration,
@@ -114,7 +114,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
-    pub(super) async fn load_and_run(mut self, loads: Arc<Semaphore>, state: Arc<AtomicU8>, jobs: mpsc::UnboundedReceiver<Job<S>>) {
+    pub(super) async fn load_and_run(mut self, loads: Arc<Semaphore>, state: Arc<AtomicU8>, jobs: mpsc::UnboundedReceiver<ShardJob<S>>) {
         let partition = self.partition;
         let loaded = loop {
             // Poll: no metadata signals that a log was repaired, or created after a full disk.
@@ -125,7 +125,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 tokio::time::sleep(LOG_POLL_INTERVAL).await;
             }
             // Loads stuck on a hung disk may hold all semaphore permits.
-            let permit = unless_stalled(is_any_stalled, Arc::clone(&loads).acquire_owned()).await;
+            let permit = run_unless_stalled(is_any_stalled, Arc::clone(&loads).acquire_owned()).await;
             let log = Arc::clone(&self.log);
             let loading = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
@@ -171,7 +171,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         Now { wall_ms: self.clock.now_ms(), monotonic_ms: self.clock.monotonic_ms() }
     }
 
-    async fn serve(mut self, mut jobs: mpsc::UnboundedReceiver<Job<S>>) {
+    async fn serve(mut self, mut jobs: mpsc::UnboundedReceiver<ShardJob<S>>) {
         let mut commit_wait: Option<CommitWait> = None;
         loop {
             // Poll timers on every iteration, so that a busy queue does not delay them.
@@ -189,15 +189,15 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             let until_deadline = deadline.map(|at| Duration::from_millis(at.saturating_sub(self.clock.monotonic_ms())));
             tokio::select! {
                 biased;
-                result = wait(&mut commit_wait), if commit_wait.is_some() => {
+                result = wait_for_commit(&mut commit_wait), if commit_wait.is_some() => {
                     commit_wait = None;
                     if let Err(error) = result {
                         tracing::info!(partition = self.partition, %error, "this broker no longer leads the coordinator's partition");
                         return self.close();
                     }
-                    self.front_committed().await;
+                    self.on_oldest_batch_committed().await;
                 }
-                loaded = self.reads.load_ended() => self.reads.take_copy(loaded, self.clock.monotonic_ms()),
+                loaded = self.reads.wait_for_load() => self.reads.on_copy_loaded(loaded, self.clock.monotonic_ms()),
                 job = jobs.recv() => {
                     if !self.run_queued(job, &mut jobs).await {
                         return self.close();
@@ -208,9 +208,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
-    fn add_uncommitted(&mut self, end_offset: i64, pending: Vec<Pending<S>>) {
+    fn add_uncommitted(&mut self, end_offset: i64, pending: Vec<CommitWaiter<S>>) {
         let since_ms = self.clock.monotonic_ms();
-        self.uncommitted.push_back(Uncommitted { end_offset, since_ms, pending, deadline_ms: self.commit_deadline(since_ms) });
+        self.uncommitted.push_back(UncommittedBatch { end_offset, since_ms, pending, deadline_ms: self.commit_deadline(since_ms) });
     }
 
     /// Serves pending reads. Returns when to poll them next.
@@ -233,10 +233,10 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         Some(Box::pin(async move { log.wait_until_committed(partition, epoch, end_offset).await }))
     }
 
-    async fn front_committed(&mut self) {
+    async fn on_oldest_batch_committed(&mut self) {
         if let Some(front) = self.uncommitted.pop_front() {
             self.reads.committed(front.end_offset);
-            self.settle(front.pending, Ok(()));
+            self.complete_waiters(front.pending, Ok(()));
         }
         self.flush().await;
     }
@@ -252,18 +252,18 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         while self.next_expiry().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
             let Some(expired) = self.uncommitted.iter_mut().find(|it| !it.pending.is_empty()) else { return };
             let pending = std::mem::take(&mut expired.pending);
-            self.settle(pending, Err(ErrorCode::RequestTimedOut));
+            self.complete_waiters(pending, Err(ErrorCode::RequestTimedOut));
         }
     }
 
     /// Runs a job and all jobs queued after it. Returns false if the task must end.
-    async fn run_queued(&mut self, first: Option<Job<S>>, jobs: &mut mpsc::UnboundedReceiver<Job<S>>) -> bool {
+    async fn run_queued(&mut self, first: Option<ShardJob<S>>, jobs: &mut mpsc::UnboundedReceiver<ShardJob<S>>) -> bool {
         let mut next = first;
         loop {
             match next {
-                None | Some(Job::Unload) => return false,
-                Some(Job::ContinueInEpoch(leader_epoch)) => self.shard.continue_in_epoch(leader_epoch),
-                Some(Job::Run { operation, batchable }) => {
+                None | Some(ShardJob::Unload) => return false,
+                Some(ShardJob::ContinueInEpoch(leader_epoch)) => self.shard.continue_in_epoch(leader_epoch),
+                Some(ShardJob::Run { operation, batchable }) => {
                     if !batchable {
                         self.flush().await;
                     }
@@ -274,7 +274,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                         self.flush().await;
                     }
                 }
-                Some(Job::RunInTransaction { operation, producer }) => {
+                Some(ShardJob::RunInTransaction { operation, producer }) => {
                     // A batch belongs to one transaction or to none.
                     self.flush().await;
                     let now = self.now();
@@ -283,16 +283,16 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     self.batches.iter_mut().for_each(|batch| batch.producer = Some(producer));
                     self.flush().await;
                 }
-                Some(Job::Read(read)) => {
+                Some(ShardJob::Read(read)) => {
                     self.flush().await;
                     let wait = self.uncommitted.back().map(|last| (last.end_offset, self.commit_deadline(self.clock.monotonic_ms())));
                     self.reads.begin(read, &self.shard, wait);
                 }
-                Some(Job::EndTransaction { marker, reply }) => {
+                Some(ShardJob::EndTransaction { marker, reply }) => {
                     self.flush().await;
                     self.end_transaction(marker, reply).await;
                 }
-                Some(Job::Park { operation, answer }) => {
+                Some(ShardJob::Park { operation, answer }) => {
                     self.flush().await;
                     self.next_waiter += 1;
                     let waiter = WaiterId(self.next_waiter);
@@ -322,8 +322,8 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 Ok(bytes) => encoded.push(bytes),
                 Err(error) => {
                     tracing::error!(partition = self.partition, %error, "failed to encode a coordinator record");
-                    let pending = effects.after_commit.map(Pending::After).into_iter().chain(reply.map(Pending::Reply)).collect();
-                    return self.settle(pending, Err(ErrorCode::UnknownServerError));
+                    let pending = effects.after_commit.map(CommitWaiter::After).into_iter().chain(reply.map(CommitWaiter::Reply)).collect();
+                    return self.complete_waiters(pending, Err(ErrorCode::UnknownServerError));
                 }
             }
         }
@@ -344,7 +344,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             }
             batch.records.push(encoded);
         }
-        let pending = effects.after_commit.map(Pending::After).into_iter().chain(reply.map(Pending::Reply));
+        let pending = effects.after_commit.map(CommitWaiter::After).into_iter().chain(reply.map(CommitWaiter::Reply));
         self.last_batch().pending.extend(pending);
     }
 
@@ -380,7 +380,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                         }
                         last.pending.extend(batch.pending);
                     }
-                    None => self.settle(batch.pending, Ok(())),
+                    None => self.complete_waiters(batch.pending, Ok(())),
                 }
                 continue;
             }
@@ -402,7 +402,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 }
                 Err(error) => {
                     tracing::warn!(partition = self.partition, %error, "could not append to the coordinator's partition");
-                    self.settle(batch.pending, Err(error));
+                    self.complete_waiters(batch.pending, Err(error));
                 }
             }
         }
@@ -412,18 +412,18 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         match self.log.append_marker(self.partition, self.since_epoch, marker).await {
             Ok(offset) => {
                 self.shard.replay_end_transaction(marker.producer_id, marker.commit);
-                self.add_uncommitted(offset + 1, vec![Pending::Reply(reply)]);
+                self.add_uncommitted(offset + 1, vec![CommitWaiter::Reply(reply)]);
             }
             Err(error) => reply(Err(error)),
         }
     }
 
     /// Completes the operations that awaited a commit, and queues their follow-up records.
-    fn settle(&mut self, pending: Vec<Pending<S>>, result: Result<(), ErrorCode>) {
+    fn complete_waiters(&mut self, pending: Vec<CommitWaiter<S>>, result: Result<(), ErrorCode>) {
         for pending in pending {
             match pending {
-                Pending::Reply(reply) => reply(result),
-                Pending::After(after) => {
+                CommitWaiter::Reply(reply) => reply(result),
+                CommitWaiter::After(after) => {
                     let now = self.now();
                     let effects = self.shard.committed(after, result, now);
                     self.take(effects, None);
@@ -448,7 +448,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         self.reads.close();
         let of_batches = self.batches.into_iter().flat_map(|batch| batch.pending);
         for pending in self.uncommitted.into_iter().flat_map(|u| u.pending).chain(of_batches) {
-            if let Pending::Reply(reply) = pending {
+            if let CommitWaiter::Reply(reply) = pending {
                 reply(Err(ErrorCode::NotCoordinator));
             }
         }
@@ -458,7 +458,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     }
 }
 
-async fn wait(commit_wait: &mut Option<CommitWait>) -> Result<(), ErrorCode> {
+async fn wait_for_commit(commit_wait: &mut Option<CommitWait>) -> Result<(), ErrorCode> {
     match commit_wait {
         Some(commit_wait) => commit_wait.await,
         None => std::future::pending().await,

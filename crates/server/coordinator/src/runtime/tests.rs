@@ -346,7 +346,7 @@ async fn after_a_load_readers_see_only_what_is_committed() {
 }
 
 #[tokio::test]
-async fn readers_do_not_see_what_took_too_long_to_commit() {
+async fn timed_out_writes_are_invisible_to_reads() {
     let fixture = Fixture::with_commit_timeout(5);
     fixture.runtime.load(0, 5);
     fixture.finish_load().await;
@@ -357,7 +357,7 @@ async fn readers_do_not_see_what_took_too_long_to_commit() {
 }
 
 #[tokio::test]
-async fn a_shard_ends_when_another_broker_has_led_its_partition() {
+async fn shard_stops_after_another_broker_led_its_partition() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
     // The log has as many records again, but they are another leader's.

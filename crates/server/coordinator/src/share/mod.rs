@@ -41,7 +41,7 @@ use ottla_wire::protocol::codec::EncodeError;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use self::batches::{StateBatch, combine};
-use self::offsets::Offsets;
+use self::offsets::SnapshotOffsets;
 use self::records::ShareRecord;
 use super::java_hash;
 use super::runtime::{self, LogEntry, Shard};
@@ -52,7 +52,7 @@ pub const UNINITIALIZED_START_OFFSET: i64 = -1;
 /// The delivery complete count of a state without a start offset.
 pub const UNINITIALIZED_DELIVERY_COMPLETE_COUNT: i32 = -1;
 /// The leader epoch of a state that no leader has read.
-const UNREAD: i32 = -1;
+const UNREAD_LEADER_EPOCH: i32 = -1;
 
 /// The key of a share group's state for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -161,7 +161,7 @@ pub struct ShareCoordinatorConfig {
 /// The effects of an operation.
 pub type Effects = runtime::Effects<ShareRecord, (), ()>;
 
-fn record(record: ShareRecord) -> Effects {
+fn record_effects(record: ShareRecord) -> Effects {
     records(vec![record])
 }
 
@@ -181,24 +181,24 @@ struct State {
 
 impl State {
     fn is_unread(&self) -> bool {
-        self.offset.leader_epoch == UNREAD
+        self.offset.leader_epoch == UNREAD_LEADER_EPOCH
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct ColdSnapshots;
+struct ColdSnapshotTimer;
 
 /// The states in one partition of `__share_group_state`.
 pub struct ShareShard {
     config: ShareCoordinatorConfig,
     states: BTreeMap<SharePartitionKey, State>,
-    offsets: Offsets,
-    timers: Timers<ColdSnapshots, ()>,
+    offsets: SnapshotOffsets,
+    timers: Timers<ColdSnapshotTimer, ()>,
 }
 
 impl ShareShard {
     pub fn new(config: ShareCoordinatorConfig) -> ShareShard {
-        ShareShard { config, states: BTreeMap::new(), offsets: Offsets::default(), timers: Timers::default() }
+        ShareShard { config, states: BTreeMap::new(), offsets: SnapshotOffsets::default(), timers: Timers::default() }
     }
 
     /// Returns the state of a share partition, if it was initialized.
@@ -239,7 +239,7 @@ impl ShareShard {
             create_timestamp: now.wall_ms,
             write_timestamp: now.wall_ms,
         };
-        Ok(record(ShareRecord::Snapshot(key, Some(state))))
+        Ok(record_effects(ShareRecord::Snapshot(key, Some(state))))
     }
 
     /// As [`ShareShard::initialize_state`]. Unless the state epoch fences every earlier copy of the
@@ -256,7 +256,7 @@ impl ShareShard {
         let needs_read = self.states.get(&key).is_none_or(|current| current.is_unread() || current.state_epoch >= state_epoch);
         let mut effects = self.initialize_state(now, key, state_epoch, start_offset, topic_exists)?;
         if needs_read && let [ShareRecord::Snapshot(_, Some(state))] = effects.records.as_mut_slice() {
-            state.leader_epoch = UNREAD;
+            state.leader_epoch = UNREAD_LEADER_EPOCH;
         }
         Ok(effects)
     }
@@ -288,7 +288,7 @@ impl ShareShard {
         } else if (0..stored.start_offset).contains(&write.start_offset) {
             (write.start_offset, write.delivery_complete_count) = (stored.start_offset, stored.delivery_complete_count);
         }
-        Ok(record(self.state_record(now, key, current, write, false)))
+        Ok(record_effects(self.state_record(now, key, current, write, false)))
     }
 
     /// Reads the state, and fences leaders with an older epoch. Non-leaders pass -1.
@@ -321,7 +321,7 @@ impl ShareShard {
             delivery_complete_count: offset.delivery_complete_count,
             state_batches: Vec::new(),
         };
-        Ok((read, record(self.state_record(now, key, current, write, true))))
+        Ok((read, record_effects(self.state_record(now, key, current, write, true))))
     }
 
     /// Returns the epochs and offsets, or the uninitialized defaults for an unknown state.
@@ -351,7 +351,7 @@ impl ShareShard {
         if !self.states.contains_key(&key) {
             return Ok(Effects::default());
         }
-        Ok(record(ShareRecord::Snapshot(key, None)))
+        Ok(record_effects(ShareRecord::Snapshot(key, None)))
     }
 
     /// Deletes the states of deleted topics.
@@ -397,7 +397,7 @@ impl ShareShard {
     /// Snapshots idle share partitions again, so that the log before them can be deleted.
     fn snapshot_cold_partitions(&mut self, now: Now) -> Effects {
         let interval_ms = self.config.cold_partition_snapshot_interval_ms;
-        self.timers.schedule(now, ColdSnapshots, interval_ms, ());
+        self.timers.schedule(now, ColdSnapshotTimer, interval_ms, ());
         let is_cold = |state: &ShareGroupOffset| state.create_timestamp != state.write_timestamp;
         if self.states.values().all(|state| is_cold(&state.offset)) {
             return Effects::default();
@@ -492,7 +492,7 @@ impl Shard for ShareShard {
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects {
-        self.timers.schedule(now, ColdSnapshots, self.config.cold_partition_snapshot_interval_ms, ());
+        self.timers.schedule(now, ColdSnapshotTimer, self.config.cold_partition_snapshot_interval_ms, ());
         Effects::default()
     }
 

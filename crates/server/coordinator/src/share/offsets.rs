@@ -9,13 +9,13 @@ use super::SharePartitionKey;
 
 /// The offset of each state's last snapshot.
 #[derive(Debug, Default)]
-pub(super) struct Offsets {
+pub(super) struct SnapshotOffsets {
     by_key: HashMap<SharePartitionKey, i64>,
     ordered: BTreeSet<i64>,
     last_redundant_offset: Option<i64>,
 }
 
-impl Offsets {
+impl SnapshotOffsets {
     /// Notes a snapshot or a tombstone of `key` at `offset`.
     pub(super) fn update(&mut self, key: &SharePartitionKey, offset: i64, is_delete: bool) {
         if let Some(before) = self.by_key.insert(key.clone(), offset) {
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn log_is_redundant_below_the_oldest_live_snapshot() {
-        let mut offsets = Offsets::default();
+        let mut offsets = SnapshotOffsets::default();
         offsets.update(&key(0), 0, false);
         offsets.update(&key(1), 10, false);
         assert_eq!(offsets.last_redundant_offset(), None);
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn deleted_state_does_not_block_pruning() {
-        let mut offsets = Offsets::default();
+        let mut offsets = SnapshotOffsets::default();
         offsets.update(&key(0), 5, false);
         offsets.update(&key(1), 10, false);
         offsets.update(&key(0), 15, true);

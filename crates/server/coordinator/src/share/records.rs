@@ -26,14 +26,14 @@ impl ShareRecord {
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             ShareRecord::Snapshot(key, state) => {
-                let value = state.as_ref().map(|state| prefixed(0, &snapshot_value(state))).transpose()?;
+                let value = state.as_ref().map(|state| encode_with_prefix(0, &snapshot_value(state))).transpose()?;
                 let SharePartitionKey { group_id, topic_id, partition } = key.clone();
-                Ok((prefixed(SHARE_SNAPSHOT, &ShareSnapshotKey { group_id, topic_id, partition, ..Default::default() })?, value))
+                Ok((encode_with_prefix(SHARE_SNAPSHOT, &ShareSnapshotKey { group_id, topic_id, partition, ..Default::default() })?, value))
             }
             ShareRecord::Update(key, state) => {
                 let SharePartitionKey { group_id, topic_id, partition } = key.clone();
-                let key = prefixed(SHARE_UPDATE, &ShareUpdateKey { group_id, topic_id, partition, ..Default::default() })?;
-                Ok((key, Some(prefixed(0, &update_value(state))?)))
+                let key = encode_with_prefix(SHARE_UPDATE, &ShareUpdateKey { group_id, topic_id, partition, ..Default::default() })?;
+                Ok((key, Some(encode_with_prefix(0, &update_value(state))?)))
             }
         }
     }
@@ -44,13 +44,13 @@ impl ShareRecord {
         Ok(match key.i16()? {
             SHARE_SNAPSHOT => {
                 let ShareSnapshotKey { group_id, topic_id, partition, .. } = ShareSnapshotKey::decode(&mut key, 0)?;
-                let value = value.map(versioned::<ShareSnapshotValue>).transpose()?.map(from_snapshot);
+                let value = value.map(decode_versioned::<ShareSnapshotValue>).transpose()?.map(from_snapshot);
                 Some(ShareRecord::Snapshot(SharePartitionKey { group_id, topic_id, partition }, value))
             }
             SHARE_UPDATE => {
                 let ShareUpdateKey { group_id, topic_id, partition, .. } = ShareUpdateKey::decode(&mut key, 0)?;
                 // Tombstones are snapshots without a value. An update always has one.
-                let Some(value) = value.map(versioned::<ShareUpdateValue>).transpose()? else { return Ok(None) };
+                let Some(value) = value.map(decode_versioned::<ShareUpdateValue>).transpose()? else { return Ok(None) };
                 Some(ShareRecord::Update(SharePartitionKey { group_id, topic_id, partition }, from_update(value)))
             }
             _ => None,
@@ -58,14 +58,14 @@ impl ShareRecord {
     }
 }
 
-fn prefixed<M: Message>(prefix: i16, message: &M) -> Result<Bytes, EncodeError> {
+fn encode_with_prefix<M: Message>(prefix: i16, message: &M) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(prefix);
     message.encode(&mut writer, 0)?;
     Ok(writer.into_bytes())
 }
 
-fn versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
+fn decode_versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;
     M::decode(&mut reader, version)
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn records_have_kafkas_bytes_and_are_read_back() {
+    fn encoding_matches_kafka_and_round_trips() {
         let key = SharePartitionKey { group_id: "g".to_owned(), topic_id: Uuid::from_u128(1), partition: 2 };
         let state = ShareGroupOffset {
             snapshot_epoch: 1,

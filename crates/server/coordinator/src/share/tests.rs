@@ -3,7 +3,7 @@ use super::*;
 
 const TOPIC: Uuid = Uuid::from_u128(7);
 
-fn at(ms: i64) -> Now {
+fn time_at(ms: i64) -> Now {
     Now { wall_ms: ms, monotonic_ms: ms as u64 }
 }
 
@@ -45,17 +45,17 @@ impl Fixture {
     }
 
     fn initialize(&mut self, state_epoch: i32, start_offset: i64) {
-        let effects = self.shard.initialize_state(at(5), key(), state_epoch, start_offset, true).expect("initialized");
+        let effects = self.shard.initialize_state(time_at(5), key(), state_epoch, start_offset, true).expect("initialized");
         self.apply(effects);
     }
 
     fn write(&mut self, write: WriteState) -> ShareRecord {
-        let effects = self.shard.write_state(at(10), key(), write, true).expect("written");
+        let effects = self.shard.write_state(time_at(10), key(), write, true).expect("written");
         self.apply(effects).remove(0)
     }
 
     fn read(&mut self, leader_epoch: i32) -> Result<ReadState, ErrorCode> {
-        let (read, effects) = self.shard.read_state(at(10), key(), leader_epoch, true).map_err(|error| error.code)?;
+        let (read, effects) = self.shard.read_state(time_at(10), key(), leader_epoch, true).map_err(|error| error.code)?;
         self.apply(effects);
         Ok(read)
     }
@@ -70,10 +70,10 @@ impl Fixture {
 }
 
 #[test]
-fn what_was_never_initialized_can_be_neither_read_nor_written() {
+fn uninitialized_state_rejects_reads_and_writes() {
     let mut it = Fixture::new();
     assert_eq!(it.read(0), Err(ErrorCode::InvalidRequest));
-    let refused = it.shard.write_state(at(0), key(), write(0, vec![]), true).expect_err("refused");
+    let refused = it.shard.write_state(time_at(0), key(), write(0, vec![]), true).expect_err("refused");
     assert_eq!(refused.message, "Write operation on uninitialized share partition not allowed.");
     let summary = it.shard.read_state_summary(&key(), true).expect("a summary");
     assert_eq!((summary.start_offset, summary.delivery_complete_count), (-1, -1));
@@ -105,7 +105,7 @@ fn snapshot_follows_the_configured_number_of_updates() {
 }
 
 #[test]
-fn a_restart_finds_what_was_written() {
+fn state_survives_restart() {
     let mut it = Fixture::new();
     it.initialize(2, 0);
     for offset in 0..10 {
@@ -123,7 +123,7 @@ fn a_new_leader_fences_the_earlier_one() {
     assert!(it.read(4).is_ok());
     assert_eq!(it.log.len(), 2, "once");
     assert_eq!(it.read(3), Err(ErrorCode::FencedLeaderEpoch));
-    let refused = it.shard.write_state(at(0), key(), write(0, vec![]), true).expect_err("an old leader");
+    let refused = it.shard.write_state(time_at(0), key(), write(0, vec![]), true).expect_err("an old leader");
     assert_eq!(refused.code, ErrorCode::FencedLeaderEpoch);
     assert_eq!(it.restarted().state(&key()).expect("a state").leader_epoch, 4);
 }
@@ -132,20 +132,20 @@ fn a_new_leader_fences_the_earlier_one() {
 fn reset_fences_writes_of_the_old_state_epoch() {
     let mut it = Fixture::new();
     it.initialize(1, 0);
-    let refused = it.shard.write_state(at(0), key(), write(0, vec![]), true).expect_err("an old epoch");
+    let refused = it.shard.write_state(time_at(0), key(), write(0, vec![]), true).expect_err("an old epoch");
     assert_eq!(refused.code, ErrorCode::FencedStateEpoch);
-    let refused = it.shard.initialize_state(at(0), key(), 0, 0, true).expect_err("an old epoch");
+    let refused = it.shard.initialize_state(time_at(0), key(), 0, 0, true).expect_err("an old epoch");
     assert_eq!(refused.code, ErrorCode::FencedStateEpoch);
 }
 
 #[test]
 fn topics_and_partitions_that_are_not_there_are_refused() {
     let mut it = Fixture::new();
-    assert_eq!(it.shard.initialize_state(at(0), key(), 0, 0, false).map_err(|e| e.code).err(), Some(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(it.shard.initialize_state(time_at(0), key(), 0, 0, false).map_err(|e| e.code).err(), Some(ErrorCode::UnknownTopicOrPartition));
     let negative = SharePartitionKey { partition: -1, ..key() };
-    assert_eq!(it.shard.initialize_state(at(0), negative, 0, 0, true).map_err(|e| e.code).err(), Some(ErrorCode::InvalidRequest));
+    assert_eq!(it.shard.initialize_state(time_at(0), negative, 0, 0, true).map_err(|e| e.code).err(), Some(ErrorCode::InvalidRequest));
     it.initialize(0, 0);
-    assert_eq!(it.shard.read_state(at(0), key(), 0, false).map_err(|e| e.code).err(), Some(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(it.shard.read_state(time_at(0), key(), 0, false).map_err(|e| e.code).err(), Some(ErrorCode::UnknownTopicOrPartition));
 }
 
 #[test]
@@ -163,16 +163,16 @@ fn deleted_states_leave_a_tombstone() {
 fn cold_partitions_are_snapshotted_once() {
     let mut it = Fixture::new();
     it.initialize(0, 3);
-    it.shard.on_loaded(at(5));
+    it.shard.on_loaded(time_at(5));
     assert_eq!(it.shard.next_deadline(), Some(1005));
-    let effects = it.shard.poll(at(1005)).expect("due");
+    let effects = it.shard.poll(time_at(1005)).expect("due");
     let ShareRecord::Snapshot(_, Some(again)) = it.apply(effects).remove(0) else { panic!("no snapshot") };
     assert_eq!((again.snapshot_epoch, again.start_offset, again.create_timestamp, again.write_timestamp), (1, 3, 5, 1005));
-    assert!(it.shard.poll(at(2005)).expect("due").records.is_empty());
+    assert!(it.shard.poll(time_at(2005)).expect("due").records.is_empty());
 }
 
 #[test]
-fn keys_are_placed_as_kafka_places_them() {
+fn key_partitioning_matches_kafka() {
     assert_eq!(key().to_string(), format!("g:{TOPIC}:0"));
     assert_eq!(key().coordinator_partition(50), java_hash::partition_for(&key().to_string(), 50));
 }
@@ -191,11 +191,11 @@ fn late_write_does_not_undo_progress() {
 #[test]
 fn new_state_rejects_writes_until_read_even_after_failover() {
     let mut it = Fixture::new();
-    let refusal = |it: &Fixture| it.restarted().write_state(at(0), key(), write(9, vec![]), true).err().map(|error| error.code);
+    let refusal = |it: &Fixture| it.restarted().write_state(time_at(0), key(), write(9, vec![]), true).err().map(|error| error.code);
     for start_offset in [3, 0] {
-        let effects = it.shard.initialize_and_fence(at(5), key(), 0, start_offset, true).expect("initialized");
+        let effects = it.shard.initialize_and_fence(time_at(5), key(), 0, start_offset, true).expect("initialized");
         it.apply(effects);
-        let effects = it.shard.snapshot_cold_partitions(at(2000));
+        let effects = it.shard.snapshot_cold_partitions(time_at(2000));
         assert_eq!(it.apply(effects).len(), 1);
         assert_eq!(refusal(&it), Some(ErrorCode::FencedStateEpoch));
         assert_eq!(it.shard.read_state_summary(&key(), true).expect("a summary").leader_epoch, 0);

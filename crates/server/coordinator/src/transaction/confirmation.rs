@@ -15,7 +15,7 @@ use super::{Effects, TransactionShard};
 
 /// Returns a request's outcome. An error that a newer coordinator might not return comes with a
 /// record to commit first, as proof of leadership.
-pub fn confirmed<T>(
+pub fn confirm_leadership_on_error<T>(
     shard: &TransactionShard,
     transactional_id: &str,
     producer: ProducerIdAndEpoch,

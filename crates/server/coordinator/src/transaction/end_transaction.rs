@@ -78,7 +78,7 @@ impl TransactionShard {
             TransactionState::Ongoing => false,
             _ if is_complete && is_retry && was_decided_so => return Ok((metadata.producer(), None)),
             // An empty transaction cannot be committed, but a client that is unsure may abort it.
-            _ if request.commit || is_retry => return Err(wrong_state(metadata, request)),
+            _ if request.commit || is_retry => return Err(invalid_state_error(metadata, request)),
             _ => true,
         };
         let next_producer_id = self.producer_id_after(metadata)?;
@@ -164,11 +164,11 @@ fn end_with_same_epoch(
         TransactionState::Ongoing => Ok((none, Some(metadata.prepared(request.commit, 0, NO_PRODUCER_ID, false, now.wall_ms)))),
         TransactionState::CompleteCommit if request.commit => Ok((none, None)),
         TransactionState::CompleteAbort if !request.commit => Ok((none, None)),
-        TransactionState::CompleteCommit | TransactionState::CompleteAbort | TransactionState::Empty => Err(wrong_state(metadata, request)),
+        TransactionState::CompleteCommit | TransactionState::CompleteAbort | TransactionState::Empty => Err(invalid_state_error(metadata, request)),
     }
 }
 
-fn wrong_state(metadata: &TransactionMetadata, request: &EndTransaction) -> ErrorCode {
+fn invalid_state_error(metadata: &TransactionMetadata, request: &EndTransaction) -> ErrorCode {
     let (transactional_id, state) = (&request.transactional_id, metadata.state.name());
     tracing::warn!(transactional_id, state, commit = request.commit, "EndTxn is invalid in the transaction's current state");
     ErrorCode::InvalidTxnState

@@ -34,9 +34,9 @@ impl TransactionRecord {
                 value.next_producer_id = TransactionLogValue::default().next_producer_id;
                 value.client_transaction_version = 0;
             }
-            prefixed(self.value_version, &value, self.value_version)
+            encode_with_prefix(self.value_version, &value, self.value_version)
         });
-        Ok((prefixed(TRANSACTION_LOG, &key, 0)?, value.transpose()?))
+        Ok((encode_with_prefix(TRANSACTION_LOG, &key, 0)?, value.transpose()?))
     }
 
     /// Decodes a log record. Returns `None` for unknown types and versions from a newer Kafka.
@@ -57,7 +57,7 @@ impl TransactionRecord {
     }
 }
 
-fn prefixed<M: Message>(prefix: i16, message: &M, version: i16) -> Result<Bytes, EncodeError> {
+fn encode_with_prefix<M: Message>(prefix: i16, message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(prefix);
     message.encode(&mut writer, version)?;
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_has_kafkas_bytes() {
+    fn record_encoding_matches_kafka() {
         let record = TransactionRecord { transactional_id: "id".to_owned(), metadata: Some(ongoing()), value_version: 1 };
         let (key, value) = record.encode().expect("encodable");
         assert_eq!(hex(&key), "000000026964");

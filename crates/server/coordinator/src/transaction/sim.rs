@@ -12,16 +12,16 @@ use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::SharedSort;
 
-use super::tests::{Appended, Harness};
+use super::tests::{AppendResult, Harness};
 use super::*;
 use crate::runtime::TransactionMarker;
 
 const PARTITIONS: u64 = 4;
 const PRODUCERS: usize = 4;
 const STEPS: usize = 200;
-const HISTORIES: u64 = 1_000;
+const RUN_COUNT: u64 = 1_000;
 /// Replaying the whole log after every step would take most of the time.
-const CHECK_EVERY: usize = 10;
+const CHECK_INTERVAL_STEPS: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Entry {
@@ -45,7 +45,7 @@ impl Default for KnownProducer {
 
 /// An aborted transaction in a partition, with the offsets of its first record and of its marker.
 #[derive(Clone, Copy, Debug)]
-struct Aborted {
+struct AbortedTransaction {
     producer_id: i64,
     first_offset: usize,
     marker_offset: usize,
@@ -53,7 +53,7 @@ struct Aborted {
 
 /// A verification guard (KIP-890) for a batch that is about to be written.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Guard {
+struct VerificationGuard {
     number: u64,
     bumps_epoch: bool,
     epoch: i16,
@@ -62,9 +62,9 @@ struct Guard {
 #[derive(Clone, Debug, Default)]
 struct PartitionLog {
     entries: Vec<Entry>,
-    aborted: Vec<Aborted>,
+    aborted: Vec<AbortedTransaction>,
     producers: BTreeMap<i64, KnownProducer>,
-    guards: BTreeMap<i64, Guard>,
+    guards: BTreeMap<i64, VerificationGuard>,
     guards_given: u64,
 }
 
@@ -87,7 +87,7 @@ impl PartitionLog {
             return Ok(Some(guard.number));
         }
         self.guards_given += 1;
-        let guard = Guard { number: self.guards_given, bumps_epoch, epoch: producer.producer_epoch };
+        let guard = VerificationGuard { number: self.guards_given, bumps_epoch, epoch: producer.producer_epoch };
         self.guards.insert(producer.producer_id, guard);
         Ok(Some(guard.number))
     }
@@ -118,7 +118,7 @@ impl PartitionLog {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
         if let Some(first_offset) = known.open_since.filter(|_| !marker.commit) {
-            self.aborted.push(Aborted { producer_id, first_offset, marker_offset: self.entries.len() });
+            self.aborted.push(AbortedTransaction { producer_id, first_offset, marker_offset: self.entries.len() });
         }
         *known = KnownProducer { epoch: marker.producer_epoch, coordinator_epoch: marker.coordinator_epoch, open_since: None };
         if self.guards.get(&producer_id).is_some_and(|it| !it.bumps_epoch || it.epoch != marker.producer_epoch) {
@@ -209,17 +209,17 @@ struct Producer {
 
 /// A batch on its way to the partition's leader.
 #[derive(Clone, Debug)]
-struct Write {
+struct InFlightWrite {
     at: usize,
     incarnation: u64,
     identity: ProducerIdAndEpoch,
     transaction: u64,
     partition: TopicPartition,
-    stage: Stage,
+    stage: WriteStage,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Stage {
+enum WriteStage {
     New,
     Verifying(Option<u64>),
     Verified(Option<u64>),
@@ -233,7 +233,7 @@ struct Sim {
     logs: BTreeMap<TopicPartition, PartitionLog>,
     readers: BTreeMap<TopicPartition, Reader>,
     producers: Vec<Producer>,
-    writes: Vec<Write>,
+    writes: Vec<InFlightWrite>,
     /// Responses that wait for commits.
     held: Vec<(usize, u64, Response)>,
     markers: Vec<TransactionMarkers>,
@@ -334,13 +334,13 @@ impl Sim {
             _ => {
                 let at = self.random.below(PRODUCERS as u64) as usize;
                 if !self.producers[at].is_waiting {
-                    self.act(at);
+                    self.step_producer(at);
                 }
             }
         }
         self.markers.extend(self.take_decided_markers());
         self.steps += 1;
-        if self.steps.is_multiple_of(CHECK_EVERY) {
+        if self.steps.is_multiple_of(CHECK_INTERVAL_STEPS) {
             self.check();
         }
     }
@@ -400,7 +400,7 @@ impl Sim {
     }
 
     /// Sends the producer's next request.
-    fn act(&mut self, at: usize) {
+    fn step_producer(&mut self, at: usize) {
         let producer = self.producers[at].clone();
         match (producer.doing, producer.identity) {
             (ProducerState::Initializing, expected) => {
@@ -435,13 +435,13 @@ impl Sim {
                             Err(error) => self.reply_error(at, error),
                         }
                     }
-                    0..=3 if !has_failed && writes_more && (producer.version == 2 || added.contains(&target)) => self.writes.push(Write {
+                    0..=3 if !has_failed && writes_more && (producer.version == 2 || added.contains(&target)) => self.writes.push(InFlightWrite {
                         at,
                         incarnation: producer.incarnation,
                         identity,
                         transaction,
                         partition: target,
-                        stage: Stage::New,
+                        stage: WriteStage::New,
                     }),
                     4..=7 if !has_failed && !is_pending && wrote && (producer.version == 2 || !added.is_empty()) => {
                         self.producers[at].doing = ProducerState::Ending { transaction, commit: true };
@@ -472,12 +472,12 @@ impl Sim {
     fn reply(&mut self, at: usize, answer: Response, effects: Effects) {
         let incarnation = self.producers[at].incarnation;
         match self.h.apply(effects) {
-            Appended::Committed => self.answer(at, incarnation, answer),
-            Appended::Held => {
+            AppendResult::Committed => self.answer(at, incarnation, answer),
+            AppendResult::Held => {
                 self.producers[at].is_waiting = true;
                 self.held.push((at, incarnation, answer));
             }
-            Appended::Refused(_) => self.answer(at, incarnation, Response::Again),
+            AppendResult::Refused(_) => self.answer(at, incarnation, Response::Again),
         }
     }
 
@@ -538,17 +538,17 @@ impl Sim {
         let (version, transactional_id) = (producer.version, producer.transactional_id.clone());
         let log = self.logs.get_mut(&write.partition).expect("every partition has a log");
         match write.stage {
-            Stage::New => match log.begin_verification(write.identity, version == 2) {
-                Ok(None) => write.stage = Stage::Verified(None),
-                Ok(guard) => write.stage = Stage::Verifying(guard),
+            WriteStage::New => match log.begin_verification(write.identity, version == 2) {
+                Ok(None) => write.stage = WriteStage::Verified(None),
+                Ok(guard) => write.stage = WriteStage::Verifying(guard),
                 Err(_) => return self.write_failed(&write),
             },
-            Stage::Verifying(guard) => {
+            WriteStage::Verifying(guard) => {
                 let wanted: BTreeSet<_> = [write.partition.clone()].into();
                 let is_verified = if version == 2 {
                     match self.h.shard.add_partitions(self.h.now, &transactional_id, write.identity, &wanted, 2) {
                         // While commits are delayed, the broker's request would time out.
-                        Ok(((), effects)) => self.h.apply(effects) == Appended::Committed,
+                        Ok(((), effects)) => self.h.apply(effects) == AppendResult::Committed,
                         Err(_) => false,
                     }
                 } else {
@@ -558,9 +558,9 @@ impl Sim {
                 if !is_verified {
                     return self.write_failed(&write);
                 }
-                write.stage = Stage::Verified(guard);
+                write.stage = WriteStage::Verified(guard);
             }
-            Stage::Verified(guard) => {
+            WriteStage::Verified(guard) => {
                 if log.append(write.identity, guard, write.transaction).is_err() {
                     return self.write_failed(&write);
                 }
@@ -578,7 +578,7 @@ impl Sim {
         self.writes.push(write);
     }
 
-    fn write_failed(&mut self, write: &Write) {
+    fn write_failed(&mut self, write: &InFlightWrite) {
         let producer = &mut self.producers[write.at];
         if let ProducerState::Writing { transaction, has_failed, .. } = &mut producer.doing
             && *transaction == write.transaction
@@ -716,7 +716,7 @@ impl Sim {
 fn random_histories_hold_every_invariant() {
     let (mut committed, mut aborted, mut read) = (0, 0, 0);
     let test = "coordinator::transaction::sim::random_histories_hold_every_invariant";
-    let is_usual = histories::play(test, HISTORIES, |seed| {
+    let is_usual = histories::play(test, RUN_COUNT, |seed| {
         let mut sim = Sim::new(seed);
         for _ in 0..STEPS {
             sim.step();

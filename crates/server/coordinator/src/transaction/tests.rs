@@ -35,7 +35,7 @@ impl Environment for TestEnvironment {
 
 /// The result of appending an operation's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Appended {
+pub(super) enum AppendResult {
     Committed,
     /// In the log but not committed until [`Harness::release`].
     Held,
@@ -58,10 +58,10 @@ pub(super) struct Harness {
 
 impl Harness {
     pub(super) fn new(version: i16) -> Harness {
-        Harness::with(TransactionCoordinatorConfig::default(), version)
+        Harness::with_config(TransactionCoordinatorConfig::default(), version)
     }
 
-    pub(super) fn with(config: TransactionCoordinatorConfig, version: i16) -> Harness {
+    pub(super) fn with_config(config: TransactionCoordinatorConfig, version: i16) -> Harness {
         let environment = Arc::new(TestEnvironment {
             next_producer_id: AtomicI64::new(100),
             is_out_of_ids: AtomicBool::new(false),
@@ -110,14 +110,14 @@ impl Harness {
         shard
     }
 
-    pub(super) fn apply(&mut self, effects: Effects) -> Appended {
+    pub(super) fn apply(&mut self, effects: Effects) -> AppendResult {
         if !effects.records.is_empty() {
             if let Some(error) = self.refuse {
                 if let Some(after) = effects.after_commit {
                     let effects = self.shard.committed(after, Err(error), self.now);
                     self.apply(effects);
                 }
-                return Appended::Refused(error);
+                return AppendResult::Refused(error);
             }
             assert!(effects.replay, "every record of a transaction is state");
         }
@@ -128,7 +128,7 @@ impl Harness {
         match (&mut self.held, effects.after_commit) {
             (Some(held), after) => {
                 held.extend(after);
-                Appended::Held
+                AppendResult::Held
             }
             (None, after) => {
                 self.committed = self.log.len();
@@ -136,7 +136,7 @@ impl Harness {
                     let effects = self.shard.committed(after, Ok(()), self.now);
                     self.apply(effects);
                 }
-                Appended::Committed
+                AppendResult::Committed
             }
         }
     }
@@ -350,7 +350,7 @@ fn init_with_current_id_and_epoch_bumps_the_epoch() {
 }
 
 #[test]
-fn used_up_epochs_are_followed_by_a_new_producer_id() {
+fn epoch_exhaustion_allocates_a_new_producer_id() {
     let mut h = Harness::new(2);
     h.init(None).expect("an identity");
     h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
@@ -440,7 +440,7 @@ fn wall_clock_jumps_do_not_affect_transaction_timeouts() {
 
 #[test]
 fn a_two_phase_commit_does_not_time_out() {
-    let mut h = Harness::with(TransactionCoordinatorConfig { two_phase_commit_enable: true, ..Default::default() }, 2);
+    let mut h = Harness::with_config(TransactionCoordinatorConfig { two_phase_commit_enable: true, ..Default::default() }, 2);
     let mut request = InitProducerId {
         transactional_id: "id".to_owned(),
         timeout_ms: 0,

@@ -26,11 +26,11 @@ pub(super) struct Action<'a> {
     pub(super) logged: AuditPolicy,
 }
 
-pub(super) fn logs_allowed() -> bool {
+pub(super) fn should_log_allowed() -> bool {
     tracing::enabled!(target: AUTHORIZER, Level::DEBUG)
 }
 
-pub(super) fn log(ctx: &RequestContext, host: &str, action: &Action<'_>, decision: Decision<'_>) {
+pub(super) fn log_decision(ctx: &RequestContext, host: &str, action: &Action<'_>, decision: Decision<'_>) {
     let message = || {
         let Action { operation, resource: Resource { resource_type, name }, references, .. } = action;
         let (principal, api, result) = (&ctx.principal, ctx.api.name(), if decision.is_allowed() { "Allowed" } else { "Denied" });

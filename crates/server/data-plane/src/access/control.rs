@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ottla_controller::acls::acl_of;
+use ottla_controller::acls::to_acl;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{AccessControlEntry, MetadataImage};
@@ -67,7 +67,7 @@ impl AccessControl {
         // Read the version first, so that a stale decision is never cached under a newer version.
         let version = self.version.load(Ordering::Acquire);
         let decide = || self.decide(ctx, action, version > 0);
-        match audit::logs_allowed() {
+        match audit::should_log_allowed() {
             true => decide(),
             false => ctx.connection.rights.check(version, &ctx.principal, action.operation, action.resource, decide),
         }
@@ -80,14 +80,14 @@ impl AccessControl {
         }
         let host = host_text(ctx.client_address.ip());
         let decision = authorizer.decide(&ctx.principal, &host, action.operation, action.resource);
-        audit::log(ctx, &host, action, decision);
+        audit::log_decision(ctx, &host, action, decision);
         if decision.is_allowed() {
             return Ok(());
         }
         if action.logged == AuditPolicy::Always {
             self.count_denial(&ctx.principal);
         }
-        Err(denial(action.resource.resource_type))
+        Err(denial_error_code(action.resource.resource_type))
     }
 
     pub(super) fn allows_any(&self, ctx: &RequestContext, operation: AclOperation, resource_type: ResourceType) -> bool {
@@ -114,7 +114,7 @@ impl AccessControl {
     }
 }
 
-fn denial(resource_type: ResourceType) -> ErrorCode {
+fn denial_error_code(resource_type: ResourceType) -> ErrorCode {
     match resource_type {
         ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
         ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
@@ -124,14 +124,14 @@ fn denial(resource_type: ResourceType) -> ErrorCode {
     }
 }
 
-fn has_networks(image: &MetadataImage) -> bool {
+fn supports_cidr_hosts(image: &MetadataImage) -> bool {
     image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_cidr_acls())
 }
 
 /// Logs one warning for the selected ACLs whose host is a network that can match no client.
 pub fn warn_of_unmatchable_hosts(image: &MetadataImage, is_selected: impl Fn(&AccessControlEntry) -> bool) {
     let entries = image.acls.entries.values();
-    let mut reasons = entries.filter_map(|entry| why_cidr_never_matches(&entry.host, has_networks(image)).filter(|_| is_selected(entry)));
+    let mut reasons = entries.filter_map(|entry| why_cidr_never_matches(&entry.host, supports_cidr_hosts(image)).filter(|_| is_selected(entry)));
     if let Some(reason) = reasons.next() {
         match reasons.count() {
             0 => tracing::warn!("an ACL has no effect: {reason}"),
@@ -152,13 +152,13 @@ impl Publisher for AccessControl {
         }
         let (before, after) = (&delta.image().acls.entries, &image.acls.entries);
         let mut authorizer = Authorizer::clone(&self.authorizer());
-        authorizer.set_matches_networks(has_networks(image));
+        authorizer.set_matches_networks(supports_cidr_hosts(image));
         warn_of_unmatchable_hosts(image, |entry| !before.contains_key(&entry.id));
         for id in before.keys().filter(|id| !after.contains_key(*id)) {
             authorizer.remove(*id);
         }
         for entry in after.values().filter(|entry| before.get(&entry.id) != Some(entry)) {
-            authorizer.insert(entry.id, acl_of(entry));
+            authorizer.insert(entry.id, to_acl(entry));
         }
         *self.authorizer.write() = Arc::new(authorizer);
         self.version.fetch_add(1, Ordering::Release);

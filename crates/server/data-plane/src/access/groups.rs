@@ -8,7 +8,7 @@ use ottla_wire::protocol::messages::*;
 use super::{Access, Resource};
 
 /// A group's entry in a describe-groups response.
-pub trait Description {
+pub trait GroupDescription {
     fn denied(group_id: String) -> Self;
 
     /// Returns as much of the description as the client may see.
@@ -16,7 +16,7 @@ pub trait Description {
 }
 
 /// Returns error entries for unauthorized groups, followed by `describe`'s results for the rest.
-pub async fn describe_authorized<G: Description, F: Future<Output = Vec<G>>>(
+pub async fn describe_authorized<G: GroupDescription, F: Future<Output = Vec<G>>>(
     access: Access<'_>,
     mut group_ids: Vec<String>,
     with_operations: bool,
@@ -27,11 +27,11 @@ pub async fn describe_authorized<G: Description, F: Future<Output = Vec<G>>>(
     denied.into_iter().map(G::denied).chain(shown).collect()
 }
 
-/// Implements [`Description`] for a response module. If the response names topics, also takes a
+/// Implements [`GroupDescription`] for a response module. If the response names topics, also takes a
 /// function that lists them and Kafka's error message for an unauthorized topic.
 macro_rules! description {
     ($response:ident $(, $topics:ident, $text:expr)?) => {
-        impl Description for $response::DescribedGroup {
+        impl GroupDescription for $response::DescribedGroup {
             fn denied(group_id: String) -> Self {
                 Self { group_id, error_code: ErrorCode::GroupAuthorizationFailed.code(), ..Default::default() }
             }

@@ -44,12 +44,12 @@ impl<'a> Access<'a> {
     }
 
     /// Logs denials only at TRACE. For checks that filter a list or have a fallback permission.
-    pub fn quietly(self) -> Access<'a> {
+    pub fn without_denial_log(self) -> Access<'a> {
         Access { logged: AuditPolicy::IfAllowed, ..self }
     }
 
     /// Logs all results only at TRACE. For checks that do not lead to a use of the resource.
-    pub fn silently(self) -> Access<'a> {
+    pub fn without_audit_log(self) -> Access<'a> {
         Access { logged: AuditPolicy::Never, ..self }
     }
 
@@ -59,8 +59,8 @@ impl<'a> Access<'a> {
     }
 
     /// Returns an access that allows everything if the client may do `operation` on the cluster.
-    pub fn or_on_cluster(self, operation: AclOperation) -> Access<'a> {
-        Access { control: self.control.filter(|_| !self.quietly().may(operation, Resource::CLUSTER)), ..self }
+    pub fn with_cluster_override(self, operation: AclOperation) -> Access<'a> {
+        Access { control: self.control.filter(|_| !self.without_denial_log().may(operation, Resource::CLUSTER)), ..self }
     }
 
     /// Returns whether any operation can be denied.
@@ -89,7 +89,7 @@ impl<'a> Access<'a> {
     }
 
     /// Returns a check for one resource type that logs each denied name only once.
-    fn once_for_each_name(self, operation: AclOperation) -> impl FnMut(Resource<'_>) -> Result<(), ErrorCode> {
+    fn memoized_checker(self, operation: AclOperation) -> impl FnMut(Resource<'_>) -> Result<(), ErrorCode> {
         let mut denied = BTreeMap::new();
         move |resource| match denied.get(resource.name) {
             Some(error) => Err(*error),
@@ -101,7 +101,7 @@ impl<'a> Access<'a> {
     pub fn check_topics(self, operation: AclOperation, names: impl IntoIterator<Item: AsRef<str>>) -> Result<(), ErrorCode> {
         let mut result = Ok(());
         if self.is_restricted() {
-            let mut check = self.once_for_each_name(operation);
+            let mut check = self.memoized_checker(operation);
             names.into_iter().for_each(|name| result = result.and(check(Resource::topic(name.as_ref()))));
         }
         result
@@ -120,7 +120,7 @@ impl<'a> Access<'a> {
 
     /// Removes the items on whose resource the client may not do `operation`, and returns them.
     pub fn take_denied<T>(self, operation: AclOperation, items: &mut Vec<T>, resource: impl Fn(&T) -> Resource<'_>) -> Vec<T> {
-        let mut check = self.once_for_each_name(operation);
+        let mut check = self.memoized_checker(operation);
         if self.is_restricted() { items.extract_if(.., |item| check(resource(item)).is_err()).collect() } else { Vec::new() }
     }
 
@@ -130,13 +130,13 @@ impl<'a> Access<'a> {
     }
 
     /// Returns whether the client may do `operation` on at least one resource of this type.
-    pub fn may_on_any(self, operation: AclOperation, resource_type: ResourceType) -> bool {
+    pub fn is_allowed_on_any(self, operation: AclOperation, resource_type: ResourceType) -> bool {
         self.control.is_none_or(|control| control.allows_any(self.ctx, operation, resource_type))
     }
 
     /// Returns a bit for each operation that the client may do on a resource (KIP-430).
     pub fn operations(self, resource: Resource<'_>) -> i32 {
-        let allowed = resource.resource_type.operations().iter().filter(|&&operation| self.silently().may(operation, resource));
+        let allowed = resource.resource_type.operations().iter().filter(|&&operation| self.without_audit_log().may(operation, resource));
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
@@ -148,6 +148,6 @@ impl<'a> Access<'a> {
     /// Returns a filter for work that outlives the request, or `None` if no topic is hidden.
     pub fn visible_topics(self) -> Option<TopicFilter> {
         let (control, ctx) = (Arc::clone(self.control?), self.ctx.clone());
-        Some(Arc::new(move |name| Access::new(Some(&control), &ctx).quietly().may(AclOperation::Describe, Resource::topic(name))))
+        Some(Arc::new(move |name| Access::new(Some(&control), &ctx).without_denial_log().may(AclOperation::Describe, Resource::topic(name))))
     }
 }

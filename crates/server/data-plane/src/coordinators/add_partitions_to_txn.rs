@@ -13,10 +13,10 @@ use ottla_wire::protocol::messages::add_partitions_to_txn_request::{AddPartition
 use ottla_wire::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::transaction::TransactionCoordinator;
-use crate::inter_broker::batches::{BatchedCall, Batches};
-use crate::inter_broker::{InterBroker, Leader};
+use crate::inter_broker::batches::{BatchedCall, CallBatcher};
+use crate::inter_broker::{InterBrokerClient, LeaderLocation};
 
-type Results = Vec<(TopicPartition, ErrorCode)>;
+type PartitionResults = Vec<(TopicPartition, ErrorCode)>;
 
 /// The partitions of one producer's transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,21 +31,21 @@ pub(crate) struct AddPartitions {
 /// Routes AddPartitionsToTxn calls to the local or a remote transaction coordinator.
 pub struct AddPartitionsToTxn {
     coordinator: Arc<TransactionCoordinator>,
-    brokers: Arc<InterBroker>,
-    others: Arc<Batches<AddPartitions>>,
+    brokers: Arc<InterBrokerClient>,
+    others: Arc<CallBatcher<AddPartitions>>,
 }
 
 impl AddPartitionsToTxn {
-    pub fn new(coordinator: Arc<TransactionCoordinator>, brokers: Arc<InterBroker>) -> AddPartitionsToTxn {
-        AddPartitionsToTxn { coordinator, others: Batches::new(Arc::clone(&brokers)), brokers }
+    pub fn new(coordinator: Arc<TransactionCoordinator>, brokers: Arc<InterBrokerClient>) -> AddPartitionsToTxn {
+        AddPartitionsToTxn { coordinator, others: CallBatcher::new(Arc::clone(&brokers)), brokers }
     }
 
     /// Sends the call to the coordinator, without retries.
-    pub(crate) async fn ask(&self, call: AddPartitions) -> Results {
+    pub(crate) async fn ask(&self, call: AddPartitions) -> PartitionResults {
         let coordinator = self.coordinator.partition_for(&call.transactional_id);
         match self.brokers.leader(topic_name::TRANSACTION_STATE, coordinator) {
-            Some(Leader::ThisBroker) => self.call_local(call).await,
-            Some(Leader::Other(broker)) => {
+            Some(LeaderLocation::ThisBroker) => self.call_local(call).await,
+            Some(LeaderLocation::Other(broker)) => {
                 let partitions = call.partitions.clone();
                 // There is no answer if the request ended with an internal error.
                 self.others.submit(broker, call).await.unwrap_or_else(|_| with_each(partitions, |_| ErrorCode::NetworkException))
@@ -54,7 +54,7 @@ impl AddPartitionsToTxn {
         }
     }
 
-    async fn call_local(&self, call: AddPartitions) -> Results {
+    async fn call_local(&self, call: AddPartitions) -> PartitionResults {
         let AddPartitions { transactional_id, producer, partitions, verify_only } = call;
         if verify_only {
             return self.coordinator.verify_partitions(transactional_id, producer, partitions).await;
@@ -65,14 +65,14 @@ impl AddPartitionsToTxn {
 }
 
 impl AddPartitions {
-    fn all(self, error: ErrorCode) -> Results {
+    fn all(self, error: ErrorCode) -> PartitionResults {
         with_each(self.partitions, |_| error)
     }
 }
 
 impl BatchedCall for AddPartitions {
     type Request = AddPartitionsToTxnRequest;
-    type Answer = Results;
+    type Answer = PartitionResults;
 
     fn conflicts_with(&self, other: &AddPartitions) -> bool {
         self.transactional_id == other.transactional_id
@@ -94,7 +94,7 @@ impl BatchedCall for AddPartitions {
         AddPartitionsToTxnRequest { transactions: calls.iter().map(transaction).collect(), ..Default::default() }
     }
 
-    fn answer(self, response: Result<&AddPartitionsToTxnResponse, ErrorCode>) -> Results {
+    fn answer(self, response: Result<&AddPartitionsToTxnResponse, ErrorCode>) -> PartitionResults {
         let response = match response {
             Ok(response) => response,
             // As in Kafka, records are accepted if the coordinator is too old to verify them.

@@ -30,18 +30,18 @@ const USE_DEFAULT: i16 = -1;
 ///
 /// The ACLs and the quota of the `client` that named the topics apply. It is `None` for the
 /// coordinators' topics, because the broker creates those for itself.
-pub async fn create(broker: &Arc<Broker>, client: Option<&RequestContext>, names: &[&str]) -> Vec<(String, ErrorCode)> {
-    create_with(broker, client, names, &[]).await
+pub async fn create_topics(broker: &Arc<Broker>, client: Option<&RequestContext>, names: &[&str]) -> Vec<(String, ErrorCode)> {
+    create_with_configs(broker, client, names, &[]).await
 }
 
-/// As [`create`], and sets these configs on the new topics.
-pub(crate) async fn create_with(
+/// As [`create_topics`], and sets these configs on the new topics.
+pub(crate) async fn create_with_configs(
     broker: &Arc<Broker>,
     client: Option<&RequestContext>,
     names: &[&str],
     configs: &[(&str, &str)],
 ) -> Vec<(String, ErrorCode)> {
-    let access = client.map(|ctx| broker.access(ctx).or_on_cluster(Create));
+    let access = client.map(|ctx| broker.access(ctx).with_cluster_override(Create));
     let (mut creatable, mut refused) = (Vec::new(), Vec::new());
     for &name in names {
         let allowed = access.map_or(Ok(()), |access| access.check(Create, Resource::topic(name)));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_of_a_client_has_the_controllers_defaults_unless_the_broker_sets_its_own() {
+    fn user_topics_use_controller_defaults_unless_the_broker_overrides_them() {
         let topic = creatable_topic(&config(&[]), "t");
         assert_eq!((topic.num_partitions, topic.replication_factor, topic.configs.len()), (-1, -1, 0));
         let topic = creatable_topic(&config(&[("num.partitions", "4"), ("default.replication.factor", "2")]), "t");
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_coordinators_topic_has_the_coordinators_configs() {
+    fn internal_topics_use_their_coordinator_configs() {
         let topic = creatable_topic(&config(&[("offsets.topic.num.partitions", "5")]), "__consumer_offsets");
         assert_eq!((topic.num_partitions, topic.replication_factor), (5, 1));
         let configs: Vec<_> = topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref().unwrap_or(""))).collect();

@@ -14,21 +14,21 @@ use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition,
 use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use tokio::task::JoinSet;
 
-use crate::inter_broker::{InterBroker, Leader};
+use crate::inter_broker::{InterBrokerClient, LeaderLocation};
 
 /// Each partition with its high watermark.
 pub(crate) type EndOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
-pub async fn end_offsets(brokers: &Arc<InterBroker>, replicas: &Replicas, partitions: BTreeSet<TopicPartition>) -> EndOffsets {
+pub async fn end_offsets(brokers: &Arc<InterBrokerClient>, replicas: &Replicas, partitions: BTreeSet<TopicPartition>) -> EndOffsets {
     let mut ends = EndOffsets::new();
     let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for it in partitions {
         match brokers.leader(&it.topic, it.partition) {
-            Some(Leader::ThisBroker) => {
+            Some(LeaderLocation::ThisBroker) => {
                 let log = replicas.partition(&it.topic, it.partition).and_then(|partition| partition.leader_log(-1));
                 ends.insert(it, log.map(|log| log.high_watermark()));
             }
-            Some(Leader::Other(broker)) => elsewhere.entry(broker).or_default().push(it),
+            Some(LeaderLocation::Other(broker)) => elsewhere.entry(broker).or_default().push(it),
             None => drop(ends.insert(it, Err(ErrorCode::LeaderNotAvailable))),
         }
     }
@@ -36,15 +36,15 @@ pub async fn end_offsets(brokers: &Arc<InterBroker>, replicas: &Replicas, partit
     for (broker, partitions) in elsewhere {
         let brokers = Arc::clone(brokers);
         asking.spawn(boxed(async move {
-            let response = brokers.call(broker, &request(&partitions)).await;
-            ends_of(partitions, response)
+            let response = brokers.call(broker, &build_request(&partitions)).await;
+            extract_end_offsets(partitions, response)
         }));
     }
     ends.extend(asking.join_all().await.into_iter().flatten());
     ends
 }
 
-fn request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
+fn build_request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
     let partition = |it: &TopicPartition| {
         let wanted = ListOffsetsPartition {
             partition_index: it.partition,
@@ -62,7 +62,7 @@ fn request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
     }
 }
 
-fn ends_of(partitions: Vec<TopicPartition>, response: Result<ListOffsetsResponse, ErrorCode>) -> EndOffsets {
+fn extract_end_offsets(partitions: Vec<TopicPartition>, response: Result<ListOffsetsResponse, ErrorCode>) -> EndOffsets {
     let missing = response.as_ref().err().copied().unwrap_or(ErrorCode::UnknownTopicOrPartition);
     let mut ends: EndOffsets = partitions.into_iter().map(|it| (it, Err(missing))).collect_map();
     for topic in response.into_iter().flat_map(|response| response.topics) {
@@ -91,10 +91,10 @@ mod tests {
         };
         let answered = vec![partition(0, ErrorCode::None), partition(1, ErrorCode::NotLeaderOrFollower)];
         let topics = vec![ListOffsetsTopicResponse { name: "t".to_owned(), partitions: answered, ..Default::default() }];
-        let ends = ends_of(partitions.clone(), Ok(ListOffsetsResponse { topics, ..Default::default() }));
+        let ends = extract_end_offsets(partitions.clone(), Ok(ListOffsetsResponse { topics, ..Default::default() }));
         let expected = [Ok(7), Err(ErrorCode::NotLeaderOrFollower), Err(ErrorCode::UnknownTopicOrPartition)];
         assert_eq!(ends.into_values().collect::<Vec<_>>(), expected);
-        let ends = ends_of(partitions, Err(ErrorCode::NetworkException));
+        let ends = extract_end_offsets(partitions, Err(ErrorCode::NetworkException));
         assert_eq!(ends.into_values().collect::<Vec<_>>(), [Err(ErrorCode::NetworkException); 3]);
     }
 }

@@ -165,7 +165,7 @@ impl GroupCoordinator {
         if let Err(error) = validate_join_group(&self.config, &request) {
             return failed(request.member_id, error);
         }
-        let client = client(ctx);
+        let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
         let resolve_regexes = self.regex_resolver(partition, visible);
         let parked = self.runtime.park(partition, move |shard, now, waiter| {
@@ -226,7 +226,7 @@ impl GroupCoordinator {
         if let Err(error) = validate_consumer_group_heartbeat(&self.config, &request, ctx.api_version) {
             return failed(error.error, Some(error.message));
         }
-        let client = client(ctx);
+        let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
         let resolve_regexes = self.regex_resolver(partition, visible);
         let changes_subscription =
@@ -271,7 +271,7 @@ impl GroupCoordinator {
         if let Err(error) = validate_streams_group_heartbeat(&request) {
             return error.into();
         }
-        let client = client(ctx);
+        let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
         let beat = self.runtime.write(partition, move |shard, now| Ok(shard.streams_group_heartbeat(now, &client, request)));
         beat.await.unwrap_or_else(StreamsHeartbeatAnswer::from)
@@ -336,7 +336,7 @@ impl GroupCoordinator {
         ctx: &RequestContext,
         request: OffsetCommitRequest,
     ) -> Result<OffsetCommitResponse, ErrorCode> {
-        let client = client(ctx);
+        let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
         self.runtime.submit_batchable(partition, move |shard, now| shard.commit_offsets(now, &client, &request)).await
     }
@@ -439,7 +439,7 @@ impl GroupCoordinator {
                 });
                 groups.collect::<Vec<_>>()
             });
-            all.extend(self.unless_stalled(partition, read).await);
+            all.extend(self.read_unless_stalled(partition, read).await);
         }
         all
     }
@@ -458,19 +458,19 @@ impl GroupCoordinator {
                 });
                 committed.collect::<Vec<_>>()
             });
-            all.extend(self.unless_stalled(partition, read).await);
+            all.extend(self.read_unless_stalled(partition, read).await);
         }
         all
     }
 
     /// Returns the result of `read`, or an empty list if it fails or the shard's disk has stalled.
-    async fn unless_stalled<T>(&self, partition: i32, read: impl Future<Output = Result<Vec<T>, ErrorCode>>) -> Vec<T> {
+    async fn read_unless_stalled<T>(&self, partition: i32, read: impl Future<Output = Result<Vec<T>, ErrorCode>>) -> Vec<T> {
         let hosted = self.replicas.partition(topic_name::CONSUMER_OFFSETS, partition);
         let is_stalled = || hosted.as_ref().is_ok_and(|it| it.is_stalled() || it.disk().is_none());
         if is_stalled() {
             Vec::new()
         } else {
-            ottla_log::internal::unless_stalled(is_stalled, read).await.and_then(Result::ok).unwrap_or_default()
+            ottla_log::internal::run_unless_stalled(is_stalled, read).await.and_then(Result::ok).unwrap_or_default()
         }
     }
 
@@ -572,7 +572,7 @@ async fn resolve(
     }
 }
 
-pub(crate) fn client(ctx: &RequestContext) -> ClientContext {
+pub(crate) fn client_context(ctx: &RequestContext) -> ClientContext {
     ClientContext { client_id: ctx.client_id.clone().unwrap_or_default(), client_host: ctx.client_host(), api_version: ctx.api_version }
 }
 
@@ -580,13 +580,13 @@ pub(crate) fn client(ctx: &RequestContext) -> ClientContext {
 /// `group.KIND.max.SETTING`.
 fn bounded_config(config: &BrokerConfig, kind: &str, setting: &str) -> Bounded {
     Bounded {
-        default: int(config, &format!("group.{kind}.{setting}")),
-        min: int(config, &format!("group.{kind}.min.{setting}")),
-        max: int(config, &format!("group.{kind}.max.{setting}")),
+        default: int_config(config, &format!("group.{kind}.{setting}")),
+        min: int_config(config, &format!("group.{kind}.min.{setting}")),
+        max: int_config(config, &format!("group.{kind}.max.{setting}")),
     }
 }
 
-fn int(config: &BrokerConfig, name: &str) -> i32 {
+fn int_config(config: &BrokerConfig, name: &str) -> i32 {
     i32::try_from(config.long(name)).unwrap_or(i32::MAX)
 }
 
@@ -612,8 +612,8 @@ fn streams_settings(config: &BrokerConfig) -> StreamsSettings {
     let plugin = config.value("group.streams.topology.description.plugin.class").to_text();
     StreamsSettings {
         task_offset_interval_ms: Bounded {
-            default: int(config, "group.streams.task.offset.interval.ms"),
-            min: int(config, "group.streams.min.task.offset.interval.ms"),
+            default: int_config(config, "group.streams.task.offset.interval.ms"),
+            min: int_config(config, "group.streams.min.task.offset.interval.ms"),
             max: i32::MAX,
         },
         acceptable_recovery_lag: config.long("group.streams.acceptable.recovery.lag"),
@@ -643,14 +643,14 @@ fn group_config(config: &BrokerConfig) -> GroupCoordinatorConfig {
         streams_heartbeat_interval_ms: bounded_config(config, "streams", "heartbeat.interval.ms"),
         streams_assignment_interval_ms: bounded_config(config, "streams", "assignment.interval.ms"),
         streams_initial_rebalance_delay_ms: Bounded {
-            default: int(config, "group.streams.initial.rebalance.delay.ms"),
+            default: int_config(config, "group.streams.initial.rebalance.delay.ms"),
             min: 0,
             max: i32::MAX,
         },
         streams_num_standby_replicas: Bounded {
-            default: int(config, "group.streams.num.standby.replicas"),
+            default: int_config(config, "group.streams.num.standby.replicas"),
             min: 0,
-            max: int(config, "group.streams.max.standby.replicas"),
+            max: int_config(config, "group.streams.max.standby.replicas"),
         },
         streams_max_size: usize::try_from(config.long("group.streams.max.size")).unwrap_or(0),
         consumer_max_size: usize::try_from(config.long("group.consumer.max.size")).unwrap_or(0),

@@ -24,8 +24,8 @@ use ottla_wire::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResp
 
 use super::group::GroupCoordinator;
 use super::log::marker_batch;
-use crate::inter_broker::InterBroker;
-use crate::inter_broker::batches::{BatchedCall, Batches};
+use crate::inter_broker::InterBrokerClient;
+use crate::inter_broker::batches::{BatchedCall, CallBatcher};
 
 pub(crate) type MarkerResults = Vec<(TopicPartition, ErrorCode)>;
 
@@ -35,7 +35,7 @@ pub(crate) struct MarkerWriter {
     clock: Arc<dyn Clock>,
     /// How long a marker may take to be replicated.
     timeout: Duration,
-    others: Arc<Batches<SentMarker>>,
+    others: Arc<CallBatcher<SentMarker>>,
 }
 
 impl MarkerWriter {
@@ -44,9 +44,9 @@ impl MarkerWriter {
         groups: Arc<GroupCoordinator>,
         clock: Arc<dyn Clock>,
         timeout: Duration,
-        brokers: Arc<InterBroker>,
+        brokers: Arc<InterBrokerClient>,
     ) -> MarkerWriter {
-        MarkerWriter { replicas, groups, clock, timeout, others: Batches::new(brokers) }
+        MarkerWriter { replicas, groups, clock, timeout, others: CallBatcher::new(brokers) }
     }
 
     /// Writes a marker to partitions with local or remote leaders. Skips deleted partitions.
@@ -182,12 +182,12 @@ impl BatchedCall for SentMarker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inter_broker::mock::{Mock, PEER};
+    use crate::inter_broker::mock::{MockBroker, PEER_BROKER_ID};
     use ottla_wire::protocol::messages::write_txn_markers_response::{WritableTxnMarkerResult, WritableTxnMarkerTopicResult};
 
     #[tokio::test]
     async fn a_marker_reaches_another_broker() {
-        let mock = Mock::start(|request: WriteTxnMarkersRequest| async move {
+        let mock = MockBroker::start(|request: WriteTxnMarkersRequest| async move {
             let [marker] = request.markers.as_slice() else { panic!("one marker was sent") };
             assert_eq!((marker.producer_id, marker.producer_epoch, marker.coordinator_epoch, marker.transaction_version), (7, 1, 3, 2));
             assert!(marker.transaction_result);
@@ -208,8 +208,8 @@ mod tests {
         .await;
         let marker = TransactionMarker { producer_id: 7, producer_epoch: 1, coordinator_epoch: 3, commit: true, transaction_version: 2 };
         let partitions: Vec<TopicPartition> = (0..3).map(|partition| TopicPartition::new("t", partition)).collect();
-        let batches = Batches::new(Arc::clone(&mock.brokers));
-        let results = batches.submit(PEER, SentMarker { marker, partitions: partitions.clone() }).await.expect("results");
+        let batches = CallBatcher::new(Arc::clone(&mock.brokers));
+        let results = batches.submit(PEER_BROKER_ID, SentMarker { marker, partitions: partitions.clone() }).await.expect("results");
         let errors = [ErrorCode::None, ErrorCode::NotLeaderOrFollower, ErrorCode::NetworkException];
         assert_eq!(results, partitions.into_iter().zip(errors).collect::<Vec<_>>());
     }

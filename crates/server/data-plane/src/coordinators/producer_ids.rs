@@ -21,12 +21,12 @@ const PREFETCH_THRESHOLD: i64 = 100;
 
 /// The unused ids. `next` is empty if `current` is.
 #[derive(Debug, Default)]
-struct Blocks {
+struct IdBlocks {
     current: Range<i64>,
     next: Range<i64>,
 }
 
-impl Blocks {
+impl IdBlocks {
     fn take(&mut self) -> Option<i64> {
         let id = self.current.next();
         if self.current.is_empty() {
@@ -47,7 +47,7 @@ impl Blocks {
 #[derive(Debug)]
 pub struct ProducerIds {
     broker_id: i32,
-    blocks: Mutex<Blocks>,
+    blocks: Mutex<IdBlocks>,
     /// Notified when another block is needed.
     wanted: Notify,
     /// Notified after each attempt to fetch a block.
@@ -93,7 +93,7 @@ impl ProducerIds {
     }
 
     /// Fetches a block whenever one is needed, for ever.
-    pub async fn keep_filled(self: Arc<Self>, controller: ControllerHandle) {
+    pub async fn run_prefetch_loop(self: Arc<Self>, controller: ControllerHandle) {
         loop {
             self.wanted.notified().await;
             // If this fails, the next request that needs an id causes another attempt.
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn the_next_block_is_prefetched_and_used_without_a_gap() {
-        let mut blocks = Blocks::default();
+        let mut blocks = IdBlocks::default();
         assert_eq!((blocks.take(), blocks.is_low()), (None, true));
         blocks.add(0..PREFETCH_THRESHOLD);
         assert!(!blocks.is_low());

@@ -33,7 +33,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::log::CoordinatorLog;
 
-type Answer<T> = Result<(T, ottla_coordinator::share::Effects), ShareStateError>;
+type ShareStateResult<T> = Result<(T, ottla_coordinator::share::Effects), ShareStateError>;
 
 pub struct ShareCoordinator {
     runtime: Arc<Runtime<ShareShard, CoordinatorLog>>,
@@ -99,7 +99,7 @@ impl ShareCoordinator {
         &self,
         key: SharePartitionKey,
         what: &str,
-        operation: impl FnOnce(&mut ShareShard, Now, SharePartitionKey, bool) -> Answer<T> + Send + 'static,
+        operation: impl FnOnce(&mut ShareShard, Now, SharePartitionKey, bool) -> ShareStateResult<T> + Send + 'static,
     ) -> Result<T, ShareStateError> {
         let partition = self.partition_for(&key);
         let topic_exists = self.has_topic_partition(&key);

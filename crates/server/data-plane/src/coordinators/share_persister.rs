@@ -18,17 +18,17 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::share::ShareCoordinator;
-use crate::inter_broker::{InterBroker, Leader};
+use crate::inter_broker::{InterBrokerClient, LeaderLocation};
 
 /// The exponential backoff between retries.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::MAX);
 /// All attempts take about 13 seconds, which is longer than a broker's default session.
-const ATTEMPTS: u32 = 9;
+const MAX_ATTEMPTS: u32 = 9;
 
 /// A client for the local and remote share coordinators.
 pub struct SharePersister {
     coordinator: Arc<ShareCoordinator>,
-    brokers: Arc<InterBroker>,
+    brokers: Arc<InterBrokerClient>,
 }
 
 /// Takes the result of the only partition out of a response.
@@ -39,7 +39,7 @@ macro_rules! result_of {
 }
 
 impl SharePersister {
-    pub fn new(coordinator: Arc<ShareCoordinator>, brokers: Arc<InterBroker>) -> Arc<SharePersister> {
+    pub fn new(coordinator: Arc<ShareCoordinator>, brokers: Arc<InterBrokerClient>) -> Arc<SharePersister> {
         Arc::new(SharePersister { coordinator, brokers })
     }
 
@@ -49,7 +49,7 @@ impl SharePersister {
     }
 
     async fn try_initialize(&self, key: &SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
-        let Leader::Other(broker) = self.coordinator_of(key)? else {
+        let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.initialize(key.clone(), state_epoch, start_offset).await;
         };
         let partition = initialize::PartitionData { partition: key.partition, state_epoch, start_offset, ..Default::default() };
@@ -65,7 +65,7 @@ impl SharePersister {
     }
 
     async fn try_read(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<ReadState, ShareStateError> {
-        let Leader::Other(broker) = self.coordinator_of(key)? else {
+        let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.read(key.clone(), leader_epoch).await;
         };
         let partition = read::PartitionData { partition: key.partition, leader_epoch, ..Default::default() };
@@ -85,7 +85,7 @@ impl SharePersister {
     }
 
     async fn try_write(&self, key: &SharePartitionKey, state: &WriteState) -> Result<(), ShareStateError> {
-        let Leader::Other(broker) = self.coordinator_of(key)? else {
+        let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.write_state(key.clone(), state.clone()).await;
         };
         let partition = write::PartitionData {
@@ -109,7 +109,7 @@ impl SharePersister {
     }
 
     async fn try_delete(&self, key: &SharePartitionKey) -> Result<(), ShareStateError> {
-        let Leader::Other(broker) = self.coordinator_of(key)? else {
+        let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.delete(key.clone()).await;
         };
         let partition = delete::PartitionData { partition: key.partition, ..Default::default() };
@@ -125,7 +125,7 @@ impl SharePersister {
     }
 
     async fn try_read_summary(&self, key: &SharePartitionKey) -> Result<StateSummary, ShareStateError> {
-        let Leader::Other(broker) = self.coordinator_of(key)? else {
+        let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.read_summary(key.clone()).await;
         };
         let partition = summary::PartitionData { partition: key.partition, leader_epoch: -1, ..Default::default() };
@@ -141,7 +141,7 @@ impl SharePersister {
         })
     }
 
-    fn coordinator_of(&self, key: &SharePartitionKey) -> Result<Leader, ShareStateError> {
+    fn coordinator_of(&self, key: &SharePartitionKey) -> Result<LeaderLocation, ShareStateError> {
         let leader = self.brokers.leader(topic_name::SHARE_GROUP_STATE, self.coordinator.partition_for(key));
         leader.ok_or_else(|| ErrorCode::CoordinatorNotAvailable.into())
     }
@@ -168,7 +168,7 @@ async fn with_retries<T, F: Future<Output = Result<T, ShareStateError>>>(mut req
         use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator};
         matches!(code, CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator | NetworkException)
     };
-    for failures in 0..ATTEMPTS - 1 {
+    for failures in 0..MAX_ATTEMPTS - 1 {
         match request().await {
             Err(error) if is_retriable(error.code) => tokio::time::sleep(RETRY_BACKOFF.exact(failures)).await,
             other => return other,

@@ -20,17 +20,17 @@ use ottla_wire::protocol::messages::CreateTopicsRequest;
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 
 /// The maximum number of cached errors. Those that expire first are evicted.
-const MAX_ERRORS: usize = 1000;
+const MAX_CACHED_ERRORS: usize = 1000;
 
 /// Creates topics, and remembers which are being created and which could not be created.
 pub struct StreamsTopics {
     controller: ControllerHandle,
     clock: Arc<dyn Clock>,
-    state: Mutex<State>,
+    state: Mutex<CreationState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct CreationState {
     in_flight: HashSet<String>,
     errors: HashMap<String, TopicError>,
 }
@@ -47,7 +47,7 @@ impl StreamsTopics {
         StreamsTopics { controller, clock, state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CreationState> {
         self.state.lock()
     }
 
@@ -78,32 +78,32 @@ impl StreamsTopics {
                     errors.push((result.name, text));
                 }
             }
-            this.state().done(&names, errors, this.clock.monotonic_ms(), keep_ms);
+            this.state().finish_creation(&names, errors, this.clock.monotonic_ms(), keep_ms);
         }));
     }
 }
 
-impl State {
+impl CreationState {
     fn errors(&self, topics: &[String], now_ms: u64) -> Vec<(String, String)> {
         let error = |name: &String| self.errors.get(name).filter(|error| error.expires_ms > now_ms).map(|error| error.text.clone());
         topics.iter().filter_map(|name| Some((name.clone(), error(name)?))).collect()
     }
 
-    /// Returns the topics to create now. Report the result to [`State::done`].
+    /// Returns the topics to create now. Report the result to [`CreationState::finish_creation`].
     fn begin(&mut self, topics: Vec<CreatableTopic>, now_ms: u64) -> Vec<CreatableTopic> {
-        let State { in_flight, errors } = self;
+        let CreationState { in_flight, errors } = self;
         let has_failed = |name: &str| errors.get(name).is_some_and(|error| error.expires_ms > now_ms);
         topics.into_iter().filter(|topic| !has_failed(&topic.name) && in_flight.insert(topic.name.clone())).collect()
     }
 
     /// Records the end of the create request for these topics, and caches its errors.
-    fn done(&mut self, asked: &[String], errors: Vec<(String, String)>, now_ms: u64, keep_ms: u64) {
+    fn finish_creation(&mut self, asked: &[String], errors: Vec<(String, String)>, now_ms: u64, keep_ms: u64) {
         for name in asked {
             self.in_flight.remove(name);
         }
         self.errors.retain(|_, error| error.expires_ms > now_ms);
         for (name, text) in errors {
-            if self.errors.len() >= MAX_ERRORS
+            if self.errors.len() >= MAX_CACHED_ERRORS
                 && let Some(first) = self.errors.iter().min_by_key(|(_, error)| error.expires_ms).map(|(name, _)| name.clone())
             {
                 self.errors.remove(&first);
@@ -127,20 +127,20 @@ mod tests {
 
     #[test]
     fn only_one_create_request_per_topic_is_in_flight() {
-        let mut state = State::default();
+        let mut state = CreationState::default();
         let first = names(&state.begin(topics(&["a", "b"]), 0));
         assert_eq!(first, ["a", "b"]);
         assert_eq!(names(&state.begin(topics(&["b", "c"]), 0)), ["c"]);
-        state.done(&first, Vec::new(), 0, 10);
+        state.finish_creation(&first, Vec::new(), 0, 10);
         assert_eq!(names(&state.begin(topics(&["b"]), 0)), ["b"]);
     }
 
     #[test]
     fn an_error_is_cached_until_it_expires() {
-        let mut state = State::default();
+        let mut state = CreationState::default();
         let asked = names(&state.begin(topics(&["a"]), 0));
         let error = ("a".to_owned(), "no".to_owned());
-        state.done(&asked, vec![error.clone()], 0, 10);
+        state.finish_creation(&asked, vec![error.clone()], 0, 10);
         assert_eq!(state.errors(&asked, 9), [error]);
         assert!(state.begin(topics(&["a"]), 9).is_empty());
         assert!(state.errors(&asked, 10).is_empty());
@@ -149,11 +149,11 @@ mod tests {
 
     #[test]
     fn the_error_cache_is_bounded() {
-        let mut state = State::default();
-        for number in 0..2 * MAX_ERRORS {
-            state.done(&[], vec![(number.to_string(), String::new())], number as u64, 1_000_000);
+        let mut state = CreationState::default();
+        for number in 0..2 * MAX_CACHED_ERRORS {
+            state.finish_creation(&[], vec![(number.to_string(), String::new())], number as u64, 1_000_000);
         }
-        assert_eq!(state.errors.len(), MAX_ERRORS);
+        assert_eq!(state.errors.len(), MAX_CACHED_ERRORS);
         assert!(state.errors(&["0".to_owned()], 0).is_empty());
     }
 }

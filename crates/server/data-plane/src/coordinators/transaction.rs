@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_coordinator::internal::confirmed;
+use ottla_coordinator::internal::confirm_leadership_on_error;
 use ottla_coordinator::java_hash;
 use ottla_coordinator::runtime::Runtime;
 use ottla_coordinator::transaction::config::TransactionCoordinatorConfig;
@@ -40,7 +40,7 @@ use super::group::GroupCoordinator;
 use super::log::CoordinatorLog;
 use super::markers::MarkerWriter;
 use super::producer_ids::ProducerIds;
-use crate::inter_broker::InterBroker;
+use crate::inter_broker::InterBrokerClient;
 
 /// The backoff before marker results are reported again to a shard that is still loading.
 const LOADING_BACKOFF: Duration = Duration::from_millis(20);
@@ -64,7 +64,7 @@ impl TransactionCoordinator {
         replicas: Arc<Replicas>,
         groups: Arc<GroupCoordinator>,
         producer_ids: Arc<ProducerIds>,
-        brokers: Arc<InterBroker>,
+        brokers: Arc<InterBrokerClient>,
     ) -> TransactionCoordinator {
         let transaction_config = transaction_config(config);
         let log = Arc::new(CoordinatorLog {
@@ -89,7 +89,7 @@ impl TransactionCoordinator {
             move |transactional_id: &str| partition_for(&replicas.image(), num_partitions, transactional_id)
         };
         let (writer, reported_to) = (Arc::clone(&markers), Arc::downgrade(&runtime));
-        tokio::spawn(boxed(write_requested(requested, writer, reported_to, Arc::clone(&completed), partition_for)));
+        tokio::spawn(boxed(write_requested_markers(requested, writer, reported_to, Arc::clone(&completed), partition_for)));
         TransactionCoordinator { runtime, config: transaction_config, replicas, markers, completed }
     }
 
@@ -121,7 +121,7 @@ impl TransactionCoordinator {
         let partition = self.partition_for(&transactional_id);
         let add = move |shard: &mut TransactionShard, now| {
             let outcome = shard.add_partitions(now, &transactional_id, producer, &partitions, client_version);
-            confirmed(shard, &transactional_id, producer, outcome)
+            confirm_leadership_on_error(shard, &transactional_id, producer, outcome)
         };
         self.runtime.write(partition, add).await?
     }
@@ -151,7 +151,7 @@ impl TransactionCoordinator {
         let partition = self.partition_for(&request.transactional_id);
         let end = move |shard: &mut TransactionShard, now| {
             let outcome = shard.end_transaction(now, &request);
-            confirmed(shard, &request.transactional_id, request.producer, outcome)
+            confirm_leadership_on_error(shard, &request.transactional_id, request.producer, outcome)
         };
         self.runtime.write(partition, end).await?
     }
@@ -264,7 +264,7 @@ impl Environment for BrokerEnvironment {
 
 /// Writes the markers that shards request, concurrently across transactions, and reports the
 /// results. Returns when the shards are dropped.
-async fn write_requested(
+async fn write_requested_markers(
     mut requested: mpsc::UnboundedReceiver<TransactionMarkers>,
     writer: Arc<MarkerWriter>,
     runtime: Weak<TransactionRuntime>,
@@ -276,13 +276,13 @@ async fn write_requested(
         let partition = partition_for(&transactional_id);
         tokio::spawn(boxed(async move {
             let results = writer.write(marker, partitions).await;
-            report(&runtime, partition, MarkersWritten { transactional_id, marker, results }).await;
+            report_marker_results(&runtime, partition, MarkersWritten { transactional_id, marker, results }).await;
             completed.notify_waiters();
         }));
     }
 }
 
-async fn report(runtime: &Weak<TransactionRuntime>, partition: i32, report: MarkersWritten) {
+async fn report_marker_results(runtime: &Weak<TransactionRuntime>, partition: i32, report: MarkersWritten) {
     let report = Arc::new(report);
     loop {
         let Some(runtime) = runtime.upgrade() else { return };

@@ -35,15 +35,15 @@ pub(crate) enum TransactionSupport {
 }
 
 impl TransactionSupport {
-    pub(crate) fn of_produce(version: i16) -> TransactionSupport {
-        TransactionSupport::of(version, 11)
+    pub(crate) fn from_produce_version(version: i16) -> TransactionSupport {
+        TransactionSupport::from_version(version, 11)
     }
 
-    pub(crate) fn of_txn_offset_commit(version: i16) -> TransactionSupport {
-        TransactionSupport::of(version, 4)
+    pub(crate) fn from_offset_commit_version(version: i16) -> TransactionSupport {
+        TransactionSupport::from_version(version, 4)
     }
 
-    fn of(version: i16, first_with_abortable: i16) -> TransactionSupport {
+    fn from_version(version: i16, first_with_abortable: i16) -> TransactionSupport {
         match version {
             _ if version > first_with_abortable => TransactionSupport::AddPartition,
             _ if version == first_with_abortable => TransactionSupport::AbortableError,
@@ -57,7 +57,7 @@ impl TransactionSupport {
 }
 
 /// The guard for an append, or `None` if the partition is already in the open transaction.
-pub(crate) type Verified = Result<Option<VerificationGuard>, ErrorCode>;
+pub(crate) type VerificationResult = Result<Option<VerificationGuard>, ErrorCode>;
 
 /// Returns the value of `transaction.partition.verification.enable`.
 pub(crate) fn is_required(broker: &Broker) -> bool {
@@ -72,7 +72,7 @@ pub(crate) async fn verify(
     producer: ProducerIdAndEpoch,
     partitions: &[(TopicPartition, i32)],
     support: TransactionSupport,
-) -> HashMap<TopicPartition, Verified> {
+) -> HashMap<TopicPartition, VerificationResult> {
     if !support.adds_partitions() && !is_required(broker) {
         return HashMap::new();
     }
@@ -100,8 +100,8 @@ async fn verify_once(
     producer: ProducerIdAndEpoch,
     partitions: &[(TopicPartition, i32)],
     support: TransactionSupport,
-) -> HashMap<TopicPartition, Verified> {
-    let mut verified: HashMap<TopicPartition, Verified> = HashMap::with_capacity(partitions.len());
+) -> HashMap<TopicPartition, VerificationResult> {
+    let mut verified: HashMap<TopicPartition, VerificationResult> = HashMap::with_capacity(partitions.len());
     let mut unverified = BTreeSet::new();
     for (it, sequence) in partitions {
         let ProducerIdAndEpoch { producer_id, producer_epoch } = producer;
@@ -142,13 +142,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_versions_of_requests_have_kafkas_meaning() {
+    fn request_versions_map_to_transaction_support_as_in_kafka() {
         use TransactionSupport::{AbortableError, AddPartition, DefaultError};
         for (version, support) in [(3, DefaultError), (10, DefaultError), (11, AbortableError), (12, AddPartition), (13, AddPartition)] {
-            assert_eq!(TransactionSupport::of_produce(version), support);
+            assert_eq!(TransactionSupport::from_produce_version(version), support);
         }
         for (version, support) in [(3, DefaultError), (4, AbortableError), (5, AddPartition)] {
-            assert_eq!(TransactionSupport::of_txn_offset_commit(version), support);
+            assert_eq!(TransactionSupport::from_offset_commit_version(version), support);
         }
     }
 }

@@ -45,7 +45,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         return AddPartitionsToTxnResponse { error_code: error.code(), ..Default::default() };
     }
     ctx.exempt_from_quotas();
-    let add = |transaction| add(broker, ctx.api_version, transaction, BTreeSet::new());
+    let add = |transaction| add_partitions(broker, ctx.api_version, transaction, BTreeSet::new());
     AddPartitionsToTxnResponse { results_by_transaction: run_concurrently(request.transactions, add).await, ..Default::default() }
 }
 
@@ -61,7 +61,7 @@ async fn add_for_producer(
     // Only coordinators write to internal topics, so a client's transaction cannot include them.
     let is_denied = |name: &&String| topic_name::is_internal(name) || !access.may(Write, Resource::topic(name));
     let denied = transaction.topics.iter().map(|topic| &topic.name).filter(is_denied).cloned().collect();
-    add(broker, ctx.api_version, transaction, denied).await.topic_results
+    add_partitions(broker, ctx.api_version, transaction, denied).await.topic_results
 }
 
 fn partitions_of(transaction: &AddPartitionsToTxnTransaction) -> BTreeSet<TopicPartition> {
@@ -69,7 +69,7 @@ fn partitions_of(transaction: &AddPartitionsToTxnTransaction) -> BTreeSet<TopicP
     topics.flat_map(|topic| topic.partitions.iter().map(|&partition| TopicPartition::new(topic.name.clone(), partition))).collect()
 }
 
-async fn add(
+async fn add_partitions(
     broker: &Broker,
     api_version: i16,
     transaction: AddPartitionsToTxnTransaction,

@@ -48,12 +48,12 @@ pub async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersionsReque
     if kraft_version > 0 {
         finalized.push((features::KRAFT_VERSION, kraft_version));
     }
-    let mut apis = announced(ctx.served_apis);
+    let mut apis = advertised_apis(ctx.served_apis);
     if !node.has_telemetry_subscriptions.load(Ordering::Relaxed) {
         apis.retain(|api| ![Api::GetTelemetrySubscriptions.code(), Api::PushTelemetry.code()].contains(&api.api_key));
     }
     ApiVersionsResponse {
-        api_keys: apis.into_iter().filter_map(|api| as_forwarded(node, ctx, api)).collect(),
+        api_keys: apis.into_iter().filter_map(|api| limit_to_controller_versions(node, ctx, api)).collect(),
         supported_features: supported(&image, node.node_id(), ctx.api_version),
         finalized_features_epoch: image.provenance.offset,
         finalized_features: finalized
@@ -71,12 +71,12 @@ pub async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersionsReque
 
 /// Returns the UNSUPPORTED_VERSION response, sent as version 0 so that every client can read it.
 pub(crate) fn unsupported_version(ctx: &RequestContext) -> ApiVersionsResponse {
-    let api_keys = announced(ctx.served_apis).into_iter().filter(|api| api.api_key == Api::ApiVersions.code()).collect();
+    let api_keys = advertised_apis(ctx.served_apis).into_iter().filter(|api| api.api_key == Api::ApiVersions.code()).collect();
     ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), api_keys, ..Default::default() }
 }
 
 /// Returns the served APIs with the version ranges advertised to clients.
-fn announced(served: &[ApiVersion]) -> Vec<ApiVersion> {
+fn advertised_apis(served: &[ApiVersion]) -> Vec<ApiVersion> {
     let mut announced = served.to_vec();
     if let Some(produce) = announced.iter_mut().find(|api| api.api_key == Api::Produce.code()) {
         produce.min_version = 0;
@@ -86,7 +86,7 @@ fn announced(served: &[ApiVersion]) -> Vec<ApiVersion> {
 
 /// Limits an API to the versions that the active controller serves, if this broker forwards the
 /// requests to another node. Source: `ApiVersionsResponse.intersectForwardableApis`.
-fn as_forwarded(node: &Node, ctx: &RequestContext, api: ApiVersion) -> Option<ApiVersion> {
+fn limit_to_controller_versions(node: &Node, ctx: &RequestContext, api: ApiVersion) -> Option<ApiVersion> {
     let key = Api::from_code(api.api_key).filter(|&key| ctx.listener_kind == ListenerKind::Broker && is_forwardable(key));
     let Some(there) = key.and_then(|key| node.controller.versions_at_controller(key)) else { return Some(api) };
     let common = ApiVersion { min_version: api.min_version.max(there.min), max_version: api.max_version.min(there.max), ..api };
@@ -98,7 +98,7 @@ fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<Supported
     let of_broker = image.cluster.broker(node_id).map(|broker| &broker.supported_features);
     let features = of_broker.or_else(|| image.cluster.controllers.get(&node_id).map(|controller| &controller.supported_features));
     // Hide the internal feature, which admin tools would otherwise offer to upgrade.
-    let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| name != schema_validation::FEATURE && (version >= 4 || min > 0));
+    let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| name != schema_validation::VALIDATION_FEATURE && (version >= 4 || min > 0));
     shown
         .map(|(name, &(min_version, max_version))| SupportedFeatureKey {
             name: name.clone(),
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn produce_is_announced_from_version_0() {
         let api = |key: Api| ApiVersion { api_key: key.code(), min_version: 3, max_version: 13, ..Default::default() };
-        let announced = announced(&[api(Api::Produce), api(Api::Fetch)]);
+        let announced = advertised_apis(&[api(Api::Produce), api(Api::Fetch)]);
         assert_eq!(announced.iter().map(|api| (api.min_version, api.max_version)).collect::<Vec<_>>(), [(0, 13), (3, 13)]);
     }
 }

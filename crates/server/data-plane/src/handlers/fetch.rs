@@ -43,7 +43,7 @@ use ottla_wire::protocol::records::Records;
 
 use crate::access::{Access, Resource};
 use crate::context::Broker;
-use crate::fetch_session::{FetchContext, SessionParams, TopicKey, ReaderView, PartitionFetch};
+use crate::fetch_session::{FetchContext, SessionParams, TopicKey, ReaderProperties, PartitionFetch};
 use crate::leader_endpoints;
 
 /// The only `replica.selector.class` that does not always choose the leader.
@@ -70,7 +70,7 @@ pub struct ReadPass {
 pub type PartitionLookup = Result<Arc<Partition>, ErrorCode>;
 
 /// The limits of a request, from its fields and the broker's configs.
-pub struct Limits {
+pub struct FetchLimits {
     max_bytes: usize,
     min_bytes: usize,
     /// If this is 0, the reader wants only the records that are already there.
@@ -92,17 +92,17 @@ pub struct Limits {
 
 /// Not an `async fn`, whose future would hold the whole request: thousands may wait at once.
 pub fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FetchRequest) -> impl Future<Output = FetchResponse> + Send {
-    let opened = open(broker, ctx, &request);
+    let opened = open_fetch_context(broker, ctx, &request);
     async move {
         match opened {
-            Ok((mut context, limits)) => answer(broker, ctx, &mut context, &limits).await,
+            Ok((mut context, limits)) => serve_fetch(broker, ctx, &mut context, &limits).await,
             Err(error) => FetchResponse { error_code: error.code(), ..Default::default() },
         }
     }
 }
 
 /// Returns the partitions to read: those in the request, and the session's awake partitions.
-pub fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result<(FetchContext, Limits), ErrorCode> {
+pub fn open_fetch_context(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result<(FetchContext, FetchLimits), ErrorCode> {
     let by_id = ctx.api_version >= 13;
     let key = |name: &str, id| if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
     let mut forgotten = Vec::new();
@@ -144,7 +144,7 @@ pub fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Re
     let reads_followers = ctx.api_version >= 11 || replica_id == DEBUGGING_REPLICA;
     let place = (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
         .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name)));
-    let viewpoint = ReaderView {
+    let viewpoint = ReaderProperties {
         isolation,
         follower,
         registered_epoch: follower.and_then(|(id, _)| registered_epoch(broker, id)),
@@ -155,9 +155,9 @@ pub fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Re
     let terms = SessionParams { uses_topic_ids: by_id, is_privileged, owner, viewpoint };
     let context = broker.fetch_sessions.open(request.session_id, request.session_epoch, terms, requested, &forgotten, now_ms)?;
     let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
-    let burst = if is_client { broker.quotas.fetch_burst(ctx) } else { None };
+    let burst = if is_client { broker.quotas.max_fetch_burst_bytes(ctx) } else { None };
     let max_bytes = max_bytes.min(burst.unwrap_or(usize::MAX));
-    let limits = Limits {
+    let limits = FetchLimits {
         max_bytes,
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_wait_ms: u32::try_from(request.max_wait_ms).unwrap_or(0),
@@ -181,11 +181,11 @@ pub fn has_rack_aware_selector(broker: &Broker) -> bool {
     broker.config().value("replica.selector.class").as_str() == Some(RACK_AWARE_SELECTOR)
 }
 
-pub async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> FetchResponse {
+pub async fn serve_fetch(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &FetchLimits) -> FetchResponse {
     let (mut pass, mut partitions) = read_or_wait(broker, ctx, context, limits).await;
-    if pass.urgent && remote::is_needed(&pass) {
+    if pass.urgent && remote::needs_remote_read(&pass) {
         // The box keeps the future of all other requests small.
-        Box::pin(remote::complete(broker, ctx, context, limits, &mut pass, &mut partitions)).await;
+        Box::pin(remote::complete_fetch(broker, ctx, context, limits, &mut pass, &mut partitions)).await;
     }
     let ReadPass { results, exhausted, .. } = pass;
     if ctx.account.is_some() && limits.is_client {
@@ -203,14 +203,14 @@ pub async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchCo
     }
     let image = broker.image();
     match limits.follower {
-        None => count(broker, &image, &results),
-        Some((follower, _)) => count_replicated(broker, follower, &results),
+        None => record_fetch_metrics(broker, &image, &results),
+        Some((follower, _)) => record_replicated_bytes(broker, follower, &results),
     }
-    respond(broker, &image, ctx, session_id, results)
+    build_response(broker, &image, ctx, session_id, results)
 }
 
-/// Marks a partition idle in the session until its wake-up count exceeds `wake_ups`.
-pub fn mark_idle(context: &FetchContext, wanted: &PartitionFetch, partition: &Partition, limits: &Limits, wake_ups: u64) {
+/// Marks a partition idle in the session until its wake-up count exceeds `count_wake_ups`.
+pub fn mark_idle(context: &FetchContext, wanted: &PartitionFetch, partition: &Partition, limits: &FetchLimits, wake_ups: u64) {
     let watch = match limits.follower {
         None => context.rest(wanted),
         Some((replica_id, broker_epoch)) => {
@@ -225,8 +225,8 @@ pub fn mark_idle(context: &FetchContext, wanted: &PartitionFetch, partition: &Pa
 
 /// Reads until there is enough to answer, or the time is up. Partitions of the session that wake
 /// meanwhile join the request.
-pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> (ReadPass, Vec<PartitionLookup>) {
-    let mut partitions = find(broker, broker.access(ctx), &context.wanted, limits);
+pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &FetchLimits) -> (ReadPass, Vec<PartitionLookup>) {
+    let mut partitions = look_up_partitions(broker, broker.access(ctx), &context.wanted, limits);
     let is_follower = limits.follower.is_some();
     let mut is_over = limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
     let mut waiting = None;
@@ -236,8 +236,8 @@ pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut F
     let mut is_first = true;
     let mut is_hurried = false;
     loop {
-        let seen = wake_ups(&partitions[registered..], is_follower);
-        let pass = read(broker, context, &partitions, limits, is_first);
+        let seen = count_wake_ups(&partitions[registered..], is_follower);
+        let pass = read_partitions(broker, context, &partitions, limits, is_first);
         if is_over || pass.urgent || pass.bytes >= limits.min_bytes || (is_hurried && !pass.is_early) {
             return (pass, partitions);
         }
@@ -254,7 +254,7 @@ pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut F
             registrations.push(partition.waiters(is_follower).register(waiter));
         }
         // Records that arrived before the registration woke nobody, so they must be read now.
-        if wake_ups(&partitions[registered..], is_follower) == seen {
+        if count_wake_ups(&partitions[registered..], is_follower) == seen {
             let asleep = Instant::now();
             let _waiting = broker.metrics.requests.waits(ctx.api);
             is_over = tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), waiter.woken()).await.is_err();
@@ -263,17 +263,17 @@ pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut F
         registered = partitions.len();
         is_hurried |= context.take_changed();
         if context.wanted.len() > registered {
-            partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
+            partitions.extend(look_up_partitions(broker, broker.access(ctx), &context.wanted[registered..], limits));
         }
     }
 }
 
-pub fn wake_ups(partitions: &[PartitionLookup], is_follower: bool) -> u64 {
+pub fn count_wake_ups(partitions: &[PartitionLookup], is_follower: bool) -> u64 {
     partitions.iter().flatten().map(|partition| partition.waiters(is_follower).wake_ups()).sum()
 }
 
 /// Returns the partitions of a request in its order, with an error for each that cannot be read.
-pub fn find(broker: &Broker, access: Access<'_>, wanted: &[PartitionFetch], limits: &Limits) -> Vec<PartitionLookup> {
+pub fn look_up_partitions(broker: &Broker, access: Access<'_>, wanted: &[PartitionFetch], limits: &FetchLimits) -> Vec<PartitionLookup> {
     if limits.follower.is_some() && !limits.is_privileged {
         return vec![Err(ErrorCode::TopicAuthorizationFailed); wanted.len()];
     }
@@ -313,10 +313,10 @@ pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[Part
 }
 
 /// Reads all partitions once. With `is_first`, also records a follower's fetch offsets.
-pub fn read(broker: &Broker, context: &FetchContext, partitions: &[PartitionLookup], limits: &Limits, is_first: bool) -> ReadPass {
+pub fn read_partitions(broker: &Broker, context: &FetchContext, partitions: &[PartitionLookup], limits: &FetchLimits, is_first: bool) -> ReadPass {
     let mut pass = ReadPass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
-        let wake_ups = wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
+        let wake_ups = count_wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
         if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
             && let Some(replica) = partition.preferred_replica(&Reader { rack, listener, fetch_offset: wanted.fetch_offset })
             && let Ok(log) = partition.log()
@@ -334,22 +334,22 @@ pub fn read(broker: &Broker, context: &FetchContext, partitions: &[PartitionLook
             pass.results.push((wanted.topic.clone(), data));
             continue;
         }
-        let params = params_of(wanted, limits, pass.bytes);
+        let params = fetch_params(wanted, limits, pass.bytes);
         let outcome = match (partition, limits.follower) {
             (Err(error), _) => Err(*error),
             (Ok(partition), None) if limits.reads_followers => partition.fetch_from_replica(&params),
             (Ok(partition), None) => partition.fetch(&params),
             (Ok(partition), Some((replica_id, broker_epoch))) => {
                 let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
-                partition.fetch_as_follower(&params, &follower, is_first).map(|outcome| throttled(broker, partition, replica_id, outcome))
+                partition.fetch_as_follower(&params, &follower, is_first).map(|outcome| apply_replication_quota(broker, partition, replica_id, outcome))
             }
         };
         let data = match outcome {
             Ok(FetchOutcome::Data(info)) => {
-                if context.is_incremental() && is_exhausted(&info, wanted.fetch_offset, limits.isolation) {
+                if context.is_incremental() && is_caught_up(&info, wanted.fetch_offset, limits.isolation) {
                     pass.exhausted.push((pass.results.len(), wake_ups));
                 }
-                with_records(wanted.partition, info, &mut pass.bytes)
+                to_partition_data(wanted.partition, info, &mut pass.bytes)
             }
             Ok(FetchOutcome::Diverging { epoch, end_offset, high_watermark, log_start_offset, last_stable_offset }) => {
                 pass.urgent = true;
@@ -386,7 +386,7 @@ pub fn read(broker: &Broker, context: &FetchContext, partitions: &[PartitionLook
 
 /// Returns what to read of a partition if the response already has `bytes` of records.
 #[inline(always)]
-pub fn params_of(wanted: &PartitionFetch, limits: &Limits, bytes: usize) -> FetchParams {
+pub fn fetch_params(wanted: &PartitionFetch, limits: &FetchLimits, bytes: usize) -> FetchParams {
     FetchParams {
         fetch_offset: wanted.fetch_offset,
         current_leader_epoch: wanted.current_leader_epoch,
@@ -399,7 +399,7 @@ pub fn params_of(wanted: &PartitionFetch, limits: &Limits, bytes: usize) -> Fetc
 
 /// Returns a partition's part of the response, and adds the size of its records to `bytes`.
 #[inline(always)]
-pub fn with_records(partition_index: i32, info: ReadInfo, bytes: &mut usize) -> PartitionData {
+pub fn to_partition_data(partition_index: i32, info: ReadInfo, bytes: &mut usize) -> PartitionData {
     // A reader cannot use a part of a batch, and since KIP-74 it never gets one.
     let records = if info.first_entry_incomplete { Records::default() } else { info.records };
     *bytes += records.len();
@@ -420,7 +420,7 @@ pub fn with_records(partition_index: i32, info: ReadInfo, bytes: &mut usize) -> 
 }
 
 /// Returns whether the reader has caught up, so that nothing changes until the next wake-up.
-pub fn is_exhausted(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolation) -> bool {
+pub fn is_caught_up(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolation) -> bool {
     match isolation {
         // A new high watermark does not wake followers, so it must have reached the end too.
         FetchIsolation::LogEnd => fetch_offset == info.log_end_offset && fetch_offset == info.high_watermark,
@@ -432,7 +432,7 @@ pub fn is_exhausted(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolatio
 /// Withholds the records if the follower is not in sync and the replication quota is exceeded
 /// (KIP-73).
 /// Source: `ReplicaManager.shouldLeaderThrottle`.
-pub fn throttled(broker: &Broker, partition: &Partition, replica_id: i32, outcome: FetchOutcome) -> FetchOutcome {
+pub fn apply_replication_quota(broker: &Broker, partition: &Partition, replica_id: i32, outcome: FetchOutcome) -> FetchOutcome {
     let host = broker.replicas.host();
     match outcome {
         FetchOutcome::Data(info)
@@ -458,7 +458,7 @@ pub fn response_bytes(results: &[(TopicKey, PartitionData)]) -> usize {
     results.iter().map(|(_, data)| PARTITION_BYTES + data.records.as_ref().map_or(0, Records::len)).sum()
 }
 
-pub fn topic_of<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a Arc<TopicImage>> {
+pub fn find_topic<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a Arc<TopicImage>> {
     match topic {
         TopicKey::Name(name) => image.topics.topic(name),
         TopicKey::Id(id) => image.topics.topic_by_id(*id),
@@ -466,9 +466,9 @@ pub fn topic_of<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a Ar
 }
 
 /// Updates the per-topic metrics for fetched bytes and failed fetches.
-pub fn count(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, PartitionData)]) {
+pub fn record_fetch_metrics(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, PartitionData)]) {
     for of_topic in results.chunk_by(|a, b| a.0 == b.0) {
-        let Some(topic) = topic_of(image, &of_topic[0].0) else { continue };
+        let Some(topic) = find_topic(image, &of_topic[0].0) else { continue };
         let counters = broker.metrics.topics.of(&topic.name);
         for (_, data) in of_topic {
             let bytes = data.records.as_ref().map_or(0, Records::len);
@@ -478,19 +478,19 @@ pub fn count(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, Parti
 }
 
 /// Counts the bytes sent to a follower.
-pub fn count_replicated(broker: &Broker, follower: i32, results: &[(TopicKey, PartitionData)]) {
+pub fn record_replicated_bytes(broker: &Broker, follower: i32, results: &[(TopicKey, PartitionData)]) {
     for (topic, data) in results {
         let bytes = data.records.as_ref().map_or(0, Records::len);
         if bytes > 0 {
             // A partition serves a new replica before `broker.image()` has it.
             let image = broker.replicas.host().image();
-            let registration = topic_of(&image, topic).and_then(|topic| topic.partition(data.partition_index));
+            let registration = find_topic(&image, topic).and_then(|topic| topic.partition(data.partition_index));
             broker.replicas.host().counters.outgoing.add(bytes, registration.is_some_and(|it| it.adding_replicas.contains(&follower)));
         }
     }
 }
 
-pub fn respond(
+pub fn build_response(
     broker: &Broker,
     image: &MetadataImage,
     ctx: &RequestContext,
@@ -504,7 +504,7 @@ pub fn respond(
         let stale = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()].contains(&data.error_code);
         if ctx.api_version >= 16 && stale {
             let leader =
-                topic_of(image, &topic).and_then(|topic| leader_endpoints::leader_of(broker, image, &topic.name, data.partition_index));
+                find_topic(image, &topic).and_then(|topic| leader_endpoints::leader_of(broker, image, &topic.name, data.partition_index));
             // Differs: Kafka also sends the epoch of a partition without a leader. If another one
             // has a leader, librdkafka then reads uninitialized memory, and may crash.
             if let Some((leader_id @ 0.., leader_epoch)) = leader {
@@ -525,7 +525,7 @@ pub fn respond(
         }
     }
     if ctx.api_version >= 16 {
-        response.node_endpoints = leader_endpoints::of(image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
+        response.node_endpoints = leader_endpoints::resolve_endpoints(image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
             node_id,
             host,
             port,

@@ -38,17 +38,17 @@ use crate::context::Broker;
 use crate::remote_reads::RemoteReads;
 
 /// The replica id of a consumer.
-const CONSUMER: i32 = -1;
+const CONSUMER_REPLICA_ID: i32 = -1;
 
 type OffsetResult = Result<Option<TimestampAndOffset>, ErrorCode>;
 
 enum OffsetLookup {
     Now(Option<TimestampAndOffset>),
     /// The offset may be in remote storage, which needs an asynchronous search.
-    Later(Search),
+    Later(OffsetSearch),
 }
 
-struct Search {
+struct OffsetSearch {
     partition: Arc<Partition>,
     timestamp: i64,
     last_fetchable: i64,
@@ -56,7 +56,7 @@ struct Search {
     is_behind: bool,
 }
 
-impl Search {
+impl OffsetSearch {
     /// Returns what the client may see of the result.
     fn visible(&self, found: Option<TimestampAndOffset>) -> OffsetResult {
         match found.filter(|found| found.offset < self.last_fetchable) {
@@ -68,7 +68,7 @@ impl Search {
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: ListOffsetsRequest) -> ListOffsetsResponse {
     let denied = broker.access(ctx).take_denied(Describe, &mut request.topics, |topic| Resource::topic(&topic.name));
-    let duplicates = duplicates(&request);
+    let duplicates = duplicate_partitions(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut searches = Vec::new();
     for topic in &request.topics {
@@ -84,7 +84,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
             } else if !is_supported(partition.timestamp, ctx.api_version) {
                 Err(ErrorCode::UnsupportedVersion)
             } else {
-                list(broker, &topic.name, partition, request.replica_id, request.isolation_level).map(|listed| match listed {
+                look_up_offset(broker, &topic.name, partition, request.replica_id, request.isolation_level).map(|listed| match listed {
                     OffsetLookup::Now(found) => found,
                     OffsetLookup::Later(search) => {
                         searches.push((topics.len(), response.partitions.len(), search));
@@ -92,7 +92,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
                     }
                 })
             };
-            response.partitions.push(result_of(partition.partition_index, found, ctx.api_version));
+            response.partitions.push(to_partition_response(partition.partition_index, found, ctx.api_version));
         }
         if !response.partitions.is_empty() {
             topics.push(response);
@@ -109,24 +109,24 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
 async fn search_both_tiers(
     reads: &RemoteReads,
     ctx: &RequestContext,
-    searches: Vec<(usize, usize, Search)>,
+    searches: Vec<(usize, usize, OffsetSearch)>,
     timeout_ms: i32,
     topics: &mut [ListOffsetsTopicResponse],
 ) {
-    let limit = if timeout_ms > 0 { Duration::from_millis(timeout_ms.unsigned_abs().into()) } else { reads.search_limit() };
+    let limit = if timeout_ms > 0 { Duration::from_millis(timeout_ms.unsigned_abs().into()) } else { reads.search_timeout() };
     let begun = tokio::time::Instant::now();
-    let run = |(topic_at, at, search): (usize, usize, Search)| async move {
+    let run = |(topic_at, at, search): (usize, usize, OffsetSearch)| async move {
         let found = reads.offset_for_timestamp(&search.partition, search.timestamp, begun + limit).await;
         (topic_at, at, found.and_then(|found| search.visible(found)))
     };
     for (topic_at, at, found) in run_concurrently(searches, run).await {
         let result = &mut topics[topic_at].partitions[at];
-        *result = result_of(result.partition_index, found, ctx.api_version);
+        *result = to_partition_response(result.partition_index, found, ctx.api_version);
     }
     ctx.waited.add(begun.elapsed());
 }
 
-fn result_of(partition_index: i32, found: OffsetResult, version: i16) -> ListOffsetsPartitionResponse {
+fn to_partition_response(partition_index: i32, found: OffsetResult, version: i16) -> ListOffsetsPartitionResponse {
     let mut result = ListOffsetsPartitionResponse { partition_index, ..Default::default() };
     match found {
         Ok(Some(found)) => {
@@ -147,7 +147,7 @@ fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
     ListOffsetsTopicResponse { name: topic.name, partitions, ..Default::default() }
 }
 
-fn list(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id: i32, isolation_level: i8) -> Result<OffsetLookup, ErrorCode> {
+fn look_up_offset(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id: i32, isolation_level: i8) -> Result<OffsetLookup, ErrorCode> {
     let partition = broker.replicas.partition(topic, wanted.partition_index)?;
     partition.check_disk()?;
     let log = match replica_id {
@@ -155,12 +155,12 @@ fn list(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id:
         _ => partition.leader_log(wanted.current_leader_epoch)?,
     };
     let last_fetchable = match (replica_id, isolation_level) {
-        (CONSUMER, 1) => log.last_stable_offset(),
-        (CONSUMER, _) => log.high_watermark(),
+        (CONSUMER_REPLICA_ID, 1) => log.last_stable_offset(),
+        (CONSUMER_REPLICA_ID, _) => log.high_watermark(),
         _ => log.log_end_offset(),
     };
-    let is_behind = replica_id == CONSUMER && !partition.knows_committed_offsets();
-    let search = Search { partition, timestamp: wanted.timestamp, last_fetchable, is_behind };
+    let is_behind = replica_id == CONSUMER_REPLICA_ID && !partition.knows_committed_offsets();
+    let search = OffsetSearch { partition, timestamp: wanted.timestamp, last_fetchable, is_behind };
     let on_disk = || log.offset_for_timestamp(wanted.timestamp).map_err(|error| search.partition.read_error_code(&error));
     Ok(OffsetLookup::Now(match wanted.timestamp {
         LATEST_TIMESTAMP if is_behind => return Err(ErrorCode::OffsetNotAvailable),
@@ -184,7 +184,7 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
     }
 }
 
-fn duplicates(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
+fn duplicate_partitions(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
     let mut seen = HashSet::new();
     let all = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index)));
     all.filter(|&(topic, partition)| !seen.insert((topic, partition))).map(|(topic, partition)| (topic.as_str(), partition)).collect()

@@ -40,8 +40,8 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         None => {
             let all = image.topics.iter();
             topics.reserve(all.size_hint().0);
-            let visible = all.filter(|topic| access.quietly().may(Describe, Resource::topic(&topic.name)));
-            topics.extend(visible.map(|topic| describe(&image, topic, ctx)));
+            let visible = all.filter(|topic| access.without_denial_log().may(Describe, Resource::topic(&topic.name)));
+            topics.extend(visible.map(|topic| describe_topic(&image, topic, ctx)));
         }
         Some(requested) if version < 12 && requested.iter().any(|topic| topic.name.is_none() || !topic.topic_id.is_zero()) => {
             let error_code = ErrorCode::InvalidRequest.code();
@@ -57,7 +57,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             let ids: BTreeSet<Uuid> = requested.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect_set();
             topics.extend(ids.into_iter().map(|id| match image.topics.topic_by_id(id) {
                 Some(topic) if !access.may(Describe, Resource::topic(&topic.name)) => topic_error(DENIED, None, id),
-                Some(topic) => describe(&image, topic, ctx),
+                Some(topic) => describe_topic(&image, topic, ctx),
                 None => topic_error(ErrorCode::UnknownTopicId, None, id),
             }));
         }
@@ -68,12 +68,12 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             let missing: Vec<&str> = names.iter().copied().filter(|name| image.topics.topic(name).is_none()).collect();
             let mut refusals = BTreeMap::new();
             if !missing.is_empty() && request.allow_auto_topic_creation && broker.config().auto_create_topics_enable {
-                refusals.extend(auto_topic_creation::create(broker, Some(ctx), &missing).await);
+                refusals.extend(auto_topic_creation::create_topics(broker, Some(ctx), &missing).await);
                 image = broker.image();
             }
             topics.extend(names.into_iter().map(|name| match image.topics.topic(name) {
-                Some(topic) => describe(&image, topic, ctx),
-                None => topic_error(refusals.get(name).copied().unwrap_or_else(|| why_missing(name)), Some(name), Uuid::ZERO),
+                Some(topic) => describe_topic(&image, topic, ctx),
+                None => topic_error(refusals.get(name).copied().unwrap_or_else(|| missing_topic_error(name)), Some(name), Uuid::ZERO),
             }));
             topics.extend(
                 hidden.into_iter().map(|name| MetadataResponseTopic { is_internal: false, ..topic_error(DENIED, Some(name), Uuid::ZERO) }),
@@ -100,7 +100,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     response
 }
 
-fn why_missing(name: &str) -> ErrorCode {
+fn missing_topic_error(name: &str) -> ErrorCode {
     if topic_name::validate(name).is_ok() { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException }
 }
 
@@ -120,7 +120,7 @@ fn alive_brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResp
         .collect()
 }
 
-fn describe(image: &MetadataImage, topic: &TopicImage, ctx: &RequestContext) -> MetadataResponseTopic {
+fn describe_topic(image: &MetadataImage, topic: &TopicImage, ctx: &RequestContext) -> MetadataResponseTopic {
     // Exact capacity, because a growing vector allocates more slots than most topics need.
     let mut partitions = Vec::with_capacity(topic.partition_count());
     partitions.extend(topic.partitions.iter().map(|(&index, partition)| describe_partition(image, index, partition, ctx)));

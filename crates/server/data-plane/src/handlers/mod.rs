@@ -23,12 +23,12 @@ use bytes::Bytes;
 use ottla_server_common::request_context::RequestContext;
 
 use crate::context::Broker;
-use crate::dispatch::Outcome;
+use crate::dispatch::DispatchOutcome;
 
 /// Defines a plain function for each handler, so that it is compiled in this crate, for speed.
 macro_rules! entry_points {
     ($($module:ident($message:ident);)*) => {$(
-        pub fn $module<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> Outcome<'a> {
+        pub fn $module<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> DispatchOutcome<'a> {
             crate::respond!(broker, ctx, body, |request: $message| $module::handle(broker, ctx, request).await)
         }
     )*};

@@ -25,7 +25,7 @@ use crate::access::{Access, Resource};
 use crate::context::Broker;
 
 /// The answers for the partitions, by the name and the id of their topic.
-type Results = IndexMap<(String, Uuid), Vec<OffsetCommitResponsePartition>>;
+type ResultsByTopic = IndexMap<(String, Uuid), Vec<OffsetCommitResponsePartition>>;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
     let access = broker.access(ctx);
@@ -34,19 +34,19 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     }
     let by_id = ctx.api_version >= 10;
     let image = broker.image();
-    let mut results = Results::default();
+    let mut results = ResultsByTopic::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        let found = match find(access, &image, &topic.name, by_id.then_some(topic.topic_id)) {
+        let found = match find_readable_topic(access, &image, &topic.name, by_id.then_some(topic.topic_id)) {
             Ok(found) => found,
             Err(error) => {
-                refuse(&mut results, &topic, &topic.partitions, error);
+                reject_partitions(&mut results, &topic, &topic.partitions, error);
                 continue;
             }
         };
         topic.name.clone_from(&found.name);
         topic.topic_id = found.id;
         let missing: Vec<_> = topic.partitions.extract_if(.., |p| found.partition(p.partition_index).is_none()).collect();
-        refuse(&mut results, &topic, &missing, ErrorCode::UnknownTopicOrPartition);
+        reject_partitions(&mut results, &topic, &missing, ErrorCode::UnknownTopicOrPartition);
         if !topic.partitions.is_empty() {
             request.topics.push(topic);
         }
@@ -57,7 +57,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
             Ok(committed) => {
                 committed.topics.into_iter().for_each(|it| results.entry((it.name, it.topic_id)).or_default().extend(it.partitions))
             }
-            Err(error) => asked.iter().for_each(|topic| refuse(&mut results, topic, &topic.partitions, error)),
+            Err(error) => asked.iter().for_each(|topic| reject_partitions(&mut results, topic, &topic.partitions, error)),
         }
     }
     let topic = |((name, topic_id), partitions)| OffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() };
@@ -65,7 +65,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
 }
 
 /// Returns the topic if it exists and is readable. `id` is `None` in versions without topic ids.
-pub(super) fn find<'a>(
+pub(super) fn find_readable_topic<'a>(
     access: Access<'_>,
     image: &'a MetadataImage,
     name: &str,
@@ -79,7 +79,7 @@ pub(super) fn find<'a>(
     image.topics.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn refuse(results: &mut Results, topic: &OffsetCommitRequestTopic, partitions: &[OffsetCommitRequestPartition], error: ErrorCode) {
+fn reject_partitions(results: &mut ResultsByTopic, topic: &OffsetCommitRequestTopic, partitions: &[OffsetCommitRequestPartition], error: ErrorCode) {
     if !partitions.is_empty() {
         let refused = |partition_index| OffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
         results.entry((topic.name.clone(), topic.topic_id)).or_default().extend(partitions.iter().map(|it| refused(it.partition_index)));

@@ -27,7 +27,7 @@ use ottla_log::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
 use ottla_replication::partition::{Partition, PartitionAppendError};
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::request_context::RequestContext;
-use ottla_tiered_storage::records::{CLIENT_ID_PREFIX, is_own_topic};
+use ottla_tiered_storage::records::{CLIENT_ID_PREFIX, is_tiering_topic};
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
@@ -44,10 +44,10 @@ use ottla_wire::protocol::records::Records;
 
 use crate::access::{Access, Resource};
 use crate::context::Broker;
-use crate::coordinators::transaction_verification::{self, TransactionSupport, Verified};
+use crate::coordinators::transaction_verification::{self, TransactionSupport, VerificationResult};
 use crate::leader_endpoints;
-use crate::reply::Answer;
-use crate::schema_validation::topic::{ProducedBatch, Rejection, TRY_AGAIN};
+use crate::reply::OptionalResponse;
+use crate::schema_validation::topic::{ProducedBatch, Rejection, RETRIABLE_ERROR};
 
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -88,16 +88,16 @@ impl From<PartitionAppendError> for ProduceError {
 }
 
 impl ProduceError {
-    fn of_append(partition: &Partition, error: PartitionAppendError) -> ProduceError {
-        let log_start_offset = if reports_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
+    fn from_append_error(partition: &Partition, error: PartitionAppendError) -> ProduceError {
+        let log_start_offset = if should_report_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
         ProduceError { log_start_offset, ..error.into() }
     }
 
-    fn of_schemas(partition: &Partition, rejection: Rejection) -> ProduceError {
+    fn from_schema_rejection(partition: &Partition, rejection: Rejection) -> ProduceError {
         match rejection {
-            Rejection::Records(error) => ProduceError::of_append(partition, PartitionAppendError::Log(error)),
+            Rejection::Records(error) => ProduceError::from_append_error(partition, PartitionAppendError::Log(error)),
             // Schema validation logs why it asks for a retry.
-            Rejection::Batch(code, message) => ProduceError { message, is_silent: code == TRY_AGAIN, ..code.into() },
+            Rejection::Batch(code, message) => ProduceError { message, is_silent: code == RETRIABLE_ERROR, ..code.into() },
         }
     }
 
@@ -119,10 +119,10 @@ struct PendingAck {
     leader_epoch: i32,
 }
 
-pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ProduceRequest) -> Answer<ProduceResponse> {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ProduceRequest) -> OptionalResponse<ProduceResponse> {
     let image = broker.image();
     let acks = request.acks;
-    let transaction = match Transaction::of(broker, ctx, &image, &request).await {
+    let transaction = match Transaction::verify_request(broker, ctx, &image, &request).await {
         Ok(transaction) => transaction,
         Err(error) => {
             for topic in &request.topic_data {
@@ -142,7 +142,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         responses.push(append_topic(&shared, topic, topic_at, &mut pending).await);
     }
     if acks == 0 {
-        return without_response(&responses);
+        return finish_acks_zero(&responses);
     }
     if !pending.is_empty() {
         let started = Instant::now();
@@ -152,16 +152,16 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         ctx.waited.add(started.elapsed());
     }
     let node_endpoints = add_current_leaders(broker, ctx, &mut responses);
-    Answer::Response(ProduceResponse { responses, node_endpoints, ..Default::default() })
+    OptionalResponse::Response(ProduceResponse { responses, node_endpoints, ..Default::default() })
 }
 
 /// Returns the outcome for `acks=0`: no response, or closing the connection to signal an error.
-fn without_response(responses: &[TopicProduceResponse]) -> Answer<ProduceResponse> {
+fn finish_acks_zero(responses: &[TopicProduceResponse]) -> OptionalResponse<ProduceResponse> {
     let failed = responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
     let mut failed = failed.filter(|(_, partition)| partition.error_code != ErrorCode::None.code());
     match failed.next() {
-        None => Answer::Nothing,
-        Some((topic, partition)) => Answer::Close(format!(
+        None => OptionalResponse::Nothing,
+        Some((topic, partition)) => OptionalResponse::Close(format!(
             "a produce request with acks=0 failed for {}-{}: {}",
             topic.name,
             partition.index,
@@ -171,20 +171,20 @@ fn without_response(responses: &[TopicProduceResponse]) -> Answer<ProduceRespons
 }
 
 /// Refuses every partition of a request with the same error.
-fn reject_all(request: ProduceRequest, error: ErrorCode) -> Answer<ProduceResponse> {
+fn reject_all(request: ProduceRequest, error: ErrorCode) -> OptionalResponse<ProduceResponse> {
     let topics = request.topic_data.into_iter();
     let responses: Vec<TopicProduceResponse> = topics
         .map(|topic| TopicProduceResponse {
-            partition_responses: topic.partition_data.iter().map(|it| refused(it.index, error.into())).collect(),
+            partition_responses: topic.partition_data.iter().map(|it| error_response(it.index, error.into())).collect(),
             name: topic.name,
             topic_id: topic.topic_id,
             ..Default::default()
         })
         .collect();
     if request.acks == 0 {
-        return without_response(&responses);
+        return finish_acks_zero(&responses);
     }
-    Answer::Response(ProduceResponse { responses, ..Default::default() })
+    OptionalResponse::Response(ProduceResponse { responses, ..Default::default() })
 }
 
 /// The transaction to which a request's batches belong. The default is for a request without one.
@@ -192,13 +192,13 @@ fn reject_all(request: ProduceRequest, error: ErrorCode) -> Answer<ProduceRespon
 struct Transaction {
     /// Whether the log must refuse batches of a transaction that is not verified.
     verify: bool,
-    verified: HashMap<TopicPartition, Verified>,
+    verified: HashMap<TopicPartition, VerificationResult>,
     support: Option<TransactionSupport>,
 }
 
 impl Transaction {
     /// Verifies the partitions for which the request has transactional batches.
-    async fn of(broker: &Broker, ctx: &RequestContext, image: &MetadataImage, request: &ProduceRequest) -> Result<Transaction, ErrorCode> {
+    async fn verify_request(broker: &Broker, ctx: &RequestContext, image: &MetadataImage, request: &ProduceRequest) -> Result<Transaction, ErrorCode> {
         let mut batches = Vec::new();
         let mut producer = None;
         let mut transactional_id = None;
@@ -224,7 +224,7 @@ impl Transaction {
                 let may_join = |name: &&str| {
                     image.topics.partition(name, data.index).is_some()
                         && validate(ctx.api_version, records).is_ok()
-                        && broker.access(ctx).silently().may(Write, Resource::topic(name))
+                        && broker.access(ctx).without_audit_log().may(Write, Resource::topic(name))
                 };
                 if let Some(name) = name.filter(may_join) {
                     batches.push((TopicPartition::new(name, data.index), header.base_sequence));
@@ -232,7 +232,7 @@ impl Transaction {
             }
         }
         let (Some(producer), Some(transactional_id)) = (producer, transactional_id) else { return Ok(Transaction::default()) };
-        let support = TransactionSupport::of_produce(ctx.api_version);
+        let support = TransactionSupport::from_produce_version(ctx.api_version);
         let verified = transaction_verification::verify(broker, transactional_id, producer, &batches, support).await;
         Ok(Transaction { verify: transaction_verification::is_required(broker), verified, support: Some(support) })
     }
@@ -304,7 +304,7 @@ async fn append_topic(shared: &ProduceContext<'_>, topic: TopicProduceData, topi
     // Differs: in Kafka, mirroring all topics can write another cluster's segment deletions into
     // the remote log metadata.
     let is_of_broker = || ctx.client_id.as_deref().is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX));
-    if (topic_name::is_internal(&response.name) || (broker.tiering.is_some() && is_own_topic(&response.name) && !is_of_broker()))
+    if (topic_name::is_internal(&response.name) || (broker.tiering.is_some() && is_tiering_topic(&response.name) && !is_of_broker()))
         && image.topics.topic(&response.name).is_some()
         && ctx.client_id.as_deref() != Some(ADMIN_CLIENT_ID)
     {
@@ -326,7 +326,7 @@ async fn append_topic(shared: &ProduceContext<'_>, topic: TopicProduceData, topi
             refusal.log(broker, ctx, &response.name, index);
         }
         response.partition_responses.push(match appended {
-            Ok(Appended { response: appended, wait_for, .. }) => {
+            Ok(AppendedBatch { response: appended, wait_for, .. }) => {
                 pending.extend(wait_for.map(|(partition, leader_epoch, last_offset)| PendingAck {
                     partition,
                     topic_at,
@@ -336,14 +336,14 @@ async fn append_topic(shared: &ProduceContext<'_>, topic: TopicProduceData, topi
                 }));
                 PartitionProduceResponse { index, ..appended }
             }
-            Err(refusal) => refused(index, refusal),
+            Err(refusal) => error_response(index, refusal),
         });
     }
     response
 }
 
 /// The result of appending one partition's records.
-struct Appended {
+struct AppendedBatch {
     response: PartitionProduceResponse,
     records: usize,
     /// The partition, its leader epoch and the last offset, if the request must wait for them.
@@ -355,7 +355,7 @@ async fn append_partition(
     topic: &str,
     topic_id: Option<Uuid>,
     data: PartitionProduceData,
-) -> Result<Appended, ProduceError> {
+) -> Result<AppendedBatch, ProduceError> {
     let &ProduceContext { broker, ctx, acks, .. } = shared;
     let partition = broker.replicas.partition(topic, data.index)?;
     if topic_id.is_some_and(|id| id != partition.topic_id()) {
@@ -363,8 +363,8 @@ async fn append_partition(
     }
     let configs = &broker.dynamic_config;
     if configs.has_lacked_timestamp_type()
-        && !is_own_topic(topic)
-        && partition.log().is_ok_and(|log| !configs.is_timestamp_type_right(shared.image, topic, &log.config()))
+        && !is_tiering_topic(topic)
+        && partition.log().is_ok_and(|log| !configs.has_correct_timestamp_type(shared.image, topic, &log.config()))
     {
         return Err(ErrorCode::KafkaStorageError.into());
     }
@@ -386,12 +386,12 @@ async fn append_partition(
         let (client, waited, leader_wait) = (&ctx.client_address, &ctx.waited, &ctx.connection.leader_wait_budget);
         let produced = ProducedBatch { client, waited, leader_wait, queue: &broker.append_queue, partition: &partition, batch: &batch };
         let checked = Box::pin(validated.check(produced)).await;
-        known = Some(checked.map_err(|rejection| ProduceError::of_schemas(&partition, rejection))?);
+        known = Some(checked.map_err(|rejection| ProduceError::from_schema_rejection(&partition, rejection))?);
     }
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
     let append = |content| {
         let info =
-            partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| ProduceError::of_append(&partition, error))?;
+            partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| ProduceError::from_append_error(&partition, error))?;
         let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
         Ok::<_, ProduceError>((info, is_done))
     };
@@ -411,7 +411,7 @@ async fn append_partition(
     let wait_for = (!is_done).then_some((partition, info.last_leader_epoch, info.last_offset));
     // Records that were in the log already must not be counted again.
     let records = if info.duplicate { 0 } else { usize::try_from(info.record_count).unwrap_or(0) };
-    Ok(Appended { response, records, wait_for })
+    Ok(AppendedBatch { response, records, wait_for })
 }
 
 /// Returns whether the records up to and including `last_offset` are as safe as `acks` demands.
@@ -425,7 +425,7 @@ fn is_acknowledged(partition: &Partition, acks: i16, last_offset: i64, leader_ep
 
 /// Returns whether the response to this error says where the log starts. It does not for errors
 /// that Kafka expects. Source: `ReplicaManager.appendToLocalLog`.
-fn reports_log_start(error: &PartitionAppendError) -> bool {
+fn should_report_log_start(error: &PartitionAppendError) -> bool {
     use AppendError::{CorruptMessage, MessageTooLarge, RecordListTooLarge, Storage};
     match error {
         PartitionAppendError::Refused(code) => *code == ErrorCode::NotEnoughReplicas,
@@ -458,7 +458,7 @@ fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, ProduceError>
     Ok(batch)
 }
 
-fn refused(index: i32, refusal: ProduceError) -> PartitionProduceResponse {
+fn error_response(index: i32, refusal: ProduceError) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
         error_code: refusal.code.code(),
@@ -528,7 +528,7 @@ fn add_current_leaders(broker: &Broker, ctx: &RequestContext, responses: &mut [T
             leaders.push(leader_id);
         }
     }
-    leader_endpoints::of(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
+    leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
         node_id,
         host,
         port,
@@ -548,30 +548,30 @@ mod tests {
         builder.finish_vec().expect("a batch")
     }
 
-    fn code(version: i16, records: &[u8]) -> ErrorCode {
+    fn validation_error(version: i16, records: &[u8]) -> ErrorCode {
         validate(version, records).err().map_or(ErrorCode::None, |refusal| refusal.code)
     }
 
     #[test]
     fn a_partition_gets_exactly_one_batch() {
         let one = batch(Compression::None);
-        assert_eq!(code(3, &one), ErrorCode::None);
-        assert_eq!(code(3, &[one.clone(), one.clone()].concat()), ErrorCode::InvalidRecord);
-        assert_eq!(code(3, b""), ErrorCode::InvalidRecord);
-        assert_eq!(code(3, &one[..20]), ErrorCode::InvalidRecord);
+        assert_eq!(validation_error(3, &one), ErrorCode::None);
+        assert_eq!(validation_error(3, &[one.clone(), one.clone()].concat()), ErrorCode::InvalidRecord);
+        assert_eq!(validation_error(3, b""), ErrorCode::InvalidRecord);
+        assert_eq!(validation_error(3, &one[..20]), ErrorCode::InvalidRecord);
     }
 
     #[test]
     fn zstd_needs_version_7() {
         let zstd = batch(Compression::Zstd);
-        assert_eq!(code(6, &zstd), ErrorCode::UnsupportedCompressionType);
-        assert_eq!(code(7, &zstd), ErrorCode::None);
+        assert_eq!(validation_error(6, &zstd), ErrorCode::UnsupportedCompressionType);
+        assert_eq!(validation_error(7, &zstd), ErrorCode::None);
     }
 
     #[test]
     fn old_formats_are_invalid_records() {
         let mut old = batch(Compression::None);
         old[16] = 1;
-        assert_eq!(code(9, &old), ErrorCode::InvalidRecord);
+        assert_eq!(validation_error(9, &old), ErrorCode::InvalidRecord);
     }
 }

@@ -20,20 +20,20 @@ use crate::leader_endpoints;
 use crate::share::acknowledgements::{self, AcknowledgementRules};
 use crate::share::{AcknowledgementBatch, FINAL_EPOCH};
 
-fn failed(error: ErrorCode) -> ShareAcknowledgeResponse {
+fn error_response(error: ErrorCode) -> ShareAcknowledgeResponse {
     ShareAcknowledgeResponse { error_code: error.code(), ..Default::default() }
 }
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ShareAcknowledgeRequest) -> ShareAcknowledgeResponse {
     if !broker.share_groups_enabled() {
-        return failed(ErrorCode::UnsupportedVersion);
+        return error_response(ErrorCode::UnsupportedVersion);
     }
     let key = match acknowledgements::authorized_key(broker.access(ctx), request.group_id, request.member_id) {
         Ok(key) => key,
-        Err(error) => return failed(error),
+        Err(error) => return error_response(error),
     };
     if let Err(error) = broker.shares.sessions.acknowledge(&key, request.share_session_epoch) {
-        return failed(error);
+        return error_response(error);
     }
     let batches = request.topics.into_iter().flat_map(|topic| {
         topic.partitions.into_iter().map(move |it| {
@@ -46,7 +46,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         })
     });
     let rules = AcknowledgementRules { supports_renew: ctx.api_version >= 2, is_renew: request.is_renew_ack };
-    let acknowledged = acknowledgements::begin(broker, broker.access(ctx), &key, rules, batches.collect()).finish().await;
+    let acknowledged = acknowledgements::apply_acknowledgements(broker, broker.access(ctx), &key, rules, batches.collect()).finish().await;
     if request.share_session_epoch == FINAL_EPOCH {
         broker.shares.release_session(&key);
     }
@@ -75,7 +75,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             .into_iter()
             .map(|(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions, ..Default::default() })
             .collect(),
-        node_endpoints: leader_endpoints::of(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
+        node_endpoints: leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
             node_id,
             host,
             port,

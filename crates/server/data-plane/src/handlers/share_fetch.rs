@@ -31,21 +31,21 @@ use crate::share::{
     acknowledge_type,
 };
 
-fn failed(error: ErrorCode) -> ShareFetchResponse {
+fn error_response(error: ErrorCode) -> ShareFetchResponse {
     ShareFetchResponse { error_code: error.code(), ..Default::default() }
 }
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ShareFetchRequest) -> ShareFetchResponse {
     if !broker.share_groups_enabled() {
-        return failed(ErrorCode::UnsupportedVersion);
+        return error_response(ErrorCode::UnsupportedVersion);
     }
     let key = match acknowledgements::authorized_key(broker.access(ctx), request.group_id.clone(), request.member_id.clone()) {
         Ok(key) => key,
-        Err(error) => return failed(error),
+        Err(error) => return error_response(error),
     };
     let renews = ctx.api_version >= 2 && request.is_renew_ack;
     if renews && (request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms) != (0, 0, 0, 0) {
-        return failed(ErrorCode::InvalidRequest);
+        return error_response(ErrorCode::InvalidRequest);
     }
     let requested: Vec<TopicIdPartition> =
         request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it.partition_index))).collect();
@@ -60,9 +60,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         Err(ErrorCode::ShareSessionLimitReached) => {
             // The wait keeps a client without a session from asking again at once.
             tokio::time::sleep(Duration::from_millis(max_wait_ms)).await;
-            return failed(ErrorCode::ShareSessionLimitReached);
+            return error_response(ErrorCode::ShareSessionLimitReached);
         }
-        Err(error) => return failed(error),
+        Err(error) => return error_response(error),
     };
 
     let acknowledgements = if has_acknowledgements {
@@ -77,7 +77,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             })
         });
         let rules = AcknowledgementRules { supports_renew: ctx.api_version >= 2, is_renew: request.is_renew_ack };
-        Some(acknowledgements::begin(broker, broker.access(ctx), &key, rules, batches.collect()))
+        Some(acknowledgements::apply_acknowledgements(broker, broker.access(ctx), &key, rules, batches.collect()))
     } else {
         None
     };
@@ -99,9 +99,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         None => HashMap::new(),
     };
 
-    let response = match select(broker, &key, &context, fetched) {
-        Ok(fetched) => respond(broker, ctx, &key.group_id, fetched, acknowledged),
-        Err(error) => failed(error),
+    let response = match select_response_partitions(broker, &key, &context, fetched) {
+        Ok(fetched) => build_response(broker, ctx, &key.group_id, fetched, acknowledged),
+        Err(error) => error_response(error),
     };
     if context == SessionContext::Final {
         shares.release_session(&key);
@@ -155,7 +155,7 @@ async fn fetch(
         return fetched;
     }
     let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
-    let max_bytes = max_bytes.min(broker.quotas.fetch_burst(ctx).unwrap_or(usize::MAX));
+    let max_bytes = max_bytes.min(broker.quotas.max_fetch_burst_bytes(ctx).unwrap_or(usize::MAX));
     let fetch = ShareFetch {
         group_id: key.group_id.clone(),
         member_id: key.member_id.as_str().into(),
@@ -172,7 +172,7 @@ async fn fetch(
 }
 
 /// Selects the partitions for the response: after a session's first, only those with updates.
-fn select(
+fn select_response_partitions(
     broker: &Broker,
     key: &SessionKey,
     context: &SessionContext,
@@ -184,7 +184,7 @@ fn select(
     Ok(fetched.into_iter().zip(selected).filter(|(_, selected)| *selected).map(|(it, _)| it).collect())
 }
 
-fn respond(
+fn build_response(
     broker: &Broker,
     ctx: &RequestContext,
     group_id: &str,
@@ -247,7 +247,7 @@ fn respond(
             .into_iter()
             .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions, ..Default::default() })
             .collect(),
-        node_endpoints: leader_endpoints::of(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
+        node_endpoints: leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
             node_id,
             host,
             port,

@@ -25,7 +25,7 @@ use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitR
 use ottla_wire::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
 use ottla_wire::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::offset_commit::find;
+use super::offset_commit::find_readable_topic;
 use crate::access::Resource;
 use crate::context::Broker;
 use crate::coordinators::transaction_verification::{self, TransactionSupport};
@@ -34,7 +34,7 @@ use crate::coordinators::transaction_verification::{self, TransactionSupport};
 const NO_SEQUENCE: i32 = -1;
 
 /// The answers for the partitions, by the name and the id of their topic.
-type Results = IndexMap<(String, Uuid), Vec<TxnOffsetCommitResponsePartition>>;
+type ResultsByTopic = IndexMap<(String, Uuid), Vec<TxnOffsetCommitResponsePartition>>;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let access = broker.access(ctx);
@@ -43,19 +43,19 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         return request.refuse(error);
     }
     let image = broker.image();
-    let mut results = Results::default();
+    let mut results = ResultsByTopic::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        let found = match find(access, &image, &topic.name, (ctx.api_version >= 6).then_some(topic.topic_id)) {
+        let found = match find_readable_topic(access, &image, &topic.name, (ctx.api_version >= 6).then_some(topic.topic_id)) {
             Ok(found) => found,
             Err(error) => {
-                refuse(&mut results, &topic, &topic.partitions, error);
+                reject_partitions(&mut results, &topic, &topic.partitions, error);
                 continue;
             }
         };
         topic.name.clone_from(&found.name);
         topic.topic_id = found.id;
         let missing: Vec<_> = topic.partitions.extract_if(.., |it| found.partition(it.partition_index).is_none()).collect();
-        refuse(&mut results, &topic, &missing, ErrorCode::UnknownTopicOrPartition);
+        reject_partitions(&mut results, &topic, &missing, ErrorCode::UnknownTopicOrPartition);
         if !topic.partitions.is_empty() {
             request.topics.push(topic);
         }
@@ -70,7 +70,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
             Ok(committed) => {
                 committed.topics.into_iter().for_each(|it| results.entry((it.name, it.topic_id)).or_default().extend(it.partitions))
             }
-            Err(error) => asked.iter().for_each(|topic| refuse(&mut results, topic, &topic.partitions, error)),
+            Err(error) => asked.iter().for_each(|topic| reject_partitions(&mut results, topic, &topic.partitions, error)),
         }
     }
     let topic = |((name, topic_id), partitions)| TxnOffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() };
@@ -89,7 +89,7 @@ async fn commit(broker: &Arc<Broker>, ctx: &RequestContext, request: TxnOffsetCo
         &request.transactional_id,
         ProducerIdAndEpoch { producer_id, producer_epoch },
         &[(partition.clone(), NO_SEQUENCE)],
-        TransactionSupport::of_txn_offset_commit(ctx.api_version),
+        TransactionSupport::from_offset_commit_version(ctx.api_version),
     )
     .await;
     let guard = verified.get(&partition).copied().unwrap_or(Ok(None)).map_err(|error| match error {
@@ -107,7 +107,7 @@ async fn commit(broker: &Arc<Broker>, ctx: &RequestContext, request: TxnOffsetCo
     broker.groups.commit_transactional_offsets(ctx, producer, request).await
 }
 
-fn refuse(results: &mut Results, topic: &TxnOffsetCommitRequestTopic, partitions: &[TxnOffsetCommitRequestPartition], error: ErrorCode) {
+fn reject_partitions(results: &mut ResultsByTopic, topic: &TxnOffsetCommitRequestTopic, partitions: &[TxnOffsetCommitRequestPartition], error: ErrorCode) {
     if !partitions.is_empty() {
         let refused =
             |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };

@@ -24,11 +24,11 @@ use crate::access::Resource;
 use crate::context::Broker;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    if let Err(error) = broker.access(ctx).or_on_cluster(Alter).check(ClusterAction, Resource::CLUSTER) {
+    if let Err(error) = broker.access(ctx).with_cluster_override(Alter).check(ClusterAction, Resource::CLUSTER) {
         return request.refuse(error);
     }
     ctx.exempt_from_quotas();
-    let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> = request.markers.into_iter().map(marker).collect();
+    let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> = request.markers.into_iter().map(parse_marker).collect();
     let producer_ids: Vec<i64> = markers.iter().map(|(marker, _)| marker.producer_id).collect();
     let mut response = WriteTxnMarkersResponse::default();
     for (producer_id, results) in producer_ids.into_iter().zip(broker.transactions.markers().write_local(markers).await) {
@@ -36,12 +36,12 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             response.markers.push(WritableTxnMarkerResult { producer_id, ..Default::default() });
             response.markers.len() - 1
         });
-        results.into_iter().for_each(|(partition, error)| add(&mut response.markers[at], partition, error));
+        results.into_iter().for_each(|(partition, error)| add_partition_result(&mut response.markers[at], partition, error));
     }
     response
 }
 
-fn marker(it: WritableTxnMarker) -> (TransactionMarker, Vec<TopicPartition>) {
+fn parse_marker(it: WritableTxnMarker) -> (TransactionMarker, Vec<TopicPartition>) {
     let marker = TransactionMarker {
         producer_id: it.producer_id,
         producer_epoch: it.producer_epoch,
@@ -55,7 +55,7 @@ fn marker(it: WritableTxnMarker) -> (TransactionMarker, Vec<TopicPartition>) {
     (marker, partitions.collect())
 }
 
-fn add(result: &mut WritableTxnMarkerResult, partition: TopicPartition, error: ErrorCode) {
+fn add_partition_result(result: &mut WritableTxnMarkerResult, partition: TopicPartition, error: ErrorCode) {
     let at = result.topics.iter().position(|topic| topic.name == partition.topic).unwrap_or_else(|| {
         result.topics.push(WritableTxnMarkerTopicResult { name: partition.topic.clone(), ..Default::default() });
         result.topics.len() - 1

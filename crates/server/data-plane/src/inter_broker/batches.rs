@@ -10,10 +10,10 @@ use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::oneshot;
 
-use super::InterBroker;
+use super::InterBrokerClient;
 
 /// The maximum number of calls in one request.
-const MAX_CALLS: usize = 500;
+const MAX_CALLS_PER_BATCH: usize = 500;
 
 /// A call that can share its request with others.
 pub(crate) trait BatchedCall: Send + Sync + Sized + 'static {
@@ -29,23 +29,23 @@ pub(crate) trait BatchedCall: Send + Sync + Sized + 'static {
     fn answer(self, response: Result<&<Self::Request as Request>::Response, ErrorCode>) -> Self::Answer;
 }
 
-type Waiting<C> = (C, oneshot::Sender<<C as BatchedCall>::Answer>);
+type QueuedCall<C> = (C, oneshot::Sender<<C as BatchedCall>::Answer>);
 /// The calls of one request, and their result channels.
 type Batch<C> = (Vec<C>, Vec<oneshot::Sender<<C as BatchedCall>::Answer>>);
 
 /// Per-broker queues for one kind of batched call.
-pub(crate) struct Batches<C: BatchedCall> {
-    brokers: Arc<InterBroker>,
+pub(crate) struct CallBatcher<C: BatchedCall> {
+    brokers: Arc<InterBrokerClient>,
     /// Queued calls by broker. An entry exists while a task is sending them.
-    waiting: Mutex<BTreeMap<i32, Vec<Waiting<C>>>>,
+    waiting: Mutex<BTreeMap<i32, Vec<QueuedCall<C>>>>,
 }
 
-impl<C: BatchedCall> Batches<C> {
-    pub(crate) fn new(brokers: Arc<InterBroker>) -> Arc<Batches<C>> {
-        Arc::new(Batches { brokers, waiting: Mutex::default() })
+impl<C: BatchedCall> CallBatcher<C> {
+    pub(crate) fn new(brokers: Arc<InterBrokerClient>) -> Arc<CallBatcher<C>> {
+        Arc::new(CallBatcher { brokers, waiting: Mutex::default() })
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<i32, Vec<Waiting<C>>>> {
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<i32, Vec<QueuedCall<C>>>> {
         self.waiting.lock()
     }
 
@@ -82,7 +82,7 @@ impl<C: BatchedCall> Batches<C> {
         }
         let (mut calls, mut senders, mut later) = (Vec::new(), Vec::new(), Vec::new());
         for (call, sender) in queue {
-            if calls.len() < MAX_CALLS && !calls.iter().any(|other| call.conflicts_with(other)) {
+            if calls.len() < MAX_CALLS_PER_BATCH && !calls.iter().any(|other| call.conflicts_with(other)) {
                 calls.push(call);
                 senders.push(sender);
             } else {
@@ -100,7 +100,7 @@ mod tests {
     use ottla_wire::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
     use tokio::sync::{Semaphore, mpsc};
 
-    use super::super::mock::{Mock, PEER};
+    use super::super::mock::{MockBroker, PEER_BROKER_ID};
     use super::*;
 
     struct Describe(&'static str);
@@ -128,7 +128,7 @@ mod tests {
         let (seen, mut requests) = mpsc::unbounded_channel();
         let turns = Arc::new(Semaphore::new(0));
         let gate = Arc::clone(&turns);
-        let mock = Mock::start(move |request: DescribeGroupsRequest| {
+        let mock = MockBroker::start(move |request: DescribeGroupsRequest| {
             seen.send(request.groups.clone()).expect("the test runs");
             let gate = Arc::clone(&gate);
             async move {
@@ -138,10 +138,10 @@ mod tests {
             }
         })
         .await;
-        let batches = Batches::new(Arc::clone(&mock.brokers));
-        let first = batches.submit(PEER, Describe("a"));
+        let batches = CallBatcher::new(Arc::clone(&mock.brokers));
+        let first = batches.submit(PEER_BROKER_ID, Describe("a"));
         assert_eq!(requests.recv().await, Some(vec!["a".to_owned()]));
-        let others: Vec<_> = ["b", "c", "b"].into_iter().map(|group| batches.submit(PEER, Describe(group))).collect();
+        let others: Vec<_> = ["b", "c", "b"].into_iter().map(|group| batches.submit(PEER_BROKER_ID, Describe(group))).collect();
         turns.add_permits(3);
         assert_eq!(first.await, Ok(Ok("of a".to_owned())));
         let mut answers = Vec::new();
@@ -153,6 +153,6 @@ mod tests {
         assert_eq!(requests.recv().await, Some(vec!["b".to_owned()]));
 
         mock.register(true);
-        assert_eq!(batches.submit(PEER, Describe("a")).await, Ok(Err(ErrorCode::NetworkException)));
+        assert_eq!(batches.submit(PEER_BROKER_ID, Describe("a")).await, Ok(Err(ErrorCode::NetworkException)));
     }
 }

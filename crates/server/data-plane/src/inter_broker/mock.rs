@@ -18,20 +18,20 @@ use ottla_wire::protocol::messages::{ApiVersionsResponse, RegisterBrokerRecord};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::InterBroker;
+use super::InterBrokerClient;
 
-pub const PEER: i32 = 2;
+pub const PEER_BROKER_ID: i32 = 2;
 
-pub struct Mock {
+pub struct MockBroker {
     /// Calls the mock. Its metadata has that broker only.
-    pub brokers: Arc<InterBroker>,
+    pub brokers: Arc<InterBrokerClient>,
     pub metadata: Arc<MetadataCache>,
     port: u16,
 }
 
-impl Mock {
+impl MockBroker {
     /// Starts a broker that awaits `answer` for each request of type `R`.
-    pub async fn start<R, F>(answer: impl Fn(R) -> F + Clone + Send + 'static) -> Mock
+    pub async fn start<R, F>(answer: impl Fn(R) -> F + Clone + Send + 'static) -> MockBroker
     where
         R: Request,
         F: Future<Output = R::Response> + Send + 'static,
@@ -46,14 +46,14 @@ impl Mock {
         let metadata = Arc::new(MetadataCache::new());
         let config = BrokerConfig::from_properties(&Default::default()).expect("valid");
         let (_, plaintext) = tokio::sync::watch::channel(Ok(Default::default()));
-        let mock = Mock { brokers: InterBroker::new(&config, Arc::clone(&metadata), plaintext), metadata, port };
+        let mock = MockBroker { brokers: InterBrokerClient::new(&config, Arc::clone(&metadata), plaintext), metadata, port };
         mock.register(false);
         mock
     }
 
     pub fn register(&self, fenced: bool) {
         let endpoint = BrokerEndpoint { name: "PLAINTEXT".to_owned(), host: "127.0.0.1".to_owned(), port: self.port, ..Default::default() };
-        let record = RegisterBrokerRecord { broker_id: PEER, end_points: vec![endpoint], fenced, ..Default::default() };
+        let record = RegisterBrokerRecord { broker_id: PEER_BROKER_ID, end_points: vec![endpoint], fenced, ..Default::default() };
         self.publish(&[record.into()]);
     }
 

@@ -13,7 +13,7 @@ use ottla_log::metadata::publisher::Publisher;
 
 /// Election and ISR counters since the node started.
 #[derive(Debug, Default)]
-pub struct Elections {
+pub struct ElectionCounters {
     node_id: i32,
     unclean: AtomicU64,
     from_eligible: AtomicU64,
@@ -21,9 +21,9 @@ pub struct Elections {
     isr_expands: AtomicU64,
 }
 
-impl Elections {
-    pub fn new(node_id: i32) -> Elections {
-        Elections { node_id, ..Elections::default() }
+impl ElectionCounters {
+    pub fn new(node_id: i32) -> ElectionCounters {
+        ElectionCounters { node_id, ..ElectionCounters::default() }
     }
 
     /// Returns how many replicas have left, and how many have joined, an ISR that this node leads.
@@ -37,12 +37,12 @@ impl Elections {
     }
 
     /// Returns the number of elections of an eligible leader replica (KIP-966).
-    pub fn of_eligible(&self) -> u64 {
+    pub fn elr_elections(&self) -> u64 {
         self.from_eligible.load(Ordering::Relaxed)
     }
 }
 
-impl Publisher for Elections {
+impl Publisher for ElectionCounters {
     fn name(&self) -> &str {
         "ElectionMetrics"
     }
@@ -85,14 +85,14 @@ mod tests {
 
     #[test]
     fn the_initial_leader_does_not_count_as_an_election() {
-        let elections = Elections::new(2);
+        let elections = ElectionCounters::new(2);
         let mut image = Arc::new(MetadataImage::default());
         let mut publish = |records: Vec<MetadataRecord>| {
             let mut delta = MetadataDelta::new(Arc::clone(&image));
             records.iter().for_each(|record| delta.replay(record).expect("replayed"));
             image = Arc::new(delta.apply(Provenance::default()));
             elections.publish(&delta, &image);
-            (elections.unclean(), elections.of_eligible())
+            (elections.unclean(), elections.elr_elections())
         };
         let topic_id = Uuid::from_u128(1000);
         let topic = TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() };

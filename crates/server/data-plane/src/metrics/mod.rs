@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use ottla_wire::internal::sync::Mutex;
 
-pub use elections::Elections;
+pub use elections::ElectionCounters;
 use ottla_client::TopicPartition;
 use ottla_client::internal::lag::Position;
 
@@ -47,7 +47,7 @@ pub(crate) use topics::TopicMetrics;
 pub struct Metrics {
     pub requests: RequestMetrics,
     pub topics: TopicMetrics,
-    pub elections: Arc<Elections>,
+    pub elections: Arc<ElectionCounters>,
     pub recent: Mutex<ScrapeHistory>,
     pub next_records: tokio::sync::Mutex<NextRecordCache>,
     connections: Mutex<BTreeMap<Arc<str>, Arc<ListenerMetrics>>>,
@@ -90,7 +90,7 @@ impl Drop for OpenConnection {
 
 impl Metrics {
     /// Returns counters that begin at zero. `elections` follows the metadata.
-    pub fn new(elections: Arc<Elections>) -> Metrics {
+    pub fn new(elections: Arc<ElectionCounters>) -> Metrics {
         Metrics { elections, ..Metrics::default() }
     }
 

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_control_plane::quorum::QuorumMeasures;
+use ottla_control_plane::quorum::QuorumMetrics;
 use ottla_service::exposition::Distribution;
 use ottla_wire::common::histogram::Observations;
 
-use super::requests::ApiReading;
+use super::requests::ApiSnapshot;
 
 /// The window for recent quantiles and rates. Kafka's histograms give it about half their weight.
 const WINDOW_MS: u64 = 5 * 60_000;
@@ -20,25 +20,25 @@ const INTERVAL_MS: u64 = 60_000;
 
 /// The values of the counters at one moment.
 #[derive(Clone, Debug, Default)]
-pub struct Readings {
+pub struct CounterSnapshot {
     /// In monotonic milliseconds.
     pub at_ms: u64,
-    pub requests: Vec<ApiReading>,
+    pub requests: Vec<ApiSnapshot>,
     pub flushes: Observations,
     /// The total working time of all threads that serve requests.
     pub busy: Duration,
-    pub quorum: QuorumMeasures,
+    pub quorum: QuorumMetrics,
 }
 
-impl Readings {
+impl CounterSnapshot {
     /// Returns the distribution of one latency stage of an API, since `earlier` and since startup.
-    pub fn durations(&self, earlier: &Readings, api: &ApiReading, of: fn(&ApiReading) -> &Observations) -> Distribution {
+    pub fn durations(&self, earlier: &CounterSnapshot, api: &ApiSnapshot, of: fn(&ApiSnapshot) -> &Observations) -> Distribution {
         let before = earlier.requests.iter().find(|before| before.name == api.name);
         let total = of(api).clone();
         Distribution { recent: before.map_or_else(|| total.clone(), |before| total.since(of(before))), total }
     }
 
-    pub fn seconds_since(&self, earlier: &Readings) -> f64 {
+    pub fn seconds_since(&self, earlier: &CounterSnapshot) -> f64 {
         self.at_ms.saturating_sub(earlier.at_ms) as f64 / 1000.0
     }
 }
@@ -46,17 +46,17 @@ impl Readings {
 /// The readings of earlier scrapes, oldest first.
 #[derive(Debug, Default)]
 pub struct ScrapeHistory {
-    earlier: VecDeque<Arc<Readings>>,
+    earlier: VecDeque<Arc<CounterSnapshot>>,
 }
 
 impl ScrapeHistory {
     /// Returns the readings with which `now` must be compared: the newest ones that are at least as
     /// old as the window, or else those of the start, when every value was 0.
-    pub fn compare(&mut self, now: &Arc<Readings>) -> Arc<Readings> {
+    pub fn compare(&mut self, now: &Arc<CounterSnapshot>) -> Arc<CounterSnapshot> {
         if self.earlier.is_empty() {
             self.earlier.push_back(Arc::default());
         }
-        let is_older = |readings: &Arc<Readings>, ms| readings.at_ms + ms <= now.at_ms;
+        let is_older = |readings: &Arc<CounterSnapshot>, ms| readings.at_ms + ms <= now.at_ms;
         while self.earlier.get(1).is_some_and(|next| is_older(next, WINDOW_MS)) {
             self.earlier.pop_front();
         }
@@ -76,7 +76,7 @@ mod tests {
     fn scrapes_are_compared_with_what_was_five_minutes_ago() {
         let mut recent = ScrapeHistory::default();
         let mut scrape = |seconds: u64| {
-            let now = Arc::new(Readings { at_ms: seconds * 1000, ..Readings::default() });
+            let now = Arc::new(CounterSnapshot { at_ms: seconds * 1000, ..CounterSnapshot::default() });
             recent.compare(&now).at_ms / 1000
         };
         assert_eq!(scrape(10), 0);

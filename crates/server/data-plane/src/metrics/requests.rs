@@ -16,11 +16,11 @@ use ottla_wire::protocol::api_key::Api;
 use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
 
 /// Greater than any version of any API.
-const VERSIONS: usize = 24;
+const VERSION_SLOTS: usize = 24;
 
 #[derive(Debug, Default)]
 struct ApiMetrics {
-    requests: [AtomicU64; VERSIONS],
+    requests: [AtomicU64; VERSION_SLOTS],
     request_bytes: AtomicU64,
     /// Counts error code NONE in responses. Every other code is in `errors`.
     successes: AtomicU64,
@@ -43,11 +43,11 @@ pub struct RequestMetrics {
 }
 
 /// A request's API, and whether its connection fetches as a follower.
-type Kind = (Api, bool);
+type RequestKind = (Api, bool);
 
 /// The values of an API's counters at one moment.
 #[derive(Clone, Debug)]
-pub struct ApiReading {
+pub struct ApiSnapshot {
     /// Kafka's value of the label `request`.
     pub name: &'static str,
     /// The number of requests for each version that clients have used.
@@ -85,13 +85,13 @@ impl RequestMetrics {
         self.by_key.get(usize::try_from(key.code()).ok()?)
     }
 
-    fn of_kind(&self, kind: Kind) -> Option<&ApiMetrics> {
+    fn metrics_for_kind(&self, kind: RequestKind) -> Option<&ApiMetrics> {
         if kind == (Api::Fetch, true) { Some(&self.follower_fetches) } else { self.of(kind.0) }
     }
 
     /// Records a request of `bytes` that took `elapsed`, of which `waited` was spent waiting.
-    pub(crate) fn handled(&self, kind: Kind, version: i16, bytes: usize, elapsed: Duration, waited: Duration) {
-        let Some(api) = self.of_kind(kind) else { return };
+    pub(crate) fn handled(&self, kind: RequestKind, version: i16, bytes: usize, elapsed: Duration, waited: Duration) {
+        let Some(api) = self.metrics_for_kind(kind) else { return };
         if let Some(count) = usize::try_from(version).ok().and_then(|version| api.requests.get(version)) {
             count.fetch_add(1, Ordering::Relaxed);
         }
@@ -104,8 +104,8 @@ impl RequestMetrics {
 
     /// Counts a response that was sent in `send`, `total` after its request had arrived. `throttle`
     /// is the time for which the connection is not read afterwards.
-    pub(crate) fn sent(&self, kind: Kind, send: Duration, total: Duration, throttle: Duration) {
-        let Some(api) = self.of_kind(kind) else { return };
+    pub(crate) fn sent(&self, kind: RequestKind, send: Duration, total: Duration, throttle: Duration) {
+        let Some(api) = self.metrics_for_kind(kind) else { return };
         api.send.observe(send);
         api.total.observe(total);
         if !throttle.is_zero() {
@@ -142,15 +142,15 @@ impl RequestMetrics {
     /// Returns the counters of the APIs that clients have used, by key. Produce and Fetch are
     /// always included, because every dashboard shows them. A Fetch counts twice: once under its own
     /// name, and once under the kind of its sender.
-    pub fn read(&self) -> Vec<ApiReading> {
+    pub fn read(&self) -> Vec<ApiSnapshot> {
         let mut readings = Vec::new();
         for key in Api::all() {
             let Some(api) = self.of(key) else { continue };
             if key == Api::Fetch {
-                readings.push(ApiReading { errors: api.errors(), ..sum(key.name(), &[api, &self.follower_fetches]) });
+                readings.push(ApiSnapshot { errors: api.errors(), ..sum(key.name(), &[api, &self.follower_fetches]) });
                 readings.extend([sum("FetchConsumer", &[api]), sum("FetchFollower", &[&self.follower_fetches])]);
             } else if key == Api::Produce || api.requests.iter().any(|count| count.load(Ordering::Relaxed) > 0) {
-                readings.push(ApiReading { errors: api.errors(), ..sum(key.name(), &[api]) });
+                readings.push(ApiSnapshot { errors: api.errors(), ..sum(key.name(), &[api]) });
             }
         }
         readings
@@ -168,7 +168,7 @@ impl ApiMetrics {
 }
 
 /// Returns the counters of `parts` added up, without the errors.
-fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiReading {
+fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiSnapshot {
     let durations = |of: fn(&ApiMetrics) -> &Histogram| {
         let mut all = Observations::default();
         parts.iter().for_each(|part| all.add(&of(part).read()));
@@ -177,9 +177,9 @@ fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiReading {
     let of_version = |version: usize| (version, parts.iter().map(|part| part.requests[version].load(Ordering::Relaxed)).sum::<u64>());
     // Zero wait and throttle times, the usual case, are not recorded. They count as 0 here.
     let (local, send) = (durations(|api| &api.local), durations(|api| &api.send));
-    ApiReading {
+    ApiSnapshot {
         name,
-        requests: (0..VERSIONS).map(of_version).filter(|&(_, count)| count > 0).collect(),
+        requests: (0..VERSION_SLOTS).map(of_version).filter(|&(_, count)| count > 0).collect(),
         request_bytes: parts.iter().map(|part| part.request_bytes.load(Ordering::Relaxed)).sum(),
         errors: Vec::new(),
         total: durations(|api| &api.total),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_waits_until_it_is_done_or_dropped() {
+    fn a_request_counts_as_waiting_until_completed_or_dropped() {
         let metrics = RequestMetrics::default();
         let waiting = metrics.waits(Api::Fetch);
         assert_eq!((metrics.waiting(Api::Fetch), metrics.waiting(Api::Produce)), (1, 0));
@@ -223,6 +223,6 @@ mod tests {
     #[test]
     fn every_version_of_every_api_has_its_count() {
         let highest = Api::all().map(|key| usize::try_from(key.all_versions().max).unwrap_or(0)).max();
-        assert!(highest.is_some_and(|version| version < VERSIONS), "{highest:?}");
+        assert!(highest.is_some_and(|version| version < VERSION_SLOTS), "{highest:?}");
     }
 }

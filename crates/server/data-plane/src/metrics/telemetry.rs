@@ -66,7 +66,7 @@ struct ClientAttributes {
 }
 
 impl ClientAttributes {
-    fn of(id: Uuid, ctx: &RequestContext) -> ClientAttributes {
+    fn from_request(id: Uuid, ctx: &RequestContext) -> ClientAttributes {
         let (name, version) = ctx.connection.software();
         let address = ctx.client_address.ip().to_canonical();
         let mut values = BTreeMap::from([
@@ -112,7 +112,7 @@ impl Subscription {
 
 /// A client that has asked for its subscriptions.
 #[derive(Debug)]
-struct Instance {
+struct ClientInstance {
     facts: ClientAttributes,
     subscription_id: i32,
     /// The version of the subscriptions from which this was computed.
@@ -126,8 +126,8 @@ struct Instance {
     expires_ms: i64,
 }
 
-impl Instance {
-    fn new(id: Uuid, facts: ClientAttributes, version: u64, subscriptions: &[Subscription]) -> Instance {
+impl ClientInstance {
+    fn new(id: Uuid, facts: ClientAttributes, version: u64, subscriptions: &[Subscription]) -> ClientInstance {
         let mut interval_ms = DEFAULT_INTERVAL_MS;
         let mut metrics = BTreeSet::new();
         for subscription in subscriptions.iter().filter(|subscription| subscription.matches(&facts)) {
@@ -137,7 +137,7 @@ impl Instance {
         if metrics.contains(ALL_METRICS) {
             metrics = BTreeSet::from([ALL_METRICS.to_owned()]);
         }
-        Instance {
+        ClientInstance {
             subscription_id: subscription_id(id, &metrics, interval_ms),
             facts,
             version,
@@ -152,7 +152,7 @@ impl Instance {
     }
 
     /// Returns whether the client may request subscriptions now: at most once per push interval.
-    fn may_get(&mut self, now_ms: i64) -> bool {
+    fn may_get_subscriptions(&mut self, now_ms: i64) -> bool {
         let last = self.last_get_ms.max(self.last_push_ms);
         let may = last.is_none_or(|last| now_ms - last >= i64::from(self.interval_ms));
         if may {
@@ -183,11 +183,11 @@ fn subscription_id(id: Uuid, metrics: &BTreeSet<String>, interval_ms: i32) -> i3
 }
 
 #[derive(Default)]
-struct State {
+struct TelemetryState {
     subscriptions: Vec<Subscription>,
     /// Increases with every change of the subscriptions.
     version: u64,
-    instances: HashMap<Uuid, Instance>,
+    instances: HashMap<Uuid, ClientInstance>,
 }
 
 /// Manages client metrics subscriptions and pushes (KIP-714).
@@ -196,7 +196,7 @@ pub struct Telemetry {
     /// `telemetry.max.bytes`.
     max_bytes: i64,
     random: Mutex<Random>,
-    state: Mutex<State>,
+    state: Mutex<TelemetryState>,
     counters: TelemetryCounters,
     has_subscriptions: Arc<AtomicBool>,
 }
@@ -239,7 +239,7 @@ impl Telemetry {
         let mut state = self.state.lock();
         let instance = state.instance(id, ctx, now_ms);
         let forgiven = [ErrorCode::UnknownSubscriptionId, ErrorCode::UnsupportedCompressionType].contains(&instance.last_error);
-        if !instance.may_get(now_ms) && !forgiven {
+        if !instance.may_get_subscriptions(now_ms) && !forgiven {
             self.counters.throttled.fetch_add(1, Ordering::Relaxed);
             let error_code = ErrorCode::ThrottlingQuotaExceeded.code();
             return GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
@@ -306,30 +306,30 @@ impl Telemetry {
     }
 }
 
-impl State {
+impl TelemetryState {
     /// Returns what is known of a client, updated to the current subscriptions.
-    fn instance(&mut self, id: Uuid, ctx: &RequestContext, now_ms: i64) -> &mut Instance {
+    fn instance(&mut self, id: Uuid, ctx: &RequestContext, now_ms: i64) -> &mut ClientInstance {
         ctx.connection.set_telemetry_instance(id);
         let known = self.instances.get(&id).filter(|instance| instance.expires_ms > now_ms);
         let facts = match known {
             Some(instance) if instance.version >= self.version => None,
             Some(instance) => Some(instance.facts.clone()),
-            None => Some(ClientAttributes::of(id, ctx)),
+            None => Some(ClientAttributes::from_request(id, ctx)),
         };
         if let Some(facts) = facts {
             if self.instances.len() >= MAX_INSTANCES && !self.instances.contains_key(&id) {
-                self.make_room(now_ms);
+                self.evict_clients(now_ms);
             }
-            self.instances.insert(id, Instance::new(id, facts, self.version, &self.subscriptions));
+            self.instances.insert(id, ClientInstance::new(id, facts, self.version, &self.subscriptions));
         }
         let version = self.version;
-        let instance = self.instances.entry(id).or_insert_with(|| Instance::new(id, ClientAttributes::of(id, ctx), version, &[]));
+        let instance = self.instances.entry(id).or_insert_with(|| ClientInstance::new(id, ClientAttributes::from_request(id, ctx), version, &[]));
         instance.expires_ms = now_ms + MIN_EXPIRY_MS.max(i64::from(instance.interval_ms) * 3);
         instance
     }
 
     /// Forgets the clients that have expired. If none has, forgets the one that expires next.
-    fn make_room(&mut self, now_ms: i64) {
+    fn evict_clients(&mut self, now_ms: i64) {
         self.instances.retain(|_, instance| instance.expires_ms > now_ms);
         if self.instances.len() >= MAX_INSTANCES
             && let Some(first) = self.instances.iter().min_by_key(|(_, instance)| instance.expires_ms).map(|(&id, _)| id)

@@ -24,7 +24,7 @@ macro_rules! counters {
             }
 
             /// Adds the counts of another topic.
-            fn take_over(&self, other: &TopicCounters) {
+            fn merge_counts(&self, other: &TopicCounters) {
                 $(self.$name.fetch_add(other.$name.load(Ordering::Relaxed), Ordering::Relaxed);)*
             }
         }
@@ -96,7 +96,7 @@ impl TopicMetrics {
         by_topic.retain(|topic, counters| {
             let exists = exists(topic);
             if !exists {
-                self.deleted.take_over(counters);
+                self.deleted.merge_counts(counters);
             }
             exists
         });

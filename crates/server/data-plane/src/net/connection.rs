@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_control_plane::authentication::Gate;
+use ottla_control_plane::authentication::ListenerSecurity;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_security::transport::Transport;
 use ottla_server_common::request_context::Peer;
@@ -21,12 +21,12 @@ use ottla_wire::protocol::api_key::Api;
 use tokio::net::TcpStream;
 use tracing::{debug, info, warn};
 
-use super::follower_connections::Handle;
+use super::follower_connections::SocketHandle;
 use super::handshake;
-use super::login::{Failure, Session};
+use super::login::{AuthFailure, Session};
 use super::socket::{ReadError, Socket, api_key};
 use crate::context::{Node, Role};
-use crate::dispatch::{self, DispatchError, Handled};
+use crate::dispatch::{self, DispatchError, ThrottledReply};
 use crate::reply::Reply;
 
 /// Clears the broker's per-connection state on drop, even if the task is aborted or panics.
@@ -69,12 +69,12 @@ pub fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'stati
 }
 
 /// As [`serve`], after the TLS handshake and SASL authentication that the listener requires.
-pub(crate) async fn serve_secured(role: Role, gate: Arc<Gate>, stream: TcpStream, mut peer: Peer, held: impl Send + 'static) {
+pub(crate) async fn serve_secured(role: Role, gate: Arc<ListenerSecurity>, stream: TcpStream, mut peer: Peer, held: impl Send + 'static) {
     let mut shutdown = role.shutdown_signal();
     let serving = async move {
         let may_be_follower =
             |config: Arc<BrokerConfig>| config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name;
-        let handle = if may_be_follower(role.node().config()) { Handle::spare(&stream) } else { Handle::None };
+        let handle = if may_be_follower(role.node().config()) { SocketHandle::duplicate_socket(&stream) } else { SocketHandle::None };
         // The future is boxed, so that its memory is free again after the login.
         match Box::pin(handshake::authenticate(&role, &gate, stream, &mut peer)).await {
             Ok((mut socket, mut session)) => {
@@ -118,7 +118,7 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
         // Boxed, so that an idle connection does not hold this large future.
         let answered = Box::pin(async move {
             let mut work = pin!(dispatch::handle(role, peer, frame));
-            let outcome = pipeline::run_until(work.as_mut(), peer).await;
+            let outcome = pipeline::run_until_done_or_waiting(work.as_mut(), peer).await;
             match outcome {
                 Some(outcome) => respond(node, socket, peer, api_key, arrived, outcome).await,
                 None => Box::pin(pipeline::serve(role, socket, peer, session, (Box::pin(work), arrived))).await,
@@ -139,13 +139,13 @@ async fn respond(
     peer: &Peer,
     api_key: Option<Api>,
     arrived: Instant,
-    outcome: Result<Handled, DispatchError>,
+    outcome: Result<ThrottledReply, DispatchError>,
 ) -> Option<u32> {
     let address = &peer.address;
-    let Handled { reply, throttle_ms } = outcome.map_err(|error| warn_invalid_data(node, address, &error)).ok()?;
+    let ThrottledReply { reply, throttle_ms } = outcome.map_err(|error| warn_invalid_data(node, address, &error)).ok()?;
     match reply {
         Reply::Frame(frame) => {
-            socket.note_client(node, peer.connection.fetches_as_follower(), api_key);
+            socket.register_if_follower(node, peer.connection.fetches_as_follower(), api_key);
             let handled = Instant::now();
             socket.write_frame(frame).await.map_err(|error| debug!(%address, "writing a response failed: {error}")).ok()?;
             if let Some(api_key) = api_key {
@@ -167,10 +167,10 @@ async fn respond(
     Some(throttle_ms)
 }
 
-fn reject_connection(node: &Node, peer: &Peer, failure: Failure) {
+fn reject_connection(node: &Node, peer: &Peer, failure: AuthFailure) {
     match failure {
-        Failure::Disconnected => debug!(address = %peer.address, "the client disconnected before authenticating"),
-        Failure::Refused { reason, .. } => warn_invalid_data(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name)),
+        AuthFailure::Disconnected => debug!(address = %peer.address, "the client disconnected before authenticating"),
+        AuthFailure::Refused { reason, .. } => warn_invalid_data(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name)),
     }
 }
 

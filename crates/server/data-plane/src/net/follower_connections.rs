@@ -17,7 +17,7 @@ pub struct FollowerConnections(Mutex<Vec<Weak<OwnedFd>>>);
 
 /// A second descriptor of a connection's socket, through which another thread can end it.
 #[derive(Debug, Default)]
-pub(super) enum Handle {
+pub(super) enum SocketHandle {
     #[default]
     None,
     /// Duplicated before TLS wraps the socket, and kept until a request identifies the client.
@@ -26,19 +26,19 @@ pub(super) enum Handle {
     Listed { _socket: Option<Arc<OwnedFd>> },
 }
 
-impl Handle {
-    pub(super) fn spare(socket: impl AsFd) -> Handle {
-        socket.as_fd().try_clone_to_owned().ok().filter(|copy| !is_reserved(copy)).map_or(Handle::None, Handle::Spare)
+impl SocketHandle {
+    pub(super) fn duplicate_socket(socket: impl AsFd) -> SocketHandle {
+        socket.as_fd().try_clone_to_owned().ok().filter(|copy| !is_reserved(copy)).map_or(SocketHandle::None, SocketHandle::Spare)
     }
 }
 
 impl FollowerConnections {
-    pub(super) fn list(&self, handle: Handle) -> Handle {
-        let Handle::Spare(socket) = handle else { return Handle::Listed { _socket: None } };
+    pub(super) fn list(&self, handle: SocketHandle) -> SocketHandle {
+        let SocketHandle::Spare(socket) = handle else { return SocketHandle::Listed { _socket: None } };
         let (socket, mut sockets) = (Arc::new(socket), self.0.lock());
         sockets.retain(|known| known.strong_count() > 0);
         sockets.push(Arc::downgrade(&socket));
-        Handle::Listed { _socket: Some(socket) }
+        SocketHandle::Listed { _socket: Some(socket) }
     }
 
     pub fn close_all(&self) {

@@ -7,31 +7,31 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use ottla_control_plane::authentication::{Gate, Outcome};
+use ottla_control_plane::authentication::{ListenerSecurity, AuthOutcome};
 use ottla_security::transport::{self, TlsStream, Transport};
 use ottla_server_common::request_context::Peer;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::login::{Failure, Login, Session};
+use super::login::{AuthFailure, Login, Session};
 use super::socket::Socket;
 use crate::context::Role;
 
 /// The first byte of a TLS handshake.
-const HANDSHAKE_RECORD: u8 = 0x16;
+const TLS_HANDSHAKE_RECORD_TYPE: u8 = 0x16;
 
 /// Sets the principal of `peer`. Returns the socket, and the SASL session if it expires.
 pub(super) async fn authenticate(
     role: &Role,
-    gate: &Arc<Gate>,
+    gate: &Arc<ListenerSecurity>,
     stream: TcpStream,
     peer: &mut Peer,
-) -> Result<(Socket, Option<Box<Session>>), Failure> {
+) -> Result<(Socket, Option<Box<Session>>), AuthFailure> {
     let deadline = Instant::now() + gate.time_limit;
-    let transport = encrypt(gate, stream, peer, deadline).await.inspect_err(|failure| failure.count(gate, Outcome::Refused, ""))?;
+    let transport = accept_tls(gate, stream, peer, deadline).await.inspect_err(|failure| failure.count(gate, AuthOutcome::Refused, ""))?;
     let mut socket = Socket::new(transport, role.node());
     if gate.sasl.is_none() {
-        gate.count(Outcome::Authenticated, "");
+        gate.count(AuthOutcome::Authenticated, "");
         return Ok((socket, None));
     }
     let (login, session) = Login::new(role, gate, &mut socket, peer).first(gate.tls.is_none().then_some(deadline)).await?;
@@ -39,32 +39,32 @@ pub(super) async fn authenticate(
     Ok((socket, session.map(Box::new)))
 }
 
-async fn encrypt(gate: &Gate, stream: TcpStream, peer: &mut Peer, deadline: Instant) -> Result<Transport, Failure> {
+async fn accept_tls(gate: &ListenerSecurity, stream: TcpStream, peer: &mut Peer, deadline: Instant) -> Result<Transport, AuthFailure> {
     let Some(tls) = &gate.tls else { return Ok(Transport::Plain(stream)) };
     let mut first = [0];
     // A health check connects and says nothing, which is not worth a warning.
-    let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(Failure::Disconnected) };
+    let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(AuthFailure::Disconnected) };
     let time_left = deadline.saturating_duration_since(Instant::now());
     gate.yield_before_handshake().await;
     let accepted = timeout(gate.step_limit, Box::pin(TlsStream::accept_within(stream, tls, time_left))).await;
-    let late = |limit| Failure::refused(format!("the client has not finished its TLS handshake within {limit:?}"));
+    let late = |limit| AuthFailure::refused(format!("the client has not finished its TLS handshake within {limit:?}"));
     let stream = match accepted.map_err(|_| late(gate.step_limit))? {
         Ok(stream) => stream,
         Err((error, _)) if error.kind() == ErrorKind::TimedOut => return Err(late(gate.time_limit)),
         Err((error, _still_open)) => {
             let reason = match transport::tls_error(&error) {
-                _ if first != [HANDSHAKE_RECORD] => {
+                _ if first != [TLS_HANDSHAKE_RECORD_TYPE] => {
                     format!("this port speaks TLS, but the client does not (is security.protocol={} set in the client?)", gate.protocol)
                 }
                 Some(error) => format!("the TLS handshake failed: {}", tls.explain(error)),
                 None => "the client disconnected during the TLS handshake (does it trust the certificate?)".to_owned(),
             };
             sleep(gate.failure_delay).await;
-            return Err(Failure::refused(reason));
+            return Err(AuthFailure::refused(reason));
         }
     };
     if gate.sasl.is_none() {
-        peer.principal = Arc::new(stream.principal(tls).map_err(Failure::refused)?);
+        peer.principal = Arc::new(stream.principal(tls).map_err(AuthFailure::refused)?);
     }
     Ok(Transport::Tls(stream))
 }

@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
-use ottla_control_plane::authentication::Gate;
+use ottla_control_plane::authentication::ListenerSecurity;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig, SecurityProtocol};
 use ottla_log::internal::Task;
 use ottla_server_common::request_context::{Peer, Principal};
@@ -52,7 +52,7 @@ impl ConnectionLimiter {
         let mut known = self.known.lock();
         let mut connections = self.quotas.connections.lock();
         if known.as_ptr() != Arc::as_ptr(&current) {
-            connections.update_limits(ConnectionLimits::of(&current));
+            connections.update_limits(ConnectionLimits::from_config(&current));
             *known = Arc::downgrade(&current);
         }
         connections
@@ -71,9 +71,9 @@ impl ConnectionLimiter {
 }
 
 /// Closes connections above `max.connections`, which may be lowered, until the node shuts down.
-pub async fn close_excess(node: Arc<Node>, admissions: Arc<ConnectionLimiter>) {
+pub async fn close_excess_connections(node: Arc<Node>, admissions: Arc<ConnectionLimiter>) {
     let mut shutdown = node.quorum_ended.subscribe();
-    while tokio::time::timeout(LIMIT_RECHECK_INTERVAL, stopped(&mut shutdown)).await.is_err() {
+    while tokio::time::timeout(LIMIT_RECHECK_INTERVAL, wait_for_shutdown(&mut shutdown)).await.is_err() {
         let (excess, protected) = admissions.connections().excess();
         if excess > 0 {
             admissions.open.close_least_recently_used(excess, |listener| protected.as_deref() != Some(listener));
@@ -98,11 +98,11 @@ impl Drop for ConnectionSlot {
 /// Accepts the connections of one listener and serves them with `role`, until the node shuts down.
 /// The task ends when the last connection has closed.
 // An `async fn` would compile the connections in the caller's crate, which is optimized for size.
-pub fn accept(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<ConnectionLimiter>) -> Task<()> {
+pub fn accept(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<ListenerSecurity>>, admissions: Arc<ConnectionLimiter>) -> Task<()> {
     boxed(accept_loop(role, listener, name, gate, admissions))
 }
 
-async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<ConnectionLimiter>) {
+async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<ListenerSecurity>>, admissions: Arc<ConnectionLimiter>) {
     let (kind, node) = (role.listener_kind(), role.node());
     let principal = Arc::new(Principal::anonymous());
     let stranger = |address| Peer {
@@ -121,7 +121,7 @@ async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Op
     loop {
         tokio::select! {
             biased;
-            () = stopped(&mut shutdown) => break,
+            () = wait_for_shutdown(&mut shutdown) => break,
             Some(ended) = connections.join_next() => {
                 if let Err(failure) = ended
                     && !failure.is_cancelled()
@@ -129,12 +129,12 @@ async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Op
                     error!("a connection's task failed: {failure}");
                 }
             }
-            accepted = next(&listener, &name, &admissions) => {
+            accepted = accept_next(&listener, &name, &admissions) => {
                 let Some((stream, address)) = accepted else { continue };
                 let mut stop = role.shutdown_signal();
                 let admission = tokio::select! {
                     biased;
-                    () = stopped(&mut stop) => break,
+                    () = wait_for_shutdown(&mut stop) => break,
                     admission = admit(&admissions, &name, address.ip()) => admission,
                 };
                 match admission {
@@ -150,7 +150,7 @@ async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Op
                     Err(Admission::Throttled { ms }) => {
                         debug!("closing the connection from {address} in {ms} ms: per-IP connection rate exceeded");
                         connections.spawn(async move {
-                            let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), stopped(&mut stop)).await;
+                            let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), wait_for_shutdown(&mut stop)).await;
                             drop(stream);
                         });
                     }
@@ -166,13 +166,13 @@ async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Op
     while connections.join_next().await.is_some() {}
 }
 
-pub async fn stopped(shutdown: &mut watch::Receiver<bool>) {
+pub async fn wait_for_shutdown(shutdown: &mut watch::Receiver<bool>) {
     // An error means that the node no longer exists.
     let _ = shutdown.wait_for(is_stopping).await;
 }
 
 /// Accepts the next connection once the limits allow it. On error, backs off and returns `None`.
-async fn next(listener: &TcpListener, name: &str, admissions: &ConnectionLimiter) -> Option<(TcpStream, SocketAddr)> {
+async fn accept_next(listener: &TcpListener, name: &str, admissions: &ConnectionLimiter) -> Option<(TcpStream, SocketAddr)> {
     admissions.room(name).await;
     match listener.accept().await {
         Ok((stream, address)) if ottla_log::storage::fs::is_reserved(&stream) => {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_control_plane::authentication::{Gate, Outcome};
+use ottla_control_plane::authentication::{ListenerSecurity, AuthOutcome};
 use ottla_security::sasl::{self, Refusal, ServerExchange, Step};
 use ottla_server_common::request_context::Peer;
 use ottla_wire::protocol::api_key::Api;
@@ -34,24 +34,24 @@ const MAX_API_VERSIONS: usize = 8;
 /// The minimum interval between re-authentications of a connection.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest name of a mechanism (RFC 4422).
-const MECHANISM_CHARS: usize = 20;
+const MAX_MECHANISM_NAME_CHARS: usize = 20;
 
 /// Why a connection failed its TLS handshake or SASL authentication.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum AuthFailure {
     /// The client disconnected.
     Disconnected,
     /// `reason` is logged, and `response` is sent to the client.
     Refused { reason: String, response: Option<Frame> },
 }
 
-impl Failure {
-    pub(super) fn refused(reason: impl Display) -> Failure {
-        Failure::Refused { reason: reason.to_string(), response: None }
+impl AuthFailure {
+    pub(super) fn refused(reason: impl Display) -> AuthFailure {
+        AuthFailure::Refused { reason: reason.to_string(), response: None }
     }
 
-    pub(super) fn count(&self, gate: &Gate, outcome: Outcome, mechanism: &'static str) {
-        if matches!(self, Failure::Refused { .. }) {
+    pub(super) fn count(&self, gate: &ListenerSecurity, outcome: AuthOutcome, mechanism: &'static str) {
+        if matches!(self, AuthFailure::Refused { .. }) {
             gate.count(outcome, mechanism);
         }
     }
@@ -59,7 +59,7 @@ impl Failure {
 
 /// A SASL session that expires unless the client re-authenticates.
 pub(super) struct Session {
-    gate: Arc<Gate>,
+    gate: Arc<ListenerSecurity>,
     mechanism: &'static str,
     /// `None` if the last re-authentication set no expiry.
     ends_at: Option<Instant>,
@@ -68,7 +68,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Returns the request for dispatch, or `None` if it started a re-authentication.
-    pub(super) async fn admit(&mut self, role: &Role, socket: &mut Socket, peer: &Peer, request: Bytes) -> Result<Option<Bytes>, Failure> {
+    pub(super) async fn admit(&mut self, role: &Role, socket: &mut Socket, peer: &Peer, request: Bytes) -> Result<Option<Bytes>, AuthFailure> {
         let Some(ends_at) = self.ends_at else { return Ok(Some(request)) };
         let now = Instant::now();
         if api_key(&request) == Some(Api::SaslHandshake) && self.renewed_at.is_none_or(|last| now - last >= RENEWAL_INTERVAL) {
@@ -77,8 +77,8 @@ impl Session {
             return Ok(None);
         }
         if now > ends_at {
-            self.gate.count(Outcome::Expired, self.mechanism);
-            return Err(Failure::refused(format!("the session of {:?} has ended, and it has not logged in again", peer.principal.name)));
+            self.gate.count(AuthOutcome::Expired, self.mechanism);
+            return Err(AuthFailure::refused(format!("the session of {:?} has ended, and it has not logged in again", peer.principal.name)));
         }
         Ok(Some(request))
     }
@@ -87,7 +87,7 @@ impl Session {
 /// One login in progress.
 pub(super) struct Login<'a> {
     role: &'a Role,
-    gate: &'a Arc<Gate>,
+    gate: &'a Arc<ListenerSecurity>,
     socket: &'a mut Socket,
     peer: &'a Peer,
     /// Empty until the client has chosen a mechanism.
@@ -97,19 +97,19 @@ pub(super) struct Login<'a> {
 }
 
 /// Who has logged in, and when the session ends.
-type LoggedIn = (sasl::Login, Option<Instant>);
+type AuthenticatedLogin = (sasl::Login, Option<Instant>);
 
 impl<'a> Login<'a> {
-    pub(super) fn new(role: &'a Role, gate: &'a Arc<Gate>, socket: &'a mut Socket, peer: &'a Peer) -> Login<'a> {
+    pub(super) fn new(role: &'a Role, gate: &'a Arc<ListenerSecurity>, socket: &'a mut Socket, peer: &'a Peer) -> Login<'a> {
         Login { role, gate, socket, peer, mechanism: "", renews: None }
     }
 
     /// Serves a new connection until it has logged in. `deadline` is for the first request. Only
     /// `connections.max.idle.ms` limits the others, because a consumer may send one in each poll.
-    pub(super) async fn first(mut self, deadline: Option<Instant>) -> Result<(sasl::Login, Option<Session>), Failure> {
+    pub(super) async fn first(mut self, deadline: Option<Instant>) -> Result<(sasl::Login, Option<Session>), AuthFailure> {
         let gate = self.gate;
         let request = match deadline {
-            Some(deadline) => timeout_at(deadline, self.read()).await.unwrap_or(Err(Failure::Disconnected)),
+            Some(deadline) => timeout_at(deadline, self.read()).await.unwrap_or(Err(AuthFailure::Disconnected)),
             None => self.read().await,
         };
         let login = async {
@@ -117,22 +117,22 @@ impl<'a> Login<'a> {
             self.run(handshake).await
         };
         let result = login.await;
-        let (login, ends_at) = self.conclude(result, Outcome::Authenticated, Outcome::Refused).await?;
+        let (login, ends_at) = self.record_outcome(result, AuthOutcome::Authenticated, AuthOutcome::Refused).await?;
         Ok((login, ends_at.map(|_| Session { gate: Arc::clone(gate), mechanism: self.mechanism, ends_at, renewed_at: None })))
     }
 
-    async fn renew(mut self, mechanism: &'static str, handshake: Bytes) -> Result<Option<Instant>, Failure> {
+    async fn renew(mut self, mechanism: &'static str, handshake: Bytes) -> Result<Option<Instant>, AuthFailure> {
         self.renews = Some(mechanism);
         let result = self.run(handshake).await;
-        Ok(self.conclude(result, Outcome::Reauthenticated, Outcome::RefusedAgain).await?.1)
+        Ok(self.record_outcome(result, AuthOutcome::Reauthenticated, AuthOutcome::RefusedAgain).await?.1)
     }
 
     /// Records the result in the metrics, and delays a failure to slow down password guessing.
-    async fn conclude(&mut self, mut result: Result<LoggedIn, Failure>, accepted: Outcome, refused: Outcome) -> Result<LoggedIn, Failure> {
+    async fn record_outcome(&mut self, mut result: Result<AuthenticatedLogin, AuthFailure>, accepted: AuthOutcome, refused: AuthOutcome) -> Result<AuthenticatedLogin, AuthFailure> {
         match &mut result {
             Ok(_) => self.gate.count(accepted, self.mechanism),
-            Err(Failure::Disconnected) => {}
-            Err(Failure::Refused { response, .. }) => {
+            Err(AuthFailure::Disconnected) => {}
+            Err(AuthFailure::Refused { response, .. }) => {
                 self.gate.count(refused, self.mechanism);
                 sleep(self.gate.failure_delay).await;
                 if let Some(response) = response.take() {
@@ -144,12 +144,12 @@ impl<'a> Login<'a> {
     }
 
     /// Serves ApiVersions requests, and returns the first request of another API.
-    async fn answer_api_versions(&mut self, mut request: Bytes) -> Result<Bytes, Failure> {
+    async fn answer_api_versions(&mut self, mut request: Bytes) -> Result<Bytes, AuthFailure> {
         for _ in 0..MAX_API_VERSIONS {
             if api_key(&request) != Some(Api::ApiVersions) {
                 break;
             }
-            if let Reply::Frame(response) = dispatch::handle(self.role, self.peer, request).await.map_err(Failure::refused)?.reply {
+            if let Reply::Frame(response) = dispatch::handle(self.role, self.peer, request).await.map_err(AuthFailure::refused)?.reply {
                 self.write(response).await?;
             }
             request = self.read().await?;
@@ -157,14 +157,14 @@ impl<'a> Login<'a> {
         Ok(request)
     }
 
-    async fn run(&mut self, handshake: Bytes) -> Result<LoggedIn, Failure> {
+    async fn run(&mut self, handshake: Bytes) -> Result<AuthenticatedLogin, AuthFailure> {
         let (header, request) = self.decode::<SaslHandshakeRequest>(handshake)?;
         let mut exchange = self.choose_mechanism(&header, &request.mechanism).await?;
         let is_bare = header.request_api_version == 0;
         let node = self.role.node();
         loop {
             let (framing, message) = match (self.read_message(is_bare).await, exchange.pending_refusal()) {
-                (Err(_), Some(refusal)) => return Err(self.refuse(&Framing::Bare, refusal.clone())),
+                (Err(_), Some(refusal)) => return Err(self.refuse(&SaslFraming::Bare, refusal.clone())),
                 (read, _) => read?,
             };
             let now_ms = node.clock.now_ms();
@@ -187,7 +187,7 @@ impl<'a> Login<'a> {
     }
 
     /// Answers SaslHandshake.
-    async fn choose_mechanism(&mut self, header: &RequestHeader, wanted: &str) -> Result<ServerExchange, Failure> {
+    async fn choose_mechanism(&mut self, header: &RequestHeader, wanted: &str) -> Result<ServerExchange, AuthFailure> {
         let offered = self.gate.mechanisms();
         let response = |code: ErrorCode| {
             let mechanisms = offered.iter().map(ToString::to_string).collect();
@@ -195,14 +195,14 @@ impl<'a> Login<'a> {
         };
         let chosen = offered.iter().find(|name| **name == wanted).and_then(|name| Some((name, self.gate.sasl.as_ref()?.begin(name)?)));
         let Some((mechanism, exchange)) = chosen else {
-            let wanted: String = wanted.chars().take(MECHANISM_CHARS).collect();
+            let wanted: String = wanted.chars().take(MAX_MECHANISM_NAME_CHARS).collect();
             let reason = format!("the client wants the mechanism {wanted:?}, but the listener offers {}", offered.join(", "));
-            return Err(Failure::Refused { reason, response: response(ErrorCode::UnsupportedSaslMechanism).ok() });
+            return Err(AuthFailure::Refused { reason, response: response(ErrorCode::UnsupportedSaslMechanism).ok() });
         };
         self.mechanism = mechanism;
         self.write(response(ErrorCode::None)?).await?;
         match self.renews {
-            Some(old) if old != wanted => Err(Failure::refused(format!("the client tried to change the SASL mechanism from {old} to {wanted} during re-authentication"))),
+            Some(old) if old != wanted => Err(AuthFailure::refused(format!("the client tried to change the SASL mechanism from {old} to {wanted} during re-authentication"))),
             _ => Ok(exchange),
         }
     }
@@ -222,70 +222,70 @@ impl<'a> Login<'a> {
         })
     }
 
-    fn refuse(&self, framing: &Framing, Refusal { mut told, reason }: Refusal) -> Failure {
+    fn refuse(&self, framing: &SaslFraming, Refusal { mut told, reason }: Refusal) -> AuthFailure {
         if self.renews.is_some() {
             told = told.replace("during authentication", "during re-authentication");
         }
         let response = if told.is_empty() { None } else { framing.refusal(told) };
-        Failure::Refused { reason: format!("the login by {} failed: {reason}", self.mechanism), response }
+        AuthFailure::Refused { reason: format!("the login by {} failed: {reason}", self.mechanism), response }
     }
 
     /// Returns the next message of the mechanism.
-    async fn read_message(&mut self, is_bare: bool) -> Result<(Framing, Bytes), Failure> {
+    async fn read_message(&mut self, is_bare: bool) -> Result<(SaslFraming, Bytes), AuthFailure> {
         let frame = self.read().await?;
         if is_bare {
-            return Ok((Framing::Bare, frame));
+            return Ok((SaslFraming::Bare, frame));
         }
         let (header, request) = self.decode::<SaslAuthenticateRequest>(frame)?;
-        Ok((Framing::Request(header), request.auth_bytes))
+        Ok((SaslFraming::Request(header), request.auth_bytes))
     }
 
     /// Decodes the request that must come next. The body of any other is not looked at.
-    fn decode<R: Request>(&self, frame: Bytes) -> Result<(RequestHeader, R), Failure> {
+    fn decode<R: Request>(&self, frame: Bytes) -> Result<(RequestHeader, R), AuthFailure> {
         let key = api_key(&frame);
         if key != Some(R::API) {
             let (name, protocol) = (key.map_or("an unknown request", Api::name), self.gate.protocol);
-            return Err(Failure::refused(format!("{name} came before the login (is security.protocol={protocol} set in the client?)")));
+            return Err(AuthFailure::refused(format!("{name} came before the login (is security.protocol={protocol} set in the client?)")));
         }
-        let malformed = |error| Failure::refused(format!("malformed {} request: {error}", R::API.name()));
+        let malformed = |error| AuthFailure::refused(format!("malformed {} request: {error}", R::API.name()));
         let mut reader = Reader::new(frame);
         let header = frame::decode_request_header(&mut reader).map_err(malformed)?;
         let request = R::decode(&mut reader, header.request_api_version).map_err(malformed)?;
         Ok((header, request))
     }
 
-    async fn read(&mut self) -> Result<Bytes, Failure> {
+    async fn read(&mut self) -> Result<Bytes, AuthFailure> {
         match self.socket.read_login_frame(self.gate.max_login_bytes).await {
             Ok(Some(frame)) => Ok(frame),
-            Ok(None) | Err(ReadError::Io(_) | ReadError::Idle(_)) => Err(Failure::Disconnected),
+            Ok(None) | Err(ReadError::Io(_) | ReadError::Idle(_)) => Err(AuthFailure::Disconnected),
             Err(ReadError::TooLarge { size, limit }) => {
-                Err(Failure::refused(format!("a request of {size} bytes is larger than sasl.server.max.receive.size={limit}")))
+                Err(AuthFailure::refused(format!("a request of {size} bytes is larger than sasl.server.max.receive.size={limit}")))
             }
-            Err(error) => Err(Failure::refused(error)),
+            Err(error) => Err(AuthFailure::refused(error)),
         }
     }
 
-    async fn write(&mut self, response: Frame) -> Result<(), Failure> {
-        self.socket.write_frame(response).await.map_err(|_| Failure::Disconnected)
+    async fn write(&mut self, response: Frame) -> Result<(), AuthFailure> {
+        self.socket.write_frame(response).await.map_err(|_| AuthFailure::Disconnected)
     }
 }
 
 /// How a SASL token and its reply are framed.
-enum Framing {
+enum SaslFraming {
     /// With only its length in front, after version 0 of SaslHandshake.
     Bare,
     /// In SaslAuthenticate.
     Request(RequestHeader),
 }
 
-impl Framing {
-    fn reply(&self, reply: Vec<u8>, session_lifetime_ms: i64) -> Result<Frame, Failure> {
+impl SaslFraming {
+    fn reply(&self, reply: Vec<u8>, session_lifetime_ms: i64) -> Result<Frame, AuthFailure> {
         match self {
-            Framing::Bare => {
-                let length = i32::try_from(reply.len()).map_err(Failure::refused)?;
+            SaslFraming::Bare => {
+                let length = i32::try_from(reply.len()).map_err(AuthFailure::refused)?;
                 Ok(Frame { chunks: vec![Chunk::Bytes([&length.to_be_bytes()[..], &reply].concat().into())] })
             }
-            Framing::Request(header) => {
+            SaslFraming::Request(header) => {
                 let response = SaslAuthenticateResponse { auth_bytes: reply.into(), session_lifetime_ms, ..Default::default() };
                 encode::<SaslAuthenticateRequest>(header, &response)
             }
@@ -294,13 +294,13 @@ impl Framing {
 
     /// Returns the error response, or `None` for raw tokens, which cannot carry an error.
     fn refusal(&self, text: String) -> Option<Frame> {
-        let Framing::Request(header) = self else { return None };
+        let SaslFraming::Request(header) = self else { return None };
         let error_code = ErrorCode::SaslAuthenticationFailed.code();
         encode::<SaslAuthenticateRequest>(header, &SaslAuthenticateResponse { error_code, error_message: Some(text), ..Default::default() })
             .ok()
     }
 }
 
-fn encode<R: Request>(header: &RequestHeader, response: &R::Response) -> Result<Frame, Failure> {
-    frame::encode_response(header.correlation_id, R::KEY, response, header.request_api_version).map_err(Failure::refused)
+fn encode<R: Request>(header: &RequestHeader, response: &R::Response) -> Result<Frame, AuthFailure> {
+    frame::encode_response(header.correlation_id, R::KEY, response, header.request_api_version).map_err(AuthFailure::refused)
 }

@@ -17,7 +17,7 @@ use ottla_control_plane::config::BrokerConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Memory is counted in pieces of this many bytes.
-const PIECE_BYTES: usize = 1024;
+const BYTES_PER_PERMIT: usize = 1024;
 
 #[derive(Clone, Debug)]
 pub struct RequestMemory {
@@ -45,19 +45,19 @@ impl AsRef<[u8]> for ReservedFrame {
 
 impl RequestMemory {
     /// Returns `None` if the config sets no limit.
-    pub fn of(config: &BrokerConfig) -> Option<RequestMemory> {
+    pub fn from_config(config: &BrokerConfig) -> Option<RequestMemory> {
         let limit = usize::try_from(config.long("queued.max.request.bytes")).ok().filter(|&bytes| bytes > 0)?;
         Some(RequestMemory::new(limit))
     }
 
     fn new(limit_bytes: usize) -> RequestMemory {
-        let pieces = u32::try_from(limit_bytes.div_ceil(PIECE_BYTES)).unwrap_or(u32::MAX);
+        let pieces = u32::try_from(limit_bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX);
         RequestMemory { free: Arc::new(Semaphore::new(pieces as usize)), pieces }
     }
 
     /// Waits to reserve `bytes`. A request above the limit reserves the whole pool.
     pub(crate) async fn reserve(&self, bytes: usize) -> Option<Reservation> {
-        let pieces = u32::try_from(bytes.div_ceil(PIECE_BYTES)).unwrap_or(u32::MAX).min(self.pieces);
+        let pieces = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX).min(self.pieces);
         // This fails only if the semaphore is closed, and it never is.
         Arc::clone(&self.free).acquire_many_owned(pieces).await.ok().map(|permit| Reservation { _permit: permit })
     }
@@ -75,28 +75,28 @@ mod tests {
     use super::*;
 
     fn free_bytes(memory: &RequestMemory) -> usize {
-        memory.free.available_permits() * PIECE_BYTES
+        memory.free.available_permits() * BYTES_PER_PERMIT
     }
 
     #[tokio::test]
     async fn memory_is_taken_until_the_last_part_of_a_request_is_dropped() {
-        let memory = RequestMemory::new(10 * PIECE_BYTES);
-        let reserved = memory.reserve(3 * PIECE_BYTES + 1).await.expect("memory");
-        let frame = reserved.with(Bytes::from(vec![7; 3 * PIECE_BYTES + 1]));
-        assert_eq!(free_bytes(&memory), 6 * PIECE_BYTES);
+        let memory = RequestMemory::new(10 * BYTES_PER_PERMIT);
+        let reserved = memory.reserve(3 * BYTES_PER_PERMIT + 1).await.expect("memory");
+        let frame = reserved.with(Bytes::from(vec![7; 3 * BYTES_PER_PERMIT + 1]));
+        assert_eq!(free_bytes(&memory), 6 * BYTES_PER_PERMIT);
         let records = frame.slice(100..200);
         drop(frame);
-        assert_eq!((records[0], free_bytes(&memory)), (7, 6 * PIECE_BYTES));
+        assert_eq!((records[0], free_bytes(&memory)), (7, 6 * BYTES_PER_PERMIT));
         drop(records);
-        assert_eq!(free_bytes(&memory), 10 * PIECE_BYTES);
+        assert_eq!(free_bytes(&memory), 10 * BYTES_PER_PERMIT);
     }
 
     #[tokio::test]
     async fn a_request_above_the_limit_reserves_the_whole_pool() {
-        let memory = RequestMemory::new(4 * PIECE_BYTES);
+        let memory = RequestMemory::new(4 * BYTES_PER_PERMIT);
         let reserved = memory.reserve(usize::MAX).await.expect("memory");
         assert_eq!(free_bytes(&memory), 0);
         drop(reserved);
-        assert_eq!(free_bytes(&memory), 4 * PIECE_BYTES);
+        assert_eq!(free_bytes(&memory), 4 * BYTES_PER_PERMIT);
     }
 }

@@ -29,13 +29,13 @@ const MAX_IO_SLICES: usize = 64;
 /// Keeps the bytes for TLS away from the start of a page. rustls copies them behind a header of five
 /// bytes, and some AMD processors copy 25 times slower if the target's offset in its page is just
 /// above the source's. That doubled the cost of a fetch.
-const SKEW_BYTES: usize = 128;
+const TLS_BUFFER_OFFSET_BYTES: usize = 128;
 
 /// Sends `frame` in full TLS records, however small its chunks are.
 pub(super) async fn send_encrypted(stream: &mut TlsStream, frame: Frame, idle: Duration) -> io::Result<()> {
     let mut left = frame.len();
-    let mut allocation = vec![0; SKEW_BYTES + left.min(BULK_BYTES)];
-    let buffer = &mut allocation[SKEW_BYTES..];
+    let mut allocation = vec![0; TLS_BUFFER_OFFSET_BYTES + left.min(BULK_BYTES)];
+    let buffer = &mut allocation[TLS_BUFFER_OFFSET_BYTES..];
     let mut filled = 0;
     for chunk in &frame.chunks {
         let mut copied = 0;
@@ -104,7 +104,7 @@ impl PlainSender<'_> {
                 return Ok(());
             }
             let mut written = self
-                .when_writable(|stream| {
+                .write_when_ready(|stream| {
                     let slices: Vec<IoSlice<'_>> = chunks[first..]
                         .iter()
                         .take(MAX_IO_SLICES)
@@ -132,12 +132,12 @@ impl PlainSender<'_> {
         let mut position = slice.position;
         let mut left = slice.len;
         while left > 0 {
-            let written = match self.when_writable(|stream| send_file(stream, slice, position, left)).await {
+            let written = match self.write_when_ready(|stream| send_file(stream, slice, position, left)).await {
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => return self.copy_file(slice, position, left).await,
                 result => result?,
             };
             if written == 0 {
-                return Err(too_short());
+                return Err(short_segment_error());
             }
             position += written as u64;
             left -= written;
@@ -156,7 +156,7 @@ impl PlainSender<'_> {
         Ok(())
     }
 
-    async fn when_writable(&self, mut write: impl FnMut(&TcpStream) -> io::Result<usize>) -> io::Result<usize> {
+    async fn write_when_ready(&self, mut write: impl FnMut(&TcpStream) -> io::Result<usize>) -> io::Result<usize> {
         loop {
             match self.stream.try_io(Interest::WRITABLE, || write(self.stream)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -176,25 +176,25 @@ fn read_region(slice: &FileSlice, position: u64, len: usize) -> io::Result<Bytes
 }
 
 fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<()> {
-    let _call = Call::reading(&slice.file);
+    let _call = Call::begin_read(&slice.file);
     slice.file.read_exact_at(bytes, position).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => too_short(),
-        _ => read_failed(error),
+        io::ErrorKind::UnexpectedEof => short_segment_error(),
+        _ => handle_read_error(error),
     })
 }
 
 /// Propagates a read error. After an I/O error the next fetch is verified, to find a bad block.
-fn read_failed(error: io::Error) -> io::Error {
+fn handle_read_error(error: io::Error) -> io::Error {
     if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) {
-        ottla_log::internal::damage::distrust_fresh_bytes();
+        ottla_log::internal::damage::start_verifying_recent_writes();
     }
     error
 }
 
 /// Returns the error for a file that is too short. The frame's length already includes the region,
 /// so the connection must be closed. The reader's next fetch is verified, which finds the damage.
-fn too_short() -> io::Error {
-    ottla_log::internal::damage::distrust_fresh_bytes();
+fn short_segment_error() -> io::Error {
+    ottla_log::internal::damage::start_verifying_recent_writes();
     io::Error::new(io::ErrorKind::UnexpectedEof, "log segment file ended before the region being sent")
 }
 
@@ -213,10 +213,10 @@ fn send(stream: &TcpStream, slices: &[IoSlice<'_>], _more: bool) -> io::Result<u
 #[cfg(target_os = "linux")]
 fn send_file(stream: &TcpStream, slice: &FileSlice, mut position: u64, len: usize) -> io::Result<usize> {
     use rustix::io::Errno;
-    let _call = Call::reading(&slice.file);
+    let _call = Call::begin_read(&slice.file);
     match rustix::fs::sendfile(stream, &slice.file, Some(&mut position), len) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
-        result => result.map_err(|errno| read_failed(errno.into())),
+        result => result.map_err(|errno| handle_read_error(errno.into())),
     }
 }
 

@@ -22,7 +22,7 @@ use ottla_wire::protocol::frame::Frame;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-use super::follower_connections::Handle;
+use super::follower_connections::SocketHandle;
 use super::request_memory::RequestMemory;
 use super::sending::{PlainSender, send_encrypted};
 use crate::context::Node;
@@ -68,7 +68,7 @@ pub(crate) struct Socket {
     /// that would cost a timer for each request. When it fires, it is set to the end of the current
     /// wait.
     alarm: Pin<Box<Sleep>>,
-    pub(super) handle: Handle,
+    pub(super) handle: SocketHandle,
 }
 
 impl Socket {
@@ -83,7 +83,7 @@ impl Socket {
             memory,
             idle,
             alarm: Box::pin(tokio::time::sleep(idle)),
-            handle: Handle::None,
+            handle: SocketHandle::None,
         }
     }
 
@@ -101,7 +101,7 @@ impl Socket {
     /// Returns the next frame if it is a request of this API. Returns `None` if it is not, and after
     /// an error; [`Socket::read_frame`] then finds the frame or the reason. No bytes are lost if the
     /// future is dropped.
-    pub(super) async fn read_frame_of(&mut self, api_key: Api) -> Option<Bytes> {
+    pub(super) async fn read_frame_if_api(&mut self, api_key: Api) -> Option<Bytes> {
         while self.buffer.len() < 6 {
             self.read_first().await.ok().filter(|&bytes| bytes > 0)?;
         }
@@ -120,7 +120,7 @@ impl Socket {
         let prefix = [self.buffer[0], self.buffer[1], self.buffer[2], self.buffer[3]];
         let size = i32::from_be_bytes(prefix);
         if size < 0 || size > limit {
-            return Err(match foreign_protocol(prefix) {
+            return Err(match detect_other_protocol(prefix) {
                 Some(text) => ReadError::NotKafka(text),
                 None => ReadError::TooLarge { size, limit },
             });
@@ -180,18 +180,18 @@ impl Socket {
 
     /// Registers a follower's socket, to be closed if one of several disks stalls.
     #[inline]
-    pub(super) fn note_client(&mut self, node: &Node, is_follower: bool, api_key: Option<Api>) {
+    pub(super) fn register_if_follower(&mut self, node: &Node, is_follower: bool, api_key: Option<Api>) {
         match (&self.handle, is_follower) {
-            (Handle::Listed { .. }, _) | (Handle::None, false) => {}
-            (Handle::Spare(_), false) if api_key == Some(Api::ApiVersions) => {}
-            (Handle::Spare(_), false) => self.handle = Handle::None,
-            (_, true) => self.list_as_follower(node),
+            (SocketHandle::Listed { .. }, _) | (SocketHandle::None, false) => {}
+            (SocketHandle::Spare(_), false) if api_key == Some(Api::ApiVersions) => {}
+            (SocketHandle::Spare(_), false) => self.handle = SocketHandle::None,
+            (_, true) => self.register_follower(node),
         }
     }
 
-    fn list_as_follower(&mut self, node: &Node) {
+    fn register_follower(&mut self, node: &Node) {
         let handle = match &self.stream {
-            Transport::Plain(stream) if node.config().log_dirs.len() > 1 => Handle::spare(stream),
+            Transport::Plain(stream) if node.config().log_dirs.len() > 1 => SocketHandle::duplicate_socket(stream),
             _ => std::mem::take(&mut self.handle),
         };
         self.handle = node.follower_connections.list(handle);
@@ -225,7 +225,7 @@ async fn with_idle_timeout(
 }
 
 /// Recognises a non-Kafka protocol by the first four bytes from the client.
-fn foreign_protocol(prefix: [u8; 4]) -> Option<&'static str> {
+fn detect_other_protocol(prefix: [u8; 4]) -> Option<&'static str> {
     match &prefix {
         b"GET " | b"POST" | b"PUT " | b"HEAD" | b"OPTI" | b"DELE" | b"PATC" | b"CONN" | b"PRI " => {
             Some("this is an HTTP request, but the listener speaks the Kafka protocol")

@@ -10,21 +10,21 @@ use std::collections::{BTreeMap, HashMap};
 
 use ottla_controller::quotas::{CLIENT_ID, IP, USER};
 use ottla_log::metadata::image::ClientQuotasImage;
-use ottla_server_common::rate::{Rate, TokenBucket, Windows};
+use ottla_server_common::rate::{Rate, TokenBucket, SampleWindows};
 
 /// The number of clients at which expired ones are first removed.
 const CLIENTS_BEFORE_SWEEP: usize = 1024;
 
 /// The user or the client id of a quota.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum Name {
+enum EntityName {
     Absent,
     Any,
     Named(String),
 }
 
 /// The user and the client id to which a quota applies.
-type Entity = (Name, Name);
+type Entity = (EntityName, EntityName);
 
 /// The (user, client id) key under which usage is tracked. An unused part is empty.
 type UsageKey = (String, String);
@@ -37,7 +37,7 @@ const BY_USER_AND_CLIENT_ID: u8 = 4;
 /// The quotas of one kind for all clients.
 #[derive(Debug)]
 pub(super) struct ClientQuotas {
-    windows: Windows,
+    windows: SampleWindows,
     limits: HashMap<Entity, f64>,
     levels: u8,
     usage: HashMap<UsageKey, Usage>,
@@ -52,7 +52,7 @@ struct Usage {
 }
 
 impl ClientQuotas {
-    pub(super) fn new(windows: Windows) -> ClientQuotas {
+    pub(super) fn new(windows: SampleWindows) -> ClientQuotas {
         ClientQuotas { windows, limits: HashMap::new(), levels: 0, usage: HashMap::new(), sweep_at: CLIENTS_BEFORE_SWEEP }
     }
 
@@ -63,14 +63,14 @@ impl ClientQuotas {
         for (entity, values) in image.entities.iter().filter(|(entity, _)| !entity.contains_key(IP)) {
             let Some(&limit) = values.get(key) else { continue };
             let name = |entity_type: &str| match entity.get(entity_type) {
-                None => Name::Absent,
-                Some(None) => Name::Any,
-                Some(Some(name)) => Name::Named(name.clone()),
+                None => EntityName::Absent,
+                Some(None) => EntityName::Any,
+                Some(Some(name)) => EntityName::Named(name.clone()),
             };
             let entity = (name(USER), name(CLIENT_ID));
             self.levels |= match &entity {
-                (Name::Absent, _) => BY_CLIENT_ID,
-                (_, Name::Absent) => BY_USER,
+                (EntityName::Absent, _) => BY_CLIENT_ID,
+                (_, EntityName::Absent) => BY_USER,
                 _ => BY_USER_AND_CLIENT_ID,
             };
             self.limits.insert(entity, limit);
@@ -90,15 +90,15 @@ impl ClientQuotas {
             BY_USER => by_user(),
             BY_USER_AND_CLIENT_ID => both(),
             _ => {
-                let (named_user, named_client) = (Name::Named(user.to_owned()), Name::Named(client_id.to_owned()));
-                let is_set = |user: &Name, client: &Name| self.limits.contains_key(&(user.clone(), client.clone()));
-                if is_set(&named_user, &named_client) || is_set(&named_user, &Name::Any) {
+                let (named_user, named_client) = (EntityName::Named(user.to_owned()), EntityName::Named(client_id.to_owned()));
+                let is_set = |user: &EntityName, client: &EntityName| self.limits.contains_key(&(user.clone(), client.clone()));
+                if is_set(&named_user, &named_client) || is_set(&named_user, &EntityName::Any) {
                     both()
-                } else if is_set(&named_user, &Name::Absent) {
+                } else if is_set(&named_user, &EntityName::Absent) {
                     by_user()
-                } else if is_set(&Name::Any, &named_client) || is_set(&Name::Any, &Name::Any) {
+                } else if is_set(&EntityName::Any, &named_client) || is_set(&EntityName::Any, &EntityName::Any) {
                     both()
-                } else if is_set(&Name::Any, &Name::Absent) {
+                } else if is_set(&EntityName::Any, &EntityName::Absent) {
                     by_user()
                 } else {
                     (String::new(), client_id.to_owned())
@@ -108,15 +108,15 @@ impl ClientQuotas {
     }
 
     fn limit_of(&self, (user, client_id): &UsageKey) -> Option<f64> {
-        let find = |user: Name, client: Name| self.limits.get(&(user, client)).copied();
-        let named = |name: &str| Name::Named(name.to_owned());
+        let find = |user: EntityName, client: EntityName| self.limits.get(&(user, client)).copied();
+        let named = |name: &str| EntityName::Named(name.to_owned());
         match (user.is_empty(), client_id.is_empty()) {
             (false, false) => find(named(user), named(client_id))
-                .or_else(|| find(named(user), Name::Any))
-                .or_else(|| find(Name::Any, named(client_id)))
-                .or_else(|| find(Name::Any, Name::Any)),
-            (false, true) => find(named(user), Name::Absent).or_else(|| find(Name::Any, Name::Absent)),
-            (true, false) => find(Name::Absent, named(client_id)).or_else(|| find(Name::Absent, Name::Any)),
+                .or_else(|| find(named(user), EntityName::Any))
+                .or_else(|| find(EntityName::Any, named(client_id)))
+                .or_else(|| find(EntityName::Any, EntityName::Any)),
+            (false, true) => find(named(user), EntityName::Absent).or_else(|| find(EntityName::Any, EntityName::Absent)),
+            (true, false) => find(EntityName::Absent, named(client_id)).or_else(|| find(EntityName::Absent, EntityName::Any)),
             (true, true) => None,
         }
     }
@@ -127,8 +127,8 @@ impl ClientQuotas {
         let limit = self.limit_of(&usage_key)?;
         if self.usage.len() >= self.sweep_at && !self.usage.contains_key(&usage_key) {
             // After this time without usage, a client is the same as a new one.
-            let memory_ms = self.windows.memory_ms();
-            self.usage.retain(|_, usage| now_ms - usage.last_ms < memory_ms);
+            let sample_retention_ms = self.windows.sample_retention_ms();
+            self.usage.retain(|_, usage| now_ms - usage.last_ms < sample_retention_ms);
             self.sweep_at = (self.usage.len() * 2).max(CLIENTS_BEFORE_SWEEP);
         }
         let usage = self.usage.entry(usage_key).or_default();
@@ -201,12 +201,12 @@ mod tests {
 
     use super::*;
 
-    const WINDOWS: Windows = Windows { count: 11, size_ms: 1000 };
+    const WINDOWS: SampleWindows = SampleWindows { count: 11, size_ms: 1000 };
     const KEY: &str = "producer_byte_rate";
 
-    type Parts<'a> = &'a [(&'a str, Option<&'a str>)];
+    type EntityParts<'a> = &'a [(&'a str, Option<&'a str>)];
 
-    fn quotas(entities: &[(Parts<'_>, f64)]) -> ClientQuotas {
+    fn quotas(entities: &[(EntityParts<'_>, f64)]) -> ClientQuotas {
         let mut image = ClientQuotasImage::default();
         for (entity, limit) in entities {
             let entity = entity.iter().map(|(entity_type, name)| ((*entity_type).to_owned(), name.map(str::to_owned))).collect();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_quota_counts() {
+    fn the_most_specific_quota_applies() {
         // This is the same as in
         // ClientQuotaManagerTest.testUserClientIdQuotaParsingIdWithDefaultClientIdQuota and the
         // tests next to it.
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strict_quota_takes_nothing_while_it_is_overdrawn() {
+    fn an_exceeded_strict_quota_consumes_no_tokens() {
         let mut quotas = quotas(&[(&[(USER, None)], 10.0)]);
         assert_eq!(quotas.take("A", "1", 200.0, true, 0), (true, 0));
         // 11 windows of 10 tokens hold 110. The deficit of 90 takes nine seconds to refill.

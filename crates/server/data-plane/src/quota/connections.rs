@@ -12,7 +12,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 
 use ottla_control_plane::config::{BrokerConfig, connection_overrides};
-use ottla_server_common::rate::{Rate, Windows};
+use ottla_server_common::rate::{Rate, SampleWindows};
 
 /// A rate that means "no limit".
 const UNLIMITED: i64 = i32::MAX as i64;
@@ -39,32 +39,32 @@ struct ListenerLimits {
     rate: Option<f64>,
 }
 
-fn count(number: i64) -> usize {
+fn to_count_limit(number: i64) -> usize {
     usize::try_from(number).unwrap_or(0)
 }
 
-fn rate(number: i64) -> Option<f64> {
+fn to_rate_limit(number: i64) -> Option<f64> {
     (number < UNLIMITED).then_some(number as f64)
 }
 
 impl ConnectionLimits {
-    pub(crate) fn of(config: &BrokerConfig) -> ConnectionLimits {
+    pub(crate) fn from_config(config: &BrokerConfig) -> ConnectionLimits {
         let mut listeners: BTreeMap<String, ListenerLimits> = BTreeMap::new();
         for (name, value) in config.originals() {
             let Some((listener, name)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else { continue };
             let Ok(value) = value.trim().parse::<i64>() else { continue };
             match name {
-                "max.connections" => listeners.entry(listener.to_owned()).or_default().total = Some(count(value)),
-                "max.connection.creation.rate" => listeners.entry(listener.to_owned()).or_default().rate = rate(value),
+                "max.connections" => listeners.entry(listener.to_owned()).or_default().total = Some(to_count_limit(value)),
+                "max.connection.creation.rate" => listeners.entry(listener.to_owned()).or_default().rate = to_rate_limit(value),
                 _ => {}
             }
         }
         let client_listeners = config.broker_listeners().count();
         ConnectionLimits {
-            total: count(i64::from(config.max_connections)),
-            per_ip: count(i64::from(config.max_connections_per_ip)),
+            total: to_count_limit(i64::from(config.max_connections)),
+            per_ip: to_count_limit(i64::from(config.max_connections_per_ip)),
             per_ip_overrides: overrides(config),
-            rate: rate(config.long("max.connection.creation.rate")),
+            rate: to_rate_limit(config.long("max.connection.creation.rate")),
             listeners,
             protected: (client_listeners > 1).then(|| config.inter_broker_listener_name.clone()),
         }
@@ -114,7 +114,7 @@ pub(crate) enum Admission {
 /// The number of connections, and the rate at which they arrived.
 #[derive(Debug)]
 pub(crate) struct Connections {
-    windows: Windows,
+    windows: SampleWindows,
     limits: ConnectionLimits,
     default_ip_rate: Option<f64>,
     ip_rates: HashMap<IpAddr, f64>,
@@ -128,7 +128,7 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    pub(crate) fn new(windows: Windows, limits: ConnectionLimits) -> Connections {
+    pub(crate) fn new(windows: SampleWindows, limits: ConnectionLimits) -> Connections {
         Connections {
             windows,
             limits,
@@ -235,15 +235,15 @@ impl Connections {
     /// Removes the addresses whose rate samples have all expired.
     fn sweep(&mut self, coming: IpAddr, now_ms: i64) {
         if self.ip_usage.len() >= self.sweep_at && !self.ip_usage.contains_key(&coming) {
-            let memory_ms = self.windows.memory_ms();
-            self.ip_usage.retain(|_, (_, last_ms)| now_ms - *last_ms < memory_ms);
+            let sample_retention_ms = self.windows.sample_retention_ms();
+            self.ip_usage.retain(|_, (_, last_ms)| now_ms - *last_ms < sample_retention_ms);
             self.sweep_at = (self.ip_usage.len() * 2).max(ADDRESSES_BEFORE_SWEEP);
         }
     }
 }
 
 /// Limits a pause to the length of one window.
-fn cap_to_window(ms: i64, windows: Windows) -> u32 {
+fn cap_to_window(ms: i64, windows: SampleWindows) -> u32 {
     u32::try_from(ms.clamp(0, windows.size_ms)).unwrap_or(u32::MAX)
 }
 
@@ -251,14 +251,14 @@ fn cap_to_window(ms: i64, windows: Windows) -> u32 {
 mod tests {
     use super::*;
 
-    const WINDOWS: Windows = Windows { count: 11, size_ms: 1000 };
+    const WINDOWS: SampleWindows = SampleWindows { count: 11, size_ms: 1000 };
     const IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
     const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
 
     fn connections(pairs: &[(&str, &str)]) -> Connections {
         let base = [("listeners", "PLAINTEXT://:0,CONTROLLER://:0"), ("advertised.listeners", "PLAINTEXT://a:1")];
         let properties = base.iter().chain(pairs).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Connections::new(WINDOWS, ConnectionLimits::of(&BrokerConfig::from_properties(&properties).expect("valid")))
+        Connections::new(WINDOWS, ConnectionLimits::from_config(&BrokerConfig::from_properties(&properties).expect("valid")))
     }
 
     fn listener() -> Arc<str> {
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_broker_or_listener_takes_no_more() {
+    fn a_full_broker_or_listener_accepts_no_connections() {
         let mut all = connections(&[("max.connections", "1")]);
         assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
         assert_eq!(all.admit(&listener(), OTHER, 0), Admission::Full);

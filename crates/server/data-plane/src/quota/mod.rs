@@ -23,7 +23,7 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_server_common::quota_usage::QuotaUsage;
-use ottla_server_common::rate::Windows;
+use ottla_server_common::rate::SampleWindows;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::internal::sync::Mutex;
@@ -65,7 +65,7 @@ pub struct Quotas {
 
 impl Quotas {
     pub fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> Quotas {
-        let windows = |prefix: &str| Windows {
+        let windows = |prefix: &str| SampleWindows {
             count: usize::try_from(config.long(&format!("{prefix}quota.window.num"))).unwrap_or(1).max(1),
             size_ms: config.long(&format!("{prefix}quota.window.size.seconds")).max(1).saturating_mul(1000),
         };
@@ -76,7 +76,7 @@ impl Quotas {
             any: AtomicBool::new(false),
             set: Default::default(),
             clients: KINDS.map(|(kind, _)| Mutex::new(ClientQuotas::new(quotas(kind)))),
-            connections: Mutex::new(Connections::new(requests, ConnectionLimits::of(config))),
+            connections: Mutex::new(Connections::new(requests, ConnectionLimits::from_config(config))),
             window_ms: requests.size_ms,
         }
     }
@@ -145,7 +145,7 @@ impl Quotas {
 
     /// Returns the largest number of bytes that a client can fetch at once without necessarily
     /// being throttled. A larger response could never be sent.
-    pub(crate) fn fetch_burst(&self, ctx: &RequestContext) -> Option<usize> {
+    pub(crate) fn max_fetch_burst_bytes(&self, ctx: &RequestContext) -> Option<usize> {
         if ctx.account.is_none() || !self.is_set(QuotaKind::Fetch) {
             return None;
         }
@@ -158,7 +158,7 @@ impl Quotas {
     /// refused. In earlier versions they only cause a throttle time.
     pub fn partition_changes(self: &Arc<Self>, ctx: &RequestContext, strict_since: i16) -> Option<PartitionChangeQuota> {
         let account = Arc::clone(ctx.account.as_ref()?);
-        let mut take = self.mutations_of(ctx, ctx.api_version >= strict_since)?;
+        let mut take = self.mutation_recorder(ctx, ctx.api_version >= strict_since)?;
         Some(Box::new(move |partitions| {
             let (allowed, throttle_ms) = take(partitions);
             account.mutation_ms.fetch_max(throttle_ms, Ordering::Relaxed);
@@ -170,13 +170,13 @@ impl Quotas {
     /// client's request needs them. Topics that exceed the quota are refused, and the request
     /// itself is not throttled for them.
     pub fn topic_creation(self: &Arc<Self>, ctx: &RequestContext) -> Option<PartitionChangeQuota> {
-        let mut take = self.mutations_of(ctx, true)?;
+        let mut take = self.mutation_recorder(ctx, true)?;
         Some(Box::new(move |partitions| take(partitions).0))
     }
 
     /// Returns a function that counts the partitions that the client of this request changes. The
     /// function returns whether the change is allowed, and the throttle time.
-    fn mutations_of(self: &Arc<Self>, ctx: &RequestContext, strict: bool) -> Option<impl FnMut(usize) -> (bool, u32) + Send + use<>> {
+    fn mutation_recorder(self: &Arc<Self>, ctx: &RequestContext, strict: bool) -> Option<impl FnMut(usize) -> (bool, u32) + Send + use<>> {
         if ctx.account.is_none() || !self.is_set(QuotaKind::ControllerMutation) {
             return None;
         }

@@ -30,7 +30,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::stats::RemoteReadStats;
-pub use self::stats::Fetches;
+pub use self::stats::TopicFetchCounts;
 pub(crate) use self::request_reads::RequestReads;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_log::storage::log::{FetchIsolation, MAX_TIMESTAMP, TimestampAndOffset};
@@ -42,7 +42,7 @@ use ottla_wire::common::clock::Clock;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use self::tiers::{Failure, Read, Tiers};
+use self::tiers::{ReadFailure, ReadBatches, TieredLogReader};
 
 /// The memory for records on their way to consumers. The caches of the store have their own.
 const BUDGET_BYTES: usize = 64 << 20;
@@ -68,13 +68,13 @@ struct ReadKey {
     skips_cache: bool,
 }
 
-struct Job {
+struct ReadJob {
     place: ReadKey,
     max_bytes: usize,
     begun: Instant,
     /// The number of requests that have asked for it.
     requests: AtomicUsize,
-    outcome: OnceLock<Result<Read, ErrorCode>>,
+    outcome: OnceLock<Result<ReadBatches, ErrorCode>>,
     waiters: Arc<WaiterSet>,
     /// Notified when a request has got the outcome.
     collected: Notify,
@@ -97,7 +97,7 @@ pub struct RemoteReads {
     tier: Arc<Tier>,
     config: Arc<DynamicConfig>,
     pub account: RemoteReadStats,
-    jobs: Mutex<HashMap<ReadKey, Arc<Job>>>,
+    jobs: Mutex<HashMap<ReadKey, Arc<ReadJob>>>,
     /// One permit for each byte.
     memory: Arc<Semaphore>,
     permits: Semaphore,
@@ -107,7 +107,7 @@ pub struct RemoteReads {
     responses: Semaphore,
 }
 
-fn duration(config: &BrokerConfig, name: &str) -> Duration {
+fn duration_config(config: &BrokerConfig, name: &str) -> Duration {
     Duration::from_millis(config.long(name).clamp(0, i32::MAX.into()).unsigned_abs())
 }
 
@@ -135,8 +135,8 @@ impl RemoteReads {
     }
 
     /// Returns the time limit of a search whose client sets none.
-    pub(crate) fn search_limit(&self) -> Duration {
-        duration(&self.config.current(), "remote.list.offsets.request.timeout.ms")
+    pub(crate) fn search_timeout(&self) -> Duration {
+        duration_config(&self.config.current(), "remote.list.offsets.request.timeout.ms")
     }
 
     /// As `Log::offset_for_timestamp` for a time or [`MAX_TIMESTAMP`], across both tiers.
@@ -146,8 +146,8 @@ impl RemoteReads {
         timestamp: i64,
         deadline: Instant,
     ) -> Result<Option<TimestampAndOffset>, ErrorCode> {
-        let tiers = Tiers::new(&self.tier, partition)?;
-        let search = async { if timestamp == MAX_TIMESTAMP { tiers.latest_record().await } else { tiers.first_since(timestamp).await } };
+        let tiers = TieredLogReader::new(&self.tier, partition)?;
+        let search = async { if timestamp == MAX_TIMESTAMP { tiers.latest_record().await } else { tiers.find_by_timestamp(timestamp).await } };
         let found = timeout_at(deadline, search).await.map_err(|_| ErrorCode::RequestTimedOut)?;
         found.map_err(|failure| self.account.failed(partition, None, failure))
     }
@@ -159,7 +159,7 @@ impl RemoteReads {
 
     /// Returns the job for a key, and whether it is new. Starts one only if `max_bytes` is above 0
     /// and the limits allow it.
-    fn job(self: &Arc<Self>, partition: &Arc<Partition>, place: ReadKey, max_bytes: usize) -> Option<(Arc<Job>, bool)> {
+    fn job(self: &Arc<Self>, partition: &Arc<Partition>, place: ReadKey, max_bytes: usize) -> Option<(Arc<ReadJob>, bool)> {
         let mut jobs = self.jobs.lock();
         if let Some(job) = jobs.get(&place) {
             return Some((Arc::clone(job), false));
@@ -167,7 +167,7 @@ impl RemoteReads {
         if max_bytes == 0 || jobs.len() >= MAX_JOBS || self.account.is_over_quota(&self.config.current()) {
             return None;
         }
-        let job = Job {
+        let job = ReadJob {
             place,
             max_bytes,
             begun: Instant::now(),
@@ -182,7 +182,7 @@ impl RemoteReads {
         Some((job, true))
     }
 
-    async fn run(self: Arc<Self>, partition: Arc<Partition>, job: Arc<Job>) {
+    async fn run(self: Arc<Self>, partition: Arc<Partition>, job: Arc<ReadJob>) {
         let isolation = if job.place.is_committed { FetchIsolation::TransactionCommitted } else { FetchIsolation::HighWatermark };
         let outcome = self.read(&partition, job.place.offset, job.max_bytes, isolation, job.place.skips_cache).await;
         // A weak reference, so that uncollected records do not keep a stopped broker in memory.
@@ -215,10 +215,10 @@ impl RemoteReads {
         max_bytes: usize,
         isolation: FetchIsolation,
         skips_cache: bool,
-    ) -> Result<Read, ErrorCode> {
-        let (mut tiers, begun) = (Tiers::new(&self.tier, partition)?, Instant::now());
+    ) -> Result<ReadBatches, ErrorCode> {
+        let (mut tiers, begun) = (TieredLogReader::new(&self.tier, partition)?, Instant::now());
         tiers.skips_cache = skips_cache;
-        self.follow_config();
+        self.resize_read_permits();
         let mut awaited = "a read permit and memory, which other reads and their consumers hold";
         let reading = async {
             let _turn = self.permits.acquire().await;
@@ -232,10 +232,10 @@ impl RemoteReads {
                 Some(memory) => memory,
                 None => self.reserve(read.records.len()).await,
             };
-            Ok(Read { records: Bytes::from_owner(BudgetedRecords { records: read.records, _memory: memory }), aborted: read.aborted })
+            Ok(ReadBatches { records: Bytes::from_owner(BudgetedRecords { records: read.records, _memory: memory }), aborted: read.aborted })
         };
         let read = timeout(READ_TIMEOUT, reading).await;
-        match read.unwrap_or_else(|_| Err(Failure::Store(format!("the read has waited {} s for {awaited}", READ_TIMEOUT.as_secs())))) {
+        match read.unwrap_or_else(|_| Err(ReadFailure::Store(format!("the read has waited {} s for {awaited}", READ_TIMEOUT.as_secs())))) {
             Ok(read) => {
                 self.account.fetched(partition, offset, read.records.len(), begun.elapsed());
                 Ok(read)
@@ -251,7 +251,7 @@ impl RemoteReads {
     }
 
     /// Resizes the permits to Kafka's reader threads plus queue size, as a read needs no thread.
-    fn follow_config(&self) {
+    fn resize_read_permits(&self) {
         let config = self.config.current();
         let wanted = config.long("remote.log.reader.threads") + config.long("remote.log.reader.max.pending.tasks");
         let (wanted, mut count) = (wanted.clamp(1, MAX_JOBS as i64) as usize, self.permit_count.lock());

@@ -13,15 +13,15 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::records::Records;
 use tokio::time::{Instant, timeout};
 
-use super::{Job, ReadKey, RemoteReads, duration};
+use super::{ReadJob, ReadKey, RemoteReads, duration_config};
 
 /// A request starts reads for an eighth of the free memory, so that consumers that stop reading their
 /// sockets leave some for the others.
-const SHARE_OF_MEMORY: usize = 8;
+const FREE_MEMORY_DIVISOR: usize = 8;
 const MIN_ALLOWANCE_BYTES: usize = 256 << 10;
 
 /// The maximum number of responses sent without waiting for a pending remote read.
-const MAX_SKIPS: usize = 2;
+const MAX_RESPONSES_WITHOUT_WAIT: usize = 2;
 
 pub(crate) struct RequestReads {
     reads: Arc<RemoteReads>,
@@ -38,7 +38,7 @@ pub(crate) struct RequestReads {
 }
 
 struct JoinedRead {
-    job: Arc<Job>,
+    job: Arc<ReadJob>,
     /// The bytes charged to the request's `allowance`.
     bytes: usize,
     is_overtaken: bool,
@@ -51,9 +51,9 @@ impl RequestReads {
         RequestReads {
             reads: Arc::clone(reads),
             waiter: Arc::clone(waiter),
-            max_wait: duration(&reads.config.current(), "remote.fetch.max.wait.ms"),
+            max_wait: duration_config(&reads.config.current(), "remote.fetch.max.wait.ms"),
             skips_cache: false,
-            allowance: (reads.memory.available_permits() / SHARE_OF_MEMORY).max(MIN_ALLOWANCE_BYTES).min(max_bytes.max(1)),
+            allowance: (reads.memory.available_permits() / FREE_MEMORY_DIVISOR).max(MIN_ALLOWANCE_BYTES).min(max_bytes.max(1)),
             joined: HashMap::new(),
             has_records: false,
         }
@@ -111,28 +111,28 @@ impl RequestReads {
         }
     }
 
-    fn join(&mut self, at: usize, partition: &Arc<Partition>, place: ReadKey, max_bytes: usize) -> Option<&Job> {
+    fn join(&mut self, at: usize, partition: &Arc<Partition>, place: ReadKey, max_bytes: usize) -> Option<&ReadJob> {
         if self.joined.get(&at).is_none_or(|joined| joined.job.place != place) {
             self.allowance += self.joined.remove(&at).map_or(0, |left| left.bytes);
             let (job, is_new) = self.reads.job(partition, place, max_bytes.min(self.allowance))?;
             // Joining is free, so a hung or failed read cannot starve later partitions.
             let bytes = if is_new { self.expected_bytes(partition, &job) } else { 0 };
             self.allowance -= bytes;
-            let is_overtaken = job.requests.fetch_add(1, Ordering::Relaxed) >= MAX_SKIPS;
+            let is_overtaken = job.requests.fetch_add(1, Ordering::Relaxed) >= MAX_RESPONSES_WITHOUT_WAIT;
             self.joined.insert(at, JoinedRead { _registration: job.waiters.register(&self.waiter), job, bytes, is_overtaken });
         }
         self.joined.get(&at).map(|joined| &*joined.job)
     }
 
     /// A read ends with its segment, so a request can start many reads of small segments.
-    fn expected_bytes(&self, partition: &Partition, job: &Job) -> usize {
+    fn expected_bytes(&self, partition: &Partition, job: &ReadJob) -> usize {
         let span = self.reads.tier.span(partition, job.place.offset).ok().flatten();
         span.and_then(|span| usize::try_from(span.segment.size_bytes).ok()).unwrap_or(usize::MAX).clamp(1, job.max_bytes)
     }
 
     /// Returns the deadline for awaiting a read that earlier responses skipped. It counts from the
     /// start of the read, so a hung read delays the other partitions only once.
-    pub(crate) fn held_until(&self) -> Option<Instant> {
+    pub(crate) fn wait_deadline(&self) -> Option<Instant> {
         let awaited = self.joined.values().filter(|joined| joined.is_overtaken && joined.job.outcome.get().is_none());
         awaited.map(|joined| joined.job.begun + self.max_wait).max().filter(|until| *until > Instant::now())
     }

@@ -8,13 +8,13 @@ use ottla_control_plane::config::BrokerConfig;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_replication::partition::Partition;
 use ottla_server_common::warning_limiter::WarningLimiter;
-use ottla_server_common::rate::{Rate, Windows};
+use ottla_server_common::rate::{Rate, SampleWindows};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::tiers::Failure;
+use super::tiers::ReadFailure;
 
 /// The minimum interval between logged failures of one partition.
 const LOG_INTERVAL_MS: u64 = 60_000;
@@ -23,7 +23,7 @@ const FAILURE_EXPIRY_MS: u64 = 300_000;
 
 /// The remote reads of one topic since the start.
 #[derive(Clone, Copy, Default)]
-pub struct Fetches {
+pub struct TopicFetchCounts {
     pub requests: u64,
     pub errors: u64,
     pub bytes: u64,
@@ -44,13 +44,13 @@ struct LastFailure {
 #[derive(Default)]
 struct State {
     rate: Rate,
-    topics: BTreeMap<String, Fetches>,
+    topics: BTreeMap<String, TopicFetchCounts>,
     troubles: BTreeMap<TopicPartition, LastFailure>,
 }
 
 pub struct RemoteReadStats {
     clock: Arc<dyn Clock>,
-    windows: Windows,
+    windows: SampleWindows,
     warning_limiter: WarningLimiter,
     state: Mutex<State>,
 }
@@ -59,7 +59,7 @@ impl RemoteReadStats {
     pub(super) fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> RemoteReadStats {
         let count = config.long("remote.log.manager.fetch.quota.window.num").max(1) as usize;
         let size_ms = config.long("remote.log.manager.fetch.quota.window.size.seconds").max(1) * 1000;
-        RemoteReadStats { clock, windows: Windows { count, size_ms }, warning_limiter: WarningLimiter::default(), state: Mutex::default() }
+        RemoteReadStats { clock, windows: SampleWindows { count, size_ms }, warning_limiter: WarningLimiter::default(), state: Mutex::default() }
     }
 
     pub(super) fn is_over_quota(&self, config: &BrokerConfig) -> bool {
@@ -85,11 +85,11 @@ impl RemoteReadStats {
     }
 
     /// Records a failure and returns its error code. `offset` is `None` for a timestamp search.
-    pub(super) fn failed(&self, partition: &Partition, offset: Option<i64>, failure: Failure) -> ErrorCode {
+    pub(super) fn failed(&self, partition: &Partition, offset: Option<i64>, failure: ReadFailure) -> ErrorCode {
         let reason = match (failure, offset) {
-            (Failure::Replica(code), _) => return code,
-            (Failure::Store(cause), Some(offset)) => format!("offset {offset} cannot be read: {cause}"),
-            (Failure::Store(cause), None) => format!("a search by time has failed: {cause}"),
+            (ReadFailure::Replica(code), _) => return code,
+            (ReadFailure::Store(cause), Some(offset)) => format!("offset {offset} cannot be read: {cause}"),
+            (ReadFailure::Store(cause), None) => format!("a search by time has failed: {cause}"),
         };
         let (name, mut state, now_ms) = (partition.topic_partition(), self.state.lock(), self.clock.monotonic_ms());
         let fetches = state.topics.entry(name.topic.clone()).or_default();
@@ -106,7 +106,7 @@ impl RemoteReadStats {
     }
 
     /// Returns the counts of the topics that exist.
-    pub fn topics(&self, image: &MetadataImage) -> BTreeMap<String, Fetches> {
+    pub fn topics(&self, image: &MetadataImage) -> BTreeMap<String, TopicFetchCounts> {
         let mut state = self.state.lock();
         state.topics.retain(|name, _| image.topics.topic(name).is_some());
         state.topics.clone()

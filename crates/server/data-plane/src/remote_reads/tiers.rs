@@ -10,47 +10,47 @@ use bytes::Bytes;
 use ottla_log::storage::errors::{ReadError, StorageError};
 use ottla_log::storage::log::{AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset};
 use ottla_replication::partition::Partition;
-use ottla_tiered_storage::list::Span;
+use ottla_tiered_storage::list::SegmentSpan;
 use ottla_tiered_storage::{AbortedTxn, OpenTxn, RemoteError, RemoteStorage, is_abort_marker};
 use ottla_tiering::Tier;
 use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 /// The search for a marker reads this much at a time.
-const SEARCH_BYTES: usize = 256 << 10;
+const MARKER_SCAN_BYTES: usize = 256 << 10;
 
 /// The result of a read: complete batches only.
-pub(super) struct Read {
+pub(super) struct ReadBatches {
     pub(super) records: Bytes,
     /// Empty unless the reader wants only committed records.
     pub(super) aborted: Vec<AbortedTransaction>,
 }
 
-pub(super) enum Failure {
+pub(super) enum ReadFailure {
     /// The remote segment list is not loaded, or the disk failed. Both are logged elsewhere.
     Replica(ErrorCode),
     /// Data is unavailable in the object store or the segment list. Holds the reason.
     Store(String),
 }
 
-impl From<ErrorCode> for Failure {
-    fn from(code: ErrorCode) -> Failure {
-        Failure::Replica(code)
+impl From<ErrorCode> for ReadFailure {
+    fn from(code: ErrorCode) -> ReadFailure {
+        ReadFailure::Replica(code)
     }
 }
 
 /// Adds the segment's offset range to an error, so that an operator can delete those records.
-fn of_segment(span: &Span) -> impl FnOnce(RemoteError) -> Failure {
-    move |error| Failure::Store(format!("{error} (the segment of the offsets {} to {})", span.segment.start_offset, span.end_offset))
+fn with_segment_context(span: &SegmentSpan) -> impl FnOnce(RemoteError) -> ReadFailure {
+    move |error| ReadFailure::Store(format!("{error} (the segment of the offsets {} to {})", span.segment.start_offset, span.end_offset))
 }
 
 /// Adds an aborted transaction that ends after the read, replacing an entry that starts too late.
-fn add_open(found: &mut Vec<AbortedTransaction>, txn: AbortedTransaction) {
+fn add_overlapping_abort(found: &mut Vec<AbortedTransaction>, txn: AbortedTransaction) {
     found.retain(|other| other.producer_id != txn.producer_id || other.first_offset < txn.first_offset);
     found.push(txn);
 }
 
-pub(super) struct Tiers<'a> {
+pub(super) struct TieredLogReader<'a> {
     tier: &'a Tier,
     storage: &'a RemoteStorage,
     partition: &'a Partition,
@@ -59,9 +59,9 @@ pub(super) struct Tiers<'a> {
     pub(super) skips_cache: bool,
 }
 
-impl<'a> Tiers<'a> {
-    pub(super) fn new(tier: &'a Tier, partition: &'a Partition) -> Result<Tiers<'a>, ErrorCode> {
-        Ok(Tiers { tier, storage: tier.storage(), partition, log: partition.log()?, skips_cache: false })
+impl<'a> TieredLogReader<'a> {
+    pub(super) fn new(tier: &'a Tier, partition: &'a Partition) -> Result<TieredLogReader<'a>, ErrorCode> {
+        Ok(TieredLogReader { tier, storage: tier.storage(), partition, log: partition.log()?, skips_cache: false })
     }
 
     pub(super) fn is_deleted(&self, offset: i64) -> bool {
@@ -69,22 +69,22 @@ impl<'a> Tiers<'a> {
     }
 
     /// Returns batches from the one that holds `offset` on: at least one, and else at most `max_bytes`.
-    pub(super) async fn read(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Read, Failure> {
+    pub(super) async fn read(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<ReadBatches, ReadFailure> {
         let (records, span) = self.batches(offset, max_bytes, isolation).await?;
         let in_transaction = || Batches::new(&records).map_while(Result::ok).filter(|batch| batch.header().is_transactional());
         let is_committed = isolation == FetchIsolation::TransactionCommitted;
         let Some(to) = is_committed.then(|| in_transaction().last().map(|batch| batch.header().next_offset())).flatten() else {
-            return Ok(Read { records, aborted: Vec::new() });
+            return Ok(ReadBatches { records, aborted: Vec::new() });
         };
         let mut aborted = self.aborted(span.as_ref().map_or(offset, |span| span.start_offset), to).await?;
         if let Some(span) = span {
             self.add_unindexed_aborts(&span, &records, to, &mut aborted).await?;
         }
-        Ok(Read { records, aborted })
+        Ok(ReadBatches { records, aborted })
     }
 
     /// Returns the batches of a read, and their span unless they are from the disk.
-    async fn batches(&self, mut offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<(Bytes, Option<Span>), Failure> {
+    async fn batches(&self, mut offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<(Bytes, Option<SegmentSpan>), ReadFailure> {
         let is_committed = isolation == FetchIsolation::TransactionCommitted;
         let end = if is_committed { self.log.last_stable_offset() } else { self.log.high_watermark() };
         loop {
@@ -105,7 +105,7 @@ impl<'a> Tiers<'a> {
             } else {
                 self.storage.read(&span.segment, offset, end.min(next), max_bytes, true).await
             };
-            match read.map_err(of_segment(&span))? {
+            match read.map_err(with_segment_context(&span))? {
                 Some(batches) if !batches.records.is_empty() => {
                     if batches.is_near_end
                         && next < self.log.local_log_start_offset()
@@ -123,14 +123,14 @@ impl<'a> Tiers<'a> {
 
     /// Adds aborted transactions before `to` that the span's manifest lists but later indexes lack.
     /// A replica that lost its producer snapshots cannot index a transaction's remote start.
-    async fn add_unindexed_aborts(&self, span: &Span, records: &[u8], to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
-        let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(of_segment(span))? else {
-            return self.add_by_markers(span, records, found).await;
+    async fn add_unindexed_aborts(&self, span: &SegmentSpan, records: &[u8], to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), ReadFailure> {
+        let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(with_segment_context(span))? else {
+            return self.add_aborts_from_markers(span, records, found).await;
         };
         for txn in &listed[listed.partition_point(|txn| txn.last_offset <= span.end_offset)..] {
             let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
-            if txn.first_offset < to && !found.contains(&known) && self.is_aborted_here(span, txn).await? {
-                add_open(found, known);
+            if txn.first_offset < to && !found.contains(&known) && self.is_aborted_locally(span, txn).await? {
+                add_overlapping_abort(found, known);
             }
         }
         Ok(())
@@ -138,8 +138,8 @@ impl<'a> Tiers<'a> {
 
     /// Adds the aborted transactions of a segment that has no ottla manifest, by looking up the
     /// markers of the transactions that its producer snapshot lists as open.
-    async fn add_by_markers(&self, span: &Span, records: &[u8], found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
-        let open = self.storage.open_after(&span.segment).await.map_err(of_segment(span))?;
+    async fn add_aborts_from_markers(&self, span: &SegmentSpan, records: &[u8], found: &mut Vec<AbortedTransaction>) -> Result<(), ReadFailure> {
+        let open = self.storage.open_txns_after(&span.segment).await.map_err(with_segment_context(span))?;
         for txn in &open {
             let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
             let is_read = Batches::new(records).map_while(Result::ok).any(|batch| {
@@ -147,21 +147,21 @@ impl<'a> Tiers<'a> {
                 header.producer_id == txn.producer_id && header.base_offset >= txn.first_offset && header.record_count > 0
             });
             if is_read && !found.contains(&known) && self.ends_in_abort(span, &open, txn).await? {
-                add_open(found, known);
+                add_overlapping_abort(found, known);
             }
         }
         Ok(())
     }
 
     /// Scans from `span` to the marker of `txn`, caching the outcomes of other `open` transactions.
-    async fn ends_in_abort(&self, span: &Span, open: &[OpenTxn], txn: &OpenTxn) -> Result<bool, Failure> {
+    async fn ends_in_abort(&self, span: &SegmentSpan, open: &[OpenTxn], txn: &OpenTxn) -> Result<bool, ReadFailure> {
         let mut search = self.tier.marker_searches.resume(span.segment.id, &self.log, span.end_offset + 1);
         loop {
             if let Some(&aborts) = search.aborts.get(&txn.producer_id) {
                 return Ok(aborts);
             }
             let from = search.next_offset;
-            let (records, _) = self.batches(from, SEARCH_BYTES, FetchIsolation::HighWatermark).await?;
+            let (records, _) = self.batches(from, MARKER_SCAN_BYTES, FetchIsolation::HighWatermark).await?;
             for batch in Batches::new(&records).map_while(Result::ok) {
                 let header = batch.header();
                 if header.is_control() && open.iter().any(|it| it.producer_id == header.producer_id) {
@@ -171,7 +171,7 @@ impl<'a> Tiers<'a> {
             }
             if search.next_offset == from {
                 let (id, offset) = (txn.producer_id, txn.first_offset);
-                return Err(Failure::Store(format!("the transaction of producer {id} at offset {offset} has no marker yet")));
+                return Err(ReadFailure::Store(format!("the transaction of producer {id} at offset {offset} has no marker yet")));
             }
             self.tier.marker_searches.keep(span.segment.id, &search);
             tokio::task::consume_budget().await;
@@ -180,11 +180,11 @@ impl<'a> Tiers<'a> {
 
     /// Returns whether this replica's log also aborts a transaction that is open after `span`. It
     /// may diverge from the uploader's log at a new epoch; then the producer's next marker decides.
-    async fn is_aborted_here(&self, span: &Span, txn: &AbortedTxn) -> Result<bool, Failure> {
+    async fn is_aborted_locally(&self, span: &SegmentSpan, txn: &AbortedTxn) -> Result<bool, ReadFailure> {
         let epoch_end = self.log.epoch_of(span.end_offset).and_then(|epoch| self.log.end_offset_for_epoch(epoch));
         let mut offset = epoch_end.map_or(span.end_offset + 1, |(_, end)| end.min(txn.last_offset));
         while offset <= txn.last_offset {
-            let (records, _) = self.batches(offset, SEARCH_BYTES, FetchIsolation::HighWatermark).await?;
+            let (records, _) = self.batches(offset, MARKER_SCAN_BYTES, FetchIsolation::HighWatermark).await?;
             let batches = || Batches::new(&records).map_while(Result::ok);
             if let Some(marker) = batches().find(|batch| batch.header().is_control() && batch.header().producer_id == txn.producer_id) {
                 return Ok(is_abort_marker(marker.bytes()));
@@ -198,11 +198,11 @@ impl<'a> Tiers<'a> {
 
     /// Returns the aborted transactions that overlap `from..to`. A manifest may list them too, but
     /// after an unclean election or a restore only the markers of this replica's history count.
-    async fn aborted(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, Failure> {
+    async fn aborted(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, ReadFailure> {
         let (mut found, mut at) = (Vec::new(), from);
         loop {
             while let Some(span) = self.next_span(&mut at, |_, txn_index_empty| !txn_index_empty)? {
-                let index = self.storage.txn_index(&span.segment).await.map_err(of_segment(&span))?;
+                let index = self.storage.txn_index(&span.segment).await.map_err(with_segment_context(&span))?;
                 let first = index.partition_point(|txn| txn.last_offset < span.start_offset);
                 for txn in index[first..].iter().take_while(|txn| txn.last_offset <= span.end_offset) {
                     if txn.first_offset < to {
@@ -222,11 +222,11 @@ impl<'a> Tiers<'a> {
     }
 
     /// Returns the first record whose timestamp is at least `timestamp`.
-    pub(super) async fn first_since(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, Failure> {
+    pub(super) async fn find_by_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         let mut at = self.log.log_start_offset();
         loop {
             while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= timestamp)? {
-                if let Some(found) = self.find_in(&span, timestamp).await? {
+                if let Some(found) = self.find_timestamp_in_span(&span, timestamp).await? {
                     return Ok(Some(found));
                 }
             }
@@ -238,7 +238,7 @@ impl<'a> Tiers<'a> {
     }
 
     /// Returns the first record with the largest timestamp. Differs: Kafka looks only at the disk.
-    pub(super) async fn latest_record(&self) -> Result<Option<TimestampAndOffset>, Failure> {
+    pub(super) async fn latest_record(&self) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         // Search the disk first, so that a segment deleted locally meanwhile is not missed.
         let mut best = self.log.offset_for_timestamp(MAX_TIMESTAMP).map_err(|error| self.disk_failed(&error))?;
         let rank = |timestamp: i64, offset: i64| (timestamp, std::cmp::Reverse(offset));
@@ -251,18 +251,18 @@ impl<'a> Tiers<'a> {
         while let Some((timestamp, offset)) = candidates.pop()
             && best.is_none_or(|best| rank(timestamp, offset) > rank(best.timestamp, best.offset))
         {
-            let found = self.latest_in(&self.span_at(offset)?).await?;
+            let found = self.latest_record_in_span(&self.span_at(offset)?).await?;
             best = best.into_iter().chain(found).max_by_key(|it| rank(it.timestamp, it.offset));
         }
         Ok(best)
     }
 
     /// Returns the span's max-timestamp record, by binary search if the segment's lies outside it.
-    async fn latest_in(&self, span: &Span) -> Result<Option<TimestampAndOffset>, Failure> {
+    async fn latest_record_in_span(&self, span: &SegmentSpan) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         let (mut low, mut high, mut best) = (0_i64, span.segment.max_timestamp_ms, None);
         let mut probe = high;
         while low <= high {
-            match self.find_in(span, probe).await? {
+            match self.find_timestamp_in_span(span, probe).await? {
                 Some(found) if found.timestamp >= high => return Ok(Some(found)),
                 Some(found) => (low, best) = (found.timestamp + 1, Some(found)),
                 None => high = probe - 1,
@@ -272,27 +272,27 @@ impl<'a> Tiers<'a> {
         Ok(best)
     }
 
-    async fn find_in(&self, span: &Span, timestamp: i64) -> Result<Option<TimestampAndOffset>, Failure> {
-        let found = self.storage.find_by_timestamp(&span.segment, timestamp, span.start_offset).await.map_err(of_segment(span))?;
+    async fn find_timestamp_in_span(&self, span: &SegmentSpan, timestamp: i64) -> Result<Option<TimestampAndOffset>, ReadFailure> {
+        let found = self.storage.find_by_timestamp(&span.segment, timestamp, span.start_offset).await.map_err(with_segment_context(span))?;
         let found = found.filter(|found| found.offset <= span.end_offset);
         Ok(found.map(|found| TimestampAndOffset { timestamp: found.timestamp_ms, offset: found.offset, leader_epoch: found.leader_epoch }))
     }
 
     /// Returns the part of a segment that begins at `offset`.
-    fn span_at(&self, offset: i64) -> Result<Span, Failure> {
+    fn span_at(&self, offset: i64) -> Result<SegmentSpan, ReadFailure> {
         match self.tier.span(self.partition, offset)? {
-            Some(span) if span.start_offset <= offset => Ok(Span { start_offset: offset, ..span }),
+            Some(span) if span.start_offset <= offset => Ok(SegmentSpan { start_offset: offset, ..span }),
             _ if self.is_deleted(offset) => Err(ErrorCode::ReplicaNotAvailable.into()),
             next => {
                 let last = next.map_or(self.log.local_log_start_offset(), |next| next.start_offset) - 1;
-                Err(Failure::Store(format!("__remote_log_metadata lists no segment for the offsets {offset} to {last}")))
+                Err(ReadFailure::Store(format!("__remote_log_metadata lists no segment for the offsets {offset} to {last}")))
             }
         }
     }
 
     /// Returns the next span from `at` that passes `wanted(max timestamp, has no txn index)`, and
     /// advances `at` past it. If there is none, advances `at` into the local log.
-    fn next_span(&self, at: &mut i64, mut wanted: impl FnMut(i64, bool) -> bool) -> Result<Option<Span>, Failure> {
+    fn next_span(&self, at: &mut i64, mut wanted: impl FnMut(i64, bool) -> bool) -> Result<Option<SegmentSpan>, ReadFailure> {
         let (from, local_start) = (*at, self.log.local_log_start_offset());
         if from >= local_start {
             return Ok(None);
@@ -306,10 +306,10 @@ impl<'a> Tiers<'a> {
             return Err(ErrorCode::ReplicaNotAvailable.into());
         }
         *at = span.as_ref().map_or(local_start, |span| span.end_offset + 1);
-        Ok(span.map(|span| Span { start_offset: span.start_offset.max(from), ..span }))
+        Ok(span.map(|span| SegmentSpan { start_offset: span.start_offset.max(from), ..span }))
     }
 
-    fn disk_failed(&self, error: &StorageError) -> Failure {
+    fn disk_failed(&self, error: &StorageError) -> ReadFailure {
         self.partition.read_error_code(error).into()
     }
 }

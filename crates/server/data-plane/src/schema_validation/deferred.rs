@@ -35,11 +35,11 @@ impl BatchPosition {
 
 /// The batch that each producer of a topic has yet to retry.
 #[derive(Default)]
-pub(super) struct Deferred(Mutex<HashMap<(i32, i64), BatchPosition>>);
+pub(super) struct DeferredBatches(Mutex<HashMap<(i32, i64), BatchPosition>>);
 
-impl Deferred {
+impl DeferredBatches {
     /// Returns whether a batch would overtake one that was deferred.
-    pub(super) fn is_early(&self, place: &BatchPosition) -> bool {
+    pub(super) fn would_overtake_deferred(&self, place: &BatchPosition) -> bool {
         self.0.lock().get(&place.producer()).is_some_and(|deferred| place.comes_after(deferred))
     }
 

@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ottla_control_plane::config::schema_validation::{URL, settings};
+use ottla_control_plane::config::schema_validation::{REGISTRY_URL, settings};
 use ottla_control_plane::schema_validation::registry;
-use ottla_controller::schema_validation::{ADVICE, FEATURE, Rules, is_exempt};
+use ottla_controller::schema_validation::{MISSING_FEATURE_ADVICE, VALIDATION_FEATURE, ValidationRules, is_exempt};
 use ottla_controller::validation_backup;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage};
@@ -46,9 +46,9 @@ impl SchemaValidation {
 
     /// Reloads a topic's rules. Unchanged ones keep their id cache, as the registry may be down.
     fn update(&self, image: &MetadataImage, topic: &str) {
-        let rules = if is_exempt(topic) { Ok(Rules::default()) } else { Rules::of(&validation_backup::topic_configs(image, topic)) };
+        let rules = if is_exempt(topic) { Ok(ValidationRules::default()) } else { ValidationRules::of(&validation_backup::topic_configs(image, topic)) };
         let mut topics = self.topics.write();
-        if rules.as_ref().is_ok_and(Rules::is_empty) {
+        if rules.as_ref().is_ok_and(ValidationRules::is_empty) {
             // Keep the entry until it is idle, or a batch could overtake a deferred one.
             if let Some(known) = topics.remove(topic).filter(|_| image.topics.topic(topic).is_some()) {
                 if !known.is_off() {
@@ -82,7 +82,7 @@ impl SchemaValidation {
     /// or changed. The controller has then lost them, or is too old to back them up. Broker
     /// registrations count too, because controllers do not register before metadata.version
     /// 3.7-IV0.
-    fn lost_topics(&self, delta: &MetadataDelta) -> Vec<String> {
+    fn topics_without_full_backup(&self, delta: &MetadataDelta) -> Vec<String> {
         if delta.changed_controllers().is_empty() && delta.changed_brokers().is_empty() {
             return Vec::new();
         }
@@ -94,10 +94,10 @@ impl SchemaValidation {
     /// Logs the selected brokers that registered without a schema registry.
     fn warn_of_brokers_without_registry(&self, image: &MetadataImage, is_selected: impl Fn(i32) -> bool) {
         let Some(topic) = self.any_topic() else { return };
-        for id in unable_brokers(image).filter(|&id| is_selected(id)) {
+        for id in brokers_without_validation(image).filter(|&id| is_selected(id)) {
             error!(
                 "broker {id} cannot validate schemas for topics such as {topic}, so it refuses their records, or appends them unchecked \
-                 if it is Apache Kafka or an older ottla: {ADVICE}"
+                 if it is Apache Kafka or an older ottla: {MISSING_FEATURE_ADVICE}"
             );
         }
     }
@@ -117,7 +117,7 @@ impl SchemaValidation {
         let help = "Batches that could not be checked, and that their producers must retry.";
         out.counter("ottla_schema_validation_deferred_batches", help, each(|topic| &topic.deferred_batches));
         let help = "Registered brokers that cannot validate schemas.";
-        out.value("ottla_schema_validation_unable_brokers", help, unable_brokers(image).count() as f64);
+        out.value("ottla_schema_validation_unable_brokers", help, brokers_without_validation(image).count() as f64);
         if let Ok(validator) = registry::validator() {
             let (lookups, failures) = validator.lookups();
             out.count("ottla_schema_validation_lookups", "Schema ids looked up in the registry.", lookups as f64);
@@ -126,18 +126,18 @@ impl SchemaValidation {
     }
 }
 
-fn unable_brokers(image: &MetadataImage) -> impl Iterator<Item = i32> {
-    image.cluster.brokers.values().filter(|broker| !broker.supported_features.contains_key(FEATURE)).map(|broker| broker.id)
+fn brokers_without_validation(image: &MetadataImage) -> impl Iterator<Item = i32> {
+    image.cluster.brokers.values().filter(|broker| !broker.supported_features.contains_key(VALIDATION_FEATURE)).map(|broker| broker.id)
 }
 
 /// Warns about validating topics that a broker with these properties could not serve. If Apache
 /// Kafka has run, their rules may exist only in the config backup, which tools do not show.
 pub fn warn_of_missing_registry(image: &MetadataImage, properties: &BTreeMap<String, String>) {
-    let validates = |name: &&str| !Rules::of(&validation_backup::topic_configs(image, name)).is_ok_and(|rules| rules.is_empty());
+    let validates = |name: &&str| !ValidationRules::of(&validation_backup::topic_configs(image, name)).is_ok_and(|rules| rules.is_empty());
     let topics: Vec<&str> = image.topics.iter().map(|topic| topic.name.as_str()).filter(validates).collect();
-    if let Some(first) = topics.first().filter(|_| !settings(properties).contains_key(URL)) {
+    if let Some(first) = topics.first().filter(|_| !settings(properties).contains_key(REGISTRY_URL)) {
         warn!(
-            "topics that validate schemas ({} in all, such as {first}) would take no records on this broker; set {URL}, start with \
+            "topics that validate schemas ({} in all, such as {first}) would take no records on this broker; set {REGISTRY_URL}, start with \
              --with schema-registry, or delete those configs while the active controller is ottla",
             topics.len()
         );
@@ -158,7 +158,7 @@ impl Publisher for SchemaValidation {
             self.update(image, topic);
         }
         self.forget_idle_topics();
-        let lost = self.lost_topics(delta);
+        let lost = self.topics_without_full_backup(delta);
         if !lost.is_empty() {
             error!(
                 "the schema validation of some topics has no full backup, so if Apache Kafka has run on a controller, other brokers may \
@@ -188,7 +188,7 @@ mod tests {
 
     /// Returns a snapshot as Apache Kafka writes it: the topic `a` has no configs, and only the backup
     /// of the topic with the id 1 is left. Its names are spelled out because they are on users' disks.
-    fn apaches_snapshot(topic_id: u128, backup: &[(&str, &str)]) -> MetadataImage {
+    fn apache_kafka_snapshot(topic_id: u128, backup: &[(&str, &str)]) -> MetadataImage {
         let mut delta = MetadataDelta::new(Arc::default());
         let topic = TopicRecord { name: "a".to_owned(), topic_id: Uuid::from_u128(topic_id), ..Default::default() };
         delta.replay(&MetadataRecord::Topic(topic)).expect("replayed");
@@ -208,8 +208,8 @@ mod tests {
     #[test]
     fn a_check_warns_of_rules_that_only_the_backup_has() {
         let warnings = |backup: &[(&str, &str)], url: Option<&str>| {
-            let properties = url.map(|url| (URL.to_owned(), url.to_owned())).into_iter().collect();
-            ottla_service::loggers::warnings_of(&mut || warn_of_missing_registry(&apaches_snapshot(1, backup), &properties)).len()
+            let properties = url.map(|url| (REGISTRY_URL.to_owned(), url.to_owned())).into_iter().collect();
+            ottla_service::loggers::capture_warnings(&mut || warn_of_missing_registry(&apache_kafka_snapshot(1, backup), &properties)).len()
         };
         assert_eq!([warnings(&[SWITCH], None), warnings(&[SWITCH], Some("http://localhost:8081")), warnings(&[], None)], [1, 0, 0]);
         assert_eq!(warnings(&[SWITCH], Some("")), 1);
@@ -232,19 +232,19 @@ mod tests {
             ..Default::default()
         });
         let lost = |backup: &[(&str, &str)], last: &[MetadataRecord]| {
-            let (validation, mut delta) = (SchemaValidation::default(), MetadataDelta::new(Arc::new(apaches_snapshot(1, backup))));
+            let (validation, mut delta) = (SchemaValidation::default(), MetadataDelta::new(Arc::new(apache_kafka_snapshot(1, backup))));
             for records in [&[own.clone(), controller(&[])], last] {
                 delta = MetadataDelta::new(Arc::new(delta.next().clone()));
                 records.iter().for_each(|record| delta.replay(record).expect("replayed"));
                 validation.publish(&delta, &Arc::new(delta.next().clone()));
             }
-            validation.lost_topics(&delta)
+            validation.topics_without_full_backup(&delta)
         };
-        assert_eq!(lost(&[], &[controller(&[FEATURE])]), ["a"]);
+        assert_eq!(lost(&[], &[controller(&[VALIDATION_FEATURE])]), ["a"]);
         assert_eq!(lost(&[], &[controller(&[])]), ["a"], "it has returned without a registry");
-        assert!(lost(&[SWITCH], &[controller(&[FEATURE])]).is_empty());
+        assert!(lost(&[SWITCH], &[controller(&[VALIDATION_FEATURE])]).is_empty());
         assert_eq!(lost(&[(SWITCH.0, "false")], &[controller(&[])]), ["a"], "an older controller has changed it");
-        assert_eq!(lost(&[FULL], &[own.clone(), controller(&[FEATURE])]), ["a"], "only another config has a backup");
+        assert_eq!(lost(&[FULL], &[own.clone(), controller(&[VALIDATION_FEATURE])]), ["a"], "only another config has a backup");
     }
 
     #[test]
@@ -256,9 +256,9 @@ mod tests {
             validation.publish(&delta, &image);
             Some(validation.of("a")?.rules.as_ref().expect("valid rules").value?.is_full)
         };
-        assert_eq!(is_full_after(apaches_snapshot(1, &[SWITCH, FULL])), Some(true));
-        assert_eq!(is_full_after(apaches_snapshot(1, &[])), None);
-        assert_eq!(is_full_after(apaches_snapshot(1, &[SWITCH])), Some(false));
-        assert_eq!(is_full_after(apaches_snapshot(2, &[SWITCH])), None, "another topic of the same name");
+        assert_eq!(is_full_after(apache_kafka_snapshot(1, &[SWITCH, FULL])), Some(true));
+        assert_eq!(is_full_after(apache_kafka_snapshot(1, &[])), None);
+        assert_eq!(is_full_after(apache_kafka_snapshot(1, &[SWITCH])), Some(false));
+        assert_eq!(is_full_after(apache_kafka_snapshot(2, &[SWITCH])), None, "another topic of the same name");
     }
 }

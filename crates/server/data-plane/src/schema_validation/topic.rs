@@ -9,11 +9,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_control_plane::schema_validation::registry::{self, warn_rate_limited};
-use ottla_control_plane::schema_validation::validator::{Attempt, TopicValidator, SchemaCheck};
-use ottla_controller::schema_validation::Rules;
+use ottla_control_plane::schema_validation::validator::{ValidationAttempt, TopicValidator, SchemaCheck};
+use ottla_controller::schema_validation::ValidationRules;
 use ottla_log::internal::validation::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
 use ottla_log::storage::errors::{AppendError, RecordError};
-use ottla_log::storage::inflate::Content;
+use ottla_log::storage::inflate::BatchInspection;
 use ottla_replication::append_queue::AppendQueue;
 use ottla_replication::partition::Partition;
 use ottla_replication::partition::leader_wait::LeaderWaitBudget;
@@ -23,15 +23,15 @@ use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::{Instant, timeout};
 
-use super::deferred::{Deferred, BatchPosition};
+use super::deferred::{DeferredBatches, BatchPosition};
 
 /// How long a request waits for the registry, for all its partitions together.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a check that took this long, the task yields to other requests.
-const LONG_CHECK: Duration = Duration::from_millis(1);
+const YIELD_AFTER_DURATION: Duration = Duration::from_millis(1);
 /// What a producer gets if the registry cannot be asked. All clients retry after it without fetching
 /// the metadata, and know that nothing was written.
-pub(crate) const TRY_AGAIN: ErrorCode = ErrorCode::NotEnoughReplicas;
+pub(crate) const RETRIABLE_ERROR: ErrorCode = ErrorCode::NotEnoughReplicas;
 
 /// Why a batch may not be appended.
 pub(crate) enum Rejection {
@@ -67,16 +67,16 @@ pub(crate) struct ProducedBatch<'a> {
 /// A topic that validates schemas, or that did so and still has deferred batches.
 pub(crate) struct ValidatedTopic {
     /// An error if another implementation stored configs that this broker cannot apply.
-    pub(super) rules: Result<Rules, String>,
+    pub(super) rules: Result<ValidationRules, String>,
     validator: OnceLock<Box<dyn TopicValidator>>,
     /// Shared across changes of the rules.
-    deferred: Arc<Deferred>,
+    deferred: Arc<DeferredBatches>,
     pub(super) invalid_records: AtomicU64,
     pub(super) deferred_batches: AtomicU64,
 }
 
 impl ValidatedTopic {
-    pub(super) fn new(rules: Result<Rules, String>, previous: Option<&ValidatedTopic>) -> ValidatedTopic {
+    pub(super) fn new(rules: Result<ValidationRules, String>, previous: Option<&ValidatedTopic>) -> ValidatedTopic {
         ValidatedTopic {
             rules,
             validator: OnceLock::new(),
@@ -87,7 +87,7 @@ impl ValidatedTopic {
     }
 
     pub(super) fn is_off(&self) -> bool {
-        self.rules.as_ref().is_ok_and(Rules::is_empty)
+        self.rules.as_ref().is_ok_and(ValidationRules::is_empty)
     }
 
     /// Returns whether no batch is deferred or being checked, under current or earlier rules.
@@ -96,7 +96,7 @@ impl ValidatedTopic {
     }
 
     /// Returns what the check has learnt about the content of a valid batch.
-    pub(crate) async fn check(&self, produced: ProducedBatch<'_>) -> Result<Content, Rejection> {
+    pub(crate) async fn check(&self, produced: ProducedBatch<'_>) -> Result<BatchInspection, Rejection> {
         let ProducedBatch { leader_wait, partition, batch, .. } = produced;
         if !partition.is_leader() {
             partition.await_leadership(leader_wait).await;
@@ -112,26 +112,26 @@ impl ValidatedTopic {
             producer_epoch: header.producer_epoch,
             base_sequence: header.base_sequence,
         });
-        if place.is_some_and(|place| self.deferred.is_early(&place)) {
+        if place.is_some_and(|place| self.deferred.would_overtake_deferred(&place)) {
             // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would give up its transaction.
             return Err(self.defer(&produced, "an earlier batch of this producer waits for the schema registry"));
         }
         let limits = decompression_limits(&config);
-        let attempt = Attempt { arrived: Instant::now(), limits, max_errors: MAX_RECORD_ERRORS, is_brief: true, may_wait: true };
-        let outcome = if self.is_off() { Ok(Content::Unknown) } else { self.judge(&produced, attempt).await };
+        let attempt = ValidationAttempt { arrived: Instant::now(), limits, max_errors: MAX_RECORD_ERRORS, is_brief: true, may_wait: true };
+        let outcome = if self.is_off() { Ok(BatchInspection::Unknown) } else { self.validate_batch(&produced, attempt).await };
         if let Some(place) = place {
-            self.deferred.note(place, matches!(outcome, Err(Rejection::Batch(TRY_AGAIN, _))));
+            self.deferred.note(place, matches!(outcome, Err(Rejection::Batch(RETRIABLE_ERROR, _))));
         }
-        if attempt.arrived.elapsed() >= LONG_CHECK {
+        if attempt.arrived.elapsed() >= YIELD_AFTER_DURATION {
             tokio::task::yield_now().await;
         }
         outcome
     }
 
-    async fn judge(&self, produced: &ProducedBatch<'_>, mut attempt: Attempt) -> Result<Content, Rejection> {
+    async fn validate_batch(&self, produced: &ProducedBatch<'_>, mut attempt: ValidationAttempt) -> Result<BatchInspection, Rejection> {
         let &ProducedBatch { waited, queue, partition, batch, .. } = produced;
         let validator = self.validator(&partition.topic_partition().topic).map_err(|reason| self.defer(produced, reason))?;
-        let mut content = Content::Unknown;
+        let mut content = BatchInspection::Unknown;
         loop {
             let verdict = if !attempt.is_brief {
                 queue.run_heavy(|| validator.check(batch, &attempt)).await
@@ -186,6 +186,6 @@ impl ValidatedTopic {
         self.deferred_batches.fetch_add(1, Ordering::Relaxed);
         let (client, partition) = (produced.client, produced.partition.topic_partition());
         warn_rate_limited(&format!("{client} must retry its batch for {partition}: {reason}"));
-        Rejection::Batch(TRY_AGAIN, Some(format!("Unable to validate the records against their schemas: {reason}")))
+        Rejection::Batch(RETRIABLE_ERROR, Some(format!("Unable to validate the records against their schemas: {reason}")))
     }
 }

@@ -41,18 +41,18 @@ pub(crate) struct AcknowledgementRules {
     pub(crate) is_renew: bool,
 }
 
-type Results = HashMap<TopicIdPartition, Result<(), ShareError>>;
+type AckResults = HashMap<TopicIdPartition, Result<(), ShareError>>;
 type PendingResult = Pin<Box<dyn Future<Output = Result<(), ShareError>> + Send>>;
 
 /// Acknowledgements that may not be persisted yet.
 pub(crate) struct Acknowledgements {
-    results: Results,
+    results: AckResults,
     pending: Vec<(TopicIdPartition, PendingResult)>,
 }
 
 impl Acknowledgements {
     /// Waits until every acknowledgement is persisted or refused.
-    pub(crate) async fn finish(mut self) -> Results {
+    pub(crate) async fn finish(mut self) -> AckResults {
         for (partition, result) in self.pending {
             self.results.insert(partition, result.await);
         }
@@ -61,7 +61,7 @@ impl Acknowledgements {
 }
 
 /// Applies acknowledgements to their share partitions at once. They are persisted later.
-pub(crate) fn begin(
+pub(crate) fn apply_acknowledgements(
     broker: &Arc<Broker>,
     access: Access<'_>,
     key: &SessionKey,

@@ -19,8 +19,8 @@ use ottla_replication::waiters::Waiter;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::records::Records;
 
-use super::log_batches::{self, PlacedBatch};
-use super::share_partition::{AcquireMode, AcquireParams, Acquired, LogBatch};
+use super::log_batches::{self, LocatedBatch};
+use super::share_partition::{AcquireMode, AcquireParams, AcquiredRange, LogBatch};
 use super::{LoadedShare, ShareError, SharePartitions, State, TopicIdPartition};
 use crate::remote_reads::RequestReads;
 
@@ -46,7 +46,7 @@ pub(crate) struct FetchedPartition {
     pub(crate) partition: TopicIdPartition,
     pub(crate) error: Option<ShareError>,
     pub(crate) records: Records,
-    pub(crate) acquired: Vec<Acquired>,
+    pub(crate) acquired: Vec<AcquiredRange>,
 }
 
 impl FetchedPartition {
@@ -217,7 +217,7 @@ impl PendingFetch<'_> {
         };
         let dir = loaded.partition.log()?.dir();
         let placed = log_batches::read(&read.records, &dir, bound, read.aborted_transactions.as_deref());
-        let placed: Vec<PlacedBatch> = placed.map_err(|error| {
+        let placed: Vec<LocatedBatch> = placed.map_err(|error| {
             tracing::error!("records of {} cannot be read: {error}", loaded.key);
             ErrorCode::KafkaStorageError
         })?;

@@ -26,7 +26,7 @@ use ottla_wire::protocol::messages::{
 
 use crate::context::Broker;
 use crate::coordinators::auto_topic_creation;
-use crate::coordinators::group::{GroupCoordinator, client};
+use crate::coordinators::group::{GroupCoordinator, client_context};
 
 type StateErrors = BTreeMap<(Uuid, i32), ShareStateError>;
 
@@ -49,7 +49,7 @@ impl GroupCoordinator {
         if let Err(error) = validate_share_group_heartbeat(&request) {
             return (failed(error), None);
         }
-        let client = client(ctx);
+        let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
         let beat = self.runtime.write(partition, move |shard, now| Ok(shard.share_group_heartbeat(now, &client, request))).await;
         beat.unwrap_or_else(|error| (failed(group_error(error)), None))
@@ -135,7 +135,7 @@ impl GroupCoordinator {
 /// Initializes share partition states, creating the state topic if necessary. Returns the errors.
 async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) -> StateErrors {
     if !initialization.partitions.is_empty() && !broker.share_coordinator.topic_exists() {
-        auto_topic_creation::create(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
+        auto_topic_creation::create_topics(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
     }
     let errors = run_concurrently(initialization.partitions.clone(), |(topic_id, partition, start_offset)| async move {
         let key = SharePartitionKey { group_id: initialization.group_id.clone(), topic_id, partition };

@@ -22,14 +22,14 @@ pub(crate) enum RecordState {
     /// A member has accepted the record.
     Acknowledged,
     /// The record waits for its dead letter. The cause is not persisted, so a load loses it.
-    Archiving(Option<Cause>),
+    Archiving(Option<DeadLetterCause>),
     /// Never delivered again: rejected, over the delivery limit, or deleted.
     Archived,
 }
 
 /// Why a record goes to the dead letter queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum DeadLetterCause {
     Rejected,
     DeliveryCountExceeded,
 }
@@ -79,7 +79,7 @@ pub(crate) struct Transition {
 
 /// Adjacent records in the same state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct RecordRange {
     pub(crate) last_offset: i64,
     pub(crate) state: RecordState,
     pub(crate) delivery_count: i16,
@@ -88,7 +88,7 @@ pub(crate) struct Run {
     pub(crate) transition: Option<Transition>,
 }
 
-impl Run {
+impl RecordRange {
     /// Returns whether a member may acquire these records.
     pub(crate) fn is_available(&self) -> bool {
         self.state == RecordState::Available && self.transition.is_none()
@@ -104,7 +104,7 @@ impl Run {
         matches!(self.state, RecordState::Archiving(_)) && self.transition.is_none()
     }
 
-    fn same_state(&self, other: &Run) -> bool {
+    fn same_state(&self, other: &RecordRange) -> bool {
         self.state == other.state
             && self.delivery_count == other.delivery_count
             && self.lock == other.lock
@@ -118,7 +118,7 @@ pub(crate) struct InFlight {
     /// Maps the first offset of each batch to its last offset.
     batches: BTreeMap<i64, i64>,
     /// Maps the first offset of each run to the run.
-    runs: BTreeMap<i64, Run>,
+    runs: BTreeMap<i64, RecordRange>,
 }
 
 impl InFlight {
@@ -143,18 +143,18 @@ impl InFlight {
         self.batches.range(first..=last).map(|(&first, &last)| (first, last)).collect()
     }
 
-    pub(crate) fn runs(&self) -> impl Iterator<Item = (i64, &Run)> {
+    pub(crate) fn runs(&self) -> impl Iterator<Item = (i64, &RecordRange)> {
         self.runs.iter().map(|(&first, run)| (first, run))
     }
 
     /// Returns the whole runs that overlap these offsets.
-    pub(crate) fn runs_between(&self, first: i64, last: i64) -> impl Iterator<Item = (i64, &Run)> {
+    pub(crate) fn runs_between(&self, first: i64, last: i64) -> impl Iterator<Item = (i64, &RecordRange)> {
         let begin = self.runs.range(..=first).next_back().filter(|(_, run)| run.last_offset >= first).map_or(first, |(&begin, _)| begin);
         self.runs.range(begin..=last.max(begin)).map(|(&first, run)| (first, run)).filter(move |(begin, _)| *begin <= last)
     }
 
     /// Adds a batch whose records all have one state.
-    pub(crate) fn insert(&mut self, first_offset: i64, run: Run) {
+    pub(crate) fn insert(&mut self, first_offset: i64, run: RecordRange) {
         self.batches.insert(first_offset, run.last_offset);
         self.runs.insert(first_offset, run);
     }
@@ -171,7 +171,7 @@ impl InFlight {
 
     /// Changes the runs between these offsets. Runs that extend beyond them are split first, and
     /// equal neighbours are joined afterwards.
-    pub(crate) fn update(&mut self, first: i64, last: i64, mut change: impl FnMut(i64, &mut Run)) {
+    pub(crate) fn update(&mut self, first: i64, last: i64, mut change: impl FnMut(i64, &mut RecordRange)) {
         if first > last {
             return;
         }
@@ -228,11 +228,11 @@ impl InFlight {
 mod tests {
     use super::*;
 
-    fn run(last_offset: i64, state: RecordState) -> Run {
-        Run { last_offset, state, delivery_count: 1, lock: None, transition: None }
+    fn run(last_offset: i64, state: RecordState) -> RecordRange {
+        RecordRange { last_offset, state, delivery_count: 1, lock: None, transition: None }
     }
 
-    fn shape(in_flight: &InFlight) -> Vec<(i64, i64, RecordState)> {
+    fn range_states(in_flight: &InFlight) -> Vec<(i64, i64, RecordState)> {
         in_flight.runs().map(|(first, run)| (first, run.last_offset, run.state)).collect()
     }
 
@@ -243,11 +243,11 @@ mod tests {
         let mut it = InFlight::default();
         it.insert(0, run(9, Available));
         it.update(3, 5, |_, run| run.state = Acknowledged);
-        assert_eq!(shape(&it), [(0, 2, Available), (3, 5, Acknowledged), (6, 9, Available)]);
+        assert_eq!(range_states(&it), [(0, 2, Available), (3, 5, Acknowledged), (6, 9, Available)]);
         it.update(0, 2, |_, run| run.state = Acknowledged);
-        assert_eq!(shape(&it), [(0, 5, Acknowledged), (6, 9, Available)]);
+        assert_eq!(range_states(&it), [(0, 5, Acknowledged), (6, 9, Available)]);
         it.update(0, 9, |_, run| run.state = Available);
-        assert_eq!(shape(&it), [(0, 9, Available)]);
+        assert_eq!(range_states(&it), [(0, 9, Available)]);
     }
 
     #[test]
@@ -256,7 +256,7 @@ mod tests {
         it.insert(0, run(4, Available));
         it.insert(5, run(9, Available));
         it.update(0, 9, |_, run| run.state = Acknowledged);
-        assert_eq!(shape(&it), [(0, 4, Acknowledged), (5, 9, Acknowledged)]);
+        assert_eq!(range_states(&it), [(0, 4, Acknowledged), (5, 9, Acknowledged)]);
     }
 
     #[test]
@@ -277,7 +277,7 @@ mod tests {
         it.insert(0, run(4, Available));
         it.insert(5, run(9, Available));
         it.remove_before(7);
-        assert_eq!(shape(&it), [(7, 9, Available)]);
+        assert_eq!(range_states(&it), [(7, 9, Available)]);
         assert_eq!(it.floor_batch(7), Some((5, 9)));
         it.remove_before(10);
         assert!(it.is_empty());

@@ -18,25 +18,25 @@ use ottla_wire::protocol::records::Records;
 use super::share_partition::LogBatch;
 
 /// The read size, chosen so that one read covers the headers of several small batches.
-const WINDOW: usize = 16 * 1024;
+const READ_BUFFER_BYTES: usize = 16 * 1024;
 
 /// A batch and its position in the records that were read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PlacedBatch {
+pub(super) struct LocatedBatch {
     pub(super) batch: LogBatch,
     pub(super) position: usize,
     pub(super) size_bytes: usize,
 }
 
 /// A read buffer over records in memory or in a file.
-struct Window<'a> {
+struct ReadBuffer<'a> {
     records: &'a Records,
     dir: &'a Path,
     bytes: Bytes,
     start: usize,
 }
 
-impl Window<'_> {
+impl ReadBuffer<'_> {
     /// Returns at least `len` bytes at `position`, or fewer if the records end before that.
     fn at(&mut self, position: usize, len: usize) -> Result<&[u8], StorageError> {
         let slice = match self.records {
@@ -46,7 +46,7 @@ impl Window<'_> {
         let end = position.saturating_add(len).min(slice.len);
         let held = self.start..self.start + self.bytes.len();
         if !(held.contains(&position) && end <= held.end) {
-            let wanted = len.max(WINDOW).min(slice.len.saturating_sub(position));
+            let wanted = len.max(READ_BUFFER_BYTES).min(slice.len.saturating_sub(position));
             let mut buffer = vec![0; wanted];
             let read = fs::read_at(&slice.file, self.dir, &mut buffer, slice.position + position as u64)?;
             buffer.truncate(read);
@@ -64,12 +64,12 @@ pub(super) fn read(
     dir: &Path,
     bound: i64,
     aborted: Option<&[AbortedTransaction]>,
-) -> Result<Vec<PlacedBatch>, StorageError> {
+) -> Result<Vec<LocatedBatch>, StorageError> {
     let mut pending: Vec<&AbortedTransaction> = aborted.unwrap_or_default().iter().collect();
     // The earliest transaction comes last, because it is taken from the end.
     pending.shared_sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
     let mut aborted_producers = HashSet::new();
-    let mut window = Window { records, dir, bytes: Bytes::new(), start: 0 };
+    let mut window = ReadBuffer { records, dir, bytes: Bytes::new(), start: 0 };
     let mut batches = Vec::new();
     let mut position = 0;
     while position < records.len() {
@@ -92,7 +92,7 @@ pub(super) fn read(
             }
         }
         let batch = LogBatch { base_offset: header.base_offset, last_offset: header.last_offset(), aborted: is_aborted };
-        batches.push(PlacedBatch { batch, position, size_bytes });
+        batches.push(LocatedBatch { batch, position, size_bytes });
         position += size_bytes;
     }
     Ok(batches)
@@ -104,13 +104,13 @@ pub(super) fn is_marker(log: &Log, offset: i64) -> bool {
     const MAX_BYTES: usize = 128;
     let Ok(read) = log.read(offset, MAX_BYTES, false, FetchIsolation::LogEnd) else { return false };
     let dir = log.dir();
-    let mut window = Window { records: &read.records, dir: &dir, bytes: Bytes::new(), start: 0 };
+    let mut window = ReadBuffer { records: &read.records, dir: &dir, bytes: Bytes::new(), start: 0 };
     let header = window.at(0, BATCH_OVERHEAD).ok().and_then(|bytes| BatchHeader::parse(bytes).ok());
     !read.first_entry_incomplete && header.is_some_and(|header| header.is_control() && header.base_offset == offset)
 }
 
 /// Returns the whole batches of `records` that cover `first..=last`.
-pub(super) fn slice(records: &Records, batches: &[PlacedBatch], first: i64, last: i64) -> Records {
+pub(super) fn slice(records: &Records, batches: &[LocatedBatch], first: i64, last: i64) -> Records {
     let mut within = batches.iter().filter(|it| it.batch.last_offset >= first && it.batch.base_offset <= last);
     let Some(begin) = within.next() else { return Records::default() };
     let end = within.next_back().unwrap_or(begin);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     /// Returns the same bytes twice: in memory, and in a file after some other bytes.
-    fn both(bytes: &[u8]) -> [Records; 2] {
+    fn in_memory_and_in_file(bytes: &[u8]) -> [Records; 2] {
         let mut file = tempfile::tempfile().expect("a file");
         file.write_all(b"before").expect("written");
         file.write_all(bytes).expect("written");
@@ -163,7 +163,7 @@ mod tests {
             bytes.extend(batch(at * 10, 5, -1));
         }
         let cut = bytes.len() - 10;
-        for records in both(&bytes[..cut]) {
+        for records in in_memory_and_in_file(&bytes[..cut]) {
             let found = read(&records, Path::new("log"), i64::MAX, None).expect("read");
             assert_eq!(found.len(), 39);
             assert_eq!(found[38].batch, LogBatch { base_offset: 380, last_offset: 384, aborted: false });
@@ -188,7 +188,7 @@ mod tests {
         bytes.extend(marker);
         bytes.extend(batch(3, 1, 7));
         let aborted = [AbortedTransaction { producer_id: 7, first_offset: 0 }];
-        for records in both(&bytes) {
+        for records in in_memory_and_in_file(&bytes) {
             let found = read(&records, Path::new("log"), i64::MAX, Some(&aborted)).expect("read");
             assert_eq!(found.iter().map(|it| it.batch.aborted).collect::<Vec<_>>(), [true, false, false, false]);
         }

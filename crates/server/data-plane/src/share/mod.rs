@@ -61,7 +61,7 @@ use ottla_wire::common::clock::Clock;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use self::share_partition::{Change, SharePartition, ShareSettings};
+use self::share_partition::{StateChange, SharePartition, ShareSettings};
 use super::coordinators::share_persister::SharePersister;
 use super::remote_reads::RemoteReads;
 
@@ -103,7 +103,7 @@ fn is_fencing(code: ErrorCode) -> bool {
 }
 
 /// Changes that must be written to the coordinator.
-struct Write {
+struct StateWrite {
     /// `None` if the states are already in effect, even before they are persisted.
     transition: Option<u64>,
     state_batches: Vec<StateBatch>,
@@ -118,17 +118,17 @@ enum State {
     Ended(ShareError),
 }
 
-struct Inner {
+struct LoadedShareState {
     state: State,
-    writes: Vec<Write>,
+    writes: Vec<StateWrite>,
     /// Whether a task is sending `writes` to the coordinator.
     is_writing: bool,
     /// Whether a task is writing dead letters.
     is_archiving: bool,
-    persisted: resets::Persisted,
+    persisted: resets::PersistedState,
 }
 
-impl Inner {
+impl LoadedShareState {
     fn dead_record_count(&self) -> i64 {
         if let State::Active(partition) = &self.state { partition.dead_record_count() } else { 0 }
     }
@@ -138,7 +138,7 @@ impl Inner {
 struct LoadedShare {
     key: SharePartitionKey,
     partition: Arc<Partition>,
-    inner: Mutex<Inner>,
+    inner: Mutex<LoadedShareState>,
     /// ShareFetches that wait until records of this group become available.
     waiters: Arc<WaiterSet>,
     /// Notified when records are acquired or locks renewed, to reschedule lock expiry.
@@ -149,7 +149,7 @@ struct LoadedShare {
 }
 
 impl LoadedShare {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, LoadedShareState> {
         self.inner.lock()
     }
 
@@ -186,7 +186,7 @@ pub struct SharePartitions {
     pub(crate) sessions: ShareSessions,
     loaded: Mutex<HashMap<SharePartitionKey, Arc<LoadedShare>>>,
     persister: Arc<SharePersister>,
-    dead_letter_groups: dead_letters::Groups,
+    dead_letter_groups: dead_letters::GroupDlqStates,
     /// Asks [`dead_letters::writer`] for a task. A share partition has one request at a time.
     request_archiving: mpsc::UnboundedSender<Arc<LoadedShare>>,
     archiving_requests: tokio::sync::Mutex<mpsc::UnboundedReceiver<Arc<LoadedShare>>>,
@@ -214,7 +214,7 @@ impl SharePartitions {
             sessions: ShareSessions::new(max_sessions),
             loaded: Mutex::default(),
             persister,
-            dead_letter_groups: dead_letters::Groups::default(),
+            dead_letter_groups: dead_letters::GroupDlqStates::default(),
             request_archiving,
             archiving_requests: archiving_requests.into(),
             replicas,
@@ -294,12 +294,12 @@ impl SharePartitions {
         let new = Arc::new(LoadedShare {
             key: key.clone(),
             partition,
-            inner: Mutex::new(Inner {
+            inner: Mutex::new(LoadedShareState {
                 state: State::Loading,
                 writes: Vec::new(),
                 is_writing: false,
                 is_archiving: false,
-                persisted: resets::Persisted::default(),
+                persisted: resets::PersistedState::default(),
             }),
             waiters: Arc::default(),
             locks_changed: Arc::default(),
@@ -357,7 +357,7 @@ impl SharePartitions {
         key: &SessionKey,
         partition: TopicIdPartition,
         batches: &[AcknowledgementBatch],
-    ) -> Result<Option<Answer>, ShareError> {
+    ) -> Result<Option<WriteResultReceiver>, ShareError> {
         let loaded = self.find(&key.group_id, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let settings = self.settings(&key.group_id);
         let answer = {
@@ -373,14 +373,14 @@ impl SharePartitions {
     }
 
     /// Queues a state write. The returned channel resolves when it is persisted.
-    fn submit(&self, loaded: &Arc<LoadedShare>, inner: &mut Inner, change: Change) -> Answer {
+    fn submit(&self, loaded: &Arc<LoadedShare>, inner: &mut LoadedShareState, change: StateChange) -> WriteResultReceiver {
         let (sender, answer) = oneshot::channel();
-        let write = Write { transition: Some(change.transition), state_batches: change.state_batches, answer: Some(sender) };
+        let write = StateWrite { transition: Some(change.transition), state_batches: change.state_batches, answer: Some(sender) };
         self.queue(loaded, inner, write);
         answer
     }
 
-    fn queue(&self, loaded: &Arc<LoadedShare>, inner: &mut Inner, write: Write) {
+    fn queue(&self, loaded: &Arc<LoadedShare>, inner: &mut LoadedShareState, write: StateWrite) {
         inner.writes.push(write);
         if !inner.is_writing
             && let Some(this) = self.this.upgrade()
@@ -400,24 +400,24 @@ impl SharePartitions {
             let mut inner = loaded.lock();
             let State::Active(partition) = &mut inner.state else { continue };
             if let Some(change) = partition.release_acquired(&settings, &key.member_id) {
-                let write = Write { transition: Some(change.transition), state_batches: change.state_batches, answer: None };
+                let write = StateWrite { transition: Some(change.transition), state_batches: change.state_batches, answer: None };
                 self.queue(&loaded, &mut inner, write);
             }
         }
         if !self.sessions.has_group(&key.group_id) {
-            self.forget_when_written(&key.group_id);
+            self.unload_after_writes(&key.group_id);
         }
     }
 
     /// Ends the sessions of a connection that has closed.
     pub(crate) fn connection_closed(&self, connection: SocketAddr) {
-        for key in self.sessions.of_connection(connection) {
+        for key in self.sessions.keys_for_connection(connection) {
             self.release_session(&key);
         }
     }
 
     /// Drops a group's share partitions once their state writes and dead letters are finished.
-    fn forget_when_written(&self, group_id: &str) {
+    fn unload_after_writes(&self, group_id: &str) {
         let is_idle = |it: &LoadedShare| {
             let inner = it.lock();
             let has_dead_records = inner.dead_record_count() > 0;
@@ -442,7 +442,7 @@ impl SharePartitions {
     }
 }
 
-type Answer = oneshot::Receiver<Result<(), ShareError>>;
+type WriteResultReceiver = oneshot::Receiver<Result<(), ShareError>>;
 
 /// Reads a share partition's state and makes it active.
 async fn load(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
@@ -472,7 +472,7 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
 async fn restore(shares: &SharePartitions, loaded: &LoadedShare) -> Result<SharePartition, ShareError> {
     let leader_epoch = loaded.partition.leader_epoch();
     let read = shares.persister.read(&loaded.key, leader_epoch).await?;
-    loaded.lock().persisted = resets::Persisted::read(&read);
+    loaded.lock().persisted = resets::PersistedState::read(&read);
     let reset = (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
     let start_offset = match reset {
         Some(reset) => initial_offset(shares, loaded, reset).await?,
@@ -508,7 +508,7 @@ async fn initial_offset(shares: &SharePartitions, loaded: &LoadedShare, reset: O
             let found = match shares.remote_reads.as_ref().filter(|_| log.is_tiered()) {
                 Some(reads) => {
                     let search =
-                        reads.offset_for_timestamp(&loaded.partition, timestamp, tokio::time::Instant::now() + reads.search_limit());
+                        reads.offset_for_timestamp(&loaded.partition, timestamp, tokio::time::Instant::now() + reads.search_timeout());
                     // Members do not expect REQUEST_TIMED_OUT of a partition, and would give up.
                     Box::pin(search)
                         .await
@@ -569,7 +569,7 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
         }
     }
     if !shares.sessions.has_group(&loaded.key.group_id) {
-        shares.forget_when_written(&loaded.key.group_id);
+        shares.unload_after_writes(&loaded.key.group_id);
     }
 }
 
@@ -590,7 +590,7 @@ async fn expire_locks(shares: Weak<SharePartitions>, loaded: Weak<LoadedShare>, 
                 let _ = shares.request_archiving.send(Arc::clone(&loaded));
             }
             if !expired.is_empty() {
-                shares.queue(&loaded, &mut inner, Write { transition: None, state_batches: expired, answer: None });
+                shares.queue(&loaded, &mut inner, StateWrite { transition: None, state_batches: expired, answer: None });
                 drop(inner);
                 loaded.waiters.wake_all();
             }

@@ -12,7 +12,7 @@ use ottla_coordinator::share::{ReadState, ShareStateError, WriteState};
 use ottla_server_common::tasks::boxed;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::{Inner, LoadedShare, SharePartitions, State, TopicIdPartition};
+use super::{LoadedShareState, LoadedShare, SharePartitions, State, TopicIdPartition};
 
 /// How long a fetch waits for the coordinators. The checks go on after that.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,7 +20,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The state last persisted from a loaded share partition. The in-memory start offset is often
 /// ahead of it, because it advances only after a write.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Persisted {
+pub(super) struct PersistedState {
     /// The start offset that the coordinator has last confirmed.
     start_offset: i64,
     /// Whether that state has records whose delivery is complete. A reset leaves none.
@@ -29,10 +29,10 @@ pub(super) struct Persisted {
     sent_start_offset: i64,
 }
 
-impl Persisted {
-    pub(super) fn read(read: &ReadState) -> Persisted {
+impl PersistedState {
+    pub(super) fn read(read: &ReadState) -> PersistedState {
         let has_completed = read.state_batches.iter().any(|batch| is_terminal(batch.delivery_state));
-        Persisted { start_offset: read.start_offset, has_completed, sent_start_offset: read.start_offset }
+        PersistedState { start_offset: read.start_offset, has_completed, sent_start_offset: read.start_offset }
     }
 }
 
@@ -43,7 +43,7 @@ impl SharePartitions {
         loaded.lock().persisted.sent_start_offset = start_offset;
         self.persister.write(&loaded.key, state).await?;
         loaded.lock().persisted =
-            Persisted { start_offset, has_completed: state.delivery_complete_count > 0, sent_start_offset: start_offset };
+            PersistedState { start_offset, has_completed: state.delivery_complete_count > 0, sent_start_offset: start_offset };
         Ok(())
     }
 
@@ -68,7 +68,7 @@ impl SharePartitions {
     /// epoch alone does not tell, because a group that is created again repeats its epochs.
     pub(super) async fn is_outdated(&self, loaded: &LoadedShare) -> Result<bool, ShareStateError> {
         let before = match &*loaded.lock() {
-            Inner { state: State::Active(_), persisted, .. } => *persisted,
+            LoadedShareState { state: State::Active(_), persisted, .. } => *persisted,
             _ => return Ok(false),
         };
         let summary = self.persister.read_summary(&loaded.key).await?;

@@ -180,7 +180,7 @@ impl ShareSessions {
     }
 
     /// Returns the sessions that began on a connection.
-    pub(crate) fn of_connection(&self, connection: SocketAddr) -> Vec<SessionKey> {
+    pub(crate) fn keys_for_connection(&self, connection: SocketAddr) -> Vec<SessionKey> {
         self.sessions.lock().iter().filter(|(_, session)| session.connection == connection).map(|(key, _)| key.clone()).collect()
     }
 
@@ -274,8 +274,8 @@ mod tests {
     fn sessions_belong_to_connections() {
         let it = ShareSessions::new(5);
         open(&it, 0, &[A], &[]).expect("a session");
-        assert_eq!(it.of_connection(connection(1)), [key("m")]);
-        assert_eq!(it.of_connection(connection(2)), []);
+        assert_eq!(it.keys_for_connection(connection(1)), [key("m")]);
+        assert_eq!(it.keys_for_connection(connection(2)), []);
         assert!(it.has_group("g"));
         it.remove(&key("m"));
         assert!(!it.has_group("g"));

@@ -27,7 +27,7 @@ use ottla_coordinator::share::batches::StateBatch;
 use ottla_coordinator::share::{ReadState, WriteState};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::in_flight::{AcquisitionLock, Cause, InFlight, RecordState, Run, Transition};
+use super::in_flight::{AcquisitionLock, DeadLetterCause, InFlight, RecordState, RecordRange, Transition};
 
 /// The settings of a group. They may change at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub(crate) struct AcquireParams<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Acquired {
+pub(crate) struct AcquiredRange {
     pub(crate) first_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) delivery_count: i16,
@@ -117,7 +117,7 @@ const fn invalid_request(message: &'static str) -> AcknowledgeError {
 
 /// Changes that must be persisted: the batches, and the transition that must then be completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct StateChange {
     pub(crate) transition: u64,
     pub(crate) state_batches: Vec<StateBatch>,
 }
@@ -148,7 +148,7 @@ impl SharePartition {
             in_flight: InFlight::default(),
             next_transition: 0,
         };
-        let unlocked = |last_offset, state, delivery_count| Run { last_offset, state, delivery_count, lock: None, transition: None };
+        let unlocked = |last_offset, state, delivery_count| RecordRange { last_offset, state, delivery_count, lock: None, transition: None };
         let mut next_offset = start_offset;
         for batch in &read.state_batches {
             if batch.first_offset < next_offset || batch.last_offset < batch.first_offset || batch.last_offset == i64::MAX {
@@ -231,7 +231,7 @@ impl SharePartition {
         settings: &ShareSettings,
         params: &AcquireParams<'_>,
         batches: &[LogBatch],
-    ) -> Vec<Acquired> {
+    ) -> Vec<AcquiredRange> {
         let (Some(first_batch), Some(last_batch)) = (batches.first(), batches.last()) else { return Vec::new() };
         if last_batch.last_offset < self.start_offset {
             return Vec::new();
@@ -272,7 +272,7 @@ impl SharePartition {
                 break;
             }
             let limit = (params.mode == AcquireMode::RecordLimit).then_some(max_records - count);
-            let got = self.acquire_known(settings, &lock, (first, last), (from, to), limit, &mut acquired);
+            let got = self.acquire_in_flight(settings, &lock, (first, last), (from, to), limit, &mut acquired);
             count += got;
             only_known = throttled && got > 0;
         }
@@ -295,14 +295,14 @@ impl SharePartition {
     }
 
     /// Acquires the available records of a batch within `range`, and returns their number.
-    fn acquire_known(
+    fn acquire_in_flight(
         &mut self,
         settings: &ShareSettings,
         lock: &AcquisitionLock,
         batch: (i64, i64),
         range: (i64, i64),
         limit: Option<i64>,
-        acquired: &mut Vec<Acquired>,
+        acquired: &mut Vec<AcquiredRange>,
     ) -> i64 {
         let (first, last) = range;
         if first > last {
@@ -310,7 +310,7 @@ impl SharePartition {
         }
         let throttle_at = throttle_delivery_count(settings);
         let max_delivery_count = settings.max_delivery_count;
-        let mut taken: Vec<Acquired> = Vec::new();
+        let mut taken: Vec<AcquiredRange> = Vec::new();
         let mut count = 0;
         let mut throttle_limit: Option<i64> = None;
         for (begin, run) in self.in_flight.runs_between(first, last).filter(|(_, run)| run.is_available()) {
@@ -334,7 +334,7 @@ impl SharePartition {
                 break;
             }
             count += take;
-            taken.push(Acquired {
+            taken.push(AcquiredRange {
                 first_offset: begin,
                 last_offset: begin + take - 1,
                 delivery_count: run.delivery_count.saturating_add(1),
@@ -353,7 +353,7 @@ impl SharePartition {
         // Neighbours of the same batch with the same delivery count are returned as one range.
         let of_earlier_batches = acquired.len();
         for it in taken {
-            match acquired.get_mut(of_earlier_batches..).and_then(<[Acquired]>::last_mut) {
+            match acquired.get_mut(of_earlier_batches..).and_then(<[AcquiredRange]>::last_mut) {
                 Some(left) if left.last_offset + 1 == it.first_offset && left.delivery_count == it.delivery_count => {
                     left.last_offset = it.last_offset;
                 }
@@ -373,7 +373,7 @@ impl SharePartition {
         first: i64,
         last: i64,
         max_records: i64,
-        acquired: &mut Vec<Acquired>,
+        acquired: &mut Vec<AcquiredRange>,
     ) {
         let first = if self.in_flight.is_empty() { first.max(self.end_offset) } else { first };
         if first > last {
@@ -387,7 +387,7 @@ impl SharePartition {
             last_acquired = holder.map_or(wanted, |batch| batch.last_offset.max(wanted)).min(last);
         }
         let mut run =
-            Run { last_offset: last_acquired, state: RecordState::Acquired, delivery_count: 1, lock: Some(lock.clone()), transition: None };
+            RecordRange { last_offset: last_acquired, state: RecordState::Acquired, delivery_count: 1, lock: Some(lock.clone()), transition: None };
         if self.in_flight.is_empty() {
             self.start_offset = self.start_offset.max(first);
         }
@@ -400,7 +400,7 @@ impl SharePartition {
                 run.delivery_count = 0;
                 run.lock = None;
             });
-            acquired.push(Acquired { first_offset: first, last_offset: limited, delivery_count: 1 });
+            acquired.push(AcquiredRange { first_offset: first, last_offset: limited, delivery_count: 1 });
             return;
         }
         let mut begin = first;
@@ -417,7 +417,7 @@ impl SharePartition {
         for (first_offset, last_offset) in cuts {
             run.last_offset = last_offset;
             self.in_flight.insert(first_offset, run.clone());
-            acquired.push(Acquired { first_offset, last_offset, delivery_count: 1 });
+            acquired.push(AcquiredRange { first_offset, last_offset, delivery_count: 1 });
         }
     }
 
@@ -434,7 +434,7 @@ impl SharePartition {
     }
 
     /// Removes the records of aborted transactions from those that were acquired.
-    fn archive_aborted(&mut self, batches: &[LogBatch], acquired: &mut Vec<Acquired>) {
+    fn archive_aborted(&mut self, batches: &[LogBatch], acquired: &mut Vec<AcquiredRange>) {
         for batch in batches.iter().filter(|batch| batch.aborted) {
             self.in_flight.update(batch.base_offset, batch.last_offset, |_, run| {
                 if run.state == RecordState::Acquired {
@@ -448,10 +448,10 @@ impl SharePartition {
                     continue;
                 }
                 if it.first_offset < batch.base_offset {
-                    acquired.push(Acquired { last_offset: batch.base_offset - 1, ..it });
+                    acquired.push(AcquiredRange { last_offset: batch.base_offset - 1, ..it });
                 }
                 if it.last_offset > batch.last_offset {
-                    acquired.push(Acquired { first_offset: batch.last_offset + 1, ..it });
+                    acquired.push(AcquiredRange { first_offset: batch.last_offset + 1, ..it });
                 }
             }
         }
@@ -464,7 +464,7 @@ impl SharePartition {
         settings: &ShareSettings,
         member_id: &str,
         batches: &[AcknowledgementBatch],
-    ) -> Result<Option<Change>, AcknowledgeError> {
+    ) -> Result<Option<StateChange>, AcknowledgeError> {
         self.next_transition += 1;
         let transition = self.next_transition;
         let mut state_batches = Vec::new();
@@ -474,7 +474,7 @@ impl SharePartition {
                 return Err(error);
             }
         }
-        Ok((!state_batches.is_empty()).then_some(Change { transition, state_batches }))
+        Ok((!state_batches.is_empty()).then_some(StateChange { transition, state_batches }))
     }
 
     fn acknowledge_batch(
@@ -567,7 +567,7 @@ impl SharePartition {
         let state = match kind {
             acknowledge_type::ACCEPT => RecordState::Acknowledged,
             acknowledge_type::RELEASE => RecordState::Available,
-            acknowledge_type::REJECT => undeliverable(settings, Cause::Rejected),
+            acknowledge_type::REJECT => undeliverable_state(settings, DeadLetterCause::Rejected),
             _ => RecordState::Archived,
         };
         self.in_flight.update(first, last, |begin, run| {
@@ -578,10 +578,10 @@ impl SharePartition {
     }
 
     /// Releases the records of a member that has left. Returns `None` if it had none.
-    pub(crate) fn release_acquired(&mut self, settings: &ShareSettings, member_id: &str) -> Option<Change> {
+    pub(crate) fn release_acquired(&mut self, settings: &ShareSettings, member_id: &str) -> Option<StateChange> {
         self.next_transition += 1;
         let transition = self.next_transition;
-        let has = |run: &Run| run.transition.is_none() && run.lock.as_ref().is_some_and(|lock| *lock.member_id == *member_id);
+        let has = |run: &RecordRange| run.transition.is_none() && run.lock.as_ref().is_some_and(|lock| *lock.member_id == *member_id);
         let held: Vec<(i64, i64)> =
             self.in_flight.runs().filter(|(_, run)| has(run)).map(|(first, run)| (first, run.last_offset)).collect();
         let mut state_batches = Vec::with_capacity(held.len());
@@ -591,7 +591,7 @@ impl SharePartition {
                 state_batches.push(state_batch(begin, run));
             });
         }
-        (!state_batches.is_empty()).then_some(Change { transition, state_batches })
+        (!state_batches.is_empty()).then_some(StateChange { transition, state_batches })
     }
 
     /// Returns the time at which the next lock expires, in monotonic milliseconds.
@@ -601,7 +601,7 @@ impl SharePartition {
 
     /// Releases records with expired locks at once. The caller should persist the returned states.
     pub(crate) fn expire_locks(&mut self, now_ms: u64, settings: &ShareSettings) -> Vec<StateBatch> {
-        let has_expired = |run: &Run| run.lock.as_ref().is_some_and(|lock| lock.expires_at_ms <= now_ms);
+        let has_expired = |run: &RecordRange| run.lock.as_ref().is_some_and(|lock| lock.expires_at_ms <= now_ms);
         let expired: Vec<(i64, i64)> =
             self.in_flight.runs().filter(|(_, run)| has_expired(run)).map(|(first, run)| (first, run.last_offset)).collect();
         let mut state_batches = Vec::with_capacity(expired.len());
@@ -618,7 +618,7 @@ impl SharePartition {
     /// Completes a change. If it could not be persisted, its records are acquired by their members
     /// again, unless their locks have expired in the meantime.
     pub(crate) fn complete(&mut self, now_ms: u64, settings: &ShareSettings, transition: u64, persisted: bool) {
-        let is_part = |run: &Run| run.transition.as_ref().is_some_and(|it| it.id == transition);
+        let is_part = |run: &RecordRange| run.transition.as_ref().is_some_and(|it| it.id == transition);
         let parts: Vec<(i64, i64)> =
             self.in_flight.runs().filter(|(_, run)| is_part(run)).map(|(first, run)| (first, run.last_offset)).collect();
         for (first, last) in parts {
@@ -644,7 +644,7 @@ impl SharePartition {
             return;
         }
         let may_need_letter =
-            |run: &Run| matches!(run.state, RecordState::Archiving(_)) || (settings.has_dead_letter_queue && run.lock.is_some());
+            |run: &RecordRange| matches!(run.state, RecordState::Archiving(_)) || (settings.has_dead_letter_queue && run.lock.is_some());
         if self.in_flight.runs().any(|(first, run)| first < log_start_offset && may_need_letter(run)) {
             return self.archive_before(log_start_offset);
         }
@@ -686,35 +686,35 @@ fn throttle_delivery_count(settings: &ShareSettings) -> i16 {
     half.max(MINIMUM_THROTTLE_DELIVERY_COUNT)
 }
 
-fn state_batch(first_offset: i64, run: &Run) -> StateBatch {
+fn state_batch(first_offset: i64, run: &RecordRange) -> StateBatch {
     StateBatch { first_offset, last_offset: run.last_offset, delivery_state: run.state.code(), delivery_count: run.delivery_count }
 }
 
 /// Returns the state of a released record: available, unless it has reached the delivery limit.
 fn available_or_archived(settings: &ShareSettings, delivery_count: i16) -> RecordState {
     if delivery_count >= settings.max_delivery_count {
-        undeliverable(settings, Cause::DeliveryCountExceeded)
+        undeliverable_state(settings, DeadLetterCause::DeliveryCountExceeded)
     } else {
         RecordState::Available
     }
 }
 
-fn undeliverable(settings: &ShareSettings, cause: Cause) -> RecordState {
+fn undeliverable_state(settings: &ShareSettings, cause: DeadLetterCause) -> RecordState {
     if settings.has_dead_letter_queue { RecordState::Archiving(Some(cause)) } else { RecordState::Archived }
 }
 
-fn begin_transition(settings: &ShareSettings, run: &mut Run, state: RecordState, id: u64) {
+fn begin_transition(settings: &ShareSettings, run: &mut RecordRange, state: RecordState, id: u64) {
     let Some(lock) = run.lock.take() else { return };
     run.state = if state == RecordState::Available { available_or_archived(settings, run.delivery_count) } else { state };
     run.transition = Some(Transition { id, lock });
 }
 
-fn unlock(settings: &ShareSettings, run: &mut Run) {
+fn unlock(settings: &ShareSettings, run: &mut RecordRange) {
     run.state = available_or_archived(settings, run.delivery_count);
     run.lock = None;
 }
 
-fn archive(run: &mut Run) {
+fn archive(run: &mut RecordRange) {
     run.state = RecordState::Archived;
     run.lock = None;
     run.transition = None;

@@ -84,9 +84,9 @@ impl MetadataDelta {
         }
         let is_gone = |topic: &&Arc<TopicImage>| next.topics.topic_by_id(topic.id).is_none();
         delta.deleted_topics = image.topics.iter().filter(is_gone).map(|topic| topic.id).collect();
-        delta.brokers = differing(&image.cluster.brokers, &next.cluster.brokers);
-        delta.controllers = differing(&image.cluster.controllers, &next.cluster.controllers);
-        delta.configs = differing(&image.configs.by_resource, &next.configs.by_resource);
+        delta.brokers = changed_keys(&image.cluster.brokers, &next.cluster.brokers);
+        delta.controllers = changed_keys(&image.cluster.controllers, &next.cluster.controllers);
+        delta.configs = changed_keys(&image.configs.by_resource, &next.configs.by_resource);
         let is_of_deleted =
             |resource: &ConfigResource| resource.type_ == ConfigResourceType::Topic && next.topics.topic(&resource.name).is_none();
         delta.configs.retain(|resource| !is_of_deleted(resource));
@@ -177,6 +177,6 @@ impl MetadataDelta {
 }
 
 /// Returns the keys whose values differ, or that only one of the maps has.
-fn differing<K: Ord + Clone, V: PartialEq + Clone>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> BTreeSet<K> {
+fn changed_keys<K: Ord + Clone, V: PartialEq + Clone>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> BTreeSet<K> {
     old.keys().chain(new.keys()).filter(|&key| old.get(key) != new.get(key)).cloned().collect_set()
 }

@@ -119,8 +119,8 @@ impl MetadataVersion {
     /// `older` cannot read.
     pub fn changed_metadata_since(self, older: MetadataVersion) -> bool {
         /// The levels that introduced new records or fields.
-        const CHANGES: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
-        CHANGES.iter().any(|level| (older.0 + 1..=self.0).contains(level))
+        const FORMAT_CHANGE_LEVELS: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
+        FORMAT_CHANGE_LEVELS.iter().any(|level| (older.0 + 1..=self.0).contains(level))
     }
 
     pub fn has_cordoned_directories(self) -> bool {
@@ -173,20 +173,20 @@ pub struct Feature {
     pub dependencies: &'static [(i16, &'static str, i16)],
 }
 
-const FIRST: MetadataVersion = MetadataVersion(7);
+const MIN_METADATA_VERSION: MetadataVersion = MetadataVersion(7);
 
 /// The features in Kafka's order.
 pub const FEATURES: [Feature; 6] = [
-    Feature { name: KRAFT_VERSION, levels: &[(0, FIRST), (1, MetadataVersion(21))], dependencies: &[] },
-    Feature { name: TRANSACTION_VERSION, levels: &[(0, FIRST), (1, MetadataVersion(24)), (2, MetadataVersion(24))], dependencies: &[] },
-    Feature { name: GROUP_VERSION, levels: &[(0, FIRST), (1, MetadataVersion(22))], dependencies: &[] },
+    Feature { name: KRAFT_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(21))], dependencies: &[] },
+    Feature { name: TRANSACTION_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(24)), (2, MetadataVersion(24))], dependencies: &[] },
+    Feature { name: GROUP_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(22))], dependencies: &[] },
     Feature {
         name: ELIGIBLE_LEADER_REPLICAS_VERSION,
-        levels: &[(0, FIRST), (1, MetadataVersion(26))],
+        levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(26))],
         dependencies: &[(1, METADATA_VERSION, MetadataVersion::FIRST_WITH_ELR.0)],
     },
-    Feature { name: SHARE_VERSION, levels: &[(0, FIRST), (1, MetadataVersion(28)), (2, MetadataVersion(31))], dependencies: &[] },
-    Feature { name: STREAMS_VERSION, levels: &[(0, FIRST), (1, MetadataVersion(29))], dependencies: &[] },
+    Feature { name: SHARE_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(28)), (2, MetadataVersion(31))], dependencies: &[] },
+    Feature { name: STREAMS_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(29))], dependencies: &[] },
 ];
 
 impl Feature {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn releases_have_their_last_level() {
+    fn a_release_name_maps_to_its_highest_level() {
         assert_eq!(MetadataVersion::from_release("4.1"), Some(MetadataVersion(27)));
         assert_eq!(MetadataVersion::from_release("4.1.1"), Some(MetadataVersion(27)));
         assert_eq!(MetadataVersion::from_release("4.0-IV1"), Some(MetadataVersion(23)));

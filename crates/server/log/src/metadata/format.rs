@@ -140,7 +140,7 @@ impl Formatting {
         // formatted.
         let mut unsynced: Vec<PathBuf> = Vec::new();
         let mut renames: Vec<(PathBuf, PathBuf)> = Vec::new();
-        let date = java_date(now_ms);
+        let date = format_java_date(now_ms);
         for directory in directories {
             let dir = &directory.path;
             fs::create_dir_all(dir)?;
@@ -209,7 +209,7 @@ pub fn bootstrap_records() -> Vec<VersionedRecord> {
 }
 
 /// Formats a date as `java.util.Date` does.
-fn java_date(now_ms: i64) -> String {
+fn format_java_date(now_ms: i64) -> String {
     let timestamp = jiff::Timestamp::from_millisecond(now_ms).unwrap_or_default();
     timestamp.strftime("%a %b %d %H:%M:%S UTC %Y").to_string()
 }
@@ -241,7 +241,7 @@ mod tests {
         assert_ne!(a.directory_id, b.directory_id);
         assert!(!format_if_new(&options, &mut Random::new(2)).expect("left alone"));
         assert_eq!(MetaProperties::read(&dir.path().join("a")).expect("read"), Some(a));
-        assert_eq!(java_date(1_795_429_724_112), "Mon Nov 23 10:28:44 UTC 2026");
+        assert_eq!(format_java_date(1_795_429_724_112), "Mon Nov 23 10:28:44 UTC 2026");
     }
 
     #[test]

@@ -124,13 +124,13 @@ records! {
 records! {
     /// A record of a type that came after Kafka 4.3.
     #[non_exhaustive]
-    enum LaterRecord;
+    enum NewerKafkaRecord;
     UnregisterController UnregisterControllerRecord 29 "UNREGISTER_CONTROLLER_RECORD",
 }
 
-/// The tag under which a `NoOp` carries the value of a [`LaterRecord`]. It exists only in memory,
+/// The tag under which a `NoOp` carries the value of a [`NewerKafkaRecord`]. It exists only in memory,
 /// and Kafka's own tags end at `i32::MAX`.
-const LATER_TAG: u32 = u32::MAX;
+const NEWER_RECORD_TAG: u32 = u32::MAX;
 
 /// Returns the type, the version and the body of a record.
 fn read_frame(value: Bytes) -> Result<(u32, u32, Bytes), RecordError> {
@@ -159,24 +159,24 @@ impl MetadataRecord {
     pub fn from_value(value: Bytes) -> Result<(MetadataRecord, i16), RecordError> {
         match MetadataRecord::read_variant(value.clone()) {
             Err(RecordError::UnknownType(_)) => {
-                let (_, version) = LaterRecord::read_variant(value.clone())?;
-                Ok((MetadataRecord::carrying(value), version))
+                let (_, version) = NewerKafkaRecord::read_variant(value.clone())?;
+                Ok((MetadataRecord::wrap_in_no_op(value), version))
             }
             read => read,
         }
     }
 
-    fn carrying(value: Bytes) -> MetadataRecord {
+    fn wrap_in_no_op(value: Bytes) -> MetadataRecord {
         let mut carrier = NoOpRecord::default();
-        carrier.unknown_tagged_fields.push(TaggedField { tag: LATER_TAG, data: value });
+        carrier.unknown_tagged_fields.push(TaggedField { tag: NEWER_RECORD_TAG, data: value });
         MetadataRecord::NoOp(carrier)
     }
 
     /// Returns the record if its type came after Kafka 4.3.
-    pub fn later(&self) -> Option<LaterRecord> {
+    pub fn later(&self) -> Option<NewerKafkaRecord> {
         let MetadataRecord::NoOp(carrier) = self else { return None };
-        let [TaggedField { tag: LATER_TAG, data }] = carrier.unknown_tagged_fields.as_slice() else { return None };
-        LaterRecord::read_variant(data.clone()).ok().map(|(record, _)| record)
+        let [TaggedField { tag: NEWER_RECORD_TAG, data }] = carrier.unknown_tagged_fields.as_slice() else { return None };
+        NewerKafkaRecord::read_variant(data.clone()).ok().map(|(record, _)| record)
     }
 
     /// Returns the record's value, with its body at `version`.
@@ -211,7 +211,7 @@ impl MetadataRecord {
 
 impl From<UnregisterControllerRecord> for MetadataRecord {
     fn from(record: UnregisterControllerRecord) -> MetadataRecord {
-        MetadataRecord::carrying(LaterRecord::from(record).variant_value(0).expect("version 0 holds any id and tagged fields"))
+        MetadataRecord::wrap_in_no_op(NewerKafkaRecord::from(record).variant_value(0).expect("version 0 holds any id and tagged fields"))
     }
 }
 
@@ -264,35 +264,35 @@ mod tests {
         ("UNREGISTER_CONTROLLER_RECORD", "011d000000000700"),
     ];
 
-    fn bytes(hex: &str) -> Bytes {
+    fn decode_hex(hex: &str) -> Bytes {
         (0..hex.len()).step_by(2).map(|i| u8::from_str_radix(&hex[i..i + 2], 16).expect("hex")).collect()
     }
 
     #[test]
     fn golden_values_round_trip() {
         for (name, hex) in GOLDEN {
-            let (record, version) = MetadataRecord::from_value(bytes(hex)).unwrap_or_else(|error| panic!("{name}: {error}"));
+            let (record, version) = MetadataRecord::from_value(decode_hex(hex)).unwrap_or_else(|error| panic!("{name}: {error}"));
             assert_eq!(record.type_name(), name);
-            assert_eq!(record.to_value(version).expect("encodes"), bytes(hex), "{name}");
+            assert_eq!(record.to_value(version).expect("encodes"), decode_hex(hex), "{name}");
         }
     }
 
     #[test]
     fn golden_fields_are_read() {
-        let (record, version) = MetadataRecord::from_value(bytes(GOLDEN[5].1)).expect("decodes");
+        let (record, version) = MetadataRecord::from_value(decode_hex(GOLDEN[5].1)).expect("decodes");
         let MetadataRecord::Partition(partition) = record else { panic!("a partition") };
         assert_eq!((version, partition.replicas, partition.leader, partition.directories.len()), (2, vec![1], 1, 1));
-        let (record, _) = MetadataRecord::from_value(bytes(GOLDEN[10].1)).expect("decodes");
+        let (record, _) = MetadataRecord::from_value(decode_hex(GOLDEN[10].1)).expect("decodes");
         let MetadataRecord::BrokerRegistrationChange(change) = record else { panic!("a change") };
         assert_eq!((change.broker_id, change.broker_epoch, change.fenced), (1, 11, -1));
     }
 
     #[test]
     fn an_unknown_type_or_version_is_refused() {
-        assert_eq!(MetadataRecord::from_value(bytes("017f0000")), Err(RecordError::UnknownType(127)));
-        assert_eq!(MetadataRecord::from_value(bytes("01060000")), Err(RecordError::UnknownType(6)));
-        assert_eq!(MetadataRecord::from_value(bytes("02140000")), Err(RecordError::UnknownFrameVersion(2)));
-        let error = MetadataRecord::from_value(bytes("01140100")).expect_err("NoOp has only version 0");
+        assert_eq!(MetadataRecord::from_value(decode_hex("017f0000")), Err(RecordError::UnknownType(127)));
+        assert_eq!(MetadataRecord::from_value(decode_hex("01060000")), Err(RecordError::UnknownType(6)));
+        assert_eq!(MetadataRecord::from_value(decode_hex("02140000")), Err(RecordError::UnknownFrameVersion(2)));
+        let error = MetadataRecord::from_value(decode_hex("01140100")).expect_err("NoOp has only version 0");
         assert_eq!(
             error.to_string(),
             "NoOpRecord has no version 1 in this build, which knows 0 to 0: the log was written by a newer release"

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::*;
 use super::delta::MetadataDelta;
 use super::features;
 use super::image::*;
-use super::record::{LaterRecord, MetadataRecord};
+use super::record::{NewerKafkaRecord, MetadataRecord};
 
 /// A record that contradicts earlier records, or that this build does not support.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -51,7 +51,7 @@ impl MetadataDelta {
             MetadataRecord::Topic(record) => return self.topic(record),
             MetadataRecord::Partition(record) => return self.partition(record),
             MetadataRecord::Config(record) => return self.config(record),
-            MetadataRecord::PartitionChange(record) => return self.partition_change(record),
+            MetadataRecord::PartitionChange(record) => return self.replay_partition_change(record),
             MetadataRecord::FenceBroker(record) => {
                 return self.change_broker("FenceBrokerRecord", record.id, record.epoch, |broker| broker.fenced = true);
             }
@@ -59,13 +59,13 @@ impl MetadataDelta {
                 return self.change_broker("UnfenceBrokerRecord", record.id, record.epoch, |broker| broker.fenced = false);
             }
             MetadataRecord::RemoveTopic(record) => return self.remove_topic(record),
-            MetadataRecord::DelegationToken(record) => self.delegation_token(record),
-            MetadataRecord::UserScramCredential(record) => self.scram_credential(record),
+            MetadataRecord::DelegationToken(record) => self.replay_delegation_token(record),
+            MetadataRecord::UserScramCredential(record) => self.replay_scram_credential(record),
             MetadataRecord::FeatureLevel(record) => return self.feature_level(record),
-            MetadataRecord::ClientQuota(record) => self.client_quota(record),
-            MetadataRecord::ProducerIds(record) => return self.producer_ids_record(record),
-            MetadataRecord::BrokerRegistrationChange(record) => return self.broker_registration_change(record),
-            MetadataRecord::AccessControlEntry(record) => return self.access_control_entry(record),
+            MetadataRecord::ClientQuota(record) => self.replay_client_quota(record),
+            MetadataRecord::ProducerIds(record) => return self.replay_producer_ids(record),
+            MetadataRecord::BrokerRegistrationChange(record) => return self.replay_registration_change(record),
+            MetadataRecord::AccessControlEntry(record) => return self.replay_acl(record),
             MetadataRecord::RemoveAccessControlEntry(record) => {
                 self.acls = true;
                 self.next.acls.entries.remove(&record.id).ok_or(ReplayError::UnknownAcl(record.id))?;
@@ -82,7 +82,7 @@ impl MetadataDelta {
             MetadataRecord::ClearElr(record) => return self.clear_elr(record),
             MetadataRecord::ZkMigrationState(record) => self.next.features.zk_migration_state = record.zk_migration_state,
             MetadataRecord::NoOp(_) => match record.later() {
-                Some(LaterRecord::UnregisterController(record)) => {
+                Some(NewerKafkaRecord::UnregisterController(record)) => {
                     self.controllers.insert(record.controller_id);
                     self.next.cluster.controllers.remove(&record.controller_id);
                 }
@@ -115,7 +115,7 @@ impl MetadataDelta {
     }
 
     /// Returns the topic that a partition's record names.
-    fn topic_of(&self, record: &'static str, topic_id: Uuid) -> Result<&Arc<TopicImage>, ReplayError> {
+    fn require_topic(&self, record: &'static str, topic_id: Uuid) -> Result<&Arc<TopicImage>, ReplayError> {
         self.next.topics.topic_by_id(topic_id).ok_or(ReplayError::UnknownTopicId { record, topic_id })
     }
 
@@ -125,7 +125,7 @@ impl MetadataDelta {
     }
 
     fn partition(&mut self, record: &PartitionRecord) -> Result<(), ReplayError> {
-        self.topic_of("PartitionRecord", record.topic_id)?;
+        self.require_topic("PartitionRecord", record.topic_id)?;
         let mut directories = record.directories.clone();
         if directories.is_empty() {
             directories = vec![directory::MIGRATING; record.replicas.len()];
@@ -147,8 +147,8 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn partition_change(&mut self, record: &PartitionChangeRecord) -> Result<(), ReplayError> {
-        let topic = self.topic_of("PartitionChangeRecord", record.topic_id)?;
+    fn replay_partition_change(&mut self, record: &PartitionChangeRecord) -> Result<(), ReplayError> {
+        let topic = self.require_topic("PartitionChangeRecord", record.topic_id)?;
         let Some(partition) = topic.partition(record.partition_id) else {
             let (topic, partition) = (topic.name.clone(), record.partition_id);
             return Err(ReplayError::UnknownPartition { record: "PartitionChangeRecord", topic, partition });
@@ -258,7 +258,7 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn broker_registration_change(&mut self, record: &BrokerRegistrationChangeRecord) -> Result<(), ReplayError> {
+    fn replay_registration_change(&mut self, record: &BrokerRegistrationChangeRecord) -> Result<(), ReplayError> {
         const NAME: &str = "BrokerRegistrationChangeRecord";
         let unknown = |field, value: i8| ReplayError::UnknownValue { record: NAME, field, value: i64::from(value) };
         let fenced = match record.fenced {
@@ -330,7 +330,7 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn client_quota(&mut self, record: &ClientQuotaRecord) {
+    fn replay_client_quota(&mut self, record: &ClientQuotaRecord) {
         let entity: ClientQuotaEntity = record.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect();
         let entities = &mut self.next.client_quotas.entities;
         let mut quotas = entities.get(&entity).map(|quotas| BTreeMap::clone(quotas)).unwrap_or_default();
@@ -347,7 +347,7 @@ impl MetadataDelta {
         self.client_quotas = true;
     }
 
-    fn producer_ids_record(&mut self, record: &ProducerIdsRecord) -> Result<(), ReplayError> {
+    fn replay_producer_ids(&mut self, record: &ProducerIdsRecord) -> Result<(), ReplayError> {
         let next = record.next_producer_id;
         if let Some(current) = self.next.producer_ids.next_producer_id
             && next <= current
@@ -359,7 +359,7 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn access_control_entry(&mut self, record: &AccessControlEntryRecord) -> Result<(), ReplayError> {
+    fn replay_acl(&mut self, record: &AccessControlEntryRecord) -> Result<(), ReplayError> {
         let entry = AccessControlEntry {
             id: record.id,
             resource_type: record.resource_type,
@@ -377,7 +377,7 @@ impl MetadataDelta {
         }
     }
 
-    fn scram_credential(&mut self, record: &UserScramCredentialRecord) {
+    fn replay_scram_credential(&mut self, record: &UserScramCredentialRecord) {
         let credential = ScramCredential {
             salt: record.salt.clone(),
             stored_key: record.stored_key.clone(),
@@ -388,7 +388,7 @@ impl MetadataDelta {
         self.next.scram.credentials.insert((record.mechanism, record.name.clone()), Arc::new(credential));
     }
 
-    fn delegation_token(&mut self, record: &DelegationTokenRecord) {
+    fn replay_delegation_token(&mut self, record: &DelegationTokenRecord) {
         let token = DelegationToken {
             token_id: record.token_id.clone(),
             owner: record.owner.clone(),

@@ -15,7 +15,7 @@ use super::record::VersionedRecord;
 pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
     let version = image.features.metadata_version.map_or(LATEST_METADATA_VERSION, MetadataVersion);
     let mut records = Vec::new();
-    features(&image.features, &mut records);
+    push_feature_records(&image.features, &mut records);
     for broker in image.cluster.brokers.values() {
         records.push(broker_record(broker, version));
     }
@@ -58,7 +58,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
     records
 }
 
-fn features(image: &FeaturesImage, records: &mut Vec<VersionedRecord>) {
+fn push_feature_records(image: &FeaturesImage, records: &mut Vec<VersionedRecord>) {
     let Some(metadata_version) = image.metadata_version else { return };
     let others = image.finalized.iter().map(|(name, &level)| (name.as_str(), level));
     for (name, feature_level) in std::iter::once((features::METADATA_VERSION, metadata_version)).chain(others) {

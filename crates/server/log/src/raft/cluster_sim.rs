@@ -23,13 +23,13 @@ use super::reconfiguration::VoterChange;
 use super::snapshot::SnapshotId;
 use super::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterHistory, VoterSet};
 
-const HISTORIES: u64 = 60;
+const SIMULATION_RUNS: u64 = 60;
 /// The duration of fault injection, in virtual time.
-const FAULTY_MS: u64 = 30_000;
+const FAULT_PHASE_MS: u64 = 30_000;
 /// The time limit for convergence after healing. It allows for a few failed elections.
-const SETTLING_MS: u64 = 60_000;
+const CONVERGENCE_TIMEOUT_MS: u64 = 60_000;
 /// An observer, with an ID that no voter has.
-const OBSERVER: i32 = 9;
+const OBSERVER_ID: i32 = 9;
 
 #[derive(Debug, Clone)]
 enum Message {
@@ -146,7 +146,7 @@ struct Sim {
     committed: BTreeMap<i64, Entry>,
 }
 
-fn key(id: i32) -> ReplicaKey {
+fn replica_key(id: i32) -> ReplicaKey {
     ReplicaKey { id, directory_id: Uuid::from_u128(100 + id as u128) }
 }
 
@@ -164,9 +164,9 @@ impl Sim {
     fn new(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) -> Sim {
         let mut random = Random::new(seed);
         let ids: Vec<i32> = if random.one_in(4) { (1..=5).collect() } else { (1..=3).collect() };
-        let named = |id| if kraft_version == 0 { ReplicaKey { id, directory_id: Uuid::ZERO } } else { key(id) };
+        let named = |id| if kraft_version == 0 { ReplicaKey { id, directory_id: Uuid::ZERO } } else { replica_key(id) };
         let voters = VoterSet::new(ids.iter().map(|&id| Voter { key: named(id), endpoints: Vec::new(), kraft_versions: (0, 1) }));
-        let replicas = ids.iter().copied().chain([OBSERVER]).map(|id| (id, Replica::new(key(id)))).collect();
+        let replicas = ids.iter().copied().chain([OBSERVER_ID]).map(|id| (id, Replica::new(replica_key(id)))).collect();
         let mut sim = Sim {
             random,
             broken,
@@ -188,14 +188,14 @@ impl Sim {
         };
         let ids: Vec<i32> = sim.replicas.keys().copied().collect();
         ids.into_iter().for_each(|id| sim.start(id));
-        sim.after(100, SimEvent::Write);
-        sim.after(2_000, SimEvent::Fault);
-        sim.after(3_000, SimEvent::Snapshot);
-        sim.after(4_000, SimEvent::ChangeVoters);
+        sim.schedule_after(100, SimEvent::Write);
+        sim.schedule_after(2_000, SimEvent::Fault);
+        sim.schedule_after(3_000, SimEvent::Snapshot);
+        sim.schedule_after(4_000, SimEvent::ChangeVoters);
         sim
     }
 
-    fn after(&mut self, delay_ms: u64, happening: SimEvent) {
+    fn schedule_after(&mut self, delay_ms: u64, happening: SimEvent) {
         self.scheduled += 1;
         self.event_queue.insert((self.now_ms + delay_ms, self.scheduled), happening);
     }
@@ -217,7 +217,7 @@ impl Sim {
         replica.publish_snapshots();
         replica.fetches += 1;
         let number = replica.fetches;
-        self.after(1, SimEvent::Fetch { id, number });
+        self.schedule_after(1, SimEvent::Fetch { id, number });
         self.execute_commands(id, Vec::new());
     }
 
@@ -244,7 +244,7 @@ impl Sim {
             return;
         }
         let delay_ms = if !self.is_healed && self.random.one_in(30) { self.random.below(4_000) } else { 1 + self.random.below(20) };
-        self.after(delay_ms, SimEvent::Message { from, to, message });
+        self.schedule_after(delay_ms, SimEvent::Message { from, to, message });
     }
 
     /// Passes an event to a running replica and executes the resulting commands.
@@ -270,7 +270,7 @@ impl Sim {
                     if !self.is_healed && self.random.one_in(8) {
                         // A crash right after persisting the quorum state is the critical case.
                         let delay_ms = self.random.below(20);
-                        self.after(delay_ms, SimEvent::Crash(id));
+                        self.schedule_after(delay_ms, SimEvent::Crash(id));
                     }
                 }
                 Command::AppendControl { epoch, records } => {
@@ -308,7 +308,7 @@ impl Sim {
         replica.epoch = engine.epoch();
         if let Some(deadline_ms) = engine.next_deadline_ms() {
             let delay_ms = deadline_ms.saturating_sub(self.now_ms);
-            self.after(delay_ms, SimEvent::Tick(id));
+            self.schedule_after(delay_ms, SimEvent::Tick(id));
         }
     }
 
@@ -319,7 +319,7 @@ impl Sim {
         let log_end = LogEnd { last_epoch: epoch, end_offset: replica.log.end_offset() };
         let commands = replica.engine.as_mut().map(|engine| engine.handle(Event::Appended(log_end), self.now_ms));
         let delay_ms = if self.random.one_in(20) { self.random.below(2_000) } else { self.random.below(10) };
-        self.after(delay_ms, SimEvent::Flush(id));
+        self.schedule_after(delay_ms, SimEvent::Flush(id));
         commands.unwrap_or_default()
     }
 
@@ -362,7 +362,7 @@ impl Sim {
                     }
                 }
                 let delay_ms = self.random.below(60);
-                self.after(delay_ms, SimEvent::Fetch { id: to, number });
+                self.schedule_after(delay_ms, SimEvent::Fetch { id: to, number });
             }
             Message::FetchSnapshot(id) => {
                 if snapshots.contains(&id) {
@@ -383,11 +383,11 @@ impl Sim {
             }
             Message::LeaderAnnounced { epoch } => {
                 self.handle(to, Event::LeaderAnnounced { leader_id: from, epoch });
-                self.answer_announcement(to, from, epoch);
+                self.respond_to_epoch_request(to, from, epoch);
             }
             Message::LeaderResigned { epoch, successors } => {
                 self.handle(to, Event::LeaderResigned { leader_id: from, epoch, successors });
-                self.answer_announcement(to, from, epoch);
+                self.respond_to_epoch_request(to, from, epoch);
             }
             Message::AnnouncementAnswered { error, epoch, leader_id } => {
                 self.handle(to, Event::AnnouncementAnswered { error, epoch, leader_id })
@@ -395,7 +395,7 @@ impl Sim {
         }
     }
 
-    fn answer_announcement(&mut self, id: i32, to: i32, asked_epoch: i32) {
+    fn respond_to_epoch_request(&mut self, id: i32, to: i32, asked_epoch: i32) {
         let Some(engine) = self.replicas.get(&id).and_then(|replica| replica.engine.as_ref()) else { return };
         let error = if asked_epoch < engine.epoch() { ErrorCode::FencedLeaderEpoch } else { ErrorCode::None };
         let answer = Message::AnnouncementAnswered { error, epoch: engine.epoch(), leader_id: engine.leader_id() };
@@ -409,7 +409,7 @@ impl Sim {
         replica.fetches += 1;
         let number = replica.fetches;
         // Retry if no response arrives in time.
-        self.after(500, SimEvent::Fetch { id, number });
+        self.schedule_after(500, SimEvent::Fetch { id, number });
         let others: Vec<i32> = self.replicas.keys().copied().filter(|&other| other != id).collect();
         let any = others[self.random.below(others.len() as u64) as usize];
         match target {
@@ -467,7 +467,7 @@ impl Sim {
             self.execute_commands(id, commands);
             if self.random.one_in(2) {
                 let delay_ms = self.random.below(40);
-                self.after(delay_ms, SimEvent::Crash(id));
+                self.schedule_after(delay_ms, SimEvent::Crash(id));
             }
         }
     }
@@ -504,14 +504,14 @@ impl Sim {
         }
     }
 
-    fn fault(&mut self) {
+    fn inject_fault(&mut self) {
         let ids: Vec<i32> = self.replicas.keys().copied().collect();
         let id = ids[self.random.below(ids.len() as u64) as usize];
         match self.random.below(8) {
             0..=2 => {
                 self.crash(id);
                 let delay_ms = self.random.below(5_000);
-                self.after(delay_ms, SimEvent::Restart(id));
+                self.schedule_after(delay_ms, SimEvent::Restart(id));
             }
             // Isolate one replica, in one direction or both.
             3 | 4 => {
@@ -533,17 +533,17 @@ impl Sim {
                     .collect();
             }
             // A static voter could vote twice after losing its disk.
-            6 if !self.has_lost_a_disk && id != OBSERVER && self.first.0 > 0 => {
+            6 if !self.has_lost_a_disk && id != OBSERVER_ID && self.first.0 > 0 => {
                 self.has_lost_a_disk = true;
                 self.crash(id);
                 let key = ReplicaKey { id, directory_id: Uuid::from_u128(900) };
                 self.replicas.insert(id, Replica::new(key));
-                self.after(10, SimEvent::Restart(id));
+                self.schedule_after(10, SimEvent::Restart(id));
             }
             _ => self.cut.clear(),
         }
         let delay_ms = 200 + self.random.below(6_000);
-        self.after(delay_ms, SimEvent::Fault);
+        self.schedule_after(delay_ms, SimEvent::Fault);
     }
 
     fn run_until(&mut self, end_ms: u64, is_done: impl Fn(&Sim) -> bool) {
@@ -569,27 +569,27 @@ impl Sim {
                 SimEvent::Write => {
                     self.write();
                     let delay_ms = 20 + self.random.below(400);
-                    self.after(delay_ms, SimEvent::Write);
+                    self.schedule_after(delay_ms, SimEvent::Write);
                 }
                 SimEvent::Snapshot => {
                     self.take_snapshot();
                     let delay_ms = self.random.below(4_000);
-                    self.after(delay_ms, SimEvent::Snapshot);
+                    self.schedule_after(delay_ms, SimEvent::Snapshot);
                 }
                 SimEvent::ChangeVoters if self.is_healed => {}
                 SimEvent::ChangeVoters => {
                     self.upgrade();
                     self.change_voters();
                     let delay_ms = self.random.below(5_000);
-                    self.after(delay_ms, SimEvent::ChangeVoters);
+                    self.schedule_after(delay_ms, SimEvent::ChangeVoters);
                 }
                 SimEvent::Fault if self.is_healed => {}
-                SimEvent::Fault => self.fault(),
+                SimEvent::Fault => self.inject_fault(),
                 SimEvent::Crash(_) if self.is_healed => {}
                 SimEvent::Crash(id) => {
                     self.crash(id);
                     let delay_ms = self.random.below(30);
-                    self.after(delay_ms, SimEvent::Restart(id));
+                    self.schedule_after(delay_ms, SimEvent::Restart(id));
                 }
                 SimEvent::Restart(id) => {
                     if self.replicas.get(&id).is_some_and(|replica| replica.engine.is_none()) {
@@ -608,7 +608,7 @@ impl Sim {
     }
 
     /// Returns whether all replicas agree on the leader and have committed past `end_offset`.
-    fn has_settled(&self, end_offset: i64) -> bool {
+    fn has_converged(&self, end_offset: i64) -> bool {
         let mut leaders = self.replicas.values().map(|replica| replica.engine.as_ref().and_then(Engine::leader_id));
         let first = leaders.next().flatten();
         first.is_some()
@@ -666,14 +666,14 @@ impl Sim {
 }
 
 /// Runs one simulation with faults, then without, until the replicas converge.
-fn play(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
+fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
     let mut sim = Sim::new(seed, kraft_version, broken);
-    sim.run_until(FAULTY_MS, |_| false);
+    sim.run_until(FAULT_PHASE_MS, |_| false);
     sim.heal();
     let end_offset = sim.replicas.values().map(|replica| replica.log.end_offset()).max().unwrap_or(0);
-    let deadline_ms = sim.now_ms + SETTLING_MS;
-    sim.run_until(deadline_ms, |sim| sim.has_settled(end_offset));
-    assert!(sim.has_settled(end_offset), "replicas did not converge within {SETTLING_MS} ms of the last fault");
+    let deadline_ms = sim.now_ms + CONVERGENCE_TIMEOUT_MS;
+    sim.run_until(deadline_ms, |sim| sim.has_converged(end_offset));
+    assert!(sim.has_converged(end_offset), "replicas did not converge within {CONVERGENCE_TIMEOUT_MS} ms of the last fault");
     let engines = sim.replicas.values().filter_map(|replica| replica.engine.as_ref());
     let voters: Vec<_> = engines.map(|engine| (engine.voters().kraft_version(), engine.voters().latest())).collect();
     assert!(voters.iter().all(|known| *known == voters[0]), "the replicas know different voters: {voters:?}");
@@ -682,31 +682,31 @@ fn play(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
 #[test]
 fn replicas_agree_in_random_histories() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories";
-    histories::play(test, HISTORIES, |seed| play(seed, 1, None));
+    histories::play(test, SIMULATION_RUNS, |seed| run_simulation(seed, 1, None));
 }
 
 #[test]
 fn replicas_agree_in_random_histories_with_an_upgrade() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories_with_an_upgrade";
-    histories::play(test, HISTORIES / 2, |seed| play(seed, 0, None));
+    histories::play(test, SIMULATION_RUNS / 2, |seed| run_simulation(seed, 0, None));
 }
 
 #[test]
 fn an_upgrade_is_lost_and_repeated_in_the_histories() {
     let is_repeated = |seed| {
         let mut sim = Sim::new(seed, 0, None);
-        sim.run_until(FAULTY_MS, |_| false);
+        sim.run_until(FAULT_PHASE_MS, |_| false);
         sim.upgrades > 1 && sim.changes > 0
     };
-    assert!((0..4 * HISTORIES).any(is_repeated));
+    assert!((0..4 * SIMULATION_RUNS).any(is_repeated));
 }
 
 /// Shows that the invariant checks can fail.
 #[test]
 fn durability_violations_are_detected_in_random_histories() {
     for broken in [BrokenDisk::ForgetsVotes, BrokenDisk::LosesSyncedRecords] {
-        let is_found = |seed| std::panic::catch_unwind(|| play(seed, 1, Some(broken))).is_err();
-        assert!((0..40 * HISTORIES).any(is_found), "{broken:?} makes no difference");
+        let is_found = |seed| std::panic::catch_unwind(|| run_simulation(seed, 1, Some(broken))).is_err();
+        assert!((0..40 * SIMULATION_RUNS).any(is_found), "{broken:?} makes no difference");
     }
 }
 
@@ -714,7 +714,7 @@ fn durability_violations_are_detected_in_random_histories() {
 fn voters_change_in_the_histories() {
     let changes = |seed| {
         let mut sim = Sim::new(seed, 1, None);
-        sim.run_until(FAULTY_MS, |_| false);
+        sim.run_until(FAULT_PHASE_MS, |_| false);
         sim.changes
     };
     assert!((0..10).map(changes).sum::<u64>() >= 10);

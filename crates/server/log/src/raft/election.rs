@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::control::RaftRecord;
-use super::engine::{Command, Engine, LogEnd, NEVER};
+use super::engine::{Command, Engine, LogEnd, NO_DEADLINE};
 use super::leadership::Leadership;
 use super::quorum_state::QuorumState;
 use super::state::{Ballot, EpochState};
 use super::voters::{ReplicaKey, Voter};
 
 /// The delay between the voters' staggered candidacies after the leader is gone.
-const SUCCESSION_STEP_MS: u64 = 50;
+const SUCCESSOR_BACKOFF_STEP_MS: u64 = 50;
 
 /// A Vote request from another replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Engine {
     pub fn vote(&mut self, asked: VoteAsked, now_ms: u64) -> (VoteAnswer, Vec<Command>) {
         let mut commands = Vec::new();
         let VoteAsked { epoch, candidate, voter, log_end, pre_vote } = asked;
-        if self.is_asked_by_other_quorum(voter) {
+        if self.is_from_other_quorum(voter) {
             // The request is from a different quorum, so do not exchange epochs or leaders.
             return (VoteAnswer { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None, granted: false }, commands);
         }
@@ -66,7 +66,7 @@ impl Engine {
         let is_up_to_date = log_end >= self.log_end;
         let granted = if pre_vote { is_up_to_date && self.grants_pre_votes(now_ms) } else { self.may_vote_for(candidate, is_up_to_date) };
         if granted && !pre_vote {
-            self.note_vote(candidate, now_ms, &mut commands);
+            self.record_vote(candidate, now_ms, &mut commands);
         }
         (self.vote_answer(ErrorCode::None, granted), commands)
     }
@@ -97,7 +97,7 @@ impl Engine {
         }
     }
 
-    fn note_vote(&mut self, candidate: ReplicaKey, now_ms: u64, commands: &mut Vec<Command>) {
+    fn record_vote(&mut self, candidate: ReplicaKey, now_ms: u64, commands: &mut Vec<Command>) {
         // Give the candidate a full election timeout.
         let deadline_ms = self.election_deadline(now_ms);
         if let EpochState::Unattached { voted, election_deadline_ms, .. } | EpochState::Prospective { voted, election_deadline_ms, .. } =
@@ -109,7 +109,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn vote_answered(
+    pub(super) fn handle_vote_response(
         &mut self,
         from: i32,
         epoch: i32,
@@ -220,7 +220,7 @@ impl Engine {
     ///
     /// Differs: Kafka waits for the fetch timeout. Starting early is safe, because the other voters
     /// reject a pre-vote while the leader responds to them.
-    pub(super) fn leader_ended(&mut self, ended_id: i32, ended_epoch: i32, now_ms: u64) {
+    pub(super) fn handle_leader_loss(&mut self, ended_id: i32, ended_epoch: i32, now_ms: u64) {
         let is_gone = matches!(&self.state, EpochState::Follower { leader_id, .. } if *leader_id == ended_id);
         if !is_gone || ended_epoch != self.epoch || self.early_election_epoch == self.epoch {
             return;
@@ -242,14 +242,14 @@ impl Engine {
         if !may_vote {
             self.epoch = self.log_end.last_epoch;
         }
-        let election_deadline_ms = if self.is_voter() { self.election_deadline(now_ms) } else { NEVER };
+        let election_deadline_ms = if self.is_voter() { self.election_deadline(now_ms) } else { NO_DEADLINE };
         self.state = EpochState::Unattached { leader_id: None, voted, election_deadline_ms };
         self.persist(&mut commands);
         commands
     }
 
     /// Records that a voter knows no leader. A majority of those triggers an early election.
-    pub(super) fn no_leader_known_to(&mut self, voter_id: i32, epoch: i32, now_ms: u64) {
+    pub(super) fn handle_leaderless_voter(&mut self, voter_id: i32, epoch: i32, now_ms: u64) {
         let voters = self.voter_set();
         if epoch != self.epoch || voters.get(voter_id).is_none() || !self.is_voter() || self.early_election_epoch == self.epoch {
             return;
@@ -272,13 +272,13 @@ impl Engine {
     fn early_election_ms(&self, ended_id: Option<i32>, now_ms: u64) -> u64 {
         let voters = self.voter_set();
         let before = voters.iter().filter(|voter| Some(voter.key.id) != ended_id && voter.key.id < self.options.local.id).count();
-        now_ms + before as u64 * SUCCESSION_STEP_MS
+        now_ms + before as u64 * SUCCESSOR_BACKOFF_STEP_MS
     }
 
     pub(super) fn become_prospective(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         if !self.is_voter() {
             // This replica was removed from the voters after it requested votes.
-            self.state = EpochState::Unattached { leader_id: self.leader_id(), voted: self.voted(), election_deadline_ms: NEVER };
+            self.state = EpochState::Unattached { leader_id: self.leader_id(), voted: self.voted(), election_deadline_ms: NO_DEADLINE };
             return;
         }
         if self.is_only_voter() {
@@ -354,7 +354,7 @@ impl Engine {
         self.lose_leadership(commands);
         // Do not postpone an election that is already scheduled.
         let election_deadline_ms = match &self.state {
-            _ if !self.is_voter() => NEVER,
+            _ if !self.is_voter() => NO_DEADLINE,
             EpochState::Unattached { election_deadline_ms, .. }
             | EpochState::Candidate { election_deadline_ms, .. }
             | EpochState::Resigned { election_deadline_ms } => *election_deadline_ms,

@@ -115,7 +115,7 @@ pub enum FetchTarget {
 }
 
 /// The deadline of a state that has no timeout.
-pub(super) const NEVER: u64 = u64::MAX;
+pub(super) const NO_DEADLINE: u64 = u64::MAX;
 
 /// One replica of the metadata log.
 #[derive(Debug)]
@@ -158,7 +158,7 @@ impl Engine {
         let stored = stored.unwrap_or(QuorumState { epoch: 0, leader_id: None, voted: None });
         let is_voter = voters.latest().is_some_and(|voters| voters.contains(options.local));
         let deadline_ms = now_ms + options.election_timeout_ms + random.below(options.election_timeout_ms.max(1));
-        let election_deadline_ms = if is_voter { deadline_ms } else { NEVER };
+        let election_deadline_ms = if is_voter { deadline_ms } else { NO_DEADLINE };
         let (epoch, state) = if log_end.last_epoch > stored.epoch {
             (log_end.last_epoch, EpochState::Unattached { leader_id: None, voted: None, election_deadline_ms })
         } else if stored.leader_id == Some(options.local.id) {
@@ -289,17 +289,17 @@ impl Engine {
             | EpochState::Resigned { election_deadline_ms } => *election_deadline_ms,
             // An observer never starts an election; it keeps fetching.
             EpochState::Follower { fetch_deadline_ms, .. } if self.is_voter() => *fetch_deadline_ms,
-            EpochState::Follower { .. } => NEVER,
+            EpochState::Follower { .. } => NO_DEADLINE,
             EpochState::Leader(_) if self.was_removed() => 0,
-            EpochState::Leader(_) if self.is_only_voter() => NEVER,
+            EpochState::Leader(_) if self.is_only_voter() => NO_DEADLINE,
             EpochState::Leader(leadership) => leadership.announce_deadline_ms.min(self.check_quorum_deadline_ms(leadership)),
         };
-        (deadline_ms != NEVER).then_some(deadline_ms)
+        (deadline_ms != NO_DEADLINE).then_some(deadline_ms)
     }
 
     /// Returns when the leader must resign: 1.5 fetch timeouts after a majority last fetched.
     fn check_quorum_deadline_ms(&self, leadership: &Leadership) -> u64 {
-        let contact_ms = leadership.majority_contact_ms(&self.voter_set(), self.options.local, NEVER);
+        let contact_ms = leadership.majority_contact_ms(&self.voter_set(), self.options.local, NO_DEADLINE);
         contact_ms.saturating_add(self.options.fetch_timeout_ms * 3 / 2)
     }
 
@@ -320,7 +320,7 @@ impl Engine {
     /// Returns whether a request comes from a different quorum: this replica is the only voter, and
     /// `voter` does not have its directory id.
     #[doc(hidden)]
-    pub fn is_asked_by_other_quorum(&self, voter: Option<ReplicaKey>) -> bool {
+    pub fn is_from_other_quorum(&self, voter: Option<ReplicaKey>) -> bool {
         self.is_only_voter() && voter != Some(self.options.local)
     }
 
@@ -340,14 +340,14 @@ impl Engine {
                 self.advance_high_watermark(&mut commands);
             }
             Event::VoteAnswered { from, epoch, pre_vote, answer } => {
-                self.vote_answered(from, epoch, pre_vote, answer, now_ms, &mut commands)
+                self.handle_vote_response(from, epoch, pre_vote, answer, now_ms, &mut commands)
             }
             Event::LeaderAnnounced { leader_id, epoch } => self.learn_epoch(Some(leader_id), epoch, now_ms, &mut commands),
             Event::LeaderResigned { leader_id, epoch, successors } => {
                 self.leader_resigned(leader_id, epoch, &successors, now_ms, &mut commands)
             }
-            Event::LeaderEnded { leader_id, epoch } => self.leader_ended(leader_id, epoch, now_ms),
-            Event::NoLeaderKnownTo { voter_id, epoch } => self.no_leader_known_to(voter_id, epoch, now_ms),
+            Event::LeaderEnded { leader_id, epoch } => self.handle_leader_loss(leader_id, epoch, now_ms),
+            Event::NoLeaderKnownTo { voter_id, epoch } => self.handle_leaderless_voter(voter_id, epoch, now_ms),
             Event::SnapshotPartFetched { epoch } => {
                 if epoch == self.epoch {
                     self.leader_answered(now_ms);

@@ -149,7 +149,7 @@ impl Engine {
         }
         match answer.content {
             FetchedContent::Diverging(end) => self.truncate(end, log)?,
-            FetchedContent::Snapshot(id) if self.holds(id, log)? => {
+            FetchedContent::Snapshot(id) if self.covers_snapshot(id, log)? => {
                 tracing::debug!(end_offset = id.end_offset, epoch = id.epoch, "the leader offered a snapshot that the local log already covers");
                 return Ok(commands);
             }
@@ -180,7 +180,7 @@ impl Engine {
     }
 
     /// Returns whether this replica has the last record of a snapshot, and so all records in it.
-    fn holds(&self, id: SnapshotId, log: &impl RaftLog) -> Result<bool, RaftLogError> {
+    fn covers_snapshot(&self, id: SnapshotId, log: &impl RaftLog) -> Result<bool, RaftLogError> {
         Ok(self.epoch_before(id.end_offset, log)? == Some(id.epoch))
     }
 
@@ -267,7 +267,7 @@ impl Engine {
     ) -> Result<Vec<Command>, RaftLogError> {
         let mut commands = Vec::new();
         let end = LogEnd { last_epoch: id.epoch, end_offset: id.end_offset };
-        if self.is_leader() || id.end_offset <= self.committed || self.holds(id, log)? {
+        if self.is_leader() || id.end_offset <= self.committed || self.covers_snapshot(id, log)? {
             return Ok(commands);
         }
         log.truncate_fully_and_start_at(id.end_offset)?;

@@ -84,19 +84,19 @@ impl Leadership {
         }
     }
 
-    pub(super) fn note_report(&mut self, voter: Voter) {
+    pub(super) fn record_voter_update(&mut self, voter: Voter) {
         self.reports.insert(voter.key.id, voter);
     }
 
     /// Returns a voter's UpdateRaftVoter report, unless it now fetches with another directory.
     ///
     /// Differs: Kafka would make the lost disk a voter until the new one has reported.
-    pub(super) fn report_of(&self, id: i32) -> Option<&Voter> {
+    pub(super) fn reported_voter(&self, id: i32) -> Option<&Voter> {
         self.reports.get(&id).filter(|voter| self.directories.get(&id).is_none_or(|&directory| directory == voter.key.directory_id))
     }
 
     /// Re-keys the voters' progress when they gain directory ids, so the quorum check still passes.
-    pub(super) fn rename_voters(&mut self, before: &VoterSet, after: &VoterSet) {
+    pub(super) fn rekey_voter_progress(&mut self, before: &VoterSet, after: &VoterSet) {
         for (old, new) in before.iter().zip(after.iter()) {
             if let Some(progress) = self.progress.remove(&old.key) {
                 self.progress.insert(new.key, progress);

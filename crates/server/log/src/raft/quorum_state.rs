@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_static_form_round_trips() {
+    fn the_static_quorum_format_round_trips() {
         let voted = Some(ReplicaKey { id: 2, directory_id: Uuid::ZERO });
         let state = QuorumState { epoch: 7, leader_id: None, voted };
         let text = state.to_text(0, [1, 2].into_iter());

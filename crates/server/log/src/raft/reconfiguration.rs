@@ -11,7 +11,7 @@ use super::state::EpochState;
 use super::voters::{ReplicaKey, Voter};
 
 /// A new voter must have fetched within this time, or the high watermark would wait for it.
-const MAX_SILENCE_MS: u64 = 3_600_000;
+const MAX_LAST_FETCH_AGE_MS: u64 = 3_600_000;
 
 /// One change of the voters.
 #[derive(Debug, Clone, PartialEq)]
@@ -69,7 +69,7 @@ impl Engine {
                     return Err(VoterChangeRefusal::Duplicate);
                 }
                 let progress = leadership.progress(voter.key);
-                let is_following = progress.last_fetch_ms.is_some_and(|at| now_ms.saturating_sub(at) < MAX_SILENCE_MS);
+                let is_following = progress.last_fetch_ms.is_some_and(|at| now_ms.saturating_sub(at) < MAX_LAST_FETCH_AGE_MS);
                 if !is_following || progress.last_caught_up_ms.is_none() {
                     return Err(VoterChangeRefusal::Lagging);
                 }

@@ -34,9 +34,9 @@ struct Node<'a> {
     random: &'a mut Random,
 }
 
-const LOCAL: ReplicaKey = ReplicaKey { id: 1, directory_id: Uuid::from_u128(900) };
+const LOCAL_REPLICA: ReplicaKey = ReplicaKey { id: 1, directory_id: Uuid::from_u128(900) };
 
-fn number(value: &Bytes) -> u32 {
+fn decode_number(value: &Bytes) -> u32 {
     u32::from_be_bytes(value[..].try_into().expect("four bytes"))
 }
 
@@ -47,7 +47,7 @@ impl Node<'_> {
         let (id, content) = disk.snapshots.last().expect("the first snapshot");
         let snapshot = Snapshot::parse(&Bytes::from(content.clone())).expect("snapshots are whole");
         voters.load_snapshot(id.end_offset, snapshot.kraft_version, snapshot.voters);
-        let mut next = snapshot.values.last().map_or(0, |value| number(value) + 1);
+        let mut next = snapshot.values.last().map_or(0, |value| decode_number(value) + 1);
         assert!(disk.log.start_offset() <= id.end_offset, "the log must continue from the snapshot's end offset");
         let mut offset = id.end_offset;
         let mut last_epoch = id.epoch;
@@ -60,7 +60,7 @@ impl Node<'_> {
             note_voters(&mut voters, &batch);
             if let BatchContent::Data(values) = batch.content {
                 for value in values {
-                    assert_eq!(number(&value), next, "records must not be lost or duplicated");
+                    assert_eq!(decode_number(&value), next, "records must not be lost or duplicated");
                     next += 1;
                 }
             }
@@ -70,7 +70,7 @@ impl Node<'_> {
         if let Some(stored) = stored {
             assert!(stored.epoch >= last_epoch, "the epoch must be persisted before its first batch");
         }
-        let engine = Engine::new(RaftOptions::new(LOCAL), stored, log_end, voters, Random::new(random.next_u64()), 0);
+        let engine = Engine::new(RaftOptions::new(LOCAL_REPLICA), stored, log_end, voters, Random::new(random.next_u64()), 0);
         Node { disk, engine, next, committed: 0, random }
     }
 
@@ -145,7 +145,7 @@ impl Node<'_> {
     }
 
     /// Runs until a crash. `acknowledged` counts the numbers ever reported as committed.
-    fn live(&mut self, acknowledged: &mut u32) -> Result<(), Crash> {
+    fn run_until_crash(&mut self, acknowledged: &mut u32) -> Result<(), Crash> {
         self.handle(Event::Tick)?;
         assert!(self.engine.is_leader());
         loop {
@@ -168,7 +168,7 @@ impl Node<'_> {
 fn what_was_acknowledged_survives_every_crash_of_random_histories() {
     histories::play("raft::sim::what_was_acknowledged_survives_every_crash_of_random_histories", 150, |seed| {
         let mut random = Random::new(seed);
-        let voters = VoterSet::new([Voter { key: LOCAL, endpoints: Vec::new(), kraft_versions: (0, 1) }]);
+        let voters = VoterSet::new([Voter { key: LOCAL_REPLICA, endpoints: Vec::new(), kraft_versions: (0, 1) }]);
         let first = Snapshot { kraft_version: 1, voters: Some(voters), ..Snapshot::default() };
         let first = (SnapshotId { end_offset: 0, epoch: 0 }, first.to_bytes(0, 0).expect("written"));
         let mut disk = Disk { log: MemoryLog::default(), quorum_state: None, snapshots: vec![first] };
@@ -176,7 +176,7 @@ fn what_was_acknowledged_survives_every_crash_of_random_histories() {
         for _ in 0..12 {
             let mut node = Node::boot(&mut disk, &mut random);
             assert!(node.next >= acknowledged, "seed {seed}: only {} of {acknowledged} acknowledged records survived", node.next);
-            let _ = node.live(&mut acknowledged);
+            let _ = node.run_until_crash(&mut acknowledged);
             assert!(node.engine.epoch() >= epoch, "seed {seed}: the epoch decreased");
             epoch = node.engine.epoch();
             disk.log.crash(&mut random);

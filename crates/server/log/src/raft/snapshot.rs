@@ -173,7 +173,7 @@ mod tests {
     use super::*;
     use crate::raft::voters::{ReplicaKey, Voter, VoterEndpoint};
 
-    fn bytes(hex: &str) -> Bytes {
+    fn decode_hex(hex: &str) -> Bytes {
         (0..hex.len()).step_by(2).map(|i| u8::from_str_radix(&hex[i..i + 2], 16).expect("hex")).collect()
     }
 
@@ -196,21 +196,21 @@ mod tests {
 
     #[test]
     fn kafkas_first_snapshot_is_read() {
-        let snapshot = Snapshot::parse(&bytes(GOLDEN)).expect("parsed");
+        let snapshot = Snapshot::parse(&decode_hex(GOLDEN)).expect("parsed");
         assert_eq!(snapshot.kraft_version, 1);
         let voters = snapshot.voters.expect("voters");
         let voter = voters.get(1).expect("voter 1");
         assert_eq!(voter.endpoints, golden_voters().get(1).expect("voter 1").endpoints);
-        assert_eq!(voter.key.directory_id.0, <[u8; 16]>::try_from(&bytes("020e9e9ef12b431e9bc225c73c1c4895")[..]).expect("16 bytes"));
+        assert_eq!(voter.key.directory_id.0, <[u8; 16]>::try_from(&decode_hex("020e9e9ef12b431e9bc225c73c1c4895")[..]).expect("16 bytes"));
     }
 
     #[test]
     fn written_bytes_match_kafka() {
-        let golden = Snapshot::parse(&bytes(GOLDEN)).expect("parsed");
+        let golden = Snapshot::parse(&decode_hex(GOLDEN)).expect("parsed");
         let written = golden.to_bytes(0, 0x01a2_05ab_7914).expect("written");
         // The footer was written 6 ms later; up to it all bytes agree.
-        assert_eq!(written[..166], bytes(GOLDEN)[..166]);
-        assert_eq!(written.len(), bytes(GOLDEN).len());
+        assert_eq!(written[..166], decode_hex(GOLDEN)[..166]);
+        assert_eq!(written.len(), decode_hex(GOLDEN).len());
     }
 
     #[test]

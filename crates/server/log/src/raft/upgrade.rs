@@ -17,7 +17,7 @@ use super::state::EpochState;
 use super::voters::{KRAFT_VERSIONS, Voter, VoterSet};
 
 /// The level from which the voters are in the log.
-const DYNAMIC: i16 = 1;
+const DYNAMIC_QUORUM_VERSION: i16 = 1;
 
 impl Engine {
     /// Records a voter's UpdateRaftVoter report under kraft.version 0, for this epoch.
@@ -27,7 +27,7 @@ impl Engine {
         if !self.voters.latest().is_some_and(|voters| voters.contains(voter.key)) {
             return Err(VoterChangeRefusal::NotFound);
         }
-        leadership.note_report(voter);
+        leadership.record_voter_update(voter);
         Ok(())
     }
 
@@ -35,7 +35,7 @@ impl Engine {
     #[doc(hidden)]
     pub fn upgraded_voters(&self) -> Result<VoterSet, String> {
         let EpochState::Leader(leadership) = &self.state else { return Err("This controller does not lead the quorum.".to_owned()) };
-        if self.voters.kraft_version() >= DYNAMIC {
+        if self.voters.kraft_version() >= DYNAMIC_QUORUM_VERSION {
             return Err("The voters are in the metadata log already.".to_owned());
         }
         let (mut upgraded, mut silent) = (VoterSet::default(), Vec::new());
@@ -44,11 +44,11 @@ impl Engine {
                 let endpoints = self.local_endpoints.as_ref().unwrap_or(&configured.endpoints).clone();
                 Some(Voter { key: self.options.local, endpoints, kraft_versions: KRAFT_VERSIONS })
             } else {
-                leadership.report_of(configured.key.id).cloned()
+                leadership.reported_voter(configured.key.id).cloned()
             };
             match voter {
                 Some(voter) => {
-                    check_support(&voter)?;
+                    check_kraft_version_support(&voter)?;
                     // The only voter corrects its own address at each start.
                     if !self.is_only_voter() {
                         check_address(&voter, configured, &upgraded)?;
@@ -74,19 +74,19 @@ impl Engine {
     pub fn upgrade_kraft_version(&mut self) -> Result<Vec<Command>, String> {
         let (configured, voters) = (self.voter_set(), self.upgraded_voters()?);
         if let EpochState::Leader(leadership) = &mut self.state {
-            leadership.rename_voters(&configured, &voters);
+            leadership.rekey_voter_progress(&configured, &voters);
         }
         let offset = self.log_end.end_offset;
-        self.voters.add_kraft_version(offset, DYNAMIC);
+        self.voters.add_kraft_version(offset, DYNAMIC_QUORUM_VERSION);
         self.voters.add_voters(offset + 1, voters.clone());
-        Ok(vec![Command::AppendControl { epoch: self.epoch, records: vec![RaftRecord::KRaftVersion(DYNAMIC), RaftRecord::Voters(voters)] }])
+        Ok(vec![Command::AppendControl { epoch: self.epoch, records: vec![RaftRecord::KRaftVersion(DYNAMIC_QUORUM_VERSION), RaftRecord::Voters(voters)] }])
     }
 }
 
 /// Checks that a voter can work under kraft.version 1.
-fn check_support(voter: &Voter) -> Result<(), String> {
+fn check_kraft_version_support(voter: &Voter) -> Result<(), String> {
     let (id, (min, max)) = (voter.key.id, voter.kraft_versions);
-    if !(min..=max).contains(&DYNAMIC) {
+    if !(min..=max).contains(&DYNAMIC_QUORUM_VERSION) {
         return Err(format!("Voter {id} only supports versions {min}-{max}."));
     }
     if voter.key.directory_id.is_zero() {
@@ -102,7 +102,7 @@ fn check_support(voter: &Voter) -> Result<(), String> {
 fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result<(), String> {
     let Some(endpoint) = voter.endpoints.first() else { return Ok(()) };
     let is_shared = others.iter().any(|other| other.endpoints.first() == Some(endpoint));
-    let is_hidden = is_local(&endpoint.host) && configured.endpoints.first().is_some_and(|known| !is_local(&known.host));
+    let is_hidden = is_local_host(&endpoint.host) && configured.endpoints.first().is_some_and(|known| !is_local_host(&known.host));
     if is_shared || is_hidden {
         return Err(format!(
             "Voter {} advertises {}:{}, where other nodes cannot reach it. Put its address into its advertised.listeners as {}://HOST:PORT, \
@@ -114,6 +114,6 @@ fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result
 }
 
 /// Returns whether `host` always refers to the local machine.
-fn is_local(host: &str) -> bool {
+fn is_local_host(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback() || address.is_unspecified())
 }

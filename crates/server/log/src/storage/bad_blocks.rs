@@ -12,7 +12,7 @@ use ottla_wire::internal::sync::Mutex;
 
 /// The unit in which reads fail, and to which those that bypass the page cache must be aligned.
 pub(super) const BLOCK_BYTES: usize = 4096;
-const BLOCK: u64 = BLOCK_BYTES as u64;
+const BLOCK_BYTES_U64: u64 = BLOCK_BYTES as u64;
 
 /// The unreadable byte ranges of a file, sorted and not adjacent.
 #[derive(Default)]
@@ -20,22 +20,22 @@ pub(super) struct BadBlocks(OnceLock<Box<Mutex<Vec<Range<u64>>>>>);
 
 /// Returns the block that holds the byte at `position`.
 pub(super) fn block_at(position: u64) -> Range<u64> {
-    let start = position - position % BLOCK;
-    start..start + BLOCK
+    let start = position - position % BLOCK_BYTES_U64;
+    start..start + BLOCK_BYTES_U64
 }
 
 /// Splits `bytes` at the boundaries of blocks.
-pub(super) fn blocks_of(bytes: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+pub(super) fn split_into_blocks(bytes: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let starts = (block_at(bytes.start).start..bytes.end).step_by(BLOCK_BYTES);
-    starts.map(move |start| start.max(bytes.start)..(start + BLOCK).min(bytes.end))
+    starts.map(move |start| start.max(bytes.start)..(start + BLOCK_BYTES_U64).min(bytes.end))
 }
 
-pub(super) fn overlap(a: &Range<u64>, b: &Range<u64>) -> bool {
+pub(super) fn ranges_overlap(a: &Range<u64>, b: &Range<u64>) -> bool {
     a.start < b.end && b.start < a.end
 }
 
 /// Returns what to do about a bad block in a segment in `dir`, while the broker is stopped.
-pub(super) fn advice(dir: &Path, topic_partition: &TopicPartition) -> String {
+pub(super) fn repair_advice(dir: &Path, topic_partition: &TopicPartition) -> String {
     format!(
         "If another replica has {topic_partition}, wait until it is the leader, then delete {} and start this broker, which copies \
          the partition again. Only on the last replica, run ottla check --accept-loss {topic_partition} {}",
@@ -58,8 +58,8 @@ impl BadBlocks {
         self.ranges().map(|ranges| ranges.clone()).unwrap_or_default()
     }
 
-    pub(super) fn first_in(&self, bytes: Range<u64>) -> Option<Range<u64>> {
-        self.ranges()?.iter().find(|range| overlap(range, &bytes)).cloned()
+    pub(super) fn first_overlapping(&self, bytes: Range<u64>) -> Option<Range<u64>> {
+        self.ranges()?.iter().find(|range| ranges_overlap(range, &bytes)).cloned()
     }
 
     /// Adds the block that holds `position`, and returns the range that it is now part of. A long
@@ -97,10 +97,10 @@ mod tests {
     fn adjacent_blocks_are_joined_and_an_unreadable_gigabyte_takes_few_reads() {
         let bad = BadBlocks::default();
         for block in [5, 1, 3, 2] {
-            bad.add(block * BLOCK + 7);
+            bad.add(block * BLOCK_BYTES_U64 + 7);
         }
-        assert_eq!(bad.all(), [BLOCK..4 * BLOCK, 5 * BLOCK..6 * BLOCK]);
-        assert_eq!((bad.first_in(0..BLOCK), bad.first_in(4 * BLOCK..u64::MAX)), (None, Some(5 * BLOCK..6 * BLOCK)));
+        assert_eq!(bad.all(), [BLOCK_BYTES_U64..4 * BLOCK_BYTES_U64, 5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64]);
+        assert_eq!((bad.first_overlapping(0..BLOCK_BYTES_U64), bad.first_overlapping(4 * BLOCK_BYTES_U64..u64::MAX)), (None, Some(5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64)));
         let ends = std::iter::successors(Some(0), |end| Some(bad.add(*end).end));
         assert!(ends.take_while(|end| *end < 1 << 30).count() < 100);
     }

@@ -208,7 +208,7 @@ impl<'a> Checker<'a> {
         let before = self.logs.len();
         for path in paths.iter().filter(|path| fs::is_dir(path)) {
             if let Some(topic_partition) = TruncatedRecords::partition_of(path) {
-                self.cut_records_found(path, &topic_partition);
+                self.report_truncated_records(path, &topic_partition);
             }
             let Some(topic_partition) = parse_topic_partition_name(path) else { continue };
             let start = starts.get(&topic_partition).copied().unwrap_or(0);
@@ -262,7 +262,7 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    fn cut_records_found(&mut self, stray: &Path, topic_partition: &TopicPartition) {
+    fn report_truncated_records(&mut self, stray: &Path, topic_partition: &TopicPartition) {
         let problem = TruncatedRecords::read(stray).map_or_else(
             |error| error.to_string(),
             |TruncatedRecords { first_offset, high_watermark, .. }| {
@@ -305,7 +305,7 @@ impl<'a> Checker<'a> {
         // The offsets of the metadata log's snapshots. That log begins at the oldest.
         let mut metadata_snapshots = Vec::new();
         let files = fs::list(dir)?;
-        let unsynced_tail = UnsyncedTail::among(&files);
+        let unsynced_tail = UnsyncedTail::from_files(&files);
         for path in files {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
             let Some((base, suffix)) = name.split_at_checked(20).and_then(|(digits, suffix)| Some((digits.parse::<i64>().ok()?, suffix)))
@@ -341,7 +341,7 @@ impl<'a> Checker<'a> {
                 Err(error) if error.is_unreadable() => {
                     let mut problem = format!("{}; the log is not checked from offset {} on", error.reason, walk.next_offset);
                     if !is_metadata {
-                        problem += &format!(". {}", bad_blocks::advice(dir, &topic_partition));
+                        problem += &format!(". {}", bad_blocks::repair_advice(dir, &topic_partition));
                     }
                     self.found(&error.path, error.bad_block(), problem, Repair::None);
                     is_unreadable = true;
@@ -424,12 +424,12 @@ impl<'a> Checker<'a> {
         let log = LogFile::open(&path)?;
         if base < walk.next_offset || (base > walk.next_offset && walk.unsynced_tail.covers(base)) {
             let problem = format!("it begins at offset {base}, but the segment before it ends at {}", walk.next_offset);
-            let last_offset = last_readable(dir, &mut log.batches(0, u64::MAX), later)?;
+            let last_offset = last_readable_offset(dir, &mut log.batches(0, u64::MAX), later)?;
             let bytes = log.size_bytes() + self.size_of_segments(dir, later)?;
             self.found(&path, 0, problem, Repair::Cut { first_offset: walk.next_offset, last_offset, bytes });
             return Ok(false);
         }
-        walk.gap_before(base, &path, 0);
+        walk.record_gap_before(base, &path, 0);
         let mut batches = log.batches(0, u64::MAX);
         let mut offset_index = IndexChecker::open(dir, base);
         let mut time_index = TimeIndexChecker::open(dir, base);
@@ -458,16 +458,16 @@ impl<'a> Checker<'a> {
             (self.progress)(batch.size_bytes);
             self.counts.batches += 1;
             self.counts.bytes += batch.size_bytes;
-            if let Some(problem) = invalid(&mut batches, &batch, base, segment_next)? {
+            if let Some(problem) = find_batch_problem(&mut batches, &batch, base, segment_next)? {
                 break Some((position, problem));
             }
             let header = batch.header;
-            walk.gap_before(header.base_offset, &path, position);
+            walk.record_gap_before(header.base_offset, &path, position);
             segment_next = header.next_offset();
             walk.next_offset = segment_next;
-            offset_index.pass(&batch)?;
-            time_index.pass(&batch)?;
-            if let Some(problem) = walk.epoch_seen(&header) {
+            offset_index.check_against_batch(&batch)?;
+            time_index.check_against_batch(&batch)?;
+            if let Some(problem) = walk.track_epoch(&header) {
                 self.found(&path, before, problem, Repair::None);
             }
             before = Some(position);
@@ -479,11 +479,11 @@ impl<'a> Checker<'a> {
                 if let Some(problem) = self.check_records(&view) {
                     self.found(&path, position, problem, Repair::None);
                 }
-                walk.transaction_seen(&view, &mut markers);
+                walk.track_transaction(&view, &mut markers);
             }
         };
         if let Some((position, problem)) = wrong {
-            let last_offset = last_readable(dir, &mut batches, later)?;
+            let last_offset = last_readable_offset(dir, &mut batches, later)?;
             let bytes = log.size_bytes() - position + self.size_of_segments(dir, later)?;
             self.found(&path, position, problem, Repair::Cut { first_offset: segment_next, last_offset, bytes });
             return Ok(false);
@@ -576,7 +576,7 @@ impl LogScan {
     }
 
     /// Notes a gap if the next batch, which begins at `offset`, does not follow the last one.
-    fn gap_before(&mut self, offset: i64, path: &Path, position: u64) {
+    fn record_gap_before(&mut self, offset: i64, path: &Path, position: u64) {
         if offset > self.next_offset {
             let (first_offset, last_offset) = (self.next_offset, offset - 1);
             self.gap.get_or_insert_with(|| Gap { path: path.to_owned(), position, first_offset, last_offset });
@@ -587,7 +587,7 @@ impl LogScan {
 
     /// Notes the batch's epoch. Returns the problem if the epoch is lower than that of the batch
     /// before.
-    fn epoch_seen(&mut self, header: &BatchHeader) -> Option<String> {
+    fn track_epoch(&mut self, header: &BatchHeader) -> Option<String> {
         let (epoch, last_offset) = (header.partition_leader_epoch, header.last_offset());
         match self.epochs.last_mut() {
             Some(run) if run.epoch == epoch => {
@@ -602,7 +602,7 @@ impl LogScan {
         }
     }
 
-    fn transaction_seen(&mut self, view: &BatchView<'_>, markers: &mut AbortMarkers) {
+    fn track_transaction(&mut self, view: &BatchView<'_>, markers: &mut AbortMarkers) {
         let header = view.header();
         if !header.is_transactional() {
             return;
@@ -620,7 +620,7 @@ impl LogScan {
 }
 
 /// Returns why recovery would reject this batch, or None if it would not.
-fn invalid(batches: &mut LogBatches<'_>, batch: &LogBatch, base: i64, next_offset: i64) -> Result<Option<String>, StorageError> {
+fn find_batch_problem(batches: &mut LogBatches<'_>, batch: &LogBatch, base: i64, next_offset: i64) -> Result<Option<String>, StorageError> {
     let (first, last) = (batch.header.base_offset, batch.header.last_offset());
     if batch.magic != 2 {
         return Ok(Some(format!("the batch of offsets {first} to {last} has the unknown magic {}", batch.magic)));
@@ -636,7 +636,7 @@ fn invalid(batches: &mut LogBatches<'_>, batch: &LogBatch, base: i64, next_offse
 
 /// Returns the last offset that a readable header names, in the rest of the segment and in the
 /// segments after it.
-fn last_readable(dir: &Path, batches: &mut LogBatches<'_>, later: &[i64]) -> Result<Option<i64>, StorageError> {
+fn last_readable_offset(dir: &Path, batches: &mut LogBatches<'_>, later: &[i64]) -> Result<Option<i64>, StorageError> {
     fn last(batches: &mut LogBatches<'_>) -> Option<i64> {
         let mut last = None;
         while let Ok(Some(batch)) = batches.next_batch() {

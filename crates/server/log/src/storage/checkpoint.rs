@@ -72,10 +72,10 @@ fn parse_epoch(line: &str) -> Option<(i32, i64)> {
 
 /// Returns the content of a leader epoch checkpoint.
 pub fn epochs_text(epochs: &[(i32, i64)]) -> String {
-    text(epochs.iter().map(|(epoch, offset)| format!("{epoch} {offset}")).collect())
+    format_checkpoint(epochs.iter().map(|(epoch, offset)| format!("{epoch} {offset}")).collect())
 }
 
-fn text(lines: Vec<String>) -> String {
+fn format_checkpoint(lines: Vec<String>) -> String {
     let mut text = format!("0\n{}\n", lines.len());
     for line in lines {
         let _ = writeln!(text, "{line}");

@@ -38,7 +38,7 @@ impl Default for Chores {
     }
 }
 
-fn note(flag: &AtomicBool) {
+fn set_flag(flag: &AtomicBool) {
     // The flag is usually set already, and a read leaves the cache line shared.
     if !flag.load(Ordering::Acquire) {
         flag.store(true, Ordering::Release);
@@ -46,13 +46,13 @@ fn note(flag: &AtomicBool) {
 }
 
 impl Chores {
-    pub(super) fn note_deletion(&self, due_ms: u64) {
+    pub(super) fn schedule_file_deletion(&self, due_ms: u64) {
         self.deletion_due_ms.fetch_min(due_ms, Ordering::AcqRel);
     }
 
     /// Returns whether files may be unlinked now, and resets the time. The caller notes again the
     /// files that must still wait.
-    pub(super) fn take_deletion(&self, now_ms: u64) -> bool {
+    pub(super) fn take_due_deletion(&self, now_ms: u64) -> bool {
         let is_due = self.deletion_due_ms.load(Ordering::Acquire) <= now_ms;
         if is_due {
             self.deletion_due_ms.store(u64::MAX, Ordering::Release);
@@ -62,15 +62,15 @@ impl Chores {
 
     /// Notes that the checkpoint of high watermarks is out of date.
     pub(super) fn note_high_watermark(&self) {
-        note(&self.high_watermark_moved);
+        set_flag(&self.high_watermark_moved);
     }
 
-    pub(super) fn take_high_watermark(&self) -> bool {
+    pub(super) fn take_high_watermark_flag(&self) -> bool {
         self.high_watermark_moved.swap(false, Ordering::AcqRel)
     }
 
     /// Notes that a log has a finished segment to sync.
-    pub(super) fn note_roll(&self, topic_partition: &TopicPartition) {
+    pub(super) fn mark_rolled(&self, topic_partition: &TopicPartition) {
         let waker = {
             let (partitions, waker) = &mut *self.rolled.lock();
             partitions.insert(topic_partition.clone());
@@ -98,7 +98,7 @@ impl Chores {
         self.config_changes.load(Ordering::Acquire)
     }
 
-    pub(super) fn note_shortened(&self, topic_partition: &TopicPartition) {
+    pub(super) fn mark_log_start_advanced(&self, topic_partition: &TopicPartition) {
         self.shortened.lock().insert(topic_partition.clone());
     }
 
@@ -107,13 +107,13 @@ impl Chores {
     }
 
     /// Notes that a file has padding after its last batch.
-    pub(super) fn note_padding(&self) {
-        note(&self.has_padding);
+    pub(super) fn mark_padded(&self) {
+        set_flag(&self.has_padding);
     }
 
     /// Returns whether the flag was set, and clears it. The caller sets it again if padding
     /// remains.
-    pub(super) fn take_padding(&self) -> bool {
+    pub(super) fn take_padding_flag(&self) -> bool {
         self.has_padding.swap(false, Ordering::AcqRel)
     }
 }
@@ -123,15 +123,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_earliest_deletion_counts() {
+    fn the_earliest_deletion_deadline_wins() {
         let chores = Chores::default();
-        assert!(!chores.take_deletion(u64::MAX - 1));
-        chores.note_deletion(20);
-        chores.note_deletion(10);
-        chores.note_deletion(30);
-        assert!(!chores.take_deletion(9));
-        assert!(chores.take_deletion(10));
-        assert!(!chores.take_deletion(1000), "who took it notes the others");
+        assert!(!chores.take_due_deletion(u64::MAX - 1));
+        chores.schedule_file_deletion(20);
+        chores.schedule_file_deletion(10);
+        chores.schedule_file_deletion(30);
+        assert!(!chores.take_due_deletion(9));
+        assert!(chores.take_due_deletion(10));
+        assert!(!chores.take_due_deletion(1000), "who took it notes the others");
     }
 
     #[test]
@@ -139,6 +139,6 @@ mod tests {
         let chores = Chores::default();
         chores.note_high_watermark();
         chores.note_high_watermark();
-        assert_eq!((chores.take_high_watermark(), chores.take_high_watermark()), (true, false));
+        assert_eq!((chores.take_high_watermark_flag(), chores.take_high_watermark_flag()), (true, false));
     }
 }

@@ -51,9 +51,9 @@ pub(super) mod tests;
 
 use offset_map::OffsetMap;
 pub(super) use selection::{Cleanable, cleanable};
-use survivors::{Counts, LastRecord, Survivors};
+use survivors::{Counts, LastProducerRecord, CompactionFilter};
 pub(super) use throttle::Throttle;
-use transactions::Transactions;
+use transactions::AbortedTxnTracker;
 
 /// The `log.cleaner.*` settings, for all threads together.
 #[derive(Clone, Debug, PartialEq)]
@@ -100,7 +100,7 @@ pub(super) enum CleanError {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct RoundResult {
+pub(super) struct CompactionResult {
     /// Everything below this offset is clean now.
     pub(super) end_offset: i64,
     pub(super) counts: Counts,
@@ -121,7 +121,7 @@ pub(super) struct Cleaner<'a> {
 
 impl Cleaner<'_> {
     /// Cleans a log in one round. The caller holds [`state::Running`].
-    pub(super) fn clean(&self, log: &Log, cleanable: &Cleanable) -> Result<RoundResult, CleanError> {
+    pub(super) fn clean(&self, log: &Log, cleanable: &Cleanable) -> Result<CompactionResult, CleanError> {
         match self.run(log, cleanable) {
             // A segment that was truncated or deleted during the read looks torn.
             Err(_) if self.is_aborted(log) => Err(CleanError::Aborted),
@@ -129,7 +129,7 @@ impl Cleaner<'_> {
         }
     }
 
-    fn run(&self, log: &Log, cleanable: &Cleanable) -> Result<RoundResult, CleanError> {
+    fn run(&self, log: &Log, cleanable: &Cleanable) -> Result<CompactionResult, CleanError> {
         let truncations = log.truncations();
         let segments = log.all_segments();
         let mut aborted = Vec::new();
@@ -140,8 +140,8 @@ impl Cleaner<'_> {
         let whole = |segment: &&Arc<Segment>| segment.base_offset() < cleanable.end_offset;
         let inactive: Vec<Arc<Segment>> = segments[..segments.len().saturating_sub(1)].iter().filter(whole).cloned().collect();
         inactive.iter().try_for_each(|segment| self.verify(log, segment))?;
-        let mut round = RoundResult { end_offset: cleanable.first_dirty_offset, ..RoundResult::default() };
-        let map = self.read_keys(log, &inactive, cleanable, Transactions::new(aborted.clone()), &mut round)?;
+        let mut round = CompactionResult { end_offset: cleanable.first_dirty_offset, ..CompactionResult::default() };
+        let map = self.read_keys(log, &inactive, cleanable, AbortedTxnTracker::new(aborted.clone()), &mut round)?;
         if map.latest_offset() < cleanable.first_dirty_offset {
             return Ok(round);
         }
@@ -149,9 +149,9 @@ impl Cleaner<'_> {
         // yet.
         log.flush()?;
         let config = log.config();
-        let mut survivors = Survivors {
+        let mut survivors = CompactionFilter {
             map: &map,
-            transactions: Transactions::new(aborted),
+            transactions: AbortedTxnTracker::new(aborted),
             last_records: Default::default(),
             repeatable_from: log.repeatable_from(&inactive)?,
             now_ms: self.clock.now_ms(),
@@ -162,7 +162,7 @@ impl Cleaner<'_> {
         let rewritten: Vec<Arc<Segment>> =
             inactive.iter().filter(|segment| segment.base_offset() <= map.latest_offset()).cloned().collect();
         let (max_bytes, max_index_bytes) = (config.segment_bytes.max(0) as u64, config.segment_index_bytes.max(0) as u64);
-        for group in groups(&rewritten, max_bytes, max_index_bytes, cleanable.end_offset) {
+        for group in group_segments(&rewritten, max_bytes, max_index_bytes, cleanable.end_offset) {
             self.clean_group(log, &group, &mut survivors, truncations)?;
         }
         round.end_offset = map.latest_offset() + 1;
@@ -227,8 +227,8 @@ impl Cleaner<'_> {
         log: &Log,
         segments: &[Arc<Segment>],
         cleanable: &Cleanable,
-        mut transactions: Transactions,
-        round: &mut RoundResult,
+        mut transactions: AbortedTxnTracker,
+        round: &mut CompactionResult,
     ) -> Result<OffsetMap, CleanError> {
         let memory_bytes = self.config.dedupe_buffer_size_bytes / self.config.threads.max(1) as u64;
         let mut map = OffsetMap::new(memory_bytes, self.config.dedupe_buffer_load_factor);
@@ -248,7 +248,7 @@ impl Cleaner<'_> {
                     } else if !transactions.is_aborted(header) {
                         // Differs: a batch is taken completely or not at all, and the first one
                         // always, so that every round makes progress.
-                        if !map.is_empty() && map.is_full_with(usize::try_from(header.record_count).unwrap_or(0)) {
+                        if !map.is_empty() && map.would_overflow(usize::try_from(header.record_count).unwrap_or(0)) {
                             is_full = true;
                             return Ok(false);
                         }
@@ -274,39 +274,39 @@ impl Cleaner<'_> {
     }
 
     /// Rewrites neighbouring segments as one.
-    fn clean_group(&self, log: &Log, group: &[Arc<Segment>], survivors: &mut Survivors<'_>, truncations: u64) -> Result<(), CleanError> {
+    fn clean_group(&self, log: &Log, group: &[Arc<Segment>], survivors: &mut CompactionFilter<'_>, truncations: u64) -> Result<(), CleanError> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(()) };
         let (dir, base_offset) = (log.dir(), first.base_offset());
         survivors.keep_batch_before = last.read_next_offset()?;
         survivors.last_records = log
             .last_data_offsets()
             .into_iter()
-            .map(|(id, (producer_epoch, offset))| (id, LastRecord { producer_epoch, data_offset: (offset >= 0).then_some(offset) }))
+            .map(|(id, (producer_epoch, offset))| (id, LastProducerRecord { producer_epoch, data_offset: (offset >= 0).then_some(offset) }))
             .collect();
-        remove_left_over(&dir, base_offset)?;
+        remove_leftover_files(&dir, base_offset)?;
         let cleaned = Segment::open(&dir, base_offset, &log.config(), self.clock.now_ms(), true, CLEANED_SUFFIX)
-            .map_err(|error| self.give_up(&dir, base_offset, error.into()))?;
+            .map_err(|error| self.abandon_cleaned_segment(&dir, base_offset, error.into()))?;
         let written = self.write_group(log, group, survivors, &cleaned).and_then(|()| {
             fs::set_modified_ms(cleaned.path(), fs::modified_ms(last.path())?)?;
             Ok(log.replace_segments(group, &cleaned, truncations)?)
         });
         match written {
             Ok(true) => Ok(()),
-            Ok(false) => Err(self.give_up(&dir, base_offset, CleanError::Aborted)),
+            Ok(false) => Err(self.abandon_cleaned_segment(&dir, base_offset, CleanError::Aborted)),
             // A failed file operation has taken the directory offline; loading it removes the
             // leftovers.
             Err(CleanError::Storage(error)) if !error.is_full() && !self.is_aborted(log) => Err(CleanError::Storage(error)),
-            Err(error) => Err(self.give_up(&dir, base_offset, error)),
+            Err(error) => Err(self.abandon_cleaned_segment(&dir, base_offset, error)),
         }
     }
 
-    fn give_up(&self, dir: &std::path::Path, base_offset: i64, error: CleanError) -> CleanError {
+    fn abandon_cleaned_segment(&self, dir: &std::path::Path, base_offset: i64, error: CleanError) -> CleanError {
         // If this fails, the directory is gone, and the leftovers with it.
-        let _ = remove_left_over(dir, base_offset);
+        let _ = remove_leftover_files(dir, base_offset);
         error
     }
 
-    fn write_group(&self, log: &Log, group: &[Arc<Segment>], survivors: &mut Survivors<'_>, cleaned: &Segment) -> Result<(), CleanError> {
+    fn write_group(&self, log: &Log, group: &[Arc<Segment>], survivors: &mut CompactionFilter<'_>, cleaned: &Segment) -> Result<(), CleanError> {
         let chunk = (self.config.io_buffer_size_bytes / self.config.threads.max(1) / 2).clamp(16 << 10, 1 << 20);
         let mut pending = Vec::new();
         for segment in group {
@@ -343,13 +343,13 @@ impl Cleaner<'_> {
     }
 }
 
-fn remove_left_over(dir: &std::path::Path, base_offset: i64) -> Result<(), StorageError> {
+fn remove_leftover_files(dir: &std::path::Path, base_offset: i64) -> Result<(), StorageError> {
     segment_files(dir, base_offset, CLEANED_SUFFIX).iter().try_for_each(|path| fs::remove_file(path))
 }
 
 /// Groups neighbouring segments that fit into one. `end_offset` is an upper limit for the end of
 /// the last segment.
-fn groups(segments: &[Arc<Segment>], max_bytes: u64, max_index_bytes: u64, end_offset: i64) -> Vec<Vec<Arc<Segment>>> {
+fn group_segments(segments: &[Arc<Segment>], max_bytes: u64, max_index_bytes: u64, end_offset: i64) -> Vec<Vec<Arc<Segment>>> {
     let mut groups: Vec<Vec<Arc<Segment>>> = Vec::new();
     let (mut bytes, mut index_bytes, mut first) = (0, (0, 0), 0);
     for (n, segment) in segments.iter().enumerate() {

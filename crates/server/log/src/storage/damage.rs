@@ -23,14 +23,14 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::sync::watch;
 
-use super::dir_names::damaged_name;
-use super::errors::{Damaged, StorageError};
+use super::dir_names::quarantine_dir_name;
+use super::errors::{CorruptionReason, StorageError};
 use super::fs;
 
 pub mod report;
 
 /// The damage that this process has found in any file.
-static FOUND: LazyLock<watch::Sender<DamageStats>> = LazyLock::new(watch::Sender::default);
+static DAMAGE_STATS: LazyLock<watch::Sender<DamageStats>> = LazyLock::new(watch::Sender::default);
 
 #[derive(Default)]
 pub struct DamageStats {
@@ -40,33 +40,33 @@ pub struct DamageStats {
 }
 
 /// Returns a channel that is notified whenever corruption is found.
-pub fn discoveries() -> watch::Receiver<DamageStats> {
-    FOUND.subscribe()
+pub fn subscribe_to_damage() -> watch::Receiver<DamageStats> {
+    DAMAGE_STATS.subscribe()
 }
 
 /// Logs and counts corruption for `ottla health`. `what` follows the path and position.
-pub fn announce(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
+pub fn report_damage(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
     let text = format!("{} is damaged at byte {position} {what}", path.display());
     tracing::error!("{text}");
-    FOUND.send_modify(|found| *found = DamageStats { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
+    DAMAGE_STATS.send_modify(|found| *found = DamageStats { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
 }
 
-/// The remaining calls of [`age`] during which reads also verify recently written bytes.
-static DISTRUST: AtomicU8 = AtomicU8::new(0);
+/// The remaining calls of [`tick_verification_window`] during which reads also verify recently written bytes.
+static VERIFY_RECENT_WRITES_TICKS: AtomicU8 = AtomicU8::new(0);
 
 /// Temporarily makes reads verify recently written bytes too. Called when a sender finds a file too
 /// short and does not know which log owns it.
-pub fn distrust_fresh_bytes() {
-    DISTRUST.store(2, Ordering::Relaxed);
+pub fn start_verifying_recent_writes() {
+    VERIFY_RECENT_WRITES_TICKS.store(2, Ordering::Relaxed);
 }
 
-/// Called with `Log::age`.
-pub fn age() {
-    let _ = DISTRUST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |calls| calls.checked_sub(1));
+/// Called with `Log::tick_verification_window`.
+pub fn tick_verification_window() {
+    let _ = VERIFY_RECENT_WRITES_TICKS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |calls| calls.checked_sub(1));
 }
 
-pub(super) fn trusts_fresh_bytes() -> bool {
-    DISTRUST.load(Ordering::Relaxed) == 0
+pub(super) fn skips_verifying_recent_writes() -> bool {
+    VERIFY_RECENT_WRITES_TICKS.load(Ordering::Relaxed) == 0
 }
 
 /// A damaged range of one segment.
@@ -93,10 +93,10 @@ pub(super) enum TaintedState {
 
 impl Damage {
     pub(super) fn announce(&self) {
-        announce(&self.path, self.bytes.start, format_args!("{}", self.harm()));
+        report_damage(&self.path, self.bytes.start, format_args!("{}", self.describe_impact()));
     }
 
-    fn harm(&self) -> String {
+    fn describe_impact(&self) -> String {
         if self.offsets.is_empty() {
             return format!("({}): {} bytes hold no batch", self.problem, self.len());
         }
@@ -111,14 +111,14 @@ impl Damage {
 /// Formats the part of the message after the file name.
 impl std::fmt::Display for Damage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "is damaged at byte {} {}", self.bytes.start, self.harm())
+        write!(f, "is damaged at byte {} {}", self.bytes.start, self.describe_impact())
     }
 }
 
 #[doc(hidden)]
 impl From<Damage> for StorageError {
     fn from(damage: Damage) -> StorageError {
-        let reason = std::io::Error::new(std::io::ErrorKind::InvalidData, Damaged(format!("the file {damage}")));
+        let reason = std::io::Error::new(std::io::ErrorKind::InvalidData, CorruptionReason(format!("the file {damage}")));
         StorageError::new(damage.path, reason)
     }
 }
@@ -126,7 +126,7 @@ impl From<Damage> for StorageError {
 /// Creates the quarantine directory for the log in `dir`. It is nested in a stray directory, where
 /// Apache Kafka neither rejects nor reads it.
 pub(super) fn create_quarantine_dir(dir: &Path, topic_partition: &TopicPartition) -> Result<PathBuf, StorageError> {
-    let aside = dir.with_file_name(damaged_name(topic_partition)).join("damaged");
+    let aside = dir.with_file_name(quarantine_dir_name(topic_partition)).join("damaged");
     fs::create_dir(&aside)?;
     aside.ancestors().skip(1).take(2).try_for_each(fs::sync_dir)?;
     Ok(aside)

@@ -23,23 +23,23 @@ use super::checkpoint::{
 use super::errors::StorageError;
 use super::fs;
 
-pub(super) const ALL: [&str; 4] =
+pub(super) const CHECKPOINT_FILES: [&str; 4] =
     [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT];
 
-type Entries = BTreeMap<TopicPartition, i64>;
+type PartitionOffsets = BTreeMap<TopicPartition, i64>;
 
 /// The checkpoints of one log directory. Without [`DirCheckpoints::attach`] there are none, as for
 /// the metadata log.
 #[derive(Debug, Default)]
 pub(super) struct DirCheckpoints {
     dir: OnceLock<PathBuf>,
-    files: Mutex<Files>,
+    files: Mutex<CheckpointFiles>,
     /// A follower's log start offset changed and awaits the next periodic write.
     pub(super) starts_are_due: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct Files {
+struct CheckpointFiles {
     /// The content of each file that was read or written, sorted by partition. The text is a fifth
     /// of the size of a map.
     texts: BTreeMap<&'static str, String>,
@@ -47,25 +47,25 @@ struct Files {
     changes: u64,
 }
 
-impl Files {
+impl CheckpointFiles {
     fn entry(&mut self, dir: &Path, name: &'static str, topic_partition: &TopicPartition) -> Result<Option<i64>, StorageError> {
         if !self.texts.contains_key(name) {
             let entries = checkpoint::read_offsets_or_none(&dir.join(name))?;
             // A file without entries may be missing or damaged, so it differs from every text.
-            self.texts.insert(name, if entries.is_empty() { String::new() } else { text_of(&entries) });
+            self.texts.insert(name, if entries.is_empty() { String::new() } else { format_entries(&entries) });
         }
-        Ok(find(&self.texts[name], topic_partition))
+        Ok(find_offset(&self.texts[name], topic_partition))
     }
 
-    fn change(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut Entries)) -> Result<(), StorageError> {
+    fn change(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut PartitionOffsets)) -> Result<(), StorageError> {
         let mut entries = checkpoint::read_offsets_or_none(&dir.join(name))?;
         change(&mut entries);
-        self.write(dir, name, text_of(&entries))
+        self.write(dir, name, format_entries(&entries))
     }
 
-    /// As [`Files::change`], for a change that must not fail on a full disk. A lost log start offset
+    /// As [`CheckpointFiles::change`], for a change that must not fail on a full disk. A lost log start offset
     /// would bring records back, but the other files only save work, so they are removed then.
-    fn change_or_remove(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut Entries)) -> Result<(), StorageError> {
+    fn change_or_remove(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut PartitionOffsets)) -> Result<(), StorageError> {
         match self.change(dir, name, change) {
             Err(error) if error.is_full() && name != LOG_START_OFFSET_CHECKPOINT => {
                 self.texts.remove(name);
@@ -84,12 +84,12 @@ impl Files {
     }
 }
 
-fn text_of(entries: &Entries) -> String {
+fn format_entries(entries: &PartitionOffsets) -> String {
     checkpoint::offsets_text(entries.iter().map(|(topic_partition, offset)| (topic_partition, *offset)))
 }
 
 /// Returns a partition's offset in a checkpoint whose lines are sorted, by bisection.
-fn find(text: &str, wanted: &TopicPartition) -> Option<i64> {
+fn find_offset(text: &str, wanted: &TopicPartition) -> Option<i64> {
     let mut lines = text.splitn(3, '\n').nth(2)?;
     while !lines.is_empty() {
         let begin = lines.as_bytes()[..lines.len() / 2].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
@@ -110,7 +110,7 @@ impl DirCheckpoints {
     }
 
     /// Returns the files for a change by a single log.
-    fn files_to_change(&self) -> Option<(&Path, MutexGuard<'_, Files>)> {
+    fn lock_files_for_update(&self) -> Option<(&Path, MutexGuard<'_, CheckpointFiles>)> {
         let (dir, mut files) = (self.dir.get()?, self.files.lock());
         files.changes += 1;
         Some((dir, files))
@@ -130,8 +130,8 @@ impl DirCheckpoints {
     }
 
     /// Lowers the partition's entries in these files to `offset`. Writes only those that are higher.
-    pub(super) fn lower(&self, names: &[&'static str], topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
+    pub(super) fn lower_offsets(&self, names: &[&'static str], topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
+        let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
         for name in names {
             if files.entry(dir, name, topic_partition)?.is_some_and(|entry| entry > offset) {
                 files.change_or_remove(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))?;
@@ -143,9 +143,9 @@ impl DirCheckpoints {
     /// Removes the entries that an earlier partition of this name has left. Those of other missing
     /// partitions go with them, because a node may be about to create thousands.
     pub(super) fn forget(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
+        let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
         let stays = |other: &TopicPartition| other != topic_partition && fs::exists(&dir.join(other.to_string()));
-        for name in ALL {
+        for name in CHECKPOINT_FILES {
             if files.entry(dir, name, topic_partition)?.is_some() {
                 files.change_or_remove(dir, name, |entries| entries.retain(|other, _| stays(other)))?;
             }
@@ -155,7 +155,7 @@ impl DirCheckpoints {
 
     /// Gives the partition an entry in one file if it has none, even for the offset 0.
     pub(super) fn ensure(&self, name: &'static str, topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
+        let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
         if files.entry(dir, name, topic_partition)?.is_some() {
             return Ok(());
         }
@@ -164,7 +164,7 @@ impl DirCheckpoints {
 
     /// Sets the partition's entry in one file.
     pub(super) fn set(&self, name: &'static str, topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
+        let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
         if files.entry(dir, name, topic_partition)?.unwrap_or(0) == offset {
             return Ok(());
         }
@@ -178,32 +178,32 @@ mod tests {
 
     use super::*;
 
-    fn attached(entries: &Entries) -> (tempfile::TempDir, DirCheckpoints) {
+    fn checkpoints_in_temp_dir(entries: &PartitionOffsets) -> (tempfile::TempDir, DirCheckpoints) {
         let (dir, checkpoints) = (fs::faults::dir_in_memory(), DirCheckpoints::default());
         checkpoints.attach(dir.path());
-        checkpoints.write(dir.path(), RECOVERY_POINT_CHECKPOINT, || text_of(entries)).expect("written");
+        checkpoints.write(dir.path(), RECOVERY_POINT_CHECKPOINT, || format_entries(entries)).expect("written");
         (dir, checkpoints)
     }
 
     #[test]
     fn every_entry_is_found_and_no_other() {
         let all = || ["a", "a-1", "b"].into_iter().flat_map(|topic| (0..12).map(move |partition| TopicPartition::new(topic, partition)));
-        let entries: Entries = all().zip(0..).step_by(2).collect();
+        let entries: PartitionOffsets = all().zip(0..).step_by(2).collect();
         for topic_partition in all() {
-            assert_eq!(find(&text_of(&entries), &topic_partition), entries.get(&topic_partition).copied());
-            assert_eq!(find("", &topic_partition), None);
+            assert_eq!(find_offset(&format_entries(&entries), &topic_partition), entries.get(&topic_partition).copied());
+            assert_eq!(find_offset("", &topic_partition), None);
         }
     }
 
     #[test]
     fn a_periodic_write_does_not_undo_a_truncation() {
         let topic_partition = TopicPartition::new("t", 0);
-        let (dir, checkpoints) = attached(&Entries::new());
+        let (dir, checkpoints) = checkpoints_in_temp_dir(&PartitionOffsets::new());
         let offset = Cell::new(10);
         let text = || {
             let text = checkpoint::offsets_text([(&topic_partition, offset.get())]);
             if offset.replace(4) == 10 {
-                checkpoints.lower(&ALL, &topic_partition, 4).expect("lowered");
+                checkpoints.lower_offsets(&CHECKPOINT_FILES, &topic_partition, 4).expect("lowered");
             }
             text
         };
@@ -212,11 +212,11 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_keeps_no_entry_that_is_too_high() {
+    fn a_full_disk_leaves_no_stale_checkpoint_offset() {
         let topic_partition = TopicPartition::new("t", 0);
-        let (dir, checkpoints) = attached(&[(topic_partition.clone(), 10)].into());
-        fs::faults::leave_space(0);
-        let lowered = checkpoints.lower(&ALL, &topic_partition, 4);
+        let (dir, checkpoints) = checkpoints_in_temp_dir(&[(topic_partition.clone(), 10)].into());
+        fs::faults::set_free_space(0);
+        let lowered = checkpoints.lower_offsets(&CHECKPOINT_FILES, &topic_partition, 4);
         fs::faults::clear();
         assert!(lowered.is_ok() && !fs::exists(&dir.path().join(RECOVERY_POINT_CHECKPOINT)));
     }

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_wire::common::histogram::Histogram;
 use ottla_wire::internal::sync::Mutex;
 
-use self::stall::{AtomicStall, Stall};
+use self::stall::{AtomicStall, StallLevel};
 use super::dir_checkpoints::DirCheckpoints;
 use super::errors::StorageError;
 
@@ -31,7 +31,7 @@ pub struct DirHealth {
     given_up: AtomicBool,
     error: Mutex<Option<StorageError>>,
     /// The directories that hold committed records truncated by followers.
-    cut_records: Mutex<Vec<PathBuf>>,
+    truncated_record_dirs: Mutex<Vec<PathBuf>>,
     /// The duration of each flush of a segment. Source: `LogFlushStats`.
     pub flushes: Histogram,
     pub(super) checkpoints: DirCheckpoints,
@@ -47,8 +47,8 @@ impl DirHealth {
         self.error.lock().clone()
     }
 
-    pub(super) fn cut_records(&self) -> MutexGuard<'_, Vec<PathBuf>> {
-        self.cut_records.lock()
+    pub(super) fn truncated_record_dirs(&self) -> MutexGuard<'_, Vec<PathBuf>> {
+        self.truncated_record_dirs.lock()
     }
 
     /// Fails if the directory is offline.
@@ -98,24 +98,24 @@ impl DirHealth {
 
     #[doc(hidden)]
     #[inline]
-    pub fn stall(&self) -> Stall {
+    pub fn stall(&self) -> StallLevel {
         self.stall.get()
     }
 
     /// Returns whether the disk is blocking work but may still recover.
     #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
-        self.stall() != Stall::None && self.is_online()
+        self.stall() != StallLevel::None && self.is_online()
     }
 
     /// Returns the previous stall.
-    pub(super) fn set_stall(&self, stall: Stall) -> Stall {
+    pub(super) fn set_stall(&self, stall: StallLevel) -> StallLevel {
         self.stall.replace(stall)
     }
 
     /// Returns whether the directory was taken offline because a file call hung.
     #[doc(hidden)]
-    pub fn is_given_up(&self) -> bool {
+    pub fn is_offline_after_hang(&self) -> bool {
         self.given_up.load(Ordering::Acquire)
     }
 

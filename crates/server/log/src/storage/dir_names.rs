@@ -6,23 +6,23 @@ use ottla_wire::common::topic_partition::TopicPartition;
 pub(super) const STRAY_DIR_SUFFIX: &str = "-stray";
 
 /// Returns a unique name for the directory of a partition that the cluster does not have.
-pub(super) fn stray_name(topic_partition: &TopicPartition) -> String {
+pub(super) fn stray_dir_name(topic_partition: &TopicPartition) -> String {
     unique_dir_name(topic_partition, STRAY_DIR_SUFFIX)
 }
 
 /// Returns the name of the directory for a partition's damaged bytes, which is always the same.
-pub(super) fn damaged_name(topic_partition: &TopicPartition) -> String {
-    name(topic_partition, &"0".repeat(32), STRAY_DIR_SUFFIX)
+pub(super) fn quarantine_dir_name(topic_partition: &TopicPartition) -> String {
+    format_dir_name(topic_partition, &"0".repeat(32), STRAY_DIR_SUFFIX)
 }
 
 /// Returns `<topic>-<partition>.<32 hex digits><suffix>`, with the topic shortened to fit a file
 /// name.
 pub(super) fn unique_dir_name(topic_partition: &TopicPartition, suffix: &str) -> String {
     let mut random = Random::from_entropy();
-    name(topic_partition, &format!("{:016x}{:016x}", random.next_u64(), random.next_u64()), suffix)
+    format_dir_name(topic_partition, &format!("{:016x}{:016x}", random.next_u64(), random.next_u64()), suffix)
 }
 
-fn name(topic_partition: &TopicPartition, unique: &str, suffix: &str) -> String {
+fn format_dir_name(topic_partition: &TopicPartition, unique: &str, suffix: &str) -> String {
     let rest = format!("-{}.{unique}{suffix}", topic_partition.partition);
     let topic = &topic_partition.topic;
     // Topic names are ASCII, but truncate other names at a character boundary.

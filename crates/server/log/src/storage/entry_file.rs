@@ -25,7 +25,7 @@ use super::open_files::LazyFile;
 /// The number of entries that stay in memory after they were written.
 const CACHED_ENTRIES: usize = 256;
 /// The number of unwritten entries that triggers a write.
-const WRITE_THRESHOLD: usize = 512;
+const WRITE_THRESHOLD_ENTRIES: usize = 512;
 
 pub(super) struct EntryFile<const SIZE: usize> {
     file: LazyFile,
@@ -42,13 +42,13 @@ pub(super) struct EntryFile<const SIZE: usize> {
 
 impl<const SIZE: usize> EntryFile<SIZE> {
     /// Returns the file of an existing segment, which is opened when it is first used.
-    pub(super) fn existing(path: PathBuf) -> Result<EntryFile<SIZE>, StorageError> {
+    pub(super) fn from_existing(path: PathBuf) -> Result<EntryFile<SIZE>, StorageError> {
         let len = fs::size(&path)?.unwrap_or(0) as usize / SIZE;
-        Ok(EntryFile { written: len, cached_from: len, ..EntryFile::missing(path) })
+        Ok(EntryFile { written: len, cached_from: len, ..EntryFile::new_uncreated(path) })
     }
 
     /// Returns a file that does not exist yet. [`EntryFile::ensure`] or the first write creates it.
-    pub(super) fn missing(path: PathBuf) -> EntryFile<SIZE> {
+    pub(super) fn new_uncreated(path: PathBuf) -> EntryFile<SIZE> {
         EntryFile {
             file: LazyFile::new(path),
             is_dirty: false,
@@ -72,7 +72,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 
     /// Creates an empty file, or empties an existing one.
     pub(super) fn create(path: PathBuf) -> Result<EntryFile<SIZE>, StorageError> {
-        let mut created = EntryFile::missing(path);
+        let mut created = EntryFile::new_uncreated(path);
         fs::set_len(&*created.writable()?, created.path(), 0)?;
         Ok(created)
     }
@@ -126,7 +126,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
                     Err(error) if error.is_unreadable() => {
                         let position = (n * SIZE) as u64;
                         if !self.has_bad_blocks() {
-                            damage::announce(self.path(), position, format_args!("({}): the scrub rebuilds this index", error.reason));
+                            damage::report_damage(self.path(), position, format_args!("({}): the scrub rebuilds this index", error.reason));
                         }
                         self.bad_blocks.add(position)
                     }
@@ -139,7 +139,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
     }
 
     fn bad_blocks_at(&self, n: usize) -> Option<Range<u64>> {
-        self.bad_blocks.first_in((n * SIZE) as u64..((n + 1) * SIZE) as u64).filter(|_| n < self.cached_from)
+        self.bad_blocks.first_overlapping((n * SIZE) as u64..((n + 1) * SIZE) as u64).filter(|_| n < self.cached_from)
     }
 
     pub(super) fn has_bad_blocks(&self) -> bool {
@@ -183,7 +183,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 
     pub(super) fn push(&mut self, entry: [u8; SIZE]) -> Result<(), StorageError> {
         self.cache.push(entry);
-        match self.len() - self.written >= WRITE_THRESHOLD {
+        match self.len() - self.written >= WRITE_THRESHOLD_ENTRIES {
             true => self.write_out_if_there_is_space(),
             false => Ok(()),
         }
@@ -237,7 +237,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
             fs::write_at(&*self.writable()?, self.path(), &bytes, position)?;
             self.written = self.len();
         }
-        if self.cache.len() > CACHED_ENTRIES + WRITE_THRESHOLD {
+        if self.cache.len() > CACHED_ENTRIES + WRITE_THRESHOLD_ENTRIES {
             let dropped = self.cache.len() - CACHED_ENTRIES;
             self.cache.drain(..dropped);
             self.cached_from += dropped;
@@ -260,7 +260,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 mod tests {
     use super::*;
 
-    fn numbered(n: usize) -> [u8; 4] {
+    fn numbered_entry(n: usize) -> [u8; 4] {
         (n as u32).to_be_bytes()
     }
 
@@ -270,19 +270,19 @@ mod tests {
         let path = dir.path().join("index");
         let mut file = EntryFile::<4>::create(path.clone()).expect("created");
         for n in 0..3000 {
-            file.push(numbered(n)).expect("pushed");
+            file.push(numbered_entry(n)).expect("pushed");
         }
         assert_eq!(file.len(), 3000);
         for target in [0, 1, 700, 1500, 2990, 2999, 4000] {
-            let found = file.partition_point(|entry| *entry <= numbered(target)).expect("searched");
+            let found = file.partition_point(|entry| *entry <= numbered_entry(target)).expect("searched");
             assert_eq!(found, (target + 1).min(3000));
         }
-        assert_eq!(file.entry(5).expect("read"), numbered(5));
+        assert_eq!(file.entry(5).expect("read"), numbered_entry(5));
         file.flush().expect("flushed");
         file.release();
-        assert_eq!(file.partition_point(|entry| *entry < numbered(2999)).expect("searched"), 2999);
-        let mut again = EntryFile::<4>::existing(path).expect("opened");
-        assert_eq!((again.len(), again.entry(2999).expect("read")), (3000, numbered(2999)));
+        assert_eq!(file.partition_point(|entry| *entry < numbered_entry(2999)).expect("searched"), 2999);
+        let mut again = EntryFile::<4>::from_existing(path).expect("opened");
+        assert_eq!((again.len(), again.entry(2999).expect("read")), (3000, numbered_entry(2999)));
     }
 
     #[test]
@@ -291,13 +291,13 @@ mod tests {
         let path = dir.path().join("index");
         let mut file = EntryFile::<4>::create(path.clone()).expect("created");
         for n in 0..1000 {
-            file.push(numbered(n)).expect("pushed");
+            file.push(numbered_entry(n)).expect("pushed");
         }
         for len in [900, 600, 100] {
             file.truncate(len).expect("truncated");
             assert_eq!(file.len(), len);
         }
-        file.push(numbered(100)).expect("pushed");
+        file.push(numbered_entry(100)).expect("pushed");
         file.flush().expect("flushed");
         assert_eq!(fs::size(&path).expect("size"), Some(101 * 4));
     }

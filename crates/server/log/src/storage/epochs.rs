@@ -2,7 +2,7 @@
 //!
 //! Invariant: epochs and start offsets both increase strictly from entry to entry.
 //! Invariant: a new epoch is durable before one of its records is acknowledged; the log ensures
-//! this ([`LeaderEpochs::unwritten`]).
+//! this ([`LeaderEpochs::pending_checkpoint`]).
 //!
 //! Entries that truncation removed may come back after a crash; loading removes them again. An
 //! entry that begins at the end of the loaded log is removed from the file only when the next
@@ -53,7 +53,7 @@ impl LeaderEpochs {
 
     /// Adds the entries of `earlier` that begin before the first one here.
     pub(super) fn prepend(&mut self, mut earlier: LeaderEpochs) {
-        earlier.drop_from(self.earliest().map_or(i64::MAX, |(_, start)| start));
+        earlier.remove_epochs_from(self.earliest().map_or(i64::MAX, |(_, start)| start));
         if !earlier.entries.is_empty() {
             for (epoch, start_offset) in std::mem::replace(&mut self.entries, earlier.entries) {
                 self.insert(epoch, start_offset);
@@ -117,11 +117,11 @@ impl LeaderEpochs {
     }
 
     /// Returns the file's path and new content if the file lacks an entry.
-    pub(super) fn unwritten(&self) -> Option<(PathBuf, Vec<u8>)> {
+    pub(super) fn pending_checkpoint(&self) -> Option<(PathBuf, Vec<u8>)> {
         self.is_unwritten.then(|| (self.path.clone(), checkpoint::epochs_text(&self.entries).into_bytes()))
     }
 
-    /// Notes that the file holds the content from [`LeaderEpochs::unwritten`].
+    /// Notes that the file holds the content from [`LeaderEpochs::pending_checkpoint`].
     pub(super) fn written(&mut self) {
         (self.is_unwritten, self.has_stale_entries) = (false, false);
     }
@@ -151,21 +151,21 @@ impl LeaderEpochs {
 
     /// Removes the epochs that begin at or after `end_offset`.
     pub(super) fn truncate_from_end(&mut self, end_offset: i64) -> Result<(), StorageError> {
-        if self.drop_from(end_offset) { self.write() } else { Ok(()) }
+        if self.remove_epochs_from(end_offset) { self.write() } else { Ok(()) }
     }
 
     /// As [`LeaderEpochs::truncate_from_end`], for a log that is being loaded and ends at
     /// `log_end_offset`.
-    pub(super) fn end_at(&mut self, log_end_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn truncate_on_load(&mut self, log_end_offset: i64) -> Result<(), StorageError> {
         if self.latest().is_some_and(|(_, start)| start > log_end_offset) {
             return self.truncate_from_end(log_end_offset);
         }
-        self.has_stale_entries |= self.drop_from(log_end_offset);
+        self.has_stale_entries |= self.remove_epochs_from(log_end_offset);
         Ok(())
     }
 
     /// Removes the epochs that begin at or after `end_offset`. Returns whether there were any.
-    fn drop_from(&mut self, end_offset: i64) -> bool {
+    fn remove_epochs_from(&mut self, end_offset: i64) -> bool {
         let kept = self.entries.partition_point(|&(_, start)| start < end_offset);
         let drops = kept < self.entries.len();
         self.entries.truncate(kept);
@@ -240,10 +240,10 @@ mod tests {
         assert_eq!(epochs.entries(), [(2, 10), (5, 20)]);
         epochs.assign(3, 15);
         assert_eq!(epochs.entries(), [(2, 10), (3, 15)]);
-        let (path, content) = epochs.unwritten().expect("news");
+        let (path, content) = epochs.pending_checkpoint().expect("news");
         fs::write_all_atomically(&[(path, content)], &[]).expect("written");
         epochs.written();
-        assert_eq!(epochs.unwritten(), None);
+        assert_eq!(epochs.pending_checkpoint(), None);
         assert_eq!(LeaderEpochs::load(dir.path()).expect("loaded").entries(), epochs.entries());
     }
 
@@ -251,18 +251,18 @@ mod tests {
     fn entries_dropped_on_load_leave_the_file_at_the_next_append() {
         let (dir, mut epochs) = epochs(&[(0, 0), (2, 2)]);
         epochs.write_if_dirty().expect("written");
-        epochs.end_at(2).expect("noted");
+        epochs.truncate_on_load(2).expect("noted");
         assert_eq!(epochs.entries(), [(0, 0)]);
-        assert_eq!(epochs.unwritten(), None);
+        assert_eq!(epochs.pending_checkpoint(), None);
         assert_eq!(LeaderEpochs::load(dir.path()).expect("loaded").entries(), [(0, 0), (2, 2)]);
         // The epoch is not new, but its record must not be attributed to epoch 2.
         epochs.assign(0, 2);
-        let (path, content) = epochs.unwritten().expect("to be written");
+        let (path, content) = epochs.pending_checkpoint().expect("to be written");
         fs::write_all_atomically(&[(path, content)], &[]).expect("written");
         epochs.written();
         assert_eq!(LeaderEpochs::load(dir.path()).expect("loaded").entries(), [(0, 0)]);
         epochs.assign(0, 3);
-        assert_eq!(epochs.unwritten(), None);
+        assert_eq!(epochs.pending_checkpoint(), None);
     }
 
     #[test]

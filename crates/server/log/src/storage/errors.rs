@@ -33,7 +33,7 @@ impl StorageError {
     /// its directory stays in use.
     #[doc(hidden)]
     pub fn is_damage(&self) -> bool {
-        self.reason.get_ref().is_some_and(|reason| reason.is::<Damaged>())
+        self.reason.get_ref().is_some_and(|reason| reason.is::<CorruptionReason>())
     }
 
     /// Returns whether this error of a read is one that a single bad block causes. Whether the whole
@@ -41,11 +41,11 @@ impl StorageError {
     #[doc(hidden)]
     pub fn is_unreadable(&self) -> bool {
         // Direct reads report a medium error as ENODATA, and some file systems a wrong checksum as EBADMSG.
-        const OF_A_BAD_BLOCK: [Errno; 4] = [Errno::IO, Errno::NODATA, Errno::BADMSG, Errno::ILSEQ];
-        self.bad_block().is_some() || Errno::from_io_error(&self.reason).is_some_and(|errno| OF_A_BAD_BLOCK.contains(&errno))
+        const BAD_BLOCK_ERRNOS: [Errno; 4] = [Errno::IO, Errno::NODATA, Errno::BADMSG, Errno::ILSEQ];
+        self.bad_block().is_some() || Errno::from_io_error(&self.reason).is_some_and(|errno| BAD_BLOCK_ERRNOS.contains(&errno))
     }
 
-    pub(super) fn of_bad_block(path: impl Into<PathBuf>, position: u64) -> StorageError {
+    pub(super) fn from_bad_block(path: impl Into<PathBuf>, position: u64) -> StorageError {
         StorageError::new(path, std::io::Error::other(BadBlock(position)))
     }
 
@@ -59,7 +59,7 @@ impl StorageError {
         if !self.is_unreadable() {
             return self;
         }
-        StorageError::new(self.path, std::io::Error::new(std::io::ErrorKind::InvalidData, Damaged(self.reason.to_string())))
+        StorageError::new(self.path, std::io::Error::new(std::io::ErrorKind::InvalidData, CorruptionReason(self.reason.to_string())))
     }
 
     /// Returns an error that takes the directory offline, whatever this one is.
@@ -75,7 +75,7 @@ struct BadBlock(u64);
 /// The reason of an error for which [`StorageError::is_damage`] holds.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Damaged(pub(super) String);
+pub(super) struct CorruptionReason(pub(super) String);
 
 /// One record that a produce request must not append. `batch_index` counts the records of the
 /// partition's data from 0.

@@ -20,7 +20,7 @@ use std::sync::{Arc, mpsc};
 use ottla_wire::internal::SharedSort;
 use rustix::fs::FileType;
 
-use super::bad_blocks::blocks_of;
+use super::bad_blocks::split_into_blocks;
 use super::errors::StorageError;
 
 pub(crate) mod calls;
@@ -30,7 +30,7 @@ mod portable;
 pub(super) mod uncached;
 
 use calls::Call;
-use descriptors::with_descriptor;
+use descriptors::retry_on_fd_exhaustion;
 #[doc(hidden)]
 pub use descriptors::{close_idle_files, is_reserved};
 #[cfg(not(target_os = "linux"))]
@@ -39,27 +39,27 @@ use portable::{list_with, sync_below};
 /// The file in a log directory that its node locks with [`try_lock`].
 pub(super) const LOCK_FILE: &str = ".lock";
 
-fn failed<'a>(path: &'a Path) -> impl FnOnce(io::Error) -> StorageError + 'a {
+fn to_storage_error<'a>(path: &'a Path) -> impl FnOnce(io::Error) -> StorageError + 'a {
     move |source| StorageError::new(path, source)
 }
 
-/// As [`failed`], for a sync. The system reports a lost write only once, and the next sync succeeds
+/// As [`to_storage_error`], for a sync. The system reports a lost write only once, and the next sync succeeds
 /// although the data is gone. So even "no space left" must count as a fatal error here.
-fn unsynced<'a>(path: &'a Path) -> impl FnOnce(io::Error) -> StorageError + 'a {
+fn to_sync_error<'a>(path: &'a Path) -> impl FnOnce(io::Error) -> StorageError + 'a {
     move |source| StorageError::new(path, io::Error::other(source))
 }
 
 /// As `faults::check`, for a sync.
-fn check_sync(path: &Path) -> Result<(), StorageError> {
-    faults::check(path).map_err(|error| unsynced(path)(io::Error::other(error.reason)))
+fn check_sync_fault(path: &Path) -> Result<(), StorageError> {
+    faults::check(path).map_err(|error| to_sync_error(path)(io::Error::other(error.reason)))
 }
 
 /// Returns the whole content of a file.
 pub fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
     faults::check(path)?;
     faults::check_read(path, 0, usize::MAX)?;
-    let _call = Call::on(path)?;
-    with_descriptor(|| fs::read(path)).map_err(failed(path))
+    let _call = Call::begin_fast(path)?;
+    retry_on_fd_exhaustion(|| fs::read(path)).map_err(to_storage_error(path))
 }
 
 /// Returns the whole content of a file, or None if it does not exist.
@@ -117,7 +117,7 @@ pub fn write_all_atomically(files: &[(PathBuf, Vec<u8>)], written: &[PathBuf]) -
 pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
     const THREADS: usize = 8;
     for path in paths {
-        check_sync(path.as_ref())?;
+        check_sync_fault(path.as_ref())?;
     }
     let (sender, results) = mpsc::channel();
     let paths: Arc<[PathBuf]> = paths.iter().map(|path| path.as_ref().to_owned()).collect();
@@ -126,7 +126,7 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
         let (paths, sender) = (Arc::clone(&paths), sender);
         move || {
             while let Some(path) = paths.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let _ = sender.send(sync_unless_gone(path));
+                let _ = sender.send(sync_if_exists(path));
             }
         }
     };
@@ -144,15 +144,15 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
 /// Syncs the file system that holds `path`. This is faster than syncing many files one by one.
 /// Systems other than Linux sync only what is below `path`.
 pub fn sync_file_system(path: &Path) -> Result<(), StorageError> {
-    check_sync(path)?;
+    check_sync_fault(path)?;
     sync_below(path)
 }
 
 #[cfg(target_os = "linux")]
 fn sync_below(path: &Path) -> Result<(), StorageError> {
-    let _call = Call::bulk(path)?;
-    let dir = with_descriptor(|| File::open(path)).map_err(failed(path))?;
-    rustix::fs::syncfs(&dir).map_err(|error| unsynced(path)(error.into()))
+    let _call = Call::begin_bulk(path)?;
+    let dir = retry_on_fd_exhaustion(|| File::open(path)).map_err(to_storage_error(path))?;
+    rustix::fs::syncfs(&dir).map_err(|error| to_sync_error(path)(error.into()))
 }
 
 /// Writes a file without syncing it. Its reader must detect a torn file, and the caller syncs it
@@ -161,28 +161,28 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_write(path);
     let granted = faults::grant(content.len());
-    let _call = Call::on(path)?;
-    with_descriptor(|| fs::write(path, &content[..granted])).map_err(failed(path))?;
-    all_granted(path, granted, content.len())
+    let _call = Call::begin_fast(path)?;
+    retry_on_fd_exhaustion(|| fs::write(path, &content[..granted])).map_err(to_storage_error(path))?;
+    check_fully_written(path, granted, content.len())
 }
 
 /// Fails after a partial write, which tests inject to simulate a full disk.
-fn all_granted(path: &Path, granted: usize, wanted: usize) -> Result<(), StorageError> {
+fn check_fully_written(path: &Path, granted: usize, wanted: usize) -> Result<(), StorageError> {
     if granted == wanted { Ok(()) } else { Err(StorageError::new(path, ErrorKind::StorageFull.into())) }
 }
 
 /// Syncs a file by name. Succeeds if the file does not exist.
 pub fn sync_path(path: &Path) -> Result<(), StorageError> {
-    check_sync(path)?;
-    sync_unless_gone(path)
+    check_sync_fault(path)?;
+    sync_if_exists(path)
 }
 
-fn sync_unless_gone(path: &Path) -> Result<(), StorageError> {
-    let _call = Call::bulk(path)?;
-    match with_descriptor(|| File::open(path)).and_then(|file| file.sync_all()) {
+fn sync_if_exists(path: &Path) -> Result<(), StorageError> {
+    let _call = Call::begin_bulk(path)?;
+    match retry_on_fd_exhaustion(|| File::open(path)).and_then(|file| file.sync_all()) {
         Ok(()) => faults::has_synced(path),
         Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(unsynced(path)(error)),
+        Err(error) => return Err(to_sync_error(path)(error)),
     }
     Ok(())
 }
@@ -207,23 +207,23 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
 pub fn rename_unsynced(from: &Path, to: &Path) -> Result<(), StorageError> {
     faults::check(to)?;
     faults::will_rename(from, to);
-    let _call = Call::on(to)?;
-    fs::rename(from, to).map_err(failed(from))
+    let _call = Call::begin_fast(to)?;
+    fs::rename(from, to).map_err(to_storage_error(from))
 }
 
 /// Gives a file a second name. The caller syncs the directory later ([`sync_dir`]).
 pub(super) fn hard_link(from: &Path, to: &Path) -> Result<(), StorageError> {
     faults::check(to)?;
     faults::will_create(to);
-    let _call = Call::on(to)?;
-    fs::hard_link(from, to).map_err(failed(to))
+    let _call = Call::begin_fast(to)?;
+    fs::hard_link(from, to).map_err(to_storage_error(to))
 }
 
 /// Syncs a directory, which makes creations, renames and removals in it durable.
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
-    check_sync(dir)?;
-    let _call = Call::bulk(dir)?;
-    with_descriptor(|| File::open(dir)).and_then(|dir| dir.sync_all()).map_err(unsynced(dir))?;
+    check_sync_fault(dir)?;
+    let _call = Call::begin_bulk(dir)?;
+    retry_on_fd_exhaustion(|| File::open(dir)).and_then(|dir| dir.sync_all()).map_err(to_sync_error(dir))?;
     faults::has_synced(dir);
     Ok(())
 }
@@ -231,26 +231,26 @@ pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
 /// Creates a directory and its missing parents. Returns false if it exists already.
 pub fn create_dir(dir: &Path) -> Result<bool, StorageError> {
     faults::check(dir)?;
-    let _call = Call::on(dir)?;
+    let _call = Call::begin_fast(dir)?;
     match fs::create_dir(dir) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(false),
-        Err(error) if error.kind() == ErrorKind::NotFound => fs::create_dir_all(dir).map(|()| true).map_err(failed(dir)),
+        Err(error) if error.kind() == ErrorKind::NotFound => fs::create_dir_all(dir).map(|()| true).map_err(to_storage_error(dir)),
         Err(error) => Err(StorageError::new(dir, error)),
     }
 }
 
 pub fn create_dir_all(dir: &Path) -> Result<(), StorageError> {
     faults::check(dir)?;
-    let _call = Call::on(dir)?;
-    fs::create_dir_all(dir).map_err(failed(dir))
+    let _call = Call::begin_fast(dir)?;
+    fs::create_dir_all(dir).map_err(to_storage_error(dir))
 }
 
 /// Removes a file. Succeeds if the file does not exist.
 pub fn remove_file(path: &Path) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_remove(path);
-    let _call = Call::bulk(path)?;
+    let _call = Call::begin_bulk(path)?;
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::new(path, error)),
         _ => Ok(()),
@@ -261,8 +261,8 @@ pub fn remove_file(path: &Path) -> Result<(), StorageError> {
 pub fn remove_dir_all(path: &Path) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_remove(path);
-    let _call = Call::bulk(path)?;
-    match with_descriptor(|| fs::remove_dir_all(path)) {
+    let _call = Call::begin_bulk(path)?;
+    match retry_on_fd_exhaustion(|| fs::remove_dir_all(path)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::new(path, error)),
         _ => Ok(()),
     }
@@ -270,24 +270,24 @@ pub fn remove_dir_all(path: &Path) -> Result<(), StorageError> {
 
 pub fn exists(path: &Path) -> bool {
     // Also runs in a hung directory, because returning false would be wrong.
-    let _call = Call::unbarred(path);
+    let _call = Call::begin_infallible(path);
     path.exists()
 }
 
 pub fn is_dir(path: &Path) -> bool {
-    let _call = Call::unbarred(path);
+    let _call = Call::begin_infallible(path);
     path.is_dir()
 }
 
 /// Returns the absolute path without links, or `path` if that cannot be found out.
 pub(super) fn real_path(path: &Path) -> PathBuf {
-    let _call = Call::unbarred(path);
+    let _call = Call::begin_infallible(path);
     fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
 /// Returns a file's size in bytes, or None if the file does not exist.
 pub fn size(path: &Path) -> Result<Option<u64>, StorageError> {
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     match fs::metadata(path) {
         Ok(metadata) => Ok(Some(metadata.len())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -297,8 +297,8 @@ pub fn size(path: &Path) -> Result<Option<u64>, StorageError> {
 
 /// Returns when a file was last changed, in milliseconds since 1970.
 pub fn modified_ms(path: &Path) -> Result<i64, StorageError> {
-    let _call = Call::on(path)?;
-    let modified = fs::metadata(path).and_then(|metadata| metadata.modified()).map_err(failed(path))?;
+    let _call = Call::begin_fast(path)?;
+    let modified = fs::metadata(path).and_then(|metadata| metadata.modified()).map_err(to_storage_error(path))?;
     Ok(modified.duration_since(std::time::UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64))
 }
 
@@ -306,15 +306,15 @@ pub fn modified_ms(path: &Path) -> Result<i64, StorageError> {
 pub fn set_modified_ms(path: &Path, modified_ms: i64) -> Result<(), StorageError> {
     faults::check(path)?;
     let modified = std::time::UNIX_EPOCH + std::time::Duration::from_millis(u64::try_from(modified_ms).unwrap_or(0));
-    let _call = Call::on(path)?;
-    with_descriptor(|| OpenOptions::new().write(true).open(path)).and_then(|file| file.set_modified(modified)).map_err(failed(path))
+    let _call = Call::begin_fast(path)?;
+    retry_on_fd_exhaustion(|| OpenOptions::new().write(true).open(path)).and_then(|file| file.set_modified(modified)).map_err(to_storage_error(path))
 }
 
 /// Makes a file read-only for everyone but the superuser.
 pub fn make_read_only(path: &Path) -> Result<(), StorageError> {
     faults::check(path)?;
-    let _call = Call::on(path)?;
-    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o400)).map_err(failed(path))
+    let _call = Call::begin_fast(path)?;
+    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o400)).map_err(to_storage_error(path))
 }
 
 /// Returns the paths in a directory, sorted by name.
@@ -339,8 +339,8 @@ fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt;
     faults::check(dir)?;
-    let _call = Call::on(dir)?;
-    let opened = with_descriptor(|| File::open(dir)).map_err(failed(dir))?;
+    let _call = Call::begin_fast(dir)?;
+    let opened = retry_on_fd_exhaustion(|| File::open(dir)).map_err(to_storage_error(dir))?;
     let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
     let mut entries = rustix::fs::RawDir::new(&opened, &mut buffer);
     let mut paths = Vec::new();
@@ -362,26 +362,26 @@ fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec
 /// Opens a file for reading and writing, and creates it if it is missing.
 pub fn open_or_create(path: &Path) -> Result<File, StorageError> {
     faults::check(path)?;
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     if faults::grant(1) == 0 && !path.exists() {
         return Err(StorageError::new(path, ErrorKind::StorageFull.into()));
     }
     faults::will_create(path);
-    with_descriptor(|| OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)).map_err(failed(path))
+    retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)).map_err(to_storage_error(path))
 }
 
 /// Opens an existing file for reading and writing.
 pub fn open_for_writing(path: &Path) -> Result<File, StorageError> {
     faults::check(path)?;
-    let _call = Call::on(path)?;
-    with_descriptor(|| OpenOptions::new().read(true).write(true).open(path)).map_err(failed(path))
+    let _call = Call::begin_fast(path)?;
+    retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).open(path)).map_err(to_storage_error(path))
 }
 
 /// Opens an existing file for reading.
 pub fn open(path: &Path) -> Result<File, StorageError> {
     faults::check(path)?;
-    let _call = Call::on(path)?;
-    with_descriptor(|| File::open(path)).map_err(failed(path))
+    let _call = Call::begin_fast(path)?;
+    retry_on_fd_exhaustion(|| File::open(path)).map_err(to_storage_error(path))
 }
 
 /// Reads up to `buffer.len()` bytes at `position`, fewer only at the end of the file. Returns the
@@ -389,7 +389,7 @@ pub fn open(path: &Path) -> Result<File, StorageError> {
 pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Result<usize, StorageError> {
     faults::check(path)?;
     faults::check_read(path, position, buffer.len())?;
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     let mut done = 0;
     while done < buffer.len() {
         let end = done + faults::at_most(buffer.len() - done);
@@ -404,10 +404,10 @@ pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Re
 }
 
 /// As [`read_at`], into a new buffer of `len` bytes, which is not zeroed first.
-pub(super) fn read_new_at(file: &File, path: &Path, len: usize, position: u64) -> Result<Vec<u8>, StorageError> {
+pub(super) fn read_vec_at(file: &File, path: &Path, len: usize, position: u64) -> Result<Vec<u8>, StorageError> {
     faults::check(path)?;
     faults::check_read(path, position, len)?;
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     let mut buffer = Vec::with_capacity(len);
     while buffer.len() < len {
         let next = position + buffer.len() as u64;
@@ -425,9 +425,9 @@ pub fn write_at(file: &File, path: &Path, content: &[u8], position: u64) -> Resu
     faults::check(path)?;
     faults::will_write(path);
     let granted = faults::grant(content.len());
-    let _call = Call::on(path)?;
-    file.write_all_at(&content[..granted], position).map_err(failed(path))?;
-    all_granted(path, granted, content.len())
+    let _call = Call::begin_fast(path)?;
+    file.write_all_at(&content[..granted], position).map_err(to_storage_error(path))?;
+    check_fully_written(path, granted, content.len())
 }
 
 /// Writes `slices` one after the other at `position`, in one system call if the system accepts them
@@ -436,13 +436,13 @@ pub fn write_vectored_at(file: &File, path: &Path, mut slices: &mut [IoSlice<'_>
     const IOV_MAX: usize = 1024;
     faults::check(path)?;
     faults::will_write(path);
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     let wanted = slices.iter().map(|slice| slice.len()).sum();
     let granted = faults::grant(wanted);
     if granted < wanted {
         let content: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).take(granted).collect();
-        file.write_all_at(&content, position).map_err(failed(path))?;
-        return all_granted(path, granted, wanted);
+        file.write_all_at(&content, position).map_err(to_storage_error(path))?;
+        return check_fully_written(path, granted, wanted);
     }
     IoSlice::advance_slices(&mut slices, 0);
     while !slices.is_empty() {
@@ -463,21 +463,21 @@ pub fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_write(path);
     faults::will_truncate(path, len);
-    let _call = Call::on(path)?;
-    file.set_len(len).map_err(failed(path))
+    let _call = Call::begin_fast(path)?;
+    file.set_len(len).map_err(to_storage_error(path))
 }
 
 /// Copies `bytes` of `source`, whose name is `from`, to the beginning of the file `to`. Returns that
 /// file, which is not synced. The copy has zeroes in place of blocks that the disk cannot read.
 pub(super) fn copy_range(source: &File, from: &Path, bytes: Range<u64>, to: &Path) -> Result<File, StorageError> {
-    const PIECE_BYTES: u64 = 1 << 20;
+    const COPY_CHUNK_BYTES: u64 = 1 << 20;
     let (target, mut buffer) = (open_or_create(to)?, Vec::new());
-    for position in bytes.clone().step_by(PIECE_BYTES as usize) {
-        buffer.resize(PIECE_BYTES.min(bytes.end - position) as usize, 0);
+    for position in bytes.clone().step_by(COPY_CHUNK_BYTES as usize) {
+        buffer.resize(COPY_CHUNK_BYTES.min(bytes.end - position) as usize, 0);
         let read = match read_at(source, from, &mut buffer, position) {
             Err(error) if error.is_unreadable() => {
                 buffer.fill(0);
-                for block in blocks_of(position..position + buffer.len() as u64) {
+                for block in split_into_blocks(position..position + buffer.len() as u64) {
                     let part = &mut buffer[(block.start - position) as usize..(block.end - position) as usize];
                     empty_if_unreadable(|| read_at(source, from, part, block.start))?;
                 }
@@ -492,9 +492,9 @@ pub(super) fn copy_range(source: &File, from: &Path, bytes: Range<u64>, to: &Pat
 
 /// Syncs the content and size of a file.
 pub fn sync(file: &File, path: &Path) -> Result<(), StorageError> {
-    check_sync(path)?;
-    let _call = Call::bulk(path)?;
-    file.sync_data().map_err(unsynced(path))?;
+    check_sync_fault(path)?;
+    let _call = Call::begin_bulk(path)?;
+    file.sync_data().map_err(to_sync_error(path))?;
     faults::has_synced(path);
     Ok(())
 }
@@ -503,7 +503,7 @@ pub fn sync(file: &File, path: &Path) -> Result<(), StorageError> {
 /// writing). Returns false if another process holds it. The lock ends with the process, or when any
 /// descriptor of the file is closed.
 pub fn try_lock(file: &File, path: &Path) -> Result<bool, StorageError> {
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     match rustix::fs::fcntl_lock(file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),
         Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => Ok(false),
@@ -514,20 +514,20 @@ pub fn try_lock(file: &File, path: &Path) -> Result<bool, StorageError> {
 /// Returns whether another process has locked the file, without taking the lock.
 pub(crate) fn is_locked(file: &File, path: &Path) -> Result<bool, StorageError> {
     use rustix::process::{Flock, FlockType, fcntl_getlk};
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     let holder = fcntl_getlk(file, &Flock::from(FlockType::WriteLock));
     holder.map(|holder| holder.is_some()).map_err(|error| StorageError::new(path, error.into()))
 }
 
 /// Checks that this process may write to `path`, without writing.
 pub(crate) fn check_writable(path: &Path) -> Result<(), StorageError> {
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(|error| StorageError::new(path, error.into()))
 }
 
 /// Returns the size of the file system that holds `path`, and the bytes available to this process.
 pub fn space(path: &Path) -> Result<(u64, u64), StorageError> {
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     let stat = rustix::fs::statvfs(path).map_err(|error| StorageError::new(path, error.into()))?;
     Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
 }

@@ -1,6 +1,6 @@
 //! Detects hung file calls, and fails their log directories after a timeout.
 //!
-//! Invariant: time counts only as the caller of [`HangWatch::look`] reports it, so a pause of the
+//! Invariant: time counts only as the caller of [`HangWatchdog::look`] reports it, so a pause of the
 //! whole process is not held against a disk.
 //! Invariant: the limit applies to each call by itself, so a slow disk never reaches it by adding up.
 //! Invariant: no call begins in a directory that was given up. A thread that returns late has made at
@@ -13,15 +13,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::dir_health::DirHealth;
-use super::dir_health::stall::Stall;
+use super::dir_health::stall::StallLevel;
 use super::errors::StorageError;
 use super::fs::{self, calls};
 
 /// A call or a step that lasts this long is overdue.
-const OVERDUE_MS: u64 = 200;
-/// A directory is [`Stall::Short`] once it has held up a step for this long.
+const OVERDUE_CALL_MS: u64 = 200;
+/// A directory is [`StallLevel::Short`] once it has held up a step for this long.
 const SHORT_STALL_MS: u64 = 1000;
-/// The same for [`Stall::Long`].
+/// The same for [`StallLevel::Long`].
 const LONG_STALL_MS: u64 = 3000;
 
 /// How long one call may take before its directory fails.
@@ -42,14 +42,14 @@ pub struct HangReport {
     pub is_held_up: bool,
     /// The steps that are in a sync or a removal, however short.
     pub steps_in_bulk_calls: usize,
-    /// A directory has just become [`Stall::Long`].
+    /// A directory has just become [`StallLevel::Long`].
     pub has_new_stall: bool,
     /// A directory has just been taken offline.
     pub has_given_up: bool,
 }
 
 /// Watches the calls of all threads in some directories.
-pub struct HangWatch {
+pub struct HangWatchdog {
     dirs: Vec<WatchedDir>,
     threads: Vec<BusyThread>,
 }
@@ -64,27 +64,27 @@ struct WatchedDir {
 /// A thread that was busy at the last check.
 struct BusyThread {
     thread: Arc<calls::Thread>,
-    call: Age,
-    step: Age,
+    call: CallAge,
+    step: CallAge,
 }
 
 /// The sequence number of a call or step, and how long it has been running.
 #[derive(Clone, Copy, Default)]
-struct Age {
+struct CallAge {
     number: Option<u64>,
     ms: u64,
 }
 
-impl Age {
-    fn next(self, number: Option<u64>, passed_ms: u64) -> Age {
-        Age { number, ms: if number.is_some() && number == self.number { self.ms + passed_ms } else { 0 } }
+impl CallAge {
+    fn next(self, number: Option<u64>, passed_ms: u64) -> CallAge {
+        CallAge { number, ms: if number.is_some() && number == self.number { self.ms + passed_ms } else { 0 } }
     }
 }
 
-impl HangWatch {
-    pub fn new(dirs: Vec<(PathBuf, Arc<DirHealth>)>) -> HangWatch {
+impl HangWatchdog {
+    pub fn new(dirs: Vec<(PathBuf, Arc<DirHealth>)>) -> HangWatchdog {
         let watched = |(path, health): (PathBuf, Arc<DirHealth>)| WatchedDir { real_path: fs::real_path(&path), path, health };
-        HangWatch { dirs: dirs.into_iter().map(watched).collect(), threads: Vec::new() }
+        HangWatchdog { dirs: dirs.into_iter().map(watched).collect(), threads: Vec::new() }
     }
 
     /// Checks all threads, `passed_ms` after the last check, and updates directory health.
@@ -101,16 +101,16 @@ impl HangWatch {
         let mut sight = HangReport { has_call: self.threads.iter().any(|seen| seen.call.number.is_some()), ..HangReport::default() };
         sight.steps_in_bulk_calls = self.threads.iter().filter(|seen| seen.step.number.is_some() && seen.thread.is_in_bulk_call()).count();
         let mut held_up_ms = vec![0; self.dirs.len()];
-        for seen in self.threads.iter().filter(|seen| seen.call.ms >= OVERDUE_MS) {
+        for seen in self.threads.iter().filter(|seen| seen.call.ms >= OVERDUE_CALL_MS) {
             let Some((path, is_bulk)) = seen.call.number.and_then(|call| seen.thread.target(call)) else { continue };
             let held_ms = self.held_up_ms(seen);
             sight.has_overdue_call = true;
-            sight.is_held_up |= held_ms >= OVERDUE_MS;
+            sight.is_held_up |= held_ms >= OVERDUE_CALL_MS;
             let Some(index) = self.index_of(&path) else { continue };
             held_up_ms[index] = held_ms.max(held_up_ms[index]);
             let dir = &self.dirs[index];
             let limit_ms = if is_bulk { limits.bulk_call_ms } else { limits.call_ms };
-            if seen.call.ms >= limit_ms && !dir.health.is_given_up() {
+            if seen.call.ms >= limit_ms && !dir.health.is_offline_after_hang() {
                 let reason = io::Error::new(ErrorKind::TimedOut, format!("the disk has not answered for {limit_ms} ms"));
                 let error = StorageError::new(path, reason);
                 dir.health.give_up(&error);
@@ -120,7 +120,7 @@ impl HangWatch {
             }
         }
         for (dir, held_up_ms) in self.dirs.iter().zip(held_up_ms) {
-            sight.has_new_stall |= dir.note_stall(held_up_ms);
+            sight.has_new_stall |= dir.update_stall_level(held_up_ms);
         }
         sight
     }
@@ -141,21 +141,21 @@ impl HangWatch {
 
 impl WatchedDir {
     /// Returns whether a long stall begins.
-    fn note_stall(&self, held_up_ms: u64) -> bool {
+    fn update_stall_level(&self, held_up_ms: u64) -> bool {
         let stall = match held_up_ms {
             // Its threads keep their locks, even if the last of them is between two calls.
-            _ if self.health.is_given_up() => Stall::Long,
-            LONG_STALL_MS.. => Stall::Long,
-            SHORT_STALL_MS.. => Stall::Short,
-            _ => Stall::None,
+            _ if self.health.is_offline_after_hang() => StallLevel::Long,
+            LONG_STALL_MS.. => StallLevel::Long,
+            SHORT_STALL_MS.. => StallLevel::Short,
+            _ => StallLevel::None,
         };
         let (before, dir) = (self.health.set_stall(stall), self.path.display());
-        match (before == Stall::Long, stall == Stall::Long) {
+        match (before == StallLevel::Long, stall == StallLevel::Long) {
             (false, true) if self.health.is_online() => tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions are delayed or rejected"),
             (true, false) => tracing::info!(%dir, "the disk is responsive again"),
             _ => {}
         }
-        before != Stall::Long && stall == Stall::Long
+        before != StallLevel::Long && stall == StallLevel::Long
     }
 }
 
@@ -169,8 +169,8 @@ mod tests {
 
     /// Two watched directories, and a file in the first.
     struct Fixture {
-        watch: HangWatch,
-        healths: [Arc<DirHealth>; 2],
+        watch: HangWatchdog,
+        health_by_dir: [Arc<DirHealth>; 2],
         file: PathBuf,
         _root: tempfile::TempDir,
     }
@@ -178,19 +178,19 @@ mod tests {
     fn fixture() -> Fixture {
         let root = tempfile::tempdir().expect("a directory");
         // One name begins with the other.
-        let (dirs, healths) = (["data-1", "data"].map(|name| root.path().join(name)), <[Arc<DirHealth>; 2]>::default());
+        let (dirs, health_by_dir) = (["data-1", "data"].map(|name| root.path().join(name)), <[Arc<DirHealth>; 2]>::default());
         dirs.iter().for_each(|dir| fs::create_dir_all(dir).expect("created"));
         let file = dirs[0].join("file");
         fs::write(&file, b"content").expect("written");
-        Fixture { watch: HangWatch::new(dirs.into_iter().zip(healths.clone()).collect()), healths, file, _root: root }
+        Fixture { watch: HangWatchdog::new(dirs.into_iter().zip(health_by_dir.clone()).collect()), health_by_dir, file, _root: root }
     }
 
     impl Fixture {
         /// Returns the stall and the state of the first directory after a further `ms`.
-        fn after(&mut self, ms: u64) -> (Stall, bool) {
+        fn check_after_ms(&mut self, ms: u64) -> (StallLevel, bool) {
             self.watch.look(ms, LIMITS);
-            assert!(self.healths[1].is_online() && self.healths[1].stall() == Stall::None);
-            (self.healths[0].stall(), self.healths[0].is_online())
+            assert!(self.health_by_dir[1].is_online() && self.health_by_dir[1].stall() == StallLevel::None);
+            (self.health_by_dir[0].stall(), self.health_by_dir[0].is_online())
         }
     }
 
@@ -199,30 +199,30 @@ mod tests {
         let mut it = fixture();
         let file = fs::open(&it.file).expect("opened");
         calls::step(|| {
-            let _call = calls::Call::reading(&file);
-            let seen = [0, 999, 1, 2000, 6999, 1].map(|ms| it.after(ms));
-            let (none, short, long) = ((Stall::None, true), (Stall::Short, true), (Stall::Long, true));
-            assert_eq!(seen, [none, none, short, long, long, (Stall::Long, false)]);
+            let _call = calls::Call::begin_read(&file);
+            let seen = [0, 999, 1, 2000, 6999, 1].map(|ms| it.check_after_ms(ms));
+            let (none, short, long) = ((StallLevel::None, true), (StallLevel::Short, true), (StallLevel::Long, true));
+            assert_eq!(seen, [none, none, short, long, long, (StallLevel::Long, false)]);
         });
         let error = fs::write(&it.file, b"late").expect_err("barred");
         assert!(error.to_string().ends_with("file: the disk has not answered for 10000 ms"), "{error}");
     }
 
     #[test]
-    fn slow_calls_do_not_add_up() {
+    fn consecutive_slow_calls_are_not_a_hang() {
         let mut it = fixture();
         let file = fs::open(&it.file).expect("opened");
         for _ in 0..3 {
             calls::step(|| {
-                let _call = calls::Call::reading(&file);
-                assert_eq!([it.after(9000), it.after(9000)], [(Stall::None, true), (Stall::Long, true)]);
+                let _call = calls::Call::begin_read(&file);
+                assert_eq!([it.check_after_ms(9000), it.check_after_ms(9000)], [(StallLevel::None, true), (StallLevel::Long, true)]);
             });
         }
-        assert_eq!(it.after(9000), (Stall::None, true));
+        assert_eq!(it.check_after_ms(9000), (StallLevel::None, true));
     }
 
     #[test]
-    fn a_sync_has_the_longer_limit() {
+    fn fsync_has_a_longer_hang_timeout() {
         let mut it = fixture();
         let pipe = fs::with_suffix(&it.file, ".pipe");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("it runs").success());
@@ -234,7 +234,7 @@ mod tests {
         while !calls::threads().iter().any(is_in_call) {
             std::thread::yield_now();
         }
-        assert_eq!([0, 39_999, 1].map(|ms| it.after(ms).1), [true, true, false]);
+        assert_eq!([0, 39_999, 1].map(|ms| it.check_after_ms(ms).1), [true, true, false]);
         std::fs::write(&pipe, b"").expect("opened");
         end.recv().expect("ended").expect_err("a pipe cannot be synced");
     }

@@ -18,12 +18,12 @@ pub(super) struct OffsetIndex {
 
 impl OffsetIndex {
     pub(super) fn new(path: PathBuf, base_offset: i64, max_bytes: i32, create: bool) -> Result<OffsetIndex, StorageError> {
-        let file = if create { EntryFile::create(path)? } else { EntryFile::existing(path)? };
+        let file = if create { EntryFile::create(path)? } else { EntryFile::from_existing(path)? };
         Ok(OffsetIndex { base_offset, max_entries: max_bytes.max(0) as usize / ENTRY_SIZE, file })
     }
 
-    pub(super) fn missing(path: PathBuf, base_offset: i64, max_bytes: i32) -> OffsetIndex {
-        OffsetIndex { base_offset, max_entries: max_bytes.max(0) as usize / ENTRY_SIZE, file: EntryFile::missing(path) }
+    pub(super) fn new_uncreated(path: PathBuf, base_offset: i64, max_bytes: i32) -> OffsetIndex {
+        OffsetIndex { base_offset, max_entries: max_bytes.max(0) as usize / ENTRY_SIZE, file: EntryFile::new_uncreated(path) }
     }
 
     fn parse(&self, entry: &[u8; ENTRY_SIZE]) -> (i64, u64) {

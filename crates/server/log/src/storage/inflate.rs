@@ -2,7 +2,7 @@
 //! records. Nearly every batch is small and regular enough for it.
 //!
 //! This module never rejects a batch. A large, malformed or unusually framed one stays
-//! [`Content::Unknown`], and the validator streams it record by record.
+//! [`BatchInspection::Unknown`], and the validator streams it record by record.
 //!
 //! Invariant: the fast path accepts only records that the streaming path can read too.
 //! Invariant: the work for a batch ends after about `MAX_INFLATED_BYTES`.
@@ -19,13 +19,13 @@ use zstd::zstd_safe::{self, DCtx};
 /// The fast path's decompressed size limit (1-2 ms of work). Default clients stay within it.
 const MAX_INFLATED_BYTES: usize = 1 << 20;
 /// The byte range of the length field in a batch header.
-const LENGTH: std::ops::Range<usize> = 8..12;
+const LENGTH_FIELD: std::ops::Range<usize> = 8..12;
 /// The byte of a batch's header that holds the codec, and the codec's bits in it.
-const CODEC: (usize, u8) = (22, 0x07);
+const CODEC_BYTE_AND_MASK: (usize, u8) = (22, 0x07);
 
 /// What is known about the records of a client's batch before it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
+pub enum BatchInspection {
     Unknown,
     /// Producers are configured as trusted, so validating the header may suffice.
     Trusted,
@@ -39,25 +39,25 @@ pub enum Content {
 /// A pool of decoders and buffers, which cost more to create than a small batch to decompress. Its
 /// size is bounded by the number of concurrent users.
 #[derive(Default)]
-pub struct Inflaters {
+pub struct InflaterPool {
     idle: Mutex<Vec<Inflater>>,
 }
 
-impl Inflaters {
+impl InflaterPool {
     /// Decompresses a batch and scans its records.
-    pub fn inspect(&self, batch: &BatchView<'_>) -> Content {
+    pub fn inspect(&self, batch: &BatchView<'_>) -> BatchInspection {
         self.inspect_and_read(batch, None)
     }
 
-    /// Like [`Inflaters::inspect`], and passes the decompressed batch (stale CRC) to `read`.
-    pub(crate) fn inspect_and_read(&self, batch: &BatchView<'_>, read: Option<&mut dyn FnMut(&BatchView<'_>)>) -> Content {
+    /// Like [`InflaterPool::inspect`], and passes the decompressed batch (stale CRC) to `read`.
+    pub(crate) fn inspect_and_read(&self, batch: &BatchView<'_>, read: Option<&mut dyn FnMut(&BatchView<'_>)>) -> BatchInspection {
         if batch.payload().len() > MAX_INFLATED_BYTES {
-            return Content::Unknown;
+            return BatchInspection::Unknown;
         }
         let mut inflater = self.idle().pop().unwrap_or_default();
-        let content = inflater.inspect(batch).unwrap_or(Content::Unknown);
+        let content = inflater.inspect(batch).unwrap_or(BatchInspection::Unknown);
         if let Some(read) = read
-            && content != Content::Unknown
+            && content != BatchInspection::Unknown
             && let Ok(inflated) = BatchView::parse(&inflater.batch)
         {
             read(&inflated);
@@ -89,7 +89,7 @@ struct Inflater {
 }
 
 impl Inflater {
-    fn inspect(&mut self, batch: &BatchView<'_>) -> Option<Content> {
+    fn inspect(&mut self, batch: &BatchView<'_>) -> Option<BatchInspection> {
         self.batch.clear();
         self.batch.extend_from_slice(&batch.bytes()[..BATCH_OVERHEAD]);
         match batch.header().compression().ok()? {
@@ -98,10 +98,10 @@ impl Inflater {
             codec => codec.decompress_into(batch.payload(), MAX_INFLATED_BYTES, &mut self.batch).ok()?,
         }
         let length = i32::try_from(self.batch.len() - LOG_OVERHEAD).ok()?;
-        self.batch[LENGTH].copy_from_slice(&length.to_be_bytes());
-        self.batch[CODEC.0] &= !CODEC.1;
+        self.batch[LENGTH_FIELD].copy_from_slice(&length.to_be_bytes());
+        self.batch[CODEC_BYTE_AND_MASK.0] &= !CODEC_BYTE_AND_MASK.1;
         let survey = BatchView::parse(&self.batch).ok()?.survey();
-        Some(Content::Inflated { size_bytes: self.batch.len() - BATCH_OVERHEAD, survey })
+        Some(BatchInspection::Inflated { size_bytes: self.batch.len() - BATCH_OVERHEAD, survey })
     }
 
     /// Appends the content of exactly one gzip member without optional fields (RFC 1952).
@@ -109,14 +109,14 @@ impl Inflater {
     /// libdeflate is slightly faster, but accepts streams that a Java consumer's zlib rejects.
     fn gzip(&mut self, member: &[u8]) -> Option<()> {
         /// The magic, the method deflate, and no flags.
-        const BEGIN: [u8; 4] = [0x1f, 0x8b, 8, 0];
+        const GZIP_HEADER: [u8; 4] = [0x1f, 0x8b, 8, 0];
         /// The decoder's fast loop needs this much room after its output.
         const SLACK_BYTES: usize = 512;
         let (header, rest) = member.split_first_chunk::<10>()?;
         let (rest, size) = rest.split_last_chunk::<4>()?;
         let (deflated, checksum) = rest.split_last_chunk::<4>()?;
         let size = usize::try_from(u32::from_le_bytes(*size)).ok()?;
-        if !header.starts_with(&BEGIN) || size > MAX_INFLATED_BYTES {
+        if !header.starts_with(&GZIP_HEADER) || size > MAX_INFLATED_BYTES {
             return None;
         }
         let decoder = self.gzip.get_or_insert_with(|| flate2::Decompress::new(false));
@@ -135,10 +135,10 @@ impl Inflater {
     /// Decoding in one piece ignores the frame's window, but consumers stream. They refuse a window
     /// above 128 MiB, and cannot refer further back than it reaches.
     fn zstd(&mut self, frame: &[u8]) -> Option<()> {
-        const SINGLE_SEGMENT: u8 = 0x20;
+        const ZSTD_SINGLE_SEGMENT_FLAG: u8 = 0x20;
         const MAX_WINDOW_BYTES: u64 = 128 << 20;
         let &[0x28, 0xb5, 0x2f, 0xfd, flags, window, ..] = frame else { return None };
-        let window_bytes = match flags & SINGLE_SEGMENT {
+        let window_bytes = match flags & ZSTD_SINGLE_SEGMENT_FLAG {
             0 => (8 + u64::from(window & 7)) << (7 + (window >> 3)),
             // The window is as large as the content.
             _ => MAX_WINDOW_BYTES,
@@ -180,24 +180,24 @@ mod tests {
     fn with_payload(batch: &[u8], payload: &[u8]) -> Vec<u8> {
         let mut bytes = [&batch[..BATCH_OVERHEAD], payload].concat();
         let length = (bytes.len() - LOG_OVERHEAD) as i32;
-        bytes[LENGTH].copy_from_slice(&length.to_be_bytes());
+        bytes[LENGTH_FIELD].copy_from_slice(&length.to_be_bytes());
         bytes
     }
 
-    fn inspect(inflaters: &Inflaters, bytes: &[u8]) -> Content {
+    fn inspect(inflaters: &InflaterPool, bytes: &[u8]) -> BatchInspection {
         inflaters.inspect(&BatchView::parse(bytes).expect("a batch"))
     }
 
     #[test]
     fn one_pooled_inflater_handles_every_codec() {
-        let inflaters = Inflaters::default();
+        let inflaters = InflaterPool::default();
         for (records, value_bytes) in [(1, 0), (900, 1000), (10, 100)] {
             let plain = batch(Compression::None, records, value_bytes);
             let survey = BatchView::parse(&plain).expect("a batch").survey();
             assert!(survey.is_some());
             for codec in CODECS {
                 let content = inspect(&inflaters, &batch(codec, records, value_bytes));
-                assert_eq!(content, Content::Inflated { size_bytes: plain.len() - BATCH_OVERHEAD, survey }, "{codec}");
+                assert_eq!(content, BatchInspection::Inflated { size_bytes: plain.len() - BATCH_OVERHEAD, survey }, "{codec}");
             }
         }
         assert_eq!(inflaters.idle().len(), 1);
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_large_batch_falls_back_to_streaming() {
         for codec in CODECS {
-            assert_eq!(inspect(&Inflaters::default(), &batch(codec, 1, MAX_INFLATED_BYTES)), Content::Unknown, "{codec}");
+            assert_eq!(inspect(&InflaterPool::default(), &batch(codec, 1, MAX_INFLATED_BYTES)), BatchInspection::Unknown, "{codec}");
         }
     }
 
@@ -221,14 +221,14 @@ mod tests {
         let mut bytes = with_payload(&batch(Compression::Zstd, 10, 100), &encoder.finish().expect("finished"));
         for (window, is_surveyed) in [(17 << 3, true), (17 << 3 | 1, false), (0xff, false), (0, false)] {
             bytes[BATCH_OVERHEAD + 5] = window;
-            let content = inspect(&Inflaters::default(), &bytes);
-            assert_eq!(matches!(content, Content::Inflated { survey: Some(_), .. }), is_surveyed, "{window}");
+            let content = inspect(&InflaterPool::default(), &bytes);
+            assert_eq!(matches!(content, BatchInspection::Inflated { survey: Some(_), .. }), is_surveyed, "{window}");
         }
     }
 
     #[test]
     fn the_fast_path_accepts_only_what_streaming_accepts() {
-        let (inflaters, mut random) = (Inflaters::default(), Random::new(23));
+        let (inflaters, mut random) = (InflaterPool::default(), Random::new(23));
         for codec in CODECS {
             let whole = batch(codec, 5, 20);
             let (mut surveyed, mut refused) = (0, 0);
@@ -246,7 +246,7 @@ mod tests {
                 let view = BatchView::parse(&bytes).expect("a batch");
                 let streamed: Result<Vec<_>, _> = view.summaries(DecompressionLimits::default()).collect();
                 refused += u32::from(streamed.is_err());
-                if let Content::Inflated { survey: Some(survey), .. } = inflaters.inspect(&view) {
+                if let BatchInspection::Inflated { survey: Some(survey), .. } = inflaters.inspect(&view) {
                     let records = streamed.unwrap_or_else(|error| panic!("{codec}: {error}: {payload:?}"));
                     assert_eq!(records.iter().map(|record| record.timestamp).max(), Some(survey.max_timestamp));
                     assert_eq!(records.iter().map(|record| record.offset).eq(0..5), survey.offsets_are_dense);

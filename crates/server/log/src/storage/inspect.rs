@@ -23,17 +23,17 @@ use super::errors::StorageError;
 use super::fs;
 use super::padding::may_be_padding;
 pub use super::producer_state::{SnapshotProblem, SnapshotProducer, snapshot_producers};
-use super::scan::Window;
+use super::scan::ReadWindow;
 pub use indexes::{
     AbortedTransaction, IndexEntry, IndexFile, OffsetIndexFile, OffsetPosition, TimeIndexFile, TimestampOffset, TxnIndexFile,
 };
 
-const CHUNK: usize = 256 * 1024;
+const READ_CHUNK_BYTES: usize = 256 * 1024;
 /// The smallest valid length field of any message format.
-const SMALLEST_LENGTH: i32 = 14;
-const MAGIC: usize = 16;
+const MIN_MESSAGE_LENGTH: i32 = 14;
+const MAGIC_POSITION: usize = 16;
 /// The first byte that a batch's checksum covers.
-const CHECKED_FROM: u64 = 21;
+const CRC_START_POSITION: u64 = 21;
 
 /// Why a file cannot be read any further.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -68,14 +68,14 @@ impl LogFile {
     /// Returns the batches that lie completely within `[from, end)`.
     pub fn batches(&self, from: u64, end: u64) -> LogBatches<'_> {
         let end = end.min(self.size);
-        LogBatches { path: &self.path, window: Window::new(&self.file, &self.path, end, CHUNK), position: from, end }
+        LogBatches { path: &self.path, window: ReadWindow::new(&self.file, &self.path, end, READ_CHUNK_BYTES), position: from, end }
     }
 }
 
 /// Reads a log file batch by batch.
 pub struct LogBatches<'a> {
     path: &'a Path,
-    window: Window<'a>,
+    window: ReadWindow<'a>,
     position: u64,
     end: u64,
 }
@@ -128,9 +128,9 @@ impl LogBatches<'_> {
         // The file is shorter than when it was opened, because it is being truncated.
         let Some(prefix) = bytes.first_chunk::<HEADER_SIZE_UP_TO_MAGIC>() else { return Ok(None) };
         let length = i32::from_be_bytes(prefix[8..12].try_into().expect("four bytes"));
-        if length < SMALLEST_LENGTH {
+        if length < MIN_MESSAGE_LENGTH {
             return Err(InspectError::Corrupt(format!(
-                "Found record size {length} smaller than minimum record overhead ({SMALLEST_LENGTH}) in file {}.",
+                "Found record size {length} smaller than minimum record overhead ({MIN_MESSAGE_LENGTH}) in file {}.",
                 self.path.display()
             )));
         }
@@ -138,7 +138,7 @@ impl LogBatches<'_> {
         if position + size_bytes > self.end {
             return Ok(None);
         }
-        let magic = prefix[MAGIC] as i8;
+        let magic = prefix[MAGIC_POSITION] as i8;
         if magic < 2 {
             let size = usize::try_from(size_bytes).unwrap_or(usize::MAX);
             let bytes = Bytes::copy_from_slice(self.window.bytes(position, size)?);
@@ -156,7 +156,7 @@ impl LogBatches<'_> {
         };
         // The remaining fields are worth showing even if the magic is unknown or the length too
         // small.
-        bytes[MAGIC] = 2;
+        bytes[MAGIC_POSITION] = 2;
         bytes[8..12].copy_from_slice(&length.max((BATCH_OVERHEAD - LOG_OVERHEAD) as i32).to_be_bytes());
         let mut header =
             BatchHeader::parse(&bytes).map_err(|source| InspectError::Batch { path: self.path.to_owned(), position, source })?;
@@ -181,10 +181,10 @@ impl LogBatches<'_> {
             return Ok(false);
         }
         let end = batch.position + batch.size_bytes;
-        let mut position = batch.position + CHECKED_FROM;
+        let mut position = batch.position + CRC_START_POSITION;
         let mut crc = 0;
         while position < end {
-            let piece = self.window.bytes(position, usize::try_from(end - position).unwrap_or(CHUNK).min(CHUNK))?;
+            let piece = self.window.bytes(position, usize::try_from(end - position).unwrap_or(READ_CHUNK_BYTES).min(READ_CHUNK_BYTES))?;
             if piece.is_empty() {
                 return Ok(false);
             }
@@ -200,7 +200,7 @@ impl LogBatches<'_> {
         let too_large = || failed(BatchError::TooLarge { limit: isize::MAX as u64 });
         let size = usize::try_from(batch.size_bytes).map_err(|_| too_large())?;
         let mut bytes = self.window.bytes(batch.position, size)?.to_vec();
-        if let Some(magic) = bytes.get_mut(MAGIC) {
+        if let Some(magic) = bytes.get_mut(MAGIC_POSITION) {
             *magic = 2;
         }
         BatchView::parse(&bytes).map_err(failed)?;

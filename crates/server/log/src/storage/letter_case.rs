@@ -11,12 +11,12 @@ use super::fs;
 use super::meta_properties::META_PROPERTIES;
 
 /// Returns whether the file system of a formatted log directory ignores case.
-pub(crate) fn is_ignored_in(dir: &Path) -> bool {
+pub(crate) fn is_case_insensitive(dir: &Path) -> bool {
     fs::exists(&dir.join(META_PROPERTIES.to_ascii_uppercase()))
 }
 
 /// Fails if `name` resolves to an entry of `dir` that is spelled in a different case.
-pub(super) fn check_name(dir: &Path, name: &str) -> Result<(), StorageError> {
+pub(super) fn check_case_collision(dir: &Path, name: &str) -> Result<(), StorageError> {
     let path = dir.join(name);
     if !fs::exists(&path) {
         return Ok(());

@@ -40,7 +40,7 @@ use super::segment::{
     Boundary, DELETED_SUFFIX, OffsetLookup, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
     producer_batch, segment_path,
 };
-use super::tier_markers::{self, LOST_END, TierMarkers, TIERED};
+use super::tier_markers::{self, MISSING_TAIL_FILE, TierMarkers, TIERED_MARKER_FILE};
 use super::txn_index_list::{TXN_INDEX_LIST, TxnIndexList};
 use super::unsynced_tail::UnsyncedTail;
 
@@ -67,9 +67,9 @@ pub(super) struct LoadedLog {
 }
 
 /// Returns the state of a log in a directory that was just created, without reading anything.
-pub(super) fn begin(options: &LogOptions) -> LoadedLog {
+pub(super) fn new_empty_log(options: &LogOptions) -> LoadedLog {
     let base_offset = options.log_start_offset;
-    let segment = Segment::begin(&options.dir, base_offset, &options.config, options.clock.now_ms());
+    let segment = Segment::new_empty(&options.dir, base_offset, &options.config, options.clock.now_ms());
     let mut producers = ProducerState::new(&options.dir, options.topic_partition.clone(), options.producer_id_expiration_ms);
     producers.set_map_end_offset(base_offset);
     LoadedLog {
@@ -91,7 +91,7 @@ pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedL
     let now_ms = options.clock.now_ms();
     let found = fs::list(&options.dir)?;
     let (unsynced_snapshots, recovered, recovered_producers) = (RefCell::default(), RefCell::default(), RefCell::default());
-    let unsynced_tail = UnsyncedTail::among(&found);
+    let unsynced_tail = UnsyncedTail::from_files(&found);
     LogLoader {
         options,
         lost_below: Cell::new(0),
@@ -111,7 +111,7 @@ pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedL
 ///
 /// Differs: Kafka leaves such records without an epoch. Then no leader can tell that they have
 /// diverged, and the replica keeps them in the place of the leader's.
-fn complete_epochs(epochs: &mut LeaderEpochs, segments: &Segments, log_start_offset: i64) -> Result<(), StorageError> {
+fn restore_missing_epochs(epochs: &mut LeaderEpochs, segments: &Segments, log_start_offset: i64) -> Result<(), StorageError> {
     let Some((_, known_from)) = epochs.earliest().filter(|&(_, offset)| offset > log_start_offset) else { return Ok(()) };
     let mut earlier = epochs.without_entries();
     for segment in segments.range(..known_from).map(|(_, segment)| segment) {
@@ -159,13 +159,13 @@ impl LogLoader<'_> {
         Ok(ProducerState::with_snapshots(self.dir(), topic_partition, expiration_ms, listed))
     }
 
-    fn has(&self, name: &str) -> bool {
+    fn has_file(&self, name: &str) -> bool {
         self.found.iter().any(|path| file_name(path) == name)
     }
 
     fn load(&self, is_start_known: bool) -> Result<LoadedLog, StorageError> {
         let found = self.finish_swaps(self.handle_orphan_indexes()?)?;
-        let mut has_epochs = self.has(checkpoint::LEADER_EPOCH_CHECKPOINT);
+        let mut has_epochs = self.has_file(checkpoint::LEADER_EPOCH_CHECKPOINT);
         let mut epochs = match if has_epochs { LeaderEpochs::load(self.dir()) } else { Ok(LeaderEpochs::new(self.dir())) } {
             Err(error) if error.reason.kind() == std::io::ErrorKind::InvalidData => {
                 tracing::warn!(%error, "rebuilding damaged leader epochs from the log");
@@ -175,7 +175,7 @@ impl LogLoader<'_> {
             loaded => loaded?,
         };
         let had_epochs = epochs.latest().is_some();
-        let txn_indexes = if self.has(TXN_INDEX_LIST) { TxnIndexList::read(self.dir())? } else { TxnIndexList::default() };
+        let txn_indexes = if self.has_file(TXN_INDEX_LIST) { TxnIndexList::read(self.dir())? } else { TxnIndexList::default() };
         self.salvage_first_snapshot(&found, &epochs)?;
         let mut segments = self.open_segments(found, &txn_indexes, &mut epochs)?;
         if !had_epochs {
@@ -199,7 +199,7 @@ impl LogLoader<'_> {
             let is_unreadable = position < last.size_bytes() && last.has_bad_blocks();
             if is_unreadable && !(self.options.had_clean_shutdown && end < synced_end) {
                 // The log end offset cannot be determined.
-                return Err(StorageError::of_bad_block(last.path(), block_at(position).start));
+                return Err(StorageError::from_bad_block(last.path(), block_at(position).start));
             }
             if self.options.had_clean_shutdown && end != synced_end && (is_unreadable || last.would_end_at(synced_end)?) {
                 end = synced_end;
@@ -209,7 +209,7 @@ impl LogLoader<'_> {
             last.set_end_offset(end);
             if end < synced_end && !self.recovered.borrow().values().any(|is_cut| *is_cut) {
                 let what = format_args!("(unexpected end of log): offsets {end} to {} were synced, and are gone", synced_end - 1);
-                damage::announce(last.path(), last.size_bytes(), what);
+                damage::report_damage(last.path(), last.size_bytes(), what);
             }
             if end >= self.options.log_start_offset {
                 log_end_offset = Some(end);
@@ -224,7 +224,7 @@ impl LogLoader<'_> {
         }
         if segments.is_empty() {
             let base_offset = self.options.log_start_offset;
-            let segment = Segment::begin(self.dir(), base_offset, &self.options.config, self.now_ms);
+            let segment = Segment::new_empty(self.dir(), base_offset, &self.options.config, self.now_ms);
             if base_offset > 0 {
                 // Only the first segment's file name records this log start offset.
                 segment.create_files()?;
@@ -241,8 +241,8 @@ impl LogLoader<'_> {
         let log_end_offset = log_end_offset.unwrap_or(self.options.log_start_offset);
         let first_base_offset = segments.keys().next().copied().unwrap_or(0);
         let log_start_offset = self.options.log_start_offset.max(first_base_offset);
-        complete_epochs(&mut epochs, &segments, log_start_offset)?;
-        epochs.end_at(log_end_offset)?;
+        restore_missing_epochs(&mut epochs, &segments, log_start_offset)?;
+        epochs.truncate_on_load(log_end_offset)?;
         epochs.truncate_from_start(self.options.log_start_offset)?;
         // A tiered log without an entry starts at its first epoch. If those are lost too, only the
         // lowest start is safe. A log without batches may have no epoch.
@@ -263,7 +263,7 @@ impl LogLoader<'_> {
         let start = earlier_start.filter(|_| producers.has_snapshot(first_base_offset)).unwrap_or(log_start_offset);
         rebuild_producer_state(&mut producers, &segments, start, log_end_offset, self.now_ms, clean)?;
         if let Some(recovered) = self.recovered_producers.take() {
-            producers.remember_batches(recovered);
+            producers.merge_cached_batches(recovered);
         }
         producers.unsynced_snapshots.append(&mut self.unsynced_snapshots.borrow_mut());
         if was_cut {
@@ -289,9 +289,9 @@ impl LogLoader<'_> {
         let synced_below = if self.options.had_clean_shutdown { self.options.recovery_point } else { self.synced_below() };
         let is_short = log_end_offset < synced_below && !self.options.records_count_when_flushed;
         if is_short {
-            tier_markers::write_lost_end(self.dir(), true)?;
+            tier_markers::write_missing_tail_marker(self.dir(), true)?;
         }
-        Ok(TierMarkers { has_lost_end: is_short || self.has(LOST_END), was_tiered: self.has(TIERED) })
+        Ok(TierMarkers { has_lost_end: is_short || self.has_file(MISSING_TAIL_FILE), was_tiered: self.has_file(TIERED_MARKER_FILE) })
     }
 
     /// Replaces a lost snapshot at the first segment of a log that may be tiered. No batch here shows
@@ -357,7 +357,7 @@ impl LogLoader<'_> {
             let is_kept = |&next: &i64| next > self.options.log_start_offset && (at == 0 || next <= self.synced_below());
             let is_lost = !is_deleted
                 && bases.get(at).is_some_and(is_kept)
-                && self.indexes_a_gap(base_offset, at.checked_sub(1).map(|at| bases[at]))?;
+                && self.index_reveals_gap(base_offset, at.checked_sub(1).map(|at| bases[at]))?;
             if is_lost {
                 fs::open_or_create(&segment_path(self.dir(), base_offset, LOG_SUFFIX, ""))?;
                 self.lost_below.set(bases[at]);
@@ -381,7 +381,7 @@ impl LogLoader<'_> {
     }
 
     /// Returns whether the indexes at `base_offset` have an entry, and the segment before it ends below.
-    fn indexes_a_gap(&self, base_offset: i64, previous: Option<i64>) -> Result<bool, StorageError> {
+    fn index_reveals_gap(&self, base_offset: i64, previous: Option<i64>) -> Result<bool, StorageError> {
         let previous_end = previous.map(|previous| self.open(previous)?.read_end()).transpose()?;
         Ok(self.open(base_offset)?.has_index_entry()? && previous_end.is_none_or(|(end, _)| end <= base_offset))
     }
@@ -462,7 +462,7 @@ impl LogLoader<'_> {
                 let segment = Arc::new(self.open(base_offset)?);
                 let next = bases.get(bases.partition_point(|&base| base <= base_offset));
                 next.inspect(|&&next| segment.set_end_offset(next));
-                let has_lost_entries = txn_indexes.had_more(base_offset, segment.aborted_count());
+                let has_lost_entries = txn_indexes.had_more_entries(base_offset, segment.aborted_count());
                 let lacks_indexes = base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?);
                 if lacks_indexes && (next.is_some() || (!has_lost_entries && self.is_appendable(&segment)?)) && segment.has_lost_records()? {
                     segment.mark_tainted(0, if has_lost_entries { TaintedState::AbortedTransactions } else { TaintedState::State });
@@ -555,7 +555,7 @@ impl LogLoader<'_> {
             let (offset, aside) = (cut.offset, keep()?);
             let what =
                 format_args!("(unrecoverable): truncating the log at offset {offset}, and keeping the rest in {}", aside.display());
-            damage::announce(segment.path(), cut.position, what);
+            damage::report_damage(segment.path(), cut.position, what);
         }
         self.delete(later)
     }
@@ -582,13 +582,13 @@ impl LogLoader<'_> {
         let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).collect();
         for (n, base_offset) in unflushed.iter().enumerate() {
             let segment = segments[base_offset].clone();
-            if n == 0 && !txn_indexes.had_more(*base_offset, segment.aborted_count()) && self.is_synced(&segment, epochs)? {
+            if n == 0 && !txn_indexes.had_more_entries(*base_offset, segment.aborted_count()) && self.is_synced(&segment, epochs)? {
                 continue;
             }
             let before: Segments = segments.range(..base_offset).map(|(base, segment)| (*base, segment.clone())).collect();
             if let Some(previous) = before.values().next_back() {
                 let end = previous.read_next_offset()?;
-                if !self.may_follow(end, &segment) {
+                if !self.is_valid_successor(end, &segment) {
                     tracing::warn!(path = %segment.path().display(), end, "segment is not contiguous with the previous one; truncating the log");
                     self.delete(&unflushed[n..])?;
                     segments.split_off(base_offset);
@@ -611,7 +611,7 @@ impl LogLoader<'_> {
 
     /// Returns whether `segment` may follow one that ends at `end`. A gap is legitimate, whatever
     /// the topic's policy is now, unless the segment is known to have begun without one.
-    fn may_follow(&self, end: i64, segment: &Segment) -> bool {
+    fn is_valid_successor(&self, end: i64, segment: &Segment) -> bool {
         if segment.base_offset() <= end || self.unsynced_tail.covers(segment.base_offset()) {
             return segment.base_offset() == end;
         }

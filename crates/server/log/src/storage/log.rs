@@ -41,7 +41,7 @@ use super::chores::Chores;
 use super::cleaner::state::Cleaning;
 use super::config::LogConfig;
 use super::dir_health::DirHealth;
-use super::dir_health::stall::Stall;
+use super::dir_health::stall::StallLevel;
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
 use super::fs;
@@ -55,7 +55,7 @@ use super::unsynced_tail::UnsyncedTail;
 
 mod append;
 pub(crate) mod continuation;
-mod cut;
+mod quarantine;
 mod deletion;
 mod flush;
 mod flush_settings;
@@ -76,7 +76,7 @@ pub use append::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Veri
 use deletion::DeletedFiles;
 #[doc(hidden)]
 pub use flush_settings::Syncer;
-use flush_settings::Syncs;
+use flush_settings::SyncTracker;
 use offsets::{OffsetMetadata, Offsets};
 pub use read::{
     AbortedTransaction, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, FetchIsolation,
@@ -151,7 +151,7 @@ impl LogOptions {
 }
 
 /// The state that only one thread at a time may use.
-struct Writer {
+struct WriterState {
     producers: ProducerState,
     /// Files waiting to be unlinked.
     deleted: Vec<DeletedFiles>,
@@ -171,7 +171,7 @@ pub struct Log {
     records_count_when_flushed: bool,
     config: RwLock<Arc<LogConfig>>,
     closed: AtomicBool,
-    writer: Mutex<Writer>,
+    writer: Mutex<WriterState>,
     segments: RwLock<Segments>,
     epochs: Mutex<LeaderEpochs>,
     offsets: Mutex<Offsets>,
@@ -180,8 +180,8 @@ pub struct Log {
     /// Locked after `unsynced_tail` and before `segments`.
     txn_indexes: Mutex<TxnIndexList>,
     cleaning: Cleaning,
-    syncs: Syncs,
-    tier: tier::Tier,
+    syncs: SyncTracker,
+    tier: tier::LazyTierState,
 }
 
 impl Log {
@@ -199,7 +199,7 @@ impl Log {
         let loaded = Log::open_inner(&options, false, is_start_known).map_err(|error| {
             let is_of_segment = error.path.extension().is_some_and(|extension| extension == "log");
             if error.is_unreadable() && is_of_segment {
-                let advice = super::bad_blocks::advice(&options.dir, &options.topic_partition);
+                let advice = super::bad_blocks::repair_advice(&options.dir, &options.topic_partition);
                 StorageError::new(&error.path, std::io::Error::other(format!("{}. {advice}", error.reason)))
             } else if error.is_damage() {
                 error.to_fatal()
@@ -221,10 +221,10 @@ impl Log {
             written.inspect_err(|_| drop(is_new.then(|| fs::remove_dir_all(&options.dir))))?;
         }
         let topic_id = found_id.or(given_id);
-        let loaded = if is_new { loader::begin(options) } else { loader::load(options, is_start_known)? };
+        let loaded = if is_new { loader::new_empty_log(options) } else { loader::load(options, is_start_known)? };
         // A high watermark beyond the end is usual after a power cut, so all of them are written
         // together a few seconds later.
-        checkpoints.lower(&[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT], &options.topic_partition, loaded.log_end_offset)?;
+        checkpoints.lower_offsets(&[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT], &options.topic_partition, loaded.log_end_offset)?;
         let (&active_base_offset, active) = loaded.segments.iter().next_back().expect("loading leaves an active segment");
         let log_end =
             OffsetMetadata { offset: loaded.log_end_offset, segment_base_offset: active_base_offset, position: active.size_bytes() };
@@ -249,14 +249,14 @@ impl Log {
                 truncations: 0,
                 swaps: 0,
             }),
-            writer: Mutex::new(Writer { producers: loaded.producers, deleted: Vec::new() }),
+            writer: Mutex::new(WriterState { producers: loaded.producers, deleted: Vec::new() }),
             segments: RwLock::new(loaded.segments),
             epochs: Mutex::new(loaded.epochs),
             unsynced_tail: Mutex::new(loaded.unsynced_tail),
             txn_indexes: Mutex::new(loaded.txn_indexes),
             cleaning: Cleaning::default(),
-            syncs: Syncs::new(&options.config, loaded.recovery_point),
-            tier: tier::Tier::loaded(loaded.earlier_start, loaded.signs),
+            syncs: SyncTracker::new(&options.config, loaded.recovery_point),
+            tier: tier::LazyTierState::from_markers(loaded.earlier_start, loaded.signs),
         };
         if options.had_clean_shutdown {
             log.unsynced_tail().advance(&options.dir, active_base_offset)?;
@@ -276,12 +276,12 @@ impl Log {
         Ok(log)
     }
 
-    fn writer(&self) -> MutexGuard<'_, Writer> {
+    fn writer(&self) -> MutexGuard<'_, WriterState> {
         self.writer.lock()
     }
 
     /// Locks the writer; fails if the log is closed or its directory is offline.
-    fn open_writer(&self) -> Result<MutexGuard<'_, Writer>, StorageError> {
+    fn lock_writer_if_open(&self) -> Result<MutexGuard<'_, WriterState>, StorageError> {
         let writer = self.writer();
         if self.closed.load(Ordering::Acquire) {
             return Err(StorageError::new(self.dir(), std::io::Error::other("the log is closed")));
@@ -301,8 +301,8 @@ impl Log {
     }
 
     /// Waits for any change in progress, and returns whether the log is still open.
-    pub(super) fn is_settled(&self) -> bool {
-        self.open_writer().is_ok()
+    pub(super) fn is_open_after_pending_write(&self) -> bool {
+        self.lock_writer_if_open().is_ok()
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -327,7 +327,7 @@ impl Log {
         let writer = loop {
             match self.writer.try_lock() {
                 Some(writer) => break writer,
-                None if self.dir_health.stall() != Stall::None => return None,
+                None if self.dir_health.stall() != StallLevel::None => return None,
                 None => std::thread::sleep(Duration::from_micros(100)),
             }
         };
@@ -456,37 +456,37 @@ impl Log {
     /// Notes that `leader_epoch` begins at `start_offset`, when this node becomes leader. The file
     /// gets the entry with the first record.
     pub fn assign_epoch_start_offset(&self, leader_epoch: i32, start_offset: i64) -> Result<(), StorageError> {
-        let _writer = self.open_writer()?;
+        let _writer = self.lock_writer_if_open()?;
         self.epochs().assign(leader_epoch, start_offset);
         Ok(())
     }
 
     /// Closes the log for changes before the caller renames its directory to `dir`.
     pub(super) fn mark_closed(&self, dir: PathBuf) {
-        self.close_in(&mut self.writer(), dir);
+        self.close_with_dir(&mut self.writer(), dir);
     }
 
     /// Closes the log and renames its directory. Readers continue there.
     pub(super) fn set_aside(&self, dir: &Path) -> Result<(), StorageError> {
         let (mut writer, from) = (self.writer(), self.dir());
-        self.close_in(&mut writer, dir.to_owned());
+        self.close_with_dir(&mut writer, dir.to_owned());
         self.dir_health.note(fs::rename(&from, dir))
     }
 
-    fn close_in(&self, writer: &mut Writer, dir: PathBuf) {
+    fn close_with_dir(&self, writer: &mut WriterState, dir: PathBuf) {
         let _tail = self.unsynced_tail();
         self.closed.store(true, Ordering::Release);
         // The old paths may soon belong to a new partition of the same name.
-        self.all_segments().iter().for_each(|segment| segment.follow_dir(&dir));
-        writer.deleted.drain(..).for_each(|deleted| deleted.follow_dir(&dir));
+        self.all_segments().iter().for_each(|segment| segment.on_dir_renamed(&dir));
+        writer.deleted.drain(..).for_each(|deleted| deleted.on_dir_renamed(&dir));
         *self.dir.write() = dir;
     }
 
     /// Takes over the producers of the log that this one replaces. A copy does not know those whose
     /// records were deleted, and a snapshot has only the last of each producer's five batches.
-    pub(super) fn continue_producers_of(&self, other: &Log) -> Result<(), StorageError> {
+    pub(super) fn copy_producer_state_from(&self, other: &Log) -> Result<(), StorageError> {
         let mut writer = self.writer();
-        writer.producers.continue_from(&other.writer().producers);
+        writer.producers.copy_state_from(&other.writer().producers);
         self.note(self.update_first_unstable(&writer))
     }
 

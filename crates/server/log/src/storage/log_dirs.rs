@@ -58,9 +58,9 @@ const REMOTE_LOG_INDEX_CACHE: &str = "remote-log-index-cache";
 const DELETE_DIR_SUFFIX: &str = "-delete";
 const FUTURE_DIR_SUFFIX: &str = "-future";
 /// Directory ids below this value are reserved (KIP-858).
-const RESERVED_IDS: u128 = 100;
+const RESERVED_DIRECTORY_IDS: u128 = 100;
 /// If more files than this need a sync, the whole file system is synced instead.
-const MANY_FILES: usize = 64;
+const SYNCFS_FILE_THRESHOLD: usize = 64;
 
 /// The settings of a node's log directories.
 #[derive(Clone)]
@@ -145,13 +145,13 @@ impl Dir {
     fn reserve_name(&self, topic_partition: &TopicPartition) -> Result<Option<MutexGuard<'_, ()>>, StorageError> {
         let Some(naming) = &self.naming else { return Ok(None) };
         let turn = naming.lock();
-        letter_case::check_name(&self.path, &topic_partition.to_string())?;
+        letter_case::check_case_collision(&self.path, &topic_partition.to_string())?;
         Ok(Some(turn))
     }
 
     fn unlock(&self) {
         let lock = self.lock.lock().take();
-        if self.health.is_given_up() {
+        if self.health.is_offline_after_hang() {
             // A hung call may still write here, so hold the lock until the process exits.
             std::mem::forget(lock);
         }
@@ -191,7 +191,7 @@ impl LogDirs {
     /// Returns whether [`LogDirs::open`] would add a lock file or a directory id. Changes nothing.
     /// Fails if the directories do not belong to this node or to each other.
     pub fn is_first_opening(options: &LogDirsOptions) -> Result<bool, OpenError> {
-        check_identities(options)?;
+        check_meta_properties(options)?;
         let lacks_id = |dir: &Path| matches!(MetaProperties::read(dir), Ok(Some(MetaProperties { directory_id: None, .. })));
         let is_first = |dir: &PathBuf| !fs::exists(&dir.join(LOCK_FILE)) || lacks_id(dir);
         Ok(options.dirs.iter().chain(&options.metadata_only_dir).any(is_first))
@@ -200,7 +200,7 @@ impl LogDirs {
     /// Locks the directories, checks that they belong to this node and to each other, and notes
     /// whether the last stop was clean. An unreadable directory is offline from the start.
     pub fn open(options: LogDirsOptions) -> Result<LogDirs, OpenError> {
-        check_identities(&options)?;
+        check_meta_properties(&options)?;
         let metadata_only_dir = match &options.metadata_only_dir {
             Some(path) => Some(open_dir(path, &options)?.0),
             None => None,
@@ -268,7 +268,7 @@ impl LogDirs {
         self.logs.read()
     }
 
-    fn hosted_mut(&self) -> RwLockWriteGuard<'_, LogsByPartition> {
+    fn hosted_logs_mut(&self) -> RwLockWriteGuard<'_, LogsByPartition> {
         self.logs.write()
     }
 
@@ -431,7 +431,7 @@ impl LogDirs {
     /// Writes `replication-offset-checkpoint` (`replica.high.watermark.checkpoint.interval.ms`, 5
     /// s).
     pub fn checkpoint_high_watermarks(&self) {
-        if !self.chores.take_high_watermark() {
+        if !self.chores.take_high_watermark_flag() {
             return;
         }
         for index in 0..self.dirs.len() {
@@ -450,13 +450,13 @@ impl LogDirs {
 
     /// Removes the padding of idle logs. Called every few seconds.
     pub fn remove_idle_padding(&self) {
-        if !self.chores.take_padding() {
+        if !self.chores.take_padding_flag() {
             return;
         }
         for log in self.logs() {
             // A failure has already taken the directory offline.
             if log.remove_idle_padding().is_ok_and(|is_left| is_left) {
-                self.chores.note_padding();
+                self.chores.mark_padded();
             }
         }
     }
@@ -465,7 +465,7 @@ impl LogDirs {
     /// `gone`.
     fn checkpoint_dir(&self, index: usize) -> Result<(), StorageError> {
         let gone = std::mem::take(&mut *self.dirs[index].gone());
-        let results = [self.checkpoint_dir_offsets(index), self.checkpoint_dir_high_watermarks(index), self.checkpoint_dir_cleaned(index)];
+        let results = [self.checkpoint_dir_offsets(index), self.checkpoint_dir_high_watermarks(index), self.write_cleaner_checkpoint(index)];
         let written: Result<(), StorageError> = results.into_iter().collect();
         if written.is_err() {
             self.dirs[index].gone().extend(gone);
@@ -500,7 +500,7 @@ impl LogDirs {
         self.stop_cleaning();
         std::thread::scope(|scope| {
             for dir in self.all_dirs() {
-                scope.spawn(move || self.shutdown_one(&dir.path, broker_epoch));
+                scope.spawn(move || self.shutdown_dir_at_path(&dir.path, broker_epoch));
             }
         });
     }
@@ -508,7 +508,7 @@ impl LogDirs {
     /// The part of [`LogDirs::shutdown`] for one directory, so that a caller need not wait for
     /// another that hangs.
     #[doc(hidden)]
-    pub fn shutdown_one(&self, path: &Path, broker_epoch: i64) {
+    pub fn shutdown_dir_at_path(&self, path: &Path, broker_epoch: i64) {
         match self.dirs.iter().position(|dir| dir.path == path) {
             Some(index) => self.shutdown_dir(index, broker_epoch),
             None => self.metadata_only_dir.iter().for_each(Dir::unlock),
@@ -518,11 +518,11 @@ impl LogDirs {
     fn shutdown_dir(&self, index: usize, broker_epoch: i64) {
         let dir = &self.dirs[index];
         if dir.health.is_online() {
-            self.sync_new(index);
+            self.sync_new_partitions(index);
             let logs = self.logs_in(index);
             let futures = self.future_replicas().into_iter().filter(|future| future.log.dir().parent() == Some(&dir.path));
             let logs: Vec<_> = logs.into_iter().chain(futures.map(|future| (future.topic_partition, future.log))).collect();
-            let all_at_once = logs.iter().filter(|(_, log)| log.is_dirty()).count() > MANY_FILES;
+            let all_at_once = logs.iter().filter(|(_, log)| log.is_dirty()).count() > SYNCFS_FILE_THRESHOLD;
             let closed = logs.iter().try_for_each(|(_, log)| {
                 let _paused = log.cleaning().abort_and_pause();
                 if all_at_once { log.close_unsynced() } else { log.flush().and_then(|()| log.close()) }
@@ -547,7 +547,7 @@ impl LogDirs {
 /// Checks that the readable directories belong to this node and to each other. This comes before
 /// any lock, so that another node's directories stay unchanged. Source:
 /// `MetaPropertiesEnsemble.verify`.
-fn check_identities(options: &LogDirsOptions) -> Result<(), OpenError> {
+fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
     let (mut cluster, mut ids) = (None::<(String, &Path)>, BTreeMap::new());
     for path in options.dirs.iter().chain(&options.metadata_only_dir) {
         if MetaProperties::is_of_zookeeper(path) {
@@ -569,7 +569,7 @@ fn check_identities(options: &LogDirsOptions) -> Result<(), OpenError> {
             None => cluster = Some((properties.cluster_id, path)),
         }
         let Some(id) = properties.directory_id else { continue };
-        if u128::from_be_bytes(id.0) < RESERVED_IDS {
+        if u128::from_be_bytes(id.0) < RESERVED_DIRECTORY_IDS {
             return inconsistent(format!("directory id {id} in {} is reserved", path.display()));
         }
         if let Some(first) = ids.insert(id, path) {
@@ -620,7 +620,7 @@ fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64),
         loaded: AtomicBool::new(false),
         gone: Mutex::default(),
         renames_are_unsynced: AtomicBool::new(false),
-        naming: letter_case::is_ignored_in(path).then(Mutex::default),
+        naming: letter_case::is_case_insensitive(path).then(Mutex::default),
         lock: Mutex::new(Some(lock)),
     };
     Ok((dir, properties.cluster_id, broker_epoch))

@@ -47,21 +47,21 @@ fn open_files() -> &'static OpenFiles {
 /// The open files, oldest first, and their maximum number.
 struct OpenFiles {
     limit: usize,
-    queue: Mutex<VecDeque<Weak<Slot>>>,
+    queue: Mutex<VecDeque<Weak<FileSlot>>>,
     /// The queue's length, which every fetch reads without a lock.
     open: AtomicUsize,
 }
 
 /// A file that may be open.
 #[derive(Default)]
-struct Slot {
-    state: Mutex<State>,
+struct FileSlot {
+    state: Mutex<FileState>,
     /// The file was used since the slot was last checked.
     used: AtomicBool,
 }
 
 #[derive(Default)]
-struct State {
+struct FileState {
     file: Option<Arc<File>>,
     /// The slot is in the queue.
     queued: bool,
@@ -76,7 +76,7 @@ impl OpenFiles {
     }
 
     /// Adds a file that was opened, and closes another one if there are too many.
-    fn enter(&self, slot: &Arc<Slot>) {
+    fn enter(&self, slot: &Arc<FileSlot>) {
         let mut queue = self.queue.lock();
         queue.push_back(Arc::downgrade(slot));
         OpenFiles::shrink(&mut queue, self.limit);
@@ -93,7 +93,7 @@ impl OpenFiles {
         queue.len() < before
     }
 
-    fn shrink(queue: &mut VecDeque<Weak<Slot>>, limit: usize) {
+    fn shrink(queue: &mut VecDeque<Weak<FileSlot>>, limit: usize) {
         // Second-chance eviction visits each slot at most twice.
         for _ in 0..2 * queue.len() {
             if queue.len() <= limit {
@@ -128,7 +128,7 @@ impl OpenFiles {
 /// One file, opened when it is needed.
 pub(super) struct LazyFile {
     path: PathBuf,
-    slot: Arc<Slot>,
+    slot: Arc<FileSlot>,
     all: &'static OpenFiles,
 }
 
@@ -142,7 +142,7 @@ impl LazyFile {
         &self.path
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, FileState> {
         self.slot.state.lock()
     }
 
@@ -162,7 +162,7 @@ impl LazyFile {
     }
 
     /// Notes that the file's directory is now called `dir`.
-    pub(super) fn follow_dir(&self, dir: &Path) {
+    pub(super) fn on_dir_renamed(&self, dir: &Path) {
         let mut state = self.state();
         state.renamed = state.renamed.as_deref().unwrap_or(&self.path).file_name().map(|name| dir.join(name).into());
     }
@@ -234,7 +234,7 @@ mod tests {
     }
 
     impl Fixture {
-        fn open_now(&self) -> Vec<usize> {
+        fn open_file_indexes(&self) -> Vec<usize> {
             let is_open = |file: &LazyFile| file.slot.state.lock().file.is_some();
             (0..self.files.len()).filter(|&n| is_open(&self.files[n])).collect()
         }
@@ -246,14 +246,14 @@ mod tests {
         for n in [0, 1, 2, 3] {
             it.files[n].open().expect("opened");
         }
-        assert_eq!(it.open_now().len(), 3);
+        assert_eq!(it.open_file_indexes().len(), 3);
         it.files[3].open().expect("open");
         for n in [4, 5, 0, 1] {
             it.files[n].open().expect("opened");
             it.files[3].open().expect("opened");
-            assert_eq!(it.open_now().len(), 3);
+            assert_eq!(it.open_file_indexes().len(), 3);
         }
-        assert!(it.open_now().contains(&3));
+        assert!(it.open_file_indexes().contains(&3));
         assert!(it.all.queue.lock().len() <= 3);
     }
 
@@ -261,11 +261,11 @@ mod tests {
     fn files_in_use_are_counted_and_not_closed() {
         let it = files(5, 2);
         let held: Vec<_> = it.files[..3].iter().map(|file| file.open().expect("opened")).collect();
-        assert_eq!(it.open_now(), [0, 1, 2]);
+        assert_eq!(it.open_file_indexes(), [0, 1, 2]);
         assert!(it.files[0].is_over_limit());
         drop(held);
         it.files[3].open().expect("opened");
-        assert_eq!(it.open_now().len(), 2);
+        assert_eq!(it.open_file_indexes().len(), 2);
         assert!(!it.files[0].is_over_limit());
     }
 
@@ -282,7 +282,7 @@ mod tests {
         fs::read_at(&file, it.files[0].path(), &mut found, 0).expect("read");
         assert_eq!(&found, b"content");
         it.files[0].close();
-        assert!(it.open_now().contains(&0) && it.open_now().len() <= 3);
+        assert!(it.open_file_indexes().contains(&0) && it.open_file_indexes().len() <= 3);
         assert!(it.files[1].open().is_ok());
     }
 
@@ -293,7 +293,7 @@ mod tests {
         assert!(it.files[0].open().is_err());
         it.files[0].open_or_create().expect("created");
         it.files[0].close();
-        assert!(it.open_now().is_empty());
+        assert!(it.open_file_indexes().is_empty());
         it.files[0].open().expect("there now");
     }
 }

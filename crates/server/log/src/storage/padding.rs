@@ -3,7 +3,7 @@
 //! The page cache can allocate memory in one large piece for a write that begins on a suitable
 //! boundary (ext4 since Linux 6.16, XFS since 5.18). Batches are small and begin anywhere, so each
 //! 4 KiB page would be allocated, entered and accounted separately, which costs more than copying
-//! the records. The append that first reaches a piece of [`PIECE_BYTES`] therefore fills it up with
+//! the records. The append that first reaches a piece of [`ALIGNMENT_BYTES`] therefore fills it up with
 //! zeroes. This nearly halves the CPU time of an append on such file systems and costs little on
 //! others; pieces of 256 KiB cost more than they save.
 //!
@@ -14,16 +14,16 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The padding alignment. It is small in tests, so that most of them exercise padding.
-pub(super) const PIECE_BYTES: u64 = if cfg!(test) { 512 } else { 64 << 10 };
+pub(super) const ALIGNMENT_BYTES: u64 = if cfg!(test) { 512 } else { 64 << 10 };
 /// Shorter segments get no padding, because there may be thousands of them.
-const MIN_SEGMENT_BYTES: u64 = if cfg!(test) { PIECE_BYTES } else { 16 * PIECE_BYTES };
+const MIN_SEGMENT_BYTES: u64 = if cfg!(test) { ALIGNMENT_BYTES } else { 16 * ALIGNMENT_BYTES };
 
-static ZEROES: [u8; PIECE_BYTES as usize] = [0; PIECE_BYTES as usize];
+static ZEROES: [u8; ALIGNMENT_BYTES as usize] = [0; ALIGNMENT_BYTES as usize];
 
 /// Returns whether `[end, file_end)`, if it contains only zeroes, may be padding. Padding always
 /// ends on a piece's boundary; other zeroes are the remains of records.
 pub(super) fn may_be_padding(end: u64, file_end: u64) -> bool {
-    file_end.is_multiple_of(PIECE_BYTES) && file_end.saturating_sub(end) <= PIECE_BYTES
+    file_end.is_multiple_of(ALIGNMENT_BYTES) && file_end.saturating_sub(end) <= ALIGNMENT_BYTES
 }
 
 /// The padding after a segment's last batch. Only the holder of the log's writer lock changes it.
@@ -37,28 +37,28 @@ pub(super) struct Padding {
 
 impl Padding {
     /// Returns the zeroes to write after records that fill `[start, end)` of the file.
-    pub(super) fn behind(&self, start: u64, end: u64) -> &'static [u8] {
+    pub(super) fn zeroes_after(&self, start: u64, end: u64) -> &'static [u8] {
         if start < MIN_SEGMENT_BYTES || end <= self.file_end.load(Ordering::Relaxed) {
             return &[];
         }
-        &ZEROES[..(end.next_multiple_of(PIECE_BYTES) - end) as usize]
+        &ZEROES[..(end.next_multiple_of(ALIGNMENT_BYTES) - end) as usize]
     }
 
     /// Notes that the file was written up to `end`, followed by `zeroes` bytes of padding.
-    pub(super) fn is_written(&self, end: u64, zeroes: usize) {
+    pub(super) fn record_write(&self, end: u64, zeroes: usize) {
         if zeroes > 0 {
             self.file_end.store(end + zeroes as u64, Ordering::Relaxed);
         } else if self.file_end.load(Ordering::Relaxed) <= end {
-            self.is_gone();
+            self.mark_removed();
         }
     }
 
     /// Records that the padding was removed.
-    pub(super) fn is_gone(&self) {
+    pub(super) fn mark_removed(&self) {
         self.file_end.store(0, Ordering::Relaxed);
     }
 
-    pub(super) fn is_there(&self) -> bool {
+    pub(super) fn is_present(&self) -> bool {
         self.file_end.load(Ordering::Relaxed) > 0
     }
 
@@ -77,16 +77,16 @@ mod tests {
     use crate::storage::log::{AppendOrigin, FetchIsolation, Log};
 
     /// Appends that many batches of about 100 bytes.
-    fn fill(log: &Log, batches: usize) {
+    fn append_batches(log: &Log, batches: usize) {
         for _ in 0..batches {
             produce(log, &plain_batch(START_MS, &["some thirty bytes for a record"]));
         }
     }
 
     /// Returns a log that is long enough to have padding.
-    fn in_use(fixture: &Fixture) -> Log {
+    fn padded_log(fixture: &Fixture) -> Log {
         let log = fixture.open();
-        fill(&log, 100);
+        append_batches(&log, 100);
         assert!(log.size_bytes() > MIN_SEGMENT_BYTES);
         log
     }
@@ -96,33 +96,33 @@ mod tests {
         log.segment_paths().iter().map(|path| fs::size(path).expect("a size").expect("a file")).collect()
     }
 
-    fn count(log: &Log) -> usize {
+    fn count_records(log: &Log) -> usize {
         records_from(log, 0, 1000, FetchIsolation::HighWatermark).len()
     }
 
     #[test]
     fn an_active_log_is_padded() {
         let fixture = Fixture::new(LogConfig::default());
-        let log = in_use(&fixture);
+        let log = padded_log(&fixture);
         let (size, file_size) = (log.size_bytes(), file_sizes(&log)[0]);
-        assert!(file_size > size && file_size.is_multiple_of(PIECE_BYTES), "{size} {file_size}");
-        assert_eq!(count(&log), 100);
+        assert!(file_size > size && file_size.is_multiple_of(ALIGNMENT_BYTES), "{size} {file_size}");
+        assert_eq!(count_records(&log), 100);
         assert!(log.remove_idle_padding().expect("looked"), "it has grown");
         assert!(!log.remove_idle_padding().expect("removed"), "it has not");
         assert_eq!(file_sizes(&log), [size]);
-        fill(&log, 10);
+        append_batches(&log, 10);
         assert!(file_sizes(&log)[0] > log.size_bytes());
-        assert_eq!(count(&log), 110);
+        assert_eq!(count_records(&log), 110);
     }
 
     #[test]
     fn a_finished_segment_ends_with_its_last_batch() {
         let fixture = Fixture::new(LogConfig::default());
-        let log = in_use(&fixture);
+        let log = padded_log(&fixture);
         log.roll().expect("rolled");
         let size = log.size_bytes();
         assert_eq!(file_sizes(&log)[0], size);
-        fill(&log, 100);
+        append_batches(&log, 100);
         log.close().expect("closed");
         assert_eq!(file_sizes(&log).iter().sum::<u64>(), log.size_bytes());
     }
@@ -131,7 +131,7 @@ mod tests {
     fn recovery_truncates_only_the_padding() {
         for is_flushed in [false, true] {
             let fixture = Fixture::new(LogConfig::default());
-            let log = in_use(&fixture);
+            let log = padded_log(&fixture);
             if is_flushed {
                 log.flush().expect("flushed");
             }
@@ -141,19 +141,19 @@ mod tests {
             let again = Log::open(crate::storage::log::LogOptions { recovery_point, ..fixture.options() }).expect("opened");
             assert_eq!((again.size_bytes(), file_sizes(&again)), (size, vec![size]));
             again.update_high_watermark(again.log_end_offset());
-            assert_eq!(count(&again), 100);
+            assert_eq!(count_records(&again), 100);
         }
     }
 
     #[test]
     fn recovery_keeps_the_segments_after_a_padded_one() {
         let fixture = Fixture::new(LogConfig::default());
-        let log = in_use(&fixture);
+        let log = padded_log(&fixture);
         log.roll().expect("rolled");
-        fill(&log, 5);
+        append_batches(&log, 5);
         // As after a power cut that came before the file's new length was durable.
         let first = &log.segment_paths()[0];
-        let padded = fs::size(first).expect("a size").expect("a file").next_multiple_of(PIECE_BYTES);
+        let padded = fs::size(first).expect("a size").expect("a file").next_multiple_of(ALIGNMENT_BYTES);
         fs::set_len(&fs::open_for_writing(first).expect("opened"), first, padded).expect("padded");
         drop(log);
         let again = fixture.open();
@@ -163,13 +163,13 @@ mod tests {
     #[test]
     fn a_nearly_full_disk_appends_without_padding() {
         let fixture = Fixture::new(LogConfig::default());
-        let log = in_use(&fixture);
+        let log = padded_log(&fixture);
         let batch = plain_batch(START_MS, &["some thirty bytes for a record"]);
-        fs::faults::leave_space(4 * batch.len() as u64 + 50);
+        fs::faults::set_free_space(4 * batch.len() as u64 + 50);
         let appended = (0..10).take_while(|_| log.append_as_leader(&batch, 0, AppendOrigin::Client).is_ok()).count();
         fs::faults::clear();
         assert!((1..=4).contains(&appended), "{appended}");
-        fill(&log, 1);
-        assert_eq!(count(&log), 101 + appended);
+        append_batches(&log, 1);
+        assert_eq!(count_records(&log), 101 + appended);
     }
 }

@@ -29,7 +29,7 @@ pub(super) use append::ProducerAppend;
 pub use snapshot::{SnapshotProblem, SnapshotProducer, snapshot_producers};
 use snapshot::{parse_snapshot, snapshot_bytes};
 
-const BATCHES_KEPT: usize = 5;
+const NUM_BATCHES_TO_RETAIN: usize = 5;
 
 /// The content of the control record that ends a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ impl ProducerEntry {
     }
 
     fn add_batch(&mut self, batch: BatchMetadata) {
-        if self.batches.len() == BATCHES_KEPT {
+        if self.batches.len() == NUM_BATCHES_TO_RETAIN {
             self.batches.pop_front();
         }
         self.batches.push_back(batch);
@@ -248,7 +248,7 @@ impl ProducerState {
     }
 
     /// Adds the recent batches from `replayed`, since a snapshot has only each producer's last.
-    pub(super) fn remember_batches(&mut self, mut replayed: ProducerState) {
+    pub(super) fn merge_cached_batches(&mut self, mut replayed: ProducerState) {
         for (id, entry) in &mut self.producers {
             if let Some(known) = replayed.producers.remove(id)
                 && (known.producer_epoch, known.batches.back()) == (entry.producer_epoch, entry.batches.back())
@@ -259,7 +259,7 @@ impl ProducerState {
     }
 
     /// Copies all producer state from `other`. Both logs must end at the same offset.
-    pub(super) fn continue_from(&mut self, other: &ProducerState) {
+    pub(super) fn copy_state_from(&mut self, other: &ProducerState) {
         self.producers.clone_from(&other.producers);
         self.verifications.clone_from(&other.verifications);
         self.ongoing.clone_from(&other.ongoing);
@@ -310,9 +310,9 @@ impl ProducerState {
     }
 
     /// Returns the producer's oldest cached offset, if `batch` may duplicate an earlier batch.
-    pub(super) fn forgotten_before(&self, batch: &ProducerBatch) -> Option<i64> {
+    pub(super) fn uncached_batches_end_offset(&self, batch: &ProducerBatch) -> Option<i64> {
         let entry = self.producers.get(&batch.producer_id).filter(|entry| entry.producer_epoch == batch.producer_epoch)?;
-        let oldest = entry.batches.front().filter(|_| entry.batches.len() < BATCHES_KEPT)?;
+        let oldest = entry.batches.front().filter(|_| entry.batches.len() < NUM_BATCHES_TO_RETAIN)?;
         (batch.last_sequence < oldest.first_sequence()).then(|| oldest.first_offset())
     }
 
@@ -403,7 +403,7 @@ impl ProducerState {
     pub(super) fn oldest_batches(&self) -> BTreeMap<i64, (i64, usize)> {
         let oldest = |(&id, entry): (&i64, &ProducerEntry)| {
             let first = entry.batches.front()?;
-            Some((id, (first.first_offset(), if first.first_sequence() == 0 { 0 } else { BATCHES_KEPT - entry.batches.len() })))
+            Some((id, (first.first_offset(), if first.first_sequence() == 0 { 0 } else { NUM_BATCHES_TO_RETAIN - entry.batches.len() })))
         };
         self.producers.iter().filter_map(oldest).collect()
     }
@@ -448,7 +448,7 @@ impl ProducerState {
     }
 
     /// Fills an empty state from the content of the snapshot at `offset`.
-    pub(super) fn begin_with(&mut self, offset: i64, snapshot: &[u8]) -> Result<(), StorageError> {
+    pub(super) fn load_snapshot_bytes(&mut self, offset: i64, snapshot: &[u8]) -> Result<(), StorageError> {
         let producers = parse_snapshot(snapshot).map_err(|it| StorageError::new(self.snapshot_path(offset), std::io::Error::other(it)))?;
         self.fill(offset, producers);
         Ok(())

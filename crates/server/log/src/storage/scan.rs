@@ -9,18 +9,18 @@ use std::path::Path;
 
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView};
 
-use super::bad_blocks::{BLOCK_BYTES, BadBlocks, block_at, blocks_of};
+use super::bad_blocks::{BLOCK_BYTES, BadBlocks, block_at, split_into_blocks};
 use super::errors::StorageError;
 use super::fs;
 use super::fs::uncached;
 
 /// The bytes read at a time for headers only: about the distance between two index entries.
-const HEADER_CHUNK: usize = 8 * 1024;
+const HEADER_CHUNK_BYTES: usize = 8 * 1024;
 /// The bytes read at a time for whole batches.
-const BATCH_CHUNK: usize = 256 * 1024;
+const BATCH_CHUNK_BYTES: usize = 256 * 1024;
 
 /// A read buffer over a range of a file.
-pub(super) struct Window<'a> {
+pub(super) struct ReadWindow<'a> {
     file: &'a File,
     path: &'a Path,
     end: u64,
@@ -36,24 +36,24 @@ pub(super) struct Window<'a> {
     known_bad: Option<&'a BadBlocks>,
 }
 
-impl<'a> Window<'a> {
+impl<'a> ReadWindow<'a> {
     /// Returns a window on the first `end` bytes, which reads at least `chunk` bytes at a time.
-    pub(super) fn new(file: &'a File, path: &'a Path, end: u64, chunk: usize) -> Window<'a> {
-        Window { file, path, end, start: 0, buffer: Vec::new(), held: 0..0, chunk, is_uncached: false, bad: None, known_bad: None }
+    pub(super) fn new(file: &'a File, path: &'a Path, end: u64, chunk: usize) -> ReadWindow<'a> {
+        ReadWindow { file, path, end, start: 0, buffer: Vec::new(), held: 0..0, chunk, is_uncached: false, bad: None, known_bad: None }
     }
 
     /// Makes the window skip the blocks in `known_bad`, and record new ones there.
-    pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> Window<'a> {
-        Window { known_bad: Some(known_bad), ..self }
+    pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> ReadWindow<'a> {
+        ReadWindow { known_bad: Some(known_bad), ..self }
     }
 
     /// Returns a window sized for a sequential read of about `bytes`.
-    pub(super) fn for_bytes(file: &'a File, path: &'a Path, end: u64, bytes: u64) -> Window<'a> {
-        Window::new(file, path, end, usize::try_from(bytes).unwrap_or(BATCH_CHUNK).clamp(HEADER_CHUNK, BATCH_CHUNK))
+    pub(super) fn with_read_size(file: &'a File, path: &'a Path, end: u64, bytes: u64) -> ReadWindow<'a> {
+        ReadWindow::new(file, path, end, usize::try_from(bytes).unwrap_or(BATCH_CHUNK_BYTES).clamp(HEADER_CHUNK_BYTES, BATCH_CHUNK_BYTES))
     }
 
-    pub(super) fn uncached(file: &'a File, path: &'a Path, end: u64) -> Window<'a> {
-        Window { is_uncached: true, ..Window::new(file, path, end, BATCH_CHUNK) }
+    pub(super) fn uncached(file: &'a File, path: &'a Path, end: u64) -> ReadWindow<'a> {
+        ReadWindow { is_uncached: true, ..ReadWindow::new(file, path, end, BATCH_CHUNK_BYTES) }
     }
 
     /// Returns `wanted` bytes from `position` on, fewer only at the end.
@@ -61,17 +61,17 @@ impl<'a> Window<'a> {
         let path = self.path;
         match self.readable_bytes(position, wanted)? {
             (bytes, None) => Ok(bytes),
-            (_, Some(bad)) => Err(StorageError::of_bad_block(path, bad.start)),
+            (_, Some(bad)) => Err(StorageError::from_bad_block(path, bad.start)),
         }
     }
 
-    /// As [`Window::bytes`], but stops at unreadable bytes, and then also returns where those are.
+    /// As [`ReadWindow::bytes`], but stops at unreadable bytes, and then also returns where those are.
     pub(super) fn readable_bytes(&mut self, position: u64, wanted: usize) -> Result<(&[u8], Option<Range<u64>>), StorageError> {
         let available = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = wanted.min(available);
         let is_held = position + wanted as u64 <= self.start + (self.held.end - self.held.start) as u64;
         if position < self.start || (!is_held && self.bad.as_ref().is_none_or(|bad| bad.end <= position)) {
-            self.read_until_bad(position..position + wanted.max(self.chunk).min(available) as u64)?;
+            self.read_until_bad_block(position..position + wanted.max(self.chunk).min(available) as u64)?;
         }
         let from = (self.held.start + (position - self.start) as usize).min(self.held.end);
         let bytes = &self.buffer[from..(from + wanted).min(self.held.end)];
@@ -91,15 +91,15 @@ impl<'a> Window<'a> {
         Ok(())
     }
 
-    fn read_until_bad(&mut self, bytes: Range<u64>) -> Result<(), StorageError> {
+    fn read_until_bad_block(&mut self, bytes: Range<u64>) -> Result<(), StorageError> {
         self.bad = None;
-        let mut bad = self.known_bad.and_then(|known| known.first_in(bytes.clone()));
+        let mut bad = self.known_bad.and_then(|known| known.first_overlapping(bytes.clone()));
         let (position, end) = (bytes.start, bad.as_ref().map_or(bytes.end, |bad| bad.start.max(bytes.start)));
         match self.read(position, (end - position) as usize) {
             // Reading each block by itself finds the bad one, and retries a transient error.
             Err(error) if error.is_unreadable() => {
                 let mut content = Vec::new();
-                for block in blocks_of(position..end) {
+                for block in split_into_blocks(position..end) {
                     match self.read(block.start, (block.end - block.start) as usize) {
                         Err(error) if error.is_unreadable() => {
                             bad = Some(self.known_bad.map_or(block_at(block.start), |known| known.add(block.start)));
@@ -128,7 +128,7 @@ impl<'a> Window<'a> {
             self.held.end = if let Some(buffer) = self.buffer.get_mut(..len) {
                 fs::read_at(self.file, self.path, buffer, position)?
             } else {
-                self.buffer = fs::read_new_at(self.file, self.path, len, position)?;
+                self.buffer = fs::read_vec_at(self.file, self.path, len, position)?;
                 self.buffer.len()
             };
             return Ok(());
@@ -159,20 +159,20 @@ pub(super) enum NextHeader {
 }
 
 /// The headers of the batches in `[position, end)`.
-pub(super) struct Headers<'a> {
-    window: Window<'a>,
+pub(super) struct HeaderScanner<'a> {
+    window: ReadWindow<'a>,
     position: u64,
 }
 
-impl<'a> Headers<'a> {
-    pub(super) fn new(file: &'a File, path: &'a Path, position: u64, end: u64) -> Headers<'a> {
-        Headers { window: Window::new(file, path, end, HEADER_CHUNK), position }
+impl<'a> HeaderScanner<'a> {
+    pub(super) fn new(file: &'a File, path: &'a Path, position: u64, end: u64) -> HeaderScanner<'a> {
+        HeaderScanner { window: ReadWindow::new(file, path, end, HEADER_CHUNK_BYTES), position }
     }
 
-    /// As [`Window::with_bad_blocks`]. A header in a bad block is then [`NextHeader::Unreadable`] instead of
+    /// As [`ReadWindow::with_bad_blocks`]. A header in a bad block is then [`NextHeader::Unreadable`] instead of
     /// an error.
-    pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> Headers<'a> {
-        Headers { window: self.window.with_bad_blocks(known_bad), ..self }
+    pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> HeaderScanner<'a> {
+        HeaderScanner { window: self.window.with_bad_blocks(known_bad), ..self }
     }
 
     /// Returns what follows without moving on.
@@ -202,7 +202,7 @@ impl<'a> Headers<'a> {
     }
 
     /// Seeks to the position that `find` locates in the window.
-    pub(super) fn seek_with(&mut self, find: impl FnOnce(&mut Window<'a>, u64) -> Result<u64, StorageError>) -> Result<(), StorageError> {
+    pub(super) fn seek_with(&mut self, find: impl FnOnce(&mut ReadWindow<'a>, u64) -> Result<u64, StorageError>) -> Result<(), StorageError> {
         let end = self.window.end;
         self.position = find(&mut self.window, end)?;
         Ok(())
@@ -210,14 +210,14 @@ impl<'a> Headers<'a> {
 }
 
 /// The whole batches in `[position, end)`.
-pub(super) struct WholeBatches<'a> {
-    window: Window<'a>,
+pub(super) struct BatchScanner<'a> {
+    window: ReadWindow<'a>,
     position: u64,
 }
 
-impl<'a> WholeBatches<'a> {
-    pub(super) fn new(file: &'a File, path: &'a Path, position: u64, end: u64) -> WholeBatches<'a> {
-        WholeBatches { window: Window::new(file, path, end, BATCH_CHUNK), position }
+impl<'a> BatchScanner<'a> {
+    pub(super) fn new(file: &'a File, path: &'a Path, position: u64, end: u64) -> BatchScanner<'a> {
+        BatchScanner { window: ReadWindow::new(file, path, end, BATCH_CHUNK_BYTES), position }
     }
 
     pub(super) fn position(&self) -> u64 {

@@ -41,7 +41,7 @@ use super::index::OffsetIndex;
 use super::open_files::LazyFile;
 use super::padding::Padding;
 use super::producer_state::CompletedTxn;
-use super::scan::{Headers, NextHeader, Window};
+use super::scan::{HeaderScanner, NextHeader, ReadWindow};
 use super::time_index::{TimeIndex, TimestampOffset};
 use super::txn_index::{AbortedTxn, TxnIndex};
 
@@ -62,7 +62,7 @@ pub(super) use walk::Boundary;
 
 /// The offset, byte position and size of a batch in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub(super) struct BatchPosition {
     pub(super) base_offset: i64,
     pub(super) position: u64,
     pub(super) size_bytes: usize,
@@ -105,7 +105,7 @@ impl Inner {
     }
 
     /// Notes a batch that begins at `position`, and adds index entries if they are due.
-    fn note_batch(&mut self, header: &BatchHeader, position: u64, index_interval_bytes: u64) -> Result<(), StorageError> {
+    fn index_batch(&mut self, header: &BatchHeader, position: u64, index_interval_bytes: u64) -> Result<(), StorageError> {
         if header.max_timestamp > self.max_timestamp()?.timestamp {
             self.max_timestamp = Some(TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() });
         }
@@ -162,7 +162,7 @@ pub(super) fn segment_path(dir: &Path, base_offset: i64, suffix: &str, second: &
 
 impl Segment {
     /// Returns an empty segment. Its files must not exist; the first append creates them.
-    pub(super) fn begin(dir: &Path, base_offset: i64, config: &LogConfig, now_ms: i64) -> Segment {
+    pub(super) fn new_empty(dir: &Path, base_offset: i64, config: &LogConfig, now_ms: i64) -> Segment {
         let path = |suffix| segment_path(dir, base_offset, suffix, "");
         Segment {
             base_offset,
@@ -174,9 +174,9 @@ impl Segment {
             roll_jitter_ms: roll_jitter_ms(config),
             failed_sync: Mutex::default(),
             inner: Mutex::new(Inner {
-                offset_index: OffsetIndex::missing(path(INDEX_SUFFIX), base_offset, config.segment_index_bytes),
-                time_index: TimeIndex::missing(path(TIME_INDEX_SUFFIX), base_offset, config.segment_index_bytes),
-                txn_index: TxnIndex::missing(path(TXN_INDEX_SUFFIX), base_offset),
+                offset_index: OffsetIndex::new_uncreated(path(INDEX_SUFFIX), base_offset, config.segment_index_bytes),
+                time_index: TimeIndex::new_uncreated(path(TIME_INDEX_SUFFIX), base_offset, config.segment_index_bytes),
+                txn_index: TxnIndex::new_uncreated(path(TXN_INDEX_SUFFIX), base_offset),
                 max_timestamp: None,
                 first_batch_timestamp: None,
                 created_ms: now_ms,
@@ -268,12 +268,12 @@ impl Segment {
     }
 
     /// Returns a window on the first `end` bytes of the file, sized to read about `bytes`.
-    fn window<'a>(&'a self, file: &'a File, end: u64, bytes: u64) -> Window<'a> {
-        Window::for_bytes(file, self.path(), end, bytes).with_bad_blocks(&self.bad_blocks)
+    fn window<'a>(&'a self, file: &'a File, end: u64, bytes: u64) -> ReadWindow<'a> {
+        ReadWindow::with_read_size(file, self.path(), end, bytes).with_bad_blocks(&self.bad_blocks)
     }
 
-    fn headers<'a>(&'a self, file: &'a File, position: u64, end: u64) -> Headers<'a> {
-        Headers::new(file, self.path(), position, end).with_bad_blocks(&self.bad_blocks)
+    fn headers<'a>(&'a self, file: &'a File, position: u64, end: u64) -> HeaderScanner<'a> {
+        HeaderScanner::new(file, self.path(), position, end).with_bad_blocks(&self.bad_blocks)
     }
 
     /// Returns `[position, position + len)` of the file, to be read when it is sent, or its bytes
@@ -290,7 +290,7 @@ impl Segment {
     }
 
     /// Returns whether `position` was written after the second-to-last [`Segment::age`].
-    pub(super) fn is_fresh(&self, position: u64) -> bool {
+    pub(super) fn is_recently_written(&self, position: u64) -> bool {
         position >= self.fresh_from[0].load(Ordering::Relaxed)
     }
 
@@ -299,7 +299,7 @@ impl Segment {
     }
 
     pub(super) fn is_damaged(&self) -> bool {
-        self.damage.is_there()
+        self.damage.is_present()
     }
 
     pub(super) fn is_created(&self) -> bool {
@@ -320,12 +320,12 @@ impl Segment {
     }
 
     /// Returns whether a segment at `base_offset` can hold `offset`. Its indexes have 31 bits.
-    pub(super) fn can_span(base_offset: i64, offset: i64) -> bool {
+    pub(super) fn can_hold_offset(base_offset: i64, offset: i64) -> bool {
         (0..=i64::from(i32::MAX)).contains(&offset.wrapping_sub(base_offset))
     }
 
     fn is_relative(&self, offset: i64) -> bool {
-        Segment::can_span(self.base_offset, offset)
+        Segment::can_hold_offset(self.base_offset, offset)
     }
 
     /// Returns whether an append with these properties must go to a new segment.
@@ -373,7 +373,7 @@ impl Segment {
         Ok(first)
     }
 
-    /// Creates the files of a segment from [`Segment::begin`], unless they exist.
+    /// Creates the files of a segment from [`Segment::new_empty`], unless they exist.
     pub(super) fn create_files(&self) -> Result<(), StorageError> {
         if !self.is_created() {
             self.file.open_or_create()?;
@@ -401,7 +401,7 @@ impl Segment {
             let parts = batches.iter().flat_map(|batch| [&batch.header_bytes, &*batch.payload]).chain(zeroes);
             fs::write_vectored_at(&file, self.path(), &mut parts.map(IoSlice::new).collect::<Vec<_>>(), start)
         };
-        let mut zeroes = if more_follows { self.padding.behind(start, end) } else { &[] };
+        let mut zeroes = if more_follows { self.padding.zeroes_after(start, end) } else { &[] };
         let mut written = write(zeroes);
         if !zeroes.is_empty() && written.as_ref().is_err_and(StorageError::is_full) {
             // There may still be space for the records alone.
@@ -412,10 +412,10 @@ impl Segment {
             // Without this, a partly written batch would look like the torn end of an acknowledged
             // one; recovery would cut it as well.
             fs::set_len(&file, self.path(), start)?;
-            self.padding.is_gone();
+            self.padding.mark_removed();
             return Err(error);
         }
-        self.padding.is_written(end, zeroes.len());
+        self.padding.record_write(end, zeroes.len());
         let mut inner = self.inner();
         self.size.store(end, Ordering::Release);
         if let Some(last) = batches.last() {
@@ -425,13 +425,13 @@ impl Segment {
         let mut position = start;
         for batch in batches {
             let (base_offset, size_bytes) = (batch.header.base_offset, batch.size_bytes());
-            inner.latest.push(Position { base_offset, position, size_bytes }, batch.header.last_offset());
+            inner.latest.push(BatchPosition { base_offset, position, size_bytes }, batch.header.last_offset());
             position += size_bytes as u64;
         }
         self.load_max_timestamp(&mut inner)?;
         let mut position = start;
         for batch in batches {
-            inner.note_batch(&batch.header, position, self.index_interval_bytes)?;
+            inner.index_batch(&batch.header, position, self.index_interval_bytes)?;
             position += batch.size_bytes() as u64;
         }
         Ok(start)
@@ -490,7 +490,7 @@ impl Segment {
             self.bad_blocks.forget(|bad| bad.start >= position);
             self.size.store(position, Ordering::Release);
             fs::set_len(&file, self.path(), position)?;
-            self.padding.is_gone();
+            self.padding.mark_removed();
             // Recovery finds an index entry without its batch, but not an aborted transaction
             // without its entry.
             fs::sync(&file, self.path())?;
@@ -508,18 +508,18 @@ impl Segment {
         // The batch with the largest timestamp may be gone: start from the last index entry and
         // look for a larger one in the batches after it.
         let max = inner.time_index.last()?;
-        inner.max_timestamp = Some(self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+        inner.max_timestamp = Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         Ok(())
     }
 
     pub(super) fn has_padding(&self) -> bool {
-        self.padding.is_there()
+        self.padding.is_present()
     }
 
     fn remove_padding(&self) -> Result<(), StorageError> {
-        if self.padding.is_there() {
+        if self.padding.is_present() {
             fs::set_len(&*self.file()?, self.path(), self.size_bytes())?;
-            self.padding.is_gone();
+            self.padding.mark_removed();
         }
         Ok(())
     }
@@ -527,10 +527,10 @@ impl Segment {
     /// Removes the padding if nothing was appended since the last call. Returns whether there is
     /// padding left.
     pub(super) fn remove_idle_padding(&self) -> Result<bool, StorageError> {
-        if self.padding.is_there() && !self.padding.is_in_use(self.size_bytes()) {
+        if self.padding.is_present() && !self.padding.is_in_use(self.size_bytes()) {
             self.remove_padding()?;
         }
-        Ok(self.padding.is_there())
+        Ok(self.padding.is_present())
     }
 
     /// Adds the last entry of the time index and writes all index files out. Called before the next
@@ -547,8 +547,8 @@ impl Segment {
     }
 
     /// Returns whether a file was created since the last call; the directory must then be synced.
-    pub(super) fn take_has_new_name(&self) -> bool {
-        self.inner().txn_index.take_has_new_name()
+    pub(super) fn take_needs_dir_sync(&self) -> bool {
+        self.inner().txn_index.take_needs_dir_sync()
     }
 
     /// Syncs only the `.log` file. The kernel reports a lost write to just one fsync, so syncs are

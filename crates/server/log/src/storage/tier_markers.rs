@@ -8,10 +8,10 @@ use super::fs;
 /// Marks a log that may lack uploaded records, until checked against the store or a leader.
 ///
 /// Invariant: the file is durable before the recovery point, which showed the loss, is lowered.
-pub(super) const LOST_END: &str = "lost-end";
+pub(super) const MISSING_TAIL_FILE: &str = "lost-end";
 
 /// The log is tiered. Its topic's configs may no longer show that when the node starts again.
-pub(super) const TIERED: &str = "tiered";
+pub(super) const TIERED_MARKER_FILE: &str = "tiered";
 
 /// The marker files found in a log's directory.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -20,19 +20,19 @@ pub(super) struct TierMarkers {
     pub(super) was_tiered: bool,
 }
 
-pub(super) fn write_lost_end(dir: &Path, has_lost_end: bool) -> Result<(), StorageError> {
-    let path = dir.join(LOST_END);
+pub(super) fn write_missing_tail_marker(dir: &Path, has_lost_end: bool) -> Result<(), StorageError> {
+    let path = dir.join(MISSING_TAIL_FILE);
     // A file that a power cut brings back costs only one more comparison.
-    unless_full(if has_lost_end { fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir)) } else { fs::remove_file(&path) })
+    ignore_disk_full(if has_lost_end { fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir)) } else { fs::remove_file(&path) })
 }
 
 /// Does not sync, because the directory is synced before any local segment is deleted.
-pub(super) fn write_tiered(dir: &Path, is_tiered: bool) -> Result<(), StorageError> {
-    let path = dir.join(TIERED);
-    unless_full(if is_tiered { fs::write(&path, &[]) } else { fs::remove_file(&path) })
+pub(super) fn write_tiered_marker(dir: &Path, is_tiered: bool) -> Result<(), StorageError> {
+    let path = dir.join(TIERED_MARKER_FILE);
+    ignore_disk_full(if is_tiered { fs::write(&path, &[]) } else { fs::remove_file(&path) })
 }
 
 /// A full disk must not take the log offline.
-fn unless_full(result: Result<(), StorageError>) -> Result<(), StorageError> {
+fn ignore_disk_full(result: Result<(), StorageError>) -> Result<(), StorageError> {
     result.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
 }

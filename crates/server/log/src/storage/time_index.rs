@@ -26,13 +26,13 @@ pub(super) struct TimeIndex {
 
 impl TimeIndex {
     pub(super) fn new(path: PathBuf, base_offset: i64, max_bytes: i32, create: bool) -> Result<TimeIndex, StorageError> {
-        let file = if create { EntryFile::create(path)? } else { EntryFile::existing(path)? };
+        let file = if create { EntryFile::create(path)? } else { EntryFile::from_existing(path)? };
         Ok(TimeIndex { base_offset, max_entries: max_bytes.max(0) as usize / ENTRY_SIZE, last: None, file })
     }
 
-    pub(super) fn missing(path: PathBuf, base_offset: i64, max_bytes: i32) -> TimeIndex {
+    pub(super) fn new_uncreated(path: PathBuf, base_offset: i64, max_bytes: i32) -> TimeIndex {
         let max_entries = max_bytes.max(0) as usize / ENTRY_SIZE;
-        TimeIndex { base_offset, max_entries, last: None, file: EntryFile::missing(path) }
+        TimeIndex { base_offset, max_entries, last: None, file: EntryFile::new_uncreated(path) }
     }
 
     fn parse(&self, entry: &[u8; ENTRY_SIZE]) -> TimestampOffset {
@@ -102,23 +102,23 @@ fn timestamp(entry: &[u8; ENTRY_SIZE]) -> i64 {
 mod tests {
     use super::*;
 
-    fn at(timestamp: i64, offset: i64) -> TimestampOffset {
+    fn index_entry(timestamp: i64, offset: i64) -> TimestampOffset {
         TimestampOffset { timestamp, offset }
     }
 
     #[test]
-    fn only_growing_timestamps_are_entered() {
+    fn only_increasing_timestamps_are_indexed() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let mut index = TimeIndex::new(dir.path().join("x.timeindex"), 10, 1200, true).expect("created");
-        assert_eq!(index.last().expect("read"), at(-1, 10));
-        for entry in [at(100, 12), at(100, 14), at(90, 15), at(200, 16)] {
+        assert_eq!(index.last().expect("read"), index_entry(-1, 10));
+        for entry in [index_entry(100, 12), index_entry(100, 14), index_entry(90, 15), index_entry(200, 16)] {
             index.maybe_append(entry).expect("appended");
         }
         assert_eq!(index.file.len(), 2);
-        assert_eq!(index.lookup(99).expect("found"), at(-1, 10));
-        assert_eq!(index.lookup(199).expect("found"), at(100, 12));
-        assert_eq!(index.lookup(200).expect("found"), at(200, 16));
+        assert_eq!(index.lookup(99).expect("found"), index_entry(-1, 10));
+        assert_eq!(index.lookup(199).expect("found"), index_entry(100, 12));
+        assert_eq!(index.lookup(200).expect("found"), index_entry(200, 16));
         index.truncate_to(16).expect("truncated");
-        assert_eq!(index.last().expect("read"), at(100, 12));
+        assert_eq!(index.last().expect("read"), index_entry(100, 12));
     }
 }

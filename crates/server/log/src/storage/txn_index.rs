@@ -48,11 +48,11 @@ pub(super) struct TxnIndex {
 
 impl TxnIndex {
     pub(super) fn new(path: PathBuf, base_offset: i64) -> Result<TxnIndex, StorageError> {
-        Ok(TxnIndex { base_offset, has_new_name: false, file: EntryFile::existing(path)? })
+        Ok(TxnIndex { base_offset, has_new_name: false, file: EntryFile::from_existing(path)? })
     }
 
-    pub(super) fn missing(path: PathBuf, base_offset: i64) -> TxnIndex {
-        TxnIndex { base_offset, has_new_name: false, file: EntryFile::missing(path) }
+    pub(super) fn new_uncreated(path: PathBuf, base_offset: i64) -> TxnIndex {
+        TxnIndex { base_offset, has_new_name: false, file: EntryFile::new_uncreated(path) }
     }
 
     pub(super) fn append(&mut self, txn: AbortedTxn) -> Result<(), StorageError> {
@@ -64,7 +64,7 @@ impl TxnIndex {
     }
 
     /// Returns whether the file was created since the last call.
-    pub(super) fn take_has_new_name(&mut self) -> bool {
+    pub(super) fn take_needs_dir_sync(&mut self) -> bool {
         std::mem::take(&mut self.has_new_name)
     }
 

@@ -30,7 +30,7 @@ impl TxnIndexList {
     }
 
     /// Returns whether the index of the segment at `base_offset` had more than `len` entries.
-    pub(super) fn had_more(&self, base_offset: i64, len: usize) -> bool {
+    pub(super) fn had_more_entries(&self, base_offset: i64, len: usize) -> bool {
         self.0.get(&base_offset).is_some_and(|listed| *listed > len)
     }
 

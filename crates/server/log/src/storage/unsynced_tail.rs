@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use super::errors::StorageError;
 use super::fs;
 
-const SUFFIX: &str = ".unsynced.deleted";
+const MARKER_SUFFIX: &str = ".unsynced.deleted";
 
 /// The marker file that says where a log's possibly unsynced segments begin.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,19 +29,19 @@ pub(super) struct UnsyncedTail {
     is_durable: bool,
 }
 
-fn path(dir: &Path, offset: i64) -> PathBuf {
-    dir.join(format!("{offset:020}{SUFFIX}"))
+fn marker_path(dir: &Path, offset: i64) -> PathBuf {
+    dir.join(format!("{offset:020}{MARKER_SUFFIX}"))
 }
 
-fn offset_of(path: &Path) -> Option<i64> {
-    path.file_name()?.to_str()?.strip_suffix(SUFFIX)?.parse().ok()
+fn parse_marker_offset(path: &Path) -> Option<i64> {
+    path.file_name()?.to_str()?.strip_suffix(MARKER_SUFFIX)?.parse().ok()
 }
 
 impl UnsyncedTail {
     /// Finds the marker among a log's files. Of several, the highest offset wins.
-    pub(super) fn among(files: &[PathBuf]) -> UnsyncedTail {
+    pub(super) fn from_files(files: &[PathBuf]) -> UnsyncedTail {
         // A process that was killed may not have synced it.
-        UnsyncedTail { from: files.iter().filter_map(|path| offset_of(path)).max(), is_durable: false }
+        UnsyncedTail { from: files.iter().filter_map(|path| parse_marker_offset(path)).max(), is_durable: false }
     }
 
     /// Returns the base offset of the marked segment. Those before it are synced.
@@ -50,7 +50,7 @@ impl UnsyncedTail {
     }
 
     pub(super) fn is_file(&self, path: &Path) -> bool {
-        self.from.is_some() && offset_of(path) == self.from
+        self.from.is_some() && parse_marker_offset(path) == self.from
     }
 
     /// Returns whether the segment at `base_offset` began where its predecessor ended.
@@ -59,7 +59,7 @@ impl UnsyncedTail {
     }
 
     /// Makes the mark durable for all segments after the one at `base_offset`.
-    pub(super) fn cover_after(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn mark_segments_after(&mut self, dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         match self.from.filter(|from| *from <= base_offset) {
             Some(_) if self.is_durable => Ok(()),
             from => self.set(dir, from.unwrap_or(base_offset)),
@@ -85,9 +85,9 @@ impl UnsyncedTail {
 
     fn move_to(&mut self, dir: &Path, offset: i64) -> Result<(), StorageError> {
         // An operator may have removed the file because it ends in `.deleted`.
-        match self.from.map(|from| path(dir, from)).filter(|old| fs::exists(old)) {
-            Some(old) => fs::rename_unsynced(&old, &path(dir, offset))?,
-            None => fs::write(&path(dir, offset), &[])?,
+        match self.from.map(|from| marker_path(dir, from)).filter(|old| fs::exists(old)) {
+            Some(old) => fs::rename_unsynced(&old, &marker_path(dir, offset))?,
+            None => fs::write(&marker_path(dir, offset), &[])?,
         }
         self.from = Some(offset);
         Ok(())

@@ -6,8 +6,8 @@
 //! header changes, unless the topic wants another codec; then the batch is rewritten.
 //!
 //! The records of a compressed batch are checked like any others. The caller may have inflated and
-//! surveyed them already ([`Content`]); otherwise they are streamed. Only if the operator trusts the
-//! producers may a plausible header stand for them ([`Validator::can_trust`]).
+//! surveyed them already ([`BatchInspection`]); otherwise they are streamed. Only if the operator trusts the
+//! producers may a plausible header stand for them ([`Validator::can_skip_decompression`]).
 //!
 //! Invariant: nothing here needs the log's lock. Offsets and epoch are stamped later
 //! ([`StampedBatch::set_offset_and_epoch`]).
@@ -32,7 +32,7 @@ use ottla_wire::protocol::compression::Compression;
 
 use super::config::LogConfig;
 use super::errors::{AppendError, RecordError};
-use super::inflate::Content;
+use super::inflate::BatchInspection;
 use super::log::AppendOrigin;
 use super::segment::StampedBatch;
 
@@ -44,7 +44,7 @@ const INFLATED_BATCH_BYTES: u64 = 256 << 20;
 const INFLATED_BATCH_RATIO: u64 = 64;
 
 /// Batches ready to be stamped and appended.
-pub(super) struct Validated<'a> {
+pub(super) struct ValidatedBatches<'a> {
     pub(super) batches: Vec<StampedBatch<'a>>,
     /// -1 unless the topic stamps records with the time of the append.
     pub(super) log_append_time_ms: i64,
@@ -58,21 +58,21 @@ pub(super) struct Validator<'a> {
     pub(super) leader_epoch: i32,
     pub(super) now_ms: i64,
     /// What is known about the records of a client's batch.
-    pub(super) content: Content,
+    pub(super) content: BatchInspection,
     /// The limit for each record of a client's compressed batch, if the topic has one.
     pub(super) max_decompressed_message_bytes: Option<NonZeroU32>,
 }
 
 impl Validator<'_> {
     /// Checks `records` and prepares its batches. Ignores an incomplete batch at the end.
-    pub(super) fn validate<'a>(&self, records: &'a [u8]) -> Result<Validated<'a>, AppendError> {
+    pub(super) fn validate<'a>(&self, records: &'a [u8]) -> Result<ValidatedBatches<'a>, AppendError> {
         let stamps_append_time = self.config.message_timestamp_type == TimestampType::LogAppendTime;
         let mut batches = Vec::new();
         for batch in Batches::new(records) {
             let batch = match batch {
                 Ok(batch) => batch,
                 Err(BatchError::Truncated { .. }) if !batches.is_empty() => break,
-                Err(error) => return Err(self.refused(error)),
+                Err(error) => return Err(self.to_append_error(error)),
             };
             if self.origin == AppendOrigin::Client && !batches.is_empty() {
                 return Err(invalid_record("Compressed outer record has more than one batch".to_owned()));
@@ -82,7 +82,7 @@ impl Validator<'_> {
         if batches.is_empty() {
             return Err(invalid_record("Record batch has no batches at all".to_owned()));
         }
-        Ok(Validated { batches, log_append_time_ms: if stamps_append_time { self.now_ms } else { -1 } })
+        Ok(ValidatedBatches { batches, log_append_time_ms: if stamps_append_time { self.now_ms } else { -1 } })
     }
 
     fn validate_batch<'a>(&self, batch: BatchView<'a>) -> Result<StampedBatch<'a>, AppendError> {
@@ -114,9 +114,9 @@ impl Validator<'_> {
         if from_client {
             header.check_from_client().map_err(|error| invalid_record(format!("{error} in topic partition {tp}")))?;
         }
-        let source = header.compression().map_err(|error| self.refused(error))?;
+        let source = header.compression().map_err(|error| self.to_append_error(error))?;
         let target = self.target(header, source);
-        let records = if from_client && !(self.content == Content::Trusted && self.can_trust(header)) {
+        let records = if from_client && !(self.content == BatchInspection::Trusted && self.can_skip_decompression(header)) {
             self.validate_records(&batch, source, target)?
         } else {
             RecordStats { max_timestamp: header.max_timestamp, offsets_are_dense: true }
@@ -142,17 +142,17 @@ impl Validator<'_> {
     }
 
     /// Returns whether a trusted client's batch can be accepted without decompression.
-    pub(super) fn can_trust(&self, header: &BatchHeader) -> bool {
+    pub(super) fn can_skip_decompression(&self, header: &BatchHeader) -> bool {
         let Ok(source) = header.compression() else { return false };
         source != Compression::None
             && self.max_decompressed_message_bytes.is_none()
             && self.target(header, source).is_none()
-            && self.header_suffices(header)
+            && self.is_header_check_sufficient(header)
     }
 
     /// Returns whether records that match this header must be valid. Their offsets are, because the
     /// header's count was compared.
-    fn header_suffices(&self, header: &BatchHeader) -> bool {
+    fn is_header_check_sufficient(&self, header: &BatchHeader) -> bool {
         let config = self.config;
         let times_are_fine = match config.message_timestamp_type {
             TimestampType::LogAppendTime => true,
@@ -196,13 +196,13 @@ impl Validator<'_> {
         let keeps_offsets = source != Compression::None && target.is_none();
         let survey = match self.content {
             // The fast path's summary lacks the sizes of individual records.
-            Content::Inflated { size_bytes, .. }
+            BatchInspection::Inflated { size_bytes, .. }
                 if self.max_decompressed_message_bytes.is_some_and(|max| size_bytes > max.get() as usize) =>
             {
                 None
             }
-            Content::Inflated { survey, .. } => survey,
-            Content::Unknown | Content::Trusted => batch.survey(),
+            BatchInspection::Inflated { survey, .. } => survey,
+            BatchInspection::Unknown | BatchInspection::Trusted => batch.survey(),
         };
         match survey {
             Some(Survey { max_timestamp, offsets_are_dense, has_null_key, min_timestamp })
@@ -242,9 +242,9 @@ impl Validator<'_> {
         let is_compressed = header.compression().is_ok_and(|codec| codec != Compression::None);
         let max_body_bytes = self.max_decompressed_message_bytes.filter(|_| is_compressed);
         for (index, record) in (0..).zip(batch.summaries(limits)) {
-            let record = record.map_err(|error| self.refused(error))?;
-            if let Some(max) = max_body_bytes.filter(|max| body_bytes(record.size_bytes) > max.get() as usize) {
-                let size = body_bytes(record.size_bytes);
+            let record = record.map_err(|error| self.to_append_error(error))?;
+            if let Some(max) = max_body_bytes.filter(|max| record_body_size(record.size_bytes) > max.get() as usize) {
+                let size = record_body_size(record.size_bytes);
                 let message = format!("Record {index} has {size} bytes after decompression, but max.decompressed.message.bytes is {max}");
                 return Err(invalid_records(1, vec![RecordError { batch_index: index, message }]));
             }
@@ -310,8 +310,8 @@ impl Validator<'_> {
             offset += 1;
             builder.append_record_ref(&record)
         });
-        copied.map_err(|error| self.refused(error))?;
-        let bytes = builder.finish_vec().map_err(|error| self.refused(error))?;
+        copied.map_err(|error| self.to_append_error(error))?;
+        let bytes = builder.finish_vec().map_err(|error| self.to_append_error(error))?;
         let max_bytes = self.config.max_message_bytes.max(0) as usize;
         if self.origin != AppendOrigin::RaftLeader && bytes.len() > max_bytes {
             return Err(AppendError::MessageTooLarge(format!(
@@ -320,12 +320,12 @@ impl Validator<'_> {
                 self.topic_partition
             )));
         }
-        let header = BatchHeader::parse(&bytes).map_err(|error| self.refused(error))?;
+        let header = BatchHeader::parse(&bytes).map_err(|error| self.to_append_error(error))?;
         let header_bytes = bytes[..BATCH_OVERHEAD].try_into().expect("a parsed batch has a whole header");
         Ok(StampedBatch { header, header_bytes, payload: Cow::Owned(bytes[BATCH_OVERHEAD..].to_vec()) })
     }
 
-    fn refused(&self, error: BatchError) -> AppendError {
+    fn to_append_error(&self, error: BatchError) -> AppendError {
         let message = format!("{error} in topic partition {}", self.topic_partition);
         match error {
             BatchError::OldMagic { .. } | BatchError::InvalidBatch(_) | BatchError::InvalidRecord { .. } | BatchError::Unwritable(_) => {
@@ -349,7 +349,7 @@ struct RecordStats {
 }
 
 /// Returns the size of a record without its length field, which is a signed varint.
-fn body_bytes(size_bytes: usize) -> usize {
+fn record_body_size(size_bytes: usize) -> usize {
     let field_bytes = (1..5).find(|&bytes| size_bytes.saturating_sub(bytes) < 1 << (7 * bytes - 1)).unwrap_or(5);
     size_bytes.saturating_sub(field_bytes)
 }
@@ -391,7 +391,7 @@ fn invalid_record(message: String) -> AppendError {
 
 /// The checks of a follower on its leader's batches: checksums and ascending offsets. Ignores an
 /// incomplete batch at the end.
-pub(super) fn check_replicated<'a>(records: &'a [u8], topic_partition: &TopicPartition) -> Result<Vec<StampedBatch<'a>>, AppendError> {
+pub(super) fn check_replicated_batches<'a>(records: &'a [u8], topic_partition: &TopicPartition) -> Result<Vec<StampedBatch<'a>>, AppendError> {
     let mut batches: Vec<StampedBatch<'a>> = Vec::new();
     for batch in Batches::new(records) {
         let batch = match batch {

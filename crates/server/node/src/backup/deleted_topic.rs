@@ -9,13 +9,13 @@ use ottla_log::storage::log::Log;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_tiered_storage::backup::cluster::Backup;
 use ottla_tiered_storage::backup::partition::ScanDepth;
-use ottla_tiered_storage::backup::topic::{self, Prepare, Progress};
+use ottla_tiered_storage::backup::topic::{self, PrepareLogsRequest, PrepareLogsResponse};
 use ottla_tiered_storage::backup::{Store, replicas};
 use ottla_wire::common::uuid::Uuid;
 
 /// Starts building the logs unless already started, and returns the progress.
-pub(crate) fn prepare(broker: &Arc<Broker>, request: Prepare) -> Progress {
-    let refusal = |reason: &str| Progress { failure: Some(reason.to_owned()), ready_in_epoch: None };
+pub(crate) fn start_log_rebuild(broker: &Arc<Broker>, request: PrepareLogsRequest) -> PrepareLogsResponse {
+    let refusal = |reason: &str| PrepareLogsResponse { failure: Some(reason.to_owned()), ready_in_epoch: None };
     let Some(backups) = broker.backups.clone() else { return refusal("it lacks remote.backup.enable=true") };
     let topic_id = request.topic_id;
     if exists(broker, topic_id) {
@@ -34,23 +34,23 @@ pub(crate) fn prepare(broker: &Arc<Broker>, request: Prepare) -> Progress {
         // Another run of the tool may be about to use these logs.
         Some(_) if has_logs => return refusal("it has logs from another attempt with other partitions or ends; restart it to drop them"),
         // The broker is still deleting the topic.
-        None if has_logs => return Progress::default(),
+        None if has_logs => return PrepareLogsResponse::default(),
         _ => {}
     }
-    prepared.insert(topic_id, (request.clone(), Progress::default()));
+    prepared.insert(topic_id, (request.clone(), PrepareLogsResponse::default()));
     drop(prepared);
     let broker = Arc::clone(broker);
     tokio::spawn(boxed(async move {
-        let progress = match build(&broker, &request).await {
-            Ok(()) => Progress { ready_in_epoch: Some(broker.controller.broker_epoch()), failure: None },
+        let progress = match build_logs(&broker, &request).await {
+            Ok(()) => PrepareLogsResponse { ready_in_epoch: Some(broker.controller.broker_epoch()), failure: None },
             Err(error) => {
-                let _ = spawn_blocking(move || discard(&broker, topic_id)).await;
-                Progress { ready_in_epoch: None, failure: Some(format!("{error:#}")) }
+                let _ = spawn_blocking(move || discard_logs(&broker, topic_id)).await;
+                PrepareLogsResponse { ready_in_epoch: None, failure: Some(format!("{error:#}")) }
             }
         };
         backups.prepared().insert(topic_id, (request, progress));
     }));
-    Progress::default()
+    PrepareLogsResponse::default()
 }
 
 fn exists(broker: &Broker, topic_id: Uuid) -> bool {
@@ -61,14 +61,14 @@ fn logs_of(broker: &Broker, topic_id: Uuid) -> Vec<Arc<Log>> {
     broker.replicas.log_dirs().logs().into_iter().filter(|log| log.topic_id() == Some(topic_id)).collect()
 }
 
-fn discard(broker: &Broker, topic_id: Uuid) {
+fn discard_logs(broker: &Broker, topic_id: Uuid) {
     for log in logs_of(broker, topic_id).iter().filter(|_| !exists(broker, topic_id)) {
         // A failure takes the directory offline.
         let _ = broker.replicas.log_dirs().delete(log.topic_partition());
     }
 }
 
-async fn build(broker: &Broker, request: &Prepare) -> anyhow::Result<()> {
+async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Result<()> {
     let tiering = broker.tiering.as_ref().context("the broker has no tiered storage")?;
     tiering.owns_bucket().await.map_err(|reason| anyhow!(reason))?;
     let store = Store::new(tiering.storage().clone());
@@ -80,12 +80,12 @@ async fn build(broker: &Broker, request: &Prepare) -> anyhow::Result<()> {
     let are_valid = indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (0..count).contains(index));
     ensure!(are_valid, "the topic has no such partitions");
     let dirs = Arc::clone(broker.replicas.log_dirs());
-    let mut partitions = topic::survey(&store, &backup, topic, &indexes, ScanDepth::Least).await?;
+    let mut partitions = topic::plan_deleted_partitions(&store, &backup, topic, &indexes, ScanDepth::Least).await?;
     for (partition, (_, end_offset)) in partitions.iter_mut().zip(&request.partitions) {
         let is_expected = partition.end_offset == *end_offset && partition.leader_epoch <= request.leader_epoch;
         ensure!(is_expected, "in its bucket {} ends at {}; check the URL, and try again", partition.name(), partition.end_offset);
         ensure!(broker.replicas.host().image().topics.topic(&topic.name).is_none(), "a topic of that name exists");
-        let logs = replicas::create(&store, vec![Arc::clone(&dirs)], partition, topic.deleted_ms, None).await?;
+        let logs = replicas::create_logs(&store, vec![Arc::clone(&dirs)], partition, topic.deleted_ms, None).await?;
         spawn_blocking(move || logs.iter().try_for_each(|log| log.flush())).await??;
     }
     spawn_blocking(move || {

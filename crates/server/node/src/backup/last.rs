@@ -12,7 +12,7 @@ use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_server_common::tasks::spawn_blocking;
-use ottla_tiered_storage::backup::cluster::{self, Position, is_bookkeeping};
+use ottla_tiered_storage::backup::cluster::{self, ReplicaOffsets, is_tiering_metadata_topic};
 use ottla_tiered_storage::backup::{Store, logs};
 use ottla_tiered_storage::{RemoteStorage, marker};
 use tokio::task::JoinSet;
@@ -22,56 +22,56 @@ use tracing::{debug, info, warn};
 use super::rounds::{BackupLoop, is_compacted, position};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const OWNER_CHECKS: u32 = 8;
+const OWNER_CHECK_ATTEMPTS: u32 = 8;
 /// The number of logs backed up concurrently. High, because no clients are left to slow down.
 const MAX_CONCURRENT_LOGS: usize = 16;
 /// How long a start waits for the bucket.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
-const TOO_SLOW: &str = "it takes longer than remote.backup.shutdown.timeout.ms allows";
+const TIMEOUT_REASON: &str = "it takes longer than remote.backup.shutdown.timeout.ms allows";
 
 /// Removes this broker's clean-shutdown record from the bucket before clients can write. This needs
 /// no ownership check, because it only makes a restore more cautious.
 pub(crate) async fn clear_shutdown_record(storage: RemoteStorage, cluster_id: String, broker_id: i32) {
-    let forgotten = timeout(START_TIMEOUT, cluster::forget_stop(&Store::new(storage), &cluster_id, broker_id)).await;
+    let forgotten = timeout(START_TIMEOUT, cluster::delete_shutdown_marker(&Store::new(storage), &cluster_id, broker_id)).await;
     // The first round has the same effect, and warns if it fails too.
     if !matches!(forgotten, Ok(Ok(()))) {
         debug!("could not record this broker start in the bucket yet");
     }
 }
 
-pub(crate) struct LastBackup {
+pub(crate) struct ShutdownBackup {
     rounds: Arc<BackupLoop>,
     /// The metadata from before the hand-over.
     before: Arc<MetadataImage>,
     time_left: Duration,
 }
 
-impl LastBackup {
+impl ShutdownBackup {
     /// Runs the upload step in at most half the timeout. Returns `None` if no backup can follow.
-    pub(crate) async fn prepare(broker: &Arc<Broker>) -> Option<LastBackup> {
-        let rounds = BackupLoop::of(broker)?;
+    pub(crate) async fn prepare(broker: &Arc<Broker>) -> Option<ShutdownBackup> {
+        let rounds = BackupLoop::from_broker(broker)?;
         let (limit, begun) = (rounds.backups.config.shutdown_timeout, Instant::now());
         if limit.is_zero() {
             return None;
         }
         let owned = timeout_at(begun + limit / 2, check_owner(&rounds)).await;
-        if let Err(reason) = owned.unwrap_or_else(|_| Err(TOO_SLOW.to_owned())) {
+        if let Err(reason) = owned.unwrap_or_else(|_| Err(TIMEOUT_REASON.to_owned())) {
             warn_of_failure(&reason);
             return None;
         }
         let mut waiting = Vec::new();
-        if timeout_at(begun + limit / 2, upload(&rounds, &mut waiting)).await.is_err()
+        if timeout_at(begun + limit / 2, wait_for_uploads(&rounds, &mut waiting)).await.is_err()
             && let Some(first) = waiting.first()
         {
             let (name, others) = (first.partition.topic_partition(), waiting.len() - 1);
-            warn!("the last records of {name} and of {others} other partitions are not uploaded, because {TOO_SLOW}");
+            warn!("the last records of {name} and of {others} other partitions are not uploaded, because {TIMEOUT_REASON}");
         }
-        Some(LastBackup { before: broker.image(), time_left: limit.saturating_sub(begun.elapsed()), rounds })
+        Some(ShutdownBackup { before: broker.image(), time_left: limit.saturating_sub(begun.elapsed()), rounds })
     }
 
     /// Stores the final backup. Periodic backups must have stopped, and logs must no longer change.
     pub(crate) async fn make(self) {
-        match timeout(self.time_left, self.store_all()).await.unwrap_or_else(|_| Err(TOO_SLOW.to_owned())) {
+        match timeout(self.time_left, self.store_all()).await.unwrap_or_else(|_| Err(TIMEOUT_REASON.to_owned())) {
             Ok(()) => info!("made a last backup"),
             Err(reason) => warn_of_failure(&reason),
         }
@@ -83,24 +83,24 @@ impl LastBackup {
         if owner.as_ref() != Some(&self.rounds.broker.cluster_id) {
             return Err("the bucket no longer belongs to this cluster".to_owned());
         }
-        let (ends, logs) = tokio::join!(self.store_ends(), self.store_logs());
+        let (ends, logs) = tokio::join!(self.store_metadata_and_positions(), self.store_logs());
         let (now_ms, broker) = (ends?, &self.rounds.broker);
         logs?;
-        cluster::note_stop(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms).await.map_err(|error| error.to_string())
+        cluster::write_shutdown_marker(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms).await.map_err(|error| error.to_string())
     }
 
     /// Stores the metadata and the positions, and returns their time.
-    async fn store_ends(&self) -> Result<i64, String> {
+    async fn store_metadata_and_positions(&self) -> Result<i64, String> {
         let (rounds, broker) = (&self.rounds, &self.rounds.broker);
         let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
         // Records above the high watermark may be acknowledged too, and the next start commits them.
         let present =
-            rounds.each_log(|_, partition, log| Some(Position { high_watermark: log.log_end_offset(), ..position(partition, log) })).await;
+            rounds.map_logs(|_, partition, log| Some(ReplicaOffsets { high_watermark: log.log_end_offset(), ..position(partition, log) })).await;
         let image = broker.image();
-        let assigned = image.topics.iter().filter(|topic| !is_bookkeeping(&topic.name)).flat_map(|topic| topic.partitions.values());
+        let assigned = image.topics.iter().filter(|topic| !is_tiering_metadata_topic(&topic.name)).flat_map(|topic| topic.partitions.values());
         let is_whole = assigned.filter(|partition| partition.replicas.contains(&id)).count() == present.len();
         let positions = rounds.positions_of(present, now_ms).save(&rounds.store, &broker.cluster_id, id, rounds.grace_ms());
-        let (metadata, positions) = tokio::join!(rounds.offer_metadata(), positions);
+        let (metadata, positions) = tokio::join!(rounds.try_upload_metadata(), positions);
         metadata?;
         positions.map_err(|error| error.to_string())?;
         if !is_whole {
@@ -122,7 +122,7 @@ impl LastBackup {
     /// Tries all logs, and returns the first failure.
     async fn store_logs(&self) -> Result<(), String> {
         let (mut tasks, mut outcome) = (JoinSet::new(), Ok(()));
-        let mut due = self.rounds.each_log(changed_log).await.into_iter();
+        let mut due = self.rounds.map_logs(changed_log).await.into_iter();
         loop {
             while tasks.len() < MAX_CONCURRENT_LOGS
                 && let Some((partition, log)) = due.next()
@@ -142,7 +142,7 @@ impl LastBackup {
 
 /// Checks bucket ownership with retries, as it may need a topic whose leader is stopping too.
 async fn check_owner(rounds: &BackupLoop) -> Result<(), String> {
-    for _ in 1..OWNER_CHECKS {
+    for _ in 1..OWNER_CHECK_ATTEMPTS {
         if rounds.tiering.still_owns_bucket().await.is_ok() {
             return Ok(());
         }
@@ -166,18 +166,18 @@ fn changed_log(rounds: &BackupLoop, partition: &Arc<Partition>, log: &Log) -> Op
 
 /// A tiered partition whose records below `end_offset` are not all in the bucket.
 #[derive(Clone)]
-struct Upload {
+struct PendingUpload {
     partition: Arc<Partition>,
     end_offset: i64,
     is_rolled: bool,
 }
 
-impl Upload {
+impl PendingUpload {
     /// Returns the pending upload. Only topics with `remote.upload.interval.ms` allow early rolls.
-    fn of(partition: &Arc<Partition>, log: &Log) -> Option<Upload> {
+    fn from_partition(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
         let config = log.tier_config().filter(|it| it.upload_interval_ms >= 0 && !it.copy_disable)?;
         let is_delayed = config.copy_lag_ms != 0 && config.copy_lag_bytes != 0;
-        (!is_delayed).then(|| Upload { partition: Arc::clone(partition), end_offset: log.log_end_offset(), is_rolled: false })
+        (!is_delayed).then(|| PendingUpload { partition: Arc::clone(partition), end_offset: log.log_end_offset(), is_rolled: false })
     }
 
     /// Rolls the active segment once earlier ones are uploaded. Returns false when finished.
@@ -190,12 +190,12 @@ impl Upload {
 }
 
 /// Waits until the led partitions' current records are uploaded. `waiting` holds those pending.
-async fn upload(rounds: &Arc<BackupLoop>, waiting: &mut Vec<Upload>) {
-    *waiting = rounds.each_log(|_, partition, log| Upload::of(partition, log)).await;
+async fn wait_for_uploads(rounds: &Arc<BackupLoop>, waiting: &mut Vec<PendingUpload>) {
+    *waiting = rounds.map_logs(|_, partition, log| PendingUpload::from_partition(partition, log)).await;
     while !waiting.is_empty() {
         let mut rest = waiting.clone();
         let advanced = spawn_blocking(move || {
-            rest.retain_mut(Upload::advance);
+            rest.retain_mut(PendingUpload::advance);
             rest
         });
         *waiting = advanced.await.unwrap_or_default();

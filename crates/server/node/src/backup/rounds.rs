@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_control_plane::backup_state::{Backups, Part};
+use ottla_control_plane::backup_state::{BackupState, BackupUnit};
 use ottla_control_plane::config::may_be_secret;
 use ottla_controller::schema_validation::SCHEMAS_TOPIC;
 use ottla_controller::validation_backup;
@@ -15,7 +15,7 @@ use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
-use ottla_tiered_storage::backup::cluster::{Metadata, Position, Positions, is_bookkeeping};
+use ottla_tiered_storage::backup::cluster::{MetadataBackup, ReplicaOffsets, BrokerOffsets, is_tiering_metadata_topic};
 use ottla_tiered_storage::backup::{Store, logs, retention};
 use ottla_tiering::Tiering;
 use ottla_wire::common::topic_name;
@@ -28,15 +28,15 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The minimum interval between metadata backups while topics are created or deleted.
-const PAUSE: Duration = Duration::from_secs(1);
+const MIN_METADATA_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum delay before a failed backup is retried.
-const RETRY: Duration = Duration::from_secs(5);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent log backups, for user and coordinator topics each.
 const MAX_CONCURRENT_LOGS: usize = 4;
 
 pub(super) struct BackupLoop {
     pub(super) broker: Arc<Broker>,
-    pub(super) backups: Arc<Backups>,
+    pub(super) backups: Arc<BackupState>,
     pub(super) tiering: Arc<Tiering>,
     pub(super) store: Store,
     of_users: Semaphore,
@@ -55,7 +55,7 @@ struct LogFingerprint {
 
 /// Runs periodic backups until the future is dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let Some(rounds) = BackupLoop::of(&broker) else { return };
+    let Some(rounds) = BackupLoop::from_broker(&broker) else { return };
     tokio::join!(rounds.metadata(), rounds.positions(), rounds.logs());
 }
 
@@ -74,7 +74,7 @@ fn topics_fingerprint(image: &MetadataImage) -> i64 {
 
 impl BackupLoop {
     /// Returns `None` if the broker makes no backups.
-    pub(super) fn of(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
+    pub(super) fn from_broker(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
         let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
         let (of_users, of_coordinators) = (Semaphore::new(MAX_CONCURRENT_LOGS), Semaphore::new(MAX_CONCURRENT_LOGS));
         let (broker, store) = (Arc::clone(broker), Store::new(tiering.storage().clone()));
@@ -85,8 +85,8 @@ impl BackupLoop {
         self.broker.config().long("remote.log.deleted.topic.retention.ms")
     }
 
-    fn wait_after(&self, has_succeeded: bool) -> Duration {
-        if has_succeeded { self.backups.config.interval } else { self.backups.config.interval.min(RETRY) }
+    fn next_delay(&self, has_succeeded: bool) -> Duration {
+        if has_succeeded { self.backups.config.interval } else { self.backups.config.interval.min(MAX_RETRY_DELAY) }
     }
 
     /// Returns whether it is time to compare an unchanged part with the bucket, where a lifecycle rule
@@ -114,12 +114,12 @@ impl BackupLoop {
             }
             let image = self.broker.image();
             if !stored.as_ref().is_some_and(|(old, due_ms)| self.broker.clock.now_ms() < *due_ms && old.same_state(&image)) {
-                stored = self.backups.attempt(Part::Metadata, self.save_metadata()).await;
+                stored = self.backups.attempt(BackupUnit::Metadata, self.save_metadata()).await;
             }
-            let (wait, topics) = (self.wait_after(stored.is_some()), topics_fingerprint(&image));
-            sleep(wait.min(PAUSE)).await;
+            let (wait, topics) = (self.next_delay(stored.is_some()), topics_fingerprint(&image));
+            sleep(wait.min(MIN_METADATA_INTERVAL)).await;
             // Without its metadata, a new topic's segments could not be restored.
-            let _ = timeout(wait.saturating_sub(PAUSE), self.broker.metadata.wait_for(|new| topics_fingerprint(new) != topics)).await;
+            let _ = timeout(wait.saturating_sub(MIN_METADATA_INTERVAL), self.broker.metadata.wait_for(|new| topics_fingerprint(new) != topics)).await;
         }
     }
 
@@ -127,16 +127,16 @@ impl BackupLoop {
         self.tiering.owns_bucket().await?;
         // Another broker may be a moment ahead of this one.
         for _ in 0..3 {
-            match self.offer_metadata().await? {
+            match self.try_upload_metadata().await? {
                 Some(stored) => return Ok(stored),
-                None => sleep(PAUSE).await,
+                None => sleep(MIN_METADATA_INTERVAL).await,
             }
         }
         Err("the bucket has later metadata than this broker; if an earlier cluster had the same id, use another prefix".to_owned())
     }
 
     /// Uploads the metadata. Returns `None` if the bucket has newer metadata.
-    pub(super) async fn offer_metadata(self: &Arc<Self>) -> Result<Option<(Arc<MetadataImage>, i64)>, String> {
+    pub(super) async fn try_upload_metadata(self: &Arc<Self>) -> Result<Option<(Arc<MetadataImage>, i64)>, String> {
         let (this, image) = (Arc::clone(self), self.broker.image());
         let copy = Arc::clone(&image);
         let metadata = spawn_blocking(move || this.metadata_of(&copy)).await.map_err(|error| error.to_string())??;
@@ -145,8 +145,8 @@ impl BackupLoop {
         Ok(due_ms.map(|due_ms| (image, due_ms)))
     }
 
-    fn metadata_of(&self, image: &MetadataImage) -> Result<Metadata, String> {
-        let mut metadata = Metadata::of(&self.store, image, is_secret, self.broker.clock.now_ms()).map_err(|error| error.to_string())?;
+    fn metadata_of(&self, image: &MetadataImage) -> Result<MetadataBackup, String> {
+        let mut metadata = MetadataBackup::from_image(&self.store, image, is_secret, self.broker.clock.now_ms()).map_err(|error| error.to_string())?;
         let is_compacted = |topic: &str| self.broker.dynamic_config.log_config(image, topic).cleanup_policy.compact;
         let withheld = image.topics.iter().filter(|topic| self.is_withheld(&topic.name) && is_compacted(&topic.name));
         metadata.withheld.extend(withheld.map(|topic| format!("the records of {}", topic.name)));
@@ -154,11 +154,11 @@ impl BackupLoop {
     }
 
     /// Applies `look` to each replica whose disk is not stalled, and collects the results.
-    pub(super) async fn each_log<T: Send + 'static>(self: &Arc<Self>, look: fn(&BackupLoop, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
+    pub(super) async fn map_logs<T: Send + 'static>(self: &Arc<Self>, look: fn(&BackupLoop, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
         let this = Arc::clone(self);
         let seen = spawn_blocking(move || {
             let partitions = this.broker.replicas.partitions();
-            let partitions = partitions.iter().filter(|it| !it.is_stalled() && !is_bookkeeping(&it.topic_partition().topic));
+            let partitions = partitions.iter().filter(|it| !it.is_stalled() && !is_tiering_metadata_topic(&it.topic_partition().topic));
             partitions.filter_map(|partition| look(&this, partition, &*partition.log().ok()?)).collect::<Vec<T>>()
         });
         seen.await.unwrap_or_default()
@@ -169,22 +169,22 @@ impl BackupLoop {
         let mut checked_at = Instant::now();
         loop {
             let (requested, now_ms) = (*requests.borrow_and_update(), self.broker.clock.now_ms());
-            let mut present = self.each_log(|_, partition, log| Some(position(partition, log))).await;
+            let mut present = self.map_logs(|_, partition, log| Some(position(partition, log))).await;
             present.sort_unstable_by_key(|position| (position.topic_id, position.partition));
             if self.is_check_due(&mut checked_at) || stored.as_ref() != Some(&present) {
                 let positions = self.positions_of(present.clone(), now_ms);
-                stored = self.backups.attempt(Part::Positions, self.save_positions(positions)).await.map(|()| present);
+                stored = self.backups.attempt(BackupUnit::Positions, self.save_positions(positions)).await.map(|()| present);
             }
             self.backups.positions_answered.send_replace((requested, stored.is_some()));
-            let _ = timeout(self.wait_after(stored.is_some()), requests.changed()).await;
+            let _ = timeout(self.next_delay(stored.is_some()), requests.changed()).await;
         }
     }
 
-    pub(super) fn positions_of(&self, present: Vec<Position>, now_ms: i64) -> Positions {
-        Positions::new(present, retention::configs_of(self.broker.dynamic_config.static_config().originals()), now_ms)
+    pub(super) fn positions_of(&self, present: Vec<ReplicaOffsets>, now_ms: i64) -> BrokerOffsets {
+        BrokerOffsets::new(present, retention::configs_to_back_up(self.broker.dynamic_config.static_config().originals()), now_ms)
     }
 
-    async fn save_positions(&self, positions: Positions) -> Result<(), String> {
+    async fn save_positions(&self, positions: BrokerOffsets) -> Result<(), String> {
         self.tiering.owns_bucket().await?;
         positions
             .save(&self.store, &self.broker.cluster_id, self.broker.node_id(), self.grace_ms())
@@ -219,26 +219,26 @@ impl BackupLoop {
             }
             // A backup that is under way may lack the last schemas.
             let schemas_end = self.schemas_end().filter(|_| running.iter().all(|name| name.topic != SCHEMAS_TOPIC));
-            let led = self.each_log(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
+            let led = self.map_logs(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
             let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect_map();
             stored.retain(|name, old| led.get(name).is_some_and(|(_, mark)| *mark == *old));
             *self.backups.stored_logs() =
                 stored.iter().map(|(name, it)| ((it.topic_id, name.partition), (it.leader_epoch, it.last_stable_offset))).collect();
-            self.backups.due().retain(|part, _| !matches!(part, Part::Log(name) if !led.contains_key(name)));
+            self.backups.due().retain(|part, _| !matches!(part, BackupUnit::Log(name) if !led.contains_key(name)));
             let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, LogFingerprint))| {
-                (mark.last_stable_offset < mark.high_watermark).then(|| Part::Unstable(name.clone(), mark.last_stable_offset))
+                (mark.last_stable_offset < mark.high_watermark).then(|| BackupUnit::Unstable(name.clone(), mark.last_stable_offset))
             };
-            self.backups.set_unstable(led.iter().filter_map(unstable).collect());
+            self.backups.set_waiting_for_txn(led.iter().filter_map(unstable).collect());
             for (name, (partition, mark)) in led {
                 if !stored.contains_key(&name) && running.insert(name.clone()) {
                     let this = Arc::clone(self);
                     tasks.spawn(boxed(async move {
-                        let done = this.backups.attempt(Part::Log(name.clone()), this.save_log(&partition, mark)).await;
+                        let done = this.backups.attempt(BackupUnit::Log(name.clone()), this.save_log(&partition, mark)).await;
                         (name, done.map(|()| mark))
                     }));
                 }
             }
-            let _ = timeout(self.backups.config.interval, self.until_new_schema(schemas_end)).await;
+            let _ = timeout(self.backups.config.interval, self.wait_for_new_schema(schemas_end)).await;
         }
     }
 
@@ -249,10 +249,10 @@ impl BackupLoop {
 
     /// Waits for a new schema, to back it up at once. If its records reached the bucket without it,
     /// a restored registry would give their id to another schema.
-    async fn until_new_schema(&self, known_end: Option<i64>) {
-        sleep(PAUSE).await;
+    async fn wait_for_new_schema(&self, known_end: Option<i64>) {
+        sleep(MIN_METADATA_INTERVAL).await;
         while self.schemas_end() == known_end {
-            sleep(PAUSE).await;
+            sleep(MIN_METADATA_INTERVAL).await;
         }
     }
 
@@ -274,9 +274,9 @@ pub(super) fn is_compacted(topic: &str, log: &Log) -> bool {
     log.config().cleanup_policy.compact || topic_name::is_internal(topic)
 }
 
-pub(super) fn position(partition: &Partition, log: &Log) -> Position {
+pub(super) fn position(partition: &Partition, log: &Log) -> ReplicaOffsets {
     let name = partition.topic_partition();
-    Position {
+    ReplicaOffsets {
         topic_id: partition.topic_id(),
         partition: name.partition,
         // Use the log's own epoch, so that a lagging follower cannot supersede a leader's position.

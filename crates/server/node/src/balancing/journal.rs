@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use indicatif::HumanBytes;
-use ottla_balance::{Balancer, Cause, Event, Move, Name, Reason, Rules};
-use ottla_control_plane::balancing::status::{StartedMove, MAX_LISTED, RoundSummary, ENABLE_HINT, counted, is_blocking, millis};
+use ottla_balance::{Balancer, Cause, Event, Move, PartitionName, Reason, Rules};
+use ottla_control_plane::balancing::status::{StartedMove, MAX_LISTED_MOVES, RoundSummary, ENABLE_HINT, format_move_count, needs_operator, millis};
 use ottla_data_plane::context::Node;
 use ottla_wire::internal::Collect;
 use tracing::{info, warn};
 
 pub(super) struct Journal {
     node: Arc<Node>,
-    begun: BTreeMap<Name, StartedMove>,
+    begun: BTreeMap<PartitionName, StartedMove>,
     /// The reasons for the most recently recommended moves.
     advised: BTreeSet<Reason>,
     notes: Vec<String>,
 }
 
 fn with_advice(message: String, cause: Cause) -> String {
-    cause.advice_of_controller().map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"))
+    cause.controller_advice().map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"))
 }
 
 impl Journal {
@@ -31,7 +31,7 @@ impl Journal {
         let mut dropped: BTreeMap<Cause, usize> = BTreeMap::new();
         for event in events {
             match event {
-                Event::Planned { moves, bytes } if rules.acts() => info!(moves, bytes, "the balancer has made a plan"),
+                Event::Planned { moves, bytes } if rules.allows_moves() => info!(moves, bytes, "the balancer has made a plan"),
                 Event::Planned { .. } => {}
                 Event::Done(one) => self.end(one, None),
                 Event::GivenUp(one, cause) if self.begun.contains_key(&one.name) => {
@@ -48,14 +48,14 @@ impl Journal {
                     warn!(partition = %name, "a move of the balancer has stalled: {problem}");
                     self.begun.entry(name).and_modify(|it| it.problem = Some(problem));
                 }
-                Event::Hindered(it) if is_blocking(&it) && rules.acts() => {
+                Event::Hindered(it) if needs_operator(&it) && rules.allows_moves() => {
                     warn!("the balancer cannot repair everything: {}", with_advice(it.to_string(), it.cause));
                 }
-                Event::Hindered(it) if rules.acts() => info!("the balancer takes no action on: {it}"),
+                Event::Hindered(it) if rules.allows_moves() => info!("the balancer takes no action on: {it}"),
                 Event::Hindered(_) => {}
             }
         }
-        dropped.into_iter().for_each(|(cause, moves)| info!("the balancer has dropped {} from its plan, because {cause}", counted(moves)));
+        dropped.into_iter().for_each(|(cause, moves)| info!("the balancer has dropped {} from its plan, because {cause}", format_move_count(moves)));
     }
 
     /// Notes that a move is done, or why it was abandoned.
@@ -69,7 +69,7 @@ impl Journal {
             None => info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move"),
         }
         let copied = if problem.is_none() { one.bytes() } else { copied };
-        self.node.balancer_status.shown().add_ended(StartedMove { one, since_ms, copied, problem }, now_ms, self.node.clock.now_ms());
+        self.node.balancer_status.shown().record_finished_move(StartedMove { one, since_ms, copied, problem }, now_ms, self.node.clock.now_ms());
     }
 
     /// Publishes the balancer's status after a round.
@@ -87,12 +87,12 @@ impl Journal {
             self.begun.insert(one.name.clone(), StartedMove { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });
         }
         let planned = balancer.waiting();
-        let reasons: BTreeSet<Reason> = planned.iter().filter(|_| !rules.acts()).map(|it| it.reason).collect_set();
+        let reasons: BTreeSet<Reason> = planned.iter().filter(|_| !rules.allows_moves()).map(|it| it.reason).collect_set();
         if let Some(reason) = reasons.difference(&self.advised).next() {
             let advice = if rules.is_paused { "'ottla cluster balancer resume' lets it go on" } else { ENABLE_HINT };
             let text = format!(
                 "the balancer advises {} ({reason}), which 'ottla cluster balancer status' shows; {advice}",
-                counted(planned.len())
+                format_move_count(planned.len())
             );
             if *reason < Reason::Racks { warn!("{text}") } else { info!("{text}") }
         }
@@ -100,7 +100,7 @@ impl Journal {
         (self.advised, self.notes) = (reasons, notes.clone());
         self.node.balancer_status.shown().sight = Some(RoundSummary {
             moving: self.begun.values().cloned().collect(),
-            planned: planned.iter().take(MAX_LISTED).cloned().collect(),
+            planned: planned.iter().take(MAX_LISTED_MOVES).cloned().collect(),
             planned_moves: planned.len(),
             planned_bytes: planned.iter().map(Move::bytes).fold(0, u64::saturating_add),
             unresolved: balancer.problems().to_vec(),

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_balance::marks::DIRECTORY;
-use ottla_control_plane::balancing::poll::{PollResponse, Directory, BrokerCommand, Poll, Replica, Report};
-use ottla_control_plane::config::balancer::comparison_rate;
+use ottla_balance::throttle_markers::DIRECTORY;
+use ottla_control_plane::balancing::poll::{PollResponse, DirectoryReport, BrokerCommand, Poll, ReplicaReport, BrokerReport};
+use ottla_control_plane::config::balancer::stray_comparison_rate;
 use ottla_control_plane::controller_link::link::QuorumLeader;
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::Stall;
+use ottla_log::internal::StallLevel;
 use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
 use ottla_log::storage::log_dirs::LogDir;
@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::handlers::{alter_replica_log_dirs, describe_log_dirs};
 
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a command waits for the metadata it depends on. Short enough to report in time.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     // Runs separately, so that its requests and file deletions do not delay reports.
     let delete_strays = async {
         while last_order.changed().await.is_ok() {
-            broker.replicas.delete_replaced_strays(|| comparison_rate(&broker.image(), (*last_order.borrow())?)).await;
+            broker.replicas.delete_replaced_strays(|| stray_comparison_rate(&broker.image(), (*last_order.borrow())?)).await;
         }
     };
     tokio::select! {
@@ -64,7 +64,7 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
         let answer = match &leader.address {
             _ if leader.id == broker.node_id() => broker.balancer_polls.answer(poll, &broker.image()).await.0,
             Some(address) => match broker.controller.poll(address, &poll.to_request()).await {
-                Some(response) => PollResponse::in_response(&response).0,
+                Some(response) => PollResponse::from_response(&response).0,
                 None => Err(ErrorCode::NetworkException),
             },
             None => Err(ErrorCode::UnsupportedVersion),
@@ -80,21 +80,21 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
             }
             Err(ErrorCode::UnsupportedVersion) => std::future::pending().await,
             // The heartbeat task already logs controller failures.
-            Err(_) => sleep(RETRY).await,
+            Err(_) => sleep(RETRY_DELAY).await,
         }
     }
 }
 
 /// Executes a command. `lags` means its metadata is missing, so a move would start unthrottled.
-fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> Report {
+fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
     let mut error_codes = Vec::new();
     for (name, path) in &order.directories {
         let name = TopicPartition::new(&*name.topic, name.partition);
         error_codes
-            .push(if lags { ErrorCode::RequestTimedOut } else { alter_replica_log_dirs::begin(broker, name, Path::new(path)) }.code());
+            .push(if lags { ErrorCode::RequestTimedOut } else { alter_replica_log_dirs::start_replica_move(broker, name, Path::new(path)) }.code());
         broker.replica_moves.notify_one();
     }
-    Report {
+    BrokerReport {
         number: order.number,
         error_codes,
         min_isr: broker.config().min_insync_replicas,
@@ -103,16 +103,16 @@ fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> Report {
     }
 }
 
-fn directories(broker: &Broker, deletes_strays: bool) -> Vec<Directory> {
+fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
     let log_dirs = broker.replicas.log_dirs();
     let all = log_dirs.directories();
-    let hangs = |dir: &LogDir| dir.online && log_dirs.health(&dir.path).is_some_and(|health| health.stall() != Stall::None);
+    let hangs = |dir: &LogDir| dir.online && log_dirs.health(&dir.path).is_some_and(|health| health.stall() != StallLevel::None);
     if all.iter().any(hangs) {
         return Vec::new();
     }
     let (logs, futures) = (log_dirs.logs(), log_dirs.future_replicas());
     let describe = |dir: &LogDir| {
-        let mut topics: BTreeMap<&str, Vec<Replica>> = BTreeMap::new();
+        let mut topics: BTreeMap<&str, Vec<ReplicaReport>> = BTreeMap::new();
         let replicas =
             logs.iter().map(|log| (log.topic_partition(), log, false)).chain(futures.iter().map(|it| (&it.topic_partition, &it.log, true)));
         for (name, log, is_future) in replicas.filter(|(_, log, _)| dir.online && log.dir().parent() == Some(&dir.path)) {
@@ -122,11 +122,11 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<Directory> {
         let (path, topics) =
             (describe_log_dirs::absolute(&dir.path), topics.into_iter().map(|(topic, it)| (topic.to_owned(), it)).collect());
         let stray_bytes = if dir.online { broker.replicas.stray_bytes(&dir.path, deletes_strays) } else { 0 };
-        Directory { path, total_bytes, usable_bytes, stray_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
+        DirectoryReport { path, total_bytes, usable_bytes, stray_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
     };
     all.iter().map(describe).collect()
 }
 
-fn replica(partition: i32, log: &Log, is_future: bool) -> Replica {
-    Replica { partition, is_future, size: log.size_bytes(), start: log.local_log_start_offset(), end: log.log_end_offset() }
+fn replica(partition: i32, log: &Log, is_future: bool) -> ReplicaReport {
+    ReplicaReport { partition, is_future, size: log.size_bytes(), start: log.local_log_start_offset(), end: log.log_end_offset() }
 }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
-use ottla_balance::{Balancer, Meter, Mode, Move, Name, Round, Timers};
-use ottla_control_plane::balancing::poll::{Directory, Report};
+use ottla_balance::{Balancer, ProduceRateMeter, Mode, Move, PartitionName, RoundOutput, ActionDelays};
+use ottla_control_plane::balancing::poll::{DirectoryReport, BrokerReport};
 use ottla_control_plane::balancing::status::{BalancerStatus, millis};
-use ottla_control_plane::config::balancer::{BalancerConfig, stored_bits};
+use ottla_control_plane::config::balancer::{BalancerConfig, stored_settings_bitmask};
 use ottla_controller::balancer::{BalancerOutcome, BalancerStep, Reassignment, StoredSettings, Throttles, stored_settings};
 use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::{BrokerRegistration, MetadataImage};
@@ -29,12 +29,12 @@ use super::throttles::{self, ThrottleNeeds};
 /// The pause after a round that started moves. Leader changes complete in the next round.
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
 /// The minimum pause per partition, with and without active moves: large clusters poll less often.
-const BUSY_PAUSE_EACH: Duration = Duration::from_micros(20);
-const IDLE_PAUSE_EACH: Duration = Duration::from_millis(1);
+const BUSY_PAUSE_PER_PARTITION: Duration = Duration::from_micros(20);
+const IDLE_PAUSE_PER_PARTITION: Duration = Duration::from_millis(1);
 /// The minimum size of stray logs that is reported to the operator.
 const MIN_REPORTED_BYTES: u64 = 1 << 20;
 /// A round that takes longer is shown as stalled.
-const OVERDUE: Duration = Duration::from_secs(60);
+const ROUND_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut leader, mut shutdown) = (node.controller.leader(), node.shutdown_signal());
@@ -66,11 +66,11 @@ fn can_move_replicas(image: &MetadataImage) -> bool {
     image.cluster.brokers.len() > 1 || image.cluster.brokers.values().any(|broker| broker.directories.len() > 1)
 }
 
-fn stray_notes(reports: &BTreeMap<i32, Report>, config: &BalancerConfig) -> impl Iterator<Item = String> {
-    let could_delete = config.rules.acts() && !config.deletes_strays();
+fn stray_notes(reports: &BTreeMap<i32, BrokerReport>, config: &BalancerConfig) -> impl Iterator<Item = String> {
+    let could_delete = config.rules.allows_moves() && !config.deletes_strays();
     let hint = if could_delete { ", or see balancer.delete.strays" } else { "" };
     let directories = reports.iter().flat_map(|(id, report)| report.directories.iter().map(move |it| (id, it)));
-    directories.filter(|(_, it)| it.stray_bytes >= MIN_REPORTED_BYTES).map(move |(id, Directory { stray_bytes, path, .. })| {
+    directories.filter(|(_, it)| it.stray_bytes >= MIN_REPORTED_BYTES).map(move |(id, DirectoryReport { stray_bytes, path, .. })| {
         let size = HumanBytes(*stray_bytes);
         format!(
             "broker {id} has {size} of former replicas in {path}/*-stray, which take room; delete them unless you need their records{hint}"
@@ -85,7 +85,7 @@ fn reassignment(one: &Move) -> Reassignment {
 struct BalancerLoop {
     node: Arc<Node>,
     balancer: Balancer,
-    meter: Meter,
+    meter: ProduceRateMeter,
     journal: Journal,
     config: BalancerConfig,
     /// What `config` was made from.
@@ -106,13 +106,13 @@ impl BalancerLoop {
     }
 
     /// Publishes the deadline for the next round.
-    fn expect_round(&self, pause: Duration) {
-        let overdue_at = self.now().saturating_add(pause).saturating_add(OVERDUE);
+    fn publish_round_deadline(&self, pause: Duration) {
+        let overdue_at = self.now().saturating_add(pause).saturating_add(ROUND_STALL_TIMEOUT);
         self.node.balancer_status.shown().overdue_at_ms = Some(millis(overdue_at));
     }
 
     async fn run(mut self) {
-        self.expect_round(Duration::ZERO);
+        self.publish_round_deadline(Duration::ZERO);
         // A no-op step completes once this node has published all records of earlier epochs.
         while self.node.controller.balance(BalancerStep::Throttle(Throttles::default())).await.is_err() {
             sleep(SHORT_PAUSE).await;
@@ -121,12 +121,12 @@ impl BalancerLoop {
             let image = self.node.image();
             let seen = round_trigger(&image);
             self.configure(&seen.0);
-            let has_work = self.balancer.running().next().is_some() || throttles::has_leftovers(&image);
+            let has_work = self.balancer.running().next().is_some() || throttles::has_leftover_throttles(&image);
             let pause = if has_work || (self.config.rules.mode != Mode::Off && can_move_replicas(&image)) {
                 drop(image);
                 let outcome = self.round().await;
                 self.journal.set_failure(outcome.as_ref().err().cloned());
-                outcome.unwrap_or(Timers::BUSY_PAUSE)
+                outcome.unwrap_or(ActionDelays::BUSY_ROUND_INTERVAL)
             } else {
                 drop(image);
                 self.start_over();
@@ -134,7 +134,7 @@ impl BalancerLoop {
                 self.journal.set_failure(None);
                 Duration::from_secs(3600)
             };
-            self.expect_round(pause);
+            self.publish_round_deadline(pause);
             let _ = timeout(pause, self.node.metadata.wait_for(|image| round_trigger(image) != seen)).await;
         }
     }
@@ -149,7 +149,7 @@ impl BalancerLoop {
         if self.stored.as_ref() == Some(stored) {
             return;
         }
-        match BalancerConfig::in_effect(self.node.dynamic_config.static_config().originals(), stored) {
+        match BalancerConfig::with_overrides(self.node.dynamic_config.static_config().originals(), stored) {
             Ok(config) => self.config = config,
             Err(error) => {
                 error!("the balancer begins no move, because of {error}; set it again with kafka-configs");
@@ -164,38 +164,38 @@ impl BalancerLoop {
     async fn round(&mut self) -> Result<Duration, String> {
         let running = self.node.image().cluster.brokers.values().filter(|it| it.is_active()).map(|it| (it.id, Vec::new())).collect();
         let reports = Arc::new(self.ask(running).await);
-        let Round { cancel, take_back, begin, elect, events, has_other_moves } = self.decide(Arc::clone(&reports)).await?;
+        let RoundOutput { cancel, take_back, begin, elect, events, has_other_moves } = self.decide(Arc::clone(&reports)).await?;
         self.journal.tell(events, self.config.rules);
         let changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
         let (mut notes, unthrottled) = match self.throttle(&reports, has_other_moves).await {
             Ok(both) => both,
             Err(failure) => {
-                begin.iter().for_each(|one| self.balancer.withdraw(&one.name));
+                begin.iter().for_each(|one| self.balancer.on_move_not_sent(&one.name));
                 return Err(failure);
             }
         };
         notes.extend(stray_notes(&reports, &self.config));
-        self.take_back(take_back).await;
+        self.revert_dir_moves(take_back).await;
         let has_begun = !begin.is_empty();
         let begin = self.prepare(begin, &unthrottled).await;
         let outcome = if changes { self.change(&cancel, begin, elect).await } else { Ok(()) };
         self.journal.show(&self.balancer, self.config.rules, notes);
         outcome?;
-        let is_busy = self.balancer.running().next().is_some() || (self.config.rules.acts() && !self.balancer.is_idle());
+        let is_busy = self.balancer.running().next().is_some() || (self.config.rules.allows_moves() && !self.balancer.is_idle());
         let partitions = self.node.image().topics.iter().map(|topic| topic.partition_count()).sum::<usize>() as u32;
         let pause = match (has_begun, is_busy) {
-            (true, _) => SHORT_PAUSE.max(BUSY_PAUSE_EACH * partitions),
-            (_, true) => Timers::BUSY_PAUSE.max(BUSY_PAUSE_EACH * partitions),
-            _ => self.config.timers.idle_pause().max(IDLE_PAUSE_EACH * partitions),
+            (true, _) => SHORT_PAUSE.max(BUSY_PAUSE_PER_PARTITION * partitions),
+            (_, true) => ActionDelays::BUSY_ROUND_INTERVAL.max(BUSY_PAUSE_PER_PARTITION * partitions),
+            _ => self.config.timers.idle_interval().max(IDLE_PAUSE_PER_PARTITION * partitions),
         };
         Ok(self.balancer.next_timer(self.last_round_at).map_or(pause, |at| pause.min(at.saturating_sub(self.now()))))
     }
 
-    async fn decide(&mut self, reports: Arc<BTreeMap<i32, Report>>) -> Result<Round, String> {
+    async fn decide(&mut self, reports: Arc<BTreeMap<i32, BrokerReport>>) -> Result<RoundOutput, String> {
         let (mut balancer, mut meter) = (std::mem::take(&mut self.balancer), std::mem::take(&mut self.meter));
         let (image, config, min_isr, now) = (self.node.image(), self.config.clone(), self.node.config().min_insync_replicas, self.now());
         let decided = spawn_blocking(move || {
-            let cluster = survey::cluster((&image, &reports), &config, min_isr, &mut meter, now);
+            let cluster = survey::build_cluster_model((&image, &reports), &config, min_isr, &mut meter, now);
             (balancer.round(now, &cluster), balancer, meter)
         });
         self.last_round_at = now;
@@ -207,9 +207,9 @@ impl BalancerLoop {
         Ok(round)
     }
 
-    async fn ask(&self, orders: BTreeMap<i32, Vec<(Name, String)>>) -> BTreeMap<i32, Report> {
+    async fn ask(&self, orders: BTreeMap<i32, Vec<(PartitionName, String)>>) -> BTreeMap<i32, BrokerReport> {
         let metadata_offset = self.node.image().provenance.offset;
-        let deletes_strays = self.stored.as_ref().filter(|_| self.config.deletes_strays()).map(stored_bits);
+        let deletes_strays = self.stored.as_ref().filter(|_| self.config.deletes_strays()).map(stored_settings_bitmask);
         self.node.balancer_polls.ask(orders, deletes_strays, metadata_offset).await
     }
 
@@ -221,7 +221,7 @@ impl BalancerLoop {
     /// the topics whose throttle was rejected.
     async fn throttle(
         &self,
-        reports: &BTreeMap<i32, Report>,
+        reports: &BTreeMap<i32, BrokerReport>,
         has_other_moves: bool,
     ) -> Result<(Vec<String>, BTreeMap<String, String>), String> {
         let moves = self.balancer.running().map(|(one, _)| one).collect();
@@ -236,8 +236,8 @@ impl BalancerLoop {
     }
 
     /// Moves replicas back to the given directories. The balancer retries if this has no effect.
-    async fn take_back(&self, replicas: Vec<(Name, i32, String)>) {
-        let mut orders = BTreeMap::<i32, Vec<(Name, String)>>::new();
+    async fn revert_dir_moves(&self, replicas: Vec<(PartitionName, i32, String)>) {
+        let mut orders = BTreeMap::<i32, Vec<(PartitionName, String)>>::new();
         replicas.into_iter().for_each(|(name, id, path)| orders.entry(id).or_default().push((name, path)));
         if !orders.is_empty() {
             self.ask(orders).await;
@@ -252,10 +252,10 @@ impl BalancerLoop {
     /// Sends brokers the target directories of new replicas. Returns the moves that can start.
     async fn prepare(&mut self, moves: Vec<Move>, unthrottled: &BTreeMap<String, String>) -> Vec<Move> {
         if self.stored != Some(stored_settings(&self.node.image())) {
-            moves.iter().for_each(|one| self.balancer.withdraw(&one.name));
+            moves.iter().for_each(|one| self.balancer.on_move_not_sent(&one.name));
             return Vec::new();
         }
-        let (mut refusals, mut orders) = (BTreeMap::<Name, String>::new(), BTreeMap::<i32, Vec<(Name, String)>>::new());
+        let (mut refusals, mut orders) = (BTreeMap::<PartitionName, String>::new(), BTreeMap::<i32, Vec<(PartitionName, String)>>::new());
         for one in moves.iter().filter(|one| !one.copies.is_empty()) {
             match unthrottled.get(&*one.name.topic) {
                 Some(why) => _ = refusals.insert(one.name.clone(), format!("the topic cannot be throttled: {why}")),
@@ -287,7 +287,7 @@ impl BalancerLoop {
     }
 
     /// Submits moves and elections. On failure, moves keep their markers: they may have begun.
-    async fn change(&mut self, cancel: &[Name], begin: Vec<Move>, elect: Vec<Name>) -> Result<(), String> {
+    async fn change(&mut self, cancel: &[PartitionName], begin: Vec<Move>, elect: Vec<PartitionName>) -> Result<(), String> {
         let step = BalancerStep::Move {
             cancel: self.balancer.running().filter(|(one, _)| cancel.contains(&one.name)).map(|(one, _)| reassignment(one)).collect(),
             begin: begin.iter().filter(|one| one.from != one.to).map(reassignment).collect(),
@@ -299,7 +299,7 @@ impl BalancerLoop {
             if let Some(why) = outcome.refused.remove(&one.name) {
                 self.abandon(one, format!("the controller rejected the move: {}", why.trim_end_matches('.')));
             } else if outcome.outdated.contains(&one.name) {
-                self.balancer.withdraw(&one.name);
+                self.balancer.on_move_not_sent(&one.name);
             }
         }
         Ok(())

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_balance::marks::{self, FOLLOWER, LISTS, CONTROLLER_MARK};
-use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, StoredReplica};
-use ottla_control_plane::balancing::poll::{self, Report};
+use ottla_balance::throttle_markers::{self, FOLLOWER, REPLICA_LIST_CONFIGS, CONTROLLER_MARK};
+use ottla_balance::{Broker, Cause, Cluster, Directory, ProduceRateMeter, PartitionName, Partition, StoredReplica};
+use ottla_control_plane::balancing::poll::{self, BrokerReport};
 use ottla_control_plane::config::balancer::BalancerConfig;
-use ottla_controller::balancer::before_and_after;
+use ottla_controller::balancer::original_and_target_replicas;
 use ottla_controller::directories::is_cordoned;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::internal::Collect;
@@ -17,11 +17,11 @@ use ottla_wire::internal::Collect;
 type DirMoves<'a> = BTreeMap<(&'a str, i32), Vec<i32>>;
 
 /// Builds the cluster model. `min_isr` is this node's default; `meter` is fed the leaders' offsets.
-pub(super) fn cluster(
-    (image, reports): (&MetadataImage, &BTreeMap<i32, Report>),
+pub(super) fn build_cluster_model(
+    (image, reports): (&MetadataImage, &BTreeMap<i32, BrokerReport>),
     config: &BalancerConfig,
     min_isr: i32,
-    meter: &mut Meter,
+    meter: &mut ProduceRateMeter,
     now: Duration,
 ) -> Cluster {
     let mut shifts = DirMoves::new();
@@ -51,16 +51,16 @@ fn partitions(image: &MetadataImage, config: &BalancerConfig, default_min_isr: u
     for topic in image.topics.iter() {
         let configs = image.configs.resource(&ConfigResource::topic(&topic.name));
         let value = |name: &str| configs.and_then(|configs| configs.get(name)).map_or("", |text| text.trim());
-        let own = marks::entries(value(FOLLOWER.replicas)).filter(|entry| marks::is_own(CONTROLLER_MARK, entry));
-        let marked: BTreeSet<(i32, i32)> = own.filter_map(marks::numbers).collect_set();
-        let unthrottled = LISTS.into_iter().any(|list| marks::is_all(value(list))).then_some(Cause::ThrottlesAll);
+        let own = throttle_markers::entries(value(FOLLOWER.replicas)).filter(|entry| throttle_markers::has_marker(CONTROLLER_MARK, entry));
+        let marked: BTreeSet<(i32, i32)> = own.filter_map(throttle_markers::parse_entry).collect_set();
+        let unthrottled = REPLICA_LIST_CONFIGS.into_iter().any(|list| throttle_markers::is_wildcard(value(list))).then_some(Cause::ThrottlesAll);
         let (name, is_excluded) = (Arc::<str>::from(topic.name.as_str()), config.excludes(&topic.name));
         let min_isr = value("min.insync.replicas").parse().unwrap_or(default_min_isr);
         for (&index, it) in &topic.partitions {
-            let (replicas, target) = before_and_after(it);
+            let (replicas, target) = original_and_target_replicas(it);
             let receivers = if it.is_reassigning() { Some(&it.adding_replicas) } else { shifts.get(&(topic.name.as_str(), index)) };
             partitions.push(Partition {
-                name: Name { topic: Arc::clone(&name), partition: index },
+                name: PartitionName { topic: Arc::clone(&name), partition: index },
                 replicas,
                 target: it.is_reassigning().then_some(target),
                 leader: it.has_leader().then_some(it.leader),
@@ -77,7 +77,7 @@ fn partitions(image: &MetadataImage, config: &BalancerConfig, default_min_isr: u
     partitions
 }
 
-fn directory(cluster: &Cluster, id: i32, it: &poll::Directory, meter: &mut Meter, now: Duration) -> Directory {
+fn directory(cluster: &Cluster, id: i32, it: &poll::DirectoryReport, meter: &mut ProduceRateMeter, now: Duration) -> Directory {
     let mut replicas = Vec::new();
     for (topic, replica) in it.topics.iter().flat_map(|(topic, replicas)| replicas.iter().map(move |it| (topic, it))) {
         let Some(at) = cluster.position(topic, replica.partition) else { continue };

@@ -1,13 +1,13 @@
 //! Compares the throttles in the metadata with those that the balancer's moves need.
 //!
-//! Nothing is remembered: the [`marks`] say which throttles are the balancer's. So a new controller
+//! Nothing is remembered: the [`throttle_markers`] say which throttles are the balancer's. So a new controller
 //! cleans up after the last one, and a throttle that somebody has removed is set again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Move;
-use ottla_balance::marks::{self, DIRECTORY, LISTS, CONTROLLER_MARK, SIDES, Side};
-use ottla_control_plane::balancing::poll::Report;
+use ottla_balance::throttle_markers::{self, DIRECTORY, REPLICA_LIST_CONFIGS, CONTROLLER_MARK, SIDES, ThrottleSide};
+use ottla_control_plane::balancing::poll::BrokerReport;
 use ottla_controller::balancer::Throttles;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_wire::internal::Collect;
@@ -16,38 +16,38 @@ use ottla_wire::internal::Collect;
 const DIR_MOVE_PREFIX: &str = "0";
 
 /// Returns each broker that sends or receives a copy of a move.
-fn sides(one: &Move) -> impl Iterator<Item = (i32, Side)> {
+fn throttled_brokers(one: &Move) -> impl Iterator<Item = (i32, ThrottleSide)> {
     let shifts = one.copies.iter().filter(|it| one.from.contains(&it.broker)).map(|it| (it.broker, DIRECTORY));
-    marks::senders_and_receivers(&one.from, &one.to).into_iter().chain(shifts)
+    throttle_markers::senders_and_receivers(&one.from, &one.to).into_iter().chain(shifts)
 }
 
 /// Returns each list of throttled replicas, with its topic and its name.
-fn lists(image: &MetadataImage) -> impl Iterator<Item = (&str, &'static str, &str)> {
+fn throttled_replica_lists(image: &MetadataImage) -> impl Iterator<Item = (&str, &'static str, &str)> {
     let topics = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic);
     topics.flat_map(|(topic, configs)| {
-        LISTS.into_iter().filter_map(move |list| Some((topic.name.as_str(), list, configs.get(list)?.as_str())))
+        REPLICA_LIST_CONFIGS.into_iter().filter_map(move |list| Some((topic.name.as_str(), list, configs.get(list)?.as_str())))
     })
 }
 
 /// Returns the rates that a balancer has set, also on brokers that have been unregistered since.
-fn own_rates(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)> {
+fn rates_set_by_balancer(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)> {
     let brokers = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Broker);
     brokers.flat_map(|(broker, configs)| {
-        let is_own = |side: &Side| configs.get(side.rate).is_some_and(|rate| marks::mark(rate) == CONTROLLER_MARK);
+        let is_own = |side: &ThrottleSide| configs.get(side.rate).is_some_and(|rate| throttle_markers::owner_marker(rate) == CONTROLLER_MARK);
         SIDES.into_iter().filter(is_own).filter_map(|side| Some((broker.name.parse().ok()?, side.rate)))
     })
 }
 
 /// Returns an entry's broker if it has not reported, and so may still be moving that replica.
-fn unreported_dir_move(image: &MetadataImage, reports: &BTreeMap<i32, Report>, topic: &str, entry: &str) -> Option<i32> {
-    let (partition, id) = marks::numbers(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| marks::mark(id) == DIR_MOVE_PREFIX))?;
+fn unreported_dir_move(image: &MetadataImage, reports: &BTreeMap<i32, BrokerReport>, topic: &str, entry: &str) -> Option<i32> {
+    let (partition, id) = throttle_markers::parse_entry(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| throttle_markers::owner_marker(id) == DIR_MOVE_PREFIX))?;
     let has_reported = image.cluster.is_active(id) && reports.get(&id).is_some_and(|it| !it.directories.is_empty());
     (!has_reported && image.topics.partition(topic, partition)?.replicas.contains(&id)).then_some(id)
 }
 
 /// Returns whether a balancer has left throttles, and so perhaps moves.
-pub(super) fn has_leftovers(image: &MetadataImage) -> bool {
-    own_rates(image).next().is_some() || lists(image).any(|(.., list)| marks::entries(list).any(|it| marks::is_own(CONTROLLER_MARK, it)))
+pub(super) fn has_leftover_throttles(image: &MetadataImage) -> bool {
+    rates_set_by_balancer(image).next().is_some() || throttled_replica_lists(image).any(|(.., list)| throttle_markers::entries(list).any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)))
 }
 
 pub(super) struct ThrottleNeeds<'a> {
@@ -57,17 +57,17 @@ pub(super) struct ThrottleNeeds<'a> {
 }
 
 /// Returns the throttle changes, and a note for each foreign rate that overrides the balancer's.
-pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, needs: &ThrottleNeeds<'_>) -> (Throttles, Vec<String>) {
+pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerReport>, needs: &ThrottleNeeds<'_>) -> (Throttles, Vec<String>) {
     let (mut changes, mut rates, mut notes) = (Throttles::default(), BTreeSet::new(), Vec::new());
     for one in needs.moves.iter().filter(|one| image.topics.topic(&one.name.topic).is_some()) {
-        for (id, side) in sides(one) {
+        for (id, side) in throttled_brokers(one) {
             let entry = format!("{CONTROLLER_MARK}{}:{}{id}", one.name.partition, if side == DIRECTORY { DIR_MOVE_PREFIX } else { "" });
             changes.lists.entry((one.name.topic.to_string(), side.replicas)).or_default().insert(entry);
             rates.extend((side == DIRECTORY || image.cluster.is_active(id)).then_some((id, side.rate)));
         }
     }
-    for (topic, name, list) in lists(image) {
-        let own: BTreeSet<String> = marks::entries(list).filter(|it| marks::is_own(CONTROLLER_MARK, it)).map(str::to_owned).collect_set();
+    for (topic, name, list) in throttled_replica_lists(image) {
+        let own: BTreeSet<String> = throttle_markers::entries(list).filter(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)).map(str::to_owned).collect_set();
         let key = (topic.to_owned(), name);
         let wanted = changes.lists.entry(key.clone()).or_default();
         for (entry, id) in own.iter().filter_map(|entry| Some((entry, unreported_dir_move(image, reports, topic, entry)?))) {
@@ -79,11 +79,11 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, ne
         }
     }
     // Reassignments that others started may rely on the rates.
-    changes.rates.extend(own_rates(image).filter(|rate| !needs.has_other_moves && !rates.contains(rate)).map(|rate| (rate, None)));
+    changes.rates.extend(rates_set_by_balancer(image).filter(|rate| !needs.has_other_moves && !rates.contains(rate)).map(|rate| (rate, None)));
     let wanted = format!("{CONTROLLER_MARK}{}", needs.bytes_per_second);
     for (id, name) in rates {
         let present = image.configs.value(&ConfigResource::broker(id), name);
-        let (own, foreign) = (present.filter(|it| marks::mark(it) == CONTROLLER_MARK), present.filter(|it| marks::mark(it) != CONTROLLER_MARK));
+        let (own, foreign) = (present.filter(|it| throttle_markers::owner_marker(it) == CONTROLLER_MARK), present.filter(|it| throttle_markers::owner_marker(it) != CONTROLLER_MARK));
         let is_in_file = name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
         if is_in_file || foreign.or(image.configs.value(&ConfigResource::broker_default(), name)).is_some() {
             notes.push(format!("broker {id} has its own {name}, which overrides balancer.throttle.bytes.per.second"));

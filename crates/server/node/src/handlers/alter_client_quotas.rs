@@ -12,7 +12,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
 /// The maximum DNS lookups per request, which bounds the work that a malicious one can cause.
-const MAX_LOOKUPS: usize = 64;
+const MAX_DNS_LOOKUPS: usize = 64;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let addresses = request.entries.iter().flat_map(|entry| &entry.entity).filter(|part| part.entity_type == IP);
@@ -24,13 +24,13 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterClie
             continue;
         }
         lookups += 1;
-        if lookups > MAX_LOOKUPS || !resolves(name).await {
+        if lookups > MAX_DNS_LOOKUPS || !is_resolvable(name).await {
             unresolvable.insert(name.clone());
         }
     }
     node.controller.on_behalf_of(ctx).alter_client_quotas(request, unresolvable).await
 }
 
-async fn resolves(name: &str) -> bool {
+async fn is_resolvable(name: &str) -> bool {
     tokio::net::lookup_host((name, 0)).await.is_ok_and(|mut addresses| addresses.next().is_some())
 }

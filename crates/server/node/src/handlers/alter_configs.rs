@@ -9,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use ottla_wire::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use crate::alter_configs::{Alteration, Change, RequestRoute, authorize, complete, preprocess};
+use crate::alter_configs::{Alteration, Change, RequestRoute, authorize, merge_results, preprocess};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let alterations: Vec<Alteration<'_>> = request
@@ -28,7 +28,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConf
         .collect();
     let image = node.image();
     let verdicts =
-        preprocess(&node.dynamic_config, RequestRoute::of(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
+        preprocess(&node.dynamic_config, RequestRoute::from_context(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
     let mut remaining = AlterConfigsRequest { resources: Vec::new(), validate_only: request.validate_only, ..Default::default() };
     remaining.resources.extend(request.resources.iter().zip(&verdicts).filter(|(_, verdict)| verdict.is_none()).map(|(it, _)| it.clone()));
     let answers = match remaining.resources.is_empty() {
@@ -38,7 +38,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConf
     let answers =
         answers.into_iter().map(|it| ((it.resource_type, it.resource_name), (ErrorCode::from_code(it.error_code), it.error_message)));
     let responses =
-        request.resources.iter().zip(complete(&alterations, verdicts, answers.collect())).map(|(resource, (code, error_message))| {
+        request.resources.iter().zip(merge_results(&alterations, verdicts, answers.collect())).map(|(resource, (code, error_message))| {
             AlterConfigsResourceResponse {
                 error_code: code.code(),
                 error_message,

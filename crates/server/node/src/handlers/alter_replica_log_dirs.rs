@@ -7,7 +7,7 @@
 //! replica there.
 //!
 //! Differs: a request without directories can start a scrub ([`report`]), or have the logs of a
-//! deleted topic built ([`Prepare`]).
+//! deleted topic built ([`PrepareLogsRequest`]).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +17,7 @@ use ottla_data_plane::context::Broker;
 use ottla_log::internal::damage::report;
 use ottla_log::storage::log_dirs::MoveError;
 use ottla_server_common::request_context::RequestContext;
-use ottla_tiered_storage::backup::topic::Prepare;
+use ottla_tiered_storage::backup::topic::PrepareLogsRequest;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
@@ -36,8 +36,8 @@ pub(crate) async fn handle(
         broker.replicas.host().repairs.scrubs_requested.send_modify(|requests| *requests += 1);
         return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
     }
-    if let Some(prepare) = Prepare::from_fields(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty()) {
-        let unknown_tagged_fields = deleted_topic::prepare(broker, prepare).to_fields();
+    if let Some(prepare) = PrepareLogsRequest::from_fields(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty()) {
+        let unknown_tagged_fields = deleted_topic::start_log_rebuild(broker, prepare).to_fields();
         return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
     }
     let broker = Arc::clone(broker);
@@ -47,7 +47,7 @@ pub(crate) async fn handle(
             for topic in dir.topics {
                 let partitions = results.entry(topic.name.clone()).or_default();
                 for partition_index in topic.partitions {
-                    let error_code = begin(&broker, TopicPartition::new(topic.name.clone(), partition_index), Path::new(&dir.path)).code();
+                    let error_code = start_replica_move(&broker, TopicPartition::new(topic.name.clone(), partition_index), Path::new(&dir.path)).code();
                     partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code, ..Default::default() });
                 }
             }
@@ -61,7 +61,7 @@ pub(crate) async fn handle(
 }
 
 /// Begins a move. It blocks until the log cleaner has released the log.
-pub(crate) fn begin(broker: &Broker, topic_partition: TopicPartition, path: &Path) -> ErrorCode {
+pub(crate) fn start_replica_move(broker: &Broker, topic_partition: TopicPartition, path: &Path) -> ErrorCode {
     let known = broker.replicas.partition(&topic_partition.topic, topic_partition.partition);
     let begun = broker.replicas.log_dirs().begin_move(&topic_partition, path);
     match (begun, known) {

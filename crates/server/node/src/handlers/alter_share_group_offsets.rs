@@ -39,7 +39,7 @@ pub(crate) async fn handle(
     request.topics.retain(|topic| {
         let allowed = broker.access(ctx).check(Read, Resource::topic(&topic.topic_name));
         let found = allowed.and_then(|()| image.topics.topic(&topic.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition));
-        found.inspect_err(|&error| refused.push(refusal(topic, error))).is_ok()
+        found.inspect_err(|&error| refused.push(topic_error(topic, error))).is_ok()
     });
     match groups::alter_offsets(broker, request).await {
         Ok(mut responses) => {
@@ -50,7 +50,7 @@ pub(crate) async fn handle(
     }
 }
 
-fn refusal(topic: &AlterShareGroupOffsetsRequestTopic, error: ErrorCode) -> AlterShareGroupOffsetsResponseTopic {
+fn topic_error(topic: &AlterShareGroupOffsetsRequestTopic, error: ErrorCode) -> AlterShareGroupOffsetsResponseTopic {
     let partitions = topic.partitions.iter().map(|partition| AlterShareGroupOffsetsResponsePartition {
         partition_index: partition.partition_index,
         error_code: error.code(),

@@ -1,7 +1,7 @@
 //! BeginQuorumEpoch, versions 0-1: tells this node who leads the quorum.
 //! Source: `KafkaRaftClient.handleBeginQuorumEpochRequest`.
 
-use ottla_control_plane::quorum::Announcement;
+use ottla_control_plane::quorum::QuorumEpochRequest;
 use ottla_data_plane::context::Node;
 use ottla_log::raft::voters::ReplicaKey;
 use ottla_server_common::request_context::RequestContext;
@@ -18,13 +18,13 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BeginQuor
         return refused(ErrorCode::InconsistentClusterId);
     }
     let Some(partition) = metadata_partition!(request) else { return refused(ErrorCode::InvalidRequest) };
-    let announcement = Announcement {
+    let announcement = QuorumEpochRequest {
         leader_id: partition.leader_id,
         epoch: partition.leader_epoch,
         address: request.leader_endpoints.first().map(|endpoint| (endpoint.host.clone(), endpoint.port)),
         voter: (request.voter_id >= 0).then_some(ReplicaKey { id: request.voter_id, directory_id: partition.voter_directory_id }),
     };
-    let answered = node.controller.leader_announced(announcement).await;
+    let answered = node.controller.handle_begin_quorum_epoch(announcement).await;
     let Some(answered) = answered else { return refused(ErrorCode::BrokerNotAvailable) };
     let leader_id = answered.answer.leader_id.unwrap_or(-1);
     let partition =

@@ -26,7 +26,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerReg
     }
     let quorum_epoch = node.controller.leader().borrow().epoch;
     let max_wait_ms = u64::try_from(node.config().broker_heartbeat_interval_ms).unwrap_or(0) * 3 / 2;
-    if node.heartbeat_connections.claimed_for_ms(request.broker_id, quorum_epoch, node.clock.monotonic_ms()) < max_wait_ms {
+    if node.heartbeat_connections.track_duplicate_id_ms(request.broker_id, quorum_epoch, node.clock.monotonic_ms()) < max_wait_ms {
         return response;
     }
     let broker_epoch = registered.map(|broker| broker.epoch);

@@ -1,7 +1,7 @@
 //! CreateAcls, versions 1-3: adds ACLs. The controller decides, if it has an
 //! authorizer. Source: `AclApis.handleCreateAcls`.
 
-use ottla_controller::acls::{refuse_creations, security_disabled};
+use ottla_controller::acls::{reject_create_acls, security_disabled_error};
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
@@ -10,6 +10,6 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateAcl
     let controller = node.controller.on_behalf_of(ctx);
     match node.access_control {
         Some(_) => controller.create_acls(request).await,
-        None => controller.forward(&request).await.unwrap_or_else(|| refuse_creations(&request, security_disabled())),
+        None => controller.forward(&request).await.unwrap_or_else(|| reject_create_acls(&request, security_disabled_error())),
     }
 }

@@ -11,12 +11,12 @@ use ottla_wire::protocol::acls::AclOperation;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 
-use crate::delegation_tokens::{NO_TIME, ask_controller, check_login};
+use crate::delegation_tokens::{NO_TIME, forward_to_controller, check_login};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
     let owner = tokens::owner(&request, &ctx.principal);
     let mut response = match check(node, ctx, &request, &owner) {
-        Ok(()) => ask_controller(node, ctx, request).await,
+        Ok(()) => forward_to_controller(node, ctx, request).await,
         Err(code) => CreateDelegationTokenResponse {
             issue_timestamp_ms: NO_TIME,
             expiry_timestamp_ms: NO_TIME,

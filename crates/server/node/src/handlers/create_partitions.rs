@@ -1,7 +1,7 @@
 //! CreatePartitions, versions 0-3: adds partitions to topics. The controller decides. Source:
 //! `ControllerApis.createPartitions`.
 
-use ottla_controller::topics::repeated;
+use ottla_controller::topics::find_duplicates;
 use ottla_data_plane::access::{Access, Resource};
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
@@ -27,7 +27,7 @@ fn take_denied(access: Access<'_>, request: &mut CreatePartitionsRequest) -> Vec
     if !access.is_restricted() {
         return Vec::new();
     }
-    let repeated = repeated(request.topics.iter().map(|topic| topic.name.clone()));
+    let repeated = find_duplicates(request.topics.iter().map(|topic| topic.name.clone()));
     let denied = request.topics.extract_if(.., |topic| !repeated.contains(&topic.name) && !access.may(Alter, Resource::topic(&topic.name)));
     let error_code = ErrorCode::TopicAuthorizationFailed.code();
     denied.map(|topic| CreatePartitionsTopicResult { name: topic.name, error_code, ..Default::default() }).collect()

@@ -1,7 +1,7 @@
 //! DeleteAcls, versions 1-3: removes the ACLs that match filters. The controller decides, if it has an
 //! authorizer. Source: `AclApis.handleDeleteAcls`.
 
-use ottla_controller::acls::{refuse_filters, security_disabled};
+use ottla_controller::acls::{reject_delete_acls, security_disabled_error};
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
@@ -10,6 +10,6 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DeleteAcl
     let controller = node.controller.on_behalf_of(ctx);
     match node.access_control {
         Some(_) => controller.delete_acls(request).await,
-        None => controller.forward(&request).await.unwrap_or_else(|| refuse_filters(&request, security_disabled())),
+        None => controller.forward(&request).await.unwrap_or_else(|| reject_delete_acls(&request, security_disabled_error())),
     }
 }

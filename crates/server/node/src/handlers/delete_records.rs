@@ -26,7 +26,7 @@ use ottla_wire::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse
 
 /// A partition whose followers or whose store still have the deleted records.
 #[derive(Clone)]
-struct Pending {
+struct PendingDeletion {
     partition: Arc<Partition>,
     topic_at: usize,
     partition_at: usize,
@@ -51,7 +51,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
                 Some(_) => broker.replicas.partition(&result.name, wanted.partition_index).and_then(|partition| {
                     let offset = partition.delete_records(wanted.offset)?;
                     let (log, low_watermark) = (partition.log()?, partition.low_watermark()?);
-                    let deletion = Pending { partition, topic_at: topics.len(), partition_at: result.partitions.len(), offset };
+                    let deletion = PendingDeletion { partition, topic_at: topics.len(), partition_at: result.partitions.len(), offset };
                     if log.is_tiered() {
                         tiered.push(deletion.clone());
                     } else {
@@ -63,7 +63,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
                     Ok(low_watermark)
                 }),
             };
-            result.partitions.push(result_of(wanted.partition_index, deleted));
+            result.partitions.push(to_partition_result(wanted.partition_index, deleted));
         }
         topics.push(result);
     }
@@ -73,25 +73,25 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             backups.store_log_starts(Duration::from_millis(u64::try_from(timeout_ms / 2).unwrap_or(0))).await;
         }
     };
-    let store = run_concurrently(tiered, |deletion: Pending| async move {
+    let store = run_concurrently(tiered, |deletion: PendingDeletion| async move {
         let error = Box::pin(broker.tiering.as_ref()?.confirm_deletion(&deletion.partition, deletion.offset)).await.err()?;
         Some((deletion, error))
     });
     let (unconfirmed, (), ()) = tokio::join!(store, backup, wait_for_replicas(&mut topics, pending, timeout_ms));
     for (deletion, error) in unconfirmed.into_iter().flatten() {
         let result = &mut topics[deletion.topic_at].partitions[deletion.partition_at];
-        *result = result_of(result.partition_index, Err(error));
+        *result = to_partition_result(result.partition_index, Err(error));
     }
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 
 /// Returns whether the topic is deletion-protected. Logs why, as the response has no message.
 fn is_protected(broker: &Broker, topic: &str) -> bool {
-    let checked = broker.config().topic_policy.check_loss(topic, "its records cannot be deleted");
+    let checked = broker.config().topic_policy.check_destructive_change(topic, "its records cannot be deleted");
     checked.map_err(|refusal| tracing::warn!("refused DeleteRecords: {}", refusal.message.unwrap_or_default())).is_err()
 }
 
-fn result_of(partition_index: i32, low_watermark: Result<i64, ErrorCode>) -> DeleteRecordsPartitionResult {
+fn to_partition_result(partition_index: i32, low_watermark: Result<i64, ErrorCode>) -> DeleteRecordsPartitionResult {
     DeleteRecordsPartitionResult {
         partition_index,
         low_watermark: *low_watermark.as_ref().unwrap_or(&-1),
@@ -101,7 +101,7 @@ fn result_of(partition_index: i32, low_watermark: Result<i64, ErrorCode>) -> Del
 }
 
 /// Waits until all followers have deleted the records too, or until the time is up.
-async fn wait_for_replicas(topics: &mut [DeleteRecordsTopicResult], mut pending: Vec<Pending>, timeout_ms: i32) {
+async fn wait_for_replicas(topics: &mut [DeleteRecordsTopicResult], mut pending: Vec<PendingDeletion>, timeout_ms: i32) {
     let waiter = Waiter::new();
     let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();
     let deadline = tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
@@ -114,7 +114,7 @@ async fn wait_for_replicas(topics: &mut [DeleteRecordsTopicResult], mut pending:
                 low_watermark => low_watermark,
             };
             let result = &mut topics[pending.topic_at].partitions[pending.partition_at];
-            *result = result_of(result.partition_index, low_watermark);
+            *result = to_partition_result(result.partition_index, low_watermark);
             false
         });
         if !pending.is_empty() {

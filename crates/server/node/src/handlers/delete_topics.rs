@@ -3,7 +3,7 @@
 //! `ControllerApis.deleteTopics`.
 
 use ottla_controller::refusal::{Refuse, text};
-use ottla_controller::topics::repeated;
+use ottla_controller::topics::find_duplicates;
 use ottla_data_plane::access::{Access, Resource};
 use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::MetadataImage;
@@ -22,7 +22,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: Delet
         // Clients know TOPIC_DELETION_DISABLED from version 3 on.
         return request.refuse(if ctx.api_version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled });
     }
-    let denied = take_denied(node.access(ctx).or_on_cluster(Delete), &node.image(), &mut request);
+    let denied = take_denied(node.access(ctx).with_cluster_override(Delete), &node.image(), &mut request);
     let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
     let mut response = node.controller.on_behalf_of(ctx).delete_topics(request, quota).await;
     response.responses.extend(denied);
@@ -36,7 +36,7 @@ fn take_denied(access: Access<'_>, image: &MetadataImage, request: &mut DeleteTo
         return denied;
     }
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::ZERO));
-    let repeated = repeated(by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id))));
+    let repeated = find_duplicates(by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id))));
     let mut stays = |name: Option<String>, topic_id: Uuid| {
         let is_single = !repeated.contains(&(name.clone(), topic_id));
         let allowed = match name {

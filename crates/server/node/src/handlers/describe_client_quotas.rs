@@ -124,7 +124,7 @@ mod tests {
         parts.iter().map(|(entity_type, name)| ((*entity_type).to_owned(), name.map(str::to_owned))).collect()
     }
 
-    fn found(strict: bool, components: &[(&str, i8, Option<&str>)]) -> Result<Vec<String>, String> {
+    fn matching_entities(strict: bool, components: &[(&str, i8, Option<&str>)]) -> Result<Vec<String>, String> {
         let mut quotas = ClientQuotasImage::default();
         let entities = [
             entity(&[(USER, Some("u"))]),
@@ -150,21 +150,21 @@ mod tests {
 
     #[test]
     fn filters_match_exact_default_and_any_specified_names() {
-        let all = found(false, &[]).expect("valid");
+        let all = matching_entities(false, &[]).expect("valid");
         assert_eq!(all.len(), 5);
-        assert_eq!(found(false, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"), ["client-id=c,user=u", "user=u"]);
-        assert_eq!(found(true, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"), ["user=u"]);
-        assert_eq!(found(false, &[(USER, MATCH_DEFAULT, None)]).expect("valid"), ["user=<default>"]);
+        assert_eq!(matching_entities(false, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"), ["client-id=c,user=u", "user=u"]);
+        assert_eq!(matching_entities(true, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"), ["user=u"]);
+        assert_eq!(matching_entities(false, &[(USER, MATCH_DEFAULT, None)]).expect("valid"), ["user=<default>"]);
         assert_eq!(
-            found(true, &[(USER, MATCH_SPECIFIED, None), (CLIENT_ID, MATCH_SPECIFIED, None)]).expect("valid"),
+            matching_entities(true, &[(USER, MATCH_SPECIFIED, None), (CLIENT_ID, MATCH_SPECIFIED, None)]).expect("valid"),
             ["client-id=c,user=u"]
         );
-        assert_eq!(found(true, &[]).expect("valid"), [""; 0]);
+        assert_eq!(matching_entities(true, &[]).expect("valid"), [""; 0]);
     }
 
     #[test]
     fn a_filter_that_contradicts_itself_is_refused() {
-        let refusal = |components: &[(&str, i8, Option<&str>)]| found(false, components).expect_err("refused");
+        let refusal = |components: &[(&str, i8, Option<&str>)]| matching_entities(false, components).expect_err("refused");
         assert_eq!(refusal(&[("", MATCH_EXACT, None)]), "Invalid empty entity type.");
         assert_eq!(refusal(&[("group", MATCH_EXACT, None)]), "Unsupported entity type group");
         assert_eq!(refusal(&[(USER, MATCH_EXACT, None)]), "Request specified MATCH_TYPE_EXACT, but set match string to null.");

@@ -28,10 +28,10 @@ fn list(node: &Node, ctx: &RequestContext, request: DescribeDelegationTokenReque
     let key = delegation_tokens::key(node).ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
     let owners: Option<HashSet<String>> =
         request.owners.map(|owners| owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect());
-    let is_wanted = |token| owners.as_ref().is_none_or(|owners| parties(token).any(|party| owners.contains(party)));
+    let is_wanted = |token| owners.as_ref().is_none_or(|owners| token_principals(token).any(|party| owners.contains(party)));
     let (client, access, image) = (ctx.principal.to_string(), node.access(ctx), node.image());
     let is_visible = |token: &DelegationToken| {
-        parties(token).any(|party| *party == client)
+        token_principals(token).any(|party| *party == client)
             || access.may(AclOperation::Describe, Resource::delegation_token(&token.token_id))
             || access.may(AclOperation::DescribeTokens, Resource::user(&token.owner))
     };
@@ -39,7 +39,7 @@ fn list(node: &Node, ctx: &RequestContext, request: DescribeDelegationTokenReque
     Ok(tokens.map(|token| describe(token, &key, ctx.api_version)).collect())
 }
 
-fn parties(token: &DelegationToken) -> impl Iterator<Item = &String> {
+fn token_principals(token: &DelegationToken) -> impl Iterator<Item = &String> {
     [&token.owner, &token.requester].into_iter().chain(&token.renewers)
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::Stall;
+use ottla_log::internal::StallLevel;
 use ottla_log::internal::damage::report;
 use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
@@ -43,7 +43,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
         })
         .collect();
     let log_dirs = broker.replicas.log_dirs();
-    let answers = |dir: &LogDir| log_dirs.health(&dir.path).is_some_and(|health| health.stall() == Stall::None);
+    let answers = |dir: &LogDir| log_dirs.health(&dir.path).is_some_and(|health| health.stall() == StallLevel::None);
     let results = log_dirs.directories().iter().map(|dir| describe(dir, answers(dir), &wanted_logs, &wanted_futures)).collect();
     let mut response = DescribeLogDirsResponse { results, ..Default::default() };
     if report::is_requested(&request.unknown_tagged_fields) {
@@ -53,7 +53,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
     if ottla_tiered_storage::report::is_requested(&request.unknown_tagged_fields) {
         let is_wanted =
             |name: &TopicPartition| wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)));
-        if let Some(report) = tier_report::of_broker(broker, is_wanted) {
+        if let Some(report) = tier_report::broker_report(broker, is_wanted) {
             report.add_to(&mut response.unknown_tagged_fields);
         }
     }
@@ -85,7 +85,7 @@ fn describe(dir: &LogDir, answers: bool, logs: &[&Arc<Log>], futures: &[&FutureR
             ..Default::default()
         });
     }
-    let (total_bytes, usable_bytes) = answers.then(|| volume(&dir.path)).flatten().unwrap_or((-1, -1));
+    let (total_bytes, usable_bytes) = answers.then(|| volume_capacity(&dir.path)).flatten().unwrap_or((-1, -1));
     DescribeLogDirsResult {
         log_dir,
         topics: topics
@@ -104,7 +104,7 @@ pub(crate) fn absolute(path: &Path) -> String {
 }
 
 /// Returns the total and usable bytes of the volume that holds `path`.
-fn volume(path: &Path) -> Option<(i64, i64)> {
+fn volume_capacity(path: &Path) -> Option<(i64, i64)> {
     let (total, usable) = fs::space(path).ok()?;
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     Some((signed(total), signed(usable)))

@@ -17,7 +17,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeQ
         _ => false,
     };
     if !asks_for_the_log {
-        return refusal(&request, ctx.api_version, ErrorCode::UnknownTopicOrPartition);
+        return error_response(&request, ctx.api_version, ErrorCode::UnknownTopicOrPartition);
     }
     let Some(quorum) = node.controller.describe_quorum().await else {
         return DescribeQuorumResponse { error_code: ErrorCode::BrokerNotAvailable.code(), ..Default::default() };
@@ -32,12 +32,12 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeQ
     if quorum.state != "leader" && ctx.listener_kind == ListenerKind::Controller {
         // A forwarding broker rediscovers the active controller only on NOT_CONTROLLER.
         let error = if ctx.forwarded.is_some() { ErrorCode::NotController } else { ErrorCode::NotLeaderOrFollower };
-        return refusal(&request, ctx.api_version, error);
+        return error_response(&request, ctx.api_version, error);
     }
     describe(&quorum, ctx.api_version)
 }
 
-fn refusal(request: &DescribeQuorumRequest, version: i16, error: ErrorCode) -> DescribeQuorumResponse {
+fn error_response(request: &DescribeQuorumRequest, version: i16, error: ErrorCode) -> DescribeQuorumResponse {
     let refused = |topic: &describe_quorum_request::TopicData| TopicData {
         topic_name: topic.topic_name.clone(),
         partitions: topic

@@ -90,7 +90,7 @@ async fn describe(
         let partitions = run_concurrently(indexes, |partition| async move {
             (partition, read_summary(broker, &SharePartitionKey { group_id: group_id.clone(), topic_id, partition }).await)
         });
-        let partitions = with_lag(broker, &topic_name, partitions.await).await;
+        let partitions = describe_with_lag(broker, &topic_name, partitions.await).await;
         DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions, ..Default::default() }
     });
     let mut described = described.await;
@@ -128,7 +128,7 @@ async fn read_summary(broker: &Broker, key: &SharePartitionKey) -> Option<StateS
 }
 
 /// Describes a topic's partitions, with the lag computed from their leaders' end offsets.
-async fn with_lag(
+async fn describe_with_lag(
     broker: &Broker,
     topic: &str,
     partitions: Vec<(i32, Option<StateSummary>)>,

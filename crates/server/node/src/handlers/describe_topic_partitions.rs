@@ -47,7 +47,7 @@ fn describe(
     let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= first_topic).collect_set();
     let cursor_is_wrong = cursor.is_some_and(|cursor| cursor.partition_index < 0 || !all && !named.contains(first_topic));
     if cursor_is_wrong {
-        let topics = request.topics.iter().map(|topic| refusal(&topic.name, ErrorCode::InvalidRequest));
+        let topics = request.topics.iter().map(|topic| topic_error(&topic.name, ErrorCode::InvalidRequest));
         return DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() };
     }
     let (named, denied): (Vec<&str>, Vec<&str>) = named.into_iter().partition(|name| may_describe(name));
@@ -71,7 +71,7 @@ fn describe(
             response.topics.push(DescribeTopicPartitionsResponseTopic {
                 is_internal: topic_name::is_internal(name),
                 topic_authorized_operations: operations(name),
-                ..refusal(name, code)
+                ..topic_error(name, code)
             });
             continue;
         };
@@ -92,7 +92,7 @@ fn describe(
             break;
         }
     }
-    response.topics.extend(denied.into_iter().map(|name| refusal(name, ErrorCode::TopicAuthorizationFailed)));
+    response.topics.extend(denied.into_iter().map(|name| topic_error(name, ErrorCode::TopicAuthorizationFailed)));
     response
 }
 
@@ -121,7 +121,7 @@ fn describe_partitions(
     topic.partitions.range(start..).take(limit).map(describe).collect()
 }
 
-fn refusal(name: &str, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+fn topic_error(name: &str, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic { error_code: code.code(), name: Some(name.to_owned()), ..Default::default() }
 }
 

@@ -1,7 +1,7 @@
 //! EndQuorumEpoch, versions 0-1: tells this node that the quorum's leader leads no more.
 //! Source: `KafkaRaftClient.handleEndQuorumEpochRequest`.
 
-use ottla_control_plane::quorum::Announcement;
+use ottla_control_plane::quorum::QuorumEpochRequest;
 use ottla_data_plane::context::Node;
 use ottla_log::raft::voters::ReplicaKey;
 use ottla_server_common::request_context::RequestContext;
@@ -19,7 +19,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EndQuorum
         return refused(ErrorCode::InconsistentClusterId);
     }
     let Some(partition) = metadata_partition!(request) else { return refused(ErrorCode::InvalidRequest) };
-    let announcement = Announcement {
+    let announcement = QuorumEpochRequest {
         leader_id: partition.leader_id,
         epoch: partition.leader_epoch,
         address: request.leader_endpoints.first().map(|endpoint| (endpoint.host.clone(), endpoint.port)),

@@ -10,14 +10,14 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
-    match answer(node, ctx, request).await {
+    match handle_inner_request(node, ctx, request).await {
         Ok(response) => response,
         Err(code) => EnvelopeResponse { error_code: code.code(), ..Default::default() },
     }
 }
 
-async fn answer(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> Result<EnvelopeResponse, ErrorCode> {
-    let client = envelope::client(ctx, &request)?;
+async fn handle_inner_request(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> Result<EnvelopeResponse, ErrorCode> {
+    let client = envelope::original_client(ctx, &request)?;
     // A node that has not loaded the metadata is not active yet, so the broker tries again.
     if node.access_control.as_ref().is_some_and(|control| !control.is_loaded()) {
         return Err(ErrorCode::NotController);

@@ -5,11 +5,11 @@ use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
-use crate::delegation_tokens::{NO_TIME, ask_controller, check_login};
+use crate::delegation_tokens::{NO_TIME, forward_to_controller, check_login};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ExpireDelegationTokenRequest) -> ExpireDelegationTokenResponse {
     match check_login(ctx) {
-        Ok(()) => ask_controller(node, ctx, request).await,
+        Ok(()) => forward_to_controller(node, ctx, request).await,
         Err(code) => ExpireDelegationTokenResponse { error_code: code.code(), expiry_timestamp_ms: NO_TIME, ..Default::default() },
     }
 }

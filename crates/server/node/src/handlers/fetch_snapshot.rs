@@ -38,7 +38,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchSnap
         // Differs: Kafka sends a corrupt snapshot, which the other node refetches for ever. This
         // error makes that node look up the latest snapshot again.
         ErrorCode::None if asked.position == 0 && node.controller.is_snapshot_damaged(Some(id)).await => Err(ErrorCode::SnapshotNotFound),
-        ErrorCode::None => part(node, id, asked, request.max_bytes),
+        ErrorCode::None => read_snapshot_chunk(node, id, asked, request.max_bytes),
         error => Err(error),
     };
     let mut partition = part.unwrap_or_else(|error| PartitionSnapshot { error_code: error.code(), ..Default::default() });
@@ -53,7 +53,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchSnap
 }
 
 /// Returns the part of a snapshot that a request asks for.
-fn part(node: &Node, id: SnapshotId, asked: &AskedPartition, max_bytes: i32) -> Result<PartitionSnapshot, ErrorCode> {
+fn read_snapshot_chunk(node: &Node, id: SnapshotId, asked: &AskedPartition, max_bytes: i32) -> Result<PartitionSnapshot, ErrorCode> {
     // The snapshot at offset 0 is the bootstrap one, which the first leader copied to the log.
     let opened = if id.end_offset > 0 { node.controller.open_snapshot(id) } else { Ok(None) };
     let opened = opened.map_err(|error| {

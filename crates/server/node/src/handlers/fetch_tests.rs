@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use ottla_control_plane::config::{BrokerConfig, SecurityProtocol};
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::handlers::fetch::{answer, open};
+use ottla_data_plane::handlers::fetch::{serve_fetch, open_fetch_context};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::Provenance;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_log::metadata::record::MetadataRecord;
 use ottla_log::storage::log::AppendOrigin;
 use ottla_replication::follower::EpochEnd;
-use ottla_replication::leader_session::HURRY_EPOCH;
+use ottla_replication::leader_session::INTERRUPT_FETCH_EPOCH;
 use ottla_replication::partition::Partition;
 use ottla_server_common::request_context::{ListenerKind, Principal, RequestContext, Waited};
 use ottla_wire::common::clock::SystemClock;
@@ -203,8 +203,8 @@ impl Session<'_> {
 
     async fn send(&mut self, request: FetchRequest) -> Fetched {
         let (ctx, request) = self.prepare(request);
-        let (mut context, limits) = open(self.broker, &ctx, &request).expect("the session");
-        let response = answer(self.broker, &ctx, &mut context, &limits).await;
+        let (mut context, limits) = open_fetch_context(self.broker, &ctx, &request).expect("the session");
+        let response = serve_fetch(self.broker, &ctx, &mut context, &limits).await;
         (self.id, self.epoch) = (response.session_id, self.epoch + 1);
         Fetched {
             read: context.wanted.iter().map(|wanted| wanted.partition).collect(),
@@ -354,8 +354,8 @@ async fn a_follower_can_end_its_long_poll_without_losing_its_session() {
     let [mut follower, _] = leader.sessions().await;
     let (broker, id) = (follower.broker, follower.id);
     let hurry = || {
-        let (ctx, hurried) = Session { broker, replica_id: FOLLOWER, id, epoch: HURRY_EPOCH }.prepare(request(&[]));
-        assert_eq!(open(broker, &ctx, &hurried).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
+        let (ctx, hurried) = Session { broker, replica_id: FOLLOWER, id, epoch: INTERRUPT_FETCH_EPOCH }.prepare(request(&[]));
+        assert_eq!(open_fetch_context(broker, &ctx, &hurried).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
     };
     let waiting = || FetchRequest { max_wait_ms: i32::MAX, ..request(&[]) };
     let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { hurry() });

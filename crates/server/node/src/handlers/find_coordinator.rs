@@ -74,7 +74,7 @@ async fn find(
         return Err(ErrorCode::InvalidRequest);
     }
     if broker.image().topics.topic(topic).is_none() && std::mem::take(may_create) {
-        auto_topic_creation::create(broker, None, &[topic]).await;
+        auto_topic_creation::create_topics(broker, None, &[topic]).await;
     }
     let image = broker.image();
     let topic = image.topics.topic(topic).ok_or(ErrorCode::CoordinatorNotAvailable)?;

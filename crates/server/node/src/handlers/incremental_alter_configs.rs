@@ -10,7 +10,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use ottla_wire::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use crate::alter_configs::{Alteration, Change, RequestRoute, alter_loggers, authorize, complete, preprocess};
+use crate::alter_configs::{Alteration, Change, RequestRoute, alter_loggers, authorize, merge_results, preprocess};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
     let alterations: Vec<Alteration<'_>> = request
@@ -29,7 +29,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: Increment
         .collect();
     let image = node.image();
     let verdicts =
-        preprocess(&node.dynamic_config, RequestRoute::of(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
+        preprocess(&node.dynamic_config, RequestRoute::from_context(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
     for (alteration, verdict) in alterations.iter().zip(&verdicts).filter(|_| !request.validate_only) {
         if alteration.resource_type == ConfigResourceType::BrokerLogger.code() && matches!(verdict, Some((ErrorCode::None, _))) {
             alter_loggers(alteration);
@@ -45,7 +45,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: Increment
     let answers =
         answers.into_iter().map(|it| ((it.resource_type, it.resource_name), (ErrorCode::from_code(it.error_code), it.error_message)));
     let responses =
-        request.resources.iter().zip(complete(&alterations, verdicts, answers.collect())).map(|(resource, (code, error_message))| {
+        request.resources.iter().zip(merge_results(&alterations, verdicts, answers.collect())).map(|(resource, (code, error_message))| {
             AlterConfigsResourceResponse {
                 error_code: code.code(),
                 error_message,

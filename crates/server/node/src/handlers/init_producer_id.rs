@@ -39,7 +39,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 fn authorize(access: Access<'_>, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
     let Some(id) = &request.transactional_id else {
         // Since KIP-679 the right to write to any topic is enough.
-        let is_writer = !access.silently().may(IdempotentWrite, Resource::CLUSTER) && access.may_on_any(Write, ResourceType::Topic);
+        let is_writer = !access.without_audit_log().may(IdempotentWrite, Resource::CLUSTER) && access.is_allowed_on_any(Write, ResourceType::Topic);
         return if is_writer { Ok(()) } else { access.check(IdempotentWrite, Resource::CLUSTER) };
     };
     access.check(Write, Resource::transactional_id(id))?;

@@ -16,7 +16,7 @@ pub(crate) async fn handle(
     ctx: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let access = broker.access(ctx).or_on_cluster(ClusterAction);
+    let access = broker.access(ctx).with_cluster_override(ClusterAction);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut result = OffsetForLeaderTopicResult { topic: topic.topic, ..Default::default() };

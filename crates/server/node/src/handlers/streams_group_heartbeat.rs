@@ -67,7 +67,7 @@ fn create_topics(
     let mut names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let status_code = StatusCode::MissingInternalTopics as i8;
     let missing = response.status.iter_mut().flatten().find(|status| status.status_code == status_code);
-    let mut denied = broker.access(ctx).or_on_cluster(Create).take_denied(Create, &mut names, |name| Resource::topic(name));
+    let mut denied = broker.access(ctx).with_cluster_override(Create).take_denied(Create, &mut names, |name| Resource::topic(name));
     // Any member controls a topology's topic configs, so check them for restore requests.
     let restores = topics.iter().filter(|topic| super::create_topics::is_restore(topic) && names.contains(&topic.name));
     denied.extend(restores.map(|topic| topic.name.clone()));

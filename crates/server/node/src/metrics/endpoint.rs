@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use ottla_control_plane::config::{BrokerConfig, METRICS_LISTENER, MetricsConfig, SecurityProtocol};
 use ottla_data_plane::context::{Broker, Node};
-use ottla_log::internal::watched;
+use ottla_log::internal::with_stall_protection;
 use ottla_security::settings::{SettingError, Settings};
 use ottla_security::tls::ServerTls;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_service::endpoint::{self, Failure, Pending};
 use ottla_service::exposition::Format;
-use ottla_service::metrics_port::{self, Guard};
+use ottla_service::metrics_port::{self, MetricsSecurity};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
@@ -28,7 +28,7 @@ pub(crate) struct MetricsSources {
     pub(crate) node: OnceLock<Arc<Node>>,
     pub(crate) broker: OnceLock<Arc<Broker>>,
     config: MetricsConfig,
-    guard: Guard,
+    guard: MetricsSecurity,
 }
 
 impl MetricsSources {
@@ -42,7 +42,7 @@ impl MetricsSources {
         if tls.is_none() && config.login.is_some() {
             warn!("the password for /metrics travels unencrypted; set {METRICS_LISTENER}=https://HOST:PORT");
         }
-        let guard = Guard { tls: tls.map(Arc::new), login: config.login.clone(), host: address };
+        let guard = MetricsSecurity { tls: tls.map(Arc::new), login: config.login.clone(), host: address };
         Ok(Arc::new(MetricsSources { node: OnceLock::new(), broker: OnceLock::new(), config, guard }))
     }
 
@@ -75,13 +75,13 @@ async fn reload_certificates(tls: Arc<ServerTls>, settings: Settings) {
     }
 }
 
-impl endpoint::Monitored for MetricsSources {
+impl endpoint::MonitoredServer for MetricsSources {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         // The broker is set last, so its node is there too.
         let broker = self.broker.get().map(Arc::as_ref);
         let node = self.node.get().map(Arc::as_ref);
         let subject = ScrapeTarget { node, broker, tls: self.guard.tls.as_deref(), per_partition: self.config.per_partition };
-        Box::pin(watched(scrape::scrape(subject, format)))
+        Box::pin(with_stall_protection(scrape::scrape(subject, format)))
     }
 
     fn unhealthy(&self) -> Option<&'static str> {

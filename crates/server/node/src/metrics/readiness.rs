@@ -19,10 +19,10 @@ pub(super) fn unready_reason(node: &Node) -> Option<String> {
         };
         return Some(reason.to_owned());
     }
-    if node.config().is_broker() { of_replicas(&node.image(), node.node_id()) } else { None }
+    if node.config().is_broker() { replica_unready_reason(&node.image(), node.node_id()) } else { None }
 }
 
-fn of_replicas(image: &MetadataImage, broker_id: i32) -> Option<String> {
+fn replica_unready_reason(image: &MetadataImage, broker_id: i32) -> Option<String> {
     let own = image.cluster.broker(broker_id);
     let (mut behind, mut offline) = (0, 0);
     for partition in image.topics.iter().flat_map(|topic| topic.partitions.values()).filter(|it| is_missing_from_isr(it, broker_id)) {
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     /// Returns why broker 1 is not ready in a cluster with this one partition.
-    fn with(leader: i32, isr: &[i32], adding: &[i32]) -> Option<String> {
+    fn reason_for_partition(leader: i32, isr: &[i32], adding: &[i32]) -> Option<String> {
         let topic_id = Uuid::from_u128(1000);
         let topic = TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() };
         let (isr, adding_replicas) = (isr.to_vec(), adding.to_vec());
@@ -65,14 +65,14 @@ mod tests {
         let records: [MetadataRecord; 2] = [topic.into(), partition.into()];
         let mut delta = MetadataDelta::new(Arc::new(MetadataImage::default()));
         records.iter().for_each(|record| delta.replay(record).expect("replayed"));
-        of_replicas(&delta.apply(Provenance::default()), 1)
+        replica_unready_reason(&delta.apply(Provenance::default()), 1)
     }
 
     #[test]
     fn readiness_waits_only_for_replicas_that_can_catch_up() {
-        assert_eq!(with(2, &[2, 3], &[]).as_deref(), Some("catching up: this broker is not in the ISR of 1 of its partitions"));
-        assert_eq!(with(2, &[1, 2], &[]), None, "another broker is dead");
-        assert_eq!(with(-1, &[3], &[]), None, "there is no leader to copy from");
-        assert_eq!(with(2, &[2, 3], &[1]), None, "a move adds the replica");
+        assert_eq!(reason_for_partition(2, &[2, 3], &[]).as_deref(), Some("catching up: this broker is not in the ISR of 1 of its partitions"));
+        assert_eq!(reason_for_partition(2, &[1, 2], &[]), None, "another broker is dead");
+        assert_eq!(reason_for_partition(-1, &[3], &[]), None, "there is no leader to copy from");
+        assert_eq!(reason_for_partition(2, &[2, 3], &[1]), None, "a move adds the replica");
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_data_plane::context::{Broker, Node};
-use ottla_data_plane::metrics::recent::Readings;
+use ottla_data_plane::metrics::recent::CounterSnapshot;
 use ottla_security::tls::ServerTls;
 use ottla_service::exposition::{Exposition, Format};
 
@@ -39,26 +39,26 @@ pub(super) struct ScrapeTarget<'a> {
 pub(super) async fn scrape(subject: ScrapeTarget<'_>, format: Format) -> String {
     let mut out = Exposition::new(format);
     if let Some(node) = subject.node {
-        let (now, earlier) = readings(node, subject.broker);
-        of_node(&mut out, node, subject.broker.is_some(), &now, &earlier).await;
-        authentication::certificates(&mut out, node, subject.tls);
+        let (now, earlier) = counter_snapshots(node, subject.broker);
+        write_node_metrics(&mut out, node, subject.broker.is_some(), &now, &earlier).await;
+        authentication::write_certificate_expiry(&mut out, node, subject.tls);
         if let Some(broker) = subject.broker {
-            of_broker(&mut out, broker, subject.per_partition, &now, &earlier);
-            groups::groups(&mut out, broker, subject.per_partition).await;
+            write_broker_metrics(&mut out, broker, subject.per_partition, &now, &earlier);
+            groups::write_groups(&mut out, broker, subject.per_partition).await;
         }
     }
-    node::process(&mut out);
+    node::write_process_stats(&mut out);
     crate::service_states::metrics(&mut out);
     out.into_text()
 }
 
 /// Returns the counters as they are now, and as they were some minutes ago.
-fn readings(node: &Node, broker: Option<&Broker>) -> (Arc<Readings>, Arc<Readings>) {
-    let now = Arc::new(Readings {
+fn counter_snapshots(node: &Node, broker: Option<&Broker>) -> (Arc<CounterSnapshot>, Arc<CounterSnapshot>) {
+    let now = Arc::new(CounterSnapshot {
         at_ms: node.clock.monotonic_ms(),
         requests: node.metrics.requests.read(),
         flushes: broker.map(|broker| broker.replicas.log_dirs().flushes()).unwrap_or_default(),
-        busy: busy(),
+        busy: total_busy_time(),
         quorum: node.controller.measures(),
     });
     let earlier = node.metrics.recent.lock().compare(&now);
@@ -66,37 +66,37 @@ fn readings(node: &Node, broker: Option<&Broker>) -> (Arc<Readings>, Arc<Reading
 }
 
 /// Writes the metrics common to brokers and controllers.
-async fn of_node(out: &mut Exposition, node: &Node, serves: bool, now: &Readings, earlier: &Readings) {
+async fn write_node_metrics(out: &mut Exposition, node: &Node, serves: bool, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     let quorum = tokio::time::timeout(QUORUM_TIMEOUT, node.controller.describe_quorum()).await.ok().flatten();
     let image = node.image();
     requests::requests(out, now, earlier);
     if node.config().is_broker() {
         cluster::broker_state(out, node, &image, serves);
     }
-    cluster::errors(out, node);
+    cluster::write_error_counts(out, node);
     if let Some(quorum) = &quorum {
-        cluster::quorum(out, quorum, now, earlier);
+        cluster::write_quorum(out, quorum, now, earlier);
     }
     // Until the quorum has a leader the image is empty, and its counts would all be false.
     if image.features.metadata_version.is_some() {
-        cluster::cluster(out, node, &image);
-        cluster::applied(out, node, &image, quorum.as_ref());
-        access::authorizer(out, node, &image);
+        cluster::write_cluster(out, node, &image);
+        cluster::write_metadata_lag(out, node, &image, quorum.as_ref());
+        access::write_authorizer(out, node, &image);
         node.balancer_status.metrics(out, node.dynamic_config.static_config(), &image, node.clock.monotonic_ms());
     }
     node::connections(out, node);
-    node::damage(out);
-    authentication::logins(out, node);
-    node::idleness(out, now, earlier);
+    node::write_corruption_count(out);
+    authentication::write_logins(out, node);
+    node::write_idle_ratio(out, now, earlier);
 }
 
-fn of_broker(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &Readings, earlier: &Readings) {
+fn write_broker_metrics(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     let image = broker.image();
-    requests::waiting(out, broker);
+    requests::write_waiting_requests(out, broker);
     requests::topics(out, broker, &image);
     partitions::partitions(out, broker, &image, per_partition);
-    partitions::directories(out, broker, now, earlier);
-    partitions::cleaner(out, broker);
+    partitions::write_log_dirs(out, broker, now, earlier);
+    partitions::write_cleaner(out, broker);
     replication::replication(out, broker);
     tiering::tiering(out, broker, &image, per_partition);
     groups::share_coordinator(out, broker, per_partition);
@@ -107,11 +107,11 @@ fn of_broker(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &R
 }
 
 /// Returns how long the runtime's threads, which serve all requests, have worked so far.
-fn busy() -> Duration {
+fn total_busy_time() -> Duration {
     let runtime = tokio::runtime::Handle::current().metrics();
     (0..runtime.num_workers()).map(|worker| runtime.worker_total_busy_duration(worker)).sum()
 }
 
-fn flag(is: bool) -> f64 {
+fn bool_to_gauge(is: bool) -> f64 {
     f64::from(u8::from(is))
 }

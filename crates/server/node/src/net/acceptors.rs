@@ -44,7 +44,7 @@ pub(crate) async fn run(role: Role, mut config: Arc<BrokerConfig>, bound: Vec<Bo
     loop {
         tokio::select! {
             biased;
-            () = listener::stopped(&mut shutdown) => break,
+            () = listener::wait_for_shutdown(&mut shutdown) => break,
             new = node.dynamic_config.changed(&config) => {
                 acceptors.follow(&config, &new).await;
                 config = new;

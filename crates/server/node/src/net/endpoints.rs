@@ -5,39 +5,39 @@ use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ottla_control_plane::authentication::{Authentication, Gate};
+use ottla_control_plane::authentication::{Authentication, ListenerSecurity};
 use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER, split_scheme};
 use ottla_log::metadata::image;
 use ottla_log::raft::voters::VoterEndpoint;
 use ottla_server_common::request_context::ListenerKind;
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use super::host_name;
-use super::ports::{self, Reserved, SocketOptions, host_and_port};
+use super::ports::{self, ReservedSocket, SocketOptions, host_and_port};
 use crate::node::start_error::StartError;
 
-/// A listener that has its port. Its sockets listen, or are only [`Reserved`].
+/// A listener that has its port. Its sockets listen, or are only [`ReservedSocket`].
 pub(crate) struct BoundListener<Socket = TcpListener> {
     pub(crate) name: Arc<str>,
     pub(crate) kind: ListenerKind,
     /// `None` if the listener is PLAINTEXT.
-    pub(crate) gate: Option<Arc<Gate>>,
+    pub(crate) gate: Option<Arc<ListenerSecurity>>,
     pub(crate) sockets: Vec<Socket>,
     pub(crate) port: u16,
 }
 
-impl BoundListener<Reserved> {
+impl BoundListener<ReservedSocket> {
     pub(crate) fn listen(self) -> Result<BoundListener, StartError> {
         let BoundListener { name, kind, gate, sockets, port } = self;
         Ok(BoundListener { name, kind, gate, sockets: listen(sockets)?, port })
     }
 }
 
-fn listen(sockets: Vec<Reserved>) -> Result<Vec<TcpListener>, StartError> {
-    let one = |socket: Reserved| {
+fn listen(sockets: Vec<ReservedSocket>) -> Result<Vec<TcpListener>, StartError> {
+    let one = |socket: ReservedSocket| {
         let address = socket.local_addr().map(|address| address.to_string()).unwrap_or_default();
         socket.listen().map_err(|source| StartError::Listen { address, source })
     };
@@ -53,7 +53,7 @@ pub(crate) async fn open(
     configs: &DynamicConfig,
     authentication: &Authentication,
     is_alone: bool,
-) -> Result<(Vec<BoundListener<Reserved>>, Ports), StartError> {
+) -> Result<(Vec<BoundListener<ReservedSocket>>, Ports), StartError> {
     let config = configs.static_config();
     let (mut bound, mut ports) = (Vec::new(), Ports::new());
     for endpoint in &config.listeners {
@@ -81,10 +81,10 @@ pub(crate) async fn open(
 /// Reserves the port of one listener. `others` are the ports that the node has already.
 pub(crate) async fn open_one(
     endpoint: &Endpoint,
-    gate: Option<Arc<Gate>>,
+    gate: Option<Arc<ListenerSecurity>>,
     config: &BrokerConfig,
     others: &Ports,
-) -> Result<Option<BoundListener<Reserved>>, StartError> {
+) -> Result<Option<BoundListener<ReservedSocket>>, StartError> {
     let kind = kind(endpoint, config);
     let (sockets, port) = match reserve(endpoint.host.as_deref().unwrap_or_default(), endpoint.port, config, others).await {
         Err(error) if kind == ListenerKind::Controller => {
@@ -113,7 +113,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
     };
     let invalid = || StartError::Config(format!("{METRICS_LISTENER}={address}: expected HOST:PORT"));
     let (scheme, rest) = split_scheme(address);
-    let (host, port) = split_host_port(rest, Brackets::Any).filter(|(host, _)| !host.contains('/')).ok_or_else(invalid)?;
+    let (host, port) = split_host_port(rest, BracketMode::Any).filter(|(host, _)| !host.contains('/')).ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;
     // This port opens before the others, and must not take one of theirs.
     let address_of = |host: &str| host.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified());
@@ -129,7 +129,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
 }
 
 /// Reserves `port` at every address of `host`. The error names a conflicting listener.
-async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -> Result<(Vec<Reserved>, u16), StartError> {
+async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -> Result<(Vec<ReservedSocket>, u16), StartError> {
     let failed = |source: io::Error| {
         let own = others.iter().find(|&(_, &taken)| taken == port).filter(|_| source.kind() == ErrorKind::AddrInUse);
         let source = match own {
@@ -138,7 +138,7 @@ async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -
         };
         StartError::Listen { address: host_and_port(if host.is_empty() { "0.0.0.0" } else { host }, port), source }
     };
-    let listeners = ports::open(host, port, SocketOptions::of(config)).await.map_err(failed)?;
+    let listeners = ports::open(host, port, SocketOptions::from_config(config)).await.map_err(failed)?;
     let port = listeners[0].local_addr().map_err(failed)?.port();
     Ok((listeners, port))
 }
@@ -159,7 +159,7 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
     let named = |endpoint: &Endpoint| endpoint.host.clone().filter(|host| !is_wildcard(host));
     let machine = match config.advertised_listeners.iter().chain(&controller).all(|endpoint| named(endpoint).is_some()) {
         true => String::new(),
-        false => host_name::canonical().await,
+        false => host_name::fully_qualified_name().await,
     };
     let host = |endpoint: &Endpoint| named(endpoint).unwrap_or_else(|| machine.clone());
     let port = |endpoint: &Endpoint| match endpoint.port {

@@ -14,17 +14,17 @@ use tracing::warn;
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the machine's own name, such as `kafka1`.
-pub(crate) fn of_machine() -> String {
+pub(crate) fn local_host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Returns the machine's full name, such as `kafka1.example.com`.
-pub(crate) async fn canonical() -> String {
-    let host_name = of_machine();
+pub(crate) async fn fully_qualified_name() -> String {
+    let host_name = local_host_name();
     let (sender, receiver) = oneshot::channel();
     let name = host_name.clone();
     // A dedicated thread, as the lookup cannot be cancelled and would block runtime shutdown.
-    std::thread::spawn(move || sender.send(canonical_name(&name, addresses_of, name_of)));
+    std::thread::spawn(move || sender.send(canonical_name(&name, addresses_of, reverse_lookup)));
     match tokio::time::timeout(DNS_TIMEOUT, receiver).await {
         Ok(Ok(Some(canonical))) => canonical,
         Ok(_) => {
@@ -59,7 +59,7 @@ fn addresses_of(name: &str) -> Vec<IpAddr> {
     (name, 0).to_socket_addrs().map(|addresses| addresses.map(|address| address.ip()).collect()).unwrap_or_default()
 }
 
-fn name_of(address: IpAddr) -> Option<String> {
+fn reverse_lookup(address: IpAddr) -> Option<String> {
     dns_lookup::lookup_addr(&address).ok()
 }
 

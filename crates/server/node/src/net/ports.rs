@@ -27,7 +27,7 @@ pub(crate) struct SocketOptions {
 impl SocketOptions {
     /// Differs: the buffer sizes take effect only if the properties set them. Kafka's default of
     /// 100 kB is less than what operating systems choose today.
-    pub(crate) fn of(config: &BrokerConfig) -> SocketOptions {
+    pub(crate) fn from_config(config: &BrokerConfig) -> SocketOptions {
         let set = |name: &str, size: i32| u32::try_from(size).ok().filter(|_| config.originals().contains_key(name));
         SocketOptions {
             backlog: u32::try_from(config.socket_listen_backlog_size).ok().filter(|&size| size > 0).unwrap_or(50),
@@ -44,12 +44,12 @@ pub(crate) fn host_and_port(host: &str, port: u16) -> String {
 
 /// A bound socket that reserves its port, but does not listen yet.
 #[derive(Debug)]
-pub(crate) struct Reserved {
+pub(crate) struct ReservedSocket {
     socket: TcpSocket,
     backlog: u32,
 }
 
-impl Reserved {
+impl ReservedSocket {
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
@@ -65,7 +65,7 @@ impl Reserved {
 /// ignores an address that the machine does not have if another one is left, because `localhost`
 /// may have an IPv6 address although IPv6 is off. The text of an error names the cause and, if
 /// possible, what to do.
-pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::Result<Vec<Reserved>> {
+pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::Result<Vec<ReservedSocket>> {
     let addresses = addresses(host, port).await?;
     let mut attempts = if port == 0 { FREE_PORT_ATTEMPTS } else { 1 };
     loop {
@@ -96,8 +96,8 @@ async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<Reserved>> {
-    let mut listeners: Vec<Reserved> = Vec::new();
+fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<ReservedSocket>> {
+    let mut listeners: Vec<ReservedSocket> = Vec::new();
     let mut failure = None;
     for &(mut address) in addresses {
         if let Some(first) = listeners.first() {
@@ -129,7 +129,7 @@ fn explain_bind_error(error: &io::Error, address: SocketAddr, is_only: bool) -> 
 }
 
 /// Binds without `SO_REUSEADDR`, with which sockets share a port until one of them listens.
-fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<Reserved> {
+fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSocket> {
     let socket = match bind(address, options, false) {
         // On macOS the attempt below succeeds beside a listener on all addresses, such as the port
         // of a container, and would take its local clients.
@@ -143,7 +143,7 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<Reserved> 
         }
         bound => bound?,
     };
-    Ok(Reserved { socket, backlog: options.backlog })
+    Ok(ReservedSocket { socket, backlog: options.backlog })
 }
 
 /// Returns whether a program accepts connections at an address of this machine.

@@ -16,7 +16,7 @@ const DEFAULT_CONTROLLER_PORT: u16 = 9093;
 
 /// The properties name other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum OtherNodes {
+pub enum MultiNodeConfigError {
     #[error(
         "{dir} is not formatted, and {found}. Format it first: kafka-storage format --cluster-id ID --config FILE{options}, with the same ID \
          on each node"
@@ -27,26 +27,26 @@ pub enum OtherNodes {
 }
 
 /// Checks that the properties describe a single-node cluster, unless the directory settles that.
-pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), OtherNodes> {
+pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), MultiNodeConfigError> {
     if is_formatted && config.roles_are_given() {
         return Ok(());
     }
-    let Some((found, options)) = other_nodes(config) else { return Ok(()) };
+    let Some((found, options)) = find_multi_node_setting(config) else { return Ok(()) };
     if !is_formatted {
         let dir = config.metadata_log_dir.display().to_string();
-        return Err(OtherNodes::NotFormatted { dir, found, options });
+        return Err(MultiNodeConfigError::NotFormatted { dir, found, options });
     }
     // One server may be this node under an old name, but several voters or servers are those of a
     // cluster, which needs nodes with roles.
     let is_list = |name: &str| config.value(name).as_list().is_some_and(|list| list.len() > 1);
     if is_list("controller.quorum.voters") || is_list("controller.quorum.bootstrap.servers") {
-        return Err(OtherNodes::NoRoles(found));
+        return Err(MultiNodeConfigError::NoRoles(found));
     }
     Ok(())
 }
 
 /// Returns the setting that names other nodes, and the options for `kafka-storage format` that fit.
-pub(super) fn other_nodes(config: &BrokerConfig) -> Option<(String, &'static str)> {
+pub(super) fn find_multi_node_setting(config: &BrokerConfig) -> Option<(String, &'static str)> {
     if let Some(found) = other_voters(config) {
         return Some((found, ""));
     }
@@ -106,7 +106,7 @@ fn controller_ports(config: &BrokerConfig) -> Vec<u16> {
 /// that the node is configured with counts without a lookup, because in a container perhaps only
 /// other machines can resolve it.
 fn is_this_machine(host: &str, config: &BrokerConfig) -> bool {
-    let machine = host_name::of_machine();
+    let machine = host_name::local_host_name();
     let listeners = config.listeners.iter().chain(&config.advertised_listeners).chain(&config.advertised_controller_listeners);
     let mut names = listeners.filter_map(|endpoint: &Endpoint| endpoint.host.as_deref()).chain(["localhost", &machine]);
     if names.any(|name| name.eq_ignore_ascii_case(host)) {
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     /// Runs the check on the relevant properties of Apache's example file, plus `more`.
-    fn checked(more: &[(&str, &str)]) -> Result<(), String> {
+    fn run_check(more: &[(&str, &str)]) -> Result<(), String> {
         let common = [
             ("process.roles", "broker,controller"),
             ("node.id", "1"),
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_single_node_recognizes_itself_under_any_host_name() {
-        let machine = host_name::of_machine();
+        let machine = host_name::local_host_name();
         let advertised = ("advertised.listeners", "PLAINTEXT://kafka.example.org:9092,CONTROLLER://kafka.example.org:19093");
         for (name, value) in [
             ("controller.quorum.voters", "1@localhost:9093"),
@@ -163,7 +163,7 @@ mod tests {
             ("controller.quorum.bootstrap.servers", "kafka.example.org:19093"),
             ("controller.quorum.bootstrap.servers", &format!("{machine}:9093")),
         ] {
-            assert_eq!(checked(&[advertised, (name, value)]), Ok(()), "{name}={value}");
+            assert_eq!(run_check(&[advertised, (name, value)]), Ok(()), "{name}={value}");
         }
     }
 
@@ -182,16 +182,16 @@ mod tests {
                 "controller.quorum.bootstrap.servers names 192.0.2.1:9093, which is not this node's controller",
             ),
         ] {
-            let said = checked(&[(name, value)]).expect_err("refused");
+            let said = run_check(&[(name, value)]).expect_err("refused");
             assert!(said.starts_with(&format!("/new is not formatted, and {found}. Format it first: kafka-storage format")), "{said}");
         }
         let neighbours = [
             ("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"),
             ("controller.quorum.bootstrap.servers", "127.0.0.1:9093,127.0.0.2:9093"),
         ];
-        assert!(checked(&neighbours).expect_err("refused").contains("names 127.0.0.2:9093"));
+        assert!(run_check(&neighbours).expect_err("refused").contains("names 127.0.0.2:9093"));
         let broker =
             [("process.roles", "broker"), ("listeners", "PLAINTEXT://:9092"), ("controller.quorum.bootstrap.servers", "localhost:9093")];
-        assert!(checked(&broker).expect_err("refused").contains("process.roles=broker"));
+        assert!(run_check(&broker).expect_err("refused").contains("process.roles=broker"));
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_control_plane::backup_state::Backups;
+use ottla_control_plane::backup_state::BackupState;
 use ottla_control_plane::config::tiering::TieringConfig;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_control_plane::controller_link::lifecycle::{CordonedDirectories, Lifecycle, LifecycleOptions};
@@ -17,7 +17,7 @@ use ottla_data_plane::coordinators::share_persister::SharePersister;
 use ottla_data_plane::coordinators::streams_topics::StreamsTopics;
 use ottla_data_plane::coordinators::transaction::TransactionCoordinator;
 use ottla_data_plane::fetch_session::FetchSessions;
-use ottla_data_plane::inter_broker::InterBroker;
+use ottla_data_plane::inter_broker::InterBrokerClient;
 use ottla_data_plane::metrics::telemetry::Telemetry;
 use ottla_data_plane::net::listener::ConnectionLimiter;
 use ottla_data_plane::remote_reads::RemoteReads;
@@ -37,15 +37,15 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, warn};
 
-use super::hung_disks::{DiskAbandoned, HungDisks};
+use super::hung_disks::{DiskAbandoned, DiskWatchdog};
 use super::parts::NodeParts;
 use super::start_error::StartError;
 use super::startup_topics::StartupTopics;
 use super::{housekeeping, replication};
-use crate::backup::last::{self, LastBackup};
+use crate::backup::last::{self, ShutdownBackup};
 use crate::net::acceptors;
 use crate::net::endpoints::BoundListener;
-use crate::net::ports::Reserved;
+use crate::net::ports::ReservedSocket;
 
 /// How long a shutdown waits for regular work on the logs that is still running.
 const HOUSEKEEPING_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,7 +64,7 @@ pub(super) struct BrokerParts {
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinator>,
     producer_ids: Arc<ProducerIds>,
-    inter_broker: Arc<InterBroker>,
+    inter_broker: Arc<InterBrokerClient>,
     transactions: Arc<TransactionCoordinator>,
     telemetry: Arc<Telemetry>,
     share_coordinator: Arc<ShareCoordinator>,
@@ -97,7 +97,7 @@ impl BrokerParts {
             let dynamic_config = Arc::clone(dynamic_config);
             Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.current().tier_config(image, topic))
         };
-        let credentials = node.authentication().outgoing.to_brokers();
+        let credentials = node.authentication().outgoing.broker_credentials();
         // A dynamic `num.replica.fetchers` takes effect only at startup.
         let replicas = replication::replicas(
             &dynamic_config.current(),
@@ -115,7 +115,7 @@ impl BrokerParts {
         }
         let groups = Arc::new(GroupCoordinator::new(Arc::clone(dynamic_config), Arc::clone(clock), Arc::clone(&replicas)));
         let producer_ids = Arc::new(ProducerIds::new(config.node_id));
-        let inter_broker = InterBroker::new(&config, Arc::clone(node.metadata()), credentials);
+        let inter_broker = InterBrokerClient::new(&config, Arc::clone(node.metadata()), credentials);
         let transactions = Arc::new(TransactionCoordinator::new(
             &config,
             Arc::clone(clock),
@@ -180,7 +180,7 @@ impl BrokerParts {
     pub(super) async fn start(
         self,
         node: Arc<Node>,
-        reserved: Vec<BoundListener<Reserved>>,
+        reserved: Vec<BoundListener<ReservedSocket>>,
         admissions: Arc<ConnectionLimiter>,
         given_up: DiskAbandoned,
         topics: &StartupTopics,
@@ -193,9 +193,9 @@ impl BrokerParts {
             reason = node.controller.failed() => {
                 return Err(QuorumError::from(RaftLogError::Failed(format!("the controller failed: {reason}"))).into());
             }
-            unfenced = lifecycle.unfenced() => unfenced.map_err(|code| QuorumError::RegistrationRefused { code })?,
+            wait_until_unfenced = lifecycle.wait_until_unfenced() => wait_until_unfenced.map_err(|code| QuorumError::RegistrationRefused { code })?,
         }
-        let backups = Backups::new(&config).map(Arc::new);
+        let backups = BackupState::new(&config).map(Arc::new);
         if let Some(tier) = self.tier.as_ref().filter(|_| backups.is_some()) {
             boxed(last::clear_shutdown_record(tier.storage().clone(), node.cluster_id.clone(), config.node_id)).await;
         }
@@ -209,7 +209,7 @@ impl BrokerParts {
                 controller: node.controller.clone(),
                 metadata: Arc::clone(&node.metadata),
                 replicas: Arc::clone(&self.replicas),
-                credentials: node.authentication.outgoing.to_brokers(),
+                credentials: node.authentication.outgoing.broker_credentials(),
             };
             Tiering::new(tier, parts)
         });
@@ -219,7 +219,7 @@ impl BrokerParts {
             backups,
             topics_in_creation: Arc::default(),
             replica_moves: Notify::new(),
-            append_queue: AppendQueue::new(Arc::clone(&node.clock)).trusting(config.trusts_compressed_batches()),
+            append_queue: AppendQueue::new(Arc::clone(&node.clock)).with_trusted_headers(config.trusts_compressed_batches()),
             node,
             replicas: self.replicas,
             producer_ids: self.producer_ids,
@@ -251,31 +251,31 @@ pub(super) struct BrokerRole {
 
 impl BrokerRole {
     /// Hands over the partitions and closes connections. Waiting requests get no response.
-    pub(super) async fn shutdown(&mut self, disks: &HungDisks) {
+    pub(super) async fn shutdown(&mut self, disks: &DiskWatchdog) {
         let config = self.broker.config();
-        let hand_over = || disks.unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_TIMEOUT));
-        let last_backup = disks.unless_hung(None, Box::pin(LastBackup::prepare(&self.broker))).await.flatten();
+        let hand_over = || disks.await_unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_TIMEOUT));
+        let last_backup = disks.await_unless_hung(None, Box::pin(ShutdownBackup::prepare(&self.broker))).await.flatten();
         // Other brokers copy records from this one until they know the new leaders, and clients are
         // told who these are. Without other brokers, clients lose their connections first.
-        let has_successors = self.broker.has_successors();
-        if has_successors {
+        let has_failover_brokers = self.broker.has_failover_brokers();
+        if has_failover_brokers {
             hand_over().await;
             tokio::time::sleep(REDIRECT_GRACE).await;
         }
         self.broker.begin_shutdown();
-        if let Some(Err(failure)) = disks.unless_hung(None, &mut self.accepting).await {
+        if let Some(Err(failure)) = disks.await_unless_hung(None, &mut self.accepting).await {
             error!("accepting connections failed: {failure}");
         }
         let ended = async { while self.housekeeping.join_next().await.is_some() {} };
-        if tokio::time::timeout(HOUSEKEEPING_TIMEOUT, disks.unless_hung(None, ended)).await.is_err() {
+        if tokio::time::timeout(HOUSEKEEPING_TIMEOUT, disks.await_unless_hung(None, ended)).await.is_err() {
             warn!("closing the logs while a compaction or deletion is still running");
         }
-        if !has_successors {
+        if !has_failover_brokers {
             hand_over().await;
         }
-        disks.unless_hung(None, self.broker.replicas.stop_fetching()).await;
+        disks.await_unless_hung(None, self.broker.replicas.stop_fetching()).await;
         if let Some(last_backup) = last_backup {
-            disks.unless_hung(None, Box::pin(last_backup.make())).await;
+            disks.await_unless_hung(None, Box::pin(last_backup.make())).await;
         }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_data_plane::context::{Broker, Node};
-use ottla_data_plane::inter_broker::InterBroker;
+use ottla_data_plane::inter_broker::InterBrokerClient;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::fs;
 use ottla_wire::internal::Collect;
@@ -42,7 +42,7 @@ impl FullDirectories {
         let online: Vec<PathBuf> = log_dirs.directories().into_iter().filter(|dir| dir.online).map(|dir| dir.path).collect();
         let is_last = online.len() == 1;
         // Query the others first, so that space freed on all nodes meanwhile is seen locally too.
-        let others = PeerSpace::ask(broker.node_id(), &broker.image(), &broker.inter_broker).await;
+        let others = PeerSpace::query_brokers(broker.node_id(), &broker.image(), &broker.inter_broker).await;
         let is_short = |path: &PathBuf| fs::space(path).is_ok_and(|(_, free)| free < MIN_FREE_BYTES);
         let short = spawn_blocking(move || online.into_iter().filter(is_short).collect_set());
         if let Ok(Ok(short)) = timeout(QUERY_TIMEOUT, short).await {
@@ -54,7 +54,7 @@ impl FullDirectories {
         let is_overdue = now_ms - *self.since_ms.get_or_insert(now_ms) > u64::try_from(config.broker_session_timeout_ms).unwrap_or(0);
         // Without an active controller the image is old, and nobody can take over.
         let has_controller = broker.controller.leader().borrow().id >= 0;
-        if !has_controller || !others.take_over_from(broker.node_id(), is_overdue) {
+        if !has_controller || !others.should_take_over_from(broker.node_id(), is_overdue) {
             return;
         }
         let ends_node = is_last || self.short.contains(&config.metadata_log_dir);
@@ -68,10 +68,10 @@ impl FullDirectories {
 /// controller it could change nothing, and as a broker it would not learn which partitions it leads.
 pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>) -> bool {
     let others = match broker {
-        Some(broker) => PeerSpace::ask(node.node_id(), &node.image(), &broker.inter_broker).await,
+        Some(broker) => PeerSpace::query_brokers(node.node_id(), &node.image(), &broker.inter_broker).await,
         None => PeerSpace::default(),
     };
-    (broker.is_none() || others.take_over_from(node.node_id(), true)) && !others.need_vote_of(node.node_id(), &voters(node).await)
+    (broker.is_none() || others.should_take_over_from(node.node_id(), true)) && !others.need_vote_of(node.node_id(), &voters(node).await)
 }
 
 /// A voter of the metadata quorum.
@@ -101,7 +101,7 @@ struct PeerSpace {
 
 impl PeerSpace {
     /// Asks fenced brokers too, because a node with a full metadata disk never learns of their return.
-    async fn ask(own_id: i32, image: &MetadataImage, brokers: &Arc<InterBroker>) -> PeerSpace {
+    async fn query_brokers(own_id: i32, image: &MetadataImage, brokers: &Arc<InterBrokerClient>) -> PeerSpace {
         let mut answers = JoinSet::new();
         for other in image.cluster.brokers.values().filter(|other| other.id != own_id) {
             let (id, is_active, brokers) = (other.id, other.is_active(), Arc::clone(brokers));
@@ -120,7 +120,7 @@ impl PeerSpace {
 
     /// Returns whether broker `id` should hand over its partitions. Unresponsive brokers may be
     /// full too, so the one with the lowest id waits one session timeout to see which survive.
-    fn take_over_from(&self, id: i32, is_overdue: bool) -> bool {
+    fn should_take_over_from(&self, id: i32, is_overdue: bool) -> bool {
         self.with_space.iter().any(|&other| other < id || is_overdue)
     }
 
@@ -134,9 +134,9 @@ impl PeerSpace {
 }
 
 /// Returns whether another broker says that none of its log directories has space, if it answers.
-async fn is_full(brokers: &InterBroker, id: i32) -> Option<bool> {
+async fn is_full(brokers: &InterBrokerClient, id: i32) -> Option<bool> {
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
-    let response = timeout(QUERY_TIMEOUT, brokers.call_registered(id, &request)).await.ok()??;
+    let response = timeout(QUERY_TIMEOUT, brokers.call_even_if_fenced(id, &request)).await.ok()??;
     let mut online = response.results.iter().filter(|dir| dir.error_code == 0).peekable();
     Some(online.peek().is_some() && online.all(|dir| u64::try_from(dir.usable_bytes).is_ok_and(|free| free < MIN_FREE_BYTES)))
 }
@@ -144,11 +144,11 @@ async fn is_full(brokers: &InterBroker, id: i32) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_data_plane::inter_broker::mock::{Mock, PEER};
+    use ottla_data_plane::inter_broker::mock::{MockBroker, PEER_BROKER_ID};
     use ottla_wire::protocol::messages::DescribeLogDirsResponse;
     use ottla_wire::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-    fn others(with_space: &[i32], full: &[i32]) -> PeerSpace {
+    fn peer_space(with_space: &[i32], full: &[i32]) -> PeerSpace {
         PeerSpace { with_space: with_space.to_vec(), full: full.to_vec(), absent: Vec::new() }
     }
 
@@ -161,45 +161,45 @@ mod tests {
         // A broker that refuses the request names no directory, and -1 stands for an unknown size.
         let cases: [(&'static [i64], bool); 4] = [(&[0, 4096], true), (&[0, 1 << 30], false), (&[-1], false), (&[], false)];
         for (free, is_full) in cases {
-            let mock = Mock::start(move |_: DescribeLogDirsRequest| async move {
+            let mock = MockBroker::start(move |_: DescribeLogDirsRequest| async move {
                 let results = free.iter().map(|&usable_bytes| DescribeLogDirsResult { usable_bytes, ..Default::default() });
                 DescribeLogDirsResponse { results: results.collect(), ..Default::default() }
             })
             .await;
-            let expected = if is_full { others(&[], &[PEER]) } else { others(&[PEER], &[]) };
-            assert_eq!(PeerSpace::ask(1, &mock.metadata.image(), &mock.brokers).await, expected, "{free:?}");
+            let expected = if is_full { peer_space(&[], &[PEER_BROKER_ID]) } else { peer_space(&[PEER_BROKER_ID], &[]) };
+            assert_eq!(PeerSpace::query_brokers(1, &mock.metadata.image(), &mock.brokers).await, expected, "{free:?}");
         }
     }
 
     #[tokio::test]
     async fn a_broker_that_answers_counts_although_the_metadata_calls_it_fenced() {
-        let mock = Mock::start(|_: DescribeLogDirsRequest| async { DescribeLogDirsResponse::default() }).await;
+        let mock = MockBroker::start(|_: DescribeLogDirsRequest| async { DescribeLogDirsResponse::default() }).await;
         mock.register(true);
-        let others = PeerSpace::ask(1, &mock.metadata.image(), &mock.brokers).await;
-        assert!(!others.need_vote_of(1, &voters(&[1, PEER, PEER + 1])), "{others:?}");
+        let others = PeerSpace::query_brokers(1, &mock.metadata.image(), &mock.brokers).await;
+        assert!(!others.need_vote_of(1, &voters(&[1, PEER_BROKER_ID, PEER_BROKER_ID + 1])), "{others:?}");
     }
 
     #[tokio::test]
     async fn a_fenced_and_silent_broker_counts_only_while_it_fetches_the_metadata() {
-        let mock = Mock::start(|_: DescribeLogDirsRequest| std::future::pending::<DescribeLogDirsResponse>()).await;
+        let mock = MockBroker::start(|_: DescribeLogDirsRequest| std::future::pending::<DescribeLogDirsResponse>()).await;
         mock.register(true);
-        let others = PeerSpace::ask(1, &mock.metadata.image(), &mock.brokers).await;
-        let is_needed = |is_fetching| others.need_vote_of(1, &[1, PEER, PEER + 1].map(|id| Voter { id, is_fetching }));
+        let others = PeerSpace::query_brokers(1, &mock.metadata.image(), &mock.brokers).await;
+        let is_needed = |is_fetching| others.need_vote_of(1, &[1, PEER_BROKER_ID, PEER_BROKER_ID + 1].map(|id| Voter { id, is_fetching }));
         assert_eq!([false, true].map(is_needed), [true, false]);
     }
 
     #[test]
     fn a_full_broker_hands_over_only_if_others_may_have_space() {
-        assert!(!others(&[], &[1, 2]).take_over_from(3, true));
-        assert!(others(&[1], &[2]).take_over_from(3, false));
-        assert_eq!([false, true].map(|is_overdue| others(&[2, 3], &[]).take_over_from(1, is_overdue)), [false, true]);
+        assert!(!peer_space(&[], &[1, 2]).should_take_over_from(3, true));
+        assert!(peer_space(&[1], &[2]).should_take_over_from(3, false));
+        assert_eq!([false, true].map(|is_overdue| peer_space(&[2, 3], &[]).should_take_over_from(1, is_overdue)), [false, true]);
     }
 
     #[test]
     fn full_voters_stay_if_the_quorum_needs_them() {
-        assert!(!others(&[1, 2], &[]).need_vote_of(3, &voters(&[1, 2, 3])));
-        assert!(others(&[1], &[2]).need_vote_of(3, &voters(&[1, 2, 3])));
-        assert!(others(&[2], &[]).need_vote_of(1, &voters(&[1])));
-        assert!(!others(&[1], &[2]).need_vote_of(3, &voters(&[7])));
+        assert!(!peer_space(&[1, 2], &[]).need_vote_of(3, &voters(&[1, 2, 3])));
+        assert!(peer_space(&[1], &[2]).need_vote_of(3, &voters(&[1, 2, 3])));
+        assert!(peer_space(&[2], &[]).need_vote_of(1, &voters(&[1])));
+        assert!(!peer_space(&[1], &[2]).need_vote_of(3, &voters(&[7])));
     }
 }

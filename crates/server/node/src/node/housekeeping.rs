@@ -21,44 +21,44 @@ use crate::{backup, balancing};
 /// How often deleted files are removed and failed directories are detected.
 const SWEEP_INTERVAL_MS: i64 = 1000;
 /// Reads skip verifying an active segment's batches for between one and two times this long.
-const FRESH_MS: i64 = 5 * 60_000;
+const SKIP_VERIFICATION_MS: i64 = 5 * 60_000;
 
 /// Starts the regular work. It ends when the broker stops, after the work that is then running.
 pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &DiskAbandoned) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(boxed(until_stopping(broker, directories::report_failures(Arc::clone(broker)))));
-    tasks.spawn(boxed(until_stopping(broker, directories::report_assignments(Arc::clone(broker)))));
+    tasks.spawn(boxed(run_until_shutdown(broker, directories::report_failures(Arc::clone(broker)))));
+    tasks.spawn(boxed(run_until_shutdown(broker, directories::report_assignments(Arc::clone(broker)))));
     tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
     tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker), given_up.clone())));
-    tasks.spawn(boxed(until_stopping(broker, backup::rounds::run(Arc::clone(broker)))));
-    tasks.spawn(boxed(until_stopping(broker, balancing::reporter::run(Arc::clone(broker)))));
+    tasks.spawn(boxed(run_until_shutdown(broker, backup::rounds::run(Arc::clone(broker)))));
+    tasks.spawn(boxed(run_until_shutdown(broker, balancing::reporter::run(Arc::clone(broker)))));
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
     tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
-    tasks.spawn(boxed(until_stopping(broker, dead_letters::writer::run(Arc::clone(broker)))));
+    tasks.spawn(boxed(run_until_shutdown(broker, dead_letters::writer::run(Arc::clone(broker)))));
     if let Some(tiering) = &broker.tiering {
-        tasks.spawn(boxed(until_stopping(broker, Arc::clone(tiering).run())));
+        tasks.spawn(boxed(run_until_shutdown(broker, Arc::clone(tiering).run())));
     }
     let initial_delay = Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
     for dir in 0..broker.replicas.log_dirs().directories().len() {
         tasks.spawn(boxed(scrubs::run(Arc::clone(broker), dir, ScrubConfig::of(config.originals()).unwrap_or_default(), initial_delay)));
     }
     tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
-    let producer_ids = Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone());
-    tasks.spawn(boxed(until_stopping(broker, producer_ids)));
-    if config.can_tier() {
-        tasks.spawn(boxed(until_stopping(broker, complete_histories(Arc::clone(broker)))));
+    let producer_ids = Arc::clone(&broker.producer_ids).run_prefetch_loop(broker.controller.clone());
+    tasks.spawn(boxed(run_until_shutdown(broker, producer_ids)));
+    if config.is_remote_storage_enabled() {
+        tasks.spawn(boxed(run_until_shutdown(broker, recover_epoch_histories(Arc::clone(broker)))));
     }
     let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
         // Kafka uses an interval of centuries to say never.
         if let Some(interval) = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000) {
             let first = Duration::from_millis(u64::try_from(first_ms).unwrap_or(0));
-            tasks.spawn(boxed(repeat(first, Duration::from_millis(interval), Arc::clone(broker), given_up.clone(), work)));
+            tasks.spawn(boxed(run_periodically(first, Duration::from_millis(interval), Arc::clone(broker), given_up.clone(), work)));
         }
     };
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
         broker.append_queue.release_decoders();
         return_freed_memory();
-        broker.replicas.log_dirs().fail_vanished();
+        broker.replicas.log_dirs().fail_missing_dirs();
         broker.replicas.log_dirs().remove_deleted();
     });
     let initial = config.log_initial_task_delay_ms;
@@ -69,7 +69,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
         broker.replicas.open_missing_logs();
         broker.replicas.wake_after_retention();
     });
-    if config.can_tier() {
+    if config.is_remote_storage_enabled() {
         every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| broker.replicas.roll_for_uploads());
         every(0, SWEEP_INTERVAL_MS, |broker| broker.replicas.reserve_space_for_uploads());
         every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, repairs::backfill::run);
@@ -83,9 +83,9 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
     let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
     every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().checkpoint_high_watermarks());
     every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().remove_idle_padding());
-    every(FRESH_MS, FRESH_MS, |broker| {
+    every(SKIP_VERIFICATION_MS, SKIP_VERIFICATION_MS, |broker| {
         broker.replicas.log_dirs().logs().iter().for_each(|log| log.age());
-        ottla_log::internal::damage::age();
+        ottla_log::internal::damage::tick_verification_window();
     });
     let producer_check_ms = i64::from(config.producer_id_expiration_check_interval_ms);
     every(producer_check_ms, producer_check_ms, |broker| {
@@ -95,13 +95,13 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
     });
     broker.replicas.log_dirs().configure_cleaner(cleaner_config(config));
     if config.log_cleaner_enable {
-        tasks.spawn(boxed(cleaners(Arc::clone(broker), given_up.clone())));
+        tasks.spawn(boxed(run_cleaners(Arc::clone(broker), given_up.clone())));
     }
     tasks
 }
 
 /// Cancels `work` at shutdown. Without a quorum it would block until its request timed out.
-fn until_stopping<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Future<Output = ()> + use<F> {
+fn run_until_shutdown<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Future<Output = ()> + use<F> {
     let mut shutdown = broker.shutdown_signal();
     async move {
         tokio::select! {
@@ -144,7 +144,7 @@ async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: DiskAbandoned)
     }
 }
 
-async fn complete_histories(broker: Arc<Broker>) {
+async fn recover_epoch_histories(broker: Arc<Broker>) {
     loop {
         broker.replicas.recover_leader_epochs().await;
         tokio::time::sleep(Duration::from_millis(SWEEP_INTERVAL_MS.unsigned_abs())).await;
@@ -176,7 +176,7 @@ fn cleaner_config(config: &BrokerConfig) -> CleanerConfig {
 /// Runs as many compactions at the same time as `log.cleaner.threads` currently allows. Each looks
 /// for the next log when it has finished. They start at once, because `log.initial.task.delay.ms`
 /// is only for retention, flushes, checkpoints and deletions. Source: `LogCleaner`.
-async fn cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
+async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
     let mut shutdown = broker.shutdown_signal();
     let mut running = JoinSet::new();
     let mut pause = Duration::ZERO;
@@ -203,7 +203,7 @@ async fn cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
     }
 }
 
-async fn repeat(first: Duration, interval: Duration, broker: Arc<Broker>, mut given_up: DiskAbandoned, work: fn(&Broker)) {
+async fn run_periodically(first: Duration, interval: Duration, broker: Arc<Broker>, mut given_up: DiskAbandoned, work: fn(&Broker)) {
     let mut shutdown = broker.shutdown_signal();
     let mut pause = first;
     while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {

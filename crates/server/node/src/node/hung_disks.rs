@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_data_plane::net::follower_connections::FollowerConnections;
-use ottla_log::internal::{HangLimits, HangWatch, HangReport, Workers};
+use ottla_log::internal::{HangLimits, HangWatchdog, HangReport, Workers};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::log_dirs::LogDirs;
 use tokio::sync::watch;
@@ -20,16 +20,16 @@ const BUSY_INTERVAL_MS: u64 = 100;
 /// The alarm clears after this long without a trigger.
 const ALARM_CLEAR_MS: u64 = 2000;
 /// The alarm is raised after this many consecutive checks find every worker in an fsync.
-const SYNCING_CHECKS: u32 = 3;
+const FSYNC_CHECKS_BEFORE_ALARM: u32 = 3;
 /// A sync or a removal may take this many times the limit, because it can move gigabytes.
-const BULK_FACTOR: u64 = 4;
+const BULK_TIMEOUT_FACTOR: u64 = 4;
 /// The limit for other calls while the node stops. Supervisors commonly wait for 30 seconds.
 const STOPPING_LIMIT_MS: u64 = 10_000;
 /// The timeout of a shutdown step that may depend on an abandoned directory.
-const GRACE: Duration = Duration::from_secs(2);
+const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The hung-disk watchdog for a node's directories. It stops when dropped.
-pub(super) struct HungDisks {
+pub(super) struct DiskWatchdog {
     log_dirs: Arc<LogDirs>,
     is_stopping: Arc<AtomicBool>,
     given_up: DiskAbandoned,
@@ -39,13 +39,13 @@ pub(super) struct HungDisks {
 /// Signals each time a hung directory is abandoned.
 pub(super) type DiskAbandoned = watch::Receiver<()>;
 
-impl HungDisks {
+impl DiskWatchdog {
     /// `limit_ms` is `log.dir.hang.timeout.ms`.
-    pub(super) fn watch(log_dirs: &Arc<LogDirs>, followers: Arc<FollowerConnections>, limit_ms: u64) -> std::io::Result<HungDisks> {
+    pub(super) fn watch(log_dirs: &Arc<LogDirs>, followers: Arc<FollowerConnections>, limit_ms: u64) -> std::io::Result<DiskWatchdog> {
         let ((running, ended), (giving_up, given_up)) = (mpsc::channel(), watch::channel(()));
         let is_stopping = Arc::<AtomicBool>::default();
         let watcher = Watcher {
-            watch: HangWatch::new(log_dirs.healths()),
+            watch: HangWatchdog::new(log_dirs.health_by_dir()),
             workers: Workers::current(),
             followers,
             limit_ms,
@@ -53,7 +53,7 @@ impl HungDisks {
             giving_up,
         };
         std::thread::Builder::new().name("disk-watch".to_owned()).spawn(move || watcher.run(&ended))?;
-        Ok(HungDisks { log_dirs: Arc::clone(log_dirs), is_stopping, given_up, _running: running })
+        Ok(DiskWatchdog { log_dirs: Arc::clone(log_dirs), is_stopping, given_up, _running: running })
     }
 
     pub(super) fn given_up(&self) -> DiskAbandoned {
@@ -66,14 +66,14 @@ impl HungDisks {
     }
 
     /// Awaits `work`, but only briefly once `dir` (any if `None`) is abandoned as hung.
-    pub(super) async fn unless_hung<T>(&self, dir: Option<&Path>, work: impl Future<Output = T>) -> Option<T> {
-        let healths = self.log_dirs.healths().into_iter().filter(|(path, _)| dir.is_none_or(|dir| dir == path));
-        let healths: Vec<Arc<DirHealth>> = healths.map(|(_, health)| health).collect();
+    pub(super) async fn await_unless_hung<T>(&self, dir: Option<&Path>, work: impl Future<Output = T>) -> Option<T> {
+        let health_by_dir = self.log_dirs.health_by_dir().into_iter().filter(|(path, _)| dir.is_none_or(|dir| dir == path));
+        let health_by_dir: Vec<Arc<DirHealth>> = health_by_dir.map(|(_, health)| health).collect();
         let mut given_up = self.given_up();
         let hung = async {
             // The sender lives as long as `self`.
-            let _ = given_up.wait_for(|()| healths.iter().any(|health| health.is_given_up())).await;
-            tokio::time::sleep(GRACE).await;
+            let _ = given_up.wait_for(|()| health_by_dir.iter().any(|health| health.is_offline_after_hang())).await;
+            tokio::time::sleep(SHUTDOWN_STEP_TIMEOUT).await;
         };
         tokio::select! {
             biased;
@@ -84,7 +84,7 @@ impl HungDisks {
 }
 
 struct Watcher {
-    watch: HangWatch,
+    watch: HangWatchdog,
     /// `None` if the node runs on another program's runtime.
     workers: Option<&'static Workers>,
     followers: Arc<FollowerConnections>,
@@ -99,7 +99,7 @@ impl Watcher {
         // Count only the planned interval: any excess is a process pause, not a disk stall.
         while ended.recv_timeout(Duration::from_millis(interval_ms)) == Err(mpsc::RecvTimeoutError::Timeout) {
             let call_ms = if self.is_stopping.load(Ordering::Relaxed) { self.limit_ms.min(STOPPING_LIMIT_MS) } else { self.limit_ms };
-            let sight = self.watch.look(interval_ms, HangLimits { call_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_FACTOR) });
+            let sight = self.watch.look(interval_ms, HangLimits { call_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR) });
             let was_alarmed = alarm.is_on();
             alarm.note(sight, interval_ms, self.workers.map_or(usize::MAX, Workers::count));
             match (self.workers, was_alarmed, alarm.is_on()) {
@@ -136,7 +136,7 @@ impl Alarm {
     fn note(&mut self, sight: HangReport, passed_ms: u64, workers: usize) {
         let are_all_syncing = sight.steps_in_bulk_calls >= workers;
         self.syncing_checks = if are_all_syncing { self.syncing_checks.saturating_add(1) } else { 0 };
-        let begins = sight.is_held_up || self.syncing_checks >= SYNCING_CHECKS;
+        let begins = sight.is_held_up || self.syncing_checks >= FSYNC_CHECKS_BEFORE_ALARM;
         let goes_on = self.is_on() && (sight.has_overdue_call || are_all_syncing);
         self.left_ms = if begins || goes_on { ALARM_CLEAR_MS } else { self.left_ms.saturating_sub(passed_ms) };
     }

@@ -17,21 +17,21 @@ use ottla_wire::internal::sync::Mutex;
 
 /// A start that takes less time than this shows no bar.
 const SHOW_AFTER: Duration = Duration::from_millis(300);
-const REDRAW: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The bar that is on the terminal.
-static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
+static VISIBLE_BAR: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
-fn shown() -> Option<ProgressBar> {
-    SHOWN.lock().clone()
+fn visible_bar() -> Option<ProgressBar> {
+    VISIBLE_BAR.lock().clone()
 }
 
 /// Writes the log to standard error without disturbing the bar.
-pub(crate) struct LogLines;
+pub(crate) struct StderrLogWriter;
 
-impl Write for LogLines {
+impl Write for StderrLogWriter {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        match shown() {
+        match visible_bar() {
             Some(bar) => bar.suspend(|| std::io::stderr().write(bytes)),
             None => std::io::stderr().write(bytes),
         }
@@ -64,14 +64,14 @@ impl LoadBar {
                 return;
             }
             let bar = bar(target);
-            *SHOWN.lock() = Some(bar.clone());
+            *VISIBLE_BAR.lock() = Some(bar.clone());
             loop {
                 draw(&bar, progress.now());
-                if stopped.recv_timeout(REDRAW) != Err(RecvTimeoutError::Timeout) {
+                if stopped.recv_timeout(REDRAW_INTERVAL) != Err(RecvTimeoutError::Timeout) {
                     break;
                 }
             }
-            *SHOWN.lock() = None;
+            *VISIBLE_BAR.lock() = None;
             bar.finish_and_clear();
         };
         let thread = std::thread::Builder::new().name("load-bar".to_owned()).spawn(show).ok();

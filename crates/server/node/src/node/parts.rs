@@ -12,7 +12,7 @@ use ottla_control_plane::controller_link::link;
 use ottla_control_plane::quorum::{BrokerOptions, MetadataLogConfig, Quorum, QuorumError, QuorumOptions, QuorumTimeouts};
 use ottla_data_plane::access::AccessControl;
 use ottla_data_plane::context::Node;
-use ottla_data_plane::metrics::{Elections, Metrics};
+use ottla_data_plane::metrics::{ElectionCounters, Metrics};
 use ottla_data_plane::net::request_memory::RequestMemory;
 use ottla_data_plane::quota::Quotas;
 use ottla_log::metadata::cache::MetadataCache;
@@ -27,7 +27,7 @@ use ottla_server_common::tasks::boxed;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tokio::sync::watch;
 
 use crate::balancing;
@@ -39,7 +39,7 @@ pub(super) struct NodeParts {
     authentication: Arc<Authentication>,
     clock: Arc<dyn Clock>,
     quotas: Arc<Quotas>,
-    elections: Arc<Elections>,
+    elections: Arc<ElectionCounters>,
     metadata: Arc<MetadataCache>,
     pub(super) has_telemetry_subscriptions: Arc<AtomicBool>,
 }
@@ -47,11 +47,11 @@ pub(super) struct NodeParts {
 impl NodeParts {
     pub(super) fn new(dynamic_config: Arc<DynamicConfig>, clock: Arc<dyn Clock>) -> NodeParts {
         let authentication = Authentication::new(dynamic_config.static_config());
-        dynamic_config.validate_with(Arc::clone(&authentication) as _);
+        dynamic_config.add_validator(Arc::clone(&authentication) as _);
         NodeParts {
             authentication,
             quotas: Arc::new(Quotas::new(dynamic_config.static_config(), Arc::clone(&clock))),
-            elections: Arc::new(Elections::new(dynamic_config.static_config().node_id)),
+            elections: Arc::new(ElectionCounters::new(dynamic_config.static_config().node_id)),
             metadata: Arc::new(MetadataCache::new()),
             has_telemetry_subscriptions: Arc::default(),
             dynamic_config,
@@ -80,7 +80,7 @@ impl NodeParts {
         let NodeParts { dynamic_config, authentication, clock, .. } = self;
         let config = dynamic_config.static_config();
         let connections =
-            NodeConnections::with_credentials(link::connection_options(config.node_id), authentication.outgoing.to_controllers());
+            NodeConnections::with_credentials(link::connection_options(config.node_id), authentication.outgoing.controller_credentials());
         QuorumOptions {
             node_id: config.node_id,
             metadata_log_dir: config.metadata_log_dir.clone(),
@@ -133,7 +133,7 @@ impl NodeParts {
             warning_limiter: WarningLimiter::default(),
             rejected_records: Default::default(),
             has_telemetry_subscriptions,
-            request_memory: RequestMemory::of(dynamic_config.static_config()),
+            request_memory: RequestMemory::from_config(dynamic_config.static_config()),
             dynamic_config,
             authentication,
             apis_on: crate::dispatch::apis_on,
@@ -201,7 +201,7 @@ fn servers(config: &BrokerConfig, name: &str) -> Vec<(String, u16)> {
 
 /// Splits `host:port` or `[v6]:port`.
 pub(super) fn server_address(server: &str) -> Option<(String, u16)> {
-    let (host, port) = split_host_port(server.trim(), Brackets::Any)?;
+    let (host, port) = split_host_port(server.trim(), BracketMode::Any)?;
     Some((host.to_owned(), port.parse().ok()?))
 }
 
@@ -250,7 +250,7 @@ mod tests {
     use std::path::Path;
 
     use ottla_data_plane::context::Role;
-    use ottla_data_plane::dispatch::{self, Handled};
+    use ottla_data_plane::dispatch::{self, ThrottledReply};
     use ottla_data_plane::reply::{DispatchError, Reply};
     use ottla_log::metadata::format::format_if_new;
     use ottla_log::metadata::image::Endpoint;
@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     /// Sends a request to the node's handlers as if it came from a controller's listener.
-    async fn ask<Q: Request, R: Message>(node: &Arc<Node>, request: &Q, version: i16) -> Result<R, DispatchError> {
+    async fn send_request<Q: Request, R: Message>(node: &Arc<Node>, request: &Q, version: i16) -> Result<R, DispatchError> {
         let peer = Peer {
             address: ([127, 0, 0, 1], 5000).into(),
             listener_name: "CONTROLLER".into(),
@@ -283,7 +283,7 @@ mod tests {
             connection: Arc::default(),
         };
         let frame = encode_request(1, None, request, version).expect("encodes").to_bytes();
-        let Handled { reply, .. } = dispatch::handle(&Role::Controller(Arc::clone(node)), &peer, frame.slice(4..)).await?;
+        let ThrottledReply { reply, .. } = dispatch::handle(&Role::Controller(Arc::clone(node)), &peer, frame.slice(4..)).await?;
         let Reply::Frame(frame) = reply else { panic!("no response: {reply:?}") };
         let mut reader = Reader::new(frame.to_bytes().slice(4..));
         decode_response_header(&mut reader, Q::KEY, version).expect("a header");
@@ -316,10 +316,10 @@ mod tests {
             previous_broker_epoch: -1,
             incarnation_id: Uuid::from_u128(incarnation << 100),
         };
-        let response: BrokerRegistrationResponse = ask(node, &options.registration_request(2), 4).await.expect("served");
+        let response: BrokerRegistrationResponse = send_request(node, &options.registration_request(2), 4).await.expect("served");
         let (broker_epoch, current_metadata_offset) = (response.broker_epoch, i64::MAX);
         let heartbeat = BrokerHeartbeatRequest { broker_id: 2, broker_epoch, current_metadata_offset, ..Default::default() };
-        let _: BrokerHeartbeatResponse = ask(node, &heartbeat, 1).await.expect("served");
+        let _: BrokerHeartbeatResponse = send_request(node, &heartbeat, 1).await.expect("served");
         node.metadata.wait_for(|image| image.cluster.broker(2).is_some_and(|it| it.epoch >= broker_epoch && !it.fenced)).await;
         ErrorCode::from_code(response.error_code)
     }
@@ -331,7 +331,7 @@ mod tests {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         assert_eq!(register(&node, 1, 1, listener.local_addr().expect("bound").port()).await, ErrorCode::None);
         let connection = Arc::default();
-        node.heartbeat_connections.heard(2, &connection);
+        node.heartbeat_connections.record_heartbeat(2, &connection);
         assert!(node.image().cluster.is_active(2));
         listener.accept().await.expect("the controller looks whether it can reach the broker");
         drop(listener);
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_next_process_with_the_same_directories_takes_over() {
+    async fn a_restarted_broker_with_the_same_directories_can_register() {
         let dir = tempfile::tempdir().expect("a directory");
         let node = controller(dir.path());
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
@@ -349,7 +349,7 @@ mod tests {
         assert_eq!(register(&node, 1, 1, port).await, ErrorCode::None);
         assert_eq!(register(&node, 2, 1, port).await, ErrorCode::DuplicateBrokerRegistration, "the first one is connected");
         let connection = Arc::default();
-        node.heartbeat_connections.heard(2, &connection);
+        node.heartbeat_connections.record_heartbeat(2, &connection);
         node.heartbeat_connections.closed(&connection);
         assert_eq!(register(&node, 2, 2, port).await, ErrorCode::DuplicateBrokerRegistration, "another one has no proof");
         assert_eq!(register(&node, 2, 1, port).await, ErrorCode::DuplicateBrokerRegistration, "the first one may connect again");
@@ -365,10 +365,10 @@ mod tests {
 
         let client =
             ApiVersionsRequest { client_software_name: "test".to_owned(), client_software_version: "1".to_owned(), ..Default::default() };
-        let versions: ApiVersionsResponse = ask(&node, &client, 4).await.expect("served");
+        let versions: ApiVersionsResponse = send_request(&node, &client, 4).await.expect("served");
         assert!(!versions.api_keys.is_empty() && !versions.supported_features.is_empty());
         let controllers = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
-        let cluster: DescribeClusterResponse = ask(&node, &controllers, 1).await.expect("served");
+        let cluster: DescribeClusterResponse = send_request(&node, &controllers, 1).await.expect("served");
         assert_eq!(cluster.cluster_id, node.cluster_id);
         assert_eq!(cluster.brokers.iter().map(|it| it.broker_id).collect::<Vec<_>>(), [node.node_id()]);
         let topic = CreatableTopic { name: "a".to_owned(), num_partitions: 1, replication_factor: 1, ..Default::default() };
@@ -379,12 +379,12 @@ mod tests {
             client_host_address: vec![127, 0, 0, 1].into(),
             ..Default::default()
         };
-        let response: EnvelopeResponse = ask(&node, &envelope, 0).await.expect("served");
+        let response: EnvelopeResponse = send_request(&node, &envelope, 0).await.expect("served");
         let mut reader = Reader::new(response.response_data.expect("a response"));
         assert_eq!(decode_response_header(&mut reader, CreateTopicsRequest::KEY, 7).expect("a header").correlation_id, 5);
         let created = CreateTopicsResponse::decode(&mut reader, 7).expect("a response");
         assert_eq!(ErrorCode::from_code(created.topics[0].error_code), ErrorCode::InvalidReplicationFactor, "there is no broker");
-        let refused = ask::<_, ApiVersionsResponse>(&node, &MetadataRequest::default(), 0).await;
+        let refused = send_request::<_, ApiVersionsResponse>(&node, &MetadataRequest::default(), 0).await;
         assert!(matches!(refused, Err(DispatchError::UnsupportedVersion { .. })), "{refused:?}");
         node.controller.close().await;
     }

@@ -36,14 +36,14 @@ const STATIC: (&str, &str) = ("", "static");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A port that stays the same while the node behind it comes and goes.
-struct Port {
+struct ForwardingPort {
     number: u16,
     node: Arc<Mutex<Option<Arc<Node>>>>,
     accepting: JoinHandle<()>,
 }
 
-impl Port {
-    async fn open() -> Port {
+impl ForwardingPort {
+    async fn open() -> ForwardingPort {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let number = listener.local_addr().expect("bound").port();
         let node = Arc::<Mutex<Option<Arc<Node>>>>::default();
@@ -65,7 +65,7 @@ impl Port {
                 tokio::spawn(connection::serve(Role::Controller(node), stream, peer, ()));
             }
         });
-        Port { number, node, accepting }
+        ForwardingPort { number, node, accepting }
     }
 
     fn forward_to(&self, node: Option<Arc<Node>>) {
@@ -73,7 +73,7 @@ impl Port {
     }
 }
 
-impl Drop for Port {
+impl Drop for ForwardingPort {
     fn drop(&mut self) {
         self.accepting.abort();
     }
@@ -82,7 +82,7 @@ impl Drop for Port {
 /// Nodes 1, 2 and so on, of which the first ones vote.
 struct Cluster {
     dir: tempfile::TempDir,
-    ports: Vec<Port>,
+    ports: Vec<ForwardingPort>,
     voters: usize,
     nodes: Vec<Option<Arc<Node>>>,
     /// More properties of every node.
@@ -94,7 +94,7 @@ impl Cluster {
         let dir = tempfile::tempdir().expect("a directory");
         let mut ports = Vec::new();
         for _ in 0..voters + observers {
-            ports.push(Port::open().await);
+            ports.push(ForwardingPort::open().await);
         }
         let directory_id = |index: usize| Uuid::from_u128(1000 + index as u128);
         let voter = |index: usize| Voter {
@@ -262,7 +262,7 @@ fn quota(user: &str) -> AlterClientQuotasRequest {
 }
 
 /// Asks one controller, which does not pass the request on.
-async fn set_quota(port: &Port, user: &str) -> ErrorCode {
+async fn set_quota(port: &ForwardingPort, user: &str) -> ErrorCode {
     let address = ([127, 0, 0, 1], port.number).into();
     let Ok(connection) = Connection::connect(address, &connection_options(0)).await else { return ErrorCode::BrokerNotAvailable };
     let response = connection.send(&quota(user)).await;
@@ -276,11 +276,11 @@ fn users(image: &MetadataImage) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_voters_and_an_observer_agree() {
     for properties in [&[][..], &[STATIC]] {
-        agree(Cluster::start(3, 1, properties).await).await;
+        assert_nodes_agree(Cluster::start(3, 1, properties).await).await;
     }
 }
 
-async fn agree(cluster: Cluster) {
+async fn assert_nodes_agree(cluster: Cluster) {
     cluster.write("alice").await;
     let image = eventually("alice everywhere", || {
         let images: Vec<_> = cluster.running().map(|(_, node)| node.image()).collect();

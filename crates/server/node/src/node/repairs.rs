@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use ottla_data_plane::context::Broker;
 use ottla_log::internal::damage::{self, Damage};
-use ottla_log::internal::{RepairError, Source, is_any_stalled, unless_stalled};
+use ottla_log::internal::{RepairError, Source, is_any_stalled, run_unless_stalled};
 use ottla_log::metadata::image::directory;
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
@@ -31,14 +31,14 @@ use peer::Peer;
 const MAX_CONCURRENT_REPAIRS: usize = 4;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// The delay before a failed repair is reported, as metadata or peers may not be available yet.
-const ADVISE_AFTER: Duration = Duration::from_millis(500);
-const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
+const FAILURE_REPORT_DELAY: Duration = Duration::from_millis(500);
+const LEADER_HANDOVER_DELAY: Duration = Duration::from_secs(3);
 /// The minimum interval between hand-overs, so leadership does not cycle among damaged replicas.
-const HAND_OVER_AGAIN_AFTER: Duration = Duration::from_secs(60);
+const HANDOVER_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// How long to wait for a restarting replica before combining two damaged, compacted logs.
-const MIX_AFTER: Duration = Duration::from_secs(20);
+const MERGE_DAMAGED_LOGS_DELAY: Duration = Duration::from_secs(20);
 /// After this long without a source for the batches, readers get a non-retriable error.
-const LOST_AFTER: Duration = Duration::from_secs(30);
+const DECLARE_LOST_DELAY: Duration = Duration::from_secs(30);
 
 /// Why a log is still damaged.
 struct Failure {
@@ -48,7 +48,7 @@ struct Failure {
 }
 
 pub(super) async fn run(broker: Arc<Broker>) {
-    let (mut shutdown, mut discoveries) = (broker.shutdown_signal(), damage::discoveries());
+    let (mut shutdown, mut discoveries) = (broker.shutdown_signal(), damage::subscribe_to_damage());
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_REPAIRS));
     let (mut tasks, mut running, mut due) = (JoinSet::new(), BTreeSet::new(), BTreeSet::new());
     // Loading the logs may already have found damage.
@@ -78,21 +78,21 @@ pub(super) async fn run(broker: Arc<Broker>) {
 
 async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartition, permits: &Semaphore) {
     let (mut shutdown, repairs) = (broker.shutdown_signal(), &broker.replicas.host().repairs);
-    let (mut failures, mut failing_since, mut hand_over_at) = (0, None, Instant::now() + HAND_OVER_AFTER);
+    let (mut failures, mut failing_since, mut hand_over_at) = (0, None, Instant::now() + LEADER_HANDOVER_DELAY);
     loop {
-        let may_mix = failing_since.is_some_and(|since: Instant| since.elapsed() >= MIX_AFTER);
+        let may_mix = failing_since.is_some_and(|since: Instant| since.elapsed() >= MERGE_DAMAGED_LOGS_DELAY);
         // Back off re-reads exponentially, because a bad sector can block the disk for seconds.
         let retries_reads = failures == 0 || u32::is_power_of_two(failures);
         let mut attempt = std::pin::pin!(async {
             // Repairs on a hung disk may hold all permits.
-            let _turn = unless_stalled(is_any_stalled, permits.acquire()).await;
+            let _turn = run_unless_stalled(is_any_stalled, permits.acquire()).await;
             let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
             spawn_blocking(move || repair(&broker, &topic_partition, may_mix, retries_reads)).await
         });
-        let outcome = match timeout(HAND_OVER_AFTER, &mut attempt).await {
+        let outcome = match timeout(LEADER_HANDOVER_DELAY, &mut attempt).await {
             Ok(outcome) => outcome,
             Err(_) => {
-                hand_over(broker, topic_partition, &mut hand_over_at).await;
+                transfer_leadership(broker, topic_partition, &mut hand_over_at).await;
                 attempt.await
             }
         };
@@ -109,10 +109,10 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
         if broker.is_stopping() {
             return;
         }
-        if failing >= ADVISE_AFTER && repairs.advise(topic_partition, &failure.advice, failure.has_no_source && failing >= LOST_AFTER) {
+        if failing >= FAILURE_REPORT_DELAY && repairs.advise(topic_partition, &failure.advice, failure.has_no_source && failing >= DECLARE_LOST_DELAY) {
             error!("{topic_partition} is still damaged: {}", failure.advice);
         }
-        hand_over(broker, topic_partition, &mut hand_over_at).await;
+        transfer_leadership(broker, topic_partition, &mut hand_over_at).await;
         if timeout(RETRY_BACKOFF.exact(failures), shutdown.wait_for(is_stopping)).await.is_ok() {
             return;
         }
@@ -123,15 +123,15 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
 /// Hands leadership to another in-sync replica, no earlier than `not_before`. The controller,
 /// Apache's too, takes a replica in the lost directory out of the ISR. [`super::directories`] then
 /// reports the true directory, and the replica comes back as a follower.
-async fn hand_over(broker: &Arc<Broker>, topic_partition: &TopicPartition, not_before: &mut Instant) {
+async fn transfer_leadership(broker: &Arc<Broker>, topic_partition: &TopicPartition, not_before: &mut Instant) {
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
     let (asking, asked) = (Arc::clone(broker), Arc::clone(&partition));
     if Instant::now() >= *not_before && spawn_blocking(move || has_better_leader(&asking, &asked)).await.unwrap_or(false) {
-        *not_before = Instant::now() + HAND_OVER_AGAIN_AFTER;
+        *not_before = Instant::now() + HANDOVER_RETRY_DELAY;
         warn!("{topic_partition}: handing the partition to another replica, because this one is damaged");
         let replica = [(partition.topic_id(), topic_partition.partition, directory::LOST)];
         // Without a controller the repair goes on all the same.
-        let _ = timeout(HAND_OVER_AFTER, broker.controller.assign_directories(&replica)).await;
+        let _ = timeout(LEADER_HANDOVER_DELAY, broker.controller.assign_directories(&replica)).await;
     }
 }
 
@@ -167,8 +167,8 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
     }
     let peers = Peer::all(broker, &partition);
     if peers.is_empty() {
-        if log.shed_uploaded_damage() {
-            return Err(left_to_the_store());
+        if log.delete_damaged_if_uploaded() {
+            return Err(uploaded_segment_failure());
         }
         let advice = format!("the partition has no other replica, so {}", data_loss_advice(&log, last));
         return Err(Failure { advice, has_no_source: true });
@@ -177,20 +177,20 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
     let mut failed = None;
     for damage in &damage {
         // A replica that compacted differently may not match, so try each one first in turn.
-        match with_each_first(&sources, |sources| log.repair(damage, sources).map(|it| note_repaired(broker, topic_partition, &it))) {
+        match try_each_source_first(&sources, |sources| log.repair(damage, sources).map(|it| note_repaired(broker, topic_partition, &it))) {
             Ok(()) => {}
             Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => failed = Some(error),
             Err(_) => {}
         }
     }
     if matches!(failed, Some(RepairError::NeedsRebuild)) {
-        let rebuild = |mixes| with_each_first(&sources, |sources| rebuild(broker, &partition, &log, sources, mixes));
+        let rebuild = |mixes| try_each_source_first(&sources, |sources| rebuild(broker, &partition, &log, sources, mixes));
         failed =
             rebuild(false).or_else(|error| if may_mix && peers.iter().any(Peer::is_damaged) { rebuild(true) } else { Err(error) }).err();
     }
     match failed {
         None => Ok(true),
-        Some(_) if log.shed_uploaded_damage() => Err(left_to_the_store()),
+        Some(_) if log.delete_damaged_if_uploaded() => Err(uploaded_segment_failure()),
         Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied()) => {
             Err(Failure { advice: format!("{reason}; Apache Kafka needs that permission for a repair"), has_no_source: false })
         }
@@ -203,12 +203,12 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
     }
 }
 
-fn left_to_the_store() -> Failure {
+fn uploaded_segment_failure() -> Failure {
     Failure { advice: "the damaged segment is uploaded, and leaves the disk once the store confirms that".to_owned(), has_no_source: false }
 }
 
 /// Calls `repair` with each source first until it succeeds, or returns the most recoverable error.
-fn with_each_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>) -> Result<(), RepairError> {
+fn try_each_source_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>) -> Result<(), RepairError> {
     let (mut sources, mut outcome) = (sources.to_vec(), Ok(()));
     for _ in 0..sources.len() {
         match repair(&sources) {
@@ -229,7 +229,7 @@ fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources:
     rebuild.catch_up(|| broker.is_stopping())?;
     let damage = log.damage();
     partition.replace_log(|| rebuild.finish().map(Some))?;
-    broker.replicas.share_syncs(partition);
+    broker.replicas.register_group_commit(partition);
     note_repaired(broker, topic_partition, &damage);
     Ok(())
 }

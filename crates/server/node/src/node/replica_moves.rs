@@ -25,7 +25,7 @@ const STEP_BYTES: usize = 1 << 20;
 const SMALLEST_STEP_BYTES: usize = 64 << 10;
 const LIMIT_CONFIG: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// When the copy lags by at most this many records, the rest is copied while appends wait.
-const SMALL_LAG: i64 = 1000;
+const MAX_FINAL_COPY_RECORDS: i64 = 1000;
 /// The maximum number of copy steps after the controller's response before appends are blocked.
 const CATCH_UP_STEPS: usize = 64;
 /// The pause after a step that could neither copy nor finish.
@@ -49,7 +49,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             }
         }
         for future in futures {
-            let pause = step(&broker, &future).await.unwrap_or_else(|failure| {
+            let pause = copy_next_chunk(&broker, &future).await.unwrap_or_else(|failure| {
                 warn!(topic_partition = %future.topic_partition, "moving the replica failed, trying again: {failure}");
                 FAILURE_PAUSE
             });
@@ -65,7 +65,7 @@ fn quarantine_abandoned(broker: &Broker) {
     let image = broker.image();
     // An image without a version is from before the first metadata.
     if image.features.metadata_version.is_some() {
-        broker.replicas.log_dirs().set_abandoned_futures_aside(|topic_partition, topic_id| {
+        broker.replicas.log_dirs().mark_abandoned_futures_stray(|topic_partition, topic_id| {
             let registration = image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(topic_partition.partition));
             registration.is_some_and(|registration| registration.replicas.contains(&broker.node_id()))
         });
@@ -74,20 +74,20 @@ fn quarantine_abandoned(broker: &Broker) {
 
 /// Copies the next part of one replica, and replaces its log if little is left. Returns how long to
 /// wait, mostly because of `replica.alter.log.dirs.io.max.bytes.per.second`.
-async fn step(broker: &Arc<Broker>, future: &FutureReplica) -> Result<Duration, String> {
+async fn copy_next_chunk(broker: &Arc<Broker>, future: &FutureReplica) -> Result<Duration, String> {
     let topic_partition = &future.topic_partition;
-    let bytes_per_second = limit(broker);
+    let bytes_per_second = copy_rate_limit(broker);
     let step_bytes = usize::try_from(bytes_per_second).unwrap_or(STEP_BYTES).clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
-    let bytes = blocking(broker, topic_partition, move |broker, it| broker.replicas.log_dirs().copy_to_future(it, step_bytes)).await?;
+    let bytes = run_blocking(broker, topic_partition, move |broker, it| broker.replicas.log_dirs().copy_to_future(it, step_bytes)).await?;
     // The rest is copied at full speed, and a few records can be large.
     let rest = broker.replicas.log_dirs().log(topic_partition).map_or(0, |log| log.size_bytes().saturating_sub(future.log.size_bytes()));
-    let is_near = future.offset_lag <= SMALL_LAG && rest <= bytes_per_second.max(step_bytes as u64);
+    let is_near = future.offset_lag <= MAX_FINAL_COPY_RECORDS && rest <= bytes_per_second.max(step_bytes as u64);
     let is_moved = (is_near || bytes == 0) && finish(broker, topic_partition).await?;
     Ok(if bytes == 0 && !is_moved { IDLE_PAUSE } else { Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second) })
 }
 
 /// Runs work on a partition's logs in the pool for work that may block.
-async fn blocking<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     broker: &Arc<Broker>,
     topic_partition: &TopicPartition,
     work: impl FnOnce(&Broker, &TopicPartition) -> Result<T, MoveError> + Send + 'static,
@@ -98,7 +98,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Returns the copy limit in bytes per second, a dynamic-only config like other replication quotas.
-fn limit(broker: &Broker) -> u64 {
+fn copy_rate_limit(broker: &Broker) -> u64 {
     let image = broker.image();
     let set_on = |resource: &ConfigResource| image.configs.resource(resource).and_then(|set| set.get(LIMIT_CONFIG).cloned());
     let own = ConfigResource { type_: ConfigResourceType::Broker, name: broker.node_id().to_string() };
@@ -112,7 +112,7 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
         // There is no image yet, or the partition was deleted, which ends the move.
         return Ok(false);
     };
-    let announced = blocking(broker, topic_partition, |broker, it| broker.replicas.log_dirs().announce_future(it)).await?;
+    let announced = run_blocking(broker, topic_partition, |broker, it| broker.replicas.log_dirs().prepare_future_promotion(it)).await?;
     let Some(directory) = announced else { return Ok(false) };
     let mut shutdown = broker.shutdown_signal();
     tokio::select! {
@@ -120,7 +120,7 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
         _ = shutdown.wait_for(is_stopping) => return Ok(false),
         assigned = assign(broker, (partition.topic_id(), topic_partition.partition, directory)) => assigned?,
     }
-    blocking(broker, topic_partition, move |broker, topic_partition| {
+    run_blocking(broker, topic_partition, move |broker, topic_partition| {
         let log_dirs = broker.replicas.log_dirs();
         // Appends need not wait for what arrived while the copy was synced.
         for _ in 0..CATCH_UP_STEPS {
@@ -137,7 +137,7 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
             log_dirs.promote_future(topic_partition)
         })?;
         if is_moved {
-            broker.replicas.share_syncs(&partition);
+            broker.replicas.register_group_commit(&partition);
         }
         Ok(is_moved)
     })

@@ -34,14 +34,14 @@ use tracing::{info, warn};
 pub use self::command_line::command;
 use self::command_line::{Options, EarlyExit};
 use self::services::{RunningServices, Host};
-use self::secure::Secured;
-use super::load_bar::{LoadBar, LogLines};
+use self::secure::SecureSetup;
+use super::load_bar::{LoadBar, StderrLogWriter};
 use super::missing_disk;
 use super::server::Server;
 pub(crate) use super::startup_topics::ReadTopics;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_control_plane::schema_validation::registry;
-use ottla_control_plane::schema_validation::validator::{OpenValidator, Validator};
+use ottla_control_plane::schema_validation::validator::{ValidatorFactory, Validator};
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::meta_properties::MetaProperties;
@@ -68,7 +68,7 @@ pub(crate) fn command_with(colocated_services: &[ColocatedService]) -> clap::Com
     services::add_option(command(), colocated_services)
 }
 
-pub(crate) fn main_with(args: Vec<OsString>, colocated_services: &[ColocatedService], open_validator: OpenValidator, read_topics: ReadTopics) -> ExitCode {
+pub(crate) fn main_with(args: Vec<OsString>, colocated_services: &[ColocatedService], open_validator: ValidatorFactory, read_topics: ReadTopics) -> ExitCode {
     let options = match Options::parse_with(args, colocated_services) {
         Ok(options) => options,
         Err(EarlyExit::Help(help)) => {
@@ -80,7 +80,7 @@ pub(crate) fn main_with(args: Vec<OsString>, colocated_services: &[ColocatedServ
             return ExitCode::FAILURE;
         }
     };
-    let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text }, || LogLines);
+    let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text }, || StderrLogWriter);
     match logging.map_err(anyhow::Error::msg).and_then(|()| run(options, open_validator, read_topics)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -90,7 +90,7 @@ pub(crate) fn main_with(args: Vec<OsString>, colocated_services: &[ColocatedServ
     }
 }
 
-fn run(mut options: Options, open_validator: OpenValidator, read_topics: ReadTopics) -> anyhow::Result<()> {
+fn run(mut options: Options, open_validator: ValidatorFactory, read_topics: ReadTopics) -> anyhow::Result<()> {
     let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {
         StartupTopics::read(read_topics, options.topics.as_deref(), 1, Some(count))?;
@@ -98,7 +98,7 @@ fn run(mut options: Options, open_validator: OpenValidator, read_topics: ReadTop
     }
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
     services::take_from_file(&mut options.services, &mut file)?;
-    let secured = options.secure.then(|| Secured::node(&options, &mut file.properties)).transpose()?;
+    let secured = options.secure.then(|| SecureSetup::node(&options, &mut file.properties)).transpose()?;
     let config = parse_config(&file.properties)?;
     check_properties(&options, &file, &config)?;
     let brokers = (!config.roles_are_given()).then_some(1);
@@ -111,10 +111,10 @@ fn run(mut options: Options, open_validator: OpenValidator, read_topics: ReadTop
         // A file may make an empty node join a cluster that exists.
         let is_alone =
             ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].iter().all(|key| !file.properties.contains_key(*key));
-        start.try_store(&config.log_dirs, is_alone && matches!(MetaProperties::read(start.dir), Ok(None))).context("--remote")?;
+        start.check_store_access(&config.log_dirs, is_alone && matches!(MetaProperties::read(start.dir), Ok(None))).context("--remote")?;
     }
-    let has_registry = services::has_registry(&options.services) || std::env::var_os(own_registry::ON_STDIN).is_some();
-    registry::prepare(open_validator, config.originals(), has_registry);
+    let has_registry = services::has_registry(&options.services) || std::env::var_os(own_registry::READ_STDIN_ENV).is_some();
+    registry::init_validator(open_validator, config.originals(), has_registry);
     open_files::raise_limit();
     let runtime = Workers::start().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options, &topics));
@@ -124,12 +124,12 @@ fn run(mut options: Options, open_validator: OpenValidator, read_topics: ReadTop
     result
 }
 
-fn remote_start<'a>(options: &'a Options, config: &'a BrokerConfig) -> remote::Start<'a> {
-    remote::Start { url: options.remote.as_deref(), properties: config.originals(), dir: &config.metadata_log_dir }
+fn remote_start<'a>(options: &'a Options, config: &'a BrokerConfig) -> remote::RemoteStartup<'a> {
+    remote::RemoteStartup { url: options.remote.as_deref(), properties: config.originals(), dir: &config.metadata_log_dir }
 }
 
 fn parse_config(properties: &BTreeMap<String, String>) -> anyhow::Result<BrokerConfig> {
-    BrokerConfig::from_properties(properties).map_err(|error| match advice::for_config(&error, properties) {
+    BrokerConfig::from_properties(properties).map_err(|error| match advice::config_error_hint(&error, properties) {
         Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
         None => error.into(),
     })
@@ -141,33 +141,33 @@ fn check_properties(options: &Options, file: &PropertiesFile, config: &BrokerCon
     for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
         warn!("{warning}");
     }
-    if let Some(advice) = advice::for_unresolved_data_dir(&file.properties, &config.log_dirs) {
+    if let Some(advice) = advice::data_dir_hint(&file.properties, &config.log_dirs) {
         bail!(advice);
     }
     stays_secure::check_node(options, config)
 }
 
 fn handle_parent_line(line: &[u8]) {
-    service_states::take_line(line);
-    own_registry::take_line(line);
+    service_states::parse_state_line(line);
+    own_registry::parse_settings_line(line);
 }
 
 /// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is
 /// ready, and waits for the signal to stop.
-async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Options, topics: &StartupTopics) -> anyhow::Result<()> {
-    let has_parent = options.until_stdin_ends && std::env::var_os(service_states::ON_STDIN).is_some();
+async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Options, topics: &StartupTopics) -> anyhow::Result<()> {
+    let has_parent = options.until_stdin_ends && std::env::var_os(service_states::READ_STDIN_ENV).is_some();
     let mut stop = if has_parent { StopSignals::with_lines(handle_parent_line) } else { StopSignals::new(options.until_stdin_ends) }?;
     let config = Arc::new(config);
     let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
     let progress = Arc::new(LoadProgress::default());
     let bar = (!options.json_log).then(|| LoadBar::on_terminal(&progress));
-    let certificates = secured.map(Secured::path);
+    let certificates = secured.map(SecureSetup::path);
     let before_ports = |config: &BrokerConfig, image: &MetadataImage| {
         if !options.ephemeral {
-            missing_disk::note(config);
+            missing_disk::record_locations(config);
         }
         remote_start(options, config).note().map_err(|error| one_line(&error))?;
-        stays_secure::note_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
+        stays_secure::check_and_mark_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
     };
     let started = Server::start_until(Arc::clone(&config), SystemClock::shared(), progress, topics, before_ports, stop.received()).await;
     let Ok(server) = started.map_err(advice::with_advice)? else {

@@ -18,12 +18,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_tiered_storage::backup::install::UNFINISHED;
+use ottla_tiered_storage::backup::install::IN_PROGRESS_MARKER;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
 use super::broker_role::{BrokerParts, BrokerRole};
-use super::hung_disks::HungDisks;
+use super::hung_disks::DiskWatchdog;
 use super::parts::{NodeParts, format_options, log_dirs_options};
 pub use super::start_error::StartError;
 use ottla_control_plane::config::tiering::TieringConfig;
@@ -50,12 +50,12 @@ use crate::delegation_tokens;
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::acceptors;
 use crate::net::endpoints::{self, AdvertisedAddresses, BoundListener, Ports};
-use crate::net::ports::{Reserved, host_and_port};
+use crate::net::ports::{ReservedSocket, host_and_port};
 
 /// How often the node checks that it still has a working log directory.
 const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Disk-full errors of the metadata log that are further apart than this count as unrelated.
-const FULL_EPISODE_MS: u64 = 600_000;
+const DISK_FULL_WINDOW_MS: u64 = 600_000;
 
 /// A node that serves clients, other nodes, or both.
 pub struct Server {
@@ -63,7 +63,7 @@ pub struct Server {
     /// `None` on a node that is only a controller.
     broker: Option<BrokerRole>,
     log_dirs: Arc<LogDirs>,
-    hung_disks: HungDisks,
+    hung_disks: DiskWatchdog,
     /// Counts the writes of the metadata log that have found no space.
     metadata_without_space: Arc<AtomicU64>,
     /// The advertised `host:port`.
@@ -112,13 +112,13 @@ impl Server {
         let quorum = parts.quorum_options(Random::new(random.next_u64()));
         if !is_new && LogDirs::is_first_opening(&log_dirs)? {
             // Check first: a rejected directory must not change, not even by a lock file.
-            Quorum::check_beside(&quorum, &config.log_dirs)?;
+            Quorum::check_with_log_dirs(&quorum, &config.log_dirs)?;
         }
         let log_dirs = Arc::new(LogDirs::open(log_dirs)?);
-        let mut quorum = Quorum::open_beside(quorum, &config.log_dirs)?;
+        let mut quorum = Quorum::open_with_log_dirs(quorum, &config.log_dirs)?;
         quorum.set_topic_policy(Arc::clone(&config.topic_policy));
         let image = quorum.image();
-        config.topic_policy.warn_of_idle_protection(image);
+        config.topic_policy.warn_of_unmatched_patterns(image);
         before_ports(&config, image).map_err(StartError::Config)?;
         dynamic_config.update(image);
         log_dirs.set_producer_id_expiration_ms(i64::from(dynamic_config.current().producer_id_expiration_ms));
@@ -131,7 +131,7 @@ impl Server {
         }
 
         let (bound, ports) = open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
-        parts.authentication().note_listed_authorities(&config).map_err(|error| StartError::Config(error.0))?;
+        parts.authentication().save_crl_issuers(&config).map_err(|error| StartError::Config(error.0))?;
         let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
         let for_controllers = for_controllers.into_iter().map(BoundListener::listen).collect::<Result<_, _>>()?;
         let AdvertisedAddresses { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
@@ -159,15 +159,15 @@ impl Server {
         let metadata_without_space = quorum.writes_without_space();
         let node = parts.start(quorum, registration, publishers)?;
         observed.node.get_or_init(|| Arc::clone(&node));
-        let hung_disks = HungDisks::watch(&log_dirs, Arc::clone(&node.follower_connections), config.hang_timeout_ms());
+        let hung_disks = DiskWatchdog::watch(&log_dirs, Arc::clone(&node.follower_connections), config.hang_timeout_ms());
         let hung_disks =
             hung_disks.map_err(|error| StartError::Config(format!("cannot start the thread that watches the disks: {error}")))?;
 
         // The other controllers can elect a leader only with this one's vote, so it listens to them
         // before it knows any leader.
         let admissions = ConnectionLimiter::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
-        tasks.spawn(boxed(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock)));
-        tasks.spawn(boxed(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions))));
+        tasks.spawn(boxed(Arc::clone(&node.authentication).run_reload_loop(dynamic_config, clock)));
+        tasks.spawn(boxed(listener::close_excess_connections(Arc::clone(&node), Arc::clone(&admissions))));
         tasks.spawn(boxed(pauses::report()));
         tasks.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
         let role = Role::Controller(Arc::clone(&node));
@@ -196,7 +196,7 @@ impl Server {
                 }
                 Err(stopped) => {
                     server.hung_disks.begin_shutdown();
-                    server.hung_disks.unless_hung(None, replicas.stop_fetching()).await;
+                    server.hung_disks.await_unless_hung(None, replicas.stop_fetching()).await;
                     server.shutdown().await;
                     return Ok(Err(stopped));
                 }
@@ -271,7 +271,7 @@ impl Server {
             if refused > before {
                 let is_due = full_disks::must_exit_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await;
                 let now_ms = self.node.clock.monotonic_ms();
-                if is_due && due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms < FULL_EPISODE_MS) {
+                if is_due && due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms < DISK_FULL_WINDOW_MS) {
                     let dir = config.metadata_log_dir.display();
                     return format!(
                         "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
@@ -293,9 +293,9 @@ impl Server {
             broker.shutdown(disks).await;
         }
         self.node.begin_shutdown();
-        disks.unless_hung(Some(&config.metadata_log_dir), self.node.controller.close()).await;
+        disks.await_unless_hung(Some(&config.metadata_log_dir), self.node.controller.close()).await;
         self.node.quorum_ended.send_replace(true);
-        if let Some(Err(failure)) = disks.unless_hung(None, self.controllers).await {
+        if let Some(Err(failure)) = disks.await_unless_hung(None, self.controllers).await {
             error!("accepting connections of other nodes failed: {failure}");
         }
         let (log_dirs, broker_epoch) = (self.log_dirs, self.node.controller.broker_epoch());
@@ -304,10 +304,10 @@ impl Server {
         log_dirs.stop_cleaning();
         let close = |(dir, _): (PathBuf, _)| {
             let log_dirs = Arc::clone(&log_dirs);
-            (dir.clone(), spawn_blocking(move || log_dirs.shutdown_one(&dir, broker_epoch)))
+            (dir.clone(), spawn_blocking(move || log_dirs.shutdown_dir_at_path(&dir, broker_epoch)))
         };
-        for (dir, closing) in log_dirs.healths().into_iter().map(close).collect::<Vec<_>>() {
-            if let Some(Err(failure)) = disks.unless_hung(Some(&dir), closing).await {
+        for (dir, closing) in log_dirs.health_by_dir().into_iter().map(close).collect::<Vec<_>>() {
+            if let Some(Err(failure)) = disks.await_unless_hung(Some(&dir), closing).await {
                 error!("the logs could not be closed: {failure}");
             }
         }
@@ -320,7 +320,7 @@ pub(super) async fn open_listeners(
     parts: &NodeParts,
     is_alone: bool,
     users: ScramImage,
-) -> Result<(Vec<BoundListener<Reserved>>, Ports), StartError> {
+) -> Result<(Vec<BoundListener<ReservedSocket>>, Ports), StartError> {
     let config = parts.dynamic_config().current();
     let opened = endpoints::open(parts.dynamic_config(), parts.authentication(), is_alone && config.is_broker()).await?;
     match parts.authentication().load(&config, users) {
@@ -336,7 +336,7 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
     let is_set = |name: &str| config.originals().get(name).is_some_and(|value| !value.trim().is_empty());
     let is_true = |name: &str| config.originals().get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let refuse = |text: String| Err(StartError::Config(text));
-    if let Some(dir) = config.log_dirs.iter().chain([&config.metadata_log_dir]).find(|dir| dir.join(UNFINISHED).exists()) {
+    if let Some(dir) = config.log_dirs.iter().chain([&config.metadata_log_dir]).find(|dir| dir.join(IN_PROGRESS_MARKER).exists()) {
         return refuse(format!("the restore into {} has not finished; run 'ottla restore' again", dir.display()));
     }
     if is_true("zookeeper.metadata.migration.enable") {

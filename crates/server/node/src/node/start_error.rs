@@ -6,7 +6,7 @@ use ottla_control_plane::quorum::QuorumError;
 use ottla_log::metadata::format::FormatError;
 use ottla_log::storage::log_dirs::OpenError;
 
-use crate::node::bootstrap_check::OtherNodes;
+use crate::node::bootstrap_check::MultiNodeConfigError;
 
 /// Why a node cannot start. Each error is one line for a person.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +17,7 @@ pub enum StartError {
     #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: io::Error },
     #[error(transparent)]
-    OtherNodes(#[from] OtherNodes),
+    OtherNodes(#[from] MultiNodeConfigError),
     #[error(transparent)]
     Format(#[from] FormatError),
     #[error(transparent)]

@@ -93,7 +93,7 @@ impl Fixture {
     }
 }
 
-fn every_record() -> LogConfig {
+fn flush_every_record_config() -> LogConfig {
     LogConfig { flush_messages: 1, ..LogConfig::default() }
 }
 
@@ -105,7 +105,7 @@ fn batch(sequence: i32) -> bytes::Bytes {
 
 #[test]
 fn neither_a_batch_nor_its_duplicate_is_acknowledged_before_the_sync() {
-    let it = Fixture::new(every_record(), BROKER, &[BROKER]);
+    let it = Fixture::new(flush_every_record_config(), BROKER, &[BROKER]);
     let held = it.hold_syncs();
     assert_eq!([it.append(0), it.append(1), it.append(0)], [false, false, true]);
     assert_eq!((it.acknowledged(0), it.partition.is_committed(1, EPOCH)), (Ok((false, false)), Ok(false)));
@@ -116,7 +116,7 @@ fn neither_a_batch_nor_its_duplicate_is_acknowledged_before_the_sync() {
 
 #[test]
 fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_records() {
-    let it = Fixture::new(every_record(), BROKER, &[BROKER, 2]);
+    let it = Fixture::new(flush_every_record_config(), BROKER, &[BROKER, 2]);
     let fetch = |fetch_offset| {
         let isolation = FetchIsolation::LogEnd;
         let params = FetchParams {
@@ -143,7 +143,7 @@ fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_recor
 
 #[test]
 fn a_failed_sync_acknowledges_nothing() {
-    let it = Fixture::new(every_record(), BROKER, &[BROKER]);
+    let it = Fixture::new(flush_every_record_config(), BROKER, &[BROKER]);
     let held = it.hold_syncs();
     it.append(0);
     it.break_disk();
@@ -154,7 +154,7 @@ fn a_failed_sync_acknowledges_nothing() {
 #[test]
 fn a_follower_reports_an_offset_only_after_its_sync() {
     for is_broken in [false, true] {
-        let it = Fixture::new(every_record(), 2, &[BROKER, 2]);
+        let it = Fixture::new(flush_every_record_config(), 2, &[BROKER, 2]);
         let held = it.hold_syncs();
         let mut copies = it.copied();
         {

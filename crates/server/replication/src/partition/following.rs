@@ -47,7 +47,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             self.agreement.agree(leader_epoch);
             let (config, records) = (log.config(), up_to_epoch(fetched.records, leader_epoch));
-            match self.gaps().up_to_hole(&config, fetched.fetch_offset, fetched.high_watermark, records) {
+            match self.gaps().batches_before_hole(&config, fetched.fetch_offset, fetched.high_watermark, records) {
                 ([], Some(hole)) => {
                     return Err(AppendError::UnexpectedAppendOffset(format!(
                         "the leader lacks offsets {} to {}, and the topic is not compacted; elect another leader, or accept the loss by \
@@ -111,7 +111,7 @@ impl<L: ReplicaLog> Partition<L> {
     /// epoch to show that an election has lost its offsets and given them out again. It would join
     /// the ISR without the leader's records below its end. Such an election leaves no follower in
     /// sync or eligible, so those need not ask; and they must not move back, because they can lead.
-    pub(crate) fn must_ask_for_start(&self) -> bool {
+    pub(crate) fn needs_leader_log_start(&self) -> bool {
         let state = self.state();
         let registration = &state.registration;
         let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);

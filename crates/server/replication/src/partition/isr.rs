@@ -23,7 +23,7 @@ pub struct AcceptedIsr {
 impl<L: ReplicaLog> Partition<L> {
     /// Clears and returns the lag flag. If set, the caller must call
     /// [`Partition::maybe_shrink_isr`].
-    pub(crate) fn take_lag(&self) -> bool {
+    pub(crate) fn take_lag_flag(&self) -> bool {
         self.may_lag.load(Ordering::Acquire) && self.may_lag.swap(false, Ordering::AcqRel)
     }
 
@@ -39,13 +39,13 @@ impl<L: ReplicaLog> Partition<L> {
             let moment = state.moment(&self.host, log, &image.cluster);
             let wants_change = followers.maybe_shrink(self.host.broker_id, &moment);
             if moment.high_watermark < moment.log_end_offset || !followers.all_end_at(moment.log_end_offset) {
-                self.note_lag();
+                self.mark_for_isr_check();
             }
             drop(followers);
             (wants_change, state.advance_high_watermark(&self.host))
         };
         if wants_change {
-            self.host.want_isr_change(&self.topic_partition);
+            self.host.request_isr_change(&self.topic_partition);
         }
         if advanced {
             self.waiters.wake_all();

@@ -26,19 +26,19 @@ const STALE_CLIENT_WINDOW_MS: u64 = 1000;
 
 /// A connection's time budget for waiting until this broker becomes leader.
 #[derive(Debug, Default)]
-pub struct LeaderWaitBudget(Mutex<Period>);
+pub struct LeaderWaitBudget(Mutex<BudgetPeriod>);
 
 #[derive(Debug, Default)]
-struct Period {
+struct BudgetPeriod {
     end_ms: u64,
     left_ms: u64,
 }
 
 impl LeaderWaitBudget {
-    fn period(&self, now_ms: u64) -> MutexGuard<'_, Period> {
+    fn period(&self, now_ms: u64) -> MutexGuard<'_, BudgetPeriod> {
         let mut period = self.0.lock();
         if now_ms >= period.end_ms {
-            *period = Period { end_ms: now_ms + BUDGET_PERIOD_MS, left_ms: MAX_WAIT_MS };
+            *period = BudgetPeriod { end_ms: now_ms + BUDGET_PERIOD_MS, left_ms: MAX_WAIT_MS };
         }
         period
     }

@@ -142,7 +142,7 @@ impl<L: ReplicaLog> Partition<L> {
             let high_watermark = if progressed.end { followers.high_watermark(&moment) } else { None };
             let advanced = high_watermark.is_some_and(|offset| log.maybe_commit(offset));
             if progressed.end {
-                self.note_lag();
+                self.mark_for_isr_check();
             }
             let is_overtaken = (progressed.end || progressed.start) && followers.is_follower_idle(follower.replica_id);
             (advanced || progressed.start, wants_change, is_overtaken, is_stuck.then(|| Arc::clone(log)))
@@ -156,7 +156,7 @@ impl<L: ReplicaLog> Partition<L> {
             self.follower_waiters.wake_all();
         }
         if wants_change {
-            self.host.want_isr_change(&self.topic_partition);
+            self.host.request_isr_change(&self.topic_partition);
         }
         if advanced {
             self.waiters.wake_all();
@@ -192,7 +192,7 @@ impl<L: ReplicaLog> Partition<L> {
             {
                 if params.isolation == FetchIsolation::LogEnd {
                     // Upload the active segment, so the follower can skip it too.
-                    self.host.want_upload(&self.topic_partition);
+                    self.host.request_upload(&self.topic_partition);
                 }
                 Err(ErrorCode::OffsetMovedToTieredStorage)
             }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_log::internal::Stall;
+use ottla_log::internal::StallLevel;
 use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -15,7 +15,7 @@ use super::{Partition, State};
 use crate::replica_log::ReplicaLog;
 
 /// How often a write polls a stalled disk.
-const STALL_PAUSE: Duration = Duration::from_millis(20);
+const STALL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl<L: ReplicaLog> Partition<L> {
     /// Returns the directory of the partition's log.
@@ -28,7 +28,7 @@ impl<L: ReplicaLog> Partition<L> {
     #[inline]
     #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
-        self.state.stall() != Stall::None
+        self.state.stall() != StallLevel::None
     }
 
     /// Fails while the disk is stalled, so that a request's other partitions are still served.
@@ -43,8 +43,8 @@ impl<L: ReplicaLog> Partition<L> {
     #[doc(hidden)]
     pub async fn await_disk(&self, can_retry: bool) -> Result<(), ErrorCode> {
         let may_answer = || self.is_stalled() && self.disk().is_some_and(|disk| disk.is_online());
-        while self.state.stall() == Stall::Short || (!can_retry && may_answer()) {
-            tokio::time::sleep(STALL_PAUSE).await;
+        while self.state.stall() == StallLevel::Short || (!can_retry && may_answer()) {
+            tokio::time::sleep(STALL_POLL_INTERVAL).await;
         }
         self.check_disk()
     }
@@ -61,10 +61,10 @@ impl<L: ReplicaLog> Partition<L> {
             if self.state.disk().take_if(|disk| !disk.is_online()).is_none() {
                 return false;
             }
-            state.lose_log(&self.host).is_some()
+            state.drop_offline_log(&self.host).is_some()
         } else {
             let known = known();
-            let (gone, registration) = (known.is_none(), known.unwrap_or_else(unassigned));
+            let (gone, registration) = (known.is_none(), known.unwrap_or_else(unassigned_registration));
             if !self.state.replace(State {
                 log: None,
                 registration,
@@ -87,7 +87,7 @@ impl<L: ReplicaLog> Partition<L> {
 }
 
 /// Returns the registration of a partition that the metadata no longer has.
-fn unassigned() -> Arc<PartitionRegistration> {
+fn unassigned_registration() -> Arc<PartitionRegistration> {
     Arc::new(PartitionRegistration {
         replicas: Vec::new(),
         directories: Vec::new(),

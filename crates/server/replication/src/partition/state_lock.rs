@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use ottla_log::internal::{Stall, is_any_stalled};
+use ottla_log::internal::{StallLevel, is_any_stalled};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 
@@ -32,8 +32,8 @@ impl<T> StateLock<T> {
     }
 
     #[inline]
-    pub(super) fn stall(&self) -> Stall {
-        if is_any_stalled() { self.disk().as_ref().map_or(Stall::None, |disk| disk.stall()) } else { Stall::None }
+    pub(super) fn stall(&self) -> StallLevel {
+        if is_any_stalled() { self.disk().as_ref().map_or(StallLevel::None, |disk| disk.stall()) } else { StallLevel::None }
     }
 
     #[inline]
@@ -56,7 +56,7 @@ impl<T> StateLock<T> {
 
     #[cold]
     fn read_contended(&self) -> RwLockReadGuard<'_, T> {
-        let may_try = || self.waiting_writers.load(Ordering::Relaxed) == 0 || self.stall() != Stall::None;
+        let may_try = || self.waiting_writers.load(Ordering::Relaxed) == 0 || self.stall() != StallLevel::None;
         retry(|| if may_try() { self.current().try_read() } else { None })
     }
 
@@ -79,14 +79,14 @@ impl<T> StateLock<T> {
 
 /// Polls `attempt` with a backoff of an eighth of the time waited so far.
 fn retry<G>(mut attempt: impl FnMut() -> Option<G>) -> G {
-    const SHORTEST: Duration = Duration::from_micros(10);
-    const LONGEST: Duration = Duration::from_millis(50);
+    const MIN_BACKOFF: Duration = Duration::from_micros(10);
+    const MAX_BACKOFF: Duration = Duration::from_millis(50);
     let mut waited = Duration::ZERO;
     loop {
         if let Some(guard) = attempt() {
             return guard;
         }
-        let pause = (waited / 8).clamp(SHORTEST, LONGEST);
+        let pause = (waited / 8).clamp(MIN_BACKOFF, MAX_BACKOFF);
         std::thread::sleep(pause);
         waited += pause;
     }

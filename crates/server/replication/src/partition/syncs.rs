@@ -15,7 +15,7 @@ use crate::waiters::Waiter;
 
 const IDLE: u8 = 0;
 /// A sync must begin, even if one is under way.
-const WANTED: u8 = 1;
+const SYNC_REQUESTED: u8 = 1;
 const RUNNING: u8 = 2;
 /// The partition has lost its log before the records were synced.
 const FAILED: u8 = 3;
@@ -53,10 +53,10 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Waits until the syncs have ended or failed. Returns early if this broker stops following, since
     /// a leader's syncs may never end.
-    pub(crate) async fn synced_as_follower(&self) {
+    pub(crate) async fn wait_for_follower_sync(&self) {
         let waiter = Waiter::new();
         let _registration = self.register(&waiter);
-        while matches!(self.sync_state.get(), WANTED | RUNNING) && self.leader_to_follow().is_some() {
+        while matches!(self.sync_state.get(), SYNC_REQUESTED | RUNNING) && self.leader_to_follow().is_some() {
             waiter.woken().await;
         }
     }
@@ -71,8 +71,8 @@ impl Partition {
     }
 
     /// Notes that a sync is due. Returns whether the caller must have [`Partition::sync`] called.
-    pub(crate) fn want_sync(&self) -> bool {
-        let wanted = |state| (state != FAILED).then_some(WANTED);
+    pub(crate) fn request_sync(&self) -> bool {
+        let wanted = |state| (state != FAILED).then_some(SYNC_REQUESTED);
         self.sync_state.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, wanted) == Ok(IDLE)
     }
 
@@ -99,7 +99,7 @@ impl Partition {
                     return true;
                 }
                 self.sync_state.set(FAILED);
-                let lost = state.lose_log(&self.host);
+                let lost = state.drop_offline_log(&self.host);
                 drop(state);
                 // A log that is online was only closed, because it was deleted or the node stops.
                 if let (Some(Err(error)), Some(_)) = (failed, lost.filter(|log| !log.is_online())) {

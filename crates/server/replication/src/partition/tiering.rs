@@ -1,6 +1,6 @@
 //! Tiered storage operations on a partition: leader expiry and early rolls, follower rebuilds.
 
-use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::metadata::image::LeaderRecoveryState;
 use ottla_log::storage::errors::{AppendError, ReadError, StorageError};
 use ottla_log::storage::log::Log;
@@ -34,7 +34,7 @@ pub(super) enum TierStatus {
 pub struct RemoteLogState {
     pub log_start_offset: i64,
     /// The end of the remote log, and the markers for the transactions open there.
-    pub end: Option<(RemoteEnd, Vec<u8>)>,
+    pub end: Option<(RemoteEndState, Vec<u8>)>,
 }
 
 impl RemoteLogState {
@@ -79,7 +79,7 @@ impl<L: ReplicaLog> State<L> {
             || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
         // With one replica, nothing else would reveal that the disk was rolled back.
         let is_alone = registration.replicas.len() == 1;
-        let must_ask = !is_trusted && (is_alone || self.seems_short(log)) && has_tiered();
+        let must_ask = !is_trusted && (is_alone || self.may_lack_log_tail(log)) && has_tiered();
         match must_ask {
             true => TierStatus::AwaitsStore,
             false if is_clean || self.tier_status == TierStatus::ElectedFromIsr => TierStatus::ElectedFromIsr,
@@ -91,7 +91,7 @@ impl<L: ReplicaLog> State<L> {
         self.registration.leader_recovery_state != LeaderRecoveryState::Recovered && self.registration.replicas.len() > 1
     }
 
-    fn seems_short(&self, log: &L) -> bool {
+    fn may_lack_log_tail(&self, log: &L) -> bool {
         let end = log.log_end_offset();
         // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
         let is_rebuilt = log.local_log_start_offset() == end && (self.is_unclean() || log.last_stable_offset() < end);
@@ -110,17 +110,17 @@ impl<L: ReplicaLog> State<L> {
 
 impl Partition {
     /// Returns whether this broker was elected with an empty or short log, and waits for
-    /// [`Partition::lead_after`].
+    /// [`Partition::lead_from_remote_state`].
     #[doc(hidden)]
-    pub fn awaits_store(&self) -> bool {
+    pub fn awaits_remote_state(&self) -> bool {
         self.state().tier_status == TierStatus::AwaitsStore
     }
 
     /// Returns whether the log itself suggests that the store has records beyond it.
     #[doc(hidden)]
-    pub fn seems_short(&self) -> bool {
+    pub fn may_lack_log_tail(&self) -> bool {
         let state = self.state();
-        state.log.as_ref().is_none_or(|log| state.seems_short(log))
+        state.log.as_ref().is_none_or(|log| state.may_lack_log_tail(log))
     }
 
     /// Returns whether an earlier leader may have moved the log start without this one.
@@ -132,7 +132,7 @@ impl Partition {
 
     /// Starts leading in `leader_epoch`, continuing from the state in remote storage.
     #[doc(hidden)]
-    pub fn lead_after(&self, leader_epoch: i32, inheritance: RemoteLogState) -> Result<(), ErrorCode> {
+    pub fn lead_from_remote_state(&self, leader_epoch: i32, inheritance: RemoteLogState) -> Result<(), ErrorCode> {
         self.check_disk()?;
         let begun = {
             let mut state = self.state_mut();
@@ -176,7 +176,7 @@ impl Partition {
         self.check_disk()?;
         let state = self.state();
         let own = state.leader_log(self.host.broker_id)?.log_start_offset();
-        Ok(state.followers().map_or(own, |followers| followers.lowest_start_of(&state.registration.isr, own)))
+        Ok(state.followers().map_or(own, |followers| followers.min_log_start_offset(&state.registration.isr, own)))
     }
 
     /// Runs `work` while no move or repair replaces the log.
@@ -218,7 +218,7 @@ impl Partition {
 
     /// Resets this follower's log to start after a remote segment. If it is ahead of the segment,
     /// it keeps its later records and drops only those up to its gap.
-    pub(crate) fn continue_after(&self, leader_epoch: i32, start: i64, end: &RemoteEnd) -> Result<Position, PartitionAppendError> {
+    pub(crate) fn continue_after(&self, leader_epoch: i32, start: i64, end: &RemoteEndState) -> Result<Position, PartitionAppendError> {
         let registration = self.registration();
         let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);
         let refusal = |reason: &str| Err(AppendError::UnexpectedAppendOffset(reason.to_owned()));
@@ -228,9 +228,9 @@ impl Partition {
             }
             // Only a replica that has asked about a gap can be ahead of the uploads.
             if end.next_offset < log.log_end_offset() {
-                let gap_end = self.gaps().first_end().filter(|gap_end| *gap_end <= end.next_offset.min(log.high_watermark()));
+                let gap_end = self.gaps().first_gap_end().filter(|gap_end| *gap_end <= end.next_offset.min(log.high_watermark()));
                 if let Some(gap_end) = gap_end {
-                    log.shed_before(gap_end)?;
+                    log.delete_local_before(gap_end)?;
                     self.gaps().forget_below(gap_end);
                     return Ok(());
                 }

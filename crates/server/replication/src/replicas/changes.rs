@@ -16,12 +16,12 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 
 use super::{Replicas, assigned_directory};
-use crate::stall_bypass::{self, Work};
+use crate::stall_bypass::{self, BypassableWork};
 use crate::partition::Partition;
 
 /// What to do with a partition.
 #[derive(Clone, Copy)]
-pub(super) enum Change {
+pub(super) enum PartitionAction {
     /// Removes the partition unless the image has its topic.
     Remove,
     /// Creates, updates or removes the partition to match its registration.
@@ -72,14 +72,14 @@ impl Replicas {
         self.backlog().due.clone_from(&due);
         self.host.behind().retain(|name| !due.contains(name));
         let all = |change| due.iter().map(move |name| (change, name.clone()));
-        self.change_all(&image, [Change::Remove, Change::Apply, Change::ReapplyRole, Change::Configure].into_iter().flat_map(all).collect());
+        self.change_all(&image, [PartitionAction::Remove, PartitionAction::Apply, PartitionAction::ReapplyRole, PartitionAction::Configure].into_iter().flat_map(all).collect());
         self.backlog().due.clear();
         // An ISR change request or its response may have been deferred too.
-        due.iter().for_each(|name| self.host.want_isr_change(name));
+        due.iter().for_each(|name| self.host.request_isr_change(name));
     }
 
     /// Makes the changes in their order. The caller holds `changing`.
-    pub(super) fn change_all(&self, image: &Arc<MetadataImage>, changes: Vec<(Change, TopicPartition)>) {
+    pub(super) fn change_all(&self, image: &Arc<MetadataImage>, changes: Vec<(PartitionAction, TopicPartition)>) {
         let round = ChangeContext { image: Arc::clone(image), configs: Mutex::default() };
         let changed = match self.this.upgrade() {
             Some(replicas) => stall_bypass::run_all(ChangeWork { replicas, round }, changes),
@@ -90,7 +90,7 @@ impl Replicas {
     }
 
     /// Returns the partition if its fetcher may have to change.
-    fn change(&self, change: Change, name: &TopicPartition, round: &ChangeContext) -> Option<Arc<Partition>> {
+    fn change(&self, change: PartitionAction, name: &TopicPartition, round: &ChangeContext) -> Option<Arc<Partition>> {
         let image = &*round.image;
         if self.must_wait(name, image) {
             self.host.defer_partition(name);
@@ -99,33 +99,33 @@ impl Replicas {
         let topic = image.topics.topic(&name.topic);
         let hosted = || self.partition(&name.topic, name.partition).ok();
         match change {
-            Change::Remove => {
+            PartitionAction::Remove => {
                 if hosted().is_some_and(|partition| topic.is_none_or(|topic| topic.id != partition.topic_id())) {
                     self.remove(&name.topic, name.partition, None);
                 }
                 None
             }
-            Change::Apply => self.apply(topic?, name.partition, topic?.partition(name.partition)?, image),
-            Change::ReapplyRole => hosted().inspect(|partition| partition.update(&partition.registration())),
-            Change::Configure => {
+            PartitionAction::Apply => self.apply(topic?, name.partition, topic?.partition(name.partition)?, image),
+            PartitionAction::ReapplyRole => hosted().inspect(|partition| partition.update(&partition.registration())),
+            PartitionAction::Configure => {
                 let partition = hosted()?;
                 partition.set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
                 let has_other_log = self.configure_tier(&partition, image);
                 if let Ok(log) = partition.log() {
                     log.update_config(round.config(self, &partition));
                     partition.note_config_change();
-                    self.share_syncs(&partition);
+                    self.register_group_commit(&partition);
                 }
                 has_other_log.then_some(partition)
             }
-            Change::OpenLog => hosted().filter(|partition| self.open_missing_log(partition, image)),
+            PartitionAction::OpenLog => hosted().filter(|partition| self.open_missing_log(partition, image)),
         }
     }
 
     fn must_wait(&self, name: &TopicPartition, image: &MetadataImage) -> bool {
         let is_stalled = self.log_dirs.has_stalled_directory();
         if self.backlog().stuck.contains_key(name) {
-            return is_stalled || !self.log_dirs.healths().iter().any(|(_, health)| health.is_given_up());
+            return is_stalled || !self.log_dirs.health_by_dir().iter().any(|(_, health)| health.is_offline_after_hang());
         }
         if !is_any_stalled() {
             return false;
@@ -157,8 +157,8 @@ struct ChangeWork {
     round: ChangeContext,
 }
 
-impl Work for ChangeWork {
-    type Item = (Change, TopicPartition);
+impl BypassableWork for ChangeWork {
+    type Item = (PartitionAction, TopicPartition);
     type Output = Option<Arc<Partition>>;
 
     fn run(&self, (change, name): &Self::Item) -> Self::Output {

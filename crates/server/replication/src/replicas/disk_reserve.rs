@@ -20,7 +20,7 @@ impl Replicas {
     /// Blocks or unblocks writes to tiered partitions by free space. Called about once a second.
     #[doc(hidden)]
     pub fn reserve_space_for_uploads(&self) {
-        let mut short = self.log_dirs.healths();
+        let mut short = self.log_dirs.health_by_dir();
         let is_short = |(total, free): (u64, u64)| free < MAX_RESERVED_BYTES.min(total / 20);
         short.retain(|(path, disk)| disk.is_online() && !disk.is_stalled() && fs::space(path).is_ok_and(is_short));
         if short.is_empty() && !self.tiers.reserves_disk.load(Ordering::Relaxed) {

@@ -27,7 +27,7 @@ pub fn fetched(response: FetchResponse) -> (ErrorCode, i64, Bytes) {
 impl Replicas {
     /// Returns a fetch that leaders and followers both serve, and that does not count for the ISR.
     #[doc(hidden)]
-    pub fn debugging_fetch(&self, topic_id: Uuid, partition: i32, fetch_offset: i64, max_bytes: i32) -> FetchRequest {
+    pub fn debug_replica_request(&self, topic_id: Uuid, partition: i32, fetch_offset: i64, max_bytes: i32) -> FetchRequest {
         let partition = FetchPartition { partition, fetch_offset, partition_max_bytes: max_bytes, ..Default::default() };
         // The epoch identifies a broker to ottla, so that CLUSTER_ACTION is sufficient.
         let replica_epoch = self.host.broker_epoch();
@@ -41,7 +41,7 @@ impl Replicas {
 
     /// Queries the offsets of a leader or follower replica. The error names the broker.
     #[doc(hidden)]
-    pub async fn offsets_on(&self, broker_id: i32, name: &TopicPartition) -> Result<PeerOffsets, String> {
+    pub async fn fetch_peer_offsets(&self, broker_id: i32, name: &TopicPartition) -> Result<PeerOffsets, String> {
         let asked = async {
             let is_running = self.image().cluster.broker(broker_id).is_some_and(|broker| !broker.fenced);
             let fetchers = self.fetchers().filter(|_| is_running).ok_or("is down")?;

@@ -33,7 +33,7 @@ use tracing::{error, info, warn};
 use super::Replicas;
 use super::peers::fetched;
 use crate::peer_offsets::{end_of_epoch, list_offset};
-use crate::stray_comparison::{StrayPosition, count_same, has_expired, read_piece, segments, skip_expired};
+use crate::stray_comparison::{StrayPosition, count_matching_batches, has_expired, read_chunk, segments, skip_expired};
 
 const SUFFIX: &str = "-stray";
 const MAX_NAME_BYTES: usize = 255;
@@ -41,7 +41,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of attempts without progress after which a stray is logged and reported.
 const TRIES_BEFORE_WARNING: u32 = 5;
 /// The maximum number of distinct reasons logged for keeping a stray.
-const MAX_REASONS: usize = 10;
+const MAX_LOGGED_REASONS: usize = 10;
 /// The maximum number of restarts of an interrupted comparison.
 const MAX_RESTARTS: u32 = 5;
 const REFETCH_PAUSE: Duration = Duration::from_millis(100);
@@ -53,7 +53,7 @@ struct StrayLog {
     /// The epoch of the last record and the offset after it, if there is one.
     last: Option<(Option<i32>, i64)>,
     log_start_offset: i64,
-    progress: Progress,
+    progress: ComparisonProgress,
     restarts: u32,
     failed_tries: u32,
     /// The reasons for keeping the stray that were already logged.
@@ -61,14 +61,14 @@ struct StrayLog {
 }
 
 impl StrayLog {
-    fn of(log: &Log) -> Option<StrayLog> {
+    fn from_log(log: &Log) -> Option<StrayLog> {
         let (log_start_offset, end) = (log.log_start_offset(), log.log_end_offset());
         Some(StrayLog {
             name: log.topic_partition().clone(),
             topic_id: log.topic_id()?,
             last: (end > log_start_offset).then(|| (log.epoch_of(end - 1), end)),
             log_start_offset,
-            progress: Progress::default(),
+            progress: ComparisonProgress::default(),
             restarts: 0,
             failed_tries: 0,
             told: BTreeSet::new(),
@@ -78,7 +78,7 @@ impl StrayLog {
 
 /// The progress of comparing a stray with the leader's log.
 #[derive(Clone, Copy, Default, PartialEq)]
-struct Progress {
+struct ComparisonProgress {
     /// The batches before this place have expired.
     expired: StrayPosition,
     /// The records from the leader's log start to this offset are verified.
@@ -100,13 +100,13 @@ pub(super) struct Strays {
     /// The strays that are candidates for deletion, by path.
     replaced: Mutex<BTreeMap<PathBuf, StrayLog>>,
     /// The cached stray listing of each log directory.
-    listings: Mutex<BTreeMap<PathBuf, Listing>>,
+    listings: Mutex<BTreeMap<PathBuf, StrayListing>>,
     /// The number of logs quarantined since startup.
     additions: AtomicUsize,
 }
 
 /// The value of `additions` at listing time, and a directory's strays with their sizes.
-type Listing = (usize, Vec<(PathBuf, u64)>);
+type StrayListing = (usize, Vec<(PathBuf, u64)>);
 
 impl Strays {
     fn replaced(&self) -> MutexGuard<'_, BTreeMap<PathBuf, StrayLog>> {
@@ -127,7 +127,7 @@ async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectE
     spawn_blocking(read).await.map_err(|_| KeepReason::Stopped)?.map_err(|error| KeepReason::ForGood(format!("it cannot be read: {error}")))
 }
 
-fn records_in(response: FetchResponse) -> Result<Bytes, KeepReason> {
+fn extract_records(response: FetchResponse) -> Result<Bytes, KeepReason> {
     let (error, _, records) = fetched(response);
     let reason = || format!("a fetch from the leader failed with {}", error.name());
     match error {
@@ -142,7 +142,7 @@ async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> 
     let fetching = async {
         loop {
             rate().ok_or(KeepReason::Stopped)?;
-            let records = records_in(with_timeout(leader.send(request)).await?)?;
+            let records = extract_records(with_timeout(leader.send(request)).await?)?;
             if !records.is_empty() {
                 return Ok(records);
             }
@@ -153,7 +153,7 @@ async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> 
 }
 
 /// Waits as long as `bytes` take at the rate, which may change meanwhile.
-async fn pace(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
+async fn throttle_bytes(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
     while bytes > 0 {
         let bytes_per_second = rate().ok_or(KeepReason::Stopped)?;
         let part = bytes.min(bytes_per_second);
@@ -183,14 +183,14 @@ impl Replicas {
             topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
         };
         let unexpected = self.log_dirs.logs().into_iter().filter(|log| expected(log.topic_partition()).is_none());
-        let replaced: Vec<_> = unexpected.filter_map(|log| Some((StrayLog::of(&log)?, log))).collect();
+        let replaced: Vec<_> = unexpected.filter_map(|log| Some((StrayLog::from_log(&log)?, log))).collect();
         self.log_dirs.settle(&expected);
         *self.strays.replaced() = replaced.into_iter().map(|(it, log)| (log.dir(), it)).filter(|(path, _)| is_stray(path)).collect();
     }
 
     /// Quarantines the log of a replica that was reassigned while this broker was running.
     pub(super) fn quarantine_replaced(&self, log: &Log) {
-        let (name, replaced) = (log.topic_partition(), StrayLog::of(log));
+        let (name, replaced) = (log.topic_partition(), StrayLog::from_log(log));
         if let Err(failure) = self.log_dirs.mark_stray(name) {
             return error!("the log of {name} could not be quarantined: {failure}");
         }
@@ -239,7 +239,7 @@ impl Replicas {
                     stray.failed_tries = if stray.progress.end > before { 0 } else { stray.failed_tries };
                     if let KeepReason::ForNow(reason) = kept {
                         stray.failed_tries = stray.failed_tries.saturating_add(1);
-                        if stray.failed_tries >= TRIES_BEFORE_WARNING && stray.told.len() < MAX_REASONS && stray.told.insert(reason.clone()) {
+                        if stray.failed_tries >= TRIES_BEFORE_WARNING && stray.told.len() < MAX_LOGGED_REASONS && stray.told.insert(reason.clone()) {
                             warn!("{shown} stays for now, because {reason}");
                         }
                     }
@@ -265,19 +265,19 @@ impl Replicas {
     }
 
     async fn verify_stray(&self, path: &Path, stray: &mut StrayLog, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
-        if stray.progress != Progress::default() {
+        if stray.progress != ComparisonProgress::default() {
             // The cluster may have lost records that an earlier attempt verified. Resuming only
             // avoids repeating fetches while the comparison is blocked.
-            self.compare_rest(path, stray, rate).await?;
-            (stray.progress, stray.restarts) = (Progress::default(), stray.restarts + 1);
+            self.compare_remaining(path, stray, rate).await?;
+            (stray.progress, stray.restarts) = (ComparisonProgress::default(), stray.restarts + 1);
             if stray.restarts > MAX_RESTARTS {
                 return Err(KeepReason::ForGood("the comparison with the leader's log was interrupted too often".to_owned()));
             }
         }
-        self.compare_rest(path, stray, rate).await
+        self.compare_remaining(path, stray, rate).await
     }
 
-    async fn compare_rest(&self, path: &Path, stray: &mut StrayLog, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
+    async fn compare_remaining(&self, path: &Path, stray: &mut StrayLog, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
         rate().ok_or(KeepReason::Stopped)?;
         let for_good = |reason: &str| KeepReason::ForGood(reason.to_owned());
         let PartitionRegistration { leader, leader_epoch, partition_epoch, .. } = *self.in_sync_partition(stray)?;
@@ -329,22 +329,22 @@ impl Replicas {
     ) -> Result<(), KeepReason> {
         loop {
             let (segments, place) = (Arc::clone(segments), stray.progress.piece.max(stray.progress.expired));
-            let Some((headers, next)) = read_stray(move || read_piece(&segments, place)).await? else { return Ok(()) };
+            let Some((headers, next)) = read_stray(move || read_chunk(&segments, place)).await? else { return Ok(()) };
             let from = stray.progress.end.max(stray.log_start_offset).max(start);
             let mut own = &headers[headers.partition_point(|header| header.next_offset() <= from)..];
             while let Some(first) = own.first() {
                 self.check_unchanged(stray, partition_epoch)?;
                 let max_bytes = own.iter().fold(0_i32, |sum, header| sum.saturating_add(header.length).saturating_add(LOG_OVERHEAD as i32));
-                let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
+                let request = self.debug_replica_request(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
                 let records = fetch(leader, &request, rate).await?;
                 let lacks =
                     |offset| KeepReason::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
-                let (same, rest) = own.split_at(count_same(own, &records).map_err(lacks)?);
+                let (same, rest) = own.split_at(count_matching_batches(own, &records).map_err(lacks)?);
                 let last = same.last().ok_or_else(|| {
                     KeepReason::ForNow("the leader sends no records in time; see its bucket, and on Apache Kafka the client quotas".to_owned())
                 })?;
                 (stray.progress.end, own) = (last.next_offset(), rest);
-                pace(records.len() as u64, rate).await?;
+                throttle_bytes(records.len() as u64, rate).await?;
             }
             stray.progress.piece = next;
         }

@@ -18,16 +18,16 @@ use tokio::time::timeout;
 use tracing::{error, info, warn};
 
 use super::switch_off::DRAINING;
-use super::{Replicas, key_of};
+use super::{Replicas, partition_key};
 use crate::leader_session::PartitionKey;
 use crate::partition::Partition;
 use crate::tier::{RemoteTier, is_tiered};
 
 /// The minimum interval between rolls for followers, so a failing one cannot cause tiny segments.
-const ROLL_FOR_FOLLOWERS_AGAIN_MS: u64 = 20_000;
+const FOLLOWER_ROLL_INTERVAL_MS: u64 = 20_000;
 /// How many of the newest and of the oldest epochs are probed for the record before the first known
 /// epoch. A restore leaves a gap of a million epochs between them.
-const EPOCHS_TRIED: i32 = 1000;
+const MAX_EPOCH_PROBES: i32 = 1000;
 const EPOCHS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the configs of a tiered topic in an image.
@@ -139,7 +139,7 @@ impl Replicas {
     /// Gives `config` to the partition's log if there is one, whether or not that is in use. Returns
     /// whether this broker must refuse the partition. It `has_led` if it led before the config
     /// came, and still does.
-    pub(super) fn tier_or_refuse(&self, topic: &TopicImage, name: &TopicPartition, config: Option<TierConfig>, has_led: bool) -> bool {
+    pub(super) fn try_apply_tier_config(&self, topic: &TopicImage, name: &TopicPartition, config: Option<TierConfig>, has_led: bool) -> bool {
         if let Some(log) = self.log_dirs.log(name).filter(|log| log.topic_id().is_none_or(|id| id == topic.id)) {
             let has_followers = topic.partition(name.partition).is_some_and(|it| it.replicas.len() > 1);
             self.switch_tiering(&log, config, has_followers, has_led);
@@ -165,14 +165,14 @@ impl Replicas {
         let (name, config) = (partition.topic_partition(), self.tier_config(image, &topic.name));
         let has_led =
             partition.is_leader() && topic.partition(name.partition).is_some_and(|it| it.leader_epoch == partition.leader_epoch());
-        if partition.with_same_log(|| self.tier_or_refuse(topic, name, config, has_led)) {
+        if partition.with_same_log(|| self.try_apply_tier_config(topic, name, config, has_led)) {
             partition.set_offline();
             return true;
         }
-        if config.is_none() && partition.awaits_store() {
+        if config.is_none() && partition.awaits_remote_state() {
             partition.update(&partition.registration());
         }
-        let was_refused = self.tiers.set_refused(key_of(partition), false);
+        let was_refused = self.tiers.set_refused(partition_key(partition), false);
         if was_refused {
             match self.open_log(name, topic, &partition.registration(), image) {
                 Some(log) => partition.set_online(log),
@@ -206,12 +206,12 @@ impl Replicas {
             self.tiers.state().rolls.entry(name).or_insert(if is_done { now_ms.saturating_add(interval_ms) } else { now_ms });
         }
         self.tiers.state().rolled_for_followers.retain(|_, until_ms| *until_ms > now_ms);
-        for name in self.host.take_wanted_uploads() {
+        for name in self.host.take_upload_requests() {
             let Ok(partition) = self.partition(&name.topic, name.partition) else { continue };
             let skips = self.log_dirs.log(&name).and_then(|log| log.tier_config()).is_some_and(|config| config.skips_uploaded);
             let is_wanted = skips && !self.tiers.state().rolled_for_followers.contains_key(&name);
             if is_wanted && partition.roll_for_upload() {
-                self.tiers.state().rolled_for_followers.insert(name, now_ms + ROLL_FOR_FOLLOWERS_AGAIN_MS);
+                self.tiers.state().rolled_for_followers.insert(name, now_ms + FOLLOWER_ROLL_INTERVAL_MS);
             }
         }
     }
@@ -223,7 +223,7 @@ impl Replicas {
         let due: Vec<_> = self.tiers.state().incomplete.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).collect();
         for (name, (_, tries)) in due {
             let Ok(partition) = self.partition(&name.topic, name.partition) else { continue };
-            let completed = timeout(EPOCHS_TIMEOUT, complete_history(&**remote, &partition)).await;
+            let completed = timeout(EPOCHS_TIMEOUT, recover_epoch_history(&**remote, &partition)).await;
             if let Err(problem) = completed.unwrap_or_else(|_| Err("the store does not answer".to_owned())) {
                 if tries == 2 {
                     warn!("{name} lacks the leader epochs of its oldest remote records, so this replica cannot serve them yet: {problem}");
@@ -234,7 +234,7 @@ impl Replicas {
     }
 }
 
-async fn complete_history(remote: &dyn RemoteTier, partition: &Partition) -> Result<(), String> {
+async fn recover_epoch_history(remote: &dyn RemoteTier, partition: &Partition) -> Result<(), String> {
     partition.check_disk().map_err(|_| "the replica's disk is not responding")?;
     let Ok(log) = partition.log() else { return Ok(()) };
     let mut tried = None;
@@ -256,9 +256,9 @@ async fn complete_history(remote: &dyn RemoteTier, partition: &Partition) -> Res
 /// Returns a leader epoch history that starts before `offset` of `epoch`. It comes from the segment
 /// with that record, or else from the latest epoch that uploaded the preceding record.
 async fn epochs_before(remote: &dyn RemoteTier, partition: &Partition, epoch: i32, offset: i64) -> Result<Vec<(i32, i64)>, String> {
-    let recent = (epoch - EPOCHS_TRIED).max(0);
+    let recent = (epoch - MAX_EPOCH_PROBES).max(0);
     let mut places = vec![(epoch, offset)];
-    places.extend((0..recent.min(EPOCHS_TRIED)).chain(recent..=epoch).rev().map(|epoch| (epoch, offset - 1)));
+    places.extend((0..recent.min(MAX_EPOCH_PROBES)).chain(recent..=epoch).rev().map(|epoch| (epoch, offset - 1)));
     for (epoch, at) in places {
         let Some(end) = remote.segment_end(partition, epoch, at).await? else { continue };
         let epochs = end.epochs()?;

@@ -13,7 +13,7 @@ use ottla_wire::internal::sync::Mutex;
 use super::Waiter;
 
 /// The `ended_ms` of a watch that is still active.
-const OPEN: u64 = u64::MAX;
+const NOT_ENDED: u64 = u64::MAX;
 
 /// The changed partitions of one fetch session, shared with the partitions that it watches.
 #[derive(Debug, Default)]
@@ -59,13 +59,13 @@ impl DirtyPartitions {
     }
 
     /// Returns whether [`DirtyPartitions::hurry`] was called since the last call.
-    pub fn take_hurry(&self) -> bool {
+    pub fn take_respond_now_flag(&self) -> bool {
         self.is_hurried.load(Ordering::Acquire) && self.is_hurried.swap(false, Ordering::AcqRel)
     }
 
     /// Starts watching the partition at this session index.
     pub fn watch(self: &Arc<Self>, place: usize) -> WatchGuard {
-        WatchGuard(Arc::new(Watch { dirty: Arc::clone(self), place, ended_ms: AtomicU64::new(OPEN) }))
+        WatchGuard(Arc::new(Watch { dirty: Arc::clone(self), place, ended_ms: AtomicU64::new(NOT_ENDED) }))
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
@@ -78,13 +78,13 @@ impl DirtyPartitions {
 pub struct Watch {
     dirty: Arc<DirtyPartitions>,
     place: usize,
-    /// The time of the session's last request before the end of the watch, or [`OPEN`].
+    /// The time of the session's last request before the end of the watch, or [`NOT_ENDED`].
     ended_ms: AtomicU64,
 }
 
 impl Watch {
     pub(crate) fn is_open(&self) -> bool {
-        self.ended_ms.load(Ordering::Acquire) == OPEN
+        self.ended_ms.load(Ordering::Acquire) == NOT_ENDED
     }
 
     /// Returns the time of the last request that wanted the partition and found it unchanged.
@@ -105,7 +105,7 @@ impl Watch {
     /// Returns whether the watch was open.
     fn end(&self) -> bool {
         let last_fetch_ms = self.dirty.last_fetch_ms.load(Ordering::Acquire);
-        self.ended_ms.compare_exchange(OPEN, last_fetch_ms, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        self.ended_ms.compare_exchange(NOT_ENDED, last_fetch_ms, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }
 

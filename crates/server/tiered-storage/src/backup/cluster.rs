@@ -14,7 +14,7 @@ use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;
 use super::logs;
-use super::store::{BackupError, Result, Store, current, failed, last_number, next_number};
+use super::store::{BackupError, Result, Store, retry_if_replaced, backup_error, last_version_number, next_version_number};
 use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
 
@@ -25,12 +25,12 @@ pub type Configs = Vec<(String, String)>;
 pub(super) const NO_BROKER: i32 = -1;
 
 /// Returns whether a topic is tiering metadata, which a restored cluster recreates.
-pub fn is_bookkeeping(topic: &str) -> bool {
+pub fn is_tiering_metadata_topic(topic: &str) -> bool {
     [METADATA_TOPIC, OWNER_TOPIC].contains(&topic)
 }
 
 #[derive(Clone, Default, PartialEq)]
-pub struct Metadata {
+pub struct MetadataBackup {
     pub time_ms: i64,
     /// The values of a snapshot's records.
     pub(super) records: Vec<Bytes>,
@@ -38,7 +38,7 @@ pub struct Metadata {
     pub withheld: Vec<String>,
     pub deleted: Vec<DeletedTopic>,
 }
-stored!(Metadata: time_ms, records, withheld, deleted);
+stored!(MetadataBackup: time_ms, records, withheld, deleted);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeletedTopic {
@@ -55,9 +55,9 @@ pub struct DeletedTopic {
 }
 stored!(DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, replication_factor, leader_epoch);
 
-impl Metadata {
+impl MetadataBackup {
     /// Builds a backup of `image`, without secrets unless `store` is encrypted.
-    pub fn of(store: &Store, image: &MetadataImage, is_secret: fn(&ConfigRecord) -> bool, time_ms: i64) -> Result<Metadata> {
+    pub fn from_image(store: &Store, image: &MetadataImage, is_secret: fn(&ConfigRecord) -> bool, time_ms: i64) -> Result<MetadataBackup> {
         let (mut records, mut withheld) = (Vec::new(), BTreeSet::new());
         for record in snapshot::records(image) {
             let secret = match &record.record {
@@ -72,11 +72,11 @@ impl Metadata {
             }
             withheld.extend(secret);
         }
-        Ok(Metadata { time_ms, records: values(&records)?, withheld: withheld.into_iter().collect(), deleted: Vec::new() })
+        Ok(MetadataBackup { time_ms, records: encode_records(&records)?, withheld: withheld.into_iter().collect(), deleted: Vec::new() })
     }
 
     pub fn image(&self) -> Result<MetadataImage> {
-        let unreadable = |reason: String| failed(format!("cannot read the metadata in the backup: {reason}; use the ottla that wrote it"));
+        let unreadable = |reason: String| backup_error(format!("cannot read the metadata in the backup: {reason}; use the ottla that wrote it"));
         let mut delta = MetadataDelta::new(Arc::default());
         for value in &self.records {
             let (record, _) = MetadataRecord::from_value(value.clone()).map_err(|error| unreadable(error.to_string()))?;
@@ -87,11 +87,11 @@ impl Metadata {
 
     /// Returns the topics that this backup knows and `image` lacks. It fails if `image` is of an empty
     /// cluster with the same id, which lacks them all.
-    fn deleted_in(&self, image: &MetadataImage, now_ms: i64, grace_ms: i64) -> Result<Vec<DeletedTopic>> {
+    fn find_deleted_topics(&self, image: &MetadataImage, now_ms: i64, grace_ms: i64) -> Result<Vec<DeletedTopic>> {
         let (old, mut deleted) = (self.image()?, self.deleted.clone());
         // Producer ids never go back, and a restore raises them far.
         if old.producer_ids.next_producer_id > image.producer_ids.next_producer_id {
-            return Err(failed(
+            return Err(backup_error(
                 "this cluster has the same id as the backup in the bucket, but a different history; stop it, and restore it with a \
                  new id",
             ));
@@ -114,13 +114,13 @@ impl Metadata {
     /// Stores this backup of `image`, and deletes the backups of topics whose grace time is over.
     /// Returns when the next grace time ends, or `None` if the bucket has metadata after `image`.
     pub async fn save(mut self, store: &Store, cluster_id: &str, image: &MetadataImage, grace_ms: i64) -> Result<Option<i64>> {
-        let (name, now_ms) = (metadata_name(cluster_id, image.provenance.offset), self.time_ms);
+        let (name, now_ms) = (metadata_object_name(cluster_id, image.provenance.offset), self.time_ms);
         let mut versions = store.list(&metadata_folder(cluster_id)).await?;
-        if last_number(&versions) > image.provenance.offset {
+        if last_version_number(&versions) > image.provenance.offset {
             return Ok(None);
         }
-        let (previous_name, previous) = store.newest::<Metadata>(&versions).await?.sound.unwrap_or_default();
-        for topic in previous.deleted_in(image, now_ms, grace_ms)? {
+        let (previous_name, previous) = store.newest::<MetadataBackup>(&versions).await?.sound.unwrap_or_default();
+        for topic in previous.find_deleted_topics(image, now_ms, grace_ms)? {
             if topic.kept_until_ms > now_ms {
                 self.deleted.push(topic);
             } else {
@@ -139,8 +139,8 @@ impl Metadata {
     }
 }
 
-pub(super) fn values(records: &[VersionedRecord]) -> Result<Vec<Bytes>> {
-    records.iter().map(|record| record.to_value().map_err(failed)).collect()
+pub(super) fn encode_records(records: &[VersionedRecord]) -> Result<Vec<Bytes>> {
+    records.iter().map(|record| record.to_value().map_err(backup_error)).collect()
 }
 
 pub(super) fn config_record(resource: &ConfigResource, name: &str, value: &str) -> VersionedRecord {
@@ -168,7 +168,7 @@ pub(super) fn metadata_folder(cluster_id: &str) -> String {
     format!("clusters/{cluster_id}/metadata/")
 }
 
-pub(super) fn metadata_name(cluster_id: &str, offset: i64) -> String {
+pub(super) fn metadata_object_name(cluster_id: &str, offset: i64) -> String {
     format!("{}{offset:020}", metadata_folder(cluster_id))
 }
 
@@ -176,23 +176,23 @@ pub(super) fn positions_folder(cluster_id: &str, broker_id: i32) -> String {
     format!("clusters/{cluster_id}/positions/{broker_id}/")
 }
 
-fn stop_name(cluster_id: &str, broker: impl std::fmt::Display) -> String {
+fn shutdown_marker_name(cluster_id: &str, broker: impl std::fmt::Display) -> String {
     format!("clusters/{cluster_id}/stopped/{broker}")
 }
 
 /// Records a clean stop: the broker wrote nothing after these positions, and saved the metadata.
-pub async fn note_stop(store: &Store, cluster_id: &str, broker_id: i32, positions_ms: i64) -> Result<()> {
-    store.put(&stop_name(cluster_id, broker_id), &positions_ms).await
+pub async fn write_shutdown_marker(store: &Store, cluster_id: &str, broker_id: i32, positions_ms: i64) -> Result<()> {
+    store.put(&shutdown_marker_name(cluster_id, broker_id), &positions_ms).await
 }
 
-/// Removes the record of [`note_stop`]. The broker's next positions also invalidate it.
-pub async fn forget_stop(store: &Store, cluster_id: &str, broker_id: i32) -> Result<()> {
-    store.delete(&[stop_name(cluster_id, broker_id)]).await
+/// Removes the record of [`write_shutdown_marker`]. The broker's next positions also invalidate it.
+pub async fn delete_shutdown_marker(store: &Store, cluster_id: &str, broker_id: i32) -> Result<()> {
+    store.delete(&[shutdown_marker_name(cluster_id, broker_id)]).await
 }
 
 /// Where a replica starts and ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Position {
+pub struct ReplicaOffsets {
     pub topic_id: Uuid,
     pub partition: i32,
     pub leader_epoch: i32,
@@ -200,34 +200,34 @@ pub struct Position {
     pub high_watermark: i64,
     pub is_compacted: bool,
 }
-stored!(Position: topic_id, partition, leader_epoch, log_start_offset, high_watermark, is_compacted);
+stored!(ReplicaOffsets: topic_id, partition, leader_epoch, log_start_offset, high_watermark, is_compacted);
 
 /// The replicas of one broker.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Positions {
+pub struct BrokerOffsets {
     pub(super) time_ms: i64,
-    pub(super) present: Vec<Position>,
+    pub(super) present: Vec<ReplicaOffsets>,
     /// Removed replicas with their removal times, needed to restore a deleted topic.
-    pub(super) gone: Vec<(i64, Position)>,
+    pub(super) gone: Vec<(i64, ReplicaOffsets)>,
     /// The retention settings in its properties. Earlier releases have stored none.
     pub(super) configs: Configs,
 }
-stored!(Positions: time_ms, present, gone; 0 => configs);
+stored!(BrokerOffsets: time_ms, present, gone; 0 => configs);
 
-impl Positions {
-    pub fn new(present: Vec<Position>, configs: Configs, time_ms: i64) -> Positions {
-        Positions { time_ms, present, gone: Vec::new(), configs }
+impl BrokerOffsets {
+    pub fn new(present: Vec<ReplicaOffsets>, configs: Configs, time_ms: i64) -> BrokerOffsets {
+        BrokerOffsets { time_ms, present, gone: Vec::new(), configs }
     }
 
     pub async fn save(mut self, store: &Store, cluster_id: &str, broker_id: i32, grace_ms: i64) -> Result<()> {
         let folder = positions_folder(cluster_id, broker_id);
         let mut versions = store.list(&folder).await?;
-        let (previous_name, previous) = store.newest::<Positions>(&versions).await?.sound.unwrap_or_default();
+        let (previous_name, previous) = store.newest::<BrokerOffsets>(&versions).await?.sound.unwrap_or_default();
         let present: BTreeSet<_> = self.present.iter().map(|it| (it.topic_id, it.partition)).collect_set();
         let now_ms = self.time_ms;
         self.gone.extend(previous.gone.into_iter().chain(previous.present.into_iter().map(|position| (now_ms, position))));
         self.gone.retain(|(since_ms, it)| now_ms.saturating_sub(*since_ms) <= grace_ms && !present.contains(&(it.topic_id, it.partition)));
-        store.put(&format!("{folder}{:020}", next_number(&versions, now_ms)), &self).await?;
+        store.put(&format!("{folder}{:020}", next_version_number(&versions, now_ms)), &self).await?;
         versions.retain(|version| *version != previous_name);
         store.delete(&versions).await
     }
@@ -236,9 +236,9 @@ impl Positions {
 /// A cluster's backup, without its logs.
 pub struct Backup {
     pub cluster_id: String,
-    pub metadata: Metadata,
+    pub metadata: MetadataBackup,
     /// By topic id and partition, each with its time.
-    pub(super) positions: BTreeMap<(Uuid, i32), (i64, Position)>,
+    pub(super) positions: BTreeMap<(Uuid, i32), (i64, ReplicaOffsets)>,
     /// By broker: the retention settings in its properties.
     pub(super) configs: BTreeMap<i32, Configs>,
     /// Whether all brokers stopped cleanly, so that existing topics' positions are final.
@@ -248,14 +248,14 @@ pub struct Backup {
 
 impl Backup {
     pub async fn load(store: &Store, cluster_id: &str) -> Result<Backup> {
-        current(|| Backup::read(store, cluster_id)).await
+        retry_if_replaced(|| Backup::read(store, cluster_id)).await
     }
 
     async fn read(store: &Store, cluster_id: &str) -> Result<Backup> {
         let mut warnings = Vec::new();
         let versions = store.list(&metadata_folder(cluster_id)).await?;
-        let Some(metadata) = store.newest(&versions).await?.or_fail(&mut warnings)? else {
-            return Err(failed(format!("{} has no backup of the cluster {cluster_id}; {}", store.storage.bucket(), advice(store).await?)));
+        let Some(metadata) = store.newest(&versions).await?.into_result(&mut warnings)? else {
+            return Err(backup_error(format!("{} has no backup of the cluster {cluster_id}; {}", store.storage.bucket(), missing_backup_advice(store).await?)));
         };
         let (positions, configs) = (BTreeMap::new(), BTreeMap::new());
         let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, positions, configs, is_final: false, warnings };
@@ -265,8 +265,8 @@ impl Backup {
         }
         let mut stopped = BTreeSet::new();
         for (broker, versions) in by_broker {
-            let positions: Positions = store.newest(&versions).await?.or_fail(&mut backup.warnings)?.unwrap_or_default();
-            match store.get::<i64>(&stop_name(cluster_id, &broker)).await {
+            let positions: BrokerOffsets = store.newest(&versions).await?.into_result(&mut backup.warnings)?.unwrap_or_default();
+            match store.get::<i64>(&shutdown_marker_name(cluster_id, &broker)).await {
                 Ok(time_ms) if time_ms == positions.time_ms => stopped.extend(broker.parse::<i32>().ok()),
                 Ok(_) | Err(BackupError::Remote(RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => {}
                 Err(error) => return Err(error),
@@ -279,8 +279,8 @@ impl Backup {
     }
 
     /// Merges a broker's positions: the furthest replica sets the end, and any raises the start.
-    fn merge(&mut self, positions: Positions) {
-        let rank = |(time_ms, position): (i64, Position)| (position.leader_epoch, position.high_watermark, time_ms);
+    fn merge(&mut self, positions: BrokerOffsets) {
+        let rank = |(time_ms, position): (i64, ReplicaOffsets)| (position.leader_epoch, position.high_watermark, time_ms);
         let time_ms = positions.time_ms;
         for new in positions.gone.into_iter().chain(positions.present.into_iter().map(|position| (time_ms, position))) {
             let known = self.positions.entry((new.1.topic_id, new.1.partition)).or_insert(new);
@@ -305,7 +305,7 @@ pub(super) async fn cluster_ids(store: &Store) -> Result<BTreeSet<String>> {
 }
 
 /// Returns what to do if the expected backup is missing.
-pub(super) async fn advice(store: &Store) -> Result<String> {
+pub(super) async fn missing_backup_advice(store: &Store) -> Result<String> {
     let ids = cluster_ids(store).await?;
     Ok(match ids.is_empty() {
         true => "check the URL, and whether the brokers had remote.backup.enable=true".to_owned(),

@@ -12,7 +12,7 @@ const MAGIC: &[u8] = b"ottla-backup";
 const VERSION: u8 = 1;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Unreadable {
+pub(super) enum FrameError {
     Damaged,
     Version(u8),
 }
@@ -30,34 +30,34 @@ pub(super) fn frame(name: &str, is_sealed: bool, body: &[u8]) -> Bytes {
 }
 
 /// Returns whether the body is encrypted, and the body.
-pub(super) fn unframe(name: &str, bytes: &Bytes) -> Result<(bool, Bytes), Unreadable> {
+pub(super) fn unframe(name: &str, bytes: &Bytes) -> Result<(bool, Bytes), FrameError> {
     let (content, _) =
-        bytes.split_last_chunk::<4>().filter(|(content, crc)| checksum(name, content) == **crc).ok_or(Unreadable::Damaged)?;
+        bytes.split_last_chunk::<4>().filter(|(content, crc)| checksum(name, content) == **crc).ok_or(FrameError::Damaged)?;
     match content.strip_prefix(MAGIC) {
         Some([VERSION, is_sealed, body @ ..]) => Ok((*is_sealed != 0, bytes.slice_ref(body))),
-        Some([version, _, ..]) => Err(Unreadable::Version(*version)),
-        _ => Err(Unreadable::Damaged),
+        Some([version, _, ..]) => Err(FrameError::Version(*version)),
+        _ => Err(FrameError::Damaged),
     }
 }
 
-pub(super) trait Stored: Sized + Send + Sync {
+pub(super) trait BackupCodec: Sized + Send + Sync {
     fn write(&self, writer: &mut Writer) -> Result<(), EncodeError>;
     fn read(reader: &mut Reader) -> Result<Self, DecodeError>;
 }
 
-pub(super) fn encode(value: &impl Stored) -> Result<Bytes, EncodeError> {
+pub(super) fn encode(value: &impl BackupCodec) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     value.write(&mut writer)?;
     Ok(writer.into_bytes())
 }
 
-pub(super) fn decode<T: Stored>(bytes: Bytes) -> Result<T, DecodeError> {
+pub(super) fn decode<T: BackupCodec>(bytes: Bytes) -> Result<T, DecodeError> {
     T::read(&mut Reader::new(bytes))
 }
 
 macro_rules! fixed {
     ($($type:ty: $method:ident),*) => {$(
-        impl Stored for $type {
+        impl BackupCodec for $type {
             fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
                 writer.$method(*self);
                 Ok(())
@@ -72,7 +72,7 @@ macro_rules! fixed {
 
 fixed!(bool: bool, i16: i16, i32: i32, i64: i64, Uuid: uuid);
 
-impl Stored for String {
+impl BackupCodec for String {
     fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         writer.string(true, self)
     }
@@ -82,7 +82,7 @@ impl Stored for String {
     }
 }
 
-impl Stored for Bytes {
+impl BackupCodec for Bytes {
     fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         writer.bytes(true, self)
     }
@@ -92,7 +92,7 @@ impl Stored for Bytes {
     }
 }
 
-impl<T: Stored> Stored for Vec<T> {
+impl<T: BackupCodec> BackupCodec for Vec<T> {
     fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         writer.array(true, self, |writer, item| item.write(writer))
     }
@@ -102,7 +102,7 @@ impl<T: Stored> Stored for Vec<T> {
     }
 }
 
-impl<T: Stored> Stored for Option<T> {
+impl<T: BackupCodec> BackupCodec for Option<T> {
     fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         writer.bool(self.is_some());
         self.iter().try_for_each(|value| value.write(writer))
@@ -113,7 +113,7 @@ impl<T: Stored> Stored for Option<T> {
     }
 }
 
-impl<A: Stored, B: Stored> Stored for (A, B) {
+impl<A: BackupCodec, B: BackupCodec> BackupCodec for (A, B) {
     fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         self.0.write(writer)?;
         self.1.write(writer)
@@ -125,7 +125,7 @@ impl<A: Stored, B: Stored> Stored for (A, B) {
 }
 
 /// Returns a tagged field, which the objects of an earlier release lack.
-pub(super) fn tagged<T: Stored + Default>(fields: &TaggedFields, tag: u32) -> Result<T, DecodeError> {
+pub(super) fn decode_tagged_field<T: BackupCodec + Default>(fields: &TaggedFields, tag: u32) -> Result<T, DecodeError> {
     fields.as_slice().iter().find(|field| field.tag == tag).map_or_else(|| Ok(T::default()), |field| decode(field.data.clone()))
 }
 
@@ -137,7 +137,7 @@ macro_rules! stored {
             use std::result::Result;
 
             use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField, TaggedFields, Writer};
-            use $crate::backup::format::Stored as Field;
+            use $crate::backup::format::BackupCodec as Field;
 
             impl Field for $name {
                 fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
@@ -151,7 +151,7 @@ macro_rules! stored {
                     $(let $field = Field::read(reader)?;)*
                     let mut fields = TaggedFields::default();
                     reader.tagged_fields(&mut fields, |_, _| Ok(false))?;
-                    Ok($name { $($field,)* $($($later: $crate::backup::format::tagged(&fields, $tag)?,)*)? })
+                    Ok($name { $($field,)* $($($later: $crate::backup::format::decode_tagged_field(&fields, $tag)?,)*)? })
                 }
             }
         };

@@ -16,9 +16,9 @@ use ottla_wire::protocol::messages::{
     ShareUpdateValue,
 };
 
-use super::logs::Index;
+use super::logs::BackupIndex;
 use super::partition::RestoredPartition;
-use super::store::{Result, Store, failed, run_concurrently};
+use super::store::{Result, Store, backup_error, run_concurrently};
 
 // The types of records in `__consumer_offsets`.
 const LEGACY_OFFSET_COMMIT: i16 = 0;
@@ -29,60 +29,60 @@ const SHARE_GROUP_PARTITIONS: i16 = 15;
 const SHARE_SNAPSHOT: i16 = 0;
 const SHARE_UPDATE: i16 = 1;
 
-const RECORDS_IN_BATCH: usize = 100;
+const RECORDS_PER_BATCH: usize = 100;
 
 /// Splits a key into its type and the rest, or a value into its version and the rest.
-pub(super) fn split(bytes: Bytes) -> Result<(i16, Bytes)> {
+pub(super) fn split_i16_prefix(bytes: Bytes) -> Result<(i16, Bytes)> {
     let mut reader = Reader::new(bytes);
-    Ok((reader.i16().map_err(failed)?, reader.into_rest()))
+    Ok((reader.i16().map_err(backup_error)?, reader.into_rest()))
 }
 
-pub(super) fn message<M: Message>(version: i16, bytes: Bytes) -> Result<M> {
+pub(super) fn decode_message<M: Message>(version: i16, bytes: Bytes) -> Result<M> {
     let read = M::decode(&mut Reader::new(bytes), version);
-    read.map_err(|error| failed(format!("cannot read a record {} in the backup: {error}", M::NAME)))
+    read.map_err(|error| backup_error(format!("cannot read a record {} in the backup: {error}", M::NAME)))
 }
 
-fn joined(number: i16, rest: &[u8]) -> Bytes {
+fn with_i16_prefix(number: i16, rest: &[u8]) -> Bytes {
     [&number.to_be_bytes()[..], rest].concat().into()
 }
 
 /// A coordinator record that no later one has replaced.
-pub(super) struct Entry {
+pub(super) struct CoordinatorEntry {
     kind: i16,
     key: Bytes,
     version: i16,
     value: Bytes,
 }
 
-impl Entry {
+impl CoordinatorEntry {
     fn change<M: Message>(&mut self, change: impl FnOnce(&mut M)) -> Result<()> {
-        let mut value = message(self.version, self.value.clone())?;
+        let mut value = decode_message(self.version, self.value.clone())?;
         change(&mut value);
-        self.value = value.to_bytes(self.version).map_err(failed)?;
+        self.value = value.to_bytes(self.version).map_err(backup_error)?;
         Ok(())
     }
 
     /// For an entry of `__consumer_offsets`.
     pub(super) fn offset_commit(&self) -> Result<Option<(OffsetCommitKey, OffsetCommitValue)>> {
-        (self.kind == OFFSET_COMMIT).then(|| Ok((message(0, self.key.clone())?, message(self.version, self.value.clone())?))).transpose()
+        (self.kind == OFFSET_COMMIT).then(|| Ok((decode_message(0, self.key.clone())?, decode_message(self.version, self.value.clone())?))).transpose()
     }
 }
 
 /// Returns the entries of each partition of the two topics, without what was written after `until_ms`
 /// and without the effect of tombstones after `tombstones_until_ms`.
-pub(super) async fn read(store: &Store, logs: &[RestoredPartition], until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Vec<Entry>>> {
-    let parts = logs.iter().map(|log| read_one(store, log, until_ms, tombstones_until_ms).boxed()).collect();
+pub(super) async fn read_entries(store: &Store, logs: &[RestoredPartition], until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Vec<CoordinatorEntry>>> {
+    let parts = logs.iter().map(|log| read_partition_entries(store, log, until_ms, tombstones_until_ms).boxed()).collect();
     run_concurrently(16, parts).await
 }
 
-async fn read_one(store: &Store, log: &RestoredPartition, until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Entry>> {
+async fn read_partition_entries(store: &Store, log: &RestoredPartition, until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<CoordinatorEntry>> {
     let Some(index) = &log.index else { return Ok(Vec::new()) };
-    let mut by_key: BTreeMap<(i16, Bytes), Vec<Entry>> = BTreeMap::new();
+    let mut by_key: BTreeMap<(i16, Bytes), Vec<CoordinatorEntry>> = BTreeMap::new();
     index
-        .each_record(store, &mut |record| {
+        .for_each_record(store, &mut |record| {
             let limit_ms = if record.value.is_some() { until_ms } else { tombstones_until_ms };
             let Some(key) = record.key.filter(|_| record.timestamp <= limit_ms) else { return Ok(()) };
-            let (kind, key) = split(key)?;
+            let (kind, key) = split_i16_prefix(key)?;
             // An update adds to the snapshot before it. Every other record replaces what its key had.
             let (kind, family) = match (log.topic.as_str(), kind) {
                 (CONSUMER_OFFSETS, LEGACY_OFFSET_COMMIT | OFFSET_COMMIT) => (OFFSET_COMMIT, OFFSET_COMMIT),
@@ -94,7 +94,7 @@ async fn read_one(store: &Store, log: &RestoredPartition, until_ms: i64, tombsto
             if kind == family {
                 entries.clear();
             }
-            entries.extend(record.value.map(split).transpose()?.map(|(version, value)| Entry { kind, key, version, value }));
+            entries.extend(record.value.map(split_i16_prefix).transpose()?.map(|(version, value)| CoordinatorEntry { kind, key, version, value }));
             Ok(())
         })
         .await?;
@@ -104,7 +104,7 @@ async fn read_one(store: &Store, log: &RestoredPartition, until_ms: i64, tombsto
 /// Truncates share state at the log end. A macro, as snapshots and updates share no type.
 macro_rules! cut_state {
     ($state:ident, $partition:ident) => {{
-        let (start, end) = ($partition.fit($state.start_offset), $partition.end_offset);
+        let (start, end) = ($partition.translate_offset($state.start_offset), $partition.end_offset);
         let is_cut = start != $state.start_offset || $state.state_batches.iter().any(|batch| batch.last_offset >= end);
         if is_cut {
             $state.start_offset = start;
@@ -128,8 +128,8 @@ struct GroupAdjuster<'a> {
 
 impl GroupAdjuster<'_> {
     /// Returns whether the entry stays.
-    fn share_state(&mut self, entry: &mut Entry) -> Result<bool> {
-        let key: ShareSnapshotKey = message(0, entry.key.clone())?;
+    fn adjust_share_state(&mut self, entry: &mut CoordinatorEntry) -> Result<bool> {
+        let key: ShareSnapshotKey = decode_message(0, entry.key.clone())?;
         let Some(partition) = self.by_id.get(&(key.topic_id, key.partition)) else { return Ok(false) };
         let mut is_cut = false;
         match entry.kind {
@@ -142,10 +142,10 @@ impl GroupAdjuster<'_> {
     }
 
     /// Returns whether the entry stays.
-    fn group(&mut self, entry: &mut Entry) -> Result<bool> {
+    fn group(&mut self, entry: &mut CoordinatorEntry) -> Result<bool> {
         if entry.kind == SHARE_GROUP_PARTITIONS {
             // The two topics are backed up at different times. The group initializes what it lacks.
-            let group = message::<ShareGroupMetadataKey>(0, entry.key.clone())?.group_id;
+            let group = decode_message::<ShareGroupMetadataKey>(0, entry.key.clone())?.group_id;
             entry.change(|known: &mut ShareGroupStatePartitionMetadataValue| {
                 known.initialized_topics.retain_mut(|topic| {
                     topic.partitions.retain(|&index| self.share_states.contains(&(group.clone(), topic.topic_id, index)));
@@ -156,7 +156,7 @@ impl GroupAdjuster<'_> {
         let Some((key, old)) = entry.offset_commit()? else { return Ok(true) };
         let partition = self.by_name.get(&(key.topic.as_str(), key.partition)).copied();
         let Some(partition) = partition.filter(|it| old.topic_id.is_zero() || old.topic_id == it.topic_id) else { return Ok(false) };
-        let offset = partition.fit(old.offset);
+        let offset = partition.translate_offset(old.offset);
         self.groups.entry(key.group).or_default().extend((offset != old.offset).then(|| partition.name().to_string()));
         // The log may lack the old epoch. And without members an offset expires by its own age.
         entry.change(|new: &mut OffsetCommitValue| (new.offset, new.leader_epoch, new.commit_timestamp) = (offset, -1, self.now_ms))?;
@@ -166,14 +166,14 @@ impl GroupAdjuster<'_> {
 
 /// Replaces the content of `logs`, which are the partitions of the two topics. Returns the groups,
 /// each with the partitions in which its offset has moved.
-pub(super) async fn fit(
+pub(super) async fn adjust_group_state(
     store: &Store,
     logs: &mut [RestoredPartition],
     partitions: &[RestoredPartition],
     now_ms: i64,
 ) -> Result<Vec<(String, Vec<String>)>> {
     logs.shared_sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
-    let entries = read(store, logs, i64::MAX, i64::MAX).await?;
+    let entries = read_entries(store, logs, i64::MAX, i64::MAX).await?;
     let mut fitting = GroupAdjuster {
         by_name: partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect(),
         by_id: partitions.iter().map(|it| ((it.topic_id, it.partition), it)).collect(),
@@ -184,20 +184,20 @@ pub(super) async fn fit(
     for (log, entries) in logs.iter_mut().zip(entries) {
         let mut kept = Vec::new();
         for mut entry in entries {
-            let stays = if log.topic == SHARE_GROUP_STATE { fitting.share_state(&mut entry)? } else { fitting.group(&mut entry)? };
+            let stays = if log.topic == SHARE_GROUP_STATE { fitting.adjust_share_state(&mut entry)? } else { fitting.group(&mut entry)? };
             kept.extend(stays.then_some(entry));
         }
         let mut batches = Vec::new();
-        for (entries, base_offset) in kept.chunks(RECORDS_IN_BATCH).zip((0..).step_by(RECORDS_IN_BATCH)) {
+        for (entries, base_offset) in kept.chunks(RECORDS_PER_BATCH).zip((0..).step_by(RECORDS_PER_BATCH)) {
             let mut batch = BatchBuilder::new(Compression::None).base_offset(base_offset).partition_leader_epoch(log.leader_epoch);
             for entry in entries {
-                let (key, value) = (joined(entry.kind, &entry.key), joined(entry.version, &entry.value));
-                batch.append(now_ms, Some(&key), Some(&value), &[]).map_err(failed)?;
+                let (key, value) = (with_i16_prefix(entry.kind, &entry.key), with_i16_prefix(entry.version, &entry.value));
+                batch.append(now_ms, Some(&key), Some(&value), &[]).map_err(backup_error)?;
             }
-            batches.push(batch.finish().map_err(failed)?);
+            batches.push(batch.finish().map_err(backup_error)?);
         }
         (log.log_start_offset, log.end_offset, log.producers) = (0, kept.len() as i64, Vec::new());
-        log.index = (!kept.is_empty()).then(|| Index::holding(&batches)).transpose()?;
+        log.index = (!kept.is_empty()).then(|| BackupIndex::from_inline_batches(&batches)).transpose()?;
     }
     Ok(fitting.groups.into_iter().map(|(group, moved)| (group, moved.into_iter().collect())).collect())
 }

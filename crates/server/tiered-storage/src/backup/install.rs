@@ -1,6 +1,6 @@
 //! Writes the directories of restored nodes.
 //!
-//! Invariant: each directory has the file [`UNFINISHED`] from before its first change until all are
+//! Invariant: each directory has the file [`IN_PROGRESS_MARKER`] from before its first change until all are
 //! durable. A node does not start on such a directory, and a restore clears no other.
 
 use std::fs::File;
@@ -20,16 +20,16 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
-use super::cluster::{Backup, values};
-use super::plan::{BROKER_EPOCH, Plan, SNAPSHOT, has_run};
+use super::cluster::{Backup, encode_records};
+use super::plan::{BROKER_EPOCH, RestorePlan, INITIAL_SNAPSHOT_ID, has_cluster_run};
 use super::replicas::{self, LiveCluster};
-use super::store::{Result, Store, failed, run_concurrently};
+use super::store::{Result, Store, backup_error, run_concurrently};
 
 /// The file that marks a directory while it is being restored. It holds the new cluster's id.
-pub const UNFINISHED: &str = "restore-unfinished";
+pub const IN_PROGRESS_MARKER: &str = "restore-unfinished";
 
 /// A restored node's role in the metadata quorum.
-pub enum Quorum {
+pub enum QuorumRole {
     /// It fetches the metadata from the voters.
     Observer,
     /// It is in `controller.quorum.voters`.
@@ -43,7 +43,7 @@ pub struct Node {
     pub is_broker: bool,
     pub log_dirs: Vec<PathBuf>,
     pub metadata_log_dir: PathBuf,
-    pub quorum: Quorum,
+    pub quorum: QuorumRole,
 }
 
 impl Node {
@@ -65,7 +65,7 @@ impl Node {
             producer_id_expiration_ms: i64::from(i32::MAX),
             progress: Arc::default(),
         };
-        LogDirs::open(options).map_err(failed)
+        LogDirs::open(options).map_err(backup_error)
     }
 
     fn close(&self, dirs: &LogDirs) -> Result<()> {
@@ -73,13 +73,13 @@ impl Node {
         dirs.shutdown(BROKER_EPOCH);
         // A shutdown reports no failure, but it leaves the epoch only if all is durable.
         if dirs.has_offline_directory() || self.open()?.previous_broker_epoch() != BROKER_EPOCH {
-            return Err(failed(format!("the logs of node {} could not be synced; check its disks and run the restore again", self.id)));
+            return Err(backup_error(format!("the logs of node {} could not be synced; check its disks and run the restore again", self.id)));
         }
         Ok(())
     }
 
-    fn format(&self, plan: &Plan, users: &[VersionedRecord]) -> Result<()> {
-        let voters = if let Quorum::Dynamic(voters) = &self.quorum { Some(voters.clone()) } else { None };
+    fn format(&self, plan: &RestorePlan, users: &[VersionedRecord]) -> Result<()> {
+        let voters = if let QuorumRole::Dynamic(voters) = &self.quorum { Some(voters.clone()) } else { None };
         let (mut random, kraft_version, time_ms) = (Random::from_entropy(), i16::from(voters.is_some()), plan.metadata.time_ms);
         let new = self.dirs().map(|path| {
             let is_metadata = *path == self.metadata_log_dir;
@@ -92,22 +92,22 @@ impl Node {
         });
         let (cluster_id, now_ms) = (plan.cluster_id.clone(), SystemClock::shared().now_ms());
         let formatting = Formatting { cluster_id, node_id: self.id, bootstrap: bootstrap_records(), kraft_version, voters: None, now_ms };
-        formatting.write(&new.collect::<Vec<_>>()).map_err(failed)?;
-        if matches!(self.quorum, Quorum::Observer) {
+        formatting.write(&new.collect::<Vec<_>>()).map_err(backup_error)?;
+        if matches!(self.quorum, QuorumRole::Observer) {
             return Ok(());
         }
-        let values = [plan.metadata.records.clone(), values(users)?].concat();
+        let values = [plan.metadata.records.clone(), encode_records(users)?].concat();
         let snapshot = Snapshot { last_contained_log_timestamp_ms: time_ms, kraft_version, voters, values };
-        let (bytes, dir) = (snapshot.to_bytes(SNAPSHOT.epoch, time_ms).map_err(failed)?, self.metadata_log_dir.join(CLUSTER_METADATA_DIR));
-        fs::create_dir_all(&dir).and_then(|()| fs::write_atomically(&dir.join(SNAPSHOT.file_name()), &bytes)).map_err(failed)?;
-        fs::sync_dir(&self.metadata_log_dir).map_err(failed)
+        let (bytes, dir) = (snapshot.to_bytes(INITIAL_SNAPSHOT_ID.epoch, time_ms).map_err(backup_error)?, self.metadata_log_dir.join(CLUSTER_METADATA_DIR));
+        fs::create_dir_all(&dir).and_then(|()| fs::write_atomically(&dir.join(INITIAL_SNAPSHOT_ID.file_name()), &bytes)).map_err(backup_error)?;
+        fs::sync_dir(&self.metadata_log_dir).map_err(backup_error)
     }
 }
 
 /// Writes the directories of nodes, which the caller has claimed. `users` are added to the metadata.
 ///
 /// A read-only copy does not own the bucket, so it may find newer backups, and updates `plan`.
-pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[VersionedRecord], is_copy: bool) -> Result<()> {
+pub async fn restore(store: &Store, nodes: &[Node], plan: &mut RestorePlan, users: &[VersionedRecord], is_copy: bool) -> Result<()> {
     let mut brokers = Vec::new();
     for node in nodes {
         node.format(plan, users)?;
@@ -119,7 +119,7 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[Ve
     }
     let (running, present) = match is_copy {
         true => (Some(LiveCluster::OldCluster), None),
-        false if has_run(store, &plan.cluster_id).await? => {
+        false if has_cluster_run(store, &plan.cluster_id).await? => {
             (Some(LiveCluster::NewCluster), Some(Backup::load(store, &plan.cluster_id).await?.metadata.image()?))
         }
         false => (None, None),
@@ -135,14 +135,14 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[Ve
         let dirs: Vec<_> =
             brokers.iter().filter(|(node, _)| placed.replicas.contains(&node.id)).map(|(_, dirs)| Arc::clone(dirs)).collect();
         if !dirs.is_empty() {
-            parts.push(async move { replicas::create(store, dirs, partition, time_ms, running).await.map(drop) }.boxed());
+            parts.push(async move { replicas::create_logs(store, dirs, partition, time_ms, running).await.map(drop) }.boxed());
         }
     }
     run_concurrently(32, parts).await?;
     brokers.iter().try_for_each(|(node, dirs)| node.close(dirs))
 }
 
-/// Appended to the cluster id in [`UNFINISHED`] when only the markers remain to be removed.
+/// Appended to the cluster id in [`IN_PROGRESS_MARKER`] when only the markers remain to be removed.
 const COMPLETE_SUFFIX: &str = " whole";
 
 /// What a restore finds in its directories.
@@ -156,20 +156,20 @@ pub enum RestoreState {
 }
 
 /// Lists a directory, except the marker file and the entries of a new file system.
-fn content(dir: &Path) -> Result<Vec<PathBuf>> {
-    let mut entries = if fs::exists(dir) { fs::list(dir).map_err(failed)? } else { Vec::new() };
-    entries.retain(|entry| !entry.ends_with("lost+found") && !entry.ends_with(UNFINISHED));
+fn list_data_entries(dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut entries = if fs::exists(dir) { fs::list(dir).map_err(backup_error)? } else { Vec::new() };
+    entries.retain(|entry| !entry.ends_with("lost+found") && !entry.ends_with(IN_PROGRESS_MARKER));
     Ok(entries)
 }
 
 /// Fails if a directory has anything that an unfinished restore has not put there.
-pub fn inspect(dirs: &[&PathBuf]) -> Result<RestoreState> {
+pub fn detect_restore_state(dirs: &[&PathBuf]) -> Result<RestoreState> {
     let (mut found, mut used) = (RestoreState::Nothing, Vec::<&PathBuf>::new());
     for dir in dirs {
-        let mark = fs::read_if_exists(&dir.join(UNFINISHED)).map_err(failed)?.unwrap_or_default();
+        let mark = fs::read_if_exists(&dir.join(IN_PROGRESS_MARKER)).map_err(backup_error)?.unwrap_or_default();
         let mark = String::from_utf8_lossy(&mark);
         match mark.strip_suffix(COMPLETE_SUFFIX) {
-            _ if mark.is_empty() => used.extend((!content(dir)?.is_empty()).then_some(*dir)),
+            _ if mark.is_empty() => used.extend((!list_data_entries(dir)?.is_empty()).then_some(*dir)),
             Some(_) if matches!(found, RestoreState::Unfinished(_)) => {}
             Some(id) => found = RestoreState::Whole(id.to_owned()),
             None => found = RestoreState::Unfinished(mark.to_string()),
@@ -182,7 +182,7 @@ pub fn inspect(dirs: &[&PathBuf]) -> Result<RestoreState> {
         found = RestoreState::Unfinished(id.clone());
     }
     match used.first() {
-        Some(dir) => Err(failed(format!(
+        Some(dir) => Err(backup_error(format!(
             "{} is not empty, and a restore overwrites nothing; move it away, or name another directory",
             dir.display()
         ))),
@@ -196,22 +196,22 @@ pub struct RestoreLock(Vec<(PathBuf, File)>);
 impl RestoreLock {
     /// Marks the directories, and clears what an interrupted restore has left in them.
     pub fn new(dirs: &[&PathBuf], cluster_id: &str) -> Result<RestoreLock> {
-        inspect(dirs)?;
+        detect_restore_state(dirs)?;
         let mut claim = RestoreLock(Vec::new());
         for dir in dirs {
-            let path = dir.join(UNFINISHED);
-            let file = fs::create_dir_all(dir).and_then(|()| fs::open_or_create(&path)).map_err(failed)?;
-            if !fs::try_lock(&file, &path).map_err(failed)? {
-                return Err(failed(format!("another restore is writing to {}; wait for it", dir.display())));
+            let path = dir.join(IN_PROGRESS_MARKER);
+            let file = fs::create_dir_all(dir).and_then(|()| fs::open_or_create(&path)).map_err(backup_error)?;
+            if !fs::try_lock(&file, &path).map_err(backup_error)? {
+                return Err(backup_error(format!("another restore is writing to {}; wait for it", dir.display())));
             }
             claim.0.push((path, file));
         }
         claim.write(cluster_id)?;
         for dir in dirs {
-            fs::sync_dir(dir).map_err(failed)?;
+            fs::sync_dir(dir).map_err(backup_error)?;
             // One directory of a node may lie in another.
-            for entry in content(dir)?.iter().filter(|entry| !dirs.iter().any(|dir| dir.starts_with(entry))) {
-                if fs::is_dir(entry) { fs::remove_dir_all(entry) } else { fs::remove_file(entry) }.map_err(failed)?;
+            for entry in list_data_entries(dir)?.iter().filter(|entry| !dirs.iter().any(|dir| dir.starts_with(entry))) {
+                if fs::is_dir(entry) { fs::remove_dir_all(entry) } else { fs::remove_file(entry) }.map_err(backup_error)?;
             }
         }
         Ok(claim)
@@ -219,19 +219,19 @@ impl RestoreLock {
 
     fn write(&self, text: &str) -> Result<()> {
         for (path, file) in &self.0 {
-            fs::write_at(file, path, text.as_bytes(), 0).map_err(failed)?;
-            fs::set_len(file, path, text.len() as u64).and_then(|()| fs::sync(file, path)).map_err(failed)?;
+            fs::write_at(file, path, text.as_bytes(), 0).map_err(backup_error)?;
+            fs::set_len(file, path, text.len() as u64).and_then(|()| fs::sync(file, path)).map_err(backup_error)?;
         }
         Ok(())
     }
 
     pub fn finish(self, dirs: &[&PathBuf], cluster_id: &str) -> Result<()> {
         self.write(&format!("{cluster_id}{COMPLETE_SUFFIX}"))?;
-        remove_marks(dirs)
+        remove_marker_files(dirs)
     }
 }
 
 /// Removes the marker files from fully restored directories, so that nodes can start.
-pub fn remove_marks(dirs: &[&PathBuf]) -> Result<()> {
-    dirs.iter().try_for_each(|dir| fs::remove_file(&dir.join(UNFINISHED)).and_then(|()| fs::sync_dir(dir))).map_err(failed)
+pub fn remove_marker_files(dirs: &[&PathBuf]) -> Result<()> {
+    dirs.iter().try_for_each(|dir| fs::remove_file(&dir.join(IN_PROGRESS_MARKER)).and_then(|()| fs::sync_dir(dir))).map_err(backup_error)
 }

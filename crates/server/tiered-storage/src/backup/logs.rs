@@ -18,18 +18,18 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
 use super::format::stored;
-use super::store::{BackupError, Result, Store, blocking, failed, last_number, next_number};
+use super::store::{BackupError, Result, Store, run_blocking, backup_error, last_version_number, next_version_number};
 
 const READ_BYTES: usize = 1 << 20;
-const PIECE_BYTES: usize = 4 << 20;
+const TARGET_OBJECT_BYTES: usize = 4 << 20;
 /// A tail below this size is stored in the index, to avoid a tiny object per round.
-const TAIL_BYTES: usize = 64 << 10;
+const MAX_INLINE_TAIL_BYTES: usize = 64 << 10;
 /// An index forgets a producer that has been silent for this long while others wrote.
 const PRODUCER_EXPIRY_MS: i64 = 24 * 3_600_000;
 
 /// The latest state of a transactional producer in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Producer {
+pub(super) struct TxnProducerState {
     pub(super) id: i64,
     pub(super) epoch: i16,
     pub(super) last_timestamp: i64,
@@ -38,10 +38,10 @@ pub(super) struct Producer {
     /// How that transaction has ended, if the bucket says so.
     pub(super) is_aborted: Option<bool>,
 }
-stored!(Producer: id, epoch, last_timestamp, open_since, is_aborted);
+stored!(TxnProducerState: id, epoch, last_timestamp, open_since, is_aborted);
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Index {
+pub(super) struct BackupIndex {
     pub(super) time_ms: i64,
     is_encrypted: bool,
     pub(super) log_start_offset: i64,
@@ -51,26 +51,26 @@ pub(super) struct Index {
     pub(super) last_epoch: i32,
     pub(super) max_timestamp: i64,
     size_bytes: i64,
-    pub(super) producers: Vec<Producer>,
+    pub(super) producers: Vec<TxnProducerState>,
     pieces: Vec<String>,
     /// The batches after the last piece.
     tail: Bytes,
 }
-stored!(Index: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp, size_bytes, producers, pieces, tail);
+stored!(BackupIndex: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp, size_bytes, producers, pieces, tail);
 
-impl Index {
+impl BackupIndex {
     /// Returns an index that stores all its batches inline.
-    pub(super) fn holding(batches: &[Bytes]) -> Result<Index> {
-        let mut growing = IndexBuilder::from(Index::default());
+    pub(super) fn from_inline_batches(batches: &[Bytes]) -> Result<BackupIndex> {
+        let mut growing = IndexBuilder::from(BackupIndex::default());
         for batch in batches {
-            growing.add(&BatchView::parse(batch).map_err(failed)?);
+            growing.add(&BatchView::parse(batch).map_err(backup_error)?);
         }
         Ok(growing.into_index())
     }
 
-    pub(super) async fn load(store: &Store, topic_id: Uuid, partition: i32, warnings: &mut Vec<String>) -> Result<Option<Index>> {
+    pub(super) async fn load(store: &Store, topic_id: Uuid, partition: i32, warnings: &mut Vec<String>) -> Result<Option<BackupIndex>> {
         let names = store.list(&folder(topic_id, partition)).await?;
-        let index: Option<Index> = store.newest(&indexes_among(&names)).await?.or_fail(warnings)?;
+        let index: Option<BackupIndex> = store.newest(&filter_index_names(&names)).await?.into_result(warnings)?;
         match index.as_ref().and_then(|index| index.missing_piece(&names)) {
             Some(piece) => Err(BackupError::Gone(format!(
                 "the backup lacks its object {piece}; put it back, or remove its folder to go on without it"
@@ -89,7 +89,7 @@ impl Index {
     }
 
     /// Returns whether this index still lists all pieces of an earlier one.
-    pub(super) fn keeps_pieces_of(&self, earlier: &Index) -> bool {
+    pub(super) fn keeps_pieces_of(&self, earlier: &BackupIndex) -> bool {
         self.pieces.starts_with(&earlier.pieces)
     }
 
@@ -135,13 +135,13 @@ impl Index {
         Ok(None)
     }
 
-    pub(super) async fn each_record(&self, store: &Store, visit: &mut (dyn FnMut(Record) -> Result<()> + Send)) -> Result<()> {
+    pub(super) async fn for_each_record(&self, store: &Store, visit: &mut (dyn FnMut(Record) -> Result<()> + Send)) -> Result<()> {
         for number in 0..self.part_count() {
             let part = self.part(store, number).await?;
             for batch in Batches::new(&part) {
-                let batch = batch.map_err(failed)?;
+                let batch = batch.map_err(backup_error)?;
                 if !batch.header().is_control() {
-                    batch.records().try_for_each(|record| visit(record.map_err(failed)?))?;
+                    batch.records().try_for_each(|record| visit(record.map_err(backup_error)?))?;
                 }
             }
         }
@@ -149,7 +149,7 @@ impl Index {
     }
 
     /// Returns whether the log restarted without these records, e.g. after losing its disk.
-    fn is_last_copy(&self, log: &Log) -> bool {
+    fn has_records_lost_by(&self, log: &Log) -> bool {
         let shares_nothing = log.end_offset_for_epoch(self.last_epoch).is_some_and(|(_, end)| end <= self.log_start_offset);
         shares_nothing && self.size_bytes > 0 && self.log_start_offset < self.end_offset
     }
@@ -163,16 +163,16 @@ impl Index {
 }
 
 struct IndexBuilder {
-    index: Index,
+    index: BackupIndex,
     tail: Vec<u8>,
-    producers: BTreeMap<i64, Producer>,
+    producers: BTreeMap<i64, TxnProducerState>,
     next_offset: i64,
     /// Whether compaction has removed any of the records that were to be read.
     has_gap: bool,
 }
 
-impl From<Index> for IndexBuilder {
-    fn from(index: Index) -> IndexBuilder {
+impl From<BackupIndex> for IndexBuilder {
+    fn from(index: BackupIndex) -> IndexBuilder {
         let producers = index.producers.iter().map(|producer| (producer.id, *producer)).collect();
         IndexBuilder { tail: index.tail.to_vec(), producers, next_offset: index.end_offset, has_gap: false, index }
     }
@@ -180,7 +180,7 @@ impl From<Index> for IndexBuilder {
 
 impl IndexBuilder {
     fn starting_at(offset: i64) -> IndexBuilder {
-        Index { end_offset: offset, last_epoch: -1, ..Index::default() }.into()
+        BackupIndex { end_offset: offset, last_epoch: -1, ..BackupIndex::default() }.into()
     }
 
     fn add(&mut self, batch: &BatchView<'_>) {
@@ -197,23 +197,23 @@ impl IndexBuilder {
                 true => known.filter(|_| header.record_count == 0),
                 false => known.or(Some(header.base_offset)),
             };
-            self.producers.insert(id, Producer { id, epoch, last_timestamp, open_since, is_aborted: Some(false) });
+            self.producers.insert(id, TxnProducerState { id, epoch, last_timestamp, open_since, is_aborted: Some(false) });
         }
     }
 
     /// Reads the next batches below `end_offset`.
     fn read(&mut self, log: &Log, end_offset: i64) -> Result<()> {
         let from = self.next_offset;
-        let read = || log.read_verified_up_to(from, READ_BYTES, FetchIsolation::TransactionCommitted).map_err(failed);
+        let read = || log.read_verified_up_to(from, READ_BYTES, FetchIsolation::TransactionCommitted).map_err(backup_error);
         let bytes = read()?;
-        let batches: Vec<BatchView<'_>> = Batches::new(&bytes).map(|batch| batch.map_err(failed)).collect::<Result<_>>()?;
+        let batches: Vec<BatchView<'_>> = Batches::new(&bytes).map(|batch| batch.map_err(backup_error)).collect::<Result<_>>()?;
         let Some(to) = batches.last().map(|last| last.header().next_offset()) else {
             (self.next_offset, self.has_gap) = (end_offset, true);
             return Ok(());
         };
         let mut aborted = BTreeSet::new();
         if batches.iter().any(|batch| batch.header().is_transactional()) {
-            aborted.extend(log.aborted_transactions(from, to).map_err(failed)?.iter().map(|it| (it.producer_id, it.first_offset)));
+            aborted.extend(log.aborted_transactions(from, to).map_err(backup_error)?.iter().map(|it| (it.producer_id, it.first_offset)));
             // The cleaner removes an aborted transaction from the index together with its records.
             // If that has just happened, the caller comes back for the same offset.
             if !read()?.starts_with(&bytes) {
@@ -238,10 +238,10 @@ impl IndexBuilder {
         Ok(())
     }
 
-    fn into_index(self) -> Index {
+    fn into_index(self) -> BackupIndex {
         let since_ms = self.index.max_timestamp.saturating_sub(PRODUCER_EXPIRY_MS);
         let producers = self.producers.into_values().filter(|it| it.open_since.is_some() || it.last_timestamp >= since_ms).collect();
-        Index { tail: self.tail.into(), producers, ..self.index }
+        BackupIndex { tail: self.tail.into(), producers, ..self.index }
     }
 }
 
@@ -263,7 +263,7 @@ fn index_name(folder: &str, leader_epoch: i32, number: i64) -> String {
     format!("{folder}{leader_epoch:010}-index-{number:020}")
 }
 
-fn indexes_among(names: &[String]) -> Vec<String> {
+fn filter_index_names(names: &[String]) -> Vec<String> {
     names.iter().filter(|name| name.rsplit('-').nth(1) == Some("index")).cloned().collect()
 }
 
@@ -280,13 +280,13 @@ pub async fn back_up(
     let folder = folder(topic_id, log.topic_partition().partition);
     let mut names = store.list(&folder).await?;
     if names.last().is_some_and(|last| *last >= format!("{folder}{:010}", i64::from(leader_epoch) + 1)) {
-        return Err(failed("a newer leader has written to this partition's backup"));
+        return Err(backup_error("a newer leader has written to this partition's backup"));
     }
-    let indexes = indexes_among(&names);
-    let (previous_name, previous) = store.newest::<Index>(&indexes).await?.sound.unwrap_or_default();
+    let indexes = filter_index_names(&names);
+    let (previous_name, previous) = store.newest::<BackupIndex>(&indexes).await?.sound.unwrap_or_default();
     // Internal topics are exempt, because new coordinator records supersede the old ones.
-    if previous.is_last_copy(log) && !topic_name::is_internal(&log.topic_partition().topic) {
-        return Err(failed(format!(
+    if previous.has_records_lost_by(log) && !topic_name::is_internal(&log.topic_partition().topic) {
+        return Err(backup_error(format!(
             "the partition's log was reset, and only the backup has the earlier records; save them with 'ottla restore --from URL \
              --data DIR --read-only', then remove {}",
             store.url(&folder)
@@ -296,7 +296,7 @@ pub async fn back_up(
     let is_usable = !previous_name.is_empty() && previous.is_encrypted == is_encrypted && previous.missing_piece(&names).is_none();
     // Pieces do not expire as segments do, and nobody reads them before a restore. So they must not
     // depend on a key that the operator is about to retire.
-    let mut continues = is_usable && previous.fits(log) && !store.has_old_key(&previous_name).await?;
+    let mut continues = is_usable && previous.fits(log) && !store.uses_old_encryption_key(&previous_name).await?;
     // A new leader may not know yet how much is committed, and must not write a shorter backup.
     let is_behind = end_offset < previous.end_offset.min(log.log_end_offset());
     if is_behind || (continues && end_offset == previous.end_offset) {
@@ -305,28 +305,28 @@ pub async fn back_up(
     let mut growing = if continues { IndexBuilder::from(previous.clone()) } else { IndexBuilder::starting_at(log_start_offset) };
     while growing.next_offset < end_offset && is_leader() {
         let log = Arc::clone(log);
-        growing = blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
+        growing = run_blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
         if continues && growing.has_gap {
             // The gap may have held a tombstone for a record that the backup still has.
             (continues, growing) = (false, IndexBuilder::starting_at(log_start_offset));
-        } else if growing.tail.len() >= if growing.next_offset < end_offset { PIECE_BYTES } else { TAIL_BYTES } {
+        } else if growing.tail.len() >= if growing.next_offset < end_offset { TARGET_OBJECT_BYTES } else { MAX_INLINE_TAIL_BYTES } {
             growing.store_tail(store, &folder, leader_epoch).await?;
         }
     }
     if !is_leader() {
         return Ok(());
     }
-    let index = Index { time_ms: now_ms, is_encrypted, log_start_offset, ..growing.into_index() };
-    store.put(&index_name(&folder, leader_epoch, next_number(&indexes, now_ms)), &index).await?;
+    let index = BackupIndex { time_ms: now_ms, is_encrypted, log_start_offset, ..growing.into_index() };
+    store.put(&index_name(&folder, leader_epoch, next_version_number(&indexes, now_ms)), &index).await?;
     let kept: BTreeSet<&String> = previous.pieces.iter().chain([&previous_name]).collect_set();
     names.retain(|name| !kept.contains(name));
     store.delete(&names).await
 }
 
 /// Returns the partitions that a broker has backed up. An index with the number 0 is from a restore.
-pub async fn partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
-    let indexes = indexes_among(&store.list("logs/").await?);
-    let named = indexes.iter().filter(|name| last_number(std::slice::from_ref(*name)) > 0).filter_map(|name| {
+pub async fn backed_up_partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
+    let indexes = filter_index_names(&store.list("logs/").await?);
+    let named = indexes.iter().filter(|name| last_version_number(std::slice::from_ref(*name)) > 0).filter_map(|name| {
         let mut parts = name.split('/').skip(1);
         Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
     });
@@ -334,7 +334,7 @@ pub async fn partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
 }
 
 /// How the backup of a partition ends.
-pub struct End {
+pub struct BackupEnd {
     /// The address of its folder.
     pub folder: String,
     /// The offset after the last batch.
@@ -344,15 +344,15 @@ pub struct End {
     last_batch: Option<BatchHeader>,
 }
 
-impl End {
-    pub async fn load(store: &Store, topic_id: Uuid, partition: i32) -> Result<End> {
+impl BackupEnd {
+    pub async fn load(store: &Store, topic_id: Uuid, partition: i32) -> Result<BackupEnd> {
         let folder = folder(topic_id, partition);
         let names = store.list(&folder).await?;
         let epoch_in = |name: &String| name.strip_prefix(&folder)?.split('-').next()?.parse().ok();
-        let (_, index) = store.newest::<Index>(&indexes_among(&names)).await?.sound.unwrap_or_default();
+        let (_, index) = store.newest::<BackupIndex>(&filter_index_names(&names)).await?.sound.unwrap_or_default();
         let last_part = index.part(store, index.pieces.len().saturating_sub(usize::from(index.tail.is_empty()))).await?;
         let last_batch = Batches::new(&last_part).map_while(|batch| batch.ok()).last().map(|batch| *batch.header());
-        Ok(End {
+        Ok(BackupEnd {
             writer_epoch: names.iter().filter_map(epoch_in).max().unwrap_or(-1),
             folder: store.url(&folder),
             offset: index.end_offset,

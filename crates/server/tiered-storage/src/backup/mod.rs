@@ -25,7 +25,7 @@ pub mod retention;
 pub mod sources;
 mod store;
 pub mod topic;
-pub mod torn;
+pub mod partial_txns;
 pub mod unknown;
 
 pub use store::{BackupError, Store};
@@ -34,12 +34,12 @@ pub use store::{BackupError, Store};
 pub fn parse_all(bytes: &[u8]) {
     let bytes = bytes::Bytes::copy_from_slice(bytes);
     let _ = format::unframe("name", &bytes);
-    let _ = format::decode::<plan::Plan>(bytes.clone()).map(|plan| plan.metadata.image());
-    let _ = format::decode::<cluster::Metadata>(bytes.clone()).map(|metadata| metadata.image());
-    let _ = format::decode::<cluster::Positions>(bytes.clone());
-    let _ = format::decode::<logs::Index>(bytes.clone());
-    let _ = topic::Commit::parse(&String::from_utf8_lossy(&bytes));
-    let _ = format::decode::<topic::Prepare>(bytes);
+    let _ = format::decode::<plan::RestorePlan>(bytes.clone()).map(|plan| plan.metadata.image());
+    let _ = format::decode::<cluster::MetadataBackup>(bytes.clone()).map(|metadata| metadata.image());
+    let _ = format::decode::<cluster::BrokerOffsets>(bytes.clone());
+    let _ = format::decode::<logs::BackupIndex>(bytes.clone());
+    let _ = topic::CommitRestoreRequest::parse(&String::from_utf8_lossy(&bytes));
+    let _ = format::decode::<topic::PrepareLogsRequest>(bytes);
 }
 
 #[cfg(test)]

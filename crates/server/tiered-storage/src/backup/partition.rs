@@ -10,17 +10,17 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
-use super::cluster::{Backup, Position};
+use super::cluster::{Backup, ReplicaOffsets};
 use super::format::stored;
-use super::logs::{Index, Producer};
-use super::store::{Result, Store, current, failed, run_concurrently};
+use super::logs::{BackupIndex, TxnProducerState};
+use super::store::{Result, Store, retry_if_replaced, backup_error, run_concurrently};
 use crate::{History, IndexType, ListedSegment, LogStarts, RemoteError, SegmentMetadata};
 
 /// The leader epoch bump of a restore. It exceeds any elections since the last backup.
-const EPOCH_STEP: i32 = 1_000_000;
+const LEADER_EPOCH_BUMP: i32 = 1_000_000;
 /// The leader epochs with which a restored partition may begin.
-pub(super) const EPOCHS: Range<i32> = 0..i32::MAX - EPOCH_STEP;
-const READERS_WAIT: &str = "readers wait there until they are moved past them";
+pub(super) const VALID_LEADER_EPOCHS: Range<i32> = 0..i32::MAX - LEADER_EPOCH_BUMP;
+const OFFSET_GAP_WARNING: &str = "readers wait there until they are moved past them";
 
 /// How much of the bucket is read to plan a restore.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,10 +47,10 @@ pub struct RestoredPartition {
     pub is_loss_exact: bool,
     /// The bucket has all that was written before this time.
     pub(super) complete_until_ms: i64,
-    pub(super) producers: Vec<Producer>,
+    pub(super) producers: Vec<TxnProducerState>,
     /// The leader epochs and the producer snapshot of the last tiered segment.
     pub(super) tiered: Option<(Bytes, Bytes)>,
-    pub(super) index: Option<Index>,
+    pub(super) index: Option<BackupIndex>,
     /// Whether the topic is neither tiered nor compacted.
     pub is_only_local: bool,
     /// Whether it has source connector offsets, whose corrections depend on this exact index.
@@ -79,15 +79,15 @@ pub(super) fn is_tiered(topic: &str, configs: &[(String, String)]) -> bool {
         && configs.iter().any(|(name, value)| name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true"))
 }
 
-pub(super) async fn survey(store: &Store, backup: &Backup, wanted: Vec<PartitionSpec>, reading: ScanDepth) -> Result<Vec<RestoredPartition>> {
+pub(super) async fn plan_partitions(store: &Store, backup: &Backup, wanted: Vec<PartitionSpec>, reading: ScanDepth) -> Result<Vec<RestoredPartition>> {
     let mut parts = Vec::new();
     for wanted in &wanted {
-        parts.push(current(move || survey_one(store, backup, wanted, reading)).boxed());
+        parts.push(retry_if_replaced(move || plan_partition(store, backup, wanted, reading)).boxed());
     }
     run_concurrently(if reading == ScanDepth::All { 8 } else { 32 }, parts).await
 }
 
-async fn survey_one(store: &Store, backup: &Backup, wanted: &PartitionSpec, reading: ScanDepth) -> Result<RestoredPartition> {
+async fn plan_partition(store: &Store, backup: &Backup, wanted: &PartitionSpec, reading: ScanDepth) -> Result<RestoredPartition> {
     let (topic_id, partition) = (wanted.topic_id, wanted.name.partition);
     let known = backup.positions.get(&(topic_id, partition)).copied();
     let (position_ms, position) = known.unwrap_or_default();
@@ -102,14 +102,14 @@ async fn survey_one(store: &Store, backup: &Backup, wanted: &PartitionSpec, read
         ..RestoredPartition::default()
     };
     if wanted.is_tiered {
-        restored.take_segments(store, position, reading).await?;
+        restored.use_remote_segments(store, position, reading).await?;
     } else if !restored.is_only_local
-        && let Some(index) = Index::load(store, topic_id, partition, &mut restored.warnings).await?
+        && let Some(index) = BackupIndex::load(store, topic_id, partition, &mut restored.warnings).await?
     {
         if reading == ScanDepth::All {
             index.check(store, topic_id, partition).await?;
         }
-        restored.take_index(index);
+        restored.use_backup_index(index);
     }
     if known.is_none() && restored.end_offset == 0 {
         restored
@@ -128,8 +128,8 @@ async fn survey_one(store: &Store, backup: &Backup, wanted: &PartitionSpec, read
         restored =
             RestoredPartition { log_start_offset: end_offset, end_offset, producers: Vec::new(), tiered: None, index: None, ..restored };
     }
-    let leader_epoch = restored.leader_epoch.checked_add(EPOCH_STEP).filter(|epoch| EPOCHS.contains(epoch));
-    restored.leader_epoch = leader_epoch.ok_or_else(|| failed(format!("{} has used up its leader epochs", restored.name())))?;
+    let leader_epoch = restored.leader_epoch.checked_add(LEADER_EPOCH_BUMP).filter(|epoch| VALID_LEADER_EPOCHS.contains(epoch));
+    restored.leader_epoch = leader_epoch.ok_or_else(|| backup_error(format!("{} has used up its leader epochs", restored.name())))?;
     Ok(restored)
 }
 
@@ -148,16 +148,16 @@ impl RestoredPartition {
     }
 
     /// Maps a group's committed offset to the restored log.
-    pub(super) fn fit(&self, offset: i64) -> i64 {
+    pub(super) fn translate_offset(&self, offset: i64) -> i64 {
         if offset >= 0 && self.log_start_offset == self.end_offset { self.end_offset } else { offset.min(self.end_offset) }
     }
 
     /// Returns this partition with the newer backup that a running cluster has written.
-    pub(super) async fn renewed(&self, store: &Store) -> Result<Option<RestoredPartition>> {
-        let load = || async move { Index::load(store, self.topic_id, self.partition, &mut Vec::new()).await };
-        let Some(index) = current(load).await? else { return Ok(None) };
+    pub(super) async fn with_newer_backup(&self, store: &Store) -> Result<Option<RestoredPartition>> {
+        let load = || async move { BackupIndex::load(store, self.topic_id, self.partition, &mut Vec::new()).await };
+        let Some(index) = retry_if_replaced(load).await? else { return Ok(None) };
         let mut new = RestoredPartition { is_loss_exact: false, ..self.clone() };
-        new.take_index(index);
+        new.use_backup_index(index);
         if new.end_offset <= new.log_start_offset {
             (new.end_offset, new.producers, new.index) = (new.log_start_offset, Vec::new(), None);
         }
@@ -170,7 +170,7 @@ impl RestoredPartition {
         let Some(index) = &self.index else { return Ok(()) };
         match index.check(store, self.topic_id, self.partition).await {
             Err(error) if error.is_gone() => {
-                let newer = self.renewed(store).await?.and_then(|it| it.index).ok_or(error)?;
+                let newer = self.with_newer_backup(store).await?.and_then(|it| it.index).ok_or(error)?;
                 newer.check(store, self.topic_id, self.partition).await
             }
             checked => checked,
@@ -178,7 +178,7 @@ impl RestoredPartition {
     }
 
     /// Counts offsets before the end as lost.
-    fn lacks(&mut self, offsets: Range<i64>, effect: &str) {
+    fn record_lost_offsets(&mut self, offsets: Range<i64>, effect: &str) {
         if !offsets.is_empty() {
             self.lost_offsets = self.lost_offsets.saturating_add(offsets.end.saturating_sub(offsets.start));
             self.warnings.push(format!("{} lacks the offsets {} to {}; {effect}", self.name(), offsets.start, offsets.end - 1));
@@ -189,7 +189,7 @@ impl RestoredPartition {
     async fn confirm(&mut self, store: &Store, history: &History) -> Result<()> {
         let mut parts = Vec::new();
         for segment in &history.segments {
-            parts.push(flaw_of(store, segment).boxed());
+            parts.push(find_segment_error(store, segment).boxed());
         }
         let flaws = run_concurrently(16, parts).await?;
         if flaws.iter().all(Option::is_none) {
@@ -202,7 +202,7 @@ impl RestoredPartition {
             match flaw {
                 // It has expired meanwhile.
                 Some(flaw) if !listed.iter().any(|it| it.id == segment.id && it.is_whole) => return Err(flaw.into()),
-                Some(flaw) => self.lacks(offsets.start.max(counted_until)..offsets.end, &format!("{flaw}, so {READERS_WAIT}")),
+                Some(flaw) => self.record_lost_offsets(offsets.start.max(counted_until)..offsets.end, &format!("{flaw}, so {OFFSET_GAP_WARNING}")),
                 None => {}
             }
             counted_until = counted_until.max(offsets.end);
@@ -210,7 +210,7 @@ impl RestoredPartition {
         Ok(())
     }
 
-    fn take_index(&mut self, mut index: Index) {
+    fn use_backup_index(&mut self, mut index: BackupIndex) {
         self.leader_epoch = self.leader_epoch.max(index.last_epoch);
         self.log_start_offset = self.log_start_offset.max(index.log_start_offset);
         self.end_offset = index.end_offset;
@@ -219,7 +219,7 @@ impl RestoredPartition {
         self.index = Some(index);
     }
 
-    async fn take_segments(&mut self, store: &Store, position: Position, reading: ScanDepth) -> Result<()> {
+    async fn use_remote_segments(&mut self, store: &Store, position: ReplicaOffsets, reading: ScanDepth) -> Result<()> {
         let storage = &store.storage;
         let mut listed = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
         listed.retain(|segment| segment.is_whole);
@@ -228,26 +228,26 @@ impl RestoredPartition {
             self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
             return Ok(());
         };
-        self.lacks(
+        self.record_lost_offsets(
             self.log_start_offset..first.start_offset.min(position.high_watermark),
             "they have expired since the backup, or are lost",
         );
         self.log_start_offset = self.log_start_offset.max(first.start_offset);
-        let (last_few, mut history) = (last_few(&listed), None);
+        let (last_few, mut history) = (newest_segments(&listed), None);
         if reading == ScanDepth::Least && last_few.len() < listed.len() {
-            history = storage.histories(&last_few).await?.pop().filter(|history| is_undisputed(history, &listed, position));
+            history = storage.histories(&last_few).await?.pop().filter(|history| has_no_divergence(history, &listed, position));
         }
         self.is_loss_exact &= reading == ScanDepth::All;
         if history.is_none() {
             history = storage.histories(&listed).await?.pop();
             for hole in history.iter().flat_map(History::holes) {
-                self.lacks(hole.start.max(self.log_start_offset)..hole.end, READERS_WAIT);
+                self.record_lost_offsets(hole.start.max(self.log_start_offset)..hole.end, OFFSET_GAP_WARNING);
             }
         }
-        let unreadable = || failed(format!("the segments of {}-{} changed during the restore; try again", first.topic, first.partition));
+        let unreadable = || backup_error(format!("the segments of {}-{} changed during the restore; try again", first.topic, first.partition));
         let history = history.ok_or_else(unreadable)?;
         let last = history.segments.last().ok_or_else(unreadable)?;
-        if starts.have_replaced(last) {
+        if starts.is_segment_superseded(last) {
             // Earlier records are deleted, and later ones belong to a diverged history.
             self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
             return Ok(());
@@ -259,9 +259,9 @@ impl RestoredPartition {
         let snapshot = storage.index(last, IndexType::ProducerSnapshot).await?;
         let open = storage.open_txns(&history).await?;
         let producers =
-            snapshot_producers(&snapshot).map_err(|_| failed(format!("the last producer snapshot of {} is damaged", self.name())))?;
+            snapshot_producers(&snapshot).map_err(|_| backup_error(format!("the last producer snapshot of {} is damaged", self.name())))?;
         for producer in producers.iter().filter(|it| it.coordinator_epoch >= 0 || it.current_txn_first_offset.is_some()) {
-            self.producers.push(Producer {
+            self.producers.push(TxnProducerState {
                 id: producer.producer_id,
                 epoch: producer.producer_epoch,
                 last_timestamp: producer.last_timestamp,
@@ -278,7 +278,7 @@ impl RestoredPartition {
     }
 }
 
-async fn flaw_of(store: &Store, segment: &SegmentMetadata) -> Result<Option<RemoteError>> {
+async fn find_segment_error(store: &Store, segment: &SegmentMetadata) -> Result<Option<RemoteError>> {
     match store.storage.confirm(segment).await {
         Ok(()) => Ok(None),
         Err(flaw @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => Ok(Some(flaw)),
@@ -291,16 +291,16 @@ fn last_epoch(history: &History) -> i32 {
 }
 
 /// Returns the segments with the highest offsets, and those that were uploaded last.
-fn last_few(listed: &[ListedSegment]) -> Vec<ListedSegment> {
-    const FEW: usize = 4;
+fn newest_segments(listed: &[ListedSegment]) -> Vec<ListedSegment> {
+    const SAMPLE_COUNT: usize = 4;
     let mut by_time: Vec<usize> = (0..listed.len()).collect();
     by_time.shared_sort_by_key(|&at| listed[at].modified_ms);
-    let from = listed.len().saturating_sub(FEW);
+    let from = listed.len().saturating_sub(SAMPLE_COUNT);
     (0..listed.len()).filter(|at| *at >= from || by_time[from..].contains(at)).map(|at| listed[at].clone()).collect()
 }
 
 /// Returns whether there is no sign that a later leader resumed from a lower offset.
-fn is_undisputed(history: &History, listed: &[ListedSegment], position: Position) -> bool {
+fn has_no_divergence(history: &History, listed: &[ListedSegment], position: ReplicaOffsets) -> bool {
     let is_last = history.segments.last().map(|last| last.id) == listed.last().map(|last| last.id);
     is_last && (position.leader_epoch <= last_epoch(history) || position.high_watermark >= history.end_offset())
 }

@@ -23,32 +23,32 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
 use super::cluster::{
-    self, Backup, Configs, Metadata, NO_BROKER, Position, Positions, brokers_of, config_record, is_bookkeeping, target_replicas,
+    self, Backup, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, BrokerOffsets, brokers_of, config_record, is_tiering_metadata_topic, target_replicas,
     topic_configs,
 };
 use super::format::stored;
 use super::groups;
-use super::logs::Index;
+use super::logs::BackupIndex;
 use super::partition::{self, ScanDepth, RestoredPartition, PartitionSpec};
-use super::retention::{self, Retention};
-use super::sources::{self, Connector};
-use super::store::{Result, Store, current, failed, last_number, run_concurrently};
-use super::torn::{self, PartialTxn};
+use super::retention::{self, RequiredRetention};
+use super::sources::{self, AffectedConnector};
+use super::store::{Result, Store, retry_if_replaced, backup_error, last_version_number, run_concurrently};
+use super::partial_txns::{self, PartialTxn};
 use super::unknown::{self, AddedTopic, UnknownTopic};
 use crate::marker;
 
 /// Where the metadata log begins. It is ahead of an empty log, so that a controller that was only
 /// formatted gets no vote of a restored one.
-pub(super) const SNAPSHOT: SnapshotId = SnapshotId { end_offset: 2, epoch: 1 };
+pub(super) const INITIAL_SNAPSHOT_ID: SnapshotId = SnapshotId { end_offset: 2, epoch: 1 };
 /// The epoch in which all brokers count as stopped.
 pub(super) const BROKER_EPOCH: i64 = 1;
 /// The producer id bump of a restore. It exceeds any allocations since the last backup.
-const PRODUCER_ID_STEP: i64 = 1 << 40;
+const PRODUCER_ID_BUMP: i64 = 1 << 40;
 const PLAINTEXT: i16 = 0;
-const WAS_SECURED: &str = "the old cluster had TLS or logins; without --secure or the old properties, the new one lets everybody in";
+const WAS_SECURED_WARNING: &str = "the old cluster had TLS or logins; without --secure or the old properties, the new one lets everybody in";
 
 #[derive(Clone, Default, PartialEq)]
-pub struct Plan {
+pub struct RestorePlan {
     pub cluster_id: String,
     pub old_cluster_id: String,
     /// The cluster that owned the bucket before the restore.
@@ -56,29 +56,29 @@ pub struct Plan {
     pub brokers: Vec<i32>,
     pub keeps_expired: bool,
     /// Its time is that of the old cluster's last backup.
-    pub metadata: Metadata,
+    pub metadata: MetadataBackup,
     pub partitions: Vec<RestoredPartition>,
     /// The groups, each with the partitions whose committed offset was adjusted.
     pub groups: Vec<(String, Vec<String>)>,
     pub torn: Vec<PartialTxn>,
     pub warnings: Vec<String>,
-    pub(super) positions: Positions,
+    pub(super) positions: BrokerOffsets,
     /// Whether the old cluster's last backup is that of a clean stop of all its brokers.
     pub has_stopped: bool,
     /// Topics in the bucket that the metadata lacks. They are not restored.
     pub unknown_topics: Vec<UnknownTopic>,
     pub added_topics: Vec<AddedTopic>,
-    pub connectors: Vec<Connector>,
+    pub connectors: Vec<AffectedConnector>,
     /// `None` if an earlier release has made the plan.
-    pub retention: Option<Retention>,
+    pub retention: Option<RequiredRetention>,
 }
 stored!(
-    Plan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata, partitions, groups, torn, warnings, positions;
+    RestorePlan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata, partitions, groups, torn, warnings, positions;
     0 => has_stopped, 1 => unknown_topics, 2 => added_topics, 3 => connectors, 4 => retention
 );
 
 /// The user's options for a restore.
-pub struct Request {
+pub struct RestoreRequest {
     /// The id of the new cluster.
     pub cluster_id: String,
     /// `None` for the cluster that owns the bucket.
@@ -94,23 +94,23 @@ pub struct Request {
     pub now_ms: i64,
 }
 
-fn name(cluster_id: &str) -> String {
+fn plan_object_name(cluster_id: &str) -> String {
     format!("clusters/{cluster_id}/plan")
 }
 
-/// Returns the final plan's object name, which sorts after [`name`] and so supersedes it.
-fn settled_name(cluster_id: &str) -> String {
-    format!("{}-settled", name(cluster_id))
+/// Returns the final plan's object name, which sorts after [`plan_object_name`] and so supersedes it.
+fn final_plan_object_name(cluster_id: &str) -> String {
+    format!("{}-settled", plan_object_name(cluster_id))
 }
 
 /// Returns the name under which the restore stores the first positions of a cluster.
-fn positions_name(cluster_id: &str, version: i64) -> String {
+fn offsets_object_name(cluster_id: &str, version: i64) -> String {
     format!("{}{version}", cluster::positions_folder(cluster_id, NO_BROKER))
 }
 
 /// Returns whether a cluster has backed up its metadata by itself.
-pub(super) async fn has_run(store: &Store, cluster_id: &str) -> Result<bool> {
-    Ok(last_number(&store.list(&cluster::metadata_folder(cluster_id)).await?) >= SNAPSHOT.end_offset)
+pub(super) async fn has_cluster_run(store: &Store, cluster_id: &str) -> Result<bool> {
+    Ok(last_version_number(&store.list(&cluster::metadata_folder(cluster_id)).await?) >= INITIAL_SNAPSHOT_ID.end_offset)
 }
 
 /// Returns the partitions of the topics that `is_wanted` accepts.
@@ -129,39 +129,39 @@ pub(super) fn partitions_in(image: &MetadataImage, is_final: bool, is_wanted: fn
     wanted
 }
 
-impl Plan {
+impl RestorePlan {
     /// Returns the plan of a restore that has begun.
-    pub async fn load(store: &Store, cluster_id: &str) -> Result<Option<Plan>> {
-        store.newest(&store.list(&name(cluster_id)).await?).await?.or_fail(&mut Vec::new())
+    pub async fn load(store: &Store, cluster_id: &str) -> Result<Option<RestorePlan>> {
+        store.newest(&store.list(&plan_object_name(cluster_id)).await?).await?.into_result(&mut Vec::new())
     }
 
     /// Returns whether the old cluster had a listener with TLS or authentication.
     pub fn was_secured(&self) -> bool {
-        self.warnings.iter().any(|warning| warning == WAS_SECURED)
+        self.warnings.iter().any(|warning| warning == WAS_SECURED_WARNING)
     }
 
     /// Plans a restore without modifying the bucket.
-    pub async fn make(store: &Store, request: &Request) -> Result<Plan> {
-        current(|| Plan::read(store, request)).await
+    pub async fn build(store: &Store, request: &RestoreRequest) -> Result<RestorePlan> {
+        retry_if_replaced(|| RestorePlan::read(store, request)).await
     }
 
-    async fn read(store: &Store, request: &Request) -> Result<Plan> {
+    async fn read(store: &Store, request: &RestoreRequest) -> Result<RestorePlan> {
         let old_owner = marker::owner(&store.storage).await?;
-        let mut backup = Backup::load(store, &old_cluster(store, request, old_owner.as_ref()).await?).await?;
+        let mut backup = Backup::load(store, &source_cluster_id(store, request, old_owner.as_ref()).await?).await?;
         let image = backup.metadata.image()?;
         if let Some(reason) = image.topics.iter().find_map(|topic| topic_name::validate(&topic.name).err()) {
-            return Err(failed(format!("the backup has an invalid topic: {reason}")));
+            return Err(backup_error(format!("the backup has an invalid topic: {reason}")));
         }
-        let (image, unknown_topics) = unknown::complete(store, &mut backup, image, &request.added_topics).await?;
+        let (image, unknown_topics) = unknown::complete_image(store, &mut backup, image, &request.added_topics).await?;
         // The coordinators' logs come last, because their pieces are read next and are often replaced.
-        let of_users = partitions_in(&image, backup.is_final, |topic| !is_bookkeeping(topic) && !topic_name::is_internal(topic));
-        let mut partitions = partition::survey(store, &backup, of_users, request.reading).await?;
-        let connectors = sources::fit(store, &mut partitions, &unknown_topics).await?;
-        let of_coordinators = partitions_in(&image, backup.is_final, |topic| !is_bookkeeping(topic) && topic_name::is_internal(topic));
-        let mut internal = partition::survey(store, &backup, of_coordinators, request.reading).await?;
+        let of_users = partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic));
+        let mut partitions = partition::plan_partitions(store, &backup, of_users, request.reading).await?;
+        let connectors = sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
+        let of_coordinators = partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && topic_name::is_internal(topic));
+        let mut internal = partition::plan_partitions(store, &backup, of_coordinators, request.reading).await?;
         let states: Vec<_> = internal.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
-        let torn = torn::find(store, &partitions, &states).await?;
-        let groups = groups::fit(store, &mut internal, &partitions, request.now_ms).await?;
+        let torn = partial_txns::find_partial_txns(store, &partitions, &states).await?;
+        let groups = groups::adjust_group_state(store, &mut internal, &partitions, request.now_ms).await?;
         // The coordinators begin without transactions. So they refuse every old producer, and a
         // transactional id gets a new producer id. Without their topic, old producers would hang.
         internal.extend(states.into_iter().map(|old| {
@@ -175,14 +175,14 @@ impl Plan {
         }
         partitions.extend(internal);
         let brokers = Vec::from_iter(request.brokers.clone().unwrap_or_else(|| brokers_of(&image)));
-        let kept = retention::restore(&backup, &image, &partitions, &brokers, request.has_properties);
+        let kept = retention::restore_configs(&backup, &image, &partitions, &brokers, request.has_properties);
         backup.warnings.extend(kept.warnings);
-        let mut plan = Plan {
+        let mut plan = RestorePlan {
             cluster_id: request.cluster_id.clone(),
             keeps_expired: request.keeps_expired,
-            positions: positions(&backup, &partitions, kept.retention.required.clone()),
+            positions: initial_offsets(&backup, &partitions, kept.retention.required.clone()),
             retention: Some(kept.retention),
-            metadata: Metadata { time_ms: backup.time_ms(), ..backup.metadata },
+            metadata: MetadataBackup { time_ms: backup.time_ms(), ..backup.metadata },
             old_cluster_id: backup.cluster_id,
             warnings: backup.warnings,
             has_stopped: backup.is_final,
@@ -197,7 +197,7 @@ impl Plan {
         };
         let mut records = plan.records(image, &mut random)?;
         records.extend(kept.records);
-        plan.metadata.records = cluster::values(&records)?;
+        plan.metadata.records = cluster::encode_records(&records)?;
         Ok(plan)
     }
 
@@ -206,7 +206,7 @@ impl Plan {
         let keeps_replicas = brokers_of(&image).iter().eq(&self.brokers);
         let old = std::mem::take(&mut image.cluster);
         if old.brokers.values().flat_map(|broker| &broker.listeners).any(|listener| listener.security_protocol != PLAINTEXT) {
-            self.warnings.push(WAS_SECURED.to_owned());
+            self.warnings.push(WAS_SECURED_WARNING.to_owned());
         }
         let rack = |id: i32| old.broker(id).and_then(|broker| broker.rack.clone());
         for &id in &self.brokers {
@@ -216,7 +216,7 @@ impl Plan {
                 BrokerRegistration { id, epoch: BROKER_EPOCH, fenced: true, rack: rack(id), supported_features, ..Default::default() };
             image.cluster.brokers.insert(id, Arc::new(broker));
         }
-        image.producer_ids.next_producer_id = Some(image.producer_ids.next_producer_id.unwrap_or(0).saturating_add(PRODUCER_ID_STEP));
+        image.producer_ids.next_producer_id = Some(image.producer_ids.next_producer_id.unwrap_or(0).saturating_add(PRODUCER_ID_BUMP));
         let ids: BTreeMap<&str, Uuid> = self.partitions.iter().map(|it| (it.topic.as_str(), it.topic_id)).collect_map();
         let mut records = snapshot::records(&image);
         records.retain_mut(|record| match &mut record.record {
@@ -240,10 +240,10 @@ impl Plan {
                 let factor = placed.iter().map(Vec::len).max().unwrap_or(1);
                 has_fewer_replicas |= factor > self.brokers.len();
                 let brokers = self.brokers.iter().map(|&id| UsableBroker { id, rack: rack(id), fenced: false });
-                placed = place(brokers, partitions.len(), factor.min(self.brokers.len()) as i16, random).map_err(failed)?;
+                placed = place(brokers, partitions.len(), factor.min(self.brokers.len()) as i16, random).map_err(backup_error)?;
             }
             for (partition, replicas) in partitions.iter().zip(placed) {
-                let stopped = stopped(replicas, partition.leader_epoch, image.features.elr_enabled());
+                let stopped = stopped_partition(replicas, partition.leader_epoch, image.features.elr_enabled());
                 records.push(snapshot::partition_record(partition.topic_id, partition.partition, &stopped, version));
             }
         }
@@ -254,12 +254,12 @@ impl Plan {
     }
 
     /// Stores the plan unless another node already has. Returns the stored plan.
-    pub async fn save(self, store: &Store) -> Result<Plan> {
-        if let Some(first) = Plan::load(store, &self.cluster_id).await? {
+    pub async fn save(self, store: &Store) -> Result<RestorePlan> {
+        if let Some(first) = RestorePlan::load(store, &self.cluster_id).await? {
             return Ok(first);
         }
         self.save_logs(store).await?;
-        store.put_once(&name(&self.cluster_id), &self).await
+        store.put_if_absent(&plan_object_name(&self.cluster_id), &self).await
     }
 
     async fn save_logs(&self, store: &Store) -> Result<()> {
@@ -277,8 +277,8 @@ impl Plan {
     pub async fn check_is_current(&self, store: &Store, node_id: i32) -> Result<()> {
         let id = &self.cluster_id;
         let is_late_broker = self.brokers.contains(&node_id) && store.list(&cluster::positions_folder(id, node_id)).await?.is_empty();
-        if !is_late_broker && has_run(store, id).await? {
-            return Err(failed(format!(
+        if !is_late_broker && has_cluster_run(store, id).await? {
+            return Err(backup_error(format!(
                 "the cluster {id} has run since its restore; format the node with kafka-storage to let it join, or restore all nodes with a \
                  new --cluster-id"
             )));
@@ -288,19 +288,19 @@ impl Plan {
 
     /// Gives the bucket to the new cluster, after which the old one neither uploads nor deletes. Until
     /// then it may have gone on, so this returns the plan that all nodes restore.
-    pub async fn take_bucket(self, store: &Store, now_ms: i64) -> Result<Plan> {
+    pub async fn claim_bucket(self, store: &Store, now_ms: i64) -> Result<RestorePlan> {
         self.hand_over(store).await?;
         let id = self.cluster_id.clone();
-        let settled = store.newest(&store.list(&settled_name(&id)).await?).await?.or_fail(&mut Vec::new())?;
-        if has_run(store, &id).await? {
+        let settled = store.newest(&store.list(&final_plan_object_name(&id)).await?).await?.into_result(&mut Vec::new())?;
+        if has_cluster_run(store, &id).await? {
             return Ok(settled.unwrap_or(self));
         }
         let plan = match settled {
             Some(plan) => plan,
-            None if self.is_outdated(store).await? => store.put_once(&settled_name(&id), &self.made_again(store, now_ms).await?).await?,
-            None => store.put_once(&settled_name(&id), &self).await?,
+            None if self.is_outdated(store).await? => store.put_if_absent(&final_plan_object_name(&id), &self.rebuild_plan(store, now_ms).await?).await?,
+            None => store.put_if_absent(&final_plan_object_name(&id), &self).await?,
         };
-        plan.back_up(store, SNAPSHOT.end_offset - 1).await?;
+        plan.back_up(store, INITIAL_SNAPSHOT_ID.end_offset - 1).await?;
         Ok(plan)
     }
 
@@ -311,8 +311,8 @@ impl Plan {
         for it in &self.partitions {
             let Some(planned) = it.index.as_ref().filter(|index| index.part_count() > 1) else { continue };
             parts.push(
-                current(move || async move {
-                    let newest = Index::load(store, it.topic_id, it.partition, &mut Vec::new()).await?;
+                retry_if_replaced(move || async move {
+                    let newest = BackupIndex::load(store, it.topic_id, it.partition, &mut Vec::new()).await?;
                     Ok(newest.is_some_and(|newest| newest.keeps_pieces_of(planned)))
                 })
                 .boxed(),
@@ -322,8 +322,8 @@ impl Plan {
         Ok(has_gone_on || run_concurrently(32, parts).await?.contains(&false))
     }
 
-    async fn made_again(&self, store: &Store, now_ms: i64) -> Result<Plan> {
-        let request = Request {
+    async fn rebuild_plan(&self, store: &Store, now_ms: i64) -> Result<RestorePlan> {
+        let request = RestoreRequest {
             cluster_id: self.cluster_id.clone(),
             of_cluster: Some(self.old_cluster_id.clone()),
             brokers: Some(self.brokers.iter().copied().collect()),
@@ -333,15 +333,15 @@ impl Plan {
             added_topics: self.added_topics.clone(),
             now_ms,
         };
-        let plan = Plan { old_owner: self.old_owner.clone(), ..Plan::make(store, &request).await? };
+        let plan = RestorePlan { old_owner: self.old_owner.clone(), ..RestorePlan::build(store, &request).await? };
         plan.save_logs(store).await?;
         Ok(plan)
     }
 
     /// Stores a backup of the new cluster that comes before all its own.
     async fn back_up(&self, store: &Store, version: i64) -> Result<()> {
-        store.put_once(&positions_name(&self.cluster_id, version), &self.positions).await?;
-        store.put_once(&cluster::metadata_name(&self.cluster_id, version), &self.metadata).await.map(drop)
+        store.put_if_absent(&offsets_object_name(&self.cluster_id, version), &self.positions).await?;
+        store.put_if_absent(&cluster::metadata_object_name(&self.cluster_id, version), &self.metadata).await.map(drop)
     }
 
     async fn hand_over(&self, store: &Store) -> Result<()> {
@@ -351,31 +351,31 @@ impl Plan {
         }
         if owner != self.old_owner {
             let owner = owner.unwrap_or_else(|| "nobody".to_owned());
-            return Err(failed(format!(
+            return Err(backup_error(format!(
                 "cluster {owner} took ownership of the bucket after the restore as {id} began; retry with another --cluster-id"
             )));
         }
         // The owner always has a backup, even if it is lost again before it starts.
         self.back_up(store, 0).await?;
-        Ok(marker::hand_over(&store.storage, id).await?)
+        Ok(marker::transfer_ownership(&store.storage, id).await?)
     }
 }
 
 /// Returns the id of the cluster to restore.
-async fn old_cluster(store: &Store, request: &Request, owner: Option<&String>) -> Result<String> {
+async fn source_cluster_id(store: &Store, request: &RestoreRequest, owner: Option<&String>) -> Result<String> {
     let Some(old) = request.of_cluster.as_ref().or(owner) else {
-        return Err(failed(format!("no cluster owns {}; {}", store.storage.bucket(), cluster::advice(store).await?)));
+        return Err(backup_error(format!("no cluster owns {}; {}", store.storage.bucket(), cluster::missing_backup_advice(store).await?)));
     };
     let new = &request.cluster_id;
     // Another node may just have stored the plan for `new`, and then that one counts.
-    let has_plan = !store.list(&name(new)).await?.is_empty();
-    if !has_plan && (owner == Some(new) || has_run(store, new).await?) {
-        return Err(failed(format!("the id {new} was used before; make a new --cluster-id with 'ottla storage random-uuid'")));
+    let has_plan = !store.list(&plan_object_name(new)).await?.is_empty();
+    if !has_plan && (owner == Some(new) || has_cluster_run(store, new).await?) {
+        return Err(backup_error(format!("the id {new} was used before; make a new --cluster-id with 'ottla storage random-uuid'")));
     }
-    if !has_plan && request.of_cluster.is_none() && !store.list(&name(old)).await?.is_empty() && !has_run(store, old).await? {
-        return Err(failed(format!(
+    if !has_plan && request.of_cluster.is_none() && !store.list(&plan_object_name(old)).await?.is_empty() && !has_cluster_run(store, old).await? {
+        return Err(backup_error(format!(
             "a restore as the cluster {old} has begun; go on with --cluster-id {old}, or give it up and begin again with --of-cluster {}",
-            store.get::<Plan>(&name(old)).await?.old_cluster_id
+            store.get::<RestorePlan>(&plan_object_name(old)).await?.old_cluster_id
         )));
     }
     Ok(old.clone())
@@ -383,7 +383,7 @@ async fn old_cluster(store: &Store, request: &Request, owner: Option<&String>) -
 
 /// Returns whether a cluster was restored, judging by its very high producer ids.
 pub fn is_restored(image: &MetadataImage) -> bool {
-    image.producer_ids.next_producer_id >= Some(PRODUCER_ID_STEP)
+    image.producer_ids.next_producer_id >= Some(PRODUCER_ID_BUMP)
 }
 
 /// Returns whether a broker that registers is not as the restore has left it, while a partition of its
@@ -399,9 +399,9 @@ pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epo
 
 /// Fails if the bucket was taken for this cluster with encryption keys and `store` has none, so that a
 /// broker would upload plain text.
-pub async fn check_has_keys(store: &Store, cluster_id: &str) -> Result<()> {
-    if !store.is_encrypted() && store.is_sealed(&positions_name(cluster_id, 0)).await? {
-        return Err(failed(
+pub async fn check_encryption_keys(store: &Store, cluster_id: &str) -> Result<()> {
+    if !store.is_encrypted() && store.is_sealed(&offsets_object_name(cluster_id, 0)).await? {
+        return Err(backup_error(
             "this cluster was restored from an encrypted bucket, and this broker has no keys; restart it with the cluster's \
              rsm.config.encryption.*",
         ));
@@ -410,7 +410,7 @@ pub async fn check_has_keys(store: &Store, cluster_id: &str) -> Result<()> {
 }
 
 /// Returns a partition as it is after all its brokers have stopped cleanly.
-fn stopped(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> PartitionRegistration {
+fn stopped_partition(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> PartitionRegistration {
     let (isr, elr) = if has_elr { (Vec::new(), replicas.clone()) } else { (replicas.iter().copied().take(1).collect(), Vec::new()) };
     PartitionRegistration {
         directories: vec![directory::UNASSIGNED; replicas.len()],
@@ -429,10 +429,10 @@ fn stopped(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> PartitionReg
 
 /// Returns the first positions of the new cluster. Each keeps the time up to which its log is complete,
 /// which only those of gone replicas can.
-fn positions(backup: &Backup, partitions: &[RestoredPartition], configs: Configs) -> Positions {
+fn initial_offsets(backup: &Backup, partitions: &[RestoredPartition], configs: Configs) -> BrokerOffsets {
     let time_ms = backup.time_ms();
     let restored = partitions.iter().map(|it| {
-        let position = Position {
+        let position = ReplicaOffsets {
             topic_id: it.topic_id,
             partition: it.partition,
             leader_epoch: it.leader_epoch,
@@ -444,5 +444,5 @@ fn positions(backup: &Backup, partitions: &[RestoredPartition], configs: Configs
     });
     let deleted: BTreeSet<Uuid> = backup.metadata.deleted.iter().map(|topic| topic.id).collect_set();
     let gone = backup.positions.values().filter(|(_, position)| deleted.contains(&position.topic_id)).copied();
-    Positions { time_ms, present: Vec::new(), gone: restored.chain(gone).collect(), configs }
+    BrokerOffsets { time_ms, present: Vec::new(), gone: restored.chain(gone).collect(), configs }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::storage::config::LogConfig;
 use ottla_log::storage::log::Log;
 use ottla_log::storage::log_dirs::LogDirs;
@@ -10,10 +10,10 @@ use ottla_wire::protocol::batch::{BatchBuilder, Batches};
 use ottla_wire::protocol::compression::Compression;
 
 use super::partition::RestoredPartition;
-use super::store::{MAX_REPLACEMENTS, Result, Store, blocking, failed};
+use super::store::{MAX_READ_RETRIES, Result, Store, run_blocking, backup_error};
 use crate::OpenTxn;
 
-const CORRECTIONS_IN_BATCH: usize = 100;
+const OFFSET_FIXES_PER_BATCH: usize = 100;
 
 /// The running cluster that may replace backups while a restore reads them.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,18 +26,18 @@ pub enum LiveCluster {
 
 /// Creates a log in each of `dirs`. `time_ms` is that of the markers, which must be equal on all
 /// replicas. If a later backup is used, `partition` says so afterwards. The caller makes the logs durable.
-pub async fn create(
+pub async fn create_logs(
     store: &Store,
     dirs: Vec<Arc<LogDirs>>,
     partition: &mut RestoredPartition,
     time_ms: i64,
     running: Option<LiveCluster>,
 ) -> Result<Vec<Arc<Log>>> {
-    let filled = fill(store, dirs, partition, time_ms, running).await;
-    filled.map_err(|error| failed(format!("cannot restore {}: {error}", partition.name())))
+    let filled = fill_logs(store, dirs, partition, time_ms, running).await;
+    filled.map_err(|error| backup_error(format!("cannot restore {}: {error}", partition.name())))
 }
 
-async fn fill(
+async fn fill_logs(
     store: &Store,
     dirs: Vec<Arc<LogDirs>>,
     partition: &mut RestoredPartition,
@@ -45,53 +45,53 @@ async fn fill(
     running: Option<LiveCluster>,
 ) -> Result<Vec<Arc<Log>>> {
     let planned = partition.clone();
-    let logs: Vec<Arc<Log>> = blocking(move || dirs.iter().map(|dirs| begin(dirs, &planned)).collect()).await?;
+    let logs: Vec<Arc<Log>> = run_blocking(move || dirs.iter().map(|dirs| create_empty_log(dirs, &planned)).collect()).await?;
     let (mut restored, mut replacements) = (partition.clone(), 0);
     while let Err(error) = download(store, &logs, &restored).await {
-        if !error.is_gone() || running.is_none() || replacements == MAX_REPLACEMENTS {
+        if !error.is_gone() || running.is_none() || replacements == MAX_READ_RETRIES {
             return Err(error);
         }
         if running == Some(LiveCluster::OldCluster) && partition.has_source_offsets {
-            return Err(failed(format!("{error}; the running cluster may have just replaced the backup, so run the restore again")));
+            return Err(backup_error(format!("{error}; the running cluster may have just replaced the backup, so run the restore again")));
         }
-        restored = restored.renewed(store).await?.ok_or(error)?;
+        restored = restored.with_newer_backup(store).await?.ok_or(error)?;
         replacements += 1;
         let start = restored.log_start_offset;
-        on_each(&logs, move |log| log.truncate_fully_and_start_at(start).map_err(failed)).await?;
+        for_each_log(&logs, move |log| log.truncate_fully_and_start_at(start).map_err(backup_error)).await?;
     }
     if running == Some(LiveCluster::NewCluster) && replacements > 0 {
         // The leader's log has the markers and the corrections already.
-        on_each(&logs, move |log| commit(log, &restored)).await?;
+        for_each_log(&logs, move |log| commit(log, &restored)).await?;
     } else {
         partition.clone_from(&restored);
-        on_each(&logs, move |log| end(log, &restored, time_ms)).await?;
+        for_each_log(&logs, move |log| finalize_log(log, &restored, time_ms)).await?;
     }
     Ok(logs)
 }
 
-async fn on_each(logs: &[Arc<Log>], work: impl Fn(&Log) -> Result<()> + Send + 'static) -> Result<()> {
+async fn for_each_log(logs: &[Arc<Log>], work: impl Fn(&Log) -> Result<()> + Send + 'static) -> Result<()> {
     let logs = logs.to_vec();
-    blocking(move || logs.iter().try_for_each(|log| work(log))).await
+    run_blocking(move || logs.iter().try_for_each(|log| work(log))).await
 }
 
 async fn download(store: &Store, logs: &[Arc<Log>], partition: &RestoredPartition) -> Result<()> {
     let Some(index) = &partition.index else { return Ok(()) };
     for number in 0..index.part_count() {
         let part = index.part(store, number).await?;
-        on_each(logs, move |log| append(log, &part)).await?;
+        for_each_log(logs, move |log| append(log, &part)).await?;
     }
     Ok(())
 }
 
-fn begin(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc<Log>> {
+fn create_empty_log(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc<Log>> {
     // The log gets its topic's configs when the broker begins to serve it.
     let config = Arc::new(LogConfig { retention_ms: -1, retention_bytes: -1, ..LogConfig::default() });
-    let log = dirs.create(&partition.name(), partition.topic_id, None, config).map_err(failed)?;
+    let log = dirs.create(&partition.name(), partition.topic_id, None, config).map_err(backup_error)?;
     if let Some((leader_epoch_checkpoint, producer_snapshot)) = partition.tiered.clone() {
-        let end = RemoteEnd { next_offset: partition.end_offset, leader_epoch_checkpoint, producer_snapshot };
-        log.continue_after(partition.log_start_offset, &end).map_err(failed)?;
+        let end = RemoteEndState { next_offset: partition.end_offset, leader_epoch_checkpoint, producer_snapshot };
+        log.continue_after(partition.log_start_offset, &end).map_err(backup_error)?;
     } else if partition.log_start_offset > 0 {
-        log.truncate_fully_and_start_at(partition.log_start_offset).map_err(failed)?;
+        log.truncate_fully_and_start_at(partition.log_start_offset).map_err(backup_error)?;
     }
     Ok(log)
 }
@@ -99,9 +99,9 @@ fn begin(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc<Log>> {
 /// Appends batch by batch, because those of a compacted log may lie too far apart for one segment.
 fn append(log: &Log, batches: &[u8]) -> Result<()> {
     for batch in Batches::new(batches) {
-        let batch = batch.map_err(failed)?;
+        let batch = batch.map_err(backup_error)?;
         if batch.header().last_offset() >= log.log_start_offset() {
-            log.append_as_follower(batch.bytes()).map_err(failed)?;
+            log.append_as_follower(batch.bytes()).map_err(backup_error)?;
         }
     }
     log.update_high_watermark(log.log_end_offset());
@@ -111,15 +111,15 @@ fn append(log: &Log, batches: &[u8]) -> Result<()> {
 /// Commits the log as the bucket has it.
 fn commit(log: &Log, partition: &RestoredPartition) -> Result<()> {
     if log.log_end_offset() != partition.end_offset {
-        return Err(failed(format!("the restored log ends at offset {}, expected {}", log.log_end_offset(), partition.end_offset)));
+        return Err(backup_error(format!("the restored log ends at offset {}, expected {}", log.log_end_offset(), partition.end_offset)));
     }
     log.update_high_watermark(log.log_end_offset());
     // The first batch may begin before the log does.
-    log.maybe_increment_log_start_offset(partition.log_start_offset).map(drop).map_err(failed)
+    log.maybe_increment_log_start_offset(partition.log_start_offset).map(drop).map_err(backup_error)
 }
 
 /// Ends the orphaned open transactions, appends the corrections, and commits the log.
-fn end(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Result<()> {
+fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Result<()> {
     commit(log, partition)?;
     let active = log.active_producers();
     for producer in &partition.producers {
@@ -127,19 +127,19 @@ fn end(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Result<()> {
         let coordinator_epoch = active.iter().find(|it| it.producer_id == producer.id).map_or(0, |it| it.coordinator_epoch.max(0));
         let (producer_id, producer_epoch, is_aborted) = (producer.id, producer.epoch, producer.is_aborted);
         let open = OpenTxn { producer_id, producer_epoch, coordinator_epoch, first_offset, is_aborted };
-        log.append_as_follower(&open.marker(log.log_end_offset(), partition.leader_epoch, time_ms).map_err(failed)?).map_err(failed)?;
+        log.append_as_follower(&open.marker(log.log_end_offset(), partition.leader_epoch, time_ms).map_err(backup_error)?).map_err(backup_error)?;
     }
-    for corrections in partition.corrections.chunks(CORRECTIONS_IN_BATCH) {
+    for corrections in partition.corrections.chunks(OFFSET_FIXES_PER_BATCH) {
         let mut batch =
             BatchBuilder::new(Compression::None).base_offset(log.log_end_offset()).partition_leader_epoch(partition.leader_epoch);
         for (timestamp, (key, value)) in corrections {
-            batch.append(*timestamp, Some(&key[..]), Some(&value[..]), &[]).map_err(failed)?;
+            batch.append(*timestamp, Some(&key[..]), Some(&value[..]), &[]).map_err(backup_error)?;
         }
-        log.append_as_follower(&batch.finish().map_err(failed)?).map_err(failed)?;
+        log.append_as_follower(&batch.finish().map_err(backup_error)?).map_err(backup_error)?;
     }
     log.update_high_watermark(log.log_end_offset());
     if log.last_stable_offset() < log.log_end_offset() {
-        return Err(failed(format!("the transaction at offset {} has no commit or abort marker", log.last_stable_offset())));
+        return Err(backup_error(format!("the transaction at offset {} has no commit or abort marker", log.last_stable_offset())));
     }
     Ok(())
 }

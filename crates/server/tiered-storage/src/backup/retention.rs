@@ -23,11 +23,11 @@ const RETENTION_MS: &str = "log.retention.ms";
 const RETENTION_BYTES: &str = "log.retention.bytes";
 const CLEANUP_POLICY: &str = "log.cleanup.policy";
 const COMPACTION_LAG: &str = "log.cleaner.min.compaction.lag.ms";
-const DELETED_TOPICS: &str = "remote.log.deleted.topic.retention.ms";
+const DELETED_TOPIC_RETENTION: &str = "remote.log.deleted.topic.retention.ms";
 const YEAR_MS: &str = "31536000000";
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum SettingKind {
     /// A higher value keeps more, and a negative one everything.
     Limit,
     /// A limit that removes only records which the bucket has.
@@ -39,32 +39,32 @@ enum Kind {
 }
 
 #[derive(Clone, Copy)]
-struct Setting {
+struct RetentionSetting {
     name: &'static str,
-    kind: Kind,
+    kind: SettingKind,
     /// The value that keeps the most.
     safest: &'static str,
 }
 
-const SETTINGS: [Setting; 11] = [
-    Setting { name: RETENTION_MS, kind: Kind::Limit, safest: "-1" },
-    Setting { name: RETENTION_BYTES, kind: Kind::Limit, safest: "-1" },
-    Setting { name: "log.local.retention.ms", kind: Kind::LocalLimit, safest: "-2" },
-    Setting { name: "log.local.retention.bytes", kind: Kind::LocalLimit, safest: "-2" },
-    Setting { name: CLEANUP_POLICY, kind: Kind::Policy, safest: "" },
-    Setting { name: COMPACTION_LAG, kind: Kind::Limit, safest: "9223372036854775807" },
+const SETTINGS: [RetentionSetting; 11] = [
+    RetentionSetting { name: RETENTION_MS, kind: SettingKind::Limit, safest: "-1" },
+    RetentionSetting { name: RETENTION_BYTES, kind: SettingKind::Limit, safest: "-1" },
+    RetentionSetting { name: "log.local.retention.ms", kind: SettingKind::LocalLimit, safest: "-2" },
+    RetentionSetting { name: "log.local.retention.bytes", kind: SettingKind::LocalLimit, safest: "-2" },
+    RetentionSetting { name: CLEANUP_POLICY, kind: SettingKind::Policy, safest: "" },
+    RetentionSetting { name: COMPACTION_LAG, kind: SettingKind::Limit, safest: "9223372036854775807" },
     // The cleaner writes this deadline into batches, so an endless one could not be undone.
-    Setting { name: "log.cleaner.delete.retention.ms", kind: Kind::Limit, safest: YEAR_MS },
-    Setting { name: "log.cleaner.enable", kind: Kind::Choice, safest: "false" },
+    RetentionSetting { name: "log.cleaner.delete.retention.ms", kind: SettingKind::Limit, safest: YEAR_MS },
+    RetentionSetting { name: "log.cleaner.enable", kind: SettingKind::Choice, safest: "false" },
     // With `CreateTime`, a record with an old timestamp expires at once.
-    Setting { name: "log.message.timestamp.type", kind: Kind::Choice, safest: "LogAppendTime" },
-    Setting { name: "offsets.retention.minutes", kind: Kind::Limit, safest: "2147483647" },
-    Setting { name: DELETED_TOPICS, kind: Kind::Limit, safest: YEAR_MS },
+    RetentionSetting { name: "log.message.timestamp.type", kind: SettingKind::Choice, safest: "LogAppendTime" },
+    RetentionSetting { name: "offsets.retention.minutes", kind: SettingKind::Limit, safest: "2147483647" },
+    RetentionSetting { name: DELETED_TOPIC_RETENTION, kind: SettingKind::Limit, safest: YEAR_MS },
 ];
 
-impl Setting {
+impl RetentionSetting {
     /// Returns the value of a broker with these properties and no dynamic configs.
-    fn in_properties(self, properties: &Properties) -> String {
+    fn static_value(self, properties: &Properties) -> String {
         let value = |name: &str| {
             let definition = config::broker().get(name)?;
             properties.get(name).map_or_else(|| definition.default_value(), |text| definition.parse(text)).ok()
@@ -80,7 +80,7 @@ impl Setting {
 
     /// Returns the dynamic value for a broker, and the resource that has it. Only the broker can resolve
     /// a reference to a config provider, so that counts as the safest value.
-    fn in_image(self, image: &MetadataImage, broker_id: i32) -> Option<(ConfigResource, String)> {
+    fn dynamic_value(self, image: &MetadataImage, broker_id: i32) -> Option<(ConfigResource, String)> {
         let definition = config::broker().get(self.name).filter(|_| self.is_dynamic())?;
         [ConfigResource::broker(broker_id), ConfigResource::broker_default()].into_iter().find_map(|resource| {
             let value = definition.parse(image.configs.value(&resource, self.name)?).ok().and_then(|value| value.to_text());
@@ -96,65 +96,65 @@ impl Setting {
     fn merge(self, first: &str, second: &str) -> String {
         let limit = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
         match self.kind {
-            Kind::Policy => Vec::from_iter(first.split(',').filter(|policy| second.split(',').any(|other| other == *policy))).join(","),
-            Kind::Limit | Kind::LocalLimit if limit(second) > limit(first) => second.to_owned(),
-            Kind::Choice if second == self.safest => second.to_owned(),
+            SettingKind::Policy => Vec::from_iter(first.split(',').filter(|policy| second.split(',').any(|other| other == *policy))).join(","),
+            SettingKind::Limit | SettingKind::LocalLimit if limit(second) > limit(first) => second.to_owned(),
+            SettingKind::Choice if second == self.safest => second.to_owned(),
             _ => first.to_owned(),
         }
     }
 
     fn deletes_more(self, new: &str, old: &str) -> bool {
-        self.kind != Kind::LocalLimit && self.merge(new, old) != new
+        self.kind != SettingKind::LocalLimit && self.merge(new, old) != new
     }
 }
 
 /// Returns what a broker with these properties stores in its backup.
-pub fn configs_of(properties: &Properties) -> Configs {
-    SETTINGS.iter().map(|setting| (setting.name.to_owned(), setting.in_properties(properties))).collect()
+pub fn configs_to_back_up(properties: &Properties) -> Configs {
+    SETTINGS.iter().map(|setting| (setting.name.to_owned(), setting.static_value(properties))).collect()
 }
 
-fn find<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
+fn find_value<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
     configs.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
 }
 
 /// What a restore needs from the properties of the new brokers.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Retention {
+pub struct RequiredRetention {
     /// Whether the user has given the properties, so that the restore checks them and overrides none.
     pub(super) has_properties: bool,
     /// The old values of the configs that the restored metadata does not set for every broker.
     pub(super) required: Configs,
 }
-stored!(Retention: has_properties, required);
+stored!(RequiredRetention: has_properties, required);
 
-impl Retention {
+impl RequiredRetention {
     /// Returns a `NAME=VALUE` for each config by which a broker with these properties would delete more
     /// than the old cluster.
-    pub fn missing_in(&self, properties: &Properties) -> Vec<String> {
+    pub fn unmet_settings(&self, properties: &Properties) -> Vec<String> {
         let missing = SETTINGS.iter().filter_map(|setting| {
-            let old = find(&self.required, setting.name)?;
-            setting.deletes_more(&setting.in_properties(properties), old).then(|| format!("{}={old}", setting.name))
+            let old = find_value(&self.required, setting.name)?;
+            setting.deletes_more(&setting.static_value(properties), old).then(|| format!("{}={old}", setting.name))
         });
         missing.collect()
     }
 }
 
-pub(super) struct Restored {
-    pub(super) retention: Retention,
+pub(super) struct RestoredConfigs {
+    pub(super) retention: RequiredRetention,
     /// The dynamic configs to add to the metadata.
     pub(super) records: Vec<VersionedRecord>,
     pub(super) warnings: Vec<String>,
 }
 
 /// Computes the configs with which `new_brokers` retain all that the old brokers did.
-pub(super) fn restore(
+pub(super) fn restore_configs(
     backup: &Backup,
     image: &MetadataImage,
     partitions: &[RestoredPartition],
     new_brokers: &[i32],
     has_properties: bool,
-) -> Restored {
-    let (old_brokers, protections) = (brokers_of(image), protections(backup, image, partitions));
+) -> RestoredConfigs {
+    let (old_brokers, protections) = (brokers_of(image), protective_configs(backup, image, partitions));
     let (mut required, mut records, mut notes) = (Configs::new(), Vec::new(), RetentionNotices::default());
     for setting in SETTINGS {
         let name = setting.name;
@@ -166,7 +166,7 @@ pub(super) fn restore(
         let known = protection.into_iter().chain(values.into_iter().filter_map(|(_, value)| value));
         let Some(old) = known.reduce(|first, second| setting.merge(&first, &second)) else { continue };
 
-        let dynamic: BTreeSet<_> = new_brokers.iter().map(|&id| setting.in_image(image, id)).collect_set();
+        let dynamic: BTreeSet<_> = new_brokers.iter().map(|&id| setting.dynamic_value(image, id)).collect_set();
         for (resource, value) in dynamic.iter().flatten().filter(|(_, value)| setting.deletes_more(value, &old)) {
             records.push(config_record(resource, name, &old));
             let whose = if resource.name.is_empty() { "all brokers".to_owned() } else { format!("broker {}", resource.name) };
@@ -175,10 +175,10 @@ pub(super) fn restore(
         if !dynamic.contains(&None) {
             continue;
         }
-        let (default, pair) = (setting.in_properties(&Properties::new()), (name.to_owned(), old.clone()));
+        let (default, pair) = (setting.static_value(&Properties::new()), (name.to_owned(), old.clone()));
         // A lower limit is left out, because it would expire an old backup's records before the user
         // can react.
-        let is_needed = setting.deletes_more(&default, &old) || (matches!(setting.kind, Kind::Policy | Kind::LocalLimit) && old != default);
+        let is_needed = setting.deletes_more(&default, &old) || (matches!(setting.kind, SettingKind::Policy | SettingKind::LocalLimit) && old != default);
         if is_protection || (is_needed && !has_properties && setting.is_dynamic()) {
             records.push(config_record(&ConfigResource::broker_default(), name, &old));
             if is_protection { &mut notes.protected } else { &mut notes.restored }.push(pair);
@@ -191,25 +191,25 @@ pub(super) fn restore(
         }
         required.push(pair);
     }
-    Restored { retention: Retention { has_properties, required }, records, warnings: notes.warnings() }
+    RestoredConfigs { retention: RequiredRetention { has_properties, required }, records, warnings: notes.warnings() }
 }
 
 /// Returns the value that was in effect on an old broker, if the backup has it.
-fn old_value(setting: Setting, backup: &Backup, image: &MetadataImage, broker_id: i32) -> Option<String> {
+fn old_value(setting: RetentionSetting, backup: &Backup, image: &MetadataImage, broker_id: i32) -> Option<String> {
     // A restored cluster that has not run has only what its restore has stored.
     let has_run = backup.configs.keys().any(|id| *id != NO_BROKER);
-    let stored = || find(backup.configs.get(&if has_run { broker_id } else { NO_BROKER })?, setting.name).map(str::to_owned);
+    let stored = || find_value(backup.configs.get(&if has_run { broker_id } else { NO_BROKER })?, setting.name).map(str::to_owned);
     // In the backup of an earlier release, each deleted topic shows how long it was to be kept.
     let of_deleted = || {
         let periods = backup.metadata.deleted.iter().map(|topic| topic.kept_until_ms.saturating_sub(topic.deleted_ms).max(0));
-        periods.max().filter(|_| setting.name == DELETED_TOPICS).map(|ms| ms.to_string())
+        periods.max().filter(|_| setting.name == DELETED_TOPIC_RETENTION).map(|ms| ms.to_string())
     };
-    setting.in_image(image, broker_id).map(|(_, value)| value).or_else(stored).or_else(of_deleted)
+    setting.dynamic_value(image, broker_id).map(|(_, value)| value).or_else(stored).or_else(of_deleted)
 }
 
 /// Returns the broker configs on which records in the bucket depend, because their topic has no value of
 /// its own. Each has the value that protects them, or `None` for its safest one.
-fn protections(backup: &Backup, image: &MetadataImage, partitions: &[RestoredPartition]) -> BTreeMap<&'static str, Option<&'static str>> {
+fn protective_configs(backup: &Backup, image: &MetadataImage, partitions: &[RestoredPartition]) -> BTreeMap<&'static str, Option<&'static str>> {
     let with_records = partitions.iter().filter(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
     let with_records: BTreeSet<(&str, bool)> = with_records.map(|it| (it.topic.as_str(), it.index.is_some())).collect_set();
     let compacted: BTreeSet<Uuid> = backup.positions.values().filter(|(_, it)| it.is_compacted).map(|(_, it)| it.topic_id).collect_set();
@@ -218,8 +218,8 @@ fn protections(backup: &Backup, image: &MetadataImage, partitions: &[RestoredPar
     for (configs, is_compacted) in
         with_records.into_iter().map(|(name, is_compacted)| (topic_configs(image, name), is_compacted)).chain(deleted)
     {
-        let inherits = |name: &str| find(&configs, name).is_none();
-        let may_expire = find(&configs, "cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+        let inherits = |name: &str| find_value(&configs, name).is_none();
+        let may_expire = find_value(&configs, "cleanup.policy").is_none_or(|policy| policy.contains("delete"));
         let cases = [
             (may_expire && inherits("retention.ms"), RETENTION_MS, None),
             (may_expire && inherits("retention.bytes"), RETENTION_BYTES, None),

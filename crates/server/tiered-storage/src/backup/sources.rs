@@ -18,20 +18,20 @@ use super::store::{Result, Store, run_concurrently};
 use super::unknown::UnknownTopic;
 
 /// How far the clocks of workers and brokers may differ.
-const SKEW_MS: i64 = 5000;
+const MAX_CLOCK_SKEW_MS: i64 = 5000;
 /// The prefix of the placeholder that replaces an unsafe source offset.
 const PLACEHOLDER_PREFIX: &str = "ottla restore has held this offset back, because records from before it may be lost: ";
 
 /// A source connector whose offsets were ahead of its output, or may have been.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Connector {
+pub struct AffectedConnector {
     pub name: String,
     pub offsets_topic: String,
     /// Those of its topics that may lack records.
     pub topics: Vec<String>,
     pub offsets: Vec<SourceOffset>,
 }
-stored!(Connector: name, offsets_topic, topics, offsets);
+stored!(AffectedConnector: name, offsets_topic, topics, offsets);
 
 /// A source partition with its last and restored offsets, all as JSON.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -52,7 +52,7 @@ fn parse_key(key: &[u8]) -> Option<(String, Value)> {
     }
 }
 
-fn has_only(partition: &Value, fields: &[&str]) -> bool {
+fn has_only_fields(partition: &Value, fields: &[&str]) -> bool {
     partition.as_object().is_some_and(|all| all.len() == fields.len() && fields.iter().all(|field| all.contains_key(*field)))
 }
 
@@ -63,7 +63,7 @@ fn parse_placeholder(value: &[u8]) -> Option<String> {
 
 /// What is known of the topics that the connectors write.
 #[derive(Default)]
-struct Outputs {
+struct OutputTopics {
     /// By topic: for each partition the time up to which it is complete.
     complete_until_ms: BTreeMap<String, Vec<i64>>,
     /// By connector: the topics in its status, and the time up to which that list is complete.
@@ -72,12 +72,12 @@ struct Outputs {
     lacks_a_name: bool,
 }
 
-impl Outputs {
+impl OutputTopics {
     async fn read_status(&mut self, store: &Store, topic: &[RestoredPartition]) -> Result<()> {
         let until_ms = topic.iter().map(|partition| partition.complete_until_ms).min().unwrap_or(0);
         for index in topic.iter().filter_map(|partition| partition.index.as_ref()) {
             index
-                .each_record(store, &mut |record| {
+                .for_each_record(store, &mut |record| {
                     let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
                     let used = key.strip_prefix("status-topic-").and_then(|names| names.split_once(":connector-"));
                     if let Some(connector) = used.map(|(_, connector)| connector).or(key.strip_prefix("status-connector-")) {
@@ -101,7 +101,7 @@ impl Outputs {
         };
         // MirrorMaker keeps a partition's number, and at most puts something before the topic's name.
         let mut only = None;
-        if has_only(partition, &["cluster", "topic", "partition"])
+        if has_only_fields(partition, &["cluster", "topic", "partition"])
             && let Some(source) = partition["topic"].as_str()
             && topics.iter().any(|topic| topic.ends_with(source))
         {
@@ -119,11 +119,11 @@ impl Outputs {
 }
 
 fn is_covered(timestamp: i64, until_ms: i64) -> bool {
-    until_ms == i64::MAX || (0..=until_ms.saturating_sub(SKEW_MS)).contains(&timestamp)
+    until_ms == i64::MAX || (0..=until_ms.saturating_sub(MAX_CLOCK_SKEW_MS)).contains(&timestamp)
 }
 
 /// The records of one key in one partition.
-struct Versions {
+struct KeyVersions {
     connector: String,
     partition: Value,
     until_ms: i64,
@@ -134,15 +134,15 @@ struct Versions {
 }
 
 /// By key: its versions in each partition that has it.
-type Keys = BTreeMap<Bytes, Vec<(usize, Versions)>>;
+type VersionsByKey = BTreeMap<Bytes, Vec<(usize, KeyVersions)>>;
 
 /// Returns the keys of a topic, or `None` if it is not Connect's.
-async fn read_offsets(store: &Store, topic: &[RestoredPartition], outputs: &Outputs) -> Result<Option<Keys>> {
-    let (mut keys, mut has_other_keys) = (Keys::new(), false);
+async fn read_offsets(store: &Store, topic: &[RestoredPartition], outputs: &OutputTopics) -> Result<Option<VersionsByKey>> {
+    let (mut keys, mut has_other_keys) = (VersionsByKey::new(), false);
     for (at, restored) in topic.iter().enumerate() {
         let Some(index) = &restored.index else { continue };
         index
-            .each_record(store, &mut |record| {
+            .for_each_record(store, &mut |record| {
                 let key = record.key.unwrap_or_default();
                 if keys.get(&key).and_then(|places| places.last()).is_none_or(|(place, _)| *place != at) {
                     let Some((connector, partition)) = parse_key(&key) else {
@@ -150,7 +150,7 @@ async fn read_offsets(store: &Store, topic: &[RestoredPartition], outputs: &Outp
                         return Ok(());
                     };
                     let until_ms = outputs.of(&connector, &partition).iter().map(|(_, until_ms)| *until_ms).min().unwrap_or(i64::MAX);
-                    let versions = Versions { connector, partition, until_ms, last_ms: 0, last: None, covered: None };
+                    let versions = KeyVersions { connector, partition, until_ms, last_ms: 0, last: None, covered: None };
                     keys.entry(key.clone()).or_default().push((at, versions));
                 }
                 let Some((_, versions)) = keys.get_mut(&key).and_then(|places| places.last_mut()) else { return Ok(()) };
@@ -163,15 +163,15 @@ async fn read_offsets(store: &Store, topic: &[RestoredPartition], outputs: &Outp
             .await?;
     }
     let has_status = keys.values().flatten().any(|(_, versions)| outputs.tracked.contains_key(&versions.connector));
-    Ok((has_status || (is_named_for_offsets(topic) && !has_other_keys)).then_some(keys))
+    Ok((has_status || (has_offsets_topic_name(topic) && !has_other_keys)).then_some(keys))
 }
 
-fn is_named_for_offsets(topic: &[RestoredPartition]) -> bool {
+fn has_offsets_topic_name(topic: &[RestoredPartition]) -> bool {
     topic[0].topic.to_ascii_lowercase().contains("offset")
 }
 
 /// Adds the corrections to a topic of offsets, and returns the connectors that they concern.
-async fn correct(store: &Store, topic: &mut [RestoredPartition], outputs: &Outputs) -> Result<Vec<Connector>> {
+async fn add_offset_corrections(store: &Store, topic: &mut [RestoredPartition], outputs: &OutputTopics) -> Result<Vec<AffectedConnector>> {
     let Some(keys) = read_offsets(store, topic, outputs).await? else { return Ok(Vec::new()) };
     topic.iter_mut().for_each(|partition| partition.has_source_offsets = true);
     let mut connectors: BTreeMap<&String, (BTreeSet<&str>, Vec<SourceOffset>)> = BTreeMap::new();
@@ -179,9 +179,9 @@ async fn correct(store: &Store, topic: &mut [RestoredPartition], outputs: &Outpu
     for (key, places) in &keys {
         // A key moves when its topic gets more partitions.
         let Some((_, versions)) = places.iter().max_by_key(|(_, versions)| versions.last_ms) else { continue };
-        let Versions { connector, partition, last: Some(last), .. } = versions else { continue };
+        let KeyVersions { connector, partition, last: Some(last), .. } = versions else { continue };
         // MirrorMaker's heartbeats and checkpoints never read their offsets.
-        if has_only(partition, &["sourceClusterAlias", "targetClusterAlias"]) || has_only(partition, &["group", "topic", "partition"]) {
+        if has_only_fields(partition, &["sourceClusterAlias", "targetClusterAlias"]) || has_only_fields(partition, &["group", "topic", "partition"]) {
             continue;
         }
         // A correction has the time of the offset that it stands for, so that a second restore prefers
@@ -202,7 +202,7 @@ async fn correct(store: &Store, topic: &mut [RestoredPartition], outputs: &Outpu
         topics.extend(behind.map(|(topic, _)| topic));
         offsets.push(SourceOffset { partition: partition.to_string(), last, restored });
     }
-    let described = connectors.into_iter().map(|(name, (topics, offsets))| Connector {
+    let described = connectors.into_iter().map(|(name, (topics, offsets))| AffectedConnector {
         name: name.clone(),
         offsets_topic: topic[0].topic.clone(),
         topics: topics.into_iter().map(str::to_owned).collect(),
@@ -222,10 +222,10 @@ async fn sample_key(store: &Store, topic: &[RestoredPartition]) -> Result<Bytes>
 }
 
 /// Corrects the offsets of sources among `partitions`, which are sorted by topic.
-pub(super) async fn fit(store: &Store, partitions: &mut [RestoredPartition], unknown: &[UnknownTopic]) -> Result<Vec<Connector>> {
+pub(super) async fn rewind_source_offsets(store: &Store, partitions: &mut [RestoredPartition], unknown: &[UnknownTopic]) -> Result<Vec<AffectedConnector>> {
     let mut topics: Vec<&mut [RestoredPartition]> = partitions.chunk_by_mut(|a, b| a.topic_id == b.topic_id).collect();
     let keys = run_concurrently(16, topics.iter().map(|topic| sample_key(store, topic).boxed()).collect()).await?;
-    let mut outputs = Outputs { lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()), ..Outputs::default() };
+    let mut outputs = OutputTopics { lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()), ..OutputTopics::default() };
     let mut of_offsets = Vec::new();
     for (topic, key) in topics.iter_mut().zip(&keys) {
         outputs.complete_until_ms.insert(topic[0].topic.clone(), topic.iter().map(|it| it.complete_until_ms).collect());
@@ -238,8 +238,8 @@ pub(super) async fn fit(store: &Store, partitions: &mut [RestoredPartition], unk
     outputs.complete_until_ms.extend(unknown.iter().filter_map(|topic| Some((topic.name.clone()?, vec![0]))));
     let mut connectors = Vec::new();
     // Without any worker's status, only the name can show that a topic is Connect's.
-    for topic in of_offsets.into_iter().filter(|topic| !outputs.tracked.is_empty() || is_named_for_offsets(topic)) {
-        connectors.extend(correct(store, topic, &outputs).await?);
+    for topic in of_offsets.into_iter().filter(|topic| !outputs.tracked.is_empty() || has_offsets_topic_name(topic)) {
+        connectors.extend(add_offset_corrections(store, topic, &outputs).await?);
     }
     Ok(connectors)
 }

@@ -8,12 +8,12 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use ottla_object_storage::Condition;
 
-use super::format::{self, Stored, Unreadable};
+use super::format::{self, BackupCodec, FrameError};
 use crate::{RemoteError, RemoteStorage};
 
 const MAX_OBJECT_BYTES: u64 = 2 << 30;
 /// The maximum number of retries after a running cluster has replaced an object.
-pub(super) const MAX_REPLACEMENTS: usize = 20;
+pub(super) const MAX_READ_RETRIES: usize = 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -40,22 +40,22 @@ impl From<ottla_object_storage::Error> for BackupError {
 
 pub(super) type Result<T> = std::result::Result<T, BackupError>;
 
-pub(super) fn failed(reason: impl Display) -> BackupError {
+pub(super) fn backup_error(reason: impl Display) -> BackupError {
     BackupError::Failed(reason.to_string())
 }
 
 /// Runs work that uses the disk or much CPU time.
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(failed)?
+pub(super) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(backup_error)?
 }
 
 /// Repeats a read during which an object has gone, because a running cluster replaces its backups and
 /// lets segments expire. An object that is missed twice is lost.
-pub(super) async fn current<T, F: Future<Output = Result<T>>>(mut read: impl FnMut() -> F) -> Result<T> {
+pub(super) async fn retry_if_replaced<T, F: Future<Output = Result<T>>>(mut read: impl FnMut() -> F) -> Result<T> {
     let mut missed = BTreeSet::new();
     loop {
         match read().await {
-            Err(error) if error.is_gone() && missed.len() < MAX_REPLACEMENTS && missed.insert(error.to_string()) => {}
+            Err(error) if error.is_gone() && missed.len() < MAX_READ_RETRIES && missed.insert(error.to_string()) => {}
             result => return result,
         }
     }
@@ -73,17 +73,17 @@ pub(super) async fn run_concurrently<T>(width: usize, parts: Vec<BoxFuture<'_, R
 }
 
 /// The newest version of an object that is not damaged.
-pub(super) struct Newest<T> {
+pub(super) struct NewestVersion<T> {
     pub(super) sound: Option<(String, T)>,
     /// What is wrong with the newer ones.
     damage: Vec<String>,
 }
 
-impl<T> Newest<T> {
+impl<T> NewestVersion<T> {
     /// Returns the value, but fails if all versions are corrupt instead of treating it as missing.
-    pub(super) fn or_fail(self, warnings: &mut Vec<String>) -> Result<Option<T>> {
+    pub(super) fn into_result(self, warnings: &mut Vec<String>) -> Result<Option<T>> {
         if let (None, Some(damage)) = (&self.sound, self.damage.first()) {
-            return Err(failed(format!("{damage}, and no older version is intact; restore the object, or delete it to continue without it")));
+            return Err(backup_error(format!("{damage}, and no older version is intact; restore the object, or delete it to continue without it")));
         }
         warnings.extend(self.damage.iter().map(|damage| format!("{damage}; an older version is used")));
         Ok(self.sound.map(|(_, value)| value))
@@ -106,7 +106,7 @@ impl Store {
     }
 
     fn key(&self, name: &str) -> String {
-        self.storage.own_key(&format!("backup/{name}"))
+        self.storage.auxiliary_object_key(&format!("backup/{name}"))
     }
 
     pub(super) fn url(&self, name: &str) -> String {
@@ -126,7 +126,7 @@ impl Store {
         Ok(names.filter(is_ours).map(str::to_owned).collect())
     }
 
-    pub(super) async fn get<T: Stored>(&self, name: &str) -> Result<T> {
+    pub(super) async fn get<T: BackupCodec>(&self, name: &str) -> Result<T> {
         let bytes = match self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await {
             Err(error) if error.is_not_found() => return Err(RemoteError::Missing { object: self.url(name) }.into()),
             bytes => bytes?,
@@ -135,17 +135,17 @@ impl Store {
             (Ok((false, body)), _) => body,
             (Ok((true, body)), Some(keys)) => {
                 let name = name.to_owned();
-                blocking(move || Ok(Bytes::from(keys.open(&name, &body)?))).await?
+                run_blocking(move || Ok(Bytes::from(keys.open(&name, &body)?))).await?
             }
             (Ok((true, _)), None) => {
-                return Err(failed(format!(
+                return Err(backup_error(format!(
                     "{} is encrypted; set the cluster's rsm.config.encryption.* (for a tool, with --remote-config)",
                     self.url(name)
                 )));
             }
-            (Err(Unreadable::Damaged), _) => return Err(self.damaged(name, "its checksum is wrong")),
-            (Err(Unreadable::Version(version)), _) => {
-                return Err(failed(format!("{} has version {version} of the format; use a newer ottla", self.url(name))));
+            (Err(FrameError::Damaged), _) => return Err(self.damaged(name, "its checksum is wrong")),
+            (Err(FrameError::Version(version)), _) => {
+                return Err(backup_error(format!("{} has version {version} of the format; use a newer ottla", self.url(name))));
             }
         };
         format::decode(body).map_err(|error| self.damaged(name, error))
@@ -160,44 +160,44 @@ impl Store {
     }
 
     /// Returns whether this store encrypts with another key than an object has.
-    pub(super) async fn has_old_key(&self, name: &str) -> Result<bool> {
+    pub(super) async fn uses_old_encryption_key(&self, name: &str) -> Result<bool> {
         let Some(keys) = self.storage.keys() else { return Ok(false) };
         let bytes = self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await?;
-        Ok(!format::unframe(name, &bytes).is_ok_and(|(_, body)| keys.is_active_in(&body)))
+        Ok(!format::unframe(name, &bytes).is_ok_and(|(_, body)| keys.uses_active_key(&body)))
     }
 
     /// `versions` are sorted, the oldest first.
-    pub(super) async fn newest<T: Stored>(&self, versions: &[String]) -> Result<Newest<T>> {
+    pub(super) async fn newest<T: BackupCodec>(&self, versions: &[String]) -> Result<NewestVersion<T>> {
         let mut damage = Vec::new();
         for name in versions.iter().rev() {
             match self.get(name).await {
-                Ok(value) => return Ok(Newest { sound: Some((name.clone(), value)), damage }),
+                Ok(value) => return Ok(NewestVersion { sound: Some((name.clone(), value)), damage }),
                 Err(BackupError::Remote(error @ RemoteError::Damaged { .. })) => damage.push(error.to_string()),
                 Err(error) => return Err(error),
             }
         }
-        Ok(Newest { sound: None, damage })
+        Ok(NewestVersion { sound: None, damage })
     }
 
-    async fn pack(&self, name: &str, value: &impl Stored) -> Result<Bytes> {
-        let (body, name) = (format::encode(value).map_err(failed)?, name.to_owned());
+    async fn encode_object(&self, name: &str, value: &impl BackupCodec) -> Result<Bytes> {
+        let (body, name) = (format::encode(value).map_err(backup_error)?, name.to_owned());
         match self.storage.keys().cloned() {
-            Some(keys) => blocking(move || Ok(format::frame(&name, true, &keys.seal(&name, &body)?))).await,
+            Some(keys) => run_blocking(move || Ok(format::frame(&name, true, &keys.seal(&name, &body)?))).await,
             None => Ok(format::frame(&name, false, &body)),
         }
     }
 
     /// Writes an object and reads it back, because the caller may go on to delete an older one.
-    pub(super) async fn put(&self, name: &str, value: &impl Stored) -> Result<()> {
+    pub(super) async fn put(&self, name: &str, value: &impl BackupCodec) -> Result<()> {
         let (bucket, key) = (self.storage.bucket(), self.key(name));
-        bucket.put(&key, self.pack(name, value).await?).await?;
+        bucket.put(&key, self.encode_object(name, value).await?).await?;
         let stored = bucket.get(&key, MAX_OBJECT_BYTES).await?;
         format::unframe(name, &stored).map(drop).map_err(|_| self.damaged(name, "the object read back differs from what was written"))
     }
 
     /// Writes an object unless it exists, and returns what it holds then.
-    pub(super) async fn put_once<T: Stored>(&self, name: &str, value: &T) -> Result<T> {
-        self.storage.bucket().try_put(&self.key(name), self.pack(name, value).await?, Condition::Absent).await?;
+    pub(super) async fn put_if_absent<T: BackupCodec>(&self, name: &str, value: &T) -> Result<T> {
+        self.storage.bucket().try_put(&self.key(name), self.encode_object(name, value).await?, Condition::Absent).await?;
         self.get(name).await
     }
 
@@ -210,11 +210,11 @@ impl Store {
 }
 
 /// Returns the number with which the name of the last version ends, or -1.
-pub(super) fn last_number(versions: &[String]) -> i64 {
+pub(super) fn last_version_number(versions: &[String]) -> i64 {
     versions.iter().rev().find_map(|name| name.rsplit(['/', '-']).next()?.parse().ok()).unwrap_or(-1)
 }
 
 /// Returns the number of a new version. The time keeps it above one that the listing has missed.
-pub(super) fn next_number(versions: &[String], now_ms: i64) -> i64 {
-    last_number(versions).saturating_add(1).max(now_ms)
+pub(super) fn next_version_number(versions: &[String], now_ms: i64) -> i64 {
+    last_version_number(versions).saturating_add(1).max(now_ms)
 }

@@ -11,10 +11,10 @@ use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
 use ottla_wire::protocol::compression::Compression;
 use proptest::prelude::{any, proptest};
 
-use super::format::{self, Unreadable};
-use super::logs::{self, Index};
+use super::format::{self, FrameError};
+use super::logs::{self, BackupIndex};
 use super::partition::RestoredPartition;
-use super::plan::Plan;
+use super::plan::RestorePlan;
 use super::{Store, parse_all};
 use crate::{Layout, RemoteStorage};
 
@@ -22,21 +22,21 @@ const TOPIC_ID: Uuid = Uuid::from_u128(1000);
 
 proptest! {
     #[test]
-    fn a_changed_object_is_noticed_and_never_panics(at in any::<usize>(), change in 1..=255_u8, offset in any::<i64>()) {
-        let partition = RestoredPartition { topic: "t".to_owned(), end_offset: offset, index: Some(Index::default()), ..Default::default() };
-        let plan = Plan { partitions: vec![partition], groups: vec![("g".to_owned(), vec!["t-0".to_owned()])], ..Default::default() };
+    fn a_changed_object_is_noticed_and_never_panics(batch_at in any::<usize>(), change in 1..=255_u8, offset in any::<i64>()) {
+        let partition = RestoredPartition { topic: "t".to_owned(), end_offset: offset, index: Some(BackupIndex::default()), ..Default::default() };
+        let plan = RestorePlan { partitions: vec![partition], groups: vec![("g".to_owned(), vec!["t-0".to_owned()])], ..Default::default() };
         let body = format::encode(&plan).expect("encoded");
-        assert!(format::decode::<Plan>(body.clone()).expect("decoded") == plan);
+        assert!(format::decode::<RestorePlan>(body.clone()).expect("decoded") == plan);
         let changed = |bytes: &Bytes| {
             let mut copy = bytes.to_vec();
-            copy[at % bytes.len()] ^= change;
+            copy[batch_at % bytes.len()] ^= change;
             Bytes::from(copy)
         };
         parse_all(&changed(&body));
         let framed = format::frame("a", false, &body);
         assert_eq!(format::unframe("a", &framed), Ok((false, body)));
-        for (name, bytes) in [("a", changed(&framed)), ("a", framed.slice(..at % framed.len())), ("b", framed)] {
-            assert_eq!(format::unframe(name, &bytes), Err(Unreadable::Damaged));
+        for (name, bytes) in [("a", changed(&framed)), ("a", framed.slice(..batch_at % framed.len())), ("b", framed)] {
+            assert_eq!(format::unframe(name, &bytes), Err(FrameError::Damaged));
         }
     }
 }
@@ -45,7 +45,7 @@ proptest! {
 fn a_newer_format_is_not_reported_as_corruption() {
     let content = b"ottla-backup\x02\x00";
     let crc = crc32c::crc32c(content).to_be_bytes();
-    assert_eq!(format::unframe("", &[&content[..], &crc[..]].concat().into()), Err(Unreadable::Version(2)));
+    assert_eq!(format::unframe("", &[&content[..], &crc[..]].concat().into()), Err(FrameError::Version(2)));
 }
 
 /// A leader's log and its bucket.
@@ -57,7 +57,7 @@ struct Leader {
 }
 
 impl Leader {
-    fn on(memory: &Memory) -> Leader {
+    fn with_store(memory: &Memory) -> Leader {
         let dir = tempfile::tempdir().expect("a directory");
         let options = LogOptions::new(dir.path().join("t-0"), TopicPartition::new("t", 0), Arc::default(), SystemClock::shared());
         let store = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
@@ -81,18 +81,18 @@ impl Leader {
 
     async fn stored(&self) -> Vec<i64> {
         self.memory.clear_faults();
-        let index = Index::load(&self.store, TOPIC_ID, 0, &mut Vec::new()).await.expect("sound").expect("a backup");
+        let index = BackupIndex::load(&self.store, TOPIC_ID, 0, &mut Vec::new()).await.expect("sound").expect("a backup");
         let mut offsets = Vec::new();
         let mut note = |record: ottla_wire::protocol::batch::Record| {
             offsets.push(record.offset);
             Ok(())
         };
-        index.each_record(&self.store, &mut note).await.expect("read");
+        index.for_each_record(&self.store, &mut note).await.expect("read");
         offsets
     }
 }
 
-fn at(offset: i64, epoch: i32) -> BatchBuilder {
+fn batch_at(offset: i64, epoch: i32) -> BatchBuilder {
     BatchBuilder::new(Compression::None).base_offset(offset).partition_leader_epoch(epoch)
 }
 
@@ -100,12 +100,12 @@ fn at(offset: i64, epoch: i32) -> BatchBuilder {
 async fn a_failed_request_never_loses_a_backup() {
     for fault in [Fault::Fail(ErrorKind::Unavailable), Fault::LoseAnswer, Fault::CutShort, Fault::FlipBit(200), Fault::Ignore] {
         for faulty in 0..8 {
-            let leader = Leader::on(&Memory::new());
+            let leader = Leader::with_store(&Memory::new());
             for offset in 0..3 {
-                leader.write(at(offset, 0));
+                leader.write(batch_at(offset, 0));
                 assert!(leader.back_up(0).await);
             }
-            leader.write(at(3, 0));
+            leader.write(batch_at(3, 0));
             let mut requests = 0..;
             leader.memory.set_faults(move |_, _| (requests.next() == Some(faulty)).then_some(fault));
             leader.back_up(0).await;
@@ -117,9 +117,9 @@ async fn a_failed_request_never_loses_a_backup() {
 }
 
 #[tokio::test]
-async fn a_backup_has_neither_aborted_nor_undecided_records() {
-    let leader = Leader::on(&Memory::new());
-    let of_producer = |offset: i64| at(offset, 0).producer(7, 0, 0).transactional(true);
+async fn a_backup_excludes_aborted_and_open_transactions() {
+    let leader = Leader::with_store(&Memory::new());
+    let of_producer = |offset: i64| batch_at(offset, 0).producer(7, 0, 0).transactional(true);
     for (offset, commits) in [(0, false), (2, true), (4, false)] {
         leader.write(of_producer(offset));
         let mut marker = of_producer(offset + 1).control(true);
@@ -139,15 +139,15 @@ async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
     // In the first log, a tombstone at offset 2 has removed offset 0 and has gone itself.
     for records in [[(1, 0), (3, 1), (4, 1)], [(0, 0), (1, 1), (2, 1)]] {
         let memory = Memory::new();
-        let (old, new) = (Leader::on(&memory), Leader::on(&memory));
-        (0..2).for_each(|offset| old.write(at(offset, 0)));
+        let (old, new) = (Leader::with_store(&memory), Leader::with_store(&memory));
+        (0..2).for_each(|offset| old.write(batch_at(offset, 0)));
         assert!(old.back_up(0).await);
-        records.into_iter().for_each(|(offset, epoch)| new.write(at(offset, epoch)));
+        records.into_iter().for_each(|(offset, epoch)| new.write(batch_at(offset, epoch)));
         assert!(new.back_up(1).await);
-        old.write(at(2, 0));
+        old.write(batch_at(2, 0));
         assert!(!old.back_up(0).await);
         assert_eq!(new.stored().await, records.map(|(offset, _)| offset));
-        new.write(at(new.log.log_end_offset(), 1));
+        new.write(batch_at(new.log.log_end_offset(), 1));
         assert!(new.back_up(1).await);
         assert!(memory.objects().keys().all(|key| key.contains("/0000000001-")), "nothing of the old backup is used");
     }
@@ -155,14 +155,14 @@ async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
 
 #[tokio::test]
 async fn a_backup_does_not_need_a_retired_key() {
-    let mut leader = Leader::on(&Memory::new());
+    let mut leader = Leader::with_store(&Memory::new());
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/aiven/private.pem");
     for (offset, active, all) in [(0, "old", "old"), (1, "old", "old"), (2, "new", "old,new"), (3, "new", "new")] {
         let named = [("enabled", "true"), ("key.pair.id", active), ("key.pairs", all)];
         let mut settings = BTreeMap::from(named.map(|(name, value)| (format!("encryption.{name}"), value.to_owned())));
         settings.extend(all.split(',').map(|id| (format!("encryption.key.pairs.{id}.private.key.file"), file.to_owned())));
         leader.store = Store::new(RemoteStorage::with_bucket(leader.memory.bucket(), Layout::Aiven, &settings).expect("a store"));
-        leader.write(at(offset, 0));
+        leader.write(batch_at(offset, 0));
         assert!(leader.back_up(0).await);
     }
     assert_eq!(leader.stored().await, [0, 1, 2, 3]);

@@ -1,7 +1,7 @@
 //! Brings a deleted topic back into a running cluster.
 //!
-//! First each future leader builds its logs ([`Prepare`]). Then the controller creates the topic
-//! under its old id, with only those replicas in sync ([`Commit`]). So clients never see it empty,
+//! First each future leader builds its logs ([`PrepareLogsRequest`]). Then the controller creates the topic
+//! under its old id, with only those replicas in sync ([`CommitRestoreRequest`]). So clients never see it empty,
 //! and a restore that is interrupted has changed nothing for them.
 
 use std::collections::BTreeMap;
@@ -12,17 +12,17 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 
 use super::cluster::{Backup, DeletedTopic};
-use super::format::{self, Stored, stored};
+use super::format::{self, BackupCodec, stored};
 use super::partition::{self, ScanDepth, RestoredPartition, PartitionSpec};
-use super::store::{Result, Store, current, failed};
-use super::torn::{self, PartialTxn};
+use super::store::{Result, Store, retry_if_replaced, backup_error};
+use super::partial_txns::{self, PartialTxn};
 use super::{groups, plan, unknown};
 
-/// The tagged field of AlterReplicaLogDirs that carries [`Prepare`] and [`Progress`].
-const TAG: u32 = 10_010;
+/// The tagged field of AlterReplicaLogDirs that carries [`PrepareLogsRequest`] and [`PrepareLogsResponse`].
+const RESTORE_TAG: u32 = 10_010;
 
 /// Offsets deleted within this time before a topic's deletion count as deleted with it.
-const NOTICE_MS: i64 = 5 * 60_000;
+const OFFSET_DELETION_WINDOW_MS: i64 = 5 * 60_000;
 
 /// What the bucket has of a deleted topic.
 pub struct TopicPlan {
@@ -40,47 +40,47 @@ pub struct GroupOffset {
 
 /// Returns how many partitions a deleted topic had. The last may have come after the metadata's backup.
 pub async fn partition_count(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<i32> {
-    let traces = unknown::traces(store, backup, &|id, partition, _| id != topic.id || partition < topic.partitions).await?;
+    let traces = unknown::find_unknown_topics(store, backup, &|id, partition, _| id != topic.id || partition < topic.partitions).await?;
     Ok(traces.get(&topic.id).map_or(topic.partitions, |trace| trace.partitions))
 }
 
 /// Finds out where these partitions of a deleted topic start and end.
-pub async fn survey(
+pub async fn plan_deleted_partitions(
     store: &Store,
     backup: &Backup,
     topic: &DeletedTopic,
     indexes: &[i32],
     reading: ScanDepth,
 ) -> Result<Vec<RestoredPartition>> {
-    topic_name::validate(&topic.name).map_err(failed)?;
+    topic_name::validate(&topic.name).map_err(backup_error)?;
     let (topic_id, leader_epoch, is_tiered) = (topic.id, topic.leader_epoch, partition::is_tiered(&topic.name, &topic.configs));
     let wanted = indexes
         .iter()
         .map(|&index| PartitionSpec { name: TopicPartition::new(topic.name.clone(), index), topic_id, leader_epoch, is_tiered, is_final: false })
         .collect();
-    partition::survey(store, backup, wanted, reading).await
+    partition::plan_partitions(store, backup, wanted, reading).await
 }
 
 impl TopicPlan {
-    pub async fn make(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: ScanDepth) -> Result<TopicPlan> {
-        current(|| TopicPlan::read(store, backup, topic, reading)).await
+    pub async fn build(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: ScanDepth) -> Result<TopicPlan> {
+        retry_if_replaced(|| TopicPlan::read(store, backup, topic, reading)).await
     }
 
     async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: ScanDepth) -> Result<TopicPlan> {
         let indexes = Vec::from_iter(0..partition_count(store, backup, topic).await?);
-        let partitions = survey(store, backup, topic, &indexes, reading).await?;
+        let partitions = plan_deleted_partitions(store, backup, topic, &indexes, reading).await?;
         let internal =
             plan::partitions_in(&backup.metadata.image()?, false, |name| [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name));
-        let mut states = partition::survey(store, backup, internal, ScanDepth::Least).await?;
+        let mut states = partition::plan_partitions(store, backup, internal, ScanDepth::Least).await?;
         let of_groups: Vec<_> = states.extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS).collect();
-        let mut plan = TopicPlan { torn: torn::find(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };
-        for entry in groups::read(store, &of_groups, topic.deleted_ms, topic.deleted_ms.saturating_sub(NOTICE_MS)).await?.iter().flatten() {
+        let mut plan = TopicPlan { torn: partial_txns::find_partial_txns(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };
+        for entry in groups::read_entries(store, &of_groups, topic.deleted_ms, topic.deleted_ms.saturating_sub(OFFSET_DELETION_WINDOW_MS)).await?.iter().flatten() {
             if let Some((key, value)) = entry.offset_commit()?
                 && key.topic == topic.name
                 && (value.topic_id.is_zero() || value.topic_id == topic.id)
                 && let Some(partition) = usize::try_from(key.partition).ok().and_then(|index| plan.partitions.get(index))
             {
-                let offset = partition.fit(value.offset);
+                let offset = partition.translate_offset(value.offset);
                 let fitted = GroupOffset { offset, metadata: value.metadata, has_moved: offset != value.offset };
                 plan.offsets.entry(key.group).or_default().insert(partition.name(), fitted);
             }
@@ -91,63 +91,63 @@ impl TopicPlan {
 
 /// Asks a broker to build logs of a deleted topic. The tool repeats it until they are ready.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Prepare {
+pub struct PrepareLogsRequest {
     pub topic_id: Uuid,
     pub leader_epoch: i32,
     /// The partitions, each with the end offset that was shown to the user.
     pub partitions: Vec<(i32, i64)>,
 }
-stored!(Prepare: topic_id, leader_epoch, partitions);
+stored!(PrepareLogsRequest: topic_id, leader_epoch, partitions);
 
-/// The answer to [`Prepare`]. It is empty while the broker works.
+/// The answer to [`PrepareLogsRequest`]. It is empty while the broker works.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct PrepareLogsResponse {
     /// The broker's epoch, once its logs are ready.
     pub ready_in_epoch: Option<i64>,
     pub failure: Option<String>,
 }
-stored!(Progress: ready_in_epoch, failure);
+stored!(PrepareLogsResponse: ready_in_epoch, failure);
 
-fn to_fields(value: &impl Stored) -> TaggedFields {
+fn to_fields(value: &impl BackupCodec) -> TaggedFields {
     let mut fields = TaggedFields::default();
-    fields.push(TaggedField { tag: TAG, data: format::encode(value).unwrap_or_default() });
+    fields.push(TaggedField { tag: RESTORE_TAG, data: format::encode(value).unwrap_or_default() });
     fields
 }
 
-fn from_fields<T: Stored>(fields: &TaggedFields) -> Option<T> {
-    format::decode(fields.as_slice().iter().find(|field| field.tag == TAG)?.data.clone()).ok()
+fn from_fields<T: BackupCodec>(fields: &TaggedFields) -> Option<T> {
+    format::decode(fields.as_slice().iter().find(|field| field.tag == RESTORE_TAG)?.data.clone()).ok()
 }
 
-impl Prepare {
+impl PrepareLogsRequest {
     pub fn to_fields(&self) -> TaggedFields {
         to_fields(self)
     }
 
-    pub fn from_fields(fields: &TaggedFields) -> Option<Prepare> {
+    pub fn from_fields(fields: &TaggedFields) -> Option<PrepareLogsRequest> {
         from_fields(fields)
     }
 }
 
-impl Progress {
+impl PrepareLogsResponse {
     pub fn to_fields(&self) -> TaggedFields {
         to_fields(self)
     }
 
-    pub fn from_fields(fields: &TaggedFields) -> Option<Progress> {
+    pub fn from_fields(fields: &TaggedFields) -> Option<PrepareLogsResponse> {
         from_fields(fields)
     }
 }
 
 /// Asks the controller to create a topic whose leaders have its logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Commit {
+pub struct CommitRestoreRequest {
     pub topic_id: Uuid,
     pub leader_epoch: i32,
     /// The broker epochs in which the logs were built. A restart marks such logs as stray.
     pub broker_epochs: BTreeMap<i32, i64>,
 }
 
-impl Commit {
+impl CommitRestoreRequest {
     /// It travels as this config of CreateTopics, which a controller that does not know it refuses.
     /// A tagged field would be ignored, and the topic created empty.
     pub const CONFIG: &'static str = "ottla.restore";
@@ -157,11 +157,11 @@ impl Commit {
         [self.topic_id.to_string(), self.leader_epoch.to_string()].into_iter().chain(brokers).collect::<Vec<_>>().join(" ")
     }
 
-    pub fn parse(text: &str) -> Option<Commit> {
+    pub fn parse(text: &str) -> Option<CommitRestoreRequest> {
         let mut words = text.split(' ');
         let (topic_id, leader_epoch) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let brokers = words.map(|word| word.split_once(':').and_then(|(id, epoch)| Some((id.parse().ok()?, epoch.parse().ok()?))));
-        partition::EPOCHS.contains(&leader_epoch).then_some(Commit {
+        partition::VALID_LEADER_EPOCHS.contains(&leader_epoch).then_some(CommitRestoreRequest {
             topic_id,
             leader_epoch,
             broker_epochs: brokers.collect::<Option<_>>()?,

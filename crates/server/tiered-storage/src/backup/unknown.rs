@@ -14,19 +14,19 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
-use super::cluster::{self, Backup, brokers_of, is_bookkeeping, target_replicas, topic_configs};
+use super::cluster::{self, Backup, brokers_of, is_tiering_metadata_topic, target_replicas, topic_configs};
 use super::format::stored;
-use super::store::{Result, Store, failed};
+use super::store::{Result, Store, backup_error};
 use super::{logs, partition};
 
 /// A folder with a higher partition number cannot have been written by a broker.
 const MAX_PARTITIONS: i32 = 1_000_000;
 /// The replication factor of an added topic, capped at the number of brokers.
-const REPLICAS: usize = 3;
+const REPLICATION_FACTOR: usize = 3;
 /// The configs of an added tiered topic. Nothing expires until the user changes them.
-const TIERED: [(&str, &str); 4] =
+const TIERED_TOPIC_CONFIGS: [(&str, &str); 4] =
     [("remote.storage.enable", "true"), ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
-const COMPACTED: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("cleanup.policy", "compact")];
+const COMPACTED_TOPIC_CONFIGS: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("cleanup.policy", "compact")];
 
 /// A topic that the metadata lacks, or whose segments it does not expect.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -60,9 +60,9 @@ pub struct AddedTopic {
 }
 stored!(AddedTopic: id, name);
 
-fn note(traces: &mut BTreeMap<Uuid, UnknownTopic>, id: Uuid, partition: i32) -> Result<&mut UnknownTopic> {
+fn record_unknown_partition(traces: &mut BTreeMap<Uuid, UnknownTopic>, id: Uuid, partition: i32) -> Result<&mut UnknownTopic> {
     if !(0..MAX_PARTITIONS).contains(&partition) {
-        return Err(failed(format!("the bucket has an invalid partition number {partition} for topic id {id}; remove its folder")));
+        return Err(backup_error(format!("the bucket has an invalid partition number {partition} for topic id {id}; remove its folder")));
     }
     let trace = traces.entry(id).or_insert_with(|| UnknownTopic { id, ..UnknownTopic::default() });
     trace.partitions = trace.partitions.max(partition + 1);
@@ -71,7 +71,7 @@ fn note(traces: &mut BTreeMap<Uuid, UnknownTopic>, id: Uuid, partition: i32) -> 
 
 /// Returns what the bucket shows of the partitions that `is_known` rejects. Its last argument says
 /// whether the trace is a segment.
-pub(super) async fn traces(
+pub(super) async fn find_unknown_topics(
     store: &Store,
     backup: &Backup,
     is_known: &(dyn Fn(Uuid, i32, bool) -> bool + Sync),
@@ -79,25 +79,25 @@ pub(super) async fn traces(
     let mut traces = BTreeMap::new();
     for (name, id, partition) in store.storage.list_folders().await? {
         if !is_known(id, partition, true) && store.storage.list_partition(&name, id, partition).await?.iter().any(|it| it.is_whole) {
-            let trace = note(&mut traces, id, partition)?;
+            let trace = record_unknown_partition(&mut traces, id, partition)?;
             (trace.name, trace.has_segments) = (Some(name), true);
         }
     }
-    for (id, partition) in logs::partitions(store).await? {
+    for (id, partition) in logs::backed_up_partitions(store).await? {
         if !is_known(id, partition, false) {
-            note(&mut traces, id, partition)?.has_backup = true;
+            record_unknown_partition(&mut traces, id, partition)?.has_backup = true;
         }
     }
     for &(id, partition) in backup.positions.keys() {
         if !is_known(id, partition, false) {
-            note(&mut traces, id, partition)?;
+            record_unknown_partition(&mut traces, id, partition)?;
         }
     }
     Ok(traces)
 }
 
 /// Returns the coordinators' topics of the other clusters in the bucket, which each restore leaves behind.
-async fn internal_topics_of_others(store: &Store, cluster_id: &str) -> Result<BTreeSet<Uuid>> {
+async fn other_clusters_internal_topics(store: &Store, cluster_id: &str) -> Result<BTreeSet<Uuid>> {
     let mut ids = BTreeSet::new();
     for other in cluster::cluster_ids(store).await?.iter().filter(|other| *other != cluster_id) {
         // The backup's key may be retired. Its topics are then just reported as unknown.
@@ -110,20 +110,20 @@ async fn internal_topics_of_others(store: &Store, cluster_id: &str) -> Result<BT
 
 /// Returns `image` with the partitions that it lacks and with the `added` topics, and the topics that
 /// stay unknown. The backup gets a warning for each change.
-pub(super) async fn complete(
+pub(super) async fn complete_image(
     store: &Store,
     backup: &mut Backup,
     image: MetadataImage,
     added: &[AddedTopic],
 ) -> Result<(MetadataImage, Vec<UnknownTopic>)> {
-    let mut skipped = internal_topics_of_others(store, &backup.cluster_id).await?;
+    let mut skipped = other_clusters_internal_topics(store, &backup.cluster_id).await?;
     skipped.extend(backup.metadata.deleted.iter().map(|topic| topic.id));
     let is_tiered = |name: &str| partition::is_tiered(name, &topic_configs(&image, name));
     let is_known = |id: Uuid, partition: i32, is_segment: bool| match image.topics.topic_by_id(id) {
         Some(topic) => topic.partition(partition).is_some() && (!is_segment || is_tiered(&topic.name)),
         None => skipped.contains(&id),
     };
-    let traces = traces(store, backup, &is_known).await?;
+    let traces = find_unknown_topics(store, backup, &is_known).await?;
     // A broker that is long gone still names the topics of its time.
     let recent = backup.positions.values().filter(|(time_ms, _)| *time_ms >= backup.metadata.time_ms);
     let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect_set();
@@ -154,19 +154,19 @@ pub(super) async fn complete(
     for wanted in added {
         match unknown.iter().position(|topic| topic.id == wanted.id) {
             Some(at) => {
-                let records = addition(delta.next(), &unknown.remove(at), wanted, &brokers, &mut backup.warnings)?;
+                let records = records_to_add_topic(delta.next(), &unknown.remove(at), wanted, &brokers, &mut backup.warnings)?;
                 replay(&mut delta, &records)?;
             }
             // A running cluster has backed it up meanwhile.
             None if delta.next().topics.topic_by_id(wanted.id).is_some() => {}
-            None => return Err(failed(format!("the bucket has no unknown topic with the id {}; a dry run lists them", wanted.id))),
+            None => return Err(backup_error(format!("the bucket has no unknown topic with the id {}; a dry run lists them", wanted.id))),
         }
     }
     Ok((delta.next().clone(), unknown))
 }
 
 fn replay(delta: &mut MetadataDelta, records: &[MetadataRecord]) -> Result<()> {
-    records.iter().try_for_each(|record| delta.replay(record).map_err(failed))
+    records.iter().try_for_each(|record| delta.replay(record).map_err(backup_error))
 }
 
 /// Only its replicas count, because a plan gives each partition a new state.
@@ -177,7 +177,7 @@ fn partition_record(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -> Me
 }
 
 /// Returns the records that make an unknown topic a part of `image`.
-fn addition(
+fn records_to_add_topic(
     image: &MetadataImage,
     topic: &UnknownTopic,
     wanted: &AddedTopic,
@@ -186,16 +186,16 @@ fn addition(
 ) -> Result<Vec<MetadataRecord>> {
     let id = topic.id;
     let name = match (&topic.name, &wanted.name) {
-        _ if topic.source() == "none" => return Err(failed(format!("the bucket has no records of the topic with the id {id}"))),
+        _ if topic.source() == "none" => return Err(backup_error(format!("the bucket has no records of the topic with the id {id}"))),
         (Some(name), Some(other)) if name != other => {
-            return Err(failed(format!("topic id {id} must keep its name {name}, because its segments are stored under that name")));
+            return Err(backup_error(format!("topic id {id} must keep its name {name}, because its segments are stored under that name")));
         }
         (Some(name), _) | (None, Some(name)) => name,
-        (None, None) => return Err(failed(format!("the bucket lacks the name of the topic {id}; give it as --add-topic {id}=NAME"))),
+        (None, None) => return Err(backup_error(format!("the bucket lacks the name of the topic {id}; give it as --add-topic {id}=NAME"))),
     };
-    topic_name::validate(name).map_err(failed)?;
-    if topic_name::is_internal(name) || is_bookkeeping(name) {
-        return Err(failed(format!("{name} is the name of an internal topic; choose another")));
+    topic_name::validate(name).map_err(backup_error)?;
+    if topic_name::is_internal(name) || is_tiering_metadata_topic(name) {
+        return Err(backup_error(format!("{name} is the name of an internal topic; choose another")));
     }
     let mut records = Vec::new();
     if image.topics.topic_by_id(id).is_none() {
@@ -205,11 +205,11 @@ fn addition(
         }
         records.push(TopicRecord { name: name.clone(), topic_id: id, ..Default::default() }.into());
         for index in 0..topic.partitions {
-            let replicas = brokers.iter().cycle().skip(index as usize % brokers.len().max(1)).take(brokers.len().min(REPLICAS));
+            let replicas = brokers.iter().cycle().skip(index as usize % brokers.len().max(1)).take(brokers.len().min(REPLICATION_FACTOR));
             records.push(partition_record(id, index, replicas.copied().collect()));
         }
     }
-    let configs: &[(&str, &str)] = if topic.has_segments { &TIERED } else { &COMPACTED };
+    let configs: &[(&str, &str)] = if topic.has_segments { &TIERED_TOPIC_CONFIGS } else { &COMPACTED_TOPIC_CONFIGS };
     for (config, value) in configs {
         let (resource_type, resource_name) = (ConfigResourceType::Topic.code(), name.clone());
         let record = ConfigRecord {

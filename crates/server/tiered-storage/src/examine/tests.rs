@@ -5,7 +5,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::manifest::Additions;
+use crate::manifest::ManifestExtensions;
 
 const PATH: &str = "orders-z7Z-BUTcSwS8aWN723hcPg/0/00000000000000000000-NbEnuYotRXmaCYoPCJcQKQ";
 
@@ -13,7 +13,7 @@ fn golden(name: &str) -> Vec<u8> {
     std::fs::read(format!("{}/../../../tests/golden/aiven/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-fn flipped(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+fn single_bit_flips(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     (0..8 * bytes.len()).map(move |bit| {
         let mut bytes = bytes.to_vec();
         bytes[bit / 8] ^= 1_u8 << (bit % 8);
@@ -28,24 +28,24 @@ fn manifests_and_custom_metadata_are_written_as_the_plug_in_does() {
         assert_eq!(String::from_utf8(Manifest::parse(&theirs).unwrap().to_bytes()), String::from_utf8(theirs));
     }
     let custom = Bytes::from(golden("plain.custom"));
-    assert_eq!(layout::custom_location(&custom).unwrap(), (Some(String::new()), Some(PATH.to_owned())));
-    assert_eq!(layout::custom_metadata([true; 3], 1530 + 38 + 709, "", PATH), Some(custom));
+    assert_eq!(layout::parse_custom_location(&custom).unwrap(), (Some(String::new()), Some(PATH.to_owned())));
+    assert_eq!(layout::encode_custom_metadata([true; 3], 1530 + 38 + 709, "", PATH), Some(custom));
     assert_eq!(STANDARD.encode(chunks::pack_sizes(&[1113, 2275, 3378, 4608])), "KLUv/SAQgQAAAAAABAAABE8BCjsAAAAEzg==");
 }
 
 #[test]
 fn each_flipped_bit_in_our_manifest_is_noticed() {
     let mut manifest = Manifest::parse(&golden(&format!("plain/{PATH}.rsm-manifest"))).unwrap();
-    manifest.additions = Some(Additions { chunk_crcs: vec![1, 2, 3], index_crcs: [4; 5], aborted: Vec::new(), omits_txn_index: false });
+    manifest.additions = Some(ManifestExtensions { chunk_crcs: vec![1, 2, 3], index_crcs: [4; 5], aborted: Vec::new(), omits_txn_index: false });
     let bytes = manifest.to_bytes();
     assert_eq!(Manifest::parse(&bytes), Ok(manifest));
-    assert!(flipped(&bytes).all(|bytes| Manifest::parse(&bytes).is_err()));
+    assert!(single_bit_flips(&bytes).all(|bytes| Manifest::parse(&bytes).is_err()));
 }
 
 #[test]
 fn no_flipped_bit_panics() {
-    flipped(&golden(&format!("compressed/{PATH}.rsm-manifest"))).for_each(|bytes| examine(&bytes));
-    flipped(&golden(&format!("plain/{PATH}.log"))[..152]).for_each(|bytes| examine(&bytes));
+    single_bit_flips(&golden(&format!("compressed/{PATH}.rsm-manifest"))).for_each(|bytes| examine(&bytes));
+    single_bit_flips(&golden(&format!("plain/{PATH}.log"))[..152]).for_each(|bytes| examine(&bytes));
 }
 
 proptest! {
@@ -61,7 +61,7 @@ proptest! {
     }
 
     #[test]
-    fn a_key_names_its_segment(topic in "[a1-][a1._-]{0,40}", id in any::<u128>(), partition in 0..i32::MAX, start_offset in 0..i64::MAX) {
+    fn an_object_key_parses_back_to_its_segment(topic in "[a1-][a1._-]{0,40}", id in any::<u128>(), partition in 0..i32::MAX, start_offset in 0..i64::MAX) {
         let (topic_id, id) = (Uuid::from_u128(!id), Uuid::from_u128(id));
         let segment = SegmentMetadata { topic, topic_id, id, partition, start_offset, ..SegmentMetadata::default() };
         for layout in [Layout::Aiven, Layout::LocalTieredStorage] {

@@ -5,14 +5,14 @@ use std::ops::Range;
 
 use ottla_wire::common::uuid::Uuid;
 
-use super::{Entry, SegmentList, offsets_of};
+use super::{SegmentEntry, SegmentList, epoch_offset_range};
 use crate::records::Event;
 use crate::records::SegmentState::{self, CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 use crate::segment::SegmentMetadata;
 
 /// A partition's remote segments, interpreted against one replica's epochs and offsets.
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
+pub struct ReplicaView<'a> {
     pub list: &'a SegmentList,
     /// Each epoch from the log start on, with its first offset.
     pub epochs: &'a [(i32, i64)],
@@ -25,7 +25,7 @@ pub struct View<'a> {
 
 /// The offsets of a finished segment that belong to a replica's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Span {
+pub struct SegmentSpan {
     pub segment: SegmentMetadata,
     pub start_offset: i64,
     /// Inclusive. It is below the segment's end if an unclean election has replaced the rest.
@@ -40,7 +40,7 @@ pub struct Retention {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Expiry {
+pub struct RetentionResult {
     pub log_start_offset: i64,
     /// When the oldest segment that stays will be too old.
     pub next_ms: Option<i64>,
@@ -48,7 +48,7 @@ pub struct Expiry {
 
 /// A listed segment that the log does not need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Garbage {
+pub struct DeletableSegment {
     pub id: Uuid,
     pub end_offset: i64,
     pub size_bytes: u64,
@@ -56,9 +56,9 @@ pub struct Garbage {
 }
 
 /// A segment, and those of its offsets that the replica's log has.
-type Part<'a> = (&'a Entry, Range<i64>);
+type SegmentSlice<'a> = (&'a SegmentEntry, Range<i64>);
 
-fn is_whole((entry, offsets): &Part<'_>) -> bool {
+fn is_whole_segment((entry, offsets): &SegmentSlice<'_>) -> bool {
     offsets.end > entry.end_offset
 }
 
@@ -66,12 +66,12 @@ fn overlap(a: &Range<i64>, b: &Range<i64>) -> bool {
     a.start.max(b.start) < a.end.min(b.end)
 }
 
-impl<'a> View<'a> {
+impl<'a> ReplicaView<'a> {
     /// Two logs that have an offset in the same epoch are equal up to there. So a segment belongs to
     /// this log up to the last such offset.
-    fn shared(self, entry: &Entry) -> Option<Range<i64>> {
+    fn shared_offsets(self, entry: &SegmentEntry) -> Option<Range<i64>> {
         let shared_end = |&(epoch, _): &(i32, i64)| {
-            let (theirs, ours) = (entry.offsets_of(epoch)?, offsets_of(self.epochs, epoch, self.log_end_offset)?);
+            let (theirs, ours) = (entry.offsets_of(epoch)?, epoch_offset_range(self.epochs, epoch, self.log_end_offset)?);
             overlap(&theirs, &ours).then(|| theirs.end.min(ours.end))
         };
         let end = entry.with_epochs(|epochs| epochs.iter().rev().find_map(shared_end))?;
@@ -79,12 +79,12 @@ impl<'a> View<'a> {
     }
 
     /// Returns the part with this offset, or else the next one. It prefers whole segments.
-    fn part(self, offset: i64) -> Option<Part<'a>> {
+    fn part(self, offset: i64) -> Option<SegmentSlice<'a>> {
         let offset = offset.max(self.log_start_offset);
-        let rank = |part: &Part<'_>| (part.1.start.max(offset), !is_whole(part));
-        let mut best: Option<Part<'a>> = None;
-        for entry in self.list.finished_from(offset).filter(|entry| !self.without.contains(&entry.id)) {
-            let Some(offsets) = self.shared(entry).filter(|offsets| offsets.end > offset) else { continue };
+        let rank = |part: &SegmentSlice<'_>| (part.1.start.max(offset), !is_whole_segment(part));
+        let mut best: Option<SegmentSlice<'a>> = None;
+        for entry in self.list.finished_segments_from(offset).filter(|entry| !self.without.contains(&entry.id)) {
+            let Some(offsets) = self.shared_offsets(entry).filter(|offsets| offsets.end > offset) else { continue };
             let part = (entry, offsets);
             if rank(&part) == (offset, false) {
                 return Some(part);
@@ -97,7 +97,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the parts that follow each other from `offset` up to the first hole.
-    fn chain(self, offset: i64) -> impl Iterator<Item = Part<'a>> {
+    fn chain(self, offset: i64) -> impl Iterator<Item = SegmentSlice<'a>> {
         let mut next = offset.max(self.log_start_offset);
         std::iter::from_fn(move || {
             let part = self.part(next).filter(|(_, offsets)| offsets.start <= next)?;
@@ -106,18 +106,18 @@ impl<'a> View<'a> {
         })
     }
 
-    fn span_of(self, (entry, offsets): Part<'_>) -> Span {
-        Span { segment: self.list.metadata(entry), start_offset: offsets.start, end_offset: offsets.end - 1 }
+    fn span_of(self, (entry, offsets): SegmentSlice<'_>) -> SegmentSpan {
+        SegmentSpan { segment: self.list.metadata(entry), start_offset: offsets.start, end_offset: offsets.end - 1 }
     }
 
     /// Returns the span with this offset, or else the next one.
-    pub fn span(self, offset: i64) -> Option<Span> {
+    pub fn span(self, offset: i64) -> Option<SegmentSpan> {
         self.part(offset).map(|part| self.span_of(part))
     }
 
     /// Returns the first span from `offset` on for whose largest timestamp and `txn_index_empty` the
     /// function `wanted` is true. Fails with the first offset on the way that neither tier has.
-    pub fn find_span(self, offset: i64, wanted: &mut dyn FnMut(i64, bool) -> bool) -> Result<Option<Span>, i64> {
+    pub fn find_span(self, offset: i64, wanted: &mut dyn FnMut(i64, bool) -> bool) -> Result<Option<SegmentSpan>, i64> {
         let mut next = offset.max(self.log_start_offset);
         for part in self.chain(next) {
             if wanted(part.0.max_timestamp_ms, part.0.txn_index_empty) {
@@ -129,7 +129,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns spans that have all these offsets, unless one is not uploaded.
-    pub fn covering(self, offsets: Range<i64>) -> Option<Vec<Span>> {
+    pub fn spans_covering(self, offsets: Range<i64>) -> Option<Vec<SegmentSpan>> {
         let (mut next, mut spans) = (offsets.start.max(self.log_start_offset), Vec::new());
         let mut chain = self.chain(next);
         while next < offsets.end {
@@ -145,10 +145,10 @@ impl<'a> View<'a> {
     pub fn highest_remote_offset(self) -> i64 {
         let first = self.local_log_start_offset.max(self.log_start_offset);
         let before = || {
-            let kept = self.list.finished_from(0).next_back().map(|entry| entry.end_offset + 1);
+            let kept = self.list.finished_segments_from(0).next_back().map(|entry| entry.end_offset + 1);
             kept.max(self.list.deleted.last().map(|it| it.end)).map_or(0, |end| end.min(first))
         };
-        self.chain(first).filter(is_whole).last().map_or_else(before, |(_, offsets)| offsets.end) - 1
+        self.chain(first).filter(is_whole_segment).last().map_or_else(before, |(_, offsets)| offsets.end) - 1
     }
 
     /// Returns the offsets of the log that are neither on the disk nor in a finished segment.
@@ -164,14 +164,14 @@ impl<'a> View<'a> {
         holes
     }
 
-    fn fills(self, entry: &Entry, holes: &[Range<i64>]) -> bool {
-        self.shared(entry).is_some_and(|offsets| holes.iter().any(|hole| overlap(hole, &offsets)))
+    fn fills_gap(self, entry: &SegmentEntry, holes: &[Range<i64>]) -> bool {
+        self.shared_offsets(entry).is_some_and(|offsets| holes.iter().any(|hole| overlap(hole, &offsets)))
     }
 
     /// Returns the events that register the stored segments which fill a hole.
     pub fn repair_events(self, stored: &[SegmentMetadata]) -> Vec<Event> {
         let (holes, mut events) = (self.holes(), Vec::new());
-        for segment in stored.iter().filter(|it| Entry::new(it, CopyFinished).is_some_and(|entry| self.fills(&entry, &holes))) {
+        for segment in stored.iter().filter(|it| SegmentEntry::new(it, CopyFinished).is_some_and(|entry| self.fills_gap(&entry, &holes))) {
             let states: &[SegmentState] = match self.list.state(segment.id) {
                 Some(DeleteStarted) => &[DeleteFinished, CopyStarted, CopyFinished],
                 Some(_) => &[CopyFinished],
@@ -181,7 +181,7 @@ impl<'a> View<'a> {
         }
         let mut repaired = self.list.clone();
         events.iter().for_each(|event| repaired.apply(event));
-        if !(View { list: &repaired, ..self }).holes().is_empty() {
+        if !(ReplicaView { list: &repaired, ..self }).holes().is_empty() {
             // A deletion is too far along to undo, and its remains would hide the log start.
             events.retain(|event| self.list.state(event.segment.id) != Some(DeleteStarted));
         }
@@ -198,20 +198,20 @@ impl<'a> View<'a> {
     /// For an empty log that is about to lead in `leader_epoch`: returns its new start, and the last
     /// segment of the latest history. Returns `None` if that has nothing beyond this log.
     /// `stored` are whole segments of the store that the list may have lost.
-    pub fn inheritance(self, leader_epoch: i32, stored: &[SegmentMetadata]) -> Option<(i64, SegmentMetadata)> {
-        let list = self.list.with_stored(stored);
-        let earlier = || list.finished_from(0).filter(|entry| entry.last_epoch < leader_epoch);
+    pub fn resume_point_for_empty_log(self, leader_epoch: i32, stored: &[SegmentMetadata]) -> Option<(i64, SegmentMetadata)> {
+        let list = self.list.with_stored_segments(stored);
+        let earlier = || list.finished_segments_from(0).filter(|entry| entry.last_epoch < leader_epoch);
         // Ties go to the newest upload.
-        let last = earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_passed(last))?;
+        let last = earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_below_log_start(last))?;
         let start = earlier().map(|entry| entry.start_offset).min()?;
         Some((start.max(self.log_start_offset), list.metadata(last)))
     }
 
     /// Applies retention to both tiers. `local` has the base offset and size of each local segment.
-    pub fn expiry(self, retention: Retention, local: &[(i64, u64)], now_ms: i64) -> Expiry {
-        let parts: Vec<Part<'_>> = self.chain(self.log_start_offset).collect();
-        let mut expiry = Expiry { log_start_offset: self.log_start_offset, next_ms: None };
-        let too_large = u64::try_from(retention.bytes).map_or(0, |limit| surplus(&parts, local, limit));
+    pub fn expiry(self, retention: Retention, local: &[(i64, u64)], now_ms: i64) -> RetentionResult {
+        let parts: Vec<SegmentSlice<'_>> = self.chain(self.log_start_offset).collect();
+        let mut expiry = RetentionResult { log_start_offset: self.log_start_offset, next_ms: None };
+        let too_large = u64::try_from(retention.bytes).map_or(0, |limit| count_over_size_limit(&parts, local, limit));
         for (at, (entry, offsets)) in parts.iter().enumerate() {
             let last_ms = entry.max_timestamp_ms.checked_add(retention.ms).filter(|_| retention.ms >= 0);
             if at >= too_large && last_ms.is_none_or(|last_ms| now_ms <= last_ms) {
@@ -225,53 +225,53 @@ impl<'a> View<'a> {
 
     /// Returns whether the log start has passed a segment. Diverged segments stay until then too,
     /// because another unclean election may revive their history.
-    fn is_passed(self, entry: &Entry) -> bool {
+    fn is_below_log_start(self, entry: &SegmentEntry) -> bool {
         let precedes = |&(epoch, offset): &(i32, i64)| offset <= self.log_start_offset && entry.last_epoch < epoch;
         entry.end_offset < self.log_start_offset || self.epochs.first().is_some_and(precedes)
     }
 
     /// Returns the finished segments that make this one needless, which are none if the log has
     /// passed it. Returns `None` if it has records that they lack.
-    pub fn replacements(self, segment: &SegmentMetadata) -> Option<Vec<Span>> {
-        let entry = Entry::new(segment, CopyFinished)?;
+    pub fn replacements(self, segment: &SegmentMetadata) -> Option<Vec<SegmentSpan>> {
+        let entry = SegmentEntry::new(segment, CopyFinished)?;
         // A log that starts at 0 has deleted nothing. It may just be unaware of the store.
-        if self.is_passed(&entry) && self.log_start_offset > 0 {
+        if self.is_below_log_start(&entry) && self.log_start_offset > 0 {
             return Some(Vec::new());
         }
-        self.covering(self.shared(&entry).filter(|offsets| offsets.end > entry.end_offset)?)
+        self.spans_covering(self.shared_offsets(&entry).filter(|offsets| offsets.end > entry.end_offset)?)
     }
 
     /// Returns the events that list a stored segment of another history again, so that it expires like
     /// the rest of that history. Its epochs have ended, so this log can never grow into it.
-    pub fn relisting(self, leader_epoch: i32, segment: &SegmentMetadata) -> Vec<Event> {
-        let is_foreign = |entry: Entry| entry.last_epoch < leader_epoch && !self.is_passed(&entry) && self.shared(&entry).is_none();
-        if !Entry::new(segment, CopyFinished).is_some_and(is_foreign) {
+    pub fn re_register_events(self, leader_epoch: i32, segment: &SegmentMetadata) -> Vec<Event> {
+        let is_foreign = |entry: SegmentEntry| entry.last_epoch < leader_epoch && !self.is_below_log_start(&entry) && self.shared_offsets(&entry).is_none();
+        if !SegmentEntry::new(segment, CopyFinished).is_some_and(is_foreign) {
             return Vec::new();
         }
         vec![Event::new(segment, CopyStarted), Event::new(segment, CopyFinished)]
     }
 
     /// Returns what the leader of an epoch may delete, oldest first.
-    pub fn garbage(self, leader_epoch: i32, is_tiered: bool) -> Vec<Garbage> {
+    pub fn garbage(self, leader_epoch: i32, is_tiered: bool) -> Vec<DeletableSegment> {
         let holes = self.holes();
-        let is_needless = |entry: &Entry| match entry.state {
+        let is_needless = |entry: &SegmentEntry| match entry.state {
             CopyFinished => false,
             // A deposed leader may still finish it, and followers would then rely on it.
-            CopyStarted => self.shared(entry).is_none_or(|offsets| self.covering(offsets).is_some()),
-            DeleteStarted | DeleteFinished => !self.fills(entry, &holes),
+            CopyStarted => self.shared_offsets(entry).is_none_or(|offsets| self.spans_covering(offsets).is_some()),
+            DeleteStarted | DeleteFinished => !self.fills_gap(entry, &holes),
         };
         let is_switched_off = !is_tiered && self.log_start_offset >= self.local_log_start_offset;
         let known = self.list.entries.iter().filter(|entry| entry.last_epoch <= leader_epoch);
         known
-            .filter(|entry| is_switched_off || self.is_passed(entry) || is_needless(entry))
-            .map(|entry| Garbage { id: entry.id, end_offset: entry.end_offset, size_bytes: entry.size_bytes.into(), state: entry.state })
+            .filter(|entry| is_switched_off || self.is_below_log_start(entry) || is_needless(entry))
+            .map(|entry| DeletableSegment { id: entry.id, end_offset: entry.end_offset, size_bytes: entry.size_bytes.into(), state: entry.state })
             .collect()
     }
 }
 
 /// Returns how many parts can go while at least `limit` bytes stay. It counts only segments that do
 /// not overlap, because the size of an overlap is unknown.
-fn surplus(parts: &[Part<'_>], local: &[(i64, u64)], limit: u64) -> usize {
+fn count_over_size_limit(parts: &[SegmentSlice<'_>], local: &[(i64, u64)], limit: u64) -> usize {
     let (mut kept, mut counted_from) = (0, i64::MAX);
     let mut local = local.iter().rev().peekable();
     let mut remote = parts.iter().rev().peekable();
@@ -280,7 +280,7 @@ fn surplus(parts: &[Part<'_>], local: &[(i64, u64)], limit: u64) -> usize {
             (kept, counted_from) = (kept + size_bytes, base_offset);
         }
         while let Some(part) = remote.next_if(|it| it.0.start_offset >= offsets.end) {
-            if local.peek().is_none() && is_whole(part) && part.1.end <= counted_from {
+            if local.peek().is_none() && is_whole_segment(part) && part.1.end <= counted_from {
                 (kept, counted_from) = (kept + u64::from(part.0.size_bytes), part.0.start_offset);
             }
         }

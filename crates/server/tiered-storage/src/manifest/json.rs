@@ -37,16 +37,16 @@ pub(super) struct Chunks {
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Indexes {
-    pub(super) offset: Place,
-    pub(super) timestamp: Place,
-    pub(super) producer_snapshot: Place,
-    pub(super) leader_epoch: Place,
-    pub(super) transaction: Option<Place>,
+    pub(super) offset: IndexLocation,
+    pub(super) timestamp: IndexLocation,
+    pub(super) producer_snapshot: IndexLocation,
+    pub(super) leader_epoch: IndexLocation,
+    pub(super) transaction: Option<IndexLocation>,
 }
 
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Place {
+pub(super) struct IndexLocation {
     pub(super) position: u64,
     pub(super) size: u32,
 }
@@ -71,7 +71,7 @@ pub(super) struct Segment {
     #[serde(default)]
     pub(super) txn_idx_empty: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) ottla: Option<Additions>,
+    pub(super) ottla: Option<Extensions>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) ottla_crc: Option<String>,
 }
@@ -99,7 +99,7 @@ pub(super) struct TopicPartition {
 
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Additions {
+pub(super) struct Extensions {
     pub(super) chunk_crcs: String,
     pub(super) index_crcs: [u32; 5],
     pub(super) aborted_txns: String,

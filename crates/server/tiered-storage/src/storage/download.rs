@@ -8,13 +8,13 @@ use ottla_object_storage::Buffer;
 use ottla_wire::internal::sync::Mutex;
 
 use super::RemoteStorage;
-use crate::cache::{Download, Kind};
+use crate::cache::{Download, EntryKind};
 use crate::chunks::{self, ChunkIndex, MAX_CHUNK_SIZE};
 use crate::encryption::DataKey;
 use crate::error::RemoteError;
 use crate::indexes;
-use crate::layout::{LOG, Layout, MANIFEST};
-use crate::manifest::{Additions, MAX_MANIFEST_SIZE, Manifest};
+use crate::layout::{LOG_SUFFIX, Layout, MANIFEST_SUFFIX};
+use crate::manifest::{ManifestExtensions, MAX_MANIFEST_SIZE, Manifest};
 use crate::segment::{IndexType, SegmentMetadata};
 
 /// Nearly all manifests are smaller than this.
@@ -33,23 +33,23 @@ pub(super) struct OpenSegment {
 
 impl OpenSegment {
     /// Returns the memory that the download of a block needs.
-    pub(super) fn block_cost(&self, block: u64) -> u64 {
+    pub(super) fn block_memory_bytes(&self, block: u64) -> u64 {
         let index = &self.manifest.chunks;
-        let stored = chunks::len(index.stored(index.chunks_of(block)));
-        if self.is_plain() { stored } else { stored + chunks::len(index.original(index.chunks_of(block))) }
+        let stored = chunks::len(index.stored(index.chunks_in_block(block)));
+        if self.is_plain() { stored } else { stored + chunks::len(index.original_range(index.chunks_in_block(block))) }
     }
 
     fn is_plain(&self) -> bool {
         self.key.is_none() && !self.manifest.chunks.is_compressed()
     }
 
-    fn check(&self, stored: &[u8], crc: impl FnOnce(&Additions) -> u32) -> Result<(), &'static str> {
+    fn check(&self, stored: &[u8], crc: impl FnOnce(&ManifestExtensions) -> u32) -> Result<(), &'static str> {
         let differs = self.manifest.additions.as_ref().is_some_and(|ours| crc(ours) != crc32c::crc32c(stored));
         if differs { Err("the bytes do not match the CRC in the manifest") } else { Ok(()) }
     }
 
     /// Checks the CRC of an index, and decrypts it.
-    fn unseal(&self, stored: Bytes, crc: impl FnOnce(&Additions) -> u32) -> Result<Bytes, &'static str> {
+    fn verify_and_decrypt(&self, stored: Bytes, crc: impl FnOnce(&ManifestExtensions) -> u32) -> Result<Bytes, &'static str> {
         self.check(&stored, crc)?;
         match &self.key {
             Some(key) if !stored.is_empty() => key.decrypt(&stored).map(Bytes::from),
@@ -60,18 +60,18 @@ impl OpenSegment {
     /// Allocates the buffers for a decrypted chunk and for the decoded block.
     fn buffers(&self, block: u64, stored_len: usize) -> [Buffer; 2] {
         let index = &self.manifest.chunks;
-        let size = if self.is_plain() { 0 } else { chunks::len(index.original(index.chunks_of(block))) as usize };
+        let size = if self.is_plain() { 0 } else { chunks::len(index.original_range(index.chunks_in_block(block))) as usize };
         [if self.key.is_some() { stored_len } else { 0 }, size].map(Buffer::with_capacity)
     }
 
     fn decode_block(&self, block: u64, stored: Bytes, [mut decrypted, mut decoded]: [Buffer; 2]) -> Result<Bytes, String> {
         let index = &self.manifest.chunks;
-        if stored.len() as u64 != chunks::len(index.stored(index.chunks_of(block))) {
+        if stored.len() as u64 != chunks::len(index.stored(index.chunks_in_block(block))) {
             return Err("it is truncated".to_owned());
         }
         let mut rest = stored.clone();
-        for chunk in index.chunks_of(block) {
-            let size = chunks::len(index.original(chunk..chunk + 1)) as usize;
+        for chunk in index.chunks_in_block(block) {
+            let size = chunks::len(index.original_range(chunk..chunk + 1)) as usize;
             let bytes = rest.split_to(chunks::len(index.stored(chunk..chunk + 1)) as usize);
             let in_chunk = |reason: &str| format!("in chunk {chunk}, {reason}");
             self.check(&bytes, |ours| ours.chunk_crcs[chunk as usize]).map_err(in_chunk)?;
@@ -113,7 +113,7 @@ impl RemoteStorage {
 
     /// Downloads the manifest that has this segment's name.
     pub(super) async fn download_manifest(&self, segment: &SegmentMetadata) -> Result<Manifest, RemoteError> {
-        let key = self.key(segment, MANIFEST)?;
+        let key = self.key(segment, MANIFEST_SUFFIX)?;
         let (_turn, bytes) = match self.get(&key, USUAL_MANIFEST_SIZE).await {
             Err(RemoteError::Damaged { .. }) => (Some(self.0.large_manifest.lock().await), self.get(&key, MAX_MANIFEST_SIZE).await?),
             result => (None, result?),
@@ -129,12 +129,12 @@ impl RemoteStorage {
     /// As [`RemoteStorage::download_manifest`], for a segment of which more than the name is known.
     pub(super) async fn manifest_of(&self, segment: &SegmentMetadata) -> Result<Manifest, RemoteError> {
         if self.0.layout == Layout::LocalTieredStorage {
-            let chunks = ChunkIndex::plain(segment.size_bytes);
+            let chunks = ChunkIndex::for_plain_file(segment.size_bytes);
             return Ok(Manifest { segment: segment.clone(), chunks, index_sizes: [0; 5], encryption: None, additions: None });
         }
         let manifest = self.download_manifest(segment).await?;
         if (manifest.segment.end_offset, manifest.segment.size_bytes) != (segment.end_offset, segment.size_bytes) {
-            return Err(self.damaged(&self.key(segment, MANIFEST)?, "its end offset or size differs from the segment's metadata"));
+            return Err(self.damaged(&self.key(segment, MANIFEST_SUFFIX)?, "its end offset or size differs from the segment's metadata"));
         }
         Ok(manifest)
     }
@@ -146,16 +146,16 @@ impl RemoteStorage {
             let weight = opened.manifest.weight();
             Ok((opened, weight))
         });
-        self.0.cache.get((segment.id, Kind::Manifest, 0), USUAL_MANIFEST_SIZE, download).await
+        self.0.cache.get((segment.id, EntryKind::Manifest, 0), USUAL_MANIFEST_SIZE, download).await
     }
 
     pub(super) async fn open_uncached(&self, segment: &SegmentMetadata) -> Result<OpenSegment, RemoteError> {
-        let (mut manifest, log_key, mut key) = (self.manifest_of(segment).await?, self.key(segment, LOG)?, None);
+        let (mut manifest, log_key, mut key) = (self.manifest_of(segment).await?, self.key(segment, LOG_SUFFIX)?, None);
         if let Some(encryption) = manifest.encryption.clone() {
             let (keys, name) = (self.0.config.keys.clone(), self.name(&log_key));
             key = Some(self.decode(move || DataKey::from_wrapped(keys.as_ref(), &name, &encryption.wrapped_key, encryption.aad)).await??);
         } else if manifest.additions.is_none() && !manifest.chunks.is_compressed() {
-            manifest.chunks = ChunkIndex::plain(manifest.chunks.file_size);
+            manifest.chunks = ChunkIndex::for_plain_file(manifest.chunks.file_size);
         }
         self.check_part_size(&log_key, manifest.chunks.chunk_size.min(manifest.chunks.file_size))?;
         Ok(OpenSegment { manifest, log_key, key, read_ends: Mutex::default() })
@@ -164,7 +164,7 @@ impl RemoteStorage {
     pub(super) fn download_block(&self, opened: &Arc<OpenSegment>, block: u64) -> Download<Bytes> {
         let (storage, opened) = (self.clone(), Arc::clone(opened));
         Box::pin(async move {
-            let (key, range) = (opened.log_key.clone(), opened.manifest.chunks.stored(opened.manifest.chunks.chunks_of(block)));
+            let (key, range) = (opened.log_key.clone(), opened.manifest.chunks.stored(opened.manifest.chunks.chunks_in_block(block)));
             let stored = storage.0.bucket.get_range(&key, range).await.map_err(|error| storage.failed(&key, &error))?;
             let buffers = opened.buffers(block, stored.len());
             let bytes = storage
@@ -196,7 +196,7 @@ impl RemoteStorage {
         }
         let opened = Arc::clone(opened);
         let check =
-            move || -> Result<Bytes, String> { indexes::checked(index, opened.unseal(stored, |ours| ours.index_crcs[index as usize])?) };
+            move || -> Result<Bytes, String> { indexes::validate_index(index, opened.verify_and_decrypt(stored, |ours| ours.index_crcs[index as usize])?) };
         self.decode(check).await?.map_err(|reason| self.damaged(&key, reason))
     }
 

@@ -13,7 +13,7 @@ use super::RemoteStorage;
 use crate::error::RemoteError;
 use crate::history::{History, OpenTxn};
 use crate::indexes;
-use crate::layout::{LOG, Layout, MANIFEST};
+use crate::layout::{LOG_SUFFIX, Layout, MANIFEST_SUFFIX};
 use crate::log_starts::LogStarts;
 use crate::segment::{AbortedTxn, IndexType, ListedSegment, SegmentMetadata};
 
@@ -39,7 +39,7 @@ impl RemoteStorage {
         let mut folders = below(prefix.to_owned()).await?;
         if layout == Layout::Aiven {
             folders.retain(|topic| topic.strip_prefix(prefix).is_some_and(|topic| layout.parse_folder(&format!("{topic}/0")).is_some()));
-            let partitions = concurrently(folders.len(), |n| Box::pin(below(format!("{}/", folders[n])))).await?;
+            let partitions = run_concurrently(folders.len(), |n| Box::pin(below(format!("{}/", folders[n])))).await?;
             folders = partitions.concat();
         }
         let named = folders.iter().filter_map(|folder| layout.parse_folder(folder.strip_prefix(prefix)?));
@@ -81,11 +81,11 @@ impl RemoteStorage {
 
     /// Returns the metadata of a whole segment.
     pub async fn describe(&self, listed: &ListedSegment) -> Result<SegmentMetadata, RemoteError> {
-        let name = named(listed);
+        let name = metadata_from_listing(listed);
         if self.0.layout == Layout::LocalTieredStorage {
             return self.describe_files(name, listed.modified_ms).await;
         }
-        let (key, manifest) = (self.key(&name, MANIFEST)?, self.download_manifest(&name).await?);
+        let (key, manifest) = (self.key(&name, MANIFEST_SUFFIX)?, self.download_manifest(&name).await?);
         // The plug-in's manifest has no CRC, and here no metadata can confirm it.
         if manifest.additions.is_none() && manifest != self.download_manifest(&name).await? {
             return Err(self.damaged(&key, "two downloads of the object returned different contents"));
@@ -102,14 +102,14 @@ impl RemoteStorage {
 
     /// Derives the metadata from the indexes and the last batches.
     async fn describe_files(&self, name: SegmentMetadata, modified_ms: i64) -> Result<SegmentMetadata, RemoteError> {
-        let (start, size_bytes) = (name.start_offset, self.size_of(&self.key(&name, LOG)?).await?);
+        let (start, size_bytes) = (name.start_offset, self.size_of(&self.key(&name, LOG_SUFFIX)?).await?);
         let mut segment = SegmentMetadata { size_bytes, end_offset: i64::MAX - 1, broker_id: -1, event_timestamp_ms: modified_ms, ..name };
         segment.txn_index_empty = match self.size_of(&self.index_key(&segment, IndexType::Transaction)?).await {
             Err(RemoteError::Missing { .. }) => true,
             size => size? == 0,
         };
         let (offsets, times) = (self.index(&segment, IndexType::Offset).await?, self.index(&segment, IndexType::Timestamp).await?);
-        segment.max_timestamp_ms = indexes::time_before(&times, start, i64::MAX).map_or(-1, |entry| entry.timestamp);
+        segment.max_timestamp_ms = indexes::time_entry_before(&times, start, i64::MAX).map_or(-1, |entry| entry.timestamp);
         let mut offset = indexes::position_before(&offsets, start, i64::MAX).map_or(start, |entry| entry.offset);
         let mut end = start;
         while let Some(read) = self.read(&segment, offset, i64::MAX, 1 << 20, true).await? {
@@ -133,27 +133,27 @@ impl RemoteStorage {
                 Err(error) => return Err(error),
             }
         }
-        self.delete(&named(listed)).await
+        self.delete(&metadata_from_listing(listed)).await
     }
 
     /// Returns the partitions of the whole segments among `listed`. Fails if one cannot be described.
     pub async fn histories(&self, listed: &[ListedSegment]) -> Result<Vec<History>, RemoteError> {
         let whole: Vec<&ListedSegment> = listed.iter().filter(|listed| listed.is_whole).collect();
         let mut partitions: BTreeMap<(String, Uuid, i32), Vec<SegmentMetadata>> = BTreeMap::new();
-        for segment in concurrently(whole.len(), |n| Box::pin(self.describe(whole[n]))).await? {
+        for segment in run_concurrently(whole.len(), |n| Box::pin(self.describe(whole[n]))).await? {
             partitions.entry((segment.topic.clone(), segment.topic_id, segment.partition)).or_default().push(segment);
         }
         let mut partitions: Vec<Vec<SegmentMetadata>> = partitions.into_values().collect();
-        let histories = concurrently(partitions.len(), |n| Box::pin(self.history(std::mem::take(&mut partitions[n])))).await?;
+        let histories = run_concurrently(partitions.len(), |n| Box::pin(self.history(std::mem::take(&mut partitions[n])))).await?;
         Ok(histories.into_iter().flatten().collect())
     }
 
     /// Removes deleted and replaced records from `histories`, and drops the empty ones.
-    pub async fn without_deleted(&self, histories: Vec<History>) -> Result<Vec<History>, RemoteError> {
+    pub async fn without_deleted_records(&self, histories: Vec<History>) -> Result<Vec<History>, RemoteError> {
         let read = |n: usize| -> BoxFuture<'_, _> { Box::pin(LogStarts::read(self, histories[n].topic_id, histories[n].partition)) };
-        let starts = concurrently(histories.len(), read).await?;
+        let starts = run_concurrently(histories.len(), read).await?;
         let cut = |(history, starts): (History, LogStarts)| {
-            history.segments.last().filter(|last| !starts.have_replaced(last))?;
+            history.segments.last().filter(|last| !starts.is_segment_superseded(last))?;
             let offset = starts.of(&history.leader_epochs);
             history.starting_at(offset)
         };
@@ -162,7 +162,7 @@ impl RemoteStorage {
 
     /// Returns the history of one partition's segments, or `None` if there are none.
     pub async fn history(&self, segments: Vec<SegmentMetadata>) -> Result<Option<History>, RemoteError> {
-        let Some(newest) = History::newest(&segments).cloned() else { return Ok(None) };
+        let Some(newest) = History::newest_segment(&segments).cloned() else { return Ok(None) };
         let (key, epochs) = (self.index_key(&newest, IndexType::LeaderEpoch)?, self.leader_epochs(&newest).await?);
         let history = self.decode(move || History::new(&newest, epochs, segments)).await?;
         history.map(Some).ok_or_else(|| self.damaged(&key, "its leader epochs differ from those in the manifest"))
@@ -171,11 +171,11 @@ impl RemoteStorage {
     /// Returns the transactions that have no marker at the history's end, oldest first.
     pub async fn open_txns(&self, history: &History) -> Result<Vec<OpenTxn>, RemoteError> {
         let Some(last) = history.segments.last() else { return Ok(Vec::new()) };
-        self.open_after(last).await
+        self.open_txns_after(last).await
     }
 
     /// As [`RemoteStorage::open_txns`], at the end of one segment.
-    pub async fn open_after(&self, last: &SegmentMetadata) -> Result<Vec<OpenTxn>, RemoteError> {
+    pub async fn open_txns_after(&self, last: &SegmentMetadata) -> Result<Vec<OpenTxn>, RemoteError> {
         let (snapshot, aborted) = (self.index(last, IndexType::ProducerSnapshot).await?, self.aborted_txns(last).await?);
         let mut open = Vec::new();
         for producer in snapshot_producers(&snapshot).expect("the download has checked the snapshot") {
@@ -192,7 +192,7 @@ impl RemoteStorage {
 
     /// Returns the aborted transactions that overlap segment `n` of a history without holes, except
     /// the [open ones](RemoteStorage::open_txns) whose end is unknown. They are sorted by producer.
-    pub async fn aborted_in(&self, history: &History, n: usize) -> Result<Vec<AbortedTxn>, RemoteError> {
+    pub async fn aborted_txns_in(&self, history: &History, n: usize) -> Result<Vec<AbortedTxn>, RemoteError> {
         let (wanted, mut found) = (history.offsets_of(&history.segments[n]), Vec::new());
         for at in n..history.segments.len() {
             let segment = &history.segments[at];
@@ -210,7 +210,7 @@ impl RemoteStorage {
             let index = &index[..index.partition_point(|txn| txn.last_offset < end)];
             found.extend_from_slice(index);
             if index.last().is_some_and(|txn| txn.last_stable_offset >= wanted.end)
-                || (end > segment.end_offset && self.open_after(segment).await?.iter().all(|txn| txn.first_offset >= wanted.end))
+                || (end > segment.end_offset && self.open_txns_after(segment).await?.iter().all(|txn| txn.first_offset >= wanted.end))
             {
                 break;
             }
@@ -222,13 +222,13 @@ impl RemoteStorage {
     }
 }
 
-fn named(listed: &ListedSegment) -> SegmentMetadata {
+fn metadata_from_listing(listed: &ListedSegment) -> SegmentMetadata {
     let ListedSegment { topic_id, partition, start_offset, id, .. } = *listed;
     SegmentMetadata { topic: listed.topic.clone(), topic_id, partition, start_offset, id, ..SegmentMetadata::default() }
 }
 
 /// Runs `count` requests, several at a time, and returns their results in order.
-async fn concurrently<'a, T>(
+async fn run_concurrently<'a, T>(
     count: usize,
     mut request: impl FnMut(usize) -> BoxFuture<'a, Result<T, RemoteError>>,
 ) -> Result<Vec<T>, RemoteError> {

@@ -9,25 +9,25 @@ use ottla_wire::protocol::batch::{self, BATCH_OVERHEAD, BatchError, BatchHeader,
 
 use super::RemoteStorage;
 use super::download::OpenSegment;
-use crate::batches::{Scan, BatchCursor};
-use crate::cache::{Download, Kind};
+use crate::batches::{SegmentVerifier, BatchCursor};
+use crate::cache::{Download, EntryKind};
 use crate::error::RemoteError;
 use crate::indexes;
-use crate::layout::{LOG, Layout};
+use crate::layout::{LOG_SUFFIX, Layout};
 use crate::segment::{AbortedTxn, IndexType, SegmentMetadata};
 
 /// The most that one read returns, unless its first batch is larger.
 const MAX_READ_SIZE: usize = 16 << 20;
 /// The maximum number of sequential readers tracked per segment.
-const MAX_READ_ENDS: usize = 64;
+const MAX_TRACKED_READERS: usize = 64;
 /// The read-ahead per byte read sequentially, so that short reads waste few downloads.
-const AHEAD_PER_BYTE: u64 = 2;
+const READ_AHEAD_FACTOR: u64 = 2;
 /// A larger piece is copied on a blocking thread, where no other client's request waits for it.
-const MAX_COPIED_AT_ONCE: usize = 64 << 10;
+const MAX_INLINE_COPY_BYTES: usize = 64 << 10;
 
 /// Whole batches that have passed all checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Batches {
+pub struct VerifiedBatches {
     /// A copy, so that a slow consumer does not keep evicted blocks in memory.
     pub records: Bytes,
     /// The base offset of the first batch.
@@ -54,10 +54,10 @@ impl RemoteStorage {
         upper_offset: i64,
         max_bytes: usize,
         min_one_batch: bool,
-    ) -> Result<Option<Batches>, RemoteError> {
+    ) -> Result<Option<VerifiedBatches>, RemoteError> {
         let mut reader = Reader { storage: self, segment, opened: self.open(segment).await?, block: None, skips_cache: false };
         let result = reader.read(offset, upper_offset, max_bytes.min(MAX_READ_SIZE), min_one_batch).await;
-        self.distrust(&reader.opened, result)
+        self.evict_if_corrupt(&reader.opened, result)
     }
 
     /// Like [`RemoteStorage::read`], but returns at least one batch and bypasses the cache, to
@@ -68,14 +68,14 @@ impl RemoteStorage {
         offset: i64,
         upper_offset: i64,
         max_bytes: usize,
-    ) -> Result<Option<Batches>, RemoteError> {
+    ) -> Result<Option<VerifiedBatches>, RemoteError> {
         self.confirm(segment).await?;
         let mut reader = Reader { storage: self, segment, opened: self.open(segment).await?, block: None, skips_cache: true };
         reader.read(offset, upper_offset, max_bytes.min(MAX_READ_SIZE), true).await
     }
 
     /// Evicts a segment without ottla's CRCs after corruption, as any cached part may be at fault.
-    fn distrust<T>(&self, opened: &OpenSegment, result: Result<T, RemoteError>) -> Result<T, RemoteError> {
+    fn evict_if_corrupt<T>(&self, opened: &OpenSegment, result: Result<T, RemoteError>) -> Result<T, RemoteError> {
         if opened.manifest.additions.is_none() && matches!(result, Err(RemoteError::Damaged { .. } | RemoteError::Config(_))) {
             self.0.cache.forget(opened.manifest.segment.id);
         }
@@ -90,7 +90,7 @@ impl RemoteStorage {
         let (storage, segment) = (self.clone(), segment.clone());
         tokio::spawn(async move {
             let Ok(opened) = storage.open(&segment).await else { return };
-            note_read(&opened, segment.start_offset, segment.start_offset, storage.0.config.read_ahead);
+            track_sequential_read(&opened, segment.start_offset, segment.start_offset, storage.0.config.read_ahead);
             storage.read_ahead(&opened, 0..storage.0.config.read_ahead);
             let _ = storage.index(&segment, IndexType::Offset).await;
         });
@@ -98,8 +98,8 @@ impl RemoteStorage {
 
     fn read_ahead(&self, opened: &Arc<OpenSegment>, positions: Range<u64>) {
         for block in opened.manifest.chunks.blocks(positions) {
-            let key = (opened.manifest.segment.id, Kind::Block, block);
-            self.0.cache.prefetch(key, opened.block_cost(block), || self.download_block(opened, block));
+            let key = (opened.manifest.segment.id, EntryKind::Block, block);
+            self.0.cache.prefetch(key, opened.block_memory_bytes(block), || self.download_block(opened, block));
         }
     }
 
@@ -112,12 +112,12 @@ impl RemoteStorage {
     ) -> Result<Option<FoundRecord>, RemoteError> {
         let index = self.index(segment, IndexType::Timestamp).await?;
         let mut offset =
-            indexes::time_before(&index, segment.start_offset, timestamp_ms).map_or(from_offset, |entry| entry.offset.max(from_offset));
-        while let Some(Batches { records, next_offset, .. }) = self.read(segment, offset, i64::MAX, 256 << 10, true).await? {
-            match self.decode(move || first_at(&records, timestamp_ms, from_offset)).await? {
+            indexes::time_entry_before(&index, segment.start_offset, timestamp_ms).map_or(from_offset, |entry| entry.offset.max(from_offset));
+        while let Some(VerifiedBatches { records, next_offset, .. }) = self.read(segment, offset, i64::MAX, 256 << 10, true).await? {
+            match self.decode(move || find_record_by_timestamp(&records, timestamp_ms, from_offset)).await? {
                 Ok(None) => offset = next_offset,
                 Ok(found) => return Ok(found),
-                Err(error) => return Err(self.damaged(&self.key(segment, LOG)?, error)),
+                Err(error) => return Err(self.damaged(&self.key(segment, LOG_SUFFIX)?, error)),
             }
         }
         Ok(None)
@@ -126,7 +126,7 @@ impl RemoteStorage {
     /// Returns the content of an index file. It is empty for a transaction index that does not exist.
     pub async fn index(&self, segment: &SegmentMetadata, index: IndexType) -> Result<Bytes, RemoteError> {
         if index == IndexType::Transaction {
-            return Ok(Bytes::from(indexes::txn_index(&self.txn_index(segment).await?)));
+            return Ok(Bytes::from(indexes::encode_txn_index(&self.txn_index(segment).await?)));
         }
         self.cached_index(segment, index, Ok).await
     }
@@ -134,7 +134,7 @@ impl RemoteStorage {
     /// Returns the leader epochs from the log start to the segment's end.
     pub async fn leader_epochs(&self, segment: &SegmentMetadata) -> Result<Vec<(i32, i64)>, RemoteError> {
         let key = self.index_key(segment, IndexType::LeaderEpoch)?;
-        indexes::leader_epochs(&self.index(segment, IndexType::LeaderEpoch).await?).map_err(|reason| self.damaged(&key, reason))
+        indexes::parse_leader_epochs(&self.index(segment, IndexType::LeaderEpoch).await?).map_err(|reason| self.damaged(&key, reason))
     }
 
     /// Returns the aborted transactions whose markers are in the segment.
@@ -142,7 +142,7 @@ impl RemoteStorage {
         if segment.txn_index_empty {
             return Ok(Arc::default());
         }
-        self.cached_index::<Arc<[AbortedTxn]>>(segment, IndexType::Transaction, |bytes| indexes::aborted_txns(&bytes).map(Arc::from)).await
+        self.cached_index::<Arc<[AbortedTxn]>>(segment, IndexType::Transaction, |bytes| indexes::parse_aborted_txns(&bytes).map(Arc::from)).await
     }
 
     /// Returns all aborted transactions that overlap the segment, or `None` if its manifest does not
@@ -169,7 +169,7 @@ impl RemoteStorage {
                 // Brokers before 4.0 did not note whether the file exists, so the batches must show
                 // it.
                 Err(RemoteError::Missing { .. }) if is_optional => {
-                    storage.scan(&shared, Scan::new(&owned, Bytes::new(), Bytes::new(), Vec::new())).await?;
+                    storage.scan(&shared, SegmentVerifier::new(&owned, Bytes::new(), Bytes::new(), Vec::new())).await?;
                     Bytes::new()
                 }
                 result => result?,
@@ -177,22 +177,22 @@ impl RemoteStorage {
             let (key, weight) = (storage.index_key(&owned, index)?, size.max(bytes.len() as u64));
             Ok((storage.decode(move || parse(bytes)).await?.map_err(|reason| storage.damaged(&key, reason))?, weight))
         });
-        let result = self.0.cache.get((segment.id, Kind::Index, index as u64), 2 * size, download).await;
-        self.distrust(&opened, result).map(Arc::unwrap_or_clone)
+        let result = self.0.cache.get((segment.id, EntryKind::Index, index as u64), 2 * size, download).await;
+        self.evict_if_corrupt(&opened, result).map(Arc::unwrap_or_clone)
     }
 }
 
 /// Records a read's end. Returns the sequential byte count if it continued another read.
-fn note_read(opened: &OpenSegment, offset: i64, next_offset: i64, bytes: u64) -> Option<u64> {
+fn track_sequential_read(opened: &OpenSegment, offset: i64, next_offset: i64, bytes: u64) -> Option<u64> {
     let mut ends = opened.read_ends.lock();
     let earlier = ends.iter().position(|(end, _)| *end == offset).and_then(|at| ends.remove(at));
     let in_a_row = earlier.map(|(_, before)| before + bytes);
-    ends.truncate(MAX_READ_ENDS - 1);
+    ends.truncate(MAX_TRACKED_READERS - 1);
     ends.push_front((next_offset, in_a_row.unwrap_or(bytes)));
     in_a_row
 }
 
-fn first_at(records: &[u8], timestamp_ms: i64, from_offset: i64) -> Result<Option<FoundRecord>, BatchError> {
+fn find_record_by_timestamp(records: &[u8], timestamp_ms: i64, from_offset: i64) -> Result<Option<FoundRecord>, BatchError> {
     for batch in batch::Batches::new(records) {
         let batch = batch?;
         if batch.header().max_timestamp < timestamp_ms {
@@ -225,7 +225,7 @@ impl Reader<'_> {
         upper_offset: i64,
         max_bytes: usize,
         min_one_batch: bool,
-    ) -> Result<Option<Batches>, RemoteError> {
+    ) -> Result<Option<VerifiedBatches>, RemoteError> {
         let Some((start, first)) = self.seek(offset, max_bytes).await? else { return Ok(None) };
         let max_bytes = if min_one_batch { max_bytes.max(first.size_bytes()) } else { max_bytes };
         if first.size_bytes() > max_bytes || first.base_offset >= upper_offset {
@@ -233,17 +233,17 @@ impl Reader<'_> {
             if self.opened.manifest.additions.is_none() {
                 self.batches(start, first.size_bytes(), i64::MAX).await?;
             }
-            return Ok(Some(Batches { records: Bytes::new(), first_offset: first.base_offset, next_offset: offset, is_near_end: false }));
+            return Ok(Some(VerifiedBatches { records: Bytes::new(), first_offset: first.base_offset, next_offset: offset, is_near_end: false }));
         }
         let (records, end) = self.batches(start, max_bytes, upper_offset).await?;
         if self.skips_cache {
-            return Ok(Some(Batches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end: false }));
+            return Ok(Some(VerifiedBatches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end: false }));
         }
-        let in_a_row = note_read(&self.opened, offset, end.next_offset, records.len() as u64).unwrap_or(0);
-        let ahead = end.position..end.position + self.storage.0.config.read_ahead.min(AHEAD_PER_BYTE * in_a_row);
+        let in_a_row = track_sequential_read(&self.opened, offset, end.next_offset, records.len() as u64).unwrap_or(0);
+        let ahead = end.position..end.position + self.storage.0.config.read_ahead.min(READ_AHEAD_FACTOR * in_a_row);
         let is_near_end = ahead.end >= self.segment.size_bytes;
         self.storage.read_ahead(&self.opened, ahead);
-        Ok(Some(Batches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end }))
+        Ok(Some(VerifiedBatches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end }))
     }
 
     /// Finds the first batch that ends at or after `offset`, and asks for `max_bytes` from there on.
@@ -257,14 +257,14 @@ impl Reader<'_> {
         let entry = indexes::position_before(&index, segment.start_offset, offset);
         let mut walk = BatchCursor::new(segment, entry.map_or(0, |entry| entry.position as u64));
         // The batch begins at the next entry at the latest, so all blocks can come at the same time.
-        let latest = indexes::position_from(&index, segment.start_offset, offset).map_or(0, |entry| entry.position as u64);
+        let latest = indexes::position_at_or_after(&index, segment.start_offset, offset).map_or(0, |entry| entry.position as u64);
         let latest = latest.clamp(walk.position, walk.position + self.opened.manifest.chunks.block_size());
         self.prefetch_later_blocks(walk.position..latest + (max_bytes + BATCH_OVERHEAD) as u64);
         drop(index);
         if let Some(entry) = entry
             && (walk.is_at_end() || self.header(walk).await?.base_offset > entry.offset)
         {
-            return Err(storage.damaged(&self.opened.log_key, walk.flaw("the batch and the offset index contradict each other")));
+            return Err(storage.damaged(&self.opened.log_key, walk.invalid_batch("the batch and the offset index contradict each other")));
         }
         let (mut skipped, mut found) = (None, None);
         while !walk.is_at_end() {
@@ -274,7 +274,7 @@ impl Reader<'_> {
                 break;
             }
             skipped = Some((walk, header.size_bytes()));
-            walk.pass(&header);
+            walk.advance_past(&header);
         }
         // Compaction leaves gaps, but so does a flipped bit in the header of the batch before.
         if let Some((place, size)) = skipped
@@ -295,7 +295,7 @@ impl Reader<'_> {
 
     async fn header(&mut self, walk: BatchCursor) -> Result<BatchHeader, RemoteError> {
         let bytes = self.copy(walk.position..walk.position + BATCH_OVERHEAD as u64).await?;
-        walk.header(&bytes).map_err(|flaw| self.storage.damaged(&self.opened.log_key, flaw))
+        walk.header(&bytes).map_err(|invalid_batch| self.storage.damaged(&self.opened.log_key, invalid_batch))
     }
 
     /// Returns verified batches and the position after them.
@@ -307,12 +307,12 @@ impl Reader<'_> {
         let mut bytes = self.copy(positions).await?;
         self.block = None;
         let check = move || {
-            start.pass_all(&bytes, max_bytes, upper_offset).map(|end| {
+            start.verify_batches(&bytes, max_bytes, upper_offset).map(|end| {
                 bytes.truncate((end.position - start.position) as usize);
                 (bytes.freeze(), end)
             })
         };
-        storage.decode(check).await?.map_err(|flaw| storage.damaged(&self.opened.log_key, flaw))
+        storage.decode(check).await?.map_err(|invalid_batch| storage.damaged(&self.opened.log_key, invalid_batch))
     }
 
     /// Returns the bytes at these positions, or fewer at the segment's end.
@@ -325,12 +325,12 @@ impl Reader<'_> {
                 None if self.skips_cache => Arc::new(self.storage.download_block(&self.opened, number).await?.0),
                 None => {
                     let download = self.storage.download_block(&self.opened, number);
-                    self.storage.0.cache.get((self.segment.id, Kind::Block, number), self.opened.block_cost(number), download).await?
+                    self.storage.0.cache.get((self.segment.id, EntryKind::Block, number), self.opened.block_memory_bytes(number), download).await?
                 }
             };
             let within = |position: u64| position.saturating_sub(number * index.block_size()).min(block.len() as u64) as usize;
             let piece = block.slice(within(positions.start)..within(positions.end));
-            let is_small = piece.len() <= MAX_COPIED_AT_ONCE;
+            let is_small = piece.len() <= MAX_INLINE_COPY_BYTES;
             let append = move || {
                 bytes.extend_from_slice(&piece);
                 bytes

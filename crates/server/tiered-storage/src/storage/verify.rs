@@ -6,19 +6,19 @@ use bytes::Bytes;
 
 use super::RemoteStorage;
 use super::download::OpenSegment;
-use crate::batches::Scan;
+use crate::batches::SegmentVerifier;
 use crate::error::RemoteError;
 use crate::indexes;
-use crate::layout::{INDEXES, LOG, Layout};
+use crate::layout::{INDEXES_SUFFIX, LOG_SUFFIX, Layout};
 use crate::segment::{IndexType, SegmentMetadata};
 
 impl RemoteStorage {
     /// Checks that all objects of a segment exist, with the sizes that are known of them.
     pub async fn confirm(&self, segment: &SegmentMetadata) -> Result<(), RemoteError> {
         let manifest = self.manifest_of(segment).await?;
-        self.confirm_size(&self.key(segment, LOG)?, manifest.chunks.stored_size()).await?;
+        self.check_object_size(&self.key(segment, LOG_SUFFIX)?, manifest.chunks.stored_size()).await?;
         if self.0.layout == Layout::Aiven {
-            return self.confirm_size(&self.key(segment, INDEXES)?, manifest.indexes_size()).await;
+            return self.check_object_size(&self.key(segment, INDEXES_SUFFIX)?, manifest.indexes_size()).await;
         }
         for index in [IndexType::Offset, IndexType::Timestamp, IndexType::ProducerSnapshot, IndexType::LeaderEpoch] {
             self.size_of(&self.index_key(segment, index)?).await?;
@@ -26,7 +26,7 @@ impl RemoteStorage {
         Ok(())
     }
 
-    pub(super) async fn confirm_size(&self, key: &str, expected: u64) -> Result<(), RemoteError> {
+    pub(super) async fn check_object_size(&self, key: &str, expected: u64) -> Result<(), RemoteError> {
         let size = self.size_of(key).await?;
         if size == expected { Ok(()) } else { Err(self.damaged(key, format!("the object has {size} bytes instead of {expected}"))) }
     }
@@ -42,8 +42,8 @@ impl RemoteStorage {
             }
         }
         let [offsets, times, _, _, txns] = files;
-        let txns = indexes::aborted_txns(&txns).expect("the download has checked the index");
-        let scan = self.scan(&opened, Scan::new(segment, offsets, times, txns)).await?;
+        let txns = indexes::parse_aborted_txns(&txns).expect("the download has checked the index");
+        let scan = self.scan(&opened, SegmentVerifier::new(segment, offsets, times, txns)).await?;
         for (index, name, check) in [(IndexType::Offset, "offset", &scan.offset_index), (IndexType::Timestamp, "time", &scan.time_index)] {
             if !check.fits() {
                 return Err(self.damaged(&self.index_key(segment, index)?, format!("the {name} index does not match the batches")));
@@ -53,7 +53,7 @@ impl RemoteStorage {
     }
 
     /// Feeds all bytes of the segment to `scan`.
-    pub(super) async fn scan(&self, opened: &Arc<OpenSegment>, mut scan: Scan) -> Result<Scan, RemoteError> {
+    pub(super) async fn scan(&self, opened: &Arc<OpenSegment>, mut scan: SegmentVerifier) -> Result<SegmentVerifier, RemoteError> {
         for block in opened.manifest.chunks.blocks(0..u64::MAX) {
             let (bytes, _) = self.download_block(opened, block).await?;
             scan = self.decode(move || scan.feed(&bytes).map(|()| scan)).await?.map_err(|flaw| self.damaged(&opened.log_key, flaw))?;

@@ -15,7 +15,7 @@ use ottla_tiered_storage::marker::OwnerRecord;
 use ottla_wire::common::uuid::Uuid;
 use tokio::time::sleep;
 
-use super::takeover::TAKEOVER;
+use super::takeover::TAKEOVER_CONFIG;
 use super::{State, Tiering};
 
 /// Puts a checksum of the directory into the last four bytes of a random incarnation id. The other
@@ -29,33 +29,33 @@ pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
     Uuid::from_u128(u128::from(high as u64) << 64 | u128::from(low as u64 >> 32) << 32 | u128::from(checksum))
 }
 
-fn place(broker: &BrokerRegistration) -> String {
+fn broker_location(broker: &BrokerRegistration) -> String {
     let mut hosts = BTreeSet::new();
     hosts.extend(broker.listeners.iter().map(|it| it.host.as_str()));
     format!("{}#{:08x}", Vec::from_iter(hosts).join(","), broker.incarnation_id.halves().1 as u32)
 }
 
-fn places(image: &MetadataImage) -> Vec<String> {
-    image.cluster.brokers.values().map(|it| place(it)).collect()
+fn broker_locations(image: &MetadataImage) -> Vec<String> {
+    image.cluster.brokers.values().map(|it| broker_location(it)).collect()
 }
 
 /// Records brokers' locations as they join or move, as this one may be gone when they need it.
-pub(crate) async fn follow(tiering: Arc<Tiering>) {
+pub(crate) async fn track_broker_locations(tiering: Arc<Tiering>) {
     let mut failures = 0_u32;
     loop {
-        let seen = (places(&tiering.replicas.host().image()), tiering.own_location());
+        let seen = (broker_locations(&tiering.replicas.host().image()), tiering.own_location());
         let vouched = async {
             let mut state = tiering.ownership.state.lock().await;
-            tiering.ownership.read_notes(&mut state).await?;
+            tiering.ownership.read_owner_records(&mut state).await?;
             if state.notes.places.is_empty() { Ok(()) } else { tiering.vouch_for_others(&mut state).await }
         };
         if vouched.await.is_ok() && seen.1.is_some() {
             failures = 0;
-            tiering.metadata.wait_for(|image| places(image) != seen.0).await;
+            tiering.metadata.wait_for(|image| broker_locations(image) != seen.0).await;
         } else {
             failures = failures.saturating_add(1);
         }
-        sleep(tiering.pause_after(failures)).await;
+        sleep(tiering.retry_backoff(failures)).await;
     }
 }
 
@@ -63,7 +63,7 @@ impl Tiering {
     /// Returns this broker's location, once it has registered. Before that, the metadata is stale.
     fn own_location(&self) -> Option<String> {
         let is_registered = self.replicas.host().is_registered();
-        self.replicas.host().image().cluster.broker(self.broker_id()).filter(|_| is_registered).map(|it| place(it))
+        self.replicas.host().image().cluster.broker(self.broker_id()).filter(|_| is_registered).map(|it| broker_location(it))
     }
 
     fn is_at_known_location(&self, state: &State) -> bool {
@@ -73,17 +73,17 @@ impl Tiering {
     /// Fails for a broker at an unknown location, until a known broker or the operator confirms it.
     pub(super) async fn check_not_a_clone(&self, state: &mut State) -> Result<(), String> {
         if !self.is_at_known_location(state) {
-            self.ownership.read_notes(state).await?;
+            self.ownership.read_owner_records(state).await?;
         }
         if self.is_at_known_location(state) {
             return Ok(());
         }
         self.own_location().ok_or("this broker has not registered yet")?;
         let code = format!("moved-{:08x}", crc32c::crc32c(state.notes.places.join(" ").as_bytes()));
-        if !self.takes_over(&code) {
+        if !self.is_takeover_requested(&code) {
             return Err(format!(
                 "this broker has another host or directory than those that have used the store, so its cluster may be a clone; start \
-                 one of those, or, if no other cluster uses this store, set the broker config {TAKEOVER}={code}"
+                 one of those, or, if no other cluster uses this store, set the broker config {TAKEOVER_CONFIG}={code}"
             ));
         }
         self.record_locations(state).await
@@ -94,7 +94,7 @@ impl Tiering {
     }
 
     pub(super) async fn record_locations(&self, state: &mut State) -> Result<(), String> {
-        let places = places(&self.replicas.host().image());
-        if places == state.notes.places { Ok(()) } else { self.note(state, OwnerRecord::places(&places)).await }
+        let places = broker_locations(&self.replicas.host().image());
+        if places == state.notes.places { Ok(()) } else { self.note(state, OwnerRecord::from_broker_locations(&places)).await }
     }
 }

@@ -15,17 +15,17 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
 use super::Tiering;
-use crate::internal_topics::{Cursor, Fetched};
+use crate::internal_topics::{Cursor, FetchResult};
 use crate::text;
 
-pub(super) const TAKEOVER: &str = "remote.log.storage.takeover";
+pub(super) const TAKEOVER_CONFIG: &str = "remote.log.storage.takeover";
 
 impl Tiering {
-    pub(super) fn takes_over(&self, code: &str) -> bool {
+    pub(super) fn is_takeover_requested(&self, code: &str) -> bool {
         // A spent takeover code in the dynamic config must not hide a newer one in the properties.
         [&self.config.current(), self.config.static_config()]
             .iter()
-            .any(|config| config.value(TAKEOVER).as_str().map(str::trim) == Some(code))
+            .any(|config| config.value(TAKEOVER_CONFIG).as_str().map(str::trim) == Some(code))
     }
 
     /// Fails if another cluster, such as this clone's original or a restored successor, has written
@@ -34,7 +34,7 @@ impl Tiering {
         let image = self.replicas.image();
         // If the ownership records were lost, nothing indicates another cluster, and leaders that
         // lost their logs with them serve no requests until the takeover is done.
-        let has_lost_notes = image.topics.topic(OWNER_TOPIC).is_some() && notes.lack_own_marker(found, &self.ownership.cluster_id);
+        let has_lost_notes = image.topics.topic(OWNER_TOPIC).is_some() && notes.has_unrecorded_claim(found, &self.ownership.cluster_id);
         self.check_backups_are_not_ahead(&image, has_lost_notes).await?;
         self.check_segments_are_not_ahead(&image, has_lost_notes).await?;
         if has_lost_notes { Ok(()) } else { self.store_own_log_starts(&image, found).await }
@@ -63,9 +63,9 @@ impl Tiering {
             };
             let own_start = || self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP);
             if segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
-                || (!has_lost_notes && own_start().await.map_err(waits)? <= segment.end_offset)
+                || (!has_lost_notes && own_start().await.map_err(waiting_message)? <= segment.end_offset)
             {
-                return Err(refusal(topic, listed.partition, listed.start_offset, "those segments"));
+                return Err(rejection_message(topic, listed.partition, listed.start_offset, "those segments"));
             }
         }
         Ok(())
@@ -75,19 +75,19 @@ impl Tiering {
     /// Coordinator topics are exempt, because any running cluster appends to them.
     async fn check_backups_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
         let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
-        for (topic_id, partition) in logs::partitions(&store).await.map_err(text)? {
+        for (topic_id, partition) in logs::backed_up_partitions(&store).await.map_err(text)? {
             let counts = |name: &str| !is_tiered(image, name) && (has_lost_notes || !topic_name::is_internal(name));
             let known = partition_in(image, topic_id, partition).filter(|(topic, _)| counts(&topic.name));
             let Some((topic, leader_epoch)) = known else { continue };
-            let backup = logs::End::load(&store, topic_id, partition).await.map_err(text)?;
-            let end = topics.offset(topic, partition, LATEST_TIMESTAMP).await.map_err(waits)?;
+            let backup = logs::BackupEnd::load(&store, topic_id, partition).await.map_err(text)?;
+            let end = topics.offset(topic, partition, LATEST_TIMESTAMP).await.map_err(waiting_message)?;
             let mut is_foreign = backup.offset > end || backup.writer_epoch > leader_epoch;
             if !is_foreign && backup.offset > 0 {
-                let own = topics.fetch(topic, &[Cursor::at(partition, backup.offset - 1)], false).await?.swap_remove(0)?;
-                is_foreign = matches!(own, Fetched::Records { bytes, .. } if backup.differs_from(&bytes));
+                let own = topics.fetch(topic, &[Cursor::new(partition, backup.offset - 1)], false).await?.swap_remove(0)?;
+                is_foreign = matches!(own, FetchResult::Records { bytes, .. } if backup.differs_from(&bytes));
             }
             if is_foreign {
-                return Err(refusal(topic, partition, end.min(backup.offset), &backup.folder));
+                return Err(rejection_message(topic, partition, end.min(backup.offset), &backup.folder));
             }
         }
         Ok(())
@@ -105,7 +105,7 @@ impl Tiering {
             }
             let (epoch, offset) =
                 self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await.map_err(|cause| {
-                    format!("{}, or remove {}, which brings its deleted records back", waits(cause), starts.url(storage))
+                    format!("{}, or remove {}, which brings its deleted records back", waiting_message(cause), starts.url(storage))
                 })?;
             let stored = starts.of(&[]);
             if stored > offset {
@@ -127,13 +127,13 @@ fn partition_in(image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option
     Some((&**topic, topic.partition(partition)?.leader_epoch))
 }
 
-fn waits(cause: String) -> String {
-    format!("{TAKEOVER} waits for the leader of a partition: {cause}; if its disk is lost, use ottla restore")
+fn waiting_message(cause: String) -> String {
+    format!("{TAKEOVER_CONFIG} waits for the leader of a partition: {cause}; if its disk is lost, use ottla restore")
 }
 
-fn refusal(topic: &TopicImage, partition: i32, offset: i64, objects: &str) -> String {
+fn rejection_message(topic: &TopicImage, partition: i32, offset: i64, objects: &str) -> String {
     format!(
-        "{TAKEOVER} is not applied, because another cluster has continued {}-{partition} in the store near offset {offset}, or this \
+        "{TAKEOVER_CONFIG} is not applied, because another cluster has continued {}-{partition} in the store near offset {offset}, or this \
          one has lost that log; bring the records back with ottla restore, or give this cluster a copy of the store without {objects}",
         topic.name
     )

@@ -7,12 +7,12 @@ use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata};
 use ottla_wire::common::file_slice::FileSlice;
 
-use super::{Round, MAX_SEARCHES};
+use super::{TieringRound, MAX_SEARCHES};
 use crate::{new_id, text};
 
 const CUSTOM_METADATA_MAX_BYTES: &str = "remote.log.metadata.custom.metadata.max.bytes";
 
-impl Round<'_> {
+impl TieringRound<'_> {
     /// Uploads the next segment, if one is due.
     pub(super) async fn copy(&mut self) -> Result<(), String> {
         self.finish_upload().await?;
@@ -23,7 +23,7 @@ impl Round<'_> {
         if let Err(throttle_ms) = tiering.limits.admit_upload(&tiering.config.current(), size_bytes, self.now_ms()) {
             let pause_ms = throttle_ms.min(tiering.interval().as_millis() as u64);
             tiering.tier.count(topic, |counters| counters.copy_throttle_ms += pause_ms);
-            self.again_in(pause_ms);
+            self.schedule_round_in(pause_ms);
             return Ok(());
         }
         let uploaded = Box::pin(self.upload(base_offset)).await;
@@ -51,7 +51,7 @@ impl Round<'_> {
         match delay_ms? {
             0 if next_offset <= self.log.last_stable_offset() => return Some((base_offset, size_bytes)),
             0 => self.memory.awaited_offset = Some(next_offset),
-            delay_ms => self.again_in(delay_ms),
+            delay_ms => self.schedule_round_in(delay_ms),
         }
         None
     }
@@ -99,7 +99,7 @@ impl Round<'_> {
         tracing::info!("{}: uploaded the offsets {start_offset} to {end_offset} as {id}", self.replica.partition.topic_partition());
         self.tiering.tier.count(&segment.topic, |counters| counters.copy_bytes += segment.size_bytes);
         self.replica.status.lock().copy_due_since_ms = None;
-        self.again_in(0);
+        self.schedule_round_in(0);
         Ok(())
     }
 
@@ -145,12 +145,12 @@ impl Round<'_> {
             return Ok(());
         }
         let (tiering, log) = (self.tiering, Arc::clone(&self.log));
-        let Some(due) = tiering.limits.on_disk(move || Ok(log.unconfirmed_due())).await? else { return Ok(()) };
+        let Some(due) = tiering.limits.on_disk(move || Ok(log.offset_awaiting_confirmation())).await? else { return Ok(()) };
         let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
         tiering.check_store(false).await?;
         self.catch_up().await?;
         let offsets = self.history.local_log_start_offset..due.min(self.highest_remote_offset) + 1;
-        let spans = self.trusted(|view| view.covering(offsets))?.unwrap_or_default();
+        let spans = self.trusted(|view| view.spans_covering(offsets))?.unwrap_or_default();
         let (found, outcome) = tiering.confirm(&spans).await;
         // A new replica begins after the segment before the local start, so that one must be whole.
         if let Some(last) = spans[..found].iter().rfind(|span| span.end_offset == span.segment.end_offset) {

@@ -6,34 +6,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_replication::partition::RemoteLogState;
-use ottla_tiered_storage::list::View;
+use ottla_tiered_storage::list::ReplicaView;
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{LogStarts, SegmentMetadata};
 use tokio::time::timeout;
 
-use super::{Round, MAX_SEARCHES, Step};
-use crate::lists::not_ready;
+use super::{TieringRound, MAX_SEARCHES, Step};
+use crate::lists::not_ready_error;
 use crate::status::QUIET_FAILURES;
-use crate::{key_of, text, view};
+use crate::{partition_key, text, view};
 
 /// The timeout for loading the segment list, after which a failure is reported.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn advice(error: impl std::fmt::Display) -> String {
+fn with_repair_hint(error: impl std::fmt::Display) -> String {
     format!("{error}; repair the store, or give its records up by switching the topic's tiering off")
 }
 
-impl Round<'_> {
+impl TieringRound<'_> {
     pub(super) async fn inherit(&mut self) -> Result<(), String> {
         // The published image lags the partition. Its update will wake this task.
         let Some(leader_epoch) = self.role.leader_epoch else { return Ok(()) };
         let (tiering, partition) = (self.tiering, Arc::clone(&self.replica.partition));
-        let seems_short =
-            if partition.seems_short() { self.read_list().await.map(|()| true)? } else { self.check_end(leader_epoch).await? };
+        let may_lack_log_tail =
+            if partition.may_lack_log_tail() { self.read_list().await.map(|()| true)? } else { self.check_end(leader_epoch).await? };
         let unchanged = RemoteLogState { log_start_offset: self.history.log_start_offset, end: None };
-        let remote_log_state = if !seems_short {
+        let remote_log_state = if !may_lack_log_tail {
             unchanged
-        } else if self.log.has_lost_end() || self.view(|view| view.inheritance(leader_epoch, &[]).is_some())? {
+        } else if self.log.has_lost_end() || self.view(|view| view.resume_point_for_empty_log(leader_epoch, &[]).is_some())? {
             // The list may have lost records too, and nothing in it would show that.
             let (unlisted, starts) = self.search_store().await?;
             self.remote_log_state(leader_epoch, &unlisted, &starts).await?
@@ -47,14 +47,14 @@ impl Round<'_> {
         } else {
             unchanged
         };
-        tiering.limits.on_disk(move || partition.lead_after(leader_epoch, remote_log_state).map_err(|code| text(code.message()))).await?;
-        self.again_in(0);
+        tiering.limits.on_disk(move || partition.lead_from_remote_state(leader_epoch, remote_log_state).map_err(|code| text(code.message()))).await?;
+        self.schedule_round_in(0);
         Ok(())
     }
 
     async fn read_list(&mut self) -> Result<(), String> {
         let tiering = self.tiering;
-        timeout(LIST_TIMEOUT, tiering.tier.lists.ready(key_of(&self.replica.partition))).await.map_err(|_| not_ready())?;
+        timeout(LIST_TIMEOUT, tiering.tier.lists.ready(partition_key(&self.replica.partition))).await.map_err(|_| not_ready_error())?;
         let _turn = tiering.limits.elections.permit(MAX_SEARCHES).await;
         self.catch_up().await
     }
@@ -81,9 +81,9 @@ impl Round<'_> {
         }
         let end = self.history.log_end_offset;
         let own_epoch = self.log.epoch_of(end - 1);
-        let (last, deleted_below) = self.view(|view| (view.inheritance(leader_epoch, &[]), view.list.deleted_below()))?;
+        let (last, deletion_end_offset) = self.view(|view| (view.resume_point_for_empty_log(leader_epoch, &[]), view.list.deletion_end_offset()))?;
         let goes_on = |last: &SegmentMetadata| last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch;
-        let is_short = deleted_below > end || last.is_some_and(|(_, last)| goes_on(&last));
+        let is_short = deletion_end_offset > end || last.is_some_and(|(_, last)| goes_on(&last));
         if is_short {
             let log = Arc::clone(&self.log);
             self.tiering.limits.on_disk(move || log.set_lost_end(true).map_err(text)).await?;
@@ -96,23 +96,23 @@ impl Round<'_> {
         let tiering = self.tiering;
         let listings = async {
             let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
-            tiering.create_store_if_unused().await.map_err(advice)?;
-            let listed = self.list_store().await.map_err(advice)?;
+            tiering.create_store_if_unused().await.map_err(with_repair_hint)?;
+            let listed = self.list_store().await.map_err(with_repair_hint)?;
             // The wrong bucket would look like an empty one. That error has its own advice.
             tiering.check_store(false).await?;
-            Ok::<_, String>((listed, tiering.log_starts(&self.replica.partition).await.map_err(advice)?))
+            Ok::<_, String>((listed, tiering.log_starts(&self.replica.partition).await.map_err(with_repair_hint)?))
         };
         // The timeout grows with each failure, so that very large partitions eventually succeed.
         let failures = self.memory.failures.get(&Step::Inherit).map_or(0, |failure| failure.count);
         let max_wait = LIST_TIMEOUT * (1 << failures.saturating_sub(QUIET_FAILURES).min(6));
-        let (mut listed, starts) = timeout(max_wait, listings).await.map_err(|_| advice("the store does not answer"))??;
+        let (mut listed, starts) = timeout(max_wait, listings).await.map_err(|_| with_repair_hint("the store does not answer"))??;
         self.view(|view| listed.retain(|it| it.is_whole && matches!(view.list.state(it.id), None | Some(SegmentState::CopyStarted))))?;
         if listed.is_empty() {
             return Ok((Vec::new(), starts));
         }
         let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
         let (unlisted, unreadable) = self.read_manifests(&listed).await;
-        unreadable.map_or(Ok((unlisted, starts)), |error| Err(advice(error)))
+        unreadable.map_or(Ok((unlisted, starts)), |error| Err(with_repair_hint(error)))
     }
 
     async fn remote_log_state(&self, leader_epoch: i32, unlisted: &[SegmentMetadata], starts: &LogStarts) -> Result<RemoteLogState, String> {
@@ -123,22 +123,22 @@ impl Round<'_> {
                 later.end_offset
             ));
         }
-        let list = self.view(|view| view.list.with_stored(unlisted))?;
+        let list = self.view(|view| view.list.with_stored_segments(unlisted))?;
         let (view, has_records) = (view(&list, history), history.log_start_offset < history.log_end_offset);
-        if let Some((first, segment)) = view.inheritance(leader_epoch, &[]).filter(|(_, last)| !starts.have_replaced(last)) {
+        if let Some((first, segment)) = view.resume_point_for_empty_log(leader_epoch, &[]).filter(|(_, last)| !starts.is_segment_superseded(last)) {
             let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
-            let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
-            let epochs = end.epochs().map_err(advice)?;
+            let end = tiering.tier.download_end(&segment).await.map_err(with_repair_hint)?;
+            let epochs = end.epochs().map_err(with_repair_hint)?;
             // A list that lacks old segments must not raise the start of a log that knows it.
             let start = if has_records { history.log_start_offset } else { first };
             let start = epochs.first().map_or(start, |&(_, known)| start.max(known)).max(starts.of(&epochs));
-            if start < end.next_offset && self.is_contained_up_to(view, &segment, &epochs, start).await.map_err(advice)? {
+            if start < end.next_offset && self.is_contained_up_to(view, &segment, &epochs, start).await.map_err(with_repair_hint)? {
                 tracing::warn!(
                     "{name}: this replica was elected without its last records, so it continues after the offsets {start} to {} in the \
                      store; any later records are lost",
                     segment.end_offset
                 );
-                let markers = self.markers_after(&segment, leader_epoch).await.map_err(advice)?;
+                let markers = self.markers_after(&segment, leader_epoch).await.map_err(with_repair_hint)?;
                 return Ok(RemoteLogState { log_start_offset: start, end: Some((end, markers)) });
             }
             if start >= end.next_offset.max(history.log_end_offset) {
@@ -146,8 +146,8 @@ impl Round<'_> {
             }
         }
         // An Apache Kafka leader stores no log start, so infer it from the deleted segments.
-        let deleted_below = if has_records { 0 } else { list.deleted_below() };
-        Ok(self.without_records(starts.of(&history.epochs).max(deleted_below)))
+        let deletion_end_offset = if has_records { 0 } else { list.deletion_end_offset() };
+        Ok(self.without_records(starts.of(&history.epochs).max(deletion_end_offset)))
     }
 
     fn without_records(&self, log_start_offset: i64) -> RemoteLogState {
@@ -165,7 +165,7 @@ impl Round<'_> {
     /// ended them before the upload, and send no marker again. A producer's next marker would decide in
     /// place of the lost one.
     async fn markers_after(&self, segment: &SegmentMetadata, leader_epoch: i32) -> Result<Vec<u8>, String> {
-        let (open, mut markers) = (self.tiering.storage().open_after(segment).await.map_err(text)?, Vec::new());
+        let (open, mut markers) = (self.tiering.storage().open_txns_after(segment).await.map_err(text)?, Vec::new());
         for (offset, txn) in (segment.end_offset + 1..).zip(open) {
             markers.extend_from_slice(&txn.marker(offset, leader_epoch, self.tiering.clock.now_ms()).map_err(text)?);
             let outcome = match txn.is_aborted {
@@ -181,7 +181,7 @@ impl Round<'_> {
 
     /// Returns whether the history that ends with `last` and has `epochs` continues this log, and so can
     /// replace it from `start` on. Fails if it does, but the store lacks records that only this disk has.
-    async fn is_contained_up_to(&self, view: View<'_>, last: &SegmentMetadata, epochs: &[(i32, i64)], start: i64) -> Result<bool, String> {
+    async fn is_contained_up_to(&self, view: ReplicaView<'_>, last: &SegmentMetadata, epochs: &[(i32, i64)], start: i64) -> Result<bool, String> {
         let (first, end) = (view.local_log_start_offset.max(start), view.log_end_offset);
         if first >= end {
             return Ok(last.end_offset + 1 >= end);
@@ -190,9 +190,9 @@ impl Round<'_> {
         if last.end_offset < end || self.log.epoch_of(end - 1) != last_epoch {
             return Ok(false);
         }
-        let first = View { log_start_offset: first, local_log_start_offset: end, ..view }.proven_log_start_offset().unwrap_or(first);
+        let first = ReplicaView { log_start_offset: first, local_log_start_offset: end, ..view }.proven_log_start_offset().unwrap_or(first);
         let lack = || format!("the store has offsets up to {}, but lacks some from {first} to {}", last.end_offset, end - 1);
-        let spans = view.covering(first..end).ok_or_else(lack)?;
+        let spans = view.spans_covering(first..end).ok_or_else(lack)?;
         self.tiering.confirm(&spans).await.1.map_err(text).map(|()| true)
     }
 }

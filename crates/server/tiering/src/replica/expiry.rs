@@ -6,31 +6,31 @@ use std::sync::Arc;
 
 use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::backup::plan::is_restored;
-use ottla_tiered_storage::list::{Garbage, Retention};
+use ottla_tiered_storage::list::{DeletableSegment, Retention};
 use ottla_tiered_storage::records::SegmentState;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
-use super::{Round, MAX_SEARCHES, Step};
-use crate::{SEGMENT_BATCH, text};
+use super::{TieringRound, MAX_SEARCHES, Step};
+use crate::{MAX_SEGMENTS_PER_BATCH, text};
 
-impl Round<'_> {
+impl TieringRound<'_> {
     pub(super) async fn expire(&mut self) -> Result<(), String> {
-        if self.start_by_retention().await? > self.history.log_start_offset {
+        if self.retention_start_offset().await? > self.history.log_start_offset {
             // The retention may have been raised while this broker was paused.
             self.tiering.catch_up_with_controller().await?;
-            let offset = self.start_by_retention().await?;
+            let offset = self.retention_start_offset().await?;
             // Retention frees the disk, so it continues during a store outage.
             let is_failing = self.memory.failures.contains_key(&Step::Start);
             if offset > self.history.log_start_offset && (is_failing || self.store_log_start(offset).await.is_err()) {
-                self.again_in(0);
+                self.schedule_round_in(0);
             }
             self.raise_log_start(offset, "retention").await?;
         }
         Ok(())
     }
 
-    async fn start_by_retention(&mut self) -> Result<i64, String> {
+    async fn retention_start_offset(&mut self) -> Result<i64, String> {
         let config = self.log.config();
         if !config.cleanup_policy.delete {
             if config.cleanup_policy.compact {
@@ -45,7 +45,7 @@ impl Round<'_> {
         let (retention, now_ms) = (Retention { ms: config.retention_ms, bytes: config.retention_bytes }, self.tiering.clock.now_ms());
         let expiry = self.view(|view| view.expiry(retention, &local, now_ms))?;
         if let Some(next_ms) = expiry.next_ms {
-            self.again_in(next_ms.abs_diff(now_ms));
+            self.schedule_round_in(next_ms.abs_diff(now_ms));
         }
         Ok(expiry.log_start_offset.min(self.history.last_stable_offset))
     }
@@ -77,7 +77,7 @@ impl Round<'_> {
             }
         }
         let mut segments: Vec<SegmentMetadata> =
-            self.view(|view| ids.iter().take(SEGMENT_BATCH).filter_map(|id| view.list.segment(*id)).collect())?;
+            self.view(|view| ids.iter().take(MAX_SEGMENTS_PER_BATCH).filter_map(|id| view.list.segment(*id)).collect())?;
         segments.shared_sort_by_key(|segment| (segment.end_offset, segment.id));
         segments.dedup_by_key(|segment| segment.id);
         if segments.is_empty() {
@@ -91,7 +91,7 @@ impl Round<'_> {
         } else if passed > 0 {
             segments.truncate(passed);
         } else {
-            self.check_none_drains().await?;
+            self.check_no_replica_is_draining().await?;
         }
         self.plan_sweep();
         self.tiering.delete(&segments, &|| self.has_role()).await
@@ -99,11 +99,11 @@ impl Round<'_> {
 
     /// After tiering was switched off, fails while another replica needs the store for records of this
     /// log. One that is out of sync counts too, because it joins the ISR before it has them.
-    async fn check_none_drains(&self) -> Result<(), String> {
+    async fn check_no_replica_is_draining(&self) -> Result<(), String> {
         let (tiering, partition) = (self.tiering, &self.replica.partition);
         let replicas = if self.role.is_tiered { Vec::new() } else { partition.registration().replicas.clone() };
         for id in replicas.into_iter().filter(|id| *id != tiering.broker_id()) {
-            let offsets = tiering.replicas.offsets_on(id, partition.topic_partition()).await;
+            let offsets = tiering.replicas.fetch_peer_offsets(id, partition.topic_partition()).await;
             if offsets.map_err(|problem| format!("another replica may still need them, and {problem}"))?.relies_on_store {
                 return Err(format!("broker {id} needs the segments until it has copied their records"));
             }
@@ -111,7 +111,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    fn garbage(&self) -> Result<Vec<Garbage>, String> {
+    fn garbage(&self) -> Result<Vec<DeletableSegment>, String> {
         // Without its old epochs the log cannot tell its own segments from those of another history.
         let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(Vec::new()) };
         let garbage = self.trusted(|view| view.garbage(leader_epoch, self.role.is_tiered))?;
@@ -121,13 +121,13 @@ impl Round<'_> {
     }
 
     /// A segment's grace time begins when all replicas in sync know that the log starts after it.
-    fn past_grace_time(&mut self, garbage: &[Garbage]) -> Result<Vec<Uuid>, String> {
+    fn past_grace_time(&mut self, garbage: &[DeletableSegment]) -> Result<Vec<Uuid>, String> {
         let known_start = self.replica.partition.isr_log_start_offset().map_err(|code| code.message())?;
         let (delay_ms, now_ms) = (self.tiering.setting("remote.log.delete.delay.ms"), self.now_ms());
         let (mut since_ms, mut due) = (BTreeMap::new(), Vec::new());
         for segment in garbage {
             if known_start < self.history.log_start_offset.min(segment.end_offset + 1) {
-                self.again_in(self.tiering.interval().as_millis() as u64);
+                self.schedule_round_in(self.tiering.interval().as_millis() as u64);
                 continue;
             }
             let since = self.memory.obsolete_since_ms.get(&segment.id).copied().unwrap_or(now_ms);
@@ -154,14 +154,14 @@ impl Round<'_> {
         let spans = self.trusted(|view| view.replacements(unlisted))?.unwrap_or_default();
         if let (found, Err(ottla_tiered_storage::RemoteError::Missing { .. })) = self.tiering.confirm(&spans).await {
             self.memory.missing.push(spans[found].segment.id);
-            self.again_in(0);
+            self.schedule_round_in(0);
         }
         Ok(())
     }
 
     async fn relist_if_foreign(&self, segment: &SegmentMetadata) -> Result<(), String> {
         let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(()) };
-        let events = self.trusted(|view| view.relisting(leader_epoch, segment))?;
+        let events = self.trusted(|view| view.re_register_events(leader_epoch, segment))?;
         self.tiering.write(events).await
     }
 
@@ -211,14 +211,14 @@ impl Round<'_> {
             leftovers.extend(is_leftover.then_some(listed));
         }
         if !leftovers.is_empty() {
-            self.check_none_drains().await?;
+            self.check_no_replica_is_draining().await?;
         }
         tiering.delete_unlisted(&leftovers, &|| self.has_role()).await?;
         // The last upload may have been abandoned just now, so sweep once more.
         some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads) != abandoned_uploads;
         self.memory.unswept_since_ms = some_wait.then(|| self.now_ms());
         self.memory.swept_as = Some(self.role);
-        self.again_in(0);
+        self.schedule_round_in(0);
         Ok(())
     }
 }

@@ -9,10 +9,10 @@ use ottla_server_common::concurrent::run_concurrently;
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{ListedSegment, RemoteError, SegmentMetadata};
 
-use super::{Round, MAX_SEARCHES};
-use crate::{SEGMENT_BATCH, text};
+use super::{TieringRound, MAX_SEARCHES};
+use crate::{MAX_SEGMENTS_PER_BATCH, text};
 
-impl Round<'_> {
+impl TieringRound<'_> {
     pub(super) async fn repair_list(&mut self) -> Result<(), String> {
         if self.trusted(|view| view.holes().is_empty())? {
             return self.check_local_gaps().await;
@@ -56,7 +56,7 @@ impl Round<'_> {
     pub(super) async fn read_manifests(&self, listed: &[ListedSegment]) -> (Vec<SegmentMetadata>, Option<RemoteError>) {
         let tiering = self.tiering;
         let (mut stored, mut unreadable) = (Vec::new(), None);
-        for some in listed.chunks(SEGMENT_BATCH) {
+        for some in listed.chunks(MAX_SEGMENTS_PER_BATCH) {
             for result in run_concurrently((0..some.len()).collect(), |at: usize| tiering.storage().describe(&some[at])).await {
                 match result {
                     Ok(segment) => stored.push(segment),
@@ -74,26 +74,26 @@ impl Round<'_> {
     /// If the store has records in a gap, the local segments before it are dropped.
     async fn check_local_gaps(&mut self) -> Result<(), String> {
         if !self.log.has_unchecked_gaps() || self.highest_remote_offset < self.history.local_log_start_offset {
-            self.log.note_checked_gaps();
+            self.log.mark_gaps_checked();
             return Ok(());
         }
         let (tiering, log) = (self.tiering, Arc::clone(&self.log));
         let mut gaps = tiering.limits.on_disk(move || log.unexplained_gaps().map_err(text)).await?;
         while let Some(std::ops::Range { start, end }) = gaps.pop() {
-            let spans = self.trusted(|view| view.covering(self.history.local_log_start_offset..end))?.unwrap_or_default();
+            let spans = self.trusted(|view| view.spans_covering(self.history.local_log_start_offset..end))?.unwrap_or_default();
             let Some(at) = spans.iter().position(|span| span.end_offset >= start) else { continue };
             let stored = tiering.storage().read(&spans[at].segment, start, end, 1, true).await.map_err(text)?;
             if stored.is_some_and(|batches| !batches.records.is_empty()) {
                 tiering.check_store(false).await?;
                 tiering.confirm(&spans).await.1.map_err(text)?;
                 let log = Arc::clone(&self.log);
-                tiering.limits.on_disk(move || log.shed_before(end).map_err(text)).await?;
+                tiering.limits.on_disk(move || log.delete_local_before(end).map_err(text)).await?;
                 let name = self.replica.partition.topic_partition();
                 tracing::error!("{name}: the disk lacks the offsets {start} to {}; from now on readers get them from the store", end - 1);
                 break;
             }
         }
-        self.log.note_checked_gaps();
+        self.log.mark_gaps_checked();
         self.look()
     }
 

@@ -1,8 +1,8 @@
 //! Synchronizes a leader's log start offset with the one in the store. The higher one wins.
 
-use super::{Round, MAX_SEARCHES};
+use super::{TieringRound, MAX_SEARCHES};
 
-impl Round<'_> {
+impl TieringRound<'_> {
     pub(super) async fn sync_log_start(&mut self) -> Result<(), String> {
         if !self.memory.has_learned_start {
             self.memory.has_learned_start = self.learn_log_start().await?;
@@ -36,7 +36,7 @@ impl Round<'_> {
         }
         let has_all = start <= self.history.log_start_offset;
         if !has_all {
-            self.again_in(tiering.interval().as_millis() as u64);
+            self.schedule_round_in(tiering.interval().as_millis() as u64);
         }
         Ok(has_all)
     }

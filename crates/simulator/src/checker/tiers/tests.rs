@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 
-const IN_A_TIER: Option<&str> = Some("records_are_on_disk_or_in_the_store");
+const TIER_INVARIANT: Option<&str> = Some("records_are_on_disk_or_in_the_store");
 
 /// Returns a batch for each offset, in this leader epoch. The value names the epoch too.
 fn log(offsets: Range<i64>, epoch: i32) -> Bytes {
@@ -17,7 +17,7 @@ fn log(offsets: Range<i64>, epoch: i32) -> Bytes {
 }
 
 fn records(offsets: Range<i64>, epoch: i32) -> Records {
-    offsets.flat_map(|offset| segments::records_of(&log(offset..offset + 1, epoch))).collect()
+    offsets.flat_map(|offset| segments::decode_records(&log(offset..offset + 1, epoch))).collect()
 }
 
 fn with_flipped_bit(bytes: &Bytes) -> Bytes {
@@ -27,8 +27,8 @@ fn with_flipped_bit(bytes: &Bytes) -> Bytes {
 }
 
 /// Returns a ledger of ten records in epoch 0, whose store has these segments under the IDs 0, 1, ….
-fn ledger(uploads: &[(Range<i64>, i32)]) -> Ledger {
-    let mut ledger = Ledger { records: records(0..10, 0), was_tiered: true, ..Default::default() };
+fn ledger(uploads: &[(Range<i64>, i32)]) -> ReferenceLog {
+    let mut ledger = ReferenceLog { records: records(0..10, 0), was_tiered: true, ..Default::default() };
     (0..10).for_each(|offset| ledger.retention.appended(offset, offset, offset * 1000, 100));
     for (id, (offsets, epoch)) in (0..).zip(uploads) {
         let log = log(offsets.clone(), *epoch);
@@ -45,8 +45,8 @@ fn ledger(uploads: &[(Range<i64>, i32)]) -> Ledger {
     ledger
 }
 
-fn verdict(ledger: &mut Ledger) -> Option<&'static str> {
-    ledger.suspicion.take().map(|suspicion| suspicion.invariant)
+fn violated_invariant(ledger: &mut ReferenceLog) -> Option<&'static str> {
+    ledger.suspect_violation.take().map(|suspect_violation| suspect_violation.invariant)
 }
 
 #[test]
@@ -54,28 +54,28 @@ fn local_segment_may_be_deleted_only_after_a_complete_upload() {
     let with = |place: usize, content: Option<Bytes>| {
         let mut ledger = ledger(&[(0..5, 0)]);
         ledger.object_changed(Uuid::ZERO, place, content);
-        assert_eq!(verdict(&mut ledger), None, "the disks still have the records");
+        assert_eq!(violated_invariant(&mut ledger), None, "the disks still have the records");
         ledger.offloaded(1, 0..5);
-        verdict(&mut ledger)
+        violated_invariant(&mut ledger)
     };
     assert_eq!(with(0, Some(log(0..5, 0))), None);
-    assert_eq!([0, 1, 2].map(|place| with(place, None)), [IN_A_TIER; 3]);
-    assert_eq!([log(0..4, 0), log(0..5, 1), with_flipped_bit(&log(0..5, 0))].map(|log| with(0, Some(log))), [IN_A_TIER; 3]);
-    assert_eq!(with(1, Some(Bytes::from("ind"))), IN_A_TIER);
+    assert_eq!([0, 1, 2].map(|place| with(place, None)), [TIER_INVARIANT; 3]);
+    assert_eq!([log(0..4, 0), log(0..5, 1), with_flipped_bit(&log(0..5, 0))].map(|log| with(0, Some(log))), [TIER_INVARIANT; 3]);
+    assert_eq!(with(1, Some(Bytes::from("ind"))), TIER_INVARIANT);
 }
 
 #[test]
-fn an_object_may_go_only_when_another_has_its_retained_records() {
+fn remote_object_is_deletable_only_if_its_retained_records_exist_elsewhere() {
     let deleting_first = |second: Range<i64>, deletable_below: i64| {
-        let mut ledger = Ledger { deletable_below, offloaded_below: 8, ..ledger(&[(0..5, 0), (second, 0)]) };
+        let mut ledger = ReferenceLog { deletable_below, offloaded_below: 8, ..ledger(&[(0..5, 0), (second, 0)]) };
         ledger.object_changed(Uuid::ZERO, 2, None);
-        verdict(&mut ledger)
+        violated_invariant(&mut ledger)
     };
-    assert_eq!([deleting_first(0..8, 0), deleting_first(3..8, 3), deleting_first(3..8, 2)], [None, None, IN_A_TIER]);
+    assert_eq!([deleting_first(0..8, 0), deleting_first(3..8, 3), deleting_first(3..8, 2)], [None, None, TIER_INVARIANT]);
 }
 
 #[test]
-fn the_epochs_of_a_replica_choose_between_two_histories() {
+fn leader_epochs_select_between_divergent_remote_histories() {
     let ledger = ledger(&[(0..5, 0), (3..5, 1)]);
     let of = |epochs: &[(i64, i32)]| ledger.remote_records(3..5, &epochs.iter().copied().collect());
     assert_eq!([of(&[(0, 0)]), of(&[(0, 0), (3, 1)]), of(&[(0, 2)])], [records(3..5, 0), records(3..5, 1), Records::new()]);
@@ -85,11 +85,11 @@ fn the_epochs_of_a_replica_choose_between_two_histories() {
 fn log_start_may_advance_only_as_retention_allows() {
     let highest_start = |is_tiered: bool, ms: Option<i64>, bytes: Option<i64>| {
         let mut ledger = ledger(&[(0..5, 0)]);
-        ledger.follow_tier_configs(is_tiered, Limits { ms, bytes }, false);
+        ledger.apply_tier_configs(is_tiered, Limits { ms, bytes }, false);
         ledger.expire(10_000);
         (0..10).find(|start| {
             ledger.check_log_start(1, start + 1);
-            verdict(&mut ledger) == Some("the_log_start_obeys_retention")
+            violated_invariant(&mut ledger) == Some("the_log_start_obeys_retention")
         })
     };
     assert_eq!(highest_start(true, None, None), Some(0));
@@ -103,7 +103,7 @@ fn a_remote_read_has_the_committed_bytes() {
     let reading = |batches: Bytes| {
         let mut ledger = ledger(&[]);
         ledger.check_remote_read(1, &batches, None);
-        verdict(&mut ledger)
+        violated_invariant(&mut ledger)
     };
     assert_eq!(reading(log(0..5, 0)), None);
     assert_eq!([log(0..5, 1), with_flipped_bit(&log(0..5, 0))].map(reading), [Some("remote_reads_are_true"); 2]);
@@ -111,14 +111,14 @@ fn a_remote_read_has_the_committed_bytes() {
 
 #[test]
 fn a_remote_read_names_the_aborted_transactions_and_no_others() {
-    let reading = |commits: bool, aborted: &Aborted| {
+    let reading = |commits: bool, aborted: &AbortedTransactions| {
         let mut batch = BatchBuilder::new(Compression::None).producer(7, 0, 0).transactional(true);
         batch.append(0, None, None, &[]).expect("appended");
         let batch = batch.finish().expect("a batch");
-        let marker = segments::Record { kind: Kind::Marker { producer_id: 7, commits }, key: None, value: None };
-        let mut ledger = Ledger { records: segments::records_of(&batch).into_iter().chain([(9, marker)]).collect(), ..Default::default() };
+        let marker = segments::Record { kind: RecordKind::Marker { producer_id: 7, commits }, key: None, value: None };
+        let mut ledger = ReferenceLog { records: segments::decode_records(&batch).into_iter().chain([(9, marker)]).collect(), ..Default::default() };
         ledger.check_remote_read(1, &batch, Some(aborted));
-        verdict(&mut ledger)
+        violated_invariant(&mut ledger)
     };
     assert_eq!([reading(true, &[]), reading(false, &[(7, 0)])], [None; 2]);
     assert_eq!([reading(false, &[]), reading(false, &[(7, 1)]), reading(true, &[(7, 0)])], [Some("aborted_records_stay_hidden"); 3]);
@@ -126,16 +126,16 @@ fn a_remote_read_names_the_aborted_transactions_and_no_others() {
 
 #[test]
 fn unreachable_segments_are_reported_as_orphans() {
-    let reason = |ledger: Ledger, is_listed: bool| ledger.leftover(|_| is_listed).map(|(_, reason)| reason);
+    let reason = |ledger: ReferenceLog, is_listed: bool| ledger.find_orphan_segment(|_| is_listed).map(|(_, reason)| reason);
     let sound = || ledger(&[(0..5, 0)]);
-    assert_eq!(reason(Ledger { log_start_offset: 4, ..sound() }, true), None);
-    assert_eq!(reason(Ledger { log_start_offset: 5, ..sound() }, true), Some("lies below the log start"));
+    assert_eq!(reason(ReferenceLog { log_start_offset: 4, ..sound() }, true), None);
+    assert_eq!(reason(ReferenceLog { log_start_offset: 5, ..sound() }, true), Some("lies below the log start"));
     assert_eq!(reason(sound(), false), Some("is not listed as finished"));
     assert_eq!(reason(ledger(&[(0..5, 1)]), true), Some("has records that were never committed"));
     let (mut halved, mut old) = (sound(), sound());
     halved.object_changed(Uuid::ZERO, 2, None);
     assert_eq!(reason(halved, true), Some("is not whole"));
-    old.follow_tier_configs(true, Limits { ms: Some(1), bytes: None }, true);
+    old.apply_tier_configs(true, Limits { ms: Some(1), bytes: None }, true);
     old.expire(10_000);
     assert_eq!(reason(old, true), Some("has expired"));
 }

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use nix::libc;
 
-use super::{Call, Outcome, PASS_THROUGH, fails, returns};
-use crate::kernel::disk::{Health, Inode, Sync};
-use crate::kernel::process::{Descriptor, DiskId, Next, Wait};
+use super::{Syscall, Outcome, PASS_THROUGH, return_errno, return_value};
+use crate::kernel::disk::{Health, Inode, PendingSync};
+use crate::kernel::process::{Descriptor, DiskId, NextAction, WaitCondition};
 use crate::kernel::{Event, FileOperation, HOST_FILES, SECOND, WALL_OFFSET_NS};
 
-impl Call<'_> {
+impl Syscall<'_> {
     /// Reads a path, which is relative to a descriptor or to the working directory.
     pub(super) fn path(&self, directory: Option<u64>, address: u64) -> Result<PathBuf> {
         let path = if address == 0 { PathBuf::new() } else { self.tracee.read_path(address)? };
@@ -30,9 +30,9 @@ impl Call<'_> {
     /// Returns the call's outcome if a disk fault fails or blocks it.
     pub(super) fn obstacle(&self, disk: DiskId, changes: bool) -> Option<Result<Outcome>> {
         match self.disks[disk].health {
-            Health::Hung => Some(Ok(Outcome::After(Wait::Disk(disk), u64::MAX, Next::Call))),
-            Health::Broken => Some(fails(libc::EIO)),
-            Health::ReadOnly if changes => Some(fails(libc::EROFS)),
+            Health::Hung => Some(Ok(Outcome::After(WaitCondition::Disk(disk), u64::MAX, NextAction::Call))),
+            Health::Broken => Some(return_errno(libc::EIO)),
+            Health::ReadOnly if changes => Some(return_errno(libc::EROFS)),
             Health::Good | Health::Full(_) | Health::ReadOnly => None,
         }
     }
@@ -52,12 +52,12 @@ impl Call<'_> {
             return outcome;
         }
         if creates && self.disks[disk].health == Health::Full(0) {
-            return fails(libc::ENOSPC);
+            return return_errno(libc::ENOSPC);
         }
         if let Some(inode) = existing.filter(|_| flags & libc::O_TRUNC != 0) {
-            self.disks[disk].will_write(inode, self.now_ns)?;
+            self.disks[disk].before_write(inode, self.now_ns)?;
         }
-        let number = self.tracee.make_call()? as i32;
+        let number = self.tracee.run_syscall()? as i32;
         if number >= 0 {
             if creates {
                 self.disks[disk].created(&path, self.now_ns)?;
@@ -72,13 +72,13 @@ impl Call<'_> {
     /// Opens an absolute path without its first slash, and so below the working directory.
     fn open_in_directory(&self, flags: i32) -> Result<Outcome> {
         let address = self.arguments[usize::from(self.registers.orig_rax as i64 == libc::SYS_openat)];
-        let number = self.tracee.make_other_call(&self.registers, libc::SYS_open, [address + 1, flags as u64, 0])?;
+        let number = self.tracee.run_substitute_syscall(&self.registers, libc::SYS_open, [address + 1, flags as u64, 0])?;
         self.tracee.answer(&self.registers, number)?;
         PASS_THROUGH
     }
 
     /// Runs a call that changes a directory entry. On success, `note` records it on the disk.
-    fn change_name(
+    fn change_dir_entry(
         &mut self,
         operation: FileOperation,
         path: PathBuf,
@@ -88,7 +88,7 @@ impl Call<'_> {
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
-        if self.tracee.make_call()? == 0 {
+        if self.tracee.run_syscall()? == 0 {
             note(self, disk, &path)?;
             self.report(operation, path);
         }
@@ -97,28 +97,28 @@ impl Call<'_> {
 
     pub(super) fn make_directory(&mut self, path: PathBuf) -> Result<Outcome> {
         match self.disk_of(&path).map(|disk| self.disks[disk].health) {
-            Some(Health::Full(_) | Health::ReadOnly) if path.exists() => fails(libc::EEXIST),
-            Some(Health::Full(0)) => fails(libc::ENOSPC),
-            _ => self.change_name(FileOperation::Create, path, |call, disk, path| call.disks[disk].created(path, call.now_ns)),
+            Some(Health::Full(_) | Health::ReadOnly) if path.exists() => return_errno(libc::EEXIST),
+            Some(Health::Full(0)) => return_errno(libc::ENOSPC),
+            _ => self.change_dir_entry(FileOperation::Create, path, |call, disk, path| call.disks[disk].created(path, call.now_ns)),
         }
     }
 
     pub(super) fn rename(&mut self, from: PathBuf, to: PathBuf) -> Result<Outcome> {
         if self.disk_of(&from) != self.disk_of(&to) {
-            return fails(libc::EXDEV);
+            return return_errno(libc::EXDEV);
         }
-        self.change_name(FileOperation::Rename, to, |call, disk, to| call.disks[disk].renamed(&from, to))
+        self.change_dir_entry(FileOperation::Rename, to, |call, disk, to| call.disks[disk].renamed(&from, to))
     }
 
     pub(super) fn link(&mut self, from: PathBuf, to: PathBuf) -> Result<Outcome> {
         if self.disk_of(&from) != self.disk_of(&to) {
-            return fails(libc::EXDEV);
+            return return_errno(libc::EXDEV);
         }
-        self.change_name(FileOperation::Create, to, |call, disk, to| call.disks[disk].linked(to))
+        self.change_dir_entry(FileOperation::Create, to, |call, disk, to| call.disks[disk].linked(to))
     }
 
     pub(super) fn remove(&mut self, path: PathBuf) -> Result<Outcome> {
-        self.change_name(FileOperation::Remove, path, |call, disk, path| call.disks[disk].removed(path))
+        self.change_dir_entry(FileOperation::Remove, path, |call, disk, path| call.disks[disk].removed(path))
     }
 
     pub(super) fn read_file(&self) -> Result<Outcome> {
@@ -139,22 +139,22 @@ impl Call<'_> {
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
-        self.disks[disk].will_write(inode, self.now_ns)?;
+        self.disks[disk].before_write(inode, self.now_ns)?;
         if let Health::Full(free) = self.disks[disk].health {
             let file = self.disks[disk].real_file(inode)?;
             let (size, len) = (file.metadata()?.len(), pieces.iter().map(|piece| piece.1 as u64).sum::<u64>());
             let position = position.unwrap_or(size);
             let growth = (position + len).saturating_sub(size);
             if growth > free {
-                file.write_all_at(&self.tracee.gather(pieces)?[..(size + free).saturating_sub(position) as usize], position)?;
+                file.write_all_at(&self.tracee.read_memory_ranges(pieces)?[..(size + free).saturating_sub(position) as usize], position)?;
             }
             self.disks[disk].health = Health::Full(free.saturating_sub(growth));
             if growth > free {
-                return fails(libc::ENOSPC);
+                return return_errno(libc::ENOSPC);
             }
         }
         // The disk has noted the write, so it must happen before a sync can begin.
-        self.tracee.make_call()?;
+        self.tracee.run_syscall()?;
         self.report(FileOperation::Write, path);
         PASS_THROUGH
     }
@@ -164,22 +164,22 @@ impl Call<'_> {
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
-        self.disks[disk].will_write(inode, self.now_ns)?;
-        self.tracee.make_call()?;
+        self.disks[disk].before_write(inode, self.now_ns)?;
+        self.tracee.run_syscall()?;
         self.report(FileOperation::Truncate, path);
         PASS_THROUGH
     }
 
     pub(super) fn begin_sync(&mut self, whole_disk: bool) -> Result<Outcome> {
-        let Descriptor::Stored(disk, inode, _) = self.descriptor(self.arguments[0]) else { return returns(0) };
+        let Descriptor::Stored(disk, inode, _) = self.descriptor(self.arguments[0]) else { return return_value(0) };
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
         let sync = self.disks[disk].begin_sync((!whole_disk).then_some(inode))?;
-        Ok(Outcome::After(Wait::Time, self.now_ns + self.random.below(self.max_sync_ns), Next::EndSync(disk, sync)))
+        Ok(Outcome::After(WaitCondition::Time, self.now_ns + self.random.below(self.max_sync_ns), NextAction::EndSync(disk, sync)))
     }
 
-    pub(super) fn end_sync(&mut self, disk: DiskId, sync: Sync) -> Result<Outcome> {
+    pub(super) fn end_sync(&mut self, disk: DiskId, sync: PendingSync) -> Result<Outcome> {
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
@@ -188,25 +188,25 @@ impl Call<'_> {
             let is_of_all = self.registers.orig_rax as i64 == libc::SYS_syncfs;
             self.report(if is_of_all { FileOperation::SyncAll } else { FileOperation::Sync }, path);
         }
-        returns(0)
+        return_value(0)
     }
 
     /// Answers `statx` with the simulated time of the last change.
     pub(super) fn status(&mut self, path: PathBuf) -> Result<Outcome> {
-        const INODE_AT: u64 = 32;
-        const CREATED_AT: u64 = 80;
-        const MODIFIED_AT: u64 = 112;
+        const STATX_INODE_OFFSET: u64 = 32;
+        const STATX_BTIME_OFFSET: u64 = 80;
+        const STATX_MTIME_OFFSET: u64 = 112;
         // The kernel caches directory entries, so lookups work on a failed disk too.
         let Some(disk) = self.disk_of(&path) else { return PASS_THROUGH };
-        if self.tracee.make_call()? != 0 {
+        if self.tracee.run_syscall()? != 0 {
             return PASS_THROUGH;
         }
         // Hide the creation time: a power cut recreates the files, which looks like a cloned disk.
-        self.tracee.write(self.arguments[4] + CREATED_AT, &[0; 16])?;
-        if let Some(inode) = self.disks[disk].inode_of_real(u64::from_le_bytes(self.tracee.read(self.arguments[4] + INODE_AT)?)) {
+        self.tracee.write(self.arguments[4] + STATX_BTIME_OFFSET, &[0; 16])?;
+        if let Some(inode) = self.disks[disk].to_simulated_inode(u64::from_le_bytes(self.tracee.read(self.arguments[4] + STATX_INODE_OFFSET)?)) {
             let modified_ns = self.disks[disk].modified_ns(inode).wrapping_add(WALL_OFFSET_NS);
             let time = [modified_ns / SECOND, modified_ns % SECOND].map(u64::to_le_bytes);
-            self.tracee.write(self.arguments[4] + MODIFIED_AT, time.as_flattened())?;
+            self.tracee.write(self.arguments[4] + STATX_MTIME_OFFSET, time.as_flattened())?;
         }
         PASS_THROUGH
     }
@@ -218,7 +218,7 @@ impl Call<'_> {
         }
         let (seconds, nanoseconds) = self.tracee.read_pair(self.arguments[2] + 16)?;
         *self.disks[disk].modified_ns(inode) = (seconds * SECOND + nanoseconds).wrapping_sub(WALL_OFFSET_NS);
-        returns(0)
+        return_value(0)
     }
 
     /// Answers `statfs`.
@@ -229,6 +229,6 @@ impl Call<'_> {
         let free = if let Health::Full(bytes) = self.disks[disk].health { bytes / BLOCK } else { BLOCKS };
         let fields: [u64; 15] = [0, BLOCK, BLOCKS, free, free, 0, 0, 0, 255, BLOCK, 0, 0, 0, 0, 0];
         self.tracee.write(self.arguments[1], fields.map(u64::to_le_bytes).as_flattened())?;
-        returns(0)
+        return_value(0)
     }
 }

@@ -15,35 +15,35 @@ use ottla_wire::common::random::Random;
 
 use super::disk::Disk;
 use super::network::{Network, SocketId};
-use super::process::{Descriptor, Next, Process, ProcessId, Wait};
+use super::process::{Descriptor, NextAction, Process, ProcessId, WaitCondition};
 use super::tracee::{Registers, Tracee};
 use super::{ProcessExit, Event, Kernel};
 
 /// The clock advances after this many system calls, so a busy program cannot freeze time.
-const CALLS_IN_A_STEP: u64 = 50;
-const STEP_NS: u64 = 100_000;
+const SYSCALLS_PER_TICK: u64 = 50;
+const TICK_NS: u64 = 100_000;
 
 /// Whether a thread continues or blocks after a system call.
 enum Outcome {
-    Now(Next),
+    Now(NextAction),
     /// The thread blocks until it is woken or the deadline passes.
-    After(Wait, u64, Next),
+    After(WaitCondition, u64, NextAction),
     Exit(i32),
 }
 
 /// The real kernel makes the call, or has made it.
-const PASS_THROUGH: Result<Outcome> = Ok(Outcome::Now(Next::Run));
+const PASS_THROUGH: Result<Outcome> = Ok(Outcome::Now(NextAction::Run));
 
-fn returns(result: usize) -> Result<Outcome> {
-    Ok(Outcome::Now(Next::Return(result as i64)))
+fn return_value(result: usize) -> Result<Outcome> {
+    Ok(Outcome::Now(NextAction::Return(result as i64)))
 }
 
-fn fails(error: i32) -> Result<Outcome> {
-    Ok(Outcome::Now(Next::Return(-i64::from(error))))
+fn return_errno(error: i32) -> Result<Outcome> {
+    Ok(Outcome::Now(NextAction::Return(-i64::from(error))))
 }
 
 /// An intercepted system call, with the simulator state that it can change.
-struct Call<'a> {
+struct Syscall<'a> {
     id: ProcessId,
     process: &'a mut Process,
     tracee: Tracee,
@@ -59,10 +59,10 @@ struct Call<'a> {
 }
 
 impl Kernel {
-    pub(super) fn handle_call(&mut self, id: ProcessId, index: usize, next: Next) -> Result<()> {
+    pub(super) fn handle_call(&mut self, id: ProcessId, index: usize, next: NextAction) -> Result<()> {
         let process = self.processes.get_mut(&id).context("a process is gone")?;
         let (tracee, registers) = (process.threads[index].tracee, process.threads[index].registers);
-        let mut call = Call {
+        let mut call = Syscall {
             id,
             process,
             tracee,
@@ -77,13 +77,13 @@ impl Kernel {
             random: &mut self.random,
         };
         let outcome = match next {
-            Next::TakeEvents => call.take_events(),
-            Next::EndSync(disk, sync) => call.end_sync(disk, sync),
+            NextAction::TakeEvents => call.take_events(),
+            NextAction::EndSync(disk, sync) => call.end_sync(disk, sync),
             _ => call.dispatch(),
         };
         let outcome = outcome.with_context(|| format!("system call {}", registers.orig_rax))?;
         // Calls that only read real files do not count, because their number depends on the machine.
-        self.has_acted = !matches!(outcome, Outcome::Now(Next::Run)) || !call.events.is_empty();
+        self.has_acted = !matches!(outcome, Outcome::Now(NextAction::Run)) || !call.events.is_empty();
         let thread = &mut call.process.threads[index];
         match outcome {
             Outcome::Now(next) => thread.next = next,
@@ -93,33 +93,33 @@ impl Kernel {
         if self.has_acted {
             self.calls += 1;
             self.fingerprint = (self.fingerprint ^ registers.orig_rax ^ (id as u64) << 16).wrapping_mul(0x100_0000_01b3);
-            if self.calls.is_multiple_of(CALLS_IN_A_STEP) {
-                self.advance_to(self.now_ns + STEP_NS);
+            if self.calls.is_multiple_of(SYSCALLS_PER_TICK) {
+                self.advance_to(self.now_ns + TICK_NS);
             }
         }
         Ok(())
     }
 }
 
-impl Call<'_> {
+impl Syscall<'_> {
     fn dispatch(&mut self) -> Result<Outcome> {
         let [a, b, c, d, ..] = self.arguments;
         match self.registers.orig_rax as i64 {
             libc::SYS_futex => self.futex(),
-            libc::SYS_sched_yield => Ok(Outcome::After(Wait::Time, self.now_ns + 1000, Next::Return(0))),
+            libc::SYS_sched_yield => Ok(Outcome::After(WaitCondition::Time, self.now_ns + 1000, NextAction::Return(0))),
             libc::SYS_nanosleep => self.sleep(a, false),
             libc::SYS_clock_nanosleep => self.sleep(c, b != 0),
             libc::SYS_clock_gettime => self.read_clock(),
             libc::SYS_getrandom => self.random_bytes(),
-            libc::SYS_sched_getaffinity => self.tracee.write(c, &0b11u64.to_le_bytes()).and(returns(8)),
-            libc::SYS_getcpu => fails(libc::ENOSYS),
+            libc::SYS_sched_getaffinity => self.tracee.write(c, &0b11u64.to_le_bytes()).and(return_value(8)),
+            libc::SYS_getcpu => return_errno(libc::ENOSYS),
             libc::SYS_exit_group => Ok(Outcome::Exit(a as i32)),
 
             libc::SYS_epoll_create1 => {
                 self.process.pollers.push(Default::default());
-                self.opened(|process, _| Descriptor::Poller(process.pollers.len() - 1))
+                self.open_descriptor(|process, _| Descriptor::Poller(process.pollers.len() - 1))
             }
-            libc::SYS_eventfd2 => self.opened(|_, number| Descriptor::Waker(number)),
+            libc::SYS_eventfd2 => self.open_descriptor(|_, number| Descriptor::Waker(number)),
             libc::SYS_epoll_ctl => self.watch(),
             libc::SYS_epoll_wait | libc::SYS_epoll_pwait => self.wait_for_events(),
 
@@ -137,18 +137,18 @@ impl Call<'_> {
             libc::SYS_sendfile => self.send_file(),
             libc::SYS_sendmsg => {
                 let (address, count) = self.tracee.read_pair(b + 16)?;
-                self.write(&self.tracee.read_pieces(address, count)?, None)
+                self.write(&self.tracee.read_iovecs(address, count)?, None)
             }
 
             libc::SYS_write | libc::SYS_sendto => self.write(&[(b, c as usize)], None),
-            libc::SYS_writev => self.write(&self.tracee.read_pieces(b, c)?, None),
+            libc::SYS_writev => self.write(&self.tracee.read_iovecs(b, c)?, None),
             libc::SYS_pwrite64 => self.write(&[(b, c as usize)], Some(d)),
-            libc::SYS_pwritev | libc::SYS_pwritev2 => self.write(&self.tracee.read_pieces(b, c)?, Some(d)),
+            libc::SYS_pwritev | libc::SYS_pwritev2 => self.write(&self.tracee.read_iovecs(b, c)?, Some(d)),
             libc::SYS_read if matches!(self.descriptor(a), Descriptor::Socket(_)) => self.receive(false),
             libc::SYS_read | libc::SYS_pread64 | libc::SYS_preadv | libc::SYS_preadv2 | libc::SYS_getdents64 => self.read_file(),
             libc::SYS_fcntl if matches!(b as i32, libc::F_DUPFD | libc::F_DUPFD_CLOEXEC) => {
                 let original = self.descriptor(a);
-                self.opened(|_, _| original)
+                self.open_descriptor(|_, _| original)
             }
             libc::SYS_close => self.close(),
 
@@ -179,8 +179,8 @@ impl Call<'_> {
     }
 
     /// Opens a real descriptor, so that the open file limit applies, and registers it.
-    fn opened(&mut self, descriptor: impl FnOnce(&Process, i32) -> Descriptor) -> Result<Outcome> {
-        let number = self.tracee.make_call()? as i32;
+    fn open_descriptor(&mut self, descriptor: impl FnOnce(&Process, i32) -> Descriptor) -> Result<Outcome> {
+        let number = self.tracee.run_syscall()? as i32;
         if number >= 0 {
             let descriptor = descriptor(self.process, number);
             self.process.descriptors.insert(number, descriptor);
@@ -201,14 +201,14 @@ impl Call<'_> {
     fn write(&mut self, pieces: &[(u64, usize)], position: Option<u64>) -> Result<Outcome> {
         let number = self.arguments[0];
         match self.descriptor(number) {
-            Descriptor::Socket(socket) => self.send(socket, self.tracee.gather(pieces)?),
+            Descriptor::Socket(socket) => self.send(socket, self.tracee.read_memory_ranges(pieces)?),
             Descriptor::Stored(disk, inode, path) => self.write_file(disk, inode, path, pieces, position),
             waker @ Descriptor::Waker(_) => {
                 self.process.signal_edge(&waker);
-                returns(8)
+                return_value(8)
             }
             Descriptor::Other if number == 1 || number == 2 => {
-                let bytes = self.tracee.gather(pieces)?;
+                let bytes = self.tracee.read_memory_ranges(pieces)?;
                 let output = &mut self.process.output[number as usize - 1];
                 output.extend(&bytes);
                 while let Some(end) = output.iter().position(|&byte| byte == b'\n') {
@@ -216,7 +216,7 @@ impl Call<'_> {
                     output.drain(..=end);
                     self.events.push_back(Event::Printed { process: self.id, is_error: number == 2, line });
                 }
-                returns(bytes.len())
+                return_value(bytes.len())
             }
             Descriptor::Other | Descriptor::Poller(_) => PASS_THROUGH,
         }

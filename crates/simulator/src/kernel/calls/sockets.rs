@@ -6,12 +6,12 @@ use std::os::unix::fs::FileExt;
 use anyhow::{Context, Result, bail};
 use nix::libc;
 
-use super::{Call, Outcome, PASS_THROUGH, fails, returns};
+use super::{Syscall, Outcome, PASS_THROUGH, return_errno, return_value};
 use crate::kernel::Event;
 use crate::kernel::network::SocketId;
 use crate::kernel::process::Descriptor;
 
-impl Call<'_> {
+impl Syscall<'_> {
     fn socket_id(&self) -> Result<SocketId> {
         match self.descriptor(self.arguments[0]) {
             Descriptor::Socket(socket) => Ok(socket),
@@ -19,7 +19,7 @@ impl Call<'_> {
         }
     }
 
-    fn own(&mut self, number: i32, socket: SocketId) {
+    fn register_socket(&mut self, number: i32, socket: SocketId) {
         self.process.descriptors.insert(number, Descriptor::Socket(socket));
         self.socket_owners.insert(socket, self.id);
     }
@@ -37,20 +37,20 @@ impl Call<'_> {
 
     pub(super) fn socket(&mut self) -> Result<Outcome> {
         if self.arguments[0] as i32 != libc::AF_INET || self.arguments[1] as i32 & 0xf != libc::SOCK_STREAM {
-            return fails(libc::EAFNOSUPPORT);
+            return return_errno(libc::EAFNOSUPPORT);
         }
-        let number = self.tracee.make_call()? as i32;
+        let number = self.tracee.run_syscall()? as i32;
         if number >= 0 {
             let socket = self.network.open(self.process.host);
-            self.own(number, socket);
+            self.register_socket(number, socket);
         }
         PASS_THROUGH
     }
 
     pub(super) fn socket_pair(&mut self) -> Result<Outcome> {
-        if self.tracee.make_call()? == 0 {
+        if self.tracee.run_syscall()? == 0 {
             for (socket, address) in self.network.open_pair(self.process.host).into_iter().zip([self.arguments[3], self.arguments[3] + 4]) {
-                self.own(i32::from_le_bytes(self.tracee.read(address)?), socket);
+                self.register_socket(i32::from_le_bytes(self.tracee.read(address)?), socket);
             }
         }
         PASS_THROUGH
@@ -58,29 +58,29 @@ impl Call<'_> {
 
     pub(super) fn bind(&mut self) -> Result<Outcome> {
         let (socket, address) = (self.socket_id()?, self.read_address()?);
-        self.network.bind(socket, address).map_or_else(fails, |()| returns(0))
+        self.network.bind(socket, address).map_or_else(return_errno, |()| return_value(0))
     }
 
     pub(super) fn listen(&mut self) -> Result<Outcome> {
         let socket = self.socket_id()?;
         self.network.listen(socket);
-        returns(0)
+        return_value(0)
     }
 
     pub(super) fn connect(&mut self) -> Result<Outcome> {
         let (socket, address) = (self.socket_id()?, self.read_address()?);
         self.network.connect(socket, address, self.now_ns);
-        fails(libc::EINPROGRESS)
+        return_errno(libc::EINPROGRESS)
     }
 
     pub(super) fn accept(&mut self) -> Result<Outcome> {
         let listener = self.socket_id()?;
-        let Some(&socket) = self.network.sockets[listener].backlog.front() else { return fails(libc::EAGAIN) };
+        let Some(&socket) = self.network.sockets[listener].backlog.front() else { return return_errno(libc::EAGAIN) };
         let unused = [libc::AF_INET as u64, libc::SOCK_STREAM as u64 | self.arguments[3], 0];
-        let number = self.tracee.make_other_call(&self.registers, libc::SYS_socket, unused)?;
+        let number = self.tracee.run_substitute_syscall(&self.registers, libc::SYS_socket, unused)?;
         if number >= 0 {
             self.network.sockets[listener].backlog.pop_front();
-            self.own(number as i32, socket);
+            self.register_socket(number as i32, socket);
             self.write_address(self.network.sockets[socket].remote.context("an accepted socket has a peer")?)?;
         }
         self.tracee.answer(&self.registers, number)?;
@@ -90,8 +90,8 @@ impl Call<'_> {
     pub(super) fn socket_name(&self, of_peer: bool) -> Result<Outcome> {
         let socket = &self.network.sockets[self.socket_id()?];
         match if of_peer { socket.remote.filter(|_| socket.is_connected()) } else { Some(socket.local) } {
-            Some(address) => self.write_address(address).and(returns(0)),
-            None => fails(libc::ENOTCONN),
+            Some(address) => self.write_address(address).and(return_value(0)),
+            None => return_errno(libc::ENOTCONN),
         }
     }
 
@@ -101,13 +101,13 @@ impl Call<'_> {
         }
         let socket = self.socket_id()?;
         self.tracee.write(self.arguments[3], &std::mem::take(&mut self.network.sockets[socket].error).to_le_bytes())?;
-        returns(0)
+        return_value(0)
     }
 
     pub(super) fn shut_down(&mut self) -> Result<Outcome> {
         let socket = self.socket_id()?;
         self.network.shut_down(socket, self.now_ns);
-        returns(0)
+        return_value(0)
     }
 
     pub(super) fn receive(&mut self, only_peeks: bool) -> Result<Outcome> {
@@ -115,9 +115,9 @@ impl Call<'_> {
         let socket = &mut self.network.sockets[id];
         if socket.received.is_empty() {
             return match std::mem::take(&mut socket.error) {
-                0 if socket.has_ended() => returns(0),
-                0 => fails(libc::EAGAIN),
-                error => fails(error),
+                0 if socket.has_ended() => return_value(0),
+                0 => return_errno(libc::EAGAIN),
+                error => return_errno(error),
             };
         }
         let len = socket.received.len().min(self.arguments[2] as usize);
@@ -125,24 +125,24 @@ impl Call<'_> {
         if !only_peeks {
             socket.received.drain(..len);
         }
-        returns(len)
+        return_value(len)
     }
 
     pub(super) fn send(&mut self, id: SocketId, bytes: Vec<u8>) -> Result<Outcome> {
         let socket = &self.network.sockets[id];
-        let Some(peer) = socket.peer.filter(|_| socket.is_connected()) else { return fails(libc::EPIPE) };
+        let Some(peer) = socket.peer.filter(|_| socket.is_connected()) else { return return_errno(libc::EPIPE) };
         if socket.remote.is_some() {
             let (connection, is_server) = (if socket.is_server { peer } else { id }, socket.is_server);
             self.events.push_back(Event::Sent { process: self.id, connection, is_server, bytes: bytes.clone() });
         }
         let len = bytes.len();
         self.network.send(id, bytes, self.now_ns);
-        returns(len)
+        return_value(len)
     }
 
     pub(super) fn send_file(&mut self) -> Result<Outcome> {
         let [_, file, position_address, len, ..] = self.arguments;
-        let Descriptor::Stored(disk, inode, _) = self.descriptor(file) else { return fails(libc::EINVAL) };
+        let Descriptor::Stored(disk, inode, _) = self.descriptor(file) else { return return_errno(libc::EINVAL) };
         if let Some(outcome) = self.obstacle(disk, false) {
             return outcome;
         }

@@ -3,11 +3,11 @@
 use anyhow::{Result, bail};
 use nix::libc;
 
-use super::{Call, Outcome, fails, returns};
-use crate::kernel::process::{Descriptor, Next, Wait};
+use super::{Syscall, Outcome, return_errno, return_value};
+use crate::kernel::process::{Descriptor, NextAction, WaitCondition};
 use crate::kernel::{MILLISECOND, SECOND, WALL_OFFSET_NS};
 
-impl Call<'_> {
+impl Syscall<'_> {
     /// Returns the deadline in a `timespec`, which may be missing.
     fn deadline_ns(&self, address: u64, is_absolute: bool) -> Result<u64> {
         if address == 0 {
@@ -23,34 +23,34 @@ impl Call<'_> {
         match operation as i32 & !libc::FUTEX_PRIVATE_FLAG & !libc::FUTEX_CLOCK_REALTIME {
             command @ (libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET) => {
                 if u32::from_le_bytes(self.tracee.read(address)?) != value {
-                    return fails(libc::EAGAIN);
+                    return return_errno(libc::EAGAIN);
                 }
                 let lead_ns = if operation as i32 & libc::FUTEX_CLOCK_REALTIME == 0 { 0 } else { WALL_OFFSET_NS };
                 let until_ns = self.deadline_ns(timeout, command == libc::FUTEX_WAIT_BITSET)?.saturating_sub(lead_ns);
-                Ok(Outcome::After(Wait::Futex { address, value }, until_ns, Next::Return(-i64::from(libc::ETIMEDOUT))))
+                Ok(Outcome::After(WaitCondition::Futex { address, value }, until_ns, NextAction::Return(-i64::from(libc::ETIMEDOUT))))
             }
             libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET => {
-                returns(self.process.wake(value as usize, |wait| matches!(wait, Wait::Futex { address: at, .. } if at == address)))
+                return_value(self.process.wake(value as usize, |wait| matches!(wait, WaitCondition::Futex { address: at, .. } if at == address)))
             }
             other => bail!("the simulator does not know the futex operation {other}"),
         }
     }
 
     pub(super) fn sleep(&self, duration: u64, is_absolute: bool) -> Result<Outcome> {
-        Ok(Outcome::After(Wait::Time, self.deadline_ns(duration, is_absolute)?, Next::Return(0)))
+        Ok(Outcome::After(WaitCondition::Time, self.deadline_ns(duration, is_absolute)?, NextAction::Return(0)))
     }
 
     pub(super) fn read_clock(&self) -> Result<Outcome> {
         let now_ns = self.now_ns + if self.arguments[0] as i32 == libc::CLOCK_REALTIME { WALL_OFFSET_NS } else { 0 };
         self.tracee.write(self.arguments[1], [now_ns / SECOND, now_ns % SECOND].map(u64::to_le_bytes).as_flattened())?;
-        returns(0)
+        return_value(0)
     }
 
     pub(super) fn random_bytes(&mut self) -> Result<Outcome> {
         let mut bytes = vec![0; self.arguments[1] as usize];
         self.random.fill(&mut bytes);
         self.tracee.write(self.arguments[0], &bytes)?;
-        returns(bytes.len())
+        return_value(bytes.len())
     }
 
     fn poller(&self) -> Result<usize> {
@@ -72,7 +72,7 @@ impl Call<'_> {
                 self.process.signal_edge(&source);
             }
         }
-        returns(0)
+        return_value(0)
     }
 
     pub(super) fn wait_for_events(&mut self) -> Result<Outcome> {
@@ -81,7 +81,7 @@ impl Call<'_> {
             return self.take_events();
         }
         let until_ns = u64::try_from(timeout_ms).map_or(u64::MAX, |ms| self.now_ns + ms * MILLISECOND);
-        Ok(Outcome::After(Wait::Poller(poller), until_ns, Next::TakeEvents))
+        Ok(Outcome::After(WaitCondition::Poller(poller), until_ns, NextAction::TakeEvents))
     }
 
     pub(super) fn take_events(&mut self) -> Result<Outcome> {
@@ -103,6 +103,6 @@ impl Call<'_> {
         if !events.is_empty() {
             self.tracee.write(self.arguments[1], &events)?;
         }
-        returns(events.len() / EVENT_BYTES)
+        return_value(events.len() / EVENT_BYTES)
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct Cluster {
     runtime: Runtime,
 }
 
-fn within<T>(runtime: &Runtime, deadline: Instant, doing: &str, work: impl Future<Output = Result<T, Failure>>) -> Result<T, String> {
+fn block_on_until<T>(runtime: &Runtime, deadline: Instant, doing: &str, work: impl Future<Output = Result<T, Failure>>) -> Result<T, String> {
     let result = runtime.block_on(async { tokio::time::timeout_at(deadline.into(), work).await });
     result.unwrap_or_else(|_| Err("timed out".into())).map_err(|error| format!("cannot {doing}: {error}"))
 }
@@ -30,7 +30,7 @@ impl Cluster {
     pub(super) fn connect(broker: &str, deadline: Instant) -> Result<Cluster, String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
         let connect = async { Ok(Admin::connect(&ClientConfig::with_servers(ClientKind::Admin, broker)?).await?) };
-        Ok(Cluster { admin: within(&runtime, deadline, "reach the broker", connect)?, broker: broker.to_owned(), deadline, runtime })
+        Ok(Cluster { admin: block_on_until(&runtime, deadline, "reach the broker", connect)?, broker: broker.to_owned(), deadline, runtime })
     }
 
     /// There is one broker, so each topic has one replica.
@@ -43,7 +43,7 @@ impl Cluster {
             configs: configs.clone(),
             ..NewTopic::default()
         };
-        within(&self.runtime, self.deadline, "create the topics", async {
+        block_on_until(&self.runtime, self.deadline, "create the topics", async {
             let created = self.admin.create_topics(&topics.iter().map(new).collect::<Vec<_>>(), false).await;
             Ok(created.into_values().try_for_each(|result| result.map(drop))?)
         })
@@ -53,7 +53,7 @@ impl Cluster {
         if records.is_empty() {
             return Ok(());
         }
-        within(&self.runtime, self.deadline, "write the inputs", async {
+        block_on_until(&self.runtime, self.deadline, "write the inputs", async {
             let producer = Producer::connect(&ClientConfig::with_servers(ClientKind::Producer, &self.broker)?).await?;
             let mut deliveries = Vec::new();
             for (topic, TopicRecord { key, value, timestamp, headers }) in records {
@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     pub(super) fn read(&self, topic: &str) -> Result<Partitions, String> {
-        within(&self.runtime, self.deadline, "read a topic", self.records(topic, "read_committed"))
+        block_on_until(&self.runtime, self.deadline, "read a topic", self.records(topic, "read_committed"))
     }
 
     async fn records(&self, topic: &str, isolation: &str) -> Result<Partitions, Failure> {
@@ -98,7 +98,7 @@ impl Cluster {
     /// before records, so the output of a committed record is already visible and in-flight work is
     /// never missed.
     pub(super) fn first_lagging(&self, readers: &[(String, Vec<String>)]) -> Result<Option<String>, String> {
-        within(&self.runtime, self.deadline, "read the offsets of the queries", async {
+        block_on_until(&self.runtime, self.deadline, "read the offsets of the queries", async {
             let mut committed = Vec::new();
             for (group, _) in readers {
                 committed.push(self.admin.list_group_offsets(group, None, false).await?);

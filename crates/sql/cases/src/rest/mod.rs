@@ -19,16 +19,16 @@ use self::cluster::Cluster;
 use self::http::Http;
 use self::server::Server;
 use crate::case::Case;
-use crate::compare::{Checks, check_topic, difference};
+use crate::compare::{Checks, check_topic, first_mismatch};
 use crate::json::{Getters, Json};
-use crate::records::{Codec, DecodedRecord, layout_of};
+use crate::records::{Codec, DecodedRecord, topic_layout};
 use crate::schedule::TIME_LIMIT;
-use crate::test_env::{Preset, TestEnv};
+use crate::test_env::{PresetSchema, TestEnv};
 
 /// How long to retry a query with a wrong result: a store shows a transaction slightly later than
 /// the broker.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const JSON: &str = "application/vnd.ksql.v1+json";
 const PROTOBUF: &str = "application/vnd.ksql.v1+protobuf";
 
@@ -52,14 +52,14 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
     if !queries.iter().all(|statement| is_query(&statement)) {
         return Err("queries must come after all other statements".to_owned());
     }
-    let (mut world, presets) = TestEnv::of_case(case)?;
+    let (mut world, presets) = TestEnv::from_case(case)?;
     let server = Server::start(program.ok_or("REST test cases require the ottla executable")?, deadline)?;
     let cluster = Cluster::connect(&server.broker, deadline)?;
     cluster.create(&world.topics.all())?;
     let registry = HttpRegistry::from_url(&format!("http://{}", server.registry)).map_err(|error| error.to_string())?;
-    register(&presets, Http { address: &server.registry, deadline })?;
+    register_schemas(&presets, Http { address: &server.registry, deadline })?;
     let has_inserts = dry_run(&mut world, others, case);
-    let run = Run { case, engine: &world.engine, cluster, registry, sql: Http { address: &server.sql, deadline } };
+    let run = RestCaseRun { case, engine: &world.engine, cluster, registry, sql: Http { address: &server.sql, deadline } };
     match (run.requests(others, queries, has_inserts), case.json.object("expectedError")?) {
         (Ok(()), None) => Ok(()),
         (Ok(()), Some(expected)) => Err(format!("Expected the error {expected}, but there was none")),
@@ -70,7 +70,7 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
 }
 
 /// Like ksqlDB's registry for tests, this one checks no compatibility.
-fn register(presets: &[Preset], http: Http<'_>) -> Result<(), String> {
+fn register_schemas(presets: &[PresetSchema], http: Http<'_>) -> Result<(), String> {
     let change =
         |method, path: &str, body: serde_json::Value| match http.send(method, path, "application/json", &body.to_string())?.json()? {
             (200, _) => Ok(()),
@@ -78,7 +78,7 @@ fn register(presets: &[Preset], http: Http<'_>) -> Result<(), String> {
         };
     change("PUT", "/config", json!({"compatibility": "NONE"}))?;
     change("PUT", "/mode?force=true", json!({"mode": "IMPORT"}))?;
-    for Preset { subject, schema, id } in presets {
+    for PresetSchema { subject, schema, id } in presets {
         let references: Vec<_> = schema.references.iter().map(|reference| reference.to_json()).collect();
         let entity =
             json!({"schema": &*schema.text, "schemaType": schema.schema_type.name(), "references": references, "id": id, "version": 1});
@@ -102,7 +102,7 @@ fn dry_run(world: &mut TestEnv, statements: &[String], case: &Case) -> bool {
     has_inserts
 }
 
-struct Run<'a> {
+struct RestCaseRun<'a> {
     case: &'a Case,
     engine: &'a Engine,
     cluster: Cluster,
@@ -110,7 +110,7 @@ struct Run<'a> {
     sql: Http<'a>,
 }
 
-impl Run<'_> {
+impl RestCaseRun<'_> {
     fn requests(&self, others: &[String], queries: &[String], has_inserts: bool) -> Result<(), CaseError> {
         let case = self.case;
         let waits_for_query = case.json["inputConditions"].flag("waitForActivePushQuery")? == Some(true);
@@ -156,7 +156,7 @@ impl Run<'_> {
     fn write_inputs(&self) -> Result<(), String> {
         let mut records = Vec::new();
         for record in &self.case.inputs {
-            let layout = layout_of(self.engine, &record.topic)?;
+            let layout = topic_layout(self.engine, &record.topic)?;
             records.push((record.topic.as_str(), Codec { layout: &layout, registry: &self.registry, reads_doubles: false }.write(record)?));
         }
         self.cluster.write(&records)
@@ -179,8 +179,8 @@ impl Run<'_> {
             let behind = if is_running { self.cluster.first_lagging(&readers)? } else { Some("a query is not running".to_owned()) };
             match behind {
                 None => return Ok(()),
-                Some(reason) if Instant::now() + PAUSE * 10 > self.sql.deadline => return Err(format!("timed out: {reason}").into()),
-                Some(_) => std::thread::sleep(PAUSE),
+                Some(reason) if Instant::now() + POLL_INTERVAL * 10 > self.sql.deadline => return Err(format!("timed out: {reason}").into()),
+                Some(_) => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
@@ -211,13 +211,13 @@ impl Run<'_> {
             if result.is_ok() || writes_inputs || Instant::now() > until {
                 return result;
             }
-            std::thread::sleep(PAUSE * 5);
+            std::thread::sleep(POLL_INTERVAL * 5);
         }
     }
 
     /// Records have an order only within a partition, so each expected one may be at the head of any.
     fn check_outputs(&self, topic: &str) -> Result<(), String> {
-        let (layout, checks) = (layout_of(self.engine, topic)?, Checks { headers: false, zero_timestamps: true });
+        let (layout, checks) = (topic_layout(self.engine, topic)?, Checks { headers: false, zero_timestamps: true });
         let codec = Codec { layout: &layout, registry: &self.registry, reads_doubles: self.case.reads_doubles };
         let mut partitions: Vec<Vec<DecodedRecord>> = Vec::new();
         for records in self.cluster.read(topic)?.into_values() {
@@ -226,7 +226,7 @@ impl Run<'_> {
         let expected: Vec<_> = self.case.outputs.iter().filter(|record| record.topic == topic).collect();
         let mut actual = Vec::new();
         for record in &expected {
-            let is_next = |rest: &&mut Vec<DecodedRecord>| rest.last().is_some_and(|head| difference(record, head, checks).is_none());
+            let is_next = |rest: &&mut Vec<DecodedRecord>| rest.last().is_some_and(|head| first_mismatch(record, head, checks).is_none());
             let Some(head) = partitions.iter_mut().find(is_next).and_then(Vec::pop) else { break };
             actual.push(head);
         }

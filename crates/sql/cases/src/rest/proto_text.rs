@@ -2,28 +2,28 @@
 
 use std::fmt::Write;
 
-use ottla_schema::protobuf::codec::{Kind, MessageType, ScalarValue, Raw, Types};
-use ottla_schema::protobuf::outline::types_at;
+use ottla_schema::protobuf::codec::{Kind, MessageType, ScalarValue, WireValue, Types};
+use ottla_schema::protobuf::outline::resolve_message_types;
 use ottla_schema::{SchemaType, Strictness};
 use ottla_sql_language::double_text;
 
 pub(super) fn print(schema: &str, bytes: &[u8]) -> Result<String, String> {
-    let types = ottla_schema::parse(SchemaType::Protobuf, schema, &[], Strictness::Stored).and_then(|parsed| types_at(&*parsed, &[0]));
+    let types = ottla_schema::parse(SchemaType::Protobuf, schema, &[], Strictness::Stored).and_then(|parsed| resolve_message_types(&*parsed, &[0]));
     let (types, mut text) = (types.map_err(|error| format!("the protoSchema is invalid: {error}"))?, String::new());
-    fields(&types, &types.messages[0], bytes, "", &mut text).ok_or("a row does not fit the protoSchema")?;
+    print_fields(&types, &types.messages[0], bytes, "", &mut text).ok_or("a row does not fit the protoSchema")?;
     Ok(text)
 }
 
 /// Knows the scalars that SQL's types have, and prints the fields in their order on the wire.
-fn fields(types: &Types, message: &MessageType, mut bytes: &[u8], indent: &str, out: &mut String) -> Option<()> {
+fn print_fields(types: &Types, message: &MessageType, mut bytes: &[u8], indent: &str, out: &mut String) -> Option<()> {
     while !bytes.is_empty() {
-        let (number, raw) = Raw::read_field(&mut bytes).ok()?;
+        let (number, raw) = WireValue::read_field(&mut bytes).ok()?;
         let member = &message.members[message.index_of(number)?];
         let name = &member.name;
         match member.kind {
             Kind::Message(inner) => {
                 writeln!(out, "{indent}{name} {{").ok()?;
-                fields(types, &types.messages[inner], raw.message()?, &format!("{indent}  "), out)?;
+                print_fields(types, &types.messages[inner], raw.message()?, &format!("{indent}  "), out)?;
                 writeln!(out, "{indent}}}").ok()?;
             }
             Kind::Scalar(scalar) => {
@@ -42,13 +42,13 @@ fn scalar_text(value: ScalarValue<'_>) -> Option<String> {
         ScalarValue::Double(number) => Some(double_text(number)),
         ScalarValue::Bool(value) => Some(value.to_string()),
         ScalarValue::Int(number) | ScalarValue::Long(number) => Some(number.to_string()),
-        ScalarValue::Text(text) => Some(format!("\"{}\"", escaped(text.as_bytes()))),
-        ScalarValue::Bytes(bytes) => Some(format!("\"{}\"", escaped(bytes))),
+        ScalarValue::Text(text) => Some(format!("\"{}\"", escape_bytes(text.as_bytes()))),
+        ScalarValue::Bytes(bytes) => Some(format!("\"{}\"", escape_bytes(bytes))),
         ScalarValue::UnsignedLong(_) | ScalarValue::Float(_) => None,
     }
 }
 
-fn escaped(bytes: &[u8]) -> String {
+fn escape_bytes(bytes: &[u8]) -> String {
     let escape = |byte: &u8| match b"\x07\x08\x0c\n\r\t\x0b\\'\"".iter().position(|special| special == byte) {
         Some(index) => format!("\\{}", char::from(b"abfnrtv\\'\""[index])),
         None if (b' '..=b'~').contains(byte) => char::from(*byte).to_string(),

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_wire::internal::SharedSort;
 
 use super::proto_text;
-use crate::compare::is_same;
+use crate::compare::is_same_decimal;
 use crate::json::{Getters, Json};
 use crate::messages::contains_message;
 
@@ -29,7 +29,7 @@ pub(super) fn check_error(expected: &Json, status: u16, entity: &Json, statement
 
 pub(super) fn check_admin(expected: &Json, entity: &Json, statement: &str) -> Result<(), String> {
     match expected.get("admin") {
-        Some(admin) if has(admin, entity, statement) => Ok(()),
+        Some(admin) if matches_subset(admin, entity, statement) => Ok(()),
         _ => Err(format!("Expected the response {expected} but got {entity}")),
     }
 }
@@ -51,8 +51,8 @@ pub(super) fn check_query(expected: &Json, entries: &[Json], is_protobuf: bool, 
     pairs.shared_sort_by_key(|(wanted, _)| std::cmp::Reverse(wanted["row"].members().map_or(0, |members| members.len())));
     for (wanted, entry) in pairs {
         let is_found = match is_row(wanted) && is_row(entry) {
-            true => rows.iter().position(|row| has(wanted, row, statement)).map(|index| rows.swap_remove(index)).is_some(),
-            false => has(wanted, entry, statement),
+            true => rows.iter().position(|row| matches_subset(wanted, row, statement)).map(|index| rows.swap_remove(index)).is_some(),
+            false => matches_subset(wanted, entry, statement),
         };
         if !is_found {
             return wrong(format!("Expected {wanted}"));
@@ -75,11 +75,11 @@ fn with_rows_as_text(entries: &[Json]) -> Result<Vec<Json>, String> {
 }
 
 /// An object may have more fields than are expected.
-fn has(expected: &Json, actual: &Json, statement: &str) -> bool {
+fn matches_subset(expected: &Json, actual: &Json, statement: &str) -> bool {
     match (expected, actual) {
         (Json::Object(fields), Json::Object(_)) => fields.iter().all(|(name, expected)| match name.strip_suffix("|starts_with") {
             Some(name) => actual[name].as_str().zip(expected.as_str()).is_some_and(|(text, prefix)| text.starts_with(prefix)),
-            None => actual.get(name).is_some_and(|actual| has(expected, actual, statement)),
+            None => actual.get(name).is_some_and(|actual| matches_subset(expected, actual, statement)),
         }),
         (Json::String(expected), Json::String(actual)) => expected.replace("{STATEMENT}", statement) == *actual,
         _ => equals(expected, actual),
@@ -89,7 +89,7 @@ fn has(expected: &Json, actual: &Json, statement: &str) -> bool {
 fn equals(expected: &Json, actual: &Json) -> bool {
     match (expected, actual) {
         (Json::Number(_), Json::Number(_)) => {
-            expected.as_decimal().zip(actual.as_decimal()).is_some_and(|(one, other)| is_same(&one, &other))
+            expected.as_decimal().zip(actual.as_decimal()).is_some_and(|(one, other)| is_same_decimal(&one, &other))
         }
         (Json::Array(one), Json::Array(other)) => one.len() == other.len() && one.iter().zip(other).all(|(one, other)| equals(one, other)),
         (Json::Object(one), Json::Object(other)) => {

@@ -12,13 +12,13 @@ use super::pipeline::Pipeline;
 use crate::records::{TopicRecord, layout_of_source, split_window};
 use crate::test_env::TestEnv;
 
-fn find<'a>(world: &'a TestEnv, name: &str) -> Result<&'a Arc<Source>, String> {
+fn find_source<'a>(world: &'a TestEnv, name: &str) -> Result<&'a Arc<Source>, String> {
     world.engine.source(name).ok_or_else(|| format!("{name} does not exist.{}", world.engine.did_you_mean(name)))
 }
 
 /// Compares the source's next record with the assertion, on the named columns or on all.
-pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &TestEnv, pipeline: &mut Pipeline) -> Result<(), String> {
-    let source = find(world, &assertion.target.name)?;
+pub(super) fn assert_next_record(assertion: &InsertValues, is_tombstone: bool, world: &TestEnv, pipeline: &mut Pipeline) -> Result<(), String> {
+    let source = find_source(world, &assertion.target.name)?;
     let all = source.schema.key().chain(source.schema.value().filter(|_| !is_tombstone)).map(|column| column.name.clone());
     let names: Vec<Name> =
         if assertion.columns.is_empty() { all.collect() } else { assertion.columns.iter().map(|it| it.name.clone()).collect() };
@@ -32,7 +32,7 @@ pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &TestE
         let incident = pipeline.first_incident().map(|incident| format!(". The processing log begins: {incident}")).unwrap_or_default();
         return Err(format!("Expected another record, but all records have already been read from {}{incident}", source.name));
     };
-    let actual = columns_of(&raw, source, world)?;
+    let actual = decode_columns(&raw, source, world)?;
     let mut differences = Vec::from_iter(match (is_tombstone, raw.value.is_none()) {
         (true, false) => Some("it is not a tombstone".to_owned()),
         (false, true) => Some("it is a tombstone".to_owned()),
@@ -56,7 +56,7 @@ pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &TestE
 }
 
 /// Returns the values of a record's columns, with its time and its window among those of the key.
-fn columns_of(raw: &TopicRecord, source: &Source, world: &TestEnv) -> Result<Vec<(Column, Value)>, String> {
+fn decode_columns(raw: &TopicRecord, source: &Source, world: &TestEnv) -> Result<Vec<(Column, Value)>, String> {
     let (key, window) = raw.key.as_deref().map(|key| split_window(&layout_of_source(source), key)).transpose()?.unzip();
     let mut values = vec![(Column::key(ROWTIME, SqlType::BigInt), Value::BigInt(raw.timestamp))];
     for (name, time) in window.flatten().into_iter().flat_map(|window| [(WINDOWSTART, window.start), (WINDOWEND, window.end)]) {
@@ -86,9 +86,9 @@ fn show(value: &Value, sql_type: &SqlType) -> String {
 }
 
 /// Compares a source with the one that the assertion describes.
-pub(super) fn source(assertion: &CreateSource, world: &TestEnv, session: &Properties) -> Result<(), String> {
-    let actual = find(world, &assertion.name.name)?;
-    let mut scratch = TestEnv::over(world.registry.copy())?;
+pub(super) fn assert_source(assertion: &CreateSource, world: &TestEnv, session: &Properties) -> Result<(), String> {
+    let actual = find_source(world, &assertion.name.name)?;
+    let mut scratch = TestEnv::with_registry(world.registry.copy())?;
     let expected = scratch.declare(assertion, session)?;
     let facts = |source: &Source| {
         let timestamp = source.timestamp.as_ref();

@@ -24,17 +24,17 @@ enum Step {
 }
 
 /// Returns the tests of a file, which has none if it has no `--@test:`.
-pub(crate) fn tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, String> {
+pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, String> {
     let pieces = split(text);
-    if !pieces.iter().flat_map(|piece| &piece.directives).any(|directive| directive.name == "test") {
+    if !pieces.iter().flat_map(|run_statement_text| &run_statement_text.directives).any(|directive| directive.name == "test") {
         return Ok(Vec::new());
     }
     let mut tests: Vec<(String, Vec<Step>)> = Vec::new();
     let add = |tests: &mut Vec<(String, Vec<Step>)>, step, line| {
         tests.last_mut().map(|(_, steps)| steps.push(step)).ok_or_else(|| format!("line {line} comes before the first --@test:"))
     };
-    for piece in pieces {
-        for directive in piece.directives {
+    for run_statement_text in pieces {
+        for directive in run_statement_text.directives {
             let line = directive.place.line;
             match directive.name.as_str() {
                 "test" => tests.push((format!("{stem} - {}", directive.value), Vec::new())),
@@ -45,8 +45,8 @@ pub(crate) fn tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, Str
                 }
             }
         }
-        if !piece.text.is_empty() {
-            add(&mut tests, Step::Statement(piece.text.to_owned(), piece.place.line), piece.place.line)?;
+        if !run_statement_text.text.is_empty() {
+            add(&mut tests, Step::Statement(run_statement_text.text.to_owned(), run_statement_text.place.line), run_statement_text.place.line)?;
         }
     }
     let file: Arc<Path> = file.into();
@@ -89,14 +89,14 @@ struct Test {
 impl Test {
     fn statement(&mut self, text: &str, grammar: Grammar) -> Result<(), String> {
         let text = substitute(text, &self.variables).map_err(|error| error.message)?;
-        for piece in split(&text).iter().filter(|piece| !piece.text.is_empty()) {
-            self.piece(piece, grammar)?;
+        for run_statement_text in split(&text).iter().filter(|run_statement_text| !run_statement_text.text.is_empty()) {
+            self.run_statement_text(run_statement_text, grammar)?;
         }
         Ok(())
     }
 
-    fn piece(&mut self, piece: &StatementText<'_>, grammar: Grammar) -> Result<(), String> {
-        match piece.parse(&self.world.engine, grammar).map_err(|error| error.message)? {
+    fn run_statement_text(&mut self, run_statement_text: &StatementText<'_>, grammar: Grammar) -> Result<(), String> {
+        match run_statement_text.parse(&self.world.engine, grammar).map_err(|error| error.message)? {
             Statement::Set { name, value } => {
                 check_property(&name, &value).map_err(|error| error.message)?;
                 self.session.insert(name, value);
@@ -108,8 +108,8 @@ impl Test {
                 let beside = Some(self.folder.join(&path)).filter(|_| !Path::new(&path).exists());
                 let script = read_text(beside.as_deref().unwrap_or(Path::new(&path)))
                     .map_err(|reason| format!("Could not read {path}: {reason}"))?;
-                for piece in split(&script) {
-                    self.statement(piece.text, Grammar::Server).map_err(|error| format!("{path}:{}: {error}", piece.place.line))?;
+                for run_statement_text in split(&script) {
+                    self.statement(run_statement_text.text, Grammar::Server).map_err(|error| format!("{path}:{}: {error}", run_statement_text.place.line))?;
                 }
             }
             Statement::InsertValues(insert) => {
@@ -117,14 +117,14 @@ impl Test {
                 let raw = TopicRecord { key: record.key, value: record.value, timestamp: record.timestamp, headers: Vec::new() };
                 self.pipeline.send(&record.topic, raw)?;
             }
-            Statement::AssertValues(values) => asserts::record(&values, false, &self.world, &mut self.pipeline)?,
-            Statement::AssertTombstone(values) => asserts::record(&values, true, &self.world, &mut self.pipeline)?,
-            Statement::AssertSource(create) => asserts::source(&create, &self.world, &self.session)?,
+            Statement::AssertValues(values) => asserts::assert_next_record(&values, false, &self.world, &mut self.pipeline)?,
+            Statement::AssertTombstone(values) => asserts::assert_next_record(&values, true, &self.world, &mut self.pipeline)?,
+            Statement::AssertSource(create) => asserts::assert_source(&create, &self.world, &self.session)?,
             statement => {
                 if let Statement::CreateSource(create) = &statement {
                     self.world.ensure_topic(create, 1);
                 }
-                self.pipeline.apply(self.world.execute(&statement, piece.text, &self.session).map_err(|error| error.message)?)?;
+                self.pipeline.apply(self.world.execute(&statement, run_statement_text.text, &self.session).map_err(|error| error.message)?)?;
             }
         }
         Ok(())

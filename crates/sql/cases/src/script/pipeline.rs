@@ -4,12 +4,12 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use ottla_sql::{Applied, PersistentQuery};
+use ottla_sql::{AppliedCommand, PersistentQuery};
 
 use crate::driver::Driver;
 use crate::records::TopicRecord;
 
-struct Running {
+struct RunningQuery {
     query: Arc<PersistentQuery>,
     driver: Driver,
     /// The records buffered while the query is paused, or `None` while it runs.
@@ -18,14 +18,14 @@ struct Running {
 
 #[derive(Default)]
 pub(super) struct Pipeline {
-    queries: IndexMap<String, Running>,
+    queries: IndexMap<String, RunningQuery>,
     /// The records of each topic that no assertion has taken yet.
     unread: HashMap<String, VecDeque<TopicRecord>>,
 }
 
 impl Pipeline {
     /// A new query gets only the records that come after it. One that replaces another keeps its state.
-    pub(super) fn apply(&mut self, applied: Applied) -> Result<(), String> {
+    pub(super) fn apply(&mut self, applied: AppliedCommand) -> Result<(), String> {
         self.queries.retain(|id, _| applied.terminated.iter().all(|query| query.id != *id));
         if let Some(query) = applied.started {
             match self.queries.get_mut(&query.id) {
@@ -33,7 +33,7 @@ impl Pipeline {
                     running.driver.replace(&query)?;
                     running.query = query;
                 }
-                None => drop(self.queries.insert(query.id.clone(), Running { driver: Driver::start(&query, false)?, query, held: None })),
+                None => drop(self.queries.insert(query.id.clone(), RunningQuery { driver: Driver::start(&query, false)?, query, held: None })),
             }
         }
         for query in applied.paused {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cli::args::Options;
-use ottla_cli::connect::{admin_config, client_builder, describe_servers, reach};
+use ottla_cli::connect::{admin_config, client_builder, describe_servers, connect_with_retry};
 use ottla_cli::session::Session;
 use ottla_cli::{local_registry, schema_registry};
 use ottla_client::ClientKind;
@@ -14,7 +14,7 @@ use ottla_sql_language::ast::{Identifier, Listing, Statement};
 use ottla_sql_language::lexer::is_reserved;
 use ottla_sql_language::standard::is_query;
 use ottla_sql_language::{Span, SqlError, SqlResult, quoted, quoted_if_needed};
-use ottla_sql_server::SUBSTITUTION;
+use ottla_sql_server::SUBSTITUTION_KEY;
 use ottla_sql_topics::{FIXED_CONFIG, Request, Topics, consumer_config, source_words};
 use serde_json::{Value, json};
 
@@ -26,14 +26,14 @@ use crate::screen::Screen;
 /// The default of `--max-memory`.
 const MAX_MEMORY_MB: u32 = 1024;
 
-pub(crate) struct Direct {
+pub(crate) struct DirectBackend {
     pub(crate) topics: Topics,
     servers: String,
     _notices: ottla_cli::lost_brokers::NoticeGuard,
 }
 
-impl Direct {
-    pub(crate) async fn connect(session: &mut Session, options: &Options) -> anyhow::Result<Direct> {
+impl DirectBackend {
+    pub(crate) async fn connect(session: &mut Session, options: &Options) -> anyhow::Result<DirectBackend> {
         let megabytes = options.parsed::<std::num::NonZeroU32>("max-memory")?.map_or(MAX_MEMORY_MB, u32::from);
         let config = admin_config(session, options, None)?;
         let registry = match schema_registry::find(session, options, &Default::default())? {
@@ -43,10 +43,10 @@ impl Direct {
         };
         let registry = registry.map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
         let reader = consumer_config(client_builder(session, options, ClientKind::Consumer, ["command-config"])?)?;
-        let (admin, consumer): (ottla_client::Admin, _) = (reach(session, &config).await?, reach(session, &reader).await?);
+        let (admin, consumer): (ottla_client::Admin, _) = (connect_with_retry(session, &config).await?, connect_with_retry(session, &reader).await?);
         let _notices = session.report_lost_brokers(admin.cluster());
         let topics = Topics::new(admin, consumer, registry, (megabytes as usize).saturating_mul(1 << 20))?;
-        Ok(Direct { topics, servers: describe_servers(&config), _notices })
+        Ok(DirectBackend { topics, servers: describe_servers(&config), _notices })
     }
 
     fn engine(&self) -> &Engine {
@@ -55,7 +55,7 @@ impl Direct {
 
     /// Rejects a property that a direct query would ignore.
     pub(crate) fn check_property(name: &str, value: &str) -> SqlResult<()> {
-        if name == SUBSTITUTION {
+        if name == SUBSTITUTION_KEY {
             return Ok(());
         }
         check_property(name, value)?;
@@ -87,7 +87,7 @@ impl Direct {
     /// Returns false if the result lacks records that could not be read.
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, text: &str, properties: &Properties) -> anyhow::Result<bool> {
         // Those of `--config-file` have not been checked yet.
-        properties.iter().try_for_each(|(name, value)| Direct::check_property(name, value))?;
+        properties.iter().try_for_each(|(name, value)| DirectBackend::check_property(name, value))?;
         if is_query(text) {
             return self.topics.answer(Request { text, properties, row_limit: screen.row_limit }, &mut Printer::new(screen)).await;
         }

@@ -5,7 +5,7 @@ use ottla_sql_language::{Span, SqlResult, quoted};
 
 use super::scope::{AliasedSource, ExtraColumns, Scope};
 use crate::source::WindowType;
-use crate::wording::refuse;
+use crate::wording::reject_at;
 
 /// The join of all earlier sources with the next one. Its expressions are qualified.
 pub(crate) struct JoinInfo {
@@ -39,23 +39,23 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
     let is_equality = |side: &Expr| matches!(side.kind, ExprKind::Comparison { operator: ComparisonOperator::Equal, .. });
     let (first, second) = match &on.kind {
         ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right } => (&**left, &**right),
-        ExprKind::Comparison { .. } => return refuse(on.place, "Only equality join criteria is supported."),
+        ExprKind::Comparison { .. } => return reject_at(on.place, "Only equality join criteria is supported."),
         ExprKind::Logical { left, right, .. } if is_equality(left) && is_equality(right) => {
-            return refuse(on.place, format!("Invalid join condition: joins on multiple conditions are not yet supported. Got {on}."));
+            return reject_at(on.place, format!("Invalid join condition: joins on multiple conditions are not yet supported. Got {on}."));
         }
-        _ => return refuse(on.place, format!("Unsupported join expression: {on}")),
+        _ => return reject_at(on.place, format!("Unsupported join expression: {on}")),
     };
     scope.check(&on, "JOIN ON", ExtraColumns::default())?;
-    let (first_source, second_source) = (only_source(first, &on, scope)?, only_source(second, &on, scope)?);
+    let (first_source, second_source) = (require_single_source(first, &on, scope)?, require_single_source(second, &on, scope)?);
     let alias = |index: usize| quoted(&scope.sources[index].alias);
     if first_source == second_source {
         let name = alias(first_source);
         let rule = "Each side of the join must reference exactly one source and not the same source.";
-        return refuse(on.place, format!("{rule} Left side references {name} and right references {name}"));
+        return reject_at(on.place, format!("{rule} Left side references {name} and right references {name}"));
     }
     if first_source.max(second_source) > added {
         let later = alias(first_source.max(second_source));
-        return refuse(
+        return reject_at(
             on.place,
             format!("A join criteria can only reference sources that are already joined, but {later} is joined later."),
         );
@@ -63,7 +63,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
     check_windows(&scope.sources[first_source], &scope.sources[second_source], on.place)?;
     if first_source != added && second_source != added {
         let (expected, right, left) = (alias(added), alias(second_source), alias(first_source));
-        return refuse(
+        return reject_at(
             on.place,
             format!(
                 "A join criteria is expected to reference the source ({expected}) in the FROM clause, \
@@ -77,14 +77,14 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
     Ok(JoinInfo { kind: join.kind, within: join.within, left_source, left, right, flipped, place: join.at.0, condition: on.place })
 }
 
-fn only_source(side: &Expr, on: &Expr, scope: &Scope) -> SqlResult<usize> {
+fn require_single_source(side: &Expr, on: &Expr, scope: &Scope) -> SqlResult<usize> {
     let mut sources = side.walk().filter_map(|node| match &node.kind {
         ExprKind::Column { source: Some(alias), .. } => scope.position(alias),
         _ => None,
     });
     match sources.next() {
         Some(first) if sources.all(|other| other == first) => Ok(first),
-        _ => refuse(
+        _ => reject_at(
             side.place,
             format!(
                 "Invalid comparison expression '{side}' in join '{on}'. \
@@ -98,7 +98,7 @@ fn check_windows(left: &AliasedSource, right: &AliasedSource, place: Span) -> Sq
     match (left.source.window.map(|window| window.kind), right.source.window.map(|window| window.kind)) {
         (None, None) => Ok(()),
         (Some(a), Some(b)) if (a == WindowType::Session) == (b == WindowType::Session) => Ok(()),
-        (Some(a), Some(b)) => refuse(
+        (Some(a), Some(b)) => reject_at(
             place,
             format!(
                 "Incompatible windowed sources.\nLeft source: {a}\nRight source: {b}\n\
@@ -111,7 +111,7 @@ fn check_windows(left: &AliasedSource, right: &AliasedSource, place: Span) -> Sq
             let line = |side: &AliasedSource, kind: Option<WindowType>| {
                 format!("{} is {} windowed", quoted(&side.alias), kind.map_or("not", WindowType::name))
             };
-            refuse(place, format!("Can not join windowed source to non-windowed source.\n{}\n{}", line(left, a), line(right, b)))
+            reject_at(place, format!("Can not join windowed source to non-windowed source.\n{}\n{}", line(left, a), line(right, b)))
         }
     }
 }

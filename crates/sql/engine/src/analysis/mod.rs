@@ -4,14 +4,14 @@ pub(crate) mod joins;
 pub(crate) mod scope;
 
 use ottla_sql_functions::{FunctionKind, function};
-use ottla_sql_language::aliases::{Aliases, joined};
+use ottla_sql_language::aliases::{Aliases, join_column_name};
 use ottla_sql_language::ast::{Emit, Expr, ExprKind, Query, SelectItem, SourceKind, Window};
 use ottla_sql_language::{Name, Span, SqlResult, is_system_column};
 
 use self::joins::JoinInfo;
 use self::scope::{ExtraColumns, Scope, column_name};
 use crate::metastore::Metastore;
-use crate::wording::{commas, placed, refuse};
+use crate::wording::{join_commas, error_with_position, reject_at};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QueryKind {
@@ -46,10 +46,10 @@ pub(crate) struct Analysis {
 }
 
 impl Analysis {
-    pub(crate) fn of(query: &Query, purpose: QueryKind, metastore: &Metastore) -> SqlResult<Analysis> {
+    pub(crate) fn from_query(query: &Query, purpose: QueryKind, metastore: &Metastore) -> SqlResult<Analysis> {
         let is_persistent = purpose == QueryKind::Persistent;
-        let scope = Scope::of(query, metastore)?;
-        let items = items(query, &scope)?;
+        let scope = Scope::from_query(query, metastore)?;
+        let items = resolve_select_items(query, &scope)?;
         let qualified =
             |expressions: &[Expr]| expressions.iter().map(|expression| scope.qualify(expression)).collect::<SqlResult<Vec<_>>>();
         let mut analysis = Analysis {
@@ -66,9 +66,9 @@ impl Analysis {
             scope,
         };
         let calls_aggregate =
-            analysis.singles().any(|(expression, _)| expression.walk().any(|node| is_call_of(node, FunctionKind::Aggregate)));
+            analysis.selected_exprs().any(|(expression, _)| expression.walk().any(|node| is_call_of(node, FunctionKind::Aggregate)));
         analysis.is_aggregation |= calls_aggregate;
-        for (expression, alias) in analysis.singles() {
+        for (expression, alias) in analysis.selected_exprs() {
             check_alias(expression, alias, is_persistent)?;
         }
         for item in &analysis.items {
@@ -83,12 +83,12 @@ impl Analysis {
         if is_persistent
             && analysis.scope.sources.iter().any(|aliased| aliased.source.kind == SourceKind::Table && aliased.source.window.is_some())
         {
-            return refuse(query.from.source.place, "KSQL does not support persistent queries on windowed tables.");
+            return reject_at(query.from.source.place, "KSQL does not support persistent queries on windowed tables.");
         }
         Ok(analysis)
     }
 
-    pub(crate) fn singles(&self) -> impl Iterator<Item = (&Expr, &Name)> {
+    pub(crate) fn selected_exprs(&self) -> impl Iterator<Item = (&Expr, &Name)> {
         self.items.iter().filter_map(|item| if let SelectEntry::Single(expression, alias) = item { Some((expression, alias)) } else { None })
     }
 
@@ -114,17 +114,17 @@ impl Analysis {
         let place = expression.place;
         match &expression.kind {
             ExprKind::Case { .. } if !self.is_aggregation && expression.walk().any(|node| is_call_of(node, FunctionKind::Table)) => {
-                return refuse(place, format!("Table functions cannot be used in CASE: {expression}"));
+                return reject_at(place, format!("Table functions cannot be used in CASE: {expression}"));
             }
             ExprKind::Call { name, .. } if is_call_of(expression, FunctionKind::Table) => {
                 if let Some(outer) = outer {
-                    return refuse(place, format!("Table functions cannot be nested: `{outer}`(`{name}`())"));
+                    return reject_at(place, format!("Table functions cannot be nested: `{outer}`(`{name}`())"));
                 }
                 if self.is_aggregation {
-                    return refuse(place, "Table functions cannot be used with aggregations.");
+                    return reject_at(place, "Table functions cannot be used with aggregations.");
                 }
                 if self.scope.first().source.kind == SourceKind::Table {
-                    return refuse(place, "Table source is not supported with table functions");
+                    return reject_at(place, "Table source is not supported with table functions");
                 }
                 outer = Some(name.clone());
             }
@@ -135,14 +135,14 @@ impl Analysis {
 
     /// Internal topics have the value format of their source, and KAFKA cannot hold a whole row.
     fn check_value_formats(&self) -> SqlResult<()> {
-        let names = commas(self.scope.sources.iter().filter(|aliased| aliased.source.has_kafka_value()).map(|aliased| &aliased.alias));
+        let names = join_commas(self.scope.sources.iter().filter(|aliased| aliased.source.has_kafka_value()).map(|aliased| &aliased.alias));
         let clause = match () {
             () if names.is_empty() => return Ok(()),
             () if self.scope.is_join() => "JOIN",
             () if self.is_aggregation => "GROUP BY",
             () => return Ok(()),
         };
-        refuse(
+        reject_at(
             self.place,
             format!(
                 "Source(s) {names} are using the 'KAFKA' value format. This format does not yet support {clause}.\n\
@@ -156,20 +156,20 @@ pub(crate) fn is_call_of(expression: &Expr, kind: FunctionKind) -> bool {
     matches!(&expression.kind, ExprKind::Call { name, .. } if function(name).is_some_and(|function| function.kind == kind))
 }
 
-fn items(query: &Query, scope: &Scope) -> SqlResult<Vec<SelectEntry>> {
-    let mut aliases = Aliases::avoiding(scope.sources.iter().flat_map(|aliased| &aliased.source.schema.columns));
+fn resolve_select_items(query: &Query, scope: &Scope) -> SqlResult<Vec<SelectEntry>> {
+    let mut aliases = Aliases::excluding_columns(scope.sources.iter().flat_map(|aliased| &aliased.source.schema.columns));
     let mut item = |item: &SelectItem| match item {
         SelectItem::All { source: None, at } => Ok(SelectEntry::All(None, at.0)),
         SelectItem::All { source: Some(source), at } => match scope.position(&source.name) {
             Some(position) => Ok(SelectEntry::All(Some(position), at.0)),
-            None => Err(placed(source.place, format!("'{}' is not a valid stream/table name or alias.", source.name))),
+            None => Err(error_with_position(source.place, format!("'{}' is not a valid stream/table name or alias.", source.name))),
         },
         SelectItem::StructAll { base } => Ok(SelectEntry::Fields(scope.qualify(base)?)),
         SelectItem::Single { expression, alias } => {
             let expression = scope.qualify(expression)?;
             let alias = match (alias, &expression.kind) {
                 (Some(alias), _) => alias.name.clone(),
-                (None, ExprKind::Column { source: Some(source), name }) if scope.is_shared(name) => joined(source, name),
+                (None, ExprKind::Column { source: Some(source), name }) if scope.is_shared(name) => join_column_name(source, name),
                 (None, ExprKind::Column { name, .. }) => name.clone(),
                 (None, _) => aliases.of(&expression),
             };
@@ -184,9 +184,9 @@ fn check_alias(expression: &Expr, alias: &str, is_persistent: bool) -> SqlResult
     if !is_system_column(&reserved) {
         Ok(())
     } else if !column_name(expression).is_some_and(|name| name.eq_ignore_ascii_case(alias)) {
-        refuse(expression.place, format!("`{reserved}` is a reserved column name. You cannot use it as an alias for a column."))
+        reject_at(expression.place, format!("`{reserved}` is a reserved column name. You cannot use it as an alias for a column."))
     } else if is_persistent {
-        refuse(expression.place, format!("Reserved column name in select: `{reserved}`. Please remove or alias the column."))
+        reject_at(expression.place, format!("Reserved column name in select: `{reserved}`. Please remove or alias the column."))
     } else {
         Ok(())
     }

@@ -3,14 +3,14 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use ottla_sql_language::aliases::{SYNTHETIC_KEY, joined};
+use ottla_sql_language::aliases::{SYNTHETIC_KEY, join_column_name};
 use ottla_sql_language::ast::{Expr, ExprKind, Query};
 use ottla_sql_language::{Name, SqlError, SqlResult, is_pseudo_column, is_window_bound};
 use ottla_wire::internal::SharedSort;
 
 use crate::metastore::Metastore;
 use crate::source::Source;
-use crate::wording::{placed, refuse, series};
+use crate::wording::{error_with_position, reject_at, join_with_conjunction};
 
 /// The maximum number of sources in a query. It bounds the recursion depth of plan traversal.
 pub const MAX_SOURCES: usize = 32;
@@ -34,25 +34,25 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    pub(crate) fn of(query: &Query, metastore: &Metastore) -> SqlResult<Scope> {
+    pub(crate) fn from_query(query: &Query, metastore: &Metastore) -> SqlResult<Scope> {
         let mut sources: Vec<AliasedSource> = Vec::new();
         for relation in std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation)) {
             let (name, place) = (&relation.source.name, relation.source.place);
             let Some(source) = metastore.sources.get(name) else {
-                return refuse(place, format!("{name} does not exist.{}", metastore.did_you_mean(name, None)));
+                return reject_at(place, format!("{name} does not exist.{}", metastore.did_you_mean(name, None)));
             };
             if sources.len() == MAX_SOURCES {
-                return refuse(place, format!("A query can join at most {MAX_SOURCES} sources. Split it into two queries."));
+                return reject_at(place, format!("A query can join at most {MAX_SOURCES} sources. Split it into two queries."));
             }
             if sources.iter().any(|earlier| earlier.source.name == *name) {
                 return match sources.len() {
-                    1 => refuse(place, format!("Can not join '{name}' to '{name}': self joins are not yet supported.")),
-                    _ => refuse(place, format!("N-way joins do not support multiple occurrences of the same source. Source: '{name}'.")),
+                    1 => reject_at(place, format!("Can not join '{name}' to '{name}': self joins are not yet supported.")),
+                    _ => reject_at(place, format!("N-way joins do not support multiple occurrences of the same source. Source: '{name}'.")),
                 };
             }
             let alias = relation.alias.name.clone();
             if sources.iter().any(|earlier| earlier.alias == alias) {
-                return refuse(relation.alias.place, format!("Two sources have the alias '{alias}'. Give each its own."));
+                return reject_at(relation.alias.place, format!("Two sources have the alias '{alias}'. Give each its own."));
             }
             let columns = source.schema.columns.iter().map(|column| column.name.clone()).collect();
             sources.push(AliasedSource { alias, source: source.clone(), columns });
@@ -67,13 +67,13 @@ impl Scope {
         let mut seen = HashMap::new();
         for aliased in self.sources.iter().filter(|_| self.is_join()) {
             for column in &aliased.source.schema.columns {
-                if let Some(other) = seen.insert(joined(&aliased.alias, &column.name), &aliased.alias) {
-                    let name = joined(&aliased.alias, &column.name);
+                if let Some(other) = seen.insert(join_column_name(&aliased.alias, &column.name), &aliased.alias) {
+                    let name = join_column_name(&aliased.alias, &column.name);
                     let message = format!(
                         "A column of {other} and one of {} would both be called {name}. Give one of them another alias.",
                         aliased.alias
                     );
-                    return refuse(query.from.alias.place, message);
+                    return reject_at(query.from.alias.place, message);
                 }
             }
         }
@@ -105,8 +105,8 @@ impl Scope {
             let mut owners: Vec<_> = self.sources.iter().filter(|aliased| aliased.has(name)).map(|aliased| &aliased.alias).collect();
             if owners.len() > 1 {
                 owners.shared_sort();
-                let choices = series(owners.iter().map(|owner| format!("{owner}.{name}")), "or");
-                let error = placed(node.place, format!("Column '{name}' is ambiguous. Could be {choices}."));
+                let choices = join_with_conjunction(owners.iter().map(|owner| format!("{owner}.{name}")), "or");
+                let error = error_with_position(node.place, format!("Column '{name}' is ambiguous. Could be {choices}."));
                 return Err(error.prefixed("Exception while preparing statement: "));
             }
             Ok(owners.pop().map(|owner| Expr::new(ExprKind::Column { source: Some(owner.clone()), name: name.clone() }, node.place)))
@@ -118,10 +118,10 @@ impl Scope {
         if let ExprKind::Lambda { parameters, .. } = &expression.kind {
             for parameter in parameters {
                 if self.sources.iter().any(|aliased| aliased.columns.contains(parameter)) {
-                    return refuse(expression.place, format!("Lambda function argument can't be a column name: {parameter}"));
+                    return reject_at(expression.place, format!("Lambda function argument can't be a column name: {parameter}"));
                 }
                 if outer[..depth].contains(&parameter) {
-                    return refuse(expression.place, "Reusing lambda arguments in nested lambda is not allowed");
+                    return reject_at(expression.place, "Reusing lambda arguments in nested lambda is not allowed");
                 }
                 outer.push(parameter);
             }
@@ -141,7 +141,7 @@ impl Scope {
                 None => (is_bound && !self.is_join()) || (extras.synthetic_key && self.is_join() && name.starts_with(SYNTHETIC_KEY)),
             };
             if !exists {
-                return Err(unresolved(node, clause));
+                return Err(unresolved_column_error(node, clause));
             }
         }
         Ok(())
@@ -151,14 +151,14 @@ impl Scope {
     /// in a join.
     pub(crate) fn flatten(&self, expression: &Expr) -> SqlResult<Expr> {
         if !self.is_join() {
-            return without_sources(expression);
+            return strip_qualifiers(expression);
         }
         expression.rewrite(&mut |node| {
             let ExprKind::Column { source: Some(source), name } = &node.kind else { return Ok(None) };
             // Where the source has no windows, the bound is that of the aggregation.
             let is_own = self.position(source).is_some_and(|index| self.sources[index].has(name));
             Ok(Some(Expr::new(
-                ExprKind::Column { source: None, name: if is_own { joined(source, name) } else { name.clone() } },
+                ExprKind::Column { source: None, name: if is_own { join_column_name(source, name) } else { name.clone() } },
                 node.place,
             )))
         })
@@ -172,7 +172,7 @@ pub(crate) struct ExtraColumns {
     pub(crate) synthetic_key: bool,
 }
 
-pub(crate) fn without_sources(expression: &Expr) -> SqlResult<Expr> {
+pub(crate) fn strip_qualifiers(expression: &Expr) -> SqlResult<Expr> {
     expression.rewrite(&mut |node| match &node.kind {
         ExprKind::Column { source: Some(_), name } => {
             Ok(Some(Expr::new(ExprKind::Column { source: None, name: name.clone() }, node.place)))
@@ -186,10 +186,10 @@ pub(crate) fn column_name(expression: &Expr) -> Option<&Name> {
     if let ExprKind::Column { name, .. } = &expression.kind { Some(name) } else { None }
 }
 
-fn unresolved(column: &Expr, clause: &str) -> SqlError {
+fn unresolved_column_error(column: &Expr, clause: &str) -> SqlError {
     let mut message = format!("{clause} column '{column}' cannot be resolved.");
     if clause == "PARTITION BY" {
         message += &format!(" '{column}' must be a column in the source schema since PARTITION BY is applied on the input.");
     }
-    placed(column.place, message)
+    error_with_position(column.place, message)
 }

@@ -8,13 +8,13 @@ use ottla_sql_functions::{FunctionKind, function};
 use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, MAX_WINDOWS_PER_ROW, SourceKind, Window, WindowKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, ROWTIME, SqlError, SqlResult, Value, is_window_bound, quoted};
 
-use super::context::{Context, ENDLESS, changes_key, keeping_nulls, key_columns, term, type_of, value_format};
-use super::projection::{KEY_ADVICE, NO_VALUE, Select, check_distinct, missing_keys};
+use super::context::{Context, INFINITE_GRACE_MS, changes_key, to_nullable_format, key_columns, compile_term, type_of, value_format};
+use super::projection::{DUPLICATE_KEY_HINT, NO_VALUE_COLUMNS_ERROR, Select, check_distinct, missing_keys_error};
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, QueryKind, is_call_of};
 use crate::source::{KeyFormat, WindowInfo, WindowType, window_bounds};
 use crate::step::{Aggregation, Op, Step, Windowing};
-use crate::wording::{commas, plural, refuse, series};
+use crate::wording::{join_commas, plural, reject_at, join_with_conjunction};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -36,7 +36,7 @@ pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context
     let mut groups = analysis.group_by.iter().map(|group| scope.flatten(group)).collect::<SqlResult<Vec<_>>>()?;
     let mut seen = IndexSet::new();
     if let Some(twice) = analysis.group_by.iter().find(|group| !seen.insert(*group)) {
-        return refuse(twice.place, format!("Duplicate GROUP BY expression: {twice}"));
+        return reject_at(twice.place, format!("Duplicate GROUP BY expression: {twice}"));
     }
     if groups.is_empty() {
         groups.push(Expr::literal(Value::Bytes(vec![1].into())));
@@ -53,19 +53,19 @@ pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context
 
     let key = output_key(&input, &groups, selects, &uses, context)?;
     if values.is_empty() {
-        return refuse(analysis.place, NO_VALUE);
+        return reject_at(analysis.place, NO_VALUE_COLUMNS_ERROR);
     }
     let having = having.map(|having| context.condition(&having, "HAVING", &input.schema)).transpose()?;
     if let Some(sink) = sink {
         check_groups_are_selected(&groups, selects, &uses, analysis, sink)?;
     }
 
-    let mut step = aggregate(prepare(input, &uses, analysis, context)?, &uses, analysis, context)?;
+    let mut step = aggregate(prune_input_columns(input, &uses, analysis, context)?, &uses, analysis, context)?;
     if let Some(having) = having {
-        step = context.filter(step, "Aggregate.HavingFilter", &uses.with_results(&having)?)?;
+        step = context.filter(step, "Aggregate.HavingFilter", &uses.substitute_results(&having)?)?;
     }
     let values =
-        values.iter().map(|(alias, expression)| Ok((alias.clone(), uses.with_results(expression)?))).collect::<SqlResult<Vec<_>>>()?;
+        values.iter().map(|(alias, expression)| Ok((alias.clone(), uses.substitute_results(expression)?))).collect::<SqlResult<Vec<_>>>()?;
     let step = context.project(step, "Aggregate.Project", key, &values)?;
     check_distinct(&step.schema, sink.is_some(), analysis.place)?;
     Ok(step)
@@ -83,26 +83,26 @@ impl AggregateUsage<'_> {
             if let Some(Expr { kind: ExprKind::Call { name, .. }, place }) =
                 group.walk().find(|node| is_call_of(node, FunctionKind::Aggregate))
             {
-                return refuse(*place, format!("GROUP BY does not support aggregate functions: {name} is an aggregate function."));
+                return reject_at(*place, format!("GROUP BY does not support aggregate functions: {name} is an aggregate function."));
             }
             self.visit(group, None, false)?;
         }
         let ungrouped_having = having.map(|having| self.visit(having, None, false)).transpose()?.unwrap_or_default();
         if self.calls.is_empty() {
-            return refuse(analysis.place, "GROUP BY requires aggregate functions in either the SELECT or HAVING clause.");
+            return reject_at(analysis.place, "GROUP BY requires aggregate functions in either the SELECT or HAVING clause.");
         }
         if let Some(first) = ungrouped_selects.first() {
             let advice = "Either add the column(s) to the GROUP BY or remove them from the SELECT.";
-            return refuse(
+            return reject_at(
                 first.place,
-                format!("Non-aggregate SELECT expression(s) not part of GROUP BY: {}\n{advice}", commas(&ungrouped_selects)),
+                format!("Non-aggregate SELECT expression(s) not part of GROUP BY: {}\n{advice}", join_commas(&ungrouped_selects)),
             );
         }
         if let Some(first) = ungrouped_having.first() {
             let advice = "Consider switching the HAVING clause to a WHERE clause before the GROUP BY.";
-            return refuse(
+            return reject_at(
                 first.place,
-                format!("Non-aggregate HAVING expression not part of GROUP BY: {}\n{advice}", commas(&ungrouped_having)),
+                format!("Non-aggregate HAVING expression not part of GROUP BY: {}\n{advice}", join_commas(&ungrouped_having)),
             );
         }
         Ok(())
@@ -115,16 +115,16 @@ impl AggregateUsage<'_> {
         match &expression.kind {
             ExprKind::Column { name, .. } if self.is_windowed && is_window_bound(name) && (call.is_some() || !allows_bounds) => {
                 let rule = "can only be used in the SELECT clause of windowed aggregations and can not be passed to aggregate functions.";
-                return refuse(expression.place, format!("Window bounds column {name} {rule}"));
+                return reject_at(expression.place, format!("Window bounds column {name} {rule}"));
             }
             ExprKind::Column { name, .. } if self.is_windowed && is_window_bound(name) => {}
             ExprKind::Column { .. } if call.is_none() => ungrouped.push(expression),
             ExprKind::Call { name, .. } if function(name).is_none() => {
-                return refuse(expression.place, format!("Can't find any functions with the name '{name}'"));
+                return reject_at(expression.place, format!("Can't find any functions with the name '{name}'"));
             }
             ExprKind::Call { name, .. } if is_call_of(expression, FunctionKind::Aggregate) => {
                 if let Some(outer) = call {
-                    return refuse(expression.place, format!("Aggregate functions can not be nested: {outer}({name}())"));
+                    return reject_at(expression.place, format!("Aggregate functions can not be nested: {outer}({name}())"));
                 }
                 self.calls.insert(expression.clone());
                 call = Some(name);
@@ -157,7 +157,7 @@ impl AggregateUsage<'_> {
     }
 
     /// Replaces each aggregate call with its result column.
-    fn with_results(&self, expression: &Expr) -> SqlResult<Expr> {
+    fn substitute_results(&self, expression: &Expr) -> SqlResult<Expr> {
         expression.rewrite(&mut |node| {
             let index = if matches!(node.kind, ExprKind::Call { .. }) { self.calls.get_index_of(node) } else { None };
             Ok(index.map(|index| Expr { place: node.place, ..Expr::column(result_name(index)) }))
@@ -181,10 +181,10 @@ fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &Aggregat
             [] => {}
             [(alias, _)] => column.name = alias.clone(),
             several => {
-                let aliases = series(several.iter().map(|(alias, _)| quoted(alias)), "and");
-                return refuse(
+                let aliases = join_with_conjunction(several.iter().map(|(alias, _)| quoted(alias)), "and");
+                return reject_at(
                     several[1].1.place,
-                    format!("The projection contains a key column more than once: {aliases}.\n{KEY_ADVICE}"),
+                    format!("The projection contains a key column more than once: {aliases}.\n{DUPLICATE_KEY_HINT}"),
                 );
             }
         }
@@ -198,19 +198,19 @@ fn check_groups_are_selected(groups: &[Expr], selects: &[Select], uses: &Aggrega
             ExprKind::Call { name, arguments } if arguments.is_empty() => format!("{name}({ROWTIME})"),
             _ => call.to_string(),
         };
-        let calls = commas(uses.calls.iter().map(text));
-        return refuse(
+        let calls = join_commas(uses.calls.iter().map(text));
+        return reject_at(
             analysis.place,
             format!("CREATE TABLE AS SELECT statement does not support aggregate function [{calls}] without a GROUP BY clause."),
         );
     }
     let missing: Vec<_> = groups.iter().filter(|group| !selects.iter().any(|(_, expression)| expression == *group)).cloned().collect();
-    if missing.is_empty() { Ok(()) } else { Err(missing_keys(sink, "grouping expression", &missing).at(missing[0].place)) }
+    if missing.is_empty() { Ok(()) } else { Err(missing_keys_error(sink, "grouping expression", &missing).at(missing[0].place)) }
 }
 
 /// Leaves only the columns that the aggregation reads, so that no others travel through its
 /// repartition topic.
-fn prepare(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, context: &Context<'_>) -> SqlResult<Step> {
+fn prune_input_columns(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, context: &Context<'_>) -> SqlResult<Step> {
     let mut names = uses.kept.clone();
     names.extend(uses.groups.iter().chain(&uses.calls).flat_map(Expr::walk).filter_map(column_name).cloned());
     let mut selects: Vec<Select> = names.into_iter().map(|name| (name.clone(), Expr::column(name))).collect();
@@ -232,10 +232,10 @@ fn aggregate(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, contex
     let regroups = is_table || doubts_key || input.key.window.is_some() || changes_key(&input.key_columns(), uses.groups);
     let spec = if input.key.spec.format == Format::None { FormatSpec::new(context.settings.key_format()) } else { input.key.spec.clone() };
     let mut format = if regroups { KeyFormat { spec, window: None }.for_key(&key) } else { input.key.clone() };
-    let by = uses.groups.iter().filter(|_| regroups).map(|group| term(&compiler, group, "Group By")).collect::<SqlResult<_>>()?;
+    let by = uses.groups.iter().filter(|_| regroups).map(|group| compile_term(&compiler, group, "Group By")).collect::<SqlResult<_>>()?;
 
     if let Some(window) = analysis.window.as_ref().filter(|_| is_table) {
-        return refuse(window.at.0, "Windowing not supported for table aggregations.");
+        return reject_at(window.at.0, "Windowing not supported for table aggregations.");
     }
     let compile = |call: &Expr| Ok((call.clone(), compiler.aggregate(call).map_err(|error| error.at(call.place))?));
     let calls = uses.calls.iter().map(compile).collect::<SqlResult<Vec<_>>>()?;
@@ -243,14 +243,14 @@ fn aggregate(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, contex
     if let Some(first) = one_way.first() {
         let names: IndexSet<_> =
             one_way.iter().filter_map(|call| if let ExprKind::Call { name, .. } = &call.kind { Some(name) } else { None }).collect();
-        let (ending, names) = (plural(names.len()), series(&names, "and"));
-        return refuse(
+        let (ending, names) = (plural(names.len()), join_with_conjunction(&names, "and"));
+        return reject_at(
             first.place,
             format!("The aggregation function{ending} {names} cannot be applied to a table source, only to a stream source."),
         );
     }
 
-    let values = keeping_nulls(value_format(&input));
+    let values = to_nullable_format(value_format(&input));
     let grouped = key.iter().chain(input.schema.value()).cloned().collect();
     let repartition =
         (regroups || input.is_rekeyed()).then(|| context.internal("Aggregate-GroupBy", &grouped, &format, &values)).transpose()?;
@@ -264,7 +264,7 @@ fn aggregate(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, contex
             if error.message.starts_with("Value format") { error.prefixed(advice) } else { error }
         })?;
 
-    let window = analysis.window.as_ref().map(|window| windowing(window, analysis.is_final, context.purpose)).transpose()?;
+    let window = analysis.window.as_ref().map(|window| plan_windowing(window, analysis.is_final, context.purpose)).transpose()?;
     format.window = analysis.window.as_ref().map(window_info);
     let results =
         calls.iter().enumerate().map(|(index, (_, aggregate))| Column::value(result_name(index), aggregate.result_type().clone()));
@@ -283,7 +283,7 @@ fn window_info(window: &Window) -> WindowInfo {
     }
 }
 
-fn windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlResult<Windowing> {
+fn plan_windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlResult<Windowing> {
     let (size, advance) = match window.kind {
         WindowKind::Tumbling { size } => (size.millis(), Some(size.millis())),
         WindowKind::Hopping { size, advance } => (size.millis(), Some(advance.millis())),
@@ -294,7 +294,7 @@ fn windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlResult<W
     let problem = match (advance, retention) {
         (Some(_), _) if size <= 0 => "Window size (sizeMs) must be larger than zero.".to_owned(),
         (None, _) if size <= 0 => "Gap time (inactivityGapMs) cannot be zero or negative.".to_owned(),
-        _ if size.max(grace).max(retention.unwrap_or(0)) > ENDLESS => format!("Window durations must be at most {ENDLESS} ms."),
+        _ if size.max(grace).max(retention.unwrap_or(0)) > INFINITE_GRACE_MS => format!("Window durations must be at most {INFINITE_GRACE_MS} ms."),
         (Some(advance), _) if advance <= 0 || advance > size => {
             format!(
                 "Window advancement interval should be more than zero and less than window duration which is {size} ms, but given advancement interval is: {advance} ms"
@@ -303,7 +303,7 @@ fn windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlResult<W
         (Some(advance), _) if size / advance > MAX_WINDOWS_PER_ROW => {
             format!("Each row would fall into {} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Increase ADVANCE BY.", size / advance)
         }
-        _ if purpose == QueryKind::OneOff => return Ok(Windowing { size, advance, grace: ENDLESS, retention: None, is_final: false }),
+        _ if purpose == QueryKind::OneOff => return Ok(Windowing { size, advance, grace: INFINITE_GRACE_MS, retention: None, is_final: false }),
         (_, Some(retention)) if retention < size + grace => format!(
             "The retention period of the {} store Aggregate-Aggregate-Materialize must be no smaller than its {} plus the grace period. \
              Got {}=[{size}], grace=[{grace}], retention=[{retention}]",

@@ -13,18 +13,18 @@ use ottla_sql_language::{
 use crate::analysis::QueryKind;
 use crate::analysis::scope::column_name;
 use crate::properties::{JSON_SCHEMAS, PULL_INTERPRETER, Settings};
-use crate::source::{KeyFormat, QueryTopic, Source, TimestampColumn, in_value};
-use crate::step::{Channel, KeyPart, Op, SourceStep, Step, Term, TimeColumn};
-use crate::wording::refuse;
+use crate::source::{KeyFormat, QueryTopic, Source, TimestampColumn, to_value_column};
+use crate::step::{Channel, KeyPart, Op, SourceStep, Step, CompiledTerm, TimeColumn};
+use crate::wording::reject_at;
 
 pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;
 
 /// An effectively infinite grace period that can be added to a timestamp without overflow.
-pub(crate) const ENDLESS: i64 = 1 << 55;
+pub(crate) const INFINITE_GRACE_MS: i64 = 1 << 55;
 
 /// Rejects comparing a time with a string that is not a valid time. Every row would fail, and the
 /// result would just look empty.
-fn check_times(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<()> {
+fn check_time_literals(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<()> {
     for node in condition.walk().filter(|node| matches!(node.kind, ExprKind::Comparison { .. } | ExprKind::Between { .. })) {
         let sides = node.children();
         if !sides.iter().any(|side| matches!(side.kind, ExprKind::Literal(Value::String(_)))) {
@@ -42,7 +42,7 @@ fn check_times(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<()> {
                     SqlType::Time => "14:30:00",
                     _ => "2026-03-07T14:30:00.000",
                 };
-                return refuse(side.place, format!("{side} is not a {time}. Write it as in '{example}'."));
+                return reject_at(side.place, format!("{side} is not a {time}. Write it as in '{example}'."));
             }
         }
     }
@@ -90,9 +90,9 @@ impl<'a> Context<'a> {
         let layout = QueryTopic { name: name.to_owned(), schema, key_format, window: key.window, value_format };
         if self.purpose == QueryKind::OneOff {
             // These bytes are never exposed, so use the format that supports the most types.
-            return channel(QueryTopic { value_format: FormatSpec::new(Format::Json), ..layout }, &self.internal_registry);
+            return new_channel(QueryTopic { value_format: FormatSpec::new(Format::Json), ..layout }, &self.internal_registry);
         }
-        channel(layout, &self.internal_registry)
+        new_channel(layout, &self.internal_registry)
     }
 
     /// Plans reading a source, and materializes it if it is a table. `name` is ksqlDB's name for
@@ -107,7 +107,7 @@ impl<'a> Context<'a> {
 
     pub(crate) fn reading(&self, source: &Arc<Source>, from_beginning: bool) -> SqlResult<SourceStep> {
         let time = source.timestamp.as_ref().map(|column| time_column(&source.schema, column)).transpose()?;
-        let mut channel = channel(source.layout(), &self.registry)?;
+        let mut channel = new_channel(source.layout(), &self.registry)?;
         if !self.settings.is_on(JSON_SCHEMAS) {
             channel.key = channel.key.ignoring_json_schemas(&source.key_format, &Vec::from_iter(source.schema.key().cloned()));
             channel.value = channel.value.ignoring_json_schemas(&source.value_format, &Vec::from_iter(source.schema.value().cloned()));
@@ -147,10 +147,10 @@ impl<'a> Context<'a> {
     /// Type-checks a WHERE or HAVING, and parses time strings that are compared with ROWTIME or the
     /// window bounds.
     pub(crate) fn condition(&self, expression: &Expr, clause: &str, schema: &LogicalSchema) -> SqlResult<Expr> {
-        let (rewritten, compiler) = (read_times(expression)?, self.compiler(schema));
+        let (rewritten, compiler) = (convert_rowtime_literals(expression)?, self.compiler(schema));
         // Persistent queries are replanned at each start, so accepted ones must stay valid.
         if self.purpose != QueryKind::Persistent {
-            check_times(&rewritten, &compiler)?;
+            check_time_literals(&rewritten, &compiler)?;
         }
         let in_clause = |mut error: SqlError| {
             error.message = format!("Error in {clause} expression: {}\nStatement: {expression}", error.message);
@@ -160,7 +160,7 @@ impl<'a> Context<'a> {
             Some(SqlType::Boolean) => Ok(rewritten),
             other => {
                 let actual = other.map_or("NULL".to_owned(), |actual| actual.to_sql(Quoting::Never));
-                refuse(
+                reject_at(
                     expression.place,
                     format!("Type error in {clause} expression: Should evaluate to boolean but is {expression} ({actual}) instead."),
                 )
@@ -169,7 +169,7 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn filter(&self, step: Step, name: &str, condition: &Expr) -> SqlResult<Step> {
-        let (term, schema) = (term(&self.compiler(&step.schema), condition, "Predicate")?, step.schema.clone());
+        let (term, schema) = (compile_term(&self.compiler(&step.schema), condition, "Predicate")?, step.schema.clone());
         Ok(step.then(name, Op::Filter(term), schema))
     }
 
@@ -179,7 +179,7 @@ impl<'a> Context<'a> {
         let (mut columns, mut terms) = (key, Vec::new());
         for (alias, expression) in selects {
             columns.push(Column::value(alias.clone(), type_of(&compiler, expression)?));
-            terms.push((alias.clone(), term(&compiler, expression, "Select")?));
+            terms.push((alias.clone(), compile_term(&compiler, expression, "Select")?));
         }
         Ok(step.then(name, Op::Project(terms), LogicalSchema::new(columns)))
     }
@@ -192,17 +192,17 @@ impl<'a> Context<'a> {
         let mut columns = [&key[..], &row[..]].concat();
         let mut parts = Vec::new();
         for (expression, column) in by.iter().zip(&key) {
-            let term = term(&compiler, expression, "SelectKey")?;
+            let term = compile_term(&compiler, expression, "SelectKey")?;
             let from_key = term.code.columns().iter().map(|&index| Some((index, step.schema.find_key(&row[index].name)?.0))).collect();
             let is_new_column = column_name(expression).is_none();
-            columns.extend(is_new_column.then(|| in_value(column)));
+            columns.extend(is_new_column.then(|| to_value_column(column)));
             parts.push(KeyPart { term, is_new_column, from_key });
         }
         Ok(Step { key: format.for_key(&key), ..step.then(name, Op::Rekey(parts), LogicalSchema::new(columns)) })
     }
 }
 
-pub(crate) fn channel(layout: QueryTopic, registry: &Registry) -> SqlResult<Channel> {
+pub(crate) fn new_channel(layout: QueryTopic, registry: &Registry) -> SqlResult<Channel> {
     let key = Serde::new(&layout.key_format, Part::Key, &layout.schema.key().cloned().collect::<Vec<_>>(), registry.clone())?;
     let value = Serde::new(&layout.value_format, Part::Value, &layout.schema.value().cloned().collect::<Vec<_>>(), registry.clone())?;
     Ok(Channel { layout: Arc::new(layout), key, value })
@@ -221,25 +221,25 @@ pub(crate) fn value_format(step: &Step) -> FormatSpec {
         Op::Read(reading) => reading.source.schema.key().count() > 1 || reading.source.schema.headers().next().is_some(),
         _ => false,
     };
-    if step.walk().iter().any(adds_nulls) { keeping_nulls(source_format(step)) } else { source_format(step) }
+    if step.walk().iter().any(adds_nulls) { to_nullable_format(source_format(step)) } else { source_format(step) }
 }
 
 /// Whether the values of a step's leftmost source are in a Protobuf that has no NULL.
 fn lacks_nulls(step: &Step) -> bool {
     let spec = source_format(step);
-    keeping_nulls(spec.clone()) != spec
+    to_nullable_format(spec.clone()) != spec
 }
 
 /// Protobuf reads a NULL back as 0, which `COUNT` would count and `MIN` would keep for ever.
-pub(crate) fn keeping_nulls(spec: FormatSpec) -> FormatSpec {
+pub(crate) fn to_nullable_format(spec: FormatSpec) -> FormatSpec {
     match (spec.format, spec.property(property::NULLABLE_REPRESENTATION)) {
         (Format::Protobuf | Format::ProtobufNoSr, None) => spec.with(property::NULLABLE_REPRESENTATION, "optional"),
         _ => spec,
     }
 }
 
-pub(crate) fn term(compiler: &Compiler<'_>, expression: &Expr, role: &str) -> SqlResult<Term> {
-    Ok(Term {
+pub(crate) fn compile_term(compiler: &Compiler<'_>, expression: &Expr, role: &str) -> SqlResult<CompiledTerm> {
+    Ok(CompiledTerm {
         code: compiler.compile(expression, role).map_err(|error| error.at(expression.place))?,
         expression: Arc::new(expression.clone()),
     })
@@ -249,7 +249,7 @@ pub(crate) fn term(compiler: &Compiler<'_>, expression: &Expr, role: &str) -> Sq
 pub(crate) fn type_of(compiler: &Compiler<'_>, expression: &Expr) -> SqlResult<SqlType> {
     match compiler.type_of(expression).map_err(|error| error.at(expression.place))? {
         Some(sql_type) => Ok(sql_type),
-        None => refuse(
+        None => reject_at(
             expression.place,
             "Can't infer a type of null. Please explicitly cast it to a required type, e.g. CAST(null AS VARCHAR).",
         ),
@@ -258,7 +258,7 @@ pub(crate) fn type_of(compiler: &Compiler<'_>, expression: &Expr) -> SqlResult<S
 
 /// The columns of a key that is computed from rows of `schema`.
 pub(crate) fn key_columns(compiler: &Compiler<'_>, schema: &LogicalSchema, by: &[Expr]) -> SqlResult<Vec<Column>> {
-    let mut aliases = Aliases::avoiding(&schema.columns);
+    let mut aliases = Aliases::excluding_columns(&schema.columns);
     let mut column = |expression: &Expr| {
         Ok(Column::key(column_name(expression).cloned().unwrap_or_else(|| aliases.of(expression)), type_of(compiler, expression)?))
     };
@@ -297,7 +297,7 @@ pub(crate) fn time_column(schema: &LogicalSchema, timestamp: &TimestampColumn) -
 }
 
 /// Turns the text in `ROWTIME > '2020-01'` into milliseconds.
-pub(crate) fn read_times(condition: &Expr) -> SqlResult<Expr> {
+pub(crate) fn convert_rowtime_literals(condition: &Expr) -> SqlResult<Expr> {
     let is_time = |side: &Expr| column_name(side).is_some_and(|name| &**name == ROWTIME || is_window_bound(name));
     condition.rewrite(&mut |node| {
         let compares_time = match &node.kind {

@@ -5,32 +5,32 @@ use std::sync::Arc;
 use ottla_sql_language::ast::{JoinKind, SourceKind};
 use ottla_sql_language::{Column, Name, Span, SqlResult, quoted};
 
-use super::context::{Context, ENDLESS, WINDOWED_REPARTITION, term, value_format};
-use super::join_keys::{JoinKey, KeyedJoin, Keying, decide, prefixed};
+use super::context::{Context, INFINITE_GRACE_MS, WINDOWED_REPARTITION, compile_term, value_format};
+use super::join_keys::{JoinKey, KeyedJoin, SideKeyPlan, plan_join_keys, prefix_columns};
 use crate::analysis::joins::JoinInfo;
 use crate::analysis::scope::AliasedSource;
 use crate::analysis::{Analysis, QueryKind};
-use crate::source::in_value;
+use crate::source::to_value_column;
 use crate::step::{JoinStrategy, JoinStep, Op, Step};
-use crate::topics::{Topics, existing};
-use crate::wording::refuse;
+use crate::topics::{Topics, require_topic};
+use crate::wording::reject_at;
 
 /// Two sources whose topics must have equally many partitions.
-pub(crate) struct Copartitioned {
+pub(crate) struct CopartitionedSources {
     /// Aliases and topics.
     sides: [(Name, String); 2],
     place: Span,
 }
 
-impl Copartitioned {
+impl CopartitionedSources {
     pub(crate) fn check(&self, topics: &dyn Topics) -> SqlResult<()> {
         let [(left, left_topic), (right, right_topic)] = &self.sides;
         let (left, right, a, b) =
-            (quoted(left), quoted(right), existing(topics, left_topic)?.partitions, existing(topics, right_topic)?.partitions);
+            (quoted(left), quoted(right), require_topic(topics, left_topic)?.partitions, require_topic(topics, right_topic)?.partitions);
         if a == b {
             return Ok(());
         }
-        refuse(
+        reject_at(
             self.place,
             format!(
                 "Can't join {left} with {right} since the number of partitions don't match. {left} partitions = {a}; {right} partitions = {b}. \
@@ -40,20 +40,20 @@ impl Copartitioned {
     }
 }
 
-pub(crate) struct Joined {
+pub(crate) struct JoinPlan {
     pub(crate) step: Step,
     /// The key of the last join.
     pub(crate) key: JoinKey,
-    pub(crate) copartitioned: Vec<Copartitioned>,
+    pub(crate) copartitioned: Vec<CopartitionedSources>,
     pub(crate) warnings: Vec<String>,
 }
 
-pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Joined> {
-    let keyed = decide(analysis, context)?;
+pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<JoinPlan> {
+    let keyed = plan_join_keys(analysis, context)?;
     let sources = &analysis.scope.sources;
     let prefix = |index: usize| "L_".repeat(keyed.len() - 1 - index);
-    let step = side(context, &sources[0], &format!("{}Left", prefix(0)), keyed[0].sides[0].as_ref(), analysis.joins[0].condition)?;
-    let mut joined = Joined { step, key: JoinKey::Synthetic, copartitioned: Vec::new(), warnings: Vec::new() };
+    let step = plan_join_side(context, &sources[0], &format!("{}Left", prefix(0)), keyed[0].sides[0].as_ref(), analysis.joins[0].condition)?;
+    let mut joined = JoinPlan { step, key: JoinKey::Synthetic, copartitioned: Vec::new(), warnings: Vec::new() };
     for (index, (info, keyed)) in analysis.joins.iter().zip(&keyed).enumerate() {
         if matches!(joined.key, JoinKey::Foreign) {
             // The next join looks up rows in this result, so it needs a store.
@@ -65,21 +65,21 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
         } else {
             rekey(context, joined.step, &format!("{prefix}Left"), keyed.sides[0].as_ref(), info.condition)?
         };
-        let right = side(context, &sources[index + 1], &format!("{prefix}Right"), keyed.sides[1].as_ref(), info.condition)?;
+        let right = plan_join_side(context, &sources[index + 1], &format!("{prefix}Right"), keyed.sides[1].as_ref(), info.condition)?;
         if !matches!(keyed.key, JoinKey::Foreign) {
             let sides = [0, index + 1].map(|position| (sources[position].alias.clone(), sources[position].source.topic.clone()));
-            joined.copartitioned.push(Copartitioned { sides, place: info.place });
+            joined.copartitioned.push(CopartitionedSources { sides, place: info.place });
         }
         if info.within.is_some_and(|within| within.grace.is_none()) && context.purpose != QueryKind::OneOff {
-            joined.warnings.push(without_grace(info.kind));
+            joined.warnings.push(missing_grace_warning(info.kind));
         }
         if info.within.is_some() && info.kind != JoinKind::Inner && context.purpose == QueryKind::OneOff {
-            joined.warnings.push(NEVER_UNMATCHED.to_owned());
+            joined.warnings.push(OUTER_JOIN_WARNING.to_owned());
         }
         let is_delayed = keyed.sides[1].as_ref().is_some_and(|keying| keying.format.is_some());
         let is_lookup = left.kind == SourceKind::Stream && right.kind == SourceKind::Table;
         if is_lookup && is_delayed && context.purpose == QueryKind::Persistent && !context.settings.waits_for_inputs() {
-            joined.warnings.push(overtake_warning(&sources[index + 1].source.name));
+            joined.warnings.push(table_lag_warning(&sources[index + 1].source.name));
         }
         let table = &sources[index + 1].source;
         let shares_topic = sources.iter().any(|other| other.source.kind == SourceKind::Stream && other.source.topic == table.topic);
@@ -94,7 +94,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
     Ok(joined)
 }
 
-fn without_grace(kind: JoinKind) -> String {
+fn missing_grace_warning(kind: JoinKind) -> String {
     let effect = match kind {
         JoinKind::Inner => "keeps its rows for 24 hours",
         _ => "gives a row with NULLs at once, and a second row when the match arrives",
@@ -107,7 +107,7 @@ fn without_grace(kind: JoinKind) -> String {
 
 /// Builds the warning for a repartitioned table: a task waits for lagging inputs, but not for rows
 /// still being repartitioned.
-fn overtake_warning(table: &Name) -> String {
+fn table_lag_warning(table: &Name) -> String {
     format!(
         "The table {} goes through an internal topic because of its key format. Stream rows can overtake table updates and find no \
          match, especially at startup. To make them wait, create the query after SET 'max.task.idle.ms'='5000';",
@@ -116,7 +116,7 @@ fn overtake_warning(table: &Name) -> String {
 }
 
 /// Without a server the grace period is infinite, so a row is never known to be unmatched.
-const NEVER_UNMATCHED: &str = "Without a server, this outer join shows only the rows that match, because a match may come at any time. \
+const OUTER_JOIN_WARNING: &str = "Without a server, this outer join shows only the rows that match, because a match may come at any time. \
                                To see the others too, leave out EMIT CHANGES, or run the query on a server.";
 
 /// Builds the warning for a table that shares a stream's topic: each topic is read only once, so
@@ -130,14 +130,14 @@ fn shared_topic_warning(table: &Name) -> String {
 }
 
 /// Reads a source, rekeys it for its join, and prefixes its columns with its alias.
-fn side(context: &Context<'_>, aliased: &AliasedSource, name: &str, keying: Option<&Keying>, place: Span) -> SqlResult<Step> {
+fn plan_join_side(context: &Context<'_>, aliased: &AliasedSource, name: &str, keying: Option<&SideKeyPlan>, place: Span) -> SqlResult<Step> {
     let step = context.read(&format!("KafkaTopic_{name}"), &aliased.source, true)?;
     let step = context.materialize(rekey(context, step, name, keying, place)?, &format!("KafkaTopic_{name}-Reduce"))?;
-    let schema = prefixed(aliased, &step.schema);
+    let schema = prefix_columns(aliased, &step.schema);
     Ok(step.then(format!("PrependAlias{name}"), Op::Rename, schema))
 }
 
-fn rekey(context: &Context<'_>, step: Step, side: &str, keying: Option<&Keying>, place: Span) -> SqlResult<Step> {
+fn rekey(context: &Context<'_>, step: Step, side: &str, keying: Option<&SideKeyPlan>, place: Span) -> SqlResult<Step> {
     let Some(keying) = keying else { return Ok(step) };
     let format = keying.format.clone().unwrap_or_else(|| step.key.clone());
     if !keying.changes_key && !keying.is_forced && format == step.key {
@@ -149,13 +149,13 @@ fn rekey(context: &Context<'_>, step: Step, side: &str, keying: Option<&Keying>,
             [only] => format!("make sure that the criteria uses the TABLE's key column {} instead of [{}]", only.name, keying.by),
             _ => "joins on tables with multiple columns is not yet supported.".to_owned(),
         };
-        return refuse(place, format!("Cannot repartition a TABLE source. If this is a join, {advice}"));
+        return reject_at(place, format!("Cannot repartition a TABLE source. If this is a join, {advice}"));
     }
     if step.key.window.is_some() && (keying.changes_key || !keying.is_forced) {
-        return refuse(place, WINDOWED_REPARTITION);
+        return reject_at(place, WINDOWED_REPARTITION);
     }
     if step.key.window.is_some() && is_table {
-        return refuse(
+        return reject_at(
             place,
             format!(
                 "{WINDOWED_REPARTITION} As a result, ksqlDB does not support joins on windowed sources with Schema-Registry-enabled key formats \
@@ -196,7 +196,7 @@ impl JoinPlanner<'_> {
         let mut columns: Vec<Column> = self.keyed.columns.iter().chain(left.schema.value()).chain(right.schema.value()).cloned().collect();
         let copies_key_to = matches!(self.keyed.key, JoinKey::Synthetic).then(|| {
             // Replace an earlier join's key column of the same name.
-            let copy = in_value(&self.keyed.columns[0]);
+            let copy = to_value_column(&self.keyed.columns[0]);
             let position = columns[1..].iter().position(|column| column.name == copy.name).unwrap_or(columns.len() - 1);
             columns.splice(1 + position..columns.len().min(2 + position), [copy]);
             position
@@ -212,9 +212,9 @@ impl JoinPlanner<'_> {
                     context.internal(&format!("KSTREAM-{role}-{number:010}-store"), &side.schema, &key, &value_format(side))
                 };
                 let stores = Box::new([store(this, 2 * self.index, &left)?, store(other, 2 * self.index + 1, &right)?]);
-                let grace = if context.purpose == QueryKind::OneOff { Some(ENDLESS) } else { within.grace.map(|grace| grace.millis()) };
-                if [within.before, within.after].iter().chain(&within.grace).any(|length| length.millis() >= ENDLESS) {
-                    return refuse(info.place, format!("WITHIN durations must be less than {ENDLESS} ms."));
+                let grace = if context.purpose == QueryKind::OneOff { Some(INFINITE_GRACE_MS) } else { within.grace.map(|grace| grace.millis()) };
+                if [within.before, within.after].iter().chain(&within.grace).any(|length| length.millis() >= INFINITE_GRACE_MS) {
+                    return reject_at(info.place, format!("WITHIN durations must be less than {INFINITE_GRACE_MS} ms."));
                 }
                 JoinStrategy::Streams { before: within.before.millis(), after: within.after.millis(), grace, stores }
             }
@@ -223,7 +223,7 @@ impl JoinPlanner<'_> {
                 JoinStrategy::StreamTable
             }
             None if is_foreign => {
-                JoinStrategy::ForeignKey(term(&context.compiler(&left.schema), &self.analysis.scope.flatten(&info.left)?, "Left Join Expression")?)
+                JoinStrategy::ForeignKey(compile_term(&context.compiler(&left.schema), &self.analysis.scope.flatten(&info.left)?, "Left Join Expression")?)
             }
             None => JoinStrategy::Tables,
         };
@@ -235,13 +235,13 @@ impl JoinPlanner<'_> {
         let place = self.info.condition;
         match (&left.key_columns()[..], &right.key_columns()[..]) {
             ([a], [b]) if a.sql_type != b.sql_type => {
-                refuse(place, format!("Invalid join. Key types differ: {} vs {}", a.sql_type, b.sql_type))
+                reject_at(place, format!("Invalid join. Key types differ: {} vs {}", a.sql_type, b.sql_type))
             }
             ([_], [_]) if left.key.spec == right.key.spec => Ok(()),
             ([_], [_]) => {
-                refuse(place, format!("Key format mismatch in join. left: {}, right: {}", left.key.spec.format, right.key.spec.format))
+                reject_at(place, format!("Key format mismatch in join. left: {}, right: {}", left.key.spec.format, right.key.spec.format))
             }
-            _ => refuse(place, "Multi-key joins not supported"),
+            _ => reject_at(place, "Multi-key joins not supported"),
         }
     }
 
@@ -264,6 +264,6 @@ impl JoinPlanner<'_> {
             _ if is_foreign && is_right => "RIGHT OUTER JOIN on a foreign key is not supported",
             _ => return Ok(()),
         };
-        refuse(self.info.place, problem)
+        reject_at(self.info.place, problem)
     }
 }

@@ -1,19 +1,19 @@
 //! Decides for each join what its key is, and which sides must get a new key or key format first.
 
 use ottla_sql_formats::{Format, FormatSpec};
-use ottla_sql_language::aliases::{Aliases, SYNTHETIC_KEY, joined};
+use ottla_sql_language::aliases::{Aliases, SYNTHETIC_KEY, join_column_name};
 use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, SqlResult, SqlType};
 
 use super::context::{Context, changes_key, type_of};
 use crate::analysis::joins::JoinInfo;
-use crate::analysis::scope::{AliasedSource, column_name, without_sources};
+use crate::analysis::scope::{AliasedSource, column_name, strip_qualifiers};
 use crate::analysis::{Analysis, SelectEntry, QueryKind};
 use crate::source::KeyFormat;
-use crate::wording::refuse;
+use crate::wording::reject_at;
 
 /// How one side gets the key of its join.
-pub(crate) struct Keying {
+pub(crate) struct SideKeyPlan {
     /// The key expression, over this side's columns.
     pub(crate) by: Expr,
     pub(crate) changes_key: bool,
@@ -38,13 +38,13 @@ pub(crate) struct KeyedJoin {
     pub(crate) key: JoinKey,
     pub(crate) columns: Vec<Column>,
     /// Left and right. `None` leaves a side as it is.
-    pub(crate) sides: [Option<Keying>; 2],
+    pub(crate) sides: [Option<SideKeyPlan>; 2],
     /// The qualified expressions whose values equal the key.
     equal: Vec<Expr>,
 }
 
 /// One entry for each join of the analysis.
-pub(crate) fn decide(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Vec<KeyedJoin>> {
+pub(crate) fn plan_join_keys(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Vec<KeyedJoin>> {
     let mut keys = KeyPlanner { analysis, context, joins: Vec::new() };
     for info in &analysis.joins {
         let join = keys.next(info)?;
@@ -54,8 +54,8 @@ pub(crate) fn decide(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Ve
     Ok(keys.joins)
 }
 
-pub(crate) fn prefixed(aliased: &AliasedSource, schema: &LogicalSchema) -> LogicalSchema {
-    schema.columns.iter().map(|column| Column { name: joined(&aliased.alias, &column.name), ..column.clone() }).collect()
+pub(crate) fn prefix_columns(aliased: &AliasedSource, schema: &LogicalSchema) -> LogicalSchema {
+    schema.columns.iter().map(|column| Column { name: join_column_name(&aliased.alias, &column.name), ..column.clone() }).collect()
 }
 
 struct KeyPlanner<'a> {
@@ -70,19 +70,19 @@ impl KeyPlanner<'_> {
         let (first, right, previous) = (scope.first(), &scope.sources[self.joins.len() + 1], self.joins.last());
         let is_foreign = self.verify(info, right)?;
         let own_key = |aliased: &AliasedSource| aliased.source.schema.key().cloned().collect::<Vec<_>>();
-        let keying = |key: &[Column], by: Expr| Keying {
+        let keying = |key: &[Column], by: Expr| SideKeyPlan {
             changes_key: changes_key(key, std::slice::from_ref(&by)),
             by,
             format: None,
             is_forced: false,
         };
-        let right_side = keying(&own_key(right), without_sources(&info.right)?);
+        let right_side = keying(&own_key(right), strip_qualifiers(&info.right)?);
         let pair = vec![info.left.clone(), info.right.clone()];
         if is_foreign {
             // A foreign key is partitioned by its bytes, and their schema id differs from that of
             // the right table's producer.
             let sides = [None, Some(right_side).filter(|_| right.source.key_format.format.uses_registry())];
-            let columns = prefixed(first, &first.source.schema).key().cloned().collect();
+            let columns = prefix_columns(first, &first.source.schema).key().cloned().collect();
             return Ok(KeyedJoin { key: JoinKey::Foreign, columns, sides, equal: Vec::new() });
         }
         // An outer join's key is set even where its missing side is NULL. ksqlDB reuses it in the
@@ -90,11 +90,11 @@ impl KeyPlanner<'_> {
         let is_optional = self.context.purpose == QueryKind::OneOff && self.may_be_missing(info.left_source);
         if is_optional && scope.sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table) {
             let advice = "Join on the key of a table that is present in every row, or put the outer join last.";
-            return refuse(info.condition, format!("Invalid join condition: {} can be NULL after the outer join. {advice}", info.left));
+            return reject_at(info.condition, format!("Invalid join condition: {} can be NULL after the outer join. {advice}", info.left));
         }
         let continues = previous.filter(|previous| !is_optional && previous.equal.contains(&info.left));
         let left_side = match previous {
-            None => Some(keying(&own_key(first), without_sources(&info.left)?)),
+            None => Some(keying(&own_key(first), strip_qualifiers(&info.left)?)),
             Some(_) if continues.is_some() => None,
             Some(_) if is_optional => Some(keying(&[], scope.flatten(&info.left)?)),
             Some(previous) => Some(keying(&previous.columns, scope.flatten(&info.left)?)),
@@ -107,10 +107,10 @@ impl KeyPlanner<'_> {
         let viable: Vec<_> = equal.iter().filter(|expression| column_name(expression).is_some()).cloned().collect();
         let chosen = viable.iter().find(|column| self.is_selected(column)).or(viable.first());
         let (name, key) = match chosen.map(|column| &column.kind) {
-            Some(ExprKind::Column { source: Some(source), name }) => (joined(source, name), JoinKey::Columns(viable.clone())),
+            Some(ExprKind::Column { source: Some(source), name }) => (join_column_name(source, name), JoinKey::Columns(viable.clone())),
             _ => {
                 let columns = scope.sources[..self.joins.len() + 2].iter().flat_map(|aliased| &aliased.source.schema.columns);
-                (Aliases::avoiding(columns).with_stem(SYNTHETIC_KEY), JoinKey::Synthetic)
+                (Aliases::excluding_columns(columns).unique_alias(SYNTHETIC_KEY), JoinKey::Synthetic)
             }
         };
         let columns = vec![Column::key(name, self.type_in(&scope.sources[info.left_source], &info.left)?)];
@@ -137,7 +137,7 @@ impl KeyPlanner<'_> {
     }
 
     fn type_in(&self, aliased: &AliasedSource, expression: &Expr) -> SqlResult<SqlType> {
-        type_of(&self.context.compiler(&aliased.source.query_schema()), &without_sources(expression)?)
+        type_of(&self.context.compiler(&aliased.source.query_schema()), &strip_qualifiers(expression)?)
     }
 
     /// Rejects a join that Streams does not support. Returns whether it is a foreign-key join.
@@ -155,10 +155,10 @@ impl KeyPlanner<'_> {
                 JoinKind::Right => "RIGHT [OUTER] JOIN",
                 JoinKind::Outer => "[FULL] OUTER JOIN",
             };
-            refuse(info.place, format!("Invalid join {problem}. Got {} {kind} {}.", left.source.name, right.source.name))
+            reject_at(info.place, format!("Invalid join {problem}. Got {} {kind} {}.", left.source.name, right.source.name))
         };
         let refuse_condition =
-            |problem: &str| refuse(info.condition, format!("Invalid join condition: {problem}. Got {}.", info.condition_text()));
+            |problem: &str| reject_at(info.condition, format!("Invalid join condition: {problem}. Got {}.", info.condition_text()));
         match (left_is_table, right.source.kind) {
             (false, SourceKind::Stream) => return Ok(false),
             (false, SourceKind::Table) if info.kind == JoinKind::Outer => {
@@ -185,10 +185,10 @@ impl KeyPlanner<'_> {
         let (left_type, right_type) = (self.type_in(left, &info.left)?, self.type_in(right, &info.right)?);
         if left_type != right_type {
             let (first, second) = info.as_written(format!("{}{{{left_type}}}", info.left), format!("{}{{{right_type}}}", info.right));
-            return refuse(info.condition, format!("Invalid join condition: types don't match. Got {first} = {second}."));
+            return reject_at(info.condition, format!("Invalid join condition: types don't match. Got {first} = {second}."));
         }
         if is_foreign && right.source.window.is_some() {
-            return refuse(info.place, "Foreign-key table-table joins are not supported on windowed tables.");
+            return reject_at(info.place, "Foreign-key table-table joins are not supported on windowed tables.");
         }
         Ok(is_foreign)
     }
@@ -203,16 +203,16 @@ impl KeyPlanner<'_> {
     }
 
     /// The format of the leftmost side that could do without a repartition.
-    fn preferred(&self, join: usize) -> Option<KeyFormat> {
+    fn preferred_format(&self, join: usize) -> Option<KeyFormat> {
         let mut sides = (0..2).filter(|&side| !self.joins[join].sides[side].as_ref().is_some_and(|keying| keying.changes_key));
         sides.find_map(|side| match Self::upstream(join, side) {
-            Some(upstream) => self.preferred(upstream),
+            Some(upstream) => self.preferred_format(upstream),
             None => Some(self.source_format(join, side)),
         })
     }
 
     fn resolve_formats(&mut self, join: usize) {
-        let format = self.preferred(join).unwrap_or_else(|| {
+        let format = self.preferred_format(join).unwrap_or_else(|| {
             let mut formats = self.analysis.scope.sources[..join + 2].iter().map(|aliased| aliased.source.key());
             let default = || KeyFormat { spec: FormatSpec::new(self.context.settings.key_format()), window: None };
             formats.find(|format| format.spec.format != Format::None).unwrap_or_else(default)
@@ -223,7 +223,7 @@ impl KeyPlanner<'_> {
     fn set_format(&mut self, join: usize, format: &KeyFormat) {
         for side in 0..2 {
             let upstream = Self::upstream(join, side);
-            let own = upstream.map_or_else(|| Some(self.source_format(join, side)), |upstream| self.preferred(upstream));
+            let own = upstream.map_or_else(|| Some(self.source_format(join, side)), |upstream| self.preferred_format(upstream));
             let mut is_rewritten = false;
             if let Some(keying) = &mut self.joins[join].sides[side] {
                 keying.is_forced = format.spec.format.uses_registry();

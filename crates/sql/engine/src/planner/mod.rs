@@ -11,16 +11,16 @@ use ottla_sql_functions::FunctionKind;
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, WINDOWEND, WINDOWSTART, quoted};
 
-use self::context::{Context, WINDOWED_REPARTITION, changes_key, keeping_nulls, read_times, source_format, time_column};
-pub(crate) use self::join::Copartitioned;
+use self::context::{Context, WINDOWED_REPARTITION, changes_key, to_nullable_format, convert_rowtime_literals, source_format, time_column};
+pub(crate) use self::join::CopartitionedSources;
 use self::join_keys::JoinKey;
-use self::projection::{NO_VALUE, Select, check_distinct, fit_literals, missing_join_key, missing_keys, star, star_of_source, take_key};
+use self::projection::{NO_VALUE_COLUMNS_ERROR, Select, check_distinct, coerce_decimal_literals, missing_join_key_error, missing_keys_error, expand_star, expand_source_star, take_key};
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, is_call_of};
 use crate::properties::{NEW_PLANNER, SUPPRESS};
 use crate::source::TimestampColumn;
 use crate::step::{Op, Step};
-use crate::wording::{commas, placed, plural, refuse};
+use crate::wording::{join_commas, error_with_position, plural, reject_at};
 
 #[derive(Clone, Copy)]
 pub(crate) struct SinkTarget<'a> {
@@ -32,9 +32,9 @@ pub(crate) struct SinkTarget<'a> {
     pub(crate) loses_nulls: bool,
 }
 
-pub(crate) struct Planned {
+pub(crate) struct PlannedQuery {
     pub(crate) step: Step,
-    pub(crate) copartitioned: Vec<Copartitioned>,
+    pub(crate) copartitioned: Vec<CopartitionedSources>,
     pub(crate) warnings: Vec<String>,
     /// For each column of a transient query, the key column or window bound that it copies.
     pub(crate) repeats_key: Vec<Option<KeyField>>,
@@ -56,7 +56,7 @@ fn key_fields(selects: &[Select], key: &[Expr]) -> Vec<Option<KeyField>> {
     selects.iter().map(field).collect()
 }
 
-pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<SinkTarget<'_>>) -> SqlResult<Planned> {
+pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<SinkTarget<'_>>) -> SqlResult<PlannedQuery> {
     let scope = &analysis.scope;
     let (mut step, join_key, copartitioned, warnings) = if scope.is_join() {
         let joined = join::plan(analysis, context)?;
@@ -65,19 +65,19 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Si
         (context.materialize(context.read("KsqlTopic", &scope.first().source, false)?, "KsqlTopic-Reduce")?, None, Vec::new(), Vec::new())
     };
     let synthetic = step.schema.key().filter(|_| matches!(join_key, Some(JoinKey::Synthetic))).map(|column| column.name.clone());
-    let mut all: Vec<Name> = synthetic.chain((0..scope.sources.len()).flat_map(|position| star_of_source(analysis, position))).collect();
+    let mut all: Vec<Name> = synthetic.chain((0..scope.sources.len()).flat_map(|position| expand_source_star(analysis, position))).collect();
     if let Some(filter) = &analysis.filter {
         // In a join, flattening gives ROWTIME and the bounds other names.
-        let filter = if scope.is_join() { &read_times(filter)? } else { filter };
+        let filter = if scope.is_join() { &convert_rowtime_literals(filter)? } else { filter };
         let condition = context.condition(&scope.flatten(filter)?, "WHERE", &step.schema)?;
         step = context.filter(step, "WhereFilter", &condition)?;
     }
     let partition_by = analysis.partition_by.iter().map(|expression| scope.flatten(expression)).collect::<SqlResult<Vec<_>>>()?;
     if !partition_by.is_empty() {
-        step = partition(step, &partition_by, context)?;
-        all = star(&step.schema);
+        step = plan_partition_by(step, &partition_by, context)?;
+        all = expand_star(&step.schema);
     }
-    let mut selects = projection::selects(analysis, &all, &context.compiler(&step.schema))?;
+    let mut selects = projection::resolve_selects(analysis, &all, &context.compiler(&step.schema))?;
     check_synthetic_keys(&selects, &step.schema, analysis)?;
 
     let key_names: Vec<_> = step.schema.key().map(|column| column.name.clone()).collect();
@@ -88,10 +88,10 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Si
         step = aggregation::plan(step, &selects, analysis, context, target.map(|target| target.name))?;
     } else {
         if let Some(window) = &analysis.window {
-            return Err(placed(window.at.0, "WINDOW clause requires a GROUP BY clause."));
+            return Err(error_with_position(window.at.0, "WINDOW clause requires a GROUP BY clause."));
         }
         if let Some(having) = &analysis.having {
-            return refuse(having.place, "HAVING requires a GROUP BY clause. Use WHERE to filter rows.");
+            return reject_at(having.place, "HAVING requires a GROUP BY clause. Use WHERE to filter rows.");
         }
         for (_, expression) in &mut selects {
             if let Some((_, name)) = partition_by.iter().zip(&key_names).find(|(by, _)| *by == expression) {
@@ -102,15 +102,15 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Si
         step = project(explode(step, &mut selects, context)?, selects, analysis, context, target, join_key)?;
     }
     if analysis.is_final && !context.settings.is_on(SUPPRESS) {
-        return refuse(
+        return reject_at(
             analysis.place,
             format!("Suppression is currently disabled. You can enable it by setting {} to true", SUPPRESS.name),
         );
     }
     if analysis.is_final && analysis.window.is_none() {
-        return refuse(analysis.place, "EMIT FINAL is only supported for windowed aggregations.");
+        return reject_at(analysis.place, "EMIT FINAL is only supported for windowed aggregations.");
     }
-    Ok(Planned { step, copartitioned, warnings, repeats_key })
+    Ok(PlannedQuery { step, copartitioned, warnings, repeats_key })
 }
 
 /// Rejects unresolved synthetic key names, all of which the analysis accepts.
@@ -119,27 +119,27 @@ fn check_synthetic_keys(selects: &[Select], schema: &LogicalSchema, analysis: &A
     let is_unknown = |name: &Name| name.starts_with(ottla_sql_language::aliases::SYNTHETIC_KEY) && schema.find(name).is_none();
     columns
         .find(|node| column_name(node).is_some_and(is_unknown))
-        .map_or(Ok(()), |node| Err(placed(node.place, format!("Column '{node}' cannot be resolved."))))
+        .map_or(Ok(()), |node| Err(error_with_position(node.place, format!("Column '{node}' cannot be resolved."))))
 }
 
-fn partition(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResult<Step> {
+fn plan_partition_by(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResult<Step> {
     let place = by[0].place;
     let has_null = by.iter().any(|expression| expression.kind == ExprKind::Literal(Value::Null));
     if has_null && by.len() > 1 {
-        return refuse(place, "Cannot PARTITION BY multiple columns including NULL");
+        return reject_at(place, "Cannot PARTITION BY multiple columns including NULL");
     }
     if !changes_key(&step.key_columns(), by) {
         return Ok(step);
     }
     if step.kind == SourceKind::Table {
         let advice = match &step.key_columns()[..] {
-            [only] => format!("make sure that the criteria uses the TABLE's key column {} instead of [{}]", only.name, commas(by)),
+            [only] => format!("make sure that the criteria uses the TABLE's key column {} instead of [{}]", only.name, join_commas(by)),
             _ => "joins on tables with multiple columns is not yet supported.".to_owned(),
         };
-        return refuse(place, format!("Cannot repartition a TABLE source. If this is a join, {advice}"));
+        return reject_at(place, format!("Cannot repartition a TABLE source. If this is a join, {advice}"));
     }
     if step.key.window.is_some() {
-        return refuse(place, WINDOWED_REPARTITION);
+        return reject_at(place, WINDOWED_REPARTITION);
     }
     let format = step.key.clone();
     context.rekey(step, "PartitionBy", if has_null { &[] } else { by }, &format)
@@ -174,25 +174,25 @@ fn project(
     join_key: Option<JoinKey>,
 ) -> SqlResult<Step> {
     if target.is_some() && context.settings.is_on(NEW_PLANNER) {
-        step = key_as_selected(step, &selects, context)?;
+        step = keep_selected_key_columns(step, &selects, context)?;
     }
     let (key, missing) = if target.is_some() { take_key(&mut selects, &step.schema)? } else { (step.key_columns(), Vec::new()) };
     if let Some(existing) = target.and_then(|target| target.existing) {
-        fit_literals(&mut selects, existing, &context.compiler(&step.schema))?;
+        coerce_decimal_literals(&mut selects, existing, &context.compiler(&step.schema))?;
     }
     let own_key: Vec<_> = step.schema.key().map(|column| Expr::column(column.name.clone())).collect();
     let step = context.project(step, "Project", key, &selects)?;
     check_distinct(&step.schema, target.is_some() && missing.is_empty(), analysis.place)?;
     if selects.is_empty() {
-        return refuse(analysis.place, NO_VALUE);
+        return reject_at(analysis.place, NO_VALUE_COLUMNS_ERROR);
     }
     target.and_then(|target| target.timestamp).map(|timestamp| time_column(&step.schema, timestamp)).transpose()?;
     match target {
-        Some(target) if !missing.is_empty() => Err(missing_key(target.name, &missing, &own_key, analysis, join_key).at(analysis.place)),
+        Some(target) if !missing.is_empty() => Err(missing_key_error(target.name, &missing, &own_key, analysis, join_key).at(analysis.place)),
         // A pull query reads this store, and shows a NULL as the table's topic does.
         _ => {
             let own = source_format(&step);
-            let format = if target.is_some_and(|target| target.loses_nulls) { own } else { keeping_nulls(own) };
+            let format = if target.is_some_and(|target| target.loses_nulls) { own } else { to_nullable_format(own) };
             context.materialize_as(step, "Project-Last", &format)
         }
     }
@@ -200,7 +200,7 @@ fn project(
 
 /// The rule of ksqlDB's new planner: the key of a stream has those of its columns that are
 /// selected, in the order of SELECT.
-fn key_as_selected(step: Step, selects: &[Select], context: &Context<'_>) -> SqlResult<Step> {
+fn keep_selected_key_columns(step: Step, selects: &[Select], context: &Context<'_>) -> SqlResult<Step> {
     let is_key = |expression: &&Expr| column_name(expression).is_some_and(|name| step.schema.find_key(name).is_some());
     let key: Vec<_> =
         selects.iter().map(|(_, expression)| expression).filter(is_key).cloned().collect::<indexmap::IndexSet<_>>().into_iter().collect();
@@ -214,15 +214,15 @@ fn key_as_selected(step: Step, selects: &[Select], context: &Context<'_>) -> Sql
     context.rekey(step, "SelectKey", &key, &format)
 }
 
-fn missing_key(sink: &str, missing: &[Name], key: &[Expr], analysis: &Analysis, join_key: Option<JoinKey>) -> SqlError {
+fn missing_key_error(sink: &str, missing: &[Name], key: &[Expr], analysis: &Analysis, join_key: Option<JoinKey>) -> SqlError {
     match join_key {
-        _ if !analysis.partition_by.is_empty() => missing_keys(sink, "partitioning expression", &analysis.partition_by),
-        None => missing_keys(sink, "key column", key),
-        Some(JoinKey::Columns(viable)) => missing_join_key(sink, &viable, false),
-        Some(JoinKey::Synthetic) => missing_join_key(sink, key, true),
+        _ if !analysis.partition_by.is_empty() => missing_keys_error(sink, "partitioning expression", &analysis.partition_by),
+        None => missing_keys_error(sink, "key column", key),
+        Some(JoinKey::Columns(viable)) => missing_join_key_error(sink, &viable, false),
+        Some(JoinKey::Synthetic) => missing_join_key_error(sink, key, true),
         Some(JoinKey::Foreign) => {
             let (table, ending) = (&analysis.scope.first().alias, plural(missing.len()));
-            let names = commas(missing.iter().map(|name| quoted(name.get(table.len() + 1..).unwrap_or(name))));
+            let names = join_commas(missing.iter().map(|name| quoted(name.get(table.len() + 1..).unwrap_or(name))));
             SqlError::new(format!(
                 "Primary key column{ending} missing in projection. For foreign-key table-table joins, the projection must include all \
                  primary key columns from the left input table ({}). Missing column{ending}: {names}.",

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use ottla_sql_functions::Compiler;
-use ottla_sql_language::aliases::joined;
+use ottla_sql_language::aliases::join_column_name;
 use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{
     Column, LogicalSchema, Name, Namespace, Span, SqlError, SqlResult, SqlType, Value, is_pseudo_column, is_window_bound, quoted,
@@ -12,14 +12,14 @@ use ottla_wire::internal::SharedSort;
 
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, SelectEntry};
-use crate::wording::{commas, plural, refuse, series};
+use crate::wording::{join_commas, plural, reject_at, join_with_conjunction};
 
 /// An alias and an expression over the columns of a step.
 pub(crate) type Select = (Name, Expr);
 
-pub(crate) const NO_VALUE: &str = "The projection contains no value columns.";
+pub(crate) const NO_VALUE_COLUMNS_ERROR: &str = "The projection contains no value columns.";
 
-pub(crate) const KEY_ADVICE: &str = "Each key column must only be in the projection once. If you intended to copy the key into the value, \
+pub(crate) const DUPLICATE_KEY_HINT: &str = "Each key column must only be in the projection once. If you intended to copy the key into the value, \
                                      then consider using the AS_VALUE function to indicate which key reference should be copied.";
 
 pub(crate) fn identity_select(column: &Column) -> Select {
@@ -27,7 +27,7 @@ pub(crate) fn identity_select(column: &Column) -> Select {
 }
 
 /// Expands `*`: the key, the window bounds, then the other columns.
-pub(crate) fn star(schema: &LogicalSchema) -> Vec<Name> {
+pub(crate) fn expand_star(schema: &LogicalSchema) -> Vec<Name> {
     let bounds = schema.value().filter(|column| is_window_bound(&column.name));
     let others = schema
         .value()
@@ -36,14 +36,14 @@ pub(crate) fn star(schema: &LogicalSchema) -> Vec<Name> {
 }
 
 /// Expands `alias.*` for the source at `position`.
-pub(crate) fn star_of_source(analysis: &Analysis, position: usize) -> Vec<Name> {
+pub(crate) fn expand_source_star(analysis: &Analysis, position: usize) -> Vec<Name> {
     let aliased = &analysis.scope.sources[position];
-    let names = star(&aliased.source.query_schema());
-    if analysis.scope.is_join() { names.iter().map(|name| joined(&aliased.alias, name)).collect() } else { names }
+    let names = expand_star(&aliased.source.query_schema());
+    if analysis.scope.is_join() { names.iter().map(|name| join_column_name(&aliased.alias, name)).collect() } else { names }
 }
 
 /// Resolves the entries of SELECT. `all` is what `*` stands for.
-pub(crate) fn selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>) -> SqlResult<Vec<Select>> {
+pub(crate) fn resolve_selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>) -> SqlResult<Vec<Select>> {
     let mut selects = Vec::new();
     for item in &analysis.items {
         match item {
@@ -51,7 +51,7 @@ pub(crate) fn selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>
             SelectEntry::All(position, place) => {
                 let names = position
                     .filter(|_| analysis.scope.is_join())
-                    .map_or_else(|| all.to_vec(), |position| star_of_source(analysis, position));
+                    .map_or_else(|| all.to_vec(), |position| expand_source_star(analysis, position));
                 selects.extend(names.into_iter().map(|name| (name.clone(), Expr { place: *place, ..Expr::column(name) })));
             }
             SelectEntry::Fields(base) => {
@@ -62,7 +62,7 @@ pub(crate) fn selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>
                         ExprKind::Dereference { field, .. } => format!("Field {field}"),
                         _ => base.to_string(),
                     };
-                    return refuse(base.place, format!("{what} is not a STRUCT type."));
+                    return reject_at(base.place, format!("{what} is not a STRUCT type."));
                 };
                 let field =
                     |name: &Name| Expr::new(ExprKind::Dereference { base: Box::new(base.clone()), field: name.clone() }, base.place);
@@ -73,7 +73,7 @@ pub(crate) fn selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>
     Ok(selects)
 }
 
-/// Takes the key's columns and the window's bounds out of a persistent query's `selects`.
+/// Takes the key's columns and the window's bounds out of a persistent query's `resolve_selects`.
 /// Returns the key with its aliases, and the names of its columns that are not selected.
 pub(crate) fn take_key(selects: &mut Vec<Select>, schema: &LogicalSchema) -> SqlResult<(Vec<Column>, Vec<Name>)> {
     let (mut key, mut missing) = (Vec::new(), Vec::new());
@@ -81,10 +81,10 @@ pub(crate) fn take_key(selects: &mut Vec<Select>, schema: &LogicalSchema) -> Sql
         let mut uses: Vec<_> = selects.extract_if(.., |(_, expression)| column_name(expression) == Some(&column.name)).collect();
         uses.shared_sort_by(|a, b| a.0.cmp(&b.0));
         if let Some((_, last)) = uses.last().filter(|(last, _)| *last != uses[0].0) {
-            let (name, aliases) = (quoted(&column.name), series(uses.iter().map(|(alias, _)| alias), "and"));
-            return refuse(
+            let (name, aliases) = (quoted(&column.name), join_with_conjunction(uses.iter().map(|(alias, _)| alias), "and"));
+            return reject_at(
                 last.place,
-                format!("The projection contains a key column ({name}) more than once, aliased as: {aliases}.\n{KEY_ADVICE}"),
+                format!("The projection contains a key column ({name}) more than once, aliased as: {aliases}.\n{DUPLICATE_KEY_HINT}"),
             );
         }
         if uses.is_empty() {
@@ -98,7 +98,7 @@ pub(crate) fn take_key(selects: &mut Vec<Select>, schema: &LogicalSchema) -> Sql
 }
 
 /// Coerces the numeric literals that `INSERT INTO` selects for DECIMAL columns, if they fit.
-pub(crate) fn fit_literals(selects: &mut [Select], target: &LogicalSchema, compiler: &Compiler<'_>) -> SqlResult<()> {
+pub(crate) fn coerce_decimal_literals(selects: &mut [Select], target: &LogicalSchema, compiler: &Compiler<'_>) -> SqlResult<()> {
     for ((_, expression), column) in selects.iter_mut().zip(target.value()) {
         let digits = |text: String| SqlType::decimal(text.trim_start_matches('-').len() as i64, 0).ok();
         let own = match &expression.kind {
@@ -112,7 +112,7 @@ pub(crate) fn fit_literals(selects: &mut [Select], target: &LogicalSchema, compi
             }
             _ => None,
         };
-        if own.is_some_and(|own| fits(&own, &column.sql_type)) {
+        if own.is_some_and(|own| is_assignable(&own, &column.sql_type)) {
             *expression = Expr::new(ExprKind::Cast { value: Box::new(expression.clone()), to: column.sql_type.clone() }, expression.place);
         }
     }
@@ -120,7 +120,7 @@ pub(crate) fn fit_literals(selects: &mut [Select], target: &LogicalSchema, compi
 }
 
 /// Whether the type `to` can hold every value of `from`.
-pub(crate) fn fits(from: &SqlType, to: &SqlType) -> bool {
+pub(crate) fn is_assignable(from: &SqlType, to: &SqlType) -> bool {
     match (from, to) {
         (SqlType::Decimal { precision, scale }, SqlType::Decimal { precision: most, scale: finest }) => {
             scale <= finest && precision - scale <= most - finest
@@ -134,33 +134,33 @@ pub(crate) fn check_distinct(schema: &LogicalSchema, is_persistent: bool, place:
     let mut seen = HashSet::new();
     if let Some(column) = schema.columns.iter().find(|column| !seen.insert((&column.name, &column.namespace))) {
         let part = if column.namespace == Namespace::Key { "key" } else { "value" };
-        return refuse(place, format!("Duplicate {part} columns found in schema: {column}"));
+        return reject_at(place, format!("Duplicate {part} columns found in schema: {column}"));
     }
-    let clashes = commas(
+    let clashes = join_commas(
         schema.key().filter(|column| is_persistent && seen.contains(&(&column.name, &Namespace::Value))).map(|column| quoted(&column.name)),
     );
-    if clashes.is_empty() { Ok(()) } else { refuse(place, format!("Value columns clash with key columns: {clashes}")) }
+    if clashes.is_empty() { Ok(()) } else { reject_at(place, format!("Value columns clash with key columns: {clashes}")) }
 }
 
 /// Builds the error for a projection that lacks some of `required`. `what` is the noun for them.
-pub(crate) fn missing_keys(sink: &str, what: &str, required: &[Expr]) -> SqlError {
+pub(crate) fn missing_keys_error(sink: &str, what: &str, required: &[Expr]) -> SqlError {
     let ending = plural(required.len());
     SqlError::new(format!(
         "Key{ending} missing from projection (ie, SELECT). \nThe query used to build {} must include the {what}{ending} {} in its projection (eg, SELECT {}...).",
         quoted(sink),
-        series(required, "and"),
-        commas(required)
+        join_with_conjunction(required, "and"),
+        join_commas(required)
     ))
 }
 
 /// The error of a join that must select one of `viable`.
-pub(crate) fn missing_join_key(sink: &str, viable: &[Expr], is_synthetic: bool) -> SqlError {
-    let first = commas(viable.first());
+pub(crate) fn missing_join_key_error(sink: &str, viable: &[Expr], is_synthetic: bool) -> SqlError {
+    let first = join_commas(viable.first());
     let mut message = format!(
         "Key missing from projection (ie, SELECT). \nThe query used to build {} must include the join expression{} {} in its projection (eg, SELECT {first}...).",
         quoted(sink),
         plural(viable.len()),
-        series(viable, "or")
+        join_with_conjunction(viable, "or")
     );
     if is_synthetic {
         message += &format!(

@@ -15,19 +15,19 @@ use crate::analysis::scope::column_name;
 use crate::planner::context::Context;
 use crate::properties::{RANGE_SCANS, TABLE_SCANS};
 use crate::source::Source;
-use crate::wording::{PULL_HELP, commas, refuse};
+use crate::wording::{PULL_HELP, join_commas, reject_at};
 
 /// A condition with more comparisons in disjunctive normal form causes a table scan.
 const MAX_COMPARISONS: usize = 100_000;
 
 /// The first and the last start of a window.
-pub(crate) type Starts = (i64, i64);
+pub(crate) type WindowStartRange = (i64, i64);
 
-pub(crate) const ALL_STARTS: Starts = (i64::MIN, i64::MAX);
+pub(crate) const ALL_WINDOW_STARTS: WindowStartRange = (i64::MIN, i64::MAX);
 
 #[derive(Clone)]
 pub(crate) enum Access {
-    Keys(Vec<(Row, Starts)>),
+    Keys(Vec<(Row, WindowStartRange)>),
     /// A range of a single-column key whose byte order matches its value order.
     Range(Bound<Value>, Bound<Value>),
     Scan,
@@ -44,7 +44,7 @@ pub(crate) struct AccessPlanner<'a> {
 }
 
 enum KeyConstraint {
-    Key(Row, Starts),
+    Key(Row, WindowStartRange),
     Range(ComparisonOperator, Value),
     Nothing,
 }
@@ -52,14 +52,14 @@ enum KeyConstraint {
 impl AccessPlanner<'_> {
     pub(crate) fn access(&self, condition: Option<&Expr>) -> SqlResult<Access> {
         let settings = self.context.settings;
-        let Some(condition) = condition else { return self.scan_or(self.place, "Missing WHERE clause") };
-        let Some(alternatives) = alternatives(condition) else {
-            return self.scan_or(condition.place, "The WHERE clause has too many alternatives");
+        let Some(condition) = condition else { return self.scan_or_reject(self.place, "Missing WHERE clause") };
+        let Some(alternatives) = to_disjunctive_form(condition) else {
+            return self.scan_or_reject(condition.place, "The WHERE clause has too many alternatives");
         };
         if let Some((place, problem)) = alternatives.iter().find_map(|conjunction| self.scan_reason(conjunction)) {
-            return self.scan_or(place, &problem);
+            return self.scan_or_reject(place, &problem);
         }
-        let mut keys: IndexMap<Row, Starts> = IndexMap::new();
+        let mut keys: IndexMap<Row, WindowStartRange> = IndexMap::new();
         let mut needs_scan = false;
         for conjunction in &alternatives {
             match self.constraint(conjunction)? {
@@ -83,14 +83,14 @@ impl AccessPlanner<'_> {
         match (needs_scan, settings.is_on(TABLE_SCANS)) {
             (false, _) => Ok(Access::Keys(keys.into_iter().collect())),
             (true, true) => Ok(Access::Scan),
-            (true, false) => refuse(
+            (true, false) => reject_at(
                 condition.place,
                 format!("Query requires table scan to be enabled. Table scans can be enabled by setting {}=true", TABLE_SCANS.name),
             ),
         }
     }
 
-    fn scan_or(&self, place: Span, problem: &str) -> SqlResult<Access> {
+    fn scan_or_reject(&self, place: Span, problem: &str) -> SqlResult<Access> {
         if self.context.settings.is_on(TABLE_SCANS) {
             return Ok(Access::Scan);
         }
@@ -98,7 +98,7 @@ impl AccessPlanner<'_> {
             Some(_) => "\n - (optionally) limits the time bounds of the windowed table, by WINDOWSTART and WINDOWEND.",
             None => "",
         };
-        refuse(
+        reject_at(
             place,
             format!(
                 "{problem}. {PULL_HELP}\nPull queries require a WHERE clause that:\n \
@@ -113,10 +113,10 @@ impl AccessPlanner<'_> {
     /// Returns why a conjunction cannot use a key lookup, if it cannot.
     fn scan_reason(&self, conjunction: &Conjunction) -> Option<(Span, String)> {
         let (schema, is_strict) = (&self.source.schema, !self.context.settings.is_on(TABLE_SCANS));
-        let key_text = || commas(schema.key());
+        let key_text = || join_commas(schema.key());
         let mut seen = Vec::new();
         for term in conjunction {
-            let problem = match (&term.kind, comparison(term)) {
+            let problem = match (&term.kind, as_column_comparison(term)) {
                 (_, Some((name, operator, _))) => match schema.find_key(name) {
                     Some(_) if !is_ordering(operator) => format!("Bound on key columns '[{}]' must currently be '='", key_text()),
                     Some(_) if is_strict && seen.contains(&name) => {
@@ -147,7 +147,7 @@ impl AccessPlanner<'_> {
             return Some((place, format!("WHERE clause missing key column for disjunct: {text}")));
         }
         (seen.len() < schema.key().count()).then(|| {
-            let specified = commas(seen.iter().map(|name| quoted(name)));
+            let specified = join_commas(seen.iter().map(|name| quoted(name)));
             (
                 place,
                 format!(
@@ -160,9 +160,9 @@ impl AccessPlanner<'_> {
 
     fn constraint(&self, conjunction: &Conjunction) -> SqlResult<KeyConstraint> {
         let schema = &self.source.schema;
-        let (mut key, mut range, mut starts) = (vec![None; schema.key().count()], None, ALL_STARTS);
+        let (mut key, mut range, mut starts) = (vec![None; schema.key().count()], None, ALL_WINDOW_STARTS);
         for term in conjunction {
-            let Some((name, operator, other)) = comparison(term) else { continue };
+            let Some((name, operator, other)) = as_column_comparison(term) else { continue };
             if let Some((index, column)) = schema.find_key(name) {
                 let value = self.key_value(other, column, term)?;
                 if operator == ComparisonOperator::Equal {
@@ -193,12 +193,12 @@ impl AccessPlanner<'_> {
             ),
         };
         match value.map_err(|error| error.at(expression.place))? {
-            Value::Null => refuse(expression.place, format!("Primary key columns can not be NULL: {term}")),
+            Value::Null => reject_at(expression.place, format!("Primary key columns can not be NULL: {term}")),
             value => Ok(value),
         }
     }
 
-    fn narrow(&self, (first, last): Starts, name: &str, operator: ComparisonOperator, bound: &Expr) -> Starts {
+    fn narrow(&self, (first, last): WindowStartRange, name: &str, operator: ComparisonOperator, bound: &Expr) -> WindowStartRange {
         let time =
             resolve_constant(bound, name, &SqlType::BigInt, "pull query", &self.context.settings.functions, &mut self.meter.borrow_mut())
                 .ok()
@@ -219,7 +219,7 @@ fn is_ordering(operator: ComparisonOperator) -> bool {
 }
 
 /// A comparison of a column with a constant, turned so that the column comes first.
-fn comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)> {
+fn as_column_comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)> {
     use ComparisonOperator::{GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual};
     let ExprKind::Comparison { operator, left, right } = &term.kind else { return None };
     let is_constant = |side: &Expr| side.walk().all(|node| column_name(node).is_none());
@@ -240,7 +240,7 @@ fn comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)> {
 }
 
 /// The condition as an OR of ANDs, with IN and BETWEEN as comparisons. `None` if that is too large.
-fn alternatives(condition: &Expr) -> Option<Vec<Conjunction>> {
+fn to_disjunctive_form(condition: &Expr) -> Option<Vec<Conjunction>> {
     let compare = |operator, left: &Expr, right: &Expr| {
         Expr::new(ExprKind::Comparison { operator, left: Box::new(left.clone()), right: Box::new(right.clone()) }, right.place)
     };
@@ -256,7 +256,7 @@ fn alternatives(condition: &Expr) -> Option<Vec<Conjunction>> {
             ]]
         }
         ExprKind::Logical { operator, left, right } => {
-            let (mut left, right) = (alternatives(left)?, alternatives(right)?);
+            let (mut left, right) = (to_disjunctive_form(left)?, to_disjunctive_form(right)?);
             if *operator == LogicalOperator::Or {
                 left.extend(right);
                 return (size(&left) <= MAX_COMPARISONS).then_some(left);

@@ -14,22 +14,22 @@ use ottla_sql_language::ast::{ComparisonOperator, ExprKind, Query};
 use ottla_sql_language::{Column, LogicalSchema, Name, Row, SqlError, SqlResult, Value, is_window_bound, quoted};
 use ottla_streams::{Entry, Store, StoreReader, StreamsError};
 
-use self::access::{ALL_STARTS, Access, AccessPlanner};
+use self::access::{ALL_WINDOW_STARTS, Access, AccessPlanner};
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, SelectEntry, QueryKind};
 use crate::catalog::Catalog;
 use crate::explain::Explanation;
 use crate::persistent::PersistentQuery;
-use crate::planner::context::{Context, term, type_of};
-use crate::planner::projection::{identity_select, check_distinct, selects};
+use crate::planner::context::{Context, compile_term, type_of};
+use crate::planner::projection::{identity_select, check_distinct, resolve_selects};
 use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::Settings;
 use crate::run::data::{Key, Values};
 use crate::run::records;
 use crate::run::rows;
 use crate::source::{Source, window_bounds};
-use crate::step::{Channel, Op, Step, Term};
-use crate::wording::{PULL_HELP, refuse};
+use crate::step::{Channel, Op, Step, CompiledTerm};
+use crate::wording::{PULL_HELP, reject_at};
 
 /// The rows of a pull query. The caller counts them for LIMIT.
 pub struct PullRows {
@@ -54,7 +54,7 @@ impl PullRows {
 }
 
 /// The maximum number of expression nodes in a query that counts as `is_plain`.
-const MAX_PLAIN_NODES: usize = 1000;
+const MAX_SIMPLE_EXPR_NODES: usize = 1000;
 
 /// A planned pull query. Cheap to clone, and reusable until its persistent `query` is replaced.
 #[derive(Clone)]
@@ -71,19 +71,19 @@ pub struct PullQuery {
 }
 
 struct Lookup {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLookup>,
     access: Access,
     key_bytes: Option<Vec<Vec<u8>>>,
-    filter: Option<Term>,
+    filter: Option<CompiledTerm>,
 }
 
 /// The key-independent part of a lookup.
-struct Shared {
+struct SharedLookup {
     query: Arc<PersistentQuery>,
     source: Arc<Source>,
     store: Channel,
     typed_store: Store<Key, Values>,
-    selects: Vec<(Name, Term)>,
+    selects: Vec<(Name, CompiledTerm)>,
 }
 
 impl PullQuery {
@@ -101,12 +101,12 @@ impl PullQuery {
             let mut meter = Meter::default();
             keys.iter().flat_map(|(key, _)| key).try_for_each(|part| meter.keep(&settings.functions.budget, part, None))?;
         }
-        let filter = condition.map(|condition| term(&compiler, &condition, "Predicate")).transpose()?;
+        let filter = condition.map(|condition| compile_term(&compiler, &condition, "Predicate")).transpose()?;
 
         let (schema, selected) =
             match analysis.items.iter().find_map(|item| if let SelectEntry::All(_, place) = item { Some(*place) } else { None }) {
                 Some(place) if analysis.items.len() > 1 => {
-                    return refuse(place, "Pull queries only support wildcards in the projects if they are the only expression");
+                    return reject_at(place, "Pull queries only support wildcards in the projects if they are the only expression");
                 }
                 Some(_) => {
                     let bounds = source.window.iter().flat_map(|_| window_bounds()).map(|bound| Column::key(bound.name, bound.sql_type));
@@ -117,7 +117,7 @@ impl PullQuery {
                     (schema, selected)
                 }
                 None => {
-                    let selected = selects(analysis, &[], &compiler)?;
+                    let selected = resolve_selects(analysis, &[], &compiler)?;
                     let column = |(alias, expression): &(Name, _)| {
                         let is_key = is_window_bound(alias) || source.schema.find_key(alias).is_some();
                         let sql_type = type_of(&compiler, expression)?;
@@ -127,16 +127,16 @@ impl PullQuery {
                 }
             };
         check_distinct(&schema, false, analysis.place)?;
-        let selects: Vec<(Name, Term)> = selected
+        let selects: Vec<(Name, CompiledTerm)> = selected
             .iter()
-            .map(|(alias, expression)| Ok((alias.clone(), term(&compiler, expression, "Select")?)))
+            .map(|(alias, expression)| Ok((alias.clone(), compile_term(&compiler, expression, "Select")?)))
             .collect::<SqlResult<_>>()?;
 
         let Some((query, store)) = catalog.creating_query(&source.name).and_then(|query| Some((query, query.step.store()?))) else {
             let (name, advice) = (&source.name, "To derive a queryable table, you can do");
             let problem =
                 format!("The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * FROM {name}'.", quoted(name));
-            return refuse(statement.from.source.place, problem + PULL_HELP);
+            return reject_at(statement.from.source.place, problem + PULL_HELP);
         };
         // Byte order matches SQL order only for ASCII strings in the KAFKA format. SQL compares
         // BYTES as signed, a store as unsigned.
@@ -146,10 +146,10 @@ impl PullQuery {
             access = Access::Scan;
         }
         let key_bytes = key_bytes(&access, query, store)?;
-        let only_key = only_key(statement, &access, store);
-        let is_plain = are_plain(selects.iter().map(|(_, term)| term).chain(&filter).chain(rows::terms_after_store(&query.step)));
+        let only_key = point_lookup_key(statement, &access, store);
+        let is_plain = are_simple_exprs(selects.iter().map(|(_, term)| term).chain(&filter).chain(rows::terms_after_store(&query.step)));
         let typed_store = records::store(store);
-        let shared = Arc::new(Shared { query: query.clone(), source: source.clone(), store: store.clone(), typed_store, selects });
+        let shared = Arc::new(SharedLookup { query: query.clone(), source: source.clone(), store: store.clone(), typed_store, selects });
         let lookup = Lookup { shared, access, key_bytes, filter };
         let (schema, limit) = (Arc::new(schema), statement.limit);
         Ok(PullQuery {
@@ -163,9 +163,9 @@ impl PullQuery {
         })
     }
 
-    /// The same query for another value of the type of `only_key`, without the cost of a plan.
+    /// The same query for another value of the type of `point_lookup_key`, without the cost of a plan.
     pub fn with_key(&self, key: Value) -> SqlResult<PullQuery> {
-        let access = Access::Keys(vec![(vec![key.clone()], ALL_STARTS)]);
+        let access = Access::Keys(vec![(vec![key.clone()], ALL_WINDOW_STARTS)]);
         let key_bytes = key_bytes(&access, &self.query, &self.lookup.shared.store)?;
         let lookup = Arc::new(Lookup { shared: Arc::clone(&self.lookup.shared), access, key_bytes, filter: None });
         Ok(PullQuery { only_key: Some(key), lookup, ..self.clone() })
@@ -215,19 +215,19 @@ impl PullQuery {
     }
 }
 
-fn are_plain<'a>(terms: impl Iterator<Item = &'a Term>) -> bool {
+fn are_simple_exprs<'a>(terms: impl Iterator<Item = &'a CompiledTerm>) -> bool {
     use ExprKind::{Between, Column, Comparison, Dereference, In, IsNotNull, IsNull, Literal, Logical, Not};
     terms.flat_map(|term| term.expression.walk()).enumerate().all(|(index, part)| {
         let picks = matches!(part.kind, Literal(_) | Column { .. } | Dereference { .. });
         let compares =
             matches!(part.kind, Comparison { .. } | Between { .. } | In { .. } | IsNull(_) | IsNotNull(_) | Logical { .. } | Not(_));
-        index < MAX_PLAIN_NODES && (picks || compares)
+        index < MAX_SIMPLE_EXPR_NODES && (picks || compares)
     })
 }
 
 /// Returns the key of `key = literal` if the lookup alone decides the condition: in these formats,
 /// equal strings or integers have equal bytes.
-fn only_key(statement: &Query, access: &Access, store: &Channel) -> Option<Value> {
+fn point_lookup_key(statement: &Query, access: &Access, store: &Channel) -> Option<Value> {
     let (ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, Access::Keys(keys)) =
         (&statement.filter.as_ref()?.kind, access)
     else {
@@ -288,8 +288,8 @@ impl Lookup {
         let Some(mut row) = rows::apply_after_store(&self.shared.query.step, &key, stored, deadline, log)? else { return Ok(None) };
         row.extend([Value::BigInt(timestamp), Value::Null, Value::Null]);
         key.append_to(&mut row);
-        let meter = &mut Meter::until(deadline);
-        let is_wanted = self.filter.as_ref().map_or(Ok(true), |filter| rows::holds(filter, &row, meter, log))?;
+        let meter = &mut Meter::with_deadline(deadline);
+        let is_wanted = self.filter.as_ref().map_or(Ok(true), |filter| rows::eval_predicate(filter, &row, meter, log))?;
         is_wanted.then(|| rows::project(&self.shared.selects, &row, meter, log)).transpose()
     }
 }

@@ -6,10 +6,10 @@ use ottla_sql_language::Row;
 use ottla_streams::{BoxError, Hopping, Sessions};
 
 use super::data::{Key, Values};
-use super::flow::{Flow, through};
+use super::flow::{Flow, repartition_through};
 use super::records::{self, duration};
 use super::state_limit::{StateLimit, can_grow};
-use super::rows::or_unwind;
+use super::rows::unwrap_or_unwind;
 use crate::processing_log::Logger;
 use crate::step::Aggregation;
 
@@ -25,25 +25,25 @@ impl StateUpdater {
     fn update(&self, key: Option<&Key>, state: &mut Values, row: &Values, adds: bool) -> Result<(), BoxError> {
         let before = self.room.as_ref().map(|_| state.0.clone());
         self.aggregation.update(&mut state.0, &row.0, adds, &self.log)?;
-        self.make_fit(key, state, before, row);
+        self.enforce_limit(key, state, before, row);
         Ok(())
     }
 
     fn merge(&self, key: Option<&Key>, state: &mut Values, other: &Values) -> Result<(), BoxError> {
-        let larger = self.room.as_ref().map(|room| room.larger(&state.0, &other.0));
+        let pick_larger_states = self.room.as_ref().map(|room| room.pick_larger_states(&state.0, &other.0));
         self.aggregation.merge(&mut state.0, &other.0, &self.log)?;
-        self.make_fit(key, state, larger, other);
+        self.enforce_limit(key, state, pick_larger_states, other);
         Ok(())
     }
 
-    fn make_fit(&self, key: Option<&Key>, state: &mut Values, fallback: Option<Row>, cause: &Values) {
+    fn enforce_limit(&self, key: Option<&Key>, state: &mut Values, fallback: Option<Row>, cause: &Values) {
         if let (Some(room), Some(key), Some(fallback)) = (&self.room, key, fallback) {
-            room.make_fit(&self.aggregation, key, &mut state.0, &fallback, |message| self.log.failed(message, &cause.0));
+            room.enforce_limit(&self.aggregation, key, &mut state.0, &fallback, |message| self.log.failed(message, &cause.0));
         }
     }
 }
 
-pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, room: Option<Arc<StateLimit>>, log: Logger) -> Flow {
+pub(super) fn add_aggregation(input: Flow, aggregation: &Arc<Aggregation>, room: Option<Arc<StateLimit>>, log: Logger) -> Flow {
     let (mut store, empty) = (records::nullable_store(&aggregation.store, &log), Values(aggregation.empty_state()));
     let may_be_large = aggregation.calls.iter().any(|(_, call)| can_grow(call.state_type()));
     if may_be_large {
@@ -55,7 +55,7 @@ pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, room: Option<Arc<
         move |key: &Option<Key>, state: &mut Values, row: &Values| folder.update(key.as_ref(), state, row, adds)
     };
     let (this, group_log) = (aggregation.clone(), log.clone());
-    let group = move |row: &Values| or_unwind(this.group(&row.0, &group_log));
+    let group = move |row: &Values| unwrap_or_unwind(this.group(&row.0, &group_log));
     let this = aggregation.clone();
     let result = move |key: &Option<Key>, state: Values, window| Values(this.result(key.as_ref(), state.0, window));
 
@@ -70,7 +70,7 @@ pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, room: Option<Arc<
         (input, _) => input.into_stream().filter(Option::is_some).key_by(move |row| row.as_ref().and_then(&group)),
     };
     if let Some(topic) = &aggregation.repartition {
-        stream = through(&stream, topic, &log);
+        stream = repartition_through(&stream, topic, &log);
     }
     let (groups, update) = (stream.group_by_key(), update(true));
     let add = move |key: &Option<Key>, state: &mut Values, row: &Option<Values>| row.iter().try_for_each(|row| update(key, state, row));

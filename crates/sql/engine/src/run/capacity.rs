@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use ottla_sql_formats::Format;
-use ottla_sql_formats::internal::fit;
+use ottla_sql_formats::internal::rescale_exact;
 use ottla_sql_language::{SqlType, Value};
 
 /// The days of the years -9999 to 9999.
@@ -18,14 +18,14 @@ fn checks_precision(format: Format) -> bool {
     matches!(format, Format::Avro | Format::Delimited | Format::Json)
 }
 
-/// Whether [`check`] can refuse any value of the type.
-pub(super) fn is_limited(format: Format, sql_type: &SqlType) -> bool {
+/// Whether [`check_representable`] can refuse any value of the type.
+pub(super) fn has_unrepresentable_values(format: Format, sql_type: &SqlType) -> bool {
     match sql_type {
         SqlType::Decimal { .. } => checks_precision(format),
         SqlType::Date | SqlType::Timestamp => is_protobuf(format),
-        SqlType::Array(item) => is_protobuf(format) || is_limited(format, item),
-        SqlType::Map(_, value) => is_limited(format, value),
-        SqlType::Struct(fields) => fields.iter().any(|field| is_limited(format, &field.sql_type)),
+        SqlType::Array(item) => is_protobuf(format) || has_unrepresentable_values(format, item),
+        SqlType::Map(_, value) => has_unrepresentable_values(format, value),
+        SqlType::Struct(fields) => fields.iter().any(|field| has_unrepresentable_values(format, &field.sql_type)),
         _ => false,
     }
 }
@@ -42,11 +42,11 @@ pub(super) fn loses_nulls(format: Format, sql_type: &SqlType) -> bool {
 }
 
 /// Fails if the value does not round-trip through the format.
-pub(super) fn check(format: Format, value: &Value, sql_type: &SqlType) -> Result<(), String> {
+pub(super) fn check_representable(format: Format, value: &Value, sql_type: &SqlType) -> Result<(), String> {
     match (value, sql_type) {
         // Rounding up can add a digit that the type lacks.
         (Value::Decimal(number), SqlType::Decimal { precision, scale }) if checks_precision(format) => {
-            fit((**number).clone(), *precision, *scale).map(drop)
+            rescale_exact((**number).clone(), *precision, *scale).map(drop)
         }
         (Value::Date(days), _) if is_protobuf(format) && !PROTOBUF_DAYS.contains(days) => {
             Err(format!("{format} cannot hold a date whose year has more than four digits"))
@@ -57,10 +57,10 @@ pub(super) fn check(format: Format, value: &Value, sql_type: &SqlType) -> Result
         (Value::Array(items), _) if is_protobuf(format) && items.iter().any(Value::is_null) => {
             Err(format!("{format} cannot hold a NULL in an array"))
         }
-        (Value::Array(items), SqlType::Array(of_items)) => items.iter().try_for_each(|item| check(format, item, of_items)),
-        (Value::Map(entries), SqlType::Map(_, of_values)) => entries.values().try_for_each(|entry| check(format, entry, of_values)),
+        (Value::Array(items), SqlType::Array(of_items)) => items.iter().try_for_each(|item| check_representable(format, item, of_items)),
+        (Value::Map(entries), SqlType::Map(_, of_values)) => entries.values().try_for_each(|entry| check_representable(format, entry, of_values)),
         (Value::Struct(values), SqlType::Struct(fields)) => {
-            values.iter().zip(fields.iter()).try_for_each(|(value, field)| check(format, value, &field.sql_type))
+            values.iter().zip(fields.iter()).try_for_each(|(value, field)| check_representable(format, value, &field.sql_type))
         }
         _ => Ok(()),
     }

@@ -24,7 +24,7 @@ impl From<Windowed<Key>> for Key {
 }
 
 impl Key {
-    pub(crate) fn of(columns: Row) -> Key {
+    pub(crate) fn from_row(columns: Row) -> Key {
         Key { columns, window: None }
     }
 

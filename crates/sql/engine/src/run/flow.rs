@@ -30,12 +30,12 @@ impl Flow {
 }
 
 /// Gives a stream the formats of `channel`.
-pub(crate) fn formatted(stream: &Rows, channel: &Channel, log: &Logger) -> Rows {
+pub(crate) fn with_formats(stream: &Rows, channel: &Channel, log: &Logger) -> Rows {
     stream
         .key_format(records::internal_key_format(channel, log).nullable())
         .value_format(records::internal_value_format(channel, log).nullable())
 }
 
-pub(crate) fn through(stream: &Rows, topic: &Channel, log: &Logger) -> Rows {
-    formatted(stream, topic, log).repartition(&topic.layout.name)
+pub(crate) fn repartition_through(stream: &Rows, topic: &Channel, log: &Logger) -> Rows {
+    with_formats(stream, topic, log).repartition(&topic.layout.name)
 }

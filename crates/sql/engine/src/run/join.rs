@@ -6,10 +6,10 @@ use ottla_sql_language::ast::JoinKind;
 use ottla_streams::Within;
 
 use super::data::{Key, Values};
-use super::flow::{Flow, formatted};
+use super::flow::{Flow, with_formats};
 use super::records::duration;
-use super::rows::or_unwind;
-use crate::planner::context::ENDLESS;
+use super::rows::unwrap_or_unwind;
+use crate::planner::context::INFINITE_GRACE_MS;
 use crate::processing_log::Logger;
 use crate::step::{JoinStrategy, JoinStep, Step};
 
@@ -17,9 +17,9 @@ const DAY_MS: i64 = 86_400_000;
 
 /// The numbers of columns of the two sides.
 #[derive(Clone, Copy)]
-struct Widths(usize, usize);
+struct ColumnCounts(usize, usize);
 
-impl Widths {
+impl ColumnCounts {
     fn join(self, left: Option<&Values>, right: Option<&Values>) -> Values {
         let mut row = Vec::with_capacity(self.0 + self.1 + 1);
         for (side, end) in [(left, self.0), (right, self.0 + self.1)] {
@@ -30,8 +30,8 @@ impl Widths {
     }
 }
 
-pub(super) fn add(step: &Step, joining: &JoinStep, left: Flow, right: Flow, log: Logger) -> Flow {
-    let (name, widths) = (&step.name, Widths(step.inputs[0].width(), step.inputs[1].width()));
+pub(super) fn add_join(step: &Step, joining: &JoinStep, left: Flow, right: Flow, log: Logger) -> Flow {
+    let (name, widths) = (&step.name, ColumnCounts(step.inputs[0].width(), step.inputs[1].width()));
     let is_inner = joining.kind == JoinKind::Inner;
     let joined = match (&joining.how, left, right) {
         (JoinStrategy::ForeignKey(key), Flow::Table(left), Flow::Table(right)) => {
@@ -40,9 +40,9 @@ pub(super) fn add(step: &Step, joining: &JoinStep, left: Flow, right: Flow, log:
                 let report = &mut |failure| {
                     log.failed(format_args!("Error calculating left join expression: `{}`: {failure}", key.expression), &row.0)
                 };
-                Some(or_unwind(key.code.evaluate(&row.0, &mut Meter::default(), report)))
+                Some(unwrap_or_unwind(key.code.evaluate(&row.0, &mut Meter::default(), report)))
                     .filter(|value| !value.is_null())
-                    .map(|value| Some(Key::of(vec![value])))
+                    .map(|value| Some(Key::from_row(vec![value])))
             };
             Flow::Table(match is_inner {
                 true => left.join_by(name, &right, foreign_key, move |a, b| widths.join(Some(a), Some(b))),
@@ -50,11 +50,11 @@ pub(super) fn add(step: &Step, joining: &JoinStep, left: Flow, right: Flow, log:
             })
         }
         (JoinStrategy::Streams { before, after, grace, stores }, left, right) => {
-            let (left, right) = (formatted(&left.into_stream(), &stores[0], &log), formatted(&right.into_stream(), &stores[1], &log));
+            let (left, right) = (with_formats(&left.into_stream(), &stores[0], &log), with_formats(&right.into_stream(), &stores[1], &log));
             let within = Within::between(duration(*before), duration(*after));
             let within = within.store_names(&stores[0].layout.name, &stores[1].layout.name, &format!("{name}-unmatched-store"));
             let within = match *grace {
-                Some(ENDLESS) => within.until_end(),
+                Some(INFINITE_GRACE_MS) => within.until_end(),
                 Some(grace) => within.grace(duration(grace)),
                 None => within.grace(duration(DAY_MS.saturating_sub(before.saturating_mul(2)).max(0))).eager(),
             };

@@ -21,12 +21,12 @@ use ottla_sql_language::{Name, Row, Value};
 use ottla_streams::{Topic, Topology};
 
 use self::data::{Key, Values};
-use self::flow::{Flow, Rows, through};
+use self::flow::{Flow, Rows, repartition_through};
 use self::state_limit::StateLimit;
-use self::shortcut::Shortcut;
+use self::shortcut::JsonFastPath;
 use crate::analysis::scope::column_name;
 use crate::processing_log::Logger;
-use crate::step::{JoinStrategy, KeyPart, Op, Sink, Step, Term};
+use crate::step::{JoinStrategy, KeyPart, Op, Sink, Step, CompiledTerm};
 
 pub(crate) struct Builder<'a> {
     pub(crate) app: &'a Topology,
@@ -45,7 +45,7 @@ impl Builder<'_> {
     pub(crate) fn persistent(&self, step: &Step, sink: Option<&Sink>) {
         let mut stream = self.flow(step, vec![true; step.width()], false).into_stream();
         let Some(sink) = sink else { return };
-        let log = self.log.of_step(&sink.source.name);
+        let log = self.log.step_logger(&sink.source.name);
         if let Some(time) = sink.time.clone() {
             let log = log.clone();
             stream = stream.transform(move |cx, key, row| {
@@ -66,7 +66,7 @@ impl Builder<'_> {
     /// Adds a fast path for stateless queries, which bypasses the operators added by
     /// [`Builder::persistent`].
     pub(crate) fn add_shortcut(&self, step: &Step, sink: &Sink) {
-        if let Some(shortcut) = Shortcut::new(step, sink) {
+        if let Some(shortcut) = JsonFastPath::new(step, sink) {
             shortcut.add_to(self.app);
         }
     }
@@ -79,17 +79,17 @@ impl Builder<'_> {
     /// others may be NULL, and those beyond its end missing. `is_looked_up` holds for the table
     /// that a stream is joined with.
     fn flow(&self, step: &Step, mut used: Vec<bool>, is_looked_up: bool) -> Flow {
-        let log = self.log.of_step(&step.name);
+        let log = self.log.step_logger(&step.name);
         let input = |used: Vec<bool>| self.flow(&step.inputs[0], used, is_looked_up);
         let width = step.inputs.first().map_or(0, Step::width);
         match &step.op {
             Op::Read(reading) => {
-                Flow::Stream(read::stream(self.app, reading, &used, self.stops_without_time, self.is_one_off && is_looked_up, &log))
+                Flow::Stream(read::source_stream(self.app, reading, &used, self.stops_without_time, self.is_one_off && is_looked_up, &log))
             }
             Op::Rename => input(used),
-            Op::Filter(condition) => filter(input(with(used, [condition.code.columns()])), condition.clone(), self.is_changelog, log),
+            Op::Filter(condition) => filter(input(mark_used(used, [condition.code.columns()])), condition.clone(), self.is_changelog, log),
             Op::Project(selects) => {
-                let mut used = with(vec![false; width], selects.iter().map(|(_, term)| term.code.columns()));
+                let mut used = mark_used(vec![false; width], selects.iter().map(|(_, term)| term.code.columns()));
                 if is_only_filtered(&step.inputs[0]) {
                     used.truncate(used.iter().rposition(|is_used| *is_used).map_or(0, |last| last + 1));
                 }
@@ -97,13 +97,13 @@ impl Builder<'_> {
             }
             Op::Rekey(parts) => {
                 used.truncate(width);
-                let stream = input(with(used, parts.iter().map(|part| part.term.code.columns()))).into_stream();
+                let stream = input(mark_used(used, parts.iter().map(|part| part.term.code.columns()))).into_stream();
                 Flow::Stream(rekey(&stream, parts.clone(), width, log))
             }
             Op::Explode(functions) => {
                 used.truncate(width);
                 let (stream, functions) =
-                    (input(with(used, functions.iter().map(|function| function.columns()))).into_stream(), functions.clone());
+                    (input(mark_used(used, functions.iter().map(|function| function.columns()))).into_stream(), functions.clone());
                 Flow::Stream(stream.flat_map_with_context(move |_, row, _| {
                     let rows = row.map(|row| rows::explode(&functions, row.0, &log)).transpose()?;
                     Ok(rows.into_iter().flatten().map(|row| Some(Values(row))))
@@ -112,7 +112,7 @@ impl Builder<'_> {
             Op::Repartition(topic) => {
                 // A NULL matches nothing, but Protobuf would read it back as 0, and DELIMITED as a key.
                 let stream = input(used).into_stream().key_by_with_key(|key, _| key.filter(|key| key.columns != [Value::Null]));
-                Flow::Stream(through(&stream, topic, &log))
+                Flow::Stream(repartition_through(&stream, topic, &log))
             }
             Op::Materialize(channel) => {
                 // An upgraded query may select a column of a row that was stored before.
@@ -123,19 +123,19 @@ impl Builder<'_> {
                     other => other.into_stream().changes_to_table(store),
                 })
             }
-            Op::Aggregate(aggregation) => aggregate::add(input(vec![true; width]), aggregation, self.room.clone(), log),
+            Op::Aggregate(aggregation) => aggregate::add_aggregation(input(vec![true; width]), aggregation, self.room.clone(), log),
             Op::Join(joining) => {
                 let (left, right) = used.split_at(width);
                 let foreign_key = if let JoinStrategy::ForeignKey(key) = &joining.how { key.code.columns() } else { &[] };
                 let is_looked_up = step.kind == SourceKind::Stream && step.inputs[1].kind == SourceKind::Table;
-                let left = self.flow(&step.inputs[0], with(left.to_vec(), [foreign_key]), false);
-                join::add(step, joining, left, self.flow(&step.inputs[1], right[..step.inputs[1].width()].to_vec(), is_looked_up), log)
+                let left = self.flow(&step.inputs[0], mark_used(left.to_vec(), [foreign_key]), false);
+                join::add_join(step, joining, left, self.flow(&step.inputs[1], right[..step.inputs[1].width()].to_vec(), is_looked_up), log)
             }
         }
     }
 }
 
-fn with<'a>(mut used: Vec<bool>, more: impl IntoIterator<Item = &'a [usize]>) -> Vec<bool> {
+fn mark_used<'a>(mut used: Vec<bool>, more: impl IntoIterator<Item = &'a [usize]>) -> Vec<bool> {
     for &index in more.into_iter().flatten() {
         used.resize(used.len().max(index + 1), false);
         used[index] = true;
@@ -153,8 +153,8 @@ fn is_only_filtered(step: &Step) -> bool {
 }
 
 /// Filters rows. In a changelog, non-matching rows become tombstones, and tombstones pass.
-fn filter(flow: Flow, condition: Term, is_changelog: bool, log: Logger) -> Flow {
-    let holds = move |row: &Values| rows::holds(&condition, &row.0, &mut Meter::default(), &log);
+fn filter(flow: Flow, condition: CompiledTerm, is_changelog: bool, log: Logger) -> Flow {
+    let holds = move |row: &Values| rows::eval_predicate(&condition, &row.0, &mut Meter::default(), &log);
     match flow {
         Flow::Stream(stream) if is_changelog => {
             Flow::Stream(stream.try_map(move |row| row.as_ref().map_or(Ok(false), &holds).map(|holds| row.filter(|_| holds))))
@@ -166,17 +166,17 @@ fn filter(flow: Flow, condition: Term, is_changelog: bool, log: Logger) -> Flow 
 }
 
 /// Returns the column index if the term is a plain column reference.
-fn named_column(term: &Term) -> Option<usize> {
+fn as_column_index(term: &CompiledTerm) -> Option<usize> {
     column_name(&term.expression).and(term.code.columns().first().copied())
 }
 
 /// Whether the projection is a prefix of the input columns, as in `SELECT *`.
-fn is_prefix(selects: &[(Name, Term)]) -> bool {
-    selects.iter().enumerate().all(|(index, (_, term))| named_column(term) == Some(index))
+fn is_prefix_projection(selects: &[(Name, CompiledTerm)]) -> bool {
+    selects.iter().enumerate().all(|(index, (_, term))| as_column_index(term) == Some(index))
 }
 
-fn project(flow: Flow, selects: Arc<[(Name, Term)]>, log: Logger) -> Flow {
-    let is_prefix = is_prefix(&selects);
+fn project(flow: Flow, selects: Arc<[(Name, CompiledTerm)]>, log: Logger) -> Flow {
+    let is_prefix = is_prefix_projection(&selects);
     let compute = move |mut row: Values| {
         if !is_prefix {
             return rows::project(&selects, &row.0, &mut Meter::default(), &log).map(Values);

@@ -6,13 +6,13 @@ use ottla_streams::{RecordContext, Topic, Topology};
 use super::data::{Key, Values};
 use super::flow::Rows;
 use super::records;
-use super::rows::Widening;
+use super::rows::ColumnAppender;
 use crate::processing_log::Logger;
 use crate::step::{SourceStep, TimeColumn};
 
 /// `stops` says whether a record without a time stops the query. A table that `comes_first` is read
 /// before the other sources.
-pub(super) fn stream(app: &Topology, reading: &SourceStep, used: &[bool], stops: bool, comes_first: bool, log: &Logger) -> Rows {
+pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool], stops: bool, comes_first: bool, log: &Logger) -> Rows {
     let (source, channel) = (&reading.source, &reading.channel);
     let mut decoded = used.to_vec();
     decoded.resize(source.schema.value().count(), false);
@@ -40,12 +40,12 @@ pub(super) fn stream(app: &Topology, reading: &SourceStep, used: &[bool], stops:
                 Ok(time) => Ok(time),
                 // An error here would only skip the record, so the next operator raises it.
                 Err(_) if stops => Ok(record.timestamp().max(0)),
-                Err(cause) => Err(report(&cause, row, &log).into()),
+                Err(cause) => Err(log_missing_timestamp(&cause, row, &log).into()),
             }
         });
     }
 
-    let (widening, required, log) = (Widening::new(source, used), clock.filter(|_| stops), log.clone());
+    let (widening, required, log) = (ColumnAppender::new(source, used), clock.filter(|_| stops), log.clone());
     let records = app.stream(topic);
     let records = if reading.needs_key {
         records.transform(|cx, key: Option<Key>, row: Option<Values>| {
@@ -63,7 +63,7 @@ pub(super) fn stream(app: &Topology, reading: &SourceStep, used: &[bool], stops:
     }
     records.map_with_context(move |key, row, record| {
         if let Some(Err(cause)) = required.as_ref().map(|clock| clock.read(key.as_ref(), row.as_ref(), record)) {
-            report(&cause, row.as_ref(), &log);
+            log_missing_timestamp(&cause, row.as_ref(), &log);
             return Err(format!("Fatal user code error in TimestampExtractor callback for record: {cause}").into());
         }
         let Some(Values(mut row)) = row else { return Ok(None) };
@@ -73,7 +73,7 @@ pub(super) fn stream(app: &Topology, reading: &SourceStep, used: &[bool], stops:
 }
 
 /// Logs that a record has no time, and returns the message.
-fn report(cause: &str, row: Option<&Values>, log: &Logger) -> String {
+fn log_missing_timestamp(cause: &str, row: Option<&Values>, log: &Logger) -> String {
     let message = format!("Failed to extract timestamp from row: {cause}");
     log.failed(&message, row.map_or(&[], |row| &row.0));
     message

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_sql_formats::{Format as SqlFormat, RecordError, Serde};
-use ottla_sql_functions::{at_scale, has_decimals};
+use ottla_sql_functions::{rescale_to_type, has_decimals};
 use ottla_sql_language::{Column, Row, Value};
 use ottla_streams::{BoxError, Format, Store, Unavailable, Windowed};
 
@@ -20,7 +20,7 @@ pub(crate) fn duration(millis: i64) -> Duration {
 
 /// Converts a serde error. A corrupt record is logged and may be skipped; no other error may drop a
 /// record.
-fn failure(error: RecordError, report: impl FnOnce(&RecordError)) -> BoxError {
+fn convert_serde_error(error: RecordError, report: impl FnOnce(&RecordError)) -> BoxError {
     if !error.is_skippable() {
         return Box::new(Unavailable::new(error));
     }
@@ -33,14 +33,14 @@ fn format<T: 'static>(serde: Serde, is_key: bool, log: Option<&Logger>, wrap: fn
     let write = move |topic: &str, value: &T, out: &mut Vec<u8>| {
         writer.write(topic, row_of(value), out).map_err(|error| {
             let kind = IncidentKind::Serialization { topic: topic.to_owned(), is_key };
-            failure(error, |error| write_log.iter().for_each(|log| log.report(kind.clone(), error, row_text(row_of(value)))))
+            convert_serde_error(error, |error| write_log.iter().for_each(|log| log.report(kind.clone(), error, row_text(row_of(value)))))
         })
     };
     let read = move |topic: &str, bytes: Option<&[u8]>| {
         let Some(bytes) = bytes else { return Ok(None) };
         serde.read(topic, bytes).map(|row| row.map(wrap)).map_err(|error| {
             let kind = IncidentKind::Deserialization { topic: topic.to_owned(), is_key };
-            failure(error, |error| log.iter().for_each(|log| log.report(kind.clone(), error, STANDARD.encode(bytes))))
+            convert_serde_error(error, |error| log.iter().for_each(|log| log.report(kind.clone(), error, STANDARD.encode(bytes))))
         })
     };
     Format::with_nulls(write, read)
@@ -48,7 +48,7 @@ fn format<T: 'static>(serde: Serde, is_key: bool, log: Option<&Logger>, wrap: fn
 
 /// The format of a channel's keys, with their windows if it has any.
 pub(crate) fn key_format(channel: &Channel, log: Option<&Logger>) -> Format<Key> {
-    let plain = format(channel.key.clone(), true, log, Key::of, |key| &key.columns);
+    let plain = format(channel.key.clone(), true, log, Key::from_row, |key| &key.columns);
     let Some(window) = channel.layout.window else { return plain };
     let windowed = match window.size_ms {
         Some(size) => plain.windowed(duration(size)),
@@ -56,7 +56,7 @@ pub(crate) fn key_format(channel: &Channel, log: Option<&Logger>) -> Format<Key>
     };
     windowed.map(Key::from, |key| {
         let (start, end) = key.window.unwrap_or_default();
-        Windowed::new(Key::of(key.columns.clone()), start, end)
+        Windowed::new(Key::from_row(key.columns.clone()), start, end)
     })
 }
 
@@ -65,14 +65,14 @@ pub(crate) fn value_format(serde: &Serde, log: Option<&Logger>) -> Format<Values
 }
 
 /// Makes `plain` write NULL for each column that `format` cannot hold, and log it.
-fn within_capacity<'a, T: Clone + 'static>(
+fn nullify_unrepresentable<'a, T: Clone + 'static>(
     plain: Format<T>,
     format: SqlFormat,
     columns: impl Iterator<Item = &'a Column>,
     log: &Logger,
     row_of: fn(&mut T) -> &mut Row,
 ) -> Format<T> {
-    let limited: Vec<_> = columns.cloned().enumerate().filter(|(_, column)| capacity::is_limited(format, &column.sql_type)).collect();
+    let limited: Vec<_> = columns.cloned().enumerate().filter(|(_, column)| capacity::has_unrepresentable_values(format, &column.sql_type)).collect();
     if limited.is_empty() {
         return plain;
     }
@@ -81,7 +81,7 @@ fn within_capacity<'a, T: Clone + 'static>(
         let mut whole = whole.clone();
         let row = row_of(&mut whole);
         for (index, Column { name, sql_type, .. }) in &limited {
-            if let Some(Err(cause)) = row.get(*index).map(|value| capacity::check(format, value, sql_type)) {
+            if let Some(Err(cause)) = row.get(*index).map(|value| capacity::check_representable(format, value, sql_type)) {
                 log.failed(format_args!("Failed to store column {name}; writing NULL instead: {cause}"), row);
                 row[*index] = Value::Null;
             }
@@ -94,7 +94,7 @@ fn within_capacity<'a, T: Clone + 'static>(
 /// The format in which an operator writes the keys of a store or an internal topic.
 pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key> {
     let layout = &channel.layout;
-    let keys = within_capacity(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns);
+    let keys = nullify_unrepresentable(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns);
     let types: Vec<_> = layout.schema.key().map(|column| column.sql_type.clone()).collect();
     if !types.iter().any(has_decimals) {
         return keys;
@@ -102,7 +102,7 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
     // Normalize decimal keys: a source key has its record's scale, but a lookup uses the column's.
     let scaled = move |key: &Key| {
         let mut key = key.clone();
-        key.columns.iter_mut().zip(&types).for_each(|(value, sql_type)| *value = at_scale(value, sql_type));
+        key.columns.iter_mut().zip(&types).for_each(|(value, sql_type)| *value = rescale_to_type(value, sql_type));
         key
     };
     keys.map(|read| read, scaled)
@@ -111,7 +111,7 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
 /// The format in which an operator writes the rows of a store or an internal topic.
 pub(crate) fn internal_value_format(channel: &Channel, log: &Logger) -> Format<Values> {
     let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
-    within_capacity(value_format(&channel.value, Some(log)), format, schema.value(), log, |row| &mut row.0)
+    nullify_unrepresentable(value_format(&channel.value, Some(log)), format, schema.value(), log, |row| &mut row.0)
 }
 
 /// As [`internal_value_format`], for the states of an aggregation that may be large.
@@ -121,7 +121,7 @@ pub(crate) fn large_state_format(channel: &Channel, log: &Logger) -> Format<Valu
         return internal_value_format(channel, log);
     }
     let values = state_cache::with_cache(value_format(&channel.value, Some(log)), schema.value().cloned().collect());
-    within_capacity(values, format, schema.value(), log, |row| &mut row.0)
+    nullify_unrepresentable(values, format, schema.value(), log, |row| &mut row.0)
 }
 
 /// Returns the store definition for reading.

@@ -14,20 +14,20 @@ use super::capacity;
 use super::data::Key;
 use crate::processing_log::Logger;
 use crate::source::Source;
-use crate::step::{Aggregation, KeyPart, Op, Step, Term, TimeColumn};
+use crate::step::{Aggregation, KeyPart, Op, Step, CompiledTerm, TimeColumn};
 
 /// Appends headers, pseudo-columns, key columns and window bounds to a row.
-pub(crate) struct Widening {
+pub(crate) struct ColumnAppender {
     /// For each column of headers, whether it is used, and the one key that it shows.
     headers: Vec<(bool, Option<Name>)>,
     width: usize,
 }
 
-impl Widening {
-    pub(crate) fn new(source: &Source, used: &[bool]) -> Widening {
+impl ColumnAppender {
+    pub(crate) fn new(source: &Source, used: &[bool]) -> ColumnAppender {
         let headers = source.schema.headers().zip(used.iter().skip(source.schema.value().count()));
         let key_of = |namespace: &Namespace| if let Namespace::Headers(key) = namespace { key.clone() } else { None };
-        Widening { headers: headers.map(|(column, used)| (*used, key_of(&column.namespace))).collect(), width: used.len() }
+        ColumnAppender { headers: headers.map(|(column, used)| (*used, key_of(&column.namespace))).collect(), width: used.len() }
     }
 
     pub(crate) fn apply(&self, key: Option<&Key>, row: &mut Row, record: &RecordContext) {
@@ -52,14 +52,14 @@ pub fn header_column(key: Option<&str>, headers: &[RecordHeader]) -> Value {
     }
 }
 
-pub(crate) fn holds(condition: &Term, row: &[Value], meter: &mut Meter, log: &Logger) -> Result<bool, OverBudget> {
+pub(crate) fn eval_predicate(condition: &CompiledTerm, row: &[Value], meter: &mut Meter, log: &Logger) -> Result<bool, OverBudget> {
     let report = &mut |failure| log.failed(format_args!("Error evaluating predicate {}: {failure}", condition.expression), row);
     condition.code.holds(row, meter, report)
 }
 
-pub(crate) fn project(selects: &[(Name, Term)], row: &[Value], meter: &mut Meter, log: &Logger) -> Result<Row, OverBudget> {
+pub(crate) fn project(selects: &[(Name, CompiledTerm)], row: &[Value], meter: &mut Meter, log: &Logger) -> Result<Row, OverBudget> {
     let mut columns = Vec::with_capacity(selects.len());
-    for (index, (name, Term { expression, code })) in selects.iter().enumerate() {
+    for (index, (name, CompiledTerm { expression, code })) in selects.iter().enumerate() {
         columns.push(code.evaluate(row, meter, &mut |failure| {
             log.failed(format_args!("Error computing expression {expression} for column {name} with index {index}: {failure}"), row)
         })?);
@@ -115,7 +115,7 @@ pub(crate) fn explode(functions: &[TableFunction], row: Row, log: &Logger) -> Re
 }
 
 /// Logs a failed aggregate call, and stops the query if all later results would be wrong.
-fn note(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mut Result<(), BoxError>) {
+fn log_aggregate_failure(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mut Result<(), BoxError>) {
     let message = format!("Error computing {call}: {failure}");
     log.failed(&message, row);
     if failure.is_fatal() {
@@ -126,11 +126,11 @@ fn note(failure: Failure, call: &Expr, row: &[Value], log: &Logger, outcome: &mu
 impl Aggregation {
     /// Returns a row's group key, or `None` if it has a NULL or cannot be stored.
     pub(crate) fn group(&self, row: &[Value], log: &Logger) -> Result<Option<Key>, OverBudget> {
-        const EXCLUDED: &str = "The source row will be excluded from the table.";
+        const ROW_EXCLUDED: &str = "The source row will be excluded from the table.";
         let (layout, mut meter, mut columns) = (&self.store.layout, Meter::default(), Vec::with_capacity(self.by.len()));
         for (index, (term, column)) in self.by.iter().zip(layout.schema.key()).enumerate() {
             let report = |cause: &dyn Display| {
-                log.failed(format_args!("Error calculating group-by column with index {index}. {EXCLUDED}: {cause}"), row);
+                log.failed(format_args!("Error calculating group-by column with index {index}. {ROW_EXCLUDED}: {cause}"), row);
             };
             let mut has_failed = false;
             let value = term.code.evaluate(row, &mut meter, &mut |failure| {
@@ -138,16 +138,16 @@ impl Aggregation {
                 report(&failure);
             })?;
             if value.is_null() && !has_failed {
-                log.failed(format_args!("Group-by column with index {index} resolved to null. {EXCLUDED}"), row);
+                log.failed(format_args!("Group-by column with index {index} resolved to null. {ROW_EXCLUDED}"), row);
             }
-            if capacity::check(layout.key_format.format, &value, &column.sql_type).map_err(|cause| report(&cause)).is_err()
+            if capacity::check_representable(layout.key_format.format, &value, &column.sql_type).map_err(|cause| report(&cause)).is_err()
                 || value.is_null()
             {
                 return Ok(None);
             }
             columns.push(value);
         }
-        Ok(Some(Key::of(columns)))
+        Ok(Some(Key::from_row(columns)))
     }
 
     pub(crate) fn empty_state(&self) -> Row {
@@ -163,8 +163,8 @@ impl Aggregation {
         }
         let (format, mut meter, mut outcome) = (self.store.layout.value_format.format, Meter::default(), Ok(()));
         for (state, (expression, call)) in states.iter_mut().zip(&self.calls) {
-            let before = capacity::is_limited(format, call.state_type()).then(|| state.clone());
-            let report = &mut |failure| note(failure, expression, row, log, &mut outcome);
+            let before = capacity::has_unrepresentable_values(format, call.state_type()).then(|| state.clone());
+            let report = &mut |failure| log_aggregate_failure(failure, expression, row, log, &mut outcome);
             if adds {
                 call.add(state, row, &mut meter, report)?
             } else {
@@ -184,8 +184,8 @@ impl Aggregation {
     /// later write of the group.
     fn check(&self, call: &Aggregate, state: &Value) -> Result<(), String> {
         let format = self.store.layout.value_format.format;
-        capacity::check(format, state, call.state_type())?;
-        if call.result_type() == call.state_type() { Ok(()) } else { capacity::check(format, &call.result(state), call.result_type()) }
+        capacity::check_representable(format, state, call.state_type())?;
+        if call.result_type() == call.state_type() { Ok(()) } else { capacity::check_representable(format, &call.result(state), call.result_type()) }
     }
 
     /// Merges the state of a later session into `state`.
@@ -193,7 +193,7 @@ impl Aggregation {
         let mut outcome = Ok(());
         for (index, (slot, value)) in state.iter_mut().zip(other).enumerate() {
             match index.checked_sub(self.kept.len()).and_then(|index| self.calls.get(index)) {
-                Some((expression, call)) => call.merge(slot, value, &mut |failure| note(failure, expression, other, log, &mut outcome)),
+                Some((expression, call)) => call.merge(slot, value, &mut |failure| log_aggregate_failure(failure, expression, other, log, &mut outcome)),
                 None if slot.is_null() => *slot = value.clone(),
                 None => {}
             }
@@ -213,10 +213,10 @@ impl Aggregation {
 
 /// Applies the steps after the store to a stored row. `None` if it is filtered out.
 pub(crate) fn apply_after_store(step: &Step, key: &Key, stored: Row, deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
-    let (before, meter) = (|stored| apply_after_store(&step.inputs[0], key, stored, deadline, log), &mut Meter::until(deadline));
+    let (before, meter) = (|stored| apply_after_store(&step.inputs[0], key, stored, deadline, log), &mut Meter::with_deadline(deadline));
     match &step.op {
         Op::Aggregate(aggregation) => Ok(Some(aggregation.result(Some(key), stored, key.window))),
-        Op::Filter(condition) => before(stored)?.map_or(Ok(None), |row| Ok(holds(condition, &row, meter, log)?.then_some(row))),
+        Op::Filter(condition) => before(stored)?.map_or(Ok(None), |row| Ok(eval_predicate(condition, &row, meter, log)?.then_some(row))),
         Op::Project(selects) => before(stored)?.map(|row| project(selects, &row, meter, log)).transpose(),
         Op::Rename => before(stored),
         _ => Ok(Some(stored)),
@@ -224,7 +224,7 @@ pub(crate) fn apply_after_store(step: &Step, key: &Key, stored: Row, deadline: O
 }
 
 /// The expressions that [`apply_after_store`] computes.
-pub(crate) fn terms_after_store(step: &Step) -> Vec<&Term> {
+pub(crate) fn terms_after_store(step: &Step) -> Vec<&CompiledTerm> {
     let own = match &step.op {
         Op::Filter(condition) => vec![condition],
         Op::Project(selects) => selects.iter().map(|(_, term)| term).collect(),
@@ -236,7 +236,7 @@ pub(crate) fn terms_after_store(step: &Step) -> Vec<&Term> {
 
 /// Unwinds silently on error, for key closures that cannot return one. Streams treats that as a
 /// failed record.
-pub(crate) fn or_unwind<T>(result: Result<T, OverBudget>) -> T {
+pub(crate) fn unwrap_or_unwind<T>(result: Result<T, OverBudget>) -> T {
     result.unwrap_or_else(|over| std::panic::resume_unwind(Box::new(BoxError::from(over))))
 }
 

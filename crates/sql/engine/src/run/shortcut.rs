@@ -7,19 +7,19 @@
 use std::cell::RefCell;
 
 use ottla_sql_formats::{RowBuffer, Format as SqlFormat, Serde, Transcoder};
-use ottla_sql_functions::{Compiled, Meter, OverBudget};
+use ottla_sql_functions::{CompiledExpr, Meter, OverBudget};
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
-use ottla_streams::internal::{Passage, shortcut};
+use ottla_streams::internal::{FastPathContext, shortcut};
 use ottla_streams::{BoxError, Format, Topology};
 
 use super::data::Key;
-use super::rows::Widening;
-use super::{is_only_filtered, is_prefix, named_column, records, with};
+use super::rows::ColumnAppender;
+use super::{is_only_filtered, is_prefix_projection, as_column_index, records, mark_used};
 use crate::source::QueryTopic;
-use crate::step::{Op, Sink, Step, Term, TimeColumn};
+use crate::step::{Op, Sink, Step, CompiledTerm, TimeColumn};
 
 thread_local! {
-    static DRAFT: RefCell<RowBuffer> = RefCell::default();
+    static ROW_BUFFER: RefCell<RowBuffer> = RefCell::default();
 }
 
 enum EarlyExit {
@@ -34,7 +34,7 @@ impl From<OverBudget> for EarlyExit {
     }
 }
 
-pub(crate) struct Shortcut {
+pub(crate) struct JsonFastPath {
     topic: String,
     keys: Keys,
     values: Transcoder,
@@ -42,10 +42,10 @@ pub(crate) struct Shortcut {
     width: usize,
     time: Option<TimeColumn>,
     /// `None` if the query names only columns of the value.
-    widening: Option<Widening>,
-    conditions: Vec<Compiled>,
+    widening: Option<ColumnAppender>,
+    conditions: Vec<CompiledExpr>,
     /// Each projection, with its input column index if it is a plain column reference.
-    selects: Vec<(Compiled, Option<usize>)>,
+    selects: Vec<(CompiledExpr, Option<usize>)>,
     is_prefix: bool,
 }
 
@@ -58,11 +58,11 @@ struct Keys {
     needs_decoding: bool,
 }
 
-impl Shortcut {
+impl JsonFastPath {
     /// Returns `None` if the query is not eligible for the fast path.
-    pub(crate) fn new(step: &Step, sink: &Sink) -> Option<Shortcut> {
+    pub(crate) fn new(step: &Step, sink: &Sink) -> Option<JsonFastPath> {
         let Op::Project(selects) = &step.op else { return None };
-        let reading = step.readings().next().filter(|_| is_only_filtered(&step.inputs[0]) && step.kind == SourceKind::Stream)?;
+        let reading = step.source_steps().next().filter(|_| is_only_filtered(&step.inputs[0]) && step.kind == SourceKind::Stream)?;
         let (from, to) = (&reading.channel, &sink.channel);
         // With the registry down, a record would wait twice: here and in the fallback.
         let has_registry = [from, to].iter().any(|channel| channel.layout.key_format.format.uses_registry());
@@ -73,15 +73,15 @@ impl Shortcut {
         }
 
         let width = reading.source.schema.value().count();
-        let copy_of = |term: &Term| named_column(term).filter(|column| *column < width);
+        let copy_of = |term: &CompiledTerm| as_column_index(term).filter(|column| *column < width);
         let computed = selects.iter().map(|(_, term)| term).filter(|term| copy_of(term).is_none());
-        let mut looked_at = with(vec![false; width], conditions.iter().copied().chain(computed).map(|term| term.code.columns()));
+        let mut looked_at = mark_used(vec![false; width], conditions.iter().copied().chain(computed).map(|term| term.code.columns()));
         if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
             looked_at[time.index] = true;
         }
-        let widening = (looked_at.len() > width).then(|| Widening::new(&reading.source, &looked_at));
+        let widening = (looked_at.len() > width).then(|| ColumnAppender::new(&reading.source, &looked_at));
         let copies: Vec<_> = selects.iter().map(|(_, term)| copy_of(term)).collect();
-        Some(Shortcut {
+        Some(JsonFastPath {
             topic: reading.source.topic.clone(),
             keys: Keys {
                 reader: records::key_format(from, None),
@@ -95,14 +95,14 @@ impl Shortcut {
             widening,
             conditions: conditions.iter().map(|term| term.code.clone()).collect(),
             selects: selects.iter().map(|(_, term)| term.code.clone()).zip(copies).collect(),
-            is_prefix: is_prefix(selects),
+            is_prefix: is_prefix_projection(selects),
         })
     }
 
     pub(super) fn add_to(self, app: &Topology) {
         shortcut(app, &self.topic.clone(), move |passage, key, value| {
             let Some(value) = value else { return Ok(false) };
-            let outcome = DRAFT.with_borrow_mut(|draft| {
+            let outcome = ROW_BUFFER.with_borrow_mut(|draft| {
                 let outcome = self.take(passage, key, value, draft);
                 // Free the computed values, which can be far larger than their record.
                 draft.computed.clear();
@@ -117,13 +117,13 @@ impl Shortcut {
     }
 
     #[inline]
-    fn take(&self, passage: &mut Passage<'_>, key_bytes: Option<&[u8]>, value: &[u8], draft: &mut RowBuffer) -> Result<(), EarlyExit> {
+    fn take(&self, passage: &mut FastPathContext<'_>, key_bytes: Option<&[u8]>, value: &[u8], draft: &mut RowBuffer) -> Result<(), EarlyExit> {
         let keeps_key = key_bytes.is_none_or(|bytes| self.keys.shared.as_ref().is_some_and(|serde| serde.is_canonical(bytes)));
         let key = match keeps_key && !self.keys.needs_decoding {
             true => None,
             false => self.keys.reader.decode(&self.topic, key_bytes).or(Err(EarlyExit::Declined))?,
         };
-        decline_unless(self.values.read(value, draft))?;
+        fall_back_unless(self.values.read(value, draft))?;
         let timestamp = match &self.time {
             Some(time) => time.read(key.as_ref(), &draft.row).or(Err(EarlyExit::Declined))?,
             None => passage.record().timestamp(),
@@ -135,7 +135,7 @@ impl Shortcut {
         for condition in &self.conditions {
             let mut has_failed = false;
             let holds = condition.holds(&draft.row, &mut Meter::default(), &mut |_| has_failed = true);
-            decline_unless(!has_failed)?;
+            fall_back_unless(!has_failed)?;
             if !holds? {
                 return Ok(());
             }
@@ -146,7 +146,7 @@ impl Shortcut {
             None => None,
         };
         let key_bytes = if keeps_key { key_bytes } else { encoded.as_deref() };
-        decline_unless(passage.write(key_bytes, |out| self.values.write(value, draft, out)))
+        fall_back_unless(passage.write(key_bytes, |out| self.values.write(value, draft, out)))
     }
 
     /// Computes the columns that are not copies, and counts all on the meter as the projection does.
@@ -159,12 +159,12 @@ impl Shortcut {
         let mut meter = Meter::default();
         for (code, copy) in &self.selects {
             if let Some(text_bytes) = copy.and_then(|column| draft.copied_text_bytes(value, column)) {
-                code.count_copy(&mut meter, text_bytes)?;
+                code.charge_copy(&mut meter, text_bytes)?;
                 continue;
             }
             let mut has_failed = false;
             let result = code.evaluate(&draft.row, &mut meter, &mut |_| has_failed = true);
-            decline_unless(!has_failed)?;
+            fall_back_unless(!has_failed)?;
             let result = result?;
             if copy.is_none() {
                 draft.computed.push(result);
@@ -174,11 +174,11 @@ impl Shortcut {
     }
 }
 
-fn decline_unless(is_ordinary: bool) -> Result<(), EarlyExit> {
+fn fall_back_unless(is_ordinary: bool) -> Result<(), EarlyExit> {
     if is_ordinary { Ok(()) } else { Err(EarlyExit::Declined) }
 }
 
-fn condition_of(step: &Step) -> Option<&Term> {
+fn condition_of(step: &Step) -> Option<&CompiledTerm> {
     if let Op::Filter(condition) = &step.op { Some(condition) } else { None }
 }
 

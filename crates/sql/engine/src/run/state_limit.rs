@@ -12,7 +12,7 @@ use crate::processing_log::{Logger, ProcessingLog};
 use crate::property_map::Properties;
 use crate::step::{Aggregation, Channel, Sink, Step};
 
-const LIMIT: &str = "max.request.size";
+const LIMIT_PROPERTY: &str = "max.request.size";
 /// The producer's default, which the brokers' default for a topic just allows.
 const DEFAULT_LIMIT_BYTES: usize = 1 << 20;
 /// 1/32 of a record is reserved for headers and for small states that keep growing.
@@ -58,7 +58,7 @@ pub(crate) struct StateLimit {
 
 impl StateLimit {
     pub(crate) fn new(step: &Step, (changelog, store): (String, &Channel), sink: &Sink, properties: &Properties) -> StateLimit {
-        let limit = properties.get(&format!("producer.{LIMIT}")).or(properties.get(LIMIT));
+        let limit = properties.get(&format!("producer.{LIMIT_PROPERTY}")).or(properties.get(LIMIT_PROPERTY));
         let silence: ProcessingLog = Arc::new(|_| {});
         StateLimit {
             limit_bytes: limit.and_then(|limit| limit.trim().parse().ok()).unwrap_or(DEFAULT_LIMIT_BYTES),
@@ -72,9 +72,9 @@ impl StateLimit {
 
     /// Picks the larger state of each aggregate call, as the fallback if two merged sessions are
     /// too large.
-    pub(super) fn larger(&self, first: &[Value], second: &[Value]) -> Row {
-        let larger = |index| if self.size(first, index) < self.size(second, index) { &second[index] } else { &first[index] };
-        (0..first.len()).map(larger).cloned().collect()
+    pub(super) fn pick_larger_states(&self, first: &[Value], second: &[Value]) -> Row {
+        let pick_larger_states = |index| if self.size(first, index) < self.size(second, index) { &second[index] } else { &first[index] };
+        (0..first.len()).map(pick_larger_states).cloned().collect()
     }
 
     fn size(&self, state: &[Value], index: usize) -> usize {
@@ -82,7 +82,7 @@ impl StateLimit {
     }
 
     /// Reverts aggregate states to `before`, largest first, until the group fits in a record.
-    pub(super) fn make_fit(&self, aggregation: &Aggregation, key: &Key, state: &mut [Value], before: &[Value], report: impl Fn(String)) {
+    pub(super) fn enforce_limit(&self, aggregation: &Aggregation, key: &Key, state: &mut [Value], before: &[Value], report: impl Fn(String)) {
         let first_call = aggregation.kept.len();
         while !self.fits(key, state) {
             let size = |index: &usize| self.size(state, *index);
@@ -91,7 +91,7 @@ impl StateLimit {
             state[largest] = before[largest].clone();
             report(format!(
                 "Error computing {}, which leaves out the row: its group is full, because it must fit a record of {} bytes. \
-                 To keep more, raise {LIMIT}, and max.message.bytes of the topics {} and {}.",
+                 To keep more, raise {LIMIT_PROPERTY}, and max.message.bytes of the topics {} and {}.",
                 aggregation.calls[largest - first_call].0,
                 self.limit_bytes,
                 self.sink.topic,

@@ -25,7 +25,7 @@ pub(crate) struct StatementEnv<'a> {
 }
 
 #[derive(Default)]
-pub(crate) struct Change {
+pub(crate) struct CatalogChange {
     pub(crate) message: String,
     pub(crate) warnings: Vec<String>,
     /// The statement has `IF NOT EXISTS`, and the object exists.
@@ -40,14 +40,14 @@ pub(crate) struct Change {
     pub(crate) terminated: Vec<Arc<PersistentQuery>>,
     pub(crate) paused: Vec<Arc<PersistentQuery>>,
     pub(crate) resumed: Vec<Arc<PersistentQuery>>,
-    pub(crate) copartitioned: Vec<crate::planner::Copartitioned>,
+    pub(crate) copartitioned: Vec<crate::planner::CopartitionedSources>,
     /// The position of the name that the statement refers to.
     pub(crate) place: Span,
 }
 
 /// What a command has done, and what the server must now do to its running queries.
 #[derive(Clone, Default)]
-pub struct Applied {
+pub struct AppliedCommand {
     /// Such as `Stream created` or `Created query with ID CSAS_A_0`.
     pub message: String,
     pub warnings: Vec<String>,
@@ -59,12 +59,12 @@ pub struct Applied {
     pub resumed: Vec<Arc<PersistentQuery>>,
 }
 
-impl Change {
-    pub(crate) fn with_message(message: impl Into<String>) -> Change {
-        Change { message: message.into(), ..Change::default() }
+impl CatalogChange {
+    pub(crate) fn with_message(message: impl Into<String>) -> CatalogChange {
+        CatalogChange { message: message.into(), ..CatalogChange::default() }
     }
 
-    pub(crate) fn commit(self, catalog: &mut Catalog) -> Applied {
+    pub(crate) fn commit(self, catalog: &mut Catalog) -> AppliedCommand {
         let metastore = &mut catalog.metastore;
         if let Some(source) = self.put {
             if let Some(query) = self.started.as_ref().filter(|query| query.sink.is_some()) {
@@ -90,7 +90,7 @@ impl Change {
             catalog.paused.remove(&query.id);
         }
         catalog.paused.extend(self.paused.iter().map(|query| query.id.clone()));
-        let Change { message, warnings, started, terminated, paused, resumed, .. } = self;
-        Applied { message, warnings, started, terminated, paused, resumed }
+        let CatalogChange { message, warnings, started, terminated, paused, resumed, .. } = self;
+        AppliedCommand { message, warnings, started, terminated, paused, resumed }
     }
 }

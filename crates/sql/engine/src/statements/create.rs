@@ -6,27 +6,27 @@ use ottla_sql_formats::{FormatSpec, Part, property};
 use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Namespace, NoTypes, SqlError, SqlResult, is_system_column, parse_type, quoted};
 
-use super::change::{Change, StatementEnv};
+use super::change::{CatalogChange, StatementEnv};
 use super::upgrade;
-use super::with_clause::{WithClause, of_part};
+use super::with_clause::{WithClause, prefixed_property};
 use crate::analysis::QueryKind;
 use crate::command::{InferredSchemas, InferredSchema};
-use crate::persistent::{Identity, PersistentQuery};
-use crate::planner::context::{Context, channel, time_column};
+use crate::persistent::{QueryIdentity, PersistentQuery};
+use crate::planner::context::{Context, new_channel, time_column};
 use crate::properties::{KEY_FORMAT, Settings, VALUE_FORMAT, WRAP_SINGLES};
 use crate::source::Source;
-use crate::wording::{noun, refuse, title};
+use crate::wording::{lowercase_kind, reject_at, capitalized_kind};
 
-pub(crate) fn decide(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<Change> {
+pub(crate) fn plan_create(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<CatalogChange> {
     if let Some(needless) = check_name(&create.name, create.kind, create.or_replace, create.if_not_exists, situation)? {
         return Ok(needless);
     }
     if create.or_replace && create.is_source {
-        return Err(read_only(&create.name, create.kind));
+        return Err(read_only_error(&create.name, create.kind));
     }
-    let source = Arc::new(source(create, situation).map_err(|error| error.at(create.name.place))?);
+    let source = Arc::new(build_source(create, situation).map_err(|error| error.at(create.name.place))?);
     let mut change =
-        Change { place: create.name.place, put: Some(source.clone()), ..Change::with_message(format!("{} created", title(create.kind))) };
+        CatalogChange { place: create.name.place, put: Some(source.clone()), ..CatalogChange::with_message(format!("{} created", capitalized_kind(create.kind))) };
     if let Some(old) = situation.catalog.metastore.sources.get(&source.name) {
         upgrade::check_source(old, &source)?;
         if let Some(creating_query) = situation.catalog.creating_query(&source.name) {
@@ -34,7 +34,7 @@ pub(crate) fn decide(create: &CreateSource, situation: StatementEnv<'_>) -> SqlR
                 "Cannot replace {} without a query, because {} writes it. Use CREATE OR REPLACE … AS SELECT.",
                 source.name, creating_query.id
             );
-            return refuse(create.name.place, message);
+            return reject_at(create.name.place, message);
         }
     }
     if create.is_source && create.kind == SourceKind::Table {
@@ -44,7 +44,7 @@ pub(crate) fn decide(create: &CreateSource, situation: StatementEnv<'_>) -> SqlR
         let step = context.project(step, "Project", source.schema.key().cloned().collect(), &selects)?;
         let id = format!("CST_{}_{}", source.name.to_uppercase(), situation.catalog.next_number);
         change.message = format!("Created query with ID {id}");
-        let identity = Identity { id, statement: situation.statement, overrides: situation.overrides, is_insert: false };
+        let identity = QueryIdentity { id, statement: situation.statement, overrides: situation.overrides, is_insert: false };
         change.started = Some(Arc::new(PersistentQuery::new(identity, situation.settings, step, None)?));
         change.takes_number = true;
     }
@@ -58,33 +58,33 @@ pub(crate) fn check_name(
     or_replace: bool,
     if_not_exists: bool,
     situation: StatementEnv<'_>,
-) -> SqlResult<Option<Change>> {
+) -> SqlResult<Option<CatalogChange>> {
     let Some(old) = situation.catalog.metastore.sources.get(&name.name) else { return Ok(None) };
-    let taken = format!("A {} with the same name already exists", noun(old.kind));
+    let taken = format!("A {} with the same name already exists", lowercase_kind(old.kind));
     match (or_replace, if_not_exists) {
-        (true, _) if old.is_source => Err(read_only(name, kind)),
+        (true, _) if old.is_source => Err(read_only_error(name, kind)),
         (true, _) => Ok(None),
         (false, true) => {
-            let message = format!("Cannot add {} {}: {taken}.", noun(kind), quoted(&name.name));
-            Ok(Some(Change { is_no_op: true, warnings: vec![message.clone()], ..Change::with_message(message) }))
+            let message = format!("Cannot add {} {}: {taken}.", lowercase_kind(kind), quoted(&name.name));
+            Ok(Some(CatalogChange { is_no_op: true, warnings: vec![message.clone()], ..CatalogChange::with_message(message) }))
         }
-        (false, false) => refuse(name.place, format!("Cannot add {} '{}': {taken}", noun(kind), name.name)),
+        (false, false) => reject_at(name.place, format!("Cannot add {} '{}': {taken}", lowercase_kind(kind), name.name)),
     }
 }
 
-fn read_only(name: &Identifier, kind: SourceKind) -> SqlError {
-    SqlError::new(format!("Cannot add {0} '{1}': CREATE OR REPLACE is not supported on source {0}s.", noun(kind), name.name)).at(name.place)
+fn read_only_error(name: &Identifier, kind: SourceKind) -> SqlError {
+    SqlError::new(format!("Cannot add {0} '{1}': CREATE OR REPLACE is not supported on source {0}s.", lowercase_kind(kind), name.name)).at(name.place)
 }
 
 /// The format of `part` by the statement and the defaults, before the registry is asked.
-pub(crate) fn stated_format(create: &CreateSource, with: WithClause<'_>, part: Part, settings: &Settings) -> SqlResult<FormatSpec> {
+pub(crate) fn declared_format(create: &CreateSource, with: WithClause<'_>, part: Part, settings: &Settings) -> SqlResult<FormatSpec> {
     let default = if part == Part::Key { KEY_FORMAT } else { VALUE_FORMAT };
     let Some(format) = with.format(part)?.or(settings.format(default)) else {
-        let (name, config) = (of_part(part, "FORMAT"), default.name);
+        let (name, config) = (prefixed_property(part, "FORMAT"), default.name);
         let message = format!(
             "Statement is missing the '{name}' property from the WITH clause. Either provide one or set a default via the '{config}' config."
         );
-        return refuse(create.name.place, message);
+        return reject_at(create.name.place, message);
     };
     with.spec(part, FormatSpec::new(format), &create.name.name)
 }
@@ -94,7 +94,7 @@ pub(crate) fn required_topic<'a>(create: &CreateSource, with: WithClause<'a>) ->
         .ok_or_else(|| SqlError::new("Missing required property \"KAFKA_TOPIC\" which has no default value.").at(create.name.place))
 }
 
-pub(crate) fn stated_columns(create: &CreateSource) -> LogicalSchema {
+pub(crate) fn declared_columns(create: &CreateSource) -> LogicalSchema {
     let columns = create.elements.iter().map(|element| {
         let namespace = match &element.constraint {
             Some(Constraint::Key | Constraint::PrimaryKey) => Namespace::Key,
@@ -116,7 +116,7 @@ pub(crate) fn with_registered_name(spec: FormatSpec, facts: Option<&InferredSche
 }
 
 fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalSchema> {
-    let stated = stated_columns(create);
+    let stated = declared_columns(create);
     if facts.key.is_none() && facts.value.is_none() {
         return Ok(stated);
     }
@@ -134,12 +134,12 @@ fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalS
     Ok(LogicalSchema::new(columns))
 }
 
-fn source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<Source> {
+fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<Source> {
     let (settings, facts) = (situation.settings, situation.facts);
-    let with = WithClause::of_create(&create.properties, true)?;
+    let with = WithClause::from_create(&create.properties, true)?;
     let (topic, window, timestamp) = (required_topic(create, with)?, with.window()?, with.timestamp()?);
-    let key_format = with_registered_name(stated_format(create, with, Part::Key, settings)?, facts.key.as_ref());
-    let value_format = with_registered_name(stated_format(create, with, Part::Value, settings)?, facts.value.as_ref());
+    let key_format = with_registered_name(declared_format(create, with, Part::Key, settings)?, facts.key.as_ref());
+    let value_format = with_registered_name(declared_format(create, with, Part::Value, settings)?, facts.value.as_ref());
     let schema = columns(create, facts)?;
     if schema.columns.is_empty() {
         return Err(SqlError::new(
@@ -148,7 +148,7 @@ fn source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<Sourc
     }
     if let Some(column) = schema.columns.iter().find(|column| is_system_column(&column.name)) {
         let place = create.elements.iter().find(|element| element.name.name == column.name).map(|element| element.name.place);
-        return refuse(
+        return reject_at(
             place.unwrap_or_default(),
             format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name),
         );
@@ -181,9 +181,9 @@ fn source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<Sourc
         is_source: create.is_source,
         is_derived: false,
     };
-    channel(source.layout(), situation.registry)?;
+    new_channel(source.layout(), situation.registry)?;
     if keys == 0 && window.is_some() {
-        return refuse(with.place("WINDOW_TYPE"), "Windowed sources require a key column.");
+        return reject_at(with.place("WINDOW_TYPE"), "Windowed sources require a key column.");
     }
     Ok(source)
 }

@@ -6,12 +6,12 @@ use ottla_sql_language::ast::{Identifier, SourceKind};
 use ottla_sql_language::{Column, SqlResult, SqlType, is_system_column, quoted};
 use ottla_wire::internal::SharedSort;
 
-use super::change::{Change, StatementEnv};
+use super::change::{CatalogChange, StatementEnv};
 use crate::catalog::Catalog;
 use crate::persistent::PersistentQuery;
-use crate::planner::context::channel;
+use crate::planner::context::new_channel;
 use crate::source::Source;
-use crate::wording::{commas, noun, refuse, title};
+use crate::wording::{join_commas, lowercase_kind, reject_at, capitalized_kind};
 
 pub(crate) fn drop_source(
     kind: SourceKind,
@@ -19,33 +19,33 @@ pub(crate) fn drop_source(
     if_exists: bool,
     delete_topic: bool,
     catalog: &Catalog,
-) -> SqlResult<Change> {
+) -> SqlResult<CatalogChange> {
     let (metastore, place, name) = (&catalog.metastore, name.place, &name.name);
     let source = match metastore.sources.get(name) {
         Some(source) => source,
-        None if if_exists => return Ok(Change::with_message(format!("Source {} does not exist.", quoted(name)))),
-        None => return refuse(place, format!("{} {name} does not exist.{}", title(kind), metastore.did_you_mean(name, Some(kind)))),
+        None if if_exists => return Ok(CatalogChange::with_message(format!("Source {} does not exist.", quoted(name)))),
+        None => return reject_at(place, format!("{} {name} does not exist.{}", capitalized_kind(kind), metastore.did_you_mean(name, Some(kind)))),
     };
     if source.kind != kind {
-        return refuse(place, format!("Incompatible data source type is {}, but statement was DROP {}", noun(source.kind), noun(kind)));
+        return reject_at(place, format!("Incompatible data source type is {}, but statement was DROP {}", lowercase_kind(source.kind), lowercase_kind(kind)));
     }
     if delete_topic && source.is_source {
-        return refuse(place, format!("Cannot delete topic for read-only source: {name}"));
+        return reject_at(place, format!("Cannot delete topic for read-only source: {name}"));
     }
     let sharing =
-        commas(metastore.sources.values().filter(|other| other.topic == source.topic && other.name != *name).map(|other| &other.name));
+        join_commas(metastore.sources.values().filter(|other| other.topic == source.topic && other.name != *name).map(|other| &other.name));
     if delete_topic && !sharing.is_empty() {
-        return refuse(place, format!("Refusing to delete topic. Found other data sources ({sharing}) using topic {}", source.topic));
+        return reject_at(place, format!("Refusing to delete topic. Found other data sources ({sharing}) using topic {}", source.topic));
     }
     let inserts = |test: &dyn Fn(&PersistentQuery) -> bool| {
         let mut ids: Vec<_> = catalog.queries.values().filter(|query| query.is_insert && test(query)).map(|query| &query.id).collect();
         ids.shared_sort();
-        commas(ids)
+        join_commas(ids)
     };
     let readers = inserts(&|query| query.sources.iter().any(|read| read.name == *name));
     let writers = inserts(&|query| query.sink.as_ref().is_some_and(|sink| sink.name == *name));
     if !readers.is_empty() || !writers.is_empty() {
-        return refuse(
+        return reject_at(
             place,
             format!(
                 "Cannot drop {name}.\nThe following queries read from this source: [{readers}].\n\
@@ -53,80 +53,80 @@ pub(crate) fn drop_source(
             ),
         );
     }
-    let dependents = commas(metastore.dependents(name));
+    let dependents = join_commas(metastore.dependents(name));
     if !dependents.is_empty() {
         let uses = format!("The following streams and/or tables read from this source: [{dependents}].");
-        return refuse(place, format!("Cannot drop {name}.\n{uses}\nYou need to drop them before dropping {name}."));
+        return reject_at(place, format!("Cannot drop {name}.\n{uses}\nYou need to drop them before dropping {name}."));
     }
     let message = format!("Source {} (topic: {}) was dropped.", quoted(name), source.topic);
-    Ok(Change {
+    Ok(CatalogChange {
         dropped: Some(source.clone()),
         terminated: catalog.creating_query(name).cloned().into_iter().collect(),
         place,
-        ..Change::with_message(message)
+        ..CatalogChange::with_message(message)
     })
 }
 
-pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, SqlType)], situation: StatementEnv<'_>) -> SqlResult<Change> {
+pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, SqlType)], situation: StatementEnv<'_>) -> SqlResult<CatalogChange> {
     let (metastore, place, name) = (&situation.catalog.metastore, name.place, &name.name);
     let Some(old) = metastore.sources.get(name) else {
-        return refuse(place, format!("Source {name} does not exist.{}", metastore.did_you_mean(name, Some(kind))));
+        return reject_at(place, format!("Source {name} does not exist.{}", metastore.did_you_mean(name, Some(kind))));
     };
     if old.is_source {
-        return refuse(place, format!("Cannot alter {0} '{name}': ALTER operations are not supported on source {0}s.", noun(kind)));
+        return reject_at(place, format!("Cannot alter {0} '{name}': ALTER operations are not supported on source {0}s.", lowercase_kind(kind)));
     }
     if old.kind != kind {
-        return refuse(
+        return reject_at(
             place,
             format!("Incompatible data source type is {}, but statement was ALTER {}", old.kind.keyword(), kind.keyword()),
         );
     }
     if old.is_derived {
-        return refuse(place, "ALTER command is not supported for CREATE ... AS statements.");
+        return reject_at(place, "ALTER command is not supported for CREATE ... AS statements.");
     }
     let mut source = Source { statement: format!("{}\n{}", old.statement, situation.statement), ..Source::clone(old) };
     for (column, sql_type) in add {
         if source.schema.find(&column.name).is_some() {
-            return refuse(
+            return reject_at(
                 column.place,
                 format!("Cannot add column {} to schema. A column with the same name already exists.", quoted(&column.name)),
             );
         }
         if is_system_column(&column.name) {
-            return refuse(column.place, format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name));
+            return reject_at(column.place, format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name));
         }
         source.schema.columns.push(Column::value(column.name.clone(), sql_type.clone()));
     }
     if !source.value_format.is_unwrapped() {
         source.value_format.wrapping = None;
     }
-    channel(source.layout(), situation.registry).map_err(|error| error.at(place))?;
-    Ok(Change { put: Some(Arc::new(source)), ..Change::with_message(format!("{} {name} altered.", title(kind))) })
+    new_channel(source.layout(), situation.registry).map_err(|error| error.at(place))?;
+    Ok(CatalogChange { put: Some(Arc::new(source)), ..CatalogChange::with_message(format!("{} {name} altered.", capitalized_kind(kind))) })
 }
 
-pub(crate) fn create_type(name: &Identifier, sql_type: &SqlType, if_not_exists: bool, catalog: &Catalog) -> SqlResult<Change> {
+pub(crate) fn create_type(name: &Identifier, sql_type: &SqlType, if_not_exists: bool, catalog: &Catalog) -> SqlResult<CatalogChange> {
     let (place, name) = (name.place, &name.name);
     match catalog.metastore.types.get(name) {
-        Some(old) if if_not_exists => Ok(Change::with_message(format!("{name} is already registered with type {old}"))),
-        Some(old) => refuse(place, format!("Cannot register custom type '{name}' since it is already registered with type: {old}")),
+        Some(old) if if_not_exists => Ok(CatalogChange::with_message(format!("{name} is already registered with type {old}"))),
+        Some(old) => reject_at(place, format!("Cannot register custom type '{name}' since it is already registered with type: {old}")),
         None => {
             let message = format!("Registered custom type with name '{name}' and SQL type {sql_type}");
-            Ok(Change { custom_type: Some((name.clone(), Some(sql_type.clone()))), ..Change::with_message(message) })
+            Ok(CatalogChange { custom_type: Some((name.clone(), Some(sql_type.clone()))), ..CatalogChange::with_message(message) })
         }
     }
 }
 
-pub(crate) fn drop_type(name: &Identifier, if_exists: bool, catalog: &Catalog) -> SqlResult<Change> {
+pub(crate) fn drop_type(name: &Identifier, if_exists: bool, catalog: &Catalog) -> SqlResult<CatalogChange> {
     let (place, name) = (name.place, &name.name);
     match catalog.metastore.types.contains_key(name) {
-        true => Ok(Change { custom_type: Some((name.clone(), None)), ..Change::with_message(format!("Dropped type '{name}'")) }),
-        false if if_exists => Ok(Change::with_message(format!("Type '{name}' does not exist"))),
-        false => refuse(place, format!("Type {name} does not exist.")),
+        true => Ok(CatalogChange { custom_type: Some((name.clone(), None)), ..CatalogChange::with_message(format!("Dropped type '{name}'")) }),
+        false if if_exists => Ok(CatalogChange::with_message(format!("Type '{name}' does not exist"))),
+        false => reject_at(place, format!("Type {name} does not exist.")),
     }
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Control {
+pub(crate) enum QueryAction {
     Terminate,
     Pause,
     Resume,
@@ -134,19 +134,19 @@ pub(crate) enum Control {
 
 /// Terminates, pauses or resumes one query, or all if `id` is `None`. A SOURCE TABLE's query ends
 /// only with its table.
-pub(crate) fn control(control: Control, id: Option<&Identifier>, catalog: &Catalog) -> SqlResult<Change> {
-    let is_protected = |query: &PersistentQuery| control == Control::Terminate && query.sink.is_none();
+pub(crate) fn control_queries(control: QueryAction, id: Option<&Identifier>, catalog: &Catalog) -> SqlResult<CatalogChange> {
+    let is_protected = |query: &PersistentQuery| control == QueryAction::Terminate && query.sink.is_none();
     let queries = match id.map(|id| (id, catalog.query(&id.name))) {
         None => catalog.queries.values().filter(|query| !is_protected(query)).cloned().collect(),
-        Some((id, None)) => return refuse(id.place, format!("Unknown queryId: {}", id.name)),
+        Some((id, None)) => return reject_at(id.place, format!("Unknown queryId: {}", id.name)),
         Some((id, Some(query))) if is_protected(query) => {
-            return refuse(id.place, format!("Cannot terminate query '{}' because it is linked to a source table.", query.id));
+            return reject_at(id.place, format!("Cannot terminate query '{}' because it is linked to a source table.", query.id));
         }
         Some((_, Some(query))) => vec![query.clone()],
     };
     Ok(match control {
-        Control::Terminate => Change { terminated: queries, ..Change::with_message("Query terminated.") },
-        Control::Pause => Change { paused: queries, ..Change::with_message("Query paused.") },
-        Control::Resume => Change { resumed: queries, ..Change::with_message("Query resumed.") },
+        QueryAction::Terminate => CatalogChange { terminated: queries, ..CatalogChange::with_message("Query terminated.") },
+        QueryAction::Pause => CatalogChange { paused: queries, ..CatalogChange::with_message("Query paused.") },
+        QueryAction::Resume => CatalogChange { resumed: queries, ..CatalogChange::with_message("Query resumed.") },
     })
 }

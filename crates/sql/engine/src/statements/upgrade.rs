@@ -5,7 +5,7 @@ use ottla_sql_language::{Column, Name, SqlError, SqlResult, quoted};
 
 use crate::source::Source;
 use crate::step::{Aggregation, Channel, JoinStrategy, Op, Step};
-use crate::wording::commas;
+use crate::wording::join_commas;
 
 /// A source may only get more columns at the end of its value.
 pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
@@ -15,7 +15,7 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
         format!("{} (key {}{window}, value {})", source.topic, format_text(&source.key_format), format_text(&source.value_format))
     };
     let time = |source: &Source| {
-        source.timestamp.as_ref().map_or("none".to_owned(), |time| commas([&*time.column].into_iter().chain(time.format.as_deref())))
+        source.timestamp.as_ref().map_or("none".to_owned(), |time| join_commas([&*time.column].into_iter().chain(time.format.as_deref())))
     };
     let issue = |what: &str, old: &str, new_text: &str| {
         format!("DataSource '{}' has {what} = {old} which is not upgradeable to {new_text}", quoted(&new.name))
@@ -27,19 +27,19 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
     ];
     let mut issues: Vec<_> = pairs.iter().filter(|(_, old, new)| old != new).map(|(what, old, new)| issue(what, old, new)).collect();
 
-    let keys = lost(old.schema.key(), new.schema.key());
-    let others = [lost(old.schema.value(), new.schema.value()), lost(old.schema.headers(), new.schema.headers())].concat();
+    let keys = mismatched_columns(old.schema.key(), new.schema.key());
+    let others = [mismatched_columns(old.schema.value(), new.schema.value()), mismatched_columns(old.schema.headers(), new.schema.headers())].concat();
     let reason = if !keys.is_empty() || old.schema.key().count() != new.schema.key().count() {
-        Some(format!("Key columns must be identical. The following key columns are changed, missing or reordered: [{}]", commas(keys)))
+        Some(format!("Key columns must be identical. The following key columns are changed, missing or reordered: [{}]", join_commas(keys)))
     } else {
-        (!others.is_empty()).then(|| format!("The following columns are changed, missing or reordered: [{}]", commas(others)))
+        (!others.is_empty()).then(|| format!("The following columns are changed, missing or reordered: [{}]", join_commas(others)))
     };
     issues.extend(reason.map(|reason| format!("{}. ({reason})", issue("schema", &old.schema.to_string(), &new.schema.to_string()))));
     if issues.is_empty() { Ok(()) } else { Err(SqlError::new(format!("Cannot upgrade data source: {}", issues.join("\n\tAND ")))) }
 }
 
 /// The columns of `old` that `new` does not have in the same position.
-pub(crate) fn lost<'a>(old: impl Iterator<Item = &'a Column>, mut new: impl Iterator<Item = &'a Column>) -> Vec<&'a Column> {
+pub(crate) fn mismatched_columns<'a>(old: impl Iterator<Item = &'a Column>, mut new: impl Iterator<Item = &'a Column>) -> Vec<&'a Column> {
     old.filter(|column| new.next() != Some(*column)).collect()
 }
 
@@ -50,7 +50,7 @@ fn format_text(spec: &FormatSpec) -> String {
 
 /// A query may change its filters and projections. Its sources, keys and state stay as they are.
 pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
-    let (old, new) = (fixed(old), fixed(new));
+    let (old, new) = (last_immutable_step(old), last_immutable_step(new));
     let unsupported = match &old.op {
         Op::Join(joining) => Some(match joining.how {
             JoinStrategy::Streams { .. } => "StreamStreamJoin",
@@ -73,14 +73,14 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
     };
     match (&old.op, &new.op) {
         (Op::Read(a), Op::Read(b)) => {
-            let step = format!("{}Source", crate::wording::title(a.source.kind));
+            let step = format!("{}Source", crate::wording::capitalized_kind(a.source.kind));
             must_match(&step, "topicName", a.source.topic.clone(), b.source.topic.clone())?;
-            let formats = |source: &Source| commas([format_text(&source.key_format), format_text(&source.value_format)]);
+            let formats = |source: &Source| join_commas([format_text(&source.key_format), format_text(&source.value_format)]);
             must_match(&step, "formats", formats(&a.source), formats(&b.source))?;
             must_match(&step, "timestampColumn", format!("{:?}", a.source.timestamp), format!("{:?}", b.source.timestamp))?;
         }
         (Op::Rekey(a), Op::Rekey(b)) => {
-            let [a, b] = [a, b].map(|parts| commas(parts.iter().map(|part| &part.term.expression)));
+            let [a, b] = [a, b].map(|parts| join_commas(parts.iter().map(|part| &part.term.expression)));
             must_match("StreamSelectKey", "keyExpressions", a, b)?;
         }
         (Op::Materialize(a), Op::Materialize(b)) => {
@@ -92,9 +92,9 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
         }
         (Op::Repartition(a), Op::Repartition(b)) => must_match("Repartition", "columns", row_text(a), row_text(b))?,
         (Op::Aggregate(a), Op::Aggregate(b)) if b.window.is_none() => {
-            let kept = |each: &Aggregation| commas(each.store.layout.schema.value().take(each.kept.len()));
-            let calls = |each: &Aggregation| commas(each.calls.iter().map(|(call, _)| call));
-            let by = |each: &Aggregation| commas(each.by.iter().map(|term| &term.expression));
+            let kept = |each: &Aggregation| join_commas(each.store.layout.schema.value().take(each.kept.len()));
+            let calls = |each: &Aggregation| join_commas(each.calls.iter().map(|(call, _)| call));
+            let by = |each: &Aggregation| join_commas(each.by.iter().map(|term| &term.expression));
             must_match("StreamAggregate", "columns not part of aggregate", kept(a), kept(b))?;
             must_match("StreamAggregate", "aggregate functions", calls(a), calls(b))?;
             must_match("StreamGroupBy", "group by clause", by(a), by(b))?;
@@ -120,7 +120,7 @@ pub(crate) fn stored_columns(step: &Step) -> Option<Vec<Name>> {
 }
 
 /// The last step that an upgrade cannot change. The store of a join's result goes with its join.
-fn fixed(step: &Step) -> &Step {
+fn last_immutable_step(step: &Step) -> &Step {
     let step = step.origin();
     match step.inputs.first().map(Step::origin) {
         Some(join) if matches!((&step.op, &join.op), (Op::Materialize(_), Op::Join(_))) => join,
@@ -129,5 +129,5 @@ fn fixed(step: &Step) -> &Step {
 }
 
 fn row_text(channel: &Channel) -> String {
-    commas(channel.layout.schema.value())
+    join_commas(channel.layout.schema.value())
 }

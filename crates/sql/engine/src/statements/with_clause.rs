@@ -6,11 +6,11 @@ use ottla_sql_language::ast::{Properties, Property};
 use ottla_sql_language::{Name, Span, SqlError, SqlResult, Value, literal_text, parse_expression};
 
 use crate::analysis::scope::column_name;
-use crate::properties::flag;
+use crate::properties::parse_bool;
 use crate::source::{TimestampColumn, WindowInfo, WindowType};
-use crate::wording::{commas, refuse};
+use crate::wording::{join_commas, reject_at};
 
-const COMMON: [&str; 20] = [
+const COMMON_PROPERTIES: [&str; 20] = [
     "KAFKA_TOPIC",
     "PARTITIONS",
     "REPLICAS",
@@ -34,28 +34,28 @@ const COMMON: [&str; 20] = [
 ];
 
 /// The properties that are not allowed with AS SELECT.
-const DECLARED: [&str; 4] = ["WINDOW_TYPE", "WINDOW_SIZE", "SOURCE_CONNECTOR", "SOURCED_BY_CONNECTOR"];
+const DECLARATION_ONLY_PROPERTIES: [&str; 4] = ["WINDOW_TYPE", "WINDOW_SIZE", "SOURCE_CONNECTOR", "SOURCED_BY_CONNECTOR"];
 
 #[derive(Clone, Copy)]
 pub(crate) struct WithClause<'a>(&'a Properties);
 
 /// `KEY_` or `VALUE_` and the rest of a property's name.
-pub(crate) fn of_part(part: Part, rest: &str) -> String {
+pub(crate) fn prefixed_property(part: Part, rest: &str) -> String {
     format!("{}_{rest}", if part == Part::Key { "KEY" } else { "VALUE" })
 }
 
 impl<'a> WithClause<'a> {
     /// The clause of a CREATE, which `is_declared` unless it has AS SELECT.
-    pub(crate) fn of_create(properties: &'a Properties, is_declared: bool) -> SqlResult<WithClause<'a>> {
-        let with = WithClause::allowing(properties, |name| COMMON.contains(&name) || (is_declared && DECLARED.contains(&name)))?;
+    pub(crate) fn from_create(properties: &'a Properties, is_declared: bool) -> SqlResult<WithClause<'a>> {
+        let with = WithClause::with_allowlist(properties, |name| COMMON_PROPERTIES.contains(&name) || (is_declared && DECLARATION_ONLY_PROPERTIES.contains(&name)))?;
         if let Some(other) = ["KEY_FORMAT", "VALUE_FORMAT"].into_iter().find(|other| with.has(other) && with.has("FORMAT")) {
             let advice = "Either use just 'FORMAT', or use 'KEY_FORMAT' and 'VALUE_FORMAT'.";
             let message =
                 format!("Cannot supply both '{other}' and 'FORMAT' properties, as 'FORMAT' sets both key and value formats. {advice}");
-            return refuse(with.place(other), message);
+            return reject_at(with.place(other), message);
         }
         if with.has("VALUE_AVRO_SCHEMA_FULL_NAME") && with.has("VALUE_SCHEMA_FULL_NAME") {
-            return refuse(
+            return reject_at(
                 with.place("VALUE_AVRO_SCHEMA_FULL_NAME"),
                 "Cannot supply both 'VALUE_AVRO_SCHEMA_FULL_NAME' and 'VALUE_SCHEMA_FULL_NAME' properties. Please only set 'VALUE_SCHEMA_FULL_NAME'.",
             );
@@ -63,12 +63,12 @@ impl<'a> WithClause<'a> {
         Ok(with)
     }
 
-    pub(crate) fn allowing(properties: &'a Properties, is_known: impl Fn(&str) -> bool) -> SqlResult<WithClause<'a>> {
+    pub(crate) fn with_allowlist(properties: &'a Properties, is_known: impl Fn(&str) -> bool) -> SqlResult<WithClause<'a>> {
         let unknown: Vec<_> = properties.0.iter().filter(|property| !is_known(&property.name)).collect();
         match unknown.first() {
-            Some(first) => refuse(
+            Some(first) => reject_at(
                 first.at.0,
-                format!("Invalid config variable(s) in the WITH clause: {}", commas(unknown.iter().map(|each| &each.name))),
+                format!("Invalid config variable(s) in the WITH clause: {}", join_commas(unknown.iter().map(|each| &each.name))),
             ),
             None => Ok(WithClause(properties)),
         }
@@ -83,7 +83,7 @@ impl<'a> WithClause<'a> {
     }
 
     /// Whether the statement is DESCRIBE output, with inferred properties spelled out.
-    pub(crate) fn is_as_described(self) -> bool {
+    pub(crate) fn is_describe_output(self) -> bool {
         self.has("CLEANUP_POLICY")
     }
 
@@ -121,7 +121,7 @@ impl<'a> WithClause<'a> {
 
     pub(crate) fn wraps(self) -> SqlResult<Option<bool>> {
         const NAME: &str = "WRAP_SINGLE_VALUE";
-        let read = |value: &Value| value.as_bool().or_else(|| flag(value.as_str()?));
+        let read = |value: &Value| value.as_bool().or_else(|| parse_bool(value.as_str()?));
         self.get(NAME)
             .map(|property| read(&property.value).ok_or_else(|| self.invalid(NAME, "Expected value to be either true or false")))
             .transpose()
@@ -136,7 +136,7 @@ impl<'a> WithClause<'a> {
 
     /// The property that names the format of `part`.
     pub(crate) fn format_property(self, part: Part) -> String {
-        if self.has("FORMAT") { "FORMAT".to_owned() } else { of_part(part, "FORMAT") }
+        if self.has("FORMAT") { "FORMAT".to_owned() } else { prefixed_property(part, "FORMAT") }
     }
 
     pub(crate) fn format(self, part: Part) -> SqlResult<Option<Format>> {
@@ -146,7 +146,7 @@ impl<'a> WithClause<'a> {
 
     pub(crate) fn schema_name(self, part: Part) -> SqlResult<Option<&'a str>> {
         let old = if part == Part::Value { self.text("VALUE_AVRO_SCHEMA_FULL_NAME")? } else { None };
-        Ok(old.or(self.text(&of_part(part, "SCHEMA_FULL_NAME"))?))
+        Ok(old.or(self.text(&prefixed_property(part, "SCHEMA_FULL_NAME"))?))
     }
 
     /// Adds what the clause says about `part` of the source `name` to `spec`.
@@ -156,7 +156,7 @@ impl<'a> WithClause<'a> {
         if let Some(full_name) = self.schema_name(part)?.map(str::to_owned).or(default_name) {
             spec = spec.with(property::FULL_SCHEMA_NAME, full_name);
         }
-        let delimiter_name = of_part(part, "DELIMITER");
+        let delimiter_name = prefixed_property(part, "DELIMITER");
         if let Some(delimiter) = self.text(&delimiter_name)? {
             parse_delimiter(delimiter).map_err(|error| self.unreadable(&delimiter_name, error))?;
             spec = spec.with(property::DELIMITER, delimiter);
@@ -164,24 +164,24 @@ impl<'a> WithClause<'a> {
         if format == Format::Protobuf {
             spec = spec.with(property::UNWRAP_PRIMITIVES, "true");
         }
-        let nullable_name = of_part(part, "PROTOBUF_NULLABLE_REPRESENTATION");
+        let nullable_name = prefixed_property(part, "PROTOBUF_NULLABLE_REPRESENTATION");
         if let Some(representation) = self.text(&nullable_name)?.map(str::to_ascii_lowercase) {
             if !matches!(&*representation, "optional" | "wrapper") {
                 return Err(self.invalid(&nullable_name, "String must be one of: OPTIONAL, WRAPPER, null"));
             }
             if !matches!(format, Format::Protobuf | Format::ProtobufNoSr) {
-                return refuse(self.place(&nullable_name), format!("Property {nullable_name} can only be enabled with protobuf format"));
+                return reject_at(self.place(&nullable_name), format!("Property {nullable_name} can only be enabled with protobuf format"));
             }
             spec = spec.with(property::NULLABLE_REPRESENTATION, representation);
         }
-        let id_name = of_part(part, "SCHEMA_ID");
+        let id_name = prefixed_property(part, "SCHEMA_ID");
         if let Some(id) = self.number::<i32>(&id_name, 0)? {
             if !format.uses_registry() {
                 let message = format!(
                     "{} should support schema inference when {id_name} is provided. Current format is {format}.",
-                    of_part(part, "FORMAT")
+                    prefixed_property(part, "FORMAT")
                 );
-                return refuse(self.place(&id_name), message);
+                return reject_at(self.place(&id_name), message);
             }
             spec = spec.with(property::SCHEMA_ID, id.to_string());
         }
@@ -192,7 +192,7 @@ impl<'a> WithClause<'a> {
     pub(crate) fn timestamp(self) -> SqlResult<Option<TimestampColumn>> {
         let format = self.text("TIMESTAMP_FORMAT")?.map(str::to_owned);
         if let Some(Err(failure)) = format.as_deref().map(TimestampFormat::new) {
-            return refuse(
+            return reject_at(
                 self.place("TIMESTAMP_FORMAT"),
                 format!("Invalid datetime format for config:TIMESTAMP_FORMAT, reason:{failure}"),
             );
@@ -200,7 +200,7 @@ impl<'a> WithClause<'a> {
         let Some(text) = self.text("TIMESTAMP")? else {
             return match format {
                 Some(_) => {
-                    refuse(self.place("TIMESTAMP_FORMAT"), "TIMESTAMP_FORMAT needs TIMESTAMP, which names the column that has this format.")
+                    reject_at(self.place("TIMESTAMP_FORMAT"), "TIMESTAMP_FORMAT needs TIMESTAMP, which names the column that has this format.")
                 }
                 None => Ok(None),
             };
@@ -217,19 +217,19 @@ impl<'a> WithClause<'a> {
             found.ok_or_else(|| self.invalid("WINDOW_TYPE", "String must be one of: SESSION, HOPPING, TUMBLING, null"))
         };
         let size = |text: &str| {
-            duration(text).map_err(|reason| {
+            parse_duration_ms(text).map_err(|reason| {
                 self.unreadable("WINDOW_SIZE", format!("Invalid duration: '{text}'. {reason}\nExample valid value: '10 SECONDS'"))
             })
         };
         match (self.text("WINDOW_TYPE")?.map(kind).transpose()?, self.text("WINDOW_SIZE")?.map(size).transpose()?) {
             (Some(WindowType::Session), Some(_)) => {
-                refuse(self.place("WINDOW_SIZE"), "'WINDOW_SIZE' should not be set for SESSION windows.")
+                reject_at(self.place("WINDOW_SIZE"), "'WINDOW_SIZE' should not be set for SESSION windows.")
             }
-            (None, Some(_)) => refuse(
+            (None, Some(_)) => reject_at(
                 self.place("WINDOW_SIZE"),
                 "'WINDOW_SIZE' should not be set for SESSION windows. It needs a WINDOW_TYPE of HOPPING or TUMBLING.",
             ),
-            (Some(kind), None) if kind != WindowType::Session => refuse(
+            (Some(kind), None) if kind != WindowType::Session => reject_at(
                 self.place("WINDOW_TYPE"),
                 format!("{kind} windows require 'WINDOW_SIZE' to be provided in the WITH clause. For example: 'WINDOW_SIZE'='10 SECONDS'"),
             ),
@@ -239,7 +239,7 @@ impl<'a> WithClause<'a> {
 }
 
 /// Reads milliseconds from a text such as `10 SECONDS`.
-fn duration(text: &str) -> Result<i64, String> {
+fn parse_duration_ms(text: &str) -> Result<i64, String> {
     let parts: Vec<_> = text.split_whitespace().collect();
     let [amount, unit] = parts[..] else { return Err(format!("Expected 2 tokens, got: {}", parts.len())) };
     let amount: i64 = amount.parse().map_err(|_| format!("Not numeric: '{amount}'"))?;

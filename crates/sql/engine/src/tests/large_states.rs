@@ -1,11 +1,11 @@
 //! Aggregates whose states grow: what they count, and what happens when a record is full.
 
-use super::rig::Rig;
+use super::rig::TestEngine;
 
 const LIMIT: usize = 40_000;
 
-fn rig(query: &str) -> Rig {
-    let mut rig = Rig::with("CREATE STREAM j (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='j', PARTITIONS=1, VALUE_FORMAT='JSON');");
+fn rig(query: &str) -> TestEngine {
+    let mut rig = TestEngine::from_sql("CREATE STREAM j (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='j', PARTITIONS=1, VALUE_FORMAT='JSON');");
     rig.session.insert("max.request.size".into(), LIMIT.to_string());
     rig.run(query);
     rig

@@ -2,14 +2,14 @@
 
 use proptest::prelude::*;
 
-use super::rig::Rig;
+use super::rig::TestEngine;
 
 const EVENTS: &str =
     "CREATE STREAM e (id STRING KEY, k STRING, n INT) WITH (KAFKA_TOPIC='e', PARTITIONS=1, KEY_FORMAT='KAFKA', VALUE_FORMAT='DELIMITED');";
 
 #[test]
 fn a_pull_query_applies_having_and_the_projection_and_names_its_keys() {
-    let rig = Rig::with(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) * 10 AS n FROM e GROUP BY k HAVING SUM(n) > 1;"));
+    let rig = TestEngine::from_sql(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) * 10 AS n FROM e GROUP BY k HAVING SUM(n) > 1;"));
     let mut run = rig.start_on("O", 3);
     run.send("e _=a,1@5 _=b,2@6 _=c,3@7");
     let pull = rig.pull("SELECT k, n, ROWTIME FROM o WHERE k IN ('a', 'b', 'b', 'z')");
@@ -22,7 +22,7 @@ fn a_pull_query_applies_having_and_the_projection_and_names_its_keys() {
 
 #[test]
 fn externally_partitioned_key_is_looked_up_in_all_partitions() {
-    let rig = Rig::with("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, FORMAT='DELIMITED');");
+    let rig = TestEngine::from_sql("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, FORMAT='DELIMITED');");
     let (mut run, pull) = (rig.start("T"), rig.pull("SELECT * FROM t WHERE id = 'a'"));
     run.send("t a=1 b=2");
     assert_eq!((pull.keys(), run.pull(&pull)), (None, vec!["['a', 1]".to_owned()]));
@@ -30,7 +30,7 @@ fn externally_partitioned_key_is_looked_up_in_all_partitions() {
 
 #[test]
 fn a_condition_with_very_many_alternatives_is_a_scan() {
-    let rig = Rig::with(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) n FROM e GROUP BY k;"));
+    let rig = TestEngine::from_sql(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) n FROM e GROUP BY k;"));
     let condition = vec!["(k = 'a' OR k = 'b')"; 40].join(" AND ");
     assert!(rig.pull(&format!("SELECT * FROM o WHERE {condition}")).explain().execution_plan.contains("TABLE_SCAN"));
 }
@@ -38,7 +38,7 @@ fn a_condition_with_very_many_alternatives_is_a_scan() {
 #[test]
 fn comparing_a_time_column_with_an_invalid_string_is_rejected() {
     let rig =
-        Rig::with("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, seen TIMESTAMP) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='JSON');");
+        TestEngine::from_sql("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, seen TIMESTAMP) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='JSON');");
     let refusal = |rest: &str| {
         let statement = rig.engine.parse(&format!("SELECT * FROM t WHERE {rest};")).unwrap();
         let ottla_sql_language::ast::Statement::Query(query) = statement else { panic!("{rest}") };
@@ -69,9 +69,9 @@ fn condition(windowed: bool) -> impl Strategy<Value = String> {
 }
 
 #[test]
-fn a_look_up_finds_what_a_scan_finds() {
+fn key_lookup_matches_table_scan() {
     for window in ["", "WINDOW HOPPING (SIZE 20 MILLISECONDS, ADVANCE BY 10 MILLISECONDS)", "WINDOW SESSION (5 MILLISECONDS)"] {
-        let rig = Rig::with(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) n FROM e {window} GROUP BY k;"));
+        let rig = TestEngine::from_sql(&format!("{EVENTS} CREATE TABLE o AS SELECT k, SUM(n) n FROM e {window} GROUP BY k;"));
         let mut run = rig.start_on("O", 2);
         run.send("e _=a,10@0 _=b,20@10 _=a,10@20 _=bb,30@20 _=é,5@30 _=b,1@30");
         let mut runner = proptest::test_runner::TestRunner::deterministic();

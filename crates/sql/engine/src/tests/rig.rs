@@ -12,7 +12,7 @@ use ottla_wire::internal::sync::Mutex;
 
 use crate::processing_log::row_text;
 use crate::{
-    Applied, Command, Engine, FinalRows, Incident, MemoryTopics, OutputRow, ProcessingLog, Properties, PullQuery, Select, TransientQuery,
+    AppliedCommand, Command, Engine, FinalRows, Incident, MemoryTopics, OutputRow, ProcessingLog, Properties, PullQuery, Select, TransientQuery,
 };
 
 /// A mock registry that can reject a subject's schemas or be unavailable.
@@ -49,7 +49,7 @@ impl SchemaRegistry for Registry {
     }
 }
 
-pub(super) struct Rig {
+pub(super) struct TestEngine {
     pub(super) engine: Engine,
     pub(super) topics: MemoryTopics,
     pub(super) registry: Arc<Registry>,
@@ -57,11 +57,11 @@ pub(super) struct Rig {
     pub(super) commands: Vec<Command>,
 }
 
-impl Rig {
-    pub(super) fn with(script: &str) -> Rig {
+impl TestEngine {
+    pub(super) fn from_sql(script: &str) -> TestEngine {
         let registry = Arc::new(Registry::default());
         let engine = Engine::new(&Properties::new(), Some(registry.clone())).unwrap();
-        let mut rig = Rig { engine, topics: MemoryTopics::default(), registry, session: Properties::new(), commands: Vec::new() };
+        let mut rig = TestEngine { engine, topics: MemoryTopics::default(), registry, session: Properties::new(), commands: Vec::new() };
         rig.run(script);
         rig
     }
@@ -76,30 +76,30 @@ impl Rig {
         }
     }
 
-    pub(super) fn execute(&mut self, text: &str) -> SqlResult<Applied> {
+    pub(super) fn execute(&mut self, text: &str) -> SqlResult<AppliedCommand> {
         let statement = self.engine.parse(text)?;
         let command = self.engine.plan(&statement, text, &self.session, &self.topics)?.command;
         self.engine.execute(&statement, text, &self.session, &self.topics).inspect(|_| self.commands.push(command))
     }
 
     #[track_caller]
-    pub(super) fn refuses(&mut self, text: &str, reason: &str) {
+    pub(super) fn assert_rejects(&mut self, text: &str, reason: &str) {
         let error = self.execute(text).err().unwrap_or_else(|| panic!("{text} was taken"));
         assert!(error.message.contains(reason), "{text}: {error}");
     }
 
     /// Starts the query that makes the source `name`.
-    pub(super) fn start(&self, name: &str) -> Run {
+    pub(super) fn start(&self, name: &str) -> QueryRun {
         self.start_on(name, 1)
     }
 
-    pub(super) fn start_on(&self, name: &str, partitions: usize) -> Run {
+    pub(super) fn start_on(&self, name: &str, partitions: usize) -> QueryRun {
         let query = self.engine.queries().find(|query| &*query.sink.as_ref().unwrap_or(&query.sources[0]).name == name).unwrap();
-        let (incidents, log) = log();
+        let (incidents, log) = capturing_log();
         let driver = TestDriver::named(&query.application_id, |app| query.build(app, &log)).unwrap().partitions(partitions);
         let driver = driver.property("deserialization.exception.handler", &query.streams_properties()["deserialization.exception.handler"]);
         let sink = query.sink.as_ref().map(|sink| sink.topic.clone()).unwrap_or_default();
-        Run { driver, sink, has_windows: query.sink.as_ref().is_some_and(|sink| sink.window.is_some()), read: HashMap::new(), incidents }
+        QueryRun { driver, sink, has_windows: query.sink.as_ref().is_some_and(|sink| sink.window.is_some()), read: HashMap::new(), incidents }
     }
 
     pub(super) fn query(&self, select: &str) -> Box<Query> {
@@ -135,7 +135,7 @@ impl Rig {
     }
 }
 
-pub(super) fn log() -> (Arc<Mutex<Vec<Incident>>>, ProcessingLog) {
+pub(super) fn capturing_log() -> (Arc<Mutex<Vec<Incident>>>, ProcessingLog) {
     let incidents = Arc::new(Mutex::new(Vec::new()));
     (incidents.clone(), Arc::new(move |incident| incidents.lock().push(incident)))
 }
@@ -143,7 +143,7 @@ pub(super) fn log() -> (Arc<Mutex<Vec<Incident>>>, ProcessingLog) {
 fn rows(query: &TransientQuery, records: &[&str]) -> Vec<OutputRow> {
     let rows = Arc::new(Mutex::new(Vec::new()));
     let taken = rows.clone();
-    let mut driver = TestDriver::new(|app| query.build(app, &log().1, Arc::new(move |row| taken.lock().push(row))));
+    let mut driver = TestDriver::new(|app| query.build(app, &capturing_log().1, Arc::new(move |row| taken.lock().push(row))));
     records.iter().for_each(|records| pipe(&mut driver, records));
     driver.end_input();
     rows.lock().clone()
@@ -160,7 +160,7 @@ fn pipe(driver: &mut TestDriver, records: &str) {
     }
 }
 
-pub(super) struct Run {
+pub(super) struct QueryRun {
     pub(super) driver: TestDriver,
     sink: String,
     has_windows: bool,
@@ -168,7 +168,7 @@ pub(super) struct Run {
     incidents: Arc<Mutex<Vec<Incident>>>,
 }
 
-impl Run {
+impl QueryRun {
     /// Sends records, and returns what the query has written for them.
     pub(super) fn send(&mut self, records: &str) -> Vec<String> {
         pipe(&mut self.driver, records);
@@ -189,7 +189,7 @@ impl Run {
 
     /// The rows of a pull query, sorted.
     pub(super) fn pull(&mut self, pull: &PullQuery) -> Vec<String> {
-        let mut found = pull.rows(self.driver.store(pull.typed_store()).unwrap(), &log().1);
+        let mut found = pull.rows(self.driver.store(pull.typed_store()).unwrap(), &capturing_log().1);
         let mut rows: Vec<_> = std::iter::from_fn(|| found.step(None)).filter_map(Result::unwrap).map(|row| row_text(&row)).collect();
         rows.shared_sort();
         rows

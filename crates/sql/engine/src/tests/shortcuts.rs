@@ -7,8 +7,8 @@ use ottla_sql_functions::Budget;
 use ottla_streams::{Bytes, Counters, RawRecord, RecordHeader, TestDriver};
 use ottla_wire::common::random::Random;
 
-use super::rig::{Rig, log};
-use crate::run::shortcut::Shortcut;
+use super::rig::{TestEngine, capturing_log};
+use crate::run::shortcut::JsonFastPath;
 use crate::{Incident, PersistentQuery};
 
 const COLUMNS: &str = "n INT, big BIGINT, s STRING, ok BOOLEAN, d DOUBLE, m DECIMAL(4,1), words ARRAY<STRING>, t BIGINT";
@@ -106,8 +106,8 @@ struct Outcome {
     error: Option<String>,
 }
 
-fn outcome(query: &PersistentQuery, has_shortcut: bool, seed: u64) -> Outcome {
-    let (incidents, log) = log();
+fn run_query(query: &PersistentQuery, has_shortcut: bool, seed: u64) -> Outcome {
+    let (incidents, log) = capturing_log();
     let driver = TestDriver::new(|app| if has_shortcut { query.build(app, &log) } else { drop(query.build_operators(app, &log)) });
     let mut driver = driver.partitions(3).property("errors.dead.letter.queue.topic.name", "dead");
     for stage in ["deserialization", "processing"] {
@@ -120,12 +120,12 @@ fn outcome(query: &PersistentQuery, has_shortcut: bool, seed: u64) -> Outcome {
     Outcome { results, dead_letters, incidents, counters: driver.counters(), error }
 }
 
-fn rig((columns, properties): (&str, &str)) -> Rig {
-    Rig::with(&format!("CREATE STREAM i ({columns} {COLUMNS}) WITH (KAFKA_TOPIC='i', PARTITIONS=3, VALUE_FORMAT='JSON'{properties});"))
+fn test_engine((columns, properties): (&str, &str)) -> TestEngine {
+    TestEngine::from_sql(&format!("CREATE STREAM i ({columns} {COLUMNS}) WITH (KAFKA_TOPIC='i', PARTITIONS=3, VALUE_FORMAT='JSON'{properties});"))
 }
 
 fn has_shortcut(query: &PersistentQuery) -> bool {
-    Shortcut::new(&query.step, query.output.as_ref().unwrap()).is_some()
+    JsonFastPath::new(&query.step, query.output.as_ref().unwrap()).is_some()
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn fast_path_matches_the_operators() {
         let has_key = !source.0.is_empty();
         for text in QUERIES.into_iter().filter(|text| has_key || !(text.contains("KEY_FORMAT") || text.contains("(k)"))) {
             for is_strict in [false, true] {
-                let (mut rig, text) = (rig(source), if has_key { text.to_owned() } else { text.replace(" k,", "") });
+                let (mut rig, text) = (test_engine(source), if has_key { text.to_owned() } else { text.replace(" k,", "") });
                 if is_strict {
                     // Some of these limits lie between the sizes of a row with a short text and a long one.
                     let budget = Budget::new(40 + seed as usize % 7 * 15, usize::MAX, Duration::MAX);
@@ -146,8 +146,8 @@ fn fast_path_matches_the_operators() {
                 let query = rig.engine.queries().next().unwrap();
                 assert!(has_shortcut(query), "{source:?} {text}");
                 seed += 1;
-                let expected = outcome(query, false, seed);
-                assert_eq!(outcome(query, true, seed), expected, "seed {seed}: {source:?} {text}");
+                let expected = run_query(query, false, seed);
+                assert_eq!(run_query(query, true, seed), expected, "seed {seed}: {source:?} {text}");
                 assert!(is_strict || !expected.results.is_empty() && !expected.incidents.is_empty(), "{source:?} {text}: {expected:?}");
                 over_budget += expected.counters.failed;
             }
@@ -167,7 +167,7 @@ fn only_deterministic_json_mappings_use_the_fast_path() {
         "WITH (WRAP_SINGLE_VALUE=false) AS SELECT k, n FROM i",
         "WITH (TIMESTAMP='t') AS SELECT * FROM i",
     ] {
-        let mut rig = rig(SOURCES[0]);
+        let mut rig = test_engine(SOURCES[0]);
         rig.run(&format!("CREATE STREAM o {text};"));
         assert!(!has_shortcut(rig.engine.queries().next().unwrap()), "{text}");
     }

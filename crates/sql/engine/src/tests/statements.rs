@@ -5,17 +5,17 @@ use std::sync::Arc;
 use ottla_sql_formats::SchemaRegistry;
 use ottla_sql_language::ast::Statement;
 
-use super::rig::Rig;
-use crate::{Command, Engine, ProcessingLog, Properties, Sandbox, Start, Topics, check_property};
+use super::rig::TestEngine;
+use crate::{Command, Engine, ProcessingLog, Properties, DryRunTopics, QueryStartParams, Topics, check_property};
 
 const S: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAFKA_TOPIC='s', PARTITIONS=2, VALUE_FORMAT='AVRO');
                  CREATE TABLE t (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, VALUE_FORMAT='JSON');";
 
 #[test]
 fn invalid_statement_reports_its_position_and_changes_nothing() {
-    let mut rig = Rig::with(S);
+    let mut rig = TestEngine::from_sql(S);
     let state =
-        |rig: &Rig| (rig.topics.all(), rig.registry.subjects("").unwrap(), rig.engine.sources().count(), rig.engine.queries().count());
+        |rig: &TestEngine| (rig.topics.all(), rig.registry.subjects("").unwrap(), rig.engine.sources().count(), rig.engine.queries().count());
     let (before, mut misplaced) = (state(&rig), Vec::new());
     for (statement, word, reason) in [
         ("CREATE STREAM o AS SELECT k, nope FROM s;", "nope", "SELECT column 'NOPE' cannot be resolved"),
@@ -67,7 +67,7 @@ fn invalid_statement_reports_its_position_and_changes_nothing() {
 
 #[test]
 fn a_schema_that_the_registry_refuses_leaves_no_topic_and_no_subject() {
-    let mut rig = Rig::with(S);
+    let mut rig = TestEngine::from_sql(S);
     rig.refuse_schemas("O-key");
     let error = rig.execute("CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT k, b FROM s;").err().unwrap();
     assert!(error.message.contains("Could not register schema"), "{error}");
@@ -78,18 +78,18 @@ fn a_schema_that_the_registry_refuses_leaves_no_topic_and_no_subject() {
 #[test]
 fn an_incompatible_schema_leaves_the_other_subject_without_a_new_version() {
     for refused in ["O-key", "O-value"] {
-        let mut rig = Rig::with(&format!("{S} CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT k, b FROM s; DROP STREAM o;"));
-        let latest = |rig: &Rig| ["O-key", "O-value"].map(|subject| rig.registry.latest(subject).unwrap().unwrap());
+        let mut rig = TestEngine::from_sql(&format!("{S} CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT k, b FROM s; DROP STREAM o;"));
+        let latest = |rig: &TestEngine| ["O-key", "O-value"].map(|subject| rig.registry.latest(subject).unwrap().unwrap());
         let before = latest(&rig);
         rig.refuse_schemas(refused);
-        rig.refuses("CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT * FROM s PARTITION BY a;", "incompatible");
+        rig.assert_rejects("CREATE STREAM o WITH (KEY_FORMAT='AVRO') AS SELECT * FROM s PARTITION BY a;", "incompatible");
         assert_eq!(latest(&rig), before);
     }
 }
 
 #[test]
 fn a_replay_needs_no_cluster_and_ignores_the_other_servers_defaults() {
-    let mut rig = Rig::with(S);
+    let mut rig = TestEngine::from_sql(S);
     rig.session.insert("ksql.persistence.default.format.value".into(), "AVRO".into());
     rig.run(
         "CREATE TYPE pair AS STRUCT<x INT, y INT>; CREATE STREAM again WITH (KAFKA_TOPIC='s');
@@ -121,7 +121,7 @@ fn a_stored_command_keeps_its_names_and_bytes() {
         ))
         .unwrap()
     };
-    let mut rig = Rig::with("");
+    let mut rig = TestEngine::from_sql("");
     rig.engine.apply(&command("CREATE STREAM e (k STRING KEY, g STRING, n INT) WITH (KAFKA_TOPIC='e', VALUE_FORMAT='JSON');")).unwrap();
     rig.engine.apply(&command("CREATE TABLE o AS SELECT g, AS_VALUE(g) h, COUNT(*) c, AVG(n) FROM e GROUP BY g;")).unwrap();
     let mut run = rig.start("O");
@@ -137,8 +137,8 @@ fn a_stored_command_keeps_its_names_and_bytes() {
 
 #[test]
 fn dry_run_sees_its_own_topics_and_schemas_but_creates_none() {
-    let rig = Rig::with(S);
-    let (mut engine, sandbox) = (rig.engine.clone(), Sandbox::over(&rig.topics));
+    let rig = TestEngine::from_sql(S);
+    let (mut engine, sandbox) = (rig.engine.clone(), DryRunTopics::new(&rig.topics));
     for text in [
         "CREATE STREAM o AS SELECT k, a FROM s;",
         "CREATE STREAM p WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');",
@@ -156,8 +156,8 @@ fn dry_run_sees_its_own_topics_and_schemas_but_creates_none() {
 #[test]
 fn dry_run_can_insert_into_a_source_it_created() {
     for format in ["AVRO", "JSON_SR", "PROTOBUF"] {
-        let rig = Rig::with("");
-        let (mut engine, sandbox) = (rig.engine.clone(), Sandbox::over(&rig.topics));
+        let rig = TestEngine::from_sql("");
+        let (mut engine, sandbox) = (rig.engine.clone(), DryRunTopics::new(&rig.topics));
         for name in ["a", "b"] {
             let text = format!("CREATE STREAM {name} (k INT KEY, v INT) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, FORMAT='{format}');");
             engine.dry_run(&engine.parse(&text).unwrap(), &text, &Properties::new(), &sandbox).unwrap();
@@ -169,11 +169,11 @@ fn dry_run_can_insert_into_a_source_it_created() {
 
 #[test]
 fn a_source_is_dropped_only_when_nothing_uses_it() {
-    let mut rig = Rig::with(&format!("{S} CREATE STREAM o AS SELECT * FROM s; INSERT INTO o WITH (QUERY_ID='more') SELECT * FROM s;"));
-    rig.refuses("DROP STREAM o;", "The following queries write into this source: [MORE]");
+    let mut rig = TestEngine::from_sql(&format!("{S} CREATE STREAM o AS SELECT * FROM s; INSERT INTO o WITH (QUERY_ID='more') SELECT * FROM s;"));
+    rig.assert_rejects("DROP STREAM o;", "The following queries write into this source: [MORE]");
     rig.run("TERMINATE more; CREATE STREAM twin WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');");
-    rig.refuses("DROP STREAM s;", "read from this source: [O]");
-    rig.refuses("DROP STREAM o DELETE TOPIC;", "Found other data sources (TWIN)");
+    rig.assert_rejects("DROP STREAM s;", "read from this source: [O]");
+    rig.assert_rejects("DROP STREAM o DELETE TOPIC;", "Found other data sources (TWIN)");
     rig.run("DROP STREAM twin;");
     assert!(rig.topics.describe("O").unwrap().is_some());
     assert_eq!(rig.execute("DROP STREAM o DELETE TOPIC;").unwrap().terminated[0].id, "CSAS_O_0");
@@ -183,34 +183,34 @@ fn a_source_is_dropped_only_when_nothing_uses_it() {
 
 #[test]
 fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
-    let mut rig = Rig::with(&format!("{S} CREATE TABLE o AS SELECT b, SUM(a) n FROM s GROUP BY b;"));
+    let mut rig = TestEngine::from_sql(&format!("{S} CREATE TABLE o AS SELECT b, SUM(a) n FROM s GROUP BY b;"));
     let replace = |select: &str| format!("CREATE OR REPLACE TABLE o AS SELECT {select};");
     let upgraded = rig.execute(&replace("b, SUM(a) n, SUM(a) * 2 twice FROM s WHERE a > 0 GROUP BY b HAVING SUM(a) > 1")).unwrap();
     assert_eq!(upgraded.started.unwrap().id, "CTAS_O_0");
-    rig.refuses(&replace("b, SUM(a) n FROM s GROUP BY b"), "missing or reordered: [`TWICE` INTEGER]");
-    rig.refuses(&replace("b, MAX(a) n, 2 twice FROM s GROUP BY b"), "matching aggregate functions");
-    rig.refuses(&replace("k b, SUM(a) n, 2 twice FROM s GROUP BY k"), "matching group by clause");
-    rig.refuses(&replace("id b, c n, 2 twice FROM t"), "Cannot upgrade");
-    rig.refuses(
+    rig.assert_rejects(&replace("b, SUM(a) n FROM s GROUP BY b"), "missing or reordered: [`TWICE` INTEGER]");
+    rig.assert_rejects(&replace("b, MAX(a) n, 2 twice FROM s GROUP BY b"), "matching aggregate functions");
+    rig.assert_rejects(&replace("k b, SUM(a) n, 2 twice FROM s GROUP BY k"), "matching group by clause");
+    rig.assert_rejects(&replace("id b, c n, 2 twice FROM t"), "Cannot upgrade");
+    rig.assert_rejects(
         "CREATE OR REPLACE STREAM s (k STRING KEY, a BIGINT, b STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');",
         "[`A` INTEGER]",
     );
     let windowed = "TABLE w AS SELECT k, SUM(a) n FROM s WINDOW SESSION (1 SECOND) GROUP BY k;";
     rig.run(&format!("CREATE {windowed}"));
-    rig.refuses(&format!("CREATE OR REPLACE {windowed}"), "Upgrades not yet supported for StreamWindowedAggregate");
+    rig.assert_rejects(&format!("CREATE OR REPLACE {windowed}"), "Upgrades not yet supported for StreamWindowedAggregate");
 }
 
 #[test]
 fn an_upgrade_is_refused_if_the_registry_refuses_the_schema_of_its_store() {
     let with = "WITH (KAFKA_TOPIC='t', PARTITIONS=1, VALUE_FORMAT='PROTOBUF')";
-    let mut rig = Rig::with(&format!(
+    let mut rig = TestEngine::from_sql(&format!(
         "CREATE TABLE t (id STRING PRIMARY KEY, a INT) {with}; CREATE TABLE o AS SELECT * FROM t;
          CREATE OR REPLACE TABLE t (id STRING PRIMARY KEY, a INT, b STRING) {with};"
     ));
     let upgrade = "CREATE OR REPLACE TABLE o AS SELECT * FROM t;";
     let subject = format!("{}-KsqlTopic-Reduce-changelog-value", rig.engine.query("CTAS_O_0").unwrap().application_id);
     rig.refuse_schemas(&subject);
-    rig.refuses(upgrade, &format!("the subject {subject} to NONE"));
+    rig.assert_rejects(upgrade, &format!("the subject {subject} to NONE"));
     rig.refuse_schemas("");
     rig.run(upgrade);
 }
@@ -235,14 +235,14 @@ fn property_is_applied_or_rejected_by_name() {
     for name in ["bootstrap.servers", "ksql.streams.state.dir", "application.id", "producer.sasl.jaas.config"] {
         assert!(check_property(name, "elsewhere").is_err(), "{name}");
     }
-    let mut rig = Rig::with(S);
+    let mut rig = TestEngine::from_sql(S);
     rig.session.insert("ksql.lambdas.enabled".into(), "false".into());
-    rig.refuses("CREATE STREAM o AS SELECT k, TRANSFORM(ARRAY[a], x => x) FROM s;", "Lambdas are not enabled");
+    rig.assert_rejects("CREATE STREAM o AS SELECT k, TRANSFORM(ARRAY[a], x => x) FROM s;", "Lambdas are not enabled");
 }
 
 #[test]
 fn the_statement_that_describe_prints_makes_the_same_source_again() {
-    let mut first = Rig::with(S);
+    let mut first = TestEngine::from_sql(S);
     let id = first.registry.latest("s-value").unwrap().unwrap().id;
     first.run(&format!(
         "CREATE STREAM inferred WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');
@@ -252,18 +252,18 @@ fn the_statement_that_describe_prints_makes_the_same_source_again() {
          CREATE TABLE hourly AS SELECT b, SUM(a) n FROM s WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 30 DAYS) GROUP BY b;"
     ));
     let engine = Engine::new(&Properties::new(), Some(first.registry.clone())).unwrap();
-    let mut second = Rig { engine, commands: Vec::new(), ..first };
+    let mut second = TestEngine { engine, commands: Vec::new(), ..first };
     first.commands.iter().for_each(|command| second.run(&command.statement));
     assert!(second.engine.sources().eq(first.engine.sources()));
-    second.refuses("CREATE STREAM x WITH (CLEANUP_POLICY='compact') AS SELECT * FROM s;", "Here it is 'delete'");
-    second.refuses("CREATE TABLE x WITH (RETENTION_MS=5) AS SELECT * FROM sums;", "do not support retention");
+    second.assert_rejects("CREATE STREAM x WITH (CLEANUP_POLICY='compact') AS SELECT * FROM s;", "Here it is 'delete'");
+    second.assert_rejects("CREATE TABLE x WITH (RETENTION_MS=5) AS SELECT * FROM sums;", "do not support retention");
     let other_columns = format!("(z INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={id}, CLEANUP_POLICY='delete')");
-    second.refuses(&format!("CREATE STREAM x {other_columns};"), "cannot both exist");
+    second.assert_rejects(&format!("CREATE STREAM x {other_columns};"), "cannot both exist");
 }
 
 #[test]
 fn an_upgrade_may_copy_the_key_of_an_aggregation_also_into_its_old_rows() {
-    let mut rig = Rig::with(
+    let mut rig = TestEngine::from_sql(
         "CREATE STREAM e (a STRING, b STRING) WITH (KAFKA_TOPIC='e', PARTITIONS=1, FORMAT='DELIMITED');
          CREATE TABLE o AS SELECT a, b, COUNT(*) n FROM e GROUP BY a, b;",
     );
@@ -281,12 +281,12 @@ fn an_upgrade_may_copy_the_key_of_an_aggregation_also_into_its_old_rows() {
 
 #[test]
 fn a_query_has_the_stored_guarantee_unless_one_is_set() {
-    let rig = Rig::with(&format!("{S} CREATE STREAM o AS SELECT * FROM s;"));
+    let rig = TestEngine::from_sql(&format!("{S} CREATE STREAM o AS SELECT * FROM s;"));
     let is_exactly_once = |stored: Option<bool>, of_server: Option<&str>| {
         let properties = of_server.map(|value| ("ksql.streams.processing.guarantee".to_owned(), value.to_owned()));
         let mut engine = Engine::new(&properties.into_iter().collect(), None).unwrap();
         for command in &rig.commands {
-            let start = stored.map(|is_exactly_once| Start { is_exactly_once, ends: None });
+            let start = stored.map(|is_exactly_once| QueryStartParams { is_exactly_once, ends: None });
             let text = serde_json::to_string(&Command { start, ..command.clone() }).unwrap();
             engine.apply(&serde_json::from_str(&text).unwrap()).unwrap();
         }

@@ -14,17 +14,17 @@ use ottla_schema::SchemaType;
 use ottla_serdes::internal::{Framed, Part, SchemaId};
 use ottla_sql_language::{Column, SqlError, SqlResult, SqlType, is_system_column};
 
-pub use self::omissions::Omissions;
+pub use self::omissions::OmittedFieldFinder;
 pub use self::projection::{UsedFields, Projection, SchemaDrift};
 pub use self::sample::{Sample, is_blank};
-pub use self::shape::{Kind, Member, Mixture};
+pub use self::shape::{InferredType, Member, StringContent};
 use crate::format::{Format, FormatSpec, property};
 use crate::registered::SchemaCodec;
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 use crate::schemas::columns_of;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Guess {
+pub struct SchemaGuess {
     pub part: Part,
     /// It is strict unless the columns come from a JSON or Protobuf schema.
     pub spec: FormatSpec,
@@ -37,18 +37,18 @@ pub struct Guess {
     has_only_zeros: bool,
 }
 
-impl Guess {
+impl SchemaGuess {
     /// Returns whether the columns are the members of JSON objects.
-    pub fn is_of_objects(&self) -> bool {
+    pub fn is_json_object(&self) -> bool {
         self.spec.format == Format::Json && !self.spec.is_unwrapped()
     }
 
     /// Whether the record is an outlier, which is skipped and must not change the inferred schema.
     pub fn is_outlier(&self, bytes: &[u8]) -> bool {
         match &self.members[..] {
-            _ if self.spec.format.uses_registry() => sample::frame(self.part, bytes).is_none(),
-            _ if self.is_of_objects() => !matches!(sample::document(self.part, bytes), Some(Json::Object(_))),
-            [Member { kind: Kind::Text(_), .. }] => {
+            _ if self.spec.format.uses_registry() => sample::parse_frame(self.part, bytes).is_none(),
+            _ if self.is_json_object() => !matches!(sample::parse_document(self.part, bytes), Some(Json::Object(_))),
+            [Member { kind: InferredType::Text(_), .. }] => {
                 self.part == Part::Value && self.spec.format == Format::Kafka && str::from_utf8(bytes).is_err()
             }
             _ => false,
@@ -60,7 +60,7 @@ impl Guess {
         let ([column], Format::Kafka) = (&self.columns[..], self.spec.format) else { return false };
         match (&column.sql_type, self.part) {
             (SqlType::String, Part::Key) => sample::text(bytes).is_none(),
-            (SqlType::String, Part::Value) => self.members.iter().any(|member| member.kind == Kind::Unknown),
+            (SqlType::String, Part::Value) => self.members.iter().any(|member| member.kind == InferredType::Unknown),
             (SqlType::Double, _) => !sample::is_double(bytes),
             (SqlType::BigInt, _) => self.has_only_zeros && bytes != [0; 8],
             _ => false,
@@ -69,9 +69,9 @@ impl Guess {
 }
 
 /// Infers a schema from a sample (newest last), or from the topic's subject if it is empty.
-pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>) -> SqlResult<Guess> {
+pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>) -> SqlResult<SchemaGuess> {
     let (part, is_framed) = (sample.part, sample.is_framed());
-    let frames: Vec<Framed<'_>> = sample.frames.iter().filter_map(|bytes| sample::frame(part, bytes)).collect();
+    let frames: Vec<Framed<'_>> = sample.frames.iter().filter_map(|bytes| sample::parse_frame(part, bytes)).collect();
     if let Some(registry) = registry.filter(|_| is_framed || sample.is_empty()) {
         let subject = subject(topic, part);
         let failed = |error| SqlError::new(format!("Cannot read the schema of the subject {subject}: {error}"));
@@ -82,7 +82,7 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
         }
         let written = frames.last().map(|frame| registry.schema(frame.id, Some(&subject))).transpose().map_err(failed)?.flatten();
         // Such keys have a window after them, or only look as if they had a schema.
-        if part == Part::Key && written.as_ref().zip(frames.last()).is_some_and(|(stored, last)| reads_none(stored, last.id, &frames)) {
+        if part == Part::Key && written.as_ref().zip(frames.last()).is_some_and(|(stored, last)| decodes_no_sample(stored, last.id, &frames)) {
             return Ok(sample.guess_without_schema());
         }
         // The latest schema has the columns that newer records will have. Only the record itself
@@ -108,13 +108,13 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
 }
 
 /// Whether this is an Avro schema that cannot fully decode any of its sampled records.
-fn reads_none(stored: &StoredSchema, id: SchemaId, frames: &[Framed<'_>]) -> bool {
+fn decodes_no_sample(stored: &StoredSchema, id: SchemaId, frames: &[Framed<'_>]) -> bool {
     let options = Options { rejects_trailing_bytes: true, ..Options::default() };
     let fails = |physical: SchemaCodec| frames.iter().filter(|frame| frame.id == id).all(|frame| physical.read(frame.data()).is_err());
-    stored.schema.schema_type == SchemaType::Avro && SchemaCodec::at(stored, &[], options).is_ok_and(fails)
+    stored.schema.schema_type == SchemaType::Avro && SchemaCodec::from_message_indexes(stored, &[], options).is_ok_and(fails)
 }
 
-fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> SqlResult<Guess> {
+fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> SqlResult<SchemaGuess> {
     let mut spec = match stored.schema.schema_type {
         SchemaType::Avro => FormatSpec { is_strict: true, ..FormatSpec::new(Format::Avro) },
         SchemaType::Json => FormatSpec::new(Format::JsonSr),
@@ -130,7 +130,7 @@ fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> Sq
         match columns_of(stored, part, spec, keeps_case) {
             Ok(mut columns) => {
                 columns.retain(|column| !is_system_column(&column.name));
-                return Ok(Guess { part, spec: spec.clone(), columns, members: Vec::new(), has_only_zeros: false });
+                return Ok(SchemaGuess { part, spec: spec.clone(), columns, members: Vec::new(), has_only_zeros: false });
             }
             Err(error) => failure = failure.or(Some(error)),
         }

@@ -17,13 +17,13 @@ const MAX_OMISSIONS: usize = 3;
 
 /// Finds fields in the records' writer schemas that the inferred columns lack.
 #[derive(Default)]
-pub struct Omissions {
+pub struct OmittedFieldFinder {
     /// The schemas checked so far: (is key, id, Protobuf message indexes).
     seen: HashSet<(bool, SchemaId, Vec<i32>)>,
     told: usize,
 }
 
-impl Omissions {
+impl OmittedFieldFinder {
     /// Returns an omitted field, at most once per schema and for a limited number of schemas.
     pub fn find(
         &mut self,
@@ -49,16 +49,16 @@ impl Omissions {
             let of_part = columns.iter().filter(|column| column.namespace == namespace);
             SqlType::Struct(of_part.map(|column| Field::new(column.name.clone(), column.sql_type.clone())).collect())
         };
-        omitted(&whole(&own.columns), &whole(&spec.as_written(columns))).inspect(|_| self.told += 1)
+        find_omitted_field(&whole(&own.columns), &whole(&spec.as_written(columns))).inspect(|_| self.told += 1)
     }
 }
 
-fn omitted(own: &SqlType, shown: &SqlType) -> Option<String> {
+fn find_omitted_field(own: &SqlType, shown: &SqlType) -> Option<String> {
     match (own, shown) {
-        (SqlType::Array(own), SqlType::Array(shown)) | (SqlType::Map(_, own), SqlType::Map(_, shown)) => omitted(own, shown),
+        (SqlType::Array(own), SqlType::Array(shown)) | (SqlType::Map(_, own), SqlType::Map(_, shown)) => find_omitted_field(own, shown),
         (SqlType::Struct(fields), SqlType::Struct(others)) => {
             fields.iter().find_map(|field| match others.iter().find(|other| other.name.eq_ignore_ascii_case(&field.name)) {
-                Some(other) => omitted(&field.sql_type, &other.sql_type).map(|inner| format!("{}->{inner}", field.name)),
+                Some(other) => find_omitted_field(&field.sql_type, &other.sql_type).map(|inner| format!("{}->{inner}", field.name)),
                 None => Some(field.name.to_string()),
             })
         }

@@ -5,14 +5,14 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use ottla_data::json::{DIALECT, text_of};
+use ottla_data::json::{DIALECT, decode_text};
 use ottla_java::json::{Json, Parser, SyntaxError};
 use ottla_serdes::internal::Part;
 use ottla_sql_language::{Entries, Value, is_system_column};
 
-use super::Guess;
+use super::SchemaGuess;
 use super::sample::json_text;
-use super::shape::{Kind, Member, Mixture, fits_decimal};
+use super::shape::{InferredType, Member, StringContent, fits_decimal};
 use crate::decimals;
 use crate::error::RecordError;
 use crate::json::{as_json, exact_double, skip};
@@ -45,7 +45,7 @@ impl UsedFields {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SchemaDrift {
     /// Describes a value that does not fit its type. The row is then invalid.
-    pub misfit: Option<String>,
+    pub record_mismatch: Option<String>,
     /// A member that the columns leave out.
     pub member: Option<String>,
     /// A string column contained a number for the first time.
@@ -54,7 +54,7 @@ pub struct SchemaDrift {
 
 impl SchemaDrift {
     pub fn is_none(&self) -> bool {
-        self.misfit.is_none() && self.member.is_none() && !self.has_number
+        self.record_mismatch.is_none() && self.member.is_none() && !self.has_number
     }
 }
 
@@ -72,7 +72,7 @@ enum Root {
 }
 
 enum Node {
-    Scalar(Kind),
+    Scalar(InferredType),
     Array(Box<Node>),
     Map(Box<Node>),
     /// An object that has never had a member.
@@ -97,7 +97,7 @@ struct Context {
 
 impl Projection {
     /// `guess` has the format JSON, and `used` has an entry for each of its columns.
-    pub fn new(guess: &Guess, used: &[bool], interest: &UsedFields, is_time: fn(&str) -> bool) -> Projection {
+    pub fn new(guess: &SchemaGuess, used: &[bool], interest: &UsedFields, is_time: fn(&str) -> bool) -> Projection {
         let node = |place: usize| {
             let name = &guess.columns[place].name;
             used[place].then(|| Node::new(&guess.members[place].kind, is_opened(name, interest) && !interest.has_star, interest))
@@ -120,22 +120,22 @@ impl Projection {
 
     fn read_root(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<(), RecordError> {
         match &mut self.root {
-            Root::Columns(_) if bytes.starts_with(&[0, 0]) => Err(RecordError::record("The record appears to use the Schema Registry wire format")),
+            Root::Columns(_) if bytes.starts_with(&[0, 0]) => Err(RecordError::bad_record("The record appears to use the Schema Registry wire format")),
             Root::Columns(fields) => {
-                let text = text_of(bytes).map_err(RecordError::record)?;
+                let text = decode_text(bytes).map_err(RecordError::bad_record)?;
                 let mut parser = Parser::new(&text, DIALECT);
                 if parser.peek() != Some(b'{') {
-                    return Err(RecordError::record("It is not a JSON object"));
+                    return Err(RecordError::bad_record("It is not a JSON object"));
                 }
-                fields.read(&mut parser, 0, row, &mut self.context).and_then(|()| parser.end()).map_err(RecordError::record)
+                fields.read(&mut parser, 0, row, &mut self.context).and_then(|()| parser.end()).map_err(RecordError::bad_record)
             }
             Root::Bare(name, node) => {
-                let mut parser = Parser::new(json_text(self.part, bytes).ok_or_else(|| RecordError::record("It is not JSON"))?, DIALECT);
+                let mut parser = Parser::new(json_text(self.part, bytes).ok_or_else(|| RecordError::bad_record("It is not JSON"))?, DIALECT);
                 let read = match node {
                     Some(node) => node.read(&mut parser, 0, name, &mut self.context).map(|value| row[0] = value),
                     None => skip(&mut parser, 0),
                 };
-                read.and_then(|()| parser.end()).map_err(RecordError::record)
+                read.and_then(|()| parser.end()).map_err(RecordError::bad_record)
             }
         }
     }
@@ -185,12 +185,12 @@ impl Fields {
 
 impl Node {
     /// A struct that `is_in_parts` gets only the fields that the query names.
-    fn new(kind: &Kind, is_in_parts: bool, interest: &UsedFields) -> Node {
+    fn new(kind: &InferredType, is_in_parts: bool, interest: &UsedFields) -> Node {
         match kind {
-            Kind::Array(item) => Node::Array(Node::new(item, false, interest).into()),
-            Kind::Map(value) => Node::Map(Node::new(value, false, interest).into()),
-            Kind::Struct(members) if members.is_empty() => Node::Empty,
-            Kind::Struct(members) => Node::Struct(Fields::new(members, !is_in_parts, |_, member| {
+            InferredType::Array(item) => Node::Array(Node::new(item, false, interest).into()),
+            InferredType::Map(value) => Node::Map(Node::new(value, false, interest).into()),
+            InferredType::Struct(members) if members.is_empty() => Node::Empty,
+            InferredType::Struct(members) => Node::Struct(Fields::new(members, !is_in_parts, |_, member| {
                 let is_wanted = !is_in_parts || interest.names(&member.name);
                 is_wanted.then(|| Node::new(&member.kind, is_in_parts && is_opened(&member.name, interest), interest))
             })),
@@ -231,7 +231,7 @@ impl Node {
                     skip(&mut Parser::new(parser.rest(), DIALECT), depth)?;
                 }
                 let json = parser.value()?;
-                Ok(node.value(&json, context).unwrap_or_else(|| context.misfit(name)))
+                Ok(node.value(&json, context).unwrap_or_else(|| context.record_mismatch(name)))
             }
         }
     }
@@ -239,16 +239,16 @@ impl Node {
     fn value(&mut self, json: &Json<'_>, context: &mut Context) -> Option<Value> {
         match (self, json) {
             (_, Json::Null) => Some(Value::Null),
-            (Node::Scalar(Kind::BigInt), _) => json.as_long().map(Value::BigInt),
+            (Node::Scalar(InferredType::BigInt), _) => json.as_long().map(Value::BigInt),
             // Jackson reads a decimal first, which has no negative zero.
-            (Node::Scalar(Kind::Double), _) => exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number })),
-            (Node::Scalar(Kind::Text(_)), Json::String(text)) => Some(context.text(text)),
-            (Node::Scalar(Kind::Times), Json::String(text)) if (context.is_time)(text) => Some(context.text(text)),
-            (Node::Scalar(Kind::Boolean), Json::Bool(value)) => Some(Value::Boolean(*value)),
-            (Node::Scalar(Kind::Decimal), Json::Number(text)) if fits_decimal(text) => decimals::parse(text).ok().map(Value::from),
-            (Node::Scalar(Kind::Text(mixture)), _) => {
-                if matches!(json, Json::Number(_)) && *mixture != Mixture::Numbers {
-                    (*mixture, context.surprise.has_number) = (Mixture::Numbers, true);
+            (Node::Scalar(InferredType::Double), _) => exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number })),
+            (Node::Scalar(InferredType::Text(_)), Json::String(text)) => Some(context.text(text)),
+            (Node::Scalar(InferredType::Times), Json::String(text)) if (context.is_time)(text) => Some(context.text(text)),
+            (Node::Scalar(InferredType::Boolean), Json::Bool(value)) => Some(Value::Boolean(*value)),
+            (Node::Scalar(InferredType::Decimal), Json::Number(text)) if fits_decimal(text) => decimals::parse(text).ok().map(Value::from),
+            (Node::Scalar(InferredType::Text(mixture)), _) => {
+                if matches!(json, Json::Number(_)) && *mixture != StringContent::Numbers {
+                    (*mixture, context.surprise.has_number) = (StringContent::Numbers, true);
                 }
                 Some(as_json(json).into())
             }
@@ -271,8 +271,8 @@ impl Context {
     }
 
     #[cold]
-    fn misfit(&mut self, name: &str) -> Value {
-        self.surprise.misfit.get_or_insert_with(|| format!("The value of '{name}' does not fit the guessed type"));
+    fn record_mismatch(&mut self, name: &str) -> Value {
+        self.surprise.record_mismatch.get_or_insert_with(|| format!("The value of '{name}' does not fit the guessed type"));
         Value::Null
     }
 }

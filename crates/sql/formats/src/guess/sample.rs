@@ -6,8 +6,8 @@ use ottla_java::json::Json;
 use ottla_serdes::internal::{Framed, Part, SchemaId};
 use ottla_sql_language::{Column, Namespace, SqlType, is_system_column};
 
-use super::Guess;
-use super::shape::{Kind, Member, Mixture, Rules, Shape};
+use super::SchemaGuess;
+use super::shape::{InferredType, Member, StringContent, InferenceRules, Shape};
 use crate::format::{Format, FormatSpec, Wrapping};
 
 /// Members first seen after this many columns are left out.
@@ -15,7 +15,7 @@ const MAX_COLUMNS: usize = 1_000;
 /// The limit on the fields of all nested objects together.
 const MAX_INNER_FIELDS: usize = 100_000;
 /// The number of recent records with a schema id that are kept.
-const MAX_FRAMES: usize = 32;
+const MAX_FRAMED_RECORDS: usize = 32;
 /// Up to one in this many records may be an outlier.
 const OUTLIER_RATIO: u64 = 20;
 
@@ -24,7 +24,7 @@ pub struct Sample {
     pub(super) counts: RecordCounts,
     pub(super) frames: VecDeque<Vec<u8>>,
     shape: Shape,
-    rules: Rules,
+    rules: InferenceRules,
     /// The delimiter of the first text, and the number of its fields.
     first_line: Option<(char, usize)>,
 }
@@ -47,7 +47,7 @@ pub(super) struct RecordCounts {
 impl Sample {
     /// `is_time` recognizes strings that are timestamps.
     pub fn new(part: Part, is_time: fn(&str) -> bool) -> Sample {
-        let rules = Rules { is_time, room: MAX_INNER_FIELDS };
+        let rules = InferenceRules { is_time, room: MAX_INNER_FIELDS };
         Sample { part, counts: RecordCounts::default(), frames: VecDeque::new(), shape: Shape::default(), rules, first_line: None }
     }
 
@@ -72,12 +72,12 @@ impl Sample {
         counts.doubles += u64::from(is_double(bytes));
         counts.zeros += u64::from(bytes == [0; 8]);
         counts.texts += u64::from(text(bytes).is_some());
-        if frame(self.part, bytes).is_some() {
+        if parse_frame(self.part, bytes).is_some() {
             counts.framed += 1;
-            self.frames.drain(..self.frames.len().saturating_sub(MAX_FRAMES - 1));
+            self.frames.drain(..self.frames.len().saturating_sub(MAX_FRAMED_RECORDS - 1));
             self.frames.push_back(bytes.to_vec());
         }
-        match document(self.part, bytes) {
+        match parse_document(self.part, bytes) {
             Some(node) => self.add_document(&node),
             None => self.add_line(bytes),
         }
@@ -116,23 +116,23 @@ impl Sample {
         (self.counts.all - count) * OUTLIER_RATIO <= self.counts.all
     }
 
-    pub(super) fn guess_without_schema(&self) -> Guess {
+    pub(super) fn guess_without_schema(&self) -> SchemaGuess {
         let (counts, is_value) = (&self.counts, self.part == Part::Value);
         if self.is_empty() {
-            return if is_value { self.bare(Format::Kafka, Kind::Unknown) } else { self.guess_of(Format::Kafka, Vec::new()) };
+            return if is_value { self.bare(Format::Kafka, InferredType::Unknown) } else { self.build_guess(Format::Kafka, Vec::new()) };
         }
         if counts.objects * 2 > counts.all {
             let mut members = self.shape.members(0, true);
             members.retain(|member| !is_system_column(&member.name));
             if !members.is_empty() {
-                return self.guess_of(Format::Json, members);
+                return self.build_guess(Format::Json, members);
             }
         }
         if counts.documents == counts.all {
             let kind = self.shape.kind(0);
             if is_value || !kind.sql_type().contains(&|inner| matches!(inner, SqlType::Map(..))) {
                 let guess = self.bare(Format::Json, kind);
-                return Guess { spec: guess.spec.with_wrapping(Some(Wrapping::Unwrap)), ..guess };
+                return SchemaGuess { spec: guess.spec.with_wrapping(Some(Wrapping::Unwrap)), ..guess };
             }
         }
         let sql_type = match () {
@@ -143,25 +143,25 @@ impl Sample {
             () if is_value && self.is_usual(counts.texts) => SqlType::String,
             () => SqlType::Bytes,
         };
-        let mixture = if counts.numbers * 2 > counts.all { Mixture::Numbers } else { Mixture::Plain };
-        let mut guess = self.bare(Format::Kafka, Kind::Text(mixture));
+        let mixture = if counts.numbers * 2 > counts.all { StringContent::Numbers } else { StringContent::Plain };
+        let mut guess = self.bare(Format::Kafka, InferredType::Text(mixture));
         if sql_type != SqlType::String {
             guess.members.clear();
             guess.columns[0].sql_type = sql_type;
         }
-        Guess { has_only_zeros: counts.zeros == counts.all, ..guess }
+        SchemaGuess { has_only_zeros: counts.zeros == counts.all, ..guess }
     }
 
-    fn bare(&self, format: Format, kind: Kind) -> Guess {
+    fn bare(&self, format: Format, kind: InferredType) -> SchemaGuess {
         let name = if self.part == Part::Key { "ROWKEY" } else { "ROWVAL" };
-        self.guess_of(format, vec![Member { name: name.into(), spelling: String::new(), kind }])
+        self.build_guess(format, vec![Member { name: name.into(), spelling: String::new(), kind }])
     }
 
-    fn guess_of(&self, format: Format, members: Vec<Member>) -> Guess {
+    fn build_guess(&self, format: Format, members: Vec<Member>) -> SchemaGuess {
         let namespace = if self.part == Part::Key { Namespace::Key } else { Namespace::Value };
         let column = |member: &Member| Column { name: member.name.clone(), sql_type: member.kind.sql_type(), namespace: namespace.clone() };
         let (spec, columns) = (FormatSpec { is_strict: true, ..FormatSpec::new(format) }, members.iter().map(column).collect());
-        Guess { part: self.part, spec, columns, members, has_only_zeros: false }
+        SchemaGuess { part: self.part, spec, columns, members, has_only_zeros: false }
     }
 }
 
@@ -169,7 +169,7 @@ pub fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(u8::is_ascii_whitespace)
 }
 
-pub(super) fn frame(part: Part, bytes: &[u8]) -> Option<Framed<'_>> {
+pub(super) fn parse_frame(part: Part, bytes: &[u8]) -> Option<Framed<'_>> {
     Framed::read(part, &[], bytes).filter(|frame| bytes.len() > 5 && matches!(frame.id, SchemaId::Id(1..0x10_0000)))
 }
 
@@ -195,6 +195,6 @@ pub(super) fn json_text(part: Part, bytes: &[u8]) -> Option<&str> {
 }
 
 /// Parses the bytes if they are exactly one JSON value.
-pub(super) fn document(part: Part, bytes: &[u8]) -> Option<Json<'_>> {
+pub(super) fn parse_document(part: Part, bytes: &[u8]) -> Option<Json<'_>> {
     crate::json::document(json_text(part, bytes)?, true).ok()
 }

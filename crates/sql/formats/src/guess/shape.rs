@@ -19,7 +19,7 @@ const MAX_DIGITS: u32 = 38;
 
 /// The narrowest type for all values at a JSON path. More specific than its [`SqlType`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum InferredType {
     /// Only NULLs were seen.
     Unknown,
     Boolean,
@@ -29,16 +29,16 @@ pub enum Kind {
     /// Texts that are all times.
     Times,
     /// The fallback, which holds any value.
-    Text(Mixture),
-    Array(Box<Kind>),
-    Map(Box<Kind>),
+    Text(StringContent),
+    Array(Box<InferredType>),
+    Map(Box<InferredType>),
     /// It has no member if all objects were empty.
     Struct(Vec<Member>),
 }
 
 /// Whether a STRING column also holds numbers or times, so that a user may expect that type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mixture {
+pub enum StringContent {
     Plain,
     Numbers,
     /// Most of its texts are times.
@@ -51,21 +51,21 @@ pub struct Member {
     pub name: Name,
     /// The name as spelled in the records.
     pub spelling: String,
-    pub kind: Kind,
+    pub kind: InferredType,
 }
 
-impl Kind {
+impl InferredType {
     pub fn sql_type(&self) -> SqlType {
         match self {
-            Kind::Boolean => SqlType::Boolean,
-            Kind::BigInt => SqlType::BigInt,
-            Kind::Decimal => SqlType::Decimal { precision: MAX_DIGITS, scale: 0 },
-            Kind::Double => SqlType::Double,
-            Kind::Unknown | Kind::Times | Kind::Text(_) => SqlType::String,
-            Kind::Array(item) => SqlType::array(item.sql_type()),
-            Kind::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
-            Kind::Struct(members) if members.is_empty() => SqlType::map(SqlType::String, SqlType::String),
-            Kind::Struct(members) => {
+            InferredType::Boolean => SqlType::Boolean,
+            InferredType::BigInt => SqlType::BigInt,
+            InferredType::Decimal => SqlType::Decimal { precision: MAX_DIGITS, scale: 0 },
+            InferredType::Double => SqlType::Double,
+            InferredType::Unknown | InferredType::Times | InferredType::Text(_) => SqlType::String,
+            InferredType::Array(item) => SqlType::array(item.sql_type()),
+            InferredType::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
+            InferredType::Struct(members) if members.is_empty() => SqlType::map(SqlType::String, SqlType::String),
+            InferredType::Struct(members) => {
                 SqlType::Struct(members.iter().map(|member| Field::new(member.name.clone(), member.kind.sql_type())).collect())
             }
         }
@@ -77,7 +77,7 @@ pub(super) fn fits_decimal(number: &str) -> bool {
 }
 
 /// What all shapes of one sample share.
-pub(super) struct Rules {
+pub(super) struct InferenceRules {
     pub(super) is_time: fn(&str) -> bool,
     /// How many more members the inner objects may have. It bounds the memory of a sample.
     pub(super) room: usize,
@@ -104,7 +104,7 @@ enum Objects {
 }
 
 impl Shape {
-    pub(super) fn add(&mut self, node: &Json<'_>, depth: usize, rules: &mut Rules) {
+    pub(super) fn add(&mut self, node: &Json<'_>, depth: usize, rules: &mut InferenceRules) {
         match node {
             Json::Null => {}
             Json::Bool(_) => self.has_booleans = true,
@@ -133,7 +133,7 @@ impl Shape {
     }
 
     /// Adds a top-level object, keeping at most `most` member names as columns.
-    pub(super) fn add_columns(&mut self, node: &Json<'_>, most: usize, rules: &mut Rules) {
+    pub(super) fn add_columns(&mut self, node: &Json<'_>, most: usize, rules: &mut InferenceRules) {
         let Objects::Members(known) = self.objects.get_or_insert_with(|| Objects::Members(IndexMap::new())) else { return };
         for (name, value) in node.members().into_iter().flatten() {
             if let Some(shape) = known.get_mut(&**name) {
@@ -199,38 +199,38 @@ impl Shape {
         }
     }
 
-    pub(super) fn kind(&self, depth: usize) -> Kind {
+    pub(super) fn kind(&self, depth: usize) -> InferredType {
         let sorts = [self.has_booleans, self.has_numbers, self.texts > 0, self.items.is_some(), self.objects.is_some()];
         match sorts.into_iter().filter(|is_there| *is_there).count() {
-            0 => Kind::Unknown,
-            1 if depth <= MAX_DEPTH => self.only_kind(depth).unwrap_or_else(|| self.text()),
+            0 => InferredType::Unknown,
+            1 if depth <= MAX_DEPTH => self.common_type(depth).unwrap_or_else(|| self.text()),
             _ => self.text(),
         }
     }
 
     /// Returns the common kind of the values, or `None` if only a string can hold them all.
-    fn only_kind(&self, depth: usize) -> Option<Kind> {
+    fn common_type(&self, depth: usize) -> Option<InferredType> {
         match (&self.items, &self.objects) {
-            (Some(items), _) => Some(Kind::Array(items.kind(depth + 1).into())),
-            (_, Some(Objects::Map(values))) => Some(Kind::Map(values.kind(depth + 1).into())),
+            (Some(items), _) => Some(InferredType::Array(items.kind(depth + 1).into())),
+            (_, Some(Objects::Map(values))) => Some(InferredType::Map(values.kind(depth + 1).into())),
             // A field cannot have an empty name.
             (_, Some(Objects::Members(known))) if known.len() == 1 && known.contains_key("") => {
-                Some(Kind::Map(known[0].kind(depth + 1).into()))
+                Some(InferredType::Map(known[0].kind(depth + 1).into()))
             }
-            (_, Some(_)) => Some(Kind::Struct(self.members(depth, false))),
-            _ if self.has_booleans => Some(Kind::Boolean),
-            _ if !self.has_numbers => (self.times == self.texts).then_some(Kind::Times),
-            _ if !self.exceeds_long => Some(Kind::BigInt),
-            _ if !self.exceeds_decimal => Some(Kind::Decimal),
-            _ => (!self.exceeds_double).then_some(Kind::Double),
+            (_, Some(_)) => Some(InferredType::Struct(self.members(depth, false))),
+            _ if self.has_booleans => Some(InferredType::Boolean),
+            _ if !self.has_numbers => (self.times == self.texts).then_some(InferredType::Times),
+            _ if !self.exceeds_long => Some(InferredType::BigInt),
+            _ if !self.exceeds_decimal => Some(InferredType::Decimal),
+            _ => (!self.exceeds_double).then_some(InferredType::Double),
         }
     }
 
-    fn text(&self) -> Kind {
-        Kind::Text(match () {
-            () if self.has_numbers => Mixture::Numbers,
-            () if self.times * 2 > self.texts => Mixture::Times,
-            () => Mixture::Plain,
+    fn text(&self) -> InferredType {
+        InferredType::Text(match () {
+            () if self.has_numbers => StringContent::Numbers,
+            () if self.times * 2 > self.texts => StringContent::Times,
+            () => StringContent::Plain,
         })
     }
 

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 use ottla_data::json::DIALECT;
-use ottla_java::json::{Dialect, Json, Parser, SyntaxError, is_verbatim};
+use ottla_java::json::{Dialect, Json, Parser, SyntaxError, is_plain_ascii};
 
 /// The dialect of a value inside the record's object.
-const INNER: Dialect = Dialect { max_depth: DIALECT.max_depth - 1, ..DIALECT };
+const NESTED_DIALECT: Dialect = Dialect { max_depth: DIALECT.max_depth - 1, ..DIALECT };
 /// Any number of this many digits fits an `i64`.
 const MAX_DIGITS: usize = 18;
 
@@ -69,7 +69,7 @@ impl<'a> Cursor<'a> {
     #[inline(always)]
     pub(super) fn plain_text(&mut self) -> Option<&'a str> {
         let inside = self.rest().strip_prefix(b"\"")?;
-        let length = plain_length(inside);
+        let length = unescaped_ascii_len(inside);
         if inside.get(length) != Some(&b'"') {
             return None;
         }
@@ -116,7 +116,7 @@ impl<'a> Cursor<'a> {
     }
 
     fn parse<T>(&mut self, read: impl FnOnce(&mut Parser<'a>) -> Result<T, SyntaxError>) -> Option<T> {
-        let mut parser = Parser::new(self.text.get(self.at..)?, INNER);
+        let mut parser = Parser::new(self.text.get(self.at..)?, NESTED_DIALECT);
         let found = read(&mut parser).ok()?;
         self.at = self.text.len() - parser.rest().len();
         Some(found)
@@ -126,7 +126,7 @@ impl<'a> Cursor<'a> {
 /// Counts the bytes before the first quote, backslash, control character or byte beyond ASCII. It
 /// looks at eight at a time.
 #[inline(always)]
-fn plain_length(bytes: &[u8]) -> usize {
+fn unescaped_ascii_len(bytes: &[u8]) -> usize {
     let each = |byte: u8| u64::from_ne_bytes([byte; 8]);
     let (words, rest) = bytes.as_chunks();
     for (index, word) in words.iter().enumerate() {
@@ -138,7 +138,7 @@ fn plain_length(bytes: &[u8]) -> usize {
             return index * 8 + found.trailing_zeros() as usize / 8;
         }
     }
-    words.len() * 8 + rest.iter().take_while(|byte| is_verbatim(&[**byte])).count()
+    words.len() * 8 + rest.iter().take_while(|byte| is_plain_ascii(&[**byte])).count()
 }
 
 /// Skips a value nested `depth` levels deep.

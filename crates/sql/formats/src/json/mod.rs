@@ -8,7 +8,7 @@ mod write;
 
 use std::sync::Arc;
 
-use ottla_data::json::{DIALECT, leading_text};
+use ottla_data::json::{DIALECT, decode_leading_text};
 use ottla_java::json::{self, Parser};
 use ottla_sql_language::{Column, Field, Row, Value};
 
@@ -19,11 +19,11 @@ use self::scan::{Scanner, FieldUse};
 pub use self::transcode::{RowBuffer, Transcoder};
 use crate::error::RecordError;
 use crate::format::FormatSpec;
-use crate::layout::{Input, Layout};
+use crate::layout::{Input, RowCodec};
 
 pub(crate) struct Json {
     fields: Arc<[Field]>,
-    /// The name of each field, as [`write::head`] gives it.
+    /// The name of each field, as [`write::encode_member_name`] gives it.
     heads: Box<[Box<[u8]>]>,
     is_unwrapped: bool,
     reader: Reader,
@@ -35,7 +35,7 @@ impl Json {
     pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> Json {
         let fields: Arc<[Field]> = columns.iter().map(|column| Field::new(column.name.clone(), column.sql_type.clone())).collect();
         Json {
-            heads: fields.iter().map(|field| write::head(&field.name)).collect(),
+            heads: fields.iter().map(|field| write::encode_member_name(&field.name)).collect(),
             scanner: if spec.is_unwrapped() || spec.is_strict { None } else { Scanner::new(&fields) },
             fields,
             is_unwrapped: spec.is_unwrapped(),
@@ -48,18 +48,18 @@ impl Json {
 pub(crate) fn document(text: &str, is_strict: bool) -> Result<json::Json<'_>, RecordError> {
     let mut parser = Parser::new(text, DIALECT);
     if parser.peek().is_none() {
-        return Err(RecordError::record("It is empty"));
+        return Err(RecordError::bad_record("It is empty"));
     }
-    let document = parser.first().map_err(RecordError::record)?;
+    let document = parser.first().map_err(RecordError::bad_record)?;
     if is_strict {
-        parser.end().map_err(RecordError::record)?;
+        parser.end().map_err(RecordError::bad_record)?;
     }
     Ok(document)
 }
 
 /// Returns the first JSON value of a record with trailing bytes, such as a key's window.
 pub(crate) fn leading_value(bytes: &[u8]) -> Option<String> {
-    let text = leading_text(bytes, |text| document(text, false).is_ok()).ok()?;
+    let text = decode_leading_text(bytes, |text| document(text, false).is_ok()).ok()?;
     let mut parser = Parser::new(&text, DIALECT);
     parser.first().ok()?;
     parser.peek()?;
@@ -85,20 +85,20 @@ impl Json {
     /// The slow path, which reads any record and produces the errors.
     pub(crate) fn read_tree(&self, input: Input<'_>) -> Result<Row, RecordError> {
         if input.bytes.starts_with(&[0, 0]) {
-            return Err(RecordError::record("The record appears to use the Schema Registry wire format; use the format JSON_SR, AVRO or PROTOBUF"));
+            return Err(RecordError::bad_record("The record appears to use the Schema Registry wire format; use the format JSON_SR, AVRO or PROTOBUF"));
         }
-        let text = leading_text(input.bytes, |text| document(text, self.reader.is_strict).is_ok()).map_err(RecordError::record)?;
+        let text = decode_leading_text(input.bytes, |text| document(text, self.reader.is_strict).is_ok()).map_err(RecordError::bad_record)?;
         let document = document(&text, self.reader.is_strict)?;
         let row = match (&*self.fields, &document) {
             ([field], _) if self.is_unwrapped => self.reader.value(&document, &field.sql_type, input.uses(0)).map(|value| vec![value]),
             (fields, json::Json::Object(members)) => self.reader.fields(members, fields, &|index| input.uses(index)),
             _ => Err(read::mismatch(&document, &"STRUCT")),
         };
-        row.map_err(RecordError::record)
+        row.map_err(RecordError::bad_record)
     }
 }
 
-impl Layout for Json {
+impl RowCodec for Json {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
         self.scan(input).map_or_else(|| self.read_tree(input), Ok)
     }
@@ -106,10 +106,10 @@ impl Layout for Json {
     fn write(&self, _: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
         match (&*self.fields, row) {
             (_, [Value::Null]) if self.is_unwrapped => return Ok(false),
-            ([field], [value]) if self.is_unwrapped => write::value(value, &field.sql_type, out)?,
+            ([field], [value]) if self.is_unwrapped => write::write_value(value, &field.sql_type, out)?,
             (fields, _) => json::list(out, b"{}", row.iter().zip(fields).zip(&self.heads), |out, ((own, field), head)| {
                 out.extend_from_slice(head);
-                write::value(own, &field.sql_type, out)
+                write::write_value(own, &field.sql_type, out)
             })?,
         }
         Ok(true)

@@ -22,7 +22,7 @@ pub(super) struct TypeMismatch {
 
 impl TypeMismatch {
     #[cold]
-    fn inside(mut self, step: fmt::Arguments<'_>) -> TypeMismatch {
+    fn prepend_path(mut self, step: fmt::Arguments<'_>) -> TypeMismatch {
         self.path = format!("{step}{}", self.path);
         self
     }
@@ -58,12 +58,12 @@ pub(super) fn mismatch(node: &Json<'_>, required: &dyn Display) -> TypeMismatch 
 }
 
 #[cold]
-fn not_coerced(sql_type: &SqlType) -> TypeMismatch {
+fn coercion_error(sql_type: &SqlType) -> TypeMismatch {
     format!("Can't coerce string to type. targetType: {}", sql_type.base_name()).into()
 }
 
 #[cold]
-fn inexact(text: &str, sql_type: &SqlType) -> TypeMismatch {
+fn lossy_value_error(text: &str, sql_type: &SqlType) -> TypeMismatch {
     format!("{text} does not fit the guessed type {sql_type}").into()
 }
 
@@ -98,14 +98,14 @@ impl Reader {
             }
             // As a number, a code such as "00501" would lose its zeros.
             (SqlType::Integer | SqlType::BigInt | SqlType::Double | SqlType::Decimal { .. }, Json::String(_)) if self.is_strict => {
-                return Err(inexact("A text", sql_type));
+                return Err(lossy_value_error("A text", sql_type));
             }
             (SqlType::Boolean, Json::Bool(value)) => Value::Boolean(*value),
             (SqlType::Integer, _) => {
                 let number = self.integer(node, sql_type)?;
                 match i32::try_from(number) {
-                    Err(_) if matches!(node, Json::String(_)) => return Err(not_coerced(sql_type)),
-                    Err(_) if self.is_strict => return Err(inexact(&number.to_string(), sql_type)),
+                    Err(_) if matches!(node, Json::String(_)) => return Err(coercion_error(sql_type)),
+                    Err(_) if self.is_strict => return Err(lossy_value_error(&number.to_string(), sql_type)),
                     _ => Value::Integer(number as i32),
                 }
             }
@@ -115,13 +115,13 @@ impl Reader {
             (SqlType::Date, _) => Value::Date(self.integer(node, sql_type)?.try_into().map_err(|_| "The date is out of range".to_owned())?),
             (SqlType::Double, Json::Number(text)) => {
                 let number = if self.is_strict { exact_double(node) } else { text.parse().ok() };
-                let number: f64 = number.ok_or_else(|| inexact(text, sql_type))?;
+                let number: f64 = number.ok_or_else(|| lossy_value_error(text, sql_type))?;
                 // Jackson reads a decimal first, which has no negative zero.
                 Value::Double(if number == 0.0 { 0.0 } else { number })
             }
-            (SqlType::Double, Json::String(text)) => Value::Double(parse_double(text).ok_or_else(|| not_coerced(sql_type))?),
+            (SqlType::Double, Json::String(text)) => Value::Double(parse_double(text).ok_or_else(|| coercion_error(sql_type))?),
             (SqlType::Decimal { precision, scale }, Json::Number(text) | Json::String(text)) => {
-                decimals::fit(decimals::parse(text)?, *precision, *scale)?.into()
+                decimals::rescale_exact(decimals::parse(text)?, *precision, *scale)?.into()
             }
             (SqlType::Bytes, Json::String(text)) if text.contains(|letter| letter <= ' ') => {
                 from_base64(&text.replace(|it| it <= ' ', ""))?
@@ -130,7 +130,7 @@ impl Reader {
             (SqlType::Array(item), Json::Array(items)) => {
                 let mut values = Vec::with_capacity(if is_used { items.len() } else { 0 });
                 for (index, node) in items.iter().enumerate() {
-                    let value = self.value(node, item, is_used).map_err(|unfit| unfit.inside(format_args!("[{index}]")))?;
+                    let value = self.value(node, item, is_used).map_err(|unfit| unfit.prepend_path(format_args!("[{index}]")))?;
                     values.extend(is_used.then_some(value));
                 }
                 if is_used { Value::Array(values.into()) } else { Value::Null }
@@ -138,7 +138,7 @@ impl Reader {
             (SqlType::Map(_, of_values), Json::Object(members)) => {
                 let mut entries = Entries::with_capacity(if is_used { members.len() } else { 0 });
                 for (key, node) in members {
-                    let value = self.value(node, of_values, is_used).map_err(|unfit| unfit.inside(format_args!(".{key}.value")))?;
+                    let value = self.value(node, of_values, is_used).map_err(|unfit| unfit.prepend_path(format_args!(".{key}.value")))?;
                     entries.extend(is_used.then(|| (Value::from(&**key), value)));
                 }
                 if is_used { java_map(entries, true) } else { Value::Null }
@@ -155,7 +155,7 @@ impl Reader {
     fn integer(self, node: &Json<'_>, sql_type: &SqlType) -> Result<i64, TypeMismatch> {
         let text = match node {
             Json::Number(text) => text,
-            Json::String(text) => return text.parse().map_err(|_| not_coerced(sql_type)),
+            Json::String(text) => return text.parse().map_err(|_| coercion_error(sql_type)),
             _ => return Err(mismatch(node, sql_type)),
         };
         if let Ok(number) = text.parse() {
@@ -163,8 +163,8 @@ impl Reader {
         }
         let exact = decimals::parse(text)?;
         let number = long_value(&exact);
-        let is_exact = || decimals::fit(exact, 19, 0).is_ok_and(|whole| whole == number);
-        if self.is_strict && !is_exact() { Err(inexact(text, sql_type)) } else { Ok(number) }
+        let is_exact = || decimals::rescale_exact(exact, 19, 0).is_ok_and(|whole| whole == number);
+        if self.is_strict && !is_exact() { Err(lossy_value_error(text, sql_type)) } else { Ok(number) }
     }
 
     /// A field takes the last member of its name, or else the last one that has its name in upper case.
@@ -191,7 +191,7 @@ impl Reader {
                 }
             };
             let value = node.map_or(Ok(Value::Null), |node| self.value(node, sql_type, uses(place)));
-            values.push(value.map_err(|unfit| unfit.inside(format_args!(".{name}")))?);
+            values.push(value.map_err(|unfit| unfit.prepend_path(format_args!(".{name}")))?);
         }
         Ok(values)
     }
@@ -224,10 +224,10 @@ pub(crate) fn as_json(node: &Json<'_>) -> String {
         Json::Number(text) if is_integer(text) && text.starts_with(|first| ('1'..='9').contains(&first)) => {}
         Json::Number(text) => {
             if let Ok(number) = decimals::parse(text) {
-                *text = decimals::text(&number).into();
+                *text = decimals::to_java_string(&number).into();
             }
         }
-        Json::Object(members) => members.merge_repeated(),
+        Json::Object(members) => members.merge_duplicates(),
         _ => {}
     });
     tree.to_string()

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_java::json::is_verbatim;
+use ottla_java::json::is_plain_ascii;
 use ottla_sql_language::{Field, SqlType, Value};
 
 use super::cursor::Cursor;
@@ -25,7 +25,7 @@ pub(super) enum FieldUse {
 #[derive(Clone)]
 pub(super) struct Scanner {
     slots: Box<[Slot]>,
-    /// The name of each field in upper case, with its index, in the order of [`compare`].
+    /// The name of each field in upper case, with its index, in the order of [`compare_names`].
     by_name: Box<[(Box<[u8]>, usize)]>,
 }
 
@@ -58,7 +58,7 @@ impl Slot {
 }
 
 /// Orders a name in upper case and one in any case. Their lengths decide most comparisons.
-fn compare(upper: &[u8], name: &[u8]) -> std::cmp::Ordering {
+fn compare_names(upper: &[u8], name: &[u8]) -> std::cmp::Ordering {
     upper.len().cmp(&name.len()).then_with(|| upper.iter().copied().cmp(name.iter().map(u8::to_ascii_uppercase)))
 }
 
@@ -67,9 +67,9 @@ impl Scanner {
     pub(super) fn new(fields: &[Field]) -> Option<Scanner> {
         let upper = |(place, field): (usize, &Field)| (Box::from(field.name.to_ascii_uppercase().as_bytes()), place);
         let mut by_name: Box<[(Box<[u8]>, usize)]> = fields.iter().enumerate().map(upper).collect();
-        by_name.sort_by(|(first, _), (second, _)| compare(first, second));
+        by_name.sort_by(|(first, _), (second, _)| compare_names(first, second));
         let are_distinct = by_name.windows(2).all(|pair| pair[0].0 != pair[1].0);
-        let are_plain = fields.iter().all(|field| is_verbatim(field.name.as_bytes()));
+        let are_plain = fields.iter().all(|field| is_plain_ascii(field.name.as_bytes()));
         (are_distinct && are_plain).then(|| Scanner { slots: fields.iter().map(Slot::new).collect(), by_name })
     }
 
@@ -90,12 +90,12 @@ impl Scanner {
         let mut is_closed = cursor.word("}");
         while !is_closed {
             if let Some(place) = self.next_field(&mut cursor, order.expected)? {
-                order.note(place)?;
+                order.mark_seen(place)?;
                 let (start, sql_type) = (cursor.at, &self.slots[place].field.sql_type);
-                if read_plain(&mut cursor, sql_type, want(place), &mut row[place]).is_some() {
+                if read_value_fast(&mut cursor, sql_type, want(place), &mut row[place]).is_some() {
                     plain(place, start..cursor.at);
                 } else if !cursor.word("null") {
-                    cursor = read_other(cursor, sql_type, want(place), &mut row[place])?;
+                    cursor = read_value_slow(cursor, sql_type, want(place), &mut row[place])?;
                 }
             }
             is_closed = !cursor.sign(b',');
@@ -133,7 +133,7 @@ impl Scanner {
     }
 
     fn find(&self, name: &str) -> Option<usize> {
-        self.by_name.binary_search_by(|(upper, _)| compare(upper, name.as_bytes())).ok().map(|at| self.by_name[at].1)
+        self.by_name.binary_search_by(|(upper, _)| compare_names(upper, name.as_bytes())).ok().map(|at| self.by_name[at].1)
     }
 }
 
@@ -150,7 +150,7 @@ struct SeenFields {
 impl SeenFields {
     /// Marks a field as seen. Returns `None` if it may be a duplicate.
     #[inline(always)]
-    fn note(&mut self, place: usize) -> Option<()> {
+    fn mark_seen(&mut self, place: usize) -> Option<()> {
         let bit = 1 << (place % u128::BITS as usize);
         if place < self.untouched && self.seen & bit != 0 {
             return None;
@@ -161,7 +161,7 @@ impl SeenFields {
 }
 
 #[inline(always)]
-fn read_plain(cursor: &mut Cursor<'_>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<()> {
+fn read_value_fast(cursor: &mut Cursor<'_>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<()> {
     // Like the tree parser, leave a check-only field NULL only if that saves an allocation.
     let (makes_text, makes_other) = (want == FieldUse::Value, want != FieldUse::Copy);
     match sql_type {
@@ -184,7 +184,7 @@ fn set<T>(value: &mut Value, is_wanted: bool, found: T, make: impl FnOnce(T) -> 
 
 /// It takes a copy of the cursor, so that the caller's can stay in registers.
 #[inline(never)]
-fn read_other<'a>(mut cursor: Cursor<'a>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<Cursor<'a>> {
+fn read_value_slow<'a>(mut cursor: Cursor<'a>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<Cursor<'a>> {
     *value = Reader { is_strict: false }.value(&cursor.value()?, sql_type, want != FieldUse::Check).ok()?;
     Some(cursor)
 }

@@ -73,7 +73,7 @@ impl Transcoder {
                 from.get(column).filter(|own| own.sql_type == field.sql_type)?;
                 wants[column] = FieldUse::Copy;
             }
-            members.push(OutputColumn { head: write::head(&field.name), sql_type: field.sql_type.clone(), copy: *copy });
+            members.push(OutputColumn { head: write::encode_member_name(&field.name), sql_type: field.sql_type.clone(), copy: *copy });
         }
         wants.iter_mut().zip(looked_at).filter(|(_, is_looked_at)| **is_looked_at).for_each(|(want, _)| *want = FieldUse::Value);
         (to.len() == copies.len()).then(|| Transcoder { scanner, wants: wants.into(), members: members.into() })
@@ -97,7 +97,7 @@ impl Transcoder {
                 return Ok(());
             }
             let value = copy.map_or_else(|| computed.next(), |column| draft.row.get(column)).ok_or(())?;
-            write::value(value, sql_type, out).map_err(drop)
+            write::write_value(value, sql_type, out).map_err(drop)
         });
         written.is_ok()
     }

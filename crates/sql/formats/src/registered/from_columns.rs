@@ -48,7 +48,7 @@ pub(super) fn is_bare_message(spec: &FormatSpec, columns: &[Column]) -> bool {
 /// Returns the schema of PROTOBUF_NOSR, which no registry holds.
 pub fn unregistered_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResult<StoredSchema> {
     let spec = spec.clone().with_wrapping(spec.wrapping.filter(|_| is_bare_message(spec, columns)));
-    Ok(StoredSchema { id: 0, schema: own_schema(&spec, columns)?, dependencies: Vec::new() })
+    Ok(StoredSchema { id: 0, schema: generate_schema(&spec, columns)?, dependencies: Vec::new() })
 }
 
 /// Avro needs a name for each record and map, which is the path that leads to it.
@@ -98,7 +98,7 @@ fn check_avro_names(schema: &Schema) -> Result<(), String> {
 }
 
 /// Returns the schema for columns, in the text that a registry stores.
-pub(crate) fn own_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResult<SchemaText> {
+pub(crate) fn generate_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResult<SchemaText> {
     let schema_type = spec.format.schema_type().unwrap_or(SchemaType::Protobuf);
     let language = match schema_type {
         SchemaType::Avro => "Avro",

@@ -6,18 +6,18 @@ use std::sync::{Arc, OnceLock};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{SchemaType, limits};
 use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, Writers};
+use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, WriterSchemaCache};
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
 use ottla_wire::internal::sync::RwLock;
 
-use super::from_columns::{is_bare_message, message_name, options_of, own_schema, root_type, unregistered_schema};
+use super::from_columns::{is_bare_message, message_name, options_of, generate_schema, root_type, unregistered_schema};
 use super::physical::SchemaCodec;
 use super::reading::ReadPlan;
 use super::writing::WritePlan;
-use crate::error::{Fault, RecordError, RegistryError};
+use crate::error::{ErrorCause, RecordError, RegistryError};
 use crate::format::{Format, FormatSpec};
 use crate::json::{Json, leading_value};
-use crate::layout::{Input, Layout};
+use crate::layout::{Input, RowCodec};
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 
 /// Reads the records of one schema or message into the columns.
@@ -29,7 +29,7 @@ struct RowReader {
 
 impl RowReader {
     fn new(physical: SchemaCodec, root: &SqlType, is_unwrapped: bool, is_own_avro: bool) -> Result<RowReader, RecordError> {
-        let schema = physical.schema().ok_or_else(|| RecordError::setup("Unsupported schema: it accepts values of any type"))?;
+        let schema = physical.schema().ok_or_else(|| RecordError::bad_setup("Unsupported schema: it accepts values of any type"))?;
         Ok(RowReader { reading: ReadPlan::new(root, schema, is_own_avro, ""), physical, is_unwrapped })
     }
 
@@ -47,7 +47,7 @@ struct RowWriter {
 
 impl RowWriter {
     fn new(physical: SchemaCodec, root: &SqlType, is_unwrapped: bool, format: Format) -> Result<RowWriter, RecordError> {
-        let schema = physical.schema().ok_or_else(|| RecordError::setup("Unsupported schema: it accepts values of any type"))?;
+        let schema = physical.schema().ok_or_else(|| RecordError::bad_setup("Unsupported schema: it accepts values of any type"))?;
         Ok(RowWriter { writing: WritePlan::new(root, schema, format)?, physical, is_unwrapped })
     }
 
@@ -74,7 +74,7 @@ impl WriterSchema {
 type Sources = Cache<Vec<i32>, Result<Arc<RowReader>, RecordError>>;
 
 /// A format whose records carry a Schema Registry id.
-pub(crate) struct Registered {
+pub(crate) struct RegistryCodec {
     spec: FormatSpec,
     part: Part,
     root: SqlType,
@@ -82,21 +82,21 @@ pub(crate) struct Registered {
     /// Reads JSON_SR whose schema Connect has no type for.
     plain: Option<Json>,
     registry: Option<Arc<dyn SchemaRegistry>>,
-    written: RwLock<Writers<Arc<WriterSchema>>>,
+    written: RwLock<WriterSchemaCache<Arc<WriterSchema>>>,
     /// Keyed by topic.
     targets: RwLock<HashMap<String, Arc<RowWriter>>>,
 }
 
-impl Registered {
+impl RegistryCodec {
     pub(crate) fn new(
         spec: &FormatSpec,
         part: Part,
         columns: &[Column],
         registry: Option<Arc<dyn SchemaRegistry>>,
-    ) -> SqlResult<Registered> {
+    ) -> SqlResult<RegistryCodec> {
         let columns = &spec.as_written(columns)[..];
-        Ok(Registered {
-            own: own_schema(spec, columns)?,
+        Ok(RegistryCodec {
+            own: generate_schema(spec, columns)?,
             root: root_type(columns, spec.is_unwrapped()),
             plain: (spec.format == Format::JsonSr).then(|| Json::new(spec, columns)),
             spec: spec.clone(),
@@ -126,9 +126,9 @@ impl Registered {
             found
         });
         found.map_err(|error| match error {
-            SerdesError::Record(reason) => RecordError::record(reason),
+            SerdesError::Record(reason) => RecordError::bad_record(reason),
             SerdesError::Unavailable(reason) => RegistryError::Unavailable(reason).into(),
-            refusal => RecordError::setup(refusal),
+            refusal => RecordError::bad_setup(refusal),
         })
     }
 
@@ -137,7 +137,7 @@ impl Registered {
             return source.clone();
         }
         let is_own_avro = self.spec.format == Format::Avro && self.spec.schema_id().is_none();
-        let physical = SchemaCodec::at(&written.stored, path, options_of(&self.spec)).map(|physical| physical.reporting_to(self.registry.clone()));
+        let physical = SchemaCodec::from_message_indexes(&written.stored, path, options_of(&self.spec)).map(|physical| physical.with_warning_sink(self.registry.clone()));
         let source = physical.and_then(|physical| RowReader::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
         written.sources.write().insert(path.to_vec(), source.clone(), written.stored.size(), None);
         source
@@ -150,37 +150,37 @@ impl Registered {
         let (registry, subject) = (self.registry()?, subject(topic, self.part));
         let stored = match self.spec.schema_id() {
             Some(id) => registry.schema(SchemaId::Id(id), Some(&subject))?.ok_or_else(|| {
-                RecordError::setup(format!("Failed to fetch schema for serialization from Schema Registry using schema id: {id}"))
+                RecordError::bad_setup(format!("Failed to fetch schema for serialization from Schema Registry using schema id: {id}"))
             })?,
             None => StoredSchema { id: registry.register(&subject, &self.own)?, schema: self.own.clone(), dependencies: Vec::new() },
         };
         if stored.schema.schema_type != self.own.schema_type {
-            return Err(RecordError::setup(self.other_type(&stored)));
+            return Err(RecordError::bad_setup(self.wrong_type_message(&stored)));
         }
         registry.check_rules(&subject, stored.id)?;
-        let physical = SchemaCodec::named(&stored, message_name(&self.spec), options_of(&self.spec))?.reporting_to(self.registry.clone());
+        let physical = SchemaCodec::from_message_name(&stored, message_name(&self.spec), options_of(&self.spec))?.with_warning_sink(self.registry.clone());
         let target = Arc::new(RowWriter::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
         self.targets.write().insert(topic.to_owned(), target.clone());
         Ok(target)
     }
 
-    fn other_type(&self, stored: &StoredSchema) -> String {
+    fn wrong_type_message(&self, stored: &StoredSchema) -> String {
         format!("Schema {} has type {}, which does not match format {}", stored.id, stored.schema.schema_type, self.spec.format)
     }
 }
 
-impl Layout for Registered {
+impl RowCodec for RegistryCodec {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
-        let frame = framed(self.part, input)?;
+        let frame = parse_frame(self.part, input)?;
         let written = self.written(input.topic, frame.id)?;
         let mut buffer = [0; limits::DEPTH];
         let (path, data) = match written.stored.schema.schema_type {
-            other if other != self.own.schema_type => return Err(RecordError::record(self.other_type(&written.stored))),
-            SchemaType::Protobuf => frame.certain_message(&mut buffer, |path| written.has_message(path)).map_err(RecordError::record)?,
+            other if other != self.own.schema_type => return Err(RecordError::bad_record(self.wrong_type_message(&written.stored))),
+            SchemaType::Protobuf => frame.unambiguous_message(&mut buffer, |path| written.has_message(path)).map_err(RecordError::bad_record)?,
             _ => (&[][..], frame.data()),
         };
         match (self.source(&written, path), &self.plain) {
-            (Err(RecordError { fault: Fault::Setup, .. }), Some(plain)) => plain.read(Input { bytes: data, ..input }),
+            (Err(RecordError { fault: ErrorCause::Setup, .. }), Some(plain)) => plain.read(Input { bytes: data, ..input }),
             (Ok(source), Some(_)) if !self.spec.is_strict => {
                 source.read(data, input).or_else(|error| source.read(leading_value(data).ok_or(error)?.as_bytes(), input))
             }
@@ -198,21 +198,21 @@ impl Layout for Registered {
     }
 }
 
-fn framed(part: Part, input: Input<'_>) -> Result<Framed<'_>, RecordError> {
+fn parse_frame(part: Part, input: Input<'_>) -> Result<Framed<'_>, RecordError> {
     Framed::read(part, input.headers, input.bytes)
-        .ok_or_else(|| RecordError::record("Unknown magic byte! The record has no Schema Registry id"))
+        .ok_or_else(|| RecordError::bad_record("Unknown magic byte! The record has no Schema Registry id"))
 }
 
 /// JSON_SR that is read by the columns alone, with the coercions of JSON.
-pub(crate) struct Unchecked {
+pub(crate) struct LenientJsonSrCodec {
     pub(crate) reader: Json,
-    pub(crate) writer: Arc<dyn Layout>,
+    pub(crate) writer: Arc<dyn RowCodec>,
     pub(crate) part: Part,
 }
 
-impl Layout for Unchecked {
+impl RowCodec for LenientJsonSrCodec {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
-        self.reader.read(Input { bytes: framed(self.part, input)?.data(), ..input })
+        self.reader.read(Input { bytes: parse_frame(self.part, input)?.data(), ..input })
     }
 
     fn write(&self, topic: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
@@ -221,25 +221,25 @@ impl Layout for Unchecked {
 }
 
 /// PROTOBUF_NOSR: the message that follows from the columns, without a prefix.
-pub(crate) struct Unregistered {
+pub(crate) struct ProtobufNoSrCodec {
     source: RowReader,
     target: RowWriter,
     is_unwrapped: bool,
 }
 
-impl Unregistered {
-    pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Unregistered> {
+impl ProtobufNoSrCodec {
+    pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> SqlResult<ProtobufNoSrCodec> {
         let is_bare = is_bare_message(spec, columns);
         let (stored, root) = (unregistered_schema(spec, columns)?, root_type(columns, is_bare));
-        let physical = || SchemaCodec::named(&stored, None, options_of(spec));
+        let physical = || SchemaCodec::from_message_name(&stored, None, options_of(spec));
         let source = physical().and_then(|physical| RowReader::new(physical, &root, is_bare, false));
         let target = physical().and_then(|physical| RowWriter::new(physical, &root, is_bare, spec.format));
         let refused = |error: RecordError| SqlError::new(error.message);
-        Ok(Unregistered { source: source.map_err(refused)?, target: target.map_err(refused)?, is_unwrapped: spec.is_unwrapped() })
+        Ok(ProtobufNoSrCodec { source: source.map_err(refused)?, target: target.map_err(refused)?, is_unwrapped: spec.is_unwrapped() })
     }
 }
 
-impl Layout for Unregistered {
+impl RowCodec for ProtobufNoSrCodec {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
         self.source.read(input.bytes, input)
     }

@@ -7,7 +7,7 @@ mod physical;
 mod reading;
 mod writing;
 
-pub(crate) use self::layouts::{Registered, Unchecked, Unregistered};
-pub(crate) use self::from_columns::{DEFAULT_PRECISION, PRECISION, own_schema};
+pub(crate) use self::layouts::{RegistryCodec, LenientJsonSrCodec, ProtobufNoSrCodec};
+pub(crate) use self::from_columns::{DEFAULT_PRECISION, PRECISION, generate_schema};
 pub use self::from_columns::{message_name, options_of, unregistered_schema};
 pub use self::physical::SchemaCodec;

@@ -21,40 +21,40 @@ pub struct SchemaCodec {
     registry: Option<Arc<dyn SchemaRegistry>>,
 }
 
-fn unusable(stored: &StoredSchema, reason: impl std::fmt::Display) -> RecordError {
-    RecordError::setup(format!("The schema {} cannot be used: {reason}", stored.id))
+fn unusable_schema_error(stored: &StoredSchema, reason: impl std::fmt::Display) -> RecordError {
+    RecordError::bad_setup(format!("The schema {} cannot be used: {reason}", stored.id))
 }
 
 impl SchemaCodec {
     /// For Protobuf, selects the named message, or the first by default.
-    pub fn named(stored: &StoredSchema, message: Option<&str>, options: Options) -> Result<SchemaCodec, RecordError> {
-        let parsed = stored.parse().map_err(|error| unusable(stored, error))?;
+    pub fn from_message_name(stored: &StoredSchema, message: Option<&str>, options: Options) -> Result<SchemaCodec, RecordError> {
+        let parsed = stored.parse().map_err(|error| unusable_schema_error(stored, error))?;
         let path = match (stored.schema.schema_type, message) {
             (SchemaType::Protobuf, Some(name)) => {
                 let codec = parsed.codec(&CodecOptions { message: Some(name.to_owned()), ..CodecOptions::default() });
-                codec.map_err(|error| unusable(stored, error))?.message_path().to_vec()
+                codec.map_err(|error| unusable_schema_error(stored, error))?.message_path().to_vec()
             }
             (SchemaType::Protobuf, None) => vec![0],
             _ => Vec::new(),
         };
-        SchemaCodec::of(stored, &*parsed, &path, options)
+        SchemaCodec::from_parsed(stored, &*parsed, &path, options)
     }
 
     /// For Protobuf, selects the message by a record's message indexes.
-    pub fn at(stored: &StoredSchema, path: &[i32], options: Options) -> Result<SchemaCodec, RecordError> {
-        let parsed = stored.parse().map_err(|error| unusable(stored, error))?;
+    pub fn from_message_indexes(stored: &StoredSchema, path: &[i32], options: Options) -> Result<SchemaCodec, RecordError> {
+        let parsed = stored.parse().map_err(|error| unusable_schema_error(stored, error))?;
         if !path.is_empty() && !has_message(&*parsed, path) {
-            return Err(RecordError::record(format!("The schema {} has no message at the record's indexes", stored.id)));
+            return Err(RecordError::bad_record(format!("The schema {} has no message at the record's indexes", stored.id)));
         }
-        SchemaCodec::of(stored, &*parsed, path, options)
+        SchemaCodec::from_parsed(stored, &*parsed, path, options)
     }
 
-    fn of(stored: &StoredSchema, parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<SchemaCodec, RecordError> {
-        let plan = registry::plan(parsed, &stored.dependencies, path, options).map_err(|error| unusable(stored, error))?;
-        Ok(SchemaCodec { plan, prefix: Frame::in_front(stored.id, path).prefix, id: stored.id, registry: None })
+    fn from_parsed(stored: &StoredSchema, parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<SchemaCodec, RecordError> {
+        let plan = registry::build_codec(parsed, &stored.dependencies, path, options).map_err(|error| unusable_schema_error(stored, error))?;
+        Ok(SchemaCodec { plan, prefix: Frame::new_prefix(stored.id, path).prefix, id: stored.id, registry: None })
     }
 
-    pub(crate) fn reporting_to(self, registry: Option<Arc<dyn SchemaRegistry>>) -> SchemaCodec {
+    pub(crate) fn with_warning_sink(self, registry: Option<Arc<dyn SchemaRegistry>>) -> SchemaCodec {
         SchemaCodec { registry, ..self }
     }
 
@@ -80,11 +80,11 @@ impl SchemaCodec {
 
     /// Reads the data behind the prefix.
     pub fn read(&self, data: &[u8]) -> Result<Value, RecordError> {
-        self.plan.read(Bytes::copy_from_slice(data), &|text| self.tell(text)).map(|data| data.value).map_err(RecordError::record)
+        self.plan.read(Bytes::copy_from_slice(data), &|text| self.tell(text)).map(|data| data.value).map_err(RecordError::bad_record)
     }
 
     /// Appends the data, without the prefix.
     pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), RecordError> {
-        self.plan.write(value, out, &|text| self.tell(text)).map_err(RecordError::record)
+        self.plan.write(value, out, &|text| self.tell(text)).map_err(RecordError::bad_record)
     }
 }

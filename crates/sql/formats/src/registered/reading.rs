@@ -7,7 +7,7 @@ use ottla_sql_language::{Entries, Field, SqlType, Value};
 
 use crate::decimals;
 use crate::error::RecordError;
-use crate::layout::{java_map, misfit};
+use crate::layout::{java_map, type_mismatch};
 
 pub(super) enum ReadPlan {
     Scalar(SqlType),
@@ -71,18 +71,18 @@ impl ReadPlan {
                 }
                 Ok(values)
             }
-            (ReadPlan::Mismatch(reason), _) => Err(RecordError::record(reason)),
-            _ => Err(misfit("STRUCT")),
+            (ReadPlan::Mismatch(reason), _) => Err(RecordError::bad_record(reason)),
+            _ => Err(type_mismatch("STRUCT")),
         }
     }
 
     pub(super) fn value(&self, value: Connect) -> Result<Value, RecordError> {
         Ok(match (self, value) {
-            (ReadPlan::Mismatch(reason), _) => return Err(RecordError::record(reason)),
+            (ReadPlan::Mismatch(reason), _) => return Err(RecordError::bad_record(reason)),
             (_, Connect::Null) => Value::Null,
-            (ReadPlan::Scalar(sql_type), value) => scalar(sql_type, value).ok_or_else(|| misfit(sql_type))?,
+            (ReadPlan::Scalar(sql_type), value) => scalar(sql_type, value).ok_or_else(|| type_mismatch(sql_type))?,
             (ReadPlan::Fitted(precision, scale), Connect::Decimal(number)) => {
-                decimals::fit(*number, *precision, *scale).map_err(RecordError::record)?.into()
+                decimals::rescale_exact(*number, *precision, *scale).map_err(RecordError::bad_record)?.into()
             }
             (ReadPlan::Array(reading), Connect::Array(items)) => {
                 Value::Array(items.into_iter().map(|item| reading.value(item)).collect::<Result<_, _>>()?)

@@ -8,7 +8,7 @@ use ottla_sql_language::{SqlType, Value};
 use crate::decimals;
 use crate::error::RecordError;
 use crate::format::Format;
-use crate::layout::misfit;
+use crate::layout::type_mismatch;
 
 /// A conversion plan for one type. The format's writer rejects scalars that do not fit.
 pub(super) enum WritePlan {
@@ -36,13 +36,13 @@ impl WritePlan {
                 let mut filled = Vec::from_iter(members.iter().map(|_| None));
                 for (place, field) in fields.iter().enumerate() {
                     let index = indexes.get(&*field.name).or_else(|| indexes.get(&field.name.replace('.', "_")));
-                    let missing = || RecordError::setup(format!("Schema from Schema Registry misses field with name: {}", field.name));
+                    let missing = || RecordError::bad_setup(format!("Schema from Schema Registry misses field with name: {}", field.name));
                     let index = *index.filter(|index| filled[**index].is_none()).ok_or_else(missing)?;
                     filled[index] = Some((place, WritePlan::new(&field.sql_type, &members[index].schema, format)?));
                 }
                 let is_needed = |schema: &SchemaRef| format == Format::Avro && !schema.optional && schema.default.is_none();
                 if let Some((member, _)) = members.iter().zip(&filled).find(|(member, own)| own.is_none() && is_needed(&member.schema)) {
-                    return Err(RecordError::setup(format!(
+                    return Err(RecordError::bad_setup(format!(
                         "Missing default value for required Avro field: [{}]. This field appears in Avro schema in Schema Registry",
                         member.name
                     )));
@@ -50,16 +50,16 @@ impl WritePlan {
                 WritePlan::Struct(schema.clone(), filled)
             }
             (SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_), ty) => {
-                return Err(RecordError::setup(format!("Schema from Schema Registry has {} in the place of {sql_type}", ty.name())));
+                return Err(RecordError::bad_setup(format!("Schema from Schema Registry has {} in the place of {sql_type}", ty.name())));
             }
             _ => WritePlan::Scalar,
         })
     }
 
     pub(super) fn fields(&self, values: &[Value]) -> Result<Connect, RecordError> {
-        let WritePlan::Struct(schema, members) = self else { return Err(misfit("STRUCT")) };
+        let WritePlan::Struct(schema, members) = self else { return Err(type_mismatch("STRUCT")) };
         let member = |member: &Option<(usize, WritePlan)>| match member {
-            Some((place, writing)) => writing.value(values.get(*place).ok_or_else(|| misfit("STRUCT"))?),
+            Some((place, writing)) => writing.value(values.get(*place).ok_or_else(|| type_mismatch("STRUCT"))?),
             None => Ok(Connect::Null),
         };
         Ok(Struct::new(schema.clone(), members.iter().map(member).collect::<Result<_, _>>()?).into())
@@ -73,7 +73,7 @@ impl WritePlan {
             (Value::BigInt(number), _) => Connect::Int64(*number),
             (Value::Double(number), _) => Connect::Float64(*number),
             (Value::Decimal(number), WritePlan::Fitted(precision, scale)) => {
-                decimals::fit((**number).clone(), *precision, *scale).map_err(RecordError::record)?.into()
+                decimals::rescale_exact((**number).clone(), *precision, *scale).map_err(RecordError::bad_record)?.into()
             }
             (Value::Decimal(number), _) => (**number).clone().into(),
             (Value::String(text), _) => Connect::from(&**text),
@@ -89,7 +89,7 @@ impl WritePlan {
                 Connect::Map(entries.collect::<Result<_, RecordError>>()?)
             }
             (Value::Struct(values), _) => self.fields(values)?,
-            (Value::Array(_) | Value::Map(_), _) => return Err(misfit("of its column")),
+            (Value::Array(_) | Value::Map(_), _) => return Err(type_mismatch("of its column")),
         })
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{OnceLock, mpsc};
 
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
-    Boxed, IdLocation, Notices, Permit, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties,
+    BoxedFuture, IdLocation, Notices, NoWriteRules, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties,
     warn_about_read_rules,
 };
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
@@ -31,8 +31,8 @@ impl HttpRegistry {
     /// Takes `schema.registry.url` and the other properties of Confluent's clients. It does not
     /// connect, and its notices go to the log.
     pub fn new(properties: BTreeMap<String, String>) -> Result<HttpRegistry, RegistryError> {
-        let config = registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)).map_err(refusal)?;
-        Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new(), notices: Notices::logged() })
+        let config = registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)).map_err(to_registry_error)?;
+        Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new(), notices: Notices::new_logging() })
     }
 
     /// Runs requests on an existing runtime. A shared client needs this, because connections close
@@ -60,8 +60,8 @@ impl HttpRegistry {
         own.get(URL).is_some_and(|url| !url.trim().is_empty()).then(|| HttpRegistry::new(own)).transpose()
     }
 
-    fn call<T: Send + 'static>(&self, request: Boxed<'static, Result<T, SerdesError>>) -> Result<T, SerdesError> {
-        let (handle, _) = self.thread.get_or_init(start).as_ref().map_err(|error| SerdesError::Config(error.clone()))?;
+    fn call<T: Send + 'static>(&self, request: BoxedFuture<'static, Result<T, SerdesError>>) -> Result<T, SerdesError> {
+        let (handle, _) = self.thread.get_or_init(start_runtime).as_ref().map_err(|error| SerdesError::Config(error.clone()))?;
         let (sender, answer) = mpsc::channel();
         handle.spawn(async move { drop(sender.send(request.await)) });
         // Hand off the Tokio worker's tasks first: they may include the registry and broker.
@@ -71,7 +71,7 @@ impl HttpRegistry {
     }
 }
 
-fn start() -> Result<(Handle, oneshot::Sender<()>), String> {
+fn start_runtime() -> Result<(Handle, oneshot::Sender<()>), String> {
     let failed = |error: std::io::Error| format!("cannot start the client of the schema registry: {error}");
     let (stop, stopped) = oneshot::channel();
     let (sender, started) = mpsc::channel();
@@ -86,11 +86,11 @@ fn start() -> Result<(Handle, oneshot::Sender<()>), String> {
     Ok((started.recv().map_err(|error| error.to_string())?.map_err(failed)?, stop))
 }
 
-fn refusal(error: SerdesError) -> RegistryError {
+fn to_registry_error(error: SerdesError) -> RegistryError {
     if error.is_retriable() { RegistryError::Unavailable(error.to_string()) } else { RegistryError::Refused(error.to_string()) }
 }
 
-fn unless_absent<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
+fn not_found_to_none<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
     match answer {
         Err(error) if error.error_code().is_some_and(|code| NOT_FOUND_CODES.contains(&code)) => Ok(None),
         answer => answer.map(Some),
@@ -98,8 +98,8 @@ fn unless_absent<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesE
 }
 
 /// Resolves a schema's references. A dangling one is an error, not a missing schema.
-async fn resolved(registry: &Registry, found: Result<RegisteredSchema, SerdesError>) -> Result<Option<StoredSchema>, SerdesError> {
-    let Some(found) = unless_absent(found)? else { return Ok(None) };
+async fn resolve_references(registry: &Registry, found: Result<RegisteredSchema, SerdesError>) -> Result<Option<StoredSchema>, SerdesError> {
+    let Some(found) = not_found_to_none(found)? else { return Ok(None) };
     let found = registry.resolve(found).await?;
     Ok(Some(StoredSchema {
         id: found.registered.id.unwrap_or_default(),
@@ -120,9 +120,9 @@ impl SchemaRegistry for HttpRegistry {
         let notices = self.notices.clone();
         let request = async move {
             let found = registry.schema(id, subject.as_deref()).await;
-            resolved(&registry, found.inspect(|found| warn_about_read_rules(&registry, id, found, &notices))).await
+            resolve_references(&registry, found.inspect(|found| warn_about_read_rules(&registry, id, found, &notices))).await
         };
-        self.call(Box::pin(request)).map_err(refusal)
+        self.call(Box::pin(request)).map_err(to_registry_error)
     }
 
     fn is_discovered(&self) -> bool {
@@ -131,8 +131,8 @@ impl SchemaRegistry for HttpRegistry {
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
         let (registry, subject) = (self.registry.clone(), subject.to_owned());
-        let request = async move { resolved(&registry, registry.own_version(&subject, Version::Latest, false).await).await };
-        self.call(Box::pin(request)).map_err(refusal)
+        let request = async move { resolve_references(&registry, registry.version_in_context(&subject, Version::Latest, false).await).await };
+        self.call(Box::pin(request)).map_err(to_registry_error)
     }
 
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
@@ -140,7 +140,7 @@ impl SchemaRegistry for HttpRegistry {
         let request = async move {
             // A new version would inherit the subject's rules without their tags. An existing
             // version is allowed, since the stream may only read.
-            let registered = match Permit::ask(&registry, Some(&subject), DISABLE_RULES).await {
+            let registered = match NoWriteRules::verify(&registry, Some(&subject), DISABLE_RULES).await {
                 Ok(_) => registry.register(&subject, &schema, false).await?,
                 Err(refusal) => {
                     let found = registry.look_up(&subject, &schema, false).await;
@@ -149,16 +149,16 @@ impl SchemaRegistry for HttpRegistry {
             };
             Ok(registered.id.unwrap_or_default())
         };
-        self.call(Box::pin(request)).map_err(refusal)
+        self.call(Box::pin(request)).map_err(to_registry_error)
     }
 
     fn check_rules(&self, subject: &str, id: i32) -> Result<(), RegistryError> {
         let (registry, subject) = (self.registry.clone(), subject.to_owned());
         let request = async move {
-            let permit = Permit::ask(&registry, Some(&subject), DISABLE_RULES).await?;
+            let permit = NoWriteRules::verify(&registry, Some(&subject), DISABLE_RULES).await?;
             permit.frame(&registry.schema(SchemaId::Id(id), Some(&subject)).await?, IdLocation::Prefix, &[]).map(drop)
         };
-        self.call(Box::pin(request)).map_err(refusal)
+        self.call(Box::pin(request)).map_err(to_registry_error)
     }
 
     fn tell(&self, text: &str) {
@@ -172,31 +172,31 @@ impl SchemaRegistry for HttpRegistry {
     fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError> {
         let (registry, subject, schema) = (self.registry.clone(), subject.to_owned(), schema.clone());
         let request = async move {
-            let verdict = unless_absent(registry.compatibility(&subject, None, &schema, false).await)?;
+            let verdict = not_found_to_none(registry.compatibility(&subject, None, &schema, false).await)?;
             let Some(verdict) = verdict.filter(|verdict| !verdict.is_compatible) else { return Ok(None) };
             // A version that the subject already has is not checked again.
-            let is_new = unless_absent(registry.look_up(&subject, &schema, false).await)?.is_none();
+            let is_new = not_found_to_none(registry.look_up(&subject, &schema, false).await)?.is_none();
             let reasons = verdict.messages.join(", ");
             Ok(is_new
                 .then(|| format!("Schema being registered is incompatible with an earlier schema for subject \"{subject}\": {reasons}")))
         };
-        self.call(Box::pin(request)).map_err(refusal)?.map_or(Ok(()), |reason| Err(RegistryError::Refused(reason)))
+        self.call(Box::pin(request)).map_err(to_registry_error)?.map_or(Ok(()), |reason| Err(RegistryError::Refused(reason)))
     }
 
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
         let (registry, prefix) = (self.registry.clone(), Some(prefix.to_owned()).filter(|prefix| !prefix.is_empty()));
-        self.call(Box::pin(async move { registry.subjects(prefix.as_deref(), false).await })).map_err(refusal)
+        self.call(Box::pin(async move { registry.subjects(prefix.as_deref(), false).await })).map_err(to_registry_error)
     }
 
     fn delete_subject(&self, subject: &str, permanent: bool) -> Result<(), RegistryError> {
         let (registry, subject) = (self.registry.clone(), subject.to_owned());
         let request = async move {
-            unless_absent(registry.delete_subject(&subject, false).await)?;
+            not_found_to_none(registry.delete_subject(&subject, false).await)?;
             if permanent {
-                unless_absent(registry.delete_subject(&subject, true).await)?;
+                not_found_to_none(registry.delete_subject(&subject, true).await)?;
             }
             Ok(())
         };
-        self.call(Box::pin(request)).map_err(refusal)
+        self.call(Box::pin(request)).map_err(to_registry_error)
     }
 }

@@ -4,23 +4,23 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::layout::listed;
-use crate::{UsedFields, Kind, Mixture, Projection, SchemaType};
+use crate::layout::format_columns;
+use crate::{UsedFields, InferredType, StringContent, Projection, SchemaType};
 
-fn guessed(part: Part, sample: &[&[u8]]) -> String {
+fn guess_as_text(part: Part, sample: &[&[u8]]) -> String {
     let found = guess("t", part, sample, None).unwrap();
-    format!("{} {}", found.spec.format, listed(&found.columns))
+    format!("{} {}", found.spec.format, format_columns(&found.columns))
 }
 
 #[test]
 fn columns_hold_every_record_of_the_sample() {
     let sample: [&[u8]; 3] = [br#"{"id": 1, "n": 1, "x": 1, "o": {"t": [true]}, "a": 1}"#, br#"{"n": 2.5, "x": "s", "A": null}"#, b"junk"];
     assert_eq!(
-        guessed(Part::Value, &sample),
+        guess_as_text(Part::Value, &sample),
         "JSON [`ID` BIGINT, `N` DOUBLE, `X` STRING, `O` STRUCT<`T` ARRAY<BOOLEAN>>, `a` BIGINT, `A` STRING]"
     );
     assert_eq!(
-        guessed(Part::Value, &[br#"{"rowtime": 99999999999999999999, "m": {}}"#]),
+        guess_as_text(Part::Value, &[br#"{"rowtime": 99999999999999999999, "m": {}}"#]),
         "JSON [`rowtime` DECIMAL(38, 0), `M` MAP<STRING, STRING>]"
     );
 }
@@ -40,7 +40,7 @@ fn non_object_value_is_one_column() {
         (Part::Value, &[&[0xff, 1, 2]], "KAFKA [`ROWVAL` BYTES]"),
     ];
     for (part, sample, expected) in cases {
-        assert_eq!(guessed(part, sample), expected);
+        assert_eq!(guess_as_text(part, sample), expected);
     }
 }
 
@@ -68,36 +68,36 @@ fn trailing_bytes_after_avro_are_not_ignored() {
     assert_refused(read(&serde, longer), "ends after 4 of 12 bytes");
 }
 
-fn of_values(records: &[impl AsRef<[u8]>]) -> Guess {
+fn guess_from_values(records: &[impl AsRef<[u8]>]) -> SchemaGuess {
     guess("t", Part::Value, &records.iter().map(AsRef::as_ref).collect::<Vec<_>>(), None).unwrap()
 }
 
 #[test]
 fn kind_is_more_specific_than_string() {
-    let found = of_values(&[
+    let found = guess_from_values(&[
         r#"{"a": null, "b": "2024", "c": 1, "d": "2024", "e": []}"#,
         r#"{"b": "2025", "c": "N/A", "d": "2025"}"#,
         r#"{"d": ""}"#,
     ]);
-    let kinds: Vec<Kind> = found.members.into_iter().map(|member| member.kind).collect();
+    let kinds: Vec<InferredType> = found.members.into_iter().map(|member| member.kind).collect();
     assert_eq!(
         kinds,
-        [Kind::Unknown, Kind::Times, Kind::Text(Mixture::Numbers), Kind::Text(Mixture::Times), Kind::Array(Kind::Unknown.into())]
+        [InferredType::Unknown, InferredType::Times, InferredType::Text(StringContent::Numbers), InferredType::Text(StringContent::Times), InferredType::Array(InferredType::Unknown.into())]
     );
-    assert_eq!(of_values(&["1", "2", "N/A"]).members[0].kind, Kind::Text(Mixture::Numbers));
+    assert_eq!(guess_from_values(&["1", "2", "N/A"]).members[0].kind, InferredType::Text(StringContent::Numbers));
 }
 
 #[test]
 fn blanks_and_outliers_do_not_affect_inference() {
-    assert_eq!(of_values(&[r#"{"a": 1}"#, "", " \r", ""]), of_values(&[r#"{"a": 1}"#]));
-    assert_eq!(of_values(&["1", ""]), of_values(&["1"]));
-    assert_eq!(of_values(&[vec![&b"line"[..]; 30], vec![&b"\xff"[..]]].concat()), of_values(&["line"]));
+    assert_eq!(guess_from_values(&[r#"{"a": 1}"#, "", " \r", ""]), guess_from_values(&[r#"{"a": 1}"#]));
+    assert_eq!(guess_from_values(&["1", ""]), guess_from_values(&["1"]));
+    assert_eq!(guess_from_values(&[vec![&b"line"[..]; 30], vec![&b"\xff"[..]]].concat()), guess_from_values(&["line"]));
 }
 
 #[test]
 fn an_object_with_many_names_is_a_map_of_all_its_values() {
     let records: Vec<String> = (0..300).map(|n| format!(r#"{{"m": {{"k{n}": {{"x": {}}}}}}}"#, if n == 7 { "0.5" } else { "1" })).collect();
-    assert_eq!(of_values(&records).columns, columns("M MAP<STRING, STRUCT<X DOUBLE>>"));
+    assert_eq!(guess_from_values(&records).columns, columns("M MAP<STRING, STRUCT<X DOUBLE>>"));
 }
 
 #[test]
@@ -111,12 +111,12 @@ fn equal_delimiter_counts_suggest_csv() {
 
 #[test]
 fn projection_checks_only_referenced_fields() {
-    let found = of_values(&[r#"{"a": {"x": 1, "y": 1}, "b": 1}"#]);
+    let found = guess_from_values(&[r#"{"a": {"x": 1, "y": 1}, "b": 1}"#]);
     let interest = UsedFields { names: ["A", "X", "Z"].map(String::from).into(), opened: ["A".to_owned()].into(), has_star: false };
     let (mut projection, mut row) = (Projection::new(&found, &[true, false], &interest, is_time), vec![Value::Null; 2]);
     assert!(projection.read(br#"{"b": "s", "c": [{}], "a": {"y": "s", "w": 1, "x": 2}}"#, &mut row).unwrap().is_none());
     assert_eq!(row, [Value::structure([Value::BigInt(2), Value::Null]), Value::Null]);
-    assert!(projection.read(br#"{"a": {"x": 2.0}}"#, &mut row).unwrap().misfit.is_some());
+    assert!(projection.read(br#"{"a": {"x": 2.0}}"#, &mut row).unwrap().record_mismatch.is_some());
     assert_eq!(projection.read(br#"{"a": {"z": 2}}"#, &mut row).unwrap().member.as_deref(), Some("z"));
     assert_refused(projection.read(br#"{"b": [1,]}"#, &mut row), "invalid JSON");
     assert_refused(projection.read(format!(r#"{{"b": {}"#, "[".repeat(100_000)).as_bytes(), &mut row), "levels");
@@ -136,9 +136,9 @@ fn any_object() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn a_projection_agrees_with_the_tree_and_notices_what_changes_the_guess(mut records in vec(any_object(), 1..4), next in any_object()) {
+    fn projection_matches_tree_parser_and_detects_schema_drift(mut records in vec(any_object(), 1..4), next in any_object()) {
         records.push(r#"{"c": 1}"#.to_owned());
-        let found = of_values(&records);
+        let found = guess_from_values(&records);
         let interest = UsedFields { has_star: true, ..UsedFields::default() };
         let mut projection = Projection::new(&found, &vec![true; found.columns.len()], &interest, is_time);
         let (serde, mut row) = (Serde::new(&found.spec, Part::Value, &found.columns, None).unwrap(), vec![Value::Null; found.columns.len()]);
@@ -148,7 +148,7 @@ proptest! {
         }
         let surprise = projection.read(next.as_bytes(), &mut row).unwrap();
         records.push(next);
-        let wider = of_values(&records);
+        let wider = guess_from_values(&records);
         prop_assert!(if surprise.is_none() { wider.columns == found.columns } else { wider != found }, "{:?}", surprise);
     }
 
@@ -156,7 +156,7 @@ proptest! {
     fn skipped_members_are_still_validated(record in any_object(), at: usize, byte in "[\\]\\[{}\",:\\\\ x1]?") {
         let at = at % record.len();
         let damaged = format!("{}{byte}{}", &record[..at], &record[at + 1..]);
-        let mut projection = Projection::new(&of_values(&[r#"{"a": 1}"#]), &[false], &UsedFields::default(), is_time);
+        let mut projection = Projection::new(&guess_from_values(&[r#"{"a": 1}"#]), &[false], &UsedFields::default(), is_time);
         let is_object = matches!(crate::json::document(&damaged, true), Ok(ottla_java::json::Json::Object(_)));
         prop_assert_eq!(projection.read(damaged.as_bytes(), &mut [Value::Null]).is_ok(), is_object);
     }

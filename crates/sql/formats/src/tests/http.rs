@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use ottla_schema::SchemaType;
 
-use crate::{Fault, Format, FormatSpec, HttpRegistry, Part, RegistryError, SchemaRegistry, SchemaText, Serde};
+use crate::{ErrorCause, Format, FormatSpec, HttpRegistry, Part, RegistryError, SchemaRegistry, SchemaText, Serde};
 
 fn mock_registry(answers: &[(u16, &'static str)]) -> HttpRegistry {
     let (listener, answers) = (TcpListener::bind("127.0.0.1:0").unwrap(), answers.to_vec());
@@ -48,7 +48,7 @@ fn write_rule_stops_the_query_without_skipping_rows() {
         let registry = std::sync::Arc::new(mock_registry(answers));
         let serde = Serde::new(&FormatSpec::new(Format::Avro), Part::Value, &super::columns("A INT"), Some(registry)).unwrap();
         let refusal = serde.to_bytes("t", &[1.into()]).unwrap_err();
-        assert!(refusal.fault == Fault::Setup && refusal.message.contains("the rule 'hide'"), "{refusal:?}");
+        assert!(refusal.fault == ErrorCause::Setup && refusal.message.contains("the rule 'hide'"), "{refusal:?}");
     }
 }
 
@@ -69,7 +69,7 @@ fn uint64_sign_overflow_warns_once() {
     let serde = Serde::new(&spec, Part::Value, &super::columns("`n` BIGINT"), Some(registry.clone())).unwrap();
     let record = b"\0\0\0\0\x01\0\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
     for _ in 0..2 {
-        assert_eq!(super::written(&serde, &super::read(&serde, record).unwrap()), record);
+        assert_eq!(super::serialize_row(&serde, &super::read(&serde, record).unwrap()), record);
     }
     let [read, written] = &registry.notices()[..] else { panic!("two notices") };
     assert!(read.starts_with("with schema 1, M.n has a value of 2^63 or more"), "{read}");

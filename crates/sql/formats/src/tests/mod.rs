@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ottla_sql_language::{Column, NoTypes, Row, SqlResult, Value, parse_schema};
 
-use crate::{Format, FormatSpec, Guess, MemoryRegistry, Part, Sample, SchemaRegistry, Serde};
+use crate::{Format, FormatSpec, SchemaGuess, MemoryRegistry, Part, Sample, SchemaRegistry, Serde};
 
 fn is_time(text: &str) -> bool {
     text.starts_with("20")
@@ -24,7 +24,7 @@ fn sample_of(part: Part, records: &[&[u8]]) -> Sample {
     sample
 }
 
-fn guess(topic: &str, part: Part, records: &[&[u8]], registry: Option<&dyn SchemaRegistry>) -> SqlResult<Guess> {
+fn guess(topic: &str, part: Part, records: &[&[u8]], registry: Option<&dyn SchemaRegistry>) -> SqlResult<SchemaGuess> {
     crate::guess(topic, &sample_of(part, records), registry)
 }
 
@@ -44,7 +44,7 @@ fn read(serde: &Serde, bytes: impl AsRef<[u8]>) -> Result<Row, String> {
     serde.read("t", bytes.as_ref()).map(Option::unwrap).map_err(|error| error.message)
 }
 
-fn written(serde: &Serde, row: &[Value]) -> Vec<u8> {
+fn serialize_row(serde: &Serde, row: &[Value]) -> Vec<u8> {
     serde.to_bytes("t", row).unwrap().unwrap()
 }
 

@@ -5,7 +5,7 @@ use ottla_java::json::{self, Dialect, Json};
 use super::*;
 use crate::{Wrapping, avro_key_schema_name, property, validate};
 
-fn one(sql_type: &str, is_strict: bool, json: &str) -> Result<Value, String> {
+fn read_one_column(sql_type: &str, is_strict: bool, json: &str) -> Result<Value, String> {
     let spec = FormatSpec { is_strict, ..FormatSpec::new(Format::Json).with_wrapping(Some(Wrapping::Unwrap)) };
     read(&serde_with(&spec, &format!("V {sql_type}"), &Arc::default()), json).map(|mut row| row.remove(0))
 }
@@ -29,7 +29,7 @@ fn json_is_coerced_as_jackson_does() {
         ("TIME", "1000", Value::Time(1000)),
     ];
     for (sql_type, json, value) in cases {
-        assert_eq!(one(sql_type, false, json), Ok(value), "{json} as {sql_type}");
+        assert_eq!(read_one_column(sql_type, false, json), Ok(value), "{json} as {sql_type}");
     }
 }
 
@@ -38,9 +38,9 @@ fn json_is_read_and_printed_as_jackson_does() {
     for line in include_str!("../../../../../tests/golden/json/cases.jsonl").lines() {
         let Ok(Json::Array(case)) = json::read(line, Dialect::STANDARD) else { panic!("{line}") };
         let [text, needs, exact] = [0, 1, 2].map(|column| case[column].as_str().unwrap());
-        assert_eq!(one("STRING", false, text).is_ok(), ["", "zeros", "surrogate", "bom", "rest"].contains(&needs), "{line}");
+        assert_eq!(read_one_column("STRING", false, text).is_ok(), ["", "zeros", "surrogate", "bom", "rest"].contains(&needs), "{line}");
         let expected = ["", "zeros", "surrogate"].contains(&needs).then(|| format!("[{exact}]").into());
-        assert!(expected.is_none() || one("STRING", true, &format!("[{text}]")).ok() == expected, "{line}");
+        assert!(expected.is_none() || read_one_column("STRING", true, &format!("[{text}]")).ok() == expected, "{line}");
     }
 }
 
@@ -60,7 +60,7 @@ fn json_that_does_not_fit_is_refused_with_its_path() {
         ("STRING", &"[".repeat(100_000), "limit of 200 levels"),
     ];
     for (sql_type, json, part) in cases {
-        assert_refused(one(sql_type, false, json), part);
+        assert_refused(read_one_column(sql_type, false, json), part);
     }
 }
 
@@ -69,19 +69,19 @@ fn inferred_column_rejects_lossy_values() {
     for (sql_type, json) in
         [("BIGINT", "2.75"), ("BIGINT", "9223372036854775808"), ("INT", "2147483648"), ("DOUBLE", "9007199254740993"), ("DOUBLE", "1e999")]
     {
-        assert_refused(one(sql_type, true, json), "does not fit the guessed type");
+        assert_refused(read_one_column(sql_type, true, json), "does not fit the guessed type");
     }
     for sql_type in ["BIGINT", "DOUBLE", "DECIMAL(38, 0)"] {
-        assert_refused(one(sql_type, true, r#""00501""#), "does not fit the guessed type");
+        assert_refused(read_one_column(sql_type, true, r#""00501""#), "does not fit the guessed type");
     }
-    assert_refused(one("BIGINT", true, "1 2"), "expected the end");
-    assert_eq!(one("BIGINT", true, "2.0e1"), Ok(Value::BigInt(20)));
-    assert_eq!(one("DOUBLE", true, "0.1"), Ok(Value::Double(0.1)));
-    assert_eq!(one("STRING", true, r#"["a", 1]"#), Ok(r#"["a",1]"#.into()));
+    assert_refused(read_one_column("BIGINT", true, "1 2"), "expected the end");
+    assert_eq!(read_one_column("BIGINT", true, "2.0e1"), Ok(Value::BigInt(20)));
+    assert_eq!(read_one_column("DOUBLE", true, "0.1"), Ok(Value::Double(0.1)));
+    assert_eq!(read_one_column("STRING", true, r#"["a", 1]"#), Ok(r#"["a",1]"#.into()));
 }
 
 #[test]
-fn a_guessed_column_does_not_take_the_member_of_another() {
+fn inferred_column_ignores_another_columns_json_field() {
     let spec = FormatSpec { is_strict: true, ..FormatSpec::new(Format::Json) };
     let serde = serde_with(&spec, "ID INT, `id` INT, N INT", &Arc::default());
     for padding in [0, 400] {
@@ -110,7 +110,7 @@ fn unused_column_is_validated_but_not_decoded() {
 
 #[test]
 fn map_order_matches_java_hash_map() {
-    let Ok(Value::Map(entries)) = one("MAP<STRING, INT>", false, r#"{"b": 1, "a": 2, "d": 3}"#) else { panic!() };
+    let Ok(Value::Map(entries)) = read_one_column("MAP<STRING, INT>", false, r#"{"b": 1, "a": 2, "d": 3}"#) else { panic!() };
     assert_eq!(entries.keys().filter_map(Value::as_str).collect::<String>(), "dab");
 }
 
@@ -119,7 +119,7 @@ fn json_is_written_with_javas_numbers() {
     let serde = serde(Format::Json, "A DOUBLE, B DOUBLE, C DECIMAL(9,8), D BYTES, E STRUCT<`f` DATE>, G STRING");
     let row =
         [1e7.into(), f64::NAN.into(), decimal("0.00000010"), Value::Bytes("a".into()), Value::structure([Value::Date(3)]), Value::Null];
-    assert_eq!(written(&serde, &row), br#"{"A":1.0E7,"B":"NaN","C":1.0E-7,"D":"YQ==","E":{"f":3},"G":null}"#);
+    assert_eq!(serialize_row(&serde, &row), br#"{"A":1.0E7,"B":"NaN","C":1.0E-7,"D":"YQ==","E":{"f":3},"G":null}"#);
 }
 
 #[test]
@@ -132,11 +132,11 @@ fn a_line_is_quoted_as_commons_csv_does() {
         ("a ", "#", "\"a \",\"#\""),
         ("é", "é", "\"é\",é"),
     ] {
-        assert_eq!(String::from_utf8(written(&serde, &[first.into(), second.into()])).unwrap(), line);
+        assert_eq!(String::from_utf8(serialize_row(&serde, &[first.into(), second.into()])).unwrap(), line);
     }
-    assert_eq!(written(&serde, &[Value::Null, Value::Null]), b",");
+    assert_eq!(serialize_row(&serde, &[Value::Null, Value::Null]), b",");
     assert_eq!(
-        written(&super::serde(Format::Delimited, "A DECIMAL(9,8), B DECIMAL(4,2)"), &[decimal("1.0e-7"), decimal("0.00")]),
+        serialize_row(&super::serde(Format::Delimited, "A DECIMAL(9,8), B DECIMAL(4,2)"), &[decimal("1.0e-7"), decimal("0.00")]),
         b"0.00000010,0.00"
     );
 }
@@ -154,7 +154,7 @@ fn a_line_is_read_by_its_delimiter() {
 #[test]
 fn kafkas_numbers_are_big_endian_and_of_one_size() {
     let serde = serde(Format::Kafka, "A INT");
-    assert_eq!(written(&serde, &[258.into()]), [0, 0, 1, 2]);
+    assert_eq!(serialize_row(&serde, &[258.into()]), [0, 0, 1, 2]);
     assert_eq!(serde.to_bytes("t", &[Value::Null]), Ok(None));
     assert_refused(read(&serde, [0; 8]), "has 4 bytes, and not 8");
     let keyless = Serde::new(&FormatSpec::new(Format::Kafka), Part::Key, &[], None).unwrap();

@@ -5,7 +5,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Fault, infer};
+use crate::{ErrorCause, infer};
 
 fn scalar_type() -> impl Strategy<Value = SqlType> {
     use SqlType::{BigInt, Boolean, Bytes, Date, Decimal, Double, Integer, String, Time, Timestamp};
@@ -64,7 +64,7 @@ proptest! {
     fn rows_round_trip_and_corruption_is_a_record_error((format, columns, row) in rows(), at: usize, byte: u8) {
         let (spec, registry) = (FormatSpec::new(format), Arc::new(MemoryRegistry::default()));
         let serde = Serde::new(&spec, Part::Value, &columns, Some(registry.clone())).unwrap();
-        let mut bytes = written(&serde, &row);
+        let mut bytes = serialize_row(&serde, &row);
         prop_assert_eq!(read(&serde, &bytes), Ok(row));
         if format.uses_registry() {
             prop_assert_eq!(infer(&*registry, Some("t"), Part::Value, &spec).unwrap().columns, columns);
@@ -72,14 +72,14 @@ proptest! {
         let at = at % (bytes.len() + 1);
         bytes.splice(at..bytes.len().min(at + 1), [byte]);
         let fault = |serde: &Serde| serde.read("t", &bytes).err().map(|error| error.fault);
-        prop_assert!(matches!(fault(&serde), None | Some(Fault::Record)));
+        prop_assert!(matches!(fault(&serde), None | Some(ErrorCause::Record)));
         prop_assert_eq!(fault(&serde), fault(&serde.clone().only(&[false; 4])));
     }
 
     #[test]
     fn inferred_schema_reads_its_whole_sample(rows in vec(any_type().prop_flat_map(|it| (value_of(&it, true), Just(it))), 1..4)) {
         let write = |(value, sql_type): (Value, SqlType)| {
-            written(&Serde::new(&FormatSpec::new(Format::Json), Part::Value, &[Column::value("c", sql_type)], None).unwrap(), &[value])
+            serialize_row(&Serde::new(&FormatSpec::new(Format::Json), Part::Value, &[Column::value("c", sql_type)], None).unwrap(), &[value])
         };
         let records: Vec<Vec<u8>> = rows.into_iter().map(write).collect();
         let found = guess("t", Part::Value, &records.iter().map(Vec::as_slice).collect::<Vec<_>>(), None).unwrap();

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use super::*;
-use crate::{Fault, HttpRegistry, RegistryError, SchemaText, SchemaType, Wrapping, infer, property, schema_of};
+use crate::{ErrorCause, HttpRegistry, RegistryError, SchemaText, SchemaType, Wrapping, infer, property, schema_of};
 
 pub(super) fn text(schema_type: SchemaType, text: &str) -> SchemaText {
     SchemaText { schema_type, text: text.into(), references: Vec::new() }
@@ -16,12 +16,12 @@ fn registry_with(schema_type: SchemaType, schema: &str) -> Arc<MemoryRegistry> {
     registry
 }
 
-fn inferred(registry: &MemoryRegistry, spec: &FormatSpec) -> Result<String, String> {
+fn infer_columns(registry: &MemoryRegistry, spec: &FormatSpec) -> Result<String, String> {
     let found = infer(registry, Some("t"), Part::Value, spec).map_err(|error| error.message)?;
-    Ok(crate::layout::listed(&found.columns))
+    Ok(crate::layout::format_columns(&found.columns))
 }
 
-const PARCEL: &str = r#"{"type": "record", "name": "Parcel", "fields": [
+const PARCEL_SCHEMA: &str = r#"{"type": "record", "name": "Parcel", "fields": [
     {"name": "grams", "type": "int", "default": 5}, {"name": "to", "type": ["null", "string"]}, {"name": "fee", "type": "float"}]}"#;
 
 #[test]
@@ -45,7 +45,7 @@ fn the_schemas_of_columns_have_ksqldbs_names() {
 fn writer_registers_its_schema_and_writes_the_id() {
     let registry = Arc::default();
     let serde = serde_with(&FormatSpec::new(Format::Avro), "A INT, B STRING", &registry);
-    assert_eq!(written(&serde, &[1.into(), Value::Null]), [0, 0, 0, 0, 1, 2, 2, 0]);
+    assert_eq!(serialize_row(&serde, &[1.into(), Value::Null]), [0, 0, 0, 0, 1, 2, 2, 0]);
     assert_eq!(registry.subjects(""), Ok(vec!["t-value".to_owned()]));
 }
 
@@ -56,30 +56,30 @@ fn protobuf_keeps_a_null_only_with_a_nullable_representation() {
         let with = |word| plain.clone().with(property::NULLABLE_REPRESENTATION, word);
         for (spec, back) in [(plain.clone(), Value::Integer(0)), (with("optional"), Value::Null), (with("wrapper"), Value::Null)] {
             let serde = serde_with(&spec, "A INT, B INT", &Arc::default());
-            assert_eq!(read(&serde, written(&serde, &[Value::Null, 0.into()])), Ok(vec![back, 0.into()]));
+            assert_eq!(read(&serde, serialize_row(&serde, &[Value::Null, 0.into()])), Ok(vec![back, 0.into()]));
         }
     }
 }
 
 #[test]
 fn names_keep_their_case_only_with_a_schema_id() {
-    let (registry, spec) = (registry_with(SchemaType::Avro, PARCEL), FormatSpec::new(Format::Avro));
-    assert_eq!(inferred(&registry, &spec).unwrap(), "[`GRAMS` INTEGER, `TO` STRING, `FEE` DOUBLE]");
-    assert_eq!(inferred(&registry, &spec.clone().with(property::SCHEMA_ID, "7")).unwrap(), "[`grams` INTEGER, `to` STRING, `fee` DOUBLE]");
-    assert_refused(inferred(&registry, &spec.clone().with(property::SCHEMA_ID, "8")), "does not exist in the Schema Registry");
-    assert_refused(inferred(&registry, &FormatSpec::new(Format::Protobuf)), "You may want to set VALUE_FORMAT to 'AVRO'");
+    let (registry, spec) = (registry_with(SchemaType::Avro, PARCEL_SCHEMA), FormatSpec::new(Format::Avro));
+    assert_eq!(infer_columns(&registry, &spec).unwrap(), "[`GRAMS` INTEGER, `TO` STRING, `FEE` DOUBLE]");
+    assert_eq!(infer_columns(&registry, &spec.clone().with(property::SCHEMA_ID, "7")).unwrap(), "[`grams` INTEGER, `to` STRING, `fee` DOUBLE]");
+    assert_refused(infer_columns(&registry, &spec.clone().with(property::SCHEMA_ID, "8")), "does not exist in the Schema Registry");
+    assert_refused(infer_columns(&registry, &FormatSpec::new(Format::Protobuf)), "You may want to set VALUE_FORMAT to 'AVRO'");
     let bare = registry_with(SchemaType::Avro, "\"string\"");
-    assert_refused(inferred(&bare, &spec), "anonymous type");
-    assert_eq!(inferred(&bare, &spec.with_wrapping(Some(Wrapping::Unwrap))).unwrap(), "[`ROWVAL` STRING]");
+    assert_refused(infer_columns(&bare, &spec), "anonymous type");
+    assert_eq!(infer_columns(&bare, &spec.with_wrapping(Some(Wrapping::Unwrap))).unwrap(), "[`ROWVAL` STRING]");
 }
 
 #[test]
 fn a_schema_id_gives_defaults_and_refuses_what_it_cannot_hold() {
-    let (registry, spec) = (registry_with(SchemaType::Avro, PARCEL), FormatSpec::new(Format::Avro).with(property::SCHEMA_ID, "7"));
+    let (registry, spec) = (registry_with(SchemaType::Avro, PARCEL_SCHEMA), FormatSpec::new(Format::Avro).with(property::SCHEMA_ID, "7"));
     let serde = serde_with(&spec, "`grams` INT, `fee` DOUBLE", &registry);
-    let bytes = written(&serde, &[Value::Null, 0.5.into()]);
+    let bytes = serialize_row(&serde, &[Value::Null, 0.5.into()]);
     assert_eq!(bytes, [0, 0, 0, 0, 7, 10, 0, 0, 0, 0, 0x3f]);
-    assert_eq!(serde.to_bytes("t", &[1.into(), Value::Null]).unwrap_err().fault, Fault::Record);
+    assert_eq!(serde.to_bytes("t", &[1.into(), Value::Null]).unwrap_err().fault, ErrorCause::Record);
     assert_refused(serde_with(&spec, "`grams` INT", &registry).to_bytes("t", &[1.into()]), "required Avro field: [fee]");
     assert_refused(serde_with(&spec, "X INT", &registry).to_bytes("t", &[1.into()]), "misses field with name: X");
 
@@ -98,7 +98,7 @@ fn a_message_is_chosen_by_its_name() {
     assert_eq!(found.columns, columns("B STRING"));
     assert_refused(found.require_one_definition(Part::Value), "- p.A\n- p.B\n");
     let serde = Serde::for_insert(&spec, Part::Value, &found.columns, "t", "T", Some(registry)).unwrap();
-    assert_eq!(written(&serde, &["x".into()]), [0, 0, 0, 0, 7, 2, 2, 10, 3, 10, 1, b'x']);
+    assert_eq!(serialize_row(&serde, &["x".into()]), [0, 0, 0, 0, 7, 2, 2, 10, 3, 10, 1, b'x']);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn inserted_key_is_serialized_like_existing_keys() {
     registry.import("t-key", &text(SchemaType::Avro, r#"["null", "int"]"#), 3).unwrap();
     let spec = FormatSpec::new(Format::Avro).with_wrapping(Some(Wrapping::Unwrap));
     let writer = |schema| Serde::for_insert(&spec, Part::Key, &columns(schema), "t", "T", Some(registry.clone()));
-    assert_eq!(written(&writer("K INT KEY").unwrap(), &[1.into()]), [0, 0, 0, 0, 3, 2, 2]);
+    assert_eq!(serialize_row(&writer("K INT KEY").unwrap(), &[1.into()]), [0, 0, 0, 0, 3, 2, 2]);
     assert_refused(writer("K STRING KEY").map(drop), "would overwrite existing key schema");
 }
 
@@ -140,7 +140,7 @@ fn json_with_a_schema_may_be_followed_by_a_window() {
 }
 
 /// Returns how a read error is classified after this registry response.
-fn fault_after(status: &'static str, body: &'static str) -> Fault {
+fn error_cause_for_response(status: &'static str, body: &'static str) -> ErrorCause {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let server = std::thread::spawn(move || {
@@ -165,13 +165,13 @@ fn fault_after(status: &'static str, body: &'static str) -> Fault {
 
 #[test]
 fn record_is_skippable_only_if_its_schema_id_is_unknown() {
-    assert_eq!(fault_after("404 Not Found", r#"{"error_code": 40403, "message": "Schema 1 not found"}"#), Fault::Record);
-    assert_eq!(fault_after("404 Not Found", "<html>a proxy</html>"), Fault::Setup);
-    assert_eq!(fault_after("401 Unauthorized", "{}"), Fault::Setup);
-    assert_eq!(fault_after("503 Service Unavailable", "{}"), Fault::RegistryDown);
+    assert_eq!(error_cause_for_response("404 Not Found", r#"{"error_code": 40403, "message": "Schema 1 not found"}"#), ErrorCause::Record);
+    assert_eq!(error_cause_for_response("404 Not Found", "<html>a proxy</html>"), ErrorCause::Setup);
+    assert_eq!(error_cause_for_response("401 Unauthorized", "{}"), ErrorCause::Setup);
+    assert_eq!(error_cause_for_response("503 Service Unavailable", "{}"), ErrorCause::RegistryDown);
     let alone = Serde::new(&FormatSpec::new(Format::Avro), Part::Value, &columns("A INT"), None).unwrap();
-    assert_eq!(alone.read("t", &[0, 0, 0, 0, 1, 0]).unwrap_err().fault, Fault::Setup);
-    assert_eq!(alone.read("t", b"{}").unwrap_err().fault, Fault::Record);
+    assert_eq!(alone.read("t", &[0, 0, 0, 0, 1, 0]).unwrap_err().fault, ErrorCause::Setup);
+    assert_eq!(alone.read("t", b"{}").unwrap_err().fault, ErrorCause::Record);
 }
 
 #[test]

@@ -16,8 +16,8 @@ const NUMBERS: &str = "0|7|-7|42|-0|007|-01|2147483647|2147483648|-2147483648|-2
     -9223372036854775808|9223372036854775808|123456789012345678901234567890|1.0|1.5|1e2|1E2|-1e-2|1e999";
 const TEXTS: &str = r#"""|"x"|"12"|"AQ=="|"seven77"|"eight888"|"a text that is longer than two words"|"é"|"😀"|"a text and then a 😀"|
     "\n"|"\u0041"|"\/"|"\ud83d"|"a text with \" in its middle"|"ends in \\"|"}"|"/ ~!#[]""#;
-const OTHERS: &str = r#"null|true|false|[]|[1, 2]|["x"]|{}|{"a":1}|{"A":"1","b":null}|{"k":"v","k":"w"}"#;
-const BROKEN: &str =
+const OTHER_JSON_VALUES: &str = r#"null|true|false|[]|[1, 2]|["x"]|{}|{"a":1}|{"A":"1","b":null}|{"k":"v","k":"w"}"#;
+const MALFORMED_JSON: &str =
     "|-|1.|1e|+1|12x|nul|nullx|truefalse|NaN|-Infinity|\"open|\"a\tb\"|\"a long text with a\ttab\"|\"\\x\"|[1|[1,]|{\"a\"}|'a'";
 
 fn pick(random: &mut Random, list: &'static str) -> &'static str {
@@ -36,14 +36,14 @@ fn any_columns(random: &mut Random) -> Vec<Column> {
 fn any_value(random: &mut Random, column: &Column) -> String {
     let fitting = match column.sql_type.base_name() {
         "STRING" | "BYTES" => TEXTS,
-        "BOOLEAN" | "ARRAY" | "MAP" | "STRUCT" => OTHERS,
+        "BOOLEAN" | "ARRAY" | "MAP" | "STRUCT" => OTHER_JSON_VALUES,
         _ => NUMBERS,
     };
     match random.below(40) {
-        0 => pick(random, BROKEN).to_owned(),
+        0 => pick(random, MALFORMED_JSON).to_owned(),
         1 => pick(random, NUMBERS).to_owned(),
         2 => pick(random, TEXTS).to_owned(),
-        3 | 4 => pick(random, OTHERS).to_owned(),
+        3 | 4 => pick(random, OTHER_JSON_VALUES).to_owned(),
         _ => pick(random, fitting).to_owned(),
     }
 }
@@ -133,7 +133,7 @@ fn transcoder_agrees_with_row_writer() {
             draft.computed.extend(computed.map(|(place, _)| draft.row[*place].clone()));
             assert!(transcript.write(&record, &draft, &mut out));
             let row = reader.read_tree(input(&record, &[])).unwrap();
-            let expected = written(&writer, &Vec::from_iter(places.iter().map(|place| row[*place].clone())));
+            let expected = serialize_row(&writer, &Vec::from_iter(places.iter().map(|place| row[*place].clone())));
             assert_eq!(String::from_utf8(out), String::from_utf8(expected), "seed {seed}: {}", record.escape_ascii());
             transcribed += 1;
         }

@@ -13,7 +13,7 @@ use crate::failure::Outcome;
 use crate::function::{Fold, AggregateImpl, AggregateSetup};
 use crate::limits::replace_state;
 
-pub(super) fn keep(setup: &AggregateSetup, is_latest: bool) -> SqlResult<AggregateImpl> {
+pub(super) fn build_by_offset(setup: &AggregateSetup, is_latest: bool) -> SqlResult<AggregateImpl> {
     let count = setup.literals.get(0).as_i64();
     if count.is_some_and(|count| count < 1) {
         return Err(SqlError::new(format!("{}N must be 1 or greater", if is_latest { "latest" } else { "earliest" })));
@@ -21,7 +21,7 @@ pub(super) fn keep(setup: &AggregateSetup, is_latest: bool) -> SqlResult<Aggrega
     let skips_null = setup.literals.0.last().and_then(Value::as_bool).unwrap_or(true);
     let entry = SqlType::structure([Field::new("SEQ", SqlType::BigInt), Field::new("VAL", setup.input.clone())])?;
     let wrap = |item| if count.is_some() { SqlType::array(item) } else { item };
-    AggregateImpl::of(wrap(entry), wrap(setup.input.clone()), ByOffset { is_latest, skips_null, count: count.map(|count| count as usize) })
+    AggregateImpl::new(wrap(entry), wrap(setup.input.clone()), ByOffset { is_latest, skips_null, count: count.map(|count| count as usize) })
 }
 
 struct ByOffset {
@@ -31,13 +31,13 @@ struct ByOffset {
     count: Option<usize>,
 }
 
-fn next_number() -> i64 {
-    static LAST: AtomicI64 = AtomicI64::new(0);
-    LAST.fetch_max(jiff::Timestamp::now().as_microsecond(), Ordering::Relaxed);
-    LAST.fetch_add(1, Ordering::Relaxed)
+fn next_sequence() -> i64 {
+    static LAST_SEQUENCE: AtomicI64 = AtomicI64::new(0);
+    LAST_SEQUENCE.fetch_max(jiff::Timestamp::now().as_microsecond(), Ordering::Relaxed);
+    LAST_SEQUENCE.fetch_add(1, Ordering::Relaxed)
 }
 
-fn number(entry: &Value) -> Option<i64> {
+fn sequence_number(entry: &Value) -> Option<i64> {
     items(entry).first()?.as_i64()
 }
 
@@ -59,7 +59,7 @@ impl Fold for ByOffset {
         if self.skips_null && arguments.get(0).is_null() || is_full && !self.is_latest {
             return Ok(());
         }
-        let entry = Value::structure([next_number().into(), arguments.get(0).clone()]);
+        let entry = Value::structure([next_sequence().into(), arguments.get(0).clone()]);
         match self.count {
             Some(count) => self.keep(state, [items(state), &[entry]].concat(), count)?,
             None => *state = entry,
@@ -70,10 +70,10 @@ impl Fold for ByOffset {
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {
         if let Some(count) = self.count {
             let mut entries = [items(state), items(other)].concat();
-            entries.sort_by_key(number);
+            entries.sort_by_key(sequence_number);
             return self.keep(state, entries, count);
         }
-        if state.is_null() || !other.is_null() && (number(other) > number(state)) == self.is_latest {
+        if state.is_null() || !other.is_null() && (sequence_number(other) > sequence_number(state)) == self.is_latest {
             *state = other.clone();
         }
         Ok(())

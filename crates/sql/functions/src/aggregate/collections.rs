@@ -10,18 +10,18 @@ use crate::failure::{Failure, Outcome};
 use crate::function::{Fold, AggregateImpl, AggregateSetup};
 use crate::limits::{replace_state, add_element_size};
 
-const HISTOGRAM_KEYS: usize = 1000;
+const MAX_HISTOGRAM_KEYS: usize = 1000;
 
-pub(super) fn list(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
+pub(super) fn collect_list(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     collect(setup, Collect { limit: setup.settings.collect_list_limit, is_distinct: false })
 }
 
-pub(super) fn set(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
+pub(super) fn collect_set(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     collect(setup, Collect { limit: setup.settings.collect_set_limit, is_distinct: true })
 }
 
 fn collect(setup: &AggregateSetup, collect: Collect) -> SqlResult<AggregateImpl> {
-    AggregateImpl::of(SqlType::array(setup.input.clone()), SqlType::array(setup.input.clone()), collect)
+    AggregateImpl::new(SqlType::array(setup.input.clone()), SqlType::array(setup.input.clone()), collect)
 }
 
 struct Collect {
@@ -63,18 +63,18 @@ impl Fold for Collect {
 
 pub(super) fn histogram(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
     let counts = SqlType::map(SqlType::String, SqlType::BigInt);
-    AggregateImpl::of(counts.clone(), counts, Histogram)
+    AggregateImpl::new(counts.clone(), counts, Histogram)
 }
 
 struct Histogram;
 
 impl Histogram {
     /// NULL is not counted, because few formats can write it as a key.
-    fn change(state: &mut Value, key: &Value, by: i64) -> Outcome<()> {
+    fn adjust_count(state: &mut Value, key: &Value, by: i64) -> Outcome<()> {
         let Value::Map(counts) = state else { return Err(Failure::wrong_type()) };
         let old = counts.get(key).and_then(Value::as_i64);
         if old.is_none() {
-            if key.is_null() || by < 0 || counts.len() >= HISTOGRAM_KEYS {
+            if key.is_null() || by < 0 || counts.len() >= MAX_HISTOGRAM_KEYS {
                 return Ok(());
             }
             let mut size = 0;
@@ -94,12 +94,12 @@ impl Fold for Histogram {
     }
 
     fn add(&self, state: &mut Value, arguments: Arguments) -> Outcome<()> {
-        Histogram::change(state, arguments.get(0), 1)
+        Histogram::adjust_count(state, arguments.get(0), 1)
     }
 
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {
         let (Value::Map(counts), mut merged) = (other, state.clone()) else { return Err(Failure::wrong_type()) };
-        counts.iter().try_for_each(|(key, count)| Histogram::change(&mut merged, key, count.as_i64().unwrap_or(0)))?;
+        counts.iter().try_for_each(|(key, count)| Histogram::adjust_count(&mut merged, key, count.as_i64().unwrap_or(0)))?;
         *state = merged;
         Ok(())
     }
@@ -109,20 +109,20 @@ impl Fold for Histogram {
     }
 
     fn undo(&self, state: &mut Value, arguments: Arguments) -> Outcome<()> {
-        Histogram::change(state, arguments.get(0), -1)
+        Histogram::adjust_count(state, arguments.get(0), -1)
     }
 }
 
 pub(super) fn attribute(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     let entry = SqlType::structure([Field::new("VALUE", setup.input.clone()), Field::new("COUNT", SqlType::Integer)])?;
-    AggregateImpl::of(SqlType::array(entry), setup.input.clone(), Attribute)
+    AggregateImpl::new(SqlType::array(entry), setup.input.clone(), Attribute)
 }
 
 /// The state has each value with the number of its rows.
 struct Attribute;
 
 impl Attribute {
-    fn change<'a>(state: &mut Value, changes: impl Iterator<Item = (&'a Value, i64)>) -> Outcome<()> {
+    fn adjust_counts<'a>(state: &mut Value, changes: impl Iterator<Item = (&'a Value, i64)>) -> Outcome<()> {
         let old = state.clone();
         let mut counts: indexmap::IndexMap<&Value, i64> = Attribute::counts(&old).collect();
         for (value, by) in changes {
@@ -143,11 +143,11 @@ impl Fold for Attribute {
     }
 
     fn add(&self, state: &mut Value, arguments: Arguments) -> Outcome<()> {
-        Attribute::change(state, [(arguments.get(0), 1)].into_iter())
+        Attribute::adjust_counts(state, [(arguments.get(0), 1)].into_iter())
     }
 
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {
-        Attribute::change(state, Attribute::counts(other))
+        Attribute::adjust_counts(state, Attribute::counts(other))
     }
 
     fn can_undo(&self) -> bool {
@@ -155,7 +155,7 @@ impl Fold for Attribute {
     }
 
     fn undo(&self, state: &mut Value, arguments: Arguments) -> Outcome<()> {
-        Attribute::change(state, [(arguments.get(0), -1)].into_iter())
+        Attribute::adjust_counts(state, [(arguments.get(0), -1)].into_iter())
     }
 
     fn result(&self, state: &Value) -> Value {

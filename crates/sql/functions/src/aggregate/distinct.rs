@@ -18,7 +18,7 @@ const REGISTERS: usize = 1 << INDEX_BITS;
 const FULL_LENGTH: usize = REGISTERS.div_ceil(6);
 
 pub(super) fn count(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
-    AggregateImpl::of(SqlType::array(SqlType::Integer), SqlType::BigInt, Distinct)
+    AggregateImpl::new(SqlType::array(SqlType::Integer), SqlType::BigInt, Distinct)
 }
 
 struct Distinct;
@@ -49,12 +49,12 @@ fn word(value: &Value) -> i32 {
     value.as_i64().unwrap_or(0) as i32
 }
 
-fn register(words: &[Value], index: usize) -> i32 {
+fn read_register(words: &[Value], index: usize) -> i32 {
     word(&words[index / 6]) >> (index % 6 * 5) & 31
 }
 
-fn raise(words: &mut Arc<[Value]>, index: usize, rank: i32) {
-    let old = register(words, index);
+fn raise_register(words: &mut Arc<[Value]>, index: usize, rank: i32) {
+    let old = read_register(words, index);
     if rank > old {
         let raised = word(&words[index / 6]) + ((rank - old) << (index % 6 * 5));
         Arc::make_mut(words)[index / 6] = raised.into();
@@ -64,7 +64,7 @@ fn raise(words: &mut Arc<[Value]>, index: usize, rank: i32) {
 fn offer(words: &mut Arc<[Value]>, hash: i32) {
     if words.len() >= FULL_LENGTH {
         let rank = (hash << INDEX_BITS).leading_zeros().min(32 - INDEX_BITS) + 1;
-        raise(words, (hash as u32 >> (32 - INDEX_BITS)) as usize, rank as i32);
+        raise_register(words, (hash as u32 >> (32 - INDEX_BITS)) as usize, rank as i32);
     } else if let Err(at) = words.binary_search_by_key(&hash, word) {
         let (lower, higher) = words.split_at(at);
         let hashes: Arc<[Value]> = lower.iter().cloned().chain([Value::Integer(hash)]).chain(higher.iter().cloned()).collect();
@@ -95,7 +95,7 @@ impl Fold for Distinct {
         if shorter.len() < FULL_LENGTH {
             shorter.iter().for_each(|hash| offer(words, word(hash)));
         } else {
-            (0..REGISTERS).for_each(|index| raise(words, index, register(shorter, index)));
+            (0..REGISTERS).for_each(|index| raise_register(words, index, read_register(shorter, index)));
         }
         Ok(())
     }
@@ -106,7 +106,7 @@ impl Fold for Distinct {
             return Value::BigInt(words.len() as i64);
         }
         let mut ranks = [0_u32; 32];
-        (0..REGISTERS).for_each(|index| ranks[register(words, index) as usize] += 1);
+        (0..REGISTERS).for_each(|index| ranks[read_register(words, index) as usize] += 1);
         Value::BigInt(estimate(&ranks).round() as i64)
     }
 }

@@ -11,18 +11,18 @@ use crate::failure::{Failure, Outcome};
 use crate::function::{Fold, AggregateImpl, AggregateSetup};
 
 pub(super) fn average(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
-    moments(setup, None)
+    build_moments(setup, None)
 }
 
-pub(super) fn spread(setup: &AggregateSetup, finish: fn(f64) -> f64) -> SqlResult<AggregateImpl> {
-    moments(setup, Some(finish))
+pub(super) fn build_dispersion(setup: &AggregateSetup, finish: fn(f64) -> f64) -> SqlResult<AggregateImpl> {
+    build_moments(setup, Some(finish))
 }
 
-fn moments(setup: &AggregateSetup, of_variance: Option<fn(f64) -> f64>) -> SqlResult<AggregateImpl> {
+fn build_moments(setup: &AggregateSetup, of_variance: Option<fn(f64) -> f64>) -> SqlResult<AggregateImpl> {
     let is_exact = *setup.input != SqlType::Double;
     let sum = Field::new("SUM", if is_exact { SqlType::decimal(38, 0)? } else { SqlType::Double });
     let fields = [sum, Field::new("COUNT", SqlType::BigInt)].into_iter().chain(of_variance.map(|_| Field::new("M2", SqlType::Double)));
-    AggregateImpl::of(SqlType::structure(fields)?, SqlType::Double, Moments { is_exact, of_variance })
+    AggregateImpl::new(SqlType::structure(fields)?, SqlType::Double, Moments { is_exact, of_variance })
 }
 
 /// An exact and an approximate part, of which one is always 0.
@@ -30,7 +30,7 @@ fn moments(setup: &AggregateSetup, of_variance: Option<fn(f64) -> f64>) -> SqlRe
 struct Total(i128, f64);
 
 impl Total {
-    fn of(value: &Value) -> Outcome<Total> {
+    fn from_value(value: &Value) -> Outcome<Total> {
         match value {
             Value::Double(number) => Some(Total(0, *number)),
             Value::Decimal(number) => number.to_i128().map(|number| Total(number, 0.0)),
@@ -57,9 +57,9 @@ struct State {
 }
 
 impl State {
-    fn of(state: &Value) -> Outcome<State> {
+    fn from_value(state: &Value) -> Outcome<State> {
         let fields = Arguments(items(state));
-        Ok(State { sum: Total::of(fields.get(0))?, count: fields.integer(1)?, squares: fields.double(2).unwrap_or(0.0) })
+        Ok(State { sum: Total::from_value(fields.get(0))?, count: fields.integer(1)?, squares: fields.double(2).unwrap_or(0.0) })
     }
 
     fn mean(&self) -> f64 {
@@ -67,7 +67,7 @@ impl State {
     }
 
     /// Returns how much of `squares` is due to one of the values, by Youngs and Cramer's formula.
-    fn share_of(&self, value: Total) -> f64 {
+    fn variance_contribution(&self, value: Total) -> f64 {
         let distance = Total::default().plus(value, self.count).plus(self.sum, -1).to_double();
         if self.count < 2 { 0.0 } else { distance * distance / (self.count as f64 * (self.count - 1) as f64) }
     }
@@ -87,10 +87,10 @@ impl Moments {
 
     fn change(&self, state: &mut Value, value: &Value, sign: i64) -> Outcome<()> {
         if !value.is_null() {
-            let (old, value) = (State::of(state)?, Total::of(value)?);
+            let (old, value) = (State::from_value(state)?, Total::from_value(value)?);
             let mut new = State { sum: old.sum.plus(value, sign), count: old.count + sign, squares: old.squares };
             // Subtracting rows must not leave a rounding residue, which could be negative.
-            new.squares += if sign > 0 { new.share_of(value) } else { -old.share_of(value) };
+            new.squares += if sign > 0 { new.variance_contribution(value) } else { -old.variance_contribution(value) };
             if new.count < 2 || new.squares < 0.0 {
                 new.squares = 0.0;
             }
@@ -110,7 +110,7 @@ impl Fold for Moments {
     }
 
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {
-        let (one, two) = (State::of(state)?, State::of(other)?);
+        let (one, two) = (State::from_value(state)?, State::from_value(other)?);
         let (count, distance) = (one.count + two.count, one.mean() - two.mean());
         let between = one.count as f64 * two.count as f64 * distance * distance / count.max(1) as f64;
         *state = self.value(&State { sum: one.sum.plus(two.sum, 1), count, squares: one.squares + two.squares + between });
@@ -131,13 +131,13 @@ impl Fold for Moments {
             Some(_) if state.count < 2 => 0.0,
             Some(finish) => finish(state.squares / (state.count - 1) as f64),
         };
-        State::of(state).ok().map(result).into()
+        State::from_value(state).ok().map(result).into()
     }
 }
 
 pub(super) fn correlation(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
     let sums = ["X_SUM", "Y_SUM", "X_SQUARED_SUM", "Y_SQUARED_SUM", "XY_SUM"].map(|name| Field::new(name, SqlType::Double));
-    AggregateImpl::of(SqlType::structure(sums.into_iter().chain([Field::new("COUNT", SqlType::BigInt)]))?, SqlType::Double, Correlation)
+    AggregateImpl::new(SqlType::structure(sums.into_iter().chain([Field::new("COUNT", SqlType::BigInt)]))?, SqlType::Double, Correlation)
 }
 
 struct Correlation;

@@ -11,13 +11,13 @@ use crate::function::{Fold, AggregateImpl, AggregateSetup};
 use crate::java::compare;
 use crate::limits::replace_state;
 
-pub(super) fn extreme(setup: &AggregateSetup, wanted: Ordering) -> SqlResult<AggregateImpl> {
-    AggregateImpl::of(setup.input.clone(), setup.input.clone(), Extreme(wanted))
+pub(super) fn min_or_max(setup: &AggregateSetup, wanted: Ordering) -> SqlResult<AggregateImpl> {
+    AggregateImpl::new(setup.input.clone(), setup.input.clone(), MinOrMax(wanted))
 }
 
-struct Extreme(Ordering);
+struct MinOrMax(Ordering);
 
-impl Fold for Extreme {
+impl Fold for MinOrMax {
     fn init(&self) -> Value {
         Value::Null
     }
@@ -34,7 +34,7 @@ impl Fold for Extreme {
     }
 }
 
-pub(super) fn top(setup: &AggregateSetup, is_distinct: bool) -> SqlResult<AggregateImpl> {
+pub(super) fn top_k(setup: &AggregateSetup, is_distinct: bool) -> SqlResult<AggregateImpl> {
     let k =
         usize::try_from(setup.literals.integer_or(0, 0)).ok().filter(|k| *k > 0).ok_or_else(|| SqlError::new("k must be 1 or greater"))?;
     let others = setup.others.iter().enumerate().map(|(index, other)| Field::new(format!("col{index}"), other.clone()));
@@ -42,11 +42,11 @@ pub(super) fn top(setup: &AggregateSetup, is_distinct: bool) -> SqlResult<Aggreg
         [] => setup.input.clone(),
         _ => SqlType::structure([Field::new("sort_col", setup.input.clone())].into_iter().chain(others))?,
     };
-    AggregateImpl::of(SqlType::array(item.clone()), SqlType::array(item), Top { k, is_distinct })
+    AggregateImpl::new(SqlType::array(item.clone()), SqlType::array(item), TopK { k, is_distinct })
 }
 
 /// The state is in descending order. Of equal values the earlier stands first.
-struct Top {
+struct TopK {
     k: usize,
     is_distinct: bool,
 }
@@ -55,7 +55,7 @@ fn order(left: &Value, right: &Value) -> Ordering {
     compare(items(left).first().unwrap_or(left), items(right).first().unwrap_or(right)).unwrap_or(Ordering::Equal)
 }
 
-impl Top {
+impl TopK {
     fn insert(&self, state: &mut Value, more: &[Value]) -> Outcome<()> {
         let kept = items(state);
         if kept.len() >= self.k && more.iter().all(|item| order(item, &kept[self.k - 1]).is_le()) {
@@ -68,7 +68,7 @@ impl Top {
     }
 }
 
-impl Fold for Top {
+impl Fold for TopK {
     fn init(&self) -> Value {
         Value::array([])
     }

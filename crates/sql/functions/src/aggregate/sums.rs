@@ -9,12 +9,12 @@ use crate::failure::{Failure, Outcome};
 use crate::function::{Fold, AggregateImpl, AggregateSetup};
 
 pub(super) fn count(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
-    AggregateImpl::of(SqlType::BigInt, SqlType::BigInt, Sum { sql_type: SqlType::BigInt, counts: true })
+    AggregateImpl::new(SqlType::BigInt, SqlType::BigInt, Sum { sql_type: SqlType::BigInt, counts: true })
 }
 
 pub(super) fn sum(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     let sql_type = if let SqlType::Array(item) = setup.input { &**item } else { setup.input };
-    AggregateImpl::of(sql_type.clone(), sql_type.clone(), Sum { sql_type: sql_type.clone(), counts: false })
+    AggregateImpl::new(sql_type.clone(), sql_type.clone(), Sum { sql_type: sql_type.clone(), counts: false })
 }
 
 struct Sum {
@@ -32,7 +32,7 @@ impl Sum {
             (Value::Double(sum), Value::Double(by)) => *sum += by * f64::from(sign),
             (Value::Decimal(sum), Value::Decimal(by)) => {
                 let exact = if sign < 0 { &**sum - &**by } else { &**sum + &**by };
-                *sum = decimal::fit(&exact, &self.sql_type).map_err(Failure::fatal)?.into();
+                *sum = decimal::round_to_type(&exact, &self.sql_type).map_err(Failure::fatal)?.into();
             }
             (state, Value::Array(items)) => {
                 let mut total = self.init();

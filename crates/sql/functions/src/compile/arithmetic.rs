@@ -9,10 +9,10 @@ use crate::decimal;
 use crate::failure::{Failure, Outcome, fail};
 use crate::limits::check_bytes;
 
-pub(super) fn binary<'e>(expr: &'e Expr, operator: ArithmeticOperator, left: &Node, right: &Node) -> SqlResult<Node<'e>> {
+pub(super) fn compile_binary<'e>(expr: &'e Expr, operator: ArithmeticOperator, left: &Node, right: &Node) -> SqlResult<Node<'e>> {
     let sql_type = result_type(operator, left.sql_type.as_ref(), right.sql_type.as_ref())
         .map_err(|error| error.prefixed(format_args!("Error processing expression: {expr}. ")))?;
-    let scale = decimal::digits(&sql_type).1;
+    let scale = decimal::digit_counts(&sql_type).1;
     let operand = |node: &Node| match (&sql_type, &node.sql_type) {
         (SqlType::Decimal { .. }, Some(own)) => node.cast(&decimal::widen(own, own)?, Mode::Explicit).map(|node| node.code),
         _ => node.cast(&sql_type, Mode::Explicit).map(|node| node.code),
@@ -21,14 +21,14 @@ pub(super) fn binary<'e>(expr: &'e Expr, operator: ArithmeticOperator, left: &No
     Ok(Node::new(expr, sql_type, move |context| {
         let before = context.held();
         match (left(context)?, right(context)?) {
-            (Value::Integer(left), Value::Integer(right)) => Ok(Value::Integer(integers(operator, left.into(), right.into())? as i32)),
-            (Value::BigInt(left), Value::BigInt(right)) => integers(operator, left, right).map(Value::BigInt),
-            (Value::Double(left), Value::Double(right)) => Ok(doubles(operator, left, right).into()),
-            (Value::Decimal(left), Value::Decimal(right)) => context.made(before, decimal::compute(operator, &left, &right, scale)?.into()),
+            (Value::Integer(left), Value::Integer(right)) => Ok(Value::Integer(apply_to_integers(operator, left.into(), right.into())? as i32)),
+            (Value::BigInt(left), Value::BigInt(right)) => apply_to_integers(operator, left, right).map(Value::BigInt),
+            (Value::Double(left), Value::Double(right)) => Ok(apply_to_doubles(operator, left, right).into()),
+            (Value::Decimal(left), Value::Decimal(right)) => context.charge_result(before, decimal::compute(operator, &left, &right, scale)?.into()),
             (left, right) if is_text => {
                 let parts = [&left, &right].map(|part| part.as_str().unwrap_or("null"));
                 check_bytes(parts[0].len() + parts[1].len())?;
-                context.made(before, parts.concat().into())
+                context.charge_result(before, parts.concat().into())
             }
             _ => fail!("An operand of {} is NULL", operator.symbol()),
         }
@@ -51,7 +51,7 @@ fn result_type(operator: ArithmeticOperator, left: Option<&SqlType>, right: Opti
     }
 }
 
-fn integers(operator: ArithmeticOperator, left: i64, right: i64) -> Outcome<i64> {
+fn apply_to_integers(operator: ArithmeticOperator, left: i64, right: i64) -> Outcome<i64> {
     Ok(match operator {
         ArithmeticOperator::Add => left.wrapping_add(right),
         ArithmeticOperator::Subtract => left.wrapping_sub(right),
@@ -62,7 +62,7 @@ fn integers(operator: ArithmeticOperator, left: i64, right: i64) -> Outcome<i64>
     })
 }
 
-fn doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 {
+fn apply_to_doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 {
     match operator {
         ArithmeticOperator::Add => left + right,
         ArithmeticOperator::Subtract => left - right,
@@ -72,7 +72,7 @@ fn doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 {
     }
 }
 
-pub(super) fn sign<'e>(expr: &'e Expr, is_negative: bool, value: Node) -> SqlResult<Node<'e>> {
+pub(super) fn compile_unary<'e>(expr: &'e Expr, is_negative: bool, value: Node) -> SqlResult<Node<'e>> {
     let Some(sql_type) = value.sql_type.clone().filter(SqlType::is_number) else {
         return Err(SqlError::new(format!("Unary plus or minus requires a number, but {} is {}.", value.expr, type_text(value.sql_type.as_ref()))));
     };

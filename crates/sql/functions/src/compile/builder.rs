@@ -51,7 +51,7 @@ impl Builder<'_> {
             ExprKind::Subscript { base, index } => self.subscript(expr, base, index),
             ExprKind::Case { operand, whens, default } => self.case(expr, operand.as_deref(), whens, default.as_deref()),
             ExprKind::Call { name, arguments } => self.call(expr, name, arguments),
-            ExprKind::Cast { to, .. } if self.purpose == CompileMode::Typing => Ok(typed(expr, Some(to.clone()))),
+            ExprKind::Cast { to, .. } if self.purpose == CompileMode::Typing => Ok(type_only_node(expr, Some(to.clone()))),
             ExprKind::Not(_)
             | ExprKind::IsNull(_)
             | ExprKind::IsNotNull(_)
@@ -60,13 +60,13 @@ impl Builder<'_> {
             | ExprKind::Like { .. }
                 if self.purpose == CompileMode::Typing =>
             {
-                Ok(typed(expr, Some(SqlType::Boolean)))
+                Ok(type_only_node(expr, Some(SqlType::Boolean)))
             }
             ExprKind::Lambda { .. } => Err(SqlError::new("A lambda can only be an argument of FILTER, REDUCE or TRANSFORM.")),
             _ => self.nodes(expr.children()).and_then(|operands| self.operation(expr, operands)),
         };
         // As in ksqlDB, a column shows a decimal with the scale that it came with.
-        node.map(|node| if keeps_scales { node } else { at_scale(node) }).map_err(|error| error.at(expr.place))
+        node.map(|node| if keeps_scales { node } else { rescale_decimals(node) }).map_err(|error| error.at(expr.place))
     }
 
     fn nodes<'e>(&mut self, exprs: Vec<&'e Expr>) -> SqlResult<Vec<Node<'e>>> {
@@ -83,32 +83,32 @@ impl Builder<'_> {
             ExprKind::Array(_) => return self.array(expr, operands),
             ExprKind::Map(_) => return self.map(expr, operands),
             ExprKind::Struct(fields) => return self.structure(expr, fields, operands),
-            ExprKind::In { .. } => return predicates::membership(expr, &operands, &|node| self.guard(node, "IN")),
+            ExprKind::In { .. } => return predicates::compile_in_list(expr, &operands, &|node| self.null_on_error(node, "IN")),
             _ => {}
         }
         let mut operands = operands.into_iter();
         let mut next = || operands.next().ok_or_else(|| SqlError::new(format!("Unknown column {expr}.")));
         let first = next()?;
         match &expr.kind {
-            ExprKind::Sign { negative, .. } => arithmetic::sign(expr, *negative, first),
-            ExprKind::Arithmetic { operator, .. } => arithmetic::binary(expr, *operator, &first, &next()?),
+            ExprKind::Sign { negative, .. } => arithmetic::compile_unary(expr, *negative, first),
+            ExprKind::Arithmetic { operator, .. } => arithmetic::compile_binary(expr, *operator, &first, &next()?),
             ExprKind::Comparison { operator, .. } => predicates::comparison(expr, first, &[(*operator, next()?)]),
             ExprKind::Between { .. } => {
                 let tests = [(ComparisonOperator::GreaterThanOrEqual, next()?), (ComparisonOperator::LessThanOrEqual, next()?)];
                 predicates::comparison(expr, first, &tests)
             }
             ExprKind::Like { escape, .. } => predicates::like(expr, first, next()?, *escape),
-            ExprKind::Cast { to, .. } => Ok(self.guard(Node { expr, ..first.cast(to, self.cast_mode())? }, &to.to_string())),
-            ExprKind::Logical { .. } if self.purpose == CompileMode::Typing => Ok(typed(expr, next()?.sql_type)),
+            ExprKind::Cast { to, .. } => Ok(self.null_on_error(Node { expr, ..first.cast(to, self.cast_mode())? }, &to.to_string())),
+            ExprKind::Logical { .. } if self.purpose == CompileMode::Typing => Ok(type_only_node(expr, next()?.sql_type)),
             ExprKind::Logical { operator, .. } => {
                 let (left, right, decisive) = (condition(first)?, condition(next()?)?, *operator == LogicalOperator::Or);
                 let code = move |context: &mut Context| {
-                    Ok(if truth(&left, context)? == decisive { decisive } else { truth(&right, context)? }.into())
+                    Ok(if eval_bool(&left, context)? == decisive { decisive } else { eval_bool(&right, context)? }.into())
                 };
                 Ok(Node::new(expr, SqlType::Boolean, code))
             }
             ExprKind::Not(_) => {
-                condition(first).map(|code| Node::new(expr, SqlType::Boolean, move |context| Ok((!truth(&code, context)?).into())))
+                condition(first).map(|code| Node::new(expr, SqlType::Boolean, move |context| Ok((!eval_bool(&code, context)?).into())))
             }
             kind => {
                 let (code, wanted) = (first.code, matches!(kind, ExprKind::IsNull(_)));
@@ -122,7 +122,7 @@ impl Builder<'_> {
     }
 
     /// Wraps a subexpression so that an error is reported and yields NULL.
-    pub(super) fn guard<'e>(&self, node: Node<'e>, what: &str) -> Node<'e> {
+    pub(super) fn null_on_error<'e>(&self, node: Node<'e>, what: &str) -> Node<'e> {
         if self.purpose != CompileMode::Running || !self.settings.nested_errors_are_null || node.constant.is_some() {
             return node;
         }
@@ -204,7 +204,7 @@ impl Builder<'_> {
         self.variables.extend(operand.as_ref().map(|_| (Name::from(""), SqlType::Boolean)));
         let parts = self.nodes(whens.iter().flat_map(|(when, then)| [when, then]).chain(default).collect());
         self.variables.truncate(slot);
-        choice(expr, operand, slot, parts?)
+        compile_case(expr, operand, slot, parts?)
     }
 
     fn array<'e>(&self, expr: &'e Expr, parts: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
@@ -212,7 +212,7 @@ impl Builder<'_> {
             return Err(SqlError::new("Array constructor cannot be empty. Please supply at least one element."));
         }
         let (item, codes) = self.elements(&parts, "an array with all NULL elements", "value", "array item")?;
-        composite(expr, SqlType::array(item), parts, codes, Value::array)
+        compile_constructor(expr, SqlType::array(item), parts, codes, Value::array)
     }
 
     fn map<'e>(&self, expr: &'e Expr, entries: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
@@ -228,7 +228,7 @@ impl Builder<'_> {
         let (value, value_codes) = self.elements(&values, "a map with all NULL values", "value", "map value")?;
         parts.extend(values);
         codes.extend(value_codes);
-        composite(expr, SqlType::map(key, value), parts, codes, |mut keys| {
+        compile_constructor(expr, SqlType::map(key, value), parts, codes, |mut keys| {
             let values = keys.split_off(keys.len() / 2);
             Value::map(keys.into_iter().zip(values))
         })
@@ -237,7 +237,7 @@ impl Builder<'_> {
     fn elements(&self, parts: &[Node], all_null: &str, one: &str, what: &str) -> SqlResult<(SqlType, Vec<Code>)> {
         let untyped = || format!("Cannot construct {all_null}. As a workaround, you may cast a NULL {one} to the desired type.");
         let (common, converted) = unify(parts, self.cast_mode())?.ok_or_else(|| SqlError::new(untyped()))?;
-        Ok((common, converted.into_iter().map(|node| self.guard(node, what).code).collect()))
+        Ok((common, converted.into_iter().map(|node| self.null_on_error(node, what).code).collect()))
     }
 
     fn structure<'e>(&self, expr: &'e Expr, fields: &[(Name, Expr)], parts: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
@@ -246,15 +246,15 @@ impl Builder<'_> {
             let untyped =
                 || SqlError::new(format!("The field {name} has no type. Cast NULL to the type that you mean.")).at(part.expr.place);
             let sql_type = part.sql_type.clone().ok_or_else(untyped)?;
-            codes.push(self.guard(part.cast(&sql_type, Mode::Exact)?, "struct field").code);
+            codes.push(self.null_on_error(part.cast(&sql_type, Mode::Exact)?, "struct field").code);
             typed.push(Field::new(name.clone(), sql_type));
         }
-        composite(expr, SqlType::structure(typed)?, parts, codes, Value::structure)
+        compile_constructor(expr, SqlType::structure(typed)?, parts, codes, Value::structure)
     }
 }
 
 /// Returns a node that is only for type checking.
-pub(super) fn typed(expr: &Expr, sql_type: Option<SqlType>) -> Node<'_> {
+pub(super) fn type_only_node(expr: &Expr, sql_type: Option<SqlType>) -> Node<'_> {
     Node { constant: None, ..Node::constant(expr, sql_type, Value::Null) }
 }
 
@@ -263,7 +263,7 @@ fn literal<'e>(expr: &'e Expr, value: &Value) -> SqlResult<Node<'e>> {
         Value::Null => return Ok(Node::constant(expr, None, Value::Null)),
         Value::Decimal(number) => {
             let sql_type = decimal::type_of(number)?;
-            let value = decimal::fit(number, &sql_type)?.into();
+            let value = decimal::round_to_type(number, &sql_type)?.into();
             return Ok(Node::constant(expr, Some(sql_type), value));
         }
         Value::Boolean(_) => SqlType::Boolean,
@@ -290,12 +290,12 @@ fn condition(node: Node) -> SqlResult<Code> {
     Err(SqlError::new(message).at(node.expr.place))
 }
 
-fn truth(code: &Code, context: &mut Context) -> Outcome<bool> {
+fn eval_bool(code: &Code, context: &mut Context) -> Outcome<bool> {
     code(context)?.as_bool().ok_or_else(|| Failure::new("A condition is NULL"))
 }
 
 /// The parts are the pairs of `WHEN` and `THEN`, and last the `ELSE` if there is one.
-fn choice<'e>(expr: &'e Expr, operand: Option<Node<'e>>, slot: usize, parts: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
+fn compile_case<'e>(expr: &'e Expr, operand: Option<Node<'e>>, slot: usize, parts: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
     let (mut parts, mut branches, mut common, mut default) = (parts.into_iter(), Vec::new(), None::<SqlType>, None);
     while let Some(mut when) = parts.next() {
         let Some(then) = parts.next() else {
@@ -306,7 +306,7 @@ fn choice<'e>(expr: &'e Expr, operand: Option<Node<'e>>, slot: usize, parts: Vec
             let code: Code = Arc::new(move |context| Ok(context.variables.get(slot).cloned().unwrap_or_default()));
             when = predicates::comparison(
                 when.expr,
-                Node { code, ..typed(operand.expr, operand.sql_type.clone()) },
+                Node { code, ..type_only_node(operand.expr, operand.sql_type.clone()) },
                 &[(ComparisonOperator::Equal, when)],
             )?;
         }
@@ -338,7 +338,7 @@ fn choice<'e>(expr: &'e Expr, operand: Option<Node<'e>>, slot: usize, parts: Vec
     let default = default.map(|default| default.code);
     let choose = Node::new(expr, sql_type.clone(), move |context| {
         for (when, then) in &branches {
-            if truth(when, context)? {
+            if eval_bool(when, context)? {
                 return then(context);
             }
         }
@@ -349,7 +349,7 @@ fn choice<'e>(expr: &'e Expr, operand: Option<Node<'e>>, slot: usize, parts: Vec
     Ok(Node::new(expr, sql_type, move |context| operand(context).and_then(|operand| context.call(&choose, &[&operand]))))
 }
 
-fn composite<'e>(
+fn compile_constructor<'e>(
     expr: &'e Expr,
     sql_type: SqlType,
     parts: Vec<Node<'e>>,
@@ -360,13 +360,13 @@ fn composite<'e>(
     let code = move |context: &mut Context| {
         let before = context.held();
         let values = codes.iter().map(|code| code(context)).collect::<Outcome<_>>()?;
-        context.made(before, make(values))
+        context.charge_result(before, make(values))
     };
     Ok(Node { parts, ..Node::new(expr, sql_type, code) })
 }
 
 /// Rescales decimals to their type. GREATEST, LEAST, Protobuf and JSON_SR may yield other scales.
-fn at_scale(node: Node<'_>) -> Node<'_> {
+fn rescale_decimals(node: Node<'_>) -> Node<'_> {
     let passes_on = matches!(
         node.expr.kind,
         ExprKind::Column { .. } | ExprKind::Dereference { .. } | ExprKind::Subscript { .. } | ExprKind::Call { .. }
@@ -376,7 +376,7 @@ fn at_scale(node: Node<'_>) -> Node<'_> {
     let scaled = move |context: &mut Context| -> Outcome {
         let value = code(context)?;
         context.read(&value)?;
-        Ok(decimal::at_scale(&value, &sql_type))
+        Ok(decimal::rescale_to_type(&value, &sql_type))
     };
     Node { code: Arc::new(scaled), column: None, ..node }
 }

@@ -4,7 +4,7 @@ use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value};
 use ottla_wire::common::suggest::closest;
 
-use super::builder::{Builder, CompileMode, typed};
+use super::builder::{Builder, CompileMode, type_only_node};
 use super::node::{Node, type_text};
 use crate::arguments::Arguments;
 use crate::catalog;
@@ -12,7 +12,7 @@ use crate::context::{Code, Context};
 use crate::failure::{Outcome, fail};
 use crate::function::{Body, AggregateImpl, Function, FunctionKind, AggregateSetup};
 use crate::limits::check_type;
-use crate::signature::{ArgType, Bindings, ParamType, choose, joined};
+use crate::signature::{ArgType, Bindings, ParamType, resolve_overload, join_commas};
 
 pub(super) struct ResolvedCall {
     pub(super) function: &'static Function,
@@ -45,9 +45,9 @@ impl Builder<'_> {
         }
         let call = self.resolve(function, arguments)?;
         Ok(match function.kind {
-            FunctionKind::Aggregate => typed(expr, Some(call.folding(self)?.result_type)),
-            FunctionKind::Table => typed(expr, Some(call.result)),
-            FunctionKind::Scalar => scalar(expr, call),
+            FunctionKind::Aggregate => type_only_node(expr, Some(call.folding(self)?.result_type)),
+            FunctionKind::Table => type_only_node(expr, Some(call.result)),
+            FunctionKind::Scalar => compile_scalar_call(expr, call),
         })
     }
 
@@ -57,7 +57,7 @@ impl Builder<'_> {
         let arguments = if arguments.is_empty() && function.name == "COUNT" { &any_row } else { arguments };
         let (mut nodes, mut actuals) = (Vec::new(), Vec::new());
         for argument in arguments {
-            let node = if let ExprKind::Lambda { .. } = argument.kind { typed(argument, None) } else { self.node(argument)? };
+            let node = if let ExprKind::Lambda { .. } = argument.kind { type_only_node(argument, None) } else { self.node(argument)? };
             actuals.push(match (&argument.kind, &node.sql_type) {
                 (ExprKind::Lambda { parameters, .. }, _) => ArgType::Lambda(parameters.len()),
                 (ExprKind::IntervalUnit(_), _) => ArgType::Unit,
@@ -70,7 +70,7 @@ impl Builder<'_> {
 
     fn bind(&mut self, function: &'static Function, nodes: Vec<Node>, actuals: &[ArgType]) -> SqlResult<ResolvedCall> {
         let (signatures, mut bindings) = (function.signatures(), Bindings::default());
-        let signature = choose(&function.spelling(), &signatures, actuals, function.kind != FunctionKind::Aggregate)?;
+        let signature = resolve_overload(&function.spelling(), &signatures, actuals, function.kind != FunctionKind::Aggregate)?;
         let (mut values, mut types, mut required, mut lambdas, mut literals) = (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for (position, (formal, node)) in signature.formals_for(nodes.len()).into_iter().flatten().zip(nodes).enumerate() {
             match &node.expr.kind {
@@ -89,9 +89,9 @@ impl Builder<'_> {
                     let wanted = node.sql_type.as_ref().and_then(|actual| formal.declared.bind(actual, true, &mut bindings));
                     let node = match (&wanted, kind) {
                         (Some(wanted), _) if node.sql_type.as_ref() != Some(wanted) => {
-                            self.guard(node.cast(wanted, self.cast_mode())?, &wanted.to_string())
+                            self.null_on_error(node.cast(wanted, self.cast_mode())?, &wanted.to_string())
                         }
-                        (_, ExprKind::Call { name, .. } | ExprKind::Dereference { field: name, .. }) => self.guard(node, name),
+                        (_, ExprKind::Call { name, .. } | ExprKind::Dereference { field: name, .. }) => self.null_on_error(node, name),
                         _ => node,
                     };
                     required.extend(formal.rejects_null.then(|| (values.len(), formal.name.clone())));
@@ -117,7 +117,7 @@ impl Builder<'_> {
             return Ok(body.code);
         }
         let actual = type_text(body.sql_type.as_ref());
-        let given = format!("LAMBDA ({}) => {actual}", joined(&inputs));
+        let given = format!("LAMBDA ({}) => {actual}", join_commas(&inputs));
         Err(SqlError::new(match (&**result, result.resolve(bindings)) {
             (ParamType::Generic(name), Ok(bound)) => {
                 format!(
@@ -141,7 +141,7 @@ impl ResolvedCall {
 }
 
 /// Computes the arguments and hands them to `action`. A few of them need no allocation.
-pub(super) fn with_values<R>(
+pub(super) fn with_evaluated_args<R>(
     codes: &[Code],
     context: &mut Context,
     action: impl FnOnce(Arguments, &mut Context) -> Outcome<R>,
@@ -158,12 +158,12 @@ pub(super) fn with_values<R>(
     action(Arguments(values), context)
 }
 
-fn scalar(expr: &Expr, call: ResolvedCall) -> Node<'_> {
+fn compile_scalar_call(expr: &Expr, call: ResolvedCall) -> Node<'_> {
     let ResolvedCall { function, result, values, types, required, lambdas, .. } = call;
     let prepared = if let Body::Prepared(prepare) = function.body { Some(prepare(&types)) } else { None };
     Node::new(expr, result, move |context| {
         let before = context.held();
-        with_values(&values, context, |arguments, context| {
+        with_evaluated_args(&values, context, |arguments, context| {
             if let Some((_, name)) = required.iter().find(|(position, _)| arguments.get(*position).is_null()) {
                 fail!("Failed to invoke function {}: {name} is NULL", function.name);
             }
@@ -176,8 +176,8 @@ fn scalar(expr: &Expr, call: ResolvedCall) -> Node<'_> {
                 (_, Some(body)) => body(arguments),
                 _ => fail!("{} is not a scalar function", function.name),
             };
-            let made = outcome.and_then(|value| context.made(before, value));
-            made.map_err(|failure| failure.within(format_args!("Failed to invoke function {}", function.name)))
+            let charge_result = outcome.and_then(|value| context.charge_result(before, value));
+            charge_result.map_err(|failure| failure.within(format_args!("Failed to invoke function {}", function.name)))
         })
     })
 }

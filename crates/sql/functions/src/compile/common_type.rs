@@ -16,7 +16,7 @@ enum Mismatch {
 
 /// Returns the common type, which NULLs alone do not have, and the items converted to it.
 pub(super) fn unify<'e>(items: &[Node<'e>], mode: Mode) -> SqlResult<Option<(SqlType, Vec<Node<'e>>)>> {
-    let common = fold(items, None).map_err(|(Mismatch::Types(error) | Mismatch::Other(error))| error)?;
+    let common = fold_common_type(items, None).map_err(|(Mismatch::Types(error) | Mismatch::Other(error))| error)?;
     let Some(common) = common else { return Ok(None) };
     let convert = |item: &Node<'e>| match (&item.expr.kind, &item.sql_type) {
         (ExprKind::Literal(value), Some(from)) => match cast::convert(value, from, &common, Mode::Exact) {
@@ -29,20 +29,20 @@ pub(super) fn unify<'e>(items: &[Node<'e>], mode: Mode) -> SqlResult<Option<(Sql
     Ok(Some((common, converted)))
 }
 
-fn fold(items: &[Node], start: Option<SqlType>) -> Result<Option<SqlType>, Mismatch> {
+fn fold_common_type(items: &[Node], start: Option<SqlType>) -> Result<Option<SqlType>, Mismatch> {
     items.iter().try_fold(start, |common, item| match (common, &item.sql_type) {
-        (Some(common), Some(own)) => include(item, own, &common).map(Some),
+        (Some(common), Some(own)) => widen_to_include(item, own, &common).map(Some),
         (common, own) => Ok(common.or_else(|| own.clone())),
     })
 }
 
-fn include(item: &Node, own: &SqlType, common: &SqlType) -> Result<SqlType, Mismatch> {
+fn widen_to_include(item: &Node, own: &SqlType, common: &SqlType) -> Result<SqlType, Mismatch> {
     let mismatch = || {
         let message =
             format!("operator does not exist: {common} = {own} ({})\nHint: You might need to add explicit type casts.", item.expr);
         Mismatch::Types(SqlError::new(message).at(item.expr.place))
     };
-    let within = |parts: &[Node], common: &SqlType| match fold(parts, Some(common.clone())) {
+    let within = |parts: &[Node], common: &SqlType| match fold_common_type(parts, Some(common.clone())) {
         Err(Mismatch::Types(_)) => Err(mismatch()),
         other => other.map(|wider| wider.unwrap_or_else(|| common.clone())),
     };
@@ -64,16 +64,16 @@ fn include(item: &Node, own: &SqlType, common: &SqlType) -> Result<SqlType, Mism
         (ExprKind::Literal(value @ Value::String(text)), _) if common.is_number() || *common == SqlType::Boolean => {
             let wider = match common {
                 SqlType::Boolean => cast::convert(value, own, common, Mode::Exact).ok().map(|_| SqlType::Boolean),
-                _ => number_type(trim(text)).and_then(|own| either_way(&own, common, false)),
+                _ => number_type(trim(text)).and_then(|own| coerce_either_direction(&own, common, false)),
             };
             wider.ok_or_else(|| Mismatch::Other(invalid_syntax(text, common).at(item.expr.place)))
         }
-        (kind, _) => either_way(own, common, matches!(kind, ExprKind::Literal(_))).ok_or_else(mismatch),
+        (kind, _) => coerce_either_direction(own, common, matches!(kind, ExprKind::Literal(_))).ok_or_else(mismatch),
     }
 }
 
-fn either_way(own: &SqlType, common: &SqlType, is_literal: bool) -> Option<SqlType> {
-    cast::implicit(own, common, is_literal).or_else(|| cast::implicit(common, own, is_literal))
+fn coerce_either_direction(own: &SqlType, common: &SqlType, is_literal: bool) -> Option<SqlType> {
+    cast::implicit_common_type(own, common, is_literal).or_else(|| cast::implicit_common_type(common, own, is_literal))
 }
 
 fn number_type(text: &str) -> Option<SqlType> {

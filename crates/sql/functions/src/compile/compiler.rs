@@ -7,12 +7,12 @@ use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{LogicalSchema, Name, SqlError, SqlResult, SqlType, Value, quoted};
 
 use super::builder::{Builder, Columns, CompileMode};
-use super::calls::{ResolvedCall, find, with_values};
+use super::calls::{ResolvedCall, find, with_evaluated_args};
 use crate::arguments::Arguments;
 use crate::budget::{Budget, Meter, OverBudget};
 use crate::cast::coerce;
 use crate::context::{Code, Context};
-use crate::failure::{Outcome, Report};
+use crate::failure::{Outcome, FailureCallback};
 use crate::function::{Body, AggregateImpl, FunctionKind};
 use crate::java;
 use crate::settings::Settings;
@@ -63,7 +63,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// Compiles a scalar expression. `role` is what errors call it: `Select`, `Predicate` and so on.
-    pub fn compile(&self, expression: &Expr, role: &str) -> SqlResult<Compiled> {
+    pub fn compile(&self, expression: &Expr, role: &str) -> SqlResult<CompiledExpr> {
         let mut builder = self.builder(self.purpose);
         builder.keeps_scales = role == "Select";
         let node = builder.node(expression).map_err(|error| {
@@ -71,7 +71,7 @@ impl<'a> Compiler<'a> {
             let cause = error.message.strip_suffix('.').unwrap_or(&error.message);
             SqlError { message: format!("Invalid {role}: {cause}. expression: {expression}"), ..error }
         })?;
-        Ok(Compiled {
+        Ok(CompiledExpr {
             sql_type: node.sql_type,
             code: node.code,
             columns: builder.used.into_iter().collect(),
@@ -121,14 +121,14 @@ impl<'a> Compiler<'a> {
 
 /// A scalar expression, ready to run. It is cheap to clone.
 #[derive(Clone)]
-pub struct Compiled {
+pub struct CompiledExpr {
     sql_type: Option<SqlType>,
     code: Code,
     columns: Arc<[usize]>,
     budget: Arc<Budget>,
 }
 
-impl Compiled {
+impl CompiledExpr {
     /// The type of its values, which a bare `NULL` does not have.
     pub fn sql_type(&self) -> Option<&SqlType> {
         self.sql_type.as_ref()
@@ -141,19 +141,19 @@ impl Compiled {
 
     /// Evaluates `row` and charges the result to `meter`. An error goes to `report` and yields
     /// NULL; in a cast, constructor or nested call, only for that subexpression.
-    pub fn evaluate(&self, row: &[Value], meter: &mut Meter, report: Report) -> Result<Value, OverBudget> {
+    pub fn evaluate(&self, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<Value, OverBudget> {
         let value = Context::run(row, (&self.budget, &mut *meter), report, &*self.code)?;
         meter.keep(&self.budget, &value, self.sql_type()).map(|()| value)
     }
 
-    /// Charges `meter` as [`Compiled::evaluate`] would, for a scalar that is copied undecoded.
+    /// Charges `meter` as [`CompiledExpr::evaluate`] would, for a scalar that is copied undecoded.
     #[inline]
-    pub fn count_copy(&self, meter: &mut Meter, text_bytes: usize) -> Result<(), OverBudget> {
+    pub fn charge_copy(&self, meter: &mut Meter, text_bytes: usize) -> Result<(), OverBudget> {
         meter.keep_bytes(&self.budget, text_bytes)
     }
 
     /// Returns whether the value for `row` is TRUE.
-    pub fn holds(&self, row: &[Value], meter: &mut Meter, report: Report) -> Result<bool, OverBudget> {
+    pub fn holds(&self, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<bool, OverBudget> {
         Context::run(row, (&self.budget, meter), report, |context| match (self.code)(context) {
             Ok(Value::Boolean(holds)) => Ok(holds),
             other => other.map(|_| false),
@@ -196,20 +196,20 @@ impl Aggregate {
 
     /// Evaluates the arguments over `row` and adds them to `state`. After a failure the state is as it
     /// was, and the query must stop if the failure [is fatal](crate::Failure::is_fatal).
-    pub fn add(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: Report) -> Result<(), OverBudget> {
-        let add = |context: &mut Context| with_values(&self.arguments, context, |arguments, _| self.folding.fold.add(state, arguments));
+    pub fn add(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<(), OverBudget> {
+        let add = |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.add(state, arguments));
         Context::run(row, (&self.budget, &mut *meter), report, add)?;
         meter.keep(&self.budget, state, Some(self.state_type()))
     }
 
     /// Subtracts `row` from `state`.
-    pub fn undo(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: Report) -> Result<(), OverBudget> {
-        let undo = |context: &mut Context| with_values(&self.arguments, context, |arguments, _| self.folding.fold.undo(state, arguments));
+    pub fn undo(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<(), OverBudget> {
+        let undo = |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.undo(state, arguments));
         Context::run(row, (&self.budget, meter), report, undo)
     }
 
     /// Merges the state of a later session into `state`.
-    pub fn merge(&self, state: &mut Value, other: &Value, report: Report) {
+    pub fn merge(&self, state: &mut Value, other: &Value, report: FailureCallback) {
         self.folding.fold.merge(state, other).unwrap_or_else(report);
     }
 
@@ -241,10 +241,10 @@ impl TableFunction {
     }
 
     /// Returns one value per output row, or none on error. They are charged to `meter`.
-    pub fn apply(&self, row: &[Value], meter: &mut Meter, report: Report) -> Result<Vec<Value>, OverBudget> {
+    pub fn apply(&self, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<Vec<Value>, OverBudget> {
         let body = |arguments: Arguments, _: &mut Context| if arguments.get(0).is_null() { Ok(Vec::new()) } else { (self.body)(arguments) };
         let values = Context::run(row, (&self.budget, &mut *meter), report, |context| {
-            let outcome = with_values(&self.arguments, context, body);
+            let outcome = with_evaluated_args(&self.arguments, context, body);
             outcome.map_err(|failure| failure.within(format_args!("Table function {} threw an exception", self.name)))
         })?;
         values.iter().try_for_each(|value| meter.keep(&self.budget, value, None)).map(|()| values)

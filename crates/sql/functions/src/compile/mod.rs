@@ -8,4 +8,4 @@ mod compiler;
 mod node;
 mod predicates;
 
-pub use compiler::{Aggregate, Compiled, Compiler, TableFunction, resolve_constant};
+pub use compiler::{Aggregate, CompiledExpr, Compiler, TableFunction, resolve_constant};

@@ -49,7 +49,7 @@ impl<'e> Node<'e> {
         Ok(Node::new(self.expr, to.clone(), move |context| {
             let (before, value) = (context.held(), code(context)?);
             context.read(&value)?;
-            context.made(before, cast::convert(&value, &from, &target, mode)?)
+            context.charge_result(before, cast::convert(&value, &from, &target, mode)?)
         }))
     }
 }

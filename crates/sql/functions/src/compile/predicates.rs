@@ -36,15 +36,15 @@ pub(super) fn comparison<'e>(expr: &'e Expr, left: Node, tests: &[(ComparisonOpe
     Ok(Node::new(expr, SqlType::Boolean, move |context| {
         let row = context.row;
         let holds = match column.and_then(|index| row.get(index)) {
-            Some(left) => all_hold(&tests, left, context)?,
-            None => all_hold(&tests, &left(context)?, context)?,
+            Some(left) => all_comparisons_match(&tests, left, context)?,
+            None => all_comparisons_match(&tests, &left(context)?, context)?,
         };
         Ok(Value::Boolean(holds))
     }))
 }
 
 #[inline(always)]
-fn all_hold(tests: &[Comparand], left: &Value, context: &mut Context) -> Outcome<bool> {
+fn all_comparisons_match(tests: &[Comparand], left: &Value, context: &mut Context) -> Outcome<bool> {
     for test in tests {
         let holds = match &test.constant {
             Some(right) => test.holds(left, right, context)?,
@@ -94,7 +94,7 @@ impl Comparand {
         }
         // A constant is converted once where that cannot change the outcome.
         let is_printed_double =
-            |value: &Value| double(value).and_then(|near| Ok(decimal::of(&near.into())? == decimal::of(value)?)) == Ok(true);
+            |value: &Value| double(value).and_then(|near| Ok(decimal::from_value(&near.into())? == decimal::from_value(value)?)) == Ok(true);
         let converts = match &right.constant {
             Some(Value::String(_)) => left_type.is_time(),
             Some(value @ Value::Decimal(_)) => *left_type == SqlType::Double && is_printed_double(value),
@@ -108,7 +108,7 @@ impl Comparand {
             right: code.clone(),
             constant: constant.clone(),
             time,
-            has_other_fields: has_other_fields(left_type, right_type),
+            has_other_fields: struct_fields_differ(left_type, right_type),
         })
     }
 
@@ -135,7 +135,7 @@ impl Comparand {
             (Value::Integer(left), Value::Integer(right), _) => left.cmp(right),
             (Value::BigInt(left), Value::Integer(right), _) => left.cmp(&i64::from(*right)),
             (Value::Decimal(left), Value::Decimal(right), _) => left.cmp(right),
-            (Value::Decimal(_), ..) | (_, Value::Decimal(_), _) => decimal::of(left)?.cmp(&decimal::of(right)?),
+            (Value::Decimal(_), ..) | (_, Value::Decimal(_), _) => decimal::from_value(left)?.cmp(&decimal::from_value(right)?),
             (Value::Double(_), ..) | (_, Value::Double(_), _) => return Ok(double(left)?.partial_cmp(&double(right)?)),
             (Value::Integer(_) | Value::BigInt(_), ..) => left.as_i64().cmp(&right.as_i64()),
             (Value::Array(_) | Value::Map(_) | Value::Struct(_), ..) => (self.has_other_fields || left != right).cmp(&false),
@@ -144,12 +144,12 @@ impl Comparand {
     }
 }
 
-fn has_other_fields(left: &SqlType, right: &SqlType) -> bool {
+fn struct_fields_differ(left: &SqlType, right: &SqlType) -> bool {
     match (left, right) {
-        (SqlType::Array(left), SqlType::Array(right)) | (SqlType::Map(_, left), SqlType::Map(_, right)) => has_other_fields(left, right),
+        (SqlType::Array(left), SqlType::Array(right)) | (SqlType::Map(_, left), SqlType::Map(_, right)) => struct_fields_differ(left, right),
         (SqlType::Struct(left), SqlType::Struct(right)) => {
             left.len() != right.len()
-                || left.iter().zip(right.iter()).any(|(a, b)| a.name != b.name || has_other_fields(&a.sql_type, &b.sql_type))
+                || left.iter().zip(right.iter()).any(|(a, b)| a.name != b.name || struct_fields_differ(&a.sql_type, &b.sql_type))
         }
         _ => false,
     }
@@ -166,26 +166,26 @@ fn milliseconds(value: &Value, time: &SqlType) -> Outcome<i64> {
 }
 
 /// Compiles `IN`. The first item is the left operand.
-pub(super) fn membership<'e>(expr: &'e Expr, items: &[Node<'e>], guard: &dyn Fn(Node<'e>) -> Node<'e>) -> SqlResult<Node<'e>> {
+pub(super) fn compile_in_list<'e>(expr: &'e Expr, items: &[Node<'e>], guard: &dyn Fn(Node<'e>) -> Node<'e>) -> SqlResult<Node<'e>> {
     let Some((_, converted)) = unify(items, Mode::Explicit)? else { return Ok(Node::constant(expr, Some(SqlType::Boolean), false.into())) };
     let mut converted =
         converted.into_iter().zip(items).map(|(node, item)| if node.sql_type == item.sql_type { node } else { guard(node) });
     let wanted = converted.next().ok_or_else(Failure::wrong_type)?.code;
     let (constants, others): (Vec<Node>, Vec<Node>) = converted.partition(|item| item.constant.is_some());
-    let constants: HashSet<Value> = constants.into_iter().filter_map(|item| item.constant).map(without_scale).collect();
+    let constants: HashSet<Value> = constants.into_iter().filter_map(|item| item.constant).map(normalize_decimals).collect();
     let others: Vec<Code> = others.into_iter().map(|item| item.code).collect();
     Ok(Node::new(expr, SqlType::Boolean, move |context| {
-        let wanted = without_scale(wanted(context)?);
+        let wanted = normalize_decimals(wanted(context)?);
         context.read(&wanted)?;
         let mut is_found = constants.contains(&wanted);
         for other in &others {
-            is_found |= without_scale(other(context)?) == wanted;
+            is_found |= normalize_decimals(other(context)?) == wanted;
         }
         Ok((is_found && !wanted.is_null()).into())
     }))
 }
 
-fn without_scale(value: Value) -> Value {
+fn normalize_decimals(value: Value) -> Value {
     if let Value::Decimal(number) = value { number.normalized().into() } else { value }
 }
 

@@ -6,12 +6,12 @@ use std::collections::HashSet;
 
 use ottla_sql_language::{SqlType, Value};
 
-use crate::arguments::{Arguments, count};
+use crate::arguments::{Arguments, int_from_usize};
 use crate::context::{Code, Context};
 use crate::failure::{Outcome, fail};
 use crate::function::{Function, functions};
 use crate::java;
-use crate::limits::{self, push};
+use crate::limits::{self, push_bounded};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "ARRAY":
     "ARRAY_CONCAT" ["ARRAY<T> left, ARRAY<T> right -> ARRAY<T>"] "Appends the second array to the first. The result is NULL only if both are."
@@ -20,21 +20,21 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "ARRAY":
         Plain(|a| Ok(a.items(0).contains(a.get(1)).into())).accepting_null().in_upper_case();
     "ARRAY_DISTINCT" ["ARRAY<T> input -> ARRAY<T>"] "Keeps only the first of equal elements." Plain(|a| distinct(a.items(0).iter()));
     "ARRAY_EXCEPT" ["ARRAY<T> left, ARRAY<T> right -> ARRAY<T>"] "Returns the distinct elements of the first array that the second lacks."
-        Plain(|a| by_membership(a, false));
+        Plain(|a| filter_by_membership(a, false));
     "ARRAY_INTERSECT" ["ARRAY<T> left, ARRAY<T> right -> ARRAY<T>"] "Returns the distinct elements that both arrays have."
-        Plain(|a| by_membership(a, true));
+        Plain(|a| filter_by_membership(a, true));
     "ARRAY_JOIN" ["ARRAY<T> array -> VARCHAR", "ARRAY<T> array, VARCHAR delimiter -> VARCHAR"]
         "Joins booleans, numbers or strings with a delimiter, or with commas." Plain(join).accepting_null().in_upper_case();
-    "ARRAY_LENGTH" ["ARRAY<T> array -> INT"] "Returns the number of elements." Plain(|a| Ok(count(a.items(0).len()))).in_upper_case();
-    "ARRAY_MAX" ["ARRAY<T> input -> T"] "Returns the largest element that is not NULL." Plain(|a| java::extreme(a.items(0), Ordering::Greater));
-    "ARRAY_MIN" ["ARRAY<T> input -> T"] "Returns the smallest element that is not NULL." Plain(|a| java::extreme(a.items(0), Ordering::Less));
+    "ARRAY_LENGTH" ["ARRAY<T> array -> INT"] "Returns the number of elements." Plain(|a| Ok(int_from_usize(a.items(0).len()))).in_upper_case();
+    "ARRAY_MAX" ["ARRAY<T> input -> T"] "Returns the largest element that is not NULL." Plain(|a| java::min_or_max(a.items(0), Ordering::Greater));
+    "ARRAY_MIN" ["ARRAY<T> input -> T"] "Returns the smallest element that is not NULL." Plain(|a| java::min_or_max(a.items(0), Ordering::Less));
     "ARRAY_REMOVE" ["ARRAY<T> array, T victim -> ARRAY<T>"] "Removes every element that equals a value." Plain(remove).accepting_null();
     "ARRAY_SORT" ["ARRAY<T> input -> ARRAY<T>", "ARRAY<T> input, VARCHAR direction -> ARRAY<T>"]
         "Sorts in the direction 'ASC', or 'DESC' if that is given. NULLs come last." Plain(sort);
     "ARRAY_UNION" ["ARRAY<T> left, ARRAY<T> right -> ARRAY<T>"] "Returns the distinct elements of both arrays."
         Plain(|a| distinct(a.items(0).iter().chain(a.items(1))));
     "GENERATE_SERIES" ["INT|BIGINT: #! start, #! end -> ARRAY<#>", "INT|BIGINT: #! start, #! end, INT! step -> ARRAY<#>"]
-        "Returns the numbers from start to end, both included." Lambda(series).in_upper_case();
+        "Returns the numbers from start to end, both included." Lambda(generate_series).in_upper_case();
     "SLICE" ["ARRAY<T> in, INT from, INT to -> ARRAY<T>"]
         "Returns the elements between two positions, both included. A NULL position stands for that end of the array."
         Plain(slice).accepting_null();
@@ -44,15 +44,15 @@ fn concat(arguments: Arguments) -> Outcome {
     if arguments.0.iter().all(Value::is_null) {
         return Ok(Value::Null);
     }
-    limits::array(arguments.items(0).iter().chain(arguments.items(1)).cloned())
+    limits::collect_array(arguments.items(0).iter().chain(arguments.items(1)).cloned())
 }
 
 fn distinct<'a>(items: impl Iterator<Item = &'a Value>) -> Outcome {
     let mut seen = HashSet::new();
-    limits::array(items.filter(|item| seen.insert(*item)).cloned())
+    limits::collect_array(items.filter(|item| seen.insert(*item)).cloned())
 }
 
-fn by_membership(arguments: Arguments, is_member: bool) -> Outcome {
+fn filter_by_membership(arguments: Arguments, is_member: bool) -> Outcome {
     let right: HashSet<&Value> = arguments.items(1).iter().collect();
     distinct(arguments.items(0).iter().filter(|item| right.contains(item) == is_member))
 }
@@ -66,8 +66,8 @@ fn join(arguments: Arguments) -> Outcome {
         if !matches!(item, Null | Boolean(_) | Integer(_) | BigInt(_) | Double(_) | Decimal(_) | Value::String(_)) {
             fail!("Only booleans, numbers and strings can be joined. Cast the elements to STRING");
         }
-        push(&mut out, if index == 0 { "" } else { delimiter })?;
-        push(&mut out, &java::text(item, &SqlType::String)?)?;
+        push_bounded(&mut out, if index == 0 { "" } else { delimiter })?;
+        push_bounded(&mut out, &java::text(item, &SqlType::String)?)?;
     }
     Ok(out.into())
 }
@@ -91,7 +91,7 @@ fn sort(arguments: Arguments) -> Outcome {
 }
 
 /// Checks the row budget before allocating, because many queries may allocate at once.
-fn series(arguments: Arguments, _: &[Code], context: &mut Context) -> Outcome {
+fn generate_series(arguments: Arguments, _: &[Code], context: &mut Context) -> Outcome {
     let (start, end) = (i128::from(arguments.integer(0)?), i128::from(arguments.integer(1)?));
     let step = i128::from(arguments.integer_or(2, if end > start { 1 } else { -1 }));
     if step == 0 {
@@ -103,7 +103,7 @@ fn series(arguments: Arguments, _: &[Code], context: &mut Context) -> Outcome {
     let steps = (end - start) / step;
     let count = usize::try_from(steps + 1).unwrap_or(usize::MAX);
     limits::check_elements(count)?;
-    context.make_room(count * limits::ELEMENT_BYTES)?;
+    context.ensure_capacity(count * limits::ELEMENT_BYTES)?;
     let is_int = matches!(arguments.get(0), Value::Integer(_));
     // With a range of `usize`, the array is allocated once.
     let numbers = (0..count).map(|index| start + index as i128 * step);

@@ -17,7 +17,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "STRING":
     "MD5" ["VARCHAR s -> VARCHAR"] "Returns the MD5 digest of a string's UTF-8, in hexadecimal digits."
         Plain(|a| Ok(hex(&Md5::digest(a.text(0)?)).into()));
     "TO_BYTES" ["VARCHAR value, VARCHAR encoding -> BYTES"] "Converts a string in 'hex', 'utf8', 'ascii' or 'base64' to bytes."
-        Plain(|a| Encoding::named(a.text(1)?)?.read(a.text(0)?).map(Value::from));
+        Plain(|a| Encoding::from_name(a.text(1)?)?.read(a.text(0)?).map(Value::from));
     "UUID" ["-> VARCHAR", "BYTES bytes -> VARCHAR"] "Returns a random UUID, or the one that 16 bytes stand for." Plain(uuid).in_upper_case();
 };
 
@@ -42,7 +42,7 @@ enum Encoding {
 }
 
 impl Encoding {
-    fn named(name: &str) -> Outcome<Encoding> {
+    fn from_name(name: &str) -> Outcome<Encoding> {
         Ok(match name.to_ascii_lowercase().as_str() {
             "hex" => Encoding::Hex,
             "utf8" => Encoding::Utf8,
@@ -82,14 +82,14 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn from_bytes(arguments: Arguments) -> Outcome {
-    let encoding = Encoding::named(arguments.text(1)?)?;
+    let encoding = Encoding::from_name(arguments.text(1)?)?;
     let text = encoding.write(arguments.bytes(0)?);
     Ok(if encoding == Encoding::Hex { text.to_ascii_uppercase() } else { text }.into())
 }
 
 /// Reads more forms than `TO_BYTES`: `0x…` and `x'…'`, and Base64 of either alphabet among other characters.
 fn encode(arguments: Arguments) -> Outcome {
-    let (text, from, to) = (arguments.text(0)?, Encoding::named(arguments.text(1)?)?, Encoding::named(arguments.text(2)?)?);
+    let (text, from, to) = (arguments.text(0)?, Encoding::from_name(arguments.text(1)?)?, Encoding::from_name(arguments.text(2)?)?);
     let plain = match from {
         _ if from == to => fail!("The two encodings must differ"),
         Encoding::Hex => match text.strip_prefix("0x") {

@@ -7,13 +7,13 @@ use ottla_sql_language::Value;
 use crate::arguments::Arguments;
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
-use crate::function::{Function, Prepared, functions};
+use crate::function::{Function, ScalarClosure, functions};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "DATE / TIME":
     "CONVERT_TZ" ["TIMESTAMP timestamp, VARCHAR fromTimeZone, VARCHAR toTimeZone -> TIMESTAMP"]
         "Shifts a timestamp by the difference between two time zones." Prepared(|_| convert_zone());
-    "DATEADD" ["UNIT unit, INT interval, DATE date -> DATE"] "Adds an interval to a date." Plain(|a| shift(a, 1));
-    "DATESUB" ["UNIT unit, INT interval, DATE date -> DATE"] "Subtracts an interval from a date." Plain(|a| shift(a, -1));
+    "DATEADD" ["UNIT unit, INT interval, DATE date -> DATE"] "Adds an interval to a date." Plain(|a| add_interval(a, 1));
+    "DATESUB" ["UNIT unit, INT interval, DATE date -> DATE"] "Subtracts an interval from a date." Plain(|a| add_interval(a, -1));
     "DATETOSTRING" ["INT! epochDays, VARCHAR formatPattern -> VARCHAR"] "Formats days since 1970. FORMAT_DATE is its successor."
         Prepared(|_| with_pattern(print_date));
     "FORMAT_DATE" ["DATE date, VARCHAR formatPattern -> VARCHAR"] "Formats a date by a pattern." Prepared(|_| with_pattern(print_date));
@@ -40,12 +40,12 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "DATE / TIME":
         "VARCHAR! formattedTimestamp, VARCHAR! formatPattern, VARCHAR! timeZone -> BIGINT"
     ] "Reads a timestamp as milliseconds since 1970. PARSE_TIMESTAMP is its successor."
         Prepared(|_| with_pattern(|a, pattern, zone| Ok(Value::BigInt(pattern.parse(a.text(0)?)?.instant(zone)?))));
-    "TIMEADD" ["UNIT unit, INT interval, TIME time -> TIME"] "Adds an interval to a time of day, around midnight too." Plain(|a| shift(a, 1));
+    "TIMEADD" ["UNIT unit, INT interval, TIME time -> TIME"] "Adds an interval to a time of day, around midnight too." Plain(|a| add_interval(a, 1));
     "TIMESUB" ["UNIT unit, INT interval, TIME time -> TIME"] "Subtracts an interval from a time of day, around midnight too."
-        Plain(|a| shift(a, -1));
-    "TIMESTAMPADD" ["UNIT unit, INT interval, TIMESTAMP timestamp -> TIMESTAMP"] "Adds an interval to a timestamp." Plain(|a| shift(a, 1));
+        Plain(|a| add_interval(a, -1));
+    "TIMESTAMPADD" ["UNIT unit, INT interval, TIMESTAMP timestamp -> TIMESTAMP"] "Adds an interval to a timestamp." Plain(|a| add_interval(a, 1));
     "TIMESTAMPSUB" ["UNIT unit, INT interval, TIMESTAMP timestamp -> TIMESTAMP"] "Subtracts an interval from a timestamp."
-        Plain(|a| shift(a, -1));
+        Plain(|a| add_interval(a, -1));
     "TIMESTAMPTOSTRING" ["BIGINT! epochMilli, VARCHAR formatPattern -> VARCHAR", "BIGINT! epochMilli, VARCHAR formatPattern, VARCHAR timeZone -> VARCHAR"]
         "Formats milliseconds since 1970. FORMAT_TIMESTAMP is its successor." Prepared(|_| with_pattern(print_instant));
     "UNIX_DATE" ["-> INT", "DATE date -> INT"] "Returns the days since 1970 of a date, or of today."
@@ -62,7 +62,7 @@ fn date(days: i64) -> Outcome {
     i32::try_from(days).map(Value::Date).map_err(|_| Failure::new("The date is out of range"))
 }
 
-fn shift(arguments: Arguments, sign: i64) -> Outcome {
+fn add_interval(arguments: Arguments, sign: i64) -> Outcome {
     let (by, from) = (arguments.integer(0)? * arguments.integer(1)? * sign, arguments.integer(2)?);
     match arguments.get(2) {
         Value::Date(_) => date((from * DAY_MS + by) / DAY_MS),
@@ -72,10 +72,10 @@ fn shift(arguments: Arguments, sign: i64) -> Outcome {
 }
 
 fn zone_cache() -> Cache<ZoneId> {
-    Cache::new(|id| Ok(ZoneId::of(id)?))
+    Cache::new(|id| Ok(ZoneId::parse(id)?))
 }
 
-fn convert_zone() -> Prepared {
+fn convert_zone() -> ScalarClosure {
     let (sources, targets) = (zone_cache(), zone_cache());
     Box::new(move |arguments| {
         let ms = arguments.integer(0)?;
@@ -85,8 +85,8 @@ fn convert_zone() -> Prepared {
 }
 
 /// The pattern is the second argument and the zone the third.
-fn with_pattern(body: fn(Arguments, &DateTimeFormatter, &ZoneId) -> Outcome) -> Prepared {
-    let (patterns, zones) = (Cache::new(|pattern| Ok(DateTimeFormatter::of_pattern(pattern)?)), zone_cache());
+fn with_pattern(body: fn(Arguments, &DateTimeFormatter, &ZoneId) -> Outcome) -> ScalarClosure {
+    let (patterns, zones) = (Cache::new(|pattern| Ok(DateTimeFormatter::from_pattern(pattern)?)), zone_cache());
     Box::new(move |arguments| {
         let (pattern, zone) = (arguments.text(1)?, arguments.text_or(2, "GMT"));
         let outcome = patterns.with(pattern, |pattern| zones.with(zone, |zone| body(arguments, pattern, zone)));
@@ -118,7 +118,7 @@ fn parse_days(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> 
     Ok(Value::Integer(days as i32))
 }
 
-fn parse_date() -> Prepared {
+fn parse_date() -> ScalarClosure {
     let formats = Cache::new(|pattern| SimpleDateFormat::new(pattern).map_err(Failure::new));
     Box::new(move |arguments| {
         let (text, pattern) = (arguments.text(0)?, arguments.text(1)?);

@@ -4,14 +4,14 @@ use ottla_java::json::{Json, Members, is_integer};
 use ottla_sql_language::{SqlType, Value};
 use ottla_wire::internal::SharedSort;
 
-use super::json_text::{parse, printed, quoted, unquoted};
-use crate::arguments::{Arguments, count};
+use super::json_text::{parse, to_compact_string, quoted, unquoted};
+use crate::arguments::{Arguments, int_from_usize};
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
-use crate::function::{Function, Prepared, functions};
+use crate::function::{Function, ScalarClosure, functions};
 use crate::java;
-use crate::limits::{check_bytes, push, push_list, add_element_size};
-use crate::time::{date_text, time_text, timestamp_text};
+use crate::limits::{check_bytes, push_bounded, push_list, add_element_size};
+use crate::time::{format_date, time_text, format_timestamp};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
     "EXTRACTJSONFIELD" ["VARCHAR input, VARCHAR path -> VARCHAR"]
@@ -22,7 +22,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
     "JSON_ARRAY_CONTAINS" ["VARCHAR! jsonArray, T val -> BOOLEAN"] "Returns whether a JSON array has a number, string, boolean or null."
         Plain(contains).accepting_null().in_upper_case();
     "JSON_ARRAY_LENGTH" ["VARCHAR jsonArray -> INT"] "Returns the number of elements of a JSON array, and NULL for other JSON."
-        Plain(|a| Ok(if let Some(Json::Array(items)) = parse(a.text(0)?)? { count(items.len()) } else { Value::Null })).in_upper_case();
+        Plain(|a| Ok(if let Some(Json::Array(items)) = parse(a.text(0)?)? { int_from_usize(items.len()) } else { Value::Null })).in_upper_case();
     "JSON_CONCAT" ["VARCHAR... jsonStrings -> VARCHAR"]
         "Merges JSON objects into one. If any argument is not an object, joins all into one array." Plain(concat).in_upper_case();
     "JSON_ITEMS" ["VARCHAR jsonItems -> ARRAY<VARCHAR>"] "Returns the elements of a JSON array, each as JSON." Plain(items).in_upper_case();
@@ -34,8 +34,8 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
         Prepared(to_json).accepting_null().in_upper_case();
 };
 
-fn extract() -> Prepared {
-    let paths = Cache::new(|path| steps(path).ok_or_else(|| Failure::new(format!("Invalid JSON path: '{path}'"))));
+fn extract() -> ScalarClosure {
+    let paths = Cache::new(|path| parse_json_path(path).ok_or_else(|| Failure::new(format!("Invalid JSON path: '{path}'"))));
     Box::new(move |arguments| {
         paths.with(arguments.text(1)?, |steps| {
             let Some(root) = parse(arguments.text(0)?)? else { return Ok(Value::Null) };
@@ -50,7 +50,7 @@ fn extract() -> Prepared {
 }
 
 /// Reads the steps `.name`, `[name]` and `["any name"]` that follow the `$`.
-fn steps(path: &str) -> Option<Vec<String>> {
+fn parse_json_path(path: &str) -> Option<Vec<String>> {
     let (mut characters, mut steps) = (path.strip_prefix('$')?.chars().peekable(), Vec::new());
     while let Some(opening) = characters.next() {
         let mut step = String::new();
@@ -101,14 +101,14 @@ fn concat(arguments: Arguments) -> Outcome {
     } else {
         Json::Array(all.into_iter().flat_map(|json| if let Json::Array(items) = json { items } else { vec![json] }).collect())
     };
-    printed(joined, true).map(Value::from)
+    to_compact_string(joined, true).map(Value::from)
 }
 
 fn items(arguments: Arguments) -> Outcome {
     let Some(Json::Array(items)) = parse(arguments.text(0)?)? else { fail!("Invalid JSON format: not an array") };
     let mut size = 0;
     let texts = items.into_iter().map(|item| {
-        let text = Value::from(printed(item, false)?);
+        let text = Value::from(to_compact_string(item, false)?);
         add_element_size(&text, &mut size).map(|()| text)
     });
     texts.collect::<Outcome<_>>().map(Value::Array)
@@ -125,7 +125,7 @@ fn records(arguments: Arguments) -> Outcome {
     entries.collect::<Outcome<Vec<_>>>().map(Value::map)
 }
 
-fn to_json(types: &[Option<SqlType>]) -> Prepared {
+fn to_json(types: &[Option<SqlType>]) -> ScalarClosure {
     let sql_type = types.first().cloned().flatten().unwrap_or(SqlType::String);
     Box::new(move |arguments| {
         let mut out = String::new();
@@ -148,11 +148,11 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
         (Value::Struct(values), SqlType::Struct(fields)) => {
             members.extend(fields.iter().zip(values.iter()).map(|(field, value)| (field.name.to_string(), value, &field.sql_type)));
         }
-        _ => return push(out, &scalar(value, sql_type)?),
+        _ => return push_bounded(out, &scalar(value, sql_type)?),
     }
     members.shared_sort_by(|left, right| java::compare_text(&left.0, &right.0));
     push_list(out, ["{", ",", "}"], members, |(name, value, sql_type), out| {
-        push(out, &(quoted(&name) + ":"))?;
+        push_bounded(out, &(quoted(&name) + ":"))?;
         write(value, sql_type, out)
     })
 }
@@ -160,9 +160,9 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
 fn scalar(value: &Value, sql_type: &SqlType) -> Outcome<String> {
     Ok(match value {
         Value::Decimal(number) => number.to_plain_string(),
-        Value::Date(days) => quoted(&date_text((*days).into())),
+        Value::Date(days) => quoted(&format_date((*days).into())),
         Value::Time(ms) => quoted(&time_text((*ms).into())),
-        Value::Timestamp(ms) => quoted(&timestamp_text(*ms)),
+        Value::Timestamp(ms) => quoted(&format_timestamp(*ms)),
         Value::String(_) | Value::Bytes(_) => quoted(&java::text(value, sql_type)?),
         Value::Double(number) if !number.is_finite() => quoted(&java::text(value, sql_type)?),
         _ => java::text(value, sql_type)?,

@@ -19,13 +19,13 @@ pub(super) fn parse(text: &str) -> Outcome<Option<Json<'_>>> {
 }
 
 /// Prints without white space. `is_plain` says that a number must not have an exponent.
-pub(super) fn printed(mut json: Json<'_>, is_plain: bool) -> Outcome<String> {
+pub(super) fn to_compact_string(mut json: Json<'_>, is_plain: bool) -> Outcome<String> {
     // A short exponent can expand to many digits, so check the size along the way.
     let mut bytes = 0;
     let mut reprint = |json: &mut Json<'_>| {
         if let Json::Number(digits) = json {
             let number = decimal::parse(digits)?;
-            *digits = if is_plain { decimal::plain_text(&number) } else { ottla_java::decimal::text(&number) }.into();
+            *digits = if is_plain { decimal::to_plain_string(&number) } else { ottla_java::decimal::to_java_string(&number) }.into();
             bytes += digits.len();
         }
         check_bytes(bytes)
@@ -43,7 +43,7 @@ pub(super) fn printed(mut json: Json<'_>, is_plain: bool) -> Outcome<String> {
 
 /// Returns the characters of a string, and anything else as JSON.
 pub(super) fn unquoted(json: Json<'_>) -> Outcome<String> {
-    if let Json::String(text) = json { Ok(text.into_owned()) } else { printed(json, false) }
+    if let Json::String(text) = json { Ok(text.into_owned()) } else { to_compact_string(json, false) }
 }
 
 pub(super) fn quoted(text: &str) -> String {

@@ -8,7 +8,7 @@ use crate::arguments::Arguments;
 use crate::context::{Code, Context};
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, functions};
-use crate::java::in_map_order;
+use crate::java::to_hash_map_order;
 use crate::limits::{add_size, add_element_size};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "LAMBDA":
@@ -60,7 +60,7 @@ fn reduce(arguments: Arguments, lambdas: &[Code], context: &mut Context) -> Outc
     };
     match arguments.get(0) {
         _ if start.is_null() => Ok(start),
-        Value::Map(entries) => in_map_order(entries).into_iter().try_fold(start, |state, (key, value)| next(&[&state, key, value])),
+        Value::Map(entries) => to_hash_map_order(entries).into_iter().try_fold(start, |state, (key, value)| next(&[&state, key, value])),
         _ => arguments.items(0).iter().try_fold(start, |state, item| next(&[&state, item])),
     }
 }

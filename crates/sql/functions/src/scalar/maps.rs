@@ -6,7 +6,7 @@ use ottla_wire::internal::SharedSort;
 use crate::arguments::Arguments;
 use crate::failure::Outcome;
 use crate::function::{Function, functions};
-use crate::java::{compare, in_map_order};
+use crate::java::{compare, to_hash_map_order};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "MAP":
     "AS_MAP" ["ARRAY<VARCHAR> keys, ARRAY<T> values -> MAP<VARCHAR, T>"] "Pairs keys with values. A key without a value gets NULL."
@@ -15,16 +15,16 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MAP":
     "ENTRIES" ["INT|BIGINT|DOUBLE|BOOLEAN|VARCHAR: MAP<VARCHAR, #> map, BOOLEAN! sorted -> ARRAY<ENTRY<#>>"]
         "Returns the entries as structs with the fields K and V, sorted by key if asked." Plain(entries).in_upper_case();
     "MAP_KEYS" ["MAP<VARCHAR, T> input -> ARRAY<VARCHAR>"] "Returns the keys, in the order of MAP_VALUES."
-        Plain(|a| Ok(Value::array(in_map_order(a.map(0)?).into_iter().map(|(key, _)| key.clone()))));
+        Plain(|a| Ok(Value::array(to_hash_map_order(a.map(0)?).into_iter().map(|(key, _)| key.clone()))));
     "MAP_UNION" ["MAP<VARCHAR, T> map1, MAP<VARCHAR, T> map2 -> MAP<VARCHAR, T>"]
         "Returns the entries of both maps, and the second's where both have a key. The result is NULL only if both are."
         Plain(union).accepting_null();
     "MAP_VALUES" ["MAP<VARCHAR, T> input -> ARRAY<T>"] "Returns the values, in the order of MAP_KEYS."
-        Plain(|a| Ok(Value::array(in_map_order(a.map(0)?).into_iter().map(|(_, value)| value.clone()))));
+        Plain(|a| Ok(Value::array(to_hash_map_order(a.map(0)?).into_iter().map(|(_, value)| value.clone()))));
 };
 
 fn entries(arguments: Arguments) -> Outcome {
-    let mut entries = in_map_order(arguments.map(0)?);
+    let mut entries = to_hash_map_order(arguments.map(0)?);
     if arguments.get(1).as_bool() == Some(true) {
         entries.shared_sort_by(|(left, _), (right, _)| compare(left, right).unwrap_or_else(|_| left.is_null().cmp(&right.is_null())));
     }

@@ -12,7 +12,7 @@ use crate::function::{Function, functions};
 use crate::{decimal, java};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "MATHEMATICAL":
-    "ABS" ["INT|BIGINT|DOUBLE|DECIMAL: # val -> #"] "Returns the number without its sign." Plain(abs).spelled("Abs");
+    "ABS" ["INT|BIGINT|DOUBLE|DECIMAL: # val -> #"] "Returns the number without its sign." Plain(abs).with_spelling("Abs");
     "ACOS" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the inverse cosine, in radians." Plain(|a| apply(a, f64::acos));
     "ASIN" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the inverse sine, in radians." Plain(|a| apply(a, f64::asin));
     "ATAN" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the inverse tangent, in radians." Plain(|a| apply(a, f64::atan));
@@ -20,18 +20,18 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MATHEMATICAL":
         Plain(|a| Ok(a.double(0)?.atan2(a.double(1)?).into()));
     "CBRT" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the cube root." Plain(|a| apply(a, f64::cbrt));
     "CEIL" ["INT|BIGINT|DOUBLE|DECIMAL: # val -> #"] "Rounds up to a whole number."
-        Plain(|a| whole(a, f64::ceil, RoundingMode::Ceiling)).spelled("Ceil");
+        Plain(|a| round_to_integer(a, f64::ceil, RoundingMode::Ceiling)).with_spelling("Ceil");
     "COS" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the cosine of an angle in radians." Plain(|a| apply(a, f64::cos));
     "COSH" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the hyperbolic cosine." Plain(|a| apply(a, f64::cosh));
     "COT" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the cotangent of an angle in radians." Plain(|a| apply(a, |x| 1.0 / x.tan()));
     "DEGREES" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Converts radians to degrees." Plain(|a| apply(a, f64::to_degrees));
     "EXP" ["INT|BIGINT|DOUBLE: # exponent -> DOUBLE"] "Raises e to a power." Plain(|a| apply(a, f64::exp));
     "FLOOR" ["INT|BIGINT|DOUBLE|DECIMAL: # val -> #"] "Rounds down to a whole number."
-        Plain(|a| whole(a, f64::floor, RoundingMode::Floor)).spelled("Floor");
+        Plain(|a| round_to_integer(a, f64::floor, RoundingMode::Floor)).with_spelling("Floor");
     "GREATEST" ["INT|BIGINT|DOUBLE|DECIMAL|VARCHAR|BYTES|DATE|TIME|TIMESTAMP: # val, #... vals -> #"]
-        "Returns the largest argument that is not NULL." Plain(|a| java::extreme(a.0, Ordering::Greater)).accepting_null();
+        "Returns the largest argument that is not NULL." Plain(|a| java::min_or_max(a.0, Ordering::Greater)).accepting_null();
     "LEAST" ["INT|BIGINT|DOUBLE|DECIMAL|VARCHAR|BYTES|DATE|TIME|TIMESTAMP: # val, #... vals -> #"]
-        "Returns the smallest argument that is not NULL." Plain(|a| java::extreme(a.0, Ordering::Less)).accepting_null();
+        "Returns the smallest argument that is not NULL." Plain(|a| java::min_or_max(a.0, Ordering::Less)).accepting_null();
     "LN" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the natural logarithm." Plain(|a| apply(a, f64::ln));
     "LOG" ["INT|BIGINT|DOUBLE: # value -> DOUBLE", "INT|BIGINT|DOUBLE: # base, # value -> DOUBLE"]
         "Returns the logarithm to a base, or the natural one." Plain(log);
@@ -42,7 +42,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MATHEMATICAL":
     "ROUND" ["INT|BIGINT: #! val -> BIGINT", "DOUBLE val -> BIGINT", "DECIMAL val -> WHOLE", "DOUBLE|DECIMAL: # val, INT decimalPlaces -> #"]
         "Rounds to a whole number, or to a number of places, which may be negative. A half goes up: -2.5 becomes -2."
         Plain(|a| round(a, round_half_up, |number| if number.is_positive() { RoundingMode::HalfUp } else { RoundingMode::HalfDown }))
-        .spelled("Round");
+        .with_spelling("Round");
     "SIGN" ["INT|BIGINT|DOUBLE: # value -> INT"] "Returns -1, 0 or 1 for a number below, at or above 0."
         Plain(|a| Ok(a.double(0)?.partial_cmp(&0.0).map_or(0, |order| order as i32).into()));
     "SIN" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the sine of an angle in radians." Plain(|a| apply(a, f64::sin));
@@ -55,7 +55,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MATHEMATICAL":
         Plain(|a| round(a, f64::trunc, |_| RoundingMode::Down));
 };
 
-pub(crate) const OTHERS: &[Function] = functions! { "OTHER":
+pub(crate) const MISC_FUNCTIONS: &[Function] = functions! { "OTHER":
     "GEO_DISTANCE" [
         "DOUBLE! lat1, DOUBLE! lon1, DOUBLE! lat2, DOUBLE! lon2 -> DOUBLE",
         "DOUBLE! lat1, DOUBLE! lon1, DOUBLE! lat2, DOUBLE! lon2, VARCHAR units -> DOUBLE"
@@ -75,7 +75,7 @@ fn abs(arguments: Arguments) -> Outcome {
     })
 }
 
-fn whole(arguments: Arguments, of_double: fn(f64) -> f64, mode: RoundingMode) -> Outcome {
+fn round_to_integer(arguments: Arguments, of_double: fn(f64) -> f64, mode: RoundingMode) -> Outcome {
     Ok(match arguments.get(0) {
         Value::Double(number) => of_double(*number).into(),
         Value::Decimal(number) => number.with_scale_round(0, mode).with_scale(number.fractional_digit_count()).into(),
@@ -96,7 +96,7 @@ fn round(arguments: Arguments, of_double: fn(f64) -> f64, mode: fn(&BigDecimal) 
         (Value::Decimal(number), None) => to_places(number, 0).into(),
         (Value::Decimal(number), Some(places)) => to_places(number, places).with_scale(number.fractional_digit_count()).into(),
         (Value::Double(number), None) => (of_double(*number) as i64).into(),
-        (number, Some(places)) => decimal::double_value(&to_places(&decimal::of(number)?, places)).into(),
+        (number, Some(places)) => decimal::double_value(&to_places(&decimal::from_value(number)?, places)).into(),
         (_, None) => arguments.integer(0)?.into(),
     })
 }

@@ -6,8 +6,8 @@ use ottla_wire::internal::java::regex::{RegexMatch, MissingGroup, Regex};
 use crate::arguments::Arguments;
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
-use crate::function::{Function, Prepared, functions};
-use crate::limits::{push, add_element_size};
+use crate::function::{Function, ScalarClosure, functions};
+use crate::limits::{push_bounded, add_element_size};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "REGULAR EXPRESSION":
     "REGEXP_EXTRACT" ["VARCHAR pattern, VARCHAR input -> VARCHAR", "VARCHAR pattern, VARCHAR input, INT group -> VARCHAR"]
@@ -20,7 +20,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "REGULAR EXPRESSION":
         Prepared(|_| with_pattern(1, split));
 };
 
-fn with_pattern(index: usize, body: fn(&Regex, Arguments) -> Outcome) -> Prepared {
+fn with_pattern(index: usize, body: fn(&Regex, Arguments) -> Outcome) -> ScalarClosure {
     let compile = |text: &str| Regex::new(text).map_err(|why| Failure::new(format!("Invalid regular expression pattern: {text}: {why}")));
     let patterns = Cache::new(compile);
     Box::new(move |arguments| patterns.with(arguments.text(index)?, |pattern| body(pattern, arguments)))
@@ -57,8 +57,8 @@ fn replace(pattern: &Regex, arguments: Arguments) -> Outcome {
     let (mut out, mut copied) = (String::new(), 0);
     for found in matches(pattern, text) {
         let found = found?;
-        push(&mut out, text.get(copied..found.place.start).unwrap_or(""))?;
-        replacement.as_ref().map_err(|why| Failure::new(*why))?.parts(&found).try_for_each(|part| push(&mut out, part))?;
+        push_bounded(&mut out, text.get(copied..found.place.start).unwrap_or(""))?;
+        replacement.as_ref().map_err(|why| Failure::new(*why))?.parts(&found).try_for_each(|part| push_bounded(&mut out, part))?;
         copied = found.place.end;
     }
     Ok((out + &text[copied..]).into())

@@ -7,23 +7,23 @@ use ottla_sql_language::{SqlType, Value};
 use ottla_wire::internal::java::trim;
 use regex::Regex;
 
-use crate::arguments::{Arguments, count};
+use crate::arguments::{Arguments, int_from_usize};
 use crate::failure::{Failure, Outcome, fail};
-use crate::function::{Function, Prepared, functions};
-use crate::java::{self, from_units, length};
+use crate::function::{Function, ScalarClosure, functions};
+use crate::java::{self, from_utf16, utf16_len};
 use crate::limits::{self, check_bytes};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "STRING":
     "CHR" ["INT decimalCode -> VARCHAR", "VARCHAR utf16Code -> VARCHAR"]
-        "Returns the character with a code point, or with an escape such as '\\u00e9'." Plain(character).spelled("Chr");
+        "Returns the character with a code point, or with an escape such as '\\u00e9'." Plain(character).with_spelling("Chr");
     "CONCAT" ["VARCHAR|BYTES: #... inputs -> #"] "Joins its arguments, and leaves out NULLs."
-        Prepared(|types| joiner(types, false)).accepting_null();
+        Prepared(|types| build_concat(types, false)).accepting_null();
     "CONCAT_WS" ["VARCHAR|BYTES: #... inputs -> #"] "Joins the other arguments with the first between them, and leaves out NULLs."
-        Prepared(|types| joiner(types, true)).accepting_null();
+        Prepared(|types| build_concat(types, true)).accepting_null();
     "ELT" ["INT! n, VARCHAR... args -> VARCHAR"] "Returns the nth of the strings, or NULL if there are not so many."
         Plain(|a| Ok(usize::try_from(a.integer(0)?).ok().filter(|n| *n > 0).map(|n| a.get(n).clone()).into())).accepting_null();
     "FIELD" ["VARCHAR str, VARCHAR... args -> INT"] "Returns the position of the first string among the others, or 0."
-        Plain(|a| Ok(count((1..a.0.len()).find(|n| !a.get(0).is_null() && a.get(*n) == a.get(0)).unwrap_or(0)))).accepting_null();
+        Plain(|a| Ok(int_from_usize((1..a.0.len()).find(|n| !a.get(0).is_null() && a.get(*n) == a.get(0)).unwrap_or(0)))).accepting_null();
     "INITCAP" ["VARCHAR str -> VARCHAR"] "Puts the first letter of each word in upper case and the others in lower case." Plain(initial_capitals);
     "INSTR" [
         "VARCHAR str, VARCHAR substring -> INT",
@@ -32,23 +32,23 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "STRING":
     ] "Returns the position of a substring, or 0. A negative position searches backwards from the end." Plain(position).accepting_null();
     "LCASE" ["VARCHAR input -> VARCHAR"] "Converts to lower case." Plain(|a| Ok(a.text(0)?.to_lowercase().into()));
     "LEN" ["VARCHAR|BYTES: # input -> INT"] "Returns the number of bytes, or of characters, where those beyond U+FFFF count twice."
-        Plain(|a| Ok(count(length_of(a.get(0)))));
+        Plain(|a| Ok(int_from_usize(length_of(a.get(0)))));
     "LPAD" ["VARCHAR|BYTES: # input, INT targetLen, # padding -> #"] "Fills up to a length from the left, or cuts off the end."
-        Plain(|a| pad(a, true)).spelled("LPad");
+        Plain(|a| pad(a, true)).with_spelling("LPad");
     "MASK" ["VARCHAR input -> VARCHAR", "VARCHAR input, VARCHAR upper, VARCHAR lower, VARCHAR digit, VARCHAR other -> VARCHAR"]
         "Replaces capitals by X, small letters by x, digits by n and the rest by -, or by the given masks. A NULL mask keeps the character."
         Plain(|a| mask(a, 1, |_, all| (0, all))).accepting_null();
-    "MASK_KEEP_LEFT" ["VARCHAR input, INT! numChars -> VARCHAR", MASKED_PART] "Masks all but the first characters, as MASK does."
+    "MASK_KEEP_LEFT" ["VARCHAR input, INT! numChars -> VARCHAR", PARTIAL_MASK_SIGNATURE] "Masks all but the first characters, as MASK does."
         Plain(|a| mask(a, 2, |some, all| (some, all))).accepting_null();
-    "MASK_KEEP_RIGHT" ["VARCHAR input, INT! numChars -> VARCHAR", MASKED_PART] "Masks all but the last characters, as MASK does."
+    "MASK_KEEP_RIGHT" ["VARCHAR input, INT! numChars -> VARCHAR", PARTIAL_MASK_SIGNATURE] "Masks all but the last characters, as MASK does."
         Plain(|a| mask(a, 2, |some, all| (0, all - some))).accepting_null();
-    "MASK_LEFT" ["VARCHAR input, INT! numChars -> VARCHAR", MASKED_PART] "Masks the first characters, as MASK does."
+    "MASK_LEFT" ["VARCHAR input, INT! numChars -> VARCHAR", PARTIAL_MASK_SIGNATURE] "Masks the first characters, as MASK does."
         Plain(|a| mask(a, 2, |some, _| (0, some))).accepting_null();
-    "MASK_RIGHT" ["VARCHAR input, INT! numChars -> VARCHAR", MASKED_PART] "Masks the last characters, as MASK does."
+    "MASK_RIGHT" ["VARCHAR input, INT! numChars -> VARCHAR", PARTIAL_MASK_SIGNATURE] "Masks the last characters, as MASK does."
         Plain(|a| mask(a, 2, |some, all| (all - some, all))).accepting_null();
     "REPLACE" ["VARCHAR str, VARCHAR oldStr, VARCHAR newStr -> VARCHAR"] "Replaces every occurrence of a substring." Plain(replace);
     "RPAD" ["VARCHAR|BYTES: # input, INT targetLen, # padding -> #"] "Fills up to a length on the right, or cuts off the end."
-        Plain(|a| pad(a, false)).spelled("RPad");
+        Plain(|a| pad(a, false)).with_spelling("RPad");
     "SPLIT" ["VARCHAR|BYTES: # input, # delimiter -> ARRAY<#>"] "Splits at a delimiter, or into single characters if the delimiter is empty."
         Plain(split);
     "SPLIT_TO_MAP" ["VARCHAR input, VARCHAR entryDelimiter, VARCHAR kvDelimiter -> MAP<VARCHAR, VARCHAR>"]
@@ -59,14 +59,14 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "STRING":
     "UCASE" ["VARCHAR input -> VARCHAR"] "Converts to upper case." Plain(|a| Ok(a.text(0)?.to_uppercase().into()));
 };
 
-const MASKED_PART: &str = "VARCHAR input, INT! numChars, VARCHAR upper, VARCHAR lower, VARCHAR digit, VARCHAR other -> VARCHAR";
+const PARTIAL_MASK_SIGNATURE: &str = "VARCHAR input, INT! numChars, VARCHAR upper, VARCHAR lower, VARCHAR digit, VARCHAR other -> VARCHAR";
 
 fn length_of(value: &Value) -> usize {
-    value.as_str().map_or_else(|| raw(value).len(), length)
+    value.as_str().map_or_else(|| raw_bytes(value).len(), utf16_len)
 }
 
 /// Returns the bytes of BYTES or of a string.
-fn raw(value: &Value) -> &[u8] {
+fn raw_bytes(value: &Value) -> &[u8] {
     if let Value::Bytes(bytes) = value { bytes } else { value.as_str().unwrap_or("").as_bytes() }
 }
 
@@ -85,19 +85,19 @@ fn character(arguments: Arguments) -> Outcome {
         units.extend(before.encode_utf16().chain([unit]));
         rest = after;
     }
-    Ok((from_units(units) + rest).into())
+    Ok((from_utf16(units) + rest).into())
 }
 
-fn joiner(types: &[Option<SqlType>], has_separator: bool) -> Prepared {
+fn build_concat(types: &[Option<SqlType>], has_separator: bool) -> ScalarClosure {
     let is_binary = types.contains(&Some(SqlType::Bytes));
     Box::new(move |arguments| {
         let (separator, parts) = match (has_separator, arguments.0) {
             (false, parts) => (&[][..], parts),
             (true, [] | [_]) => fail!("At least two arguments are needed"),
             (true, [Value::Null, ..]) => return Ok(Value::Null),
-            (true, [separator, parts @ ..]) => (raw(separator), parts),
+            (true, [separator, parts @ ..]) => (raw_bytes(separator), parts),
         };
-        let parts: Vec<&[u8]> = parts.iter().filter(|part| !part.is_null()).map(raw).collect();
+        let parts: Vec<&[u8]> = parts.iter().filter(|part| !part.is_null()).map(raw_bytes).collect();
         check_bytes(parts.iter().map(|part| part.len() + separator.len()).sum::<usize>().saturating_sub(separator.len()))?;
         let joined = parts.join(separator);
         if is_binary {
@@ -121,7 +121,7 @@ fn initial_capitals(arguments: Arguments) -> Outcome {
 
 fn position(arguments: Arguments) -> Outcome {
     let (Some(text), Some(part)) = (arguments.get(0).as_str(), arguments.get(1).as_str()) else { return Ok(0.into()) };
-    let (from, occurrence, all) = (arguments.integer_or(2, 1), arguments.integer_or(3, 1), length(text) as i64);
+    let (from, occurrence, all) = (arguments.integer_or(2, 1), arguments.integer_or(3, 1), utf16_len(text) as i64);
     if from.abs() > all || occurrence < 1 {
         return Ok(0.into());
     }
@@ -136,8 +136,8 @@ fn position(arguments: Arguments) -> Outcome {
     let skipped = if from == 0 { (all - 1).max(0) } else { from.abs() - 1 };
     let rest = java::substring(text, skipped as usize, usize::MAX);
     let Some(index) = nth_occurrence(&rest, part, occurrence) else { return Ok(0.into()) };
-    let index = length(&rest[..index]) as i64 + from.abs();
-    Ok(Value::Integer(if from < 0 { all - index - length(part) as i64 + 2 } else { index } as i32))
+    let index = utf16_len(&rest[..index]) as i64 + from.abs();
+    Ok(Value::Integer(if from < 0 { all - index - utf16_len(part) as i64 + 2 } else { index } as i32))
 }
 
 /// Finds the nth, possibly overlapping, occurrence in linear time (Knuth-Morris-Pratt).
@@ -168,14 +168,14 @@ fn pad(arguments: Arguments, on_left: bool) -> Outcome {
         let (fill, kept) = (padding.iter().cycle().take(target.saturating_sub(input.len())), input.iter().take(target));
         if on_left { fill.chain(kept).copied().collect() } else { kept.chain(fill).copied().collect() }
     }
-    let Some(target) = usize::try_from(arguments.integer(1)?).ok().filter(|_| !raw(arguments.get(2)).is_empty()) else {
+    let Some(target) = usize::try_from(arguments.integer(1)?).ok().filter(|_| !raw_bytes(arguments.get(2)).is_empty()) else {
         return Ok(Value::Null);
     };
     check_bytes(target)?;
     let units = |index| arguments.text(index).map(|text| text.encode_utf16().collect::<Vec<_>>());
     Ok(match arguments.get(0) {
         Value::Bytes(input) => Bytes::from(padded(input, target, arguments.bytes(2)?, on_left)).into(),
-        _ => from_units(padded(&units(0)?, target, &units(2)?, on_left)).into(),
+        _ => from_utf16(padded(&units(0)?, target, &units(2)?, on_left)).into(),
     })
 }
 
@@ -215,18 +215,18 @@ fn replace(arguments: Arguments) -> Outcome {
 
 fn split(arguments: Arguments) -> Outcome {
     match (arguments.get(0), arguments.get(1)) {
-        (input, _) if raw(input).is_empty() => Ok(Value::array([input.clone()])),
+        (input, _) if raw_bytes(input).is_empty() => Ok(Value::array([input.clone()])),
         (Value::Bytes(input), Value::Bytes(delimiter)) if delimiter.is_empty() => {
-            limits::array((0..input.len()).map(|index| input.slice(index..=index).into()))
+            limits::collect_array((0..input.len()).map(|index| input.slice(index..=index).into()))
         }
         (Value::Bytes(input), Value::Bytes(delimiter)) => {
             let mut start = 0;
             let ends = memchr::memmem::find_iter(input, delimiter).chain([input.len()]);
-            limits::array(ends.map(|end| input.slice(std::mem::replace(&mut start, end + delimiter.len())..end).into()))
+            limits::collect_array(ends.map(|end| input.slice(std::mem::replace(&mut start, end + delimiter.len())..end).into()))
         }
         _ => match (arguments.text(0)?, arguments.text(1)?) {
-            (text, "") => limits::array(text.split_inclusive(|_| true).map(Value::from)),
-            (text, delimiter) => limits::array(text.split(delimiter).map(Value::from)),
+            (text, "") => limits::collect_array(text.split_inclusive(|_| true).map(Value::from)),
+            (text, delimiter) => limits::collect_array(text.split(delimiter).map(Value::from)),
         },
     }
 }

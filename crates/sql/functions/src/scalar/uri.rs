@@ -16,7 +16,7 @@ pub(super) struct Uri<'a> {
 const RESERVED: &str = ";/?:@&=+$,[]";
 
 /// Returns a part that has only letters, digits, marks, escapes, visible characters beyond ASCII, and `also`.
-fn checked<'a>(part: &'a str, also: &str) -> Option<&'a str> {
+fn validate_component<'a>(part: &'a str, also: &str) -> Option<&'a str> {
     let is_allowed = |(index, character): (usize, char)| match character {
         '%' => part.as_bytes().get(index + 1..index + 3).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)),
         '\0'..='\x7f' => character.is_ascii_alphanumeric() || "_-!.~'()*".contains(character) || also.contains(character),
@@ -29,37 +29,37 @@ impl<'a> Uri<'a> {
     pub(super) fn parse(text: &'a str) -> Option<Uri<'a>> {
         let (mut uri, mut rest) = (Uri::default(), text);
         if let Some((before, fragment)) = rest.split_once('#') {
-            (rest, uri.fragment) = (before, Some(checked(fragment, RESERVED)?));
+            (rest, uri.fragment) = (before, Some(validate_component(fragment, RESERVED)?));
         }
         if let Some((scheme, after)) = rest.split_once(':').filter(|(scheme, _)| !scheme.contains(['/', '?'])) {
             let is_valid = scheme.starts_with(|first: char| first.is_ascii_alphabetic())
                 && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
             (rest, uri.scheme) = (after, Some(is_valid.then_some(scheme)?));
             if !rest.starts_with('/') {
-                return checked(rest, RESERVED).filter(|rest| !rest.is_empty()).map(|_| uri);
+                return validate_component(rest, RESERVED).filter(|rest| !rest.is_empty()).map(|_| uri);
             }
         }
         if let Some((before, query)) = rest.split_once('?') {
-            (rest, uri.query) = (before, Some(checked(query, RESERVED)?));
+            (rest, uri.query) = (before, Some(validate_component(query, RESERVED)?));
         }
         if let Some(after) = rest.strip_prefix("//") {
             let authority;
             (authority, rest) = after.split_at(after.find('/').unwrap_or(after.len()));
-            match server(authority) {
+            match parse_host_port(authority) {
                 Some((host, port)) => (uri.host, uri.port) = (Some(host), port),
                 None if after.is_empty() && uri.query.or(uri.fragment).is_none() => return None,
                 // Any other authority is allowed, but has neither host nor port.
-                None => _ = checked(authority, "$,;:@&=+")?,
+                None => _ = validate_component(authority, "$,;:@&=+")?,
             }
         }
-        uri.path = Some(checked(rest, ":@&=+$,;/")?);
+        uri.path = Some(validate_component(rest, ":@&=+$,;/")?);
         Some(uri)
     }
 }
 
-fn server(authority: &str) -> Option<(&str, Option<i32>)> {
+fn parse_host_port(authority: &str) -> Option<(&str, Option<i32>)> {
     let (user, address) = authority.split_once('@').unwrap_or(("", authority));
-    checked(user, ";:&=+$,")?;
+    validate_component(user, ";:&=+$,")?;
     let end = if address.starts_with('[') { address.find(']')? + 1 } else { address.find(':').unwrap_or(address.len()) };
     let (host, port) = address.split_at(end);
     let port = match port {

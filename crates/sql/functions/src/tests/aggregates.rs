@@ -19,7 +19,7 @@ fn fold(aggregate: &Aggregate, numbers: impl IntoIterator<Item = Option<i32>>) -
     state
 }
 
-fn shown(aggregate: &Aggregate, state: &Value) -> String {
+fn result_text(aggregate: &Aggregate, state: &Value) -> String {
     match aggregate.result(state) {
         Value::Double(number) => format!("{:.4}", number + 0.0),
         Value::Map(entries) => {
@@ -52,14 +52,14 @@ const RESULTS: [(&str, &str); 19] = [
 ];
 
 #[test]
-fn each_aggregate_has_its_result() {
+fn aggregates_return_expected_results() {
     for (sql, expected) in RESULTS {
         let aggregate = aggregate(sql);
         let last = if sql.contains("COUNT_DISTINCT") { 2 } else { 1 };
-        assert_eq!(shown(&aggregate, &fold(&aggregate, [Some(2), Some(6), Some(3), Some(last), None])), expected, "{sql}");
+        assert_eq!(result_text(&aggregate, &fold(&aggregate, [Some(2), Some(6), Some(3), Some(last), None])), expected, "{sql}");
     }
     let correlation = aggregate("CORRELATION(I, 1 - 2 * I)");
-    assert_eq!(shown(&correlation, &fold(&correlation, [1, 5, 9].map(Some))), "-1.0000");
+    assert_eq!(result_text(&correlation, &fold(&correlation, [1, 5, 9].map(Some))), "-1.0000");
 }
 
 proptest! {
@@ -70,13 +70,13 @@ proptest! {
         for sql in RESULTS.map(|(sql, _)| sql).into_iter().chain(["HISTOGRAM(CAST(I AS STRING))", "EARLIEST_BY_OFFSET(I, 3)", "TOPK(I, I > 4, 2)"]) {
             let aggregate = aggregate(sql);
             let (mut state, later) = (fold(&aggregate, first.clone()), fold(&aggregate, second.clone()));
-            let before = shown(&aggregate, &state);
+            let before = result_text(&aggregate, &state);
             aggregate.merge(&mut state, &later, &mut |failure| panic!("{failure}"));
-            prop_assert_eq!(shown(&aggregate, &state), shown(&aggregate, &fold(&aggregate, [first.clone(), second.clone()].concat())), "{}", sql);
+            prop_assert_eq!(result_text(&aggregate, &state), result_text(&aggregate, &fold(&aggregate, [first.clone(), second.clone()].concat())), "{}", sql);
             // The square root magnifies rounding errors too much to compare.
             if aggregate.can_undo() && !sql.contains("SAMPLE") {
                 second.iter().for_each(|number| aggregate.undo(&mut state, &[(*number).into()], &mut Meter::default(), &mut |failure| panic!("{failure}")).unwrap());
-                prop_assert_eq!(shown(&aggregate, &state), before, "{}", sql);
+                prop_assert_eq!(result_text(&aggregate, &state), before, "{}", sql);
             }
         }
     }
@@ -94,7 +94,7 @@ fn a_decimal_sum_that_overflows_is_fatal_and_keeps_its_state() {
     let (mut state, mut fatal) = (fold(&sum, [Some(99)]), Vec::new());
     sum.add(&mut state, &[100.into()], &mut Meter::default(), &mut |failure| fatal.push(failure.is_fatal())).unwrap();
     sum.add(&mut state, &[1.into()], &mut Meter::default(), &mut |failure| fatal.push(failure.is_fatal())).unwrap();
-    assert_eq!((shown(&sum, &state).as_str(), fatal), ("99", vec![false, true]));
+    assert_eq!((result_text(&sum, &state).as_str(), fatal), ("99", vec![false, true]));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn limits_and_literal_arguments_are_applied() {
     let settings = Settings::from_properties([("ksql.functions.collect_list.limit", "2")]).unwrap();
     let compile = |sql| compiler(&settings).aggregate(&parse_expression(sql).unwrap());
     let list = compile("COLLECT_LIST(I)").unwrap();
-    assert_eq!(shown(&list, &fold(&list, [1, 2, 3].map(Some))), "[1, 2]");
+    assert_eq!(result_text(&list, &fold(&list, [1, 2, 3].map(Some))), "[1, 2]");
     assert!(compile("TOPK(I, I)").err().unwrap().message.contains("must be a literal constant"));
     assert!(compile("TOPK(I, 0)").is_err() && compile("LATEST_BY_OFFSET(I, 0)").is_err() && compile("AVG(N)").is_err());
 }

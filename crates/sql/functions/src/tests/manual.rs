@@ -4,10 +4,10 @@ use ottla_wire::internal::SharedSort;
 
 use crate::{Function, functions};
 
-const MARK: &str = "<!-- A test writes the rest of this page: UPDATE_DOCS=1 cargo test -p ottla-sql-functions manual -->\n";
+const GENERATED_MARKER: &str = "<!-- A test writes the rest of this page: UPDATE_DOCS=1 cargo test -p ottla-sql-functions manual -->\n";
 
 /// Joins the overloads that have the same names of parameters.
-fn forms(function: &Function) -> String {
+fn format_overloads(function: &Function) -> String {
     let mut forms: Vec<String> = Vec::new();
     for variant in function.variants() {
         let names = variant.parameters.iter().map(|one| format!("{}{}", one.name, if one.is_variadic { "…" } else { "" }));
@@ -27,22 +27,22 @@ fn the_manual_lists_every_function() {
         listed += &format!("\n## {}\n\n| Call | Result |\n|---|---|\n", group[0].category);
         for function in group {
             assert!(!function.variants().is_empty(), "the overloads of {} cannot be read", function.name);
-            listed += &format!("| {} | {} |\n", forms(function), function.description.replace('$', "\\$"));
+            listed += &format!("| {} | {} |\n", format_overloads(function), function.description.replace('$', "\\$"));
         }
     }
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/sql/functions.md");
     let page = std::fs::read_to_string(path).unwrap();
-    let (written, generated) = page.split_once(MARK).unwrap();
+    let (written, generated) = page.split_once(GENERATED_MARKER).unwrap();
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(path, [written, MARK, &listed].concat()).unwrap();
+        std::fs::write(path, [written, GENERATED_MARKER, &listed].concat()).unwrap();
     } else {
         assert!(generated == listed, "the page is stale; see its mark");
     }
-    super::check(&written.lines().filter_map(example).collect::<String>());
+    super::check(&written.lines().filter_map(parse_example_row).collect::<String>());
 }
 
 /// A row of a table that begins with two pieces of code is an expression and its value.
-fn example(line: &str) -> Option<String> {
+fn parse_example_row(line: &str) -> Option<String> {
     let (sql, rest) = line.strip_prefix("| `")?.split_once("` | `")?;
     let (value, remark) = rest.split_once('`')?;
     Some(format!("{sql} ==> {value}{}\n", if remark.contains("fails") { " !" } else { "" }))

@@ -6,7 +6,7 @@ use super::{check, compiler, run, text};
 use crate::{Meter, Settings};
 
 #[test]
-fn numbers() {
+fn numeric_function_edge_cases() {
     check(
         "ROUND(-25e-1) ==> -2
         ROUND(49999999999999994e-17) ==> 0
@@ -68,7 +68,7 @@ fn strings_are_counted_in_utf16() {
 }
 
 #[test]
-fn bytes() {
+fn bytes_function_edge_cases() {
     check(
         "FROM_BYTES(TO_BYTES('w6k', 'base64'), 'HEX') ==> C3A9
         FROM_BYTES(LPAD(TO_BYTES('01', 'hex'), 3, TO_BYTES('ff', 'hex')), 'hex') ==> FFFF01

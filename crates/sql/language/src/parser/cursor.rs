@@ -5,8 +5,8 @@ use std::fmt::Display;
 
 use crate::ast::Identifier;
 use crate::error::{Span, SqlError, SqlResult};
-use crate::lexer::{Token, TokenKind, is_reserved, lookalike, tokens_from};
-use crate::mask::{MASK, mask_secrets, secrets};
+use crate::lexer::{Token, TokenKind, is_reserved, describe_confusable, tokens_from};
+use crate::mask::{MASK, mask_secrets, mark_secret_tokens};
 use crate::name::{Name, quoted};
 use crate::standard::parser::{State, unexpected};
 use crate::types::SqlType;
@@ -22,7 +22,7 @@ pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
 pub(crate) const MAX_NESTING: usize = MAX_DEPTH + 2;
 
 /// The maximum number of statement characters quoted in an error.
-const MAX_SHOWN: usize = 1_000;
+const MAX_QUOTED_CHARS: usize = 1_000;
 
 /// The types that CREATE TYPE has named.
 pub trait TypeRegistry {
@@ -75,7 +75,7 @@ pub(crate) struct Parser<'a> {
 impl<'a> Parser<'a> {
     pub(crate) fn new(text: &'a str, origin: Span, types: &'a dyn TypeRegistry) -> SqlResult<Self> {
         if text.len() > MAX_STATEMENT_BYTES {
-            return Err(too_long(text.len()));
+            return Err(too_long_error(text.len()));
         }
         let tokens: Vec<_> = tokens_from(text, origin).filter(|token| !token.is_trivia()).collect();
         let place = tokens.last().map_or(origin, |last| {
@@ -265,8 +265,8 @@ impl<'a> Parser<'a> {
 
     /// The next token as an error shows it.
     pub(crate) fn shown_token(&self) -> String {
-        let is_secret = secrets(&self.tokens.iter().collect::<Vec<_>>()).get(self.position) == Some(&true);
-        if is_secret { MASK.to_owned() } else { format!("'{}'", shortened(self.peek().text, 100)) }
+        let is_secret = mark_secret_tokens(&self.tokens.iter().collect::<Vec<_>>()).get(self.position) == Some(&true);
+        if is_secret { MASK.to_owned() } else { format!("'{}'", truncate_text(self.peek().text, 100)) }
     }
 
     fn near(&self) -> String {
@@ -298,19 +298,19 @@ impl<'a> Parser<'a> {
         let detail = match kind {
             TokenKind::Unterminated if text.starts_with("/*") => "The comment that begins here has no closing */.".to_owned(),
             TokenKind::Unterminated => format!("The {} here has no partner that closes it.", &text[..1]),
-            _ => match lookalike(self.peek()) {
+            _ => match describe_confusable(self.peek()) {
                 Some((what, suggested_fix)) => format!("The character here is {what}. {suggested_fix}"),
                 None => detail.to_string(),
             },
         };
         let masked = mask_secrets(self.text);
         let line = masked.lines().nth((place.line - self.origin.line) as usize).unwrap_or_default();
-        let line = shortened(line, MAX_SHOWN);
+        let line = truncate_text(line, MAX_QUOTED_CHARS);
         SqlError::new(format!("line {}:{}: Syntax Error\n{detail}\nStatement: {line}", place.line, place.column)).at(place)
     }
 }
 
-fn shortened(text: &str, characters: usize) -> String {
+fn truncate_text(text: &str, characters: usize) -> String {
     text.char_indices().nth(characters).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }
 
@@ -318,7 +318,7 @@ pub(crate) fn undefined_variable(token: Token<'_>) -> String {
     format!("Illegal argument at {}. Got: '{}', a variable that is not defined. Give it a value with DEFINE.", token.place, token.text)
 }
 
-pub(crate) fn too_long(bytes: usize) -> SqlError {
+pub(crate) fn too_long_error(bytes: usize) -> SqlError {
     SqlError::new(format!("Statement is too large to parse: it has {bytes} bytes, and the limit is {MAX_STATEMENT_BYTES}."))
 }
 

@@ -9,10 +9,10 @@ use crate::error::{Span, SqlResult};
 use crate::lexer::{Token, TokenKind};
 use crate::name::Name;
 
-type Parsed = SqlResult<Box<Expr>>;
+type ExprResult = SqlResult<Box<Expr>>;
 
 /// The longest AND or OR chain that stays a left-deep tree, as in ksqlDB.
-const MAX_UNBALANCED: usize = 32;
+const MAX_LEFT_DEEP_OPERANDS: usize = 32;
 
 pub(super) fn expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
     boolean(parser).map(|boxed| *boxed)
@@ -24,7 +24,7 @@ pub(super) fn value_expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
 }
 
 /// Makes a node of `kind`, whose children are the expressions that were made last.
-fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Span) -> Parsed {
+fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Span) -> ExprResult {
     let expr = Box::new(Expr::new(kind, place));
     let first_child = parser.depths.len().saturating_sub(expr.children().len());
     let depth = 1 + parser.depths.drain(first_child..).max().unwrap_or(0);
@@ -33,7 +33,7 @@ fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Span) -> Parsed {
 }
 
 /// As `node`, for the text from `start` up to here.
-fn node_since(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> Parsed {
+fn node_since(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> ExprResult {
     node(parser, kind, parser.since(start))
 }
 
@@ -44,43 +44,43 @@ struct Operand {
     operator: Span,
 }
 
-fn boolean(parser: &mut Parser<'_>) -> Parsed {
+fn boolean(parser: &mut Parser<'_>) -> ExprResult {
     parser.enter()?;
-    let result = logic(parser);
+    let result = parse_logical(parser);
     parser.leave();
     result
 }
 
-fn logic(parser: &mut Parser<'_>) -> Parsed {
-    let first = negation(parser)?;
-    if parser.peek().is("AND") || parser.peek().is("OR") { chains(parser, first) } else { Ok(first) }
+fn parse_logical(parser: &mut Parser<'_>) -> ExprResult {
+    let first = parse_negation(parser)?;
+    if parser.peek().is("AND") || parser.peek().is("OR") { parse_and_or_chains(parser, first) } else { Ok(first) }
 }
 
-fn chains(parser: &mut Parser<'_>, first: Box<Expr>) -> Parsed {
+fn parse_and_or_chains(parser: &mut Parser<'_>, first: Box<Expr>) -> ExprResult {
     let operand = |parser: &mut Parser<'_>, expr, operator| Operand { expr, depth: parser.depths.pop().unwrap_or(1), operator };
     let (mut alternatives, mut conditions) = (Vec::new(), vec![operand(parser, first, Span::default())]);
     loop {
         if !parser.peek().is("AND") {
             let operator = conditions[0].operator;
-            let all = chain(parser, LogicalOperator::And, std::mem::take(&mut conditions))?;
+            let all = build_logical_chain(parser, LogicalOperator::And, std::mem::take(&mut conditions))?;
             alternatives.push(operand(parser, all, operator));
             if !parser.peek().is("OR") {
-                return chain(parser, LogicalOperator::Or, alternatives);
+                return build_logical_chain(parser, LogicalOperator::Or, alternatives);
             }
         }
         let operator = parser.advance().place;
-        let next = negation(parser)?;
+        let next = parse_negation(parser)?;
         conditions.push(operand(parser, next, operator));
     }
 }
 
 /// Joins one or more operands. Balancing keeps their order, and so the result.
-fn chain(parser: &mut Parser<'_>, operator: LogicalOperator, operands: Vec<Operand>) -> Parsed {
-    let is_balanced = operands.len() > MAX_UNBALANCED;
-    join(parser, operator, operands, is_balanced)
+fn build_logical_chain(parser: &mut Parser<'_>, operator: LogicalOperator, operands: Vec<Operand>) -> ExprResult {
+    let is_balanced = operands.len() > MAX_LEFT_DEEP_OPERANDS;
+    combine_operands(parser, operator, operands, is_balanced)
 }
 
-fn join(parser: &mut Parser<'_>, operator: LogicalOperator, mut operands: Vec<Operand>, is_balanced: bool) -> Parsed {
+fn combine_operands(parser: &mut Parser<'_>, operator: LogicalOperator, mut operands: Vec<Operand>, is_balanced: bool) -> ExprResult {
     if operands.len() == 1 {
         let only = operands.remove(0);
         parser.depths.push(only.depth);
@@ -88,18 +88,18 @@ fn join(parser: &mut Parser<'_>, operator: LogicalOperator, mut operands: Vec<Op
     }
     let later = operands.split_off(if is_balanced { operands.len() / 2 } else { operands.len() - 1 });
     let place = later[0].operator;
-    let left = join(parser, operator, operands, is_balanced)?;
-    let right = join(parser, operator, later, is_balanced)?;
+    let left = combine_operands(parser, operator, operands, is_balanced)?;
+    let right = combine_operands(parser, operator, later, is_balanced)?;
     node(parser, ExprKind::Logical { operator, left, right }, place)
 }
 
-fn negation(parser: &mut Parser<'_>) -> Parsed {
+fn parse_negation(parser: &mut Parser<'_>) -> ExprResult {
     let mut nots = Vec::new();
     while parser.peek().is("NOT") {
         nots.push(parser.advance().place);
     }
     let operand = value(parser)?;
-    let result = predicate(parser, operand)?;
+    let result = parse_predicate(parser, operand)?;
     nots.into_iter().rev().try_fold(result, |inner, start| node_since(parser, ExprKind::Not(inner), start))
 }
 
@@ -115,20 +115,20 @@ fn comparison_operator(token: &Token<'_>) -> Option<ComparisonOperator> {
     }
 }
 
-fn predicate(parser: &mut Parser<'_>, left: Box<Expr>) -> Parsed {
+fn parse_predicate(parser: &mut Parser<'_>, left: Box<Expr>) -> ExprResult {
     let start = parser.peek().place;
     if let Some(operator) = comparison_operator(parser.peek()) {
         parser.advance();
-        return comparison(parser, operator, left, start);
+        return parse_comparison(parser, operator, left, start);
     }
     if parser.eat("IS") {
-        return is_predicate(parser, left, start);
+        return parse_is_predicate(parser, left, start);
     }
     let is_negated = parser.eat("NOT");
     let test = match () {
-        () if parser.eat("BETWEEN") => between,
-        () if parser.eat("IN") => in_list,
-        () if parser.eat("LIKE") => like,
+        () if parser.eat("BETWEEN") => parse_between,
+        () if parser.eat("IN") => parse_in_list,
+        () if parser.eat("LIKE") => parse_like,
         () if is_negated => return Err(parser.expected("BETWEEN, IN or LIKE")),
         () => return Ok(left),
     };
@@ -136,16 +136,16 @@ fn predicate(parser: &mut Parser<'_>, left: Box<Expr>) -> Parsed {
     negated_if(parser, is_negated, result, start)
 }
 
-fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Span) -> Parsed {
+fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Span) -> ExprResult {
     if is_negated { node_since(parser, ExprKind::Not(inner), start) } else { Ok(inner) }
 }
 
-fn comparison(parser: &mut Parser<'_>, operator: ComparisonOperator, left: Box<Expr>, place: Span) -> Parsed {
+fn parse_comparison(parser: &mut Parser<'_>, operator: ComparisonOperator, left: Box<Expr>, place: Span) -> ExprResult {
     let right = value(parser)?;
     node(parser, ExprKind::Comparison { operator, left, right }, place)
 }
 
-fn is_predicate(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
+fn parse_is_predicate(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     let is_negated = parser.eat("NOT");
     if parser.eat("NULL") {
         return node_since(parser, if is_negated { ExprKind::IsNotNull(left) } else { ExprKind::IsNull(left) }, start);
@@ -153,23 +153,23 @@ fn is_predicate(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed
     if !parser.eat_all(&["DISTINCT", "FROM"]) {
         return Err(parser.expected("NULL or DISTINCT FROM"));
     }
-    let distinct = comparison(parser, ComparisonOperator::IsDistinctFrom, left, start)?;
+    let distinct = parse_comparison(parser, ComparisonOperator::IsDistinctFrom, left, start)?;
     negated_if(parser, is_negated, distinct, start)
 }
 
-fn between(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
+fn parse_between(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     let min = value(parser)?;
     parser.expect("AND")?;
     let max = value(parser)?;
     node_since(parser, ExprKind::Between { value: left, min, max }, start)
 }
 
-fn in_list(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
+fn parse_in_list(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     let list = parser.parenthesized(expression)?;
     node_since(parser, ExprKind::In { value: left, list }, start)
 }
 
-fn like(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
+fn parse_like(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     let pattern = value(parser)?;
     let mut escape = None;
     if parser.ahead(1).kind == TokenKind::String && parser.eat("ESCAPE") {
@@ -183,7 +183,7 @@ fn like(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
 }
 
 /// How tightly an operator binds; 0 for any other token.
-fn binding(token: &Token<'_>) -> u8 {
+fn precedence(token: &Token<'_>) -> u8 {
     match token.text {
         "*" | "/" | "%" => 3,
         "+" | "-" => 2,
@@ -192,13 +192,13 @@ fn binding(token: &Token<'_>) -> u8 {
     }
 }
 
-fn value(parser: &mut Parser<'_>) -> Parsed {
+fn value(parser: &mut Parser<'_>) -> ExprResult {
     // A stack of left operands and their operators, in increasing precedence.
     let mut waiting: Vec<(Box<Expr>, Token<'_>)> = Vec::new();
     loop {
-        let mut operand = signed(parser)?;
-        let next = binding(parser.peek());
-        while let Some((left, operator)) = waiting.pop_if(|(_, operator)| binding(operator) >= next) {
+        let mut operand = parse_signed(parser)?;
+        let next = precedence(parser.peek());
+        while let Some((left, operator)) = waiting.pop_if(|(_, operator)| precedence(operator) >= next) {
             operand = binary(parser, &operator, left, operand)?;
         }
         if next == 0 {
@@ -208,7 +208,7 @@ fn value(parser: &mut Parser<'_>) -> Parsed {
     }
 }
 
-fn binary(parser: &mut Parser<'_>, token: &Token<'_>, left: Box<Expr>, right: Box<Expr>) -> Parsed {
+fn binary(parser: &mut Parser<'_>, token: &Token<'_>, left: Box<Expr>, right: Box<Expr>) -> ExprResult {
     let operator = match token.text {
         "+" => ArithmeticOperator::Add,
         "-" => ArithmeticOperator::Subtract,
@@ -220,18 +220,18 @@ fn binary(parser: &mut Parser<'_>, token: &Token<'_>, left: Box<Expr>, right: Bo
     node(parser, ExprKind::Arithmetic { operator, left, right }, token.place)
 }
 
-fn signed(parser: &mut Parser<'_>) -> Parsed {
+fn parse_signed(parser: &mut Parser<'_>) -> ExprResult {
     let mut signs = Vec::new();
-    while binding(parser.peek()) == 2 && !is_at_number(parser) {
+    while precedence(parser.peek()) == 2 && !is_at_number(parser) {
         signs.push(parser.advance());
     }
     let start = parser.peek().place;
-    let base = primary(parser)?;
-    let operand = suffixes(parser, base, start)?;
+    let base = parse_primary(parser)?;
+    let operand = parse_suffixes(parser, base, start)?;
     signs.iter().rev().try_fold(operand, |value, sign| node_since(parser, ExprKind::Sign { negative: sign.is("-"), value }, sign.place))
 }
 
-fn suffixes(parser: &mut Parser<'_>, mut base: Box<Expr>, start: Span) -> Parsed {
+fn parse_suffixes(parser: &mut Parser<'_>, mut base: Box<Expr>, start: Span) -> ExprResult {
     loop {
         if parser.eat("[") {
             parser.enter()?;
@@ -240,20 +240,20 @@ fn suffixes(parser: &mut Parser<'_>, mut base: Box<Expr>, start: Span) -> Parsed
             parser.expect("]")?;
             base = node_since(parser, ExprKind::Subscript { base, index }, start)?;
         } else if !parser.ahead(1).is("*") && parser.eat("->") {
-            base = dereference(parser, base, start)?;
+            base = parse_dereference(parser, base, start)?;
         } else {
-            return time_zone(parser).map(|()| base);
+            return parse_time_zone(parser).map(|()| base);
         }
     }
 }
 
-fn dereference(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
+fn parse_dereference(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> ExprResult {
     let field = parser.identifier()?.name;
     node_since(parser, ExprKind::Dereference { base, field }, start)
 }
 
 /// ksqlDB's grammar has AT TIME ZONE, and ksqlDB refuses it.
-fn time_zone(parser: &mut Parser<'_>) -> SqlResult<()> {
+fn parse_time_zone(parser: &mut Parser<'_>) -> SqlResult<()> {
     let start = parser.peek().place;
     if parser.eat_all(&["AT", "TIME", "ZONE"]) {
         parser.string()?;
@@ -262,29 +262,29 @@ fn time_zone(parser: &mut Parser<'_>) -> SqlResult<()> {
     Ok(())
 }
 
-fn primary(parser: &mut Parser<'_>) -> Parsed {
+fn parse_primary(parser: &mut Parser<'_>) -> ExprResult {
     let start = parser.peek().place;
     let rest = match () {
-        () if parser.eat("(") => parenthesized,
-        () if parser.eat("CASE") => case,
-        () if parser.eat("CAST") => cast,
-        () if parser.eat_all(&["ARRAY", "["]) => array,
-        () if parser.eat_all(&["MAP", "("]) => map,
-        () if parser.eat_all(&["STRUCT", "("]) => structure,
-        () if parser.ahead(1).is("(") && parser.is_identifier(0) => call,
-        () => leaf,
+        () if parser.eat("(") => parse_parenthesized,
+        () if parser.eat("CASE") => parse_case,
+        () if parser.eat("CAST") => parse_cast,
+        () if parser.eat_all(&["ARRAY", "["]) => parse_array,
+        () if parser.eat_all(&["MAP", "("]) => parse_map,
+        () if parser.eat_all(&["STRUCT", "("]) => parse_structure,
+        () if parser.ahead(1).is("(") && parser.is_identifier(0) => parse_call,
+        () => parse_leaf,
     };
     rest(parser, start)
 }
 
-fn parenthesized(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_parenthesized(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     parser.parentheses += 1;
-    let inner = if parser.parentheses > MAX_NESTING { Err(too_deep(start)) } else { logic(parser) }?;
+    let inner = if parser.parentheses > MAX_NESTING { Err(too_deep(start)) } else { parse_logical(parser) }?;
     parser.parentheses -= 1;
     if parser.eat(")") { Ok(inner) } else { Err(parser.syntax_error(format!("missing ')' at {}", parser.shown_token()))) }
 }
 
-fn leaf(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_leaf(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     if let Some(literal) = optional_literal(parser)? {
         return node_since(parser, ExprKind::Literal(literal), start);
     }
@@ -308,14 +308,14 @@ fn leaf(parser: &mut Parser<'_>, start: Span) -> Parsed {
     node_since(parser, kind, start)
 }
 
-fn case(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     parser.enter()?;
     let operand = if parser.peek().is("WHEN") { None } else { Some(value(parser)?) };
     parser.leave();
     let mut whens = Vec::new();
     while whens.is_empty() || parser.peek().is("WHEN") {
         parser.expect("WHEN")?;
-        whens.push(pair(parser, "THEN")?);
+        whens.push(parse_pair(parser, "THEN")?);
     }
     let default = if parser.eat("ELSE") { Some(boolean(parser)?) } else { None };
     parser.expect("END")?;
@@ -323,13 +323,13 @@ fn case(parser: &mut Parser<'_>, start: Span) -> Parsed {
 }
 
 /// Two expressions with `separator` between them.
-fn pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
+fn parse_pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
     let first = boolean(parser)?;
     parser.expect(separator)?;
     boolean(parser).map(|second| (*first, *second))
 }
 
-fn cast(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_cast(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     parser.expect("(")?;
     let value = boolean(parser)?;
     parser.expect("AS")?;
@@ -338,20 +338,20 @@ fn cast(parser: &mut Parser<'_>, start: Span) -> Parsed {
     node_since(parser, ExprKind::Cast { value, to }, start)
 }
 
-fn array(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_array(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let items = parser.list_until("]", expression)?;
     node_since(parser, ExprKind::Array(items), start)
 }
 
-fn map(parser: &mut Parser<'_>, start: Span) -> Parsed {
-    let entries = parser.list_until(")", |parser| pair(parser, ":="))?;
+fn parse_map(parser: &mut Parser<'_>, start: Span) -> ExprResult {
+    let entries = parser.list_until(")", |parser| parse_pair(parser, ":="))?;
     if let Some(key) = first_repeated(entries.iter().map(|(key, _)| key)) {
         parser.refuse(key.place, format!("Multiple entries with same key: {key}"));
     }
     node_since(parser, ExprKind::Map(entries), start)
 }
 
-fn structure(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_structure(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let fields = parser.list_until(")", |parser| {
         let name = parser.identifier()?.name;
         parser.expect(":=")?;
@@ -370,7 +370,7 @@ pub(super) fn time_unit(token: &Token<'_>) -> Option<TimeUnit> {
     units.into_iter().find(|unit| token.is(unit.name()) || token.is(unit.name().trim_end_matches('S')))
 }
 
-fn call(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let name = parser.identifier()?.name;
     parser.advance();
     let (mut is_first, mut saw_lambda) = (true, false);
@@ -383,13 +383,13 @@ fn call(parser: &mut Parser<'_>, start: Span) -> Parsed {
                 return Err(parser.expected("the lambdas after all other arguments"));
             }
             (is_first, saw_lambda) = (false, is_lambda);
-            if is_lambda { lambda(parser) } else { argument(parser) }.map(|boxed| *boxed)
+            if is_lambda { parse_lambda(parser) } else { parse_argument(parser) }.map(|boxed| *boxed)
         })?
     };
     node_since(parser, ExprKind::Call { name, arguments }, start)
 }
 
-fn argument(parser: &mut Parser<'_>) -> Parsed {
+fn parse_argument(parser: &mut Parser<'_>) -> ExprResult {
     // DAY, HOUR, MINUTE and SECOND are not reserved, so here they name columns.
     match time_unit(parser.peek()).filter(|_| !parser.is_identifier(0)) {
         Some(unit) => {
@@ -411,7 +411,7 @@ pub(crate) fn is_at_lambda(parser: &Parser<'_>) -> bool {
     parser.ahead(last + 1).is(")") && parser.ahead(last + 2).is("=>")
 }
 
-fn lambda(parser: &mut Parser<'_>) -> Parsed {
+fn parse_lambda(parser: &mut Parser<'_>) -> ExprResult {
     let start = parser.peek().place;
     let parameters = lambda_parameters(parser)?;
     for parameter in &parameters {

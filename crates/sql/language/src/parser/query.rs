@@ -12,22 +12,22 @@ const MAX_JOINS: usize = 64;
 pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<Box<Query>> {
     let start = parser.peek().place;
     parser.expect("SELECT")?;
-    let select = parser.list(select_item)?;
+    let select = parser.list(parse_select_item)?;
     if !parser.eat("FROM") {
         return Err(parser.expected("',' or FROM"));
     }
-    let from = relation(parser)?;
+    let from = parse_relation(parser)?;
     let mut joins = Vec::new();
-    while let Some(join) = join(parser)? {
+    while let Some(join) = parse_join(parser)? {
         if joins.len() == MAX_JOINS {
             parser.refuse(join.at.0, format!("A query may have at most {MAX_JOINS} joins. Split it into several queries."));
         }
         joins.push(join);
     }
-    let window = parser.eat("WINDOW").then(|| window(parser)).transpose()?;
+    let window = parser.eat("WINDOW").then(|| parse_window(parser)).transpose()?;
     let filter = parser.eat("WHERE").then(|| expression(parser)).transpose()?;
-    let group_by = by_clause(parser, "GROUP")?;
-    let partition_by = by_clause(parser, "PARTITION")?;
+    let group_by = parse_by_clause(parser, "GROUP")?;
+    let partition_by = parse_by_clause(parser, "PARTITION")?;
     let having = parser.eat("HAVING").then(|| expression(parser)).transpose()?;
     let emit = match () {
         () if !parser.eat("EMIT") => is_persistent.then_some(Emit::Changes),
@@ -35,7 +35,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
         () if parser.eat("FINAL") => Some(Emit::Final),
         () => return Err(parser.syntax_error("Expecting {'CHANGES', 'FINAL'}")),
     };
-    let limit = limit(parser, if emit.is_none() { "Pull queries" } else { "Queries" })?;
+    let limit = parse_limit(parser, if emit.is_none() { "Pull queries" } else { "Queries" })?;
     if !parser.is_at_end() && !parser.peek().is(";") {
         // ksqlDB leaves the second line empty here, and its cases match on that.
         let mut error = parser.syntax_error("");
@@ -48,7 +48,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     Ok(Box::new(Query { select, from, joins, window, filter, group_by, partition_by, having, emit, limit, at: NodeSpan(parser.since(start)) }))
 }
 
-pub(super) fn limit(parser: &mut Parser<'_>, statements: &str) -> SqlResult<Option<u32>> {
+pub(super) fn parse_limit(parser: &mut Parser<'_>, statements: &str) -> SqlResult<Option<u32>> {
     if !parser.eat("LIMIT") {
         return Ok(None);
     }
@@ -62,7 +62,7 @@ pub(super) fn limit(parser: &mut Parser<'_>, statements: &str) -> SqlResult<Opti
     Ok(u32::try_from(limit).ok())
 }
 
-fn select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
+fn parse_select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
     let start = parser.peek().place;
     if parser.eat("*") {
         return Ok(SelectItem::All { source: None, at: NodeSpan(start) });
@@ -81,7 +81,7 @@ fn select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
     Ok(SelectItem::Single { expression, alias })
 }
 
-fn relation(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+fn parse_relation(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let source = parser.source_name()?;
     // EMIT and PARTITION are not reserved, so the word after them decides.
     let (next, after) = (parser.peek(), parser.ahead(1));
@@ -92,7 +92,7 @@ fn relation(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     Ok(Relation { source, alias })
 }
 
-fn join(parser: &mut Parser<'_>) -> SqlResult<Option<Join>> {
+fn parse_join(parser: &mut Parser<'_>) -> SqlResult<Option<Join>> {
     let start = parser.peek().place;
     let kind = match () {
         () if parser.eat("INNER") || parser.peek().is("JOIN") => JoinKind::Inner,
@@ -105,27 +105,27 @@ fn join(parser: &mut Parser<'_>) -> SqlResult<Option<Join>> {
         parser.eat("OUTER");
     }
     parser.expect("JOIN")?;
-    let relation = relation(parser)?;
-    let within = parser.eat("WITHIN").then(|| within(parser)).transpose()?;
+    let relation = parse_relation(parser)?;
+    let within = parser.eat("WITHIN").then(|| parse_within(parser)).transpose()?;
     parser.expect("ON")?;
     let on = expression(parser)?;
     Ok(Some(Join { kind, relation, within, on, at: NodeSpan(parser.since(start)) }))
 }
 
-pub(crate) fn within(parser: &mut Parser<'_>) -> SqlResult<Within> {
+pub(crate) fn parse_within(parser: &mut Parser<'_>) -> SqlResult<Within> {
     let is_pair = parser.eat("(");
-    let before = interval(parser)?;
+    let before = parse_interval(parser)?;
     let mut after = before;
     if is_pair {
         parser.expect(",")?;
-        after = interval(parser)?;
+        after = parse_interval(parser)?;
         parser.expect(")")?;
     }
-    let grace = parser.eat_all(&["GRACE", "PERIOD"]).then(|| interval(parser)).transpose()?;
+    let grace = parser.eat_all(&["GRACE", "PERIOD"]).then(|| parse_interval(parser)).transpose()?;
     Ok(Within { before, after, grace })
 }
 
-pub(super) fn interval(parser: &mut Parser<'_>) -> SqlResult<Interval> {
+pub(super) fn parse_interval(parser: &mut Parser<'_>) -> SqlResult<Interval> {
     let start = parser.peek().place;
     let amount = integer(parser, "a length of time")?;
     let unit = time_unit(parser.peek()).ok_or_else(|| parser.expected("MILLISECONDS, SECONDS, MINUTES, HOURS or DAYS"))?;
@@ -138,11 +138,11 @@ pub(super) fn interval(parser: &mut Parser<'_>) -> SqlResult<Interval> {
     Ok(Interval { amount, unit })
 }
 
-pub(crate) fn window(parser: &mut Parser<'_>) -> SqlResult<Window> {
+pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
     let name = (parser.is_identifier(0) && parser.ahead(2).is("(")).then(|| parser.identifier()).transpose()?;
     let start = parser.peek().place;
     let sized =
-        |parser: &mut Parser<'_>, words: &[&str]| words.iter().try_for_each(|word| parser.expect(word)).and_then(|()| interval(parser));
+        |parser: &mut Parser<'_>, words: &[&str]| words.iter().try_for_each(|word| parser.expect(word)).and_then(|()| parse_interval(parser));
     let kind = match () {
         () if parser.eat("TUMBLING") => WindowKind::Tumbling { size: sized(parser, &["(", "SIZE"])? },
         () if parser.eat("HOPPING") => {
@@ -151,8 +151,8 @@ pub(crate) fn window(parser: &mut Parser<'_>) -> SqlResult<Window> {
         () if parser.eat("SESSION") => WindowKind::Session { gap: sized(parser, &["("])? },
         () => return Err(parser.expected("TUMBLING, HOPPING or SESSION")),
     };
-    let retention = parser.eat_all(&[",", "RETENTION"]).then(|| interval(parser)).transpose()?;
-    let grace = parser.eat_all(&[",", "GRACE", "PERIOD"]).then(|| interval(parser)).transpose()?;
+    let retention = parser.eat_all(&[",", "RETENTION"]).then(|| parse_interval(parser)).transpose()?;
+    let grace = parser.eat_all(&[",", "GRACE", "PERIOD"]).then(|| parse_interval(parser)).transpose()?;
     if parser.eat(",") {
         return Err(parser.expected("RETENTION and then GRACE PERIOD, each at most once"));
     }
@@ -161,7 +161,7 @@ pub(crate) fn window(parser: &mut Parser<'_>) -> SqlResult<Window> {
 }
 
 /// `GROUP BY` or `PARTITION BY` with its expressions, which may all stand in one pair of parentheses.
-fn by_clause(parser: &mut Parser<'_>, word: &str) -> SqlResult<Vec<Expr>> {
+fn parse_by_clause(parser: &mut Parser<'_>, word: &str) -> SqlResult<Vec<Expr>> {
     let start = parser.peek().place;
     if !parser.eat(word) {
         return Ok(Vec::new());

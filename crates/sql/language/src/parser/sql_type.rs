@@ -1,6 +1,6 @@
 //! Types, and the literals that they share with expressions.
 
-use ottla_java::decimal::parse_within;
+use ottla_java::decimal::parse_with_limits;
 
 use super::cursor::{MAX_DEPTH, Parser, too_deep};
 use crate::error::{Span, SqlError, SqlResult};
@@ -34,7 +34,7 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
         (SqlType::Struct([].into()), 1)
     } else {
         let simple = simple_type(parser, start)?;
-        count_parts(parser, &simple, start)?;
+        count_type_nodes(parser, &simple, start)?;
         let depth = simple.depth();
         (simple, depth)
     };
@@ -46,7 +46,7 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
     if depth > MAX_DEPTH { Err(too_deep(start)) } else { Ok((result, depth)) }
 }
 
-fn count_parts(parser: &mut Parser<'_>, named: &SqlType, start: Span) -> SqlResult<()> {
+fn count_type_nodes(parser: &mut Parser<'_>, named: &SqlType, start: Span) -> SqlResult<()> {
     let mut pending = vec![named];
     while let Some(part) = pending.pop() {
         parser.type_parts += 1;
@@ -81,7 +81,7 @@ fn structure(parser: &mut Parser<'_>, start: Span) -> SqlResult<TypeWithDepth> {
         deepest = deepest.max(depth);
         Ok(Field::new(name, sql_type))
     })?;
-    Ok((or_refuse(parser, start, SqlType::structure(fields)), deepest + 1))
+    Ok((type_or_placeholder(parser, start, SqlType::structure(fields)), deepest + 1))
 }
 
 fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
@@ -94,7 +94,7 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
         parser.expect(",")?;
         let scale = integer(parser, "DECIMAL(SCALE)")?;
         parser.expect(")")?;
-        return Ok(or_refuse(parser, start, SqlType::decimal(precision, scale)));
+        return Ok(type_or_placeholder(parser, start, SqlType::decimal(precision, scale)));
     }
     if !parser.is_identifier(0) {
         return Err(parser.expected("a type"));
@@ -110,11 +110,11 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
         })?;
     }
     let known = SqlType::primitive(&name).or_else(|| parser.types.resolve(&name));
-    Ok(or_refuse(parser, start, known.ok_or_else(|| SqlError::new(format!("Cannot resolve unknown type: {name}")))))
+    Ok(type_or_placeholder(parser, start, known.ok_or_else(|| SqlError::new(format!("Cannot resolve unknown type: {name}")))))
 }
 
 /// Returns the type, or records the error and returns a placeholder.
-fn or_refuse(parser: &mut Parser<'_>, start: Span, sql_type: SqlResult<SqlType>) -> SqlType {
+fn type_or_placeholder(parser: &mut Parser<'_>, start: Span, sql_type: SqlResult<SqlType>) -> SqlType {
     sql_type.unwrap_or_else(|error| {
         parser.refuse(parser.since(start), error);
         SqlType::String
@@ -155,7 +155,7 @@ fn decimal(text: &str) -> Option<Value> {
     if whole.trim_start_matches(['-', '0']).len() + fraction.len() > MAX_PRECISION as usize {
         return None;
     }
-    parse_within(text, text.len(), MAX_PRECISION.into()).map(Value::from)
+    parse_with_limits(text, text.len(), MAX_PRECISION.into()).map(Value::from)
 }
 
 /// A whole number for the clause `purpose`.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::cursor::{Grammar, Parser};
 use super::expression::value_expression;
-use super::query::{interval, limit, query};
+use super::query::{parse_interval, parse_limit, query};
 use super::sql_type::{integer, literal, sql_type};
 use crate::ast::{
     NodeSpan, ConnectorKind, Constraint, CreateAsSelect, CreateSource, Identifier, InsertInto, InsertValues, Interval, Listing, Print,
@@ -56,7 +56,7 @@ fn statement(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> 
     }
     let Some(command) = COMMANDS.into_iter().find(|command| parser.peek().is(command)) else {
         let word = parser.peek().text.to_ascii_uppercase();
-        let nearest = COMMANDS.into_iter().min_by_key(|command| distance(command, &word)).unwrap_or_default();
+        let nearest = COMMANDS.into_iter().min_by_key(|command| edit_distance(command, &word)).unwrap_or_default();
         return Err(parser.syntax_error(format!("Unknown statement {}\nDid you mean '{nearest}'?", parser.shown_token())));
     };
     if command == "SELECT" {
@@ -64,27 +64,27 @@ fn statement(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> 
     }
     parser.advance();
     Ok(match command {
-        "CREATE" => create(parser)?,
-        "INSERT" => insert(parser)?,
-        "DESCRIBE" => describe(parser)?,
-        "PRINT" => Statement::Print(print(parser)?),
-        "EXPLAIN" => explain(parser)?,
-        "SHOW" | "LIST" => Statement::List(listing(parser)?),
+        "CREATE" => parse_create(parser)?,
+        "INSERT" => parse_insert(parser)?,
+        "DESCRIBE" => parse_describe(parser)?,
+        "PRINT" => Statement::Print(parse_print(parser)?),
+        "EXPLAIN" => parse_explain(parser)?,
+        "SHOW" | "LIST" => Statement::List(parse_listing(parser)?),
         "TERMINATE" => Statement::Terminate(query_id(parser)?),
         "PAUSE" => Statement::Pause(query_id(parser)?),
         "RESUME" => Statement::Resume(query_id(parser)?),
-        "DROP" => drop(parser)?,
-        "SET" => Statement::Set { name: parser.string()?, value: assigned(parser)? },
+        "DROP" => parse_drop(parser)?,
+        "SET" => Statement::Set { name: parser.string()?, value: parse_assigned_value(parser)? },
         "UNSET" => Statement::Unset { name: parser.string()? },
-        "DEFINE" => Statement::Define { name: variable_name(parser)?, value: assigned(parser)? },
+        "DEFINE" => Statement::Define { name: variable_name(parser)?, value: parse_assigned_value(parser)? },
         "UNDEFINE" => Statement::Undefine { name: variable_name(parser)? },
-        "ASSERT" => assert(parser, grammar)?,
-        _ => alter(parser)?,
+        "ASSERT" => parse_assert(parser, grammar)?,
+        _ => parse_alter(parser)?,
     })
 }
 
 /// The edit distance between `known` and `typed`.
-pub(crate) fn distance(known: &str, typed: &str) -> usize {
+pub(crate) fn edit_distance(known: &str, typed: &str) -> usize {
     let mut row: Vec<usize> = (0..=known.len()).collect();
     for letter in typed.bytes().take(32) {
         let mut diagonal = row[0];
@@ -97,7 +97,7 @@ pub(crate) fn distance(known: &str, typed: &str) -> usize {
     row[known.len()]
 }
 
-fn assigned(parser: &mut Parser<'_>) -> SqlResult<String> {
+fn parse_assigned_value(parser: &mut Parser<'_>) -> SqlResult<String> {
     parser.expect("=")?;
     parser.string()
 }
@@ -137,7 +137,7 @@ fn resource_name(parser: &mut Parser<'_>) -> SqlResult<String> {
     if token.kind == TokenKind::String { parser.string() } else { parser.identifier().map(|_| token.unquoted()) }
 }
 
-fn listing(parser: &mut Parser<'_>) -> SqlResult<Listing> {
+fn parse_listing(parser: &mut Parser<'_>) -> SqlResult<Listing> {
     if let Some(kind) = source_kinds(parser) {
         return Ok(Listing::Sources { kind, extended: parser.eat("EXTENDED") });
     }
@@ -161,7 +161,7 @@ fn listing(parser: &mut Parser<'_>) -> SqlResult<Listing> {
     })
 }
 
-fn describe(parser: &mut Parser<'_>) -> SqlResult<Statement> {
+fn parse_describe(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     if let Some(kind) = source_kinds(parser) {
         return Ok(Statement::DescribeAll { kind, extended: parser.eat("EXTENDED") });
     }
@@ -176,7 +176,7 @@ fn describe(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     Ok(Statement::Describe { name: parser.source_name()?, extended: extended_first || parser.eat("EXTENDED") })
 }
 
-fn explain(parser: &mut Parser<'_>) -> SqlResult<Statement> {
+fn parse_explain(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     if parser.is_identifier(0) && matches!(parser.ahead(1).text, ";" | "<EOF>") {
         return parser.identifier().map(Statement::ExplainQuery);
     }
@@ -188,7 +188,7 @@ fn explain(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     Ok(Statement::Explain { statement, text: parser.text_of(parser.since(start)).to_owned() })
 }
 
-fn print(parser: &mut Parser<'_>) -> SqlResult<Print> {
+fn parse_print(parser: &mut Parser<'_>) -> SqlResult<Print> {
     let topic = resource_name(parser)?;
     if parser.peek().is("-") || parser.peek().is(".") {
         return Err(parser.expected("single quotes around a topic's name that has a hyphen or a dot"));
@@ -203,10 +203,10 @@ fn print(parser: &mut Parser<'_>) -> SqlResult<Print> {
         parser.refuse(parser.since(start), format!("INTERVAL must be between 1 and {}.", u32::MAX));
         1
     });
-    Ok(Print { topic, from_beginning, interval, limit: limit(parser, "PRINT statements")? })
+    Ok(Print { topic, from_beginning, interval, limit: parse_limit(parser, "PRINT statements")? })
 }
 
-fn drop(parser: &mut Parser<'_>) -> SqlResult<Statement> {
+fn parse_drop(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     let if_exists = |parser: &mut Parser<'_>| parser.eat_all(&["IF", "EXISTS"]);
     Ok(match source_kind(parser) {
         Some(kind) => Statement::DropSource {
@@ -221,9 +221,9 @@ fn drop(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     })
 }
 
-fn alter(parser: &mut Parser<'_>) -> SqlResult<Statement> {
+fn parse_alter(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     if parser.eat("SYSTEM") {
-        return Ok(Statement::AlterSystem { name: parser.string()?, value: assigned(parser)? });
+        return Ok(Statement::AlterSystem { name: parser.string()?, value: parse_assigned_value(parser)? });
     }
     let kind = source_kind(parser).ok_or_else(|| parser.expected("STREAM, TABLE or SYSTEM"))?;
     let name = parser.source_name()?;
@@ -238,16 +238,16 @@ fn alter(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     Ok(Statement::AlterSource { kind, name, add })
 }
 
-fn insert(parser: &mut Parser<'_>) -> SqlResult<Statement> {
+fn parse_insert(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     parser.expect("INTO")?;
     let target = parser.source_name()?;
     if parser.peek().is("WITH") || parser.peek().is("SELECT") {
-        return Ok(Statement::InsertInto(InsertInto { target, properties: with(parser, true)?, query: query(parser, true)? }));
+        return Ok(Statement::InsertInto(InsertInto { target, properties: parse_with_clause(parser, true)?, query: query(parser, true)? }));
     }
-    values(parser, target, "VALUES").map(Statement::InsertValues)
+    parse_values(parser, target, "VALUES").map(Statement::InsertValues)
 }
 
-fn values(parser: &mut Parser<'_>, target: Identifier, keyword: &str) -> SqlResult<InsertValues> {
+fn parse_values(parser: &mut Parser<'_>, target: Identifier, keyword: &str) -> SqlResult<InsertValues> {
     let columns = if parser.peek().is("(") { parser.parenthesized(Parser::identifier)? } else { Vec::new() };
     let start = parser.peek().place;
     parser.expect(keyword)?;
@@ -261,13 +261,13 @@ fn values(parser: &mut Parser<'_>, target: Identifier, keyword: &str) -> SqlResu
     Ok(InsertValues { target, columns, values })
 }
 
-fn create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
+fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     if let Some(kind) = connector_kind(parser, "CONNECTOR") {
         let (if_not_exists, name) = (if_not_exists(parser), parser.identifier()?);
         if !parser.peek().is("WITH") {
             parser.expect("WITH")?;
         }
-        return Ok(Statement::CreateConnector { kind, name, config: with(parser, false)?, if_not_exists });
+        return Ok(Statement::CreateConnector { kind, name, config: parse_with_clause(parser, false)?, if_not_exists });
     }
     if parser.eat("TYPE") {
         let (if_not_exists, name) = (if_not_exists(parser), parser.identifier()?);
@@ -277,7 +277,7 @@ fn create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     let (or_replace, is_source) = (parser.eat_all(&["OR", "REPLACE"]), parser.eat("SOURCE"));
     let kind = source_kind(parser).ok_or_else(|| parser.expected("STREAM, TABLE, TYPE, SOURCE CONNECTOR or SINK CONNECTOR"))?;
     let if_not_exists = if_not_exists(parser);
-    let source = CreateSource { or_replace, if_not_exists, is_source, ..source(parser, kind)? };
+    let source = CreateSource { or_replace, if_not_exists, is_source, ..parse_source(parser, kind)? };
     if !parser.peek().is("AS") {
         return Ok(Statement::CreateSource(source));
     }
@@ -300,11 +300,11 @@ fn create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
 }
 
 /// The name, columns and properties of a stream or table.
-fn source(parser: &mut Parser<'_>, kind: SourceKind) -> SqlResult<CreateSource> {
+fn parse_source(parser: &mut Parser<'_>, kind: SourceKind) -> SqlResult<CreateSource> {
     let name = parser.source_name()?;
     let elements = if parser.peek().is("(") { parser.parenthesized(table_element)? } else { Vec::new() };
     check_elements(parser, kind, &elements);
-    Ok(CreateSource { kind, name, elements, properties: with(parser, true)?, or_replace: false, if_not_exists: false, is_source: false })
+    Ok(CreateSource { kind, name, elements, properties: parse_with_clause(parser, true)?, or_replace: false, if_not_exists: false, is_source: false })
 }
 
 pub(super) fn table_element(parser: &mut Parser<'_>) -> SqlResult<TableElement> {
@@ -367,7 +367,7 @@ fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableEl
 }
 
 /// A WITH clause, if one comes next.
-fn with(parser: &mut Parser<'_>, ignores_case: bool) -> SqlResult<Properties> {
+fn parse_with_clause(parser: &mut Parser<'_>, ignores_case: bool) -> SqlResult<Properties> {
     if !parser.eat("WITH") {
         return Ok(Properties::default());
     }
@@ -387,18 +387,18 @@ fn with(parser: &mut Parser<'_>, ignores_case: bool) -> SqlResult<Properties> {
     parser.parenthesized(property).map(Properties)
 }
 
-fn assert(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> {
+fn parse_assert(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> {
     if grammar == Grammar::Script {
         if parser.eat("VALUES") {
             let target = parser.source_name()?;
-            return values(parser, target, "VALUES").map(Statement::AssertValues);
+            return parse_values(parser, target, "VALUES").map(Statement::AssertValues);
         }
         if parser.eat_all(&["NULL", "VALUES"]) {
             let target = parser.source_name()?;
-            return values(parser, target, "KEY").map(Statement::AssertTombstone);
+            return parse_values(parser, target, "KEY").map(Statement::AssertTombstone);
         }
         if let Some(kind) = source_kind(parser) {
-            return source(parser, kind).map(Statement::AssertSource);
+            return parse_source(parser, kind).map(Statement::AssertSource);
         }
     }
     let exists = !parser.eat_all(&["NOT", "EXISTS"]);
@@ -406,8 +406,8 @@ fn assert(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> {
         return Ok(Statement::AssertTopic {
             topic: resource_name(parser)?,
             exists,
-            properties: with(parser, true)?,
-            timeout: timeout(parser)?,
+            properties: parse_with_clause(parser, true)?,
+            timeout: parse_timeout(parser)?,
         });
     }
     let start = parser.peek().place;
@@ -426,9 +426,9 @@ fn assert(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> {
     if subject.is_none() && id.is_none() {
         parser.refuse(start, "ASSERT SCHEMA statements must include a subject name or an id");
     }
-    Ok(Statement::AssertSchema { subject, id, exists, timeout: timeout(parser)? })
+    Ok(Statement::AssertSchema { subject, id, exists, timeout: parse_timeout(parser)? })
 }
 
-fn timeout(parser: &mut Parser<'_>) -> SqlResult<Option<Interval>> {
-    parser.eat("TIMEOUT").then(|| interval(parser)).transpose()
+fn parse_timeout(parser: &mut Parser<'_>) -> SqlResult<Option<Interval>> {
+    parser.eat("TIMEOUT").then(|| parse_interval(parser)).transpose()
 }

@@ -9,12 +9,12 @@ fn parsed(text: &str) -> Query {
     parse_query(text, &NoTypes).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-fn refusal(text: &str) -> SqlError {
+fn parse_error(text: &str) -> SqlError {
     parse_query(text, &NoTypes).map(drop).expect_err(text)
 }
 
 /// Returns the syntax tree without spans.
-fn shape(text: &str) -> String {
+fn ast_without_spans(text: &str) -> String {
     let tree = format!("{:?}", parsed(text));
     let mut parts = tree.split("Span {");
     parts.next().into_iter().chain(parts.map(|part| part.split_once('}').unwrap().1)).collect()
@@ -22,7 +22,7 @@ fn shape(text: &str) -> String {
 
 fn assert_same(start: &str, pairs: &[(&str, &str)]) {
     for (text, spelled_out) in pairs {
-        assert_eq!(shape(&format!("{start} {text}")), shape(&format!("{start} {spelled_out}")), "{text}");
+        assert_eq!(ast_without_spans(&format!("{start} {text}")), ast_without_spans(&format!("{start} {spelled_out}")), "{text}");
     }
 }
 
@@ -126,13 +126,13 @@ fn types_have_the_names_of_other_databases() {
             ("a::TEXT[][], a::STRUCT<size FLOAT[]>", "a::ARRAY<ARRAY<STRING>>, a::STRUCT<`SIZE` ARRAY<DOUBLE>>"),
         ],
     );
-    struct Everything;
-    impl TypeRegistry for Everything {
+    struct CatchAllTypes;
+    impl TypeRegistry for CatchAllTypes {
         fn resolve(&self, _: &str) -> Option<SqlType> {
             Some(SqlType::Bytes)
         }
     }
-    let tree = format!("{:?}", parse_query("SELECT a::mine, a::TEXT, a::NUMERIC, a::INT", &Everything).unwrap());
+    let tree = format!("{:?}", parse_query("SELECT a::mine, a::TEXT, a::NUMERIC, a::INT", &CatchAllTypes).unwrap());
     assert_eq!((tree.matches("Sql(Bytes)").count(), tree.matches("Sql(Integer)").count()), (3, 1));
 }
 
@@ -174,7 +174,7 @@ fn named_window_is_inlined() {
         ],
     );
     let doubling: Vec<_> = (1..25).map(|n| format!("w{n} AS (ORDER BY f() OVER w{0}, f() OVER w{0})", n - 1)).collect();
-    assert!(refusal(&format!("SELECT 1 WINDOW w0 AS (), {}", doubling.join(", "))).message.contains("windows written out"));
+    assert!(parse_error(&format!("SELECT 1 WINDOW w0 AS (), {}", doubling.join(", "))).message.contains("windows written out"));
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn an_error_has_one_line_that_points_at_the_word_and_names_the_cause() {
         ("WITH a AS (SELECT 1), A AS (SELECT 2) SELECT 1", "A", "twice"),
         ("VALUES (1), (1, 2)", "(1, 2)", "as many values"),
     ] {
-        let error = refusal(text);
+        let error = parse_error(text);
         let place = error.place.expect(text);
         assert_eq!(&text[place.start as usize..place.end as usize], word, "{text}: {error}");
         assert!(error.message.contains(message) && !error.message.contains('\n'), "{text}: {error}");
@@ -315,7 +315,7 @@ fn unsupported_syntax_is_rejected_by_name() {
         ("a::CHAR(3)", "A text type with a length"),
         ("E'a'", "A text with escapes"),
     ] {
-        let error = refusal(&format!("SELECT {text}"));
+        let error = parse_error(&format!("SELECT {text}"));
         assert!(error.message.contains(&format!(": {name} is not supported. ")), "{text}: {error}");
     }
 }
@@ -356,14 +356,14 @@ fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
             let deepest = parsed(&nested((MAX_DEPTH - 1) / levels));
             assert_eq!(deepest.clone().names(), deepest.names());
             for count in [MAX_DEPTH + 1, 5_000] {
-                assert!(refusal(&nested(count)).message.contains("too large to parse"), "{before}{after}");
+                assert!(parse_error(&nested(count)).message.contains("too large to parse"), "{before}{after}");
             }
         }
         for (start, repeated) in [("", "("), ("", "WITH a AS ("), ("SELECT ", "("), ("SELECT 1 FROM ", "("), ("SELECT a::", "ARRAY<")] {
-            assert!(refusal(&format!("{start}{}", repeated.repeat(5_000))).message.contains("too large to parse"), "{start}{repeated}");
+            assert!(parse_error(&format!("{start}{}", repeated.repeat(5_000))).message.contains("too large to parse"), "{start}{repeated}");
         }
         // A chain on top of a deep operand is as deep as both.
-        assert!(refusal(&format!("SELECT {}a{}{}", "f(".repeat(60), ")".repeat(60), " + a".repeat(60))).message.contains("too large"));
+        assert!(parse_error(&format!("SELECT {}a{}{}", "f(".repeat(60), ")".repeat(60), " + a".repeat(60))).message.contains("too large"));
         parsed(&format!("SELECT a{}", " OR a".repeat(5_000)));
     };
     std::thread::Builder::new().stack_size(1 << 20).spawn(check).unwrap().join().unwrap();
@@ -373,9 +373,9 @@ fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
 const OPERATORS: &[(&str, u8)] = &[("||", 1), ("~", 1), ("+", 2), ("-", 2), ("*", 3), ("/", 3), ("%", 3), ("^", 4), ("AT TIME ZONE", 5)];
 
 /// Returns the chain of these operators between names, with parentheses around every operation.
-fn spelled_out(operators: &[(&str, u8)]) -> String {
+fn fully_parenthesize(operators: &[(&str, u8)]) -> String {
     match (0..operators.len()).rev().min_by_key(|index| operators[*index].1) {
-        Some(top) => format!("({} {} {})", spelled_out(&operators[..top]), operators[top].0, spelled_out(&operators[top + 1..])),
+        Some(top) => format!("({} {} {})", fully_parenthesize(&operators[..top]), operators[top].0, fully_parenthesize(&operators[top + 1..])),
         None => "a".to_owned(),
     }
 }
@@ -393,7 +393,7 @@ proptest! {
     #[test]
     fn a_chain_of_operators_reads_as_with_all_parentheses(operators in proptest::collection::vec(proptest::sample::select(OPERATORS), 1..10)) {
         let chain: String = operators.iter().map(|(operator, _)| format!(" {operator} a")).collect();
-        prop_assert_eq!(shape(&format!("SELECT a{chain}")), shape(&format!("SELECT {}", spelled_out(&operators))));
+        prop_assert_eq!(ast_without_spans(&format!("SELECT a{chain}")), ast_without_spans(&format!("SELECT {}", fully_parenthesize(&operators))));
     }
 
     #[test]

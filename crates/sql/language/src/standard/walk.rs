@@ -13,7 +13,7 @@ use crate::name::Name;
 impl Query {
     /// Returns the first mention of each topic or source, without the names that `WITH` defines.
     pub fn tables(&self) -> Vec<Identifier> {
-        let (mut tables, mut seen) = (Uses::of(self).tables, HashSet::new());
+        let (mut tables, mut seen) = (NameCollector::from_query(self).tables, HashSet::new());
         tables.shared_sort_by_key(|table| table.place.start);
         tables.retain(|table| seen.insert(table.name.clone()));
         tables
@@ -21,20 +21,20 @@ impl Query {
 
     /// Returns every name in a path, a field or `USING`.
     pub fn names(&self) -> BTreeSet<Name> {
-        Uses::of(self).names
+        NameCollector::from_query(self).names
     }
 }
 
 #[derive(Default)]
-struct Uses {
+struct NameCollector {
     /// For each name, the number of surrounding `WITH` clauses that define it.
     defined: HashMap<Name, usize>,
     tables: Vec<Identifier>,
     names: BTreeSet<Name>,
 }
 
-impl Uses {
-    fn of(query: &Query) -> Self {
+impl NameCollector {
+    fn from_query(query: &Query) -> Self {
         let mut uses = Self::default();
         uses.query(query);
         uses

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_sql_functions::bytes_of;
 use ottla_sql_language::Value;
 
-use crate::encoding::key_of;
+use crate::encoding::encode_key;
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
 
@@ -31,7 +31,7 @@ pub(crate) trait Accumulator: Send {
     fn bytes(&self) -> usize;
 }
 
-pub(super) type Start = Arc<dyn Fn() -> Box<dyn Accumulator> + Send + Sync>;
+pub(super) type AccumulatorFactory = Arc<dyn Fn() -> Box<dyn Accumulator> + Send + Sync>;
 
 #[derive(Clone)]
 pub(crate) struct Aggregate {
@@ -42,29 +42,29 @@ pub(crate) struct Aggregate {
     pub(crate) follows_order: bool,
     /// Whether the caller must add each distinct value only once.
     pub(crate) is_distinct: bool,
-    start: Start,
+    start: AccumulatorFactory,
     /// An incremental accumulator for sliding frames. Without one, each frame is recomputed.
-    start_sliding: Option<Start>,
+    start_sliding: Option<AccumulatorFactory>,
 }
 
 impl Aggregate {
     /// `resolve` fills in the name.
     pub(super) fn new<A: Accumulator + 'static>(ty: Type, start: impl Fn() -> A + Send + Sync + 'static) -> Aggregate {
-        Aggregate { name: "".into(), ty, follows_order: false, is_distinct: false, start: boxed(start), start_sliding: None }
+        Aggregate { name: "".into(), ty, follows_order: false, is_distinct: false, start: boxed_factory(start), start_sliding: None }
     }
 
     pub(super) fn sliding<A: Accumulator + 'static>(self, start: impl Fn() -> A + Send + Sync + 'static) -> Aggregate {
-        Aggregate { start_sliding: Some(boxed(start)), ..self }
+        Aggregate { start_sliding: Some(boxed_factory(start)), ..self }
     }
 
-    pub(super) fn following_order(self, follows_order: bool) -> Aggregate {
+    pub(super) fn with_order_sensitivity(self, follows_order: bool) -> Aggregate {
         Aggregate { follows_order, ..self }
     }
 
     /// Wraps this aggregate so that rows are first sorted by an extra argument.
     pub(super) fn sorted(self, is_descending: bool) -> Aggregate {
         let start = self.start;
-        Aggregate::new(self.ty, move || Replay::new(&start, Some(is_descending))).following_order(true)
+        Aggregate::new(self.ty, move || BufferingAccumulator::new(&start, Some(is_descending))).with_order_sensitivity(true)
     }
 
     pub(crate) fn start(&self) -> Box<dyn Accumulator> {
@@ -75,7 +75,7 @@ impl Aggregate {
     pub(crate) fn start_sliding(&self) -> Box<dyn Accumulator> {
         match &self.start_sliding {
             Some(start) => start(),
-            None => Box::new(Replay::new(&self.start, None)),
+            None => Box::new(BufferingAccumulator::new(&self.start, None)),
         }
     }
 }
@@ -92,7 +92,7 @@ impl fmt::Debug for Aggregate {
     }
 }
 
-fn boxed<A: Accumulator + 'static>(start: impl Fn() -> A + Send + Sync + 'static) -> Start {
+fn boxed_factory<A: Accumulator + 'static>(start: impl Fn() -> A + Send + Sync + 'static) -> AccumulatorFactory {
     Arc::new(move || -> Box<dyn Accumulator> { Box::new(start()) })
 }
 
@@ -111,8 +111,8 @@ pub(super) fn check_size(bytes: usize) -> Outcome<()> {
 }
 
 /// Buffers rows, and replays them into another accumulator on demand.
-struct Replay {
-    start: Start,
+struct BufferingAccumulator {
+    start: AccumulatorFactory,
     /// If this is set, the last argument orders the rows, in descending order if it is true.
     sorting: Option<bool>,
     rows: VecDeque<Box<[Value]>>,
@@ -122,9 +122,9 @@ struct Replay {
     replayed: usize,
 }
 
-impl Replay {
-    fn new(start: &Start, sorting: Option<bool>) -> Replay {
-        Replay { start: start.clone(), sorting, rows: VecDeque::new(), row_bytes: 0, inner: start(), replayed: 0 }
+impl BufferingAccumulator {
+    fn new(start: &AccumulatorFactory, sorting: Option<bool>) -> BufferingAccumulator {
+        BufferingAccumulator { start: start.clone(), sorting, rows: VecDeque::new(), row_bytes: 0, inner: start(), replayed: 0 }
     }
 
     fn restart(&mut self) {
@@ -143,22 +143,22 @@ impl Replay {
         // Keys are prefix-free, so inverting their bytes reverses the order.
         let mask = if is_descending { u8::MAX } else { 0 };
         self.rows.make_contiguous().sort_by_cached_key(|row| {
-            let mut key = row.last().map(key_of).unwrap_or_default();
+            let mut key = row.last().map(encode_key).unwrap_or_default();
             key.iter_mut().for_each(|byte| *byte ^= mask);
             key
         });
     }
 }
 
-impl Accumulator for Replay {
+impl Accumulator for BufferingAccumulator {
     fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
-        self.row_bytes += Replay::bytes_of_row(arguments);
+        self.row_bytes += BufferingAccumulator::bytes_of_row(arguments);
         self.rows.push_back(arguments.into());
         check_size(self.row_bytes)
     }
 
     fn remove_oldest(&mut self) -> Outcome<()> {
-        self.row_bytes -= self.rows.pop_front().map_or(0, |row| Replay::bytes_of_row(&row));
+        self.row_bytes -= self.rows.pop_front().map_or(0, |row| BufferingAccumulator::bytes_of_row(&row));
         self.restart();
         Ok(())
     }

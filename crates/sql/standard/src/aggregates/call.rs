@@ -22,7 +22,7 @@ impl Call<'_> {
     /// Returns the types of the arguments, of which there must be `N`.
     pub(super) fn types<const N: usize>(&self) -> SqlResult<[Type; N]> {
         let types: Vec<Type> = self.arguments.iter().map(|argument| argument.ty.clone()).collect();
-        types.try_into().map_err(|_| self.misuse("has the wrong number of arguments"))
+        types.try_into().map_err(|_| self.usage_error("has the wrong number of arguments"))
     }
 
     /// Refuses a type that does not pass the test, unless it is that of NULL.
@@ -44,9 +44,9 @@ impl Call<'_> {
     }
 
     /// Pops a trailing count argument.
-    pub(super) fn capture_count(&mut self) -> SqlResult<Option<usize>> {
+    pub(super) fn pop_count_arg(&mut self) -> SqlResult<Option<usize>> {
         match self.capture(Value::as_i64) {
-            Some(..1) => Err(self.misuse("needs a count of 1 or greater")),
+            Some(..1) => Err(self.usage_error("needs a count of 1 or greater")),
             count => Ok(count.map(|count| usize::try_from(count).unwrap_or(usize::MAX))),
         }
     }
@@ -60,7 +60,7 @@ impl Call<'_> {
         is_descending
     }
 
-    pub(super) fn misuse(&self, problem: &str) -> SqlError {
+    pub(super) fn usage_error(&self, problem: &str) -> SqlError {
         SqlError::new(format!("{0} {problem}. Write {0}{1}.", self.name, self.usage))
     }
 }

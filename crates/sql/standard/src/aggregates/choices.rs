@@ -12,7 +12,7 @@ use crate::function::Outcome;
 use crate::ordering::compare;
 
 #[derive(Clone, Copy)]
-pub(super) enum Choice {
+pub(super) enum RowSelector {
     Extreme(Ordering),
     /// The second argument is compared. The first row wins a tie.
     ExtremeBy(Ordering),
@@ -26,45 +26,45 @@ pub(super) enum Choice {
     Shared,
 }
 
-pub(super) fn choose(call: &mut Call, choice: Choice) -> SqlResult<Aggregate> {
-    let ty = if let Choice::ExtremeBy(_) = choice { call.types().map(|[ty, _]| ty)? } else { call.types().map(|[ty]| ty)? };
-    Ok(choice.aggregate(ty).following_order(!matches!(choice, Choice::Extreme(_) | Choice::Shared)))
+pub(super) fn resolve_row_selector(call: &mut Call, choice: RowSelector) -> SqlResult<Aggregate> {
+    let ty = if let RowSelector::ExtremeBy(_) = choice { call.types().map(|[ty, _]| ty)? } else { call.types().map(|[ty]| ty)? };
+    Ok(choice.aggregate(ty).with_order_sensitivity(!matches!(choice, RowSelector::Extreme(_) | RowSelector::Shared)))
 }
 
 #[derive(Clone)]
-pub(super) struct Chosen {
+pub(super) struct SelectedRow {
     value: Value,
     key: Value,
     held_bytes: usize,
 }
 
-impl Fold for Choice {
-    type State = Chosen;
+impl Fold for RowSelector {
+    type State = SelectedRow;
 
-    fn single(self, arguments: &[Value]) -> Option<Chosen> {
-        let keeps_null = matches!(self, Choice::Shared | Choice::First { skips_null: false } | Choice::Last { skips_null: false });
+    fn single(self, arguments: &[Value]) -> Option<SelectedRow> {
+        let keeps_null = matches!(self, RowSelector::Shared | RowSelector::First { skips_null: false } | RowSelector::Last { skips_null: false });
         if !keeps_null && arguments.iter().any(Value::is_null) {
             return None;
         }
         let held_bytes = arguments.iter().map(|value| bytes_of(value) - size_of::<Value>()).sum();
-        Some(Chosen { value: argument(arguments, 0).clone(), key: argument(arguments, 1).clone(), held_bytes })
+        Some(SelectedRow { value: argument(arguments, 0).clone(), key: argument(arguments, 1).clone(), held_bytes })
     }
 
-    fn merge(self, chosen: &mut Chosen, later: &Chosen) {
+    fn merge(self, chosen: &mut SelectedRow, later: &SelectedRow) {
         match self {
-            Choice::Extreme(wanted) if compare(&later.value, &chosen.value) == wanted => *chosen = later.clone(),
-            Choice::ExtremeBy(wanted) if compare(&later.key, &chosen.key) == wanted => *chosen = later.clone(),
-            Choice::Last { .. } => *chosen = later.clone(),
-            Choice::Shared if compare(&later.value, &chosen.value).is_ne() => chosen.value = Value::Null,
+            RowSelector::Extreme(wanted) if compare(&later.value, &chosen.value) == wanted => *chosen = later.clone(),
+            RowSelector::ExtremeBy(wanted) if compare(&later.key, &chosen.key) == wanted => *chosen = later.clone(),
+            RowSelector::Last { .. } => *chosen = later.clone(),
+            RowSelector::Shared if compare(&later.value, &chosen.value).is_ne() => chosen.value = Value::Null,
             _ => {}
         }
     }
 
-    fn result(self, chosen: &Chosen) -> Outcome {
+    fn result(self, chosen: &SelectedRow) -> Outcome {
         Ok(chosen.value.clone())
     }
 
-    fn held_bytes(chosen: &Chosen) -> usize {
+    fn held_bytes(chosen: &SelectedRow) -> usize {
         chosen.held_bytes
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn count_if(call: &mut Call) -> SqlResult<Aggregate> {
     Ok(Count::True.aggregate(Type::BigInt))
 }
 
-pub(super) fn connect(call: &mut Call, connective: Connective) -> SqlResult<Aggregate> {
+pub(super) fn bool_and_or(call: &mut Call, connective: Connective) -> SqlResult<Aggregate> {
     require_condition(call)?;
     Ok(connective.aggregate(Type::Boolean))
 }

@@ -28,8 +28,8 @@ pub(super) trait Fold: Copy + Send + Sync + 'static {
     }
 
     fn aggregate(self, ty: Type) -> Aggregate {
-        let sliding = move || Sliding { fold: self, older: Vec::new(), newer: Vec::new(), of_newer: None, stack_bytes: 0 };
-        Aggregate::new(ty, move || Running { fold: self, state: None }).sliding(sliding)
+        let sliding = move || SlidingAccumulator { fold: self, older: Vec::new(), newer: Vec::new(), of_newer: None, stack_bytes: 0 };
+        Aggregate::new(ty, move || RunningAccumulator { fold: self, state: None }).sliding(sliding)
     }
 }
 
@@ -49,12 +49,12 @@ fn bytes<F: Fold>(state: Option<&F::State>) -> usize {
     size_of::<Option<F::State>>() + state.map_or(0, F::held_bytes)
 }
 
-struct Running<F: Fold> {
+struct RunningAccumulator<F: Fold> {
     fold: F,
     state: Option<F::State>,
 }
 
-impl<F: Fold> Accumulator for Running<F> {
+impl<F: Fold> Accumulator for RunningAccumulator<F> {
     fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
         append(self.fold, &mut self.state, self.fold.single(arguments).as_ref());
         Ok(())
@@ -70,7 +70,7 @@ impl<F: Fold> Accumulator for Running<F> {
 }
 
 /// A two-stack sliding window. It never subtracts, so evicted NaNs or huge values leave no error.
-struct Sliding<F: Fold> {
+struct SlidingAccumulator<F: Fold> {
     fold: F,
     /// The oldest row is on top. Each state is that of its row and all rows below it.
     older: Vec<Option<F::State>>,
@@ -80,7 +80,7 @@ struct Sliding<F: Fold> {
     stack_bytes: usize,
 }
 
-impl<F: Fold> Accumulator for Sliding<F> {
+impl<F: Fold> Accumulator for SlidingAccumulator<F> {
     fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
         let single = self.fold.single(arguments);
         append(self.fold, &mut self.of_newer, single.as_ref());

@@ -17,7 +17,7 @@ use crate::types::Type;
 pub(super) fn histogram(call: &mut Call) -> SqlResult<Aggregate> {
     let [ty] = call.types()?;
     call.require(&ty, |ty| !matches!(ty, Type::Array(_) | Type::Map(..) | Type::Struct(_)), "a simple value such as a STRING")?;
-    Ok(Aggregate::new(Type::Map(Arc::new(ty), Arc::new(Type::BigInt)), Histogram::default).following_order(true))
+    Ok(Aggregate::new(Type::Map(Arc::new(ty), Arc::new(Type::BigInt)), Histogram::default).with_order_sensitivity(true))
 }
 
 pub(super) fn mode(call: &mut Call) -> SqlResult<Aggregate> {

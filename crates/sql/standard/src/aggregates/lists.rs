@@ -9,12 +9,12 @@ use ottla_sql_language::{SqlResult, Value};
 
 use super::accumulator::{Accumulator, Aggregate, argument, check_size};
 use super::call::Call;
-use super::choices::{Choice, choose};
-use crate::encoding::key_of;
+use super::choices::{RowSelector, resolve_row_selector};
+use crate::encoding::encode_key;
 use crate::function::Outcome;
 use crate::types::Type;
 
-pub(super) fn array(call: &mut Call) -> SqlResult<Aggregate> {
+pub(super) fn array_agg(call: &mut Call) -> SqlResult<Aggregate> {
     list(call, ListPolicy::ALL)
 }
 
@@ -28,17 +28,17 @@ pub(super) fn collect_set(call: &mut Call) -> SqlResult<Aggregate> {
 
 pub(super) fn by_offset(call: &mut Call, is_latest: bool) -> SqlResult<Aggregate> {
     let skips_null = call.capture(Value::as_bool).unwrap_or(true);
-    let count = call.capture_count()?;
+    let count = call.pop_count_arg()?;
     if call.arguments.len() > 1 {
-        return Err(call.misuse("takes only a constant count and a constant BOOLEAN after the value"));
+        return Err(call.usage_error("takes only a constant count and a constant BOOLEAN after the value"));
     }
     match count {
         Some(limit) => list(call, ListPolicy { limit, is_latest, skips_null, skips_repeats: false }),
-        None => choose(call, if is_latest { Choice::Last { skips_null } } else { Choice::First { skips_null } }),
+        None => resolve_row_selector(call, if is_latest { RowSelector::Last { skips_null } } else { RowSelector::First { skips_null } }),
     }
 }
 
-pub(super) fn text(call: &mut Call) -> SqlResult<Aggregate> {
+pub(super) fn string_agg(call: &mut Call) -> SqlResult<Aggregate> {
     let separator = call.capture(|value| value.as_str().map(Arc::<str>::from));
     let ty = if separator.is_some() || call.arguments.len() < 2 {
         call.types().map(|[ty]| ty)?
@@ -49,13 +49,13 @@ pub(super) fn text(call: &mut Call) -> SqlResult<Aggregate> {
     };
     call.require(&ty, |ty| ty.is_text() || ty.is_integer(), "a STRING or an integer")?;
     let separator = separator.unwrap_or_else(|| ",".into());
-    Ok(Aggregate::new(Type::String, move || Text { separator: separator.clone(), text: None }).following_order(true))
+    Ok(Aggregate::new(Type::String, move || Text { separator: separator.clone(), text: None }).with_order_sensitivity(true))
 }
 
 fn list(call: &Call, keep: ListPolicy) -> SqlResult<Aggregate> {
     let [ty] = call.types()?;
     let start = move || List { keep, items: None, seen: HashSet::new(), held_bytes: 0 };
-    Ok(Aggregate::new(Type::array(ty), start).following_order(true))
+    Ok(Aggregate::new(Type::array(ty), start).with_order_sensitivity(true))
 }
 
 #[derive(Clone, Copy)]
@@ -87,7 +87,7 @@ impl Accumulator for List {
             return Ok(());
         }
         if self.keep.skips_repeats {
-            let key = key_of(value);
+            let key = encode_key(value);
             let key_bytes = size_of::<Vec<u8>>() + key.capacity();
             if !self.seen.insert(key) {
                 return Ok(());

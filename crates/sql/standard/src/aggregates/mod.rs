@@ -26,9 +26,9 @@ use ottla_sql_language::{SqlError, SqlResult};
 
 pub(crate) use self::accumulator::{Accumulator, Aggregate};
 use self::call::Call;
-use self::choices::{Choice, choose};
+use self::choices::{RowSelector, resolve_row_selector};
 use self::counts::Connective;
-use self::moments::Basis::{Population, Sample};
+use self::moments::SampleOrPopulation::{Population, Sample};
 use self::moments::{Statistic, statistic};
 use self::quantiles::Method::{Continuous, Discrete};
 use crate::expression::Expr;
@@ -43,19 +43,19 @@ const DEFINITIONS: &[Definition] = &[
     (&["COUNT"], "(*) or COUNT(value)", counts::count),
     (&["COUNT_DISTINCT", "APPROX_COUNT_DISTINCT"], "(value)", counts::count_distinct),
     (&["COUNT_IF"], "(condition)", counts::count_if),
-    (&["BOOL_AND", "EVERY"], "(condition)", |call| counts::connect(call, Connective::And)),
-    (&["BOOL_OR"], "(condition)", |call| counts::connect(call, Connective::Or)),
+    (&["BOOL_AND", "EVERY"], "(condition)", |call| counts::bool_and_or(call, Connective::And)),
+    (&["BOOL_OR"], "(condition)", |call| counts::bool_and_or(call, Connective::Or)),
     (&["SUM"], "(value)", sums::sum),
     (&["SUM_LIST"], "(array)", sums::sum_list),
     (&["AVG"], "(value)", sums::average),
-    (&["MIN"], "(value)", |call| choose(call, Choice::Extreme(Less))),
-    (&["MAX"], "(value)", |call| choose(call, Choice::Extreme(Greater))),
-    (&["MIN_BY", "ARG_MIN"], "(value, key)", |call| choose(call, Choice::ExtremeBy(Less))),
-    (&["MAX_BY", "ARG_MAX"], "(value, key)", |call| choose(call, Choice::ExtremeBy(Greater))),
-    (&["FIRST"], "(value)", |call| choose(call, Choice::First { skips_null: false })),
-    (&["LAST"], "(value)", |call| choose(call, Choice::Last { skips_null: false })),
-    (&["ANY_VALUE"], "(value)", |call| choose(call, Choice::First { skips_null: true })),
-    (&["ATTR"], "(value)", |call| choose(call, Choice::Shared)),
+    (&["MIN"], "(value)", |call| resolve_row_selector(call, RowSelector::Extreme(Less))),
+    (&["MAX"], "(value)", |call| resolve_row_selector(call, RowSelector::Extreme(Greater))),
+    (&["MIN_BY", "ARG_MIN"], "(value, key)", |call| resolve_row_selector(call, RowSelector::ExtremeBy(Less))),
+    (&["MAX_BY", "ARG_MAX"], "(value, key)", |call| resolve_row_selector(call, RowSelector::ExtremeBy(Greater))),
+    (&["FIRST"], "(value)", |call| resolve_row_selector(call, RowSelector::First { skips_null: false })),
+    (&["LAST"], "(value)", |call| resolve_row_selector(call, RowSelector::Last { skips_null: false })),
+    (&["ANY_VALUE"], "(value)", |call| resolve_row_selector(call, RowSelector::First { skips_null: true })),
+    (&["ATTR"], "(value)", |call| resolve_row_selector(call, RowSelector::Shared)),
     (&["VARIANCE", "VAR_SAMP"], "(value)", |call| statistic(call, Statistic::Variance(Sample))),
     (&["VAR_POP"], "(value)", |call| statistic(call, Statistic::Variance(Population))),
     (&["STDDEV", "STDDEV_SAMP", "STDDEV_SAMPLE"], "(value)", |call| statistic(call, Statistic::Deviation(Sample))),
@@ -72,8 +72,8 @@ const DEFINITIONS: &[Definition] = &[
     (&["QUANTILE", "QUANTILE_DISC", "APPROX_QUANTILE"], "(value, fraction)", |call| quantiles::quantile(call, Discrete)),
     (&["MODE"], "(value) or MODE() WITHIN GROUP (ORDER BY value)", frequencies::mode),
     (&["HISTOGRAM"], "(value)", frequencies::histogram),
-    (&["STRING_AGG", "LISTAGG", "GROUP_CONCAT"], "(value [, separator])", lists::text),
-    (&["ARRAY_AGG", "LIST"], "(value)", lists::array),
+    (&["STRING_AGG", "LISTAGG", "GROUP_CONCAT"], "(value [, separator])", lists::string_agg),
+    (&["ARRAY_AGG", "LIST"], "(value)", lists::array_agg),
     (&["COLLECT_LIST"], "(value)", lists::collect_list),
     (&["COLLECT_SET"], "(value)", lists::collect_set),
     (&["EARLIEST_BY_OFFSET"], BY_OFFSET, |call| lists::by_offset(call, false)),
@@ -103,7 +103,7 @@ pub(crate) fn resolve(
     let mut aggregate = check(&mut call)?;
     if let Some((key, is_descending)) = call.within_group.take() {
         if !aggregate.follows_order {
-            return Err(call.misuse("takes no WITHIN GROUP"));
+            return Err(call.usage_error("takes no WITHIN GROUP"));
         }
         aggregate = aggregate.sorted(is_descending);
         call.arguments.push(key);

@@ -8,22 +8,22 @@ use ottla_sql_language::{SqlResult, Value};
 use super::accumulator::{Aggregate, argument};
 use super::call::Call;
 use super::fold::Fold;
-use super::numbers::{difference, double_of, finite};
+use super::numbers::{difference, double_of, require_finite};
 use crate::function::Outcome;
 use crate::types::Type;
 
 #[derive(Clone, Copy)]
 pub(super) enum Statistic {
-    Variance(Basis),
-    Deviation(Basis),
-    Covariance(Basis),
+    Variance(SampleOrPopulation),
+    Deviation(SampleOrPopulation),
+    Covariance(SampleOrPopulation),
     Correlation,
     Slope,
     Intercept,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Basis {
+pub(super) enum SampleOrPopulation {
     Sample,
     Population,
 }
@@ -41,14 +41,14 @@ pub(super) fn statistic(call: &mut Call, statistic: Statistic) -> SqlResult<Aggr
 #[derive(Clone)]
 pub(super) struct Moments {
     count: f64,
-    y: Axis,
-    x: Axis,
+    y: VariableMoments,
+    x: VariableMoments,
     /// The sum of the products of both distances from the means.
     products: f64,
 }
 
 #[derive(Clone)]
-struct Axis {
+struct VariableMoments {
     origin: Value,
     /// The sum of the distances from the origin.
     sum: f64,
@@ -58,14 +58,14 @@ struct Axis {
     is_finite: bool,
 }
 
-impl Axis {
-    fn of(value: &Value) -> Axis {
+impl VariableMoments {
+    fn from_value(value: &Value) -> VariableMoments {
         let is_finite = !matches!(value, Value::Double(number) if !number.is_finite());
-        Axis { origin: value.clone(), sum: 0.0, squares: 0.0, is_finite }
+        VariableMoments { origin: value.clone(), sum: 0.0, squares: 0.0, is_finite }
     }
 
     /// Returns the distance between the two means, times both counts.
-    fn merge(&mut self, count: f64, later: &Axis, later_count: f64) -> f64 {
+    fn merge(&mut self, count: f64, later: &VariableMoments, later_count: f64) -> f64 {
         let later_sum = later.sum + later_count * difference(&later.origin, &self.origin);
         let distance = count * later_sum - later_count * self.sum;
         self.sum += later_sum;
@@ -89,10 +89,10 @@ fn weight(count: f64, later_count: f64) -> f64 {
 
 impl Moments {
     /// Returns `None` for a sample of one.
-    fn per_row(&self, sum: f64, basis: Basis) -> Option<f64> {
+    fn divide_by_count(&self, sum: f64, basis: SampleOrPopulation) -> Option<f64> {
         match basis {
-            Basis::Sample => (self.count > 1.0).then(|| sum / (self.count - 1.0)),
-            Basis::Population => Some(sum / self.count),
+            SampleOrPopulation::Sample => (self.count > 1.0).then(|| sum / (self.count - 1.0)),
+            SampleOrPopulation::Population => Some(sum / self.count),
         }
     }
 
@@ -117,7 +117,7 @@ impl Fold for Statistic {
         if arguments.iter().any(Value::is_null) {
             return None;
         }
-        Some(Moments { count: 1.0, y: Axis::of(argument(arguments, 0)), x: Axis::of(argument(arguments, 1)), products: 0.0 })
+        Some(Moments { count: 1.0, y: VariableMoments::from_value(argument(arguments, 0)), x: VariableMoments::from_value(argument(arguments, 1)), products: 0.0 })
     }
 
     fn merge(self, moments: &mut Moments, later: &Moments) {
@@ -130,16 +130,16 @@ impl Fold for Statistic {
     fn result(self, moments: &Moments) -> Outcome {
         let Moments { count, y, x, products } = moments;
         let result = match self {
-            Statistic::Variance(basis) => moments.per_row(y.squares, basis),
-            Statistic::Deviation(basis) => moments.per_row(y.squares, basis).map(f64::sqrt),
-            Statistic::Covariance(basis) => moments.per_row(*products, basis),
+            Statistic::Variance(basis) => moments.divide_by_count(y.squares, basis),
+            Statistic::Deviation(basis) => moments.divide_by_count(y.squares, basis).map(f64::sqrt),
+            Statistic::Covariance(basis) => moments.divide_by_count(*products, basis),
             Statistic::Correlation => (!x.is_constant() && !y.is_constant()).then(|| moments.correlation()),
             Statistic::Slope => moments.slope(),
             Statistic::Intercept => moments.slope().map(|slope| y.mean(*count) - slope * x.mean(*count)),
         };
         match result {
             None => Ok(Value::Null),
-            Some(result) if x.is_finite && y.is_finite => finite(result).map(Value::Double),
+            Some(result) if x.is_finite && y.is_finite => require_finite(result).map(Value::Double),
             Some(_) => Ok(Value::Double(f64::NAN)),
         }
     }

@@ -13,7 +13,7 @@ pub(super) fn overflow(type_name: &str, next_step: &str) -> Failure {
     Failure::Fatal(format!("The result of an aggregate is too large for {type_name}. {next_step}."))
 }
 
-pub(super) fn finite(number: f64) -> Outcome<f64> {
+pub(super) fn require_finite(number: f64) -> Outcome<f64> {
     if number.is_finite() { Ok(number) } else { Err(overflow("a DOUBLE", "Divide the values by a constant first")) }
 }
 
@@ -48,7 +48,7 @@ pub(super) fn decimal_quotient(dividend: &BigDecimal, divisor: i64, min_scale: u
     const SIGNIFICANT_DIGITS: i64 = 20;
     // The result must not depend on trailing zeros, which mean nothing.
     let dividend = dividend.normalized();
-    let min_whole_digits = ottla_java::decimal::whole_digits(&dividend) - i64::from(divisor.ilog10() + 1);
+    let min_whole_digits = ottla_java::decimal::integer_digit_count(&dividend) - i64::from(divisor.ilog10() + 1);
     let scale = (SIGNIFICANT_DIGITS - min_whole_digits).max(dividend.fractional_digit_count()).max(min_scale.into());
     BigDecimal::new(rounded_quotient(&dividend.with_scale(scale).into_bigint_and_scale().0, divisor), scale)
 }

@@ -10,14 +10,14 @@ use ottla_sql_language::{SqlResult, Value};
 use super::accumulator::{Accumulator, Aggregate, argument, check_size};
 use super::call::Call;
 use super::numbers::{difference, double_of, interval_parts, interval_quotient, rounded_quotient};
-use super::ranked::Ranked;
-use crate::encoding::{from_key, from_ordinal, has_ordinals, key_of, ordinal_of};
+use super::ranked::RankedMultiset;
+use crate::encoding::{from_key, from_ordinal, has_ordinals, encode_key, ordinal_of};
 use crate::function::Outcome;
 use crate::types::Type;
 
-/// Fractions are fixed-point, in units of 1/`WHOLE`: as a double, 0.07 * 100 exceeds 7.
+/// Fractions are fixed-point, in units of 1/`FRACTION_DENOMINATOR`: as a double, 0.07 * 100 exceeds 7.
 const FRACTION_PLACES: u32 = 18;
-const WHOLE: i64 = 10_i64.pow(FRACTION_PLACES);
+const FRACTION_DENOMINATOR: i64 = 10_i64.pow(FRACTION_PLACES);
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
@@ -32,19 +32,19 @@ pub(super) enum Method {
 pub(super) fn median(call: &mut Call) -> SqlResult<Aggregate> {
     let [input] = call.types()?;
     let method = if interpolated_type(&input).is_some() { Method::Continuous } else { Method::Discrete };
-    aggregate(call, Quantiles { input, method, fractions: Fractions::One(Some(WHOLE / 2)), is_descending: false })
+    aggregate(call, Quantiles { input, method, fractions: Fractions::One(Some(FRACTION_DENOMINATOR / 2)), is_descending: false })
 }
 
 pub(super) fn quantile(call: &mut Call, method: Method) -> SqlResult<Aggregate> {
     let is_descending = call.take_within_group();
     let [input, _] = call.types()?;
-    let fractions = call.capture(Fractions::of).ok_or_else(|| call.misuse("needs a constant fraction from 0 to 1, or an array of them"))?;
+    let fractions = call.capture(Fractions::from_value).ok_or_else(|| call.usage_error("needs a constant fraction from 0 to 1, or an array of them"))?;
     aggregate(call, Quantiles { input, method, fractions, is_descending })
 }
 
 pub(super) fn percentile(call: &mut Call, method: Method) -> SqlResult<Aggregate> {
     if call.within_group.is_none() {
-        return Err(call.misuse("needs WITHIN GROUP"));
+        return Err(call.usage_error("needs WITHIN GROUP"));
     }
     quantile(call, method)
 }
@@ -58,14 +58,14 @@ fn aggregate(call: &Call, quantiles: Quantiles) -> SqlResult<Aggregate> {
     if let Fractions::Many(_) = quantiles.fractions {
         ty = Type::array(ty);
     }
-    Ok(if has_ordinals(&quantiles.input) { keeping::<i64>(ty, quantiles) } else { keeping::<Box<[u8]>>(ty, quantiles) })
+    Ok(if has_ordinals(&quantiles.input) { with_sample_type::<i64>(ty, quantiles) } else { with_sample_type::<Box<[u8]>>(ty, quantiles) })
 }
 
-fn keeping<T: Sample>(ty: Type, quantiles: Quantiles) -> Aggregate {
+fn with_sample_type<T: Sample>(ty: Type, quantiles: Quantiles) -> Aggregate {
     let quantiles = Arc::new(quantiles);
     let start = |is_sliding: bool| {
         let quantiles = quantiles.clone();
-        move || Samples::<T> { quantiles: quantiles.clone(), ranked: Ranked::new(), rows: is_sliding.then(VecDeque::new), held_bytes: 0 }
+        move || Samples::<T> { quantiles: quantiles.clone(), ranked: RankedMultiset::new(), rows: is_sliding.then(VecDeque::new), held_bytes: 0 }
     };
     Aggregate::new(ty, start(false)).sliding(start(true))
 }
@@ -93,8 +93,8 @@ enum Fractions {
 }
 
 impl Fractions {
-    fn of(value: &Value) -> Option<Fractions> {
-        let fraction = |value: &Value| if value.is_null() { Some(None) } else { parts_of(value).map(Some) };
+    fn from_value(value: &Value) -> Option<Fractions> {
+        let fraction = |value: &Value| if value.is_null() { Some(None) } else { to_fixed_point(value).map(Some) };
         match value {
             Value::Array(items) => items.iter().map(fraction).collect::<Option<_>>().map(Fractions::Many),
             _ => fraction(value).map(Fractions::One),
@@ -103,7 +103,7 @@ impl Fractions {
 }
 
 /// Returns `None` unless the value is a number from 0 to 1.
-fn parts_of(fraction: &Value) -> Option<i64> {
+fn to_fixed_point(fraction: &Value) -> Option<i64> {
     let fraction = match fraction {
         Value::Decimal(number) => BigDecimal::clone(number),
         Value::Double(number) => ottla_java::decimal::parse(&format!("{number:e}"))?,
@@ -137,7 +137,7 @@ impl Sample for i64 {
 
 impl Sample for Box<[u8]> {
     fn of(value: &Value) -> Option<Self> {
-        (!value.is_null()).then(|| key_of(value).into())
+        (!value.is_null()).then(|| encode_key(value).into())
     }
 
     fn value(&self, ty: &Type) -> Value {
@@ -151,7 +151,7 @@ impl Sample for Box<[u8]> {
 
 struct Samples<T> {
     quantiles: Arc<Quantiles>,
-    ranked: Ranked<T>,
+    ranked: RankedMultiset<T>,
     /// Only a sliding frame keeps the order of its rows.
     rows: Option<VecDeque<Option<T>>>,
     held_bytes: usize,
@@ -166,7 +166,7 @@ impl<T: Sample> Samples<T> {
     /// Requires at least one sample.
     fn quantile(&mut self, fraction: Option<i64>) -> Outcome {
         let Some(fraction) = fraction else { return Ok(Value::Null) };
-        let (fraction, count, whole) = (fraction as u128, self.ranked.len() as u128, WHOLE as u128);
+        let (fraction, count, whole) = (fraction as u128, self.ranked.len() as u128, FRACTION_DENOMINATOR as u128);
         if self.quantiles.method == Method::Discrete {
             return Ok(self.at((fraction * count).div_ceil(whole).saturating_sub(1) as usize));
         }
@@ -221,9 +221,9 @@ impl<T: Sample> Accumulator for Samples<T> {
 
 /// Interpolates linearly at the fraction `parts / WHOLE`.
 fn interpolate(from: &Value, to: &Value, parts: i64) -> Outcome {
-    let weighted = |from: i128, to: i128| from * i128::from(WHOLE - parts) + to * i128::from(parts);
+    let weighted = |from: i128, to: i128| from * i128::from(FRACTION_DENOMINATOR - parts) + to * i128::from(parts);
     // The result lies between two numbers of 64 bits, so it has no more.
-    let between = |from: i64, to: i64| rounded_quotient(&weighted(from.into(), to.into()).into(), WHOLE).to_i64().unwrap_or(from);
+    let between = |from: i64, to: i64| rounded_quotient(&weighted(from.into(), to.into()).into(), FRACTION_DENOMINATOR).to_i64().unwrap_or(from);
     let share = || BigDecimal::new(BigInt::from(parts), FRACTION_PLACES.into());
     Ok(match (from, to) {
         (Value::Decimal(from), Value::Decimal(to)) => (&**from + (&**to - &**from) * share()).normalized().into(),
@@ -232,11 +232,11 @@ fn interpolate(from: &Value, to: &Value, parts: i64) -> Outcome {
         (Value::Time(from), Value::Time(to)) => Value::Time(between((*from).into(), (*to).into()) as i32),
         (Value::Struct(from), Value::Struct(to)) => {
             let (from, to) = (interval_parts(from), interval_parts(to));
-            interval_quotient([weighted(from[0], to[0]), weighted(from[1], to[1])], WHOLE)?
+            interval_quotient([weighted(from[0], to[0]), weighted(from[1], to[1])], FRACTION_DENOMINATOR)?
         }
         _ if from == to => Value::Double(double_of(from)),
         _ => {
-            let (share, distance) = (parts as f64 / WHOLE as f64, difference(to, from));
+            let (share, distance) = (parts as f64 / FRACTION_DENOMINATOR as f64, difference(to, from));
             let (from, to) = (double_of(from), double_of(to));
             Value::Double(if distance.is_finite() { from + distance * share } else { from * (1.0 - share) + to * share })
         }

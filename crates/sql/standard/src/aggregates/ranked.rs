@@ -7,7 +7,7 @@ const MIN_CHUNK_ITEMS: usize = 64;
 const ITEMS_PER_CHUNK_COUNT: usize = 8;
 
 /// Unsorted until the first lookup, then kept in sorted chunks with O(sqrt n) operations.
-pub(super) struct Ranked<T> {
+pub(super) struct RankedMultiset<T> {
     /// No chunk is empty, and no item is above one in a later chunk.
     chunks: Vec<Vec<T>>,
     /// Non-empty only while `chunks` is empty.
@@ -15,9 +15,9 @@ pub(super) struct Ranked<T> {
     len: usize,
 }
 
-impl<T: Ord> Ranked<T> {
-    pub(super) fn new() -> Ranked<T> {
-        Ranked { chunks: Vec::new(), unsorted: Vec::new(), len: 0 }
+impl<T: Ord> RankedMultiset<T> {
+    pub(super) fn new() -> RankedMultiset<T> {
+        RankedMultiset { chunks: Vec::new(), unsorted: Vec::new(), len: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn ranks_are_those_of_a_sorted_list() {
         for (seed, spread) in [(1, 3), (2, 100), (3, u64::MAX)] {
-            let (mut random, mut ranked, mut sorted) = (Random::new(seed), Ranked::new(), Vec::new());
+            let (mut random, mut ranked, mut sorted) = (Random::new(seed), RankedMultiset::new(), Vec::new());
             for step in 0..6000 {
                 let grows = step < 500 || random.one_in(5) == (step > 2500);
                 if grows || sorted.is_empty() {

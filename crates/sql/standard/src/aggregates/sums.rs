@@ -8,7 +8,7 @@ use ottla_sql_language::{MAX_PRECISION, SqlResult, Value};
 use super::accumulator::{Aggregate, argument};
 use super::call::Call;
 use super::fold::Fold;
-use super::numbers::{decimal_quotient, finite, interval_parts, interval_quotient, overflow};
+use super::numbers::{decimal_quotient, require_finite, interval_parts, interval_quotient, overflow};
 use crate::function::Outcome;
 use crate::types::Type;
 
@@ -74,7 +74,7 @@ enum Total {
 }
 
 impl Total {
-    fn of(value: &Value) -> Option<Total> {
+    fn from_value(value: &Value) -> Option<Total> {
         Some(match value {
             Value::Double(number) if number.is_finite() => Total::Double { of_finite: *number, of_others: 0.0 },
             Value::Double(number) => Total::Double { of_finite: 0.0, of_others: *number },
@@ -104,7 +104,7 @@ impl Total {
 }
 
 fn double_sum(of_finite: f64, of_others: f64) -> Outcome<f64> {
-    if of_others == 0.0 { finite(of_finite + of_others) } else { Ok(of_others) }
+    if of_others == 0.0 { require_finite(of_finite + of_others) } else { Ok(of_others) }
 }
 
 #[derive(Clone, Copy)]
@@ -117,7 +117,7 @@ impl Fold for Sum {
     type State = Total;
 
     fn single(self, arguments: &[Value]) -> Option<Total> {
-        Total::of(argument(arguments, 0))
+        Total::from_value(argument(arguments, 0))
     }
 
     fn merge(self, total: &mut Total, later: &Total) {
@@ -150,9 +150,9 @@ impl Fold for SumList {
     type State = Total;
 
     fn single(self, arguments: &[Value]) -> Option<Total> {
-        let mut total = Total::of(&(self.zero)())?;
+        let mut total = Total::from_value(&(self.zero)())?;
         if let Value::Array(items) = argument(arguments, 0) {
-            items.iter().filter_map(Total::of).for_each(|item| total.add(&item));
+            items.iter().filter_map(Total::from_value).for_each(|item| total.add(&item));
         }
         Some(total)
     }
@@ -180,7 +180,7 @@ impl Fold for Average {
     type State = (Total, i64);
 
     fn single(self, arguments: &[Value]) -> Option<Self::State> {
-        Some((Total::of(argument(arguments, 0))?, 1))
+        Some((Total::from_value(argument(arguments, 0))?, 1))
     }
 
     fn merge(self, (total, count): &mut Self::State, (later_total, later_count): &Self::State) {

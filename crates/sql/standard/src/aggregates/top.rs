@@ -13,7 +13,7 @@ use crate::function::Outcome;
 use crate::types::Type;
 
 pub(super) fn top(call: &mut Call, skips_repeats: bool) -> SqlResult<Aggregate> {
-    let k = call.capture_count()?.ok_or_else(|| call.misuse("needs a constant integer as its last argument"))?;
+    let k = call.pop_count_arg()?.ok_or_else(|| call.usage_error("needs a constant integer as its last argument"))?;
     let has_columns = call.arguments.len() > 1 && !skips_repeats;
     let item = if has_columns {
         let names = std::iter::once(Name::from("sort_col")).chain((0..call.arguments.len()).map(|index| format!("col{index}").into()));
@@ -22,7 +22,7 @@ pub(super) fn top(call: &mut Call, skips_repeats: bool) -> SqlResult<Aggregate> 
         call.types().map(|[ty]| ty)?
     };
     let start = move || Top { k, skips_repeats, items: BTreeMap::new(), rows: 0, key: Vec::new(), held_bytes: 0 };
-    Ok(Aggregate::new(Type::array(item), start).following_order(has_columns))
+    Ok(Aggregate::new(Type::array(item), start).with_order_sensitivity(has_columns))
 }
 
 struct Top {

@@ -4,9 +4,9 @@ use ottla_sql_language::standard::{Call, OrderItem};
 use ottla_sql_language::{Name, Span, SqlResult, Value};
 use ottla_wire::common::suggest::closest;
 
-use super::pending::{POSITIONAL, PendingAggregate, Sorting, Stage, only_if, refuse_clauses_of_aggregates};
-use super::rows::{Rows, then};
-use super::{Binder, refuse};
+use super::pending::{POSITIONAL_FUNCTIONS, PendingAggregate, SortExpr, Stage, guard_with_filter, reject_aggregate_clauses};
+use super::rows::{Rows, append_tiebreakers};
+use super::{Binder, reject_at};
 use crate::aggregates::{self, is_aggregate};
 use crate::expression::{ColumnId, Expr};
 use crate::function::Function;
@@ -49,8 +49,8 @@ impl Binder<'_> {
         if name == "GROUPING" {
             return self.grouping_call(call, place);
         }
-        if POSITIONAL.iter().any(|known| known.eq_ignore_ascii_case(name)) {
-            return refuse(place, format!("{name} needs a window, as in {name}(…) OVER (ORDER BY …)."));
+        if POSITIONAL_FUNCTIONS.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            return reject_at(place, format!("{name} needs a window, as in {name}(…) OVER (ORDER BY …)."));
         }
         if let Some(result) = self.with_lambda(call, place)? {
             return Ok(result);
@@ -62,9 +62,9 @@ impl Binder<'_> {
                 || "The manual's page \"Functions in ad-hoc queries\" lists them.".to_owned(),
                 |near| format!("Did you mean {near}?"),
             );
-            return refuse(call.name.place, format!("There is no function {name}. {advice}"));
+            return reject_at(call.name.place, format!("There is no function {name}. {advice}"));
         }
-        refuse_clauses_of_aggregates(call, place)?;
+        reject_aggregate_clauses(call, place)?;
         let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
         if let Some((text, value)) = call.arguments.last().zip(arguments.last_mut()).filter(|_| TIME_FUNCTIONS.contains(&name)) {
             *value = self.as_timestamp(text, value.clone())?;
@@ -73,7 +73,7 @@ impl Binder<'_> {
             let ty = self.type_of_rounding(name, &arguments);
             return functions::call(name, arguments, &self.context).map(|value| Expr { ty: ty.unwrap_or(value.ty), ..value });
         }
-        arguments.iter().try_for_each(|value| self.level.calls.refuse_from(Stage::Table, value, "another", place))?;
+        arguments.iter().try_for_each(|value| self.level.calls.reject_from_stage(Stage::Table, value, "another", place))?;
         let array = table_function(name, arguments, &self.context)?;
         self.count_constant(&array, place)?;
         let id = self.new_column(if let Type::Array(item) = &array.ty { (**item).clone() } else { Type::Null });
@@ -84,12 +84,12 @@ impl Binder<'_> {
     /// A rounded decimal gets the new scale, unless a streaming query could compute the same call.
     fn type_of_rounding(&self, name: &str, arguments: &[Expr]) -> Option<Type> {
         let ("ROUND" | "TRUNC" | "TRUNCATE", [number, places]) = (name, arguments) else { return None };
-        let is_padded = !matches!(number.ty, Type::Decimal { .. }) || self.is_as_in_streams(number);
+        let is_padded = !matches!(number.ty, Type::Decimal { .. }) || self.has_streaming_semantics(number);
         let places = places.as_constant().and_then(Value::as_i64).filter(|_| !is_padded)?;
-        Some(decimals::type_with(decimals::digits(&number.ty).0, places.min(MAX_PRINTED_PLACES)))
+        Some(decimals::decimal_type(decimals::digit_counts(&number.ty).0, places.min(MAX_PRINTED_PLACES)))
     }
 
-    fn is_as_in_streams(&self, number: &Expr) -> bool {
+    fn has_streaming_semantics(&self, number: &Expr) -> bool {
         number.ty != ANY_DECIMAL && number.columns().is_subset(&self.stream_columns) && !may_be_inexact(number)
     }
 
@@ -97,15 +97,15 @@ impl Binder<'_> {
     pub(super) fn pending(&mut self, call: &Call, first_refused: Stage, place: Span) -> SqlResult<PendingAggregate> {
         let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
         let filter = call.filter.as_ref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
-        let (order, mut within) = (self.sortings(&call.order_by)?, self.sortings(&call.within_group)?);
+        let (order, mut within) = (self.bind_sort_keys(&call.order_by)?, self.bind_sort_keys(&call.within_group)?);
         for value in arguments.iter().chain(&filter).chain(order.iter().chain(&within).map(|key| &key.value)) {
-            self.level.calls.refuse_from(first_refused, value, &call.name.name, place)?;
+            self.level.calls.reject_from_stage(first_refused, value, &call.name.name, place)?;
         }
         let mut name = &*call.name.name;
         let joins_texts = matches!(name, "STRING_AGG" | "LISTAGG" | "ARRAY_AGG");
         let order = if joins_texts && order.is_empty() { std::mem::take(&mut within) } else { order };
         if within.len() > 1 {
-            return refuse(place, "WITHIN GROUP takes one expression.");
+            return reject_at(place, "WITHIN GROUP takes one expression.");
         }
         // These types are sorted and deduplicated by a derived key.
         match (name, &mut arguments[..]) {
@@ -123,13 +123,13 @@ impl Binder<'_> {
         let (aggregate, arguments) = aggregates::resolve(name, arguments, within, self.context.settings)?;
         let is_distinct = (call.is_distinct || aggregate.is_distinct) && !matches!(&*call.name.name, "MIN" | "MAX");
         if is_distinct && arguments.len() != 1 {
-            return refuse(place, "DISTINCT takes one value. Put several into a STRUCT.");
+            return reject_at(place, "DISTINCT takes one value. Put several into a STRUCT.");
         }
         Ok(PendingAggregate { aggregate, arguments, is_distinct, filter, order })
     }
 
-    pub(super) fn sortings(&mut self, order_by: &[OrderItem]) -> SqlResult<Vec<Sorting>> {
-        order_by.iter().map(|item| Ok(Sorting::of(item, self.expression(&item.expression)?))).collect()
+    pub(super) fn bind_sort_keys(&mut self, order_by: &[OrderItem]) -> SqlResult<Vec<SortExpr>> {
+        order_by.iter().map(|item| Ok(SortExpr::from_order_item(item, self.expression(&item.expression)?))).collect()
     }
 
     fn aggregate_call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
@@ -139,15 +139,15 @@ impl Binder<'_> {
         let pending = pending?;
         let used: Vec<ColumnId> = pending.arguments.iter().chain(&pending.filter).flat_map(Expr::columns).collect();
         if self.level.parameters.iter().any(|(_, parameter)| parameter.columns().iter().any(|id| used.contains(id))) {
-            return refuse(place, "An aggregate cannot use the parameter of an enclosing lambda.");
+            return reject_at(place, "An aggregate cannot use the parameter of an enclosing lambda.");
         }
         // By the standard, such a call would make the query around this one an aggregation.
         if !used.is_empty() && !self.level.columns.iter().any(|column| used.contains(&column.id)) {
-            return refuse(place, "This aggregate uses only columns of the query around it. Select it there, in a subquery of FROM.");
+            return reject_at(place, "This aggregate uses only columns of the query around it. Select it there, in a subquery of FROM.");
         }
         let known = self.level.calls.aggregates.iter().find(|(_, known)| *known == pending).map(|(id, _)| *id);
         let id = known.unwrap_or_else(|| self.new_column(pending.aggregate.ty.clone()));
-        if pending.arguments.iter().all(|argument| self.is_as_in_streams(argument)) && &*call.name.name != "AVG" {
+        if pending.arguments.iter().all(|argument| self.has_streaming_semantics(argument)) && &*call.name.name != "AVG" {
             self.stream_columns.insert(id);
         }
         self.level.calls.aggregates.extend(known.is_none().then_some((id, pending)));
@@ -160,14 +160,14 @@ impl Binder<'_> {
         rows: &mut Rows,
         pending: Vec<(ColumnId, PendingAggregate)>,
     ) -> SqlResult<Vec<(ColumnId, AggregateCall)>> {
-        let guarded = |call: &PendingAggregate| call.arguments.iter().map(|value| only_if(call.filter.as_ref(), value)).collect::<Vec<_>>();
+        let guarded = |call: &PendingAggregate| call.arguments.iter().map(|value| guard_with_filter(call.filter.as_ref(), value)).collect::<Vec<_>>();
         let inputs = pending.iter().flat_map(|(_, call)| guarded(call).into_iter().chain(call.filter.clone())).collect();
         let mut columns = self.columns_for(rows, inputs).into_iter();
         let mut calls = Vec::new();
         for (id, PendingAggregate { aggregate, arguments, is_distinct, filter, order }) in pending {
             let arguments = columns.by_ref().take(arguments.len()).collect();
             let filter = filter.and_then(|_| columns.next());
-            let order = if aggregate.follows_order { then(self.sort_keys(rows, order), &rows.order) } else { Vec::new() };
+            let order = if aggregate.follows_order { append_tiebreakers(self.sort_keys(rows, order), &rows.order) } else { Vec::new() };
             calls.push((id, AggregateCall { aggregate, arguments, is_distinct, filter, order }));
         }
         Ok(calls)

@@ -5,7 +5,7 @@ use ottla_sql_language::ast::ComparisonOperator;
 use ottla_sql_language::standard::{self as syntax, CastType, ExprKind};
 use ottla_sql_language::{ROWTIME, SqlResult, SqlType, Value, is_window_bound};
 
-use super::{Binder, at, refuse};
+use super::{Binder, with_span, reject_at};
 use crate::expression::{Expr, Kind};
 use crate::functions::call;
 use crate::operators::{cast, compare};
@@ -21,25 +21,25 @@ impl Binder<'_> {
     pub(super) fn comparison(&mut self, operator: ComparisonOperator, left: &syntax::Expr, right: &syntax::Expr) -> SqlResult<Expr> {
         if let (ExprKind::Row(lefts), ExprKind::Row(rights)) = (&left.kind, &right.kind) {
             if lefts.len() != rights.len() {
-                return refuse(left.place.through(right.place), "Cannot compare rows: the left row needs as many values as the right.");
+                return reject_at(left.place.through(right.place), "Cannot compare rows: the left row needs as many values as the right.");
             }
-            return self.rows_compared(operator, lefts, rights);
+            return self.bind_row_comparison(operator, lefts, rights);
         }
         let (mut first, mut second) = (self.expression(left)?, self.expression(right)?);
         if is_record_time(left, &first) {
-            second = at(right.place, self.as_millis(second))?;
+            second = with_span(right.place, self.as_millis(second))?;
         } else if is_record_time(right, &second) {
-            first = at(left.place, self.as_millis(first))?;
+            first = with_span(left.place, self.as_millis(first))?;
         }
         compare(operator, first, second)
     }
 
-    fn rows_compared(&mut self, operator: ComparisonOperator, lefts: &[syntax::Expr], rights: &[syntax::Expr]) -> SqlResult<Expr> {
+    fn bind_row_comparison(&mut self, operator: ComparisonOperator, lefts: &[syntax::Expr], rights: &[syntax::Expr]) -> SqlResult<Expr> {
         let mut each =
             || lefts.iter().zip(rights).map(|(left, right)| self.comparison(operator, left, right)).collect::<SqlResult<Vec<_>>>();
         let strict = match operator {
-            ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => return Ok(Expr::test(Kind::And, each()?)),
-            ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom => return Ok(Expr::test(Kind::Or, each()?)),
+            ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => return Ok(Expr::predicate(Kind::And, each()?)),
+            ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom => return Ok(Expr::predicate(Kind::Or, each()?)),
             ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => ComparisonOperator::LessThan,
             ComparisonOperator::GreaterThan | ComparisonOperator::GreaterThanOrEqual => ComparisonOperator::GreaterThan,
         };
@@ -50,9 +50,9 @@ impl Binder<'_> {
             let mut tests =
                 before.map(|(left, right)| self.comparison(ComparisonOperator::Equal, left, right)).collect::<SqlResult<Vec<_>>>()?;
             tests.push(self.comparison(if index + 1 == lefts.len() { operator } else { strict }, left, right)?);
-            ways.push(Expr::test(Kind::And, tests));
+            ways.push(Expr::predicate(Kind::And, tests));
         }
-        Ok(Expr::test(Kind::Or, ways))
+        Ok(Expr::predicate(Kind::Or, ways))
     }
 
     /// Converts the operand compared with ROWTIME, which stays a bare column for pushdown.
@@ -66,9 +66,9 @@ impl Binder<'_> {
         let is_constant = value.as_constant().is_some();
         let time = cast(value, &CastType::Sql(SqlType::Timestamp), false)?;
         if is_constant && time.as_constant().is_none() {
-            return refuse(Default::default(), "This is not a time. Write it as '2026-01-31 12:00:00', or as a start of that.");
+            return reject_at(Default::default(), "This is not a time. Write it as '2026-01-31 12:00:00', or as a start of that.");
         }
-        Ok(Expr::strict("MILLISECONDS", Type::BigInt, vec![time], |values| {
+        Ok(Expr::strict_call("MILLISECONDS", Type::BigInt, vec![time], |values| {
             Ok(if let Value::Timestamp(ms) = values[0] { Value::BigInt(ms) } else { Value::Null })
         }))
     }

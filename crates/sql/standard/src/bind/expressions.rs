@@ -5,15 +5,15 @@ use ottla_sql_language::ast::{ComparisonOperator, LogicalOperator};
 use ottla_sql_language::standard::{self as syntax, CastType, ExprKind};
 use ottla_sql_language::{Span, SqlResult, SqlType, Value};
 
-use super::{Binder, at, refuse};
+use super::{Binder, with_span, reject_at};
 use crate::expression::{Expr, Kind};
 use crate::operators::{self, coerce, unify};
 use crate::plan::SubqueryKind;
 use crate::types::Type;
 
 /// Limits on expression size and depth. Aliases and BETWEEN can expand a short text without bound.
-const MAX_PARTS: usize = 1_000_000;
-const MAX_LEVELS: usize = 1_000;
+const MAX_EXPR_NODES: usize = 1_000_000;
+const MAX_EXPR_DEPTH: usize = 1_000;
 /// The memory limit for constant folding, which nothing else limits or cancels.
 const MAX_CONSTANT_BYTES: usize = 128 << 20;
 
@@ -21,7 +21,7 @@ impl Binder<'_> {
     /// Binds an expression that may call no aggregate, window function or table function.
     pub(super) fn scalar(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
         let value = self.expression(expression)?;
-        self.level.calls.refuse_in(&value, clause, expression.place).map(|()| value)
+        self.level.calls.reject_calls_in(&value, clause, expression.place).map(|()| value)
     }
 
     pub(super) fn scalars(&mut self, expressions: &[syntax::Expr], clause: &str) -> SqlResult<Vec<Expr>> {
@@ -30,13 +30,13 @@ impl Binder<'_> {
 
     pub(super) fn scalar_condition(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
         let value = self.condition(expression, clause)?;
-        self.level.calls.refuse_in(&value, clause, expression.place).map(|()| value)
+        self.level.calls.reject_calls_in(&value, clause, expression.place).map(|()| value)
     }
 
     pub(super) fn condition(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
         let value = self.expression(expression)?;
         if !matches!(value.ty, Type::Boolean | Type::Null) {
-            return refuse(expression.place, format!("{clause} needs a BOOLEAN, but this is {}. Compare it with something.", value.ty));
+            return reject_at(expression.place, format!("{clause} needs a BOOLEAN, but this is {}. Compare it with something.", value.ty));
         }
         coerce(value, &Type::Boolean)
     }
@@ -45,11 +45,11 @@ impl Binder<'_> {
         if let Some(key) = self.repeated_key(expression) {
             return Ok(key);
         }
-        let value = at(expression.place, self.by_kind(expression))?;
+        let value = with_span(expression.place, self.bind_by_kind(expression))?;
         let may_repeat = matches!(expression.kind, ExprKind::Path(_) | ExprKind::Call(_) | ExprKind::Quantified { .. });
         self.parts += if may_repeat { value.walk().count() } else { 1 };
-        if self.parts > MAX_PARTS || may_repeat && levels(&value) > MAX_LEVELS {
-            return refuse(expression.place, "The expressions of the query are too large. Compute their parts in a WITH.");
+        if self.parts > MAX_EXPR_NODES || may_repeat && expr_depth(&value) > MAX_EXPR_DEPTH {
+            return reject_at(expression.place, "The expressions of the query are too large. Compute their parts in a WITH.");
         }
         self.count_constant(&value, expression.place).map(|()| value)
     }
@@ -58,7 +58,7 @@ impl Binder<'_> {
         self.constant_bytes += value.as_constant().map_or(0, bytes_of);
         if self.constant_bytes > MAX_CONSTANT_BYTES {
             let limit = MAX_CONSTANT_BYTES >> 20;
-            return refuse(place, format!("The constants of the query need more than {limit} MiB. Use shorter series and texts."));
+            return reject_at(place, format!("The constants of the query need more than {limit} MiB. Use shorter series and texts."));
         }
         Ok(())
     }
@@ -67,7 +67,7 @@ impl Binder<'_> {
         expressions.iter().map(|expression| self.expression(expression)).collect()
     }
 
-    fn by_kind(&mut self, expression: &syntax::Expr) -> SqlResult<Expr> {
+    fn bind_by_kind(&mut self, expression: &syntax::Expr) -> SqlResult<Expr> {
         let place = expression.place;
         match &expression.kind {
             ExprKind::Literal(value) => Ok(operators::literal(value.clone())),
@@ -77,22 +77,22 @@ impl Binder<'_> {
                 let (base, index) = (self.expression(base)?, self.expression(index)?);
                 self.part_of(base, |base| operators::subscript(base, index))
             }
-            ExprKind::Sign { is_negative, value } => operators::sign(*is_negative, self.expression(value)?),
+            ExprKind::Sign { is_negative, value } => operators::unary_sign(*is_negative, self.expression(value)?),
             ExprKind::Arithmetic { operator, left, right } => {
                 operators::arithmetic(*operator, self.expression(left)?, self.expression(right)?)
             }
             ExprKind::Comparison { operator, left, right } => self.comparison(*operator, left, right),
             ExprKind::Logical { operator, operands } => {
                 let (kind, word) = if *operator == LogicalOperator::And { (Kind::And, "AND") } else { (Kind::Or, "OR") };
-                Ok(Expr::test(kind, operands.iter().map(|operand| self.condition(operand, word)).collect::<SqlResult<_>>()?))
+                Ok(Expr::predicate(kind, operands.iter().map(|operand| self.condition(operand, word)).collect::<SqlResult<_>>()?))
             }
             ExprKind::Not(value) => Ok(self.condition(value, "NOT")?.negated()),
-            ExprKind::IsNull(value) => Ok(Expr::test(Kind::IsNull, vec![self.expression(value)?])),
+            ExprKind::IsNull(value) => Ok(Expr::predicate(Kind::IsNull, vec![self.expression(value)?])),
             ExprKind::Between { value, min, max } => {
                 let above = self.comparison(ComparisonOperator::GreaterThanOrEqual, value, min)?;
-                Ok(Expr::test(Kind::And, vec![above, self.comparison(ComparisonOperator::LessThanOrEqual, value, max)?]))
+                Ok(Expr::predicate(Kind::And, vec![above, self.comparison(ComparisonOperator::LessThanOrEqual, value, max)?]))
             }
-            ExprKind::In { value, list } if matches!(value.kind, ExprKind::Row(_)) => Ok(Expr::test(
+            ExprKind::In { value, list } if matches!(value.kind, ExprKind::Row(_)) => Ok(Expr::predicate(
                 Kind::Or,
                 list.iter().map(|row| self.comparison(ComparisonOperator::Equal, value, row)).collect::<SqlResult<_>>()?,
             )),
@@ -101,7 +101,7 @@ impl Binder<'_> {
                 if list.len() <= 8 || list.iter().any(|item| item.as_constant().is_none()) {
                     self.parts += value.walk().count().saturating_mul(list.len());
                 }
-                if self.parts > MAX_PARTS { Ok(value) } else { operators::in_list(value, list) }
+                if self.parts > MAX_EXPR_NODES { Ok(value) } else { operators::in_list(value, list) }
             }
             ExprKind::Quantified { operator, is_all, value, query } => self.quantified(*operator, *is_all, value, query),
             ExprKind::Exists(query) => self.subquery(SubqueryKind::Exists, query),
@@ -115,7 +115,7 @@ impl Binder<'_> {
                 operators::cast(value, to, *is_try)
             }
             ExprKind::Call(call) => self.call(call, place),
-            ExprKind::Lambda { .. } => refuse(place, "Only TRANSFORM, FILTER and REDUCE take a lambda, after their other arguments."),
+            ExprKind::Lambda { .. } => reject_at(place, "Only TRANSFORM, FILTER and REDUCE take a lambda, after their other arguments."),
             ExprKind::Array(items) => operators::array(self.all(items)?),
             ExprKind::Map(entries) => operators::map(
                 entries.iter().map(|(key, value)| Ok((self.expression(key)?, self.expression(value)?))).collect::<SqlResult<_>>()?,
@@ -138,7 +138,7 @@ impl Binder<'_> {
         let (mut conditions, mut results) = (Vec::new(), Vec::new());
         for (when, then) in whens {
             conditions.push(match operand {
-                Some(operand) => at(when.place, self.comparison(ComparisonOperator::Equal, operand, when))?,
+                Some(operand) => with_span(when.place, self.comparison(ComparisonOperator::Equal, operand, when))?,
                 None => self.condition(when, "WHEN")?,
             });
             results.push(self.expression(then)?);
@@ -153,6 +153,6 @@ impl Binder<'_> {
     }
 }
 
-fn levels(value: &Expr) -> usize {
-    1 + value.arguments.iter().map(levels).max().unwrap_or(0)
+fn expr_depth(value: &Expr) -> usize {
+    1 + value.arguments.iter().map(expr_depth).max().unwrap_or(0)
 }

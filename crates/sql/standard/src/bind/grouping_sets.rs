@@ -4,9 +4,9 @@
 use ottla_sql_language::standard::{Call, JoinKind};
 use ottla_sql_language::{Span, SqlResult, Value};
 
-use super::pending::{Calls, PendingGrouping, only_where, refuse_clauses_of_aggregates};
+use super::pending::{PendingCalls, PendingGrouping, null_unless, reject_aggregate_clauses};
 use super::rows::Rows;
-use super::{Binder, refuse};
+use super::{Binder, reject_at};
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::operators::literal;
 use crate::plan::{Op, Plan};
@@ -16,7 +16,7 @@ use crate::types::Type;
 const MAX_ARGUMENTS: usize = 31;
 
 /// The columns that distinguish a row's copies for each grouping set.
-pub(super) struct Repetition {
+pub(super) struct GroupingSetColumns {
     /// For each key, the column that is NULL in the sets without that key.
     pub(super) keys: Vec<ColumnId>,
     /// The position of the set.
@@ -27,9 +27,9 @@ pub(super) struct Repetition {
 
 impl Binder<'_> {
     pub(super) fn grouping_call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
-        refuse_clauses_of_aggregates(call, place)?;
+        reject_aggregate_clauses(call, place)?;
         if !(1..=MAX_ARGUMENTS).contains(&call.arguments.len()) {
-            return refuse(place, format!("GROUPING takes 1 to {MAX_ARGUMENTS} keys of GROUP BY."));
+            return reject_at(place, format!("GROUPING takes 1 to {MAX_ARGUMENTS} keys of GROUP BY."));
         }
         let arguments = self.scalars(&call.arguments, "GROUPING")?;
         if let Some(known) = self.level.calls.groupings.iter().find(|known| known.arguments == arguments) {
@@ -46,10 +46,10 @@ impl Binder<'_> {
         rows: &mut Rows,
         keys: &[Expr],
         sets: &[Vec<usize>],
-        calls: &mut Calls,
-    ) -> SqlResult<Repetition> {
+        calls: &mut PendingCalls,
+    ) -> SqlResult<GroupingSetColumns> {
         if let Some(call) = calls.groupings.iter().find(|call| !call.arguments.iter().all(|argument| keys.contains(argument))) {
-            return refuse(call.place, "GROUPING takes only keys of GROUP BY, written exactly as in that clause.");
+            return reject_at(call.place, "GROUPING takes only keys of GROUP BY, written exactly as in that clause.");
         }
         // A key may be written several times.
         let first_like = |key: &Expr| keys.iter().position(|other| other == key).unwrap_or(0);
@@ -76,11 +76,11 @@ impl Binder<'_> {
         let is_real = self.column_for(rows, literal(true.into()));
         let join = Op::Join { kind: JoinKind::Left, conditions: Vec::new() };
         rows.plan = Plan { op: join, inputs: vec![table, std::mem::take(&mut rows.plan)] };
-        rows.plan.filter(vec![Expr::test(Kind::Or, vec![self.column(is_real), self.column(is_total)])]);
+        rows.plan.filter(vec![Expr::predicate(Kind::Or, vec![self.column(is_real), self.column(is_total)])]);
         for (_, call) in &mut calls.aggregates {
-            call.filter = Some(call.filter.take().map_or_else(|| self.column(is_real), |own| only_where(self.column(is_real), &own)));
+            call.filter = Some(call.filter.take().map_or_else(|| self.column(is_real), |own| null_unless(self.column(is_real), &own)));
         }
-        let masked = firsts.iter().map(|first| only_where(self.column(has_keys[*first]), &self.column(values[*first]))).collect();
-        Ok(Repetition { keys: self.columns_for(rows, masked), set, groupings })
+        let masked = firsts.iter().map(|first| null_unless(self.column(has_keys[*first]), &self.column(values[*first]))).collect();
+        Ok(GroupingSetColumns { keys: self.columns_for(rows, masked), set, groupings })
     }
 }

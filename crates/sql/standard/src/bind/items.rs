@@ -1,13 +1,13 @@
 //! Binds the select list, and names its columns.
 
-use ottla_sql_language::aliases::{Aliases, joined};
+use ottla_sql_language::aliases::{Aliases, join_column_name};
 use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::standard::{self as syntax, ExprKind, SelectItem};
 use ottla_sql_language::{Name, Span, SqlResult, is_pseudo_column};
 use ottla_wire::internal::SharedSort;
 
-use super::scope::{Visibility, ScopeColumn, is_alike, of_source};
-use super::{Binder, at, refuse};
+use super::scope::{Visibility, ScopeColumn, equals_ignoring_case, source_columns};
+use super::{Binder, with_span, reject_at};
 use crate::expression::Expr;
 use crate::operators::field;
 use crate::tables::Role;
@@ -33,7 +33,7 @@ impl Item {
 
 impl Binder<'_> {
     pub(super) fn items(&mut self, select: &syntax::Select) -> SqlResult<Vec<Item>> {
-        let mut aliases = Aliases::avoiding_names(self.level.columns.iter().map(|column| &*column.name));
+        let mut aliases = Aliases::excluding_names(self.level.columns.iter().map(|column| &*column.name));
         let mut items = Vec::new();
         for item in &select.items {
             match item {
@@ -41,7 +41,7 @@ impl Binder<'_> {
                     let all = self.star(source.as_ref(), except, *place)?;
                     items.extend(self.with_key_first(all, &select.partition_by)?);
                 }
-                SelectItem::Fields(base) => items.extend(fields(self.expression(base)?, base.place)?),
+                SelectItem::Fields(base) => items.extend(expand_struct_fields(self.expression(base)?, base.place)?),
                 SelectItem::Single { expression, alias } => {
                     let value = self.expression(expression)?;
                     items.push(match alias {
@@ -49,15 +49,15 @@ impl Binder<'_> {
                             self.level.aliases.push((alias.name.clone(), value.clone()));
                             Item::new(value, alias.name.clone(), expression.place)
                         }
-                        None => self.without_alias(expression, value, &mut aliases),
+                        None => self.unaliased_item(expression, value, &mut aliases),
                     });
                 }
             }
             if items.len() > MAX_COLUMNS {
-                return refuse(select.place, format!("A query can select at most {MAX_COLUMNS} columns. Name those that you need."));
+                return reject_at(select.place, format!("A query can select at most {MAX_COLUMNS} columns. Name those that you need."));
             }
         }
-        if items.is_empty() { refuse(select.place, "The query selects no column.") } else { Ok(items) }
+        if items.is_empty() { reject_at(select.place, "The query selects no column.") } else { Ok(items) }
     }
 
     fn is_join(&self) -> bool {
@@ -65,7 +65,7 @@ impl Binder<'_> {
         sources.next().is_some_and(|first| sources.any(|other| other != first))
     }
 
-    fn without_alias(&self, expression: &syntax::Expr, value: Expr, aliases: &mut Aliases) -> Item {
+    fn unaliased_item(&self, expression: &syntax::Expr, value: Expr, aliases: &mut Aliases) -> Item {
         let (place, columns) = (expression.place, &self.level.columns);
         let last = match &expression.kind {
             ExprKind::Path(path) => path.last(),
@@ -73,14 +73,14 @@ impl Binder<'_> {
             _ => None,
         };
         let is_named =
-            |column: &&ScopeColumn| Some(column.id) == value.as_column() && last.is_some_and(|last| is_alike(&last.name, &column.name));
+            |column: &&ScopeColumn| Some(column.id) == value.as_column() && last.is_some_and(|last| equals_ignoring_case(&last.name, &column.name));
         if let Some(column) = columns.iter().find(is_named) {
             let is_shared = is_pseudo_column(&column.name) || columns.iter().filter(|other| other.name == column.name).count() > 1;
             let source = column.source.as_ref().filter(|_| is_shared && self.is_join());
-            let heading = source.map_or_else(|| column.name.clone(), |source| joined(source, &column.name));
+            let heading = source.map_or_else(|| column.name.clone(), |source| join_column_name(source, &column.name));
             return Item { heading, ..Item::new(value, column.name.clone(), place) };
         }
-        let heading = aliases.of_field(last.map(|last| &*last.name));
+        let heading = aliases.alias_for_field(last.map(|last| &*last.name));
         let name = last.map_or_else(|| heading.clone(), |last| last.name.clone());
         let function = if let ExprKind::Call(call) = &expression.kind { Some(call.name.name.clone()) } else { None };
         Item { value, name, heading, function, place }
@@ -90,25 +90,25 @@ impl Binder<'_> {
         self.has_star = true;
         let is_outermost = self.outer.len() == 1;
         let mut columns: Vec<&ScopeColumn> = match source {
-            Some(source) => of_source(&self.level.columns, &source.name),
+            Some(source) => source_columns(&self.level.columns, &source.name),
             None => {
                 self.level.columns.iter().filter(|it| it.reach == Visibility::Plain || it.reach == Visibility::Synthetic && is_outermost).collect()
             }
         };
         if let Some(name) = source.filter(|_| columns.is_empty()) {
-            return fields(self.path(std::slice::from_ref(name))?, place);
+            return expand_struct_fields(self.path(std::slice::from_ref(name))?, place);
         }
         columns.retain(|column| column.role != Role::Pseudo);
         for name in except {
-            if !columns.iter().any(|column| is_alike(&column.name, &name.name)) {
+            if !columns.iter().any(|column| equals_ignoring_case(&column.name, &name.name)) {
                 self.lacks_name.set(true);
-                return refuse(name.place, format!("There is no column {} to exclude.", name.name));
+                return reject_at(name.place, format!("There is no column {} to exclude.", name.name));
             }
-            columns.retain(|column| !is_alike(&column.name, &name.name));
+            columns.retain(|column| !equals_ignoring_case(&column.name, &name.name));
         }
         let is_join = self.is_join();
         let item = |column: &ScopeColumn| {
-            let heading = column.source.as_ref().filter(|_| is_join).map_or_else(|| column.name.clone(), |it| joined(it, &column.name));
+            let heading = column.source.as_ref().filter(|_| is_join).map_or_else(|| column.name.clone(), |it| join_column_name(it, &column.name));
             Item { heading, ..Item::new(self.column(column.id), column.name.clone(), place) }
         };
         Ok(columns.into_iter().map(item).collect())
@@ -119,12 +119,12 @@ impl Binder<'_> {
         if key.is_empty() {
             return Ok(all);
         }
-        let mut aliases = Aliases::avoiding_names(all.iter().map(|item| &*item.heading));
+        let mut aliases = Aliases::excluding_names(all.iter().map(|item| &*item.heading));
         let mut first = Vec::new();
         for expression in key.iter().filter(|key| !matches!(&key.kind, ExprKind::Literal(value) if value.is_null())) {
             let value = self.scalar(expression, "PARTITION BY")?;
             let known = all.iter().position(|item| item.value == value);
-            first.push(known.map_or_else(|| self.without_alias(expression, value, &mut aliases), |position| all.remove(position)));
+            first.push(known.map_or_else(|| self.unaliased_item(expression, value, &mut aliases), |position| all.remove(position)));
         }
         let is_old_key = |item: &Item| self.level.columns.iter().any(|it| it.role == Role::Key && Some(it.id) == item.value.as_column());
         if !self.is_join() {
@@ -135,7 +135,7 @@ impl Binder<'_> {
     }
 }
 
-fn fields(base: Expr, place: Span) -> SqlResult<Vec<Item>> {
-    let Type::Struct(fields) = &base.ty else { return refuse(place, format!("Only a STRUCT can be expanded with *, but this is {}.", base.ty)) };
-    fields.iter().map(|(name, _)| Ok(Item::new(at(place, field(base.clone(), name))?, name.clone(), place))).collect()
+fn expand_struct_fields(base: Expr, place: Span) -> SqlResult<Vec<Item>> {
+    let Type::Struct(fields) = &base.ty else { return reject_at(place, format!("Only a STRUCT can be expanded with *, but this is {}.", base.ty)) };
+    fields.iter().map(|(name, _)| Ok(Item::new(with_span(place, field(base.clone(), name))?, name.clone(), place))).collect()
 }

@@ -7,8 +7,8 @@ use ottla_sql_language::{Span, SqlResult, Value, is_window_bound};
 
 use super::relations::Source;
 use super::rows::Rows;
-use super::scope::{Visibility, ScopeColumn, unqualified};
-use super::{Binder, at, refuse};
+use super::scope::{Visibility, ScopeColumn, resolve_unqualified};
+use super::{Binder, with_span, reject_at};
 use crate::expression::{Expr, Kind};
 use crate::functions::call;
 use crate::operators::{compare, unify};
@@ -25,15 +25,15 @@ impl Binder<'_> {
         }
         let mut right = self.relation(&join.right)?;
         if let Some(twice) = right.columns.iter().filter_map(|column| column.source.as_ref()).find(|name| has_source(&left, name)) {
-            return refuse(join.place, format!("Two tables are called {twice}. Give each its own alias."));
+            return reject_at(join.place, format!("Two tables are called {twice}. Give each its own alias."));
         }
         let (mut conditions, mut merged) = (Vec::new(), Vec::new());
         for name in shared_names(&join.condition, &left, &right, join.place) {
             let sides = [self.merge(&mut left, &name)?, self.merge(&mut right, &name)?];
-            conditions.push(at(name.place, compare(ComparisonOperator::Equal, sides[0].clone(), sides[1].clone()))?);
+            conditions.push(with_span(name.place, compare(ComparisonOperator::Equal, sides[0].clone(), sides[1].clone()))?);
             merged.push((name, sides));
         }
-        let windows = if is_ksql_join(join) { self.same_windows(&left, &right)? } else { Vec::new() };
+        let windows = if is_ksql_join(join) { self.same_window_conditions(&left, &right)? } else { Vec::new() };
         let mut columns = [left.columns, right.columns].concat();
         if let JoinCondition::On(condition) = &join.condition {
             conditions.push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
@@ -41,7 +41,7 @@ impl Binder<'_> {
             conditions.extend(windows.into_iter().filter(|_| !is_of_bounds));
         }
         if let Some(within) = join.within {
-            conditions.extend(at(join.place, within_bounds(within, join.kind, &left.rows, &right.rows))?);
+            conditions.extend(with_span(join.place, within_bounds(within, join.kind, &left.rows, &right.rows))?);
         }
         let mut rows = self.joined(join.kind, left.rows, right.rows, conditions)?;
         let mut first = Vec::from_iter(self.synthetic_key(join, &columns, &mut rows));
@@ -49,7 +49,7 @@ impl Binder<'_> {
             let value = match join.kind {
                 JoinKind::Inner | JoinKind::Left => left,
                 JoinKind::Right => right,
-                JoinKind::Full => at(name.place, either(left, right))?,
+                JoinKind::Full => with_span(name.place, coalesce_pair(left, right))?,
             };
             first.push(ScopeColumn::new(None, name.name, self.column_for(&mut rows, value), Role::Value));
         }
@@ -58,7 +58,7 @@ impl Binder<'_> {
     }
 
     /// In ksqlDB a window is part of its key, so two keys match only in the same window.
-    fn same_windows(&self, left: &Source, right: &Source) -> SqlResult<Vec<Expr>> {
+    fn same_window_conditions(&self, left: &Source, right: &Source) -> SqlResult<Vec<Expr>> {
         let bounds = right.columns.iter().filter(|column| column.role == Role::Key && is_window_bound(&column.name));
         let pairs = bounds.filter_map(|own| Some((left.columns.iter().find(|it| it.role == Role::Key && it.name == own.name)?, own)));
         pairs.map(|(left, right)| compare(ComparisonOperator::Equal, self.column(left.id), self.column(right.id))).collect()
@@ -88,7 +88,7 @@ impl Binder<'_> {
             JoinCondition::On(condition) if join.kind == JoinKind::Inner => Some(condition),
             _ => {
                 let advice = "For another join, put the function into a subquery.";
-                return refuse(join.place, format!("A function takes CROSS JOIN, JOIN … ON, or LEFT JOIN … ON TRUE. {advice}"));
+                return reject_at(join.place, format!("A function takes CROSS JOIN, JOIN … ON, or LEFT JOIN … ON TRUE. {advice}"));
             }
         };
         let mut source = self.unnest(left, &join.right, join.kind == JoinKind::Left)?;
@@ -101,9 +101,9 @@ impl Binder<'_> {
 
     /// Returns one side's USING column, and hides it from unqualified references.
     fn merge(&self, side: &mut Source, name: &Identifier) -> SqlResult<Expr> {
-        let Some((id, own)) = unqualified(&side.columns, name)?.map(|column| (column.id, column.name.clone())) else {
+        let Some((id, own)) = resolve_unqualified(&side.columns, name)?.map(|column| (column.id, column.name.clone())) else {
             self.lacks_name.set(true);
-            return refuse(name.place, format!("USING needs a column {} on both sides.", name.name));
+            return reject_at(name.place, format!("USING needs a column {} on both sides.", name.name));
         };
         side.columns.iter_mut().filter(|column| column.id == id && column.name == own).for_each(|column| column.reach = Visibility::Merged);
         Ok(self.column(id))
@@ -120,8 +120,8 @@ impl Binder<'_> {
         if !matches!(join.right, syntax::Relation::Named { .. }) || join.kind != JoinKind::Full && (is_column(left) || is_column(right)) {
             return None;
         }
-        let key = self.within(columns, |binder| either(binder.expression(left)?, binder.expression(right)?)).ok()?;
-        let name = Aliases::avoiding_names(columns.iter().map(|column| &*column.name)).with_stem(SYNTHETIC_KEY);
+        let key = self.within(columns, |binder| coalesce_pair(binder.expression(left)?, binder.expression(right)?)).ok()?;
+        let name = Aliases::excluding_names(columns.iter().map(|column| &*column.name)).unique_alias(SYNTHETIC_KEY);
         let is_of_tables = key.is_pure() && key.arguments.iter().all(|side| !side.columns().is_empty());
         is_of_tables.then(|| ScopeColumn { reach: Visibility::Synthetic, ..ScopeColumn::new(None, name, self.column_for(rows, key), Role::Key) })
     }
@@ -144,7 +144,7 @@ fn has_source(source: &Source, name: &str) -> bool {
     source.columns.iter().any(|column| column.source.as_deref() == Some(name))
 }
 
-fn either(left: Expr, right: Expr) -> SqlResult<Expr> {
+fn coalesce_pair(left: Expr, right: Expr) -> SqlResult<Expr> {
     let (ty, sides) = unify(vec![left, right])?;
     Ok(Expr::new(Kind::Coalesce, ty, sides))
 }
@@ -164,12 +164,12 @@ fn shared_names(condition: &JoinCondition, left: &Source, right: &Source, place:
 /// Builds the time bounds of WITHIN. As in ksqlDB, a RIGHT JOIN measures from the right row.
 fn within_bounds(within: Within, kind: JoinKind, left: &Rows, right: &Rows) -> SqlResult<[Expr; 2]> {
     let (Some(left), Some(right)) = (left.time.clone(), right.time.clone()) else {
-        return refuse(Span::default(), "WITHIN needs a stream on both sides. Compare their times after ON instead.");
+        return reject_at(Span::default(), "WITHIN needs a stream on both sides. Compare their times after ON instead.");
     };
     let (origin, other) = if kind == JoinKind::Right { (right, left) } else { (left, right) };
     let shifted = |ms: i64| {
         let arguments = vec![origin.clone(), Expr::constant(ms, Type::BigInt)];
-        Expr::strict("WITHIN", Type::BigInt, arguments, |values| {
+        Expr::strict_call("WITHIN", Type::BigInt, arguments, |values| {
             Ok(values[0].as_i64().zip(values[1].as_i64()).map(|(time, ms)| time.saturating_add(ms)).into())
         })
     };

@@ -3,8 +3,8 @@
 use ottla_sql_language::standard::{self as syntax, Call, ExprKind};
 use ottla_sql_language::{Span, SqlResult};
 
-use super::pending::refuse_clauses_of_aggregates;
-use super::{Binder, at, refuse};
+use super::pending::reject_aggregate_clauses;
+use super::{Binder, with_span, reject_at};
 use crate::expression::{Expr, Iteration, Kind};
 use crate::functions::call;
 use crate::operators::{coerce, field, structure, unify};
@@ -17,7 +17,7 @@ impl Binder<'_> {
         let Some((collection, rest)) = text.arguments.split_first().filter(|_| matches!(name, "TRANSFORM" | "FILTER" | "REDUCE")) else {
             return Ok(None);
         };
-        refuse_clauses_of_aggregates(text, place)?;
+        reject_aggregate_clauses(text, place)?;
         let mut array = self.expression(collection)?;
         let is_map = matches!(array.ty, Type::Map(..));
         if is_map {
@@ -26,7 +26,7 @@ impl Binder<'_> {
         let item = match &array.ty {
             Type::Array(item) => self.new_column((**item).clone()),
             Type::Null => self.new_column(Type::Null),
-            other => return refuse(collection.place, format!("{name} needs an ARRAY or a MAP, but this is {other}.")),
+            other => return reject_at(collection.place, format!("{name} needs an ARRAY or a MAP, but this is {other}.")),
         };
         let seen =
             if is_map { vec![field(self.column(item), "KEY")?, field(self.column(item), "VALUE")?] } else { vec![self.column(item)] };
@@ -39,7 +39,7 @@ impl Binder<'_> {
                 transformed(array, structure(entry)?)
             }
             ("FILTER", [lambda]) => {
-                let body = at(lambda.place, coerce(self.lambda(lambda, &seen)?, &Type::Boolean))?;
+                let body = with_span(lambda.place, coerce(self.lambda(lambda, &seen)?, &Type::Boolean))?;
                 Expr::new(Kind::Lambda(Iteration::Filter { item }), array.ty.clone(), vec![array, body])
             }
             ("REDUCE", [start, lambda]) => {
@@ -47,12 +47,12 @@ impl Binder<'_> {
                 let start = self.expression(start)?;
                 let narrow = self.new_column(start.ty.clone());
                 let trial = self.lambda(lambda, &[&[self.column(narrow)], &seen[..]].concat())?;
-                let (ty, mut both) = at(lambda.place, unify(vec![start, trial]))?;
+                let (ty, mut both) = with_span(lambda.place, unify(vec![start, trial]))?;
                 let state = self.new_column(ty.clone());
-                let body = at(lambda.place, coerce(self.lambda(lambda, &[&[self.column(state)], &seen[..]].concat())?, &ty))?;
+                let body = with_span(lambda.place, coerce(self.lambda(lambda, &[&[self.column(state)], &seen[..]].concat())?, &ty))?;
                 return Ok(Some(Expr::new(Kind::Lambda(Iteration::Reduce { item, state }), ty, vec![array, both.remove(0), body])));
             }
-            _ => return refuse(place, format!("Invalid arguments for {name}. Run DESCRIBE FUNCTION {name}; to list its signatures.")),
+            _ => return reject_at(place, format!("Invalid arguments for {name}. Run DESCRIBE FUNCTION {name}; to list its signatures.")),
         };
         if is_map { call("MAP_FROM_ENTRIES", vec![result], &self.context).map(Some) } else { Ok(Some(result)) }
     }
@@ -68,7 +68,7 @@ impl Binder<'_> {
             }
             _ => {
                 let names = ["x", "(x, y)", "(x, y, z)"][values.len() - 1];
-                refuse(lambda.place, format!("Expected a lambda of the form {names} => … here."))
+                reject_at(lambda.place, format!("Expected a lambda of the form {names} => … here."))
             }
         }
     }

@@ -31,7 +31,7 @@ use self::scope::SelectScope;
 use self::with::CommonTable;
 use crate::expression::{ColumnId, Expr};
 use crate::functions::{self, Context};
-use crate::operators::presented;
+use crate::operators::to_display_expr;
 use crate::plan::{Columns, Op, Plan, QueryPlan, Subquery};
 use crate::error::PlanError;
 use crate::tables::Table;
@@ -40,7 +40,7 @@ use crate::types::Type;
 /// The maximum number of table references. It bounds the recursion over plans.
 const MAX_RELATIONS: usize = 500;
 
-pub(crate) struct Bound {
+pub(crate) struct BoundQuery {
     pub(crate) program: QueryPlan,
     pub(crate) schema: LogicalSchema,
     pub(crate) has_star: bool,
@@ -86,7 +86,7 @@ struct Binder<'a> {
     has_star: bool,
 }
 
-pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Result<Bound, PlanError> {
+pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Result<BoundQuery, PlanError> {
     let mut binder = Binder {
         tables,
         context: Context { settings, now_ms: jiff::Timestamp::now().as_millisecond() },
@@ -105,12 +105,12 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Resu
         has_star: false,
     };
     let Relation { rows, outputs } = binder.query(query).map_err(|error| PlanError { error, lacks_name: binder.lacks_name.get() })?;
-    let shown: Vec<Expr> = outputs.iter().map(|output| presented(binder.column(output.id))).collect();
-    let names = headings::distinct(outputs.iter().map(|output| output.heading.clone()).collect());
+    let shown: Vec<Expr> = outputs.iter().map(|output| to_display_expr(binder.column(output.id))).collect();
+    let names = headings::deduplicate_names(outputs.iter().map(|output| output.heading.clone()).collect());
     let schema = names.into_iter().zip(&shown).map(|(name, value)| Column::value(name, value.ty.to_sql())).collect();
     let outputs = outputs.iter().map(|output| output.id).collect();
     let Binder { types, subqueries, shared, has_star, .. } = binder;
-    Ok(Bound {
+    Ok(BoundQuery {
         program: QueryPlan { root: rows.plan, outputs, shown, order: rows.order, subqueries, shared, types, needed: Columns::new() },
         schema,
         has_star,
@@ -119,15 +119,15 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Resu
 
 /// Returns the names of the functions that the binder resolves itself.
 pub(crate) fn own_function_names() -> Vec<&'static str> {
-    pending::POSITIONAL.into_iter().chain(["GROUPING", "UNNEST"]).collect()
+    pending::POSITIONAL_FUNCTIONS.into_iter().chain(["GROUPING", "UNNEST"]).collect()
 }
 
-fn refuse<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
+fn reject_at<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(message).at(place))
 }
 
 /// Attaches `place` to an error that has no span yet.
-fn at<T>(place: Span, result: SqlResult<T>) -> SqlResult<T> {
+fn with_span<T>(place: Span, result: SqlResult<T>) -> SqlResult<T> {
     result.map_err(|error| error.at(place))
 }
 
@@ -155,18 +155,18 @@ impl Binder<'_> {
 
     fn body(&mut self, body: &Body, order_by: &[OrderItem]) -> SqlResult<Relation> {
         let relation = match body {
-            Body::Select(select) => return self.in_level(|binder| binder.select(select, order_by)),
-            Body::Values(rows) => self.in_level(|binder| binder.values(rows))?,
+            Body::Select(select) => return self.with_nested_scope(|binder| binder.select(select, order_by)),
+            Body::Values(rows) => self.with_nested_scope(|binder| binder.values(rows))?,
             Body::Nested(query) => self.query(query)?,
             Body::Set { operator, is_all, left, right, place } => {
                 let sides = [self.body(left, &[])?, self.body(right, &[])?];
-                at(*place, self.set(*operator, *is_all, sides))?
+                with_span(*place, self.set(*operator, *is_all, sides))?
             }
         };
-        if order_by.is_empty() { Ok(relation) } else { self.in_level(|binder| binder.sorted(relation, order_by)) }
+        if order_by.is_empty() { Ok(relation) } else { self.with_nested_scope(|binder| binder.sorted(relation, order_by)) }
     }
 
-    fn in_level<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+    fn with_nested_scope<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         self.outer.push(std::mem::take(&mut self.level));
         let bound = bind(self);
         self.level = self.outer.pop().unwrap_or_default();

@@ -4,48 +4,48 @@ use bigdecimal::ToPrimitive;
 use ottla_sql_language::standard::{self as syntax, Call, Frame, FrameBound, FrameUnit, Over};
 use ottla_sql_language::{Span, SqlResult, Value};
 
-use super::pending::{POSITIONAL, PendingWindow, Sorting, Stage, only_if, only_where, refuse_clauses_of_aggregates};
-use super::rows::{Rows, then};
-use super::{Binder, refuse};
+use super::pending::{POSITIONAL_FUNCTIONS, PendingWindow, SortExpr, Stage, guard_with_filter, null_unless, reject_aggregate_clauses};
+use super::rows::{Rows, append_tiebreakers};
+use super::{Binder, reject_at};
 use crate::aggregates::is_aggregate;
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::function::Failure;
-use crate::operators::{cast, coerce, sign, sort_key, unify};
+use crate::operators::{cast, coerce, unary_sign, sort_key, unify};
 use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
 use crate::types::Type;
 
 impl Binder<'_> {
     pub(super) fn window_call(&mut self, call: &Call, over: &Over, place: Span) -> SqlResult<Expr> {
         let name = &*call.name.name;
-        let (function, ty, arguments, filter) = if let Some(own) = POSITIONAL.iter().find(|known| known.eq_ignore_ascii_case(name)) {
-            refuse_clauses_of_aggregates(call, place)?;
+        let (function, ty, arguments, filter) = if let Some(own) = POSITIONAL_FUNCTIONS.iter().find(|known| known.eq_ignore_ascii_case(name)) {
+            reject_aggregate_clauses(call, place)?;
             let arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<_>>()?;
-            let (ty, arguments) = positional(name, arguments, place)?;
-            let (own, arguments) = with_any_offset(own, arguments)?;
+            let (ty, arguments) = bind_positional(name, arguments, place)?;
+            let (own, arguments) = allow_negative_offset(own, arguments)?;
             (WindowFunction::Positional(own), ty, arguments, None)
         } else if is_aggregate(name) {
             let pending = self.pending(call, Stage::Window, place)?;
             if pending.is_distinct || !pending.order.is_empty() {
-                return refuse(place, "With OVER, an aggregate takes no DISTINCT or ORDER BY of its own. Use GROUP BY in a subquery.");
+                return reject_at(place, "With OVER, an aggregate takes no DISTINCT or ORDER BY of its own. Use GROUP BY in a subquery.");
             }
             let ty = pending.aggregate.ty.clone();
             (WindowFunction::Aggregate(pending.aggregate), ty, pending.arguments, pending.filter)
         } else {
-            return refuse(place, format!("{name} is neither an aggregate nor a window function, so it takes no OVER."));
+            return reject_at(place, format!("{name} is neither an aggregate nor a window function, so it takes no OVER."));
         };
         let partition = over.partition_by.iter().map(|key| self.expression(key)).collect::<SqlResult<_>>()?;
-        let mut order = self.sortings(&over.order_by)?;
+        let mut order = self.bind_sort_keys(&over.order_by)?;
         let frame = over.frame.as_ref().map(|frame| self.frame(frame, over, &mut order, place)).transpose()?;
         let mut window = PendingWindow { id: self.new_column(ty), function, arguments, filter, partition, order, frame };
-        window.inputs().try_for_each(|value| self.level.calls.refuse_from(Stage::Window, value, "a window", place))?;
-        let known = self.level.calls.windows.iter().find(|known| known.is_like(&window)).map(|known| known.id);
+        window.inputs().try_for_each(|value| self.level.calls.reject_from_stage(Stage::Window, value, "a window", place))?;
+        let known = self.level.calls.windows.iter().find(|known| known.is_same_call(&window)).map(|known| known.id);
         let id = known.unwrap_or(window.id);
         self.level.calls.windows.extend(known.is_none().then_some(window));
         Ok(self.column(id))
     }
 
     /// Binds a window frame. RANGE offsets use the SQLite unit of the (converted) sort key.
-    fn frame(&mut self, frame: &Frame, over: &Over, order: &mut [Sorting], place: Span) -> SqlResult<WindowFrame> {
+    fn frame(&mut self, frame: &Frame, over: &Over, order: &mut [SortExpr], place: Span) -> SqlResult<WindowFrame> {
         let rank = |bound: &FrameBound<syntax::Expr>| match bound {
             FrameBound::UnboundedPreceding => 0,
             FrameBound::Preceding(_) => 1,
@@ -54,7 +54,7 @@ impl Binder<'_> {
             FrameBound::UnboundedFollowing => 4,
         };
         if rank(&frame.start) > rank(&frame.end) || rank(&frame.start) == 4 || rank(&frame.end) == 0 {
-            return refuse(place, "The frame of the window ends before it starts.");
+            return reject_at(place, "The frame of the window ends before it starts.");
         }
         let typed_key = order.first().map(|key| key.value.clone());
         let mut offset = |text: &syntax::Expr| {
@@ -65,14 +65,14 @@ impl Binder<'_> {
                     if value.ty == Type::Interval {
                         key.value = self.as_timestamp(&over.order_by[0].expression, key.value.clone())?;
                     }
-                    distance(&mut key.value, value)?
+                    range_offset_sql(&mut key.value, value)?
                 }
-                (FrameUnit::Range, _) => return refuse(text.place, "RANGE with an offset needs one expression after ORDER BY."),
+                (FrameUnit::Range, _) => return reject_at(text.place, "RANGE with an offset needs one expression after ORDER BY."),
                 _ => value.as_constant().and_then(Value::as_i64).map(|count| count.to_string()),
             };
             let rule =
                 "a constant that is not negative. ROWS takes an integer, and RANGE a number or an INTERVAL without months, to fit ORDER BY";
-            number.filter(|number| !number.starts_with('-')).map_or_else(|| refuse(text.place, format!("An offset must be {rule}.")), Ok)
+            number.filter(|number| !number.starts_with('-')).map_or_else(|| reject_at(text.place, format!("An offset must be {rule}.")), Ok)
         };
         let mut bound = |bound: &FrameBound<syntax::Expr>| -> SqlResult<FrameBound<String>> {
             Ok(match bound {
@@ -89,7 +89,7 @@ impl Binder<'_> {
     pub(super) fn add_windows(&mut self, rows: &mut Rows, mut windows: Vec<PendingWindow>) {
         let mut inputs = Vec::new();
         for window in &mut windows {
-            window.arguments = window.arguments.iter().map(|value| only_if(window.filter.as_ref(), value)).collect();
+            window.arguments = window.arguments.iter().map(|value| guard_with_filter(window.filter.as_ref(), value)).collect();
             window.order.iter_mut().map(|key| &mut key.value).chain(&mut window.partition).for_each(|key| *key = sort_key(key.clone()));
             inputs.extend(window.inputs().map(|value| value.clone()));
         }
@@ -100,7 +100,7 @@ impl Binder<'_> {
             let filter = filter.and_then(|_| columns.next());
             let partition = columns.by_ref().take(partition.len()).collect();
             let key =
-                |(key, column): (Sorting, ColumnId)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first };
+                |(key, column): (SortExpr, ColumnId)| SortKey { column, is_descending: key.is_descending, nulls_first: key.nulls_first };
             let order = order.into_iter().zip(columns.by_ref()).map(key).collect();
             let mut call = WindowCall { function, arguments, filter, partition, order, frame };
             break_ties(&mut call, &rows.order);
@@ -127,7 +127,7 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
     let ranks = matches!(call.function, WindowFunction::Positional("rank" | "dense_rank" | "percent_rank" | "cume_dist"));
     let steps = matches!(call.function, WindowFunction::Positional("row_number" | "ntile" | "lag" | "lead"));
     if steps || !ranks && (counts_rows || sees_all) {
-        call.order = then(std::mem::take(&mut call.order), arrival);
+        call.order = append_tiebreakers(std::mem::take(&mut call.order), arrival);
     }
     if ranks || steps {
         call.frame = None;
@@ -135,7 +135,7 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
 }
 
 /// Returns the offset of RANGE as SQLite subtracts it from the key.
-fn distance(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
+fn range_offset_sql(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
     let Some(constant) = offset.as_constant().cloned() else { return Ok(None) };
     Ok(match (&key.ty, constant) {
         (Type::Date | Type::TimeText | Type::Timestamp, Value::Struct(parts)) if parts[0].as_i64() == Some(0) => {
@@ -144,8 +144,8 @@ fn distance(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
         }
         (Type::Integer | Type::BigInt | Type::Null, number) => number.as_i64().map(|number| number.to_string()),
         (&Type::Decimal { scale, .. }, _) => {
-            let units = in_units(coerce(offset, &key.ty)?, scale);
-            *key = in_units(key.clone(), scale);
+            let units = to_unscaled_integer(coerce(offset, &key.ty)?, scale);
+            *key = to_unscaled_integer(key.clone(), scale);
             units.as_constant().and_then(Value::as_i64).map(|number| number.to_string())
         }
         (Type::Double, _) => match coerce(offset, &Type::Double)?.as_constant() {
@@ -157,8 +157,8 @@ fn distance(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
 }
 
 /// Converts a decimal to its unscaled integer, because SQLite cannot subtract decimals.
-fn in_units(decimal: Expr, scale: u32) -> Expr {
-    Expr::strict(&format!("UNITS {scale}"), Type::BigInt, vec![decimal], move |values| {
+fn to_unscaled_integer(decimal: Expr, scale: u32) -> Expr {
+    Expr::strict_call(&format!("UNITS {scale}"), Type::BigInt, vec![decimal], move |values| {
         let Value::Decimal(number) = &values[0] else { return Ok(Value::Null) };
         let units =
             (number.with_scale(scale.into()) == **number).then(|| number.with_scale(scale.into()).into_bigint_and_scale().0.to_i64());
@@ -169,22 +169,22 @@ fn in_units(decimal: Expr, scale: u32) -> Expr {
 
 /// SQLite's `lag` misses the rows that a negative offset names, but its `lead` sees the whole
 /// partition. Both would give the default for an offset that is NULL.
-fn with_any_offset(name: &'static str, mut arguments: Vec<Expr>) -> SqlResult<(&'static str, Vec<Expr>)> {
+fn allow_negative_offset(name: &'static str, mut arguments: Vec<Expr>) -> SqlResult<(&'static str, Vec<Expr>)> {
     let is_plain = |offset: &Expr| offset.as_constant().and_then(Value::as_i64).is_some_and(|count| count >= 0);
     if !matches!(name, "lag" | "lead") || arguments.get(1).is_none_or(is_plain) {
         return Ok((name, arguments));
     }
     if let [_, offset, default] = &mut arguments[..] {
-        *default = only_where(Expr::test(Kind::IsNull, vec![offset.clone()]).negated(), default);
+        *default = null_unless(Expr::predicate(Kind::IsNull, vec![offset.clone()]).negated(), default);
     }
     if name == "lag" {
-        arguments[1] = sign(true, arguments[1].clone())?;
+        arguments[1] = unary_sign(true, arguments[1].clone())?;
     }
     Ok(("lead", arguments))
 }
 
 /// Returns the type of the result, and the arguments as SQLite needs them.
-fn positional(name: &str, mut arguments: Vec<Expr>, place: Span) -> SqlResult<(Type, Vec<Expr>)> {
+fn bind_positional(name: &str, mut arguments: Vec<Expr>, place: Span) -> SqlResult<(Type, Vec<Expr>)> {
     let is_count = |value: &Expr| value.as_constant().and_then(Value::as_i64).is_some_and(|count| count > 0);
     let is_offset = |value: &Expr| value.ty.is_integer();
     let ty = match (name, &arguments[..]) {
@@ -208,7 +208,7 @@ fn positional(name: &str, mut arguments: Vec<Expr>, place: Span) -> SqlResult<(T
                 "LAG" | "LEAD" => "a value, and optionally an integer and a default",
                 _ => "no argument",
             };
-            return refuse(place, format!("{name} takes {takes}."));
+            return reject_at(place, format!("{name} takes {takes}."));
         }
     };
     Ok((ty, arguments))

@@ -3,17 +3,17 @@
 use ottla_sql_language::standard::{Call, OrderItem};
 use ottla_sql_language::{Span, SqlResult, Value};
 
-use super::refuse;
+use super::reject_at;
 use crate::aggregates::Aggregate;
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::plan::{WindowFrame, WindowFunction};
 
 /// The window functions that are not aggregates, as SQLite names them.
-pub(super) const POSITIONAL: [&str; 11] =
+pub(super) const POSITIONAL_FUNCTIONS: [&str; 11] =
     ["cume_dist", "dense_rank", "first_value", "lag", "last_value", "lead", "nth_value", "ntile", "percent_rank", "rank", "row_number"];
 
 #[derive(Default)]
-pub(super) struct Calls {
+pub(super) struct PendingCalls {
     pub(super) aggregates: Vec<(ColumnId, PendingAggregate)>,
     pub(super) groupings: Vec<PendingGrouping>,
     pub(super) windows: Vec<PendingWindow>,
@@ -27,7 +27,7 @@ pub(super) struct PendingAggregate {
     pub(super) arguments: Vec<Expr>,
     pub(super) is_distinct: bool,
     pub(super) filter: Option<Expr>,
-    pub(super) order: Vec<Sorting>,
+    pub(super) order: Vec<SortExpr>,
 }
 
 pub(super) struct PendingGrouping {
@@ -42,7 +42,7 @@ pub(super) struct PendingWindow {
     pub(super) arguments: Vec<Expr>,
     pub(super) filter: Option<Expr>,
     pub(super) partition: Vec<Expr>,
-    pub(super) order: Vec<Sorting>,
+    pub(super) order: Vec<SortExpr>,
     pub(super) frame: Option<WindowFrame>,
 }
 
@@ -52,14 +52,14 @@ impl PendingWindow {
         self.arguments.iter_mut().chain(&mut self.filter).chain(&mut self.partition).chain(order)
     }
 
-    pub(super) fn is_like(&self, other: &PendingWindow) -> bool {
+    pub(super) fn is_same_call(&self, other: &PendingWindow) -> bool {
         (&self.function, &self.arguments, &self.filter) == (&other.function, &other.arguments, &other.filter)
             && (&self.partition, &self.order, &self.frame) == (&other.partition, &other.order, &other.frame)
     }
 }
 
 #[derive(Clone, PartialEq)]
-pub(super) struct Sorting {
+pub(super) struct SortExpr {
     pub(super) value: Expr,
     pub(super) is_descending: bool,
     pub(super) nulls_first: bool,
@@ -67,10 +67,10 @@ pub(super) struct Sorting {
     pub(super) item: Option<usize>,
 }
 
-impl Sorting {
+impl SortExpr {
     /// As in PostgreSQL, NULL is above all values.
-    pub(super) fn of(item: &OrderItem, value: Expr) -> Sorting {
-        Sorting { value, is_descending: item.is_descending, nulls_first: item.nulls_first.unwrap_or(item.is_descending), item: None }
+    pub(super) fn from_order_item(item: &OrderItem, value: Expr) -> SortExpr {
+        SortExpr { value, is_descending: item.is_descending, nulls_first: item.nulls_first.unwrap_or(item.is_descending), item: None }
     }
 }
 
@@ -82,7 +82,7 @@ pub(super) enum Stage {
     Table,
 }
 
-impl Calls {
+impl PendingCalls {
     fn stages_in(&self, value: &Expr) -> impl Iterator<Item = Stage> {
         value.columns().into_iter().filter_map(|id| match () {
             () if self.aggregates.iter().any(|(own, _)| *own == id) => Some(Stage::Aggregate),
@@ -96,12 +96,12 @@ impl Calls {
         !self.aggregates.is_empty() || !self.groupings.is_empty()
     }
 
-    pub(super) fn first_in(&self, value: &Expr) -> Option<Stage> {
+    pub(super) fn earliest_stage(&self, value: &Expr) -> Option<Stage> {
         self.stages_in(value).min()
     }
 
     /// Refuses an expression that has a call of stage `first`, or of a later one.
-    pub(super) fn refuse_from(&self, first: Stage, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
+    pub(super) fn reject_from_stage(&self, first: Stage, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
         let (what, advice) = match self.stages_in(value).filter(|stage| *stage >= first).min() {
             None => return Ok(()),
             Some(Stage::Aggregate) if clause == "WHERE" => ("An aggregate", "Use HAVING to choose groups."),
@@ -110,32 +110,32 @@ impl Calls {
             Some(Stage::Window) => ("A window function", "Select it in a subquery."),
             Some(Stage::Table) => ("A table function", "Join it instead: FROM topic, UNNEST(array) AS item."),
         };
-        refuse(place, format!("{what} is not allowed in {clause}. {advice}"))
+        reject_at(place, format!("{what} is not allowed in {clause}. {advice}"))
     }
 
-    pub(super) fn refuse_in(&self, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
-        self.refuse_from(Stage::Aggregate, value, clause, place)
+    pub(super) fn reject_calls_in(&self, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
+        self.reject_from_stage(Stage::Aggregate, value, clause, place)
     }
 
-    pub(super) fn refuse_later_in(&self, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
-        self.refuse_from(if clause == "HAVING" { Stage::Window } else { Stage::Table }, value, clause, place)
+    pub(super) fn reject_later_stages(&self, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
+        self.reject_from_stage(if clause == "HAVING" { Stage::Window } else { Stage::Table }, value, clause, place)
     }
 }
 
 /// An argument is not computed for the rows that FILTER leaves out, because it may fail for those.
-pub(super) fn only_if(filter: Option<&Expr>, value: &Expr) -> Expr {
+pub(super) fn guard_with_filter(filter: Option<&Expr>, value: &Expr) -> Expr {
     let Some(filter) = filter.filter(|_| !value.arguments.is_empty()) else { return value.clone() };
-    only_where(filter.clone(), value)
+    null_unless(filter.clone(), value)
 }
 
 /// Returns the value where the condition holds, and otherwise NULL.
-pub(super) fn only_where(condition: Expr, value: &Expr) -> Expr {
+pub(super) fn null_unless(condition: Expr, value: &Expr) -> Expr {
     Expr::new(Kind::Case, value.ty.clone(), vec![condition, value.clone(), Expr::constant(Value::Null, value.ty.clone())])
 }
 
-pub(super) fn refuse_clauses_of_aggregates(call: &Call, place: Span) -> SqlResult<()> {
+pub(super) fn reject_aggregate_clauses(call: &Call, place: Span) -> SqlResult<()> {
     if call.is_distinct || call.filter.is_some() || !call.order_by.is_empty() || !call.within_group.is_empty() {
-        return refuse(place, format!("{} is not an aggregate, so it takes no DISTINCT, ORDER BY or FILTER.", call.name.name));
+        return reject_at(place, format!("{} is not an aggregate, so it takes no DISTINCT, ORDER BY or FILTER.", call.name.name));
     }
     Ok(())
 }

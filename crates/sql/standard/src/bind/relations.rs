@@ -5,8 +5,8 @@ use ottla_sql_language::standard::{self as syntax, Alias};
 use ottla_sql_language::{Name, Span, ROWTIME, SqlResult};
 
 use super::rows::Rows;
-use super::scope::{SelectScope, ScopeColumn, matching};
-use super::{Binder, MAX_RELATIONS, Relation, at, headings, refuse};
+use super::scope::{SelectScope, ScopeColumn, find_by_name};
+use super::{Binder, MAX_RELATIONS, Relation, with_span, headings, reject_at};
 use crate::expression::{ColumnId, Expr};
 use crate::functions::table_function;
 use crate::operators::field;
@@ -26,14 +26,14 @@ impl Binder<'_> {
             syntax::Relation::Named { name, alias } => {
                 self.count_relation(name.place)?;
                 let source = match self.common_table(name)? {
-                    Some(relation) => derived(relation),
+                    Some(relation) => to_derived_table(relation),
                     None => self.table(name)?,
                 };
-                named(source, Some(&name.name), alias.as_ref())
+                apply_alias(source, Some(&name.name), alias.as_ref())
             }
             syntax::Relation::Derived { query, alias, place } => {
                 self.count_relation(*place)?;
-                named(derived(self.query(query)?), None, alias.as_ref())
+                apply_alias(to_derived_table(self.query(query)?), None, alias.as_ref())
             }
             syntax::Relation::Function { .. } => self.unnest(Source { rows: Rows::default(), columns: Vec::new() }, relation, false),
             syntax::Relation::Join(join) => self.join(join),
@@ -43,7 +43,7 @@ impl Binder<'_> {
     fn count_relation(&mut self, place: Span) -> SqlResult<()> {
         self.relations += 1;
         if self.relations > MAX_RELATIONS {
-            return refuse(place, format!("A query can name at most {MAX_RELATIONS} tables. Split it into several."));
+            return reject_at(place, format!("A query can name at most {MAX_RELATIONS} tables. Split it into several."));
         }
         Ok(())
     }
@@ -51,7 +51,7 @@ impl Binder<'_> {
     fn table(&mut self, name: &Identifier) -> SqlResult<Source> {
         let tables = self.tables;
         let Some(position) = tables.iter().position(|table| table.name == name.name) else {
-            return refuse(name.place, format!("{} does not exist.", name.name));
+            return reject_at(name.place, format!("{} does not exist.", name.name));
         };
         let table = &tables[position];
         let columns: Vec<ScopeColumn> = table
@@ -71,7 +71,7 @@ impl Binder<'_> {
             return Ok(Source { rows, columns });
         }
         let keys: Vec<ColumnId> = columns.iter().filter(|column| column.role == Role::Key).map(|column| column.id).collect();
-        rows.order = vec![SortKey::ascending(self.add_total(&mut rows, "MIN", sequence, &keys)?)];
+        rows.order = vec![SortKey::ascending(self.add_partition_aggregate(&mut rows, "MIN", sequence, &keys)?)];
         self.keep_first(&mut rows, &keys, vec![SortKey { is_descending: true, ..SortKey::ascending(sequence) }]);
         rows.plan.filter(vec![self.column(is_tombstone).negated()]);
         Ok(Source { rows, columns })
@@ -90,7 +90,7 @@ impl Binder<'_> {
         let syntax::Relation::Function { name, arguments, has_ordinality, alias } = function else { return Ok(left) };
         self.count_relation(name.place)?;
         let arguments = self.within(&left.columns, |binder| binder.scalars(arguments, "FROM"))?;
-        let array = at(name.place, table_function(&name.name, arguments, &self.context))?;
+        let array = with_span(name.place, table_function(&name.name, arguments, &self.context))?;
         self.count_constant(&array, name.place)?;
         let (item, ordinal) = self.add_unnest(&mut left.rows, array, keeps_empty);
         let own_name = alias.as_ref().map_or(&name.name, |alias| &alias.name.name);
@@ -100,12 +100,12 @@ impl Binder<'_> {
         if let Type::Struct(fields) = self.types[item.0].clone() {
             let values = fields.iter().map(|(name, _)| field(self.column(item), name)).collect::<SqlResult<_>>()?;
             let ids = self.columns_for(&mut left.rows, values);
-            let is_free = |name: &str| matching(left.columns.iter().chain(&columns), name, |column| &column.name).is_empty();
+            let is_free = |name: &str| find_by_name(left.columns.iter().chain(&columns), name, |column| &column.name).is_empty();
             let free = fields.iter().zip(ids).filter(|((name, _), _)| is_free(name));
             let visible: Vec<ScopeColumn> = free.map(|((name, _), id)| ScopeColumn::new(None, name.clone(), id, Role::Pseudo)).collect();
             columns.extend(visible);
         }
-        let mut own = named(Source { rows: left.rows, columns }, Some(&name.name), alias.as_ref())?;
+        let mut own = apply_alias(Source { rows: left.rows, columns }, Some(&name.name), alias.as_ref())?;
         left.columns.append(&mut own.columns);
         Ok(Source { rows: own.rows, columns: left.columns })
     }
@@ -120,11 +120,11 @@ impl Binder<'_> {
     }
 }
 
-pub(super) fn derived(Relation { rows, outputs }: Relation) -> Source {
+pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
     let names: Vec<Name> = outputs.iter().map(|output| output.name.clone()).collect();
     let mut columns: Vec<ScopeColumn> = outputs.iter().map(|output| ScopeColumn::new(None, output.name.clone(), output.id, Role::Value)).collect();
     // Ambiguous join columns can also be referenced by their result headings.
-    let headings = headings::distinct(outputs.iter().map(|output| output.heading.clone()).collect());
+    let headings = headings::deduplicate_names(outputs.iter().map(|output| output.heading.clone()).collect());
     for (output, heading) in outputs.iter().zip(headings).filter(|(_, heading)| !names.contains(heading)) {
         columns.push(ScopeColumn::new(None, heading, output.id, Role::Pseudo));
     }
@@ -132,12 +132,12 @@ pub(super) fn derived(Relation { rows, outputs }: Relation) -> Source {
 }
 
 /// Gives the columns their table's name, and the names after its alias.
-fn named(mut source: Source, own: Option<&Name>, alias: Option<&Alias>) -> SqlResult<Source> {
+fn apply_alias(mut source: Source, own: Option<&Name>, alias: Option<&Alias>) -> SqlResult<Source> {
     let name = alias.map(|alias| &alias.name.name).or(own);
     source.columns.iter_mut().for_each(|column| column.source = name.cloned());
     let mut shown = source.columns.iter_mut().filter(|column| column.role != Role::Pseudo);
     for new in alias.into_iter().flat_map(|alias| &alias.columns) {
-        let Some(column) = shown.next() else { return refuse(new.place, format!("Too many column aliases: the table has no column left for {}.", new.name)) };
+        let Some(column) = shown.next() else { return reject_at(new.place, format!("Too many column aliases: the table has no column left for {}.", new.name)) };
         column.name = new.name.clone();
     }
     Ok(source)

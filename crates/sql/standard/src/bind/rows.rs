@@ -6,7 +6,7 @@ use ottla_sql_language::{SqlResult, Value};
 use super::Binder;
 use crate::aggregates::{self, Aggregate};
 use crate::expression::{ColumnId, Expr, Kind};
-use crate::operators::{needs_key, sort_key};
+use crate::operators::{needs_normalization, sort_key};
 use crate::plan::{AggregateCall, Grouping, Op, Plan, SortKey, WindowCall, WindowFunction};
 use crate::types::Type;
 
@@ -22,12 +22,12 @@ pub(super) struct Rows {
 
 impl Rows {
     pub(super) fn sort(&mut self, keys: Vec<SortKey>) {
-        self.order = then(keys, &self.order);
+        self.order = append_tiebreakers(keys, &self.order);
     }
 }
 
 /// Returns `first`, with `ties` to break its ties.
-pub(super) fn then(mut first: Vec<SortKey>, ties: &[SortKey]) -> Vec<SortKey> {
+pub(super) fn append_tiebreakers(mut first: Vec<SortKey>, ties: &[SortKey]) -> Vec<SortKey> {
     for key in ties {
         if first.iter().all(|known| known.column != key.column) {
             first.push(*key);
@@ -39,10 +39,10 @@ pub(super) fn then(mut first: Vec<SortKey>, ties: &[SortKey]) -> Vec<SortKey> {
 impl Binder<'_> {
     /// Returns a column of `rows` for each expression, and adds those that it lacks.
     pub(super) fn columns_for(&mut self, rows: &mut Rows, values: Vec<Expr>) -> Vec<ColumnId> {
-        let (provided, mut added) = (rows.plan.provided(), Vec::<(ColumnId, Expr)>::new());
+        let (output_columns, mut added) = (rows.plan.output_columns(), Vec::<(ColumnId, Expr)>::new());
         let mut columns = Vec::new();
         for value in values {
-            let own = value.as_column().filter(|id| provided.contains(id) && self.types[id.0] == value.ty);
+            let own = value.as_column().filter(|id| output_columns.contains(id) && self.types[id.0] == value.ty);
             let known = own.or_else(|| added.iter().find(|(_, earlier)| *earlier == value).map(|(id, _)| *id));
             columns.push(known.unwrap_or_else(|| {
                 let id = self.new_column(value.ty.clone());
@@ -82,7 +82,7 @@ impl Binder<'_> {
         let mut seen = std::collections::HashSet::new();
         keys.retain(|key| seen.insert(*key));
         // If several strings denote the same time, the group shows the smallest.
-        for key in keys.iter().filter(|key| needs_key(&self.types[key.0])).collect::<Vec<_>>() {
+        for key in keys.iter().filter(|key| needs_normalization(&self.types[key.0])).collect::<Vec<_>>() {
             calls.push((*key, self.simple_call("MIN", *key)?.1));
         }
         let (keys, mut order) = (self.keys_of(rows, &keys), Vec::new());
@@ -114,7 +114,7 @@ impl Binder<'_> {
     }
 
     /// Adds an aggregate over all rows that have the same values in `partition`.
-    pub(super) fn add_total(&mut self, rows: &mut Rows, name: &str, column: ColumnId, partition: &[ColumnId]) -> SqlResult<ColumnId> {
+    pub(super) fn add_partition_aggregate(&mut self, rows: &mut Rows, name: &str, column: ColumnId, partition: &[ColumnId]) -> SqlResult<ColumnId> {
         let function = WindowFunction::Aggregate(self.aggregate_of(name, column)?);
         Ok(self.add_window(rows, (function, vec![column]), partition, Vec::new()))
     }
@@ -127,6 +127,6 @@ impl Binder<'_> {
     pub(super) fn keep_first(&mut self, rows: &mut Rows, partition: &[ColumnId], order: Vec<SortKey>) {
         let number = self.add_row_number(rows, partition, order);
         let sides = vec![self.column(number), Expr::constant(Value::BigInt(1), Type::BigInt)];
-        rows.plan.filter(vec![Expr::test(Kind::Compare(ComparisonOperator::Equal), sides)]);
+        rows.plan.filter(vec![Expr::predicate(Kind::Compare(ComparisonOperator::Equal), sides)]);
     }
 }

@@ -5,8 +5,8 @@ use ottla_sql_language::{Name, SqlError, SqlResult, quoted_if_needed};
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::SharedSort;
 
-use super::pending::Calls;
-use super::{Binder, at, refuse};
+use super::pending::PendingCalls;
+use super::{Binder, with_span, reject_at};
 use crate::expression::{ColumnId, Expr};
 use crate::operators::field;
 use crate::plan::Columns;
@@ -51,16 +51,16 @@ pub(super) struct SelectScope {
     pub(super) is_trial: bool,
     /// The parameters of the lambdas around the present expression.
     pub(super) parameters: Vec<(Name, Expr)>,
-    pub(super) calls: Calls,
+    pub(super) calls: PendingCalls,
 }
 
-pub(super) fn is_alike(left: &str, right: &str) -> bool {
+pub(super) fn equals_ignoring_case(left: &str, right: &str) -> bool {
     if left.is_ascii() && right.is_ascii() { left.eq_ignore_ascii_case(right) } else { left.to_uppercase() == right.to_uppercase() }
 }
 
 /// Returns the items with this name, or if there is none, those that have it in another case.
-pub(super) fn matching<'a, T>(items: impl Iterator<Item = &'a T>, name: &str, name_of: impl Fn(&T) -> &str) -> Vec<&'a T> {
-    let mut alike: Vec<&T> = items.filter(|item| is_alike(name_of(item), name)).collect();
+pub(super) fn find_by_name<'a, T>(items: impl Iterator<Item = &'a T>, name: &str, name_of: impl Fn(&T) -> &str) -> Vec<&'a T> {
+    let mut alike: Vec<&T> = items.filter(|item| equals_ignoring_case(name_of(item), name)).collect();
     if alike.iter().any(|item| name_of(item) == name) {
         alike.retain(|item| name_of(item) == name);
     }
@@ -68,15 +68,15 @@ pub(super) fn matching<'a, T>(items: impl Iterator<Item = &'a T>, name: &str, na
 }
 
 /// Returns the one column that a name without a table stands for.
-pub(super) fn unqualified<'a>(columns: &'a [ScopeColumn], name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
-    only(matching(columns.iter().filter(|column| column.reach != Visibility::Merged), &name.name, |column| &column.name), name)
+pub(super) fn resolve_unqualified<'a>(columns: &'a [ScopeColumn], name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
+    require_unambiguous(find_by_name(columns.iter().filter(|column| column.reach != Visibility::Merged), &name.name, |column| &column.name), name)
 }
 
-pub(super) fn of_source<'a>(columns: &'a [ScopeColumn], source: &str) -> Vec<&'a ScopeColumn> {
-    matching(columns.iter().filter(|column| column.source.is_some()), source, |column| column.source.as_deref().unwrap_or_default())
+pub(super) fn source_columns<'a>(columns: &'a [ScopeColumn], source: &str) -> Vec<&'a ScopeColumn> {
+    find_by_name(columns.iter().filter(|column| column.source.is_some()), source, |column| column.source.as_deref().unwrap_or_default())
 }
 
-fn only<'a>(found: Vec<&'a ScopeColumn>, name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
+fn require_unambiguous<'a>(found: Vec<&'a ScopeColumn>, name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
     if found.iter().all(|column| column.id == found[0].id) {
         return Ok(found.first().copied());
     }
@@ -87,16 +87,16 @@ fn only<'a>(found: Vec<&'a ScopeColumn>, name: &Identifier) -> SqlResult<Option<
     choices.dedup();
     let advice =
         if choices.len() > 1 { format!("Could be {}.", choices.join(" or ")) } else { "Give each column its own alias.".to_owned() };
-    refuse(name.place, format!("Column '{}' is ambiguous. {advice}", name.name))
+    reject_at(name.place, format!("Column '{}' is ambiguous. {advice}", name.name))
 }
 
 impl Binder<'_> {
     /// Resolves `a.b.c`.
     pub(super) fn path(&self, path: &[Identifier]) -> SqlResult<Expr> {
         for (depth, level) in self.levels().enumerate() {
-            if let Some((base, fields)) = self.start_of(path, level, depth == 0)? {
+            if let Some((base, fields)) = self.resolve_path_head(path, level, depth == 0)? {
                 // Where a column is called like a table, `t.x` may also mean a column that the table lacks.
-                let may_be_table = fields.len() + 1 == path.len() && !of_source(&level.columns, &path[0].name).is_empty();
+                let may_be_table = fields.len() + 1 == path.len() && !source_columns(&level.columns, &path[0].name).is_empty();
                 let value = fields.iter().try_fold(base, |base, name| self.field_of(base, name));
                 return value.inspect_err(|_| self.lacks_name.set(self.lacks_name.get() || may_be_table));
             }
@@ -106,7 +106,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn field_of(&self, base: Expr, name: &Identifier) -> SqlResult<Expr> {
-        at(name.place, self.part_of(base, |base| field(base, &name.name)))
+        with_span(name.place, self.part_of(base, |base| field(base, &name.name)))
     }
 
     /// Takes a field or an element, and notes if a struct lacks it.
@@ -120,27 +120,27 @@ impl Binder<'_> {
     }
 
     /// Resolves the start of a path in one scope, and returns the remaining field names.
-    fn start_of<'p>(&self, path: &'p [Identifier], level: &SelectScope, is_own: bool) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
+    fn resolve_path_head<'p>(&self, path: &'p [Identifier], level: &SelectScope, is_own: bool) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
         let [first, rest @ ..] = path else { return Ok(None) };
         let last_called =
-            |names: &[(Name, Expr)]| matching(names.iter(), &first.name, |(name, _)| name).pop().map(|(_, value)| value.clone());
+            |names: &[(Name, Expr)]| find_by_name(names.iter(), &first.name, |(name, _)| name).pop().map(|(_, value)| value.clone());
         if let Some(parameter) = last_called(&level.parameters) {
             return Ok(Some((parameter, rest)));
         }
         if let [name, fields @ ..] = rest {
-            let columns = of_source(&level.columns, &first.name);
-            if let Some(column) = only(matching(columns.into_iter(), &name.name, |column| &column.name), name)? {
+            let columns = source_columns(&level.columns, &first.name);
+            if let Some(column) = require_unambiguous(find_by_name(columns.into_iter(), &name.name, |column| &column.name), name)? {
                 return Ok(Some((self.column(column.id), fields)));
             }
         }
-        let column = unqualified(&level.columns, first)?.map(|column| column.id);
+        let column = resolve_unqualified(&level.columns, first)?.map(|column| column.id);
         let is_gone = |id: ColumnId| level.grouped.as_ref().is_some_and(|keys| !keys.contains(&id));
         let alias = if is_own && column.is_none_or(is_gone) { last_called(&level.aliases) } else { None };
         Ok(alias.or_else(|| column.map(|id| self.column(id))).map(|base| (base, rest)))
     }
 
     fn unresolved(&self, path: &[Identifier]) -> SqlError {
-        let of_first: Vec<&ScopeColumn> = self.levels().flat_map(|level| of_source(&level.columns, &path[0].name)).collect();
+        let of_first: Vec<&ScopeColumn> = self.levels().flat_map(|level| source_columns(&level.columns, &path[0].name)).collect();
         let (name, known) = match path {
             [_, name, ..] if !of_first.is_empty() => (name, of_first.iter().map(|column| &*column.name).collect::<Vec<_>>()),
             _ => {

@@ -4,11 +4,11 @@ use ottla_sql_language::standard::{self as syntax, Distinct, ExprKind, GroupBy, 
 use ottla_sql_language::{Span, SqlResult, Value, quoted_if_needed};
 
 use super::items::Item;
-use super::pending::{Calls, Sorting, Stage};
-use super::relations::derived;
-use super::rows::{Rows, then};
-use super::scope::{SelectScope, is_alike, matching, unqualified};
-use super::{Binder, Output, Relation, refuse};
+use super::pending::{PendingCalls, SortExpr, Stage};
+use super::relations::to_derived_table;
+use super::rows::{Rows, append_tiebreakers};
+use super::scope::{SelectScope, equals_ignoring_case, find_by_name, resolve_unqualified};
+use super::{Binder, Output, Relation, reject_at};
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::operators::sort_key;
 use crate::plan::{Columns, SortKey};
@@ -19,7 +19,7 @@ struct AfterGrouping {
     items: Vec<Item>,
     having: Option<Expr>,
     qualify: Option<Expr>,
-    order: Vec<Sorting>,
+    order: Vec<SortExpr>,
     distinct_on: Vec<Expr>,
 }
 
@@ -31,8 +31,8 @@ struct Keys {
 }
 
 impl Keys {
-    fn of(rows: &Rows, columns: Vec<(Expr, ColumnId)>) -> Keys {
-        let mut gone = rows.plan.provided();
+    fn new(rows: &Rows, columns: Vec<(Expr, ColumnId)>) -> Keys {
+        let mut gone = rows.plan.output_columns();
         columns.iter().for_each(|(_, id)| _ = gone.remove(id));
         Keys { columns, gone }
     }
@@ -66,7 +66,7 @@ impl Binder<'_> {
             self.level.grouped = Some(keys.iter().filter_map(Expr::as_column).chain(bounds.into_iter().flatten()).collect());
             self.level.shadowed_keys = keys.iter().filter(|key| self.is_shadowed(key)).cloned().collect();
         }
-        let mut late = self.late(select, items, order_by)?;
+        let mut bind_after_grouping = self.bind_after_grouping(select, items, order_by)?;
         let mut calls = std::mem::take(&mut self.level.calls);
 
         // Only a condition on a window's bounds has to wait for them.
@@ -79,13 +79,13 @@ impl Binder<'_> {
         }
         rows.plan.filter(after);
         if has_groups || calls.has_aggregates() {
-            self.aggregate(&mut rows, keys, &mut calls, &mut late, select)?;
+            self.aggregate(&mut rows, keys, &mut calls, &mut bind_after_grouping, select)?;
         }
-        rows.plan.filter(late.having.take().into_iter().collect());
+        rows.plan.filter(bind_after_grouping.having.take().into_iter().collect());
         self.add_windows(&mut rows, calls.windows);
-        rows.plan.filter(late.qualify.take().into_iter().collect());
+        rows.plan.filter(bind_after_grouping.qualify.take().into_iter().collect());
         self.add_table_functions(&mut rows, calls.tables)?;
-        self.project(rows, late, &select.distinct, select.place)
+        self.project(rows, bind_after_grouping, &select.distinct, select.place)
     }
 
     /// ORDER BY after UNION, VALUES or parentheses sees only their columns.
@@ -93,13 +93,13 @@ impl Binder<'_> {
         let outputs = relation.outputs.clone();
         let item = |it: &Output| Item { heading: it.heading.clone(), ..Item::new(self.column(it.id), it.name.clone(), Span::default()) };
         let items: Vec<Item> = outputs.iter().map(item).collect();
-        let mut source = derived(relation);
+        let mut source = to_derived_table(relation);
         self.level.columns = source.columns;
         let order = self.order(order_by, &items)?;
         order
             .iter()
             .zip(order_by)
-            .try_for_each(|(key, item)| self.level.calls.refuse_in(&key.value, "this ORDER BY", item.expression.place))?;
+            .try_for_each(|(key, item)| self.level.calls.reject_calls_in(&key.value, "this ORDER BY", item.expression.place))?;
         let keys = self.sort_keys(&mut source.rows, order);
         source.rows.sort(keys);
         Ok(Relation { rows: source.rows, outputs })
@@ -111,14 +111,14 @@ impl Binder<'_> {
                 return binder.expression(key);
             }
             let is_column =
-                matches!(&key.kind, ExprKind::Path(path) if unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
-            let value = if is_column { binder.expression(key)? } else { binder.selected_or_own(key, items, "GROUP BY")? };
-            binder.level.calls.refuse_in(&value, "GROUP BY", key.place).map(|()| value)
+                matches!(&key.kind, ExprKind::Path(path) if resolve_unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
+            let value = if is_column { binder.expression(key)? } else { binder.bind_item_or_expr(key, items, "GROUP BY")? };
+            binder.level.calls.reject_calls_in(&value, "GROUP BY", key.place).map(|()| value)
         };
         match group_by {
             GroupBy::None => Ok(Vec::new()),
             GroupBy::All => {
-                let is_key = |value: &&Expr| value.as_constant().is_none() && self.level.calls.first_in(value).is_none();
+                let is_key = |value: &&Expr| value.as_constant().is_none() && self.level.calls.earliest_stage(value).is_none();
                 Ok(items.iter().map(|item| &item.value).filter(is_key).cloned().collect())
             }
             GroupBy::Keys(keys) | GroupBy::Sets { keys, .. } => keys.iter().map(|each| key(self, each)).collect(),
@@ -130,13 +130,13 @@ impl Binder<'_> {
     fn is_constant_key(&self, key: &syntax::Expr, items: &[Item]) -> bool {
         let ExprKind::Literal(Value::Integer(number)) = key.kind else { return false };
         let item = usize::try_from(number).ok().and_then(|number| items.get(number.checked_sub(1)?));
-        item.is_none_or(|item| self.level.calls.first_in(&item.value) == Some(Stage::Aggregate))
+        item.is_none_or(|item| self.level.calls.earliest_stage(&item.value) == Some(Stage::Aggregate))
     }
 
     fn is_shadowed(&self, key: &Expr) -> bool {
         let (SelectScope { columns, aliases, .. }, used) = (&self.level, key.columns());
         let mut names = columns.iter().filter(|column| used.contains(&column.id)).map(|column| &column.name);
-        key.as_column().is_none() && names.any(|name| aliases.iter().any(|(alias, _)| is_alike(alias, name)))
+        key.as_column().is_none() && names.any(|name| aliases.iter().any(|(alias, _)| equals_ignoring_case(alias, name)))
     }
 
     /// Returns the key of GROUP BY that a later clause repeats. In `x / 2 AS x … HAVING x / 2 > 1`
@@ -154,32 +154,32 @@ impl Binder<'_> {
         value.ok().filter(|value| self.level.shadowed_keys.contains(value))
     }
 
-    fn late(&mut self, select: &Select, items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<AfterGrouping> {
+    fn bind_after_grouping(&mut self, select: &Select, items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<AfterGrouping> {
         let mut condition = |condition: &Option<syntax::Expr>, clause| condition.as_ref().map(|it| self.condition(it, clause)).transpose();
         let (having, qualify) = (condition(&select.having, "HAVING")?, condition(&select.qualify, "QUALIFY")?);
         for (value, clause, text) in [(&having, "HAVING", &select.having), (&qualify, "QUALIFY", &select.qualify)] {
             if let Some((value, text)) = value.as_ref().zip(text.as_ref()) {
-                self.level.calls.refuse_later_in(value, clause, text.place)?;
+                self.level.calls.reject_later_stages(value, clause, text.place)?;
             }
         }
         let on = if let Distinct::On(keys) = &select.distinct { &keys[..] } else { &[] };
-        let distinct_on = on.iter().map(|key| self.selected_or_own(key, &items, "DISTINCT ON")).collect::<SqlResult<_>>()?;
+        let distinct_on = on.iter().map(|key| self.bind_item_or_expr(key, &items, "DISTINCT ON")).collect::<SqlResult<_>>()?;
         Ok(AfterGrouping { order: self.order(order_by, &items)?, items, having, qualify, distinct_on })
     }
 
-    fn selected_or_own(&mut self, key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Expr> {
-        position_among(key, items, clause)?.map_or_else(|| self.expression(key), |position| Ok(items[position].value.clone()))
+    fn bind_item_or_expr(&mut self, key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Expr> {
+        select_item_position(key, items, clause)?.map_or_else(|| self.expression(key), |position| Ok(items[position].value.clone()))
     }
 
-    fn order(&mut self, order_by: &[OrderItem], items: &[Item]) -> SqlResult<Vec<Sorting>> {
+    fn order(&mut self, order_by: &[OrderItem], items: &[Item]) -> SqlResult<Vec<SortExpr>> {
         let mut sorting = |key: &OrderItem| {
-            let item = position_among(&key.expression, items, "ORDER BY")?;
-            Ok(Sorting { item, ..Sorting::of(key, self.selected_or_own(&key.expression, items, "ORDER BY")?) })
+            let item = select_item_position(&key.expression, items, "ORDER BY")?;
+            Ok(SortExpr { item, ..SortExpr::from_order_item(key, self.bind_item_or_expr(&key.expression, items, "ORDER BY")?) })
         };
         order_by.iter().map(&mut sorting).collect()
     }
 
-    pub(super) fn sort_keys(&mut self, rows: &mut Rows, order: Vec<Sorting>) -> Vec<SortKey> {
+    pub(super) fn sort_keys(&mut self, rows: &mut Rows, order: Vec<SortExpr>) -> Vec<SortKey> {
         let columns = self.columns_for(rows, order.iter().map(|key| sort_key(key.value.clone())).collect());
         order
             .iter()
@@ -191,17 +191,17 @@ impl Binder<'_> {
     /// Adds the keys' columns to the rows.
     fn keys(&mut self, rows: &mut Rows, values: Vec<Expr>) -> Keys {
         let ids = self.columns_for(rows, values.clone());
-        Keys::of(rows, values.into_iter().zip(ids).collect())
+        Keys::new(rows, values.into_iter().zip(ids).collect())
     }
 
-    fn aggregate(&mut self, rows: &mut Rows, keys: Vec<Expr>, calls: &mut Calls, late: &mut AfterGrouping, select: &Select) -> SqlResult<()> {
+    fn aggregate(&mut self, rows: &mut Rows, keys: Vec<Expr>, calls: &mut PendingCalls, bind_after_grouping: &mut AfterGrouping, select: &Select) -> SqlResult<()> {
         let place = select.place;
         let sets = match &select.group_by {
             GroupBy::Sets { .. } if select.window.is_some() => {
-                return refuse(place, "WINDOW cannot have grouping sets. Group by DATE_TRUNC or DATE_BIN of a time instead.");
+                return reject_at(place, "WINDOW cannot have grouping sets. Group by DATE_TRUNC or DATE_BIN of a time instead.");
             }
-            GroupBy::Sets { sets, .. } if lack_a_constant(sets, &keys) => {
-                return refuse(place, "A constant must be in all grouping sets. Select it in a subquery, and group by that column.");
+            GroupBy::Sets { sets, .. } if any_set_omits_constant(sets, &keys) => {
+                return reject_at(place, "A constant must be in all grouping sets. Select it in a subquery, and group by that column.");
             }
             GroupBy::Sets { sets, .. } => Some(sets.clone()),
             _ => (!calls.groupings.is_empty()).then(|| vec![(0..keys.len()).collect()]),
@@ -210,23 +210,23 @@ impl Binder<'_> {
         let keys = match &repetition {
             Some(repetition) => {
                 let others = repetition.groupings.iter().chain([&repetition.set]).map(|id| (self.column(*id), *id));
-                Keys::of(rows, keys.into_iter().zip(repetition.keys.iter().copied()).chain(others).collect())
+                Keys::new(rows, keys.into_iter().zip(repetition.keys.iter().copied()).chain(others).collect())
             }
             None => self.keys(rows, keys),
         };
-        let items = late.items.iter_mut().map(|item| (&mut item.value, item.place));
-        let others = (late.having.iter_mut().chain(&mut late.qualify).chain(&mut late.distinct_on))
-            .chain(late.order.iter_mut().map(|key| &mut key.value))
+        let items = bind_after_grouping.items.iter_mut().map(|item| (&mut item.value, item.place));
+        let others = (bind_after_grouping.having.iter_mut().chain(&mut bind_after_grouping.qualify).chain(&mut bind_after_grouping.distinct_on))
+            .chain(bind_after_grouping.order.iter_mut().map(|key| &mut key.value))
             .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
             .chain(calls.tables.iter_mut().map(|(_, array)| array));
         for (value, place) in items.chain(others.map(|value| (value, place))) {
             // The plan of a subquery would still name the column from before the sets.
             if repetition.is_some() && self.has_subquery_on(value, &keys.gone) {
-                return refuse(place, "A subquery cannot use the columns of grouping sets. Put the grouping into a WITH.");
+                return reject_at(place, "A subquery cannot use the columns of grouping sets. Put the grouping into a WITH.");
             }
             if let Err(gone) = keys.replace(value) {
                 let name = self.name_of(gone);
-                return refuse(place, format!("{name} is not part of GROUP BY. Add it there, or use an aggregate such as MIN({name})."));
+                return reject_at(place, format!("{name} is not part of GROUP BY. Add it there, or use an aggregate such as MIN({name})."));
             }
         }
         let aggregates = self.aggregate_calls(rows, std::mem::take(&mut calls.aggregates))?;
@@ -240,54 +240,54 @@ impl Binder<'_> {
         known.map_or_else(|| "An expression".to_owned(), |column| quoted_if_needed(&column.name))
     }
 
-    fn project(&mut self, mut rows: Rows, mut late: AfterGrouping, distinct: &Distinct, place: Span) -> SqlResult<Relation> {
-        let shown = self.keys(&mut rows, late.items.iter().map(|item| item.value.clone()).collect());
+    fn project(&mut self, mut rows: Rows, mut bind_after_grouping: AfterGrouping, distinct: &Distinct, place: Span) -> SqlResult<Relation> {
+        let shown = self.keys(&mut rows, bind_after_grouping.items.iter().map(|item| item.value.clone()).collect());
         let ids: Vec<ColumnId> = shown.columns.iter().map(|(_, id)| *id).collect();
         let is_distinct = matches!(distinct, Distinct::Rows);
-        for key in &mut late.order {
+        for key in &mut bind_after_grouping.order {
             if let Some(position) = key.item {
                 key.value = self.column(ids[position]);
             } else if let Err(gone) = shown.replace(&mut key.value).or_else(|gone| if is_distinct { Err(gone) } else { Ok(()) }) {
-                return refuse(place, format!("With DISTINCT, ORDER BY can use only what is selected, and not {}.", self.name_of(gone)));
+                return reject_at(place, format!("With DISTINCT, ORDER BY can use only what is selected, and not {}.", self.name_of(gone)));
             }
         }
         if is_distinct {
             self.group(&mut rows, ids.clone(), Vec::new())?;
         }
-        let order = self.sort_keys(&mut rows, late.order);
-        if !late.distinct_on.is_empty() {
-            let (partition, order) = (self.columns_for(&mut rows, late.distinct_on), then(order.clone(), &rows.order));
+        let order = self.sort_keys(&mut rows, bind_after_grouping.order);
+        if !bind_after_grouping.distinct_on.is_empty() {
+            let (partition, order) = (self.columns_for(&mut rows, bind_after_grouping.distinct_on), append_tiebreakers(order.clone(), &rows.order));
             self.keep_first(&mut rows, &partition, order);
         }
         rows.sort(order);
-        let outputs = late.items.into_iter().zip(ids).map(|(item, id)| Output { id, name: item.name, heading: item.heading }).collect();
+        let outputs = bind_after_grouping.items.into_iter().zip(ids).map(|(item, id)| Output { id, name: item.name, heading: item.heading }).collect();
         Ok(Relation { rows, outputs })
     }
 }
 
 /// Whether a set omits a constant key, which could not be made NULL there when selected.
-fn lack_a_constant(sets: &[Vec<usize>], keys: &[Expr]) -> bool {
+fn any_set_omits_constant(sets: &[Vec<usize>], keys: &[Expr]) -> bool {
     let is_in_all = |key: &Expr| sets.iter().all(|set| set.iter().any(|position| keys[*position] == *key));
     keys.iter().any(|key| key.as_constant().is_some() && !is_in_all(key))
 }
 
 /// Returns the position of the selected expression that a number or a bare name stands for.
-fn position_among(key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Option<usize>> {
+fn select_item_position(key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Option<usize>> {
     match &key.kind {
         ExprKind::Literal(Value::Integer(number)) => match usize::try_from(*number) {
             Ok(number) if (1..=items.len()).contains(&number) => Ok(Some(number - 1)),
-            _ => refuse(key.place, format!("{clause} {number} names no column: the query selects {}.", items.len())),
+            _ => reject_at(key.place, format!("{clause} {number} names no column: the query selects {}.", items.len())),
         },
         ExprKind::Path(path) if path.len() == 1 => {
-            let mut found = matching(items.iter(), &path[0].name, |item| &item.heading);
+            let mut found = find_by_name(items.iter(), &path[0].name, |item| &item.heading);
             if found.is_empty() {
-                found = matching(items.iter(), &path[0].name, |item| &item.name);
+                found = find_by_name(items.iter(), &path[0].name, |item| &item.name);
             }
             if found.is_empty() {
-                found = items.iter().filter(|item| item.function.as_ref().is_some_and(|name| is_alike(name, &path[0].name))).collect();
+                found = items.iter().filter(|item| item.function.as_ref().is_some_and(|name| equals_ignoring_case(name, &path[0].name))).collect();
             }
             if found.iter().skip(1).any(|item| item.value != found[0].value) {
-                return refuse(key.place, format!("{clause} {} is ambiguous. Name its table, or give its number.", path[0].name));
+                return reject_at(key.place, format!("{clause} {} is ambiguous. Name its table, or give its number.", path[0].name));
             }
             Ok(found.first().and_then(|first| items.iter().position(|item| std::ptr::eq(item, *first))))
         }

@@ -4,9 +4,9 @@ use ottla_sql_language::standard::{self as syntax, SetOperator};
 use ottla_sql_language::{Name, SqlError, SqlResult};
 
 use super::rows::Rows;
-use super::{Binder, Output, Relation, at, refuse};
+use super::{Binder, Output, Relation, with_span, reject_at};
 use crate::expression::{ColumnId, Expr};
-use crate::operators::{literal, needs_key, unify};
+use crate::operators::{literal, needs_normalization, unify};
 use crate::plan::{Op, Plan, Set, SortKey};
 use crate::types::Type;
 
@@ -15,7 +15,7 @@ pub(super) fn check_widths(left: &Relation, right: &Relation) -> SqlResult<()> {
     if left == right { Ok(()) } else { Err(SqlError::new(format!("Both queries need the same number of columns, but they have {left} and {right}."))) }
 }
 
-fn combined(set: Set, sides: [Rows; 2]) -> Rows {
+fn combine_rows(set: Set, sides: [Rows; 2]) -> Rows {
     Rows { plan: Plan { op: Op::Set(set), inputs: sides.map(|side| side.plan).into() }, ..Rows::default() }
 }
 
@@ -42,22 +42,22 @@ impl Binder<'_> {
             columns.push(self.new_column(Type::BigInt));
         }
         let set = Set { operator, is_all: is_all && !counts_rows, columns, parts, working: None };
-        let rows = if set.is_all || !types.iter().any(needs_key) {
-            combined(set, [left.rows, right.rows])
+        let rows = if set.is_all || !types.iter().any(needs_normalization) {
+            combine_rows(set, [left.rows, right.rows])
         } else {
-            self.set_by_groups(set, [left.rows, right.rows])?
+            self.set_op_via_grouping(set, [left.rows, right.rows])?
         };
         Ok(Relation { rows, outputs })
     }
 
     /// Implements a set operation by grouping, because SQLite compares time strings as text.
-    fn set_by_groups(&mut self, mut set: Set, mut sides: [Rows; 2]) -> SqlResult<Rows> {
+    fn set_op_via_grouping(&mut self, mut set: Set, mut sides: [Rows; 2]) -> SqlResult<Rows> {
         for ((side, part), is_right) in sides.iter_mut().zip(&mut set.parts).zip([false, true]) {
             part.push(self.column_for(side, literal(is_right.into())));
         }
         let (operator, keys, is_right) = (set.operator, set.columns.clone(), self.new_column(Type::Boolean));
         set.columns.push(is_right);
-        let mut rows = combined(Set { operator: SetOperator::Union, is_all: true, ..set }, sides);
+        let mut rows = combine_rows(Set { operator: SetOperator::Union, is_all: true, ..set }, sides);
         let calls = vec![self.simple_call("MIN", is_right)?, self.simple_call("MAX", is_right)?];
         let (on_left, on_right) = (self.column(calls[0].0).negated(), self.column(calls[1].0));
         self.group(&mut rows, keys, calls)?;
@@ -79,12 +79,12 @@ impl Binder<'_> {
     pub(super) fn values(&mut self, rows: &[Vec<syntax::Expr>]) -> SqlResult<Relation> {
         let width = rows[0].len();
         if let Some(odd) = rows.iter().find(|row| row.len() != width) {
-            return refuse(odd[0].place, format!("Every row of VALUES needs {width} values, as the first has."));
+            return reject_at(odd[0].place, format!("Every row of VALUES needs {width} values, as the first has."));
         }
         let (mut bound, mut outputs) = (vec![Vec::new(); rows.len()], Vec::new());
         for index in 0..width {
             let values = rows.iter().map(|row| self.scalar(&row[index], "VALUES")).collect::<SqlResult<_>>()?;
-            let (ty, values) = at(rows[0][index].place, unify(values))?;
+            let (ty, values) = with_span(rows[0][index].place, unify(values))?;
             bound.iter_mut().zip(values).for_each(|(row, value)| row.push(value));
             let name: Name = format!("COLUMN{}", index + 1).into();
             outputs.push(Output { id: self.new_column(ty), heading: name.clone(), name });

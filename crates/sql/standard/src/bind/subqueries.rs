@@ -5,11 +5,11 @@ use ottla_sql_language::standard::{self as syntax, ExprKind, Query};
 use ottla_sql_language::{SqlError, SqlResult, Value};
 
 use super::{Binder, Relation};
-use crate::evaluation::compared;
+use crate::evaluation::apply_comparison;
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::function::Function;
 use crate::operators::values::items;
-use crate::operators::{comparable, structure};
+use crate::operators::{coerce_operands, structure};
 use crate::plan::{Columns, Plan, Subquery, SubqueryKind};
 use crate::types::Type;
 
@@ -63,21 +63,21 @@ impl Binder<'_> {
         let texts = if let ExprKind::Row(values) = &value.kind { &values[..] } else { std::slice::from_ref(value) };
         let values = texts.iter().map(|text| self.expression(text)).collect::<SqlResult<Vec<_>>>()?;
         let mut relation = self.inner(query, Some(values.len()))?;
-        let pairs = values.into_iter().zip(&relation.outputs).map(|(value, output)| comparable(value, self.column(output.id)));
+        let pairs = values.into_iter().zip(&relation.outputs).map(|(value, output)| coerce_operands(value, self.column(output.id)));
         let (mut values, candidates): (Vec<Expr>, Vec<Expr>) = pairs.collect::<SqlResult<_>>()?;
         let outputs = self.columns_for(&mut relation.rows, candidates);
         let any = match (if is_all { opposite(operator) } else { operator }, &outputs[..]) {
             (ComparisonOperator::Equal, _) => self.register(SubqueryKind::In, relation.rows.plan, outputs, values),
-            (operator, &[candidate]) => self.any_by_extremes(operator, values.remove(0), relation, candidate)?,
+            (operator, &[candidate]) => self.any_via_min_max(operator, values.remove(0), relation, candidate)?,
             _ => return Err(SqlError::new("A row can be compared with a subquery only by IN and NOT IN.")),
         };
         Ok(if is_all { any.negated() } else { any })
     }
 
     /// The least and the greatest candidate decide, so the subquery need not run again for each value.
-    fn any_by_extremes(&mut self, operator: ComparisonOperator, value: Expr, relation: Relation, candidate: ColumnId) -> SqlResult<Expr> {
+    fn any_via_min_max(&mut self, operator: ComparisonOperator, value: Expr, relation: Relation, candidate: ColumnId) -> SqlResult<Expr> {
         let mut rows = relation.rows;
-        let is_null = Expr::test(Kind::IsNull, vec![self.column(candidate)]);
+        let is_null = Expr::predicate(Kind::IsNull, vec![self.column(candidate)]);
         let is_null = self.column_for(&mut rows, is_null);
         let calls = vec![self.simple_call("MIN", candidate)?, self.simple_call("MAX", candidate)?, self.simple_call("MAX", is_null)?];
         let fields =
@@ -89,7 +89,7 @@ impl Binder<'_> {
         let any = Function::new(format!("{} ANY", operator.symbol()), move |values| {
             // Without a candidate, even HAS_NULL is NULL.
             let [least, greatest, Value::Boolean(has_null)] = items(&values[1]) else { return Ok(false.into()) };
-            let outcomes = [least, greatest].map(|extreme| compared(operator, &values[0], extreme));
+            let outcomes = [least, greatest].map(|extreme| apply_comparison(operator, &values[0], extreme));
             let is_found = outcomes.contains(&Some(true));
             Ok((is_found || !has_null && !outcomes.contains(&None)).then_some(is_found).into())
         });

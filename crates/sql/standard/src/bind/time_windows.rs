@@ -3,9 +3,9 @@
 use ottla_sql_language::ast::{MAX_WINDOWS_PER_ROW, Window, WindowKind};
 use ottla_sql_language::{SqlResult, Value, WINDOWEND, WINDOWSTART, is_window_bound};
 
-use super::rows::{Rows, then};
+use super::rows::{Rows, append_tiebreakers};
 use super::scope::{Visibility, ScopeColumn};
-use super::{Binder, refuse};
+use super::{Binder, reject_at};
 use crate::expression::{ColumnId, Expr};
 use crate::function::Function;
 use crate::plan::{Op, SortKey, WindowFunction};
@@ -29,7 +29,7 @@ impl Binder<'_> {
     pub(super) fn add_bounds(&mut self, rows: &mut Rows, window: &Window, keys: &[Expr], [start, end]: [ColumnId; 2]) -> SqlResult<()> {
         let place = window.at.0;
         let Some(time) = rows.time.clone() else {
-            return refuse(place, "WINDOW needs a stream after FROM. Group by DATE_TRUNC or DATE_BIN of a time instead.");
+            return reject_at(place, "WINDOW needs a stream after FROM. Group by DATE_TRUNC or DATE_BIN of a time instead.");
         };
         let (size, advance) = match window.kind {
             WindowKind::Tumbling { size } => (size.millis(), size.millis()),
@@ -39,35 +39,35 @@ impl Binder<'_> {
                 rows.plan.push(Op::Compute(vec![(start, self.column(first)), (end, self.column(last))]));
                 return Ok(());
             }
-            WindowKind::Session { .. } => return refuse(place, "The gap of a session must be more than zero."),
+            WindowKind::Session { .. } => return reject_at(place, "The gap of a session must be more than zero."),
         };
         if advance <= 0 || advance > size {
-            return refuse(place, "Window size and advance must be positive, and the advance must not exceed the size.");
+            return reject_at(place, "Window size and advance must be positive, and the advance must not exceed the size.");
         }
         if size / advance > MAX_WINDOWS_PER_ROW {
             let count = size / advance;
-            return refuse(
+            return reject_at(
                 place,
                 format!("Each row would fall into {count} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Increase ADVANCE BY."),
             );
         }
         let first = if size == advance {
-            of_time("TUMBLING", time, size, |time, size| time.saturating_sub(time.rem_euclid(size)))
+            time_function_call("TUMBLING", time, size, |time, size| time.saturating_sub(time.rem_euclid(size)))
         } else {
-            let starts = Expr::strict(&format!("HOPPING {size} {advance}"), Type::array(Type::BigInt), vec![time], move |values| {
+            let starts = Expr::strict_call(&format!("HOPPING {size} {advance}"), Type::array(Type::BigInt), vec![time], move |values| {
                 Ok(Value::array(hopping_starts(values[0].as_i64().unwrap_or(0), size, advance).map(Value::BigInt)))
             });
             let (item, _) = self.add_unnest(rows, starts, false);
             self.column(item)
         };
-        rows.plan.push(Op::Compute(vec![(end, of_time("WINDOWEND", first.clone(), size, i64::saturating_add)), (start, first)]));
+        rows.plan.push(Op::Compute(vec![(end, time_function_call("WINDOWEND", first.clone(), size, i64::saturating_add)), (start, first)]));
         Ok(())
     }
 
     /// Returns the columns with the first and the last time of each row's session.
     fn sessions(&mut self, rows: &mut Rows, time: Expr, keys: &[Expr], gap: i64) -> SqlResult<[ColumnId; 2]> {
         let (mut partition, time) = (self.columns_for(rows, keys.to_vec()), self.column_for(rows, time));
-        let order = then(vec![SortKey::ascending(time)], &rows.order);
+        let order = append_tiebreakers(vec![SortKey::ascending(time)], &rows.order);
         let previous = self.add_window(rows, (WindowFunction::Positional("lag"), vec![time]), &partition, order.clone());
         let begins = Function::new(format!("SESSION {gap}"), move |times| {
             let continues = times[0].as_i64().zip(times[1].as_i64()).is_some_and(|(time, previous)| time.saturating_sub(previous) <= gap);
@@ -77,12 +77,12 @@ impl Binder<'_> {
         let latest = WindowFunction::Aggregate(self.aggregate_of("MAX", begin)?);
         let first = self.add_window(rows, (latest, vec![begin]), &partition, order);
         partition.push(first);
-        Ok([first, self.add_total(rows, "MAX", time, &partition)?])
+        Ok([first, self.add_partition_aggregate(rows, "MAX", time, &partition)?])
     }
 }
 
-fn of_time(name: &str, time: Expr, length: i64, compute: fn(i64, i64) -> i64) -> Expr {
-    Expr::strict(&format!("{name} {length}"), Type::BigInt, vec![time], move |values| {
+fn time_function_call(name: &str, time: Expr, length: i64, compute: fn(i64, i64) -> i64) -> Expr {
+    Expr::strict_call(&format!("{name} {length}"), Type::BigInt, vec![time], move |values| {
         Ok(values[0].as_i64().map(|time| compute(time, length)).into())
     })
 }

@@ -5,7 +5,7 @@ use ottla_sql_language::standard::{self as syntax, Body, SetOperator};
 use ottla_sql_language::{Name, SqlResult};
 
 use super::rows::Rows;
-use super::{Binder, Output, Relation, at, refuse};
+use super::{Binder, Output, Relation, with_span, reject_at};
 use crate::expression::ColumnId;
 use crate::operators::coerce;
 use crate::plan::{Op, Plan, Set, SortKey};
@@ -35,10 +35,10 @@ impl Binder<'_> {
         let syntax::Query { body: Body::Set { operator: SetOperator::Union, is_all, left, right, place }, limit: None, offset: 0, .. } =
             &table.query
         else {
-            return refuse(table.name.place, "A recursive CTE must be a base query, UNION or UNION ALL, and a recursive query, without LIMIT.");
+            return reject_at(table.name.place, "A recursive CTE must be a base query, UNION or UNION ALL, and a recursive query, without LIMIT.");
         };
         if !(table.query.with.is_empty() && table.query.order_by.is_empty()) {
-            return refuse(table.name.place, "A recursive CTE cannot have its own WITH or ORDER BY. Move that to the query that uses it.");
+            return reject_at(table.name.place, "A recursive CTE cannot have its own WITH or ORDER BY. Move that to the query that uses it.");
         }
         let mut first = self.body(left, &[])?;
         rename(&mut first.outputs, table)?;
@@ -56,14 +56,14 @@ impl Binder<'_> {
         });
         let mut step = self.body(right, &[])?;
         self.common.pop();
-        at(*place, super::sets::check_widths(&first, &step))?;
-        let parts = [at(*place, self.converted(&mut first, &types))?, at(*place, self.converted(&mut step, &types))?];
+        with_span(*place, super::sets::check_widths(&first, &step))?;
+        let parts = [with_span(*place, self.converted(&mut first, &types))?, with_span(*place, self.converted(&mut step, &types))?];
         let outputs = self.outputs_like(&first.outputs, &types);
         let set = Set { operator: SetOperator::Union, is_all: *is_all, columns: ids(&outputs), parts, working: Some(ids(&working)) };
         let plan = Plan { op: Op::Set(set), inputs: vec![first.rows.plan, step.rows.plan] };
-        if !(plan.outer().is_empty() && plan.inputs[1].is_working()) {
+        if !(plan.outer().is_empty() && plan.inputs[1].reads_working_table()) {
             let rule = "name itself after FROM or JOIN of its step, and use no column of a query around it";
-            return refuse(table.name.place, format!("A recursion must {rule}."));
+            return reject_at(table.name.place, format!("A recursion must {rule}."));
         }
         Ok(Relation { rows: Rows { plan, ..Rows::default() }, outputs })
     }
@@ -91,14 +91,14 @@ impl Binder<'_> {
         let (mut outputs, mut order) = (table.outputs.clone(), table.order.clone());
         let Some(index) = table.index else {
             if !is_first {
-                return refuse(name.place, "A recursive CTE can reference itself only once.");
+                return reject_at(name.place, "A recursive CTE can reference itself only once.");
             }
             let plan = Plan::leaf(Op::Working(outputs.iter().map(|output| output.id).collect()));
             return Ok(Some(Relation { rows: Rows { plan, ..Rows::default() }, outputs }));
         };
         let outer = Vec::from_iter(self.shared[index].outer());
         if !is_first && !outer.is_empty() {
-            return refuse(name.place, format!("{} uses a column of an outer query, so it can be referenced only once.", name.name));
+            return reject_at(name.place, format!("{} uses a column of an outer query, so it can be referenced only once.", name.name));
         }
         // The first reference keeps the column ids, so that a CTE used once can be inlined.
         let mut columns: Vec<(ColumnId, ColumnId)> = Vec::new();
@@ -114,7 +114,7 @@ impl Binder<'_> {
 
 fn rename(outputs: &mut [Output], table: &syntax::CommonTable) -> SqlResult<()> {
     if let Some(extra) = table.columns.get(outputs.len()) {
-        return refuse(extra.place, format!("Too many column aliases: {} has no column left for {}.", table.name.name, extra.name));
+        return reject_at(extra.place, format!("Too many column aliases: {} has no column left for {}.", table.name.name, extra.name));
     }
     for (output, name) in outputs.iter_mut().zip(&table.columns) {
         (output.name, output.heading) = (name.name.clone(), name.name.clone());

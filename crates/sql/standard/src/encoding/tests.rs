@@ -67,10 +67,10 @@ fn for_samples(mut check: impl FnMut(&Type, &[Value])) {
 fn keys_compare_as_values_do_and_delimit_themselves() {
     for_samples(|ty, values| {
         for left in values {
-            let key = key_of(left);
+            let key = encode_key(left);
             assert!(compare(&from_key(&key, ty), left).is_eq(), "{left:?}");
             for right in values {
-                let other = key_of(right);
+                let other = encode_key(right);
                 assert_eq!(key.cmp(&other), compare(left, right), "{left:?} {right:?}");
                 assert_eq!(other.starts_with(&key), key == other, "{left:?} {right:?}");
             }
@@ -106,7 +106,7 @@ fn sqlite_compares_values_as_we_do_and_returns_them() {
 #[test]
 fn truncated_key_decodes_to_null() {
     for_samples(|ty, values| {
-        let key = key_of(&values[0]);
+        let key = encode_key(&values[0]);
         assert!((0..key.len()).all(|length| from_key(&key[..length], ty).is_null()), "{:?}", values[0]);
     });
 }

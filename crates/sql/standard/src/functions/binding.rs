@@ -60,7 +60,7 @@ impl<'a> Call<'a> {
     }
 
     /// Checks that there are `required` arguments or more.
-    pub(super) fn takes_many(self, required: usize) -> SqlResult<Call<'a>> {
+    pub(super) fn require_min_args(self, required: usize) -> SqlResult<Call<'a>> {
         match self.arguments.len() {
             given if given < required => Err(self.refusal(&format!("takes {required} or more arguments, not {given}"))),
             _ => Ok(self),
@@ -118,8 +118,8 @@ impl<'a> Call<'a> {
     }
 
     /// Builds a strict call: NULL if any argument is NULL.
-    pub(super) fn gives(self, ty: Type, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> SqlResult<Expr> {
-        Ok(Expr::strict(self.identity, ty, self.arguments, body))
+    pub(super) fn build(self, ty: Type, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> SqlResult<Expr> {
+        Ok(Expr::strict_call(self.identity, ty, self.arguments, body))
     }
 }
 
@@ -132,7 +132,7 @@ fn constant_interval(spelled: Expr) -> SqlResult<Expr> {
 type Compile<T> = Box<dyn Fn(&str) -> Result<T, String> + Send + Sync>;
 
 /// A compiled string argument: a pattern, a format or a time zone.
-pub(super) enum Prepared<T> {
+pub(super) enum CompiledArg<T> {
     Constant(T),
     /// A cache, for an argument that varies by row.
     Recent(Compile<T>, Mutex<HashMap<String, T>>),
@@ -140,19 +140,19 @@ pub(super) enum Prepared<T> {
 
 const CACHE_SIZE: usize = 32;
 
-impl<T> Prepared<T> {
+impl<T> CompiledArg<T> {
     /// Refuses a constant that cannot be compiled.
-    pub(super) fn new(argument: &Expr, compile: impl Fn(&str) -> Result<T, String> + Send + Sync + 'static) -> SqlResult<Prepared<T>> {
+    pub(super) fn new(argument: &Expr, compile: impl Fn(&str) -> Result<T, String> + Send + Sync + 'static) -> SqlResult<CompiledArg<T>> {
         match constant_text(argument) {
-            Some(text) => compile(text).map(Prepared::Constant).map_err(|problem| SqlError::new(format!("{problem}."))),
-            None => Ok(Prepared::Recent(Box::new(compile), Mutex::default())),
+            Some(text) => compile(text).map(CompiledArg::Constant).map_err(|problem| SqlError::new(format!("{problem}."))),
+            None => Ok(CompiledArg::Recent(Box::new(compile), Mutex::default())),
         }
     }
 
     pub(super) fn with(&self, argument: &Value, action: impl FnOnce(&T) -> Outcome) -> Outcome {
         let (compile, recent) = match self {
-            Prepared::Constant(compiled) => return action(compiled),
-            Prepared::Recent(compile, recent) => (compile, recent),
+            CompiledArg::Constant(compiled) => return action(compiled),
+            CompiledArg::Recent(compile, recent) => (compile, recent),
         };
         let mut recent = recent.lock();
         if let Some(known) = recent.get(text(argument)) {

@@ -16,22 +16,22 @@ use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["DATE_PART", "DATEPART"], date_part),
-    (&["EPOCH"], |call| exact_part(call.takes(&[Any])?, "epoch")),
-    (&["YEAR"], |call| whole_part(call, "year")),
-    (&["QUARTER"], |call| whole_part(call, "quarter")),
-    (&["MONTH"], |call| whole_part(call, "month")),
-    (&["WEEK", "WEEKOFYEAR"], |call| whole_part(call, "week")),
-    (&["DAY", "DAYOFMONTH"], |call| whole_part(call, "day")),
-    (&["DAYOFWEEK"], |call| whole_part(call, "dow")),
-    (&["ISODOW"], |call| whole_part(call, "isodow")),
-    (&["ISOYEAR"], |call| whole_part(call, "isoyear")),
-    (&["DAYOFYEAR"], |call| whole_part(call, "doy")),
-    (&["HOUR"], |call| whole_part(call, "hour")),
-    (&["MINUTE"], |call| whole_part(call, "minute")),
-    (&["SECOND"], |call| whole_part(call, "second")),
+    (&["EPOCH"], |call| extract_as_decimal(call.takes(&[Any])?, "epoch")),
+    (&["YEAR"], |call| extract_as_integer(call, "year")),
+    (&["QUARTER"], |call| extract_as_integer(call, "quarter")),
+    (&["MONTH"], |call| extract_as_integer(call, "month")),
+    (&["WEEK", "WEEKOFYEAR"], |call| extract_as_integer(call, "week")),
+    (&["DAY", "DAYOFMONTH"], |call| extract_as_integer(call, "day")),
+    (&["DAYOFWEEK"], |call| extract_as_integer(call, "dow")),
+    (&["ISODOW"], |call| extract_as_integer(call, "isodow")),
+    (&["ISOYEAR"], |call| extract_as_integer(call, "isoyear")),
+    (&["DAYOFYEAR"], |call| extract_as_integer(call, "doy")),
+    (&["HOUR"], |call| extract_as_integer(call, "hour")),
+    (&["MINUTE"], |call| extract_as_integer(call, "minute")),
+    (&["SECOND"], |call| extract_as_integer(call, "second")),
     (&["LAST_DAY"], last_day),
     (&["DATE_TRUNC", "DATETRUNC"], truncate),
-    (&["DATE_DIFF", "DATEDIFF"], difference),
+    (&["DATE_DIFF", "DATEDIFF"], date_diff),
     (&["DATE_BIN"], |call| bucket(call.takes_at_least(2, &[Span, Timestamp, Timestamp])?)),
     (&["TIME_BUCKET"], |call| {
         let is_date = *call.ty(1) == Type::Date;
@@ -55,34 +55,34 @@ struct Field {
     of_interval: Option<fn(Interval) -> i64>,
 }
 
-const fn of_date(names: &'static [&'static str], of_timestamp: fn(i64) -> i64, of_interval: Option<fn(Interval) -> i64>) -> Field {
+const fn date_field(names: &'static [&'static str], of_timestamp: fn(i64) -> i64, of_interval: Option<fn(Interval) -> i64>) -> Field {
     Field { names, places: 0, applies_to_time: false, of_timestamp, of_interval }
 }
 
-const fn of_clock(names: &'static [&'static str], places: i64, of_timestamp: fn(i64) -> i64, of_interval: fn(Interval) -> i64) -> Field {
+const fn time_field(names: &'static [&'static str], places: i64, of_timestamp: fn(i64) -> i64, of_interval: fn(Interval) -> i64) -> Field {
     Field { names, places, applies_to_time: true, of_timestamp, of_interval: Some(of_interval) }
 }
 
 const FIELDS: &[Field] = &[
-    of_date(&["millennium"], |ms| (year(ms) + 999).div_euclid(1000), Some(|span| span.months / 12_000)),
-    of_date(&["century"], |ms| (year(ms) + 99).div_euclid(100), Some(|span| span.months / 1200)),
-    of_date(&["decade"], |ms| year(ms).div_euclid(10), Some(|span| span.months / 120)),
-    of_date(&["year"], year, Some(|span| span.months / 12)),
-    of_date(&["isoyear"], |ms| civil(thursday(ms)).0, None),
-    of_date(&["quarter"], |ms| (civil(days(ms)).1 + 2) / 3, Some(|span| span.months % 12 / 3 + 1)),
-    of_date(&["month"], |ms| civil(days(ms)).1, Some(|span| span.months % 12)),
-    of_date(&["week", "weekofyear"], |ms| (day_of_year(thursday(ms)) + 6) / 7, None),
-    of_date(&["day", "dayofmonth"], |ms| civil(days(ms)).2, Some(|span| span.ms / DAY_MS)),
-    of_date(&["dow", "dayofweek", "weekday"], |ms| (days(ms) + 4).rem_euclid(7), None),
-    of_date(&["isodow"], |ms| (days(ms) + 3).rem_euclid(7) + 1, None),
-    of_date(&["doy", "dayofyear"], |ms| day_of_year(days(ms)), None),
-    of_date(&["timezone", "timezone_hour", "timezone_minute"], |_| 0, None),
-    of_clock(&["hour"], 0, |ms| ms.rem_euclid(DAY_MS) / HOUR_MS, |span| span.ms % DAY_MS / HOUR_MS),
-    of_clock(&["minute"], 0, |ms| ms.rem_euclid(HOUR_MS) / MINUTE_MS, |span| span.ms % HOUR_MS / MINUTE_MS),
-    of_clock(&["second"], 3, |ms| ms.rem_euclid(MINUTE_MS), |span| span.ms % MINUTE_MS),
-    of_clock(&["millisecond"], 0, |ms| ms.rem_euclid(MINUTE_MS), |span| span.ms % MINUTE_MS),
-    of_clock(&["microsecond", "microseconds", "us"], 0, |ms| ms.rem_euclid(MINUTE_MS) * 1000, |span| span.ms % MINUTE_MS * 1000),
-    of_clock(&["epoch"], 3, |ms| ms, epoch_ms),
+    date_field(&["millennium"], |ms| (year(ms) + 999).div_euclid(1000), Some(|span| span.months / 12_000)),
+    date_field(&["century"], |ms| (year(ms) + 99).div_euclid(100), Some(|span| span.months / 1200)),
+    date_field(&["decade"], |ms| year(ms).div_euclid(10), Some(|span| span.months / 120)),
+    date_field(&["year"], year, Some(|span| span.months / 12)),
+    date_field(&["isoyear"], |ms| civil(iso_week_thursday(ms)).0, None),
+    date_field(&["quarter"], |ms| (civil(days(ms)).1 + 2) / 3, Some(|span| span.months % 12 / 3 + 1)),
+    date_field(&["month"], |ms| civil(days(ms)).1, Some(|span| span.months % 12)),
+    date_field(&["week", "weekofyear"], |ms| (day_of_year(iso_week_thursday(ms)) + 6) / 7, None),
+    date_field(&["day", "dayofmonth"], |ms| civil(days(ms)).2, Some(|span| span.ms / DAY_MS)),
+    date_field(&["dow", "dayofweek", "weekday"], |ms| (days(ms) + 4).rem_euclid(7), None),
+    date_field(&["isodow"], |ms| (days(ms) + 3).rem_euclid(7) + 1, None),
+    date_field(&["doy", "dayofyear"], |ms| day_of_year(days(ms)), None),
+    date_field(&["timezone", "timezone_hour", "timezone_minute"], |_| 0, None),
+    time_field(&["hour"], 0, |ms| ms.rem_euclid(DAY_MS) / HOUR_MS, |span| span.ms % DAY_MS / HOUR_MS),
+    time_field(&["minute"], 0, |ms| ms.rem_euclid(HOUR_MS) / MINUTE_MS, |span| span.ms % HOUR_MS / MINUTE_MS),
+    time_field(&["second"], 3, |ms| ms.rem_euclid(MINUTE_MS), |span| span.ms % MINUTE_MS),
+    time_field(&["millisecond"], 0, |ms| ms.rem_euclid(MINUTE_MS), |span| span.ms % MINUTE_MS),
+    time_field(&["microsecond", "microseconds", "us"], 0, |ms| ms.rem_euclid(MINUTE_MS) * 1000, |span| span.ms % MINUTE_MS * 1000),
+    time_field(&["epoch"], 3, |ms| ms, epoch_ms),
 ];
 
 fn days(ms: i64) -> i64 {
@@ -108,7 +108,7 @@ fn day_of_year(days: i64) -> i64 {
 }
 
 /// Returns the Thursday of a time's week. In ISO 8601 the week belongs to the year of that day.
-fn thursday(ms: i64) -> i64 {
+fn iso_week_thursday(ms: i64) -> i64 {
     days(ms) - (days(ms) + 3).rem_euclid(7) + 3
 }
 
@@ -118,7 +118,7 @@ pub(super) fn epoch_ms(span: Interval) -> i64 {
 }
 
 /// Builds a call that extracts a field of the last argument. `make` gets the value and its scale.
-fn part(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Value) -> SqlResult<Expr> {
+fn extract_field(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Value) -> SqlResult<Expr> {
     let is_named = |field: &&Field| {
         let is_unit = Interval::unit(name).is_some_and(|unit| Interval::unit(field.names[0]) == Some(unit));
         is_unit || field.names.iter().any(|own| own.eq_ignore_ascii_case(name))
@@ -128,7 +128,7 @@ fn part(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Value) -> Sq
     let (identity, places) = (format!("{} {}", call.identity, field.names[0]), field.places);
     let source = match (&source.ty, field.of_interval) {
         (Type::Interval, Some(read)) => {
-            return Ok(Expr::strict(&identity, ty, vec![source], move |values| Ok(make(read(Interval::of(&values[0])), places))));
+            return Ok(Expr::strict_call(&identity, ty, vec![source], move |values| Ok(make(read(Interval::from_value(&values[0])), places))));
         }
         (Type::Time, _) if field.applies_to_time => source,
         (Type::Interval | Type::Time, _) => {
@@ -136,26 +136,26 @@ fn part(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Value) -> Sq
         }
         _ => to_timestamp(source, call.name)?,
     };
-    Ok(Expr::strict(&identity, ty, vec![source], move |values| Ok(make((field.of_timestamp)(integer(&values[0])), places))))
+    Ok(Expr::strict_call(&identity, ty, vec![source], move |values| Ok(make((field.of_timestamp)(integer(&values[0])), places))))
 }
 
 fn date_part(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Any])?;
     let name = call.constant(0, "a field such as 'year'")?.to_owned();
-    exact_part(call, &name)
+    extract_as_decimal(call, &name)
 }
 
 /// As in PostgreSQL the result is a decimal, so that a division keeps its fraction.
-fn exact_part(call: Call, name: &str) -> SqlResult<Expr> {
-    part(call, name, ANY_DECIMAL, |number, places| BigDecimal::new(number.into(), places).into())
+fn extract_as_decimal(call: Call, name: &str) -> SqlResult<Expr> {
+    extract_field(call, name, ANY_DECIMAL, |number, places| BigDecimal::new(number.into(), places).into())
 }
 
-fn whole_part(call: Call, name: &str) -> SqlResult<Expr> {
-    part(call.takes(&[Any])?, name, Type::BigInt, |number, places| (number / 10_i64.pow(places as u32)).into())
+fn extract_as_integer(call: Call, name: &str) -> SqlResult<Expr> {
+    extract_field(call.takes(&[Any])?, name, Type::BigInt, |number, places| (number / 10_i64.pow(places as u32)).into())
 }
 
 fn last_day(call: Call) -> SqlResult<Expr> {
-    call.takes(&[Timestamp])?.gives(Type::Date, |values| {
+    call.takes(&[Timestamp])?.build(Type::Date, |values| {
         i32::try_from(epoch_day(0, months(integer(&values[0])) + 2, 0)).map(Value::Date).map_err(|_| out_of_range())
     })
 }
@@ -174,8 +174,8 @@ fn bucket_start(ms: i64, width: Interval, origin: i64) -> Outcome {
 }
 
 fn bucket(call: Call) -> SqlResult<Expr> {
-    call.gives(Type::Timestamp, |values| {
-        bucket_start(integer(&values[1]), Interval::of(&values[0]), values.get(2).map_or(FIRST_MONDAY_MS, integer))
+    call.build(Type::Timestamp, |values| {
+        bucket_start(integer(&values[1]), Interval::from_value(&values[0]), values.get(2).map_or(FIRST_MONDAY_MS, integer))
     })
 }
 
@@ -183,7 +183,7 @@ fn bucket(call: Call) -> SqlResult<Expr> {
 fn with_unit(mut call: Call, ty: Type, body: fn(Interval, &[Value]) -> Outcome) -> SqlResult<Expr> {
     let unit = call.unit(0)?;
     call.arguments.remove(0);
-    Ok(Expr::strict(&format!("{} {unit}", call.identity), ty, call.arguments, move |values| body(unit, values)))
+    Ok(Expr::strict_call(&format!("{} {unit}", call.identity), ty, call.arguments, move |values| body(unit, values)))
 }
 
 fn truncate(call: Call) -> SqlResult<Expr> {
@@ -196,11 +196,11 @@ fn truncate(call: Call) -> SqlResult<Expr> {
 
 /// Counts the boundaries of a unit between two times, as DuckDB does. With two arguments it is MySQL's
 /// function, which subtracts the second date from the first.
-fn difference(call: Call) -> SqlResult<Expr> {
+fn date_diff(call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 2 {
         return call
             .takes(&[Timestamp, Timestamp])?
-            .gives(Type::BigInt, |values| Ok((days(integer(&values[0])) - days(integer(&values[1]))).into()));
+            .build(Type::BigInt, |values| Ok((days(integer(&values[0])) - days(integer(&values[1]))).into()));
     }
     with_unit(call.takes(&[Text, Timestamp, Timestamp])?, Type::BigInt, |unit, values| {
         let (start, end) = (integer(&values[0]), integer(&values[1]));

@@ -8,12 +8,12 @@ use ottla_wire::internal::SharedSort;
 
 use super::binding::Param::{Any, List, Text, Integer};
 use super::binding::{Call, Definition};
-use super::conditional::extreme;
+use super::conditional::min_or_max;
 use super::fallback;
 use crate::expression::{ColumnId, Expr};
 use crate::function::{Function, Outcome};
-use crate::operators::values::{collected, count, excerpt, items, joined, no_value, null_of, text, size_checked};
-use crate::operators::{array, cast_to, coerce, in_array, key_of, presented, unify};
+use crate::operators::values::{collect_array, int_from_usize, excerpt, items, join_non_null, no_value, null_result, text, check_value_size};
+use crate::operators::{array, cast_to, coerce, in_array, key_of, to_display_expr, unify};
 use crate::ordering::compare;
 use crate::types::Type;
 
@@ -28,14 +28,14 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["ARRAY_POSITION", "LIST_POSITION"], position),
     (&["ARRAY_TO_STRING"], to_text),
     (&["ARRAY_APPEND"], append),
-    (&["ARRAY_MAX"], |call| extreme_element(call, Ordering::Greater)),
-    (&["ARRAY_MIN"], |call| extreme_element(call, Ordering::Less)),
+    (&["ARRAY_MAX"], |call| min_or_max_element(call, Ordering::Greater)),
+    (&["ARRAY_MIN"], |call| min_or_max_element(call, Ordering::Less)),
     (&["ARRAY_SORT"], sort),
-    (&["ARRAY_CONTAINS"], |call| fallback::call(with_element(call)?)),
-    (&["ARRAY_REMOVE"], |call| of_first_type(with_element(call)?)),
-    (&["ARRAY_CAT"], |call| of_one_type(Call { name: "ARRAY_CONCAT", ..call })),
-    (&["ARRAY_CONCAT", "ARRAY_EXCEPT", "ARRAY_INTERSECT", "ARRAY_UNION", "MAP_UNION"], of_one_type),
-    (&["ARRAY_DISTINCT", "SLICE"], of_first_type),
+    (&["ARRAY_CONTAINS"], |call| fallback::call(unify_with_element(call)?)),
+    (&["ARRAY_REMOVE"], |call| call_keeping_first_type(unify_with_element(call)?)),
+    (&["ARRAY_CAT"], |call| call_with_common_type(Call { name: "ARRAY_CONCAT", ..call })),
+    (&["ARRAY_CONCAT", "ARRAY_EXCEPT", "ARRAY_INTERSECT", "ARRAY_UNION", "MAP_UNION"], call_with_common_type),
+    (&["ARRAY_DISTINCT", "SLICE"], call_keeping_first_type),
     (&["MAP_VALUES"], map_values),
     (&["MAP_ENTRIES"], entries),
     (&["MAP_FROM_ENTRIES"], from_entries),
@@ -51,15 +51,15 @@ fn passes_unchanged(ty: &Type) -> bool {
 }
 
 /// Calls a ksqlDB function that returns its first argument's type, keeping the richer ad-hoc type.
-fn of_first_type(call: Call) -> SqlResult<Expr> {
+fn call_keeping_first_type(call: Call) -> SqlResult<Expr> {
     let first = call.ty(0).clone();
     let result = fallback::call(call)?;
     Ok(if first != Type::Null && passes_unchanged(&first) { Expr { ty: first, ..result } } else { result })
 }
 
-fn of_one_type(call: Call) -> SqlResult<Expr> {
+fn call_with_common_type(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Any, Any])?;
-    of_first_type(Call { arguments: unify(call.arguments)?.1, ..call })
+    call_keeping_first_type(Call { arguments: unify(call.arguments)?.1, ..call })
 }
 
 fn map_values(call: Call) -> SqlResult<Expr> {
@@ -72,7 +72,7 @@ fn map_values(call: Call) -> SqlResult<Expr> {
 }
 
 /// Gives an array's elements and the second argument one type.
-fn with_element(call: Call) -> SqlResult<Call> {
+fn unify_with_element(call: Call) -> SqlResult<Call> {
     let mut call = call.takes(&[List, Any])?;
     // Use a placeholder column: a constant would be coerced to the other type.
     let elements = Expr::column(ColumnId(0), item_type(call.ty(0)));
@@ -83,8 +83,8 @@ fn with_element(call: Call) -> SqlResult<Call> {
 
 pub(super) fn cardinality(call: Call) -> SqlResult<Expr> {
     let first = if matches!(call.ty(0), Type::Map(..)) { Any } else { List };
-    call.takes(&[first])?.gives(Type::Integer, |values| {
-        Ok(count(if let Value::Map(entries) = &values[0] { entries.len() } else { items(&values[0]).len() }))
+    call.takes(&[first])?.build(Type::Integer, |values| {
+        Ok(int_from_usize(if let Value::Map(entries) = &values[0] { entries.len() } else { items(&values[0]).len() }))
     })
 }
 
@@ -107,28 +107,28 @@ fn index_of(array: &Value, wanted: &Value, ty: &Type) -> Outcome<Option<usize>> 
 }
 
 pub(super) fn contains(call: Call) -> SqlResult<Expr> {
-    let call = with_element(call)?;
+    let call = unify_with_element(call)?;
     let ty = call.ty(1).clone();
-    call.gives(Type::Boolean, move |values| Ok(index_of(&values[0], &values[1], &ty)?.is_some().into()))
+    call.build(Type::Boolean, move |values| Ok(index_of(&values[0], &values[1], &ty)?.is_some().into()))
 }
 
 /// As in PostgreSQL, it also finds NULL.
 fn position(call: Call) -> SqlResult<Expr> {
-    let call = with_element(call)?;
+    let call = unify_with_element(call)?;
     let ty = call.ty(1).clone();
     let function =
-        Function::new(call.identity, move |values| Ok(index_of(&values[0], &values[1], &ty)?.map(|index| count(index + 1)).into()));
+        Function::new(call.identity, move |values| Ok(index_of(&values[0], &values[1], &ty)?.map(|index| int_from_usize(index + 1)).into()));
     Ok(Expr::call(function.accepting_null(), Type::Integer, call.arguments))
 }
 
 fn to_text(call: Call) -> SqlResult<Expr> {
     let [list, separator] = call.takes(&[List, Text])?.into_arguments();
     let arguments = vec![cast_to(list, &Type::array(Type::String))?, separator];
-    Ok(Expr::strict("ARRAY_TO_STRING", Type::String, arguments, |values| joined(items(&values[0]), &values[1], false)))
+    Ok(Expr::strict_call("ARRAY_TO_STRING", Type::String, arguments, |values| join_non_null(items(&values[0]), &values[1], false)))
 }
 
-fn chained(arrays: &[Value]) -> Outcome {
-    collected(&mut arrays.iter().flat_map(items).cloned().map(Ok))
+fn concat_arrays(arrays: &[Value]) -> Outcome {
+    collect_array(&mut arrays.iter().flat_map(items).cloned().map(Ok))
 }
 
 /// `||` of two arrays, or of an array and an element.
@@ -139,27 +139,27 @@ pub(super) fn concatenation(mut call: Call) -> SqlResult<Expr> {
     let (ty, arrays) = unify(call.takes(&[List, List])?.arguments)?;
     // As in PostgreSQL, an array that is NULL counts as empty.
     let body = |arrays: &[Value]| {
-        if arrays.iter().any(Value::is_null) { Ok(arrays[usize::from(arrays[0].is_null())].clone()) } else { chained(arrays) }
+        if arrays.iter().any(Value::is_null) { Ok(arrays[usize::from(arrays[0].is_null())].clone()) } else { concat_arrays(arrays) }
     };
     Ok(Expr::call(Function::new("ARRAY ||", body).accepting_null(), ty, arrays))
 }
 
 fn append(call: Call) -> SqlResult<Expr> {
-    let [list, element] = with_element(call)?.into_arguments();
-    Ok(Expr::call(Function::new("ARRAY_APPEND", chained).accepting_null(), list.ty.clone(), vec![list, array(vec![element])?]))
+    let [list, element] = unify_with_element(call)?.into_arguments();
+    Ok(Expr::call(Function::new("ARRAY_APPEND", concat_arrays).accepting_null(), list.ty.clone(), vec![list, array(vec![element])?]))
 }
 
-fn extreme_element(call: Call, wanted: Ordering) -> SqlResult<Expr> {
+fn min_or_max_element(call: Call, wanted: Ordering) -> SqlResult<Expr> {
     let call = call.takes(&[List])?;
     let item = item_type(call.ty(0));
-    call.gives(item.clone(), move |values| extreme(items(&values[0]), &item, wanted))
+    call.build(item.clone(), move |values| min_or_max(items(&values[0]), &item, wanted))
 }
 
 /// NULLs come last in both directions.
 fn sort(call: Call) -> SqlResult<Expr> {
     let call = call.takes_at_least(1, &[List, Text])?;
     let item = item_type(call.ty(0));
-    call.gives(Type::array(item.clone()), move |values| {
+    call.build(Type::array(item.clone()), move |values| {
         let direction = values.get(1).map_or("ASC", text);
         let is_descending = match direction.to_ascii_uppercase().as_str() {
             "ASC" | "ASCENDING" => false,
@@ -182,9 +182,9 @@ fn entries(call: Call) -> SqlResult<Expr> {
         Type::Null => (Type::Null, Type::Null),
         other => return Err(call.refusal(&format!("takes a MAP, not {other}"))),
     };
-    call.gives(Type::array(Type::Struct(Arc::new([("KEY".into(), key), ("VALUE".into(), value)]))), |values| {
+    call.build(Type::array(Type::Struct(Arc::new([("KEY".into(), key), ("VALUE".into(), value)]))), |values| {
         let Value::Map(entries) = &values[0] else { return Ok(Value::Null) };
-        collected(&mut entries.iter().map(|(key, value)| Ok(Value::structure([key.clone(), value.clone()]))))
+        collect_array(&mut entries.iter().map(|(key, value)| Ok(Value::structure([key.clone(), value.clone()]))))
     })
 }
 
@@ -192,14 +192,14 @@ fn from_entries(call: Call) -> SqlResult<Expr> {
     let mut call = call.takes(&[List])?;
     if passes_unchanged(call.ty(0)) {
         // Normalize scales, or 1.5 and 1.50 would be two keys.
-        call.arguments = call.arguments.into_iter().map(presented).collect();
+        call.arguments = call.arguments.into_iter().map(to_display_expr).collect();
     }
     let ty = match item_type(call.ty(0)) {
         Type::Struct(fields) if fields.len() == 2 => Type::Map(Arc::new(fields[0].1.clone()), Arc::new(fields[1].1.clone())),
-        Type::Null => return Ok(null_of(call.arguments)),
+        Type::Null => return Ok(null_result(call.arguments)),
         other => return Err(call.refusal(&format!("takes structs of a key and a value, not {other}"))),
     };
-    call.gives(ty, |values| {
+    call.build(ty, |values| {
         let mut entries = Entries::new();
         for entry in items(&values[0]) {
             let [key, value] = items(entry) else { return no_value("An entry of the new map is NULL") };
@@ -207,6 +207,6 @@ fn from_entries(call: Call) -> SqlResult<Expr> {
                 return no_value("Two entries of the new map have the same key");
             }
         }
-        size_checked(Value::Map(Arc::new(entries)))
+        check_value_size(Value::Map(Arc::new(entries)))
     })
 }

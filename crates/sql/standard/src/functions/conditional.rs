@@ -13,12 +13,12 @@ use crate::ordering::compare;
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
-    (&["COALESCE"], |call| coalesce(call.takes_many(1)?)),
+    (&["COALESCE"], |call| coalesce(call.require_min_args(1)?)),
     (&["IFNULL", "NVL"], |call| coalesce(call.takes(&[Any, Any])?)),
     (&["NULLIF"], null_if),
-    (&["IF", "IIF"], choice),
-    (&["GREATEST"], |call| extreme_argument(call, Ordering::Greater)),
-    (&["LEAST"], |call| extreme_argument(call, Ordering::Less)),
+    (&["IF", "IIF"], bind_if),
+    (&["GREATEST"], |call| greatest_or_least(call, Ordering::Greater)),
+    (&["LEAST"], |call| greatest_or_least(call, Ordering::Less)),
     (&["AS_VALUE"], |call| call.takes(&[Any]).map(Call::into_arguments).map(|[value]| value)),
     (&["TYPEOF", "PG_TYPEOF"], type_name),
 ];
@@ -43,22 +43,22 @@ fn null_if(call: Call) -> SqlResult<Expr> {
     Ok(Expr::call(function.accepting_null(), ty, values))
 }
 
-fn choice(call: Call) -> SqlResult<Expr> {
+fn bind_if(call: Call) -> SqlResult<Expr> {
     let [condition, then, otherwise] = call.takes(&[Any, Any, Any])?.into_arguments();
     let (ty, mut parts) = unify(vec![then, otherwise])?;
     parts.insert(0, coerce(condition, &Type::Boolean)?);
     Ok(Expr::new(Kind::Case, ty, parts))
 }
 
-fn extreme_argument(call: Call, wanted: Ordering) -> SqlResult<Expr> {
-    let call = call.takes_many(1)?;
+fn greatest_or_least(call: Call, wanted: Ordering) -> SqlResult<Expr> {
+    let call = call.require_min_args(1)?;
     let (ty, values) = unify(call.arguments)?;
     let common = ty.clone();
-    Ok(Expr::call(Function::new(call.identity, move |values| extreme(values, &common, wanted)).accepting_null(), ty, values))
+    Ok(Expr::call(Function::new(call.identity, move |values| min_or_max(values, &common, wanted)).accepting_null(), ty, values))
 }
 
 /// Returns the largest or smallest non-NULL value, and the first one on a tie.
-pub(super) fn extreme(values: &[Value], ty: &Type, wanted: Ordering) -> Outcome {
+pub(super) fn min_or_max(values: &[Value], ty: &Type, wanted: Ordering) -> Outcome {
     let mut best: Option<(Value, &Value)> = None;
     for value in values.iter().filter(|value| !value.is_null()) {
         let key = key_of(value, ty)?;

@@ -1,14 +1,14 @@
 //! Falls back to ksqlDB's functions, adapting the extra types of ad-hoc queries.
 
-use ottla_sql_functions::{Compiled, FunctionKind, Variant};
+use ottla_sql_functions::{CompiledExpr, FunctionKind, Variant};
 use ottla_sql_language::ast::{self, ExprKind};
 use ottla_sql_language::{SqlError, SqlResult, Value};
 
 use super::binding::Call;
 use crate::expression::Expr;
 use crate::function::Function;
-use crate::operators::values::null_of;
-use crate::operators::{presented, stream_plan, to_date, to_integer, to_timestamp};
+use crate::operators::values::null_result;
+use crate::operators::{to_display_expr, stream_plan, to_date, to_integer, to_timestamp};
 use crate::types::Type;
 
 pub(super) fn call(call: Call) -> SqlResult<Expr> {
@@ -19,23 +19,23 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
     let mut arguments = Vec::new();
     for (position, argument) in call.arguments.into_iter().enumerate() {
         // Equal decimals are equal to these functions only if they have the same scale.
-        arguments.push(presented(match declared(&variants, position)[..] {
+        arguments.push(to_display_expr(match declared_param_types(&variants, position)[..] {
             ["TIMESTAMP"] => to_timestamp(argument, name)?,
             ["DATE"] => to_date(argument, name)?,
             _ => argument,
         }));
     }
-    let compile = |types: &[Type]| stream_plan::compile(&syntax(name, types), types, call.context.settings);
-    let compiled: Compiled = match compile(&types_of(&arguments)) {
+    let compile = |types: &[Type]| stream_plan::compile(&to_ksql_call(name, types), types, call.context.settings);
+    let compiled: CompiledExpr = match compile(&types_of(&arguments)) {
         Ok(compiled) => compiled,
         Err(refusal) => {
-            arguments = narrowed(arguments, &variants)?;
+            arguments = narrow_arguments(arguments, &variants)?;
             let types = types_of(&arguments);
             match compile(&types) {
                 Ok(compiled) => compiled,
                 // Only a function that gives NULL for NULL needs to know the type of that NULL.
-                Err(_) if with_typed_null(&types).any(|types| compile(&types).is_ok()) => return Ok(null_of(arguments)),
-                Err(_) => return Err(in_one_line(&refusal)),
+                Err(_) if with_typed_null(&types).any(|types| compile(&types).is_ok()) => return Ok(null_result(arguments)),
+                Err(_) => return Err(flatten_error(&refusal)),
             }
         }
     };
@@ -50,23 +50,23 @@ fn types_of(arguments: &[Expr]) -> Vec<Type> {
 }
 
 /// Builds the call in the streaming dialect's syntax tree.
-pub(super) fn syntax(name: &str, types: &[Type]) -> ast::Expr {
+pub(super) fn to_ksql_call(name: &str, types: &[Type]) -> ast::Expr {
     let argument =
         |(position, ty): (usize, &Type)| if *ty == Type::Null { ast::Expr::literal(Value::Null) } else { stream_plan::operand(position) };
     ExprKind::Call { name: name.into(), arguments: types.iter().enumerate().map(argument).collect() }.into()
 }
 
 /// Returns the names of the types that the overloads take at a position.
-fn declared(variants: &[Variant], position: usize) -> Vec<&str> {
+fn declared_param_types(variants: &[Variant], position: usize) -> Vec<&str> {
     let mut names: Vec<&str> = variants.iter().filter_map(|variant| Some(&*variant.parameters.get(position)?.type_name)).collect();
     names.dedup();
     names
 }
 
 /// Narrows counts and sums, and the integers of JSON, to what the parameters take.
-fn narrowed(arguments: Vec<Expr>, variants: &[Variant]) -> SqlResult<Vec<Expr>> {
+fn narrow_arguments(arguments: Vec<Expr>, variants: &[Variant]) -> SqlResult<Vec<Expr>> {
     let narrow = |(position, argument): (usize, Expr)| {
-        let names = declared(variants, position);
+        let names = declared_param_types(variants, position);
         match argument.ty {
             Type::Decimal { scale: 0, .. } if names.contains(&"BIGINT") => to_integer(argument, &Type::BigInt),
             Type::Decimal { scale: 0, .. } | Type::BigInt if names.contains(&"INT") && !names.contains(&"BIGINT") => {
@@ -92,7 +92,7 @@ fn with_typed_null(types: &[Type]) -> impl Iterator<Item = Vec<Type>> {
 }
 
 /// Flattens ksqlDB's multi-line list of overloads.
-fn in_one_line(refusal: &SqlError) -> SqlError {
+fn flatten_error(refusal: &SqlError) -> SqlError {
     let lines = refusal.message.lines().filter(|line| !line.starts_with("For detailed information"));
     let (overloads, sentences): (Vec<&str>, Vec<&str>) = lines.partition(|line| line.ends_with(')'));
     let list = if overloads.is_empty() { String::new() } else { format!(" {}.", overloads.join(", ")) };

@@ -10,44 +10,44 @@ use super::binding::{Call, Definition};
 use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::operators::decimals::{self, ANY_DECIMAL, MAX_DIGITS, exact};
-use crate::operators::values::{double, fitted, integer, no_value};
+use crate::operators::values::{double, checked_integer, integer, no_value};
 use crate::operators::{arithmetic, may_be_inexact};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
-    (&["ABS"], |call| of_own_type(call, absolute)),
-    (&["CEIL", "CEILING"], |call| of_own_type(call, |value| whole(value, f64::ceil, RoundingMode::Ceiling))),
-    (&["FLOOR"], |call| of_own_type(call, |value| whole(value, f64::floor, RoundingMode::Floor))),
+    (&["ABS"], |call| type_preserving_call(call, absolute)),
+    (&["CEIL", "CEILING"], |call| type_preserving_call(call, |value| round_to_integer(value, f64::ceil, RoundingMode::Ceiling))),
+    (&["FLOOR"], |call| type_preserving_call(call, |value| round_to_integer(value, f64::floor, RoundingMode::Floor))),
     (&["ROUND"], |call| round(call, f64::round, RoundingMode::HalfUp)),
     (&["TRUNC", "TRUNCATE"], |call| round(call, f64::trunc, RoundingMode::Down)),
-    (&["SIGN"], |call| call.takes(&[Number])?.gives(Type::Integer, |values| Ok(signum(&values[0]).into()))),
+    (&["SIGN"], |call| call.takes(&[Number])?.build(Type::Integer, |values| Ok(signum(&values[0]).into()))),
     (&["MOD"], |call| {
         let [dividend, divisor] = call.takes(&[Number, Number])?.into_arguments();
         arithmetic(ArithmeticOperator::Modulus, dividend, divisor)
     }),
-    (&["POWER", "POW"], |call| call.takes(&[Number, Number])?.gives(Type::Double, |values| power(double(&values[0]), double(&values[1])))),
-    (&["SQRT"], |call| partial(call, f64::sqrt, |number| number < 0.0)),
-    (&["EXP"], |call| partial(call, f64::exp, |_| false)),
-    (&["LN"], |call| partial(call, f64::ln, |number| number <= 0.0)),
-    (&["LOG10"], |call| partial(call, f64::log10, |number| number <= 0.0)),
-    (&["LOG2"], |call| partial(call, f64::log2, |number| number <= 0.0)),
+    (&["POWER", "POW"], |call| call.takes(&[Number, Number])?.build(Type::Double, |values| power(double(&values[0]), double(&values[1])))),
+    (&["SQRT"], |call| domain_checked_call(call, f64::sqrt, |number| number < 0.0)),
+    (&["EXP"], |call| domain_checked_call(call, f64::exp, |_| false)),
+    (&["LN"], |call| domain_checked_call(call, f64::ln, |number| number <= 0.0)),
+    (&["LOG10"], |call| domain_checked_call(call, f64::log10, |number| number <= 0.0)),
+    (&["LOG2"], |call| domain_checked_call(call, f64::log2, |number| number <= 0.0)),
     (&["LOG"], logarithm),
-    (&["ACOS"], |call| partial(call, f64::acos, |number| number.abs() > 1.0)),
-    (&["ASIN"], |call| partial(call, f64::asin, |number| number.abs() > 1.0)),
-    (&["ISNAN"], |call| call.takes(&[Number])?.gives(Type::Boolean, |values| Ok(double(&values[0]).is_nan().into()))),
+    (&["ACOS"], |call| domain_checked_call(call, f64::acos, |number| number.abs() > 1.0)),
+    (&["ASIN"], |call| domain_checked_call(call, f64::asin, |number| number.abs() > 1.0)),
+    (&["ISNAN"], |call| call.takes(&[Number])?.build(Type::Boolean, |values| Ok(double(&values[0]).is_nan().into()))),
 ];
 
-fn of_own_type(call: Call, body: fn(&Value) -> Outcome) -> SqlResult<Expr> {
+fn type_preserving_call(call: Call, body: fn(&Value) -> Outcome) -> SqlResult<Expr> {
     let call = call.takes(&[Number])?;
     let ty = call.ty(0).clone();
-    call.gives(ty, move |values| body(&values[0]))
+    call.build(ty, move |values| body(&values[0]))
 }
 
 fn absolute(value: &Value) -> Outcome {
     match value {
         Value::Double(number) => Ok(number.abs().into()),
         Value::Decimal(number) => Ok(BigDecimal::abs(number).into()),
-        _ => fitted(integer(value).checked_abs(), matches!(value, Value::Integer(_))),
+        _ => checked_integer(integer(value).checked_abs(), matches!(value, Value::Integer(_))),
     }
 }
 
@@ -58,15 +58,15 @@ fn signum(value: &Value) -> i32 {
     }
 }
 
-fn whole(value: &Value, of_double: fn(f64) -> f64, mode: RoundingMode) -> Outcome {
+fn round_to_integer(value: &Value, of_double: fn(f64) -> f64, mode: RoundingMode) -> Outcome {
     Ok(match value {
         Value::Double(number) => of_double(*number).into(),
-        Value::Decimal(number) => to_places(number, 0, mode).into(),
+        Value::Decimal(number) => round_to_places(number, 0, mode).into(),
         _ => value.clone(),
     })
 }
 
-fn to_places(number: &BigDecimal, places: i64, mode: RoundingMode) -> BigDecimal {
+fn round_to_places(number: &BigDecimal, places: i64, mode: RoundingMode) -> BigDecimal {
     // Places beyond the number's digits change nothing, and would cost memory.
     let rounded = number.with_scale_round(places.max(-MAX_DIGITS - 1).min(number.fractional_digit_count()), mode);
     if rounded.fractional_digit_count() < 0 { rounded.with_scale(0) } else { rounded }
@@ -75,34 +75,34 @@ fn to_places(number: &BigDecimal, places: i64, mode: RoundingMode) -> BigDecimal
 fn round(call: Call, of_double: fn(f64) -> f64, mode: RoundingMode) -> SqlResult<Expr> {
     let call = call.takes_at_least(1, &[Number, Integer])?;
     let ty = rounded_type(&call.arguments[0], call.arguments.get(1));
-    call.gives(ty, move |values| match (&values[0], values.get(1).map(integer)) {
+    call.build(ty, move |values| match (&values[0], values.get(1).map(integer)) {
         (Value::Double(number), None) if number.abs() < 9e15 => Ok(BigDecimal::from(of_double(*number) as i64).into()),
         (Value::Double(number), Some(_)) if !number.is_finite() => Ok(values[0].clone()),
-        (Value::Double(_), Some(places)) => Ok(double_value(&to_places(&*exact(&values[0])?, places, mode)).into()),
-        (Value::Double(_) | Value::Decimal(_), places) => Ok(to_places(&*exact(&values[0])?, places.unwrap_or(0), mode).into()),
-        (number, Some(places @ ..0)) => fitted(to_places(&*exact(number)?, places, mode).to_i64(), false),
+        (Value::Double(_), Some(places)) => Ok(double_value(&round_to_places(&*exact(&values[0])?, places, mode)).into()),
+        (Value::Double(_) | Value::Decimal(_), places) => Ok(round_to_places(&*exact(&values[0])?, places.unwrap_or(0), mode).into()),
+        (number, Some(places @ ..0)) => checked_integer(round_to_places(&*exact(number)?, places, mode).to_i64(), false),
         (number, _) => Ok(integer(number).into()),
     })
 }
 
 /// The result type of rounding, which matches streaming queries where they have the call.
 fn rounded_type(number: &Expr, places: Option<&Expr>) -> Type {
-    let (whole, scale) = decimals::digits(&number.ty);
+    let (whole, scale) = decimals::digit_counts(&number.ty);
     match (&number.ty, places.map(Expr::as_constant)) {
         (Type::Integer | Type::BigInt, _) => Type::BigInt,
         // With ksqlDB's BIGINT, ROUND(x * 100) / 100 would be a division of integers.
         (Type::Double, None) => ANY_DECIMAL,
-        (Type::Decimal { .. }, None) => decimals::type_with(whole.max(1), 0),
+        (Type::Decimal { .. }, None) => decimals::decimal_type(whole.max(1), 0),
         // Inexact quotients have 20 or more places, and do not occur in streaming queries.
-        (Type::Decimal { .. }, Some(Some(places))) if may_be_inexact(number) => decimals::type_with(whole, integer(places).min(scale)),
+        (Type::Decimal { .. }, Some(Some(places))) if may_be_inexact(number) => decimals::decimal_type(whole, integer(places).min(scale)),
         (own, _) => own.clone(),
     }
 }
 
 /// A function on doubles that is not defined everywhere.
-fn partial(call: Call, function: fn(f64) -> f64, is_outside: fn(f64) -> bool) -> SqlResult<Expr> {
+fn domain_checked_call(call: Call, function: fn(f64) -> f64, is_outside: fn(f64) -> bool) -> SqlResult<Expr> {
     let name = call.identity.to_owned();
-    call.takes(&[Number])?.gives(Type::Double, move |values| match double(&values[0]) {
+    call.takes(&[Number])?.build(Type::Double, move |values| match double(&values[0]) {
         number if is_outside(number) => no_value(format!("{name} is not defined for {}", double_text(number))),
         number => Ok(function(number).into()),
     })
@@ -119,9 +119,9 @@ fn power(base: f64, exponent: f64) -> Outcome {
 fn logarithm(call: Call) -> SqlResult<Expr> {
     let call = call.takes_at_least(1, &[Number, Number])?;
     if call.arguments.len() == 1 {
-        return partial(call, f64::ln, |number| number <= 0.0);
+        return domain_checked_call(call, f64::ln, |number| number <= 0.0);
     }
-    call.gives(Type::Double, |values| {
+    call.build(Type::Double, |values| {
         let (base, number) = (double(&values[0]), double(&values[1]));
         if base <= 0.0 || base == 1.0 || number <= 0.0 {
             return no_value(format!("LOG is not defined for {} and {}", double_text(base), double_text(number)));

@@ -4,7 +4,7 @@ use ottla_sql_language::{SqlError, SqlResult, Value};
 use regex::{Captures, Regex, RegexBuilder};
 
 use super::binding::Param::Text;
-use super::binding::{Call, Definition, Prepared};
+use super::binding::{Call, Definition, CompiledArg};
 use super::fallback;
 use crate::expression::Expr;
 use crate::function::Outcome;
@@ -19,7 +19,7 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["REGEXP_SUBSTR"], |call| search(call, Type::String, |pattern, text| pattern.find(text).map(|found| found.as_str()).into())),
     (
         &["REGEXP_REPLACE"],
-        |call| if call.arguments.len() == 3 && !names_group(&call.arguments[2]) { fallback::call(call) } else { replace(call) },
+        |call| if call.arguments.len() == 3 && !has_backreference(&call.arguments[2]) { fallback::call(call) } else { replace(call) },
     ),
     (&["REGEXP_EXTRACT"], extract),
     (&["REGEXP_EXTRACT_ALL"], extract),
@@ -82,19 +82,19 @@ fn like(call: Call, ignores_case: bool) -> SqlResult<Expr> {
     let call = call.takes_at_least(2, &[Text, Text, Text])?;
     let mut escape = if call.arguments.len() == 3 { call.constant(2, "an escape character")? } else { "" }.chars();
     let (escape, None) = (escape.next(), escape.next()) else { return Err(call.refusal("takes a single character after ESCAPE")) };
-    let patterns = Prepared::new(&call.arguments[1], move |pattern| Like::new(pattern, escape, ignores_case))?;
-    call.gives(Type::Boolean, move |values| patterns.with(&values[1], |pattern| Ok(pattern.matches(text(&values[0])).into())))
+    let patterns = CompiledArg::new(&call.arguments[1], move |pattern| Like::new(pattern, escape, ignores_case))?;
+    call.build(Type::Boolean, move |values| patterns.with(&values[1], |pattern| Ok(pattern.matches(text(&values[0])).into())))
 }
 
 /// Compiles the second argument with PostgreSQL's flags.
-fn expression(call: &Call, flags: &str) -> SqlResult<Prepared<Regex>> {
+fn compile_regex_arg(call: &Call, flags: &str) -> SqlResult<CompiledArg<Regex>> {
     if let Some(unknown) = flags.chars().find(|flag| !"cgimns".contains(*flag)) {
         return Err(call.refusal(&format!("takes the flags c, g, i, m, n and s, not {unknown:?}")));
     }
     // Of two conflicting flags, the last wins.
     let ignores_case = flags.rfind('i') > flags.rfind('c');
     let has_lines = flags.rfind(['m', 'n']) > flags.rfind('s');
-    Prepared::new(&call.arguments[1], move |pattern| {
+    CompiledArg::new(&call.arguments[1], move |pattern| {
         let built =
             RegexBuilder::new(pattern).case_insensitive(ignores_case).multi_line(has_lines).dot_matches_new_line(!has_lines).build();
         built.map_err(|error| {
@@ -107,8 +107,8 @@ fn expression(call: &Call, flags: &str) -> SqlResult<Prepared<Regex>> {
 
 fn search(call: Call, ty: Type, body: fn(&Regex, &str) -> Value) -> SqlResult<Expr> {
     let call = call.takes_at_least(2, &[Text, Text, Text])?;
-    let patterns = expression(&call, if call.arguments.len() == 3 { call.constant(2, "flags")? } else { "" })?;
-    call.gives(ty, move |values| patterns.with(&values[1], |pattern| Ok(body(pattern, text(&values[0])))))
+    let patterns = compile_regex_arg(&call, if call.arguments.len() == 3 { call.constant(2, "flags")? } else { "" })?;
+    call.build(ty, move |values| patterns.with(&values[1], |pattern| Ok(body(pattern, text(&values[0])))))
 }
 
 /// PostgreSQL's `SUBSTRING(s FROM pattern)`, which gives the first group if the pattern has one.
@@ -131,7 +131,7 @@ fn extract(call: Call) -> SqlResult<Expr> {
 }
 
 /// Returns whether a replacement has PostgreSQL's `\1`, which ksqlDB's function reads as a digit.
-fn names_group(replacement: &Expr) -> bool {
+fn has_backreference(replacement: &Expr) -> bool {
     let mut characters = constant_text(replacement).unwrap_or("").chars();
     while characters.any(|character| character == '\\') {
         if matches!(characters.next(), Some('1'..='9')) {
@@ -145,8 +145,8 @@ fn names_group(replacement: &Expr) -> bool {
 fn replace(call: Call) -> SqlResult<Expr> {
     let call = call.takes_at_least(3, &[Text, Text, Text, Text])?;
     let flags = if call.arguments.len() == 4 { call.constant(3, "flags")? } else { "" };
-    let (patterns, most) = (expression(&call, flags)?, if flags.contains('g') { usize::MAX } else { 1 });
-    call.gives(Type::String, move |values| {
+    let (patterns, most) = (compile_regex_arg(&call, flags)?, if flags.contains('g') { usize::MAX } else { 1 });
+    call.build(Type::String, move |values| {
         patterns.with(&values[1], |pattern| {
             let (whole, mut replaced, mut copied) = (text(&values[0]), String::new(), 0);
             for groups in pattern.captures_iter(whole).take(most) {

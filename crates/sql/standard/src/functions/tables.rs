@@ -1,6 +1,6 @@
 //! The table functions. Each gives an array with one element for each of its rows.
 
-use ottla_sql_functions::{Meter, Report};
+use ottla_sql_functions::{Meter, FailureCallback};
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{List, Timestamp, Span, Integer};
@@ -9,13 +9,13 @@ use super::{Context, fallback};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::operators::interval::Interval;
-use crate::operators::values::{check_elements, collected, integer, no_value};
-use crate::operators::{presented, stream_plan};
+use crate::operators::values::{check_elements, collect_array, integer, no_value};
+use crate::operators::{to_display_expr, stream_plan};
 use crate::types::Type;
 
 /// In the select list, these return the array itself.
 pub(super) const FUNCTIONS: &[Definition] = &[
-    (&["GENERATE_SERIES"], |call| if is_of_times(&call) { times(call, true) } else { fallback::call(call) }),
+    (&["GENERATE_SERIES"], |call| if has_time_arguments(&call) { time_series(call, true) } else { fallback::call(call) }),
     (&["RANGE"], |call| series(call, false)),
 ];
 
@@ -37,25 +37,25 @@ pub(crate) fn table_function(name: &str, arguments: Vec<Expr>, context: &Context
 
 fn cube(call: Call) -> SqlResult<Expr> {
     let (name, settings) = (call.name, call.context.settings);
-    let [list] = call.takes(&[List])?.into_arguments().map(presented);
+    let [list] = call.takes(&[List])?.into_arguments().map(to_display_expr);
     let types = [list.ty.clone()];
-    let function = stream_plan::compiler(&types, settings).table_function(&fallback::syntax(name, &types))?;
-    Ok(Expr::strict(name, Type::array(list.ty.clone()), vec![list], move |values| {
-        stream_plan::run(values, &|meter: &mut Meter, report: Report| function.apply(values, meter, report).map(Value::array))
+    let function = stream_plan::compiler(&types, settings).table_function(&fallback::to_ksql_call(name, &types))?;
+    Ok(Expr::strict_call(name, Type::array(list.ty.clone()), vec![list], move |values| {
+        stream_plan::run(values, &|meter: &mut Meter, report: FailureCallback| function.apply(values, meter, report).map(Value::array))
     }))
 }
 
-fn is_of_times(call: &Call) -> bool {
+fn has_time_arguments(call: &Call) -> bool {
     *call.ty(2) == Type::Interval || matches!(call.ty(0), Type::Date | Type::Timestamp | Type::TimeText)
 }
 
 fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
-    if is_of_times(&call) {
-        return times(call, includes_end);
+    if has_time_arguments(&call) {
+        return time_series(call, includes_end);
     }
     let call = call.takes_at_least(1, &[Integer, Integer, Integer])?;
     let is_int = call.arguments.iter().all(|argument| argument.ty == Type::Integer);
-    call.gives(Type::array(if is_int { Type::Integer } else { Type::BigInt }), move |values| {
+    call.build(Type::array(if is_int { Type::Integer } else { Type::BigInt }), move |values| {
         let number = |position: usize| values.get(position).map(|value| i128::from(integer(value)));
         let (start, end) = match (number(0).unwrap_or(0), number(1)) {
             (start, Some(end)) => (start, end),
@@ -63,33 +63,33 @@ fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
         };
         let step = number(2).unwrap_or(1);
         if step == 0 {
-            return zero_step();
+            return zero_step_error();
         }
         let distance = (end - start) * step.signum() - i128::from(!includes_end);
         let count = if distance < 0 { 0 } else { usize::try_from(distance / step.abs() + 1).unwrap_or(usize::MAX) };
-        check_elements(count).map_err(too_long)?;
+        check_elements(count).map_err(series_too_long_error)?;
         let numbers = (0..count).map(|index| start + index as i128 * step);
         Ok(Value::array(numbers.map(|number| if is_int { Value::Integer(number as i32) } else { Value::BigInt(number as i64) })))
     })
 }
 
 /// As in PostgreSQL, each time is the one before it plus the step.
-fn times(call: Call, includes_end: bool) -> SqlResult<Expr> {
-    call.takes(&[Timestamp, Timestamp, Span])?.gives(Type::array(Type::Timestamp), move |values| {
-        let (start, end, step) = (integer(&values[0]), integer(&values[1]), Interval::of(&values[2]));
+fn time_series(call: Call, includes_end: bool) -> SqlResult<Expr> {
+    call.takes(&[Timestamp, Timestamp, Span])?.build(Type::array(Type::Timestamp), move |values| {
+        let (start, end, step) = (integer(&values[0]), integer(&values[1]), Interval::from_value(&values[2]));
         if step.length() == 0 {
-            return zero_step();
+            return zero_step_error();
         }
         let is_within = |ms: &i64| if *ms == end { includes_end } else { (*ms < end) == (step.length() > 0) };
         let all = std::iter::successors(Some(start), |ms| step.added_to(*ms).ok());
-        collected(&mut all.take_while(is_within).map(|ms| Ok(Value::Timestamp(ms)))).map_err(too_long)
+        collect_array(&mut all.take_while(is_within).map(|ms| Ok(Value::Timestamp(ms)))).map_err(series_too_long_error)
     })
 }
 
-fn zero_step() -> Outcome {
+fn zero_step_error() -> Outcome {
     no_value("The step of a series must not be 0")
 }
 
-fn too_long(_: Failure) -> Failure {
+fn series_too_long_error(_: Failure) -> Failure {
     Failure::Fatal("A series would have more than 1,048,576 values. Take a larger step, or join two shorter series.".to_owned())
 }

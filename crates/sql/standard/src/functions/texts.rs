@@ -10,22 +10,22 @@ use super::{collections, fallback, patterns};
 use crate::expression::{Expr, Kind};
 use crate::function::{Function, Outcome};
 use crate::operators::constants::parse_if_numeric;
-use crate::operators::values::{check_bytes, collected, count, integer, joined, no_value, null_of, raw, text, size_checked};
+use crate::operators::values::{check_bytes, collect_array, int_from_usize, integer, join_non_null, no_value, null_result, raw_bytes, text, check_value_size};
 use crate::operators::{cast_to, coerce};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
     (&["||"], concatenation),
     (&["CONCAT"], |call| concat(call, false)),
-    (&["CONCAT_WS"], |call| concat(call.takes_many(2)?, true)),
-    (&["LOWER", "LCASE"], |call| call.takes(&[Text])?.gives(Type::String, |values| size_checked(text(&values[0]).to_lowercase().into()))),
-    (&["UPPER", "UCASE"], |call| call.takes(&[Text])?.gives(Type::String, |values| size_checked(text(&values[0]).to_uppercase().into()))),
+    (&["CONCAT_WS"], |call| concat(call.require_min_args(2)?, true)),
+    (&["LOWER", "LCASE"], |call| call.takes(&[Text])?.build(Type::String, |values| check_value_size(text(&values[0]).to_lowercase().into()))),
+    (&["UPPER", "UCASE"], |call| call.takes(&[Text])?.build(Type::String, |values| check_value_size(text(&values[0]).to_uppercase().into()))),
     (&["LENGTH", "LEN", "CHAR_LENGTH", "CHARACTER_LENGTH"], length),
-    (&["OCTET_LENGTH"], |call| takes_text_or_bytes(call)?.gives(Type::Integer, |values| Ok(count(raw(&values[0]).len())))),
+    (&["OCTET_LENGTH"], |call| takes_text_or_bytes(call)?.build(Type::Integer, |values| Ok(int_from_usize(raw_bytes(&values[0]).len())))),
     (&["SUBSTR"], |call| substring(call, false)),
     (&["SUBSTRING"], |call| substring(call, true)),
-    (&["LEFT"], |call| call.takes(&[Text, Integer])?.gives(Type::String, |values| Ok(end_of(text(&values[0]), integer(&values[1]), true)))),
-    (&["RIGHT"], |call| call.takes(&[Text, Integer])?.gives(Type::String, |values| Ok(end_of(text(&values[0]), integer(&values[1]), false)))),
+    (&["LEFT"], |call| call.takes(&[Text, Integer])?.build(Type::String, |values| Ok(left_or_right(text(&values[0]), integer(&values[1]), true)))),
+    (&["RIGHT"], |call| call.takes(&[Text, Integer])?.build(Type::String, |values| Ok(left_or_right(text(&values[0]), integer(&values[1]), false)))),
     (&["STRPOS"], position),
     (&["INSTR"], |call| if call.arguments.len() <= 2 { position(call) } else { nth_position(call) }),
     (&["BTRIM", "TRIM"], |call| trim(call, true, true)),
@@ -33,19 +33,19 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["RTRIM"], |call| trim(call, false, true)),
     (&["LPAD"], |call| pad(call, true)),
     (&["RPAD"], |call| pad(call, false)),
-    (&["REPLACE"], |call| call.takes(&[Text, Text, Text])?.gives(Type::String, replace)),
-    (&["TRANSLATE"], |call| call.takes(&[Text, Text, Text])?.gives(Type::String, translate)),
-    (&["REVERSE"], |call| call.takes(&[Text])?.gives(Type::String, |values| Ok(text(&values[0]).chars().rev().collect::<String>().into()))),
-    (&["REPEAT"], |call| call.takes(&[Text, Integer])?.gives(Type::String, repeat)),
+    (&["REPLACE"], |call| call.takes(&[Text, Text, Text])?.build(Type::String, replace)),
+    (&["TRANSLATE"], |call| call.takes(&[Text, Text, Text])?.build(Type::String, translate)),
+    (&["REVERSE"], |call| call.takes(&[Text])?.build(Type::String, |values| Ok(text(&values[0]).chars().rev().collect::<String>().into()))),
+    (&["REPEAT"], |call| call.takes(&[Text, Integer])?.build(Type::String, repeat)),
     (&["ASCII", "UNICODE"], |call| {
-        call.takes(&[Text])?.gives(Type::Integer, |values| Ok(text(&values[0]).chars().next().map_or(0, |first| first as i32).into()))
+        call.takes(&[Text])?.build(Type::Integer, |values| Ok(text(&values[0]).chars().next().map_or(0, |first| first as i32).into()))
     }),
-    (&["SPLIT_PART"], |call| call.takes(&[Text, Text, Integer])?.gives(Type::String, split_part)),
+    (&["SPLIT_PART"], |call| call.takes(&[Text, Text, Integer])?.build(Type::String, split_part)),
     (&["STRING_SPLIT", "STR_SPLIT"], |call| fallback::call(Call { name: "SPLIT", ..call.takes(&[Text, Text])? })),
     (&["STRING_TO_ARRAY"], string_to_array),
-    (&["STARTS_WITH"], |call| test(call, |text, part| text.starts_with(part))),
-    (&["ENDS_WITH"], |call| test(call, |text, part| text.ends_with(part))),
-    (&["CONTAINS"], |call| if call.ty(0).is_text() { test(call, |text, part| text.contains(part)) } else { collections::contains(call) }),
+    (&["STARTS_WITH"], |call| string_predicate(call, |text, part| text.starts_with(part))),
+    (&["ENDS_WITH"], |call| string_predicate(call, |text, part| text.ends_with(part))),
+    (&["CONTAINS"], |call| if call.ty(0).is_text() { string_predicate(call, |text, part| text.contains(part)) } else { collections::contains(call) }),
 ];
 
 fn takes_text_or_bytes(call: Call) -> SqlResult<Call> {
@@ -54,7 +54,7 @@ fn takes_text_or_bytes(call: Call) -> SqlResult<Call> {
 }
 
 /// Converts all arguments to BYTES if one is, and to texts otherwise.
-fn joinable(arguments: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
+fn coerce_for_concat(arguments: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     let ty = if arguments.iter().any(|argument| argument.ty == Type::Bytes) { Type::Bytes } else { Type::String };
     let convert = |argument| if ty == Type::Bytes { coerce(argument, &ty) } else { cast_to(argument, &ty) };
     let converted = arguments.into_iter().map(convert).collect::<SqlResult<_>>()?;
@@ -65,21 +65,21 @@ fn concatenation(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Any, Any])?;
     match (call.ty(0), call.ty(1)) {
         (Type::Array(_), _) | (_, Type::Array(_)) => return collections::concatenation(call),
-        (Type::Null, Type::Null) => return Ok(null_of(call.arguments)),
+        (Type::Null, Type::Null) => return Ok(null_result(call.arguments)),
         _ => {}
     }
-    let (ty, parts) = joinable(call.arguments)?;
+    let (ty, parts) = coerce_for_concat(call.arguments)?;
     let is_binary = ty == Type::Bytes;
-    Ok(Expr::strict("||", ty, parts, move |parts| joined(parts, &Value::Null, is_binary)))
+    Ok(Expr::strict_call("||", ty, parts, move |parts| join_non_null(parts, &Value::Null, is_binary)))
 }
 
 fn concat(call: Call, has_separator: bool) -> SqlResult<Expr> {
-    let (ty, parts) = joinable(call.arguments)?;
+    let (ty, parts) = coerce_for_concat(call.arguments)?;
     let is_binary = ty == Type::Bytes;
     let function = Function::new(call.identity, move |values| match values {
         [Value::Null, ..] if has_separator => Ok(Value::Null),
-        [separator, parts @ ..] if has_separator => joined(parts, separator, is_binary),
-        parts => joined(parts, &Value::Null, is_binary),
+        [separator, parts @ ..] if has_separator => join_non_null(parts, separator, is_binary),
+        parts => join_non_null(parts, &Value::Null, is_binary),
     });
     Ok(Expr::call(function.accepting_null(), ty, parts))
 }
@@ -88,11 +88,11 @@ fn length(call: Call) -> SqlResult<Expr> {
     if matches!(call.ty(0), Type::Array(_)) {
         return collections::cardinality(call);
     }
-    takes_text_or_bytes(call)?.gives(Type::Integer, |values| Ok(count(length_of(&values[0]))))
+    takes_text_or_bytes(call)?.build(Type::Integer, |values| Ok(int_from_usize(length_of(&values[0]))))
 }
 
 fn length_of(value: &Value) -> usize {
-    value.as_str().map_or_else(|| raw(value).len(), |text| text.chars().count())
+    value.as_str().map_or_else(|| raw_bytes(value).len(), |text| text.chars().count())
 }
 
 /// Splits a text after a number of characters, or at its end.
@@ -109,7 +109,7 @@ fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
         return patterns::substring(call);
     }
     let (ty, first) = if *call.ty(0) == Type::Bytes { (Type::Bytes, Any) } else { (Type::String, Text) };
-    call.takes_at_least(2, &[first, Integer, Integer])?.gives(ty, move |values| {
+    call.takes_at_least(2, &[first, Integer, Integer])?.build(ty, move |values| {
         let start = match integer(&values[1]) {
             position @ ..0 if counts_back => (length_of(&values[0]) as i64 + position).max(0),
             position => position.saturating_sub(1),
@@ -130,16 +130,16 @@ fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
 }
 
 /// Implements LEFT and RIGHT. A negative count drops characters from the other end.
-fn end_of(text: &str, characters: i64, is_left: bool) -> Value {
+fn left_or_right(text: &str, characters: i64, is_left: bool) -> Value {
     let all = text.chars().count() as i64;
     let kept = if characters < 0 { all + characters } else { characters }.clamp(0, all);
     if is_left { split_after(text, kept).0 } else { split_after(text, all - kept).1 }.into()
 }
 
 fn position(call: Call) -> SqlResult<Expr> {
-    call.takes(&[Text, Text])?.gives(Type::Integer, |values| {
+    call.takes(&[Text, Text])?.build(Type::Integer, |values| {
         let whole = text(&values[0]);
-        Ok(count(whole.find(text(&values[1])).map_or(0, |at| whole[..at].chars().count() + 1)))
+        Ok(int_from_usize(whole.find(text(&values[1])).map_or(0, |at| whole[..at].chars().count() + 1)))
     })
 }
 
@@ -156,7 +156,7 @@ fn nth_position(call: Call) -> SqlResult<Expr> {
 }
 
 fn trim(call: Call, at_start: bool, at_end: bool) -> SqlResult<Expr> {
-    call.takes_at_least(1, &[Text, Text])?.gives(Type::String, move |values| {
+    call.takes_at_least(1, &[Text, Text])?.build(Type::String, move |values| {
         let mut unwanted: Vec<char> = values.get(1).map_or(" ", text).chars().collect();
         unwanted.sort_unstable();
         let is_unwanted = |character: char| unwanted.binary_search(&character).is_ok();
@@ -169,13 +169,13 @@ fn pad(call: Call, on_left: bool) -> SqlResult<Expr> {
     if *call.ty(0) == Type::Bytes || *call.ty(2) == Type::Bytes {
         return fallback::call(call);
     }
-    call.takes_at_least(2, &[Text, Integer, Text])?.gives(Type::String, move |values| {
+    call.takes_at_least(2, &[Text, Integer, Text])?.build(Type::String, move |values| {
         let (target, padding) = (integer(&values[1]).max(0), values.get(2).map_or(" ", text));
         let kept = split_after(text(&values[0]), target).0;
         let missing = if padding.is_empty() { 0 } else { usize::try_from(target).unwrap_or(usize::MAX) - kept.chars().count() };
         check_bytes(missing)?;
         let fill: String = padding.chars().cycle().take(missing).collect();
-        size_checked(if on_left { [fill.as_str(), kept] } else { [kept, fill.as_str()] }.concat().into())
+        check_value_size(if on_left { [fill.as_str(), kept] } else { [kept, fill.as_str()] }.concat().into())
     })
 }
 
@@ -197,7 +197,7 @@ fn translate(values: &[Value]) -> Outcome {
         counterparts.entry(character).or_insert(replacements.next());
     }
     let translated = text(&values[0]).chars().filter_map(|character| counterparts.get(&character).copied().unwrap_or(Some(character)));
-    size_checked(translated.collect::<String>().into())
+    check_value_size(translated.collect::<String>().into())
 }
 
 fn repeat(values: &[Value]) -> Outcome {
@@ -223,12 +223,12 @@ fn string_to_array(call: Call) -> SqlResult<Expr> {
         (None, _) => Ok(Value::Null),
         (Some(""), _) => Ok(Value::array([])),
         (Some(whole), Some("")) => Ok(Value::array([whole.into()])),
-        (Some(whole), Some(delimiter)) => collected(&mut whole.split(delimiter).map(|part| Ok(part.into()))),
-        (Some(whole), None) => collected(&mut whole.chars().map(|character| Ok(character.to_string().into()))),
+        (Some(whole), Some(delimiter)) => collect_array(&mut whole.split(delimiter).map(|part| Ok(part.into()))),
+        (Some(whole), None) => collect_array(&mut whole.chars().map(|character| Ok(character.to_string().into()))),
     });
     Ok(Expr::call(function.accepting_null(), Type::array(Type::String), call.takes(&[Text, Text])?.arguments))
 }
 
-fn test(call: Call, holds: fn(&str, &str) -> bool) -> SqlResult<Expr> {
-    call.takes(&[Text, Text])?.gives(Type::Boolean, move |values| Ok(holds(text(&values[0]), text(&values[1])).into()))
+fn string_predicate(call: Call, holds: fn(&str, &str) -> bool) -> SqlResult<Expr> {
+    call.takes(&[Text, Text])?.build(Type::Boolean, move |values| Ok(holds(text(&values[0]), text(&values[1])).into()))
 }

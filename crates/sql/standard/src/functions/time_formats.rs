@@ -5,7 +5,7 @@ use jiff::tz::{Offset, TimeZone};
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Timestamp, Text};
-use super::binding::{Call, Definition, Prepared};
+use super::binding::{Call, Definition, CompiledArg};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::operators::cast_to;
@@ -23,17 +23,17 @@ pub(super) const FUNCTIONS: &[Definition] = &[
 ];
 
 /// A part of a format, in jiff's notation.
-struct Piece {
+struct FormatSegment {
     format: String,
     /// PostgreSQL pads the names of months and days with blanks.
     width: usize,
     is_lower_case: bool,
 }
 
-type Translate = fn(&str) -> Result<Vec<Piece>, String>;
+type FormatTranslator = fn(&str) -> Result<Vec<FormatSegment>, String>;
 
 /// Numeric template patterns, case-insensitive. Each precedes its own prefixes.
-const NUMBERS: &[(&str, &str)] = &[
+const NUMERIC_PATTERNS: &[(&str, &str)] = &[
     ("YYYY", "%Y"),
     ("IYYY", "%G"),
     ("YY", "%y"),
@@ -55,15 +55,15 @@ const NUMBERS: &[(&str, &str)] = &[
 ];
 
 /// Textual patterns, whose case sets the output's case, with jiff's specifier and the width.
-const WORDS: &[(&str, char, usize)] =
+const TEXT_PATTERNS: &[(&str, char, usize)] =
     &[("MONTH", 'B', 9), ("MON", 'b', 0), ("DAY", 'A', 9), ("DY", 'a', 0), ("AM", 'p', 0), ("PM", 'p', 0), ("TZ", 'Z', 0)];
 
-fn piece(format: impl Into<String>) -> Piece {
-    Piece { format: format.into(), width: 0, is_lower_case: false }
+fn piece(format: impl Into<String>) -> FormatSegment {
+    FormatSegment { format: format.into(), width: 0, is_lower_case: false }
 }
 
 /// Translates the letters that mean something else to DuckDB than to jiff.
-fn from_strftime(format: &str) -> Vec<Piece> {
+fn from_strftime(format: &str) -> Vec<FormatSegment> {
     let (mut characters, mut translated) = (format.chars(), String::new());
     while let Some(character) = characters.next() {
         translated.push(character);
@@ -80,7 +80,7 @@ fn from_strftime(format: &str) -> Vec<Piece> {
     vec![piece(translated)]
 }
 
-fn from_template(template: &str) -> Result<Vec<Piece>, String> {
+fn from_template(template: &str) -> Result<Vec<FormatSegment>, String> {
     let (mut rest, mut pieces) = (template, Vec::new());
     while let Some(first) = rest.chars().next() {
         let is_unpadded = begins_with(rest, "FM");
@@ -107,51 +107,51 @@ fn begins_with(text: &str, pattern: &str) -> bool {
 }
 
 /// Reads the pattern with which a text begins, and returns its length too.
-fn pattern(text: &str, is_unpadded: bool) -> Option<(Piece, usize)> {
-    if let Some((name, format)) = NUMBERS.iter().find(|(name, _)| begins_with(text, name) && !begins_with(text, "SSSS")) {
+fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
+    if let Some((name, format)) = NUMERIC_PATTERNS.iter().find(|(name, _)| begins_with(text, name) && !begins_with(text, "SSSS")) {
         let drops_zeros = is_unpadded && format.len() == 2;
         return Some((piece(if drops_zeros { format.replace('%', "%-") } else { (*format).to_owned() }), name.len()));
     }
-    let (name, letter, width) = WORDS.iter().find(|(name, ..)| begins_with(text, name))?;
+    let (name, letter, width) = TEXT_PATTERNS.iter().find(|(name, ..)| begins_with(text, name))?;
     let format = format!("%{}{letter}", if text.starts_with(name) { "^" } else { "" });
     let is_lower_case = text.starts_with(|first: char| first.is_ascii_lowercase());
-    Some((Piece { format, width: if is_unpadded { 0 } else { *width }, is_lower_case }, name.len()))
+    Some((FormatSegment { format, width: if is_unpadded { 0 } else { *width }, is_lower_case }, name.len()))
 }
 
-fn printed(ms: i64, pieces: &[Piece]) -> Result<String, jiff::Error> {
+fn format_time(ms: i64, pieces: &[FormatSegment]) -> Result<String, jiff::Error> {
     let time = BrokenDownTime::from(&jiff::Timestamp::from_millisecond(ms)?.to_zoned(TimeZone::UTC));
     let mut whole = String::new();
-    for Piece { format, width, is_lower_case } in pieces {
+    for FormatSegment { format, width, is_lower_case } in pieces {
         let part = format!("{:<width$}", time.to_string(format)?);
         whole += &if *is_lower_case { part.to_lowercase() } else { part };
     }
     Ok(whole)
 }
 
-fn printed_value(time: &Value, pieces: &[Piece]) -> Outcome {
-    let whole = printed(integer(time), pieces).map_err(|error| Failure::NoValue(format!("Cannot print a time: {error}")))?;
+fn format_value(time: &Value, pieces: &[FormatSegment]) -> Outcome {
+    let whole = format_time(integer(time), pieces).map_err(|error| Failure::NoValue(format!("Cannot print a time: {error}")))?;
     check_bytes(whole.len()).map(|()| whole.into())
 }
 
 /// A format from a record could make a text many times its own size.
-const MAX_FORMAT: usize = 1000;
+const MAX_FORMAT_BYTES: usize = 1000;
 
 /// Translates and validates the format in the second argument.
-fn formats(call: &Call, translate: Translate) -> SqlResult<Prepared<Vec<Piece>>> {
-    Prepared::new(&call.arguments[1], move |format| {
-        if format.len() > MAX_FORMAT {
-            return Err(format!("The format of a time is longer than {MAX_FORMAT} bytes. Shorten it"));
+fn compile_format_arg(call: &Call, translate: FormatTranslator) -> SqlResult<CompiledArg<Vec<FormatSegment>>> {
+    CompiledArg::new(&call.arguments[1], move |format| {
+        if format.len() > MAX_FORMAT_BYTES {
+            return Err(format!("The format of a time is longer than {MAX_FORMAT_BYTES} bytes. Shorten it"));
         }
         let pieces = translate(format)?;
-        printed(0, &pieces).map_err(|error| format!("Cannot use {} as the format of a time: {error}", excerpt(format)))?;
+        format_time(0, &pieces).map_err(|error| format!("Cannot use {} as the format of a time: {error}", excerpt(format)))?;
         Ok(pieces)
     })
 }
 
-fn print(call: Call, translate: Translate) -> SqlResult<Expr> {
+fn print(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
     let call = call.takes(&[Timestamp, Text])?;
-    let formats = formats(&call, translate)?;
-    call.gives(Type::String, move |values| formats.with(&values[1], |pieces| printed_value(&values[0], pieces)))
+    let formats = compile_format_arg(&call, translate)?;
+    call.build(Type::String, move |values| formats.with(&values[1], |pieces| format_value(&values[0], pieces)))
 }
 
 /// As in DuckDB and SQLite, the format may come first.
@@ -164,27 +164,27 @@ fn strftime(mut call: Call) -> SqlResult<Expr> {
 
 fn name(call: Call, format: &str) -> SqlResult<Expr> {
     let pieces = [piece(format)];
-    call.takes(&[Timestamp])?.gives(Type::String, move |values| printed_value(&values[0], &pieces))
+    call.takes(&[Timestamp])?.build(Type::String, move |values| format_value(&values[0], &pieces))
 }
 
 pub(super) fn read_by_template(call: Call) -> SqlResult<Expr> {
     read(call, from_template)
 }
 
-fn read(call: Call, translate: Translate) -> SqlResult<Expr> {
+fn read(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Text])?;
-    let formats = formats(&call, translate)?;
-    call.gives(Type::Timestamp, move |values| {
+    let formats = compile_format_arg(&call, translate)?;
+    call.build(Type::Timestamp, move |values| {
         formats.with(&values[1], |pieces| {
             let format: String = pieces.iter().map(|piece| piece.format.as_str()).collect();
             let unreadable = |_| Failure::NoValue(format!("Cannot read {} by {}", excerpt(text(&values[0])), excerpt(text(&values[1]))));
-            parsed(text(&values[0]), &format).map(Value::Timestamp).map_err(unreadable)
+            parse_time(text(&values[0]), &format).map(Value::Timestamp).map_err(unreadable)
         })
     })
 }
 
 /// Parses a time. Missing fields default to 1900-01-01T00:00Z, as in C and DuckDB.
-fn parsed(text: &str, format: &str) -> Result<i64, jiff::Error> {
+fn parse_time(text: &str, format: &str) -> Result<i64, jiff::Error> {
     let mut time = strtime::parse(format, text)?;
     let instant = match time.timestamp() {
         Some(instant) => instant,

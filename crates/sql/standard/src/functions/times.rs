@@ -7,7 +7,7 @@ use ottla_sql_language::ast::ArithmeticOperator::{self, Add, Multiply, Subtract}
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Any, Timestamp, Number, Span, Text, Integer};
-use super::binding::{Call, Definition, Prepared};
+use super::binding::{Call, Definition, CompiledArg};
 use super::{calendar, fallback, time_formats};
 use crate::expression::Expr;
 use crate::function::Outcome;
@@ -24,18 +24,18 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["CURRENT_TIME", "LOCALTIME"], |call| now(call, &Type::Time)),
     (&["INTERVAL"], interval),
     (&["DATE"], |call| call.takes(&[Timestamp]).map(Call::into_arguments).and_then(|[moment]| cast_to(moment, &Type::Date))),
-    (&["MAKE_DATE"], |call| call.takes(&[Integer; 3])?.gives(Type::Date, |values| date(values).map(Value::Date))),
-    (&["MAKE_TIME"], |call| call.takes(&[Integer, Integer, Number])?.gives(Type::Time, |values| clock(values).map(Value::Time))),
+    (&["MAKE_DATE"], |call| call.takes(&[Integer; 3])?.build(Type::Date, |values| date(values).map(Value::Date))),
+    (&["MAKE_TIME"], |call| call.takes(&[Integer, Integer, Number])?.build(Type::Time, |values| make_time(values).map(Value::Time))),
     (&["MAKE_TIMESTAMP"], |call| {
-        let body = |values: &[Value]| Ok(Value::Timestamp(i64::from(date(values)?) * DAY_MS + i64::from(clock(&values[3..])?)));
-        call.takes(&[Integer, Integer, Integer, Integer, Integer, Number])?.gives(Type::Timestamp, body)
+        let body = |values: &[Value]| Ok(Value::Timestamp(i64::from(date(values)?) * DAY_MS + i64::from(make_time(&values[3..])?)));
+        call.takes(&[Integer, Integer, Integer, Integer, Integer, Number])?.build(Type::Timestamp, body)
     }),
     (&["TO_TIMESTAMP"], from_seconds),
     (&["FROM_UNIXTIME"], from_milliseconds),
-    (&["UNIX_TIMESTAMP"], |call| to_milliseconds(or_now(call))),
-    (&["UNIX_DATE"], |call| fallback::call(or_now(call))),
+    (&["UNIX_TIMESTAMP"], |call| to_milliseconds(default_to_now(call))),
+    (&["UNIX_DATE"], |call| fallback::call(default_to_now(call))),
     (&["EPOCH_MS"], |call| if call.ty(0).is_number() { from_milliseconds(call) } else { to_milliseconds(call) }),
-    (&["TIMEZONE"], in_zone),
+    (&["TIMEZONE"], at_time_zone),
     (&["DATEADD"], |call| shift_date(call, Add)),
     (&["DATESUB"], |call| shift_date(call, Subtract)),
     (&["TIMESTAMPADD"], |call| shift(call, Add, &Type::Timestamp)),
@@ -53,7 +53,7 @@ fn now(call: Call, ty: &Type) -> SqlResult<Expr> {
 }
 
 /// Defaults a missing argument to the current time.
-fn or_now(mut call: Call) -> Call {
+fn default_to_now(mut call: Call) -> Call {
     if call.arguments.is_empty() {
         call.arguments.push(literal(Value::Timestamp(call.context.now_ms)));
     }
@@ -67,10 +67,10 @@ fn interval(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Number, Text])?;
     let unit = call.unit(1)?;
     let [amount, _] = call.into_arguments();
-    amount_of(unit, amount)
+    multiply_unit(unit, amount)
 }
 
-fn amount_of(unit: Interval, amount: Expr) -> SqlResult<Expr> {
+fn multiply_unit(unit: Interval, amount: Expr) -> SqlResult<Expr> {
     coerce(arithmetic(Multiply, Expr::constant(unit, Type::Interval), amount)?, &Type::Interval)
 }
 
@@ -80,7 +80,7 @@ fn shift(call: Call, operator: ArithmeticOperator, ty: &Type) -> SqlResult<Expr>
     let (name, unit) = (call.name, call.unit(0)?);
     let [_, amount, time] = call.into_arguments();
     let time = if *ty == Type::Time { coerce(time, ty)? } else { to_timestamp(time, name)? };
-    arithmetic(operator, time, amount_of(unit, amount)?)
+    arithmetic(operator, time, multiply_unit(unit, amount)?)
 }
 
 /// A date stays a date, as in ksqlDB, and so does the text of one. Other times keep their hours.
@@ -91,7 +91,7 @@ fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
     let shifted = shift(call, operator, &Type::Timestamp)?;
     let Some(spelled) = spelled else { return if is_timestamp { Ok(shifted) } else { to_date(shifted, name) } };
     let forms = vec![spelled, cast_to(to_date(shifted.clone(), name)?, &Type::String)?, cast_to(shifted, &Type::String)?];
-    Ok(Expr::strict("IN THE FORM OF", Type::TimeText, forms, move |forms| Ok(forms[if is_date(text(&forms[0])) { 1 } else { 2 }].clone())))
+    Ok(Expr::strict_call("IN THE FORM OF", Type::TimeText, forms, move |forms| Ok(forms[if is_date(text(&forms[0])) { 1 } else { 2 }].clone())))
 }
 
 /// Reads a year, a month and a day.
@@ -104,7 +104,7 @@ fn date(values: &[Value]) -> Outcome<i32> {
 }
 
 /// Reads an hour, a minute and seconds.
-fn clock(values: &[Value]) -> Outcome<i32> {
+fn make_time(values: &[Value]) -> Outcome<i32> {
     let (hour, minute, seconds) = (integer(&values[0]), integer(&values[1]), double(&values[2]));
     if !(0..24).contains(&hour) || !(0..60).contains(&minute) || !(0.0..60.0).contains(&seconds) {
         return no_value(format!("There is no time {hour:02}:{minute:02}:{seconds:02}"));
@@ -120,30 +120,30 @@ fn from_seconds(mut call: Call) -> SqlResult<Expr> {
     if !call.ty(0).is_number() {
         return call.takes(&[Timestamp]).map(Call::into_arguments).map(|[moment]| moment);
     }
-    call.takes(&[Number])?.gives(Type::Timestamp, |values| {
+    call.takes(&[Number])?.build(Type::Timestamp, |values| {
         nearest_integer(&(&*exact(&values[0])? * BigDecimal::from(1000))).map(Value::Timestamp).ok_or_else(out_of_range)
     })
 }
 
 fn from_milliseconds(call: Call) -> SqlResult<Expr> {
     let call = Call { identity: "FROM_UNIXTIME", ..call };
-    call.takes(&[Integer])?.gives(Type::Timestamp, |values| Ok(Value::Timestamp(integer(&values[0]))))
+    call.takes(&[Integer])?.build(Type::Timestamp, |values| Ok(Value::Timestamp(integer(&values[0]))))
 }
 
 fn to_milliseconds(call: Call) -> SqlResult<Expr> {
     let call = Call { identity: "UNIX_TIMESTAMP", ..call };
     if *call.ty(0) == Type::Interval {
-        return call.takes(&[Span])?.gives(Type::BigInt, |values| Ok(calendar::epoch_ms(Interval::of(&values[0])).into()));
+        return call.takes(&[Span])?.build(Type::BigInt, |values| Ok(calendar::epoch_ms(Interval::from_value(&values[0])).into()));
     }
-    call.takes(&[Timestamp])?.gives(Type::BigInt, |values| Ok(integer(&values[0]).into()))
+    call.takes(&[Timestamp])?.build(Type::BigInt, |values| Ok(integer(&values[0]).into()))
 }
 
 /// Converts an instant to a time zone's local time.
-fn in_zone(call: Call) -> SqlResult<Expr> {
+fn at_time_zone(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Timestamp])?;
     let unknown = |name: &str| format!("Unknown time zone {}. Name one like 'Europe/Paris' or '+01:00'", excerpt(name));
-    let zones = Prepared::new(&call.arguments[0], move |name| ZoneId::of(name).map_err(|_| unknown(name)))?;
-    call.gives(Type::Timestamp, move |values| {
+    let zones = CompiledArg::new(&call.arguments[0], move |name| ZoneId::parse(name).map_err(|_| unknown(name)))?;
+    call.build(Type::Timestamp, move |values| {
         let ms = integer(&values[1]);
         zones.with(&values[0], |zone| ms.checked_add(zone.offset_at(ms) * 1000).map(Value::Timestamp).ok_or_else(out_of_range))
     })

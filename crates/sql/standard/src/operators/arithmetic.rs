@@ -9,7 +9,7 @@ use super::decimals::{self, exact};
 use super::interval::Interval;
 use super::mismatch::unsupported;
 use super::time_arithmetic;
-use super::values::{check_bytes, double, fitted, integer, no_value, null_of, text};
+use super::values::{check_bytes, double, checked_integer, integer, no_value, null_result, text};
 use crate::expression::{Expr, Kind};
 use crate::function::Outcome;
 use crate::types::Type;
@@ -19,10 +19,10 @@ const EXACT_DIVISION: &str = "DECIMAL /";
 
 pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
     if left.ty == Type::Null || right.ty == Type::Null {
-        return Ok(null_of(vec![left, right]));
+        return Ok(null_result(vec![left, right]));
     }
     if operator == ArithmeticOperator::Add && left.ty.is_text() && right.ty.is_text() {
-        return Ok(Expr::strict("STRING +", Type::String, vec![left, right], |values| {
+        return Ok(Expr::strict_call("STRING +", Type::String, vec![left, right], |values| {
             let parts = [text(&values[0]), text(&values[1])];
             check_bytes(parts[0].len() + parts[1].len()).map(|()| parts.concat().into())
         }));
@@ -35,29 +35,29 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     if !left.ty.is_number() || !right.ty.is_number() {
         return Err(unsupported(operator, &left.ty, &right.ty, "Cast both sides to numbers or times."));
     }
-    Ok(numbers(operator, left, right))
+    Ok(numeric_operation(operator, left, right))
 }
 
 /// The function name includes the numeric type, because a coercion may change the call's type.
-fn numbers(operator: ArithmeticOperator, left: Expr, right: Expr) -> Expr {
+fn numeric_operation(operator: ArithmeticOperator, left: Expr, right: Expr) -> Expr {
     let name = |kind: &str| format!("{kind} {}", operator.symbol());
     if left.ty == Type::Double || right.ty == Type::Double {
-        let body = move |values: &[Value]| Ok(doubles(operator, double(&values[0]), double(&values[1])).into());
-        return Expr::strict(&name("DOUBLE"), Type::Double, vec![left, right], body);
+        let body = move |values: &[Value]| Ok(apply_to_doubles(operator, double(&values[0]), double(&values[1])).into());
+        return Expr::strict_call(&name("DOUBLE"), Type::Double, vec![left, right], body);
     }
     if left.ty.is_integer() && right.ty.is_integer() {
         let is_int = left.ty == Type::Integer && right.ty == Type::Integer;
-        let body = move |values: &[Value]| fitted(integers(operator, integer(&values[0]), integer(&values[1]))?, is_int);
-        return Expr::strict(&name("INTEGER"), if is_int { Type::Integer } else { Type::BigInt }, vec![left, right], body);
+        let body = move |values: &[Value]| checked_integer(apply_to_integers(operator, integer(&values[0]), integer(&values[1]))?, is_int);
+        return Expr::strict_call(&name("INTEGER"), if is_int { Type::Integer } else { Type::BigInt }, vec![left, right], body);
     }
     let ty = decimals::result_type(operator, &left.ty, &right.ty);
     let places = if let Type::Decimal { scale, .. } = ty { scale } else { 0 };
-    let body = move |values: &[Value]| decimals::compute_to(operator, &*exact(&values[0])?, &*exact(&values[1])?, places).map(Value::from);
-    Expr::strict(&name("DECIMAL"), ty, vec![left, right], body)
+    let body = move |values: &[Value]| decimals::compute_with_scale(operator, &*exact(&values[0])?, &*exact(&values[1])?, places).map(Value::from);
+    Expr::strict_call(&name("DECIMAL"), ty, vec![left, right], body)
 }
 
 /// Returns `None` after an overflow.
-fn integers(operator: ArithmeticOperator, left: i64, right: i64) -> Outcome<Option<i64>> {
+fn apply_to_integers(operator: ArithmeticOperator, left: i64, right: i64) -> Outcome<Option<i64>> {
     Ok(match operator {
         ArithmeticOperator::Add => left.checked_add(right),
         ArithmeticOperator::Subtract => left.checked_sub(right),
@@ -68,7 +68,7 @@ fn integers(operator: ArithmeticOperator, left: i64, right: i64) -> Outcome<Opti
     })
 }
 
-fn doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 {
+fn apply_to_doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 {
     match operator {
         ArithmeticOperator::Add => left + right,
         ArithmeticOperator::Subtract => left - right,
@@ -93,19 +93,19 @@ pub(crate) fn may_be_inexact(expression: &Expr) -> bool {
     })
 }
 
-pub(crate) fn sign(is_negative: bool, value: Expr) -> SqlResult<Expr> {
+pub(crate) fn unary_sign(is_negative: bool, value: Expr) -> SqlResult<Expr> {
     let ty = value.ty.clone();
     if !ty.is_number() && !matches!(ty, Type::Null | Type::Interval) {
         return Err(SqlError::new(format!("Unary plus or minus needs a number or an INTERVAL, not {ty}. Cast the value to a number.")));
     }
-    Ok(if is_negative { Expr::strict("NEGATE", ty, vec![value], |values| negated(&values[0])) } else { value })
+    Ok(if is_negative { Expr::strict_call("NEGATE", ty, vec![value], |values| negated(&values[0])) } else { value })
 }
 
 fn negated(value: &Value) -> Outcome {
     match value {
         Value::Double(number) => Ok((-number).into()),
         Value::Decimal(number) => Ok((-&**number).into()),
-        Value::Struct(_) => Ok(Interval::of(value).negated().into()),
-        _ => fitted(integer(value).checked_neg(), matches!(value, Value::Integer(_))),
+        Value::Struct(_) => Ok(Interval::from_value(value).negated().into()),
+        _ => checked_integer(integer(value).checked_neg(), matches!(value, Value::Integer(_))),
     }
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bigdecimal::RoundingMode;
-use ottla_java::decimal::{plain_text, whole_digits};
+use ottla_java::decimal::{to_plain_string, integer_digit_count};
 use ottla_java::time::calendar::DAY_MS;
-use ottla_sql_functions::{Settings, date_text, time_text, timestamp_text};
+use ottla_sql_functions::{Settings, format_date, time_text, format_timestamp};
 use ottla_sql_language::ast::ExprKind;
 use ottla_sql_language::standard::CastType;
 use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value, double_text};
@@ -14,10 +14,10 @@ use ottla_wire::internal::java::{number, trim};
 use super::decimals::{self, ANY_DECIMAL, exact, nearest_integer};
 use super::field_names::position_of;
 use super::interval::{Interval, out_of_range};
-use super::presentation::{present, presented_type};
+use super::presentation::{to_display_value, display_type};
 use super::stream_plan;
-use super::time_text::{instant, time_of_day};
-use super::values::{collected, double, excerpt, integer, items, no_value, text, size_checked};
+use super::time_text::{parse_instant, time_of_day};
+use super::values::{collect_array, double, excerpt, integer, items, no_value, text, check_value_size};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
@@ -27,36 +27,36 @@ pub(super) type Conversion = Arc<dyn Fn(&Value) -> Outcome + Send + Sync>;
 
 /// Whether a conversion to DECIMAL rounds to the target's scale.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Digits {
+pub(super) enum DecimalRounding {
     Rounded,
     Kept,
 }
 
 pub(crate) fn cast(value: Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> {
     let (to, digits) = match to {
-        CastType::Sql(to) => (Type::from(to), Digits::Rounded),
+        CastType::Sql(to) => (Type::from(to), DecimalRounding::Rounded),
         CastType::AnyDecimal if matches!(value.ty, Type::Decimal { .. }) => return Ok(value),
-        CastType::AnyDecimal => (ANY_DECIMAL, Digits::Kept),
-        CastType::Interval => (Type::Interval, Digits::Kept),
+        CastType::AnyDecimal => (ANY_DECIMAL, DecimalRounding::Kept),
+        CastType::Interval => (Type::Interval, DecimalRounding::Kept),
     };
     // A cast to STRING can only hit the size limit, which TRY_CAST must not hide.
     let is_try = is_try && to != Type::String;
-    converted(value, to, digits, is_try)
+    build_cast(value, to, digits, is_try)
 }
 
 /// Casts without rounding to the scale of a DECIMAL.
 pub(crate) fn cast_to(value: Expr, to: &Type) -> SqlResult<Expr> {
-    converted(value, to.clone(), Digits::Kept, false)
+    build_cast(value, to.clone(), DecimalRounding::Kept, false)
 }
 
-fn converted(value: Expr, to: Type, digits: Digits, is_try: bool) -> SqlResult<Expr> {
-    if keeps_values(&value.ty, &to, digits) {
+fn build_cast(value: Expr, to: Type, digits: DecimalRounding, is_try: bool) -> SqlResult<Expr> {
+    if is_identity_cast(&value.ty, &to, digits) {
         return Ok(Expr { ty: to, ..value });
     }
     let convert = conversion(&value.ty, &to, digits).ok_or_else(|| unsupported(&value.ty, &to))?;
     // The name has the type, because a coercion may change the type of the call.
-    let name = format!("{}{} {to}", if is_try { "TRY_" } else { "" }, if digits == Digits::Rounded { "CAST" } else { "CONVERT" });
-    Ok(Expr::strict(&name, to, vec![value], move |values| match convert(&values[0]) {
+    let name = format!("{}{} {to}", if is_try { "TRY_" } else { "" }, if digits == DecimalRounding::Rounded { "CAST" } else { "CONVERT" });
+    Ok(Expr::strict_call(&name, to, vec![value], move |values| match convert(&values[0]) {
         Err(_) if is_try => Ok(Value::Null),
         outcome => outcome,
     }))
@@ -75,14 +75,14 @@ fn unsupported(from: &Type, to: &Type) -> SqlError {
 
 /// Converts the operand of a function or an operator that needs a time.
 pub(crate) fn to_timestamp(value: Expr, user: &str) -> SqlResult<Expr> {
-    to_moment(value, &Type::Timestamp, user)
+    to_date_or_timestamp(value, &Type::Timestamp, user)
 }
 
 pub(crate) fn to_date(value: Expr, user: &str) -> SqlResult<Expr> {
-    to_moment(value, &Type::Date, user)
+    to_date_or_timestamp(value, &Type::Date, user)
 }
 
-fn to_moment(value: Expr, to: &Type, user: &str) -> SqlResult<Expr> {
+fn to_date_or_timestamp(value: Expr, to: &Type, user: &str) -> SqlResult<Expr> {
     let advice = match value.ty {
         Type::Null | Type::String | Type::TimeText | Type::Date | Type::Timestamp => return cast_to(value, to),
         ref ty if ty.is_number() => "Convert milliseconds since 1970 with FROM_UNIXTIME, and seconds with TO_TIMESTAMP.",
@@ -97,9 +97,9 @@ pub(crate) fn to_integer(value: Expr, to: &Type) -> SqlResult<Expr> {
         Type::Null | Type::Integer | Type::BigInt => cast_to(value, to),
         Type::Decimal { scale: 0, .. } => {
             let is_int = *to == Type::Integer;
-            Ok(Expr::strict("NARROW", to.clone(), vec![value], move |values| match &values[0] {
+            Ok(Expr::strict_call("NARROW", to.clone(), vec![value], move |values| match &values[0] {
                 Value::Decimal(number) if !number.is_integer() => {
-                    no_value(format!("{} is not a whole number", excerpt(&plain_text(number))))
+                    no_value(format!("{} is not a whole number", excerpt(&to_plain_string(number))))
                 }
                 whole => rounded_to_integer(whole, is_int),
             }))
@@ -109,20 +109,20 @@ pub(crate) fn to_integer(value: Expr, to: &Type) -> SqlResult<Expr> {
 }
 
 /// Returns whether every value of `from` is a value of `to` as it is.
-pub(super) fn keeps_values(from: &Type, to: &Type, digits: Digits) -> bool {
+pub(super) fn is_identity_cast(from: &Type, to: &Type, digits: DecimalRounding) -> bool {
     match (from, to) {
         (Type::Null, _) | (Type::TimeText, Type::String) => true,
-        (Type::Decimal { .. }, Type::Decimal { .. }) => digits == Digits::Kept,
-        (Type::Array(from), Type::Array(to)) => keeps_values(from, to, digits),
-        (Type::Map(from_key, from), Type::Map(to_key, to)) => keeps_values(from_key, to_key, digits) && keeps_values(from, to, digits),
+        (Type::Decimal { .. }, Type::Decimal { .. }) => digits == DecimalRounding::Kept,
+        (Type::Array(from), Type::Array(to)) => is_identity_cast(from, to, digits),
+        (Type::Map(from_key, from), Type::Map(to_key, to)) => is_identity_cast(from_key, to_key, digits) && is_identity_cast(from, to, digits),
         (Type::Struct(from), Type::Struct(to)) => {
-            from.len() == to.len() && from.iter().zip(to.iter()).all(|(from, to)| from.0 == to.0 && keeps_values(&from.1, &to.1, digits))
+            from.len() == to.len() && from.iter().zip(to.iter()).all(|(from, to)| from.0 == to.0 && is_identity_cast(&from.1, &to.1, digits))
         }
         _ => from == to,
     }
 }
 
-fn by(convert: impl Fn(&Value) -> Outcome + Send + Sync + 'static) -> Option<Conversion> {
+fn conversion_from_fn(convert: impl Fn(&Value) -> Outcome + Send + Sync + 'static) -> Option<Conversion> {
     Some(Arc::new(convert))
 }
 
@@ -131,57 +131,57 @@ fn apply(convert: &Conversion, value: &Value) -> Outcome {
 }
 
 /// Returns `None` if no value could be converted.
-pub(super) fn conversion(from: &Type, to: &Type, digits: Digits) -> Option<Conversion> {
+pub(super) fn conversion(from: &Type, to: &Type, digits: DecimalRounding) -> Option<Conversion> {
     match (from, to) {
-        _ if keeps_values(from, to, digits) => by(|value| Ok(value.clone())),
+        _ if is_identity_cast(from, to, digits) => conversion_from_fn(|value| Ok(value.clone())),
         (Type::Array(from), Type::Array(to)) => {
             let convert = conversion(from, to, digits)?;
-            by(move |array| collected(&mut items(array).iter().map(|item| apply(&convert, item))))
+            conversion_from_fn(move |array| collect_array(&mut items(array).iter().map(|item| apply(&convert, item))))
         }
         (Type::Map(from_key, from), Type::Map(to_key, to)) => {
             let (of_key, of_value) = (conversion(from_key, to_key, digits)?, conversion(from, to, digits)?);
-            by(move |map| {
+            conversion_from_fn(move |map| {
                 let Value::Map(entries) = map else { return Ok(Value::Null) };
                 let entries = entries.iter().map(|(key, value)| Ok((apply(&of_key, key)?, apply(&of_value, value)?)));
-                size_checked(Value::Map(Arc::new(entries.collect::<Outcome<_>>()?)))
+                check_value_size(Value::Map(Arc::new(entries.collect::<Outcome<_>>()?)))
             })
         }
-        (Type::Struct(from), Type::Struct(to)) => between_structs(from, to, digits),
+        (Type::Struct(from), Type::Struct(to)) => struct_conversion(from, to, digits),
         (Type::Bytes, _) => None,
         (_, Type::String) => to_text(from),
         (Type::String | Type::TimeText, Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Null) => None,
         (Type::String | Type::TimeText, _) => {
             let to = to.clone();
-            by(move |value| {
+            conversion_from_fn(move |value| {
                 let unreadable = || Failure::NoValue(format!("Cannot read {} as {to}", excerpt(text(value))));
                 from_text(trim(text(value)), &to, digits).ok_or_else(unreadable)
             })
         }
         (Type::Timestamp, Type::Date) => {
-            by(|value| i32::try_from(integer(value).div_euclid(DAY_MS)).map(Value::Date).map_err(|_| out_of_range()))
+            conversion_from_fn(|value| i32::try_from(integer(value).div_euclid(DAY_MS)).map(Value::Date).map_err(|_| out_of_range()))
         }
-        (Type::Timestamp, Type::Time) => by(|value| Ok(Value::Time(integer(value).rem_euclid(DAY_MS) as i32))),
-        (Type::Date, Type::Timestamp) => by(|value| Ok(Value::Timestamp(integer(value) * DAY_MS))),
-        (Type::Time, Type::Interval) => by(|value| Ok(Interval::from_ms(integer(value)).into())),
+        (Type::Timestamp, Type::Time) => conversion_from_fn(|value| Ok(Value::Time(integer(value).rem_euclid(DAY_MS) as i32))),
+        (Type::Date, Type::Timestamp) => conversion_from_fn(|value| Ok(Value::Timestamp(integer(value) * DAY_MS))),
+        (Type::Time, Type::Interval) => conversion_from_fn(|value| Ok(Interval::from_ms(integer(value)).into())),
         (Type::Boolean, _) if to.is_number() => {
             let convert = conversion(&Type::Integer, to, digits)?;
-            by(move |value| convert(&Value::Integer(i32::from(value.as_bool() == Some(true)))))
+            conversion_from_fn(move |value| convert(&Value::Integer(i32::from(value.as_bool() == Some(true)))))
         }
         _ if !from.is_number() => None,
-        (_, Type::Boolean) => by(|value| Ok((double(value) != 0.0).into())),
-        (_, Type::Double) => by(|value| Ok(double(value).into())),
-        (_, Type::Integer) => by(|value| rounded_to_integer(value, true)),
-        (_, Type::BigInt) => by(|value| rounded_to_integer(value, false)),
+        (_, Type::Boolean) => conversion_from_fn(|value| Ok((double(value) != 0.0).into())),
+        (_, Type::Double) => conversion_from_fn(|value| Ok(double(value).into())),
+        (_, Type::Integer) => conversion_from_fn(|value| rounded_to_integer(value, true)),
+        (_, Type::BigInt) => conversion_from_fn(|value| rounded_to_integer(value, false)),
         (_, Type::Decimal { .. }) => {
             let to = to.clone();
-            by(move |value| to_decimal(value, &to, digits))
+            conversion_from_fn(move |value| to_decimal(value, &to, digits))
         }
         _ => None,
     }
 }
 
 /// Fields are matched by name, and one that the source lacks is NULL.
-fn between_structs(from: &[(Name, Type)], to: &[(Name, Type)], digits: Digits) -> Option<Conversion> {
+fn struct_conversion(from: &[(Name, Type)], to: &[(Name, Type)], digits: DecimalRounding) -> Option<Conversion> {
     let mut sources = Vec::new();
     for (name, field) in to {
         let is_free = |position: &usize| from[*position].0 == *name || !to.iter().any(|(other, _)| *other == from[*position].0);
@@ -190,12 +190,12 @@ fn between_structs(from: &[(Name, Type)], to: &[(Name, Type)], digits: Digits) -
             None => None,
         });
     }
-    by(move |value| {
+    conversion_from_fn(move |value| {
         let field = |source: &Option<(usize, Conversion)>| match source {
             Some((position, convert)) => items(value).get(*position).map_or(Ok(Value::Null), |field| apply(convert, field)),
             None => Ok(Value::Null),
         };
-        size_checked(Value::Struct(sources.iter().map(field).collect::<Outcome<_>>()?))
+        check_value_size(Value::Struct(sources.iter().map(field).collect::<Outcome<_>>()?))
     })
 }
 
@@ -204,36 +204,36 @@ fn to_text(from: &Type) -> Option<Conversion> {
     let from = from.clone();
     if matches!(from, Type::Array(_) | Type::Map(..) | Type::Struct(_)) {
         let cast = ExprKind::Cast { value: Box::new(stream_plan::operand(0)), to: SqlType::String };
-        let compiled = stream_plan::compile(&cast.into(), &[presented_type(&from)], &Settings::default()).ok()?;
-        return by(move |value| stream_plan::evaluate(&compiled, &[present(value, &from)?]));
+        let compiled = stream_plan::compile(&cast.into(), &[display_type(&from)], &Settings::default()).ok()?;
+        return conversion_from_fn(move |value| stream_plan::evaluate(&compiled, &[to_display_value(value, &from)?]));
     }
-    by(move |value| {
-        Ok(match present(value, &from)? {
+    conversion_from_fn(move |value| {
+        Ok(match to_display_value(value, &from)? {
             Value::Boolean(truth) => truth.to_string().into(),
             Value::Integer(number) => number.to_string().into(),
             Value::BigInt(number) => number.to_string().into(),
             Value::Double(number) => double_text(number).into(),
-            Value::Decimal(number) => plain_text(&number).into(),
-            Value::Date(days) => date_text(days.into()).into(),
+            Value::Decimal(number) => to_plain_string(&number).into(),
+            Value::Date(days) => format_date(days.into()).into(),
             Value::Time(ms) => time_text(ms.into()).into(),
-            Value::Timestamp(ms) => timestamp_text(ms).into(),
+            Value::Timestamp(ms) => format_timestamp(ms).into(),
             text => text,
         })
     })
 }
 
-fn from_text(text: &str, to: &Type, digits: Digits) -> Option<Value> {
+fn from_text(text: &str, to: &Type, digits: DecimalRounding) -> Option<Value> {
     // Streaming queries also accept Base64 and partial timestamps.
     let as_in_streams = |to: SqlType| ottla_sql_functions::coerce(&text.into(), &SqlType::String, &to);
-    let ms = || instant(text).map(|micros| micros.div_euclid(1000));
+    let ms = || parse_instant(text).map(|micros| micros.div_euclid(1000));
     match to {
-        Type::Boolean => truth(text).map(Value::Boolean),
+        Type::Boolean => parse_bool(text).map(Value::Boolean),
         Type::Integer => text.parse().ok().map(Value::Integer),
         Type::BigInt => text.parse().ok().map(Value::BigInt),
-        Type::Double => number::parse_double(text).filter(|number| number.is_finite()).or_else(|| not_finite(text)).map(Value::Double),
+        Type::Double => number::parse_double(text).filter(|number| number.is_finite()).or_else(|| parse_non_finite(text)).map(Value::Double),
         Type::Decimal { .. } => to_decimal(&decimals::parse(text)?.into(), to, digits).ok(),
         Type::Bytes => as_in_streams(SqlType::Bytes),
-        Type::TimeText => instant(text).map(|_| text.into()),
+        Type::TimeText => parse_instant(text).map(|_| text.into()),
         Type::Timestamp => ms().map(Value::Timestamp).or_else(|| as_in_streams(SqlType::Timestamp)),
         Type::Date => ms().map(|ms| Value::Date(ms.div_euclid(DAY_MS) as i32)).or_else(|| as_in_streams(SqlType::Date)),
         Type::Time => time_of_day(text).map(|micros| micros / 1000).or_else(ms).map(|ms| Value::Time(ms.rem_euclid(DAY_MS) as i32)),
@@ -243,14 +243,14 @@ fn from_text(text: &str, to: &Type, digits: Digits) -> Option<Value> {
 }
 
 /// Parses PostgreSQL's boolean literals, including unambiguous prefixes.
-fn truth(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     let begins = |words: [&str; 4]| words.iter().any(|word| word.get(..text.len()).is_some_and(|front| front.eq_ignore_ascii_case(text)));
     let is_true = begins(["true", "yes", "on", "1"]);
     (is_true != begins(["false", "no", "off", "0"])).then_some(is_true)
 }
 
 /// Reads `NaN` and `Infinity`, but not digits that are too large for a double.
-fn not_finite(text: &str) -> Option<f64> {
+fn parse_non_finite(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| !text.contains(|character: char| character.is_ascii_digit()))
 }
 
@@ -270,15 +270,15 @@ fn rounded_to_integer(value: &Value, is_int: bool) -> Outcome {
     fitted.ok_or_else(|| Failure::Fatal(format!("A number is out of the range of {name}. Use {wider}, or TRY_CAST to get NULL.")))
 }
 
-fn to_decimal(value: &Value, to: &Type, digits: Digits) -> Outcome {
+fn to_decimal(value: &Value, to: &Type, digits: DecimalRounding) -> Outcome {
     let number = exact(value)?;
-    if digits == Digits::Kept {
+    if digits == DecimalRounding::Kept {
         return Ok(number.into_owned().into());
     }
-    let (whole, scale) = decimals::digits(to);
+    let (whole, scale) = decimals::digit_counts(to);
     let rounded = number.with_scale_round(scale, RoundingMode::HalfUp);
-    if whole_digits(&rounded) > whole {
-        let number = excerpt(&plain_text(&rounded));
+    if integer_digit_count(&rounded) > whole {
+        let number = excerpt(&to_plain_string(&rounded));
         return Err(Failure::Fatal(format!("{number} does not fit {to}. Raise the precision, or use TRY_CAST to get NULL.")));
     }
     Ok(rounded.into())

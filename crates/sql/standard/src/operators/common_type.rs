@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use ottla_sql_language::{Name, SqlError, SqlResult};
 
-use super::cast::{Digits, cast_to, keeps_values};
+use super::cast::{DecimalRounding, cast_to, is_identity_cast};
 use super::constants::{constant_text, parse_if_numeric};
-use super::decimals::widened;
-use super::time_text::instant;
+use super::decimals::common_decimal_type;
+use super::time_text::parse_instant;
 use super::values::excerpt;
 use crate::expression::Expr;
 use crate::types::Type;
@@ -19,9 +19,9 @@ type Operand<'a> = (&'a Type, bool);
 pub(crate) fn coerce(value: Expr, to: &Type) -> SqlResult<Expr> {
     let is_constant = value.as_constant().is_some();
     if !is_implicit(&value.ty, to, is_constant) {
-        return Err(SqlError::new(format!("Expected {to}, not {}. {}", value.ty, advice(&value.ty, to))));
+        return Err(SqlError::new(format!("Expected {to}, not {}. {}", value.ty, conversion_hint(&value.ty, to))));
     }
-    if keeps_values(&value.ty, to, Digits::Kept) {
+    if is_identity_cast(&value.ty, to, DecimalRounding::Kept) {
         return Ok(Expr { ty: to.clone(), ..value });
     }
     let shown = constant_text(&value).map_or_else(|| "a constant".to_owned(), excerpt);
@@ -44,13 +44,13 @@ fn is_implicit(from: &Type, to: &Type, is_constant: bool) -> bool {
         (Type::Struct(from), Type::Struct(to)) => from
             .iter()
             .enumerate()
-            .all(|(position, (name, from))| named(to, name, position).is_some_and(|to| is_implicit(from, to, is_constant))),
-        _ => from == to || from.is_text() && can_be_read(to, is_constant),
+            .all(|(position, (name, from))| find_field_type(to, name, position).is_some_and(|to| is_implicit(from, to, is_constant))),
+        _ => from == to || from.is_text() && string_coerces_to(to, is_constant),
     }
 }
 
 /// Whether a string converts implicitly to this type.
-fn can_be_read(to: &Type, is_constant: bool) -> bool {
+fn string_coerces_to(to: &Type, is_constant: bool) -> bool {
     match to {
         Type::Date | Type::Time | Type::Timestamp | Type::Bytes => true,
         Type::Null | Type::Array(_) | Type::Map(..) | Type::Struct(_) => false,
@@ -59,11 +59,11 @@ fn can_be_read(to: &Type, is_constant: bool) -> bool {
 }
 
 /// Finds a field by its name, which is usually at the `expected` position.
-fn named<'a>(fields: &'a [(Name, Type)], name: &Name, expected: usize) -> Option<&'a Type> {
+fn find_field_type<'a>(fields: &'a [(Name, Type)], name: &Name, expected: usize) -> Option<&'a Type> {
     fields.get(expected).into_iter().chain(fields).find(|(own, _)| own == name).map(|(_, ty)| ty)
 }
 
-pub(super) fn advice(left: &Type, right: &Type) -> &'static str {
+pub(super) fn conversion_hint(left: &Type, right: &Type) -> &'static str {
     match (left, right) {
         (Type::BigInt, Type::Timestamp | Type::Date | Type::TimeText) | (Type::Timestamp | Type::Date | Type::TimeText, Type::BigInt) => {
             "Convert milliseconds since 1970 to a time with FROM_UNIXTIME."
@@ -80,12 +80,12 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     let has_time_text = values.iter().any(|value| value.ty == Type::TimeText);
     let (mut common, mut are_constants) = (Type::Null, true);
     for value in values.iter_mut().filter(|value| value.ty != Type::Null) {
-        if has_time_text && constant_text(value).and_then(instant).is_some() {
+        if has_time_text && constant_text(value).and_then(parse_instant).is_some() {
             value.ty = Type::TimeText;
         }
         let is_constant = value.as_constant().is_some();
         common = common_type((&common, are_constants), (&value.ty, is_constant))
-            .ok_or_else(|| SqlError::new(format!("{common} and {} have no common type. {}", value.ty, advice(&common, &value.ty))))?;
+            .ok_or_else(|| SqlError::new(format!("{common} and {} have no common type. {}", value.ty, conversion_hint(&common, &value.ty))))?;
         are_constants &= is_constant;
     }
     let converted = values.into_iter().map(|value| coerce(value, &common)).collect::<SqlResult<_>>()?;
@@ -99,11 +99,11 @@ pub(super) fn common_type((left, left_is_constant): Operand, (right, right_is_co
         (Type::Null, other) | (other, Type::Null) => other.clone(),
         (Type::Double, other) | (other, Type::Double) if other.is_number() => Type::Double,
         _ if left.is_integer() && right.is_integer() => Type::BigInt,
-        _ if left.is_number() && right.is_number() => widened(left, right),
+        _ if left.is_number() && right.is_number() => common_decimal_type(left, right),
         _ if left.is_text() && right.is_text() => Type::String,
         (Type::Date | Type::Timestamp | Type::TimeText, Type::Date | Type::Timestamp | Type::TimeText) => Type::Timestamp,
-        _ if left.is_text() && can_be_read(right, left_is_constant) => right.clone(),
-        _ if right.is_text() && can_be_read(left, right_is_constant) => left.clone(),
+        _ if left.is_text() && string_coerces_to(right, left_is_constant) => right.clone(),
+        _ if right.is_text() && string_coerces_to(left, right_is_constant) => left.clone(),
         (Type::Array(left), Type::Array(right)) => Type::array(inner(left, right)?),
         (Type::Map(left_key, left), Type::Map(right_key, right)) => {
             Type::Map(Arc::new(inner(left_key, right_key)?), Arc::new(inner(left, right)?))
@@ -112,9 +112,9 @@ pub(super) fn common_type((left, left_is_constant): Operand, (right, right_is_co
         (Type::Struct(left), Type::Struct(right)) => {
             let mut fields = Vec::new();
             for (position, (name, right)) in right.iter().enumerate() {
-                fields.push((name.clone(), inner(named(left, name, position).unwrap_or(&Type::Null), right)?));
+                fields.push((name.clone(), inner(find_field_type(left, name, position).unwrap_or(&Type::Null), right)?));
             }
-            let only_left = left.iter().enumerate().filter(|(position, (name, _))| named(right, name, *position).is_none());
+            let only_left = left.iter().enumerate().filter(|(position, (name, _))| find_field_type(right, name, *position).is_none());
             fields.extend(only_left.map(|(_, field)| field.clone()));
             Type::Struct(fields.into())
         }

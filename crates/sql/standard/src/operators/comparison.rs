@@ -4,14 +4,14 @@ use ottla_sql_language::ast::ComparisonOperator;
 use ottla_sql_language::{SqlError, SqlResult, Value};
 use ottla_wire::internal::SharedSort;
 
-use super::cast::{Digits, cast_to, conversion};
-use super::common_type::{advice, coerce, common_type, unify};
+use super::cast::{DecimalRounding, cast_to, conversion};
+use super::common_type::{conversion_hint, coerce, common_type, unify};
 use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::ANY_DECIMAL;
 use super::interval::Interval;
-use super::leaves::{with_leaf_types, with_leaves};
+use super::leaves::{map_leaf_types, map_leaves};
 use super::nested;
-use super::time_text::instant;
+use super::time_text::parse_instant;
 use super::values::{excerpt, integer, items, text};
 use crate::expression::{Expr, Kind};
 use crate::function::{Failure, Function, Outcome};
@@ -19,24 +19,24 @@ use crate::ordering;
 use crate::types::Type;
 
 /// The longest list of constants that is searched item by item.
-const SHORT_LIST: usize = 8;
+const MAX_LINEAR_SEARCH_ITEMS: usize = 8;
 /// The maximum node count of an expression that is re-evaluated for each list item.
 const SMALL_EXPRESSION: usize = 16;
 
 pub(crate) fn compare(operator: ComparisonOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
-    let (left, right) = comparable(left, right)?;
+    let (left, right) = coerce_operands(left, right)?;
     Ok(Expr::new(Kind::Compare(operator), Type::Boolean, vec![left, right]))
 }
 
 /// Coerces both operands for [`ordering::compare`], preferably the constant, to allow pushdown.
-pub(crate) fn comparable(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
-    let left = fitted_to(left, &right);
-    let right = fitted_to(right, &left);
+pub(crate) fn coerce_operands(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
+    let left = coerce_constant(left, &right);
+    let right = coerce_constant(right, &left);
     if is_instant(&left) && is_instant(&right) && (left.ty == Type::TimeText || right.ty == Type::TimeText) {
         return Ok((microseconds(left)?, microseconds(right)?));
     }
     let Some(common) = common_type((&left.ty, left.as_constant().is_some()), (&right.ty, right.as_constant().is_some())) else {
-        return Err(SqlError::new(format!("Cannot compare {} to {}. {}", left.ty, right.ty, advice(&left.ty, &right.ty))));
+        return Err(SqlError::new(format!("Cannot compare {} to {}. {}", left.ty, right.ty, conversion_hint(&left.ty, &right.ty))));
     };
     let converted = |side: Expr| match (&side.ty, &common) {
         (Type::Decimal { .. }, Type::Decimal { .. }) => Ok(side),
@@ -48,10 +48,10 @@ pub(crate) fn comparable(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
 }
 
 /// Gives a constant the type of the other side, unless that would change its value.
-fn fitted_to(constant: Expr, other: &Expr) -> Expr {
+fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
     let constant = if other.ty.is_number() { parse_if_numeric(constant) } else { constant };
     let Some(value) = constant.as_constant() else { return constant };
-    if let Some(micros) = constant_text(&constant).and_then(instant) {
+    if let Some(micros) = constant_text(&constant).and_then(parse_instant) {
         // A TIMESTAMP would lose the microseconds.
         let is_time = other.ty == Type::TimeText || other.ty == Type::Timestamp && micros % 1000 != 0;
         return if is_time { Expr { ty: Type::TimeText, ..constant } } else { constant };
@@ -66,8 +66,8 @@ fn fitted_to(constant: Expr, other: &Expr) -> Expr {
         _ => false,
     };
     let narrow = || {
-        let narrowed = conversion(&constant.ty, &other.ty, Digits::Kept)?(value).ok()?;
-        let restored = conversion(&other.ty, &constant.ty, Digits::Kept)?(&narrowed).ok()?;
+        let narrowed = conversion(&constant.ty, &other.ty, DecimalRounding::Kept)?(value).ok()?;
+        let restored = conversion(&other.ty, &constant.ty, DecimalRounding::Kept)?(&narrowed).ok()?;
         ordering::compare(&restored, value).is_eq().then(|| Expr::constant(narrowed, other.ty.clone()))
     };
     can_narrow.then(narrow).flatten().unwrap_or(constant)
@@ -82,31 +82,31 @@ fn microseconds(side: Expr) -> SqlResult<Expr> {
         return Ok(sort_key(side));
     }
     let body = |values: &[Value]| Ok(integer(&values[0]).saturating_mul(1000).into());
-    Ok(Expr::strict("MICROSECONDS", Type::BigInt, vec![cast_to(side, &Type::Timestamp)?], body))
+    Ok(Expr::strict_call("MICROSECONDS", Type::BigInt, vec![cast_to(side, &Type::Timestamp)?], body))
 }
 
 /// Returns whether values can be equal although they print differently.
-pub(crate) fn needs_key(ty: &Type) -> bool {
+pub(crate) fn needs_normalization(ty: &Type) -> bool {
     ty.contains(&|inner| matches!(inner, Type::TimeText | Type::Interval | Type::Map(..)))
 }
 
 /// Returns the sort and group key: a time string's instant, or an interval's length.
 pub(crate) fn sort_key(value: Expr) -> Expr {
-    if !needs_key(&value.ty) {
+    if !needs_normalization(&value.ty) {
         return value;
     }
     let from = value.ty.clone();
-    let ty = with_leaf_types(&from, &|leaf| if needs_key(leaf) { Type::BigInt } else { leaf.clone() });
-    Expr::strict("KEY", ty, vec![value], move |values| key_of(&values[0], &from))
+    let ty = map_leaf_types(&from, &|leaf| if needs_normalization(leaf) { Type::BigInt } else { leaf.clone() });
+    Expr::strict_call("KEY", ty, vec![value], move |values| key_of(&values[0], &from))
 }
 
 /// Normalizes a value for [`ordering::compare`], including the order of map entries.
 pub(crate) fn key_of(value: &Value, ty: &Type) -> Outcome {
-    with_leaves(value, ty, true, &|leaf, ty| match ty {
-        Type::Interval => Ok(Interval::of(leaf).length().into()),
+    map_leaves(value, ty, true, &|leaf, ty| match ty {
+        Type::Interval => Ok(Interval::from_value(leaf).length().into()),
         Type::TimeText => {
             let unreadable = || Failure::NoValue(format!("Cannot read {} as TIMESTAMP", excerpt(text(leaf))));
-            instant(text(leaf)).map(Value::BigInt).ok_or_else(unreadable)
+            parse_instant(text(leaf)).map(Value::BigInt).ok_or_else(unreadable)
         }
         _ => Ok(leaf.clone()),
     })
@@ -115,7 +115,7 @@ pub(crate) fn key_of(value: &Value, ty: &Type) -> Outcome {
 pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
     let is_volatile = |part: &Expr| matches!(&part.kind, Kind::Call(function) if function.is_volatile);
     let can_repeat = value.walk().nth(SMALL_EXPRESSION).is_none() && !value.walk().any(is_volatile);
-    let uses_sets = list.len() > SHORT_LIST || !can_repeat;
+    let uses_sets = list.len() > MAX_LINEAR_SEARCH_ITEMS || !can_repeat;
     // Items may convert the value in different ways, and each way has its own set.
     let (mut tests, mut sets) = (Vec::new(), Vec::<(Expr, Type, Vec<Value>)>::new());
     for item in &list {
@@ -144,15 +144,15 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
 /// As in ksqlDB, a text can be searched for among constant numbers, which become texts.
 fn comparable_item(value: &Expr, item: &Expr) -> SqlResult<(Expr, Expr)> {
     let can_be_text = value.ty == Type::String && item.as_constant().is_some() && (item.ty.is_number() || item.ty == Type::Boolean);
-    match comparable(value.clone(), item.clone()) {
-        Err(_) if can_be_text => comparable(value.clone(), cast_to(item.clone(), &Type::String)?),
+    match coerce_operands(value.clone(), item.clone()) {
+        Err(_) if can_be_text => coerce_operands(value.clone(), cast_to(item.clone(), &Type::String)?),
         sides => sides,
     }
 }
 
 fn in_set(wanted: Expr, ty: Type, mut members: Vec<Value>) -> Expr {
     members.shared_sort_by(ordering::compare);
-    Expr::strict("IN", Type::Boolean, vec![wanted, Expr::constant(Value::array(members), Type::array(ty))], |values| {
+    Expr::strict_call("IN", Type::Boolean, vec![wanted, Expr::constant(Value::array(members), Type::array(ty))], |values| {
         let members = items(&values[1]);
         let is_found = members.binary_search_by(|member| ordering::compare(member, &values[0])).is_ok();
         // NULL is sorted last.
@@ -176,9 +176,9 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
         Type::Null => Type::Null,
         other => return Err(SqlError::new(format!("ANY and ALL need an ARRAY or a subquery, not {other}. Use IN for a list of values."))),
     };
-    let value = if item == Type::TimeText { fitted_to(value, &Expr::constant(Value::Null, Type::TimeText)) } else { value };
+    let value = if item == Type::TimeText { coerce_constant(value, &Expr::constant(Value::Null, Type::TimeText)) } else { value };
     let Some(common) = common_type((&value.ty, value.as_constant().is_some()), (&item, false)) else {
-        return Err(SqlError::new(format!("Cannot compare {} to {item}. {}", value.ty, advice(&value.ty, &item))));
+        return Err(SqlError::new(format!("Cannot compare {} to {item}. {}", value.ty, conversion_hint(&value.ty, &item))));
     };
     let operands = vec![sort_key(coerce(value, &common)?), sort_key(coerce(array, &Type::array(common))?)];
     let function = Function::new("= ANY", |values| {

@@ -25,7 +25,7 @@ fn type_of(value: &Value) -> Type {
         Value::Integer(_) => Type::Integer,
         Value::BigInt(_) => Type::BigInt,
         Value::Double(_) => Type::Double,
-        Value::Decimal(number) => decimals::type_with(decimal::whole_digits(number).max(1), number.fractional_digit_count()),
+        Value::Decimal(number) => decimals::decimal_type(decimal::integer_digit_count(number).max(1), number.fractional_digit_count()),
         Value::String(_) => Type::String,
         Value::Bytes(_) => Type::Bytes,
         Value::Date(_) => Type::Date,

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, RoundingMode, Signed, ToPrimitive, Zero};
-use ottla_java::decimal::{MAX_SCALE, parse_within, whole_digits};
+use ottla_java::decimal::{MAX_SCALE, parse_with_limits, integer_digit_count};
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{MAX_PRECISION, Value, double_text};
 
@@ -21,7 +21,7 @@ pub(crate) const MAX_DIGITS: i64 = MAX_PRECISION as i64;
 pub(super) const QUOTIENT_DIGITS: i64 = 21;
 
 /// Returns the digits before and after the point of an exact type.
-pub(crate) fn digits(ty: &Type) -> (i64, i64) {
+pub(crate) fn digit_counts(ty: &Type) -> (i64, i64) {
     match *ty {
         Type::Decimal { precision, scale } => (i64::from(precision) - i64::from(scale), scale.into()),
         Type::Integer => (10, 0),
@@ -29,32 +29,32 @@ pub(crate) fn digits(ty: &Type) -> (i64, i64) {
     }
 }
 
-pub(crate) fn type_with(whole: i64, scale: i64) -> Type {
+pub(crate) fn decimal_type(whole: i64, scale: i64) -> Type {
     let scale = scale.clamp(0, MAX_DIGITS);
     Type::Decimal { precision: (whole.max(0) + scale).clamp(1, MAX_DIGITS) as u32, scale: scale as u32 }
 }
 
 /// Returns the smallest DECIMAL that holds two exact types.
-pub(super) fn widened(left: &Type, right: &Type) -> Type {
-    let (left, right) = (digits(left), digits(right));
-    type_with(left.0.max(right.0), left.1.max(right.1))
+pub(super) fn common_decimal_type(left: &Type, right: &Type) -> Type {
+    let (left, right) = (digit_counts(left), digit_counts(right));
+    decimal_type(left.0.max(right.0), left.1.max(right.1))
 }
 
 pub(super) fn result_type(operator: ArithmeticOperator, left: &Type, right: &Type) -> Type {
-    let ((left_whole, left_scale), (right_whole, right_scale)) = (digits(left), digits(right));
+    let ((left_whole, left_scale), (right_whole, right_scale)) = (digit_counts(left), digit_counts(right));
     let scale = left_scale.max(right_scale);
     match operator {
-        ArithmeticOperator::Add | ArithmeticOperator::Subtract => type_with(left_whole.max(right_whole) + 1, scale),
-        ArithmeticOperator::Multiply => type_with(left_whole + right_whole + 1, left_scale + right_scale),
+        ArithmeticOperator::Add | ArithmeticOperator::Subtract => decimal_type(left_whole.max(right_whole) + 1, scale),
+        ArithmeticOperator::Multiply => decimal_type(left_whole + right_whole + 1, left_scale + right_scale),
         // Such an operand stands for a large integer, as a sum does, whose quotient needs no padding.
-        ArithmeticOperator::Divide if scale == 0 && left_whole.max(right_whole) >= 38 => type_with(left_whole.max(right_whole), 0),
-        ArithmeticOperator::Divide => type_with(left_whole + right_scale, 6.max(left_scale + right_whole + right_scale + 1)),
-        ArithmeticOperator::Modulus => type_with(left_whole.min(right_whole), scale),
+        ArithmeticOperator::Divide if scale == 0 && left_whole.max(right_whole) >= 38 => decimal_type(left_whole.max(right_whole), 0),
+        ArithmeticOperator::Divide => decimal_type(left_whole + right_scale, 6.max(left_scale + right_whole + right_scale + 1)),
+        ArithmeticOperator::Modulus => decimal_type(left_whole.min(right_whole), scale),
     }
 }
 
 pub(super) fn parse(text: &str) -> Option<BigDecimal> {
-    parse_within(text, 2 * MAX_PRECISION as usize, MAX_SCALE)
+    parse_with_limits(text, 2 * MAX_PRECISION as usize, MAX_SCALE)
 }
 
 /// Returns any number as a decimal. A double has the digits with which it is printed.
@@ -71,16 +71,16 @@ pub(crate) fn exact(value: &Value) -> Outcome<Cow<'_, BigDecimal>> {
 
 /// Rounds half away from zero. `None` if the result exceeds BIGINT.
 pub(crate) fn nearest_integer(number: &BigDecimal) -> Option<i64> {
-    (whole_digits(number) <= 19).then(|| number.with_scale_round(0, RoundingMode::HalfUp).to_i64())?
+    (integer_digit_count(number) <= 19).then(|| number.with_scale_round(0, RoundingMode::HalfUp).to_i64())?
 }
 
 pub(super) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal) -> Outcome<BigDecimal> {
-    compute_to(operator, left, right, 0)
+    compute_with_scale(operator, left, right, 0)
 }
 
 /// Computes a quotient to at least `places` places, so that it is not padded with false zeros.
-pub(super) fn compute_to(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal, places: u32) -> Outcome<BigDecimal> {
-    bounded(match operator {
+pub(super) fn compute_with_scale(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal, places: u32) -> Outcome<BigDecimal> {
+    limit_digits(match operator {
         ArithmeticOperator::Add => left + right,
         ArithmeticOperator::Subtract => left - right,
         ArithmeticOperator::Multiply => left * right,
@@ -107,7 +107,7 @@ fn quotient(left: &BigDecimal, right: &BigDecimal, places: u32) -> BigDecimal {
     if (&shifted % &*divisor).is_zero() {
         return BigDecimal::new(shifted / &*divisor, left_scale + more - right_scale).normalized();
     }
-    let magnitude = whole_digits(left) - whole_digits(right);
+    let magnitude = integer_digit_count(left) - integer_digit_count(right);
     let begins_higher = BigDecimal::new(dividend.abs(), left_scale) >= BigDecimal::new(divisor.abs(), right_scale - magnitude);
     let mut scale = (QUOTIENT_DIGITS - magnitude - i64::from(begins_higher)).max(places.into());
     for operand in [left, right] {
@@ -121,19 +121,19 @@ fn quotient(left: &BigDecimal, right: &BigDecimal, places: u32) -> BigDecimal {
 }
 
 /// Keeps repeated multiplication from growing a number without end.
-fn bounded(number: BigDecimal) -> Outcome<BigDecimal> {
+fn limit_digits(number: BigDecimal) -> Outcome<BigDecimal> {
     let (bits, scale) = (number.as_bigint_and_scale().0.bits(), number.fractional_digit_count());
     if bits < 1000 && scale.abs() < 1000 {
         return Ok(number);
     }
-    if whole_digits(&number) > MAX_DIGITS {
+    if integer_digit_count(&number) > MAX_DIGITS {
         return Err(Failure::Fatal(format!("A DECIMAL would have more than {MAX_DIGITS} digits. Cast an operand to DOUBLE.")));
     }
     Ok(number.with_scale_round(scale.clamp(0, MAX_SCALE as i64), RoundingMode::HalfUp))
 }
 
 /// Returns the same number with at least `places` places, and no zeros after those.
-pub(super) fn padded(number: &BigDecimal, places: i64) -> BigDecimal {
+pub(super) fn pad_to_scale(number: &BigDecimal, places: i64) -> BigDecimal {
     let needed = if number.fractional_digit_count() > places { number.normalized().fractional_digit_count() } else { places };
     number.with_scale(needed.max(places))
 }

@@ -6,14 +6,14 @@ use crate::types::Type;
 
 /// Finds the field with exactly this name, or else the only one that has it in another case.
 pub(super) fn position_of(fields: &[(Name, Type)], name: &str) -> Option<usize> {
-    let similar = || only((0..fields.len()).filter(|position| same_but_for_case(&fields[*position].0, name)));
+    let similar = || exactly_one((0..fields.len()).filter(|position| equals_ignoring_case(&fields[*position].0, name)));
     fields.iter().position(|(own, _)| &**own == name).or_else(similar)
 }
 
-pub(super) fn same_but_for_case(left: &str, right: &str) -> bool {
+pub(super) fn equals_ignoring_case(left: &str, right: &str) -> bool {
     left.chars().flat_map(char::to_uppercase).eq(right.chars().flat_map(char::to_uppercase))
 }
 
-pub(super) fn only<T>(mut candidates: impl Iterator<Item = T>) -> Option<T> {
+pub(super) fn exactly_one<T>(mut candidates: impl Iterator<Item = T>) -> Option<T> {
     candidates.next().filter(|_| candidates.next().is_none())
 }

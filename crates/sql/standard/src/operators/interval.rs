@@ -16,7 +16,7 @@ pub(crate) const HOUR_MS: i64 = 3_600_000;
 pub(crate) const MONTH_MS: i64 = 30 * DAY_MS;
 
 /// A longer text is not an interval. The limit keeps the numbers in it short.
-const MAX_TEXT: usize = 200;
+const MAX_TEXT_LEN: usize = 200;
 
 const UNITS: &[(&[&str], Interval)] = &[
     (&["millisecond", "milliseconds", "ms", "msec", "msecs"], Interval::from_ms(1)),
@@ -57,12 +57,12 @@ impl Interval {
     }
 
     /// `None` stands for a part that has overflowed already.
-    pub(crate) fn checked(months: Option<i64>, ms: Option<i64>) -> Outcome<Interval> {
+    pub(crate) fn try_from_parts(months: Option<i64>, ms: Option<i64>) -> Outcome<Interval> {
         let months = months.filter(|months| months.unsigned_abs() <= i32::MAX as u64);
         months.zip(ms.filter(|ms| *ms != i64::MIN)).map(|(months, ms)| Interval { months, ms }).ok_or_else(out_of_range)
     }
 
-    pub(crate) fn of(value: &Value) -> Interval {
+    pub(crate) fn from_value(value: &Value) -> Interval {
         let part = |index: usize| items(value).get(index).map_or(0, integer);
         Interval { months: part(0), ms: part(1) }
     }
@@ -82,12 +82,12 @@ impl Interval {
     }
 
     pub(crate) fn plus(self, other: Interval) -> Outcome<Interval> {
-        Interval::checked(self.months.checked_add(other.months), self.ms.checked_add(other.ms))
+        Interval::try_from_parts(self.months.checked_add(other.months), self.ms.checked_add(other.ms))
     }
 
     pub(crate) fn times(self, factor: &Value) -> Outcome<Interval> {
         if let Some(factor) = factor.as_i64() {
-            return Interval::checked(self.months.checked_mul(factor), self.ms.checked_mul(factor));
+            return Interval::try_from_parts(self.months.checked_mul(factor), self.ms.checked_mul(factor));
         }
         let factor = decimals::exact(factor)?;
         self.scaled(&|part| Ok(part * &*factor))
@@ -98,7 +98,7 @@ impl Interval {
         let months = scale(&self.months.into())?;
         let whole_months = months.with_scale_round(0, RoundingMode::Down);
         let ms = scale(&self.ms.into())? + (&months - &whole_months) * BigDecimal::from(MONTH_MS);
-        Interval::checked(nearest_integer(&whole_months), nearest_integer(&ms))
+        Interval::try_from_parts(nearest_integer(&whole_months), nearest_integer(&ms))
     }
 
     /// Adds the months first, clamping the day to the end of the month.
@@ -114,26 +114,26 @@ impl Interval {
 
     /// Reads `1 day 2.5 hours`, `3 days 04:05:06`, `2 months ago` or `P1DT2H`. A bare number is seconds.
     pub(crate) fn parse(text: &str) -> Option<Interval> {
-        let text = (text.len() <= MAX_TEXT).then(|| text.trim().to_ascii_lowercase())?;
+        let text = (text.len() <= MAX_TEXT_LEN).then(|| text.trim().to_ascii_lowercase())?;
         if let Some(period) = text.strip_prefix('p').filter(|period| !period.is_empty()) {
             let (date, time) = period.split_once('t').unwrap_or((period, ""));
-            return Interval::sum_of_terms(&format!("{} {time}", date.replace('m', "mon")));
+            return Interval::parse_terms(&format!("{} {time}", date.replace('m', "mon")));
         }
         match text.strip_suffix(" ago") {
-            Some(terms) => Interval::sum_of_terms(terms).map(Interval::negated),
-            None => Interval::sum_of_terms(&text),
+            Some(terms) => Interval::parse_terms(terms).map(Interval::negated),
+            None => Interval::parse_terms(&text),
         }
     }
 
-    fn sum_of_terms(text: &str) -> Option<Interval> {
+    fn parse_terms(text: &str) -> Option<Interval> {
         let (mut rest, mut sum) = (text.trim_start(), Interval::default());
         loop {
             let (amount, after) = split_while(rest, |character| character.is_ascii_digit() || "+-.:".contains(character));
             let (unit, after) = split_while(after, |character| character.is_ascii_alphabetic());
             let term = match unit {
-                "" if amount.contains(':') => Interval::clock(amount)?,
-                "" if after.is_empty() => Interval::from_ms(1000).times_text(amount)?,
-                _ => Interval::unit(unit)?.times_text(amount)?,
+                "" if amount.contains(':') => Interval::parse_clock_time(amount)?,
+                "" if after.is_empty() => Interval::from_ms(1000).multiply_by_literal(amount)?,
+                _ => Interval::unit(unit)?.multiply_by_literal(amount)?,
             };
             (rest, sum) = (after, sum.plus(term).ok()?);
             if rest.is_empty() {
@@ -142,17 +142,17 @@ impl Interval {
         }
     }
 
-    fn times_text(self, amount: &str) -> Option<Interval> {
+    fn multiply_by_literal(self, amount: &str) -> Option<Interval> {
         self.times(&decimals::parse(amount)?.into()).ok()
     }
 
     /// Reads `-04:05` or `04:05:06.789`.
-    fn clock(text: &str) -> Option<Interval> {
+    fn parse_clock_time(text: &str) -> Option<Interval> {
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
         let (mut units, mut sum) = ([HOUR_MS, MINUTE_MS, 1000].into_iter(), Interval::default());
         for amount in unsigned.split(':') {
             let unit = units.next().filter(|unit| !amount.contains(['+', '-']) && (*unit == 1000 || !amount.contains('.')))?;
-            sum = sum.plus(Interval::from_ms(unit).times_text(amount)?).ok()?;
+            sum = sum.plus(Interval::from_ms(unit).multiply_by_literal(amount)?).ok()?;
         }
         Some(if text.starts_with('-') { sum.negated() } else { sum })
     }

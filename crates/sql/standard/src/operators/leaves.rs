@@ -9,18 +9,18 @@ use crate::function::Outcome;
 use crate::ordering::compare;
 use crate::types::Type;
 
-pub(super) fn with_leaf_types(ty: &Type, replace: &dyn Fn(&Type) -> Type) -> Type {
+pub(super) fn map_leaf_types(ty: &Type, replace: &dyn Fn(&Type) -> Type) -> Type {
     match ty {
-        Type::Array(item) => Type::array(with_leaf_types(item, replace)),
-        Type::Map(key, value) => Type::Map(Arc::new(with_leaf_types(key, replace)), Arc::new(with_leaf_types(value, replace))),
-        Type::Struct(fields) => Type::Struct(fields.iter().map(|(name, field)| (name.clone(), with_leaf_types(field, replace))).collect()),
+        Type::Array(item) => Type::array(map_leaf_types(item, replace)),
+        Type::Map(key, value) => Type::Map(Arc::new(map_leaf_types(key, replace)), Arc::new(map_leaf_types(value, replace))),
+        Type::Struct(fields) => Type::Struct(fields.iter().map(|(name, field)| (name.clone(), map_leaf_types(field, replace))).collect()),
         leaf => replace(leaf),
     }
 }
 
 /// Replaces each non-NULL leaf value.
-pub(super) fn with_leaves(value: &Value, ty: &Type, sorts_maps: bool, replace: &dyn Fn(&Value, &Type) -> Outcome) -> Outcome {
-    let inner = |value: &Value, ty: &Type| with_leaves(value, ty, sorts_maps, replace);
+pub(super) fn map_leaves(value: &Value, ty: &Type, sorts_maps: bool, replace: &dyn Fn(&Value, &Type) -> Outcome) -> Outcome {
+    let inner = |value: &Value, ty: &Type| map_leaves(value, ty, sorts_maps, replace);
     Ok(match (value, ty) {
         (Value::Null, _) => Value::Null,
         (Value::Array(elements), Type::Array(item)) => {

@@ -1,6 +1,6 @@
 //! Evaluates expressions with the streaming engine's compiler, to reuse its functions and casts.
 
-use ottla_sql_functions::{Compiled, Compiler, MAX_VALUE_BYTES, Meter, OverBudget, Report, Settings};
+use ottla_sql_functions::{CompiledExpr, Compiler, MAX_VALUE_BYTES, Meter, OverBudget, FailureCallback, Settings};
 use ottla_sql_language::{SqlError, SqlResult, Value, ast};
 
 use super::values::too_large;
@@ -19,7 +19,7 @@ pub(crate) fn compiler<'a>(types: &[Type], settings: &'a Settings) -> Compiler<'
     Compiler::with_columns(types.iter().enumerate().map(|(position, ty)| (format!("C{position}"), ty.to_sql())), settings)
 }
 
-pub(crate) fn compile(expression: &ast::Expr, types: &[Type], settings: &Settings) -> SqlResult<Compiled> {
+pub(crate) fn compile(expression: &ast::Expr, types: &[Type], settings: &Settings) -> SqlResult<CompiledExpr> {
     compiler(types, settings).compile(expression, ROLE).map_err(|error| {
         // The compiler quotes the expression, which has our columns and not the user's.
         let message = error.message.strip_prefix(&format!("Invalid {ROLE}: ")).unwrap_or(&error.message);
@@ -27,12 +27,12 @@ pub(crate) fn compile(expression: &ast::Expr, types: &[Type], settings: &Setting
     })
 }
 
-pub(crate) fn evaluate(compiled: &Compiled, operands: &[Value]) -> Outcome {
+pub(crate) fn evaluate(compiled: &CompiledExpr, operands: &[Value]) -> Outcome {
     run(operands, &|meter, report| compiled.evaluate(operands, meter, report))
 }
 
 /// Runs compiled code, and classifies an error as `NoValue` or `Fatal`.
-pub(crate) fn run(operands: &[Value], code: &dyn Fn(&mut Meter, Report) -> Result<Value, OverBudget>) -> Outcome {
+pub(crate) fn run(operands: &[Value], code: &dyn Fn(&mut Meter, FailureCallback) -> Result<Value, OverBudget>) -> Outcome {
     let mut first_failure = None;
     let value = code(&mut Meter::default(), &mut |failure| _ = first_failure.get_or_insert(failure));
     let value = value.map_err(|over| Failure::Fatal(over.to_string()))?;

@@ -5,7 +5,7 @@
 //! message. `COL(x)` is a column with the value x, and `ISO(x)` one that holds the text of a time.
 
 use bigdecimal::{BigDecimal, Zero};
-use ottla_sql_functions::{Settings, timestamp_text};
+use ottla_sql_functions::{Settings, format_timestamp};
 use ottla_sql_language::ast::{self, ArithmeticOperator, ComparisonOperator, ExprKind};
 use ottla_sql_language::standard::CastType;
 use ottla_sql_language::{SqlResult, Value, parse_expression};
@@ -42,7 +42,7 @@ impl Binder {
         match &syntax.kind {
             ExprKind::Literal(value) => Ok(literal(value.clone())),
             ExprKind::IntervalUnit(unit) => Ok(literal(unit.name().into())),
-            ExprKind::Sign { negative, .. } => sign(*negative, next()),
+            ExprKind::Sign { negative, .. } => unary_sign(*negative, next()),
             ExprKind::Arithmetic { operator, .. } => arithmetic(*operator, next(), next()),
             ExprKind::Comparison { operator, .. } => compare(*operator, next(), next()),
             ExprKind::Cast { to, .. } => cast(next(), &CastType::Sql(to.clone()), false),
@@ -85,7 +85,7 @@ pub(crate) fn outcome(text: &str) -> (String, String) {
         Err(error) => return (format!("REFUSED {error}"), String::new()),
     };
     let ty = expression.ty.to_string();
-    let shown = match binder.frame.evaluate(&cast_to(presented(expression), &Type::String).unwrap_or(literal("BYTES".into()))) {
+    let shown = match binder.frame.evaluate(&cast_to(to_display_expr(expression), &Type::String).unwrap_or(literal("BYTES".into()))) {
         Err(message) => format!("FATAL {message}"),
         Ok(Value::Null) => if binder.frame.failures.is_empty() { "NULL" } else { "WARNS" }.to_owned(),
         Ok(value) => values::text(&value).to_owned(),
@@ -235,10 +235,10 @@ fn times_and_intervals_have_arithmetic() {
 fn time_and_interval_strings_round_trip() {
     let values = (-62_000_000_000_000..253_000_000_000_000_i64, -30_000..30_000_i64, "[0-9a-zé:.+ TZP-]{0,30}");
     let run = TestRunner::deterministic().run(&values, |(ms, months, noise)| {
-        assert_eq!(time_text::instant(&timestamp_text(ms)), Some(ms * 1000));
+        assert_eq!(time_text::parse_instant(&format_timestamp(ms)), Some(ms * 1000));
         assert_eq!(Interval::parse(&Interval { months, ms }.to_string()), Some(Interval { months, ms }));
         let text = format!("2024-01-31T10:00{noise}");
-        assert!(!is_time_text(&text) || time_text::instant(&text).is_some());
+        assert!(!is_time_text(&text) || time_text::parse_instant(&text).is_some());
         Interval::parse(&noise);
         Ok(())
     });

@@ -12,15 +12,15 @@ use super::decimals::{self, exact};
 use super::interval::{Interval, out_of_range};
 use super::mismatch::unsupported;
 use super::time_text;
-use super::values::{fitted, integer};
+use super::values::{checked_integer, integer};
 use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::types::Type;
 
 /// One of the operands is a time or an interval.
 pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
-    let left = typed(left, operator, &right.ty)?;
-    let right = typed(right, operator, &left.ty)?;
+    let left = coerce_literal(left, operator, &right.ty)?;
+    let right = coerce_literal(right, operator, &left.ty)?;
     let is_moment = |ty: &Type| matches!(ty, Type::Date | Type::Timestamp | Type::TimeText | Type::String);
     let is_count = |ty: &Type| ty.is_integer() || matches!(ty, Type::Decimal { scale: 0, .. });
     let is_swapped = match operator {
@@ -32,11 +32,11 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     let (left, right) = if is_swapped { (right, left) } else { (left, right) };
     let symbol = operator.symbol();
     let call = |name: &str, ty: Type, operands: Vec<Expr>, body: fn(ArithmeticOperator, &Value, &Value) -> Outcome| {
-        Ok(Expr::strict(&format!("{name} {symbol}"), ty, operands, move |values| body(operator, &values[0], &values[1])))
+        Ok(Expr::strict_call(&format!("{name} {symbol}"), ty, operands, move |values| body(operator, &values[0], &values[1])))
     };
     match (operator, &left.ty, &right.ty) {
         (Add | Subtract, Type::Interval, Type::Interval) => call("INTERVAL", Type::Interval, vec![left, right], sum_of_intervals),
-        (Multiply | Divide, Type::Interval, factor) if factor.is_number() => call("INTERVAL", Type::Interval, vec![left, right], scaled),
+        (Multiply | Divide, Type::Interval, factor) if factor.is_number() => call("INTERVAL", Type::Interval, vec![left, right], scale_interval),
         (Add | Subtract, Type::Time, Type::Interval) => call("TIME", Type::Time, vec![left, right], shifted_time),
         (Add | Subtract, moment, Type::Interval) if is_moment(moment) => {
             call("TIMESTAMP", Type::Timestamp, vec![to_timestamp(left, symbol)?, right], shifted_timestamp)
@@ -52,17 +52,17 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
             Ok(Value::Timestamp(integer(date) * DAY_MS + integer(time)))
         }),
         (Subtract, Type::Date, Type::Date) => {
-            call("DAYS", Type::Integer, vec![left, right], |_, later, earlier| fitted(Some(integer(later) - integer(earlier)), true))
+            call("DAYS", Type::Integer, vec![left, right], |_, later, earlier| checked_integer(Some(integer(later) - integer(earlier)), true))
         }
-        (Subtract, Type::Time, Type::Time) => call("SPAN", Type::Interval, vec![left, right], span),
+        (Subtract, Type::Time, Type::Time) => call("SPAN", Type::Interval, vec![left, right], time_difference),
         (Subtract, later, earlier) if is_moment(later) && is_moment(earlier) => {
-            call("SPAN", Type::Interval, vec![to_timestamp(left, symbol)?, to_timestamp(right, symbol)?], span)
+            call("SPAN", Type::Interval, vec![to_timestamp(left, symbol)?, to_timestamp(right, symbol)?], time_difference)
         }
-        _ => Err(unsupported(operator, &types.0, &types.1, advice(&types.0, &types.1))),
+        _ => Err(unsupported(operator, &types.0, &types.1, error_hint(&types.0, &types.1))),
     }
 }
 
-fn advice(left: &Type, right: &Type) -> &'static str {
+fn error_hint(left: &Type, right: &Type) -> &'static str {
     match (left, right) {
         (Type::BigInt, Type::Interval | Type::Timestamp | Type::TimeText) | (Type::Interval, Type::BigInt) => {
             "Convert milliseconds since 1970 to a time with FROM_UNIXTIME."
@@ -74,42 +74,42 @@ fn advice(left: &Type, right: &Type) -> &'static str {
 }
 
 /// Parses a string literal operand as a number, a time or an interval.
-fn typed(operand: Expr, operator: ArithmeticOperator, other: &Type) -> SqlResult<Expr> {
+fn coerce_literal(operand: Expr, operator: ArithmeticOperator, other: &Type) -> SqlResult<Expr> {
     let Some(text) = constant_text(&operand).filter(|_| operand.ty == Type::String) else { return Ok(operand) };
     if matches!(operator, Multiply | Divide) {
         return Ok(parse_if_numeric(operand));
     }
     let to = match other {
         Type::Time if operator == Subtract && time_text::time_of_day(text).is_some() => Type::Time,
-        _ if time_text::instant(text).is_none() => Type::Interval,
+        _ if time_text::parse_instant(text).is_none() => Type::Interval,
         Type::Date => Type::Date,
         _ => Type::Timestamp,
     };
     coerce(operand, &to)
 }
 
-fn signed(operator: ArithmeticOperator, interval: &Value) -> Interval {
-    if operator == Subtract { Interval::of(interval).negated() } else { Interval::of(interval) }
+fn signed_interval(operator: ArithmeticOperator, interval: &Value) -> Interval {
+    if operator == Subtract { Interval::from_value(interval).negated() } else { Interval::from_value(interval) }
 }
 
 fn sum_of_intervals(operator: ArithmeticOperator, left: &Value, right: &Value) -> Outcome {
-    Interval::of(left).plus(signed(operator, right)).map(Value::from)
+    Interval::from_value(left).plus(signed_interval(operator, right)).map(Value::from)
 }
 
-fn scaled(operator: ArithmeticOperator, interval: &Value, factor: &Value) -> Outcome {
+fn scale_interval(operator: ArithmeticOperator, interval: &Value, factor: &Value) -> Outcome {
     if operator == Multiply {
-        return Interval::of(interval).times(factor).map(Value::from);
+        return Interval::from_value(interval).times(factor).map(Value::from);
     }
     let divisor = exact(factor)?;
-    Interval::of(interval).scaled(&|part| decimals::compute(Divide, part, &divisor)).map(Value::from)
+    Interval::from_value(interval).scaled(&|part| decimals::compute(Divide, part, &divisor)).map(Value::from)
 }
 
 fn shifted_time(operator: ArithmeticOperator, time: &Value, interval: &Value) -> Outcome {
-    Ok(Value::Time((integer(time) + signed(operator, interval).ms % DAY_MS).rem_euclid(DAY_MS) as i32))
+    Ok(Value::Time((integer(time) + signed_interval(operator, interval).ms % DAY_MS).rem_euclid(DAY_MS) as i32))
 }
 
 fn shifted_timestamp(operator: ArithmeticOperator, timestamp: &Value, interval: &Value) -> Outcome {
-    signed(operator, interval).added_to(integer(timestamp)).map(Value::Timestamp)
+    signed_interval(operator, interval).added_to(integer(timestamp)).map(Value::Timestamp)
 }
 
 fn shifted_date(operator: ArithmeticOperator, date: &Value, days: &Value) -> Outcome {
@@ -118,6 +118,6 @@ fn shifted_date(operator: ArithmeticOperator, date: &Value, days: &Value) -> Out
     shifted.and_then(|days| i32::try_from(days).ok()).map(Value::Date).ok_or_else(out_of_range)
 }
 
-fn span(_: ArithmeticOperator, later: &Value, earlier: &Value) -> Outcome {
-    Interval::checked(Some(0), integer(later).checked_sub(integer(earlier))).map(Value::from)
+fn time_difference(_: ArithmeticOperator, later: &Value, earlier: &Value) -> Outcome {
+    Interval::try_from_parts(Some(0), integer(later).checked_sub(integer(earlier))).map(Value::from)
 }

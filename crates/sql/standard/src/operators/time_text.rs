@@ -11,7 +11,7 @@ pub fn is_time_text(text: &str) -> bool {
 }
 
 /// Parses microseconds since 1970. Accepts loose forms such as `2026-3-7 9:30 UTC`.
-pub(super) fn instant(text: &str) -> Option<i64> {
+pub(super) fn parse_instant(text: &str) -> Option<i64> {
     Reader { rest: text.trim().as_bytes(), is_strict: false }.instant()
 }
 

@@ -14,8 +14,8 @@ const ELEMENT_BYTES: usize = 16;
 const MAX_EXCERPT_CHARS: usize = 100;
 
 /// Returns the result of an operation on a value whose type is NULL.
-pub(crate) fn null_of(operands: Vec<Expr>) -> Expr {
-    Expr::strict("NULL", Type::Null, operands, |_| Ok(Value::Null))
+pub(crate) fn null_result(operands: Vec<Expr>) -> Expr {
+    Expr::strict_call("NULL", Type::Null, operands, |_| Ok(Value::Null))
 }
 
 pub(crate) fn text(value: &Value) -> &str {
@@ -44,28 +44,28 @@ pub(crate) fn items(value: &Value) -> &[Value] {
     if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
 }
 
-pub(crate) fn count(number: usize) -> Value {
+pub(crate) fn int_from_usize(number: usize) -> Value {
     Value::Integer(i32::try_from(number).unwrap_or(i32::MAX))
 }
 
 /// Returns the bytes of BYTES or of a text.
-pub(crate) fn raw(value: &Value) -> &[u8] {
+pub(crate) fn raw_bytes(value: &Value) -> &[u8] {
     if let Value::Bytes(bytes) = value { bytes } else { text(value).as_bytes() }
 }
 
 /// Joins the parts that are not NULL.
-pub(crate) fn joined(parts: &[Value], separator: &Value, is_binary: bool) -> Outcome {
+pub(crate) fn join_non_null(parts: &[Value], separator: &Value, is_binary: bool) -> Outcome {
     let present = || parts.iter().filter(|part| !part.is_null());
-    let separator_bytes = raw(separator).len();
-    check_bytes(present().map(|part| raw(part).len() + separator_bytes).sum::<usize>().saturating_sub(separator_bytes))?;
+    let separator_bytes = raw_bytes(separator).len();
+    check_bytes(present().map(|part| raw_bytes(part).len() + separator_bytes).sum::<usize>().saturating_sub(separator_bytes))?;
     if is_binary {
-        return Ok(Bytes::from(present().map(raw).collect::<Vec<_>>().join(raw(separator))).into());
+        return Ok(Bytes::from(present().map(raw_bytes).collect::<Vec<_>>().join(raw_bytes(separator))).into());
     }
     Ok(present().map(text).collect::<Vec<_>>().join(text(separator)).into())
 }
 
 /// Returns an INT or a BIGINT. `None` stands for a number that has overflowed already.
-pub(crate) fn fitted(number: Option<i64>, is_int: bool) -> Outcome {
+pub(crate) fn checked_integer(number: Option<i64>, is_int: bool) -> Outcome {
     let (value, name, wider) = if is_int {
         (number.and_then(|number| i32::try_from(number).ok()).map(Value::Integer), "INT", "BIGINT")
     } else {
@@ -98,7 +98,7 @@ pub(crate) fn check_elements(count: usize) -> Outcome<()> {
 }
 
 /// Checks a value's written size, which can far exceed its memory if elements are shared.
-pub(crate) fn size_checked(value: Value) -> Outcome {
+pub(crate) fn check_value_size(value: Value) -> Outcome {
     add_size(&value, &mut 0).map(|()| value)
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> 
 }
 
 /// Collects an array, and stops at the first element that fails or passes the limit.
-pub(crate) fn collected(elements: &mut dyn Iterator<Item = Outcome>) -> Outcome {
+pub(crate) fn collect_array(elements: &mut dyn Iterator<Item = Outcome>) -> Outcome {
     let (mut all, mut size) = (Vec::new(), 0);
     for element in elements {
         let element = element?;

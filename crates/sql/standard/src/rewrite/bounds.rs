@@ -10,12 +10,12 @@ use crate::expression::{ColumnId, Expr, Kind};
 use crate::plan::{Read, Step};
 use crate::tables::Table;
 
-const ALL: RangeInclusive<i64> = i64::MIN..=i64::MAX;
+const FULL_RANGE: RangeInclusive<i64> = i64::MIN..=i64::MAX;
 /// A range of more partitions is not listed.
 const MAX_PARTITIONS: i64 = 100_000;
 
 /// Narrows the scan by a condition that is about to become its next step.
-pub(super) fn narrow(read: &mut Read, table: &Table, condition: &Expr) {
+pub(super) fn narrow_scan(read: &mut Read, table: &Table, condition: &Expr) {
     // A LIMIT counts the records before the condition sees them.
     if read.steps.iter().any(|step| matches!(step, Step::Limit { .. })) {
         return;
@@ -23,9 +23,9 @@ pub(super) fn narrow(read: &mut Read, table: &Table, condition: &Expr) {
     let scan = &mut read.scan;
     for (position, id) in scan.columns.iter().zip(&read.columns) {
         match &*table.columns[*position].name {
-            ROWTIME => scan.times = overlap(&scan.times, &range(condition, *id)),
-            ROWOFFSET => scan.offsets = overlap(&scan.offsets, &range(condition, *id)),
-            ROWPARTITION => scan.partitions = common(scan.partitions.take(), partitions(condition, *id)),
+            ROWTIME => scan.times = overlap(&scan.times, &implied_range(condition, *id)),
+            ROWOFFSET => scan.offsets = overlap(&scan.offsets, &implied_range(condition, *id)),
+            ROWPARTITION => scan.partitions = intersect_partitions(scan.partitions.take(), partitions(condition, *id)),
             _ => {}
         }
     }
@@ -35,23 +35,23 @@ fn overlap(one: &RangeInclusive<i64>, other: &RangeInclusive<i64>) -> RangeInclu
     *one.start().max(other.start())..=*one.end().min(other.end())
 }
 
-fn common(one: Option<BTreeSet<i32>>, other: Option<BTreeSet<i32>>) -> Option<BTreeSet<i32>> {
+fn intersect_partitions(one: Option<BTreeSet<i32>>, other: Option<BTreeSet<i32>>) -> Option<BTreeSet<i32>> {
     match (one, other) {
         (Some(one), Some(other)) => Some(&one & &other),
         (one, other) => one.or(other),
     }
 }
 
-fn range(condition: &Expr, id: ColumnId) -> RangeInclusive<i64> {
-    let parts = condition.arguments.iter().map(|part| range(part, id));
+fn implied_range(condition: &Expr, id: ColumnId) -> RangeInclusive<i64> {
+    let parts = condition.arguments.iter().map(|part| implied_range(part, id));
     match (&condition.kind, &condition.arguments[..]) {
-        (Kind::And, _) => parts.fold(ALL, |all, part| overlap(&all, &part)),
-        (Kind::Or, _) => parts.reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end())).unwrap_or(ALL),
+        (Kind::And, _) => parts.fold(FULL_RANGE, |all, part| overlap(&all, &part)),
+        (Kind::Or, _) => parts.reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end())).unwrap_or(FULL_RANGE),
         (Kind::Compare(operator), [left, right]) => {
             let (is_left, number) = match (number_of(left), number_of(right)) {
-                (_, Some(number)) if stands_for(left, id) => (true, number),
-                (Some(number), _) if stands_for(right, id) => (false, number),
-                _ => return ALL,
+                (_, Some(number)) if refers_to_column(left, id) => (true, number),
+                (Some(number), _) if refers_to_column(right, id) => (false, number),
+                _ => return FULL_RANGE,
             };
             match (operator, is_left) {
                 (ComparisonOperator::Equal, _) => number..=number,
@@ -59,10 +59,10 @@ fn range(condition: &Expr, id: ColumnId) -> RangeInclusive<i64> {
                 (ComparisonOperator::LessThanOrEqual, true) | (ComparisonOperator::GreaterThanOrEqual, false) => i64::MIN..=number,
                 (ComparisonOperator::GreaterThan, true) | (ComparisonOperator::LessThan, false) => number.saturating_add(1)..=i64::MAX,
                 (ComparisonOperator::GreaterThanOrEqual, true) | (ComparisonOperator::LessThanOrEqual, false) => number..=i64::MAX,
-                _ => ALL,
+                _ => FULL_RANGE,
             }
         }
-        _ => ALL,
+        _ => FULL_RANGE,
     }
 }
 
@@ -70,7 +70,7 @@ fn number_of(side: &Expr) -> Option<i64> {
     side.as_constant().and_then(|value| if let Value::Timestamp(ms) = value { Some(*ms) } else { value.as_i64() })
 }
 
-fn stands_for(side: &Expr, id: ColumnId) -> bool {
+fn refers_to_column(side: &Expr, id: ColumnId) -> bool {
     match (&side.kind, &side.arguments[..]) {
         (Kind::Call(function), [only]) => &*function.name == "FROM_UNIXTIME" && only.as_column() == Some(id),
         _ => side.as_column() == Some(id),
@@ -80,10 +80,10 @@ fn stands_for(side: &Expr, id: ColumnId) -> bool {
 fn partitions(condition: &Expr, id: ColumnId) -> Option<BTreeSet<i32>> {
     let parts = condition.arguments.iter().map(|part| partitions(part, id));
     match condition.kind {
-        Kind::And => parts.fold(None, common),
+        Kind::And => parts.fold(None, intersect_partitions),
         Kind::Or => parts.collect::<Option<Vec<_>>>().map(|sets| sets.into_iter().flatten().collect()),
         _ => {
-            let numbers = overlap(&range(condition, id), &(0..=i64::MAX));
+            let numbers = overlap(&implied_range(condition, id), &(0..=i64::MAX));
             (*numbers.end() < MAX_PARTITIONS).then(|| numbers.filter_map(|number| number.try_into().ok()).collect())
         }
     }

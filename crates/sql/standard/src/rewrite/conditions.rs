@@ -13,7 +13,7 @@ pub(crate) fn conjuncts(condition: Expr) -> Vec<Expr> {
             let mut common = condition.arguments.first().cloned().map(conjuncts).unwrap_or_default();
             common.retain(Expr::is_pure);
             for branch in condition.arguments.iter().skip(1) {
-                common.retain(|part| demands(branch, part));
+                common.retain(|part| has_conjunct(branch, part));
             }
             common.push(condition);
             common
@@ -22,12 +22,12 @@ pub(crate) fn conjuncts(condition: Expr) -> Vec<Expr> {
     }
 }
 
-fn demands(branch: &Expr, part: &Expr) -> bool {
-    branch == part || branch.kind == Kind::And && branch.arguments.iter().any(|operand| demands(operand, part))
+fn has_conjunct(branch: &Expr, part: &Expr) -> bool {
+    branch == part || branch.kind == Kind::And && branch.arguments.iter().any(|operand| has_conjunct(operand, part))
 }
 
 /// Takes out the conditions that can be checked where only `columns` are known.
-fn within(conditions: &mut Vec<Expr>, columns: &Columns) -> Vec<Expr> {
+fn take_evaluable(conditions: &mut Vec<Expr>, columns: &Columns) -> Vec<Expr> {
     conditions.extract_if(.., |condition| condition.is_pure() && condition.columns().is_subset(columns)).collect()
 }
 
@@ -42,26 +42,26 @@ pub(super) fn push_down(plan: &mut Plan, mut conditions: Vec<Expr>) {
         }
         (Op::Join { kind, conditions: own }, [left, right]) => {
             *own = std::mem::take(own).into_iter().flat_map(conjuncts).collect();
-            let (of_left, of_right) = (left.provided(), right.provided());
+            let (of_left, of_right) = (left.output_columns(), right.output_columns());
             let (to_left, to_right) = match kind {
                 JoinKind::Inner => {
-                    own.extend(within(&mut conditions, &(&of_left | &of_right)));
-                    (within(own, &of_left), within(own, &of_right))
+                    own.extend(take_evaluable(&mut conditions, &(&of_left | &of_right)));
+                    (take_evaluable(own, &of_left), take_evaluable(own, &of_right))
                 }
-                JoinKind::Left => (within(&mut conditions, &of_left), within(own, &of_right)),
+                JoinKind::Left => (take_evaluable(&mut conditions, &of_left), take_evaluable(own, &of_right)),
                 JoinKind::Right | JoinKind::Full => (Vec::new(), Vec::new()),
             };
             push_down(left, to_left);
             push_down(right, to_right);
         }
-        (Op::Compute(_) | Op::Unnest { .. }, [input]) => push_down(input, within(&mut conditions, &input.provided())),
+        (Op::Compute(_) | Op::Unnest { .. }, [input]) => push_down(input, take_evaluable(&mut conditions, &input.output_columns())),
         // Without keys there is a row even if no row passes.
         (Op::Aggregate(grouping), [input]) if !grouping.keys.is_empty() => {
-            push_down(input, within(&mut conditions, &grouping.keys.iter().copied().collect()));
+            push_down(input, take_evaluable(&mut conditions, &grouping.keys.iter().copied().collect()));
         }
         (Op::Window(calls), [input]) => {
             let is_key = |column: &_| calls.iter().all(|(_, call)| call.partition.contains(column));
-            push_down(input, within(&mut conditions, &input.provided().into_iter().filter(is_key).collect()));
+            push_down(input, take_evaluable(&mut conditions, &input.output_columns().into_iter().filter(is_key).collect()));
         }
         (_, inputs) => inputs.iter_mut().for_each(|input| push_down(input, Vec::new())),
     }

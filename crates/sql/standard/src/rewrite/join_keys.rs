@@ -19,7 +19,7 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
         }
         let owner = |side: &Expr| {
             let columns = side.columns();
-            inputs.iter().position(|input| !columns.is_empty() && columns.is_subset(&input.provided()))
+            inputs.iter().position(|input| !columns.is_empty() && columns.is_subset(&input.output_columns()))
         };
         let owners: Vec<Option<usize>> = condition.arguments.iter().map(owner).collect();
         if owners[0] == owners[1] || condition.arguments.iter().any(|side| side.columns().is_empty()) {
@@ -27,11 +27,11 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
         }
         for (side, owner) in condition.arguments.iter_mut().zip(owners) {
             let Some(input) = owner.map(|owner| &mut inputs[owner]) else { continue };
-            if side.as_column().is_none() && side.is_pure() && !input.is_working() {
+            if side.as_column().is_none() && side.is_pure() && !input.reads_working_table() {
                 let id = known.iter().find(|(value, _)| value == side).map(|(_, id)| *id).unwrap_or_else(|| {
                     let id = ColumnId(types.len());
                     types.push(side.ty.clone());
-                    compute_low(input, id, side.clone());
+                    push_down_column(input, id, side.clone());
                     known.push((side.clone(), id));
                     id
                 });
@@ -42,15 +42,15 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
 }
 
 /// Computes the column at its table, unless an outer join could put NULL in its place.
-fn compute_low(plan: &mut Plan, id: ColumnId, value: Expr) {
+fn push_down_column(plan: &mut Plan, id: ColumnId, value: Expr) {
     let whole_sides = match plan.op {
         Op::Join { kind: JoinKind::Inner, .. } => 2,
         Op::Join { kind: JoinKind::Left, .. } => 1,
         _ => 0,
     };
     let columns = value.columns();
-    match plan.inputs.iter_mut().take(whole_sides).find(|input| columns.is_subset(&input.provided())) {
-        Some(input) => compute_low(input, id, value),
+    match plan.inputs.iter_mut().take(whole_sides).find(|input| columns.is_subset(&input.output_columns())) {
+        Some(input) => push_down_column(input, id, value),
         None => plan.push(Op::Compute(vec![(id, value)])),
     }
 }

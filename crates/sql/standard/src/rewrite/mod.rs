@@ -17,7 +17,7 @@ pub(crate) fn rewrite(program: &mut QueryPlan, tables: &[Table]) -> Vec<Scan> {
     for plan in std::iter::once(root).chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan)).chain(shared) {
         conditions::push_down(plan, Vec::new());
         join_keys::compute_keys(plan, types);
-        absorb(plan, tables);
+        merge_into_scan(plan, tables);
     }
     pruning::prune(program)
 }
@@ -48,16 +48,16 @@ fn inline(plan: &mut Plan, shared: &mut [Plan], uses: &[usize]) {
 }
 
 /// Merges per-record operators into the `Read` directly below them.
-fn absorb(plan: &mut Plan, tables: &[Table]) {
-    plan.inputs.iter_mut().for_each(|input| absorb(input, tables));
+fn merge_into_scan(plan: &mut Plan, tables: &[Table]) {
+    plan.inputs.iter_mut().for_each(|input| merge_into_scan(input, tables));
     let [input] = &mut plan.inputs[..] else { return };
-    let provided = if matches!(input.op, Op::Read(_)) { input.provided() } else { return };
+    let output_columns = if matches!(input.op, Op::Read(_)) { input.output_columns() } else { return };
     let Op::Read(read) = &mut input.op else { return };
-    let is_own = |value: &Expr| !value.has_subquery() && value.columns().is_subset(&provided);
+    let is_own = |value: &Expr| !value.has_subquery() && value.columns().is_subset(&output_columns);
     let is_absorbed = match &mut plan.op {
         Op::Filter(conditions) => {
             for condition in conditions.extract_if(.., |condition| is_own(condition)) {
-                bounds::narrow(read, &tables[read.scan.table], &condition);
+                bounds::narrow_scan(read, &tables[read.scan.table], &condition);
                 read.steps.push(Step::Filter(condition));
             }
             conditions.is_empty()
@@ -66,7 +66,7 @@ fn absorb(plan: &mut Plan, tables: &[Table]) {
             read.steps.extend(columns.extract_if(.., |(_, value)| is_own(value)).map(|(id, value)| Step::Compute(id, value)));
             columns.is_empty()
         }
-        Op::Limit { order, skip, take } if read.is_in(order) => {
+        Op::Limit { order, skip, take } if read.is_sorted_by_keys(order) => {
             read.steps.push(Step::Limit { skip: *skip, take: *take });
             true
         }

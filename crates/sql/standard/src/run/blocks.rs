@@ -32,13 +32,13 @@ pub(super) fn order_by(order: &[SortKey]) -> String {
 }
 
 /// Joins conditions as a balanced tree, because SQLite limits the depth of an expression.
-pub(super) fn all_of(conditions: &[String]) -> String {
+pub(super) fn join_with_and(conditions: &[String]) -> String {
     match conditions {
         [] => "1".to_owned(),
         [only] => only.clone(),
         _ => {
             let (first, last) = conditions.split_at(conditions.len() / 2);
-            format!("({} AND {})", all_of(first), all_of(last))
+            format!("({} AND {})", join_with_and(first), join_with_and(last))
         }
     }
 }
@@ -51,7 +51,7 @@ pub(super) struct TempTable {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Block {
+pub(super) struct SelectBlock {
     pub(super) from: String,
     pub(super) is_join: bool,
     /// The tables that stand directly after FROM.
@@ -67,13 +67,13 @@ pub(super) struct Block {
     pub(super) has_limit: bool,
 }
 
-impl Block {
-    pub(super) fn of(table: TempTable) -> Block {
-        Block { from: table.name.clone(), columns: table.columns.clone(), tables: vec![table], ..Block::default() }
+impl SelectBlock {
+    pub(super) fn from_table(table: TempTable) -> SelectBlock {
+        SelectBlock { from: table.name.clone(), columns: table.columns.clone(), tables: vec![table], ..SelectBlock::default() }
     }
 
-    pub(super) fn of_query(query: &str, columns: Vec<ColumnId>) -> Block {
-        Block { from: format!("({query})"), columns, ..Block::default() }
+    pub(super) fn from_query(query: &str, columns: Vec<ColumnId>) -> SelectBlock {
+        SelectBlock { from: format!("({query})"), columns, ..SelectBlock::default() }
     }
 
     /// Returns whether it is nothing but FROM and WHERE.
@@ -85,7 +85,7 @@ impl Block {
         self.is_plain() && self.conditions.is_empty() && !self.is_join && !self.tables.is_empty()
     }
 
-    pub(super) fn among(&self, needed: &Columns) -> Vec<ColumnId> {
+    pub(super) fn columns_in(&self, needed: &Columns) -> Vec<ColumnId> {
         self.columns.iter().copied().chain(self.computed.iter().map(|(id, _)| *id)).filter(|id| needed.contains(id)).collect()
     }
 
@@ -95,24 +95,24 @@ impl Block {
             None => name(*id),
         };
         let items = if outputs.is_empty() { "NULL".to_owned() } else { outputs.iter().map(item).collect::<Vec<_>>().join(", ") };
-        let filter = if self.conditions.is_empty() { String::new() } else { clause("WHERE", &all_of(&self.conditions)) };
+        let filter = if self.conditions.is_empty() { String::new() } else { clause("WHERE", &join_with_and(&self.conditions)) };
         format!("SELECT {items} FROM {}{filter}{}", self.from, self.ending)
     }
 
     /// Makes the block the subquery of a new one.
-    pub(super) fn nested(self, needed: &Columns) -> Block {
+    pub(super) fn nested(self, needed: &Columns) -> SelectBlock {
         // The OFFSET stops SQLite from flattening the subquery and duplicating its expressions.
         let barrier = if self.has_limit || self.computed.is_empty() { "" } else { " LIMIT -1 OFFSET 0" };
-        let columns = self.among(needed);
-        Block::of_query(&format!("{}{barrier}", self.select(&columns)), columns)
+        let columns = self.columns_in(needed);
+        SelectBlock::from_query(&format!("{}{barrier}", self.select(&columns)), columns)
     }
 
     /// Nests the block if needed, so that it accepts another clause that uses these columns.
-    pub(super) fn open_to(self, used: &Columns, needed: &Columns) -> Block {
+    pub(super) fn nest_if_needed(self, used: &Columns, needed: &Columns) -> SelectBlock {
         if self.is_closed || self.computed.iter().any(|(id, _)| used.contains(id)) { self.nested(needed) } else { self }
     }
 
-    pub(super) fn plain(self, needed: &Columns) -> Block {
+    pub(super) fn plain(self, needed: &Columns) -> SelectBlock {
         if self.is_plain() { self } else { self.nested(needed) }
     }
 }

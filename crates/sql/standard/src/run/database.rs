@@ -28,11 +28,11 @@ const MAX_CACHE_BYTES: usize = 16 << 20;
 /// The states of a query's aggregates may always take this much together.
 const SMALL_STATES_BYTES: usize = 1 << 20;
 /// The number of SQLite instructions between cancellation checks.
-const CHECK_EVERY: i32 = 10_000;
+const CANCEL_CHECK_INSTRUCTIONS: i32 = 10_000;
 /// The number of error messages that are buffered. Further errors are only counted.
-const KEPT_FAILURES: usize = 16;
+const MAX_BUFFERED_FAILURES: usize = 16;
 /// SQLite wants the step of a recursion to be one SELECT.
-const NESTED_STEP: &str = "The step of a recursion can only join, filter and select its rows. \
+const RECURSIVE_STEP_ERROR: &str = "The step of a recursion can only join, filter and select its rows. \
     Move DISTINCT, GROUP BY, UNNEST, window functions and subqueries of FROM to a WITH before it, or to the query after it.";
 
 #[derive(Default)]
@@ -56,13 +56,13 @@ impl Callbacks {
     fn compute(&self, compute: impl FnOnce(&mut Frame) -> Result<Stored, String>) -> rusqlite::Result<Stored> {
         let shared = &mut *self.lock();
         let computed = if shared.is_cancelled.load(Relaxed) { Err(CANCELLED.to_owned()) } else { compute(&mut shared.frame) };
-        shared.further_failures += shared.frame.failures.len().saturating_sub(KEPT_FAILURES) as u64;
-        shared.frame.failures.truncate(KEPT_FAILURES);
+        shared.further_failures += shared.frame.failures.len().saturating_sub(MAX_BUFFERED_FAILURES) as u64;
+        shared.frame.failures.truncate(MAX_BUFFERED_FAILURES);
         computed.map_err(|fatal| rusqlite::Error::UserFunctionError(shared.fatal.get_or_insert(fatal).clone().into()))
     }
 
-    fn settle(&self, outcome: Outcome) -> rusqlite::Result<Stored> {
-        self.compute(|frame| frame.settle(outcome).map(|value| to_sqlite(&value)))
+    fn null_unless_fatal(&self, outcome: Outcome) -> rusqlite::Result<Stored> {
+        self.compute(|frame| frame.null_unless_fatal(outcome).map(|value| to_sqlite(&value)))
     }
 }
 
@@ -79,7 +79,7 @@ impl Database {
     pub(super) fn open(limits: &Limits) -> anyhow::Result<Database> {
         let mut connection = Connection::open("")?;
         let is_cancelled = limits.is_cancelled.clone();
-        connection.progress_handler(CHECK_EVERY, Some(move || is_cancelled.load(Relaxed)))?;
+        connection.progress_handler(CANCEL_CHECK_INSTRUCTIONS, Some(move || is_cancelled.load(Relaxed)))?;
         let calling = Callbacks(Arc::new(Mutex::new(CallbackState { is_cancelled: limits.is_cancelled.clone(), ..CallbackState::default() })));
         let database = Database { connection, calling, max_bytes: limits.max_bytes, state_bytes: Arc::default() };
         let kib = (limits.max_bytes / 16).min(MAX_CACHE_BYTES) >> 10;
@@ -100,7 +100,7 @@ impl Database {
                 // Omit the generated SQL from the message.
                 let cause = if let rusqlite::Error::SqlInputError { msg, .. } = error { msg } else { error.to_string() };
                 if cause == "circular reference: working" {
-                    return anyhow!(NESTED_STEP);
+                    return anyhow!(RECURSIVE_STEP_ERROR);
                 }
                 anyhow!("SQLite cannot run a query of this shape or size: {cause}. Split it into simpler steps with WITH.")
             }
@@ -212,7 +212,7 @@ struct State {
 
 impl State {
     /// Returns the size of all states, now that this one has changed.
-    fn recount(&mut self) -> usize {
+    fn update_memory_usage(&mut self) -> usize {
         self.total.fetch_sub(self.bytes, Relaxed);
         self.bytes = self.accumulator.bytes();
         self.total.fetch_add(self.bytes, Relaxed) + self.bytes
@@ -232,12 +232,12 @@ impl SqliteAggregate {
     }
 
     /// A window's FILTER is a further argument.
-    fn is_left_out(&self, context: &Context<'_>) -> bool {
+    fn is_filtered_out(&self, context: &Context<'_>) -> bool {
         context.len() > self.types.len() && matches!(context.get_raw(self.types.len()), ValueRef::Null | ValueRef::Integer(0))
     }
 
     fn after(&self, step: Outcome<()>) -> rusqlite::Result<()> {
-        step.or_else(|failure| self.calling.settle(Err(failure)).map(drop))
+        step.or_else(|failure| self.calling.null_unless_fatal(Err(failure)).map(drop))
     }
 }
 
@@ -247,12 +247,12 @@ impl functions::Aggregate<State, Stored> for SqliteAggregate {
     }
 
     fn step(&self, context: &mut Context<'_>, state: &mut State) -> rusqlite::Result<()> {
-        if self.is_left_out(context) {
+        if self.is_filtered_out(context) {
             return Ok(());
         }
         let arguments: Vec<Value> = self.types.iter().enumerate().map(|(index, ty)| from_sqlite(context.get_raw(index), ty)).collect();
         self.after(state.accumulator.add(&arguments))?;
-        if state.recount() <= self.max_bytes.max(SMALL_STATES_BYTES) && state.bytes <= self.max_bytes {
+        if state.update_memory_usage() <= self.max_bytes.max(SMALL_STATES_BYTES) && state.bytes <= self.max_bytes {
             return Ok(());
         }
         let (name, megabytes) = (&self.aggregate.name, self.max_bytes >> 20);
@@ -270,7 +270,7 @@ impl WindowAggregate<State, Stored> for SqliteAggregate {
     fn value(&self, state: Option<&mut State>) -> rusqlite::Result<Stored> {
         let outcome = state.map_or_else(|| self.start().accumulator.result(), |state| state.accumulator.result());
         self.calling.compute(|frame| {
-            let result = to_sqlite(&frame.settle(outcome)?);
+            let result = to_sqlite(&frame.null_unless_fatal(outcome)?);
             let bytes = ValueRef::from(&result).as_bytes().map_or(0, <[u8]>::len);
             frame.row_bytes -= self.result_bytes.replace(bytes);
             frame.charge(bytes).map(|()| result)
@@ -278,7 +278,7 @@ impl WindowAggregate<State, Stored> for SqliteAggregate {
     }
 
     fn inverse(&self, context: &mut Context<'_>, state: &mut State) -> rusqlite::Result<()> {
-        if self.is_left_out(context) { Ok(()) } else { self.after(state.accumulator.remove_oldest()) }
+        if self.is_filtered_out(context) { Ok(()) } else { self.after(state.accumulator.remove_oldest()) }
     }
 }
 
@@ -295,7 +295,7 @@ impl functions::Aggregate<Option<Stored>, Stored> for SingleRow {
             return Ok(());
         }
         let message = "A scalar subquery returned several rows. Use an aggregate, LIMIT 1 or IN.";
-        self.0.settle(Err(Failure::Fatal(message.to_owned()))).map(drop)
+        self.0.null_unless_fatal(Err(Failure::Fatal(message.to_owned()))).map(drop)
     }
 
     fn finalize(&self, _: &mut Context<'_>, state: Option<Option<Stored>>) -> rusqlite::Result<Stored> {

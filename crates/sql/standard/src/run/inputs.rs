@@ -3,9 +3,9 @@
 use anyhow::bail;
 use ottla_sql_language::ast::ComparisonOperator;
 
-use super::blocks::{Block, TempTable, names};
+use super::blocks::{SelectBlock, TempTable, names};
 use super::reading::{Reader, Store};
-use super::statements::Writer;
+use super::statements::SqliteGenerator;
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::plan::{Grouping, Op, Plan, Read, SortKey};
 
@@ -14,7 +14,7 @@ const MAX_RECURSION_ROWS: u64 = 10_000_000;
 /// Larger join inputs are left to SQLite's automatic indexing.
 const MAX_INDEXED_ROWS: u64 = 200_000;
 
-impl Writer<'_> {
+impl SqliteGenerator<'_> {
     fn create(&mut self, columns: &[ColumnId]) -> anyhow::Result<String> {
         let table = self.new_name();
         let columns = if columns.is_empty() { format!("{table}_") } else { names(columns) };
@@ -33,7 +33,7 @@ impl Writer<'_> {
 
     pub(super) fn read(&mut self, read: &Read, first: Option<(&[SortKey], usize)>) -> anyhow::Result<TempTable> {
         let fill = |reader: &mut Reader<'_>, store: Store<'_>| match first {
-            Some(first) => reader.store_first(read, first, store),
+            Some(first) => reader.store_top_n(read, first, store),
             None => reader.store_all(read, store),
         };
         self.table(read.outputs.clone(), fill).map(|((), table)| table)
@@ -42,18 +42,18 @@ impl Writer<'_> {
     /// Returns `None` if SQLite has to group.
     pub(super) fn grouped_in_memory(&mut self, grouping: &Grouping, input: &Plan) -> anyhow::Result<Option<TempTable>> {
         let Op::Read(read) = &input.op else { return Ok(None) };
-        if !grouping.calls.iter().all(|(_, call)| read.is_in(&call.order)) {
+        if !grouping.calls.iter().all(|(_, call)| read.is_sorted_by_keys(&call.order)) {
             return Ok(None);
         }
         let columns = grouping.keys.iter().copied().chain(grouping.calls.iter().map(|(id, _)| *id)).collect();
         self.table(columns, |reader, store| reader.store_groups(read, grouping, store)).map(|(fits, table)| fits.then_some(table))
     }
 
-    fn stored(&mut self, block: &Block) -> anyhow::Result<TempTable> {
+    fn stored(&mut self, block: &SelectBlock) -> anyhow::Result<TempTable> {
         if block.is_table() {
             return Ok(block.tables[0].clone());
         }
-        let columns = block.among(&self.program.needed);
+        let columns = block.columns_in(&self.program.needed);
         let name = self.create(&columns)?;
         let rows = self.database.insert(&format!("INSERT INTO {name} {}", block.select(&columns)))?;
         Ok(TempTable { name, columns, rows })
@@ -70,20 +70,20 @@ impl Writer<'_> {
     }
 
     /// Materializes the uncorrelated inputs of a correlated subquery, so that they run once.
-    pub(super) fn input_of(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<Block> {
+    pub(super) fn input_of(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<SelectBlock> {
         if let (Op::Limit { order, skip, take: Some(take) }, Op::Read(read)) = (&plan.op, &input.op) {
-            return self.read(read, Some((order, skip.saturating_add(*take).try_into().unwrap_or(usize::MAX)))).map(Block::of);
+            return self.read(read, Some((order, skip.saturating_add(*take).try_into().unwrap_or(usize::MAX)))).map(SelectBlock::from_table);
         }
         let block = self.block(input)?;
-        if is_fixed(input) && !is_fixed(plan) { self.stored(&block).map(Block::of) } else { Ok(block) }
+        if has_constant_result(input) && !has_constant_result(plan) { self.stored(&block).map(SelectBlock::from_table) } else { Ok(block) }
     }
 
     /// Returns a side of a join. SQLite knows the size of a table, and can index it.
-    pub(super) fn side(&mut self, plan: &Plan, fits: impl Fn(&Block) -> bool) -> anyhow::Result<Block> {
+    pub(super) fn side(&mut self, plan: &Plan, fits: impl Fn(&SelectBlock) -> bool) -> anyhow::Result<SelectBlock> {
         let block = self.block(plan)?;
-        match (fits(&block), is_fixed(plan)) {
+        match (fits(&block), has_constant_result(plan)) {
             (true, _) if block.is_join || block.is_table() => Ok(block),
-            (_, true) => self.stored(&block).map(Block::of),
+            (_, true) => self.stored(&block).map(SelectBlock::from_table),
             (true, false) => Ok(block),
             (false, false) => Ok(block.nested(&self.program.needed)),
         }
@@ -91,7 +91,7 @@ impl Writer<'_> {
 
     /// Indexes and analyzes join keys. SQLite does not auto-index for FULL JOIN or ranges, and
     /// rarely in subqueries.
-    pub(super) fn index_keys(&mut self, block: &Block, conditions: &[Expr], is_looked_up: bool) -> anyhow::Result<()> {
+    pub(super) fn index_keys(&mut self, block: &SelectBlock, conditions: &[Expr], is_looked_up: bool) -> anyhow::Result<()> {
         for table in &block.tables {
             let (mut keys, mut ranges) = (Vec::new(), Vec::new());
             for (operator, column) in conditions.iter().filter_map(|condition| key_of(condition, table)) {
@@ -125,8 +125,8 @@ impl Writer<'_> {
 }
 
 /// Returns whether the plan gives the same rows whenever the statement needs them.
-fn is_fixed(plan: &Plan) -> bool {
-    plan.outer().is_empty() && !plan.is_working()
+fn has_constant_result(plan: &Plan) -> bool {
+    plan.outer().is_empty() && !plan.reads_working_table()
 }
 
 /// Returns the table's column in a comparison with something from elsewhere.

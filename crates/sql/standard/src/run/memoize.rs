@@ -8,7 +8,7 @@ use rusqlite::functions::Context;
 use rusqlite::types::{Value as Stored, ValueRef};
 
 use super::blocks::names;
-use super::statements::Writer;
+use super::statements::SqliteGenerator;
 use crate::expression::{ColumnId, Expr};
 use crate::plan::Plan;
 
@@ -26,9 +26,9 @@ struct MemoTable {
     bytes: usize,
 }
 
-impl Writer<'_> {
+impl SqliteGenerator<'_> {
     /// Returns an expression that runs `subquery` once for each set of values from outside.
-    pub(super) fn remembered(&mut self, plan: &Plan, subquery: String) -> anyhow::Result<String> {
+    pub(super) fn memoize_subquery(&mut self, plan: &Plan, subquery: String) -> anyhow::Result<String> {
         let keys: Vec<ColumnId> = plan.outer().into_iter().collect();
         let all = &self.program.subqueries;
         let is_volatile = |plan: &Plan| plan.op.expressions().into_iter().any(Expr::is_volatile);

@@ -15,7 +15,7 @@ use std::collections::HashMap;
 
 use self::database::Database;
 use self::reading::Reader;
-use self::statements::Writer;
+use self::statements::SqliteGenerator;
 use crate::limits::Limits;
 use crate::plan::{Op, QueryPlan};
 use crate::tables::Host;
@@ -23,13 +23,13 @@ use crate::tables::Host;
 pub(crate) fn run(program: &QueryPlan, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
     let mut reader = Reader::new(host, limits);
     if let Op::Read(read) = &program.root.op
-        && read.is_in(&program.order)
+        && read.is_sorted_by_keys(&program.order)
     {
         return reader.stream(read, &program.shown);
     }
     let database = Database::open(limits)?;
     let mut writer =
-        Writer { program, database: &database, reader, shared: HashMap::new(), subqueries: HashMap::new(), mentions: 0, names: 0 };
+        SqliteGenerator { program, database: &database, reader, shared: HashMap::new(), subqueries: HashMap::new(), mentions: 0, names: 0 };
     let outcome = writer.result().and_then(|statement| database.each_row(&statement, program, writer.reader.host));
     database.report_failures(writer.reader.host);
     outcome

@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
             frame.row_bytes = 0;
             frame.set(read.sequence, Value::BigInt(sequence));
             frame.set(read.is_tombstone, Value::Boolean(entry == Entry::Tombstone));
-            if passes(&read.steps, &mut counts, &mut frame, &mut wants_more).map_err(|fatal| anyhow!(fatal))? {
+            if apply_steps(&read.steps, &mut counts, &mut frame, &mut wants_more).map_err(|fatal| anyhow!(fatal))? {
                 wants_more &= take(&mut frame, self.host)?;
             }
             frame.failures.drain(..).filter(|_| sequence >= reported).for_each(|message| self.host.report(&message, true));
@@ -76,12 +76,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Stores at least the first `count` rows in this order.
-    pub(super) fn store_first(&mut self, read: &Read, (order, count): (&[SortKey], usize), store: Store<'_>) -> anyhow::Result<()> {
+    pub(super) fn store_top_n(&mut self, read: &Read, (order, count): (&[SortKey], usize), store: Store<'_>) -> anyhow::Result<()> {
         let keys: Vec<(usize, &SortKey)> =
             order.iter().filter_map(|key| Some((read.outputs.iter().position(|id| *id == key.column)?, key))).collect();
         let by_keys = |left: &Row, right: &Row| {
             keys.iter()
-                .map(|(index, key)| in_order(&left[*index], &right[*index], key))
+                .map(|(index, key)| compare_by_key(&left[*index], &right[*index], key))
                 .find(|order| order.is_ne())
                 .unwrap_or(Ordering::Equal)
         };
@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
         let mut frame = Frame::default();
         for Group { mut keys, states } in groups.by_key.into_values() {
             for mut state in states {
-                keys.push(frame.settle(state.accumulator.result()).map_err(|fatal| anyhow!(fatal))?);
+                keys.push(frame.null_unless_fatal(state.accumulator.result()).map_err(|fatal| anyhow!(fatal))?);
             }
             frame.failures.drain(..).for_each(|message| self.host.report(&message, false));
             store(&mut keys.iter())?;
@@ -130,7 +130,7 @@ pub(super) fn emit(shown: &[Expr], frame: &mut Frame, host: &mut dyn Host) -> an
     host.emit(shown.iter().map(|value| frame.evaluate(value)).collect::<Result<_, _>>().map_err(|fatal| anyhow!(fatal))?)
 }
 
-fn passes(steps: &[Step], counts: &mut [u64], frame: &mut Frame, wants_more: &mut bool) -> Result<bool, String> {
+fn apply_steps(steps: &[Step], counts: &mut [u64], frame: &mut Frame, wants_more: &mut bool) -> Result<bool, String> {
     for (step, count) in steps.iter().zip(counts) {
         match step {
             Step::Filter(condition) if frame.holds(condition)? => {}
@@ -151,7 +151,7 @@ fn passes(steps: &[Step], counts: &mut [u64], frame: &mut Frame, wants_more: &mu
     Ok(true)
 }
 
-fn in_order(left: &Value, right: &Value, key: &SortKey) -> Ordering {
+fn compare_by_key(left: &Value, right: &Value, key: &SortKey) -> Ordering {
     let is_reversed = if left.is_null() || right.is_null() { key.nulls_first } else { key.is_descending };
     if is_reversed { compare(right, left) } else { compare(left, right) }
 }
@@ -216,7 +216,7 @@ impl<'a> Groups<'a> {
             }
             self.bytes = self.bytes.saturating_sub(state.accumulator.bytes());
             if let Err(failure) = state.accumulator.add(&self.arguments) {
-                frame.settle(Err(failure)).map_err(|fatal| anyhow!(fatal))?;
+                frame.null_unless_fatal(Err(failure)).map_err(|fatal| anyhow!(fatal))?;
             }
             self.bytes += state.accumulator.bytes();
         }

@@ -4,7 +4,7 @@ use ottla_sql_language::Value;
 use rusqlite::types::{Value as Stored, ValueRef};
 
 use super::blocks::name;
-use super::statements::Writer;
+use super::statements::SqliteGenerator;
 use crate::encoding::{from_sqlite, to_sqlite};
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::plan::{Subquery, SubqueryKind};
@@ -14,9 +14,9 @@ use crate::types::Type;
 const MAX_OPERANDS: usize = 8;
 /// SQLite compiles a subquery again for each mention, and cannot be interrupted then. An alias or
 /// NULLIF repeats its subquery, so the mentions can multiply with each level.
-const MAX_MENTIONS: usize = 1_000;
+const MAX_SUBQUERY_REFERENCES: usize = 1_000;
 
-impl Writer<'_> {
+impl SqliteGenerator<'_> {
     pub(super) fn scalars(&mut self, values: &[Expr]) -> anyhow::Result<Vec<String>> {
         values.iter().map(|value| self.scalar(value)).collect()
     }
@@ -88,18 +88,18 @@ impl Writer<'_> {
         }
         let (select, inner_mentions) = self.subqueries[&index].clone();
         self.mentions = before + inner_mentions + 1;
-        if self.mentions > MAX_MENTIONS {
-            anyhow::bail!("The query repeats its subqueries more than {MAX_MENTIONS} times. Select their results in a WITH.");
+        if self.mentions > MAX_SUBQUERY_REFERENCES {
+            anyhow::bail!("The query repeats its subqueries more than {MAX_SUBQUERY_REFERENCES} times. Select their results in a WITH.");
         }
         Ok(match usage {
             SubqueryKind::Exists => format!("(EXISTS ({select}))"),
-            SubqueryKind::Value => self.remembered(plan, format!("(SELECT only({}) FROM ({select} LIMIT 2))", name(outputs[0])))?,
+            SubqueryKind::Value => self.memoize_subquery(plan, format!("(SELECT only({}) FROM ({select} LIMIT 2))", name(outputs[0])))?,
             SubqueryKind::In => format!("(({}) IN ({select}))", self.scalars(&arguments[..outputs.len()])?.join(", ")),
         })
     }
 
     /// Implements UNNEST with `json_each`. Returns its call, and the function that decodes an item.
-    pub(super) fn unnesting(&mut self, array: &Expr, item: ColumnId) -> anyhow::Result<(String, String)> {
+    pub(super) fn unnest_sql(&mut self, array: &Expr, item: ColumnId) -> anyhow::Result<(String, String)> {
         let list = self.callback(array, |array| match array {
             Value::Array(items) => Stored::Text(format!("[{}]", items.iter().map(as_json_string).collect::<Vec<_>>().join(","))),
             _ => Stored::Null,

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use ottla_sql_language::standard::{FrameBound, FrameUnit, JoinKind, SetOperator};
 
-use super::blocks::{Block, TempTable, all_of, clause, name, names, order_by};
+use super::blocks::{SelectBlock, TempTable, join_with_and, clause, name, names, order_by};
 use super::database::Database;
 use super::reading::Reader;
 use crate::aggregates::Aggregate;
@@ -14,7 +14,7 @@ use crate::plan::{AggregateCall, Grouping, Op, Plan, QueryPlan, Set, WindowCall,
 /// These need nothing but NULL and the order of values, which the encoding keeps.
 const SQLITES_AGGREGATES: [&str; 3] = ["COUNT", "MIN", "MAX"];
 
-pub(super) struct Writer<'a> {
+pub(super) struct SqliteGenerator<'a> {
     pub(super) program: &'a QueryPlan,
     pub(super) database: &'a Database,
     pub(super) reader: Reader<'a>,
@@ -26,7 +26,7 @@ pub(super) struct Writer<'a> {
     pub(super) names: usize,
 }
 
-impl Writer<'_> {
+impl SqliteGenerator<'_> {
     /// Returns a name that no table, index or function has yet.
     pub(super) fn new_name(&mut self) -> String {
         self.names += 1;
@@ -35,23 +35,23 @@ impl Writer<'_> {
 
     pub(super) fn result(&mut self) -> anyhow::Result<String> {
         let QueryPlan { root, outputs, order, needed, .. } = self.program;
-        let block = self.block(root)?.open_to(&columns_of_order(order).collect(), needed);
+        let block = self.block(root)?.nest_if_needed(&columns_of_order(order).collect(), needed);
         Ok(block.select(outputs) + &order_by(order))
     }
 
-    pub(super) fn block(&mut self, plan: &Plan) -> anyhow::Result<Block> {
+    pub(super) fn block(&mut self, plan: &Plan) -> anyhow::Result<SelectBlock> {
         match (&plan.op, &plan.inputs[..]) {
-            (Op::Read(read), _) => self.read(read, None).map(Block::of),
+            (Op::Read(read), _) => self.read(read, None).map(SelectBlock::from_table),
             (Op::Values { columns, rows }, _) => self.values(columns, rows),
-            (Op::Working(columns), _) => Ok(Block { from: "working".to_owned(), columns: columns.clone(), ..Block::default() }),
+            (Op::Working(columns), _) => Ok(SelectBlock { from: "working".to_owned(), columns: columns.clone(), ..SelectBlock::default() }),
             (Op::Shared { index, columns, .. }, _) => {
                 let computed = columns.iter().map(|(own, shared)| (*own, name(*shared))).collect();
-                Ok(Block { from: self.shared_table(*index)?.name, computed, is_closed: true, ..Block::default() })
+                Ok(SelectBlock { from: self.shared_table(*index)?.name, computed, is_closed: true, ..SelectBlock::default() })
             }
             (Op::Join { kind, conditions }, [left, right]) => self.join(*kind, conditions, left, right),
             (Op::Set(set), [left, right]) => self.set(set, left, right),
             (Op::Aggregate(grouping), [input]) => match self.grouped_in_memory(grouping, input)? {
-                Some(table) => Ok(Block::of(table)),
+                Some(table) => Ok(SelectBlock::from_table(table)),
                 None => self.unary(plan, input),
             },
             (_, [input]) => self.unary(plan, input),
@@ -59,9 +59,9 @@ impl Writer<'_> {
         }
     }
 
-    fn unary(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<Block> {
+    fn unary(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<SelectBlock> {
         let needed = &self.program.needed;
-        let mut block = self.input_of(plan, input)?.open_to(&plan.op.used(), needed);
+        let mut block = self.input_of(plan, input)?.nest_if_needed(&plan.op.used(), needed);
         match &plan.op {
             Op::Filter(conditions) => {
                 self.index_keys(&block, conditions, true)?;
@@ -74,7 +74,7 @@ impl Writer<'_> {
             }
             Op::Unnest { array, item, ordinal, keeps_empty } => {
                 block = block.plain(needed);
-                let (alias, (list, decode)) = (self.new_name(), self.unnesting(array, *item)?);
+                let (alias, (list, decode)) = (self.new_name(), self.unnest_sql(array, *item)?);
                 block.from += &format!(" {} JOIN json_each({list}) AS {alias}", if *keeps_empty { "LEFT" } else { "CROSS" });
                 block.computed = vec![(*item, format!("{decode}({alias}.value)")), (*ordinal, format!("({alias}.key + 1)"))];
                 block.is_join = true;
@@ -98,24 +98,24 @@ impl Writer<'_> {
         Ok(block)
     }
 
-    fn values(&mut self, columns: &[ColumnId], rows: &[Vec<Expr>]) -> anyhow::Result<Block> {
+    fn values(&mut self, columns: &[ColumnId], rows: &[Vec<Expr>]) -> anyhow::Result<SelectBlock> {
         if columns.is_empty() {
-            return Ok(Block::of_query("SELECT NULL", Vec::new()));
+            return Ok(SelectBlock::from_query("SELECT NULL", Vec::new()));
         }
         if rows.iter().flatten().all(|value| value.as_constant().is_some()) {
             let mut rows = rows.iter().map(|row| row.iter().filter_map(Expr::as_constant));
             return self
                 .table(columns.to_vec(), |_, store| rows.try_for_each(|mut row| store(&mut row)))
-                .map(|((), table)| Block::of(table));
+                .map(|((), table)| SelectBlock::from_table(table));
         }
         let rows = rows.iter().map(|row| Ok(format!("({})", self.scalars(row)?.join(", ")))).collect::<anyhow::Result<Vec<_>>>()?;
         let computed = columns.iter().zip(1..).map(|(id, number)| (*id, format!("column{number}"))).collect();
-        Ok(Block { computed, is_closed: true, ..Block::of_query(&format!("VALUES {}", rows.join(", ")), Vec::new()) })
+        Ok(SelectBlock { computed, is_closed: true, ..SelectBlock::from_query(&format!("VALUES {}", rows.join(", ")), Vec::new()) })
     }
 
-    fn join(&mut self, kind: JoinKind, conditions: &[Expr], left: &Plan, right: &Plan) -> anyhow::Result<Block> {
+    fn join(&mut self, kind: JoinKind, conditions: &[Expr], left: &Plan, right: &Plan) -> anyhow::Result<SelectBlock> {
         // A side's filter can move after the join, unless the join keeps unmatched rows.
-        let is_flat = |block: &Block| block.is_plain() && (kind != JoinKind::Full || block.conditions.is_empty());
+        let is_flat = |block: &SelectBlock| block.is_plain() && (kind != JoinKind::Full || block.conditions.is_empty());
         let mut left = self.side(left, is_flat)?;
         let right = self.side(right, |block| is_flat(block) && !block.is_join)?;
         self.index_keys(&left, conditions, false)?;
@@ -126,13 +126,13 @@ impl Writer<'_> {
             JoinKind::Right => "RIGHT JOIN",
             JoinKind::Full => "FULL JOIN",
         };
-        left.from += &format!(" {words} {} ON {}", right.from, all_of(&[right.conditions, self.scalars(conditions)?].concat()));
+        left.from += &format!(" {words} {} ON {}", right.from, join_with_and(&[right.conditions, self.scalars(conditions)?].concat()));
         left.columns.extend(right.columns);
         left.tables.extend(right.tables);
-        Ok(Block { is_join: true, ..left })
+        Ok(SelectBlock { is_join: true, ..left })
     }
 
-    fn set(&mut self, set: &Set, left: &Plan, right: &Plan) -> anyhow::Result<Block> {
+    fn set(&mut self, set: &Set, left: &Plan, right: &Plan) -> anyhow::Result<SelectBlock> {
         let needed = &self.program.needed;
         let mut members = Vec::new();
         for (plan, part) in [left, right].into_iter().zip(&set.parts) {
@@ -146,12 +146,12 @@ impl Writer<'_> {
         };
         let compound = members.join(&format!(" {word} {}", if set.is_all { "ALL " } else { "" }));
         if let Some(working) = &set.working {
-            return self.recursion(&compound, working, &set.columns).map(Block::of);
+            return self.recursion(&compound, working, &set.columns).map(SelectBlock::from_table);
         }
         let own = self.new_name();
         let columns = if set.columns.is_empty() { String::new() } else { format!("({})", names(&set.columns)) };
         // The OFFSET stops SQLite from copying the outer query into each branch.
-        Ok(Block::of_query(&format!("WITH {own}{columns} AS ({compound} LIMIT -1 OFFSET 0) SELECT * FROM {own}"), set.columns.clone()))
+        Ok(SelectBlock::from_query(&format!("WITH {own}{columns} AS ({compound} LIMIT -1 OFFSET 0) SELECT * FROM {own}"), set.columns.clone()))
     }
 
     fn aggregate_name(&mut self, aggregate: &Aggregate, arguments: &[ColumnId], is_sliding: bool) -> anyhow::Result<String> {

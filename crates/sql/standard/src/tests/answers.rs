@@ -170,7 +170,7 @@ fn a_value_that_fails_is_null_and_is_reported_once() {
     for query in ["SELECT MAX(km / (km - 10)) FROM trips GROUP BY km", "SELECT km / (km - rain) FROM trips, weather WHERE rain = 20"] {
         for max_bytes in [1 << 30, 1_000] {
             let mut memory = sample();
-            assert!(memory.answer_within(query, max_bytes).unwrap().contains('-'), "{query}");
+            assert!(memory.run_with_memory_limit(query, max_bytes).unwrap().contains('-'), "{query}");
             assert_eq!(memory.reports.len(), 1, "{query}: {:?}", memory.reports);
         }
     }

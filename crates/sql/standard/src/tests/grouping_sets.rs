@@ -21,7 +21,7 @@ fn each_set_has_its_groups() {
 }
 
 #[test]
-fn without_rows_only_the_total_is_left() {
+fn empty_input_yields_only_the_grand_total() {
     check(&[("SELECT city, COUNT(*), SUM(1) FROM trips WHERE km < 0 GROUP BY ROLLUP (city)", "- 0 -")]);
 }
 

@@ -52,7 +52,7 @@ fn the_keys_of_windowed_sources_match_in_the_same_window() {
             memory.add(name, SourceKind::Stream, &[("K", Type::String), ("WINDOWSTART", Type::BigInt)], rows);
         }
         memory.tables.iter_mut().for_each(|table| table.columns[1].role = Role::Key);
-        assert_eq!(memory.answer_within(&format!("SELECT COUNT(*) FROM a JOIN {join}"), 1 << 30).unwrap(), expected, "{join}");
+        assert_eq!(memory.run_with_memory_limit(&format!("SELECT COUNT(*) FROM a JOIN {join}"), 1 << 30).unwrap(), expected, "{join}");
     }
 }
 

@@ -6,12 +6,12 @@ mod ksql_clauses;
 mod reading;
 mod rejections;
 
-use ottla_sql_functions::{Settings, timestamp_text};
+use ottla_sql_functions::{Settings, format_timestamp};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::standard::parse_query;
 use ottla_sql_language::{NoTypes, PSEUDO_COLUMNS, Row, Value};
 
-use crate::{Entry, Host, Limits, Planned, Role, Scan, Table, TableColumn, Type, plan};
+use crate::{Entry, Host, Limits, PlannedQuery, Role, Scan, Table, TableColumn, Type, plan};
 
 #[derive(Default)]
 struct MockHost {
@@ -68,12 +68,12 @@ impl MockHost {
         self.records.push(rows.into_iter().zip(0..).map(record).collect());
     }
 
-    fn plan(&self, query: &str) -> anyhow::Result<Planned> {
+    fn plan(&self, query: &str) -> anyhow::Result<PlannedQuery> {
         Ok(plan(&parse_query(query, &NoTypes)?, &self.tables, &Settings::default()).map_err(|refusal| refusal.error)?)
     }
 
     /// Returns the values with blanks between them, and the rows with semicolons.
-    fn answer_within(&mut self, query: &str, max_bytes: usize) -> anyhow::Result<String> {
+    fn run_with_memory_limit(&mut self, query: &str, max_bytes: usize) -> anyhow::Result<String> {
         self.plan(query)?.run(self, &Limits { max_bytes, is_cancelled: Default::default() })?;
         Ok(self.rows.drain(..).map(|row| texts(&row, " ")).collect::<Vec<_>>().join("; "))
     }
@@ -88,7 +88,7 @@ fn texts(values: &[Value], separator: &str) -> String {
         Value::Double(number) => format!("{number:?}"),
         Value::Decimal(number) => number.to_plain_string(),
         Value::String(text) => text.to_string(),
-        Value::Timestamp(ms) => timestamp_text(*ms),
+        Value::Timestamp(ms) => format_timestamp(*ms),
         Value::Array(items) | Value::Struct(items) => format!("[{}]", texts(items, ",")),
         Value::Map(entries) => {
             format!("{{{}}}", texts(&entries.iter().flat_map(|(key, value)| [key.clone(), value.clone()]).collect::<Row>(), ","))
@@ -130,7 +130,7 @@ fn sample() -> MockHost {
 fn check(cases: &[(&str, &str)]) {
     let mut wrong = Vec::new();
     for ((query, expected), max_bytes) in cases.iter().flat_map(|case| [(case, 1 << 30), (case, 1_000)]) {
-        let answer = sample().answer_within(query, max_bytes).unwrap_or_else(|error| error.to_string());
+        let answer = sample().run_with_memory_limit(query, max_bytes).unwrap_or_else(|error| error.to_string());
         wrong.extend((answer != *expected).then(|| format!("{query}\n  gives {answer}\n  not   {expected}\n  in {max_bytes} bytes")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -42,7 +42,7 @@ fn conditions_bound_the_scan_unless_that_would_change_the_rows() {
 fn limit_stops_the_scan() {
     for query in ["SELECT km FROM trips WHERE km > 10 LIMIT 2", "SELECT MAX(km) FROM (SELECT km FROM trips LIMIT 2 OFFSET 1)"] {
         let mut memory = sample();
-        memory.answer_within(query, 1 << 30).unwrap();
+        memory.run_with_memory_limit(query, 1 << 30).unwrap();
         assert_eq!(memory.records_read, 3, "{query}");
     }
 }
@@ -62,17 +62,17 @@ fn fast_paths_agree_with_sqlite() {
         "SELECT ROWOFFSET FROM numbers ORDER BY t DESC, n LIMIT 7 OFFSET 450",
         "SELECT ROWOFFSET FROM numbers ORDER BY t NULLS FIRST LIMIT 500",
     ] {
-        assert_eq!(numbers().answer_within(query, 1 << 30).unwrap(), numbers().answer_within(query, 4_000).unwrap(), "{query}");
+        assert_eq!(numbers().run_with_memory_limit(query, 1 << 30).unwrap(), numbers().run_with_memory_limit(query, 4_000).unwrap(), "{query}");
     }
     let mut memory = numbers();
-    memory.answer_within("SELECT DISTINCT n FROM numbers", 4_000).unwrap();
+    memory.run_with_memory_limit("SELECT DISTINCT n FROM numbers", 4_000).unwrap();
     assert_eq!(memory.scans.len(), 2, "the groups should have outgrown the memory");
 }
 
 /// Each division by zero is reported, so the reports count how often an expression is computed.
 fn divisions_by_zero(query: &str) -> usize {
     let mut memory = sample();
-    memory.answer_within(query, 1 << 30).unwrap();
+    memory.run_with_memory_limit(query, 1 << 30).unwrap();
     memory.reports.len()
 }
 
@@ -80,7 +80,7 @@ fn divisions_by_zero(query: &str) -> usize {
 fn correlated_subquery_is_memoized() {
     assert_eq!(divisions_by_zero("SELECT (SELECT LENGTH(t.city) / 0) FROM trips t WHERE city = 'Oslo'"), 1);
     let random = "SELECT COUNT(DISTINCT (SELECT RANDOM() + LENGTH(t.city))) FROM trips t WHERE city = 'Oslo'";
-    assert_eq!(sample().answer_within(random, 1 << 30).unwrap(), "3");
+    assert_eq!(sample().run_with_memory_limit(random, 1 << 30).unwrap(), "3");
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn both_ends_of_a_range_are_looked_up_in_one_column() {
 #[test]
 fn unsupported_recursive_step_has_a_helpful_error() {
     let query = "WITH RECURSIVE r (i) AS (SELECT 1 UNION ALL SELECT DISTINCT i + 1 FROM r WHERE i < 3) SELECT * FROM r";
-    let error = sample().answer_within(query, 1 << 30).unwrap_err().to_string();
+    let error = sample().run_with_memory_limit(query, 1 << 30).unwrap_err().to_string();
     assert!(error.starts_with("The step of a recursion can only"), "{error}");
 }
 

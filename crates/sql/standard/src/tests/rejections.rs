@@ -44,7 +44,7 @@ fn each_error_names_its_cause() {
         (&format!("SELECT {long_texts} FROM (VALUES (15000000)) v(n)"), "One row needs more"),
         (&format!("SELECT km AS a0{doubling} FROM trips"), "too large"),
     ] {
-        let error = sample().answer_within(query, 1 << 30).expect_err(query).to_string();
+        let error = sample().run_with_memory_limit(query, 1 << 30).expect_err(query).to_string();
         assert!(error.contains(expected), "{query}: {error}");
     }
 }
@@ -73,8 +73,8 @@ fn the_aggregates_of_a_group_share_their_memory() {
         let lengths: Vec<String> = (0..count).map(|n| format!("LENGTH(MODE(REPEAT('x', 50000 + km + {n})))")).collect();
         format!("SELECT {} FROM trips, (VALUES (1), (2)) v(n) GROUP BY n", lengths.join(" + "))
     };
-    assert!(sample().answer_within(&query(1), 2 << 20).is_ok());
-    let error = sample().answer_within(&query(8), 2 << 20).unwrap_err().to_string();
+    assert!(sample().run_with_memory_limit(&query(1), 2 << 20).is_ok());
+    let error = sample().run_with_memory_limit(&query(8), 2 << 20).unwrap_err().to_string();
     assert!(error.contains("needs more than 2 MB"), "{error}");
 }
 

@@ -45,7 +45,7 @@ impl Entry {
     }
 
     /// Drops the part of a dead letter that has this flaw. Returns false if that cannot help.
-    pub(super) fn drop_flawed_part(&mut self, flaw: Violation) -> bool {
+    pub(super) fn strip_rejected_part(&mut self, flaw: Violation) -> bool {
         match flaw {
             Violation::Time => std::mem::take(&mut self.has_own_time),
             Violation::Size | Violation::Content => std::mem::take(&mut self.has_own_value),
@@ -88,12 +88,12 @@ impl Journal {
     }
 
     /// Notes that an abort has undone all records.
-    pub(super) fn unsend_all(&mut self) {
+    pub(super) fn mark_all_unsent(&mut self) {
         self.entries.iter_mut().filter(|entry| entry.state == SendState::Sent).for_each(|entry| entry.state = SendState::Unsent);
     }
 
     /// Resends the records that overtook an unsent one with the same key, to keep per-key order.
-    pub(super) fn unsend_overtakers(&mut self, range: Range<usize>) {
+    pub(super) fn mark_reordered_unsent(&mut self, range: Range<usize>) {
         let mut unsent = HashSet::new();
         for entry in &mut self.entries[range] {
             let Some(key) = self.parts[entry.place.0].1.get(entry.place.1).key else { continue };
@@ -130,12 +130,12 @@ mod tests {
         let records = [("a", SendState::Sent), ("a", SendState::Unsent), ("b", SendState::Skipped), ("b", SendState::Sent), ("a", SendState::Sent)];
         let (mut journal, mut outputs) = (Journal::default(), Outputs::default());
         for (at, (key, state)) in records.into_iter().enumerate() {
-            let record = RecordContext::of_timer(0, 0);
+            let record = RecordContext::for_timer(0, 0);
             outputs.push((Destination::Sink(0), Placement::Exact(0)), Some(key.as_bytes()), None, 0, None, record.origin());
             journal.entries.push(Entry { place: (0, at), target: 0, partition: 0, state, has_own_time: true, has_own_value: true });
         }
         journal.parts.push((TaskId::new(0, 0), outputs));
-        journal.unsend_overtakers(0..5);
+        journal.mark_reordered_unsent(0..5);
         assert_eq!([0, 2, 5].map(|from| journal.next_unsent(from, 1)), [Some(1..4), Some(4..5), None]);
     }
 }

@@ -13,9 +13,9 @@ use ottla_client::ClientError;
 use ottla_wire::internal::SharedSort;
 
 use super::journal::SendState;
-use super::{Attempt, Tasks, Writer};
+use super::{ProducerResult, Tasks, Writer};
 use crate::error::StreamsError;
-use crate::runtime::fault::failed;
+use crate::runtime::fault::client_error;
 use crate::runtime::topic_rules::{Violation, Rejection, caused_by_rejection};
 
 /// The step size, about one batch, for probing records for further rejections.
@@ -23,7 +23,7 @@ const STEP_BYTES: usize = 64 << 10;
 
 impl Writer {
     /// Returns when all records are delivered or skipped, in a transaction that is still open.
-    pub(super) async fn recover(&mut self, tasks: &mut Tasks, mut attempt: Attempt) -> Result<(), StreamsError> {
+    pub(super) async fn recover(&mut self, tasks: &mut Tasks, mut attempt: ProducerResult) -> Result<(), StreamsError> {
         let all = 0..self.journal.entries.len();
         let mut is_first = true;
         while self.await_results(tasks, attempt, all.clone()).await? {
@@ -35,8 +35,8 @@ impl Writer {
                 self.send_in_steps(tasks).await?;
             }
             self.abort().await?;
-            self.journal.unsend_all();
-            attempt = self.hand_over(tasks, all.clone()).await;
+            self.journal.mark_all_unsent();
+            attempt = self.send_unsent(tasks, all.clone()).await;
         }
         Ok(())
     }
@@ -47,7 +47,7 @@ impl Writer {
         while let Some(step) = self.journal.next_unsent(from, STEP_BYTES) {
             from = step.start;
             self.abort().await?;
-            let attempt = self.hand_over(tasks, step.clone()).await;
+            let attempt = self.send_unsent(tasks, step.clone()).await;
             self.await_results(tasks, attempt, step).await?;
         }
         Ok(())
@@ -55,28 +55,28 @@ impl Writer {
 
     async fn abort(&mut self) -> Result<(), StreamsError> {
         if self.is_in_transaction {
-            self.producer.abort_transaction().await.map_err(|error| failed("cannot abort a transaction", &error))?;
+            self.producer.abort_transaction().await.map_err(|error| client_error("cannot abort a transaction", &error))?;
             self.is_in_transaction = false;
         }
         Ok(())
     }
 
     /// Awaits the records in `range`. Returns whether any was rejected; other failures are errors.
-    async fn await_results(&mut self, tasks: &mut Tasks, attempt: Attempt, range: Range<usize>) -> Result<bool, StreamsError> {
+    async fn await_results(&mut self, tasks: &mut Tasks, attempt: ProducerResult, range: Range<usize>) -> Result<bool, StreamsError> {
         let first = attempt.as_ref().err().map(|(_, error)| error.clone()).or_else(|| Some(self.failures().first()?.1.clone()));
         if first.is_none_or(|error| caused_by_rejection(&error)) {
             self.producer.flush().await;
         } else {
             return Err(self.explain(attempt).await);
         }
-        let mut refusals = Vec::from_iter(self.failures().iter().filter_map(|(at, error)| Some((*at, Rejection::of_broker(error)?))));
+        let mut refusals = Vec::from_iter(self.failures().iter().filter_map(|(at, error)| Some((*at, Rejection::from_broker_error(error)?))));
         if refusals.is_empty() {
             let is_delivered = attempt.is_ok() && self.failures().is_empty();
             return if is_delivered { Ok(false) } else { Err(self.explain(attempt).await) };
         }
-        self.note_failures(|_| true);
+        self.mark_failed_unsent(|_| true);
         refusals.shared_sort_by_key(|(at, _)| *at);
-        self.renew_rules(&refusals).await?;
+        self.reload_topic_rules(&refusals).await?;
         for (at, refusal) in refusals {
             let mut entry = self.journal.entries[at];
             let (task, output) = self.journal.output(&entry);
@@ -86,13 +86,13 @@ impl Writer {
             self.asked.insert(task);
         }
         if self.transactional_id.is_none() {
-            self.journal.unsend_overtakers(range);
+            self.journal.mark_reordered_unsent(range);
         }
         Ok(true)
     }
 
     /// Marks the failed records as unsent, if their errors pass the test.
-    pub(super) fn note_failures(&mut self, test: impl Fn(&ClientError) -> bool) {
+    pub(super) fn mark_failed_unsent(&mut self, test: impl Fn(&ClientError) -> bool) {
         let failures = std::mem::take(&mut *self.failures());
         for (at, _) in failures.into_iter().filter(|(_, error)| test(error)) {
             self.journal.entries[at].state = SendState::Unsent;
@@ -102,14 +102,14 @@ impl Writer {
 
     /// Reloads topic configs. Fails if an internal topic rejected a timestamp that it now accepts,
     /// so that no handler skips that record.
-    async fn renew_rules(&mut self, refusals: &[(usize, Rejection)]) -> Result<(), StreamsError> {
+    async fn reload_topic_rules(&mut self, refusals: &[(usize, Rejection)]) -> Result<(), StreamsError> {
         for (index, target) in self.topics.iter_mut().enumerate() {
             let flaws = Vec::from_iter(refusals.iter().filter(|(at, _)| self.journal.entries[*at].target == index).map(|(_, it)| it.flaw));
             if flaws.is_empty() {
                 continue;
             }
             let is_known = target.read_rules(&self.app).await;
-            if is_known && target.is_internal && flaws.contains(&Violation::Time) && !target.rules.limits_time() {
+            if is_known && target.is_internal && flaws.contains(&Violation::Time) && !target.rules.has_timestamp_limits() {
                 return Err(StreamsError::Unavailable(format!("{} rejected a record before its timestamp limit was raised", target.name)));
             }
         }

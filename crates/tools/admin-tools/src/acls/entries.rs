@@ -12,12 +12,12 @@ use ottla_wire::common::suggest;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 
-use super::options::{in_pascal_case, pattern_type};
+use super::options::{to_pascal_case, pattern_type};
 
-pub(super) type Entries = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;
+pub(super) type AclsByResource = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;
 
 /// The flags that name resources, each with the type of its resources.
-pub(super) const RESOURCES: [(&str, ResourceType); 5] = [
+pub(super) const RESOURCE_FLAGS: [(&str, ResourceType); 5] = [
     ("topic", ResourceType::Topic),
     ("group", ResourceType::Group),
     ("transactional-id", ResourceType::TransactionalId),
@@ -26,7 +26,7 @@ pub(super) const RESOURCES: [(&str, ResourceType); 5] = [
 ];
 
 /// Returns the ACL filter that matches a resource, or one entry of it.
-pub(super) fn filter(pattern: &ResourcePattern, entry: Option<&AccessControlEntry>) -> AclBindingFilter {
+pub(super) fn binding_filter(pattern: &ResourcePattern, entry: Option<&AccessControlEntry>) -> AclBindingFilter {
     AclBindingFilter {
         resource_type: pattern.resource_type,
         name: Some(pattern.name.clone()),
@@ -35,39 +35,39 @@ pub(super) fn filter(pattern: &ResourcePattern, entry: Option<&AccessControlEntr
     }
 }
 
-pub(super) fn resources(options: &Options) -> Result<BTreeSet<ResourcePattern>, Usage> {
+pub(super) fn parse_resources(options: &Options) -> Result<BTreeSet<ResourcePattern>, Usage> {
     let pattern_type = pattern_type(options)?;
     let mut resources = BTreeSet::new();
-    for (name, resource_type) in RESOURCES {
+    for (name, resource_type) in RESOURCE_FLAGS {
         let trimmed = |text: &str| if resource_type == ResourceType::TransactionalId { text.to_owned() } else { text.trim().to_owned() };
         let patterns = options.values(name).into_iter().map(|text| ResourcePattern { resource_type, name: trimmed(text), pattern_type });
         resources.extend(patterns);
     }
     if pattern_type == PatternType::Literal && (options.has("cluster") || options.has("idempotent")) {
-        resources.insert(cluster());
+        resources.insert(cluster_resource());
     }
     Ok(resources)
 }
 
-fn cluster() -> ResourcePattern {
+fn cluster_resource() -> ResourcePattern {
     ResourcePattern { resource_type: ResourceType::Cluster, name: Resource::CLUSTER.name.to_owned(), pattern_type: PatternType::Literal }
 }
 
 /// Returns the entries that the arguments describe, by resource. A resource without entries means
 /// all entries that it has.
-pub(super) fn entries(options: &Options) -> anyhow::Result<Entries> {
+pub(super) fn entries(options: &Options) -> anyhow::Result<AclsByResource> {
     let (producer, consumer) = (options.has("producer"), options.has("consumer"));
     if !producer && !consumer {
-        let of_each = with_operations(options, &operations(options)?)?;
+        let of_each = build_entries(options, &parse_operations(options)?)?;
         let entries = required_resources(options)?.into_iter().map(|resource| (resource, of_each.clone())).collect_map();
         validate(options, &entries)?;
         return Ok(entries);
     }
     let resources = required_resources(options)?;
-    let mut entries = Entries::new();
+    let mut entries = AclsByResource::new();
     use AclOperation::{Create, Describe, IdempotentWrite, Read, Write};
     let mut add = |resource_type, operations: &[AclOperation]| -> anyhow::Result<()> {
-        let needed = with_operations(options, operations)?;
+        let needed = build_entries(options, operations)?;
         for resource in resources.iter().filter(|resource| resource.resource_type == resource_type) {
             entries.entry(resource.clone()).or_default().extend(needed.iter().cloned());
         }
@@ -82,13 +82,13 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<Entries> {
         add(ResourceType::Group, &[Read])?;
     }
     if producer && options.has("idempotent") {
-        entries.insert(cluster(), with_operations(options, &[IdempotentWrite])?);
+        entries.insert(cluster_resource(), build_entries(options, &[IdempotentWrite])?);
     }
     Ok(entries)
 }
 
 fn required_resources(options: &Options) -> Result<BTreeSet<ResourcePattern>, Usage> {
-    let resources = resources(options)?;
+    let resources = parse_resources(options)?;
     if !resources.is_empty() {
         return Ok(resources);
     }
@@ -99,7 +99,7 @@ fn required_resources(options: &Options) -> Result<BTreeSet<ResourcePattern>, Us
 
 /// Returns the operations that `--operation` names. Reports unknown operations together with those
 /// that do not fit a resource.
-fn operations(options: &Options) -> Result<Vec<AclOperation>, Failure> {
+fn parse_operations(options: &Options) -> Result<Vec<AclOperation>, Failure> {
     let names = options.values("operation");
     if names.is_empty() {
         return Ok(vec![AclOperation::All]);
@@ -118,14 +118,14 @@ fn parse_operation(options: &Options, name: &str) -> Option<AclOperation> {
     AclOperation::parse(name).filter(|_| !(options.uses_kafka_errors() && name.contains('_')))
 }
 
-fn with_operations(options: &Options, operations: &[AclOperation]) -> anyhow::Result<BTreeSet<AccessControlEntry>> {
+fn build_entries(options: &Options, operations: &[AclOperation]) -> anyhow::Result<BTreeSet<AccessControlEntry>> {
     let mut entries = BTreeSet::new();
     // `--explain` checks the entries that `--add` would create for its principals.
     let allowed = if options.has("explain") { "principal" } else { "allow-principal" };
     let sides = [(allowed, "allow-host", AclPermissionType::Allow), ("deny-principal", "deny-host", AclPermissionType::Deny)];
     for (principals, hosts, permission_type) in sides {
         let hosts = if options.has(hosts) { options.values(hosts) } else { vec!["*"] };
-        for principal in self::principals(options, principals)? {
+        for principal in self::parse_principals(options, principals)? {
             for (operation, host) in operations.iter().flat_map(|operation| hosts.iter().map(move |host| (*operation, host.trim()))) {
                 let (principal, host) = (principal.clone(), host.to_owned());
                 entries.insert(AccessControlEntry { principal, host, operation, permission_type });
@@ -136,7 +136,7 @@ fn with_operations(options: &Options, operations: &[AclOperation]) -> anyhow::Re
 }
 
 /// Returns the principals that a flag names, such as `User:alice`.
-pub(super) fn principals(options: &Options, flag: &str) -> Result<BTreeSet<String>, Failure> {
+pub(super) fn parse_principals(options: &Options, flag: &str) -> Result<BTreeSet<String>, Failure> {
     // `--principal` with an empty value names no principal.
     let texts = options.values(flag).into_iter().map(str::trim).filter(|text| !(text.is_empty() && flag == "principal"));
     let check = |text: &str| match text.split_once(':') {
@@ -154,7 +154,7 @@ pub(super) fn principals(options: &Options, flag: &str) -> Result<BTreeSet<Strin
 }
 
 /// Returns an error if a resource type does not support an operation that was given for it.
-fn validate(options: &Options, entries: &Entries) -> Result<(), Usage> {
+fn validate(options: &Options, entries: &AclsByResource) -> Result<(), Usage> {
     for (resource, entries) in entries {
         let known = resource.resource_type.operations();
         let fits = |operation: &AclOperation| *operation == AclOperation::All || known.contains(operation);
@@ -164,7 +164,7 @@ fn validate(options: &Options, entries: &Entries) -> Result<(), Usage> {
         let names = known.iter().chain([&AclOperation::All]).map(|operation| operation.name()).collect::<Vec<_>>().join(", ");
         let kafkas = format!("ResourceType {} only supports operations [{names}]", resource.resource_type);
         let unknown = options.values("operation").into_iter().map(str::trim).find(|name| parse_operation(options, name).is_none());
-        let valid: Vec<String> = known.iter().chain([&AclOperation::All]).map(|operation| in_pascal_case(operation.name())).collect();
+        let valid: Vec<String> = known.iter().chain([&AclOperation::All]).map(|operation| to_pascal_case(operation.name())).collect();
         let ours = match unknown {
             Some(name) => match suggest::closest(name, valid.iter().map(String::as_str)) {
                 Some(near) => format!("unknown operation '{name}'; did you mean {near}?"),
@@ -182,7 +182,7 @@ mod tests {
     use super::super::options::command;
     use super::*;
 
-    fn described(line: &str) -> Result<Vec<String>, String> {
+    fn format_entries(line: &str) -> Result<Vec<String>, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|usage| usage.0)?;
         let entries = entries(&options).map_err(|error| error.to_string())?;
@@ -195,15 +195,15 @@ mod tests {
     #[test]
     fn entries_are_all_combinations() {
         assert_eq!(
-            described("--topic t --allow-principal User:a --allow-principal User:b --allow-host h --operation read --operation WRITE"),
+            format_entries("--topic t --allow-principal User:a --allow-principal User:b --allow-host h --operation read --operation WRITE"),
             Ok(["User:a h READ", "User:a h WRITE", "User:b h READ", "User:b h WRITE"].map(|it| format!("TOPIC t ALLOW {it}")).into())
         );
-        assert_eq!(described("--cluster --deny-principal User:*"), Ok(vec!["CLUSTER kafka-cluster DENY User:* * ALL".to_owned()]));
+        assert_eq!(format_entries("--cluster --deny-principal User:*"), Ok(vec!["CLUSTER kafka-cluster DENY User:* * ALL".to_owned()]));
     }
 
     #[test]
     fn roles_are_sets_of_operations() {
-        let both = described("--topic t --group g --producer --consumer --allow-principal User:a --transactional-id x").unwrap();
+        let both = format_entries("--topic t --group g --producer --consumer --allow-principal User:a --transactional-id x").unwrap();
         let expected = [
             "TOPIC t ALLOW User:a * READ",
             "TOPIC t ALLOW User:a * WRITE",
@@ -214,13 +214,13 @@ mod tests {
             "TRANSACTIONAL_ID x ALLOW User:a * DESCRIBE",
         ];
         assert_eq!(both, expected);
-        let idempotent = described("--topic t --producer --idempotent --allow-principal User:a").unwrap();
+        let idempotent = format_entries("--topic t --producer --idempotent --allow-principal User:a").unwrap();
         assert_eq!(idempotent.last().unwrap(), "CLUSTER kafka-cluster ALLOW User:a * IDEMPOTENT_WRITE");
     }
 
     #[test]
     fn errors_suggest_a_fix() {
-        let mistake = |line: &str| described(line).unwrap_err();
+        let mistake = |line: &str| format_entries(line).unwrap_err();
         assert!(mistake("--topic t --allow-principal alice").ends_with("but got alice; did you mean User:alice?"));
         assert_eq!(mistake("--topic t --allow-principal User:a --operation Raed"), "unknown operation 'Raed'; did you mean Read?");
         assert_eq!(

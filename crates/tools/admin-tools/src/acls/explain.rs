@@ -25,7 +25,7 @@ use ottla_wire::protocol::acls::{AclOperation, PatternType};
 use serde_json::{Value, json};
 
 use super::entries;
-use super::options::in_pascal_case;
+use super::options::to_pascal_case;
 
 /// One access to check: a principal's operation on a resource.
 pub(super) struct AccessQuery {
@@ -37,7 +37,7 @@ pub(super) struct AccessQuery {
 }
 
 /// Returns a query for each combination of the principals, resources and operations.
-pub(super) fn queries(options: &Options) -> anyhow::Result<Vec<AccessQuery>> {
+pub(super) fn parse_queries(options: &Options) -> anyhow::Result<Vec<AccessQuery>> {
     let host = match options.value("host")? {
         None => WILDCARD.to_owned(),
         Some(text) => host_text(text.parse().map_err(|_| Usage(format!("--host takes the client's IP address, not '{text}'")))?),
@@ -63,7 +63,7 @@ impl AccessQuery {
     }
 
     /// Returns whether the resource, the principal, the host and the operation of an ACL match.
-    fn fits(&self, authorizer: &Authorizer, acl: &Acl) -> [bool; 4] {
+    fn match_fields(&self, authorizer: &Authorizer, acl: &Acl) -> [bool; 4] {
         [acl.is_about(self.resource()), acl.is_for(&self.principal), authorizer.matches_host(acl, &self.host), acl.covers(self.operation)]
     }
 
@@ -71,12 +71,12 @@ impl AccessQuery {
     fn acl(&self) -> Acl {
         let (principal, host) = (self.principal.to_string(), self.host.clone());
         let entry = AccessControlEntry { principal, host, operation: self.operation, permission_type: Allow };
-        acl_of(AclBinding { pattern: self.pattern.clone(), entry })
+        binding_to_acl(AclBinding { pattern: self.pattern.clone(), entry })
     }
 
     /// Returns why an ACL does not apply, if its author may have expected that it does.
-    fn near_miss(&self, authorizer: &Authorizer, acl: &Acl) -> Option<String> {
-        match self.fits(authorizer, acl) {
+    fn near_miss_reason(&self, authorizer: &Authorizer, acl: &Acl) -> Option<String> {
+        match self.match_fields(authorizer, acl) {
             [false, true, true, true] if acl.resource_type == self.pattern.resource_type => name_mismatch(acl, &self.pattern.name),
             [true, false, true, true] => principal_mismatch(&acl.principal, &self.principal.to_string()),
             [true, true, false, true] => Some(match acl.host.parse::<IpAddr>().map(host_text) {
@@ -130,16 +130,16 @@ impl<'a> Explanation<'a> {
         let decision = authorizer.decide(&question.principal, &question.host, question.operation, question.resource());
         let opposing = acls.iter().filter(|acl| (acl.permission_type == Allow) != decision.is_allowed());
         let matching =
-            |permission| acls.iter().filter(move |acl| acl.permission_type == permission && question.fits(authorizer, acl) == [true; 4]);
-        let mut commands: Vec<String> = matching(Deny).map(|acl| format!("{program} --remove {}", arguments(acl))).collect();
+            |permission| acls.iter().filter(move |acl| acl.permission_type == permission && question.match_fields(authorizer, acl) == [true; 4]);
+        let mut commands: Vec<String> = matching(Deny).map(|acl| format!("{program} --remove {}", format_acl_flags(acl))).collect();
         if matching(Allow).next().is_none() {
-            commands.push(format!("{program} --add {}", arguments(&question.acl())));
+            commands.push(format!("{program} --add {}", format_acl_flags(&question.acl())));
         }
         Explanation {
             question,
             decision,
             resource_has_acls: acls.iter().any(|acl| acl.is_about(question.resource())),
-            near_misses: opposing.filter_map(|acl| Some((acl, question.near_miss(authorizer, acl)?))).collect(),
+            near_misses: opposing.filter_map(|acl| Some((acl, question.near_miss_reason(authorizer, acl)?))).collect(),
             commands,
         }
     }
@@ -177,7 +177,7 @@ impl<'a> Explanation<'a> {
 pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Admin, questions: &[AccessQuery]) -> anyhow::Result<Exit> {
     let bindings = session.with_progress("Listing ACLs", admin.describe_acls(&AclBindingFilter::ANY)).await?;
     let has_networks = matches_networks(admin, &bindings).await?;
-    let (acls, authorizer) = authorizer_of(bindings, has_networks);
+    let (acls, authorizer) = build_authorizer(bindings, has_networks);
     let connection = options.occurrences(&["bootstrap-server", "bootstrap-controller", "command-config", "profile"]);
     let program =
         connection.iter().fold(session.program().to_owned(), |line, (flag, value)| format!("{line} --{flag} {}", shell_word(value)));
@@ -194,8 +194,8 @@ pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Ad
     Ok(Exit::SUCCESS)
 }
 
-fn authorizer_of(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Authorizer) {
-    let mut acls: Vec<Acl> = bindings.into_iter().map(acl_of).collect();
+fn build_authorizer(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Authorizer) {
+    let mut acls: Vec<Acl> = bindings.into_iter().map(binding_to_acl).collect();
     acls.shared_sort();
     let mut authorizer = Authorizer::default();
     authorizer.set_matches_networks(has_networks);
@@ -206,18 +206,18 @@ fn authorizer_of(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Au
 }
 
 /// Explains, as JSON, the access that `asked` would allow. Suggested commands start with `program`.
-pub fn answer(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> Result<Value, Usage> {
+pub fn explain_as_json(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> Result<Value, Usage> {
     let AclBinding { pattern, entry: AccessControlEntry { principal, host, operation, .. } } = asked;
     let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("use the format User:alice"))?;
     let host = match host.as_str() {
         WILDCARD => host,
         text => host_text(text.parse().map_err(|_| Usage::new("the host must be the client's IP address"))?),
     };
-    let (acls, authorizer) = authorizer_of(bindings, has_networks);
+    let (acls, authorizer) = build_authorizer(bindings, has_networks);
     Ok(Explanation::new(&AccessQuery { principal, host, operation, pattern }, &authorizer, &acls, program).json())
 }
 
-pub fn acl_of(AclBinding { pattern, entry }: AclBinding) -> Acl {
+pub fn binding_to_acl(AclBinding { pattern, entry }: AclBinding) -> Acl {
     let ResourcePattern { resource_type, name: resource_name, pattern_type } = pattern;
     let AccessControlEntry { principal, host, operation, permission_type } = entry;
     Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type }
@@ -239,12 +239,12 @@ fn from(host: &str) -> String {
 }
 
 /// Returns the arguments with which `--add` and `--remove` name exactly this ACL.
-pub fn arguments(acl: &Acl) -> String {
+pub fn format_acl_flags(acl: &Acl) -> String {
     let side = acl.permission_type.name().to_lowercase();
     let mut words = vec![format!("--{side}-principal {}", shell_word(&acl.principal))];
     words.extend((acl.host != WILDCARD).then(|| format!("--{side}-host {}", shell_word(&acl.host))));
-    words.push(format!("--operation {}", in_pascal_case(acl.operation.name())));
-    words.push(match entries::RESOURCES.iter().find(|(_, resource_type)| *resource_type == acl.resource_type) {
+    words.push(format!("--operation {}", to_pascal_case(acl.operation.name())));
+    words.push(match entries::RESOURCE_FLAGS.iter().find(|(_, resource_type)| *resource_type == acl.resource_type) {
         Some((flag, _)) => format!("--{flag} {}", shell_word(&acl.resource_name)),
         None => "--cluster".to_owned(),
     });

@@ -26,7 +26,7 @@ use ottla_wire::protocol::acls::{AclPermissionType, PatternType};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::Value;
 
-use entries::Entries;
+use entries::AclsByResource;
 use options::Action;
 
 pub use options::operation_names;
@@ -34,9 +34,9 @@ pub use options::operation_names;
 pub const TOOL: Tool = Tool { name: "kafka-acls", parser: Parser::Jopt, command: options::command, run };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::check(session, options)?;
+    let action = options::parse_action(session, options)?;
     match execute(session, options, action) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) && !is_usage_for_kafka(&error) => {
+        Err(error) if session.compat() && !is_broken_pipe(&error) && !is_kafka_usage_error(&error) => {
             // Kafka's tool prints a stack trace after this line.
             writeln!(session.out, "Error while executing ACL command: {}", one_line(&error))?;
             Ok(Exit::FAILURE)
@@ -48,7 +48,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 /// Returns whether Kafka's tool prints its usage for this error. It does not for values that it
 /// parses after validating the arguments.
-fn is_usage_for_kafka(error: &anyhow::Error) -> bool {
+fn is_kafka_usage_error(error: &anyhow::Error) -> bool {
     let found_late = |text: &str| text.starts_with("Cannot parse argument '") || text.starts_with("Found multiple arguments for option ");
     error.downcast_ref::<Usage>().is_some_and(|usage| !found_late(&usage.0))
 }
@@ -67,14 +67,14 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
     let dry_run = options.has("dry-run");
     match action {
         Action::List => {
-            let resources = entries::resources(options)?;
-            let principals = entries::principals(options, "principal")?;
+            let resources = entries::parse_resources(options)?;
+            let principals = entries::parse_principals(options, "principal")?;
             connect::with_admin(session, options, "describeAcls", async |session, admin| {
                 list(session, admin, &resources, &principals).await
             })
         }
         Action::Explain => {
-            let questions = explain::queries(options)?;
+            let questions = explain::parse_queries(options)?;
             connect::with_admin(session, options, "describeAcls", async |session, admin| {
                 explain::explain(session, options, admin, &questions).await
             })
@@ -112,7 +112,7 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
 }
 
 /// Warns about principals such as `user:alice`, which brokers accept although they match no user.
-fn warn_principal_case(session: &mut Session, entries: &Entries) {
+fn warn_principal_case(session: &mut Session, entries: &AclsByResource) {
     let principals: BTreeSet<&str> = entries.values().flatten().map(|entry| entry.principal.as_str()).collect_set();
     for principal in principals.into_iter().filter(|_| !session.compat()).collect::<Vec<_>>() {
         if let Some((kind, name)) = principal.split_once(':')
@@ -126,7 +126,7 @@ fn warn_principal_case(session: &mut Session, entries: &Entries) {
 
 /// Warns about networks that brokers may accept although they match no client. The `--host` flag of
 /// the `ottla` subcommands rejects them, like every host without effect.
-async fn check_networks(session: &mut Session, options: &Options, admin: &Admin, entries: &Entries) -> anyhow::Result<()> {
+async fn check_networks(session: &mut Session, options: &Options, admin: &Admin, entries: &AclsByResource) -> anyhow::Result<()> {
     let refuses = options.is_short() && options.typed().iter().any(|word| word.split('=').next() == Some("--host"));
     let mut acls = Vec::new();
     for (pattern, entries) in entries {
@@ -155,7 +155,7 @@ fn entry_text(entry: &AccessControlEntry) -> String {
 }
 
 /// Formats the entries, each on its own line after a tab.
-fn lines<'a>(entries: impl IntoIterator<Item = &'a AccessControlEntry>) -> String {
+fn format_entries<'a>(entries: impl IntoIterator<Item = &'a AccessControlEntry>) -> String {
     entries.into_iter().map(|entry| format!("\t{}", entry_text(entry))).collect::<Vec<_>>().join("\n")
 }
 
@@ -169,15 +169,15 @@ fn change_text<'a>(
     (shown(&resource_text(resource)), lines.join("\n"))
 }
 
-fn by_resource(bindings: impl IntoIterator<Item = AclBinding>) -> Entries {
-    let mut entries = Entries::new();
+fn group_by_resource(bindings: impl IntoIterator<Item = AclBinding>) -> AclsByResource {
+    let mut entries = AclsByResource::new();
     for AclBinding { pattern, entry } in bindings {
         entries.entry(pattern).or_default().insert(entry);
     }
     entries
 }
 
-fn as_json(entries: &Entries, more: &[(&str, Value)]) -> Vec<Value> {
+fn as_json(entries: &AclsByResource, more: &[(&str, Value)]) -> Vec<Value> {
     entries.iter().flat_map(|(resource, entries)| entries.iter().map(move |entry| entry_json(resource, entry, more))).collect()
 }
 
@@ -198,7 +198,7 @@ fn entry_json(resource: &ResourcePattern, entry: &AccessControlEntry, more: &[(&
     Value::Object(object)
 }
 
-fn table(entries: &Entries) -> Table {
+fn table(entries: &AclsByResource) -> Table {
     let mut table = Table::new([
         text("RESOURCE"),
         text("NAME").cut(Elide::Middle),
@@ -218,16 +218,16 @@ fn table(entries: &Entries) -> Table {
                 entry.principal.as_str().into(),
                 entry.host.as_str().into(),
                 entry.operation.into(),
-                TableCell::toned(entry.permission_type, tone),
+                TableCell::with_tone(entry.permission_type, tone),
             ]);
         }
     }
     table
 }
 
-fn print_resources(out: &mut dyn Write, entries: &Entries) -> io::Result<()> {
+fn print_resources(out: &mut dyn Write, entries: &AclsByResource) -> io::Result<()> {
     for (resource, entries) in entries {
-        writeln!(out, "Current ACLs for resource `{}`:\n{}\n", resource_text(resource), lines(entries))?;
+        writeln!(out, "Current ACLs for resource `{}`:\n{}\n", resource_text(resource), format_entries(entries))?;
     }
     Ok(())
 }
@@ -238,7 +238,7 @@ async fn list(
     resources: &BTreeSet<ResourcePattern>,
     principals: &BTreeSet<String>,
 ) -> anyhow::Result<Exit> {
-    let mut filters: Vec<AclBindingFilter> = resources.iter().map(|resource| entries::filter(resource, None)).collect();
+    let mut filters: Vec<AclBindingFilter> = resources.iter().map(|resource| entries::binding_filter(resource, None)).collect();
     if filters.is_empty() {
         filters.push(AclBindingFilter::ANY);
     }
@@ -246,8 +246,8 @@ async fn list(
     for filter in &filters {
         bindings.extend(session.with_progress("Listing ACLs", admin.describe_acls(filter)).await?);
     }
-    let of = |principal: &str| by_resource(bindings.iter().filter(|it| it.entry.principal == principal).cloned());
-    let wanted = || by_resource(bindings.iter().filter(|it| principals.is_empty() || principals.contains(&it.entry.principal)).cloned());
+    let of = |principal: &str| group_by_resource(bindings.iter().filter(|it| it.entry.principal == principal).cloned());
+    let wanted = || group_by_resource(bindings.iter().filter(|it| principals.is_empty() || principals.contains(&it.entry.principal)).cloned());
     match session.format() {
         Format::Json => print_json(session, &as_json(&wanted(), &[]))?,
         Format::Table => {
@@ -269,11 +269,11 @@ async fn list(
     Ok(Exit::SUCCESS)
 }
 
-async fn add(session: &mut Session, admin: &Admin, entries: &Entries, dry_run: bool) -> anyhow::Result<Exit> {
+async fn add(session: &mut Session, admin: &Admin, entries: &AclsByResource, dry_run: bool) -> anyhow::Result<Exit> {
     let is_text = session.format() != Format::Json;
-    let mut added = Entries::new();
+    let mut added = AclsByResource::new();
     for (resource, entries) in entries {
-        let existing = session.with_progress("Listing ACLs", admin.describe_acls(&entries::filter(resource, None))).await?;
+        let existing = session.with_progress("Listing ACLs", admin.describe_acls(&entries::binding_filter(resource, None))).await?;
         let mut missing = BTreeSet::new();
         for entry in entries {
             let binding = AclBinding { pattern: resource.clone(), entry: entry.clone() };
@@ -306,22 +306,22 @@ async fn add(session: &mut Session, admin: &Admin, entries: &Entries, dry_run: b
 }
 
 /// Returns the filters for the entries to remove. A resource without entries matches all its ACLs.
-fn filters(entries: &Entries) -> BTreeMap<&ResourcePattern, Vec<AclBindingFilter>> {
+fn removal_filters(entries: &AclsByResource) -> BTreeMap<&ResourcePattern, Vec<AclBindingFilter>> {
     let of = |resource: &ResourcePattern, entries: &BTreeSet<AccessControlEntry>| match entries.is_empty() {
-        true => vec![entries::filter(resource, None)],
-        false => entries.iter().map(|entry| entries::filter(resource, Some(entry))).collect(),
+        true => vec![entries::binding_filter(resource, None)],
+        false => entries.iter().map(|entry| entries::binding_filter(resource, Some(entry))).collect(),
     };
     entries.iter().map(|(resource, entries)| (resource, of(resource, entries))).collect_map()
 }
 
-async fn remove(session: &mut Session, admin: &Admin, entries: &Entries, force: bool, dry_run: bool) -> anyhow::Result<Exit> {
-    let filters: Vec<AclBindingFilter> = filters(entries).into_values().flatten().collect();
+async fn remove(session: &mut Session, admin: &Admin, entries: &AclsByResource, force: bool, dry_run: bool) -> anyhow::Result<Exit> {
+    let filters: Vec<AclBindingFilter> = removal_filters(entries).into_values().flatten().collect();
     if dry_run || !force {
         let mut found = Vec::new();
         for filter in &filters {
             found.extend(session.with_progress("Listing ACLs", admin.describe_acls(filter)).await?);
         }
-        let found = by_resource(found);
+        let found = group_by_resource(found);
         let count: usize = found.values().map(BTreeSet::len).sum();
         if dry_run {
             match session.format() {
@@ -350,7 +350,7 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &Entries, force: 
     }
     let results = session.with_progress("Removing ACLs", admin.delete_acls(&filters)).await;
     let removed: Vec<Vec<AclBinding>> = results.into_values().collect::<Result<_, ClientError>>()?;
-    let removed = by_resource(removed.into_iter().flatten());
+    let removed = group_by_resource(removed.into_iter().flatten());
     match removed.values().map(BTreeSet::len).sum::<usize>() {
         _ if session.format() == Format::Json => {
             print_json(session, &as_json(&removed, &[("change", "removed".into()), ("dryRun", false.into())]))?;
@@ -365,8 +365,8 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &Entries, force: 
 }
 
 /// Removes entries as Kafka's tool does, with a confirmation prompt for each resource.
-async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &Entries, force: bool) -> anyhow::Result<Exit> {
-    for (resource, filters) in filters(entries) {
+async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &AclsByResource, force: bool) -> anyhow::Result<Exit> {
+    for (resource, filters) in removal_filters(entries) {
         if !force {
             let resource_text = resource_text(resource);
             match &entries[resource] {
@@ -376,12 +376,12 @@ async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &Entries
                 some => writeln!(
                     session.out,
                     "Are you sure you want to remove ACLs: \n {}\n from resource filter `{resource_text}`? (y/n)",
-                    lines(some)
+                    format_entries(some)
                 )?,
             }
             session.out.flush()?;
             if !session.has_console() {
-                return Err(Failure::new(NO_CONSOLE).into());
+                return Err(Failure::new(NO_CONSOLE_MESSAGE).into());
             }
             let mut answer = String::new();
             io::stdin().read_line(&mut answer)?;
@@ -395,4 +395,4 @@ async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &Entries
 }
 
 /// Java's message for a prompt without a terminal.
-const NO_CONSOLE: &str = "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";
+const NO_CONSOLE_MESSAGE: &str = "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";

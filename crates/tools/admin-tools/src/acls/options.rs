@@ -67,11 +67,11 @@ pub(super) fn command() -> Command {
 
 /// Returns the names of the operations that can be allowed or denied, as users type them.
 pub fn operation_names() -> Vec<String> {
-    AclOperation::ALL.iter().filter(|it| **it != AclOperation::Any).map(|it| in_pascal_case(it.name())).collect()
+    AclOperation::ALL.iter().filter(|it| **it != AclOperation::Any).map(|it| to_pascal_case(it.name())).collect()
 }
 
 /// Returns `ClusterAction` for `CLUSTER_ACTION`.
-pub(super) fn in_pascal_case(name: &str) -> String {
+pub(super) fn to_pascal_case(name: &str) -> String {
     let word = |word: &str| format!("{}{}", &word[..1], word[1..].to_lowercase());
     name.split('_').map(word).collect()
 }
@@ -85,7 +85,7 @@ pub(super) enum Action {
 }
 
 /// Checks the combination of flags in the same order as Kafka's tool, and returns the action.
-pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usage> {
+pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Action, Usage> {
     if options.has("bootstrap-server") && options.has("bootstrap-controller") {
         return Err(Usage::new("Only one of --bootstrap-server or --bootstrap-controller must be specified"));
     }
@@ -134,9 +134,9 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
             return Err(Usage(format!("--{host} has no effect without --{principal}; add that option, or remove the host")));
         }
     }
-    options.only_with("host", &["explain"])?;
-    options.only_with("dry-run", &["add", "remove"])?;
-    options.only_with("force", &["add", "remove", "list"])?;
+    options.require_used_with("host", &["explain"])?;
+    options.require_used_with("dry-run", &["add", "remove"])?;
+    options.require_used_with("force", &["add", "remove", "list"])?;
     Ok(action)
 }
 

@@ -14,12 +14,12 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::moves::balancer_status::balancer_status;
-use crate::moves::start::{PROPAGATION_TIMEOUT, PAUSE};
+use crate::moves::start::{PROPAGATION_TIMEOUT, RETRY_DELAY};
 
-const PAUSED: &str = "balancer.paused";
+const PAUSED_CONFIG: &str = "balancer.paused";
 
 /// The maximum number of planned and finished moves in the table. JSON has more.
-const MAX_SHOWN: usize = 10;
+const MAX_MOVES_SHOWN: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
@@ -44,7 +44,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Action) -> a
     if session.format() == Format::Json {
         print_json(session, &status)?;
     } else {
-        writeln!(session.out, "{}", sentence(&status))?;
+        writeln!(session.out, "{}", format_with_advice(&status))?;
         if verb == Action::Status {
             print_details(session, &status)?;
         }
@@ -54,58 +54,58 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Action) -> a
 
 /// Pauses or resumes the balancer, and returns its status once that reflects the change.
 async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> anyhow::Result<Value> {
-    let change = AlterConfigOp { name: PAUSED.to_owned(), type_: AlterConfigOpType::Set, value: Some(is_paused.to_string()) };
+    let change = AlterConfigOp { name: PAUSED_CONFIG.to_owned(), type_: AlterConfigOpType::Set, value: Some(is_paused.to_string()) };
     let changes = BTreeMap::from([(ConfigResource::new(ConfigResourceType::Broker, String::new()), vec![change])]);
     admin.incremental_alter_configs(&changes, false).await.into_values().collect::<Result<Vec<_>, _>>()?;
     let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let status = balancer_status(admin).await?;
         match status["paused"].as_bool() {
-            None => session.warn(format_args!("{PAUSED}={is_paused} is stored, and takes effect when a balancer runs")),
+            None => session.warn(format_args!("{PAUSED_CONFIG}={is_paused} is stored, and takes effect when a balancer runs")),
             Some(shown) if shown == is_paused => {}
             Some(_) if Instant::now() < end => {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
                 continue;
             }
             Some(_) => {
-                return Err(Failure::new(format!("the controller does not report {PAUSED}={is_paused}")).advise("see 'ottla health'").into());
+                return Err(Failure::new(format!("the controller does not report {PAUSED_CONFIG}={is_paused}")).advise("see 'ottla health'").into());
             }
         }
         return Ok(status);
     }
 }
 
-fn words(value: &Value) -> String {
+fn json_text(value: &Value) -> String {
     printable(value.as_str().unwrap_or_default()).to_string()
 }
 
-fn items<'a>(status: &'a Value, name: &str) -> &'a [Value] {
+fn json_array<'a>(status: &'a Value, name: &str) -> &'a [Value] {
     status[name].as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Returns a message with its advice.
-fn sentence(it: &Value) -> String {
-    let message = words(&it["message"]);
-    if it["advice"].is_string() { format!("{}; {}.", message.trim_end_matches('.'), words(&it["advice"])) } else { message }
+fn format_with_advice(it: &Value) -> String {
+    let message = json_text(&it["message"]);
+    if it["advice"].is_string() { format!("{}; {}.", message.trim_end_matches('.'), json_text(&it["advice"])) } else { message }
 }
 
 fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
-    let (ended, planned) = (items(status, "ended"), items(status, "planned"));
-    let moves = [&ended[ended.len().saturating_sub(MAX_SHOWN)..], items(status, "moving"), &planned[..planned.len().min(MAX_SHOWN)]];
+    let (ended, planned) = (json_array(status, "ended"), json_array(status, "planned"));
+    let moves = [&ended[ended.len().saturating_sub(MAX_MOVES_SHOWN)..], json_array(status, "moving"), &planned[..planned.len().min(MAX_MOVES_SHOWN)]];
     if moves.iter().any(|it| !it.is_empty()) {
         writeln!(session.out)?;
         moves_table(moves.into_iter().flatten()).print(session)?;
     }
-    let more = status["plannedMoves"].as_u64().unwrap_or(0).saturating_sub(MAX_SHOWN as u64);
+    let more = status["plannedMoves"].as_u64().unwrap_or(0).saturating_sub(MAX_MOVES_SHOWN as u64);
     if more > 0 {
         writeln!(session.out, "and {more} more that are planned")?;
     }
     let mut lines = Vec::new();
     for one in moves.into_iter().flatten().filter(|it| it["problem"].is_string()) {
-        lines.push(format!("{}-{}: {}.", words(&one["topic"]), one["partition"], words(&one["problem"])));
+        lines.push(format!("{}-{}: {}.", json_text(&one["topic"]), one["partition"], json_text(&one["problem"])));
     }
-    lines.extend(items(status, "unmended").iter().map(|it| format!("Not mended: {}.", sentence(it).trim_end_matches('.'))));
-    lines.extend(items(status, "notes").iter().map(|it| format!("Note: {}.", words(it))));
+    lines.extend(json_array(status, "unmended").iter().map(|it| format!("Not mended: {}.", format_with_advice(it).trim_end_matches('.'))));
+    lines.extend(json_array(status, "notes").iter().map(|it| format!("Note: {}.", json_text(it))));
     if !lines.is_empty() {
         writeln!(session.out, "\n{}", lines.join("\n"))?;
     }
@@ -125,21 +125,21 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
         text("REASON"),
     ]);
     for it in moves {
-        let with_directory = |id: &Value| match items(it, "logDirs").iter().find(|directory| directory["nodeId"] == *id) {
-            Some(directory) => format!("{id}:{}", words(&directory["logDir"])),
+        let with_directory = |id: &Value| match json_array(it, "logDirs").iter().find(|directory| directory["nodeId"] == *id) {
+            Some(directory) => format!("{id}:{}", json_text(&directory["logDir"])),
             None => id.to_string(),
         };
         let bytes = |name: &str| it[name].as_u64().map_or_else(|| "-".to_owned(), |bytes| HumanBytes(bytes).to_string());
         let cells = [
-            words(&it["topic"]),
+            json_text(&it["topic"]),
             it["partition"].to_string(),
-            items(it, "replicas").iter().map(Value::to_string).collect::<Vec<_>>().join(","),
-            items(it, "newReplicas").iter().map(with_directory).collect::<Vec<_>>().join(","),
-            words(&it["state"]),
+            json_array(it, "replicas").iter().map(Value::to_string).collect::<Vec<_>>().join(","),
+            json_array(it, "newReplicas").iter().map(with_directory).collect::<Vec<_>>().join(","),
+            json_text(&it["state"]),
             bytes("copiedBytes"),
             bytes("bytes"),
             it["elapsedMs"].as_u64().map_or_else(|| "-".to_owned(), |ms| format!("{:#}", HumanDuration(Duration::from_millis(ms)))),
-            words(&it["message"]),
+            json_text(&it["message"]),
         ];
         table.row(cells.map(TableCell::from));
     }

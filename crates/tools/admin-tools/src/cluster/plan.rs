@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, ConfigSource, PartitionReassignment};
@@ -20,18 +20,18 @@ use crate::moves::spread::{State, PlacementGoal, spread};
 use crate::moves::stalls;
 use crate::moves::summary::Summary;
 
-pub(super) const CORDONED: &str = "cordoned.log.dirs";
+pub(super) const CORDON_CONFIG: &str = "cordoned.log.dirs";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Goal {
+pub(super) enum ResizeKind {
     Add,
     Drain,
     Decommission,
 }
 
 #[derive(Debug)]
-pub(super) struct Request {
-    pub(super) goal: Goal,
+pub(super) struct ResizeRequest {
+    pub(super) goal: ResizeKind,
     pub(super) ids: Vec<i32>,
     pub(super) throttle: Option<u64>,
     pub(super) ignores_racks: bool,
@@ -49,28 +49,28 @@ pub(super) struct Plan {
 
 type OngoingMoves = BTreeMap<TopicPartition, PartitionReassignment>;
 
-pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Plan> {
-    let registered = Registered::of(admin).await?;
+pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &ResizeRequest) -> anyhow::Result<Plan> {
+    let registered = RegisteredBrokers::fetch(admin).await?;
     let mut disks = Disks::read(session, admin, &registered).await;
     let under_way = admin.list_partition_reassignments(None).await?;
     let placements = guard::placements(admin).await?;
     let topics: BTreeSet<&str> = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
-    guard::check_listed(&registered, &placements, &[])?;
-    if request.goal == Goal::Decommission
+    guard::check_brokers_listed(&registered, &placements, &[])?;
+    if request.goal == ResizeKind::Decommission
         && let Err(unknown) = request.ids.iter().try_for_each(|id| check_exists(*id, &registered, &placements))
         // An earlier run may have unregistered this broker but left another broker's throttle.
         && Throttles::read(session, admin, topics.clone(), &[], None).await?.is_empty()
     {
         return Err(unknown.into());
     }
-    check(request, &registered, &disks, &under_way, &placements, &topics)?;
+    check_preconditions(request, &registered, &disks, &under_way, &placements, &topics)?;
     // Only a responding broker reveals the topics that the user may not describe.
-    let silent = request.ids.iter().copied().find(|id| request.goal != Goal::Add && !disks.held.contains_key(id));
+    let silent = request.ids.iter().copied().find(|id| request.goal != ResizeKind::Add && !disks.held.contains_key(id));
     if let Some(id) = silent {
         check_permissions(admin, id).await?;
     }
-    let cordons = cordons(session, admin, request, &mut disks).await?;
-    let mut summary = moves(request, &disks, &under_way, &placements)?;
+    let cordons = plan_cordons(session, admin, request, &mut disks).await?;
+    let mut summary = plan_moves(request, &disks, &under_way, &placements)?;
     summary.moves.shared_sort_by_key(|it| !under_way.contains_key(&it.partition));
     summary.warn(session, &disks);
     stalls::warn(session, admin, &summary.moves).await;
@@ -79,20 +79,20 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
 }
 
 /// Returns an error if the command cannot begin.
-fn check(
-    request: &Request,
-    registered: &Registered,
+fn check_preconditions(
+    request: &ResizeRequest,
+    registered: &RegisteredBrokers,
     disks: &Disks,
     under_way: &OngoingMoves,
     placements: &[Placement],
     topics: &BTreeSet<&str>,
 ) -> Result<(), Failure> {
     for &id in &request.ids {
-        if request.goal == Goal::Add {
+        if request.goal == ResizeKind::Add {
             registered.check(id)?;
             continue;
         }
-        if request.goal == Goal::Drain {
+        if request.goal == ResizeKind::Drain {
             check_exists(id, registered, placements)?;
         }
         if let Some(hidden) = disks.held.get(&id).into_iter().flatten().find(|it| !topics.contains(it.topic.as_str())) {
@@ -110,14 +110,14 @@ fn check(
     }
 }
 
-fn check_exists(id: i32, registered: &Registered, placements: &[Placement]) -> Result<(), Failure> {
+fn check_exists(id: i32, registered: &RegisteredBrokers, placements: &[Placement]) -> Result<(), Failure> {
     // Replicas can be on a broker that was unregistered, or that an old cluster does not list.
     if !registered.is_down(id) && guard::check_empty(placements, id).is_ok() { registered.check(id) } else { Ok(()) }
 }
 
 /// Returns an error if the broker may hold replicas that the user cannot see.
 async fn check_permissions(admin: &Admin, id: i32) -> Result<(), Failure> {
-    if !guard::may_lack_topics(admin).await {
+    if !guard::may_have_hidden_topics(admin).await {
         return Ok(());
     }
     let failure = Failure::new(format!("broker {id} does not report its replicas, and this user has no permission to describe all topics"));
@@ -125,19 +125,19 @@ async fn check_permissions(admin: &Admin, id: i32) -> Result<(), Failure> {
 }
 
 /// Returns the brokers whose `cordoned.log.dirs` must change. Uncordons added brokers in `disks`.
-async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks: &mut Disks) -> anyhow::Result<Vec<i32>> {
+async fn plan_cordons(session: &mut Session, admin: &Admin, request: &ResizeRequest, disks: &mut Disks) -> anyhow::Result<Vec<i32>> {
     let mut cordons = Vec::new();
     for &id in &request.ids {
         let Some(broker) = disks.brokers.get_mut(&id).filter(|broker| broker.state != State::Down) else { continue };
-        let (resources, names) = ([throttles::broker(id)], [CORDONED.to_owned()]);
+        let (resources, names) = ([throttles::broker_resource(id)], [CORDON_CONFIG.to_owned()]);
         let configs = admin.describe_configs(&resources, Some(names.as_slice()), false, false).await.into_values().next().transpose()?;
-        let config = configs.into_iter().flatten().find(|config| config.name == CORDONED);
+        let config = configs.into_iter().flatten().find(|config| config.name == CORDON_CONFIG);
         match (request.goal, config) {
-            (Goal::Add, Some(config)) if broker.state == State::Cordoned && config.source == ConfigSource::DynamicBrokerConfig => {
+            (ResizeKind::Add, Some(config)) if broker.state == State::Cordoned && config.source == ConfigSource::DynamicBrokerConfig => {
                 broker.state = State::Open;
                 cordons.push(id);
             }
-            (Goal::Add, _) => {
+            (ResizeKind::Add, _) => {
                 if let Some(obstacle) = broker.state.obstacle() {
                     let failure = Failure::new(format!("broker {id} {obstacle}, so it cannot accept replicas"));
                     return Err(failure.advise("kafka-log-dirs --describe shows its directories").into());
@@ -147,7 +147,7 @@ async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks:
             (_, Some(config)) if config.value.as_deref() != Some("*") => {
                 let list = config.value.as_deref().unwrap_or_default();
                 if !list.is_empty() && config.source == ConfigSource::DynamicBrokerConfig {
-                    session.warn(format_args!("this replaces {CORDONED}={list} of broker {id}; restore that config before re-adding the broker"));
+                    session.warn(format_args!("this replaces {CORDON_CONFIG}={list} of broker {id}; restore that config before re-adding the broker"));
                 }
                 cordons.push(id);
             }
@@ -157,8 +157,8 @@ async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks:
     Ok(cordons)
 }
 
-fn moves(request: &Request, disks: &Disks, under_way: &OngoingMoves, placements: &[Placement]) -> Result<Summary, Failure> {
-    let is_adding = request.goal == Goal::Add;
+fn plan_moves(request: &ResizeRequest, disks: &Disks, under_way: &OngoingMoves, placements: &[Placement]) -> Result<Summary, Failure> {
+    let is_adding = request.goal == ResizeKind::Add;
     let mut brokers = disks.chosen(&|id| is_adding || !request.ids.contains(&id), request.ignores_racks)?;
     for (id, broker) in &mut brokers {
         if is_adding && broker.state == State::Open && !request.ids.contains(id) {
@@ -170,11 +170,11 @@ fn moves(request: &Request, disks: &Disks, under_way: &OngoingMoves, placements:
     let (mut current, mut chosen, mut others) = (Assignment::new(), Assignment::new(), Assignment::new());
     for placement in placements {
         let (from, mut to) = match under_way.get(&placement.partition) {
-            Some(it) => (without(&it.replicas, &it.adding_replicas), without(&it.replicas, &it.removing_replicas)),
+            Some(it) => (subtract_ids(&it.replicas, &it.adding_replicas), subtract_ids(&it.replicas, &it.removing_replicas)),
             None => (placement.replicas.clone(), placement.replicas.clone()),
         };
         if must_leave(&from) {
-            guard::check_source(placement)?;
+            guard::check_has_leader(placement)?;
         } else if must_leave(&to) && from.len() == to.len() {
             // Reverting a move onto a drained broker copies no data.
             to.clone_from(&from);
@@ -192,9 +192,9 @@ fn moves(request: &Request, disks: &Disks, under_way: &OngoingMoves, placements:
             from.clone_from(&it.replicas);
         }
     }
-    Ok(Summary::of(&current, &proposed, disks, request.throttle))
+    Ok(Summary::new(&current, &proposed, disks, request.throttle))
 }
 
-fn without(replicas: &[i32], left_out: &[i32]) -> Vec<i32> {
+fn subtract_ids(replicas: &[i32], left_out: &[i32]) -> Vec<i32> {
     replicas.iter().copied().filter(|id| !left_out.contains(id)).collect()
 }

@@ -14,7 +14,7 @@ mod collector;
 use std::io::Write;
 use std::time::Duration;
 
-use ottla_balance::{Balancer, Timers, excluded_topics};
+use ottla_balance::{Balancer, ActionDelays, excluded_topics};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
@@ -27,7 +27,7 @@ use ottla_wire::internal::Collect;
 
 use super::resize::RESUME_HINT;
 use super::throttles::Throttles;
-use crate::counts::counted;
+use crate::counts::pluralize;
 use crate::moves::{self, guard};
 use rounds::BalancerLoop;
 use collector::StateCollector;
@@ -35,7 +35,7 @@ use collector::StateCollector;
 const DEFAULT_THROTTLE: u64 = 50 << 20;
 
 /// The exit code if the plan completed, but a serious problem could not be repaired.
-const UNREPAIRED: Exit = Exit(3);
+const EXIT_UNREPAIRED: Exit = Exit(3);
 
 pub(super) struct Request {
     throttle: u64,
@@ -45,7 +45,7 @@ pub(super) struct Request {
     excluded: Vec<(String, Pattern)>,
     is_dry_run: bool,
     /// `None` without `--continuous`.
-    timers: Option<Timers>,
+    timers: Option<ActionDelays>,
 }
 
 impl Request {
@@ -53,13 +53,13 @@ impl Request {
         options.conflict("continuous", &["dry-run"])?;
         options.conflict("leaders-only", &["throttle", "heal-after"])?;
         let timer = |name: &str, default: Duration| -> Result<Duration, Usage> {
-            options.only_with(name, &["continuous"])?;
+            options.require_used_with(name, &["continuous"])?;
             let Some(text) = options.value(name)? else { return Ok(default) };
             Ok(Duration::from_millis(time::duration_ms(text).map_err(|why| Usage(format!("--{name}: {why}")))?.unsigned_abs()))
         };
-        let Timers { heal_after, even_after } = Timers::default();
-        let timers = Timers { heal_after: timer("heal-after", heal_after)?, even_after: timer("even-after", even_after)? };
-        let throttle = match moves::rate(options, "throttle")? {
+        let ActionDelays { heal_after, even_after } = ActionDelays::default();
+        let timers = ActionDelays { heal_after: timer("heal-after", heal_after)?, even_after: timer("even-after", even_after)? };
+        let throttle = match moves::parse_rate(options, "throttle")? {
             Some(..=0) => return Err(Usage::new("--throttle must be above 0")),
             rate => rate.map_or(DEFAULT_THROTTLE, i64::unsigned_abs),
         };
@@ -82,9 +82,9 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
     // With `--leaders-only`, the reassignments of an interrupted run are treated as external.
     let mut throttles = Throttles::default();
     if !request.is_leaders_only {
-        throttles = Throttles::of_rebalancing(admin, topics.iter().map(|it| it.name.as_str()).collect_set(), request.throttle).await?;
+        throttles = Throttles::load_for_rebalance(admin, topics.iter().map(|it| it.name.as_str()).collect_set(), request.throttle).await?;
     }
-    if guard::may_lack_topics(admin).await {
+    if guard::may_have_hidden_topics(admin).await {
         session.warn("no permission to describe all topics; hidden topics are not counted or repaired");
     }
     let survey = StateCollector::new(request, session.wait_limit());
@@ -102,14 +102,14 @@ async fn run_once(session: &mut Session, admin: &Admin, request: &Request, mut s
     let cluster = session.with_progress("Measuring sizes and traffic", survey.first_snapshot(admin, &throttles)).await?;
     // The throttle markers of an offline broker remain even after a completed run.
     let resumes = throttles.brokers().into_iter().any(|id| cluster.is_running(id));
-    let (balancer, plan) = Balancer::once(survey.now(), &cluster, request.is_leaders_only, resumes);
-    let cost = show::cost(&plan, &cluster, request.throttle);
+    let (balancer, plan) = Balancer::with_one_off_plan(survey.now(), &cluster, request.is_leaders_only, resumes);
+    let cost = show::estimate_cost(&plan, &cluster, request.throttle);
     drop(cluster);
     if request.is_dry_run {
         show::preview(session, &plan, &cost, resumes)?;
         return Ok(Exit::SUCCESS);
     }
-    show::announce(session, &plan, &cost)?;
+    show::print_plan(session, &plan, &cost)?;
     let mut rounds = BalancerLoop::new(survey, balancer, throttles, plan.moves.len());
     if resumes || !plan.moves.is_empty() {
         let question = if plan.moves.is_empty() { "Remove the throttles of an earlier run?" } else { "Make these moves?" };
@@ -119,7 +119,7 @@ async fn run_once(session: &mut Session, admin: &Admin, request: &Request, mut s
         let mut signals = Signals::listen()?;
         let interrupted = tokio::select! {
             exit = signals.next() => Some(exit),
-            done = Box::pin(rounds.until_done(session, admin)) => done.map(|()| None)?,
+            done = Box::pin(rounds.run_until_done(session, admin)) => done.map(|()| None)?,
         };
         if let Some(exit) = interrupted {
             return Ok(rounds.interrupted(session, exit));
@@ -133,19 +133,19 @@ async fn run_once(session: &mut Session, admin: &Admin, request: &Request, mut s
     } else if plan.moves.is_empty() {
         writeln!(session.out, "{}", if plan.problems.is_empty() { "The cluster is balanced." } else { "Nothing was changed." })?;
     } else {
-        writeln!(session.out, "Changed {} of {}.", rounds.done, counted(plan.moves.len(), "partition"))?;
+        writeln!(session.out, "Changed {} of {}.", rounds.done, pluralize(plan.moves.len(), "partition"))?;
     }
     if rounds.failed > 0 {
-        return Err(Failure::new(format!("{} of the plan did not end as planned", counted(rounds.failed, "move"))).advise(RESUME_HINT).into());
+        return Err(Failure::new(format!("{} of the plan did not end as planned", pluralize(rounds.failed, "move"))).advise(RESUME_HINT).into());
     }
-    Ok(if unresolved > 0 { UNREPAIRED } else { Exit::SUCCESS })
+    Ok(if unresolved > 0 { EXIT_UNREPAIRED } else { Exit::SUCCESS })
 }
 
 async fn run_continuously(
     session: &mut Session,
     admin: &Admin,
     request: &Request,
-    timers: Timers,
+    timers: ActionDelays,
     mut survey: StateCollector,
     throttles: Throttles,
 ) -> anyhow::Result<Exit> {

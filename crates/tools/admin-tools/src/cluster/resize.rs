@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
@@ -22,12 +22,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::plan::{CORDONED, Goal, Plan, Request, plan};
+use super::plan::{CORDON_CONFIG, ResizeKind, Plan, ResizeRequest, plan};
 use super::throttles;
-use crate::counts::counted;
-use crate::moves::start::{PROPAGATION_TIMEOUT, PAUSE, start};
+use crate::counts::pluralize;
+use crate::moves::start::{PROPAGATION_TIMEOUT, RETRY_DELAY, start};
 use crate::moves::summary::Move;
-use crate::moves::{guard, ids};
+use crate::moves::{guard, format_ids};
 use crate::reassign_partitions;
 
 /// The maximum number of concurrent partition moves. It limits the extra disk space needed, and
@@ -36,12 +36,12 @@ const MAX_CONCURRENT_MOVES: usize = 500;
 
 pub(super) const RESUME_HINT: &str = "run this command again to resume";
 
-pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
+pub(super) async fn run(session: &mut Session, admin: &Admin, request: &ResizeRequest) -> anyhow::Result<Exit> {
     let mut plan = plan(session, admin, request).await?;
-    if request.goal == Goal::Decommission {
-        warn_of_voters(session, admin, &request.ids).await;
+    if request.goal == ResizeKind::Decommission {
+        warn_if_voters(session, admin, &request.ids).await;
     }
-    let steps = steps(request, &plan);
+    let steps = describe_steps(request, &plan);
     if request.is_dry_run {
         preview(session, request, &plan, &steps)?;
         return Ok(Exit::SUCCESS);
@@ -69,36 +69,36 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
         return Ok(Exit::SUCCESS);
     }
     let state = match request.goal {
-        Goal::Add => "has its share of the replicas",
-        Goal::Drain => "holds no replicas",
-        Goal::Decommission => "is no longer registered",
+        ResizeKind::Add => "has its share of the replicas",
+        ResizeKind::Drain => "holds no replicas",
+        ResizeKind::Decommission => "is no longer registered",
     };
     request.ids.iter().try_for_each(|id| writeln!(session.out, "Broker {id} {state}."))?;
     Ok(Exit::SUCCESS)
 }
 
 /// Returns what the command will change, in words.
-fn steps(request: &Request, plan: &Plan) -> Vec<String> {
-    let verb = if request.goal == Goal::Add { "uncordon" } else { "cordon" };
+fn describe_steps(request: &ResizeRequest, plan: &Plan) -> Vec<String> {
+    let verb = if request.goal == ResizeKind::Add { "uncordon" } else { "cordon" };
     let mut steps: Vec<String> = plan.cordons.iter().map(|id| format!("{verb} broker {id}")).collect();
     let has_moves = !plan.summary.moves.is_empty();
     if has_moves {
-        steps.push(format!("reassign {}, and elect the preferred leaders", counted(plan.summary.moves.len(), "partition")));
+        steps.push(format!("reassign {}, and elect the preferred leaders", pluralize(plan.summary.moves.len(), "partition")));
     }
     if !plan.throttles.is_empty() || (has_moves && request.throttle.is_some()) {
         steps.push("remove the throttles of this command".to_owned());
     }
-    if request.goal == Goal::Decommission {
+    if request.goal == ResizeKind::Decommission {
         steps.extend(request.ids.iter().map(|id| format!("unregister broker {id} when it has stopped")));
     }
     steps
 }
 
-fn print_plan(session: &mut Session, request: &Request, plan: &Plan, steps: &[String]) -> anyhow::Result<()> {
+fn print_plan(session: &mut Session, request: &ResizeRequest, plan: &Plan, steps: &[String]) -> anyhow::Result<()> {
     print_json(session, &json!({"nodeIds": request.ids, "dryRun": request.is_dry_run, "steps": steps, "plan": plan.summary.json()}))
 }
 
-fn preview(session: &mut Session, request: &Request, plan: &Plan, steps: &[String]) -> anyhow::Result<()> {
+fn preview(session: &mut Session, request: &ResizeRequest, plan: &Plan, steps: &[String]) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         return print_plan(session, request, plan, steps);
     }
@@ -116,7 +116,7 @@ fn preview(session: &mut Session, request: &Request, plan: &Plan, steps: &[Strin
 }
 
 /// Warns if one of these brokers is also a quorum voter. ZooKeeper clusters have no quorum.
-async fn warn_of_voters(session: &mut Session, admin: &Admin, brokers: &[i32]) {
+async fn warn_if_voters(session: &mut Session, admin: &Admin, brokers: &[i32]) {
     let Ok(quorum) = admin.describe_metadata_quorum().await else { return };
     for id in quorum.voters.iter().map(|voter| voter.replica_id).filter(|id| brokers.contains(id)) {
         session.warn(format_args!(
@@ -126,9 +126,9 @@ async fn warn_of_voters(session: &mut Session, admin: &Admin, brokers: &[i32]) {
     }
 }
 
-async fn execute(session: &mut Session, admin: &Admin, request: &Request, plan: &mut Plan) -> anyhow::Result<()> {
+async fn execute(session: &mut Session, admin: &Admin, request: &ResizeRequest, plan: &mut Plan) -> anyhow::Result<()> {
     cordon(session, admin, request.goal, &plan.cordons).await?;
-    let leaving: &[i32] = if request.goal == Goal::Decommission { &request.ids } else { &[] };
+    let leaving: &[i32] = if request.goal == ResizeKind::Decommission { &request.ids } else { &[] };
     let parts = plan.summary.moves.len().div_ceil(MAX_CONCURRENT_MOVES);
     for (at, moves) in plan.summary.moves.chunks(MAX_CONCURRENT_MOVES).enumerate() {
         if parts > 1 && !session.quiet() {
@@ -137,32 +137,32 @@ async fn execute(session: &mut Session, admin: &Admin, request: &Request, plan: 
         plan.throttles.set(admin, moves, &[]).await?;
         let refusal = start(admin, moves).await.pop_first();
         // If one move is rejected, the others continue and need the throttle until they end.
-        reassign_partitions::wait_for(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map()).await?;
+        reassign_partitions::wait_for_moves(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map()).await?;
         plan.throttles.clear(session, admin, leaving).await?;
         if let Some((partition, error)) = refusal {
             return Err(Failure::new(format!("{partition} cannot be moved: {error}")).into());
         }
-        finish(session, admin, moves).await?;
+        finish_moves(session, admin, moves).await?;
     }
     plan.throttles.clear(session, admin, leaving).await?;
-    if request.goal == Goal::Add {
+    if request.goal == ResizeKind::Add {
         return Ok(());
     }
     check_empty(admin, &request.ids).await?;
-    if request.goal == Goal::Decommission {
+    if request.goal == ResizeKind::Decommission {
         unregister(session, admin, &request.ids).await?;
     }
     Ok(())
 }
 
-async fn cordon(session: &mut Session, admin: &Admin, goal: Goal, brokers: &[i32]) -> Result<(), ClientError> {
-    let (type_, value) = if goal == Goal::Add { (AlterConfigOpType::Delete, None) } else { (AlterConfigOpType::Set, Some("*".to_owned())) };
-    let change = AlterConfigOp { name: CORDONED.to_owned(), type_, value };
-    let changes = brokers.iter().map(|id| (throttles::broker(*id), vec![change.clone()])).collect_map();
+async fn cordon(session: &mut Session, admin: &Admin, goal: ResizeKind, brokers: &[i32]) -> Result<(), ClientError> {
+    let (type_, value) = if goal == ResizeKind::Add { (AlterConfigOpType::Delete, None) } else { (AlterConfigOpType::Set, Some("*".to_owned())) };
+    let change = AlterConfigOp { name: CORDON_CONFIG.to_owned(), type_, value };
+    let changes = brokers.iter().map(|id| (throttles::broker_resource(*id), vec![change.clone()])).collect_map();
     for (broker, result) in admin.incremental_alter_configs(&changes, false).await {
         match result {
             // The cluster's metadata.version may be too old.
-            Err(error) if goal != Goal::Add && error.is(ErrorCode::InvalidConfig) => {
+            Err(error) if goal != ResizeKind::Add && error.is(ErrorCode::InvalidConfig) => {
                 session.warn(format_args!("broker {} cannot be cordoned, so new topics may use it: {error}", broker.name));
             }
             other => other?,
@@ -173,7 +173,7 @@ async fn cordon(session: &mut Session, admin: &Admin, goal: Goal, brokers: &[i32
 
 /// Waits until the metadata shows the completed moves, and elects the preferred leaders. Returns an
 /// error if a partition ended up on other brokers than planned.
-async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
+async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
     let topics: BTreeSet<String> = moves.iter().map(|it| it.partition.topic.clone()).collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
     let end = Instant::now() + PROPAGATION_TIMEOUT;
@@ -183,21 +183,21 @@ async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow:
         let astray = moves.iter().find_map(|it| {
             let partitions = &described.get(&it.partition.topic)?.as_ref().ok()?.partitions;
             let now = &partitions.get(usize::try_from(it.partition.partition).ok()?)?.replicas;
-            (*now != it.to).then(|| format!("{} is on {} and not on {}", it.partition, ids(now), ids(&it.to)))
+            (*now != it.to).then(|| format!("{} is on {} and not on {}", it.partition, format_ids(now), format_ids(&it.to)))
         });
         match astray {
             None => break,
             Some(text) if Instant::now() >= end => {
                 return Err(Failure::new(format!("{text}, so its move was cancelled or changed")).advise(RESUME_HINT).into());
             }
-            Some(_) => sleep(PAUSE).await,
+            Some(_) => sleep(RETRY_DELAY).await,
         }
     }
     let partitions: Vec<TopicPartition> = moves.iter().map(|it| it.partition.clone()).collect();
     let results = admin.elect_leaders(ElectionType::Preferred, Some(partitions.as_slice())).await?;
     let failed = results.values().filter(|result| result.as_ref().is_err_and(|error| !error.is(ErrorCode::ElectionNotNeeded))).count();
     if failed > 0 {
-        let partitions = counted(failed, "partition");
+        let partitions = pluralize(failed, "partition");
         session.warn(format_args!("the preferred leader of {partitions} could not be elected; retry with kafka-leader-election"));
     }
     Ok(())
@@ -212,7 +212,7 @@ async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
             Ok(()) => return Ok(()),
             Err(failure) if Instant::now() >= end => return Err(failure.advise(RESUME_HINT).into()),
             // The responding broker's metadata may not include the last move yet.
-            Err(_) => sleep(PAUSE).await,
+            Err(_) => sleep(RETRY_DELAY).await,
         }
     }
 }
@@ -222,7 +222,7 @@ async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
 async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
     let mut told = BTreeSet::new();
     loop {
-        let running = Registered::of(admin).await?.running();
+        let running = RegisteredBrokers::fetch(admin).await?.running();
         let awaited: Vec<i32> = brokers.iter().copied().filter(|id| running.contains(id)).collect();
         if awaited.is_empty() {
             break;
@@ -230,7 +230,7 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
         for id in awaited.into_iter().filter(|id| told.insert(*id)) {
             session.warn(format_args!("broker {id} is empty; stop it now, and this command unregisters it"));
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
     check_empty(admin, brokers).await?;
     for id in brokers {
@@ -238,7 +238,7 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
         let mut outcome = admin.unregister_broker(*id).await;
         // The stopping node may still be the active controller, and refuse to unregister itself.
         while outcome.as_ref().is_err_and(|error| error.is(ErrorCode::InvalidRequest)) && Instant::now() < end {
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
             outcome = admin.unregister_broker(*id).await;
         }
         match outcome {

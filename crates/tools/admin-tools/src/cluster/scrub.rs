@@ -31,8 +31,8 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
         let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: report::request(), ..Default::default() };
         match DamageReport::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) {
             Some(report) => drop(before.insert(id, report)),
-            None if report_of(admin, id).await?.is_some() => {
-                return Err(rejected(id).into());
+            None if fetch_report(admin, id).await?.is_some() => {
+                return Err(rejection_error(id).into());
             }
             None => session.warn(format_args!("broker {id} is not scrubbed: it is Apache Kafka, or an earlier ottla")),
         }
@@ -44,32 +44,32 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
     }
     let mut outcomes = Vec::new();
     for (id, before) in before {
-        outcomes.push((id, outcome(admin, id, &before).await?));
+        outcomes.push((id, wait_for_scrub(admin, id, &before).await?));
     }
     print(session, &outcomes)?;
     Ok(if outcomes.iter().all(|(_, outcome)| outcome.damaged.is_empty()) { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
-fn rejected(id: i32) -> Failure {
+fn rejection_error(id: i32) -> Failure {
     Failure::new(format!("broker {id} rejected the scrub")).advise("grant this user Alter on the cluster")
 }
 
 /// Returns `None` if the broker does not support damage reports.
-async fn report_of(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport>> {
+async fn fetch_report(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport>> {
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields: report::request() };
     let response = admin.cluster().send_to(id, &request).await?;
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-        return Err(rejected(id).into());
+        return Err(rejection_error(id).into());
     }
     Ok(DamageReport::from_fields(&response.unknown_tagged_fields))
 }
 
 /// Waits for the scrub that was requested after the report `before`. The counts in the result are those
 /// since then.
-async fn outcome(admin: &Admin, id: i32, before: &DamageReport) -> anyhow::Result<DamageReport> {
+async fn wait_for_scrub(admin: &Admin, id: i32, before: &DamageReport) -> anyhow::Result<DamageReport> {
     let mut pauses_left = POLLS_AFTER_FAILED_REPAIR;
     loop {
-        let now = report_of(admin, id).await?.filter(|now| now.scrubs_requested > before.scrubs_requested);
+        let now = fetch_report(admin, id).await?.filter(|now| now.scrubs_requested > before.scrubs_requested);
         let now = now.ok_or_else(|| Failure::new(format!("broker {id} restarted during its scrub")).advise("run this again"))?;
         if now.scrubs_answered > before.scrubs_requested && now.damaged.iter().all(|damaged| damaged.advice.is_some()) {
             if now.damaged.is_empty() || pauses_left == 0 {

@@ -2,14 +2,14 @@
 //! they have set.
 //!
 //! A command may be killed and run again on another machine, so it finds its throttles by their
-//! [`marks`].
+//! [`throttle_markers`].
 //!
 //! Invariant: the ownership markers are written before a rate, and removed after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_balance::marks::{self, DIRECTORY, FOLLOWER, LEADER, LISTS, REBALANCE_MARK, RESIZE_MARK, SIDES, Side, is_own, mark, numbers};
-use ottla_cli::brokers::{Registered, down};
+use ottla_balance::throttle_markers::{self, DIRECTORY, FOLLOWER, LEADER, REPLICA_LIST_CONFIGS, REBALANCE_MARK, RESIZE_MARK, SIDES, ThrottleSide, has_marker, owner_marker, parse_entry};
+use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
@@ -33,16 +33,16 @@ type ReplicaLists = BTreeMap<(String, &'static str), BTreeSet<String>>;
 type Changes = BTreeMap<ConfigResource, Vec<AlterConfigOp>>;
 
 /// Returns the broker rate that this throttled-replicas entry marks as owned by the command.
-fn rate_of(list: &str, entry: &str) -> Option<(i32, Side)> {
+fn parse_rate_marker(list: &str, entry: &str) -> Option<(i32, ThrottleSide)> {
     let (_, broker) = entry.split_once(':')?;
-    broker.parse().ok().zip(SIDES.into_iter().find(|side| side.replicas == list && side.mark == mark(broker)))
+    broker.parse().ok().zip(SIDES.into_iter().find(|side| side.replicas == list && side.mark == owner_marker(broker)))
 }
 
-pub(super) fn broker(id: i32) -> ConfigResource {
+pub(super) fn broker_resource(id: i32) -> ConfigResource {
     ConfigResource::new(ConfigResourceType::Broker, id.to_string())
 }
 
-fn change(changes: &mut Changes, resource: ConfigResource, name: &str, type_: AlterConfigOpType, value: Option<String>) {
+fn add_change(changes: &mut Changes, resource: ConfigResource, name: &str, type_: AlterConfigOpType, value: Option<String>) {
     changes.entry(resource).or_default().push(AlterConfigOp { name: name.to_owned(), type_, value });
 }
 
@@ -53,18 +53,18 @@ async fn alter(admin: &Admin, changes: &Changes) -> Result<(), ClientError> {
 }
 
 /// Returns the non-empty throttled-replica lists of the topics whose configs the user may read.
-async fn lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<ReplicaLists, ClientError> {
+async fn fetch_replica_lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<ReplicaLists, ClientError> {
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
-    let names = LISTS.map(str::to_owned);
+    let names = REPLICA_LIST_CONFIGS.map(str::to_owned);
     let mut lists = ReplicaLists::new();
     for (topic, configs) in admin.describe_configs(&topics, Some(names.as_slice()), false, false).await {
         let configs = match configs {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::TopicAuthorizationFailed) => continue,
             other => other?,
         };
-        for list in LISTS {
+        for list in REPLICA_LIST_CONFIGS {
             let value = configs.iter().find(|config| config.name == list).and_then(|config| config.value.as_deref());
-            for entry in marks::entries(value.unwrap_or_default()) {
+            for entry in throttle_markers::entries(value.unwrap_or_default()) {
                 lists.entry((topic.name.clone(), list)).or_default().insert(entry.to_owned());
             }
         }
@@ -80,21 +80,21 @@ pub(super) struct Throttles {
     rate: Option<u64>,
     own: ReplicaLists,
     /// The rates that this command did not set. They are left unchanged.
-    foreign_rates: BTreeSet<(i32, Side)>,
+    foreign_rates: BTreeSet<(i32, ThrottleSide)>,
     /// The values this command wrote to each rate. Brokers briefly keep returning an old value.
-    own_values: BTreeMap<(i32, Side), BTreeSet<String>>,
+    own_values: BTreeMap<(i32, ThrottleSide), BTreeSet<String>>,
     /// When each rate was deleted. After a short grace period, the same value counts as an
     /// operator's.
-    deleted_at: BTreeMap<(i32, Side), Instant>,
+    deleted_at: BTreeMap<(i32, ThrottleSide), Instant>,
     /// The rates that have this run's value.
-    written: BTreeSet<(i32, Side)>,
+    written: BTreeSet<(i32, ThrottleSide)>,
     /// The offline brokers with a leftover rate that the user was already warned about.
     warned_offline: BTreeSet<i32>,
 }
 
 impl Throttles {
-    fn of(owner: &'static str, mut lists: ReplicaLists, rate: Option<u64>) -> Throttles {
-        lists.values_mut().for_each(|entries| entries.retain(|entry| is_own(owner, entry)));
+    fn from_lists(owner: &'static str, mut lists: ReplicaLists, rate: Option<u64>) -> Throttles {
+        lists.values_mut().for_each(|entries| entries.retain(|entry| has_marker(owner, entry)));
         lists.retain(|_, entries| !entries.is_empty());
         Throttles { owner, rate, own: lists, ..Throttles::default() }
     }
@@ -107,36 +107,36 @@ impl Throttles {
         moves: &[Move],
         rate: Option<u64>,
     ) -> anyhow::Result<Throttles> {
-        let lists = lists(admin, topics).await?;
+        let lists = fetch_replica_lists(admin, topics).await?;
         for ((topic, list), entries) in &lists {
             if rate.is_some() && entries.contains("*") && moves.iter().any(|it| it.partition.topic == *topic) {
                 let failure = Failure::new(format!("topic '{topic}' already has a throttle, {list}=*"));
                 return Err(failure.advise("delete that config, or omit --throttle and set the rates with kafka-configs").into());
             }
         }
-        let mut throttles = Throttles::of(RESIZE_MARK, lists, rate);
+        let mut throttles = Throttles::from_lists(RESIZE_MARK, lists, rate);
         if rate.is_some() && !moves.is_empty() {
-            let running = Registered::of(admin).await?.running();
+            let running = RegisteredBrokers::fetch(admin).await?.running();
             throttles.read_rates(session, admin, running.into_iter().flat_map(|id| [(id, LEADER), (id, FOLLOWER)]).collect_set()).await?;
         }
         Ok(throttles)
     }
 
     /// Reads what an earlier `rebalance` has left on `topics`.
-    pub(super) async fn of_rebalancing(admin: &Admin, topics: BTreeSet<&str>, rate: u64) -> Result<Throttles, ClientError> {
-        Ok(Throttles::of(REBALANCE_MARK, lists(admin, topics).await?, Some(rate)))
+    pub(super) async fn load_for_rebalance(admin: &Admin, topics: BTreeSet<&str>, rate: u64) -> Result<Throttles, ClientError> {
+        Ok(Throttles::from_lists(REBALANCE_MARK, fetch_replica_lists(admin, topics).await?, Some(rate)))
     }
 
     /// Detects which of these rates were set externally, and warns once.
-    async fn read_rates(&mut self, session: &mut Session, admin: &Admin, rates: BTreeSet<(i32, Side)>) -> Result<(), ClientError> {
+    async fn read_rates(&mut self, session: &mut Session, admin: &Admin, rates: BTreeSet<(i32, ThrottleSide)>) -> Result<(), ClientError> {
         for (key, _) in self.deleted_at.extract_if(.., |_, at| at.elapsed() > PROPAGATION_TIMEOUT) {
             self.own_values.remove(&key);
         }
         let (marked, names) = (self.own_rates(), SIDES.map(|side| side.rate.to_owned()));
-        let brokers: Vec<ConfigResource> = rates.iter().map(|(id, _)| *id).collect_set().into_iter().map(broker).collect();
+        let brokers: Vec<ConfigResource> = rates.iter().map(|(id, _)| *id).collect_set().into_iter().map(broker_resource).collect();
         let described = admin.describe_configs(&brokers, Some(names.as_slice()), false, false).await;
         for key @ (id, side) in rates {
-            let Some(configs) = described.get(&broker(id)) else { continue };
+            let Some(configs) = described.get(&broker_resource(id)) else { continue };
             let config = configs.as_ref().map_err(ClientError::clone)?.iter().find(|config| config.name == side.rate);
             // Only the log directory rate can also be a static config or a cluster-wide default.
             let is_set = |source: ConfigSource| {
@@ -144,7 +144,7 @@ impl Throttles {
             };
             let value = config.filter(|config| is_set(config.source)).map(|config| config.value.clone().unwrap_or_default());
             // The controller's balancer yields to any other rate, and sets its own again afterwards.
-            let Some(value) = value.filter(|value| mark(value) != marks::CONTROLLER_MARK) else {
+            let Some(value) = value.filter(|value| owner_marker(value) != throttle_markers::CONTROLLER_MARK) else {
                 self.foreign_rates.remove(&key);
                 self.written.remove(&key);
                 continue;
@@ -167,17 +167,17 @@ impl Throttles {
 
     /// Returns the brokers in the throttled-replica entries that this command owns.
     pub(super) fn brokers(&self) -> BTreeSet<i32> {
-        self.own.values().flatten().filter_map(|entry| numbers(entry)).map(|(_, id)| id).collect_set()
+        self.own.values().flatten().filter_map(|entry| parse_entry(entry)).map(|(_, id)| id).collect_set()
     }
 
     /// Returns whether this command throttled the move of a partition to a broker.
-    pub(super) fn has_marked(&self, partition: &TopicPartition, id: i32) -> bool {
+    pub(super) fn owns_throttle(&self, partition: &TopicPartition, id: i32) -> bool {
         let entries = self.own.get(&(partition.topic.clone(), FOLLOWER.replicas));
-        entries.into_iter().flatten().any(|entry| numbers(entry) == Some((partition.partition, id)))
+        entries.into_iter().flatten().any(|entry| parse_entry(entry) == Some((partition.partition, id)))
     }
 
-    fn own_rates(&self) -> BTreeSet<(i32, Side)> {
-        self.own.iter().flat_map(|((_, list), entries)| entries.iter().filter_map(move |entry| rate_of(list, entry))).collect_set()
+    fn own_rates(&self) -> BTreeSet<(i32, ThrottleSide)> {
+        self.own.iter().flat_map(|((_, list), entries)| entries.iter().filter_map(move |entry| parse_rate_marker(list, entry))).collect_set()
     }
 
     /// Like [`Throttles::set`], for long runs: first checks for rates that operators set meanwhile.
@@ -188,8 +188,8 @@ impl Throttles {
         moves: &[Move],
         shifts: &[TopicPartitionReplica],
     ) -> Result<TopicErrors, ClientError> {
-        let (running, mut rates) = (Registered::of(admin).await?.running(), self.own_rates());
-        rates.extend(throttled(moves, shifts).into_iter().map(|(_, id, side)| (id, side)));
+        let (running, mut rates) = (RegisteredBrokers::fetch(admin).await?.running(), self.own_rates());
+        rates.extend(replicas_to_throttle(moves, shifts).into_iter().map(|(_, id, side)| (id, side)));
         rates.retain(|(id, _)| running.contains(id));
         self.read_rates(session, admin, rates).await?;
         self.set(admin, moves, shifts).await
@@ -200,9 +200,9 @@ impl Throttles {
     pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<TopicErrors, ClientError> {
         let mut refusals = TopicErrors::new();
         let Some(rate) = self.rate else { return Ok(refusals) };
-        let running = Registered::of(admin).await?.running();
+        let running = RegisteredBrokers::fetch(admin).await?.running();
         let mut new = ReplicaLists::new();
-        for (partition, id, side) in throttled(moves, shifts).into_iter().filter(|(_, id, _)| running.contains(id)) {
+        for (partition, id, side) in replicas_to_throttle(moves, shifts).into_iter().filter(|(_, id, _)| running.contains(id)) {
             let mark = if self.foreign_rates.contains(&(id, side)) { "" } else { side.mark };
             new.entry((partition.topic.clone(), side.replicas))
                 .or_default()
@@ -212,7 +212,7 @@ impl Throttles {
         for ((topic, list), entries) in new {
             // Brokers skip appended entries that are already in the list.
             let value = entries.iter().map(String::as_str).collect::<Vec<_>>().join(",");
-            change(&mut topics, ConfigResource::topic(&topic), list, AlterConfigOpType::Append, Some(value));
+            add_change(&mut topics, ConfigResource::topic(&topic), list, AlterConfigOpType::Append, Some(value));
             self.own.entry((topic, list)).or_default().extend(entries);
         }
         for (topic, result) in admin.incremental_alter_configs(&topics, false).await {
@@ -226,7 +226,7 @@ impl Throttles {
         let (mut brokers, mut rates) = (Changes::new(), self.own_rates());
         rates.retain(|key| running.contains(&key.0) && !self.foreign_rates.contains(key) && !self.written.contains(key));
         for &(id, side) in &rates {
-            change(&mut brokers, broker(id), side.rate, AlterConfigOpType::Set, Some(rate.to_string()));
+            add_change(&mut brokers, broker_resource(id), side.rate, AlterConfigOpType::Set, Some(rate.to_string()));
             self.deleted_at.remove(&(id, side));
             self.own_values.entry((id, side)).or_default().insert(rate.to_string());
         }
@@ -253,8 +253,8 @@ impl Throttles {
         let (mut kept, mut rates) = (self.own.clone(), BTreeSet::new());
         for ((topic, list), entries) in &mut kept {
             let moves =
-                |entry: &str| numbers(entry).is_some_and(|(number, _)| moving.contains(&TopicPartition::new(topic.as_str(), number)));
-            entries.retain(|entry| moves(entry) || (keeps_rates && rate_of(list, entry).is_some_and(|rate| rates.insert(rate))));
+                |entry: &str| parse_entry(entry).is_some_and(|(number, _)| moving.contains(&TopicPartition::new(topic.as_str(), number)));
+            entries.retain(|entry| moves(entry) || (keeps_rates && parse_rate_marker(list, entry).is_some_and(|rate| rates.insert(rate))));
         }
         self.clear_except(session, admin, &[], kept).await
     }
@@ -264,18 +264,18 @@ impl Throttles {
         if kept == self.own {
             return Ok(());
         }
-        let registered = Registered::of(admin).await?;
+        let registered = RegisteredBrokers::fetch(admin).await?;
         let (running, mut rates) = (registered.running(), self.own_rates());
         for ((_, list), entries) in &kept {
-            entries.iter().filter_map(|entry| rate_of(list, entry)).for_each(|rate| _ = rates.remove(&rate));
+            entries.iter().filter_map(|entry| parse_rate_marker(list, entry)).for_each(|rate| _ = rates.remove(&rate));
         }
         self.warned_offline.retain(|id| registered.is_down(*id));
-        let mut waiting: BTreeSet<(i32, Side)> = rates.iter().copied().filter(|(id, _)| registered.is_down(*id)).collect_set();
+        let mut waiting: BTreeSet<(i32, ThrottleSide)> = rates.iter().copied().filter(|(id, _)| registered.is_down(*id)).collect_set();
         rates.retain(|(id, _)| running.contains(id));
         self.read_rates(session, admin, rates.clone()).await?;
         let mut brokers = Changes::new();
         for (id, side) in rates.difference(&self.foreign_rates) {
-            change(&mut brokers, broker(*id), side.rate, AlterConfigOpType::Delete, None);
+            add_change(&mut brokers, broker_resource(*id), side.rate, AlterConfigOpType::Delete, None);
         }
         self.written.retain(|rate| !rates.contains(rate));
         alter(admin, &brokers).await?;
@@ -290,21 +290,21 @@ impl Throttles {
         }
         waiting.retain(|(id, _)| !leaving.contains(id));
         for (key, entries) in &self.own {
-            for entry in entries.iter().filter(|entry| rate_of(key.1, entry).is_some_and(|rate| waiting.remove(&rate))) {
+            for entry in entries.iter().filter(|entry| parse_rate_marker(key.1, entry).is_some_and(|rate| waiting.remove(&rate))) {
                 kept.entry(key.clone()).or_default().insert(entry.clone());
             }
         }
         let changed: Vec<_> = self.own.iter().filter(|(key, entries)| kept.get(*key) != Some(*entries)).collect();
-        let now = lists(admin, changed.iter().map(|((topic, _), _)| topic.as_str()).collect_set()).await?;
+        let now = fetch_replica_lists(admin, changed.iter().map(|((topic, _), _)| topic.as_str()).collect_set()).await?;
         let mut topics = Changes::new();
         for (key, entries) in changed {
             let (topic, stay) = (ConfigResource::topic(&key.0), kept.get(key));
-            if stay.is_none() && now.get(key).into_iter().flatten().all(|entry| is_own(self.owner, entry)) {
-                change(&mut topics, topic, key.1, AlterConfigOpType::Delete, None);
+            if stay.is_none() && now.get(key).into_iter().flatten().all(|entry| has_marker(self.owner, entry)) {
+                add_change(&mut topics, topic, key.1, AlterConfigOpType::Delete, None);
             } else {
                 let gone: Vec<&str> =
                     entries.iter().filter(|entry| stay.is_none_or(|stay| !stay.contains(*entry))).map(String::as_str).collect();
-                change(&mut topics, topic, key.1, AlterConfigOpType::Subtract, Some(gone.join(",")));
+                add_change(&mut topics, topic, key.1, AlterConfigOpType::Subtract, Some(gone.join(",")));
             }
         }
         alter(admin, &topics).await?;
@@ -314,10 +314,10 @@ impl Throttles {
 }
 
 /// Returns each replica that sends or receives a copy.
-fn throttled<'a>(moves: &'a [Move], shifts: &'a [TopicPartitionReplica]) -> Vec<(&'a TopicPartition, i32, Side)> {
+fn replicas_to_throttle<'a>(moves: &'a [Move], shifts: &'a [TopicPartitionReplica]) -> Vec<(&'a TopicPartition, i32, ThrottleSide)> {
     let mut all: Vec<_> = shifts.iter().map(|it| (&it.topic_partition, it.broker_id, DIRECTORY)).collect();
     for one in moves {
-        all.extend(marks::senders_and_receivers(&one.from, &one.to).into_iter().map(|(id, side)| (&one.partition, id, side)));
+        all.extend(throttle_markers::senders_and_receivers(&one.from, &one.to).into_iter().map(|(id, side)| (&one.partition, id, side)));
     }
     all
 }
@@ -329,10 +329,10 @@ mod tests {
     #[test]
     fn leading_zeros_identify_the_throttle_owner() {
         let entries = ["0:1", "10:0", "*", ":", "é:1", "00:1", "07:00", "000:1", "007:1"];
-        let of = |owner| entries.into_iter().filter(|entry| is_own(owner, entry)).collect::<Vec<_>>();
+        let of = |owner| entries.into_iter().filter(|entry| has_marker(owner, entry)).collect::<Vec<_>>();
         assert_eq!([of(RESIZE_MARK), of(REBALANCE_MARK)], [["00:1", "07:00"], ["000:1", "007:1"]]);
         assert_eq!(
-            ["00:0", "00:10", "00:00", "07:03", "007:003"].map(|entry| rate_of(FOLLOWER.replicas, entry)),
+            ["00:0", "00:10", "00:00", "07:03", "007:003"].map(|entry| parse_rate_marker(FOLLOWER.replicas, entry)),
             [None, None, Some((0, FOLLOWER)), Some((3, FOLLOWER)), Some((3, DIRECTORY))]
         );
     }

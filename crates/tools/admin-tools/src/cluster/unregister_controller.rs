@@ -32,7 +32,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
             return Err(Failure::new(format!("controller {id} is not registered")).into());
         }
     } else if session.confirm(&format!("Unregister controller {id}?"), false)? {
-        admin.unregister_controller(id).await.map_err(with_exception)?;
+        admin.unregister_controller(id).await.map_err(add_exception_name)?;
     } else {
         return Ok(Exit::FAILURE);
     }
@@ -45,10 +45,10 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
 }
 
 /// Adds Kafka's exception name for an unknown id. The client keeps only the text of newer errors.
-fn with_exception(error: ClientError) -> anyhow::Error {
+fn add_exception_name(error: ClientError) -> anyhow::Error {
     let text = error.to_string();
     if !text.contains("is not currently registered") {
         return error.into();
     }
-    Failure::new(text).thrown_as(format!("org.apache.kafka.common.errors.{}", LaterErrorCode::ControllerIdNotRegistered.exception())).into()
+    Failure::new(text).with_java_exception(format!("org.apache.kafka.common.errors.{}", LaterErrorCode::ControllerIdNotRegistered.exception())).into()
 }

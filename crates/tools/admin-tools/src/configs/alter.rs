@@ -18,18 +18,18 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
 use super::changes::Changes;
-use super::dead_letters::warn_of_unusable_queue;
+use super::dead_letters::warn_if_dlq_unusable;
 use super::entity::EntityType;
 use super::known;
 use super::options::Request;
 use crate::data_loss;
 
-const TOO_OLD: &str = "The INCREMENTAL_ALTER_CONFIGS API is not supported by the cluster. The API is supported starting from version 2.3.0. \
+const OLD_BROKER_MESSAGE: &str = "The INCREMENTAL_ALTER_CONFIGS API is not supported by the cluster. The API is supported starting from version 2.3.0. \
      You may want to use an older version of this tool to interact with your cluster, or upgrade your brokers to version 2.3.0 or newer to \
      avoid this error.";
 
 /// Returns the sentence that reports a change. An empty name means the defaults of all entities.
-pub(super) fn completed(type_: EntityType, name: &str) -> String {
+pub(super) fn success_message(type_: EntityType, name: &str) -> String {
     match name {
         "" => format!("Completed updating default config for {} in the cluster.", type_.name()),
         _ => format!("Completed updating config for {} {name}.", type_.singular()),
@@ -49,7 +49,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
     let Some(resource_type) = type_.resource_type() else { return Ok(Exit::SUCCESS) };
     let mut changes = changes.clone();
     let names: Vec<&String> = request.targets.iter().flatten().collect();
-    brokers::require(session, admin, names.iter().filter_map(|name| type_.node_id(name))).await?;
+    brokers::require_online(session, admin, names.iter().filter_map(|name| type_.node_id(name))).await?;
     for name in &names {
         if type_ == EntityType::BrokerLoggers {
             check_loggers(session, &ConfigResource::new(resource_type, *name), &mut changes, admin).await?;
@@ -62,16 +62,16 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
         true => admin.describe_configs(&resources, None, false, false).await,
         false => BTreeMap::new(),
     };
-    let ops = ops(&changes);
+    let ops = to_alter_ops(&changes);
     if request.asks && !data_loss::confirm(session, admin, &resources, &ops).await? {
         return Ok(Exit::FAILURE);
     }
     let alterations = resources.iter().map(|resource| (resource.clone(), ops.clone())).collect_map();
     let mut results = session.with_progress("Changing configs", admin.incremental_alter_configs(&alterations, request.dry_run)).await;
     if resource_type == ConfigResourceType::Group && !session.compat() && results.values().any(Result::is_ok) {
-        warn_of_unusable_queue(session, admin, &changes).await;
+        warn_if_dlq_unusable(session, admin, &changes).await;
     }
-    let mut outcome = Outcome::of(resources.len());
+    let mut outcome = Outcome::new(resources.len());
     for resource in &resources {
         let name = &resource.name;
         if let Some(Err(error)) = results.remove(resource) {
@@ -86,17 +86,17 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
         }
         let shown = session.shown(name);
         let text = match before.remove(resource) {
-            Some(before) => format!("{}{}", dry_run_heading(type_, &shown), differences(type_, &changes, &before.unwrap_or_default())),
-            None => completed(type_, &shown),
+            Some(before) => format!("{}{}", dry_run_heading(type_, &shown), format_diff(type_, &changes, &before.unwrap_or_default())),
+            None => success_message(type_, &shown),
         };
         let entity = type_.document(name);
-        let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": document(type_, &changes)});
+        let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": changes_json(type_, &changes)});
         outcome.done(session, Some(&text), document)?;
     }
     outcome.finish(session)
 }
 
-fn ops(changes: &Changes) -> Vec<AlterConfigOp> {
+fn to_alter_ops(changes: &Changes) -> Vec<AlterConfigOp> {
     let with_values = |configs: &BTreeMap<String, String>, type_| -> Vec<AlterConfigOp> {
         configs.iter().map(|(name, value)| AlterConfigOp { name: name.clone(), type_, value: Some(value.clone()) }).collect()
     };
@@ -110,7 +110,7 @@ fn ops(changes: &Changes) -> Vec<AlterConfigOp> {
 
 /// Rejects a likely typo of a known config name, unless the cluster knows the name.
 async fn check_names(session: &mut Session, admin: &Admin, type_: EntityType, name: &str, changes: &Changes) -> anyhow::Result<()> {
-    let mut slips = changes.names().filter_map(|name| known::suggestion(type_, name).map(|near| (name, near))).peekable();
+    let mut slips = changes.names().filter_map(|name| known::suggest_name(type_, name).map(|near| (name, near))).peekable();
     let (Some(resource_type), Some(_)) = (type_.resource_type(), slips.peek()) else { return Ok(()) };
     let resource = ConfigResource::new(resource_type, name);
     // If the cluster cannot describe the resource, the change itself will report the error.
@@ -136,7 +136,7 @@ async fn check_names(session: &mut Session, admin: &Admin, type_: EntityType, na
 async fn check_loggers(session: &Session, resource: &ConfigResource, changes: &mut Changes, admin: &Admin) -> anyhow::Result<()> {
     let described = admin.describe_configs(std::slice::from_ref(resource), None, false, false).await.remove(resource);
     let entries = described.unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
-    let entries = entries.map_err(|error| if session.compat() { java_exception::thrown(error) } else { error.into() })?;
+    let entries = entries.map_err(|error| if session.compat() { java_exception::wrap_rethrown(error) } else { error.into() })?;
     let loggers: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
     let unknown: Vec<&str> =
         changes.deleted.iter().chain(changes.set.keys()).map(String::as_str).filter(|name| !loggers.contains(name)).collect();
@@ -156,14 +156,14 @@ async fn check_loggers(session: &Session, resource: &ConfigResource, changes: &m
 
 fn with_advice(session: &Session, type_: EntityType, changes: &Changes, error: ClientError) -> anyhow::Error {
     if error.is_unsupported_version() {
-        return Failure::new(TOO_OLD).caused_by(&error).into();
+        return Failure::new(OLD_BROKER_MESSAGE).caused_by(&error).into();
     }
     if session.compat() {
-        return java_exception::thrown(error);
+        return java_exception::wrap_rethrown(error);
     }
     let advice = match error.code() {
         Some(ErrorCode::InvalidConfig) => {
-            changes.names().find_map(|name| known::suggestion(type_, name)).map(|near| format!("did you mean '{near}'?"))
+            changes.names().find_map(|name| known::suggest_name(type_, name)).map(|near| format!("did you mean '{near}'?"))
         }
         Some(ErrorCode::InvalidRequest) if changes.set.keys().any(|name| changes.deleted.contains(name)) => {
             Some("a config cannot be set and deleted at once".to_owned())
@@ -176,20 +176,20 @@ fn with_advice(session: &Session, type_: EntityType, changes: &Changes, error: C
     }
 }
 
-fn shown(type_: EntityType, name: &str, value: &str) -> String {
+fn display_value(type_: EntityType, name: &str, value: &str) -> String {
     if known::is_secret(type_, name) { "[hidden]".to_owned() } else { value.to_owned() }
 }
 
 /// Returns one line for each config with its value before and after the change.
-fn differences(type_: EntityType, changes: &Changes, before: &[ConfigEntry]) -> String {
+fn format_diff(type_: EntityType, changes: &Changes, before: &[ConfigEntry]) -> String {
     let mut lines = String::new();
     let mut line = |name: &str, after: &str| {
         let entry = before.iter().find(|entry| entry.name == name);
-        let was = entry.and_then(|entry| entry.value.as_deref()).map_or("not set".to_owned(), |value| shown(type_, name, value));
+        let was = entry.and_then(|entry| entry.value.as_deref()).map_or("not set".to_owned(), |value| display_value(type_, name, value));
         let _ = write!(lines, "\n  {name}: {was} -> {after}");
     };
     changes.deleted.iter().for_each(|name| line(name, "the default"));
-    changes.set.iter().for_each(|(name, value)| line(name, &shown(type_, name, value)));
+    changes.set.iter().for_each(|(name, value)| line(name, &display_value(type_, name, value)));
     changes.appended.iter().for_each(|(name, value)| line(name, &format!("the same with {value}")));
     changes.subtracted.iter().for_each(|(name, value)| line(name, &format!("the same without {value}")));
     lines
@@ -197,9 +197,9 @@ fn differences(type_: EntityType, changes: &Changes, before: &[ConfigEntry]) -> 
 
 /// Returns the changes as JSON. Each config has its new value, or null for the default, or the
 /// items that are added to or removed from a list.
-fn document(type_: EntityType, changes: &Changes) -> Value {
+fn changes_json(type_: EntityType, changes: &Changes) -> Value {
     let mut configs: Map<String, Value> = changes.deleted.iter().map(|name| (name.clone(), Value::Null)).collect();
-    configs.extend(changes.set.iter().map(|(name, value)| (name.clone(), shown(type_, name, value).into())));
+    configs.extend(changes.set.iter().map(|(name, value)| (name.clone(), display_value(type_, name, value).into())));
     configs.extend(changes.appended.iter().map(|(name, value)| (name.clone(), json!({"appended": value}))));
     configs.extend(changes.subtracted.iter().map(|(name, value)| (name.clone(), json!({"subtracted": value}))));
     configs.into()

@@ -24,7 +24,7 @@ pub(super) struct Changes {
 
 /// Parses the value of a flag. The last value of a config counts, as in Kafka, because scripts
 /// append their own values to a list of defaults.
-fn last_values(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap<String, String>> {
+fn parse_last_wins(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let mut configs = BTreeMap::new();
     for (name, value) in pairs::parse(text)? {
         if configs.insert(name.clone(), value.clone()).is_some_and(|earlier| earlier != value) && !session.quiet() {
@@ -55,14 +55,14 @@ impl Changes {
                 }));
             }
             for text in options.values("add-config") {
-                changes.set.extend(last_values(session, &with_bare_mechanisms(text))?);
+                changes.set.extend(parse_last_wins(session, &with_bare_mechanisms(text))?);
             }
             for (name, value) in &mut changes.set {
                 *value = units::resolve(name, value)?;
             }
             for (flag, into) in [("append-config", &mut changes.appended), ("subtract-config", &mut changes.subtracted)] {
                 for text in options.values(flag) {
-                    into.extend(last_values(session, text)?);
+                    into.extend(parse_last_wins(session, text)?);
                 }
             }
         }
@@ -72,7 +72,7 @@ impl Changes {
         if let Some(name) = names.into_iter().find(|name| !name.chars().all(|it| it.is_ascii_alphanumeric() || signs.contains(it))) {
             return Err(Failure::new(format!("Invalid character found for config key: {name}")).into());
         }
-        changes.deleted = options.values("delete-config").into_iter().flat_map(listed_names).collect();
+        changes.deleted = options.values("delete-config").into_iter().flat_map(split_names).collect();
         Ok(changes)
     }
 
@@ -82,7 +82,7 @@ impl Changes {
 }
 
 /// Splits `--delete-config` at commas. Repeated commas count as one, as in Kafka's parser.
-fn listed_names(text: &str) -> Vec<String> {
+fn split_names(text: &str) -> Vec<String> {
     let names: Vec<String> = text.split(',').filter(|name| !name.is_empty()).map(|name| name.trim().to_owned()).collect();
     if names.is_empty() { vec![text.trim().to_owned()] } else { names }
 }
@@ -107,8 +107,8 @@ mod tests {
 
     #[test]
     fn names_to_delete_are_split_as_in_kafka() {
-        assert_eq!(listed_names("a, b,,c,"), ["a", "b", "c"]);
-        assert_eq!(listed_names(""), [""]);
-        assert_eq!(listed_names(","), [","]);
+        assert_eq!(split_names("a, b,,c,"), ["a", "b", "c"]);
+        assert_eq!(split_names(""), [""]);
+        assert_eq!(split_names(","), [","]);
     }
 }

@@ -8,25 +8,25 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::changes::Changes;
 
-const NAME: &str = "errors.deadletterqueue.topic.name";
-const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const DLQ_TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
+const DLQ_PREFIX_CONFIG: &str = "errors.deadletterqueue.topic.name.prefix";
 const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 const GROUP_ENABLE: &str = "errors.deadletterqueue.group.enable";
 
-pub(super) async fn warn_of_unusable_queue(session: &mut Session, admin: &Admin, changes: &Changes) {
-    if let Some(queue) = changes.set.get(NAME).filter(|queue| !queue.is_empty())
-        && let Some(problem) = problem(admin, queue).await
+pub(super) async fn warn_if_dlq_unusable(session: &mut Session, admin: &Admin, changes: &Changes) {
+    if let Some(queue) = changes.set.get(DLQ_TOPIC_CONFIG).filter(|queue| !queue.is_empty())
+        && let Some(problem) = unusable_reason(admin, queue).await
     {
         session.warn(format_args!("topic '{queue}' cannot take dead letters, because {problem}"));
     }
 }
 
 /// Returns why the queue is unusable, based only on the configs that the user may read.
-async fn problem(admin: &Admin, queue: &str) -> Option<String> {
+async fn unusable_reason(admin: &Admin, queue: &str) -> Option<String> {
     let id = admin.describe_cluster(false).await.ok()?.brokers.first()?.id;
     let broker = describe(admin, ConfigResource::new(ConfigResourceType::Broker, id.to_string())).await?.unwrap_or_default();
-    if let Some(prefix) = value(&broker, PREFIX).filter(|prefix| !queue.starts_with(*prefix)) {
-        return Some(format!("its name must begin with '{prefix}' ({PREFIX})"));
+    if let Some(prefix) = value(&broker, DLQ_PREFIX_CONFIG).filter(|prefix| !queue.starts_with(*prefix)) {
+        return Some(format!("its name must begin with '{prefix}' ({DLQ_PREFIX_CONFIG})"));
     }
     match describe(admin, ConfigResource::topic(queue)).await? {
         Ok(topic) => (value(&topic, GROUP_ENABLE)? == "false").then(|| format!("it lacks {GROUP_ENABLE}=true")),

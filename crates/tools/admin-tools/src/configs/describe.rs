@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Elide, Format, TableCell, Tone, paint, print_json, printable, text};
 use ottla_cli::session::Session;
@@ -31,7 +31,7 @@ pub(super) fn heading(type_: EntityType, name: &str, all: bool) -> String {
 }
 
 /// Returns the config source of the entity's own values, or `None` for loggers, which all show.
-fn own_source(type_: EntityType, name: &str) -> Option<ConfigSource> {
+fn override_source(type_: EntityType, name: &str) -> Option<ConfigSource> {
     match type_ {
         EntityType::Topics => Some(ConfigSource::DynamicTopicConfig),
         EntityType::Brokers if name.is_empty() => Some(ConfigSource::DynamicDefaultBrokerConfig),
@@ -43,7 +43,7 @@ fn own_source(type_: EntityType, name: &str) -> Option<ConfigSource> {
 }
 
 /// Returns the names of all entities of a type, or `None` if the cluster cannot list them.
-async fn names(admin: &Admin, type_: EntityType) -> Result<Option<BTreeSet<String>>, ClientError> {
+async fn list_entity_names(admin: &Admin, type_: EntityType) -> Result<Option<BTreeSet<String>>, ClientError> {
     Ok(Some(match type_ {
         EntityType::Topics => admin.list_topics().await?.into_iter().map(|topic| topic.name).collect(),
         EntityType::Brokers | EntityType::BrokerLoggers => {
@@ -68,7 +68,7 @@ async fn names(admin: &Admin, type_: EntityType) -> Result<Option<BTreeSet<Strin
 }
 
 /// Reports a missing entity. Compatibility mode prints it on standard output and does not fail.
-fn missing(session: &mut Session, type_: EntityType, name: &str, known: &BTreeSet<String>) -> anyhow::Result<()> {
+fn report_missing(session: &mut Session, type_: EntityType, name: &str, known: &BTreeSet<String>) -> anyhow::Result<()> {
     if session.compat() {
         writeln!(session.out, "The {} '{name}' doesn't exist and doesn't have dynamic config.", type_.singular())?;
         return Ok(());
@@ -92,12 +92,12 @@ async fn selected_entities(session: &mut Session, request: &Request, admin: &Adm
     let type_ = request.type_();
     let wanted: Vec<&String> = request.targets.iter().flatten().collect();
     let is_of_brokers = matches!(type_, EntityType::Brokers | EntityType::BrokerLoggers);
-    let registered = if is_of_brokers && !session.compat() { Some(Registered::of(admin).await?) } else { None };
+    let registered = if is_of_brokers && !session.compat() { Some(RegisteredBrokers::fetch(admin).await?) } else { None };
     if wanted.is_empty() {
         if let Some(registered) = &registered {
             registered.warn_offline(session);
         }
-        let listing = session.with_progress("Listing", names(admin, type_)).await?;
+        let listing = session.with_progress("Listing", list_entity_names(admin, type_)).await?;
         let mut chosen: Vec<String> = match listing {
             Some(names) => names.into_iter().collect(),
             None => admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| group.group_id).collect(),
@@ -113,7 +113,7 @@ async fn selected_entities(session: &mut Session, request: &Request, admin: &Adm
         wanted.iter().try_for_each(|name| topic_name::validate(name).map_err(Failure::new))?;
     }
     let any_will_do = request.all && (session.compat() || type_ == EntityType::Groups);
-    let known = if any_will_do { None } else { session.with_progress("Listing", names(admin, type_)).await? };
+    let known = if any_will_do { None } else { session.with_progress("Listing", list_entity_names(admin, type_)).await? };
     let Some(known) = known else { return Ok((wanted.into_iter().cloned().collect(), Exit::SUCCESS)) };
     let (mut chosen, mut exit) = (Vec::new(), Exit::SUCCESS);
     for name in &wanted {
@@ -125,7 +125,7 @@ async fn selected_entities(session: &mut Session, request: &Request, admin: &Adm
         }
         let absence = match (&registered, type_.node_id(name)) {
             (Some(registered), Some(id)) if registered.is_down(id) => registered.check(id).map_err(Into::into),
-            _ => missing(session, type_, name, &known),
+            _ => report_missing(session, type_, name, &known),
         };
         if let Err(error) = absence {
             if wanted.len() == 1 {
@@ -156,13 +156,13 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
             topic_name::validate(name).map_err(Failure::new)?;
         }
         let outcome = described.remove(resource).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
-        let mut entries = outcome.map_err(|error| if session.compat() { java_exception::thrown(error) } else { error.into() })?;
-        let own = own_source(type_, name).filter(|_| !request.all);
+        let mut entries = outcome.map_err(|error| if session.compat() { java_exception::wrap_rethrown(error) } else { error.into() })?;
+        let own = override_source(type_, name).filter(|_| !request.all);
         entries.retain(|entry| own.is_none_or(|own| entry.source == own));
         entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
         match session.format() {
-            Format::Plain => entries.iter().try_for_each(|entry| writeln!(session.out, "{}", line(entry)))?,
-            Format::Json => documents.push(document(type_, name, &entries)),
+            Format::Plain => entries.iter().try_for_each(|entry| writeln!(session.out, "{}", format_entry(entry)))?,
+            Format::Json => documents.push(configs_json(type_, name, &entries)),
             Format::Table => {
                 let whose = if name.is_empty() { format!("Defaults of {}", type_.name()) } else { format!("{} {name}", type_.key()) };
                 let gap = if at > 0 { "\n" } else { "" };
@@ -188,7 +188,7 @@ fn java_text(value: Option<&str>) -> &str {
     value.unwrap_or("null")
 }
 
-fn line(entry: &ConfigEntry) -> String {
+fn format_entry(entry: &ConfigEntry) -> String {
     let synonyms = entry.synonyms.iter().map(|it| format!("{}:{}={}", it.source, it.name, java_text(it.value.as_deref())));
     let synonyms = synonyms.collect::<Vec<_>>().join(", ");
     format!("  {}={} sensitive={} synonyms={{{synonyms}}}", entry.name, java_text(entry.value.as_deref()), entry.is_sensitive)
@@ -216,7 +216,7 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
     }
 }
 
-fn document(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value {
+fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value {
     let configs: Map<String, Value> = entries
         .iter()
         .map(|entry| {
@@ -229,7 +229,7 @@ fn document(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value {
                 "sensitive": entry.is_sensitive,
                 "readOnly": entry.is_read_only,
                 "synonyms": synonyms,
-                "documentation": meaning(entry),
+                "documentation": config_description(entry),
             });
             (entry.name.clone(), details)
         })
@@ -238,7 +238,7 @@ fn document(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value {
 }
 
 /// Returns the description of a config, ours if there is one and otherwise the broker's.
-fn meaning(entry: &ConfigEntry) -> Option<&str> {
+fn config_description(entry: &ConfigEntry) -> Option<&str> {
     documentation::of(&entry.name).or(entry.documentation.as_deref()).filter(|text| !text.is_empty())
 }
 
@@ -261,12 +261,12 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
     };
     let cells = vec![
         entry.name.as_str().into(),
-        TableCell::toned(value, tone),
+        TableCell::with_tone(value, tone),
         source.into(),
         // An unset config's value is its default, so do not print it twice.
-        TableCell::toned(default_value(type_, entry).filter(|_| !entry.is_default()).unwrap_or_default(), Tone::Quiet),
+        TableCell::with_tone(default_value(type_, entry).filter(|_| !entry.is_default()).unwrap_or_default(), Tone::Quiet),
     ];
-    Row { cells, meaning: meaning(entry).unwrap_or_default().to_owned() }
+    Row { cells, meaning: config_description(entry).unwrap_or_default().to_owned() }
 }
 
 #[cfg(test)]
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn line_matches_kafka_and_hides_secrets() {
         let password = entry("ssl.key.password", None, ConfigSource::DynamicBrokerConfig, &[]);
-        assert_eq!(line(&password), "  ssl.key.password=null sensitive=true synonyms={}");
+        assert_eq!(format_entry(&password), "  ssl.key.password=null sensitive=true synonyms={}");
         assert_eq!(row(EntityType::Brokers, &password).cells[1].text, "[hidden]");
     }
 }

@@ -1,6 +1,6 @@
 //! A table with a wrapped description per row: in a last column, or below it on narrow terminals.
 
-use ottla_cli::output::{Column, GAP, Table, TableCell, Tone, printable, text, wrapped};
+use ottla_cli::output::{Column, COLUMN_GAP, Table, TableCell, Tone, printable, text, wrap_words};
 use unicode_width::UnicodeWidthStr;
 
 /// The smallest useful width of a column of descriptions.
@@ -30,7 +30,7 @@ impl DescriptionTable {
             let cells = self.rows.iter().map(|row| printable(&row.cells[at].text).width()).max().unwrap_or(0);
             cells.max(self.columns[at].heading(false).width())
         };
-        let others: usize = (0..self.columns.len()).map(|at| widest(at) + GAP).sum();
+        let others: usize = (0..self.columns.len()).map(|at| widest(at) + COLUMN_GAP).sum();
         let room = self.width.map_or(MAX_WIDTH, |width| width.saturating_sub(others).min(MAX_WIDTH));
         let explains = room >= MIN_WIDTH && self.rows.iter().any(|row| !row.meaning.is_empty());
         let mut columns = self.columns.clone();
@@ -47,8 +47,8 @@ impl DescriptionTable {
                 }
                 continue;
             }
-            for line in wrapped(&row.meaning, room) {
-                cells.push(TableCell::toned(line, Tone::Quiet));
+            for line in wrap_words(&row.meaning, room) {
+                cells.push(TableCell::with_tone(line, Tone::Quiet));
                 table.row(std::mem::replace(&mut cells, vec![TableCell::default(); self.columns.len()]));
             }
         }

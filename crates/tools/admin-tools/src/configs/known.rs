@@ -17,7 +17,7 @@ pub(super) const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [
 pub(super) const IP_QUOTAS: [(&str, &str); 1] = [("connection_creation_rate", "New connections a second that each broker accepts.")];
 
 /// Returns the names of everything that can be set on a user, a client id or an IP address.
-fn quotas(type_: EntityType) -> Vec<&'static str> {
+fn quota_names(type_: EntityType) -> Vec<&'static str> {
     let mut names: Vec<&str> =
         if type_ == EntityType::Ips { &IP_QUOTAS[..] } else { &USER_AND_CLIENT_QUOTAS }.iter().map(|it| it.0).collect();
     if type_ == EntityType::Users {
@@ -45,7 +45,7 @@ pub(super) fn names(type_: EntityType) -> Vec<&'static str> {
     let of = |def: &'static ConfigDef| def.iter().filter(|definition| !definition.internal).map(|definition| definition.name).collect();
     let mut names: Vec<&str> = match type_ {
         EntityType::Brokers => of(config::dynamic_broker()),
-        EntityType::Users | EntityType::Clients | EntityType::Ips => quotas(type_),
+        EntityType::Users | EntityType::Clients | EntityType::Ips => quota_names(type_),
         _ => definitions(type_).map(of).unwrap_or_default(),
     };
     names.sort_unstable();
@@ -72,7 +72,7 @@ pub(super) fn is_secret(type_: EntityType, name: &str) -> bool {
 }
 
 /// Returns the known name that is most similar to an unknown one.
-pub(super) fn suggestion(type_: EntityType, name: &str) -> Option<&'static str> {
+pub(super) fn suggest_name(type_: EntityType, name: &str) -> Option<&'static str> {
     let known = definitions(type_)?;
     if definition(type_, name).is_some() { None } else { config::suggestion(name, known) }
 }
@@ -83,14 +83,14 @@ mod tests {
 
     #[test]
     fn only_typos_get_a_suggestion() {
-        assert_eq!(suggestion(EntityType::Topics, "retention.sm"), Some("retention.ms"));
-        assert_eq!(suggestion(EntityType::Topics, "log.retention.ms"), Some("retention.ms"));
-        assert_eq!(suggestion(EntityType::Topics, "internal.segment.bytes"), None);
-        assert_eq!(suggestion(EntityType::Topics, "confluent.tier.enable"), None);
-        assert_eq!(suggestion(EntityType::Brokers, "leader.replication.throttled.rate"), None);
-        assert_eq!(suggestion(EntityType::Brokers, "listener.name.ext.ssl.keystore.location"), None);
-        assert_eq!(suggestion(EntityType::Groups, "share.auto.offset.rset"), Some("share.auto.offset.reset"));
-        assert_eq!(suggestion(EntityType::Users, "producer_byte_rat"), None);
+        assert_eq!(suggest_name(EntityType::Topics, "retention.sm"), Some("retention.ms"));
+        assert_eq!(suggest_name(EntityType::Topics, "log.retention.ms"), Some("retention.ms"));
+        assert_eq!(suggest_name(EntityType::Topics, "internal.segment.bytes"), None);
+        assert_eq!(suggest_name(EntityType::Topics, "confluent.tier.enable"), None);
+        assert_eq!(suggest_name(EntityType::Brokers, "leader.replication.throttled.rate"), None);
+        assert_eq!(suggest_name(EntityType::Brokers, "listener.name.ext.ssl.keystore.location"), None);
+        assert_eq!(suggest_name(EntityType::Groups, "share.auto.offset.rset"), Some("share.auto.offset.reset"));
+        assert_eq!(suggest_name(EntityType::Users, "producer_byte_rat"), None);
     }
 
     #[test]

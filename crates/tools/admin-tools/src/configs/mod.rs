@@ -36,11 +36,11 @@ pub const TOOL: Tool = Tool { name: "kafka-configs", parser: Parser::Jopt, comma
 /// The flags that select an entity or a type's defaults, each with its `--entity-type` value.
 pub const TYPE_FLAGS: [(&str, &str); 12] = entity::type_flags();
 
-pub fn names_of(type_: &str) -> Vec<&'static str> {
+pub fn config_names(type_: &str) -> Vec<&'static str> {
     entity::EntityType::parse(type_, false).map(known::names).unwrap_or_default()
 }
 
-pub fn definition_of(type_: &str, name: &str) -> Option<&'static ottla_log::metadata::config::Definition> {
+pub fn config_definition(type_: &str, name: &str) -> Option<&'static ottla_log::metadata::config::Definition> {
     known::definition(entity::EntityType::parse(type_, false)?, name)
 }
 
@@ -56,7 +56,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if error.is::<Usage>() || error.is::<Failure>() || is_broken_pipe(&error) {
             return error;
         }
-        let words: Vec<String> = options.typed().iter().map(|word| secret_text::hide(word)).collect();
+        let words: Vec<String> = options.typed().iter().map(|word| secret_text::redact(word)).collect();
         let _ = writeln!(session.err, "Error while executing config command with args '{}'", words.join(" "));
         match error.downcast_ref::<KafkaFailure>() {
             Some(failure) => Failure::new(&failure.kafka).into(),

@@ -5,7 +5,7 @@
 use std::net::{IpAddr, ToSocketAddrs};
 
 use clap::Command;
-use ottla_cli::args::{self, Options, connection_args, file, flag, listed, value};
+use ottla_cli::args::{self, Options, connection_args, file, flag, join_names, value};
 use ottla_cli::connect;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
@@ -37,7 +37,7 @@ pub(crate) fn command() -> Command {
             value("client-metrics", "NAME", "Client metrics subscription name"),
             value("entity-type", "TYPE", "Entity type, such as topics or brokers").long_help(format!(
                 "Entity type: {}. Users and clients can be combined. Without a name, --describe shows all entities of the type",
-                listed(TYPES.map(EntityType::name), "or")
+                join_names(TYPES.map(EntityType::name), "or")
             )),
             value("entity-name", "NAME", "Entity name for the preceding --entity-type"),
             flag("entity-default", "Select the defaults for the preceding --entity-type").action(clap::ArgAction::Count),
@@ -95,7 +95,7 @@ fn arg_error(session: &Session, kafkas: impl Into<String>, ours: impl Into<Strin
 }
 
 /// Like [`arg_error`], with the same message in and outside compatibility mode.
-fn invalid(session: &Session, text: impl Into<String>) -> anyhow::Error {
+fn invalid_argument(session: &Session, text: impl Into<String>) -> anyhow::Error {
     let text = text.into();
     arg_error(session, text.clone(), text)
 }
@@ -109,7 +109,7 @@ impl Request {
             _ => return Err(Usage::new("Command must include exactly one action: --describe, --alter").into()),
         };
         options.conflict("describe", &["add-config", "delete-config", "append-config", "subtract-config"])?;
-        let typed = types(session, options)?;
+        let typed = parse_entity_types(session, options)?;
         check_connection(session, options)?;
         let known = |text: &String| {
             EntityType::parse(text, !session.compat()).ok_or_else(|| {
@@ -117,7 +117,7 @@ impl Request {
                     "Invalid entity type {text}, the entity type must be one of {} with a --bootstrap-server or --bootstrap-controller argument",
                     TYPES.map(EntityType::name).join(", ")
                 );
-                arg_error(session, kafkas, format!("--entity-type takes {}, not '{text}'", listed(TYPES.map(EntityType::name), "or")))
+                arg_error(session, kafkas, format!("--entity-type takes {}, not '{text}'", join_names(TYPES.map(EntityType::name), "or")))
             })
         };
         let types: Vec<EntityType> = typed.iter().map(known).collect::<Result<_, _>>()?;
@@ -130,16 +130,16 @@ impl Request {
                 ));
             }
             [_] | [EntityType::Users, EntityType::Clients] | [EntityType::Clients, EntityType::Users] => {}
-            _ => return Err(invalid(session, "Only 'users' and 'clients' entity types may be specified together")),
+            _ => return Err(invalid_argument(session, "Only 'users' and 'clients' entity types may be specified together")),
         }
         let has_generic = ["entity-name", "entity-type", "entity-default"].iter().any(|name| options.has(name));
         let has_specific = NAME_FLAGS.iter().chain(&DEFAULTS_FLAGS).any(|(name, _)| options.has(name));
         if has_generic && has_specific {
-            return Err(invalid(session, "--entity-{type,name,default} should not be used in conjunction with specific entity flags"));
+            return Err(invalid_argument(session, "--entity-{type,name,default} should not be used in conjunction with specific entity flags"));
         }
-        let names = names(session, options)?;
+        let names = parse_entity_names(session, options)?;
         if session.compat() && options.has("bootstrap-server") && options.has("bootstrap-controller") {
-            return Err(invalid(session, "Only one of --bootstrap-server or --bootstrap-controller can be specified"));
+            return Err(invalid_argument(session, "Only one of --bootstrap-server or --bootstrap-controller can be specified"));
         }
         check_names(session, options, &types, &names)?;
         match action {
@@ -150,7 +150,7 @@ impl Request {
             // Kafka's tool uses only the first name.
             [type_] if session.compat() && type_.resource_type().is_some() => vec![names.into_iter().take(1).collect()],
             [_] if names.len() > 1 && !session.compat() => names.into_iter().map(|name| vec![name]).collect(),
-            _ if names.len() > types.len() => return Err(invalid(session, "More entity names specified than entity types")),
+            _ if names.len() > types.len() => return Err(invalid_argument(session, "More entity names specified than entity types")),
             _ => vec![names],
         };
         Ok(Request {
@@ -170,7 +170,7 @@ impl Request {
 }
 
 /// Returns the types as they were typed, and those that flags such as `--topic` imply.
-fn types(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
+fn parse_entity_types(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
     let specific = NAME_FLAGS.iter().chain(&DEFAULTS_FLAGS).filter(|(name, _)| options.has(name)).map(|(_, type_)| type_.name().to_owned());
     let mut types: Vec<String> = options.values("entity-type").into_iter().map(str::to_owned).chain(specific).collect();
     if !session.compat() && types.iter().all(|type_| *type_ == types[0]) {
@@ -181,7 +181,7 @@ fn types(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
     if repeated.is_empty() {
         return Ok(types);
     }
-    Err(invalid(session, format!("Duplicate entity type(s) specified: {}", repeated.join(","))))
+    Err(invalid_argument(session, format!("Duplicate entity type(s) specified: {}", repeated.join(","))))
 }
 
 fn check_connection(session: &Session, options: &Options) -> anyhow::Result<()> {
@@ -197,12 +197,12 @@ fn check_connection(session: &Session, options: &Options) -> anyhow::Result<()> 
 
 /// Returns the names of the entities in the order of their types. The name is empty for a type's
 /// defaults.
-fn names(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
+fn parse_entity_names(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
     let mut names: Vec<String> =
         options.occurrences(&["entity-name", "entity-default"]).into_iter().map(|(_, value)| value.to_owned()).collect();
     for (flag, _) in NAME_FLAGS {
         if session.compat() {
-            names.extend(options.value(flag).map_err(without_usage)?.map(str::to_owned));
+            names.extend(options.value(flag).map_err(strip_usage_text)?.map(str::to_owned));
         } else {
             names.extend(options.values(flag).into_iter().map(str::to_owned));
         }
@@ -212,7 +212,7 @@ fn names(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
 }
 
 /// Converts a usage error for an invalid value, which Kafka's tool reports without its usage text.
-fn without_usage(mistake: Usage) -> anyhow::Error {
+fn strip_usage_text(mistake: Usage) -> anyhow::Error {
     Failure::new(mistake.0).into()
 }
 
@@ -225,7 +225,7 @@ fn check_names(session: &Session, options: &Options, types: &[EntityType], names
         let mut given = Vec::new();
         for flag in flags.iter().filter(|flag| options.has(flag)) {
             if session.compat() {
-                given.extend(options.value(flag).map_err(without_usage)?);
+                given.extend(options.value(flag).map_err(strip_usage_text)?);
             } else {
                 given.extend(options.values(flag).into_iter().filter(|name| !name.is_empty()));
             }
@@ -272,10 +272,10 @@ fn type_names(types: &[EntityType]) -> String {
 
 fn check_describe(session: &mut Session, options: &Options, types: &[EntityType], names: &[String]) -> anyhow::Result<()> {
     if options.has("entity-default") && !types.iter().any(|type_| type_.has_defaults()) {
-        return Err(invalid(session, format!("--entity-default must not be specified with --describe of {}", type_names(types))));
+        return Err(invalid_argument(session, format!("--entity-default must not be specified with --describe of {}", type_names(types))));
     }
     if types.contains(&EntityType::BrokerLoggers) && names.iter().all(String::is_empty) {
-        return Err(invalid(session, format!("An entity name must be specified with --describe of {}", type_names(types))));
+        return Err(invalid_argument(session, format!("An entity name must be specified with --describe of {}", type_names(types))));
     }
     for flag in ["add-config-file", "password-file", "dry-run"] {
         if options.has(flag) && !session.compat() {
@@ -289,24 +289,24 @@ fn check_alter(session: &mut Session, options: &Options, types: &[EntityType], n
     let has_name = names.iter().any(|name| !name.is_empty());
     if types.iter().any(|type_| type_.has_defaults()) {
         if names.is_empty() {
-            return Err(invalid(
+            return Err(invalid_argument(
                 session,
                 "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips",
             ));
         }
     } else if !has_name {
-        return Err(invalid(session, format!("An entity name must be specified with --alter of {}", type_names(types))));
+        return Err(invalid_argument(session, format!("An entity name must be specified with --alter of {}", type_names(types))));
     }
     let changes = ["add-config", "add-config-file", "delete-config", "append-config", "subtract-config"];
     if session.compat() && options.has("add-config") && options.has("add-config-file") {
-        return Err(invalid(session, "Only one of --add-config or --add-config-file must be specified"));
+        return Err(invalid_argument(session, "Only one of --add-config or --add-config-file must be specified"));
     }
     if !changes.iter().any(|flag| options.has(flag)) {
-        return Err(invalid(session, "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"));
+        return Err(invalid_argument(session, "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"));
     }
     if session.compat() {
         let is_complete = types.len() == names.len();
-        return if is_complete { Ok(()) } else { Err(invalid(session, "An entity name must be specified for every entity type")) };
+        return if is_complete { Ok(()) } else { Err(invalid_argument(session, "An entity name must be specified for every entity type")) };
     }
     // An empty name may be an unset shell variable, so it must not change the defaults.
     let mut flags = NAME_FLAGS.iter().map(|(flag, _)| *flag).chain(["entity-name"]);

@@ -100,11 +100,11 @@ mod tests {
         parse(text).expect(text)
     }
 
-    fn as_kafka(text: &str) -> Vec<(String, String)> {
+    fn kafka_pairs(text: &str) -> Vec<(String, String)> {
         parse_as_kafka(text).expect(text).into_iter().collect()
     }
 
-    fn owned(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
+    fn to_owned_pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
         pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
     }
 
@@ -118,17 +118,17 @@ mod tests {
             ("a=1,", &[("a", "1")]),
             (",", &[]),
         ] {
-            assert_eq!((pairs(text), as_kafka(text)), (owned(expected), owned(expected)), "{text}");
+            assert_eq!((pairs(text), kafka_pairs(text)), (to_owned_pairs(expected), to_owned_pairs(expected)), "{text}");
         }
     }
 
     #[test]
     fn values_keep_inner_brackets_and_equals_signs() {
-        assert_eq!(pairs("listeners=[A://[::1]:1,B://[::1]:2],x=1"), owned(&[("listeners", "A://[::1]:1,B://[::1]:2"), ("x", "1")]));
-        assert_eq!(pairs("listeners=A://[::1]:1"), owned(&[("listeners", "A://[::1]:1")]));
-        assert_eq!(as_kafka("listeners=A://[::1]:1"), owned(&[("listeners", "A://::1:1")]));
-        assert_eq!(pairs("match=client_id=a"), owned(&[("match", "client_id=a")]));
-        assert_eq!(pairs("SCRAM-SHA-256=[password=a]b]"), owned(&[("SCRAM-SHA-256", "password=a]b")]));
+        assert_eq!(pairs("listeners=[A://[::1]:1,B://[::1]:2],x=1"), to_owned_pairs(&[("listeners", "A://[::1]:1,B://[::1]:2"), ("x", "1")]));
+        assert_eq!(pairs("listeners=A://[::1]:1"), to_owned_pairs(&[("listeners", "A://[::1]:1")]));
+        assert_eq!(kafka_pairs("listeners=A://[::1]:1"), to_owned_pairs(&[("listeners", "A://::1:1")]));
+        assert_eq!(pairs("match=client_id=a"), to_owned_pairs(&[("match", "client_id=a")]));
+        assert_eq!(pairs("SCRAM-SHA-256=[password=a]b]"), to_owned_pairs(&[("SCRAM-SHA-256", "password=a]b")]));
     }
 
     #[test]

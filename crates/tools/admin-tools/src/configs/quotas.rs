@@ -22,7 +22,7 @@ use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
-use super::alter::{dry_run_heading, completed};
+use super::alter::{dry_run_heading, success_message};
 use super::changes::Changes;
 use super::entity::EntityType;
 use super::known::{IP_QUOTAS, USER_AND_CLIENT_QUOTAS, is_user_or_client_quota};
@@ -39,7 +39,7 @@ fn entity(types: &[EntityType], names: &[String]) -> ClientQuotaEntity {
 }
 
 /// Returns the quotas of a target. A type without a name means all entities of that type.
-async fn quotas(
+async fn fetch_quotas(
     admin: &Admin,
     types: &[EntityType],
     names: &[String],
@@ -56,14 +56,14 @@ async fn quotas(
 }
 
 /// Converts a client error, using Kafka's wording in compatibility mode.
-fn failed(session: &Session, error: ClientError) -> anyhow::Error {
-    if session.compat() { java_exception::thrown(error) } else { error.into() }
+fn to_user_error(session: &Session, error: ClientError) -> anyhow::Error {
+    if session.compat() { java_exception::wrap_rethrown(error) } else { error.into() }
 }
 
 // ---- Describe
 
 /// Describes an entity as Kafka's tool does: `user-principal 'alice', the default client-id`.
-fn described(entity: &ClientQuotaEntity) -> String {
+fn format_entity(entity: &ClientQuotaEntity) -> String {
     let words = [("user", "user-principal"), ("client-id", "client-id"), ("ip", "ip")];
     let parts = words.iter().filter_map(|(key, word)| {
         Some(match entity.get(*key)? {
@@ -75,7 +75,7 @@ fn described(entity: &ClientQuotaEntity) -> String {
 }
 
 /// Returns the quotas in the order in which Kafka's tool prints them, which is that of a Java map.
-fn in_kafkas_order(quotas: &BTreeMap<String, f64>) -> Vec<(&str, f64)> {
+fn sort_like_kafka(quotas: &BTreeMap<String, f64>) -> Vec<(&str, f64)> {
     let quotas: Vec<(&str, f64)> = quotas.iter().map(|(name, value)| (name.as_str(), *value)).collect();
     let order = java_hash::map_order(quotas.iter().map(|(name, _)| *name), quotas.len());
     order.into_iter().map(|at| quotas[at]).collect()
@@ -96,11 +96,11 @@ fn mechanism_name(info: &ScramCredentialInfo) -> &'static str {
 pub(super) async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<Exit> {
     let mut all: BTreeMap<ClientQuotaEntity, EntityQuotas> = BTreeMap::new();
     for names in &request.targets {
-        let found = session.with_progress("Describing quotas", quotas(admin, &request.types, names)).await;
-        for (entity, quotas) in found.map_err(|error| failed(session, error))? {
+        let found = session.with_progress("Describing quotas", fetch_quotas(admin, &request.types, names)).await;
+        for (entity, quotas) in found.map_err(|error| to_user_error(session, error))? {
             if session.format() == Format::Plain {
-                let values = in_kafkas_order(&quotas).into_iter().map(|(name, value)| format!("{name}={}", java_number::double(value)));
-                writeln!(session.out, "Quota configs for {} are {}", described(&entity), values.collect::<Vec<_>>().join(", "))?;
+                let values = sort_like_kafka(&quotas).into_iter().map(|(name, value)| format!("{name}={}", java_number::double(value)));
+                writeln!(session.out, "Quota configs for {} are {}", format_entity(&entity), values.collect::<Vec<_>>().join(", "))?;
             }
             all.entry(entity).or_default().quotas = quotas;
         }
@@ -109,7 +109,7 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
             continue;
         }
         let users = session.with_progress("Describing credentials", admin.describe_user_scram_credentials(names)).await;
-        for (user, infos) in users.map_err(|error| failed(session, error))? {
+        for (user, infos) in users.map_err(|error| to_user_error(session, error))? {
             let infos = match infos {
                 Ok(infos) => infos,
                 Err(error) if error.is(ErrorCode::ResourceNotFound) => continue,
@@ -133,7 +133,7 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
     }
     match session.format() {
         Format::Plain => {}
-        Format::Json => print_json(session, &all.iter().map(document).collect::<Vec<_>>())?,
+        Format::Json => print_json(session, &all.iter().map(quotas_json).collect::<Vec<_>>())?,
         Format::Table if all.is_empty() => writeln!(session.out, "Nothing is set.")?,
         Format::Table => {
             let mut meanings = DescriptionTable::new([text("ENTITY").whole(), text("CONFIG").whole(), text("VALUE").whole()], session.width());
@@ -144,7 +144,7 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
     Ok(Exit::SUCCESS)
 }
 
-fn document((entity, described): (&ClientQuotaEntity, &EntityQuotas)) -> Value {
+fn quotas_json((entity, described): (&ClientQuotaEntity, &EntityQuotas)) -> Value {
     let mut document = json!({"entity": entity});
     if !described.quotas.is_empty() {
         document["quotas"] = json!(described.quotas);
@@ -206,7 +206,7 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
                 "Only connection quota configs can be added for 'ips' using --bootstrap-server. Unexpected config names: {}",
                 unknown.join(",")
             ))),
-            Some(first) => Err(unexpected(first, "addresses have", &IP_QUOTAS.map(|(name, _)| name))),
+            Some(first) => Err(unknown_config_error(first, "addresses have", &IP_QUOTAS.map(|(name, _)| name))),
         };
     }
     let takes_credentials = types == [EntityType::Users];
@@ -218,7 +218,7 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
             known.extend(["SCRAM-SHA-256", "SCRAM-SHA-512"]);
         }
         let whose = if takes_credentials { "users have" } else { "client ids have" };
-        return set().chain(deleted()).find(is_unknown).map_or(Ok(()), |name| Err(unexpected(name, whose, &known)));
+        return set().chain(deleted()).find(is_unknown).map_or(Ok(()), |name| Err(unknown_config_error(name, whose, &known)));
     }
     let (kinds, type_) = if takes_credentials { ("quota and SCRAM credential", "users") } else { ("quota", "clients") };
     let message = |verb: &str, names: String| {
@@ -232,11 +232,11 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
     if unknown.is_empty() { Ok(()) } else { Err(message("deleted", format!("ArrayBuffer({})", unknown.join(", ")))) }
 }
 
-fn unexpected(name: &str, whose: &str, known: &[&str]) -> Failure {
+fn unknown_config_error(name: &str, whose: &str, known: &[&str]) -> Failure {
     let failure = Failure::new(format!("unknown config {name}"));
     match suggest::closest(name, known.iter().copied()) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")),
-        None => failure.advise(format!("{whose} {}", ottla_cli::args::listed(known.iter().copied(), "and"))),
+        None => failure.advise(format!("{whose} {}", ottla_cli::args::join_names(known.iter().copied(), "and"))),
     }
 }
 
@@ -248,7 +248,7 @@ pub(super) async fn alter(
     changes: &Changes,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
-    let mut outcome = Outcome::of(request.targets.len());
+    let mut outcome = Outcome::new(request.targets.len());
     for names in &request.targets {
         let result = if changes.names().any(|name| is_scram(name)) {
             alter_credentials(session, options, request, names, changes, admin).await
@@ -260,7 +260,7 @@ pub(super) async fn alter(
             Ok(None) => return Ok(Exit::INTERRUPTED),
             Ok(Some((details, configs))) => {
                 let name = session.shown(name);
-                let text = if request.dry_run { dry_run_heading(type_, &name) + &details } else { completed(type_, &name) };
+                let text = if request.dry_run { dry_run_heading(type_, &name) + &details } else { success_message(type_, &name) };
                 let entity = entity(&request.types, names);
                 let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": configs});
                 outcome.done(session, Some(&text), document)?;
@@ -306,7 +306,7 @@ async fn alter_quotas(
     admin: &Admin,
 ) -> anyhow::Result<Option<ChangeReport>> {
     let entity = entity(&request.types, names);
-    let found = quotas(admin, &request.types, names).await.map_err(|error| failed(session, error))?;
+    let found = fetch_quotas(admin, &request.types, names).await.map_err(|error| to_user_error(session, error))?;
     let before = found.into_values().next().unwrap_or_default();
     let invalid: Vec<&str> = changes.deleted.iter().map(String::as_str).filter(|name| !before.contains_key(*name)).collect();
     if !invalid.is_empty() {
@@ -325,7 +325,7 @@ async fn alter_quotas(
             let failure = Failure::new(format!("{name} cannot be set and deleted at once"));
             // With Kafka's tool, the cluster rejects the request because of the duplicate name.
             let refusal =
-                || java_exception::thrown(ApiError::new(ErrorCode::InvalidRequest, Some(format!("Duplicate quota key {name}"))).into());
+                || java_exception::wrap_rethrown(ApiError::new(ErrorCode::InvalidRequest, Some(format!("Duplicate quota key {name}"))).into());
             return Err(if session.compat() { refusal() } else { failure.into() });
         }
         ops.insert(name.clone(), None);
@@ -339,7 +339,7 @@ async fn alter_quotas(
     let alteration = ClientQuotaAlteration { entity, ops };
     let altering = admin.alter_client_quotas(std::slice::from_ref(&alteration), request.dry_run);
     for result in session.with_progress("Changing quotas", altering).await.into_values() {
-        result.map_err(|error| failed(session, error))?;
+        result.map_err(|error| to_user_error(session, error))?;
     }
     Ok(Some((details, configs)))
 }
@@ -354,7 +354,7 @@ async fn alter_credentials(
     admin: &Admin,
 ) -> anyhow::Result<Option<ChangeReport>> {
     let user = &names[0];
-    let Some(alterations) = scram::alterations(session, options, user, changes)? else { return Ok(None) };
+    let Some(alterations) = scram::build_alterations(session, options, user, changes)? else { return Ok(None) };
     let mut details = String::new();
     let mut configs = Map::new();
     for alteration in &alterations {
@@ -377,7 +377,7 @@ async fn alter_credentials(
         let alterations = BTreeMap::from([(user.clone(), alterations.to_vec())]);
         let altering = admin.alter_user_scram_credentials(&alterations);
         for result in session.with_progress("Changing credentials", altering).await.into_values() {
-            result.map_err(|error| failed(session, error))?;
+            result.map_err(|error| to_user_error(session, error))?;
         }
     }
     Ok(Some((details, configs.into())))
@@ -409,7 +409,7 @@ mod tests {
     fn quotas_come_in_the_order_of_kafkas_map() {
         let order = |names: &[&str]| -> Vec<String> {
             let quotas = names.iter().map(|name| (name.to_string(), 1.0)).collect();
-            in_kafkas_order(&quotas).into_iter().map(|(name, _)| name.to_owned()).collect()
+            sort_like_kafka(&quotas).into_iter().map(|(name, _)| name.to_owned()).collect()
         };
         assert_eq!(order(&["producer_byte_rate", "consumer_byte_rate"]), ["consumer_byte_rate", "producer_byte_rate"]);
     }
@@ -418,7 +418,7 @@ mod tests {
     fn an_entity_is_named_as_kafka_names_it() {
         let names = ["alice".to_owned(), String::new()];
         let entity = entity(&[EntityType::Users, EntityType::Clients], &names);
-        assert_eq!(described(&entity), "user-principal 'alice', the default client-id");
+        assert_eq!(format_entity(&entity), "user-principal 'alice', the default client-id");
         assert_eq!(entity_label(&entity), "user alice, any other client-id");
     }
 }

@@ -82,7 +82,7 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
 
 /// Returns the changes of a user's credentials. Asks for a password if the command line has none,
 /// and returns `None` if the user did not want to type one.
-pub(super) fn alterations(
+pub(super) fn build_alterations(
     session: &mut Session,
     options: &Options,
     user: &str,
@@ -109,7 +109,7 @@ pub(super) fn alterations(
             (None, None) => {
                 let password = match file {
                     Some(path) => Some(secret::from_file(path)?),
-                    None => secret::ask(session, &format!("Password for {user}"))?,
+                    None => secret::prompt_new_password(session, &format!("Password for {user}"))?,
                 };
                 let Some(password) = password else { return Ok(None) };
                 common.insert(password).clone()
@@ -118,7 +118,7 @@ pub(super) fn alterations(
         if password.is_empty() {
             return Err(match session.compat() {
                 // In Kafka the client rejects an empty password, not the tool.
-                true => java_exception::thrown(ApiError::new(ErrorCode::UnacceptableCredential, Some(EMPTY_PASSWORD.to_owned())).into()),
+                true => java_exception::wrap_rethrown(ApiError::new(ErrorCode::UnacceptableCredential, Some(EMPTY_PASSWORD.to_owned())).into()),
                 false => Failure::new(EMPTY_PASSWORD).into(),
             });
         }
@@ -131,7 +131,7 @@ pub(super) fn alterations(
 mod tests {
     use super::*;
 
-    fn both(value: &str) -> [Result<(i32, Option<String>), String>; 2] {
+    fn parse_both_ways(value: &str) -> [Result<(i32, Option<String>), String>; 2] {
         [parse_as_kafka, parse].map(|parse| {
             let credential = parse(Mechanism::ScramSha256, value);
             credential.map(|it| (it.iterations, it.password.map(str::to_owned))).map_err(|failure| failure.to_string())
@@ -147,27 +147,27 @@ mod tests {
             ("iterations=5,password=a,password=b", 5, "a,password=b"),
         ] {
             let expected = Ok((iterations, Some(password.to_owned())));
-            assert_eq!(both(value), [expected.clone(), expected], "{value}");
+            assert_eq!(parse_both_ways(value), [expected.clone(), expected], "{value}");
         }
     }
 
     #[test]
     fn password_is_optional_and_never_printed() {
-        let [kafkas, ours] = both("iterations=8192");
+        let [kafkas, ours] = parse_both_ways("iterations=8192");
         assert_eq!(kafkas.unwrap_err(), "Invalid credential property SCRAM_SHA_256=iterations=8192");
         assert_eq!(ours, Ok((8192, None)));
-        let [kafkas, ours] = both("pasword=p");
+        let [kafkas, ours] = parse_both_ways("pasword=p");
         assert_eq!(kafkas.unwrap_err(), "Invalid credential property SCRAM_SHA_256=pasword=[hidden]");
         assert_eq!(
             ours.unwrap_err(),
             "SCRAM-SHA-256=pasword=[hidden] is not a credential; write SCRAM-SHA-256=[iterations=8192,password=...]"
         );
-        assert_eq!(both("iterations=,password=p")[0], Err("For input string: \"\"".to_owned()));
+        assert_eq!(parse_both_ways("iterations=,password=p")[0], Err("For input string: \"\"".to_owned()));
     }
 
     #[test]
     fn iterations_after_the_password_are_rejected() {
-        let [kafkas, ours] = both("password=p,iterations=8192");
+        let [kafkas, ours] = parse_both_ways("password=p,iterations=8192");
         assert_eq!(kafkas, Ok((4096, Some("p,iterations=8192".to_owned()))));
         assert!(
             ours.unwrap_err()

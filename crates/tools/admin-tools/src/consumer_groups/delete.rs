@@ -6,7 +6,7 @@ use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::group_tools::{Kind, delete_offsets, deletion, explain, group_ids};
+use crate::group_tools::{Kind, delete_offsets, deletion, explain_error, group_ids};
 
 pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
@@ -16,7 +16,7 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
             if let Err(error) = description
                 && error.is(ErrorCode::GroupIdNotFound)
             {
-                return Err(explain(admin, Kind::Consumer, &id, error).await);
+                return Err(explain_error(admin, Kind::Consumer, &id, error).await);
             }
         }
     }
@@ -25,5 +25,5 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
 
 pub(super) async fn offsets(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let group = options.value("group")?.unwrap_or_default().to_owned();
-    delete_offsets::of_topics(session, options, admin, Kind::Consumer, &group, &options.values("topic")).await
+    delete_offsets::delete_for_topics(session, options, admin, Kind::Consumer, &group, &options.values("topic")).await
 }

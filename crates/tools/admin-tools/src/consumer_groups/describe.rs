@@ -15,9 +15,9 @@ use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::rows::{self, GroupMembers, GroupOffsets, Member};
-use super::selection::Selection;
+use super::selection::GroupSelection;
 use crate::group_status::GroupStatus;
-use crate::group_tools::{Kind, explain, group_ids};
+use crate::group_tools::{Kind, explain_error, group_ids};
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
@@ -30,7 +30,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
         let groups: Vec<rows::GroupState> = groups.into_iter().map(state).collect();
         print_states(session, &groups, verbose)?;
     } else {
-        let groups = session.with_progress("Reading offsets", Selection::new(session, options, admin).sample_of(groups)).await?;
+        let groups = session.with_progress("Reading offsets", GroupSelection::new(session, options, admin).sample_groups(groups)).await?;
         print_offsets(session, &groups, verbose)?;
     }
     Ok(exit)
@@ -57,16 +57,16 @@ pub(super) async fn describe(
             Err(error) => error,
         };
         if session.compat() {
-            return Err(java_exception::awaited(error));
+            return Err(java_exception::wrap_future_error(error));
         }
         if error.is(ErrorCode::UnknownServerError)
-            && let Some(group) = without_assignments(admin, &id).await
+            && let Some(group) = describe_without_assignments(admin, &id).await
         {
             session.warn(format_args!("group '{id}': {error}; omitting the partition assignments"));
             groups.push(group);
             continue;
         }
-        let failure = explain(admin, Kind::Consumer, &id, error).await;
+        let failure = explain_error(admin, Kind::Consumer, &id, error).await;
         if single {
             return Err(failure);
         }
@@ -78,7 +78,7 @@ pub(super) async fn describe(
 /// Describes a group whose assignments cannot be read. This works because its state and offsets do
 /// not depend on them. Returns `None` if the group is not a consumer group, or if this request
 /// fails too.
-async fn without_assignments(admin: &Admin, id: &str) -> Option<ConsumerGroupDescription> {
+async fn describe_without_assignments(admin: &Admin, id: &str) -> Option<ConsumerGroupDescription> {
     let group = admin.describe_classic_groups(&[id.to_owned()]).await.remove(id)?.ok()?;
     if group.protocol != "consumer" {
         return None;
@@ -120,7 +120,7 @@ fn state(group: ConsumerGroupDescription) -> rows::GroupState {
 }
 
 /// Prints a comment on a group's state above its rows. Returns whether there are rows to print.
-fn comment_on_state(session: &mut Session, group: &str, state: &str, rows: usize) -> anyhow::Result<bool> {
+fn print_state_notice(session: &mut Session, group: &str, state: &str, rows: usize) -> anyhow::Result<bool> {
     let comment = match GroupState::parse(state) {
         GroupState::Dead => {
             if session.compat() {
@@ -155,7 +155,7 @@ pub(super) fn print_offsets(session: &mut Session, groups: &[GroupStatus], verbo
         }
         Format::Plain => {
             for group in groups {
-                if comment_on_state(session, &group.name, group.state.name(), group.partitions.len())? {
+                if print_state_notice(session, &group.name, group.state.name(), group.partitions.len())? {
                     session.out.write_all(rows::offsets_plain(&GroupOffsets::new(group, kafkas_order), verbose).as_bytes())?;
                 }
             }
@@ -164,7 +164,7 @@ pub(super) fn print_offsets(session: &mut Session, groups: &[GroupStatus], verbo
     // Kafka's columns count deleted records as lag, and cannot show that they were deleted.
     for group in groups {
         let is_shown = group.is_inspected && session.format() != Format::Plain;
-        if let Some(text) = group.deleted_text().filter(|_| !is_shown && !session.quiet()) {
+        if let Some(text) = group.deleted_records_text().filter(|_| !is_shown && !session.quiet()) {
             session.warn(format_args!("group '{}': {text}", group.name));
         }
     }
@@ -177,7 +177,7 @@ fn print_members(session: &mut Session, groups: &[GroupMembers], verbose: bool) 
         Format::Table => rows::members_table(groups).print(session)?,
         Format::Plain => {
             for group in groups {
-                comment_on_state(session, &group.group, &group.state, group.members.len())?;
+                print_state_notice(session, &group.group, &group.state, group.members.len())?;
                 session.out.write_all(rows::members_plain(group, verbose).as_bytes())?;
             }
         }
@@ -191,7 +191,7 @@ fn print_states(session: &mut Session, groups: &[rows::GroupState], verbose: boo
         Format::Table => rows::state_table(groups).print(session)?,
         Format::Plain => {
             for group in groups {
-                if comment_on_state(session, &group.group, &group.state, 1)? {
+                if print_state_notice(session, &group.group, &group.state, 1)? {
                     session.out.write_all(rows::state_plain(group, verbose).as_bytes())?;
                 }
             }

@@ -16,31 +16,31 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::describe::print_offsets;
 use super::rows;
-use super::selection::{STATUS_FLAGS, Selection};
+use super::selection::{STATUS_FLAGS, GroupSelection};
 use crate::group_status::{GroupStatus, duration_text};
 
 /// The exit code if the lag cannot be determined, as in `ottla health`.
-pub(super) const UNKNOWN: Exit = Exit(3);
+pub(super) const EXIT_UNKNOWN: Exit = Exit(3);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of groups whose failed checks are printed.
-const MAX_REASONS: usize = 10;
+const MAX_FAILURES_SHOWN: usize = 10;
 
 #[derive(Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct LagLimits {
     records: Option<u64>,
     age_ms: Option<i64>,
     wait: Duration,
 }
 
-impl Limits {
-    pub(super) fn read(options: &Options) -> Result<Option<Limits>, Usage> {
+impl LagLimits {
+    pub(super) fn read(options: &Options) -> Result<Option<LagLimits>, Usage> {
         let duration = |flag: &str| {
             options.value(flag)?.map(|text| time::duration_ms(text).map_err(|reason| Usage(format!("--{flag}: {reason}")))).transpose()
         };
         let (age_ms, wait_ms) = (duration("max-age")?, duration("wait")?);
         let records = options.parsed("max")?.or((wait_ms.is_some() && age_ms.is_none()).then_some(0));
         let wait = Duration::from_millis(wait_ms.unwrap_or(0).unsigned_abs());
-        Ok((records.is_some() || age_ms.is_some()).then_some(Limits { records, age_ms, wait }))
+        Ok((records.is_some() || age_ms.is_some()).then_some(LagLimits { records, age_ms, wait }))
     }
 
     /// Returns the exit code and the reason if the group is not known to be within the limits.
@@ -54,11 +54,11 @@ impl Limits {
         } else if let Some((age, max)) = group.lag_ms().zip(self.age_ms).filter(|(age, max)| age > max) {
             (Exit::FAILURE, format!("is {} behind, more than --max-age {}", duration_text(age), duration_text(max)))
         } else if group.unread().is_none() && group.lag().is_partial {
-            (UNKNOWN, "has an unknown lag".to_owned())
+            (EXIT_UNKNOWN, "has an unknown lag".to_owned())
         } else if group.lag().is_partial {
-            (UNKNOWN, "has partitions with an unknown lag".to_owned())
+            (EXIT_UNKNOWN, "has partitions with an unknown lag".to_owned())
         } else if self.age_ms.is_some() && !is_age_known {
-            (UNKNOWN, format!("has {} records of unknown age", if group.deleted() > 0 { "missed deleted" } else { "unread" }))
+            (EXIT_UNKNOWN, format!("has {} records of unknown age", if group.deleted() > 0 { "missed deleted" } else { "unread" }))
         } else {
             return None;
         };
@@ -70,7 +70,7 @@ impl Limits {
     fn violations(self, groups: &[GroupStatus], are_named: bool) -> Vec<(Exit, String)> {
         let mut checked = groups.iter().filter(|group| are_named || !group.partitions.is_empty()).peekable();
         if checked.peek().is_none() {
-            return vec![(UNKNOWN, "there is no group with committed offsets to check".to_owned())];
+            return vec![(EXIT_UNKNOWN, "there is no group with committed offsets to check".to_owned())];
         }
         let mut violations: Vec<_> = checked.filter_map(|group| self.violation(group)).collect();
         violations.shared_sort_by_key(|(exit, _)| exit.0);
@@ -78,8 +78,8 @@ impl Limits {
     }
 }
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, limits: Option<Limits>) -> anyhow::Result<Exit> {
-    let mut selection = Selection::new(session, options, admin);
+pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, limits: Option<LagLimits>) -> anyhow::Result<Exit> {
+    let mut selection = GroupSelection::new(session, options, admin);
     let deadline = Instant::now() + limits.map_or(Duration::ZERO, |limits| limits.wait);
     if limits.is_some() {
         // An exit code must not depend on how much could be looked up quickly.
@@ -109,8 +109,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         session.out = Box::new(std::io::sink());
     }
     let violations = violations(&groups);
-    violations.iter().take(MAX_REASONS).for_each(|(_, reason)| session.warn(reason));
-    if violations.len() > MAX_REASONS {
+    violations.iter().take(MAX_FAILURES_SHOWN).for_each(|(_, reason)| session.warn(reason));
+    if violations.len() > MAX_FAILURES_SHOWN {
         session.warn(format_args!("{} groups failed the lag check in total", violations.len()));
     }
     if groups.is_empty() && limits.is_none() && !session.quiet() {

@@ -27,31 +27,31 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::{Admin, GroupType, ListGroupsFilter};
 use serde_json::json;
 
-use super::group_tools::target::Target;
+use super::group_tools::target::ResetTarget;
 use super::group_tools::{self, Kind, TIMEOUT_MS, list};
-use lag_check::Limits;
+use lag_check::LagLimits;
 use options::Action;
 
 pub const TOOL: Tool = Tool { name: "kafka-consumer-groups", parser: Parser::Jopt, command: options::command, run };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::check(session, options)?;
+    let action = options::parse_action(session, options)?;
     if action == Action::ValidateRegex {
         return validate_regex(session, options);
     }
-    let limits = Limits::read(options)?;
+    let limits = LagLimits::read(options)?;
     match execute(session, action, options, limits) {
         Err(error) if limits.is_some() && !error.is::<Usage>() => {
             session.report(&error);
-            Ok(lag_check::UNKNOWN)
+            Ok(lag_check::EXIT_UNKNOWN)
         }
         result => group_tools::to_exit_code(session, Kind::Consumer, Exit::SUCCESS, result),
     }
 }
 
-fn execute(session: &mut Session, action: Action, options: &Options, limits: Option<Limits>) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, action: Action, options: &Options, limits: Option<LagLimits>) -> anyhow::Result<Exit> {
     let filter = if action == Action::List { Some(list_filter(options)?) } else { None };
-    let target = if action == Action::ResetOffsets { Target::read(session, options)? } else { None };
+    let target = if action == Action::ResetOffsets { ResetTarget::read(session, options)? } else { None };
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
     let config = connect::admin_config(session, options, Some(timeout_ms))?;
     let servers = connect::describe_servers(&config);

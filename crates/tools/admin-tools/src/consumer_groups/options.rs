@@ -8,7 +8,7 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 use super::selection::STATUS_FLAGS;
-use crate::group_tools::arguments::{at_most_one_of, check_describe, require_groups, require_servers, one_action};
+use crate::group_tools::arguments::{check_exclusive, check_describe, require_groups, require_servers, selected_action};
 use crate::group_tools::reset_flags;
 
 pub(crate) fn command() -> Command {
@@ -102,21 +102,21 @@ const RESET_TARGETS: [&str; 8] =
     ["to-offset", "shift-by", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "from-file"];
 
 /// Kafka's warning if a reset has neither `--execute` nor `--dry-run`.
-const NO_EXECUTE: &str = "WARN: No action will be performed as the --execute option is missing. In version 5.0, this command will \
+const NO_EXECUTE_WARNING: &str = "WARN: No action will be performed as the --execute option is missing. In version 5.0, this command will \
      require either --dry-run or --execute to be specified. You should add the --dry-run option explicitly if you are scripting this \
      command and want to keep the current default behavior without prompting.";
 
 /// Checks the combination of flags and returns the action.
-pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     for name in ["members", "verbose", "offsets"] {
-        options.only_with(name, &["describe"])?;
+        options.require_used_with(name, &["describe"])?;
     }
-    options.only_with("state", &["describe", "list"])?;
-    options.only_with("type", &["list"])?;
-    options.only_with("from-group", &["reset-offsets"])?;
-    options.only_with("watch", &["describe"])?;
+    options.require_used_with("state", &["describe", "list"])?;
+    options.require_used_with("type", &["list"])?;
+    options.require_used_with("from-group", &["reset-offsets"])?;
+    options.require_used_with("watch", &["describe"])?;
     for name in STATUS_FLAGS {
-        options.only_with(name, &["describe"])?;
+        options.require_used_with(name, &["describe"])?;
         options.conflict(name, &["members", "state"])?;
     }
     options.conflict("watch", &["max", "max-age", "wait"])?;
@@ -146,13 +146,13 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     if options.has("reset-offsets") {
         check_reset(session, options)?;
         require_groups(options, "reset-offsets", "[group], [all-groups]")?;
-        at_most_one_of(options, &RESET_TARGETS)?;
+        check_exclusive(options, &RESET_TARGETS)?;
         options.conflict("from-group", &RESET_TARGETS)?;
     }
     options.conflict("group", &["all-groups"])?;
     options.conflict("group", &["list"])?;
     options.conflict("topic", if options.is_short() { &["list"] } else { &["list", "describe"] })?;
-    let Some(action) = one_action(options, &ACTIONS) else {
+    let Some(action) = selected_action(options, &ACTIONS) else {
         let names: Vec<String> = ACTIONS.iter().map(|(name, _)| format!("--{name}")).collect();
         return Err(Usage(format!("Command must include exactly one action: {}", names.join(", "))));
     };
@@ -183,7 +183,7 @@ fn check_reset(session: &mut Session, options: &Options) -> Result<(), Usage> {
         ));
     }
     if session.prints_kafkas_notices() && !options.has("dry-run") && !options.has("execute") {
-        let _ = writeln!(session.err, "{NO_EXECUTE}");
+        let _ = writeln!(session.err, "{NO_EXECUTE_WARNING}");
     }
     Ok(())
 }

@@ -8,11 +8,11 @@
 const BAD_CLASS_RANGE: &str = "invalid character class range";
 const BAD_ESCAPE: &str = "invalid escape sequence";
 const BAD_NAMED_CAPTURE: &str = "invalid named capture";
-const BAD_PERL: &str = "invalid or unsupported Perl syntax";
+const BAD_PERL_SYNTAX: &str = "invalid or unsupported Perl syntax";
 const BAD_REPEAT_ARGUMENT: &str = "missing argument to repetition operator";
 const BAD_REPEAT_COUNT: &str = "invalid repeat count";
 const DUPLICATE_NAME: &str = "duplicate capture group name";
-const INTERNAL: &str = "regexp/syntax: internal error";
+const INTERNAL_ERROR: &str = "regexp/syntax: internal error";
 const MISSING_BRACKET: &str = "missing closing ]";
 const MISSING_PAREN: &str = "missing closing )";
 const NESTED_REPEAT: &str = "invalid nested repetition operator";
@@ -71,7 +71,7 @@ impl Scanner<'_> {
             ')' => {
                 self.take();
                 // RE2/J reports this as an internal error too.
-                self.open_groups = self.open_groups.checked_sub(1).ok_or(INTERNAL)?;
+                self.open_groups = self.open_groups.checked_sub(1).ok_or(INTERNAL_ERROR)?;
                 self.before = PrevToken::Atom;
                 Ok(())
             }
@@ -83,18 +83,18 @@ impl Scanner<'_> {
             '[' => {
                 self.take();
                 self.before = PrevToken::Atom;
-                self.class()
+                self.parse_class()
             }
             '*' | '+' | '?' => {
                 self.take();
-                self.repetition()
+                self.parse_repetition()
             }
-            '{' => match self.counts() {
+            '{' => match self.parse_counts() {
                 Some((min, max)) => {
                     if min > MAX_REPEATS || max.is_some_and(|max| max > MAX_REPEATS || max < min) {
                         return Err(BAD_REPEAT_COUNT);
                     }
-                    self.repetition()
+                    self.parse_repetition()
                 }
                 // A brace that does not start a valid count is an ordinary character.
                 None => {
@@ -125,7 +125,7 @@ impl Scanner<'_> {
         }
     }
 
-    fn repetition(&mut self) -> Result<(), &'static str> {
+    fn parse_repetition(&mut self) -> Result<(), &'static str> {
         match self.before {
             PrevToken::Nothing => return Err(BAD_REPEAT_ARGUMENT),
             PrevToken::Repetition => return Err(NESTED_REPEAT),
@@ -139,20 +139,20 @@ impl Scanner<'_> {
     /// Parses `{2}`, `{2,}` or `{2,3}`. A number that does not fit becomes the largest possible
     /// one, which is above the limit too. Returns `None` and consumes nothing if this is something
     /// else.
-    fn counts(&mut self) -> Option<(u32, Option<u32>)> {
+    fn parse_counts(&mut self) -> Option<(u32, Option<u32>)> {
         let inner = self.rest.strip_prefix('{')?;
         let end = inner.find('}')?;
         let number = |text: &str| {
             let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
             digits.then(|| text.parse().unwrap_or(u32::MAX))
         };
-        let counts = match inner[..end].split_once(',') {
+        let parse_counts = match inner[..end].split_once(',') {
             None => number(&inner[..end]).map(|count| (count, Some(count))),
             Some((min, "")) => number(min).map(|min| (min, None)),
             Some((min, max)) => Some((number(min)?, Some(number(max)?))),
         }?;
         self.rest = &inner[end + 1..];
-        Some(counts)
+        Some(parse_counts)
     }
 
     /// Parses the start of a group, after `(`.
@@ -187,13 +187,13 @@ impl Scanner<'_> {
                     return Ok(());
                 }
                 Some(')') if flags_since_minus => return Ok(()),
-                _ => return Err(BAD_PERL),
+                _ => return Err(BAD_PERL_SYNTAX),
             }
         }
     }
 
     /// Parses a class, after `[`.
-    fn class(&mut self) -> Result<(), &'static str> {
+    fn parse_class(&mut self) -> Result<(), &'static str> {
         self.take_prefix("^");
         let mut first = true;
         loop {
@@ -272,7 +272,7 @@ impl Scanner<'_> {
             'r' => Ok(Some('\r')),
             't' => Ok(Some('\t')),
             'v' => Ok(Some('\x0b')),
-            'x' => self.hexadecimal().map(Some),
+            'x' => self.parse_hex().map(Some),
             // An octal number begins with 0 or has a second digit. A single other digit would be a
             // back reference, which RE2 does not support.
             '0'..='7' => {
@@ -298,7 +298,7 @@ impl Scanner<'_> {
     }
 
     /// Parses a hexadecimal number, after `\x`: two digits, or any number of digits in braces.
-    fn hexadecimal(&mut self) -> Result<char, &'static str> {
+    fn parse_hex(&mut self) -> Result<char, &'static str> {
         let digits = if self.take_prefix("{") {
             let end = self.rest.find('}').ok_or(BAD_ESCAPE)?;
             let digits = &self.rest[..end];
@@ -353,8 +353,8 @@ mod tests {
             assert_eq!(check(expression), Ok(()), "{expression}");
         }
         let invalid = [
-            (")", INTERNAL),
-            ("a)", INTERNAL),
+            (")", INTERNAL_ERROR),
+            ("a)", INTERNAL_ERROR),
             ("(a", MISSING_PAREN),
             ("*a", BAD_REPEAT_ARGUMENT),
             ("a**", NESTED_REPEAT),
@@ -370,16 +370,16 @@ mod tests {
             ("(?P<n", BAD_NAMED_CAPTURE),
             ("[[:foo:]]", BAD_CLASS_RANGE),
             (r"\pX", BAD_CLASS_RANGE),
-            ("(?z)a", BAD_PERL),
-            ("(?i", BAD_PERL),
-            ("(?", BAD_PERL),
+            ("(?z)a", BAD_PERL_SYNTAX),
+            ("(?i", BAD_PERL_SYNTAX),
+            ("(?", BAD_PERL_SYNTAX),
             (r"\C", BAD_ESCAPE),
             ("a{1}{2}", NESTED_REPEAT),
             ("a++", NESTED_REPEAT),
             (r"\Z", BAD_ESCAPE),
             (r"\p{Foo}", BAD_CLASS_RANGE),
-            ("(?!a)", BAD_PERL),
-            ("(?=a)b", BAD_PERL),
+            ("(?!a)", BAD_PERL_SYNTAX),
+            ("(?=a)b", BAD_PERL_SYNTAX),
             ("(?<=a)", BAD_NAMED_CAPTURE),
             (r"\x{110000}", BAD_ESCAPE),
             (r"\xZ", BAD_ESCAPE),

@@ -17,12 +17,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_status::reset_warnings;
 use crate::group_tools::partitions::{check_partitions, named_partitions};
-use crate::group_tools::reset_report::{OldOffsets, is_explained};
+use crate::group_tools::reset_report::{OldOffsets, should_print_summary};
 use crate::group_tools::resets::{self, NewOffsets};
-use crate::group_tools::target::{Committed, Target, check_all_or_none, committed, new_offsets};
-use crate::group_tools::{Kind, explain, group_ids, other_group, stop_members_hint};
+use crate::group_tools::target::{CommittedOffsets, ResetTarget, check_all_or_none, fetch_committed, new_offsets};
+use crate::group_tools::{Kind, explain_error, group_ids, other_group, stop_members_hint};
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
+pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<ResetTarget>) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Consumer).await?;
     if let Some(target) = &target {
         ids = target.groups(session, options, admin, ids).await?;
@@ -36,7 +36,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     }
     let mut exit = Exit::SUCCESS;
     let mut new_offsets: BTreeMap<String, NewOffsets> = BTreeMap::new();
-    let (is_explained, mut old_offsets, mut existing) = (is_explained(session, options), OldOffsets::default(), Vec::new());
+    let (is_explained, mut old_offsets, mut existing) = (should_print_summary(session, options), OldOffsets::default(), Vec::new());
     // A missing group has no topics, so its reset would succeed and do nothing.
     let must_exist = options.is_short() && options.has("all-topics") && !options.has("from-group") && !options.has("from-file");
     let described = session.with_progress("Describing groups", admin.describe_consumer_groups(&ids)).await;
@@ -56,23 +56,23 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
             }
             Err(error) if must_exist || !error.is(ErrorCode::GroupIdNotFound) => {
                 if session.compat() {
-                    return Err(java_exception::thrown(error));
+                    return Err(java_exception::wrap_rethrown(error));
                 }
-                exit = session.report(&explain(admin, Kind::Consumer, &id, error).await);
+                exit = session.report(&explain_error(admin, Kind::Consumer, &id, error).await);
                 continue;
             }
             description => description.ok().filter(|group| group.state != GroupState::Dead),
         };
-        let offsets = prepare(session, options, admin, &id, target.as_ref()).await?;
+        let offsets = compute_new_offsets(session, options, admin, &id, target.as_ref()).await?;
         match group {
             _ if !is_explained || offsets.is_empty() => {}
             Some(group) => {
-                old_offsets.record(&id, committed(admin, &id).await?, &offsets);
+                old_offsets.record(&id, fetch_committed(admin, &id).await?, &offsets);
                 existing.push(group);
             }
             None if session.quiet() => {}
             None => {
-                let missing = explain(admin, Kind::Consumer, &id, ErrorCode::GroupIdNotFound.into()).await;
+                let missing = explain_error(admin, Kind::Consumer, &id, ErrorCode::GroupIdNotFound.into()).await;
                 session.warn(format_args!("this reset creates a new group, because {missing}"));
             }
         }
@@ -106,16 +106,16 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
 async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
     let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
         offsets.iter().map(|(partition, &offset)| (partition.clone(), OffsetAndMetadata { offset, ..Default::default() })).collect_map();
-    java_exception::check_altered(admin.alter_group_offsets(group, &offsets).await)
+    java_exception::check_offsets_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 
 /// Calculates the new offsets of one group.
-async fn prepare(
+async fn compute_new_offsets(
     session: &mut Session,
     options: &Options,
     admin: &Admin,
     group: &str,
-    target: Option<&Target>,
+    target: Option<&ResetTarget>,
 ) -> anyhow::Result<NewOffsets> {
     if let Some(other) = options.value("from-group")? {
         let offsets = other_group::offsets(session, options, admin, other, &options.values("topic")).await?;
@@ -127,16 +127,16 @@ async fn prepare(
         return Err(Usage::new("Option '[reset-offsets]' requires one of the following scenarios: [to-offset], [shift-by], [to-datetime], [by-duration], [to-earliest], [to-latest], [to-current], [from-file]").into());
     };
     if options.has("topic") {
-        target.check_within(session, group, &partitions)?;
+        target.check_file_partitions(session, group, &partitions)?;
     }
-    let committed = if target.needs_committed() { committed(admin, group).await? } else { Committed::new() };
+    let committed = if target.needs_committed() { fetch_committed(admin, group).await? } else { CommittedOffsets::new() };
     new_offsets(session, admin, group, &partitions, target, &committed).await
 }
 
 /// Returns the partitions of `--all-topics` or `--topic`. `--from-file` lists its own.
 async fn partitions_to_reset(session: &Session, options: &Options, admin: &Admin, group: &str) -> anyhow::Result<BTreeSet<TopicPartition>> {
     if options.has("all-topics") {
-        return Ok(committed(admin, group).await?.into_keys().collect());
+        return Ok(fetch_committed(admin, group).await?.into_keys().collect());
     }
     if !options.has("topic") {
         if options.has("from-file") {

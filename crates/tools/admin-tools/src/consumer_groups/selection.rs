@@ -14,8 +14,8 @@ use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::group_status::{Detail, GroupStatus, Tracker, load};
-use crate::group_tools::{Kind, chosen_ids, explain};
+use crate::group_status::{DetailLevel, GroupStatus, GroupSampler, load};
+use crate::group_tools::{Kind, selected_group_ids, explain_error};
 
 pub(super) const STATUS_FLAGS: [&str; 4] = ["status", "max", "max-age", "wait"];
 
@@ -23,32 +23,32 @@ pub(super) fn wants_status(options: &Options) -> bool {
     options.has("topic") || STATUS_FLAGS.iter().any(|flag| options.has(flag))
 }
 
-pub(super) struct Selection<'a> {
+pub(super) struct GroupSelection<'a> {
     options: &'a Options,
     admin: &'a Admin,
     /// Whether an error about a topic is fatal, as in Kafka's tool.
     is_strict: bool,
-    pub(super) tracker: Tracker,
+    pub(super) tracker: GroupSampler,
 }
 
-impl<'a> Selection<'a> {
-    pub(super) fn new(session: &Session, options: &'a Options, admin: &'a Admin) -> Selection<'a> {
+impl<'a> GroupSelection<'a> {
+    pub(super) fn new(session: &Session, options: &'a Options, admin: &'a Admin) -> GroupSelection<'a> {
         let detail = if wants_status(options) || (session.terminals.stdout && session.format() != Format::Plain) {
-            Detail::Status
+            DetailLevel::Status
         } else if options.is_short() {
-            Detail::StartOffsets
+            DetailLevel::StartOffsets
         } else {
-            Detail::EndOffsets
+            DetailLevel::EndOffsets
         };
-        Selection { options, admin, is_strict: session.compat(), tracker: Tracker::new(detail) }
+        GroupSelection { options, admin, is_strict: session.compat(), tracker: GroupSampler::new(detail) }
     }
 
     /// Takes a sample of consumer groups that have just been described.
-    pub(super) async fn sample_of(&mut self, described: Vec<ConsumerGroupDescription>) -> anyhow::Result<Vec<GroupStatus>> {
+    pub(super) async fn sample_groups(&mut self, described: Vec<ConsumerGroupDescription>) -> anyhow::Result<Vec<GroupStatus>> {
         let mut groups: Vec<GroupStatus> = described.into_iter().map(GroupStatus::from).collect();
-        load::offsets(self.admin, &mut groups).await.map_err(java_exception::thrown)?;
+        load::offsets(self.admin, &mut groups).await.map_err(java_exception::wrap_rethrown)?;
         match self.tracker.sample(self.admin, &mut groups).await {
-            Some(error) if self.is_strict => Err(java_exception::thrown(error)),
+            Some(error) if self.is_strict => Err(java_exception::wrap_rethrown(error)),
             _ => Ok(groups),
         }
     }
@@ -59,19 +59,19 @@ impl<'a> Selection<'a> {
             return self.sample_all_types().await;
         }
         let (admin, mut groups) = (self.admin, Vec::new());
-        let ids = chosen_ids(self.options, admin, Kind::Consumer).await?;
+        let ids = selected_group_ids(self.options, admin, Kind::Consumer).await?;
         for (id, described) in admin.describe_consumer_groups(&ids).await {
             match described {
                 Ok(group) if group.state != GroupState::Dead => groups.push(group),
-                Ok(_) if ids.len() == 1 => return Err(explain(admin, Kind::Consumer, &id, ErrorCode::GroupIdNotFound.into()).await),
+                Ok(_) if ids.len() == 1 => return Err(explain_error(admin, Kind::Consumer, &id, ErrorCode::GroupIdNotFound.into()).await),
                 Err(error) if ids.len() == 1 || !error.is(ErrorCode::GroupIdNotFound) => {
-                    return Err(explain(admin, Kind::Consumer, &id, error).await);
+                    return Err(explain_error(admin, Kind::Consumer, &id, error).await);
                 }
                 // Keep watching the other groups if this one does not exist.
                 _ => {}
             }
         }
-        self.sample_of(groups).await
+        self.sample_groups(groups).await
     }
 
     async fn sample_all_types(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
@@ -85,9 +85,9 @@ impl<'a> Selection<'a> {
         if let Some(&name) = missing {
             // The list also leaves out the groups that the user may not describe.
             let error = self.admin.describe_consumer_groups(&[name.to_owned()]).await.into_values().find_map(Result::err);
-            return Err(explain(self.admin, Kind::Consumer, name, error.unwrap_or_else(|| ErrorCode::GroupIdNotFound.into())).await);
+            return Err(explain_error(self.admin, Kind::Consumer, name, error.unwrap_or_else(|| ErrorCode::GroupIdNotFound.into())).await);
         }
-        load::members_and_offsets(self.admin, &mut groups).await.context("cannot describe the groups")?;
+        load::load_members_and_offsets(self.admin, &mut groups).await.context("cannot describe the groups")?;
         if !topics.is_empty() {
             groups.retain_mut(|group| group.retain_topics(&topics) || !named.is_empty());
         }

@@ -26,9 +26,9 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::counts::counted_with_commas;
+use crate::counts::pluralize_with_commas;
 use crate::data_loss;
-use plan::Row;
+use plan::PlannedDeletion;
 use request::Request;
 
 pub const TOOL: Tool = Tool { name: "kafka-delete-records", parser: Parser::Jopt, command, run };
@@ -81,7 +81,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         options.require("offset-json-file")?;
     }
     match execute(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::with_kafka_message(&error)),
         other => other,
     }
 }
@@ -104,7 +104,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if session.compat() {
             return delete_as_kafka(session, &admin, &request).await;
         }
-        let rows = match plan::make(session, &admin, &request).await? {
+        let rows = match plan::build_plan(session, &admin, &request).await? {
             Ok(rows) => rows,
             Err(exit) => return Ok(exit),
         };
@@ -112,8 +112,8 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             print_plan(session, &rows)?;
             return Ok(Exit::SUCCESS);
         }
-        let records: i64 = rows.iter().map(Row::records).sum();
-        if records > 0 && !session.quiet() && (session.terminals.stderr || request.is_by_flags()) {
+        let records: i64 = rows.iter().map(PlannedDeletion::records).sum();
+        if records > 0 && !session.quiet() && (session.terminals.stderr || request.is_from_flags()) {
             let table = plan_table(&rows).render(session.width(), false);
             session.err.write_all(table.as_bytes())?;
         }
@@ -121,8 +121,8 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             let topics: Vec<String> = options.values("topic").into_iter().map(str::to_owned).collect();
             data_loss::warn_internal_topics(session, &admin, &topics).await?;
         }
-        let question = format!("Delete {} at {servers}?", counted_with_commas(records.unsigned_abs(), "record"));
-        if records > 0 && !session.confirm(&question, request.is_by_flags())? {
+        let question = format!("Delete {} at {servers}?", pluralize_with_commas(records.unsigned_abs(), "record"));
+        if records > 0 && !session.confirm(&question, request.is_from_flags())? {
             return Ok(Exit::FAILURE);
         }
         delete(session, &admin, &rows).await
@@ -150,7 +150,7 @@ fn print_lines(session: &mut Session, results: &Results<TopicPartition, i64>) ->
     Ok(())
 }
 
-async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::Result<Exit> {
+async fn delete(session: &mut Session, admin: &Admin, rows: &[PlannedDeletion]) -> anyhow::Result<Exit> {
     let offsets: BTreeMap<TopicPartition, i64> = rows.iter().map(|row| (row.partition.clone(), row.before)).collect_map();
     if session.format() == Format::Plain {
         writeln!(session.out, "Executing records delete operation")?;
@@ -160,7 +160,7 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::R
     match session.format() {
         Format::Plain => print_lines(session, &results)?,
         Format::Json => {
-            let row = |row: &Row| {
+            let row = |row: &PlannedDeletion| {
                 let result = results.get(&row.partition);
                 let low_watermark = result.and_then(|result| result.as_ref().ok());
                 let error = result.and_then(|result| result.as_ref().err()).map(ToString::to_string);
@@ -173,8 +173,8 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::R
                 Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("FIRST-OFFSET"), text("STATE")]);
             for (partition, result) in &results {
                 let (first, state) = match result {
-                    Ok(low_watermark) => (low_watermark.to_string(), TableCell::toned("ok", Tone::Good)),
-                    Err(error) => ("-".to_owned(), TableCell::toned(error, Tone::Bad)),
+                    Ok(low_watermark) => (low_watermark.to_string(), TableCell::with_tone("ok", Tone::Good)),
+                    Err(error) => ("-".to_owned(), TableCell::with_tone(error, Tone::Bad)),
                 };
                 table.row([TableCell::from(&partition.topic), partition.partition.into(), first.into(), state]);
             }
@@ -197,7 +197,7 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::R
     Ok(session.report(&failure.advise(advice).into()))
 }
 
-fn plan_table(rows: &[Row]) -> Table {
+fn plan_table(rows: &[PlannedDeletion]) -> Table {
     let mut table = Table::new([
         text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
@@ -212,7 +212,7 @@ fn plan_table(rows: &[Row]) -> Table {
     table
 }
 
-fn print_plan(session: &mut Session, rows: &[Row]) -> anyhow::Result<()> {
+fn print_plan(session: &mut Session, rows: &[PlannedDeletion]) -> anyhow::Result<()> {
     match session.format() {
         Format::Table => plan_table(rows).print(session)?,
         Format::Plain => {
@@ -221,7 +221,7 @@ fn print_plan(session: &mut Session, rows: &[Row]) -> anyhow::Result<()> {
             }
         }
         Format::Json => {
-            let row = |row: &Row| {
+            let row = |row: &PlannedDeletion| {
                 let TopicPartition { topic, partition } = &row.partition;
                 json!({"topic": topic, "partition": partition, "lowWatermark": row.before.max(row.start), "records": row.records(), "dryRun": true})
             };
@@ -238,6 +238,6 @@ pub async fn offsets_to_delete(
     admin: &Admin,
     before: BTreeMap<TopicPartition, i64>,
 ) -> anyhow::Result<Option<Vec<(TopicPartition, std::ops::Range<i64>)>>> {
-    let rows = plan::make(session, admin, &Request::File(before)).await?.ok();
+    let rows = plan::build_plan(session, admin, &Request::File(before)).await?.ok();
     Ok(rows.map(|rows| rows.into_iter().map(|row| (row.partition, row.start..row.before)).collect()))
 }

@@ -11,10 +11,10 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::request::{Cutoff, END, Request};
+use super::request::{Cutoff, END_OFFSET, Request};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Row {
+pub(super) struct PlannedDeletion {
     pub(super) partition: TopicPartition,
     /// The current log start offset.
     pub(super) start: i64,
@@ -22,7 +22,7 @@ pub(super) struct Row {
     pub(super) before: i64,
 }
 
-impl Row {
+impl PlannedDeletion {
     /// Returns the number of offsets to delete. Compaction may have left fewer records.
     pub(super) fn records(&self) -> i64 {
         (self.before - self.start).max(0)
@@ -30,7 +30,7 @@ impl Row {
 }
 
 /// Returns the plan, or reports every invalid part of the request and returns the exit code.
-pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Result<Vec<Row>, Exit>> {
+pub(super) async fn build_plan(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Result<Vec<PlannedDeletion>, Exit>> {
     let (wanted, mut failures) = partitions(session, admin, request).await?;
     let ask = |spec: OffsetSpec| {
         let specs = wanted.keys().map(|partition| (partition.clone(), spec)).collect_map();
@@ -49,7 +49,7 @@ pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request
         let found = taken(&mut starts).and_then(|start| {
             let end = taken(&mut ends)?.offset;
             let before = match before {
-                Cutoff::Offset(END) => end,
+                Cutoff::Offset(END_OFFSET) => end,
                 Cutoff::Offset(offset) => *offset,
                 // Without a record since that time, all records are older.
                 Cutoff::Time(_) => Some(taken(&mut since)?.offset).filter(|offset| *offset >= 0).unwrap_or(end),
@@ -64,10 +64,10 @@ pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request
                     Failure::new(format!("{partition} ends at {end}, before offset {before}")).with_code(ErrorCode::OffsetOutOfRange),
                 );
             }
-            Ok((start, _, before)) => rows.push(Row { partition: partition.clone(), start, before }),
+            Ok((start, _, before)) => rows.push(PlannedDeletion { partition: partition.clone(), start, before }),
         }
     }
-    failures.extend(compacted(admin, &rows).await);
+    failures.extend(compacted_topic_errors(admin, &rows).await);
     if failures.is_empty() {
         return Ok(Ok(rows));
     }
@@ -128,14 +128,14 @@ async fn partitions(
         }
     }
     for topic in &missing_topics {
-        failures.push(select::not_listed(admin, topic, &all, false).await);
+        failures.push(select::unlisted_topic_error(admin, topic, &all, false).await);
     }
     Ok((wanted, failures))
 }
 
 /// Returns an error for each compact-only topic, because brokers do not delete its records. Topics
 /// with unreadable configs are skipped, because the broker will reject the deletion.
-async fn compacted(admin: &Admin, rows: &[Row]) -> Vec<Failure> {
+async fn compacted_topic_errors(admin: &Admin, rows: &[PlannedDeletion]) -> Vec<Failure> {
     let topics: BTreeSet<&String> = rows.iter().map(|row| &row.partition.topic).collect_set();
     let resources: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     if resources.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::args::{Options, listed};
+use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time;
@@ -13,12 +13,12 @@ use crate::json_file::{self, Node};
 use crate::topic_partitions::Partitions;
 
 /// The offset that means the end of a partition.
-pub(super) const END: i64 = -1;
+pub(super) const END_OFFSET: i64 = -1;
 
 /// The point before which all records are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cutoff {
-    /// This offset. [`END`] deletes all records.
+    /// This offset. [`END_OFFSET`] deletes all records.
     Offset(i64),
     /// The first record at or after this time, in milliseconds since 1970.
     Time(i64),
@@ -30,7 +30,7 @@ pub(super) enum Request {
     Flags { topics: Vec<(String, Partitions)>, before: Cutoff },
 }
 
-const FLAGS: [&str; 3] = ["before-offset", "before-time", "all"];
+const CUTOFF_FLAGS: [&str; 3] = ["before-offset", "before-time", "all"];
 
 impl Request {
     pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
@@ -42,8 +42,8 @@ impl Request {
         if !options.has("topic") {
             return Err(Usage::new("--topic or --offset-json-file is required").into());
         }
-        for (at, name) in FLAGS.iter().enumerate() {
-            options.conflict(name, &FLAGS[at + 1..])?;
+        for (at, name) in CUTOFF_FLAGS.iter().enumerate() {
+            options.conflict(name, &CUTOFF_FLAGS[at + 1..])?;
         }
         let before = if let Some(offset) = options.parsed::<i64>("before-offset")? {
             if offset < 0 {
@@ -52,15 +52,15 @@ impl Request {
             Cutoff::Offset(offset)
         } else if let Some(text) = options.value("before-time")? {
             let moment =
-                time::past(text, SystemClock::new().now_ms(), "--all").map_err(|error| Usage(format!("--before-time: {error}")))?;
+                time::parse_past_time(text, SystemClock::new().now_ms(), "--all").map_err(|error| Usage(format!("--before-time: {error}")))?;
             if !session.quiet() {
                 session.warn(format_args!("selecting records older than {}", time::utc_and_local_text(moment)));
             }
             Cutoff::Time(moment)
         } else if options.has("all") {
-            Cutoff::Offset(END)
+            Cutoff::Offset(END_OFFSET)
         } else {
-            let flags = listed(FLAGS.map(|name| format!("--{name}")), "or");
+            let flags = join_names(CUTOFF_FLAGS.map(|name| format!("--{name}")), "or");
             return Err(Usage(format!("specify what to delete with {flags}")).into());
         };
         let not_numbers = |text: &str| Usage(format!("invalid partition list '{text}'; try 0,2 or 0-3"));
@@ -83,7 +83,7 @@ impl Request {
     }
 
     /// Returns whether the request was given by flags, which Kafka's tool does not support.
-    pub(super) fn is_by_flags(&self) -> bool {
+    pub(super) fn is_from_flags(&self) -> bool {
         matches!(self, Request::Flags { .. })
     }
 
@@ -98,16 +98,16 @@ impl Request {
 
 /// Parses `{"partitions":[{"topic":"t","partition":0,"offset":1}],"version":1}`.
 fn parse(root: &Node) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    const ROOT: [&str; 2] = ["partitions", "version"];
-    const ENTRY: [&str; 3] = ["topic", "partition", "offset"];
+    const ROOT_KEYS: [&str; 2] = ["partitions", "version"];
+    const ENTRY_KEYS: [&str; 3] = ["topic", "partition", "offset"];
     root.version()?;
     let missing = || root.refuse("Missing partitions field", "'partitions' is missing");
     let mut offsets = BTreeMap::new();
     let mut duplicates = BTreeSet::new();
-    for entry in root.get("partitions", &ROOT)?.ok_or_else(missing)?.items()? {
-        let topic = entry.field("topic", &ENTRY)?.topic()?;
-        let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY)?.integer("Integer")?);
-        if offsets.insert(partition.clone(), entry.field("offset", &ENTRY)?.integer("Long")?).is_some() {
+    for entry in root.get("partitions", &ROOT_KEYS)?.ok_or_else(missing)?.items()? {
+        let topic = entry.field("topic", &ENTRY_KEYS)?.topic()?;
+        let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY_KEYS)?.integer("Integer")?);
+        if offsets.insert(partition.clone(), entry.field("offset", &ENTRY_KEYS)?.integer("Long")?).is_some() {
             duplicates.insert(partition.to_string());
         }
     }

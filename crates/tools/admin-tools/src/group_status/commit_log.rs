@@ -12,7 +12,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::java::hash::hash_code;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::commits::{Commits, REGULAR_COMMITS};
+use super::commits::{CommitTimes, MIN_COMMITS_FOR_INTERVAL};
 use super::group::GroupStatus;
 use super::load;
 
@@ -22,18 +22,18 @@ const TAIL_RECORDS: i64 = 10_000;
 /// A group's commits for one partition.
 #[derive(Default)]
 struct CommitHistory {
-    commits: Commits,
+    commits: CommitTimes,
     offset: Option<i64>,
     /// The number of commits since the group's members last changed.
     since_membership_change: usize,
 }
 
 /// Fills in the last commit times of groups without members. On failure they stay unknown.
-pub(super) async fn read(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&mut GroupStatus>) {
+pub(super) async fn read_commit_times(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&mut GroupStatus>) {
     if groups.is_empty() || scanner.denied.contains(CONSUMER_OFFSETS) {
         return;
     }
-    let (mut logs, error) = load::logs(admin, &[CONSUMER_OFFSETS.to_owned()], &|_| true, load::END_AND_START).await;
+    let (mut logs, error) = load::fetch_log_offsets(admin, &[CONSUMER_OFFSETS.to_owned()], &|_| true, load::END_AND_START_QUERIES).await;
     if error.is_some_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)) {
         scanner.denied.insert(CONSUMER_OFFSETS.to_owned());
     }
@@ -57,7 +57,7 @@ pub(super) async fn read(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&
     for group in groups.into_iter().filter(|group| complete.contains(&partition_of(&group.name))) {
         let own = histories.remove(group.name.as_bytes()).unwrap_or_default().into_values();
         let mut latest = own.max_by_key(|history| history.commits.last_ms()).unwrap_or_default();
-        latest.commits.are_without_members = latest.since_membership_change >= REGULAR_COMMITS;
+        latest.commits.are_without_members = latest.since_membership_change >= MIN_COMMITS_FOR_INTERVAL;
         group.commits.merge(latest.commits, group.sampled_ms);
     }
 }

@@ -6,15 +6,15 @@ pub(super) const MIN_TIMEOUT_MS: i64 = 60_000;
 /// How long a result from the offsets topic is reused, unless the group has stopped.
 const RECHECK_MS: i64 = 10_000;
 /// The minimum number of commits to infer an interval. Fewer may be resets by an operator.
-pub(super) const REGULAR_COMMITS: usize = 4;
-const KEPT_COMMITS: usize = 8;
+pub(super) const MIN_COMMITS_FOR_INTERVAL: usize = 4;
+const MAX_COMMITS_KEPT: usize = 8;
 /// Commits within this window count as one.
-const BURST_MS: i64 = 1000;
+const MERGE_WINDOW_MS: i64 = 1000;
 /// Flink sends its commits only when a poll returns, which takes 10 seconds without new records.
 const MIN_LATE_MS: i64 = 15_000;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Commits {
+pub(super) struct CommitTimes {
     /// The times of the last commits, the oldest first.
     times: Vec<i64>,
     /// Whether the group commits even when it has read nothing.
@@ -25,20 +25,20 @@ pub(super) struct Commits {
     checked_ms: Option<i64>,
 }
 
-impl Commits {
+impl CommitTimes {
     /// Adds a commit. Callers leave out one that rewinds an offset, because that is a reset.
     pub(super) fn add(&mut self, at_ms: i64) {
-        if self.last_ms().is_none_or(|last| at_ms - last >= BURST_MS) {
+        if self.last_ms().is_none_or(|last| at_ms - last >= MERGE_WINDOW_MS) {
             self.times.push(at_ms);
         }
-        if self.times.len() > KEPT_COMMITS {
+        if self.times.len() > MAX_COMMITS_KEPT {
             self.times.remove(0);
         }
     }
 
     /// Merges commits read from the offsets topic, which may cover less history than the samples.
-    pub(super) fn merge(&mut self, found: Commits, now_ms: i64) {
-        if found.times.len() >= self.times.len().min(REGULAR_COMMITS) {
+    pub(super) fn merge(&mut self, found: CommitTimes, now_ms: i64) {
+        if found.times.len() >= self.times.len().min(MIN_COMMITS_FOR_INTERVAL) {
             *self = found;
         } else if let Some(last) = found.last_ms() {
             self.add(last);
@@ -61,7 +61,7 @@ impl Commits {
     pub(super) fn interval_ms(&self) -> Option<i64> {
         let mut gaps: Vec<i64> = self.times.windows(2).map(|pair| pair[1] - pair[0]).collect();
         gaps.sort_unstable();
-        gaps.into_iter().nth_back(1).filter(|_| self.times.len() >= REGULAR_COMMITS)
+        gaps.into_iter().nth_back(1).filter(|_| self.times.len() >= MIN_COMMITS_FOR_INTERVAL)
     }
 
     /// Returns how long the group may go without a commit. Checkpoints can be many minutes apart.

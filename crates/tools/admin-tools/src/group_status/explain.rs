@@ -1,13 +1,13 @@
 //! Formats a group's status as text, for both the terminal and the console.
 
-use ottla_cli::output::{Tone, or_missing};
+use ottla_cli::output::{Tone, or_dash};
 use ottla_client::internal::lag::{NextRecord, Position};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::group::{GroupStatus, PartitionStatus};
 use super::status::Status;
-use crate::counts::{counted, counted_with_commas};
+use crate::counts::{pluralize, pluralize_with_commas};
 
 /// A diagnostic message about a group that its offsets and lag do not show.
 #[derive(Clone, Debug, Serialize)]
@@ -29,7 +29,7 @@ pub fn duration_text(ms: i64) -> String {
     }
 }
 
-fn seconds(ms: Option<i64>) -> Option<f64> {
+fn ms_to_seconds(ms: Option<i64>) -> Option<f64> {
     Some(ms? as f64 / 1000.0)
 }
 
@@ -75,7 +75,7 @@ impl GroupStatus {
         match self.rates().seconds_to_catch_up {
             Some(0.0) if self.lag().total == Some(0) => "caught up".to_owned(),
             Some(0.0) => "keeps up".to_owned(),
-            seconds => or_missing(&seconds.map(|seconds| duration_text((seconds * 1000.0) as i64))),
+            seconds => or_dash(&seconds.map(|seconds| duration_text((seconds * 1000.0) as i64))),
         }
     }
 
@@ -92,8 +92,8 @@ impl GroupStatus {
     }
 
     /// Returns a string such as `up to 890 records were deleted before the group read them`.
-    pub(crate) fn deleted_text(&self) -> Option<String> {
-        let records = counted_with_commas(self.deleted().unsigned_abs(), "record");
+    pub(crate) fn deleted_records_text(&self) -> Option<String> {
+        let records = pluralize_with_commas(self.deleted().unsigned_abs(), "record");
         match self.positions().map(Position::deleted).max()? {
             0 => None,
             1 => Some(format!("the group has missed {records} through deletion, or only transaction markers")),
@@ -121,14 +121,14 @@ impl GroupStatus {
             let severity = if status == Status::Blocked { "warning" } else { "info" };
             add(severity, format!("This group is waiting for {transaction}."), "It continues when that producer commits or aborts.");
         }
-        if let Some(text) = self.deleted_text() {
+        if let Some(text) = self.deleted_records_text() {
             add("warning", format!("{}{}.", text[..1].to_uppercase(), &text[1..]), "Its auto.offset.reset decides where it continues.");
         }
-        for (message, advice) in self.unknown_parts() {
+        for (message, advice) in self.unknown_lag_reasons() {
             add("warning", message, advice);
         }
         if let count @ 1.. = self.positions().filter(|it| it.next == NextRecord::Unknown && it.unread() > Some(0)).count() {
-            let message = format!("The age of the next record is unknown in {}.", counted(count, "partition"));
+            let message = format!("The age of the next record is unknown in {}.", pluralize(count, "partition"));
             add("info", message, "Fetching it needs Read on the topic, and is skipped if it takes too long.");
         }
         if self.commits_without_members()
@@ -143,10 +143,10 @@ impl GroupStatus {
     }
 
     /// Returns the reasons why the lag may be higher than it seems, each with advice.
-    fn unknown_parts(&self) -> Vec<(String, &'static str)> {
+    fn unknown_lag_reasons(&self) -> Vec<(String, &'static str)> {
         let count = |applies: fn(&Position) -> bool| match self.positions().filter(|it| applies(it)).count() {
             0 => None,
-            count => Some(counted(count, "partition")),
+            count => Some(pluralize(count, "partition")),
         };
         let mut parts = Vec::new();
         if let Some(partitions) = count(|it| it.offset_lag().is_some_and(i64::is_negative)) {
@@ -157,7 +157,7 @@ impl GroupStatus {
             parts.push((format!("The lag in {partitions} is unknown."), "No leader has responded, or you may not describe the topic."));
         }
         if let Some(topic) = self.uncommitted.keys().next().filter(|_| self.unread().is_some()) {
-            let partitions = counted(self.uncommitted.values().sum(), "partition");
+            let partitions = pluralize(self.uncommitted.values().sum(), "partition");
             let others = if self.uncommitted.len() > 1 { " and other topics" } else { "" };
             parts.push((format!("The lag leaves out {partitions} of '{topic}'{others}, where the group has never committed."), ""));
         }
@@ -178,8 +178,8 @@ impl GroupStatus {
     /// Returns the fields that `--status` adds to a group in JSON.
     pub(crate) fn json(&self) -> Value {
         json!({
-            "status": self.status().name(), "unread": self.lag().total, "lagSeconds": seconds(self.lag_ms()), "deletedUnread": self.deleted(),
-            "commitsWithoutMembers": self.commits_without_members(), "secondsSinceCommit": seconds(self.last_commit_age_ms()), "notes": self.notes(),
+            "status": self.status().name(), "unread": self.lag().total, "lagSeconds": ms_to_seconds(self.lag_ms()), "deletedUnread": self.deleted(),
+            "commitsWithoutMembers": self.commits_without_members(), "secondsSinceCommit": ms_to_seconds(self.last_commit_age_ms()), "notes": self.notes(),
         })
     }
 
@@ -187,10 +187,10 @@ impl GroupStatus {
     pub(crate) fn partition_json(&self, it: &PartitionStatus) -> Value {
         let (position, id) = (&it.position, it.transaction.as_ref().map(|transaction| &transaction.transactional_id));
         let transaction = position.is_blocked().then(|| {
-            json!({"transactionalId": id, "producerId": position.blocking_producer_id(), "openSeconds": seconds(it.transaction_age_ms(self.sampled_ms))})
+            json!({"transactionalId": id, "producerId": position.blocking_producer_id(), "openSeconds": ms_to_seconds(it.transaction_age_ms(self.sampled_ms))})
         });
         json!({
-            "logStartOffset": position.log.start, "unread": position.unread(), "lagSeconds": seconds(position.lag_ms(self.sampled_ms)),
+            "logStartOffset": position.log.start, "unread": position.unread(), "lagSeconds": ms_to_seconds(position.lag_ms(self.sampled_ms)),
             "deletedUnread": position.deleted(), "blockedBy": transaction,
         })
     }

@@ -7,7 +7,7 @@ use ottla_client::internal::lag::Position;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::commits::Commits;
+use super::commits::CommitTimes;
 use super::trend::{Rates, Trend};
 use crate::group_tools::lag::Lag;
 
@@ -63,7 +63,7 @@ pub struct GroupStatus {
     /// Whether the next records were looked up. Otherwise only the offsets are known.
     pub(crate) is_inspected: bool,
     pub sampled_ms: i64,
-    pub(super) commits: Commits,
+    pub(super) commits: CommitTimes,
     pub(super) trend: Trend,
 }
 

@@ -12,16 +12,16 @@ use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::group::{GroupStatus, Member, PartitionStatus};
-use crate::streams_groups::offsets::assigned_to;
+use crate::streams_groups::offsets::member_partitions;
 
 /// The log offsets of each topic, indexed by partition.
-pub type Logs = BTreeMap<String, Vec<LogOffsets>>;
+pub type LogOffsetsByTopic = BTreeMap<String, Vec<LogOffsets>>;
 
 /// A ListOffsets request, and the field for its result.
 pub type OffsetQuery = (OffsetSpec, IsolationLevel, fn(&mut LogOffsets) -> &mut Option<i64>);
 
-pub(super) const END: &[OffsetQuery] = ALL_OFFSETS.split_at(1).0;
-pub(super) const END_AND_START: &[OffsetQuery] = ALL_OFFSETS.split_at(2).0;
+pub(super) const END_OFFSET_QUERY: &[OffsetQuery] = ALL_OFFSETS.split_at(1).0;
+pub(super) const END_AND_START_QUERIES: &[OffsetQuery] = ALL_OFFSETS.split_at(2).0;
 pub const ALL_OFFSETS: &[OffsetQuery] = &[
     (OffsetSpec::Latest, IsolationLevel::ReadUncommitted, |log| &mut log.end),
     (OffsetSpec::Earliest, IsolationLevel::ReadUncommitted, |log| &mut log.start),
@@ -80,7 +80,7 @@ async fn describe(admin: &Admin, groups: &[GroupStatus]) -> Results<String, (Gro
     }
     for (name, group) in admin.describe_streams_groups(&names(groups, |it| it.kind == GroupType::Streams)).await {
         let described = group.map(|group| {
-            let members = group.members.iter().map(|it| (it.clone(), assigned_to(&group, it)));
+            let members = group.members.iter().map(|it| (it.clone(), member_partitions(&group, it)));
             (group.state, members.map(|(it, assignment)| member(it.member_id, it.client_id, it.host, it.instance_id, assignment)).collect())
         });
         all.insert(name, described);
@@ -89,19 +89,19 @@ async fn describe(admin: &Admin, groups: &[GroupStatus]) -> Results<String, (Gro
 }
 
 /// Keeps the first error, unless it says that a group was deleted after it had been listed.
-fn keep_first(result: &mut Result<(), ClientError>, error: ClientError) {
+fn keep_first_error(result: &mut Result<(), ClientError>, error: ClientError) {
     if result.is_ok() && !error.is(ErrorCode::GroupIdNotFound) {
         *result = Err(error);
     }
 }
 
 /// Fills in as many of the listed groups as possible, and returns the first error.
-pub async fn members_and_offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
+pub async fn load_members_and_offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
     let (mut described, mut result) = (describe(admin, groups).await, Ok(()));
     for group in groups.iter_mut() {
         match described.remove(&group.name) {
             Some(Ok((state, members))) => (group.state, group.members) = (state, Some(members)),
-            Some(Err(error)) => keep_first(&mut result, error),
+            Some(Err(error)) => keep_first_error(&mut result, error),
             None => {}
         }
     }
@@ -120,9 +120,9 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
             partitions.insert(partition, PartitionStatus { position, leader_epoch, ..PartitionStatus::default() });
         };
         match (committed.remove(&group.name), shares.remove(&group.name)) {
-            (Some(Ok(offsets)), _) => known(offsets).for_each(|(partition, it)| add(partition, it.offset, it.leader_epoch, None)),
-            (_, Some(Ok(offsets))) => known(offsets).for_each(|(partition, it)| add(partition, it.start_offset, None, it.lag)),
-            (Some(Err(error)), _) | (_, Some(Err(error))) => keep_first(&mut result, error),
+            (Some(Ok(offsets)), _) => successful_results(offsets).for_each(|(partition, it)| add(partition, it.offset, it.leader_epoch, None)),
+            (_, Some(Ok(offsets))) => successful_results(offsets).for_each(|(partition, it)| add(partition, it.start_offset, None, it.lag)),
+            (Some(Err(error)), _) | (_, Some(Err(error))) => keep_first_error(&mut result, error),
             (None, None) => {}
         }
         for (index, member) in group.members().iter().enumerate() {
@@ -133,18 +133,18 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
     result
 }
 
-fn known<T>(offsets: Results<TopicPartition, Option<T>>) -> impl Iterator<Item = (TopicPartition, T)> {
+fn successful_results<T>(offsets: Results<TopicPartition, Option<T>>) -> impl Iterator<Item = (TopicPartition, T)> {
     offsets.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()??)))
 }
 
 /// Returns the offsets of the wanted partitions that have a leader, and the first error.
-pub(crate) async fn logs(
+pub(crate) async fn fetch_log_offsets(
     admin: &Admin,
     topics: &[String],
     is_wanted: &(dyn Fn(&TopicPartition) -> bool + Sync),
     queries: &[OffsetQuery],
-) -> (Logs, Option<ClientError>) {
-    let (mut logs, mut specs, mut first_error) = (Logs::new(), BTreeMap::new(), None);
+) -> (LogOffsetsByTopic, Option<ClientError>) {
+    let (mut logs, mut specs, mut first_error) = (LogOffsetsByTopic::new(), BTreeMap::new(), None);
     for (topic, description) in admin.describe_topics(topics).await {
         match description {
             Ok(description) => {

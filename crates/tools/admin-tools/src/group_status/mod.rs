@@ -23,19 +23,19 @@ pub use explain::{Note, duration_text};
 pub use group::{GroupStatus, Member, PartitionStatus};
 pub use status::Status;
 pub use trend::Rates;
-pub use update::{Detail, Tracker};
-pub use update::{Lookups, update};
+pub use update::{DetailLevel, GroupSampler};
+pub use update::{LookupLimits, update};
 
 use ottla_client::admin::{Admin, ConsumerGroupDescription};
 
 /// Returns the groups of every type that read one of these topics, with their status in them.
-pub async fn of_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<GroupStatus>> {
+pub async fn load_for_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<GroupStatus>> {
     let (mut groups, error) = load::list(admin).await;
     error.map_or(Ok(()), Err).context("cannot list the groups")?;
-    load::members_and_offsets(admin, &mut groups).await?;
+    load::load_members_and_offsets(admin, &mut groups).await?;
     let topics = topics.iter().map(String::as_str).collect();
     groups.retain_mut(|group| group.retain_topics(&topics));
-    Tracker::new(Detail::Status).sample(admin, &mut groups).await;
+    GroupSampler::new(DetailLevel::Status).sample(admin, &mut groups).await;
     Ok(groups)
 }
 
@@ -43,6 +43,6 @@ pub async fn of_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<G
 /// of such a group even while the application runs.
 pub async fn reset_warnings(admin: &Admin, groups: Vec<ConsumerGroupDescription>) -> Vec<String> {
     let mut groups: Vec<GroupStatus> = groups.into_iter().map(GroupStatus::from).collect();
-    Tracker::new(Detail::Status).lookups.last_commits(admin, groups.iter_mut().collect()).await;
+    GroupSampler::new(DetailLevel::Status).lookups.last_commits(admin, groups.iter_mut().collect()).await;
     groups.iter().filter_map(GroupStatus::reset_warning).collect()
 }

@@ -46,7 +46,7 @@ impl Status {
 impl PartitionStatus {
     /// Returns how long the samples have shown unread records without progress. Offsets that could
     /// not be fetched may be transaction markers, so they count only once more have followed.
-    pub(super) fn waited_ms(&self, now_ms: i64) -> Option<i64> {
+    pub(super) fn stall_duration_ms(&self, now_ms: i64) -> Option<i64> {
         let wait = self.wait?;
         let has_records = self.position.next != NextRecord::Unknown || self.position.readable_end() > wait.first_end;
         has_records.then_some(now_ms - wait.since_ms)
@@ -82,7 +82,7 @@ impl GroupStatus {
 
     /// Returns the partition whose records have waited longest, and that time, if it is too long.
     pub(super) fn stalled_partition(&self) -> Option<(i64, &TopicPartition)> {
-        let waits = self.partitions.iter().filter_map(|(partition, it)| Some((it.waited_ms(self.sampled_ms)?, partition)));
+        let waits = self.partitions.iter().filter_map(|(partition, it)| Some((it.stall_duration_ms(self.sampled_ms)?, partition)));
         waits.max().filter(|(ms, _)| *ms >= self.commits.timeout_ms())
     }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use serde::Serialize;
 
 const MAX_SAMPLES: usize = 100;
-const MIN_SAMPLE_DISTANCE_MS: i64 = 1000;
+const MIN_SAMPLE_INTERVAL_MS: i64 = 1000;
 const GRAPH_SAMPLES: usize = 30;
 /// The default of `auto.commit.interval.ms`.
 const COMMIT_INTERVAL_MS: i64 = 5000;
@@ -41,7 +41,7 @@ pub(super) struct Trend(VecDeque<Sample>);
 impl Trend {
     pub(super) fn add(&mut self, sample: Sample) {
         let newest = |back: usize| self.0.iter().nth_back(back).map(|it| it.at_ms);
-        if newest(0).zip(newest(1)).is_some_and(|(last, before)| last - before < MIN_SAMPLE_DISTANCE_MS) {
+        if newest(0).zip(newest(1)).is_some_and(|(last, before)| last - before < MIN_SAMPLE_INTERVAL_MS) {
             self.0.pop_back();
         } else if self.0.len() == MAX_SAMPLES {
             self.0.pop_front();
@@ -58,7 +58,7 @@ impl Trend {
     pub(super) fn rates(&self, commit_interval_ms: Option<i64>) -> Rates {
         let Some(now) = self.0.back() else { return Rates::default() };
         let then = self.older_than(RATE_WINDOW_MS, now.at_ms).next();
-        let rate = |sum: fn(&Sample) -> Option<i64>| Some(sum(now)?.saturating_sub(sum(then?)?).max(0) as f64 / seconds(then?, now));
+        let rate = |sum: fn(&Sample) -> Option<i64>| Some(sum(now)?.saturating_sub(sum(then?)?).max(0) as f64 / seconds_between(then?, now));
         Rates {
             consumed_per_second: rate(|it| it.consumed),
             produced_per_second: rate(|it| it.produced),
@@ -77,21 +77,21 @@ impl Trend {
             return Some(0.0);
         }
         self.older_than(RATE_WINDOW_MS, now.at_ms).find_map(|then| {
-            let produced_per_second = now.produced?.saturating_sub(then.produced?).max(0) as f64 / seconds(then, now);
+            let produced_per_second = now.produced?.saturating_sub(then.produced?).max(0) as f64 / seconds_between(then, now);
             let (shrunk, noise) = ((then.lag? - lag) as f64, produced_per_second * commit_interval_ms as f64 / 1000.0);
-            (shrunk > 2.0 * noise).then(|| lag as f64 * seconds(then, now) / shrunk)
+            (shrunk > 2.0 * noise).then(|| lag as f64 * seconds_between(then, now) / shrunk)
         })
     }
 
     /// Draws the last lags as a small graph, with a blank for each unknown lag.
     pub(super) fn graph(&self) -> String {
-        const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+        const SPARKLINE_CHARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
         let lags = || self.0.iter().skip(self.0.len().saturating_sub(GRAPH_SAMPLES)).map(|it| it.lag);
         let most = lags().flatten().max().unwrap_or(0).max(1);
-        lags().map(|lag| lag.map_or(' ', |lag| LEVELS[(lag as f64 / most as f64 * 7.0).round() as usize % 8])).collect()
+        lags().map(|lag| lag.map_or(' ', |lag| SPARKLINE_CHARS[(lag as f64 / most as f64 * 7.0).round() as usize % 8])).collect()
     }
 }
 
-fn seconds(from: &Sample, to: &Sample) -> f64 {
+fn seconds_between(from: &Sample, to: &Sample) -> f64 {
     (to.at_ms - from.at_ms) as f64 / 1000.0
 }

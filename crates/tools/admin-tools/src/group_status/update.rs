@@ -14,23 +14,23 @@ use tokio::time::timeout;
 use super::commit_log;
 use super::commits::MIN_TIMEOUT_MS;
 use super::group::{GroupStatus, OpenTransaction, StallPeriod};
-use super::load::{self, Logs};
+use super::load::{self, LogOffsetsByTopic};
 use super::trend::Sample;
 
 /// Samples further apart than this are not compared.
-const MAX_SAMPLE_DISTANCE_MS: i64 = 2 * MIN_TIMEOUT_MS;
+const MAX_SAMPLE_INTERVAL_MS: i64 = 2 * MIN_TIMEOUT_MS;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time and byte limits for each kind of lookup in a sample. Values beyond them stay unknown.
-pub struct Lookups {
+pub struct LookupLimits {
     pub timeout: Duration,
     pub max_bytes: usize,
     /// The topics that the user may not read.
     pub denied: BTreeSet<String>,
 }
 
-/// Adds lag and status to groups with committed offsets. `logs` must be newer than those offsets.
-pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &Logs, previous: &[&GroupStatus], lookups: Option<&mut Lookups>) {
+/// Adds lag and status to groups with committed offsets. `fetch_log_offsets` must be newer than those offsets.
+pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &LogOffsetsByTopic, previous: &[&GroupStatus], lookups: Option<&mut LookupLimits>) {
     let (previous, now_ms) = (
         previous.iter().filter(|group| group.members.is_some()).map(|group| (group.name.as_str(), *group)).collect_map(),
         SystemClock::new().now_ms(),
@@ -38,12 +38,12 @@ pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &Logs, prev
     let non_empty = logs.iter().map(|(topic, logs)| (topic.as_str(), logs.iter().filter(|log| !log.is_empty()).count())).collect_map();
     for group in groups.iter_mut() {
         group.is_inspected = lookups.is_some();
-        group.set_logs(logs, previous.get(group.name.as_str()).copied(), now_ms);
+        group.set_log_offsets(logs, previous.get(group.name.as_str()).copied(), now_ms);
         group.count_uncommitted(&non_empty);
     }
     if let Some(lookups) = lookups {
         lookups.next_records(admin, groups).await;
-        let _ = timeout(lookups.timeout, name_transactions(admin, groups)).await;
+        let _ = timeout(lookups.timeout, lookup_transactions(admin, groups)).await;
         lookups.last_commits(admin, groups.iter_mut().filter(|it| it.commits_without_members() || it.unread() > Some(0)).collect()).await;
     }
     for group in groups {
@@ -51,7 +51,7 @@ pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &Logs, prev
     }
 }
 
-impl Lookups {
+impl LookupLimits {
     /// Fetches the next unread records, first for each group's largest lag and possible stalls.
     pub async fn next_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
         let (mut first, mut rest) = (Vec::new(), Vec::new());
@@ -71,13 +71,13 @@ impl Lookups {
         // Use the short timeout even for a lag check, whose result does not depend on this.
         let limit = self.timeout.min(REPORT_TIMEOUT);
         let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
-        let _ = timeout(2 * limit, commit_log::read(admin, &mut scanner, groups)).await;
+        let _ = timeout(2 * limit, commit_log::read_commit_times(admin, &mut scanner, groups)).await;
     }
 }
 
 /// Asks the coordinators for the transactional ids of blocking producers. DescribeProducers would
 /// return every producer of the last day.
-async fn name_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
+async fn lookup_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
     let mut unnamed = BTreeMap::<i64, Vec<&mut Option<OpenTransaction>>>::new();
     for (_, it) in groups.iter_mut().flat_map(|group| &mut group.partitions).filter(|(_, it)| it.transaction.is_none()) {
         if let Some(producer_id) = it.position.blocking_producer_id() {
@@ -99,7 +99,7 @@ async fn name_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
 
 impl GroupStatus {
     /// Sets the log offsets, and carries over the still valid parts of the previous sample.
-    pub(super) fn set_logs(&mut self, logs: &Logs, previous: Option<&GroupStatus>, now_ms: i64) {
+    pub(super) fn set_log_offsets(&mut self, logs: &LogOffsetsByTopic, previous: Option<&GroupStatus>, now_ms: i64) {
         let mut has_advanced = false;
         for (partition, it) in &mut self.partitions {
             let log = logs.get(&partition.topic).and_then(|logs| logs.get(partition.partition as usize));
@@ -115,7 +115,7 @@ impl GroupStatus {
             }
         }
         self.sampled_ms = now_ms;
-        if let Some(previous) = previous.filter(|it| self.members().is_empty() && now_ms - it.sampled_ms <= MAX_SAMPLE_DISTANCE_MS) {
+        if let Some(previous) = previous.filter(|it| self.members().is_empty() && now_ms - it.sampled_ms <= MAX_SAMPLE_INTERVAL_MS) {
             self.commits = previous.commits.clone();
             if has_advanced {
                 self.commits.add(now_ms);
@@ -137,7 +137,7 @@ impl GroupStatus {
     /// Updates how long records have waited, and adds this sample to the trend.
     pub(super) fn track_progress(&mut self, previous: Option<&GroupStatus>) {
         let (now_ms, has_members) = (self.sampled_ms, !self.members().is_empty());
-        let began_earlier = previous.is_none_or(|previous| now_ms - previous.sampled_ms > MAX_SAMPLE_DISTANCE_MS);
+        let began_earlier = previous.is_none_or(|previous| now_ms - previous.sampled_ms > MAX_SAMPLE_INTERVAL_MS);
         for (_, it) in &mut self.partitions {
             let has_work = match it.position.next {
                 NextRecord::Readable(record) => record.retry_at_ms <= Some(now_ms),
@@ -165,7 +165,7 @@ impl GroupStatus {
 
 /// How much information is loaded for each group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Detail {
+pub enum DetailLevel {
     /// Only the requests of Kafka's tool are sent.
     EndOffsets,
     /// Also the start offsets, which show deleted records.
@@ -174,16 +174,16 @@ pub enum Detail {
 }
 
 /// Samples groups for a command, and keeps each group's previous sample.
-pub struct Tracker {
-    detail: Detail,
-    pub(crate) lookups: Lookups,
+pub struct GroupSampler {
+    detail: DetailLevel,
+    pub(crate) lookups: LookupLimits,
     previous: BTreeMap<String, GroupStatus>,
 }
 
-impl Tracker {
-    pub fn new(detail: Detail) -> Tracker {
-        let lookups = Lookups { timeout: REPORT_TIMEOUT, max_bytes: 64 << 20, denied: BTreeSet::new() };
-        Tracker { detail, lookups, previous: BTreeMap::new() }
+impl GroupSampler {
+    pub fn new(detail: DetailLevel) -> GroupSampler {
+        let lookups = LookupLimits { timeout: REPORT_TIMEOUT, max_bytes: 64 << 20, denied: BTreeSet::new() };
+        GroupSampler { detail, lookups, previous: BTreeMap::new() }
     }
 
     /// Adds log offsets and status to groups with committed offsets. Returns the first topic error.
@@ -191,15 +191,15 @@ impl Tracker {
         let topics: Vec<String> = groups.iter().flat_map(GroupStatus::topics).collect_set().into_iter().map(str::to_owned).collect();
         let partitions = groups.iter().flat_map(|group| &group.partitions).map(|(partition, _)| partition).collect_set();
         let (is_full, queries) = match self.detail {
-            Detail::EndOffsets => (false, load::END),
-            Detail::StartOffsets => (false, load::END_AND_START),
-            Detail::Status => (true, load::ALL_OFFSETS),
+            DetailLevel::EndOffsets => (false, load::END_OFFSET_QUERY),
+            DetailLevel::StartOffsets => (false, load::END_AND_START_QUERIES),
+            DetailLevel::Status => (true, load::ALL_OFFSETS),
         };
-        let (logs, error) = load::logs(admin, &topics, &|partition| is_full || partitions.contains(partition), queries).await;
+        let (logs, error) = load::fetch_log_offsets(admin, &topics, &|partition| is_full || partitions.contains(partition), queries).await;
         let previous: Vec<&GroupStatus> = self.previous.values().collect();
         update(admin, groups, &logs, &previous, is_full.then_some(&mut self.lookups)).await;
         let now_ms = SystemClock::new().now_ms();
-        self.previous.retain(|_, group| now_ms - group.sampled_ms < MAX_SAMPLE_DISTANCE_MS);
+        self.previous.retain(|_, group| now_ms - group.sampled_ms < MAX_SAMPLE_INTERVAL_MS);
         self.previous.extend(groups.iter().map(|group| (group.name.clone(), group.clone())));
         error
     }

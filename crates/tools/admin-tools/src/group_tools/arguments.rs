@@ -40,7 +40,7 @@ pub(crate) fn check_describe(options: &Options) -> Result<(), Usage> {
 }
 
 /// Returns an error unless a reset has exactly one of `--dry-run` and `--execute`.
-pub(crate) fn dry_run_or_execute(options: &Options) -> Result<(), Usage> {
+pub(crate) fn require_dry_run_or_execute(options: &Options) -> Result<(), Usage> {
     match (options.has("dry-run"), options.has("execute")) {
         (true, true) => Err(options.mistake(
             "Option [reset-offsets] only accepts one of [execute] and [dry-run]",
@@ -54,7 +54,7 @@ pub(crate) fn dry_run_or_execute(options: &Options) -> Result<(), Usage> {
     }
 }
 
-pub(crate) fn at_most_one_of(options: &Options, names: &[&str]) -> Result<(), Usage> {
+pub(crate) fn check_exclusive(options: &Options, names: &[&str]) -> Result<(), Usage> {
     names.iter().try_for_each(|name| {
         let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();
         options.conflict(name, &others)
@@ -62,7 +62,7 @@ pub(crate) fn at_most_one_of(options: &Options, names: &[&str]) -> Result<(), Us
 }
 
 /// Returns the requested action, or `None` if there is none or more than one.
-pub(crate) fn one_action<T: Copy>(options: &Options, actions: &[(&str, T)]) -> Option<T> {
+pub(crate) fn selected_action<T: Copy>(options: &Options, actions: &[(&str, T)]) -> Option<T> {
     let mut asked = actions.iter().filter(|(name, _)| options.has(name));
     match (asked.next(), asked.next()) {
         (Some((_, action)), None) => Some(*action),

@@ -8,8 +8,8 @@ use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::java_exception::{exception, thrown};
-use ottla_cli::output::{Elide, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, widest};
+use ottla_cli::java_exception::{exception, wrap_rethrown};
+use ottla_cli::output::{Elide, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, max_width};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, Results};
@@ -18,14 +18,14 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use super::partitions::look_up;
-use super::target::committed;
-use super::{Kind, explain};
+use super::target::fetch_committed;
+use super::{Kind, explain_error};
 
 /// The result for each partition. Partition -1 stands for a whole topic that does not exist.
 type Outcomes = Results<TopicPartition, ()>;
 
 /// Deletes the offsets of these topics, each optionally with partitions, as in `topic:0,1,2`.
-pub(crate) async fn of_topics(
+pub(crate) async fn delete_for_topics(
     session: &mut Session,
     options: &Options,
     admin: &Admin,
@@ -35,11 +35,11 @@ pub(crate) async fn of_topics(
 ) -> anyhow::Result<Exit> {
     let (partitions, errors) = look_up(options, admin, topics).await?;
     let missing = errors.into_iter().map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error))).collect();
-    of_partitions(session, options, admin, kind, group, partitions, missing).await
+    delete_for_partitions(session, options, admin, kind, group, partitions, missing).await
 }
 
 /// Deletes the offsets of these partitions. `outcomes` contains earlier failures.
-pub(crate) async fn of_partitions(
+pub(crate) async fn delete_for_partitions(
     session: &mut Session,
     options: &Options,
     admin: &Admin,
@@ -82,12 +82,12 @@ pub(crate) async fn of_partitions(
                     "Encountered some partition-level error, see the follow-up details.".to_owned()
                 }
                 Some(code) => format!("Encountered some unknown error: {}", code.name()),
-                None => return Err(thrown(error)),
+                None => return Err(wrap_rethrown(error)),
             };
             if session.compat() {
                 writeln!(session.out, "\nError: {text}")?;
             } else if error.is(ErrorCode::GroupIdNotFound) {
-                return Err(explain(admin, kind, group, error).await);
+                return Err(explain_error(admin, kind, group, error).await);
             } else {
                 session.report(&anyhow::anyhow!("group '{group}': {text}"));
             }
@@ -113,9 +113,9 @@ fn outcomes_table(outcomes: &Outcomes) -> Table {
     for (partition, outcome) in outcomes {
         let number = if partition.partition >= 0 { partition.partition.to_string() } else { MISSING.to_owned() };
         let status = match outcome {
-            Ok(()) => TableCell::toned("deleted", Tone::Good),
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => TableCell::toned("does not exist", Tone::Bad),
-            Err(error) => TableCell::toned(error, Tone::Bad),
+            Ok(()) => TableCell::with_tone("deleted", Tone::Good),
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => TableCell::with_tone("does not exist", Tone::Bad),
+            Err(error) => TableCell::with_tone(error, Tone::Bad),
         };
         table.row([TableCell::from(&partition.topic), number.into(), status]);
     }
@@ -124,7 +124,7 @@ fn outcomes_table(outcomes: &Outcomes) -> Table {
 
 /// Prints the results as Kafka's tool does.
 fn print_outcomes(session: &mut Session, outcomes: &Outcomes) -> anyhow::Result<()> {
-    let topic_width = widest(outcomes.keys().map(|partition| partition.topic.as_str()), 15);
+    let topic_width = max_width(outcomes.keys().map(|partition| partition.topic.as_str()), 15);
     let mut write = |cells: [&str; 3]| write!(session.out, "\n{}", pad(&[(cells[0], topic_width), (cells[1], 10), (cells[2], 15)]));
     write(["TOPIC", "PARTITION", "STATUS"])?;
     for (partition, outcome) in outcomes {
@@ -147,7 +147,7 @@ async fn preview(
     partitions: &[TopicPartition],
     missing: &Outcomes,
 ) -> anyhow::Result<Exit> {
-    let committed = committed(admin, group).await?;
+    let committed = fetch_committed(admin, group).await?;
     let mut deletable = Vec::new();
     for partition in partitions {
         let Some(Some(offset)) = committed.get(partition) else { continue };

@@ -8,7 +8,7 @@ use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::java_exception::{exception, thrown};
+use ottla_cli::java_exception::{exception, wrap_rethrown};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
@@ -17,10 +17,10 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
-use super::{Kind, explain, stop_members_hint};
+use super::{Kind, explain_error, stop_members_hint};
 
 /// Formats groups for a sentence: `'a', 'b'`.
-pub(crate) fn quoted<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
+pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
     groups.into_iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ")
 }
 
@@ -30,7 +30,7 @@ struct DeleteError {
     kafka: String,
 }
 
-pub(crate) struct Deletion {
+pub(crate) struct DeletionResult {
     pub(crate) deleted: Vec<String>,
     failed: BTreeMap<String, DeleteError>,
 }
@@ -62,11 +62,11 @@ pub(crate) async fn delete(
     kind: Kind,
     ids: &[String],
     also: &str,
-) -> anyhow::Result<Option<Deletion>> {
+) -> anyhow::Result<Option<DeletionResult>> {
     let mut failed = match kind {
         Kind::Consumer if session.compat() => BTreeMap::new(),
-        Kind::Consumer => of_other_kinds(admin, ids).await,
-        Kind::Share | Kind::Streams => undeletable(admin, kind, ids).await?,
+        Kind::Consumer => find_non_consumer_groups(admin, ids).await,
+        Kind::Share | Kind::Streams => find_undeletable(admin, kind, ids).await?,
     };
     let ids: Vec<String> = ids.iter().filter(|id| !failed.contains_key(*id)).cloned().collect();
     let all = options.has("all-groups");
@@ -84,11 +84,11 @@ pub(crate) async fn delete(
             Err(error) => drop(failed.insert(id, DeleteError { kafka: exception(&error), error })),
         }
     }
-    Ok(Some(Deletion { deleted, failed }))
+    Ok(Some(DeletionResult { deleted, failed }))
 }
 
 /// Finds the share and streams groups, which Kafka's tool for consumer groups would delete too.
-async fn of_other_kinds(admin: &Admin, ids: &[String]) -> BTreeMap<String, DeleteError> {
+async fn find_non_consumer_groups(admin: &Admin, ids: &[String]) -> BTreeMap<String, DeleteError> {
     let described = Kind::Consumer.members(admin, ids).await;
     let is_unknown = |id: &&String| matches!(described.get(*id), Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound));
     let unknown: Vec<String> = ids.iter().filter(is_unknown).cloned().collect();
@@ -104,10 +104,10 @@ async fn of_other_kinds(admin: &Admin, ids: &[String]) -> BTreeMap<String, Delet
 
 /// Finds the groups that must not be deleted. DeleteGroups accepts groups of any kind, so Kafka's
 /// tools for share and streams groups check them first.
-async fn undeletable(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<BTreeMap<String, DeleteError>> {
-    let listed = admin.list_groups(&kind.filter()).await.map_err(thrown)?;
+async fn find_undeletable(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<BTreeMap<String, DeleteError>> {
+    let listed = admin.list_groups(&kind.filter()).await.map_err(wrap_rethrown)?;
     if let Some((_, error)) = listed.errors.into_iter().next() {
-        return Err(thrown(error));
+        return Err(wrap_rethrown(error));
     }
     let states: BTreeMap<String, Option<GroupState>> = listed.groups.into_iter().map(|group| (group.group_id, group.state)).collect_map();
     let (noun, title) = (kind.noun(), if kind == Kind::Share { "Share" } else { "Streams" });
@@ -134,8 +134,8 @@ async fn undeletable(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Resul
     Ok(ids.iter().filter_map(refusal).collect_map())
 }
 
-pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, deletion: Deletion) -> anyhow::Result<Exit> {
-    let Deletion { deleted, failed } = deletion;
+pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, deletion: DeletionResult) -> anyhow::Result<Exit> {
+    let DeletionResult { deleted, failed } = deletion;
     let noun = kind.noun();
     if session.format() == Format::Json {
         let change = |id: &String| json!({"group": id, "change": "deleted", "dryRun": false});
@@ -143,7 +143,7 @@ pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, dele
     } else if failed.is_empty() {
         // Kafka's tool prints quotes even if there is no name.
         let is_empty_name = deleted.is_empty() && kind == Kind::Streams && session.compat();
-        let names = if is_empty_name { "''".to_owned() } else { session.shown(&quoted(&deleted)) };
+        let names = if is_empty_name { "''".to_owned() } else { session.shown(&quote_names(&deleted)) };
         writeln!(session.out, "Deletion of requested {noun} groups ({names}) was successful.")?;
     }
     if failed.is_empty() {
@@ -156,16 +156,16 @@ pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, dele
             writeln!(session.out, "* Group '{id}' could not be deleted due to: {}", refusal.kafka)?;
         }
         if !deleted.is_empty() {
-            writeln!(session.out, "\nThese {noun} groups were deleted successfully: {}{end}", quoted(&deleted))?;
+            writeln!(session.out, "\nThese {noun} groups were deleted successfully: {}{end}", quote_names(&deleted))?;
         }
         return Ok(Exit::SUCCESS);
     }
     for (id, refusal) in failed {
-        let failure = explain(admin, kind, &id, refusal.error).await;
+        let failure = explain_error(admin, kind, &id, refusal.error).await;
         session.report(&failure);
     }
     if !deleted.is_empty() && session.format() != Format::Json {
-        let names = session.shown(&quoted(&deleted));
+        let names = session.shown(&quote_names(&deleted));
         writeln!(session.out, "These {noun} groups were deleted successfully: {names}{end}")?;
     }
     Ok(Exit::FAILURE)
@@ -190,7 +190,7 @@ pub(crate) async fn preview(session: &mut Session, admin: &Admin, kind: Kind, id
                 session.report(&failure.into());
             }
             Err(error) => {
-                let failure = explain(admin, kind, &id, error).await;
+                let failure = explain_error(admin, kind, &id, error).await;
                 exit = session.report(&failure);
             }
         }

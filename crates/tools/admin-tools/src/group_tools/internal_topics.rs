@@ -6,13 +6,13 @@
 /// Returns whether the topic's name shows that this application has created it.
 pub(crate) fn is_internal_topic(topic: &str, application: &str) -> bool {
     let Some(rest) = topic.strip_prefix(application).filter(|rest| rest.starts_with('-')) else { return false };
-    const ENDS: [&str; 4] = ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
-    ENDS.iter().any(|end| topic.ends_with(end)) || is_of_foreign_key_join(rest)
+    const SUFFIXES: [&str; 4] = ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+    SUFFIXES.iter().any(|end| topic.ends_with(end)) || is_foreign_key_join_topic(rest)
 }
 
 /// Returns whether a name has the form
 /// `…-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000014-topic`.
-fn is_of_foreign_key_join(name: &str) -> bool {
+fn is_foreign_key_join_topic(name: &str) -> bool {
     let numbered = || name.strip_suffix("-topic")?.rsplit_once('-');
     let Some((join, number)) = numbered() else { return false };
     let joins = ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"];

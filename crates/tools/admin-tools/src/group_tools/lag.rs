@@ -1,6 +1,6 @@
 //! Sums up the lag over all partitions of a group, and formats the line above the group's table.
 
-use ottla_cli::output::{Tone, or_missing, paint, pieces, printable};
+use ottla_cli::output::{Tone, or_dash, paint, split_by_width, printable};
 use unicode_width::UnicodeWidthStr;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl Lag {
     /// Formats the sum: `12`, or `12+` if it may be higher, or a dash if it is unknown.
     pub(crate) fn text(self) -> String {
         let more = if self.is_partial && self.total.is_some() { "+" } else { "" };
-        or_missing(&self.total) + more
+        or_dash(&self.total) + more
     }
 }
 
@@ -42,7 +42,7 @@ pub fn lag_tone(lag: Option<i64>) -> Tone {
 /// is never truncated, because it appears only here.
 pub(crate) fn heading(group: &str, says: &str, width: Option<usize>, color: bool) -> String {
     let width = width.unwrap_or(usize::MAX);
-    let name = pieces(&printable(group), width.saturating_sub(1));
+    let name = split_by_width(&printable(group), width.saturating_sub(1));
     let used = name.last().map_or(0, |last| last.width());
     let gap = if used + ": ".len() + says.width() > width { "\n  " } else { " " };
     let name: Vec<String> = name.iter().map(|piece| paint(piece, Tone::Strong, color)).collect();

@@ -5,7 +5,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception;
-use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, pad, print_json, text, widest};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, pad, print_json, text, max_width};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
 use ottla_wire::internal::SharedSort;
@@ -24,11 +24,11 @@ pub(crate) struct GroupListing {
 
 /// Lists the groups, sorted by name. An unreachable broker is reported and skipped.
 pub(crate) async fn groups(session: &mut Session, admin: &Admin, filter: &ListGroupsFilter) -> anyhow::Result<(Vec<GroupListing>, Exit)> {
-    let listed = session.with_progress("Listing groups", admin.list_groups(filter)).await.map_err(java_exception::thrown)?;
+    let listed = session.with_progress("Listing groups", admin.list_groups(filter)).await.map_err(java_exception::wrap_rethrown)?;
     let mut exit = Exit::SUCCESS;
     for (broker, error) in listed.errors {
         if session.compat() {
-            return Err(java_exception::thrown(error));
+            return Err(java_exception::wrap_rethrown(error));
         }
         exit = session.report(&Failure::new(format!("cannot query broker {broker}: {error}")).caused_by(&error).into());
     }
@@ -56,7 +56,7 @@ pub(crate) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         Format::Json => print_json(session, &groups)?,
         Format::Table => list_table(&groups).print(session)?,
         Format::Plain if options.has("state") => {
-            let width = widest(groups.iter().map(|group| group.group.as_str()), 15);
+            let width = max_width(groups.iter().map(|group| group.group.as_str()), 15);
             writeln!(session.out, "{}", pad(&[("GROUP", width), ("STATE", 0)]))?;
             for group in &groups {
                 writeln!(session.out, "{}", pad(&[(&group.group, width), (&group.state, 0)]))?;
@@ -82,7 +82,7 @@ pub(crate) fn state_tone(state: &str) -> Tone {
 pub(crate) fn list_table(groups: &[GroupListing]) -> Table {
     let mut table = Table::new([text("GROUP").cut(Elide::Middle), text("TYPE").optional(), text("STATE")]);
     for group in groups {
-        let state = TableCell::toned(&group.state, state_tone(&group.state));
+        let state = TableCell::with_tone(&group.state, state_tone(&group.state));
         table.row([group.group.as_str().into(), group.group_type.as_str().into(), state]);
     }
     table

@@ -35,7 +35,7 @@ pub(crate) const TIMEOUT_MS: u64 = 30_000;
 /// A failed group deletion, which Kafka's tool reports in a special format.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct NotDeleted(String);
+struct GroupDeletionError(String);
 
 /// The kind of groups that a tool manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,14 +90,14 @@ impl Kind {
     /// Returns how many members each group has.
     async fn members(self, admin: &Admin, groups: &[String]) -> Results<String, usize> {
         match self {
-            Kind::Consumer => counted(admin.describe_consumer_groups(groups).await, |group| group.members.len()),
-            Kind::Share => counted(admin.describe_share_groups(groups).await, |group| group.members.len()),
-            Kind::Streams => counted(admin.describe_streams_groups(groups).await, |group| group.members.len()),
+            Kind::Consumer => count_members(admin.describe_consumer_groups(groups).await, |group| group.members.len()),
+            Kind::Share => count_members(admin.describe_share_groups(groups).await, |group| group.members.len()),
+            Kind::Streams => count_members(admin.describe_streams_groups(groups).await, |group| group.members.len()),
         }
     }
 }
 
-fn counted<T>(described: Results<String, T>, members: impl Fn(&T) -> usize) -> Results<String, usize> {
+fn count_members<T>(described: Results<String, T>, members: impl Fn(&T) -> usize) -> Results<String, usize> {
     described.into_iter().map(|(group, described)| (group, described.map(|it| members(&it)))).collect()
 }
 
@@ -105,11 +105,11 @@ fn counted<T>(described: Results<String, T>, members: impl Fn(&T) -> usize) -> R
 /// and exits with `exit`, as Kafka's tools do; otherwise the error is returned.
 pub(crate) fn to_exit_code(session: &mut Session, kind: Kind, exit: Exit, result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
     match result {
-        Err(error) if error.is::<NotDeleted>() => {
+        Err(error) if error.is::<GroupDeletionError>() => {
             writeln!(session.out, "\nError: {error}")?;
             Ok(exit)
         }
-        Err(error) if session.compat() && !is_usage_for_kafka(kind, &error) && !is_broken_pipe(&error) => {
+        Err(error) if session.compat() && !is_kafka_usage_error(kind, &error) && !is_broken_pipe(&error) => {
             let words = kafka_message(&error);
             writeln!(session.out, "\nError: Executing {} group command failed due to {words}", kind.noun())?;
             // This replaces Kafka's stack trace.
@@ -122,7 +122,7 @@ pub(crate) fn to_exit_code(session: &mut Session, kind: Kind, exit: Exit, result
 
 /// Returns whether Kafka's tool prints its usage for this error. Non-numeric and repeated values
 /// are detected only during execution, and only the streams groups tool prints its usage then.
-fn is_usage_for_kafka(kind: Kind, error: &anyhow::Error) -> bool {
+fn is_kafka_usage_error(kind: Kind, error: &anyhow::Error) -> bool {
     let late = ["Cannot parse argument '", "Found multiple arguments for option "];
     let found_late = |text: &str| kind != Kind::Streams && late.iter().any(|start| text.starts_with(start));
     error.downcast_ref::<Usage>().is_some_and(|usage| !found_late(&usage.0))
@@ -139,20 +139,20 @@ fn kafka_message(error: &anyhow::Error) -> String {
 
 /// Returns the ids of the groups that `--group` and `--all-groups` select.
 pub(crate) async fn group_ids(session: &Session, options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
-    session.with_progress("Listing groups", chosen_ids(options, admin, kind)).await
+    session.with_progress("Listing groups", selected_group_ids(options, admin, kind)).await
 }
 
 /// Does the same as [`group_ids`] without showing a spinner.
-pub(crate) async fn chosen_ids(options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn selected_group_ids(options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
     if !options.has("all-groups") {
         let mut ids: Vec<String> = options.values("group").into_iter().map(str::to_owned).collect();
         ids.shared_sort();
         ids.dedup();
         return Ok(ids);
     }
-    let listed = admin.list_groups(&kind.filter()).await.map_err(java_exception::thrown)?;
+    let listed = admin.list_groups(&kind.filter()).await.map_err(java_exception::wrap_rethrown)?;
     if let Some((_, error)) = listed.errors.into_iter().next() {
-        return Err(java_exception::thrown(error));
+        return Err(java_exception::wrap_rethrown(error));
     }
     let mut ids: Vec<String> = listed.groups.into_iter().map(|group| group.group_id).collect();
     ids.shared_sort();
@@ -170,7 +170,7 @@ pub fn stop_members_hint(members: usize) -> String {
 
 /// Explains an error about a group. For a group that does not exist it suggests the most similar
 /// name, and for a group of another kind the tool for that kind.
-pub(crate) async fn explain(admin: &Admin, kind: Kind, id: &str, error: ClientError) -> anyhow::Error {
+pub(crate) async fn explain_error(admin: &Admin, kind: Kind, id: &str, error: ClientError) -> anyhow::Error {
     if error.is(ErrorCode::NonEmptyGroup) {
         let members = kind.members(admin, &[id.to_owned()]).await.remove(id).and_then(Result::ok).unwrap_or(0);
         return Failure::new(format!("group '{id}' is not empty")).caused_by(&error).advise(stop_members_hint(members)).into();
@@ -203,7 +203,7 @@ pub(crate) async fn explain(admin: &Admin, kind: Kind, id: &str, error: ClientEr
 
 /// Separates the results of describing groups. A group that cannot be described is reported and
 /// skipped; if it is the only one, the call fails with its error.
-pub(crate) async fn described<T>(
+pub(crate) async fn collect_descriptions<T>(
     session: &mut Session,
     admin: &Admin,
     kind: Kind,
@@ -214,9 +214,9 @@ pub(crate) async fn described<T>(
     for (id, result) in results {
         match result {
             Ok(group) => groups.push(group),
-            Err(error) if session.compat() => return Err(java_exception::awaited(error)),
+            Err(error) if session.compat() => return Err(java_exception::wrap_future_error(error)),
             Err(error) => {
-                let failure = explain(admin, kind, &id, error).await;
+                let failure = explain_error(admin, kind, &id, error).await;
                 if is_single {
                     return Err(failure);
                 }

@@ -12,17 +12,17 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::partitions::named_partitions;
-use super::{Kind, explain};
+use super::{Kind, explain_error};
 
 pub type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
 /// Returns all committed offsets of a group. A missing group has none.
 pub async fn all_offsets(admin: &Admin, group: &str) -> anyhow::Result<Offsets> {
-    complete(group, admin.list_group_offsets(group, None, false).await)
+    require_all_offsets(group, admin.list_group_offsets(group, None, false).await)
 }
 
 /// Fails if one of a group's offsets could not be read, because a copy without it would look complete.
-pub fn complete(group: &str, listed: Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>) -> anyhow::Result<Offsets> {
+pub fn require_all_offsets(group: &str, listed: Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>) -> anyhow::Result<Offsets> {
     let unreadable = || format!("cannot read the offsets of group '{group}'");
     let listed = match listed {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
@@ -41,7 +41,7 @@ pub async fn offsets(session: &Session, options: &Options, admin: &Admin, group:
     let mut offsets = all_offsets(admin, group).await?;
     if offsets.is_empty() {
         return Err(match admin.describe_consumer_groups(&[group.to_owned()]).await.remove(group) {
-            Some(Err(error)) => explain(admin, Kind::Consumer, group, error).await,
+            Some(Err(error)) => explain_error(admin, Kind::Consumer, group, error).await,
             _ => Failure::new(format!("group '{group}' has no offsets")).into(),
         });
     }

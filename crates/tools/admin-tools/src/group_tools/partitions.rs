@@ -66,7 +66,7 @@ pub async fn no_such_topic(session: &Session, admin: &Admin, topic: &str, error:
         return failure.advise("names consist of letters, digits, '.', '_' and '-'").into();
     }
     if session.compat() || !error.is(ErrorCode::UnknownTopicOrPartition) {
-        return java_exception::unwrapped(error);
+        return java_exception::wrap_cause(error);
     }
     let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
     let known = admin.list_topics().await.unwrap_or_default();
@@ -76,7 +76,7 @@ pub async fn no_such_topic(session: &Session, admin: &Admin, topic: &str, error:
     }
 }
 
-fn joined<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
+fn join_partitions<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
     partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
@@ -125,21 +125,21 @@ pub async fn check_partitions(session: &Session, admin: &Admin, partitions: &BTr
                     existing.insert(partition);
                 }
             }
-            Err(error) if session.compat() => return Err(java_exception::thrown(error)),
+            Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
             Err(error) => return Err(no_such_topic(session, admin, &topic, error).await),
         }
     }
-    let fail = |code, text: String| Err(java_exception::unwrapped(ApiError::new(code, Some(text)).into()));
+    let fail = |code, text: String| Err(java_exception::wrap_cause(ApiError::new(code, Some(text)).into()));
     let missing: Vec<&TopicPartition> = partitions.difference(&existing).collect();
     if let (Some(first), false) = (missing.first(), session.compat()) {
         return Err(no_such_partition(first, counts.get(&first.topic).copied().unwrap_or(0)).into());
     }
     if !missing.is_empty() {
-        return fail(ErrorCode::UnknownTopicOrPartition, format!("The partitions \"{}\" do not exist", joined(missing)));
+        return fail(ErrorCode::UnknownTopicOrPartition, format!("The partitions \"{}\" do not exist", join_partitions(missing)));
     }
     let leaderless: Vec<&TopicPartition> = partitions.intersection(&leaderless).collect();
     if !leaderless.is_empty() {
-        return fail(ErrorCode::LeaderNotAvailable, format!("The partitions \"{}\" have no leader", joined(leaderless)));
+        return fail(ErrorCode::LeaderNotAvailable, format!("The partitions \"{}\" have no leader", join_partitions(leaderless)));
     }
     Ok(())
 }

@@ -45,20 +45,20 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
             let message = format!("{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {}", at + 1, excerpt(line.trim()));
             Failure::new(message).advise(excerpt(cause))
         };
-        let Some(mut fields) = fields(line, separator) else { return Err(malformed("a quote is not closed".to_owned())) };
+        let Some(mut fields) = split_fields(line, separator) else { return Err(malformed("a quote is not closed".to_owned())) };
         let cells = fields.len();
         while fields.pop_if(|field| field.is_empty()).is_some() {}
-        let fields: Vec<String> = fields.iter().map(|field| ottla_wire::common::escape::name_in_cell(field)).collect();
+        let fields: Vec<String> = fields.iter().map(|field| ottla_wire::common::escape::unescape_csv_cell(field)).collect();
         if fields.is_empty() {
             continue;
         }
-        if columns.is_none() && is_heading(&fields) {
-            columns = Some(Columns::of_heading(&fields, cells).map_err(malformed)?);
+        if columns.is_none() && is_header_row(&fields) {
+            columns = Some(Columns::from_header(&fields, cells).map_err(malformed)?);
             continue;
         }
         let columns = match &columns {
             Some(columns) => columns,
-            None => &*columns.insert(Columns::in_order(fields.len()).ok_or_else(|| malformed(wrong_columns(&fields, groups)))?),
+            None => &*columns.insert(Columns::from_count(fields.len()).ok_or_else(|| malformed(column_count_error(&fields, groups)))?),
         };
         columns.check(&fields, cells).map_err(malformed)?;
         let group = match (columns.group, groups) {
@@ -92,12 +92,12 @@ struct Columns {
 
 impl Columns {
     /// Returns the columns of `--export`, or `None` if it never prints that many.
-    fn in_order(count: usize) -> Option<Columns> {
+    fn from_count(count: usize) -> Option<Columns> {
         let topic = count.checked_sub(3).filter(|topic| *topic <= 1)?;
         Some(Columns { group: topic.checked_sub(1), topic, partition: topic + 1, offset: topic + 2, cells: None })
     }
 
-    fn of_heading(fields: &[String], cells: usize) -> Result<Columns, String> {
+    fn from_header(fields: &[String], cells: usize) -> Result<Columns, String> {
         let names: Vec<String> = fields.iter().map(|name| name.to_lowercase().replace(['-', '_', ' '], "")).collect();
         let find = |word: &str| {
             let containing: Vec<usize> = (0..names.len()).filter(|at| names[*at].contains(word)).collect();
@@ -111,7 +111,7 @@ impl Columns {
         };
         let (group, topic) = (find("group")?, find("topic")?);
         let (Some(topic), Some(partition), Some(offset)) = (topic, find("partition")?, find("offset")?) else {
-            let usual = Columns::in_order(names.len())
+            let usual = Columns::from_count(names.len())
                 .filter(|it| names[it.partition].contains("partition") && names[it.offset].contains("offset"));
             return usual.ok_or_else(|| "no column is called TOPIC".to_owned());
         };
@@ -138,7 +138,7 @@ impl Columns {
 }
 
 /// Returns what is wrong with a row that has too few or too many columns.
-fn wrong_columns(fields: &[String], groups: &[&str]) -> String {
+fn column_count_error(fields: &[String], groups: &[&str]) -> String {
     let expected = if groups.len() == 1 { 3 } else { 4 };
     match fields.len() {
         count if count > 4 => format!("there are {count} columns"),
@@ -149,7 +149,7 @@ fn wrong_columns(fields: &[String], groups: &[&str]) -> String {
 }
 
 /// Returns whether a row is a heading such as `GROUP,TOPIC,PARTITION,NEW-OFFSET`.
-fn is_heading(fields: &[String]) -> bool {
+fn is_header_row(fields: &[String]) -> bool {
     let has = |word: &str| fields.iter().any(|field| field.to_lowercase().contains(word));
     has("partition") && has("offset") && !fields.iter().any(|field| field.parse::<i64>().is_ok())
 }
@@ -158,7 +158,7 @@ fn is_heading(fields: &[String]) -> bool {
 /// languages where the comma is the decimal separator.
 fn find_separator(text: &str) -> char {
     const SEPARATORS: [char; 3] = [',', ';', '\t'];
-    let count = |line: &str, separator| fields(line, separator).map_or(0, |fields| fields.len());
+    let count = |line: &str, separator| split_fields(line, separator).map_or(0, |fields| fields.len());
     text::lines(text)
         .filter(|line| line.contains(SEPARATORS))
         .map(|line| SEPARATORS.into_iter().rev().max_by_key(|&separator| count(line, separator)).unwrap_or(','))
@@ -168,7 +168,7 @@ fn find_separator(text: &str) -> char {
 
 /// Splits a line into fields and removes the quotes and blanks around them. Returns `None` if a
 /// quote is not closed.
-fn fields(line: &str, separator: char) -> Option<Vec<String>> {
+fn split_fields(line: &str, separator: char) -> Option<Vec<String>> {
     let mut fields = vec![String::new()];
     let mut is_quoted = false;
     let mut characters = line.chars().peekable();
@@ -193,7 +193,7 @@ fn parse_as_kafka(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failu
     let mut has_groups = None;
     for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
         let malformed = || Failure::new(format!("{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {line}", at + 1));
-        let fields = fields(line, ',').ok_or_else(malformed)?;
+        let fields = split_fields(line, ',').ok_or_else(malformed)?;
         let has_groups = *has_groups.get_or_insert(fields.len() > 3);
         let (group, row) = match groups {
             [group] if !has_groups => (*group, &fields[..]),
@@ -214,13 +214,13 @@ fn parse_as_kafka(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failu
 mod tests {
     use super::*;
 
-    fn shown(plan: &Plan) -> Vec<String> {
+    fn format_plan(plan: &Plan) -> Vec<String> {
         let rows = plan.iter().flat_map(|(group, offsets)| offsets.iter().map(move |(partition, offset)| (group, partition, offset)));
         rows.map(|(group, partition, offset)| format!("{group} {partition} {offset}")).collect()
     }
 
     fn read(text: &str, groups: &[&str]) -> Result<Vec<String>, String> {
-        parse(text, groups, "off.csv").map(|plan| shown(&plan)).map_err(|error| error.to_string())
+        parse(text, groups, "off.csv").map(|plan| format_plan(&plan)).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -267,8 +267,8 @@ mod tests {
 
     #[test]
     fn compat_mode_reads_missing_numbers_as_zero() {
-        assert_eq!(shown(&parse_as_kafka("t,1\n\"u\",0,7\n", &["g"], "f").unwrap()), ["g t-1 0", "g u-0 7"]);
-        assert_eq!(shown(&parse_as_kafka("a,t,0,5\nb,t,1,7", &["a", "b"], "f").unwrap()), ["a t-0 5", "b t-1 7"]);
+        assert_eq!(format_plan(&parse_as_kafka("t,1\n\"u\",0,7\n", &["g"], "f").unwrap()), ["g t-1 0", "g u-0 7"]);
+        assert_eq!(format_plan(&parse_as_kafka("a,t,0,5\nb,t,1,7", &["a", "b"], "f").unwrap()), ["a t-0 5", "b t-1 7"]);
         let error = parse_as_kafka("t,0,5\nt,x,5", &["g"], "plan.csv").unwrap_err();
         assert_eq!(error.message, "plan.csv, line 2: not [GROUP,]TOPIC,PARTITION,OFFSET: t,x,5");
     }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use ottla_cli::args::Options;
-use ottla_cli::output::{Elide, Format, Table, TableCell, number, or_missing, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, or_dash, print_json, text};
 use ottla_cli::session::Session;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::Collect;
 
 use super::resets::{self, NewOffsets};
-use super::target::Committed;
-use crate::counts::{counted, counted_with_commas};
+use super::target::CommittedOffsets;
+use crate::counts::{pluralize, pluralize_with_commas};
 
 /// The flags that the undo command repeats.
 const CONNECTION_FLAGS: [&str; 5] = ["bootstrap-server", "command-config", "command-property", "connect-to", "profile"];
@@ -19,16 +19,16 @@ const CONNECTION_FLAGS: [&str; 5] = ["bootstrap-server", "command-config", "comm
 type Offsets = BTreeMap<String, NewOffsets>;
 
 /// Returns whether a reset prints its summary and undo hint. Kafka's tools do not in scripts.
-pub(crate) fn is_explained(session: &Session, options: &Options) -> bool {
+pub(crate) fn should_print_summary(session: &Session, options: &Options) -> bool {
     !session.compat() && (options.is_short() || session.terminals.stdout)
 }
 
-/// The offsets before a reset, by group. They are recorded only if the reset [`is_explained`].
+/// The offsets before a reset, by group. They are recorded only if the reset [`should_print_summary`].
 #[derive(Default)]
 pub(crate) struct OldOffsets(Offsets);
 
 impl OldOffsets {
-    pub(crate) fn record(&mut self, group: &str, committed: Committed, new: &NewOffsets) {
+    pub(crate) fn record(&mut self, group: &str, committed: CommittedOffsets, new: &NewOffsets) {
         let old = committed.into_iter().filter(|(partition, _)| new.contains_key(partition));
         self.0.insert(group.to_owned(), old.filter_map(|(partition, it)| Some((partition, it?.offset))).collect_map());
     }
@@ -67,7 +67,7 @@ impl OldOffsets {
             for (it, offset) in offsets {
                 let old = self.0.get(group).and_then(|old| old.get(it));
                 let change = old.map(|old| if old == offset { "0".to_owned() } else { format!("{:+}", offset.saturating_sub(*old)) });
-                let (old, change) = (or_missing(&old).into(), or_missing(&change).into());
+                let (old, change) = (or_dash(&old).into(), or_dash(&change).into());
                 table.row([TableCell::from(group), (&it.topic).into(), it.partition.into(), old, offset.into(), change]);
             }
         }
@@ -83,7 +83,7 @@ impl OldOffsets {
         let moves: Vec<i64> = self.0.iter().flat_map(moves).collect();
         let total = |sign: i64| moves.iter().filter(|by| by.signum() == sign).map(|by| by.unsigned_abs()).fold(0, u64::saturating_add);
         let effects = [(total(1), "skips"), (total(-1), "replays")].into_iter().filter(|(count, _)| *count > 0);
-        let effects: Vec<String> = effects.map(|(count, verb)| format!("{verb} up to {}", counted_with_commas(count, "record"))).collect();
+        let effects: Vec<String> = effects.map(|(count, verb)| format!("{verb} up to {}", pluralize_with_commas(count, "record"))).collect();
         if effects.is_empty() || session.quiet() {
             return;
         }
@@ -92,7 +92,7 @@ impl OldOffsets {
             return;
         }
         if let added @ 1.. = new.values().map(BTreeMap::len).sum::<usize>() - moves.len() {
-            session.warn(format_args!("{} had no previous offset, so an undo keeps the new offset", counted(added, "partition")));
+            session.warn(format_args!("{} had no previous offset, so an undo keeps the new offset", pluralize(added, "partition")));
         }
         match self.undo_command(session, options) {
             Ok(command) => session.warn(format_args!("to undo it, run: {command}")),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ottla_cli::output::{Elide, Table, TableCell, number, pad, text, widest};
+use ottla_cli::output::{Elide, Table, TableCell, number, pad, text, max_width};
 use ottla_wire::common::escape;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
@@ -15,8 +15,8 @@ pub(crate) type NewOffsets = BTreeMap<TopicPartition, i64>;
 
 /// Formats a reset as Kafka's tool does.
 pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
-    let group_width = widest(groups.keys().map(String::as_str), 15);
-    let topic_width = widest(groups.values().flat_map(|offsets| offsets.keys().map(|it| it.topic.as_str())), 15);
+    let group_width = max_width(groups.keys().map(String::as_str), 15);
+    let topic_width = max_width(groups.values().flat_map(|offsets| offsets.keys().map(|it| it.topic.as_str())), 15);
     let line = |cells: [&str; 4]| {
         let widths = [group_width, topic_width, 10, 0];
         format!("\n{}", pad(&cells.into_iter().zip(widths).collect::<Vec<_>>()))
@@ -37,7 +37,7 @@ pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
 /// Formats a reset as lines of `TOPIC,PARTITION,OFFSET`. If there can be several groups, each line
 /// begins with the group. An empty line ends the text, as in Kafka.
 pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: bool, compat: bool) -> String {
-    let field = if compat { kafkas_field } else { field };
+    let field = if compat { escape_csv_like_kafka } else { escape_csv };
     let mut lines = String::new();
     for (group, offsets) in groups {
         for (partition, offset) in offsets {
@@ -52,14 +52,14 @@ pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: boo
 }
 
 /// Escapes a name as a CSV field that spreadsheets treat as text and `--from-file` reads back.
-fn field(name: &str) -> String {
-    let text = escape::cell(name);
+fn escape_csv(name: &str) -> String {
+    let text = escape::escape_csv_cell(name);
     // Some spreadsheets split at semicolons, and `sep=` at the start of a file sets the separator.
     if text.contains([',', ';', '"', ' ', '=']) { quoted(&text) } else { text.into_owned() }
 }
 
 /// Escapes a name as Jackson's CSV writer does, which always quotes long names.
-fn kafkas_field(name: &str) -> String {
+fn escape_csv_like_kafka(name: &str) -> String {
     if name.encode_utf16().count() > 24 || name.contains(|character| character <= ',' || character == '\\') {
         quoted(name)
     } else {

@@ -21,17 +21,17 @@ use super::partitions::check_partitions;
 use super::plan_file::{self, Plan};
 use super::resets::NewOffsets;
 
-pub type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
+pub type CommittedOffsets = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 
 /// Returns a group's committed offsets. Partitions whose offset cannot be read are left out.
-pub async fn committed(admin: &Admin, group: &str) -> anyhow::Result<Committed> {
-    let results = admin.list_group_offsets(group, None, false).await.map_err(java_exception::thrown)?;
+pub async fn fetch_committed(admin: &Admin, group: &str) -> anyhow::Result<CommittedOffsets> {
+    let results = admin.list_group_offsets(group, None, false).await.map_err(java_exception::wrap_rethrown)?;
     Ok(results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect_map())
 }
 
 /// The position to which offsets are reset.
 #[derive(Clone, Debug)]
-pub enum Target {
+pub enum ResetTarget {
     Earliest,
     Latest,
     Current,
@@ -43,60 +43,60 @@ pub enum Target {
     Plan(Plan),
 }
 
-impl Target {
+impl ResetTarget {
     /// Returns the target that the flags choose, or `None` if they choose none.
-    pub(crate) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<Target>> {
+    pub(crate) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<ResetTarget>> {
         let now_ms = SystemClock::new().now_ms();
         if let Some(offset) = options.parsed("to-offset")? {
-            return Ok(Some(Target::Offset(offset)));
+            return Ok(Some(ResetTarget::Offset(offset)));
         }
         if options.has("to-earliest") {
-            return Ok(Some(Target::Earliest));
+            return Ok(Some(ResetTarget::Earliest));
         }
         if options.has("to-latest") {
-            return Ok(Some(Target::Latest));
+            return Ok(Some(ResetTarget::Latest));
         }
         if let Some(offsets) = options.parsed("shift-by")? {
-            return Ok(Some(Target::ShiftBy(offsets)));
+            return Ok(Some(ResetTarget::ShiftBy(offsets)));
         }
         if let Some(text) = options.value("to-datetime")? {
-            return Ok(Some(Target::since(session, text)?));
+            return Ok(Some(ResetTarget::from_time(session, text)?));
         }
         if let Some(text) = options.value("by-duration")? {
             let moment = match session.compat() {
                 true => time::kafka_duration_ms(text).map(|length| now_ms.saturating_sub(length)),
-                false => time::ago(text, now_ms),
+                false => time::parse_time_ago(text, now_ms),
             };
-            return Ok(Some(Target::Since(moment.map_err(Failure::new)?)));
+            return Ok(Some(ResetTarget::Since(moment.map_err(Failure::new)?)));
         }
         if let Some(path) = options.value("from-file")? {
-            return Ok(Some(Target::of_file(path, &options.values("group"), session.compat())?));
+            return Ok(Some(ResetTarget::from_file(path, &options.values("group"), session.compat())?));
         }
-        Ok(options.has("to-current").then_some(Target::Current))
+        Ok(options.has("to-current").then_some(ResetTarget::Current))
     }
 
     /// Reads the offsets from a CSV file. `kafkas_way` applies the rules of
     /// `kafka-consumer-groups`, which reads missing numbers as 0.
-    pub(crate) fn of_file(path: &str, groups: &[&str], kafkas_way: bool) -> Result<Target, Failure> {
-        plan_file::read(path, groups, kafkas_way).map(Target::Plan)
+    pub(crate) fn from_file(path: &str, groups: &[&str], kafkas_way: bool) -> Result<ResetTarget, Failure> {
+        plan_file::read(path, groups, kafkas_way).map(ResetTarget::Plan)
     }
 
     /// Parses a time, and prints the resolved timestamp.
-    pub(crate) fn since(session: &mut Session, text: &str) -> anyhow::Result<Target> {
+    pub(crate) fn from_time(session: &mut Session, text: &str) -> anyhow::Result<ResetTarget> {
         if session.compat() {
-            return Ok(Target::Since(time::kafka_datetime(text).map_err(Failure::new)?));
+            return Ok(ResetTarget::Since(time::kafka_datetime(text).map_err(Failure::new)?));
         }
-        let moment = time::past(text, SystemClock::new().now_ms(), "--to-latest").map_err(Failure::new)?;
+        let moment = time::parse_past_time(text, SystemClock::new().now_ms(), "--to-latest").map_err(Failure::new)?;
         if !session.quiet() {
             session.warn(format_args!("resetting to {}", time::utc_and_local_text(moment)));
         }
-        Ok(Target::Since(moment))
+        Ok(ResetTarget::Since(moment))
     }
 
     /// Reports how many rows of the file are for other groups than `groups`. Rejects the file if a
     /// row's group looks like a typo of one of them, unless it is in `existing`.
     pub(crate) fn check_groups(&self, session: &mut Session, groups: &[String], existing: &[String]) -> Result<(), Failure> {
-        let (Target::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
+        let (ResetTarget::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
         let (own, others): (Vec<_>, Vec<_>) = plan.iter().partition(|(group, _)| groups.contains(group));
         // Groups such as `worker-1` and `worker-2` often divide the partitions of a topic.
         let unnumbered = |name: &str| name.replace(|character: char| character.is_ascii_digit(), "");
@@ -135,7 +135,7 @@ impl Target {
             let existing: Vec<String> = listed.groups.into_iter().map(|group| group.group_id).collect();
             self.check_groups(session, &groups, &existing)?;
         }
-        if let Target::Plan(plan) = self
+        if let ResetTarget::Plan(plan) = self
             && options.has("all-groups")
             && !session.compat()
             && groups.iter().any(|group| plan.contains_key(group))
@@ -147,8 +147,8 @@ impl Target {
 
     /// Returns an error if a file would move a partition that the flags do not name. Kafka's tools
     /// ignore the flags then.
-    pub(crate) fn check_within(&self, session: &Session, group: &str, named: &BTreeSet<TopicPartition>) -> Result<(), Failure> {
-        let (Target::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
+    pub(crate) fn check_file_partitions(&self, session: &Session, group: &str, named: &BTreeSet<TopicPartition>) -> Result<(), Failure> {
+        let (ResetTarget::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
         match plan.get(group).and_then(|offsets| offsets.keys().find(|partition| !named.contains(partition))) {
             Some(other) => Err(Failure::new(format!("the file has an offset for {other}, which the command line does not name"))
                 .advise("a file is applied as a whole: remove that row, or name no topic")),
@@ -158,7 +158,7 @@ impl Target {
 
     /// Returns whether the new offsets depend on the committed ones.
     pub(crate) fn needs_committed(&self) -> bool {
-        matches!(self, Target::Current | Target::ShiftBy(_))
+        matches!(self, ResetTarget::Current | ResetTarget::ShiftBy(_))
     }
 }
 
@@ -171,22 +171,22 @@ pub(crate) fn check_all_or_none(options: &Options, exit: Exit, prepared: usize) 
     Ok(())
 }
 
-/// Calculates a group's new offsets. `committed` is used only if [`Target::needs_committed`].
+/// Calculates a group's new offsets. `fetch_committed` is used only if [`ResetTarget::needs_committed`].
 pub async fn new_offsets(
     session: &mut Session,
     admin: &Admin,
     group: &str,
     partitions: &BTreeSet<TopicPartition>,
-    target: &Target,
-    committed: &Committed,
+    target: &ResetTarget,
+    committed: &CommittedOffsets,
 ) -> anyhow::Result<NewOffsets> {
     let wanted: NewOffsets = match target {
-        Target::Earliest => return listed(admin, partitions, OffsetSpec::Earliest).await,
-        Target::Latest => return listed(admin, partitions, OffsetSpec::Latest).await,
-        Target::Since(moment) => return since(session, admin, partitions, *moment).await,
-        Target::Current => return current(admin, committed, partitions).await,
-        Target::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
-        Target::ShiftBy(by) => {
+        ResetTarget::Earliest => return fetch_offsets(admin, partitions, OffsetSpec::Earliest).await,
+        ResetTarget::Latest => return fetch_offsets(admin, partitions, OffsetSpec::Latest).await,
+        ResetTarget::Since(moment) => return since(session, admin, partitions, *moment).await,
+        ResetTarget::Current => return committed_or_end(admin, committed, partitions).await,
+        ResetTarget::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
+        ResetTarget::ShiftBy(by) => {
             let mut shifted = NewOffsets::new();
             for partition in partitions {
                 let Some(Some(offset)) = committed.get(partition) else {
@@ -200,7 +200,7 @@ pub async fn new_offsets(
             }
             shifted
         }
-        Target::Plan(plan) => match plan.get(group) {
+        ResetTarget::Plan(plan) => match plan.get(group) {
             Some(offsets) => {
                 if !session.compat() {
                     check_partitions(session, admin, &offsets.keys().cloned().collect()).await?;
@@ -222,7 +222,7 @@ pub async fn new_offsets(
             }
         },
     };
-    within_range(session, admin, wanted).await
+    clamp_to_log(session, admin, wanted).await
 }
 
 async fn list_offsets(
@@ -240,15 +240,15 @@ async fn list_offsets(
             Err(error) if error.is(ErrorCode::InvalidTopicException) => {
                 let topic = &partition.topic;
                 let text = format!("Failed to fetch metadata for partition {partition} due to invalid topic `{topic}`");
-                return Err(java_exception::thrown(ApiError::new(ErrorCode::InvalidTopicException, Some(text)).into()));
+                return Err(java_exception::wrap_rethrown(ApiError::new(ErrorCode::InvalidTopicException, Some(text)).into()));
             }
-            Err(error) => return Err(java_exception::thrown(error).context(format!("cannot find the offset of {partition}"))),
+            Err(error) => return Err(java_exception::wrap_rethrown(error).context(format!("cannot find the offset of {partition}"))),
         }
     }
     Ok(offsets)
 }
 
-async fn listed(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
+async fn fetch_offsets(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
     let offsets = list_offsets(admin, partitions, spec).await?;
     Ok(offsets.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect_map())
 }
@@ -268,13 +268,13 @@ async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<Topic
     }
     let mut offsets: NewOffsets = found.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect_map();
     if !empty.is_empty() {
-        offsets.extend(listed(admin, &empty.into_keys().collect(), OffsetSpec::Latest).await?);
+        offsets.extend(fetch_offsets(admin, &empty.into_keys().collect(), OffsetSpec::Latest).await?);
     }
     Ok(offsets)
 }
 
 /// Returns the committed offsets, or the end of a partition that has none.
-async fn current(admin: &Admin, committed: &Committed, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
+async fn committed_or_end(admin: &Admin, committed: &CommittedOffsets, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
     let mut offsets = NewOffsets::new();
     let mut uncommitted = BTreeSet::new();
     for partition in partitions {
@@ -288,13 +288,13 @@ async fn current(admin: &Admin, committed: &Committed, partitions: &BTreeSet<Top
         }
     }
     if !uncommitted.is_empty() {
-        offsets.extend(listed(admin, &uncommitted, OffsetSpec::Latest).await?);
+        offsets.extend(fetch_offsets(admin, &uncommitted, OffsetSpec::Latest).await?);
     }
     Ok(offsets)
 }
 
 /// Clamps offsets to the range between the log start and log end offsets.
-async fn within_range(session: &mut Session, admin: &Admin, wanted: NewOffsets) -> anyhow::Result<NewOffsets> {
+async fn clamp_to_log(session: &mut Session, admin: &Admin, wanted: NewOffsets) -> anyhow::Result<NewOffsets> {
     if wanted.is_empty() {
         return Ok(wanted);
     }

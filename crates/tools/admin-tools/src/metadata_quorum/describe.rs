@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Format, Table, TableCell, Tone, number, print_json, tabbed, text};
+use ottla_cli::output::{Format, Table, TableCell, Tone, number, print_json, format_tab_table, text};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -67,7 +67,7 @@ pub(super) async fn replication(session: &mut Session, admin: &Admin, human_read
             let now_ms = SystemClock::new().now_ms();
             let time = |timestamp: Option<i64>, what: &str| match timestamp {
                 None => Ok("-1".to_owned()),
-                Some(ms) if human_readable => ago(now_ms, ms, what, session.compat()),
+                Some(ms) if human_readable => format_age(now_ms, ms, what, session.compat()),
                 Some(ms) => Ok(ms.to_string()),
             };
             let headings = ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
@@ -83,7 +83,7 @@ pub(super) async fn replication(session: &mut Session, admin: &Admin, human_read
                     it.status.name().to_owned(),
                 ]);
             }
-            session.out.write_all(tabbed(&headings, &lines).as_bytes())?;
+            session.out.write_all(format_tab_table(&headings, &lines).as_bytes())?;
         }
         Format::Table => table(&rows, &quorum).print(session)?,
     }
@@ -92,7 +92,7 @@ pub(super) async fn replication(session: &mut Session, admin: &Admin, human_read
 
 /// Returns how long ago something happened. The leader's clock may be ahead of this one; Kafka's
 /// tool treats that as an error.
-fn ago(now_ms: i64, ms: i64, what: &str, kafkas_way: bool) -> Result<String, Failure> {
+fn format_age(now_ms: i64, ms: i64, what: &str, kafkas_way: bool) -> Result<String, Failure> {
     if kafkas_way && !(1..=now_ms).contains(&ms) {
         return Err(Failure::new(format!(
             "Error while computing relative time, possible drift in system clock.\n\
@@ -116,11 +116,11 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
     for it in rows {
         let caught_up = match it.last_caught_up_timestamp {
             _ if it.status == Role::Leader => "-".to_owned(),
-            Some(ms) => ago(now_ms, ms, "", false).unwrap_or_default(),
+            Some(ms) => format_age(now_ms, ms, "", false).unwrap_or_default(),
             None => "never".to_owned(),
         };
-        let status = TableCell::toned(it.status.name(), if it.status == Role::Leader { Tone::Good } else { Tone::Normal });
-        let lag = TableCell::toned(it.lag, if it.lag > 0 { Tone::Warning } else { Tone::Normal });
+        let status = TableCell::with_tone(it.status.name(), if it.status == Role::Leader { Tone::Good } else { Tone::Normal });
+        let lag = TableCell::with_tone(it.lag, if it.lag > 0 { Tone::Warning } else { Tone::Normal });
         let address = quorum.nodes.get(&it.node_id).and_then(|listeners| listeners.first());
         let address = address.map_or_else(|| "-".to_owned(), |it| format!("{}:{}", it.host, it.port));
         table.row([
@@ -177,7 +177,7 @@ impl Node {
 }
 
 impl Status {
-    fn of(cluster_id: Option<String>, quorum: &QuorumInfo) -> Result<Status, Failure> {
+    fn from_quorum(cluster_id: Option<String>, quorum: &QuorumInfo) -> Result<Status, Failure> {
         let leader = replicas(quorum)?[0].1;
         // If several voters are equally far behind, the first one is used.
         let last = quorum.voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(leader);
@@ -207,7 +207,7 @@ impl Status {
 
 pub(super) async fn status(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     let cluster = admin.describe_cluster(false).await?;
-    let status = Status::of(cluster.cluster_id, &admin.describe_metadata_quorum().await?)?;
+    let status = Status::from_quorum(cluster.cluster_id, &admin.describe_metadata_quorum().await?)?;
     if session.format() == Format::Json {
         print_json(session, &status)?;
         return Ok(Exit::SUCCESS);
@@ -267,7 +267,7 @@ mod tests {
         let quorum = quorum();
         let roles: Vec<(Role, i32)> = replicas(&quorum).unwrap().iter().map(|(role, it)| (*role, it.replica_id)).collect();
         assert_eq!(roles, [(Role::Leader, 2), (Role::Follower, 1), (Role::Observer, 9)]);
-        let status = Status::of(None, &quorum).unwrap();
+        let status = Status::from_quorum(None, &quorum).unwrap();
         assert_eq!((status.max_follower_lag, status.max_follower_lag_time_ms), (5, 4000));
         assert_eq!(
             status.current_voters[0].text(),
@@ -279,8 +279,8 @@ mod tests {
 
     #[test]
     fn tolerates_leader_clock_skew() {
-        assert_eq!(ago(10, 4, "", true), Ok("6 ms ago".to_owned()));
-        assert_eq!(ago(10, 14, "", false), Ok("4 ms ahead".to_owned()));
-        assert!(ago(10, 14, "last fetch", true).is_err());
+        assert_eq!(format_age(10, 4, "", true), Ok("6 ms ago".to_owned()));
+        assert_eq!(format_age(10, 14, "", false), Ok("4 ms ahead".to_owned()));
+        assert!(format_age(10, 14, "last fetch", true).is_err());
     }
 }

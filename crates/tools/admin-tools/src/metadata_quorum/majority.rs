@@ -9,7 +9,7 @@ use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
 
 /// A leader holds a fetch for up to 500 ms and may timestamp it again on responding. Only a fetch
 /// timestamp more than this after the first DescribeQuorum proves that the voter is alive.
-const HELD_FETCH_MS: i64 = 600;
+const MAX_FETCH_HOLD_MS: i64 = 600;
 /// How often the quorum is described, and the pause in between. Together they exceed Kafka's default
 /// for `controller.quorum.fetch.timeout.ms`.
 const MAX_POLLS: usize = 15;
@@ -26,7 +26,7 @@ pub(super) async fn require(
 ) -> anyhow::Result<()> {
     // The times are those of the leader's clock, and the leader's own is the newest.
     let described_ms = replicas(quorum).filter_map(|replica| replica.last_fetch_timestamp).max().unwrap_or(0);
-    let since_ms = described_ms.saturating_add(HELD_FETCH_MS);
+    let since_ms = described_ms.saturating_add(MAX_FETCH_HOLD_MS);
     let watching = async {
         let mut silent = inactive_voters(quorum, voters, since_ms);
         for _ in 0..MAX_POLLS {

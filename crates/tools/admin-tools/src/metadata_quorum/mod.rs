@@ -85,15 +85,15 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         "add-controller" => voters::add(session, options),
         _ => {
-            let id = options.integer("controller-id", "/-i")?.ok_or_else(|| required(options, "controller-id", "i"))?;
+            let id = options.integer("controller-id", "/-i")?.ok_or_else(|| missing_argument(options, "controller-id", "i"))?;
             let Some(directory) = options.last("controller-directory-id") else {
-                return Err(required(options, "controller-directory-id", "d").into());
+                return Err(missing_argument(options, "controller-directory-id", "d").into());
             };
             voters::remove(session, options, id, directory)
         }
     }
 }
 
-fn required(options: &Options, name: &str, letter: &str) -> Usage {
+fn missing_argument(options: &Options, name: &str, letter: &str) -> Usage {
     options.mistake(format!("argument --{name}/-{letter} is required"), format!("--{name} is missing"))
 }

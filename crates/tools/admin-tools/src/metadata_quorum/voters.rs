@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::majority;
 use crate::feature_levels::require_controller_unregistration;
-use crate::storage::{Meta, listener};
+use crate::storage::{Meta, parse_listener};
 use crate::topics::kafkas_uuid_error;
 
 /// A controller, as its `server.properties` and its metadata directory describe it.
@@ -73,7 +73,7 @@ fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener
         let all = properties.get(setting).map(String::as_str).unwrap_or_default();
         for text in all.split(',').map(str::trim).filter(|text| !text.is_empty()) {
             let malformed = || Failure::new(format!("Unable to parse {text} to a broker endpoint"));
-            let (name, host, port) = listener(text).ok_or_else(malformed)?;
+            let (name, host, port) = parse_listener(text).ok_or_else(malformed)?;
             let name = name.to_uppercase();
             let host = if host.is_empty() { "localhost" } else { host }.to_owned();
             known.insert(name.clone(), QuorumListener { name, host, port: port.parse().map_err(|_| malformed())? });
@@ -125,7 +125,7 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
 
 /// Checks that the controller can be added, and that the quorum keeps a running majority.
 async fn check_addition(session: &mut Session, admin: &Admin, controller: &Controller, options: &Options) -> anyhow::Result<()> {
-    let (id, quorum) = (controller.id, dynamic_quorum(admin).await?);
+    let (id, quorum) = (controller.id, require_dynamic_quorum(admin).await?);
     let is_voter = quorum.voters.iter().any(|voter| voter.replica_id == id);
     let observer = quorum.observers.iter().find(|it| (it.replica_id, it.replica_directory_id) == (id, controller.directory_id));
     match observer {
@@ -143,7 +143,7 @@ async fn check_addition(session: &mut Session, admin: &Admin, controller: &Contr
 }
 
 /// Describes the quorum. Fails for a static quorum, recognized by voters without directory IDs.
-async fn dynamic_quorum(admin: &Admin) -> anyhow::Result<QuorumInfo> {
+async fn require_dynamic_quorum(admin: &Admin) -> anyhow::Result<QuorumInfo> {
     let quorum = admin.describe_metadata_quorum().await?;
     if !quorum.voters.is_empty() && quorum.voters.iter().all(|voter| voter.replica_directory_id.is_zero()) {
         let failure = Failure::new("cannot change the voters of a static quorum (controller.quorum.voters)");
@@ -206,7 +206,7 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
 
 /// Checks that this voter exists and that a majority runs without it, then prompts the user.
 async fn confirm_removal(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, options: &Options) -> anyhow::Result<bool> {
-    let quorum = dynamic_quorum(admin).await?;
+    let quorum = require_dynamic_quorum(admin).await?;
     let voters = &quorum.voters;
     let ids = voters.iter().map(|voter| voter.replica_id.to_string()).collect::<Vec<_>>().join(", ");
     match voters.iter().find(|voter| voter.replica_id == id) {

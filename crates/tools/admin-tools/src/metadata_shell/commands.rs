@@ -22,22 +22,22 @@ struct CommandDef {
     shell_only: bool,
 }
 
-const fn kind(name: &'static str, about: &'static str, operands: &'static str, count: (usize, usize), shell_only: bool) -> CommandDef {
+const fn define_command(name: &'static str, about: &'static str, operands: &'static str, count: (usize, usize), shell_only: bool) -> CommandDef {
     CommandDef { name, about, operands, count, shell_only }
 }
 
-const MANY: usize = usize::MAX;
+const UNLIMITED_ARGS: usize = usize::MAX;
 static COMMANDS: [CommandDef; 10] = [
-    kind("cat", "Show the contents of metadata files.", " targets [targets ...]", (1, MANY), false),
-    kind("cd", "Set the current working directory.", " [target]", (0, 1), true),
-    kind("exit", "Exit the metadata shell.", "", (0, 0), true),
-    kind("find", "Search for nodes in the directory hierarchy.", " [paths [paths ...]]", (0, MANY), false),
-    kind("help", "Display this help message.", "", (0, 0), true),
-    kind("history", "Print command history.", " [numEntriesToShow]", (0, 1), true),
-    kind("ls", "List metadata nodes.", " [targets [targets ...]]", (0, MANY), false),
-    kind("man", "Show the help text for a specific command.", " cmd", (1, 1), true),
-    kind("pwd", "Print the current working directory.", "", (0, 0), true),
-    kind("tree", "Show the contents of metadata nodes in a tree structure.", " targets [targets ...]", (1, MANY), false),
+    define_command("cat", "Show the contents of metadata files.", " targets [targets ...]", (1, UNLIMITED_ARGS), false),
+    define_command("cd", "Set the current working directory.", " [target]", (0, 1), true),
+    define_command("exit", "Exit the metadata shell.", "", (0, 0), true),
+    define_command("find", "Search for nodes in the directory hierarchy.", " [paths [paths ...]]", (0, UNLIMITED_ARGS), false),
+    define_command("help", "Display this help message.", "", (0, 0), true),
+    define_command("history", "Print command history.", " [numEntriesToShow]", (0, 1), true),
+    define_command("ls", "List metadata nodes.", " [targets [targets ...]]", (0, UNLIMITED_ARGS), false),
+    define_command("man", "Show the help text for a specific command.", " cmd", (1, 1), true),
+    define_command("pwd", "Print the current working directory.", "", (0, 0), true),
+    define_command("tree", "Show the contents of metadata nodes in a tree structure.", " targets [targets ...]", (1, UNLIMITED_ARGS), false),
 ];
 
 /// Data that only an interactive shell has.
@@ -147,7 +147,7 @@ impl Shell {
     }
 
     fn find(&self, paths: &[String], out: &mut dyn Write) -> io::Result<()> {
-        for path in effective(paths) {
+        for path in paths_or_cwd(paths) {
             let found = glob::find(&self.tree, &self.directory, path);
             if found.is_empty() {
                 writeln!(out, "find: {path}: no such file or directory.")?;
@@ -172,7 +172,7 @@ impl Shell {
 
     fn ls(&self, targets: &[String], width: Option<usize>, out: &mut dyn Write) -> io::Result<()> {
         let (mut files, mut directories) = (Vec::new(), Vec::new());
-        for target in effective(targets) {
+        for target in paths_or_cwd(targets) {
             let found = glob::find(&self.tree, &self.directory, target);
             if found.is_empty() {
                 writeln!(out, "ls: {target}: no such file or directory.")?;
@@ -228,7 +228,7 @@ impl Shell {
 }
 
 /// Returns the given paths, or the current directory if there are none.
-fn effective(paths: &[String]) -> Vec<&str> {
+fn paths_or_cwd(paths: &[String]) -> Vec<&str> {
     let named: Vec<&str> = paths.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
     if named.is_empty() { vec!["."] } else { named }
 }

@@ -36,7 +36,7 @@ pub(super) fn components(directory: &str, path: &str) -> Vec<String> {
 pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
     let mut found = vec![PathMatch { path: Vec::new(), node: Node::Root }];
     for component in components(directory, path) {
-        let pattern = expression(&component).and_then(|expression| Pattern::whole(&expression).ok());
+        let pattern = glob_to_regex(&component).and_then(|expression| Pattern::whole(&expression).ok());
         let below = |parent: PathMatch| {
             let names = match &pattern {
                 None => vec![component.clone()],
@@ -55,7 +55,7 @@ pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
 
 /// Returns the regular expression for a component with wildcards. Returns `None` if the component
 /// matches only itself, which includes malformed wildcards.
-fn expression(glob: &str) -> Option<String> {
+fn glob_to_regex(glob: &str) -> Option<String> {
     let mut expression = String::new();
     let (mut is_literal, mut in_group) = (true, false);
     let mut letters = glob.chars();
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn wildcards_match_whole_names() {
-        let matches = |glob: &str, name: &str| expression(glob).map(|it| Pattern::whole(&it).unwrap().is_match(name).unwrap());
+        let matches = |glob: &str, name: &str| glob_to_regex(glob).map(|it| Pattern::whole(&it).unwrap().is_match(name).unwrap());
         assert_eq!(matches("by{Name,Id}", "byId"), Some(true));
         assert_eq!(matches("by{Name,Id}", "byIds"), Some(false));
         assert_eq!(matches("a.?*", "a.b"), Some(true));

@@ -8,7 +8,7 @@ use super::glob::{self, PathMatch};
 use super::tree::{Node, Tree};
 
 /// Returns the JSON result of one command. An invalid command is an error, not part of the result.
-pub(super) fn result(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<Value>> {
+pub(super) fn run_command(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<Value>> {
     let root = ["/".to_owned()];
     let (command, paths) = match words {
         [command] if command == "ls" || command == "find" => (command, &root[..]),
@@ -24,7 +24,7 @@ pub(super) fn result(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<Value>
         for PathMatch { path, node } in found {
             let path = format!("/{}", path.join("/"));
             match command.as_str() {
-                "find" => add_all(tree, &path, &node, &mut nodes),
+                "find" => add_subtree(tree, &path, &node, &mut nodes),
                 "ls" => nodes.push(json!({"path": path, "isDirectory": node.is_directory(), "names": tree.names(&node)})),
                 "cat" if node.is_directory() => return Err(Failure::new(format!("{path} is a directory")).advise("use ls or tree").into()),
                 _ => nodes.push(json!({"path": path, "content": content(tree, &node)})),
@@ -35,10 +35,10 @@ pub(super) fn result(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<Value>
 }
 
 /// Adds a node and all nodes below it.
-fn add_all(tree: &Tree, path: &str, node: &Node, nodes: &mut Vec<Value>) {
+fn add_subtree(tree: &Tree, path: &str, node: &Node, nodes: &mut Vec<Value>) {
     nodes.push(json!({"path": path, "isDirectory": node.is_directory()}));
     for (name, child) in children(tree, node) {
-        add_all(tree, &format!("{}/{name}", path.trim_end_matches('/')), &child, nodes);
+        add_subtree(tree, &format!("{}/{name}", path.trim_end_matches('/')), &child, nodes);
     }
 }
 

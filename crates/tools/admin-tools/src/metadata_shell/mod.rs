@@ -53,7 +53,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let image = load::image(session, Path::new(path))?;
     // A default output format from the environment must not disable the interactive shell.
     if session.format() == Format::Json && (options.has("output") || !options.stray().is_empty()) {
-        print_json(session, &json::result(&tree::Tree::new(image), options.stray())?)?;
+        print_json(session, &json::run_command(&tree::Tree::new(image), options.stray())?)?;
         return Ok(Exit::SUCCESS);
     }
     let mut shell = Shell::new(image, session.terminals.stdout);

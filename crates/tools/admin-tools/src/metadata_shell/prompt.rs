@@ -35,7 +35,7 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
                 Err(error) => return Err(error).context("cannot read from the terminal"),
             };
             if let Some(paths) = editor.helper_mut() {
-                take(session, &mut paths.shell, &mut history, line)?;
+                run_line(session, &mut paths.shell, &mut history, line)?;
             }
         }
         return Ok(Exit::SUCCESS);
@@ -45,13 +45,13 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
         write!(session.out, "{PROMPT}")?;
         session.out.flush()?;
         let Some(line) = lines.next() else { break };
-        take(session, &mut shell, &mut history, line.context("cannot read standard input")?)?;
+        run_line(session, &mut shell, &mut history, line.context("cannot read standard input")?)?;
     }
     Ok(Exit::SUCCESS)
 }
 
-fn take(session: &mut Session, shell: &mut Shell, history: &mut Vec<String>, line: String) -> io::Result<()> {
-    let words: Vec<String> = words(&line);
+fn run_line(session: &mut Session, shell: &mut Shell, history: &mut Vec<String>, line: String) -> io::Result<()> {
+    let words: Vec<String> = split_words(&line);
     if !words.is_empty() {
         history.push(line);
     }
@@ -62,7 +62,7 @@ fn take(session: &mut Session, shell: &mut Shell, history: &mut Vec<String>, lin
 
 /// Splits a line into words. Quotes keep blanks inside a word, and a backslash removes the special
 /// meaning of the next character.
-fn words(line: &str) -> Vec<String> {
+fn split_words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let (mut word, mut quote) = (None::<String>, None);
     let mut letters = line.chars();
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn quotes_and_backslashes_keep_words_together() {
-        assert_eq!(words("  ls 'a b'c \"\" d\\ e "), ["ls", "a bc", "", "d e"]);
-        assert!(words(" ").is_empty());
+        assert_eq!(split_words("  ls 'a b'c \"\" d\\ e "), ["ls", "a bc", "", "d e"]);
+        assert!(split_words(" ").is_empty());
     }
 }

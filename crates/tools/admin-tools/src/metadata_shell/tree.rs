@@ -123,25 +123,25 @@ impl Tree {
             (Node::Image, "delegationToken") => Some(Node::DelegationTokens),
             (Node::Image, "features") => Some(Node::Features),
             (Node::Image, "producerIds") => Some(Node::ProducerIds),
-            (Node::Image, "provenance") => file(&provenance(&image.provenance)),
+            (Node::Image, "provenance") => file(&format_provenance(&image.provenance)),
             (Node::Image, "scram") => Some(Node::Scram),
             (Node::Image, "topics") => Some(Node::Topics),
             (Node::Features, "metadataVersion") => {
                 let version = image.features.metadata_version.and_then(|level| MetadataVersion(level).name_of_any());
-                file(&optional(version))
+                file(&format_optional(version))
             }
             (Node::Features, name) => file(&image.features.finalized.get(name.strip_prefix(FINALIZED)?).copied().unwrap_or(0)),
             (Node::Cluster, "brokers") => Some(Node::Brokers),
             (Node::Cluster, "controllers") => Some(Node::Controllers),
-            (Node::Brokers, id) => file(&broker(image.cluster.brokers.get(&id.parse::<i32>().ok()?)?)),
-            (Node::Controllers, id) => file(&controller(image.cluster.controllers.get(&id.parse::<i32>().ok()?)?)),
+            (Node::Brokers, id) => file(&format_broker(image.cluster.brokers.get(&id.parse::<i32>().ok()?)?)),
+            (Node::Controllers, id) => file(&format_controller(image.cluster.controllers.get(&id.parse::<i32>().ok()?)?)),
             (Node::Topics, "byId") => Some(Node::TopicsById),
             (Node::Topics, "byName") => Some(Node::TopicsByName),
             (Node::TopicsByName, name) => image.topics.topic(name).cloned().map(Node::Topic),
             (Node::TopicsById, id) => image.topics.topic_by_id(id.parse().ok()?).cloned().map(Node::Topic),
             (Node::Topic(topic), "id") => file(&topic.id),
             (Node::Topic(topic), "name") => file(&topic.name),
-            (Node::Topic(topic), index) => file(&partition(topic.partition(index.parse().ok()?)?)),
+            (Node::Topic(topic), index) => file(&format_partition(topic.partition(index.parse().ok()?)?)),
             (Node::Configs, name) => image
                 .configs
                 .iter()
@@ -157,10 +157,10 @@ impl Tree {
             (Node::ClientQuotasOf(entity), name) => file(&java_number::double(*image.client_quotas.entities.get(entity)?.get(name)?)),
             (Node::ProducerIds, "nextProducerId") => file(&image.producer_ids.next_producer_id.unwrap_or(-1)),
             (Node::Acls, "byId") => Some(Node::AclsById),
-            (Node::AclsById, id) => file(&acl(image.acls.entries.get(&id.parse::<Uuid>().ok()?)?)),
+            (Node::AclsById, id) => file(&format_acl(image.acls.entries.get(&id.parse::<Uuid>().ok()?)?)),
             (Node::Scram, name) => MECHANISMS.iter().find(|(known, _)| *known == name).map(|(_, mechanism)| Node::ScramOf(*mechanism)),
-            (Node::ScramOf(mechanism), user) => file(&credential(image.scram.credentials.get(&(*mechanism, user.to_owned()))?)),
-            (Node::DelegationTokens, id) => file(&token(image.delegation_tokens.tokens.get(id)?)),
+            (Node::ScramOf(mechanism), user) => file(&format_credential(image.scram.credentials.get(&(*mechanism, user.to_owned()))?)),
+            (Node::DelegationTokens, id) => file(&format_token(image.delegation_tokens.tokens.get(id)?)),
             _ => None,
         }
     }
@@ -181,20 +181,20 @@ fn entity_name(entity: &ClientQuotaEntity) -> String {
 }
 
 /// Formats a value as Java's `Optional[…]`.
-fn optional(value: Option<impl Display>) -> String {
+fn format_optional(value: Option<impl Display>) -> String {
     value.map_or_else(|| "Optional.empty".to_owned(), |value| format!("Optional[{value}]"))
 }
 
-fn list<T: Display>(items: &[T]) -> String {
-    format!("[{}]", joined(items.iter()))
+fn format_list<T: Display>(items: &[T]) -> String {
+    format!("[{}]", join_items(items.iter()))
 }
 
-fn joined(items: impl Iterator<Item = impl Display>) -> String {
+fn join_items(items: impl Iterator<Item = impl Display>) -> String {
     items.map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 /// Formats the metadata's offset, epoch and time, without trailing zeros in the fraction.
-fn provenance(provenance: &Provenance) -> String {
+fn format_provenance(provenance: &Provenance) -> String {
     let time = jiff::Timestamp::from_millisecond(provenance.timestamp_ms).unwrap_or_default();
     let seconds = time.strftime("%Y-%m-%dT%H:%M:%S");
     let millis = format!("{:03}", provenance.timestamp_ms.rem_euclid(1000));
@@ -203,7 +203,7 @@ fn provenance(provenance: &Provenance) -> String {
     format!("offset {}, epoch {}, time {seconds}{point}{millis}Z[UTC]", provenance.offset, provenance.epoch)
 }
 
-fn endpoints(listeners: &[Endpoint]) -> String {
+fn format_endpoints(listeners: &[Endpoint]) -> String {
     let mut sorted: Vec<&Endpoint> = listeners.iter().collect();
     sorted.shared_sort_by(|a, b| a.name.cmp(&b.name));
     let text = |it: &Endpoint| {
@@ -211,46 +211,46 @@ fn endpoints(listeners: &[Endpoint]) -> String {
         let protocol = protocol.unwrap_or(&"UNKNOWN");
         format!("Endpoint(listenerName='{}', securityProtocol={protocol}, host='{}', port={})", it.name, it.host, it.port)
     };
-    joined(sorted.into_iter().map(text))
+    join_items(sorted.into_iter().map(text))
 }
 
-fn features(supported: &std::collections::BTreeMap<String, (i16, i16)>) -> String {
-    joined(supported.iter().map(|(name, (min, max))| match (min, max) {
+fn format_features(supported: &std::collections::BTreeMap<String, (i16, i16)>) -> String {
+    join_items(supported.iter().map(|(name, (min, max))| match (min, max) {
         (min, max) if min == max => format!("{name}: {min}"),
         (min, &i16::MAX) => format!("{name}: {min}+"),
         (min, max) => format!("{name}: {min}-{max}"),
     }))
 }
 
-fn broker(it: &BrokerRegistration) -> String {
+fn format_broker(it: &BrokerRegistration) -> String {
     format!(
         "BrokerRegistration(id={}, epoch={}, incarnationId={}, listeners=[{}], supportedFeatures={{{}}}, rack={}, fenced={}, \
          inControlledShutdown={}, isMigratingZkBroker=false, directories={}, cordonedDirectories={})",
         it.id,
         it.epoch,
         it.incarnation_id,
-        endpoints(&it.listeners),
-        features(&it.supported_features),
-        optional(it.rack.as_ref()),
+        format_endpoints(&it.listeners),
+        format_features(&it.supported_features),
+        format_optional(it.rack.as_ref()),
         it.fenced,
         it.in_controlled_shutdown,
-        list(&it.directories),
-        it.cordoned_directories.as_deref().map_or_else(|| "null".to_owned(), list::<Uuid>)
+        format_list(&it.directories),
+        it.cordoned_directories.as_deref().map_or_else(|| "null".to_owned(), format_list::<Uuid>)
     )
 }
 
-fn controller(it: &ControllerRegistration) -> String {
+fn format_controller(it: &ControllerRegistration) -> String {
     format!(
         "ControllerRegistration(id={}, incarnationId={}, zkMigrationReady={}, listeners=[{}], supportedFeatures={{{}}})",
         it.id,
         it.incarnation_id,
         it.zk_migration_ready,
-        endpoints(&it.listeners),
-        features(&it.supported_features)
+        format_endpoints(&it.listeners),
+        format_features(&it.supported_features)
     )
 }
 
-fn partition(it: &PartitionRegistration) -> String {
+fn format_partition(it: &PartitionRegistration) -> String {
     let recovery = match it.leader_recovery_state {
         LeaderRecoveryState::Recovered => "RECOVERED",
         LeaderRecoveryState::Recovering => "RECOVERING",
@@ -258,13 +258,13 @@ fn partition(it: &PartitionRegistration) -> String {
     format!(
         "PartitionRegistration(replicas={}, directories={}, isr={}, removingReplicas={}, addingReplicas={}, elr={}, lastKnownElr={}, \
          leader={}, leaderRecoveryState={recovery}, leaderEpoch={}, partitionEpoch={})",
-        list(&it.replicas),
-        list(&it.directories),
-        list(&it.isr),
-        list(&it.removing_replicas),
-        list(&it.adding_replicas),
-        list(&it.elr),
-        list(&it.last_known_elr),
+        format_list(&it.replicas),
+        format_list(&it.directories),
+        format_list(&it.isr),
+        format_list(&it.removing_replicas),
+        format_list(&it.adding_replicas),
+        format_list(&it.elr),
+        format_list(&it.last_known_elr),
         it.leader,
         it.leader_epoch,
         it.partition_epoch
@@ -272,11 +272,11 @@ fn partition(it: &PartitionRegistration) -> String {
 }
 
 /// Returns the name of a code in an access control entry.
-fn named(names: &'static [&'static str], code: i8) -> &'static str {
+fn code_name(names: &'static [&'static str], code: i8) -> &'static str {
     usize::try_from(code).ok().and_then(|code| names.get(code)).copied().unwrap_or("UNKNOWN")
 }
 
-fn acl(it: &AccessControlEntry) -> String {
+fn format_acl(it: &AccessControlEntry) -> String {
     const RESOURCES: &[&str] = &["UNKNOWN", "ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"];
     const PATTERNS: &[&str] = &["UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED"];
     const PERMISSIONS: &[&str] = &["UNKNOWN", "ANY", "DENY", "ALLOW"];
@@ -300,24 +300,24 @@ fn acl(it: &AccessControlEntry) -> String {
     ];
     format!(
         "StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, operation={}, permissionType={}]",
-        named(RESOURCES, it.resource_type),
+        code_name(RESOURCES, it.resource_type),
         it.resource_name,
-        named(PATTERNS, it.pattern_type),
+        code_name(PATTERNS, it.pattern_type),
         it.principal,
         it.host,
-        named(OPERATIONS, it.operation),
-        named(PERMISSIONS, it.permission_type)
+        code_name(OPERATIONS, it.operation),
+        code_name(PERMISSIONS, it.permission_type)
     )
 }
 
-fn credential(it: &ScramCredential) -> String {
+fn format_credential(it: &ScramCredential) -> String {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let (salt, stored, server) = (hex(&it.salt), hex(&it.stored_key), hex(&it.server_key));
     format!("ScramCredentialData(salt={salt}, storedKey={stored}, serverKey={server}, iterations={})", it.iterations)
 }
 
 /// Formats a token with the same unbalanced parentheses as Kafka.
-fn token(it: &DelegationToken) -> String {
+fn format_token(it: &DelegationToken) -> String {
     format!(
         "DelegationTokenDatatokenId={}(owner={}(tokenRequester={}(renewers={}, issueTimestamp={}, maxTimestamp={}), expiryTimestamp={}",
         it.token_id,

@@ -16,7 +16,7 @@ pub fn request() -> ListPartitionReassignmentsRequest {
 }
 
 /// Returns `None` if the controller has no balancer, or the response is an error.
-pub fn in_response(response: &ListPartitionReassignmentsResponse) -> Option<Value> {
+pub fn extract_status(response: &ListPartitionReassignmentsResponse) -> Option<Value> {
     let field = response.unknown_tagged_fields.as_slice().iter().find(|field| field.tag == STATUS_TAG)?;
     serde_json::from_slice(&field.data).ok()
 }
@@ -32,10 +32,10 @@ pub async fn balancer_status(admin: &Admin) -> Result<Value, ClientError> {
     }
     let response = answer?;
     ApiError::check(response.error_code, response.error_message.clone())?;
-    Ok(in_response(&response).unwrap_or_else(absent))
+    Ok(extract_status(&response).unwrap_or_else(no_balancer_status))
 }
 
-fn absent() -> Value {
+fn no_balancer_status() -> Value {
     json!({
         "state": "absent",
         "message": "The active controller has no balancer, because it is Apache Kafka or an earlier ottla.",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_balance::Volume;
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, LogDirDescription};
@@ -13,7 +13,7 @@ use super::Sizes;
 use super::spread::{Broker, Brokers, State};
 
 /// Reported partition sizes are capped at this, so that sums cannot overflow.
-const MAX_SIZE: i64 = 1 << 43;
+const MAX_PARTITION_BYTES: i64 = 1 << 43;
 
 /// The disk usage that the brokers report in DescribeLogDirs.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(crate) struct Disks {
 
 impl Disks {
     /// Queries all live brokers, and warns if one does not respond.
-    pub(crate) async fn read(session: &mut Session, admin: &Admin, registered: &Registered) -> Disks {
+    pub(crate) async fn read(session: &mut Session, admin: &Admin, registered: &RegisteredBrokers) -> Disks {
         let running: Vec<i32> = registered.running().into_iter().collect();
         let mut answers = session.with_progress("Reading the sizes of partitions", admin.describe_log_dirs(&running, None)).await;
         let mut disks = Disks::default();
@@ -44,7 +44,7 @@ impl Disks {
                     let held = disks.held.entry(broker.id).or_default();
                     for (partition, replica) in directories.into_values().flat_map(|directory| directory.replicas) {
                         let size = disks.sizes.entry(partition.clone()).or_default();
-                        *size = counted_size(replica.size).max(*size);
+                        *size = clamp_size(replica.size).max(*size);
                         held.push(partition);
                     }
                     intake
@@ -72,8 +72,8 @@ impl Disks {
     }
 }
 
-pub fn counted_size(size: i64) -> u64 {
-    size.clamp(0, MAX_SIZE).unsigned_abs()
+pub fn clamp_size(size: i64) -> u64 {
+    size.clamp(0, MAX_PARTITION_BYTES).unsigned_abs()
 }
 
 /// Returns whether a broker with these directories accepts new replicas, and how many bytes.
@@ -86,7 +86,7 @@ fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option
         let Some((total, usable)) = directory.total_bytes.zip(directory.usable_bytes) else { continue };
         let volume = Volume { total: total.unsigned_abs(), usable: usable.unsigned_abs(), held: 0 };
         let (volume, is_open) = volumes.entry((total, usable)).or_insert((volume, false));
-        volume.held = directory.replicas.values().map(|it| counted_size(it.size)).fold(volume.held, u64::saturating_add);
+        volume.held = directory.replicas.values().map(|it| clamp_size(it.size)).fold(volume.held, u64::saturating_add);
         *is_open |= is_cordoned || !directory.is_cordoned;
     }
     let room = volumes.values().filter(|(_, is_open)| *is_open).map(|(volume, _)| volume.room()).reduce(u64::saturating_add);
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
     use ottla_client::admin::ReplicaInfo;
 
-    fn of(directories: &[(i64, i64, bool)]) -> (State, Option<u64>) {
+    fn capacity_of_dirs(directories: &[(i64, i64, bool)]) -> (State, Option<u64>) {
         let directory = |&(total, usable, is_cordoned): &(i64, i64, bool)| LogDirDescription {
             error: None,
             replicas: BTreeMap::new(),
@@ -115,10 +115,10 @@ mod tests {
 
     #[test]
     fn capacity_is_usable_free_space_minus_the_reserve() {
-        assert_eq!(of(&[(100, 50, false), (100, 50, false), (200, 30, false), (100, 90, true)]), (State::Open, Some(65)));
-        assert_eq!(of(&[(100, 4, false)]), (State::Full, Some(0)));
-        assert_eq!(of(&[(100, 50, true)]), (State::Cordoned, Some(45)));
-        assert_eq!(of(&[]), (State::Open, None));
+        assert_eq!(capacity_of_dirs(&[(100, 50, false), (100, 50, false), (200, 30, false), (100, 90, true)]), (State::Open, Some(65)));
+        assert_eq!(capacity_of_dirs(&[(100, 4, false)]), (State::Full, Some(0)));
+        assert_eq!(capacity_of_dirs(&[(100, 50, true)]), (State::Cordoned, Some(45)));
+        assert_eq!(capacity_of_dirs(&[]), (State::Open, None));
     }
 
     #[test]

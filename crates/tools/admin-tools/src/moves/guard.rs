@@ -6,22 +6,22 @@
 //! | Every plan that a tool makes | [`too_few_brokers`] |
 //! | `kafka-reassign-partitions --execute` | [`check_targets`] |
 //! | `kafka-reassign-partitions --cancel` | [`check_cancel`] |
-//! | Every plan for which the user names no target brokers | [`check_listed`] |
-//! | `kafka-cluster drain`, `decommission` | [`check_source`] |
+//! | Every plan for which the user names no target brokers | [`check_brokers_listed`] |
+//! | `kafka-cluster drain`, `decommission` | [`check_has_leader`] |
 //! | `kafka-cluster decommission` | [`check_empty`] |
-//! | `kafka-cluster unregister` | [`Placement::depends_on`] |
+//! | `kafka-cluster unregister` | [`Placement::is_last_in_sync`] |
 //!
 //! Topic deletion and unclean election discard records on purpose, so they prompt instead.
 
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_client::ClientError;
 use ottla_client::admin::Admin;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::ids;
-use crate::counts::counted;
+use super::format_ids;
+use crate::counts::pluralize;
 
 /// A partition's leader, replicas and ISR.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub struct Placement {
 impl Placement {
     /// Returns whether this broker has a replica, and no other one is in sync. With an empty ISR
     /// the metadata does not say which replica has all records.
-    pub(crate) fn depends_on(&self, id: i32) -> bool {
+    pub(crate) fn is_last_in_sync(&self, id: i32) -> bool {
         self.replicas.contains(&id) && self.isr.iter().all(|member| *member == id)
     }
 }
@@ -58,7 +58,7 @@ pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientEr
 
 /// Returns whether [`placements`] may lack topics. The list of all topics silently omits what the
 /// user may not describe, while a request by name is denied, even if no topic has the name.
-pub(crate) async fn may_lack_topics(admin: &Admin) -> bool {
+pub(crate) async fn may_have_hidden_topics(admin: &Admin) -> bool {
     let names = ["ottla-cluster-unused-name".to_owned()];
     let described = admin.describe_topics(&names).await;
     described.values().any(|result| result.as_ref().is_err_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)))
@@ -76,7 +76,7 @@ pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: 
 
 /// Returns an error if a move needs a broker that is down. Such a broker may keep its replicas, as
 /// long as the partition does not depend on it alone.
-pub fn check_targets(registered: &Registered, now: &[i32], targets: &[i32]) -> Result<(), Failure> {
+pub fn check_targets(registered: &RegisteredBrokers, now: &[i32], targets: &[i32]) -> Result<(), Failure> {
     let are_all_down = targets != now && targets.iter().all(|id| registered.is_down(*id));
     targets.iter().filter(|id| are_all_down || !now.contains(id)).try_for_each(|id| registered.check(*id))
 }
@@ -84,7 +84,7 @@ pub fn check_targets(registered: &Registered, now: &[i32], targets: &[i32]) -> R
 /// Returns an error if a live broker is missing from the broker list because it lacks this
 /// connection's listener. A plan would treat it as dead and move its replicas away. A dead broker
 /// stays in an ISR only as its last member. Brokers in `excused` are not checked.
-pub(crate) fn check_listed(registered: &Registered, placements: &[Placement], excused: &[i32]) -> Result<(), Failure> {
+pub(crate) fn check_brokers_listed(registered: &RegisteredBrokers, placements: &[Placement], excused: &[i32]) -> Result<(), Failure> {
     let listed: Vec<i32> = registered.all().map(|broker| broker.id).collect();
     for placement in placements.iter().filter(|it| it.isr.len() > 1) {
         if let Some(id) = placement.isr.iter().find(|id| !listed.contains(id) && !excused.contains(id)) {
@@ -96,12 +96,12 @@ pub(crate) fn check_listed(registered: &Registered, placements: &[Placement], ex
 }
 
 /// Returns an error if a partition has no leader from which it could be copied.
-pub(crate) fn check_source(placement: &Placement) -> Result<(), Failure> {
+pub(crate) fn check_has_leader(placement: &Placement) -> Result<(), Failure> {
     if placement.leader.is_some() {
         return Ok(());
     }
     let failure = Failure::new(format!("{} has no leader, so its records cannot be copied", placement.partition));
-    Err(failure.advise(format!("start a broker that has a replica ({}), or delete the topic", ids(&placement.replicas))))
+    Err(failure.advise(format!("start a broker that has a replica ({}), or delete the topic", format_ids(&placement.replicas))))
 }
 
 /// Returns an error if only the replicas that a move adds are in sync. With unclean elections the
@@ -118,8 +118,8 @@ pub fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), Failure
 pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failure> {
     let held: Vec<&Placement> = placements.iter().filter(|it| it.replicas.contains(&id)).collect();
     let Some(first) = held.first() else { return Ok(()) };
-    let holds = format!("broker {id} still holds {}", counted(held.len(), "replica"));
-    let last: Vec<&Placement> = held.iter().copied().filter(|it| it.depends_on(id)).collect();
+    let holds = format!("broker {id} still holds {}", pluralize(held.len(), "replica"));
+    let last: Vec<&Placement> = held.iter().copied().filter(|it| it.is_last_in_sync(id)).collect();
     Err(Failure::new(match last.as_slice() {
         [] => format!("{holds}, such as {}", first.partition),
         [one] => format!("{holds}, and no other broker is in sync for {}", one.partition),

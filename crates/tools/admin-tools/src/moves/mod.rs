@@ -29,12 +29,12 @@ pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 pub(crate) type Sizes = BTreeMap<TopicPartition, u64>;
 
 /// Formats broker ids as `1,2,3`.
-pub(crate) fn ids(brokers: &[i32]) -> String {
+pub(crate) fn format_ids(brokers: &[i32]) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 /// Returns the bytes per second that a flag gives as a number, or with a unit as in `10m`.
-pub(crate) fn rate(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
+pub(crate) fn parse_rate(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
     let Some(text) = options.value(flag)?.filter(|_| !options.uses_kafka_errors()) else { return options.parsed(flag) };
     let bytes = units::bytes(&format!("--{flag}"), text).map_err(|failure| Usage(failure.to_string()))?;
     let wrong = |_| Usage(format!("--{flag} takes bytes per second, such as 500000, 500k or 10m, not '{text}'"));

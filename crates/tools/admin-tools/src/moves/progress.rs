@@ -12,14 +12,14 @@ use tokio::time::Instant;
 
 /// The size of a new replica in bytes: the part that was copied, and the total.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Copied {
+pub(crate) struct CopyProgress {
     pub(crate) done: u64,
     pub(crate) total: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    copies: BTreeMap<TopicPartitionReplica, Copied>,
+    copies: BTreeMap<TopicPartitionReplica, CopyProgress>,
     partitions: usize,
     moving: usize,
     /// The recent speed in bytes per second.
@@ -31,15 +31,15 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(crate) fn of(partitions: usize) -> Progress {
+    pub(crate) fn new(partitions: usize) -> Progress {
         Progress { partitions, ..Progress::default() }
     }
 
     /// Shows the number of partitions still moving, and the bytes copied so far.
-    pub(crate) fn show(&mut self, session: &mut Session, moving: usize, copies: BTreeMap<TopicPartitionReplica, Copied>) {
+    pub(crate) fn show(&mut self, session: &mut Session, moving: usize, copies: BTreeMap<TopicPartitionReplica, CopyProgress>) {
         let elapsed = self.shown_at.replace(Instant::now()).filter(|_| !self.copies.is_empty()).map_or(Duration::ZERO, |at| at.elapsed());
         self.update(moving, copies, elapsed);
-        let (text, Copied { done, total }) = (self.text(), self.sum());
+        let (text, CopyProgress { done, total }) = (self.text(), self.sum());
         if session.quiet() {
             return;
         }
@@ -73,12 +73,12 @@ impl Progress {
         self.copies.retain(|replica, _| !partitions.contains(&replica.topic_partition));
     }
 
-    fn sum(&self) -> Copied {
-        self.copies.values().fold(Copied::default(), |sum, copy| Copied { done: sum.done + copy.done, total: sum.total + copy.total })
+    fn sum(&self) -> CopyProgress {
+        self.copies.values().fold(CopyProgress::default(), |sum, copy| CopyProgress { done: sum.done + copy.done, total: sum.total + copy.total })
     }
 
     /// Stores the current state of the copies. A copy that is no longer listed is complete.
-    fn update(&mut self, moving: usize, now: BTreeMap<TopicPartitionReplica, Copied>, elapsed: Duration) {
+    fn update(&mut self, moving: usize, now: BTreeMap<TopicPartitionReplica, CopyProgress>, elapsed: Duration) {
         let before = self.sum().done;
         for (replica, copy) in &mut self.copies {
             copy.done = now.get(replica).map_or(copy.total, |copy| copy.done);
@@ -93,7 +93,7 @@ impl Progress {
     }
 
     fn text(&self) -> String {
-        let Copied { done, total } = self.sum();
+        let CopyProgress { done, total } = self.sum();
         let partitions = format!("{} of {} partitions", self.partitions.saturating_sub(self.moving), self.partitions);
         let bytes = format!("{} of {}", HumanBytes(done), HumanBytes(total));
         if self.rate < 1.0 || self.moving == 0 {
@@ -110,17 +110,17 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn copies(all: &[(i32, u64, u64)]) -> BTreeMap<TopicPartitionReplica, Copied> {
+    fn copies(all: &[(i32, u64, u64)]) -> BTreeMap<TopicPartitionReplica, CopyProgress> {
         let copy = |(partition, done, total): &(i32, u64, u64)| {
             let replica = TopicPartitionReplica { topic_partition: TopicPartition::new("t", *partition), broker_id: 2 };
-            (replica, Copied { done: done * MIB, total: total * MIB })
+            (replica, CopyProgress { done: done * MIB, total: total * MIB })
         };
         all.iter().map(copy).collect()
     }
 
     #[test]
     fn bytes_and_time_left_follow_the_copies() {
-        let mut progress = Progress::of(2);
+        let mut progress = Progress::new(2);
         progress.update(2, copies(&[(0, 0, 100), (1, 0, 20)]), Duration::ZERO);
         assert_eq!(progress.text(), "0 of 2 partitions, 0 B of 120.00 MiB");
         progress.update(2, copies(&[(0, 10, 100), (1, 10, 20)]), Duration::from_secs(2));
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_move_that_was_given_up_is_not_complete() {
-        let mut progress = Progress::of(2);
+        let mut progress = Progress::new(2);
         progress.update(2, copies(&[(0, 10, 100), (1, 10, 20)]), Duration::ZERO);
         progress.give_up(&[TopicPartition::new("t", 0)].into());
         progress.update(0, copies(&[]), Duration::from_secs(1));

@@ -14,7 +14,7 @@ use super::summary::Move;
 
 /// How long to wait for a change to reach the controller or all brokers.
 pub(crate) const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
-pub(crate) const PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Starts the moves, and returns the rejected ones. A topic may have been deleted meanwhile.
 pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartition, ClientError> {
@@ -32,7 +32,7 @@ pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartit
             // Clusters before Kafka 4.1 cannot check the factor.
             Some(error) if error.is_unsupported_version() && !allows_factor_change => allows_factor_change = true,
             // The controller learns from a heartbeat that a broker is no longer cordoned.
-            Some(error) if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < end => sleep(PAUSE).await,
+            Some(error) if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < end => sleep(RETRY_DELAY).await,
             _ => return refusals,
         }
     }

@@ -12,11 +12,11 @@ use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::disks::Disks;
-use super::{Assignment, ids};
-use crate::counts::counted;
+use super::{Assignment, format_ids};
+use crate::counts::pluralize;
 
 /// The assumed rate for the time estimate of an unthrottled plan. The real rate is unknown.
-const EXAMPLE_RATE: u64 = 100 << 20;
+const ASSUMED_BYTES_PER_SEC: u64 = 100 << 20;
 
 /// A change to a partition's replica set or replica order.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub struct Move {
 }
 
 impl Move {
-    pub fn of_unknown_size(partition: TopicPartition, from: Vec<i32>, to: Vec<i32>) -> Move {
+    pub fn with_unknown_size(partition: TopicPartition, from: Vec<i32>, to: Vec<i32>) -> Move {
         Move { partition, from, to, size: 0 }
     }
 
@@ -62,13 +62,13 @@ impl Cost {
 
     /// Returns the size and the time in one line.
     pub(crate) fn line(&self) -> String {
-        let size = format!("{} to change, {} to copy", counted(self.partitions, "partition"), HumanBytes(self.bytes));
+        let size = format!("{} to change, {} to copy", pluralize(self.partitions, "partition"), HumanBytes(self.bytes));
         let time = |rate| HumanDuration(Duration::from_secs(self.seconds(rate)));
         match self.throttle {
             _ if self.bytes == 0 => size,
             Some(0) => format!("{size}, which never ends with a throttle of 0"),
             Some(rate) => format!("{size}, about {} at {}/s a broker", time(rate), HumanBytes(rate)),
-            None => format!("{size} without a throttle, about {} if a broker copies {}/s", time(EXAMPLE_RATE), HumanBytes(EXAMPLE_RATE)),
+            None => format!("{size} without a throttle, about {} if a broker copies {}/s", time(ASSUMED_BYTES_PER_SEC), HumanBytes(ASSUMED_BYTES_PER_SEC)),
         }
     }
 }
@@ -101,7 +101,7 @@ pub(crate) struct Summary {
 
 impl Summary {
     /// Partitions of `current` that `proposed` lacks stay where they are, and count as load.
-    pub(crate) fn of(current: &Assignment, proposed: &Assignment, disks: &Disks, throttle: Option<u64>) -> Summary {
+    pub(crate) fn new(current: &Assignment, proposed: &Assignment, disks: &Disks, throttle: Option<u64>) -> Summary {
         let mut summary = Summary { throttle, ..Summary::default() };
         for (partition, from) in current {
             let to = proposed.get(partition).unwrap_or(from);
@@ -156,7 +156,7 @@ impl Summary {
         ]);
         for it in &self.moves {
             let (topic, bytes) = (TableCell::from(&it.partition.topic), HumanBytes(it.bytes()));
-            table.row([topic, it.partition.partition.into(), ids(&it.from).into(), ids(&it.to).into(), bytes.into()]);
+            table.row([topic, it.partition.partition.into(), format_ids(&it.from).into(), format_ids(&it.to).into(), bytes.into()]);
         }
         table
     }
@@ -190,7 +190,7 @@ impl Summary {
             let Some(broker) = disks.brokers.get(id) else { continue };
             let lacks_room = broker.room.is_some_and(|room| room < change.received);
             if let Some(obstacle) = broker.state.obstacle().or(lacks_room.then_some("is too full")) {
-                session.warn(format_args!("broker {id} {obstacle}, but this plan gives it {}", counted(change.new_replicas, "replica")));
+                session.warn(format_args!("broker {id} {obstacle}, but this plan gives it {}", pluralize(change.new_replicas, "replica")));
             }
         }
         let racks = |replicas: &[i32]| replicas.iter().filter_map(|id| disks.brokers.get(id)?.rack.as_deref()).collect_set().len();
@@ -232,7 +232,7 @@ mod tests {
         let proposed = Assignment::from([(name(0), vec![2]), (name(1), vec![3]), (name(2), vec![3, 2])]);
         let sizes = (0..4).map(|number| (name(number), 10 << 20)).collect();
         let disks = Disks { sizes, held: (1..=3).map(|id| (id, Vec::new())).collect(), ..Disks::default() };
-        let summary = Summary::of(&current, &proposed, &disks, Some(1 << 20));
+        let summary = Summary::new(&current, &proposed, &disks, Some(1 << 20));
         assert_eq!(summary.line(), "3 partitions to change, 20.00 MiB to copy, about 20 seconds at 1.00 MiB/s a broker");
         assert_eq!(summary.json()["brokers"][2]["after"], json!({"bytes": 30 << 20, "replicas": 3, "leaders": 3}));
     }

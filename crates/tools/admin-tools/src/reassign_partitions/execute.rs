@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception;
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
@@ -20,23 +20,23 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::plan::{self, LogDirs, Plan};
-use super::{TerseError, message, say, throttles};
+use super::{TerseError, message, print_status, throttles};
 use crate::moves::disks::Disks;
 use crate::moves::summary::Summary;
-use crate::moves::{Assignment, guard, ids, stalls};
+use crate::moves::{Assignment, guard, format_ids, stalls};
 
 /// The retry delay for a log directory move while the broker does not have the replica yet.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-const EXISTING: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a \
+const IN_PROGRESS_MESSAGE: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a \
      new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by \
      resubmitting the current reassignment.";
 
-const RUN_VERIFY: &str =
+const RUN_VERIFY_WARNING: &str =
     "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
 
 /// The options of `--execute`.
-pub(super) struct Execution {
+pub(super) struct ExecuteOptions {
     pub(super) is_additional: bool,
     /// The limit in bytes per second between brokers. A negative value means no limit.
     pub(super) throttle: i64,
@@ -50,28 +50,28 @@ pub(super) struct Execution {
 }
 
 /// Returns the current replicas of partitions, or an error if a topic or partition does not exist.
-pub(super) async fn current(session: &Session, admin: &Admin, partitions: BTreeSet<&TopicPartition>) -> anyhow::Result<Assignment> {
+pub(super) async fn current_assignment(session: &Session, admin: &Admin, partitions: BTreeSet<&TopicPartition>) -> anyhow::Result<Assignment> {
     let topics: BTreeSet<&String> = partitions.iter().map(|partition| &partition.topic).collect_set();
     let topics: Vec<String> = topics.into_iter().cloned().collect();
-    let described = described(session, admin, &topics).await?;
+    let described = fetch_assignment(session, admin, &topics).await?;
     let missing: Vec<String> =
         partitions.iter().filter(|partition| !described.contains_key(**partition)).map(ToString::to_string).collect();
     if !missing.is_empty() {
         let text = format!("Unable to find partition: {}", missing.join(", "));
-        return Err(java_exception::awaited(ApiError::new(ErrorCode::UnknownTopicOrPartition, Some(text)).into()));
+        return Err(java_exception::wrap_future_error(ApiError::new(ErrorCode::UnknownTopicOrPartition, Some(text)).into()));
     }
     Ok(described.into_iter().filter(|(partition, _)| partitions.contains(partition)).collect_map())
 }
 
 /// Returns the current replicas of all partitions of these topics.
-pub(super) async fn described(session: &Session, admin: &Admin, topics: &[String]) -> anyhow::Result<Assignment> {
+pub(super) async fn fetch_assignment(session: &Session, admin: &Admin, topics: &[String]) -> anyhow::Result<Assignment> {
     let mut assignment = Assignment::new();
     for (topic, description) in session.with_progress("Describing topics", admin.describe_topics(topics)).await {
         let description = description.map_err(|error| match error.is(ErrorCode::UnknownTopicOrPartition) {
             true => ApiError::new(ErrorCode::UnknownTopicOrPartition, Some(format!("Topic {topic} not found."))).into(),
             false => error,
         });
-        let partitions = description.map_err(java_exception::awaited)?.partitions;
+        let partitions = description.map_err(java_exception::wrap_future_error)?.partitions;
         assignment.extend(partitions.into_iter().map(|it| (TopicPartition::new(topic.clone(), it.partition), it.replicas)));
     }
     Ok(assignment)
@@ -87,7 +87,7 @@ pub(super) async fn log_dirs(admin: &Admin, assignment: &Assignment) -> anyhow::
     }
     let mut log_dirs = LogDirs::new();
     for (replica, info) in admin.describe_replica_log_dirs(&replicas).await {
-        if let Some(path) = info.map_err(java_exception::awaited)?.current_log_dir {
+        if let Some(path) = info.map_err(java_exception::wrap_future_error)?.current_log_dir {
             log_dirs.insert(replica, path);
         }
     }
@@ -100,29 +100,29 @@ pub(super) async fn run(
     session: &mut Session,
     admin: &Admin,
     plan: &Plan,
-    execution: &Execution,
+    execution: &ExecuteOptions,
     disks: Option<Disks>,
 ) -> anyhow::Result<(Exit, bool)> {
     let proposed = plan.checked()?;
-    let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
+    let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::wrap_future_error)?;
     if !execution.is_additional && !under_way.is_empty() {
         if session.compat() {
-            return Err(TerseError::new(EXISTING, Vec::new()).into());
+            return Err(TerseError::new(IN_PROGRESS_MESSAGE, Vec::new()).into());
         }
         let names = under_way.keys().take(5).map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let more = if under_way.len() > 5 { " and others" } else { "" };
         let failure = Failure::new(format!("reassignments are already in progress for {names}{more}"));
         return Err(failure.advise("use --list to see them, or --additional to start this plan anyway or change their throttle").into());
     }
-    let registered = Registered::of(admin).await.map_err(java_exception::awaited)?;
+    let registered = RegisteredBrokers::fetch(admin).await.map_err(java_exception::wrap_future_error)?;
     let running = registered.running();
     let is_known = |id: i32| running.contains(&id) || (registered.is_down(id) && !session.compat());
     if let Some(unknown) = proposed.values().flatten().find(|broker| !is_known(**broker)) {
         return Err(Failure::new(format!("Unknown broker id {unknown}")).into());
     }
-    let current = current(session, admin, proposed.keys().collect()).await?;
+    let current = current_assignment(session, admin, proposed.keys().collect()).await?;
     if !session.compat() {
-        check_down(&registered, plan, &proposed, &current)?;
+        check_brokers_online(&registered, plan, &proposed, &current)?;
         check(admin, plan, &proposed, &current, execution).await?;
         let moving = proposed.iter().filter(|(partition, replicas)| current.get(*partition) != Some(*replicas)).count();
         if execution.is_dry_run {
@@ -134,7 +134,7 @@ pub(super) async fn run(
                 Some(disks) => disks,
                 None => Disks::read(session, admin, &registered).await,
             };
-            let summary = Summary::of(&current, &proposed, &disks, u64::try_from(execution.throttle).ok());
+            let summary = Summary::new(&current, &proposed, &disks, u64::try_from(execution.throttle).ok());
             if !execution.is_dry_run && !session.quiet() {
                 let table = summary.moves_table().render(session.width(), false);
                 writeln!(session.err, "{table}")?;
@@ -150,16 +150,16 @@ pub(super) async fn run(
             return Ok((Exit::FAILURE, false));
         }
     }
-    let rollback = plan::document(&current, &log_dirs(admin, &current).await?);
+    let rollback = plan::plan_json(&current, &log_dirs(admin, &current).await?);
     if session.format() != Format::Json {
         let text = ottla_cli::java_json::text(&rollback);
         writeln!(session.out, "Current partition replica assignment\n\n{text}\n")?;
         writeln!(session.out, "Save this to use as the --reassignment-json-file option during rollback")?;
     }
     if execution.throttle >= 0 || execution.log_dirs_throttle >= 0 {
-        say(session, RUN_VERIFY)?;
+        print_status(session, RUN_VERIFY_WARNING)?;
         if execution.throttle >= 0 {
-            throttles::set_between_brokers(session, admin, &under_way, &proposed, &current, execution.throttle).await?;
+            throttles::set_inter_broker(session, admin, &under_way, &proposed, &current, execution.throttle).await?;
         }
         if execution.log_dirs_throttle >= 0 {
             let brokers = plan.log_dirs.keys().map(|replica| replica.broker_id).collect();
@@ -184,7 +184,7 @@ pub(super) async fn run(
         return Ok((report_partial(session, &started, lines, execution), false));
     }
     let plural = if proposed.len() == 1 { "" } else { "s" };
-    say(session, &format!("Successfully started partition reassignment{plural} for {}", started.join(",")))?;
+    print_status(session, &format!("Successfully started partition reassignment{plural} for {}", started.join(",")))?;
     if !plan.log_dirs.is_empty() {
         move_log_dirs(session, admin, plan.log_dirs.clone(), execution.timeout_ms).await?;
     }
@@ -192,7 +192,7 @@ pub(super) async fn run(
 }
 
 /// Reports which part of a plan was started if another part failed, and how to continue.
-fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>, execution: &Execution) -> Exit {
+fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>, execution: &ExecuteOptions) -> Exit {
     let mut exit = Exit::FAILURE;
     let count = failed.len();
     for line in failed {
@@ -212,7 +212,7 @@ fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>
 }
 
 /// Returns an error if the plan needs a broker that is down.
-fn check_down(registered: &Registered, plan: &Plan, proposed: &Assignment, current: &Assignment) -> Result<(), Failure> {
+fn check_brokers_online(registered: &RegisteredBrokers, plan: &Plan, proposed: &Assignment, current: &Assignment) -> Result<(), Failure> {
     for (partition, replicas) in proposed {
         guard::check_targets(registered, current.get(partition).map(Vec::as_slice).unwrap_or_default(), replicas)?;
     }
@@ -220,7 +220,7 @@ fn check_down(registered: &Registered, plan: &Plan, proposed: &Assignment, curre
 }
 
 /// Validates the plan up front, so that it does not fail after some moves have started.
-async fn check(admin: &Admin, plan: &Plan, proposed: &Assignment, current: &Assignment, execution: &Execution) -> anyhow::Result<()> {
+async fn check(admin: &Admin, plan: &Plan, proposed: &Assignment, current: &Assignment, execution: &ExecuteOptions) -> anyhow::Result<()> {
     if !execution.allows_factor_change {
         let changed = proposed.iter().find(|(partition, replicas)| current.get(*partition).is_some_and(|it| it.len() != replicas.len()));
         if let Some((partition, replicas)) = changed {
@@ -272,7 +272,7 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
         for replica in begun {
             let TopicPartitionReplica { topic_partition: partition, broker_id: broker } = &replica;
             let path = pending.remove(&replica).unwrap_or_default();
-            say(session, &format!("Successfully started moving log directory to {path} for replica {partition} with broker {broker} "))?;
+            print_status(session, &format!("Successfully started moving log directory to {path} for replica {partition} with broker {broker} "))?;
         }
         if pending.is_empty() {
             return Ok(());
@@ -296,7 +296,7 @@ fn moves_table(current: &Assignment, proposed: &Assignment) -> Table {
     for (partition, replicas) in proposed {
         let now = current.get(partition).map(Vec::as_slice).unwrap_or_default();
         if now != replicas.as_slice() {
-            table.row([TableCell::from(&partition.topic), partition.partition.into(), ids(now).into(), ids(replicas).into()]);
+            table.row([TableCell::from(&partition.topic), partition.partition.into(), format_ids(now).into(), format_ids(replicas).into()]);
         }
     }
     table
@@ -304,7 +304,7 @@ fn moves_table(current: &Assignment, proposed: &Assignment) -> Table {
 
 fn print_moves(session: &mut Session, current: &Assignment, proposed: &Assignment) -> anyhow::Result<()> {
     match session.format() {
-        Format::Json => print_json(session, &plan::document(proposed, &BTreeMap::new()))?,
+        Format::Json => print_json(session, &plan::plan_json(proposed, &BTreeMap::new()))?,
         _ => moves_table(current, proposed).print(session)?,
     }
     Ok(())

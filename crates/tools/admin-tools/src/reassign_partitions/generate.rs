@@ -6,7 +6,7 @@
 use std::io::Write;
 
 use ottla_cli::args::Options;
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::select::{self, Candidate};
@@ -19,7 +19,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use serde_json::json;
 
-use super::execute::{described, log_dirs};
+use super::execute::{fetch_assignment, log_dirs};
 use super::options::Action;
 use super::plan::{self, LogDirs, Plan, read_brokers, read_topics};
 use crate::moves::disks::Disks;
@@ -74,7 +74,7 @@ impl Request {
 
     /// Returns the current replicas of the selected partitions, and those of all other partitions.
     async fn partitions(&self, session: &Session, admin: &Admin) -> anyhow::Result<(Assignment, Assignment)> {
-        let listings = session.with_progress("Listing topics", admin.list_topics()).await.map_err(java_exception::awaited)?;
+        let listings = session.with_progress("Listing topics", admin.list_topics()).await.map_err(java_exception::wrap_future_error)?;
         let all: Vec<Candidate> = listings.into_iter().map(|it| Candidate { name: it.name, internal: it.is_internal }).collect();
         let metadata = admin.cluster().metadata();
         let of_topic = |name: &str| {
@@ -86,9 +86,9 @@ impl Request {
         for (topic, partitions) in &self.topics {
             let exact = [Candidate { name: topic.clone(), internal: false }];
             let known: &[Candidate] = if self.is_by_file { &exact } else { &all };
-            let selection = select::to_change(known, std::slice::from_ref(topic), false)?;
+            let selection = select::select_for_change(known, std::slice::from_ref(topic), false)?;
             if !selection.missing.is_empty() || selection.names.iter().any(|name| metadata.topic(name).is_none()) {
-                return Err(select::not_listed(admin, topic, &all, false).await.into());
+                return Err(select::unlisted_topic_error(admin, topic, &all, false).await.into());
             }
             for name in selection.names {
                 let found = of_topic(&name);
@@ -112,7 +112,7 @@ impl Request {
 
     /// Returns the current assignment, the proposed one, and the disk usage used for planning.
     pub(super) async fn proposal(&self, session: &mut Session, admin: &Admin) -> anyhow::Result<(Assignment, Assignment, Disks)> {
-        let registered = Registered::of(admin).await?;
+        let registered = RegisteredBrokers::fetch(admin).await?;
         for id in &self.to {
             registered.check(*id).map_err(|failure| match registered.is_down(*id) {
                 true => failure.advise("start it, or remove it from the list to move its replicas away"),
@@ -135,7 +135,7 @@ impl Request {
         if self.to.is_empty() {
             let mut placements = guard::placements(admin).await?;
             placements.retain(|it| current.contains_key(&it.partition));
-            guard::check_listed(&registered, &placements, &self.removed)?;
+            guard::check_brokers_listed(&registered, &placements, &self.removed)?;
         }
         // To spread the selected partitions evenly, the load of other partitions does not count.
         let is_even = !self.to.is_empty();
@@ -153,15 +153,15 @@ impl Request {
                 *replicas = moving.replicas.into_iter().filter(|broker| !moving.removing_replicas.contains(broker)).collect();
             }
         }
-        Ok(Plan::of(partitions))
+        Ok(Plan::from_assignment(partitions))
     }
 
     /// Chooses new replicas for all partitions at random, as Kafka's tool does.
-    async fn kafkas_proposal(&self, session: &Session, admin: &Admin) -> anyhow::Result<(Assignment, LogDirs, Assignment)> {
+    async fn random_proposal(&self, session: &Session, admin: &Admin) -> anyhow::Result<(Assignment, LogDirs, Assignment)> {
         let topics: Vec<String> = self.topics.iter().map(|(topic, _)| topic.clone()).collect();
-        let current = described(session, admin, &topics).await?;
+        let current = fetch_assignment(session, admin, &topics).await?;
         let log_dirs = log_dirs(admin, &current).await?;
-        let cluster = admin.describe_cluster(false).await.map_err(java_exception::awaited)?;
+        let cluster = admin.describe_cluster(false).await.map_err(java_exception::wrap_future_error)?;
         let chosen = cluster.brokers.into_iter().filter(|broker| self.to.contains(&broker.id));
         let brokers: Vec<UsableBroker> =
             chosen.map(|broker| UsableBroker { id: broker.id, rack: broker.rack.filter(|_| !self.ignores_racks), fenced: false }).collect();
@@ -185,17 +185,17 @@ impl Request {
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
     let (current, log_dirs, proposed) = if session.compat() {
-        request.kafkas_proposal(session, admin).await?
+        request.random_proposal(session, admin).await?
     } else {
         let (current, proposed, disks) = request.proposal(session, admin).await?;
-        let summary = Summary::of(&current, &proposed, &disks, None);
+        let summary = Summary::new(&current, &proposed, &disks, None);
         summary.announce(session)?;
         summary.warn(session, &disks);
         let log_dirs = log_dirs(admin, &current).await?;
         (current, log_dirs, proposed)
     };
-    let current = plan::document(&current, &log_dirs);
-    let proposed = plan::document(&proposed, &LogDirs::new());
+    let current = plan::plan_json(&current, &log_dirs);
+    let proposed = plan::plan_json(&proposed, &LogDirs::new());
     if session.format() == Format::Json {
         print_json(session, &json!({"current": current, "proposed": proposed}))?;
         return Ok(Exit::SUCCESS);

@@ -29,8 +29,8 @@ use ottla_client::admin::{Admin, PartitionReassignment};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::moves::{self, Assignment, ids};
-use execute::Execution;
+use crate::moves::{self, Assignment, format_ids};
+use execute::ExecuteOptions;
 use options::Action;
 use plan::Plan;
 
@@ -70,7 +70,7 @@ fn message(error: &ClientError) -> String {
 }
 
 /// Prints a status line of Kafka's tool on standard output, or with JSON on standard error.
-fn say(session: &mut Session, line: &str) -> anyhow::Result<()> {
+fn print_status(session: &mut Session, line: &str) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => session.warn(line),
         _ => writeln!(session.out, "{line}")?,
@@ -79,14 +79,14 @@ fn say(session: &mut Session, line: &str) -> anyhow::Result<()> {
 }
 
 /// The options of `--cancel`.
-struct Cancel {
+struct CancelOptions {
     preserve_throttles: bool,
     timeout_ms: u64,
     is_dry_run: bool,
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::check(session, options)?;
+    let action = options::parse_action(session, options)?;
     match run_action(session, options, action) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             match error.downcast_ref::<TerseError>() {
@@ -108,10 +108,10 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
         session.set_wait_limit(options.parsed("timeout")?.map(Duration::from_millis));
     }
     let preserve_throttles = options.has("preserve-throttles");
-    let execution = Execution {
+    let execution = ExecuteOptions {
         is_additional: options.has("additional"),
-        throttle: moves::rate(options, "throttle")?.unwrap_or(-1),
-        log_dirs_throttle: moves::rate(options, "replica-alter-log-dirs-throttle")?.unwrap_or(-1),
+        throttle: moves::parse_rate(options, "throttle")?.unwrap_or(-1),
+        log_dirs_throttle: moves::parse_rate(options, "replica-alter-log-dirs-throttle")?.unwrap_or(-1),
         timeout_ms,
         allows_factor_change: !options.has("disallow-replication-factor-change"),
         is_dry_run: options.has("dry-run"),
@@ -138,13 +138,13 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
             Some(plan) => (plan, None),
             None if action == Action::Execute => {
                 let (_, proposed, disks) = request.proposal(session, &admin).await?;
-                (Plan::of(proposed), Some(disks))
+                (Plan::from_assignment(proposed), Some(disks))
             }
             None => (request.current_plan(session, &admin).await?, None),
         };
         match action {
             Action::Cancel => {
-                let cancel = Cancel { preserve_throttles, timeout_ms, is_dry_run: execution.is_dry_run };
+                let cancel = CancelOptions { preserve_throttles, timeout_ms, is_dry_run: execution.is_dry_run };
                 verify::cancel(session, &admin, &plan, &cancel).await
             }
             Action::Execute => match (execute::run(session, &admin, &plan, &execution, disks).await?, watch) {
@@ -168,8 +168,8 @@ async fn watch_and_verify(session: &mut Session, admin: &Admin, plan: &Plan, eve
 }
 
 /// Shows the progress of these partitions until none of them moves.
-pub(crate) async fn wait_for(session: &mut Session, admin: &Admin, targets: Assignment) -> anyhow::Result<()> {
-    watch::until_done(session, admin, &Plan::of(targets), Duration::from_secs(1)).await
+pub(crate) async fn wait_for_moves(session: &mut Session, admin: &Admin, targets: Assignment) -> anyhow::Result<()> {
+    watch::wait_until_done(session, admin, &Plan::from_assignment(targets), Duration::from_secs(1)).await
 }
 
 /// Returns the time between two checks, or `None` without `--watch`.
@@ -185,7 +185,7 @@ fn watch_interval(options: &Options) -> Result<Option<Duration>, Usage> {
 }
 
 async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
-    let moving = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
+    let moving = admin.list_partition_reassignments(None).await.map_err(java_exception::wrap_future_error)?;
     match session.format() {
         Format::Json => {
             let row = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
@@ -204,25 +204,25 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
             ]);
             for (partition, it) in &moving {
                 let [replicas, adding, removing] =
-                    [&it.replicas, &it.adding_replicas, &it.removing_replicas].map(|it| TableCell::from(ids(it)));
+                    [&it.replicas, &it.adding_replicas, &it.removing_replicas].map(|it| TableCell::from(format_ids(it)));
                 table.row([TableCell::from(&partition.topic), partition.partition.into(), replicas, adding, removing]);
             }
             table.print(session)?;
         }
-        _ => writeln!(session.out, "{}", listed(&moving))?,
+        _ => writeln!(session.out, "{}", format_reassignments(&moving))?,
     }
     Ok(Exit::SUCCESS)
 }
 
 /// Formats the list as Kafka's tool does.
-fn listed(moving: &BTreeMap<TopicPartition, PartitionReassignment>) -> String {
+fn format_reassignments(moving: &BTreeMap<TopicPartition, PartitionReassignment>) -> String {
     if moving.is_empty() {
         return "No partition reassignments found.".to_owned();
     }
-    let part = |name: &str, brokers: &[i32]| if brokers.is_empty() { String::new() } else { format!(" {name}: {}.", ids(brokers)) };
+    let part = |name: &str, brokers: &[i32]| if brokers.is_empty() { String::new() } else { format!(" {name}: {}.", format_ids(brokers)) };
     let line = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
         let (adding, removing) = (part("adding", &it.adding_replicas), part("removing", &it.removing_replicas));
-        format!("{partition}: replicas: {}.{adding}{removing}", ids(&it.replicas))
+        format!("{partition}: replicas: {}.{adding}{removing}", format_ids(&it.replicas))
     };
     let lines: Vec<String> = moving.iter().map(line).collect();
     format!("Current partition reassignments:\n{}", lines.join("\n"))
@@ -238,9 +238,9 @@ mod tests {
         let shrinking = PartitionReassignment { replicas: vec![1, 2], adding_replicas: vec![], removing_replicas: vec![2] };
         let moving = BTreeMap::from([(TopicPartition::new("t", 0), it), (TopicPartition::new("t", 1), shrinking)]);
         assert_eq!(
-            listed(&moving),
+            format_reassignments(&moving),
             "Current partition reassignments:\nt-0: replicas: 1,2,3. adding: 3. removing: 1,2.\nt-1: replicas: 1,2. removing: 2."
         );
-        assert_eq!(listed(&BTreeMap::new()), "No partition reassignments found.");
+        assert_eq!(format_reassignments(&BTreeMap::new()), "No partition reassignments found.");
     }
 }

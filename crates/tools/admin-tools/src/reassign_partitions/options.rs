@@ -115,7 +115,7 @@ impl Action {
         }
     }
 
-    fn permitted(self) -> &'static [&'static str] {
+    fn permitted_flags(self) -> &'static [&'static str] {
         match self {
             Action::Verify => &["preserve-throttles"],
             Action::Generate => &["disable-rack-aware"],
@@ -128,7 +128,7 @@ impl Action {
     }
 
     /// Returns the ottla-only options that work with this action.
-    fn ours(self) -> &'static [&'static str] {
+    fn ottla_only_flags(self) -> &'static [&'static str] {
         match self {
             Action::Generate => &["topic", "to-brokers", "remove-broker", "replication-factor", "timeout"],
             Action::Execute => &["topic", "to-brokers", "remove-broker", "replication-factor", "watch", "dry-run", "disable-rack-aware"],
@@ -140,7 +140,7 @@ impl Action {
 }
 
 /// Checks the combination of flags and returns the action.
-pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usage> {
+pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Action, Usage> {
     let mut actions = ACTIONS.iter().filter(|(name, _)| options.has(name));
     let (Some(&(name, action)), None) = (actions.next(), actions.next()) else {
         let names = ACTIONS.map(|(name, _)| format!("--{name}")).join(", ");
@@ -179,8 +179,8 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
         }
     }
     let allowed = |option: &str| {
-        let known = action.permitted().contains(&option) || action.required().contains(&option);
-        known || ["bootstrap-server", "command-config"].contains(&option) || (!session.compat() && action.ours().contains(&option))
+        let known = action.permitted_flags().contains(&option) || action.required().contains(&option);
+        known || ["bootstrap-server", "command-config"].contains(&option) || (!session.compat() && action.ottla_only_flags().contains(&option))
     };
     let others = PLAN_FLAGS.iter().chain(&["watch", "dry-run"]);
     if let Some(option) = KAFKA_FLAGS.iter().chain(others).find(|option| options.has(option) && !allowed(option)) {

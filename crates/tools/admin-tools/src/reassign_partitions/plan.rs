@@ -15,7 +15,7 @@ use crate::moves::Assignment;
 pub(super) type LogDirs = BTreeMap<TopicPartitionReplica, String>;
 
 /// The `log_dirs` value that lets the broker choose the directory.
-const ANY: &str = "any";
+const ANY_LOG_DIR: &str = "any";
 
 /// The brokers and directories that the replicas should have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,34 +36,34 @@ fn duplicates<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     twice.into_iter().collect()
 }
 
-fn joined<T: ToString>(items: &[T], separator: &str) -> String {
+fn join_items<T: ToString>(items: &[T], separator: &str) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
 }
 
 impl Plan {
     pub(super) fn read(path: &str, is_compat: bool) -> Result<Plan, Failure> {
-        let value = json_file::read_explained(path, is_compat)?;
+        let value = json_file::read_with_jackson_errors(path, is_compat)?;
         Plan::parse(&Node::root(&value, path, is_compat))
     }
 
     fn parse(root: &Node) -> Result<Plan, Failure> {
-        const ROOT: [&str; 2] = ["partitions", "version"];
-        const ENTRY: [&str; 4] = ["topic", "partition", "replicas", "log_dirs"];
+        const ROOT_KEYS: [&str; 2] = ["partitions", "version"];
+        const ENTRY_KEYS: [&str; 4] = ["topic", "partition", "replicas", "log_dirs"];
         root.version()?;
         let mut plan = Plan::default();
-        let partitions = match root.get("partitions", &ROOT)? {
+        let partitions = match root.get("partitions", &ROOT_KEYS)? {
             Some(partitions) => partitions.items()?,
             None => Vec::new(),
         };
         for entry in partitions {
-            let topic = entry.field("topic", &ENTRY)?.topic()?;
-            let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY)?.integer("Integer")?);
-            let replicas = entry.field("replicas", &ENTRY)?.list()?;
+            let topic = entry.field("topic", &ENTRY_KEYS)?.topic()?;
+            let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY_KEYS)?.integer("Integer")?);
+            let replicas = entry.field("replicas", &ENTRY_KEYS)?.list()?;
             let replicas: Vec<i32> = replicas.iter().map(|node| node.integer("Integer")).collect::<Result<_, _>>()?;
-            if let Some(log_dirs) = entry.get("log_dirs", &ENTRY)? {
+            if let Some(log_dirs) = entry.get("log_dirs", &ENTRY_KEYS)? {
                 let log_dirs: Vec<String> = log_dirs.list()?.iter().map(Node::text).collect::<Result<_, _>>()?;
                 if log_dirs.len() != replicas.len() {
-                    let (brokers, dirs) = (joined(&replicas, ", "), joined(&log_dirs, ", "));
+                    let (brokers, dirs) = (join_items(&replicas, ", "), join_items(&log_dirs, ", "));
                     return Err(entry.refuse(
                         format!(
                             "Size of replicas list [{brokers}] is different from size of log dirs list [{dirs}] for partition {partition}"
@@ -75,7 +75,7 @@ impl Plan {
                         ),
                     ));
                 }
-                let chosen = replicas.iter().zip(log_dirs).filter(|(_, log_dir)| log_dir != ANY);
+                let chosen = replicas.iter().zip(log_dirs).filter(|(_, log_dir)| log_dir != ANY_LOG_DIR);
                 plan.log_dirs.extend(chosen.map(|(broker, log_dir)| (replica(&partition, *broker), log_dir)));
             }
             plan.partitions.push((partition, replicas));
@@ -94,31 +94,31 @@ impl Plan {
         }
         let twice = duplicates(self.partitions.iter().map(|(partition, _)| partition.clone()));
         if !twice.is_empty() {
-            return Err(Failure::new(format!("Partition reassignment contains duplicate topic partitions: {}", joined(&twice, ","))));
+            return Err(Failure::new(format!("Partition reassignment contains duplicate topic partitions: {}", join_items(&twice, ","))));
         }
         let twice: Vec<String> = self
             .partitions
             .iter()
             .map(|(partition, replicas)| (partition, duplicates(replicas.iter().copied())))
             .filter(|(_, twice)| !twice.is_empty())
-            .map(|(partition, twice)| format!("{partition} contains multiple entries for {}", joined(&twice, ",")))
+            .map(|(partition, twice)| format!("{partition} contains multiple entries for {}", join_items(&twice, ",")))
             .collect();
         if !twice.is_empty() {
-            return Err(Failure::new(format!("Partition replica lists may not contain duplicate entries: {}", joined(&twice, ". "))));
+            return Err(Failure::new(format!("Partition replica lists may not contain duplicate entries: {}", join_items(&twice, ". "))));
         }
         Ok(self.partitions.iter().cloned().collect())
     }
 
     /// Returns a plan that lets the brokers choose the directories.
-    pub(super) fn of(assignment: Assignment) -> Plan {
+    pub(super) fn from_assignment(assignment: Assignment) -> Plan {
         Plan { partitions: assignment.into_iter().collect(), log_dirs: LogDirs::new() }
     }
 }
 
 /// Returns the JSON document for a plan, which [`Plan::read`] can read.
-pub(super) fn document(assignment: &Assignment, log_dirs: &LogDirs) -> Value {
+pub(super) fn plan_json(assignment: &Assignment, log_dirs: &LogDirs) -> Value {
     let entry = |(partition, replicas): (&TopicPartition, &Vec<i32>)| {
-        let log_dir = |broker: &i32| log_dirs.get(&replica(partition, *broker)).map_or(ANY, String::as_str);
+        let log_dir = |broker: &i32| log_dirs.get(&replica(partition, *broker)).map_or(ANY_LOG_DIR, String::as_str);
         let log_dirs: Vec<&str> = replicas.iter().map(log_dir).collect();
         json!({"topic": partition.topic, "partition": partition.partition, "replicas": replicas, "log_dirs": log_dirs})
     };
@@ -138,7 +138,7 @@ pub(super) fn read_topics(path: &str, is_compat: bool) -> Result<Vec<String>, Fa
     let twice = duplicates(topics.iter().cloned());
     match twice.is_empty() {
         true => Ok(topics),
-        false => Err(Failure::new(format!("List of topics to reassign contains duplicate entries: [{}]", joined(&twice, ", ")))),
+        false => Err(Failure::new(format!("List of topics to reassign contains duplicate entries: [{}]", join_items(&twice, ", ")))),
     }
 }
 
@@ -155,7 +155,7 @@ pub(super) fn read_brokers(name: &str, text: &str, is_compat: bool) -> Result<Ve
     let twice = duplicates(brokers.iter().copied());
     match twice.is_empty() {
         true => Ok(brokers),
-        false => Err(Failure::new(format!("Broker list contains duplicate entries: [{}]", joined(&twice, ", ")))),
+        false => Err(Failure::new(format!("Broker list contains duplicate entries: [{}]", join_items(&twice, ", ")))),
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
     fn plan_json_round_trips() {
         let text = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any","/d"]}]}"#;
         let plan = parse(text, false).unwrap();
-        assert_eq!(document(&plan.checked().unwrap(), &plan.log_dirs).to_string(), text);
+        assert_eq!(plan_json(&plan.checked().unwrap(), &plan.log_dirs).to_string(), text);
         assert_eq!(plan.log_dirs.len(), 1);
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::brokers::{Registered, down};
+use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
@@ -14,7 +14,7 @@ use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResourc
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 
-use super::say;
+use super::print_status;
 use crate::moves::Assignment;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
@@ -35,7 +35,7 @@ type Moves = BTreeMap<String, BTreeMap<i32, Move>>;
 
 /// Returns the running moves together with the proposed ones. For a partition with both, this
 /// combines the sources of the running move with the proposed destinations.
-fn moves(under_way: &BTreeMap<TopicPartition, PartitionReassignment>, proposed: &Assignment, current: &Assignment) -> Moves {
+fn merge_moves(under_way: &BTreeMap<TopicPartition, PartitionReassignment>, proposed: &Assignment, current: &Assignment) -> Moves {
     let mut moves = Moves::new();
     for (partition, reassignment) in under_way {
         let destinations: BTreeSet<i32> = reassignment.adding_replicas.iter().copied().collect_set();
@@ -55,7 +55,7 @@ fn moves(under_way: &BTreeMap<TopicPartition, PartitionReassignment>, proposed: 
 }
 
 /// Returns `PARTITION:BROKER` for each replica to throttle, sorted as text.
-fn replicas(moves: &BTreeMap<i32, Move>, brokers: impl Fn(&Move) -> &BTreeSet<i32>) -> String {
+fn throttled_replicas(moves: &BTreeMap<i32, Move>, brokers: impl Fn(&Move) -> &BTreeSet<i32>) -> String {
     let texts: BTreeSet<String> =
         moves.iter().flat_map(|(partition, it)| brokers(it).iter().map(move |broker| format!("{partition}:{broker}"))).collect_set();
     texts.into_iter().collect::<Vec<_>>().join(",")
@@ -76,11 +76,11 @@ fn broker(id: &i32) -> ConfigResource {
 /// Changes configs. Returns the error of the first resource that fails.
 async fn alter(admin: &Admin, changes: BTreeMap<ConfigResource, Vec<AlterConfigOp>>) -> anyhow::Result<()> {
     let results = admin.incremental_alter_configs(&changes, false).await;
-    results.into_values().collect::<Result<(), ClientError>>().map_err(java_exception::awaited)
+    results.into_values().collect::<Result<(), ClientError>>().map_err(java_exception::wrap_future_error)
 }
 
 /// Limits the traffic between brokers. This also affects moves that are already running.
-pub(super) async fn set_between_brokers(
+pub(super) async fn set_inter_broker(
     session: &mut Session,
     admin: &Admin,
     under_way: &BTreeMap<TopicPartition, PartitionReassignment>,
@@ -88,17 +88,17 @@ pub(super) async fn set_between_brokers(
     current: &Assignment,
     rate: i64,
 ) -> anyhow::Result<()> {
-    let moves = moves(under_way, proposed, current);
+    let moves = merge_moves(under_way, proposed, current);
     let topic = |(topic, moves): (&String, &BTreeMap<i32, Move>)| {
-        let leaders = set(LEADER_REPLICAS, replicas(moves, |it| &it.sources));
-        let followers = set(FOLLOWER_REPLICAS, replicas(moves, |it| &it.destinations));
+        let leaders = set(LEADER_REPLICAS, throttled_replicas(moves, |it| &it.sources));
+        let followers = set(FOLLOWER_REPLICAS, throttled_replicas(moves, |it| &it.destinations));
         (ConfigResource::topic(topic), vec![leaders, followers])
     };
     let mut brokers: BTreeSet<i32> =
         moves.values().flat_map(BTreeMap::values).flat_map(|it| it.sources.union(&it.destinations)).copied().collect_set();
     if !session.compat() {
         // An offline broker's configs cannot be changed, but moves away from it must proceed.
-        let running = Registered::of(admin).await?.running();
+        let running = RegisteredBrokers::fetch(admin).await?.running();
         for id in brokers.difference(&running) {
             session.warn(down(*id).advise("it will not be throttled"));
         }
@@ -107,18 +107,18 @@ pub(super) async fn set_between_brokers(
     alter(admin, moves.iter().map(topic).collect_map()).await?;
     let rates = |id: &i32| (broker(id), vec![set(LEADER_RATE, rate), set(FOLLOWER_RATE, rate)]);
     alter(admin, brokers.iter().map(rates).collect_map()).await?;
-    say(session, &format!("The inter-broker throttle limit was set to {rate} B/s"))
+    print_status(session, &format!("The inter-broker throttle limit was set to {rate} B/s"))
 }
 
 /// Limits the traffic between the directories of these brokers.
 pub(super) async fn set_between_log_dirs(session: &mut Session, admin: &Admin, brokers: &BTreeSet<i32>, rate: i64) -> anyhow::Result<()> {
     alter(admin, brokers.iter().map(|id| (broker(id), vec![set(LOG_DIRS_RATE, rate)])).collect_map()).await?;
-    say(session, &format!("The replica-alter-dir throttle limit was set to {rate} B/s"))
+    print_status(session, &format!("The replica-alter-dir throttle limit was set to {rate} B/s"))
 }
 
 /// Removes all throttles, because it is unknown which brokers and partitions had them.
 pub(super) async fn clear(session: &mut Session, admin: &Admin, targets: &[(TopicPartition, Vec<i32>)]) -> anyhow::Result<()> {
-    let registered = Registered::of(admin).await.map_err(java_exception::awaited)?;
+    let registered = RegisteredBrokers::fetch(admin).await.map_err(java_exception::wrap_future_error)?;
     let mut brokers = registered.running();
     if session.compat() {
         brokers.extend(targets.iter().flat_map(|(_, replicas)| replicas));
@@ -129,12 +129,12 @@ pub(super) async fn clear(session: &mut Session, admin: &Admin, targets: &[(Topi
     }
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
-    say(session, &format!("Clearing broker-level throttles on broker{} {}", plural(ids.len()), ids.join(",")))?;
+    print_status(session, &format!("Clearing broker-level throttles on broker{} {}", plural(ids.len()), ids.join(",")))?;
     let rates = [LEADER_RATE, FOLLOWER_RATE, LOG_DIRS_RATE];
     alter(admin, brokers.iter().map(|id| (broker(id), rates.map(delete).into())).collect_map()).await?;
     let topics: BTreeSet<&str> = targets.iter().map(|(partition, _)| partition.topic.as_str()).collect_set();
     let names: Vec<&str> = topics.iter().copied().collect();
-    say(session, &format!("Clearing topic-level throttles on topic{} {}", plural(names.len()), names.join(",")))?;
+    print_status(session, &format!("Clearing topic-level throttles on topic{} {}", plural(names.len()), names.join(",")))?;
     alter(
         admin,
         topics
@@ -156,8 +156,8 @@ mod tests {
         let under_way = BTreeMap::from([(partition(0), under_way)]);
         let proposed = Assignment::from([(partition(0), vec![2, 4]), (partition(10), vec![1, 2])]);
         let current = Assignment::from([(partition(0), vec![1, 2, 3]), (partition(10), vec![1])]);
-        let moves = moves(&under_way, &proposed, &current);
-        assert_eq!(replicas(&moves["t"], |it| &it.sources), "0:1,0:2,10:1");
-        assert_eq!(replicas(&moves["t"], |it| &it.destinations), "0:4,10:2");
+        let moves = merge_moves(&under_way, &proposed, &current);
+        assert_eq!(throttled_replicas(&moves["t"], |it| &it.sources), "0:1,0:2,10:1");
+        assert_eq!(throttled_replicas(&moves["t"], |it| &it.destinations), "0:4,10:2");
     }
 }

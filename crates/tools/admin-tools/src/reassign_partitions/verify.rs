@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use ottla_cli::brokers::{Registered, down};
+use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
@@ -18,19 +18,19 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use super::plan::{LogDirs, Plan};
-use super::{TerseError, say, throttles};
+use super::{TerseError, print_status, throttles};
 use crate::group_tools::partitions::check_existence;
-use crate::moves::{guard, ids};
+use crate::moves::{guard, format_ids};
 
 /// The current and the planned replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct State {
+pub(super) struct PartitionMoveState {
     current: Vec<i32>,
     target: Vec<i32>,
     is_moving: bool,
 }
 
-impl State {
+impl PartitionMoveState {
     /// Returns the status line that Kafka's tool prints.
     fn text(&self, partition: &TopicPartition) -> String {
         if self.is_moving {
@@ -38,16 +38,16 @@ impl State {
         } else if self.current == self.target {
             format!("Reassignment of partition {partition} is completed.")
         } else {
-            let (current, target) = (ids(&self.current), ids(&self.target));
+            let (current, target) = (format_ids(&self.current), format_ids(&self.target));
             format!("There is no active reassignment of partition {partition}, but replica set is {current} rather than {target}.")
         }
     }
 
     fn word(&self) -> (&'static str, Tone) {
         match self {
-            State { is_moving: true, .. } => ("moving", Tone::Warning),
-            State { current, .. } if current.is_empty() => ("does not exist", Tone::Bad),
-            State { current, target, .. } if current == target => ("completed", Tone::Good),
+            PartitionMoveState { is_moving: true, .. } => ("moving", Tone::Warning),
+            PartitionMoveState { current, .. } if current.is_empty() => ("does not exist", Tone::Bad),
+            PartitionMoveState { current, target, .. } if current == target => ("completed", Tone::Good),
             _ => ("not moving", Tone::Bad),
         }
     }
@@ -102,8 +102,8 @@ async fn states(
     admin: &Admin,
     targets: &[(TopicPartition, Vec<i32>)],
     is_compat: bool,
-) -> anyhow::Result<(BTreeMap<TopicPartition, State>, bool)> {
-    let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
+) -> anyhow::Result<(BTreeMap<TopicPartition, PartitionMoveState>, bool)> {
+    let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::wrap_future_error)?;
     let topics: BTreeSet<String> = targets
         .iter()
         .filter(|(partition, _)| !under_way.contains_key(partition))
@@ -117,7 +117,7 @@ async fn states(
                 described.insert(topic, description.partitions);
             }
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
-            Err(error) => return Err(java_exception::awaited(error)),
+            Err(error) => return Err(java_exception::wrap_future_error(error)),
         }
     }
     let mut states = BTreeMap::new();
@@ -135,7 +135,7 @@ async fn states(
                 (partitions.get(at).map(|it| it.replicas.clone()).unwrap_or_default(), false)
             }
         };
-        states.insert(partition.clone(), State { current, target: target.clone(), is_moving });
+        states.insert(partition.clone(), PartitionMoveState { current, target: target.clone(), is_moving });
     }
     Ok((states, !under_way.is_empty()))
 }
@@ -148,7 +148,7 @@ pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::
     let replicas: Vec<TopicPartitionReplica> = targets.keys().cloned().collect();
     let mut states = BTreeMap::new();
     for (replica, info) in admin.describe_replica_log_dirs(&replicas).await {
-        let info = info.map_err(java_exception::awaited)?;
+        let info = info.map_err(java_exception::wrap_future_error)?;
         let target = targets.get(&replica).cloned().unwrap_or_default();
         let state = match (info.current_log_dir, info.future_log_dir) {
             (None, _) => LogDirState::Missing,
@@ -163,10 +163,10 @@ pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::
 
 /// Returns the plan's directories on live brokers. Reports the brokers that are down; the exit code
 /// says whether there were any.
-async fn on_running_brokers(session: &mut Session, admin: &Admin, plan: &Plan) -> anyhow::Result<(LogDirs, Exit)> {
+async fn live_broker_log_dirs(session: &mut Session, admin: &Admin, plan: &Plan) -> anyhow::Result<(LogDirs, Exit)> {
     let (mut log_dirs, mut exit) = (plan.log_dirs.clone(), Exit::SUCCESS);
     if !log_dirs.is_empty() && !session.compat() {
-        for id in Registered::of(admin).await?.down() {
+        for id in RegisteredBrokers::fetch(admin).await?.down() {
             if log_dirs.keys().any(|replica| replica.broker_id == id) {
                 exit = session.report(&down(id).advise("skipping the moves between its directories").into());
                 log_dirs.retain(|replica, _| replica.broker_id != id);
@@ -181,9 +181,9 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
     if session.format() == Format::Plain {
         let texts = partitions.iter().map(|(partition, state)| state.text(partition));
         let lines: Vec<String> = ["Status of partition reassignment:".to_owned()].into_iter().chain(texts).collect();
-        say(session, &lines.join("\n"))?;
+        print_status(session, &lines.join("\n"))?;
     }
-    let (targets, exit) = on_running_brokers(session, admin, plan).await?;
+    let (targets, exit) = live_broker_log_dirs(session, admin, plan).await?;
     let log_dirs = log_dir_states(admin, &targets).await?;
     let is_done = !is_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
     let by_broker = || {
@@ -194,7 +194,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
     match session.format() {
         Format::Plain => {
             let texts: Vec<String> = by_broker().into_iter().map(|(replica, state)| state.text(replica)).collect();
-            say(session, &texts.join("\n"))?;
+            print_status(session, &texts.join("\n"))?;
         }
         Format::Table => {
             let mut table = Table::new([
@@ -206,17 +206,17 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
             ]);
             for (partition, state) in &partitions {
                 let (word, tone) = state.word();
-                let cells = [ids(&state.current), ids(&state.target)].map(TableCell::from);
+                let cells = [format_ids(&state.current), format_ids(&state.target)].map(TableCell::from);
                 let [current, target] = cells;
-                table.row([TableCell::from(&partition.topic), partition.partition.into(), current, target, TableCell::toned(word, tone)]);
+                table.row([TableCell::from(&partition.topic), partition.partition.into(), current, target, TableCell::with_tone(word, tone)]);
             }
             table.print(session)?;
             for (replica, state) in by_broker() {
-                say(session, &state.text(replica))?;
+                print_status(session, &state.text(replica))?;
             }
         }
         Format::Json => {
-            let row = |(partition, state): (&TopicPartition, &State)| {
+            let row = |(partition, state): (&TopicPartition, &PartitionMoveState)| {
                 let (topic, number) = (&partition.topic, partition.partition);
                 json!({"topic": topic, "partition": number, "replicas": state.current, "target": state.target, "state": state.word().0})
             };
@@ -242,12 +242,12 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
 
 /// Runs `--cancel`. Partitions stay on their previous brokers, and replicas in their previous
 /// directories.
-pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, options: &super::Cancel) -> anyhow::Result<Exit> {
+pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, options: &super::CancelOptions) -> anyhow::Result<Exit> {
     let partitions: Vec<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
     // In the request, an empty list means all partitions.
     let under_way = match partitions.is_empty() {
         true => BTreeMap::new(),
-        false => admin.list_partition_reassignments(Some(&partitions)).await.map_err(java_exception::awaited)?,
+        false => admin.list_partition_reassignments(Some(&partitions)).await.map_err(java_exception::wrap_future_error)?,
     };
     // Controllers do not describe topics.
     if !under_way.is_empty() && !session.compat() && !admin.cluster().is_of_controllers() {
@@ -265,14 +265,14 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
     let names = moving.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     if options.is_dry_run {
         let what = if moving.is_empty() { "No reassignment".to_owned() } else { format!("The reassignment of {names}") };
-        say(session, &format!("{what} would be cancelled."))?;
+        print_status(session, &format!("{what} would be cancelled."))?;
         return Ok(Exit::SUCCESS);
     }
     if !moving.is_empty() && !session.confirm(&format!("Stop moving {names}?"), false)? {
         return Ok(Exit::FAILURE);
     }
     if moving.is_empty() {
-        say(session, "None of the specified partition reassignments are active.")?;
+        print_status(session, "None of the specified partition reassignments are active.")?;
     } else {
         let results = admin.alter_partition_reassignments(&moving.iter().map(|partition| (partition.clone(), None)).collect_map()).await;
         let plural = |count: usize| if count == 1 { "" } else { "s" };
@@ -284,13 +284,13 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
             let text = format!("Error cancelling partition reassignment{} for:", plural(failed.len()));
             return Err(TerseError::new(text, failed).into());
         }
-        say(session, &format!("Successfully cancelled partition reassignment{} for: {names}", plural(moving.len())))?;
+        print_status(session, &format!("Successfully cancelled partition reassignment{} for: {names}", plural(moving.len())))?;
     }
     let active = |(replica, state)| match state {
         LogDirState::Active { current, .. } => Some((replica, current)),
         _ => None,
     };
-    let (targets, exit) = on_running_brokers(session, admin, plan).await?;
+    let (targets, exit) = live_broker_log_dirs(session, admin, plan).await?;
     let moving: LogDirs = log_dir_states(admin, &targets).await?.into_iter().filter_map(active).collect_map();
     if !moving.is_empty() {
         super::execute::move_log_dirs(session, admin, moving, options.timeout_ms).await?;

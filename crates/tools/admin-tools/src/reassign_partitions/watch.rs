@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_cli::brokers::Registered;
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
@@ -13,22 +13,22 @@ use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::plan::{self, Plan};
 use super::verify::{LogDirState, log_dir_states};
-use crate::moves::progress::{Copied, Progress};
+use crate::moves::progress::{CopyProgress, Progress};
 
 /// Waits until no partition of the plan is moving. Ctrl-C stops the watch, not the moves.
 pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen()?;
     let exit = tokio::select! {
         exit = signals.next() => exit,
-        done = until_done(session, admin, plan, every) => return done.map(|()| Exit::SUCCESS),
+        done = wait_until_done(session, admin, plan, every) => return done.map(|()| Exit::SUCCESS),
     };
     session.warn("the moves continue; use --verify --watch to follow them, or --cancel to stop them");
     Ok(exit)
 }
 
 /// Shows the progress until no partition of the plan is moving.
-pub(super) async fn until_done(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<()> {
-    let mut progress = Progress::of(plan.partitions.len());
+pub(super) async fn wait_until_done(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<()> {
+    let mut progress = Progress::new(plan.partitions.len());
     loop {
         let (moving, copies) = poll_progress(admin, plan).await?;
         progress.show(session, moving, copies);
@@ -40,29 +40,29 @@ pub(super) async fn until_done(session: &mut Session, admin: &Admin, plan: &Plan
 }
 
 /// Returns the number of moving partitions, and how much of each new replica was copied.
-async fn poll_progress(admin: &Admin, plan: &Plan) -> anyhow::Result<(usize, BTreeMap<TopicPartitionReplica, Copied>)> {
+async fn poll_progress(admin: &Admin, plan: &Plan) -> anyhow::Result<(usize, BTreeMap<TopicPartitionReplica, CopyProgress>)> {
     let partitions: Vec<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
     let moving = admin.list_partition_reassignments(Some(&partitions)).await?;
     let directories = log_dir_states(admin, &plan.log_dirs).await?;
     let active: Vec<&TopicPartitionReplica> =
         directories.iter().filter(|(_, state)| matches!(state, LogDirState::Active { .. })).map(|(replica, _)| replica).collect();
-    let mut copies = sizes(admin, &moving).await?;
-    copies.extend(between_directories(admin, &active).await);
+    let mut copies = fetch_copied_sizes(admin, &moving).await?;
+    copies.extend(log_dir_progress(admin, &active).await);
     let others = active.iter().filter(|replica| !moving.contains_key(&replica.topic_partition)).count();
     Ok((moving.len() + others, copies))
 }
 
 /// Returns how much of each partition is on the brokers to which it moves.
-async fn sizes(
+async fn fetch_copied_sizes(
     admin: &Admin,
     moving: &BTreeMap<TopicPartition, PartitionReassignment>,
-) -> Result<BTreeMap<TopicPartitionReplica, Copied>, ClientError> {
+) -> Result<BTreeMap<TopicPartitionReplica, CopyProgress>, ClientError> {
     let partitions: Vec<TopicPartition> = moving.keys().cloned().collect();
     if partitions.is_empty() {
         return Ok(BTreeMap::new());
     }
     // Querying an offline broker would block each poll until the call times out.
-    let running = Registered::of(admin).await?.running();
+    let running = RegisteredBrokers::fetch(admin).await?.running();
     let brokers: Vec<i32> = running.into_iter().filter(|id| moving.values().any(|it| it.replicas.contains(id))).collect();
     let mut sizes: BTreeMap<TopicPartitionReplica, u64> = BTreeMap::new();
     for (broker, directories) in admin.describe_log_dirs(&brokers, Some(&partitions)).await {
@@ -76,15 +76,15 @@ async fn sizes(
     for (partition, it) in moving {
         let sources = it.replicas.iter().filter(|broker| !it.adding_replicas.contains(broker));
         let total = sources.map(|broker| size(partition, *broker)).max().unwrap_or_default();
-        let copy = |broker: &i32| (plan::replica(partition, *broker), Copied { done: size(partition, *broker).min(total), total });
+        let copy = |broker: &i32| (plan::replica(partition, *broker), CopyProgress { done: size(partition, *broker).min(total), total });
         copies.extend(it.adding_replicas.iter().map(copy));
     }
     Ok(copies)
 }
 
 /// Returns how much of each replica is in the directory to which it moves.
-async fn between_directories(admin: &Admin, replicas: &[&TopicPartitionReplica]) -> BTreeMap<TopicPartitionReplica, Copied> {
-    let mut copies: BTreeMap<TopicPartitionReplica, Copied> = BTreeMap::new();
+async fn log_dir_progress(admin: &Admin, replicas: &[&TopicPartitionReplica]) -> BTreeMap<TopicPartitionReplica, CopyProgress> {
+    let mut copies: BTreeMap<TopicPartitionReplica, CopyProgress> = BTreeMap::new();
     let mut brokers: Vec<i32> = replicas.iter().map(|replica| replica.broker_id).collect();
     brokers.sort_unstable();
     brokers.dedup();

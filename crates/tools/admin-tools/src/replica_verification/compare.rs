@@ -86,27 +86,27 @@ mod tests {
         ReplicaRecords { high_watermark, records: Bytes::from(records) }
     }
 
-    fn compared(first: ReplicaRecords, second: ReplicaRecords) -> (Option<i64>, Vec<String>) {
+    fn compare_two(first: ReplicaRecords, second: ReplicaRecords) -> (Option<i64>, Vec<String>) {
         let (next, findings) = compare(&TopicPartition::new("t", 0), &BTreeMap::from([(1, first), (2, second)]));
         (next, findings.iter().map(ToString::to_string).collect())
     }
 
     #[test]
     fn compares_only_batches_that_all_replicas_have() {
-        assert_eq!(compared(reply(3, &["a", "b", "c"]), reply(2, &["a", "b"])), (Some(2), vec![]));
-        assert_eq!(compared(reply(3, &["a", "b", "c"]), reply(1, &["a", "b", "c"])), (Some(1), vec![]));
-        assert_eq!(compared(reply(3, &["a"]), reply(0, &[])), (None, vec![]));
+        assert_eq!(compare_two(reply(3, &["a", "b", "c"]), reply(2, &["a", "b"])), (Some(2), vec![]));
+        assert_eq!(compare_two(reply(3, &["a", "b", "c"]), reply(1, &["a", "b", "c"])), (Some(1), vec![]));
+        assert_eq!(compare_two(reply(3, &["a"]), reply(0, &[])), (None, vec![]));
     }
 
     #[test]
     fn mismatch_is_reported() {
-        let (next, findings) = compared(reply(3, &["a", "b", "c"]), reply(3, &["a", "B", "c"]));
+        let (next, findings) = compare_two(reply(3, &["a", "b", "c"]), reply(3, &["a", "B", "c"]));
         assert_eq!((next, findings.len()), (Some(3), 1));
         assert!(findings[0].starts_with("partition t-0 has unmatched checksum at offset 1; replica 1's checksum "), "{findings:?}");
         let mut shifted = reply(3, &["a", "b"]);
         shifted.records = shifted.records.slice(shifted.records.len() / 2..);
         assert_eq!(
-            compared(reply(3, &["a", "b"]), shifted),
+            compare_two(reply(3, &["a", "b"]), shifted),
             (None, vec!["partition t-0: replica 1's offset 0 doesn't match replica 2's offset 1".to_owned()])
         );
     }

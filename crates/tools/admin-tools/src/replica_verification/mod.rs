@@ -16,7 +16,7 @@ use clap::Command;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ottla_cli::args::{self, Options, file, flag, value};
-use ottla_cli::brokers::{self, Registered};
+use ottla_cli::brokers::{self, RegisteredBrokers};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::output::Format;
 use ottla_cli::select::{self, Candidate};
@@ -40,7 +40,7 @@ pub const TOOL: Tool = Tool { name: "kafka-replica-verification", parser: Parser
 
 /// The pause after a round without anything to compare. Without it the tool could run in a tight
 /// loop, because a broker whose replica has more records than another answers immediately.
-const PAUSE: Duration = Duration::from_millis(100);
+const IDLE_DELAY: Duration = Duration::from_millis(100);
 
 fn command() -> Command {
     let command = args::command("kafka-replica-verification", "Verify that the replicas of partitions have the same data")
@@ -93,7 +93,7 @@ impl Request {
                     OffsetSpec::Timestamp(timestamp)
                 }
                 Err(_) if session.compat() => return Err(options.not_a_number("time", text).into()),
-                Err(_) => OffsetSpec::Timestamp(time::moment(text, SystemClock::new().now_ms()).map_err(Failure::new)?),
+                Err(_) => OffsetSpec::Timestamp(time::parse_time(text, SystemClock::new().now_ms()).map_err(Failure::new)?),
             },
         };
         Ok(Request {
@@ -114,13 +114,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     connect::check_addresses(session, options, "broker-list")?;
     match execute(session, options) {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::with_kafka_message(&error)),
         other => other,
     }
 }
 
 fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
-    let environment = connect::environment_unless_compat(session);
+    let environment = connect::env_servers_unless_compat(session);
     let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(connect::profile(session)?).environment(environment);
     if let Some(path) = options.value("command-config")? {
         builder = builder.file(connect::properties_file(session, path)?);
@@ -206,7 +206,7 @@ async fn offsets(
 }
 
 /// Returns the current time as Kafka's tool writes it.
-fn now() -> String {
+fn format_now() -> String {
     let now = Timestamp::from_millisecond(SystemClock::new().now_ms()).unwrap_or_default();
     now.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S,%3f").to_string()
 }
@@ -217,7 +217,7 @@ fn print_event(session: &mut Session, text: &str, mut event: Value) -> std::io::
         event["timestamp"] = SystemClock::new().now_ms().into();
         writeln!(session.out, "{event}")?;
     } else {
-        writeln!(session.out, "{}: {text}", now())?;
+        writeln!(session.out, "{}: {text}", format_now())?;
     }
     session.out.flush()
 }
@@ -235,7 +235,7 @@ impl OfflineBrokers {
         if session.compat() {
             return;
         }
-        let Ok(registered) = Registered::of(admin).await else { return };
+        let Ok(registered) = RegisteredBrokers::fetch(admin).await else { return };
         let down: BTreeSet<i32> = replicas.values().flatten().copied().filter(|id| registered.is_down(*id)).collect_set();
         for id in down.difference(&self.brokers) {
             session.report(&brokers::down(*id).advise("its replicas are not compared").into());
@@ -335,7 +335,7 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
             positions.extend(offsets(admin, &returned, request.since).await?);
         }
         if !has_changes {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(IDLE_DELAY).await;
         }
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Daemon {
 }
 
 /// A server that was started in the background.
-pub(super) struct Spawned {
+pub(super) struct SpawnedServer {
     pub(super) process: u32,
     pub(super) log: PathBuf,
     pub(super) is_ready: bool,
@@ -44,7 +44,7 @@ impl Daemon {
     /// Execs the server, or with `-daemon` starts it in the background. `arguments` follow its
     /// subcommand, and `tool` is the name of the calling tool.
     pub(super) fn start(&self, session: &mut Session, tool: &str, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
-        let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
+        let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
         let (mut words, mark) = ([vec![self.command], arguments].concat(), ServerMarker::default());
         let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
         if options.has("daemon") {
@@ -74,14 +74,14 @@ impl Daemon {
     }
 
     /// Starts the server, and waits until it is ready. Returns `None` if it must not wait.
-    pub(super) fn spawn_daemon(&self, session: &mut Session, program: &Path, words: &[&str], mark: &ServerMarker) -> anyhow::Result<Option<Spawned>> {
+    pub(super) fn spawn_daemon(&self, session: &mut Session, program: &Path, words: &[&str], mark: &ServerMarker) -> anyhow::Result<Option<SpawnedServer>> {
         let (noun, path) = (self.noun, self.output_file(session)?);
         let cannot_write = || format!("cannot write {}", path.display());
         let mut output = OpenOptions::new().create(true).append(true).read(true).open(&path).with_context(cannot_write)?;
         let start = output.seek(SeekFrom::End(0)).with_context(cannot_write)?;
         let copy = || output.try_clone().with_context(cannot_write);
         // nohup ignores SIGHUP, and a separate process group shields the server from Ctrl-C.
-        let mut child = if cfg!(target_os = "macos") { nohup_by_shell() } else { process::Command::new("nohup") }
+        let mut child = if cfg!(target_os = "macos") { emulated_nohup() } else { process::Command::new("nohup") }
             .arg(program)
             .args(words)
             .env(MARKER_VAR, mark.text())
@@ -96,7 +96,7 @@ impl Daemon {
         }
         let began = Instant::now();
         loop {
-            let printed = printed_since(&mut output, start).with_context(|| format!("cannot read {}", path.display()))?;
+            let printed = read_output_from(&mut output, start).with_context(|| format!("cannot read {}", path.display()))?;
             if let Some(ready) = printed.lines().find(|line| line.starts_with(self.ready)) {
                 if !session.quiet() {
                     session.warn(format_args!(
@@ -106,7 +106,7 @@ impl Daemon {
                         path.display()
                     ));
                 }
-                return Ok(Some(Spawned { process: child.id(), log: path, is_ready: true }));
+                return Ok(Some(SpawnedServer { process: child.id(), log: path, is_ready: true }));
             }
             if child.try_wait().with_context(|| format!("cannot wait for the {noun}"))?.is_some() {
                 let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it printed nothing");
@@ -115,7 +115,7 @@ impl Daemon {
             }
             if began.elapsed() >= session.wait_limit().unwrap_or(READY_TIMEOUT) {
                 session.warn(format_args!("the {noun}, process {}, is still starting; its log is {}", child.id(), path.display()));
-                return Ok(Some(Spawned { process: child.id(), log: path, is_ready: false }));
+                return Ok(Some(SpawnedServer { process: child.id(), log: path, is_ready: false }));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -123,13 +123,13 @@ impl Daemon {
 }
 
 /// Emulates `nohup`. On macOS it detaches from the login session, and fails without one.
-fn nohup_by_shell() -> process::Command {
+fn emulated_nohup() -> process::Command {
     let mut shell = process::Command::new("/bin/sh");
     shell.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);
     shell
 }
 
-fn printed_since(output: &mut File, start: u64) -> std::io::Result<String> {
+fn read_output_from(output: &mut File, start: u64) -> std::io::Result<String> {
     let mut printed = Vec::new();
     output.seek(SeekFrom::Start(start))?;
     output.read_to_end(&mut printed)?;
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn shell_nohup_ignores_sighup_and_forwards_arguments() {
-        let output = nohup_by_shell().args(["sh", "-c", r#"kill -HUP $$; printf '<%s>' "$@""#, "sh", "a b", "$c"]).output().unwrap();
+        let output = emulated_nohup().args(["sh", "-c", r#"kill -HUP $$; printf '<%s>' "$@""#, "sh", "a b", "$c"]).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout), "<a b><$c>");
     }
 }

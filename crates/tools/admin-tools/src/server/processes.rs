@@ -11,17 +11,17 @@ use super::{MARKER_VAR, ServerMarker};
 
 /// Returns the marked processes of an `ottla` subcommand that this user can see. The subcommand is
 /// checked because a server's child processes inherit the marker variable.
-pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, ServerMarker)>> {
+pub(super) fn find_running(command: &str) -> anyhow::Result<Vec<(Pid, ServerMarker)>> {
     if let Ok(processes) = fs::read_dir("/proc") {
-        return Ok(processes.filter_map(|entry| marked(&entry.ok()?, command)).collect());
+        return Ok(processes.filter_map(|entry| read_marker(&entry.ok()?, command)).collect());
     }
-    listed_by_ps(command).ok_or_else(|| {
+    list_with_ps(command).ok_or_else(|| {
         let failure = Failure::new("cannot list processes on this system");
         failure.advise("stop the broker by its process id instead").into()
     })
 }
 
-fn marked(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker)> {
+fn read_marker(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker)> {
     let process = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
     let words = fs::read(entry.path().join("cmdline")).ok()?;
     let is_server = words.split(|byte| *byte == 0).nth(1) == Some(command.as_bytes());
@@ -32,7 +32,7 @@ fn marked(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker)> {
 
 /// Returns `None` if `ps` fails. It prints arguments and variables in one line, so only a second
 /// call shows where the arguments end.
-fn listed_by_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
+fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
     let all = ps(&["axww", "-o", "pid=", "-o", "command="]).filter(|all| !all.is_empty())?;
     let mut found = Vec::new();
     for (id, words) in all.lines().filter_map(|line| line.trim().split_once(' ')) {
@@ -68,13 +68,13 @@ mod tests {
 
     use super::*;
 
-    const IN_CHILD: &str = "OTTLA_TEST_IS_LISTED";
+    const CHILD_PROCESS_VAR: &str = "OTTLA_TEST_IS_LISTED";
 
     /// The fake servers are this test binary, because macOS hides the environment of system
     /// programs. The test harness treats their subcommand as another filter.
     #[test]
     fn ps_finds_only_marked_processes_of_the_command() {
-        if std::env::var_os(IN_CHILD).is_some() {
+        if std::env::var_os(CHILD_PROCESS_VAR).is_some() {
             writeln!(std::io::stdout(), "running").unwrap();
             return drop(std::io::read_to_string(std::io::stdin()));
         }
@@ -86,7 +86,7 @@ mod tests {
         std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &program).unwrap();
         let start = |words: &[&str], mark: Option<&str>| {
             let mut server = Command::new(&program);
-            server.args(words).args(["--exact", std::thread::current().name().unwrap()]).env(IN_CHILD, "1").env_remove(MARKER_VAR);
+            server.args(words).args(["--exact", std::thread::current().name().unwrap()]).env(CHILD_PROCESS_VAR, "1").env_remove(MARKER_VAR);
             let mut server = server.envs(mark.map(|mark| (MARKER_VAR, mark))).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
             assert!(BufReader::new(server.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap().ends_with("running")));
             server
@@ -98,11 +98,11 @@ mod tests {
             start(&["service", &command], Some("9:broker")),
         ];
         let expected = vec![(Pid::from_child(&servers[0]), ServerMarker::parse("7:broker,controller"))];
-        assert_eq!(listed_by_ps(&command), Some(expected.clone()));
-        assert_eq!(running(&command).unwrap(), expected);
+        assert_eq!(list_with_ps(&command), Some(expected.clone()));
+        assert_eq!(find_running(&command).unwrap(), expected);
         for mut server in servers {
             server.wait().unwrap();
         }
-        assert_eq!(listed_by_ps(&command), Some(Vec::new()));
+        assert_eq!(list_with_ps(&command), Some(Vec::new()));
     }
 }

@@ -24,8 +24,8 @@ pub const KSQL_STOP: Tool = Tool {
     command: stop_command,
     run: |session, _| stop_all(session, &SERVER, KSQL_START.name),
 };
-pub const KSQL_TEST_RUNNER: Tool = Tool { name: "ksql-test-runner", parser: Parser::Jopt, command: runner_command, run: runner };
-pub const RUN_KSQL_TEST: Tool = Tool { name: "run-ksql-test", parser: Parser::Jopt, command: folder_command, run: folder };
+pub const KSQL_TEST_RUNNER: Tool = Tool { name: "ksql-test-runner", parser: Parser::Jopt, command: runner_command, run: run_test_runner };
+pub const RUN_KSQL_TEST: Tool = Tool { name: "run-ksql-test", parser: Parser::Jopt, command: test_dir_command, run: run_test_dir };
 
 const SERVER: Daemon = Daemon { noun: "server", command: "sql", ready: "sql ", output: "ksql.out" };
 
@@ -72,7 +72,7 @@ fn exec_sql(tool: &str, options: &Options, mut words: Vec<String>, secrets: &[(&
     words.extend(options.last("color").map(|when| format!("--color={when}")));
     words.extend(options.wait_limit()?.map(|limit| format!("--timeout={}", limit.as_millis())));
     words.extend(options.has("quiet").then(|| "--quiet".to_owned()));
-    let mut command = process::Command::new(ottla_wire::internal::process::program().context("cannot find the current executable")?);
+    let mut command = process::Command::new(ottla_wire::internal::process::executable_path().context("cannot find the current executable")?);
     command.arg0("ottla").args(["sql", "--as-ksql"]).args(words).envs(secrets.iter().filter_map(|(name, value)| Some((name, (*value)?))));
     Err(command.args(java_class::class_args(tool, None)).exec()).context("cannot run ottla sql")
 }
@@ -114,17 +114,17 @@ fn runner_command() -> Command {
     args::with_general_args(command).mut_arg("help", |help| help.short('h'))
 }
 
-fn runner(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+fn run_test_runner(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     ["sql-file", "output-file"].into_iter().try_for_each(|name| options.require(name))?;
     let mut words = vec!["test".to_owned()];
     for (name, flag) in [("input-file", "inputs"), ("output-file", "outputs")] {
         words.extend(options.value(name)?.map(|path| format!("--{flag}={path}")));
     }
-    words.extend(options.value("sql-file")?.map(as_operand));
+    words.extend(options.value("sql-file")?.map(escape_leading_dash));
     exec_sql(KSQL_TEST_RUNNER.name, options, words, &[])
 }
 
-fn folder_command() -> Command {
+fn test_dir_command() -> Command {
     let folder = |name, alias, help| value(name, "DIR", help).alias(alias).value_hint(ValueHint::DirPath);
     let command = args::command(RUN_KSQL_TEST.name, "Run the SQL tests in a directory")
         .args([
@@ -135,17 +135,17 @@ fn folder_command() -> Command {
     args::with_general_args(command)
 }
 
-fn folder(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+fn run_test_dir(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.require("test-directory")?;
     exec_sql(
         RUN_KSQL_TEST.name,
         options,
-        ["test".to_owned()].into_iter().chain(options.value("test-directory")?.map(as_operand)).collect(),
+        ["test".to_owned()].into_iter().chain(options.value("test-directory")?.map(escape_leading_dash)).collect(),
         &[],
     )
 }
 
 /// Keeps a path from being read as a flag.
-fn as_operand(path: &str) -> String {
+fn escape_leading_dash(path: &str) -> String {
     if path.starts_with('-') { format!("./{path}") } else { path.to_owned() }
 }

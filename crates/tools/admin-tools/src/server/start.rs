@@ -70,13 +70,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         node_id: property(["node.id", "broker.id"]).to_owned(),
         roles: roles.split(',').map(|role| role.trim().to_owned()).collect(),
     };
-    let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
+    let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
     let mut words = vec!["serve", "--config", file.as_str()];
     words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
     let class = java_class::class_args(TOOL.name, Some(file.as_str()));
     if options.has("daemon") {
         let left = BROKER.spawn_daemon(session, &program, &[words, class].concat(), &mark)?;
-        return left.map_or(Ok(Exit::SUCCESS), |left| started(session, &mark, left.process, &left.log, left.is_ready));
+        return left.map_or(Ok(Exit::SUCCESS), |left| report_started(session, &mark, left.process, &left.log, left.is_ready));
     }
     if options.has("output") && session.format() == Format::Json {
         words.extend(["--log-format", "json"]);
@@ -86,7 +86,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Reports a node that was started in the background.
-fn started(session: &mut Session, mark: &ServerMarker, process: u32, log: &Path, is_ready: bool) -> anyhow::Result<Exit> {
+fn report_started(session: &mut Session, mark: &ServerMarker, process: u32, log: &Path, is_ready: bool) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         let (node_id, log) = (mark.node_id.parse::<i32>().ok(), log.display().to_string());
         print_json(session, &json!({"nodeId": node_id, "process": process, "log": log, "ready": is_ready}))?;

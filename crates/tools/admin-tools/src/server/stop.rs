@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::ServerMarker;
 use super::daemon::Daemon;
-use super::processes::running;
+use super::processes::find_running;
 
 pub const TOOL: Tool = Tool { name: "kafka-server-stop", parser: Parser::Jopt, command, run };
 
@@ -40,7 +40,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let name = session.variable("SIGNAL").filter(|name| !name.is_empty()).unwrap_or("TERM").trim_start_matches("SIG").to_owned();
     let signal = SIGNALS.iter().find(|(known, signal)| *known == name || signal.as_raw().to_string() == name);
     let Some((_, signal)) = signal else {
-        let known = args::listed(SIGNALS.iter().map(|(name, _)| *name), "or");
+        let known = args::join_names(SIGNALS.iter().map(|(name, _)| *name), "or");
         return Err(Usage(format!("SIGNAL is '{name}'; valid values are {known}")).into());
     };
     let is_meant = |mark: &ServerMarker| match (node_id, role) {
@@ -48,7 +48,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         (None, Some(role)) => mark.roles.iter().any(|it| it == role),
         (None, None) => true,
     };
-    let mut running = running("serve")?;
+    let mut running = find_running("serve")?;
     running.retain(|(_, mark)| is_meant(mark));
     if session.format() == Format::Json {
         let node = |(process, mark): &(Pid, ServerMarker)| json!({"nodeId": mark.node_id.parse::<i32>().ok(), "process": process.as_raw_nonzero()});
@@ -85,7 +85,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Returns an error if one of these nodes still runs after the time limit.
 fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::Result<()> {
     let began = Instant::now();
-    while let Some((process, mark)) = running("serve")?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
+    while let Some((process, mark)) = find_running("serve")?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
         if began.elapsed() >= limit {
             let failure = Failure::new(format!("node {} (process {}) has not exited yet", mark.node_id, process.as_raw_nonzero()));
             return Err(failure.advise("check its log for the cause").into());
@@ -98,7 +98,7 @@ fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::R
 /// Stops the servers of one kind that the tool `starter` started, and waits for them to exit.
 pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> anyhow::Result<Exit> {
     const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-    let (noun, stopping) = (kind.noun, running(kind.command)?);
+    let (noun, stopping) = (kind.noun, find_running(kind.command)?);
     if session.format() == Format::Json {
         print_json(session, &stopping.iter().map(|(process, _)| json!({"process": process.as_raw_nonzero()})).collect::<Vec<Value>>())?;
     }
@@ -112,7 +112,7 @@ pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> a
         }
     }
     let began = Instant::now();
-    while let Some((process, _)) = running(kind.command)?.into_iter().find(|it| stopping.contains(it)) {
+    while let Some((process, _)) = find_running(kind.command)?.into_iter().find(|it| stopping.contains(it)) {
         if began.elapsed() >= session.wait_limit().unwrap_or(STOP_TIMEOUT) {
             let failure = Failure::new(format!("the {noun} (process {}) has not exited yet", process.as_raw_nonzero()));
             return Err(failure.advise("check its log for the cause").into());

@@ -14,13 +14,13 @@ use ottla_wire::internal::Collect;
 
 use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
 use crate::group_tools::lag::Lag;
-use crate::group_tools::{Kind, described, group_ids};
+use crate::group_tools::{Kind, collect_descriptions, group_ids};
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Share).await?;
     let verbose = options.has("verbose");
     let results = session.with_progress("Describing groups", admin.describe_share_groups(&ids)).await;
-    let (groups, exit) = described(session, admin, Kind::Share, results).await?;
+    let (groups, exit) = collect_descriptions(session, admin, Kind::Share, results).await?;
     if options.has("members") || options.has("state") {
         let groups: Vec<Group> = groups.into_iter().map(group).collect();
         print_groups(session, &groups, options.has("members"), verbose)?;
@@ -55,7 +55,7 @@ async fn offsets(admin: &Admin, groups: &[ShareGroupDescription]) -> anyhow::Res
     let mut listed = admin.list_share_group_offsets(&wanted).await;
     let mut all = Vec::new();
     for group in groups {
-        let offsets = listed.remove(&group.group_id).unwrap_or_else(|| Ok(Default::default())).map_err(java_exception::thrown)?;
+        let offsets = listed.remove(&group.group_id).unwrap_or_else(|| Ok(Default::default())).map_err(java_exception::wrap_rethrown)?;
         let mut partitions = Vec::new();
         for (partition, offset) in offsets {
             // Kafka's client also skips partitions that cannot be described.

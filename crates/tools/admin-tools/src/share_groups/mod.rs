@@ -23,7 +23,7 @@ use options::Action;
 pub const TOOL: Tool = Tool { name: "kafka-share-groups", parser: Parser::Jopt, command: options::command, run };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::check(session, options)?;
+    let action = options::parse_action(session, options)?;
     let result = execute(session, action, options);
     group_tools::to_exit_code(session, Kind::Share, Exit::SUCCESS, result)
 }

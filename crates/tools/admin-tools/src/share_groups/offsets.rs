@@ -9,7 +9,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::java_exception;
-use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, pad, print_json, text, widest};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, pad, print_json, text, max_width};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata, Results};
@@ -19,10 +19,10 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use crate::group_tools::partitions::{check_partitions, named_partitions};
-use crate::group_tools::reset_report::{OldOffsets, is_explained};
+use crate::group_tools::reset_report::{OldOffsets, should_print_summary};
 use crate::group_tools::resets::{self, NewOffsets};
-use crate::group_tools::target::{Committed, Target, new_offsets};
-use crate::group_tools::{Kind, explain, stop_members_hint};
+use crate::group_tools::target::{CommittedOffsets, ResetTarget, new_offsets};
+use crate::group_tools::{Kind, explain_error, stop_members_hint};
 
 fn group(options: &Options) -> Result<String, Usage> {
     Ok(options.value("group")?.unwrap_or_default().to_owned())
@@ -39,25 +39,25 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
             return Ok(session.report(&failure.into()));
         }
         Some(Err(ClientError::Api(error))) if error.code != ErrorCode::GroupIdNotFound => {
-            return Ok(session.report(&explain(admin, Kind::Share, &group, error.into()).await));
+            return Ok(session.report(&explain_error(admin, Kind::Share, &group, error.into()).await));
         }
-        Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(java_exception::awaited(error)),
+        Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(java_exception::wrap_future_error(error)),
         _ => {}
     }
     let partitions = partitions(session, options, admin, &group).await?;
     check_partitions(session, admin, &partitions).await?;
     let target = target(session, options, &group)?;
     target.groups(session, options, admin, vec![group.clone()]).await?;
-    let current = if target.needs_committed() { start_offsets(admin, &group, &partitions).await? } else { Committed::new() };
+    let current = if target.needs_committed() { start_offsets(admin, &group, &partitions).await? } else { CommittedOffsets::new() };
     let offsets = new_offsets(session, admin, &group, &partitions, &target, &current).await?;
     let mut old_offsets = OldOffsets::default();
-    if is_explained(session, options)
+    if should_print_summary(session, options)
         && let Ok(old) = start_offsets(admin, &group, &offsets.keys().cloned().collect()).await
     {
         old_offsets.record(&group, old, &offsets);
     }
     if !options.has("dry-run") {
-        java_exception::check_altered(admin.alter_share_group_offsets(&group, &offsets).await)?;
+        java_exception::check_offsets_altered(admin.alter_share_group_offsets(&group, &offsets).await)?;
     }
     let offsets: BTreeMap<String, NewOffsets> = [(group, offsets)].into();
     old_offsets.print(session, options, &offsets, resets::reset_plain)?;
@@ -66,25 +66,25 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
     Ok(Exit::SUCCESS)
 }
 
-fn target(session: &mut Session, options: &Options, group: &str) -> anyhow::Result<Target> {
+fn target(session: &mut Session, options: &Options, group: &str) -> anyhow::Result<ResetTarget> {
     Ok(match (options.parsed("to-offset")?, options.value("to-datetime")?, options.value("from-file")?) {
-        (Some(offset), _, _) => Target::Offset(offset),
-        (_, Some(text), _) => Target::since(session, text)?,
-        (_, _, Some(path)) => Target::of_file(path, &[group], session.compat())?,
-        _ if options.has("to-earliest") => Target::Earliest,
-        _ if options.has("to-current") => Target::Current,
-        _ => Target::Latest,
+        (Some(offset), _, _) => ResetTarget::Offset(offset),
+        (_, Some(text), _) => ResetTarget::from_time(session, text)?,
+        (_, _, Some(path)) => ResetTarget::from_file(path, &[group], session.compat())?,
+        _ if options.has("to-earliest") => ResetTarget::Earliest,
+        _ if options.has("to-current") => ResetTarget::Current,
+        _ => ResetTarget::Latest,
     })
 }
 
 /// Returns the group's start offsets. One that cannot be read is an error, because the reset would
 /// move its partition to the end.
-async fn start_offsets(admin: &Admin, group: &str, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<Committed> {
+async fn start_offsets(admin: &Admin, group: &str, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<CommittedOffsets> {
     let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
-    let offsets = listed.into_values().next().transpose().map_err(java_exception::unwrapped)?.unwrap_or_default();
-    let mut current = Committed::new();
+    let offsets = listed.into_values().next().transpose().map_err(java_exception::wrap_cause)?.unwrap_or_default();
+    let mut current = CommittedOffsets::new();
     for (partition, offset) in offsets.into_iter().filter(|(partition, _)| partitions.contains(partition)) {
-        let offset = offset.map_err(java_exception::unwrapped)?;
+        let offset = offset.map_err(java_exception::wrap_cause)?;
         current.insert(partition, offset.map(|it| OffsetAndMetadata { offset: it.start_offset, ..Default::default() }));
     }
     Ok(current)
@@ -99,7 +99,7 @@ async fn partitions(session: &Session, options: &Options, admin: &Admin, group: 
         return named_partitions(session, options, admin, &options.values("topic")).await;
     }
     let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
-    let offsets = listed.into_values().next().transpose().map_err(java_exception::unwrapped)?.unwrap_or_default();
+    let offsets = listed.into_values().next().transpose().map_err(java_exception::wrap_cause)?.unwrap_or_default();
     Ok(offsets.into_keys().collect())
 }
 
@@ -124,14 +124,14 @@ pub(super) async fn delete(session: &mut Session, options: &Options, admin: &Adm
         match text {
             Some(text) if session.compat() => writeln!(session.out, "\nError: {text}")?,
             Some(_) if error.is(ErrorCode::GroupIdNotFound) || error.is(ErrorCode::NonEmptyGroup) => {
-                return Err(explain(admin, Kind::Share, &group, error.clone()).await);
+                return Err(explain_error(admin, Kind::Share, &group, error.clone()).await);
             }
             _ => {}
         }
     }
     match session.format() {
         Format::Plain => {
-            let width = widest(outcomes.keys().map(String::as_str), 15);
+            let width = max_width(outcomes.keys().map(String::as_str), 15);
             let line = |topic: &str, status: &str| format!("\n{}", pad(&[(topic, width), (status, 0)]));
             let mut lines = line("TOPIC", "STATUS");
             for (topic, outcome) in &outcomes {
@@ -155,8 +155,8 @@ fn table(outcomes: &Results<String, ()>) -> Table {
     let mut table = Table::new([text("TOPIC").cut(Elide::Middle), text("OFFSETS")]);
     for (topic, outcome) in outcomes {
         let status = match outcome {
-            Ok(()) => TableCell::toned("deleted", Tone::Good),
-            Err(error) => TableCell::toned(error, Tone::Bad),
+            Ok(()) => TableCell::with_tone("deleted", Tone::Good),
+            Err(error) => TableCell::with_tone(error, Tone::Bad),
         };
         table.row([TableCell::from(topic), status]);
     }
@@ -167,7 +167,7 @@ fn table(outcomes: &Results<String, ()>) -> Table {
 async fn preview(session: &mut Session, admin: &Admin, group: &str, topics: &BTreeSet<String>) -> anyhow::Result<Exit> {
     let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
     let offsets = match listed.into_values().next() {
-        Some(Err(error)) => return Err(explain(admin, Kind::Share, group, error).await),
+        Some(Err(error)) => return Err(explain_error(admin, Kind::Share, group, error).await),
         Some(Ok(offsets)) => offsets,
         None => Results::new(),
     };

@@ -7,7 +7,7 @@ use ottla_cli::args::{self, Options, connection_args, flag, optional_value, valu
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
-use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, require_groups, require_servers, one_action};
+use crate::group_tools::arguments::{check_exclusive, check_describe, require_dry_run_or_execute, require_groups, require_servers, selected_action};
 use crate::group_tools::reset_flags;
 
 pub(super) fn command() -> Command {
@@ -75,14 +75,14 @@ const ACTIONS: [(&str, Action); 5] = [
 ];
 
 /// The flags that choose the new offsets of a reset.
-const TARGETS: [&str; 6] = ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
+const RESET_TARGET_FLAGS: [&str; 6] = ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
 
 /// Checks the combination of flags and returns the action.
-pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     for name in ["members", "verbose", "offsets"] {
-        options.only_with(name, &["describe"])?;
+        options.require_used_with(name, &["describe"])?;
     }
-    options.only_with("state", &["describe", "list"])?;
+    options.require_used_with("state", &["describe", "list"])?;
     require_servers(session, options)?;
     if options.has("describe") {
         require_groups(options, "describe", "[all-groups], [group]")?;
@@ -112,7 +112,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     options.conflict("group", &["all-groups"])?;
     options.conflict("group", &["list"])?;
     options.conflict("topic", &["list", "describe"])?;
-    let action = one_action(options, &ACTIONS).ok_or_else(|| {
+    let action = selected_action(options, &ACTIONS).ok_or_else(|| {
         let kafkas = "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.";
         Usage::new(kafkas)
     })?;
@@ -123,7 +123,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
 }
 
 fn check_reset(options: &Options) -> Result<(), Usage> {
-    dry_run_or_execute(options)?;
+    require_dry_run_or_execute(options)?;
     if !options.has("group") {
         return Err(options.mistake("Option [reset-offsets] takes the option: [group]", "--reset-offsets needs --group GROUP"));
     }
@@ -131,11 +131,11 @@ fn check_reset(options: &Options) -> Result<(), Usage> {
         let kafkas = "Option [reset-offsets] takes one of these options: [all-topics], [topic]";
         return Err(options.mistake(kafkas, "--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or --from-file FILE"));
     }
-    if !TARGETS.iter().any(|target| options.has(target)) {
+    if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
         let kafkas = "Option [reset-offsets] takes one of these options: [to-datetime], [to-earliest], [to-latest]";
         let ours = "--reset-offsets needs one of --to-earliest, --to-latest, --to-datetime, --to-offset, --to-current, --from-file";
         return Err(options.mistake(kafkas, ours));
     }
     options.conflict("from-file", &["topic", "all-topics"])?;
-    at_most_one_of(options, &TARGETS)
+    check_exclusive(options, &RESET_TARGET_FLAGS)
 }

@@ -2,7 +2,7 @@
 //!
 //! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
 
-use ottla_cli::output::{Elide, Table, TableCell, Tone, number, or_missing, pad, text, widest};
+use ottla_cli::output::{Elide, Table, TableCell, Tone, number, or_dash, pad, text, max_width};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
@@ -63,8 +63,8 @@ fn line<const N: usize>(cells: [(&str, usize, bool); N]) -> String {
 }
 
 pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
-    let group_width = widest([group.group.as_str()], 15);
-    let topic_width = widest(group.partitions.iter().map(|row| row.topic.as_str()), 15);
+    let group_width = max_width([group.group.as_str()], 15);
+    let topic_width = max_width(group.partitions.iter().map(|row| row.topic.as_str()), 15);
     let columns = |[group, topic, partition, epoch, offset, lag]: [&str; 6]| {
         line([
             (group, group_width, true),
@@ -81,9 +81,9 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
             &group.group,
             &row.topic,
             &row.partition.to_string(),
-            &or_missing(&row.leader_epoch),
-            &or_missing(&row.start_offset),
-            &or_missing(&row.lag),
+            &or_dash(&row.leader_epoch),
+            &or_dash(&row.start_offset),
+            &or_dash(&row.lag),
         ]);
     }
     lines + "\n"
@@ -104,12 +104,12 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
     let mut table =
         Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("START-OFFSET").or("START"), number("LAG")]);
     for row in &group.partitions {
-        let lag = TableCell::toned(or_missing(&row.lag), lag_tone(row.lag));
-        table.row([TableCell::from(&row.topic), row.partition.into(), or_missing(&row.start_offset).into(), lag]);
+        let lag = TableCell::with_tone(or_dash(&row.lag), lag_tone(row.lag));
+        table.row([TableCell::from(&row.topic), row.partition.into(), or_dash(&row.start_offset).into(), lag]);
     }
     if group.partitions.len() > 1 {
-        let total = TableCell::toned(lag.text(), lag_tone(lag.total));
-        table.row([TableCell::toned("TOTAL", Tone::Quiet), "".into(), "".into(), total]);
+        let total = TableCell::with_tone(lag.text(), lag_tone(lag.total));
+        table.row([TableCell::with_tone("TOTAL", Tone::Quiet), "".into(), "".into(), total]);
     }
     format!("{heading}\n{}", table.render(width, color))
 }
@@ -118,8 +118,8 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
     let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
     let columns = |[id, coordinator, state, epoch, assignment_epoch, members]: [&str; 6]| {
         line([
-            (id, widest([group.group.as_str()], 15), true),
-            (coordinator, widest([coordinator], 25), true),
+            (id, max_width([group.group.as_str()], 15), true),
+            (coordinator, max_width([coordinator], 25), true),
             (state, 15, true),
             (epoch, 12, verbose),
             (assignment_epoch, 17, verbose),
@@ -127,7 +127,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
         ])
     };
     // The heading is as wide as the value below it.
-    let width = widest([coordinator.as_str()], 25);
+    let width = max_width([coordinator.as_str()], 25);
     let heading = format!("{:<width$}", "COORDINATOR (ID)");
     let mut lines = columns(["GROUP", &heading, "STATE", "GROUP-EPOCH", "ASSIGNMENT-EPOCH", "#MEMBERS"]);
     lines += &columns([
@@ -147,7 +147,7 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
         table.row([
             TableCell::from(&group.group),
             format!("{} ({})", group.coordinator, group.coordinator_id).into(),
-            TableCell::toned(&group.state, state_tone(&group.state)),
+            TableCell::with_tone(&group.state, state_tone(&group.state)),
             group.members.len().into(),
         ]);
     }
@@ -156,10 +156,10 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
 
 pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
     let members = &group.members;
-    let group_width = widest([group.group.as_str()], 15);
-    let id_width = widest(members.iter().map(|it| it.consumer_id.as_str()), 15);
-    let host_width = widest(members.iter().map(|it| it.host.as_str()), 15);
-    let client_width = widest(members.iter().map(|it| it.client_id.as_str()), 15);
+    let group_width = max_width([group.group.as_str()], 15);
+    let id_width = max_width(members.iter().map(|it| it.consumer_id.as_str()), 15);
+    let host_width = max_width(members.iter().map(|it| it.host.as_str()), 15);
+    let client_width = max_width(members.iter().map(|it| it.client_id.as_str()), 15);
     let columns = |[group, id, host, client, count, epoch, assignment]: [&str; 7]| {
         line([
             (group, group_width, true),

@@ -11,7 +11,7 @@ use ottla_cli::session::Session;
 use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
 use ottla_wire::common::{config_providers, properties};
 use ottla_wire::internal::SharedSort;
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 /// The node properties that `kafka-storage` needs.
 #[derive(Clone, Debug)]
@@ -101,9 +101,9 @@ impl NodeConfig {
 }
 
 /// Parses `NAME://HOST:PORT` into name, host and port.
-pub(crate) fn listener(text: &str) -> Option<(&str, &str, &str)> {
+pub(crate) fn parse_listener(text: &str) -> Option<(&str, &str, &str)> {
     let (name, address) = text.split_once("://")?;
-    let (host, port) = split_host_port(address, Brackets::Any)?;
+    let (host, port) = split_host_port(address, BracketMode::Any)?;
     Some((name, host, port))
 }
 
@@ -114,7 +114,7 @@ fn controller_address(values: &ConfigValues, names: &[String]) -> Result<Option<
     for setting in ["advertised.listeners", "listeners"] {
         for text in list(setting) {
             let malformed = || Failure::new(format!("Unable to parse {text} to a broker endpoint"));
-            let (name, host, port) = listener(&text).ok_or_else(malformed)?;
+            let (name, host, port) = parse_listener(&text).ok_or_else(malformed)?;
             if !name.eq_ignore_ascii_case(controller) {
                 continue;
             }
@@ -129,7 +129,7 @@ fn controller_address(values: &ConfigValues, names: &[String]) -> Result<Option<
 mod tests {
     use super::*;
 
-    fn parsed(lines: &[(&str, &str)]) -> Result<NodeConfig, String> {
+    fn parse_config(lines: &[(&str, &str)]) -> Result<NodeConfig, String> {
         let mut properties: BTreeMap<String, String> = [
             ("process.roles", "broker,controller"),
             ("node.id", "1"),
@@ -150,25 +150,25 @@ mod tests {
 
     #[test]
     fn directories_are_sorted_and_include_the_metadata_dir() {
-        let config = parsed(&[("log.dirs", "/b,/a"), ("metadata.log.dir", "/m")]).expect("parsed");
+        let config = parse_config(&[("log.dirs", "/b,/a"), ("metadata.log.dir", "/m")]).expect("parsed");
         assert_eq!(config.directories, ["/a", "/b", "/m"]);
         assert_eq!(config.metadata_log_dir, "/m");
-        assert_eq!(parsed(&[("log.dirs", "/b,/a")]).expect("parsed").metadata_log_dir, "/b");
+        assert_eq!(parse_config(&[("log.dirs", "/b,/a")]).expect("parsed").metadata_log_dir, "/b");
         assert_eq!(config.controller_address, Some(("localhost".to_owned(), 9093)));
     }
 
     #[test]
     fn advertised_controller_listener_takes_precedence() {
         let advertised = "PLAINTEXT://h:1,CONTROLLER://[::1]:7";
-        assert_eq!(parsed(&[("advertised.listeners", advertised)]).expect("parsed").controller_address, Some(("::1".to_owned(), 7)));
+        assert_eq!(parse_config(&[("advertised.listeners", advertised)]).expect("parsed").controller_address, Some(("::1".to_owned(), 7)));
     }
 
     #[test]
     fn error_names_the_missing_property() {
-        let error = parsed(&[("process.roles", "")]).expect_err("refused");
+        let error = parse_config(&[("process.roles", "")]).expect_err("refused");
         assert_eq!(error, "Missing required configuration \"process.roles\" which has no default value.");
-        assert!(parsed(&[("controller.quorum.bootstrap.servers", "")]).is_err());
-        assert!(parsed(&[("listeners", "PLAINTEXT://:9092")]).expect_err("refused").starts_with("controller.listener.names must contain"));
-        assert!(parsed(&[("node.id", "x")]).is_err());
+        assert!(parse_config(&[("controller.quorum.bootstrap.servers", "")]).is_err());
+        assert!(parse_config(&[("listeners", "PLAINTEXT://:9092")]).expect_err("refused").starts_with("controller.listener.names must contain"));
+        assert!(parse_config(&[("node.id", "x")]).is_err());
     }
 }

@@ -36,9 +36,9 @@ pub(super) fn run(session: &mut Session, options: &Options, config: &NodeConfig)
     }
     let mut random = Random::from_entropy();
     let cluster_id = options.last("cluster-id").unwrap_or_default().to_owned();
-    let known = KnownLevels::of(session);
+    let known = KnownLevels::from_session(session);
     let asked_release = options.last("release-version").map(|text| known.release(text, config.unstable_features)).transpose()?;
-    let asked_levels = levels(&options.values("feature"))?;
+    let asked_levels = parse_feature_levels(&options.values("feature"))?;
     let voters = voters(options, config, &mut random)?;
     let version = effective_release(known, asked_release, &asked_levels, config.unstable_features)?;
     let levels = effective_levels(known, version, asked_levels, !config.has_static_voters)?;
@@ -68,7 +68,7 @@ pub(super) fn run(session: &mut Session, options: &Options, config: &NodeConfig)
         }
         return Ok(Exit::SUCCESS);
     }
-    let directories: Vec<NewDirectory> = in_javas_order(states.new)
+    let directories: Vec<NewDirectory> = sort_like_java_hashmap(states.new)
         .into_iter()
         .map(|path| {
             let is_metadata = path == config.metadata_log_dir;
@@ -104,7 +104,7 @@ pub(super) fn run(session: &mut Session, options: &Options, config: &NodeConfig)
 }
 
 /// Parses the levels in the values of `--feature`. If a feature is repeated, its last level wins.
-fn levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Failure> {
+fn parse_feature_levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Failure> {
     let parse = |argument: &&str| {
         let Some((name, level)) = argument.split_once('=') else {
             return fail(format!("Can't parse feature=level string {argument}: equals sign not found."));
@@ -136,7 +136,7 @@ pub fn voters(options: &Options, config: &NodeConfig, random: &mut Random) -> Re
     if let Some(text) = given {
         let mut voters = VoterSet::default();
         for text in text.trim().split(',').filter(|text| !text.is_empty()) {
-            let (id, host, port, directory_id) = dynamic_voter(text.trim()).map_err(Failure::new)?;
+            let (id, host, port, directory_id) = parse_dynamic_voter(text.trim()).map_err(Failure::new)?;
             if voters.get(id).is_some() {
                 return fail(format!("Node id {id} was specified more than once."));
             }
@@ -161,7 +161,7 @@ pub fn voters(options: &Options, config: &NodeConfig, random: &mut Random) -> Re
 }
 
 /// Parses `ID@HOST:PORT:DIRECTORY`. Source: `DynamicVoter.parse`.
-fn dynamic_voter(text: &str) -> Result<(i32, String, u16, Uuid), String> {
+fn parse_dynamic_voter(text: &str) -> Result<(i32, String, u16, Uuid), String> {
     let (id, rest) = text.split_once('@').ok_or("No @ found in dynamic voter string.")?;
     if id.is_empty() {
         return Err("Invalid @ at beginning of dynamic voter string.".to_owned());
@@ -361,7 +361,7 @@ impl Directories {
 }
 
 /// Returns sorted keys in the order in which Java's HashMap returns them.
-fn in_javas_order(mut directories: Vec<String>) -> Vec<String> {
+fn sort_like_java_hashmap(mut directories: Vec<String>) -> Vec<String> {
     sort_as_map(&mut directories, String::as_str);
     directories
 }
@@ -373,8 +373,8 @@ mod tests {
     #[test]
     fn parses_dynamic_voters() {
         let id: Uuid = "sB2uZnh5TGWkQnRvM7cFWA".parse().expect("a UUID");
-        assert_eq!(dynamic_voter("1@h:9093:sB2uZnh5TGWkQnRvM7cFWA"), Ok((1, "h".to_owned(), 9093, id)));
-        assert_eq!(dynamic_voter("2@[::1]:1:sB2uZnh5TGWkQnRvM7cFWA"), Ok((2, "::1".to_owned(), 1, id)));
+        assert_eq!(parse_dynamic_voter("1@h:9093:sB2uZnh5TGWkQnRvM7cFWA"), Ok((1, "h".to_owned(), 9093, id)));
+        assert_eq!(parse_dynamic_voter("2@[::1]:1:sB2uZnh5TGWkQnRvM7cFWA"), Ok((2, "::1".to_owned(), 1, id)));
         for (text, error) in [
             ("1", "No @ found in dynamic voter string."),
             ("@h", "Invalid @ at beginning of dynamic voter string."),
@@ -386,13 +386,13 @@ mod tests {
             ("1@h:99999:x", "Invalid port 99999 in dynamic voter string."),
             ("1@h:1:x", "Failed to parse directory ID in dynamic voter string."),
         ] {
-            assert_eq!(dynamic_voter(text), Err(error.to_owned()), "{text}");
+            assert_eq!(parse_dynamic_voter(text), Err(error.to_owned()), "{text}");
         }
     }
 
     #[test]
     fn feature_levels_respect_release_and_dependencies() {
-        let asked = |pairs: &[&str]| levels(pairs).expect("parsed");
+        let asked = |pairs: &[&str]| parse_feature_levels(pairs).expect("parsed");
         let all = effective_levels(KnownLevels::ALL, MetadataVersion(27), asked(&["transaction.version=1"]), true).expect("levels");
         let others = [("eligible.leader.replicas.version", 1), ("group.version", 1), ("kraft.version", 1), ("transaction.version", 1)];
         for (name, level) in others.into_iter().chain([("share.version", 0), ("streams.version", 0), ("metadata.version", 27)]) {
@@ -407,6 +407,6 @@ mod tests {
         );
         assert_eq!(error(30, &["group.version=9"]), "No feature:group.version with feature level 9");
         assert!(error(30, &["kraft.version=0"]).starts_with("Cannot set kraft.version to 0 if"));
-        assert!(levels(&["x"]).is_err() && levels(&["x=y"]).is_err());
+        assert!(parse_feature_levels(&["x"]).is_err() && parse_feature_levels(&["x=y"]).is_err());
     }
 }

@@ -25,7 +25,7 @@ use serde_json::json;
 use self::config::NodeConfig;
 use super::feature_levels;
 
-pub(crate) use self::config::listener;
+pub(crate) use self::config::parse_listener;
 pub(crate) use self::info::Meta;
 
 pub const TOOL: Tool = Tool { name: "kafka-storage", parser: Parser::Argparse4j, command, run };
@@ -89,14 +89,14 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             info::run(session, &config)
         }
         "format" => {
-            required(options, "cluster-id")?;
+            require_flag(options, "cluster-id")?;
             let config = node_config(session, options)?;
             format::run(session, options, &config)
         }
-        "version-mapping" => feature_levels::version_mapping(session, options.last("release-version")),
+        "version-mapping" => feature_levels::print_version_mapping(session, options.last("release-version")),
         "feature-dependencies" => {
-            required(options, "feature")?;
-            feature_levels::dependencies(session, &options.values("feature"), &LEVEL_SYNTAX)
+            require_flag(options, "feature")?;
+            feature_levels::print_dependencies(session, &options.values("feature"), &LEVEL_SYNTAX)
         }
         _ => {
             let id = Uuid::random(&mut Random::from_entropy()).to_string();
@@ -125,11 +125,11 @@ fn parse_level(argument: &str) -> Result<(String, i16), Failure> {
     Ok((name, level))
 }
 
-fn required(options: &Options, name: &str) -> Result<(), Usage> {
+fn require_flag(options: &Options, name: &str) -> Result<(), Usage> {
     if options.has(name) { Ok(()) } else { Err(Usage(format!("argument --{name} is required"))) }
 }
 
 fn node_config(session: &mut Session, options: &Options) -> anyhow::Result<NodeConfig> {
-    required(options, "config")?;
+    require_flag(options, "config")?;
     NodeConfig::read(session, options.last("config").unwrap_or_default().as_ref())
 }

@@ -58,11 +58,11 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
         (None, None) => return fail("You must supply one of 'password' or 'saltedpassword' to add-scram"),
         (None, Some(_)) if salt.is_none() => return fail("You must supply 'salt' with 'saltedpassword' to add-scram"),
         (None, Some(text)) => match STANDARD.decode(text) {
-            Ok(salted) => Salted::Already(salted),
+            Ok(salted) => PasswordSource::Already(salted),
             Err(_) => return fail(format!("Failed to decode given saltedPassword: {HIDDEN}")),
         },
         // If there is a password, Kafka accepts a salted password too and ignores it.
-        (Some(password), _) => Salted::From(password),
+        (Some(password), _) => PasswordSource::From(password),
     };
     if !values.is_empty() {
         return fail(format!("Unknown SCRAM configurations: {}", values.into_keys().collect::<Vec<_>>().join(", ")));
@@ -76,8 +76,8 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
     }
     let salt = salt.unwrap_or_else(|| random_salt(random));
     let salted = match salted {
-        Salted::Already(salted) => salted,
-        Salted::From(password) => mechanism.salted_password(password, &salt, iterations),
+        PasswordSource::Already(salted) => salted,
+        PasswordSource::From(password) => mechanism.salted_password(password, &salt, iterations),
     };
     let Verifiers { stored_key, server_key } = Verifiers::of_salted_password(mechanism, &salted);
     Ok(UserScramCredentialRecord {
@@ -91,7 +91,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
     })
 }
 
-enum Salted<'a> {
+enum PasswordSource<'a> {
     Already(Vec<u8>),
     From(&'a str),
 }

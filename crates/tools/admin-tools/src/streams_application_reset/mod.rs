@@ -32,7 +32,7 @@ use serde_json::json;
 use super::group_tools::internal_topics::is_internal_topic;
 use super::group_tools::resets::{self, NewOffsets};
 use super::group_tools::stop_members_hint;
-use super::group_tools::target::Target;
+use super::group_tools::target::ResetTarget;
 use options::Request;
 
 pub const TOOL: Tool = Tool { name: "kafka-streams-application-reset", parser: Parser::JoptWithRequired, command: options::command, run };
@@ -74,22 +74,22 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
     };
     let config = config.map_err(ConnectError::from)?;
     session.set_cluster(config.profile());
-    session.warn_of_config(config.warnings());
+    session.print_config_warnings(config.warnings());
     Ok(config)
 }
 
-fn target(session: &mut Session, options: &Options) -> anyhow::Result<Target> {
+fn target(session: &mut Session, options: &Options) -> anyhow::Result<ResetTarget> {
     let given = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
     if !given.iter().any(|flag| options.has(flag)) {
-        return Ok(Target::Earliest);
+        return Ok(ResetTarget::Earliest);
     }
     if let Some(path) = options.value("from-file")? {
         let application = options.value("application-id")?.unwrap_or_default();
-        let target = Target::of_file(path, &[application], false)?;
+        let target = ResetTarget::from_file(path, &[application], false)?;
         target.check_groups(session, &[application.to_owned()], &[])?;
         return Ok(target);
     }
-    Ok(Target::read(session, options)?.unwrap_or(Target::Earliest))
+    Ok(ResetTarget::read(session, options)?.unwrap_or(ResetTarget::Earliest))
 }
 
 fn is_plain(session: &Session) -> bool {
@@ -109,10 +109,10 @@ async fn reset(
     session: &mut Session,
     admin: &Admin,
     request: &Request,
-    target: anyhow::Result<Target>,
+    target: anyhow::Result<ResetTarget>,
     servers: &str,
 ) -> anyhow::Result<Exit> {
-    stop_if_active(session, admin, request).await?;
+    ensure_inactive(session, admin, request).await?;
     let listed = admin.list_topics().await?;
     let topics: BTreeSet<String> = listed.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect_set();
     if request.dry_run && is_plain(session) {
@@ -185,7 +185,7 @@ async fn reset(
 }
 
 /// Returns an error if the application has members, or removes them with `--force`.
-async fn stop_if_active(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<()> {
+async fn ensure_inactive(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<()> {
     let group = &request.application;
     let described = admin.describe_consumer_groups(std::slice::from_ref(group)).await.remove(group);
     let members = match described.unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into())) {
@@ -273,7 +273,7 @@ async fn plan_offsets(
     session: &mut Session,
     admin: &Admin,
     request: &Request,
-    target: anyhow::Result<Target>,
+    target: anyhow::Result<ResetTarget>,
     topics: &BTreeSet<String>,
 ) -> anyhow::Result<Plan> {
     let (inputs, intermediates) = (&request.input_topics, &request.intermediate_topics);
@@ -332,7 +332,7 @@ async fn plan_offsets(
                 writeln!(session.out, "Topic: {}", partition.topic)?;
             }
         }
-        plan.intermediates = offsets::ends(admin, &partitions).await?;
+        plan.intermediates = offsets::end_offsets(admin, &partitions).await?;
     }
     Ok(plan)
 }
@@ -364,7 +364,7 @@ fn confirm(session: &mut Session, request: &Request, topics: &[String], servers:
 async fn commit(admin: &Admin, request: &Request, plan: &Plan) -> anyhow::Result<()> {
     let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
         plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), (*offset).into())).collect_map();
-    java_exception::check_altered(admin.alter_group_offsets(&request.application, &offsets).await)
+    java_exception::check_offsets_altered(admin.alter_group_offsets(&request.application, &offsets).await)
 }
 
 fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow::Result<()> {

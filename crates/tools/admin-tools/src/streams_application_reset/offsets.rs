@@ -12,7 +12,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 
 use crate::group_tools::resets::NewOffsets;
-use crate::group_tools::target::{Target, committed};
+use crate::group_tools::target::{ResetTarget, fetch_committed};
 
 async fn list(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
     let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
@@ -20,7 +20,7 @@ async fn list(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: Offset
     listed.into_iter().map(|(partition, listed)| Ok((partition, listed?.offset))).try_collect_map()
 }
 
-pub(super) async fn ends(admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
+pub(super) async fn end_offsets(admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
     list(admin, partitions, OffsetSpec::Latest).await
 }
 
@@ -30,25 +30,25 @@ pub(super) async fn new_offsets(
     admin: &Admin,
     application: &str,
     partitions: &BTreeSet<TopicPartition>,
-    target: &Target,
+    target: &ResetTarget,
 ) -> anyhow::Result<NewOffsets> {
     let wanted: NewOffsets = match target {
-        Target::Earliest => return list(admin, partitions, OffsetSpec::Earliest).await,
-        Target::Latest => return ends(admin, partitions).await,
-        Target::Since(moment) => return since(session, admin, partitions, *moment).await,
-        Target::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
-        Target::Current | Target::ShiftBy(_) => {
-            let by = if let Target::ShiftBy(by) = target { *by } else { 0 };
-            let committed = committed(admin, application).await?;
+        ResetTarget::Earliest => return list(admin, partitions, OffsetSpec::Earliest).await,
+        ResetTarget::Latest => return end_offsets(admin, partitions).await,
+        ResetTarget::Since(moment) => return offsets_for_time(session, admin, partitions, *moment).await,
+        ResetTarget::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
+        ResetTarget::Current | ResetTarget::ShiftBy(_) => {
+            let by = if let ResetTarget::ShiftBy(by) = target { *by } else { 0 };
+            let committed = fetch_committed(admin, application).await?;
             // A consumer without a committed offset is at the end.
-            let ends = ends(admin, partitions).await?;
+            let ends = end_offsets(admin, partitions).await?;
             let position = |(partition, end): (TopicPartition, i64)| {
                 let offset = committed.get(&partition).and_then(Option::as_ref).map_or(end, |offset| offset.offset);
                 (partition, offset.saturating_add(by))
             };
             ends.into_iter().map(position).collect_map()
         }
-        Target::Plan(plan) => {
+        ResetTarget::Plan(plan) => {
             let plan = plan.get(application).cloned().unwrap_or_default();
             if let Some(missing) = partitions.iter().find(|partition| !plan.contains_key(partition)) {
                 return Err(Failure::new(format!("the file has no offset for {missing}"))
@@ -61,11 +61,11 @@ pub(super) async fn new_offsets(
             plan
         }
     };
-    within_range(session, admin, partitions, wanted).await
+    clamp_to_log(session, admin, partitions, wanted).await
 }
 
 /// Returns the offset of the first record at or after a time, or else the log end offset.
-async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>, moment: i64) -> anyhow::Result<NewOffsets> {
+async fn offsets_for_time(session: &mut Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>, moment: i64) -> anyhow::Result<NewOffsets> {
     let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
     let without: BTreeSet<TopicPartition> =
         offsets.iter().filter(|(_, offset)| **offset < 0).map(|(partition, _)| partition.clone()).collect_set();
@@ -75,20 +75,20 @@ async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<Topic
         print_line(session, &text)?;
     }
     if !without.is_empty() {
-        offsets.extend(ends(admin, &without).await?);
+        offsets.extend(end_offsets(admin, &without).await?);
     }
     Ok(offsets)
 }
 
 /// Clamps offsets to the log's range. Kafka's tool reports this even for an offset at the end.
-async fn within_range(
+async fn clamp_to_log(
     session: &mut Session,
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
     wanted: NewOffsets,
 ) -> anyhow::Result<NewOffsets> {
     let starts = list(admin, partitions, OffsetSpec::Earliest).await?;
-    let ends = ends(admin, partitions).await?;
+    let ends = end_offsets(admin, partitions).await?;
     let mut offsets = BTreeMap::new();
     for (partition, offset) in wanted {
         let (start, end) = (starts.get(&partition).copied().unwrap_or(0), ends.get(&partition).copied().unwrap_or(i64::MAX));

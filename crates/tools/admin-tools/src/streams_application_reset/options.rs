@@ -8,7 +8,7 @@ use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
-use crate::group_tools::arguments::at_most_one_of;
+use crate::group_tools::arguments::check_exclusive;
 use crate::group_tools::reset_flags;
 
 pub(super) fn command() -> Command {
@@ -43,7 +43,7 @@ pub(super) fn command() -> Command {
 }
 
 /// The flags that choose the new offsets of the input topics.
-const TARGETS: [&str; 7] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
+const RESET_TARGET_FLAGS: [&str; 7] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
 
 pub(super) struct Request {
     pub(super) application: String,
@@ -62,7 +62,7 @@ impl Request {
             return Err(Usage::new("Missing required option(s) [application-id]").into());
         }
         options.require("application-id")?;
-        at_most_one_of(options, &TARGETS)?;
+        check_exclusive(options, &RESET_TARGET_FLAGS)?;
         options.conflict("config-file", &["command-config"])?;
         if options.has("config-file") {
             session.deprecated(

@@ -18,7 +18,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::offsets::{committed_in_inputs, input_topics, subtopologies};
 use crate::group_tools::internal_topics::is_internal_topic;
-use crate::group_tools::{Kind, delete_offsets, deletion, explain, group_ids};
+use crate::group_tools::{Kind, delete_offsets, deletion, explain_error, group_ids};
 
 /// The topics that each group's application has created.
 pub(super) type InternalTopics = BTreeMap<String, Vec<String>>;
@@ -106,7 +106,7 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
         return Ok(if failed.is_empty() || session.compat() { exit } else { Exit::FAILURE });
     }
     if failed.is_empty() {
-        let cleaned = session.shown(&deletion::quoted(deleted.iter().filter(|group| topics.contains_key(*group))));
+        let cleaned = session.shown(&deletion::quote_names(deleted.iter().filter(|group| topics.contains_key(*group))));
         writeln!(session.out, "Deletion of associated internal topics of the streams groups ({cleaned}) was successful.")?;
         return Ok(exit);
     }
@@ -121,14 +121,14 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
 pub(super) async fn offsets(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let id = options.value("group")?.unwrap_or_default().to_owned();
     if !options.has("all-input-topics") {
-        return delete_offsets::of_topics(session, options, admin, Kind::Streams, &id, &options.values("input-topic")).await;
+        return delete_offsets::delete_for_topics(session, options, admin, Kind::Streams, &id, &options.values("input-topic")).await;
     }
     let described = admin.describe_streams_groups(std::slice::from_ref(&id)).await.remove(&id);
     let group = match described.unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into())) {
         Ok(group) => group,
-        Err(error) if session.compat() => return Err(java_exception::thrown(error)),
-        Err(error) => return Err(explain(admin, Kind::Streams, &id, error).await),
+        Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
+        Err(error) => return Err(explain_error(admin, Kind::Streams, &id, error).await),
     };
     let partitions = committed_in_inputs(admin, &group).await?.into_keys().collect();
-    delete_offsets::of_partitions(session, options, admin, Kind::Streams, &id, partitions, Default::default()).await
+    delete_offsets::delete_for_partitions(session, options, admin, Kind::Streams, &id, partitions, Default::default()).await
 }

@@ -14,7 +14,7 @@ use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
 
 use super::rows::{self, Group, GroupOffsets, Member};
 use super::{offsets, topology};
-use crate::group_tools::{Kind, described, group_ids};
+use crate::group_tools::{Kind, collect_descriptions, group_ids};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum View {
@@ -43,11 +43,11 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
         let named: Vec<String> = options.values("group").into_iter().map(str::to_owned).collect();
         for id in if named.is_empty() { ids } else { named } {
             let Some(group) = results.remove(&id) else { continue };
-            print(session, admin, vec![group.map_err(java_exception::awaited)?], view, verbose).await?;
+            print(session, admin, vec![group.map_err(java_exception::wrap_future_error)?], view, verbose).await?;
         }
         return Ok(Exit::SUCCESS);
     }
-    let (groups, exit) = described(session, admin, Kind::Streams, results).await?;
+    let (groups, exit) = collect_descriptions(session, admin, Kind::Streams, results).await?;
     print(session, admin, groups, view, verbose).await?;
     Ok(exit)
 }
@@ -72,7 +72,7 @@ async fn print(session: &mut Session, admin: &Admin, groups: Vec<StreamsGroupDet
         (Format::Plain, _) => {
             let with_assignor = view == View::State { with_assignor: true };
             for group in &groups {
-                comment_on_state(session, &group.group, &group.state)?;
+                print_state_notice(session, &group.group, &group.state)?;
                 session.out.write_all(rows::state_plain(group, verbose, with_assignor).as_bytes())?;
             }
         }
@@ -128,12 +128,12 @@ async fn print_offsets(session: &mut Session, admin: &Admin, groups: &[StreamsGr
 fn has_rows(session: &mut Session, group: &str, state: &str, members: usize) -> anyhow::Result<bool> {
     let has_rows = GroupState::parse(state) != GroupState::Dead && members > 0;
     if has_rows || !session.compat() {
-        comment_on_state(session, group, state)?;
+        print_state_notice(session, group, state)?;
     }
     Ok(has_rows)
 }
 
-fn comment_on_state(session: &mut Session, group: &str, state: &str) -> anyhow::Result<()> {
+fn print_state_notice(session: &mut Session, group: &str, state: &str) -> anyhow::Result<()> {
     let comment = match GroupState::parse(state) {
         GroupState::Dead => format!("Streams group '{group}' does not exist."),
         GroupState::Empty => format!("Streams group '{group}' has no active members."),

@@ -23,20 +23,20 @@ use ottla_cli::exit::Exit;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 
-use super::group_tools::target::Target;
+use super::group_tools::target::ResetTarget;
 use super::group_tools::{self, Kind, TIMEOUT_MS, list};
 use options::Action;
 
 pub const TOOL: Tool = Tool { name: "kafka-streams-groups", parser: Parser::Jopt, command: options::command, run };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::check(session, options)?;
+    let action = options::parse_action(session, options)?;
     let result = execute(session, action, options);
     group_tools::to_exit_code(session, Kind::Streams, Exit::FAILURE, result)
 }
 
 fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
-    let target = if action == Action::ResetOffsets { Target::read(session, options)? } else { None };
+    let target = if action == Action::ResetOffsets { ResetTarget::read(session, options)? } else { None };
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
     let config = connect::admin_config(session, options, Some(timeout_ms))?;
     let servers = connect::describe_servers(&config);

@@ -10,7 +10,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 
 use super::rows::PartitionOffset;
-use crate::group_tools::target::{Committed, committed};
+use crate::group_tools::target::{CommittedOffsets, fetch_committed};
 
 /// Returns a group's subtopologies, or none if it has no topology yet.
 pub(super) fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopology] {
@@ -27,28 +27,28 @@ fn source_topics(part: &StreamsSubtopology) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the offsets that a group has committed for the topics that it reads.
-pub(super) async fn committed_in_sources(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<Committed> {
+pub(super) async fn committed_in_sources(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<CommittedOffsets> {
     let sources: BTreeSet<&str> = subtopologies(group).iter().flat_map(source_topics).collect_set();
-    let mut committed = committed(admin, &group.group_id).await?;
+    let mut committed = fetch_committed(admin, &group.group_id).await?;
     committed.retain(|partition, _| sources.contains(partition.topic.as_str()));
     Ok(committed)
 }
 
 /// Returns the offsets that a group has committed for its input topics.
-pub async fn committed_in_inputs(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<Committed> {
+pub async fn committed_in_inputs(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<CommittedOffsets> {
     let inputs = input_topics(group);
-    let mut committed = committed(admin, &group.group_id).await?;
+    let mut committed = fetch_committed(admin, &group.group_id).await?;
     committed.retain(|partition, _| inputs.contains(partition.topic.as_str()));
     Ok(committed)
 }
 
 /// Returns the partitions that the members' active tasks read.
-fn assigned(group: &StreamsGroupDescription) -> BTreeSet<TopicPartition> {
-    group.members.iter().flat_map(|member| assigned_to(group, member)).collect_set()
+fn assigned_partitions(group: &StreamsGroupDescription) -> BTreeSet<TopicPartition> {
+    group.members.iter().flat_map(|member| member_partitions(group, member)).collect_set()
 }
 
 /// Returns the partitions that one member's active tasks read.
-pub(crate) fn assigned_to(group: &StreamsGroupDescription, member: &StreamsMemberDescription) -> BTreeSet<TopicPartition> {
+pub(crate) fn member_partitions(group: &StreamsGroupDescription, member: &StreamsMemberDescription) -> BTreeSet<TopicPartition> {
     let mut partitions = BTreeSet::new();
     for (subtopology, numbers) in &member.assignment.active {
         let part = subtopologies(group).iter().find(|part| part.subtopology_id == *subtopology);
@@ -63,12 +63,12 @@ pub(crate) fn assigned_to(group: &StreamsGroupDescription, member: &StreamsMembe
 /// partitions for which the group only has committed offsets.
 pub(super) async fn offsets(admin: &Admin, group: &StreamsGroupDescription, and_committed: bool) -> anyhow::Result<Vec<PartitionOffset>> {
     let committed = committed_in_sources(admin, group).await?;
-    let mut partitions = assigned(group);
+    let mut partitions = assigned_partitions(group);
     if and_committed {
         partitions.extend(committed.keys().cloned());
     }
-    let starts = ends(admin, &partitions, OffsetSpec::Earliest).await?;
-    let ends = ends(admin, &partitions, OffsetSpec::Latest).await?;
+    let starts = list_offsets(admin, &partitions, OffsetSpec::Earliest).await?;
+    let ends = list_offsets(admin, &partitions, OffsetSpec::Latest).await?;
     let row = |partition: TopicPartition| {
         let offset = committed.get(&partition).and_then(Option::as_ref);
         let end = ends.get(&partition).copied().unwrap_or_default();
@@ -86,8 +86,8 @@ pub(super) async fn offsets(admin: &Admin, group: &StreamsGroupDescription, and_
     Ok(partitions.into_iter().map(row).collect())
 }
 
-async fn ends(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+async fn list_offsets(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
     let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
     let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
-    listed.into_iter().map(|(partition, listed)| Ok((partition, listed.map_err(java_exception::awaited)?.offset))).try_collect_map()
+    listed.into_iter().map(|(partition, listed)| Ok((partition, listed.map_err(java_exception::wrap_future_error)?.offset))).try_collect_map()
 }

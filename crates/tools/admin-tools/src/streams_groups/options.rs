@@ -7,7 +7,7 @@ use ottla_cli::args::{self, Options, connection_args, flag, optional_value, valu
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
-use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, require_groups, require_servers, one_action};
+use crate::group_tools::arguments::{check_exclusive, check_describe, require_dry_run_or_execute, require_groups, require_servers, selected_action};
 use crate::group_tools::reset_flags;
 
 pub(super) fn command() -> Command {
@@ -76,15 +76,15 @@ const ACTIONS: [(&str, Action); 5] = [
 ];
 
 /// The flags that choose the new offsets of a reset.
-const TARGETS: [&str; 8] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"];
+const RESET_TARGET_FLAGS: [&str; 8] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"];
 
 /// Checks the combination of flags and returns the action.
-pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, Usage> {
-    options.only_with("state", &["list", "describe"])?;
+pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+    options.require_used_with("state", &["list", "describe"])?;
     for name in ["members", "offsets", "topology", "assignor", "verbose"] {
-        options.only_with(name, &["describe"])?;
+        options.require_used_with(name, &["describe"])?;
     }
-    options.only_with("assignor", &["state"])?;
+    options.require_used_with("assignor", &["state"])?;
     require_servers(session, options)?;
     if options.has("describe") {
         require_groups(options, "describe", "[all-groups], [group]")?;
@@ -109,9 +109,9 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
         check_delete_offsets(options)?;
     }
     if options.has("reset-offsets") {
-        dry_run_or_execute(options)?;
+        require_dry_run_or_execute(options)?;
         require_groups(options, "reset-offsets", "[all-groups], [group]")?;
-        at_most_one_of(options, &TARGETS)?;
+        check_exclusive(options, &RESET_TARGET_FLAGS)?;
     }
     check_internal_topics(options)?;
     // Kafka's tool accepts `--dry-run` only with `--reset-offsets`.
@@ -124,14 +124,14 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     options.conflict("group", &["all-groups"])?;
     options.conflict("group", &["list"])?;
     options.conflict("input-topic", &["list", "describe", "delete"])?;
-    let action = one_action(options, &ACTIONS).ok_or_else(|| {
+    let action = selected_action(options, &ACTIONS).ok_or_else(|| {
         let text = "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or --delete-offsets.";
         Usage::new(text)
     })?;
     if action == Action::ResetOffsets && !session.compat() {
         // Kafka's tool notices these mistakes only after it has contacted the cluster.
-        if !TARGETS.iter().any(|target| options.has(target)) {
-            let names: Vec<String> = TARGETS.iter().map(|name| format!("--{name}")).collect();
+        if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
+            let names: Vec<String> = RESET_TARGET_FLAGS.iter().map(|name| format!("--{name}")).collect();
             return Err(Usage(format!("--reset-offsets needs one of {}", names.join(", "))));
         }
         if !["input-topic", "all-input-topics", "from-file"].iter().any(|scope| options.has(scope)) {

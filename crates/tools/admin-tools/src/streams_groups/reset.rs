@@ -19,12 +19,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::delete::{InternalTopics, delete_topics};
 use super::offsets::{committed_in_inputs, committed_in_sources};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
-use crate::group_tools::reset_report::{OldOffsets, is_explained};
+use crate::group_tools::reset_report::{OldOffsets, should_print_summary};
 use crate::group_tools::resets::NewOffsets;
-use crate::group_tools::target::{Committed, Target, check_all_or_none, committed, new_offsets};
-use crate::group_tools::{Kind, explain, group_ids, stop_members_hint};
+use crate::group_tools::target::{CommittedOffsets, ResetTarget, check_all_or_none, fetch_committed, new_offsets};
+use crate::group_tools::{Kind, explain_error, group_ids, stop_members_hint};
 
-pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
+pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<ResetTarget>) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Streams).await?;
     if let Some(target) = &target {
         ids = target.groups(session, options, admin, ids).await?;
@@ -51,14 +51,14 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
             }
             Ok(group) => Ok(group),
             Err(error) if error.is(ErrorCode::GroupIdNotFound) && session.compat() => Err(error),
-            Err(error) if session.compat() => return Err(java_exception::thrown(error)),
+            Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
             // The cluster knows nothing about this group, so there is nothing to reset.
             Err(error) => {
-                exit = session.report(&explain(admin, Kind::Streams, &id, error).await);
+                exit = session.report(&explain_error(admin, Kind::Streams, &id, error).await);
                 continue;
             }
         };
-        let offsets = prepare(session, options, admin, &id, &description, target.as_ref()).await?;
+        let offsets = compute_new_offsets(session, options, admin, &id, &description, target.as_ref()).await?;
         if let (Ok(group), true) = (&description, execute) {
             let topics = match options.has("delete-all-internal-topics") {
                 true => super::delete::internal_topics(session, group)?,
@@ -66,8 +66,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
             };
             internal_topics.insert(id.clone(), topics);
         }
-        if is_explained(session, options) {
-            old_offsets.record(&id, committed(admin, &id).await?, &offsets);
+        if should_print_summary(session, options) {
+            old_offsets.record(&id, fetch_committed(admin, &id).await?, &offsets);
         }
         all_offsets.insert(id, offsets);
     }
@@ -116,7 +116,7 @@ fn confirm(
 async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
     let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
         offsets.iter().map(|(partition, &offset)| (partition.clone(), offset.into())).collect_map();
-    java_exception::check_altered(admin.alter_group_offsets(group, &offsets).await)
+    java_exception::check_offsets_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 
 /// Deletes the topics that the application has created. Reports failures, and returns whether there
@@ -140,15 +140,15 @@ async fn delete_topics_of_reset(session: &mut Session, admin: &Admin, group: &st
 
 /// Calculates the new offsets of one group. `description` may be the error that the group does not
 /// exist.
-async fn prepare(
+async fn compute_new_offsets(
     session: &mut Session,
     options: &Options,
     admin: &Admin,
     id: &str,
     description: &Result<StreamsGroupDescription, ClientError>,
-    target: Option<&Target>,
+    target: Option<&ResetTarget>,
 ) -> anyhow::Result<NewOffsets> {
-    let known = || description.as_ref().map_err(|error| java_exception::thrown(error.clone()));
+    let known = || description.as_ref().map_err(|error| java_exception::wrap_rethrown(error.clone()));
     let partitions: BTreeSet<TopicPartition> = if options.has("all-input-topics") {
         committed_in_inputs(admin, known()?).await?.into_keys().collect()
     } else if options.has("input-topic") {
@@ -165,9 +165,9 @@ async fn prepare(
         return Err(Usage(format!("Option '[reset-offsets]' requires one of the following scenarios: {scenarios}")).into());
     };
     if options.has("input-topic") {
-        target.check_within(session, id, &partitions)?;
+        target.check_file_partitions(session, id, &partitions)?;
     }
-    let committed = if target.needs_committed() { committed_in_sources(admin, known()?).await? } else { Committed::new() };
+    let committed = if target.needs_committed() { committed_in_sources(admin, known()?).await? } else { CommittedOffsets::new() };
     new_offsets(session, admin, id, &partitions, target, &committed).await
 }
 
@@ -178,7 +178,7 @@ async fn require_committed(
     group: &str,
     partitions: BTreeSet<TopicPartition>,
 ) -> anyhow::Result<BTreeSet<TopicPartition>> {
-    let committed = committed(admin, group).await?;
+    let committed = fetch_committed(admin, group).await?;
     let foreign: Vec<String> = partitions.iter().filter(|it| !committed.contains_key(it)).map(ToString::to_string).collect();
     if foreign.is_empty() {
         return Ok(partitions);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::output::{Elide, Table, TableCell, Tone, number, or_missing, pad, text, widest};
+use ottla_cli::output::{Elide, Table, TableCell, Tone, number, or_dash, pad, text, max_width};
 use ottla_client::admin::{StreamsMemberDescription, StreamsTasks};
 use serde::Serialize;
 
@@ -117,8 +117,8 @@ pub(super) struct Group {
 }
 
 pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
-    let group_width = widest([group.group.as_str()], 15);
-    let topic_width = widest(group.partitions.iter().map(|row| row.topic.as_str()), 15);
+    let group_width = max_width([group.group.as_str()], 15);
+    let topic_width = max_width(group.partitions.iter().map(|row| row.topic.as_str()), 15);
     let line = |[group, topic, partition, current, epoch, end, lag]: [&str; 7]| {
         let start = [(group, group_width), (topic, topic_width), (partition, 10)];
         let rest: &[(&str, usize)] = if verbose { &[(current, 15), (epoch, 15), (end, 15), (lag, 15)] } else { &[(lag, 0)] };
@@ -130,8 +130,8 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
             &group.group,
             &row.topic,
             &row.partition.to_string(),
-            &or_missing(&row.current_offset),
-            &or_missing(&row.leader_epoch),
+            &or_dash(&row.current_offset),
+            &or_dash(&row.leader_epoch),
             &row.log_end_offset.to_string(),
             &row.lag.to_string(),
         ]);
@@ -158,23 +158,23 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
         table.row([
             TableCell::from(&row.topic),
             row.partition.into(),
-            or_missing(&row.current_offset).into(),
+            or_dash(&row.current_offset).into(),
             row.log_end_offset.into(),
-            TableCell::toned(row.lag, lag_tone(Some(row.lag))),
+            TableCell::with_tone(row.lag, lag_tone(Some(row.lag))),
         ]);
     }
     if group.partitions.len() > 1 {
-        let total = TableCell::toned(lag.text(), lag_tone(lag.total));
-        table.row([TableCell::toned("TOTAL", Tone::Quiet), "".into(), "".into(), "".into(), total]);
+        let total = TableCell::with_tone(lag.text(), lag_tone(lag.total));
+        table.row([TableCell::with_tone("TOTAL", Tone::Quiet), "".into(), "".into(), "".into(), total]);
     }
     format!("{heading}\n{}", table.render(width, color))
 }
 
 pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> String {
     let coordinator = format!("{} ({})", group.coordinator, group.coordinator_id);
-    let widths = (widest([group.group.as_str()], 15), widest([coordinator.as_str()], 25));
+    let widths = (max_width([group.group.as_str()], 15), max_width([coordinator.as_str()], 25));
     let assignor = group.assignor.as_deref().unwrap_or_default();
-    let assignor_width = widest([assignor], 15);
+    let assignor_width = max_width([assignor], 15);
     let line = |[id, coordinator, assignor, state, epoch, target_epoch, members]: [&str; 7]| {
         let mut start = vec![(id, widths.0), (coordinator, widths.1)];
         start.extend(with_assignor.then_some((assignor, assignor_width)));
@@ -199,19 +199,19 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
         table.row([
             TableCell::from(&group.group),
             format!("{} ({})", group.coordinator, group.coordinator_id).into(),
-            TableCell::toned(&group.state, state_tone(&group.state)),
+            TableCell::with_tone(&group.state, state_tone(&group.state)),
             group.members.len().into(),
-            or_missing(&group.assignor).into(),
+            or_dash(&group.assignor).into(),
         ]);
     }
     table
 }
 
 pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
-    let group_width = widest([group.group.as_str()], 15);
-    let member_width = widest(group.members.iter().map(|it| it.member_id.as_str()), 15);
-    let process_width = widest(group.members.iter().map(|it| it.process_id.as_str()), 15);
-    let client_width = widest(group.members.iter().map(|it| it.client_id.as_str()), 15);
+    let group_width = max_width([group.group.as_str()], 15);
+    let member_width = max_width(group.members.iter().map(|it| it.member_id.as_str()), 15);
+    let process_width = max_width(group.members.iter().map(|it| it.process_id.as_str()), 15);
+    let client_width = max_width(group.members.iter().map(|it| it.client_id.as_str()), 15);
     let line = |[group, target_epoch, topology_epoch, member, protocol, epoch, process, client, tasks]: [&str; 9]| {
         let start = pad(&[(group, group_width)]);
         let end = pad(&[(process, process_width), (client, client_width), (tasks, 0)]);

@@ -14,10 +14,10 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::streams_group_describe_response::{TopologyDescription, TopologyDescriptionNode};
 use serde::Serialize;
 
-use crate::group_tools::{Kind, described};
+use crate::group_tools::{Kind, collect_descriptions};
 
 /// The status code for a topology description that the broker's plugin could not read.
-const ERROR: i8 = 2;
+const STATUS_ERROR: i8 = 2;
 
 #[derive(Serialize)]
 struct Topology {
@@ -58,7 +58,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[String]) ->
     if is_too_old && !session.compat() {
         anyhow::bail!("the brokers cannot describe topologies; --topology needs Kafka 4.4 or later, with streams groups enabled");
     }
-    let (groups, mut exit) = described(session, admin, Kind::Streams, results).await?;
+    let (groups, mut exit) = collect_descriptions(session, admin, Kind::Streams, results).await?;
     let mut topologies = Vec::new();
     for details in groups {
         let Some(description) = details.topology else {
@@ -74,7 +74,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[String]) ->
             let group = session.shown(&topology.group);
             writeln!(session.out, "{group}:")?;
         }
-        let text = text(&topology.subtopologies, &|name| session.shown(name));
+        let text = format_topology(&topology.subtopologies, &|name| session.shown(name));
         writeln!(session.out, "{text}")?;
     }
     if session.format() == Format::Json {
@@ -85,7 +85,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[String]) ->
 
 fn report_missing(session: &mut Session, details: &StreamsGroupDetails) -> anyhow::Result<Exit> {
     let id = &details.group.group_id;
-    let (problem, advice) = if details.topology_status == ERROR {
+    let (problem, advice) = if details.topology_status == STATUS_ERROR {
         (format!("The broker failed to fetch the topology description for streams group '{id}'. See the broker logs for details."), "")
     } else {
         let advice = " The brokers need group.streams.topology.description.plugin.class, and a member must run Kafka Streams 4.4 or later.";
@@ -142,7 +142,7 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
 }
 
 /// Formats a topology as Kafka's tool does. `shown` makes names safe for a terminal.
-fn text(parts: &[Subtopology], shown: &dyn Fn(&str) -> String) -> String {
+fn format_topology(parts: &[Subtopology], shown: &dyn Fn(&str) -> String) -> String {
     let list = |names: &[String], if_empty: &str| if names.is_empty() { if_empty.to_owned() } else { shown(&names.join(", ")) };
     let mut text = "Topologies:\n".to_owned();
     for part in parts {

@@ -56,12 +56,12 @@ pub(super) async fn create(session: &mut Session, request: &Request, admin: &Adm
         })
         .collect();
     let results = session.with_progress("Creating", admin.create_topics(&new_topics, request.dry_run)).await;
-    let mut outcome = Outcome::of(results.len());
+    let mut outcome = Outcome::new(results.len());
     for name in &request.topics {
         match results.get(name) {
             Some(Ok(_)) => {
                 let text = if request.dry_run { format!("Topic {name} can be created.") } else { format!("Created topic {name}.") };
-                changed(&mut outcome, session, name, Some(&text), &json!({"change": "created", "dryRun": request.dry_run}))?;
+                record_change(&mut outcome, session, name, Some(&text), &json!({"change": "created", "dryRun": request.dry_run}))?;
             }
             Some(Err(error)) if request.if_not_exists && error.is(ErrorCode::TopicAlreadyExists) => {}
             Some(Err(error)) if session.compat() => outcome.failed(session, name, error.clone())?,
@@ -73,32 +73,32 @@ pub(super) async fn create(session: &mut Session, request: &Request, admin: &Adm
 }
 
 /// Records a change to a topic. `details` are the fields of its JSON object after the topic's name.
-pub(super) fn changed(outcome: &mut Outcome, session: &mut Session, topic: &str, text: Option<&str>, details: &Value) -> io::Result<()> {
+pub(super) fn record_change(outcome: &mut Outcome, session: &mut Session, topic: &str, text: Option<&str>, details: &Value) -> io::Result<()> {
     let mut change = serde_json::Map::from_iter([("topic".to_owned(), topic.into())]);
     change.extend(details.as_object().cloned().unwrap_or_default());
     outcome.done(session, text, change.into())
 }
 
 /// Returns the topics to change, or an error if a named topic does not exist.
-async fn to_change(session: &Session, request: &Request, admin: &Admin) -> anyhow::Result<Selection> {
+async fn select_existing_topics(session: &Session, request: &Request, admin: &Admin) -> anyhow::Result<Selection> {
     let all = candidates(session, admin).await?;
     let selection = match session.compat() {
         true => select::select(&all, &request.topics, request.exclude_internal, false)?,
-        false => select::to_change(&all, &request.topics, request.exclude_internal)?,
+        false => select::select_for_change(&all, &request.topics, request.exclude_internal)?,
     };
     match selection.missing.first() {
-        Some(name) if !request.if_exists => Err(select::not_listed(admin, name, &all, session.compat()).await.into()),
+        Some(name) if !request.if_exists => Err(select::unlisted_topic_error(admin, name, &all, session.compat()).await.into()),
         _ => Ok(selection),
     }
 }
 
 pub(super) async fn alter(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<Exit> {
-    let selection = to_change(session, request, admin).await?;
+    let selection = select_existing_topics(session, request, admin).await?;
     if selection.names.is_empty() {
-        return Outcome::of(0).finish(session);
+        return Outcome::new(0).finish(session);
     }
     if selection.by_pattern && selection.names.len() > 1 && !request.dry_run {
-        announce(session, "These topics match and will be changed", &selection.names)?;
+        print_selection(session, "These topics match and will be changed", &selection.names)?;
         if !session.confirm(&format!("Change {} topics?", selection.names.len()), true)? {
             return Ok(Exit::FAILURE);
         }
@@ -107,7 +107,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, admin: &Admi
     if request.asks && !data_loss::confirm(session, admin, &topics, &configs::changes(request)).await? {
         return Ok(Exit::FAILURE);
     }
-    let mut outcome = Outcome::of(selection.names.len());
+    let mut outcome = Outcome::new(selection.names.len());
     if !(request.configs.is_empty() && request.deleted_configs.is_empty()) {
         configs::alter(session, request, admin, &selection.names, &mut outcome).await?;
     }
@@ -148,7 +148,7 @@ async fn add_partitions(
             // Kafka's tool prints nothing here, so a pipe gets nothing either.
             false => session.terminals.stdout.then(|| format!("Topic {name} now has {total_count} partitions.")),
         };
-        changed(
+        record_change(
             outcome,
             session,
             name,
@@ -160,22 +160,22 @@ async fn add_partitions(
 }
 
 pub(super) async fn delete(session: &mut Session, request: &Request, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
-    let selection = to_change(session, request, admin).await?;
+    let selection = select_existing_topics(session, request, admin).await?;
     let names = &selection.names;
     if names.is_empty() {
-        return Outcome::of(0).finish(session);
+        return Outcome::new(0).finish(session);
     }
     if request.dry_run {
-        let mut outcome = Outcome::of(names.len());
+        let mut outcome = Outcome::new(names.len());
         for name in names {
             let text = format!("Topic {name} would be deleted.");
-            changed(&mut outcome, session, name, Some(&text), &json!({"change": "deleted", "dryRun": true}))?;
+            record_change(&mut outcome, session, name, Some(&text), &json!({"change": "deleted", "dryRun": true}))?;
         }
         return outcome.finish(session);
     }
     let by_pattern = selection.by_pattern && names.len() > 1;
     if by_pattern {
-        announce(session, "These topics match and will be deleted", names)?;
+        print_selection(session, "These topics match and will be deleted", names)?;
     }
     let what = match names.as_slice() {
         [name] => format!("topic '{name}' and all its records"),
@@ -186,13 +186,13 @@ pub(super) async fn delete(session: &mut Session, request: &Request, admin: &Adm
         return Ok(Exit::FAILURE);
     }
     let results = session.with_progress("Deleting", admin.delete_topics(names)).await;
-    let mut outcome = Outcome::of(results.len());
+    let mut outcome = Outcome::new(results.len());
     for (name, result) in &results {
         match result {
             Ok(()) => {
                 let is_told = session.terminals.stdout && !session.compat();
                 let text = is_told.then(|| format!("Deleted topic {name}."));
-                changed(&mut outcome, session, name, text.as_deref(), &json!({"change": "deleted", "dryRun": false}))?;
+                record_change(&mut outcome, session, name, text.as_deref(), &json!({"change": "deleted", "dryRun": false}))?;
             }
             Err(ClientError::Api(ApiError { code: ErrorCode::TopicDeletionDisabled, .. })) if !session.compat() => {
                 let failure = Failure::new(ErrorCode::TopicDeletionDisabled.message()).advise("the brokers have delete.topic.enable=false");
@@ -205,7 +205,7 @@ pub(super) async fn delete(session: &mut Session, request: &Request, admin: &Adm
 }
 
 /// Lists the selected topics on standard error, before a prompt or a rejection.
-fn announce(session: &mut Session, what: &str, names: &[String]) -> anyhow::Result<()> {
+fn print_selection(session: &mut Session, what: &str, names: &[String]) -> anyhow::Result<()> {
     if session.compat() {
         return Ok(());
     }

@@ -10,7 +10,7 @@ use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResourc
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-use super::change::changed;
+use super::change::record_change;
 use super::explain::{explain, similar_config};
 use super::options::Request;
 
@@ -47,7 +47,7 @@ pub(super) async fn alter(
             continue;
         }
         let text = format!("Topic {name}: {}.", changes.iter().map(sentence).collect::<Vec<_>>().join(", "));
-        changed(outcome, session, name, Some(&text), &json!({"change": "altered", "dryRun": request.dry_run, "configs": configs}))?;
+        record_change(outcome, session, name, Some(&text), &json!({"change": "altered", "dryRun": request.dry_run, "configs": configs}))?;
     }
     Ok(())
 }

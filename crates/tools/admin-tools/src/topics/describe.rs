@@ -94,7 +94,7 @@ impl PartitionDescription {
 
     /// Returns whether the filters of `--describe` select this partition.
     fn passes(&self, filters: &Filters, min_insync_replicas: usize, live_brokers: &BTreeSet<i32>) -> bool {
-        !filters.by_partition()
+        !filters.has_partition_filter()
             || filters.under_replicated && self.is_under_replicated()
             || filters.unavailable && self.is_unavailable(live_brokers)
             || filters.under_min_isr && self.is_under_min_isr(min_insync_replicas)
@@ -113,12 +113,12 @@ pub(super) fn filter(topics: Vec<TopicDescription>, filters: &Filters, live_brok
             }
             let min_insync_replicas = topic.min_insync_replicas;
             topic.partitions.retain(|partition| partition.passes(filters, min_insync_replicas, live_brokers));
-            (!filters.by_partition() || !topic.partitions.is_empty()).then_some(topic)
+            (!filters.has_partition_filter() || !topic.partitions.is_empty()).then_some(topic)
         })
         .collect()
 }
 
-fn ids(ids: &[i32]) -> String {
+fn format_ids(ids: &[i32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
@@ -127,10 +127,10 @@ fn configs(topic: &TopicDescription) -> String {
 }
 
 /// Formats the topics as Kafka's tool does. A partition filter omits the topic summary lines.
-pub(super) fn plain(topics: &[TopicDescription], filters: &Filters) -> String {
+pub(super) fn format_plain(topics: &[TopicDescription], filters: &Filters) -> String {
     let mut lines = String::new();
     for topic in topics {
-        if !filters.by_partition() {
+        if !filters.has_partition_filter() {
             let id = topic.topic_id.as_ref().map(|id| format!("\tTopicId: {id}")).unwrap_or_default();
             let (name, count, factor) = (&topic.topic, topic.partition_count, topic.replication_factor);
             let configs = configs(topic);
@@ -139,12 +139,12 @@ pub(super) fn plain(topics: &[TopicDescription], filters: &Filters) -> String {
         for partition in &topic.partitions {
             let leader = partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
             let _ = write!(lines, "\tTopic: {}\tPartition: {}\tLeader: {leader}", topic.topic, partition.partition);
-            let _ = write!(lines, "\tReplicas: {}\tIsr: {}", ids(&partition.replicas), ids(&partition.isr));
+            let _ = write!(lines, "\tReplicas: {}\tIsr: {}", format_ids(&partition.replicas), format_ids(&partition.isr));
             if let Some(moving) = &partition.reassignment {
-                let (adding, removing) = (ids(&moving.adding_replicas), ids(&moving.removing_replicas));
+                let (adding, removing) = (format_ids(&moving.adding_replicas), format_ids(&moving.removing_replicas));
                 let _ = write!(lines, "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}");
             }
-            let known = |list: &Option<Vec<i32>>| list.as_deref().map_or_else(|| "N/A".to_owned(), ids);
+            let known = |list: &Option<Vec<i32>>| list.as_deref().map_or_else(|| "N/A".to_owned(), format_ids);
             let _ = writeln!(lines, "\tElr: {}\tLastKnownElr: {}", known(&partition.elr), known(&partition.last_known_elr));
         }
     }
@@ -154,15 +154,15 @@ pub(super) fn plain(topics: &[TopicDescription], filters: &Filters) -> String {
 /// Returns the state of a partition in a few words.
 fn state(partition: &PartitionDescription, min_insync_replicas: usize) -> TableCell {
     if partition.leader.is_none() {
-        TableCell::toned("no leader", Tone::Bad)
+        TableCell::with_tone("no leader", Tone::Bad)
     } else if partition.isr.len() < min_insync_replicas {
-        TableCell::toned("under min isr", Tone::Bad)
+        TableCell::with_tone("under min isr", Tone::Bad)
     } else if partition.reassignment.is_some() {
-        TableCell::toned("moving", Tone::Warning)
+        TableCell::with_tone("moving", Tone::Warning)
     } else if partition.is_under_replicated() {
-        TableCell::toned("under replicated", Tone::Warning)
+        TableCell::with_tone("under replicated", Tone::Warning)
     } else {
-        TableCell::toned("ok", Tone::Good)
+        TableCell::with_tone("ok", Tone::Good)
     }
 }
 
@@ -212,11 +212,11 @@ pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bo
             let mut cells: Vec<TableCell> = vec![
                 partition.partition.into(),
                 partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string()).into(),
-                ids(&partition.replicas).into(),
-                ids(&partition.isr).into(),
+                format_ids(&partition.replicas).into(),
+                format_ids(&partition.isr).into(),
             ];
             if shows_elr {
-                cells.push(partition.elr.as_deref().map(ids).unwrap_or_default().into());
+                cells.push(partition.elr.as_deref().map(format_ids).unwrap_or_default().into());
             }
             if let Some(stats) = &topic.stats {
                 cells.extend(stats.partitions.get(&partition.partition).copied().unwrap_or_default().cells());
@@ -235,7 +235,7 @@ pub(super) fn list_table(title: &'static str, topics: &[TopicListing]) -> Table 
     let mut table = Table::new([text(title).cut(Elide::Middle), number("PARTITIONS").or("PARTS"), number("REPLICAS").or("REPL")]);
     for topic in topics {
         let tone = if topic.internal { Tone::Quiet } else { Tone::Normal };
-        table.row([TableCell::toned(&topic.topic, tone), topic.partition_count.into(), topic.replication_factor.into()]);
+        table.row([TableCell::with_tone(&topic.topic, tone), topic.partition_count.into(), topic.replication_factor.into()]);
     }
     table
 }
@@ -269,7 +269,7 @@ mod tests {
         }
     }
 
-    fn shown(filters: Filters) -> Vec<i32> {
+    fn filtered_partitions(filters: Filters) -> Vec<i32> {
         let topics = filter(vec![topic()], &filters, &[1, 2].into());
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| it.partition)).collect()
     }
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn plain_output_matches_kafka() {
         assert_eq!(
-            plain(&[topic()], &Filters::default()),
+            format_plain(&[topic()], &Filters::default()),
             "Topic: t\tTopicId: abc\tPartitionCount: 3\tReplicationFactor: 2\tConfigs: min.insync.replicas=2,a=b\n\
              \tTopic: t\tPartition: 0\tLeader: 1\tReplicas: 1,2\tIsr: 1,2\tElr: \tLastKnownElr: \n\
              \tTopic: t\tPartition: 1\tLeader: 1\tReplicas: 1,2\tIsr: 1\tElr: N/A\tLastKnownElr: N/A\n\
@@ -294,16 +294,16 @@ mod tests {
             Some(Reassignment { replicas: vec![1, 2, 3], adding_replicas: vec![3], removing_replicas: vec![1] });
         assert_eq!(topic.partitions[0].replication_factor(), 2);
         let filters = Filters { under_min_isr: true, ..Filters::default() };
-        assert!(plain(&[topic], &filters).contains("\tIsr: 1,2\tAdding Replicas: 3\tRemoving Replicas: 1\tElr: "));
+        assert!(format_plain(&[topic], &filters).contains("\tIsr: 1,2\tAdding Replicas: 3\tRemoving Replicas: 1\tElr: "));
     }
 
     #[test]
     fn filters_choose_partitions() {
-        assert_eq!(shown(Filters { under_replicated: true, ..Filters::default() }), [1, 2]);
-        assert_eq!(shown(Filters { unavailable: true, ..Filters::default() }), [2]);
-        assert_eq!(shown(Filters { under_min_isr: true, ..Filters::default() }), [1, 2]);
-        assert_eq!(shown(Filters { at_min_isr: true, ..Filters::default() }), [0]);
-        assert_eq!(shown(Filters { overrides: true, ..Filters::default() }), [0; 0]);
+        assert_eq!(filtered_partitions(Filters { under_replicated: true, ..Filters::default() }), [1, 2]);
+        assert_eq!(filtered_partitions(Filters { unavailable: true, ..Filters::default() }), [2]);
+        assert_eq!(filtered_partitions(Filters { under_min_isr: true, ..Filters::default() }), [1, 2]);
+        assert_eq!(filtered_partitions(Filters { at_min_isr: true, ..Filters::default() }), [0]);
+        assert_eq!(filtered_partitions(Filters { overrides: true, ..Filters::default() }), [0; 0]);
     }
 
     #[test]

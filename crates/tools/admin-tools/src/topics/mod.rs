@@ -45,7 +45,7 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::check(session, options)?;
+    let action = options::parse_action(session, options)?;
     if session.compat() {
         let config = match connect::admin_config(session, options, None) {
             Ok(config) => config,
@@ -55,7 +55,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return match result {
             Ok(exit) => Ok(exit),
             // Kafka's tool cannot create its client if no bootstrap address can be resolved.
-            Err(error) if connect::is_unresolvable(&error) => Err(ottla_cli::java_exception::caught(&error)),
+            Err(error) if connect::is_unresolvable(&error) => Err(ottla_cli::java_exception::with_kafka_message(&error)),
             Err(error) if ottla_cli::exit::is_broken_pipe(&error) => Err(error),
             Err(error) => {
                 writeln!(session.out, "Error while executing topic command : {}", ottla_cli::exit::one_line(&error))?;
@@ -94,7 +94,7 @@ async fn candidates(session: &Session, admin: &Admin) -> Result<Vec<Candidate>, 
 async fn select_topics(session: &Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<Candidate>, Selection)> {
     let all = candidates(session, admin).await?;
     let selection = match request.are_names {
-        true => select::to_change(&all, &request.topics, request.exclude_internal)?,
+        true => select::select_for_change(&all, &request.topics, request.exclude_internal)?,
         false => select::select(&all, &request.topics, request.exclude_internal, !session.compat())?,
     };
     Ok((all, selection))
@@ -139,7 +139,7 @@ async fn list(session: &mut Session, request: &Request, admin: &Admin) -> anyhow
 /// Prints the user's topics, then the internal topics of the brokers and services.
 fn print_grouped(session: &mut Session, mut listings: Vec<TopicListing>, exists: &dyn Fn(&str) -> bool) -> anyhow::Result<()> {
     for listing in &mut listings {
-        listing.internal |= TopicOwner::by_name(&listing.topic, exists).is_some();
+        listing.internal |= TopicOwner::from_name(&listing.topic, exists).is_some();
     }
     let (internal, own): (Vec<_>, Vec<_>) = listings.into_iter().partition(|listing| listing.internal);
     if !own.is_empty() || internal.is_empty() {
@@ -181,7 +181,7 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
             let (all, selection) = select_topics(session, request, admin).await?;
             if !request.if_exists {
                 for name in &selection.missing {
-                    let failure = select::not_listed(admin, name, &all, session.compat()).await;
+                    let failure = select::unlisted_topic_error(admin, name, &all, session.compat()).await;
                     if selection.names.is_empty() && selection.missing.len() == 1 {
                         return Err(failure.into());
                     }
@@ -205,7 +205,7 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
         Ok(BTreeMap::new())
     })?;
     let is_interactive = session.terminals.stdout && session.format() == Format::Table;
-    let wants_stats = is_interactive && !request.filters.by_partition() && !request.filters.overrides;
+    let wants_stats = is_interactive && !request.filters.has_partition_filter() && !request.filters.overrides;
     let has_too_many = described.len() > stats::MAX_TOPICS;
     let mut stats = BTreeMap::new();
     if wants_stats && !has_too_many {
@@ -217,13 +217,13 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
         let mut topic = description(topic, entries, &mut reassignments);
         topic.stats = stats.remove(&topic.topic);
         for (name, value) in topic.configs.iter_mut().filter(|_| is_interactive) {
-            value.extend(units::readable(name, value).map(|readable| format!(" ({readable})")));
+            value.extend(units::format_with_unit(name, value).map(|readable| format!(" ({readable})")));
         }
         topics.push(topic);
     }
     let topics = describe::filter(topics, &request.filters, &live_brokers);
     match session.format() {
-        Format::Plain => session.out.write_all(describe::plain(&topics, &request.filters).as_bytes())?,
+        Format::Plain => session.out.write_all(describe::format_plain(&topics, &request.filters).as_bytes())?,
         Format::Table => session.out.write_all(describe::table(&topics, session.width(), session.color()).as_bytes())?,
         Format::Json => print_json(session, &topics)?,
     }

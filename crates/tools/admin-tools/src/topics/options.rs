@@ -145,7 +145,7 @@ const ACTIONS: [(&str, Action); 5] = [
 const FILTERS: [&str; 4] = ["under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions"];
 
 /// Checks the combination of flags and returns the action.
-pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     let mut actions = ACTIONS.iter().filter(|(name, _)| options.has(name));
     let (Some(&(_, action)), None) = (actions.next(), actions.next()) else {
         return Err(Usage::new("Command must include exactly one action: --list, --describe, --create, --alter or --delete"));
@@ -241,7 +241,7 @@ pub(super) struct Filters {
 
 impl Filters {
     /// Returns whether a filter selects partitions by state, which omits the topic summary lines.
-    pub(super) fn by_partition(&self) -> bool {
+    pub(super) fn has_partition_filter(&self) -> bool {
         self.under_replicated || self.unavailable || self.under_min_isr || self.at_min_isr
     }
 }

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use ottla_cli::output::{Column, TableCell, number, or_missing, printable};
+use ottla_cli::output::{Column, TableCell, number, or_dash, printable};
 use ottla_client::TopicPartition;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec, TopicDescription};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
-use crate::counts::counted_with_commas;
+use crate::counts::pluralize_with_commas;
 use crate::{group_status, tiered};
 
 /// Statistics are omitted above this many topics, because each partition costs a disk read.
@@ -58,7 +58,7 @@ pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMa
         list(OffsetSpec::Latest),
         list(OffsetSpec::MaxTimestamp),
         tiered::partition_sizes(admin, &online),
-        group_status::of_topics(admin, &names),
+        group_status::load_for_topics(admin, &names),
     );
     let now_ms = SystemClock::new().now_ms();
     let of_partition = |partition: TopicPartition| {
@@ -78,11 +78,11 @@ pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMa
     topics.iter().map(of_topic).collect_map()
 }
 
-fn size(bytes: i64) -> String {
+fn format_size(bytes: i64) -> String {
     HumanBytes(bytes.max(0).unsigned_abs()).to_string()
 }
 
-fn age(ms: i64) -> String {
+fn format_age(ms: i64) -> String {
     let duration = HumanDuration(Duration::from_millis(ms.unsigned_abs()));
     if ms <= -1000 { format!("in {duration:#}") } else { format!("{duration:#} ago") }
 }
@@ -94,8 +94,8 @@ impl PartitionStats {
     }
 
     pub(super) fn cells(self) -> [TableCell; 4] {
-        let (size, age) = (self.size_bytes.map(size), self.age_ms.map(age));
-        [or_missing(&self.first_offset), or_missing(&self.end_offset), or_missing(&size), or_missing(&age)].map(TableCell::from)
+        let (size, age) = (self.size_bytes.map(format_size), self.age_ms.map(format_age));
+        [or_dash(&self.first_offset), or_dash(&self.end_offset), or_dash(&size), or_dash(&age)].map(TableCell::from)
     }
 }
 
@@ -106,12 +106,12 @@ impl TopicStats {
         let mut totals = vec![match partitions().map(PartitionStats::records).sum() {
             None => "unknown".to_owned(),
             Some(0) => "no records".to_owned(),
-            Some(count) => format!("up to {}", counted_with_commas(count, "record")),
+            Some(count) => format!("up to {}", pluralize_with_commas(count, "record")),
         }];
-        totals.extend(partitions().map(|it| it.size_bytes).sum::<Option<i64>>().map(size));
+        totals.extend(partitions().map(|it| it.size_bytes).sum::<Option<i64>>().map(format_size));
         // `None` sorts first, so one unknown age makes the result unknown.
         let newest = partitions().filter(|it| it.records() != Some(0)).map(|it| it.age_ms).min().flatten();
-        totals.extend(newest.map(|ms| format!("last write {}", age(ms))));
+        totals.extend(newest.map(|ms| format!("last write {}", format_age(ms))));
         let groups = match self.groups.as_deref() {
             None => format!(" unknown; run 'ottla lag -t {topic}'"),
             Some([]) => " none found".to_owned(),

@@ -14,10 +14,10 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::report::{self, Column, number, text, time};
-use super::{failed, kafkas_message, producers, producers_message};
+use super::{to_user_error, kafkas_message, producers, producers_message};
 
 /// The largest number of partitions or topics in one request.
-const BATCH: usize = 500;
+const MAX_ITEMS_PER_REQUEST: usize = 500;
 
 /// The partitions and minimum age for a search for hanging transactions.
 pub(super) struct Search {
@@ -44,10 +44,10 @@ const COLUMNS: [Column; 8] = [
 type OpenTxn = (TopicPartition, ProducerState);
 
 pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) -> anyhow::Result<Exit> {
-    ottla_cli::brokers::require(session, admin, search.broker).await?;
+    ottla_cli::brokers::require_online(session, admin, search.broker).await?;
     let partitions = partitions(session, admin, search).await?;
     let candidates = session.with_progress("Reading the open transactions", candidates(session, admin, search, &partitions)).await?;
-    let hanging = if candidates.is_empty() { candidates } else { without_live(session, admin, candidates).await? };
+    let hanging = if candidates.is_empty() { candidates } else { retain_hanging(session, admin, candidates).await? };
     let now_ms = SystemClock::new().now_ms();
     let row = |(partition, state): &OpenTxn| {
         vec![
@@ -74,17 +74,17 @@ async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow
         (Some(topic), None) => vec![topic.clone()],
         (None, _) => {
             let listed = session.with_progress("Listing topics", admin.list_topics()).await;
-            let listed = listed.map_err(|error| failed(session, "Failed to list topics", error.clone(), kafkas_message(&error)))?;
+            let listed = listed.map_err(|error| to_user_error(session, "Failed to list topics", error.clone(), kafkas_message(&error)))?;
             listed.into_iter().map(|topic| topic.name).collect()
         }
     };
     let mut partitions = Vec::new();
-    for batch in topics.chunks(BATCH) {
+    for batch in topics.chunks(MAX_ITEMS_PER_REQUEST) {
         for (topic, described) in admin.describe_topics(batch).await {
             let described = described.map_err(|error| {
                 let what = format!("Failed to describe {} topics", batch.len());
                 let what = if session.compat() { what } else { format!("topic '{topic}'") };
-                failed(session, what, error.clone(), kafkas_message(&error))
+                to_user_error(session, what, error.clone(), kafkas_message(&error))
             })?;
             let kept = described.partitions.iter().filter(|it| search.broker.is_none_or(|broker| it.replicas.contains(&broker)));
             partitions.extend(kept.map(|it| TopicPartition::new(topic.clone(), it.partition)));
@@ -96,7 +96,7 @@ async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow
 /// Returns the transactions that have been open for so long that they may hang.
 async fn candidates(session: &Session, admin: &Admin, search: &Search, partitions: &[TopicPartition]) -> anyhow::Result<Vec<OpenTxn>> {
     let mut candidates = Vec::new();
-    for batch in partitions.chunks(BATCH) {
+    for batch in partitions.chunks(MAX_ITEMS_PER_REQUEST) {
         let results = producers(admin, batch, search.broker).await;
         let now_ms = SystemClock::new().now_ms();
         for (partition, states) in results {
@@ -105,7 +105,7 @@ async fn candidates(session: &Session, admin: &Admin, search: &Search, partition
                 let what = format!("Failed to describe producers for {} partitions on broker {broker}", batch.len());
                 let what = if session.compat() { what } else { format!("cannot read the producers of {partition}") };
                 let words = producers_message(&partition, search.broker, &error);
-                failed(session, what, error, words)
+                to_user_error(session, what, error, words)
             })?;
             let is_old = |state: &ProducerState| {
                 state.current_transaction_start_offset.is_some() && now_ms - state.last_timestamp > search.older_than_ms
@@ -117,15 +117,15 @@ async fn candidates(session: &Session, admin: &Admin, search: &Search, partition
 }
 
 /// Removes the transactions that a coordinator still knows, because it will end them.
-pub async fn without_live(session: &Session, admin: &Admin, candidates: Vec<OpenTxn>) -> anyhow::Result<Vec<OpenTxn>> {
+pub async fn retain_hanging(session: &Session, admin: &Admin, candidates: Vec<OpenTxn>) -> anyhow::Result<Vec<OpenTxn>> {
     let producer_ids: BTreeSet<i64> = candidates.iter().map(|(_, state)| state.producer_id).collect_set();
     let filter = ListTransactionsFilter { producer_ids: producer_ids.iter().copied().collect(), ..Default::default() };
     let what = format!("Failed to list transactions for {} producers", producer_ids.len());
     let listed = admin.list_transactions(&filter).await;
-    let listed = listed.map_err(|error| failed(session, &what, error.clone(), kafkas_message(&error)))?;
+    let listed = listed.map_err(|error| to_user_error(session, &what, error.clone(), kafkas_message(&error)))?;
     let mut ids: BTreeMap<i64, String> = BTreeMap::new();
     for (_, listings) in listed {
-        let listings = listings.map_err(|error| failed(session, &what, error.clone(), kafkas_message(&error)))?;
+        let listings = listings.map_err(|error| to_user_error(session, &what, error.clone(), kafkas_message(&error)))?;
         let asked = listings.into_iter().filter(|listing| producer_ids.contains(&listing.producer_id));
         ids.extend(asked.map(|listing| (listing.producer_id, listing.transactional_id)));
     }
@@ -139,7 +139,7 @@ pub async fn without_live(session: &Session, admin: &Admin, candidates: Vec<Open
             Err(error) if error.is(ErrorCode::TransactionalIdNotFound) => {}
             Err(error) => {
                 let what = format!("Failed to describe {} transactions", names.len());
-                return Err(failed(session, what, error.clone(), kafkas_message(&error)));
+                return Err(to_user_error(session, what, error.clone(), kafkas_message(&error)));
             }
         }
     }

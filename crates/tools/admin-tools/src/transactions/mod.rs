@@ -54,7 +54,7 @@ const COMMANDS: Commands = Commands {
 const FORCE_TERMINATE: &str = "force-terminate";
 
 /// Returns the options that a command requires.
-fn required_by(command: &str) -> &'static [&'static str] {
+fn required_flags(command: &str) -> &'static [&'static str] {
     match command {
         "describe" | "forceTerminateTransaction" | FORCE_TERMINATE => &["transactional-id"],
         "describe-producers" | "abort" => &["topic", "partition"],
@@ -98,7 +98,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if command == FORCE_TERMINATE && session.compat() {
         return Err(Usage(format!("invalid choice: '{command}'")).into());
     }
-    if let Some(missing) = required_by(command).iter().find(|option| !options.has(option)) {
+    if let Some(missing) = required_flags(command).iter().find(|option| !options.has(option)) {
         return Err(options.mistake(format!("argument --{missing} is required"), format!("--{missing} is missing")).into());
     }
     if !connect::has_servers(session, options) {
@@ -106,7 +106,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     let work = Action::read(session, options, command)?;
     let config = match connect::admin_config(session, options, None) {
-        Err(error) if session.compat() => return Err(uncaught(&error)),
+        Err(error) if session.compat() => return Err(client_creation_error(&error)),
         config => config?,
     };
     let result = runtime()?.block_on(async {
@@ -122,19 +122,19 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
     });
     match result {
-        Err(error) if session.compat() && connect::is_unresolvable(&error) => Err(uncaught(&error)),
+        Err(error) if session.compat() && connect::is_unresolvable(&error) => Err(client_creation_error(&error)),
         other => other,
     }
 }
 
 /// Returns the error that Kafka's tool prints if it cannot create its client.
-fn uncaught(error: &anyhow::Error) -> anyhow::Error {
+fn client_creation_error(error: &anyhow::Error) -> anyhow::Error {
     let message = java_exception::message(error);
     let text = match error.downcast_ref::<ConnectError>() {
         Some(ConnectError::File { .. }) => format!("Failed to load admin client properties: {message}. {DEBUG_HINT}"),
         _ => format!("Exception in thread \"main\" org.apache.kafka.common.KafkaException: {message}"),
     };
-    Failure::new(text).thrown_as(java_exception::of_error(error)).into()
+    Failure::new(text).with_java_exception(java_exception::from_error(error)).into()
 }
 
 const DEBUG_HINT: &str = "Enable debug logging for additional detail.";
@@ -156,7 +156,7 @@ enum Action {
 }
 
 /// Returns the last value of an option as a number, as argparse4j does.
-fn parsed<T: FromStr>(options: &Options, name: &str) -> Result<Option<T>, Usage> {
+fn parse_number<T: FromStr>(options: &Options, name: &str) -> Result<Option<T>, Usage> {
     options.last(name).map(|value| value.parse().map_err(|_| options.not_a_number(name, value))).transpose()
 }
 
@@ -173,10 +173,10 @@ fn duration_ms(session: &Session, options: &Options, name: &str, unit_ms: i64) -
 impl Action {
     fn read(session: &Session, options: &Options, command: &str) -> anyhow::Result<Action> {
         let id = || options.last("transactional-id").unwrap_or_default().to_owned();
-        let partition = parsed::<i32>(options, "partition")?;
+        let partition = parse_number::<i32>(options, "partition")?;
         let topic = options.last("topic").unwrap_or_default();
         let topic_partition = TopicPartition::new(topic, partition.unwrap_or_default());
-        let broker = parsed(options, "broker-id")?;
+        let broker = parse_number(options, "broker-id")?;
         Ok(match command {
             "list" => Action::List(ListTransactionsFilter {
                 longer_than_ms: duration_ms(session, options, "duration-filter", 1)?,
@@ -205,7 +205,7 @@ impl Action {
 
 impl Transaction {
     fn read(options: &Options) -> anyhow::Result<Transaction> {
-        let (start_offset, id) = (parsed(options, "start-offset")?, parsed(options, "producer-id")?);
+        let (start_offset, id) = (parse_number(options, "start-offset")?, parse_number(options, "producer-id")?);
         if let Some(offset) = start_offset {
             return Ok(Transaction::StartOffset(offset));
         }
@@ -215,8 +215,8 @@ impl Transaction {
             return Err(Failure::new(text).into());
         };
         let missing = |name: &str| Failure::new(format!("Missing required argument --{name}"));
-        let epoch = parsed(options, "producer-epoch")?.ok_or_else(|| missing("producer-epoch"))?;
-        let coordinator_epoch: i32 = parsed(options, "coordinator-epoch")?.ok_or_else(|| missing("coordinator-epoch"))?;
+        let epoch = parse_number(options, "producer-epoch")?.ok_or_else(|| missing("producer-epoch"))?;
+        let coordinator_epoch: i32 = parse_number(options, "coordinator-epoch")?.ok_or_else(|| missing("coordinator-epoch"))?;
         // If a producer hangs in its first transaction, its coordinator epoch is -1. The request
         // then contains 0, because no coordinator has a lower epoch.
         Ok(Transaction::Producer { id, epoch, coordinator_epoch: coordinator_epoch.max(0) })
@@ -225,7 +225,7 @@ impl Transaction {
 
 /// Returns the error of a failed call: what the tool tried to do, and why it failed. `kafkas` is
 /// the message of Kafka's client.
-fn failed(session: &Session, what: impl Display, error: ClientError, kafkas: impl Into<String>) -> anyhow::Error {
+fn to_user_error(session: &Session, what: impl Display, error: ClientError, kafkas: impl Into<String>) -> anyhow::Error {
     if !session.compat() {
         return anyhow::Error::new(error).context(what.to_string());
     }
@@ -240,7 +240,7 @@ fn kafkas_message(error: &ClientError) -> String {
     }
 }
 
-const LIST: [Column; 4] = [
+const LIST_COLUMNS: [Column; 4] = [
     text("TransactionalId", "transactionalId", "TRANSACTIONAL-ID"),
     number("Coordinator", "coordinator", "COORDINATOR"),
     number("ProducerId", "producerId", "PRODUCER"),
@@ -250,7 +250,7 @@ const LIST: [Column; 4] = [
 async fn list(session: &mut Session, admin: &Admin, filter: &ListTransactionsFilter) -> anyhow::Result<Exit> {
     let what = "Failed to list transactions";
     let listed = session.with_progress("Listing transactions", admin.list_transactions(filter)).await;
-    let listed = listed.map_err(|error| failed(session, what, error.clone(), kafkas_message(&error)))?;
+    let listed = listed.map_err(|error| to_user_error(session, what, error.clone(), kafkas_message(&error)))?;
     let mut exit = Exit::SUCCESS;
     let mut rows = Vec::new();
     for (broker, result) in listed {
@@ -263,16 +263,16 @@ async fn list(session: &mut Session, admin: &Admin, filter: &ListTransactionsFil
             }
             Err(error) if session.compat() => {
                 let words = format!("ListTransactions request sent to broker {broker} failed with an unexpected exception");
-                return Err(failed(session, what, error, words));
+                return Err(to_user_error(session, what, error, words));
             }
             Err(error) => exit = session.report(&Failure::new(format!("broker {broker}: {error}")).caused_by(&error).into()),
         }
     }
-    report::print(session, &LIST, rows)?;
+    report::print(session, &LIST_COLUMNS, rows)?;
     Ok(exit)
 }
 
-const DESCRIBE: [Column; 9] = [
+const DESCRIBE_COLUMNS: [Column; 9] = [
     number("CoordinatorId", "coordinator", "COORDINATOR"),
     text("TransactionalId", "transactionalId", "TRANSACTIONAL-ID"),
     number("ProducerId", "producerId", "PRODUCER"),
@@ -285,7 +285,7 @@ const DESCRIBE: [Column; 9] = [
 ];
 
 /// Returns the state of a transactional id from its coordinator.
-async fn described(session: &Session, admin: &Admin, id: &str) -> anyhow::Result<TransactionDescription> {
+async fn fetch_transaction(session: &Session, admin: &Admin, id: &str) -> anyhow::Result<TransactionDescription> {
     let ids = [id.to_owned()];
     let mut results = session.with_progress("Asking the coordinator", admin.describe_transactions(&ids)).await;
     let missing = || Err(ErrorCode::UnknownServerError.into());
@@ -305,12 +305,12 @@ async fn described(session: &Session, admin: &Admin, id: &str) -> anyhow::Result
             ClientError::Api(_) => format!("DescribeTransactions request for transactionalId `{id}` failed {reason}"),
             other => other.to_string(),
         };
-        failed(session, format_args!("Failed to describe transaction state of transactional-id `{id}`"), error, words)
+        to_user_error(session, format_args!("Failed to describe transaction state of transactional-id `{id}`"), error, words)
     })
 }
 
 async fn describe(session: &mut Session, admin: &Admin, id: &str) -> anyhow::Result<Exit> {
-    let it = described(session, admin, id).await?;
+    let it = fetch_transaction(session, admin, id).await?;
     let duration = it.transaction_start_time_ms.map(|start| SystemClock::new().now_ms() - start);
     let partitions: Vec<String> = it.topic_partitions.iter().map(ToString::to_string).collect();
     let row = vec![
@@ -324,11 +324,11 @@ async fn describe(session: &mut Session, admin: &Admin, id: &str) -> anyhow::Res
         json!(duration),
         json!(partitions),
     ];
-    report::print(session, &DESCRIBE, vec![row])?;
+    report::print(session, &DESCRIBE_COLUMNS, vec![row])?;
     Ok(Exit::SUCCESS)
 }
 
-const PRODUCERS: [Column; 6] = [
+const PRODUCER_COLUMNS: [Column; 6] = [
     number("ProducerId", "producerId", "PRODUCER"),
     number("ProducerEpoch", "producerEpoch", "EPOCH"),
     number("LatestCoordinatorEpoch", "coordinatorEpoch", "COORDINATOR-EPOCH").or_minus_one().optional(),
@@ -360,13 +360,13 @@ async fn producers(admin: &Admin, partitions: &[TopicPartition], broker: Option<
 }
 
 async fn describe_producers(session: &mut Session, admin: &Admin, partition: &TopicPartition, broker: Option<i32>) -> anyhow::Result<Exit> {
-    ottla_cli::brokers::require(session, admin, broker).await?;
+    ottla_cli::brokers::require_online(session, admin, broker).await?;
     let asking = producers(admin, std::slice::from_ref(partition), broker);
     let mut results = session.with_progress("Asking the broker", asking).await;
     let states = results.remove(partition).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into())).map_err(|error| {
         let place = broker.map_or_else(|| "leader".to_owned(), |broker| format!("broker {broker}"));
         let words = producers_message(partition, broker, &error);
-        failed(session, format_args!("Failed to describe producers for partition {partition} on {place}"), error, words)
+        to_user_error(session, format_args!("Failed to describe producers for partition {partition} on {place}"), error, words)
     })?;
     let row = |it: &ProducerState| {
         vec![
@@ -379,7 +379,7 @@ async fn describe_producers(session: &mut Session, admin: &Admin, partition: &To
         ]
     };
     let rows: Vec<Vec<Value>> = states.iter().map(row).collect();
-    report::print(session, &PRODUCERS, rows)?;
+    report::print(session, &PRODUCER_COLUMNS, rows)?;
     Ok(Exit::SUCCESS)
 }
 
@@ -397,7 +397,7 @@ async fn abort(
             let states = results.remove(&topic_partition).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
             let states = states.map_err(|error| {
                 let words = producers_message(&topic_partition, None, &error);
-                failed(session, format_args!("Failed to validate producer state for partition {topic_partition}"), error, words)
+                to_user_error(session, format_args!("Failed to validate producer state for partition {topic_partition}"), error, words)
             })?;
             let Some(found) = states.iter().find(|state| state.current_transaction_start_offset == Some(offset)) else {
                 let text = format!("Could not find any open transactions starting at offset {offset} on partition {topic_partition}");
@@ -441,7 +441,7 @@ async fn abort(
         };
         let words = format!("WriteTxnMarkers request with {spec} failed {reason}");
         let what = if session.compat() { format!("Failed to abort transaction {spec}") } else { format!("cannot abort {what}") };
-        failed(session, what, error, words)
+        to_user_error(session, what, error, words)
     })?;
     print_done(session, &what, "aborted")
 }
@@ -450,7 +450,7 @@ async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin
     let what = format!("the transaction of '{id}'");
     if !session.compat() {
         // For an unknown id, the request below would make the broker create it.
-        let found = described(session, admin, id).await?;
+        let found = fetch_transaction(session, admin, id).await?;
         if options.has("dry-run") {
             return print_dry_run(session, &format!("{what}, which is {},", found.state.name()), "ended");
         }
@@ -469,7 +469,7 @@ async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin
             ClientError::Api(_) => format!("InitProducerId request for transactionalId `{id}` failed {reason}"),
             other => other.to_string(),
         };
-        failed(session, format_args!("Failed to force terminate transactionalId `{id}`"), error, words)
+        to_user_error(session, format_args!("Failed to force terminate transactionalId `{id}`"), error, words)
     })?;
     print_done(session, &what, "ended")
 }

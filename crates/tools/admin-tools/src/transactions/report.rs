@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use ottla_cli::output::{self, Format, Table, TableCell, print_json, tabbed};
+use ottla_cli::output::{self, Format, Table, TableCell, print_json, format_tab_table};
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use serde_json::{Map, Value};
@@ -63,7 +63,7 @@ pub(super) fn print(session: &mut Session, columns: &[Column], rows: Vec<Vec<Val
             let headings: Vec<&str> = columns.iter().map(|column| column.kafkas).collect();
             let text = |row: Vec<Value>| row.iter().zip(columns).map(|(value, column)| plain(value, column.absent)).collect();
             let rows: Vec<Vec<String>> = rows.into_iter().map(text).collect();
-            session.out.write_all(tabbed(&headings, &rows).as_bytes())?;
+            session.out.write_all(format_tab_table(&headings, &rows).as_bytes())?;
         }
         Format::Json => {
             let named = |row: Vec<Value>| columns.iter().map(|column| column.key.to_owned()).zip(row).collect::<Map<String, Value>>();

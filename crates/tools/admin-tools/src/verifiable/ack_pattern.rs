@@ -53,7 +53,7 @@ impl AckPattern {
     }
 
     /// Records the broker's response for these offsets, and returns the count per acknowledge type.
-    pub(super) fn answered(&self, partition: i32, offsets: &[i64]) -> BTreeMap<&'static str, u64> {
+    pub(super) fn record_response(&self, partition: i32, offsets: &[i64]) -> BTreeMap<&'static str, u64> {
         let mut open = self.open.lock();
         let mut counts = BTreeMap::new();
         for &offset in offsets {

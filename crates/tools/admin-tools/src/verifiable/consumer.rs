@@ -70,7 +70,7 @@ impl Request {
         super::require_servers(session, options)?;
         let max_messages = options.parsed::<i32>("max-messages")?.unwrap_or(-1);
         let session_timeout = options.parsed::<i32>("session-timeout")?;
-        super::former_config(session, options, "consumer.config")?;
+        super::check_deprecated_config(session, options, "consumer.config")?;
         let protocol = options.value("group-protocol")?.unwrap_or("classic");
         let by_broker = protocol.eq_ignore_ascii_case("consumer");
         if !by_broker && !protocol.eq_ignore_ascii_case("classic") {
@@ -96,7 +96,7 @@ impl Request {
             builder = builder.flag(name, value);
         }
         let config = builder.build().map_err(ConnectError::from)?;
-        session.warn_of_config(config.warnings());
+        session.print_config_warnings(config.warnings());
         Ok(Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             max_messages: usize::try_from(max_messages).ok(),
@@ -121,29 +121,29 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let consumer = tokio::select! {
         consumer = connect::connect_or_defer::<Consumer>(session, &request.config, None) => {
-            super::or_continue(session, consumer.map_err(connect::unwrapped))?
+            super::tolerate_connect_error(session, consumer.map_err(connect::unwrap_client_error))?
         }
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
     let emitter = events.emitter().clone();
-    emitter.tell("startup_complete", json!({}));
+    emitter.emit("startup_complete", json!({}));
     let Some(consumer) = consumer else {
         // Kafka's consumer would continue to try, so the tool waits for a signal.
         let exit = signals.next().await;
-        emitter.tell("shutdown_requested", json!({}));
-        emitter.tell("shutdown_complete", json!({}));
+        emitter.emit("shutdown_requested", json!({}));
+        emitter.emit("shutdown_complete", json!({}));
         events.finish(session)?;
         return Ok(exit);
     };
     let listening = emitter.clone();
     consumer.set_rebalance_listener(Box::new(move |event| match event {
-        RebalanceEvent::Assigned(partitions) => listening.tell("partitions_assigned", partitions_json(partitions)),
+        RebalanceEvent::Assigned(partitions) => listening.emit("partitions_assigned", partitions_json(partitions)),
         // Listeners without a separate method for lost partitions get them as revoked ones.
-        RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => listening.tell("partitions_revoked", partitions_json(partitions)),
+        RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => listening.emit("partitions_revoked", partitions_json(partitions)),
     }));
     let outcome = read(request, &consumer, &events, &mut signals).await;
-    let requested = || emitter.tell("shutdown_requested", json!({}));
+    let requested = || emitter.emit("shutdown_requested", json!({}));
     let is_interrupted = matches!(outcome, Ok(Some(_)));
     if is_interrupted {
         requested();
@@ -151,14 +151,14 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     // In Kafka's consumer, leaving the group revokes its partitions too.
     let given_up = consumer.assignment();
     if !given_up.is_empty() {
-        emitter.tell("partitions_revoked", partitions_json(&given_up));
+        emitter.emit("partitions_revoked", partitions_json(&given_up));
     }
     tokio::select! {
         closed = consumer.close(request.close_within) => if let Err(error) = closed { session.warn(error) },
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => {}
     }
-    emitter.tell("shutdown_complete", json!({}));
+    emitter.emit("shutdown_complete", json!({}));
     if !is_interrupted {
         requested();
     }
@@ -168,10 +168,10 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
         // Kafka's tool logs the error and exits with success.
         Err(error) if session.compat() => {
-            session.warn_of(&connect::unwrapped(error));
+            session.warn_error(&connect::unwrap_client_error(error));
             Ok(Exit::SUCCESS)
         }
-        Err(error) => Err(connect::unwrapped(error)),
+        Err(error) => Err(connect::unwrap_client_error(error)),
     }
 }
 
@@ -213,12 +213,12 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
                 let _ = consumer.seek(&TopicPartition::new(&*run[0].topic, run[0].partition), run[0].offset);
             }
         } else if !events.is_broken() {
-            let committed = match signals.let_finish(request.close_within, consumer.commit_sync_offsets(&offsets)).await {
+            let committed = match signals.run_deferring_signal(request.close_within, consumer.commit_sync_offsets(&offsets)).await {
                 Ok(committed) => committed,
                 Err(exit) => return Ok(Some(exit)),
             };
             let offsets: Vec<Value> = offsets.iter().map(|(partition, next)| partition_json(partition, [("offset", next.offset)])).collect();
-            emitter.tell(
+            emitter.emit(
                 "offsets_committed",
                 match committed {
                     Ok(()) => json!({"offsets": offsets, "success": true}),
@@ -254,6 +254,6 @@ fn emit_records(
             super::emit_record(emitter, record);
         }
     }
-    emitter.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+    emitter.emit("records_consumed", json!({"count": records.len(), "partitions": partitions}));
     offsets
 }

@@ -28,7 +28,7 @@ use serde_json::json;
 
 pub const TOOL: Tool = Tool { name: "kafka-transactional-message-copier", parser: Parser::Argparse4j, command, run };
 
-const POLL: Duration = Duration::from_millis(200);
+const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 /// A broker restart fails a few transactions in a row; a missing permission fails all of them.
 const MAX_FAILURES_IN_A_ROW: u32 = 20;
 
@@ -100,7 +100,7 @@ impl Request {
             // time.
             .flag("partition.assignment.strategy", "org.apache.kafka.clients.consumer.RangeAssignor");
         let producer = producer.build().map_err(ConnectError::from)?;
-        session.warn_of_config(producer.warnings());
+        session.print_config_warnings(producer.warnings());
         Ok(Request {
             input: TopicPartition::new(required("input-topic")?, options.parsed("input-partition")?.unwrap_or_default()),
             output_topic: required("output-topic")?,
@@ -160,7 +160,7 @@ struct Copier<'a> {
 impl<'a> Copier<'a> {
     async fn start(session: &mut Session, request: &'a Request) -> anyhow::Result<Copier<'a>> {
         let producer =
-            connect::connect_or_defer::<Producer>(session, &request.producer, Some(connect::call_limit(&request.producer))).await?;
+            connect::connect_or_defer::<Producer>(session, &request.producer, Some(connect::call_timeout(&request.producer))).await?;
         if !session.compat() {
             // The consumer would auto-create a misspelt topic, and an empty copy would succeed.
             let topic = &request.input.topic;
@@ -190,7 +190,7 @@ impl<'a> Copier<'a> {
             copier.consumer.subscribe([request.input.topic.as_str()])?;
         } else {
             copier.consumer.assign([request.input.clone()]);
-            copier.find_ends(std::slice::from_ref(&request.input)).await?;
+            copier.fetch_end_offsets(std::slice::from_ref(&request.input)).await?;
         }
         Ok(copier)
     }
@@ -221,11 +221,11 @@ impl<'a> Copier<'a> {
     }
 
     async fn next_records(&mut self, session: &mut Session) -> anyhow::Result<Vec<ConsumerRecord>> {
-        let mut records = self.consumer.poll(POLL).await?;
+        let mut records = self.consumer.poll(POLL_TIMEOUT).await?;
         if let Some(partitions) = self.rebalances.try_iter().last() {
             self.rewind(&records)?;
             self.copied_since_rebalance = 0;
-            self.find_ends(&partitions).await?;
+            self.fetch_end_offsets(&partitions).await?;
             self.print(session, "RebalanceComplete")?;
             return Ok(Vec::new());
         }
@@ -292,14 +292,14 @@ impl<'a> Copier<'a> {
         }
         for (partition, offset) in firsts {
             match self.consumer.seek(&partition, offset) {
-                Err(_) if self.has_lost(&partition) => {}
+                Err(_) if self.has_lost_partition(&partition) => {}
                 sought => sought?,
             }
         }
         Ok(())
     }
 
-    async fn find_ends(&mut self, partitions: &[TopicPartition]) -> anyhow::Result<()> {
+    async fn fetch_end_offsets(&mut self, partitions: &[TopicPartition]) -> anyhow::Result<()> {
         let mut ends = BTreeMap::new();
         for (partition, end) in self.consumer.end_offsets(partitions).await {
             let end = end.with_context(|| format!("cannot find the end of {partition}"))?;
@@ -315,7 +315,7 @@ impl<'a> Copier<'a> {
         let mut remaining = 0;
         for (partition, end) in ends {
             match self.consumer.position(partition).await {
-                Err(_) if self.has_lost(partition) => return Ok(()),
+                Err(_) if self.has_lost_partition(partition) => return Ok(()),
                 position => remaining += (end - position?).max(0),
             }
         }
@@ -323,7 +323,7 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    fn has_lost(&self, partition: &TopicPartition) -> bool {
+    fn has_lost_partition(&self, partition: &TopicPartition) -> bool {
         !self.consumer.assignment().contains(partition)
     }
 

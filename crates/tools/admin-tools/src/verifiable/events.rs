@@ -1,6 +1,6 @@
 //! Writes events to standard output, in the order in which they are reported.
 //!
-//! Invariant: an event is written when [`Emitter::tell`] returns. So a slow reader blocks the
+//! Invariant: an event is written when [`Emitter::emit`] returns. So a slow reader blocks the
 //! client, as in Kafka's tools, and a killed tool has printed all that it has confirmed.
 
 use std::io::{self, Write};
@@ -27,7 +27,7 @@ struct Output {
 
 impl Emitter {
     /// Writes an event with the current time. The fields of `details` follow the time and name.
-    pub(super) fn tell(&self, name: &str, details: Value) {
+    pub(super) fn emit(&self, name: &str, details: Value) {
         let mut event = Map::from_iter([("timestamp".to_owned(), json!(self.0.clock.now_ms())), ("name".to_owned(), json!(name))]);
         if let Value::Object(details) = details {
             event.extend(details);

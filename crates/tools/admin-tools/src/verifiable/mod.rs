@@ -48,7 +48,7 @@ fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
 }
 
 /// Rejects `--command-config` together with its deprecated name, and warns about the latter.
-fn former_config(session: &mut Session, options: &Options, former: &str) -> anyhow::Result<()> {
+fn check_deprecated_config(session: &mut Session, options: &Options, former: &str) -> anyhow::Result<()> {
     if options.has(former) && options.has("command-config") {
         return Err(Usage(format!("Options --{former} and --command-config are mutually exclusive.")).into());
     }
@@ -69,16 +69,16 @@ fn emit_record(teller: &Emitter, record: &ConsumerRecord) {
         "partition": record.partition,
         "offset": record.offset,
     });
-    teller.tell("record_data", details);
+    teller.emit("record_data", details);
 }
 
 /// Returns the connected client. Compatibility mode returns `None` after a failed connection,
 /// because Kafka's tool continues as long as the addresses resolve.
-fn or_continue<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Error>>) -> anyhow::Result<Option<T>> {
+fn tolerate_connect_error<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Error>>) -> anyhow::Result<Option<T>> {
     match connected.map_err(Into::into) {
         Ok(client) => Ok(Some(client)),
         Err(error) if session.compat() && !connect::is_unresolvable(&error) => {
-            session.warn_of(&error);
+            session.warn_error(&error);
             Ok(None)
         }
         Err(error) => Err(error),

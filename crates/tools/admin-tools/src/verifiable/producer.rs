@@ -92,7 +92,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let kafkas = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
         return Err(options.mistake(kafkas, format!("--acks takes -1, 0 or 1, not {acks}")).into());
     }
-    super::former_config(session, options, "producer.config")?;
+    super::check_deprecated_config(session, options, "producer.config")?;
     let mut builder = connect::client_builder(session, options, ClientKind::Producer, ["command-config", "producer.config"])?;
     if options.has("acks") {
         // In Kafka's tool the config file overrides the flag.
@@ -104,7 +104,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     // Without retries a test sees each failure. The file may set another value.
     let config = builder.set(Source::Environment, "retries", "0").build().map_err(ConnectError::from)?;
-    session.warn_of_config(config.warnings());
+    session.print_config_warnings(config.warnings());
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(produce(session, &request, &config));
     // Do not wait for pending DNS lookups.
@@ -116,11 +116,11 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let started = Instant::now();
     let producer = tokio::select! {
-        producer = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_limit(config))) => super::or_continue(session, producer)?,
+        producer = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config))) => super::tolerate_connect_error(session, producer)?,
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
-    events.emitter().tell("startup_complete", json!({}));
+    events.emitter().emit("startup_complete", json!({}));
     let mut sending = SendLoop {
         request,
         producer: producer.as_ref(),
@@ -143,10 +143,10 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     }
     let (sent, acked) = (sending.sent, sending.acked.load(Ordering::Relaxed));
     drop(sending);
-    events.emitter().tell("shutdown_complete", json!({}));
+    events.emitter().emit("shutdown_complete", json!({}));
     let seconds = started.elapsed().as_secs_f64();
     let summary = json!({"sent": sent, "acked": acked, "target_throughput": request.throughput, "avg_throughput": acked as f64 / seconds});
-    events.emitter().tell("tool_data", summary);
+    events.emitter().emit("tool_data", summary);
     drop(producer);
     events.finish(session)?;
     Ok(match interrupted {
@@ -175,7 +175,7 @@ impl SendLoop<'_> {
         let mut create_time = self.request.create_time;
         let last = u64::try_from(self.request.max_messages).unwrap_or(u64::MAX);
         while self.sent < last && !is_broken() {
-            self.one(create_time).await;
+            self.send_one(create_time).await;
             // As in Kafka's tool, this adds the time since the start again for each record.
             create_time = create_time.map(|time| time + (self.clock.now_ms() - start_ms));
             match u32::try_from(self.request.throughput) {
@@ -192,7 +192,7 @@ impl SendLoop<'_> {
         }
     }
 
-    async fn one(&mut self, timestamp: Option<i64>) {
+    async fn send_one(&mut self, timestamp: Option<i64>) {
         let (key, value) = self.request.record(self.sent);
         self.sent += 1;
         let topic = self.request.topic.as_str();
@@ -206,9 +206,9 @@ impl SendLoop<'_> {
                 let place = json!({
                     "key": key, "value": value, "offset": offset.unwrap_or(-1), "topic": topic_partition.topic, "partition": topic_partition.partition,
                 });
-                emitter.tell("producer_send_success", place);
+                emitter.emit("producer_send_success", place);
             }
-            Err(error) => failed(&emitter, &told, &error, max_block),
+            Err(error) => emit_send_error(&emitter, &told, &error, max_block),
         };
         let record = ProducerRecord {
             topic,
@@ -225,13 +225,13 @@ impl SendLoop<'_> {
             }
         };
         if let Err(error) = accepted {
-            failed(&self.emitter, &(topic.to_owned(), key, value), &error, max_block);
+            emit_send_error(&self.emitter, &(topic.to_owned(), key, value), &error, max_block);
         }
     }
 }
 
 /// Reports an undelivered record with Kafka's exception class and message.
-fn failed(emitter: &Emitter, (topic, key, value): &(String, Option<String>, String), error: &ClientError, max_block: Duration) {
+fn emit_send_error(emitter: &Emitter, (topic, key, value): &(String, Option<String>, String), error: &ClientError, max_block: Duration) {
     const TIMEOUT: &str = "TimeoutException";
     let not_present = format!("Topic {topic} not present in metadata after {} ms.", max_block.as_millis());
     let (exception, message) = match (error.code(), error) {
@@ -243,7 +243,7 @@ fn failed(emitter: &Emitter, (topic, key, value): &(String, Option<String>, Stri
         (code, error) => (code.map_or(TIMEOUT, |code| code.exception()), error.to_string()),
     };
     let exception = format!("class org.apache.kafka.common.errors.{exception}");
-    emitter.tell("producer_send_error", json!({"topic": topic, "key": key, "value": value, "exception": exception, "message": message}));
+    emitter.emit("producer_send_error", json!({"topic": topic, "key": key, "value": value, "exception": exception, "message": message}));
 }
 
 #[cfg(test)]

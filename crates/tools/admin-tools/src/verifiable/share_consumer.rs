@@ -21,7 +21,7 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
 use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError, ShareRecord};
 use ottla_client::{ClientConfig, ClientError, ClientKind};
-use ottla_record_tools::console_share_consumer::unwrapped;
+use ottla_record_tools::console_share_consumer::unwrap_client_error;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
@@ -59,7 +59,7 @@ fn command() -> Command {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+enum AckMode {
     Auto,
     Sync,
     Async,
@@ -70,7 +70,7 @@ struct Request {
     group: String,
     /// `None` means that there is no limit.
     max_messages: Option<u64>,
-    mode: Mode,
+    mode: AckMode,
     pattern: Option<Arc<AckPattern>>,
     /// The value to set for the group's `share.auto.offset.reset`.
     reset: Option<String>,
@@ -85,13 +85,13 @@ impl Request {
         let max_messages = options.parsed::<i32>("max-messages")?.unwrap_or(-1);
         let mode = options.value("acknowledgement-mode")?.unwrap_or("auto").to_lowercase();
         let mode = match mode.as_str() {
-            "auto" => Mode::Auto,
-            "sync" => Mode::Sync,
-            "async" => Mode::Async,
+            "auto" => AckMode::Auto,
+            "sync" => AckMode::Sync,
+            "async" => AckMode::Async,
             other => return Err(Usage(format!("--acknowledgement-mode takes auto, sync or async, not '{other}'")).into()),
         };
         let pattern = options.value("ack-pattern")?.filter(|text| !text.is_empty()).map(AckPattern::parse).transpose()?.map(Arc::new);
-        if pattern.is_some() && mode == Mode::Auto {
+        if pattern.is_some() && mode == AckMode::Auto {
             return Err(Usage::new("--ack-pattern needs --acknowledgement-mode sync or async").into());
         }
         let reset = options.value("offset-reset-strategy")?.filter(|reset| !reset.is_empty()).map(str::to_lowercase);
@@ -99,7 +99,7 @@ impl Request {
         let builder = connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
         let builder = if pattern.is_some() { builder.flag("share.acknowledgement.mode", "explicit") } else { builder };
         let consumer = builder.of_share_group().flag("group.id", &group).build().map_err(ConnectError::from)?;
-        session.warn_of_config(consumer.warnings());
+        session.print_config_warnings(consumer.warnings());
         Ok(Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             group,
@@ -112,14 +112,14 @@ impl Request {
         })
     }
 
-    fn limit_reached(&self, acknowledged: &Acknowledged) -> bool {
+    fn limit_reached(&self, acknowledged: &AckCounter) -> bool {
         self.max_messages.is_some_and(|max| acknowledged.count.load(Ordering::Relaxed) >= max)
     }
 }
 
 /// Counts the acknowledged records. The consumer's task updates it.
 #[derive(Default)]
-struct Acknowledged {
+struct AckCounter {
     count: AtomicU64,
     changed: Notify,
 }
@@ -136,13 +136,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let consumer = tokio::select! {
-        consumer = connect::connect_or_defer::<ShareConsumer>(session, &request.consumer, None) => consumer.map_err(unwrapped)?,
+        consumer = connect::connect_or_defer::<ShareConsumer>(session, &request.consumer, None) => consumer.map_err(unwrap_client_error)?,
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
     let emitter = events.emitter().clone();
-    emitter.tell("startup_complete", json!({}));
-    let acknowledged = Arc::<Acknowledged>::default();
+    emitter.emit("startup_complete", json!({}));
+    let acknowledged = Arc::<AckCounter>::default();
     let (listening, counting) = (emitter.clone(), Arc::clone(&acknowledged));
     let pattern = request.pattern.clone();
     consumer.set_acknowledgement_commit_callback(Some(Box::new(move |partition, stretches, outcome| {
@@ -153,12 +153,12 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         if let Err(error) = outcome {
             event["error"] = json!(error.to_string());
         }
-        if let Some(counts) = pattern.as_ref().map(|it| it.answered(partition.partition, &offsets))
+        if let Some(counts) = pattern.as_ref().map(|it| it.record_response(partition.partition, &offsets))
             && outcome.is_ok()
         {
             event["ackTypeCounts"] = json!(counts);
         }
-        listening.tell("offsets_acknowledged", event);
+        listening.emit("offsets_acknowledged", event);
         // The count must change after the event is reported, because the last record ends the tool.
         if outcome.is_ok() {
             counting.count.fetch_add(count, Ordering::Relaxed);
@@ -168,7 +168,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     let outcome = read(request, &consumer, &events, &acknowledged, &mut signals).await;
     // Kafka has this event from 4.4 on.
     if matches!(outcome, Ok(Some(_))) && !session.compat() {
-        emitter.tell("shutdown_requested", json!({}));
+        emitter.emit("shutdown_requested", json!({}));
     }
     if !events.is_broken() && outcome.is_ok() {
         // No further poll acknowledges the records that were printed last.
@@ -179,17 +179,17 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => {}
     }
-    emitter.tell("shutdown_complete", json!({}));
+    emitter.emit("shutdown_complete", json!({}));
     drop(consumer);
     events.finish(session)?;
     match outcome {
         Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
         // Kafka's tool logs the error and exits with success.
         Err(error) if session.compat() => {
-            session.warn_of(&unwrapped(error));
+            session.warn_error(&unwrap_client_error(error));
             Ok(Exit::SUCCESS)
         }
-        Err(error) => Err(unwrapped(error)),
+        Err(error) => Err(unwrap_client_error(error)),
     }
 }
 
@@ -198,16 +198,16 @@ async fn read(
     request: &Request,
     consumer: &ShareConsumer,
     events: &Events,
-    acknowledged: &Acknowledged,
+    acknowledged: &AckCounter,
     signals: &mut Signals,
 ) -> Result<Option<Exit>, ShareConsumerError> {
     let emitter = events.emitter();
     if let Some(reset) = &request.reset {
-        match signals.let_finish(Duration::from_secs(1), set_reset(request, consumer, reset)).await {
+        match signals.run_deferring_signal(Duration::from_secs(1), set_offset_reset(request, consumer, reset)).await {
             Ok(set) => set?,
             Err(exit) => return Ok(Some(exit)),
         }
-        emitter.tell("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
+        emitter.emit("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
     }
     consumer.subscribe([request.topic.as_str()]);
     loop {
@@ -230,9 +230,9 @@ async fn read(
         }
         match request.mode {
             _ if events.is_broken() => return Ok(None),
-            Mode::Auto => {}
-            Mode::Sync => {
-                let outcomes = match signals.let_finish(CLOSE_TIMEOUT, consumer.commit_sync(CLOSE_TIMEOUT)).await {
+            AckMode::Auto => {}
+            AckMode::Sync => {
+                let outcomes = match signals.run_deferring_signal(CLOSE_TIMEOUT, consumer.commit_sync(CLOSE_TIMEOUT)).await {
                     Ok(outcomes) => outcomes,
                     Err(exit) => return Ok(Some(exit)),
                 };
@@ -240,12 +240,12 @@ async fn read(
                     tracing::error!("Failed to commit offset synchronously for topic partition: {partition}");
                 }
             }
-            Mode::Async => consumer.commit_async(),
+            AckMode::Async => consumer.commit_async(),
         }
     }
 }
 
-async fn set_reset(request: &Request, consumer: &ShareConsumer, reset: &str) -> Result<(), ClientError> {
+async fn set_offset_reset(request: &Request, consumer: &ShareConsumer, reset: &str) -> Result<(), ClientError> {
     let group = ConfigResource::new(ConfigResourceType::Group, request.group.clone());
     let set = AlterConfigOp { name: "share.auto.offset.reset".to_owned(), type_: AlterConfigOpType::Set, value: Some(reset.to_owned()) };
     let admin = Admin::new(consumer.cluster().clone());
@@ -266,5 +266,5 @@ fn emit_records(emitter: &Emitter, records: &[ShareRecord], verbose: bool) {
     for ShareRecord { record, .. } in records.iter().filter(|_| verbose) {
         super::emit_record(emitter, record);
     }
-    emitter.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+    emitter.emit("records_consumed", json!({"count": records.len(), "partitions": partitions}));
 }

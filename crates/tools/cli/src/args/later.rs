@@ -5,18 +5,18 @@
 
 use clap::{Arg, Command};
 
-use super::WAIT_LIMIT;
+use super::TIMEOUT_ARG_ID;
 
-const LAG_CHECKS: &[&str] = &["status", "max", "max-age", "wait"];
+const LAG_CHECK_FLAGS: &[&str] = &["status", "max", "max-age", "wait"];
 
 /// Added flags, oldest first, as (substring of the tool name, flag ids). A final `*` is a wildcard.
-const ADDITIONS: &[(&str, &[&str])] = &[
-    ("", &[WAIT_LIMIT]),
+const ADDED_FLAGS: &[(&str, &[&str])] = &[
+    ("", &[TIMEOUT_ARG_ID]),
     ("check", &["config", "override"]),
     ("consumer-groups", &["from-group"]),
-    ("consumer-groups", LAG_CHECKS),
-    ("ottla groups", LAG_CHECKS),
-    ("ottla lag", LAG_CHECKS),
+    ("consumer-groups", LAG_CHECK_FLAGS),
+    ("ottla groups", LAG_CHECK_FLAGS),
+    ("ottla lag", LAG_CHECK_FLAGS),
     ("profile", &["schema-*"]),
     ("-console-", &["schema-*", "key-s*", "value-s*", "key-message", "value-message", "decode", "bare", "no-register"]),
     ("console-consumer", &["key", "all-partitions", "where", "select", "raw-output", "headers-deserializer"]),
@@ -43,7 +43,7 @@ pub(super) fn keep_oldest(command: &Command, flags: &mut Vec<&Arg>) {
     let addition = |arg: &Arg| {
         let id = arg.get_id().as_str();
         let is_listed = |listed: &&str| listed.strip_suffix('*').map_or(*listed == id, |beginning| id.starts_with(beginning));
-        ADDITIONS.iter().position(|(tools, ids)| command.get_name().contains(*tools) && ids.iter().any(is_listed))
+        ADDED_FLAGS.iter().position(|(tools, ids)| command.get_name().contains(*tools) && ids.iter().any(is_listed))
     };
     let oldest = flags.iter().copied().map(addition).min();
     flags.retain(|arg| Some(addition(arg)) == oldest);

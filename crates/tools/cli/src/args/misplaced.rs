@@ -9,7 +9,7 @@ use ottla_wire::internal::SharedSort;
 use super::OtherTools;
 
 /// A hint names at most this many tools.
-const MAX_TOOLS: usize = 3;
+const MAX_TOOLS_IN_HINT: usize = 3;
 
 /// Returns an error suffix, possibly empty, that names the tools with this or a similar option.
 pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: OtherTools) -> String {
@@ -19,12 +19,12 @@ pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: Other
     others.shared_sort_by_key(|other| Reverse(common_words(other)));
     let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else { return String::new() };
     let mut owners: Vec<&str> = others.iter().filter(|other| shown_options(other).any(|it| it == meant)).map(Command::get_name).collect();
-    if owners.len() > MAX_TOOLS {
-        owners.truncate(MAX_TOOLS - 1);
+    if owners.len() > MAX_TOOLS_IN_HINT {
+        owners.truncate(MAX_TOOLS_IN_HINT - 1);
         owners.push("others");
     }
     let subject = if meant == name { "it".to_owned() } else { format!("--{meant}") };
-    format!("; {subject} is an option of {}", super::listed(owners, "and"))
+    format!("; {subject} is an option of {}", super::join_names(owners, "and"))
 }
 
 fn shown_options(command: &Command) -> impl Iterator<Item = &str> {
@@ -32,7 +32,7 @@ fn shown_options(command: &Command) -> impl Iterator<Item = &str> {
 }
 
 /// Returns an error suffix, possibly empty, that suggests e.g. `--list` for `kafka-topics list`.
-pub fn as_option(command: &Command, word: &str) -> String {
+pub fn suggest_option(command: &Command, word: &str) -> String {
     let meant = match word {
         "ls" => "list",
         "rm" => "delete",

@@ -24,7 +24,7 @@ pub(super) struct Value {
 
 /// Returns the word with plain hyphens and blanks if it is a flag with typographic ones: `–topic=t`
 /// becomes `--topic=t`. Text after a hidden blank is returned separately.
-pub(super) fn flag(word: &str) -> Option<(String, Option<String>)> {
+pub(super) fn normalize_flag(word: &str) -> Option<(String, Option<String>)> {
     let word = word.trim_matches(is_hidden_blank);
     let body = word.trim_start_matches(is_dash);
     if body.len() == word.len() || !body.starts_with(|letter: char| letter.is_ascii_alphabetic()) {
@@ -47,7 +47,7 @@ pub(super) fn is_free_text(arg: &Arg) -> bool {
 }
 
 /// Strips typographic quotes and a doubled `=` from a pasted value.
-pub(super) fn value(command: &Command, arg: &Arg, text: String, attached: bool) -> Value {
+pub(super) fn normalize_value(command: &Command, arg: &Arg, text: String, attached: bool) -> Value {
     let is_key = arg.get_value_names().is_some_and(|names| names.iter().any(|name| name == "KEY"));
     let mut value = Value { text, rest: None };
     if !is_free_text(arg) {
@@ -72,7 +72,7 @@ pub(super) fn value(command: &Command, arg: &Arg, text: String, attached: bool) 
 }
 
 fn begins_with_flag(command: &Command, text: &str) -> bool {
-    let Some((word, _)) = flag(text) else { return false };
+    let Some((word, _)) = normalize_flag(text) else { return false };
     let name = word.trim_start_matches('-').split('=').next().unwrap_or_default();
     command.get_arguments().any(|arg| arg.get_long() == Some(name))
 }

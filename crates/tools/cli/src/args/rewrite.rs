@@ -13,7 +13,7 @@ use crate::exit::Usage;
 
 /// A command line rewritten for clap.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Rewritten {
+pub(super) struct RewrittenArgs {
     /// `--name` and `--name=value`, in the order in which they were given.
     pub(super) words: Vec<String>,
     /// The non-option arguments.
@@ -27,23 +27,23 @@ pub(super) struct Rewritten {
 }
 
 /// Returns all names of an argument.
-fn longs(arg: &Arg) -> impl Iterator<Item = &str> {
+fn long_names(arg: &Arg) -> impl Iterator<Item = &str> {
     arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default())
 }
 
 fn find_exact<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
-    command.get_arguments().find(|arg| longs(arg).any(|long| long == name))
+    command.get_arguments().find(|arg| long_names(arg).any(|long| long == name))
 }
 
 /// Returns the argument whose name begins with `name`, if there is exactly one.
-fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) -> Result<&'a Arg, Usage> {
+fn find_by_prefix<'a>(command: &'a Command, name: &str, other_tools: OtherTools) -> Result<&'a Arg, Usage> {
     if name.is_empty() {
         return Err(Usage::new("missing option name in '--='"));
     }
     if let Some(servers) = find_exact(command, "bootstrap-server").filter(|_| name == "b") {
         return Ok(servers);
     }
-    let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
+    let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| long_names(arg).any(|long| long.starts_with(name))).collect();
     // A short command hides the underlying tool's flags that do not apply to its subcommand.
     if command.get_arguments().any(|arg| arg.get_short().is_some()) {
         candidates.retain(|arg| !arg.is_hide_set());
@@ -59,7 +59,7 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
         }),
         _ => {
             let names = candidates.iter().filter_map(|arg| arg.get_long()).map(|long| format!("--{long}"));
-            Err(Usage(format!("--{name} is ambiguous; it could be {}", super::listed(names, "or"))))
+            Err(Usage(format!("--{name} is ambiguous; it could be {}", super::join_names(names, "or"))))
         }
     }
 }
@@ -73,7 +73,7 @@ pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Op
     }
     let body = word.trim_start_matches('-');
     let (name, value) = body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value.to_owned())));
-    Some((find_exact(command, name).or_else(|| abbreviated(command, name, |_| Vec::new()).ok())?, value))
+    Some((find_exact(command, name).or_else(|| find_by_prefix(command, name, |_| Vec::new()).ok())?, value))
 }
 
 /// Takes the word after a flag as its value. With `lenient`, a separate `=` may stand between them.
@@ -85,8 +85,8 @@ fn next_value(args: &mut VecDeque<String>, lenient: bool) -> Option<String> {
 }
 
 /// Rewrites the arguments after the tool's name. `strict` uses only Kafka's rules and messages.
-pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_tools: OtherTools) -> Result<Rewritten, Usage> {
-    let mut rewritten = Rewritten::default();
+pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_tools: OtherTools) -> Result<RewrittenArgs, Usage> {
+    let mut rewritten = RewrittenArgs::default();
     let mut args: VecDeque<String> = args.iter().cloned().collect();
     while let Some(mut word) = args.pop_front() {
         if rewritten.stray.is_empty() {
@@ -99,7 +99,7 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
         if let Some((long, rest)) = short_flags::expand(command, &word)? {
             word = long;
             rest.into_iter().for_each(|rest| args.push_front(rest));
-        } else if !strict && let Some((plain, rest)) = pasted::flag(&word) {
+        } else if !strict && let Some((plain, rest)) = pasted::normalize_flag(&word) {
             word = plain;
             rest.into_iter().for_each(|rest| args.push_front(rest));
         }
@@ -127,7 +127,7 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
                     }
                     continue;
                 }
-                None => abbreviated(command, name, other_tools)?,
+                None => find_by_prefix(command, name, other_tools)?,
             },
         };
         let long = arg.get_long().unwrap_or(name);
@@ -153,7 +153,7 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
             },
         };
         if !strict && let Some(text) = value {
-            let meant = pasted::value(command, arg, text, is_attached);
+            let meant = pasted::normalize_value(command, arg, text, is_attached);
             meant.rest.into_iter().for_each(|rest| args.push_front(rest));
             value = Some(meant.text);
         }

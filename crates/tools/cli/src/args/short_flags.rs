@@ -6,7 +6,7 @@ use clap::Command;
 
 use crate::exit::Usage;
 
-const DASHED_NAME: &str = "put '--' before a name that starts with '-'";
+const DASHED_NAME_HINT: &str = "put '--' before a name that starts with '-'";
 
 /// Short flags known from kcat, rpk, jq and kubectl, with the equivalent long flag and a hint.
 const HINTS: &[(char, &str, &str)] = &[
@@ -29,8 +29,8 @@ fn hint(command: &Command, letter: char, word: &str) -> String {
     }
     let similar: Vec<String> = flags().filter(|long| long.starts_with(&word.to_lowercase())).map(|long| format!("--{long}")).collect();
     match similar.len() {
-        1..=3 => format!("; did you mean {}?", super::listed(similar, "or")),
-        0 if word.chars().count() > 1 => format!("; {DASHED_NAME}"),
+        1..=3 => format!("; did you mean {}?", super::join_names(similar, "or")),
+        0 if word.chars().count() > 1 => format!("; {DASHED_NAME_HINT}"),
         _ => String::new(),
     }
 }
@@ -56,6 +56,6 @@ pub(super) fn expand(command: &Command, word: &str) -> Result<Option<(String, Op
     } else if rest.starts_with(|next: char| next.is_ascii_alphabetic()) {
         (format!("--{long}"), Some(format!("-{rest}")))
     } else {
-        return Err(Usage(format!("-{letter} takes no value; {DASHED_NAME}")));
+        return Err(Usage(format!("-{letter} takes no value; {DASHED_NAME_HINT}")));
     }))
 }

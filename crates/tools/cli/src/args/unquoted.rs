@@ -23,7 +23,7 @@ const MUTATING_FLAGS: [&str; 11] = [
 ];
 
 /// The flags that say where and how to connect or print, and not what to change.
-const HARMLESS: [&str; 6] = ["bootstrap-controller", "bootstrap-server", "color", "command-config", "output", "timeout"];
+const NON_MUTATING_FLAGS: [&str; 6] = ["bootstrap-controller", "bootstrap-server", "color", "command-config", "output", "timeout"];
 
 impl Options {
     /// Returns an error if a stray word follows the value of a flag in a call that deletes or
@@ -35,7 +35,7 @@ impl Options {
         }
         for (at, word) in &self.stray_after {
             let Some((flag, value)) = self.given.get(*at).and_then(|given| given.trim_start_matches('-').split_once('=')) else { continue };
-            if !word.trim().is_empty() && !HARMLESS.contains(&flag) {
+            if !word.trim().is_empty() && !NON_MUTATING_FLAGS.contains(&flag) {
                 // Do not print the word: it may be the end of a password.
                 let which = if value.contains('=') { "a word".to_owned() } else { format!("'{word}'") };
                 return Err(Usage(format!("{which} after the value of --{flag} belongs to no option; quote values that contain spaces")));

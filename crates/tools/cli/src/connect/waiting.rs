@@ -20,16 +20,16 @@ use ottla_wire::internal::{Backoff, Collect};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::connect_error::has_no_address;
-use crate::progress::Boxed;
-use crate::session::{NOTICE_AFTER, Session};
+use crate::progress::BoxedFuture;
+use crate::session::{NOTICE_DELAY, Session};
 use crate::terminal::printable;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 /// The first attempt may take this long even if the tool's limit is shorter. A consumer's limit is
 /// about records, and must not keep it from reaching a broker that runs.
-const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Extra time for the first attempt to fail with its own, more specific error.
-const GRACE: Duration = Duration::from_secs(1);
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// A client type that a tool can connect: admin, producer, consumer or share consumer.
 // Hidden, so that rustdoc does not list it among the traits of the public clients.
@@ -38,7 +38,7 @@ pub trait Client: Sized + 'static {
     type Error: From<ClientError>;
 
     /// Makes one attempt. The future is boxed, so that its code is compiled here and only once.
-    fn open(config: &ClientConfig) -> Boxed<'_, Result<Self, Self::Error>>;
+    fn open(config: &ClientConfig) -> BoxedFuture<'_, Result<Self, Self::Error>>;
 
     /// Returns the error of the connection, unless the attempt failed for another reason.
     fn cause(error: &Self::Error) -> Option<&ClientError>;
@@ -53,7 +53,7 @@ impl Client for Admin {
         self.cluster()
     }
 
-    fn open(config: &ClientConfig) -> Boxed<'_, Result<Admin, ClientError>> {
+    fn open(config: &ClientConfig) -> BoxedFuture<'_, Result<Admin, ClientError>> {
         Box::pin(Admin::connect(config))
     }
 
@@ -69,7 +69,7 @@ impl Client for Producer {
         self.cluster()
     }
 
-    fn open(config: &ClientConfig) -> Boxed<'_, Result<Producer, ClientError>> {
+    fn open(config: &ClientConfig) -> BoxedFuture<'_, Result<Producer, ClientError>> {
         Box::pin(Producer::connect(config))
     }
 
@@ -85,7 +85,7 @@ impl Client for Consumer {
         self.cluster()
     }
 
-    fn open(config: &ClientConfig) -> Boxed<'_, Result<Consumer, ConsumerError>> {
+    fn open(config: &ClientConfig) -> BoxedFuture<'_, Result<Consumer, ConsumerError>> {
         Box::pin(Consumer::new(config))
     }
 
@@ -101,7 +101,7 @@ impl Client for ShareConsumer {
         self.cluster()
     }
 
-    fn open(config: &ClientConfig) -> Boxed<'_, Result<ShareConsumer, ShareConsumerError>> {
+    fn open(config: &ClientConfig) -> BoxedFuture<'_, Result<ShareConsumer, ShareConsumerError>> {
         Box::pin(ShareConsumer::new(config))
     }
 
@@ -111,13 +111,13 @@ impl Client for ShareConsumer {
 }
 
 /// Returns how long one call of this client may take.
-pub fn call_limit(config: &ClientConfig) -> Duration {
+pub fn call_timeout(config: &ClientConfig) -> Duration {
     config.millis(if config.kind() == ClientKind::Producer { "max.block.ms" } else { "default.api.timeout.ms" })
 }
 
 /// Connects a client. Waits for the cluster as long as one call may take.
-pub async fn reach<C: Client>(session: &Session, config: &ClientConfig) -> Result<C, C::Error> {
-    connect_within(session, config, Some(call_limit(config))).await
+pub async fn connect_with_retry<C: Client>(session: &Session, config: &ClientConfig) -> Result<C, C::Error> {
+    connect_within(session, config, Some(call_timeout(config))).await
 }
 
 /// Connects a client, retrying until `--timeout`, else `limit`, else indefinitely. Returns the
@@ -130,9 +130,9 @@ pub async fn connect_within<C: Client>(session: &Session, config: &ClientConfig,
     let first = async {
         let Some(limit) = limit else { return C::open(config).await };
         let late = |_| Err(ClientError::TimedOut { call: "connect", timeout: limit, last: None }.into());
-        timeout_at(began + limit.max(FIRST_ATTEMPT) + GRACE, C::open(config)).await.unwrap_or_else(late)
+        timeout_at(began + limit.max(FIRST_ATTEMPT_TIMEOUT) + GRACE_PERIOD, C::open(config)).await.unwrap_or_else(late)
     };
-    let mut outcome = match get_secret(config, limit.map(|limit| began + limit.max(FIRST_ATTEMPT))).await {
+    let mut outcome = match run_credential_command(config, limit.map(|limit| began + limit.max(FIRST_ATTEMPT_TIMEOUT))).await {
         Ok(()) => session.with_progress(&format!("Connecting to {}", super::describe_servers(config)), first).await,
         Err(error) => Err(error.into()),
     };
@@ -145,7 +145,7 @@ pub async fn connect_within<C: Client>(session: &Session, config: &ClientConfig,
         if limit.is_some_and(|limit| began.elapsed() >= limit) {
             return outcome;
         }
-        if !is_told && (session.terminals.stderr || began.elapsed() >= NOTICE_AFTER) {
+        if !is_told && (session.terminals.stderr || began.elapsed() >= NOTICE_DELAY) {
             is_told = true;
             let how_long = limit.map_or_else(|| "until it answers".to_owned(), |limit| format!("for up to {} s", limit.as_secs_f64()));
             // Standard error may be closed, which must not stop the work.
@@ -171,13 +171,13 @@ pub async fn connect_or_defer<C: Client>(session: &Session, config: &ClientConfi
     }
     let config = with_timeout(session, config);
     match C::open(&config).await {
-        Err(error) if C::cause(&error).is_some_and(|cause| is_transient(session, cause)) => C::open(&config.connecting_later()).await,
+        Err(error) if C::cause(&error).is_some_and(|cause| is_transient(session, cause)) => C::open(&config.with_lazy_connect()).await,
         outcome => outcome,
     }
 }
 
 /// Runs the credential command first, so that a spinner cannot overwrite its prompt.
-fn get_secret(config: &ClientConfig, deadline: Option<Instant>) -> Boxed<'_, Result<(), ClientError>> {
+fn run_credential_command(config: &ClientConfig, deadline: Option<Instant>) -> BoxedFuture<'_, Result<(), ClientError>> {
     Box::pin(async move {
         let prepared = ottla_client::internal::prepare_login(config);
         let Some(deadline) = deadline else { return Ok(prepared.await?) };

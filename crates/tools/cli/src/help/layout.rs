@@ -6,7 +6,7 @@
 use clap::{Arg, Command};
 
 use super::page::Page;
-use crate::output::{Tone, paint, wrapped};
+use crate::output::{Tone, paint, wrap_words};
 use crate::{examples, terminal};
 
 const SUMMARY_LINES: usize = 40;
@@ -28,13 +28,13 @@ impl Layout<'_> {
     pub(super) fn full(&self) -> String {
         let page = self.page;
         let flags = self.command.clone().help_template("{all-args}").term_width(self.width).render_long_help();
-        let flags = if self.color { terminal::trusted(flags.ansi().to_string().trim_end()) } else { flags.to_string() };
+        let flags = if self.color { terminal::mark_trusted(flags.ansi().to_string().trim_end()) } else { flags.to_string() };
         let paragraph = |text: &String| {
             let lines = text.lines().map(|line| if line.starts_with("  ") { line.to_owned() } else { self.prose(line) });
             lines.collect::<Vec<_>>().join("\n")
         };
         let exit_codes: Vec<Row> = page.exit_codes.iter().map(|(code, meaning)| (code.to_string(), (*meaning).to_owned())).collect();
-        joined(&[
+        join_sections(&[
             self.prose(&page.about),
             self.usage(),
             page.description.iter().map(paragraph).collect::<Vec<_>>().join("\n\n"),
@@ -67,7 +67,7 @@ impl Layout<'_> {
         let has_letters = flags.iter().any(|arg| arg.get_short().is_some());
         // A short command follows each of its examples with the equivalent Kafka command.
         let is_short = self.command.get_name().starts_with("ottla ");
-        joined(&[
+        join_sections(&[
             self.prose(&page.about),
             self.usage(),
             self.table("Commands:", &page.commands),
@@ -79,20 +79,20 @@ impl Layout<'_> {
     }
 
     fn prose(&self, text: &str) -> String {
-        wrapped(text, self.width).join("\n")
+        wrap_words(text, self.width).join("\n")
     }
 
     fn usage(&self) -> String {
         let usage = |usage: &String| match usage.len() + "Usage: ".len() <= self.width {
             true => usage.clone(),
-            false => examples::command(usage, self.width.saturating_sub(5)).trim_start().replace(" \\\n", "\n     "),
+            false => examples::wrap_command(usage, self.width.saturating_sub(5)).trim_start().replace(" \\\n", "\n     "),
         };
         let usages: Vec<String> = self.page.usages.iter().map(usage).collect();
         format!("{} {}", paint("Usage:", Tone::Strong, self.color), usages.join("\n       "))
     }
 
     fn examples<'a>(&self, heading: &str, lines: impl Iterator<Item = &'a String>) -> String {
-        self.section(heading, &lines.map(|line| examples::command(line, self.width)).collect::<Vec<_>>())
+        self.section(heading, &lines.map(|line| examples::wrap_command(line, self.width)).collect::<Vec<_>>())
     }
 
     fn table(&self, heading: &str, rows: &[Row]) -> String {
@@ -104,7 +104,7 @@ impl Layout<'_> {
             if name.len() > column {
                 lines.push(format!("  {}", std::mem::take(&mut name)));
             }
-            for line in wrapped(text, self.width.saturating_sub(column + 4)) {
+            for line in wrap_words(text, self.width.saturating_sub(column + 4)) {
                 lines.push(format!("  {:column$}  {line}", std::mem::take(&mut name)));
             }
         }
@@ -116,7 +116,7 @@ impl Layout<'_> {
     }
 }
 
-fn joined(sections: &[String]) -> String {
+fn join_sections(sections: &[String]) -> String {
     sections.iter().map(|section| section.trim_end()).filter(|section| !section.is_empty()).collect::<Vec<_>>().join("\n\n")
 }
 

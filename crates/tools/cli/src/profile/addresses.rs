@@ -12,11 +12,11 @@ use crate::client_properties::BOOTSTRAP_PROPERTIES;
 pub(super) struct Addresses(BTreeSet<(String, String)>);
 
 /// Returns the addresses among a client's properties, as they are written.
-pub(super) fn of(properties: &BTreeMap<String, String>) -> Option<&str> {
+pub(super) fn from_properties(properties: &BTreeMap<String, String>) -> Option<&str> {
     BOOTSTRAP_PROPERTIES.iter().find_map(|key| properties.get(*key)).map(String::as_str)
 }
 
-pub(super) fn of_registry(urls: &[RegistryUrl]) -> Addresses {
+pub(super) fn from_registry_urls(urls: &[RegistryUrl]) -> Addresses {
     Addresses::parse(&urls.iter().map(|url| url.address.as_str()).collect::<Vec<_>>().join(","))
 }
 
@@ -52,7 +52,7 @@ impl Addresses {
 
     /// Returns whether two of the addresses lead to the same socket. This may wait for a name
     /// server.
-    pub(super) fn resolves_like(&self, other: &Addresses) -> bool {
+    pub(super) fn shares_socket_address(&self, other: &Addresses) -> bool {
         let sockets = |addresses: &Addresses, others: &Addresses| -> BTreeSet<SocketAddr> {
             let comparable = addresses.0.iter().filter(|(_, port)| others.0.iter().any(|(_, other)| other == port));
             comparable.filter_map(|(host, port)| (host.as_str(), port.parse::<u16>().ok()?).to_socket_addrs().ok()).flatten().collect()

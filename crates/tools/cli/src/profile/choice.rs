@@ -23,7 +23,7 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::Api;
 
 use super::addresses::{self, Addresses};
-use super::clusters::{COMMON_IDS, ClusterCache, ClusterInfo};
+use super::clusters::{NON_UNIQUE_CLUSTER_IDS, ClusterCache, ClusterInfo};
 use super::store::{Entry, Profiles};
 use crate::consent::Consent;
 use crate::local_broker::LocalBroker;
@@ -59,18 +59,18 @@ impl KnownProfile {
     fn new(name: &str, entry: &Entry, mut properties: BTreeMap<String, String>, clusters: &BTreeMap<String, ClusterInfo>) -> KnownProfile {
         // A profile describes a cluster, so it does not select a consumer group.
         properties.remove("group.id");
-        let own = addresses::of(&properties).unwrap_or_default();
-        let seen = clusters.get(&route(&properties)).cloned().unwrap_or_default();
+        let own = addresses::from_properties(&properties).unwrap_or_default();
+        let seen = clusters.get(&cluster_cache_key(&properties)).cloned().unwrap_or_default();
         let addresses = Addresses::parse(&format!("{own},{}", seen.nodes.join(",")));
         KnownProfile { name: name.to_owned(), read_only: entry.read_only, ask_first: entry.ask_first, properties, addresses, cluster_id: seen.id }
     }
 
     /// Returns whether the cluster's id is known and is not a widely shared default.
     fn has_unique_id(&self) -> bool {
-        self.cluster_id.as_deref().is_some_and(|id| !COMMON_IDS.contains(&id))
+        self.cluster_id.as_deref().is_some_and(|id| !NON_UNIQUE_CLUSTER_IDS.contains(&id))
     }
 
-    fn lacks_address(&self) -> String {
+    fn no_address_error(&self) -> String {
         format!("profile '{}' has no address; add --bootstrap-server", self.name)
     }
 
@@ -88,20 +88,20 @@ impl KnownProfile {
     /// Returns whether the profile names a schema registry at one of these addresses.
     fn has_registry_at(&self, given: &Addresses) -> bool {
         let own = self.properties.get(serdes::URL).and_then(|urls| RegistryUrl::parse_list(urls).ok()).unwrap_or_default();
-        let own = addresses::of_registry(&own);
-        own.contains_any(given) || own.resolves_like(given)
+        let own = addresses::from_registry_urls(&own);
+        own.contains_any(given) || own.shares_socket_address(given)
     }
 
     /// Returns whether the cluster at `given` is this profile's. `met` is its identity, if known.
-    fn is_of(&self, given: &Addresses, met: Option<&ClusterInfo>) -> bool {
+    fn matches_cluster(&self, given: &Addresses, met: Option<&ClusterInfo>) -> bool {
         let nodes = Addresses::parse(&met.map(|met| met.nodes.join(",")).unwrap_or_default());
         if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id)
             && (self.has_unique_id() || self.addresses.contains_any(&nodes) || self.addresses.shares_remote_host(&nodes))
         {
             return true;
         }
-        let own = Addresses::parse(addresses::of(&self.properties).unwrap_or_default());
-        own.contains_any(given) || own.contains_any(&nodes) || (met.is_some() && !self.has_unique_id() && own.resolves_like(given))
+        let own = Addresses::parse(addresses::from_properties(&self.properties).unwrap_or_default());
+        own.contains_any(given) || own.contains_any(&nodes) || (met.is_some() && !self.has_unique_id() && own.shares_socket_address(given))
     }
 
     /// Returns whether a client of this profile may follow its cluster's advertised addresses to the
@@ -110,15 +110,15 @@ impl KnownProfile {
         let is_checked = self.properties.get("metadata.cluster.check.enable").is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let is_undetectable = match (met.id.as_deref(), other.cluster_id.as_deref()) {
             (Some(id), Some(other_id)) if id != other_id => !is_checked,
-            (Some(id), _) => COMMON_IDS.contains(&id),
+            (Some(id), _) => NON_UNIQUE_CLUSTER_IDS.contains(&id),
             (None, _) => true,
         };
-        let [own, others] = [self, other].map(|profile| Addresses::parse(addresses::of(&profile.properties).unwrap_or_default()));
+        let [own, others] = [self, other].map(|profile| Addresses::parse(addresses::from_properties(&profile.properties).unwrap_or_default()));
         let nodes = Addresses::parse(&met.nodes.join(","));
         // A profile that names an advertised address is a second profile for the same cluster.
         is_undetectable
             && others.contains_any(&nodes)
-            && ![&nodes, &others].into_iter().any(|addresses| own.contains_any(addresses) || own.resolves_like(addresses))
+            && ![&nodes, &others].into_iter().any(|addresses| own.contains_any(addresses) || own.shares_socket_address(addresses))
     }
 }
 
@@ -128,7 +128,7 @@ impl KnownProfile {
 struct ConnectedCluster(Mutex<Option<(ClusterInfo, OnceLock<Option<KnownProfile>>)>>);
 
 impl ConnectedCluster {
-    fn meet(&self, met: ClusterInfo) {
+    fn set_identity(&self, met: ClusterInfo) {
         let mut state = self.0.lock();
         if state.as_ref().is_none_or(|(known, _)| met.id.is_some() && met.id != known.id) {
             *state = Some((met, OnceLock::new()));
@@ -149,7 +149,7 @@ impl ConnectedCluster {
 }
 
 /// The selected profile and the guarded profiles of one invocation.
-pub(crate) struct Choice {
+pub(crate) struct ProfileSelection {
     chosen: Option<(KnownProfile, ChosenBy)>,
     /// All profiles that have a guard, the read-only ones first.
     guarded: Vec<KnownProfile>,
@@ -164,16 +164,16 @@ pub(crate) struct Choice {
     connect_to: Option<String>,
 }
 
-impl Choice {
+impl ProfileSelection {
     /// Reads the profiles. `asked` is the value of `--profile`.
-    pub(crate) fn read(session: &Session, asked: Option<&str>) -> anyhow::Result<Choice> {
+    pub(crate) fn read(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileSelection> {
         let is_as_kafka = session.compat() && asked.is_none();
         let profiles = match Profiles::load(session) {
             // Kafka's tools also run for users who cannot read their home directory.
             Err(error) if is_as_kafka && error.is::<std::io::Error>() => Profiles::default(),
             profiles => profiles?,
         };
-        let clusters = ClusterCache::of(session);
+        let clusters = ClusterCache::new(session);
         let seen = if profiles.profiles.is_empty() { BTreeMap::new() } else { clusters.load() };
         let variable = session.variable("KAFKA_PROFILE").filter(|name| !name.is_empty());
         let names = [(asked, ChosenBy::Flag), (variable, ChosenBy::Variable), (profiles.current.as_deref(), ChosenBy::Use)];
@@ -192,7 +192,7 @@ impl Choice {
         guarded.shared_sort_by_key(|profile| !profile.read_only);
         let (consent, local_broker) = (Arc::clone(session.consent()), session.local_broker().cloned());
         let has_empty_variable = session.variable("KAFKA_BOOTSTRAP_SERVERS").is_some_and(|servers| servers.trim().is_empty());
-        Ok(Choice {
+        Ok(ProfileSelection {
             chosen,
             guarded,
             is_compat: session.compat(),
@@ -206,14 +206,14 @@ impl Choice {
 
     /// Returns whether the chosen profile says where to connect.
     pub(crate) fn has_address(&self) -> bool {
-        self.chosen.as_ref().is_some_and(|(profile, _)| addresses::of(&profile.properties).is_some())
+        self.chosen.as_ref().is_some_and(|(profile, _)| addresses::from_properties(&profile.properties).is_some())
     }
 
     /// Returns the profile whose schema registry may be used with these `brokers`. Schema ids in
     /// another cluster's records would refer to other schemas.
     pub(crate) fn for_registry(&self, brokers: Option<&str>) -> Option<ChosenProfile<'_>> {
         let (profile, by) = self.chosen.as_ref()?;
-        let is_own_cluster = match (brokers, addresses::of(&profile.properties)) {
+        let is_own_cluster = match (brokers, addresses::from_properties(&profile.properties)) {
             (None, _) => true,
             (Some(_), None) => *by == ChosenBy::Variable,
             (Some(brokers), Some(_)) => profile.addresses.contains_all(&Addresses::parse(brokers)),
@@ -224,7 +224,7 @@ impl Choice {
 
     /// Returns the guard of the schema registry at `urls`, by the same rule as for a cluster.
     pub(crate) fn registry_guard(&self, urls: &[RegistryUrl]) -> serdes::ChangeGuard {
-        let given = addresses::of_registry(urls);
+        let given = addresses::from_registry_urls(urls);
         let (chosen, guarded, consent) = (self.chosen.clone(), self.guarded.clone(), Arc::clone(&self.consent));
         // Deferred until the first change, because the comparison may need DNS lookups.
         let found = OnceLock::new();
@@ -244,14 +244,14 @@ impl Choice {
 
     /// See [`super::allows_service_change`].
     pub(super) fn allows_service_change(&self, cluster_id: &str, service: &str) -> Result<(), String> {
-        let is_of = |profile: &KnownProfile| profile.cluster_id.as_deref() == Some(cluster_id);
+        let matches_cluster = |profile: &KnownProfile| profile.cluster_id.as_deref() == Some(cluster_id);
         let profile = match &self.chosen {
-            Some((profile, _)) if is_of(profile) => Some(profile),
+            Some((profile, _)) if matches_cluster(profile) => Some(profile),
             // Without a cluster id, assume that the service belongs to this profile's cluster.
             Some((profile, by)) if *by == ChosenBy::Flag || profile.cluster_id.is_none() => {
-                self.guarded.iter().find(|other| other.name == profile.name || (other.has_unique_id() && is_of(other)))
+                self.guarded.iter().find(|other| other.name == profile.name || (other.has_unique_id() && matches_cluster(other)))
             }
-            _ => self.guarded.iter().find(|profile| profile.has_unique_id() && is_of(profile)),
+            _ => self.guarded.iter().find(|profile| profile.has_unique_id() && matches_cluster(profile)),
         };
         profile.map_or(Ok(()), |profile| profile.allows_change(format_args!("this would change {service}"), &self.consent))
     }
@@ -267,11 +267,11 @@ impl Choice {
 
     fn choose_or_local(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {
         match &self.local_broker {
-            Some(local) if named.is_none() && variable.is_none() && !self.has_address() && !local.is_ruled_out() => {
+            Some(local) if named.is_none() && variable.is_none() && !self.has_address() && !local.is_fallback_disabled() => {
                 // In both cases the user tried to select a cluster, so do not fall back to
                 // localhost.
                 if let Some((asked, ChosenBy::Flag)) = &self.chosen {
-                    return Err(asked.lacks_address());
+                    return Err(asked.no_address_error());
                 }
                 if self.has_empty_variable {
                     return Err("KAFKA_BOOTSTRAP_SERVERS is empty; give it an address, or unset it for the local broker".to_owned());
@@ -286,12 +286,12 @@ impl Choice {
     }
 
     /// See [`super::of_second_cluster`].
-    pub(super) fn into_second_chooser(mut self, connect_to: Option<String>) -> ProfileChooser {
+    pub(super) fn into_target_chooser(mut self, connect_to: Option<String>) -> ProfileChooser {
         self.connect_to = connect_to;
         Arc::new(move |named: Option<&str>, _: Option<&str>| {
             let profile = self.choose(named, None)?;
             match &self.chosen {
-                Some((asked, ChosenBy::Flag)) if named.is_none() && !self.has_address() => Err(asked.lacks_address()),
+                Some((asked, ChosenBy::Flag)) if named.is_none() && !self.has_address() => Err(asked.no_address_error()),
                 Some((_, ChosenBy::Flag)) => Ok(self.with_mappings(profile)),
                 _ => Ok(self.with_mappings(Profile { properties: BTreeMap::new(), ..profile })),
             }
@@ -301,19 +301,19 @@ impl Choice {
     /// Returns the profile for a client. `named` are the addresses on the command line, and
     /// `variable` those of `KAFKA_BOOTSTRAP_SERVERS`.
     fn choose(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {
-        let Some((profile, by)) = &self.chosen else { return Ok(self.at_other_address(named.or(variable), None)) };
-        let own = addresses::of(&profile.properties);
+        let Some((profile, by)) = &self.chosen else { return Ok(self.profile_for_other_address(named.or(variable), None)) };
+        let own = addresses::from_properties(&profile.properties);
         let given = named.or(variable.filter(|_| *by != ChosenBy::Flag || own.is_none()));
         let is_named = *by == ChosenBy::Flag || (*by == ChosenBy::Variable && !self.is_compat);
         let foreign = given.filter(|given| own.is_some() && !profile.addresses.contains_all(&Addresses::parse(given)));
         let Some(foreign) = foreign else {
             if own.is_none() && !is_named {
-                return Ok(self.at_other_address(given, None));
+                return Ok(self.profile_for_other_address(given, None));
             }
             // A profile without an address does not override other profiles' guards for this
             // cluster.
             if own.is_none() {
-                let guarded = self.at_other_address(given, Some(profile));
+                let guarded = self.profile_for_other_address(given, Some(profile));
                 return Ok(Profile { name: profile.name.clone(), properties: profile.properties.clone(), ..guarded });
             }
             let gives_properties = is_named || (given.is_none() && !self.is_compat);
@@ -323,14 +323,14 @@ impl Choice {
         let (name, own) = (&profile.name, own.unwrap_or_default());
         match by {
             // The address may be a controller's, or a tunnel's, which the cluster never advertises.
-            ChosenBy::Flag => Ok(Profile { properties: profile.properties.clone(), ..self.at_other_address(given, Some(profile)) }),
+            ChosenBy::Flag => Ok(Profile { properties: profile.properties.clone(), ..self.profile_for_other_address(given, Some(profile)) }),
             ChosenBy::Variable if named.is_none() && is_named => Err(format!(
                 "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; unset one of them, or add --profile {name}"
             )),
             // Without a unique cluster id, assume that the address belongs to this profile's
             // cluster.
-            ChosenBy::Variable => Ok(self.at_other_address(given, Some(profile).filter(|profile| !profile.has_unique_id()))),
-            ChosenBy::Use => Ok(self.at_other_address(given, None)),
+            ChosenBy::Variable => Ok(self.profile_for_other_address(given, Some(profile).filter(|profile| !profile.has_unique_id()))),
+            ChosenBy::Use => Ok(self.profile_for_other_address(given, None)),
         }
     }
 
@@ -342,10 +342,10 @@ impl Choice {
         // A mapping on the command line may lead to any cluster.
         let is_redirected = self.connect_to.is_some() && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
         // A previously advertised address may belong to another cluster by now.
-        let own = addresses::of(&profile.properties)
+        let own = addresses::from_properties(&profile.properties)
             .filter(|own| given.is_none_or(|given| Addresses::parse(own).contains_all(&Addresses::parse(given))))
             .filter(|_| !is_redirected)
-            .map(|_| route(&profile.properties));
+            .map(|_| cluster_cache_key(&profile.properties));
         let (profile, consent, clusters) = (profile.clone(), Arc::clone(&self.consent), self.clusters.clone());
         let others: Vec<KnownProfile> = self.guarded.iter().filter(|other| other.name != profile.name).cloned().collect();
         let (reached, first_id) = (Arc::new(ConnectedCluster::default()), Arc::new(OnceLock::<Option<String>>::new()));
@@ -359,8 +359,8 @@ impl Choice {
                 let is_target = |other: &KnownProfile| {
                     is_redirected
                         && !is_own
-                        && route(&other.properties) != route(&profile.properties)
-                        && other.is_of(&Addresses::default(), Some(met))
+                        && cluster_cache_key(&other.properties) != cluster_cache_key(&profile.properties)
+                        && other.matches_cluster(&Addresses::default(), Some(met))
                 };
                 others.iter().find(|other| is_replacement(other) || is_target(other) || profile.may_be_misrouted_to(other, met)).cloned()
             };
@@ -370,21 +370,21 @@ impl Choice {
             };
             answer.check(find, allows).unwrap_or(Ok(()))
         });
-        guard.meeting(move |id, nodes| {
-            let met = seen(id, nodes);
+        guard.with_cluster_observer(move |id, nodes| {
+            let met = cluster_info(id, nodes);
             first_id.get_or_init(|| {
                 if let Some(own) = &own {
                     clusters.remember(own, &met);
                 }
                 met.id.clone()
             });
-            reached.meet(met);
+            reached.set_identity(met);
         })
     }
 
     /// Returns a profile without properties that enforces the guards of all profiles for the
     /// cluster at `given`. The guard of `also` always applies.
-    fn at_other_address(&self, given: Option<&str>, also: Option<&KnownProfile>) -> Profile {
+    fn profile_for_other_address(&self, given: Option<&str>, also: Option<&KnownProfile>) -> Profile {
         if self.guarded.is_empty() {
             return Profile::default();
         }
@@ -392,7 +392,7 @@ impl Choice {
         let (guarded, also) = (self.guarded.clone(), also.map(|profile| profile.name.clone()));
         let consent = Arc::clone(&self.consent);
         let find = move |met: Option<&ClusterInfo>| {
-            let found = guarded.iter().find(|profile| also.as_ref() == Some(&profile.name) || profile.is_of(&given, met)).cloned();
+            let found = guarded.iter().find(|profile| also.as_ref() == Some(&profile.name) || profile.matches_cluster(&given, met)).cloned();
             if found.as_ref().is_some_and(|profile| !profile.read_only) {
                 consent.expect_prompt();
             }
@@ -411,19 +411,19 @@ impl Choice {
             let allows = |profile: &KnownProfile| profile.allows(api, &consent);
             answer.check(|met| find(Some(met)), allows).unwrap_or_else(|| by_address.as_ref().map_or(Ok(()), allows))
         });
-        let guard = guard.meeting(move |id, nodes| reached.meet(seen(id, nodes)));
+        let guard = guard.with_cluster_observer(move |id, nodes| reached.set_identity(cluster_info(id, nodes)));
         Profile { name, guard: Some(guard), ..Profile::default() }
     }
 }
 
 /// Returns the key under which a profile's cluster is remembered. Clusters behind different
 /// forwarded ports often have the same address.
-fn route(properties: &BTreeMap<String, String>) -> String {
-    let own = addresses::of(properties).unwrap_or_default();
+fn cluster_cache_key(properties: &BTreeMap<String, String>) -> String {
+    let own = addresses::from_properties(properties).unwrap_or_default();
     properties.get(CONNECT_TO).map_or_else(|| own.to_owned(), |mappings| format!("{own} via {mappings}"))
 }
 
-fn seen(id: Option<&str>, mut nodes: Vec<String>) -> ClusterInfo {
+fn cluster_info(id: Option<&str>, mut nodes: Vec<String>) -> ClusterInfo {
     nodes.shared_sort();
     ClusterInfo { id: id.filter(|id| !id.is_empty()).map(str::to_owned), nodes }
 }
@@ -460,9 +460,9 @@ mod tests {
             session.default_to_local_broker();
         }
         if let Some(local) = session.local_broker() {
-            file.iter().for_each(|(name, _)| local.consider(name));
+            file.iter().for_each(|(name, _)| local.check_property(name));
         }
-        let builder = ClientConfig::builder(kind).profile_from(Choice::read(&session, asked).unwrap().into_chooser());
+        let builder = ClientConfig::builder(kind).profile_from(ProfileSelection::read(&session, asked).unwrap().into_chooser());
         let built = builder.environment(session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)).file(file.iter().copied()).build();
         built.map_or_else(|error| error.to_string(), |config| config.bootstrap_servers()[0].to_string())
     }

@@ -12,7 +12,7 @@ use super::store;
 use crate::session::Session;
 
 /// Cluster ids from container images and widely copied compose files, which are not unique.
-pub(super) const COMMON_IDS: [&str; 6] = [
+pub(super) const NON_UNIQUE_CLUSTER_IDS: [&str; 6] = [
     "5L6g3nShT-eMCtK--X86sw",
     "4L6g3nShT-eMCtK--X86sw",
     "MkU3OEVBNTcwNTJENDM2Qk",
@@ -35,7 +35,7 @@ pub(super) struct ClusterCache {
 }
 
 impl ClusterCache {
-    pub(super) fn of(session: &Session) -> ClusterCache {
+    pub(super) fn new(session: &Session) -> ClusterCache {
         ClusterCache { path: store::path(session).map(|profiles| profiles.with_file_name("clusters.json")) }
     }
 
@@ -51,7 +51,7 @@ impl ClusterCache {
             && all.insert(addresses.to_owned(), seen.clone()).as_ref() != Some(seen)
         {
             // The folder may be read-only, which must not stop the tool.
-            let _ = store::replace(path, &all);
+            let _ = store::replace_json_file(path, &all);
         }
     }
 }

@@ -16,24 +16,24 @@ use ottla_client::ProfileChooser;
 
 use crate::session::Session;
 
-pub(crate) use choice::{Choice, ChosenBy, ChosenProfile};
+pub(crate) use choice::{ProfileSelection, ChosenBy, ChosenProfile};
 pub use store::{Entry, Profiles};
 
 /// Returns the profile chooser for this invocation's clients. `asked` is the value of `--profile`.
 pub fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
-    Ok(Choice::read(session, asked)?.into_chooser())
+    Ok(ProfileSelection::read(session, asked)?.into_chooser())
 }
 
 /// Returns the profile chooser for a second cluster. Only the profile `asked` provides properties,
 /// because any other was chosen for the first cluster. All guards apply, and the address does not
 /// default to the local broker.
-pub fn of_second_cluster(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
-    Ok(Choice::read(session, asked)?.into_second_chooser(session.target_connect_to.clone()))
+pub fn target_chooser(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
+    Ok(ProfileSelection::read(session, asked)?.into_target_chooser(session.target_connect_to.clone()))
 }
 
 /// Fails if a profile forbids changes to this cluster, and thus to its services. May prompt.
 pub fn allows_service_change(session: &Session, cluster_id: &str, service: &str) -> anyhow::Result<()> {
-    Choice::read(session, session.asked_profile())?.allows_service_change(cluster_id, service).map_err(anyhow::Error::msg)
+    ProfileSelection::read(session, session.requested_profile())?.allows_service_change(cluster_id, service).map_err(anyhow::Error::msg)
 }
 
 /// Returns the names of all profiles, or none if the file cannot be read.

@@ -67,7 +67,7 @@ pub(super) fn path(session: &Session) -> Option<PathBuf> {
 }
 
 /// Replaces a file by the JSON of `content`.
-pub(super) fn replace(path: &Path, content: &impl Serialize) -> io::Result<()> {
+pub(super) fn replace_json_file(path: &Path, content: &impl Serialize) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(dir)?;
     // The temporary file is created with mode 0600.
@@ -103,7 +103,7 @@ impl Profiles {
         };
         // Follow a symlink instead of replacing it: users may keep the file with their dotfiles.
         let path = fs::canonicalize(&path).unwrap_or(path);
-        replace(&path, self).with_context(|| format!("cannot write {}", path.display()))
+        replace_json_file(&path, self).with_context(|| format!("cannot write {}", path.display()))
     }
 
     pub fn get(&self, name: &str) -> Result<&Entry, Failure> {

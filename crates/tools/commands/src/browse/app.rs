@@ -3,15 +3,15 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crossterm::event::{KeyCode, KeyEvent};
-use ottla_cli::output::{Elide, TableCell, Tone, cut, printable, wrapped};
+use ottla_cli::output::{Elide, TableCell, Tone, cut, printable, wrap_words};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use unicode_width::UnicodeWidthStr;
 
-use super::canvas::{Canvas, QUIET, SELECTED, STRONG, line, style};
+use super::canvas::{Canvas, MUTED_STYLE, SELECTED, STRONG_STYLE, line, style};
 use super::groups::Groups;
 use super::job::Context;
-use super::keys::{HELP, Hints, Key, PromptKind, Request};
+use super::keys::{HELP, Hints, Key, PromptKind, ViewRequest};
 use super::prompt::Prompt;
 use super::records::Records;
 use super::topics::{self, Topics};
@@ -72,12 +72,12 @@ impl App {
         if let Some(prompt) = self.prompt.take() {
             return self.key_in_prompt(prompt, event);
         }
-        match Key::of(event) {
+        match Key::from_event(event) {
             Some(Key::Redraw) => return Effect::Redraw,
             key if self.shows_help && key != Some(Key::Letter('q')) => self.shows_help = false,
             Some(Key::Letter('?')) => self.shows_help = true,
             Some(Key::Letter('q') | Key::Tab) if self.is_exporting() => {
-                return self.handle_request(Request::Say("An export is running; Esc cancels it"));
+                return self.handle_request(ViewRequest::Say("An export is running; Esc cancels it"));
             }
             Some(Key::Letter('q')) => return Effect::Quit,
             Some(Key::Tab) => (self.records, self.is_on_groups) = (None, !self.is_on_groups),
@@ -106,7 +106,7 @@ impl App {
             },
             _ if prompt.edit(event) => {}
             _ => {
-                if let (PromptKind::Filter, Some(key @ Key::Move(_))) = (prompt.question, Key::of(event)) {
+                if let (PromptKind::Filter, Some(key @ Key::Move(_))) = (prompt.question, Key::from_event(event)) {
                     self.key_in_view(key);
                 }
             }
@@ -126,15 +126,15 @@ impl App {
         }
     }
 
-    fn handle_request(&mut self, request: Request) -> Effect {
+    fn handle_request(&mut self, request: ViewRequest) -> Effect {
         match request {
-            Request::Nothing => {}
-            Request::Leave => self.records = None,
-            Request::Say(text) => self.message = Some(text.into()),
-            Request::Ask(question, text) => self.prompt = Some(Prompt::new(question, text)),
-            Request::Records(topic, at) => self.records = Some(Records::new(&self.context, topic, at)),
-            Request::Copy(text) if text.len() > MAX_CLIPBOARD_BYTES => self.message = Some("The value is too large to copy; e exports it".into()),
-            Request::Copy(text) => {
+            ViewRequest::Nothing => {}
+            ViewRequest::Leave => self.records = None,
+            ViewRequest::Say(text) => self.message = Some(text.into()),
+            ViewRequest::Ask(question, text) => self.prompt = Some(Prompt::new(question, text)),
+            ViewRequest::Records(topic, at) => self.records = Some(Records::new(&self.context, topic, at)),
+            ViewRequest::Copy(text) if text.len() > MAX_CLIPBOARD_BYTES => self.message = Some("The value is too large to copy; e exports it".into()),
+            ViewRequest::Copy(text) => {
                 self.message = Some("Sent the value to the terminal's clipboard".into());
                 return Effect::Send(format!("\x1b]52;c;{}\x07", STANDARD.encode(&text)));
             }
@@ -154,7 +154,7 @@ impl App {
         let mistake = self.prompt.as_ref().and_then(|prompt| prompt.mistake.as_ref());
         let failure = self.message.as_ref().filter(|message| message.tone == Tone::Bad).map(|message| &message.text);
         let troubles = [mistake.or(failure), trouble, lost.as_ref()];
-        let mut troubles: Vec<String> = troubles.into_iter().flatten().flat_map(|text| wrapped(&printable(text), width)).collect();
+        let mut troubles: Vec<String> = troubles.into_iter().flatten().flat_map(|text| wrap_words(&printable(text), width)).collect();
         troubles.truncate(height / 4);
         let body = Rect { y: 1, height: height.saturating_sub(3 + troubles.len()) as u16, ..whole };
         match &mut self.records {
@@ -168,7 +168,7 @@ impl App {
 
         self.draw_title(canvas, line(whole, 0));
         for (number, text) in troubles.iter().enumerate() {
-            canvas.put_elided(line(whole, usize::from(body.bottom()) + number), text, style(Tone::Bad).patch(STRONG));
+            canvas.put_elided(line(whole, usize::from(body.bottom()) + number), text, style(Tone::Bad).patch(STRONG_STYLE));
         }
         let (status, hints) = self.status_and_hints();
         if height > 2 {
@@ -189,7 +189,7 @@ impl App {
             None => (self.topics.status(), topics::HINTS),
         };
         let status = match &self.prompt {
-            Some(prompt) => TableCell::toned(prompt.question.texts().1, Tone::Quiet),
+            Some(prompt) => TableCell::with_tone(prompt.question.texts().1, Tone::Quiet),
             None => self.message.clone().filter(|message| message.tone != Tone::Bad).unwrap_or_else(|| status.into()),
         };
         (status, hints)
@@ -197,18 +197,18 @@ impl App {
 
     fn draw_title(&self, canvas: &mut Canvas, line: Rect) {
         let cluster = cut(&printable(&self.cluster), (usize::from(line.width) / 3).max(16), Elide::Middle);
-        let mut rest = canvas.put(line, &format!(" {cluster} "), SELECTED.patch(STRONG));
+        let mut rest = canvas.put(line, &format!(" {cluster} "), SELECTED.patch(STRONG_STYLE));
         let group = self.groups.opened().filter(|_| self.is_on_groups).map(str::to_owned);
         let path: Vec<String> = group.into_iter().chain(self.records.iter().flat_map(Records::path)).collect();
         for (name, is_current) in [("  Topics", !self.is_on_groups), ("  Groups", self.is_on_groups)] {
             if is_current || path.is_empty() {
-                rest = canvas.put(rest, name, if is_current && path.is_empty() { STRONG } else { QUIET });
+                rest = canvas.put(rest, name, if is_current && path.is_empty() { STRONG_STYLE } else { MUTED_STYLE });
             }
         }
         let path = printable(&path.join(" › "));
         if !path.is_empty() {
-            rest = canvas.put(rest, " › ", QUIET);
-            canvas.put(rest, &cut(&path, rest.width.into(), Elide::Front), STRONG);
+            rest = canvas.put(rest, " › ", MUTED_STYLE);
+            canvas.put(rest, &cut(&path, rest.width.into(), Elide::Front), STRONG_STYLE);
         }
     }
 }
@@ -217,15 +217,15 @@ impl App {
 fn draw_hints(canvas: &mut Canvas, line: Rect, hints: Hints) {
     let mut rest = line;
     for (keys, meaning) in [("q", " quit"), ("?", " help ")] {
-        rest = canvas.put_right(rest, meaning, QUIET);
-        rest = canvas.put_right(Rect { width: (rest.width + 1).min(line.width), ..rest }, keys, STRONG);
+        rest = canvas.put_right(rest, meaning, MUTED_STYLE);
+        rest = canvas.put_right(Rect { width: (rest.width + 1).min(line.width), ..rest }, keys, STRONG_STYLE);
     }
     for (keys, meaning) in hints {
         if keys.width() + meaning.width() + 2 > usize::from(rest.width) {
             break;
         }
-        rest = canvas.put(rest, keys, STRONG);
-        rest = canvas.put(rest, &format!(" {meaning}  "), QUIET);
+        rest = canvas.put(rest, keys, STRONG_STYLE);
+        rest = canvas.put(rest, &format!(" {meaning}  "), MUTED_STYLE);
     }
 }
 
@@ -234,10 +234,10 @@ fn draw_help(canvas: &mut Canvas, area: Rect) {
     for (column, sections) in (0..).zip(HELP) {
         let (area, mut row) = (Rect { x: column * width, width, ..area }, 1);
         for (title, keys) in sections {
-            canvas.put(line(area, row), title, STRONG);
+            canvas.put(line(area, row), title, STRONG_STYLE);
             for (number, (keys, meaning)) in keys.iter().enumerate() {
                 let keys = if column == 0 { format!("  {keys:11}") } else { format!("  {keys:5}") };
-                let rest = canvas.put(line(area, row + 1 + number), &keys, STRONG);
+                let rest = canvas.put(line(area, row + 1 + number), &keys, STRONG_STYLE);
                 canvas.put_elided(rest, meaning, Style::new());
             }
             row += keys.len() + 2;

@@ -6,8 +6,8 @@
 use std::io;
 
 use crossterm::{cursor, queue, terminal};
-use ottla_admin_tools::counts::counted_with_commas;
-use ottla_cli::output::{Elide, GAP, MISSING, TableCell, Tone, cut, printable};
+use ottla_admin_tools::counts::pluralize_with_commas;
+use ottla_cli::output::{Elide, COLUMN_GAP, MISSING, TableCell, Tone, cut, printable};
 use ottla_wire::common::escape;
 use ratatui::backend::{Backend, CrosstermBackend};
 use ratatui::buffer::{Buffer, Cell};
@@ -15,8 +15,8 @@ use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use unicode_width::UnicodeWidthStr;
 
-pub(super) const STRONG: Style = Style::new().add_modifier(Modifier::BOLD);
-pub(super) const QUIET: Style = Style::new().add_modifier(Modifier::DIM);
+pub(super) const STRONG_STYLE: Style = Style::new().add_modifier(Modifier::BOLD);
+pub(super) const MUTED_STYLE: Style = Style::new().add_modifier(Modifier::DIM);
 pub(super) const SELECTED: Style = Style::new().add_modifier(Modifier::REVERSED);
 
 pub(super) fn style(tone: Tone) -> Style {
@@ -25,8 +25,8 @@ pub(super) fn style(tone: Tone) -> Style {
         Tone::Good => Style::new().fg(Color::Green),
         Tone::Warning => Style::new().fg(Color::Yellow),
         Tone::Bad => Style::new().fg(Color::Red),
-        Tone::Quiet => QUIET,
-        Tone::Strong => STRONG,
+        Tone::Quiet => MUTED_STYLE,
+        Tone::Strong => STRONG_STYLE,
     }
 }
 
@@ -41,15 +41,15 @@ pub(super) fn count(number: i64) -> String {
 }
 
 /// Returns `1 record` or `1,200 records`.
-pub(super) fn counted(number: i64, noun: &str) -> String {
-    counted_with_commas(number.max(0).unsigned_abs(), noun)
+pub(super) fn pluralize(number: i64, noun: &str) -> String {
+    pluralize_with_commas(number.max(0).unsigned_abs(), noun)
 }
 
 /// Formats records per second, with decimals only for low rates.
 pub(super) fn rate(per_second: Option<f64>) -> TableCell {
     match per_second {
-        None => TableCell::toned(MISSING, Tone::Quiet),
-        Some(rate) if rate <= 0.0 => TableCell::toned("0", Tone::Quiet),
+        None => TableCell::with_tone(MISSING, Tone::Quiet),
+        Some(rate) if rate <= 0.0 => TableCell::with_tone("0", Tone::Quiet),
         Some(rate) if rate < 10.0 => format!("{rate:.1}").into(),
         Some(rate) => count(rate.round() as i64).into(),
     }
@@ -83,21 +83,21 @@ impl Column {
 /// Returns the index and the width of each column that is shown.
 fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usize, usize)> {
     /// Optional columns are dropped before a text column gets narrower than this.
-    const READABLE: usize = 22;
+    const MIN_READABLE_WIDTH: usize = 22;
     let natural = |(at, column): (usize, &Column)| {
         let widest = rows.iter().map(|row| row[at].text.width()).max().unwrap_or(0);
         (at, widest.max(column.heading.width()).max(column.least).min(room))
     };
     let mut shown: Vec<(usize, usize)> = columns.iter().enumerate().map(natural).collect();
     let needed = |shown: &[(usize, usize)], of_text: usize| -> usize {
-        shown.iter().map(|&(at, width)| GAP + if columns[at].cut.is_some() { width.min(of_text) } else { width }).sum()
+        shown.iter().map(|&(at, width)| COLUMN_GAP + if columns[at].cut.is_some() { width.min(of_text) } else { width }).sum()
     };
-    while needed(&shown, READABLE) > room + GAP
+    while needed(&shown, MIN_READABLE_WIDTH) > room + COLUMN_GAP
         && let Some(last) = shown.iter().rposition(|&(at, _)| columns[at].is_optional)
     {
         shown.remove(last);
     }
-    let of_text = (4..=room).rev().find(|&of_text| needed(&shown, of_text) <= room + GAP).unwrap_or(4);
+    let of_text = (4..=room).rev().find(|&of_text| needed(&shown, of_text) <= room + COLUMN_GAP).unwrap_or(4);
     shown.into_iter().map(|(at, width)| (at, if columns[at].cut.is_some() { width.min(of_text) } else { width })).collect()
 }
 
@@ -141,7 +141,7 @@ impl Canvas {
     }
 
     /// Gives a style to the text that a line already begins with, and returns the rest of the line.
-    pub(super) fn tint(&mut self, line: Rect, text: &str, style: Style) -> Rect {
+    pub(super) fn restyle_prefix(&mut self, line: Rect, text: &str, style: Style) -> Rect {
         let width = usize::from(line.width).min(text.width()) as u16;
         self.buffer.set_style(Rect { width, ..line }, if self.has_color { style } else { Style { fg: None, ..style } });
         Rect { x: line.x + width, width: line.width - width, ..line }
@@ -153,7 +153,7 @@ impl Canvas {
             cell.text = printable(&cell.text);
         }
         let shown = layout(columns, &rows, area.width.into());
-        let headings: Vec<TableCell> = columns.iter().map(|column| TableCell::toned(column.heading, Tone::Strong)).collect();
+        let headings: Vec<TableCell> = columns.iter().map(|column| TableCell::with_tone(column.heading, Tone::Strong)).collect();
         for (number, row) in std::iter::once(&headings).chain(&rows).enumerate() {
             let whole = line(area, number);
             let is_selected = number == selected + 1;
@@ -167,46 +167,46 @@ impl Canvas {
                     None if text.width() > usize::from(place.width) => self.put_right(place, "…", style),
                     None => self.put_right(place, text, style),
                 };
-                let used = rest.width.min((width + GAP) as u16);
+                let used = rest.width.min((width + COLUMN_GAP) as u16);
                 rest = Rect { x: rest.x + used, width: rest.width - used, ..rest };
             }
             if is_selected {
                 self.buffer.set_style(whole, SELECTED);
             }
         }
-        let before: usize = shown.iter().rev().skip(1).map(|(_, width)| width + GAP).sum();
+        let before: usize = shown.iter().rev().skip(1).map(|(_, width)| width + COLUMN_GAP).sum();
         let before = before.min(area.width.into()) as u16;
         Rect { x: area.x + before, width: area.width - before, ..area }
     }
 
     /// Writes a placeholder message in an empty table.
-    pub(super) fn remark(&mut self, area: Rect, text: &str) {
-        self.put_elided(line(area, 2), text, QUIET);
+    pub(super) fn draw_placeholder(&mut self, area: Rect, text: &str) {
+        self.put_elided(line(area, 2), text, MUTED_STYLE);
     }
 
     /// Returns the escape sequences that turn `before` into this frame, or redraw all if it is
     /// `None`.
-    pub(super) fn codes(&self, before: Option<&Canvas>) -> io::Result<Vec<u8>> {
-        let mut codes = Vec::new();
+    pub(super) fn diff_escape_codes(&self, before: Option<&Canvas>) -> io::Result<Vec<u8>> {
+        let mut diff_escape_codes = Vec::new();
         let mut shown = match before.filter(|before| before.area() == self.area()) {
             Some(before) => before.buffer.clone(),
             None => {
-                queue!(codes, terminal::Clear(terminal::ClearType::All))?;
+                queue!(diff_escape_codes, terminal::Clear(terminal::ClearType::All))?;
                 Buffer::empty(self.area())
             }
         };
         let width = usize::from(self.area().width).max(1);
         for (row, (old, new)) in (0_u16..).zip(shown.content.chunks_mut(width).zip(self.buffer.content.chunks(width))) {
             if *old != *new && old.iter().chain(new).any(has_uncertain_width) {
-                queue!(codes, cursor::MoveTo(0, row), terminal::Clear(terminal::ClearType::CurrentLine))?;
+                queue!(diff_escape_codes, cursor::MoveTo(0, row), terminal::Clear(terminal::ClearType::CurrentLine))?;
                 old.fill(Cell::EMPTY);
             }
         }
         let changed = shown.diff(&self.buffer);
-        if !changed.is_empty() || !codes.is_empty() {
-            CrosstermBackend::new(&mut codes).draw(changed.into_iter())?;
+        if !changed.is_empty() || !diff_escape_codes.is_empty() {
+            CrosstermBackend::new(&mut diff_escape_codes).draw(changed.into_iter())?;
         }
-        Ok(codes)
+        Ok(diff_escape_codes)
     }
 }
 
@@ -228,10 +228,10 @@ mod tests {
             canvas.put(canvas.area(), text, Style::new());
             canvas
         };
-        let codes = |old: &str, new: &str| String::from_utf8(frame(new).codes(Some(&frame(old))).unwrap()).unwrap();
-        let cleared = codes("🇩🇪x", "abx");
+        let diff_escape_codes = |old: &str, new: &str| String::from_utf8(frame(new).diff_escape_codes(Some(&frame(old))).unwrap()).unwrap();
+        let cleared = diff_escape_codes("🇩🇪x", "abx");
         assert!(cleared.contains("\x1b[2K") && cleared.contains("abx"), "{cleared:?}");
-        assert!(!codes("é█x", "abx").contains("\x1b[2K"));
-        assert_eq!(codes("🇩🇪x", "🇩🇪x"), "");
+        assert!(!diff_escape_codes("é█x", "abx").contains("\x1b[2K"));
+        assert_eq!(diff_escape_codes("🇩🇪x", "🇩🇪x"), "");
     }
 }

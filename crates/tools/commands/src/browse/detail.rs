@@ -5,48 +5,48 @@ use std::fmt::Write;
 use bytes::Bytes;
 use indicatif::HumanBytes;
 use ottla_cli::time::TimeFormat;
-use ottla_record_tools::readable::{self, Kind, Layout};
+use ottla_record_tools::readable::{self, TokenKind, Layout};
 use ottla_wire::common::escape;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 use unicode_width::UnicodeWidthChar;
 
-use super::canvas::{Canvas, QUIET, STRONG, count, line};
+use super::canvas::{Canvas, MUTED_STYLE, STRONG_STYLE, count, line};
 use super::job::{Context, Job};
-use super::keys::Step;
+use super::keys::ScrollStep;
 use super::reading::pages;
 use super::reading::row::{Part, Row};
 
 /// Larger keys and values are not pretty-printed, because indenting can multiply their size.
-const MAX_FORMATTED: usize = 1 << 20;
+const MAX_PRETTY_BYTES: usize = 1 << 20;
 /// The maximum number of bytes in one row. Only zero-width characters can reach it.
-const ROW_BYTES: usize = 4096;
+const MAX_ROW_BYTES: usize = 4096;
 
-pub(super) fn style_of(kind: Kind) -> Style {
+pub(super) fn style_of(kind: TokenKind) -> Style {
     match kind.color() {
         Some(number) => Style::new().fg(Color::Indexed(number)),
-        None if kind == Kind::Name => STRONG,
+        None if kind == TokenKind::Name => STRONG_STYLE,
         None => Style::new(),
     }
 }
 
 /// Text with the places at which its style changes.
 #[derive(Default)]
-struct Styled {
+struct StyledText {
     text: String,
-    kinds: Vec<(usize, Kind)>,
+    kinds: Vec<(usize, TokenKind)>,
 }
 
-impl Styled {
-    fn push(&mut self, kind: Kind, text: &str) {
+impl StyledText {
+    fn push(&mut self, kind: TokenKind, text: &str) {
         if self.kinds.last().is_none_or(|(_, last)| *last != kind) {
             self.kinds.push((self.text.len(), kind));
         }
-        self.text.push_str(if kind == Kind::Tab { "    " } else { text });
+        self.text.push_str(if kind == TokenKind::Tab { "    " } else { text });
     }
 
     fn push_bytes(&mut self, bytes: &[u8], layout: Layout) {
-        readable::pieces(bytes, layout, &mut |kind, text| self.push(kind, text));
+        readable::render_tokens(bytes, layout, &mut |kind, text| self.push(kind, text));
     }
 
     fn into_body(self, width: usize) -> Body {
@@ -66,7 +66,7 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
             _ if escape::is_terminal_control(character) => escape::escaped(character.encode_utf8(&mut [0; 4]), &[]).len(),
             _ => character.width().unwrap_or(0),
         };
-        if (used > 0 && used + needed > width) || at - start > ROW_BYTES {
+        if (used > 0 && used + needed > width) || at - start > MAX_ROW_BYTES {
             (start, used) = (at, 0);
             starts.push(start);
         }
@@ -82,21 +82,21 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
 /// Rows that are only formatted when they are drawn.
 enum Body {
     Title(&'static str, String),
-    Text { text: Bytes, kinds: Vec<(usize, Kind)>, starts: Vec<usize> },
+    Text { text: Bytes, kinds: Vec<(usize, TokenKind)>, starts: Vec<usize> },
     Dump { bytes: Bytes, per_row: usize },
 }
 
 impl Body {
-    fn of(bytes: &Bytes, is_hex: bool, width: usize) -> Body {
+    fn new(bytes: &Bytes, is_hex: bool, width: usize) -> Body {
         match readable::as_text(bytes).filter(|_| !is_hex) {
             None => {
                 Body::Dump { bytes: bytes.clone(), per_row: [16_usize, 8].into_iter().find(|count| 12 + 4 * count <= width).unwrap_or(4) }
             }
-            Some(text) if text.len() > MAX_FORMATTED => {
-                Body::Text { starts: row_starts(text, width), text: bytes.clone(), kinds: vec![(0, Kind::Plain)] }
+            Some(text) if text.len() > MAX_PRETTY_BYTES => {
+                Body::Text { starts: row_starts(text, width), text: bytes.clone(), kinds: vec![(0, TokenKind::Plain)] }
             }
             Some(_) => {
-                let mut styled = Styled::default();
+                let mut styled = StyledText::default();
                 styled.push_bytes(bytes, Layout::Indented);
                 styled.into_body(width)
             }
@@ -115,8 +115,8 @@ impl Body {
         match self {
             Body::Title(..) if row == 0 => {}
             Body::Title(title, about) => {
-                line = canvas.put(line, title, STRONG);
-                canvas.put_elided(line, &format!("  {about}"), QUIET);
+                line = canvas.put(line, title, STRONG_STYLE);
+                canvas.put_elided(line, &format!("  {about}"), MUTED_STYLE);
             }
             Body::Text { text, kinds, starts } => {
                 let (start, end) = (starts[row], starts.get(row + 1).copied().unwrap_or(text.len()));
@@ -133,15 +133,15 @@ impl Body {
                     let _ = write!(digits, "{}{byte:02x} ", if at == 8 { " " } else { "" });
                 }
                 let letters: String = bytes.iter().map(|&byte| if matches!(byte, b' '..=b'~') { char::from(byte) } else { '.' }).collect();
-                line = canvas.put(line, &format!("{:08x}  ", row * per_row), QUIET);
-                line = canvas.put(line, &format!("{digits:width$}", width = 3 * per_row + 2), style_of(Kind::Hex));
+                line = canvas.put(line, &format!("{:08x}  ", row * per_row), MUTED_STYLE);
+                line = canvas.put(line, &format!("{digits:width$}", width = 3 * per_row + 2), style_of(TokenKind::Hex));
                 canvas.put(line, &letters, Style::new());
             }
         }
     }
 }
 
-pub(super) struct Detail {
+pub(super) struct RecordDetail {
     pub(super) row: Row,
     /// Fetches the full record if the row is truncated.
     pub(super) job: Option<Job<Option<Row>>>,
@@ -155,9 +155,9 @@ pub(super) struct Detail {
     rows: usize,
 }
 
-impl Detail {
-    pub(super) fn new(row: Row, is_hex: bool) -> Detail {
-        Detail { row, job: None, is_deleted: false, is_hex, laid_out: None, top: 0, height: 0, rows: 0 }
+impl RecordDetail {
+    pub(super) fn new(row: Row, is_hex: bool) -> RecordDetail {
+        RecordDetail { row, job: None, is_deleted: false, is_hex, laid_out: None, top: 0, height: 0, rows: 0 }
     }
 
     pub(super) fn is_hex(&self) -> bool {
@@ -182,12 +182,12 @@ impl Detail {
         }
     }
 
-    pub(super) fn step(&mut self, step: Step) {
+    pub(super) fn step(&mut self, step: ScrollStep) {
         self.top = match step {
-            Step::Rows(rows) => self.top.saturating_add_signed(rows),
-            Step::HalfPages(halves) => self.top.saturating_add_signed(halves * self.height.max(2) as isize / 2),
-            Step::First => 0,
-            Step::Last => self.rows,
+            ScrollStep::Rows(rows) => self.top.saturating_add_signed(rows),
+            ScrollStep::HalfPages(halves) => self.top.saturating_add_signed(halves * self.height.max(2) as isize / 2),
+            ScrollStep::First => 0,
+            ScrollStep::Last => self.rows,
         };
     }
 
@@ -217,10 +217,10 @@ impl Detail {
 
     fn bodies(&self, width: usize) -> Vec<Body> {
         let row = &self.row;
-        let mut facts = Styled::default();
+        let mut facts = StyledText::default();
         let mut fact = |name: &str, text: &str| {
-            facts.push(Kind::Name, &format!("{name:<11}"));
-            facts.push(Kind::Plain, &format!("{text}\n"));
+            facts.push(TokenKind::Name, &format!("{name:<11}"));
+            facts.push(TokenKind::Plain, &format!("{text}\n"));
         };
         fact("Offset", &format!("{} of partition {}", row.offset, row.partition));
         if row.timestamp >= 0 {
@@ -239,15 +239,15 @@ impl Detail {
         let mut bodies = vec![facts.into_body(width)];
         if !row.headers.is_empty() {
             bodies.push(Body::Title("Headers", if row.is_truncated { String::new() } else { row.headers.len().to_string() }));
-            let mut headers = Styled::default();
+            let mut headers = StyledText::default();
             for header in &row.headers {
-                readable::pieces(&header.key, Layout::OneLine, &mut |_, text| headers.push(Kind::Name, text));
-                headers.push(Kind::Plain, ": ");
+                readable::render_tokens(&header.key, Layout::OneLine, &mut |_, text| headers.push(TokenKind::Name, text));
+                headers.push(TokenKind::Plain, ": ");
                 match &header.value {
                     Some(value) => headers.push_bytes(value, Layout::OneLine),
-                    None => headers.push(Kind::Literal, "null"),
+                    None => headers.push(TokenKind::Literal, "null"),
                 }
-                headers.push(Kind::Plain, "\n");
+                headers.push(TokenKind::Plain, "\n");
             }
             bodies.push(headers.into_body(width));
         }
@@ -255,7 +255,7 @@ impl Detail {
         {
             bodies.push(Body::Title(title, part.as_ref().map_or_else(|| absent.to_owned(), |part| self.about(part))));
             let bytes = part.as_ref().map(|part| if self.is_hex { &part.bytes } else { part.shown() });
-            bodies.extend(bytes.filter(|bytes| !bytes.is_empty()).map(|bytes| Body::of(bytes, self.is_hex, width)));
+            bodies.extend(bytes.filter(|bytes| !bytes.is_empty()).map(|bytes| Body::new(bytes, self.is_hex, width)));
         }
         bodies
     }

@@ -4,17 +4,17 @@ use std::collections::HashMap;
 
 use ottla_admin_tools::group_status::{GroupStatus, Member, duration_text};
 use ottla_admin_tools::group_tools::lag::{Lag, lag_tone};
-use ottla_cli::output::{Elide, MISSING, TableCell, Tone, or_missing};
+use ottla_cli::output::{Elide, MISSING, TableCell, Tone, or_dash};
 use ratatui::layout::Rect;
 use tokio::sync::watch;
 
-use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate, style};
-use super::job::{Context, Job, NeededNames, want};
-use super::keys::{Hints, Key, PromptKind, Request};
-use super::list::{Catalog, Selection};
+use super::canvas::{Canvas, Column, MUTED_STYLE, count, pluralize, line, rate, style};
+use super::job::{Context, Job, NeededNames, set_needed_names};
+use super::keys::{Hints, Key, PromptKind, ViewRequest};
+use super::list::{FilteredList, Selection};
 use super::reading::groups::{self, Report};
 
-const GROUPS: [Column; 9] = [
+const GROUP_COLUMNS: [Column; 9] = [
     Column::text("GROUP", Elide::Middle, 30),
     Column::text("STATE", Elide::End, 6).optional(),
     Column::number("LAG", 9),
@@ -26,18 +26,18 @@ const GROUPS: [Column; 9] = [
     Column::number("WRITTEN/S", 0).optional(),
 ];
 
-const PARTITIONS: [Column; 8] = [
+const PARTITION_COLUMNS: [Column; 8] = [
     Column::text("TOPIC", Elide::Middle, 0),
     Column::number("PART", 0),
     Column::number("OFFSET", 0).optional(),
     Column::number("END", 0).optional(),
     Column::number("LAG", 9),
-    Column::text("", Elide::End, BAR).optional(),
+    Column::text("", Elide::End, LAG_BAR_WIDTH).optional(),
     Column::number("BEHIND", 0).optional(),
     Column::text("MEMBER", Elide::Front, 0).optional(),
 ];
 
-const MEMBERS: [Column; 5] = [
+const MEMBER_COLUMNS: [Column; 5] = [
     Column::text("MEMBER", Elide::Front, 0),
     Column::text("CLIENT", Elide::Middle, 0).optional(),
     Column::text("HOST", Elide::End, 0).optional(),
@@ -46,7 +46,7 @@ const MEMBERS: [Column; 5] = [
 ];
 
 /// The width of the bar for the partition with the largest lag.
-const BAR: usize = 8;
+const LAG_BAR_WIDTH: usize = 8;
 /// A group's statistics are forgotten after it has been off the screen for this long.
 const FORGET_AFTER_MS: i64 = 60_000;
 
@@ -59,7 +59,7 @@ struct OpenedGroup {
 }
 
 pub(super) struct Groups {
-    pub(super) catalog: Catalog,
+    pub(super) catalog: FilteredList,
     known: HashMap<String, Group>,
     is_by_lag: bool,
     opened: Option<OpenedGroup>,
@@ -71,19 +71,19 @@ impl Groups {
     pub(super) fn new(context: &Context) -> Groups {
         let (wanted, wants) = watch::channel(None);
         let job = context.start(|context, reporter| Box::pin(groups::watch(context, wants, reporter)));
-        Groups { catalog: Catalog::default(), known: HashMap::new(), is_by_lag: false, opened: None, wanted, job }
+        Groups { catalog: FilteredList::default(), known: HashMap::new(), is_by_lag: false, opened: None, wanted, job }
     }
 
     pub(super) fn update(&mut self) {
         while let Some(report) = self.job.take() {
             match report {
                 Report::Names(names) => self.arrange(Some(names)),
-                Report::Groups(groups) => self.learn(groups),
+                Report::Groups(groups) => self.store_statuses(groups),
             }
         }
     }
 
-    fn learn(&mut self, groups: Vec<GroupStatus>) {
+    fn store_statuses(&mut self, groups: Vec<GroupStatus>) {
         let now_ms = groups.first().map_or(0, |group| group.sampled_ms);
         self.known.retain(|_, group| now_ms - group.0.sampled_ms < FORGET_AFTER_MS);
         self.known.extend(groups.into_iter().map(|group| (group.name.clone(), Group(group))));
@@ -99,7 +99,7 @@ impl Groups {
         if let Some(opened) = self.opened.as_ref().filter(|opened| !names.contains(&opened.name)) {
             names.push(opened.name.clone());
         }
-        want(&self.wanted, is_shown.then_some(names));
+        set_needed_names(&self.wanted, is_shown.then_some(names));
     }
 
     fn arrange(&mut self, names: Option<Vec<String>>) {
@@ -116,7 +116,7 @@ impl Groups {
         self.opened.as_ref().map(|opened| opened.name.as_str())
     }
 
-    pub(super) fn key(&mut self, key: Key) -> Request {
+    pub(super) fn key(&mut self, key: Key) -> ViewRequest {
         let Some(opened) = &mut self.opened else { return self.key_in_list(key) };
         let group = self.known.get(&opened.name).map(|group| &group.0);
         match key {
@@ -127,16 +127,16 @@ impl Groups {
             Key::Letter('m') => (opened.shows_members, opened.selection.at) = (!opened.shows_members, 0),
             Key::Open if !opened.shows_members => {
                 if let Some((it, row)) = group.and_then(|group| group.partitions.get(opened.selection.at)) {
-                    return Request::Records(it.topic.clone(), Some((it.partition, row.position.first_unread().unwrap_or(0))));
+                    return ViewRequest::Records(it.topic.clone(), Some((it.partition, row.position.first_unread().unwrap_or(0))));
                 }
             }
             Key::Back => self.opened = None,
             _ => {}
         }
-        Request::Nothing
+        ViewRequest::Nothing
     }
 
-    fn key_in_list(&mut self, key: Key) -> Request {
+    fn key_in_list(&mut self, key: Key) -> ViewRequest {
         match key {
             Key::Move(step) => self.catalog.step(step),
             Key::Open => {
@@ -147,14 +147,14 @@ impl Groups {
                 self.catalog.filter.clear();
                 self.arrange(None);
             }
-            Key::Letter('/') => return Request::Ask(PromptKind::Filter, self.catalog.filter.clone()),
+            Key::Letter('/') => return ViewRequest::Ask(PromptKind::Filter, self.catalog.filter.clone()),
             Key::Letter('s') => {
                 (self.is_by_lag, self.catalog.selection.at) = (!self.is_by_lag, 0);
                 self.arrange(None);
             }
             _ => {}
         }
-        Request::Nothing
+        ViewRequest::Nothing
     }
 
     pub(super) fn hints(&self) -> Hints {
@@ -169,7 +169,7 @@ impl Groups {
         let Some(opened) = &self.opened else { return self.catalog.summary("group") + if self.is_by_lag { ", by lag" } else { "" } };
         let Some(Group(group)) = self.known.get(&opened.name) else { return "Describing the group…".to_owned() };
         let (members, partitions) = (group.members().len() as i64, group.partitions.len() as i64);
-        format!("{}, {}, {}", group.label(), counted(members, "member"), counted(partitions, "partition"))
+        format!("{}, {}, {}", group.label(), pluralize(members, "member"), pluralize(partitions, "partition"))
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
@@ -180,13 +180,13 @@ impl Groups {
         let chart = (usize::from(area.width) / 6).clamp(10, 30);
         let row = |name: &String| {
             let mut row = vec![TableCell::from(name)];
-            row.extend(self.known.get(name).map(|group| group.figures(chart)).unwrap_or_default());
-            row.resize(GROUPS.len(), TableCell::default());
+            row.extend(self.known.get(name).map(|group| group.stat_cells(chart)).unwrap_or_default());
+            row.resize(GROUP_COLUMNS.len(), TableCell::default());
             row
         };
-        canvas.table(area, &GROUPS, names.iter().map(row).collect(), self.catalog.selection.on_screen());
+        canvas.table(area, &GROUP_COLUMNS, names.iter().map(row).collect(), self.catalog.selection.visible_index());
         if let Some(why) = self.catalog.empty_message("consumer group") {
-            canvas.remark(area, &why);
+            canvas.draw_placeholder(area, &why);
         }
     }
 }
@@ -197,22 +197,22 @@ fn lag_text(lag: Lag) -> String {
 
 impl Group {
     fn lag(&self) -> TableCell {
-        TableCell::toned(lag_text(self.0.lag()), self.0.tone())
+        TableCell::with_tone(lag_text(self.0.lag()), self.0.tone())
     }
 
     /// Returns the cells after the name. The chart has the newest `width` lags.
-    fn figures(&self, width: usize) -> Vec<TableCell> {
+    fn stat_cells(&self, width: usize) -> Vec<TableCell> {
         let (rates, lag) = (self.0.rates(), self.lag());
         let graph: Vec<char> = self.0.lag_graph().chars().collect();
         let graph: String = graph[graph.len().saturating_sub(width)..].iter().collect();
         let eta = rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0);
         vec![
-            TableCell::toned(self.0.label(), if self.0.members().is_empty() { Tone::Quiet } else { Tone::Normal }),
+            TableCell::with_tone(self.0.label(), if self.0.members().is_empty() { Tone::Quiet } else { Tone::Normal }),
             lag.clone(),
-            TableCell::toned(format!("{graph:width$}"), lag.tone),
-            or_missing(&self.0.lag_ms().map(duration_text)).into(),
+            TableCell::with_tone(format!("{graph:width$}"), lag.tone),
+            or_dash(&self.0.lag_ms().map(duration_text)).into(),
             rate(rates.consumed_per_second),
-            TableCell::toned(self.0.eta_text(), if eta.is_none() { Tone::Quiet } else { Tone::Normal }),
+            TableCell::with_tone(self.0.eta_text(), if eta.is_none() { Tone::Quiet } else { Tone::Normal }),
             self.0.members().len().into(),
             rate(rates.produced_per_second),
         ]
@@ -227,7 +227,7 @@ impl Group {
             ("   written/s ", rate(rates.produced_per_second)),
             ("   ETA ", self.0.eta_text().into()),
         ] {
-            rest = canvas.put(rest, label, QUIET);
+            rest = canvas.put(rest, label, MUTED_STYLE);
             rest = canvas.put_elided(rest, &cell.text, style(cell.tone));
         }
         canvas.put(line(area, 1), &self.0.lag_graph(), style(lag.tone));
@@ -242,31 +242,31 @@ impl Group {
             let row = |member: &Member| -> Vec<TableCell> {
                 let own = partitions.iter().filter(|(partition, _)| member.assignment.contains(partition));
                 let lag = Lag::sum(own.map(|(_, row)| self.0.lag_in(&row.position)));
-                let lag = TableCell::toned(lag_text(lag), lag_tone(lag.total));
+                let lag = TableCell::with_tone(lag_text(lag), lag_tone(lag.total));
                 vec![(&member.id).into(), (&member.client_id).into(), (&member.host).into(), member.assignment.len().into(), lag]
             };
             let rows = self.0.members()[opened.selection.visible(self.0.members().len(), height)].iter().map(row).collect();
-            canvas.table(area, &MEMBERS, rows, opened.selection.on_screen());
+            canvas.table(area, &MEMBER_COLUMNS, rows, opened.selection.visible_index());
             if self.0.members().is_empty() {
-                canvas.remark(area, "The group has no members.");
+                canvas.draw_placeholder(area, "The group has no members.");
             }
             return;
         }
         let most = partitions.iter().filter_map(|(_, row)| self.0.lag_in(&row.position)).max().unwrap_or(0).max(1);
         let rows = partitions[opened.selection.visible(partitions.len(), height)].iter().map(|(partition, row)| -> Vec<TableCell> {
             let lag = self.0.lag_in(&row.position);
-            let bar = (lag.unwrap_or(0).max(0) as f64 / most as f64 * BAR as f64).ceil() as usize;
+            let bar = (lag.unwrap_or(0).max(0) as f64 / most as f64 * LAG_BAR_WIDTH as f64).ceil() as usize;
             vec![
                 (&partition.topic).into(),
                 partition.partition.into(),
-                or_missing(&row.position.committed).into(),
-                or_missing(&row.position.log.end).into(),
-                TableCell::toned(lag.filter(|lag| *lag > 0).map_or_else(|| or_missing(&lag), count), lag_tone(lag)),
-                TableCell::toned("▪".repeat(bar), lag_tone(lag)),
-                or_missing(&row.position.lag_ms(self.0.sampled_ms).map(duration_text)).into(),
-                or_missing(&self.0.member_of(row).map(|member| &member.id)).into(),
+                or_dash(&row.position.committed).into(),
+                or_dash(&row.position.log.end).into(),
+                TableCell::with_tone(lag.filter(|lag| *lag > 0).map_or_else(|| or_dash(&lag), count), lag_tone(lag)),
+                TableCell::with_tone("▪".repeat(bar), lag_tone(lag)),
+                or_dash(&row.position.lag_ms(self.0.sampled_ms).map(duration_text)).into(),
+                or_dash(&self.0.member_of(row).map(|member| &member.id)).into(),
             ]
         });
-        canvas.table(area, &PARTITIONS, rows.collect(), opened.selection.on_screen());
+        canvas.table(area, &PARTITION_COLUMNS, rows.collect(), opened.selection.visible_index());
     }
 }

@@ -14,10 +14,10 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 
 /// The refresh interval, which is also the retry delay after an error.
-pub(super) const TICK: Duration = Duration::from_secs(2);
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a call may take before it is reported as slow.
-const SLOW_AFTER: Duration = Duration::from_secs(3);
+const SLOW_CALL_TIME: Duration = Duration::from_secs(3);
 const SLOW_MESSAGE: &str = "no answer for 3 s; still trying";
 
 type Work = Pin<Box<dyn Future<Output = ()>>>;
@@ -105,13 +105,13 @@ impl<T> Reporter<T> {
     /// Reports an error, and waits until it is time for another attempt.
     pub(super) async fn report_and_wait(&self, trouble: String) {
         self.report_error(&trouble);
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(REFRESH_INTERVAL).await;
     }
 
     /// Awaits a call, and reports if it is slow, so that stale values do not look current.
     pub(super) async fn await_response<A>(&self, call: impl Future<Output = A>) -> A {
         let mut call = Box::pin(call);
-        if let Ok(answer) = tokio::time::timeout(SLOW_AFTER, &mut call).await {
+        if let Ok(answer) = tokio::time::timeout(SLOW_CALL_TIME, &mut call).await {
             return answer;
         }
         self.send(Err(SLOW_MESSAGE.to_owned()));
@@ -129,14 +129,14 @@ impl<T> Reporter<T> {
 pub(super) type NeededNames = Option<Vec<String>>;
 
 /// Tells a list's job what the list needs. The job only wakes up if that has changed.
-pub(super) fn want(sender: &watch::Sender<NeededNames>, wanted: NeededNames) {
+pub(super) fn set_needed_names(sender: &watch::Sender<NeededNames>, wanted: NeededNames) {
     if *sender.borrow() != wanted {
         sender.send_replace(wanted);
     }
 }
 
 /// Waits until the list needs other names or `pause` elapses. Blocks while the list is hidden.
-pub(super) async fn next_wanted(wanted: &mut watch::Receiver<NeededNames>, pause: Duration) -> Vec<String> {
+pub(super) async fn wait_for_needed_names(wanted: &mut watch::Receiver<NeededNames>, pause: Duration) -> Vec<String> {
     /// Debounces scrolling, so that a held key does not send requests for every row.
     const DEBOUNCE: Duration = Duration::from_millis(30);
     if !pause.is_zero() && tokio::time::timeout(pause, wanted.changed()).await.is_ok() {

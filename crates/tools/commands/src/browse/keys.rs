@@ -4,7 +4,7 @@ use bytes::Bytes;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum ScrollStep {
     Rows(isize),
     HalfPages(isize),
     First,
@@ -13,7 +13,7 @@ pub(super) enum Step {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Key {
-    Move(Step),
+    Move(ScrollStep),
     Open,
     Back,
     Tab,
@@ -22,26 +22,26 @@ pub(super) enum Key {
 }
 
 impl Key {
-    pub(super) fn of(event: KeyEvent) -> Option<Key> {
+    pub(super) fn from_event(event: KeyEvent) -> Option<Key> {
         if event.modifiers.contains(KeyModifiers::CONTROL) {
             return match event.code {
-                KeyCode::Char('n') => Some(Key::Move(Step::Rows(1))),
-                KeyCode::Char('p') => Some(Key::Move(Step::Rows(-1))),
-                KeyCode::Char('d') => Some(Key::Move(Step::HalfPages(1))),
-                KeyCode::Char('u') => Some(Key::Move(Step::HalfPages(-1))),
-                KeyCode::Char('f') => Some(Key::Move(Step::HalfPages(2))),
-                KeyCode::Char('b') => Some(Key::Move(Step::HalfPages(-2))),
+                KeyCode::Char('n') => Some(Key::Move(ScrollStep::Rows(1))),
+                KeyCode::Char('p') => Some(Key::Move(ScrollStep::Rows(-1))),
+                KeyCode::Char('d') => Some(Key::Move(ScrollStep::HalfPages(1))),
+                KeyCode::Char('u') => Some(Key::Move(ScrollStep::HalfPages(-1))),
+                KeyCode::Char('f') => Some(Key::Move(ScrollStep::HalfPages(2))),
+                KeyCode::Char('b') => Some(Key::Move(ScrollStep::HalfPages(-2))),
                 KeyCode::Char('l') => Some(Key::Redraw),
                 _ => None,
             };
         }
         Some(match event.code {
-            KeyCode::Down | KeyCode::Char('j') => Key::Move(Step::Rows(1)),
-            KeyCode::Up | KeyCode::Char('k') => Key::Move(Step::Rows(-1)),
-            KeyCode::PageDown | KeyCode::Char(' ') => Key::Move(Step::HalfPages(2)),
-            KeyCode::PageUp | KeyCode::Char('b') => Key::Move(Step::HalfPages(-2)),
-            KeyCode::Home | KeyCode::Char('g') => Key::Move(Step::First),
-            KeyCode::End | KeyCode::Char('G') => Key::Move(Step::Last),
+            KeyCode::Down | KeyCode::Char('j') => Key::Move(ScrollStep::Rows(1)),
+            KeyCode::Up | KeyCode::Char('k') => Key::Move(ScrollStep::Rows(-1)),
+            KeyCode::PageDown | KeyCode::Char(' ') => Key::Move(ScrollStep::HalfPages(2)),
+            KeyCode::PageUp | KeyCode::Char('b') => Key::Move(ScrollStep::HalfPages(-2)),
+            KeyCode::Home | KeyCode::Char('g') => Key::Move(ScrollStep::First),
+            KeyCode::End | KeyCode::Char('G') => Key::Move(ScrollStep::Last),
             KeyCode::Enter | KeyCode::Right | KeyCode::Char('l') => Key::Open,
             KeyCode::Esc | KeyCode::Left | KeyCode::Backspace | KeyCode::Char('h') => Key::Back,
             KeyCode::Tab | KeyCode::BackTab => Key::Tab,
@@ -82,7 +82,7 @@ impl PromptKind {
 }
 
 /// What a view needs from the application after a key.
-pub(super) enum Request {
+pub(super) enum ViewRequest {
     Nothing,
     Leave,
     /// Shows a message until the next key.

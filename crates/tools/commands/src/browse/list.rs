@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
-use super::canvas::{count, counted};
-use super::keys::Step;
+use super::canvas::{count, pluralize};
+use super::keys::ScrollStep;
 
 /// The selected row, and the rows around it that are on the screen.
 #[derive(Clone, Copy, Default)]
@@ -16,16 +16,16 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn step(&mut self, step: Step, len: usize) {
+    pub(super) fn step(&mut self, step: ScrollStep, len: usize) {
         self.at = match step {
-            Step::Rows(rows) => self.at.saturating_add_signed(rows),
-            Step::HalfPages(halves) => {
+            ScrollStep::Rows(rows) => self.at.saturating_add_signed(rows),
+            ScrollStep::HalfPages(halves) => {
                 let rows = halves * self.height.max(2) as isize / 2;
                 self.top = self.top.saturating_add_signed(rows);
                 self.at.saturating_add_signed(rows)
             }
-            Step::First => 0,
-            Step::Last => len,
+            ScrollStep::First => 0,
+            ScrollStep::Last => len,
         }
         .min(len.saturating_sub(1));
     }
@@ -39,13 +39,13 @@ impl Selection {
     }
 
     /// Returns the index of the selected row among the visible ones.
-    pub(super) fn on_screen(&self) -> usize {
+    pub(super) fn visible_index(&self) -> usize {
         self.at.saturating_sub(self.top)
     }
 }
 
 #[derive(Default)]
-pub(super) struct Catalog {
+pub(super) struct FilteredList {
     /// `None` until the cluster has answered.
     names: Option<Vec<String>>,
     pub(super) filter: String,
@@ -57,7 +57,7 @@ pub(super) struct Catalog {
 /// Returns a name's sort key. The sort is descending and stable.
 pub(super) type SortKeyFn<'a> = &'a dyn Fn(&str) -> Option<i64>;
 
-impl Catalog {
+impl FilteredList {
     fn name(&self, row: usize) -> Option<&str> {
         Some(self.names.as_ref()?.get(*self.shown.get(row)?)?)
     }
@@ -66,7 +66,7 @@ impl Catalog {
         self.name(self.selection.at)
     }
 
-    pub(super) fn step(&mut self, step: Step) {
+    pub(super) fn step(&mut self, step: ScrollStep) {
         self.selection.step(step, self.shown.len());
     }
 
@@ -108,7 +108,7 @@ impl Catalog {
     /// Returns `12 topics`, or how many of them pass the filter.
     pub(super) fn summary(&self, noun: &str) -> String {
         let Some(names) = &self.names else { return format!("Listing the {noun}s…") };
-        let all = counted(names.len() as i64, noun);
+        let all = pluralize(names.len() as i64, noun);
         if self.filter.is_empty() { all } else { format!("{} of {all} with '{}'", count(self.shown.len() as i64), self.filter) }
     }
 

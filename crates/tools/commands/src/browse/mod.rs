@@ -30,7 +30,7 @@ use ottla_admin_tools::screen::{Event, Screen};
 use ottla_cli::args::{self, Options, connection_args, value};
 use ottla_cli::exit::{Exit, Failure, Usage, one_line};
 use ottla_cli::session::{Session, runtime};
-use ottla_cli::signals::{HUNG_UP, Signals};
+use ottla_cli::signals::{EXIT_SIGHUP, Signals};
 use ottla_cli::{connect, schema_registry};
 use ottla_client::ClientConfig;
 use ottla_client::admin::{Admin, IsolationLevel};
@@ -70,7 +70,7 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let topic = check(session, &options)?;
     session.set_wait_limit(options.wait_limit()?);
     let config = connect::admin_config(session, &options, None)?.with_call_timeout(session.wait_limit().unwrap_or(CALL_TIMEOUT));
@@ -123,9 +123,9 @@ async fn browse(
     topic: Option<String>,
 ) -> anyhow::Result<Exit> {
     // Report a wrong address, credentials or topic name normally, before the screen opens.
-    let admin = connect::reach::<Admin>(session, config).await?;
+    let admin = connect::connect_with_retry::<Admin>(session, config).await?;
     if let Some(topic) = &topic {
-        require(&admin, topic).await?;
+        require_topic(&admin, topic).await?;
     }
     let mut lost = admin.cluster().lost_brokers();
     let updates = Arc::default();
@@ -141,8 +141,8 @@ async fn browse(
         let mut canvas = Canvas::new(screen.size(), session.color());
         let gone = lost.borrow_and_update().first_key_value().map(|(server, reason)| format!("lost {server}: {reason}; trying again"));
         app.draw(&mut canvas, gone);
-        if screen.write(&canvas.codes(shown.as_ref())?).is_err() {
-            break HUNG_UP;
+        if screen.write(&canvas.diff_escape_codes(shown.as_ref())?).is_err() {
+            break EXIT_SIGHUP;
         }
         shown = Some(canvas);
         tokio::select! {
@@ -153,7 +153,7 @@ async fn browse(
                     Effect::None => {}
                     Effect::Quit => break Exit::SUCCESS,
                     Effect::Redraw => shown = None,
-                    Effect::Send(codes) => screen.write(codes.as_bytes())?,
+                    Effect::Send(diff_escape_codes) => screen.write(diff_escape_codes.as_bytes())?,
                 },
                 Event::Pasted(text) => app.paste(&text),
                 Event::Redraw => shown = None,
@@ -171,7 +171,7 @@ async fn browse(
 }
 
 /// Returns an error if a topic does not exist. Other errors are shown in the UI.
-async fn require(admin: &Admin, topic: &str) -> Result<(), Failure> {
+async fn require_topic(admin: &Admin, topic: &str) -> Result<(), Failure> {
     match admin.cluster().topic(topic, AutoCreate::Never).await {
         Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::InvalidTopicException) => {
             let all = admin.list_topics().await.unwrap_or_default();

@@ -6,11 +6,11 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use unicode_width::UnicodeWidthStr;
 
-use super::canvas::{Canvas, SELECTED, STRONG};
+use super::canvas::{Canvas, SELECTED, STRONG_STYLE};
 use super::keys::PromptKind;
 
 /// The maximum input size in bytes. Anything longer is an accidental paste.
-const MAX_INPUT: usize = 4096;
+const MAX_INPUT_BYTES: usize = 4096;
 
 pub(super) struct Prompt {
     pub(super) question: PromptKind,
@@ -28,8 +28,8 @@ impl Prompt {
 
     pub(super) fn insert(&mut self, text: &str) {
         let text = text.trim_end_matches(['\r', '\n']).replace(['\r', '\n'], " ");
-        if self.text.len() + text.len() > MAX_INPUT {
-            self.mistake = Some(format!("an input may have {MAX_INPUT} bytes, so that was not inserted"));
+        if self.text.len() + text.len() > MAX_INPUT_BYTES {
+            self.mistake = Some(format!("an input may have {MAX_INPUT_BYTES} bytes, so that was not inserted"));
             return;
         }
         self.text.insert_str(self.at, &text);
@@ -66,7 +66,7 @@ impl Prompt {
     }
 
     pub(super) fn draw(&self, canvas: &mut Canvas, line: Rect) {
-        let rest = canvas.put(line, &format!("{}: ", self.question.texts().0), STRONG);
+        let rest = canvas.put(line, &format!("{}: ", self.question.texts().0), STRONG_STYLE);
         let (before, after) = self.text.split_at(self.at);
         let (under, after) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
         let room = usize::from(rest.width).saturating_sub(2 + after.width().min(10));

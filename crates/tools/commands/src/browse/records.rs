@@ -3,17 +3,17 @@
 use std::path::PathBuf;
 
 use ottla_cli::exit::excerpt;
-use ottla_cli::output::{Elide, MISSING, TableCell, Tone, cut, wrapped};
+use ottla_cli::output::{Elide, MISSING, TableCell, Tone, cut, wrap_words};
 use ottla_cli::time::{self, TimeFormat};
 use ottla_record_tools::lens::Search;
 use ottla_record_tools::readable::{self, Layout};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ratatui::layout::Rect;
 
-use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate};
-use super::detail::{Detail, style_of};
+use super::canvas::{Canvas, Column, MUTED_STYLE, count, pluralize, line, rate};
+use super::detail::{RecordDetail, style_of};
 use super::job::Context;
-use super::keys::{Hints, Key, PromptKind, Request, Step};
+use super::keys::{Hints, Key, PromptKind, ViewRequest, ScrollStep};
 use super::reading::export::Export;
 use super::reading::pages::Origin;
 use super::reading::row::{Part, Row};
@@ -29,12 +29,12 @@ const COLUMNS: [Column; 5] = [
 ];
 
 /// From this width on, the selected record is shown beside the list.
-const WIDE: u16 = 150;
+const SPLIT_VIEW_MIN_WIDTH: u16 = 150;
 
 pub(super) struct Records {
     window: Window,
     /// The selected record, while it is opened or stands beside the list.
-    detail: Option<Detail>,
+    detail: Option<RecordDetail>,
     is_opened: bool,
     export: Option<Export>,
     /// The file that the user is being asked to replace.
@@ -48,13 +48,13 @@ impl Records {
         Records { window, detail: None, is_opened: false, export: None, existing: PathBuf::new() }
     }
 
-    fn go(&mut self, context: &Context, origin: Origin) {
+    fn jump_to(&mut self, context: &Context, origin: Origin) {
         let is_following = self.window.is_following && matches!(origin, Origin::Newest);
         self.window = Window::open(context, self.window.scope.clone(), origin);
         self.window.is_following = is_following;
     }
 
-    fn opened(&self) -> Option<&Detail> {
+    fn opened(&self) -> Option<&RecordDetail> {
         self.detail.as_ref().filter(|_| self.is_opened)
     }
 
@@ -72,51 +72,51 @@ impl Records {
         let ended = self.export.as_mut()?.update()?;
         let Export { path, tally, .. } = &self.export.take()?;
         Some(match ended {
-            Ok(()) => TableCell::toned(format!("Exported {} to {}", counted(tally.written, "record"), path.display()), Tone::Good),
-            Err(why) => TableCell::toned(format!("{} was not written: {why}", path.display()), Tone::Bad),
+            Ok(()) => TableCell::with_tone(format!("Exported {} to {}", pluralize(tally.written, "record"), path.display()), Tone::Good),
+            Err(why) => TableCell::with_tone(format!("{} was not written: {why}", path.display()), Tone::Bad),
         })
     }
 
     fn select_detail(&mut self) {
         let place = |row: &Row| (row.partition, row.offset, row.timestamp);
         if self.window.selected().map(place) != self.detail.as_ref().map(|detail| place(&detail.row)) {
-            let is_hex = self.opened().is_some_and(Detail::is_hex);
-            self.detail = self.window.selected().map(|row| Detail::new(row.clone(), is_hex));
+            let is_hex = self.opened().is_some_and(RecordDetail::is_hex);
+            self.detail = self.window.selected().map(|row| RecordDetail::new(row.clone(), is_hex));
         }
     }
 
-    pub(super) fn key(&mut self, context: &Context, key: Key) -> Request {
+    pub(super) fn key(&mut self, context: &Context, key: Key) -> ViewRequest {
         let Scope { topic, partition, search } = &self.window.scope;
         match (key, self.detail.as_mut().filter(|_| self.is_opened)) {
             (Key::Back, _) if self.export.is_some() => {
                 self.export = None;
-                return Request::Say("The export was cancelled, and no file was written");
+                return ViewRequest::Say("The export was cancelled, and no file was written");
             }
             (Key::Letter('e'), _) if self.export.is_some() => {}
-            (Key::Letter('e'), None) => return Request::Ask(PromptKind::File, format!("{topic}.jsonl")),
-            (Key::Letter('e'), Some(Detail { row, .. })) => {
-                return Request::Ask(PromptKind::File, format!("{topic}-{}-{}.jsonl", row.partition, row.offset));
+            (Key::Letter('e'), None) => return ViewRequest::Ask(PromptKind::File, format!("{topic}.jsonl")),
+            (Key::Letter('e'), Some(RecordDetail { row, .. })) => {
+                return ViewRequest::Ask(PromptKind::File, format!("{topic}-{}-{}.jsonl", row.partition, row.offset));
             }
             (Key::Letter('y'), detail) => {
-                return detail.map(|detail| &detail.row).or(self.window.selected()).map_or(Request::Nothing, copy);
+                return detail.map(|detail| &detail.row).or(self.window.selected()).map_or(ViewRequest::Nothing, copy);
             }
             (Key::Back, Some(_)) => (self.is_opened, self.detail) = (false, None),
             (Key::Move(step), Some(detail)) => detail.step(step),
             (Key::Letter('x'), Some(detail)) => detail.toggle_hex(),
-            (Key::Letter('J' | 'n'), _) => self.window.step(Step::Rows(1)),
-            (Key::Letter('K' | 'N'), _) => self.window.step(Step::Rows(-1)),
+            (Key::Letter('J' | 'n'), _) => self.window.step(ScrollStep::Rows(1)),
+            (Key::Letter('K' | 'N'), _) => self.window.step(ScrollStep::Rows(-1)),
             (_, Some(_)) => {}
             (Key::Letter(letter @ ('/' | 'w')), None) => {
                 let last = search.as_ref().filter(|search| search.is_condition() == (letter == 'w')).map_or("", Search::as_str);
-                return Request::Ask(if letter == 'w' { PromptKind::Condition } else { PromptKind::Text }, last.to_owned());
+                return ViewRequest::Ask(if letter == 'w' { PromptKind::Condition } else { PromptKind::Text }, last.to_owned());
             }
-            (Key::Letter('p'), None) => return Request::Ask(PromptKind::Partition, partition.map(|it| it.to_string()).unwrap_or_default()),
-            (Key::Letter('t'), None) => return Request::Ask(PromptKind::Time, String::new()),
-            (Key::Letter('o'), None) => return Request::Ask(PromptKind::Offset, String::new()),
-            (Key::Back, None) if search.is_none() => return Request::Leave,
+            (Key::Letter('p'), None) => return ViewRequest::Ask(PromptKind::Partition, partition.map(|it| it.to_string()).unwrap_or_default()),
+            (Key::Letter('t'), None) => return ViewRequest::Ask(PromptKind::Time, String::new()),
+            (Key::Letter('o'), None) => return ViewRequest::Ask(PromptKind::Offset, String::new()),
+            (Key::Back, None) if search.is_none() => return ViewRequest::Leave,
             (_, None) => self.key_in_list(context, key),
         }
-        Request::Nothing
+        ViewRequest::Nothing
     }
 
     fn key_in_list(&mut self, context: &Context, key: Key) {
@@ -125,10 +125,10 @@ impl Records {
             Key::Back if window.is_reading() && window.extent.is_some() => window.stop_reading(),
             Key::Back => {
                 window.scope.search = None;
-                self.go(context, Origin::Newest);
+                self.jump_to(context, Origin::Newest);
             }
-            Key::Move(Step::First) => self.go(context, Origin::Newest),
-            Key::Move(Step::Last) if !window.is_complete() => self.go(context, Origin::Oldest),
+            Key::Move(ScrollStep::First) => self.jump_to(context, Origin::Newest),
+            Key::Move(ScrollStep::Last) if !window.is_complete() => self.jump_to(context, Origin::Oldest),
             Key::Move(step) => window.step(step),
             Key::Open if window.selected().is_some() => {
                 window.stop_following();
@@ -138,7 +138,7 @@ impl Records {
             Key::Letter('f') => {
                 (window.is_following, window.is_centred, window.selection.at) = (true, false, 0);
                 if !window.reaches_newest() {
-                    self.go(context, Origin::Newest);
+                    self.jump_to(context, Origin::Newest);
                 }
             }
             _ => {}
@@ -146,11 +146,11 @@ impl Records {
     }
 
     /// Applies the input of a prompt. Invalid input returns an error and changes nothing.
-    pub(super) fn answer(&mut self, context: &Context, question: PromptKind, typed: &str) -> Result<Request, String> {
+    pub(super) fn answer(&mut self, context: &Context, question: PromptKind, typed: &str) -> Result<ViewRequest, String> {
         let text = typed.trim();
         let origin = match question {
             PromptKind::Text | PromptKind::Condition => {
-                let search = if question == PromptKind::Text { Search::text } else { Search::condition };
+                let search = if question == PromptKind::Text { Search::from_text } else { Search::from_condition };
                 self.window.scope.search = if text.is_empty() { None } else { Some(search(typed)?) };
                 Origin::Newest
             }
@@ -158,8 +158,8 @@ impl Records {
                 self.window.scope.partition = if text.is_empty() { None } else { Some(self.partition(text)?) };
                 Origin::Newest
             }
-            _ if text.is_empty() => return Ok(Request::Nothing),
-            PromptKind::Time => Origin::Time(moment(text, SystemClock::new().now_ms())?),
+            _ if text.is_empty() => return Ok(ViewRequest::Nothing),
+            PromptKind::Time => Origin::Time(parse_jump_time(text, SystemClock::new().now_ms())?),
             PromptKind::Offset => {
                 let selected = self.window.scope.partition.or(self.window.selected().map(|row| row.partition));
                 let (partition, offset) = match text.split_once([':', '@']) {
@@ -177,7 +177,7 @@ impl Records {
                 return match path.symlink_metadata() {
                     Ok(found) if found.is_file() => {
                         self.existing = path;
-                        Ok(Request::Ask(PromptKind::Replace, String::new()))
+                        Ok(ViewRequest::Ask(PromptKind::Replace, String::new()))
                     }
                     Ok(_) => Err(format!("{text} exists and is not a plain file; choose another name")),
                     Err(_) if text.ends_with('/') => Err(format!("{text} names a folder; add the name of a file")),
@@ -187,10 +187,10 @@ impl Records {
             PromptKind::Replace if ["y", "yes"].contains(&&*text.to_lowercase()) => {
                 return self.start_export(context, self.existing.clone(), true);
             }
-            PromptKind::Replace | PromptKind::Filter => return Ok(Request::Nothing),
+            PromptKind::Replace | PromptKind::Filter => return Ok(ViewRequest::Nothing),
         };
-        self.go(context, origin);
-        Ok(Request::Nothing)
+        self.jump_to(context, origin);
+        Ok(ViewRequest::Nothing)
     }
 
     fn partition(&self, text: &str) -> Result<i32, String> {
@@ -202,18 +202,18 @@ impl Records {
         }
     }
 
-    fn start_export(&mut self, context: &Context, path: PathBuf, may_replace: bool) -> Result<Request, String> {
+    fn start_export(&mut self, context: &Context, path: PathBuf, may_replace: bool) -> Result<ViewRequest, String> {
         let only = self.opened().map(|detail| (detail.row.partition, detail.row.offset));
         let started = Export::start(context, self.window.scope.clone(), only, path, may_replace);
         self.export = Some(started.map_err(|error| format!("cannot write there: {error}"))?);
-        Ok(Request::Nothing)
+        Ok(ViewRequest::Nothing)
     }
 
     /// Returns the parts of the title after the name of the list.
     pub(super) fn path(&self) -> Vec<String> {
         let Scope { topic, partition, .. } = &self.window.scope;
         let below = match self.opened() {
-            Some(Detail { row, .. }) => Some(format!("{}:{}", row.partition, row.offset)),
+            Some(RecordDetail { row, .. }) => Some(format!("{}:{}", row.partition, row.offset)),
             None => partition.map(|partition| format!("partition {partition}")),
         };
         std::iter::once(topic.clone()).chain(below).collect()
@@ -245,7 +245,7 @@ impl Records {
 
     pub(super) fn status(&self) -> String {
         if let Some(Export { tally, path, .. }) = &self.export {
-            return format!("{}  {} to {}", progress(tally.read, tally.total), counted(tally.written, "record"), path.display());
+            return format!("{}  {} to {}", progress(tally.read, tally.total), pluralize(tally.written, "record"), path.display());
         }
         if let Some(detail) = self.opened() {
             return detail.status();
@@ -259,11 +259,11 @@ impl Records {
         };
         let Some(search) = &window.scope.search else {
             let reading = if window.is_reading() && !window.is_following { " · Reading…" } else { "" };
-            return format!("{note}{} in {}{reading}", counted(extent.records, "record"), counted(extent.partitions as i64, "partition"));
+            return format!("{note}{} in {}{reading}", pluralize(extent.records, "record"), pluralize(extent.partitions as i64, "partition"));
         };
         let found = format!("{} found", count(window.rows.len() as i64));
         let state = match (window.is_complete(), window.is_reading()) {
-            (true, _) => format!("{found} in {}", counted(extent.records, "record")),
+            (true, _) => format!("{found} in {}", pluralize(extent.records, "record")),
             (false, true) => format!("{}  {found}", progress(window.scanned(), extent.records)),
             (false, false) if window.is_stopped => format!("Stopped, {found}; ↓ at the end goes on"),
             (false, false) => format!("{found} so far; more as you scroll"),
@@ -273,17 +273,17 @@ impl Records {
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
         let (mut list, mut beside) = (area, area);
-        if !self.is_opened && area.width >= WIDE {
+        if !self.is_opened && area.width >= SPLIT_VIEW_MIN_WIDTH {
             list.width = area.width * 3 / 5;
             (beside.x, beside.width) = (list.right() + 3, area.width - list.width - 3);
             for row in 0..usize::from(area.height) {
-                canvas.put(line(Rect { x: list.right() + 1, width: 1, ..area }, row), "│", QUIET);
+                canvas.put(line(Rect { x: list.right() + 1, width: 1, ..area }, row), "│", MUTED_STYLE);
             }
         }
         if !self.is_opened {
             self.draw_list(canvas, list);
         }
-        if self.is_opened || area.width >= WIDE {
+        if self.is_opened || area.width >= SPLIT_VIEW_MIN_WIDTH {
             self.select_detail();
             self.detail.iter_mut().for_each(|detail| detail.draw(canvas, beside));
         }
@@ -299,31 +299,31 @@ impl Records {
         let cells = |row: &&Row| -> Vec<TableCell> {
             let (key, value) = (one_line(row.key.as_ref(), MISSING), one_line(row.value.as_ref(), "null"));
             let key = TableCell { text: cut(&key.text, usize::from(area.width) / 5, Elide::Middle), ..key };
-            let time = TableCell::toned(time_text(row.timestamp, &today, area.width >= 110), Tone::Quiet);
+            let time = TableCell::with_tone(time_text(row.timestamp, &today, area.width >= 110), Tone::Quiet);
             vec![time, row.partition.into(), row.offset.into(), key, value]
         };
-        let selected = window.selection.on_screen();
+        let selected = window.selection.visible_index();
         let values = canvas.table(area, &COLUMNS, rows.iter().map(cells).collect(), selected);
         // This adds the colours. The table's ellipsis stays in the last column.
         for (number, row) in rows.iter().enumerate().filter(|(number, _)| *number != selected) {
             let mut rest = line(values, number + 1);
             let bytes = row.value.as_ref().map_or(&[][..], |value| &value.shown()[..]);
-            readable::pieces(bytes, Layout::OneLine, &mut |kind, text| rest = canvas.tint(rest, text, style_of(kind)));
+            readable::render_tokens(bytes, Layout::OneLine, &mut |kind, text| rest = canvas.restyle_prefix(rest, text, style_of(kind)));
         }
         if rows.is_empty() && window.is_complete() {
             let why = if window.scope.search.is_some() { "Nothing was found." } else { "There are no records. f waits for new ones." };
-            canvas.remark(area, if window.is_following { "Waiting for records…" } else { why });
-            for (number, text) in window.remarks.iter().flat_map(|remark| wrapped(remark, area.width.into())).enumerate() {
-                canvas.put_elided(line(area, 4 + number), &text, QUIET);
+            canvas.draw_placeholder(area, if window.is_following { "Waiting for records…" } else { why });
+            for (number, text) in window.remarks.iter().flat_map(|draw_placeholder| wrap_words(draw_placeholder, area.width.into())).enumerate() {
+                canvas.put_elided(line(area, 4 + number), &text, MUTED_STYLE);
             }
         }
     }
 }
 
 fn one_line(part: Option<&Part>, absent: &str) -> TableCell {
-    let Some(part) = part else { return TableCell::toned(absent, Tone::Quiet) };
+    let Some(part) = part else { return TableCell::with_tone(absent, Tone::Quiet) };
     let mut cell = TableCell::default();
-    readable::pieces(part.shown(), Layout::OneLine, &mut |_, text| cell.text.push_str(text));
+    readable::render_tokens(part.shown(), Layout::OneLine, &mut |_, text| cell.text.push_str(text));
     cell
 }
 
@@ -339,10 +339,10 @@ fn time_text(ms: i64, now: &str, is_wide: bool) -> String {
 }
 
 /// Parses a time as the tools do, or a time of today without its date.
-fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
-    time::moment(text, now_ms).or_else(|mistake| {
+fn parse_jump_time(text: &str, now_ms: i64) -> Result<i64, String> {
+    time::parse_time(text, now_ms).or_else(|mistake| {
         let zero = if text.find(':') == Some(1) { "0" } else { "" };
-        let today = text.contains(':').then(|| time::moment(&format!("{:.11}{zero}{text}", time::utc_text(now_ms)), now_ms).ok());
+        let today = text.contains(':').then(|| time::parse_time(&format!("{:.11}{zero}{text}", time::utc_text(now_ms)), now_ms).ok());
         today.flatten().ok_or(mistake)
     })
 }
@@ -352,11 +352,11 @@ fn progress(done: i64, total: i64) -> String {
     format!("{:░<10} {percent}%", "█".repeat(percent / 10))
 }
 
-fn copy(row: &Row) -> Request {
+fn copy(row: &Row) -> ViewRequest {
     match &row.value {
-        None => Request::Say("The record has no value"),
-        Some(_) if row.is_truncated => Request::Say("Open the record to copy all of its value"),
-        Some(value) if readable::as_text(value.shown()).is_none() => Request::Say("The value is not text; e exports it"),
-        Some(value) => Request::Copy(value.shown().clone()),
+        None => ViewRequest::Say("The record has no value"),
+        Some(_) if row.is_truncated => ViewRequest::Say("Open the record to copy all of its value"),
+        Some(value) if readable::as_text(value.shown()).is_none() => ViewRequest::Say("The value is not text; e exports it"),
+        Some(value) => ViewRequest::Copy(value.shown().clone()),
     }
 }

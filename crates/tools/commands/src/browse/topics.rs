@@ -8,9 +8,9 @@ use ratatui::layout::Rect;
 use tokio::sync::watch;
 
 use super::canvas::{Canvas, Column, count, rate};
-use super::job::{Context, Job, NeededNames, want};
-use super::keys::{Hints, Key, PromptKind, Request};
-use super::list::Catalog;
+use super::job::{Context, Job, NeededNames, set_needed_names};
+use super::keys::{Hints, Key, PromptKind, ViewRequest};
+use super::list::FilteredList;
 use super::reading::topics::{self, TopicStats, Report};
 
 pub(super) const HINTS: Hints = &[("Enter", "records"), ("/", "filter"), ("s", "sort"), ("Tab", "groups")];
@@ -24,10 +24,10 @@ const COLUMNS: [Column; 6] = [
     Column::text("", Elide::End, 0),
 ];
 
-type Weight = fn(&TopicStats) -> Option<i64>;
+type SortKey = fn(&TopicStats) -> Option<i64>;
 
 /// The sort orders that `s` cycles through.
-const ORDERS: [(&str, Weight); 4] = [
+const SORT_ORDERS: [(&str, SortKey); 4] = [
     ("name", |_| None),
     ("records", |figures| figures.records),
     ("size", |figures| figures.size_bytes),
@@ -35,7 +35,7 @@ const ORDERS: [(&str, Weight); 4] = [
 ];
 
 pub(super) struct Topics {
-    pub(super) catalog: Catalog,
+    pub(super) catalog: FilteredList,
     figures: HashMap<String, TopicStats>,
     order: usize,
     wanted: watch::Sender<NeededNames>,
@@ -46,7 +46,7 @@ impl Topics {
     pub(super) fn new(context: &Context) -> Topics {
         let (wanted, wants) = watch::channel(None);
         let job = context.start(|context, reporter| Box::pin(topics::watch(context, wants, reporter)));
-        Topics { catalog: Catalog::default(), figures: HashMap::new(), order: 0, wanted, job }
+        Topics { catalog: FilteredList::default(), figures: HashMap::new(), order: 0, wanted, job }
     }
 
     pub(super) fn update(&mut self) {
@@ -65,11 +65,11 @@ impl Topics {
 
     /// Tells the job which topics are visible.
     pub(super) fn request(&mut self, is_shown: bool) {
-        want(&self.wanted, is_shown.then(|| self.catalog.needed(self.order > 0)));
+        set_needed_names(&self.wanted, is_shown.then(|| self.catalog.needed(self.order > 0)));
     }
 
     fn arrange(&mut self, names: Option<Vec<String>>) {
-        let (figures, (_, weight)) = (&self.figures, ORDERS[self.order]);
+        let (figures, (_, weight)) = (&self.figures, SORT_ORDERS[self.order]);
         self.catalog.arrange(names, &|name| figures.get(name).and_then(weight));
     }
 
@@ -78,53 +78,53 @@ impl Topics {
         self.arrange(None);
     }
 
-    pub(super) fn key(&mut self, key: Key) -> Request {
+    pub(super) fn key(&mut self, key: Key) -> ViewRequest {
         match key {
             Key::Move(step) => self.catalog.step(step),
-            Key::Open => return self.catalog.selected().map_or(Request::Nothing, |name| Request::Records(name.to_owned(), None)),
+            Key::Open => return self.catalog.selected().map_or(ViewRequest::Nothing, |name| ViewRequest::Records(name.to_owned(), None)),
             Key::Back if !self.catalog.filter.is_empty() => {
                 self.catalog.filter.clear();
                 self.arrange(None);
             }
-            Key::Letter('/') => return Request::Ask(PromptKind::Filter, self.catalog.filter.clone()),
+            Key::Letter('/') => return ViewRequest::Ask(PromptKind::Filter, self.catalog.filter.clone()),
             Key::Letter('s') => {
-                self.order = (self.order + 1) % ORDERS.len();
+                self.order = (self.order + 1) % SORT_ORDERS.len();
                 self.catalog.selection.at = 0;
                 self.arrange(None);
             }
             _ => {}
         }
-        Request::Nothing
+        ViewRequest::Nothing
     }
 
     pub(super) fn status(&self) -> String {
         let summary = self.catalog.summary("topic");
-        if self.order == 0 { summary } else { format!("{summary}, by {}", ORDERS[self.order].0) }
+        if self.order == 0 { summary } else { format!("{summary}, by {}", SORT_ORDERS[self.order].0) }
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
         let names = self.catalog.visible(usize::from(area.height).saturating_sub(1));
         let rows: Vec<Vec<TableCell>> = names.iter().map(|name| self.row(name)).collect();
         let has_warnings = rows.iter().any(|row| !row[5].text.is_empty());
-        canvas.table(area, &COLUMNS[..5 + usize::from(has_warnings)], rows, self.catalog.selection.on_screen());
+        canvas.table(area, &COLUMNS[..5 + usize::from(has_warnings)], rows, self.catalog.selection.visible_index());
         if let Some(why) = self.catalog.empty_message("topic") {
-            canvas.remark(area, &why);
+            canvas.draw_placeholder(area, &why);
         }
     }
 
     fn row(&self, name: &str) -> Vec<TableCell> {
-        let mut row = vec![TableCell::toned(name, if topics::is_internal(name) { Tone::Quiet } else { Tone::Normal })];
+        let mut row = vec![TableCell::with_tone(name, if topics::is_internal(name) { Tone::Quiet } else { Tone::Normal })];
         if let Some(figures) = self.figures.get(name) {
             let cell = |number: Option<i64>, text: fn(i64) -> String| match number {
-                None => TableCell::toned(MISSING, Tone::Quiet),
-                Some(number) => TableCell::toned(text(number), if number == 0 { Tone::Quiet } else { Tone::Normal }),
+                None => TableCell::with_tone(MISSING, Tone::Quiet),
+                Some(number) => TableCell::with_tone(text(number), if number == 0 { Tone::Quiet } else { Tone::Normal }),
             };
             row.extend([
                 figures.partitions.into(),
                 cell(figures.records, count),
                 cell(figures.size_bytes, |bytes| HumanBytes(bytes.unsigned_abs()).to_string()),
                 rate(figures.per_second),
-                TableCell::toned(&figures.warning, Tone::Bad),
+                TableCell::with_tone(&figures.warning, Tone::Bad),
             ]);
         }
         row.resize(COLUMNS.len(), TableCell::default());
@@ -141,6 +141,6 @@ mod tests {
         let mut canvas = Canvas::new((80, 24), false);
         let row = ["__consumer_offsets", "50", "156", "10.41 KiB", "0", "50 not in sync"].map(TableCell::from);
         canvas.table(canvas.area(), &COLUMNS, vec![row.to_vec()], 0);
-        assert!(String::from_utf8(canvas.codes(None).unwrap()).unwrap().contains("50 not in sync"));
+        assert!(String::from_utf8(canvas.diff_escape_codes(None).unwrap()).unwrap().contains("50 not in sync"));
     }
 }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use ottla_wire::common::uuid::Uuid;
 
 use super::job::{Context, Job};
-use super::keys::Step;
+use super::keys::ScrollStep;
 use super::list::Selection;
 use super::reading::pages::{self, Direction, Extent, NewRows, Origin, Progress};
 use super::reading::row::Row;
@@ -18,13 +18,13 @@ const MAX_ROWS: usize = 2000;
 
 /// The older or newer boundary of the loaded rows.
 #[derive(Default)]
-struct End {
+struct WindowEdge {
     edge: Offsets,
     /// The number of offsets beyond this boundary, if known.
     left: Option<i64>,
 }
 
-impl End {
+impl WindowEdge {
     fn has_more(&self) -> bool {
         self.left != Some(0)
     }
@@ -35,8 +35,8 @@ pub(super) struct Window {
     /// The newest first.
     pub(super) rows: VecDeque<Row>,
     pub(super) selection: Selection,
-    newer: End,
-    older: End,
+    newer: WindowEdge,
+    older: WindowEdge,
     /// `None` until the first page has found its origin.
     pub(super) extent: Option<Extent>,
     paging: Option<(Direction, Job<Progress>)>,
@@ -50,7 +50,7 @@ pub(super) struct Window {
     following: Option<Job<NewRows>>,
     pub(super) per_second: Option<f64>,
     /// Says which records cannot be read or decoded.
-    omission: Option<String>,
+    incomplete_reason: Option<String>,
     /// Hints on why a search condition matched nothing.
     pub(super) remarks: Vec<String>,
 }
@@ -62,8 +62,8 @@ impl Window {
             scope,
             rows: VecDeque::new(),
             selection: Selection::default(),
-            newer: End { left: is_newest.then_some(0), ..End::default() },
-            older: End::default(),
+            newer: WindowEdge { left: is_newest.then_some(0), ..WindowEdge::default() },
+            older: WindowEdge::default(),
             extent: None,
             paging: None,
             is_stopped: false,
@@ -72,7 +72,7 @@ impl Window {
             is_following: false,
             following: None,
             per_second: None,
-            omission: None,
+            incomplete_reason: None,
             remarks: Vec::new(),
         };
         window.read(context, origin, if is_newest { Direction::Older } else { Direction::Newer });
@@ -114,7 +114,7 @@ impl Window {
 
     pub(super) fn trouble(&self) -> Option<&String> {
         let paging = self.paging.as_ref().and_then(|(_, job)| job.trouble.as_ref());
-        paging.or(self.following.as_ref().and_then(|job| job.trouble.as_ref())).or(self.omission.as_ref())
+        paging.or(self.following.as_ref().and_then(|job| job.trouble.as_ref())).or(self.incomplete_reason.as_ref())
     }
 
     pub(super) fn stop_reading(&mut self) {
@@ -125,7 +125,7 @@ impl Window {
         (self.is_following, self.following, self.per_second) = (false, None, None);
     }
 
-    pub(super) fn step(&mut self, step: Step) {
+    pub(super) fn step(&mut self, step: ScrollStep) {
         self.stop_following();
         self.is_centred = false;
         let before = self.selection.at;
@@ -133,7 +133,7 @@ impl Window {
         // Moving past the first or last row loads more.
         if self.selection.at == before {
             self.is_stopped = false;
-            if matches!(step, Step::Rows(..0) | Step::HalfPages(..0)) {
+            if matches!(step, ScrollStep::Rows(..0) | ScrollStep::HalfPages(..0)) {
                 self.newer.left = None;
             }
         }
@@ -142,16 +142,16 @@ impl Window {
     /// Takes what the jobs have read, and starts those that are needed now.
     pub(super) fn update(&mut self, context: &Context) {
         while let Some((direction, progress)) = self.paging.as_mut().and_then(|(direction, job)| Some((*direction, job.take()?))) {
-            if self.is_outdated_by(progress.extent.topic_id) {
-                return self.begin_again(context);
+            if self.is_topic_recreated(progress.extent.topic_id) {
+                return self.reload_window(context);
             }
             self.add_page(direction, progress);
         }
         while let Some(fresh) = self.following.as_mut().and_then(Job::take) {
-            if self.is_outdated_by(fresh.topic_id) {
-                return self.begin_again(context);
+            if self.is_topic_recreated(fresh.topic_id) {
+                return self.reload_window(context);
             }
-            self.add_fresh(fresh);
+            self.add_new_rows(fresh);
         }
         if self.extent.is_none() {
             return;
@@ -172,30 +172,30 @@ impl Window {
     }
 
     /// Returns whether the topic was recreated, which invalidates the window's offsets.
-    fn is_outdated_by(&self, topic_id: Uuid) -> bool {
+    fn is_topic_recreated(&self, topic_id: Uuid) -> bool {
         self.extent.is_some_and(|extent| extent.topic_id != topic_id)
     }
 
-    fn begin_again(&mut self, context: &Context) {
+    fn reload_window(&mut self, context: &Context) {
         *self = Window { is_following: self.is_following, ..Window::open(context, self.scope.clone(), Origin::Newest) };
     }
 
     fn add_page(&mut self, direction: Direction, progress: Progress) {
-        let Progress { rows, edge, extent, left, is_last, omission, remarks } = progress;
+        let Progress { rows, boundary_offsets: edge, extent, left, is_last, incomplete_reason, remarks } = progress;
         self.remarks = remarks;
         if self.extent.replace(extent).is_none() {
             (self.newer.edge, self.older.edge) = (edge.clone(), edge.clone());
         }
-        self.omission = omission.or(self.omission.take());
+        self.incomplete_reason = incomplete_reason.or(self.incomplete_reason.take());
         if is_last {
             self.paging = None;
         }
         if direction == Direction::Older {
-            self.older = End { edge, left: Some(left) };
+            self.older = WindowEdge { edge, left: Some(left) };
             self.rows.extend(rows);
             return self.drop_newest();
         }
-        self.newer = End { edge, left: Some(left) };
+        self.newer = WindowEdge { edge, left: Some(left) };
         // The selection stays on its record, or takes the first one after a jump.
         let added = rows.len().saturating_sub(usize::from(self.rows.is_empty()));
         (self.selection.at, self.selection.top) = (self.selection.at + added, self.selection.top + added);
@@ -203,14 +203,14 @@ impl Window {
         self.drop_oldest();
     }
 
-    fn add_fresh(&mut self, fresh: NewRows) {
+    fn add_new_rows(&mut self, fresh: NewRows) {
         if let Some(edge) = fresh.gap {
             self.rows.clear();
-            (self.older, self.paging) = (End { edge, left: None }, None);
+            (self.older, self.paging) = (WindowEdge { edge, left: None }, None);
         }
-        self.newer = End { edge: fresh.ends, left: Some(0) };
+        self.newer = WindowEdge { edge: fresh.ends, left: Some(0) };
         (self.extent, self.per_second) = (fresh.extent.or(self.extent), fresh.per_second);
-        self.omission = fresh.omission.or(self.omission.take());
+        self.incomplete_reason = fresh.incomplete_reason.or(self.incomplete_reason.take());
         fresh.rows.into_iter().rev().for_each(|row| self.rows.push_front(row));
         self.drop_oldest();
     }

@@ -26,7 +26,7 @@ pub(super) fn check(
     findings: &mut Vec<Finding>,
     tiered: &mut Vec<PathBuf>,
 ) -> Result<(), StorageError> {
-    let mut metadata = Metadata { findings, loader: MetadataLoader::new(Arc::default()), is_whole: true, loaded_to: 0 };
+    let mut metadata = MetadataChecker { findings, loader: MetadataLoader::new(Arc::default()), is_whole: true, loaded_to: 0 };
     let paths = fs::list(dir)?;
     metadata.read_snapshots(&paths)?;
     for path in &paths {
@@ -48,7 +48,7 @@ pub(super) fn check(
         let missing = missing.iter().filter(|(_, partition)| exists(partition));
         metadata.findings.extend(missing.map(|(checkpoint, partition)| Finding::without_log(checkpoint, partition)));
         logs.iter_mut().for_each(|log| log.was_compacted = may_lack_offsets(&image, log));
-        logs.iter().filter(|log| !log.was_compacted).for_each(|log| metadata.gap_found(log));
+        logs.iter().filter(|log| !log.was_compacted).for_each(|log| metadata.report_gap(log));
     }
     Ok(())
 }
@@ -69,7 +69,7 @@ fn may_lack_offsets(image: &MetadataImage, log: &CheckedLog) -> bool {
         || compacts(ConfigResource::broker_default(), "log.cleanup.policy")
 }
 
-struct Metadata<'a> {
+struct MetadataChecker<'a> {
     findings: &'a mut Vec<Finding>,
     loader: MetadataLoader,
     /// Whether all records were read. Otherwise the image may lack entries that exist.
@@ -78,7 +78,7 @@ struct Metadata<'a> {
     loaded_to: i64,
 }
 
-impl Metadata<'_> {
+impl MetadataChecker<'_> {
     fn found(&mut self, path: &Path, position: Option<u64>, problem: String) {
         self.is_whole = false;
         self.findings.push(Finding { path: path.to_owned(), position, problem, repair: Repair::None });
@@ -149,7 +149,7 @@ impl Metadata<'_> {
     }
 
     /// Reports a gap in a log that must not have gaps between its offsets.
-    fn gap_found(&mut self, log: &CheckedLog) {
+    fn report_gap(&mut self, log: &CheckedLog) {
         let Some((gap, count)) = &log.gap else { return };
         let more = if *count > 1 { format!(" (and {} more such places)", count - 1) } else { String::new() };
         let problem =

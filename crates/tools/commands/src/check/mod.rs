@@ -41,7 +41,7 @@ use ottla_log::internal::accept_loss;
 use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside};
 use ottla_log::storage::fs;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
-use ottla_record_tools::remote_options::{self, Remote};
+use ottla_record_tools::remote_options::{self, RemoteOptions};
 
 use nodes::Node;
 use report::Report;
@@ -82,20 +82,20 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option<CheckStart>) -> anyhow::Result<Exit> {
-    let options = Options::parse_among(super::other_tools, command(), &args::utf8(words.to_vec())?, false)?;
+    let options = Options::parse_among(super::other_tools, command(), &args::args_to_utf8(words.to_vec())?, false)?;
     session.choose(&options);
     if options.has("help") {
         return ottla_cli::help::help(session, command(), options.typed());
     }
-    options.only_with("topic", &["remote"])?;
-    options.only_with("uploads-end", &["repair", "accept-loss"])?;
-    if let Some(bucket) = Remote::read(session, &options)? {
+    options.require_used_with("topic", &["remote"])?;
+    options.require_used_with("uploads-end", &["repair", "accept-loss"])?;
+    if let Some(bucket) = RemoteOptions::read(session, &options)? {
         return remote::run(session, &options, &bucket);
     }
     if let Some(file) = options.value("config")? {
         return start::run(session, &options, file, check_start);
     }
-    options.only_with("override", &["config"])?;
+    options.require_used_with("override", &["config"])?;
     if options.stray().is_empty() {
         return Err(Usage::new("DIR is missing: the directories (log.dirs) to check").into());
     }

@@ -12,7 +12,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
-use ottla_record_tools::remote_options::{Remote, explained, no_segments};
+use ottla_record_tools::remote_options::{RemoteOptions, to_user_error, no_segments_error};
 use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
 use ottla_wire::common::escape;
 use ottla_wire::internal::Collect;
@@ -29,7 +29,7 @@ struct PartitionCheck<'a> {
     notes: Vec<String>,
 }
 
-pub(super) fn run(session: &mut Session, options: &Options, remote: &Remote) -> anyhow::Result<Exit> {
+pub(super) fn run(session: &mut Session, options: &Options, remote: &RemoteOptions) -> anyhow::Result<Exit> {
     options.conflict("remote", &["repair", "restore", "accept-loss", "config", "override"])?;
     if !options.stray().is_empty() {
         return Err(Usage::new("--remote takes no DIR; to check one topic, add --topic").into());
@@ -37,16 +37,16 @@ pub(super) fn run(session: &mut Session, options: &Options, remote: &Remote) -> 
     runtime()?.block_on(check(session, remote, options.value("topic")?))
 }
 
-async fn check(session: &mut Session, remote: &Remote, topic: Option<&str>) -> anyhow::Result<Exit> {
+async fn check(session: &mut Session, remote: &RemoteOptions, topic: Option<&str>) -> anyhow::Result<Exit> {
     let storage = remote.open(session).await?;
-    let listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(explained)?;
+    let listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(to_user_error)?;
     if listed.is_empty() {
-        return Err(no_segments(&storage, &topic.map(|topic| format!(" of the topic '{topic}'")).unwrap_or_default()));
+        return Err(no_segments_error(&storage, &topic.map(|topic| format!(" of the topic '{topic}'")).unwrap_or_default()));
     }
     let bar = super::bytes_bar(session, || listed.iter().map(|segment| segment.stored_bytes).sum());
     let mut partitions = Vec::new();
     for of_partition in listed.chunk_by(|one, other| (one.topic_id, one.partition) == (other.topic_id, other.partition)) {
-        partitions.push(check_partition(&storage, of_partition, &bar).await.map_err(explained)?);
+        partitions.push(check_partition(&storage, of_partition, &bar).await.map_err(to_user_error)?);
     }
     bar.finish_and_clear();
     print(session, &partitions, listed.iter().filter(|segment| segment.is_whole).count())?;

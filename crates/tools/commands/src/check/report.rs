@@ -59,7 +59,7 @@ fn location(finding: &Finding) -> String {
 }
 
 /// Returns what recovery would do, as the end of a line.
-fn outcome(repair: &Repair) -> String {
+fn describe_repair(repair: &Repair) -> String {
     match repair {
         Repair::Lossless(what) => format!("recovery: {what}, nothing is lost"),
         Repair::Cut { first_offset, last_offset, bytes } => {
@@ -88,13 +88,13 @@ fn finding_json(finding: &Finding) -> Value {
 }
 
 /// Converts a replica difference to a finding. Recovery cannot fix it, as it sees only one node.
-fn finding_of(difference: &Difference) -> Finding {
+fn to_finding(difference: &Difference) -> Finding {
     let Difference { path, position, problem, .. } = difference.clone();
     Finding { path, position, problem, repair: Repair::None }
 }
 
 fn difference_json(difference: &Difference) -> Value {
-    let mut json = finding_json(&finding_of(difference));
+    let mut json = finding_json(&to_finding(difference));
     json["topic"] = difference.topic_partition.topic.as_str().into();
     json["partition"] = difference.topic_partition.partition.into();
     json["offset"] = difference.offset.into();
@@ -130,9 +130,9 @@ pub(super) fn print(session: &mut Session, report: &Report, first: Option<&[Find
     }
     let Counts { logs, segments, batches, records, .. } = report.counts;
     let out = &mut session.out;
-    let findings = first.unwrap_or(&report.findings).iter().cloned().chain(report.faults().map(finding_of));
+    let findings = first.unwrap_or(&report.findings).iter().cloned().chain(report.faults().map(to_finding));
     for finding in findings {
-        writeln!(out, "{}: {}; {}", location(&finding), finding.problem, outcome(&finding.repair))?;
+        writeln!(out, "{}: {}; {}", location(&finding), finding.problem, describe_repair(&finding.repair))?;
     }
     for note in report.notes().take(MAX_NOTES) {
         writeln!(out, "note: {}", note.problem)?;
@@ -156,14 +156,14 @@ pub(super) fn print(session: &mut Session, report: &Report, first: Option<&[Find
                 writeln!(out, "{}: {}", location(finding), finding.problem)?;
             }
         }
-        None if report.is_clean() => writeln!(out, "{read}: nothing is wrong{}", agreement(report))?,
+        None if report.is_clean() => writeln!(out, "{read}: nothing is wrong{}", consistency_summary(report))?,
         None => writeln!(out, "{read}: {}", count((report.findings.len() + report.faults().count()) as u64, "finding"))?,
     }
     Ok(())
 }
 
 /// Returns the summary line's suffix on replica consistency, for a check without findings.
-fn agreement(report: &Report) -> String {
+fn consistency_summary(report: &Report) -> String {
     let Some(Comparison { nodes, partitions, .. }) = &report.comparison else { return String::new() };
     let notes = if report.notes().next().is_some() { " but for the notes" } else { "" };
     match partitions {

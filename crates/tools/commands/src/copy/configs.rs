@@ -1,6 +1,6 @@
 //! Decides which configs the target of a copy gets, and which of its configs would harm the records.
 
-use ottla_admin_tools::config_values::{Configs, own_values, values};
+use ottla_admin_tools::config_values::{Configs, topic_overrides, values};
 use ottla_cli::time;
 use ottla_client::admin::ConfigEntry;
 use ottla_record_tools::relay::Description;
@@ -9,7 +9,7 @@ use ottla_wire::internal::validation_configs;
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 /// The configs that decide which records a topic accepts and keeps. The copy gets the source's
 /// values even if they are only the defaults of its cluster.
-const INHERITED: [&str; 7] = [
+const INHERITED_CONFIGS: [&str; 7] = [
     "cleanup.policy",
     "delete.retention.ms",
     "max.message.bytes",
@@ -20,9 +20,9 @@ const INHERITED: [&str; 7] = [
 ];
 
 pub(super) fn describe(entries: &[ConfigEntry], description: &mut Description) {
-    description.configs = own_values(entries);
+    description.configs = topic_overrides(entries);
     description.inherited_configs = values(entries);
-    description.inherited_configs.retain(|name, _| INHERITED.contains(&name.as_str()) && !description.configs.contains_key(name));
+    description.inherited_configs.retain(|name, _| INHERITED_CONFIGS.contains(&name.as_str()) && !description.configs.contains_key(name));
 }
 
 fn number(value: Option<&str>) -> Option<i64> {
@@ -35,7 +35,7 @@ fn value<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
 
 /// Returns the configs of a new topic, and those of the source that it does not get, each with the
 /// reason. `defaults` are the values that it would have without any.
-pub(super) fn of_new_topic(source: &Description, given: &Configs, defaults: &Configs, replicas: i16) -> (Configs, Configs) {
+pub(super) fn new_topic_configs(source: &Description, given: &Configs, defaults: &Configs, replicas: i16) -> (Configs, Configs) {
     let (mut set, mut left_out) = (given.clone(), Configs::new());
     let inherited = source.inherited_configs.iter().filter(|(name, value)| defaults.get(*name) != Some(value));
     for (name, value) in source.configs.iter().chain(inherited).filter(|(name, _)| !given.contains_key(*name)) {
@@ -57,7 +57,7 @@ pub(super) fn of_new_topic(source: &Description, given: &Configs, defaults: &Con
 }
 
 /// Returns the temporary configs that the target needs to accept the source's timestamps.
-pub(super) fn for_timestamps(target: &Configs, source: &Description, now_ms: i64) -> Configs {
+pub(super) fn timestamp_overrides(target: &Configs, source: &Description, now_ms: i64) -> Configs {
     let mut needed = Configs::new();
     if value(target, TIMESTAMP_TYPE) == Some("LogAppendTime") {
         needed.insert(TIMESTAMP_TYPE.to_owned(), "CreateTime".to_owned());
@@ -81,7 +81,7 @@ pub(super) fn max_batch_bytes(target: &Configs) -> usize {
 
 /// A config of the target that will remove copied records.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Cleanup {
+pub(super) struct CleanupRisk {
     pub(super) what: String,
     /// The config that prevents it, as `NAME=VALUE`.
     pub(super) remedy: &'static str,
@@ -89,7 +89,7 @@ pub(super) struct Cleanup {
     pub(super) is_as_source: bool,
 }
 
-pub(super) fn cleanups(target: &Configs, source: &Description, is_live: bool, now_ms: i64) -> Vec<Cleanup> {
+pub(super) fn find_cleanup_risks(target: &Configs, source: &Description, is_live: bool, now_ms: i64) -> Vec<CleanupRisk> {
     let has = |policy: Option<&str>, part: &str| policy.is_some_and(|policy| policy.contains(part));
     let (policy, source_policy) = (value(target, "cleanup.policy"), source.config("cleanup.policy"));
     let limit = |name: &str| number(value(target, name)).filter(|limit| *limit >= 0 && has(policy, "delete"));
@@ -101,17 +101,17 @@ pub(super) fn cleanups(target: &Configs, source: &Description, is_live: bool, no
         && now_ms.saturating_sub(oldest) > limit
     {
         let what = format!("the target's retention.ms={limit} will delete the oldest records, from {}", time::utc_text(oldest));
-        found.push(Cleanup { what, remedy: "retention.ms=-1", is_as_source: is_as_source("retention.ms", limit) });
+        found.push(CleanupRisk { what, remedy: "retention.ms=-1", is_as_source: is_as_source("retention.ms", limit) });
     }
     if let Some(limit) = limit("retention.bytes")
         && source.partitions.iter().any(|extent| extent.bytes.is_none_or(|bytes| bytes > limit.unsigned_abs()))
     {
         let what = format!("the target's retention.bytes={limit} will delete the oldest records of a larger partition");
-        found.push(Cleanup { what, remedy: "retention.bytes=-1", is_as_source: is_as_source("retention.bytes", limit) });
+        found.push(CleanupRisk { what, remedy: "retention.bytes=-1", is_as_source: is_as_source("retention.bytes", limit) });
     }
     if has(policy, "compact") && !has(source_policy, "compact") {
         let what = "the target is compacted, and will keep only the last record of each key".to_owned();
-        found.push(Cleanup { what, remedy: "cleanup.policy=delete", is_as_source: false });
+        found.push(CleanupRisk { what, remedy: "cleanup.policy=delete", is_as_source: false });
     }
     found
 }
@@ -124,7 +124,7 @@ mod tests {
     fn schema_validation_configs_are_not_reported_as_unknown() {
         for name in ["confluent.value.schema.validation", "confluent.key.subject.name.strategy", "value.schema.validation.mode"] {
             let source = Description { configs: Configs::from([(name.to_owned(), "x".to_owned())]), ..Description::default() };
-            let (set, left_out) = of_new_topic(&source, &Configs::new(), &Configs::new(), 1);
+            let (set, left_out) = new_topic_configs(&source, &Configs::new(), &Configs::new(), 1);
             assert!(set.is_empty() && left_out[name].contains("subjects"), "{left_out:?}");
         }
     }

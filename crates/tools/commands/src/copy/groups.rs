@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin_tools::group_tools::other_group::{Offsets, complete};
+use ottla_admin_tools::group_tools::other_group::{Offsets, require_all_offsets};
 use ottla_admin_tools::group_tools::stop_members_hint;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_client::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
@@ -14,13 +14,13 @@ use ottla_record_tools::relay::{GroupOffset, GroupOffsets, JournalMeta, Topic, T
 use ottla_wire::internal::Collect;
 
 /// The groups whose offsets are not copied, each with the reason.
-pub(super) type Skipped = BTreeMap<String, String>;
+pub(super) type SkippedGroups = BTreeMap<String, String>;
 
 /// Returns by topic the offsets that these groups have, without the groups that have none.
 async fn read(admin: &Admin, groups: &[String], is_wanted: &dyn Fn(&str) -> bool) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
     let mut found: BTreeMap<String, GroupOffsets> = BTreeMap::new();
     for (group, listed) in offsets_of_groups(admin, groups).await {
-        for (partition, committed) in complete(&group, listed)?.into_iter().filter(|(partition, _)| is_wanted(&partition.topic)) {
+        for (partition, committed) in require_all_offsets(&group, listed)?.into_iter().filter(|(partition, _)| is_wanted(&partition.topic)) {
             let offset = GroupOffset { offset: committed.offset, metadata: committed.metadata };
             found.entry(partition.topic).or_default().entry(group.clone()).or_default().insert(partition.partition, offset);
         }
@@ -65,7 +65,7 @@ impl SourceGroups {
 }
 
 /// Returns the groups whose offsets cannot be changed because they have members.
-pub(super) async fn active(admin: &Admin, groups: &[String]) -> Skipped {
+pub(super) async fn find_active(admin: &Admin, groups: &[String]) -> SkippedGroups {
     // Any other obstacle makes the commit fail, with the broker's reason.
     let described = admin.describe_consumer_groups(groups).await.into_values().flatten();
     let active = described.filter(|group| !group.members.is_empty());
@@ -73,9 +73,9 @@ pub(super) async fn active(admin: &Admin, groups: &[String]) -> Skipped {
 }
 
 /// Returns the groups whose offsets for topic `name` must not be copied.
-pub(super) async fn skipped(admin: &Admin, name: &str, groups: &GroupOffsets, notes: &JournalMeta, overwrites: bool) -> anyhow::Result<Skipped> {
+pub(super) async fn find_skipped(admin: &Admin, name: &str, groups: &GroupOffsets, notes: &JournalMeta, overwrites: bool) -> anyhow::Result<SkippedGroups> {
     let names: Vec<String> = groups.keys().cloned().collect();
-    let mut skipped = active(admin, &names).await;
+    let mut skipped = find_active(admin, &names).await;
     if overwrites {
         return Ok(skipped);
     }
@@ -90,13 +90,13 @@ pub(super) async fn skipped(admin: &Admin, name: &str, groups: &GroupOffsets, no
 
 /// Translates and commits the offsets. Returns the skipped groups and those that the broker
 /// rejected, and removes both from `groups`.
-pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, overwrites: bool) -> anyhow::Result<(Skipped, Skipped)> {
-    let (topic, mut refused) = (&sink.topic, Skipped::new());
+pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, overwrites: bool) -> anyhow::Result<(SkippedGroups, SkippedGroups)> {
+    let (topic, mut refused) = (&sink.topic, SkippedGroups::new());
     if groups.is_empty() {
-        return Ok((Skipped::new(), refused));
+        return Ok((SkippedGroups::new(), refused));
     }
     // A group may have started since the plan was made.
-    let skipped = skipped(&topic.admin, &topic.name, groups, sink.journal.notes(), overwrites).await?;
+    let skipped = find_skipped(&topic.admin, &topic.name, groups, sink.journal.notes(), overwrites).await?;
     groups.retain(|group, _| !skipped.contains_key(group));
     sink.journal.translate(groups)?;
     // After a crash the target may have the old offset or the new one, so the journal has both.
@@ -109,13 +109,13 @@ pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, over
             }
         }
     }
-    sink.journal.write_notes(before.clone())?;
+    sink.journal.write_meta(before.clone())?;
     for (group, offsets) in &*groups {
         let entry = |(partition, new): (&i32, &GroupOffset)| {
             (topic.partition(*partition), OffsetAndMetadata { offset: new.offset, leader_epoch: None, metadata: new.metadata.clone() })
         };
         let known = after.committed.entry(group.clone()).or_default();
-        match set(&topic.admin, group, &offsets.iter().map(entry).collect_map()).await {
+        match set_offsets(&topic.admin, group, &offsets.iter().map(entry).collect_map()).await {
             Ok(()) => known.extend(offsets.iter().map(|(partition, new)| (*partition, vec![new.offset]))),
             Err(reason) => {
                 *known = before.committed.remove(group).unwrap_or_default();
@@ -123,12 +123,12 @@ pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, over
             }
         }
     }
-    sink.journal.write_notes(after)?;
+    sink.journal.write_meta(after)?;
     groups.retain(|group, _| !refused.contains_key(group));
     Ok((skipped, refused))
 }
 
 /// Commits offsets for a group. An error is the broker's reason.
-pub(super) async fn set(admin: &Admin, group: &str, offsets: &Offsets) -> Result<(), String> {
+pub(super) async fn set_offsets(admin: &Admin, group: &str, offsets: &Offsets) -> Result<(), String> {
     admin.alter_group_offsets(group, offsets).await.into_values().try_for_each(|result| result.map_err(|error| error.to_string()))
 }

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::Context;
 use indicatif::HumanBytes;
-use ottla_admin_tools::counts::{counted, counted_with_commas};
+use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, print_json};
@@ -12,25 +12,25 @@ use ottla_cli::session::Session;
 use ottla_record_tools::relay::{FileSink, CopyProgress};
 use serde_json::{Value, json};
 
-use super::origin::Origin;
+use super::origin::CopySource;
 use super::plan::Plan;
 use super::running::{LazySignals, Outcome};
 use super::{to_file, to_topic};
 
 /// The copy of one topic, which is planned and has changed nothing yet.
 pub(super) struct Job {
-    pub(super) origin: Origin,
+    pub(super) origin: CopySource,
     pub(super) plan: Plan,
     pub(super) destination: Destination,
 }
 
 pub(super) enum Destination {
     File(Box<FileSink>),
-    Topic(Box<to_topic::PreparedTarget>),
+    Topic(Box<to_topic::ValidatedTarget>),
 }
 
 /// Adds the topic's name to an error that lacks it.
-pub(super) fn of_topic<T>(topic: &str, result: anyhow::Result<T>) -> anyhow::Result<T> {
+pub(super) fn add_topic_context<T>(topic: &str, result: anyhow::Result<T>) -> anyhow::Result<T> {
     let name = format!("topic '{topic}'");
     match result {
         Err(error) if !one_line(&error).contains(&name) => Err(error).context(name),
@@ -46,12 +46,12 @@ pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>
     }
     if options.has("dry-run") {
         match is_json {
-            true => print_json(session, &document(jobs.iter().map(|job| job.plan.json(None)).collect(), is_list, true))?,
+            true => print_json(session, &results_json(jobs.iter().map(|job| job.plan.json(None)).collect(), is_list, true))?,
             false => writeln!(session.out, "This was a dry run, and nothing was changed.")?,
         }
         return Ok(Exit::SUCCESS);
     }
-    let topics = counted(jobs.len(), "topic");
+    let topics = pluralize(jobs.len(), "topic");
     if !session.confirm(&if is_list { format!("Copy {topics}?") } else { "Copy?".to_owned() }, false)? {
         return Ok(Exit::FAILURE);
     }
@@ -62,7 +62,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>
             Destination::Topic(prepared) => to_topic::copy(session, options, &mut origin, &mut plan, *prepared, &mut signals).await,
         };
         let topic = &origin.description.topic;
-        let outcome = if is_list { of_topic(topic, outcome) } else { outcome };
+        let outcome = if is_list { add_topic_context(topic, outcome) } else { outcome };
         let tally = match outcome? {
             Outcome::Interrupted(exit) => return Ok(exit),
             Outcome::Copied(tally, own) => {
@@ -78,15 +78,15 @@ pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>
         }
     }
     if is_json {
-        let printed = print_json(session, &document(results, is_list, false));
+        let printed = print_json(session, &results_json(results, is_list, false));
         ignore_closed_stdout(session, printed.is_ok());
     } else if is_list {
-        print_line(session, &format!("Copied {} ({}) of {topics}.", counted_with_commas(total.records, "record"), HumanBytes(total.bytes)));
+        print_line(session, &format!("Copied {} ({}) of {topics}.", pluralize_with_commas(total.records, "record"), HumanBytes(total.bytes)));
     }
     Ok(exit)
 }
 
-fn document(mut topics: Vec<Value>, is_list: bool, is_dry: bool) -> Value {
+fn results_json(mut topics: Vec<Value>, is_list: bool, is_dry: bool) -> Value {
     if is_list { json!({"dryRun": is_dry, "topics": topics}) } else { topics.pop().unwrap_or_default() }
 }
 

@@ -32,20 +32,20 @@ use ottla_record_tools::relay::Period;
 
 use groups::SourceGroups;
 use jobs::{Destination, Job};
-use options::Route;
-use origin::Origin;
-use sides::Side;
+use options::CopyMode;
+use origin::CopySource;
+use sides::ClusterConnection;
 
 pub(super) use options::command;
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     for notice in options.notices() {
         session.warn(notice);
     }
     session.set_wait_limit(options.wait_limit()?);
-    let (route, period) = (Route::read(&options)?, options::period(&options)?);
+    let (route, period) = (CopyMode::read(&options)?, options::parse_time_range(&options)?);
     session.log_to_stderr();
     let runtime = runtime()?;
     let result = runtime.block_on(copy(session, &options, route, period));
@@ -59,54 +59,54 @@ enum CopyTarget {
     File(PathBuf),
     Dir(PathBuf),
     /// Without a name, each topic keeps its own.
-    Cluster(Side, Option<String>),
+    Cluster(ClusterConnection, Option<String>),
 }
 
-async fn copy(session: &mut Session, options: &Options, route: Route, period: Period) -> anyhow::Result<Exit> {
-    let is_list = route.has_several();
+async fn copy(session: &mut Session, options: &Options, route: CopyMode, period: Period) -> anyhow::Result<Exit> {
+    let is_list = route.is_multi_topic();
     if is_list {
         selection::allow_many_open_files();
     }
     let (origins, aim) = match route {
-        Route::Groups { source, target, topic } => {
-            let side = Side::first(session, options).await?;
+        CopyMode::Groups { source, target, topic } => {
+            let side = ClusterConnection::connect_default(session, options).await?;
             return to_group::copy(session, options, &side, (&source, &target), topic.as_deref()).await;
         }
-        Route::ToFile { source, path } => {
-            let side = Side::first(session, options).await?;
-            (of_topics(session, options, &side, &[source], true).await?, CopyTarget::File(path))
+        CopyMode::ToFile { source, path } => {
+            let side = ClusterConnection::connect_default(session, options).await?;
+            (open_topics(session, options, &side, &[source], true).await?, CopyTarget::File(path))
         }
-        Route::FromFile { path, target } => {
-            let mut origin = Origin::of_file(options, &path)?;
+        CopyMode::FromFile { path, target } => {
+            let mut origin = CopySource::from_file(options, &path)?;
             let side = connect_target(session, options).await?;
             let is_renamed = target.as_ref().is_some_and(|name| *name != origin.description.topic);
             let is_beside = is_renamed && side.cluster_id() == origin.description.cluster_id;
             origin.choose_groups(options, !is_beside);
             (vec![origin], CopyTarget::Cluster(side, target))
         }
-        Route::Topics { source, target } => {
-            let first = Side::first(session, options).await?;
-            let side = Side::other(session, options).await?.unwrap_or_else(|| first.clone());
+        CopyMode::Topics { source, target } => {
+            let first = ClusterConnection::connect_default(session, options).await?;
+            let side = ClusterConnection::connect_target(session, options).await?.unwrap_or_else(|| first.clone());
             let is_beside = side.cluster_id() == first.cluster_id() && source != target;
-            (of_topics(session, options, &first, &[source], !is_beside).await?, CopyTarget::Cluster(side, Some(target)))
+            (open_topics(session, options, &first, &[source], !is_beside).await?, CopyTarget::Cluster(side, Some(target)))
         }
-        Route::SeveralToCluster(selection) => {
-            let first = Side::first(session, options).await?;
-            let side = Side::other(session, options).await?.unwrap_or_else(|| first.clone());
+        CopyMode::SeveralToCluster(selection) => {
+            let first = ClusterConnection::connect_default(session, options).await?;
+            let side = ClusterConnection::connect_target(session, options).await?.unwrap_or_else(|| first.clone());
             (
-                of_topics(session, options, &first, &selection.in_cluster(&first.admin, &first.label).await?, true).await?,
+                open_topics(session, options, &first, &selection.select_in_cluster(&first.admin, &first.label).await?, true).await?,
                 CopyTarget::Cluster(side, None),
             )
         }
-        Route::SeveralToDir(selection, dir) => {
+        CopyMode::SeveralToDir(selection, dir) => {
             if !dir.is_dir() {
                 return Err(Failure::new(format!("'{}' is not a folder", dir.display())).advise("create it first").into());
             }
-            let side = Side::first(session, options).await?;
-            (of_topics(session, options, &side, &selection.in_cluster(&side.admin, &side.label).await?, true).await?, CopyTarget::Dir(dir))
+            let side = ClusterConnection::connect_default(session, options).await?;
+            (open_topics(session, options, &side, &selection.select_in_cluster(&side.admin, &side.label).await?, true).await?, CopyTarget::Dir(dir))
         }
-        Route::SeveralFromDir(selection, dir) => {
-            let origins = of_files(options, &dir, &selection.in_folder(session, &dir)?)?;
+        CopyMode::SeveralFromDir(selection, dir) => {
+            let origins = open_files(options, &dir, &selection.select_in_dir(session, &dir)?)?;
             (origins, CopyTarget::Cluster(connect_target(session, options).await?, None))
         }
     };
@@ -114,29 +114,29 @@ async fn copy(session: &mut Session, options: &Options, route: Route, period: Pe
     let mut planned = Vec::new();
     for origin in origins {
         let topic = origin.description.topic.clone();
-        let job = prepare(session, options, origin, &aim, period).await;
-        planned.push(if is_list { jobs::of_topic(&topic, job.map_err(|error| offer_exclusion(&topic, error)))? } else { job? });
+        let job = plan_job(session, options, origin, &aim, period).await;
+        planned.push(if is_list { jobs::add_topic_context(&topic, job.map_err(|error| add_exclude_hint(&topic, error)))? } else { job? });
     }
     jobs::run(session, options, planned, is_list).await
 }
 
 /// Adds an `--exclude` hint to an error whose advice assumes a single-topic copy.
-fn offer_exclusion(topic: &str, mut error: anyhow::Error) -> anyhow::Error {
+fn add_exclude_hint(topic: &str, mut error: anyhow::Error) -> anyhow::Error {
     if let Some(Failure { advice: Some(advice), .. }) = error.downcast_mut::<Failure>() {
         advice.push_str(&format!("; --exclude {topic} copies only the others"));
     }
     error
 }
 
-async fn prepare(session: &Session, options: &Options, mut origin: Origin, aim: &CopyTarget, period: Period) -> anyhow::Result<Job> {
+async fn plan_job(session: &Session, options: &Options, mut origin: CopySource, aim: &CopyTarget, period: Period) -> anyhow::Result<Job> {
     origin.narrow(period).await?;
     let topic = &origin.description.topic;
-    let into_file = |path: &Path| to_file::prepare(options, &origin, path).map(|(plan, sink)| (plan, Destination::File(Box::new(sink))));
+    let into_file = |path: &Path| to_file::plan_copy(options, &origin, path).map(|(plan, sink)| (plan, Destination::File(Box::new(sink))));
     let (plan, destination) = match aim {
         CopyTarget::File(path) => into_file(path)?,
-        CopyTarget::Dir(dir) => into_file(&selection::file_of(dir, topic))?,
+        CopyTarget::Dir(dir) => into_file(&selection::topic_file_path(dir, topic))?,
         CopyTarget::Cluster(side, name) => {
-            let (plan, prepared) = to_topic::prepare(session, options, &origin, side, name.as_ref().unwrap_or(topic)).await?;
+            let (plan, prepared) = to_topic::plan_copy(session, options, &origin, side, name.as_ref().unwrap_or(topic)).await?;
             (plan, Destination::Topic(Box::new(prepared)))
         }
     };
@@ -144,26 +144,26 @@ async fn prepare(session: &Session, options: &Options, mut origin: Origin, aim: 
 }
 
 /// Connects to the target of a copy from files.
-async fn connect_target(session: &mut Session, options: &Options) -> anyhow::Result<Side> {
-    match Side::other(session, options).await? {
+async fn connect_target(session: &mut Session, options: &Options) -> anyhow::Result<ClusterConnection> {
+    match ClusterConnection::connect_target(session, options).await? {
         Some(other) => Ok(other),
-        None => Side::first(session, options).await,
+        None => ClusterConnection::connect_default(session, options).await,
     }
 }
 
-async fn of_topics(session: &Session, options: &Options, side: &Side, names: &[String], has_groups: bool) -> anyhow::Result<Vec<Origin>> {
+async fn open_topics(session: &Session, options: &Options, side: &ClusterConnection, names: &[String], has_groups: bool) -> anyhow::Result<Vec<CopySource>> {
     let (mut groups, mut origins) = (SourceGroups::new(names), Vec::new());
     for name in names {
-        origins.push(Origin::of_topic(session, options, side, name, has_groups, &mut groups).await?);
+        origins.push(CopySource::from_topic(session, options, side, name, has_groups, &mut groups).await?);
     }
     Ok(origins)
 }
 
-fn of_files(options: &Options, dir: &Path, names: &[String]) -> anyhow::Result<Vec<Origin>> {
+fn open_files(options: &Options, dir: &Path, names: &[String]) -> anyhow::Result<Vec<CopySource>> {
     let mut origins = Vec::new();
     for name in names {
-        let path = selection::file_of(dir, name);
-        let mut origin = Origin::of_file(options, &path)?;
+        let path = selection::topic_file_path(dir, name);
+        let mut origin = CopySource::from_file(options, &path)?;
         if origin.description.topic != *name {
             let failure = Failure::new(format!("{} is a copy of topic '{}'", path.display(), origin.description.topic));
             return Err(failure.advise("rename the file after its topic, or move it elsewhere and use --from-file").into());

@@ -89,12 +89,12 @@ pub(crate) fn command() -> Command {
 }
 
 /// The flags that name another cluster.
-pub(super) const OTHER_CLUSTER: [&str; 3] = ["to-profile", "to-bootstrap-server", "to-command-config"];
+pub(super) const TARGET_CLUSTER_FLAGS: [&str; 3] = ["to-profile", "to-bootstrap-server", "to-command-config"];
 /// The flags that only a copy into a topic takes.
-const INTO_TOPIC: [&str; 5] = ["config", "replication-factor", "append", "allow-cleanup", "journal-dir"];
+const TARGET_TOPIC_FLAGS: [&str; 5] = ["config", "replication-factor", "append", "allow-cleanup", "journal-dir"];
 
 /// What is copied, and where to.
-pub(super) enum Route {
+pub(super) enum CopyMode {
     Topics { source: String, target: String },
     ToFile { source: String, path: PathBuf },
     FromFile { path: PathBuf, target: Option<String> },
@@ -119,19 +119,19 @@ fn check_name(name: &str) -> Result<(), Usage> {
 
 /// A copy from files has one cluster, which either kind of flags may name.
 fn reject_two_clusters(options: &Options) -> Result<(), Usage> {
-    OTHER_CLUSTER.into_iter().try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile", "connect-to"]))
+    TARGET_CLUSTER_FLAGS.into_iter().try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile", "connect-to"]))
 }
 
-impl Route {
-    pub(super) fn read(options: &Options) -> Result<Route, Usage> {
-        options.only_with("from-group", &["to-group"])?;
-        options.only_with("to-group", &["from-group"])?;
-        options.only_with("overwrite", &["to-file", "to-dir"])?;
+impl CopyMode {
+    pub(super) fn read(options: &Options) -> Result<CopyMode, Usage> {
+        options.require_used_with("from-group", &["to-group"])?;
+        options.require_used_with("to-group", &["from-group"])?;
+        options.require_used_with("overwrite", &["to-file", "to-dir"])?;
         options.conflict("group", &["all-groups", "no-groups"])?;
         options.conflict("no-groups", &["all-groups", "overwrite-offsets"])?;
         for mode in ["to-file", "to-dir", "from-group"] {
-            options.conflict(mode, &OTHER_CLUSTER)?;
-            options.conflict(mode, &INTO_TOPIC)?;
+            options.conflict(mode, &TARGET_CLUSTER_FLAGS)?;
+            options.conflict(mode, &TARGET_TOPIC_FLAGS)?;
         }
         options.conflict("to-file", &["from-file", "overwrite-offsets"])?;
         options.conflict("from-group", &["to-file", "from-file", "group", "all-groups", "no-groups", "no-configs", "allow-gaps"])?;
@@ -140,7 +140,7 @@ impl Route {
         if names.first().is_some_and(|name| name.contains(','))
             || ["include", "exclude", "to-dir", "from-dir"].iter().any(|it| options.has(it))
         {
-            return Route::of_several(options);
+            return CopyMode::parse_multi_topic(options);
         }
         let has_one_topic = ["to-file", "from-file", "from-group"].iter().any(|mode| options.has(mode));
         if let Some(extra) = names.get(if has_one_topic { 1 } else { 2 }) {
@@ -152,25 +152,25 @@ impl Route {
             if source == target || target.is_empty() {
                 return Err(Usage::new("--to-group needs the name of another group"));
             }
-            return Ok(Route::Groups { source: source.to_owned(), target: target.to_owned(), topic: first });
+            return Ok(CopyMode::Groups { source: source.to_owned(), target: target.to_owned(), topic: first });
         }
-        options.only_with("to-connect-to", &OTHER_CLUSTER)?;
-        let has_other_cluster = OTHER_CLUSTER.iter().any(|name| options.has(name));
+        options.require_used_with("to-connect-to", &TARGET_CLUSTER_FLAGS)?;
+        let has_other_cluster = TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name));
         if let Some(path) = options.value("from-file")? {
             reject_two_clusters(options)?;
-            return Ok(Route::FromFile { path: path.into(), target: first });
+            return Ok(CopyMode::FromFile { path: path.into(), target: first });
         }
         let source = first.ok_or_else(|| Usage::new("TOPIC is missing, as in 'ottla copy orders orders-test'"))?;
         match (options.value("to-file")?, names.get(1)) {
             (Some("" | "-"), _) => Err(Usage::new("--to-file needs the name of a file, because a pipe cannot be resumed")),
-            (Some(path), _) => Ok(Route::ToFile { source, path: path.into() }),
-            (None, Some(target)) => Ok(Route::Topics { source, target: target.clone() }),
-            (None, None) if has_other_cluster => Ok(Route::Topics { target: source.clone(), source }),
+            (Some(path), _) => Ok(CopyMode::ToFile { source, path: path.into() }),
+            (None, Some(target)) => Ok(CopyMode::Topics { source, target: target.clone() }),
+            (None, None) if has_other_cluster => Ok(CopyMode::Topics { target: source.clone(), source }),
             (None, None) => Err(Usage::new("the target is missing: NEW_TOPIC, --to-profile, --to-bootstrap-server or --to-file")),
         }
     }
 
-    fn of_several(options: &Options) -> Result<Route, Usage> {
+    fn parse_multi_topic(options: &Options) -> Result<CopyMode, Usage> {
         for (flag, advice) in [("to-file", "use --to-dir"), ("from-file", "use --from-dir"), ("from-group", "name one, or none for all")] {
             if options.has(flag) {
                 return Err(Usage(format!("--{flag} takes one topic; for several, {advice}")));
@@ -189,28 +189,28 @@ impl Route {
         let selection = Selection::new(options, &named)?;
         if let Some(dir) = options.value("from-dir")? {
             reject_two_clusters(options)?;
-            return Ok(Route::SeveralFromDir(selection, dir.into()));
+            return Ok(CopyMode::SeveralFromDir(selection, dir.into()));
         }
         if named.is_empty() && !options.has("include") {
             return Err(Usage::new("TOPIC or --include is missing; --include '.*' selects all topics"));
         }
         match options.value("to-dir")? {
-            Some(dir) => Ok(Route::SeveralToDir(selection, dir.into())),
-            None if OTHER_CLUSTER.iter().any(|name| options.has(name)) => Ok(Route::SeveralToCluster(selection)),
+            Some(dir) => Ok(CopyMode::SeveralToDir(selection, dir.into())),
+            None if TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) => Ok(CopyMode::SeveralToCluster(selection)),
             None => Err(Usage::new("the target of several topics is missing: --to-profile, --to-bootstrap-server or --to-dir")),
         }
     }
 
-    pub(super) fn has_several(&self) -> bool {
-        matches!(self, Route::SeveralToCluster(_) | Route::SeveralToDir(..) | Route::SeveralFromDir(..))
+    pub(super) fn is_multi_topic(&self) -> bool {
+        matches!(self, CopyMode::SeveralToCluster(_) | CopyMode::SeveralToDir(..) | CopyMode::SeveralFromDir(..))
     }
 }
 
 /// Returns the range of `--from` and `--to`.
-pub(super) fn period(options: &Options) -> Result<Period, Usage> {
+pub(super) fn parse_time_range(options: &Options) -> Result<Period, Usage> {
     let now_ms = SystemClock::new().now_ms();
     let moment = |flag: &str| {
-        let parsed = options.value(flag)?.map(|text| time::moment(text, now_ms)).transpose();
+        let parsed = options.value(flag)?.map(|text| time::parse_time(text, now_ms)).transpose();
         // In ListOffsets, negative timestamps have special meanings.
         parsed.map(|ms| ms.map(|ms| ms.max(0))).map_err(|why| Usage(format!("--{flag}: {why}")))
     };

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_admin_tools::counts::{counted, counted_with_commas};
+use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_admin_tools::group_tools::partitions::no_such_topic;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_cli::session::Session;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_record_tools::relay::archive::Archive;
-use ottla_record_tools::relay::{Description, Extent, Period, Source, Topic, gap};
+use ottla_record_tools::relay::{Description, PartitionRange, Period, Source, Topic, deleted_offsets_error};
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
@@ -18,9 +18,9 @@ use serde_json::{Value, json};
 use super::configs;
 use super::groups::SourceGroups;
 use super::plan::Plan;
-use super::sides::Side;
+use super::sides::ClusterConnection;
 
-pub(super) struct Origin {
+pub(super) struct CopySource {
     pub(super) description: Description,
     pub(super) source: Source,
     /// `None` for a file.
@@ -33,7 +33,7 @@ pub(super) struct Origin {
     awaits_groups: bool,
     period: Period,
     /// Each partition's full offset range in the source, ignoring the time range.
-    whole: Vec<Extent>,
+    whole: Vec<PartitionRange>,
     /// The number of records known to be in the time range but after the copy's end offset.
     late: u64,
 }
@@ -43,15 +43,15 @@ fn wants_groups(options: &Options, by_default: bool) -> bool {
     options.has("group") || options.has("all-groups") || (by_default && !options.has("no-groups"))
 }
 
-impl Origin {
-    pub(super) async fn of_topic(
+impl CopySource {
+    pub(super) async fn from_topic(
         session: &Session,
         options: &Options,
-        side: &Side,
+        side: &ClusterConnection,
         name: &str,
         has_groups: bool,
         groups: &mut SourceGroups,
-    ) -> anyhow::Result<Origin> {
+    ) -> anyhow::Result<CopySource> {
         let Some((topic, mut description)) = side.find(name).await? else {
             return Err(no_such_topic(session, &side.admin, name, ErrorCode::UnknownTopicOrPartition.into()).await);
         };
@@ -70,10 +70,10 @@ impl Origin {
         // Records that arrive between these calls must not look like an open transaction.
         let open_transactions = (0..).zip(ends.iter().zip(&stable)).filter(|(_, (end, stable))| stable.offset < end.offset).map(|it| it.0);
         let open_transactions = open_transactions.collect();
-        description.partitions = ranges.iter().map(|range| Extent { start: range.start, end: range.end, bytes: None }).collect();
+        description.partitions = ranges.iter().map(|range| PartitionRange { start: range.start, end: range.end, bytes: None }).collect();
         add_sizes_and_times(&topic, &mut description).await?;
-        let mut origin = Origin {
-            source: Source::of_topic(topic.clone(), &description, options.has("allow-gaps")),
+        let mut origin = CopySource {
+            source: Source::from_topic(topic.clone(), &description, options.has("allow-gaps")),
             name: (format!("topic '{name}' at {}", side.label), json!({"topic": name, "clusterId": description.cluster_id})),
             whole: description.partitions.clone(),
             description,
@@ -87,7 +87,7 @@ impl Origin {
         Ok(origin)
     }
 
-    pub(super) fn of_file(options: &Options, path: &Path) -> anyhow::Result<Origin> {
+    pub(super) fn from_file(options: &Options, path: &Path) -> anyhow::Result<CopySource> {
         let (archive, mut description) = Archive::open(path)?;
         let (path, topic) = (path.display().to_string(), &description.topic);
         if topic_name::validate(topic).is_err() || topic_name::is_internal(topic) {
@@ -98,9 +98,9 @@ impl Origin {
             description.configs.clear();
             description.inherited_configs.clear();
         }
-        let source = Source::of_file(archive, &description, options.has("allow-gaps"));
+        let source = Source::from_file(archive, &description, options.has("allow-gaps"));
         let (whole, period) = (description.partitions.clone(), Period::default());
-        Ok(Origin { description, source, topic: None, name, open_transactions: Vec::new(), awaits_groups: false, period, whole, late: 0 })
+        Ok(CopySource { description, source, topic: None, name, open_transactions: Vec::new(), awaits_groups: false, period, whole, late: 0 })
     }
 
     /// Keeps only the groups that the flags select.
@@ -115,7 +115,7 @@ impl Origin {
         if period != Period::default() {
             self.late = period.narrow(&mut self.source, &mut self.description).await?;
             self.period = period;
-            let end = |extents: &[Extent], partition: i32| extents[partition as usize].end;
+            let end = |extents: &[PartitionRange], partition: i32| extents[partition as usize].end;
             self.open_transactions.retain(|partition| end(&self.description.partitions, *partition) == end(&self.whole, *partition));
         }
         Ok(())
@@ -141,7 +141,7 @@ impl Origin {
             }
             if position < whole.start {
                 if !options.has("allow-gaps") {
-                    return Err(gap(partition, &(position..whole.start)));
+                    return Err(deleted_offsets_error(partition, &(position..whole.start)));
                 }
                 plan.gaps.push((partition, position..whole.start));
             }
@@ -159,19 +159,19 @@ impl Origin {
             plan.warnings.push("the copy goes on where an earlier run has ended, which is before --from".to_owned());
         }
         if plan.resumes && cut_partitions > 0 {
-            let partitions = counted(cut_partitions, "partition");
+            let partitions = pluralize(cut_partitions, "partition");
             plan.warnings.push(format!("--from leaves out the first records of {partitions} that the earlier run did not have"));
         }
         if self.late > 0 {
             plan.warnings.push(format!(
                 "the timestamps are out of order, so the copy ends before at least {} of its range of time; a later --to includes them",
-                counted_with_commas(self.late, "record")
+                pluralize_with_commas(self.late, "record")
             ));
         }
         if let Some(first) = self.open_transactions.first() {
             plan.warnings.push(format!(
                 "the copy ends before an open transaction in {} (such as {first}); run it again later for the rest",
-                counted(self.open_transactions.len(), "partition")
+                pluralize(self.open_transactions.len(), "partition")
             ));
         }
         Ok(plan)
@@ -205,7 +205,7 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
 }
 
 /// Rejects a `--group` that has offsets in none of the topics.
-pub(super) fn check_named_groups(options: &Options, origins: &[Origin]) -> Result<(), Failure> {
+pub(super) fn check_named_groups(options: &Options, origins: &[CopySource]) -> Result<(), Failure> {
     let has_offsets = |group: &str| origins.iter().any(|origin| origin.description.groups.contains_key(group));
     let Some(lacking) = options.values("group").into_iter().find(|group| !has_offsets(group)) else { return Ok(()) };
     let topics = if let [only] = origins { format!("topic '{}'", only.description.topic) } else { "these topics".to_owned() };

@@ -5,18 +5,18 @@ use std::ops::Range;
 
 use indicatif::{HumanBytes, HumanCount};
 use ottla_admin_tools::config_values::Configs;
-use ottla_admin_tools::counts::{counted, counted_with_commas};
-use ottla_cli::args::listed;
-use ottla_cli::output::{Format, Tone, paint, printable, wrapped};
+use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
+use ottla_cli::args::join_names;
+use ottla_cli::output::{Format, Tone, paint, printable, wrap_words};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_record_tools::relay::{GroupOffsets, Period, CopyProgress};
 use serde_json::{Value, json};
 
-use super::groups::Skipped;
+use super::groups::SkippedGroups;
 
 /// The maximum number of groups listed in text output.
-const NAMED_GROUPS: usize = 10;
+const MAX_GROUPS_LISTED: usize = 10;
 const LABEL_COLUMNS: usize = 10;
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ pub(super) struct Plan {
     pub(super) temporary: Configs,
     /// The groups' source offsets, replaced by the translated ones after a copy into a topic.
     pub(super) groups: GroupOffsets,
-    pub(super) skipped: Skipped,
+    pub(super) skipped: SkippedGroups,
     pub(super) awaits_groups: bool,
     /// The offsets that the source has deleted before they were copied, each with its partition.
     pub(super) gaps: Vec<(i32, Range<i64>)>,
@@ -44,12 +44,12 @@ pub(super) struct Plan {
     pub(super) warnings: Vec<String>,
 }
 
-fn pairs(configs: &Configs) -> String {
+fn format_configs(configs: &Configs) -> String {
     configs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
 }
 
 fn records(count: u64) -> String {
-    counted_with_commas(count, "record")
+    pluralize_with_commas(count, "record")
 }
 
 impl Plan {
@@ -73,12 +73,12 @@ impl Plan {
             (0, true) => "none are new".to_owned(),
             (offsets, resumes) => format!("up to {}{}{size}", HumanCount(offsets), if resumes { " more" } else { "" }),
         };
-        let mut groups: Vec<String> = self.groups.keys().take(NAMED_GROUPS).cloned().collect();
-        groups.extend((self.groups.len() > NAMED_GROUPS).then(|| format!("{} more", self.groups.len() - NAMED_GROUPS)));
+        let mut groups: Vec<String> = self.groups.keys().take(MAX_GROUPS_LISTED).cloned().collect();
+        groups.extend((self.groups.len() > MAX_GROUPS_LISTED).then(|| format!("{} more", self.groups.len() - MAX_GROUPS_LISTED)));
         let groups =
-            if self.awaits_groups { "none; within a cluster only with --group or --all-groups".to_owned() } else { listed(groups, "and") };
+            if self.awaits_groups { "none; within a cluster only with --group or --all-groups".to_owned() } else { join_names(groups, "and") };
         let mut rows = vec![("From", self.source.0.clone()), ("To", self.target.0.clone()), ("Time", self.times()), ("Records", amount)];
-        rows.extend([("Configs", pairs(&self.configs)), ("Meanwhile", pairs(&self.temporary)), ("Groups", groups)]);
+        rows.extend([("Configs", format_configs(&self.configs)), ("Meanwhile", format_configs(&self.temporary)), ("Groups", groups)]);
         rows.extend(self.left_out.iter().map(|(name, reason)| ("Left out", format!("{name}: {reason}"))));
         rows.extend(self.skipped.iter().map(|(group, reason)| ("Left out", format!("group '{group}': {reason}"))));
         let lost =
@@ -93,7 +93,7 @@ impl Plan {
         let mut text = String::new();
         let width = session.width().map_or(usize::MAX, |width| width.saturating_sub(LABEL_COLUMNS));
         for (mut label, row) in self.rows().into_iter().filter(|_| session.format() != Format::Json) {
-            for line in wrapped(&printable(&row), width) {
+            for line in wrap_words(&printable(&row), width) {
                 let label = format!("{:<LABEL_COLUMNS$}", std::mem::take(&mut label));
                 text.extend([&paint(&label, Tone::Strong, session.color()), &line, "\n"]);
             }
@@ -111,7 +111,7 @@ impl Plan {
     pub(super) fn result(&self, tally: CopyProgress) -> String {
         let groups = match self.groups.len() {
             0 => String::new(),
-            groups => format!(" and the offsets of {}", counted(groups, "group")),
+            groups => format!(" and the offsets of {}", pluralize(groups, "group")),
         };
         format!("{} ({}){groups}", records(tally.records), HumanBytes(tally.bytes))
     }

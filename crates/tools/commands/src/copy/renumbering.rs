@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use ottla_admin_tools::group_status::GroupStatus;
-use ottla_cli::args::listed;
+use ottla_cli::args::join_names;
 use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, Scanner};
 use ottla_record_tools::relay::TopicSink;
 
-use super::origin::Origin;
+use super::origin::CopySource;
 
-const NAMED_GROUPS: usize = 5;
+const MAX_GROUPS_LISTED: usize = 5;
 const MAX_LOOKUP_BYTES: usize = 16 << 20;
 
 /// Returns whether the target's offsets already differ from the source's.
@@ -20,7 +20,7 @@ pub(super) fn offsets_differ(sink: &TopicSink) -> bool {
 
 /// Returns the warning for the plan. `target_ends` are those of an existing topic before the first
 /// run. Gaps in the middle of a partition show only during the copy.
-pub(super) async fn predict(origin: &Origin, sink: Option<&TopicSink>, target_ends: &[i64]) -> Option<String> {
+pub(super) async fn predict_offset_change(origin: &CopySource, sink: Option<&TopicSink>, target_ends: &[i64]) -> Option<String> {
     let mut new =
         (0..).zip(&origin.description.partitions).filter(|(partition, _)| sink.is_none_or(|it| it.position(*partition).is_none()));
     let starts_differ = new.any(|(partition, extent)| extent.start != target_ends.get(partition as usize).copied().unwrap_or(0));
@@ -31,7 +31,7 @@ pub(super) async fn predict(origin: &Origin, sink: Option<&TopicSink>, target_en
     if is_compacted { Some(warning(origin, "will differ wherever compaction has removed records").await) } else { None }
 }
 
-async fn ends_with_marker(origin: &Origin) -> bool {
+async fn ends_with_marker(origin: &CopySource) -> bool {
     let Some(topic) = &origin.topic else { return false };
     let mut last_offsets = Vec::new();
     for (partition, extent) in (0..).zip(&origin.description.partitions).filter(|(_, extent)| extent.start < extent.end) {
@@ -44,7 +44,7 @@ async fn ends_with_marker(origin: &Origin) -> bool {
     positions.iter().any(|(_, position)| position.next == NextRecord::Nothing)
 }
 
-pub(super) async fn warning(origin: &Origin, differ: &str) -> String {
+pub(super) async fn warning(origin: &CopySource, differ: &str) -> String {
     let mut text = format!(
         "the offsets in the target {differ}; start an application that stores its own offsets, such as Flink or Spark, \
          from its group's offsets or from a time, not from its checkpoint"
@@ -53,12 +53,12 @@ pub(super) async fn warning(origin: &Origin, differ: &str) -> String {
     let described = topic.admin.describe_consumer_groups(&origin.description.groups.keys().cloned().collect::<Vec<_>>()).await;
     let groups = described.into_values().flatten().map(GroupStatus::from).filter(GroupStatus::commits_without_members);
     let mut names: Vec<String> = groups.map(|group| format!("'{}'", group.name)).collect();
-    if names.len() > NAMED_GROUPS {
-        let more = names.split_off(NAMED_GROUPS).len();
+    if names.len() > MAX_GROUPS_LISTED {
+        let more = names.split_off(MAX_GROUPS_LISTED).len();
         names.push(format!("{more} more"));
     }
     if !names.is_empty() {
-        text += &format!(" (groups that commit without members, as Flink does: {})", listed(names, "and"));
+        text += &format!(" (groups that commit without members, as Flink does: {})", join_names(names, "and"));
     }
     text
 }

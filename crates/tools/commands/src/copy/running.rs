@@ -8,12 +8,12 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
-use ottla_record_tools::relay::{RetryBackoff, Sink, Source, CopyProgress, pump};
+use ottla_record_tools::relay::{RetryBackoff, Sink, Source, CopyProgress, run_copy};
 
 use super::plan::Plan;
 
 /// How long the current round may take after a signal. If it finishes, no write is unconfirmed.
-pub(super) const LAST_ROUND: Duration = Duration::from_secs(1);
+pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) enum Outcome {
     /// The records are copied. The exit code shows whether the group offsets were copied too.
@@ -55,13 +55,13 @@ pub(super) async fn run(
         bar.set_position(total.saturating_sub(now.left));
     };
     let outcome = {
-        let mut pumping = pin!(pump(source, sink, backoff, &stops, &show));
+        let mut pumping = pin!(run_copy(source, sink, backoff, &stops, &show));
         tokio::select! {
             biased;
             exit = signals.next() => {
                 stops.set(true);
                 // Even after a timeout, the next run detects which records were written.
-                let _ = tokio::time::timeout(LAST_ROUND, pumping).await;
+                let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, pumping).await;
                 Ok(Err(exit))
             }
             pumped = &mut pumping => pumped.map(|()| Ok(tally.get())),

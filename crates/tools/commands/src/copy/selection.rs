@@ -9,13 +9,13 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
-use ottla_tiered_storage::records::is_own_topic;
+use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_wire::common::pattern::{Pattern, PatternError};
 use ottla_wire::common::topic_name;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The extension of the per-topic files in a backup directory.
-const SUFFIX: &str = ".ottla";
+const FILE_EXTENSION: &str = ".ottla";
 
 pub(super) struct Selection {
     /// The topics given by name. If empty, the patterns select from all topics.
@@ -24,8 +24,8 @@ pub(super) struct Selection {
     exclude: Option<Pattern>,
 }
 
-pub(super) fn file_of(dir: &Path, topic: &str) -> PathBuf {
-    dir.join(format!("{topic}{SUFFIX}"))
+pub(super) fn topic_file_path(dir: &Path, topic: &str) -> PathBuf {
+    dir.join(format!("{topic}{FILE_EXTENSION}"))
 }
 
 /// Raises the open file limit if possible, because each topic keeps its journal or file open.
@@ -36,7 +36,7 @@ pub(super) fn allow_many_open_files() {
 
 /// Compiles a comma-separated list of patterns. A comma in a quantifier like `{1,3}` does not
 /// split.
-fn any_of(list: &str) -> Result<Pattern, PatternError> {
+fn compile_patterns(list: &str) -> Result<Pattern, PatternError> {
     let mut expression = String::new();
     for part in list.split(',') {
         let is_in_count = expression.rfind('{') > expression.rfind('}');
@@ -51,7 +51,7 @@ fn any_of(list: &str) -> Result<Pattern, PatternError> {
 impl Selection {
     pub(super) fn new(options: &Options, named: &[&str]) -> Result<Selection, Usage> {
         let pattern = |flag: &str| {
-            let pattern = options.value(flag)?.map(any_of).transpose();
+            let pattern = options.value(flag)?.map(compile_patterns).transpose();
             pattern.map_err(|error| Usage(format!("--{flag} is not a regular expression: {error}")))
         };
         Ok(Selection { named: named.iter().map(ToString::to_string).collect(), include: pattern("include")?, exclude: pattern("exclude")? })
@@ -63,7 +63,7 @@ impl Selection {
     }
 
     /// Returns the selected topics, sorted. `place` names the cluster or directory for errors.
-    fn among(&self, all: BTreeSet<String>, place: &str) -> anyhow::Result<Vec<String>> {
+    fn select_from(&self, all: BTreeSet<String>, place: &str) -> anyhow::Result<Vec<String>> {
         let mut chosen = Vec::new();
         for topic in if self.named.is_empty() { all } else { self.named.clone() } {
             if self.has(&topic)? {
@@ -78,29 +78,29 @@ impl Selection {
         Ok(chosen)
     }
 
-    pub(super) async fn in_cluster(&self, admin: &Admin, label: &str) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn select_in_cluster(&self, admin: &Admin, label: &str) -> anyhow::Result<Vec<String>> {
         let listed = if self.named.is_empty() { admin.list_topics().await? } else { Vec::new() };
         // Skip tiered storage's internal topics, which are valid only in their own cluster.
-        self.among(
-            listed.into_iter().filter(|topic| !topic.is_internal && !is_own_topic(&topic.name)).map(|topic| topic.name).collect(),
+        self.select_from(
+            listed.into_iter().filter(|topic| !topic.is_internal && !is_tiering_topic(&topic.name)).map(|topic| topic.name).collect(),
             label,
         )
     }
 
-    pub(super) fn in_folder(&self, session: &mut Session, dir: &Path) -> anyhow::Result<Vec<String>> {
+    pub(super) fn select_in_dir(&self, session: &mut Session, dir: &Path) -> anyhow::Result<Vec<String>> {
         let (unreadable, mut all) = (|| format!("cannot read {}", dir.display()), BTreeSet::new());
         for entry in fs::read_dir(dir).with_context(unreadable)? {
             let name = entry.with_context(unreadable)?.file_name().to_string_lossy().into_owned();
-            if let Some(topic) = name.strip_suffix(SUFFIX) {
+            if let Some(topic) = name.strip_suffix(FILE_EXTENSION) {
                 all.insert(topic.to_owned());
-            } else if let Some(topic) = name.strip_suffix(".partial").and_then(|name| name.strip_suffix(SUFFIX))
+            } else if let Some(topic) = name.strip_suffix(".partial").and_then(|name| name.strip_suffix(FILE_EXTENSION))
                 && (self.named.is_empty() || self.named.contains(topic))
                 && self.has(topic)?
             {
                 session.warn(format_args!("skipping {name}, because the copy that writes it has not finished"));
             }
         }
-        self.among(all, &dir.display().to_string())
+        self.select_from(all, &dir.display().to_string())
     }
 }
 
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn commas_separate_patterns_except_in_quantifiers() {
-        let pattern = any_of("shop.a, shop.ab,t[0-9]{1,2},x").unwrap();
+        let pattern = compile_patterns("shop.a, shop.ab,t[0-9]{1,2},x").unwrap();
         let matches = ["shop.a", "shop.ab", "t12", "x", "shop.abc", "t123"].map(|topic| pattern.is_match(topic).unwrap());
         assert_eq!(matches, [true, true, true, true, false, false]);
     }

@@ -15,27 +15,27 @@ use ottla_client::{ClientConfig, ClientError, ClientKind};
 use ottla_record_tools::relay::{Description, Topic};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::options::OTHER_CLUSTER;
+use super::options::TARGET_CLUSTER_FLAGS;
 
 #[derive(Clone)]
-pub(super) struct Side {
+pub(super) struct ClusterConnection {
     pub(super) admin: Admin,
     /// The name of the profile, or else the addresses.
     pub(super) label: String,
     _notices: Rc<NoticeGuard>,
 }
 
-impl Side {
+impl ClusterConnection {
     /// Connects to the cluster that the standard connection flags select.
-    pub(super) async fn first(session: &mut Session, options: &Options) -> anyhow::Result<Side> {
+    pub(super) async fn connect_default(session: &mut Session, options: &Options) -> anyhow::Result<ClusterConnection> {
         let config = connect::admin_config(session, options, None)?;
-        Side::reach(session, &config, false).await
+        ClusterConnection::connect(session, &config, false).await
     }
 
     /// Connects to the target cluster if the `--to-*` flags name one. It uses neither the source's
     /// credentials nor an address from the environment.
-    pub(super) async fn other(session: &mut Session, options: &Options) -> anyhow::Result<Option<Side>> {
-        if !OTHER_CLUSTER.iter().any(|name| options.has(name)) {
+    pub(super) async fn connect_target(session: &mut Session, options: &Options) -> anyhow::Result<Option<ClusterConnection>> {
+        if !TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) {
             return Ok(None);
         }
         let properties = match options.value("to-command-config")? {
@@ -47,7 +47,7 @@ impl Side {
             return Err(Usage::new("--to-command-config has no bootstrap.servers; add --to-bootstrap-server or --to-profile").into());
         }
         let mut builder =
-            ClientConfig::builder(ClientKind::Admin).profile_from(profile::of_second_cluster(session, name)?).file(properties);
+            ClientConfig::builder(ClientKind::Admin).profile_from(profile::target_chooser(session, name)?).file(properties);
         if let Some(servers) = servers {
             builder = builder.flag("bootstrap.servers", servers);
         }
@@ -56,16 +56,16 @@ impl Side {
         for warning in config.warnings() {
             session.warn(warning);
         }
-        let side = Side::reach(session, &config, true).await?;
+        let side = ClusterConnection::connect(session, &config, true).await?;
         // Label it by address: a profile that only guards this cluster may be the source's.
-        Ok(Some(if name.is_some() { side } else { Side { label: connect::describe_servers(&config), ..side } }))
+        Ok(Some(if name.is_some() { side } else { ClusterConnection { label: connect::describe_servers(&config), ..side } }))
     }
 
-    async fn reach(session: &Session, config: &ClientConfig, is_target: bool) -> anyhow::Result<Side> {
-        let admin = connect::reach::<Admin>(session, config).await?;
+    async fn connect(session: &Session, config: &ClientConfig, is_target: bool) -> anyhow::Result<ClusterConnection> {
+        let admin = connect::connect_with_retry::<Admin>(session, config).await?;
         let label = config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned);
         let tell = if is_target { Session::report_lost_target_brokers } else { Session::report_lost_brokers };
-        Ok(Side { label, _notices: Rc::new(tell(session, admin.cluster())), admin })
+        Ok(ClusterConnection { label, _notices: Rc::new(tell(session, admin.cluster())), admin })
     }
 
     pub(super) fn cluster_id(&self) -> String {

@@ -14,7 +14,7 @@ use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsRes
 use ottla_wire::protocol::messages::{DescribeConfigsRequest, InitProducerIdRequest};
 
 use super::configs;
-use super::sides::Side;
+use super::sides::ClusterConnection;
 
 /// A target topic that the cluster has validated but not created yet.
 pub(super) struct PlannedTopic {
@@ -25,14 +25,14 @@ pub(super) struct PlannedTopic {
     pub(super) values: Configs,
 }
 
-async fn request(side: &Side, topic: &NewTopic, only_validates: bool) -> Result<CreatedTopic, ClientError> {
+async fn request(side: &ClusterConnection, topic: &NewTopic, only_validates: bool) -> Result<CreatedTopic, ClientError> {
     let results = side.admin.create_topics(std::slice::from_ref(topic), only_validates).await;
     results.into_values().next().unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
 }
 
 impl PlannedTopic {
     pub(super) async fn new(
-        side: &Side,
+        side: &ClusterConnection,
         name: &str,
         source: &Description,
         given: &Configs,
@@ -56,13 +56,13 @@ impl PlannedTopic {
         let plain = plain.with_context(refused)?;
         let brokers = side.admin.cluster().metadata().brokers.len().try_into().unwrap_or(i16::MAX);
         let replicas = replicas.unwrap_or_else(|| source.replication_factor.min(brokers).max(plain.replication_factor.unwrap_or(1)));
-        let (set, left_out) = configs::of_new_topic(source, given, &values(plain)?, replicas);
+        let (set, left_out) = configs::new_topic_configs(source, given, &values(plain)?, replicas);
         (topic.configs, topic.replication_factor) = (set, Some(replicas));
         let values = values(request(side, &topic, true).await.with_context(refused)?)?;
         Ok(PlannedTopic { topic, left_out, values })
     }
 
-    pub(super) async fn create(&self, side: &Side) -> anyhow::Result<Topic> {
+    pub(super) async fn create(&self, side: &ClusterConnection) -> anyhow::Result<Topic> {
         let name = self.topic.name.clone();
         let id = match request(side, &self.topic, false).await {
             Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {
@@ -76,7 +76,7 @@ impl PlannedTopic {
 
 /// Returns the initial journal state, with a new producer id. This is the first request that a
 /// profile's guard checks, and the first that needs write permission.
-pub(super) async fn new_producer(side: &Side) -> anyhow::Result<JournalMeta> {
+pub(super) async fn init_journal_meta(side: &ClusterConnection) -> anyhow::Result<JournalMeta> {
     let cluster = side.admin.cluster();
     let request = InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: i32::MAX, ..Default::default() };
     let mut attempts = cluster.attempts("initProducerId");
@@ -100,14 +100,14 @@ async fn alter(topic: &Topic, values: impl Iterator<Item = (String, Option<Strin
     results.try_for_each(|result| result).with_context(|| format!("cannot change the configs of topic '{}'", topic.name))
 }
 
-/// Sets configs until [`restore`], and waits until every leader has them. `own` are the configs that
+/// Sets configs until [`restore_configs`], and waits until every leader has them. `own` are the configs that
 /// are set on the topic itself.
-pub(super) async fn change(sink: &mut TopicSink, temporary: &Configs, own: &Configs) -> anyhow::Result<()> {
+pub(super) async fn override_configs(sink: &mut TopicSink, temporary: &Configs, own: &Configs) -> anyhow::Result<()> {
     let mut notes = sink.journal.notes().clone();
     for name in temporary.keys() {
         notes.changed_configs.entry(name.clone()).or_insert_with(|| own.get(name).cloned());
     }
-    sink.journal.write_notes(notes)?;
+    sink.journal.write_meta(notes)?;
     alter(&sink.topic, temporary.iter().map(|(name, value)| (name.clone(), Some(value.clone())))).await?;
     let mut backoff = RetryBackoff::new(&sink.topic);
     while let Err(error) = check_leaders(&sink.topic, temporary).await {
@@ -138,11 +138,11 @@ async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
 }
 
 /// Restores the configs that this or an earlier run changed temporarily.
-pub(super) async fn restore(sink: &mut TopicSink) -> anyhow::Result<()> {
+pub(super) async fn restore_configs(sink: &mut TopicSink) -> anyhow::Result<()> {
     let mut notes = sink.journal.notes().clone();
     if notes.changed_configs.is_empty() {
         return Ok(());
     }
     alter(&sink.topic, std::mem::take(&mut notes.changed_configs).into_iter()).await?;
-    sink.journal.write_notes(notes)
+    sink.journal.write_meta(notes)
 }

@@ -6,19 +6,19 @@ use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
-use ottla_record_tools::relay::{Extent, FileSink, RetryBackoff, Sink};
+use ottla_record_tools::relay::{PartitionRange, FileSink, RetryBackoff, Sink};
 use serde_json::json;
 
-use super::origin::Origin;
+use super::origin::CopySource;
 use super::plan::Plan;
 use super::running::{self, LazySignals, Outcome};
 
-pub(super) fn prepare(options: &Options, origin: &Origin, path: &Path) -> anyhow::Result<(Plan, FileSink)> {
+pub(super) fn plan_copy(options: &Options, origin: &CopySource, path: &Path) -> anyhow::Result<(Plan, FileSink)> {
     let sink = FileSink::open(path, &origin.description, options.has("overwrite"))?;
     let mut plan = origin.plan(options, &|partition| sink.position(partition).map(|position| (position, position)))?;
     // Only `--from` lets a file begin after records that the topic still has.
     let begins_later =
-        |(partition, extent): (i32, &Extent)| Some((partition, sink.start(partition).filter(|start| *start > extent.start)?));
+        |(partition, extent): (i32, &PartitionRange)| Some((partition, sink.start(partition).filter(|start| *start > extent.start)?));
     if let Some((partition, start)) = (0..).zip(&origin.description.partitions).find_map(begins_later) {
         let text = format!("{} begins partition {partition} at offset {start}, and earlier records cannot be added", path.display());
         return Err(Failure::new(text).advise("use the --from that created the file, or another file name").into());
@@ -35,7 +35,7 @@ pub(super) fn prepare(options: &Options, origin: &Origin, path: &Path) -> anyhow
 
 pub(super) async fn copy(
     session: &mut Session,
-    origin: &mut Origin,
+    origin: &mut CopySource,
     plan: &mut Plan,
     mut sink: FileSink,
     signals: &mut LazySignals,

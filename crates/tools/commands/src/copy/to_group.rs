@@ -2,26 +2,26 @@
 
 use std::io::Write;
 
-use ottla_admin_tools::counts::counted;
+use ottla_admin_tools::counts::pluralize;
 use ottla_admin_tools::group_tools::other_group::{self, all_offsets};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Elide, Format, Table, TableCell, number, or_missing, print_json, printable, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, or_dash, print_json, printable, text};
 use ottla_cli::session::Session;
 use serde_json::json;
 
 use super::groups;
-use super::sides::Side;
+use super::sides::ClusterConnection;
 
 pub(super) async fn copy(
     session: &mut Session,
     options: &Options,
-    side: &Side,
+    side: &ClusterConnection,
     (source, target): (&str, &str),
     topic: Option<&str>,
 ) -> anyhow::Result<Exit> {
     let offsets = other_group::offsets(session, options, &side.admin, source, topic.as_slice()).await?;
-    if let Some(reason) = groups::active(&side.admin, &[target.to_owned()]).await.remove(target) {
+    if let Some(reason) = groups::find_active(&side.admin, &[target.to_owned()]).await.remove(target) {
         return Err(Failure::new(format!("cannot set the offsets of group '{target}': {reason}")).into());
     }
     let before = all_offsets(&side.admin, target).await?;
@@ -37,7 +37,7 @@ pub(super) async fn copy(
     if session.format() != Format::Json {
         let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION"), number("OLD-OFFSET"), number("NEW-OFFSET")]);
         for (partition, old, new) in &rows {
-            table.row([TableCell::from(&partition.topic), partition.partition.into(), or_missing(old).into(), new.into()]);
+            table.row([TableCell::from(&partition.topic), partition.partition.into(), or_dash(old).into(), new.into()]);
         }
         // Ignore a closed stdout, which would otherwise exit with success before copying.
         let _ = table.print(session).and_then(|()| session.out.flush());
@@ -46,7 +46,7 @@ pub(super) async fn copy(
         if !session.confirm(&format!("Set these offsets for group '{target}'?"), false)? {
             return Ok(Exit::FAILURE);
         }
-        let set = groups::set(&side.admin, target, &offsets).await;
+        let set = groups::set_offsets(&side.admin, target, &offsets).await;
         set.map_err(|reason| Failure::new(format!("cannot set the offsets of group '{target}': {reason}")))?;
     }
     if session.format() == Format::Json {
@@ -57,7 +57,7 @@ pub(super) async fn copy(
     } else if is_dry {
         writeln!(session.out, "This was a dry run, and nothing was changed.")?;
     } else {
-        writeln!(session.out, "Copied {} to group '{}'.", counted(rows.len(), "offset"), printable(target))?;
+        writeln!(session.out, "Copied {} to group '{}'.", pluralize(rows.len(), "offset"), printable(target))?;
     }
     Ok(Exit::SUCCESS)
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use ottla_admin_tools::config_values::Configs;
-use ottla_admin_tools::counts::counted;
-use ottla_cli::args::{Options, listed};
+use ottla_admin_tools::counts::pluralize;
+use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use ottla_client::admin::IsolationLevel;
@@ -16,11 +16,11 @@ use serde_json::json;
 
 use super::configs::{self, TIMESTAMP_TYPE};
 use super::groups;
-use super::origin::Origin;
+use super::origin::CopySource;
 use super::plan::Plan;
 use super::renumbering;
 use super::running::{self, LazySignals, Outcome};
-use super::sides::Side;
+use super::sides::ClusterConnection;
 use super::target::{self, PlannedTopic};
 
 enum State {
@@ -52,22 +52,22 @@ fn journal_path(dir: &Path, source: &Description, target: &Description) -> PathB
     dir.join(format!("{}.{}.journal", source.key(), target.key()))
 }
 
-fn writing(options: &Options, values: &Configs) -> WriteOptions {
+fn write_options(options: &Options, values: &Configs) -> WriteOptions {
     WriteOptions { max_batch_bytes: configs::max_batch_bytes(values), appends: options.has("append"), allows_gaps: options.has("allow-gaps") }
 }
 
 /// Returns the warning about records that `--allow-gaps` counts as copied, if there are any.
 fn unverified_warning(records: i64) -> Option<String> {
     let records = usize::try_from(records).ok().filter(|records| *records > 0)?;
-    Some(format!("--allow-gaps counts {} as copied, which the target has removed or never got", counted(records, "record")))
+    Some(format!("--allow-gaps counts {} as copied, which the target has removed or never got", pluralize(records, "record")))
 }
 
 /// Rejects a run after which the target would lack records that the source has, because a copy only
 /// goes forward. Returns warnings for what the user accepts. `values` are the target's configs.
-async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink, values: &Configs) -> anyhow::Result<Vec<String>> {
+async fn check_missing_records(options: &Options, origin: &CopySource, sink: &TopicSink, values: &Configs) -> anyhow::Result<Vec<String>> {
     let (name, mut warnings) = (&sink.topic.name, Vec::new());
     let refused = |text: String, flag: &str| Failure::new(text).advise(format!("name a new topic, or add {flag} to continue without those records"));
-    if let Some((partition, offsets)) = sink.passed_over(&origin.description) {
+    if let Some((partition, offsets)) = sink.find_skipped_range(&origin.description) {
         let (first, last) = (offsets.start, offsets.end - 1);
         let text = format!("topic '{name}' lacks offsets {first} to {last} of partition {partition}, and its copy is already past them");
         if !options.has("allow-gaps") {
@@ -76,10 +76,10 @@ async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink, valu
         warnings.push(text);
     }
     if let deleted @ 1.. = usize::try_from(sink.deleted(&origin.description).await?)? {
-        let text = format!("topic '{name}' has deleted {} of an earlier run, and no record is copied twice", counted(deleted, "record"));
+        let text = format!("topic '{name}' has deleted {} of an earlier run, and no record is copied twice", pluralize(deleted, "record"));
         // Two topics with the same retention delete their records at different moments, and a file
         // that is extended every night outlasts the retention of its target.
-        let cleanups = configs::cleanups(values, &origin.description, false, SystemClock::new().now_ms());
+        let cleanups = configs::find_cleanup_risks(values, &origin.description, false, SystemClock::new().now_ms());
         let is_expected = origin.topic.is_some() || cleanups.iter().any(|cleanup| cleanup.remedy.starts_with("retention."));
         if !is_expected && !options.has("allow-cleanup") {
             return Err(refused(text, "--allow-cleanup").into());
@@ -90,7 +90,7 @@ async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink, valu
 }
 
 impl Target {
-    async fn inspect(options: &Options, origin: &Origin, side: &Side, name: &str, dir: &Path) -> anyhow::Result<Target> {
+    async fn inspect(options: &Options, origin: &CopySource, side: &ClusterConnection, name: &str, dir: &Path) -> anyhow::Result<Target> {
         let (source, given, replicas) = (&origin.description, super::options::configs(options)?, options.parsed("replication-factor")?);
         let Some((topic, found)) = side.find(name).await? else {
             let draft = PlannedTopic::new(side, name, source, &given, replicas).await?;
@@ -107,12 +107,12 @@ impl Target {
                 true => format!("add partitions with 'kafka-topics --alter --topic {name} --partitions {needs}', or name a new topic"),
                 false => "name a new topic, because a key must stay in its partition".to_owned(),
             };
-            return Err(Failure::new(format!("topic '{name}' has {}, and the source {needs}", counted(has, "partition")))
+            return Err(Failure::new(format!("topic '{name}' has {}, and the source {needs}", pluralize(has, "partition")))
                 .advise(advice)
                 .into());
         }
         let entries = side.configs(name).await?;
-        let (values, own) = (ottla_admin_tools::config_values::values(&entries), ottla_admin_tools::config_values::own_values(&entries));
+        let (values, own) = (ottla_admin_tools::config_values::values(&entries), ottla_admin_tools::config_values::topic_overrides(&entries));
         let journal = Journal::open(&journal_path(dir, source, &found))?;
         let is_changed = |name: &String| journal.as_ref().is_some_and(|journal| journal.notes().changed_configs.contains_key(name));
         if let Some((config, _)) = given.iter().find(|(name, value)| values.get(*name) != Some(value) && !is_changed(name)) {
@@ -138,7 +138,7 @@ impl Target {
             });
         };
         let mut backoff = RetryBackoff::new(&topic);
-        let mut sink = TopicSink::new(topic, journal, writing(options, &values));
+        let mut sink = TopicSink::new(topic, journal, write_options(options, &values));
         while let Err(error) = sink.settle().await {
             backoff.pause(error).await?;
         }
@@ -150,13 +150,13 @@ impl Target {
         if let State::Begun(sink) = &self.state { Some(sink) } else { None }
     }
 
-    async fn plan(&self, options: &Options, origin: &Origin, side: &Side, name: &str) -> anyhow::Result<Plan> {
-        let copied = |partition| self.sink().and_then(|sink| Some((sink.position(partition)?, sink.sent_until(partition))));
+    async fn plan(&self, options: &Options, origin: &CopySource, side: &ClusterConnection, name: &str) -> anyhow::Result<Plan> {
+        let copied = |partition| self.sink().and_then(|sink| Some((sink.position(partition)?, sink.sent_end_offset(partition))));
         let mut plan = origin.plan(options, &copied)?;
         let state = match &self.state {
             State::Missing(draft) => {
                 (plan.configs, plan.left_out) = (draft.topic.configs.clone(), draft.left_out.clone());
-                let partitions = counted(origin.description.partitions.len(), "partition");
+                let partitions = pluralize(origin.description.partitions.len(), "partition");
                 format!("new: {partitions}, replication factor {}", draft.topic.replication_factor.unwrap_or(1))
             }
             State::Unused(..) => "which exists and keeps its configs".to_owned(),
@@ -168,20 +168,20 @@ impl Target {
         plan.target = (format!("topic '{name}' at {}, {state}", side.label), for_programs);
         plan.warnings.extend(self.sink().and_then(|sink| unverified_warning(sink.assumed)));
         if let Some(sink) = self.sink() {
-            plan.warnings.extend(check_behind(options, origin, sink, &self.values).await?);
+            plan.warnings.extend(check_missing_records(options, origin, sink, &self.values).await?);
         }
         if plan.offsets > 0 {
-            self.sink().map_or(Ok(()), TopicSink::check_alone)?;
+            self.sink().map_or(Ok(()), TopicSink::check_sole_writer)?;
             self.check_configs(options, origin, name, &mut plan)?;
         }
         let notes = self.sink().map(|sink| sink.journal.notes().clone()).unwrap_or_default();
         plan.groups = origin.description.groups.clone();
-        plan.skipped = groups::skipped(&side.admin, name, &plan.groups, &notes, options.has("overwrite-offsets")).await?;
+        plan.skipped = groups::find_skipped(&side.admin, name, &plan.groups, &notes, options.has("overwrite-offsets")).await?;
         if let Some((group, reason)) = plan.skipped.first_key_value().filter(|_| options.has("group")) {
             return Err(Failure::new(format!("cannot set the offsets of group '{group}': {reason}")).into());
         }
         plan.groups.retain(|group, _| !plan.skipped.contains_key(group));
-        if self.is_mixed(options) && !plan.groups.is_empty() {
+        if self.has_foreign_records(options) && !plan.groups.is_empty() {
             if options.has("group") || options.has("all-groups") {
                 plan.warnings.push("a group skips the records that others have written before its new offsets".to_owned());
             } else {
@@ -190,7 +190,7 @@ impl Target {
             }
         }
         let ends = if let State::Unused(_, ends) = &self.state { ends.as_slice() } else { &[] };
-        let renumbering = renumbering::predict(origin, self.sink(), ends).await;
+        let renumbering = renumbering::predict_offset_change(origin, self.sink(), ends).await;
         plan.warns_of_renumbering = renumbering.is_some();
         plan.warnings.extend(renumbering);
         Ok(plan)
@@ -198,14 +198,14 @@ impl Target {
 
     /// Returns whether other producers' records precede, or will precede, this copy's in the
     /// target.
-    fn is_mixed(&self, options: &Options) -> bool {
+    fn has_foreign_records(&self, options: &Options) -> bool {
         (!self.is_owned && options.has("append")) || self.sink().is_some_and(|sink| !sink.journal.notes().owns_target)
     }
 
     /// Checks that the target's configs accept the records unchanged, and retain them.
-    fn check_configs(&self, options: &Options, origin: &Origin, name: &str, plan: &mut Plan) -> Result<(), Failure> {
+    fn check_configs(&self, options: &Options, origin: &CopySource, name: &str, plan: &mut Plan) -> Result<(), Failure> {
         let now_ms = SystemClock::new().now_ms();
-        let needed = configs::for_timestamps(&self.values, &origin.description, now_ms);
+        let needed = configs::timestamp_overrides(&self.values, &origin.description, now_ms);
         if self.is_owned {
             plan.temporary = needed;
         } else if needed.contains_key(TIMESTAMP_TYPE) {
@@ -213,7 +213,7 @@ impl Target {
             let failure = Failure::new(format!("topic '{name}' has LogAppendTime, and would replace the times of the records"));
             return Err(failure.advise(format!("set {TIMESTAMP_TYPE}=CreateTime with kafka-configs for the copy")));
         }
-        for cleanup in configs::cleanups(&self.values, &origin.description, origin.topic.is_some(), now_ms) {
+        for cleanup in configs::find_cleanup_risks(&self.values, &origin.description, origin.topic.is_some(), now_ms) {
             if !(cleanup.is_as_source || plan.resumes || options.has("allow-cleanup")) {
                 let remedy = cleanup.remedy;
                 return Err(Failure::new(cleanup.what).advise(match self.state {
@@ -227,9 +227,9 @@ impl Target {
     }
 
     /// Creates the topic and the journal, unless they exist.
-    async fn open(self, options: &Options, source: &Description, side: &Side, dir: &Path) -> anyhow::Result<TopicSink> {
-        let notes = JournalMeta { owns_target: self.is_owned, ..target::new_producer(side).await? };
-        let is_mixed = self.is_mixed(options);
+    async fn open(self, options: &Options, source: &Description, side: &ClusterConnection, dir: &Path) -> anyhow::Result<TopicSink> {
+        let notes = JournalMeta { owns_target: self.is_owned, ..target::init_journal_meta(side).await? };
+        let has_foreign_records = self.has_foreign_records(options);
         let unwritable = |error| Failure::new(format!("cannot write into {}: {error}", dir.display())).advise("add --journal-dir DIR");
         fs::create_dir_all(dir).and_then(|()| tempfile::tempfile_in(dir)).map_err(unwritable)?;
         let (topic, ends) = match self.state {
@@ -237,9 +237,9 @@ impl Target {
             State::Unused(topic, ends) => (topic, ends),
             State::Begun(mut sink) => {
                 // Record this now: a later run detects only foreign records written after this run.
-                if is_mixed && sink.journal.notes().owns_target {
+                if has_foreign_records && sink.journal.notes().owns_target {
                     let notes = JournalMeta { owns_target: false, ..sink.journal.notes().clone() };
-                    sink.journal.write_notes(notes)?;
+                    sink.journal.write_meta(notes)?;
                 }
                 (0..).zip(&source.partitions).try_for_each(|(partition, extent)| sink.begin(partition, extent.start))?;
                 return Ok(*sink);
@@ -247,44 +247,44 @@ impl Target {
         };
         let partitions: Vec<(i64, i64)> = source.partitions.iter().map(|extent| extent.start).zip(ends).collect();
         let journal = Journal::create(&journal_path(dir, source, &side.identify(&topic)), notes, &partitions)?;
-        Ok(TopicSink::new(topic, journal, writing(options, &self.values)))
+        Ok(TopicSink::new(topic, journal, write_options(options, &self.values)))
     }
 }
 
 /// A target that was checked.
-pub(super) struct PreparedTarget {
+pub(super) struct ValidatedTarget {
     target: Target,
-    side: Side,
+    side: ClusterConnection,
     name: String,
     /// The folder of the journal.
     dir: PathBuf,
 }
 
-pub(super) async fn prepare(
+pub(super) async fn plan_copy(
     session: &Session,
     options: &Options,
-    origin: &Origin,
-    side: &Side,
+    origin: &CopySource,
+    side: &ClusterConnection,
     name: &str,
-) -> anyhow::Result<(Plan, PreparedTarget)> {
+) -> anyhow::Result<(Plan, ValidatedTarget)> {
     let dir = journal_dir(session, options)?;
     let target = Target::inspect(options, origin, side, name, &dir).await?;
     let plan = target.plan(options, origin, side, name).await?;
-    Ok((plan, PreparedTarget { target, side: side.clone(), name: name.to_owned(), dir }))
+    Ok((plan, ValidatedTarget { target, side: side.clone(), name: name.to_owned(), dir }))
 }
 
 pub(super) async fn copy(
     session: &mut Session,
     options: &Options,
-    origin: &mut Origin,
+    origin: &mut CopySource,
     plan: &mut Plan,
-    PreparedTarget { target, side, name, dir }: PreparedTarget,
+    ValidatedTarget { target, side, name, dir }: ValidatedTarget,
     signals: &mut LazySignals,
 ) -> anyhow::Result<Outcome> {
     let own = target.own.clone();
     let mut sink = target.open(options, &origin.description, &side, &dir).await?;
     if !plan.temporary.is_empty() {
-        target::change(&mut sink, &plan.temporary, &own).await?;
+        target::override_configs(&mut sink, &plan.temporary, &own).await?;
     }
     // The plan has already warned about these records.
     sink.assumed = 0;
@@ -297,17 +297,17 @@ pub(super) async fn copy(
     let changed = &sink.journal.notes().changed_configs;
     if !matches!(ran, Ok(Ok(_))) && !changed.is_empty() {
         // Keep the temporary configs, because an in-flight request still needs them.
-        session.warn(format_args!("topic '{name}' will have its original {} restored when the copy is complete", listed(changed.keys(), "and")));
+        session.warn(format_args!("topic '{name}' will have its original {} restored when the copy is complete", join_names(changed.keys(), "and")));
     }
     let tally = match ran? {
         Ok(tally) => tally,
         Err(exit) => return Ok(Outcome::Interrupted(exit)),
     };
     let finishing = async {
-        target::restore(&mut sink).await?;
+        target::restore_configs(&mut sink).await?;
         groups::commit(&mut sink, &mut plan.groups, options.has("overwrite-offsets")).await
     };
-    let (skipped, refused) = match signals.let_finish(running::LAST_ROUND, finishing).await {
+    let (skipped, refused) = match signals.run_deferring_signal(running::SHUTDOWN_TIMEOUT, finishing).await {
         Ok(finished) => finished.context("all records were copied, but restoring configs or committing group offsets failed; run the same command to finish")?,
         Err(exit) => {
             session.warn("stopped after the last record; run the same command to finish");

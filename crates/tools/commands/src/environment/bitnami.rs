@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
 use ottla_cli::session::Session;
-use ottla_log::metadata::config::container::{ACCOUNTS, Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
+use ottla_log::metadata::config::container::{ACCOUNT_ENV_VARS, Account, Accounts, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV, ContainerEnv};
 use ottla_log::metadata::config::variables::{self, CLUSTER_ID};
 
 use super::Properties;
@@ -23,7 +23,7 @@ const STORE_PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
 /// Variables with a command whose output is the value of a property.
-const COMMANDS: [(&str, &str); 4] = [
+const COMMAND_VARIABLES: [(&str, &str); 4] = [
     ("BROKER_ID_COMMAND", "node.id"),
     ("KAFKA_BROKER_ID_COMMAND", "node.id"),
     ("KAFKA_NODE_ID_COMMAND", "node.id"),
@@ -31,40 +31,40 @@ const COMMANDS: [(&str, &str); 4] = [
 ];
 
 /// Variables of older releases of that image, each with the one that has replaced it.
-const FORMER: [(&str, &str); 2] = [("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"), ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS")];
+const RENAMED_VARIABLES: [(&str, &str); 2] = [("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"), ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS")];
 
 /// Returns whether the image reads this variable as something other than a property.
-pub(super) fn reads(variable: &str) -> bool {
-    let own = [CONFIG_DIR, CLIENT_AUTH, STORE_TYPE, TRUSTSTORE, STORE_PASSWORD, INITIAL_CONTROLLERS, SKIP_FORMAT];
-    let mut names = own.into_iter().chain(ACCOUNTS).chain(CLUSTER_ID).chain(COMMANDS.map(|(name, _)| name));
+pub(super) fn is_special_variable(variable: &str) -> bool {
+    let own = [CONFIG_DIR, CLIENT_AUTH, STORE_TYPE, TRUSTSTORE, STORE_PASSWORD, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV];
+    let mut names = own.into_iter().chain(ACCOUNT_ENV_VARS).chain(CLUSTER_ID).chain(COMMAND_VARIABLES.map(|(name, _)| name));
     names.any(|name| variable.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest == "_FILE"))
-        || client_auth_of(variable).is_some()
+        || client_auth_listener(variable).is_some()
 }
 
 /// Returns `CLIENT` for `KAFKA_TLS_CLIENT_CLIENT_AUTH`.
-fn client_auth_of(variable: &str) -> Option<&str> {
+fn client_auth_listener(variable: &str) -> Option<&str> {
     variable.strip_prefix("KAFKA_TLS_")?.strip_suffix("_CLIENT_AUTH")
 }
 
 /// Returns the directories into which users mount their files.
-fn config_dirs(variables: Variables<'_>) -> [PathBuf; 2] {
+fn config_dirs(variables: ContainerEnv<'_>) -> [PathBuf; 2] {
     [variables.0.get(CONFIG_DIR).map_or("/bitnami/kafka/config", String::as_str), "/opt/bitnami/kafka/config"].map(PathBuf::from)
 }
 
-fn mounted_file(variables: Variables<'_>, name: &str) -> Option<String> {
+fn mounted_file(variables: ContainerEnv<'_>, name: &str) -> Option<String> {
     config_dirs(variables).into_iter().map(|dir| dir.join(name)).find(|path| path.exists()).map(|path| path.display().to_string())
 }
 
 /// Returns where a `server.properties` is mounted for Bitnami's image.
-pub(super) fn properties_file(variables: Variables<'_>) -> String {
+pub(super) fn properties_file(variables: ContainerEnv<'_>) -> String {
     let [dir, _] = config_dirs(variables);
     dir.join("server.properties").display().to_string()
 }
 
 /// Runs the commands in the variables, and returns the properties that they print.
-pub(super) fn computed(variables: Variables<'_>) -> anyhow::Result<Properties> {
+pub(super) fn run_value_commands(variables: ContainerEnv<'_>) -> anyhow::Result<Properties> {
     let mut all = Properties::new();
-    for (variable, property) in COMMANDS {
+    for (variable, property) in COMMAND_VARIABLES {
         let Some(line) = variables.get(variable).map_err(Error::msg)? else { continue };
         let output = Command::new("bash").args(["-c", &line]).stdin(Stdio::null()).stderr(Stdio::inherit()).output();
         let output = output.with_context(|| format!("cannot run {variable}"))?;
@@ -78,12 +78,12 @@ pub(super) fn computed(variables: Variables<'_>) -> anyhow::Result<Properties> {
 }
 
 /// The properties from variables, to which more are added, and those of the mounted file.
-struct Layers<'a> {
+struct PropertyLayers<'a> {
     set: &'a mut Properties,
     mounted: &'a Properties,
 }
 
-impl Layers<'_> {
+impl PropertyLayers<'_> {
     fn get(&self, name: &str) -> Option<&str> {
         self.set.get(name).or_else(|| self.mounted.get(name)).map(|value| value.trim())
     }
@@ -106,9 +106,9 @@ impl Layers<'_> {
 }
 
 /// Adds the properties for TLS and SASL to `set`.
-pub(super) fn secure(
+pub(super) fn configure_security(
     session: &mut Session,
-    variables: Variables<'_>,
+    variables: ContainerEnv<'_>,
     listeners: &[Listener],
     mounted: &Properties,
     set: &mut Properties,
@@ -118,11 +118,11 @@ pub(super) fn secure(
         bail!("ALLOW_PLAINTEXT_LISTENER forbids it, but no listener has TLS or SASL; see KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP");
     }
     let is_property = |variable: &str| variables::property(variable).is_some_and(|name| set.contains_key(&name));
-    if let Some((former, current)) = FORMER.into_iter().find(|(former, _)| is_property(former) && listeners.iter().any(is_secured)) {
+    if let Some((former, current)) = RENAMED_VARIABLES.into_iter().find(|(former, _)| is_property(former) && listeners.iter().any(is_secured)) {
         bail!("{former} is a variable of older images; set {current} instead");
     }
-    let mut layers = Layers { set, mounted };
-    tls(variables, listeners, &mut layers)?;
+    let mut layers = PropertyLayers { set, mounted };
+    configure_tls(variables, listeners, &mut layers)?;
     if !listeners.iter().any(|listener| listener.protocol.starts_with("SASL")) {
         match Accounts::read(variables) {
             Ok(accounts) if accounts.is_empty() => {}
@@ -149,7 +149,7 @@ pub(super) fn secure(
     Ok(())
 }
 
-fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>) -> anyhow::Result<()> {
+fn configure_tls(variables: ContainerEnv<'_>, listeners: &[Listener], layers: &mut PropertyLayers<'_>) -> anyhow::Result<()> {
     let get = |name: &str| variables.get(name).map_err(Error::msg);
     let client_auth = |variable: &str| -> anyhow::Result<Option<String>> {
         match get(variable)? {
@@ -160,7 +160,7 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
         }
     };
     let mut is_asked_for = false;
-    for (variable, name) in variables.0.keys().filter_map(|variable| Some((variable, client_auth_of(variable)?.to_lowercase()))) {
+    for (variable, name) in variables.0.keys().filter_map(|variable| Some((variable, client_auth_listener(variable)?.to_lowercase()))) {
         let Some(value) = client_auth(variable)? else { continue };
         // An unknown listener name is passed on for the node to validate.
         let name = listeners.iter().find(|listener| listener.name.replace('-', "_") == name).map_or(&name, |listener| &listener.name);
@@ -180,7 +180,7 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
         bail!("{STORE_TYPE}={store_type}: expected JKS or PEM");
     }
     let ending = store_type.to_lowercase();
-    let lack = |layers: &Layers<'_>, configs: &[&str]| secured.iter().any(|listener| !layers.has_any(listener, configs));
+    let lack = |layers: &PropertyLayers<'_>, configs: &[&str]| secured.iter().any(|listener| !layers.has_any(listener, configs));
     if let Some(keystore) = mounted_file(variables, &format!("certs/kafka.keystore.{ending}")) {
         // Bitnami's image requires client certificates by default, unless a config file is mounted.
         if !Path::new(&properties_file(variables)).exists() {
@@ -228,7 +228,7 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
 }
 
 /// Adds the JAAS entries of a listener. `ottla container` creates the users for SCRAM.
-fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Layers<'_>) {
+fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut PropertyLayers<'_>) {
     let prefix = format!("listener.name.{}.", listener.name);
     let enabled = format!("{prefix}sasl.enabled.mechanisms");
     let (own, clients) = if listener.is_for_controllers {
@@ -239,8 +239,8 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Layer
     } else {
         (accounts.inter_broker.as_ref().filter(|_| listener.is_for_brokers), &accounts.clients[..])
     };
-    let login = own.map(|own| format!(" username={} password={}", quoted(&own.name), quoted(&own.password))).unwrap_or_default();
-    let user = |account: &Account| format!(" {}={}", quoted(&format!("user_{}", account.name)), quoted(&account.password));
+    let login = own.map(|own| format!(" username={} password={}", quote_jaas(&own.name), quote_jaas(&own.password))).unwrap_or_default();
+    let user = |account: &Account| format!(" {}={}", quote_jaas(&format!("user_{}", account.name)), quote_jaas(&account.password));
     let users: String = clients.iter().chain(own).map(user).collect();
     let mechanisms = layers.get(&enabled).or_else(|| layers.get("sasl.enabled.mechanisms")).unwrap_or_default().to_lowercase();
     for mechanism in mechanisms.split(',').map(str::trim) {
@@ -254,6 +254,6 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Layer
 }
 
 /// Quotes a string for a JAAS config.
-fn quoted(text: &str) -> String {
+fn quote_jaas(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r"))
 }

@@ -3,30 +3,30 @@
 use anyhow::bail;
 use ottla_cli::session::Session;
 use ottla_log::metadata::config;
-use ottla_log::metadata::config::container::{INITIAL_CONTROLLERS, Variables, brokers_asked_for};
+use ottla_log::metadata::config::container::{INITIAL_CONTROLLERS_ENV, ContainerEnv, requested_broker_count};
 
 use super::Properties;
 
 /// Returns whether this config is a number of replicas, which needs as many brokers.
-fn counts_replicas(name: &str) -> bool {
+fn is_replica_count_config(name: &str) -> bool {
     config::broker().get(name).is_some() && [".replication.factor", ".min.isr", "min.insync.replicas"].iter().any(|end| name.ends_with(end))
 }
 
 /// Returns whether a default of the image is valid only for a single-node cluster.
 pub(super) fn is_for_sole_node(name: &str) -> bool {
-    counts_replicas(name) || name == "group.initial.rebalance.delay.ms"
+    is_replica_count_config(name) || name == "group.initial.rebalance.delay.ms"
 }
 
 /// Returns whether the settings may name other nodes. A bootstrap server may be the node itself,
 /// which only `ottla container` can tell.
-pub(super) fn has_other_nodes(given: &Properties, variables: Variables<'_>) -> Result<bool, String> {
+pub(super) fn has_other_nodes(given: &Properties, variables: ContainerEnv<'_>) -> Result<bool, String> {
     let count = |list: Option<&String>| list.map_or(0, |list| list.split(',').filter(|item| !item.trim().is_empty()).count());
     let voters = count(given.get("controller.quorum.voters"));
     Ok(voters > 1
-        || (voters == 1 && brokers_asked_for(given) > Some(1))
+        || (voters == 1 && requested_broker_count(given) > Some(1))
         || count(given.get("process.roles")) == 1
         || count(given.get("controller.quorum.bootstrap.servers")) > voters
-        || count(variables.get(INITIAL_CONTROLLERS)?.as_ref()) > 1)
+        || count(variables.get(INITIAL_CONTROLLERS_ENV)?.as_ref()) > 1)
 }
 
 /// Returns whether the advertised address suggests a single broker: a host name without a number,
@@ -51,7 +51,7 @@ pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_form
         let number = |name: &str| text(name).parse::<i64>().unwrap_or(0);
         // Without ZooKeeper, the only evidence is a replica count with which no group could work.
         let counts =
-            |name: &str| if has_zookeeper { counts_replicas(name) } else { name == "offsets.topic.replication.factor" && !is_formatted };
+            |name: &str| if has_zookeeper { is_replica_count_config(name) } else { name == "offsets.topic.replication.factor" && !is_formatted };
         // Single-broker configs often lower the internal replication factors but not the minimum
         // ISR.
         let is_left = |name: &str| name.ends_with(".min.isr") && number("offsets.topic.replication.factor") == 1;

@@ -23,7 +23,7 @@ use clap::{Arg, Command, ValueHint};
 use ottla_cli::connect;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
-use ottla_log::metadata::config::container::Variables;
+use ottla_log::metadata::config::container::ContainerEnv;
 use ottla_log::metadata::config::variables;
 use ottla_wire::common::{config_providers, properties};
 use ottla_wire::internal::Collect;
@@ -31,10 +31,10 @@ use ottla_wire::internal::Collect;
 type Properties = BTreeMap<String, String>;
 
 /// The directory for the keys and passwords whose file names the variables contain.
-const SECRETS: &str = "/etc/kafka/secrets";
+const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
 /// The listener settings, whose defaults apply all together or not at all.
-const LISTENING: [&str; 7] = [
+const LISTENER_CONFIGS: [&str; 7] = [
     "process.roles",
     "listeners",
     "advertised.listeners",
@@ -53,39 +53,39 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(words) = ottla_cli::help::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(words) = ottla_cli::help::parse_operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let (defaults, file) = (words[0].to_string_lossy().into_owned(), words[1].to_string_lossy().into_owned());
     let environment = session.variables().clone();
-    let variables = Variables(&environment);
+    let variables = ContainerEnv(&environment);
     let mut defaults = connect::properties_file(session, &defaults)?;
     let is_bitnamis = !Path::new(&file).exists();
     let file = [file, bitnami::properties_file(variables)].into_iter().find(|file| Path::new(file).exists());
     let mounted = with_newer_names(file.map(|file| connect::properties_file(session, &file)).transpose()?.unwrap_or_default());
 
-    let mut set = set_by(&property_variables(&environment, &mounted), |path| {
+    let mut set = properties_from_env(&property_variables(&environment, &mounted), |path| {
         std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
     })?;
-    set.extend(bitnami::computed(variables)?);
+    set.extend(bitnami::run_value_commands(variables)?);
     let mut set = with_newer_names(set);
     volumes::choose(session, &mut defaults, &mounted, is_bitnamis, &mut set);
-    let node = resolved(&merged(defaults.clone(), mounted.clone(), set.clone()));
-    let mut set = names::of_listeners(set, &node)?;
-    bitnami::secure(session, variables, &names::listeners(&node), &mounted, &mut set)?;
+    let node = resolve_providers(&merge_properties(defaults.clone(), mounted.clone(), set.clone()));
+    let mut set = names::restore_listener_names(set, &node)?;
+    bitnami::configure_security(session, variables, &names::listeners(&node), &mounted, &mut set)?;
 
-    let given = resolved(&mounted.clone().into_iter().chain(set.clone()).collect());
+    let given = resolve_providers(&mounted.clone().into_iter().chain(set.clone()).collect());
     if cluster::has_other_nodes(&given, variables).map_err(Error::msg)? {
         defaults.retain(|name, _| !cluster::is_for_sole_node(name));
     }
-    let all = merged(defaults, mounted, set);
-    cluster::check_zookeeper(session, &given, volumes::is_formatted(&resolved(&all)))?;
+    let all = merge_properties(defaults, mounted, set);
+    cluster::check_zookeeper(session, &given, volumes::is_formatted(&resolve_providers(&all)))?;
     for (name, value) in all.into_iter().filter(|(name, _)| !name.starts_with("zookeeper.")) {
-        writeln!(session.out, "{name}={}", escaped(&value))?;
+        writeln!(session.out, "{name}={}", escape_value(&value))?;
     }
     Ok(Exit::SUCCESS)
 }
 
 /// Resolves config provider references. The node reports those that fail.
-fn resolved(properties: &Properties) -> Properties {
+fn resolve_providers(properties: &Properties) -> Properties {
     let mut resolved = properties.clone();
     config_providers::resolve(&mut resolved).map_or_else(|_| properties.clone(), |_| resolved)
 }
@@ -99,7 +99,7 @@ fn property_variables(environment: &Properties, mounted: &Properties) -> Propert
     };
     let is_property = |variable: &str| {
         variables::property(variable).is_some_and(|name| variables::is_known(&name) || !is_referred_to(variable))
-            && !bitnami::reads(variable)
+            && !bitnami::is_special_variable(variable)
     };
     environment
         .iter()
@@ -109,7 +109,7 @@ fn property_variables(environment: &Properties, mounted: &Properties) -> Propert
 }
 
 /// Returns the properties that these variables set. `read` reads a file that a variable names.
-fn set_by(variables: &BTreeMap<String, String>, read: impl Fn(&str) -> anyhow::Result<String>) -> anyhow::Result<BTreeMap<String, String>> {
+fn properties_from_env(variables: &BTreeMap<String, String>, read: impl Fn(&str) -> anyhow::Result<String>) -> anyhow::Result<BTreeMap<String, String>> {
     let secret = |path: &str| read(path).map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
     let mut all = BTreeMap::new();
     for (variable, value) in variables {
@@ -127,11 +127,11 @@ fn set_by(variables: &BTreeMap<String, String>, read: impl Fn(&str) -> anyhow::R
     }
     for (store, key) in [("ssl.keystore", "ssl.key"), ("ssl.truststore", "")] {
         if let Some(name) = all.remove(&format!("{store}.filename")) {
-            all.insert(format!("{store}.location"), format!("{SECRETS}/{name}"));
+            all.insert(format!("{store}.location"), format!("{SECRETS_DIR}/{name}"));
         }
         for owner in [store, key] {
             if let Some(name) = all.remove(&format!("{owner}.credentials")) {
-                all.insert(format!("{owner}.password"), secret(&format!("{SECRETS}/{name}"))?);
+                all.insert(format!("{owner}.password"), secret(&format!("{SECRETS_DIR}/{name}"))?);
             }
         }
     }
@@ -157,12 +157,12 @@ fn with_newer_names(mut all: BTreeMap<String, String>) -> BTreeMap<String, Strin
 }
 
 /// Returns the complete properties of a node in a container.
-fn merged(defaults: BTreeMap<String, String>, file: BTreeMap<String, String>, set: BTreeMap<String, String>) -> BTreeMap<String, String> {
+fn merge_properties(defaults: BTreeMap<String, String>, file: BTreeMap<String, String>, set: BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut all = with_newer_names(file);
     all.extend(with_newer_names(set));
-    let says_where = LISTENING.iter().any(|name| all.contains_key(*name));
+    let says_where = LISTENER_CONFIGS.iter().any(|name| all.contains_key(*name));
     for (name, value) in defaults {
-        if !(says_where && LISTENING.contains(&name.as_str())) {
+        if !(says_where && LISTENER_CONFIGS.contains(&name.as_str())) {
             all.entry(name).or_insert(value);
         }
     }
@@ -175,7 +175,7 @@ fn merged(defaults: BTreeMap<String, String>, file: BTreeMap<String, String>, se
     let is_controller_only = all.get("process.roles").is_some_and(|roles| roles.trim() == "controller");
     if !is_controller_only && !all.contains_key("listeners") {
         let listeners = match all.get("advertised.listeners") {
-            Some(advertised) => on_all_addresses(advertised),
+            Some(advertised) => bind_all_interfaces(advertised),
             None => "PLAINTEXT://0.0.0.0:9092".to_owned(),
         };
         all.insert("listeners".to_owned(), listeners);
@@ -185,7 +185,7 @@ fn merged(defaults: BTreeMap<String, String>, file: BTreeMap<String, String>, se
 
 /// Returns listeners such as `A://kafka:9092,B://localhost:9093` with 0.0.0.0 in place of each
 /// host.
-fn on_all_addresses(advertised: &str) -> String {
+fn bind_all_interfaces(advertised: &str) -> String {
     let listener = |text: &str| match (text.split_once("://"), text.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{}://0.0.0.0:{port}", name.trim()),
         _ => text.to_owned(),
@@ -194,7 +194,7 @@ fn on_all_addresses(advertised: &str) -> String {
 }
 
 /// Escapes a value for a properties file.
-fn escaped(value: &str) -> String {
+fn escape_value(value: &str) -> String {
     value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
 }
 
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn variables_override_the_file_which_overrides_defaults() {
         let file = map(&[("num.partitions", "2"), ("log.dir", "/old"), ("background.threads", "3")]);
-        let all = merged(defaults(), file, map(&[("num.partitions", "5"), ("node.id", "7")]));
+        let all = merge_properties(defaults(), file, map(&[("num.partitions", "5"), ("node.id", "7")]));
         assert_eq!((&*all["num.partitions"], &*all["background.threads"], &*all["log.dirs"]), ("5", "3", "/old"));
         assert_eq!(all["controller.quorum.voters"], "7@localhost:9093");
     }
@@ -229,11 +229,11 @@ mod tests {
     #[test]
     fn custom_listeners_disable_the_default_listeners() {
         let advertised = map(&[("advertised.listeners", "IN://kafka:29092,OUT://localhost:9092"), ("broker.id", "4")]);
-        let all = merged(defaults(), BTreeMap::new(), advertised);
+        let all = merge_properties(defaults(), BTreeMap::new(), advertised);
         assert_eq!(all["listeners"], "IN://0.0.0.0:29092,OUT://0.0.0.0:9092");
         assert!(["process.roles", "controller.quorum.voters", "broker.id"].iter().all(|name| !all.contains_key(*name)), "{all:?}");
         assert_eq!(all["node.id"], "4");
-        let controller = merged(defaults(), BTreeMap::new(), map(&[("process.roles", "controller")]));
+        let controller = merge_properties(defaults(), BTreeMap::new(), map(&[("process.roles", "controller")]));
         assert_eq!(controller.get("listeners"), None);
     }
 
@@ -254,7 +254,7 @@ mod tests {
             ("ssl.key.password", "</etc/kafka/secrets/key>"),
             ("ssl.truststore.password", "</run/secrets/trust>"),
         ]);
-        assert_eq!(set_by(&variables, read).expect("readable"), expected);
+        assert_eq!(properties_from_env(&variables, read).expect("readable"), expected);
     }
 
     #[test]
@@ -262,6 +262,6 @@ mod tests {
         for (value, read) in [("x\\\\d", "x\\d"), ("a=b;\n  c \\\n  d\n", "a=b; c  d"), (" 7 ", "7"), ("", "")] {
             assert_eq!(written_to_a_file(value), read, "{value:?}");
         }
-        assert_eq!(escaped("x\\d"), "x\\\\d");
+        assert_eq!(escape_value("x\\d"), "x\\\\d");
     }
 }

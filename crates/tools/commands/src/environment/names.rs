@@ -43,15 +43,15 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
 
 /// Restores listener and mechanism names in properties derived from variables. `node` has all of
 /// the node's properties. Nodes share variables, so other nodes' listeners count too.
-pub(super) fn of_listeners(set: Properties, node: &Properties) -> anyhow::Result<Properties> {
+pub(super) fn restore_listener_names(set: Properties, node: &Properties) -> anyhow::Result<Properties> {
     let mapped = node.get("listener.security.protocol.map").into_iter().flat_map(|map| map.split(','));
     let mapped = mapped.filter_map(|pair| Some(pair.rsplit_once(':')?.0.trim().to_lowercase()));
     let listeners: Vec<String> = listeners(node).into_iter().map(|listener| listener.name).chain(mapped).collect();
     let mut all = Properties::new();
     for (name, value) in set {
-        if let Some(whole) = repaired(&name, &listeners).filter(|whole| *whole != name) {
+        if let Some(whole) = restore_name(&name, &listeners).filter(|whole| *whole != name) {
             all.entry(whole).or_insert(value);
-        } else if let Some(stem) = name.strip_suffix(".file").filter(|_| !variables::is_known(&name)).and_then(|it| repaired(it, &listeners))
+        } else if let Some(stem) = name.strip_suffix(".file").filter(|_| !variables::is_known(&name)).and_then(|it| restore_name(it, &listeners))
         {
             let text = std::fs::read_to_string(&value).with_context(|| format!("cannot read {value}"))?;
             all.insert(stem, text.trim_end_matches(['\r', '\n']).to_owned());
@@ -63,10 +63,10 @@ pub(super) fn of_listeners(set: Properties, node: &Properties) -> anyhow::Result
 }
 
 /// Restores the listener name in a property name, choosing the longest listener that matches.
-fn repaired(name: &str, listeners: &[String]) -> Option<String> {
+fn restore_name(name: &str, listeners: &[String]) -> Option<String> {
     let written = name.strip_prefix("listener.name.")?.replace(".scram.sha.", ".scram-sha-");
     let is_setting =
-        |whole: &str| variables::is_known(whole) || variables::without_prefixes(whole).starts_with("ssl.") && !whole.ends_with(".file");
+        |whole: &str| variables::is_known(whole) || variables::strip_prefixes(whole).starts_with("ssl.") && !whole.ends_with(".file");
     let of = |listener: &String| {
         let spellings = [listener.clone(), listener.replace(['_', '-'], ".")];
         let rest = spellings.iter().find_map(|spelling| written.strip_prefix(spelling.as_str())?.strip_prefix('.'))?;

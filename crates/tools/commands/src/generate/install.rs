@@ -22,7 +22,7 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(session: &mut Session, words: &[OsString], own: &[OwnCommand]) -> anyhow::Result<Exit> {
-    let Some(words) = ottla_cli::help::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(words) = ottla_cli::help::parse_operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let root = match words.first() {
         Some(dir) if dir.is_empty() => return Err(Usage::new("DIR is empty; is a variable unset?").into()),
         Some(dir) => PathBuf::from(dir),
@@ -37,7 +37,7 @@ pub(crate) fn run(session: &mut Session, words: &[OsString], own: &[OwnCommand])
     writeln!(session.out, "Installed {} man pages in {}.", pages.len(), section.display())?;
     session.out.flush()?;
     let root = root.canonicalize()?;
-    if is_searched(&root) == Some(false) {
+    if is_on_manpath(&root) == Some(false) {
         session.warn(format_args!("man does not search {}; add it to MANPATH", root.display()));
     }
     Ok(Exit::SUCCESS)
@@ -45,12 +45,12 @@ pub(crate) fn run(session: &mut Session, words: &[OsString], own: &[OwnCommand])
 
 /// `man` searches `../share/man` of every directory on the `PATH`, so this needs no configuration.
 fn default_root() -> anyhow::Result<PathBuf> {
-    let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
+    let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
     Ok(program.ancestors().nth(2).unwrap_or(Path::new("/")).join("share/man"))
 }
 
 /// Returns whether `man` searches this directory, or `None` if the system has no `manpath` to ask.
-fn is_searched(root: &Path) -> Option<bool> {
+fn is_on_manpath(root: &Path) -> Option<bool> {
     let output = std::process::Command::new("manpath").output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.trim_end().split(':').any(|dir| fs::canonicalize(dir).is_ok_and(|dir| dir == root)))
 }

@@ -44,18 +44,18 @@ pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>>
 
 fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String> {
     let name = program.replace(' ', "-");
-    let usage = |usage: &String| format!(".HP 4\n\\fB{}\\fR{}\n", escaped(program), escaped(usage.trim_start_matches(program)));
+    let usage = |usage: &String| format!(".HP 4\n\\fB{}\\fR{}\n", escape_roff(program), escape_roff(usage.trim_start_matches(program)));
     let paragraph = |text: &String| {
-        let line = |line: &str| if line.starts_with("  ") { code(line) } else { escaped(line) + "\n" };
+        let line = |line: &str| if line.starts_with("  ") { code(line) } else { escape_roff(line) + "\n" };
         format!(".PP\n{}", text.lines().map(line).collect::<String>())
     };
     let has = |flag: &&str| program == "ottla" || command.get_arguments().any(|arg| arg.get_long() == Some(*flag));
     let variables = ENVIRONMENT.iter().filter(|(_, flags, _)| flags.iter().all(has)).map(|(name, _, meaning)| (*name, *meaning));
     let variables = list(variables.chain(TOOL_ENVIRONMENT.into_iter().filter(|_| !program.starts_with("ottla "))));
     let introduction = Some(&page.examples_heading).filter(|heading| *heading != "Examples:").map(paragraph);
-    let examples = page.examples.iter().map(|line| format!(".PP\n{}", code(&examples::command(line, EXAMPLE_COLUMNS))));
+    let examples = page.examples.iter().map(|line| format!(".PP\n{}", code(&examples::wrap_command(line, EXAMPLE_COLUMNS))));
     let sections: [(&str, String); 9] = [
-        ("NAME", escaped(&format!("{name} - {}", page.about)) + "\n"),
+        ("NAME", escape_roff(&format!("{name} - {}", page.about)) + "\n"),
         ("SYNOPSIS", page.usages.iter().map(usage).collect()),
         ("DESCRIPTION", page.description.iter().map(paragraph).collect()),
         ("COMMANDS", list(page.commands.iter().map(|(name, about)| (name, about.as_str())))),
@@ -87,20 +87,20 @@ fn see_also(program: &str) -> String {
     let tool = shorts().find(|(short, _)| short == program).map_or(program, |(_, tool)| tool);
     let related = ["ottla", tool].map(str::to_owned).into_iter().chain(shorts().filter(|it| it.1 == tool).map(|it| it.0));
     let links: Vec<String> =
-        related.filter(|it| it != program).map(|it| format!("\\fB{}\\fR(1)", escaped(&it.replace(' ', "-")))).collect();
+        related.filter(|it| it != program).map(|it| format!("\\fB{}\\fR(1)", escape_roff(&it.replace(' ', "-")))).collect();
     if links.is_empty() { String::new() } else { links.join(",\n") + "\n" }
 }
 
 fn list<'a>(rows: impl Iterator<Item = (impl ToString, &'a str)>) -> String {
-    rows.map(|(name, text)| format!(".TP\n\\fB{}\\fR\n{}\n", escaped(&name.to_string()), escaped(text))).collect()
+    rows.map(|(name, text)| format!(".TP\n\\fB{}\\fR\n{}\n", escape_roff(&name.to_string()), escape_roff(text))).collect()
 }
 
 fn code(text: &str) -> String {
-    format!(".nf\n{}\n.fi\n", escaped(text))
+    format!(".nf\n{}\n.fi\n", escape_roff(text))
 }
 
 /// Escapes what roff would interpret, or print as a typographic character that a shell rejects.
-fn escaped(text: &str) -> String {
+fn escape_roff(text: &str) -> String {
     let escapes = [('\\', r"\e"), ('-', r"\-"), ('\'', r"\(aq"), ('`', r"\(ga"), ('~', r"\(ti"), ('^', r"\(ha")];
     let text = escapes.iter().fold(text.to_owned(), |text, (character, escape)| text.replace(*character, escape));
     if text.starts_with('.') { format!(r"\&{text}") } else { text }

@@ -35,7 +35,7 @@ pub(super) fn command() -> Command {
 
 /// Runs `ottla generate DIR`, which writes `DIR/completions` and `DIR/man`.
 pub(super) fn run(session: &mut Session, words: &[OsString], own: &[OwnCommand]) -> anyhow::Result<Exit> {
-    let Some(words) = ottla_cli::help::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(words) = ottla_cli::help::parse_operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     for (path, content) in files(own)? {
         let path = Path::new(&words[0]).join(path);
         if let Some(parent) = path.parent() {
@@ -63,7 +63,7 @@ pub(super) fn completion_command() -> Command {
 
 /// Runs `ottla completion SHELL`, which prints the script.
 pub(super) fn completion(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(words) = ottla_cli::help::operands(session, completion_command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(words) = ottla_cli::help::parse_operands(session, completion_command(), words)? else { return Ok(Exit::SUCCESS) };
     let shell = words[0].to_string_lossy();
     let unknown = || Usage(format!("unknown shell '{shell}'; choose bash, zsh, fish or powershell"));
     let (.., pattern) = SHELLS.into_iter().find(|(known, ..)| *known == shell).ok_or_else(unknown)?;

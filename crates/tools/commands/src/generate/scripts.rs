@@ -6,7 +6,7 @@
 
 use crate::TOOLS;
 
-const HEAD: &str = "Completions for ottla and for Kafka's tools. Made by `ottla completion`.";
+const SCRIPT_HEADER: &str = "Completions for ottla and for Kafka's tools. Made by `ottla completion`.";
 
 /// This works with bash 3.2 and later, with or without the bash-completion package.
 const BASH: &str = r#"# @HEAD@
@@ -154,5 +154,5 @@ pub(super) const SHELLS: [(&str, &str, &str); 4] =
 /// Returns the script for one of the templates in [`SHELLS`].
 pub(super) fn script(pattern: &str) -> String {
     let tools: Vec<String> = TOOLS.iter().map(|tool| format!("{0} {0}.sh", tool.name)).collect();
-    pattern.replace("@HEAD@", HEAD).replace("@PROGRAMS@", &format!("ottla {}", tools.join(" ")))
+    pattern.replace("@HEAD@", SCRIPT_HEADER).replace("@PROGRAMS@", &format!("ottla {}", tools.join(" ")))
 }

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use indicatif::HumanBytes;
-use ottla_admin_tools::moves::disks::counted_size;
-use ottla_balance::{Cluster, Directory, Measure, Name, Partition, Plan, Reason, Scope, StoredReplica};
+use ottla_admin_tools::moves::disks::clamp_size;
+use ottla_balance::{Cluster, Directory, LoadMetric, PartitionName, Partition, Plan, Reason, PlanScope, StoredReplica};
 use serde_json::Value;
 
 use super::facts::{Broker, Disk, Snapshot};
-use super::report::{BALANCE, Check, Items, Status};
+use super::report::{BALANCE_CHECK, Check, AffectedItems, Status};
 
-const REBALANCE: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
+const REBALANCE_HINT: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
 const BALANCER_HINT: &str = "'ottla cluster balancer status' says when the balancer mends that, or why not";
-const LEADERS_ONLY: &str = "run 'ottla cluster rebalance --leaders-only', which copies nothing";
+const LEADERS_ONLY_HINT: &str = "run 'ottla cluster rebalance --leaders-only', which copies nothing";
 
 /// Returns `None` for one broker with one directory, which has nothing to balance.
 pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
@@ -21,9 +21,9 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
     if facts.brokers.len() < 2 && !facts.brokers.values().any(has_directories) {
         return None;
     }
-    let mut check = Check::new(BALANCE);
+    let mut check = Check::new(BALANCE_CHECK);
     add_balancer(&mut check, &facts.balancer);
-    if let Some(reason) = unsettled(facts) {
+    if let Some(reason) = skip_reason(facts) {
         return Some(Check { applies: false, summary: format!("not checked while {reason}"), ..check });
     }
     // Other checks report this missing data too, so it does not change the exit code.
@@ -35,7 +35,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
     }
     if check.gaps.is_empty() {
         let known = check.findings.len();
-        add_findings(&mut check, &ottla_balance::plan(&cluster(facts), &Scope::of_skew()));
+        add_findings(&mut check, &ottla_balance::plan(&planner_input(facts), &PlanScope::skew_detection_only()));
         // The command would also move the topics that the balancer excludes.
         if facts.balancer["mode"] == "balance" {
             check.findings[known..].iter_mut().for_each(|it| BALANCER_HINT.clone_into(&mut it.advice));
@@ -47,7 +47,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
 
 /// Warns if the controller's balancer is replacing lost replicas or not working as expected.
 fn add_balancer(check: &mut Check, status: &Value) {
-    let mut healing = Items::of("partition");
+    let mut healing = AffectedItems::new("partition");
     for one in status["moving"].as_array().into_iter().flatten().filter(|it| it["reason"] == "brokerDown" || it["reason"] == "diskFailed") {
         healing.add(format_args!("{}-{}", one["topic"].as_str().unwrap_or_default(), one["partition"]));
     }
@@ -65,10 +65,10 @@ fn add_balancer(check: &mut Check, status: &Value) {
 }
 
 /// Returns why the current load is not representative. Other checks report these conditions.
-fn unsettled(facts: &Snapshot) -> Option<&'static str> {
+fn skip_reason(facts: &Snapshot) -> Option<&'static str> {
     let disks = facts.brokers.values().filter_map(|it| if let Broker::Running { disks, .. } = it { disks.as_ref().ok() } else { None });
     let is_shifting = disks.flatten().flat_map(|disk| &disk.topics).flat_map(|topic| &topic.partitions).any(|it| it.is_future_key);
-    if facts.partitions().any(|(_, partition)| partition.replica_nodes.iter().any(|id| !facts.answers(*id))) {
+    if facts.partitions().any(|(_, partition)| partition.replica_nodes.iter().any(|id| !facts.is_responding(*id))) {
         Some("a broker is down")
     } else if is_shifting || facts.adding.as_ref().is_ok_and(|adding| !adding.is_empty()) {
         Some("partitions are being moved")
@@ -79,12 +79,12 @@ fn unsettled(facts: &Snapshot) -> Option<&'static str> {
 
 /// Builds the planner's input. It omits `min.insync.replicas`, so that a skew is reported even if
 /// the move needs a lower value, which `rebalance` then explains.
-fn cluster(facts: &Snapshot) -> Cluster {
+fn planner_input(facts: &Snapshot) -> Cluster {
     let mut partitions = Vec::new();
     for topic in &facts.topics {
         let name: Arc<str> = topic.name.as_str().into();
         partitions.extend(topic.partitions.iter().map(|it| Partition {
-            name: Name { topic: Arc::clone(&name), partition: it.partition_index },
+            name: PartitionName { topic: Arc::clone(&name), partition: it.partition_index },
             replicas: it.replica_nodes.clone(),
             leader: Some(it.leader_id).filter(|id| *id >= 0),
             isr: it.isr_nodes.clone(),
@@ -103,7 +103,7 @@ fn cluster(facts: &Snapshot) -> Cluster {
 fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
     let mut replicas = Vec::new();
     for (topic, it) in disk.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
-        let stored = |partition| StoredReplica { partition, size: counted_size(it.partition_size), is_future: false };
+        let stored = |partition| StoredReplica { partition, size: clamp_size(it.partition_size), is_future: false };
         replicas.extend(cluster.position(&topic.name, it.partition_index).map(stored));
     }
     let space = u64::try_from(disk.total_bytes).ok().zip(u64::try_from(disk.usable_bytes).ok());
@@ -111,32 +111,32 @@ fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
 }
 
 fn add_findings(check: &mut Check, plan: &Plan) {
-    let (mut racks, mut full, mut lopsided) = (Items::of("partition"), BTreeSet::new(), BTreeSet::new());
+    let (mut racks, mut full, mut lopsided) = (AffectedItems::new("partition"), BTreeSet::new(), BTreeSet::new());
     for one in &plan.moves {
         match one.reason {
             Reason::Racks => racks.add(format_args!("{}", one.name)),
             Reason::VolumeFull(id) => _ = full.insert(id),
-            Reason::Skew(Measure::Directories) => lopsided.extend(one.copies.iter().map(|it| it.broker)),
+            Reason::Skew(LoadMetric::Directories) => lopsided.extend(one.copies.iter().map(|it| it.broker)),
             _ => {}
         }
     }
-    check.list(Status::Warning, "rackSkew", racks, "unevenly spread over the racks", REBALANCE);
+    check.list(Status::Warning, "rackSkew", racks, "unevenly spread over the racks", REBALANCE_HINT);
     let copies_nothing = plan.moves.iter().all(|it| it.copies.is_empty());
-    for (measure, kind) in [(Measure::Leaders, "leaderSkew"), (Measure::Bytes, "byteSkew"), (Measure::Replicas, "replicaSkew")] {
+    for (measure, kind) in [(LoadMetric::Leaders, "leaderSkew"), (LoadMetric::Bytes, "byteSkew"), (LoadMetric::Replicas, "replicaSkew")] {
         // Uneven bytes mostly come with uneven replicas, and the next step is the same.
-        if measure == Measure::Replicas && check.findings.iter().any(|it| it.kind == "byteSkew") {
+        if measure == LoadMetric::Replicas && check.findings.iter().any(|it| it.kind == "byteSkew") {
             continue;
         }
-        let ((mean, brokers), mut items) = (plan.skewed(measure), Items::of("broker"));
+        let ((mean, brokers), mut items) = (plan.skewed(measure), AffectedItems::new("broker"));
         for share in brokers {
             let [load, _] = share.load(measure);
             items.add(format_args!(
                 "{} ({})",
                 share.broker,
-                if measure == Measure::Bytes { HumanBytes(load).to_string() } else { load.to_string() }
+                if measure == LoadMetric::Bytes { HumanBytes(load).to_string() } else { load.to_string() }
             ));
         }
-        let mean = if measure == Measure::Bytes {
+        let mean = if measure == LoadMetric::Bytes {
             HumanBytes(mean as u64).to_string()
         } else {
             format!("{} {measure}", (mean * 10.0).round() / 10.0)
@@ -146,15 +146,15 @@ fn add_findings(check: &mut Check, plan: &Plan) {
             kind,
             items,
             &format!("far from the mean of {mean}"),
-            if copies_nothing { LEADERS_ONLY } else { REBALANCE },
+            if copies_nothing { LEADERS_ONLY_HINT } else { REBALANCE_HINT },
         );
     }
     for (kind, brokers, state) in [
         ("volumeSkew", full, "with a volume over 80 % full while others have room"),
         ("directorySkew", lopsided, "with a directory that fills beside an emptier one"),
     ] {
-        let mut items = Items::of("broker");
+        let mut items = AffectedItems::new("broker");
         brokers.into_iter().for_each(|id| items.add(format_args!("{id}")));
-        check.list(Status::Warning, kind, items, state, REBALANCE);
+        check.list(Status::Warning, kind, items, state, REBALANCE_HINT);
     }
 }

@@ -1,23 +1,23 @@
 //! Checks how far tiered storage uploads and backups are behind, and why.
 
 use indicatif::HumanBytes;
-use ottla_admin_tools::counts::{counted, counted_with_commas};
+use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_tiered_storage::report::PartitionReport;
 
 use super::facts::{Broker, Snapshot, Upload};
-use super::report::{Check, Items, Status};
+use super::report::{Check, AffectedItems, Status};
 
 /// The delay after which a pending segment upload or a due backup counts as late.
-const LATE_MS: u64 = 300_000;
+const MAX_UPLOAD_DELAY_MS: u64 = 300_000;
 /// The normal number of pending segments for a leader that reports only offsets: the active one,
 /// one being uploaded, and one waiting for the next round.
-const PENDING_SEGMENTS: i64 = 3;
+const MAX_PENDING_SEGMENTS: i64 = 3;
 
 pub(super) fn evaluate(facts: &Snapshot) -> Check {
     let mut check = Check::new("bucket");
-    let mut refusing = Items::of("broker");
+    let mut refusing = AffectedItems::new("broker");
     for (id, report) in facts.tiers.iter().filter(|(_, report)| report.refused > 0) {
-        refusing.add(format_args!("{id} ({})", counted_with_commas(report.refused, "partition")));
+        refusing.add(format_args!("{id} ({})", pluralize_with_commas(report.refused, "partition")));
     }
     let advice = "restart each with the other brokers' settings for tiered storage, or move those replicas away";
     check.list(Status::Problem, "tieredPartitionRefused", refusing, "refusing tiered partitions", advice);
@@ -29,8 +29,8 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     }
     with_cause(&mut check, facts, |it| it.problem.as_ref(), Status::Warning, ["tieringFailing", "held up", advice]);
     let advice = "look for an open transaction, a slow store, or a low remote.log.manager.copy.max.bytes.per.second";
-    check.list(Status::Warning, "uploadsBehind", behind(facts), "behind with uploads", advice);
-    let backup = backups(&mut check, facts);
+    check.list(Status::Warning, "uploadsBehind", late_uploads(facts), "behind with uploads", advice);
+    let backup = check_backups(&mut check, facts);
     for broker in facts.brokers.values() {
         if let Broker::Running { disks, .. } = broker {
             check.skip(disks.as_ref().err());
@@ -40,7 +40,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     check.skip(facts.unlisted_uploads.as_ref());
     let pending = facts.uploads.iter().map(|it| it.pending.unsigned_abs()).fold(0, u64::saturating_add);
     check.summary =
-        format!("{} of {} not uploaded yet{backup}", counted_with_commas(pending, "record"), counted(facts.uploads.len(), "partition"));
+        format!("{} of {} not uploaded yet{backup}", pluralize_with_commas(pending, "record"), pluralize(facts.uploads.len(), "partition"));
     check
 }
 
@@ -52,7 +52,7 @@ fn with_cause(
     severity: Status,
     texts: [&'static str; 3],
 ) {
-    let ([kind, state, advice], mut items, mut first) = (texts, Items::of("replica"), None);
+    let ([kind, state, advice], mut items, mut first) = (texts, AffectedItems::new("replica"), None);
     for (id, report) in &facts.tiers {
         for (name, it) in report.partitions.iter().filter(|(_, it)| cause(it).is_some()) {
             let pending =
@@ -67,15 +67,15 @@ fn with_cause(
     }
 }
 
-fn behind(facts: &Snapshot) -> Items {
-    let mut items = Items::of("partition");
-    for (name, it) in facts.tiers.values().flat_map(|report| &report.partitions).filter(|(_, it)| it.stalled_ms >= LATE_MS) {
+fn late_uploads(facts: &Snapshot) -> AffectedItems {
+    let mut items = AffectedItems::new("partition");
+    for (name, it) in facts.tiers.values().flat_map(|report| &report.partitions).filter(|(_, it)| it.stalled_ms >= MAX_UPLOAD_DELAY_MS) {
         items.add(format_args!("{name} ({}, for {} min)", HumanBytes(it.sizes.unwrap_or_default().pending_bytes), it.stalled_ms / 60_000));
     }
     for upload in facts.uploads.iter().filter(|it| !facts.tiers.contains_key(&it.leader)) {
         let Upload { partition, local_bytes, local, pending, segment_bytes, .. } = upload;
         let bytes = (*local_bytes as f64 * *pending as f64 / (*local).max(1) as f64) as i64;
-        if bytes > segment_bytes.saturating_mul(PENDING_SEGMENTS) {
+        if bytes > segment_bytes.saturating_mul(MAX_PENDING_SEGMENTS) {
             items.add(format_args!("{partition} (about {})", HumanBytes(bytes.unsigned_abs())));
         }
     }
@@ -83,18 +83,18 @@ fn behind(facts: &Snapshot) -> Items {
 }
 
 /// Adds findings about backups, and returns the suffix for the check's summary.
-fn backups(check: &mut Check, facts: &Snapshot) -> String {
+fn check_backups(check: &mut Check, facts: &Snapshot) -> String {
     let mut oldest_s = None;
     for (id, backup) in facts.tiers.iter().filter_map(|(id, report)| Some((id, report.backup.as_ref()?))) {
         let behind_s = backup.behind_ms / 1000;
         oldest_s = oldest_s.max(Some(behind_s));
-        if backup.problem.is_some() || backup.behind_ms > backup.interval_ms.saturating_add(LATE_MS) {
+        if backup.problem.is_some() || backup.behind_ms > backup.interval_ms.saturating_add(MAX_UPLOAD_DELAY_MS) {
             let cause = backup.problem.as_deref().unwrap_or("its round has not ended, or an open transaction holds a partition back");
             let advice = "a restore would lack the changes since then; the broker's log has more";
             check.warn("backupBehind", format!("the backup of broker {id} is {behind_s} s behind: {cause}"), advice);
         }
     }
-    let mut without = Items::of("broker");
+    let mut without = AffectedItems::new("broker");
     for (id, broker) in facts.brokers.iter().filter(|_| oldest_s.is_some()) {
         if matches!(broker, Broker::Running { disks: Ok(_), .. }) && facts.tiers.get(id).is_none_or(|report| report.backup.is_none()) {
             without.add(format_args!("{id}"));

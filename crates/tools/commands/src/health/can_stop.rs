@@ -2,11 +2,11 @@
 //!
 //! Problems that the stop would not worsen do not count, so that a faulty node can be restarted.
 
-use ottla_admin_tools::counts::counted;
+use ottla_admin_tools::counts::pluralize;
 
 use super::facts::{Broker, Snapshot, Quorum};
 use super::checks::require_leader;
-use super::report::{Check, Items, Report, Status};
+use super::report::{Check, AffectedItems, Report, Status};
 
 pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
     let is_unknown = !facts.brokers.contains_key(&node) && matches!(&facts.quorum, Quorum::Led(it) if it.log_end_offset(node).is_none());
@@ -17,12 +17,12 @@ pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
         check.mark_permanent();
         vec![check]
     } else {
-        vec![quorum(facts, node), partitions(facts, node)]
+        vec![check_quorum(facts, node), check_partitions(facts, node)]
     };
     Report { cluster_id: facts.cluster_id.clone(), node: Some(node), checks }
 }
 
-fn quorum(facts: &Snapshot, node: i32) -> Check {
+fn check_quorum(facts: &Snapshot, node: i32) -> Check {
     let mut check = Check::new("quorum");
     // Even a broker-only node needs the quorum to move its partitions' leadership.
     require_leader(&mut check, &facts.quorum);
@@ -31,7 +31,7 @@ fn quorum(facts: &Snapshot, node: i32) -> Check {
     let is_unreachable = |id: i32| matches!(facts.brokers.get(&id), Some(Broker::Unreachable(_)));
     let others = voters.iter().filter(|voter| voter.replica_id != node);
     let left = others.filter(|voter| !leader.is_silent(voter) && !leader.lags(voter) && !is_unreachable(voter.replica_id)).count();
-    let outcome = format!("{left} of {} would be left, and it needs {majority}", counted(voters.len(), "voter"));
+    let outcome = format!("{left} of {} would be left, and it needs {majority}", pluralize(voters.len(), "voter"));
     if left >= majority {
         check.summary = outcome;
     } else {
@@ -49,14 +49,14 @@ fn quorum(facts: &Snapshot, node: i32) -> Check {
     check
 }
 
-fn partitions(facts: &Snapshot, node: i32) -> Check {
+fn check_partitions(facts: &Snapshot, node: i32) -> Check {
     let mut check = Check::new("partitions");
     if matches!(facts.brokers.get(&node), None | Some(Broker::Fenced)) {
         check.summary = format!("node {node} serves none");
         return check;
     }
     check.skip(facts.unlisted_topics.as_ref());
-    let [mut offline, mut below, mut offline_anyway, mut below_anyway, mut damaged] = ["partition"; 5].map(Items::of);
+    let [mut offline, mut below, mut offline_anyway, mut below_anyway, mut damaged] = ["partition"; 5].map(AffectedItems::new);
     let mut total = 0;
     for (topic, partition) in facts.partitions().filter(|(_, partition)| partition.isr_nodes.contains(&node)) {
         total += 1;
@@ -73,11 +73,11 @@ fn partitions(facts: &Snapshot, node: i32) -> Check {
         }
         // If all other replicas are in sync, there is none to wait for.
         let is_whole = left + 1 == partition.replica_nodes.len();
-        let items = match topic.needed(partition) {
+        let items = match topic.effective_min_isr(partition) {
             _ if left == 0 && is_whole => &mut offline_anyway,
             _ if left == 0 => &mut offline,
-            Ok(needed) if left < needed && is_whole => &mut below_anyway,
-            Ok(needed) if left < needed => &mut below,
+            Ok(effective_min_isr) if left < effective_min_isr && is_whole => &mut below_anyway,
+            Ok(effective_min_isr) if left < effective_min_isr => &mut below,
             Ok(_) => continue,
             Err(gap) => {
                 check.skip(Some(gap));
@@ -97,14 +97,14 @@ fn partitions(facts: &Snapshot, node: i32) -> Check {
     check.list(Status::Problem, "wouldFallBelowMinIsr", below, "would fall below min.insync.replicas", advice);
     let advice = "wait until the other brokers have repaired them from this one; 'ottla health' says how that goes";
     check.list(Status::Problem, "wouldLeaveDamagedReplicas", damaged, "would have only damaged replicas", advice);
-    check.summary = format!("{} would keep enough replicas in sync", counted(total, "partition"));
+    check.summary = format!("{} would keep enough replicas in sync", pluralize(total, "partition"));
     // A move drops a replica only for one that is in sync, so it cannot make the stop unsafe.
     let is_moving =
         |topic: &str, index: &i32| facts.adding.as_ref().is_ok_and(|all| all.get(topic).is_some_and(|it| it.contains_key(index)));
     let moves =
         facts.partitions().filter(|(topic, it)| it.replica_nodes.contains(&node) && is_moving(&topic.name, &it.partition_index)).count();
     if moves > 0 {
-        check.summary += &format!("; it takes part in {}, which may be delayed or begun again", counted(moves, "move"));
+        check.summary += &format!("; it takes part in {}, which may be delayed or begun again", pluralize(moves, "move"));
     }
     check
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::HumanBytes;
-use ottla_admin_tools::counts::counted;
+use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
 use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
@@ -11,7 +11,7 @@ use ottla_wire::common::topic_name;
 use ottla_wire::internal::service_report::{ServiceReport, State};
 
 use super::facts::{Broker, Snapshot, DataGap, Quorum, Unreachable};
-use super::report::{Check, Items, Report, Status};
+use super::report::{Check, AffectedItems, Report, Status};
 
 /// A disk that is this full gets a warning.
 const NEARLY_FULL_PERCENT: i128 = 90;
@@ -22,22 +22,22 @@ const DAY_MS: i64 = 86_400_000;
 /// Kafka's default replication factor for internal topics.
 const INTERNAL_REPLICAS: usize = 3;
 
-const RENEW: &str = "renew each; 'ottla certificates DIR' renews those that it has made";
+const RENEW_HINT: &str = "renew each; 'ottla certificates DIR' renews those that it has made";
 
-pub(super) fn cluster(facts: &Snapshot) -> Report {
+pub(super) fn check_cluster(facts: &Snapshot) -> Report {
     let mut checks = vec![
-        nodes(facts),
-        quorum(facts),
-        partitions(facts),
-        disks(facts),
-        certificates(facts),
-        transactions(facts),
-        internal_topics(facts),
+        check_nodes(facts),
+        check_quorum(facts),
+        check_partitions(facts),
+        check_disks(facts),
+        check_certificates(facts),
+        check_transactions(facts),
+        check_internal_topics(facts),
     ];
     if !facts.tiers.is_empty() || !facts.uploads.is_empty() || facts.unlisted_uploads.is_some() {
         checks.push(super::bucket::evaluate(facts));
     }
-    checks.extend((!facts.services.is_empty()).then(|| services(facts)));
+    checks.extend((!facts.services.is_empty()).then(|| check_services(facts)));
     // It comes last, so that the others keep their places in the JSON.
     checks.extend(super::balance::evaluate(facts));
     Report { cluster_id: facts.cluster_id.clone(), node: None, checks }
@@ -46,7 +46,7 @@ pub(super) fn cluster(facts: &Snapshot) -> Report {
 /// Returns the report about a cluster of which no broker answers.
 pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
     let mut nodes = Check::new("nodes");
-    let advice = if cause.has_expired { RENEW } else { "check the address and advertised.listeners, and start the brokers" };
+    let advice = if cause.has_expired { RENEW_HINT } else { "check the address and advertised.listeners, and start the brokers" };
     nodes.fail("clusterUnreachable", format!("no broker answers: {}", excerpt(&cause.reason)), cause.advice.as_deref().unwrap_or(advice));
     let mut checks = vec![nodes];
     let others = ["quorum", "partitions", "disks", "certificates", "transactions", "internal topics"];
@@ -56,9 +56,9 @@ pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
     Report { cluster_id: None, node, checks }
 }
 
-fn nodes(facts: &Snapshot) -> Check {
+fn check_nodes(facts: &Snapshot) -> Check {
     let mut check = Check::new("nodes");
-    let (mut fenced, mut silent) = (Items::of("broker"), Items::of("broker"));
+    let (mut fenced, mut silent) = (AffectedItems::new("broker"), AffectedItems::new("broker"));
     for (id, broker) in &facts.brokers {
         match broker {
             Broker::Running { .. } => {}
@@ -76,15 +76,15 @@ fn nodes(facts: &Snapshot) -> Check {
     let advice = "start each, or read its log; if one is gone for good, run 'ottla cluster decommission --id ID'";
     check.list(Status::Problem, "brokerFenced", fenced, "fenced", advice);
     check.skip(facts.unlisted_brokers.as_ref());
-    check.summary = format!("{} running, none fenced", counted(facts.brokers.len(), "broker"));
+    check.summary = format!("{} running, none fenced", pluralize(facts.brokers.len(), "broker"));
     check
 }
 
-fn services(facts: &Snapshot) -> Check {
+fn check_services(facts: &Snapshot) -> Check {
     let mut check = Check::new("services");
     for ServiceReport { name, state, ends, last_end } in &facts.services {
         let (ended_ms, cause) = last_end.as_ref().map_or((0, String::new()), |(at_ms, cause)| (*at_ms, excerpt(cause)));
-        let history = format!("has stopped {}, last at {}: {cause}", counted(*ends as usize, "time"), utc_text(ended_ms));
+        let history = format!("has stopped {}, last at {}: {cause}", pluralize(*ends as usize, "time"), utc_text(ended_ms));
         match state {
             State::Restarting => {
                 check.fail("serviceDown", format!("{name} is down; it {history}"), "read the node's log; the node keeps starting it");
@@ -114,11 +114,11 @@ pub(super) fn require_leader(check: &mut Check, quorum: &Quorum) {
     }
 }
 
-fn quorum(facts: &Snapshot) -> Check {
+fn check_quorum(facts: &Snapshot) -> Check {
     let mut check = Check::new("quorum");
     require_leader(&mut check, &facts.quorum);
     let Quorum::Led(leader) = &facts.quorum else { return check };
-    let (mut silent, mut lagging) = (Items::of("voter"), Items::of("voter"));
+    let (mut silent, mut lagging) = (AffectedItems::new("voter"), AffectedItems::new("voter"));
     for voter in &leader.log.current_voters {
         let id = voter.replica_id;
         if voter.last_fetch_timestamp < 0 {
@@ -133,30 +133,30 @@ fn quorum(facts: &Snapshot) -> Check {
     let advice = format!("start each, and stop no other: the quorum needs {} of {voters}", leader.majority());
     check.list(Status::Problem, "voterSilent", silent, "silent", &advice);
     check.list(Status::Problem, "voterLagging", lagging, "behind", "wait; if the lag stays, check the voter's disk and network");
-    check.summary = format!("node {} leads, {} up to date", leader.log.leader_id, counted(voters, "voter"));
+    check.summary = format!("node {} leads, {} up to date", leader.log.leader_id, pluralize(voters, "voter"));
     check
 }
 
 /// Checks the partitions. Each is counted once, under its most severe problem.
-fn partitions(facts: &Snapshot) -> Check {
+fn check_partitions(facts: &Snapshot) -> Check {
     let mut check = Check::new("partitions");
     check.skip(facts.unlisted_topics.as_ref());
-    let [mut offline, mut below, mut under] = ["partition"; 3].map(Items::of);
+    let [mut offline, mut below, mut under] = ["partition"; 3].map(AffectedItems::new);
     // The brokers whose replicas are missing, for each of the three lists.
     let mut missing: [BTreeSet<i32>; 3] = Default::default();
     let (mut total, mut moving) = (0, 0);
     for (topic, partition) in facts.partitions() {
         let adding = facts.adding.as_ref().ok().and_then(|adding| adding.get(&topic.name)?.get(&partition.partition_index));
         let is_missing = |id: &i32| !facts.in_sync(partition).any(|it| it == *id) && !adding.is_some_and(|adding| adding.contains(id));
-        let needed = topic.needed(partition);
+        let effective_min_isr = topic.effective_min_isr(partition);
         total += 1;
         moving += usize::from(adding.is_some());
-        let (items, brokers) = if !facts.answers(partition.leader_id) {
+        let (items, brokers) = if !facts.is_responding(partition.leader_id) {
             (&mut offline, &mut missing[0])
-        } else if needed.is_ok_and(|needed| facts.in_sync(partition).count() < needed) {
+        } else if effective_min_isr.is_ok_and(|effective_min_isr| facts.in_sync(partition).count() < effective_min_isr) {
             (&mut below, &mut missing[1])
         } else if partition.replica_nodes.iter().any(is_missing) {
-            check.skip(needed.err());
+            check.skip(effective_min_isr.err());
             check.skip(facts.adding.as_ref().err());
             (&mut under, &mut missing[2])
         } else {
@@ -165,7 +165,7 @@ fn partitions(facts: &Snapshot) -> Check {
         items.add(format_args!("{}-{}", topic.name, partition.partition_index));
         brokers.extend(partition.replica_nodes.iter().copied().filter(is_missing));
     }
-    let [of_offline, of_below, of_under] = missing.map(|ids| brokers(&ids));
+    let [of_offline, of_below, of_under] = missing.map(|ids| format_brokers(&ids));
     let advice = format!("nobody can read or write them; bring back {of_offline}");
     check.list(Status::Problem, "offline", offline, "offline", &advice);
     let advice = format!("writes with acks=all fail until replicas on {of_below} catch up");
@@ -173,13 +173,13 @@ fn partitions(facts: &Snapshot) -> Check {
     let advice = format!("stop no other broker until the replicas on {of_under} catch up");
     check.list(Status::Problem, "underReplicated", under, "under-replicated", &advice);
     let moves = if moving > 0 { format!(", {moving} being moved") } else { String::new() };
-    check.summary = format!("{} in sync{moves}", counted(total, "partition"));
+    check.summary = format!("{} in sync{moves}", pluralize(total, "partition"));
     check
 }
 
 /// Returns "broker 1" or "brokers 1, 2, 3 and 4 more".
-fn brokers(ids: &BTreeSet<i32>) -> String {
-    let mut items = Items::of("broker");
+fn format_brokers(ids: &BTreeSet<i32>) -> String {
+    let mut items = AffectedItems::new("broker");
     for id in ids {
         items.add(format_args!("{id}"));
     }
@@ -191,15 +191,15 @@ fn brokers(ids: &BTreeSet<i32>) -> String {
 }
 
 /// Returns why a check that needs every broker is incomplete, if one did not respond.
-fn absent(facts: &Snapshot) -> Option<DataGap> {
+fn missing_broker_gap(facts: &Snapshot) -> Option<DataGap> {
     let mut ids = BTreeSet::new();
-    ids.extend(facts.brokers.keys().copied().filter(|id| !facts.answers(*id)));
-    (!ids.is_empty()).then(|| DataGap::transient(format!("{} cannot be asked", brokers(&ids))))
+    ids.extend(facts.brokers.keys().copied().filter(|id| !facts.is_responding(*id)));
+    (!ids.is_empty()).then(|| DataGap::transient(format!("{} cannot be asked", format_brokers(&ids))))
 }
 
-fn disks(facts: &Snapshot) -> Check {
+fn check_disks(facts: &Snapshot) -> Check {
     let mut check = Check::new("disks");
-    let [mut offline, mut stalled, mut full, mut nearly_full] = ["disk"; 4].map(Items::of);
+    let [mut offline, mut stalled, mut full, mut nearly_full] = ["disk"; 4].map(AffectedItems::new);
     let (mut total, mut fullest) = (0, 0);
     for (id, broker) in &facts.brokers {
         let Broker::Running { disks, .. } = broker else { continue };
@@ -234,7 +234,7 @@ fn disks(facts: &Snapshot) -> Check {
     for (id, damage) in &facts.damage {
         for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
             let (first, more) = (&of_log[0], of_log.len() - 1);
-            let more = if more > 0 { format!(", and {} more in this log", counted(more, "range")) } else { String::new() };
+            let more = if more > 0 { format!(", and {} more in this log", pluralize(more, "range")) } else { String::new() };
             let advice = first.advice.as_deref().unwrap_or("wait: the broker is repairing it from another replica");
             check.fail("logDamaged", format!("{} on broker {id}: {}{more}", first.partition, first.description), advice);
         }
@@ -249,14 +249,14 @@ fn disks(facts: &Snapshot) -> Check {
     let advice = "add space, lower retention or move replicas; 'kafka-log-dirs --describe' shows what takes the space";
     check.list(Status::Problem, "diskFull", full, "full", advice);
     check.list(Status::Warning, "diskNearlyFull", nearly_full, "nearly full", advice);
-    check.skip(absent(facts).as_ref());
-    check.summary = format!("{} online, the fullest at {fullest} %", counted(total, "disk"));
+    check.skip(missing_broker_gap(facts).as_ref());
+    check.summary = format!("{} online, the fullest at {fullest} %", pluralize(total, "disk"));
     check
 }
 
-fn certificates(facts: &Snapshot) -> Check {
+fn check_certificates(facts: &Snapshot) -> Check {
     let mut check = Check::new("certificates");
-    let [mut expired, mut expiring] = ["certificate"; 2].map(Items::of);
+    let [mut expired, mut expiring] = ["certificate"; 2].map(AffectedItems::new);
     // Certificate owners by (expiry, subject). Brokers may share a certificate or a CA.
     let mut owners: BTreeMap<(i64, &str), String> = BTreeMap::new();
     let mut has_tls = false;
@@ -283,18 +283,18 @@ fn certificates(facts: &Snapshot) -> Check {
             items.add(format_args!("{subject} {owner} ({})", utc_text(*end_ms)));
         }
     }
-    check.list(Status::Problem, "certificateExpired", expired, "expired", RENEW);
-    check.list(Status::Warning, "certificateExpiring", expiring, &format!("expiring within {EXPIRES_SOON_DAYS} days"), RENEW);
-    check.skip(absent(facts).as_ref());
+    check.list(Status::Problem, "certificateExpired", expired, "expired", RENEW_HINT);
+    check.list(Status::Warning, "certificateExpiring", expiring, &format!("expiring within {EXPIRES_SOON_DAYS} days"), RENEW_HINT);
+    check.skip(missing_broker_gap(facts).as_ref());
     if let Some((end_ms, _)) = owners.keys().next() {
         check.summary = format!("the first on this listener expires in {} days", end_ms.saturating_sub(facts.now_ms) / DAY_MS);
     }
     check
 }
 
-fn transactions(facts: &Snapshot) -> Check {
+fn check_transactions(facts: &Snapshot) -> Check {
     let mut check = Check::new("transactions");
-    let mut hanging = Items::of("transaction");
+    let mut hanging = AffectedItems::new("transaction");
     for partition in &facts.hanging {
         hanging.add(format_args!("{partition}"));
     }
@@ -306,10 +306,10 @@ fn transactions(facts: &Snapshot) -> Check {
     check
 }
 
-fn internal_topics(facts: &Snapshot) -> Check {
+fn check_internal_topics(facts: &Snapshot) -> Check {
     let mut check = Check::new("internal topics");
     let wanted = facts.brokers.len().min(INTERNAL_REPLICAS);
-    let (mut total, mut few) = (0, Items::of("topic"));
+    let (mut total, mut few) = (0, AffectedItems::new("topic"));
     for topic in facts
         .topics
         .iter()
@@ -325,7 +325,7 @@ fn internal_topics(facts: &Snapshot) -> Check {
     check.skip(facts.unlisted_topics.as_ref());
     check.summary = match total {
         0 => "none exists yet".to_owned(),
-        _ => format!("{} with at least {}", counted(total, "topic"), counted(wanted, "replica")),
+        _ => format!("{} with at least {}", pluralize(total, "topic"), pluralize(wanted, "replica")),
     };
     check
 }

@@ -14,9 +14,9 @@ use serde_json::Value;
 
 /// A voter that has not fetched for this long counts as dead. It is the default of
 /// `controller.quorum.fetch.timeout.ms`; a voter that runs fetches at least every 500 ms.
-pub(super) const SILENT_AFTER_MS: i64 = 2_000;
+pub(super) const VOTER_TIMEOUT_MS: i64 = 2_000;
 /// A voter lags if it lacks committed records, and has not had the whole log for this long.
-const LAGS_AFTER_MS: i64 = 5_000;
+const MAX_VOTER_LAG_MS: i64 = 5_000;
 
 pub(super) struct Snapshot {
     pub(super) now_ms: i64,
@@ -35,7 +35,7 @@ pub(super) struct Snapshot {
     /// Why `topics` may be incomplete.
     pub(super) unlisted_topics: Option<DataGap>,
     /// The replicas that moves are adding, by topic and partition.
-    pub(super) adding: Fetched<Adding>,
+    pub(super) adding: Fetched<AddingReplicas>,
     /// The status of the controller's balancer, or null.
     pub(super) balancer: Value,
     /// The partition of each hanging transaction.
@@ -60,14 +60,14 @@ pub(super) struct Upload {
     pub(super) pending: i64,
 }
 
-pub(super) type Adding = BTreeMap<String, BTreeMap<i32, Vec<i32>>>;
+pub(super) type AddingReplicas = BTreeMap<String, BTreeMap<i32, Vec<i32>>>;
 
 impl Snapshot {
     pub(super) fn partitions(&self) -> impl Iterator<Item = (&Topic, &MetadataResponsePartition)> {
         self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
     }
 
-    pub(super) fn answers(&self, broker: i32) -> bool {
+    pub(super) fn is_responding(&self, broker: i32) -> bool {
         matches!(self.brokers.get(&broker), Some(Broker::Running { .. }))
     }
 
@@ -78,7 +78,7 @@ impl Snapshot {
     /// Returns the replicas that are in the ISR and answer. The ISR alone is not enough: a dead
     /// broker stays in it for some seconds, and for ever if the quorum has no leader.
     pub(super) fn in_sync<'a>(&'a self, partition: &'a MetadataResponsePartition) -> impl Iterator<Item = i32> {
-        partition.isr_nodes.iter().copied().filter(move |id| self.answers(*id) && !partition.offline_replicas.contains(id))
+        partition.isr_nodes.iter().copied().filter(move |id| self.is_responding(*id) && !partition.offline_replicas.contains(id))
     }
 }
 
@@ -144,20 +144,20 @@ pub(super) struct Topic {
 
 impl Topic {
     /// Returns the effective minimum ISR, which as in Kafka is capped at the number of replicas.
-    pub(super) fn needed(&self, partition: &MetadataResponsePartition) -> Result<usize, &DataGap> {
+    pub(super) fn effective_min_isr(&self, partition: &MetadataResponsePartition) -> Result<usize, &DataGap> {
         self.min_isr.as_ref().map(|min_isr| partition.replica_nodes.len().min(*min_isr))
     }
 }
 
 pub(super) enum Quorum {
-    Led(Leader),
+    Led(LeaderView),
     /// No leader has answered, for this reason.
     Leaderless(String),
     Unknown(DataGap),
 }
 
 /// The quorum as its leader sees it.
-pub(super) struct Leader {
+pub(super) struct LeaderView {
     /// The leader's clock, which also gave the times of the voters.
     pub(super) now_ms: i64,
     pub(super) log: PartitionData,
@@ -165,28 +165,28 @@ pub(super) struct Leader {
 
 impl Quorum {
     /// Converts a successful DescribeQuorum response.
-    pub(super) fn of(log: PartitionData) -> Quorum {
+    pub(super) fn from_response(log: PartitionData) -> Quorum {
         // A node that is not the leader may name one, but does not know where its log ends.
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id && voter.log_end_offset >= 0);
         match leader.map(|leader| leader.last_fetch_timestamp) {
             None => Quorum::Leaderless("none is elected".to_owned()),
             Some(now_ms) if now_ms < 0 => Quorum::Unknown(DataGap::permanent("Kafka before 3.3 does not tell when a voter has fetched")),
-            Some(now_ms) => Quorum::Led(Leader { now_ms, log }),
+            Some(now_ms) => Quorum::Led(LeaderView { now_ms, log }),
         }
     }
 }
 
-impl Leader {
+impl LeaderView {
     pub(super) fn majority(&self) -> usize {
         self.log.current_voters.len() / 2 + 1
     }
 
     pub(super) fn is_silent(&self, voter: &ReplicaState) -> bool {
-        self.now_ms.saturating_sub(voter.last_fetch_timestamp) > SILENT_AFTER_MS
+        self.now_ms.saturating_sub(voter.last_fetch_timestamp) > VOTER_TIMEOUT_MS
     }
 
     pub(super) fn lags(&self, voter: &ReplicaState) -> bool {
-        voter.log_end_offset < self.log.high_watermark && self.now_ms.saturating_sub(voter.last_caught_up_timestamp) > LAGS_AFTER_MS
+        voter.log_end_offset < self.log.high_watermark && self.now_ms.saturating_sub(voter.last_caught_up_timestamp) > MAX_VOTER_LAG_MS
     }
 
     /// Returns where the node's copy of the metadata log ends, if the node fetches that log.

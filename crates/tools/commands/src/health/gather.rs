@@ -32,8 +32,8 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::facts::{Adding, Broker, Disk, Snapshot, DataGap, Fetched, Quorum, Topic, Unreachable};
-use super::request::{BATCH, DENIED_PREFIX, UNUSED_NAME, accepted, send_once, topic_configs};
+use super::facts::{AddingReplicas, Broker, Disk, Snapshot, DataGap, Fetched, Quorum, Topic, Unreachable};
+use super::request::{MAX_ITEMS_PER_REQUEST, DENIED_PREFIX, UNUSED_NAME, check_error_code, send_once, topic_configs};
 use super::{hanging, uploads};
 
 const CLIENT_ID: &str = "ottla-health";
@@ -41,7 +41,7 @@ const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
 
 /// Returns the snapshot, or why no broker responds. The outer error is non-retriable, such as a
 /// wrong password. Without `is_whole`, it omits transactions, uploads and the balancer.
-pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Snapshot, Unreachable>> {
+pub(super) async fn collect_snapshot(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Snapshot, Unreachable>> {
     let cluster = match Cluster::connect(config, CLIENT_ID).await {
         Ok(cluster) => cluster,
         Err(error) => {
@@ -55,7 +55,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         return Err(Failure::new("controllers do not describe partitions").advise("specify brokers with --bootstrap-server").into());
     }
     let options = ConnectionOptions { setup_timeout: limit, request_timeout: limit, ..ConnectionOptions::new(config, CLIENT_ID) };
-    let route = |host: &str, port: i32| Route {
+    let route = |host: &str, port: i32| BrokerConnector {
         cluster: cluster.clone(),
         host: host.to_owned(),
         port,
@@ -63,7 +63,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         credentials: config.credentials().clone(),
     };
 
-    let routes: Vec<(i32, Route)> = cluster.metadata().brokers.values().map(|it| (it.id, route(&it.host, it.port))).collect();
+    let routes: Vec<(i32, BrokerConnector)> = cluster.metadata().brokers.values().map(|it| (it.id, route(&it.host, it.port))).collect();
     let mut visits = BrokerProbes::default();
     let (quorum, ()) = tokio::join!(quorum(&routes), visits.add(&routes));
     let (source, metadata) = match visits.newest_metadata(&quorum).await {
@@ -78,7 +78,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     visits.brokers.retain(|id, _| running.contains(id));
     visits.connections.retain(|id, _| running.contains(id));
     let unvisited = metadata.brokers.iter().filter(|it| !visits.brokers.contains_key(&it.node_id));
-    let routes: Vec<(i32, Route)> = unvisited.map(|it| (it.node_id, route(&it.host, it.port))).collect();
+    let routes: Vec<(i32, BrokerConnector)> = unvisited.map(|it| (it.node_id, route(&it.host, it.port))).collect();
     visits.add(&routes).await;
 
     let BrokerProbes { mut brokers, connections, mut stored_topics, damage, services, tiers, sizes } = visits;
@@ -89,7 +89,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
         if fenced.is_ok() || partition.isr_nodes.len() > 1 {
             for id in &partition.isr_nodes {
-                brokers.entry(*id).or_insert_with(without_address);
+                brokers.entry(*id).or_insert_with(broker_without_address);
             }
         }
     }
@@ -101,7 +101,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         for id in topic.partitions.iter().flat_map(|partition| &partition.replica_nodes) {
             brokers.entry(*id).or_insert(Broker::Fenced);
         }
-        match accepted(topic.error_code, "Describe on some topics") {
+        match check_error_code(topic.error_code, "Describe on some topics") {
             Err(gap) if topic.partitions.is_empty() => unlisted_topics = Some(gap),
             _ => topics.push((name, topic.partitions)),
         }
@@ -109,7 +109,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     if !brokers.values().all(|broker| matches!(broker, Broker::Running { disks: Ok(_), .. })) {
         stored_topics.insert(UNUSED_NAME.to_owned());
     }
-    let unlisted_topics = none_is_hidden(&source, stored_topics).await.err().or(unlisted_topics);
+    let unlisted_topics = check_topics_visible(&source, stored_topics).await.err().or(unlisted_topics);
     let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
     let min_isrs = largest_min_isrs(&source, &connections, &names).await;
     let topics = topics.into_iter().zip(min_isrs).map(|((name, partitions), min_isr)| Topic { name, min_isr, partitions });
@@ -125,7 +125,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         quorum,
         topics: topics.collect(),
         unlisted_topics,
-        adding: Ok(Adding::new()),
+        adding: Ok(AddingReplicas::new()),
         balancer: Value::Null,
         hanging: Vec::new(),
         unlisted_hanging: None,
@@ -150,7 +150,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         };
     }
     if is_whole && matches!(facts.quorum, Quorum::Led(_)) {
-        facts.balancer = send_once(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::in_response(&it)).into();
+        facts.balancer = send_once(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::extract_status(&it)).into();
     }
     Ok(Ok(facts))
 }
@@ -160,13 +160,13 @@ fn unreachable(error: &ClientError) -> Unreachable {
     Unreachable { reason: error.to_string(), has_expired, advice: None }
 }
 
-fn without_address() -> Broker {
+fn broker_without_address() -> Broker {
     Broker::Unreachable(Unreachable { reason: "it has no address on this listener".to_owned(), ..Default::default() })
 }
 
 /// All that a task needs to connect to one broker.
 #[derive(Clone)]
-struct Route {
+struct BrokerConnector {
     cluster: Cluster,
     host: String,
     port: i32,
@@ -174,7 +174,7 @@ struct Route {
     credentials: Credentials,
 }
 
-impl Route {
+impl BrokerConnector {
     async fn connect(&self) -> Result<Connection, Unreachable> {
         let Ok(port) = u16::try_from(self.port) else {
             return Err(Unreachable { reason: format!("it advertises the port {}", self.port), ..Default::default() });
@@ -230,7 +230,7 @@ struct BrokerProbes {
 }
 
 impl BrokerProbes {
-    async fn add(&mut self, routes: &[(i32, Route)]) {
+    async fn add(&mut self, routes: &[(i32, BrokerConnector)]) {
         let mut tasks = JoinSet::new();
         for (id, route) in routes {
             let (id, route) = (*id, route.clone());
@@ -269,7 +269,7 @@ impl BrokerProbes {
         // In version 0 an empty list means all topics.
         let topics = (source.version_of::<MetadataRequest>() == Ok(0)).then(Vec::new);
         let request = MetadataRequest { topics, ..Default::default() };
-        let answer = send_once(&source, &request).await.and_then(|it| accepted(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
+        let answer = send_once(&source, &request).await.and_then(|it| check_error_code(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
         match answer {
             Ok(metadata) if !metadata.brokers.is_empty() => Ok((source, metadata)),
             Ok(_) => Err(Unreachable { reason: format!("{} knows no broker that serves", source.peer()), ..Default::default() }),
@@ -284,7 +284,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
     let mut unknown_tagged_fields = Default::default();
     if has_tagged_fields {
         unknown_tagged_fields = report::request();
-        ottla_tiered_storage::report::request(&mut unknown_tagged_fields);
+        ottla_tiered_storage::report::add_request_tag(&mut unknown_tagged_fields);
     }
     let response = send_once(connection, &DescribeLogDirsRequest { topics: None, unknown_tagged_fields }).await?;
     stored.damage = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
@@ -292,7 +292,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
     stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
     // Before version 3, a denied request returns an empty list without an error code.
     let is_refused = response.error_code == 0 && response.results.is_empty();
-    accepted(if is_refused { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code }, DESCRIBE_CLUSTER)?;
+    check_error_code(if is_refused { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code }, DESCRIBE_CLUSTER)?;
     let mut disks = Vec::new();
     for it in response.results {
         for topic in &it.topics {
@@ -314,11 +314,11 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
 
 /// Asks every broker, because some may be cut off from the leader, and returns the best answer.
 /// This needs connections of its own: without a leader a broker holds the request back.
-async fn quorum(routes: &[(i32, Route)]) -> Quorum {
+async fn quorum(routes: &[(i32, BrokerConnector)]) -> Quorum {
     let mut tasks = JoinSet::new();
     for (_, route) in routes {
         let route = route.clone();
-        tasks.spawn(async move { quorum_at(&route).await.unwrap_or_else(Quorum::Unknown) });
+        tasks.spawn(async move { describe_quorum(&route).await.unwrap_or_else(Quorum::Unknown) });
     }
     let best = tasks.join_all().await.into_iter().max_by_key(|quorum| match quorum {
         Quorum::Led(leader) => (3, leader.log.leader_epoch),
@@ -329,7 +329,7 @@ async fn quorum(routes: &[(i32, Route)]) -> Quorum {
     best.unwrap_or_else(|| Quorum::Unknown(DataGap::transient("no broker answers")))
 }
 
-async fn quorum_at(route: &Route) -> Fetched<Quorum> {
+async fn describe_quorum(route: &BrokerConnector) -> Fetched<Quorum> {
     let connection = route.connect().await.map_err(|unreachable| DataGap::transient(unreachable.reason))?;
     let partitions = vec![PartitionData::default()];
     let topics = vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions, ..Default::default() }];
@@ -344,8 +344,8 @@ async fn quorum_at(route: &Route) -> Fetched<Quorum> {
         Err(error) => return Err(DataGap::transient(error.to_string())),
     };
     let log = response.topics.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
-    match accepted(response.error_code, DESCRIBE_CLUSTER).and_then(|()| accepted(log.error_code, DESCRIBE_CLUSTER)) {
-        Ok(()) => Ok(Quorum::of(log)),
+    match check_error_code(response.error_code, DESCRIBE_CLUSTER).and_then(|()| check_error_code(log.error_code, DESCRIBE_CLUSTER)) {
+        Ok(()) => Ok(Quorum::from_response(log)),
         Err(gap) if gap.may_pass => Ok(Quorum::Leaderless(gap.reason)),
         Err(gap) => Err(gap),
     }
@@ -356,17 +356,17 @@ async fn fenced_brokers(source: &Connection) -> Fetched<Vec<i32>> {
         return Err(DataGap::permanent("Kafka before 4.0 does not list a fenced broker that has no replicas"));
     }
     let response = send_once(source, &DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() }).await?;
-    accepted(response.error_code, DESCRIBE_CLUSTER)?;
+    check_error_code(response.error_code, DESCRIBE_CLUSTER)?;
     Ok(response.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id).collect())
 }
 
 /// Checks by name whether ACLs hide any of these topics. A full listing silently omits topics that
 /// the user may not describe, while a request by name is denied.
-async fn none_is_hidden(source: &Connection, names: BTreeSet<String>) -> Fetched<()> {
+async fn check_topics_visible(source: &Connection, names: BTreeSet<String>) -> Fetched<()> {
     if names.is_empty() {
         return Ok(());
     }
-    let topics = names.into_iter().take(BATCH).map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+    let topics = names.into_iter().take(MAX_ITEMS_PER_REQUEST).map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
     // Versions that always auto-create topics cannot encode this request, so it is not sent.
     let request = MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: false, ..Default::default() };
     let denied = ErrorCode::TopicAuthorizationFailed.code();
@@ -413,24 +413,24 @@ async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Conne
 
 /// Returns each topic's `min.insync.replicas` on one broker, in the order of `names`.
 async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Fetched<MinIsr>> {
-    const KEY: &str = "min.insync.replicas";
+    const MIN_ISR_KEY: &str = "min.insync.replicas";
     const DYNAMIC_TOPIC_CONFIG: i8 = 1;
     let mut values = Vec::new();
-    for configs in topic_configs(source, names, &[KEY]).await {
+    for configs in topic_configs(source, names, &[MIN_ISR_KEY]).await {
         values.push(configs.and_then(|configs| {
-            let config = configs.iter().find(|config| config.name == KEY);
+            let config = configs.iter().find(|config| config.name == MIN_ISR_KEY);
             let value = config.and_then(|config| config.value.as_deref()?.parse::<usize>().ok());
             let is_inherited = config.is_some_and(|config| config.config_source != DYNAMIC_TOPIC_CONFIG);
-            value.map(|replicas| MinIsr { replicas, is_inherited }).ok_or_else(|| DataGap::permanent(format!("the brokers do not tell {KEY}")))
+            value.map(|replicas| MinIsr { replicas, is_inherited }).ok_or_else(|| DataGap::permanent(format!("the brokers do not tell {MIN_ISR_KEY}")))
         }));
     }
     values
 }
 
-async fn adding_replicas(controller: &Connection) -> Fetched<Adding> {
+async fn adding_replicas(controller: &Connection) -> Fetched<AddingReplicas> {
     let response = send_once(controller, &ListPartitionReassignmentsRequest::default()).await?;
-    accepted(response.error_code, "Describe on the cluster, to see which replicas are being moved")?;
-    let mut adding = Adding::new();
+    check_error_code(response.error_code, "Describe on the cluster, to see which replicas are being moved")?;
+    let mut adding = AddingReplicas::new();
     for topic in response.topics {
         adding.insert(topic.name, topic.partitions.into_iter().map(|it| (it.partition_index, it.adding_replicas)).collect_map());
     }

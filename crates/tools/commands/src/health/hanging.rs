@@ -17,10 +17,10 @@ use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeTransacti
 use tokio::task::JoinSet;
 
 use super::facts::{Broker, Snapshot, DataGap, Fetched};
-use super::request::{BATCH, UNUSED_NAME, accepted, send_once};
+use super::request::{MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once};
 
 /// The default of `transaction.max.timeout.ms`. A producer may still end a younger transaction.
-pub(crate) const OLD_AFTER_MS: i64 = 15 * 60_000;
+pub(crate) const MIN_HANGING_AGE_MS: i64 = 15 * 60_000;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct OpenTxn {
@@ -37,7 +37,7 @@ pub(super) async fn find(connections: &BTreeMap<i32, Connection>, facts: &Snapsh
     if suspects.is_empty() {
         return (Vec::new(), gap);
     }
-    match coordinated(connections, facts, &suspects).await {
+    match find_coordinated(connections, facts, &suspects).await {
         Ok(live) => suspects.retain(|open| !live.contains(&(open.producer_id, open.partition.clone()))),
         Err(gap) => return (Vec::new(), Some(gap)),
     }
@@ -61,7 +61,7 @@ async fn old_transactions(
             continue;
         };
         let mut requests = Vec::new();
-        for batch in partitions.chunks(BATCH) {
+        for batch in partitions.chunks(MAX_ITEMS_PER_REQUEST) {
             let mut request = DescribeProducersRequest::default();
             for (name, partition_indexes) in by_topic(batch.iter().copied()) {
                 request.topics.push(TopicRequest { name: name.to_owned(), partition_indexes, ..Default::default() });
@@ -92,10 +92,10 @@ async fn query_leader(connection: Connection, leader: i32, requests: Vec<Describ
         };
         for topic in response.topics {
             for partition in topic.partitions {
-                gap = gap.or_else(|| accepted(partition.error_code, "Read on some topics").err());
+                gap = gap.or_else(|| check_error_code(partition.error_code, "Read on some topics").err());
                 for producer in partition.active_producers {
                     let (producer_id, start_offset) = (producer.producer_id, producer.current_txn_start_offset);
-                    if start_offset >= 0 && now_ms.saturating_sub(producer.last_timestamp) > OLD_AFTER_MS {
+                    if start_offset >= 0 && now_ms.saturating_sub(producer.last_timestamp) > MIN_HANGING_AGE_MS {
                         let partition = TopicPartition::new(topic.name.clone(), partition.partition_index);
                         found.push(OpenTxn { partition, leader, producer_id, start_offset });
                     }
@@ -144,7 +144,7 @@ async fn latest_offsets(
 
 /// Returns the (producer, partition) pairs whose transaction a coordinator will end. Fails unless
 /// every coordinator responds in full, because the user may abort the ones that are missing.
-async fn coordinated(
+async fn find_coordinated(
     connections: &BTreeMap<i32, Connection>,
     facts: &Snapshot,
     suspects: &BTreeSet<OpenTxn>,
@@ -160,7 +160,7 @@ async fn coordinated(
     let mut live = BTreeSet::new();
     for connection in connections.values() {
         let listed = send_once(connection, &list).await?;
-        accepted(listed.error_code, PERMISSION)?;
+        check_error_code(listed.error_code, PERMISSION)?;
         let mut transactional_ids: Vec<String> = listed.transaction_states.into_iter().map(|it| it.transactional_id).collect();
         transactional_ids.push(UNUSED_NAME.to_owned());
         let described = send_once(connection, &DescribeTransactionsRequest { transactional_ids, ..Default::default() }).await?;
@@ -168,7 +168,7 @@ async fn coordinated(
             match ErrorCode::from_code(state.error_code) {
                 ErrorCode::TransactionalIdNotFound => {}
                 code if state.transactional_id == UNUSED_NAME && code != ErrorCode::TransactionalIdAuthorizationFailed => {}
-                _ => accepted(state.error_code, PERMISSION)?,
+                _ => check_error_code(state.error_code, PERMISSION)?,
             }
             for topic in state.topics {
                 for partition in topic.partitions {

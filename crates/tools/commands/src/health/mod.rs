@@ -1,7 +1,7 @@
 //! `ottla health` shows on one screen a cluster's problems and their fixes, or whether a node can
 //! be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
 //!
-//! `gather`, `hanging` and `uploads` collect a snapshot ([`facts`]). `checks`, `bucket`, `balance`
+//! `gather`, `hanging` and `uploads` collect a snapshot ([`collect_snapshot`]). `checks`, `bucket`, `balance`
 //! and `can_stop` turn it into a [`report`] without any I/O, and `screen` prints it.
 //!
 //! Invariant: anything the cluster does not report is shown as not checked, never as healthy.
@@ -25,7 +25,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Command;
-pub(crate) use hanging::OLD_AFTER_MS;
+pub(crate) use hanging::MIN_HANGING_AGE_MS;
 use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, print_json};
@@ -41,10 +41,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit of `--wait` without a value.
 const DEFAULT_WAIT: Duration = Duration::from_secs(600);
 /// A voter that was stopped just before this command looks alive until it has been silent for
-/// [`facts::SILENT_AFTER_MS`]. So `--can-stop` trusts only a snapshot taken after this delay.
-const SETTLE: Duration = Duration::from_secs(3);
+/// [`collect_snapshot::VOTER_TIMEOUT_MS`]. So `--can-stop` trusts only a snapshot taken after this delay.
+const VOTER_SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The exit code if no problem was found, but something could not be checked.
-const NOT_CHECKED: Exit = Exit(3);
+const EXIT_NOT_CHECKED: Exit = Exit(3);
 
 pub(super) fn command() -> Command {
     let command = args::command("health", "Check cluster health and suggest fixes")
@@ -94,7 +94,7 @@ impl HealthArgs {
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     for notice in options.notices() {
         session.warn(notice);
     }
@@ -113,7 +113,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
     Ok(match report.status() {
         Status::Problem => Exit::FAILURE,
-        Status::Unknown => NOT_CHECKED,
+        Status::Unknown => EXIT_NOT_CHECKED,
         Status::NotApplicable | Status::Ok | Status::Warning => Exit::SUCCESS,
     })
 }
@@ -124,9 +124,9 @@ async fn poll_report(session: &mut Session, config: &ClientConfig, question: &He
     let mut told = "";
     loop {
         let look = Instant::now();
-        let gathering = gather::facts(config, question.answer_within, question.can_stop.is_none());
+        let gathering = gather::collect_snapshot(config, question.answer_within, question.can_stop.is_none());
         let mut report = match (session.with_progress("Asking the nodes", gathering).await?, question.can_stop) {
-            (Ok(facts), None) => checks::cluster(&facts),
+            (Ok(facts), None) => checks::check_cluster(&facts),
             (Ok(facts), Some(node)) => can_stop::evaluate(&facts, node),
             (Err(unreachable), node) => checks::unreachable(&unreachable, node),
         };
@@ -134,8 +134,8 @@ async fn poll_report(session: &mut Session, config: &ClientConfig, question: &He
             report.count_warnings_as_problems();
         }
         let Some((kind, obstacle)) = report.obstacle() else {
-            if question.can_stop.is_some() && report.status() == Status::Ok && look < began + SETTLE {
-                sleep_until(began + SETTLE).await;
+            if question.can_stop.is_some() && report.status() == Status::Ok && look < began + VOTER_SETTLE_TIME {
+                sleep_until(began + VOTER_SETTLE_TIME).await;
                 continue;
             }
             return Ok(report);
@@ -155,8 +155,8 @@ async fn poll_report(session: &mut Session, config: &ClientConfig, question: &He
 
 /// Checks the cluster once, and returns what `--output json` prints.
 pub(crate) async fn check_once(config: &ClientConfig) -> anyhow::Result<serde_json::Value> {
-    let report = match gather::facts(&config.clone().with_call_timeout(REQUEST_TIMEOUT), REQUEST_TIMEOUT, true).await? {
-        Ok(facts) => checks::cluster(&facts),
+    let report = match gather::collect_snapshot(&config.clone().with_call_timeout(REQUEST_TIMEOUT), REQUEST_TIMEOUT, true).await? {
+        Ok(facts) => checks::check_cluster(&facts),
         Err(unreachable) => checks::unreachable(&unreachable, None),
     };
     Ok(report.to_json())

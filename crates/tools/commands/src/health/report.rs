@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use ottla_admin_tools::counts::counted;
+use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::excerpt;
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ const MAX_ITEMS: usize = 100;
 
 /// The check whose warnings never count as problems. Leaders are uneven after every restart, and a
 /// script that waits between two restarts must not stop for that.
-pub(super) const BALANCE: &str = "balance";
+pub(super) const BALANCE_CHECK: &str = "balance";
 
 /// The status of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,7 +53,7 @@ impl Report {
     }
 
     pub(super) fn count_warnings_as_problems(&mut self) {
-        for finding in self.checks.iter_mut().filter(|check| check.name != BALANCE).flat_map(|check| &mut check.findings) {
+        for finding in self.checks.iter_mut().filter(|check| check.name != BALANCE_CHECK).flat_map(|check| &mut check.findings) {
             finding.severity = Status::Problem;
         }
     }
@@ -99,7 +99,7 @@ pub(super) struct Finding {
     pub(super) kind: &'static str,
     pub(super) message: String,
     pub(super) advice: String,
-    pub(super) items: Items,
+    pub(super) items: AffectedItems,
     /// Whether it would persist even if all nodes ran and all replicas were in sync.
     is_lasting: bool,
 }
@@ -125,13 +125,13 @@ impl Check {
     }
 
     fn add(&mut self, severity: Status, kind: &'static str, message: String, advice: &str) {
-        self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items: Items::of(""), is_lasting: false });
+        self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items: AffectedItems::new(""), is_lasting: false });
     }
 
     /// Adds a finding such as "2 partitions offline: a-0, a-1", unless there are no items.
-    pub(super) fn list(&mut self, severity: Status, kind: &'static str, items: Items, state: &str, advice: &str) {
+    pub(super) fn list(&mut self, severity: Status, kind: &'static str, items: AffectedItems, state: &str, advice: &str) {
         if items.count > 0 {
-            let message = format!("{} {state}: {items}", counted(items.count, items.noun));
+            let message = format!("{} {state}: {items}", pluralize(items.count, items.noun));
             self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items, is_lasting: false });
         }
     }
@@ -173,15 +173,15 @@ impl Finding {
 }
 
 /// The number of affected items, and the names of the first few.
-pub(super) struct Items {
+pub(super) struct AffectedItems {
     noun: &'static str,
     pub(super) count: usize,
     first: Vec<String>,
 }
 
-impl Items {
-    pub(super) fn of(noun: &'static str) -> Items {
-        Items { noun, count: 0, first: Vec::new() }
+impl AffectedItems {
+    pub(super) fn new(noun: &'static str) -> AffectedItems {
+        AffectedItems { noun, count: 0, first: Vec::new() }
     }
 
     pub(super) fn add(&mut self, name: fmt::Arguments<'_>) {
@@ -192,7 +192,7 @@ impl Items {
     }
 }
 
-impl Display for Items {
+impl Display for AffectedItems {
     /// Writes the first name, and up to two more if they are short.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = (2..=3).take_while(|count| self.first.iter().take(*count).map(String::len).sum::<usize>() <= 72).last().unwrap_or(1);

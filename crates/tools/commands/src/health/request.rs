@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsRe
 use super::facts::{DataGap, Fetched};
 
 /// The maximum number of topics or partitions per request, so that any node responds in time.
-pub(super) const BATCH: usize = 5_000;
+pub(super) const MAX_ITEMS_PER_REQUEST: usize = 5_000;
 
 /// A name that no topic and no transaction is expected to have. Only a user who may describe all
 /// names learns that it does not exist.
@@ -32,7 +32,7 @@ pub(super) async fn send_once<R: Request>(connection: &Connection, request: &R) 
 }
 
 /// Checks a response's error code. `right` is the permission that the request needs.
-pub(super) fn accepted(code: i16, right: &str) -> Fetched<()> {
+pub(super) fn check_error_code(code: i16, right: &str) -> Fetched<()> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
         ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed => {
@@ -53,7 +53,7 @@ pub(super) async fn topic_configs(source: &Connection, names: &[&str], keys: &[&
         ..Default::default()
     };
     let (mut values, right) = (Vec::new(), format!("DescribeConfigs on some topics, to read {}", keys[0]));
-    for batch in names.chunks(BATCH) {
+    for batch in names.chunks(MAX_ITEMS_PER_REQUEST) {
         let request = DescribeConfigsRequest { resources: batch.iter().map(resource).collect(), ..Default::default() };
         let mut results = match send_once(source, &request).await {
             Ok(response) => response.results.into_iter().map(|it| (it.resource_name, (it.error_code, it.configs))).collect_map(),
@@ -64,7 +64,7 @@ pub(super) async fn topic_configs(source: &Connection, names: &[&str], keys: &[&
         };
         for name in batch {
             let (code, configs) = results.remove(*name).unwrap_or_default();
-            values.push(accepted(code, &right).map(|()| configs));
+            values.push(check_error_code(code, &right).map(|()| configs));
         }
     }
     values

@@ -1,6 +1,6 @@
 //! Lays a report out as text that fits on one screen, however much is wrong.
 
-use ottla_cli::output::{Elide, Tone, cut, paint, printable, wrapped};
+use ottla_cli::output::{Elide, Tone, cut, paint, printable, wrap_words};
 
 use super::report::{Check, Report, Status};
 
@@ -10,7 +10,7 @@ const NAME_COLUMNS: usize = 17;
 const STATUS_COLUMNS: usize = 9;
 
 /// How much of each check is shown.
-struct Detail {
+struct DetailLevel {
     /// The maximum number of findings and not-checked reasons.
     entries: usize,
     /// The number of findings that get their advice.
@@ -19,28 +19,28 @@ struct Detail {
     lines: usize,
 }
 
-const ALL: usize = usize::MAX;
-const WHOLE: Detail = Detail { entries: ALL, advised: ALL, lines: ALL };
+const UNLIMITED: usize = usize::MAX;
+const FULL_DETAIL: DetailLevel = DetailLevel { entries: UNLIMITED, advised: UNLIMITED, lines: UNLIMITED };
 /// Decreasing levels of detail. The last takes at most two lines per check.
-const SHORTER: [Detail; 4] = [
-    Detail { entries: ALL, advised: 1, lines: 2 },
-    Detail { entries: ALL, advised: 1, lines: 1 },
-    Detail { entries: 3, advised: 1, lines: 1 },
-    Detail { entries: 1, advised: 1, lines: 1 },
+const REDUCED_DETAIL: [DetailLevel; 4] = [
+    DetailLevel { entries: UNLIMITED, advised: 1, lines: 2 },
+    DetailLevel { entries: UNLIMITED, advised: 1, lines: 1 },
+    DetailLevel { entries: 3, advised: 1, lines: 1 },
+    DetailLevel { entries: 1, advised: 1, lines: 1 },
 ];
 
 /// Returns the lines of the report. Without a `width`, no text is wrapped.
 pub(super) fn lines(report: &Report, width: Option<usize>, color: bool) -> Vec<String> {
-    let room = width.map_or(ALL, |width| width.saturating_sub(NAME_COLUMNS + STATUS_COLUMNS).max(20));
-    let render = |detail: &Detail| {
-        let mut lines = vec![paint(&verdict(report), tone(report.status()), color), String::new()];
+    let room = width.map_or(UNLIMITED, |width| width.saturating_sub(NAME_COLUMNS + STATUS_COLUMNS).max(20));
+    let render = |detail: &DetailLevel| {
+        let mut lines = vec![paint(&summary_line(report), tone(report.status()), color), String::new()];
         for check in &report.checks {
             add_check(&mut lines, check, detail, room, color);
         }
         lines
     };
-    let mut lines = render(&WHOLE);
-    for detail in &SHORTER {
+    let mut lines = render(&FULL_DETAIL);
+    for detail in &REDUCED_DETAIL {
         if lines.len() <= MAX_LINES {
             break;
         }
@@ -50,7 +50,7 @@ pub(super) fn lines(report: &Report, width: Option<usize>, color: bool) -> Vec<S
     lines
 }
 
-fn verdict(report: &Report) -> String {
+fn summary_line(report: &Report) -> String {
     match (report.node, report.status()) {
         (None, Status::Problem) => "The cluster has problems.".to_owned(),
         (None, Status::Unknown) => "No problem was found, but not everything could be checked.".to_owned(),
@@ -71,7 +71,7 @@ fn tone(status: Status) -> Tone {
     }
 }
 
-fn add_check(lines: &mut Vec<String>, check: &Check, detail: &Detail, room: usize, color: bool) {
+fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room: usize, color: bool) {
     // Advice has no status.
     let mut texts: Vec<(Option<Status>, String)> = Vec::new();
     for (number, finding) in check.findings.iter().enumerate().take(detail.entries) {
@@ -88,7 +88,7 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &Detail, room: usiz
     }
     let mut name = check.name;
     for (mut status, text) in texts {
-        let mut parts = wrapped(&printable(&text), room);
+        let mut parts = wrap_words(&printable(&text), room);
         if parts.len() > detail.lines {
             let rest = parts.split_off(detail.lines - 1).join(" ");
             parts.push(rest);

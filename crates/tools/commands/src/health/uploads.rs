@@ -10,7 +10,7 @@ use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition,
 use tokio::task::JoinSet;
 
 use super::facts::{Snapshot, DataGap, Fetched, Upload};
-use super::request::{BATCH, accepted, send_once, topic_configs};
+use super::request::{MAX_ITEMS_PER_REQUEST, check_error_code, send_once, topic_configs};
 
 /// ListOffsets' timestamps for the local start, the highest remote offset, and the end.
 const TIMESTAMPS: [i64; 3] = [-4, -5, -1];
@@ -57,13 +57,13 @@ async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<V
     if !leader.version_of::<ListOffsetsRequest>().is_ok_and(|version| version >= 9) {
         return Err(DataGap::permanent("Kafka before 3.9 does not tell what it has uploaded"));
     }
-    for batch in uploads.chunks_mut(BATCH) {
+    for batch in uploads.chunks_mut(MAX_ITEMS_PER_REQUEST) {
         let mut offsets = BTreeMap::<TopicPartition, [i64; 3]>::new();
         for (at, timestamp) in TIMESTAMPS.into_iter().enumerate() {
             let request = request(batch, timestamp);
             for topic in send_once(&leader, &request).await?.topics {
                 for it in topic.partitions {
-                    accepted(it.error_code, "Describe on some topics")?;
+                    check_error_code(it.error_code, "Describe on some topics")?;
                     offsets.entry(TopicPartition::new(topic.name.as_str(), it.partition_index)).or_default()[at] = it.offset;
                 }
             }

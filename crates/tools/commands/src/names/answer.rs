@@ -9,44 +9,44 @@ use std::io::{self, Write};
 
 use ottla_wire::common::escape;
 
-use super::cache::can_be_offered;
-use super::line::{End, Line, Shell};
+use super::cache::is_safe_completion;
+use super::line::{LastToken, Line, Shell};
 
 /// The value of bash's `COMP_TYPE` when it only lists the candidates, as after a second Tab.
-const BASH_LISTS: &str = "63";
+const BASH_COMP_TYPE_LIST: &str = "63";
 
-pub(super) struct Offer {
+pub(super) struct Candidate {
     pub(super) text: String,
     pub(super) help: String,
     /// Whether no space follows the completion, as after `retention.ms=`.
     pub(super) is_open: bool,
 }
 
-impl Offer {
-    pub(super) fn of(text: impl Into<String>) -> Offer {
-        Offer { text: text.into(), help: String::new(), is_open: false }
+impl Candidate {
+    pub(super) fn new(text: impl Into<String>) -> Candidate {
+        Candidate { text: text.into(), help: String::new(), is_open: false }
     }
 
-    pub(super) fn open(text: String) -> Offer {
-        Offer { is_open: true, ..Offer::of(text) }
+    pub(super) fn open(text: String) -> Candidate {
+        Candidate { is_open: true, ..Candidate::new(text) }
     }
 
-    pub(super) fn described(self, help: &str) -> Offer {
-        Offer { help: escape::line(help.lines().next().unwrap_or_default()).into_owned(), ..self }
+    pub(super) fn described(self, help: &str) -> Candidate {
+        Candidate { help: escape::line(help.lines().next().unwrap_or_default()).into_owned(), ..self }
     }
 }
 
-pub(super) enum Offers {
+pub(super) enum Candidates {
     /// The shell completes paths itself.
     Files,
     Folders,
-    Names(Vec<Offer>),
+    Names(Vec<Candidate>),
 }
 
 pub(super) struct Completion<'a> {
     /// The part of the current word that a candidate replaces, such as the last item of a list.
     pub(super) typed: &'a str,
-    pub(super) offers: Offers,
+    pub(super) offers: Candidates,
 }
 
 impl Completion<'_> {
@@ -57,12 +57,12 @@ impl Completion<'_> {
         let separator = kept.chars().next_back().filter(|_| shell == Shell::Zsh);
         let place = separator.map(|last| format!(" {} {last}", 1 + typed.matches(last).count())).unwrap_or_default();
         let mut offers = match self.offers {
-            Offers::Files => return writeln!(out, "files{place}"),
-            Offers::Folders => return writeln!(out, "folders{place}"),
-            Offers::Names(offers) => offers,
+            Candidates::Files => return writeln!(out, "files{place}"),
+            Candidates::Folders => return writeln!(out, "folders{place}"),
+            Candidates::Names(offers) => offers,
         };
         // Hide internal topics until the user has typed a character.
-        offers.retain(|offer| can_be_offered(&offer.text) && !(typed.is_empty() && offer.text.starts_with("__")));
+        offers.retain(|offer| is_safe_completion(&offer.text) && !(typed.is_empty() && offer.text.starts_with("__")));
         // Zsh and fish filter the candidates by the user's own matching rules.
         if matches!(shell, Shell::Bash | Shell::PowerShell) {
             offers.retain(|offer| offer.text.starts_with(typed));
@@ -82,11 +82,11 @@ impl Completion<'_> {
         // Bash and PowerShell have their own idea of the word that they replace.
         let word = variables.get("OTTLA_COMPLETE_WORD").map_or("", String::as_str);
         let before_word = line.last.strip_suffix(&Line::parse(word, shell, variables).last).unwrap_or_default();
-        let only_lists = variables.get("OTTLA_COMPLETE_TYPE").is_some_and(|kind| kind == BASH_LISTS);
-        for Offer { text, help, is_open } in &offers {
+        let only_lists = variables.get("OTTLA_COMPLETE_TYPE").is_some_and(|kind| kind == BASH_COMP_TYPE_LIST);
+        for Candidate { text, help, is_open } in &offers {
             match shell {
                 Shell::Bash if only_lists => writeln!(out, "{text}")?,
-                Shell::Bash => writeln!(out, "{}", for_bash(word, line, &text[typed.len()..]))?,
+                Shell::Bash => writeln!(out, "{}", bash_replacement(word, line, &text[typed.len()..]))?,
                 Shell::Zsh => {
                     let mark = if *is_open { '+' } else { '.' };
                     let escaped = |text: &str| if is_described { text.replace('\\', r"\\").replace(':', r"\:") } else { text.to_owned() };
@@ -105,8 +105,8 @@ impl Completion<'_> {
 
 /// Returns what replaces bash's `word`: the word as the user typed it, and then `rest` in the
 /// quoting that holds at the cursor.
-fn for_bash(word: &str, line: &Line, rest: &str) -> String {
-    let mut text = word.strip_suffix('\\').filter(|_| line.end == End::Escape).unwrap_or(word).to_owned();
+fn bash_replacement(word: &str, line: &Line, rest: &str) -> String {
+    let mut text = word.strip_suffix('\\').filter(|_| line.end == LastToken::Escape).unwrap_or(word).to_owned();
     if line.quote == Some('"') {
         // Bash would treat `!` and the text after it as history expansion.
         text = text.replace('!', r#""\!""#);

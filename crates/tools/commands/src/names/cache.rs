@@ -16,19 +16,19 @@ const CACHED_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout without recent cached names. TLS and SASL take about ten round trips.
 pub(super) const UNCACHED_TIMEOUT: Duration = Duration::from_secs(2);
 /// Names younger than this are not fetched again, so a double Tab sends only one request.
-const FRESH_MS: i64 = 10_000;
+const CACHE_TTL_MS: i64 = 10_000;
 const RECENT_MS: i64 = 300_000;
 /// A name of more bytes is not offered, because a shell would need seconds to quote it.
 const MAX_NAME_BYTES: usize = 1000;
 
 /// Returns whether a name is safe to print as a completion and insert into a command line.
-pub(super) fn can_be_offered(name: &str) -> bool {
+pub(super) fn is_safe_completion(name: &str) -> bool {
     !name.is_empty() && name.len() <= MAX_NAME_BYTES && !name.contains(escape::is_terminal_control)
 }
 
 /// Returns the result of `work`, or `None` after `limit`. The work has a thread of its own, because
 /// nothing interrupts the lookup of a host or the reading of a file. It ends with the process.
-pub(super) fn within<T: Send + 'static>(limit: Duration, work: Box<dyn FnOnce() -> Option<T> + Send>) -> Option<T> {
+pub(super) fn run_with_timeout<T: Send + 'static>(limit: Duration, work: Box<dyn FnOnce() -> Option<T> + Send>) -> Option<T> {
     let (sender, receiver) = mpsc::channel();
     std::thread::Builder::new().spawn(move || sender.send(work()).is_ok()).ok()?;
     receiver.recv_timeout(limit).ok().flatten()
@@ -36,16 +36,16 @@ pub(super) fn within<T: Send + 'static>(limit: Duration, work: Box<dyn FnOnce() 
 
 /// Returns fresh cached names, else those from `ask`, else stale ones. `question` is the cache key.
 pub(super) fn names(session: &Session, question: &str, ask: Box<dyn FnOnce() -> Option<Vec<String>> + Send>) -> Vec<String> {
-    let cache = Cache::of(session, question);
+    let cache = Cache::new(session, question);
     let limit = match cache.as_ref().and_then(Cache::age_ms) {
-        Some(0..FRESH_MS) => None,
-        Some(FRESH_MS..RECENT_MS) => Some(CACHED_TIMEOUT),
+        Some(0..CACHE_TTL_MS) => None,
+        Some(CACHE_TTL_MS..RECENT_MS) => Some(CACHED_TIMEOUT),
         _ => Some(UNCACHED_TIMEOUT),
     };
-    let Some(mut names) = limit.and_then(|limit| within(limit, ask)) else {
+    let Some(mut names) = limit.and_then(|limit| run_with_timeout(limit, ask)) else {
         return cache.as_ref().and_then(Cache::load).unwrap_or_default();
     };
-    names.retain(|name| can_be_offered(name));
+    names.retain(|name| is_safe_completion(name));
     // Without the cache, completions only take longer.
     let _ = cache.map(|cache| cache.store(&names));
     names
@@ -57,7 +57,7 @@ struct Cache {
 }
 
 impl Cache {
-    fn of(session: &Session, question: &str) -> Option<Cache> {
+    fn new(session: &Session, question: &str) -> Option<Cache> {
         let base = match session.variable("XDG_CACHE_HOME").filter(|dir| dir.starts_with('/')) {
             Some(dir) => PathBuf::from(dir),
             None => PathBuf::from(session.variable("HOME")?).join(".cache"),

@@ -10,16 +10,16 @@ use ottla_cli::args;
 use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
 
-use super::cluster::Address;
+use super::cluster::ConnectionArgs;
 use super::kinds::{self, Kind};
 use super::short_operands;
-use crate::short::{self, Short};
+use crate::short::{self, ShortCommand};
 use crate::{OwnCommand, TOOLS, schemas};
 
 /// The commands besides the short ones that use the local broker if nothing names a cluster.
-const WITH_LOCAL_BROKER: [&str; 4] = ["browse", "connect", "copy", "health"];
+const LOCAL_BROKER_COMMANDS: [&str; 4] = ["browse", "connect", "copy", "health"];
 
-pub(super) struct Call {
+pub(super) struct Invocation {
     /// The word after `ottla` for the tool or command that does the work.
     pub(super) program: String,
     pub(super) command: Command,
@@ -31,62 +31,62 @@ pub(super) struct Call {
     /// Whether `--` has ended the flags.
     pub(super) has_only_operands: bool,
     /// The short commands of which the next operand may choose one.
-    pub(super) verbs: Vec<&'static Short>,
+    pub(super) verbs: Vec<&'static ShortCommand>,
     /// The kind of the next operand, and whether it is a list.
     pub(super) next_operand: Option<(Kind, bool)>,
     has_local_broker: bool,
     variables: BTreeMap<String, String>,
 }
 
-impl Call {
+impl Invocation {
     /// Reads the words after `ottla`. Returns `None` if they do not begin with a command.
-    pub(super) fn read(session: &Session, own: &[OwnCommand], words: &[String]) -> Option<Call> {
+    pub(super) fn read(session: &Session, own: &[OwnCommand], words: &[String]) -> Option<Invocation> {
         let (noun, words) = words.split_first()?;
-        let shorts = short::of_noun(noun);
+        let shorts = short::find_by_noun(noun);
         let noun = shorts.first().map_or(noun.as_str(), |short| short.nouns[0]);
         let tool = TOOLS.iter().find(|tool| tool.noun() == noun || tool.name == noun);
         Some(match (tool, shorts.first()) {
-            (Some(tool), Some(_)) => Call::of_either_form(session, tool, shorts, words),
-            (Some(tool), None) => Call { has_local_broker: !session.compat(), ..Call::of_tool(session, tool, words) },
-            (None, Some(short)) => Call::walk(session, short.tool.noun(), short.command(), words).of_short(short),
+            (Some(tool), Some(_)) => Invocation::from_noun(session, tool, shorts, words),
+            (Some(tool), None) => Invocation { has_local_broker: !session.compat(), ..Invocation::from_tool(session, tool, words) },
+            (None, Some(short)) => Invocation::parse_words(session, short.tool.noun(), short.command(), words).with_short_command(short),
             (None, None) => {
                 let command = own.iter().map(|own| (own.command)()).find(|command| command.get_name() == noun)?;
-                Call { has_local_broker: WITH_LOCAL_BROKER.contains(&noun), ..Call::walk(session, noun, command, words) }.with_operands()
+                Invocation { has_local_broker: LOCAL_BROKER_COMMANDS.contains(&noun), ..Invocation::parse_words(session, noun, command, words) }.with_operands()
             }
         })
     }
 
     /// Reads the words after the name of one of Kafka's tools.
-    pub(super) fn of_tool(session: &Session, tool: &Tool, words: &[String]) -> Call {
+    pub(super) fn from_tool(session: &Session, tool: &Tool, words: &[String]) -> Invocation {
         let tool_of = |word: &String| run_class::CLASSES.iter().find(|(_, class, former)| class == word || former.contains(&word.as_str()));
         let class =
             words.iter().enumerate().filter(|_| tool.name == run_class::TOOL.name).find_map(|(at, word)| Some((at, tool_of(word)?.0)));
         let meant = class.and_then(|(at, name)| Some((TOOLS.iter().find(|tool| tool.name == name)?, &words[at + 1..])));
         let (tool, words) = meant.unwrap_or((tool, words));
-        Call::walk(session, tool.noun(), (tool.command)(), words).with_operands()
+        Invocation::parse_words(session, tool.noun(), (tool.command)(), words).with_operands()
     }
 
     /// Reads the words after a noun such as `topics`, which is a tool and has short commands too.
-    fn of_either_form(session: &Session, tool: &Tool, shorts: Vec<&'static Short>, words: &[String]) -> Call {
-        let kafkas = Call::of_tool(session, tool, words);
+    fn from_noun(session: &Session, tool: &Tool, shorts: Vec<&'static ShortCommand>, words: &[String]) -> Invocation {
+        let kafkas = Invocation::from_tool(session, tool, words);
         let is_action = |arg: &Arg| arg.get_help_heading() == Some("Actions") && kafkas.has(arg.get_id().as_str());
         if kafkas.command.get_arguments().any(is_action) {
-            return Call { has_local_broker: !session.compat(), ..kafkas };
+            return Invocation { has_local_broker: !session.compat(), ..kafkas };
         }
         for short in shorts.iter().filter(|short| words.iter().any(|word| short.verbs.contains(&word.as_str()))) {
-            let mut call = Call::walk(session, short.tool.noun(), short.command(), words);
+            let mut call = Invocation::parse_words(session, short.tool.noun(), short.command(), words);
             if call.operands.first().is_some_and(|verb| short.verbs.contains(&verb.as_str())) {
                 call.operands.remove(0);
-                return call.of_short(short);
+                return call.with_short_command(short);
             }
         }
         // The line can still become a short or a Kafka-style command, unless it has a short flag.
         let has_letter = words.iter().any(|word| word.len() == 2 && word.starts_with('-'));
-        let call = if has_letter { Call::walk(session, tool.noun(), shorts[0].command(), words) } else { kafkas };
-        Call { verbs: if call.operands.is_empty() { shorts } else { Vec::new() }, has_local_broker: true, ..call }
+        let call = if has_letter { Invocation::parse_words(session, tool.noun(), shorts[0].command(), words) } else { kafkas };
+        Invocation { verbs: if call.operands.is_empty() { shorts } else { Vec::new() }, has_local_broker: true, ..call }
     }
 
-    fn walk(session: &Session, program: &str, command: Command, words: &[String]) -> Call {
+    fn parse_words(session: &Session, program: &str, command: Command, words: &[String]) -> Invocation {
         let (mut flags, mut operands) = (Vec::new(), Vec::new());
         let (mut pending, mut has_only_operands) = (None::<(&Arg, bool)>, false);
         for word in words {
@@ -115,7 +115,7 @@ impl Call {
         }
         let pending = pending.map(|(arg, is_required)| (arg.clone(), is_required));
         let (program, variables, verbs) = (program.to_owned(), session.variables().clone(), Vec::new());
-        Call {
+        Invocation {
             program,
             command,
             flags,
@@ -129,19 +129,19 @@ impl Call {
         }
     }
 
-    fn of_short(mut self, short: &Short) -> Call {
+    fn with_short_command(mut self, short: &ShortCommand) -> Invocation {
         let next_operand = short_operands::read(short, &self.operands, &mut self.flags);
-        Call { next_operand, has_local_broker: true, ..self }
+        Invocation { next_operand, has_local_broker: true, ..self }
     }
 
     /// Reads the operands of a command that is not a short one.
-    fn with_operands(mut self) -> Call {
+    fn with_operands(mut self) -> Invocation {
         let (count, action) = (self.operands.len(), self.operands.first().map(String::as_str));
         let next = match (self.program.as_str(), action) {
             ("schemas", Some(action)) => {
                 let operands = schemas::ACTIONS.iter().find(|known| known.name == action).map_or(&[][..], |action| action.operands);
                 self.flags.extend(self.operands.get(1).map(|subject| ("subject".to_owned(), subject.clone())));
-                operands.get(count - 1).and_then(|operand| kinds::of_value("schemas", operand.trim_matches(['[', ']'])))
+                operands.get(count - 1).and_then(|operand| kinds::kind_by_value_name("schemas", operand.trim_matches(['[', ']'])))
             }
             ("connect", Some(action)) => (["create", "apply"].contains(&action) || action.contains(['.', '/'])).then_some(Kind::Files),
             ("connect-standalone", _) => Some(Kind::Files),
@@ -150,11 +150,11 @@ impl Call {
                 if let Some(topic) = action.filter(|_| self.command.get_positionals().any(|arg| kinds::value_name(arg) == "TOPIC")) {
                     self.flags.push(("topic".to_owned(), topic.to_owned()));
                 }
-                self.command.get_positionals().nth(count).and_then(|arg| kinds::of(&self.program, arg))
+                self.command.get_positionals().nth(count).and_then(|arg| kinds::kind_of_arg(&self.program, arg))
             }
         };
         let is_list = self.program == "copy" && self.operands.is_empty();
-        Call { next_operand: next.map(|kind| (kind, is_list)), ..self }
+        Invocation { next_operand: next.map(|kind| (kind, is_list)), ..self }
     }
 
     fn has(&self, id: &str) -> bool {
@@ -181,7 +181,7 @@ impl Call {
     }
 
     /// Returns the connection settings of the cluster to query for the word at the cursor.
-    pub(super) fn address(&self) -> Address {
+    pub(super) fn address(&self) -> ConnectionArgs {
         // What `ottla copy` writes may be in another cluster.
         let is_written = self.program == "copy" && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));
         let of_target = |(id, value): &(String, String)| {
@@ -189,6 +189,6 @@ impl Call {
             Some((id.to_owned(), value.clone()))
         };
         let target: Vec<(String, String)> = self.flags.iter().filter(|_| is_written).filter_map(of_target).collect();
-        Address::new(if target.is_empty() { &self.flags } else { &target }, self.variables.clone(), self.has_local_broker)
+        ConnectionArgs::new(if target.is_empty() { &self.flags } else { &target }, self.variables.clone(), self.has_local_broker)
     }
 }

@@ -17,12 +17,12 @@ use ottla_client::admin::{
 };
 use ottla_wire::internal::Collect;
 
-use super::cache::{self, UNCACHED_TIMEOUT, within};
-use super::line::UNKNOWN;
+use super::cache::{self, UNCACHED_TIMEOUT, run_with_timeout};
+use super::line::UNRESOLVED_CHAR;
 use crate::schemas;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Names {
+pub(super) enum NameKind {
     Topics,
     TopicIds,
     /// The partitions of one topic.
@@ -44,16 +44,16 @@ pub(super) enum Names {
 }
 
 /// The connection and authentication settings on the command line.
-pub(super) struct Address {
+pub(super) struct ConnectionArgs {
     /// The flags by the names that most tools have for them, with their values.
     flags: Vec<(&'static str, String)>,
     variables: BTreeMap<String, String>,
     has_local_broker: bool,
 }
 
-impl Address {
+impl ConnectionArgs {
     /// `flags` are the ids and values of all flags on the line.
-    pub(super) fn new(flags: &[(String, String)], variables: BTreeMap<String, String>, has_local_broker: bool) -> Address {
+    pub(super) fn new(flags: &[(String, String)], variables: BTreeMap<String, String>, has_local_broker: bool) -> ConnectionArgs {
         let common_name = |id: &str, value: &str| match id {
             "broker-list" if value.contains(':') => Some("bootstrap-server"),
             FORMER_COMMAND_CONFIG | "consumer.config" | "producer.config" => Some("command-config"),
@@ -64,7 +64,7 @@ impl Address {
             }
         };
         let flags = flags.iter().filter_map(|(id, value)| Some((common_name(id, value)?, value.clone()))).collect();
-        Address { flags, variables, has_local_broker }
+        ConnectionArgs { flags, variables, has_local_broker }
     }
 
     /// Returns a session that cannot prompt, and the flags as a tool would read them.
@@ -77,7 +77,7 @@ impl Address {
             let arg = command.get_arguments().find(|arg| arg.get_id() == *name)?;
             // Reading a pipe would consume the input that the command needs.
             let is_unreadable = arg.get_value_hint() == ValueHint::FilePath && !Path::new(value).is_file();
-            if value.is_empty() || value.contains(UNKNOWN) || is_unreadable {
+            if value.is_empty() || value.contains(UNRESOLVED_CHAR) || is_unreadable {
                 return None;
             }
             words.push(format!("--{name}={value}"));
@@ -104,10 +104,10 @@ impl Address {
 
 /// Returns names in the cluster, or `None` if the line addresses none. `owner` is the topic of
 /// partitions, or the broker of loggers.
-pub(super) fn names(session: &Session, address: Address, names: Names, owner: &str) -> Option<Vec<String>> {
+pub(super) fn names(session: &Session, address: ConnectionArgs, names: NameKind, owner: &str) -> Option<Vec<String>> {
     // Clusters behind different forwarded ports may have the same address.
     let mappings: String = address.flags.iter().filter(|(name, _)| *name == "connect-to").map(|(_, value)| value.as_str()).collect();
-    let config = within(UNCACHED_TIMEOUT, Box::new(move || address.config()))?;
+    let config = run_with_timeout(UNCACHED_TIMEOUT, Box::new(move || address.config()))?;
     let question = format!("{}{mappings}{} {names:?} {owner}", connect::describe_servers(&config), config.profile().unwrap_or_default());
     let owner = owner.to_owned();
     let ask = move || {
@@ -120,7 +120,7 @@ pub(super) fn names(session: &Session, address: Address, names: Names, owner: &s
 }
 
 /// Returns the subjects of the registry, or the versions of one.
-pub(super) fn of_registry(session: &Session, address: Address, has_local_registry: bool, subject: Option<&str>) -> Vec<String> {
+pub(super) fn registry_names(session: &Session, address: ConnectionArgs, has_local_registry: bool, subject: Option<&str>) -> Vec<String> {
     let find = move || {
         let (mut session, options) = address.read()?;
         match has_local_registry {
@@ -128,7 +128,7 @@ pub(super) fn of_registry(session: &Session, address: Address, has_local_registr
             false => schema_registry::find(&mut session, &options, &BTreeMap::new()).ok()?,
         }
     };
-    let Some(registry) = within(UNCACHED_TIMEOUT, Box::new(find)) else { return Vec::new() };
+    let Some(registry) = run_with_timeout(UNCACHED_TIMEOUT, Box::new(find)) else { return Vec::new() };
     let question = format!("{} {subject:?}", registry.url());
     let subject = subject.map(str::to_owned);
     let ask = move || {
@@ -142,52 +142,52 @@ pub(super) fn of_registry(session: &Session, address: Address, has_local_registr
     cache::names(session, &question, Box::new(ask))
 }
 
-async fn fetch_names(admin: &Admin, names: Names, owner: String) -> Option<Vec<String>> {
+async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Vec<String>> {
     let found: Vec<String> = match names {
-        Names::Topics | Names::TopicIds => {
+        NameKind::Topics | NameKind::TopicIds => {
             let topics = admin.list_topics().await.ok()?.into_iter();
-            topics.map(|topic| if matches!(names, Names::Topics) { topic.name } else { topic.topic_id.to_string() }).collect()
+            topics.map(|topic| if matches!(names, NameKind::Topics) { topic.name } else { topic.topic_id.to_string() }).collect()
         }
-        Names::Partitions => {
+        NameKind::Partitions => {
             let topic = admin.describe_topics(&[owner]).await.into_values().next()?.ok()?;
             topic.partitions.iter().map(|partition| partition.partition.to_string()).collect()
         }
-        Names::Groups(kind) => {
+        NameKind::Groups(kind) => {
             let listed = admin.list_groups(&kind.map(group_tools::Kind::filter).unwrap_or_default()).await.ok()?;
             listed.groups.into_iter().map(|group| group.group_id).collect()
         }
-        Names::Brokers => admin.describe_cluster(false).await.ok()?.brokers.iter().map(|broker| broker.id.to_string()).collect(),
-        Names::Loggers => {
+        NameKind::Brokers => admin.describe_cluster(false).await.ok()?.brokers.iter().map(|broker| broker.id.to_string()).collect(),
+        NameKind::Loggers => {
             let broker = [ConfigResource::new(ConfigResourceType::BrokerLogger, owner)];
             let loggers = admin.describe_configs(&broker, None, false, false).await.into_values().next()?.ok()?;
             loggers.into_iter().map(|logger| logger.name).collect()
         }
-        Names::Voters | Names::VoterDirectories => {
+        NameKind::Voters | NameKind::VoterDirectories => {
             let voters = admin.describe_metadata_quorum().await.ok()?.voters.into_iter();
-            let is_id = matches!(names, Names::Voters);
+            let is_id = matches!(names, NameKind::Voters);
             voters.map(|voter| if is_id { voter.replica_id.to_string() } else { voter.replica_directory_id.to_string() }).collect()
         }
         // The user may have permission for only some of these requests.
-        Names::Users | Names::Principals | Names::AclHosts => {
+        NameKind::Users | NameKind::Principals | NameKind::AclHosts => {
             let acls = admin.describe_acls(&AclBindingFilter::ANY).await.unwrap_or_default().into_iter().map(|acl| acl.entry);
-            if matches!(names, Names::AclHosts) {
+            if matches!(names, NameKind::AclHosts) {
                 return Some(acls.map(|entry| entry.host).collect_set().into_iter().collect());
             }
-            let mut users = with_quota(admin, "user").await.unwrap_or_default();
+            let mut users = quota_entity_names(admin, "user").await.unwrap_or_default();
             users.extend(admin.describe_user_scram_credentials(&[]).await.unwrap_or_default().into_keys());
             let principals = users.iter().map(|user| format!("User:{user}")).chain(acls.map(|entry| entry.principal));
             match names {
-                Names::Users => {
+                NameKind::Users => {
                     principals.filter_map(|name| Some(name.strip_prefix("User:").filter(|user| *user != "*")?.to_owned())).collect()
                 }
                 _ => principals.collect(),
             }
         }
-        Names::WithQuota(type_) => with_quota(admin, type_).await?,
-        Names::ClientMetrics => {
+        NameKind::WithQuota(type_) => quota_entity_names(admin, type_).await?,
+        NameKind::ClientMetrics => {
             admin.list_config_resources(ConfigResourceType::ClientMetrics).await.ok()?.into_iter().map(|resource| resource.name).collect()
         }
-        Names::TransactionalIds => {
+        NameKind::TransactionalIds => {
             let by_broker = admin.list_transactions(&ListTransactionsFilter::default()).await.ok()?;
             by_broker.into_values().flatten().flatten().map(|listed| listed.transactional_id).collect()
         }
@@ -195,7 +195,7 @@ async fn fetch_names(admin: &Admin, names: Names, owner: String) -> Option<Vec<S
     Some(found.into_iter().collect_set().into_iter().collect())
 }
 
-async fn with_quota(admin: &Admin, type_: &str) -> Option<Vec<String>> {
+async fn quota_entity_names(admin: &Admin, type_: &str) -> Option<Vec<String>> {
     let components = vec![(type_.to_owned(), ClientQuotaMatch::Any)];
     let quotas = admin.describe_client_quotas(&ClientQuotaFilter { components, strict: false }).await.ok()?;
     Some(quotas.into_keys().filter_map(|mut entity| entity.remove(type_).flatten()).collect())

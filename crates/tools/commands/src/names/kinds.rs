@@ -1,6 +1,6 @@
 //! Maps each flag and operand to the kind of value to complete.
 //!
-//! Invariant: every argument has a kind, if only [`Kind::Free`]; a test checks this for [`of`].
+//! Invariant: every argument has a kind, if only [`Kind::Free`]; a test checks this for [`kind_of_arg`].
 //! Most kinds follow from the value name, so a new flag that takes a `TOPIC` needs no entry.
 
 use clap::{Arg, ValueHint};
@@ -8,7 +8,7 @@ use ottla_admin_tools::group_tools;
 use ottla_client::ClientKind;
 use ottla_record_tools::console_producer::QUICKSTARTS;
 
-use super::cluster::Names;
+use super::cluster::NameKind;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
@@ -19,7 +19,7 @@ pub(super) enum Kind {
     /// The values that the argument's definition lists.
     Choices,
     Words(&'static [&'static str]),
-    Cluster(Names),
+    Cluster(NameKind),
     /// The partitions of the line's topic.
     Partitions,
     /// `TOPIC` or `TOPIC:0,1`.
@@ -43,7 +43,7 @@ pub(super) enum Kind {
     /// The names of the configs of the line's entity, which is a topic if the line names none.
     ConfigNames,
     /// `NAME=VALUE`.
-    Pairs(Pairs),
+    Pairs(PropertyScope),
     States(group_tools::Kind),
     Operations,
     /// ACL operations, and the roles `produce` and `consume`, for the short commands.
@@ -63,7 +63,7 @@ pub(super) enum Kind {
 
 /// Whose properties a `NAME=VALUE` sets.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Pairs {
+pub(super) enum PropertyScope {
     Entity,
     Node,
     Client(ClientKind),
@@ -75,10 +75,10 @@ pub(super) enum Pairs {
 }
 
 /// The value names that take free-form input and have no completions.
-const FREE_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MB MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT RECORDS RECORDS/S REGEX REGEXES SECONDS TEMPLATE TEXT TIME";
+const FREE_FORM_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MB MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT RECORDS RECORDS/S REGEX REGEXES SECONDS TEMPLATE TEXT TIME";
 
 /// Other arguments that take free-form input and have no completions.
-const FREE_ARGUMENTS: &str = "accept-loss add-topic before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
+const FREE_FORM_ARGUMENTS: &str = "accept-loss add-topic before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
     key-message key-schema-id listen listeners max-messages message-send-max-retries messages metrics nodes num-cluster-nodes \
     num-headers num-records partition-size-limit-per-response producer-epoch producer-id repeating-keys replica-assignment \
     replication-factor schema-registry-user shift-by start-offset tail threads to-offset value-message value-prefix value-schema-id \
@@ -99,7 +99,7 @@ pub(super) fn value_name(arg: &Arg) -> &str {
 }
 
 /// Returns the kind of an argument's values. `program` is the word after `ottla`, such as `topics`.
-pub(super) fn of(program: &str, arg: &Arg) -> Option<Kind> {
+pub(super) fn kind_of_arg(program: &str, arg: &Arg) -> Option<Kind> {
     if !arg.get_possible_values().is_empty() {
         return Some(Kind::Choices);
     }
@@ -109,15 +109,15 @@ pub(super) fn of(program: &str, arg: &Arg) -> Option<Kind> {
         _ => {}
     }
     let (name, value) = (arg.get_long().unwrap_or(arg.get_id().as_str()), value_name(arg).trim_end_matches(",..."));
-    let is_free = FREE_ARGUMENTS.split(' ').any(|free| free == name);
-    of_program(program, name, value)
-        .or_else(|| of_name(program, name))
+    let is_free = FREE_FORM_ARGUMENTS.split(' ').any(|free| free == name);
+    kind_by_program(program, name, value)
+        .or_else(|| kind_by_name(program, name))
         .or(is_free.then_some(Kind::Free))
-        .or_else(|| of_value(program, value))
+        .or_else(|| kind_by_value_name(program, value))
 }
 
 /// Returns the kind for arguments whose meaning depends on the program.
-fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
+fn kind_by_program(program: &str, name: &str, value: &str) -> Option<Kind> {
     Some(match (program, name) {
         ("certificates", "user" | "revoke") => Kind::CertifiedUsers,
         ("certificates", "host") | ("topics", "partitions") | ("schemas", "id") | ("server-stop", "node-id") => Kind::Free,
@@ -128,8 +128,8 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         ("sql", "override" | "url" | "user" | "define" | "filter" | "query-row-limit") => Kind::Free,
         ("ksql", "server" | "user" | "define" | "query-row-limit") => Kind::Free,
         ("sql", "sql-action") => Kind::Words(&["server", "test"]),
-        ("client-metrics", "name") => Kind::Cluster(Names::ClientMetrics),
-        ("cluster", "id") => Kind::Cluster(Names::Brokers),
+        ("client-metrics", "name") => Kind::Cluster(NameKind::ClientMetrics),
+        ("cluster", "id") => Kind::Cluster(NameKind::Brokers),
         ("consumer-groups" | "share-groups" | "streams-groups", "topic" | "input-topic") => Kind::TopicsWithPartitions,
         (_, "generate") if value == "SOURCE" => Kind::Words(QUICKSTARTS),
         (_, "count" | "seed" | "generate-key" | "key-field" | "header-line") if program.contains("produce") => Kind::Free,
@@ -141,12 +141,12 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         ("restore", "brokers" | "of-cluster" | "topic" | "topic-id") => Kind::Free,
         ("run-class", "class") => Kind::Classes,
         ("transactional-message-copier", "input-partition" | "transaction-size") => Kind::Free,
-        (_, "broker-list") if value == "ID" => Kind::Cluster(Names::Brokers),
+        (_, "broker-list") if value == "ID" => Kind::Cluster(NameKind::Brokers),
         _ => return None,
     })
 }
 
-fn of_name(program: &str, name: &str) -> Option<Kind> {
+fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
     Some(match name {
         "bootstrap-server" | "to-bootstrap-server" | "broker-list" => Kind::Addresses("bootstrap.servers"),
         "connect-to" | "to-connect-to" => Kind::Free,
@@ -154,31 +154,31 @@ fn of_name(program: &str, name: &str) -> Option<Kind> {
         "schema-registry" => Kind::Addresses("schema.registry.url"),
         "profile" | "to-profile" => Kind::Profiles,
 
-        "broker" | "broker-id" | "broker-logger" | "can-stop" | "node-id" | "remove-broker" | "to-brokers" => Kind::Cluster(Names::Brokers),
-        "controller-id" => Kind::Cluster(Names::Voters),
-        "controller-directory-id" => Kind::Cluster(Names::VoterDirectories),
-        "application-id" => Kind::Cluster(Names::Groups(None)),
-        "client" => Kind::Cluster(Names::WithQuota("client-id")),
-        "ip" => Kind::Cluster(Names::WithQuota("ip")),
-        "allow-host" | "deny-host" | "host" => Kind::Cluster(Names::AclHosts),
-        "client-metrics" => Kind::Cluster(Names::ClientMetrics),
-        "topic-id" => Kind::Cluster(Names::TopicIds),
-        "transactional-id" => Kind::Cluster(Names::TransactionalIds),
+        "broker" | "broker-id" | "broker-logger" | "can-stop" | "node-id" | "remove-broker" | "to-brokers" => Kind::Cluster(NameKind::Brokers),
+        "controller-id" => Kind::Cluster(NameKind::Voters),
+        "controller-directory-id" => Kind::Cluster(NameKind::VoterDirectories),
+        "application-id" => Kind::Cluster(NameKind::Groups(None)),
+        "client" => Kind::Cluster(NameKind::WithQuota("client-id")),
+        "ip" => Kind::Cluster(NameKind::WithQuota("ip")),
+        "allow-host" | "deny-host" | "host" => Kind::Cluster(NameKind::AclHosts),
+        "client-metrics" => Kind::Cluster(NameKind::ClientMetrics),
+        "topic-id" => Kind::Cluster(NameKind::TopicIds),
+        "transactional-id" => Kind::Cluster(NameKind::TransactionalIds),
         "partition" | "partitions" => Kind::Partitions,
         "topic-partitions" => Kind::TopicsWithPartitions,
         "entity-type" => Kind::EntityTypes,
         "entity-name" => Kind::Entities,
 
         "delete-config" => Kind::ConfigNames,
-        "config" | "add-config" | "append-config" | "subtract-config" => Kind::Pairs(Pairs::Entity),
-        "override" => Kind::Pairs(Pairs::Node),
-        "command-property" | "consumer-property" | "producer-property" | "producer-props" => Kind::Pairs(Pairs::Client(client(program))),
-        "reader-property" => Kind::Pairs(Pairs::Reader),
-        "property" if client(program) == ClientKind::Producer => Kind::Pairs(Pairs::Reader),
-        "formatter-property" | "property" => Kind::Pairs(Pairs::Formatter),
-        "feature" => Kind::Pairs(Pairs::Features),
-        "match" => Kind::Pairs(Pairs::Selectors),
-        "add-scram" => Kind::Pairs(Pairs::Mechanisms),
+        "config" | "add-config" | "append-config" | "subtract-config" => Kind::Pairs(PropertyScope::Entity),
+        "override" => Kind::Pairs(PropertyScope::Node),
+        "command-property" | "consumer-property" | "producer-property" | "producer-props" => Kind::Pairs(PropertyScope::Client(client(program))),
+        "reader-property" => Kind::Pairs(PropertyScope::Reader),
+        "property" if client(program) == ClientKind::Producer => Kind::Pairs(PropertyScope::Reader),
+        "formatter-property" | "property" => Kind::Pairs(PropertyScope::Formatter),
+        "feature" => Kind::Pairs(PropertyScope::Features),
+        "match" => Kind::Pairs(PropertyScope::Selectors),
+        "add-scram" => Kind::Pairs(PropertyScope::Mechanisms),
 
         "schemas-action" => Kind::SchemaActions,
         "reference" => Kind::References,
@@ -214,12 +214,12 @@ fn of_name(program: &str, name: &str) -> Option<Kind> {
 }
 
 /// Returns the kind for the name of a value in a usage line, such as `TOPIC`.
-pub(super) fn of_value(program: &str, value: &str) -> Option<Kind> {
+pub(super) fn kind_by_value_name(program: &str, value: &str) -> Option<Kind> {
     Some(match value {
-        "TOPIC" | "NEW_TOPIC" => Kind::Cluster(Names::Topics),
-        "GROUP" => Kind::Cluster(Names::Groups(groups(program))),
-        "USER" => Kind::Cluster(Names::Users),
-        "PRINCIPAL" => Kind::Cluster(Names::Principals),
+        "TOPIC" | "NEW_TOPIC" => Kind::Cluster(NameKind::Topics),
+        "GROUP" => Kind::Cluster(NameKind::Groups(groups(program))),
+        "USER" => Kind::Cluster(NameKind::Users),
+        "PRINCIPAL" => Kind::Cluster(NameKind::Principals),
         "SUBJECT" => Kind::Subjects,
         "VERSION" => Kind::Versions("subject"),
         "VERSION|FILE" => Kind::VersionsOrFiles,
@@ -227,7 +227,7 @@ pub(super) fn of_value(program: &str, value: &str) -> Option<Kind> {
         "DIR" => Kind::Folders,
         "RELEASE" => Kind::Releases,
         "BOOLEAN" => Kind::Words(&["true", "false"]),
-        _ if FREE_VALUES.split(' ').any(|free| free == value) => Kind::Free,
+        _ if FREE_FORM_VALUES.split(' ').any(|free| free == value) => Kind::Free,
         _ => return None,
     })
 }
@@ -251,15 +251,15 @@ fn client(program: &str) -> ClientKind {
 }
 
 /// Returns the names that the entities of a type have. The type is as `--entity-type` takes it.
-pub(super) fn of_entities(type_: &str) -> Option<Names> {
+pub(super) fn entity_name_kind(type_: &str) -> Option<NameKind> {
     Some(match type_ {
-        "topics" => Names::Topics,
-        "brokers" | "broker-loggers" => Names::Brokers,
-        "groups" => Names::Groups(None),
-        "users" => Names::Users,
-        "clients" => Names::WithQuota("client-id"),
-        "ips" => Names::WithQuota("ip"),
-        "client-metrics" => Names::ClientMetrics,
+        "topics" => NameKind::Topics,
+        "brokers" | "broker-loggers" => NameKind::Brokers,
+        "groups" => NameKind::Groups(None),
+        "users" => NameKind::Users,
+        "clients" => NameKind::WithQuota("client-id"),
+        "ips" => NameKind::WithQuota("ip"),
+        "client-metrics" => NameKind::ClientMetrics,
         _ => return None,
     })
 }

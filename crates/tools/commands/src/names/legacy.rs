@@ -8,11 +8,11 @@ use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_wire::internal::SharedSort;
 
-use super::answer::{Completion, Offers};
-use super::cache::can_be_offered;
-use super::call::Call;
-use super::cluster::Names;
-use super::kinds::{self, Kind, Pairs};
+use super::answer::{Completion, Candidates};
+use super::cache::is_safe_completion;
+use super::call::Invocation;
+use super::cluster::NameKind;
+use super::kinds::{self, Kind, PropertyScope};
 use super::line::{Line, Shell};
 use super::offers::{self, SCHEMA_FILES};
 use crate::OwnCommand;
@@ -20,11 +20,11 @@ use crate::OwnCommand;
 pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &str) -> anyhow::Result<Exit> {
     let line = Line::parse(line, Shell::Bash, session.variables());
     let (program, words) = line.words.split_first().map_or(("", &[][..]), |(program, words)| (program.as_str(), words));
-    let call = match crate::by_program_name(&program.into()) {
-        Some(tool) => Call::of_tool(session, tool, words),
+    let call = match crate::find_tool(&program.into()) {
+        Some(tool) => Invocation::from_tool(session, tool, words),
         // The script for zsh leaves out the word `ottla`.
-        None => (Call::read(session, own, &line.words).or_else(|| Call::read(session, own, words)))
-            .unwrap_or_else(|| Call::of_tool(session, &configs::TOOL, words)),
+        None => (Invocation::read(session, own, &line.words).or_else(|| Invocation::read(session, own, words)))
+            .unwrap_or_else(|| Invocation::from_tool(session, &configs::TOOL, words)),
     };
     let value = line.last.split_once('=').filter(|(flag, _)| flag.starts_with('-')).map_or(line.last.as_str(), |(_, value)| value);
     let mut arg = None;
@@ -34,23 +34,23 @@ pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &
             call.next_operand.map_or(Kind::Free, |(kind, _)| kind)
         }
         "configs" => Kind::ConfigNames,
-        "new-configs" | "topic-configs" => Kind::Pairs(Pairs::Entity),
-        "formatter-properties" => Kind::Pairs(Pairs::Formatter),
-        "reader-properties" => Kind::Pairs(Pairs::Reader),
+        "new-configs" | "topic-configs" => Kind::Pairs(PropertyScope::Entity),
+        "formatter-properties" => Kind::Pairs(PropertyScope::Formatter),
+        "reader-properties" => Kind::Pairs(PropertyScope::Reader),
         "profiles" => Kind::Profiles,
         "subjects" => Kind::Subjects,
         "entities" => Kind::Entities,
-        "groups" => Kind::Cluster(Names::Groups(kinds::groups(&call.program))),
-        other => kinds::of_entities(other).map_or(Kind::Free, Kind::Cluster),
+        "groups" => Kind::Cluster(NameKind::Groups(kinds::groups(&call.program))),
+        other => kinds::entity_name_kind(other).map_or(Kind::Free, Kind::Cluster),
     };
     let is_list = matches!(kind, "topics" | "configs" | "new-configs");
-    let find = if is_list { offers::in_list } else { offers::of_kind };
+    let find = if is_list { offers::complete_list_item } else { offers::complete_value };
     let Some(Completion { typed, offers }) = find(session, &call, of_values, arg, value) else { return Ok(Exit::FAILURE) };
     let names = match offers {
-        Offers::Names(offers) => offers.into_iter().map(|offer| offer.text).collect(),
-        Offers::Files | Offers::Folders => schema_files(typed),
+        Candidates::Names(offers) => offers.into_iter().map(|offer| offer.text).collect(),
+        Candidates::Files | Candidates::Folders => schema_files(typed),
     };
-    for name in names.iter().filter(|name| can_be_offered(name)) {
+    for name in names.iter().filter(|name| is_safe_completion(name)) {
         writeln!(session.out, "{}{name}", &value[..value.len() - typed.len()])?;
     }
     Ok(Exit::SUCCESS)

@@ -1,20 +1,20 @@
 //! Splits a command line that the user is still typing into words, as their shell would.
 //!
 //! Invariant: nothing is run. Quotes, escapes, `~` and variables are resolved; what only the shell
-//! could resolve, such as `$(command)`, becomes [`UNKNOWN`].
+//! could resolve, such as `$(command)`, becomes [`UNRESOLVED_CHAR`].
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
 /// Stands for a part of a word that only the shell could resolve. No argument can contain it.
-pub(super) const UNKNOWN: char = '\0';
+pub(super) const UNRESOLVED_CHAR: char = '\0';
 /// The prefix under which the scripts export the line's variables, which may be shell-local.
-const EXPORTED: &str = "OTTLA_COMPLETE_VARIABLE_";
+const EXPORT_PREFIX: &str = "OTTLA_COMPLETE_VARIABLE_";
 /// The scripts put this between the items of a variable that is a list.
 const ITEM_SEPARATOR: char = '\x1f';
 /// The maximum bytes that variable expansion may add to a line. Further variables are unknown.
-const MAX_EXPANDED: usize = 1 << 20;
+const MAX_EXPANDED_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::enum_variant_names, reason = "PowerShell is its name")]
@@ -48,12 +48,12 @@ pub(super) struct Line {
     pub(super) last: String,
     /// The quote that is still open at the cursor.
     pub(super) quote: Option<char>,
-    pub(super) end: End,
+    pub(super) end: LastToken,
 }
 
 /// The syntax element directly before the cursor.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum LastToken {
     #[default]
     Text,
     /// An escape character that still lacks the character after it.
@@ -67,17 +67,17 @@ pub(super) enum End {
 impl Line {
     pub(super) fn parse(text: &str, shell: Shell, variables: &BTreeMap<String, String>) -> Line {
         let letters = text.chars().peekable();
-        let mut reader = Reader { shell, variables, letters, line: Line::default(), word: None, is_redirected: false, expanded: 0 };
+        let mut reader = WordSplitter { shell, variables, letters, line: Line::default(), word: None, is_redirected: false, expanded: 0 };
         while let Some(letter) = reader.letters.next() {
-            reader.line.end = End::Text;
+            reader.line.end = LastToken::Text;
             reader.read(letter);
         }
-        let end = if reader.is_redirected { End::Redirection } else { reader.line.end };
+        let end = if reader.is_redirected { LastToken::Redirection } else { reader.line.end };
         Line { last: reader.word.unwrap_or_default(), end, ..reader.line }
     }
 }
 
-struct Reader<'a> {
+struct WordSplitter<'a> {
     shell: Shell,
     variables: &'a BTreeMap<String, String>,
     letters: Peekable<Chars<'a>>,
@@ -89,7 +89,7 @@ struct Reader<'a> {
     expanded: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> WordSplitter<'a> {
     fn read(&mut self, letter: char) {
         let (shell, quote) = (self.shell, self.line.quote);
         let escape = if shell == Shell::PowerShell { '`' } else { '\\' };
@@ -101,14 +101,14 @@ impl<'a> Reader<'a> {
             _ if letter == escape => match self.letters.next_if(|next| shell.escapes(quote, *next)) {
                 Some('\n') => {}
                 Some(escaped) => self.push(escaped),
-                None if self.letters.peek().is_none() && shell.escapes(quote, escape) => self.line.end = End::Escape,
+                None if self.letters.peek().is_none() && shell.escapes(quote, escape) => self.line.end = LastToken::Escape,
                 None => self.push(letter),
             },
             _ if quote == Some('\'') => self.push(letter),
             '$' => self.expand(),
             '`' if shell != Shell::Fish => {
                 self.letters.find(|next| *next == '`');
-                self.push(UNKNOWN);
+                self.push(UNRESOLVED_CHAR);
             }
             _ if quote.is_some() => self.push(letter),
             '"' | '\'' => {
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
         {
             depth = depth + usize::from(letter == opening) - usize::from(letter == closing);
         }
-        self.push(UNKNOWN);
+        self.push(UNRESOLVED_CHAR);
     }
 
     fn take_while(&mut self, belongs: fn(char) -> bool) -> String {
@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
     }
 
     fn variable(&self, name: &str) -> &'a str {
-        self.variables.get(&format!("{EXPORTED}{name}")).or_else(|| self.variables.get(name)).map_or("", String::as_str)
+        self.variables.get(&format!("{EXPORT_PREFIX}{name}")).or_else(|| self.variables.get(name)).map_or("", String::as_str)
     }
 
     /// Reads what follows a `$`: `NAME`, `{NAME}`, `{NAME[@]}`, `{NAME:-DEFAULT}`, or PowerShell's
@@ -178,21 +178,21 @@ impl<'a> Reader<'a> {
             return self.skip_to('{', '}');
         }
         match rest.strip_prefix(":-") {
-            _ if name.is_empty() => return self.push(UNKNOWN),
+            _ if name.is_empty() => return self.push(UNRESOLVED_CHAR),
             Some(default) if value.is_empty() => value = default,
-            None if !["", "[@]"].contains(&rest.as_str()) => return self.push(UNKNOWN),
+            None if !["", "[@]"].contains(&rest.as_str()) => return self.push(UNRESOLVED_CHAR),
             _ => {}
         }
         self.insert(value, self.shell == Shell::Bash && self.line.quote.is_none());
-        self.line.end = End::Variable;
+        self.line.end = LastToken::Variable;
     }
 
     /// Adds the value of a variable, which may hold several words. An empty one still begins a word,
     /// so that the flag before it does not take the next flag as its value.
     fn insert(&mut self, value: &str, splits_at_blanks: bool) {
         self.expanded = self.expanded.saturating_add(value.len());
-        if self.expanded > MAX_EXPANDED {
-            return self.push(UNKNOWN);
+        if self.expanded > MAX_EXPANDED_BYTES {
+            return self.push(UNRESOLVED_CHAR);
         }
         let parts = value.split(|letter: char| letter == ITEM_SEPARATOR || (splits_at_blanks && letter.is_ascii_whitespace()));
         self.word.get_or_insert_default();

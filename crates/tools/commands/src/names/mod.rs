@@ -2,7 +2,7 @@
 //! passes the line up to the cursor in `OTTLA_COMPLETE_LINE`.
 //!
 //! `line` splits it into words, and `call` finds the command and the argument at the cursor. `kinds`
-//! says what that argument takes, `offers` finds the values, and `answer` prints them for the shell.
+//! says what that argument takes, `offers` finds the values, and `complete_line` prints them for the shell.
 //! `ottla complete kinds` lists every argument with its kind.
 //!
 //! Invariant: this prints no errors, never prompts, runs nothing that is on the line, and changes
@@ -30,10 +30,10 @@ use ottla_cli::session::Session;
 
 use crate::short::SHORT_COMMANDS;
 use crate::{OwnCommand, TOOLS};
-use answer::{Completion, Offer, Offers};
-use call::Call;
+use answer::{Completion, Candidate, Candidates};
+use call::Invocation;
 use kinds::Kind;
-use line::{End, Line, Shell, UNKNOWN};
+use line::{LastToken, Line, Shell, UNRESOLVED_CHAR};
 
 pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) -> anyhow::Result<Exit> {
     let words: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
@@ -42,11 +42,11 @@ pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) 
         (_, Some((_, shell)), Some(text)) => {
             let variables = session.variables().clone();
             let line = Line::parse(text, shell, &variables);
-            let nothing = Completion { typed: &line.last, offers: Offers::Names(Vec::new()) };
-            let mut answer = answer(session, own, &line).unwrap_or(nothing);
+            let nothing = Completion { typed: &line.last, offers: Candidates::Names(Vec::new()) };
+            let mut answer = complete_line(session, own, &line).unwrap_or(nothing);
             // PowerShell finds no paths after `--flag=`.
-            if shell == Shell::PowerShell && answer.typed != line.last && !matches!(answer.offers, Offers::Names(_)) {
-                answer.offers = Offers::Names(offers::paths(answer.typed, &[""]));
+            if shell == Shell::PowerShell && answer.typed != line.last && !matches!(answer.offers, Candidates::Names(_)) {
+                answer.offers = Candidates::Names(offers::paths(answer.typed, &[""]));
             }
             answer.write(&mut session.out, shell, &line, &variables)?;
             Ok(Exit::SUCCESS)
@@ -63,13 +63,13 @@ pub(super) fn words_in_each_shell(text: &str, variables: &BTreeMap<String, Strin
     Shell::ALL.iter().map(|(_, shell)| words(Line::parse(text, *shell, variables))).collect()
 }
 
-fn answer<'a>(session: &Session, own: &[OwnCommand], line: &'a Line) -> Option<Completion<'a>> {
+fn complete_line<'a>(session: &Session, own: &[OwnCommand], line: &'a Line) -> Option<Completion<'a>> {
     let typed = line.last.as_str();
     match line.end {
-        End::Redirection => return Some(Completion { typed, offers: Offers::Files }),
-        End::Variable => return None,
-        _ if typed.contains(UNKNOWN) => return None,
-        End::Text | End::Escape => {}
+        LastToken::Redirection => return Some(Completion { typed, offers: Candidates::Files }),
+        LastToken::Variable => return None,
+        _ if typed.contains(UNRESOLVED_CHAR) => return None,
+        LastToken::Text | LastToken::Escape => {}
     }
     // Variables may be set before the program, as in `KAFKA_PROFILE=test ottla lag`.
     let settings: Vec<(&str, &str)> =
@@ -78,28 +78,28 @@ fn answer<'a>(session: &Session, own: &[OwnCommand], line: &'a Line) -> Option<C
     let mut variables = session.variables().clone();
     variables.extend(settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
     let session = &Session::for_test(variables);
-    let call = match (crate::by_program_name(&program.into()), words) {
-        (Some(tool), _) => Call::of_tool(session, tool, words),
-        (None, []) if typed.starts_with('-') => return names(typed, ["--help", "--version"].map(Offer::of).into()),
-        (None, [help, rest @ ..]) if help == "help" && !rest.is_empty() => return names(typed, verbs(&Call::read(session, own, rest)?)),
+    let call = match (crate::find_tool(&program.into()), words) {
+        (Some(tool), _) => Invocation::from_tool(session, tool, words),
+        (None, []) if typed.starts_with('-') => return names(typed, ["--help", "--version"].map(Candidate::new).into()),
+        (None, [help, rest @ ..]) if help == "help" && !rest.is_empty() => return names(typed, verbs(&Invocation::read(session, own, rest)?)),
         (None, _) if words.is_empty() || words == ["help"] => {
-            let commands = crate::commands(own).into_iter().map(|(name, about)| Offer::of(name).described(&about));
-            return names(typed, commands.chain(words.is_empty().then(|| Offer::of("help").described("Explain a command"))).collect());
+            let commands = crate::commands(own).into_iter().map(|(name, about)| Candidate::new(name).described(&about));
+            return names(typed, commands.chain(words.is_empty().then(|| Candidate::new("help").described("Explain a command"))).collect());
         }
-        (None, _) => Call::read(session, own, words)?,
+        (None, _) => Invocation::read(session, own, words)?,
     };
-    at_cursor(session, call, typed)
+    complete_at_cursor(session, call, typed)
 }
 
-fn names(typed: &str, offers: Vec<Offer>) -> Option<Completion<'_>> {
-    Some(Completion { typed, offers: Offers::Names(offers) })
+fn names(typed: &str, offers: Vec<Candidate>) -> Option<Completion<'_>> {
+    Some(Completion { typed, offers: Candidates::Names(offers) })
 }
 
-fn verbs(call: &Call) -> Vec<Offer> {
-    call.verbs.iter().map(|short| Offer::of(short.verbs[0]).described(short.about)).collect()
+fn verbs(call: &Invocation) -> Vec<Candidate> {
+    call.verbs.iter().map(|short| Candidate::new(short.verbs[0]).described(short.about)).collect()
 }
 
-fn at_cursor<'a>(session: &Session, mut call: Call, mut typed: &'a str) -> Option<Completion<'a>> {
+fn complete_at_cursor<'a>(session: &Session, mut call: Invocation, mut typed: &'a str) -> Option<Completion<'a>> {
     let is_flag = typed.starts_with('-') && !call.has_only_operands;
     if is_flag && !call.pending.as_ref().is_some_and(|(_, is_required)| *is_required) {
         let Some((flag, value)) = typed.split_once('=') else { return names(typed, flags(&call.command)) };
@@ -107,18 +107,18 @@ fn at_cursor<'a>(session: &Session, mut call: Call, mut typed: &'a str) -> Optio
         typed = value;
     }
     // A number after `--watch` cannot be completed, but an operand may follow in its place.
-    let is_skipped = |(arg, is_required): &(Arg, bool)| !is_required && matches!(kinds::of(&call.program, arg), Some(Kind::Free));
+    let is_skipped = |(arg, is_required): &(Arg, bool)| !is_required && matches!(kinds::kind_of_arg(&call.program, arg), Some(Kind::Free));
     if let Some((arg, _)) = call.pending.as_ref().filter(|pending| !is_skipped(pending)) {
-        let find = if kinds::is_list(&call.program, arg) { offers::in_list } else { offers::of_kind };
-        return find(session, &call, kinds::of(&call.program, arg).filter(|_| arg.get_action().takes_values())?, Some(arg), typed);
+        let find = if kinds::is_list(&call.program, arg) { offers::complete_list_item } else { offers::complete_value };
+        return find(session, &call, kinds::kind_of_arg(&call.program, arg).filter(|_| arg.get_action().takes_values())?, Some(arg), typed);
     }
     if !call.verbs.is_empty() {
         return names(typed, verbs(&call));
     }
     let Some((kind, is_list)) = call.next_operand else { return names(typed, flags(&call.command)).filter(|_| typed.is_empty()) };
-    let find = if is_list { offers::in_list } else { offers::of_kind };
+    let find = if is_list { offers::complete_list_item } else { offers::complete_value };
     let mut answer = find(session, &call, kind, call.command.get_positionals().nth(call.operands.len()), typed)?;
-    if let Offers::Names(offers) = &mut answer.offers
+    if let Candidates::Names(offers) = &mut answer.offers
         && answer.typed == typed
     {
         // The command would parse a group named `--all-groups` as that flag.
@@ -127,9 +127,9 @@ fn at_cursor<'a>(session: &Session, mut call: Call, mut typed: &'a str) -> Optio
     Some(answer)
 }
 
-fn flags(command: &Command) -> Vec<Offer> {
+fn flags(command: &Command) -> Vec<Candidate> {
     let offer =
-        |arg: &Arg| Some(Offer::of(format!("--{}", arg.get_long()?)).described(&arg.get_help().cloned().unwrap_or_default().to_string()));
+        |arg: &Arg| Some(Candidate::new(format!("--{}", arg.get_long()?)).described(&arg.get_help().cloned().unwrap_or_default().to_string()));
     command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(offer).collect()
 }
 
@@ -143,7 +143,7 @@ fn print_kinds(session: &mut Session, own: &[OwnCommand]) -> anyhow::Result<Exit
     for ((typed, program, command), has_own_operands) in commands {
         for arg in command.get_arguments().filter(|arg| arg.get_action().takes_values() && (has_own_operands || !arg.is_positional())) {
             let name = arg.get_long().map_or_else(|| arg.get_id().to_string(), |long| format!("--{long}"));
-            let kind = kinds::of(&program, arg).map_or_else(|| "?".to_owned(), |kind| format!("{kind:?}"));
+            let kind = kinds::kind_of_arg(&program, arg).map_or_else(|| "?".to_owned(), |kind| format!("{kind:?}"));
             writeln!(session.out, "{typed}\t{name}\t{kind}")?;
         }
     }

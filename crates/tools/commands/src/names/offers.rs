@@ -11,24 +11,24 @@ use ottla_log::metadata::features::MetadataVersion;
 use ottla_record_tools::console_consumer::{deserializer, formatter};
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::answer::{Completion, Offer, Offers};
-use super::call::Call;
-use super::cluster::{self, Names};
-use super::kinds::{self, Kind, Pairs};
+use super::answer::{Completion, Candidate, Candidates};
+use super::call::Invocation;
+use super::cluster::{self, NameKind};
+use super::kinds::{self, Kind, PropertyScope};
 use super::properties;
 use crate::{schemas, short};
 
 /// Completes the last item of a comma-separated list.
-pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Completion<'a>> {
+pub(super) fn complete_list_item<'a>(session: &Session, call: &Invocation, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Completion<'a>> {
     // A value in brackets has commas of its own, as in `cleanup.policy=[compact,delete]`.
     let end = value.rfind("=[").filter(|at| !value[*at..].contains(']')).unwrap_or(value.len());
     let (earlier, item) = value.split_at(value[..end].rfind(',').map_or(0, |comma| comma + 1));
     let mut answer = match kind {
         // A shell would treat the whole list as one path.
-        Kind::Files if !earlier.is_empty() => Completion { typed: item, offers: Offers::Names(paths(item, &[""])) },
-        _ => of_kind(session, call, kind, arg, item)?,
+        Kind::Files if !earlier.is_empty() => Completion { typed: item, offers: Candidates::Names(paths(item, &[""])) },
+        _ => complete_value(session, call, kind, arg, item)?,
     };
-    if let Offers::Names(offers) = &mut answer.offers
+    if let Candidates::Names(offers) = &mut answer.offers
         && answer.typed == item
     {
         let listed = earlier.split_terminator(',').filter_map(|item| item.split('=').next()).collect_set();
@@ -38,32 +38,32 @@ pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Optio
 }
 
 /// Completes the prefix `typed`. Returns `None` if that needs a cluster and the line selects none.
-pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, mut typed: &'a str) -> Option<Completion<'a>> {
-    let of_cluster = |names: Names, owner: &str| cluster::names(session, call.address(), names, owner);
-    let of_registry = |subject: Option<&str>| cluster::of_registry(session, call.address(), call.program == "schemas", subject);
+pub(super) fn complete_value<'a>(session: &Session, call: &Invocation, kind: Kind, arg: Option<&Arg>, mut typed: &'a str) -> Option<Completion<'a>> {
+    let of_cluster = |names: NameKind, owner: &str| cluster::names(session, call.address(), names, owner);
+    let of_registry = |subject: Option<&str>| cluster::registry_names(session, call.address(), call.program == "schemas", subject);
     let versions = |flag: &str| call.subject(flag).map(|subject| of_registry(Some(&subject))).unwrap_or_default();
-    let answer = |typed: &'a str, offers: Vec<Offer>| Some(Completion { typed, offers: Offers::Names(offers) });
+    let answer = |typed: &'a str, offers: Vec<Candidate>| Some(Completion { typed, offers: Candidates::Names(offers) });
     let names: Vec<String> = match kind {
         Kind::Free => Vec::new(),
-        Kind::Files => return Some(Completion { typed, offers: Offers::Files }),
-        Kind::VersionsOrFiles if typed.contains('/') => return Some(Completion { typed, offers: Offers::Files }),
+        Kind::Files => return Some(Completion { typed, offers: Candidates::Files }),
+        Kind::VersionsOrFiles if typed.contains('/') => return Some(Completion { typed, offers: Candidates::Files }),
         Kind::VersionsOrFiles => {
-            return answer(typed, versions("subject").into_iter().map(Offer::of).chain(paths(typed, SCHEMA_FILES)).collect());
+            return answer(typed, versions("subject").into_iter().map(Candidate::new).chain(paths(typed, SCHEMA_FILES)).collect());
         }
-        Kind::Folders => return Some(Completion { typed, offers: Offers::Folders }),
+        Kind::Folders => return Some(Completion { typed, offers: Candidates::Folders }),
         Kind::Choices => {
             let choices = arg?.get_possible_values();
             choices.iter().filter(|value| !value.is_hide_set()).map(|value| value.get_name().to_owned()).collect()
         }
-        Kind::Words(words) => owned(words.iter().copied()),
+        Kind::Words(words) => to_strings(words.iter().copied()),
         Kind::Cluster(names) => of_cluster(names, "")?,
-        Kind::Partitions => of_cluster(Names::Partitions, call.value("topic")?)?,
+        Kind::Partitions => of_cluster(NameKind::Partitions, call.value("topic")?)?,
         Kind::TopicsWithPartitions => match typed.split_once(':') {
             Some((topic, partitions)) => {
                 typed = partitions.rsplit(',').next().unwrap_or_default();
-                of_cluster(Names::Partitions, topic)?
+                of_cluster(NameKind::Partitions, topic)?
             }
-            None => of_cluster(Names::Topics, "")?,
+            None => of_cluster(NameKind::Topics, "")?,
         },
         Kind::Profiles => profile::names(session),
         Kind::Addresses(property) => addresses(session, property),
@@ -77,60 +77,60 @@ pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Optio
             let users = fs::read_dir(Path::new(call.operands.first()?).join("users")).ok()?;
             users.flatten().filter_map(|user| user.file_name().into_string().ok()).collect()
         }
-        Kind::EntityTypes => distinct(owned(configs::TYPE_FLAGS.map(|(_, type_)| type_))),
-        Kind::EntityFlags => owned(configs::TYPE_FLAGS.map(|(flag, _)| flag)),
-        Kind::Entities => of_cluster(kinds::of_entities(call.entity_type()?)?, "")?,
-        Kind::ConfigNames => return answer(typed, names_of(session, call, Pairs::Entity)),
+        Kind::EntityTypes => distinct(to_strings(configs::TYPE_FLAGS.map(|(_, type_)| type_))),
+        Kind::EntityFlags => to_strings(configs::TYPE_FLAGS.map(|(flag, _)| flag)),
+        Kind::Entities => of_cluster(kinds::entity_name_kind(call.entity_type()?)?, "")?,
+        Kind::ConfigNames => return answer(typed, property_names(session, call, PropertyScope::Entity)),
         Kind::Pairs(pairs) => match typed.split_once('=') {
             Some((name, value)) => {
                 typed = value.rsplit(['[', ',']).next().unwrap_or(value);
-                let offer = |text: String| if value.starts_with('[') || text.ends_with(':') { Offer::open(text) } else { Offer::of(text) };
+                let offer = |text: String| if value.starts_with('[') || text.ends_with(':') { Candidate::open(text) } else { Candidate::new(text) };
                 let values = properties::values(pairs, call.entity_type().unwrap_or("topics"), name);
                 return answer(typed, values.into_iter().map(offer).collect());
             }
             // `kafka-features disable` takes a feature without a level.
-            None if matches!(pairs, Pairs::Features) && call.operands.iter().any(|word| word == "disable") => {
-                return answer(typed, names_of(session, call, pairs));
+            None if matches!(pairs, PropertyScope::Features) && call.operands.iter().any(|word| word == "disable") => {
+                return answer(typed, property_names(session, call, pairs));
             }
             None => {
-                let with_sign = |name: Offer| Offer { text: format!("{}=", name.text), is_open: true, ..name };
-                return answer(typed, names_of(session, call, pairs).into_iter().map(with_sign).collect());
+                let with_sign = |name: Candidate| Candidate { text: format!("{}=", name.text), is_open: true, ..name };
+                return answer(typed, property_names(session, call, pairs).into_iter().map(with_sign).collect());
             }
         },
-        Kind::States(groups) => owned(groups.states().iter().map(|state| state.name())),
+        Kind::States(groups) => to_strings(groups.states().iter().map(|state| state.name())),
         Kind::Operations => acls::operation_names(),
         Kind::OperationsAndRoles => {
-            acls::operation_names().iter().map(|name| name.to_lowercase()).chain(owned(short::ROLES.map(|(role, _)| role))).collect()
+            acls::operation_names().iter().map(|name| name.to_lowercase()).chain(to_strings(short::ROLES.map(|(role, _)| role))).collect()
         }
-        Kind::AclUsers { .. } if typed.contains(':') => of_cluster(Names::Principals, "")?,
+        Kind::AclUsers { .. } if typed.contains(':') => of_cluster(NameKind::Principals, "")?,
         Kind::AclUsers { or_resource_types } => {
-            let types = owned(short::RESOURCE_TYPES.into_iter().filter(|_| or_resource_types));
-            [of_cluster(Names::Users, "").unwrap_or_default(), types].concat()
+            let types = to_strings(short::RESOURCE_TYPES.into_iter().filter(|_| or_resource_types));
+            [of_cluster(NameKind::Users, "").unwrap_or_default(), types].concat()
         }
-        Kind::Releases => owned(MetadataVersion::all().map(|(_, name)| name)),
-        Kind::Formatters => properties::listed(&formatter::names()),
-        Kind::Deserializers if typed.starts_with(char::is_uppercase) => properties::listed(&deserializer::names()),
-        Kind::Deserializers => properties::listed(&deserializer::names().replace("Deserializer", "").to_lowercase()),
-        Kind::OffsetSpecs => owned(get_offsets::TIME_KEYWORDS.iter().map(|(word, ..)| *word)),
-        Kind::SchemaActions => owned(schemas::ACTIONS.iter().map(|action| action.name)),
+        Kind::Releases => to_strings(MetadataVersion::all().map(|(_, name)| name)),
+        Kind::Formatters => properties::parse_help_list(&formatter::names()),
+        Kind::Deserializers if typed.starts_with(char::is_uppercase) => properties::parse_help_list(&deserializer::names()),
+        Kind::Deserializers => properties::parse_help_list(&deserializer::names().replace("Deserializer", "").to_lowercase()),
+        Kind::OffsetSpecs => to_strings(get_offsets::TIME_KEYWORDS.iter().map(|(word, ..)| *word)),
+        Kind::SchemaActions => to_strings(schemas::ACTIONS.iter().map(|action| action.name)),
         Kind::ConnectActions => {
             // The executable defines this command, and its usage has a line for each action.
             let usage = call.command.clone().render_usage().to_string();
             let words = usage.lines().filter_map(|line| line.trim().strip_prefix("ottla connect ")?.split(' ').next());
-            let actions = words.filter(|word| word.starts_with(typed)).map(Offer::of);
+            let actions = words.filter(|word| word.starts_with(typed)).map(Candidate::new);
             return answer(typed, actions.chain(paths(typed, &[".properties", ".json"])).collect());
         }
-        Kind::Classes => owned(run_class::CLASSES.iter().map(|(_, class, _)| *class)),
+        Kind::Classes => to_strings(run_class::CLASSES.iter().map(|(_, class, _)| *class)),
     };
-    answer(typed, names.into_iter().map(Offer::of).collect())
+    answer(typed, names.into_iter().map(Candidate::new).collect())
 }
 
-fn names_of(session: &Session, call: &Call, pairs: Pairs) -> Vec<Offer> {
+fn property_names(session: &Session, call: &Invocation, pairs: PropertyScope) -> Vec<Candidate> {
     match call.entity_type().unwrap_or("topics") {
         "broker-loggers" => {
             let broker = call.value("broker-logger").or(call.value("entity-name"));
-            let loggers = broker.and_then(|broker| cluster::names(session, call.address(), Names::Loggers, broker));
-            loggers.unwrap_or_default().into_iter().map(Offer::of).collect()
+            let loggers = broker.and_then(|broker| cluster::names(session, call.address(), NameKind::Loggers, broker));
+            loggers.unwrap_or_default().into_iter().map(Candidate::new).collect()
         }
         type_ => properties::names(pairs, type_),
     }
@@ -145,26 +145,26 @@ fn addresses(session: &Session, property: &str) -> Vec<String> {
         "schema.registry.url" => Some("http://localhost:8081"),
         _ => None,
     };
-    distinct(owned(lists.flat_map(|list| list.split(',')).map(str::trim).chain(local)))
+    distinct(to_strings(lists.flat_map(|list| list.split(',')).map(str::trim).chain(local)))
 }
 
 pub(super) const SCHEMA_FILES: &[&str] = &[".avsc", ".proto", ".json"];
 
 /// Returns the folders, and the files with one of these endings, in the folder that `typed` names.
-pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Offer> {
+pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Candidate> {
     let folder = &typed[..typed.rfind('/').map_or(0, |slash| slash + 1)];
     let entries = fs::read_dir(Path::new(".").join(folder)).into_iter().flatten().flatten();
     let offered = entries.filter_map(|entry| {
         let name = entry.file_name().into_string().ok().filter(|name| !name.starts_with('.'))?;
         if entry.path().is_dir() {
-            return Some(Offer::open(format!("{folder}{name}/")));
+            return Some(Candidate::open(format!("{folder}{name}/")));
         }
-        endings.iter().any(|ending| name.ends_with(ending)).then(|| Offer::of(format!("{folder}{name}")))
+        endings.iter().any(|ending| name.ends_with(ending)).then(|| Candidate::new(format!("{folder}{name}")))
     });
     offered.collect()
 }
 
-fn owned<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+fn to_strings<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 

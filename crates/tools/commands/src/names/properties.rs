@@ -7,42 +7,42 @@ use ottla_log::metadata::features::{FEATURES, METADATA_VERSION, MetadataVersion}
 use ottla_record_tools::console_consumer::{deserializer, formatter};
 use ottla_record_tools::console_producer::READER_PROPERTIES;
 
-use super::answer::Offer;
-use super::kinds::Pairs;
+use super::answer::Candidate;
+use super::kinds::PropertyScope;
 
 const BOOLEANS: &[&str] = &["true", "false"];
 const DESERIALIZERS: [&str; 3] = ["key.deserializer", "value.deserializer", "headers.deserializer"];
 const LOG_LEVELS: &[&str] = &["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"];
 
-/// Returns the names of the properties. `entity_type` matters only for [`Pairs::Entity`].
-pub(super) fn names(pairs: Pairs, entity_type: &str) -> Vec<Offer> {
+/// Returns the names of the properties. `entity_type` matters only for [`PropertyScope::Entity`].
+pub(super) fn names(pairs: PropertyScope, entity_type: &str) -> Vec<Candidate> {
     let names: Vec<&str> = match pairs {
-        Pairs::Entity => configs::names_of(entity_type),
-        Pairs::Node => config::broker().described().map(|definition| definition.name).collect(),
-        Pairs::Client(kind) => client::internal::properties(kind).into_iter().map(|(name, _)| name).collect(),
-        Pairs::Formatter => formatter::KEYS.into_iter().chain(DESERIALIZERS).collect(),
-        Pairs::Reader => READER_PROPERTIES.to_vec(),
-        Pairs::Features => FEATURES.iter().map(|feature| feature.name).chain([METADATA_VERSION]).collect(),
-        Pairs::Selectors => client_metrics::SELECTORS.to_vec(),
-        Pairs::Mechanisms => vec!["SCRAM-SHA-256", "SCRAM-SHA-512"],
+        PropertyScope::Entity => configs::config_names(entity_type),
+        PropertyScope::Node => config::broker().described().map(|definition| definition.name).collect(),
+        PropertyScope::Client(kind) => client::internal::properties(kind).into_iter().map(|(name, _)| name).collect(),
+        PropertyScope::Formatter => formatter::PROPERTY_NAMES.into_iter().chain(DESERIALIZERS).collect(),
+        PropertyScope::Reader => READER_PROPERTIES.to_vec(),
+        PropertyScope::Features => FEATURES.iter().map(|feature| feature.name).chain([METADATA_VERSION]).collect(),
+        PropertyScope::Selectors => client_metrics::SELECTORS.to_vec(),
+        PropertyScope::Mechanisms => vec!["SCRAM-SHA-256", "SCRAM-SHA-512"],
     };
-    let help = |name| documentation::of(name).filter(|_| matches!(pairs, Pairs::Entity | Pairs::Node)).unwrap_or_default();
-    names.into_iter().map(|name| Offer::of(name).described(help(name))).collect()
+    let help = |name| documentation::of(name).filter(|_| matches!(pairs, PropertyScope::Entity | PropertyScope::Node)).unwrap_or_default();
+    names.into_iter().map(|name| Candidate::new(name).described(help(name))).collect()
 }
 
 /// Returns the values of a property, or none if it has too many.
-pub(super) fn values(pairs: Pairs, entity_type: &str, name: &str) -> Vec<String> {
+pub(super) fn values(pairs: PropertyScope, entity_type: &str, name: &str) -> Vec<String> {
     let values = match pairs {
-        Pairs::Entity if entity_type == "broker-loggers" => LOG_LEVELS,
-        Pairs::Entity => of_config(configs::definition_of(entity_type, name)),
-        Pairs::Node => of_config(config::broker().get(name)),
-        Pairs::Client(kind) => client::internal::properties(kind).into_iter().find(|(known, _)| *known == name).unwrap_or_default().1,
-        Pairs::Formatter if name == "timestamp.format" => &["utc", "local", "ms"],
-        Pairs::Formatter if name.starts_with("print.") => BOOLEANS,
-        Pairs::Formatter if DESERIALIZERS.contains(&name) => return listed(&deserializer::names()),
-        Pairs::Reader if name.starts_with("parse.") || name == "ignore.error" => BOOLEANS,
-        Pairs::Features if name == METADATA_VERSION => return MetadataVersion::all().map(|(version, _)| version.0.to_string()).collect(),
-        Pairs::Features => {
+        PropertyScope::Entity if entity_type == "broker-loggers" => LOG_LEVELS,
+        PropertyScope::Entity => config_choices(configs::config_definition(entity_type, name)),
+        PropertyScope::Node => config_choices(config::broker().get(name)),
+        PropertyScope::Client(kind) => client::internal::properties(kind).into_iter().find(|(known, _)| *known == name).unwrap_or_default().1,
+        PropertyScope::Formatter if name == "timestamp.format" => &["utc", "local", "ms"],
+        PropertyScope::Formatter if name.starts_with("print.") => BOOLEANS,
+        PropertyScope::Formatter if DESERIALIZERS.contains(&name) => return parse_help_list(&deserializer::names()),
+        PropertyScope::Reader if name.starts_with("parse.") || name == "ignore.error" => BOOLEANS,
+        PropertyScope::Features if name == METADATA_VERSION => return MetadataVersion::all().map(|(version, _)| version.0.to_string()).collect(),
+        PropertyScope::Features => {
             let levels = FEATURES.iter().filter(|feature| feature.name == name).flat_map(|feature| feature.levels);
             return levels.map(|(level, _)| level.to_string()).collect();
         }
@@ -51,7 +51,7 @@ pub(super) fn values(pairs: Pairs, entity_type: &str, name: &str) -> Vec<String>
     values.iter().map(|value| (*value).to_owned()).collect()
 }
 
-fn of_config(definition: Option<&Definition>) -> &'static [&'static str] {
+fn config_choices(definition: Option<&Definition>) -> &'static [&'static str] {
     let Some(definition) = definition else { return &[] };
     match definition.validator {
         Validator::OneOf(values) | Validator::OneOfIgnoreCase(values) => values,
@@ -63,6 +63,6 @@ fn of_config(definition: Option<&Definition>) -> &'static [&'static str] {
 }
 
 /// Returns the names in a list that was made for a help text.
-pub(super) fn listed(names: &str) -> Vec<String> {
+pub(super) fn parse_help_list(names: &str) -> Vec<String> {
     names.split(", ").map(str::to_owned).collect()
 }

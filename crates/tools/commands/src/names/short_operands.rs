@@ -3,42 +3,42 @@
 use ottla_admin_tools::configs::TYPE_FLAGS;
 use ottla_admin_tools::group_tools;
 
-use super::cluster::Names;
-use super::kinds::{Kind, Pairs};
-use crate::short::{self, RESOURCE_TYPES, Short, resource_type};
+use super::cluster::NameKind;
+use super::kinds::{Kind, PropertyScope};
+use crate::short::{self, RESOURCE_TYPES, ShortCommand, resource_type};
 
 /// Returns the kind of the operand after `words`, and whether it is a list. Adds the flags for which
 /// the words stand, as far as other completions depend on them.
-pub(super) fn read(short: &Short, words: &[String], flags: &mut Vec<(String, String)>) -> Option<(Kind, bool)> {
+pub(super) fn read(short: &ShortCommand, words: &[String], flags: &mut Vec<(String, String)>) -> Option<(Kind, bool)> {
     let mut words = words.iter().map(String::as_str).peekable();
     // The flag for the name of the entity. It is `None` if no name follows.
     let mut entity = None;
     for operand in short.operands {
         let has = |is_meant: &dyn Fn(&str) -> bool| flags.iter().any(|(id, _)| is_meant(id));
         let (kind, flag) = match operand.names {
-            short::Names::Topic => (Kind::Cluster(Names::Topics), Some("topic")),
-            short::Names::NewTopic => (Kind::Free, None),
-            short::Names::File => (Kind::Files, None),
-            short::Names::Group => (Kind::Cluster(Names::Groups(Some(group_tools::Kind::Consumer))), None),
-            short::Names::EntityType if has(&|id| id == "entity-type" || TYPE_FLAGS.iter().any(|(flag, _)| *flag == id)) => continue,
-            short::Names::EntityType => {
+            short::OperandKind::Topic => (Kind::Cluster(NameKind::Topics), Some("topic")),
+            short::OperandKind::NewTopic => (Kind::Free, None),
+            short::OperandKind::File => (Kind::Files, None),
+            short::OperandKind::Group => (Kind::Cluster(NameKind::Groups(Some(group_tools::Kind::Consumer))), None),
+            short::OperandKind::EntityType if has(&|id| id == "entity-type" || TYPE_FLAGS.iter().any(|(flag, _)| *flag == id)) => continue,
+            short::OperandKind::EntityType => {
                 let Some(word) = words.next() else { return Some((Kind::EntityFlags, false)) };
                 let (flag, type_) = TYPE_FLAGS.into_iter().find(|(flag, type_)| word == *flag || word == *type_)?;
                 flags.push(("entity-type".to_owned(), type_.to_owned()));
                 entity = Some(flag).filter(|flag| !flag.ends_with("-defaults"));
                 continue;
             }
-            short::Names::Entity if entity.is_none() => continue,
-            short::Names::Entity => (Kind::Entities, entity),
-            short::Names::Config => (Kind::ConfigNames, None),
-            short::Names::NewConfig => (Kind::Pairs(Pairs::Entity), None),
-            short::Names::Principal | short::Names::Operations if words.peek().is_some_and(|word| resource_type(word).is_some()) => {
+            short::OperandKind::Entity if entity.is_none() => continue,
+            short::OperandKind::Entity => (Kind::Entities, entity),
+            short::OperandKind::Config => (Kind::ConfigNames, None),
+            short::OperandKind::NewConfig => (Kind::Pairs(PropertyScope::Entity), None),
+            short::OperandKind::Principal | short::OperandKind::Operations if words.peek().is_some_and(|word| resource_type(word).is_some()) => {
                 continue;
             }
-            short::Names::Principal if has(&|id| ["principal", "allow-principal", "deny-principal"].contains(&id)) => continue,
-            short::Names::Principal => (Kind::AclUsers { or_resource_types: operand.usage.starts_with('[') }, None),
-            short::Names::Operations => (Kind::OperationsAndRoles, None),
-            short::Names::Resource => return Some((resource(words), false)),
+            short::OperandKind::Principal if has(&|id| ["principal", "allow-principal", "deny-principal"].contains(&id)) => continue,
+            short::OperandKind::Principal => (Kind::AclUsers { or_resource_types: operand.usage.starts_with('[') }, None),
+            short::OperandKind::Operations => (Kind::OperationsAndRoles, None),
+            short::OperandKind::Resource => return Some((resource(words), false)),
         };
         loop {
             let Some(word) = words.next() else { return Some((kind, matches!(kind, Kind::OperationsAndRoles))) };
@@ -56,10 +56,10 @@ fn resource<'a>(mut words: impl Iterator<Item = &'a str>) -> Kind {
     while let Some(word) = words.next() {
         let kind = match resource_type(word) {
             None | Some("cluster") => continue,
-            Some("topic") => Kind::Cluster(Names::Topics),
-            Some("group") => Kind::Cluster(Names::Groups(None)),
-            Some("transactional-id") => Kind::Cluster(Names::TransactionalIds),
-            Some("user-principal") => Kind::Cluster(Names::Principals),
+            Some("topic") => Kind::Cluster(NameKind::Topics),
+            Some("group") => Kind::Cluster(NameKind::Groups(None)),
+            Some("transactional-id") => Kind::Cluster(NameKind::TransactionalIds),
+            Some("user-principal") => Kind::Cluster(NameKind::Principals),
             Some(_) => Kind::Free,
         };
         if words.next().is_none() {

@@ -8,7 +8,7 @@ use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_wire::common::escape::shell_word;
 
-use super::{Broker, Step, perform, show, start, tool, typed, wrapped};
+use super::{Broker, Step, run_step, show, start, tool, format_command, wrap_text};
 
 const CREATE: Step = Step {
     about: "This topic has 3 partitions, and each node keeps a copy (a replica) of each:",
@@ -60,10 +60,10 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     writeln!(session.out, "A temporary cluster of {nodes} nodes is ready. Point the tools at it:")?;
     show(session, &format!("$ export KAFKA_BOOTSTRAP_SERVERS={}", cluster.address))?;
     for step in [CREATE, DESCRIBE] {
-        explain(session, step.about, &typed(&step))?;
-        perform(&step, &cluster.address)?;
+        explain(session, step.about, &format_command(&step))?;
+        run_step(&step, &cluster.address)?;
     }
-    explain(session, PRODUCE.about, &format!("{} &", typed(&PRODUCE)))?;
+    explain(session, PRODUCE.about, &format!("{} &", format_command(&PRODUCE)))?;
     let mut producer = start(&PRODUCE, &cluster.address)?;
     std::thread::sleep(std::time::Duration::from_secs(1));
     let id_file = dir.join("node-2/process-id");
@@ -71,15 +71,15 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     kill(&id_file)?;
     anyhow::ensure!(producer.wait()?.success(), "the producer failed");
     for (about, step) in [("Other replicas lead now, and node 2 is no longer in sync:", DESCRIBE), (COUNT.about, COUNT)] {
-        explain(session, about, &typed(&step))?;
-        perform(&step, &cluster.address)?;
+        explain(session, about, &format_command(&step))?;
+        run_step(&step, &cluster.address)?;
     }
     let properties = dir.join("node-2/server.properties");
     explain(session, "Start node 2 again:", &format!("$ ottla serve --config {} &", shell_word(&properties.to_string_lossy())))?;
     let node = Broker::start(&["--config", &properties.display().to_string()])?;
     wait_for_full_isr(&cluster.address)?;
-    explain(session, "It has copied what it missed and is in sync again:", &typed(&DESCRIBE))?;
-    perform(&DESCRIBE, &cluster.address)?;
+    explain(session, "It has copied what it missed and is in sync again:", &format_command(&DESCRIBE))?;
+    run_step(&DESCRIBE, &cluster.address)?;
     node.stop()?;
     cluster.stop()?;
     writeln!(session.out, "\n{NEXT_STEPS}")?;
@@ -87,7 +87,7 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
 }
 
 fn explain(session: &mut Session, about: &str, typed: &str) -> anyhow::Result<()> {
-    writeln!(session.out, "\n{}", wrapped(about))?;
+    writeln!(session.out, "\n{}", wrap_text(about))?;
     Ok(show(session, typed)?)
 }
 

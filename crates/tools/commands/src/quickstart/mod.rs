@@ -86,10 +86,10 @@ const STEPS: &[Step] = &[
 ];
 
 /// The variables that would redirect a step away from the demo's own cluster or services.
-const OTHER_CLUSTERS: [&str; 3] = ["KAFKA_PROFILE", "KAFKA_SCHEMA_REGISTRY_URL", "KSQL_URL"];
+const CLUSTER_ENV_VARS: [&str; 3] = ["KAFKA_PROFILE", "KAFKA_SCHEMA_REGISTRY_URL", "KSQL_URL"];
 
-const CONSOLE: &str = "The web console shows the same topics, records and group. Open this link:";
-const ENDED: &str = "That was the tour. The broker has stopped and its data is deleted. Next steps:";
+const CONSOLE_MESSAGE: &str = "The web console shows the same topics, records and group. Open this link:";
+const END_MESSAGE: &str = "That was the tour. The broker has stopped and its data is deleted. Next steps:";
 const INSTALL: &str = "  cargo build && export PATH=\"$PWD/target/debug:$PATH\"
                             put ottla and Kafka's tools on your PATH";
 const NEXT_STEPS: &str = "  ottla serve --with all    run a broker on localhost:9092, where the commands
@@ -114,24 +114,24 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         let nodes = count.and_then(|count| count.parse().ok()).filter(|nodes| (3..=9).contains(nodes));
         return cluster::run(session, nodes.ok_or_else(|| Usage("--nodes takes a number from 3 to 9".to_owned()))?);
     }
-    if ottla_cli::help::operands(session, command(), words)?.is_none() {
+    if ottla_cli::help::parse_operands(session, command(), words)?.is_none() {
         return Ok(Exit::SUCCESS);
     }
     let shows_console = is_interactive(session);
     let mut broker = Broker::start(if shows_console { &["--with", "ui"] } else { &[] })?;
     writeln!(session.out, "A temporary broker is ready on {}.", broker.address)?;
     for step in STEPS {
-        writeln!(session.out, "\n{}", wrapped(step.about))?;
-        show(session, &typed(step))?;
-        perform(step, &broker.address)?;
+        writeln!(session.out, "\n{}", wrap_text(step.about))?;
+        show(session, &format_command(step))?;
+        run_step(step, &broker.address)?;
     }
     if shows_console {
-        write!(session.out, "\n{CONSOLE}\n  {}\nPress Enter to end the tour. ", broker.console()?)?;
+        write!(session.out, "\n{CONSOLE_MESSAGE}\n  {}\nPress Enter to end the tour. ", broker.console()?)?;
         session.out.flush()?;
         std::io::stdin().lock().read_until(b'\n', &mut Vec::new())?;
     }
     broker.stop()?;
-    writeln!(session.out, "\n{ENDED}")?;
+    writeln!(session.out, "\n{END_MESSAGE}")?;
     // `cargo run` sets this, and its user may not have the program on the PATH yet.
     if session.variable("CARGO_MANIFEST_DIR").is_some() {
         writeln!(session.out, "{INSTALL}")?;
@@ -157,13 +157,13 @@ fn show(session: &mut Session, typed: &str) -> std::io::Result<()> {
 /// The largest width of a line, which fits every terminal.
 const COLUMNS: usize = 79;
 
-fn wrapped(text: &str) -> String {
-    joined(text.split(' ').map(str::to_owned), "\n")
+fn wrap_text(text: &str) -> String {
+    join_wrapped(text.split(' ').map(str::to_owned), "\n")
 }
 
 /// Returns the command in a form that users can paste into a shell. Options stay on one line with
 /// their values, and the input follows as a here-document.
-fn typed(step: &Step) -> String {
+fn format_command(step: &Step) -> String {
     let mut parts = vec!["$ ottla".to_owned()];
     for (at, word) in step.words.iter().enumerate() {
         match parts.last_mut().filter(|_| at > 0 && !word.starts_with("--")) {
@@ -172,10 +172,10 @@ fn typed(step: &Step) -> String {
         }
     }
     if step.input.is_empty() {
-        return joined(parts, " \\\n    ");
+        return join_wrapped(parts, " \\\n    ");
     }
     parts.push("<<END".to_owned());
-    format!("{}\n{}END", joined(parts, " \\\n    "), step.input)
+    format!("{}\n{}END", join_wrapped(parts, " \\\n    "), step.input)
 }
 
 /// Returns a word as people quote it. `shell_word` would also escape the backslashes of a format.
@@ -184,7 +184,7 @@ fn quoted(word: &str) -> String {
 }
 
 /// Joins parts with blanks, or with `newline` where a line would become too long.
-fn joined(parts: impl IntoIterator<Item = String>, newline: &str) -> String {
+fn join_wrapped(parts: impl IntoIterator<Item = String>, newline: &str) -> String {
     let mut text = String::new();
     for part in parts {
         let line = text.rsplit('\n').next().unwrap_or_default();
@@ -203,7 +203,7 @@ fn joined(parts: impl IntoIterator<Item = String>, newline: &str) -> String {
 fn tool(words: &[&str], servers: &str) -> anyhow::Result<Process> {
     let mut tool = Process::new(std::env::current_exe().context("cannot find this executable")?);
     tool.args(words).env("KAFKA_BOOTSTRAP_SERVERS", servers);
-    for variable in OTHER_CLUSTERS {
+    for variable in CLUSTER_ENV_VARS {
         tool.env_remove(variable);
     }
     Ok(tool)
@@ -222,7 +222,7 @@ fn start(step: &Step, servers: &str) -> anyhow::Result<Child> {
 }
 
 /// Runs a command to its end.
-fn perform(step: &Step, servers: &str) -> anyhow::Result<()> {
+fn run_step(step: &Step, servers: &str) -> anyhow::Result<()> {
     let status = start(step, servers)?.wait()?;
     if !status.success() {
         bail!("ottla {} failed ({status})", step.words[0]);
@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn what_is_shown_fits_the_smallest_terminal() {
         let shown =
-            STEPS.iter().flat_map(|step| [wrapped(step.about), typed(step)]).chain([CONSOLE, ENDED, INSTALL, NEXT_STEPS].map(str::to_owned));
+            STEPS.iter().flat_map(|step| [wrap_text(step.about), format_command(step)]).chain([CONSOLE_MESSAGE, END_MESSAGE, INSTALL, NEXT_STEPS].map(str::to_owned));
         for line in shown.flat_map(|text| text.lines().map(str::to_owned).collect::<Vec<_>>()) {
             assert!(line.len() <= COLUMNS, "{line}");
         }
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn shown_commands_are_valid_shell_input() {
         let expected = "$ ottla produce flights --format '%k:%s' <<END\nAA:AA301 LGA-ORD, 2 min early\nUA:UA1187 EWR-LAS, 1 min early\nEND";
-        assert_eq!(typed(&STEPS[3]), expected);
+        assert_eq!(format_command(&STEPS[3]), expected);
         assert!(STEPS.iter().flat_map(|step| step.words).all(|word| !word.contains('\'')), "`quoted` cannot quote a quote");
     }
 }

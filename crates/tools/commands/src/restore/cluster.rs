@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use ottla_admin_tools::counts::counted;
+use ottla_admin_tools::counts::pluralize;
 use ottla_admin_tools::storage::scram;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
@@ -11,7 +11,7 @@ use ottla_cli::time::utc_text;
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::install::{self, RestoreLock, RestoreState};
-use ottla_tiered_storage::backup::plan::{Plan, Request};
+use ottla_tiered_storage::backup::plan::{RestorePlan, RestoreRequest};
 use ottla_tiered_storage::backup::unknown::AddedTopic;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::escape::shell_word;
@@ -21,14 +21,14 @@ use ottla_wire::common::uuid::Uuid;
 use super::nodes::Target;
 use super::report::Report;
 
-const OLD_AFTER_MS: i64 = 24 * 3_600_000;
+const STALE_BACKUP_AGE_MS: i64 = 24 * 3_600_000;
 const OLD_RELEASE_NOTICE: &str = "this restore was started by an older release, which did not save the retention settings; start the brokers with the original \
      settings, or with log.retention.ms=-1";
 
 pub(super) async fn run(session: &mut Session, options: &Options, store: &Store, target: &Target) -> anyhow::Result<Exit> {
     let (is_dry, is_copy) = (options.has("dry-run"), options.has("read-only"));
     let dirs: Vec<&PathBuf> = target.nodes.iter().flat_map(|node| node.dirs()).collect();
-    let found = match install::inspect(&dirs) {
+    let found = match install::detect_restore_state(&dirs) {
         Err(error) if is_dry => {
             session.warn(error);
             RestoreState::Nothing
@@ -40,21 +40,21 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
     let mut random = Random::new(cluster_id.halves().0.cast_unsigned());
     let users = options.values("add-scram").into_iter().map(|user| Ok(VersionedRecord::new(scram::parse(user, &mut random)?, 0)));
     let users = users.collect::<Result<Vec<_>, Failure>>()?;
-    let request = Request {
+    let request = RestoreRequest {
         cluster_id: cluster_id.to_string(),
         of_cluster: options.value("of-cluster")?.map(str::to_owned),
         brokers: target.brokers.clone(),
-        reading: super::reading(options),
+        reading: super::scan_depth(options),
         keeps_expired: options.has("keep-expired"),
         has_properties: options.has("config"),
-        added_topics: options.values("add-topic").into_iter().map(added_topic).collect::<Result<_, _>>()?,
+        added_topics: options.values("add-topic").into_iter().map(parse_added_topic).collect::<Result<_, _>>()?,
         now_ms: SystemClock::shared().now_ms(),
     };
-    let begun = Plan::load(store, &request.cluster_id).await?;
+    let begun = RestorePlan::load(store, &request.cluster_id).await?;
     let is_new = begun.is_none();
     let mut plan = match begun {
         Some(plan) => plan,
-        None => session.with_progress("Reading the bucket", Plan::make(store, &request)).await?,
+        None => session.with_progress("Reading the bucket", RestorePlan::build(store, &request)).await?,
     };
     check(store, &plan, &request, target).await?;
     match check_retention(options, &plan, target) {
@@ -64,20 +64,20 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
     if plan.retention.is_none() {
         session.warn(OLD_RELEASE_NOTICE);
     }
-    if is_new && !request.keeps_expired && request.now_ms.saturating_sub(plan.metadata.time_ms) > OLD_AFTER_MS {
+    if is_new && !request.keeps_expired && request.now_ms.saturating_sub(plan.metadata.time_ms) > STALE_BACKUP_AGE_MS {
         session.warn("the backup is more than a day old, and the cluster will delete what has expired since; --keep-expired prevents that");
     }
     if is_dry {
         if !is_new {
             session.with_progress("Reading the bucket", plan.check_backups(store)).await?;
         }
-        return Report::of_cluster(&plan, true).print(session);
+        return Report::from_cluster_plan(&plan, true).print(session);
     }
-    if is_new && !is_copy && !session.confirm(&question(&plan), true)? {
+    if is_new && !is_copy && !session.confirm(&confirmation_prompt(&plan), true)? {
         return Ok(Exit::FAILURE);
     }
     if found == RestoreState::Whole(plan.cluster_id.clone()) && !is_new {
-        install::remove_marks(&dirs)?;
+        install::remove_marker_files(&dirs)?;
     } else {
         // Detect an unwritable directory before taking ownership of the bucket.
         let claim = RestoreLock::new(&dirs, &plan.cluster_id)?;
@@ -87,19 +87,19 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
             check_retention(options, &plan, target)?;
         }
         if !is_copy {
-            plan = session.with_progress("Taking the bucket", plan.take_bucket(store, request.now_ms)).await?;
+            plan = session.with_progress("Taking the bucket", plan.claim_bucket(store, request.now_ms)).await?;
         }
         session.with_progress("Restoring the logs", install::restore(store, &target.nodes, &mut plan, &users, is_copy)).await?;
         claim.finish(&dirs, &plan.cluster_id)?;
     }
-    let exit = Report::of_cluster(&plan, false).print(session)?;
+    let exit = Report::from_cluster_plan(&plan, false).print(session)?;
     session.out.flush()?;
     let next = next_step(options, target, &plan)?;
     session.warn(next);
     Ok(exit)
 }
 
-fn added_topic(text: &str) -> Result<AddedTopic, Usage> {
+fn parse_added_topic(text: &str) -> Result<AddedTopic, Usage> {
     let (id, name) = text.split_once('=').map_or((text, None), |(id, name)| (id, Some(name.to_owned())));
     let id = id.parse().map_err(|_| Usage(format!("--add-topic {text}: expected the id of an unknown topic, as a dry run lists it")))?;
     Ok(AddedTopic { id, name })
@@ -121,7 +121,7 @@ fn cluster_id(options: &Options, target: &Target, found: &RestoreState) -> Resul
 }
 
 /// Checks that the plan, which another run may have made, is what this run asks for.
-async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -> anyhow::Result<()> {
+async fn check(store: &Store, plan: &RestorePlan, request: &RestoreRequest, target: &Target) -> anyhow::Result<()> {
     for node in &target.nodes {
         plan.check_is_current(store, node.id).await?;
     }
@@ -149,9 +149,9 @@ async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -
 }
 
 /// Rejects broker retention settings that would delete records that the old cluster retained.
-fn check_retention(options: &Options, plan: &Plan, target: &Target) -> anyhow::Result<()> {
+fn check_retention(options: &Options, plan: &RestorePlan, target: &Target) -> anyhow::Result<()> {
     let (Some(file), Some(retention)) = (options.value("config")?, &plan.retention) else { return Ok(()) };
-    let missing = retention.missing_in(&target.properties);
+    let missing = retention.unmet_settings(&target.properties);
     if missing.is_empty() || target.nodes.iter().any(|node| !node.is_broker) {
         return Ok(());
     }
@@ -159,17 +159,17 @@ fn check_retention(options: &Options, plan: &Plan, target: &Target) -> anyhow::R
     Err(failure.advise(format!("set {} in that file", missing.join(" and "))).into())
 }
 
-fn question(plan: &Plan) -> String {
+fn confirmation_prompt(plan: &RestorePlan) -> String {
     let (old, time) = (&plan.old_cluster_id, utc_text(plan.metadata.time_ms));
     let owner = plan.old_owner.as_ref().unwrap_or(old);
     let without = match plan.unknown_topics.len() {
         0 => String::new(),
-        count => format!(", without the {} that --dry-run lists", counted(count, "unknown topic")),
+        count => format!(", without the {} that --dry-run lists", pluralize(count, "unknown topic")),
     };
     format!("Restore the backup of {time}{without}? If the cluster {owner} still runs, it can no longer upload or delete.")
 }
 
-fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, Usage> {
+fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<String, Usage> {
     let bucket = options.value("from")?.filter(|_| target.needs_remote_flag());
     if target.is_part {
         let (id, brokers) = (&plan.cluster_id, plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
@@ -190,7 +190,7 @@ fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, 
     }
     if !options.has("config") {
         let unlimited = || vec!["log.retention.ms=-1".to_owned()];
-        for setting in plan.retention.as_ref().map_or_else(unlimited, |retention| retention.missing_in(&target.properties)) {
+        for setting in plan.retention.as_ref().map_or_else(unlimited, |retention| retention.unmet_settings(&target.properties)) {
             line.push_str(&format!(" --override {}", shell_word(&setting)));
         }
     }

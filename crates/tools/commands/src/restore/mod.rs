@@ -16,7 +16,7 @@ use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::{Session, runtime};
-use ottla_record_tools::remote_options::Remote;
+use ottla_record_tools::remote_options::RemoteOptions;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::partition::ScanDepth;
 
@@ -76,7 +76,7 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     if let Some(word) = options.stray().first() {
         return Err(Usage(format!("unexpected argument '{word}'")).into());
     }
@@ -87,13 +87,13 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     options.require("from")?;
     options.conflict("topic", &CLUSTER_FLAGS)?;
     options.conflict("read-only", &["cluster-id"])?;
-    ["nodes", "read-only"].iter().try_for_each(|name| options.only_with(name, &["data"]))?;
+    ["nodes", "read-only"].iter().try_for_each(|name| options.require_used_with(name, &["data"]))?;
     ["topic-id", "bootstrap-server", "command-config", "connect-to", "profile"]
         .iter()
-        .try_for_each(|name| options.only_with(name, &["topic"]))?;
+        .try_for_each(|name| options.require_used_with(name, &["topic"]))?;
     let properties = options.value("config")?.map(|path| read_properties(session, Path::new(path))).transpose()?.unwrap_or_default();
     let remote_config = options.value("remote-config")?.or(options.value("config")?);
-    let remote = Remote::at(session, options.value("from")?.unwrap_or_default(), remote_config)?;
+    let remote = RemoteOptions::from_url(session, options.value("from")?.unwrap_or_default(), remote_config)?;
     if let Some(name) = options.value("topic")? {
         let config = connect::admin_config(session, &options, None)?;
         return connect::with_client(session, &config, async |session, admin| {
@@ -110,6 +110,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 
 /// Chooses how much to read: everything in a dry run, while a restore must not take longer for a
 /// larger tiered topic.
-fn reading(options: &Options) -> ScanDepth {
+fn scan_depth(options: &Options) -> ScanDepth {
     if options.has("dry-run") { ScanDepth::All } else { ScanDepth::Least }
 }

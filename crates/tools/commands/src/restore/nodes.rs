@@ -8,7 +8,7 @@ use ottla_admin_tools::storage::format::voters;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
-use ottla_tiered_storage::backup::install::{Node, Quorum};
+use ottla_tiered_storage::backup::install::{Node, QuorumRole};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
@@ -37,7 +37,7 @@ impl Target {
         let property = |names: [&str; 2]| names.iter().find_map(|name| properties.get(*name)).map(|value| value.trim());
         if data.is_none() && properties.contains_key("process.roles") {
             let config = NodeConfig::from_properties(&properties)?;
-            return Ok(Target { nodes: vec![configured(options, config)?], brokers, is_part: true, properties });
+            return Ok(Target { nodes: vec![node_from_config(options, config)?], brokers, is_part: true, properties });
         }
         let Some(dirs) = data.or(property(["log.dirs", "log.dir"])).filter(|dirs| !dirs.is_empty()) else {
             return match options.has("dry-run") {
@@ -76,22 +76,22 @@ fn broker_ids(text: &str) -> Result<BTreeSet<i32>, Usage> {
     ids.ok_or_else(|| Usage(format!("--brokers {text}: expected the brokers' ids, as in 1,2,3")))
 }
 
-fn configured(options: &Options, config: NodeConfig) -> Result<Node, Failure> {
+fn node_from_config(options: &Options, config: NodeConfig) -> Result<Node, Failure> {
     let is_undecided = options.has("dry-run") && !QUORUM_FLAGS.iter().any(|name| options.has(name));
     let voters = if is_undecided { None } else { voters(options, &config, &mut Random::from_entropy())? };
     let quorum = match voters {
-        _ if !config.is_controller => Quorum::Observer,
-        Some(voters) => Quorum::Dynamic(voters),
-        None if config.has_static_voters => Quorum::Static,
-        None => Quorum::Observer,
+        _ if !config.is_controller => QuorumRole::Observer,
+        Some(voters) => QuorumRole::Dynamic(voters),
+        None if config.has_static_voters => QuorumRole::Static,
+        None => QuorumRole::Observer,
     };
     let log_dirs = config.log_dirs.iter().map(PathBuf::from).collect();
     Ok(Node { id: config.node_id, is_broker: config.is_broker, log_dirs, metadata_log_dir: config.metadata_log_dir.into(), quorum })
 }
 
 /// Returns the quorum that `ottla serve` gives a new node without roles.
-fn sole_voter(id: i32) -> Quorum {
-    Quorum::Dynamic(VoterSet::new([Voter {
+fn sole_voter(id: i32) -> QuorumRole {
+    QuorumRole::Dynamic(VoterSet::new([Voter {
         key: ReplicaKey { id, directory_id: Uuid::random(&mut Random::from_entropy()) },
         endpoints: vec![VoterEndpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 }],
         kraft_versions: KRAFT_VERSIONS,
@@ -108,6 +108,6 @@ fn local_cluster(dir: &Path, count: i32) -> anyhow::Result<Vec<Node>> {
         return Err(Failure::new(format!("{} belongs to another cluster", other.display())).advise("specify a new directory").into());
     }
     Ok((1..=count)
-        .map(|id| Node { id, is_broker: true, log_dirs: vec![data(id)], metadata_log_dir: data(id), quorum: Quorum::Static })
+        .map(|id| Node { id, is_broker: true, log_dirs: vec![data(id)], metadata_log_dir: data(id), quorum: QuorumRole::Static })
         .collect())
 }

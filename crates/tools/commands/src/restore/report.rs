@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use ottla_admin_tools::counts::counted;
+use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_tiered_storage::backup::cluster::Backup;
 use ottla_tiered_storage::backup::partition::RestoredPartition;
-use ottla_tiered_storage::backup::plan::Plan;
-use ottla_tiered_storage::backup::sources::{Connector, SourceOffset};
+use ottla_tiered_storage::backup::plan::RestorePlan;
+use ottla_tiered_storage::backup::sources::{AffectedConnector, SourceOffset};
 use ottla_tiered_storage::backup::topic::TopicPlan;
-use ottla_tiered_storage::backup::torn::PartialTxn;
+use ottla_tiered_storage::backup::partial_txns::PartialTxn;
 use ottla_tiered_storage::backup::unknown::UnknownTopic;
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::Collect;
@@ -35,12 +35,12 @@ pub(super) struct Report<'a> {
     torn: &'a [PartialTxn],
     secrets: &'a [String],
     unknown_topics: &'a [UnknownTopic],
-    connectors: &'a [Connector],
+    connectors: &'a [AffectedConnector],
     pub(super) warnings: Vec<String>,
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn of_cluster(plan: &'a Plan, is_dry: bool) -> Report<'a> {
+    pub(super) fn from_cluster_plan(plan: &'a RestorePlan, is_dry: bool) -> Report<'a> {
         let (internal, partitions): (Vec<_>, Vec<_>) = plan.partitions.iter().partition(|it| topic_name::is_internal(&it.topic));
         let mut warnings = warnings(&plan.warnings, &plan.partitions);
         let behind: Vec<String> = internal.iter().filter(|it| it.lost_offsets > 0).map(|it| it.name().to_string()).collect();
@@ -65,7 +65,7 @@ impl<'a> Report<'a> {
         }
     }
 
-    pub(super) fn of_topic(backup: &'a Backup, plan: &'a TopicPlan, is_dry: bool) -> Report<'a> {
+    pub(super) fn from_topic_plan(backup: &'a Backup, plan: &'a TopicPlan, is_dry: bool) -> Report<'a> {
         let groups = plan.offsets.iter().map(|(group, offsets)| {
             (group.clone(), offsets.iter().filter(|(_, offset)| offset.has_moved).map(|(name, _)| name.to_string()).collect())
         });
@@ -119,15 +119,15 @@ impl<'a> Report<'a> {
         let moved =
             self.groups.iter().filter(|(_, moved)| !moved.is_empty()).map(|(group, moved)| format!("{group}: {}", moved.join(", ")));
         section(session, "Groups whose offsets move to the end", moved.collect())?;
-        section(session, "Transactions that may be torn", self.torn.iter().map(torn_line).collect())?;
+        section(session, "Transactions that may be torn", self.torn.iter().map(format_partial_txn).collect())?;
         let local = self.local_topics().into_iter().map(|topic| format!("the records of {topic}, which is neither tiered nor compacted"));
         let secrets = self.secrets.iter().map(|secret| format!("{secret}, for lack of an encryption key"));
         section(session, "Not in the bucket", local.chain(secrets).collect())?;
-        section(session, "Unknown topics", self.unknown_topics.iter().map(unknown_line).collect())?;
+        section(session, "Unknown topics", self.unknown_topics.iter().map(format_unknown_topic).collect())?;
         section(session, "Offsets of source connectors", self.connectors.iter().flat_map(offset_lines).collect())?;
         section(session, "Warnings", self.warnings.clone())?;
         let verb = if self.is_dry { "Would restore" } else { "Restored" };
-        let (partitions, groups) = (counted(self.partitions.len(), "partition"), counted(self.groups.len(), "group"));
+        let (partitions, groups) = (pluralize(self.partitions.len(), "partition"), pluralize(self.groups.len(), "group"));
         let (cluster, time) = (printable(self.old_cluster_id), utc_text(self.time_ms));
         writeln!(session.out, "\n{verb} {partitions} and {groups} of the cluster {cluster}, last backed up at {time}.")?;
         let since = match self.has_stopped {
@@ -194,17 +194,17 @@ fn section(session: &mut Session, heading: &str, lines: Vec<String>) -> io::Resu
     lines.iter().try_for_each(|line| writeln!(session.out, "  {}", printable(line)))
 }
 
-fn unknown_line(topic: &UnknownTopic) -> String {
+fn format_unknown_topic(topic: &UnknownTopic) -> String {
     let content = match topic.source() {
         "tiered" => "segments",
         "backup" => "compacted records",
         _ => "no records",
     };
-    let (name, partitions) = (topic.name.as_deref().unwrap_or("name unknown"), counted(topic.partitions as usize, "partition"));
+    let (name, partitions) = (topic.name.as_deref().unwrap_or("name unknown"), pluralize(topic.partitions as usize, "partition"));
     format!("{} ({name}): the bucket has {content} of {partitions}", topic.id)
 }
 
-fn connector_json(connector: &Connector) -> Value {
+fn connector_json(connector: &AffectedConnector) -> Value {
     let parsed = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_else(|_| json!(text));
     let offset = |it: &SourceOffset| json!({"partition": parsed(&it.partition), "lastOffset": parsed(&it.last), "restoredOffset": it.restored.as_ref().map(parsed)});
     json!({
@@ -215,7 +215,7 @@ fn connector_json(connector: &Connector) -> Value {
     })
 }
 
-fn offset_lines(connector: &Connector) -> Vec<String> {
+fn offset_lines(connector: &AffectedConnector) -> Vec<String> {
     let line = |it: &SourceOffset| {
         let change = it.restored.as_ref().map_or("is held back".to_owned(), |offset| format!("goes back to {offset}"));
         format!("{} {}: {} {change}", connector.name, it.partition, it.last)
@@ -223,8 +223,8 @@ fn offset_lines(connector: &Connector) -> Vec<String> {
     connector.offsets.iter().map(line).collect()
 }
 
-fn connector_warnings(connector: &Connector) -> Vec<String> {
-    let Connector { name, offsets_topic, topics, offsets } = connector;
+fn connector_warnings(connector: &AffectedConnector) -> Vec<String> {
+    let AffectedConnector { name, offsets_topic, topics, offsets } = connector;
     let named = match topics.len() {
         1..=5 => topics.join(", "),
         _ => "its topics".to_owned(),
@@ -239,7 +239,7 @@ fn connector_warnings(connector: &Connector) -> Vec<String> {
     has(false).then_some(set_back).into_iter().chain(has(true).then_some(held)).collect()
 }
 
-fn torn_line(torn: &PartialTxn) -> String {
+fn format_partial_txn(torn: &PartialTxn) -> String {
     let cut = torn.cut.iter().map(|(name, offset)| format!("{name} ends inside the committed one from offset {offset}"));
     let undecided =
         torn.undecided.iter().map(|(name, offset)| format!("{name} aborts the one from offset {offset}, whose outcome is unknown"));

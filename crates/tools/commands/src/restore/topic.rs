@@ -11,7 +11,7 @@ use ottla_cli::time::utc_text;
 use ottla_client::admin::{Admin, NewTopic, OffsetAndMetadata};
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
-use ottla_tiered_storage::backup::topic::{Commit, Prepare, Progress, TopicPlan};
+use ottla_tiered_storage::backup::topic::{CommitRestoreRequest, PrepareLogsRequest, PrepareLogsResponse, TopicPlan};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
@@ -33,8 +33,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     }
     let mut cluster = admin.describe_cluster(false).await?;
     let backup = Backup::load(store, cluster.cluster_id.as_deref().context("the cluster has no id")?).await?;
-    let topic = choose(&backup, name, options.value("topic-id")?)?;
-    let plan = session.with_progress("Reading the bucket", TopicPlan::make(store, &backup, topic, super::reading(options))).await?;
+    let topic = find_deleted_topic(&backup, name, options.value("topic-id")?)?;
+    let plan = session.with_progress("Reading the bucket", TopicPlan::build(store, &backup, topic, super::scan_depth(options))).await?;
     if plan.partitions.iter().all(|partition| partition.is_only_local) {
         return Err(Failure::new(format!("{name} was neither tiered nor compacted, so the bucket has none of its records")).into());
     }
@@ -52,7 +52,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         configs: topic.configs.iter().cloned().collect(),
     };
     new.configs.extend(options.has("keep-expired").then(|| ("retention.ms".to_owned(), "-1".to_owned())));
-    let mut report = Report::of_topic(&backup, &plan, options.has("dry-run"));
+    let mut report = Report::from_topic_plan(&backup, &plan, options.has("dry-run"));
     if factor < topic.replication_factor {
         report.warnings.push(format!("the replication factor is lowered to {factor}, the number of running brokers"));
     }
@@ -60,19 +60,19 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     if options.has("dry-run") {
         return report.print(session);
     }
-    let commit = session.with_progress("Building the logs", prepare(admin, topic, &plan, &new)).await?;
-    new.configs.insert(Commit::CONFIG.to_owned(), commit.to_text());
+    let commit = session.with_progress("Building the logs", build_leader_logs(admin, topic, &plan, &new)).await?;
+    new.configs.insert(CommitRestoreRequest::CONFIG.to_owned(), commit.to_text());
     create(admin, &new, false).await?;
     let ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
     // After a timeout, the offset commits fail and report it.
-    let _ = tokio::time::timeout(METADATA_TIMEOUT, until_known(admin, &ids, name)).await;
+    let _ = tokio::time::timeout(METADATA_TIMEOUT, wait_for_metadata(admin, &ids, name)).await;
     let failures = commit_offsets(admin, &plan).await;
     let exit = if failures.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
     report.warnings.extend(failures);
     report.print(session).map(|_| exit)
 }
 
-fn choose<'a>(backup: &'a Backup, name: &str, id: Option<&str>) -> Result<&'a DeletedTopic, Failure> {
+fn find_deleted_topic<'a>(backup: &'a Backup, name: &str, id: Option<&str>) -> Result<&'a DeletedTopic, Failure> {
     let now_ms = SystemClock::shared().now_ms();
     let kept = || backup.metadata.deleted.iter().filter(|topic| topic.kept_until_ms > now_ms && !topic_name::is_internal(&topic.name));
     let found: Vec<&DeletedTopic> = kept().filter(|topic| topic.name == name && id.is_none_or(|id| id == topic.id.to_string())).collect();
@@ -100,18 +100,18 @@ async fn create(admin: &Admin, topic: &NewTopic, validate_only: bool) -> anyhow:
 }
 
 /// Makes the future leaders build their logs, and waits while they are working.
-async fn prepare(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &NewTopic) -> anyhow::Result<Commit> {
+async fn build_leader_logs(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &NewTopic) -> anyhow::Result<CommitRestoreRequest> {
     let (topic_id, leader_epoch) = (topic.id, plan.partitions.iter().map(|partition| partition.leader_epoch).max().unwrap_or_default());
-    let mut waiting: BTreeMap<i32, Prepare> = BTreeMap::new();
+    let mut waiting: BTreeMap<i32, PrepareLogsRequest> = BTreeMap::new();
     for (partition, replicas) in plan.partitions.iter().zip(new.replicas_assignments.values()) {
-        let request = waiting.entry(replicas[0]).or_insert(Prepare { topic_id, leader_epoch, partitions: Vec::new() });
+        let request = waiting.entry(replicas[0]).or_insert(PrepareLogsRequest { topic_id, leader_epoch, partitions: Vec::new() });
         request.partitions.push((partition.partition, partition.end_offset));
     }
     let mut broker_epochs = BTreeMap::new();
     loop {
         for (&id, request) in &waiting {
             let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: request.to_fields(), ..Default::default() };
-            let Some(progress) = Progress::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) else {
+            let Some(progress) = PrepareLogsResponse::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) else {
                 let advice = "this requires Alter on the cluster, and all brokers must run ottla with backups enabled";
                 return Err(Failure::new(format!("broker {id} rejected the request to restore the topic")).advise(advice).into());
             };
@@ -122,14 +122,14 @@ async fn prepare(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &Ne
         }
         waiting.retain(|id, _| !broker_epochs.contains_key(id));
         if waiting.is_empty() {
-            return Ok(Commit { topic_id, leader_epoch, broker_epochs });
+            return Ok(CommitRestoreRequest { topic_id, leader_epoch, broker_epochs });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits until the responding brokers know the topic, because coordinators reject commits before.
-async fn until_known(admin: &Admin, brokers: &[i32], name: &str) {
+async fn wait_for_metadata(admin: &Admin, brokers: &[i32], name: &str) {
     let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };
     for &id in brokers {

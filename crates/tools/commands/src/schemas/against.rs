@@ -1,6 +1,6 @@
 //! `ottla schemas check FILE --against EARLIER` compares files without a registry.
 
-use ottla_cli::args::{Options, listed};
+use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::schema_registry;
 use ottla_cli::session::Session;
@@ -29,7 +29,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     file::check_as_new(&new_side.schema, path)?;
 
     let new = NamedSchema { name: path, schema: &*new_side.schema.parsed };
-    let (mut found, mut warnings) = (Vec::new(), Warnings::of(new));
+    let (mut found, mut warnings) = (Vec::new(), Warnings::from_schema(new));
     for (age, (&name, old_file)) in names.iter().zip(&old_files).rev().enumerate() {
         let old_side = load(options, old_flag, name, old_file, if others.is_empty() { &all[..names.len()] } else { others })?;
         if let Some(gap) = check_shared_imports(new_side.shared_with(&old_side), path, name)? {
@@ -40,7 +40,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
             }
         }
         let old = NamedSchema { name, schema: &*old_side.schema.parsed };
-        found.extend(breaks::between(old, new, level, Policy::Strict)?);
+        found.extend(breaks::find_breaks(old, new, level, Policy::Strict)?);
         warnings.compare(old, new, level, Policy::Strict);
         if age == 0 {
             warnings.compare_tags(old, &old_file.others, new);
@@ -51,7 +51,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     } else {
         Assessment { verdict: CheckResult::Incompatible, breaks: found, ..Assessment::new(level) }
     };
-    check::conclude(session, options, new, None, &listed(names, "and"), &assessment)
+    check::report_result(session, options, new, None, &join_names(names, "and"), &assessment)
 }
 
 fn load(options: &Options, flag: &str, path: &str, file: &SchemaFile, others: &[&SchemaFile]) -> Result<Side, InvalidFile> {

@@ -6,9 +6,9 @@ use ottla_schema::compatibility::{Level, Policy};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{self as serdes, LocalSchema, PublishMode, Registry, SchemaText, Version};
 
-use super::breaks::{self, Break, NamedSchema};
+use super::breaks::{self, BreakingChange, NamedSchema};
 use super::file::{self, InvalidFile};
-use super::registry::{found, numbers, offered};
+use super::registry::{ignore_not_found, version_numbers, ignore_unsupported};
 use super::warnings::Warnings;
 
 const INVALID_SCHEMA: i32 = 42201;
@@ -28,7 +28,7 @@ pub(super) struct Assessment {
     pub(super) verdict: CheckResult,
     /// The compatibility level that determined the result.
     pub(super) level: Level,
-    pub(super) breaks: Vec<Break>,
+    pub(super) breaks: Vec<BreakingChange>,
     /// The registry's own reasons for a rejection.
     pub(super) messages: Vec<String>,
     /// The subjects that would get a version for an import.
@@ -58,19 +58,19 @@ impl Candidate<'_> {
     /// Checks the file against the subject's `versions`, under its level and also `demanded`.
     pub(super) async fn assess(&self, versions: &[i32], demanded: Option<Level>) -> anyhow::Result<Assessment> {
         let Candidate { registry, subject, path, schema, normalize } = *self;
-        let (own_level, policy) = rules(registry, subject).await?;
+        let (own_level, policy) = fetch_level_and_policy(registry, subject).await?;
         let new = NamedSchema { name: path, schema: &*schema.parsed };
         let mut result = Assessment::new(own_level);
-        let missing = schema.missing_imports(registry, subject, normalize).await.map_err(|error| self.explained(error))?;
+        let missing = schema.missing_imports(registry, subject, normalize).await.map_err(|error| self.to_user_error(error))?;
         let mut earlier = versions;
         if missing.is_empty() {
             let text = schema.publish_imports(registry, subject, PublishMode::LookUp, normalize).await?;
-            let registered = found(registry.look_up(subject, &text, normalize).await).map_err(|error| self.explained(error))?;
+            let registered = ignore_not_found(registry.look_up(subject, &text, normalize).await).map_err(|error| self.to_user_error(error))?;
             if let Some(number) = registered.and_then(|registered| registered.version) {
                 result.verdict = CheckResult::Registered(number);
                 earlier = &versions[..versions.partition_point(|version| *version < number)];
             } else {
-                let answer = self.ask(&text, breaks::compared(own_level, versions)).await.map_err(|error| self.explained(error))?;
+                let answer = self.query_compatibility(&text, breaks::versions_to_check(own_level, versions)).await.map_err(|error| self.to_user_error(error))?;
                 if !answer.is_compatible {
                     result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
                     if result.breaks.is_empty() {
@@ -83,7 +83,7 @@ impl Candidate<'_> {
             result.verdict = CheckResult::Unconfirmed;
             result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
             for (import, parsed) in missing {
-                let (versions, rules) = (numbers(registry, &import, false).await?, rules(registry, &import).await?);
+                let (versions, rules) = (version_numbers(registry, &import, false).await?, fetch_level_and_policy(registry, &import).await?);
                 let new = NamedSchema { name: &format!("the new {import}"), schema: &*parsed };
                 result.breaks.extend(compare(registry, &import, &versions, new, rules, true).await?);
                 result.new_imports.push(import);
@@ -96,12 +96,12 @@ impl Candidate<'_> {
         if !result.breaks.is_empty() {
             result.verdict = CheckResult::Incompatible;
         } else if !matches!(result.verdict, CheckResult::Registered(_)) {
-            if let Some(mode) = offered(registry.mode(Some(subject), true).await)?.flatten().filter(|mode| mode != "READWRITE") {
+            if let Some(mode) = ignore_unsupported(registry.mode(Some(subject), true).await)?.flatten().filter(|mode| mode != "READWRITE") {
                 result.verdict = CheckResult::Closed(mode);
             }
-            result.warnings = Warnings::of(new);
+            result.warnings = Warnings::from_schema(new);
             if let Err(error) = self.warn(&mut result.warnings, versions, [Some(own_level), demanded], policy).await {
-                result.warnings.not_checked(error);
+                result.warnings.add_analysis_failure(error);
             }
         }
         Ok(result)
@@ -115,7 +115,7 @@ impl Candidate<'_> {
             if levels.is_empty() {
                 break;
             }
-            let stored = self.registry.resolve(self.registry.own_version(self.subject, Version::Number(number), false).await?).await?;
+            let stored = self.registry.resolve(self.registry.version_in_context(self.subject, Version::Number(number), false).await?).await?;
             let (name, schema) = (format!("version {number}"), stored.parse()?);
             let old = NamedSchema { name: &name, schema: &*schema };
             levels.into_iter().for_each(|level| warnings.compare(old, new, level, policy));
@@ -126,8 +126,8 @@ impl Candidate<'_> {
         Ok(())
     }
 
-    async fn ask(&self, text: &SchemaText, compared: &[i32]) -> Result<serdes::CompatibilityResult, SerdesError> {
-        if let Some(verdict) = offered(self.registry.compatibility(self.subject, None, text, self.normalize).await)? {
+    async fn query_compatibility(&self, text: &SchemaText, compared: &[i32]) -> Result<serdes::CompatibilityResult, SerdesError> {
+        if let Some(verdict) = ignore_unsupported(self.registry.compatibility(self.subject, None, text, self.normalize).await)? {
             return Ok(verdict);
         }
         // Older registries compare only with one version at a time.
@@ -140,13 +140,13 @@ impl Candidate<'_> {
         Ok(serdes::CompatibilityResult { is_compatible: true, messages: Vec::new() })
     }
 
-    fn explained(&self, error: SerdesError) -> anyhow::Error {
+    fn to_user_error(&self, error: SerdesError) -> anyhow::Error {
         if error.error_code() == Some(INVALID_SCHEMA) { InvalidFile(format!("{}: {error}", self.path)).into() } else { error.into() }
     }
 }
 
 /// Returns the level and the policy that apply to a subject.
-pub(super) async fn rules(registry: &Registry, subject: &str) -> anyhow::Result<(Level, Policy)> {
+pub(super) async fn fetch_level_and_policy(registry: &Registry, subject: &str) -> anyhow::Result<(Level, Policy)> {
     let mut config = registry.config(Some(subject), true).await?.unwrap_or_default();
     let policy = if config["compatibilityPolicy"] == "LENIENT" { Policy::Lenient } else { Policy::Strict };
     // Older registries do not fill in the level of a subject that has only other settings.
@@ -165,12 +165,12 @@ async fn compare(
     new: NamedSchema<'_>,
     (level, policy): (Level, Policy),
     names_subject: bool,
-) -> anyhow::Result<Vec<Break>> {
+) -> anyhow::Result<Vec<BreakingChange>> {
     let mut all = Vec::new();
-    for &number in breaks::compared(level, versions).iter().rev() {
-        let old = registry.resolve(registry.own_version(subject, Version::Number(number), false).await?).await?.parse()?;
+    for &number in breaks::versions_to_check(level, versions).iter().rev() {
+        let old = registry.resolve(registry.version_in_context(subject, Version::Number(number), false).await?).await?.parse()?;
         let name = if names_subject { format!("version {number} of {subject}") } else { format!("version {number}") };
-        all.extend(breaks::between(NamedSchema { name: &name, schema: &*old }, new, level, policy)?);
+        all.extend(breaks::find_breaks(NamedSchema { name: &name, schema: &*old }, new, level, policy)?);
     }
     Ok(all)
 }

@@ -16,7 +16,7 @@ pub(super) struct NamedSchema<'a> {
 }
 
 /// Why the consumers that use one schema cannot read the records of another.
-pub(super) struct Break {
+pub(super) struct BreakingChange {
     reader: String,
     writer: String,
     /// Whether the reader is the newer schema.
@@ -25,13 +25,13 @@ pub(super) struct Break {
 }
 
 /// Returns the earlier versions, oldest first, that a compatibility level checks against.
-pub(super) fn compared<T>(level: Level, earlier: &[T]) -> &[T] {
+pub(super) fn versions_to_check<T>(level: Level, earlier: &[T]) -> &[T] {
     let count = if level.is_transitive() { earlier.len() } else { usize::from(level != Level::None) };
     &earlier[earlier.len().saturating_sub(count)..]
 }
 
 /// Returns the incompatibilities in the directions that the level requires.
-pub(super) fn between(old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, policy: Policy) -> Result<Vec<Break>, SchemaError> {
+pub(super) fn find_breaks(old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, policy: Policy) -> Result<Vec<BreakingChange>, SchemaError> {
     let mut breaks = Vec::new();
     for (is_protected, is_backward, reader, writer) in [(level.is_backward(), true, new, old), (level.is_forward(), false, old, new)] {
         if !is_protected {
@@ -45,27 +45,27 @@ pub(super) fn between(old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, 
             vec![Incompatibility { kind: "SCHEMA_TYPE_CHANGED", field: String::new(), reason, message: String::new() }]
         };
         if !causes.is_empty() {
-            breaks.push(Break { reader: reader.name.to_owned(), writer: writer.name.to_owned(), is_backward, causes });
+            breaks.push(BreakingChange { reader: reader.name.to_owned(), writer: writer.name.to_owned(), is_backward, causes });
         }
     }
     Ok(breaks)
 }
 
-impl Break {
+impl BreakingChange {
     fn reason(&self, cause: &Incompatibility) -> String {
-        with_names(&cause.reason, &self.reader, &self.writer)
+        insert_schema_names(&cause.reason, &self.reader, &self.writer)
     }
 }
 
 /// Puts the names of two schemas in the place of "the reader" and "the writer".
-pub(super) fn with_names(reason: &str, reader: &str, writer: &str) -> String {
+pub(super) fn insert_schema_names(reason: &str, reader: &str, writer: &str) -> String {
     reason.split("the reader").map(|part| part.replace("the writer", writer)).collect::<Vec<_>>().join(reader)
 }
 
 /// Returns a sentence for each cause.
-pub(super) fn sentences(breaks: &[Break]) -> Vec<String> {
+pub(super) fn describe_breaks(breaks: &[BreakingChange]) -> Vec<String> {
     let mut sentences = Vec::new();
-    for broken @ Break { reader, writer, .. } in breaks {
+    for broken @ BreakingChange { reader, writer, .. } in breaks {
         sentences.extend(broken.causes.iter().map(|cause| {
             let field = if cause.field.is_empty() { "the schema" } else { &cause.field };
             format!("Consumers that use {reader} cannot read records written with {writer}: {field}: {}.", broken.reason(cause))
@@ -74,7 +74,7 @@ pub(super) fn sentences(breaks: &[Break]) -> Vec<String> {
     sentences
 }
 
-pub(super) fn print(session: &mut Session, breaks: &[Break]) -> io::Result<()> {
+pub(super) fn print(session: &mut Session, breaks: &[BreakingChange]) -> io::Result<()> {
     for broken in breaks {
         let (reader, writer) = (printable(&broken.reader), printable(&broken.writer));
         writeln!(session.out, "Consumers that use {reader} cannot read records written with {writer}:")?;
@@ -86,7 +86,7 @@ pub(super) fn print(session: &mut Session, breaks: &[Break]) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn to_json(breaks: &[Break]) -> Value {
+pub(super) fn to_json(breaks: &[BreakingChange]) -> Value {
     let mut entries = Vec::new();
     for broken in breaks {
         entries.extend(broken.causes.iter().map(|cause| {

@@ -3,7 +3,7 @@
 
 use std::io::{self, Write};
 
-use ottla_cli::args::{Options, listed};
+use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
@@ -16,7 +16,7 @@ use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
 use super::{options, registry};
 
-const NOT_CONFIRMED: Exit = Exit(3);
+const EXIT_NOT_CONFIRMED: Exit = Exit(3);
 const INVALID_FILE: Exit = Exit(4);
 const UNKNOWN_SUBJECT: Exit = Exit(5);
 
@@ -24,7 +24,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let subject = options.value("subject")?.filter(|subject| !subject.trim().is_empty());
     let subject = subject.ok_or_else(|| Usage::new("check needs --subject SUBJECT, or --against FILE"))?;
     let (schema, _) = file::load(session, options, registry, subject, path).await?;
-    let versions = registry::numbers(registry, subject, false).await?;
+    let versions = registry::version_numbers(registry, subject, false).await?;
     // A registry reports any schema as compatible with an unknown subject.
     if versions.is_empty() && !options.has("allow-new") {
         let mut failure = registry::unknown_subject(registry, subject).await;
@@ -35,20 +35,20 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
     let assessment = candidate.assess(&versions, options::level(options)?).await?;
     let target = format!("{}'{subject}'", if versions.is_empty() { "the new subject " } else { "" });
-    conclude(session, options, NamedSchema { name: path, schema: &*schema.parsed }, Some(subject), &target, &assessment)
+    report_result(session, options, NamedSchema { name: path, schema: &*schema.parsed }, Some(subject), &target, &assessment)
 }
 
 /// Prints an error, and returns an exit code distinct from those of compatibility results.
-pub(super) fn failed(session: &mut Session, error: &anyhow::Error) -> Exit {
+pub(super) fn report_error(session: &mut Session, error: &anyhow::Error) -> Exit {
     match session.report(error) {
         Exit::FAILURE if error.is::<InvalidFile>() => INVALID_FILE,
-        Exit::FAILURE => NOT_CONFIRMED,
+        Exit::FAILURE => EXIT_NOT_CONFIRMED,
         usage => usage,
     }
 }
 
 /// Returns whether `--strict` rejects a file.
-pub(super) fn is_harmful(options: &Options, assessment: &Assessment) -> bool {
+pub(super) fn fails_strict_mode(options: &Options, assessment: &Assessment) -> bool {
     options.has("strict") && !assessment.warnings.is_empty()
 }
 
@@ -58,7 +58,7 @@ pub(super) fn print_warnings(session: &mut Session, warnings: &Warnings) {
 }
 
 /// Prints an assessment and returns its exit code. `target` names what the file was compared with.
-pub(super) fn conclude(
+pub(super) fn report_result(
     session: &mut Session,
     options: &Options,
     NamedSchema { name: path, schema }: NamedSchema<'_>,
@@ -68,18 +68,18 @@ pub(super) fn conclude(
 ) -> anyhow::Result<Exit> {
     let level = assessment.level.name();
     let (word, exit, sentence) = match &assessment.verdict {
-        _ if is_harmful(options, assessment) => {
+        _ if fails_strict_mode(options, assessment) => {
             ("harmful", Exit::FAILURE, format!("{path} is compatible with {target} ({level}), but has warnings, which --strict refuses."))
         }
         CheckResult::Compatible => ("compatible", Exit::SUCCESS, format!("{path} is compatible with {target} ({level}).")),
         CheckResult::Registered(number) => ("registered", Exit::SUCCESS, format!("{path} is version {number} of {target} already.")),
         CheckResult::Incompatible => ("incompatible", Exit::FAILURE, format!("{path} is incompatible with {target} ({level}).")),
-        CheckResult::Closed(mode) => ("closed", NOT_CONFIRMED, format!("{path} breaks nothing ({level}), but {target} is in the mode {mode}.")),
+        CheckResult::Closed(mode) => ("closed", EXIT_NOT_CONFIRMED, format!("{path} breaks nothing ({level}), but {target} is in the mode {mode}.")),
         CheckResult::Unconfirmed => {
-            let imports = listed(assessment.new_imports.iter().map(String::as_str), "and");
+            let imports = join_names(assessment.new_imports.iter().map(String::as_str), "and");
             let sentence =
                 format!("{path} breaks nothing by the local rules ({level}). The registry can confirm that once it has the new {imports}.");
-            ("unconfirmed", NOT_CONFIRMED, sentence)
+            ("unconfirmed", EXIT_NOT_CONFIRMED, sentence)
         }
     };
     let printed = if session.format() == Format::Json {

@@ -16,7 +16,7 @@ pub enum SchemaVerdict {
 
 /// Checks a schema against a subject, as `ottla schemas check` does.
 pub async fn assess_schema(registry: &Registry, subject: &str, schema: &LocalSchema) -> anyhow::Result<SchemaVerdict> {
-    let versions = registry::numbers(registry, subject, false).await?;
+    let versions = registry::version_numbers(registry, subject, false).await?;
     let assessment = Candidate { registry, subject, path: "the new schema", schema, normalize: false }.assess(&versions, None).await?;
     Ok(match assessment.verdict {
         CheckResult::Compatible | CheckResult::Unconfirmed => {
@@ -25,13 +25,13 @@ pub async fn assess_schema(registry: &Registry, subject: &str, schema: &LocalSch
         CheckResult::Registered(version) => SchemaVerdict::Registered(version),
         CheckResult::Closed(mode) => SchemaVerdict::Refused(vec![format!("The subject is in the mode {mode}, and takes no new version.")]),
         CheckResult::Incompatible if assessment.breaks.is_empty() => SchemaVerdict::Refused(assessment.messages),
-        CheckResult::Incompatible => SchemaVerdict::Refused(breaks::sentences(&assessment.breaks)),
+        CheckResult::Incompatible => SchemaVerdict::Refused(breaks::describe_breaks(&assessment.breaks)),
     })
 }
 
 /// Returns the name of the level of compatibility that applies to a subject.
 pub async fn level_of_subject(registry: &Registry, subject: &str) -> anyhow::Result<&'static str> {
-    Ok(assessment::rules(registry, subject).await?.0.name())
+    Ok(assessment::fetch_level_and_policy(registry, subject).await?.0.name())
 }
 
 /// Returns all lines of two versions, each after `-`, `+` or a blank.
@@ -40,6 +40,6 @@ pub async fn schema_diff(registry: &Registry, subject: &str, old: i32, new: i32)
 }
 
 /// Returns what a soft deletion means for each version, or why it is rejected.
-pub async fn schema_deletion(registry: &Registry, subject: &str, version: Option<i32>) -> anyhow::Result<Vec<String>> {
-    delete::consequences(registry, subject, version.map(Version::Number)).await
+pub async fn preview_schema_deletion(registry: &Registry, subject: &str, version: Option<i32>) -> anyhow::Result<Vec<String>> {
+    delete::preview_deletion(registry, subject, version.map(Version::Number)).await
 }

@@ -6,13 +6,13 @@ use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_cli::output::{Format, or_missing, print_json, printable};
+use ottla_cli::output::{Format, or_dash, print_json, printable};
 use ottla_cli::session::Session;
 use ottla_serdes::internal::{Registry, Version};
 use serde_json::{Value, json};
 
 use super::options;
-use super::registry::{existing_numbers, fetch, named, numbers, offered};
+use super::registry::{require_versions, fetch, format_versions, version_numbers, ignore_unsupported};
 
 struct VersionToDelete {
     /// The name under which the registry keeps the subject. The user may have typed an alias.
@@ -32,17 +32,17 @@ pub(super) async fn run(
 ) -> anyhow::Result<Exit> {
     let (permanent, is_dry) = (options.has("permanent"), options.has("dry-run"));
     let version = version.map(options::version).transpose()?;
-    let chosen = choose(registry, subject, version, permanent).await?;
+    let chosen = select_versions(registry, subject, version, permanent).await?;
     let mut doomed = Vec::new();
     for &number in &chosen {
-        doomed.push(examine(registry, subject, number, permanent, version.is_none()).await?);
+        doomed.push(inspect_version(registry, subject, number, permanent, version.is_none()).await?);
     }
-    let what = format!("{} of '{}'", named(&chosen), doomed[0].subject);
-    let lines: Vec<String> = doomed.iter().map(|version| consequence(version, permanent)).collect();
+    let what = format!("{} of '{}'", format_versions(&chosen), doomed[0].subject);
+    let lines: Vec<String> = doomed.iter().map(|version| describe_effect(version, permanent)).collect();
     if !is_dry {
         let is_agreed = if permanent {
             session.announce("This destroys", &lines)?;
-            confirm_destruction(session, options, &format!("Destroy {what}? With its last version a subject loses its config and mode."))?
+            confirm_hard_delete(session, options, &format!("Destroy {what}? With its last version a subject loses its config and mode."))?
         } else {
             session.confirm(&format!("Soft delete {what}? Records stay readable, but producers no longer find the schema."), false)?
         };
@@ -52,7 +52,7 @@ pub(super) async fn run(
         match version {
             Some(_) => registry.delete_version(subject, chosen[0], permanent).await?,
             // The user confirmed these versions, not one registered during the prompt.
-            None if numbers(registry, subject, permanent).await? != chosen => {
+            None if version_numbers(registry, subject, permanent).await? != chosen => {
                 return Err(Failure::new(format!("'{subject}' has changed in the meantime, so nothing was deleted"))
                     .advise("try again")
                     .into());
@@ -79,17 +79,17 @@ pub(super) async fn run(
 }
 
 /// Returns what a soft deletion means for each version, or why it is rejected.
-pub(super) async fn consequences(registry: &Registry, subject: &str, version: Option<Version>) -> anyhow::Result<Vec<String>> {
+pub(super) async fn preview_deletion(registry: &Registry, subject: &str, version: Option<Version>) -> anyhow::Result<Vec<String>> {
     let mut lines = Vec::new();
-    for number in choose(registry, subject, version, false).await? {
-        lines.push(consequence(&examine(registry, subject, number, false, version.is_none()).await?, false));
+    for number in select_versions(registry, subject, version, false).await? {
+        lines.push(describe_effect(&inspect_version(registry, subject, number, false, version.is_none()).await?, false));
     }
     Ok(lines)
 }
 
 /// Prompts before a permanent loss. Scripts need `--yes` even in compatibility mode, because Kafka
 /// has no equivalent tool.
-pub(super) fn confirm_destruction(session: &mut Session, options: &Options, question: &str) -> anyhow::Result<bool> {
+pub(super) fn confirm_hard_delete(session: &mut Session, options: &Options, question: &str) -> anyhow::Result<bool> {
     if session.compat() && !options.has("yes") {
         return Err(Failure::new("confirmation required; add --yes").into());
     }
@@ -97,7 +97,7 @@ pub(super) fn confirm_destruction(session: &mut Session, options: &Options, ques
 }
 
 /// Returns the numbers of the versions to delete, at least one.
-async fn choose(registry: &Registry, subject: &str, version: Option<Version>, permanent: bool) -> anyhow::Result<Vec<i32>> {
+async fn select_versions(registry: &Registry, subject: &str, version: Option<Version>, permanent: bool) -> anyhow::Result<Vec<i32>> {
     let chosen = match version {
         Some(Version::Latest) if permanent => return Err(Usage::new("--permanent needs a version number").into()),
         Some(version) => {
@@ -108,31 +108,31 @@ async fn choose(registry: &Registry, subject: &str, version: Option<Version>, pe
                     .ok_or_else(|| Failure::new("the registry returned no version"))?,
             ]
         }
-        None => existing_numbers(registry, subject, permanent).await?,
+        None => require_versions(registry, subject, permanent).await?,
     };
-    let mut live = if permanent { numbers(registry, subject, false).await? } else { Vec::new() };
+    let mut live = if permanent { version_numbers(registry, subject, false).await? } else { Vec::new() };
     live.retain(|number| chosen.binary_search(number).is_ok());
     if live.is_empty() {
         return Ok(chosen);
     }
-    let failure = Failure::new(format!("--permanent destroys only what is soft deleted, and '{subject}' still has {}", named(&live)));
+    let failure = Failure::new(format!("--permanent destroys only what is soft deleted, and '{subject}' still has {}", format_versions(&live)));
     Err(failure.advise("delete without --permanent first").into())
 }
 
 /// Determines the effect of deleting a version, and rejects it if another schema references it.
-async fn examine(registry: &Registry, subject: &str, number: i32, permanent: bool, with_subject: bool) -> anyhow::Result<VersionToDelete> {
+async fn inspect_version(registry: &Registry, subject: &str, number: i32, permanent: bool, with_subject: bool) -> anyhow::Result<VersionToDelete> {
     let version = Version::Number(number);
     let schema = registry.version(subject, version, permanent).await?;
     let (id, own) = (schema.id, schema.subject.unwrap_or_else(|| subject.to_owned()));
-    for referrer in offered(registry.referenced_by(subject, version).await)?.unwrap_or_default() {
-        let usages = offered(registry.usages(referrer, Some(subject), false).await)?.unwrap_or_default();
+    for referrer in ignore_unsupported(registry.referenced_by(subject, version).await)?.unwrap_or_default() {
+        let usages = ignore_unsupported(registry.usages(referrer, Some(subject), false).await)?.unwrap_or_default();
         if let Some((other, its_number)) = usages.iter().find(|(other, _)| !(with_subject && *other == own)) {
             let failure = Failure::new(format!("version {its_number} of '{other}' refers to version {number} of '{subject}'"));
             return Err(failure.advise("delete the referencing version first").into());
         }
     }
     let usages = match id.filter(|_| permanent) {
-        Some(id) => offered(registry.usages(id, Some(subject), true).await)?.unwrap_or_default(),
+        Some(id) => ignore_unsupported(registry.usages(id, Some(subject), true).await)?.unwrap_or_default(),
         None => Vec::new(),
     };
     let keeps = |(other, its_number): &(String, i32)| *other != own || (!with_subject && *its_number != number);
@@ -140,8 +140,8 @@ async fn examine(registry: &Registry, subject: &str, number: i32, permanent: boo
     Ok(VersionToDelete { subject: own, number, id, kept_by })
 }
 
-fn consequence(version: &VersionToDelete, permanent: bool) -> String {
-    let (number, id) = (version.number, or_missing(&version.id));
+fn describe_effect(version: &VersionToDelete, permanent: bool) -> String {
+    let (number, id) = (version.number, or_dash(&version.id));
     match &version.kept_by {
         _ if !permanent => format!("version {number}: records with the id {id} stay readable"),
         Some(other) => format!("version {number}: records with the id {id} stay readable, because '{other}' has it too"),

@@ -21,14 +21,14 @@ use super::{assessment, file, options, registry};
 /// After this time the diff is still correct, but may be longer than necessary.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
-struct Side {
+struct DiffInput {
     name: String,
     schema: Arc<dyn Schema>,
     /// The references, metadata and rules, which a file does not have.
     extras: Option<String>,
 }
 
-impl Side {
+impl DiffInput {
     fn named(&self) -> NamedSchema<'_> {
         NamedSchema { name: &self.name, schema: &*self.schema }
     }
@@ -45,17 +45,17 @@ pub(super) async fn run(
         [old, new] => (old.to_owned(), new.to_owned()),
         [word] if is_version(word) => (word.to_owned(), "latest".to_owned()),
         [path] => ("latest".to_owned(), path.to_owned()),
-        _ => match registry::existing_numbers(registry, subject, options.has("deleted")).await?[..] {
+        _ => match registry::require_versions(registry, subject, options.has("deleted")).await?[..] {
             [.., old, new] => (old.to_string(), new.to_string()),
             _ => return Err(Failure::new(format!("'{subject}' has only one version")).advise("specify a file to compare it with").into()),
         },
     };
-    let (old, new) = (side(session, options, registry, subject, &old).await?, side(session, options, registry, subject, &new).await?);
-    let diff = unified(&old, &new);
+    let (old, new) = (load_input(session, options, registry, subject, &old).await?, load_input(session, options, registry, subject, &new).await?);
+    let diff = unified_diff(&old, &new);
     let mut found = Vec::new();
     if session.format() != Format::Plain {
-        let (_, policy) = assessment::rules(registry, subject).await?;
-        found = breaks::between(old.named(), new.named(), Level::Full, policy)?;
+        let (_, policy) = assessment::fetch_level_and_policy(registry, subject).await?;
+        found = breaks::find_breaks(old.named(), new.named(), Level::Full, policy)?;
     }
     if session.format() == Format::Json {
         let result =
@@ -87,15 +87,15 @@ fn is_version(word: &str) -> bool {
     word == "latest" || word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-async fn side(session: &mut Session, options: &Options, registry: &Registry, subject: &str, word: &str) -> anyhow::Result<Side> {
+async fn load_input(session: &mut Session, options: &Options, registry: &Registry, subject: &str, word: &str) -> anyhow::Result<DiffInput> {
     if !is_version(word) {
         let (schema, _) = file::load(session, options, registry, subject, word).await?;
-        return Ok(Side { name: word.to_owned(), schema: schema.parsed, extras: None });
+        return Ok(DiffInput { name: word.to_owned(), schema: schema.parsed, extras: None });
     }
-    stored(registry, subject, word, options.has("deleted")).await
+    load_from_registry(registry, subject, word, options.has("deleted")).await
 }
 
-async fn stored(registry: &Registry, subject: &str, word: &str, deleted: bool) -> anyhow::Result<Side> {
+async fn load_from_registry(registry: &Registry, subject: &str, word: &str, deleted: bool) -> anyhow::Result<DiffInput> {
     let version = registry::fetch(registry, subject, options::version(word)?, deleted).await?;
     let mut extras = String::new();
     for Reference { name, subject, version } in &version.schema.references {
@@ -105,13 +105,13 @@ async fn stored(registry: &Registry, subject: &str, word: &str, deleted: bool) -
         extras.extend(version.others.get(field).filter(|value| !value.is_null()).map(|value| format!("{field}: {value}\n")));
     }
     let name = format!("version {}", version.version.map_or_else(|| word.to_owned(), |number| number.to_string()));
-    Ok(Side { name, schema: registry.resolve(version).await?.parse()?, extras: Some(extras) })
+    Ok(DiffInput { name, schema: registry.resolve(version).await?.parse()?, extras: Some(extras) })
 }
 
 /// Returns all lines of two versions, each after `-`, `+` or a blank.
 pub(super) async fn lines(registry: &Registry, subject: &str, old: i32, new: i32) -> anyhow::Result<Vec<(char, String)>> {
-    let old = stored(registry, subject, &old.to_string(), false).await?;
-    let (before, after) = texts(&old, &stored(registry, subject, &new.to_string(), false).await?);
+    let old = load_from_registry(registry, subject, &old.to_string(), false).await?;
+    let (before, after) = texts(&old, &load_from_registry(registry, subject, &new.to_string(), false).await?);
     let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before.as_str(), after.as_str());
     let mark = |tag| match tag {
         ChangeTag::Delete => '-',
@@ -121,13 +121,13 @@ pub(super) async fn lines(registry: &Registry, subject: &str, old: i32, new: i32
     Ok(diff.iter_all_changes().map(|change| (mark(change.tag()), change.value().trim_end().to_owned())).collect())
 }
 
-fn texts(old: &Side, new: &Side) -> (String, String) {
+fn texts(old: &DiffInput, new: &DiffInput) -> (String, String) {
     let (old_extras, new_extras) = old.extras.as_deref().zip(new.extras.as_deref()).unwrap_or_default();
-    let text = |side: &Side, extras: &str| format!("{}\n{extras}", side.schema.pretty().trim_end());
+    let text = |side: &DiffInput, extras: &str| format!("{}\n{extras}", side.schema.pretty().trim_end());
     (text(old, old_extras), text(new, new_extras))
 }
 
-fn unified(old: &Side, new: &Side) -> String {
+fn unified_diff(old: &DiffInput, new: &DiffInput) -> String {
     let (before, after) = texts(old, new);
     let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before.as_str(), after.as_str());
     diff.unified_diff().header(&printable(&old.name), &printable(&new.name)).to_string()

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
-use ottla_schema::names::{in_context_of, is_context, is_reserved};
+use ottla_schema::names::{qualify_reference, is_context, is_reserved};
 use ottla_schema::{SchemaType, Strictness};
 use ottla_serdes::internal::{LocalSchema, Reference, Registry, SchemaFile, Version};
 
@@ -55,7 +55,7 @@ pub(super) async fn load(
     let home = if wanted.is_empty() { subject.to_owned() } else { registry.home(subject).await? };
     let mut direct = Vec::new();
     for (name, target, version) in wanted {
-        let found = registry::fetch(registry, &in_context_of(&home, &target), version, false).await?;
+        let found = registry::fetch(registry, &qualify_reference(&home, &target), version, false).await?;
         direct.push(Reference { name, subject: target, version: found.version.unwrap_or(-1) });
     }
     let registered = registry.references(&home, direct).await?;

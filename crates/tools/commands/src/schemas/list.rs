@@ -5,14 +5,14 @@ use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
-use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, or_missing, print_json, printable, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, or_dash, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-use super::registry::{existing_numbers, found, numbers, offered, summary};
+use super::registry::{require_versions, ignore_not_found, version_numbers, ignore_unsupported, summary};
 
 const MAX_IN_FLIGHT: usize = 8;
 
@@ -24,8 +24,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let rows: Vec<Row> = match subject {
         Some(_) if prefix.is_some() => return Err(Usage::new("specify a subject or --prefix, not both").into()),
         Some(subject) => {
-            let all = existing_numbers(registry, subject, deleted).await?;
-            let live = if deleted { numbers(registry, subject, false).await? } else { all.clone() };
+            let all = require_versions(registry, subject, deleted).await?;
+            let live = if deleted { version_numbers(registry, subject, false).await? } else { all.clone() };
             all.into_iter().map(|number| (subject.to_owned(), Version::Number(number), live.binary_search(&number).is_err())).collect()
         }
         None => {
@@ -65,13 +65,13 @@ async fn describe(registry: &Registry, rows: Vec<Row>) -> anyhow::Result<Vec<Val
 async fn read(registry: &Registry, subject: &str, mut version: Version, is_deleted: bool) -> Result<Option<RegisteredSchema>, SerdesError> {
     // A deleted subject has no latest version.
     if is_deleted && version == Version::Latest {
-        version = numbers(registry, subject, true).await?.pop().map_or(version, Version::Number);
+        version = version_numbers(registry, subject, true).await?.pop().map_or(version, Version::Number);
     }
-    found(registry.version(subject, version, is_deleted).await)
+    ignore_not_found(registry.version(subject, version, is_deleted).await)
 }
 
 async fn entry(registry: Registry, (subject, version, is_deleted): Row) -> anyhow::Result<Option<Value>> {
-    let mut entry = match offered(read(&registry, &subject, version, is_deleted).await) {
+    let mut entry = match ignore_unsupported(read(&registry, &subject, version, is_deleted).await) {
         Ok(Some(Some(schema))) => summary(&schema),
         Ok(Some(None)) => return Ok(None),
         // The subject is denied or its name is invalid in a URL path. Still list the others.
@@ -90,8 +90,8 @@ fn table(entries: &[Value], of_versions: bool) -> Table {
         let is_deleted = entry["deleted"] == true;
         let tone = if is_deleted { Tone::Quiet } else { Tone::Normal };
         let cell =
-            |field: &str| TableCell::toned(entry[field].as_str().map_or_else(|| or_missing(&entry[field].as_i64()), str::to_owned), tone);
-        let state = TableCell::toned(if is_deleted { "deleted" } else { "" }, tone);
+            |field: &str| TableCell::with_tone(entry[field].as_str().map_or_else(|| or_dash(&entry[field].as_i64()), str::to_owned), tone);
+        let state = TableCell::with_tone(if is_deleted { "deleted" } else { "" }, tone);
         table.row([cell("subject"), cell("version"), cell("id"), cell("schemaType"), state]);
     }
     table

@@ -34,8 +34,8 @@ pub(super) use options::{ACTIONS, command};
 pub(super) use registry::find as find_registry;
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let words = args::utf8(words.iter().cloned())?;
-    session.hide_secrets_of(&words);
+    let words = args::args_to_utf8(words.iter().cloned())?;
+    session.redact_secrets_in(&words);
     let advised = |mistake: Usage| options::misplaced_setting(&words).unwrap_or(mistake);
     let options = Options::parse_among(crate::other_tools, command(), &words, false).map_err(advised)?;
     session.choose(&options);
@@ -56,16 +56,16 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.set_wait_limit(options.wait_limit()?);
     session.log_to_stderr();
     let (action, operands) = options::action(&options).map_err(advised)?;
-    options.only_with("against-include", &["against"])?;
+    options.require_used_with("against-include", &["against"])?;
     let result =
-        if options.has("against") { against::run(session, &options, operands[0]) } else { online(session, &options, action, &operands) };
+        if options.has("against") { against::run(session, &options, operands[0]) } else { run_with_registry(session, &options, action, &operands) };
     match result {
-        Err(error) if action == "check" => Ok(check::failed(session, &error)),
+        Err(error) if action == "check" => Ok(check::report_error(session, &error)),
         result => result,
     }
 }
 
-fn online(session: &mut Session, options: &Options, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
+fn run_with_registry(session: &mut Session, options: &Options, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
     let (registry, is_default) = registry::find(session, options)?;
     session.set_cluster(Some(&registry.url().to_string()));
     runtime()?.block_on(run_action(session, options, &registry, action, operands)).map_err(|error| {

@@ -129,7 +129,7 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
         let hint = suggest::closest(typed, names()).map(|near| format!("did you mean '{near}'?"));
         return Err(Usage(format!(
             "unknown action '{typed}'; {}",
-            hint.unwrap_or_else(|| format!("choose {}", args::listed(names(), "or")))
+            hint.unwrap_or_else(|| format!("choose {}", args::join_names(names(), "or")))
         )));
     };
     let operands: Vec<&str> = words.collect();

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Format, or_missing, print_json, printable};
+use ottla_cli::output::{Format, or_dash, print_json, printable};
 use ottla_cli::session::Session;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{PublishMode, Registry, has_metadata};
@@ -20,26 +20,26 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     options.require("subject")?;
     let (subject, is_dry) = (options.value("subject")?.unwrap_or_default(), options.has("dry-run"));
     let (schema, saved) = file::load(session, options, registry, subject, path).await?;
-    saved.check_without_rules().map_err(|error| InvalidFile(error.to_string()))?;
+    saved.check_no_rules().map_err(|error| InvalidFile(error.to_string()))?;
     if has_metadata(&saved.others) {
         session.warn(format_args!("the metadata in {path} is not registered; use the REST API for that"));
     }
     let new = NamedSchema { name: path, schema: &*schema.parsed };
     let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
     // The assessment comes first, so that a file that breaks consumers leaves no imports behind.
-    let assessed = match registry::numbers(registry, subject, false).await {
+    let assessed = match registry::version_numbers(registry, subject, false).await {
         Ok(versions) => candidate.assess(&versions, None).await.map(|assessment| (versions.is_empty(), assessment)),
         Err(error) => Err(error.into()),
     };
     let (mut is_new_subject, mut exists, mut imports) = (false, false, Vec::new());
-    let (mut warnings, may_go_unchecked) = (Warnings::of(new), !is_dry && !options.has("strict"));
+    let (mut warnings, may_go_unchecked) = (Warnings::from_schema(new), !is_dry && !options.has("strict"));
     match assessed {
         // Some users may register but not read.
         Err(error) if may_go_unchecked && matches!(error.downcast_ref(), Some(SerdesError::Registry { status: 403, .. })) => {}
         Err(error) => return Err(error),
         Ok((is_new, assessment)) => {
-            if matches!(assessment.verdict, CheckResult::Incompatible) || check::is_harmful(options, &assessment) {
-                return check::conclude(session, options, new, Some(subject), &format!("'{subject}'"), &assessment);
+            if matches!(assessment.verdict, CheckResult::Incompatible) || check::fails_strict_mode(options, &assessment) {
+                return check::report_result(session, options, new, Some(subject), &format!("'{subject}'"), &assessment);
             }
             match &assessment.verdict {
                 CheckResult::Closed(mode) => {
@@ -86,7 +86,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
         writeln!(session.out, "{} the import {}.", if is_dry { "Would register" } else { "Registered" }, printable(import))?;
     }
     let target = format!("{}'{subject}'", if is_new_subject { "the new subject " } else { "" });
-    let (version, id) = (or_missing(&version), or_missing(&id));
+    let (version, id) = (or_dash(&version), or_dash(&id));
     let sentence = if exists {
         format!("{path} is version {version} of {target} already, with the id {id}.")
     } else if is_dry {

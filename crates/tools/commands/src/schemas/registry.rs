@@ -26,7 +26,7 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
 }
 
 /// Maps a not-found error to `None`.
-pub(super) fn found<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
+pub(super) fn ignore_not_found<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
     match answer {
         Err(error) if error.is_not_found() => Ok(None),
         answer => answer.map(Some),
@@ -34,7 +34,7 @@ pub(super) fn found<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, Serd
 }
 
 /// Maps an unsupported or denied registry call to `None`.
-pub(super) fn offered<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
+pub(super) fn ignore_unsupported<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
     match answer {
         Err(SerdesError::Registry { status: 403..=405 | 501, .. } | SerdesError::Protocol(_)) => Ok(None),
         answer => answer.map(Some),
@@ -42,28 +42,28 @@ pub(super) fn offered<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, Se
 }
 
 /// Returns a subject's version numbers in ascending order, or none for an unknown subject.
-pub(super) async fn numbers(registry: &Registry, subject: &str, deleted: bool) -> Result<Vec<i32>, SerdesError> {
-    let mut numbers = found(registry.versions(subject, deleted).await)?.unwrap_or_default();
+pub(super) async fn version_numbers(registry: &Registry, subject: &str, deleted: bool) -> Result<Vec<i32>, SerdesError> {
+    let mut numbers = ignore_not_found(registry.versions(subject, deleted).await)?.unwrap_or_default();
     numbers.sort_unstable();
     Ok(numbers)
 }
 
-/// Does the same as [`numbers`] for a subject that must exist.
-pub(super) async fn existing_numbers(registry: &Registry, subject: &str, deleted: bool) -> anyhow::Result<Vec<i32>> {
-    let numbers = numbers(registry, subject, deleted).await?;
+/// Does the same as [`version_numbers`] for a subject that must exist.
+pub(super) async fn require_versions(registry: &Registry, subject: &str, deleted: bool) -> anyhow::Result<Vec<i32>> {
+    let numbers = version_numbers(registry, subject, deleted).await?;
     if numbers.is_empty() { Err(unknown_subject(registry, subject).await.into()) } else { Ok(numbers) }
 }
 
 pub(super) async fn fetch(registry: &Registry, subject: &str, version: Version, deleted: bool) -> anyhow::Result<RegisteredSchema> {
-    if let Some(schema) = found(registry.own_version(subject, version, deleted).await)? {
+    if let Some(schema) = ignore_not_found(registry.version_in_context(subject, version, deleted).await)? {
         return Ok(schema);
     }
-    let numbers = existing_numbers(registry, subject, deleted).await?;
-    Err(Failure::new(format!("'{subject}' has no version {version}")).advise(format!("it has {}", named(&numbers))).into())
+    let numbers = require_versions(registry, subject, deleted).await?;
+    Err(Failure::new(format!("'{subject}' has no version {version}")).advise(format!("it has {}", format_versions(&numbers))).into())
 }
 
 pub(super) async fn unknown_subject(registry: &Registry, subject: &str) -> Failure {
-    if numbers(registry, subject, true).await.is_ok_and(|numbers| !numbers.is_empty()) {
+    if version_numbers(registry, subject, true).await.is_ok_and(|numbers| !numbers.is_empty()) {
         return Failure::new(format!("the subject '{subject}' was soft deleted")).advise("'ottla schemas list --deleted' still lists it");
     }
     let advice = match similar_subject(registry, subject).await {
@@ -82,7 +82,7 @@ pub(super) async fn similar_subject(registry: &Registry, subject: &str) -> Optio
 }
 
 /// Names ascending versions, as in `versions 1 to 3, 7`.
-pub(super) fn named(numbers: &[i32]) -> String {
+pub(super) fn format_versions(numbers: &[i32]) -> String {
     let runs = numbers.chunk_by(|a, b| a.checked_add(1) == Some(*b)).map(|run| match run {
         [first, _, .., last] => format!("{first} to {last}"),
         _ => run.iter().map(i32::to_string).collect::<Vec<_>>().join(", "),

@@ -15,9 +15,9 @@ use ottla_schema::names::{
 use ottla_serdes::internal::Registry;
 use serde_json::{Value, json};
 
-use super::delete::confirm_destruction;
+use super::delete::confirm_hard_delete;
 use super::options;
-use super::registry::{numbers, unknown_subject};
+use super::registry::{version_numbers, unknown_subject};
 
 const LEVEL: &str = "compatibilityLevel";
 
@@ -35,7 +35,7 @@ pub(super) async fn config(session: &mut Session, options: &Options, registry: &
         session.announce("This removes", settings.iter().map(|(name, value)| format!("{name}={}", plain(value))))?;
         let question = "Remove these settings?";
         let is_only_level = settings.keys().all(|name| name == LEVEL);
-        let is_agreed = if is_only_level { session.confirm(question, false)? } else { confirm_destruction(session, options, question)? };
+        let is_agreed = if is_only_level { session.confirm(question, false)? } else { confirm_hard_delete(session, options, question)? };
         if !is_agreed {
             return Ok(Exit::FAILURE);
         }
@@ -97,7 +97,7 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
         return Err(failure.advise("use the target subject instead").into());
     }
     let Some(subject) = subject.filter(|subject| !has_settings && !options.has("allow-new") && !is_context(subject)) else { return Ok(()) };
-    if numbers(registry, subject, true).await?.is_empty() {
+    if version_numbers(registry, subject, true).await?.is_empty() {
         let Failure { message, advice, exception } = unknown_subject(registry, subject).await;
         return Err(Failure { message: format!("{message} (--allow-new accepts that)"), advice, exception }.into());
     }
@@ -137,7 +137,7 @@ fn print(session: &mut Session, subject: Option<&str>, effective: &Value, own: &
             let mut table = Table::new([text("SETTING"), text("VALUE").whole(), text("SOURCE")]);
             for (name, value) in settings() {
                 let source =
-                    if is_inherited(name) { TableCell::toned("inherited", Tone::Quiet) } else { subject.unwrap_or("global").into() };
+                    if is_inherited(name) { TableCell::with_tone("inherited", Tone::Quiet) } else { subject.unwrap_or("global").into() };
                 table.row([TableCell::from(name), plain(value).into(), source]);
             }
             table.print(session)?;

@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use ottla_cli::args::{Options, listed};
+use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
@@ -12,7 +12,7 @@ use ottla_serdes::internal::{Reference, RegisteredSchema, Registry, Rule, Schema
 use serde_json::{Value, json};
 
 use super::options;
-use super::registry::{fetch, found, offered, summary};
+use super::registry::{fetch, ignore_not_found, ignore_unsupported, summary};
 
 pub(super) async fn run(
     session: &mut Session,
@@ -28,7 +28,7 @@ pub(super) async fn run(
             let id = word.parse().ok().map(SchemaId::Id).or_else(|| Guid::parse(word).map(SchemaId::Guid));
             let id = id.ok_or_else(|| Usage(format!("--id takes a number or a GUID, not '{word}'")))?;
             let unknown = || Failure::new(format!("{} has no schema with the id {word}", registry.url()));
-            found(registry.schema(id, subject).await)?.ok_or_else(unknown)?
+            ignore_not_found(registry.schema(id, subject).await)?.ok_or_else(unknown)?
         }
         (None, Some(subject)) => fetch(registry, subject, options::version(version.unwrap_or("latest"))?, deleted).await?,
         (None, None) => return Err(Usage::new("show needs a SUBJECT or --id").into()),
@@ -38,13 +38,13 @@ pub(super) async fn run(
         let mut more: Vec<String> = Rule::all(&schema.others).map(|rule| format!("the rule {rule}")).collect();
         more.extend(has_metadata(&schema.others).then(|| "metadata".to_owned()));
         if !more.is_empty() && !session.quiet() {
-            session.warn(format_args!("besides its text, this schema has {}; --output json shows all of it", listed(more, "and")));
+            session.warn(format_args!("besides its text, this schema has {}; --output json shows all of it", join_names(more, "and")));
         }
         writeln!(session.out, "{}", schema.schema.text.trim_end_matches('\n'))?;
         return Ok(Exit::SUCCESS);
     }
     let usages = match (options.has("id"), schema.id) {
-        (true, Some(id)) => offered(registry.usages(id, subject, deleted).await)?.unwrap_or_default(),
+        (true, Some(id)) => ignore_unsupported(registry.usages(id, subject, deleted).await)?.unwrap_or_default(),
         _ => schema.subject.clone().zip(schema.version).into_iter().collect(),
     };
     if session.format() == Format::Json {
@@ -58,7 +58,7 @@ pub(super) async fn run(
         print_json(session, &result)?;
         return Ok(Exit::SUCCESS);
     }
-    for (label, text) in facts(&schema, &usages) {
+    for (label, text) in summary_fields(&schema, &usages) {
         let label = paint(&format!("{label:<10}"), Tone::Quiet, session.color());
         writeln!(session.out, "{label} {}", printable(&text))?;
     }
@@ -69,7 +69,7 @@ pub(super) async fn run(
     Ok(Exit::SUCCESS)
 }
 
-fn facts(schema: &RegisteredSchema, usages: &[(String, i32)]) -> Vec<(&'static str, String)> {
+fn summary_fields(schema: &RegisteredSchema, usages: &[(String, i32)]) -> Vec<(&'static str, String)> {
     let mut facts: Vec<_> = usages.iter().map(|(subject, version)| ("Subject", format!("{subject}, version {version}"))).collect();
     facts.extend(schema.id.map(|id| ("Id", id.to_string())));
     facts.extend(schema.guid.map(|guid| ("GUID", guid.to_string())));

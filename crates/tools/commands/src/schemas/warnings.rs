@@ -10,7 +10,7 @@ use ottla_schema::hazards::{self, Direction, Hazard, Tags};
 use ottla_serdes::internal::Rule;
 use serde_json::{Map, Value, json};
 
-use super::breaks::{NamedSchema, with_names};
+use super::breaks::{NamedSchema, insert_schema_names};
 
 struct Warning {
     hazard: Hazard,
@@ -23,9 +23,9 @@ pub(super) struct Warnings(Vec<Warning>);
 
 impl Warnings {
     /// Starts with what is wrong with the new version on its own.
-    pub(super) fn of(new: NamedSchema<'_>) -> Warnings {
+    pub(super) fn from_schema(new: NamedSchema<'_>) -> Warnings {
         let mut warnings = Warnings::default();
-        warnings.add(hazards::within(new.schema), None);
+        warnings.add(hazards::find_in_schema(new.schema), None);
         warnings
     }
 
@@ -37,7 +37,7 @@ impl Warnings {
     pub(super) fn compare(&mut self, old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, policy: Policy) {
         let directions = [(level.is_backward(), Direction::Backward, new, old), (level.is_forward(), Direction::Forward, old, new)];
         for (_, direction, reader, writer) in directions.into_iter().filter(|(is_protected, ..)| *is_protected) {
-            let found = hazards::between(reader.schema, writer.schema, direction, policy);
+            let found = hazards::find_in_change(reader.schema, writer.schema, direction, policy);
             self.add(found, Some((direction, reader.name.to_owned(), writer.name.to_owned())));
         }
     }
@@ -47,14 +47,14 @@ impl Warnings {
     pub(super) fn compare_tags(&mut self, old: NamedSchema<'_>, others: &Map<String, Value>, new: NamedSchema<'_>) {
         let rules: Vec<Rule<'_>> = Rule::all(others).filter(|rule| rule.is_enabled() && rule.tags().next().is_some()).collect();
         if !rules.is_empty() {
-            let tags = |schema: NamedSchema<'_>| hazards::tags(schema.schema).map(|tags| with_metadata(tags, others));
+            let tags = |schema: NamedSchema<'_>| hazards::collect_tags(schema.schema).map(|tags| with_metadata(tags, others));
             self.add(tags(old).and_then(|before| Ok(dropped_tags(&before, &tags(new)?, &rules, old.name))), None);
         }
     }
 
     /// Records a failed analysis, which must neither look clean nor change the compatibility
     /// result.
-    pub(super) fn not_checked(&mut self, cause: impl Display) {
+    pub(super) fn add_analysis_failure(&mut self, cause: impl Display) {
         self.add_gap(format!("it was not searched for harmful changes: {cause}"));
     }
 
@@ -68,13 +68,13 @@ impl Warnings {
     fn add(&mut self, found: Result<Vec<Hazard>, SchemaError>, comparison: Option<(Direction, String, String)>) {
         let mut found = match found {
             Ok(found) => found,
-            Err(error) => return self.not_checked(error),
+            Err(error) => return self.add_analysis_failure(error),
         };
         let known: HashSet<(&str, &str)> = self.0.iter().map(|known| (known.hazard.kind, known.hazard.field.as_str())).collect();
         found.retain(|hazard| !known.contains(&(hazard.kind, hazard.field.as_str())));
         for mut hazard in found {
             if let Some((_, reader, writer)) = &comparison {
-                hazard.reason = with_names(&hazard.reason, reader, writer);
+                hazard.reason = insert_schema_names(&hazard.reason, reader, writer);
             }
             self.0.push(Warning { hazard, comparison: comparison.clone() });
         }
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     /// Returns the fields that the rule no longer covers. A name that ends in `!` has the tag.
-    fn escaped(old: &[&str], new: &[&str], others: &Value) -> Vec<String> {
+    fn uncovered_fields(old: &[&str], new: &[&str], others: &Value) -> Vec<String> {
         let [old, new] = [old, new].map(|names| {
             let field = |name: &&str| {
                 json!({"name": name.trim_end_matches('!'), "type": "string", "confluent:tags": name.ends_with('!').then_some(["PII"])})
@@ -156,14 +156,14 @@ mod tests {
     #[test]
     fn field_that_loses_a_rules_tag_is_reported() {
         let mut others = json!({"ruleSet": {"domainRules": [{"name": "hide", "type": "ENCRYPT", "tags": ["PII"]}]}});
-        assert_eq!(escaped(&["card!", "iban!"], &["card", "iban!"], &others), ["R.card"]);
-        assert_eq!(escaped(&["card!"], &["pan"], &others), ["R.card"]);
+        assert_eq!(uncovered_fields(&["card!", "iban!"], &["card", "iban!"], &others), ["R.card"]);
+        assert_eq!(uncovered_fields(&["card!"], &["pan"], &others), ["R.card"]);
         for harmless in [&["card!", "note"][..], &["pan!"], &[]] {
-            assert!(escaped(&["card!"], harmless, &others).is_empty(), "{harmless:?}");
+            assert!(uncovered_fields(&["card!"], harmless, &others).is_empty(), "{harmless:?}");
         }
         others["metadata"] = json!({"tags": {"**.iban": ["PII"]}});
-        assert_eq!(escaped(&["iban"], &["account"], &others), ["R.iban"]);
+        assert_eq!(uncovered_fields(&["iban"], &["account"], &others), ["R.iban"]);
         others["ruleSet"]["domainRules"][0]["disabled"] = true.into();
-        assert!(escaped(&["card!"], &["card"], &others).is_empty());
+        assert!(uncovered_fields(&["card!"], &["card"], &others).is_empty());
     }
 }

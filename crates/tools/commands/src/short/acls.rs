@@ -1,13 +1,13 @@
 //! `ottla acls`, the short form of `kafka-acls`: who, what, and with which resources.
 
 use clap::Arg;
-use ottla_cli::args::{flag, listed, value};
+use ottla_cli::args::{flag, join_names, value};
 use ottla_cli::exit::Usage;
 use ottla_security::acl::host_text;
 use ottla_security::internal::Network;
 use ottla_wire::common::{suggest, topic_name};
 
-use super::definition::{Flags, Names, Operand, Short};
+use super::definition::{Flags, OperandKind, Operand, ShortCommand};
 use super::short_args::ShortArgs;
 
 /// The types of resources, which are also the tool's flags for them.
@@ -17,20 +17,20 @@ pub(crate) const ROLES: [(&str, &str); 2] = [("produce", "producer"), ("consume"
 
 const HEADING: &str = "Who and what";
 const PRINCIPAL: Operand =
-    Operand { names: Names::Principal, usage: "USER", help: "Username, principal such as User:alice, or '*' for all" };
+    Operand { names: OperandKind::Principal, usage: "USER", help: "Username, principal such as User:alice, or '*' for all" };
 const OPERATIONS: Operand = Operand {
-    names: Names::Operations,
+    names: OperandKind::Operations,
     usage: "OPERATIONS",
     help: "Operations, such as read,describe or all. Allow rules also accept produce and consume",
 };
 const RESOURCES: Operand = Operand {
-    names: Names::Resource,
+    names: OperandKind::Resource,
     usage: "RESOURCE...",
     help: "Resource, such as 'topic orders', 'group readers' or 'cluster'. Other types are transactional-id, delegation-token and \
          user-principal. Use '*' for all names",
 };
 
-pub(super) const LIST: Short = Short {
+pub(super) const LIST: ShortCommand = ShortCommand {
     nouns: &["acls", "acl"],
     verbs: &["list", "ls"],
     about: "List ACLs",
@@ -38,7 +38,7 @@ pub(super) const LIST: Short = Short {
     tool: &ottla_admin_tools::acls::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["Resources", "principal"]),
-    own_flags: || vec![prefixed(), value("principal", "PRINCIPAL", "Filter by principal. May be repeated").help_heading(HEADING)],
+    own_flags: || vec![prefixed_flag(), value("principal", "PRINCIPAL", "Filter by principal. May be repeated").help_heading(HEADING)],
     letters: &[],
     examples: &[("alice topic orders", "--list --principal User:alice --topic orders")],
     translate: |sentence| {
@@ -49,13 +49,13 @@ pub(super) const LIST: Short = Short {
     },
 };
 
-pub(super) const ALLOW: Short = Short {
+pub(super) const ALLOW: ShortCommand = ShortCommand {
     verbs: &["allow"],
     about: "Grant a user access to resources",
     operands: &[PRINCIPAL, OPERATIONS, RESOURCES],
     action: Some("add"),
     flags: Flags::Only(&["Resources", "allow-principal", "allow-host", "operation", "producer", "consumer", "idempotent", "dry-run"]),
-    own_flags: || vec![prefixed(), host()],
+    own_flags: || vec![prefixed_flag(), host()],
     examples: &[
         ("alice produce topic orders", "--add --allow-principal User:alice --producer --topic orders"),
         ("bob consume topic orders group readers", "--add --allow-principal User:bob --consumer --topic orders --group readers"),
@@ -64,37 +64,37 @@ pub(super) const ALLOW: Short = Short {
             "--add --allow-principal User:bob --operation Read --operation Describe --topic shop- --resource-pattern-type prefixed",
         ),
     ],
-    translate: |sentence| rule(sentence, "allow"),
+    translate: |sentence| translate_rule(sentence, "allow"),
     ..LIST
 };
 
-pub(super) const DENY: Short = Short {
+pub(super) const DENY: ShortCommand = ShortCommand {
     verbs: &["deny"],
     about: "Deny a user access to resources",
     flags: Flags::Only(&["Resources", "deny-principal", "deny-host", "operation", "dry-run"]),
     examples: &[("bob write topic orders", "--add --deny-principal User:bob --operation Write --topic orders")],
-    translate: |sentence| rule(sentence, "deny"),
+    translate: |sentence| translate_rule(sentence, "deny"),
     ..ALLOW
 };
 
-pub(super) const REMOVE: Short = Short {
+pub(super) const REMOVE: ShortCommand = ShortCommand {
     verbs: &["remove", "rm", "delete"],
     about: "Remove ACLs",
     action: Some("remove"),
     flags: Flags::Only(&["Resources", "operation", "producer", "consumer", "idempotent", "force", "dry-run"]),
-    own_flags: || vec![prefixed(), host(), flag("deny", "Remove deny rules instead of allow rules").help_heading(HEADING)],
+    own_flags: || vec![prefixed_flag(), host(), flag("deny", "Remove deny rules instead of allow rules").help_heading(HEADING)],
     examples: &[
         ("alice produce topic orders --dry-run", "--remove --allow-principal User:alice --producer --topic orders --dry-run"),
         ("bob write topic orders --deny --yes", "--remove --deny-principal User:bob --operation Write --topic orders --yes"),
     ],
     translate: |sentence| {
         let side = if sentence.take("deny").is_empty() { "allow" } else { "deny" };
-        rule(sentence, side)
+        translate_rule(sentence, side)
     },
     ..ALLOW
 };
 
-fn prefixed() -> Arg {
+fn prefixed_flag() -> Arg {
     flag("prefixed", "Treat resource names as prefixes").help_heading("Resources")
 }
 
@@ -103,7 +103,7 @@ fn host() -> Arg {
 }
 
 /// Translates `USER OPERATIONS RESOURCE...`. `side` is `allow` or `deny`.
-fn rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
+fn translate_rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
     let principals = format!("{side}-principal");
     if !sentence.has(&principals) {
         principal(sentence, &principals)?;
@@ -178,7 +178,7 @@ fn resources(sentence: &mut ShortArgs) -> Result<(), Usage> {
         let Some(type_) = resource_type(&word) else {
             let advice = match suggest::closest(&word, RESOURCE_TYPES) {
                 Some(near) => format!("did you mean '{near}'?"),
-                None => format!("each name follows {}", listed(RESOURCE_TYPES.into_iter().filter(|type_| *type_ != "cluster"), "or")),
+                None => format!("each name follows {}", join_names(RESOURCE_TYPES.into_iter().filter(|type_| *type_ != "cluster"), "or")),
             };
             return Err(Usage(format!("'{word}' is not a resource type; {advice}")));
         };

@@ -1,22 +1,22 @@
 //! `ottla configs`, the short form of `kafka-configs`.
 
-use ottla_admin_tools::configs::{TYPE_FLAGS, names_of};
+use ottla_admin_tools::configs::{TYPE_FLAGS, config_names};
 use ottla_cli::exit::Usage;
 use ottla_cli::secret_text;
 use ottla_wire::common::suggest;
 
-use super::definition::{Flags, Names, Operand, Short};
+use super::definition::{Flags, OperandKind, Operand, ShortCommand};
 use super::short_args::ShortArgs;
 
 const TYPE: Operand = Operand {
-    names: Names::EntityType,
+    names: OperandKind::EntityType,
     usage: "TYPE",
     help: "topic, broker, group, user, client, ip, broker-logger or client-metrics. The types broker-defaults, user-defaults, \
          client-defaults and ip-defaults take no name",
 };
-const ENTITY: Operand = Operand { names: Names::Entity, usage: "NAME", help: "Entity name, such as a topic name or broker ID" };
+const ENTITY: Operand = Operand { names: OperandKind::Entity, usage: "NAME", help: "Entity name, such as a topic name or broker ID" };
 
-pub(super) const GET: Short = Short {
+pub(super) const GET: ShortCommand = ShortCommand {
     nouns: &["configs", "config"],
     verbs: &["get", "describe", "show", "list", "ls"],
     about: "Show the configs of topics, brokers, groups, users or clients",
@@ -32,18 +32,18 @@ pub(super) const GET: Short = Short {
             sentence.add("entity-type", type_);
             Ok(())
         }
-        Some((flag, _)) => sentence.operands_to(flag, "NAME"),
+        Some((flag, _)) => sentence.move_operands_to_flag(flag, "NAME"),
         None => Ok(()),
     },
 };
 
-pub(super) const SET: Short = Short {
+pub(super) const SET: ShortCommand = ShortCommand {
     verbs: &["set"],
     about: "Set configs on a topic, broker, group, user or client",
     operands: &[
         TYPE,
         ENTITY,
-        Operand { names: Names::NewConfig, usage: "CONFIG=VALUE...", help: "Configs to set, such as retention.ms=7d" },
+        Operand { names: OperandKind::NewConfig, usage: "CONFIG=VALUE...", help: "Configs to set, such as retention.ms=7d" },
     ],
     action: Some("alter"),
     flags: Flags::Only(&["Entities", "add-config", "add-config-file", "append-config", "subtract-config", "password-file", "dry-run"]),
@@ -55,7 +55,7 @@ pub(super) const SET: Short = Short {
         ("client-defaults producer_byte_rate=10m", "--alter --client-defaults --add-config producer_byte_rate=10m"),
     ],
     translate: |sentence| {
-        one_entity(sentence)?;
+        take_entity(sentence)?;
         let pairs = sentence.operands("CONFIG=VALUE")?;
         // The tool would print the word, which may be the end of a password.
         if pairs.iter().any(|pair| !pair.contains('=')) && pairs.iter().any(|pair| secret_text::secrets(pair).next().is_some()) {
@@ -65,22 +65,22 @@ pub(super) const SET: Short = Short {
             if let Some(config) = config_in_value(&pair) {
                 return Err(Usage(format!("separate configs with spaces; replace the comma before {config}")));
             }
-            sentence.add("add-config", bracketed(pair));
+            sentence.add("add-config", bracket_list_value(pair));
         }
         sentence.require(&["add-config", "add-config-file", "append-config", "subtract-config"], "CONFIG=VALUE")
     },
     ..GET
 };
 
-pub(super) const UNSET: Short = Short {
+pub(super) const UNSET: ShortCommand = ShortCommand {
     verbs: &["unset", "delete", "rm"],
     about: "Reset configs to their defaults",
-    operands: &[TYPE, ENTITY, Operand { names: Names::Config, usage: "CONFIG...", help: "Config names" }],
+    operands: &[TYPE, ENTITY, Operand { names: OperandKind::Config, usage: "CONFIG...", help: "Config names" }],
     flags: Flags::Only(&["Entities", "delete-config", "dry-run"]),
     examples: &[("topic orders retention.ms", "--alter --topic orders --delete-config retention.ms")],
     translate: |sentence| {
-        one_entity(sentence)?;
-        sentence.operands_to("delete-config", "CONFIG")?;
+        take_entity(sentence)?;
+        sentence.move_operands_to_flag("delete-config", "CONFIG")?;
         sentence.require(&["delete-config"], "CONFIG")
     },
     ..SET
@@ -98,7 +98,7 @@ fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'stati
             _ if sentence.has_any(&flags) || sentence.has("entity-type") => Ok(None),
             (None, _) => Err(Usage(format!("TYPE is missing: {choices}"))),
             (_, Some(near)) => Err(Usage(format!("unknown type '{word}'; did you mean '{near}'?"))),
-            (_, None) => Err(Usage(format!("unknown type '{}'; expected {choices}", secret_text::hide(word)))),
+            (_, None) => Err(Usage(format!("unknown type '{}'; expected {choices}", secret_text::redact(word)))),
         };
     };
     sentence.operand("TYPE")?;
@@ -109,11 +109,11 @@ fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'stati
     Ok(Some((flag, type_)))
 }
 
-fn one_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
+fn take_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
     let Some((flag, type_)) = entity_type(sentence)? else { return Ok(()) };
     let name = sentence.operand("NAME")?;
     // Any user or client name is valid, so the first config would be parsed as the name.
-    if let Some(config) = name.split('=').next().filter(|config| names_of(type_).contains(config)) {
+    if let Some(config) = name.split('=').next().filter(|config| config_names(type_).contains(config)) {
         return Err(Usage(format!("the name of the {flag} is missing before {config}")));
     }
     sentence.add(flag, name);
@@ -124,11 +124,11 @@ fn one_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
 fn config_in_value(pair: &str) -> Option<&str> {
     let (_, value) = pair.split_once('=').filter(|(_, value)| !value.starts_with('['))?;
     let mut names = value.split(',').skip(1).filter_map(|part| part.split_once('=')).map(|(name, _)| name);
-    names.find(|name| TYPE_FLAGS.into_iter().any(|(_, type_)| names_of(type_).contains(name)))
+    names.find(|name| TYPE_FLAGS.into_iter().any(|(_, type_)| config_names(type_).contains(name)))
 }
 
 /// Puts a value with commas in brackets, without which the tool reads it as several configs.
-fn bracketed(pair: String) -> String {
+fn bracket_list_value(pair: String) -> String {
     match pair.split_once('=') {
         Some((name, value)) if value.contains(',') && !value.starts_with('[') => format!("{name}=[{value}]"),
         _ => pair,

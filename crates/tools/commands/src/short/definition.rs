@@ -9,7 +9,7 @@ use ottla_wire::internal::SharedSort;
 use super::short_args::ShortArgs;
 
 /// A short command, such as `ottla topics create` or `ottla consume`.
-pub(crate) struct Short {
+pub(crate) struct ShortCommand {
     /// The word after `ottla`, followed by its aliases.
     pub(crate) nouns: &'static [&'static str],
     /// The word after the noun, and then its other spellings. It is empty if the noun has no verbs.
@@ -26,7 +26,7 @@ pub(crate) struct Short {
     pub(super) flags: Flags,
     /// Flags that the tool does not have, or that are defined differently here.
     pub(super) own_flags: fn() -> Vec<Arg>,
-    /// Flags of one letter, besides [`LETTERS`].
+    /// Flags of one letter, besides [`SHORT_FLAGS`].
     pub(super) letters: &'static [(char, &'static str)],
     /// Example arguments, each with the equivalent arguments of Kafka's tool, if any.
     pub(super) examples: &'static [(&'static str, &'static str)],
@@ -36,7 +36,7 @@ pub(crate) struct Short {
 
 /// A positional argument.
 pub(crate) struct Operand {
-    pub(crate) names: Names,
+    pub(crate) names: OperandKind,
     /// How the usage shows it: in brackets if it is optional, and with dots if it may be repeated.
     pub(crate) usage: &'static str,
     pub(crate) help: &'static str,
@@ -44,7 +44,7 @@ pub(crate) struct Operand {
 
 /// What an operand names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Names {
+pub(crate) enum OperandKind {
     Topic,
     /// A topic that does not exist yet.
     NewTopic,
@@ -75,7 +75,7 @@ pub(super) enum Flags {
 }
 
 /// The default short flags, used if the tool has the long flag and the letter is still free.
-const LETTERS: [(char, &str); 8] = [
+const SHORT_FLAGS: [(char, &str); 8] = [
     ('b', "bootstrap-server"),
     ('X', "command-property"),
     ('t', "topic"),
@@ -86,7 +86,7 @@ const LETTERS: [(char, &str); 8] = [
     ('h', "help"),
 ];
 
-impl Short {
+impl ShortCommand {
     /// Returns the words after `ottla`, such as `topics create`.
     pub(crate) fn name(&self) -> String {
         self.verbs.first().map_or_else(|| self.nouns[0].to_owned(), |verb| format!("{} {verb}", self.nouns[0]))
@@ -118,12 +118,12 @@ impl Short {
         // List the command-specific flags first in the help.
         inherited.shared_sort_by_key(|arg| matches!(arg.get_help_heading(), Some("Connection" | "General")));
         let flags = own.iter().cloned().chain(inherited).map(|arg| {
-            let shared = LETTERS.iter().filter(|(letter, _)| self.letters.iter().all(|(taken, _)| taken != letter));
+            let shared = SHORT_FLAGS.iter().filter(|(letter, _)| self.letters.iter().all(|(taken, _)| taken != letter));
             let letter = self.letters.iter().chain(shared).find(|(_, id)| arg.get_id() == *id).map(|(letter, _)| *letter);
             match arg.get_id().as_str() {
-                "bootstrap-server" => arg.short(letter).help(LOCAL_DEFAULT).long_help(LOCAL_DEFAULT),
+                "bootstrap-server" => arg.short(letter).help(BOOTSTRAP_HELP).long_help(BOOTSTRAP_HELP),
                 "dry-run" => arg.help("Preview the changes without applying them").long_help(None::<&str>),
-                _ => without_action(arg).short(letter),
+                _ => strip_action_prefix(arg).short(letter),
             }
         });
         ottla_cli::args::command("", self.about)
@@ -148,7 +148,7 @@ impl Short {
 }
 
 /// Defines what `ottla topics -h` shows: the verbs of the noun. `shorts` are its commands.
-pub(super) fn verbs_overview(shorts: &[&Short]) -> Command {
+pub(super) fn verbs_overview(shorts: &[&ShortCommand]) -> Command {
     let noun = shorts[0].nouns[0];
     let verbs: String = shorts.iter().map(|short| format!("\n  {}  {}", short.verbs[0], short.about)).collect();
     let examples: String =
@@ -159,11 +159,11 @@ pub(super) fn verbs_overview(shorts: &[&Short]) -> Command {
         .after_help(format!("Commands:{verbs}\n\nExamples:{examples}"))
 }
 
-const LOCAL_DEFAULT: &str =
+const BOOTSTRAP_HELP: &str =
     "Brokers to connect to. Defaults to those from --command-config, a profile or KAFKA_BOOTSTRAP_SERVERS, or else to localhost:9092";
 
 /// Strips a prefix like "With --create: " from a flag's help, because the verb implies it.
-fn without_action(arg: Arg) -> Arg {
+fn strip_action_prefix(arg: Arg) -> Arg {
     const ACTIONS: [&str; 5] = ["With --alter", "With --create", "With --describe", "With --list", "With --reset-offsets"];
     let shortened = |help: &StyledStr| {
         let text = help.to_string();

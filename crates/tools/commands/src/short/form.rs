@@ -5,22 +5,22 @@
 //! non-option arguments it has.
 
 use clap::Arg;
-use ottla_cli::args::{Options, listed};
+use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::Usage;
 use ottla_cli::tool::Tool;
 use ottla_wire::common::suggest;
 
-use super::definition::Short;
+use super::definition::ShortCommand;
 use crate::TOOLS;
 
 pub(super) enum CommandStyle {
     /// The command, and whether the first operand is its verb.
-    Short(&'static Short, bool),
+    Short(&'static ShortCommand, bool),
     Kafkas(&'static Tool),
 }
 
 /// Classifies the arguments after a noun as short or Kafka-style. `shorts` are the noun's commands.
-pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> Result<CommandStyle, Usage> {
+pub(super) fn classify(shorts: &[&'static ShortCommand], words: &[String], compat: bool) -> Result<CommandStyle, Usage> {
     let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == shorts[0].nouns[0]) else { return Ok(CommandStyle::Short(shorts[0], false)) };
     let command = (tool.command)();
     let as_kafkas = Options::parse(command.clone(), words, compat).ok();
@@ -31,8 +31,8 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
     let works_alone = has("list") || (has("describe") && tool.noun() == "topics");
     let has_subject = given().any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
     // The tool reads `-v` as `--version`, but a verb may have that letter for another flag.
-    let is_typed = |short: &Short| words.iter().any(|word| short.verbs.contains(&word.as_str()));
-    let defines_v = |short: &Short| short.letters.iter().any(|(letter, _)| *letter == 'v');
+    let is_typed = |short: &ShortCommand| words.iter().any(|word| short.verbs.contains(&word.as_str()));
+    let defines_v = |short: &ShortCommand| short.letters.iter().any(|(letter, _)| *letter == 'v');
     let is_verbose = words.iter().any(|word| word == "-v") && shorts.iter().any(|&short| is_typed(short) && defines_v(short));
     if (has("version") && !is_verbose) || (has_action && (works_alone || has_subject)) {
         return Ok(CommandStyle::Kafkas(tool));
@@ -62,11 +62,11 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
         first_operand = Options::parse(default.command(), words, false).ok().and_then(|options| options.stray().first().cloned());
     }
     let Some(word) = first_operand else { return Ok(CommandStyle::Short(default, false)) };
-    let word = ottla_cli::secret_text::hide(&word);
+    let word = ottla_cli::secret_text::redact(&word);
     Err(Usage(match suggest::closest(&word, shorts.iter().flat_map(|short| short.verbs).copied()) {
         // Users of rpk write `topic consume`.
         _ if word == "produce" || word == "consume" => format!("unknown command '{word}'; use 'ottla {word} TOPIC'"),
         Some(near) => format!("unknown command '{word}'; did you mean '{near}'?"),
-        None => format!("unknown command '{word}'; choose {}", listed(shorts.iter().map(|short| short.verbs[0]), "or")),
+        None => format!("unknown command '{word}'; choose {}", join_names(shorts.iter().map(|short| short.verbs[0]), "or")),
     }))
 }

@@ -3,13 +3,13 @@
 use ottla_cli::args::{flag, value};
 use ottla_cli::exit::Usage;
 
-use super::definition::{Flags, Names, Operand, Short};
+use super::definition::{Flags, OperandKind, Operand, ShortCommand};
 use super::short_args::ShortArgs;
 
-const GROUPS: Operand = Operand { names: Names::Group, usage: "GROUP...", help: "The consumer groups" };
-const GROUP: Operand = Operand { names: Names::Group, usage: "GROUP", help: "The consumer group, which must have no members" };
+const GROUPS: Operand = Operand { names: OperandKind::Group, usage: "GROUP...", help: "The consumer groups" };
+const GROUP: Operand = Operand { names: OperandKind::Group, usage: "GROUP", help: "The consumer group, which must have no members" };
 
-pub(super) const LIST: Short = Short {
+pub(super) const LIST: ShortCommand = ShortCommand {
     nouns: &["groups", "group"],
     verbs: &["list", "ls"],
     about: "List groups of all types",
@@ -23,7 +23,7 @@ pub(super) const LIST: Short = Short {
     translate: |_| Ok(()),
 };
 
-pub(super) const DESCRIBE: Short = Short {
+pub(super) const DESCRIBE: ShortCommand = ShortCommand {
     verbs: &["describe", "show", "get"],
     about: "Show the lag, members or state of consumer groups",
     operands: &[GROUPS],
@@ -35,13 +35,13 @@ pub(super) const DESCRIBE: Short = Short {
     letters: &[('g', "group"), ('w', "watch"), ('v', "verbose")],
     examples: &[("readers", "--describe --group readers"), ("readers --state", "--describe --group readers --state")],
     translate: |sentence| {
-        watched(sentence)?;
+        take_groups(sentence)?;
         sentence.require(&["group", "all-groups"], "GROUP")
     },
     ..LIST
 };
 
-pub(super) const RESET: Short = Short {
+pub(super) const RESET: ShortCommand = ShortCommand {
     verbs: &["reset", "seek", "reset-offsets"],
     about: "Preview new offsets for a group, and apply them with --execute",
     operands: &[GROUP],
@@ -54,7 +54,7 @@ pub(super) const RESET: Short = Short {
         ("readers -t orders --to-datetime -2h --execute", "--reset-offsets --group readers --topic orders --to-datetime -2h --execute"),
     ],
     translate: |sentence| {
-        one_group(sentence)?;
+        take_one_group(sentence)?;
         if !sentence.has_any(&["topic", "all-topics", "from-file"]) {
             sentence.set("all-topics");
         }
@@ -63,7 +63,7 @@ pub(super) const RESET: Short = Short {
     ..DESCRIBE
 };
 
-pub(super) const DELETE: Short = Short {
+pub(super) const DELETE: ShortCommand = ShortCommand {
     verbs: &["delete", "rm", "remove"],
     about: "Delete consumer groups with all their offsets",
     operands: &[GROUPS],
@@ -72,13 +72,13 @@ pub(super) const DELETE: Short = Short {
     letters: &[],
     examples: &[("readers --dry-run", "--delete --group readers --dry-run")],
     translate: |sentence| {
-        sentence.operands_to("group", "GROUP")?;
+        sentence.move_operands_to_flag("group", "GROUP")?;
         sentence.require(&["group", "all-groups"], "GROUP")
     },
     ..RESET
 };
 
-pub(super) const DELETE_OFFSETS: Short = Short {
+pub(super) const DELETE_OFFSETS: ShortCommand = ShortCommand {
     verbs: &["delete-offsets"],
     about: "Delete a group's offsets for some topics",
     operands: &[Operand { help: "The consumer group", ..GROUP }],
@@ -86,13 +86,13 @@ pub(super) const DELETE_OFFSETS: Short = Short {
     flags: Flags::Only(&["group", "topic", "dry-run"]),
     examples: &[("readers -t orders --dry-run", "--delete-offsets --group readers --topic orders --dry-run")],
     translate: |sentence| {
-        one_group(sentence)?;
+        take_one_group(sentence)?;
         sentence.require(&["topic"], "-t TOPIC")
     },
     ..RESET
 };
 
-pub(super) const LAG: Short = Short {
+pub(super) const LAG: ShortCommand = ShortCommand {
     nouns: &["lag"],
     verbs: &[],
     about: "Show or check the lag of consumer groups",
@@ -106,7 +106,7 @@ pub(super) const LAG: Short = Short {
         ("--watch", "--describe --all-groups --watch"),
     ],
     translate: |sentence| {
-        watched(sentence)?;
+        take_groups(sentence)?;
         if !sentence.has("group") {
             sentence.set("all-groups");
         }
@@ -116,7 +116,7 @@ pub(super) const LAG: Short = Short {
 };
 
 /// Takes the groups to describe. A word after `--watch` is one of them unless it is a number.
-fn watched(sentence: &mut ShortArgs) -> Result<(), Usage> {
+fn take_groups(sentence: &mut ShortArgs) -> Result<(), Usage> {
     for value in sentence.take("watch") {
         if value.is_empty() || value.trim_end_matches('s').parse::<f64>().is_ok() {
             sentence.add("watch", value);
@@ -125,12 +125,12 @@ fn watched(sentence: &mut ShortArgs) -> Result<(), Usage> {
             sentence.add("group", value);
         }
     }
-    sentence.operands_to("group", "GROUP")
+    sentence.move_operands_to_flag("group", "GROUP")
 }
 
 /// Takes a single group, because a second word is more likely the rest of a value, as in
 /// `--to-datetime -1d 12h`.
-fn one_group(sentence: &mut ShortArgs) -> Result<(), Usage> {
+fn take_one_group(sentence: &mut ShortArgs) -> Result<(), Usage> {
     if !sentence.has_any(&["group", "all-groups"]) {
         let group = sentence.operand("GROUP")?;
         sentence.add("group", group);

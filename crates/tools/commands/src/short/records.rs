@@ -4,14 +4,14 @@ use ottla_cli::args::flag;
 use ottla_cli::exit::Usage;
 use ottla_record_tools::{console_consumer, console_producer};
 
-use super::definition::{Flags, Names, Operand, Short};
+use super::definition::{Flags, OperandKind, Operand, ShortCommand};
 use super::short_args::ShortArgs;
 
-pub(super) const PRODUCE: Short = Short {
+pub(super) const PRODUCE: ShortCommand = ShortCommand {
     nouns: &["produce"],
     verbs: &[],
     about: "Send records to a topic from standard input or files",
-    operands: &[Operand { names: Names::Topic, usage: "TOPIC", help: "Topic to send to" }],
+    operands: &[Operand { names: OperandKind::Topic, usage: "TOPIC", help: "Topic to send to" }],
     tool: &console_producer::TOOL,
     action: None,
     flags: Flags::All,
@@ -34,7 +34,7 @@ fn produce(sentence: &mut ShortArgs) -> Result<(), Usage> {
     }
     // The shell expands `--file *.json` to one flag and further operands.
     if sentence.values("file").len() == 1 {
-        sentence.operands_to("file", "FILE")?;
+        sentence.move_operands_to_flag("file", "FILE")?;
     }
     if sentence.peek().is_some() {
         return Err(Usage::new("expected one topic; send a file with --file FILE, or a value with: echo VALUE | ottla produce TOPIC"));
@@ -47,11 +47,11 @@ fn produce(sentence: &mut ShortArgs) -> Result<(), Usage> {
     sentence.check_topics(None)
 }
 
-pub(super) const CONSUME: Short = Short {
+pub(super) const CONSUME: ShortCommand = ShortCommand {
     nouns: &["consume"],
     verbs: &[],
     about: "Print the existing records of topics",
-    operands: &[Operand { names: Names::Topic, usage: "TOPIC...", help: "Topics to read" }],
+    operands: &[Operand { names: OperandKind::Topic, usage: "TOPIC...", help: "Topics to read" }],
     tool: &console_consumer::TOOL,
     action: None,
     flags: Flags::All,
@@ -87,7 +87,7 @@ pub(super) const CONSUME: Short = Short {
 };
 
 fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    sentence.operands_to("topic", "TOPIC")?;
+    sentence.move_operands_to_flag("topic", "TOPIC")?;
     sentence.require(&["topic", "include"], "TOPIC")?;
     // Users of kcat and rpk write a template after `-f`.
     if sentence.has("follow") && sentence.values("topic").iter().any(|topic| topic.contains('%')) {
@@ -112,12 +112,12 @@ fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
     if !follows && !sentence.has("to") {
         sentence.set("exit-at-end");
     }
-    start(sentence)
+    translate_start_offset(sentence)
 }
 
 /// Translates the start position. It defaults to the first record unless a flag or property sets
 /// it.
-fn start(sentence: &mut ShortArgs) -> Result<(), Usage> {
+fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
     // The tool rejects a mix of the flag's two names.
     let properties = if sentence.has("consumer-property") { "consumer-property" } else { "command-property" };
     let has_reset = sentence.values(properties).iter().any(|property| property.starts_with("auto.offset.reset="));

@@ -33,7 +33,7 @@ impl ShortArgs {
     pub(super) fn end(&self, advice: &str) -> Result<(), Usage> {
         let Some(word) = self.operands.front() else { return Ok(()) };
         // The word may be the end of a password.
-        let word = ottla_cli::secret_text::hide(word);
+        let word = ottla_cli::secret_text::redact(word);
         Err(Usage(format!("unexpected argument '{word}'; {advice}")))
     }
 
@@ -55,7 +55,7 @@ impl ShortArgs {
     }
 
     /// Turns all operands that are left into values of a flag.
-    pub(super) fn operands_to(&mut self, flag: &str, what: &str) -> Result<(), Usage> {
+    pub(super) fn move_operands_to_flag(&mut self, flag: &str, what: &str) -> Result<(), Usage> {
         self.operands(what)?.into_iter().for_each(|value| self.add(flag, value));
         Ok(())
     }

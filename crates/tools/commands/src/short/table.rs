@@ -1,10 +1,10 @@
 //! The table of all short commands. Help, completions and man pages are generated from it.
 
-use super::definition::Short;
+use super::definition::ShortCommand;
 use super::{acls, configs, groups, records, topics};
 
 /// The first verb of each noun is its default.
-pub(crate) const SHORT_COMMANDS: &[Short] = &[
+pub(crate) const SHORT_COMMANDS: &[ShortCommand] = &[
     topics::LIST,
     topics::CREATE,
     topics::DESCRIBE,
@@ -31,6 +31,6 @@ pub(crate) const SHORT_COMMANDS: &[Short] = &[
 ];
 
 /// Returns the commands that begin with this word after `ottla`.
-pub(crate) fn of_noun(noun: &str) -> Vec<&'static Short> {
+pub(crate) fn find_by_noun(noun: &str) -> Vec<&'static ShortCommand> {
     SHORT_COMMANDS.iter().filter(|short| short.nouns.contains(&noun)).collect()
 }

@@ -10,13 +10,13 @@ fn words(line: &str) -> Vec<String> {
 
 /// Translates the arguments after `ottla` to the tool's flags, or `None` for a Kafka-style line.
 fn flags(line: &[String]) -> Result<Option<Vec<String>>, Usage> {
-    let (shorts, words) = (of_noun(&line[0]), &line[1..]);
-    let CommandStyle::Short(short, has_verb) = form::of(&shorts, words, false)? else { return Ok(None) };
+    let (shorts, words) = (find_by_noun(&line[0]), &line[1..]);
+    let CommandStyle::Short(short, has_verb) = form::classify(&shorts, words, false)? else { return Ok(None) };
     let options = translate(short, &Options::parse(short.command(), words, false)?, has_verb)?;
     Ok(Some(options.given().to_vec()))
 }
 
-fn translated(line: &str) -> String {
+fn translate_line(line: &str) -> String {
     flags(&words(line)).map_or_else(|usage| usage.0, |flags| flags.map_or("Kafka's".to_owned(), |flags| flags.join(" ")))
 }
 
@@ -59,7 +59,7 @@ fn short_commands_translate_to_tool_flags() {
             "--deny-principal=User:* --operation=clusteraction --deny-host=0:0:0:0:0:0:0:1 --cluster --add",
         ),
     ] {
-        assert_eq!(translated(line), expected, "{line}");
+        assert_eq!(translate_line(line), expected, "{line}");
     }
 }
 
@@ -82,12 +82,12 @@ fn misleading_short_commands_are_rejected() {
         ("acls allow bob produce topic t group g", "'produce' does not apply to a group"),
         ("acls allow CN=a,O=b produce,consume topic * group g", "--allow-principal=User:CN=a,O=b --producer --consumer"),
     ] {
-        assert!(translated(line).starts_with(expected), "{line}: {}", translated(line));
+        assert!(translate_line(line).starts_with(expected), "{line}: {}", translate_line(line));
     }
 }
 
 /// Returns up to five words that users might type anywhere.
-fn some_words(random: &mut Random, from: &[&str]) -> Vec<String> {
+fn random_words(random: &mut Random, from: &[&str]) -> Vec<String> {
     (0..random.below(6)).map(|_| from[random.below(from.len() as u64) as usize].to_owned()).collect()
 }
 
@@ -109,7 +109,7 @@ fn extra_arguments_never_make_a_kafka_style_line_a_short_command() {
             let mut typed = Vec::new();
             for word in words(line) {
                 typed.push(word);
-                typed.extend(some_words(&mut random, &strays));
+                typed.extend(random_words(&mut random, &strays));
             }
             assert_eq!(flags(&typed), Ok(None), "{typed:?}");
         }
@@ -122,7 +122,7 @@ fn random_arguments_give_the_verbs_action_or_an_error() {
     let mut random = Random::new(2);
     for short in SHORT_COMMANDS {
         for _ in 0..30 {
-            let typed = [words(&short.name()), some_words(&mut random, &odd)].concat();
+            let typed = [words(&short.name()), random_words(&mut random, &odd)].concat();
             if let (Ok(flags), Some(action)) = (flags(&typed), short.action) {
                 assert_eq!(flags.and_then(|flags| flags.last().cloned()), Some(format!("--{action}")), "{typed:?}");
             }

@@ -2,12 +2,12 @@
 
 use ottla_cli::exit::Usage;
 
-use super::definition::{Flags, Names, Operand, Short};
+use super::definition::{Flags, OperandKind, Operand, ShortCommand};
 use super::short_args::ShortArgs;
 
-const TOPICS: Operand = Operand { names: Names::Topic, usage: "TOPIC...", help: "Topic names" };
+const TOPICS: Operand = Operand { names: OperandKind::Topic, usage: "TOPIC...", help: "Topic names" };
 
-pub(super) const LIST: Short = Short {
+pub(super) const LIST: ShortCommand = ShortCommand {
     nouns: &["topics", "topic"],
     verbs: &["list", "ls"],
     about: "List topics",
@@ -21,10 +21,10 @@ pub(super) const LIST: Short = Short {
     translate: |sentence| sentence.end("to list only some topics use --topic REGEX"),
 };
 
-pub(super) const CREATE: Short = Short {
+pub(super) const CREATE: ShortCommand = ShortCommand {
     verbs: &["create"],
     about: "Create topics",
-    operands: &[Operand { names: Names::NewTopic, usage: "TOPIC...", help: "Names of the topics to create" }],
+    operands: &[Operand { names: OperandKind::NewTopic, usage: "TOPIC...", help: "Names of the topics to create" }],
     action: Some("create"),
     flags: Flags::Only(&["topic", "if-not-exists", "partitions", "replication-factor", "replica-assignment", "config", "dry-run"]),
     own_flags: topic_flag,
@@ -37,7 +37,7 @@ pub(super) const CREATE: Short = Short {
     ..LIST
 };
 
-pub(super) const DESCRIBE: Short = Short {
+pub(super) const DESCRIBE: ShortCommand = ShortCommand {
     verbs: &["describe", "show", "get"],
     about: "Show partitions, configs, offsets and consumer groups",
     operands: &[Operand { usage: "[TOPIC]...", help: "Topic names [default: all]", ..TOPICS }],
@@ -46,13 +46,13 @@ pub(super) const DESCRIBE: Short = Short {
     own_flags: topic_flag,
     examples: &[("orders", "--describe --topic orders"), ("--under-replicated-partitions", "--describe --under-replicated-partitions")],
     translate: |sentence| {
-        sentence.operands_to("topic", "TOPIC")?;
+        sentence.move_operands_to_flag("topic", "TOPIC")?;
         sentence.check_topics(Some("ottla topics --describe --topic"))
     },
     ..LIST
 };
 
-pub(super) const ALTER: Short = Short {
+pub(super) const ALTER: ShortCommand = ShortCommand {
     verbs: &["alter"],
     about: "Add partitions or change topic configs",
     operands: &[TOPICS],
@@ -60,22 +60,22 @@ pub(super) const ALTER: Short = Short {
     flags: Flags::Only(&["topic", "if-exists", "partitions", "replica-assignment", "config", "delete-config", "dry-run"]),
     letters: &[('p', "partitions"), ('c', "config")],
     examples: &[("orders -p 6 -c retention.ms=1d", "--alter --topic orders --partitions 6 --config retention.ms=1d")],
-    translate: |sentence| named(sentence, Some("ottla topics --alter --topic")),
+    translate: |sentence| take_topics(sentence, Some("ottla topics --alter --topic")),
     ..CREATE
 };
 
-pub(super) const DELETE: Short = Short {
+pub(super) const DELETE: ShortCommand = ShortCommand {
     verbs: &["delete", "rm", "remove"],
     about: "Delete topics and all their records",
     action: Some("delete"),
     flags: Flags::Only(&["topic", "if-exists", "dry-run"]),
     letters: &[],
     examples: &[("orders --dry-run", "--delete --topic orders --dry-run")],
-    translate: |sentence| named(sentence, Some("ottla topics --delete --topic")),
+    translate: |sentence| take_topics(sentence, Some("ottla topics --delete --topic")),
     ..ALTER
 };
 
-pub(super) const PURGE: Short = Short {
+pub(super) const PURGE: ShortCommand = ShortCommand {
     verbs: &["purge"],
     about: "Delete all records but keep the topics",
     tool: &ottla_admin_tools::delete_records::TOOL,
@@ -83,11 +83,11 @@ pub(super) const PURGE: Short = Short {
     flags: Flags::Only(&["topic", "partitions", "dry-run"]),
     letters: &[('p', "partitions")],
     examples: &[("orders --dry-run", "--topic orders --all --dry-run"), ("orders --yes", "--topic orders --all --yes")],
-    translate: |sentence| named(sentence, None),
+    translate: |sentence| take_topics(sentence, None),
     ..DELETE
 };
 
-pub(super) const EXPORT: Short = Short {
+pub(super) const EXPORT: ShortCommand = ShortCommand {
     verbs: &["export"],
     about: "Print topic definitions as YAML or JSON",
     operands: &[Operand { usage: "[TOPIC]...", help: "Topic names [default: all but internal topics]", ..TOPICS }],
@@ -97,16 +97,16 @@ pub(super) const EXPORT: Short = Short {
     own_flags: Vec::new,
     examples: &[("> topics.yaml", ""), ("orders --output json", "")],
     translate: |sentence| {
-        sentence.operands_to("topic", "TOPIC")?;
+        sentence.move_operands_to_flag("topic", "TOPIC")?;
         sentence.check_topics(None)
     },
     ..LIST
 };
 
-pub(super) const APPLY: Short = Short {
+pub(super) const APPLY: ShortCommand = ShortCommand {
     verbs: &["apply"],
     about: "Create and update topics from a YAML or JSON file",
-    operands: &[Operand { names: Names::File, usage: "FILE", help: "Topics file, or - for standard input" }],
+    operands: &[Operand { names: OperandKind::File, usage: "FILE", help: "Topics file, or - for standard input" }],
     tool: &ottla_admin_tools::topics::declarative::apply::TOOL,
     letters: &[('f', "file")],
     examples: &[("topics.yaml", ""), ("topics.yaml --execute", ""), ("topics.yaml --check", "")],
@@ -134,12 +134,12 @@ fn create(sentence: &mut ShortArgs) -> Result<(), Usage> {
         return Err(Usage(format!("'{number}' is ambiguous; use -p {number} for partitions, or --topic {number} for a topic name")));
     }
     topics.into_iter().for_each(|topic| sentence.add("topic", topic));
-    named(sentence, None)
+    take_topics(sentence, None)
 }
 
 /// Takes at least one topic.
-fn named(sentence: &mut ShortArgs, for_patterns: Option<&str>) -> Result<(), Usage> {
-    sentence.operands_to("topic", "TOPIC")?;
+fn take_topics(sentence: &mut ShortArgs, for_patterns: Option<&str>) -> Result<(), Usage> {
+    sentence.move_operands_to_flag("topic", "TOPIC")?;
     sentence.require(&["topic"], "TOPIC")?;
     sentence.check_topics(for_patterns)
 }

@@ -1,6 +1,6 @@
 //! Replacements that make the tools' messages name short commands instead of Kafka-style flags.
 
-pub(super) const WORDING: &[(&str, &str)] = &[
+pub(super) const MESSAGE_REPLACEMENTS: &[(&str, &str)] = &[
     ("kafka-topics --create --topic ", "ottla topics create "),
     ("kafka-topics --alter --topic ", "ottla topics alter "),
     ("in steps with --alter --partitions", "in steps with 'ottla topics alter'"),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::formatter::FormatError;
-use crate::coordinator_records::{Coordinator, RecordType, split};
+use crate::coordinator_records::{Coordinator, RecordType, split_i16_prefix};
 
 /// The records that a formatter prints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,13 +39,13 @@ impl Kind {
     ) -> Result<(), FormatError> {
         let Some(key) = key else { return Ok(()) };
         let unreadable = |reason: String| FormatError::new(format!("Could not read record at offset {offset} due to: {reason}"));
-        let (number, key) = split(key).ok_or_else(|| unreadable("the record key has no type prefix".to_owned()))?;
+        let (number, key) = split_i16_prefix(key).ok_or_else(|| unreadable("the record key has no type prefix".to_owned()))?;
         let Some(record_type) = self.record_type(number) else { return Ok(()) };
         let key = json!({"type": number, "data": (record_type.key)(key).map_err(|error| unreadable(error.to_string()))?});
         let value = match value {
             None => Value::Null,
             Some(value) => {
-                let (version, value) = split(value).ok_or_else(|| unreadable("the value has no version".to_owned()))?;
+                let (version, value) = split_i16_prefix(value).ok_or_else(|| unreadable("the value has no version".to_owned()))?;
                 json!({"version": version, "data": (record_type.value)(value, version).map_err(|error| unreadable(error.to_string()))?})
             }
         };

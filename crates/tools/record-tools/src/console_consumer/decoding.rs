@@ -11,10 +11,10 @@ use super::filter::Filter;
 use super::formatter::FormatError;
 use super::unknown_fields::UnknownFields;
 use crate::schema_options::PARTS;
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::{DataFormat, PrintableRecord};
 
 /// The maximum number of undecodable records reported individually. The rest are only counted.
-const MAX_REPORTED: u64 = 20;
+const MAX_REPORTED_ERRORS: u64 = 20;
 
 /// How to handle records that have no schema id or cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,11 +28,11 @@ pub(crate) enum ErrorPolicy {
 }
 
 /// The key and value decoders, and the decoded JSON of the current record.
-pub struct Decoding {
+pub struct RecordDecoder {
     decoders: [Option<Decoder>; 2],
     tolerance: ErrorPolicy,
     texts: [Vec<u8>; 2],
-    shown: [Shown; 2],
+    shown: [DataFormat; 2],
     /// Why the current record is shown as bytes.
     problem: Option<String>,
     failures: u64,
@@ -44,13 +44,13 @@ pub struct Decoding {
     pub(crate) warns_of_unknown_fields: [bool; 2],
 }
 
-impl Decoding {
-    pub(crate) fn new(decoders: [Option<Decoder>; 2], tolerance: ErrorPolicy) -> Decoding {
-        Decoding {
+impl RecordDecoder {
+    pub(crate) fn new(decoders: [Option<Decoder>; 2], tolerance: ErrorPolicy) -> RecordDecoder {
+        RecordDecoder {
             decoders,
             tolerance,
             texts: Default::default(),
-            shown: [Shown::Bytes; 2],
+            shown: [DataFormat::Bytes; 2],
             problem: None,
             failures: 0,
             unknown_fields: 0,
@@ -66,18 +66,18 @@ impl Decoding {
         }
     }
 
-    /// Decodes a record. Returns false if [`Decoding::fetch`] must load its schemas first.
-    pub fn decode(&mut self, record: &ToPrint<'_>) -> bool {
+    /// Decodes a record. Returns false if [`RecordDecoder::fetch`] must load its schemas first.
+    pub fn decode(&mut self, record: &PrintableRecord<'_>) -> bool {
         self.problem = None;
         self.unknown_fields = 0;
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
-            self.shown[at] = Shown::Bytes;
+            self.shown[at] = DataFormat::Bytes;
             let (Some(decoder), Some(bytes)) = (&self.decoders[at], bytes) else { continue };
             self.texts[at].clear();
             let part = PARTS[at].name();
             match decoder.decode(record.topic, record.headers, bytes, &mut self.texts[at]) {
                 Ok(Decoded::Json { id, unknown_fields }) => {
-                    self.shown[at] = Shown::Json(id);
+                    self.shown[at] = DataFormat::Json(id);
                     self.unknown_fields += unknown_fields;
                     if unknown_fields > 0 && std::mem::take(&mut self.warns_of_unknown_fields[at]) {
                         decoder.notices().warn(&unknown_fields_notice(PARTS[at]));
@@ -96,7 +96,7 @@ impl Decoding {
 
     /// Asks the registry for the schemas of a record. Returns an error if the registry is down,
     /// refuses the login, or is not a registry. The future may be dropped.
-    pub async fn fetch(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
+    pub async fn fetch(&mut self, record: &PrintableRecord<'_>) -> anyhow::Result<()> {
         for (decoder, bytes) in self.decoders.iter_mut().zip([record.key, record.value]) {
             let (Some(decoder), Some(bytes)) = (decoder, bytes) else { continue };
             let Some(id) = decoder.missing(record.topic, record.headers, bytes) else { continue };
@@ -104,7 +104,7 @@ impl Decoding {
             if let Err(error) = decoder.decode(record.topic, record.headers, bytes, &mut Vec::new())
                 && is_registry_failure(&error, id)
             {
-                let ToPrint { topic, partition, offset, .. } = record;
+                let PrintableRecord { topic, partition, offset, .. } = record;
                 let text = format!("stopped before offset {offset} of {topic}-{partition}: {error}; --decode never prints the bytes");
                 return Err(FormatError::new(text).into());
             }
@@ -115,7 +115,7 @@ impl Decoding {
     /// Checks that the registry is usable. A share consumer calls this before acquiring records,
     /// because releasing a record uses up a delivery attempt.
     pub(crate) async fn check_registry(&self, topic: &str) -> anyhow::Result<()> {
-        let Some(registry) = self.decoders.iter().flatten().find_map(Decoder::needed_registry) else { return Ok(()) };
+        let Some(registry) = self.decoders.iter().flatten().find_map(Decoder::required_registry) else { return Ok(()) };
         // Id 0 is never assigned, so a working registry responds with "not found".
         let id = SchemaId::Id(0);
         match registry.schema(id, Some(&format!("{topic}-value"))).await {
@@ -126,11 +126,11 @@ impl Decoding {
         }
     }
 
-    /// Prints the decoders' pending warnings, calling `make_room` first.
-    pub(crate) fn tell(&self, session: &mut Session, mut make_room: impl FnMut()) {
+    /// Prints the decoders' pending warnings, calling `clear_for_output` first.
+    pub(crate) fn print_warnings(&self, session: &mut Session, mut clear_for_output: impl FnMut()) {
         for Notice { text, is_hint } in self.notices() {
             if !(is_hint && (session.quiet() || session.compat())) {
-                make_room();
+                clear_for_output();
                 session.warn(text);
             }
         }
@@ -142,7 +142,7 @@ impl Decoding {
     }
 
     /// Decodes a record, fetching its schemas if necessary.
-    pub async fn decode_waiting(&mut self, record: &ToPrint<'_>) -> anyhow::Result<()> {
+    pub async fn fetch_and_decode(&mut self, record: &PrintableRecord<'_>) -> anyhow::Result<()> {
         while !self.decode(record) {
             self.fetch(record).await?;
         }
@@ -151,23 +151,23 @@ impl Decoding {
 
     /// Returns whether a record passes the filter. One that the filter cannot read passes, so that
     /// printing it reports the error.
-    pub(super) async fn passes(decoding: Option<&mut Decoding>, filter: &Filter, record: &ToPrint<'_>) -> anyhow::Result<bool> {
-        let Some(decoding) = decoding.filter(|_| filter.reads_data()) else { return Ok(filter.passes(record).unwrap_or(true)) };
-        decoding.decode_waiting(record).await?;
+    pub(super) async fn matches_filter(decoding: Option<&mut RecordDecoder>, filter: &Filter, record: &PrintableRecord<'_>) -> anyhow::Result<bool> {
+        let Some(decoding) = decoding.filter(|_| filter.reads_key_or_value()) else { return Ok(filter.passes(record).unwrap_or(true)) };
+        decoding.fetch_and_decode(record).await?;
         Ok(filter.passes(&decoding.view(record)).unwrap_or(true))
     }
 
     /// Returns the current record for printing, with a warning if it could not be decoded.
-    pub(crate) fn current<'a>(&'a mut self, session: &mut Session, record: &ToPrint<'a>) -> Result<ToPrint<'a>, FormatError> {
+    pub(crate) fn current<'a>(&'a mut self, session: &mut Session, record: &PrintableRecord<'a>) -> Result<PrintableRecord<'a>, FormatError> {
         if let Some(problem) = self.problem.take() {
             if self.tolerance == ErrorPolicy::Refused {
                 return Err(FormatError::new(problem));
             }
             self.failures += 1;
-            if self.failures <= MAX_REPORTED {
-                let ToPrint { topic, partition, offset, .. } = record;
+            if self.failures <= MAX_REPORTED_ERRORS {
+                let PrintableRecord { topic, partition, offset, .. } = record;
                 session.warn(format_args!("the record at offset {offset} of {topic}-{partition} is shown as bytes: {problem}"));
-            } else if self.failures == MAX_REPORTED + 1 {
+            } else if self.failures == MAX_REPORTED_ERRORS + 1 {
                 session.warn("further records that cannot be decoded are only counted");
             }
         }
@@ -191,15 +191,15 @@ impl Decoding {
     }
 
     /// Returns the current record with its decoded parts replaced by JSON.
-    pub fn view<'a>(&'a self, record: &ToPrint<'a>) -> ToPrint<'a> {
-        let text = |at: usize| (self.shown[at] != Shown::Bytes).then_some(self.texts[at].as_slice());
-        ToPrint { key: text(0).or(record.key), value: text(1).or(record.value), shown: &self.shown, ..*record }
+    pub fn view<'a>(&'a self, record: &PrintableRecord<'a>) -> PrintableRecord<'a> {
+        let text = |at: usize| (self.shown[at] != DataFormat::Bytes).then_some(self.texts[at].as_slice());
+        PrintableRecord { key: text(0).or(record.key), value: text(1).or(record.value), shown: &self.shown, ..*record }
     }
 
     /// Prints the totals of undecodable records (unless each was reported) and of omitted fields.
     pub(crate) fn conclude(&self, session: &mut Session) {
         self.unprinted.notice("the output leaves out").into_iter().for_each(|notice| session.warn(notice));
-        if self.failures > MAX_REPORTED {
+        if self.failures > MAX_REPORTED_ERRORS {
             session.warn(format_args!("{} records could not be decoded", self.failures));
         }
     }

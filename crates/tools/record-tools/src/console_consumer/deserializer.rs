@@ -63,7 +63,7 @@ impl Deserializer {
         let class = class.trim();
         let find = |name: &str| ALL.iter().find(|(known, _)| *known == name).map(|(_, found)| *found);
         match class.strip_prefix(PACKAGE) {
-            Some(name) => find(name).filter(|found| !found.is_encoding()),
+            Some(name) => find(name).filter(|found| !found.is_byte_encoding()),
             None if strict => None,
             None => find(class).or_else(|| {
                 let wanted = format!("{class}Deserializer");
@@ -73,7 +73,7 @@ impl Deserializer {
     }
 
     /// Returns whether this only re-encodes the bytes, like hex, without interpreting them.
-    pub(crate) fn is_encoding(self) -> bool {
+    pub(crate) fn is_byte_encoding(self) -> bool {
         matches!(self, Deserializer::Hex | Deserializer::Base64)
     }
 

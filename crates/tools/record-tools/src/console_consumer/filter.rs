@@ -9,7 +9,7 @@ use ottla_wire::common::pattern::Pattern;
 
 use super::deserializer::Deserializer;
 use super::formatter::FormatError;
-use crate::to_print::ToPrint;
+use crate::to_print::PrintableRecord;
 
 pub(crate) fn args() -> [clap::Arg; 3] {
     [
@@ -25,7 +25,7 @@ pub(crate) fn args() -> [clap::Arg; 3] {
 }
 
 /// Returns the first record-filtering flag that was given.
-pub(crate) fn given(options: &Options) -> Option<&'static str> {
+pub(crate) fn first_filter_flag(options: &Options) -> Option<&'static str> {
     ["filter-key", "filter-value", "filter-header", "where", "select", "raw-output"].into_iter().find(|flag| options.has(flag))
 }
 
@@ -37,7 +37,7 @@ struct Condition {
 }
 
 /// Removes a leading `!` from a condition, and returns whether there was one.
-fn negated(text: &str) -> (bool, &str) {
+fn strip_negation(text: &str) -> (bool, &str) {
     text.strip_prefix('!').map_or((false, text), |rest| (true, rest))
 }
 
@@ -47,12 +47,12 @@ fn pattern(option: &str, expression: &str) -> Result<Pattern, Usage> {
 
 impl Condition {
     fn parse(option: &str, text: &str) -> Result<Condition, Usage> {
-        let (is_negated, expression) = negated(text);
+        let (is_negated, expression) = strip_negation(text);
         Ok(Condition { pattern: pattern(option, expression)?, is_negated })
     }
 
     /// Returns whether the condition holds. No expression matches null.
-    fn holds(&self, text: Option<&[u8]>) -> Result<bool, FormatError> {
+    fn is_satisfied_by(&self, text: Option<&[u8]>) -> Result<bool, FormatError> {
         let is_match = text.map_or(Ok(false), |text| self.pattern.is_match_in(text));
         Ok(is_match.map_err(|error| FormatError::new(error.to_string()))? != self.is_negated)
     }
@@ -69,7 +69,7 @@ struct HeaderCondition {
 
 impl HeaderCondition {
     fn parse(text: &str) -> Result<HeaderCondition, Usage> {
-        let (is_negated, rest) = negated(text);
+        let (is_negated, rest) = strip_negation(text);
         let (name, value) = rest.split_once(':').map_or((rest, None), |(name, value)| (name, Some(value)));
         if name.is_empty() {
             return Err(Usage(format!("--filter-header takes NAME or NAME:REGEX, not '{text}'")));
@@ -111,17 +111,17 @@ impl Filter {
     }
 
     /// Returns whether a condition is about keys or values.
-    pub(crate) fn reads_data(&self) -> bool {
+    pub(crate) fn reads_key_or_value(&self) -> bool {
         !self.keys.is_empty() || !self.values.is_empty()
     }
 
-    pub(crate) fn passes(&self, record: &ToPrint<'_>) -> Result<bool, FormatError> {
-        Ok(all_hold(&self.keys, self.key_deserializer, record.key)?
-            && all_hold(&self.values, self.value_deserializer, record.value)?
+    pub(crate) fn passes(&self, record: &PrintableRecord<'_>) -> Result<bool, FormatError> {
+        Ok(matches_all(&self.keys, self.key_deserializer, record.key)?
+            && matches_all(&self.values, self.value_deserializer, record.value)?
             && self.headers_pass(record)?)
     }
 
-    fn headers_pass(&self, record: &ToPrint<'_>) -> Result<bool, FormatError> {
+    fn headers_pass(&self, record: &PrintableRecord<'_>) -> Result<bool, FormatError> {
         for condition in &self.headers {
             let mut is_there = false;
             for header in record.headers.iter().filter(|header| header.key == condition.name.as_bytes()) {
@@ -129,7 +129,7 @@ impl Filter {
                     (None, _) => true,
                     (Some(_), None) => false,
                     (Some(pattern), Some(value)) => {
-                        let text = text(self.headers_deserializer, value)?;
+                        let text = deserialize_text(self.headers_deserializer, value)?;
                         pattern.is_match_in(&text).map_err(|error| FormatError::new(error.to_string()))?
                     }
                 };
@@ -143,20 +143,20 @@ impl Filter {
 }
 
 /// Returns the bytes in the form in which they are printed.
-fn text(deserializer: Option<Deserializer>, bytes: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, FormatError> {
+fn deserialize_text(deserializer: Option<Deserializer>, bytes: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, FormatError> {
     let Some(deserializer) = deserializer else { return Ok(bytes.into()) };
     let mut text = Vec::new();
     deserializer.write(bytes, &mut text)?;
     Ok(text.into())
 }
 
-fn all_hold(conditions: &[Condition], deserializer: Option<Deserializer>, bytes: Option<&[u8]>) -> Result<bool, FormatError> {
+fn matches_all(conditions: &[Condition], deserializer: Option<Deserializer>, bytes: Option<&[u8]>) -> Result<bool, FormatError> {
     if conditions.is_empty() {
         return Ok(true);
     }
-    let text = bytes.map(|bytes| text(deserializer, bytes)).transpose()?;
+    let text = bytes.map(|bytes| deserialize_text(deserializer, bytes)).transpose()?;
     for condition in conditions {
-        if !condition.holds(text.as_deref())? {
+        if !condition.is_satisfied_by(text.as_deref())? {
             return Ok(false);
         }
     }
@@ -172,7 +172,7 @@ mod tests {
         let words: Vec<String> = flags.iter().map(ToString::to_string).collect();
         let options = Options::parse(super::super::options::command(), &words, false).unwrap();
         let header = |key: &'static str, value: Option<&'static str>| RecordHeader { key: key.into(), value: value.map(Into::into) };
-        let record = ToPrint {
+        let record = PrintableRecord {
             topic: "t",
             partition: 0,
             offset: 0,
@@ -208,8 +208,8 @@ mod tests {
     #[test]
     fn a_header_matches_by_name_and_value() {
         let header = |condition: &str| passes(&["--filter-header", condition], [None; 3], None);
-        for holds in ["trace", "trace:^cd", "retry", "!none", "!trace:x", "!retry:."] {
-            assert!(header(holds), "{holds}");
+        for is_satisfied_by in ["trace", "trace:^cd", "retry", "!none", "!trace:x", "!retry:."] {
+            assert!(header(is_satisfied_by), "{is_satisfied_by}");
         }
         for fails in ["none", "!trace", "trace:^12", "retry:", "!trace:ab"] {
             assert!(!header(fails), "{fails}");

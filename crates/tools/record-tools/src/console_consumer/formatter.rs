@@ -14,7 +14,7 @@ use columns::Columns;
 pub(super) use columns::named_deserializers;
 
 use ottla_cli::exit::Usage;
-use ottla_cli::terminal::trusted_bytes;
+use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_wire::common::suggest;
 
 use super::coordinator_records::Kind;
@@ -22,7 +22,7 @@ use super::deserializer::Deserializer;
 use super::terminal_style::TerminalStyle;
 use crate::record_json;
 use crate::template::{self, Field, Part};
-use crate::to_print::ToPrint;
+use crate::to_print::PrintableRecord;
 
 /// Why a record cannot be printed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,7 +61,7 @@ const NAMES: [&str; 7] = [
     "TransactionLogMessageFormatter",
 ];
 
-pub const KEYS: [&str; 13] = [
+pub const PROPERTY_NAMES: [&str; 13] = [
     "print.timestamp",
     "print.partition",
     "print.offset",
@@ -120,7 +120,7 @@ impl Formatter {
 
     /// Returns a formatter for a template as `kcat -f` takes it. As in kcat, a null key or value
     /// prints nothing unless a literal for it was set.
-    pub(super) fn of_template(
+    pub(super) fn from_template(
         template: &str,
         mut properties: BTreeMap<String, String>,
         compat: bool,
@@ -134,7 +134,7 @@ impl Formatter {
         let null_header = properties.get("null.literal").map_or(template::NULL_HEADER, String::as_str).as_bytes().to_vec();
         properties.entry("null.literal".to_owned()).or_default();
         // The template comes from the user, so its colour codes may reach the terminal unescaped.
-        let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(trusted_bytes(text)) } else { part }).collect();
+        let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(mark_trusted_bytes(text)) } else { part }).collect();
         let mut columns = Columns::new(&properties, compat, warn)?;
         columns.null_header = null_header;
         Ok(Formatter::Template(parts, columns))
@@ -165,7 +165,7 @@ impl Formatter {
     }
 
     /// Returns whether the output is lossless for arbitrary bytes.
-    pub(super) fn keeps_bytes(&self) -> bool {
+    pub(super) fn is_lossless(&self) -> bool {
         let Formatter::Template(parts, _) = self else { return matches!(self, Formatter::Json) };
         [Field::KeyLength, Field::ValueLength, Field::ValueLengthBytes].iter().any(|field| parts.contains(&Part::Field(*field)))
     }
@@ -174,7 +174,7 @@ impl Formatter {
     /// a header's value needs a deserializer, as in Confluent's formatters.
     pub(super) fn show_schemas(&mut self, id_separator: Option<&str>, hides_header_values: bool) {
         if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
-            columns.id_separator = id_separator.map(|separator| trusted_bytes(separator.as_bytes()));
+            columns.id_separator = id_separator.map(|separator| mark_trusted_bytes(separator.as_bytes()));
             columns.hides_header_values = hides_header_values && columns.headers_deserializer.is_none();
         }
     }
@@ -191,7 +191,7 @@ impl Formatter {
         if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) | Formatter::Template(_, columns) =
             self
         {
-            columns.value_deserializer.take_if(|deserializer| !deserializer.is_encoding());
+            columns.value_deserializer.take_if(|deserializer| !deserializer.is_byte_encoding());
         }
     }
 
@@ -206,7 +206,7 @@ impl Formatter {
     }
 
     /// Appends the formatted record. After an error, `out` may hold a part of it.
-    pub(crate) fn write(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(crate) fn write(&self, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         match self {
             Formatter::Default(columns) => columns.write(record, out),
             Formatter::Verbose(columns) => columns.write_verbose(record, out),
@@ -269,7 +269,7 @@ mod tests {
     fn text(pairs: &[&str], compat: bool) -> String {
         let formatter = Formatter::new("DefaultMessageFormatter", &properties(pairs), compat, &mut |_| {}).unwrap();
         let mut out = Vec::new();
-        formatter.write(&ToPrint::from(&record()), &mut out).unwrap();
+        formatter.write(&PrintableRecord::from(&record()), &mut out).unwrap();
         String::from_utf8(out).unwrap()
     }
 
@@ -294,11 +294,11 @@ mod tests {
     }
 
     #[test]
-    fn a_template_says_what_is_printed_and_how() {
+    fn template_controls_the_output() {
         let text = |template: &str, pairs: &[&str]| {
-            let formatter = Formatter::of_template(template, properties(pairs), false, &mut |_| {}).map_err(|error| error.to_string())?;
+            let formatter = Formatter::from_template(template, properties(pairs), false, &mut |_| {}).map_err(|error| error.to_string())?;
             let mut out = Vec::new();
-            formatter.write(&ToPrint::from(&record()), &mut out).unwrap();
+            formatter.write(&PrintableRecord::from(&record()), &mut out).unwrap();
             Ok::<_, String>(String::from_utf8(out).unwrap())
         };
         assert_eq!(text("%t [%p] %o %T: %k(%K)=%s(%S) %h\\n", &[]), Ok("t [2] 7 1700000000000: k(1)=(-1) a=x,b=NULL\n".into()));

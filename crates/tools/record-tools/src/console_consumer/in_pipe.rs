@@ -13,12 +13,12 @@ pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// The offsets and sizes of the most recent writes to the pipe.
 #[derive(Default)]
-pub(super) struct InPipe {
+pub(super) struct UnreadOutput {
     writes: VecDeque<(usize, Offsets)>,
     bytes: usize,
 }
 
-impl InPipe {
+impl UnreadOutput {
     pub(super) fn add(&mut self, bytes: usize, offsets: Offsets) {
         if bytes == 0 {
             return;

@@ -7,19 +7,19 @@ use serde_json::Value;
 
 use super::deserializer::Deserializer;
 use crate::readable;
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::{DataFormat, PrintableRecord};
 
 /// Returns the value of `--key` if it names a deserializer, since `--key` used to abbreviate
 /// `--key-deserializer`. Does not apply in compatibility mode or to `ottla consume`.
-pub(super) fn as_abbreviation(options: &Options, compat: bool) -> Option<&str> {
+pub(super) fn as_deserializer_name(options: &Options, compat: bool) -> Option<&str> {
     let (_, value) = *options.occurrences(&["key"]).last()?;
-    let is_kafkas = Deserializer::parse(value, false).is_some_and(|deserializer| !deserializer.is_encoding());
+    let is_kafkas = Deserializer::parse(value, false).is_some_and(|deserializer| !deserializer.is_byte_encoding());
     let is_class = is_kafkas || (value.contains('.') && value.ends_with("Deserializer"));
     (!options.has("key-deserializer") && !compat && !options.is_short() && is_class).then_some(value)
 }
 
 /// The key that `--key` searches for, and the state of the search.
-pub(crate) struct Key {
+pub(crate) struct KeySearch {
     text: String,
     /// The key as a producer without a schema has sent it.
     pub(super) bytes: Vec<u8>,
@@ -31,11 +31,11 @@ pub(crate) struct Key {
     has_met_binary_keys: bool,
 }
 
-impl Key {
-    pub(crate) fn new(text: &str, deserializer: Option<Deserializer>) -> Result<Key, Usage> {
+impl KeySearch {
+    pub(crate) fn new(text: &str, deserializer: Option<Deserializer>) -> Result<KeySearch, Usage> {
         let deserializer = deserializer.unwrap_or(Deserializer::String);
         let wrong = || Usage(format!("--key '{text}' is not a valid value for {}", deserializer.name()));
-        Ok(Key {
+        Ok(KeySearch {
             text: text.to_owned(),
             bytes: deserializer.bytes_of(text).ok_or_else(wrong)?,
             decoded: [Value::from(text)].into_iter().chain(serde_json::from_str::<Value>(text).ok()).collect(),
@@ -46,9 +46,9 @@ impl Key {
     }
 
     /// Returns whether a record has this key. `decoded` is the same record after decoding.
-    pub(crate) fn matches(&mut self, record: &ToPrint<'_>, decoded: &ToPrint<'_>) -> bool {
+    pub(crate) fn matches(&mut self, record: &PrintableRecord<'_>, decoded: &PrintableRecord<'_>) -> bool {
         let Some((key, json)) = record.key.zip(decoded.key) else { return false };
-        let has_schema = decoded.shown[0] != Shown::Bytes;
+        let has_schema = decoded.shown[0] != DataFormat::Bytes;
         let is_match =
             key == self.bytes || (has_schema && serde_json::from_slice(json).is_ok_and(|key: Value| self.decoded.contains(&key)));
         self.is_settled |= is_match;

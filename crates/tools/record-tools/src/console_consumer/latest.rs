@@ -14,7 +14,7 @@ use ottla_client::consumer::ConsumerRecord;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::progress::record_count;
-use crate::to_print::ToPrint;
+use crate::to_print::PrintableRecord;
 
 const DEFAULT_LIMIT_MB: usize = 1024;
 /// The memory overhead per record and per header, including the map's spare capacity.
@@ -23,7 +23,7 @@ const HEADER_OVERHEAD: usize = 80;
 
 /// Returns the memory limit in bytes, or `None` without `--latest`.
 pub(super) fn memory_limit(options: &Options, by_group: bool) -> Result<Option<usize>, Usage> {
-    options.only_with("latest-memory", &["latest"])?;
+    options.require_used_with("latest-memory", &["latest"])?;
     options.conflict("latest", &["tail", "remote"])?;
     if options.has("latest") && by_group {
         return Err(Usage::new("--latest reads the whole topic to find the current value of each key, so it cannot use a group"));
@@ -33,7 +33,7 @@ pub(super) fn memory_limit(options: &Options, by_group: bool) -> Result<Option<u
 }
 
 #[derive(Default)]
-pub(super) struct Latest {
+pub(super) struct LatestPerKey {
     /// Tombstones stay until the end, because they may delete a value in another partition.
     partitions: BTreeMap<TopicPartition, HashMap<Bytes, Box<ConsumerRecord>>>,
     only_key: Option<Vec<u8>>,
@@ -42,12 +42,12 @@ pub(super) struct Latest {
     without_key: u64,
 }
 
-impl Latest {
-    pub(super) fn new(limit_bytes: usize, only_key: Option<Vec<u8>>) -> Latest {
-        Latest { limit_bytes, only_key, ..Latest::default() }
+impl LatestPerKey {
+    pub(super) fn new(limit_bytes: usize, only_key: Option<Vec<u8>>) -> LatestPerKey {
+        LatestPerKey { limit_bytes, only_key, ..LatestPerKey::default() }
     }
 
-    pub(super) fn add(&mut self, partition: &TopicPartition, record: &ToPrint<'_>) -> anyhow::Result<()> {
+    pub(super) fn add(&mut self, partition: &TopicPartition, record: &PrintableRecord<'_>) -> anyhow::Result<()> {
         if self.only_key.is_some() && self.only_key.as_deref() != record.key {
             return Ok(());
         }

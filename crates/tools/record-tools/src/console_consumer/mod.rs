@@ -43,20 +43,20 @@ use ottla_cli::args::Options;
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
-use ottla_cli::signals::end_if_stuck;
+use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientConfig;
 use ottla_client::consumer::Consumer;
 use ottla_schema::SchemaType;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use decoding::Decoding;
-use options::{Request, Start};
-use partitions::{Finder, Source};
+use decoding::RecordDecoder;
+use options::{ConsumerArgs, StartPosition};
+use partitions::{PartitionFinder, Source};
 use printer::Printer;
 use reading::{EndReason, ReadLoop};
 use search::Search;
-use stop::{StopReason, Stop};
+use stop::{StopReason, StopSignal};
 use writer::Writer;
 
 pub const TOOL: Tool = Tool {
@@ -73,41 +73,41 @@ pub(crate) const QUICK_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Runs the tool. With `confluents`, the default formatter is Confluent's for that format.
 pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Exit> {
-    let (request, decoding, search) = match Request::read(session, options, confluents) {
+    let (request, decoding, search) = match ConsumerArgs::read(session, options, confluents) {
         Ok(request) => request,
         Err(error) if session.compat() => return Err(connect::to_kafka_error(error)),
         Err(error) => return Err(error),
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(end_if_stuck(session.program().to_owned(), consume(session, &request, decoding, search)));
+    let result = runtime.block_on(exit_if_stuck(session.program().to_owned(), consume(session, &request, decoding, search)));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
-async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<Decoding>>, mut search: Search) -> anyhow::Result<Exit> {
-    let stop = Stop::listen()?;
-    search.interrupt_by(&stop);
+async fn consume(session: &mut Session, request: &ConsumerArgs, decoding: Option<Box<RecordDecoder>>, mut search: Search) -> anyhow::Result<Exit> {
+    let stop = StopSignal::listen()?;
+    search.set_interrupt(&stop);
     if let Some(bucket) = &request.remote {
         let printer = Printer::new(session, request, &stop, decoding, search);
         return Box::pin(remote::consume(session, request, bucket, &stop, printer)).await;
     }
     // A bounded read must not wait for a broker indefinitely.
-    let connect_timeout = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
+    let connect_timeout = request.timeout.or(request.has_fixed_end().then(|| connect::call_timeout(&request.config)));
     let connected = tokio::select! {
         consumer = connect::connect_within::<Consumer>(session, &request.config, connect_timeout) => consumer,
-        ending = stop.wait() => return conclude(session, request.systest_events, 0, EndReason::Stopped(ending)),
+        ending = stop.wait() => return report_outcome(session, request.systest_events, 0, EndReason::Stopped(ending)),
     };
-    let consumer = match connected.map_err(connect::unwrapped) {
+    let consumer = match connected.map_err(connect::unwrap_client_error) {
         Ok(consumer) => consumer,
         Err(error) => return exit_unreachable(session, request.systest_events, error),
     };
-    let finder = match Finder::new(&request.source, request.partitions.clone(), request.config.boolean("exclude.internal.topics")) {
-        Ok(finder) => finder.creating(creates_topic(session, &request.config)),
+    let finder = match PartitionFinder::new(&request.source, request.partitions.clone(), request.config.boolean("exclude.internal.topics")) {
+        Ok(finder) => finder.with_auto_create(may_auto_create_topic(session, &request.config)),
         // Kafka's tool learns of an illegal name only when it reads.
         Err(error) if session.compat() && matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty()) => {
-            return conclude(session, request.systest_events, 0, EndReason::Failed(error));
+            return report_outcome(session, request.systest_events, 0, EndReason::Failed(error));
         }
         Err(error) => return Err(error),
     };
@@ -115,16 +115,16 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
     // Kafka's tool joins a group before the topic exists.
     if !(request.by_group && session.compat()) {
         let created = tokio::select! {
-            created = waiting::for_topic(session, request, &consumer, &finder) => created,
+            created = waiting::wait_for_topic(session, request, &consumer, &finder) => created,
             ending = stop.wait() => Err(EndReason::Stopped(ending)),
         };
         match created {
             Ok(false) => {}
             // The topic was created after the tool started, so all its records are new.
-            Ok(true) if request.by_group => consumer = from_the_first_record(session, request).await?,
-            Ok(true) if matches!(start, Start::Configured | Start::Latest) => start = Start::Earliest,
+            Ok(true) if request.by_group => consumer = consumer_from_earliest(session, request).await?,
+            Ok(true) if matches!(start, StartPosition::Configured | StartPosition::Latest) => start = StartPosition::Earliest,
             Ok(true) => {}
-            Err(end) => return conclude(session, request.systest_events, 0, end),
+            Err(end) => return report_outcome(session, request.systest_events, 0, end),
         }
     }
     let _printing = session.report_lost_brokers(consumer.cluster());
@@ -161,11 +161,11 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         session.warn(format_args!("could not commit the offsets, so the group will read the last records again: {reason}"));
     }
     let end = close_output(session, writer, &stop, end).await;
-    conclude(session, request.systest_events, count, end)
+    report_outcome(session, request.systest_events, count, end)
 }
 
 /// Waits for the writer. Returns why reading ended, or the write error if there was one.
-async fn close_output(session: &mut Session, writer: Writer, stop: &Stop, mut end: EndReason) -> EndReason {
+async fn close_output(session: &mut Session, writer: Writer, stop: &StopSignal, mut end: EndReason) -> EndReason {
     tokio::select! {
         (out, result) = writer.finish() => {
             session.out = out;
@@ -181,14 +181,14 @@ async fn close_output(session: &mut Session, writer: Writer, stop: &Stop, mut en
 }
 
 /// Returns a group consumer that starts at the earliest offset, unless `auto.offset.reset` is set.
-async fn from_the_first_record(session: &Session, request: &Request) -> anyhow::Result<Consumer> {
+async fn consumer_from_earliest(session: &Session, request: &ConsumerArgs) -> anyhow::Result<Consumer> {
     let config = request.config.clone().or_default("auto.offset.reset", "earliest").map_err(ConnectError::from)?;
-    connect::reach::<Consumer>(session, &config).await.map_err(connect::unwrapped)
+    connect::connect_with_retry::<Consumer>(session, &config).await.map_err(connect::unwrap_client_error)
 }
 
 /// Returns whether reading may create a missing topic, as it does in Kafka. A cluster that has a
 /// profile is exempt, because the profile may forbid changes.
-pub(crate) fn creates_topic(session: &Session, config: &ClientConfig) -> bool {
+pub(crate) fn may_auto_create_topic(session: &Session, config: &ClientConfig) -> bool {
     session.compat() && config.profile().is_none() && config.boolean("allow.auto.create.topics")
 }
 
@@ -197,11 +197,11 @@ pub(crate) fn exit_unreachable(session: &mut Session, systest_events: bool, erro
     if !session.compat() || connect::is_unresolvable(&error) {
         return Err(error);
     }
-    conclude(session, systest_events, 0, EndReason::Failed(error))
+    report_outcome(session, systest_events, 0, EndReason::Failed(error))
 }
 
 /// Prints the closing messages and returns the exit code.
-pub(crate) fn conclude(session: &mut Session, systest_events: bool, count: u64, end: EndReason) -> anyhow::Result<Exit> {
+pub(crate) fn report_outcome(session: &mut Session, systest_events: bool, count: u64, end: EndReason) -> anyhow::Result<Exit> {
     let compat = session.compat();
     if compat && matches!(end, EndReason::Idle) {
         // Scripts detect the expiry of --timeout-ms by this exception in the output.

@@ -17,15 +17,15 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
-use super::decoding::Decoding;
+use super::decoding::RecordDecoder;
 use super::filter::{self, Filter};
 use super::formatter::{self, Formatter};
 use super::partitions::{PartitionChoice, Source};
-use super::printing::{either, pairs, read_printing};
+use super::printing::{resolve_renamed_option, parse_properties, parse_output_options};
 use super::ranges::{self, OffsetRange};
 use super::search::{self, Search};
 use super::{latest, schemas};
-use crate::remote_options::{self, Remote};
+use crate::remote_options::{self, RemoteOptions};
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-console-consumer", "Print records from topics")
@@ -120,7 +120,7 @@ pub(super) fn command() -> Command {
 
 /// Where to start in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Start {
+pub(super) enum StartPosition {
     /// At the group's committed offset, or where `auto.offset.reset` says if there is none.
     Configured,
     Earliest,
@@ -134,14 +134,14 @@ pub(super) enum Start {
     Time(i64),
 }
 
-pub(super) struct Request {
+pub(super) struct ConsumerArgs {
     pub(super) source: Source,
     /// The tiered storage bucket to read instead of brokers.
-    pub(super) remote: Option<Remote>,
+    pub(super) remote: Option<RemoteOptions>,
     pub(super) topic_id: Option<Uuid>,
     pub(super) partitions: PartitionChoice,
     pub(super) by_group: bool,
-    pub(super) start: Start,
+    pub(super) start: StartPosition,
     /// Milliseconds since 1970. Only records before this time are printed.
     pub(super) to: Option<i64>,
     /// Only records before this offset are printed.
@@ -167,9 +167,9 @@ pub(super) struct Request {
     pub(super) config: ClientConfig,
 }
 
-impl Request {
+impl ConsumerArgs {
     /// Returns whether the end of what to read is already fixed when reading begins.
-    pub(super) fn ends_now(&self) -> bool {
+    pub(super) fn has_fixed_end(&self) -> bool {
         self.exit_at_end || self.end_offset.is_some() || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
     }
 
@@ -178,10 +178,10 @@ impl Request {
         session: &mut Session,
         options: &Options,
         confluents: Option<SchemaType>,
-    ) -> anyhow::Result<(Request, Option<Box<Decoding>>, Search)> {
-        let source = source(options, session.compat())?;
-        let listed = ranges::partitions(options, session.compat())?;
-        let range = ranges::offsets(options, session.compat())?;
+    ) -> anyhow::Result<(ConsumerArgs, Option<Box<RecordDecoder>>, Search)> {
+        let source = parse_topic_source(options, session.compat())?;
+        let listed = ranges::parse_partitions(options, session.compat())?;
+        let range = ranges::parse_offset_range(options, session.compat())?;
         let offset_is_start = options.has("offset") && range.is_none_or(|range| range.start.is_some());
         if listed.is_some() || range.is_some() {
             if listed.is_some() && matches!(source, Source::Include(_)) {
@@ -196,8 +196,8 @@ impl Request {
             return Err(Usage::new("The partition is required when offset is specified.").into());
         }
         options.conflict("remote", &["bootstrap-server", "group", "timeout-ms"])?;
-        options.only_with("topic-id", &["remote"])?;
-        let remote = Remote::read(session, options)?;
+        options.require_used_with("topic-id", &["remote"])?;
+        let remote = RemoteOptions::read(session, options)?;
         let topic_id =
             options.value("topic-id")?.map(str::parse::<Uuid>).transpose().map_err(|error| Usage(format!("--topic-id: {error}")))?;
         if session.compat() && remote.is_none() {
@@ -209,12 +209,12 @@ impl Request {
             others.iter().filter(|other| offset_is_start || **other != "offset").try_for_each(|other| options.conflict(name, &[other]))?;
         }
         let mut search = Search::read(options, session.compat())?;
-        let property_option = either(session, options, "consumer-property", "command-property")?;
-        let config_option = either(session, options, "consumer.config", "command-config")?;
+        let property_option = resolve_renamed_option(session, options, "consumer-property", "command-property")?;
+        let config_option = resolve_renamed_option(session, options, "consumer.config", "command-config")?;
         let (config, by_group) = config(session, options, property_option, config_option, listed.is_some())?;
         let latest_limit = latest::memory_limit(options, by_group)?;
         options.conflict("verbose", &["format", "formatter"])?;
-        let leaves_out = search.flag().or_else(|| filter::given(options));
+        let leaves_out = search.flag().or_else(|| filter::first_filter_flag(options));
         if let Some(flag) = leaves_out.filter(|_| by_group && config.boolean("enable.auto.commit") && !options.has("yes")) {
             return Err(Usage(format!(
                 "with --{flag} the group would never get the records that are filtered out; read without a group, or add \
@@ -229,24 +229,24 @@ impl Request {
             .into());
         }
         let is_one = listed.as_deref().is_some_and(|listed| matches!(listed, [only] if only.start() == only.end()));
-        let start = match start(session, options, range)? {
-            Start::Offset(offset) if !is_one => Start::AtLeast(offset),
+        let start = match parse_start_position(session, options, range)? {
+            StartPosition::Offset(offset) if !is_one => StartPosition::AtLeast(offset),
             start => start,
         };
-        let start = if remote.is_some() { start_in_bucket(options, &config, by_group, start)? } else { start };
-        if by_group && matches!(start, Start::Tail(_) | Start::Time(_)) {
+        let start = if remote.is_some() { remote_start_position(options, &config, by_group, start)? } else { start };
+        if by_group && matches!(start, StartPosition::Tail(_) | StartPosition::Time(_)) {
             let text = "--from and --tail do not work in a group, which resumes from its committed offsets; \
                         move it with kafka-consumer-groups --reset-offsets";
             return Err(Usage::new(text).into());
         }
         // A group continues where it stopped. For a whole topic, reading from the end is the
         // client's default, which the user may change in the configuration.
-        let start = if by_group || (listed.is_none() && start == Start::Latest) { Start::Configured } else { start };
+        let start = if by_group || (listed.is_none() && start == StartPosition::Latest) { StartPosition::Configured } else { start };
         let to = match options.value("to")? {
-            Some(text) => Some(moment(text)?),
+            Some(text) => Some(parse_timestamp(text)?),
             None => None,
         };
-        let from = if let Start::Time(from) = start { Some(from) } else { None };
+        let from = if let StartPosition::Time(from) = start { Some(from) } else { None };
         if let Some((from, to)) = from.zip(to).filter(|(from, to)| from > to) {
             return Err(Usage(format!("--from {} is after --to {}; swap them", time::utc_text(from), time::utc_text(to))).into());
         }
@@ -258,10 +258,10 @@ impl Request {
         let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         let skip_errors = options.has("skip-message-on-error");
-        let (mut formatter, decoding) = read_printing(session, options, confluents, skip_errors, &mut search)?;
+        let (mut formatter, decoding) = parse_output_options(session, options, confluents, skip_errors, &mut search)?;
         let filter = Filter::read(options, formatter.deserializers())?;
         // The filter already has the value deserializer, and `--select` output needs none.
-        if search.selects() {
+        if search.has_selection() {
             formatter.show_selections();
         }
         // The bytes of a key with a schema begin with an id, which differs from version to version.
@@ -275,7 +275,7 @@ impl Request {
         };
         let is_watched = session.terminals.stdout && !session.compat() && !session.quiet();
         let is_as_asked = ["decode", "formatter", "select"].iter().any(|flag| options.has(flag)) || formatter.deserializers()[1].is_some();
-        let request = Request {
+        let request = ConsumerArgs {
             hints_at_schemas: is_watched && !is_as_asked,
             source,
             remote,
@@ -302,7 +302,7 @@ impl Request {
     }
 }
 
-fn source(options: &Options, compat: bool) -> Result<Source, Usage> {
+fn parse_topic_source(options: &Options, compat: bool) -> Result<Source, Usage> {
     let topics: BTreeSet<&str> = match compat {
         true => options.value("topic")?.into_iter().collect_set(),
         false => options.values("topic").into_iter().flat_map(|topics| topics.split(',')).collect_set(),
@@ -318,7 +318,7 @@ fn source(options: &Options, compat: bool) -> Result<Source, Usage> {
 
 /// Returns the group that `--group`, a file or a property names. They must agree. `file_option` is
 /// the name of the file's flag in Kafka's message.
-pub(crate) fn named_group(
+pub(crate) fn resolve_group_id(
     options: &Options,
     from_file: &BTreeMap<String, String>,
     properties: &BTreeMap<String, String>,
@@ -358,8 +358,8 @@ fn config(
         // The file often belongs to an application, whose committed offsets must not change.
         from_file.remove("group.id");
     }
-    let mut properties = pairs(&options.values(property_option));
-    let group = named_group(options, &from_file, &properties, "consumer.config")?;
+    let mut properties = parse_properties(&options.values(property_option));
+    let group = resolve_group_id(options, &from_file, &properties, "consumer.config")?;
     if group.is_some() && one_partition {
         return Err(Usage::new("Options group and partition cannot be specified together.").into());
     }
@@ -405,7 +405,7 @@ fn config(
         builder = builder.flag("bootstrap.servers", servers);
     }
     let mut config = builder.build().map_err(ConnectError::from)?;
-    let creates = if super::creates_topic(session, &config) { "true" } else { "false" };
+    let creates = if super::may_auto_create_topic(session, &config) { "true" } else { "false" };
     // Larger polls make formatting faster.
     for (key, value) in [("client.id", "console-consumer"), ("allow.auto.create.topics", creates), ("max.poll.records", "2000")] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
@@ -416,37 +416,37 @@ fn config(
             config = config.or_default(key, value).map_err(ConnectError::from)?;
         }
     }
-    session.warn_of_config(config.warnings());
+    session.print_config_warnings(config.warnings());
     Ok((config, group.is_some()))
 }
 
 /// Returns the start for `--remote`, by default the earliest offset: it awaits no new records.
-fn start_in_bucket(options: &Options, config: &ClientConfig, by_group: bool, start: Start) -> Result<Start, Usage> {
+fn remote_start_position(options: &Options, config: &ClientConfig, by_group: bool, start: StartPosition) -> Result<StartPosition, Usage> {
     match start {
         _ if by_group => Err(Usage::new("a group needs a broker; with --remote, remove group.id")),
-        Start::Configured | Start::Latest if options.has("offset") || config.string("auto.offset.reset") != Some("earliest") => {
+        StartPosition::Configured | StartPosition::Latest if options.has("offset") || config.string("auto.offset.reset") != Some("earliest") => {
             Err(Usage::new("--remote does not wait for new records; for the last ones use --tail N or --from TIME"))
         }
-        Start::Configured | Start::Latest => Ok(Start::Earliest),
+        StartPosition::Configured | StartPosition::Latest => Ok(StartPosition::Earliest),
         start => Ok(start),
     }
 }
 
-fn moment(text: &str) -> Result<i64, Usage> {
+fn parse_timestamp(text: &str) -> Result<i64, Usage> {
     // In a request, negative times are codes: -1 means the end of a partition.
-    time::moment(text, SystemClock::new().now_ms()).map(|ms| ms.max(0)).map_err(Usage)
+    time::parse_time(text, SystemClock::new().now_ms()).map(|ms| ms.max(0)).map_err(Usage)
 }
 
-fn start(session: &Session, options: &Options, range: Option<OffsetRange>) -> Result<Start, Usage> {
+fn parse_start_position(session: &Session, options: &Options, range: Option<OffsetRange>) -> Result<StartPosition, Usage> {
     if let Some(offset) = range.and_then(|range| range.start) {
-        return Ok(Start::AtLeast(offset));
+        return Ok(StartPosition::AtLeast(offset));
     }
     if let Some(text) = options.value("offset")?.filter(|_| range.is_none()) {
         return match text.to_lowercase().as_str() {
-            "earliest" => Ok(Start::Earliest),
-            "latest" => Ok(Start::Latest),
+            "earliest" => Ok(StartPosition::Earliest),
+            "latest" => Ok(StartPosition::Latest),
             _ => match text.parse::<i64>() {
-                Ok(offset) if offset >= 0 => Ok(Start::Offset(offset)),
+                Ok(offset) if offset >= 0 => Ok(StartPosition::Offset(offset)),
                 _ => {
                     let kafkas = format!(
                         "The provided offset value '{text}' is incorrect. Valid values are 'earliest', 'latest', or a non-negative long."
@@ -457,15 +457,15 @@ fn start(session: &Session, options: &Options, range: Option<OffsetRange>) -> Re
         };
     }
     if let Some(text) = options.value("from")? {
-        return moment(text).map(Start::Time);
+        return parse_timestamp(text).map(StartPosition::Time);
     }
     if let Some(count) = options.parsed::<u32>("tail")? {
-        return Ok(Start::Tail(i64::from(count)));
+        return Ok(StartPosition::Tail(i64::from(count)));
     }
     // Kafka's tool reads a single partition from its end, whatever `auto.offset.reset` says.
     Ok(match (options.has("from-beginning") || options.has("latest") || range.is_some(), session.compat() || options.has("partition")) {
-        (true, _) => Start::Earliest,
-        (false, true) => Start::Latest,
-        (false, false) => Start::Configured,
+        (true, _) => StartPosition::Earliest,
+        (false, true) => StartPosition::Latest,
+        (false, false) => StartPosition::Configured,
     })
 }

@@ -49,7 +49,7 @@ pub(super) enum PartitionChoice {
 }
 
 impl PartitionChoice {
-    fn takes(&self, partition: i32, count: usize) -> bool {
+    fn includes_partition(&self, partition: i32, count: usize) -> bool {
         match self {
             PartitionChoice::All => true,
             PartitionChoice::Listed(listed) => listed.iter().any(|range| range.contains(&partition)),
@@ -58,14 +58,14 @@ impl PartitionChoice {
     }
 
     /// Returns a requested partition that does not exist in a topic with `count` partitions.
-    fn beyond(&self, count: usize) -> Option<i32> {
+    fn find_out_of_range(&self, count: usize) -> Option<i32> {
         let PartitionChoice::Listed(listed) = self else { return None };
         listed.iter().map(|range| *range.end()).find(|last| usize::try_from(*last).ok().is_none_or(|last| last >= count))
     }
 }
 
 /// Finds the partitions of a source. It can be asked repeatedly.
-pub(super) struct Finder {
+pub(super) struct PartitionFinder {
     topics: Vec<String>,
     pattern: Option<Pattern>,
     choice: PartitionChoice,
@@ -73,8 +73,8 @@ pub(super) struct Finder {
     auto_create: AutoCreate,
 }
 
-impl Finder {
-    pub(super) fn new(source: &Source, choice: PartitionChoice, exclude_internal: bool) -> anyhow::Result<Finder> {
+impl PartitionFinder {
+    pub(super) fn new(source: &Source, choice: PartitionChoice, exclude_internal: bool) -> anyhow::Result<PartitionFinder> {
         let (topics, pattern) = match source {
             Source::Topics(topics) => {
                 for topic in topics {
@@ -96,12 +96,12 @@ impl Finder {
                 (Vec::new(), Some(Pattern::whole(pattern).map_err(invalid)?))
             }
         };
-        Ok(Finder { topics, pattern, choice, exclude_internal, auto_create: AutoCreate::Never })
+        Ok(PartitionFinder { topics, pattern, choice, exclude_internal, auto_create: AutoCreate::Never })
     }
 
     /// Sets whether metadata requests may auto-create a missing topic.
-    pub(super) fn creating(self, creates: bool) -> Finder {
-        Finder { auto_create: if creates { AutoCreate::Allowed } else { AutoCreate::Never }, ..self }
+    pub(super) fn with_auto_create(self, creates: bool) -> PartitionFinder {
+        PartitionFinder { auto_create: if creates { AutoCreate::Allowed } else { AutoCreate::Never }, ..self }
     }
 
     /// Returns whether a topic matches the pattern, if there is one.
@@ -132,10 +132,10 @@ impl Finder {
                 },
             }
             let count = topic.partitions.len();
-            found.absent = found.absent.or(self.choice.beyond(count).map(|number| TopicPartition::new(name.clone(), number)));
+            found.absent = found.absent.or(self.choice.find_out_of_range(count).map(|number| TopicPartition::new(name.clone(), number)));
             for partition in topic.partitions {
                 let number = partition.partition_index;
-                if !self.choice.takes(number, count) {
+                if !self.choice.includes_partition(number, count) {
                     found.has_others = true;
                     continue;
                 }
@@ -157,7 +157,7 @@ impl Finder {
     }
 
     /// Returns the error for a topic that does not exist.
-    pub(super) async fn does_not_exist(&self, consumer: &Consumer) -> anyhow::Error {
+    pub(super) async fn missing_topic_error(&self, consumer: &Consumer) -> anyhow::Error {
         let (topic, near) = self.missing(consumer).await;
         let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
         match near {
@@ -175,7 +175,7 @@ pub(super) struct Offsets {
 }
 
 /// Sends ListOffsets to all leaders. A missing or slow leader does not delay the others.
-pub(super) async fn offsets<'a>(
+pub(super) async fn list_offsets<'a>(
     consumer: &Consumer,
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     place: OffsetSpec,
@@ -195,8 +195,8 @@ pub(super) async fn offsets<'a>(
 }
 
 /// Returns the end offsets. None is greater than `limit`.
-pub(super) async fn ends(consumer: &Consumer, partitions: &BTreeSet<TopicPartition>, limit: Option<i64>) -> Result<Offsets, ClientError> {
-    let mut ends = offsets(consumer, partitions, OffsetSpec::Latest).await?;
+pub(super) async fn fetch_end_offsets(consumer: &Consumer, partitions: &BTreeSet<TopicPartition>, limit: Option<i64>) -> Result<Offsets, ClientError> {
+    let mut ends = list_offsets(consumer, partitions, OffsetSpec::Latest).await?;
     ends.known.values_mut().for_each(|end| *end = limit.unwrap_or(i64::MAX).min(*end));
     Ok(ends)
 }
@@ -204,24 +204,24 @@ pub(super) async fn ends(consumer: &Consumer, partitions: &BTreeSet<TopicPartiti
 /// Returns for each partition an offset, at most its end, below which all records are older than
 /// `to`. Older records may also follow, because the broker's lookup includes aborted records and
 /// transaction markers, which carry the commit time.
-pub(super) async fn known_older(
+pub(super) async fn offsets_known_before_time(
     consumer: &Consumer,
     ends: &BTreeMap<TopicPartition, i64>,
     to: Option<i64>,
 ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
     let Some(to) = to else { return Ok(ends.clone()) };
-    let found = offsets(consumer, ends.keys(), OffsetSpec::Timestamp(to)).await?.known;
+    let found = list_offsets(consumer, ends.keys(), OffsetSpec::Timestamp(to)).await?.known;
     // If there is no such record, the offset is -1.
     let bound = |partition, end: i64| found.get(partition).filter(|offset| **offset >= 0).map_or(end, |offset| end.min(*offset));
     Ok(ends.iter().map(|(partition, end)| (partition.clone(), bound(partition, *end))).collect_map())
 }
 
 /// Lists partitions for a sentence: `t-0, t-1 and 14 others`.
-pub(super) fn named(partitions: &BTreeSet<TopicPartition>) -> String {
-    const SHOWN: usize = 5;
-    let names: Vec<String> = partitions.iter().take(SHOWN).map(ToString::to_string).collect();
-    match partitions.len().saturating_sub(SHOWN) {
-        0 => ottla_cli::args::listed(names, "and"),
+pub(super) fn format_partitions(partitions: &BTreeSet<TopicPartition>) -> String {
+    const MAX_NAMES_SHOWN: usize = 5;
+    let names: Vec<String> = partitions.iter().take(MAX_NAMES_SHOWN).map(ToString::to_string).collect();
+    match partitions.len().saturating_sub(MAX_NAMES_SHOWN) {
+        0 => ottla_cli::args::join_names(names, "and"),
         1 => format!("{} and 1 other", names.join(", ")),
         others => format!("{} and {others} others", names.join(", ")),
     }

@@ -7,17 +7,17 @@ use ottla_cli::session::Session;
 use ottla_client::consumer::ConsumerRecord;
 use tokio::time::Instant;
 
-use super::decoding::Decoding;
+use super::decoding::RecordDecoder;
 use super::formatter::FormatError;
-use super::options::{Request, Start};
+use super::options::{ConsumerArgs, StartPosition};
 use super::progress::Progress;
-use super::reading::{EndReason, explained};
+use super::reading::{EndReason, with_record_position};
 use super::search::Search;
-use super::stop::{StopReason, Stop};
-use super::transactions::Transactions;
+use super::stop::{StopReason, StopSignal};
+use super::transactions::TransactionTracker;
 use super::writer::Writer;
 use crate::readable;
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::{DataFormat, PrintableRecord};
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
 const FLUSH_BYTES: usize = 256 << 10;
@@ -25,14 +25,14 @@ const FLUSH_BYTES: usize = 256 << 10;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Printer<'a> {
-    request: &'a Request,
+    request: &'a ConsumerArgs,
     compat: bool,
-    stop: &'a Stop,
-    pub(super) decoding: Option<Box<Decoding>>,
+    stop: &'a StopSignal,
+    pub(super) decoding: Option<Box<RecordDecoder>>,
     pub(super) search: Search,
     pub(super) progress: Progress,
     pub(super) count: u64,
-    pub(super) transactions: Transactions,
+    pub(super) transactions: TransactionTracker,
     /// The timestamps and the lowest offset to print.
     times: Range<i64>,
     first_offset: i64,
@@ -48,12 +48,12 @@ pub(super) struct Printer<'a> {
 impl<'a> Printer<'a> {
     pub(super) fn new(
         session: &Session,
-        request: &'a Request,
-        stop: &'a Stop,
-        decoding: Option<Box<Decoding>>,
+        request: &'a ConsumerArgs,
+        stop: &'a StopSignal,
+        decoding: Option<Box<RecordDecoder>>,
         search: Search,
     ) -> Printer<'a> {
-        let from = if let Start::Time(from) = request.start { from } else { i64::MIN };
+        let from = if let StartPosition::Time(from) = request.start { from } else { i64::MIN };
         Printer {
             request,
             compat: session.compat(),
@@ -62,9 +62,9 @@ impl<'a> Printer<'a> {
             search,
             progress: Progress::new(session, request.is_search || request.latest_limit.is_some()),
             count: 0,
-            transactions: Transactions::default(),
+            transactions: TransactionTracker::default(),
             times: from..request.to.or(request.latest_before).unwrap_or(i64::MAX),
-            first_offset: if let Start::AtLeast(first) = request.start { first } else { i64::MIN },
+            first_offset: if let StartPosition::AtLeast(first) = request.start { first } else { i64::MIN },
             buffer: Vec::with_capacity(2 * FLUSH_BYTES),
             warned_of_tombstones: session.quiet() || !request.formatter.hides_tombstones(),
             hints_at_schemas: request.hints_at_schemas,
@@ -80,10 +80,10 @@ impl<'a> Printer<'a> {
     /// Formats records that were read without a group, and waits for their schemas.
     pub(super) async fn print_all(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), EndReason> {
         for record in records {
-            if self.is_enough() {
+            if self.has_reached_limit() {
                 return Err(EndReason::Done);
             }
-            let record = ToPrint::from(record);
+            let record = PrintableRecord::from(record);
             while !self.print_one(session, &record)? {
                 self.fetch_schemas(&record).await?;
             }
@@ -91,7 +91,7 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    pub(super) async fn fetch_schemas(&mut self, record: &ToPrint<'_>) -> Result<(), EndReason> {
+    pub(super) async fn fetch_schemas(&mut self, record: &PrintableRecord<'_>) -> Result<(), EndReason> {
         let stop = self.stop;
         for decoding in [&mut self.search.decoding, &mut self.decoding].into_iter().flatten() {
             tokio::select! {
@@ -102,13 +102,13 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    pub(super) fn is_enough(&self) -> bool {
+    pub(super) fn has_reached_limit(&self) -> bool {
         self.request.max_messages.is_some_and(|max| self.count >= max)
     }
 
     /// Formats a record if it is in the requested time range and passes the filter. Returns false,
     /// and does nothing, if its schemas have to be fetched first.
-    pub(super) fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, EndReason> {
+    pub(super) fn print_one(&mut self, session: &mut Session, record: &PrintableRecord<'_>) -> Result<bool, EndReason> {
         // A record without a timestamp is in every time range.
         if record.offset < self.first_offset || (record.timestamp >= 0 && !self.times.contains(&record.timestamp)) {
             return Ok(true);
@@ -120,7 +120,7 @@ impl<'a> Printer<'a> {
             (Ok(false), _) => Ok(false),
             (Err(_), _) if self.stop.now() != StopReason::No => return Err(EndReason::Stopped(self.stop.now())),
             (Err(error), _) => Err(error),
-            (Ok(true), None) => write_if_wanted(self.request, record, selected, &mut self.buffer),
+            (Ok(true), None) => write_if_matching(self.request, record, selected, &mut self.buffer),
             (Ok(true), Some(decoding)) => {
                 if !decoding.decode(record) {
                     return Ok(false);
@@ -128,12 +128,12 @@ impl<'a> Printer<'a> {
                 if decoding.problem().is_some() {
                     self.progress.hide();
                 }
-                decoding.current(session, record).and_then(|decoded| write_if_wanted(self.request, &decoded, selected, &mut self.buffer))
+                decoding.current(session, record).and_then(|decoded| write_if_matching(self.request, &decoded, selected, &mut self.buffer))
             }
         };
         self.progress.scan();
         for decoding in [&self.search.decoding, &self.decoding].into_iter().flatten() {
-            decoding.tell(session, || self.progress.hide());
+            decoding.print_warnings(session, || self.progress.hide());
         }
         if matches!(written, Ok(false)) {
             return Ok(true);
@@ -162,18 +162,18 @@ impl<'a> Printer<'a> {
             self.buffer.truncate(start);
         }
         if !self.request.skip_errors {
-            return Err(EndReason::Failed(explained(record, error)));
+            return Err(EndReason::Failed(with_record_position(record, error)));
         }
         self.progress.hide();
-        session.warn(format_args!("skipped: {}", ottla_cli::exit::one_line(&explained(record, error))));
+        session.warn(format_args!("skipped: {}", ottla_cli::exit::one_line(&with_record_position(record, error))));
         Ok(true)
     }
 
     /// Passes the formatted records to the writer.
-    pub(super) async fn hand_over(&mut self, writer: &mut Writer) -> Result<(), EndReason> {
+    pub(super) async fn flush_to_writer(&mut self, writer: &mut Writer) -> Result<(), EndReason> {
         let stop = self.stop;
         self.handed_over = Instant::now();
-        let must_wait = self.progress.make_room(&self.buffer);
+        let must_wait = self.progress.clear_for_output(&self.buffer);
         let sending = async {
             writer.send(&mut self.buffer).await?;
             if must_wait { writer.drain().await } else { Ok(()) }
@@ -202,7 +202,7 @@ impl<'a> Printer<'a> {
 
 /// Formats a record that passes the filter, once per `--select` result. Returns whether it passed.
 #[inline]
-fn write_if_wanted(request: &Request, record: &ToPrint<'_>, selected: &[Vec<u8>], out: &mut Vec<u8>) -> Result<bool, FormatError> {
+fn write_if_matching(request: &ConsumerArgs, record: &PrintableRecord<'_>, selected: &[Vec<u8>], out: &mut Vec<u8>) -> Result<bool, FormatError> {
     if !request.filter.passes(record)? {
         return Ok(false);
     }
@@ -210,7 +210,7 @@ fn write_if_wanted(request: &Request, record: &ToPrint<'_>, selected: &[Vec<u8>]
         request.formatter.write(record, out)?;
     }
     for text in selected {
-        request.formatter.write(&ToPrint { value: Some(text), shown: &[record.shown[0], Shown::Bytes], ..*record }, out)?;
+        request.formatter.write(&PrintableRecord { value: Some(text), shown: &[record.shown[0], DataFormat::Bytes], ..*record }, out)?;
     }
     Ok(true)
 }

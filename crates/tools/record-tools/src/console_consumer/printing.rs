@@ -11,7 +11,7 @@ use ottla_cli::session::Session;
 use ottla_schema::SchemaType;
 use ottla_wire::internal::Collect;
 
-use super::decoding::Decoding;
+use super::decoding::RecordDecoder;
 use super::formatter::{self, Formatter};
 use super::key;
 use super::schemas::Settings;
@@ -20,7 +20,7 @@ use crate::schema_options;
 
 /// Returns which of an option's two names to read, and prints a notice if the old one was used.
 /// Returns an error if both were given.
-pub(crate) fn either<'a>(session: &mut Session, options: &Options, old: &'a str, new: &'a str) -> anyhow::Result<&'a str> {
+pub(crate) fn resolve_renamed_option<'a>(session: &mut Session, options: &Options, old: &'a str, new: &'a str) -> anyhow::Result<&'a str> {
     if options.has(old) && options.has(new) {
         return Err(Usage::new(format!("Options --{old} and --{new} cannot be specified together.")).into());
     }
@@ -37,25 +37,25 @@ pub(crate) fn either<'a>(session: &mut Session, options: &Options, old: &'a str,
 }
 
 /// Parses `name=value` pairs. The last duplicate wins, and a missing value is empty.
-pub(crate) fn pairs(texts: &[&str]) -> BTreeMap<String, String> {
+pub(crate) fn parse_properties(texts: &[&str]) -> BTreeMap<String, String> {
     texts.iter().map(|text| text.split_once('=').unwrap_or((text, ""))).map(|(key, value)| (key.to_owned(), value.to_owned())).collect_map()
 }
 
 /// Returns the formatter and decoder that the options select, and configures the search to match.
 /// `confluents` is the schema type if the default formatter is Confluent's.
-pub(crate) fn read_printing(
+pub(crate) fn parse_output_options(
     session: &mut Session,
     options: &Options,
     confluents: Option<SchemaType>,
     skips_errors: bool,
     search: &mut Search,
-) -> anyhow::Result<(Formatter, Option<Box<Decoding>>)> {
-    let property_option = either(session, options, "property", "formatter-property")?;
+) -> anyhow::Result<(Formatter, Option<Box<RecordDecoder>>)> {
+    let property_option = resolve_renamed_option(session, options, "property", "formatter-property")?;
     let mut properties: BTreeMap<String, String> = match options.value("formatter-config")? {
         Some(path) => connect::properties_file(session, path)?,
         None => BTreeMap::new(),
     };
-    let abbreviated = key::as_abbreviation(options, session.compat());
+    let abbreviated = key::as_deserializer_name(options, session.compat());
     if let Some(class) = abbreviated.filter(|_| !session.quiet()) {
         session
             .warn(format_args!("--key {class} is read as --key-deserializer {class}; to look for this key, add --key-deserializer string"));
@@ -65,23 +65,23 @@ pub(crate) fn read_printing(
             properties.insert(format!("{part}.deserializer"), class.to_owned());
         }
     }
-    properties.extend(pairs(&options.values(property_option)));
+    properties.extend(parse_properties(&options.values(property_option)));
     let class = options.value("formatter")?;
     let confluents = class.map_or(confluents, |class| schema_options::format_of_class(class, "Formatter"));
-    let settings = Settings::take(&mut properties, confluents, session.compat())?;
+    let settings = Settings::extract(&mut properties, confluents, session.compat())?;
     // Confluent's formatters have the columns of Kafka's default one, without its oddities.
     let class = class.map(|class| if confluents.is_some() { "DefaultMessageFormatter" } else { class });
     let compat = session.compat() && confluents.is_none();
     let searched = match search.flag() {
-        Some(_) => search.read_as(formatter::named_deserializers(&properties, compat, &mut |_| {})?)?,
+        Some(_) => search.set_deserializers(formatter::named_deserializers(&properties, compat, &mut |_| {})?)?,
         None => [false; 2],
     };
     let mut formatter = read_formatter(session, options, class, properties, compat)?;
     let [prints_key, prints_value] = formatter.printed();
-    if search.selects() && !prints_value {
+    if search.has_selection() && !prints_value {
         return Err(Usage::new("--select replaces the value, but values are not printed with these options").into());
     }
-    let decodings = settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.selects()], searched)?;
+    let decodings = settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.has_selection()], searched)?;
     let mut decoding = decodings.printed;
     search.decoding = decodings.searched;
     if session.terminals.stdout && session.format() == Format::Table && !session.compat() {
@@ -102,7 +102,7 @@ fn read_formatter(
 ) -> anyhow::Result<Formatter> {
     if let Some(template) = options.value("format")? {
         options.conflict("format", &["formatter", "output"])?;
-        return Formatter::of_template(template, properties, compat, &mut |warning| session.warn(warning));
+        return Formatter::from_template(template, properties, compat, &mut |warning| session.warn(warning));
     }
     if session.format() == Format::Json && class.is_none() {
         for key in ["key.deserializer", "value.deserializer", "headers.deserializer", "timestamp.format"] {

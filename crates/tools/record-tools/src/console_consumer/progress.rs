@@ -14,7 +14,7 @@ use tokio::time::Instant;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// The progress line appears only after this time. Before that, the program that reads the records
 /// may print something, which would scroll an old copy of the line up.
-const SHOWN_AFTER: Duration = Duration::from_millis(1500);
+const DISPLAY_DELAY: Duration = Duration::from_millis(1500);
 /// Less input than this gets no progress line, because someone may be typing it into a pipe.
 const LARGE_INPUT_BYTES: u64 = 64 << 10;
 
@@ -24,7 +24,7 @@ pub(crate) fn record_count(count: u64) -> String {
 }
 
 pub(crate) struct Progress {
-    is_wanted: bool,
+    is_visible: bool,
     is_search: bool,
     shares_terminal: bool,
     /// Whether the last record printed to the terminal did not end with a newline.
@@ -44,15 +44,15 @@ impl Progress {
     /// Creates a progress line, which is shown if standard error is a terminal, and either standard
     /// output is not or the tool searches.
     pub(crate) fn new(session: &Session, is_search: bool) -> Progress {
-        let is_wanted = session.terminals.stderr && (is_search || !session.terminals.stdout) && !session.quiet() && !session.compat();
-        Progress { is_search, shares_terminal: is_wanted && session.terminals.stdout, ..Progress::of_input(is_wanted, 0) }
+        let is_visible = session.terminals.stderr && (is_search || !session.terminals.stdout) && !session.quiet() && !session.compat();
+        Progress { is_search, shares_terminal: is_visible && session.terminals.stdout, ..Progress::from_input_size(is_visible, 0) }
     }
 
     /// Creates the producer's progress line. `expected` is the size of its input, or 0 for a pipe.
-    pub(crate) fn of_input(is_wanted: bool, expected: u64) -> Progress {
+    pub(crate) fn from_input_size(is_visible: bool, expected: u64) -> Progress {
         let now = Instant::now();
         Progress {
-            is_wanted,
+            is_visible,
             is_search: false,
             shares_terminal: false,
             is_within_line: false,
@@ -67,12 +67,12 @@ impl Progress {
     }
 
     /// Returns whether a user can see the progress.
-    pub(crate) fn is_wanted(&self) -> bool {
-        self.is_wanted
+    pub(crate) fn is_visible(&self) -> bool {
+        self.is_visible
     }
 
     /// Increases the number of offsets to read.
-    pub(crate) fn expect_more(&mut self, offsets: u64) {
+    pub(crate) fn add_to_total(&mut self, offsets: u64) {
         self.expected += offsets;
     }
 
@@ -91,12 +91,12 @@ impl Progress {
 
     /// Adds the number of records and bytes that were printed, and updates the line.
     pub(crate) fn add(&mut self, records: u64, bytes: u64) {
-        if !self.is_wanted {
+        if !self.is_visible {
             return;
         }
         self.records += records;
         self.bytes += bytes;
-        if self.shown.elapsed() < REDRAW_INTERVAL || self.started.elapsed() < SHOWN_AFTER || self.is_within_line {
+        if self.shown.elapsed() < REDRAW_INTERVAL || self.started.elapsed() < DISPLAY_DELAY || self.is_within_line {
             return;
         }
         self.shown = Instant::now();
@@ -116,7 +116,7 @@ impl Progress {
 
     /// Removes the line if these records will be written where it is. Returns whether they will; the
     /// caller must then wait until they are written.
-    pub(crate) fn make_room(&mut self, records: &[u8]) -> bool {
+    pub(crate) fn clear_for_output(&mut self, records: &[u8]) -> bool {
         let is_needed = self.shares_terminal && !records.is_empty();
         if is_needed {
             self.hide();

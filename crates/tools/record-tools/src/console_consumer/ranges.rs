@@ -6,7 +6,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 
 /// Returns the partitions that `--partition` lists, as in `0,2,5-7`. Kafka's tool takes one number.
-pub(super) fn partitions(options: &Options, compat: bool) -> Result<Option<Vec<RangeInclusive<i32>>>, Usage> {
+pub(super) fn parse_partitions(options: &Options, compat: bool) -> Result<Option<Vec<RangeInclusive<i32>>>, Usage> {
     let texts = options.values("partition");
     let is_list = !compat && (texts.len() > 1 || texts.iter().any(|text| text.trim_start_matches('-').contains([',', '-', '.'])));
     if !is_list {
@@ -33,7 +33,7 @@ pub(super) struct OffsetRange {
 }
 
 /// Returns the range that `--offset` names, as in `100..200`, or `None` if it names no range.
-pub(super) fn offsets(options: &Options, compat: bool) -> Result<Option<OffsetRange>, Usage> {
+pub(super) fn parse_offset_range(options: &Options, compat: bool) -> Result<Option<OffsetRange>, Usage> {
     let Some((start, end)) = options.value("offset")?.and_then(|text| text.split_once("..")).filter(|_| !compat) else { return Ok(None) };
     let wrong = || Usage(format!("--offset takes a range as in 100..200, 100..=199, 100.. or ..200, not '{start}..{end}'"));
     let number = |text: &str| text.trim().parse::<i64>().ok().filter(|number| *number >= 0).ok_or_else(wrong);

@@ -24,18 +24,18 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
-use super::decoding::Decoding;
+use super::decoding::RecordDecoder;
 use super::formatter::FormatError;
-use super::in_pipe::InPipe;
-use super::latest::Latest;
-use super::options::{Request, Start};
-use super::partitions::{self, PartitionChoice, Finder};
+use super::in_pipe::UnreadOutput;
+use super::latest::LatestPerKey;
+use super::options::{ConsumerArgs, StartPosition};
+use super::partitions::{self, PartitionChoice, PartitionFinder};
 use super::printer::Printer;
 use super::search::Search;
-use super::stop::{StopReason, Stop};
+use super::stop::{StopReason, StopSignal};
 use super::waiting::IdleMember;
 use super::writer::Writer;
-use crate::to_print::{AS_BYTES, ToPrint};
+use crate::to_print::{AS_BYTES, PrintableRecord};
 
 pub(crate) enum EndReason {
     /// All requested records were formatted.
@@ -60,7 +60,7 @@ impl From<ClientError> for EndReason {
 
 impl From<ConsumerError> for EndReason {
     fn from(error: ConsumerError) -> EndReason {
-        EndReason::Failed(connect::unwrapped(error))
+        EndReason::Failed(connect::unwrap_client_error(error))
     }
 }
 
@@ -76,21 +76,21 @@ struct PollOutcome {
 
 /// The state of reading, from the first poll to the end.
 pub(super) struct ReadLoop<'a> {
-    request: &'a Request,
+    request: &'a ConsumerArgs,
     /// The requested start position, unless the topic was created after the tool started.
-    start: Start,
+    start: StartPosition,
     compat: bool,
     consumer: &'a Consumer,
-    finder: &'a Finder,
-    stop: &'a Stop,
+    finder: &'a PartitionFinder,
+    stop: &'a StopSignal,
     pub(super) printer: Printer<'a>,
-    latest: Option<Latest>,
+    latest: Option<LatestPerKey>,
     notices: notices::Notices,
     /// Whether the hints for an empty search result were already printed.
     has_explained: bool,
     /// In a group, the offset of the first record of each partition that may not have been written.
     unwritten: BTreeMap<TopicPartition, i64>,
-    in_pipe: InPipe,
+    in_pipe: UnreadOutput,
     /// If reading stops at the ends of the partitions, their end offsets as far as they are known.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// Partitions whose end is not known yet.
@@ -110,11 +110,11 @@ pub(super) struct ReadLoop<'a> {
 impl<'a> ReadLoop<'a> {
     pub(super) fn new(
         session: &Session,
-        request: &'a Request,
-        start: Start,
-        (consumer, finder): (&'a Consumer, &'a Finder),
-        stop: &'a Stop,
-        decoding: Option<Box<Decoding>>,
+        request: &'a ConsumerArgs,
+        start: StartPosition,
+        (consumer, finder): (&'a Consumer, &'a PartitionFinder),
+        stop: &'a StopSignal,
+        decoding: Option<Box<RecordDecoder>>,
         search: Search,
     ) -> ReadLoop<'a> {
         let now = Instant::now();
@@ -129,11 +129,11 @@ impl<'a> ReadLoop<'a> {
             finder,
             stop,
             printer: Printer::new(session, request, stop, decoding, search),
-            latest: request.latest_limit.map(|limit| Latest::new(limit, only_key)),
+            latest: request.latest_limit.map(|limit| LatestPerKey::new(limit, only_key)),
             notices: notices::Notices::default(),
             has_explained: false,
             unwritten: BTreeMap::new(),
-            in_pipe: InPipe::default(),
+            in_pipe: UnreadOutput::default(),
             ends: None,
             unknown_ends: BTreeSet::new(),
             reached: BTreeSet::new(),
@@ -159,36 +159,36 @@ impl<'a> ReadLoop<'a> {
         self.printer.ended(end)
     }
 
-    async fn print_latest(&mut self, session: &mut Session, writer: &mut Writer, latest: Latest) -> Result<(), EndReason> {
+    async fn print_latest(&mut self, session: &mut Session, writer: &mut Writer, latest: LatestPerKey) -> Result<(), EndReason> {
         self.printer.progress.hide();
         for record in latest.finish(session) {
             self.printer.print_all(session, &[record]).await?;
             if self.printer.is_due() {
-                self.printer.hand_over(writer).await?;
+                self.printer.flush_to_writer(writer).await?;
             }
         }
         Ok(())
     }
 
     /// Reports the records that the search has skipped since the last call, and likely mistakes.
-    fn explain_search(&mut self, session: &mut Session, is_complete: bool) {
+    fn print_search_hints(&mut self, session: &mut Session, is_complete: bool) {
         self.printer.progress.hide();
         self.printer.search.conclude(session);
         let began_at_end = self.began_at_end();
         if let Some(key) = self.printer.search.key.as_mut().filter(|_| is_complete) {
             let is_hashed = matches!(self.request.partitions, PartitionChoice::OfKey(_));
-            let hashed = is_hashed.then(|| partitions::named(&self.consumer.assignment().into_iter().collect_set()));
+            let hashed = is_hashed.then(|| partitions::format_partitions(&self.consumer.assignment().into_iter().collect_set()));
             key.not_found(hashed.as_deref(), began_at_end).into_iter().for_each(|notice| session.warn(notice));
         }
     }
 
     fn began_at_end(&self) -> bool {
-        !self.request.by_group && matches!(self.start, Start::Configured | Start::Latest)
+        !self.request.by_group && matches!(self.start, StartPosition::Configured | StartPosition::Latest)
     }
 
     /// Returns whether an interactive search of old records is still running without any match.
     fn needs_search_hint(&self) -> bool {
-        let is_watched = self.request.is_search && self.printer.progress.is_wanted() && !self.request.by_group && self.latest.is_none();
+        let is_watched = self.request.is_search && self.printer.progress.is_visible() && !self.request.by_group && self.latest.is_none();
         is_watched && !self.has_explained && self.printer.count == 0 && self.ends.is_none() && !self.began_at_end()
     }
 
@@ -200,7 +200,7 @@ impl<'a> ReadLoop<'a> {
         }
         self.idle_since = Instant::now();
         loop {
-            if self.printer.is_enough() {
+            if self.printer.has_reached_limit() {
                 return Err(EndReason::Done);
             }
             match self.stop.now() {
@@ -209,12 +209,12 @@ impl<'a> ReadLoop<'a> {
             }
             self.report_resets(session).await;
             if !self.poll(session, Duration::ZERO).await? {
-                self.printer.hand_over(writer).await?;
+                self.printer.flush_to_writer(writer).await?;
                 tokio::select! {
                     looked = self.look(session) => looked?,
                     ending = stop.wait() => return Err(EndReason::Stopped(ending)),
                 }
-                let wait = self.longest_wait()?;
+                let wait = self.next_poll_timeout()?;
                 if !self.poll(session, wait).await? {
                     continue;
                 }
@@ -223,10 +223,10 @@ impl<'a> ReadLoop<'a> {
             self.notices.is_screen_empty = false;
             if self.request.by_group {
                 let bytes = self.printer.buffer.len();
-                self.printer.hand_over(writer).await?;
+                self.printer.flush_to_writer(writer).await?;
                 self.written(writer, bytes).await?;
             } else if self.printer.is_due() {
-                self.printer.hand_over(writer).await?;
+                self.printer.flush_to_writer(writer).await?;
             }
         }
     }
@@ -249,8 +249,8 @@ impl<'a> ReadLoop<'a> {
         let mut lent = PollOutcome::default();
         let visiting = async {
             match self.latest {
-                Some(_) => consumer.poll_visit(wait, |record| self.take_borrowed::<true>(session, record, &mut lent)).await,
-                None => consumer.poll_visit(wait, |record| self.take_borrowed::<false>(session, record, &mut lent)).await,
+                Some(_) => consumer.poll_visit(wait, |record| self.process_borrowed_record::<true>(session, record, &mut lent)).await,
+                None => consumer.poll_visit(wait, |record| self.process_borrowed_record::<false>(session, record, &mut lent)).await,
             }
         };
         let found = tokio::select! {
@@ -274,11 +274,11 @@ impl<'a> ReadLoop<'a> {
     }
 
     /// Formats a record, or with `LATEST` collects it, unless it is after the end of its partition.
-    fn take_borrowed<const LATEST: bool>(&mut self, session: &mut Session, lent: &LentRecord<'_>, outcome: &mut PollOutcome) {
+    fn process_borrowed_record<const LATEST: bool>(&mut self, session: &mut Session, lent: &LentRecord<'_>, outcome: &mut PollOutcome) {
         if outcome.end.is_some() {
             return;
         }
-        if self.printer.is_enough() {
+        if self.printer.has_reached_limit() {
             outcome.end = Some(EndReason::Done);
             return;
         }
@@ -299,7 +299,7 @@ impl<'a> ReadLoop<'a> {
             .headers()
             .map(|(key, value)| RecordHeader { key: Bytes::copy_from_slice(key), value: value.map(Bytes::copy_from_slice) });
         let headers: Vec<RecordHeader> = headers.collect();
-        let to_print = ToPrint {
+        let to_print = PrintableRecord {
             topic: &topic_partition.topic,
             partition: topic_partition.partition,
             offset: record.offset,
@@ -343,7 +343,7 @@ impl<'a> ReadLoop<'a> {
         if let Some(decoding) = &self.printer.decoding {
             decoding.conclude(session);
         }
-        self.explain_search(session, !matches!(end, EndReason::Failed(_)));
+        self.print_search_hints(session, !matches!(end, EndReason::Failed(_)));
         // Ctrl-C also ends the reader of a pipe, but then the user has seen the records.
         let is_signalled = matches!(self.stop.now(), StopReason::Signal(_) | StopReason::SecondSignal);
         let is_closed = (!printed || matches!(end, EndReason::Stopped(StopReason::HangUp))) && !is_signalled;
@@ -367,14 +367,14 @@ fn now_ms() -> i64 {
 }
 
 /// Returns the error for partitions that were not read because they have no leader.
-fn not_read(partitions: &BTreeSet<TopicPartition>) -> anyhow::Error {
+fn leaderless_error(partitions: &BTreeSet<TopicPartition>) -> anyhow::Error {
     let (was, it) = if partitions.len() == 1 { ("was", "it has") } else { ("were", "they have") };
-    Failure::new(format!("{} {was} not read: {it} no leader", partitions::named(partitions))).advise("is a broker down?").into()
+    Failure::new(format!("{} {was} not read: {it} no leader", partitions::format_partitions(partitions))).advise("is a broker down?").into()
 }
 
 /// Adds the record's position to a formatting error.
-pub(crate) fn explained(record: &ToPrint<'_>, error: FormatError) -> anyhow::Error {
+pub(crate) fn with_record_position(record: &PrintableRecord<'_>, error: FormatError) -> anyhow::Error {
     let place = format!("the record at offset {} of {}-{} cannot be printed", record.offset, record.topic, record.partition);
-    let cause = Failure::new(format!("{place}: {error}")).thrown_as("org.apache.kafka.common.errors.SerializationException".to_owned());
+    let cause = Failure::new(format!("{place}: {error}")).with_java_exception("org.apache.kafka.common.errors.SerializationException".to_owned());
     anyhow::Error::from(cause).context(error).context(place)
 }

@@ -16,28 +16,28 @@ use ottla_client::consumer::ConsumerRecord;
 use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
 use ottla_wire::internal::SharedSort;
 
-use super::options::{Request, Start};
+use super::options::{ConsumerArgs, StartPosition};
 use super::printer::Printer;
 use super::reading::EndReason;
-use super::stop::Stop;
+use super::stop::StopSignal;
 use super::tail::{GROWTH_FACTOR, TailFilter};
 use super::writer::Writer;
-use super::{close_output, conclude};
-use crate::remote_options::{Remote, explained};
-use crate::to_print::ToPrint;
-use cursor::{Cursor, Run};
+use super::{close_output, report_outcome};
+use crate::remote_options::{RemoteOptions, to_user_error};
+use crate::to_print::PrintableRecord;
+use cursor::{Cursor, SegmentRun};
 
 impl From<RemoteError> for EndReason {
     fn from(error: RemoteError) -> EndReason {
-        EndReason::Failed(explained(error))
+        EndReason::Failed(to_user_error(error))
     }
 }
 
 pub(super) async fn consume(
     session: &mut Session,
-    request: &Request,
-    remote: &Remote,
-    stop: &Stop,
+    request: &ConsumerArgs,
+    remote: &RemoteOptions,
+    stop: &StopSignal,
     mut printer: Printer<'_>,
 ) -> anyhow::Result<Exit> {
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
@@ -60,27 +60,27 @@ pub(super) async fn consume(
     match close_output(session, writer, stop, end).await {
         // Kafka's tool has no such flag, so the compatible mode must not turn this into a success.
         EndReason::Failed(error) if session.compat() => Err(error),
-        end => conclude(session, request.systest_events, printer.count, end),
+        end => report_outcome(session, request.systest_events, printer.count, end),
     }
 }
 
 async fn read(
     session: &mut Session,
-    request: &Request,
-    remote: &Remote,
+    request: &ConsumerArgs,
+    remote: &RemoteOptions,
     printer: &mut Printer<'_>,
     writer: &mut Writer,
 ) -> Result<(), EndReason> {
     let storage = remote.open(session).await?;
     let (mut holes, mut newest) = (0, Vec::new());
-    for history in find::histories(session, request, &storage).await? {
-        if printer.is_enough() {
+    for history in find::load_partition_histories(session, request, &storage).await? {
+        if printer.has_reached_limit() {
             break;
         }
         let partition = Partition::new(request, &storage, &history).await?;
         let wanted = partition.wanted(&history).await?;
-        let covered = if let Start::Tail(count) = request.start {
-            partition.keep_last(printer, wanted, count as usize, &mut newest).await?
+        let covered = if let StartPosition::Tail(count) = request.start {
+            partition.collect_tail(printer, wanted, count as usize, &mut newest).await?
         } else {
             partition.print(session, printer, writer, wanted).await?
         };
@@ -100,23 +100,23 @@ async fn read(
 }
 
 /// A record with the largest timestamp of its partition so far, by which `--tail` sorts.
-type Timed = (i64, ConsumerRecord);
+type TimestampedRecord = (i64, ConsumerRecord);
 
 struct Partition<'a> {
-    request: &'a Request,
+    request: &'a ConsumerArgs,
     storage: &'a RemoteStorage,
     only_committed: bool,
-    runs: Vec<Run>,
+    runs: Vec<SegmentRun>,
 }
 
 impl<'a> Partition<'a> {
-    async fn new(request: &'a Request, storage: &'a RemoteStorage, history: &History) -> Result<Partition<'a>, EndReason> {
+    async fn new(request: &'a ConsumerArgs, storage: &'a RemoteStorage, history: &History) -> Result<Partition<'a>, EndReason> {
         let only_committed = request.config.string("isolation.level").is_some_and(|level| level.eq_ignore_ascii_case("read_committed"));
         let mut runs = Vec::new();
         for history in history.runs() {
             let open = if only_committed { storage.open_txns(&history).await? } else { Vec::new() };
             let (start, undecided) = (history.start_offset(), open.iter().find(|txn| txn.is_aborted.is_none()));
-            runs.push(Run { offsets: start..undecided.map_or(history.end_offset(), |txn| txn.first_offset.max(start)), history });
+            runs.push(SegmentRun { offsets: start..undecided.map_or(history.end_offset(), |txn| txn.first_offset.max(start)), history });
         }
         Ok(Partition { request, storage, only_committed, runs })
     }
@@ -128,14 +128,14 @@ impl<'a> Partition<'a> {
     /// Returns the offsets that the options ask for. The bucket need not have them.
     async fn wanted(&self, history: &History) -> Result<Range<i64>, EndReason> {
         let start = match self.request.start {
-            Start::Offset(offset) | Start::AtLeast(offset) => offset,
-            Start::Time(time) => self.end_of_older(history, time).await?,
+            StartPosition::Offset(offset) | StartPosition::AtLeast(offset) => offset,
+            StartPosition::Time(time) => self.offset_for_time(history, time).await?,
             _ => history.start_offset(),
         };
         let end = self.request.end_offset.unwrap_or(i64::MAX);
         let Some(to) = self.request.to else { return Ok(start..end) };
         // As with a broker, the first record that is too new ends the partition. A marker does not.
-        let mut cursor = self.cursor(self.end_of_older(history, to).await?.max(start)..end);
+        let mut cursor = self.cursor(self.offset_for_time(history, to).await?.max(start)..end);
         while let Some(batch) = cursor.next().await? {
             for record in batch.records() {
                 let record = record?;
@@ -149,7 +149,7 @@ impl<'a> Partition<'a> {
 
     /// Returns the offset after the leading records that are older than `time`. If a hole follows
     /// them, it may have had newer ones, so the offset is before it.
-    async fn end_of_older(&self, history: &History, time: i64) -> Result<i64, EndReason> {
+    async fn offset_for_time(&self, history: &History, time: i64) -> Result<i64, EndReason> {
         let mut end = history.start_offset();
         for segment in &history.segments {
             let usable = history.offsets_of(segment);
@@ -178,27 +178,27 @@ impl<'a> Partition<'a> {
             for record in batch.records() {
                 let record = record?;
                 printer.print_all(session, std::slice::from_ref(&record)).await?;
-                if printer.is_enough() {
+                if printer.has_reached_limit() {
                     return Ok(wanted.start..record.offset);
                 }
                 if printer.is_due() {
                     printer.progress.add(0, printer.buffer.len() as u64);
-                    printer.hand_over(writer).await?;
+                    printer.flush_to_writer(writer).await?;
                 }
             }
             printer.progress.add(printer.count - count_before, 0);
         }
-        printer.hand_over(writer).await?;
+        printer.flush_to_writer(writer).await?;
         Ok(wanted)
     }
 
     /// Merges this partition's last `count` records into `newest`. Returns the range covered.
-    async fn keep_last(
+    async fn collect_tail(
         &self,
         printer: &mut Printer<'_>,
         wanted: Range<i64>,
         count: usize,
-        newest: &mut Vec<Timed>,
+        newest: &mut Vec<TimestampedRecord>,
     ) -> Result<Range<i64>, EndReason> {
         let (decoding, search, progress) = (printer.decoding.as_deref_mut(), &mut printer.search, &mut printer.progress);
         let mut sieve = TailFilter { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
@@ -210,7 +210,7 @@ impl<'a> Partition<'a> {
             while let Some(batch) = cursor.next().await? {
                 for record in batch.records() {
                     let record = record?;
-                    if sieve.passes(&ToPrint::from(&record)).await? {
+                    if sieve.passes(&PrintableRecord::from(&record)).await? {
                         earlier.push_back(record);
                     }
                     if earlier.len() + last.len() > count {

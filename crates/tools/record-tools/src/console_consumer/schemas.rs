@@ -10,9 +10,9 @@ use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
 
-use super::decoding::{Decoding, ErrorPolicy};
+use super::decoding::{RecordDecoder, ErrorPolicy};
 use super::formatter::Formatter;
-use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
+use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 
 /// The classes that can be named as `key.deserializer` or `value.deserializer`.
 const DESERIALIZERS: [&str; 3] = [
@@ -32,10 +32,10 @@ pub(crate) fn args() -> Vec<clap::Arg> {
 }
 
 /// The decoders for printing and for searching. `None` leaves records undecoded.
-pub(super) struct Decodings {
-    pub(super) printed: Option<Box<Decoding>>,
+pub(super) struct RecordDecoders {
+    pub(super) printed: Option<Box<RecordDecoder>>,
     /// Decodes to the JSON that queries see, in which all numeric types are JSON numbers.
-    pub(super) searched: Option<Box<Decoding>>,
+    pub(super) searched: Option<Box<RecordDecoder>>,
 }
 
 /// The formatter's properties that are about schemas.
@@ -53,7 +53,7 @@ pub(super) struct Settings {
 
 impl Settings {
     /// Extracts the schema properties. `confluents` is the schema type of Confluent's formatter.
-    pub(super) fn take(properties: &mut Properties, confluents: Option<SchemaType>, compat: bool) -> Result<Settings, Usage> {
+    pub(super) fn extract(properties: &mut Properties, confluents: Option<SchemaType>, compat: bool) -> Result<Settings, Usage> {
         let mut settings = Settings { is_confluents: confluents.is_some(), ..Settings::default() };
         settings.codec.plain_json = confluents.is_none();
         if compat && confluents.is_none() {
@@ -90,8 +90,8 @@ impl Settings {
         formatter: &mut Formatter,
         printed: [bool; 2],
         searched: [bool; 2],
-    ) -> anyhow::Result<Decodings> {
-        let folders = schema_options::folders(options)?;
+    ) -> anyhow::Result<RecordDecoders> {
+        let folders = schema_options::schema_search_paths(options)?;
         let is_off = options.last("decode") == Some("never") || matches!(formatter, Formatter::Coordinator(..));
         let deserializers = formatter.deserializers();
         let codecs = [self.codec.clone(), CodecOptions { bare_values: true, ..self.codec.clone() }];
@@ -99,7 +99,7 @@ impl Settings {
         let mut decoders: [[Option<Decoder>; 2]; 2] = Default::default();
         let mut wants_registry = [[false; 2]; 2];
         for (at, part) in PARTS.into_iter().enumerate() {
-            let (file_flag, message_flag) = (flag_of(part, "schema"), flag_of(part, "message"));
+            let (file_flag, message_flag) = (flag_name(part, "schema"), flag_name(part, "message"));
             let message = options.value(&message_flag)?.map(str::to_owned);
             let is_decoded = !is_off && deserializers[at].is_none();
             let is_used = [is_decoded && (printed[at] || options.has(&format!("filter-{}", part.name()))), !is_off && searched[at]];
@@ -131,8 +131,8 @@ impl Settings {
             (false, false) => None,
         };
         if let Some((registry, is_asked_for)) = found {
-            decoders.as_flattened_mut().iter_mut().flatten().for_each(|of_file| of_file.check_ids(&registry));
-            if !is_asked_for && formatter.keeps_bytes() && !session.terminals.stdout {
+            decoders.as_flattened_mut().iter_mut().flatten().for_each(|of_file| of_file.enable_id_lookup(&registry));
+            if !is_asked_for && formatter.is_lossless() && !session.terminals.stdout {
                 if wants_registry[0].contains(&true) && !session.quiet() {
                     session.warn("this output keeps the bytes of records with a schema; --decode always prints them as JSON");
                 }
@@ -145,7 +145,7 @@ impl Settings {
         let notices = Notices::default();
         decoders.as_flattened_mut().iter_mut().flatten().for_each(|decoder| decoder.share_notices(&notices));
         let decoding = |decoders: [Option<Decoder>; 2], tolerance| {
-            decoders.iter().any(Option::is_some).then(|| Box::new(Decoding::new(decoders, tolerance)))
+            decoders.iter().any(Option::is_some).then(|| Box::new(RecordDecoder::new(decoders, tolerance)))
         };
         let [printed, searched] = decoders;
         let printed = decoding(printed, if self.is_confluents { ErrorPolicy::Named } else { ErrorPolicy::Mixed });
@@ -153,7 +153,7 @@ impl Settings {
             let hides_header_values = self.is_confluents && (session.compat() || !session.terminals.stdout);
             formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
         }
-        Ok(Decodings { printed, searched: decoding(searched, ErrorPolicy::Mixed) })
+        Ok(RecordDecoders { printed, searched: decoding(searched, ErrorPolicy::Mixed) })
     }
 
     /// Returns the registry, and whether the command line asks for decoding by it.

@@ -12,14 +12,14 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 use ottla_client::consumer::RecordHeader;
 
-use super::decoding::Decoding;
+use super::decoding::RecordDecoder;
 use super::deserializer::Deserializer;
 use super::formatter::FormatError;
-use super::key::{self, Key};
-use super::stop::Stop;
+use super::key::{self, KeySearch};
+use super::stop::StopSignal;
 use super::unknown_fields::UnknownFields;
 use crate::query::{AbortReason, Query};
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::{DataFormat, PrintableRecord};
 
 /// Returns `--where`, `--select` and the flag for raw string output.
 pub(crate) fn args() -> [clap::Arg; 3] {
@@ -37,13 +37,13 @@ pub(crate) fn args() -> [clap::Arg; 3] {
 #[derive(Default)]
 pub(crate) struct Search {
     key_text: Option<String>,
-    pub(super) key: Option<Key>,
+    pub(super) key: Option<KeySearch>,
     conditions: Vec<Query>,
     selection: Option<Query>,
     is_raw: bool,
     /// The key, value and header deserializers, where they affect a filter's input.
     deserializers: [Option<Deserializer>; 3],
-    pub(super) decoding: Option<Box<Decoding>>,
+    pub(super) decoding: Option<Box<RecordDecoder>>,
     /// The `--select` results for the last matching record.
     selected: Vec<Vec<u8>>,
     /// The unknown fields of non-matching records. Those of matches are counted when printed.
@@ -51,11 +51,11 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    /// Compiles the filters. [`Search::read_as`] must follow.
+    /// Compiles the filters. [`Search::set_deserializers`] must follow.
     pub(super) fn read(options: &Options, compat: bool) -> Result<Search, Usage> {
-        let condition = |text| Query::condition(text).map_err(|reason| Usage(format!("--where: {reason}")));
-        let selection = |text| Query::selection(text).map_err(|reason| Usage(format!("--select: {reason}")));
-        let key_text = options.value("key")?.filter(|_| key::as_abbreviation(options, compat).is_none());
+        let condition = |text| Query::compile_condition(text).map_err(|reason| Usage(format!("--where: {reason}")));
+        let selection = |text| Query::compile_selection(text).map_err(|reason| Usage(format!("--select: {reason}")));
+        let key_text = options.value("key")?.filter(|_| key::as_deserializer_name(options, compat).is_none());
         if options.has("all-partitions") && key_text.is_none() {
             return Err(Usage::new("--all-partitions requires --key; all partitions are read by default"));
         }
@@ -73,21 +73,21 @@ impl Search {
     }
 
     /// Sets the deserializers. Returns whether keys and values need schema decoding for the search.
-    pub(super) fn read_as(&mut self, [key, value, headers]: [Option<Deserializer>; 3]) -> Result<[bool; 2], Usage> {
-        self.key = self.key_text.as_deref().map(|text| Key::new(text, key)).transpose()?;
+    pub(super) fn set_deserializers(&mut self, [key, value, headers]: [Option<Deserializer>; 3]) -> Result<[bool; 2], Usage> {
+        self.key = self.key_text.as_deref().map(|text| KeySearch::new(text, key)).transpose()?;
         let reads = |at: usize| self.conditions.iter().chain(&self.selection).any(|query| query.reads()[at]);
-        let needs = [key.is_none() && (self.key.is_some() || reads(0)), value.is_none_or(Deserializer::is_encoding) && reads(1)];
+        let needs = [key.is_none() && (self.key.is_some() || reads(0)), value.is_none_or(Deserializer::is_byte_encoding) && reads(1)];
         self.deserializers = [key.filter(|_| reads(0)), value.filter(|value| value.prints_json() && reads(1)), headers];
         Ok(needs)
     }
 
     /// Returns the first flag of the search that was given.
     pub(super) fn flag(&self) -> Option<&'static str> {
-        let flags = [("key", self.key_text.is_some()), ("where", !self.conditions.is_empty()), ("select", self.selects())];
+        let flags = [("key", self.key_text.is_some()), ("where", !self.conditions.is_empty()), ("select", self.has_selection())];
         flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
     }
 
-    pub(super) fn selects(&self) -> bool {
+    pub(super) fn has_selection(&self) -> bool {
         self.selection.is_some()
     }
 
@@ -96,9 +96,9 @@ impl Search {
     }
 
     /// Lets a signal end a filter that is running. Callers must be within the runtime.
-    pub(super) fn interrupt_by(&mut self, stop: &Stop) {
+    pub(super) fn set_interrupt(&mut self, stop: &StopSignal) {
         let (flag, stop) = (Arc::new(AtomicBool::new(false)), stop.clone());
-        self.queries().for_each(|query| query.interrupt_by(Arc::clone(&flag)));
+        self.queries().for_each(|query| query.set_interrupt(Arc::clone(&flag)));
         tokio::spawn(async move {
             stop.wait().await;
             flag.store(true, Ordering::Relaxed);
@@ -113,7 +113,7 @@ impl Search {
 
     /// Returns whether a record passes, or `None` if its schemas have to be fetched first.
     #[inline]
-    pub(super) fn passes(&mut self, record: &ToPrint<'_>) -> Option<Result<bool, FormatError>> {
+    pub(super) fn passes(&mut self, record: &PrintableRecord<'_>) -> Option<Result<bool, FormatError>> {
         if self.key.is_none() && self.conditions.is_empty() && self.selection.is_none() {
             return Some(Ok(true));
         }
@@ -124,22 +124,22 @@ impl Search {
         passes
     }
 
-    fn test(&mut self, record: &ToPrint<'_>) -> Result<bool, FormatError> {
+    fn test(&mut self, record: &PrintableRecord<'_>) -> Result<bool, FormatError> {
         let decoded = self.decoding.as_ref().map_or(*record, |decoding| decoding.view(record));
         if self.key.as_mut().is_some_and(|key| !key.matches(record, &decoded)) {
             return Ok(false);
         }
         let [of_key, of_value, of_headers] = self.deserializers;
-        let (key, value) = (deserialized(of_key, decoded.key)?, deserialized(of_value, decoded.value)?);
+        let (key, value) = (deserialize_part(of_key, decoded.key)?, deserialize_part(of_value, decoded.value)?);
         let header = |header: &RecordHeader| -> Result<RecordHeader, FormatError> {
-            Ok(RecordHeader { key: header.key.clone(), value: deserialized(of_headers, header.value.as_deref())?.map(Bytes::from) })
+            Ok(RecordHeader { key: header.key.clone(), value: deserialize_part(of_headers, header.value.as_deref())?.map(Bytes::from) })
         };
         let headers: Option<Vec<RecordHeader>> = of_headers.map(|_| decoded.headers.iter().map(header).collect()).transpose()?;
-        let seen = ToPrint {
+        let seen = PrintableRecord {
             key: key.as_deref().or(decoded.key),
             value: value.as_deref().or(decoded.value),
             headers: headers.as_deref().unwrap_or(decoded.headers),
-            shown: &[if of_key.is_some_and(Deserializer::prints_json) { Shown::Json(None) } else { decoded.shown[0] }, decoded.shown[1]],
+            shown: &[if of_key.is_some_and(Deserializer::prints_json) { DataFormat::Json(None) } else { decoded.shown[0] }, decoded.shown[1]],
             ..decoded
         };
         let stopped = |flag: &str, excess: AbortReason| FormatError::new(format!("--{flag} was stopped, because {excess}"));
@@ -167,7 +167,7 @@ impl Search {
     }
 }
 
-fn deserialized(deserializer: Option<Deserializer>, bytes: Option<&[u8]>) -> Result<Option<Vec<u8>>, FormatError> {
+fn deserialize_part(deserializer: Option<Deserializer>, bytes: Option<&[u8]>) -> Result<Option<Vec<u8>>, FormatError> {
     let Some((deserializer, bytes)) = deserializer.zip(bytes) else { return Ok(None) };
     let mut text = Vec::new();
     deserializer.write(bytes, &mut text)?;

@@ -26,17 +26,17 @@ pub(crate) enum StopReason {
 
 /// Tells the tool when it must stop.
 #[derive(Clone, Debug)]
-pub(crate) struct Stop {
+pub(crate) struct StopSignal {
     ending: watch::Receiver<StopReason>,
 }
 
-impl Stop {
+impl StopSignal {
     /// Starts to listen. Callers must be within the runtime.
-    pub(crate) fn listen() -> anyhow::Result<Stop> {
+    pub(crate) fn listen() -> anyhow::Result<StopSignal> {
         let (sender, ending) = watch::channel(StopReason::No);
         listen_for_signals(sender.clone())?;
         watch_output(sender);
-        Ok(Stop { ending })
+        Ok(StopSignal { ending })
     }
 
     pub(crate) fn now(&self) -> StopReason {
@@ -81,7 +81,7 @@ impl Signals {
                 self.sender.send_replace(StopReason::Signal(exit));
             }
             // SIGHUP never forces an exit, because both the terminal and its shell send it.
-            Some(first) if first.elapsed() < SIGNAL_DEBOUNCE || exit == signals::HUNG_UP.0 => {}
+            Some(first) if first.elapsed() < SIGNAL_DEBOUNCE || exit == signals::EXIT_SIGHUP.0 => {}
             Some(_) => drop(self.sender.send_replace(StopReason::SecondSignal)),
         }
     }

@@ -12,13 +12,13 @@ use ottla_client::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 
-use super::decoding::Decoding;
+use super::decoding::RecordDecoder;
 use super::filter::Filter;
-use super::partitions::known_older;
+use super::partitions::offsets_known_before_time;
 use super::progress::Progress;
-use super::reading::{EndReason, explained};
+use super::reading::{EndReason, with_record_position};
 use super::search::Search;
-use crate::to_print::ToPrint;
+use crate::to_print::PrintableRecord;
 
 /// The factor by which the next pass reads more offsets.
 pub(super) const GROWTH_FACTOR: i64 = 8;
@@ -27,7 +27,7 @@ const END_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The first offset of a partition, and the offset after its last record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Extent {
+pub(super) struct OffsetBounds {
     pub(super) beginning: i64,
     pub(super) end: i64,
 }
@@ -35,25 +35,25 @@ pub(super) struct Extent {
 /// The filters that a record must pass to count towards `--tail`.
 pub(super) struct TailFilter<'a> {
     pub(super) filter: &'a Filter,
-    pub(super) decoding: Option<&'a mut Decoding>,
+    pub(super) decoding: Option<&'a mut RecordDecoder>,
     pub(super) search: &'a mut Search,
     pub(super) progress: &'a mut Progress,
     pub(super) skips_errors: bool,
 }
 
 impl TailFilter<'_> {
-    pub(super) async fn passes(&mut self, record: &ToPrint<'_>) -> anyhow::Result<bool> {
+    pub(super) async fn passes(&mut self, record: &PrintableRecord<'_>) -> anyhow::Result<bool> {
         self.progress.scan();
         if let Some(decoding) = &mut self.search.decoding {
-            decoding.decode_waiting(record).await?;
+            decoding.fetch_and_decode(record).await?;
         }
         let is_found = match self.search.passes(record).transpose() {
             Ok(is_found) => is_found == Some(true),
             // Keep the record: printing will report and skip it like any other unprintable one.
             Err(_) if self.skips_errors => true,
-            Err(error) => return Err(explained(record, error)),
+            Err(error) => return Err(with_record_position(record, error)),
         };
-        Ok(is_found && Decoding::passes(self.decoding.as_deref_mut(), self.filter, record).await?)
+        Ok(is_found && RecordDecoder::matches_filter(self.decoding.as_deref_mut(), self.filter, record).await?)
     }
 }
 
@@ -61,16 +61,16 @@ impl TailFilter<'_> {
 /// Afterwards the consumer is still assigned to the partitions, at unspecified positions.
 pub(super) async fn last_records(
     consumer: &Consumer,
-    partitions: &BTreeMap<TopicPartition, Extent>,
+    partitions: &BTreeMap<TopicPartition, OffsetBounds>,
     count: usize,
     mut sieve: TailFilter<'_>,
 ) -> Result<Vec<ConsumerRecord>, EndReason> {
     let mut window = i64::try_from(count).unwrap_or(i64::MAX);
     loop {
-        let stretches = partitions.iter().map(|(partition, Extent { beginning, end })| {
+        let stretches = partitions.iter().map(|(partition, OffsetBounds { beginning, end })| {
             (partition.clone(), ScanRange::new(end.saturating_sub(window).max(*beginning), *end))
         });
-        let mut pass = Pass { stretches: stretches.collect_map(), newest: BinaryHeap::new(), count };
+        let mut pass = ScanPass { stretches: stretches.collect_map(), newest: BinaryHeap::new(), count };
         sieve.search.restart();
         pass.read(consumer, &mut sieve).await?;
         let may_have_more = |(partition, stretch): (&TopicPartition, &ScanRange)| {
@@ -85,8 +85,8 @@ pub(super) async fn last_records(
 }
 
 /// Lowers each end to the partition's first record of this time or a later one.
-pub(super) async fn end_at_time(consumer: &Consumer, ends: &mut BTreeMap<TopicPartition, i64>, to: i64) -> Result<(), EndReason> {
-    let mut unsure = known_older(consumer, ends, Some(to)).await?;
+pub(super) async fn clamp_ends_to_time(consumer: &Consumer, ends: &mut BTreeMap<TopicPartition, i64>, to: i64) -> Result<(), EndReason> {
+    let mut unsure = offsets_known_before_time(consumer, ends, Some(to)).await?;
     unsure.retain(|partition, offset| *offset < ends[partition]);
     consumer.assign(unsure.keys().cloned());
     unsure.iter().try_for_each(|(partition, offset)| consumer.seek(partition, *offset))?;
@@ -149,14 +149,14 @@ impl Ord for TailRecord {
 }
 
 /// Reads each range once and keeps the newest records.
-struct Pass {
+struct ScanPass {
     stretches: BTreeMap<TopicPartition, ScanRange>,
     /// The oldest record is on top, because it is the next to be removed.
     newest: BinaryHeap<Reverse<TailRecord>>,
     count: usize,
 }
 
-impl Pass {
+impl ScanPass {
     async fn read(&mut self, consumer: &Consumer, sieve: &mut TailFilter<'_>) -> Result<(), EndReason> {
         consumer.assign(self.stretches.keys().cloned());
         for (partition, stretch) in &self.stretches {
@@ -166,7 +166,7 @@ impl Pass {
             for record in consumer.poll(END_CHECK_INTERVAL).await? {
                 let partition = TopicPartition::new(&*record.topic, record.partition);
                 let is_within = self.stretches.get(&partition).is_some_and(|stretch| record.offset < stretch.end);
-                let is_wanted = is_within && sieve.passes(&ToPrint::from(&record)).await?;
+                let is_wanted = is_within && sieve.passes(&PrintableRecord::from(&record)).await?;
                 self.take(record, is_wanted);
             }
             sieve.progress.add(0, 0);
@@ -215,9 +215,9 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_of_all_partitions_are_kept_each_partition_in_its_order() {
+    fn tail_keeps_the_newest_records_in_partition_order() {
         let stretches = [0, 1].map(|partition| (TopicPartition::new("t", partition), ScanRange::new(0, 10)));
-        let mut pass = Pass { stretches: BTreeMap::from(stretches), newest: BinaryHeap::new(), count: 4 };
+        let mut pass = ScanPass { stretches: BTreeMap::from(stretches), newest: BinaryHeap::new(), count: 4 };
         // The third record of partition 0 has an old timestamp, but it counts as at least as new as
         // the records before it in its partition.
         for (partition, offset, timestamp) in

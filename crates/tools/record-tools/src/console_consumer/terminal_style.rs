@@ -1,22 +1,22 @@
 //! How keys, values and headers look on a terminal.
 
 use ottla_cli::output::{Tone, paint};
-use ottla_cli::terminal::trusted_bytes;
+use ottla_cli::terminal::mark_trusted_bytes;
 
-use crate::readable::{self, Kind, Layout};
+use crate::readable::{self, TokenKind, Layout};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TerminalStyle {
     /// The ANSI escape code for each kind of text. Empty if colours are off.
-    codes: Vec<(Kind, Vec<u8>)>,
+    codes: Vec<(TokenKind, Vec<u8>)>,
     reset: Vec<u8>,
 }
 
 impl TerminalStyle {
     pub(super) fn new(has_color: bool) -> TerminalStyle {
-        let code = |kind: Kind| trusted_bytes(format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes());
-        let kinds = [Kind::Name, Kind::String, Kind::Number, Kind::Literal, Kind::Hex, Kind::Escape];
-        TerminalStyle { codes: kinds.into_iter().filter(|_| has_color).map(|kind| (kind, code(kind))).collect(), reset: trusted_bytes(b"\x1b[0m") }
+        let code = |kind: TokenKind| mark_trusted_bytes(format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes());
+        let kinds = [TokenKind::Name, TokenKind::String, TokenKind::Number, TokenKind::Literal, TokenKind::Hex, TokenKind::Escape];
+        TerminalStyle { codes: kinds.into_iter().filter(|_| has_color).map(|kind| (kind, code(kind))).collect(), reset: mark_trusted_bytes(b"\x1b[0m") }
     }
 
     /// Appends text that is not part of a record.
@@ -25,7 +25,7 @@ impl TerminalStyle {
     }
 
     pub(super) fn write(&self, bytes: &[u8], layout: Layout, out: &mut Vec<u8>) {
-        readable::pieces(bytes, layout, &mut |kind, text| match self.codes.iter().find(|(colored, _)| *colored == kind) {
+        readable::render_tokens(bytes, layout, &mut |kind, text| match self.codes.iter().find(|(colored, _)| *colored == kind) {
             Some((_, code)) => [&code[..], text.as_bytes(), &self.reset[..]].into_iter().for_each(|part| out.extend_from_slice(part)),
             None => out.extend_from_slice(text.as_bytes()),
         });

@@ -10,20 +10,20 @@ use std::sync::{Arc, MutexGuard};
 
 use ottla_client::Cluster;
 use ottla_client::admin::IsolationLevel;
-use ottla_client::internal::{Peek, peek};
+use ottla_client::internal::{PeekRequest, peek};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BatchView, ControlRecordType};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
-use crate::to_print::ToPrint;
+use crate::to_print::PrintableRecord;
 
 /// The maximum number of batches tracked per partition. Beyond it, the counts may be too low.
 const MAX_BATCHES: usize = 1 << 18;
 
 /// The transactional batches observed in fetch responses.
 #[derive(Default)]
-pub(super) struct Fetched {
+pub(super) struct FetchedBatches {
     has_transactions: AtomicBool,
     partitions: Mutex<BTreeMap<TopicPartition, Partition>>,
 }
@@ -47,7 +47,7 @@ struct Batch {
     printed: u64,
 }
 
-impl Fetched {
+impl FetchedBatches {
     fn partitions(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Partition>> {
         self.partitions.lock()
     }
@@ -118,19 +118,19 @@ pub(super) struct Counts {
 }
 
 #[derive(Default)]
-pub(super) struct Transactions {
-    pub(super) fetched: Arc<Fetched>,
+pub(super) struct TransactionTracker {
+    pub(super) fetched: Arc<FetchedBatches>,
     /// The latest range of consecutive printed offsets, batched to avoid locking per record.
     run: Option<(TopicPartition, Range<i64>)>,
 }
 
-impl Transactions {
+impl TransactionTracker {
     #[inline]
     pub(super) fn exist(&self) -> bool {
         self.fetched.has_transactions.load(Ordering::Relaxed)
     }
 
-    pub(super) fn add_printed(&mut self, record: &ToPrint<'_>) {
+    pub(super) fn add_printed(&mut self, record: &PrintableRecord<'_>) {
         let end = record.offset.saturating_add(1);
         match &mut self.run {
             Some((at, offsets)) if offsets.end == record.offset && at.partition == record.partition && at.topic == record.topic => {
@@ -174,7 +174,7 @@ impl Transactions {
             }
         }
         for (TopicPartition { topic, partition }, offset, count) in unknown {
-            let wanted = [Peek { partition: *partition, offset, max_bytes: 1 }];
+            let wanted = [PeekRequest { partition: *partition, offset, max_bytes: 1 }];
             let peeked = peek(cluster, topic, &wanted, 1, IsolationLevel::ReadCommitted).await;
             if let Some(Ok(first)) = peeked.ok().and_then(|mut peeked| Some(peeked.pop()?.next_record()))
                 && first.is_none_or(|record| record.offset > offset)

@@ -1,7 +1,7 @@
 //! Counts the fields that records have and their schema lacks. Protobuf skips them, so with the
 //! wrong schema a record can decode to nothing but defaults.
 
-use crate::to_print::ToPrint;
+use crate::to_print::PrintableRecord;
 
 #[derive(Default)]
 pub(super) struct UnknownFields {
@@ -13,7 +13,7 @@ pub(super) struct UnknownFields {
 
 impl UnknownFields {
     #[inline]
-    pub(super) fn add(&mut self, record: &ToPrint<'_>, fields: usize) {
+    pub(super) fn add(&mut self, record: &PrintableRecord<'_>, fields: usize) {
         if fields == 0 {
             return;
         }

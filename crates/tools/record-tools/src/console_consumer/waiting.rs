@@ -7,18 +7,18 @@ use ottla_client::admin::Admin;
 use ottla_client::consumer::Consumer;
 use tokio::time::Instant;
 
-use super::options::Request;
-use super::partitions::{Finder, Source};
+use super::options::ConsumerArgs;
+use super::partitions::{PartitionFinder, Source};
 use super::reading::EndReason;
 
 const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time after which a user gets a notice. A shorter wait needs none, and by then a group has
 /// distributed its partitions.
-const NOTICE_AFTER: Duration = Duration::from_secs(1);
+const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// Waits until the topic exists. Returns whether it was created during the wait, which means that
 /// all its records are new. Several topics must all exist.
-pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer: &Consumer, finder: &Finder) -> Result<bool, EndReason> {
+pub(super) async fn wait_for_topic(session: &mut Session, request: &ConsumerArgs, consumer: &Consumer, finder: &PartitionFinder) -> Result<bool, EndReason> {
     let Source::Topics(topics) = &request.source else { return Ok(false) };
     let (began, mut was_missing, mut has_warned) = (Instant::now(), false, false);
     loop {
@@ -35,9 +35,9 @@ pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer
             if is_over {
                 return Err(EndReason::Idle);
             }
-        } else if is_over || request.ends_now() || topics.len() > 1 {
-            return Err(EndReason::Failed(finder.does_not_exist(consumer).await));
-        } else if !has_warned && (request.timeout.is_none() || began.elapsed() >= NOTICE_AFTER) {
+        } else if is_over || request.has_fixed_end() || topics.len() > 1 {
+            return Err(EndReason::Failed(finder.missing_topic_error(consumer).await));
+        } else if !has_warned && (request.timeout.is_none() || began.elapsed() >= NOTICE_DELAY) {
             has_warned = true;
             let (topic, near) = finder.missing(consumer).await;
             let near = near.map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
@@ -56,14 +56,14 @@ pub(super) struct IdleMember {
 
 impl IdleMember {
     /// How often to check, because a rebalance may take the partitions away at any time.
-    pub(super) const CHECK_INTERVAL: Duration = NOTICE_AFTER;
+    pub(super) const CHECK_INTERVAL: Duration = NOTICE_DELAY;
 
     pub(super) async fn look(&mut self, session: &mut Session, consumer: &Consumer) {
         let Some((member, _)) = consumer.group_member().filter(|_| consumer.assignment().is_empty()) else {
             *self = IdleMember { since: None, has_warned: self.has_warned && consumer.assignment().is_empty() };
             return;
         };
-        if self.has_warned || self.since.get_or_insert_with(Instant::now).elapsed() < NOTICE_AFTER {
+        if self.has_warned || self.since.get_or_insert_with(Instant::now).elapsed() < NOTICE_DELAY {
             return;
         }
         self.has_warned = true;

@@ -19,7 +19,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::topic_configs;
 
 /// The tool asks for a topic's retention only when a record is older than this, in milliseconds.
-const RECENT_MS: i64 = 60_000;
+const RETENTION_CHECK_AGE_MS: i64 = 60_000;
 
 /// A record that is about to be sent.
 #[derive(Clone, Copy)]
@@ -109,7 +109,7 @@ impl<'a> Destination<'a> {
         let timestamp = record.timestamp.unwrap_or(now);
         let mut since = match self.kept_since.get(topic) {
             Some(since) => *since,
-            None if timestamp >= now - RECENT_MS => return now - RECENT_MS,
+            None if timestamp >= now - RETENTION_CHECK_AGE_MS => return now - RETENTION_CHECK_AGE_MS,
             None => topic_configs::retention_ms(&self.admin(), topic).await.map_or(i64::MIN, |ms| now.saturating_sub(ms)),
         };
         if timestamp < since {
@@ -169,7 +169,7 @@ impl<'a> Destination<'a> {
         };
         // Records with explicit partitions need as many as their source topic has.
         let original = match asked.source.filter(|source| asked.record.partition.is_some() && *source != topic) {
-            Some(source) => self.partitions_of(source).await,
+            Some(source) => self.partition_count(source).await,
             None => None,
         };
         let needed = original.max(self.needed.filter(|_| asked.source.is_some()));
@@ -204,7 +204,7 @@ impl<'a> Destination<'a> {
         Ok(count)
     }
 
-    async fn partitions_of(&self, topic: &str) -> Option<i32> {
+    async fn partition_count(&self, topic: &str) -> Option<i32> {
         let found = self.producer.cluster().topic(topic, AutoCreate::Never).await.ok()?;
         i32::try_from(found.partitions.len()).ok()
     }

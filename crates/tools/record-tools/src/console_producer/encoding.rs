@@ -11,7 +11,7 @@ use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
 use ottla_serdes::internal::{
-    Encoder, Framed, LocalSchema, Part, Permit, PublishMode, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
+    Encoder, Framed, LocalSchema, Part, NoWriteRules, PublishMode, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
     subject_name,
 };
 use ottla_serdes::{SerdesError, SubjectNameStrategy};
@@ -23,43 +23,43 @@ use crate::schema_options::{self, PARTS};
 const IGNORE_RULES: &str = "add --ignore-rules";
 
 /// The encoders of keys and values.
-pub(super) struct Encoding<'a> {
+pub(super) struct RecordEncoder<'a> {
     schemas: &'a Schemas,
     encoders: [Option<Encoder>; 2],
     /// The schemas of the key and value encoders.
     loaded: [Option<LocalSchema>; 2],
     /// The schemas that do not have their id yet.
-    unpublished: [Option<Unpublished>; 2],
+    unpublished: [Option<UnregisteredSchema>; 2],
     /// Whether the current record's key was exported as bytes, which a restore must not change.
     pub(super) has_stored_key: bool,
     has_warned_of_stored_key: bool,
 }
 
-struct Unpublished {
+struct UnregisteredSchema {
     schema: LocalSchema,
     subject: String,
     publication: PublishMode,
-    permit: Permit,
+    check_contract_rules: NoWriteRules,
 }
 
 /// The parts of a record that encoding replaces.
-pub(super) struct Encoded {
+pub(super) struct EncodedParts {
     /// `None` leaves the key or value as it is.
     parts: [Option<Vec<u8>>; 2],
     headers: Vec<RecordHeader>,
 }
 
-impl Encoded {
+impl EncodedParts {
     pub(super) fn replace<'a>(&'a self, record: ProducerRecord<'a>) -> ProducerRecord<'a> {
         let [key, value] = &self.parts;
         ProducerRecord { key: key.as_deref().or(record.key), value: value.as_deref().or(record.value), headers: &self.headers, ..record }
     }
 }
 
-impl<'a> Encoding<'a> {
+impl<'a> RecordEncoder<'a> {
     /// Loads the schemas without registering any. Returns `None` if there is nothing to encode.
-    pub(super) async fn prepare(session: &mut Session, schemas: &'a Schemas, topic: Option<&str>) -> anyhow::Result<Option<Encoding<'a>>> {
-        let mut encoding = Encoding {
+    pub(super) async fn load_schemas(session: &mut Session, schemas: &'a Schemas, topic: Option<&str>) -> anyhow::Result<Option<RecordEncoder<'a>>> {
+        let mut encoding = RecordEncoder {
             schemas,
             encoders: [None, None],
             loaded: [None, None],
@@ -70,7 +70,7 @@ impl<'a> Encoding<'a> {
         for (at, part) in PARTS.into_iter().enumerate() {
             let Some(choice) = &schemas.choices[at] else { continue };
             let finder = SchemaResolver { schemas, choice, part, topic };
-            if choice.is_optional && !finder.applies(session).await? {
+            if choice.is_optional && !finder.should_use_default_subject(session).await? {
                 continue;
             }
             let (encoder, schema, unpublished) = finder.encoder().await?;
@@ -100,7 +100,7 @@ impl<'a> Encoding<'a> {
     }
 
     /// Warns once of a key that stays without a schema id although the topic's keys have a subject.
-    pub(super) fn warn_of_stored_key(&mut self, session: &mut Session, record: &ProducerRecord<'_>, line: u64) {
+    pub(super) fn warn_if_key_unencoded(&mut self, session: &mut Session, record: &ProducerRecord<'_>, line: u64) {
         let lacks_id = |key: &[u8]| Framed::read(Part::Key, record.headers, key).is_none();
         if self.has_stored_key && !self.has_warned_of_stored_key && record.key.is_some_and(lacks_id) {
             self.has_warned_of_stored_key = true;
@@ -115,24 +115,24 @@ impl<'a> Encoding<'a> {
         &mut self,
         record: &ProducerRecord<'_>,
         place: &dyn Fn() -> String,
-    ) -> anyhow::Result<Result<Encoded, Failure>> {
+    ) -> anyhow::Result<Result<EncodedParts, Failure>> {
         let mut encoded = self.convert(record, place);
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             if encoded.is_ok()
                 && bytes.is_some()
                 && let (Some(unpublished), Some(choice)) = (self.unpublished[at].take(), &self.schemas.choices[at])
             {
-                let Unpublished { schema, subject, publication, permit } = unpublished;
+                let UnregisteredSchema { schema, subject, publication, check_contract_rules } = unpublished;
                 let registered = schema.publish(registry(self.schemas)?, &subject, publication, self.schemas.normalize).await?;
-                self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(permit, &registered, choice.place)?);
+                self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(check_contract_rules, &registered, choice.place)?);
                 encoded = self.convert(record, place);
             }
         }
         Ok(encoded)
     }
 
-    fn convert(&self, record: &ProducerRecord<'_>, place: &dyn Fn() -> String) -> Result<Encoded, Failure> {
-        let mut encoded = Encoded { parts: [None, None], headers: record.headers.to_vec() };
+    fn convert(&self, record: &ProducerRecord<'_>, place: &dyn Fn() -> String) -> Result<EncodedParts, Failure> {
+        let mut encoded = EncodedParts { parts: [None, None], headers: record.headers.to_vec() };
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             let (Some(encoder), Some(bytes)) = (&self.encoders[at], bytes) else { continue };
             let part = PARTS[at];
@@ -184,7 +184,7 @@ struct SchemaResolver<'a> {
 
 impl SchemaResolver<'_> {
     /// Returns whether a subject that the user has not named exists, and is to be used.
-    async fn applies(&self, session: &mut Session) -> anyhow::Result<bool> {
+    async fn should_use_default_subject(&self, session: &mut Session) -> anyhow::Result<bool> {
         let (registry, subject, part) = (registry(self.schemas)?, self.subject(None)?, self.part.name());
         match registry.latest(&subject).await {
             Ok(None) => return Ok(false),
@@ -193,7 +193,7 @@ impl SchemaResolver<'_> {
                 session.warn(format_args!("the {part}s are sent as they are, because subject {subject} cannot be read: {error}"));
                 return Ok(false);
             }
-            Err(error) => return Err(explained(&error, &format!("subject {subject}")).into()),
+            Err(error) => return Err(to_user_error(&error, &format!("subject {subject}")).into()),
         }
         let url = registry.url();
         if self.schemas.only_warns {
@@ -205,16 +205,16 @@ impl SchemaResolver<'_> {
     }
 
     /// Rejects a subject with data contract rules before anything is registered or sent.
-    async fn permit(&self, name: Option<&str>, found: Option<&RegisteredSchema>) -> anyhow::Result<Permit> {
-        let Some(registry) = &self.schemas.registry else { return Ok(Permit::without_registry()) };
+    async fn check_contract_rules(&self, name: Option<&str>, found: Option<&RegisteredSchema>) -> anyhow::Result<NoWriteRules> {
+        let Some(registry) = &self.schemas.registry else { return Ok(NoWriteRules::without_registry()) };
         let subject = self.subject(name).ok().or_else(|| found?.subject.clone());
-        Ok(Permit::ask(registry, subject.as_deref(), IGNORE_RULES).await?)
+        Ok(NoWriteRules::verify(registry, subject.as_deref(), IGNORE_RULES).await?)
     }
 
-    async fn encoder(&self) -> anyhow::Result<(Encoder, LocalSchema, Option<Unpublished>)> {
+    async fn encoder(&self) -> anyhow::Result<(Encoder, LocalSchema, Option<UnregisteredSchema>)> {
         let (mut schema, mut found) = self.load(&self.choice.source, None).await?;
         let name = self.choice.codec.message.clone().or_else(|| schema.parsed.name());
-        let (permit, mut unpublished) = (self.permit(name.as_deref(), found.as_ref()).await?, None);
+        let (check_contract_rules, mut unpublished) = (self.check_contract_rules(name.as_deref(), found.as_ref()).await?, None);
         match self.choice.naming {
             SchemaIdMode::Bare | SchemaIdMode::AsFound => {}
             SchemaIdMode::Latest => (schema, found) = self.load(&Source::Version(Version::Latest), name.as_deref()).await?,
@@ -226,7 +226,7 @@ impl SchemaResolver<'_> {
                     None => Vec::new(),
                 };
                 if usages.iter().all(|(known, _)| *known != subject) {
-                    (found, unpublished) = (None, Some(Unpublished { schema: schema.clone(), subject, publication, permit }));
+                    (found, unpublished) = (None, Some(UnregisteredSchema { schema: schema.clone(), subject, publication, check_contract_rules }));
                 }
             }
         }
@@ -240,7 +240,7 @@ impl SchemaResolver<'_> {
         }
         let encoder = Encoder::new(&*schema.parsed, &self.choice.codec)?;
         match found {
-            Some(found) => Ok((encoder.naming(permit, &found, self.choice.place)?, schema, None)),
+            Some(found) => Ok((encoder.naming(check_contract_rules, &found, self.choice.place)?, schema, None)),
             None => Ok((encoder, schema, unpublished)),
         }
     }
@@ -256,11 +256,11 @@ impl SchemaResolver<'_> {
                 return Ok((schema.with_context(|| format!("{}.schema", self.part.name()))?, None));
             }
             Source::Model(schema) => return Ok((schema.clone(), None)),
-            Source::Id(id) => self.by_id(*id).await?,
+            Source::Id(id) => self.fetch_by_id(*id).await?,
             Source::Version(version) => {
                 let subject = self.subject(name)?;
-                let found = registry(self.schemas)?.own_version(&subject, *version, false).await;
-                found.map_err(|error| explained(&error, &format!("version {version} of subject {subject}")))?
+                let found = registry(self.schemas)?.version_in_context(&subject, *version, false).await;
+                found.map_err(|error| to_user_error(&error, &format!("version {version} of subject {subject}")))?
             }
         };
         let subject = found.subject.clone().unwrap_or_else(|| self.context());
@@ -268,10 +268,10 @@ impl SchemaResolver<'_> {
         Ok((LocalSchema::new(found.schema.schema_type, &found.schema.text, references)?, Some(found)))
     }
 
-    async fn by_id(&self, id: i32) -> anyhow::Result<RegisteredSchema> {
+    async fn fetch_by_id(&self, id: i32) -> anyhow::Result<RegisteredSchema> {
         let subject = self.context();
         let found = registry(self.schemas)?.schema(SchemaId::Id(id), Some(subject.as_str()).filter(|subject| !subject.is_empty())).await;
-        let found = found.map_err(|error| explained(&error, &format!("schema {id}")))?;
+        let found = found.map_err(|error| to_user_error(&error, &format!("schema {id}")))?;
         if subject.is_empty() {
             return Ok(found);
         }
@@ -292,7 +292,7 @@ impl SchemaResolver<'_> {
             let schema = SchemaText { schema_type: schema.schema_type(), text: Arc::from(schema.canonical()), references: Vec::new() };
             return Ok(RegisteredSchema { subject: None, version: None, id: Some(id), guid: None, schema, others: serde_json::Map::new() });
         };
-        let resolved = registry.resolve(self.by_id(id).await?).await?;
+        let resolved = registry.resolve(self.fetch_by_id(id).await?).await?;
         if resolved.parse()?.normalized()? != schema.normalized()? {
             let failure = Failure::new(format!("schema {id} in the registry differs from the file"));
             return Err(failure.advise(format!("leave out --{0}-schema or --{0}-schema-id", self.part.name())).into());
@@ -326,7 +326,7 @@ impl SchemaResolver<'_> {
     }
 }
 
-fn explained(error: &SerdesError, wanted: &str) -> Failure {
+fn to_user_error(error: &SerdesError, wanted: &str) -> Failure {
     if error.is_not_found() {
         Failure::new(format!("the schema registry has no {wanted}")).advise("'ottla schemas list' shows its subjects")
     } else {

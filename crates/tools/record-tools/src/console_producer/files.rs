@@ -7,17 +7,17 @@ use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 
-use super::options::{Input, Request};
-use super::split::{Item, Split};
-use super::{JSON_ESCAPE, SendLoop, source};
+use super::options::{Input, ProducerArgs};
+use super::split::{Item, InputSplitter};
+use super::{MAX_JSON_ESCAPE_BYTES, SendLoop, source};
 
 /// Checks all files before the first record is sent, and returns their total size as far as it is
 /// known. `max_bytes` limits a file that is one record.
-pub(super) fn check(request: &Request, max_bytes: Option<usize>) -> Result<u64, Failure> {
+pub(super) fn check(request: &ProducerArgs, max_bytes: Option<usize>) -> Result<u64, Failure> {
     if matches!(request.input, Input::Generated(_) | Input::OneTombstone) {
         return Ok(0);
     }
-    let max_bytes = max_bytes.filter(|_| request.split.as_ref().is_some_and(Split::is_by_file));
+    let max_bytes = max_bytes.filter(|_| request.split.as_ref().is_some_and(InputSplitter::is_one_record_per_file));
     let size = |path: &String| match (source::size(path)?.unwrap_or(0), max_bytes) {
         (size, Some(max)) if size > max as u64 => {
             let failure = Failure::new(format!("{} has {size} bytes, but max.request.size limits a record to {max}", source::name(path)));
@@ -29,12 +29,12 @@ pub(super) fn check(request: &Request, max_bytes: Option<usize>) -> Result<u64, 
 }
 
 impl SendLoop<'_> {
-    pub(super) async fn send_split(&mut self, session: &mut Session, split: &Split) -> anyhow::Result<()> {
-        let Request { ref topic, partition, timestamp, ref headers, ref paths, key: ref fixed_key, .. } = *self.request;
+    pub(super) async fn send_split(&mut self, session: &mut Session, split: &InputSplitter) -> anyhow::Result<()> {
+        let ProducerArgs { ref topic, partition, timestamp, ref headers, ref paths, key: ref fixed_key, .. } = *self.request;
         let topic = topic.as_deref().unwrap_or_default();
         let schema = self.encoding.as_ref().and_then(|encoding| encoding.loaded()[1]).map(|schema| Arc::clone(&schema.parsed));
         // Indentation and escapes make the input larger than its record.
-        let limit = self.longest_line().max(self.max_size.saturating_mul(JSON_ESCAPE));
+        let limit = self.max_line_bytes().max(self.max_size.saturating_mul(MAX_JSON_ESCAPE_BYTES));
         let mut batches =
             split.clone().start(paths.clone(), limit, schema, Arc::clone(&self.bytes_read)).context("cannot read the input")?;
         while let Some(batch) = batches.recv().await {
@@ -48,7 +48,7 @@ impl SendLoop<'_> {
                     Item::Record { number, key, value } => {
                         self.line = number;
                         let key = key.as_deref().or(fixed_key.as_deref());
-                        self.offer(session, ProducerRecord { topic, partition, timestamp, key, value: Some(&value), headers }, None)
+                        self.send_record(session, ProducerRecord { topic, partition, timestamp, key, value: Some(&value), headers }, None)
                             .await?;
                     }
                     Item::Warning(warning) => {

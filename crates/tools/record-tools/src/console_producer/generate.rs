@@ -26,7 +26,7 @@ const DEFAULT_RATE: f64 = 10.0;
 /// The lowest rate, so that the interval between records cannot overflow the clock.
 const MIN_RATE: f64 = 1e-6;
 /// How far the records may fall behind their rate and still catch up.
-const MAX_BACKLOG: Duration = Duration::from_secs(1);
+const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
 pub(super) fn args() -> [Arg; 6] {
     [
@@ -48,7 +48,7 @@ pub(super) fn args() -> [Arg; 6] {
 
 /// The schema or samples from which records are generated.
 #[derive(Clone, Debug)]
-pub(super) enum Model {
+pub(super) enum GeneratorSource {
     /// A quickstart's schema, or a file's.
     Schema(LocalSchema),
     Samples(String),
@@ -59,7 +59,7 @@ pub(super) enum Model {
 /// The parsed options of `--generate`.
 #[derive(Clone, Debug)]
 pub(super) struct GenerateOptions {
-    pub(super) model: Model,
+    pub(super) model: GeneratorSource,
     key_field: Option<String>,
     /// Whether `--key` gives all records their key.
     has_fixed_key: bool,
@@ -71,16 +71,16 @@ pub(super) struct GenerateOptions {
 impl GenerateOptions {
     pub(super) fn read(options: &Options) -> anyhow::Result<Option<GenerateOptions>> {
         for flag in ["sample", "generate-key", "count", "rate", "seed"] {
-            options.only_with(flag, &["generate"])?;
+            options.require_used_with(flag, &["generate"])?;
         }
         let Some(source) = options.value("generate")? else { return Ok(None) };
         options.conflict("generate", &["input", "format", "tombstone", "reader-property", "property", "reader-config"])?;
         options.conflict("generate-key", &["key"])?;
         let quickstart = quickstarts::find(source);
         let model = match (source, options.value("sample")?) {
-            ("", None) => Model::Encoding,
-            ("", Some(sample)) => Model::Samples(samples(sample)?),
-            (_, None) => Model::Schema(schema(source, &quickstart)?),
+            ("", None) => GeneratorSource::Encoding,
+            ("", Some(sample)) => GeneratorSource::Samples(samples(sample)?),
+            (_, None) => GeneratorSource::Schema(schema(source, &quickstart)?),
             (_, Some(_)) => return Err(Usage::new("--sample takes the place of the source; write --generate --sample FILE").into()),
         };
         let usual_key = quickstart.ok().map(|quickstart| quickstart.key_field).filter(|_| !options.has("key"));
@@ -119,7 +119,7 @@ fn samples(argument: &str) -> anyhow::Result<String> {
 }
 
 /// Where the keys come from.
-enum Keys {
+enum KeySource {
     None,
     /// A field of the value: as JSON if keys have a schema, otherwise as plain text.
     Field {
@@ -131,9 +131,9 @@ enum Keys {
 }
 
 /// Generates keys and values at the configured rate.
-pub(super) struct Generated {
+pub(super) struct RecordGenerator {
     values: Generator,
-    keys: Keys,
+    keys: KeySource,
     random: Random,
     /// How many records are still to be made.
     left: Option<u64>,
@@ -141,28 +141,28 @@ pub(super) struct Generated {
     due: Option<Instant>,
 }
 
-impl Generated {
+impl RecordGenerator {
     /// `encodings` are the schemas by which keys and values are encoded.
-    pub(super) fn new(session: &mut Session, generation: &GenerateOptions, encodings: [Option<&LocalSchema>; 2]) -> anyhow::Result<Generated> {
+    pub(super) fn new(session: &mut Session, generation: &GenerateOptions, encodings: [Option<&LocalSchema>; 2]) -> anyhow::Result<RecordGenerator> {
         let [of_keys, of_values] = encodings;
         let values = match &generation.model {
-            Model::Samples(text) => {
-                let made = of_values.map_or_else(|| Generator::of_samples(text), |it| Generator::of_samples_within(text, &*it.parsed));
+            GeneratorSource::Samples(text) => {
+                let made = of_values.map_or_else(|| Generator::from_samples(text), |it| Generator::from_samples_and_schema(text, &*it.parsed));
                 made.map_err(|reason| Failure::new(format!("--sample: {reason}")))?
             }
-            Model::Schema(schema) => {
+            GeneratorSource::Schema(schema) => {
                 let is_avro = of_values.is_some_and(|encoding| encoding.parsed.schema_type() == SchemaType::Avro);
                 generator(session, schema, if is_avro { UnionEncoding::Named } else { UnionEncoding::Bare })?
             }
-            Model::Encoding => generator(session, of_values.context("--generate needs a source or the values' schema")?, UnionEncoding::Named)?,
+            GeneratorSource::Encoding => generator(session, of_values.context("--generate needs a source or the values' schema")?, UnionEncoding::Named)?,
         };
         let keys = match (&generation.key_field, of_keys) {
             (Some(name), _) if !values.has_field(name) => {
                 return Err(Usage(format!("--generate-key: the records have no top-level field '{}'", excerpt(name))).into());
             }
-            (Some(name), _) => Keys::Field { name: name.clone(), as_json: of_keys.is_some() },
-            (None, Some(schema)) if !generation.has_fixed_key => Keys::Generated(Box::new(generator(session, schema, UnionEncoding::Named)?)),
-            (None, _) => Keys::None,
+            (Some(name), _) => KeySource::Field { name: name.clone(), as_json: of_keys.is_some() },
+            (None, Some(schema)) if !generation.has_fixed_key => KeySource::Generated(Box::new(generator(session, schema, UnionEncoding::Named)?)),
+            (None, _) => KeySource::None,
         };
         if let (None, Some(rate)) = (generation.count, generation.rate)
             && session.terminals.stderr
@@ -172,7 +172,7 @@ impl Generated {
         }
         let random = generation.seed.map_or_else(Random::from_entropy, |seed| Random::new(seed.cast_unsigned()));
         let pause = generation.rate.map(|rate| Duration::from_secs_f64(1.0 / rate));
-        Ok(Generated { values, keys, random, left: generation.count, pause, due: None })
+        Ok(RecordGenerator { values, keys, random, left: generation.count, pause, due: None })
     }
 
     /// Waits until the next record is due, and returns its key and value, or `None` after the last.
@@ -183,20 +183,20 @@ impl Generated {
         self.left = self.left.map(|left| left - 1);
         if let Some(pause) = self.pause {
             let now = Instant::now();
-            let due = self.due.filter(|due| *due + MAX_BACKLOG >= now).unwrap_or(now);
+            let due = self.due.filter(|due| *due + MAX_CATCH_UP_TIME >= now).unwrap_or(now);
             if due > now {
                 tokio::time::sleep_until(due).await;
             }
             self.due = Some(due + pause);
         }
-        let value = self.values.record(&mut self.random).map_err(cannot_generate)?;
+        let value = self.values.record(&mut self.random).map_err(generation_error)?;
         let key = match &mut self.keys {
-            Keys::None => None,
-            Keys::Field { name, as_json } => {
-                let field = ottla_generator::field(&value, name).filter(|field| !field.is_null());
+            KeySource::None => None,
+            KeySource::Field { name, as_json } => {
+                let field = ottla_generator::extract_field(&value, name).filter(|field| !field.is_null());
                 field.map(|field| field.as_str().filter(|_| !*as_json).map_or_else(|| field.to_string(), str::to_owned))
             }
-            Keys::Generated(keys) => Some(keys.record(&mut self.random).map_err(cannot_generate)?),
+            KeySource::Generated(keys) => Some(keys.record(&mut self.random).map_err(generation_error)?),
         };
         Ok(Some((key, value)))
     }
@@ -207,11 +207,11 @@ fn generator(session: &mut Session, schema: &LocalSchema, unions: UnionEncoding)
         let advice = "provide a sample value with --generate --sample FILE --value-schema FILE, and the key with --generate-key FIELD";
         return Err(Failure::new("cannot generate records from a Protobuf schema alone").advise(advice));
     }
-    let generator = Generator::of_schema(&*schema.parsed, &schema.dependencies(), unions).map_err(cannot_generate)?;
+    let generator = Generator::from_schema(&*schema.parsed, &schema.dependencies(), unions).map_err(generation_error)?;
     generator.warnings().iter().for_each(|warning| session.warn(warning));
     Ok(generator)
 }
 
-fn cannot_generate(reason: String) -> Failure {
+fn generation_error(reason: String) -> Failure {
     Failure::new(format!("cannot generate records: {reason}"))
 }

@@ -6,13 +6,13 @@ use ottla_client::producer::ProducerRecord;
 use ottla_wire::common::text;
 
 use super::SendLoop;
-use super::json_input::Records;
-use super::options::Request;
-use crate::record_json::{self, RecordJsonError, RecordRead};
+use super::json_input::JsonRecordSplitter;
+use super::options::ProducerArgs;
+use crate::record_json::{self, RecordJsonError, ParsedRecord};
 
 impl SendLoop<'_> {
     /// Sends the JSON records that end on this line. The inner error means invalid input.
-    pub(super) async fn json_line(&mut self, session: &mut Session, line: &[u8]) -> anyhow::Result<anyhow::Result<()>> {
+    pub(super) async fn send_json_line(&mut self, session: &mut Session, line: &[u8]) -> anyhow::Result<anyhow::Result<()>> {
         let decoded;
         let line = if std::str::from_utf8(line).is_ok() {
             line
@@ -29,73 +29,73 @@ impl SendLoop<'_> {
                 return Ok(Ok(()));
             }
             match self.read_json(line, self.line) {
-                Ok(record) => return self.json_record(session, record).await,
-                Err(error) if !error.may_continue() => return Ok(Err(error.into())),
+                Ok(record) => return self.send_json_record(session, record).await,
+                Err(error) if !error.may_be_valid_with_more_input() => return Ok(Err(error.into())),
                 Err(_) => {}
             }
-        } else if self.records.has_begun() && line.starts_with(b"{") && self.read_json(line, self.line).is_ok() {
+        } else if self.records.has_open_record() && line.starts_with(b"{") && self.read_json(line, self.line).is_ok() {
             // Programs indent the lines of a record that they spread over several lines. This line
             // is a whole record, so the record before it is incomplete.
-            let error = self.records.unfinished();
-            self.records = Records::default();
+            let error = self.records.incomplete_record_error();
+            self.records = JsonRecordSplitter::default();
             return Ok(Err(error.into()));
         }
         let Some(ended) = self.records.take(line, self.line) else {
-            self.records = Records::default();
+            self.records = JsonRecordSplitter::default();
             let error = self.read_json(line, self.line).err().map_or_else(|| Failure::new("not a record").into(), Into::into);
             return Ok(Err(error));
         };
-        self.json_records(session, ended).await
+        self.send_json_records(session, ended).await
     }
 
     /// Parses a JSON record. A key exported without a schema is an error only if one was specified.
-    fn read_json(&mut self, text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError> {
+    fn read_json(&mut self, text: &[u8], line: u64) -> Result<ParsedRecord, RecordJsonError> {
         let read = record_json::read(text, line, self.by_schema);
         let Some(encoding) = self.encoding.as_mut().filter(|encoding| encoding.has_found_key_schema()) else { return read };
         encoding.has_stored_key = read.is_err() && self.request.key.is_none();
         read.or_else(|error| record_json::read(text, line, [false, self.by_schema[1]]).map_err(|_| error))
     }
 
-    /// Sends the records that [`Records`] has collected.
-    pub(super) async fn json_records(&mut self, session: &mut Session, ended: Vec<(u64, Vec<u8>)>) -> anyhow::Result<anyhow::Result<()>> {
-        let longest = self.longest_line();
+    /// Sends the records that [`JsonRecordSplitter`] has collected.
+    pub(super) async fn send_json_records(&mut self, session: &mut Session, ended: Vec<(u64, Vec<u8>)>) -> anyhow::Result<anyhow::Result<()>> {
+        let longest = self.max_line_bytes();
         self.records.limit(longest);
         for (line, text) in ended {
             if text.is_empty() || text.len() > longest {
-                self.too_long(line)?;
+                self.reject_oversized_record(line)?;
                 continue;
             }
             let record = match self.read_json(&text, line) {
                 Ok(record) => record,
                 Err(error) => return Ok(Err(error.into())),
             };
-            if let Err(error) = self.json_record(session, record).await? {
+            if let Err(error) = self.send_json_record(session, record).await? {
                 return Ok(Err(error));
             }
         }
         Ok(Ok(()))
     }
 
-    async fn json_record(&mut self, session: &mut Session, mut read: RecordRead) -> anyhow::Result<anyhow::Result<()>> {
+    async fn send_json_record(&mut self, session: &mut Session, mut read: ParsedRecord) -> anyhow::Result<anyhow::Result<()>> {
         let request = self.request;
         let Some(topic) = request.topic.as_deref().or(read.topic.as_deref()) else {
             let failure = Failure::new(format!("line {}: topic is missing", self.line)).advise("--topic sets it for all records");
             return Ok(Err(failure.into()));
         };
         read.headers.extend_from_slice(&request.headers);
-        let RecordRead { partition, timestamp, ref headers, .. } = read;
+        let ParsedRecord { partition, timestamp, ref headers, .. } = read;
         let (key, value) = (read.key.as_deref(), read.value.as_deref());
         let record = with_overrides(request, ProducerRecord { topic, partition, timestamp, key, value, headers });
         if let Some(encoding) = &mut self.encoding {
-            encoding.warn_of_stored_key(session, &record, self.line);
+            encoding.warn_if_key_unencoded(session, &record, self.line);
         }
-        self.offer(session, record, Some(read.topic.as_deref().unwrap_or(topic))).await?;
+        self.send_record(session, record, Some(read.topic.as_deref().unwrap_or(topic))).await?;
         Ok(Ok(()))
     }
 }
 
 /// Applies the flags that override the fields of an imported record.
-pub(super) fn with_overrides<'a>(request: &'a Request, record: ProducerRecord<'a>) -> ProducerRecord<'a> {
+pub(super) fn with_overrides<'a>(request: &'a ProducerArgs, record: ProducerRecord<'a>) -> ProducerRecord<'a> {
     ProducerRecord {
         topic: request.topic.as_deref().unwrap_or(record.topic),
         partition: request.partition.or(record.partition.filter(|_| !request.repartition)),

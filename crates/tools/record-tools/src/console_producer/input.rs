@@ -13,24 +13,24 @@ use memchr::{memchr2, memrchr2};
 use tokio::sync::mpsc;
 
 /// The number of bytes in one read.
-const CHUNK: usize = 256 * 1024;
+const READ_SIZE_BYTES: usize = 256 * 1024;
 /// The capacity of the queue of input blocks.
 const QUEUE_CAPACITY: usize = 8;
 
 /// The blocks that the thread has read.
-pub(super) struct Blocks {
+pub(super) struct BlockReader {
     blocks: mpsc::Receiver<io::Result<Vec<u8>>>,
     used: std::sync::mpsc::Sender<Vec<u8>>,
 }
 
-impl Blocks {
+impl BlockReader {
     /// Starts the thread that reads. It ends with the input, or with the process. A line of
     /// more than `longest` bytes may come in pieces, so that it cannot use all memory.
-    pub(super) fn read(input: impl Read + Send + 'static, longest: usize) -> io::Result<Blocks> {
+    pub(super) fn spawn(input: impl Read + Send + 'static, longest: usize) -> io::Result<BlockReader> {
         let (sender, blocks) = mpsc::channel(QUEUE_CAPACITY);
         let (used, reusable) = std::sync::mpsc::channel();
-        std::thread::Builder::new().name("stdin".to_owned()).spawn(move || pump(input, &sender, &reusable, longest))?;
-        Ok(Blocks { blocks, used })
+        std::thread::Builder::new().name("stdin".to_owned()).spawn(move || read_blocks(input, &sender, &reusable, longest))?;
+        Ok(BlockReader { blocks, used })
     }
 
     /// Returns the next block, or `None` at the end of the input. Cancel-safe.
@@ -45,11 +45,11 @@ impl Blocks {
     }
 }
 
-fn pump(mut input: impl Read, blocks: &mpsc::Sender<io::Result<Vec<u8>>>, reusable: &std::sync::mpsc::Receiver<Vec<u8>>, longest: usize) {
+fn read_blocks(mut input: impl Read, blocks: &mpsc::Sender<io::Result<Vec<u8>>>, reusable: &std::sync::mpsc::Receiver<Vec<u8>>, longest: usize) {
     let mut block = Vec::new();
     loop {
         let start = block.len();
-        block.resize(start + CHUNK, 0);
+        block.resize(start + READ_SIZE_BYTES, 0);
         let count = match input.read(&mut block[start..]) {
             Ok(count) => count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {
@@ -84,12 +84,12 @@ fn pump(mut input: impl Read, blocks: &mpsc::Sender<io::Result<Vec<u8>>>, reusab
 
 /// Splits blocks into lines as Java's `BufferedReader` does: `\n`, `\r` and `\r\n` end a line.
 #[derive(Debug, Default)]
-pub(super) struct Lines {
+pub(super) struct LineSplitter {
     /// Whether the previous line ended with `\r`. A `\n` that follows belongs to the same line end.
     after_return: bool,
 }
 
-impl Lines {
+impl LineSplitter {
     /// Removes the next line from the beginning of `rest`, which is the unread part of a block.
     /// Only the last block may lack a line end.
     pub(super) fn next<'a>(&mut self, rest: &mut &'a [u8]) -> Option<&'a [u8]> {
@@ -114,7 +114,7 @@ impl Lines {
 /// Returns a notice if the first block suggests that the input is not one record per line.
 pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
     let mut rest = block.strip_prefix("\u{feff}".as_bytes()).unwrap_or(block).trim_ascii_start();
-    let first = Lines::default().next(&mut rest)?.trim_ascii();
+    let first = LineSplitter::default().next(&mut rest)?.trim_ascii();
     if matches!(first, [b'{' | b'['] | b"[{" | b"[ {" | [b'{', b'"', .., b',' | b'{' | b'['] | [b'[', b'{', .., b',']) {
         Some("the input looks like multi-line JSON, but each line is sent as a record; use --input values to send whole documents")
     } else if !rest.is_empty() && block.contains(&0) {
@@ -129,9 +129,9 @@ mod tests {
     use super::*;
 
     /// Returns one of its pieces for each read.
-    struct Pieces(Vec<&'static [u8]>);
+    struct ChunkedReader(Vec<&'static [u8]>);
 
-    impl Read for Pieces {
+    impl Read for ChunkedReader {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
             if self.0.is_empty() {
                 return Ok(0);
@@ -146,8 +146,8 @@ mod tests {
     }
 
     async fn lines(pieces: &[&'static [u8]]) -> Vec<String> {
-        let mut blocks = Blocks::read(Pieces(pieces.to_vec()), CHUNK).unwrap();
-        let mut lines = Lines::default();
+        let mut blocks = BlockReader::spawn(ChunkedReader(pieces.to_vec()), READ_SIZE_BYTES).unwrap();
+        let mut lines = LineSplitter::default();
         let mut found = Vec::new();
         while let Some(block) = blocks.next().await.unwrap() {
             let mut rest = block.as_slice();
@@ -177,7 +177,7 @@ mod tests {
     async fn input_without_line_ends_comes_in_pieces() {
         let (sender, mut receiver) = mpsc::channel(4);
         let (_used, reusable) = std::sync::mpsc::channel();
-        std::thread::spawn(move || pump(Pieces(vec![b"short\n", b"0123456789", b"0"]), &sender, &reusable, 10));
+        std::thread::spawn(move || read_blocks(ChunkedReader(vec![b"short\n", b"0123456789", b"0"]), &sender, &reusable, 10));
         assert_eq!(receiver.recv().await.unwrap().unwrap(), b"short\n");
         assert_eq!(receiver.recv().await.unwrap().unwrap(), b"01234567890");
         assert!(receiver.recv().await.is_none());

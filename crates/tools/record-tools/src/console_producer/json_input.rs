@@ -5,14 +5,14 @@
 
 use ottla_cli::exit::Failure;
 
-use crate::record_json::{self, RecordRead};
+use crate::record_json::{self, ParsedRecord};
 
 /// Parses all records in `text`. Fails if any is invalid or there are more than `most`.
 ///
 /// `has_schema` says whether keys and values have a schema. The flags returned with each record say
 /// whether its key and value are JSON to encode, rather than exported bytes.
-pub fn read_all(text: &str, most: usize, has_schema: [bool; 2]) -> Result<Vec<(RecordRead, [bool; 2])>, Failure> {
-    let (mut open, mut records) = (Records::default(), Vec::new());
+pub fn read_all(text: &str, most: usize, has_schema: [bool; 2]) -> Result<Vec<(ParsedRecord, [bool; 2])>, Failure> {
+    let (mut open, mut records) = (JsonRecordSplitter::default(), Vec::new());
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         let stray = || Failure::new(format!("line {number} is not a record")).advise("expected records like {\"key\":\"k\",\"value\":\"v\"}");
         for (number, record) in open.take(line.as_bytes(), number).ok_or_else(stray)? {
@@ -31,7 +31,7 @@ pub fn read_all(text: &str, most: usize, has_schema: [bool; 2]) -> Result<Vec<(R
 
 /// Collects records that are spread over several lines or are items of a list.
 #[derive(Debug, Default)]
-pub(super) struct Records {
+pub(super) struct JsonRecordSplitter {
     /// The text of an incomplete record.
     text: Vec<u8>,
     /// The line on which that record began.
@@ -45,20 +45,20 @@ pub(super) struct Records {
     is_too_long: bool,
 }
 
-impl Records {
+impl JsonRecordSplitter {
     /// Returns whether no record and no list is open.
     pub(super) fn is_empty(&self) -> bool {
         self.depth == 0 && !self.in_list
     }
 
     /// Returns whether a record is open.
-    pub(super) fn has_begun(&self) -> bool {
+    pub(super) fn has_open_record(&self) -> bool {
         self.depth > 0
     }
 
-    /// Does the same as [`Records::take_piece`] for a whole line.
+    /// Does the same as [`JsonRecordSplitter::feed_fragment`] for a whole line.
     pub(super) fn take(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
-        let ended = self.take_piece(line, number)?;
+        let ended = self.feed_fragment(line, number)?;
         if self.depth > 0 && !self.is_too_long {
             self.text.push(b'\n');
         }
@@ -75,7 +75,7 @@ impl Records {
     /// Adds a line or a piece of one. Returns the records that end in it, each with the number of
     /// its first line, or `None` if something that is not a record stands where one should begin.
     /// The text of a record that was too long is empty.
-    pub(super) fn take_piece(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
+    pub(super) fn feed_fragment(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
         let mut ended = Vec::new();
         for &byte in line {
             if self.depth == 0 {
@@ -120,8 +120,8 @@ impl Records {
     /// Returns an error if a record or a list is still open at the end of the input, because the
     /// rest of the file may be missing.
     pub(super) fn finish(&self) -> Result<(), Failure> {
-        if self.has_begun() {
-            Err(self.unfinished())
+        if self.has_open_record() {
+            Err(self.incomplete_record_error())
         } else if self.in_list {
             Err(Failure::new("the list of records has no ] at its end").advise("its records were sent; is the file complete?"))
         } else {
@@ -130,7 +130,7 @@ impl Records {
     }
 
     /// Returns the error for the incomplete record.
-    pub(super) fn unfinished(&self) -> Failure {
+    pub(super) fn incomplete_record_error(&self) -> Failure {
         Failure::new(format!("the record that begins on line {} does not end", self.line)).advise("is a } or a quote missing?")
     }
 }
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     fn records(text: &str) -> Option<Vec<(u64, String)>> {
-        let mut records = Records::default();
+        let mut records = JsonRecordSplitter::default();
         let mut all = Vec::new();
         for (at, line) in text.lines().enumerate() {
             all.extend(records.take(line.as_bytes(), at as u64 + 1)?);

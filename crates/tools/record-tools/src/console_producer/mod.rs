@@ -44,10 +44,10 @@ use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::lost_brokers::Notices;
+use ottla_cli::lost_brokers::OutageNotices;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_cli::signals::{Signals, end_if_stuck};
+use ottla_cli::signals::{Signals, exit_if_stuck};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_client::{ApiError, ClientConfig, ClientError, TransactionError};
@@ -62,11 +62,11 @@ use tokio::sync::Notify;
 use super::record_json::exported;
 use crate::console_consumer::progress::{Progress, record_count};
 use destination::{PendingRecord, Destination};
-use encoding::Encoding;
-use generate::Generated;
-use input::{Blocks, Lines};
-use json_input::Records;
-use options::{Input, Request};
+use encoding::RecordEncoder;
+use generate::RecordGenerator;
+use input::{BlockReader, LineSplitter};
+use json_input::JsonRecordSplitter;
+use options::{Input, ProducerArgs};
 use prompt::{Prompt, PromptInput};
 use source::Source;
 
@@ -85,40 +85,40 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for delivering records after Ctrl-C.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How much longer than its record a line may be, for separators and the names of fields.
-const LINE_OVERHEAD: usize = 64 << 10;
+const LINE_OVERHEAD_BYTES: usize = 64 << 10;
 /// The maximum length of the JSON escape for one byte, as in `\u0000`.
-const JSON_ESCAPE: usize = 6;
+const MAX_JSON_ESCAPE_BYTES: usize = 6;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Runs the tool. With `confluents`, the default line reader is Confluent's for that format.
 pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Exit> {
-    options::check(session, options)?;
-    let request = Request::read(session, options, confluents)?;
+    options::check_flag_conflicts(session, options)?;
+    let request = ProducerArgs::read(session, options, confluents)?;
     let config = options::producer_config(session, options)?;
     // The main thread reads the records; the runtime's thread compresses and sends the batches.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(end_if_stuck(session.program().to_owned(), produce(session, &request, &config)));
+    let result = runtime.block_on(exit_if_stuck(session.program().to_owned(), produce(session, &request, &config)));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
-async fn produce(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Exit> {
+async fn produce(session: &mut Session, request: &ProducerArgs, config: &ClientConfig) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let encoding = match &request.schemas {
         Some(schemas) => tokio::select! {
-            encoding = Box::pin(Encoding::prepare(session, schemas, request.topic.as_deref())) => encoding?,
+            encoding = Box::pin(RecordEncoder::load_schemas(session, schemas, request.topic.as_deref())) => encoding?,
             exit = signals.next() => return Ok(exit),
         },
         None => None,
     };
     let generated = match &request.input {
-        Input::Generated(generation) => Some(Generated::new(session, generation, encoding.as_ref().map_or([None; 2], Encoding::loaded))?),
+        Input::Generated(generation) => Some(RecordGenerator::new(session, generation, encoding.as_ref().map_or([None; 2], RecordEncoder::loaded))?),
         _ => None,
     };
     let has_schema = encoding.as_ref().is_some_and(|encoding| encoding.parts()[1]);
     let input_bytes = files::check(request, (!has_schema).then(|| config.size("max.request.size")))?;
-    let connecting = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_limit(config)));
+    let connecting = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config)));
     let producer = tokio::select! {
         producer = connecting => producer?,
         exit = signals.next() => return Ok(exit),
@@ -131,7 +131,7 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     if is_watched && reads_terminal && request.split.is_some() {
         session.warn("reading from the terminal; press Ctrl-D to finish");
     }
-    let progress = Progress::of_input(is_watched && !reads_terminal, input_bytes);
+    let progress = Progress::from_input_size(is_watched && !reads_terminal, input_bytes);
     let mut sending = SendLoop::new(&producer, request, config, is_typed, encoding, progress);
     let mut ended = tokio::select! {
         result = sending.all(session, generated) => result,
@@ -183,14 +183,14 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
 
 /// Counts the records that were not delivered. The producer's task updates it.
 #[derive(Default)]
-struct Outcomes {
+struct DeliveryFailures {
     failed: AtomicU64,
     /// The line and the error of the first record that failed.
     first: Mutex<Option<(u64, ClientError)>>,
     failure_signal: Notify,
 }
 
-impl Outcomes {
+impl DeliveryFailures {
     fn fail(&self, line: u64, error: ClientError) {
         self.failed.fetch_add(1, Ordering::Relaxed);
         self.first.lock().get_or_insert((line, error));
@@ -202,7 +202,7 @@ impl Outcomes {
     }
 
     /// Returns how many records were lost and why the first one was, or `None` if none was lost.
-    fn summary(&self, offered: u64, request: &Request) -> Option<anyhow::Error> {
+    fn summary(&self, offered: u64, request: &ProducerArgs) -> Option<anyhow::Error> {
         let first = self.first.lock();
         let (line, error) = first.as_ref()?;
         let mut why = match error {
@@ -226,14 +226,14 @@ impl Outcomes {
 /// Turns lines into records and hands them to the producer.
 struct SendLoop<'a> {
     producer: &'a Producer,
-    request: &'a Request,
+    request: &'a ProducerArgs,
     /// Whether the input is typed interactively.
     is_typed: bool,
     /// Whether typed lines without a key are sent round-robin. Off if a partitioner is configured.
     is_round_robin: bool,
-    outcomes: Arc<Outcomes>,
+    outcomes: Arc<DeliveryFailures>,
     destination: Destination<'a>,
-    encoding: Option<Encoding<'a>>,
+    encoding: Option<RecordEncoder<'a>>,
     /// Whether keys and values are JSON that a schema encodes.
     by_schema: [bool; 2],
     /// The number of records that were passed to the producer.
@@ -247,7 +247,7 @@ struct SendLoop<'a> {
     /// `max.request.size`, which no record can exceed.
     max_size: usize,
     /// Collects JSON records that are spread over several lines.
-    records: Records,
+    records: JsonRecordSplitter,
     exported: exported::Parser,
     /// Whether a line was read as Latin-1 because it is not UTF-8.
     is_latin1: bool,
@@ -261,13 +261,13 @@ struct SendLoop<'a> {
 impl<'a> SendLoop<'a> {
     fn new(
         producer: &'a Producer,
-        request: &'a Request,
+        request: &'a ProducerArgs,
         config: &ClientConfig,
         is_typed: bool,
-        encoding: Option<Encoding<'a>>,
+        encoding: Option<RecordEncoder<'a>>,
         progress: Progress,
     ) -> SendLoop<'a> {
-        let outcomes = Arc::<Outcomes>::default();
+        let outcomes = Arc::<DeliveryFailures>::default();
         let told = Arc::clone(&outcomes);
         producer.set_failure_listener(Arc::new(move |line, error| told.fail(line, error)));
         SendLoop {
@@ -277,7 +277,7 @@ impl<'a> SendLoop<'a> {
             is_round_robin: is_typed && !config.is_set("partitioner.class"),
             outcomes,
             destination: Destination::new(producer, config.millis("max.block.ms"), request.needs_topic),
-            by_schema: encoding.as_ref().map_or([false; 2], Encoding::parts),
+            by_schema: encoding.as_ref().map_or([false; 2], RecordEncoder::parts),
             encoding,
             accepted: 0,
             has_sync_failure: false,
@@ -285,7 +285,7 @@ impl<'a> SendLoop<'a> {
             bytes_read: Arc::default(),
             line: 0,
             max_size: config.size("max.request.size"),
-            records: Records::default(),
+            records: JsonRecordSplitter::default(),
             exported: exported::Parser::default(),
             is_latin1: false,
             headers: Vec::new(),
@@ -297,7 +297,7 @@ impl<'a> SendLoop<'a> {
     /// Sends the whole input. Returns early with an error at the first line that is not a record,
     /// and with `--sync` at the first record that fails. Returns an exit code if the user
     /// interrupted the tool.
-    async fn all(&mut self, session: &mut Session, generated: Option<Generated>) -> anyhow::Result<Option<Exit>> {
+    async fn all(&mut self, session: &mut Session, generated: Option<RecordGenerator>) -> anyhow::Result<Option<Exit>> {
         // Report a misspelt topic before the user types a record.
         if let Some(topic) = self.request.topic.as_deref().filter(|_| self.request.needs_topic) {
             self.destination.exists(topic).await?;
@@ -312,22 +312,22 @@ impl<'a> SendLoop<'a> {
         if let Some(split) = &self.request.split {
             return Box::pin(self.send_split(session, split)).await.map(|()| None);
         }
-        let exit = if self.is_typed { self.typed(session).await? } else { self.piped(session).await.map(|()| None)? };
+        let exit = if self.is_typed { self.send_interactive_input(session).await? } else { self.piped(session).await.map(|()| None)? };
         self.records.finish()?;
         Ok(exit)
     }
 
     /// Sends generated records up to their count, or until one is not delivered.
-    async fn generate(&mut self, session: &mut Session, mut generated: Generated) -> anyhow::Result<()> {
+    async fn generate(&mut self, session: &mut Session, mut generated: RecordGenerator) -> anyhow::Result<()> {
         let request = self.request;
-        let (topic, Request { partition, timestamp, .. }) = (request.topic.as_deref().unwrap_or_default(), request);
+        let (topic, ProducerArgs { partition, timestamp, .. }) = (request.topic.as_deref().unwrap_or_default(), request);
         while self.outcomes.failed() == 0
             && let Some((key, value)) = generated.next().await?
         {
             self.line += 1;
             let (key, value) = (key.as_ref().map(String::as_bytes).or(request.key.as_deref()), Some(value.as_bytes()));
             let record = ProducerRecord { topic, partition: *partition, timestamp: *timestamp, key, value, headers: &request.headers };
-            self.offer(session, record, None).await?;
+            self.send_record(session, record, None).await?;
             if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
                 // The code above may never have to wait, so this lets the runtime handle signals.
                 tokio::task::yield_now().await;
@@ -337,13 +337,13 @@ impl<'a> SendLoop<'a> {
     }
 
     /// Sends lines that a user types.
-    async fn typed(&mut self, session: &mut Session) -> anyhow::Result<Option<Exit>> {
-        let mut prompt = Prompt::open(session.variable("TERM"), self.longest_line()).context("cannot read from the terminal")?;
-        let mut notices = Notices::of(self.producer.cluster());
+    async fn send_interactive_input(&mut self, session: &mut Session) -> anyhow::Result<Option<Exit>> {
+        let mut prompt = Prompt::open(session.variable("TERM"), self.max_line_bytes()).context("cannot read from the terminal")?;
+        let mut notices = OutageNotices::new(self.producer.cluster());
         loop {
             let outcomes = Arc::clone(&self.outcomes);
-            let typed = tokio::select! {
-                typed = prompt.next() => typed.context("cannot read from the terminal")?,
+            let send_interactive_input = tokio::select! {
+                send_interactive_input = prompt.next() => send_interactive_input.context("cannot read from the terminal")?,
                 () = outcomes.failure_signal.notified() => {
                     prompt.hide()?;
                     self.report_failures(session);
@@ -356,11 +356,11 @@ impl<'a> SendLoop<'a> {
                 }
             };
             self.read_ms = None;
-            match typed {
+            match send_interactive_input {
                 PromptInput::Line(line) => self.line(session, &line).await?,
                 PromptInput::TooLong => {
                     self.line += 1;
-                    self.too_long(self.line)?;
+                    self.reject_oversized_record(self.line)?;
                 }
                 PromptInput::End => return Ok(None),
                 PromptInput::Interrupted => return Ok(Some(Exit::INTERRUPTED)),
@@ -386,12 +386,12 @@ impl<'a> SendLoop<'a> {
         }
         let source = Source::new(path, &self.bytes_read);
         let blocks = if self.reads_json() {
-            Blocks::read(Utf8Reader::new(source), self.longest_line())
+            BlockReader::spawn(Utf8Reader::new(source), self.max_line_bytes())
         } else {
-            Blocks::read(source, self.longest_line())
+            BlockReader::spawn(source, self.max_line_bytes())
         };
         let mut blocks = blocks.with_context(unreadable)?;
-        let mut lines = Lines::default();
+        let mut lines = LineSplitter::default();
         let mut is_in_long_line = false;
         loop {
             if prompts {
@@ -423,7 +423,7 @@ impl<'a> SendLoop<'a> {
                 rest = rest.strip_prefix(BYTE_ORDER_MARK).unwrap_or(rest);
             }
             let is_piece = || memchr::memchr2(b'\n', b'\r', &block).is_none();
-            if is_in_long_line || (block.len() > self.longest_line() && is_piece()) {
+            if is_in_long_line || (block.len() > self.max_line_bytes() && is_piece()) {
                 let is_first = !std::mem::replace(&mut is_in_long_line, is_piece());
                 self.piece(session, lines.next(&mut rest).unwrap_or_default(), is_first).await?;
             }
@@ -453,23 +453,23 @@ impl<'a> SendLoop<'a> {
     }
 
     /// Returns the length above which a line cannot be one record that may be sent.
-    fn longest_line(&self) -> usize {
-        let factor = if self.reads_json() { JSON_ESCAPE } else { 1 };
-        self.max_size.saturating_mul(factor).saturating_add(LINE_OVERHEAD)
+    fn max_line_bytes(&self) -> usize {
+        let factor = if self.reads_json() { MAX_JSON_ESCAPE_BYTES } else { 1 };
+        self.max_size.saturating_mul(factor).saturating_add(LINE_OVERHEAD_BYTES)
     }
 
     /// Handles a piece of a line that is too long for one record. In JSON it may be a list of many.
     async fn piece(&mut self, session: &mut Session, piece: &[u8], is_first: bool) -> anyhow::Result<()> {
         self.line += u64::from(is_first);
         if !matches!(self.request.input, Input::Json) {
-            return if is_first { self.too_long(self.line) } else { Ok(()) };
+            return if is_first { self.reject_oversized_record(self.line) } else { Ok(()) };
         }
-        let ended = self.records.take_piece(piece, self.line).ok_or_else(|| Failure::new(format!("line {} is not a record", self.line)))?;
-        self.json_records(session, ended).await?
+        let ended = self.records.feed_fragment(piece, self.line).ok_or_else(|| Failure::new(format!("line {} is not a record", self.line)))?;
+        self.send_json_records(session, ended).await?
     }
 
     /// Counts an oversized record as failed, as the producer would if it got the whole record.
-    fn too_long(&mut self, line: u64) -> anyhow::Result<()> {
+    fn reject_oversized_record(&mut self, line: u64) -> anyhow::Result<()> {
         let reason = format!("the record is larger than max.request.size, which is {} bytes", self.max_size);
         if self.request.sync {
             return Err(Failure::new(format!("line {line} was not delivered: {reason}")).into());
@@ -486,7 +486,7 @@ impl<'a> SendLoop<'a> {
         headers.clear();
         let topic = request.topic.as_deref().unwrap_or_default();
         let key = request.key.as_deref();
-        let Request { partition, timestamp, .. } = *request;
+        let ProducerArgs { partition, timestamp, .. } = *request;
         if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
             self.read_ms = None;
         }
@@ -501,10 +501,10 @@ impl<'a> SendLoop<'a> {
                         headers.extend_from_slice(&request.headers);
                         let key = parsed.key.or(key);
                         let record = ProducerRecord { topic, partition, timestamp, key, value: parsed.value, headers: &headers };
-                        self.offer(session, record, None).await?;
+                        self.send_record(session, record, None).await?;
                     }
                     Err(_) if is_blank => {}
-                    Err(failure) => self.not_a_record(session, reader.explained(failure, line, self.line, session.compat()).into())?,
+                    Err(failure) => self.handle_invalid_line(session, reader.explained(failure, line, self.line, session.compat()).into())?,
                 }
             }
             Input::Template(reader) => {
@@ -512,17 +512,17 @@ impl<'a> SendLoop<'a> {
                 match reader.parse(line, self.line, &mut record, &mut headers) {
                     Ok(()) => {
                         headers.extend_from_slice(&request.headers);
-                        self.offer(session, ProducerRecord { headers: &headers, ..record }, None).await?;
+                        self.send_record(session, ProducerRecord { headers: &headers, ..record }, None).await?;
                     }
                     Err(_) if is_blank => {}
-                    Err(failure) => self.not_a_record(session, failure.into())?,
+                    Err(failure) => self.handle_invalid_line(session, failure.into())?,
                 }
             }
             Input::Keys if is_blank => {}
             Input::Keys | Input::OneTombstone => {
                 headers.extend_from_slice(&request.headers);
                 let record = ProducerRecord { topic, partition, timestamp, key: key.or(Some(line)), value: None, headers: &headers };
-                self.offer(session, record, None).await?;
+                self.send_record(session, record, None).await?;
             }
             Input::Generated(_) => unreachable!("generated records have no lines"),
             Input::Json => {
@@ -532,14 +532,14 @@ impl<'a> SendLoop<'a> {
                     && let Some(record) = parser.parse(line, &mut headers)
                 {
                     headers.extend_from_slice(&request.headers);
-                    self.offer(
+                    self.send_record(
                         session,
                         import::with_overrides(request, ProducerRecord { headers: &headers, ..record }),
                         Some(record.topic),
                     )
                     .await?;
-                } else if let Err(error) = self.json_line(session, line).await? {
-                    self.not_a_record(session, error)?;
+                } else if let Err(error) = self.send_json_line(session, line).await? {
+                    self.handle_invalid_line(session, error)?;
                 }
                 self.exported = parser;
             }
@@ -549,7 +549,7 @@ impl<'a> SendLoop<'a> {
     }
 
     /// Handles an invalid line: fatal for a pipe, while an interactive user can retype it.
-    fn not_a_record(&mut self, session: &mut Session, error: anyhow::Error) -> anyhow::Result<()> {
+    fn handle_invalid_line(&mut self, session: &mut Session, error: anyhow::Error) -> anyhow::Result<()> {
         if !self.is_typed {
             return Err(error);
         }
@@ -558,7 +558,7 @@ impl<'a> SendLoop<'a> {
     }
 
     /// Passes a record to the producer. `original` is the source topic of an exported record.
-    async fn offer(&mut self, session: &mut Session, record: ProducerRecord<'_>, original: Option<&str>) -> anyhow::Result<()> {
+    async fn send_record(&mut self, session: &mut Session, record: ProducerRecord<'_>, original: Option<&str>) -> anyhow::Result<()> {
         // In compatibility mode the producer waits for the topic instead, as in Kafka's tool.
         if !session.compat() && !self.destination.is_known(&record) {
             let source = original.filter(|_| self.request.partition.is_none());
@@ -573,7 +573,7 @@ impl<'a> SendLoop<'a> {
         };
         let mut record = match &encoded {
             Some(Ok(encoded)) => encoded.replace(record),
-            Some(Err(failure)) => return self.not_a_record(session, failure.clone().into()),
+            Some(Err(failure)) => return self.handle_invalid_line(session, failure.clone().into()),
             None => record,
         };
         if self.is_round_robin && record.key.is_none() && record.partition.is_none() {

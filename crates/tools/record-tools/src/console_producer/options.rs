@@ -24,7 +24,7 @@ use super::generate::{self, GenerateOptions};
 use super::reader::LineReader;
 use super::schemas::{self, Schemas};
 use super::source::{self, STDIN};
-use super::split::Split;
+use super::split::InputSplitter;
 use super::template_reader::TemplateReader;
 use crate::schema_options;
 use crate::template::Field;
@@ -45,39 +45,39 @@ pub const READER_PROPERTIES: &[&str] = &[
 ];
 
 /// A flag that sets a property of the producer.
-struct Setting {
+struct PropertyFlag {
     flag: &'static str,
     property: &'static str,
     /// The value that Kafka's tool uses if the flag is missing.
     kafka_default: &'static str,
     /// The type of the value: a number of at most 32 or 64 bits, or text.
-    kind: Kind,
+    kind: FlagKind,
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum FlagKind {
     Int,
     Long,
     Text,
 }
 
-const fn setting(flag: &'static str, property: &'static str, kafka_default: &'static str, kind: Kind) -> Setting {
-    Setting { flag, property, kafka_default, kind }
+const fn setting(flag: &'static str, property: &'static str, kafka_default: &'static str, kind: FlagKind) -> PropertyFlag {
+    PropertyFlag { flag, property, kafka_default, kind }
 }
 
 /// If two flags set the same property, the one that is later in this list wins.
-const SETTINGS: &[Setting] = &[
-    setting("timeout", "linger.ms", "1000", Kind::Long),
-    setting("request-required-acks", "acks", "-1", Kind::Text),
-    setting("request-timeout-ms", "request.timeout.ms", "1500", Kind::Int),
-    setting("message-send-max-retries", "retries", "3", Kind::Int),
-    setting("retry-backoff-ms", "retry.backoff.ms", "100", Kind::Long),
-    setting("socket-buffer-size", "send.buffer.bytes", "102400", Kind::Int),
-    setting("max-memory-bytes", "buffer.memory", "33554432", Kind::Long),
-    setting("batch-size", "batch.size", "16384", Kind::Int),
-    setting("max-partition-memory-bytes", "batch.size", "16384", Kind::Int),
-    setting("metadata-expiry-ms", "metadata.max.age.ms", "300000", Kind::Long),
-    setting("max-block-ms", "max.block.ms", "60000", Kind::Long),
+const PROPERTY_FLAGS: &[PropertyFlag] = &[
+    setting("timeout", "linger.ms", "1000", FlagKind::Long),
+    setting("request-required-acks", "acks", "-1", FlagKind::Text),
+    setting("request-timeout-ms", "request.timeout.ms", "1500", FlagKind::Int),
+    setting("message-send-max-retries", "retries", "3", FlagKind::Int),
+    setting("retry-backoff-ms", "retry.backoff.ms", "100", FlagKind::Long),
+    setting("socket-buffer-size", "send.buffer.bytes", "102400", FlagKind::Int),
+    setting("max-memory-bytes", "buffer.memory", "33554432", FlagKind::Long),
+    setting("batch-size", "batch.size", "16384", FlagKind::Int),
+    setting("max-partition-memory-bytes", "batch.size", "16384", FlagKind::Int),
+    setting("metadata-expiry-ms", "metadata.max.age.ms", "300000", FlagKind::Long),
+    setting("max-block-ms", "max.block.ms", "60000", FlagKind::Long),
 ];
 
 const READER_PROPERTY_HELP: &str = "Set a line reader property. Can be repeated. The properties and their defaults:\n  \
@@ -218,7 +218,7 @@ impl Input {
 
 /// The parsed command line of the console producer.
 #[derive(Clone, Debug)]
-pub(super) struct Request {
+pub(super) struct ProducerArgs {
     /// The topic of all records. JSON records may name their own.
     pub(super) topic: Option<String>,
     /// Whether a missing topic is an error, even if the brokers would create it.
@@ -229,7 +229,7 @@ pub(super) struct Request {
     /// The files to read. There is exactly one, unless each is a record.
     pub(super) paths: Vec<String>,
     /// How to split the input, if not by lines.
-    pub(super) split: Option<Split>,
+    pub(super) split: Option<InputSplitter>,
     /// Whether to point out input that was probably not meant to be split into lines.
     pub(super) checks_lines: bool,
     pub(super) schemas: Option<Schemas>,
@@ -244,11 +244,11 @@ pub(super) struct Request {
 }
 
 /// Pairs of flags, the newer one first. Users may give only one of each pair.
-const RENAMED: [(&str, &str); 3] =
+const RENAMED_FLAGS: [(&str, &str); 3] =
     [("command-config", "producer.config"), ("command-property", "producer-property"), ("reader-property", "property")];
 
 /// Prints a deprecation notice: to standard output in compatibility mode only, like Kafka.
-fn deprecated(session: &mut Session, notice: &str) -> anyhow::Result<()> {
+fn print_deprecation(session: &mut Session, notice: &str) -> anyhow::Result<()> {
     if session.compat() {
         writeln!(session.out, "Warning: {notice}")?;
     } else if !session.quiet() {
@@ -258,24 +258,24 @@ fn deprecated(session: &mut Session, notice: &str) -> anyhow::Result<()> {
 }
 
 /// Checks the combination of flags.
-pub(super) fn check(session: &mut Session, options: &Options) -> anyhow::Result<()> {
+pub(super) fn check_flag_conflicts(session: &mut Session, options: &Options) -> anyhow::Result<()> {
     let names_topics = options.values("format").iter().any(|template| template.contains("%t"));
     if options.last("input") != Some("json") && !names_topics {
         options.require("topic")?;
     }
-    for (new, old) in RENAMED {
+    for (new, old) in RENAMED_FLAGS {
         if options.has(new) && options.has(old) {
             return Err(Usage(format!("Options --{new} and --{old} cannot be specified together.")).into());
         }
     }
-    for (new, old) in [RENAMED[1], RENAMED[0], RENAMED[2]] {
+    for (new, old) in [RENAMED_FLAGS[1], RENAMED_FLAGS[0], RENAMED_FLAGS[2]] {
         if options.has(old) {
-            deprecated(session, &format!("--{old} is deprecated and will be removed in a future version. Use --{new} instead."))?;
+            print_deprecation(session, &format!("--{old} is deprecated and will be removed in a future version. Use --{new} instead."))?;
         }
     }
     if options.has("max-partition-memory-bytes") {
         let notice = "--max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.";
-        deprecated(session, notice)?;
+        print_deprecation(session, notice)?;
     }
     connect::check_addresses(session, options, "bootstrap-server")?;
     let is_json = options.last("input") == Some("json");
@@ -319,7 +319,7 @@ fn reader_properties(session: &mut Session, options: &Options) -> anyhow::Result
     Ok(merged)
 }
 
-fn warn_of_unknown(session: &mut Session, properties: &BTreeMap<String, String>) {
+fn warn_unknown_properties(session: &mut Session, properties: &BTreeMap<String, String>) {
     if !session.compat() {
         for name in properties.keys().filter(|name| !READER_PROPERTIES.contains(&name.as_str())) {
             match suggest::closest(name, READER_PROPERTIES.iter().copied()) {
@@ -330,11 +330,11 @@ fn warn_of_unknown(session: &mut Session, properties: &BTreeMap<String, String>)
     }
 }
 
-impl Request {
+impl ProducerArgs {
     /// Names the origin of a record in a message. `number` counts from 1.
     pub(super) fn place(&self, number: u64) -> String {
         match &self.split {
-            Some(split) if split.is_by_file() => source::name(&self.paths[number as usize - 1]).to_owned(),
+            Some(split) if split.is_one_record_per_file() => source::name(&self.paths[number as usize - 1]).to_owned(),
             _ if matches!(self.input, Input::Generated(_)) => format!("record {number}"),
             _ => format!("line {number}"),
         }
@@ -346,7 +346,7 @@ impl Request {
     }
 
     /// `confluents` is the format of the default line reader, if that is one of Confluent's.
-    pub(super) fn read(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Request> {
+    pub(super) fn read(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<ProducerArgs> {
         let named_class = options.value("line-reader")?;
         let confluents = named_class.map_or(confluents, |class| schema_options::format_of_class(class, "Reader"));
         let reader_class = named_class.unwrap_or(LINE_READER);
@@ -356,11 +356,11 @@ impl Request {
             return Err(failure.into());
         }
         let mut of_reader = reader_properties(session, options)?;
-        let split = Split::read(options)?;
+        let split = InputSplitter::read(options)?;
         let generation = GenerateOptions::read(options)?;
         let model = generation.as_ref().map(|generation| &generation.model);
         let schemas = Schemas::read(session, options, &mut of_reader, confluents, model)?;
-        warn_of_unknown(session, &of_reader);
+        warn_unknown_properties(session, &of_reader);
         let key = options.value("key")?.map(|key| Bytes::copy_from_slice(key.as_bytes()));
         let mut topic = options.value("topic")?.map(str::to_owned);
         let input = if let Some(generation) = generation {
@@ -390,7 +390,7 @@ impl Request {
             Input::Lines(Box::new(reader))
         };
         if let Some(flag) =
-            split.as_ref().and_then(Split::value_flag).filter(|_| input.has_fields() || of_reader.contains_key("null.marker"))
+            split.as_ref().and_then(InputSplitter::value_flag).filter(|_| input.has_fields() || of_reader.contains_key("null.marker"))
         {
             return Err(
                 Usage(format!("{flag} cannot be combined with --format, --tombstone, parse.key, parse.headers or null.marker")).into()
@@ -398,13 +398,13 @@ impl Request {
         }
         let paths = if options.has("file") { options.values("file") } else { vec![STDIN] };
         let wants_notices = (options.is_short() || session.terminals.stderr) && !session.quiet() && !session.compat();
-        let headers = options.values("header").into_iter().map(header).collect::<Result<_, _>>()?;
+        let headers = options.values("header").into_iter().map(parse_header).collect::<Result<_, _>>()?;
         let partition: Option<i32> = options.parsed("partition")?;
         if let Some(partition) = partition.filter(|partition| *partition < 0) {
             return Err(Usage(format!("--partition takes a number from 0, not {partition}")).into());
         }
-        let timestamp = options.value("timestamp")?.map(timestamp).transpose()?;
-        Ok(Request {
+        let timestamp = options.value("timestamp")?.map(parse_timestamp).transpose()?;
+        Ok(ProducerArgs {
             topic,
             is_short: options.is_short(),
             needs_topic: options.is_short() && !options.has("create"),
@@ -423,7 +423,7 @@ impl Request {
     }
 }
 
-fn header(text: &str) -> Result<RecordHeader, Usage> {
+fn parse_header(text: &str) -> Result<RecordHeader, Usage> {
     let Some((key, value)) = text.split_once(':') else {
         return Err(Usage(format!("--header takes NAME:VALUE, not '{text}'")));
     };
@@ -431,13 +431,13 @@ fn header(text: &str) -> Result<RecordHeader, Usage> {
 }
 
 /// Parses any number of milliseconds since 1970, or a date and time.
-fn timestamp(text: &str) -> Result<i64, Usage> {
+fn parse_timestamp(text: &str) -> Result<i64, Usage> {
     // Small numbers are milliseconds, as used in tests. Ten digits look like epoch seconds.
     if let Ok(ms @ 0..1_000_000_000) = text.parse::<u32>() {
         return Ok(i64::from(ms));
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-    let moment = time::moment(text, now).map_err(|reason| Usage(format!("--timestamp: {reason}")))?;
+    let moment = time::parse_time(text, now).map_err(|reason| Usage(format!("--timestamp: {reason}")))?;
     if moment < 0 {
         return Err(Usage(format!("--timestamp '{text}' is before 1970; Kafka timestamps cannot be negative")));
     }
@@ -458,11 +458,11 @@ pub(super) fn producer_config(session: &mut Session, options: &Options) -> anyho
         None if compat => builder = builder.flag("compression.type", "none"),
         None => {}
     }
-    for Setting { flag, property, kind, .. } in SETTINGS {
+    for PropertyFlag { flag, property, kind, .. } in PROPERTY_FLAGS {
         let value = match kind {
-            Kind::Int => options.parsed::<i32>(flag)?.map(|number| number.to_string()),
-            Kind::Long => options.parsed::<i64>(flag)?.map(|number| number.to_string()),
-            Kind::Text => options.value(flag)?.map(str::to_owned),
+            FlagKind::Int => options.parsed::<i32>(flag)?.map(|number| number.to_string()),
+            FlagKind::Long => options.parsed::<i64>(flag)?.map(|number| number.to_string()),
+            FlagKind::Text => options.value(flag)?.map(str::to_owned),
         };
         if let Some(value) = value {
             builder = builder.flag(*property, value);
@@ -471,7 +471,7 @@ pub(super) fn producer_config(session: &mut Session, options: &Options) -> anyho
     let mut config =
         builder.build().map_err(ConnectError::from)?.or_default("client.id", "console-producer").map_err(ConnectError::from)?;
     if compat {
-        for Setting { property, kafka_default, .. } in SETTINGS {
+        for PropertyFlag { property, kafka_default, .. } in PROPERTY_FLAGS {
             config = config.or_default(property, kafka_default).map_err(ConnectError::from)?;
         }
     }
@@ -479,7 +479,7 @@ pub(super) fn producer_config(session: &mut Session, options: &Options) -> anyho
         // With `--sync` only one record is in flight, so lingering would only add latency.
         config = config.or_default("linger.ms", "0").map_err(ConnectError::from)?;
     }
-    session.warn_of_config(config.warnings());
+    session.print_config_warnings(config.warnings());
     Ok(config)
 }
 
@@ -495,16 +495,16 @@ mod tests {
 
     #[test]
     fn timestamps_are_epoch_millis_or_dates() {
-        assert_eq!(timestamp("0"), Ok(0));
-        assert_eq!(timestamp("1700000000000"), Ok(1_700_000_000_000));
-        assert_eq!(timestamp("2026-01-31T08:30:00Z"), Ok(1_769_848_200_000));
-        assert!(timestamp("soon").is_err());
-        assert!(timestamp("1960-01-01").is_err());
+        assert_eq!(parse_timestamp("0"), Ok(0));
+        assert_eq!(parse_timestamp("1700000000000"), Ok(1_700_000_000_000));
+        assert_eq!(parse_timestamp("2026-01-31T08:30:00Z"), Ok(1_769_848_200_000));
+        assert!(parse_timestamp("soon").is_err());
+        assert!(parse_timestamp("1960-01-01").is_err());
     }
 
     #[test]
     fn a_header_needs_its_colon() {
-        let header_of = |text| header(text).map(|header| (header.key, header.value));
+        let header_of = |text| parse_header(text).map(|header| (header.key, header.value));
         assert_eq!(header_of("a:b:c"), Ok(("a".into(), Some("b:c".into()))));
         assert_eq!(header_of("a:"), Ok(("a".into(), Some(Bytes::new()))));
         assert!(header_of("a").is_err());

@@ -83,11 +83,11 @@ impl LineReader {
     pub(super) fn parse<'a>(&self, line: &'a [u8], number: u64, headers: &mut Vec<RecordHeader>) -> Result<ParsedLine<'a>, Failure> {
         let mut rest = line;
         let listed = match &self.headers_delimiter {
-            Some(delimiter) => self.cut(line, &mut rest, delimiter, "headers delimiter", number)?,
+            Some(delimiter) => self.take_until_separator(line, &mut rest, delimiter, "headers delimiter", number)?,
             None => None,
         };
         let key = match &self.key_separator {
-            Some(separator) => self.cut(line, &mut rest, separator, "key separator", number)?,
+            Some(separator) => self.take_until_separator(line, &mut rest, separator, "key separator", number)?,
             None => None,
         };
         if let Some(listed) = listed.filter(|listed| !self.is_null(listed)) {
@@ -104,9 +104,9 @@ impl LineReader {
             return failure;
         }
         let part = |name: &str, separator: &Option<Finder<'static>>| {
-            separator.as_ref().map_or_else(String::new, |separator| format!("{name}{}", shown(separator.needle())))
+            separator.as_ref().map_or_else(String::new, |separator| format!("{name}{}", escape_separator(separator.needle())))
         };
-        let headers = part(&format!("NAME{}VALUE", shown(self.headers_key_separator.needle())), &self.headers_delimiter);
+        let headers = part(&format!("NAME{}VALUE", escape_separator(self.headers_key_separator.needle())), &self.headers_delimiter);
         let form = format!("{headers}{}VALUE", part("KEY", &self.key_separator));
         Failure::new(format!("line {number} is not {form}: '{}'", excerpt(line)))
             .advise("for another separator, add for example --reader-property key.separator=:")
@@ -117,7 +117,7 @@ impl LineReader {
     }
 
     /// Consumes `rest` through the next separator, and returns the bytes before it.
-    fn cut<'a>(
+    fn take_until_separator<'a>(
         &self,
         line: &[u8],
         rest: &mut &'a [u8],
@@ -179,7 +179,7 @@ impl LineReader {
 }
 
 /// Returns a separator in a visible form.
-fn shown(separator: &[u8]) -> String {
+fn escape_separator(separator: &[u8]) -> String {
     match separator {
         b"\t" => "<TAB>".to_owned(),
         b" " => "<BLANK>".to_owned(),
@@ -214,7 +214,7 @@ mod tests {
     const HEADERS: (&str, &str) = ("parse.headers", "true");
 
     #[test]
-    fn a_line_is_a_value_unless_told_otherwise() {
+    fn whole_line_is_the_value_by_default() {
         assert_eq!(parsed(&[], "a\tb:c"), ok(" | - | a\tb:c"));
         assert_eq!(parsed(&[], ""), ok(" | - | "));
         assert_eq!(parsed(&[("key.separator", ":"), ("parse.key", "yes")], "a:b"), ok(" | - | a:b"));

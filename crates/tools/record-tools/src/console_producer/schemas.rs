@@ -10,18 +10,18 @@ use ottla_cli::args::{Options, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{local_registry, schema_registry};
-use ottla_schema::names::in_context_of;
+use ottla_schema::names::qualify_reference;
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::{
     IdLocation, LocalSchema, Part, PublishMode, RULES_DISABLED, Reference, Registry, Version, is_registry_property, strategy_of_class,
 };
 
-use super::generate::Model;
-use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
+use super::generate::GeneratorSource;
+use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 
 /// The flags that exist for keys and for values, without `key-` or `value-`.
-const PER_PART_FLAGS: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
+const KEY_VALUE_FLAGS: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
 
 pub(super) fn args() -> Vec<Arg> {
     let registered = [
@@ -102,7 +102,7 @@ pub(super) struct Schemas {
 
 /// The properties of Confluent's line readers that apply to both keys and values.
 #[derive(Clone, Copy)]
-struct Shared {
+struct CommonProperties {
     format: Option<SchemaType>,
     registers: bool,
     uses_latest: bool,
@@ -118,25 +118,25 @@ impl Schemas {
         options: &Options,
         properties: &mut Properties,
         format: Option<SchemaType>,
-        model: Option<&Model>,
+        model: Option<&GeneratorSource>,
     ) -> anyhow::Result<Option<Schemas>> {
-        let folders = schema_options::folders(options)?;
-        let mut has_flags = PARTS.map(|part| PER_PART_FLAGS.iter().any(|name| options.has(&flag_of(part, name))));
-        let follows_subject = matches!(model, Some(Model::Encoding)) && !has_flags[1];
+        let folders = schema_options::schema_search_paths(options)?;
+        let mut has_flags = PARTS.map(|part| KEY_VALUE_FLAGS.iter().any(|name| options.has(&flag_name(part, name))));
+        let follows_subject = matches!(model, Some(GeneratorSource::Encoding)) && !has_flags[1];
         has_flags[1] |= follows_subject;
         let has_file = options.has("key-schema") || options.has("value-schema");
         options.conflict("bare", &["no-register", "key-subject", "value-subject", "key-schema-id", "value-schema-id"])?;
         if let Some(flag) = ["bare", "no-register"].into_iter().find(|flag| options.has(flag) && !has_file && format.is_none()) {
             return Err(Usage(format!("--{flag} needs --value-schema FILE or --key-schema FILE")).into());
         }
-        options.conflict("plain-keys", &PER_PART_FLAGS.map(|name| flag_of(Part::Key, name)).each_ref().map(String::as_str))?;
+        options.conflict("plain-keys", &KEY_VALUE_FLAGS.map(|name| flag_name(Part::Key, name)).each_ref().map(String::as_str))?;
         let is_json = options.last("input") == Some("json");
         let is_unasked = format.is_none() && has_flags == [false; 2] && !schema_options::has_registry_flag(options);
         let registry = if is_unasked {
             // Exported records already have their final bytes, so do not look for a schema.
             let may_look =
                 session.terminals.stdout && !is_json && options.has("topic") && !properties.keys().any(|key| is_registry_property(key));
-            let Some(local) = may_look.then(|| find_local(session, options)).transpose()?.flatten() else { return Ok(None) };
+            let Some(local) = may_look.then(|| find_local_registry(session, options)).transpose()?.flatten() else { return Ok(None) };
             Some(local)
         } else {
             find_registry(session, options, &schema_options::take_registry_properties(properties), format, follows_subject)?
@@ -151,7 +151,7 @@ impl Schemas {
         of_lines.retain(|key, _| key == "topic" || key == "parse.key");
         let properties = if is_unasked { &mut of_lines } else { properties };
         let registers = take_boolean(properties, "auto.register")?.or(take_boolean(properties, "auto.register.schemas")?);
-        let shared = Shared {
+        let shared = CommonProperties {
             format,
             registers: registers.unwrap_or(true) && !options.has("no-register"),
             uses_latest: take_boolean(properties, "use.latest.version")?.unwrap_or(false),
@@ -167,7 +167,7 @@ impl Schemas {
         take_boolean(properties, "id.compatibility.strict")?;
         let normalize = take_boolean(properties, "normalize.schemas")?.unwrap_or(false);
         let serializer = properties.remove("key.serializer");
-        let key_size = serializer.as_deref().map(size_of_key).transpose()?.flatten();
+        let key_size = serializer.as_deref().map(serialized_key_size).transpose()?.flatten();
         if serializer.is_some() && has_flags[0] {
             return Err(Usage::new("key.serializer cannot be used with a schema for the keys").into());
         }
@@ -187,16 +187,16 @@ impl Schemas {
             let is_wanted = has_flags[at] || (is_needed[at] && !is_serialized);
             let choice = match model {
                 // With an explicit registry, register the schema as if it came from --value-schema.
-                Some(Model::Schema(schema)) if part == Part::Value && is_wanted && !has_flags[at] && !is_unasked => {
-                    Some(SchemaChoice::of_model(schema, shared))
+                Some(GeneratorSource::Schema(schema)) if part == Part::Value && is_wanted && !has_flags[at] && !is_unasked => {
+                    Some(SchemaChoice::from_generator_schema(schema, shared))
                 }
-                _ => choose(options, properties, part, shared, registry.is_some(), is_wanted)?,
+                _ => choose_schema(options, properties, part, shared, registry.is_some(), is_wanted)?,
             };
             choices[at] = choice.filter(|_| !is_serialized).map(|choice| SchemaChoice { is_optional: is_unasked, ..choice });
         }
         if choices[0].is_none() && seeks_key_schema {
             match properties.get("topic") {
-                Some(topic) => choices[0] = Some(SchemaChoice::of_topics_keys(topic, choices[1].as_ref(), shared)),
+                Some(topic) => choices[0] = Some(SchemaChoice::from_key_subject(topic, choices[1].as_ref(), shared)),
                 None if session.quiet() => {}
                 None => session.warn("without --topic, keys are sent as they are; set their schema with --key-subject"),
             }
@@ -216,7 +216,7 @@ impl Schemas {
 
 impl SchemaChoice {
     /// Returns the choice of the schema from which the values are generated.
-    fn of_model(schema: &LocalSchema, shared: Shared) -> SchemaChoice {
+    fn from_generator_schema(schema: &LocalSchema, shared: CommonProperties) -> SchemaChoice {
         SchemaChoice {
             source: Source::Model(schema.clone()),
             naming: SchemaIdMode::Published(PublishMode::Register),
@@ -230,12 +230,12 @@ impl SchemaChoice {
     }
 
     /// Returns the choice of `TOPIC-key`, in the context of the values' subject.
-    fn of_topics_keys(topic: &str, values: Option<&SchemaChoice>, shared: Shared) -> SchemaChoice {
+    fn from_key_subject(topic: &str, values: Option<&SchemaChoice>, shared: CommonProperties) -> SchemaChoice {
         let of_values = values.and_then(|values| values.subject.as_deref()).unwrap_or_default();
         SchemaChoice {
             source: Source::Version(Version::Latest),
             naming: SchemaIdMode::AsFound,
-            subject: Some(in_context_of(of_values, &format!("{topic}-key"))),
+            subject: Some(qualify_reference(of_values, &format!("{topic}-key"))),
             strategy: SubjectNameStrategy::TopicName,
             references: Vec::new(),
             place: IdLocation::Prefix,
@@ -260,32 +260,32 @@ fn find_registry(
     // A file also works without a registry, and what a script writes must not depend on whether one
     // happens to run. The other flags fail without one.
     let needs_registry = |part: Part| {
-        let has = |name: &str| options.has(&flag_of(part, name));
-        has("subject") || (!has("schema") && PER_PART_FLAGS.into_iter().any(has))
+        let has = |name: &str| options.has(&flag_name(part, name));
+        has("subject") || (!has("schema") && KEY_VALUE_FLAGS.into_iter().any(has))
     };
     let may_look = session.terminals.stdout || follows_subject || options.has("no-register") || PARTS.into_iter().any(needs_registry);
     if named.is_some() || !may_look || own.keys().any(|key| key != RULES_DISABLED) {
         return Ok(named);
     }
     let ignores_rules = take_boolean(&mut own.clone(), RULES_DISABLED)?.unwrap_or(false);
-    Ok(find_local(session, options)?.map(|local| local.ignoring_rules(ignores_rules)))
+    Ok(find_local_registry(session, options)?.map(|local| local.ignoring_rules(ignores_rules)))
 }
 
-fn find_local(session: &mut Session, options: &Options) -> anyhow::Result<Option<Registry>> {
+fn find_local_registry(session: &mut Session, options: &Options) -> anyhow::Result<Option<Registry>> {
     Ok(runtime()?.block_on(local_registry::find(session, options)))
 }
 
 /// Returns the schema of one part. Flags take precedence over properties.
-fn choose(
+fn choose_schema(
     options: &Options,
     properties: &mut Properties,
     part: Part,
-    shared: Shared,
+    shared: CommonProperties,
     has_registry: bool,
     is_needed: bool,
 ) -> Result<Option<SchemaChoice>, Usage> {
     let name = part.name();
-    let [file_flag, subject_flag, version_flag, id_flag, message_flag] = PER_PART_FLAGS.map(|flag| flag_of(part, flag));
+    let [file_flag, subject_flag, version_flag, id_flag, message_flag] = KEY_VALUE_FLAGS.map(|flag| flag_name(part, flag));
     options.conflict(&version_flag, &[file_flag.as_str(), id_flag.as_str()])?;
     options.conflict(&subject_flag, &[id_flag.as_str()])?;
     let mut take = |key: &str| properties.remove(&format!("{name}.{key}"));
@@ -354,7 +354,7 @@ fn references(part: &str, text: &str) -> Result<Vec<Reference>, Usage> {
 }
 
 /// Returns `None` for a serializer that writes the text itself.
-fn size_of_key(class: &str) -> Result<Option<usize>, Usage> {
+fn serialized_key_size(class: &str) -> Result<Option<usize>, Usage> {
     match class.trim().trim_start_matches("org.apache.kafka.common.serialization.") {
         "StringSerializer" => Ok(None),
         "ShortSerializer" => Ok(Some(2)),

@@ -11,7 +11,7 @@ use crate::template::{self, Field, Part};
 
 /// A field and the text that ends it. The last field ends with the line.
 #[derive(Clone, Debug)]
-struct Step {
+struct DelimitedField {
     field: Field,
     until: Option<Finder<'static>>,
 }
@@ -21,7 +21,7 @@ pub(super) struct TemplateReader {
     template: String,
     /// The text at the beginning of each line.
     prefix: Vec<u8>,
-    steps: Vec<Step>,
+    steps: Vec<DelimitedField>,
     /// The text that stands for a null key or value.
     null_marker: Option<Vec<u8>>,
 }
@@ -51,14 +51,14 @@ impl TemplateReader {
                     return Err(mistake(format!("{} can only be printed, not parsed; input fields end at the next separator", field.token())));
                 }
                 Part::Field(field) => {
-                    if let Some(Step { field: before, until: None }) = reader.steps.last() {
+                    if let Some(DelimitedField { field: before, until: None }) = reader.steps.last() {
                         let (before, after) = (before.token(), field.token());
                         return Err(mistake(format!("{before}{after} needs a separator after {before}")));
                     }
                     if reader.steps.iter().any(|step| step.field == field) {
                         return Err(mistake(format!("{} appears twice", field.token())));
                     }
-                    reader.steps.push(Step { field, until: None });
+                    reader.steps.push(DelimitedField { field, until: None });
                 }
             }
         }

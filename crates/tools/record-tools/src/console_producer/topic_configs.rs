@@ -7,14 +7,14 @@ use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, 
 use ottla_wire::internal::validation_configs;
 
 /// Returns a topic's configs, or `None` if it does not exist or the user may not see them.
-async fn of(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
+async fn describe(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
     admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await.into_values().next()?.ok()
 }
 
 /// Returns whether a copy gets this config. Throttles name the original's replicas, and the rules
 /// for timestamps would replace or refuse those of the copied records. Schema validation would refuse
 /// the records, because another topic has other subjects.
-fn is_copied(entry: &ConfigEntry) -> bool {
+fn should_copy(entry: &ConfigEntry) -> bool {
     entry.source == ConfigSource::DynamicTopicConfig
         && !entry.name.ends_with(".throttled.replicas")
         && !entry.name.starts_with("message.timestamp.")
@@ -24,7 +24,7 @@ fn is_copied(entry: &ConfigEntry) -> bool {
 /// Gives a new topic the configs that are set for the original. Returns their names.
 pub(super) async fn copy(admin: &Admin, original: &str, topic: &str) -> Result<Vec<String>, ClientError> {
     let set = |entry: ConfigEntry| AlterConfigOp { name: entry.name, type_: AlterConfigOpType::Set, value: entry.value };
-    let changes: Vec<AlterConfigOp> = of(admin, original).await.into_iter().flatten().filter(is_copied).map(set).collect();
+    let changes: Vec<AlterConfigOp> = describe(admin, original).await.into_iter().flatten().filter(should_copy).map(set).collect();
     let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
     if !names.is_empty() {
         let changes = BTreeMap::from([(ConfigResource::topic(topic), changes)]);
@@ -35,7 +35,7 @@ pub(super) async fn copy(admin: &Admin, original: &str, topic: &str) -> Result<V
 
 /// Returns the retention time, if the topic deletes records by their producers' timestamps.
 pub(super) async fn retention_ms(admin: &Admin, topic: &str) -> Option<i64> {
-    let entries = of(admin, topic).await?;
+    let entries = describe(admin, topic).await?;
     let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
     let deletes = value("cleanup.policy")?.contains("delete") && value("message.timestamp.type") != Some("LogAppendTime");
     value("retention.ms")?.parse().ok().filter(|ms| deletes && *ms >= 0)

@@ -19,7 +19,7 @@ use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, one_line};
 use ottla_cli::session::Session;
-use ottla_cli::signals::end_if_stuck;
+use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::Admin;
 use ottla_client::cluster::{AutoCreate, Topics};
@@ -30,24 +30,24 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataResponse;
 use tokio::time::Instant;
 
-use super::console_consumer::decoding::Decoding;
+use super::console_consumer::decoding::RecordDecoder;
 use super::console_consumer::progress::Progress;
-use super::console_consumer::reading::{EndReason, explained};
-use super::console_consumer::stop::{StopReason, Stop};
+use super::console_consumer::reading::{EndReason, with_record_position};
+use super::console_consumer::stop::{StopReason, StopSignal};
 use super::console_consumer::writer::Writer;
-use super::console_consumer::{CLOSE_TIMEOUT, QUICK_CLOSE_TIMEOUT, conclude};
-use crate::to_print::ToPrint;
-use options::Request;
+use super::console_consumer::{CLOSE_TIMEOUT, QUICK_CLOSE_TIMEOUT, report_outcome};
+use crate::to_print::PrintableRecord;
+use options::ShareConsumerArgs;
 
 pub const TOOL: Tool = Tool { name: "kafka-console-share-consumer", parser: Parser::Jopt, command: options::command, run };
 
 /// The longest wait if there is no time limit.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 /// The time after which the user gets a notice if the group has read nothing.
-const NOTICE_AFTER: Duration = Duration::from_secs(8);
+const NOTICE_DELAY: Duration = Duration::from_secs(8);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let mut request = match Request::read(session, options) {
+    let mut request = match ShareConsumerArgs::read(session, options) {
         Ok(request) => request,
         Err(error) if session.compat() => return Err(connect::to_kafka_error(error)),
         Err(error) => return Err(error),
@@ -55,27 +55,27 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
     let decoding = request.decoding.take();
-    let result = runtime.block_on(end_if_stuck(session.program().to_owned(), consume(session, &request, decoding)));
+    let result = runtime.block_on(exit_if_stuck(session.program().to_owned(), consume(session, &request, decoding)));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
 /// Unwraps a client's error, so that functions such as [`connect::advice`] recognize it.
-pub fn unwrapped(error: ShareConsumerError) -> anyhow::Error {
+pub fn unwrap_client_error(error: ShareConsumerError) -> anyhow::Error {
     match error {
         ShareConsumerError::Client(error) => error.into(),
         other => other.into(),
     }
 }
 
-async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<Decoding>>) -> anyhow::Result<Exit> {
-    let stop = Stop::listen()?;
+async fn consume(session: &mut Session, request: &ShareConsumerArgs, decoding: Option<Box<RecordDecoder>>) -> anyhow::Result<Exit> {
+    let stop = StopSignal::listen()?;
     let connected = tokio::select! {
         consumer = connect::connect_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
-        ending = stop.wait() => return conclude(session, request.systest_events, 0, EndReason::Stopped(ending)),
+        ending = stop.wait() => return report_outcome(session, request.systest_events, 0, EndReason::Stopped(ending)),
     };
-    let consumer = match connected.map_err(unwrapped) {
+    let consumer = match connected.map_err(unwrap_client_error) {
         Ok(consumer) => consumer,
         Err(error) => return crate::console_consumer::exit_unreachable(session, request.systest_events, error),
     };
@@ -105,15 +105,15 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         }
         () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
     }
-    conclude(session, request.systest_events, count, end)
+    report_outcome(session, request.systest_events, count, end)
 }
 
 /// The state of reading, from the first poll to the end.
 struct ReadLoop<'a> {
-    request: &'a Request,
+    request: &'a ShareConsumerArgs,
     consumer: &'a ShareConsumer,
-    stop: &'a Stop,
-    decoding: Option<Box<Decoding>>,
+    stop: &'a StopSignal,
+    decoding: Option<Box<RecordDecoder>>,
     count: u64,
     /// Formatted records that the writer does not have yet.
     buffer: Vec<u8>,
@@ -149,7 +149,7 @@ impl ReadLoop<'_> {
         let mut idle_since = Instant::now();
         let mut is_told = session.compat() || session.quiet() || !session.terminals.stderr || is_missing;
         loop {
-            if self.is_enough() {
+            if self.has_reached_limit() {
                 return Err(EndReason::Done);
             }
             let left = self.request.timeout.map_or(MAX_POLL_WAIT, |timeout| timeout.saturating_sub(idle_since.elapsed()));
@@ -157,10 +157,10 @@ impl ReadLoop<'_> {
                 return Err(EndReason::Idle);
             }
             let records = tokio::select! {
-                records = self.consumer.poll(if is_told { left } else { left.min(NOTICE_AFTER) }) => records,
+                records = self.consumer.poll(if is_told { left } else { left.min(NOTICE_DELAY) }) => records,
                 ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             };
-            let records = records.map_err(|error| EndReason::Failed(unwrapped(error)))?;
+            let records = records.map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
             if records.is_empty() {
                 if !is_told && self.count == 0 {
                     is_told = true;
@@ -178,7 +178,7 @@ impl ReadLoop<'_> {
         }
     }
 
-    fn is_enough(&self) -> bool {
+    fn has_reached_limit(&self) -> bool {
         self.request.max_messages.is_some_and(|max| self.count >= max)
     }
 
@@ -224,10 +224,10 @@ impl ReadLoop<'_> {
         let mut has_come_again = false;
         let stop = self.stop;
         for record in records {
-            if self.is_enough() {
+            if self.has_reached_limit() {
                 break;
             }
-            let to_print = ToPrint { delivery_count: Some(record.delivery_count), ..ToPrint::from(&record.record) };
+            let to_print = PrintableRecord { delivery_count: Some(record.delivery_count), ..PrintableRecord::from(&record.record) };
             let releases = self.request.acknowledge_type == AcknowledgeType::Release && !session.compat();
             if releases && !self.released.insert((to_print.partition, to_print.offset)) {
                 has_come_again = true;
@@ -239,13 +239,13 @@ impl ReadLoop<'_> {
                 Some(decoding) => {
                     failed = tokio::select! {
                         biased;
-                        decoded = decoding.decode_waiting(&to_print) => decoded.err().map(EndReason::Failed),
+                        decoded = decoding.fetch_and_decode(&to_print) => decoded.err().map(EndReason::Failed),
                         ending = stop.wait() => Some(EndReason::Stopped(ending)),
                     };
                     if failed.is_some() {
                         break;
                     }
-                    decoding.tell(session, || progress.hide());
+                    decoding.print_warnings(session, || progress.hide());
                     decoding.current(session, &to_print)
                 }
             };
@@ -258,7 +258,7 @@ impl ReadLoop<'_> {
                         self.buffer.truncate(start);
                         self.count -= 1;
                     }
-                    let error = explained(&to_print, error);
+                    let error = with_record_position(&to_print, error);
                     if !self.request.reject_on_error {
                         failed = Some(EndReason::Failed(error));
                         break;
@@ -278,7 +278,7 @@ impl ReadLoop<'_> {
         }
         progress.add(self.count - already_printed, bytes);
         for (record, acknowledge_type) in decided {
-            self.consumer.acknowledge(record, acknowledge_type).map_err(|error| EndReason::Failed(unwrapped(error)))?;
+            self.consumer.acknowledge(record, acknowledge_type).map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
         }
         if has_come_again && failed.is_none() {
             session.warn("released records are being redelivered; stopping before they reach the delivery limit");

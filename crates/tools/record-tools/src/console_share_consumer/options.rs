@@ -13,15 +13,15 @@ use ottla_cli::session::Session;
 use ottla_client::share_consumer::AcknowledgeType;
 use ottla_client::{ClientConfig, ClientKind};
 
-use crate::console_consumer::decoding::Decoding;
+use crate::console_consumer::decoding::RecordDecoder;
 use crate::console_consumer::formatter::{self, Formatter};
-use crate::console_consumer::options::named_group;
-use crate::console_consumer::printing::{either, pairs, read_printing};
+use crate::console_consumer::options::resolve_group_id;
+use crate::console_consumer::printing::{resolve_renamed_option, parse_properties, parse_output_options};
 use crate::console_consumer::search::{self, Search};
 use crate::console_consumer::{deserializer, filter, schemas};
 
 /// The group that is used if the user names none.
-const GROUP: &str = "console-share-consumer";
+const DEFAULT_GROUP: &str = "console-share-consumer";
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-console-share-consumer", "Read records from a topic in a share group")
@@ -81,7 +81,7 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-pub(super) struct Request {
+pub(super) struct ShareConsumerArgs {
     pub(super) topic: String,
     pub(super) group: String,
     pub(super) max_messages: Option<u64>,
@@ -93,18 +93,18 @@ pub(super) struct Request {
     pub(super) systest_events: bool,
     pub(super) formatter: Formatter,
     /// The schema decoder, until the read loop takes ownership of it.
-    pub(super) decoding: Option<Box<Decoding>>,
+    pub(super) decoding: Option<Box<RecordDecoder>>,
     pub(super) config: ClientConfig,
 }
 
-impl Request {
+impl ShareConsumerArgs {
     /// Reads and checks all arguments in the same order as Kafka's tool.
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<ShareConsumerArgs> {
         if !options.has("topic") && session.compat() {
             return Err(Usage::new("--topic is a required argument").into());
         }
         options.require("topic")?;
-        if let Some(flag) = filter::given(options) {
+        if let Some(flag) = filter::first_filter_flag(options) {
             return Err(Usage(format!(
                 "--{flag} would use up the delivery attempts of the records it skips, and the group would lose them; use \
                  kafka-console-consumer to filter without affecting the group"
@@ -123,13 +123,13 @@ impl Request {
                 return Err(Usage(format!("Options --{old} and --{new} cannot be specified together.")).into());
             }
         }
-        let property_option = either(session, options, "consumer-property", "command-property")?;
-        let config_option = either(session, options, "consumer-config", "command-config")?;
+        let property_option = resolve_renamed_option(session, options, "consumer-property", "command-property")?;
+        let config_option = resolve_renamed_option(session, options, "consumer-config", "command-config")?;
         let (config, group) = config(session, options, property_option, config_option)?;
-        let (formatter, decoding) = read_printing(session, options, None, options.has("reject-message-on-error"), &mut Search::default())?;
+        let (formatter, decoding) = parse_output_options(session, options, None, options.has("reject-message-on-error"), &mut Search::default())?;
         let timeout_ms: Option<i32> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
-        Ok(Request {
+        Ok(ShareConsumerArgs {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             group,
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
@@ -154,12 +154,12 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
         Some(path) => connect::properties_file(session, path)?,
         None => BTreeMap::new(),
     };
-    let properties = pairs(&options.values(property_option));
-    let group = named_group(options, &from_file, &properties, "consumer-config")?.unwrap_or_else(|| GROUP.to_owned());
+    let properties = parse_properties(&options.values(property_option));
+    let group = resolve_group_id(options, &from_file, &properties, "consumer-config")?.unwrap_or_else(|| DEFAULT_GROUP.to_owned());
     let mut builder = ClientConfig::builder(ClientKind::Consumer)
         .of_share_group()
         .profile_from(connect::profile(session)?)
-        .environment(connect::environment_unless_compat(session))
+        .environment(connect::env_servers_unless_compat(session))
         .file(from_file)
         .flag("group.id", &group)
         // The tool accepts a record when it is printed, and not already when it is read.
@@ -171,7 +171,7 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
         builder = builder.flag("bootstrap.servers", servers);
     }
     let mut config = builder.build().map_err(ConnectError::from)?;
-    let creates = if crate::console_consumer::creates_topic(session, &config) { "true" } else { "false" };
+    let creates = if crate::console_consumer::may_auto_create_topic(session, &config) { "true" } else { "false" };
     for (key, value) in [("client.id", "console-share-consumer"), ("allow.auto.create.topics", creates)] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
@@ -186,7 +186,7 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
             config = config.or_default(key, value).map_err(ConnectError::from)?;
         }
     }
-    session.warn_of_config(config.warnings());
+    session.print_config_warnings(config.warnings());
     Ok((config, group))
 }
 
@@ -194,10 +194,10 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
 mod tests {
     use super::*;
 
-    fn read(line: &str) -> Result<Request, String> {
+    fn read(line: &str) -> Result<ShareConsumerArgs, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        Request::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        ShareConsumerArgs::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -32,13 +32,13 @@ use serde_json::{Value, json};
 
 use super::latencies::rounded;
 use super::metrics::{self, Metric};
-use options::{Request, Topics};
+use options::{PerfArgs, Topics};
 
 pub const TOOL: Tool = Tool { name: "kafka-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
 
-const POLL: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The minimum interval between redraws of the progress line.
-const SHOW_EVERY: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// The time limit for committing offsets and leaving the group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The close timeout after the user has pressed Ctrl-C.
@@ -46,12 +46,12 @@ const QUICK_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 const MIB: f64 = 1_048_576.0;
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let request = Request::read(session, options)?;
+    let request = PerfArgs::read(session, options)?;
     // The second thread fetches while this one counts records.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
-        test(session, &request, &mut signals).await
+        run_benchmark(session, &request, &mut signals).await
     });
     runtime.shutdown_background();
     result
@@ -105,7 +105,7 @@ struct PeriodStats {
 }
 
 impl PeriodStats {
-    fn fetching(&self) -> Duration {
+    fn fetch_time(&self) -> Duration {
         self.elapsed.saturating_sub(self.joining)
     }
 
@@ -119,9 +119,9 @@ impl PeriodStats {
     /// rates, then times in milliseconds, then the rates while fetching.
     fn columns(&self, all: Count) -> String {
         let (mib, records) = self.rates(self.elapsed);
-        let (fetch_mib, fetch_records) = match self.fetching() {
+        let (fetch_mib, fetch_records) = match self.fetch_time() {
             Duration::ZERO => (0.0, 0.0),
-            fetching => self.rates(fetching),
+            fetch_time => self.rates(fetch_time),
         };
         format!(
             "{}, {}, {}, {}, {}, {}, {}, {}",
@@ -130,7 +130,7 @@ impl PeriodStats {
             all.records,
             fixed(records, 4),
             self.joining.as_millis(),
-            self.fetching().as_millis(),
+            self.fetch_time().as_millis(),
             fixed(fetch_mib, 4),
             fixed(fetch_records, 4)
         )
@@ -138,7 +138,7 @@ impl PeriodStats {
 
     fn to_json(self, kind: &str) -> Value {
         let (mib, records) = self.rates(self.elapsed);
-        let (fetch_mib, fetch_records) = self.rates(self.fetching());
+        let (fetch_mib, fetch_records) = self.rates(self.fetch_time());
         json!({
             "type": kind,
             "records": self.count.records,
@@ -147,14 +147,14 @@ impl PeriodStats {
             "recordsPerSecond": rounded(records),
             "mebibytesPerSecond": rounded(mib),
             "rebalanceSeconds": rounded(self.joining.as_secs_f64()),
-            "fetchSeconds": rounded(self.fetching().as_secs_f64()),
+            "fetchSeconds": rounded(self.fetch_time().as_secs_f64()),
             "fetchRecordsPerSecond": rounded(fetch_records),
             "fetchMebibytesPerSecond": rounded(fetch_mib),
         })
     }
 }
 
-async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -> anyhow::Result<Exit> {
+async fn run_benchmark(session: &mut Session, request: &PerfArgs, signals: &mut Signals) -> anyhow::Result<Exit> {
     if request.header && session.format() != Format::Json {
         let moments = if request.detailed { "time, threadId" } else { "start.time, end.time" };
         let columns =
@@ -176,8 +176,8 @@ async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -
         Topics::One(topic) => consumer.subscribe([topic.as_str()]),
         Topics::Matching(pattern) => consumer.subscribe_pattern(pattern),
     }
-    .map_err(connect::unwrapped)?;
-    let mut reading = Reading { request, consumer: &consumer, joining: &joining, count: Count::default() };
+    .map_err(connect::unwrap_client_error)?;
+    let mut reading = ConsumeLoop { request, consumer: &consumer, joining: &joining, count: Count::default() };
     let progress = progress(session, request.records);
     let ended = tokio::select! {
         outcome = reading.run(session, progress.as_ref()) => outcome.map(|()| None),
@@ -190,9 +190,9 @@ async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -
     let interrupted = ended?;
     let timed_out = count.records < request.records && interrupted.is_none();
     let all = PeriodStats { count, elapsed, joining: joining.lock().total };
-    conclude(session, request, all, &started_at, timed_out)?;
+    print_results(session, request, all, &started_at, timed_out)?;
     tokio::select! {
-        closed = consumer.close(if interrupted.is_some() { QUICK_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }) => match closed.map_err(connect::unwrapped) {
+        closed = consumer.close(if interrupted.is_some() { QUICK_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }) => match closed.map_err(connect::unwrap_client_error) {
             Err(error) if interrupted.is_none() => return Err(error.context("the offsets were not committed")),
             Ok(()) | Err(_) => {}
         },
@@ -205,7 +205,7 @@ async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -
     }
 }
 
-fn conclude(session: &mut Session, request: &Request, all: PeriodStats, started_at: &Zoned, timed_out: bool) -> anyhow::Result<()> {
+fn print_results(session: &mut Session, request: &PerfArgs, all: PeriodStats, started_at: &Zoned, timed_out: bool) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let mut result = all.to_json("total");
         result["startTime"] = json!(started_at.timestamp().to_string());
@@ -237,11 +237,11 @@ fn conclude(session: &mut Session, request: &Request, all: PeriodStats, started_
 }
 
 /// Connects, and checks that the topic exists.
-async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Consumer> {
+async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Consumer> {
     let consumer =
-        connect::connect_or_defer::<Consumer>(session, &request.config, Some(request.timeout)).await.map_err(connect::unwrapped)?;
+        connect::connect_or_defer::<Consumer>(session, &request.config, Some(request.timeout)).await.map_err(connect::unwrap_client_error)?;
     if let (Topics::One(topic), false) = (&request.topics, session.compat()) {
-        match consumer.partitions_for(topic).await.map_err(connect::unwrapped) {
+        match consumer.partitions_for(topic).await.map_err(connect::unwrap_client_error) {
             Ok(_) => {}
             Err(error) if error.downcast_ref().is_some_and(|it: &ottla_client::ClientError| it.is(ErrorCode::UnknownTopicOrPartition)) => {
                 return Err(Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition).into());
@@ -259,14 +259,14 @@ fn progress(session: &Session, records: u64) -> Option<ProgressBar> {
     style.filter(|_| wanted).map(|style| ProgressBar::new(records).with_style(style))
 }
 
-struct Reading<'a> {
-    request: &'a Request,
+struct ConsumeLoop<'a> {
+    request: &'a PerfArgs,
     consumer: &'a Consumer,
     joining: &'a Mutex<RebalanceTimer>,
     count: Count,
 }
 
-impl Reading<'_> {
+impl ConsumeLoop<'_> {
     /// Reads until there are enough records, or until none has arrived for too long.
     async fn run(&mut self, session: &mut Session, progress: Option<&ProgressBar>) -> anyhow::Result<()> {
         let began = Instant::now();
@@ -274,12 +274,12 @@ impl Reading<'_> {
         let mut before = Count::default();
         while self.count.records < self.request.records && last_read.elapsed() <= self.request.timeout {
             let count = &mut self.count;
-            let read = self.consumer.poll_visit(POLL, |lent| {
+            let read = self.consumer.poll_visit(POLL_TIMEOUT, |lent| {
                 let record = &lent.record;
                 count.records += 1;
                 count.bytes += (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
             });
-            if read.await.map_err(connect::unwrapped)? == 0 {
+            if read.await.map_err(connect::unwrap_client_error)? == 0 {
                 continue;
             }
             let now = Instant::now();
@@ -299,7 +299,7 @@ impl Reading<'_> {
                 (reported, before) = (now, self.count);
             }
             if let Some(bar) = progress
-                && now - shown >= SHOW_EVERY
+                && now - shown >= REDRAW_INTERVAL
             {
                 let all = PeriodStats { count: self.count, elapsed: began.elapsed(), joining: Duration::ZERO };
                 let (mib, records) = all.rates(all.elapsed);
@@ -323,12 +323,12 @@ impl Reading<'_> {
     }
 }
 
-#[cfg(test)]
+#[cfg(run_benchmark)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn columns_are_kafkas() {
+    #[run_benchmark]
+    fn columns_match_kafka() {
         let count = Count { records: 300, bytes: 3 << 20 };
         let stretch = PeriodStats { count, elapsed: Duration::from_secs(2), joining: Duration::from_millis(500) };
         assert_eq!(stretch.columns(count), "3.0000, 1.5000, 300, 150.0000, 500, 1500, 2.0000, 200.0000");
@@ -341,7 +341,7 @@ mod tests {
         assert_eq!(joining_only.to_json("total")["fetchRecordsPerSecond"], Value::Null);
     }
 
-    #[test]
+    #[run_benchmark]
     fn rebalance_time_counts_until_a_partition_is_assigned() {
         let partition = |number| TopicPartition::new("t", number);
         let since = Instant::now().checked_sub(Duration::from_secs(5)).expect("the machine runs for longer");

@@ -60,7 +60,7 @@ pub(super) enum Topics {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Request {
+pub(super) struct PerfArgs {
     pub(super) topics: Topics,
     pub(super) records: u64,
     pub(super) timeout: Duration,
@@ -73,7 +73,7 @@ pub(super) struct Request {
 }
 
 /// Returns an error unless exactly one of two flags was given.
-pub(crate) fn one_of(options: &Options, names: [&str; 2]) -> Result<(), Usage> {
+pub(crate) fn require_exactly_one(options: &Options, names: [&str; 2]) -> Result<(), Usage> {
     let given = names.iter().filter(|name| options.has(name)).count();
     if given == 1 {
         return Ok(());
@@ -89,13 +89,13 @@ pub(crate) fn one_of(options: &Options, names: [&str; 2]) -> Result<(), Usage> {
     ))
 }
 
-impl Request {
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+impl PerfArgs {
+    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<PerfArgs> {
         if !connect::has_servers(session, options) {
             options.require("bootstrap-server")?;
         }
-        one_of(options, ["include", "topic"])?;
-        one_of(options, ["messages", "num-records"])?;
+        require_exactly_one(options, ["include", "topic"])?;
+        require_exactly_one(options, ["messages", "num-records"])?;
         options.conflict("consumer.config", &["command-config"])?;
         for (old, new) in [("messages", "num-records"), ("consumer.config", "command-config")] {
             if options.has(old) {
@@ -121,7 +121,7 @@ impl Request {
             (Some(topic), _) => Topics::One(topic.to_owned()),
             (None, pattern) => Topics::Matching(pattern.unwrap_or_default().to_owned()),
         };
-        Ok(Request {
+        Ok(PerfArgs {
             topics,
             records: records.max(0).unsigned_abs(),
             timeout: Duration::from_millis(timeout_ms.max(0).unsigned_abs()),
@@ -165,7 +165,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
         // Reading must not create a topic.
         config = config.or_default("allow.auto.create.topics", "false").map_err(ConnectError::from)?;
     }
-    session.warn_of_config(config.warnings());
+    session.print_config_warnings(config.warnings());
     Ok(config)
 }
 
@@ -175,27 +175,27 @@ mod tests {
 
     use super::*;
 
-    fn read(line: &str) -> Result<Request, String> {
+    fn read(line: &str) -> Result<PerfArgs, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        Request::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        PerfArgs::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
     }
 
-    fn refused(line: &str) -> String {
+    fn parse_error(line: &str) -> String {
         read(line).map(|_| ()).unwrap_err()
     }
 
     #[test]
     fn exactly_one_topic_option_and_record_count_are_required() {
-        assert_eq!(refused("--topic t"), "--bootstrap-server is missing");
+        assert_eq!(parse_error("--topic t"), "--bootstrap-server is missing");
         let servers = "--bootstrap-server h:1";
-        let with = |more: &str| refused(&format!("{servers} {more}"));
+        let with = |more: &str| parse_error(&format!("{servers} {more}"));
         assert_eq!(with("--num-records 1"), "--topic is missing");
         assert_eq!(with("--topic t --include t --num-records 1"), "--include and --topic cannot be used together");
         assert_eq!(with("--topic t"), "--num-records is missing");
         assert_eq!(with("--topic t --messages 1 --num-records 1"), "--messages and --num-records cannot be used together");
         assert_eq!(with("--topic t --messages 1 --reporting-interval 0"), "--reporting-interval must be at least 1, not 0");
-        assert!(refused(&format!("{servers} --topic t --messages 1 --date-format b")).ends_with("Illegal pattern character 'b'"));
+        assert!(parse_error(&format!("{servers} --topic t --messages 1 --date-format b")).ends_with("Illegal pattern character 'b'"));
         let request = read(&format!("{servers} --include t.* --messages 7 --timeout")).unwrap();
         assert_eq!((request.topics, request.records, request.timeout), (Topics::Matching("t.*".into()), 7, Duration::from_secs(10)));
     }
@@ -208,7 +208,7 @@ mod tests {
             // The tools print the current time, which has a region and a year that jiff knows.
             let Ok(moment) = jiff::Timestamp::from_millisecond(ms).and_then(|time| time.in_tz(&zone)) else { continue };
             let words = ["--bootstrap-server", "h:1", "--topic", "t", "--num-records", "1", "--date-format", &pattern].map(str::to_owned);
-            let request = Request::read(&mut Session::for_test(BTreeMap::new()), &Options::parse(command(), &words, false).unwrap());
+            let request = PerfArgs::read(&mut Session::for_test(BTreeMap::new()), &Options::parse(command(), &words, false).unwrap());
             assert_eq!(request.ok().map(|request| request.date_format.format_zoned(&moment)), text, "{line}");
         }
     }

@@ -16,27 +16,27 @@ use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtoco
 use serde_json::{Value, json};
 
 use super::remote_log;
-use crate::coordinator_records::{Coordinator, split};
+use crate::coordinator_records::{Coordinator, split_i16_prefix};
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Decoded {
+pub(super) enum DecodedValue {
     Text(String),
     Json(Value),
 }
 
-impl Decoded {
+impl DecodedValue {
     /// Formats the value as Kafka's tool prints it.
     pub(super) fn plain(&self) -> String {
         match self {
-            Decoded::Text(text) => text.clone(),
-            Decoded::Json(value) => java_json::text(value),
+            DecodedValue::Text(text) => text.clone(),
+            DecodedValue::Json(value) => java_json::text(value),
         }
     }
 
     pub(super) fn json(self) -> Value {
         match self {
-            Decoded::Text(text) => Value::String(text),
-            Decoded::Json(value) => value,
+            DecodedValue::Text(text) => Value::String(text),
+            DecodedValue::Json(value) => value,
         }
     }
 }
@@ -53,7 +53,7 @@ pub(super) enum BytesDecoder {
 
 impl BytesDecoder {
     /// Returns the decoder with the name of Kafka's class. The package and the suffix are optional.
-    fn by_name(name: &str) -> Result<BytesDecoder, Usage> {
+    fn from_class_name(name: &str) -> Result<BytesDecoder, Usage> {
         let short = ["org.apache.kafka.tools.api.", "kafka.serializer."].iter().find_map(|package| name.strip_prefix(package));
         match short.unwrap_or(name) {
             // The name is empty if the flag was given without a value.
@@ -68,19 +68,19 @@ impl BytesDecoder {
         }
     }
 
-    fn decode(self, bytes: &Bytes) -> Result<Decoded, String> {
+    fn decode(self, bytes: &Bytes) -> Result<DecodedValue, String> {
         let too_short = |size| format!("got {} bytes, expected {size}", bytes.len());
         Ok(match self {
-            BytesDecoder::Text => Decoded::Text(String::from_utf8_lossy(bytes).into_owned()),
+            BytesDecoder::Text => DecodedValue::Text(String::from_utf8_lossy(bytes).into_owned()),
             BytesDecoder::Integer => {
                 let number = bytes.first_chunk().ok_or_else(|| too_short(4))?;
-                Decoded::Json(i32::from_be_bytes(*number).into())
+                DecodedValue::Json(i32::from_be_bytes(*number).into())
             }
             BytesDecoder::Long => {
                 let number = bytes.first_chunk().ok_or_else(|| too_short(8))?;
-                Decoded::Json(i64::from_be_bytes(*number).into())
+                DecodedValue::Json(i64::from_be_bytes(*number).into())
             }
-            BytesDecoder::Default => Decoded::Text(STANDARD.encode(bytes)),
+            BytesDecoder::Default => DecodedValue::Text(STANDARD.encode(bytes)),
         })
     }
 }
@@ -106,7 +106,7 @@ pub(super) const DECODERS: [&str; 7] = [
 
 impl Decoder {
     /// Returns the decoder that the flags select. Of several, the first in [`DECODERS`] wins.
-    pub(super) fn choose(options: &Options) -> Result<Decoder, Usage> {
+    pub(super) fn from_options(options: &Options) -> Result<Decoder, Usage> {
         Ok(match DECODERS.iter().find(|name| options.has(name)).copied() {
             Some("offsets-decoder") => Decoder::Coordinator(Coordinator::Group),
             Some("transaction-log-decoder") => Decoder::Coordinator(Coordinator::Transaction),
@@ -114,15 +114,15 @@ impl Decoder {
             Some("remote-log-metadata-decoder") => Decoder::RemoteLogMetadata,
             Some("share-group-state-decoder") => Decoder::Coordinator(Coordinator::Share),
             _ => Decoder::Bytes {
-                key: BytesDecoder::by_name(options.value("key-decoder-class")?.unwrap_or_default())?,
-                value: BytesDecoder::by_name(options.value("value-decoder-class")?.unwrap_or_default())?,
+                key: BytesDecoder::from_class_name(options.value("key-decoder-class")?.unwrap_or_default())?,
+                value: BytesDecoder::from_class_name(options.value("value-decoder-class")?.unwrap_or_default())?,
             },
         })
     }
 
     /// Decodes the key and value of a record. If a record of Kafka's own topics cannot be read, the
     /// result contains the reason; other errors end the dump.
-    pub(super) fn decode(self, record: &Record) -> Result<(Option<Decoded>, Option<Decoded>), Failure> {
+    pub(super) fn decode(self, record: &Record) -> Result<(Option<DecodedValue>, Option<DecodedValue>), Failure> {
         let offset = record.offset;
         match self {
             Decoder::Bytes { key, value } => {
@@ -145,17 +145,17 @@ impl Decoder {
                 let read = value.and_then(|value| MetadataRecord::from_value(value).map_err(|error| parse_error(&error)));
                 let decoded = match read {
                     Ok((record, version)) => {
-                        Decoded::Json(json!({"type": record.type_name(), "version": version, "data": record.to_json(version)}))
+                        DecodedValue::Json(json!({"type": record.type_name(), "version": version, "data": record.to_json(version)}))
                     }
-                    Err(reason) => Decoded::Text(format!("Error at {offset}, skipping. {reason}")),
+                    Err(reason) => DecodedValue::Text(format!("Error at {offset}, skipping. {reason}")),
                 };
                 Ok((None, Some(decoded)))
             }
             Decoder::RemoteLogMetadata => {
                 let value = record.value.clone().ok_or_else(|| "it has no value".to_owned());
                 let text =
-                    value.and_then(remote_log::text).unwrap_or_else(|reason| format!("Error at offset {offset}, skipping. {reason}"));
-                Ok((None, Some(Decoded::Text(text))))
+                    value.and_then(remote_log::format_record).unwrap_or_else(|reason| format!("Error at offset {offset}, skipping. {reason}"));
+                Ok((None, Some(DecodedValue::Text(text))))
             }
         }
     }
@@ -177,58 +177,58 @@ fn parse_error(error: &RecordError) -> String {
     }
 }
 
-fn coordinator_record(coordinator: Coordinator, offset: i64, key: &Bytes, value: Option<&Bytes>) -> (Option<Decoded>, Option<Decoded>) {
-    let key_only = |text: String| (Some(Decoded::Text(text)), None);
+fn coordinator_record(coordinator: Coordinator, offset: i64, key: &Bytes, value: Option<&Bytes>) -> (Option<DecodedValue>, Option<DecodedValue>) {
+    let key_only = |text: String| (Some(DecodedValue::Text(text)), None);
     match try_coordinator_record(coordinator, key, value) {
-        Ok((key, value)) => (Some(Decoded::Json(key)), Some(value.map_or_else(|| Decoded::Text("<DELETE>".to_owned()), Decoded::Json))),
-        Err(Unreadable::Type(number)) => key_only(format!("Unknown record type {number} at offset {offset}, skipping.")),
-        Err(Unreadable::Other(reason)) => key_only(format!("Error at offset {offset}, skipping. {reason}")),
+        Ok((key, value)) => (Some(DecodedValue::Json(key)), Some(value.map_or_else(|| DecodedValue::Text("<DELETE>".to_owned()), DecodedValue::Json))),
+        Err(RecordDecodeError::Type(number)) => key_only(format!("Unknown record type {number} at offset {offset}, skipping.")),
+        Err(RecordDecodeError::Other(reason)) => key_only(format!("Error at offset {offset}, skipping. {reason}")),
     }
 }
 
-enum Unreadable {
+enum RecordDecodeError {
     Type(i16),
     Other(String),
 }
 
-fn try_coordinator_record(coordinator: Coordinator, key: &Bytes, value: Option<&Bytes>) -> Result<(Value, Option<Value>), Unreadable> {
-    let no_version = |name: &str| Unreadable::Other(format!("Could not read version from {name}'s buffer."));
+fn try_coordinator_record(coordinator: Coordinator, key: &Bytes, value: Option<&Bytes>) -> Result<(Value, Option<Value>), RecordDecodeError> {
+    let no_version = |name: &str| RecordDecodeError::Other(format!("Could not read version from {name}'s buffer."));
     let unreadable = |version: i16, name: &str, reason: &dyn std::fmt::Display| {
-        Unreadable::Other(format!("Could not read record with version {version} from {name}'s buffer due to: {reason}."))
+        RecordDecodeError::Other(format!("Could not read record with version {version} from {name}'s buffer due to: {reason}."))
     };
-    let (number, key) = split(key).ok_or_else(|| no_version("key"))?;
-    let record_type = coordinator.record_type(number).ok_or(Unreadable::Type(number))?;
+    let (number, key) = split_i16_prefix(key).ok_or_else(|| no_version("key"))?;
+    let record_type = coordinator.record_type(number).ok_or(RecordDecodeError::Type(number))?;
     let key = (record_type.key)(key).map_err(|error| unreadable(number, "key", &error))?;
     // Kafka prints the type and the version as strings.
     let key = json!({"type": number.to_string(), "data": key});
     let Some(value) = value else { return Ok((key, None)) };
-    let (version, value) = split(value).ok_or_else(|| no_version("value"))?;
+    let (version, value) = split_i16_prefix(value).ok_or_else(|| no_version("value"))?;
     if !record_type.value_versions.contains(version) {
-        return Err(Unreadable::Other(format!("Found an unknown record version {version} for {number} type")));
+        return Err(RecordDecodeError::Other(format!("Found an unknown record version {version} for {number} type")));
     }
     let mut value = (record_type.value)(value, version).map_err(|error| unreadable(version, "value", &error))?;
     if (coordinator, number) == (Coordinator::Group, 2) {
-        show_members(&mut value);
+        decode_member_metadata(&mut value);
     }
     Ok((key, Some(json!({"version": version.to_string(), "data": value}))))
 }
 
 /// Decodes the opaque subscription and assignment bytes of a classic group's members.
-fn show_members(group: &mut Value) {
+fn decode_member_metadata(group: &mut Value) {
     if group.get("protocolType").and_then(Value::as_str) != Some("consumer") {
         return;
     }
     for member in group.get_mut("members").and_then(Value::as_array_mut).into_iter().flatten() {
-        show_field::<ConsumerProtocolSubscription>(member, "subscription");
-        show_field::<ConsumerProtocolAssignment>(member, "assignment");
+        decode_field::<ConsumerProtocolSubscription>(member, "subscription");
+        decode_field::<ConsumerProtocolAssignment>(member, "assignment");
     }
 }
 
 /// Replaces a field's bytes with their decoded form, unless decoding fails.
-fn show_field<M: Message>(member: &mut Value, field: &str) {
+fn decode_field<M: Message>(member: &mut Value, field: &str) {
     let Some(shown) = member.get_mut(field) else { return };
     let bytes = shown.as_str().and_then(|text| STANDARD.decode(text).ok()).map(Bytes::from);
-    let message = bytes.as_ref().and_then(split).and_then(|(version, bytes)| {
+    let message = bytes.as_ref().and_then(split_i16_prefix).and_then(|(version, bytes)| {
         // Messages of later versions begin with the same fields.
         let version = Some(version.min(M::VERSIONS.max)).filter(|version| *version >= M::VERSIONS.min)?;
         Some(M::decode(&mut Reader::new(bytes), version).ok()?.to_json(version))
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!(plain(numbers, Some(Bytes::from_static(&[0, 0, 1, 0, 9])), Some(long)), (Some("256".into()), Some("-3".into())));
         let error = numbers.decode(&Record { offset: 5, key: Some("abc".into()), ..Record::default() }).expect_err("too short");
         assert_eq!(error.to_string(), "cannot decode the key of the record at offset 5: 3 bytes where 4 are needed");
-        let unknown = BytesDecoder::by_name("com.example.AvroDecoder").expect_err("unknown");
+        let unknown = BytesDecoder::from_class_name("com.example.AvroDecoder").expect_err("unknown");
         assert!(unknown.to_string().starts_with("decoder com.example.AvroDecoder is not built in"));
     }
 }

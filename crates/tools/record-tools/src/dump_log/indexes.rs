@@ -17,7 +17,7 @@ impl Dump<'_> {
         self.path.with_file_name(format!("{word}{suffix}"))
     }
 
-    fn passed_sanity_check(&mut self) -> anyhow::Result<()> {
+    fn print_sanity_check_passed(&mut self) -> anyhow::Result<()> {
         match self.json() {
             true => self.line("passedSanityCheck", true.into()),
             false => Ok(writeln!(self.session.out, "{} passed sanity check.", self.file)?),
@@ -25,7 +25,7 @@ impl Dump<'_> {
     }
 
     /// Validates an index entry's position against the log, and returns it.
-    fn position_in(&self, log: &LogFile, position: i32) -> Result<u64, Failure> {
+    fn validate_position(&self, log: &LogFile, position: i32) -> Result<u64, Failure> {
         match u64::try_from(position) {
             Ok(position) if position <= log.size_bytes() => Ok(position),
             Ok(_) => Err(Failure::new(format!(
@@ -49,7 +49,7 @@ impl Dump<'_> {
         }
         if self.request.sanity_only {
             index.sanity_check()?;
-            return self.passed_sanity_check();
+            return self.print_sanity_check_passed();
         }
         for n in 0..index.len() {
             let entry = index.entry(n)?;
@@ -57,7 +57,7 @@ impl Dump<'_> {
             if entry.offset == base_offset && n > 0 {
                 return Ok(());
             }
-            let position = self.position_in(&log, entry.position)?;
+            let position = self.validate_position(&log, entry.position)?;
             let end = position.saturating_add(u64::try_from(self.request.max_message_size).unwrap_or(0));
             let batch = log.batches(position, end).next_batch()?.ok_or_else(|| {
                 Failure::new(format!(
@@ -90,7 +90,7 @@ impl Dump<'_> {
         let mut time_index = TimeIndexFile::open(self.path, base_offset)?;
         if self.request.sanity_only {
             time_index.sanity_check()?;
-            return self.passed_sanity_check();
+            return self.print_sanity_check_passed();
         }
         let mut previous = NO_TIMESTAMP;
         for n in 0..time_index.len() {
@@ -98,8 +98,8 @@ impl Dump<'_> {
             if entry.offset == base_offset && n > 0 {
                 return Ok(());
             }
-            let position = self.position_in(&log, index.lookup(entry.offset)?.position)?;
-            let found = first_reaching(&log, position, entry.offset)?;
+            let position = self.validate_position(&log, index.lookup(entry.offset)?.position)?;
+            let found = find_batch_for_offset(&log, position, entry.offset)?;
             let not_found = format!("The following indexed offsets are not found in :{}", self.absolute());
             match found {
                 None => self.problem(not_found, format!("Indexed offset: {}, found log offset: -1", entry.offset)),
@@ -143,7 +143,7 @@ impl Dump<'_> {
 
 /// Finds the first batch from `position` on whose last offset is `offset` or higher. Returns that
 /// last offset, and if it equals `offset` also the largest timestamp of the batch's records.
-fn first_reaching(log: &LogFile, position: u64, offset: i64) -> Result<Option<(i64, i64)>, InspectError> {
+fn find_batch_for_offset(log: &LogFile, position: u64, offset: i64) -> Result<Option<(i64, i64)>, InspectError> {
     let mut batches = log.batches(position, u64::MAX);
     while let Some(batch) = batches.next_batch()? {
         let last_offset = batch.header.last_offset();

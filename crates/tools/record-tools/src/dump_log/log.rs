@@ -150,7 +150,7 @@ impl Dump<'_> {
             let record = record.map_err(|error| {
                 Failure::new(format!("the batch at position {} of {} cannot be read: {error}", batch.position, self.file))
             })?;
-            self.note_offset(record.offset, last_offset);
+            self.check_consecutive_offset(record.offset, last_offset);
             if self.json() {
                 self.print_record_json(&header, &record)?;
             } else {
@@ -160,7 +160,7 @@ impl Dump<'_> {
         Ok(())
     }
 
-    fn note_offset(&mut self, offset: i64, last_offset: &mut i64) {
+    fn check_consecutive_offset(&mut self, offset: i64, last_offset: &mut i64) {
         if offset != last_offset.wrapping_add(1) {
             let heading = format!("Non-consecutive offsets in {}", self.absolute());
             self.problem(heading, format!("  {last_offset} is followed by {offset}"));
@@ -201,7 +201,7 @@ impl Dump<'_> {
         let unreadable = |reason| Failure::new(format!("the message at position {position} of {file} cannot be read: {reason}"));
         for inner in message.messages().map_err(unreadable)? {
             let inner = inner.map_err(unreadable)?;
-            self.note_offset(inner.offset, last_offset);
+            self.check_consecutive_offset(inner.offset, last_offset);
             let (key, value) = (inner.key.clone(), inner.value.clone());
             let record = Record { offset: inner.offset, timestamp: inner.timestamp, key, value, headers: Vec::new() };
             if self.json() {
@@ -294,7 +294,7 @@ impl Dump<'_> {
                 "headers": record.headers.iter().map(one).collect::<Vec<_>>(),
             });
             if header.is_control() {
-                let (name, value) = control(record)?;
+                let (name, value) = decode_control_record(record)?;
                 shown["control"] = json!({"type": name, "data": value});
             }
         }
@@ -317,7 +317,7 @@ fn sequence(header: &BatchHeader, record: &Record) -> i32 {
 }
 
 /// Returns the name of a control record's type in Kafka, and the record's content.
-fn control(record: &Record) -> Result<(String, Value), Failure> {
+fn decode_control_record(record: &Record) -> Result<(String, Value), Failure> {
     let failed = |reason: String| Failure::new(format!("the control record at offset {} cannot be read: {reason}", record.offset));
     let key = record.key.as_ref().ok_or_else(|| failed("the record has no key".to_owned()))?;
     let id = ControlRecordType::parse_id(key).ok_or_else(|| failed("its key is too short, or of an unknown version".to_owned()))?;
@@ -328,22 +328,22 @@ fn control(record: &Record) -> Result<(String, Value), Failure> {
             let epoch = ControlRecord::coordinator_epoch(&value).ok_or_else(|| failed("the record value is too short".to_owned()))?;
             json!({"coordinatorEpoch": epoch})
         }
-        ControlRecordType::LeaderChange => json_of::<LeaderChangeMessage>(value).map_err(failed)?,
-        ControlRecordType::SnapshotHeader => json_of::<SnapshotHeaderRecord>(value).map_err(failed)?,
-        ControlRecordType::SnapshotFooter => json_of::<SnapshotFooterRecord>(value).map_err(failed)?,
-        ControlRecordType::KRaftVersion => json_of::<KRaftVersionRecord>(value).map_err(failed)?,
-        ControlRecordType::KRaftVoters => json_of::<VotersRecord>(value).map_err(failed)?,
+        ControlRecordType::LeaderChange => decode_to_json::<LeaderChangeMessage>(value).map_err(failed)?,
+        ControlRecordType::SnapshotHeader => decode_to_json::<SnapshotHeaderRecord>(value).map_err(failed)?,
+        ControlRecordType::SnapshotFooter => decode_to_json::<SnapshotFooterRecord>(value).map_err(failed)?,
+        ControlRecordType::KRaftVersion => decode_to_json::<KRaftVersionRecord>(value).map_err(failed)?,
+        ControlRecordType::KRaftVoters => decode_to_json::<VotersRecord>(value).map_err(failed)?,
     };
     Ok((control_type.name().to_owned(), data))
 }
 
-fn json_of<M: Message>(value: Bytes) -> Result<Value, String> {
+fn decode_to_json<M: Message>(value: Bytes) -> Result<Value, String> {
     M::decode(&mut Reader::new(value), 0).map(|message| message.to_json(0)).map_err(|error| error.to_string())
 }
 
 /// Formats a control record as Kafka's tool prints it.
 fn control_text(record: &Record) -> Result<String, Failure> {
-    let (name, data) = control(record)?;
+    let (name, data) = decode_control_record(record)?;
     let labelled = |label: &str| format!(" {label} {}", java_json::text(&data));
     Ok(match name.as_str() {
         "COMMIT" | "ABORT" => format!(" endTxnMarker: {name} coordinatorEpoch: {}", data["coordinatorEpoch"]),

@@ -61,7 +61,7 @@ fn command() -> Command {
 }
 
 /// The parsed command line of `kafka-dump-log`.
-struct Request {
+struct DumpArgs {
     files: Vec<String>,
     contents: bool,
     deep: bool,
@@ -73,14 +73,14 @@ struct Request {
     decoder: Decoder,
 }
 
-impl Request {
-    fn read(options: &Options) -> anyhow::Result<Request> {
+impl DumpArgs {
+    fn read(options: &Options) -> anyhow::Result<DumpArgs> {
         options.require("files")?;
         let files = options.value("files")?.unwrap_or_default();
         // Java's `split` ignores empty parts at the end too.
         let files: Vec<String> = files.trim_end_matches(',').split(',').map(java_path).collect();
         let contents = options.has("print-data-log") || DECODERS.iter().any(|name| options.has(name));
-        Ok(Request {
+        Ok(DumpArgs {
             files,
             contents,
             deep: contents || options.has("deep-iteration"),
@@ -89,7 +89,7 @@ impl Request {
             sanity_only: options.has("index-sanity-check"),
             max_bytes: options.parsed("max-bytes")?.unwrap_or(i32::MAX),
             max_message_size: options.parsed("max-message-size")?.unwrap_or(MAX_MESSAGE_SIZE),
-            decoder: Decoder::choose(options)?,
+            decoder: Decoder::from_options(options)?,
         })
     }
 }
@@ -111,7 +111,7 @@ fn java_path(path: &str) -> String {
 /// The dump of one file.
 struct Dump<'a> {
     session: &'a mut Session,
-    request: &'a Request,
+    request: &'a DumpArgs,
     /// The path as it is printed.
     file: &'a str,
     path: &'a Path,
@@ -270,7 +270,7 @@ fn optional_long(value: Option<i64>) -> String {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let request = Request::read(options)?;
+    let request = DumpArgs::read(options)?;
     let mut problems = Vec::new();
     let mut is_bad = false;
     for file in &request.files {

@@ -10,7 +10,7 @@ use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
 use ottla_wire::protocol::messages::*;
 
 /// Returns a record's value as Kafka's tool prints it, or the reason why it cannot be read.
-pub(super) fn text(value: Bytes) -> Result<String, String> {
+pub(super) fn format_record(value: Bytes) -> Result<String, String> {
     let mut reader = Reader::new(value);
     let malformed = |error: DecodeError| error.to_string();
     let frame = reader.uvarint().map_err(malformed)?;
@@ -23,10 +23,10 @@ pub(super) fn text(value: Bytes) -> Result<String, String> {
     let version = i16::try_from(reader.uvarint().map_err(malformed)?).unwrap_or(i16::MAX);
     let body = reader.into_rest();
     match number {
-        0 => segment(&read(number, body, version)?),
-        1 => update(&read(number, body, version)?),
-        2 => deletion(&read(number, body, version)?),
-        3 => snapshot(&read(number, body, version)?),
+        0 => format_segment(&read(number, body, version)?),
+        1 => format_update(&read(number, body, version)?),
+        2 => format_deletion(&read(number, body, version)?),
+        3 => format_snapshot(&read(number, body, version)?),
         _ => Err(format!("Unknown metadata id {number}")),
     }
 }
@@ -35,10 +35,10 @@ fn read<M: Message>(number: u32, body: Bytes, version: i16) -> Result<M, String>
     M::from_bytes(body, version).map_err(|error| format!("Failed to deserialize record with type {number}: {error}"))
 }
 
-fn segment(record: &RemoteLogSegmentMetadataRecord) -> Result<String, String> {
+fn format_segment(record: &RemoteLogSegmentMetadataRecord) -> Result<String, String> {
     let id = &record.remote_log_segment_id;
     let partition = &id.topic_id_partition;
-    let epochs = epochs(record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)));
+    let epochs = format_epochs(record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)));
     Ok(format!(
         "RemoteLogSegmentMetadata{{remoteLogSegmentId={}, startOffset={}, endOffset={}, brokerId={}, maxTimestampMs={}, \
          eventTimestampMs={}, segmentLeaderEpochs={epochs}, segmentSizeInBytes={}, customMetadata={}, state={}, txnIdxEmpty={}}}",
@@ -49,26 +49,26 @@ fn segment(record: &RemoteLogSegmentMetadataRecord) -> Result<String, String> {
         record.max_timestamp_ms,
         record.event_timestamp_ms,
         record.segment_size_in_bytes,
-        custom(record.custom_metadata.as_ref()),
+        format_custom_metadata(record.custom_metadata.as_ref()),
         segment_state(record.remote_log_segment_state)?,
         record.txn_index_empty,
     ))
 }
 
-fn update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String, String> {
+fn format_update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String, String> {
     let id = &record.remote_log_segment_id;
     let partition = &id.topic_id_partition;
     Ok(format!(
         "RemoteLogSegmentMetadataUpdate{{remoteLogSegmentId={}, customMetadata={}, state={}, eventTimestampMs={}, brokerId={}}}",
         segment_id(partition.id, &partition.name, partition.partition, id.id),
-        custom(record.custom_metadata.as_ref()),
+        format_custom_metadata(record.custom_metadata.as_ref()),
         segment_state(record.remote_log_segment_state)?,
         record.event_timestamp_ms,
         record.broker_id,
     ))
 }
 
-fn deletion(record: &RemotePartitionDeleteMetadataRecord) -> Result<String, String> {
+fn format_deletion(record: &RemotePartitionDeleteMetadataRecord) -> Result<String, String> {
     let partition = &record.topic_id_partition;
     let state = match record.remote_partition_delete_state {
         0 => "DELETE_PARTITION_MARKED",
@@ -82,8 +82,8 @@ fn deletion(record: &RemotePartitionDeleteMetadataRecord) -> Result<String, Stri
     ))
 }
 
-fn snapshot(record: &RemoteLogSegmentMetadataSnapshotRecord) -> Result<String, String> {
-    let epochs = epochs(record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)));
+fn format_snapshot(record: &RemoteLogSegmentMetadataSnapshotRecord) -> Result<String, String> {
+    let epochs = format_epochs(record.segment_leader_epochs.iter().map(|entry| (entry.leader_epoch, entry.offset)));
     Ok(format!(
         "RemoteLogSegmentMetadataSnapshot{{segmentId={}, startOffset={}, endOffset={}, maxTimestampMs={}, segmentLeaderEpochs={epochs}, \
          segmentSizeInBytes={}, customMetadata={}, state={}, txnIdxEmpty={}}}",
@@ -92,7 +92,7 @@ fn snapshot(record: &RemoteLogSegmentMetadataSnapshotRecord) -> Result<String, S
         record.end_offset,
         record.max_timestamp_ms,
         record.segment_size_in_bytes,
-        custom(record.custom_metadata.as_ref()),
+        format_custom_metadata(record.custom_metadata.as_ref()),
         segment_state(record.remote_log_segment_state)?,
         record.txn_index_empty,
     ))
@@ -102,7 +102,7 @@ fn segment_id(topic_id: Uuid, topic: &str, partition: i32, id: Uuid) -> String {
     format!("RemoteLogSegmentId{{topicIdPartition={topic_id}:{topic}-{partition}, id={id}}}")
 }
 
-fn custom(metadata: Option<&Bytes>) -> String {
+fn format_custom_metadata(metadata: Option<&Bytes>) -> String {
     metadata.map_or_else(|| "Optional.empty".to_owned(), |bytes| format!("Optional[CustomMetadata{{{} bytes}}]", bytes.len()))
 }
 
@@ -113,7 +113,7 @@ fn segment_state(number: i8) -> Result<&'static str, String> {
 }
 
 /// Formats the leader epochs with their offsets as Java prints a map.
-fn epochs(entries: impl Iterator<Item = (i32, i64)>) -> String {
+fn format_epochs(entries: impl Iterator<Item = (i32, i64)>) -> String {
     let sorted: BTreeMap<i32, i64> = entries.collect_map();
     let entries: Vec<String> = sorted.iter().map(|(epoch, offset)| format!("{epoch}={offset}")).collect();
     format!("{{{}}}", entries.join(", "))
@@ -140,12 +140,12 @@ mod tests {
         };
         let value = |number: u8, body: Bytes| Bytes::from([&[1, number, 0][..], &body].concat());
         assert_eq!(
-            text(value(2, record.to_bytes(0).expect("encodes"))),
+            format_record(value(2, record.to_bytes(0).expect("encodes"))),
             Ok("RemotePartitionDeleteMetadata{topicPartition=AAAAAAAAAAAAAAAAAAAAAQ:t-3, state=DELETE_PARTITION_STARTED, \
                 eventTimestampMs=5, brokerId=1}"
                 .to_owned())
         );
-        assert_eq!(text(Bytes::from_static(&[1, 9, 0])), Err("Unknown metadata id 9".to_owned()));
-        assert!(text(Bytes::from_static(&[2, 0, 0])).is_err_and(|reason| reason.contains("unknown frame version 2")));
+        assert_eq!(format_record(Bytes::from_static(&[1, 9, 0])), Err("Unknown metadata id 9".to_owned()));
+        assert!(format_record(Bytes::from_static(&[2, 0, 0])).is_err_and(|reason| reason.contains("unknown frame version 2")));
     }
 }

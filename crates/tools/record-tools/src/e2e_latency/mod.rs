@@ -31,24 +31,24 @@ use serde_json::json;
 
 use super::latencies::{Latencies, milliseconds};
 use super::payload::JavaRandom;
-use options::Request;
+use options::LatencyArgs;
 
 pub const TOOL: Tool = Tool { name: "kafka-e2e-latency", parser: Parser::Jopt, command: options::command, run };
 
 /// The longest time to wait for a record.
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The tool prints a line with the last latency after this number of records.
-const PROGRESS_EVERY: u32 = 1000;
-const CLOSE_WITHIN: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL_RECORDS: u32 = 1000;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let request = Request::read(session, options)?;
+    let request = LatencyArgs::read(session, options)?;
     // Each client's tasks need their own thread, so that they do not wait for each other.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
         tokio::select! {
-            result = test(session, &request) => result,
+            result = run_benchmark(session, &request) => result,
             exit = signals.next() => Ok(exit),
         }
     });
@@ -56,61 +56,61 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     result
 }
 
-async fn test(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::Result<Exit> {
     // Both clients read the same file, so most of their warnings are the same.
     let warnings: BTreeSet<&String> = request.producer.warnings().iter().chain(request.consumer.warnings()).collect_set();
-    session.warn_of_config(warnings);
-    let consumer = connect::reach::<Consumer>(session, &request.consumer).await.map_err(connect::unwrapped)?;
-    let producer = connect::reach::<Producer>(session, &request.producer).await?;
+    session.print_config_warnings(warnings);
+    let consumer = connect::connect_with_retry::<Consumer>(session, &request.consumer).await.map_err(connect::unwrap_client_error)?;
+    let producer = connect::connect_with_retry::<Producer>(session, &request.producer).await?;
     let _printing = session.report_lost_brokers(producer.cluster());
-    if !consumer.list_topics().await.map_err(connect::unwrapped)?.contains(&request.topic) {
+    if !consumer.list_topics().await.map_err(connect::unwrap_client_error)?.contains(&request.topic) {
         create_topic(session, request).await?;
     }
-    start_at_the_end(&consumer, &request.topic).await.map_err(connect::unwrapped)?;
+    start_at_the_end(&consumer, &request.topic).await.map_err(connect::unwrap_client_error)?;
 
     let mut random = JavaRandom::new(0);
     let mut latencies = Latencies::new();
     for number in 0..request.records {
-        let key = random.one_letter(request.key_size);
-        let value = random.one_letter(request.record_size);
+        let key = random.repeat_random_letter(request.key_size);
+        let value = random.repeat_random_letter(request.record_size);
         let headers: Vec<RecordHeader> = (0..request.headers)
             .map(|_| RecordHeader {
-                key: random.one_letter(request.header_key_size).into(),
-                value: request.header_value_size.map(|size| random.one_letter(size).into()),
+                key: random.repeat_random_letter(request.header_key_size).into(),
+                value: request.header_value_size.map(|size| random.repeat_random_letter(size).into()),
             })
             .collect();
         let record =
             ProducerRecord { topic: &request.topic, key: Some(&key), value: Some(&value), headers: &headers, ..Default::default() };
         let began = Instant::now();
         producer.send(record).await?.wait().await?;
-        let received = consumer.poll(POLL_TIMEOUT).await.map_err(connect::unwrapped)?;
+        let received = consumer.poll(POLL_TIMEOUT).await.map_err(connect::unwrap_client_error)?;
         let elapsed = began.elapsed();
-        if let Err(error) = check(&received, &key, &value, &headers) {
+        if let Err(error) = check_received_record(&received, &key, &value, &headers) {
             // Kafka's tool commits its position in this case too.
             let _ = consumer.commit_sync().await;
             return Err(error.into());
         }
         let us = elapsed.as_micros() as u64;
         latencies.record(us);
-        if number % PROGRESS_EVERY == 0 && session.format() != Format::Json {
+        if number % PROGRESS_INTERVAL_RECORDS == 0 && session.format() != Format::Json {
             writeln!(session.out, "{number}\t{}", double(elapsed.as_nanos() as f64 / 1000.0 / 1000.0))?;
             session.out.flush()?;
         }
     }
     print(session, request, &latencies)?;
-    consumer.commit_sync().await.map_err(connect::unwrapped)?;
-    producer.close(CLOSE_WITHIN).await;
-    consumer.close(CLOSE_WITHIN).await.map_err(connect::unwrapped)?;
+    consumer.commit_sync().await.map_err(connect::unwrap_client_error)?;
+    producer.close(CLOSE_TIMEOUT).await;
+    consumer.close(CLOSE_TIMEOUT).await.map_err(connect::unwrap_client_error)?;
     Ok(Exit::SUCCESS)
 }
 
-async fn create_topic(session: &mut Session, request: &Request) -> anyhow::Result<()> {
+async fn create_topic(session: &mut Session, request: &LatencyArgs) -> anyhow::Result<()> {
     let topic = &request.topic;
     if session.format() != Format::Json {
         writeln!(session.out, "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1")?;
         session.out.flush()?;
     }
-    let admin = connect::reach::<Admin>(session, &request.admin).await?;
+    let admin = connect::connect_with_retry::<Admin>(session, &request.admin).await?;
     let new = NewTopic { name: topic.clone(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
     let created = admin.create_topics(&[new], false).await.remove(topic);
     if let Some(Err(error)) = created {
@@ -135,7 +135,7 @@ async fn start_at_the_end(consumer: &Consumer, topic: &str) -> Result<(), Consum
 }
 
 /// Checks that exactly the record that was sent has arrived.
-fn check(received: &[ConsumerRecord], key: &[u8], value: &[u8], headers: &[RecordHeader]) -> Result<(), Failure> {
+fn check_received_record(received: &[ConsumerRecord], key: &[u8], value: &[u8], headers: &[RecordHeader]) -> Result<(), Failure> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let record = match received {
         [] => {
@@ -168,7 +168,7 @@ fn check(received: &[ConsumerRecord], key: &[u8], value: &[u8], headers: &[Recor
     }
 }
 
-fn print(session: &mut Session, request: &Request, latencies: &Latencies) -> anyhow::Result<()> {
+fn print(session: &mut Session, request: &LatencyArgs, latencies: &Latencies) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let result = json!({ "type": "total", "records": request.records, "latencyMs": latencies.to_json() });
         return print_json(session, &result);
@@ -180,7 +180,7 @@ fn print(session: &mut Session, request: &Request, latencies: &Latencies) -> any
     Ok(())
 }
 
-#[cfg(test)]
+#[cfg(run_benchmark)]
 mod tests {
     use super::*;
     use ottla_client::consumer::TimestampType;
@@ -199,11 +199,11 @@ mod tests {
         }
     }
 
-    #[test]
+    #[run_benchmark]
     fn received_record_must_match_the_sent_one() {
         let header = RecordHeader { key: "h".into(), value: None };
         let checked =
-            |received: &[ConsumerRecord], headers: &[RecordHeader]| check(received, b"k", b"v", headers).map_err(|failure| failure.message);
+            |received: &[ConsumerRecord], headers: &[RecordHeader]| check_received_record(received, b"k", b"v", headers).map_err(|failure| failure.message);
         let sent = record(Some("k"), "v", std::slice::from_ref(&header));
         assert_eq!(checked(std::slice::from_ref(&sent), std::slice::from_ref(&header)), Ok(()));
         assert_eq!(checked(std::slice::from_ref(&sent), &[]), Ok(()));

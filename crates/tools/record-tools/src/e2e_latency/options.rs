@@ -40,7 +40,7 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-pub(super) struct Request {
+pub(super) struct LatencyArgs {
     pub(super) topic: String,
     pub(super) records: u32,
     pub(super) record_size: usize,
@@ -55,13 +55,13 @@ pub(super) struct Request {
 }
 
 /// The values of the arguments, given by name or by position.
-struct Values<'a> {
+struct ArgValues<'a> {
     options: &'a Options,
     /// The positional arguments, if the legacy form was used.
     words: Option<&'a [String]>,
 }
 
-impl<'a> Values<'a> {
+impl<'a> ArgValues<'a> {
     fn get(&self, name: &str) -> Result<Option<&'a str>, Usage> {
         let place = REQUIRED.iter().chain(&["command-config"]).position(|other| *other == name);
         match (self.words, place) {
@@ -87,8 +87,8 @@ impl<'a> Values<'a> {
     }
 }
 
-impl Request {
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+impl LatencyArgs {
+    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<LatencyArgs> {
         let words = options.stray();
         let by_name = REQUIRED.iter().any(|name| options.has(name));
         if !by_name && !matches!(words.len(), 5 | 6) && (session.compat() || !words.is_empty()) {
@@ -103,7 +103,7 @@ impl Request {
             let rule = format!("Invalid number of arguments. Expected 5 or 6 positional arguments, but got {count}. {usage}");
             return Err(Failure::new(rule).into());
         }
-        let values = Values { options, words: (!by_name && !words.is_empty()).then_some(words) };
+        let values = ArgValues { options, words: (!by_name && !words.is_empty()).then_some(words) };
         if values.words.is_some() {
             session.deprecated(
                 "WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. Please use named arguments \
@@ -142,7 +142,7 @@ impl Request {
             None => BTreeMap::new(),
         };
         let servers = values.get("bootstrap-server")?;
-        let environment = connect::environment_unless_compat(session);
+        let environment = connect::env_servers_unless_compat(session);
         let profile = connect::profile(session)?;
         let config = |kind, fixed: &[(&str, &str)]| {
             let mut builder = ClientConfig::builder(kind).profile_from(profile.clone()).environment(environment.clone()).file(file.clone());
@@ -152,7 +152,7 @@ impl Request {
             builder.build().map_err(ConnectError::from)
         };
         let group = format!("test-group-{}", SystemClock::new().now_ms());
-        Ok(Request {
+        Ok(LatencyArgs {
             topic: values.get("topic")?.unwrap_or_default().to_owned(),
             records: records.unsigned_abs(),
             record_size: values.size("record-size")?,
@@ -177,15 +177,15 @@ mod tests {
 
     use super::*;
 
-    fn read(line: &str) -> Result<Request, String> {
+    fn read(line: &str) -> Result<LatencyArgs, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        Request::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        LatencyArgs::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
     }
 
     const NAMED: &str = "--bootstrap-server h:1 --topic t --num-records 5 --producer-acks all --record-size 7";
 
-    fn refused(line: &str) -> String {
+    fn parse_error(line: &str) -> String {
         read(line).map(|_| ()).unwrap_err()
     }
 
@@ -197,19 +197,19 @@ mod tests {
             assert_eq!(request.producer.string("acks"), Some("all"));
             assert_eq!(request.consumer.bootstrap_servers()[0].to_string(), "h:1");
         }
-        assert!(refused("h:1 t 5 all").starts_with("expected 5 or 6 positional arguments, got 4; use named options: "));
-        assert!(refused("h:1 t 5 all 7 /no/such/file").contains("/no/such/file"));
+        assert!(parse_error("h:1 t 5 all").starts_with("expected 5 or 6 positional arguments, got 4; use named options: "));
+        assert!(parse_error("h:1 t 5 all 7 /no/such/file").contains("/no/such/file"));
     }
 
     #[test]
     fn numbers_are_checked_as_by_kafka() {
-        assert_eq!(refused("--topic t"), "--bootstrap-server is missing");
-        assert!(refused(&NAMED.replace("all", "0")).starts_with("--producer-acks takes 1 or all, not '0'"));
-        assert_eq!(refused(&NAMED.replace('5', "0")), "--num-records must be at least 1, not 0");
-        assert_eq!(refused(&NAMED.replace('5', "five")), "--num-records takes a number, not 'five'");
-        assert_eq!(refused(&NAMED.replace('7', "-1")), "--record-size must be at least 0, not -1");
+        assert_eq!(parse_error("--topic t"), "--bootstrap-server is missing");
+        assert!(parse_error(&NAMED.replace("all", "0")).starts_with("--producer-acks takes 1 or all, not '0'"));
+        assert_eq!(parse_error(&NAMED.replace('5', "0")), "--num-records must be at least 1, not 0");
+        assert_eq!(parse_error(&NAMED.replace('5', "five")), "--num-records takes a number, not 'five'");
+        assert_eq!(parse_error(&NAMED.replace('7', "-1")), "--record-size must be at least 0, not -1");
         let request = read(&format!("{NAMED} --num-headers 2 --record-header-size=-1 --record-key-size")).unwrap();
         assert_eq!((request.headers, request.header_value_size, request.key_size), (2, None, 0));
-        assert!(refused(&format!("{NAMED} --record-header-size=-2")).contains("or -1 for a null value"));
+        assert!(parse_error(&format!("{NAMED} --record-header-size=-2")).contains("or -1 for a null value"));
     }
 }

@@ -6,7 +6,7 @@
 //! from the time when the record was due. If it counted from the time when a late record was sent,
 //! it would not contain the delay that a slow answer causes for the following records (coordinated
 //! omission). Every latency is counted, and not only a sample. Random payloads begin like Kafka's,
-//! and repeat after four mebibytes (`Letters`).
+//! and repeat after four mebibytes (`RandomPayloads`).
 //!
 //! Invariant: a window is printed only if it has records, and never twice. `--print-metrics` prints
 //! the values that are counted here. Source: `org.apache.kafka.tools.ProducerPerformance`.
@@ -34,16 +34,16 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::metrics::{self, Metric};
-use super::payload::{Letters, SplittableRandom};
-use options::{Content, KeyContent, Request};
-use report::{Report, Summary, Tag};
+use super::payload::{RandomPayloads, SplittableRandom};
+use options::{PayloadSource, KeyContent, PerfArgs};
+use report::{Report, Summary, RecordTag};
 
 pub const TOOL: Tool = Tool { name: "kafka-producer-perf-test", parser: Parser::Argparse4j, command: options::command, run };
 
 /// How often to check whether a window is over.
-const TICK: Duration = Duration::from_millis(100);
+const WINDOW_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The send loop yields for signals and reports after this many records, or after [`YIELD_INTERVAL`].
-const YIELD_EVERY: u64 = 64;
+const RECORDS_PER_YIELD: u64 = 64;
 const YIELD_INTERVAL: Duration = Duration::from_millis(20);
 /// The time limit for closing connections after everything is delivered.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,10 +51,10 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let (request, config) = Request::read(session, options)?;
+    let (request, config) = PerfArgs::read(session, options)?;
     // The main thread creates the records; the runtime's thread compresses and sends the batches.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
-    let result = runtime.block_on(test(session, &request, &config));
+    let result = runtime.block_on(run_benchmark(session, &request, &config));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
@@ -89,7 +89,7 @@ impl Deliveries {
     }
 }
 
-async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Exit> {
+async fn run_benchmark(session: &mut Session, request: &PerfArgs, config: &ClientConfig) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let producer = tokio::select! {
         producer = start(session, request, config) => producer?,
@@ -112,14 +112,14 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
     let progress = Progress::new(session, request.records);
     let mut offered = 0;
     let ended = {
-        let pace = Pace { started, rate: request.rate, from_due: !session.compat() };
+        let pace = RateLimiter { started, rate: request.rate, from_due: !session.compat() };
         let sending = async {
             let outcome = send(&producer, request, &mut source, &deliveries, &pace, &mut offered).await;
             producer.flush().await;
             outcome
         };
         let mut sending = std::pin::pin!(sending);
-        let mut ticks = tokio::time::interval(TICK.min(request.reporting_interval));
+        let mut ticks = tokio::time::interval(WINDOW_CHECK_INTERVAL.min(request.reporting_interval));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             // Sending is checked first. It yields regularly, so that the other branches run too.
@@ -129,7 +129,7 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
                 exit = signals.next() => break Ok(Some(exit)),
                 _ = ticks.tick() => {
                     progress.show(&deliveries);
-                    progress.above(|| window(session, &deliveries, request.reporting_interval))?;
+                    progress.print_above(|| print_window_if_due(session, &deliveries, request.reporting_interval))?;
                 }
             }
         }
@@ -148,7 +148,7 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
             finished = finishing => match finished {
                 // The signal may have come between two transactions.
                 Ok(()) | Err(ClientError::Transaction(TransactionError::InvalidState(_))) => {}
-                Err(error) => session.warn_of(&anyhow::Error::from(error).context("a transaction was not committed")),
+                Err(error) => session.warn_error(&anyhow::Error::from(error).context("a transaction was not committed")),
             },
             () = tokio::time::sleep(INTERRUPT_TIMEOUT) => {}
             // A second Ctrl-C ends the tool immediately.
@@ -160,12 +160,12 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
     producer.close(if is_interrupted { Duration::ZERO } else { CLOSE_TIMEOUT }).await;
     drop(producer);
     progress.finish();
-    conclude(session, request, config, &deliveries, (now, offered), ended)
+    print_results(session, request, config, &deliveries, (now, offered), ended)
 }
 
 /// Connects, and checks that the topic exists.
-async fn start(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Producer> {
-    let producer = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_limit(config))).await?;
+async fn start(session: &mut Session, request: &PerfArgs, config: &ClientConfig) -> anyhow::Result<Producer> {
+    let producer = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config))).await?;
     if request.transaction.is_some() {
         producer.init_transactions().await.context("cannot initialize transactions")?;
     }
@@ -198,7 +198,7 @@ struct Source<'a> {
 
 enum Keys {
     None,
-    Letters(Letters),
+    Letters(RandomPayloads),
     /// Numbers below `range`: drawn by `random` if set, otherwise sequential.
     Numbers {
         range: u32,
@@ -208,7 +208,7 @@ enum Keys {
 }
 
 impl Keys {
-    fn of_record(&mut self, number: u64) -> Option<&[u8]> {
+    fn key_for_record(&mut self, number: u64) -> Option<&[u8]> {
         match self {
             Keys::None => None,
             Keys::Letters(letters) => Some(letters.next()),
@@ -229,7 +229,7 @@ fn decimal(number: u64, text: &mut String) -> &[u8] {
 }
 
 enum Values<'a> {
-    Letters(Letters, usize),
+    Letters(RandomPayloads, usize),
     Chosen {
         payloads: &'a [bytes::Bytes],
         /// The size of each payload, as an index into `sizes`.
@@ -249,11 +249,11 @@ struct Payload<'a> {
 
 impl<'a> Source<'a> {
     /// Creates the source. With `fresh`, every record has new letters.
-    fn new(request: &'a Request, config: &ClientConfig, fresh: bool) -> Source<'a> {
+    fn new(request: &'a PerfArgs, config: &ClientConfig, fresh: bool) -> Source<'a> {
         let batch_size = config.size("batch.size");
         let values = match &request.content {
-            Content::Letters(size) => Values::Letters(Letters::new(request.seed, *size, batch_size, fresh), *size),
-            Content::Chosen(payloads) => {
+            PayloadSource::Letters(size) => Values::Letters(RandomPayloads::new(request.seed, *size, batch_size, fresh), *size),
+            PayloadSource::Chosen(payloads) => {
                 let mut sizes: Vec<u64> = payloads.iter().map(|payload| payload.len() as u64).collect();
                 sizes.sort_unstable();
                 sizes.dedup();
@@ -265,13 +265,13 @@ impl<'a> Source<'a> {
                     random: SplittableRandom::new(request.seed),
                 }
             }
-            Content::Monotonic => Values::Monotonic(String::new()),
+            PayloadSource::Monotonic => Values::Monotonic(String::new()),
         };
         // Keys have their own seed, so that they are not correlated with the values.
         let seed = request.seed.wrapping_add(1);
         let keys = match request.keys {
             KeyContent::None => Keys::None,
-            KeyContent::Letters(size) => Keys::Letters(Letters::new(seed, size, batch_size, fresh)),
+            KeyContent::Letters(size) => Keys::Letters(RandomPayloads::new(seed, size, batch_size, fresh)),
             KeyContent::Range(range) => Keys::Numbers { range, random: None, text: String::new() },
             KeyContent::Random(range) => Keys::Numbers { range, random: Some(SplittableRandom::new(seed)), text: String::new() },
         };
@@ -289,7 +289,7 @@ impl<'a> Source<'a> {
     }
 
     fn payload(&mut self, number: u64) -> Payload<'_> {
-        let key = self.keys.of_record(number);
+        let key = self.keys.key_for_record(number);
         match &mut self.values {
             Values::Letters(letters, _) => Payload { key, value: letters.next(), size: 0 },
             Values::Chosen { payloads, size_of, random, .. } => {
@@ -305,7 +305,7 @@ impl<'a> Source<'a> {
 }
 
 /// Decides when each record is due.
-struct Pace {
+struct RateLimiter {
     started: Instant,
     /// The number of records per second.
     rate: Option<f64>,
@@ -313,7 +313,7 @@ struct Pace {
     from_due: bool,
 }
 
-impl Pace {
+impl RateLimiter {
     fn now_us(&self) -> u64 {
         self.started.elapsed().as_micros() as u64
     }
@@ -343,14 +343,14 @@ impl Pace {
 /// after an error that would affect all records.
 async fn send(
     producer: &Producer,
-    request: &Request,
+    request: &PerfArgs,
     source: &mut Source<'_>,
     deliveries: &Deliveries,
-    pace: &Pace,
+    pace: &RateLimiter,
     offered: &mut u64,
 ) -> anyhow::Result<()> {
     if pace.rate.is_some() {
-        sleep_precisely();
+        reduce_timer_slack();
     }
     // The start of the open transaction, and the last time when other work could run.
     let mut transaction = None;
@@ -372,7 +372,7 @@ async fn send(
         let timestamp = Some(start_ms + (now_us / 1000) as i64);
         let record =
             ProducerRecord { topic: &request.topic, key: payload.key, value: Some(payload.value), timestamp, ..Default::default() };
-        let tag = Tag::new(steady, payload.size, since_us);
+        let tag = RecordTag::new(steady, payload.size, since_us);
         *offered += 1;
         if let Err(error) = producer.send_tagged(record, tag.0).await {
             let concerns_all = !error.is(ErrorCode::MessageTooLarge);
@@ -387,7 +387,7 @@ async fn send(
             producer.commit_transaction().await.context("a transaction was not committed")?;
             transaction = None;
         }
-        if number % YIELD_EVERY == 0 || now_us - turn_us >= YIELD_INTERVAL.as_micros() as u64 {
+        if number % RECORDS_PER_YIELD == 0 || now_us - turn_us >= YIELD_INTERVAL.as_micros() as u64 {
             turn_us = now_us;
             tokio::task::yield_now().await;
         }
@@ -400,13 +400,13 @@ async fn send(
 
 /// Asks the kernel to end this thread's sleeps on time. By default they last 50 microseconds
 /// longer, and so would every latency.
-fn sleep_precisely() {
+fn reduce_timer_slack() {
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
 }
 
 /// Prints the window if it is over.
-fn window(session: &mut Session, deliveries: &Deliveries, interval: Duration) -> anyhow::Result<()> {
+fn print_window_if_due(session: &mut Session, deliveries: &Deliveries, interval: Duration) -> anyhow::Result<()> {
     deliveries.report().end_window(Instant::now(), interval, |summary, first_of_steady_state| {
         if first_of_steady_state && session.format() != Format::Json {
             writeln!(session.out, "In steady state.")?;
@@ -426,9 +426,9 @@ fn print(session: &mut Session, summary: &Summary<'_>, failed: u64) -> anyhow::R
 }
 
 /// Prints the last lines and returns the exit code. `offered` records were sent until `now`.
-fn conclude(
+fn print_results(
     session: &mut Session,
-    request: &Request,
+    request: &PerfArgs,
     config: &ClientConfig,
     deliveries: &Deliveries,
     (now, offered): (Instant, u64),
@@ -442,7 +442,7 @@ fn conclude(
             print(session, &summary, failures.count)?;
         }
         if request.print_metrics && session.format() != Format::Json {
-            metrics::print(&mut session.out, counted(request, config, report.records(), failures.count))?;
+            metrics::print(&mut session.out, collect_metrics(request, config, report.records(), failures.count))?;
         }
     }
     session.out.flush()?;
@@ -458,7 +458,7 @@ fn conclude(
     }
 }
 
-fn counted(request: &Request, config: &ClientConfig, sent: u64, failed: u64) -> Vec<Metric> {
+fn collect_metrics(request: &PerfArgs, config: &ClientConfig, sent: u64, failed: u64) -> Vec<Metric> {
     let client_id = config.client_id(options::CLIENT_ID);
     let tags = [("client-id", client_id.as_str()), ("topic", request.topic.as_str())];
     let mut counted = Vec::new();
@@ -488,7 +488,7 @@ impl Progress {
     }
 
     /// Prints something above the progress line.
-    fn above<T>(&self, print: impl FnOnce() -> T) -> T {
+    fn print_above<T>(&self, print: impl FnOnce() -> T) -> T {
         match &self.0 {
             Some(bar) => bar.suspend(print),
             None => print(),

@@ -73,7 +73,7 @@ pub(super) fn command() -> Command {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Content {
+pub(super) enum PayloadSource {
     /// This number of random letters.
     Letters(usize),
     /// One of these payloads, chosen at random.
@@ -96,8 +96,8 @@ pub(super) enum KeyContent {
 impl KeyContent {
     fn read(options: &Options) -> Result<KeyContent, Usage> {
         options.conflict("record-key-size", &["record-key-range"])?;
-        let size = positive::<i32>(options, "record-key-size")?.map(|size| size.unsigned_abs() as usize);
-        let range = positive::<i32>(options, "record-key-range")?.map(i32::unsigned_abs);
+        let size = parse_positive::<i32>(options, "record-key-size")?.map(|size| size.unsigned_abs() as usize);
+        let range = parse_positive::<i32>(options, "record-key-range")?.map(i32::unsigned_abs);
         match (options.last("key-distribution").unwrap_or("none"), range) {
             ("none", None) => Ok(size.map_or(KeyContent::None, KeyContent::Letters)),
             ("none", Some(_)) => Err(options.mistake(
@@ -115,11 +115,11 @@ impl KeyContent {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Request {
+pub(super) struct PerfArgs {
     pub(super) topic: String,
     pub(super) records: u64,
     pub(super) warmup: u64,
-    pub(super) content: Content,
+    pub(super) content: PayloadSource,
     pub(super) keys: KeyContent,
     pub(super) seed: u64,
     /// The number of records per second, or `None` for as many as possible.
@@ -130,7 +130,7 @@ pub(super) struct Request {
     pub(super) reporting_interval: Duration,
 }
 
-fn positive<T: PartialOrd + Default + Display + FromStr>(options: &Options, name: &str) -> Result<Option<T>, Usage> {
+fn parse_positive<T: PartialOrd + Default + Display + FromStr>(options: &Options, name: &str) -> Result<Option<T>, Usage> {
     match options.parsed::<T>(name)? {
         Some(number) if number <= T::default() => {
             let kafkas = format!("--{name} should be greater than zero.");
@@ -140,9 +140,9 @@ fn positive<T: PartialOrd + Default + Display + FromStr>(options: &Options, name
     }
 }
 
-impl Request {
+impl PerfArgs {
     /// Reads the arguments and the configuration together, because each influences the other.
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<(Request, ClientConfig)> {
+    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<(PerfArgs, ClientConfig)> {
         let compat = session.compat();
         // In Kafka, some of these messages come from argparse4j and some from the tool.
         let mistake = |kafkas: &str, ours: &str| Err(options.mistake(kafkas, ours).into());
@@ -167,7 +167,7 @@ impl Request {
                 return mistake(&kafkas, &format!("--{first} and --{second} cannot be used together"));
             }
         }
-        let records = positive::<i64>(options, "num-records")?.unwrap_or_default().unsigned_abs();
+        let records = parse_positive::<i64>(options, "num-records")?.unwrap_or_default().unsigned_abs();
         let warmup = options.parsed::<i64>("warmup-records")?.unwrap_or_default().max(0).unsigned_abs();
         if warmup >= records {
             let kafkas = "The value for --warmup-records must be strictly fewer than the number of records in the test, --num-records.";
@@ -176,7 +176,7 @@ impl Request {
                 &format!("--warmup-records {warmup} leaves none of the {records} records to measure; raise --num-records"),
             );
         }
-        let size = positive::<i32>(options, "record-size")?;
+        let size = parse_positive::<i32>(options, "record-size")?;
         let sources = ["bootstrap-server", "command-property", "producer-props", "producer.config", "command-config"];
         if compat && !sources.iter().any(|name| options.has(name)) {
             let all = "--bootstrap-server, --command-property, --producer-props, --producer.config or --command-config";
@@ -188,17 +188,17 @@ impl Request {
                 return mistake(&kafkas, &format!("--{old} is a deprecated alias for --{new}; use only --{new}"));
             }
         }
-        let duration_ms = positive::<i64>(options, "transaction-duration-ms")?;
-        let interval_ms = positive::<i64>(options, "reporting-interval")?.unwrap_or(REPORTING_INTERVAL_MS);
+        let duration_ms = parse_positive::<i64>(options, "transaction-duration-ms")?;
+        let interval_ms = parse_positive::<i64>(options, "reporting-interval")?.unwrap_or(REPORTING_INTERVAL_MS);
         let rate = match options.parsed::<f64>("throughput")? {
             Some(0.0) => return Err(Usage::new("--throughput 0 would send nothing; use -1 for no limit").into()),
             Some(rate) if rate.is_nan() => return Err(options.not_a_number("throughput", "NaN").into()),
             rate => rate.filter(|rate| *rate > 0.0 && rate.is_finite()),
         };
         let content = match (size, options.value("payload-file")?) {
-            (Some(size), _) => Content::Letters(size.unsigned_abs() as usize),
-            (None, Some(path)) => Content::Chosen(payloads(session, path, options.value("payload-delimiter")?)?),
-            (None, None) => Content::Monotonic,
+            (Some(size), _) => PayloadSource::Letters(size.unsigned_abs() as usize),
+            (None, Some(path)) => PayloadSource::Chosen(payloads(session, path, options.value("payload-delimiter")?)?),
+            (None, None) => PayloadSource::Monotonic,
         };
         for (new, old) in [("command-property", "producer-props"), ("command-config", "producer.config")] {
             if options.has(old) {
@@ -210,7 +210,7 @@ impl Request {
         let config = config(session, options, wants_transactions)?;
         let transactional = config.string("transactional.id").is_some();
         let duration_ms = duration_ms.unwrap_or(TRANSACTION_DURATION_MS).unsigned_abs();
-        let request = Request {
+        let request = PerfArgs {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             records,
             warmup,
@@ -289,7 +289,7 @@ fn config(session: &mut Session, options: &Options, wants_transactions: bool) ->
         let id = format!("{TRANSACTIONAL_ID_PREFIX}{}", Uuid::random(&mut Random::from_entropy()));
         config = config.or_default("transactional.id", &id).map_err(ConnectError::from)?;
     }
-    session.warn_of_config(config.warnings());
+    session.print_config_warnings(config.warnings());
     Ok(config)
 }
 
@@ -304,33 +304,33 @@ mod tests {
         Session::for_test(variables)
     }
 
-    fn read_as(compat: bool, line: &str) -> Result<(Request, ClientConfig), String> {
+    fn read_as(compat: bool, line: &str) -> Result<(PerfArgs, ClientConfig), String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?.with_kafka_errors(compat);
-        Request::read(&mut session(compat), &options).map_err(|error| error.to_string())
+        PerfArgs::read(&mut session(compat), &options).map_err(|error| error.to_string())
     }
 
-    fn read(line: &str) -> Result<(Request, ClientConfig), String> {
+    fn read(line: &str) -> Result<(PerfArgs, ClientConfig), String> {
         read_as(false, line)
     }
 
-    const WHERE: &str = "--bootstrap-server localhost:9092 --topic t";
+    const TARGET_ARGS: &str = "--bootstrap-server localhost:9092 --topic t";
 
     #[test]
     fn exactly_one_payload_option_is_required() {
         let needed = "no payload specified; add --record-size BYTES, --payload-file FILE or --payload-monotonic";
-        assert_eq!(read(&format!("{WHERE} --num-records 1")).unwrap_err(), needed);
-        let both = read(&format!("{WHERE} --num-records 1 --payload-monotonic --record-size 5")).unwrap_err();
+        assert_eq!(read(&format!("{TARGET_ARGS} --num-records 1")).unwrap_err(), needed);
+        let both = read(&format!("{TARGET_ARGS} --num-records 1 --payload-monotonic --record-size 5")).unwrap_err();
         assert_eq!(both, "--record-size and --payload-monotonic cannot be used together");
-        let (request, config) = read(&format!("{WHERE} --num-records 3 --record-size 5 --throughput -1")).unwrap();
-        assert_eq!((request.content, request.records, request.rate), (Content::Letters(5), 3, None));
+        let (request, config) = read(&format!("{TARGET_ARGS} --num-records 3 --record-size 5 --throughput -1")).unwrap();
+        assert_eq!((request.content, request.records, request.rate), (PayloadSource::Letters(5), 3, None));
         assert_eq!(config.string("client.id"), Some(CLIENT_ID));
         assert_eq!(request.transaction, None);
     }
 
     #[test]
     fn numbers_are_checked_as_by_kafka() {
-        let refused = |more: &str| read(&format!("{WHERE} --payload-monotonic {more}")).unwrap_err();
+        let refused = |more: &str| read(&format!("{TARGET_ARGS} --payload-monotonic {more}")).unwrap_err();
         assert_eq!(refused("--num-records 0"), "--num-records must be greater than 0, not 0");
         assert_eq!(refused("--num-records x"), "--num-records takes a number, not 'x'");
         assert!(refused("--num-records 5 --warmup-records 5").starts_with("--warmup-records 5 leaves none of the"));
@@ -349,7 +349,7 @@ mod tests {
         assert_eq!((config.string("acks"), request.rate), (Some("1"), Some(5.5)));
         assert_eq!(config.bootstrap_servers()[0].to_string(), "h:1");
         assert_eq!(
-            read(&format!("{WHERE} --num-records 1 --payload-monotonic --command-property x")).unwrap_err(),
+            read(&format!("{TARGET_ARGS} --num-records 1 --payload-monotonic --command-property x")).unwrap_err(),
             "invalid property 'x'; use NAME=VALUE, such as acks=all"
         );
         let both = read(&format!("{words} --command-property acks=0")).unwrap_err();
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn transactional_id_or_duration_enables_transactions() {
-        let base = format!("{WHERE} --num-records 1 --payload-monotonic");
+        let base = format!("{TARGET_ARGS} --num-records 1 --payload-monotonic");
         let (request, config) = read(&format!("{base} --transaction-duration-ms 7")).unwrap();
         assert_eq!(request.transaction, Some(Duration::from_millis(7)));
         assert!(config.string("transactional.id").is_some_and(|id| id.starts_with(TRANSACTIONAL_ID_PREFIX)));

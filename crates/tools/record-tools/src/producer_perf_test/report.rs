@@ -16,15 +16,15 @@ use crate::latencies::{Latencies, milliseconds, rounded};
 /// bits), and when it was due, in microseconds since the beginning of the test (40 bits). The time
 /// overflows after twelve days, but differences stay correct.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Tag(pub(super) u64);
+pub(super) struct RecordTag(pub(super) u64);
 
-impl Tag {
+impl RecordTag {
     const TIME_BITS: u32 = 40;
-    const TIME: u64 = (1 << Tag::TIME_BITS) - 1;
+    const TIME_MASK: u64 = (1 << RecordTag::TIME_BITS) - 1;
     const SIZE: u64 = (1 << 23) - 1;
 
-    pub(super) fn new(steady: bool, size: u32, due_us: u64) -> Tag {
-        Tag(u64::from(steady) << 63 | (u64::from(size) & Tag::SIZE) << Tag::TIME_BITS | due_us & Tag::TIME)
+    pub(super) fn new(steady: bool, size: u32, due_us: u64) -> RecordTag {
+        RecordTag(u64::from(steady) << 63 | (u64::from(size) & RecordTag::SIZE) << RecordTag::TIME_BITS | due_us & RecordTag::TIME_MASK)
     }
 
     fn is_steady(self) -> bool {
@@ -32,25 +32,25 @@ impl Tag {
     }
 
     fn size(self) -> usize {
-        (self.0 >> Tag::TIME_BITS & Tag::SIZE) as usize
+        (self.0 >> RecordTag::TIME_BITS & RecordTag::SIZE) as usize
     }
 
     fn latency_us(self, now_us: u64) -> u64 {
-        now_us.wrapping_sub(self.0) & Tag::TIME
+        now_us.wrapping_sub(self.0) & RecordTag::TIME_MASK
     }
 }
 
 /// Records and their latencies since a point in time.
-struct Tally {
+struct PeriodStats {
     since: Instant,
     records: u64,
     bytes: u64,
     latencies: Latencies,
 }
 
-impl Tally {
-    fn new(since: Instant) -> Tally {
-        Tally { since, records: 0, bytes: 0, latencies: Latencies::new() }
+impl PeriodStats {
+    fn new(since: Instant) -> PeriodStats {
+        PeriodStats { since, records: 0, bytes: 0, latencies: Latencies::new() }
     }
 
     fn record(&mut self, bytes: u64, latency_us: u64) {
@@ -65,23 +65,23 @@ pub(super) struct Report {
     started: Instant,
     /// The sizes in bytes. Tags contain indexes into this list.
     sizes: Vec<u64>,
-    total: Tally,
+    total: PeriodStats,
     /// Starts with the first record after the warm-up.
-    steady: Option<Tally>,
-    window: Tally,
+    steady: Option<PeriodStats>,
+    window: PeriodStats,
     /// How many windows of the steady state were printed.
     steady_windows: u64,
 }
 
 /// A summary, which can be printed as Kafka's line or as JSON.
 pub(super) struct Summary<'a> {
-    kind: Kind,
-    tally: &'a Tally,
+    kind: SummaryKind,
+    tally: &'a PeriodStats,
     elapsed: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum SummaryKind {
     Window { steady: bool },
     Total,
     Steady,
@@ -89,13 +89,13 @@ enum Kind {
 
 impl Report {
     pub(super) fn new(started: Instant, sizes: Vec<u64>) -> Report {
-        Report { started, sizes, total: Tally::new(started), steady: None, window: Tally::new(started), steady_windows: 0 }
+        Report { started, sizes, total: PeriodStats::new(started), steady: None, window: PeriodStats::new(started), steady_windows: 0 }
     }
 
     /// Counts the records of a batch that was delivered at `now`.
     pub(super) fn delivered(&mut self, now: Instant, tags: &mut dyn Iterator<Item = u64>) {
         let now_us = now.duration_since(self.started).as_micros() as u64;
-        for tag in tags.map(Tag) {
+        for tag in tags.map(RecordTag) {
             let (bytes, latency_us) = (self.sizes.get(tag.size()).copied().unwrap_or_default(), tag.latency_us(now_us));
             self.total.record(bytes, latency_us);
             match &mut self.steady {
@@ -111,7 +111,7 @@ impl Report {
     }
 
     pub(super) fn begin_steady_state(&mut self, now: Instant) {
-        self.steady = Some(Tally::new(now));
+        self.steady = Some(PeriodStats::new(now));
         self.new_window(now);
     }
 
@@ -127,7 +127,7 @@ impl Report {
     /// Returns how many records were delivered, and the speed in the current window.
     pub(super) fn speed(&self, now: Instant) -> (u64, String) {
         let elapsed = now.saturating_duration_since(self.window.since);
-        let (per_second, mib) = Summary { kind: Kind::Total, tally: &self.window, elapsed }.rates();
+        let (per_second, mib) = Summary { kind: SummaryKind::Total, tally: &self.window, elapsed }.rates();
         (self.total.records, format!("{} records/s, {} MB/s", fixed(per_second, 0), fixed(mib, 1)))
     }
 
@@ -146,15 +146,15 @@ impl Report {
         let steady = self.steady.is_some();
         let first = steady && self.steady_windows == 0;
         self.steady_windows += u64::from(steady);
-        let outcome = print(&Summary { kind: Kind::Window { steady }, tally: &self.window, elapsed }, first);
+        let outcome = print(&Summary { kind: SummaryKind::Window { steady }, tally: &self.window, elapsed }, first);
         self.new_window(now);
         outcome
     }
 
     /// Returns the summaries at the end: of all records, and of those after the warm-up.
     pub(super) fn summaries(&self, now: Instant) -> impl Iterator<Item = Summary<'_>> {
-        let total = (Kind::Total, &self.total);
-        let steady = self.steady.as_ref().map(|steady| (Kind::Steady, steady));
+        let total = (SummaryKind::Total, &self.total);
+        let steady = self.steady.as_ref().map(|steady| (SummaryKind::Steady, steady));
         [Some(total), steady].into_iter().flatten().map(move |(kind, tally)| {
             let elapsed = now.saturating_duration_since(tally.since);
             Summary { kind, tally, elapsed }
@@ -172,10 +172,10 @@ impl Summary<'_> {
 
     /// Formats the summary as Kafka's line, in which percentiles are whole milliseconds.
     pub(super) fn line(&self, whole_milliseconds: bool) -> String {
-        let Tally { records, latencies, .. } = self.tally;
+        let PeriodStats { records, latencies, .. } = self.tally;
         let (per_second, mib) = self.rates();
         let (mean, max) = (latencies.mean_ms(), latencies.max_ms());
-        if let Kind::Window { .. } = self.kind {
+        if let SummaryKind::Window { .. } = self.kind {
             return format!(
                 "{records} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency.",
                 fixed(per_second, 1),
@@ -184,7 +184,7 @@ impl Summary<'_> {
                 fixed(max, 1)
             );
         }
-        let steady = if self.kind == Kind::Steady { " steady state" } else { "" };
+        let steady = if self.kind == SummaryKind::Steady { " steady state" } else { "" };
         let [p50, p95, p99, p999] =
             [50.0, 95.0, 99.0, 99.9].map(|percent| milliseconds(latencies.percentile_us(percent), whole_milliseconds));
         format!(
@@ -199,12 +199,12 @@ impl Summary<'_> {
 
     /// Returns the summary as JSON. `failed` is the number of records that were not delivered.
     pub(super) fn to_json(&self, failed: u64) -> Value {
-        let Tally { records, bytes, latencies, .. } = self.tally;
+        let PeriodStats { records, bytes, latencies, .. } = self.tally;
         let (per_second, mib) = self.rates();
         let (kind, steady) = match self.kind {
-            Kind::Window { steady } => ("window", steady),
-            Kind::Total => ("total", false),
-            Kind::Steady => ("total", true),
+            SummaryKind::Window { steady } => ("window", steady),
+            SummaryKind::Total => ("total", false),
+            SummaryKind::Steady => ("total", true),
         };
         let mut object = json!({
             "type": kind,
@@ -216,7 +216,7 @@ impl Summary<'_> {
             "mebibytesPerSecond": rounded(mib),
             "latencyMs": latencies.to_json(),
         });
-        if self.kind == Kind::Total {
+        if self.kind == SummaryKind::Total {
             object["failedRecords"] = json!(failed);
         }
         object
@@ -236,7 +236,7 @@ mod tests {
         let started = Instant::now();
         let at = |ms| started + Duration::from_millis(ms);
         let mut report = Report::new(started, vec![1 << 20, 0]);
-        let tags = [Tag::new(false, 0, 0), Tag::new(false, 0, 1_000_000), Tag::new(false, 1, 1_987_500)];
+        let tags = [RecordTag::new(false, 0, 0), RecordTag::new(false, 0, 1_000_000), RecordTag::new(false, 1, 1_987_500)];
         report.delivered(at(2000), &mut tags.iter().map(|tag| tag.0));
         let mut window = String::new();
         report.end_window(at(2000), Duration::from_secs(5), |_, _| Err("too early")).unwrap();
@@ -257,13 +257,13 @@ mod tests {
     }
 
     #[test]
-    fn the_steady_state_counts_what_was_sent_in_it() {
+    fn steady_state_excludes_warmup_records() {
         let started = Instant::now();
         let at = |ms| started + Duration::from_millis(ms);
         let mut report = Report::new(started, vec![10]);
-        report.delivered(at(100), &mut [Tag::new(false, 0, 0).0].into_iter());
+        report.delivered(at(100), &mut [RecordTag::new(false, 0, 0).0].into_iter());
         report.begin_steady_state(at(200));
-        report.delivered(at(300), &mut [Tag::new(false, 0, 0).0, Tag::new(true, 0, 290_000).0].into_iter());
+        report.delivered(at(300), &mut [RecordTag::new(false, 0, 0).0, RecordTag::new(true, 0, 290_000).0].into_iter());
         let printed = |report: &mut Report, ms| {
             let mut printed = String::new();
             let print = |summary: &Summary<'_>, first: bool| {
@@ -276,7 +276,7 @@ mod tests {
         let first = printed(&mut report, 700);
         assert!(first.starts_with(r#"{"type":"window","steadyState":true,"records":1,"bytes":10,"seconds":0.5,"#), "{first}");
         assert!(first.ends_with(r#""max":10.0}} true"#), "{first}");
-        report.delivered(at(800), &mut [Tag::new(true, 0, 790_000).0].into_iter());
+        report.delivered(at(800), &mut [RecordTag::new(true, 0, 790_000).0].into_iter());
         assert!(printed(&mut report, 1200).ends_with(" false"));
         let totals: Vec<Value> = report.summaries(at(1200)).map(|summary| summary.to_json(7)).collect();
         assert_eq!((&totals[0]["records"], &totals[0]["failedRecords"]), (&json!(4), &json!(7)));

@@ -8,7 +8,7 @@ use jaq_core::load::lex::StrPart;
 use jaq_core::load::parse::{BinaryOp, Pattern, Term};
 use jaq_core::path::Part;
 
-type Syntax<'a> = Term<&'a str>;
+type JqTerm<'a> = Term<&'a str>;
 
 #[derive(Debug, Default)]
 pub(super) struct FieldAccess {
@@ -19,47 +19,47 @@ pub(super) struct FieldAccess {
 }
 
 impl FieldAccess {
-    pub(super) fn of(filter: &Syntax<'_>) -> FieldAccess {
+    pub(super) fn analyze(filter: &JqTerm<'_>) -> FieldAccess {
         let mut reach = FieldAccess::default();
         reach.add(filter);
         reach
     }
 
     /// Adds a term whose input is the record's value.
-    fn add(&mut self, term: &Syntax<'_>) {
+    fn add(&mut self, term: &JqTerm<'_>) {
         match term {
             Term::Num(_) | Term::Var(_) | Term::Str(..) | Term::Arr(_) | Term::Neg(_) | Term::IfThenElse(_, Some(_)) => {
-                self.add_parts(term)
+                self.add_subterms(term)
             }
             // Only the first term sees the record: the second gets its output or its error.
             Term::BinOp(first, BinaryOp::Pipe(None), _) | Term::TryCatch(first, _) => self.add(first),
-            Term::BinOp(_, BinaryOp::Pipe(Some(Pattern::Var(_))), _) => self.add_parts(term),
+            Term::BinOp(_, BinaryOp::Pipe(Some(Pattern::Var(_))), _) => self.add_subterms(term),
             Term::BinOp(_, BinaryOp::Comma | BinaryOp::Alt | BinaryOp::Or | BinaryOp::And | BinaryOp::Math(_) | BinaryOp::Cmp(_), _) => {
-                self.add_parts(term);
+                self.add_subterms(term);
             }
             Term::Obj(members) => {
                 for (name, member) in members {
                     match (name, member) {
                         (_, Some(member)) => [name, member].into_iter().for_each(|term| self.add(term)),
                         (Term::Var(_), None) => {}
-                        (_, None) => self.add_path(constant(name).into_iter().collect()),
+                        (_, None) => self.add_path(string_literal(name).into_iter().collect()),
                     }
                 }
             }
             Term::Path(start, path) => {
                 if matches!(**start, Term::Id) {
-                    let names = path.0.iter().map_while(|(part, _)| if let Part::Index(name) = part { constant(name) } else { None });
+                    let names = path.0.iter().map_while(|(part, _)| if let Part::Index(name) = part { string_literal(name) } else { None });
                     self.add_path(names.collect());
                 } else {
                     self.add(start);
                 }
                 // Index expressions in brackets are evaluated on the input of the whole path.
-                parts(term).into_iter().skip(1).for_each(|index| self.add(index));
+                subterms(term).into_iter().skip(1).for_each(|index| self.add(index));
             }
             // These names cannot be shadowed, since terms after a `def` are never visited.
             Term::Call(name, arguments) => match (*name, &arguments[..]) {
                 ("true" | "false" | "null" | "empty" | "now", []) => {}
-                ("has", [name]) => self.add_path(constant(name).into_iter().collect()),
+                ("has", [name]) => self.add_path(string_literal(name).into_iter().collect()),
                 ("any" | "all", [source, _]) | ("first" | "last" | "isempty", [source]) => self.add(source),
                 ("select", [condition]) => {
                     self.is_whole = true;
@@ -71,8 +71,8 @@ impl FieldAccess {
         }
     }
 
-    fn add_parts(&mut self, term: &Syntax<'_>) {
-        parts(term).into_iter().for_each(|part| self.add(part));
+    fn add_subterms(&mut self, term: &JqTerm<'_>) {
+        subterms(term).into_iter().for_each(|part| self.add(part));
     }
 
     fn add_path(&mut self, names: Vec<String>) {
@@ -85,9 +85,9 @@ impl FieldAccess {
 }
 
 /// Returns the text of a string in which nothing is interpolated.
-fn constant(term: &Syntax<'_>) -> Option<String> {
+fn string_literal(term: &JqTerm<'_>) -> Option<String> {
     let Term::Str(None, parts) = term else { return None };
-    let text = |part: &StrPart<&str, Syntax<'_>>| match part {
+    let text = |part: &StrPart<&str, JqTerm<'_>>| match part {
         StrPart::Str(text) => Some((*text).to_owned()),
         StrPart::Char(character) => Some(character.to_string()),
         StrPart::Term(_) => None,
@@ -96,18 +96,18 @@ fn constant(term: &Syntax<'_>) -> Option<String> {
 }
 
 /// Returns the term and all terms in it.
-pub(super) fn all_terms<'a, 's>(term: &'a Syntax<'s>) -> Vec<&'a Syntax<'s>> {
+pub(super) fn all_terms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
     let (mut all, mut done) = (vec![term], 0);
     while let Some(next) = all.get(done).copied() {
-        all.extend(parts(next));
+        all.extend(subterms(next));
         done += 1;
     }
     all
 }
 
 /// Returns the terms of which a term consists.
-fn parts<'a, 's>(term: &'a Syntax<'s>) -> Vec<&'a Syntax<'s>> {
-    let mut found: Vec<&Syntax<'s>> = Vec::new();
+fn subterms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
+    let mut found: Vec<&JqTerm<'s>> = Vec::new();
     match term {
         Term::Id | Term::Recurse | Term::Num(_) | Term::Break(_) | Term::Var(_) => {}
         Term::Str(_, parts) => found.extend(parts.iter().filter_map(|part| if let StrPart::Term(term) = part { Some(term) } else { None })),
@@ -143,7 +143,7 @@ fn parts<'a, 's>(term: &'a Syntax<'s>) -> Vec<&'a Syntax<'s>> {
     found
 }
 
-fn add_names<'a, 's>(pattern: &'a Pattern<&'s str>, found: &mut Vec<&'a Syntax<'s>>) {
+fn add_names<'a, 's>(pattern: &'a Pattern<&'s str>, found: &mut Vec<&'a JqTerm<'s>>) {
     match pattern {
         Pattern::Var(_) => {}
         Pattern::Arr(items) => items.iter().for_each(|item| add_names(item, found)),

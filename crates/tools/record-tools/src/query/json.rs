@@ -9,11 +9,11 @@ use jaq_json::{Map, Num, Rc, Val};
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::meter::DEPTH;
+use super::meter::MAX_DEPTH;
 use crate::json_tokens::{Tokens, is_json};
 
 /// Integers with more digits are treated as decimals, because converting them takes quadratic time.
-const DIGITS: usize = 1000;
+const MAX_INTEGER_DIGITS: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JsonError {
@@ -33,7 +33,7 @@ pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, JsonE
             return object.ok_or(JsonError::TooDeep);
         }
     }
-    if is_json(text) { value(&mut Tokens::new(text), DEPTH).ok_or(JsonError::TooDeep) } else { Err(JsonError::NotJson) }
+    if is_json(text) { parse_value(&mut Tokens::new(text), MAX_DEPTH).ok_or(JsonError::TooDeep) } else { Err(JsonError::NotJson) }
 }
 
 /// Reads the members of an object that have these names. It fails if a name has an escape.
@@ -53,7 +53,7 @@ impl<'de> Visitor<'de> for FieldFilter<'_> {
                 members.next_value::<IgnoredAny>()?;
                 continue;
             }
-            match value(&mut Tokens::new(members.next_value::<&RawValue>()?.get()), DEPTH - 1) {
+            match parse_value(&mut Tokens::new(members.next_value::<&RawValue>()?.get()), MAX_DEPTH - 1) {
                 Some(value) => drop(object.insert(string(name), value)),
                 None => is_too_deep = true,
             }
@@ -63,13 +63,13 @@ impl<'de> Visitor<'de> for FieldFilter<'_> {
 }
 
 /// Builds the next value of valid JSON. Returns `None` if it has more than `levels`.
-fn value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
+fn parse_value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
     let token = tokens.next()?;
     Some(match token.as_bytes()[0] {
         b'[' => {
             let (mut items, levels) = (Vec::new(), levels.checked_sub(1)?);
             while has_more(tokens)? {
-                items.push(value(tokens, levels)?);
+                items.push(parse_value(tokens, levels)?);
             }
             Val::Arr(Rc::new(items))
         }
@@ -77,7 +77,7 @@ fn value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
             let (mut members, levels) = (Map::default(), levels.checked_sub(1)?);
             while has_more(tokens)? {
                 let (name, _colon) = (tokens.next()?, tokens.next()?);
-                members.insert(string(&unquoted(name)), value(tokens, levels)?);
+                members.insert(string(&unquoted(name)), parse_value(tokens, levels)?);
             }
             Val::obj(members)
         }
@@ -86,7 +86,7 @@ fn value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
         b'f' => Val::Bool(false),
         b'n' => Val::Null,
         _ => {
-            let is_integer = token.len() <= DIGITS && token != "-0" && token.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
+            let is_integer = token.len() <= MAX_INTEGER_DIGITS && token != "-0" && token.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
             let integer = if is_integer { Num::from_str_radix(token, 10) } else { None };
             Val::Num(integer.unwrap_or_else(|| Num::Dec(Rc::new(token.to_owned()))))
         }

@@ -13,7 +13,7 @@ use super::patterns::{self, RegexOutput};
 use super::value::{Value, size};
 
 /// These would read the environment, write to the log, or end the process.
-const LEFT_OUT: [&str; 7] = ["env", "halt", "halt_error", "debug", "debug_empty", "stderr", "stderr_empty"];
+const EXCLUDED_FUNCTIONS: [&str; 7] = ["env", "halt", "halt_error", "debug", "debug_empty", "stderr", "stderr_empty"];
 
 const DEFINITIONS: &str = r#"
 def IN(values): . as $wanted | any(values; . == $wanted);
@@ -66,7 +66,7 @@ pub(super) fn definitions() -> Vec<Def> {
     let own = jaq_core::load::parse(DEFINITIONS, |parser| parser.defs()).expect("the definitions above are valid");
     let all = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own);
     // A definition would hide the function of the same name.
-    all.filter(|definition| !LEFT_OUT.contains(&definition.name) && (definition.name, definition.args.len()) != ("test", 2)).collect()
+    all.filter(|definition| !EXCLUDED_FUNCTIONS.contains(&definition.name) && (definition.name, definition.args.len()) != ("test", 2)).collect()
 }
 
 pub(super) fn functions() -> Vec<Fun<Metered>> {
@@ -85,16 +85,16 @@ pub(super) fn functions() -> Vec<Fun<Metered>> {
     ];
     let all = jaq_core::funs::<Metered>().chain(jaq_std::funs::<Metered>());
     let mut functions: Vec<Fun<Metered>> =
-        all.filter(|(name, ..)| !LEFT_OUT.contains(name) && own.iter().all(|replacement| replacement.0 != *name)).collect();
+        all.filter(|(name, ..)| !EXCLUDED_FUNCTIONS.contains(name) && own.iter().all(|replacement| replacement.0 != *name)).collect();
     functions.extend(own.map(native::run::<Metered>));
     functions
 }
 
 fn from_json(text: Value) -> ValR<Value> {
     let Val::TStr(bytes) = &text.0 else { return Err(Error::typ(text, "string")) };
-    meter::build(bytes.len());
+    meter::charge_allocation(bytes.len());
     let value = json::read(bytes, None).map_err(|_| Error::<Value>::str(format_args!("cannot parse {text} as JSON")))?;
-    meter::build(size(&value));
+    meter::charge_allocation(size(&value));
     Ok(Value(value))
 }
 
@@ -105,20 +105,20 @@ fn length(value: Value) -> ValR<Value> {
         Val::Num(_) if value.0 < Val::from(0usize) => -value,
         Val::Num(_) => Ok(value),
         Val::TStr(bytes) | Val::BStr(bytes) => {
-            meter::read(bytes.len());
-            Ok(characters(bytes).into())
+            meter::charge_read(bytes.len());
+            Ok(char_count(bytes).into())
         }
         Val::Arr(items) => Ok(items.len().into()),
         Val::Obj(members) => Ok(members.len().into()),
     }
 }
 
-fn characters(text: &[u8]) -> usize {
+fn char_count(text: &[u8]) -> usize {
     text.iter().filter(|byte| !matches!(byte, 0x80..0xc0)).count()
 }
 
 fn has(value: Value, key: Value) -> ValR<Value> {
-    meter::read(size(&key.0));
+    meter::charge_read(size(&key.0));
     match (&value.0, &key.0) {
         (Val::Null, _) => Ok(false.into()),
         (Val::Obj(members), name) => Ok(members.contains_key(name).into()),
@@ -128,10 +128,10 @@ fn has(value: Value, key: Value) -> ValR<Value> {
 }
 
 fn contains(whole: &Val, part: &Val) -> bool {
-    meter::read(0);
+    meter::charge_read(0);
     match (whole, part) {
         (Val::TStr(whole), Val::TStr(part)) => {
-            meter::read(whole.len());
+            meter::charge_read(whole.len());
             memchr::memmem::find(whole, part).is_some()
         }
         (Val::Arr(whole), Val::Arr(parts)) => parts.iter().all(|part| whole.iter().any(|item| contains(item, part))),
@@ -145,8 +145,8 @@ fn indices(whole: Value, part: Value) -> ValR<Value> {
         (Val::Null, _) | (Val::Arr(_), Val::Arr(_)) => whole.index(&part),
         (Val::Arr(_), _) => whole.index(&Value::from_iter([part])),
         (Val::TStr(text), Val::TStr(wanted)) => {
-            meter::read(text.len().saturating_mul(wanted.len().div_ceil(16)));
-            let starts = (0..text.len()).filter(|at| characters(&text[*at..=*at]) == 1).enumerate();
+            meter::charge_read(text.len().saturating_mul(wanted.len().div_ceil(16)));
+            let starts = (0..text.len()).filter(|at| char_count(&text[*at..=*at]) == 1).enumerate();
             Ok(starts
                 .filter(|(_, at)| !wanted.is_empty() && text[*at..].starts_with(wanted))
                 .map(|(index, _)| Value::from(index))

@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 /// The levels of arrays and objects in a value. jaq compares, prints and drops values by recursion.
-pub(super) const DEPTH: usize = 128;
+pub(super) const MAX_DEPTH: usize = 128;
 const STACK_BYTES: usize = 1 << 20;
 
 /// The resource limit or event that aborted a filter.
@@ -18,7 +18,7 @@ pub enum AbortReason {
     Steps,
     #[error("it uses too much memory for one record")]
     Memory,
-    #[error("it builds a value nested more than {DEPTH} levels deep")]
+    #[error("it builds a value nested more than {MAX_DEPTH} levels deep")]
     Depth,
     #[error("its calls are nested too deeply; check for infinite recursion")]
     Stack,
@@ -42,7 +42,7 @@ thread_local! {
 }
 
 /// Runs `work` within the limits for a record of this size.
-pub(super) fn within_limits<T>(record_bytes: usize, work: impl FnOnce() -> T) -> Result<T, AbortReason> {
+pub(super) fn run_with_limits<T>(record_bytes: usize, work: impl FnOnce() -> T) -> Result<T, AbortReason> {
     let allowed = |base: usize, per_byte: usize| base.saturating_add(record_bytes.saturating_mul(per_byte));
     METER.with(|meter| {
         meter.steps.set(allowed(1_000_000, 20).min(20_000_000));
@@ -63,14 +63,14 @@ fn stack_address() -> usize {
     (&raw const local).addr()
 }
 
-fn spend(left: &Cell<usize>, amount: usize, excess: AbortReason) {
+fn charge_budget(left: &Cell<usize>, amount: usize, excess: AbortReason) {
     left.set(left.get().checked_sub(amount).unwrap_or_else(|| stop(excess)));
 }
 
 /// Counts a term that jaq begins to evaluate.
-pub(super) fn term() {
+pub(super) fn charge_term() {
     METER.with(|meter| {
-        spend(&meter.steps, 1, AbortReason::Steps);
+        charge_budget(&meter.steps, 1, AbortReason::Steps);
         if meter.stack.get().abs_diff(stack_address()) > STACK_BYTES {
             stop(AbortReason::Stack);
         }
@@ -78,18 +78,18 @@ pub(super) fn term() {
 }
 
 /// Charges the step budget for reading `bytes` bytes.
-pub(super) fn read(bytes: usize) {
-    METER.with(|meter| spend(&meter.steps, 1 + bytes / 128, AbortReason::Steps));
+pub(super) fn charge_read(bytes: usize) {
+    METER.with(|meter| charge_budget(&meter.steps, 1 + bytes / 128, AbortReason::Steps));
 }
 
 /// Charges the memory budget for an allocation. Freed memory is not credited back.
-pub(super) fn build(bytes: usize) {
-    METER.with(|meter| spend(&meter.bytes, bytes, AbortReason::Memory));
+pub(super) fn charge_allocation(bytes: usize) {
+    METER.with(|meter| charge_budget(&meter.bytes, bytes, AbortReason::Memory));
 }
 
 /// Checks the length of a string that a filter builds. One step may take many times that length in
 /// time and memory.
-pub(super) fn string(length: usize) {
+pub(super) fn check_string_length(length: usize) {
     if length > METER.with(|meter| meter.longest_string.get()) {
         stop(AbortReason::Memory);
     }

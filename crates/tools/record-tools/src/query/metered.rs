@@ -28,7 +28,7 @@ impl<'a> HasLut<'a, Metered> for Context<'a> {
         if self.is_interrupted.load(Ordering::Relaxed) {
             meter::stop(AbortReason::Interrupted);
         }
-        meter::term();
+        meter::charge_term();
         self.terms
     }
 }

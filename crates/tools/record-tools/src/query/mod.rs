@@ -23,44 +23,44 @@ use base64::engine::general_purpose::STANDARD;
 use jaq_core::{Ctx, ValT, Vars};
 use jaq_json::{Num, Val};
 
-use compile::Compiled;
+use compile::CompiledFilter;
 use json::JsonError;
 pub use meter::AbortReason;
 use ottla_cli::exit::excerpt;
 
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::{DataFormat, PrintableRecord};
 use metered::{Context, Metered};
-use tally::Tally;
+use tally::QueryDiagnostics;
 use value::Value;
 
 /// A compiled jq filter, with diagnostics about the records that it has processed.
 pub struct Query {
-    compiled: Compiled,
+    compiled: CompiledFilter,
     /// The only members of a value that the filter can read, if its syntax shows that.
     fields: Option<Vec<String>>,
     is_interrupted: Arc<AtomicBool>,
-    tally: Tally,
+    tally: QueryDiagnostics,
 }
 
 impl Query {
     /// Compiles a filter for [`Query::test`]. The error is one line that gives the position.
-    pub fn condition(text: &str) -> Result<Query, String> {
+    pub fn compile_condition(text: &str) -> Result<Query, String> {
         compile::compile(text, true).map(Query::new)
     }
 
     /// Compiles a filter for [`Query::select`].
-    pub fn selection(text: &str) -> Result<Query, String> {
+    pub fn compile_selection(text: &str) -> Result<Query, String> {
         compile::compile(text, false).map(Query::new)
     }
 
-    fn new(compiled: Compiled) -> Query {
+    fn new(compiled: CompiledFilter) -> Query {
         let reach = &compiled.reach;
         let fields = (!reach.is_whole).then(|| reach.paths.iter().map(|path| path[0].clone()).collect());
-        Query { fields, is_interrupted: Arc::default(), tally: Tally::new(&reach.paths), compiled }
+        Query { fields, is_interrupted: Arc::default(), tally: QueryDiagnostics::new(&reach.paths), compiled }
     }
 
     /// Lets the filter end with [`AbortReason::Interrupted`] as soon as another thread sets this flag.
-    pub fn interrupt_by(&mut self, flag: Arc<AtomicBool>) {
+    pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
         self.is_interrupted = flag;
     }
 
@@ -72,7 +72,7 @@ impl Query {
     /// Returns whether the filter gives anything but `false` and `null` for a record. A record that
     /// is not JSON, or on which the filter fails, does not match and is counted. After an error the
     /// caller should stop, because the next record would take as long.
-    pub fn test(&mut self, record: &ToPrint<'_>) -> Result<bool, AbortReason> {
+    pub fn test(&mut self, record: &PrintableRecord<'_>) -> Result<bool, AbortReason> {
         let mut is_match = false;
         self.run(record, &mut |output| {
             is_match = output.as_bool();
@@ -83,10 +83,10 @@ impl Query {
 
     /// Returns each output of the filter as JSON on one line, or with `raw` a string as its text. A
     /// record that is not JSON, or on which the filter fails, gives nothing and is counted.
-    pub fn select(&mut self, record: &ToPrint<'_>, raw: bool) -> Result<Vec<Vec<u8>>, AbortReason> {
+    pub fn select(&mut self, record: &PrintableRecord<'_>, raw: bool) -> Result<Vec<Vec<u8>>, AbortReason> {
         let mut outputs = Vec::new();
         let has_succeeded = self.run(record, &mut |Value(output)| {
-            meter::build(value::size(&output));
+            meter::charge_allocation(value::size(&output));
             let mut text = Vec::new();
             match &output {
                 Val::TStr(bytes) if raw => text.extend_from_slice(bytes),
@@ -105,16 +105,16 @@ impl Query {
 
     /// Resets the diagnostics, because the records will be read again.
     pub fn restart(&mut self) {
-        self.tally = Tally::new(&self.compiled.reach.paths);
+        self.tally = QueryDiagnostics::new(&self.compiled.reach.paths);
     }
 
     /// Passes outputs to `wants_more` until it returns false. Returns whether there was no error.
-    fn run(&mut self, record: &ToPrint<'_>, wants_more: &mut dyn FnMut(Value) -> bool) -> Result<bool, AbortReason> {
+    fn run(&mut self, record: &PrintableRecord<'_>, wants_more: &mut dyn FnMut(Value) -> bool) -> Result<bool, AbortReason> {
         let Some(input) = self.input(record) else { return Ok(false) };
-        let Compiled { filter, variables, .. } = &self.compiled;
+        let CompiledFilter { filter, variables, .. } = &self.compiled;
         let context = Context { terms: &filter.lut, is_interrupted: &self.is_interrupted };
         let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-        let failure = meter::within_limits(size, || {
+        let failure = meter::run_with_limits(size, || {
             let variables = Vars::new(variables.iter().map(|name| Value(variable(name, record))));
             for output in filter.id.run((Ctx::<Metered>::new(context, variables), Value(input))) {
                 match output.map(&mut *wants_more) {
@@ -133,14 +133,14 @@ impl Query {
         Ok(false)
     }
 
-    fn input(&mut self, record: &ToPrint<'_>) -> Option<Val> {
+    fn input(&mut self, record: &PrintableRecord<'_>) -> Option<Val> {
         let Some(text) = record.value.filter(|_| self.reads()[1]) else { return Some(Val::Null) };
         match json::read(text, self.fields.as_deref()) {
             Ok(value) => {
-                self.tally.see(&value, text);
+                self.tally.record_seen_fields(&value, text);
                 return Some(value);
             }
-            Err(JsonError::TooDeep) => self.tally.failed.add(record, &format!(": the value has more than {} levels", meter::DEPTH)),
+            Err(JsonError::TooDeep) => self.tally.failed.add(record, &format!(": the value has more than {} levels", meter::MAX_DEPTH)),
             Err(JsonError::NotJson) if text.len() >= 5 && text[0] == 0 => {
                 self.tally.not_json.add(record, "; it may have a schema, which needs --schema-registry or --value-schema");
             }
@@ -155,11 +155,11 @@ fn message(error: &jaq_core::Error<Value>) -> String {
     excerpt(serde_json::from_str::<String>(&text).unwrap_or(text))
 }
 
-fn variable(name: &str, record: &ToPrint<'_>) -> Val {
+fn variable(name: &str, record: &PrintableRecord<'_>) -> Val {
     let integer = |number: i64| Val::Num(Num::from_integral(number));
     match name {
         "$key" => {
-            let decoded = record.key.filter(|_| record.shown[0] != Shown::Bytes).and_then(|text| json::read(text, None).ok());
+            let decoded = record.key.filter(|_| record.shown[0] != DataFormat::Bytes).and_then(|text| json::read(text, None).ok());
             decoded.unwrap_or_else(|| text_or_bytes(record.key))
         }
         "$headers" => {

@@ -23,7 +23,7 @@ const COMPILE_COST: usize = 128 << 10;
 
 thread_local! {
     /// The cache of compiled regexes, keyed by pattern and flags.
-    static COMPILED: RefCell<Vec<(String, Rc<Regex>)>> = const { RefCell::new(Vec::new()) };
+    static REGEX_CACHE: RefCell<Vec<(String, Rc<Regex>)>> = const { RefCell::new(Vec::new()) };
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub(super) enum RegexOutput {
 pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) -> ValR<Value> {
     let (flags, expression) = (context.pop_var(), context.pop_var());
     let (flags, text) = (text_of(&flags)?, text_of(&input)?);
-    let regex = compiled(&text_of(&expression)?, &flags)?;
+    let regex = get_or_compile(&text_of(&expression)?, &flags)?;
     let skips_empty = flags.contains('n');
     if wanted == RegexOutput::Test {
         return Ok(regex.find_iter(&text).any(|found| !(skips_empty && found.is_empty())).into());
@@ -51,7 +51,7 @@ pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) 
     let (mut parts, mut done, mut characters) = (Vec::new(), 0, 0);
     for captures in matches.take(if flags.contains('g') { usize::MAX } else { 1 }) {
         let Some(whole) = captures.get(0) else { continue };
-        meter::read(0);
+        meter::charge_read(0);
         let before = &text[done..whole.start()];
         characters += before.chars().count();
         if wanted != RegexOutput::Matches {
@@ -91,15 +91,15 @@ fn groups(regex: &Regex, captures: &Captures<'_>, text: &str, byte: usize, chara
     Ok(groups.into_iter().collect())
 }
 
-fn compiled(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
+fn get_or_compile(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
     let name = format!("{flags}/{expression}");
-    if let Some(regex) = COMPILED.with_borrow(|kept| kept.iter().find(|(known, _)| *known == name).map(|(_, regex)| Rc::clone(regex))) {
+    if let Some(regex) = REGEX_CACHE.with_borrow(|kept| kept.iter().find(|(known, _)| *known == name).map(|(_, regex)| Rc::clone(regex))) {
         return Ok(regex);
     }
     if let Some(flag) = flags.chars().find(|flag| !"gnimslpx".contains(*flag)) {
         return Err(Error::str(format_args!("unknown regular expression flag {flag}")));
     }
-    meter::read(COMPILE_COST);
+    meter::charge_read(COMPILE_COST);
     let mut builder = RegexBuilder::new(expression);
     builder.case_insensitive(flags.contains('i')).swap_greed(flags.contains('l')).ignore_whitespace(flags.contains('x'));
     builder.multi_line(flags.contains(['m', 'p'])).dot_matches_new_line(flags.contains(['s', 'p']));
@@ -112,7 +112,7 @@ fn compiled(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
             return Err(Error::str(format_args!("invalid regular expression: {reason}")));
         }
     };
-    COMPILED.with_borrow_mut(|kept| {
+    REGEX_CACHE.with_borrow_mut(|kept| {
         if kept.len() == CACHE_SIZE {
             kept.clear();
         }

@@ -5,7 +5,7 @@ use jaq_json::Val;
 use ottla_wire::common::suggest;
 
 use super::json;
-use crate::to_print::ToPrint;
+use crate::to_print::PrintableRecord;
 
 /// How many records had a problem, and a description of the first.
 #[derive(Default)]
@@ -15,7 +15,7 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    pub(super) fn add(&mut self, record: &ToPrint<'_>, more: &str) {
+    pub(super) fn add(&mut self, record: &PrintableRecord<'_>, more: &str) {
         if self.count == 0 {
             self.first = format!("offset {} of {}-{}{more}", record.offset, record.topic, record.partition);
         }
@@ -33,7 +33,7 @@ impl Problem {
 }
 
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct QueryDiagnostics {
     pub(super) not_json: Problem,
     pub(super) failed: Problem,
     pub(super) mixed_types: Problem,
@@ -43,15 +43,15 @@ pub(super) struct Tally {
     sample: Option<Vec<u8>>,
 }
 
-impl Tally {
-    pub(super) fn new(paths: &[Vec<String>]) -> Tally {
-        Tally { unseen: paths.to_vec(), ..Tally::default() }
+impl QueryDiagnostics {
+    pub(super) fn new(paths: &[Vec<String>]) -> QueryDiagnostics {
+        QueryDiagnostics { unseen: paths.to_vec(), ..QueryDiagnostics::default() }
     }
 
     /// Notes which fields a value has.
-    pub(super) fn see(&mut self, value: &Val, text: &[u8]) {
+    pub(super) fn record_seen_fields(&mut self, value: &Val, text: &[u8]) {
         if !self.unseen.is_empty() && matches!(value, Val::Obj(_)) {
-            self.unseen.retain(|path| follow(value, path).0 < path.len());
+            self.unseen.retain(|path| resolve_path(value, path).0 < path.len());
             self.sample.get_or_insert_with(|| text.to_vec());
         }
     }
@@ -65,14 +65,14 @@ impl Tally {
         }));
         let Some(sample) = self.sample.as_ref().and_then(|text| json::read(text, None).ok()) else { return notices };
         for path in &self.unseen {
-            let (found, parent) = follow(&sample, path);
+            let (found, parent) = resolve_path(&sample, path);
             let names = members(parent).filter_map(|(name, _)| str::from_utf8(name).ok());
             let near = path.get(found).and_then(|missing| suggest::closest(missing, names)).map(|near| {
                 let mut meant = path.clone();
                 near.clone_into(&mut meant[found]);
-                format!("; did you mean {}?", written(&meant))
+                format!("; did you mean {}?", format_path(&meant))
             });
-            notices.push(format!("{name}: no record had the field {}{}", written(path), near.unwrap_or_default()));
+            notices.push(format!("{name}: no record had the field {}{}", format_path(path), near.unwrap_or_default()));
         }
         notices
     }
@@ -84,7 +84,7 @@ fn members(value: &Val) -> impl Iterator<Item = (&[u8], &Val)> {
 }
 
 /// Returns how many names of a path a value has, and the value to which they lead.
-fn follow<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
+fn resolve_path<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
     for (found, wanted) in path.iter().enumerate() {
         match members(value).find(|(name, _)| *name == wanted.as_bytes()) {
             Some((_, member)) => value = member,
@@ -95,7 +95,7 @@ fn follow<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
 }
 
 /// Formats a path in jq syntax.
-fn written(path: &[String]) -> String {
+fn format_path(path: &[String]) -> String {
     let is_word = |name: &str| {
         name.starts_with(|first: char| !first.is_ascii_digit()) && name.bytes().all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())
     };

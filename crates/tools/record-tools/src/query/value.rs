@@ -15,12 +15,12 @@ use jaq_core::{Error, Exn, ValR, ValT, ValX};
 use jaq_json::{Num, Rc, Val};
 
 use super::json;
-use super::meter::{self, DEPTH, AbortReason};
+use super::meter::{self, MAX_DEPTH, AbortReason};
 
 /// The metered size of a value in bytes, excluding its string data and members.
-const NODE: usize = 32;
+const VALUE_OVERHEAD_BYTES: usize = 32;
 /// The size of the largest product of integers.
-const PRODUCT_BYTES: usize = 4096;
+const MAX_PRODUCT_BYTES: usize = 4096;
 
 thread_local! {
     static HAS_MIXED_TYPES: Cell<bool> = const { Cell::new(false) };
@@ -35,72 +35,72 @@ pub(super) fn take_mixed_types() -> bool {
 pub(super) struct Value(pub(super) Val);
 
 /// Returns the deep size of a value, which may be nested at most `levels` deep.
-fn size_within(value: &Val, levels: usize) -> usize {
+fn deep_size(value: &Val, levels: usize) -> usize {
     let below = || levels.checked_sub(1).unwrap_or_else(|| meter::stop(AbortReason::Depth));
-    NODE + match value {
+    VALUE_OVERHEAD_BYTES + match value {
         Val::Arr(items) => {
             let levels = below();
-            items.iter().map(|item| size_within(item, levels)).sum()
+            items.iter().map(|item| deep_size(item, levels)).sum()
         }
         Val::Obj(members) => {
             let levels = below();
-            members.iter().map(|(name, member)| size_within(name, levels) + size_within(member, levels)).sum()
+            members.iter().map(|(name, member)| deep_size(name, levels) + deep_size(member, levels)).sum()
         }
-        scalar => own_size(scalar),
+        scalar => shallow_size(scalar),
     }
 }
 
 pub(super) fn size(value: &Val) -> usize {
-    size_within(value, DEPTH)
+    deep_size(value, MAX_DEPTH)
 }
 
 /// Returns the size of a shallow copy.
-fn own_size(value: &Val) -> usize {
+fn shallow_size(value: &Val) -> usize {
     match value {
         Val::TStr(bytes) | Val::BStr(bytes) => bytes.len(),
         Val::Num(Num::BigInt(number)) => (number.bits() / 8) as usize,
         Val::Num(Num::Dec(digits)) => digits.len(),
-        Val::Arr(items) => items.len() * NODE,
-        Val::Obj(members) => members.len() * 2 * NODE,
+        Val::Arr(items) => items.len() * VALUE_OVERHEAD_BYTES,
+        Val::Obj(members) => members.len() * 2 * VALUE_OVERHEAD_BYTES,
         Val::Null | Val::Bool(_) | Val::Num(_) => 0,
     }
 }
 
-fn lifted(error: Error<Val>) -> Error<Value> {
+fn wrap_error(error: Error<Val>) -> Error<Value> {
     let message = error.into_val();
-    meter::build(own_size(&message));
+    meter::charge_allocation(shallow_size(&message));
     Error::new(Value(message))
 }
 
-fn lift(result: ValR<Val>) -> ValR<Value> {
-    result.map(Value).map_err(lifted)
+fn wrap_result(result: ValR<Val>) -> ValR<Value> {
+    result.map(Value).map_err(wrap_error)
 }
 
 impl Value {
     /// Unwraps the value for insertion into an array or object, charging its size.
     fn into_member(self) -> Val {
-        meter::build(size_within(&self.0, DEPTH - 1));
+        meter::charge_allocation(deep_size(&self.0, MAX_DEPTH - 1));
         self.0
     }
 
     /// Unwraps the value for mutation, which copies it if it is shared.
-    fn into_changed(self) -> Val {
+    fn into_mutable(self) -> Val {
         let is_shared = match &self.0 {
             Val::Arr(items) => Rc::strong_count(items) > 1,
             Val::Obj(members) => Rc::strong_count(members) > 1,
             Val::TStr(bytes) | Val::BStr(bytes) => !bytes.is_unique(),
             Val::Null | Val::Bool(_) | Val::Num(_) => true,
         };
-        meter::read(0);
+        meter::charge_read(0);
         if is_shared {
-            meter::build(own_size(&self.0));
+            meter::charge_allocation(shallow_size(&self.0));
         }
         self.0
     }
 
     fn new_string(string: Val) -> Value {
-        meter::string(own_size(&string));
-        meter::build(own_size(&string));
+        meter::check_string_length(shallow_size(&string));
+        meter::charge_allocation(shallow_size(&string));
         Value(string)
     }
 
@@ -113,7 +113,7 @@ impl Value {
                     HAS_MIXED_TYPES.set(true);
                 }
             }
-            (left, right) => meter::read(size(if own_size(left) < own_size(right) { left } else { right })),
+            (left, right) => meter::charge_read(size(if shallow_size(left) < shallow_size(right) { left } else { right })),
         }
     }
 }
@@ -123,51 +123,51 @@ impl Value {
 struct ExceptionSlot<'a>(Cell<Option<Exn<'a, Value>>>);
 
 impl<'a> ExceptionSlot<'a> {
-    fn inward(&self, output: ValX<'a, Value>) -> ValX<'a, Val> {
+    fn stash_exception(&self, output: ValX<'a, Value>) -> ValX<'a, Val> {
         output.map(Value::into_member).map_err(|exception| {
             self.0.set(Some(exception));
             Exn::from(Error::new(Val::Null))
         })
     }
 
-    fn outward(&self, result: ValX<'a, Val>) -> ValX<'a, Value> {
-        let own = |exception: Exn<'a, Val>| Exn::from(lifted(exception.get_err().unwrap_or_else(|_| meter::stop(AbortReason::Fault))));
+    fn restore_exception(&self, result: ValX<'a, Val>) -> ValX<'a, Value> {
+        let own = |exception: Exn<'a, Val>| Exn::from(wrap_error(exception.get_err().unwrap_or_else(|_| meter::stop(AbortReason::Fault))));
         result.map(Value).map_err(|exception| self.0.take().unwrap_or_else(|| own(exception)))
     }
 }
 
-fn inner<'a>(range: &Range<&'a Value>) -> Range<&'a Val> {
+fn unwrap_range<'a>(range: &Range<&'a Value>) -> Range<&'a Val> {
     range.start.map(|start| &start.0)..range.end.map(|end| &end.0)
 }
 
 impl ValT for Value {
     fn from_num(digits: &str) -> ValR<Value> {
-        meter::read(digits.len() * NODE);
-        lift(Val::from_num(digits))
+        meter::charge_read(digits.len() * VALUE_OVERHEAD_BYTES);
+        wrap_result(Val::from_num(digits))
     }
 
     fn from_map<I: IntoIterator<Item = (Value, Value)>>(members: I) -> ValR<Value> {
-        lift(Val::from_map(members.into_iter().map(|(name, member)| (name.into_member(), member.into_member()))))
+        wrap_result(Val::from_map(members.into_iter().map(|(name, member)| (name.into_member(), member.into_member()))))
     }
 
     fn key_values(self) -> Box<dyn Iterator<Item = ValR<(Value, Value), Value>>> {
-        meter::read(own_size(&self.0));
-        Box::new(self.0.key_values().map(|member| member.map(|(name, member)| (Value(name), Value(member))).map_err(lifted)))
+        meter::charge_read(shallow_size(&self.0));
+        Box::new(self.0.key_values().map(|member| member.map(|(name, member)| (Value(name), Value(member))).map_err(wrap_error)))
     }
 
     fn values(self) -> Box<dyn Iterator<Item = ValR<Value>>> {
-        meter::read(own_size(&self.0));
-        Box::new(self.0.values().map(lift))
+        meter::charge_read(shallow_size(&self.0));
+        Box::new(self.0.values().map(wrap_result))
     }
 
     fn index(self, index: &Value) -> ValR<Value> {
         match (&self.0, &index.0) {
             // The first searches an array in an array, and the second takes a slice.
-            (Val::Arr(items), Val::Arr(_)) => meter::read(items.len().saturating_mul(size(&index.0))),
-            (Val::Arr(_) | Val::TStr(_), Val::Obj(_)) => meter::build(own_size(&self.0)),
-            _ => meter::read(size(&index.0)),
+            (Val::Arr(items), Val::Arr(_)) => meter::charge_read(items.len().saturating_mul(size(&index.0))),
+            (Val::Arr(_) | Val::TStr(_), Val::Obj(_)) => meter::charge_allocation(shallow_size(&self.0)),
+            _ => meter::charge_read(size(&index.0)),
         }
-        lift(self.0.index(&index.0))
+        wrap_result(self.0.index(&index.0))
     }
 
     fn range(self, range: Range<&Value>) -> ValR<Value> {
@@ -175,18 +175,18 @@ impl ValT for Value {
             return Ok(self);
         }
         if matches!(self.0, Val::TStr(_)) {
-            meter::read(own_size(&self.0));
+            meter::charge_read(shallow_size(&self.0));
         }
-        lift(self.0.range(inner(&range))).inspect(|slice| meter::build(own_size(&slice.0)))
+        wrap_result(self.0.range(unwrap_range(&range))).inspect(|slice| meter::charge_allocation(shallow_size(&slice.0)))
     }
 
     fn map_values<'a, I: Iterator<Item = ValX<'a, Value>>>(self, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
         let carried = &ExceptionSlot::default();
-        carried.outward(self.0.map_values(opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
+        carried.restore_exception(self.0.map_values(opt, |old| f(Value(old)).map(move |new| carried.stash_exception(new))))
     }
 
     fn map_index<'a, I: Iterator<Item = ValX<'a, Value>>>(self, index: &Value, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
-        let (mut changed, index) = (self.into_changed(), index.clone().into_member());
+        let (mut changed, index) = (self.into_mutable(), index.clone().into_member());
         // jaq would move the last member into the place of one that is deleted.
         if let Val::Obj(members) = &mut changed
             && let Some(at) = members.get_index_of(&index)
@@ -195,20 +195,20 @@ impl ValT for Value {
             match f(Value(std::mem::take(&mut members[at]))).next().transpose()? {
                 Some(new) => members[at] = new.into_member(),
                 None => {
-                    meter::read(members.len() * NODE);
+                    meter::charge_read(members.len() * VALUE_OVERHEAD_BYTES);
                     members.shift_remove_index(at);
                 }
             }
             return Ok(Value(changed));
         }
         let carried = &ExceptionSlot::default();
-        carried.outward(changed.map_index(&index, opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
+        carried.restore_exception(changed.map_index(&index, opt, |old| f(Value(old)).map(move |new| carried.stash_exception(new))))
     }
 
     fn map_range<'a, I: Iterator<Item = ValX<'a, Value>>>(self, range: Range<&Value>, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
-        meter::build(own_size(&self.0));
+        meter::charge_allocation(shallow_size(&self.0));
         let carried = &ExceptionSlot::default();
-        carried.outward(self.0.map_range(inner(&range), opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
+        carried.restore_exception(self.0.map_range(unwrap_range(&range), opt, |old| f(Value(old)).map(move |new| carried.stash_exception(new))))
     }
 
     fn as_bool(&self) -> bool {
@@ -231,7 +231,7 @@ impl Value {
 impl jaq_std::ValT for Value {
     fn into_seq<S: FromIterator<Value>>(self) -> Result<S, Value> {
         let Val::Arr(items) = &self.0 else { return Err(self) };
-        meter::read(own_size(&self.0));
+        meter::charge_read(shallow_size(&self.0));
         Ok(items.iter().cloned().map(Value).collect())
     }
 
@@ -252,7 +252,7 @@ impl jaq_std::ValT for Value {
     }
 
     fn as_bytes(&self) -> Option<&[u8]> {
-        self.0.as_bytes().inspect(|bytes| meter::read(bytes.len()))
+        self.0.as_bytes().inspect(|bytes| meter::charge_read(bytes.len()))
     }
 
     fn as_sub_str(&self, part: &[u8]) -> Value {
@@ -269,12 +269,12 @@ impl Add for Value {
 
     fn add(self, other: Value) -> ValR<Value> {
         if !matches!((&self.0, &other.0), (Val::Num(_), Val::Num(Num::Int(_) | Num::Float(_)))) {
-            meter::build(size(&other.0));
+            meter::charge_allocation(size(&other.0));
         }
         if let (Val::TStr(left), Val::TStr(right)) = (&self.0, &other.0) {
-            meter::string(left.len() + right.len());
+            meter::check_string_length(left.len() + right.len());
         }
-        lift(self.into_changed() + other.0)
+        wrap_result(self.into_mutable() + other.0)
     }
 }
 
@@ -282,8 +282,8 @@ impl Sub for Value {
     type Output = ValR<Value>;
 
     fn sub(self, other: Value) -> ValR<Value> {
-        meter::read(size(&self.0) + size(&other.0));
-        lift(self.into_changed() - other.0)
+        meter::charge_read(size(&self.0) + size(&other.0));
+        wrap_result(self.into_mutable() - other.0)
     }
 }
 
@@ -294,14 +294,14 @@ impl Mul for Value {
         match (&self.0, &other.0) {
             (Val::TStr(text), times @ Val::Num(_)) | (times @ Val::Num(_), Val::TStr(text)) => {
                 let times = jaq_std::ValT::as_f64(times).unwrap_or_default() as usize;
-                meter::string(text.len().max(1).saturating_mul(times));
-                meter::build(text.len().saturating_mul(times));
+                meter::check_string_length(text.len().max(1).saturating_mul(times));
+                meter::charge_allocation(text.len().saturating_mul(times));
             }
-            (Val::Num(_), Val::Num(_)) if own_size(&self.0) + own_size(&other.0) > PRODUCT_BYTES => meter::stop(AbortReason::Memory),
-            (Val::Num(_), Val::Num(_)) => meter::build(own_size(&self.0) + own_size(&other.0)),
-            _ => meter::build(size(&self.0) + size(&other.0)),
+            (Val::Num(_), Val::Num(_)) if shallow_size(&self.0) + shallow_size(&other.0) > MAX_PRODUCT_BYTES => meter::stop(AbortReason::Memory),
+            (Val::Num(_), Val::Num(_)) => meter::charge_allocation(shallow_size(&self.0) + shallow_size(&other.0)),
+            _ => meter::charge_allocation(size(&self.0) + size(&other.0)),
         }
-        lift(self.0 * other.0)
+        wrap_result(self.0 * other.0)
     }
 }
 
@@ -310,9 +310,9 @@ impl Div for Value {
 
     fn div(self, other: Value) -> ValR<Value> {
         if let (Val::TStr(text), Val::TStr(separator)) = (&self.0, &other.0) {
-            meter::build(text.len() + NODE * memchr::memmem::find_iter(text, &separator[..]).count());
+            meter::charge_allocation(text.len() + VALUE_OVERHEAD_BYTES * memchr::memmem::find_iter(text, &separator[..]).count());
         }
-        lift(self.0 / other.0)
+        wrap_result(self.0 / other.0)
     }
 }
 
@@ -320,7 +320,7 @@ impl Rem for Value {
     type Output = ValR<Value>;
 
     fn rem(self, other: Value) -> ValR<Value> {
-        lift(self.into_changed() % other.0)
+        wrap_result(self.into_mutable() % other.0)
     }
 }
 
@@ -328,7 +328,7 @@ impl Neg for Value {
     type Output = ValR<Value>;
 
     fn neg(self) -> ValR<Value> {
-        lift(-self.into_changed())
+        wrap_result(-self.into_mutable())
     }
 }
 

@@ -15,23 +15,23 @@ use ottla_cli::exit::Failure;
 use ottla_wire::protocol::batch::Batches;
 use serde::{Deserialize, Serialize};
 
-use super::ROUND_BYTES;
-use super::description::{Description, Extent};
+use super::READ_ROUND_BYTES;
+use super::description::{Description, PartitionRange};
 use super::frames::{self, FrameRead};
-use super::select::{Piece, select};
+use super::select::{PartitionChunk, select_committed};
 
 pub(super) const MAGIC: &[u8] = b"ottla-copy\r\n\x1a\n\0\0";
 pub(super) const VERSION: u32 = 1;
-pub(super) const HEAD: u8 = b'H';
-pub(super) const RECORDS: u8 = b'R';
-pub(super) const GAP: u8 = b'G';
-pub(super) const TRAILER: u8 = b'T';
+pub(super) const HEADER_FRAME: u8 = b'H';
+pub(super) const RECORDS_FRAME: u8 = b'R';
+pub(super) const GAP_FRAME: u8 = b'G';
+pub(super) const TRAILER_FRAME: u8 = b'T';
 /// The size of the partition and the offset with which a frame of records begins.
 const POSITION_BYTES: usize = 12;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Head {
+pub(super) struct ArchiveHeader {
     pub(super) version: u32,
     /// A random id, which the file keeps when it is extended.
     pub(super) id: String,
@@ -65,9 +65,9 @@ struct Entry {
 
 /// The result of scanning the valid prefix of an archive file.
 #[derive(Default)]
-pub(super) struct Scan {
-    pub(super) head: Option<Head>,
-    pub(super) partitions: BTreeMap<i32, Extent>,
+pub(super) struct ArchiveScan {
+    pub(super) head: Option<ArchiveHeader>,
+    pub(super) partitions: BTreeMap<i32, PartitionRange>,
     index: Vec<Entry>,
     gaps: BTreeMap<i32, Vec<Range<i64>>>,
     /// The end of the last frame before the trailer.
@@ -75,10 +75,10 @@ pub(super) struct Scan {
     times: Option<(i64, i64)>,
 }
 
-impl Scan {
+impl ArchiveScan {
     /// Reads and verifies a file. Also returns its description, if it is whole.
-    pub(super) fn of(file: &mut dyn Read) -> io::Result<(Scan, Result<Description, ArchiveError>)> {
-        let (mut scan, mut magic) = (Scan::default(), Vec::new());
+    pub(super) fn from_reader(file: &mut dyn Read) -> io::Result<(ArchiveScan, Result<Description, ArchiveError>)> {
+        let (mut scan, mut magic) = (ArchiveScan::default(), Vec::new());
         let mut position = file.take(MAGIC.len() as u64).read_to_end(&mut magic)? as u64;
         if magic != MAGIC {
             return Ok((scan, Err(if MAGIC.starts_with(&magic) { ArchiveError::Truncated(0) } else { ArchiveError::Foreign })));
@@ -86,13 +86,13 @@ impl Scan {
         let flaw = loop {
             let start = position;
             let taken = match (frames::read(file, &mut position)?, &scan.head) {
-                (FrameRead::Frame(HEAD, content), None) => match serde_json::from_slice::<Head>(&content) {
+                (FrameRead::Frame(HEADER_FRAME, content), None) => match serde_json::from_slice::<ArchiveHeader>(&content) {
                     Ok(head) if head.version != VERSION => break ArchiveError::NewerVersion(head.version),
                     head => head.ok().map(|head| scan.head = Some(head)),
                 },
-                (FrameRead::Frame(RECORDS, content), Some(_)) => scan.add_records(&content, start),
-                (FrameRead::Frame(GAP, content), Some(_)) => scan.add_gap(&content, start),
-                (FrameRead::Frame(TRAILER, content), Some(_)) => match (scan.check_trailer(&content), file.read(&mut [0])?) {
+                (FrameRead::Frame(RECORDS_FRAME, content), Some(_)) => scan.add_records(&content, start),
+                (FrameRead::Frame(GAP_FRAME, content), Some(_)) => scan.add_gap(&content, start),
+                (FrameRead::Frame(TRAILER_FRAME, content), Some(_)) => match (scan.check_trailer(&content), file.read(&mut [0])?) {
                     (Some(description), 0) => return Ok((scan, Ok(description))),
                     _ => None,
                 },
@@ -113,7 +113,7 @@ impl Scan {
         let (next, batches) = rest.split_first_chunk()?;
         let (partition, next) = (i32::from_be_bytes(*partition), i64::from_be_bytes(*next));
         // The first frame of a partition has no batches, and says where it starts.
-        let mut extent = self.partitions.get(&partition).copied().unwrap_or(Extent { start: next, end: next, bytes: None });
+        let mut extent = self.partitions.get(&partition).copied().unwrap_or(PartitionRange { start: next, end: next, bytes: None });
         let mut times = self.times;
         for batch in Batches::new(batches) {
             let header = *batch.ok()?.header();
@@ -129,7 +129,7 @@ impl Scan {
             return None;
         }
         self.index.push(Entry { partition, next, position, is_gap: !self.partitions.contains_key(&partition) });
-        self.partitions.insert(partition, Extent { end: next, bytes: Some(extent.bytes.unwrap_or(0) + batches.len() as u64), ..extent });
+        self.partitions.insert(partition, PartitionRange { end: next, bytes: Some(extent.bytes.unwrap_or(0) + batches.len() as u64), ..extent });
         self.times = times;
         Some(())
     }
@@ -180,7 +180,7 @@ impl Archive {
                 .into());
         }
         let mut file = File::open(path).with_context(unreadable)?;
-        let (scan, description) = Scan::of(&mut file).with_context(unreadable)?;
+        let (scan, description) = ArchiveScan::from_reader(&mut file).with_context(unreadable)?;
         let description = description.map_err(|flaw| {
             Failure::new(format!("{} {flaw}", path.display())).advise(match flaw {
                 ArchiveError::Foreign => "create one with 'ottla copy TOPIC --to-file FILE'",
@@ -196,15 +196,15 @@ impl Archive {
     }
 
     /// Reads the next round of batches from the `unread` ranges, and advances them.
-    pub(super) fn next(&mut self, unread: &mut [Range<i64>]) -> anyhow::Result<Vec<Piece>> {
-        let (mut pieces, mut size) = (BTreeMap::<i32, Piece>::new(), 0);
-        while let Some(&Entry { partition, next, mut position, is_gap }) = self.index.get(self.done).filter(|_| size < ROUND_BYTES) {
+    pub(super) fn next(&mut self, unread: &mut [Range<i64>]) -> anyhow::Result<Vec<PartitionChunk>> {
+        let (mut pieces, mut size) = (BTreeMap::<i32, PartitionChunk>::new(), 0);
+        while let Some(&Entry { partition, next, mut position, is_gap }) = self.index.get(self.done).filter(|_| size < READ_ROUND_BYTES) {
             self.done += 1;
             let Some(unread) = unread.get_mut(partition as usize).filter(|unread| unread.start < next.min(unread.end)) else { continue };
             let (path, start) = (self.path.display(), position);
             let found = self.file.seek(SeekFrom::Start(position)).and_then(|_| frames::read(&mut self.file, &mut position));
             let content = match found.with_context(|| format!("cannot read {path}"))? {
-                FrameRead::Frame(RECORDS | GAP, content) if content.get(4..POSITION_BYTES) == Some(&next.to_be_bytes()[..]) => {
+                FrameRead::Frame(RECORDS_FRAME | GAP_FRAME, content) if content.get(4..POSITION_BYTES) == Some(&next.to_be_bytes()[..]) => {
                     Bytes::from(content)
                 }
                 _ => bail!("{path} has changed during the copy"),
@@ -212,9 +212,9 @@ impl Archive {
             size += content.len();
             // A range of time may end within a frame.
             let next = next.min(unread.end);
-            let selected = select(partition, &content.slice(POSITION_BYTES..), Vec::new(), unread.start..next)
+            let selected = select_committed(partition, &content.slice(POSITION_BYTES..), Vec::new(), unread.start..next)
                 .with_context(|| format!("{path} {}", ArchiveError::Damaged(start)))?;
-            let piece = pieces.entry(partition).or_insert_with(|| Piece::empty(partition, next));
+            let piece = pieces.entry(partition).or_insert_with(|| PartitionChunk::empty(partition, next));
             piece.lost.extend(is_gap.then_some(unread.start..next));
             piece.batches.extend(selected.batches);
             (piece.next, unread.start) = (next, next);

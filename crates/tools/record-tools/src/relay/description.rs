@@ -16,7 +16,7 @@ pub struct GroupOffset {
 
 /// The offsets of a partition that are copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Extent {
+pub struct PartitionRange {
     pub start: i64,
     pub end: i64,
     /// The size of these records, if it is known.
@@ -32,7 +32,7 @@ pub struct Description {
     pub topic_id: String,
     pub cluster_id: String,
     pub replication_factor: i16,
-    pub partitions: Vec<Extent>,
+    pub partitions: Vec<PartitionRange>,
     /// The configs that are set on the topic.
     pub configs: BTreeMap<String, String>,
     /// The defaults of its cluster that decide which records the topic accepts and keeps.

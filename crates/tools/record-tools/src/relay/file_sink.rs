@@ -16,10 +16,10 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchHeader;
 use rustix::fs::{Access, access};
 
-use super::archive::{ArchiveError, GAP, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
-use super::description::{Description, Extent};
+use super::archive::{ArchiveError, GAP_FRAME, HEADER_FRAME, ArchiveHeader, MAGIC, RECORDS_FRAME, ArchiveScan, TRAILER_FRAME, VERSION};
+use super::description::{Description, PartitionRange};
 use super::frames;
-use super::select::Piece;
+use super::select::PartitionChunk;
 
 pub struct FileSink {
     path: PathBuf,
@@ -29,7 +29,7 @@ pub struct FileSink {
     earlier: Option<File>,
     /// Whether an existing file at the target path may be overwritten.
     replaces: bool,
-    partitions: BTreeMap<i32, Extent>,
+    partitions: BTreeMap<i32, PartitionRange>,
     /// The end of the last frame.
     length: u64,
 }
@@ -52,16 +52,16 @@ impl FileSink {
         let refused = |path: &Path, why: &dyn std::fmt::Display| {
             Err(Failure::new(format!("{} {why}", path.display())).advise("choose another name, or add --overwrite").into())
         };
-        let scan = |path: &Path, mut file: &File| Scan::of(&mut file).with_context(|| format!("cannot read {}", path.display()));
-        let is_ours = |scan: &Scan| scan.head.as_ref().is_some_and(|head| head.source == source.key());
+        let scan = |path: &Path, mut file: &File| ArchiveScan::from_reader(&mut file).with_context(|| format!("cannot read {}", path.display()));
+        let is_ours = |scan: &ArchiveScan| scan.head.as_ref().is_some_and(|head| head.source == source.key());
         let partial = frames::open_locked(&partial_path, false)?;
-        let mut kept = Scan::default();
+        let mut kept = ArchiveScan::default();
         if let Some(file) = &partial {
             match scan(&partial_path, file)? {
                 (scan, _) if is_ours(&scan) => kept = scan,
                 // A partial file without a complete header holds no data, so ignore it.
-                (Scan { head: None, .. }, Err(ArchiveError::Truncated(_))) => {}
-                (Scan { head: Some(_), .. }, _) if overwrites => {}
+                (ArchiveScan { head: None, .. }, Err(ArchiveError::Truncated(_))) => {}
+                (ArchiveScan { head: Some(_), .. }, _) if overwrites => {}
                 _ => {
                     // The advice is not `--overwrite`, which would also drop the records of `FILE`.
                     let failure = Failure::new(format!("{} is not an unfinished copy of this topic", partial_path.display()));
@@ -100,32 +100,32 @@ impl FileSink {
     pub fn begin(&mut self, source: &Description) -> anyhow::Result<()> {
         if self.partial.is_some() && (self.length == 0 || self.earlier.is_some()) {
             // Recreate the file, so the copy does not inherit its owner, mode or links.
-            self.check_name()?;
-            fs::remove_file(&self.partial_path).map_err(|error| self.unwritable(error))?;
+            self.check_not_renamed()?;
+            fs::remove_file(&self.partial_path).map_err(|error| self.write_error(error))?;
             self.partial = None;
         }
         if self.partial.is_none() {
             self.partial = frames::open_locked(&self.partial_path, true)?;
             if self.file()?.metadata()?.len() > 0 {
-                return Err(frames::is_running().into());
+                return Err(frames::already_running_error().into());
             }
         }
-        self.check_name()?;
-        self.write_beginning(source).map_err(|error| self.unwritable(error))?;
+        self.check_not_renamed()?;
+        self.write_header(source).map_err(|error| self.write_error(error))?;
         let new = (0..).zip(&source.partitions).filter(|(partition, _)| !self.partitions.contains_key(partition));
-        let starts = new.map(|(partition, extent)| Piece::empty(partition, extent.start)).collect();
+        let starts = new.map(|(partition, extent)| PartitionChunk::empty(partition, extent.start)).collect();
         self.write(starts).map(drop)
     }
 
     /// Fails if the process that had the lock before has renamed or removed the partial file.
-    fn check_name(&self) -> anyhow::Result<()> {
+    fn check_not_renamed(&self) -> anyhow::Result<()> {
         if fs::metadata(&self.partial_path).map(|named| named.ino()).ok() != Some(self.file()?.metadata()?.ino()) {
-            return Err(frames::is_running().into());
+            return Err(frames::already_running_error().into());
         }
         Ok(())
     }
 
-    fn write_beginning(&mut self, source: &Description) -> io::Result<()> {
+    fn write_header(&mut self, source: &Description) -> io::Result<()> {
         if let Some(mut earlier) = self.earlier.take() {
             let mut file = self.file()?;
             earlier.rewind()?;
@@ -137,8 +137,8 @@ impl FileSink {
         if self.length == 0 {
             self.file()?.write_all_at(MAGIC, 0)?;
             self.length = MAGIC.len() as u64;
-            let head = Head { version: VERSION, id: Uuid::random(&mut Random::from_entropy()).to_string(), source: source.key() };
-            self.append(HEAD, &serde_json::to_vec(&head)?)?;
+            let head = ArchiveHeader { version: VERSION, id: Uuid::random(&mut Random::from_entropy()).to_string(), source: source.key() };
+            self.append(HEADER_FRAME, &serde_json::to_vec(&head)?)?;
         }
         Ok(())
     }
@@ -154,7 +154,7 @@ impl FileSink {
         Ok(())
     }
 
-    fn unwritable(&self, error: io::Error) -> anyhow::Error {
+    fn write_error(&self, error: io::Error) -> anyhow::Error {
         let failure = Failure::new(format!("cannot write {}: {error}", self.partial_path.display()));
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
@@ -165,9 +165,9 @@ impl FileSink {
     }
 
     /// Writes one round of batches. Returns the number of records and bytes.
-    pub(super) fn write(&mut self, pieces: Vec<Piece>) -> anyhow::Result<(u64, u64)> {
+    pub(super) fn write(&mut self, pieces: Vec<PartitionChunk>) -> anyhow::Result<(u64, u64)> {
         let (mut records, mut bytes) = (0, 0);
-        for Piece { partition, batches, next, lost } in pieces {
+        for PartitionChunk { partition, batches, next, lost } in pieces {
             let place = (partition.to_be_bytes(), next.to_be_bytes());
             let mut parts: Vec<&[u8]> = vec![&place.0, &place.1];
             for batch in &batches {
@@ -176,9 +176,9 @@ impl FileSink {
                 parts.push(batch);
             }
             // A topic returns a gap as a piece of its own.
-            let kind = if lost.is_empty() { RECORDS } else { GAP };
-            self.append(kind, &parts.concat()).map_err(|error| self.unwritable(error))?;
-            self.partitions.entry(partition).or_insert(Extent { start: next, end: next, bytes: None }).end = next;
+            let kind = if lost.is_empty() { RECORDS_FRAME } else { GAP_FRAME };
+            self.append(kind, &parts.concat()).map_err(|error| self.write_error(error))?;
+            self.partitions.entry(partition).or_insert(PartitionRange { start: next, end: next, bytes: None }).end = next;
         }
         Ok((records, bytes))
     }
@@ -186,7 +186,7 @@ impl FileSink {
     /// Writes the trailer, and renames the partial file to its final name.
     pub fn finish(&mut self, source: &Description) -> anyhow::Result<()> {
         let trailer = serde_json::to_vec(&Description { partitions: self.partitions.values().copied().collect(), ..source.clone() })?;
-        self.append(TRAILER, &trailer).and_then(|()| self.file()?.sync_all()).map_err(|error| self.unwritable(error))?;
+        self.append(TRAILER_FRAME, &trailer).and_then(|()| self.file()?.sync_all()).map_err(|error| self.write_error(error))?;
         if !self.replaces && fs::symlink_metadata(&self.path).is_ok() {
             let failure = Failure::new(format!("another process created {} during the copy", self.path.display()));
             return Err(failure.advise("move the file, and run this again").into());

@@ -16,7 +16,7 @@ use ottla_cli::exit::Failure;
 
 pub(super) const HEADER_BYTES: usize = 13;
 /// The maximum allocation for a frame before its bytes have been read.
-const READ_AHEAD: usize = 16 << 20;
+const MAX_PREALLOC_BYTES: usize = 16 << 20;
 /// The largest content, because a frame is read whole. It has at most a round or a single batch, and
 /// by default a broker takes no request above 100 MiB.
 const MAX_BYTES: usize = 256 << 20;
@@ -50,7 +50,7 @@ pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<FrameR
     if length > MAX_BYTES {
         return Ok(FrameRead::Damaged);
     }
-    let mut content = Vec::with_capacity(length.min(READ_AHEAD));
+    let mut content = Vec::with_capacity(length.min(MAX_PREALLOC_BYTES));
     if file.take(length as u64).read_to_end(&mut content)? < length {
         return Ok(FrameRead::Truncated);
     }
@@ -85,12 +85,12 @@ pub(super) fn open_locked(path: &Path, creates: bool) -> anyhow::Result<Option<F
     };
     match file.try_lock() {
         Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Err(is_running().into()),
+        Err(TryLockError::WouldBlock) => Err(already_running_error().into()),
         Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("cannot lock {}", path.display())),
     }
 }
 
-pub(super) fn is_running() -> Failure {
+pub(super) fn already_running_error() -> Failure {
     Failure::new("another process is making the same copy").advise("wait for it to finish")
 }
 

@@ -20,8 +20,8 @@ use super::description::GroupOffsets;
 use super::frames::{self, FrameRead};
 
 const VERSION: u32 = 1;
-const NOTES: u8 = b'N';
-const STEPS: u8 = b'S';
+const METADATA_FRAME: u8 = b'N';
+const STEPS_FRAME: u8 = b'S';
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -38,7 +38,7 @@ pub struct JournalMeta {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Step {
+pub(super) enum JournalStep {
     /// `count` records are about to be sent, after `skip` source offsets with nothing to copy.
     Send { skip: i64, count: i64 },
     /// The next `count` records arrived, after `skip` target offsets written by others.
@@ -73,7 +73,7 @@ impl PartitionState {
         self.in_doubt.front().map_or(self.read, |first| first.start)
     }
 
-    pub(super) fn doubted(&self) -> i64 {
+    pub(super) fn unconfirmed_count(&self) -> i64 {
         self.in_doubt.iter().map(|range| range.end - range.start).sum()
     }
 
@@ -84,15 +84,15 @@ impl PartitionState {
 
     /// Applies a step, and calls `arrived` with offsets of the source and the target's offset of
     /// the first. Returns `None` if the step is impossible.
-    fn take(&mut self, step: Step, arrived: &mut dyn FnMut(Range<i64>, i64)) -> Option<()> {
+    fn take(&mut self, step: JournalStep, arrived: &mut dyn FnMut(Range<i64>, i64)) -> Option<()> {
         match step {
-            Step::Send { skip: ..0, .. } | Step::Arrive { skip: ..0, .. } => return None,
-            Step::Send { skip, count } => {
+            JournalStep::Send { skip: ..0, .. } | JournalStep::Arrive { skip: ..0, .. } => return None,
+            JournalStep::Send { skip, count } => {
                 let start = self.read.checked_add(skip)?;
                 self.read = start.checked_add(count)?;
                 self.in_doubt.extend((count > 0).then_some(start..self.read));
             }
-            Step::Arrive { skip, mut count } => {
+            JournalStep::Arrive { skip, mut count } => {
                 self.target_end = self.target_end.checked_add(skip)?;
                 while count > 0 {
                     let first = self.in_doubt.front_mut()?;
@@ -106,8 +106,8 @@ impl PartitionState {
                     (self.target_end, self.arrived, count) = (end, self.arrived + taken, count - taken);
                 }
             }
-            Step::Miss { start, count } => self.missed.extend((count > 0).then_some(start..start.checked_add(count)?)),
-            Step::Abandon => {
+            JournalStep::Miss { start, count } => self.missed.extend((count > 0).then_some(start..start.checked_add(count)?)),
+            JournalStep::Abandon => {
                 (self.read, self.epochs, self.arrived) = (self.position(), self.epochs.checked_add(1)?, 0);
                 self.in_doubt.clear();
                 self.missed.retain(|offsets| offsets.start < self.read);
@@ -141,12 +141,12 @@ impl Journal {
         let file = frames::open_locked(path, true)?.context("the journal is missing")?;
         let mut journal = Journal::read(path, file)?;
         if journal.length > 0 {
-            return Err(frames::is_running().into());
+            return Err(frames::already_running_error().into());
         }
-        journal.write_notes(JournalMeta { version: VERSION, ..notes })?;
+        journal.write_meta(JournalMeta { version: VERSION, ..notes })?;
         for (partition, &(start, target_end)) in (0..).zip(partitions) {
             journal.begin(partition, start)?;
-            journal.take(partition, Step::Arrive { skip: target_end, count: 0 })?;
+            journal.take(partition, JournalStep::Arrive { skip: target_end, count: 0 })?;
         }
         journal.sync()?;
         frames::sync_parent_dir(path).with_context(|| format!("cannot write {}", path.display()))?;
@@ -174,7 +174,7 @@ impl Journal {
         (self.length, self.lanes) = (0, BTreeMap::new());
         loop {
             match frames::read(&mut file, &mut self.length).with_context(unreadable)? {
-                FrameRead::Frame(NOTES, content) => {
+                FrameRead::Frame(METADATA_FRAME, content) => {
                     self.notes = serde_json::from_slice(&content).map_err(|_| damaged())?;
                     if self.notes.version != VERSION {
                         return Err(Failure::new(format!("{path} was written by a newer release"))
@@ -182,18 +182,18 @@ impl Journal {
                             .into());
                     }
                 }
-                FrameRead::Frame(STEPS, content) => {
+                FrameRead::Frame(STEPS_FRAME, content) => {
                     let mut rest = &content[..];
                     while !rest.is_empty() {
                         let (partition, step) = decode(&mut rest).ok_or_else(damaged)?;
-                        let lane = self.lanes.entry(partition).or_default();
-                        lane.take(step, &mut |offsets, target| arrived(partition, offsets, target)).ok_or_else(damaged)?;
+                        let partition_state = self.lanes.entry(partition).or_default();
+                        partition_state.take(step, &mut |offsets, target| arrived(partition, offsets, target)).ok_or_else(damaged)?;
                     }
                 }
                 // Records are sent only after their frame is synced, so ignore a torn frame.
                 FrameRead::End | FrameRead::Truncated => return Ok(()),
                 // After a loss of power such a frame may also have holes, and be followed by zeros.
-                FrameRead::Damaged if is_blank(&mut file).with_context(unreadable)? => return Ok(()),
+                FrameRead::Damaged if is_all_zeros(&mut file).with_context(unreadable)? => return Ok(()),
                 FrameRead::Damaged | FrameRead::Frame(..) => return Err(damaged().into()),
             }
         }
@@ -203,36 +203,36 @@ impl Journal {
         &self.notes
     }
 
-    pub fn write_notes(&mut self, notes: JournalMeta) -> anyhow::Result<()> {
-        self.append(NOTES, &serde_json::to_vec(&notes)?)?;
+    pub fn write_meta(&mut self, notes: JournalMeta) -> anyhow::Result<()> {
+        self.append(METADATA_FRAME, &serde_json::to_vec(&notes)?)?;
         self.notes = notes;
         Ok(())
     }
 
-    pub(super) fn has_lane(&self, partition: i32) -> bool {
+    pub(super) fn has_partition(&self, partition: i32) -> bool {
         self.lanes.contains_key(&partition)
     }
 
-    pub(super) fn lane(&self, partition: i32) -> &PartitionState {
+    pub(super) fn partition_state(&self, partition: i32) -> &PartitionState {
         static UNUSED: PartitionState = PartitionState { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0, missed: Vec::new() };
         self.lanes.get(&partition).unwrap_or(&UNUSED)
     }
 
     /// Begins a partition at this offset of the source.
     pub(super) fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
-        self.take(partition, Step::Miss { start: 0, count: start })?;
-        self.take(partition, Step::Send { skip: start, count: 0 })
+        self.take(partition, JournalStep::Miss { start: 0, count: start })?;
+        self.take(partition, JournalStep::Send { skip: start, count: 0 })
     }
 
     /// Applies a step in memory. [`Journal::sync`] stores it.
-    pub(super) fn take(&mut self, partition: i32, step: Step) -> anyhow::Result<()> {
-        let lane = self.lanes.entry(partition).or_default();
-        lane.take(step, &mut |_, _| {}).with_context(|| format!("partition {partition} does not match the journal"))?;
+    pub(super) fn take(&mut self, partition: i32, step: JournalStep) -> anyhow::Result<()> {
+        let partition_state = self.lanes.entry(partition).or_default();
+        partition_state.take(step, &mut |_, _| {}).with_context(|| format!("partition {partition} does not match the journal"))?;
         let (kind, skip, count) = match step {
-            Step::Send { skip, count } => (0, skip, count),
-            Step::Arrive { skip, count } => (1, skip, count),
-            Step::Abandon => (2, 0, 0),
-            Step::Miss { start, count } => (3, start, count),
+            JournalStep::Send { skip, count } => (0, skip, count),
+            JournalStep::Arrive { skip, count } => (1, skip, count),
+            JournalStep::Abandon => (2, 0, 0),
+            JournalStep::Miss { start, count } => (3, start, count),
         };
         for number in [kind, partition.into(), skip, count] {
             let mut number = number.cast_unsigned();
@@ -247,7 +247,7 @@ impl Journal {
 
     pub(super) fn sync(&mut self) -> anyhow::Result<()> {
         if !self.unwritten.is_empty() {
-            self.append(STEPS, &self.unwritten.clone())?;
+            self.append(STEPS_FRAME, &self.unwritten.clone())?;
             self.unwritten.clear();
         }
         Ok(())
@@ -291,30 +291,30 @@ impl Journal {
             }
         })?;
         for (partition, offsets) in waiting {
-            offsets.into_iter().for_each(|offset| *offset = self.lane(partition).target_end);
+            offsets.into_iter().for_each(|offset| *offset = self.partition_state(partition).target_end);
         }
         Ok(())
     }
 }
 
-fn decode(rest: &mut &[u8]) -> Option<(i32, Step)> {
+fn decode(rest: &mut &[u8]) -> Option<(i32, JournalStep)> {
     let mut number = || {
         let length = rest.iter().take(9).position(|byte| *byte < 0x80)? + 1;
         Some(rest.split_off(..length)?.iter().rev().fold(0, |number, byte| number << 7 | i64::from(byte & 0x7f)))
     };
     let (kind, partition, skip, count) = (number()?, number()?, number()?, number()?);
     let step = match kind {
-        0 => Step::Send { skip, count },
-        1 => Step::Arrive { skip, count },
-        2 => Step::Abandon,
-        3 => Step::Miss { start: skip, count },
+        0 => JournalStep::Send { skip, count },
+        1 => JournalStep::Arrive { skip, count },
+        2 => JournalStep::Abandon,
+        3 => JournalStep::Miss { start: skip, count },
         _ => return None,
     };
     Some((partition.try_into().ok()?, step))
 }
 
 /// Returns whether the rest of a file consists of zeros.
-fn is_blank(file: &mut dyn BufRead) -> std::io::Result<bool> {
+fn is_all_zeros(file: &mut dyn BufRead) -> std::io::Result<bool> {
     loop {
         let bytes = file.fill_buf()?;
         if bytes.is_empty() || bytes.iter().any(|byte| *byte != 0) {

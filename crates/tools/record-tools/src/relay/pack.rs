@@ -10,19 +10,19 @@ use ottla_cli::exit::Failure;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchView, DecompressionLimits, TimestampType};
 use ottla_wire::protocol::compression::Compression;
 
-use super::select::Piece;
+use super::select::PartitionChunk;
 
 /// A compressed batch below this size is merged with its neighbours.
-const SMALL_BYTES: usize = 4 << 10;
+const MERGE_COMPRESSED_BELOW_BYTES: usize = 4 << 10;
 /// The merge threshold for uncompressed batches, which are cheaper to merge.
-const SMALL_PLAIN_BYTES: usize = 64 << 10;
+const MERGE_PLAIN_BELOW_BYTES: usize = 64 << 10;
 /// The maximum uncompressed size of a rebuilt batch.
-const BUILT_BYTES: usize = 512 << 10;
+const MAX_REBUILT_BATCH_BYTES: usize = 512 << 10;
 /// By how much a record can grow in another batch, because its offset and time are relative.
-const GROWTH_BYTES: usize = 16;
+const MAX_RECORD_GROWTH_BYTES: usize = 16;
 
 #[derive(Default)]
-pub(super) struct Packed {
+pub(super) struct PackedBatches {
     /// The batches, which still have the source's producer id.
     pub(super) batches: Vec<Vec<u8>>,
     /// The source's offsets of their records, in order.
@@ -31,7 +31,7 @@ pub(super) struct Packed {
 }
 
 /// Adds offsets to a list, as part of its last range if they continue it.
-pub(super) fn extend(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) {
+pub(super) fn push_range(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) {
     match ranges.last_mut() {
         _ if offsets.is_empty() => {}
         Some(last) if last.end == offsets.start => last.end = offsets.end,
@@ -39,16 +39,16 @@ pub(super) fn extend(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) {
     }
 }
 
-pub(super) fn pack(piece: &Piece, max_batch_bytes: usize) -> anyhow::Result<Packed> {
+pub(super) fn pack(piece: &PartitionChunk, max_batch_bytes: usize) -> anyhow::Result<PackedBatches> {
     // Retry unmerged: brokers accept records that the builder rejects, such as pre-1970 ones.
     build(piece, max_batch_bytes, piece.batches.len() > 1).or_else(|_| build(piece, max_batch_bytes, false))
 }
 
-fn build(piece: &Piece, max_batch_bytes: usize, merges: bool) -> anyhow::Result<Packed> {
+fn build(piece: &PartitionChunk, max_batch_bytes: usize, merges: bool) -> anyhow::Result<PackedBatches> {
     // Compression can make records larger, for which this leaves room.
-    let room = BUILT_BYTES.min(max_batch_bytes - max_batch_bytes / 4);
+    let room = MAX_REBUILT_BATCH_BYTES.min(max_batch_bytes - max_batch_bytes / 4);
     let expected_bytes = room.min(piece.batches.iter().map(|bytes| bytes.len()).sum());
-    let mut packed = Packed::default();
+    let mut packed = PackedBatches::default();
     for bytes in &piece.batches {
         let batch = BatchView::parse(bytes)?;
         let header = batch.header();
@@ -56,7 +56,7 @@ fn build(piece: &Piece, max_batch_bytes: usize, merges: bool) -> anyhow::Result<
             && header.timestamp_type() == TimestampType::CreateTime
             && header.delete_horizon_ms().is_none();
         let compression = header.compression()?;
-        let small = if compression == Compression::None { SMALL_PLAIN_BYTES } else { SMALL_BYTES };
+        let small = if compression == Compression::None { MERGE_PLAIN_BELOW_BYTES } else { MERGE_COMPRESSED_BELOW_BYTES };
         let is_merged = merges && bytes.len() < small.min(room / 2);
         if is_as_produced && bytes.len() <= max_batch_bytes && !is_merged {
             packed.close(piece.partition, max_batch_bytes)?;
@@ -65,7 +65,7 @@ fn build(piece: &Piece, max_batch_bytes: usize, merges: bool) -> anyhow::Result<
             continue;
         }
         batch.visit_records(DecompressionLimits::default(), |mut record| {
-            let needed = record.size_bytes + GROWTH_BYTES;
+            let needed = record.size_bytes + MAX_RECORD_GROWTH_BYTES;
             if packed.open.as_ref().is_some_and(|open| open.compression() != compression || open.uncompressed_size_bytes() + needed > room)
             {
                 packed.close(piece.partition, max_batch_bytes)?;
@@ -80,14 +80,14 @@ fn build(piece: &Piece, max_batch_bytes: usize, merges: bool) -> anyhow::Result<
     Ok(packed)
 }
 
-impl Packed {
+impl PackedBatches {
     fn end(&self) -> i64 {
         self.offsets.last().map_or(0, |last| last.end)
     }
 
     fn note(&mut self, offsets: Range<i64>, next: i64) -> anyhow::Result<()> {
         ensure!(offsets.start >= self.end() && !offsets.is_empty() && offsets.end <= next, "offset {} is out of order", offsets.start);
-        extend(&mut self.offsets, offsets);
+        push_range(&mut self.offsets, offsets);
         Ok(())
     }
 

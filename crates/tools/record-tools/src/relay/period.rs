@@ -9,8 +9,8 @@ use std::ops::Range;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 
-use super::description::{Description, Extent};
-use super::select::Piece;
+use super::description::{Description, PartitionRange};
+use super::select::PartitionChunk;
 use super::source::Source;
 use super::topic::RetryBackoff;
 
@@ -28,20 +28,20 @@ impl Period {
         let whole: Vec<Range<i64>> = description.partitions.iter().map(|extent| extent.start..extent.end).collect();
         let mut narrow = whole.clone();
         if let Some(from) = self.from {
-            let starts = offsets_at(source, &whole, from).await?;
+            let starts = offsets_for_time(source, &whole, from).await?;
             narrow.iter_mut().zip(starts).for_each(|(range, start)| range.start = start);
             description.oldest_ms = description.oldest_ms.map(|oldest| oldest.max(from));
         }
         let mut late = 0;
         if let Some(to) = self.to {
-            let ends = offsets_at(source, &narrow, to).await?;
+            let ends = offsets_for_time(source, &narrow, to).await?;
             narrow.iter_mut().zip(ends).for_each(|(range, end)| range.end = end);
             let rest = narrow.iter().zip(&whole).map(|(narrow, whole)| narrow.end..whole.end).collect();
-            late = count_within(source, rest, self.from.unwrap_or(0)..to).await?;
+            late = count_in_time_range(source, rest, self.from.unwrap_or(0)..to).await?;
         }
         for (partition, (extent, range)) in (0..).zip(description.partitions.iter_mut().zip(&narrow)) {
             let share = (range.end - range.start) as f64 / (extent.end - extent.start).max(1) as f64;
-            *extent = Extent { start: range.start, end: range.end, bytes: extent.bytes.map(|bytes| (bytes as f64 * share) as u64) };
+            *extent = PartitionRange { start: range.start, end: range.end, bytes: extent.bytes.map(|bytes| (bytes as f64 * share) as u64) };
             if let Some(gaps) = description.gaps.get_mut(&partition) {
                 gaps.iter_mut().for_each(|gap| *gap = gap.start.max(range.start)..gap.end.min(range.end));
                 gaps.retain(|gap| !gap.is_empty());
@@ -53,7 +53,7 @@ impl Period {
 }
 
 /// Returns the first offset at or after `time` in each range, or its end if there is none.
-async fn offsets_at(source: &mut Source, ranges: &[Range<i64>], time: i64) -> anyhow::Result<Vec<i64>> {
+async fn offsets_for_time(source: &mut Source, ranges: &[Range<i64>], time: i64) -> anyhow::Result<Vec<i64>> {
     let mut places: Vec<i64> = ranges.iter().map(|range| range.start).collect();
     if let Some(topic) = source.topic() {
         // The search begins there. A broker may name an aborted record or a transaction's marker, which
@@ -77,7 +77,7 @@ async fn offsets_at(source: &mut Source, ranges: &[Range<i64>], time: i64) -> an
                 }
             }
             if first.is_some() {
-                reader.source.skip_rest(piece.partition);
+                reader.source.skip_partition(piece.partition);
             }
         }
     }
@@ -97,7 +97,7 @@ impl Reader<'_> {
         Reader { backoff: source.topic().map(RetryBackoff::new), source, must_seek: true }
     }
 
-    async fn next(&mut self) -> anyhow::Result<Vec<Piece>> {
+    async fn next(&mut self) -> anyhow::Result<Vec<PartitionChunk>> {
         let positions = self.source.positions();
         loop {
             let attempt = async {
@@ -123,7 +123,7 @@ impl Reader<'_> {
 }
 
 /// Counts the records with these times in the first round of these offsets.
-async fn count_within(source: &mut Source, offsets: Vec<Range<i64>>, times: Range<i64>) -> anyhow::Result<u64> {
+async fn count_in_time_range(source: &mut Source, offsets: Vec<Range<i64>>, times: Range<i64>) -> anyhow::Result<u64> {
     let round = Reader::new(source, offsets).next().await?;
     let mut count = 0;
     for batch in round.iter().flat_map(|piece| &piece.batches) {

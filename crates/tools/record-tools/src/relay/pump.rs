@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use super::file_sink::FileSink;
-use super::select::Piece;
+use super::select::PartitionChunk;
 use super::source::Source;
 use super::topic::RetryBackoff;
 use super::topic_sink::TopicSink;
@@ -32,11 +32,11 @@ impl Sink<'_> {
     }
 
     /// Writes a round. Adds what has arrived to the tally, even if the rest fails.
-    async fn write(&mut self, pieces: Vec<Piece>, tally: &mut CopyProgress) -> anyhow::Result<()> {
+    async fn write(&mut self, pieces: Vec<PartitionChunk>, tally: &mut CopyProgress) -> anyhow::Result<()> {
         // Yield so that the next fetch is sent before this round is processed.
         tokio::task::yield_now().await;
         let (result, (records, bytes)) = match self {
-            Sink::Topic(sink) => (sink.write(pieces).await, sink.take_arrived()),
+            Sink::Topic(sink) => (sink.write(pieces).await, sink.take_confirmed_counts()),
             Sink::File(sink) => (Ok(()), sink.write(pieces)?),
         };
         (tally.records, tally.bytes) = (tally.records + records, tally.bytes + bytes);
@@ -46,30 +46,30 @@ impl Sink<'_> {
 
 /// Copies until the source's ends, or until the round in which `stops` is set. The sink must have
 /// begun all partitions. `show` gets the tally after each round.
-pub async fn pump(
+pub async fn run_copy(
     source: &mut Source,
     mut sink: Sink<'_>,
     mut backoff: RetryBackoff,
     stops: &Cell<bool>,
     show: &dyn Fn(CopyProgress),
 ) -> anyhow::Result<()> {
-    let mut tally = CopyProgress { left: source.left_after(&sink.positions()), ..CopyProgress::default() };
+    let mut tally = CopyProgress { left: source.count_remaining(&sink.positions()), ..CopyProgress::default() };
     if let Sink::Topic(sink) = &mut sink {
         // Do not count the records that planning found in the target: an earlier run wrote them.
-        sink.take_arrived();
+        sink.take_confirmed_counts();
     }
     while tally.left > 0 && !stops.get() {
         let before = tally.left;
         let attempt = async {
             if let Sink::Topic(sink) = &mut sink {
                 sink.settle().await?;
-                sink.check_alone()?;
+                sink.check_sole_writer()?;
             }
             source.seek(&sink.positions()).await?;
             let mut round = source.next().await?;
             loop {
                 let (next, written) = tokio::join!(source.next(), sink.write(round, &mut tally));
-                tally.left = source.left_after(&sink.positions());
+                tally.left = source.count_remaining(&sink.positions());
                 show(tally);
                 round = written.and(next)?;
                 if round.is_empty() || stops.get() {

@@ -11,7 +11,7 @@ use ottla_wire::protocol::compression::Compression;
 
 /// A consecutive range of batches from one partition.
 #[derive(Debug)]
-pub(super) struct Piece {
+pub(super) struct PartitionChunk {
     pub(super) partition: i32,
     /// The v2 batches to copy in full, with their source offsets and verified CRCs.
     pub(super) batches: Vec<Bytes>,
@@ -21,19 +21,19 @@ pub(super) struct Piece {
     pub(super) lost: Vec<Range<i64>>,
 }
 
-impl Piece {
-    pub(super) fn empty(partition: i32, next: i64) -> Piece {
-        Piece { partition, batches: Vec::new(), next, lost: Vec::new() }
+impl PartitionChunk {
+    pub(super) fn empty(partition: i32, next: i64) -> PartitionChunk {
+        PartitionChunk { partition, batches: Vec::new(), next, lost: Vec::new() }
     }
 }
 
 /// Returns the piece that begins at `wanted.start`. `aborted` has the first offset and the producer
 /// id of each aborted transaction. The last batch in `bytes` may be incomplete.
-pub(super) fn select(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>, wanted: Range<i64>) -> Result<Piece, BatchError> {
+pub(super) fn select_committed(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>, wanted: Range<i64>) -> Result<PartitionChunk, BatchError> {
     aborted.sort_unstable();
     let mut aborted = aborted.into_iter().peekable();
     let mut aborting = BTreeSet::new();
-    let mut piece = Piece::empty(partition, wanted.start);
+    let mut piece = PartitionChunk::empty(partition, wanted.start);
     let mut at = 0;
     while piece.next < wanted.end {
         let batch = match BatchView::parse(&bytes[at..]) {
@@ -43,7 +43,7 @@ pub(super) fn select(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>
                 message => {
                     let message = message?;
                     at += message.size_bytes as usize;
-                    add_old(&mut piece, &message, wanted.end)?;
+                    add_legacy_message(&mut piece, &message, wanted.end)?;
                     continue;
                 }
             },
@@ -63,7 +63,7 @@ pub(super) fn select(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>
             }
         } else if !is_aborted && header.record_count > 0 && header.next_offset() > piece.next {
             let is_within = header.base_offset >= piece.next && header.next_offset() <= wanted.end;
-            piece.batches.extend(if is_within { Some(whole) } else { cut(&batch, piece.next..wanted.end)? });
+            piece.batches.extend(if is_within { Some(whole) } else { trim_batch(&batch, piece.next..wanted.end)? });
         }
         piece.next = header.next_offset().clamp(piece.next, wanted.end);
     }
@@ -71,7 +71,7 @@ pub(super) fn select(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>
 }
 
 /// Returns a batch with those records of `batch` that are in the range, if there are any.
-fn cut(batch: &BatchView<'_>, wanted: Range<i64>) -> Result<Option<Bytes>, BatchError> {
+fn trim_batch(batch: &BatchView<'_>, wanted: Range<i64>) -> Result<Option<Bytes>, BatchError> {
     let mut builder = BatchBuilder::new(batch.header().compression()?);
     batch.visit_records(DecompressionLimits::default(), |record| {
         if !wanted.contains(&record.offset) {
@@ -86,7 +86,7 @@ fn cut(batch: &BatchView<'_>, wanted: Range<i64>) -> Result<Option<Bytes>, Batch
 }
 
 /// Adds the records of a message from before Kafka 0.11 as a batch.
-fn add_old(piece: &mut Piece, message: &OldMessage, end: i64) -> Result<(), BatchError> {
+fn add_legacy_message(piece: &mut PartitionChunk, message: &OldMessage, end: i64) -> Result<(), BatchError> {
     message.verify_crc()?;
     let compression = message.compression().unwrap_or(Compression::None);
     let mut builder = None;

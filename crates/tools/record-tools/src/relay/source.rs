@@ -11,8 +11,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::archive::Archive;
 use super::description::Description;
-use super::select::{Piece, select};
-use super::topic::{Retriable, Topic};
+use super::select::{PartitionChunk, select_committed};
+use super::topic::{RetriableError, Topic};
 
 enum Origin {
     Topic(Topic),
@@ -30,18 +30,18 @@ pub struct Source {
 }
 
 /// Returns the error for records that were deleted before they were copied.
-pub fn gap(partition: i32, offsets: &Range<i64>) -> Failure {
+pub fn deleted_offsets_error(partition: i32, offsets: &Range<i64>) -> Failure {
     let (first, last) = (offsets.start, offsets.end - 1);
     Failure::new(format!("the source no longer has offsets {first} to {last} of partition {partition}, which were not copied yet"))
         .advise("add --allow-gaps to continue without them")
 }
 
 impl Source {
-    pub fn of_topic(topic: Topic, description: &Description, allows_gaps: bool) -> Source {
+    pub fn from_topic(topic: Topic, description: &Description, allows_gaps: bool) -> Source {
         Source::new(Origin::Topic(topic), description, allows_gaps)
     }
 
-    pub fn of_file(archive: Archive, description: &Description, allows_gaps: bool) -> Source {
+    pub fn from_file(archive: Archive, description: &Description, allows_gaps: bool) -> Source {
         Source::new(Origin::File(archive), description, allows_gaps)
     }
 
@@ -69,13 +69,13 @@ impl Source {
     }
 
     /// Makes the next rounds leave out a partition.
-    pub(super) fn skip_rest(&mut self, partition: i32) {
+    pub(super) fn skip_partition(&mut self, partition: i32) {
         let unread = &mut self.unread[partition as usize];
         unread.start = unread.end;
     }
 
     /// Returns the number of offsets from these positions to the ends.
-    pub(super) fn left_after(&self, positions: &[i64]) -> u64 {
+    pub(super) fn count_remaining(&self, positions: &[i64]) -> u64 {
         self.unread.iter().zip(positions).map(|(unread, position)| (unread.end - position).max(0) as u64).fold(0, u64::saturating_add)
     }
 
@@ -91,7 +91,7 @@ impl Source {
     }
 
     /// Returns the next round, with at most one piece for each partition. It is empty at the end.
-    pub(super) async fn next(&mut self) -> anyhow::Result<Vec<Piece>> {
+    pub(super) async fn next(&mut self) -> anyhow::Result<Vec<PartitionChunk>> {
         let topic = match &mut self.origin {
             Origin::Topic(topic) => &*topic,
             Origin::File(archive) => return archive.next(&mut self.unread),
@@ -109,17 +109,17 @@ impl Source {
                 }
                 let lost = unread.start..starts.get(partition as usize).map_or(0, |start| start.offset).min(unread.end);
                 if lost.is_empty() {
-                    return Err(Retriable(format!("{} ends before offset {}", topic.partition(partition), unread.start)).into());
+                    return Err(RetriableError(format!("{} ends before offset {}", topic.partition(partition), unread.start)).into());
                 } else if !self.allows_gaps {
-                    return Err(gap(partition, &lost).into());
+                    return Err(deleted_offsets_error(partition, &lost).into());
                 }
                 self.gaps.entry(partition).or_insert_with(|| lost.clone()).end = lost.end;
-                let mut piece = Piece::empty(partition, lost.end);
+                let mut piece = PartitionChunk::empty(partition, lost.end);
                 piece.lost.push(lost);
                 piece
             } else {
                 let aborted = data.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id)).collect();
-                select(partition, &topic.bytes_of(&data)?, aborted, unread.clone())
+                select_committed(partition, &topic.bytes_of(&data)?, aborted, unread.clone())
                     .with_context(|| format!("{} is damaged after offset {}", topic.partition(partition), unread.start))?
             };
             if piece.next > unread.start {
@@ -130,7 +130,7 @@ impl Source {
         }
         if pieces.is_empty() {
             // A quota, slow remote storage or a new leader can cause this. It never means the end.
-            return Err(Retriable(format!("{} returns no records at offset {offset}", topic.partition(first))).into());
+            return Err(RetriableError(format!("{} returns no records at offset {offset}", topic.partition(first))).into());
         }
         Ok(pieces)
     }

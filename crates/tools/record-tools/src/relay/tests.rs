@@ -7,10 +7,10 @@ use ottla_wire::internal::validation_configs;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchView, ControlRecord, Record};
 use ottla_wire::protocol::compression::Compression;
 
-use super::archive::{ArchiveError, MAGIC, Scan};
-use super::journal::Step;
+use super::archive::{ArchiveError, MAGIC, ArchiveScan};
+use super::journal::JournalStep;
 use super::pack::pack;
-use super::select::select;
+use super::select::select_committed;
 use super::*;
 
 const SAMPLE: &[u8] = include_bytes!("../../../../../tests/released/copy/version-1.ottla");
@@ -55,7 +55,7 @@ fn packed_batches_have_exactly_the_committed_records_in_the_range() {
         let (batches, aborted, mut expected) = log(&mut random);
         let (wanted, limit) = (random.below(30) as i64..30 + random.below(200) as i64, 1100 + random.below(20_000) as usize);
         expected.retain(|record| wanted.contains(&record.offset));
-        let packed = pack(&select(0, &batches.concat().into(), aborted, wanted).unwrap(), limit).unwrap();
+        let packed = pack(&select_committed(0, &batches.concat().into(), aborted, wanted).unwrap(), limit).unwrap();
         let (mut offsets, mut found) = (packed.offsets.into_iter().flatten(), Vec::new());
         for bytes in &packed.batches {
             let batch = BatchView::parse(bytes).unwrap();
@@ -81,7 +81,7 @@ fn ordinary_batches_are_merged_unless_the_builder_refuses_their_times() {
             bytes
         };
         let log: Vec<u8> = (0..10).flat_map(batch).collect();
-        pack(&select(0, &log.into(), Vec::new(), 0..10).unwrap(), 1 << 20).unwrap().batches.len()
+        pack(&select_committed(0, &log.into(), Vec::new(), 0..10).unwrap(), 1 << 20).unwrap().batches.len()
     };
     assert_eq!((packed(0), packed(-5000)), (1, 10));
 }
@@ -91,22 +91,22 @@ fn a_message_of_the_old_format_becomes_a_batch() {
     // Offset 7, magic 1, time 1000, no key, and the value "old".
     let mut message = [&7_i64.to_be_bytes()[..], &25_i32.to_be_bytes(), &[0; 4], &[1, 0], &1000_i64.to_be_bytes(), &[255; 4]].concat();
     message.extend([0, 0, 0, 3, b'o', b'l', b'd']);
-    assert!(select(0, &message.clone().into(), Vec::new(), 0..9).is_err());
+    assert!(select_committed(0, &message.clone().into(), Vec::new(), 0..9).is_err());
     message[12..16].copy_from_slice(&0x6b5cb3c7_u32.to_be_bytes());
-    let piece = select(0, &message.into(), Vec::new(), 0..9).unwrap();
+    let piece = select_committed(0, &message.into(), Vec::new(), 0..9).unwrap();
     let record = BatchView::parse(&piece.batches[0]).unwrap().records().next().unwrap().unwrap();
     assert_eq!((piece.next, record.offset, record.timestamp, record.value), (8, 7, 1000, Some("old".into())));
 }
 
 #[test]
 fn any_truncation_or_changed_byte_is_detected() {
-    let is_whole = |bytes: &[u8]| Scan::of(&mut &bytes[..]).unwrap().1.is_ok();
+    let is_whole = |bytes: &[u8]| ArchiveScan::from_reader(&mut &bytes[..]).unwrap().1.is_ok();
     assert!(is_whole(SAMPLE) && !is_whole(&[SAMPLE, &[0]].concat()));
     for at in 0..SAMPLE.len() {
         let mut changed = SAMPLE.to_vec();
         changed[at] ^= 1 << (at % 8);
         assert!(!is_whole(&SAMPLE[..at]) && !is_whole(&changed), "byte {at}");
-        examine(&SAMPLE[at..]);
+        fuzz_archive(&SAMPLE[at..]);
     }
 }
 
@@ -116,7 +116,7 @@ fn a_frame_above_the_limit_is_not_read() {
         let fields = [&b"H"[..], &length.to_be_bytes(), &[0; 4]].concat();
         let crc = crc32c::crc32c_append(crc32c::crc32c(&16_u64.to_be_bytes()), &fields);
         let file = [MAGIC, &fields[..], &crc.to_be_bytes()[..]].concat();
-        Scan::of(&mut &file[..]).unwrap().1.unwrap_err()
+        ArchiveScan::from_reader(&mut &file[..]).unwrap().1.unwrap_err()
     };
     assert_eq!((flaw(256 << 20), flaw((256 << 20) + 1)), (ArchiveError::Truncated(16), ArchiveError::Damaged(16)));
 }
@@ -127,9 +127,9 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
     let path = dir.path().join("journal");
     let mut journal = Journal::create(&path, JournalMeta::default(), &[(10, 100)]).unwrap();
     assert!(Journal::open(&path).is_err(), "it is locked");
-    let (send, arrive) = (|skip, count| Step::Send { skip, count }, |skip, count| Step::Arrive { skip, count });
+    let (send, arrive) = (|skip, count| JournalStep::Send { skip, count }, |skip, count| JournalStep::Arrive { skip, count });
     // Offsets 10, 11, 15 and 16 arrive at 100, 101, 102 and 110. Then 17 is lost, and 300 follows.
-    for step in [send(0, 2), send(3, 3), arrive(0, 3), arrive(7, 1), Step::Abandon, send(283, 1), arrive(0, 1)] {
+    for step in [send(0, 2), send(3, 3), arrive(0, 3), arrive(7, 1), JournalStep::Abandon, send(283, 1), arrive(0, 1)] {
         journal.take(0, step).unwrap();
     }
     let group = |(name, offset): (usize, i64)| (name.to_string(), BTreeMap::from([(0, GroupOffset { offset, metadata: String::new() })]));
@@ -137,13 +137,13 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
     journal.translate(&mut groups).unwrap();
     assert_eq!(groups.values().map(|offsets| offsets[&0].offset).collect::<Vec<_>>(), [100, 101, 102, 102, 110, 111, 112]);
 
-    let (lane, synced) = (journal.lane(0).clone(), fs::read(&path).unwrap().len());
+    let (partition_state, synced) = (journal.partition_state(0).clone(), fs::read(&path).unwrap().len());
     journal.take(0, send(0, 5)).and_then(|()| journal.sync()).unwrap();
     drop(journal);
     let mut bytes = fs::read(&path).unwrap();
     for (length, zeros) in (synced..bytes.len()).flat_map(|length| [(length, 0), (length, 50)]) {
         fs::write(&path, [&bytes[..length], &vec![0; zeros]].concat()).unwrap();
-        assert_eq!(*Journal::open(&path).unwrap().unwrap().lane(0), lane, "{length} bytes");
+        assert_eq!(*Journal::open(&path).unwrap().unwrap().partition_state(0), partition_state, "{length} bytes");
     }
     bytes[synced - 1] ^= 1;
     fs::write(&path, bytes).unwrap();

@@ -21,17 +21,17 @@ use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use tokio::time::{Instant, sleep};
 
-use super::ROUND_BYTES;
+use super::READ_ROUND_BYTES;
 
 /// The last version of Fetch and of Produce that identifies topics by name.
-pub(super) const LAST_BY_NAME: i16 = 12;
+pub(super) const LAST_VERSION_WITH_TOPIC_NAME: i16 = 12;
 /// The minimum fetch size per partition, because a trailing partial batch is fetched twice.
 const MIN_FETCH_BYTES: usize = 1 << 20;
 
 /// A retriable failure that does not come from the client library.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Retriable(pub(super) String);
+pub(super) struct RetriableError(pub(super) String);
 
 /// Retry backoff, which gives up when nothing has succeeded for the client's API timeout.
 pub struct RetryBackoff {
@@ -51,7 +51,7 @@ impl RetryBackoff {
 
     /// Waits before the next attempt, or returns the error if it should not be retried.
     pub async fn pause(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
-        let may_pass = error.is::<Retriable>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
+        let may_pass = error.is::<RetriableError>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
         let (since, failures) = self.failing.get_or_insert_with(|| (Instant::now(), 0));
         if !may_pass || (*failures > 0 && since.elapsed() >= self.admin.cluster().call_timeout()) {
             return Err(error);
@@ -99,7 +99,7 @@ impl Topic {
 
     /// Returns the highest version of Fetch or Produce that can name this topic.
     pub(super) fn highest_version(&self) -> i16 {
-        if self.id.is_zero() { LAST_BY_NAME } else { i16::MAX }
+        if self.id.is_zero() { LAST_VERSION_WITH_TOPIC_NAME } else { i16::MAX }
     }
 
     /// Runs ListOffsets for all partitions.
@@ -117,14 +117,14 @@ impl Topic {
 
     /// Fetches about a round's bytes from these partitions and offsets, from all leaders at once.
     pub(super) async fn fetch(&self, wanted: &[(i32, i64)], isolation: IsolationLevel) -> anyhow::Result<Vec<PartitionData>> {
-        let partition_max_bytes = (ROUND_BYTES / wanted.len().max(1)).max(MIN_FETCH_BYTES) as i32;
+        let partition_max_bytes = (READ_ROUND_BYTES / wanted.len().max(1)).max(MIN_FETCH_BYTES) as i32;
         let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         for &(partition, fetch_offset) in wanted {
             let (leader, current_leader_epoch) = self.leader(partition)?;
             let asked = FetchPartition { partition, current_leader_epoch, fetch_offset, partition_max_bytes, ..Default::default() };
             by_leader.entry(leader).or_default().push(asked);
         }
-        let max_bytes = (ROUND_BYTES / by_leader.len().max(1)).max(MIN_FETCH_BYTES) as i32;
+        let max_bytes = (READ_ROUND_BYTES / by_leader.len().max(1)).max(MIN_FETCH_BYTES) as i32;
         let mut pending = Vec::new();
         for (leader, partitions) in by_leader {
             let connection = self.admin.cluster().connection(leader, Use::Fetch).await?;
@@ -132,7 +132,7 @@ impl Topic {
             let request =
                 FetchRequest { max_wait_ms: 500, min_bytes: 1, max_bytes, isolation_level: isolation as i8, topics, ..Default::default() };
             let version = connection.version_up_to::<FetchRequest>(self.highest_version()).map_err(ClientError::from)?;
-            pending.push(connection.start_at(&request, version, self.request_limit(), true).map_err(ClientError::from)?);
+            pending.push(connection.start_at(&request, version, self.response_timeout(), true).map_err(ClientError::from)?);
         }
         let mut fetched = Vec::new();
         for pending in pending {
@@ -144,7 +144,7 @@ impl Topic {
     }
 
     /// Returns how long to wait for a response. It is longer than the broker waits for its replicas.
-    pub(super) fn request_limit(&self) -> Duration {
+    pub(super) fn response_timeout(&self) -> Duration {
         self.admin.cluster().request_timeout() + Duration::from_secs(1)
     }
 

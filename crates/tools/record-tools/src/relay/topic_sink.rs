@@ -34,14 +34,14 @@ use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, Topi
 use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
 
 use super::description::Description;
-use super::journal::{Journal, Step};
-use super::pack::{extend, pack};
-use super::select::Piece;
-use super::topic::{Retriable, Topic};
+use super::journal::{Journal, JournalStep};
+use super::pack::{push_range, pack};
+use super::select::PartitionChunk;
+use super::topic::{RetriableError, Topic};
 
 /// The maximum number of in-flight requests per broker.
-const IN_FLIGHT: usize = 32;
-const START_AGAIN: &str = "delete the target, and copy again";
+const MAX_IN_FLIGHT_REQUESTS: usize = 32;
+const RESTART_ADVICE: &str = "delete the target, and copy again";
 
 /// The target topic's batch size limit, and the user's options for writing to it.
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +64,7 @@ pub struct TopicSink {
     diverged: BTreeMap<i32, i64>,
     /// A partition to which somebody else has written since the copy last did.
     shared: Option<i32>,
-    /// The records and bytes that have arrived since the last [`TopicSink::take_arrived`].
+    /// The records and bytes that have arrived since the last [`TopicSink::take_confirmed_counts`].
     arrived: (u64, u64),
 }
 
@@ -75,9 +75,9 @@ type Queues = BTreeMap<i32, VecDeque<(BatchHeader, Bytes)>>;
 type RequestBatches = (Vec<PartitionProduceData>, Vec<(i32, BatchHeader)>);
 
 /// Returns the parts of the ranges that lie within `limits`.
-fn within<'a>(ranges: impl IntoIterator<Item = &'a Range<i64>>, limits: Range<i64>) -> Vec<Range<i64>> {
+fn clamp_ranges<'a>(ranges: impl IntoIterator<Item = &'a Range<i64>>, limits: Range<i64>) -> Vec<Range<i64>> {
     let mut parts = Vec::new();
-    ranges.into_iter().for_each(|range| extend(&mut parts, range.start.max(limits.start)..range.end.min(limits.end)));
+    ranges.into_iter().for_each(|range| push_range(&mut parts, range.start.max(limits.start)..range.end.min(limits.end)));
     parts
 }
 
@@ -97,32 +97,32 @@ impl TopicSink {
 
     /// Returns the source's offset at which a partition continues, if the copy has begun it.
     pub fn position(&self, partition: i32) -> Option<i64> {
-        self.journal.has_lane(partition).then(|| self.journal.lane(partition).position())
+        self.journal.has_partition(partition).then(|| self.journal.partition_state(partition).position())
     }
 
     /// Returns the source's offset after everything that was sent to a partition.
-    pub fn sent_until(&self, partition: i32) -> i64 {
-        self.journal.lane(partition).read
+    pub fn sent_end_offset(&self, partition: i32) -> i64 {
+        self.journal.partition_state(partition).read
     }
 
     /// Returns the target's offset for the record at [`TopicSink::position`].
     pub fn target_position(&self, partition: i32) -> i64 {
-        self.journal.lane(partition).target_end
+        self.journal.partition_state(partition).target_end
     }
 
     /// Begins a partition that the journal does not know yet at this offset of the source.
     pub fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
-        if self.journal.has_lane(partition) { Ok(()) } else { self.journal.begin(partition, start) }
+        if self.journal.has_partition(partition) { Ok(()) } else { self.journal.begin(partition, start) }
     }
 
     /// Returns the first partition and offsets that `source` has but an earlier run skipped.
-    pub fn passed_over(&self, source: &Description) -> Option<(i32, Range<i64>)> {
+    pub fn find_skipped_range(&self, source: &Description) -> Option<(i32, Range<i64>)> {
         (0..).zip(&source.partitions).find_map(|(partition, extent)| {
             let gaps = source.gaps.get(&partition).map(Vec::as_slice).unwrap_or_default();
             let starts = std::iter::once(extent.start).chain(gaps.iter().map(|gap| gap.end));
             let ends = gaps.iter().map(|gap| gap.start).chain([extent.end]);
-            let missed = &self.journal.lane(partition).missed;
-            Some((partition, starts.zip(ends).find_map(|(start, end)| within(missed, start..end).into_iter().next())?))
+            let missed = &self.journal.partition_state(partition).missed;
+            Some((partition, starts.zip(ends).find_map(|(start, end)| clamp_ranges(missed, start..end).into_iter().next())?))
         })
     }
 
@@ -139,13 +139,13 @@ impl TopicSink {
     }
 
     /// Returns an error if somebody else has written to the target, and the user has not allowed that.
-    pub fn check_alone(&self) -> Result<(), Failure> {
+    pub fn check_sole_writer(&self) -> Result<(), Failure> {
         let Some(partition) = self.shared.filter(|_| !self.writing.appends) else { return Ok(()) };
         Err(Failure::new(format!("{} has records that this copy has not written", self.topic.partition(partition)))
             .advise("add --append to continue after them"))
     }
 
-    pub(super) fn take_arrived(&mut self) -> (u64, u64) {
+    pub(super) fn take_confirmed_counts(&mut self) -> (u64, u64) {
         std::mem::take(&mut self.arrived)
     }
 
@@ -154,17 +154,17 @@ impl TopicSink {
         self.acknowledged.clear();
         self.topic.refresh().await?;
         for (partition, range) in (0..).zip(self.topic.ranges(IsolationLevel::ReadUncommitted).await?) {
-            let known = self.journal.lane(partition).target_end;
+            let known = self.journal.partition_state(partition).target_end;
             if range.end < known {
                 let text = format!("{} ends at offset {}, but had acknowledged {known}", self.topic.partition(partition), range.end);
-                return Err(Failure::new(text).advise(START_AGAIN).into());
+                return Err(Failure::new(text).advise(RESTART_ADVICE).into());
             }
             self.search(partition, &range).await?;
-            if self.journal.lane(partition).target_end < range.end {
+            if self.journal.partition_state(partition).target_end < range.end {
                 self.shared = Some(partition);
             }
-            if self.diverged.remove(&partition) == Some(self.journal.lane(partition).position()) {
-                self.journal.take(partition, Step::Abandon)?;
+            if self.diverged.remove(&partition) == Some(self.journal.partition_state(partition).position()) {
+                self.journal.take(partition, JournalStep::Abandon)?;
             }
         }
         Ok(())
@@ -174,7 +174,7 @@ impl TopicSink {
     /// reads at least one round, because a journal from a backup lacks the copy's latest records.
     async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
         let name = self.topic.partition(partition);
-        let (mut seen, mut doubted) = (self.journal.lane(partition).target_end, self.journal.lane(partition).doubted());
+        let (mut seen, mut unconfirmed_count) = (self.journal.partition_state(partition).target_end, self.journal.partition_state(partition).unconfirmed_count());
         // The offsets since the last batch of this copy that retention or compaction has emptied.
         let mut removed = 0;
         while seen.max(range.start) < range.end {
@@ -194,62 +194,62 @@ impl TopicSink {
                     removed += (header.base_offset - seen).max(0);
                     seen = header.next_offset();
                     if header.producer_id == self.journal.notes().producer_id {
-                        doubted -= self.found(partition, &header, std::mem::take(&mut removed), doubted)?;
+                        unconfirmed_count -= self.found(partition, &header, std::mem::take(&mut removed), unconfirmed_count)?;
                     } else {
                         self.shared = Some(partition);
                     }
                 }
             }
-            if doubted == 0 {
+            if unconfirmed_count == 0 {
                 break;
             } else if seen == before {
-                return Err(Retriable(format!("{name} returns no records at offset {seen}")).into());
+                return Err(RetriableError(format!("{name} returns no records at offset {seen}")).into());
             }
         }
-        let unknown = (removed + (range.end - seen).max(0)).min(doubted);
+        let unknown = (removed + (range.end - seen).max(0)).min(unconfirmed_count);
         if unknown > 0 && !self.writing.allows_gaps {
             let text = format!("{name} has already removed records that show how far the copy got");
             return Err(Failure::new(text).advise("add --allow-gaps to count them as copied").into());
         }
         self.assumed += unknown;
-        if unknown > 0 { self.arrive(partition, 0, unknown, 0) } else { Ok(()) }
+        if unknown > 0 { self.confirm_records(partition, 0, unknown, 0) } else { Ok(()) }
     }
 
     /// Notes a batch of this copy that is in the target, after `removed` offsets whose batches are
     /// gone. Returns the number of records that this confirms.
-    fn found(&mut self, partition: i32, header: &BatchHeader, removed: i64, doubted: i64) -> anyhow::Result<i64> {
-        let lane = self.journal.lane(partition);
-        let ahead = i64::from(header.base_sequence.wrapping_sub(lane.sequence(0)) & i32::MAX);
-        let (skip, count) = (header.base_offset - lane.target_end - ahead, header.count_from_offsets());
-        if header.producer_epoch != self.epoch(partition) || ahead > removed || ahead + count > doubted {
+    fn found(&mut self, partition: i32, header: &BatchHeader, removed: i64, unconfirmed_count: i64) -> anyhow::Result<i64> {
+        let partition_state = self.journal.partition_state(partition);
+        let ahead = i64::from(header.base_sequence.wrapping_sub(partition_state.sequence(0)) & i32::MAX);
+        let (skip, count) = (header.base_offset - partition_state.target_end - ahead, header.count_from_offsets());
+        if header.producer_epoch != self.epoch(partition) || ahead > removed || ahead + count > unconfirmed_count {
             let name = self.topic.partition(partition);
             let text = format!("{name} has records of this copy at offset {} that its journal does not expect", header.base_offset);
-            return Err(Failure::new(text).advise(format!("use the latest journal, or {START_AGAIN}")).into());
+            return Err(Failure::new(text).advise(format!("use the latest journal, or {RESTART_ADVICE}")).into());
         }
         if header.timestamp_type() == TimestampType::LogAppendTime {
-            return Err(self.replaced_times(partition).into());
+            return Err(self.log_append_time_error(partition).into());
         }
-        self.arrive(partition, 0, ahead, 0)?;
-        self.arrive(partition, skip, count, header.size_bytes())?;
+        self.confirm_records(partition, 0, ahead, 0)?;
+        self.confirm_records(partition, skip, count, header.size_bytes())?;
         Ok(ahead + count)
     }
 
-    fn replaced_times(&self, partition: i32) -> Failure {
+    fn log_append_time_error(&self, partition: i32) -> Failure {
         Failure::new(format!("{} overwrote record timestamps, because it now uses LogAppendTime", self.topic.partition(partition)))
-            .advise(START_AGAIN)
+            .advise(RESTART_ADVICE)
     }
 
     fn epoch(&self, partition: i32) -> i16 {
-        self.journal.notes().producer_epoch.saturating_add(self.journal.lane(partition).epochs)
+        self.journal.notes().producer_epoch.saturating_add(self.journal.partition_state(partition).epochs)
     }
 
-    fn arrive(&mut self, partition: i32, skip: i64, count: i64, bytes: usize) -> anyhow::Result<()> {
+    fn confirm_records(&mut self, partition: i32, skip: i64, count: i64, bytes: usize) -> anyhow::Result<()> {
         self.arrived = (self.arrived.0 + count as u64, self.arrived.1 + bytes as u64);
-        self.journal.take(partition, Step::Arrive { skip, count })
+        self.journal.take(partition, JournalStep::Arrive { skip, count })
     }
 
     /// Writes a round, whose pieces begin at the positions of their partitions.
-    pub(super) async fn write(&mut self, pieces: Vec<Piece>) -> anyhow::Result<()> {
+    pub(super) async fn write(&mut self, pieces: Vec<PartitionChunk>) -> anyhow::Result<()> {
         let mut queues = self.prepare(pieces)?;
         self.journal.sync()?;
         while !queues.is_empty() {
@@ -260,39 +260,39 @@ impl TopicSink {
     }
 
     /// Assigns producer sequence numbers to the records of a round.
-    fn prepare(&mut self, pieces: Vec<Piece>) -> anyhow::Result<Queues> {
+    fn prepare(&mut self, pieces: Vec<PartitionChunk>) -> anyhow::Result<Queues> {
         let mut queues = Queues::new();
         for piece in pieces {
             let (partition, packed) = (piece.partition, pack(&piece, self.writing.max_batch_bytes)?);
-            let lane = self.journal.lane(partition);
-            if within(&packed.offsets, 0..lane.read) != within(&lane.in_doubt, 0..piece.next) {
-                self.diverged.insert(partition, lane.position());
+            let partition_state = self.journal.partition_state(partition);
+            if clamp_ranges(&packed.offsets, 0..partition_state.read) != clamp_ranges(&partition_state.in_doubt, 0..piece.next) {
+                self.diverged.insert(partition, partition_state.position());
                 continue;
             }
-            let unsent = lane.read..piece.next;
-            for lost in within(&piece.lost, unsent.clone()) {
-                self.journal.take(partition, Step::Miss { start: lost.start, count: lost.end - lost.start })?;
+            let unsent = partition_state.read..piece.next;
+            for lost in clamp_ranges(&piece.lost, unsent.clone()) {
+                self.journal.take(partition, JournalStep::Miss { start: lost.start, count: lost.end - lost.start })?;
             }
-            for offsets in within(&packed.offsets, unsent) {
-                let skip = offsets.start - self.journal.lane(partition).read;
-                self.journal.take(partition, Step::Send { skip, count: offsets.end - offsets.start })?;
+            for offsets in clamp_ranges(&packed.offsets, unsent) {
+                let skip = offsets.start - self.journal.partition_state(partition).read;
+                self.journal.take(partition, JournalStep::Send { skip, count: offsets.end - offsets.start })?;
             }
-            if let skip @ 1.. = piece.next - self.journal.lane(partition).read {
-                self.journal.take(partition, Step::Send { skip, count: 0 })?;
+            if let skip @ 1.. = piece.next - self.journal.partition_state(partition).read {
+                self.journal.take(partition, JournalStep::Send { skip, count: 0 })?;
             }
             let mut ahead = 0;
             for mut bytes in packed.batches {
                 let mut batch = BatchViewMut::parse(&mut bytes)?;
                 batch.set_base_offset(0);
                 batch.set_partition_leader_epoch(NO_PARTITION_LEADER_EPOCH);
-                let sequence = self.journal.lane(partition).sequence(ahead);
+                let sequence = self.journal.partition_state(partition).sequence(ahead);
                 batch.set_producer_state(self.journal.notes().producer_id, self.epoch(partition), sequence, false);
                 let header = batch.header();
                 ahead += i64::from(header.record_count);
                 queues.entry(partition).or_default().push_back((header, bytes.into()));
             }
         }
-        if self.diverged.is_empty() { Ok(queues) } else { Err(Retriable("the source has changed".to_owned()).into()) }
+        if self.diverged.is_empty() { Ok(queues) } else { Err(RetriableError("the source has changed".to_owned()).into()) }
     }
 
     /// Sends the first batches of each queue, and waits for all responses.
@@ -301,7 +301,7 @@ impl TopicSink {
         let mut requests: BTreeMap<(i32, usize), RequestBatches> = BTreeMap::new();
         for (&index, queue) in queues {
             let (leader, _) = self.topic.leader(index)?;
-            let count = if self.acknowledged.contains(&index) { IN_FLIGHT.min(queue.len()) } else { 1 };
+            let count = if self.acknowledged.contains(&index) { MAX_IN_FLIGHT_REQUESTS.min(queue.len()) } else { 1 };
             for (turn, (header, bytes)) in queue.drain(..count).enumerate() {
                 let (data, headers) = requests.entry((leader, turn)).or_default();
                 data.push(PartitionProduceData { index, records: Some(bytes.into()), ..Default::default() });
@@ -320,7 +320,7 @@ impl TopicSink {
             let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms, topic_data: vec![topic], ..Default::default() };
             let connection = &connections[&leader];
             let version = connection.version_up_to::<ProduceRequest>(self.topic.highest_version()).map_err(ClientError::from)?;
-            pending.push((connection.start_at(&request, version, self.topic.request_limit(), true).map_err(ClientError::from)?, headers));
+            pending.push((connection.start_at(&request, version, self.topic.response_timeout(), true).map_err(ClientError::from)?, headers));
         }
         for (pending, headers) in pending {
             let response = pending.answer().await.map_err(ClientError::from)?;
@@ -335,19 +335,19 @@ impl TopicSink {
 
     fn handle_response(&mut self, answer: PartitionProduceResponse, sent: &BatchHeader) -> anyhow::Result<()> {
         let (partition, code) = (answer.index, ErrorCode::from_code(answer.error_code));
-        let lane = self.journal.lane(partition);
+        let partition_state = self.journal.partition_state(partition);
         if code != ErrorCode::None {
             let reason = answer.record_errors.into_iter().find_map(|it| it.batch_index_error_message).or(answer.error_message);
-            let is_of_schema = reason.as_deref().is_some_and(validation::is_refusal);
+            let is_of_schema = reason.as_deref().is_some_and(validation::is_validation_error);
             let (error, place) = (ApiError::new(code, reason), format!("cannot write to {}", self.topic.partition(partition)));
             let advised = |advice: &str| Failure::new(format!("{place}: {error}")).advise(format!("{advice}, and run this again")).into();
             return Err(match code {
                 // A batch that was not visible during recovery already has this sequence number.
-                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => Retriable(format!("{place}: {error}")).into(),
+                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => RetriableError(format!("{place}: {error}")).into(),
                 // Before Kafka 2.5 a producer that the broker has forgotten must begin with number 0.
                 ErrorCode::UnknownProducerId => {
-                    self.diverged.insert(partition, lane.position());
-                    Retriable(format!("{place}: {error}")).into()
+                    self.diverged.insert(partition, partition_state.position());
+                    RetriableError(format!("{place}: {error}")).into()
                 }
                 ErrorCode::InvalidTimestamp => advised("raise the target's message.timestamp.before.max.ms or message.timestamp.after.max.ms"),
                 ErrorCode::MessageTooLarge => advised("raise its max.message.bytes"),
@@ -358,15 +358,15 @@ impl TopicSink {
         }
         // For a batch that it already has, Apache Kafka returns that batch's own time.
         if ![NO_TIMESTAMP, sent.max_timestamp].contains(&answer.log_append_time_ms) {
-            return Err(self.replaced_times(partition).into());
+            return Err(self.log_append_time_error(partition).into());
         }
-        let skip = answer.base_offset - lane.target_end;
-        let begins_epoch = lane.epochs > 0 && lane.arrived == 0;
+        let skip = answer.base_offset - partition_state.target_end;
+        let begins_epoch = partition_state.epochs > 0 && partition_state.arrived == 0;
         if skip < 0 || (skip > 0 && (!self.writing.appends || begins_epoch)) {
             // Recovery will determine which producer wrote the records before this batch.
-            return Err(Retriable(format!("{} has stored a batch at an unexpected offset", self.topic.partition(partition))).into());
+            return Err(RetriableError(format!("{} has stored a batch at an unexpected offset", self.topic.partition(partition))).into());
         }
         self.acknowledged.insert(partition);
-        self.arrive(partition, skip, sent.record_count.into(), sent.size_bytes())
+        self.confirm_records(partition, skip, sent.record_count.into(), sent.size_bytes())
     }
 }

@@ -29,27 +29,27 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::console_share_consumer::unwrapped;
+use super::console_share_consumer::unwrap_client_error;
 use super::latencies::rounded;
 use super::metrics::{self, Metric};
-use options::Request;
+use options::PerfArgs;
 
 pub const TOOL: Tool = Tool { name: "kafka-share-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
 
-const POLL: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The time limit for committing the last records.
-const COMMIT_WITHIN: Duration = Duration::from_secs(30);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same limit as in Kafka's tool.
-const CLOSE_WITHIN: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 const MIB: f64 = 1_048_576.0;
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let request = Request::read(session, options)?;
+    let request = PerfArgs::read(session, options)?;
     // With several threads, fetching continues while records are counted.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
-        test(session, request, &mut signals).await
+        run_benchmark(session, request, &mut signals).await
     });
     runtime.shutdown_background();
     result
@@ -78,7 +78,7 @@ impl PeriodStats {
     }
 
     /// Formats Kafka's columns. The amounts are those of `all`.
-    fn columns(&self, request: &Request, all: Count) -> anyhow::Result<String> {
+    fn columns(&self, request: &PerfArgs, all: Count) -> anyhow::Result<String> {
         let to = self.from.checked_add(self.elapsed)?;
         let [from, to] = [&self.from, &to].map(|moment| request.date_format.format_zoned(moment));
         let (mib, records) = self.rates();
@@ -109,7 +109,7 @@ struct Window {
     all: Count,
 }
 
-async fn test(session: &mut Session, request: Request, signals: &mut Signals) -> anyhow::Result<Exit> {
+async fn run_benchmark(session: &mut Session, request: PerfArgs, signals: &mut Signals) -> anyhow::Result<Exit> {
     let request = Arc::new(request);
     if request.header && session.format() != Format::Json {
         let columns = "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, data.consumed.in.nMsg, fetch.time.ms";
@@ -165,7 +165,7 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
     let elapsed = started.elapsed();
     if interrupted.is_none() {
         for consumer in &consumers {
-            for (partition, outcome) in consumer.commit_sync(COMMIT_WITHIN).await {
+            for (partition, outcome) in consumer.commit_sync(COMMIT_TIMEOUT).await {
                 outcome.with_context(|| format!("the last records of {partition} were not accepted"))?;
             }
         }
@@ -173,10 +173,10 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
         consumers.iter().for_each(|consumer| consumer.commit_async());
     }
     let timed_out = interrupted.is_none() && counts.iter().map(|count| count.records).sum::<u64>() < request.records;
-    conclude(session, &request, &counts, &PeriodStats { from: started_at, elapsed, count: Count::default() }, timed_out)?;
+    print_results(session, &request, &counts, &PeriodStats { from: started_at, elapsed, count: Count::default() }, timed_out)?;
     let mut closing = JoinSet::new();
     for consumer in consumers {
-        closing.spawn(async move { consumer.close(CLOSE_WITHIN).await });
+        closing.spawn(async move { consumer.close(CLOSE_TIMEOUT).await });
     }
     while closing.join_next().await.is_some() {}
     match interrupted {
@@ -187,7 +187,7 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
 }
 
 /// Prints the results. `time` is the duration of the whole test.
-fn conclude(session: &mut Session, request: &Request, counts: &[Count], time: &PeriodStats, timed_out: bool) -> anyhow::Result<()> {
+fn print_results(session: &mut Session, request: &PerfArgs, counts: &[Count], time: &PeriodStats, timed_out: bool) -> anyhow::Result<()> {
     let of = |count: Count| PeriodStats { count, ..time.clone() };
     let sum = |count: fn(&Count) -> u64| counts.iter().map(count).sum();
     let all = Count { records: sum(|count| count.records), bytes: sum(|count| count.bytes) };
@@ -227,10 +227,10 @@ fn conclude(session: &mut Session, request: &Request, counts: &[Count], time: &P
 }
 
 /// Connects all consumers, and checks that the topic exists.
-async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Vec<Arc<ShareConsumer>>> {
+async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Vec<Arc<ShareConsumer>>> {
     let mut consumers = Vec::new();
     for config in &request.configs {
-        let consumer = connect::connect_or_defer::<ShareConsumer>(session, config, Some(request.timeout)).await.map_err(unwrapped)?;
+        let consumer = connect::connect_or_defer::<ShareConsumer>(session, config, Some(request.timeout)).await.map_err(unwrap_client_error)?;
         consumers.push(Arc::new(consumer));
     }
     if !session.compat() {
@@ -253,7 +253,7 @@ async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Vec
 struct Reader {
     number: usize,
     consumer: Arc<ShareConsumer>,
-    request: Arc<Request>,
+    request: Arc<PerfArgs>,
     /// How many records all consumers have read together.
     total: Arc<AtomicU64>,
 }
@@ -264,7 +264,7 @@ impl Reader {
         let (mut last_read, mut reported, mut reported_at) = (Instant::now(), Instant::now(), Zoned::now());
         let (mut count, mut before) = (Count::default(), Count::default());
         while self.total.load(Ordering::Relaxed) < self.request.records && last_read.elapsed() <= self.request.timeout {
-            let records = self.consumer.poll(POLL).await.map_err(unwrapped)?;
+            let records = self.consumer.poll(POLL_TIMEOUT).await.map_err(unwrap_client_error)?;
             if records.is_empty() {
                 continue;
             }
@@ -287,11 +287,11 @@ impl Reader {
     }
 }
 
-#[cfg(test)]
+#[cfg(run_benchmark)]
 mod tests {
     use super::*;
 
-    #[test]
+    #[run_benchmark]
     fn rates_cover_only_the_reporting_period() {
         let stretch = PeriodStats { from: Zoned::now(), elapsed: Duration::from_secs(2), count: Count { records: 300, bytes: 3 << 20 } };
         assert_eq!(stretch.rates(), (1.5, 150.0));

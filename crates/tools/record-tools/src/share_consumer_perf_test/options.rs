@@ -14,7 +14,7 @@ use ottla_cli::session::Session;
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_java::time::SimpleDateFormat;
 
-use crate::consumer_perf_test::options::{DATE_FORMAT, REPORTING_INTERVAL_MS, TIMEOUT_MS, one_of};
+use crate::consumer_perf_test::options::{DATE_FORMAT, REPORTING_INTERVAL_MS, TIMEOUT_MS, require_exactly_one};
 
 const CLIENT_ID: &str = "perf-share-consumer-client";
 /// With more consumers, the test would only measure how they slow each other down.
@@ -56,7 +56,7 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-pub(super) struct Request {
+pub(super) struct PerfArgs {
     pub(super) topic: String,
     pub(super) records: u64,
     pub(super) timeout: Duration,
@@ -70,13 +70,13 @@ pub(super) struct Request {
     pub(super) configs: Vec<ClientConfig>,
 }
 
-impl Request {
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+impl PerfArgs {
+    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<PerfArgs> {
         options.require("topic")?;
         if !connect::has_servers(session, options) {
             options.require("bootstrap-server")?;
         }
-        one_of(options, ["messages", "num-records"])?;
+        require_exactly_one(options, ["messages", "num-records"])?;
         options.conflict("consumer.config", &["command-config"])?;
         for (old, new) in [("messages", "num-records"), ("consumer.config", "command-config")] {
             if options.has(old) {
@@ -102,7 +102,7 @@ impl Request {
         }
         let pattern = options.value("date-format")?.unwrap_or(DATE_FORMAT);
         let date_format = SimpleDateFormat::new(pattern).map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
-        Ok(Request {
+        Ok(PerfArgs {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             records: records.max(0).unsigned_abs(),
             timeout: Duration::from_millis(timeout_ms.max(0).unsigned_abs()),
@@ -152,7 +152,7 @@ fn configs(session: &mut Session, options: &Options, consumers: u32) -> anyhow::
         }
         configs.push(config);
     }
-    session.warn_of_config(configs[0].warnings());
+    session.print_config_warnings(configs[0].warnings());
     Ok(configs)
 }
 
@@ -162,10 +162,10 @@ mod tests {
 
     use super::*;
 
-    fn read(line: &str) -> Result<Request, String> {
+    fn read(line: &str) -> Result<PerfArgs, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        Request::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        PerfArgs::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
     }
 
     #[test]

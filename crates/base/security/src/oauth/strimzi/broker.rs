@@ -13,13 +13,13 @@ use super::options::{BROKER_OPTIONS, Options, EnvPrecedence, UNSUPPORTED};
 use crate::jaas::LoginModule;
 use crate::java_class::{LOGIN, LOGIN_HANDLER, SERVER_HANDLER};
 use crate::oauth::jwt::Jwt;
-use crate::oauth::key_source::{JWKS_URL, KeySource, Location, Timing};
+use crate::oauth::key_source::{JWKS_URL, KeySource, JwksLocation, RefreshTiming};
 use crate::quote::quote;
 use crate::settings::{SettingError, Settings};
 
 const HANDLER: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
 
-pub(crate) fn is_named(settings: &Settings) -> bool {
+pub(crate) fn is_handler_configured(settings: &Settings) -> bool {
     settings.text(SERVER_HANDLER.key) == Some(HANDLER)
 }
 
@@ -58,12 +58,12 @@ impl Rules {
         };
         let audience =
             options.flag("check.audience", false)?.then(|| required("client.id", "oauth.check.audience needs it")).transpose()?;
-        let (checks_type, names, timing) = (options.flag("check.access.token.type", true)?, names(&options)?, timing(&options)?);
-        let (mut settings, module) = options.translated(settings, module)?;
+        let (checks_type, names, timing) = (options.flag("check.access.token.type", true)?, username_claims(&options)?, refresh_timing(&options)?);
+        let (mut settings, module) = options.to_kafka_settings(settings, module)?;
         settings.set(JWKS_URL, url);
-        let mut location = Location::new(&settings, &module)?;
-        if let Location::Http(endpoint) = &mut location {
-            options.adjust(endpoint)?;
+        let mut location = JwksLocation::new(&settings, &module)?;
+        if let JwksLocation::Http(endpoint) = &mut location {
+            options.configure_endpoint(endpoint)?;
         }
         let keys =
             KeySource::load(location, timing).await.map_err(|problem| options.error("jwks.endpoint.uri", &format!("fails: {problem}")))?;
@@ -107,7 +107,7 @@ impl Rules {
     }
 }
 
-fn names(options: &Options) -> Result<Vec<(String, String)>, SettingError> {
+fn username_claims(options: &Options) -> Result<Vec<(String, String)>, SettingError> {
     let mut names = Vec::new();
     for (claim, prefix) in [("username.claim", "username.prefix"), ("fallback.username.claim", "fallback.username.prefix")] {
         match options.text(claim) {
@@ -123,7 +123,7 @@ fn names(options: &Options) -> Result<Vec<(String, String)>, SettingError> {
     Ok(if names.is_empty() { vec![("sub".to_owned(), String::new())] } else { names })
 }
 
-fn timing(options: &Options) -> Result<Timing, SettingError> {
+fn refresh_timing(options: &Options) -> Result<RefreshTiming, SettingError> {
     let seconds = |name, default| match options.number(name)?.unwrap_or(default) {
         0 => Err(options.error(name, "must be at least 1")),
         seconds => Ok(Duration::from_secs(seconds.into())),
@@ -132,5 +132,5 @@ fn timing(options: &Options) -> Result<Timing, SettingError> {
     if max_age < interval + Duration::from_secs(60) {
         return Err(options.error("jwks.expiry.seconds", "must be at least 60 more than oauth.jwks.refresh.seconds"));
     }
-    Ok(Timing { interval, pause: seconds("jwks.refresh.min.pause.seconds", 1)?, max_age })
+    Ok(RefreshTiming { interval, pause: seconds("jwks.refresh.min.pause.seconds", 1)?, max_age })
 }

@@ -37,13 +37,13 @@ pub(crate) fn is_named(settings: &Settings) -> bool {
 }
 
 /// Returns the source of tokens, and the module with Kafka's names for the SASL extensions.
-pub(crate) fn tokens(settings: &Settings, module: &LoginModule) -> Result<(TokenSource, LoginModule), SettingError> {
+pub(crate) fn build_token_source(settings: &Settings, module: &LoginModule) -> Result<(TokenSource, LoginModule), SettingError> {
     // Environment variables would override Kafka's own properties and could redirect the secret.
     let has_kafkas_names = settings.text(TOKEN_URL).or(retriever::client_id(settings, module)).is_some();
     let options = Options::read(settings, module, &[CLIENT_OPTIONS], if has_kafkas_names { EnvPrecedence::Ignored } else { EnvPrecedence::Yields })?;
     let written = CREDENTIALS.into_iter().find(|name| module.text(&format!("oauth.{name}")).is_some());
     let credential = written.or_else(|| CREDENTIALS.into_iter().find(|name| options.text(name).is_some()));
-    let (mut settings, mut module) = options.translated(settings, module)?;
+    let (mut settings, mut module) = options.to_kafka_settings(settings, module)?;
     settings.set(LOGIN_HANDLER.key, "");
     for (name, kafkas) in [("client.id", "clientId"), ("client.secret", "clientSecret"), ("scope", "scope"), ("audience", "oauth.audience")]
     {
@@ -58,13 +58,13 @@ pub(crate) fn tokens(settings: &Settings, module: &LoginModule) -> Result<(Token
             None => return Err(options.error("token.endpoint.uri", "is missing: set it, or oauth.access.token")),
         },
     }
-    let tokens = TokenSource::with(&settings, &module, &|| retriever(&settings, &module, &options, credential))?;
+    let tokens = TokenSource::with_retriever(&settings, &module, &|| retriever(&settings, &module, &options, credential))?;
     Ok((tokens, module))
 }
 
 fn retriever(settings: &Settings, module: &LoginModule, options: &Options, credential: Option<&str>) -> Result<Retriever, SettingError> {
     let mut retriever = match credential.filter(|name| *name != "client.secret") {
-        Some(name) => other_grant(settings, module, options, name)?,
+        Some(name) => retriever_for_grant(settings, module, options, name)?,
         None => Retriever::new(settings, module)?,
     };
     for (name, value) in &mut retriever.form.fields {
@@ -72,7 +72,7 @@ fn retriever(settings: &Settings, module: &LoginModule, options: &Options, crede
             *value = form_encode(grant);
         }
     }
-    options.adjust(&mut retriever.endpoint)?;
+    options.configure_endpoint(&mut retriever.endpoint)?;
     const MAX_EXPIRY: &str = "max.token.expiry.seconds";
     // In Strimzi, a number below 1 turns the limit off.
     if options.text(MAX_EXPIRY).is_some_and(|text| text != "-1") {
@@ -86,7 +86,7 @@ fn retriever(settings: &Settings, module: &LoginModule, options: &Options, crede
 }
 
 /// Returns the retriever for a refresh token, a user's password or an assertion.
-fn other_grant(settings: &Settings, module: &LoginModule, options: &Options, credential: &str) -> Result<Retriever, SettingError> {
+fn retriever_for_grant(settings: &Settings, module: &LoginModule, options: &Options, credential: &str) -> Result<Retriever, SettingError> {
     let required = |name| options.raw(name).ok_or_else(|| options.error(name, &format!("is missing, and oauth.{credential} needs it")));
     let (id, secret) = (required("client.id")?.trim(), options.text("client.secret"));
     let (grant, field, secret, mut fields) = match credential.trim_end_matches(".location") {
@@ -108,7 +108,7 @@ fn other_grant(settings: &Settings, module: &LoginModule, options: &Options, cre
         None => fields.push((field, value)),
     }
     let form = Form {
-        headers: secret.map(|secret| retriever::basic(&form_encode(id), &form_encode(secret))).into_iter().collect(),
+        headers: secret.map(|secret| retriever::basic_auth_header(&form_encode(id), &form_encode(secret))).into_iter().collect(),
         fields: fields.into_iter().map(|(name, value)| (name, form_encode(value))).collect(),
     };
     let endpoint = issuer::endpoint(settings, module, TOKEN_URL, "sasl.login")?;

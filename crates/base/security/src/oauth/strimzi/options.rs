@@ -11,7 +11,7 @@ use crate::settings::{SettingError, Settings};
 use crate::{environment, java_properties};
 
 /// The options common to the client and the broker handler.
-const COMMON: &str = "client.id username.claim username.prefix fallback.username.claim fallback.username.prefix access.token.is.jwt \
+const COMMON_OPTIONS: &str = "client.id username.claim username.prefix fallback.username.claim fallback.username.prefix access.token.is.jwt \
     ssl.truststore.location ssl.truststore.certificates ssl.truststore.password ssl.truststore.type \
     ssl.endpoint.identification.algorithm connect.timeout.seconds read.timeout.seconds http.retries http.retry.pause.millis \
     include.accept.header config.id enable.metrics";
@@ -48,7 +48,7 @@ impl Options {
     pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside: EnvPrecedence) -> Result<Options, SettingError> {
         let mut options = Options { values: BTreeMap::new(), property: settings.name(jaas::PROPERTY) };
         for (name, value) in module.below("oauth.") {
-            let is_known = [COMMON, CLIENT_OPTIONS, BROKER_OPTIONS, UNSUPPORTED].iter().any(|list| list.split(' ').any(|known| known == name));
+            let is_known = [COMMON_OPTIONS, CLIENT_OPTIONS, BROKER_OPTIONS, UNSUPPORTED].iter().any(|list| list.split(' ').any(|known| known == name));
             if !is_known && !name.starts_with(EXTENSION) && !name.starts_with("ssl.truststore.") {
                 return Err(options.error(name, "is not supported: check its spelling, or remove it"));
             }
@@ -60,7 +60,7 @@ impl Options {
             return Ok(options);
         }
         let java = java_properties::all()?;
-        for name in lists.iter().chain(&[COMMON]).flat_map(|list| list.split(' ')) {
+        for name in lists.iter().chain(&[COMMON_OPTIONS]).flat_map(|list| list.split(' ')) {
             let key = format!("oauth.{name}");
             let value = java.get(&key).map(|option| option.value.clone());
             let value =
@@ -108,7 +108,7 @@ impl Options {
     }
 
     /// Returns the properties and the module with Kafka's names for the timeouts and for TLS.
-    pub(super) fn translated(&self, settings: &Settings, module: &LoginModule) -> Result<(Settings, LoginModule), SettingError> {
+    pub(super) fn to_kafka_settings(&self, settings: &Settings, module: &LoginModule) -> Result<(Settings, LoginModule), SettingError> {
         let (mut settings, mut module) = (settings.clone(), module.clone());
         for kind in ["connect", "read"] {
             if let Some(seconds) = self.number(&format!("{kind}.timeout.seconds"))? {
@@ -128,7 +128,7 @@ impl Options {
     }
 
     /// Applies the options for which Kafka has no property.
-    pub(super) fn adjust(&self, endpoint: &mut Endpoint) -> Result<(), SettingError> {
+    pub(super) fn configure_endpoint(&self, endpoint: &mut Endpoint) -> Result<(), SettingError> {
         if !self.flag("include.accept.header", true)? {
             endpoint.accept = None;
         }
@@ -147,12 +147,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timeout_of_zero_is_a_minute() {
+    fn zero_timeout_defaults_to_one_minute() {
         let text = format!("{} required oauth.connect.timeout.seconds=\"0\" oauth.read.timeout.seconds=\"7\";", jaas::OAUTH_MODULE);
         let settings: Settings = [(jaas::PROPERTY, text)].into_iter().collect();
-        let module = jaas::JaasContext::of_client(&settings).expect("valid").module(jaas::OAUTH_MODULE);
+        let module = jaas::JaasContext::load_for_client(&settings).expect("valid").module(jaas::OAUTH_MODULE);
         let options = Options::read(&settings, &module, &[], EnvPrecedence::Ignored).expect("valid");
-        let (settings, _) = options.translated(&settings, &module).expect("valid");
+        let (settings, _) = options.to_kafka_settings(&settings, &module).expect("valid");
         assert_eq!(settings.text("sasl.login.connect.timeout.ms"), Some("60000"));
         assert_eq!(settings.text("sasl.login.read.timeout.ms"), Some("7000"));
     }

@@ -30,7 +30,7 @@ async fn broker_with_file(more: &[(&str, &str)]) -> SaslServer {
 }
 
 /// Returns the principal, or the reason for the refusal.
-fn present(broker: &SaslServer, token: &str) -> String {
+fn authenticate(broker: &SaslServer, token: &str) -> String {
     send(broker, "OAUTHBEARER", &format!("n,,\x01auth=Bearer {token}\x01\x01"))
         .map_or_else(|refusal| refusal.reason, |login| login.principal.to_string())
 }
@@ -41,11 +41,11 @@ fn token(header: &Value, changes: &Value) -> String {
     SigningKey::read(format!("{DATA}/p256.pem").as_ref(), None, "ES256").unwrap().sign(header, &claims).unwrap().expose().to_owned()
 }
 
-fn token_of_key(id: &str) -> String {
+fn token_with_key_id(id: &str) -> String {
     token(&json!({"alg": "ES256", "kid": id}), &json!({}))
 }
 
-async fn until(condition: impl Fn() -> bool) {
+async fn wait_until(condition: impl Fn() -> bool) {
     let wait = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -57,7 +57,7 @@ async fn until(condition: impl Fn() -> bool) {
 #[tokio::test]
 async fn every_algorithm_works() {
     let broker = broker_with_file(&[]).await;
-    assert_eq!(TOKENS.lines().map(|token| present(&broker, token)).collect::<Vec<_>>(), ["User:alice"; 9]);
+    assert_eq!(TOKENS.lines().map(|token| authenticate(&broker, token)).collect::<Vec<_>>(), ["User:alice"; 9]);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn the_example_in_rfc_7515_is_valid_unless_its_key_has_another_purpose() {
 async fn jwt_header_cannot_bypass_signature_verification() {
     let broker = broker_with_file(&[]).await;
     let unsigned = jwt::signed_part(&json!({"alg": "none"}), &json!({"sub": "alice", "iat": 1000, "exp": 2000})) + ".";
-    assert!(present(&broker, &unsigned).starts_with("the token's algorithm is \"none\""));
+    assert!(authenticate(&broker, &unsigned).starts_with("the token's algorithm is \"none\""));
     for (header, expected) in [
         (json!({"alg": "HS256"}), "algorithm is \"HS256\""),
         (json!({"alg": "RS256", "kid": "P-256"}), "matches no key"),
@@ -85,7 +85,7 @@ async fn jwt_header_cannot_bypass_signature_verification() {
         (json!({"alg": "ES256", "crit": ["b64"]}), "critical header"),
         (json!({"alg": "ES256", "pad": "x".repeat(100_000)}), "larger than 128 KiB"),
     ] {
-        assert!(present(&broker, &token(&header, &json!({}))).contains(expected), "{expected}");
+        assert!(authenticate(&broker, &token(&header, &json!({}))).contains(expected), "{expected}");
     }
 }
 
@@ -115,7 +115,7 @@ async fn claims_are_checked() {
         (&strict, json!({"iss": "i"}), "lacks the claim aud"),
         (&strict, json!({"aud": "a"}), "lacks the claim iss"),
     ] {
-        let outcome = present(broker, &token(&json!({"alg": "ES256"}), &claims));
+        let outcome = authenticate(broker, &token(&json!({"alg": "ES256"}), &claims));
         assert!(outcome.contains(expected), "{claims}: {outcome}");
     }
 }
@@ -136,8 +136,8 @@ async fn unset_audience_or_issuer_warns_unless_required() {
 async fn an_unknown_key_reloads_the_keys() {
     let issuer = Issuer::start(&[(503, ""), (200, JWKS), (200, &JWKS.replace(r#""kid": "P-256""#, r#""kid": "new""#))], None).await;
     let broker = broker(&issuer.url, &[]).await.unwrap();
-    until(|| present(&broker, &token_of_key("new")) == "User:alice").await;
-    assert!(present(&broker, &token_of_key("P-256")).ends_with("which the JWKS does not have"));
+    wait_until(|| authenticate(&broker, &token_with_key_id("new")) == "User:alice").await;
+    assert!(authenticate(&broker, &token_with_key_id("P-256")).ends_with("which the JWKS does not have"));
 }
 
 #[tokio::test]
@@ -145,8 +145,8 @@ async fn keys_survive_a_failed_reload_but_not_removal_from_the_jwks() {
     for (later, is_accepted) in [((404, ""), true), ((200, "<html>"), true), ((200, r#"{"keys":[]}"#), false)] {
         let issuer = Issuer::start(&[(200, JWKS), later], None).await;
         let broker = broker(&issuer.url, &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "1")]).await.unwrap();
-        until(|| issuer.requests().len() > 2).await;
-        assert_eq!(present(&broker, &token_of_key("P-256")) == "User:alice", is_accepted);
+        wait_until(|| issuer.requests().len() > 2).await;
+        assert_eq!(authenticate(&broker, &token_with_key_id("P-256")) == "User:alice", is_accepted);
     }
 }
 
@@ -156,7 +156,7 @@ async fn key_refresh_task_stops_with_the_server() {
     let broker = broker_with_file(&[]).await;
     assert_eq!(tasks(), 1);
     drop(broker);
-    until(|| tasks() == 0).await;
+    wait_until(|| tasks() == 0).await;
 }
 
 #[tokio::test]
@@ -179,7 +179,7 @@ async fn a_broker_does_not_start_without_keys() {
 }
 
 #[tokio::test]
-async fn https_trusts_what_the_jaas_options_name() {
+async fn https_uses_the_truststore_from_jaas_options() {
     let [own, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
     let builder = rustls::ServerConfig::builder_with_provider(Arc::new(PROVIDER.clone())).with_safe_default_protocol_versions().unwrap();

@@ -9,12 +9,12 @@ use std::path::Path;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ottla_kerberos::{Config, Context, Credential, Initiator, Login, Refresh, Source};
+use ottla_kerberos::{Config, Context, Credential, Initiator, Login, RefreshPolicy, Source};
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::timeout;
 
-use super::options::{self, ANY_PRINCIPAL, KEYTAB, Options, PRINCIPAL, SERVICE_NAME, Store};
-use super::{NO_LAYER, allows_no_layer, host_name, krb5_conf};
+use super::options::{self, ANY_PRINCIPAL, KEYTAB, Options, PRINCIPAL, SERVICE_NAME, CredentialStore};
+use super::{NO_SECURITY_LAYER, allows_no_security_layer, host_name, krb5_conf};
 use crate::jaas::{self, JaasContext};
 use crate::quote::quote;
 use crate::sasl::credential_error::CredentialError;
@@ -29,7 +29,7 @@ const KDC_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct GssapiClient {
     options: Options,
     sources: Vec<Source>,
-    refresh: Refresh,
+    refresh: RefreshPolicy,
     state: Mutex<State>,
 }
 
@@ -56,26 +56,26 @@ impl GssapiClient {
     pub(crate) fn new(settings: &Settings, context: &JaasContext) -> Result<GssapiClient, SettingError> {
         let is_set = |key| settings.text(key).is_some();
         if is_set(jaas::PROPERTY) || !(context.modules.is_empty() || [KEYTAB, PRINCIPAL, "sasl.password"].into_iter().any(is_set)) {
-            return GssapiClient::of_jaas(settings, context);
+            return GssapiClient::from_jaas(settings, context);
         }
         check_kinit(settings)?;
-        GssapiClient::with(settings, Options::of_properties(settings))
+        GssapiClient::from_options(settings, Options::from_properties(settings))
     }
 
-    fn of_jaas(settings: &Settings, context: &JaasContext) -> Result<GssapiClient, SettingError> {
-        let options = Options::of_jaas(settings, context)?;
+    fn from_jaas(settings: &Settings, context: &JaasContext) -> Result<GssapiClient, SettingError> {
+        let options = Options::from_jaas(settings, context)?;
         if options.only_accepts || options.principal.as_deref() == Some(ANY_PRINCIPAL) {
             return Err(options::invalid("this JAAS entry only accepts logins; to log in, set a principal and isInitiator=true"));
         }
         if options.cache.is_some() {
             check_kinit(settings)?;
         }
-        GssapiClient::with(settings, options)
+        GssapiClient::from_options(settings, options)
     }
 
-    fn with(settings: &Settings, options: Options) -> Result<GssapiClient, SettingError> {
-        let (refresh, config) = (refresh(settings)?, krb5_conf::load()?);
-        let sources = sources(&options, &config)?;
+    fn from_options(settings: &Settings, options: Options) -> Result<GssapiClient, SettingError> {
+        let (refresh, config) = (refresh_settings(settings)?, krb5_conf::load()?);
+        let sources = credential_sources(&options, &config)?;
         let login = Login::new(Arc::clone(&config), sources.clone(), refresh);
         let state = State { config, login, has_had_ticket: false, names: BTreeMap::new(), accepting_hosts: BTreeSet::new() };
         Ok(GssapiClient { options, sources, refresh, state: Mutex::new(state) })
@@ -93,7 +93,7 @@ impl GssapiClient {
         }
         let login = self.login();
         let was_accepted = self.state().accepting_hosts.contains(&host);
-        let ticket = self.ticket_in_time(&login, &host).await?;
+        let ticket = self.ticket_with_timeout(&login, &host).await?;
         self.state().has_had_ticket = true;
         let line = format!("{} is authenticating to {}", quote(&ticket.client().to_string()), quote(&ticket.service().to_string()));
         if self.options.is_verbose {
@@ -101,7 +101,7 @@ impl GssapiClient {
         } else {
             tracing::debug!("{line}");
         }
-        let (initiator, token) = Initiator::start(&ticket, true).map_err(no_login)?;
+        let (initiator, token) = Initiator::start(&ticket, true).map_err(to_credential_error)?;
         Ok((Box::new(GssapiExchange { client: Arc::clone(self), host, ticket, was_accepted, stage: Stage::AwaitsProof(initiator) }), token))
     }
 
@@ -122,7 +122,7 @@ impl GssapiClient {
 
     /// Requests a ticket, timing out before the connection does so that the error can blame the
     /// KDC. The request continues in the background for the next attempt.
-    async fn ticket_in_time(self: &Arc<Self>, login: &Login, host: &str) -> Result<Credential, CredentialError> {
+    async fn ticket_with_timeout(self: &Arc<Self>, login: &Login, host: &str) -> Result<Credential, CredentialError> {
         let (client, own_login, own_host) = (Arc::clone(self), login.clone(), host.to_owned());
         let request = tokio::spawn(async move { client.ticket(&own_login, &own_host).await });
         if let Ok(Ok(result)) = timeout(KDC_TIMEOUT, request).await {
@@ -138,30 +138,30 @@ impl GssapiClient {
         let (service, known_name) = (&self.options.service, self.state().names.get(host).cloned());
         let error = match login.service_ticket(service, known_name.as_deref().unwrap_or(host)).await {
             Err(error) if !error.is_retriable() => error,
-            result => return result.map_err(no_login),
+            result => return result.map_err(to_credential_error),
         };
         if login.principal().await.is_err() {
             // As in Java, a client that once had a ticket retries until a new `kinit` or keytab.
             return Err(CredentialError { reason: error.to_string(), is_final: !self.state().has_had_ticket });
         }
         self.state().names.remove(host);
-        let Some(name) = host_name::reverse_lookup(host).await else { return Err(no_login(error)) };
-        let ticket = login.service_ticket(service, &name).await.map_err(no_login)?;
+        let Some(name) = host_name::reverse_lookup(host).await else { return Err(to_credential_error(error)) };
+        let ticket = login.service_ticket(service, &name).await.map_err(to_credential_error)?;
         self.state().names.insert(host.to_owned(), name);
         Ok(ticket)
     }
 }
 
-fn no_login(error: ottla_kerberos::Error) -> CredentialError {
+fn to_credential_error(error: ottla_kerberos::Error) -> CredentialError {
     CredentialError { reason: error.to_string(), is_final: !error.is_retriable() }
 }
 
 /// As in Java, the ticket cache takes precedence over the keytab.
-fn sources(options: &Options, config: &Config) -> Result<Vec<Source>, SettingError> {
+fn credential_sources(options: &Options, config: &Config) -> Result<Vec<Source>, SettingError> {
     let principal = options.principal(config)?;
     let mut sources = Vec::new();
     if let Some(cache) = &options.cache {
-        let name = if let Store::Named(name) = cache { Some(name.clone()) } else { None };
+        let name = if let CredentialStore::Named(name) = cache { Some(name.clone()) } else { None };
         sources.push(Source::Cache { name, principal: principal.clone() });
     }
     if let Some(password) = &options.password {
@@ -171,7 +171,7 @@ fn sources(options: &Options, config: &Config) -> Result<Vec<Source>, SettingErr
     let from_keytab = options.keytab(config).and_then(|keytab| {
         let Some(keytab) = keytab else { return Ok(None) };
         let principal = principal.map_or_else(|| options::sole_principal(&keytab), Ok)?;
-        keytab.check(&principal).map_err(options::unusable)?;
+        keytab.check(&principal).map_err(options::to_setting_error)?;
         Ok(Some(Source::Keytab { principal, keytab }))
     });
     match from_keytab {
@@ -183,14 +183,14 @@ fn sources(options: &Options, config: &Config) -> Result<Vec<Source>, SettingErr
     Ok(sources)
 }
 
-pub(super) fn refresh(settings: &Settings) -> Result<Refresh, SettingError> {
-    let default = Refresh::default();
+pub(super) fn refresh_settings(settings: &Settings) -> Result<RefreshPolicy, SettingError> {
+    let default = RefreshPolicy::default();
     let fraction = |key: &str, default: f64| match settings.number(key, default)? {
         value if (0.0..=1.0).contains(&value) => Ok(value),
         value => Err(settings.error(key, format!("{value} is not between 0 and 1"))),
     };
     let min_time_ms = settings.number("sasl.kerberos.min.time.before.relogin", default.min_time_before_relogin.as_millis() as u64)?;
-    Ok(Refresh {
+    Ok(RefreshPolicy {
         window_factor: fraction("sasl.kerberos.ticket.renew.window.factor", default.window_factor)?,
         jitter: fraction("sasl.kerberos.ticket.renew.jitter", default.jitter)?,
         min_time_before_relogin: Duration::from_millis(min_time_ms),
@@ -231,10 +231,10 @@ impl GssapiExchange {
                 Ok(Some(Vec::new()))
             }
             Stage::AwaitsOffer(mut context) => {
-                if !allows_no_layer(&context.unwrap(reply).map_err(|error| error.to_string())?) {
+                if !allows_no_security_layer(&context.unwrap(reply).map_err(|error| error.to_string())?) {
                     return Err("the broker requires a Kerberos security layer, which is not supported; use SASL_SSL".to_owned());
                 }
-                let choice = [&NO_LAYER[..], self.ticket.client().to_string().as_bytes()].concat();
+                let choice = [&NO_SECURITY_LAYER[..], self.ticket.client().to_string().as_bytes()].concat();
                 self.client.state().accepting_hosts.insert(self.host.clone());
                 self.stage = Stage::SentChoice;
                 Ok(Some(context.wrap(&choice)))

@@ -16,9 +16,9 @@ pub(crate) mod server;
 pub(crate) mod short_namer;
 
 /// The SASL message for "no security layer", with a maximum buffer size of zero.
-const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
+const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
 
 /// Returns whether the other side's offer or choice allows a connection without a security layer.
-fn allows_no_layer(message: &[u8]) -> bool {
-    message.len() >= NO_LAYER.len() && message[0] & NO_LAYER[0] != 0
+fn allows_no_security_layer(message: &[u8]) -> bool {
+    message.len() >= NO_SECURITY_LAYER.len() && message[0] & NO_SECURITY_LAYER[0] != 0
 }

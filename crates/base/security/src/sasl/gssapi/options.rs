@@ -22,7 +22,7 @@ pub(super) const PRINCIPAL: &str = "sasl.kerberos.principal";
 pub(super) const ANY_PRINCIPAL: &str = "*";
 
 /// A keytab or a ticket cache.
-pub(super) enum Store {
+pub(super) enum CredentialStore {
     /// The default location, from the environment or krb5.conf.
     Default,
     Named(String),
@@ -31,8 +31,8 @@ pub(super) enum Store {
 #[derive(Default)]
 pub(super) struct Options {
     pub(super) principal: Option<String>,
-    pub(super) keytab: Option<Store>,
-    pub(super) cache: Option<Store>,
+    pub(super) keytab: Option<CredentialStore>,
+    pub(super) cache: Option<CredentialStore>,
     pub(super) password: Option<Secret>,
     /// The first part of the brokers' principals.
     pub(super) service: String,
@@ -42,9 +42,9 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn of_jaas(settings: &Settings, context: &JaasContext) -> Result<Options, SettingError> {
+    pub(super) fn from_jaas(settings: &Settings, context: &JaasContext) -> Result<Options, SettingError> {
         let module = module(settings, context)?;
-        let mut options = if module.class == IBM_MODULE { Options::of_ibm(module) } else { Options::of_sun(module) }?;
+        let mut options = if module.class == IBM_MODULE { Options::from_ibm_module(module) } else { Options::from_sun_module(module) }?;
         options.service = match (module.text("serviceName"), settings.text(SERVICE_NAME)) {
             (Some(one), Some(other)) if one != other => {
                 return Err(settings.error(SERVICE_NAME, format!("{other} contradicts serviceName={} in JAAS; remove one", quote(one))));
@@ -54,10 +54,10 @@ impl Options {
         Ok(options)
     }
 
-    fn of_sun(module: &LoginModule) -> Result<Options, SettingError> {
-        check_case(module, &["principal", "useKeyTab", "keyTab", "useTicketCache", "ticketCache"])?;
+    fn from_sun_module(module: &LoginModule) -> Result<Options, SettingError> {
+        check_option_case(module, &["principal", "useKeyTab", "keyTab", "useTicketCache", "ticketCache"])?;
         let store = |switch: &str, name: &str| match (is_true(module, switch), module.text(name)) {
-            (true, name) => Ok(Some(name.map_or(Store::Default, named))),
+            (true, name) => Ok(Some(name.map_or(CredentialStore::Default, store_from_name))),
             (false, None) => Ok(None),
             (false, Some(_)) => Err(invalid(format!("{name} takes effect only with {switch}=true; add that, or remove {name}"))),
         };
@@ -74,12 +74,12 @@ impl Options {
         if is_true(module, "renewTGT") && options.cache.is_none() {
             return Err(invalid("renewTGT takes effect only with useTicketCache=true; add that, or remove renewTGT"));
         }
-        options.unless_empty("useKeyTab=true and keyTab=\"FILE\", or useTicketCache=true")
+        options.require_credentials("useKeyTab=true and keyTab=\"FILE\", or useTicketCache=true")
     }
 
-    fn of_ibm(module: &LoginModule) -> Result<Options, SettingError> {
-        check_case(module, &["principal", "useKeytab", "useDefaultKeytab", "useCcache", "useDefaultCcache"])?;
-        let store = |url: &str, default: &str| module.text(url).map(named).or(is_true(module, default).then_some(Store::Default));
+    fn from_ibm_module(module: &LoginModule) -> Result<Options, SettingError> {
+        check_option_case(module, &["principal", "useKeytab", "useDefaultKeytab", "useCcache", "useDefaultCcache"])?;
+        let store = |url: &str, default: &str| module.text(url).map(store_from_name).or(is_true(module, default).then_some(CredentialStore::Default));
         let options = Options {
             principal: module.text("principal").map(str::to_owned),
             keytab: store("useKeytab", "useDefaultKeytab"),
@@ -89,10 +89,10 @@ impl Options {
             is_verbose: is_true(module, "debug"),
             ..Options::default()
         };
-        options.unless_empty("useKeytab=\"file:/FILE\" or useDefaultCcache=true")
+        options.require_credentials("useKeytab=\"file:/FILE\" or useDefaultCcache=true")
     }
 
-    fn unless_empty(self, choices: &str) -> Result<Options, SettingError> {
+    fn require_credentials(self, choices: &str) -> Result<Options, SettingError> {
         match (&self.keytab, &self.cache) {
             (None, None) => Err(invalid(format!("the login module has neither a keytab nor a ticket cache; add {choices}"))),
             _ => Ok(self),
@@ -100,12 +100,12 @@ impl Options {
     }
 
     /// Without a keytab or a password, the client uses the tickets of `kinit`.
-    pub(super) fn of_properties(settings: &Settings) -> Options {
-        let keytab = settings.text(KEYTAB).map(named);
+    pub(super) fn from_properties(settings: &Settings) -> Options {
+        let keytab = settings.text(KEYTAB).map(store_from_name);
         let password = settings.text("sasl.password").filter(|_| keytab.is_none()).map(Secret::new);
         Options {
             principal: settings.text(PRINCIPAL).or(settings.text("sasl.username")).map(str::to_owned),
-            cache: (keytab.is_none() && password.is_none()).then_some(Store::Default),
+            cache: (keytab.is_none() && password.is_none()).then_some(CredentialStore::Default),
             service: service(settings.text(SERVICE_NAME)),
             keytab,
             password,
@@ -115,15 +115,15 @@ impl Options {
 
     pub(super) fn principal(&self, config: &Config) -> Result<Option<Principal>, SettingError> {
         let name = self.principal.as_deref().filter(|name| *name != ANY_PRINCIPAL);
-        name.map(|name| Principal::parse(name, config.default_realm())).transpose().map_err(unusable)
+        name.map(|name| Principal::parse(name, config.default_realm())).transpose().map_err(to_setting_error)
     }
 
     pub(super) fn keytab(&self, config: &Config) -> Result<Option<Keytab>, SettingError> {
-        let open = |store: &Store| match store {
-            Store::Named(name) => Keytab::open(name),
-            Store::Default => Keytab::open(&config.default_keytab()?),
+        let open = |store: &CredentialStore| match store {
+            CredentialStore::Named(name) => Keytab::open(name),
+            CredentialStore::Default => Keytab::open(&config.default_keytab()?),
         };
-        self.keytab.as_ref().map(open).transpose().map_err(unusable)
+        self.keytab.as_ref().map(open).transpose().map_err(to_setting_error)
     }
 }
 
@@ -151,7 +151,7 @@ pub(super) fn invalid(problem: impl std::fmt::Display) -> SettingError {
     SettingError(format!("Krb5LoginModule: {problem}"))
 }
 
-pub(super) fn unusable(error: ottla_kerberos::Error) -> SettingError {
+pub(super) fn to_setting_error(error: ottla_kerberos::Error) -> SettingError {
     SettingError(error.to_string())
 }
 
@@ -159,8 +159,8 @@ fn service(name: Option<&str>) -> String {
     name.unwrap_or("kafka").to_owned()
 }
 
-fn named(name: &str) -> Store {
-    Store::Named(text_file::path_of_url(name).map_or_else(|| name.to_owned(), |path| path.display().to_string()))
+fn store_from_name(name: &str) -> CredentialStore {
+    CredentialStore::Named(text_file::path_of_url(name).map_or_else(|| name.to_owned(), |path| path.display().to_string()))
 }
 
 fn is_true(module: &LoginModule, key: &str) -> bool {
@@ -168,7 +168,7 @@ fn is_true(module: &LoginModule, key: &str) -> bool {
 }
 
 /// Rejects any of `keys` in the wrong letter case, since ignoring it could change the identity.
-fn check_case(module: &LoginModule, keys: &[&str]) -> Result<(), SettingError> {
+fn check_option_case(module: &LoginModule, keys: &[&str]) -> Result<(), SettingError> {
     for (given, value) in module.below("") {
         let meant = keys.iter().find(|key| key.eq_ignore_ascii_case(given) && !module.options.contains_key(**key));
         if let Some(meant) = meant.filter(|_| !value.eq_ignore_ascii_case("false")) {

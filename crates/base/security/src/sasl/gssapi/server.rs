@@ -8,10 +8,10 @@
 
 use ottla_kerberos::{Acceptor, Context};
 
-use super::client::refresh;
+use super::client::refresh_settings;
 use super::options::{self, ANY_PRINCIPAL, Options};
 use super::short_namer::{RULES, ShortNamer};
-use super::{NO_LAYER, allows_no_layer, krb5_conf};
+use super::{NO_SECURITY_LAYER, allows_no_security_layer, krb5_conf};
 use crate::jaas::JaasContext;
 use crate::quote::quote;
 use crate::sasl::mechanism::GSSAPI;
@@ -26,14 +26,14 @@ pub(crate) struct GssapiServer {
 }
 
 /// A client whose ticket has been accepted.
-pub(crate) struct Accepted {
+pub(crate) struct AcceptedClient {
     context: Context,
     user: String,
     has_offered_layers: bool,
 }
 
-pub(crate) enum Progress {
-    Challenge(Vec<u8>, Box<Accepted>),
+pub(crate) enum HandshakeStep {
+    Challenge(Vec<u8>, Box<AcceptedClient>),
     Done(Login),
 }
 
@@ -41,7 +41,7 @@ impl GssapiServer {
     /// `listener` has the properties of the listener, without the prefix of the mechanism.
     pub(crate) fn new(listener: &Settings, context: &JaasContext, warnings: &mut Vec<String>) -> Result<GssapiServer, SettingError> {
         let settings = listener.of_mechanism(GSSAPI);
-        let options = Options::of_jaas(&settings, context)?;
+        let options = Options::from_jaas(&settings, context)?;
         let config = krb5_conf::load()?;
         let rules = if listener.raw(RULES).is_some() { listener.list(RULES) } else { vec!["DEFAULT"] };
         let namer = ShortNamer::parse(&rules, config.default_realm()).map_err(|problem| listener.error(RULES, problem))?;
@@ -51,31 +51,31 @@ impl GssapiServer {
             None if !is_unbound => Some(options::sole_principal(&keytab)?),
             principal => principal,
         };
-        let acceptor = Acceptor::new(config, principal, keytab).map_err(options::unusable)?;
+        let acceptor = Acceptor::new(config, principal, keytab).map_err(options::to_setting_error)?;
         if settings.prefixed_text(RULES).is_some() {
             warnings.push(format!("{} is ignored, as in Kafka: a node reads {}", settings.name(RULES), listener.prefixed(RULES)));
         }
-        if !namer.admits_anybody() {
+        if !namer.has_applicable_rule() {
             warnings.push(format!("nobody can log in with GSSAPI: add a RULE to {RULES}, or DEFAULT and a default_realm in krb5.conf"));
         }
         Ok(GssapiServer { acceptor, namer, required_service: is_unbound.then_some(options.service) })
     }
 
     /// Takes the client's first message.
-    pub(crate) fn accept(&self, token: &[u8]) -> Result<Progress, Refusal> {
+    pub(crate) fn accept(&self, token: &[u8]) -> Result<HandshakeStep, Refusal> {
         // Closing the connection without an error message makes the client retry.
         let refusal =
-            |error: ottla_kerberos::Error| if error.is_retriable() { Refusal::new("", error.to_string()) } else { refused(error) };
+            |error: ottla_kerberos::Error| if error.is_retriable() { Refusal::new("", error.to_string()) } else { auth_failure(error) };
         let (context, proof) = self.acceptor.accept(token).map_err(refusal)?;
         if let Some(service) = &self.required_service
             && !context.service().components().first().is_some_and(|first| first.eq_ignore_ascii_case(service))
         {
-            return Err(refused(format!("the ticket is for {}, not for the service {service}", quote(&context.service().to_string()))));
+            return Err(auth_failure(format!("the ticket is for {}, not for the service {service}", quote(&context.service().to_string()))));
         }
-        let user = self.namer.short_name(context.client()).map_err(refused)?;
-        let accepted = Box::new(Accepted { context, user, has_offered_layers: false });
+        let user = self.namer.short_name(context.client()).map_err(auth_failure)?;
+        let accepted = Box::new(AcceptedClient { context, user, has_offered_layers: false });
         match proof {
-            Some(proof) => Ok(Progress::Challenge(proof, accepted)),
+            Some(proof) => Ok(HandshakeStep::Challenge(proof, accepted)),
             None => accepted.step(&[]),
         }
     }
@@ -85,30 +85,30 @@ impl GssapiServer {
 pub fn check_gssapi(settings: &Settings, listener: &str) -> Result<(), SettingError> {
     let of_mechanism = settings.of_mechanism(GSSAPI);
     GssapiServer::new(settings, &JaasContext::for_kerberos(&of_mechanism, Some(listener))?, &mut Vec::new())?;
-    refresh(&of_mechanism).map(drop)
+    refresh_settings(&of_mechanism).map(drop)
 }
 
-impl Accepted {
-    pub(crate) fn step(mut self: Box<Self>, message: &[u8]) -> Result<Progress, Refusal> {
+impl AcceptedClient {
+    pub(crate) fn step(mut self: Box<Self>, message: &[u8]) -> Result<HandshakeStep, Refusal> {
         if !self.has_offered_layers {
             if !message.is_empty() {
-                return Err(refused("expected an empty response from the client after mutual authentication"));
+                return Err(auth_failure("expected an empty response from the client after mutual authentication"));
             }
             self.has_offered_layers = true;
-            let offer = self.context.wrap(&NO_LAYER);
-            return Ok(Progress::Challenge(offer, self));
+            let offer = self.context.wrap(&NO_SECURITY_LAYER);
+            return Ok(HandshakeStep::Challenge(offer, self));
         }
         let client = quote(&self.context.client().to_string());
-        if !allows_no_layer(&self.context.unwrap(message).map_err(refused)?) {
-            return Err(refused(format!("{client} requested a Kerberos security layer, which is not supported; use SASL_SSL")));
+        if !allows_no_security_layer(&self.context.unwrap(message).map_err(auth_failure)?) {
+            return Err(auth_failure(format!("{client} requested a Kerberos security layer, which is not supported; use SASL_SSL")));
         }
         // The rest of the message is an authorization id. Kafka ignores it, and librdkafka sends
         // `kafkaclient` for everybody. Only the ticket says who the client is.
         tracing::debug!("{client} authenticated with GSSAPI as {}", quote(&self.user));
-        Ok(Progress::Done(Login::of_user(&self.user)))
+        Ok(HandshakeStep::Done(Login::from_user(&self.user)))
     }
 }
 
-fn refused(reason: impl std::fmt::Display) -> Refusal {
+fn auth_failure(reason: impl std::fmt::Display) -> Refusal {
     Refusal::invalid_credentials(GSSAPI, reason.to_string())
 }

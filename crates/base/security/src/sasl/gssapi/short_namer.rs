@@ -9,12 +9,12 @@ use ottla_kerberos::Principal;
 use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
 
 use crate::quote::quote;
-use crate::x509::mapping_rules::change_of_case;
+use crate::x509::mapping_rules::case_converter;
 
 pub(super) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 
 /// The groups are the number of parts, the format, the filter, from, to, `g`, and the case.
-const GRAMMAR: &str = r"\ARULE:\[([0-9]*):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?(L|U)?";
+const RULE_REGEX: &str = r"\ARULE:\[([0-9]*):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?(L|U)?";
 
 /// The rules in their order. The first one that applies to a principal counts.
 #[derive(Debug)]
@@ -27,11 +27,11 @@ pub struct ShortNamer {
 enum Rule {
     /// Gives the first part of each principal of the default realm.
     Default,
-    Translate(Box<Translation>),
+    Translate(Box<TranslationRule>),
 }
 
 #[derive(Debug)]
-struct Translation {
+struct TranslationRule {
     /// The rule applies only to principals with this many components before the realm.
     parts: usize,
     /// Literal strings, each with the index of the principal component after it. 0 is the realm.
@@ -44,10 +44,10 @@ struct Translation {
 
 impl ShortNamer {
     pub fn parse(rules: &[&str], default_realm: Option<&str>) -> Result<ShortNamer, String> {
-        let grammar = Regex::new(GRAMMAR).map_err(|error| error.to_string())?;
+        let grammar = Regex::new(RULE_REGEX).map_err(|error| error.to_string())?;
         let parse = |rule: &&str| match *rule {
             "DEFAULT" => Ok(Rule::Default),
-            _ => match Translation::parse(rule, &grammar) {
+            _ => match TranslationRule::parse(rule, &grammar) {
                 Ok(translation) => Ok(Rule::Translate(Box::new(translation))),
                 Err(problem) => Err(format!("{}: {problem}", quote(rule))),
             },
@@ -59,7 +59,7 @@ impl ShortNamer {
     pub fn short_name(&self, principal: &Principal) -> Result<String, String> {
         let refusal = |problem: &str| format!("{RULES} {problem} {}", quote(&principal.to_string()));
         let parts: Vec<&str> = std::iter::once(principal.realm()).chain(principal.components().iter().map(String::as_str)).collect();
-        if !(2..=3).contains(&parts.len()) || !parts.iter().all(|part| is_simple(part)) {
+        if !(2..=3).contains(&parts.len()) || !parts.iter().all(|part| is_simple_name(part)) {
             return Err(refusal("takes only NAME@REALM and NAME/HOST@REALM, not"));
         }
         let found = self.rules.iter().find_map(|rule| match rule {
@@ -68,7 +68,7 @@ impl ShortNamer {
         });
         match found {
             Some(Ok(name)) if name.is_empty() => Err(refusal("gives an empty name to")),
-            Some(Ok(name)) if !is_simple(&name) => Err(refusal("leaves a / or an @ in the name of")),
+            Some(Ok(name)) if !is_simple_name(&name) => Err(refusal("leaves a / or an @ in the name of")),
             Some(Ok(name)) => Ok(name),
             Some(Err(TooSlow)) => Err(refusal("takes too long to match")),
             None => Err(refusal("has no rule for")),
@@ -76,17 +76,17 @@ impl ShortNamer {
     }
 
     /// Returns whether there is a principal to which a rule could apply.
-    pub(super) fn admits_anybody(&self) -> bool {
+    pub(super) fn has_applicable_rule(&self) -> bool {
         self.rules.iter().any(|rule| self.default_realm.is_some() || matches!(rule, Rule::Translate(_)))
     }
 }
 
-fn is_simple(name: &str) -> bool {
+fn is_simple_name(name: &str) -> bool {
     !name.contains(['/', '@'])
 }
 
-impl Translation {
-    fn parse(rule: &str, grammar: &Regex) -> Result<Translation, String> {
+impl TranslationRule {
+    fn parse(rule: &str, grammar: &Regex) -> Result<TranslationRule, String> {
         const EXPECTED: &str = "expected DEFAULT or RULE:[N:FORMAT](PATTERN)s/FROM/TO/[g][/L|/U], with commas between the rules";
         let groups = grammar.find_all(rule).next().and_then(Result::ok).ok_or(EXPECTED)?.groups;
         let group = |number: usize| groups[number];
@@ -100,14 +100,14 @@ impl Translation {
             }
             None => None,
         };
-        Ok(Translation {
+        Ok(TranslationRule {
             parts,
             format: parse_format(group(2).unwrap_or_default(), parts)
                 .ok_or(format!("each $ in the format needs a number from 0 to {parts}"))?,
             filter: group(3).map(compile).transpose()?,
             substitution,
             replaces_all: group(6).is_some(),
-            change_case: change_of_case(group(7).unwrap_or_default()),
+            change_case: case_converter(group(7).unwrap_or_default()),
         })
     }
 

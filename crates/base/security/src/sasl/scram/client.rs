@@ -39,7 +39,7 @@ impl ScramClient {
     }
 
     /// Returns the client's proof, and the signature that the broker must answer with.
-    fn prove(&self, first: ServerFirst<'_>, auth_message: &str) -> (Vec<u8>, hmac::Tag) {
+    fn compute_proof(&self, first: ServerFirst<'_>, auth_message: &str) -> (Vec<u8>, hmac::Tag) {
         let mut keys = self.keys.lock();
         keys.take_if(|keys| keys.user.salt != first.salt || keys.user.iterations != first.iterations);
         let keys = keys.get_or_insert_with(|| Keys::derive(self.mechanism, self.password.expose(), first.salt.into(), first.iterations));
@@ -62,13 +62,13 @@ impl ScramExchange {
             return Err(format!("the broker refused the login: {}", quote(error)));
         }
         match self.server_signature {
-            None => self.answer(&reply).map(Some),
+            None => self.respond_to_challenge(&reply).map(Some),
             Some(expected) if server_signature(&reply).is_some_and(|signature| signature.ct_eq(expected.as_ref()).into()) => Ok(None),
             Some(_) => Err("the broker could not prove that it knows the password: check that the address is the right one".to_owned()),
         }
     }
 
-    fn answer(&mut self, challenge: &str) -> Result<Vec<u8>, String> {
+    fn respond_to_challenge(&mut self, challenge: &str) -> Result<Vec<u8>, String> {
         let first = ServerFirst::parse(challenge).ok_or("the broker's SCRAM challenge is malformed")?;
         if !first.nonce.starts_with(&self.nonce) {
             return Err("the broker's SCRAM challenge has a mismatched nonce".to_owned());
@@ -81,7 +81,7 @@ impl ScramExchange {
             ));
         }
         let without_proof = format!("c={},r={}", BASE64_STANDARD.encode(gs2::HEADER), first.nonce);
-        let (proof, server_signature) = self.client.prove(first, &format!("{},{challenge},{without_proof}", self.bare));
+        let (proof, server_signature) = self.client.compute_proof(first, &format!("{},{challenge},{without_proof}", self.bare));
         self.server_signature = Some(server_signature);
         Ok(format!("{without_proof},p={}", BASE64_STANDARD.encode(proof)).into_bytes())
     }

@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use crate::sasl::gs2;
 
 /// The broker keeps a client's first message until the second arrives, so it limits the size.
-const MAX_FIRST_BYTES: usize = 8192;
+const MAX_CLIENT_FIRST_BYTES: usize = 8192;
 
 pub(super) struct ClientFirst {
     pub(super) authorization_id: String,
@@ -23,8 +23,8 @@ pub(super) struct ClientFirst {
 
 impl ClientFirst {
     pub(super) fn parse(message: &[u8]) -> Option<ClientFirst> {
-        let (authorization_id, bare) = gs2::split_header(message).filter(|_| message.len() <= MAX_FIRST_BYTES)?;
-        let [user, nonce] = values(bare, ["n=", "r="])?;
+        let (authorization_id, bare) = gs2::split_header(message).filter(|_| message.len() <= MAX_CLIENT_FIRST_BYTES)?;
+        let [user, nonce] = parse_attributes(bare, ["n=", "r="])?;
         if nonce.is_empty() || !nonce.bytes().all(|byte| byte.is_ascii_graphic()) {
             return None;
         }
@@ -50,7 +50,7 @@ pub(super) struct ServerFirst<'a> {
 
 impl ServerFirst<'_> {
     pub(super) fn parse(message: &str) -> Option<ServerFirst<'_>> {
-        let [nonce, salt, iterations] = values(message, ["r=", "s=", "i="])?;
+        let [nonce, salt, iterations] = parse_attributes(message, ["r=", "s=", "i="])?;
         Some(ServerFirst { nonce, salt: BASE64_STANDARD.decode(salt).ok()?, iterations: iterations.parse().ok()? })
     }
 }
@@ -65,18 +65,18 @@ pub(super) struct ClientFinal<'a> {
 impl ClientFinal<'_> {
     pub(super) fn parse(message: &[u8]) -> Option<ClientFinal<'_>> {
         let (without_proof, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;
-        let [binding, nonce] = values(without_proof, ["c=", "r="])?;
+        let [binding, nonce] = parse_attributes(without_proof, ["c=", "r="])?;
         Some(ClientFinal { without_proof, binding, nonce, proof: BASE64_STANDARD.decode(proof).ok()? })
     }
 }
 
 /// Returns the signature in the broker's final message.
 pub(super) fn server_signature(message: &str) -> Option<Vec<u8>> {
-    values(message, ["v="]).and_then(|[signature]| BASE64_STANDARD.decode(signature).ok())
+    parse_attributes(message, ["v="]).and_then(|[signature]| BASE64_STANDARD.decode(signature).ok())
 }
 
 /// Returns the values of the attributes with which `message` must begin. Extensions may follow.
-fn values<'a, const N: usize>(message: &'a str, prefixes: [&str; N]) -> Option<[&'a str; N]> {
+fn parse_attributes<'a, const N: usize>(message: &'a str, prefixes: [&str; N]) -> Option<[&'a str; N]> {
     let mut parts = message.split(',');
     let mut values = [""; N];
     for (value, prefix) in values.iter_mut().zip(prefixes) {

@@ -95,7 +95,7 @@ impl ScramServer {
         if user.iterations < least {
             return Err(format!("the password of user {} has fewer than {least} iterations: set it again", quote(name)));
         }
-        Ok((user, Login::of_user(name)))
+        Ok((user, Login::from_user(name)))
     }
 
     fn find_token(&self, first: &ClientFirst, users: &dyn Users, now_ms: i64) -> Result<(ScramUser, Login), String> {

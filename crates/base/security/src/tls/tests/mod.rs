@@ -7,7 +7,7 @@ mod trust;
 
 use rustls::{ClientConnection, ServerConnection};
 
-use super::in_memory::{deliver, shake_hands};
+use super::in_memory::{transfer_tls_bytes, run_handshake};
 use super::{ClientTls, ServerTls, server_name};
 use crate::certificates::{Authority, Issued, Validity};
 use crate::security_protocol::SecurityProtocol;
@@ -46,11 +46,11 @@ fn authority(subject: &str) -> Authority {
     Authority::new(subject, Validity::days(1)).unwrap()
 }
 
-fn presenting(issued: &Issued) -> String {
+fn keystore_settings(issued: &Issued) -> String {
     format!("ssl.keystore.key={}; ssl.keystore.certificate.chain={}", issued.key.expose(), issued.certificate)
 }
 
-fn trusting(certificates: &str) -> String {
+fn truststore_settings(certificates: &str) -> String {
     format!("ssl.truststore.certificates={certificates}")
 }
 
@@ -64,10 +64,10 @@ struct Failure {
 fn connect_to(host: &str, client: &ClientTls, server: &ServerTls) -> Result<ServerConnection, Failure> {
     let mut connecting = ClientConnection::new(client.config(), server_name(host).unwrap()).unwrap();
     let mut accepting = ServerConnection::new(server.config()).unwrap();
-    let (of_client, of_server) = match shake_hands(&mut connecting, &mut accepting) {
+    let (of_client, of_server) = match run_handshake(&mut connecting, &mut accepting) {
         Ok(()) => return Ok(accepting),
-        Err((Side::Client, error)) => (error, deliver(&mut connecting, &mut accepting).unwrap_err()),
-        Err((Side::Server, error)) => (deliver(&mut accepting, &mut connecting).unwrap_err(), error),
+        Err((Side::Client, error)) => (error, transfer_tls_bytes(&mut connecting, &mut accepting).unwrap_err()),
+        Err((Side::Server, error)) => (transfer_tls_bytes(&mut accepting, &mut connecting).unwrap_err(), error),
     };
     Err(Failure { client: client.explain(&of_client), server: server.explain(&of_server) })
 }
@@ -79,7 +79,7 @@ fn connect(client: &ClientTls, server: &ServerTls) -> Result<String, Failure> {
 
 /// Checks that two sides with the same settings accept each other in both versions of TLS.
 #[track_caller]
-fn assert_mutual(parts: &[&str], subject: &str) {
+fn assert_mutual_tls(parts: &[&str], subject: &str) {
     for version in VERSIONS {
         let parts = [parts, &[REQUIRED, version]].concat();
         assert_eq!(connect(&client(&parts), &server(&parts)).as_deref(), Ok(subject), "{parts:?}");
@@ -87,6 +87,6 @@ fn assert_mutual(parts: &[&str], subject: &str) {
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part) && !text.contains('\n'), "{part:?} is not in {text:?}");
 }

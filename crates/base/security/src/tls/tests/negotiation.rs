@@ -33,8 +33,8 @@ fn the_settings_choose_version_and_suite() {
         ("ssl.cipher.suites=TLS_AES_128_GCM_SHA256", suites, "compare ssl.cipher.suites"),
     ] {
         let failure = negotiate(of_client, of_server).unwrap_err();
-        assert_has(&failure.client, advice);
-        assert_has(&failure.server, advice);
+        assert_contains(&failure.client, advice);
+        assert_contains(&failure.server, advice);
     }
 }
 
@@ -48,18 +48,18 @@ fn unsupported_settings_cause_an_error_or_warning() {
         ("ssl.client.auth=true", "true is not one of required, requested and none"),
         ("ssl.principal.mapping.rules=x", "ssl.principal.mapping.rules: x is neither"),
     ] {
-        assert_has(&error_of(&[KEYSTORE, setting]), cause);
+        assert_contains(&error_of(&[KEYSTORE, setting]), cause);
     }
     let warnings = server(&[KEYSTORE, REQUIRED, "ssl.enabled.protocols=TLSv1.2,TLSv1; ssl.provider=BC"]).warnings().concat();
     for part in ["skipping TLSv1,", "ssl.provider has no effect", "all public authorities"] {
-        assert_has(&warnings, part);
+        assert_contains(&warnings, part);
     }
     assert!(ClientTls::new(&settings(&[TRUSTSTORE, "ssl.endpoint.identification.algorithm=htps"])).is_err());
 }
 
 #[test]
 fn a_client_without_a_fitting_certificate_is_anonymous_or_refused() {
-    let stranger = presenting(&authority("CN=other").issue("CN=eve", &[], Validity::days(1)).unwrap());
+    let stranger = keystore_settings(&authority("CN=other").issue("CN=eve", &[], Validity::days(1)).unwrap());
     let requesting = server(&[KEYSTORE, TRUSTSTORE, "ssl.client.auth=requested"]);
     for (keystore, cause) in [
         (VERSIONS[0], "the broker requires a client certificate: set ssl.keystore.location"),
@@ -75,7 +75,7 @@ fn a_client_without_a_fitting_certificate_is_anonymous_or_refused() {
 fn sasl_listeners_need_prefixed_client_auth_setting() {
     let listener = |setting| ServerTls::new(&settings(&[KEYSTORE, TRUSTSTORE, setting]), SecurityProtocol::SaslSsl).unwrap();
     assert!(connect(&client(&[TRUSTSTORE]), &listener(REQUIRED)).is_ok());
-    assert_has(&listener(REQUIRED).warnings()[0], "set listener.name.x.ssl.client.auth");
+    assert_contains(&listener(REQUIRED).warnings()[0], "set listener.name.x.ssl.client.auth");
     assert!(connect(&client(&[TRUSTSTORE]), &listener("listener.name.x.ssl.client.auth=required")).is_err());
 }
 
@@ -83,5 +83,5 @@ fn sasl_listeners_need_prefixed_client_auth_setting() {
 fn a_node_learns_its_own_principal() {
     let parts = [KEYSTORE, TRUSTSTORE, REQUIRED, "ssl.principal.mapping.rules=RULE:CN=(.*?),.*/$1/U"];
     assert_eq!(handshake_in_memory(&client(&parts), &server(&parts)).unwrap().to_string(), "User:LOCALHOST");
-    assert_has(&handshake_in_memory(&client(&[TRUSTSTORE]), &server(&parts)).unwrap_err(), "the client sent no certificate");
+    assert_contains(&handshake_in_memory(&client(&[TRUSTSTORE]), &server(&parts)).unwrap_err(), "the client sent no certificate");
 }

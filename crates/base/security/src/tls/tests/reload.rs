@@ -18,11 +18,11 @@ fn listener_reloads_a_file_once_it_is_fully_written() {
     let location = format!("ssl.keystore.location={}", file.path().display());
     fs::write(&file, old.keystore()).unwrap();
     let (server, settings) = (server(&[&location]), settings(&[&location]));
-    let presents = |issued: &Issued| connect(&client(&[&trusting(&issued.certificate)]), &server).is_ok();
+    let presents = |issued: &Issued| connect(&client(&[&truststore_settings(&issued.certificate)]), &server).is_ok();
     assert_eq!(server.reload(&settings), Ok(false));
 
     fs::write(&file, Issued { key: new.key.clone(), ..old.clone() }.keystore()).unwrap();
-    assert_has(&server.reload(&settings).unwrap_err().0, "does not belong");
+    assert_contains(&server.reload(&settings).unwrap_err().0, "does not belong");
     fs::write(&file, new.keystore()).unwrap();
     assert_eq!((server.validate(&settings), presents(&old)), (Ok(()), true));
 
@@ -33,19 +33,19 @@ fn listener_reloads_a_file_once_it_is_fully_written() {
 
 #[test]
 fn subject_and_san_changes_need_opt_in() {
-    let keystore = |subject, hosts: &[&str]| presenting(&authority("CN=ca").issue(subject, hosts, Validity::days(1)).unwrap());
+    let keystore = |subject, hosts: &[&str]| keystore_settings(&authority("CN=ca").issue(subject, hosts, Validity::days(1)).unwrap());
     let server = server(&[&keystore("CN=node", &["a", "b"])]);
     let validate = |subject, hosts, more| server.validate(&settings(&[&keystore(subject, hosts), more])).map_err(|error| error.0);
     let (dn, san) = ("ssl.allow.dn.changes=true", "ssl.allow.san.changes=true");
     assert_eq!(validate("CN=NODE", &["c", "b", "a"], ""), Ok(()));
     assert_eq!((validate("CN=other", &["a", "b"], dn), validate("CN=node", &["a"], san)), (Ok(()), Ok(())));
-    assert_has(&validate("CN=other", &["a", "b"], san).unwrap_err(), "is for \"CN=other\", not for \"CN=node\"");
-    assert_has(&validate("CN=node", &["a"], dn).unwrap_err(), "lacks the alternative name b");
-    assert_has(&validate("CN=node", &["a", "b"], TRUSTSTORE).unwrap_err(), "cannot add a truststore");
+    assert_contains(&validate("CN=other", &["a", "b"], san).unwrap_err(), "is for \"CN=other\", not for \"CN=node\"");
+    assert_contains(&validate("CN=node", &["a"], dn).unwrap_err(), "lacks the alternative name b");
+    assert_contains(&validate("CN=node", &["a", "b"], TRUSTSTORE).unwrap_err(), "cannot add a truststore");
 }
 
 #[test]
-fn no_session_outlives_a_change_of_trust() {
+fn truststore_change_invalidates_sessions() {
     for version in VERSIONS {
         for (client_auth, second, after_change) in [("", Resumed, Some(Full)), (REQUIRED, Full, None)] {
             let server = server(&[KEYSTORE, TRUSTSTORE, client_auth]);
@@ -53,7 +53,7 @@ fn no_session_outlives_a_change_of_trust() {
             Arc::make_mut(&mut resuming).resumption = rustls::client::Resumption::default();
             let connect = || {
                 let mut connecting = ClientConnection::new(resuming.clone(), server_name("localhost").unwrap()).unwrap();
-                shake_hands(&mut connecting, &mut ServerConnection::new(server.config()).unwrap()).ok().and(connecting.handshake_kind())
+                run_handshake(&mut connecting, &mut ServerConnection::new(server.config()).unwrap()).ok().and(connecting.handshake_kind())
             };
             assert_eq!([connect(), connect()], [Some(Full), Some(second)]);
             assert_eq!(server.validate(&settings(&[KEYSTORE])).is_err(), client_auth == REQUIRED);

@@ -30,26 +30,26 @@ fn keystores_of_keytool_and_openssl_work() {
         ("umlauts.p12", "ssl.keystore.password=pässwörd"),
         ("several.p12", ""),
     ] {
-        assert_mutual(&[&format!("ssl.keystore.location=@{file}"), PASSWORD, more, TRUSTSTORE], SUBJECT);
+        assert_mutual_tls(&[&format!("ssl.keystore.location=@{file}"), PASSWORD, more, TRUSTSTORE], SUBJECT);
     }
     for key in ["aes.key", "3des.key"] {
-        assert_mutual(&[KEYSTORE, &format!("ssl.key.location=@{key}"), KEY_PASSWORD, "ssl.ca.location=@ca.pem"], SUBJECT);
+        assert_mutual_tls(&[KEYSTORE, &format!("ssl.key.location=@{key}"), KEY_PASSWORD, "ssl.ca.location=@ca.pem"], SUBJECT);
     }
 }
 
 #[test]
 fn truststores_of_keytool_and_openssl_work() {
     for file in ["trust.p12", "trust.jks", "trust-openssl.p12", "ca.der", "ca-v1.pem", "v1.pem", "openssl.p12"] {
-        assert_mutual(&[KEYSTORE, &format!("ssl.truststore.location=@{file}; ssl.truststore.password=store-secret")], SUBJECT);
+        assert_mutual_tls(&[KEYSTORE, &format!("ssl.truststore.location=@{file}; ssl.truststore.password=store-secret")], SUBJECT);
     }
-    assert_mutual(&[KEYSTORE, "ssl.truststore.location=@trust.jks"], SUBJECT);
+    assert_mutual_tls(&[KEYSTORE, "ssl.truststore.location=@trust.jks"], SUBJECT);
 }
 
 #[test]
-fn the_authority_in_the_chain_of_a_key_is_not_trusted() {
+fn ca_in_a_key_entry_chain_is_not_trusted() {
     for file in ["keytool.p12", "keytool.jks"] {
         let client = client(&[&format!("ssl.truststore.location=@{file}; ssl.truststore.password=store-secret")]);
-        assert_has(&connect(&client, &server(&[KEYSTORE])).unwrap_err().client, "which ssl.truststore.location does not have");
+        assert_contains(&connect(&client, &server(&[KEYSTORE])).unwrap_err().client, "which ssl.truststore.location does not have");
     }
 }
 
@@ -62,7 +62,7 @@ fn the_host_name_chooses_among_several_keys() {
 }
 
 #[test]
-fn pem_reads_however_it_was_saved() {
+fn pem_parsing_tolerates_formatting_differences() {
     let with_breaks = ["", " ", "\r\n", "\\n", "\n\t"].map(|line_break| pem().replace('\n', line_break).into_bytes());
     let marked = format!("\u{feff}{}", pem());
     let commented = format!("0 s:CN = localhost\n{}---\nend", pem().replace("-\n-", "-\nBag Attributes: <none>\n-"));
@@ -77,16 +77,16 @@ fn pem_reads_however_it_was_saved() {
 fn a_directory_of_authorities_works_as_in_librdkafka() {
     let directory = tempfile::tempdir().unwrap();
     let location = format!("ssl.ca.location={}", directory.path().display());
-    assert_has(&error_of(&[KEYSTORE, &location]), "run openssl rehash");
+    assert_contains(&error_of(&[KEYSTORE, &location]), "run openssl rehash");
     fs::write(directory.path().join("5ed36f99.0"), golden("ca.pem")).unwrap();
-    assert_mutual(&[KEYSTORE, &location], SUBJECT);
+    assert_mutual_tls(&[KEYSTORE, &location], SUBJECT);
 }
 
 #[test]
 fn an_unusable_store_is_refused_with_its_cause() {
     let refuses = |parts: &[&str], cause: &str| {
         let error = error_of(parts);
-        assert_has(&error, cause);
+        assert_contains(&error, cause);
         assert!(!error.contains("secret") && !error.contains("MII"), "{error}");
     };
     refuses(&[], "TLS needs a certificate: set listener.name.x.ssl.keystore.location");
@@ -112,14 +112,14 @@ fn an_unusable_store_is_refused_with_its_cause() {
 }
 
 #[test]
-fn a_key_that_everybody_can_read_is_a_warning() {
+fn world_readable_key_causes_a_warning() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, pem()).unwrap();
     let location = format!("ssl.keystore.location={}", file.path().display());
     assert_eq!(server(&[&location]).warnings(), [""; 0]);
     fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
-    assert_has(&server(&[&location]).warnings()[0], "other users can read it");
-    assert_has(&client(&[&location, TRUSTSTORE]).warnings()[0], "other users can read it");
+    assert_contains(&server(&[&location]).warnings()[0], "other users can read it");
+    assert_contains(&client(&[&location, TRUSTSTORE]).warnings()[0], "other users can read it");
 }
 
 #[test]

@@ -12,17 +12,17 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use super::*;
 use crate::certificates::authority::{new_key, parameters};
 use crate::secret::Secret;
-use crate::tls::sources::Sources;
+use crate::tls::sources::RawStore;
 
 type Change = fn(&mut CertificateParams);
 
 /// Returns a certificate, followed by the chain of its issuer.
-fn make(subject: &str, hosts: &[&str], issuer: Option<&Issued>, change: impl FnOnce(&mut CertificateParams)) -> Issued {
+fn issue_certificate(subject: &str, hosts: &[&str], issuer: Option<&Issued>, change: impl FnOnce(&mut CertificateParams)) -> Issued {
     let (mut parameters, key) = (parameters(subject, hosts, Validity::days(1)).unwrap(), new_key().unwrap());
     change(&mut parameters);
     let certificate = match issuer {
         Some(issuer) => {
-            let signer = Issuer::from_ca_cert_pem(own(issuer), KeyPair::from_pem(issuer.key.expose()).unwrap()).unwrap();
+            let signer = Issuer::from_ca_cert_pem(leaf_pem(issuer), KeyPair::from_pem(issuer.key.expose()).unwrap()).unwrap();
             parameters.signed_by(&key, &signer).unwrap().pem() + &issuer.certificate
         }
         None => parameters.self_signed(&key).unwrap().pem(),
@@ -30,12 +30,12 @@ fn make(subject: &str, hosts: &[&str], issuer: Option<&Issued>, change: impl FnO
     Issued { certificate, key: Secret::new(key.serialize_pem()) }
 }
 
-fn own(issued: &Issued) -> &str {
+fn leaf_pem(issued: &Issued) -> &str {
     issued.certificate.split_inclusive("END CERTIFICATE-----\n").next().unwrap()
 }
 
 fn ca(subject: &str, issuer: Option<&Issued>, change: Change) -> Issued {
-    make(subject, &[], issuer, |it| {
+    issue_certificate(subject, &[], issuer, |it| {
         it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         change(it);
     })
@@ -46,7 +46,7 @@ fn root() -> Issued {
 }
 
 fn leaf(issuer: &Issued, change: Change) -> Issued {
-    make("CN=leaf", &["localhost"], Some(issuer), change)
+    issue_certificate("CN=leaf", &["localhost"], Some(issuer), change)
 }
 
 fn expire(it: &mut CertificateParams) {
@@ -59,7 +59,7 @@ fn add_critical_extension(it: &mut CertificateParams) {
 }
 
 fn signer(keystore: &str) -> CertifiedKey {
-    CertifiedKey::clone(&Sources::of_keys(&settings(&[keystore])).unwrap().identities().unwrap()[0].signer)
+    CertifiedKey::clone(&RawStore::read_keystore(&settings(&[keystore])).unwrap().identities().unwrap()[0].signer)
 }
 
 /// Checks that both a client and a server refuse a peer that presents `key`, whatever they ask for.
@@ -75,33 +75,33 @@ fn assert_key_refused(key: CertifiedKey, truststore: &str, cause: &str) {
             Side::Server => Arc::make_mut(&mut of_client).client_auth_cert_resolver = key.clone(),
         }
         let mut connecting = ClientConnection::new(of_client, server_name("localhost").unwrap()).unwrap();
-        let (side, error) = shake_hands(&mut connecting, &mut ServerConnection::new(of_server).unwrap()).unwrap_err();
+        let (side, error) = run_handshake(&mut connecting, &mut ServerConnection::new(of_server).unwrap()).unwrap_err();
         assert_eq!(side, judge);
-        assert_has(&if judge == Side::Client { client.explain(&error) } else { server.explain(&error) }, cause);
+        assert_contains(&if judge == Side::Client { client.explain(&error) } else { server.explain(&error) }, cause);
     }
 }
 
 #[track_caller]
 fn assert_refused(presented: &Issued, trusted: &Issued, cause: &str) {
-    assert_key_refused(signer(&presenting(presented)), &trusting(own(trusted)), cause);
+    assert_key_refused(signer(&keystore_settings(presented)), &truststore_settings(leaf_pem(trusted)), cause);
 }
 
 #[test]
-fn any_link_of_a_chain_may_be_the_trusted_one() {
+fn any_certificate_in_the_chain_can_be_the_trust_anchor() {
     let root = ca("CN=root", None, |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)));
     let middle = ca("CN=middle", Some(&root), |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)));
     let mut leaf = leaf(&middle, |_| {});
     let namesake = ca("CN=middle", None, |_| {});
-    leaf.certificate = [&leaf, &root, &namesake, &middle].map(own).concat();
+    leaf.certificate = [&leaf, &root, &namesake, &middle].map(leaf_pem).concat();
     for trusted in [&root, &middle, &leaf] {
-        assert_mutual(&[&presenting(&leaf), &trusting(&[&namesake, trusted].map(own).concat())], "CN=leaf");
+        assert_mutual_tls(&[&keystore_settings(&leaf), &truststore_settings(&[&namesake, trusted].map(leaf_pem).concat())], "CN=leaf");
     }
 }
 
 #[test]
-fn a_self_signed_authority_may_be_the_peer_itself() {
+fn peer_may_present_a_self_signed_ca_certificate() {
     for file in ["p384.pem", "ed25519.pem"] {
-        assert_mutual(&[&format!("ssl.keystore.location=@{file}; ssl.truststore.location=@{file}")], "CN=localhost");
+        assert_mutual_tls(&[&format!("ssl.keystore.location=@{file}; ssl.truststore.location=@{file}")], "CN=localhost");
     }
 }
 
@@ -147,13 +147,13 @@ fn untrusted_certificate_is_rejected() {
     let leaf = leaf(&root(), |_| {});
     assert_refused(&leaf, &ca("CN=other", None, |_| {}), "is signed by \"CN=root\", which ssl.truststore.certificates does not have");
     assert_refused(&leaf, &root(), "is not signed by the key of \"CN=root\"");
-    assert_key_refused(signer(&presenting(&leaf)), "", "which this system does not trust: set ssl.truststore.location");
+    assert_key_refused(signer(&keystore_settings(&leaf)), "", "which this system does not trust: set ssl.truststore.location");
     assert_key_refused(signer(&format!("{KEYSTORE}; ssl.certificate.location=@sha1.pem")), TRUSTSTORE, "in a way that is not supported");
 }
 
 #[test]
 fn a_peer_cannot_act_as_an_authority() {
-    let peer = make("CN=peer", &["peer"], None, |_| {});
+    let peer = issue_certificate("CN=peer", &["peer"], None, |_| {});
     assert_refused(&leaf(&peer, |_| {}), &peer, "is not an authority");
     for truststore in [TRUSTSTORE, "ssl.truststore.location=@v1.pem"] {
         assert_key_refused(signer(&format!("{KEYSTORE}; ssl.certificate.location=@signed-by-v1.pem")), truststore, "is not an authority");
@@ -163,13 +163,13 @@ fn a_peer_cannot_act_as_an_authority() {
 #[test]
 fn a_certificate_is_useless_without_its_key() {
     let root = root();
-    let [one, other] = [(); 2].map(|()| signer(&presenting(&leaf(&root, |_| {}))));
-    assert_key_refused(CertifiedKey::new(one.cert, other.key), &trusting(own(&root)), "not signed with the key of the certificate");
+    let [one, other] = [(); 2].map(|()| signer(&keystore_settings(&leaf(&root, |_| {}))));
+    assert_key_refused(CertifiedKey::new(one.cert, other.key), &truststore_settings(leaf_pem(&root)), "not signed with the key of the certificate");
 }
 
 #[test]
 fn a_changed_byte_makes_a_certificate_invalid() {
-    let trust = Sources::of_trust(&settings(&[TRUSTSTORE])).unwrap().truststore().unwrap().unwrap();
+    let trust = RawStore::read_truststore(&settings(&[TRUSTSTORE])).unwrap().truststore().unwrap().unwrap();
     let is_valid = |der: &[u8]| trust.verify(der, &[], Side::Client, None, UnixTime::now()).is_ok();
     let der = signer(KEYSTORE).cert[0].to_vec();
     assert!(is_valid(&der));
@@ -181,7 +181,7 @@ fn a_changed_byte_makes_a_certificate_invalid() {
 }
 
 #[test]
-fn the_search_for_a_path_has_limits() {
+fn certificate_path_search_is_bounded() {
     let (other, mut issuer) = (ca("CN=other", None, |_| {}), root());
     // All of these have the same name and key, so each one has signed all others.
     let key = KeyPair::from_pem(issuer.key.expose()).unwrap();
@@ -191,7 +191,7 @@ fn the_search_for_a_path_has_limits() {
         issuer.certificate += &twin.self_signed(&key).unwrap().pem();
     }
     assert_refused(&leaf(&issuer, |_| {}), &other, "has too many possible issuers");
-    issuer.certificate += own(&other);
+    issuer.certificate += leaf_pem(&other);
     assert_refused(&leaf(&issuer, |_| {}), &other, "the certificate chain is longer than 10");
 }
 
@@ -203,11 +203,11 @@ fn name_constraints_hold() {
         it.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
     });
     for trusted in [&root, &middle] {
-        let truststore = trusting(own(trusted));
-        assert_mutual(&[&presenting(&leaf(&middle, |_| {})), &truststore], "CN=leaf");
-        assert_refused(&make("CN=leaf", &["localhost", "other"], Some(&middle), |_| {}), trusted, "name constraints");
-        let by_subject = server(&[&presenting(&make("CN=other", &[], Some(&middle), |it| it.is_ca = IsCa::ExplicitNoCa))]);
-        assert_has(&connect_to("other", &client(&[&truststore]), &by_subject).unwrap_err().client, "needs the alternative name DNS:other");
+        let truststore = truststore_settings(leaf_pem(trusted));
+        assert_mutual_tls(&[&keystore_settings(&leaf(&middle, |_| {})), &truststore], "CN=leaf");
+        assert_refused(&issue_certificate("CN=leaf", &["localhost", "other"], Some(&middle), |_| {}), trusted, "name constraints");
+        let by_subject = server(&[&keystore_settings(&issue_certificate("CN=other", &[], Some(&middle), |it| it.is_ca = IsCa::ExplicitNoCa))]);
+        assert_contains(&connect_to("other", &client(&[&truststore]), &by_subject).unwrap_err().client, "needs the alternative name DNS:other");
     }
 }
 
@@ -215,24 +215,24 @@ fn name_constraints_hold() {
 fn wrong_key_usage_is_rejected_and_explained() {
     let root = root();
     let fail = |change| {
-        let parts: [&str; 3] = [&presenting(&leaf(&root, change)), &trusting(own(&root)), REQUIRED];
+        let parts: [&str; 3] = [&keystore_settings(&leaf(&root, change)), &truststore_settings(leaf_pem(&root)), REQUIRED];
         connect(&client(&parts), &server(&parts)).unwrap_err()
     };
-    assert_has(
+    assert_contains(
         &fail(|it| it.extended_key_usages = vec![ServerAuth]).client,
         "the broker refuses the certificate \"CN=leaf\", which is not for clients",
     );
-    assert_has(
+    assert_contains(
         &fail(|it| it.extended_key_usages = vec![ClientAuth]).server,
         "the client refuses the certificate \"CN=leaf\", which is not for servers",
     );
-    assert_has(&server(&[&presenting(&leaf(&root, expire))]).warnings()[0], "which expired on 2002-03-04");
+    assert_contains(&server(&[&keystore_settings(&leaf(&root, expire))]).warnings()[0], "which expired on 2002-03-04");
 }
 
 #[test]
 fn the_host_must_be_in_the_certificate() {
     let root = root();
-    let truststore = trusting(own(&root));
+    let truststore = truststore_settings(leaf_pem(&root));
     for (subject, hosts, host, error) in [
         ("CN=kafka1", &["10.0.0.1"][..], "kafka1", None),
         ("CN=x", &["kafka_1", "::1"], "kafka_1", None),
@@ -241,7 +241,7 @@ fn the_host_must_be_in_the_certificate() {
         ("CN=x", &["a", "10.0.0.1"], "10.0.0.2", Some("the certificate is for a, 10.0.0.1, not for 10.0.0.2")),
         ("CN=10.0.0.1", &[], "10.0.0.1", Some("the certificate needs the alternative name IP:10.0.0.1")),
     ] {
-        let server = server(&[&presenting(&make(subject, hosts, Some(&root), |_| {}))]);
+        let server = server(&[&keystore_settings(&issue_certificate(subject, hosts, Some(&root), |_| {}))]);
         assert_eq!(connect_to(host, &client(&[&truststore]), &server).err().map(|failure| failure.client).as_deref(), error);
         for off in ["ssl.endpoint.identification.algorithm=", "ssl.endpoint.identification.algorithm=none"] {
             assert!(connect_to(host, &client(&[&truststore, off]), &server).is_ok());

@@ -32,11 +32,11 @@ impl JavaHash for TopicPartition {
 
 /// Returns the table size of a default-sized map that has held `len` keys.
 pub fn capacity(len: usize) -> usize {
-    grown(DEFAULT_CAPACITY, len)
+    grown_capacity(DEFAULT_CAPACITY, len)
 }
 
 /// Returns the table size of a map with `initial` capacity that has held `len` keys.
-fn grown(initial: usize, len: usize) -> usize {
+fn grown_capacity(initial: usize, len: usize) -> usize {
     // A map doubles above a load factor of 0.75, preserving the order within a bucket.
     let mut capacity = initial.next_power_of_two();
     while len * 4 > capacity * 3 {
@@ -59,7 +59,7 @@ pub fn sort_as_map<T, K: JavaHash + ?Sized>(items: &mut [T], key: impl Fn(&T) ->
 
 /// Returns the keys' indexes in the iteration order of a map with this initial `capacity`.
 pub fn map_order<'a>(keys: impl ExactSizeIterator<Item = &'a str>, capacity: usize) -> Vec<usize> {
-    let capacity = grown(capacity, keys.len());
+    let capacity = grown_capacity(capacity, keys.len());
     let mut order: Vec<(usize, usize)> = keys.enumerate().map(|(index, key)| (bucket(key, capacity), index)).collect();
     order.sort_unstable();
     order.into_iter().map(|(_, index)| index).collect()

@@ -7,7 +7,7 @@ use std::fmt::{Display, UpperExp};
 /// Rust rounds the exact binary value. Java rounds the shortest decimal number that stands for it,
 /// and rounds a half up, so 0.125 becomes 0.13.
 pub fn fixed(value: f64, places: usize) -> String {
-    if let Some(name) = not_finite(value) {
+    if let Some(name) = non_finite_name(value) {
         return name.to_owned();
     }
     let shortest = format!("{}", value.abs());
@@ -35,17 +35,17 @@ pub fn fixed(value: f64, places: usize) -> String {
 /// Differs: the digits are always the fewest that identify the number. Java 17 prints more for a
 /// few numbers, such as `1.9999999999999998E23` for 2e23 and `4.9E-324` for 5e-324.
 pub fn double(value: f64) -> String {
-    shortest(value)
+    format_shortest(value)
 }
 
 /// Formats a number as `Float.toString` does, in the form of [`double`].
 pub fn float(value: f32) -> String {
-    shortest(value)
+    format_shortest(value)
 }
 
-fn shortest(value: impl Into<f64> + Copy + Display + UpperExp) -> String {
+fn format_shortest(value: impl Into<f64> + Copy + Display + UpperExp) -> String {
     let wide: f64 = value.into();
-    if let Some(name) = not_finite(wide) {
+    if let Some(name) = non_finite_name(wide) {
         return name.to_owned();
     }
     let size = wide.abs();
@@ -71,7 +71,7 @@ pub fn parse_double(text: &str) -> Option<f64> {
     if is_number { number.parse().ok() } else { None }
 }
 
-fn not_finite(value: f64) -> Option<&'static str> {
+fn non_finite_name(value: f64) -> Option<&'static str> {
     match value {
         _ if value.is_nan() => Some("NaN"),
         f64::INFINITY => Some("Infinity"),

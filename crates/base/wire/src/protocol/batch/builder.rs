@@ -9,7 +9,7 @@
 use super::control::{ControlRecord, ControlRecordType};
 use super::header::{
     BATCH_OVERHEAD, BatchHeader, LOG_OVERHEAD, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP,
-    TimestampType, attributes_of,
+    TimestampType, encode_attributes,
 };
 use super::record::{Record, RecordHeader, put_varint, put_varlong, varint_size, varlong_size};
 use super::{BatchError, RecordRef};
@@ -381,7 +381,7 @@ impl BatchBuilder {
             length,
             partition_leader_epoch: self.partition_leader_epoch,
             crc: 0,
-            attributes: attributes_of(
+            attributes: encode_attributes(
                 self.compression,
                 if self.log_append_time.is_some() { TimestampType::LogAppendTime } else { TimestampType::CreateTime },
                 self.transactional,
@@ -404,7 +404,7 @@ impl BatchBuilder {
 /// Returns a batch without records. Compaction writes it if all records were removed but the
 /// producer's sequence number must be remembered.
 pub fn empty_batch(header: &BatchHeader) -> Bytes {
-    let attributes = attributes_of(Compression::None, header.timestamp_type(), header.is_transactional(), header.is_control(), false);
+    let attributes = encode_attributes(Compression::None, header.timestamp_type(), header.is_transactional(), header.is_control(), false);
     let mut batch = vec![0; BATCH_OVERHEAD];
     let length = (BATCH_OVERHEAD - LOG_OVERHEAD) as i32;
     BatchHeader { length, attributes, base_timestamp: NO_TIMESTAMP, record_count: 0, ..*header }.write(&mut batch);

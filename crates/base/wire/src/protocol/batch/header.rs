@@ -29,18 +29,18 @@ pub const NO_PARTITION_LEADER_EPOCH: i32 = -1;
 /// The smallest valid length in any format: a magic 0 message without key and value.
 const SMALLEST_LENGTH: i32 = 14;
 
-const LENGTH: usize = 8;
-const PARTITION_LEADER_EPOCH: usize = 12;
-const MAGIC: usize = 16;
-const CRC: usize = 17;
-const ATTRIBUTES: usize = 21;
-const LAST_OFFSET_DELTA: usize = 23;
-const BASE_TIMESTAMP: usize = 27;
-const MAX_TIMESTAMP: usize = 35;
-const PRODUCER_ID: usize = 43;
-const PRODUCER_EPOCH: usize = 51;
-const BASE_SEQUENCE: usize = 53;
-const RECORD_COUNT: usize = 57;
+const LENGTH_POS: usize = 8;
+const LEADER_EPOCH_POS: usize = 12;
+const MAGIC_POS: usize = 16;
+const CRC_POS: usize = 17;
+const ATTRIBUTES_POS: usize = 21;
+const LAST_OFFSET_DELTA_POS: usize = 23;
+const BASE_TIMESTAMP_POS: usize = 27;
+const MAX_TIMESTAMP_POS: usize = 35;
+const PRODUCER_ID_POS: usize = 43;
+const PRODUCER_EPOCH_POS: usize = 51;
+const BASE_SEQUENCE_POS: usize = 53;
+const RECORD_COUNT_POS: usize = 57;
 
 const COMPRESSION_MASK: i16 = 0x07;
 const TIMESTAMP_TYPE_MASK: i16 = 0x08;
@@ -105,14 +105,14 @@ impl BatchHeader {
         if bytes.len() < LOG_OVERHEAD {
             return Err(truncated(LOG_OVERHEAD));
         }
-        let length = i32_at(bytes, LENGTH);
+        let length = i32_at(bytes, LENGTH_POS);
         if length < SMALLEST_LENGTH {
             return Err(BatchError::InvalidLength { position: 0, length });
         }
         if bytes.len() < HEADER_SIZE_UP_TO_MAGIC {
             return Err(truncated(HEADER_SIZE_UP_TO_MAGIC));
         }
-        match bytes[MAGIC] as i8 {
+        match bytes[MAGIC_POS] as i8 {
             2 => {}
             magic @ 0..=1 => return Err(BatchError::OldMagic { position: 0, magic }),
             magic => return Err(BatchError::InvalidMagic { position: 0, magic }),
@@ -126,16 +126,16 @@ impl BatchHeader {
         Ok(BatchHeader {
             base_offset: i64_at(bytes, 0),
             length,
-            partition_leader_epoch: i32_at(bytes, PARTITION_LEADER_EPOCH),
-            crc: i32_at(bytes, CRC) as u32,
-            attributes: i16_at(bytes, ATTRIBUTES),
-            last_offset_delta: i32_at(bytes, LAST_OFFSET_DELTA),
-            base_timestamp: i64_at(bytes, BASE_TIMESTAMP),
-            max_timestamp: i64_at(bytes, MAX_TIMESTAMP),
-            producer_id: i64_at(bytes, PRODUCER_ID),
-            producer_epoch: i16_at(bytes, PRODUCER_EPOCH),
-            base_sequence: i32_at(bytes, BASE_SEQUENCE),
-            record_count: i32_at(bytes, RECORD_COUNT),
+            partition_leader_epoch: i32_at(bytes, LEADER_EPOCH_POS),
+            crc: i32_at(bytes, CRC_POS) as u32,
+            attributes: i16_at(bytes, ATTRIBUTES_POS),
+            last_offset_delta: i32_at(bytes, LAST_OFFSET_DELTA_POS),
+            base_timestamp: i64_at(bytes, BASE_TIMESTAMP_POS),
+            max_timestamp: i64_at(bytes, MAX_TIMESTAMP_POS),
+            producer_id: i64_at(bytes, PRODUCER_ID_POS),
+            producer_epoch: i16_at(bytes, PRODUCER_EPOCH_POS),
+            base_sequence: i32_at(bytes, BASE_SEQUENCE_POS),
+            record_count: i32_at(bytes, RECORD_COUNT_POS),
         })
     }
 
@@ -221,23 +221,23 @@ impl BatchHeader {
     /// everything after it.
     pub(super) fn write(&self, batch: &mut [u8]) {
         batch[..8].copy_from_slice(&self.base_offset.to_be_bytes());
-        batch[LENGTH..][..4].copy_from_slice(&self.length.to_be_bytes());
-        batch[PARTITION_LEADER_EPOCH..][..4].copy_from_slice(&self.partition_leader_epoch.to_be_bytes());
-        batch[MAGIC] = 2;
-        batch[ATTRIBUTES..][..2].copy_from_slice(&self.attributes.to_be_bytes());
-        batch[LAST_OFFSET_DELTA..][..4].copy_from_slice(&self.last_offset_delta.to_be_bytes());
-        batch[BASE_TIMESTAMP..][..8].copy_from_slice(&self.base_timestamp.to_be_bytes());
-        batch[MAX_TIMESTAMP..][..8].copy_from_slice(&self.max_timestamp.to_be_bytes());
-        batch[PRODUCER_ID..][..8].copy_from_slice(&self.producer_id.to_be_bytes());
-        batch[PRODUCER_EPOCH..][..2].copy_from_slice(&self.producer_epoch.to_be_bytes());
-        batch[BASE_SEQUENCE..][..4].copy_from_slice(&self.base_sequence.to_be_bytes());
-        batch[RECORD_COUNT..][..4].copy_from_slice(&self.record_count.to_be_bytes());
+        batch[LENGTH_POS..][..4].copy_from_slice(&self.length.to_be_bytes());
+        batch[LEADER_EPOCH_POS..][..4].copy_from_slice(&self.partition_leader_epoch.to_be_bytes());
+        batch[MAGIC_POS] = 2;
+        batch[ATTRIBUTES_POS..][..2].copy_from_slice(&self.attributes.to_be_bytes());
+        batch[LAST_OFFSET_DELTA_POS..][..4].copy_from_slice(&self.last_offset_delta.to_be_bytes());
+        batch[BASE_TIMESTAMP_POS..][..8].copy_from_slice(&self.base_timestamp.to_be_bytes());
+        batch[MAX_TIMESTAMP_POS..][..8].copy_from_slice(&self.max_timestamp.to_be_bytes());
+        batch[PRODUCER_ID_POS..][..8].copy_from_slice(&self.producer_id.to_be_bytes());
+        batch[PRODUCER_EPOCH_POS..][..2].copy_from_slice(&self.producer_epoch.to_be_bytes());
+        batch[BASE_SEQUENCE_POS..][..4].copy_from_slice(&self.base_sequence.to_be_bytes());
+        batch[RECORD_COUNT_POS..][..4].copy_from_slice(&self.record_count.to_be_bytes());
         let crc = compute_crc(batch);
-        batch[CRC..][..4].copy_from_slice(&crc.to_be_bytes());
+        batch[CRC_POS..][..4].copy_from_slice(&crc.to_be_bytes());
     }
 }
 
-pub(super) fn attributes_of(
+pub(super) fn encode_attributes(
     compression: Compression,
     timestamp_type: TimestampType,
     transactional: bool,
@@ -254,7 +254,7 @@ pub(super) fn attributes_of(
 
 /// Returns the CRC-32C of the covered part of a batch. `batch` must contain at least a header.
 pub(super) fn compute_crc(batch: &[u8]) -> u32 {
-    crc32c::crc32c(&batch[ATTRIBUTES..])
+    crc32c::crc32c(&batch[ATTRIBUTES_POS..])
 }
 
 /// Returns `sequence + increment`, where `i32::MAX` is followed by 0.
@@ -301,13 +301,13 @@ impl<'a> BatchViewMut<'a> {
 
     /// Sets the base offset so that the batch ends at `offset`.
     pub fn set_last_offset(&mut self, offset: i64) {
-        let delta = i32_at(self.batch, LAST_OFFSET_DELTA);
+        let delta = i32_at(self.batch, LAST_OFFSET_DELTA_POS);
         self.set_base_offset(offset.wrapping_sub(i64::from(delta)));
     }
 
     /// Sets the leader epoch, which the CRC does not cover.
     pub fn set_partition_leader_epoch(&mut self, epoch: i32) {
-        self.batch[PARTITION_LEADER_EPOCH..][..4].copy_from_slice(&epoch.to_be_bytes());
+        self.batch[LEADER_EPOCH_POS..][..4].copy_from_slice(&epoch.to_be_bytes());
     }
 
     /// Sets the timestamp type and maximum timestamp, and recomputes the CRC if they change.
@@ -321,8 +321,8 @@ impl<'a> BatchViewMut<'a> {
         if timestamp_type == TimestampType::LogAppendTime {
             attributes |= TIMESTAMP_TYPE_MASK;
         }
-        self.batch[ATTRIBUTES..][..2].copy_from_slice(&attributes.to_be_bytes());
-        self.batch[MAX_TIMESTAMP..][..8].copy_from_slice(&max_timestamp.to_be_bytes());
+        self.batch[ATTRIBUTES_POS..][..2].copy_from_slice(&attributes.to_be_bytes());
+        self.batch[MAX_TIMESTAMP_POS..][..8].copy_from_slice(&max_timestamp.to_be_bytes());
         self.update_crc();
     }
 
@@ -334,18 +334,18 @@ impl<'a> BatchViewMut<'a> {
     /// Sets the producer id, epoch and first sequence number of a finished batch, which may have
     /// been sent before, and recomputes the CRC.
     pub fn set_producer_state(&mut self, producer_id: i64, producer_epoch: i16, base_sequence: i32, transactional: bool) {
-        let attributes = i16_at(self.batch, ATTRIBUTES);
+        let attributes = i16_at(self.batch, ATTRIBUTES_POS);
         let attributes = if transactional { attributes | TRANSACTIONAL_MASK } else { attributes & !TRANSACTIONAL_MASK };
-        self.batch[ATTRIBUTES..][..2].copy_from_slice(&attributes.to_be_bytes());
-        self.batch[PRODUCER_ID..][..8].copy_from_slice(&producer_id.to_be_bytes());
-        self.batch[PRODUCER_EPOCH..][..2].copy_from_slice(&producer_epoch.to_be_bytes());
-        self.batch[BASE_SEQUENCE..][..4].copy_from_slice(&base_sequence.to_be_bytes());
+        self.batch[ATTRIBUTES_POS..][..2].copy_from_slice(&attributes.to_be_bytes());
+        self.batch[PRODUCER_ID_POS..][..8].copy_from_slice(&producer_id.to_be_bytes());
+        self.batch[PRODUCER_EPOCH_POS..][..2].copy_from_slice(&producer_epoch.to_be_bytes());
+        self.batch[BASE_SEQUENCE_POS..][..4].copy_from_slice(&base_sequence.to_be_bytes());
         self.update_crc();
     }
 
     fn update_crc(&mut self) {
         let crc = compute_crc(self.batch);
-        self.batch[CRC..][..4].copy_from_slice(&crc.to_be_bytes());
+        self.batch[CRC_POS..][..4].copy_from_slice(&crc.to_be_bytes());
     }
 }
 

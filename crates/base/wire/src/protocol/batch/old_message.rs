@@ -48,15 +48,15 @@ pub struct OldMessage {
 impl OldMessage {
     /// Parses a whole message, including offset and length. An error is the reason.
     pub fn parse(bytes: &Bytes) -> Result<OldMessage, &'static str> {
-        const ENDS_EARLY: &str = "the message is truncated: it ends before its last field";
+        const TRUNCATED_ERROR: &str = "the message is truncated: it ends before its last field";
         fn number<const N: usize>(bytes: &Bytes, at: &mut usize) -> Result<[u8; N], &'static str> {
-            let found = bytes.get(*at..).and_then(|rest| rest.first_chunk::<N>()).copied().ok_or(ENDS_EARLY)?;
+            let found = bytes.get(*at..).and_then(|rest| rest.first_chunk::<N>()).copied().ok_or(TRUNCATED_ERROR)?;
             *at += N;
             Ok(found)
         }
         fn field(bytes: &Bytes, at: &mut usize) -> Result<Option<Bytes>, &'static str> {
             let Ok(len) = usize::try_from(i32::from_be_bytes(number(bytes, at)?)) else { return Ok(None) };
-            let end = at.checked_add(len).filter(|end| *end <= bytes.len()).ok_or(ENDS_EARLY)?;
+            let end = at.checked_add(len).filter(|end| *end <= bytes.len()).ok_or(TRUNCATED_ERROR)?;
             let field = bytes.slice(*at..end);
             *at = end;
             Ok(Some(field))
@@ -80,9 +80,9 @@ impl OldMessage {
     pub fn first_of(bytes: &Bytes) -> Result<OldMessage, BatchError> {
         let truncated = |needed| BatchError::Truncated { position: 0, needed, available: bytes.len() };
         match split(bytes) {
-            Split::Message(message) => OldMessage::parse(&message).map_err(|reason| BatchError::InvalidBatch(reason.to_owned())),
-            Split::Invalid(length) => Err(BatchError::InvalidLength { position: 0, length }),
-            Split::Truncated(needed) => Err(truncated(needed)),
+            SplitResult::Message(message) => OldMessage::parse(&message).map_err(|reason| BatchError::InvalidBatch(reason.to_owned())),
+            SplitResult::Invalid(length) => Err(BatchError::InvalidLength { position: 0, length }),
+            SplitResult::Truncated(needed) => Err(truncated(needed)),
         }
     }
 
@@ -149,7 +149,7 @@ impl OldMessage {
 }
 
 /// The result of splitting the first message off a buffer.
-enum Split {
+enum SplitResult {
     Message(Bytes),
     /// A length that is impossible for a message.
     Invalid(i32),
@@ -157,15 +157,15 @@ enum Split {
     Truncated(usize),
 }
 
-fn split(bytes: &Bytes) -> Split {
-    let Some(length) = bytes.get(8..).and_then(|rest| rest.first_chunk::<4>()) else { return Split::Truncated(OVERHEAD) };
+fn split(bytes: &Bytes) -> SplitResult {
+    let Some(length) = bytes.get(8..).and_then(|rest| rest.first_chunk::<4>()) else { return SplitResult::Truncated(OVERHEAD) };
     let length = i32::from_be_bytes(*length);
     match usize::try_from(length) {
         Ok(size) if length >= SMALLEST_LENGTH => match OVERHEAD + size {
-            end if end <= bytes.len() => Split::Message(bytes.slice(..end)),
-            end => Split::Truncated(end),
+            end if end <= bytes.len() => SplitResult::Message(bytes.slice(..end)),
+            end => SplitResult::Truncated(end),
         },
-        _ => Split::Invalid(length),
+        _ => SplitResult::Invalid(length),
     }
 }
 
@@ -174,12 +174,12 @@ fn last_offset(content: &Bytes) -> Result<Option<i64>, String> {
     let (mut last, mut rest) = (None, content.clone());
     loop {
         match split(&rest) {
-            Split::Message(message) => {
+            SplitResult::Message(message) => {
                 last = message.first_chunk::<8>().map(|offset| i64::from_be_bytes(*offset));
                 rest = rest.slice(message.len()..);
             }
-            Split::Invalid(length) => return Err(format!("a message has the impossible length {length}")),
-            Split::Truncated(_) => return Ok(last),
+            SplitResult::Invalid(length) => return Err(format!("a message has the impossible length {length}")),
+            SplitResult::Truncated(_) => return Ok(last),
         }
     }
 }
@@ -215,7 +215,7 @@ impl Iterator for OldMessages {
         if let Some(plain) = self.plain.take() {
             return Some(Ok(plain));
         }
-        let Split::Message(bytes) = split(&self.content) else { return None };
+        let SplitResult::Message(bytes) = split(&self.content) else { return None };
         let read = self.read(&bytes);
         self.content = if read.is_ok() { self.content.slice(bytes.len()..) } else { Bytes::new() };
         Some(read)

@@ -143,7 +143,7 @@ pub(super) struct DeltaBase {
 }
 
 impl DeltaBase {
-    pub(super) fn of(header: &BatchHeader) -> DeltaBase {
+    pub(super) fn from_header(header: &BatchHeader) -> DeltaBase {
         DeltaBase {
             offset: header.base_offset,
             timestamp: header.base_timestamp,
@@ -218,12 +218,12 @@ pub(super) fn header_count(count: i32, remaining: usize) -> Result<usize, &'stat
     if count > remaining { Err("header count exceeds the remaining bytes") } else { Ok(count) }
 }
 
-pub(super) const ENDS_EARLY: &str = "the record ends before its declared length";
+pub(super) const TRUNCATED_ERROR: &str = "the record ends before its declared length";
 pub(super) const LONGER_THAN_CONTENT: &str = "its length is larger than its content";
 pub(super) const NEGATIVE_LENGTH: &str = "the record length is negative";
 
 /// A source of varints that is read byte by byte.
-pub(super) trait Varints {
+pub(super) trait VarintReader {
     type Error: From<&'static str>;
 
     fn byte(&mut self) -> Result<u8, Self::Error>;
@@ -257,12 +257,12 @@ pub(super) trait Varints {
     }
 }
 
-impl Varints for Cursor<'_> {
+impl VarintReader for Cursor<'_> {
     type Error = &'static str;
 
     #[inline]
     fn byte(&mut self) -> Result<u8, &'static str> {
-        let byte = *self.bytes.get(self.position).ok_or(ENDS_EARLY)?;
+        let byte = *self.bytes.get(self.position).ok_or(TRUNCATED_ERROR)?;
         self.position += 1;
         Ok(byte)
     }
@@ -291,7 +291,7 @@ impl<'a> Cursor<'a> {
     #[inline]
     pub(super) fn take(&mut self, len: usize) -> Result<Range, &'static str> {
         if len > self.remaining() {
-            return Err(ENDS_EARLY);
+            return Err(TRUNCATED_ERROR);
         }
         let start = self.position;
         self.position += len;
@@ -310,7 +310,7 @@ impl<'a> Cursor<'a> {
     fn skip_nullable(&mut self) -> Result<Option<usize>, &'static str> {
         let Ok(len) = usize::try_from(self.varint()?) else { return Ok(None) };
         if len > self.remaining() {
-            return Err(ENDS_EARLY);
+            return Err(TRUNCATED_ERROR);
         }
         self.position += len;
         Ok(Some(len))

@@ -102,7 +102,7 @@ mod tests {
     use crate::protocol::compression::Compression;
 
     /// Computes the expected survey from the record summaries; `None` if one is an error.
-    fn summed_up(batch: &BatchView<'_>) -> Option<Survey> {
+    fn expected_survey(batch: &BatchView<'_>) -> Option<Survey> {
         let summaries: Vec<_> = batch.summaries(DecompressionLimits::default()).collect::<Result<_, _>>().ok()?;
         let first_offset = batch.header().base_offset;
         Some(Survey {
@@ -162,7 +162,7 @@ mod tests {
             bytes[8..12].copy_from_slice(&length.to_be_bytes());
             bytes[57..61].copy_from_slice(&count.to_be_bytes());
             let batch = BatchView::parse(&bytes).expect("a batch");
-            let expected = summed_up(&batch);
+            let expected = expected_survey(&batch);
             if let Some(survey) = batch.survey() {
                 assert_eq!(Some(survey), expected);
                 surveyed += 1;

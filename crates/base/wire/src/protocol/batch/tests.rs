@@ -24,7 +24,7 @@ fn sample() -> Vec<Record> {
     ]
 }
 
-fn built(compression: Compression) -> Bytes {
+fn build_batch(compression: Compression) -> Bytes {
     let mut builder = BatchBuilder::new(compression).base_offset(100);
     for record in sample() {
         builder.append_record(&record).unwrap();
@@ -39,7 +39,7 @@ fn collect(batch: &BatchView<'_>) -> Vec<Record> {
 #[test]
 fn records_round_trip_through_every_reader() {
     for compression in Compression::ALL {
-        let bytes = built(compression);
+        let bytes = build_batch(compression);
         let batch = BatchView::parse(&bytes).unwrap();
         batch.verify_crc().unwrap();
         batch.header().check_from_client().unwrap();
@@ -78,6 +78,6 @@ fn records_round_trip_through_every_reader() {
             assert_eq!(summary.value_len, record.value.map(|value| value.len()));
         }
         let records_size: usize = summaries.iter().map(|summary| summary.size_bytes).sum();
-        assert_eq!(records_size + BATCH_OVERHEAD, built(Compression::None).len());
+        assert_eq!(records_size + BATCH_OVERHEAD, build_batch(Compression::None).len());
     }
 }

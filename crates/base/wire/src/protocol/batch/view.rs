@@ -2,7 +2,7 @@
 
 use super::header::{BatchHeader, compute_crc};
 use super::record::{
-    DeltaBase, Cursor, ENDS_EARLY, LONGER_THAN_CONTENT, NEGATIVE_LENGTH, NULL_HEADER_KEY, Varints, header_count, parse_body, summarize,
+    DeltaBase, Cursor, TRUNCATED_ERROR, LONGER_THAN_CONTENT, NEGATIVE_LENGTH, NULL_HEADER_KEY, VarintReader, header_count, parse_body, summarize,
     varint_size,
 };
 use super::survey::{Survey, survey};
@@ -144,7 +144,7 @@ impl<'a> BatchView<'a> {
         unpacked: &'b [u8],
         mut visit: impl FnMut(RecordRef<'b>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut walk = RecordCursor::over(&self.header, unpacked);
+        let mut walk = RecordCursor::from_uncompressed(&self.header, unpacked);
         while let Some(body) = walk.next_plain() {
             visit(walk.parse(body?)?)?;
         }
@@ -241,11 +241,11 @@ enum Source<'a> {
 
 impl<'a> RecordCursor<'a> {
     /// Returns an iterator over uncompressed records, whatever codec the header names.
-    fn over(header: &BatchHeader, unpacked: &'a [u8]) -> Self {
+    fn from_uncompressed(header: &BatchHeader, unpacked: &'a [u8]) -> Self {
         let plain = Source::Plain(Cursor::new(unpacked));
         let source = Self::end_if_empty(header).map_or(plain, Source::Ended);
         let count = usize::try_from(header.record_count).unwrap_or(0);
-        RecordCursor { base: DeltaBase::of(header), limits: DecompressionLimits::default(), count, read: 0, source }
+        RecordCursor { base: DeltaBase::from_header(header), limits: DecompressionLimits::default(), count, read: 0, source }
     }
 
     /// For a batch without records, returns the error (if any) that ends iteration. Else `None`.
@@ -260,7 +260,7 @@ impl<'a> RecordCursor<'a> {
         }
     }
 
-    /// Returns the body of the next record of [`RecordCursor::over`].
+    /// Returns the body of the next record of [`RecordCursor::from_uncompressed`].
     fn next_plain(&mut self) -> Option<Result<&'a [u8], BatchError>> {
         self.step(
             |cursor| {
@@ -268,7 +268,7 @@ impl<'a> RecordCursor<'a> {
                 let range = cursor.take(len)?;
                 Ok(&cursor.bytes[range])
             },
-            |_| Err(StreamError::Invalid(ENDS_EARLY)),
+            |_| Err(StreamError::Invalid(TRUNCATED_ERROR)),
         )
     }
 
@@ -280,13 +280,13 @@ impl<'a> RecordCursor<'a> {
             (None, Ok(Compression::None)) => Source::Plain(Cursor::new(batch.payload())),
             (None, Ok(compression)) => match Decompressor::new(compression, batch.payload()) {
                 Ok(decompressor) => Source::Stream(Box::new(Stream {
-                    reader: BufReader::with_capacity(STREAM_BUFFER, decompressor),
+                    reader: BufReader::with_capacity(STREAM_BUFFER_BYTES, decompressor),
                     remaining: limits.max_batch_bytes,
                 })),
                 Err(error) => Source::Ended(Some(BatchError::Decompression { index: 0, reason: error.to_string() })),
             },
         };
-        RecordCursor { base: DeltaBase::of(header), limits, count: usize::try_from(header.record_count).unwrap_or(0), read: 0, source }
+        RecordCursor { base: DeltaBase::from_header(header), limits, count: usize::try_from(header.record_count).unwrap_or(0), read: 0, source }
     }
 
     /// Returns the next record's body: a slice of the batch, or the whole of `buffer`.
@@ -328,7 +328,7 @@ impl<'a> RecordCursor<'a> {
         let result = match &mut self.source {
             Source::Ended(error) => return error.take().map(Err),
             Source::Plain(cursor) => match plain(cursor) {
-                Ok(_) if last && cursor.remaining() > 0 => Err(StreamError::Invalid(LEFT_OVER)),
+                Ok(_) if last && cursor.remaining() > 0 => Err(StreamError::Invalid(TRAILING_BYTES_ERROR)),
                 result => result.map_err(StreamError::Invalid),
             },
             Source::Stream(stream) => match streamed(stream) {
@@ -356,8 +356,8 @@ impl<'a> RecordCursor<'a> {
     }
 }
 
-const STREAM_BUFFER: usize = 16 * 1024;
-const LEFT_OVER: &str = "bytes are left after the last record";
+const STREAM_BUFFER_BYTES: usize = 16 * 1024;
+const TRAILING_BYTES_ERROR: &str = "bytes are left after the last record";
 
 /// The records of a compressed batch, read as they are decompressed.
 struct Stream<'a> {
@@ -406,7 +406,7 @@ impl Stream<'_> {
         while buffer.len() < len {
             let chunk = self.fill()?;
             if chunk.is_empty() {
-                return Err(ENDS_EARLY.into());
+                return Err(TRUNCATED_ERROR.into());
             }
             let taken = chunk.len().min(len - buffer.len());
             buffer.extend_from_slice(&chunk[..taken]);
@@ -435,15 +435,15 @@ impl Stream<'_> {
     }
 
     fn ensure_end(&mut self) -> Result<(), StreamError> {
-        if self.fill()?.is_empty() { Ok(()) } else { Err(LEFT_OVER.into()) }
+        if self.fill()?.is_empty() { Ok(()) } else { Err(TRAILING_BYTES_ERROR.into()) }
     }
 }
 
-impl Varints for Stream<'_> {
+impl VarintReader for Stream<'_> {
     type Error = StreamError;
 
     fn byte(&mut self) -> Result<u8, StreamError> {
-        let byte = *self.fill()?.first().ok_or(ENDS_EARLY)?;
+        let byte = *self.fill()?.first().ok_or(TRUNCATED_ERROR)?;
         self.consume(1)?;
         Ok(byte)
     }
@@ -455,11 +455,11 @@ struct StreamedBody<'s, 'a> {
     remaining: usize,
 }
 
-impl Varints for StreamedBody<'_, '_> {
+impl VarintReader for StreamedBody<'_, '_> {
     type Error = StreamError;
 
     fn byte(&mut self) -> Result<u8, StreamError> {
-        self.remaining = self.remaining.checked_sub(1).ok_or(ENDS_EARLY)?;
+        self.remaining = self.remaining.checked_sub(1).ok_or(TRUNCATED_ERROR)?;
         self.stream.byte()
     }
 }
@@ -468,12 +468,12 @@ impl StreamedBody<'_, '_> {
     /// Skips a key, a value or a part of a header. Returns its length, or `None` for null.
     fn skip_nullable(&mut self) -> Result<Option<usize>, StreamError> {
         let Ok(len) = usize::try_from(self.varint()?) else { return Ok(None) };
-        self.remaining = self.remaining.checked_sub(len).ok_or(ENDS_EARLY)?;
+        self.remaining = self.remaining.checked_sub(len).ok_or(TRUNCATED_ERROR)?;
         let mut left = len;
         while left > 0 {
             let available = self.stream.fill()?.len();
             if available == 0 {
-                return Err(ENDS_EARLY.into());
+                return Err(TRUNCATED_ERROR.into());
             }
             let skipped = available.min(left);
             self.stream.consume(skipped)?;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::{Claims, Racks};
+use super::{OwnershipClaims, Racks};
 use crate::consumer::assignors::{Assignment, TopicRacks};
 
 struct Builder<'a> {
@@ -26,7 +26,7 @@ struct Builder<'a> {
     moving: BTreeMap<TopicPartition, String>,
 }
 
-pub(super) fn assign(topics: &TopicRacks, racks: &Racks<'_>, claims: Claims<'_>) -> (Assignment, BTreeMap<TopicPartition, String>) {
+pub(super) fn assign(topics: &TopicRacks, racks: &Racks<'_>, claims: OwnershipClaims<'_>) -> (Assignment, BTreeMap<TopicPartition, String>) {
     let total: usize = topics.values().map(Vec::len).sum();
     let count = claims.owned.len().max(1);
     let mut builder = Builder {

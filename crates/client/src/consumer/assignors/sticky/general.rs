@@ -8,7 +8,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::java::hash::{bucket, capacity};
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::{Claims, NO_GENERATION, PreviousAssignment, Racks};
+use super::{OwnershipClaims, NO_GENERATION, PreviousAssignment, Racks};
 use crate::consumer::assignors::{Assignment, Member, TopicRacks};
 
 struct Builder<'a> {
@@ -28,17 +28,17 @@ struct Builder<'a> {
 #[derive(Default)]
 struct Movements<'a> {
     of_partition: HashMap<TopicPartition, (&'a str, &'a str)>,
-    by_topic: HashMap<String, HashMap<(&'a str, &'a str), HashOrdered>>,
+    by_topic: HashMap<String, HashMap<(&'a str, &'a str), JavaOrderedSet>>,
 }
 
 /// A set with the iteration order of Java's hash set.
 #[derive(Default)]
-struct HashOrdered {
+struct JavaOrderedSet {
     partitions: Vec<TopicPartition>,
     most: usize,
 }
 
-impl HashOrdered {
+impl JavaOrderedSet {
     fn first(&self) -> Option<&TopicPartition> {
         let capacity = capacity(self.most);
         self.partitions.iter().min_by_key(|partition| bucket(*partition, capacity))
@@ -83,11 +83,11 @@ impl<'a> Movements<'a> {
     fn partition_to_move(&self, partition: &TopicPartition, from: &'a str, to: &'a str) -> TopicPartition {
         let Some(pairs) = self.by_topic.get(&partition.topic) else { return partition.clone() };
         let from = self.of_partition.get(partition).map_or(from, |(source, _)| source);
-        pairs.get(&(to, from)).and_then(HashOrdered::first).unwrap_or(partition).clone()
+        pairs.get(&(to, from)).and_then(JavaOrderedSet::first).unwrap_or(partition).clone()
     }
 }
 
-pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[PreviousAssignment], racks: &Racks<'_>, claims: Claims<'_>) -> Assignment {
+pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[PreviousAssignment], racks: &Racks<'_>, claims: OwnershipClaims<'_>) -> Assignment {
     let mut before: HashMap<TopicPartition, (&str, i32)> = HashMap::new();
     for (member, previous) in members.iter().zip(previous) {
         let generation = match previous.generation {
@@ -220,7 +220,7 @@ impl<'a> Builder<'a> {
             self.reassign(&unassigned, before);
         }
         let moved = self.reassign(&all, before);
-        if !initial && moved && score(&self.current) >= score(&current) {
+        if !initial && moved && imbalance_score(&self.current) >= imbalance_score(&current) {
             self.current = current;
             self.owner = owner;
         }
@@ -308,7 +308,7 @@ impl<'a> Builder<'a> {
 }
 
 /// Returns how uneven an assignment is: the sum of the differences between all pairs.
-fn score(assignment: &BTreeMap<&str, Vec<TopicPartition>>) -> usize {
+fn imbalance_score(assignment: &BTreeMap<&str, Vec<TopicPartition>>) -> usize {
     let counts: Vec<usize> = assignment.values().map(Vec::len).collect();
     let pairs = counts.iter().enumerate().flat_map(|(at, one)| counts[at + 1..].iter().map(move |other| one.abs_diff(*other)));
     pairs.sum()

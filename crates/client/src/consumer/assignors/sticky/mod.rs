@@ -83,7 +83,7 @@ impl<'a> Racks<'a> {
 }
 
 /// The partitions that the members claim to own.
-struct Claims<'a> {
+struct OwnershipClaims<'a> {
     /// In the iteration order of Java's map of the members.
     owned: Vec<(&'a str, Vec<TopicPartition>)>,
     /// Partitions that two members claim in the same generation.
@@ -93,14 +93,14 @@ struct Claims<'a> {
 }
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Assignment {
-    let previous: Vec<PreviousAssignment> = members.iter().map(|member| previous(member, kind)).collect();
+    let previous: Vec<PreviousAssignment> = members.iter().map(|member| previous_assignment(member, kind)).collect();
     let racks = Racks::new(topics, members);
     let claims = claims(topics, members, &previous);
     let (mut assignment, moving) = if claims.same_subscriptions {
         constrained::assign(topics, &racks, claims)
     } else {
         let assignment = general::assign(topics, members, &previous, &racks, claims);
-        let moving = if kind == Kind::Cooperative { moving(members, &assignment) } else { BTreeMap::new() };
+        let moving = if kind == Kind::Cooperative { transferring_partitions(members, &assignment) } else { BTreeMap::new() };
         (assignment, moving)
     };
     if kind == Kind::Cooperative {
@@ -113,8 +113,8 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Ass
     assignment
 }
 
-fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[PreviousAssignment]) -> Claims<'a> {
-    let mut claims = Claims { owned: Vec::new(), disputed: BTreeSet::new(), same_subscriptions: true, max_generation: NO_GENERATION };
+fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[PreviousAssignment]) -> OwnershipClaims<'a> {
+    let mut claims = OwnershipClaims { owned: Vec::new(), disputed: BTreeSet::new(), same_subscriptions: true, max_generation: NO_GENERATION };
     let mut wanted: HashSet<&str> = HashSet::new();
     let mut owners: HashMap<TopicPartition, usize> = HashMap::new();
     for (at, (member, before)) in members.iter().zip(previous).enumerate() {
@@ -155,7 +155,7 @@ fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[PreviousAs
 }
 
 /// Returns the partitions that one member gets while another has not given them up.
-fn moving(members: &[Member], assignment: &Assignment) -> BTreeMap<TopicPartition, String> {
+fn transferring_partitions(members: &[Member], assignment: &Assignment) -> BTreeMap<TopicPartition, String> {
     let mut added = BTreeMap::new();
     let mut revoked = BTreeSet::new();
     for member in members {
@@ -168,7 +168,7 @@ fn moving(members: &[Member], assignment: &Assignment) -> BTreeMap<TopicPartitio
     added
 }
 
-fn previous(member: &Member, kind: Kind) -> PreviousAssignment {
+fn previous_assignment(member: &Member, kind: Kind) -> PreviousAssignment {
     match kind {
         Kind::Cooperative => {
             let generation = member.generation.or_else(|| {

@@ -3,9 +3,9 @@
 //! Source: their config classes.
 
 use super::KeyPolicy::{Unsupported, Ignored};
-use super::{Original, Rule, JAVA_TUNING, converted, renamed};
+use super::{JavaPluginRules, Rule, JAVA_TUNING, conversion_rule, rename_rule};
 
-pub(super) const ORIGINALS: &[Original] = &[
+pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
     ("io.aiven.kafka.connect.opensearch.", &[OPENSEARCH]),
     ("io.aiven.kafka.connect.http.", &[HTTP]),
     ("com.mongodb.kafka.connect.MongoSink", &[MONGODB_SINK, MONGODB]),
@@ -29,7 +29,7 @@ const HTTP: &[Rule] = &[
 const COMMANDS: &[(&str, &str)] =
     &[("HSET", "HASH"), ("JSONSET", "JSON"), ("SET", "STRING"), ("XADD", "STREAM"), ("SADD", "SET"), ("ZADD", "ZSET")];
 
-const REDIS: &[Rule] = &[renamed("redis.key", "redis.keyspace"), converted("redis.command", "redis.type", COMMANDS)];
+const REDIS: &[Rule] = &[rename_rule("redis.key", "redis.keyspace"), conversion_rule("redis.command", "redis.type", COMMANDS)];
 
 const PLAIN_REDIS: &[Rule] = &[(
     "redis.ssl.provider redis.auto.reconnect.enabled redis.request.queue.size redis.socket.tcp.no.delay.enabled \
@@ -69,8 +69,8 @@ const MONGODB_SINK: &[Rule] = &[
 ];
 
 const MONGODB_SOURCE: &[Rule] = &[
-    renamed("copy.existing.pipeline", "startup.mode.copy.existing.pipeline"),
-    renamed("copy.existing.namespace.regex", "startup.mode.copy.existing.namespace.regex"),
+    rename_rule("copy.existing.pipeline", "startup.mode.copy.existing.pipeline"),
+    rename_rule("copy.existing.namespace.regex", "startup.mode.copy.existing.namespace.regex"),
     (
         "copy.existing.max.threads copy.existing.queue.size copy.existing.allow.disk.use startup.mode.copy.existing.max.threads \
          startup.mode.copy.existing.queue.size startup.mode.copy.existing.allow.disk.use",

@@ -4,10 +4,10 @@
 //! and of the converters in schema-registry, from Confluent Platform 5.5 on.
 
 use super::KeyPolicy::{NoEffect, Unsupported, Ignored, Outdated};
-use super::{OF_JDBC, Original, Rule, JAVA_TUNING};
+use super::{JDBC_DRIVER_RULES, JavaPluginRules, Rule, JAVA_TUNING};
 
-pub(super) const ORIGINALS: &[Original] = &[
-    ("io.confluent.connect.jdbc.", &[JDBC, OF_JDBC]),
+pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
+    ("io.confluent.connect.jdbc.", &[JDBC, JDBC_DRIVER_RULES]),
     ("io.confluent.connect.elasticsearch.", &[ELASTICSEARCH]),
     ("io.confluent.connect.s3.", &[S3]),
     ("io.confluent.kafka.connect.datagen.", &[DATAGEN]),
@@ -17,13 +17,13 @@ pub(super) const ORIGINALS: &[Original] = &[
 ];
 
 /// Closed-source plugins, whose key lists here may be incomplete.
-pub(super) const COMMERCIAL: &[Original] = &[
-    ("io.confluent.connect.http.", &[REPORTS]),
-    ("io.confluent.connect.aws.lambda.", &[REPORTS]),
-    ("io.confluent.connect.salesforce.", &[REPORTS]),
+pub(super) const COMMERCIAL_PLUGINS: &[JavaPluginRules] = &[
+    ("io.confluent.connect.http.", &[REPORTER_RULES]),
+    ("io.confluent.connect.aws.lambda.", &[REPORTER_RULES]),
+    ("io.confluent.connect.salesforce.", &[REPORTER_RULES]),
 ];
 
-const REPORTS: &[Rule] = &[
+const REPORTER_RULES: &[Rule] = &[
     ("reporter.result.topic.name", Ignored("responses are not written to a topic")),
     (
         "reporter.result.topic.partitions reporter.result.topic.key.* reporter.result.topic.value.* reporter.error.topic.partitions \

@@ -7,41 +7,41 @@ use ottla_connect_api::Properties;
 use ottla_connect_rest::ConfigCompat;
 
 use super::KeyPolicy::{NoEffect, Unsupported, Ignored, Fallback, ClientPrefix, DebeziumDriverPrefix, OldValue, Renamed};
-use super::{NO_JMX, OF_JDBC, Original, Rule, Successor, JAVA_TUNING, converted, renamed};
-use crate::config::layout::{MAX_ALIASES, items};
+use super::{NO_JMX, JDBC_DRIVER_RULES, JavaPluginRules, Rule, ReplacementKey, JAVA_TUNING, conversion_rule, rename_rule};
+use crate::config::layout::{MAX_ALIASES, list_values};
 
-pub(super) const ORIGINALS: &[Original] = &[
-    (OF_POSTGRES, &[POSTGRES, CAPTURE]),
-    ("io.debezium.connector.mysql.", &[MYSQL, CAPTURE]),
-    ("io.debezium.connector.mariadb.", &[MYSQL, CAPTURE]),
-    ("io.debezium.connector.jdbc.", &[SINK, OF_JDBC]),
-    (EXTRACT, &[EXTRACT_KEYS]),
+pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
+    (POSTGRES_PACKAGE, &[POSTGRES, COMMON_CDC_RULES]),
+    ("io.debezium.connector.mysql.", &[MYSQL, COMMON_CDC_RULES]),
+    ("io.debezium.connector.mariadb.", &[MYSQL, COMMON_CDC_RULES]),
+    ("io.debezium.connector.jdbc.", &[SINK, JDBC_DRIVER_RULES]),
+    (EXTRACT_STATE_CLASS, &[EXTRACT_KEYS]),
     ("io.debezium.transforms.outbox.EventRouter", &[OUTBOX]),
     ("io.debezium.transforms.ByLogicalTableRouter", &[]),
     ("io.debezium.converters.BinaryDataConverter", &[]),
 ];
 
 /// Plugins whose key lists are incomplete, so an unknown key is rejected.
-pub(super) const PARTLY_KNOWN: &[Original] = &[
+pub(super) const INCOMPLETE_RULES: &[JavaPluginRules] = &[
     ("io.debezium.connector.mongodb.MongoDbConnector", &[MONGODB]),
     ("io.debezium.connector.mongodb.transforms.ExtractNewDocumentState", &[&[SANITIZED_NAMES]]),
 ];
 
-const OF_POSTGRES: &str = "io.debezium.connector.postgresql.";
-const EXTRACT: &str = "io.debezium.transforms.ExtractNewRecordState";
+const POSTGRES_PACKAGE: &str = "io.debezium.connector.postgresql.";
+const EXTRACT_STATE_CLASS: &str = "io.debezium.transforms.ExtractNewRecordState";
 
 /// Simple names of classes that Debezium has removed but that are still accepted as aliases.
 pub(in crate::config) const OLD_CLASSES: [&str; 2] = ["UnwrapFromEnvelope", "ByteBufferConverter"];
 
-const SANITIZED_NAMES: Rule = converted("sanitize.field.names", "field.name.adjustment.mode", &[("true", "avro"), ("false", "none")]);
+const SANITIZED_NAMES: Rule = conversion_rule("sanitize.field.names", "field.name.adjustment.mode", &[("true", "avro"), ("false", "none")]);
 
-const CAPTURE: &[Rule] = &[
-    renamed("database.server.name", "topic.prefix"),
-    renamed("table.whitelist", "table.include.list"),
-    renamed("table.blacklist", "table.exclude.list"),
-    renamed("column.whitelist", "column.include.list"),
-    renamed("column.blacklist", "column.exclude.list"),
-    renamed("heartbeat.topics.prefix", "topic.heartbeat.prefix"),
+const COMMON_CDC_RULES: &[Rule] = &[
+    rename_rule("database.server.name", "topic.prefix"),
+    rename_rule("table.whitelist", "table.include.list"),
+    rename_rule("table.blacklist", "table.exclude.list"),
+    rename_rule("column.whitelist", "column.include.list"),
+    rename_rule("column.blacklist", "column.exclude.list"),
+    rename_rule("heartbeat.topics.prefix", "topic.heartbeat.prefix"),
     SANITIZED_NAMES,
     ("signal.consumer.*", ClientPrefix(Consumer)),
     (
@@ -73,11 +73,11 @@ const CAPTURE: &[Rule] = &[
 ];
 
 const POSTGRES: &[Rule] = &[
-    renamed("schema.whitelist", "schema.include.list"),
-    renamed("schema.blacklist", "schema.exclude.list"),
-    ("toasted.value.placeholder", Renamed(Successor { name: "unavailable.value.placeholder", values: &[], old_key_wins: true })),
-    converted("truncate.handling.mode", "skipped.operations", &[("include", "none"), ("skip", "t")]),
-    converted("database.ssl", "database.sslmode", &[("true", "verify-full"), ("false", "prefer")]),
+    rename_rule("schema.whitelist", "schema.include.list"),
+    rename_rule("schema.blacklist", "schema.exclude.list"),
+    ("toasted.value.placeholder", Renamed(ReplacementKey { name: "unavailable.value.placeholder", values: &[], old_key_wins: true })),
+    conversion_rule("truncate.handling.mode", "skipped.operations", &[("include", "none"), ("skip", "t")]),
+    conversion_rule("database.ssl", "database.sslmode", &[("true", "verify-full"), ("false", "prefer")]),
     ("snapshot.mode=exported", OldValue("initial")),
     ("database.history database.history.* schema.history.*", NoEffect("the PostgreSQL connector keeps no schema history")),
     ("database.whitelist database.blacklist database.include.list database.exclude.list", NoEffect("only database.dbname is captured")),
@@ -102,18 +102,18 @@ const POSTGRES: &[Rule] = &[
     ("driver.ssl*", Unsupported("ottla uses no JDBC driver. Change the key's prefix from driver to database")),
 ];
 
-const HISTORIES: &[(&str, &str)] = &[
+const HISTORY_CLASSES: &[(&str, &str)] = &[
     ("io.debezium.relational.history.KafkaDatabaseHistory", "io.debezium.storage.kafka.history.KafkaSchemaHistory"),
     ("io.debezium.relational.history.FileDatabaseHistory", "io.debezium.storage.file.history.FileSchemaHistory"),
 ];
 
 const MYSQL: &[Rule] = &[
-    renamed("database.whitelist", "database.include.list"),
-    renamed("database.blacklist", "database.exclude.list"),
-    converted("database.history", "schema.history.internal", HISTORIES),
-    renamed("database.history.store.only.monitored.tables.ddl", "schema.history.internal.store.only.captured.tables.ddl"),
-    renamed("database.history.*", "schema.history.internal."),
-    converted("snapshot.minimal.locks", "snapshot.locking.mode", &[("true", "minimal"), ("false", "extended")]),
+    rename_rule("database.whitelist", "database.include.list"),
+    rename_rule("database.blacklist", "database.exclude.list"),
+    conversion_rule("database.history", "schema.history.internal", HISTORY_CLASSES),
+    rename_rule("database.history.store.only.monitored.tables.ddl", "schema.history.internal.store.only.captured.tables.ddl"),
+    rename_rule("database.history.*", "schema.history.internal."),
+    conversion_rule("snapshot.minimal.locks", "snapshot.locking.mode", &[("true", "minimal"), ("false", "extended")]),
     (
         "schema.history.internal.producer.key.serializer schema.history.internal.producer.value.serializer \
          schema.history.internal.consumer.key.deserializer schema.history.internal.consumer.value.deserializer",
@@ -146,14 +146,14 @@ const MYSQL: &[Rule] = &[
 ];
 
 const MONGODB: &[Rule] = &[
-    renamed("mongodb.name", "topic.prefix"),
-    renamed("database.whitelist", "database.include.list"),
-    renamed("database.blacklist", "database.exclude.list"),
-    renamed("collection.whitelist", "collection.include.list"),
-    renamed("collection.blacklist", "collection.exclude.list"),
-    renamed("field.blacklist", "field.exclude.list"),
-    renamed("heartbeat.topics.prefix", "topic.heartbeat.prefix"),
-    renamed("initial.sync.max.threads", "snapshot.max.threads"),
+    rename_rule("mongodb.name", "topic.prefix"),
+    rename_rule("database.whitelist", "database.include.list"),
+    rename_rule("database.blacklist", "database.exclude.list"),
+    rename_rule("collection.whitelist", "collection.include.list"),
+    rename_rule("collection.blacklist", "collection.exclude.list"),
+    rename_rule("field.blacklist", "field.exclude.list"),
+    rename_rule("heartbeat.topics.prefix", "topic.heartbeat.prefix"),
+    rename_rule("initial.sync.max.threads", "snapshot.max.threads"),
     ("mongodb.hosts", Unsupported("this address format is obsolete. Put the servers in mongodb.connection.string instead")),
     // A user coming from a relational connector who just removed these would capture everything.
     (
@@ -164,9 +164,9 @@ const MONGODB: &[Rule] = &[
 ];
 
 const SINK: &[Rule] = &[
-    renamed("table.name.format", "collection.name.format"),
-    renamed("table.naming.strategy", "collection.naming.strategy"),
-    renamed("database.time_zone", "use.time.zone"),
+    rename_rule("table.name.format", "collection.name.format"),
+    rename_rule("table.naming.strategy", "collection.naming.strategy"),
+    rename_rule("database.time_zone", "use.time.zone"),
     ("collection.table.format", NoEffect("Debezium ignores it too")),
     ("hibernate.default_schema hibernate.default_catalog", Unsupported("there is no Hibernate. Name it in collection.name.format instead")),
     ("hibernate.* dialect.starrocks.catalog.name", JAVA_TUNING),
@@ -181,19 +181,19 @@ const SINK: &[Rule] = &[
 ];
 
 const EXTRACT_KEYS: &[Rule] = &[
-    ("drop.deletes", Renamed(Successor { name: "delete.handling.mode", values: &[("true", "drop"), ("false", "none")], old_key_wins: true })),
+    ("drop.deletes", Renamed(ReplacementKey { name: "delete.handling.mode", values: &[("true", "drop"), ("false", "none")], old_key_wins: true })),
     // Without the `source.` prefix, `ts_ms` would mean the processing time.
-    converted("add.source.fields", "add.fields", &[("ts_ms", "source.ts_ms:ts_ms")]),
+    conversion_rule("add.source.fields", "add.fields", &[("ts_ms", "source.ts_ms:ts_ms")]),
     ("operation.header=false", Unsupported("the header has another name now. Replace it with add.headers=op")),
 ];
 
 const OUTBOX: &[Rule] = &[
-    renamed("debezium.op.invalid.behavior", "table.op.invalid.behavior"),
+    rename_rule("debezium.op.invalid.behavior", "table.op.invalid.behavior"),
     // Debezium 1 took the key from this column unless the newer key was set.
-    renamed("table.field.event.payload.id", "table.field.event.key"),
-    renamed("table.field.payload.id", "table.field.event.key"),
-    renamed("table.field.payload", "table.field.event.payload"),
-    renamed("table.field.schema.version", "table.field.event.schema.version"),
+    rename_rule("table.field.event.payload.id", "table.field.event.key"),
+    rename_rule("table.field.payload.id", "table.field.event.key"),
+    rename_rule("table.field.payload", "table.field.event.payload"),
+    rename_rule("table.field.schema.version", "table.field.event.schema.version"),
     ("tracing.span.context.field tracing.operation.name tracing.with.context.field.only", NoEffect("ottla records no spans")),
 ];
 
@@ -232,7 +232,7 @@ pub(in crate::config) fn old_defaults(class: &str, config: &Properties) -> Vec<(
 
 /// Returns the prefix and the short class of each transform that has no key about deletes.
 fn without_delete_mode(config: &Properties) -> impl Iterator<Item = (String, &str)> {
-    items(config, "transforms").take(MAX_ALIASES).filter_map(|alias| {
+    list_values(config, "transforms").take(MAX_ALIASES).filter_map(|alias| {
         let prefix = format!("transforms.{alias}.");
         let class = config.get(&format!("{prefix}type"))?.trim().rsplit('.').next()?;
         let is_decided = DELETE_KEYS.iter().any(|name| config.contains_key(&format!("{prefix}{name}")));
@@ -244,21 +244,21 @@ fn without_delete_mode(config: &Properties) -> impl Iterator<Item = (String, &st
 fn skipped_truncates(class: &str, config: &Properties) -> Option<(String, String, String)> {
     const MODE: &str = "truncate.handling.mode";
     const SKIPPED: &str = "skipped.operations";
-    let shows_age = match config.get(MODE).filter(|_| class.starts_with(OF_POSTGRES)) {
+    let shows_age = match config.get(MODE).filter(|_| class.starts_with(POSTGRES_PACKAGE)) {
         Some(mode) => mode.trim().eq_ignore_ascii_case("skip").then_some(MODE)?,
         None => is_debezium_1(class, config).then_some(SERVER_NAME)?,
     };
-    if !config.contains_key(SKIPPED) || items(config, SKIPPED).any(|code| code == "t") {
+    if !config.contains_key(SKIPPED) || list_values(config, SKIPPED).any(|code| code == "t") {
         return None;
     }
-    let codes: Vec<&str> = items(config, SKIPPED).filter(|code| *code != "none").chain(["t"]).collect();
+    let codes: Vec<&str> = list_values(config, SKIPPED).filter(|code| *code != "none").chain(["t"]).collect();
     Some((shows_age.to_owned(), SKIPPED.to_owned(), codes.join(",")))
 }
 
 /// Adds compatibility notes on implicit state: the slot's plugin, and version-specific defaults.
 pub(in crate::config) fn note_implicit_settings(class: &str, config: &Properties, fit: &mut ConfigCompat) {
     let plugin = config.get("plugin.name").map(|name| name.trim().to_ascii_lowercase());
-    if class.starts_with(OF_POSTGRES) && plugin.is_some_and(|name| name == "decoderbufs" || name.starts_with("wal2json")) {
+    if class.starts_with(POSTGRES_PACKAGE) && plugin.is_some_and(|name| name == "decoderbufs" || name.starts_with("wal2json")) {
         fit.errors.push("Its slot has the plugin that plugin.name names. ottla reads only a slot of pgoutput.".to_owned());
     }
     let is_old = is_debezium_1(class, config);

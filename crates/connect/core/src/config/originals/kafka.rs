@@ -6,9 +6,9 @@
 use ottla_client::ClientKind::{Admin, Consumer, Producer};
 
 use super::KeyPolicy::{NoEffect, Ignored, ClientPrefix, ConnectionPrefix};
-use super::{NO_JMX, Original, Rule, JAVA_TUNING, renamed};
+use super::{NO_JMX, JavaPluginRules, Rule, JAVA_TUNING, rename_rule};
 
-pub(super) const ORIGINALS: &[Original] = &[
+pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
     ("org.apache.kafka.connect.transforms.ReplaceField", &[REPLACE_FIELD]),
     ("org.apache.kafka.connect.mirror.", &[MIRROR]),
     ("org.apache.kafka.connect.", &[]),
@@ -22,12 +22,12 @@ pub(super) const CONNECTOR_RULES: &[Rule] = &[
     ("admin.override.*", ClientPrefix(Admin)),
 ];
 
-const REPLACE_FIELD: &[Rule] = &[renamed("whitelist", "include"), renamed("blacklist", "exclude")];
+const REPLACE_FIELD: &[Rule] = &[rename_rule("whitelist", "include"), rename_rule("blacklist", "exclude")];
 
 const MIRROR: &[Rule] = &[
-    renamed("topics.blacklist", "topics.exclude"),
-    renamed("groups.blacklist", "groups.exclude"),
-    renamed("config.properties.blacklist", "config.properties.exclude"),
+    rename_rule("topics.blacklist", "topics.exclude"),
+    rename_rule("groups.blacklist", "groups.exclude"),
+    rename_rule("config.properties.blacklist", "config.properties.exclude"),
     ("use.incremental.alter.configs", JAVA_TUNING),
     ("metric.reporters metric.names.formats add.source.alias.to.metrics auto.include.jmx.reporter", NO_JMX),
     (

@@ -17,7 +17,7 @@ pub(super) use self::debezium::{OLD_CLASSES, note_implicit_settings, old_default
 #[derive(Clone, Copy)]
 pub(super) enum KeyPolicy {
     /// The key is applied under a new name.
-    Renamed(Successor),
+    Renamed(ReplacementKey),
     /// The deprecated value named by the rule is replaced with this one.
     OldValue(&'static str),
     /// Unsupported values. Holds the fallback for stored configs, and how it differs.
@@ -43,7 +43,7 @@ pub(super) enum KeyPolicy {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Successor {
+pub(super) struct ReplacementKey {
     pub(super) name: &'static str,
     /// Old values with the new ones. A value that is not listed stays as it is.
     pub(super) values: &'static [(&'static str, &'static str)],
@@ -55,31 +55,31 @@ pub(super) struct Successor {
 /// the values that match ottla's behavior.
 pub(super) type Rule = (&'static str, KeyPolicy);
 
-const fn renamed(old: &'static str, name: &'static str) -> Rule {
-    converted(old, name, &[])
+const fn rename_rule(old: &'static str, name: &'static str) -> Rule {
+    conversion_rule(old, name, &[])
 }
 
-const fn converted(old: &'static str, name: &'static str, values: &'static [(&'static str, &'static str)]) -> Rule {
-    (old, KeyPolicy::Renamed(Successor { name, values, old_key_wins: false }))
+const fn conversion_rule(old: &'static str, name: &'static str, values: &'static [(&'static str, &'static str)]) -> Rule {
+    (old, KeyPolicy::Renamed(ReplacementKey { name, values, old_key_wins: false }))
 }
 
 const JAVA_TUNING: KeyPolicy = KeyPolicy::NoEffect("it only tunes the Java original");
-const OF_JDBC: &[Rule] = &[("connection.url", KeyPolicy::Url), ("connection.*", KeyPolicy::DriverPrefix)];
+const JDBC_DRIVER_RULES: &[Rule] = &[("connection.url", KeyPolicy::Url), ("connection.*", KeyPolicy::DriverPrefix)];
 const NO_JMX: KeyPolicy = KeyPolicy::NoEffect("ottla has no JMX, and its worker has /metrics");
 
 /// A class name prefix and its rules. The first rule that matches a key wins.
-type Original = (&'static str, &'static [&'static [Rule]]);
+type JavaPluginRules = (&'static str, &'static [&'static [Rule]]);
 
-const FULLY_KNOWN: [&[Original]; 4] = [kafka::ORIGINALS, debezium::ORIGINALS, confluent::ORIGINALS, community::ORIGINALS];
+const COMPLETE_RULES: [&[JavaPluginRules]; 4] = [kafka::PLUGIN_RULES, debezium::PLUGIN_RULES, confluent::PLUGIN_RULES, community::PLUGIN_RULES];
 
 fn rules_of(class: &str) -> Option<&'static [&'static [Rule]]> {
-    let mut originals = FULLY_KNOWN.into_iter().flatten().chain(confluent::COMMERCIAL).chain(debezium::PARTLY_KNOWN);
+    let mut originals = COMPLETE_RULES.into_iter().flatten().chain(confluent::COMMERCIAL_PLUGINS).chain(debezium::INCOMPLETE_RULES);
     originals.find(|(beginning, _)| class.starts_with(beginning)).map(|(_, rules)| *rules)
 }
 
 /// Returns whether the rules list every key of the Java plugin.
-pub(super) fn is_fully_known(class: &str) -> bool {
-    FULLY_KNOWN.into_iter().flatten().any(|(beginning, _)| class.starts_with(beginning))
+pub(super) fn has_complete_rules(class: &str) -> bool {
+    COMPLETE_RULES.into_iter().flatten().any(|(beginning, _)| class.starts_with(beginning))
 }
 
 #[derive(Clone, Copy)]
@@ -98,7 +98,7 @@ impl RuleKey {
     }
 
     /// If `key` matches this entry, returns the part after the entry's name.
-    pub(super) fn rest_of<'a>(&self, key: &'a str) -> Option<&'a str> {
+    pub(super) fn match_suffix<'a>(&self, key: &'a str) -> Option<&'a str> {
         key.strip_prefix(self.name).filter(|rest| self.is_prefix || rest.is_empty())
     }
 
@@ -112,7 +112,7 @@ fn entries(rules: &'static [Rule]) -> impl Iterator<Item = RuleKey> {
 }
 
 /// Returns the entries of a class. A connector also has those of the keys that the worker reads.
-pub(super) fn entries_of(class: &str, is_connector: bool) -> Vec<RuleKey> {
+pub(super) fn rule_keys_for_class(class: &str, is_connector: bool) -> Vec<RuleKey> {
     let common = is_connector.then_some(kafka::CONNECTOR_RULES);
     common.into_iter().chain(rules_of(class).unwrap_or_default().iter().copied()).flat_map(entries).collect()
 }
@@ -120,7 +120,7 @@ pub(super) fn entries_of(class: &str, is_connector: bool) -> Vec<RuleKey> {
 /// Returns each old name of a class's keys, with the new one.
 pub fn renamed_keys(class: &str) -> Vec<(&'static str, &'static str)> {
     let names = |entry: RuleKey| if let KeyPolicy::Renamed(successor) = entry.policy { Some((entry.name, successor.name)) } else { None };
-    entries_of(class, false).into_iter().filter_map(names).collect()
+    rule_keys_for_class(class, false).into_iter().filter_map(names).collect()
 }
 
 /// Returns a key and a value for each entry of a class, so that a test can try them all.
@@ -133,5 +133,5 @@ pub fn samples_of_original_keys(class: &str) -> Vec<(String, &'static str)> {
             _ => (key, "7"),
         }
     };
-    entries_of(class, false).into_iter().map(sample).collect()
+    rule_keys_for_class(class, false).into_iter().map(sample).collect()
 }

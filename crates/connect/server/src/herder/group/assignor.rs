@@ -20,7 +20,7 @@ use super::protocol::{Assignment, Protocol, WorkerState};
 pub(crate) type Members = BTreeMap<String, WorkerState>;
 
 /// The jobs that only one member may run.
-pub(crate) struct Reserved<'a> {
+pub(crate) struct ReservedJobs<'a> {
     pub(crate) member: &'a str,
     pub(crate) jobs: &'a dyn Fn(&Job) -> bool,
 }
@@ -69,7 +69,7 @@ impl Assignor {
     /// Like [`Assignor::assign`], but the reserved jobs go to their designated member.
     pub(crate) fn assign_with_reserved(
         &mut self,
-        reserved: &Reserved<'_>,
+        reserved: &ReservedJobs<'_>,
         protocol: Protocol,
         configured: &Jobs,
         members: &Members,
@@ -190,7 +190,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn configured(tasks: &[u32]) -> Jobs {
+    fn configured_jobs(tasks: &[u32]) -> Jobs {
         let of_connector =
             |(name, count): (usize, &u32)| (0..*count).map(Some).chain([None]).map(move |task| Job { connector: name.to_string(), task });
         tasks.iter().enumerate().flat_map(of_connector).collect()
@@ -201,7 +201,7 @@ mod tests {
     }
 
     /// Simulates a rebalance in which all members apply their assignments.
-    fn round(assignor: &mut Assignor, jobs: &Jobs, members: &mut Members, now: Duration) -> BTreeMap<String, Assignment> {
+    fn simulate_rebalance(assignor: &mut Assignor, jobs: &Jobs, members: &mut Members, now: Duration) -> BTreeMap<String, Assignment> {
         let assignments = assignor.assign(Protocol::Sessioned, jobs, members, now);
         for (id, state) in members {
             state.held = &(&state.held - &assignments[id].revoked) | &assignments[id].assigned;
@@ -212,35 +212,35 @@ mod tests {
     #[test]
     fn lost_jobs_wait_for_their_worker_until_the_delay_ends() {
         for returns in [true, false] {
-            let (mut assignor, jobs) = (Assignor::new(10 * SECOND), configured(&[2, 2]));
+            let (mut assignor, jobs) = (Assignor::new(10 * SECOND), configured_jobs(&[2, 2]));
             let mut members: Members = [member("a1", "a"), member("b1", "b")].into();
-            round(&mut assignor, &jobs, &mut members, SECOND);
+            simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
             let lost = members.remove("b1").unwrap().held;
-            assert_eq!(round(&mut assignor, &jobs, &mut members, SECOND)["a1"], Assignment { delay: 10 * SECOND, ..Assignment::default() });
-            assert_eq!(round(&mut assignor, &jobs, &mut members, 4 * SECOND)["a1"].delay, 7 * SECOND);
+            assert_eq!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["a1"], Assignment { delay: 10 * SECOND, ..Assignment::default() });
+            assert_eq!(simulate_rebalance(&mut assignor, &jobs, &mut members, 4 * SECOND)["a1"].delay, 7 * SECOND);
             members.extend(returns.then(|| member("b2", "b")));
             let (now, heir) = if returns { (5 * SECOND, "b2") } else { (11 * SECOND, "a1") };
-            assert_eq!(round(&mut assignor, &jobs, &mut members, now)[heir], Assignment { assigned: lost, ..Assignment::default() });
+            assert_eq!(simulate_rebalance(&mut assignor, &jobs, &mut members, now)[heir], Assignment { assigned: lost, ..Assignment::default() });
         }
     }
 
     #[test]
     fn a_new_worker_gets_tasks_of_each_connector() {
-        let (mut assignor, jobs) = (Assignor::new(SECOND), configured(&[2, 2]));
+        let (mut assignor, jobs) = (Assignor::new(SECOND), configured_jobs(&[2, 2]));
         let mut members: Members = [member("a", "a")].into();
-        round(&mut assignor, &jobs, &mut members, SECOND);
+        simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
         members.extend([member("b", "b")]);
-        assert!(round(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned.is_empty());
-        let assigned = &round(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned;
+        assert!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned.is_empty());
+        let assigned = &simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned;
         assert_eq!(*assigned, [Job::task("0", 1), Job::connector("1"), Job::task("1", 1)].into());
     }
 
     #[test]
     fn reserved_jobs_go_to_their_member_when_the_others_have_stopped_them() {
-        let (mut assignor, jobs) = (Assignor::new(SECOND), configured(&[2, 2]));
+        let (mut assignor, jobs) = (Assignor::new(SECOND), configured_jobs(&[2, 2]));
         let mut members: Members = [member("a", "u"), member("b", "u")].into();
-        round(&mut assignor, &jobs, &mut members, SECOND);
-        let reserved = Reserved { member: "b", jobs: &|job| job.task.is_none() };
+        simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
+        let reserved = ReservedJobs { member: "b", jobs: &|job| job.task.is_none() };
         let connectors = |state: &WorkerState| state.held.iter().filter(|job| job.task.is_none()).count();
         for expected in [[0, 1], [0, 2], [0, 2]] {
             let assignments = assignor.assign_with_reserved(&reserved, Protocol::Sessioned, &jobs, &members, SECOND);
@@ -261,7 +261,7 @@ mod tests {
             tasks in prop::collection::vec(0..6_u32, 0..5),
             held in prop::collection::vec(prop::collection::vec((0..6_u8, prop::option::of(0..7_u32)), 0..12), 1..5),
         ) {
-            let (mut assignor, jobs) = (Assignor::new(SECOND), configured(&tasks));
+            let (mut assignor, jobs) = (Assignor::new(SECOND), configured_jobs(&tasks));
             let mut members = Members::new();
             for (id, held) in held.into_iter().enumerate() {
                 let held = held.into_iter().map(|(name, task)| Job { connector: name.to_string(), task }).collect();
@@ -269,9 +269,9 @@ mod tests {
             }
             for _ in 0..2 {
                 let before: Jobs = members.values().flat_map(|state| state.held.clone()).collect();
-                prop_assert!(round(&mut assignor, &jobs, &mut members, SECOND).values().all(|it| it.assigned.is_disjoint(&before)));
+                prop_assert!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND).values().all(|it| it.assigned.is_disjoint(&before)));
             }
-            prop_assert!(round(&mut assignor, &jobs, &mut members, SECOND).values().all(|it| *it == Assignment::default()));
+            prop_assert!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND).values().all(|it| *it == Assignment::default()));
             let eager = assignor.assign(Protocol::Eager, &jobs, &members, SECOND).into_values().map(|it| it.assigned).collect();
             for shares in [members.into_values().map(|state| state.held).collect::<Vec<_>>(), eager] {
                 let mut all: Vec<&Job> = shares.iter().flatten().collect();

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::internal::{BoxFuture, Group, GroupProtocol, Interruption, NextStep};
+use ottla_client::internal::{BoxFuture, Group, GroupProtocol, JoinInterruption, NextStep};
 use ottla_client::{ClientError, ErrorCode};
 use ottla_connect_core::storage::Job;
 use ottla_wire::internal::Collect;
@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use super::assignor::{Assignor, Members, Reserved};
+use super::assignor::{Assignor, Members, ReservedJobs};
 use super::lease::Lease;
 use super::protocol::{Assignment, Protocol, WorkerState};
 use crate::herder::core::{Core, CONFIG_TIMEOUT};
@@ -88,7 +88,7 @@ impl<'a> Member<'a> {
     }
 
     async fn assign(&mut self, response: &JoinGroupResponse) -> Result<Vec<(String, Bytes)>, EncodeError> {
-        let protocol = Protocol::named(response.protocol_name.as_deref().unwrap_or_default());
+        let protocol = Protocol::from_name(response.protocol_name.as_deref().unwrap_or_default());
         let mut members = Members::new();
         for member in &response.members {
             match WorkerState::decode(member.metadata.clone()) {
@@ -108,7 +108,7 @@ impl<'a> Member<'a> {
         // Only the leader stores task configs and fences tasks, and followers need REST for that.
         let (lacks_ports, exactly_once) = (urls.contains(NO_URL), self.core.worker.config().exactly_once());
         let is_reserved = |job: &Job| lacks_ports && (job.task.is_none() || exactly_once);
-        let reserved = Reserved { member: &response.leader, jobs: &is_reserved };
+        let reserved = ReservedJobs { member: &response.leader, jobs: &is_reserved };
         let mut assignments = match is_failed {
             true => BTreeMap::new(),
             false => self.assignor.assign_with_reserved(&reserved, protocol, &configs.jobs(), &members, self.began.elapsed()),
@@ -127,7 +127,7 @@ impl<'a> Member<'a> {
         response.members.iter().map(|member| &member.member_id).map(encode).collect()
     }
 
-    async fn accept(&mut self, generation: i32, protocol: Protocol, assignment: Assignment) -> Result<(), Interruption> {
+    async fn accept(&mut self, generation: i32, protocol: Protocol, assignment: Assignment) -> Result<(), JoinInterruption> {
         let Assignment { is_failed, leader, leader_url, revision, assigned, revoked, delay } = assignment;
         self.lease.renew(self.joined_at);
         // A group may have become eager with this rebalance, when its members still held their jobs.
@@ -184,7 +184,7 @@ impl<'a> Member<'a> {
     }
 }
 
-fn unencodable(error: EncodeError) -> ClientError {
+fn to_client_error(error: EncodeError) -> ClientError {
     ClientError::Api(ottla_client::ApiError::new(ErrorCode::InvalidRequest, Some(error.to_string())))
 }
 
@@ -228,7 +228,7 @@ impl GroupProtocol for Member<'_> {
 
     fn metadata(&self, _group: &Group) -> Result<Vec<(String, Bytes)>, ClientError> {
         let offered = Protocol::ALL.into_iter().filter(|protocol| *protocol <= self.settings.protocol);
-        offered.map(|protocol| Ok((protocol.name().to_owned(), self.state.encode(protocol).map_err(unencodable)?))).collect()
+        offered.map(|protocol| Ok((protocol.name().to_owned(), self.state.encode(protocol).map_err(to_client_error)?))).collect()
     }
 
     fn on_joined(&mut self) {
@@ -239,8 +239,8 @@ impl GroupProtocol for Member<'_> {
         &'a mut self,
         _group: &'a mut Group,
         response: &'a JoinGroupResponse,
-    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, Interruption>> {
-        Box::pin(async move { Ok(self.assign(response).await.map_err(unencodable)?) })
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>, JoinInterruption>> {
+        Box::pin(async move { Ok(self.assign(response).await.map_err(to_client_error)?) })
     }
 
     fn on_join_complete<'a>(
@@ -248,10 +248,10 @@ impl GroupProtocol for Member<'_> {
         group: &'a mut Group,
         name: &'a str,
         assignment: Bytes,
-    ) -> BoxFuture<'a, Result<(), Interruption>> {
+    ) -> BoxFuture<'a, Result<(), JoinInterruption>> {
         Box::pin(async move {
             match Assignment::decode(assignment) {
-                Ok(assignment) => self.accept(group.generation(), Protocol::named(name), assignment).await,
+                Ok(assignment) => self.accept(group.generation(), Protocol::from_name(name), assignment).await,
                 Err(error) => {
                     warn!("the leader's assignment cannot be read: {error}");
                     sleep(REJOIN_BACKOFF).await;

@@ -9,7 +9,7 @@ use ottla_connect_core::storage::{Job, Jobs, Revision};
 use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, Writer};
 
 /// Stands for the connector itself in a list of tasks.
-const CONNECTOR: i32 = -1;
+const CONNECTOR_TASK_ID: i32 = -1;
 /// Limits decoded size: a connector's name is sent once, but copied into each of its jobs.
 const MAX_NAME_BYTES: usize = 64 << 20;
 
@@ -37,7 +37,7 @@ impl Protocol {
     }
 
     /// Returns the protocol that a group or `connect.protocol` names. Only the latter says `eager`.
-    pub(crate) fn named(name: &str) -> Protocol {
+    pub(crate) fn from_name(name: &str) -> Protocol {
         Protocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name)).unwrap_or(Protocol::Eager)
     }
 }
@@ -133,7 +133,7 @@ fn write_jobs(writer: &mut Writer, jobs: &Jobs) -> Result<(), EncodeError> {
     writer.array(false, &connectors, |writer, jobs| {
         writer.string(false, &jobs[0].connector)?;
         writer.array(false, jobs, |writer, job| {
-            writer.i32(job.task.map_or(CONNECTOR, u32::cast_signed));
+            writer.i32(job.task.map_or(CONNECTOR_TASK_ID, u32::cast_signed));
             Ok(())
         })
     })

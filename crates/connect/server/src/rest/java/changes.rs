@@ -6,16 +6,16 @@ use bytes::Bytes;
 use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_api::Properties;
-use ottla_connect_core::config::{asks_for_java, missing_plugins, lacks_other_class, old_names, providers_in};
+use ottla_connect_core::config::{requests_java_runtime, missing_plugins, lacks_other_class, old_names, providers_in};
 use ottla_connect_rest::bodies::{self, NewConnector};
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_connect_rest::secrets::HIDDEN;
 use ottla_connect_worker::OffsetChanges;
 use ottla_resource_limits::poll_blocking;
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
-use super::hybrid::{HybridRequest, path_of, response};
+use super::hybrid::{HybridRequest, connector_path, response};
 use crate::java::{JavaConnector, is_addressable};
 use crate::rest::error::{RestError, Result};
 use crate::rest::routes::ConnectorRoute;
@@ -25,14 +25,14 @@ impl HybridRequest<'_> {
     /// worker's validation, which suggests a similar one.
     async fn needs_java(&self, config: &Properties) -> Result<bool> {
         let Some(connector) = config.get("connector.class").filter(|class| !class.trim().is_empty()) else { return Ok(false) };
-        let mut is_needed = asks_for_java(config) || self.has_javas_provider(config);
+        let mut is_needed = requests_java_runtime(config) || self.uses_java_provider(config);
         let lacking = missing_plugins(self.plugins, config);
         let may_need =
             is_needed || !lacking.is_empty() || poll_blocking(async { lacks_other_class(self.worker, self.plugins, config) }).await;
         if !may_need {
             return Ok(false);
         }
-        self.require_host()?;
+        self.require_java_host()?;
         for (_, class) in &lacking {
             is_needed = is_needed || self.java.has_plugin(class).await?;
         }
@@ -50,14 +50,14 @@ impl HybridRequest<'_> {
 
     /// Returns an error for each deprecated key that ottla applies but Java ignores, because it may
     /// be a filter. Keys in `stored` were already being ignored.
-    pub(super) async fn ignored_in_java(&self, config: &Properties, stored: &Properties) -> Result<Vec<String>> {
+    pub(super) async fn ignored_key_errors(&self, config: &Properties, stored: &Properties) -> Result<Vec<String>> {
         let (mut names, class) = (old_names(self.plugins, config), config.get("connector.class").map_or("", |class| class.trim()));
         names.retain(|_, old| !stored.contains_key(old));
         if names.is_empty() {
             return Ok(Vec::new());
         }
         self.keep_out_of_log(config).await?;
-        let path = format!("/connector-plugins/{}/config/validate", encoded(class));
+        let path = format!("/connector-plugins/{}/config/validate", encode_segment(class));
         let (status, mut infos) = self.java.send(&Method::PUT, &path, &json!(config)).await?;
         if !status.is_success() {
             self.sanitize(config, &mut infos).await?;
@@ -68,19 +68,19 @@ impl HybridRequest<'_> {
         Ok(ignored.map(|(new, old)| format!("Java's worker ignores {old}, which ottla obeys; use {new}, or remove it.")).collect())
     }
 
-    async fn refuse_ignored(&self, config: &Properties, stored: &Properties) -> Result<()> {
-        let refusals = self.ignored_in_java(config, stored).await?;
+    async fn reject_ignored_keys(&self, config: &Properties, stored: &Properties) -> Result<()> {
+        let refusals = self.ignored_key_errors(config, stored).await?;
         if refusals.is_empty() { Ok(()) } else { Err(RestError::bad_request(refusals.join(" "))) }
     }
 
     /// Returns whether a config refers to a provider of secrets that only the child has.
-    pub(super) fn has_javas_provider(&self, config: &Properties) -> bool {
+    pub(super) fn uses_java_provider(&self, config: &Properties) -> bool {
         let own = self.worker.values().list("config.providers");
         providers_in(config).into_iter().any(|name| self.java.providers().any(|it| it == name) && !own.iter().any(|it| it == name))
     }
 
     pub(super) async fn create(&self) -> Result<Response<Bytes>> {
-        let new = NewConnector::of_request(self.call.body()?, &[]).map_err(RestError::bad_request)?;
+        let new = NewConnector::from_request(self.call.body()?, &[]).map_err(RestError::bad_request)?;
         let _turn = self.java.turn(&new.name).await;
         self.herder.require_leader().await?;
         if self.native_connector(&new.name).await?.is_some() || self.java.find(&new.name).await?.is_some() {
@@ -99,10 +99,10 @@ impl HybridRequest<'_> {
         if !is_for_java {
             return Ok(None);
         }
-        refuse_hidden(&new.config)?;
-        self.refuse_ignored(&new.config, &Properties::new()).await?;
+        reject_masked_values(&new.config)?;
+        self.reject_ignored_keys(&new.config, &Properties::new()).await?;
         let mut created = self.store(&new.name, &new.config, Method::POST, "/connectors", &new.to_json()).await?;
-        let location = HeaderValue::try_from(path_of(&new.name, "")).ok().filter(|_| created.status().is_success());
+        let location = HeaderValue::try_from(connector_path(&new.name, "")).ok().filter(|_| created.status().is_success());
         created.headers_mut().extend(location.map(|location| (LOCATION, location)));
         Ok(Some(created))
     }
@@ -142,7 +142,7 @@ impl HybridRequest<'_> {
             self.herder.require_leader().await?;
         }
         if let Some(native) = self.native_connector(name).await? {
-            if let Some(config) = self.edited(route, &native.config)?
+            if let Some(config) = self.requested_config(route, &native.config)?
                 && self.needs_java(&config).await?
             {
                 let command = format!("ottla connect move {} --java", shell_word(name));
@@ -158,7 +158,7 @@ impl HybridRequest<'_> {
             return self.change_in_java(route, name, &connector).await;
         }
         if route == ConnectorRoute::PutConfig
-            && let Some(config) = self.edited(route, &Properties::new())?
+            && let Some(config) = self.requested_config(route, &Properties::new())?
             && let Some(created) =
                 self.create_in_java_if_needed(&NewConnector { name: name.to_owned(), config, initial_state: None }).await?
         {
@@ -168,10 +168,10 @@ impl HybridRequest<'_> {
     }
 
     /// Returns the config that the request asks for, if it is one that sets a config.
-    fn edited(&self, route: ConnectorRoute, before: &Properties) -> Result<Option<Properties>> {
+    fn requested_config(&self, route: ConnectorRoute, before: &Properties) -> Result<Option<Properties>> {
         let config = match route {
-            ConnectorRoute::PutConfig => bodies::config(self.call.body()?),
-            ConnectorRoute::PatchConfig => bodies::patch(self.call.body()?).map(|patch| {
+            ConnectorRoute::PutConfig => bodies::parse_config(self.call.body()?),
+            ConnectorRoute::PatchConfig => bodies::parse_patch(self.call.body()?).map(|patch| {
                 let mut config = before.clone();
                 config.retain(|key, _| !patch.contains_key(key));
                 config.extend(patch.into_iter().filter_map(|(key, value)| Some((key, value?))));
@@ -179,7 +179,7 @@ impl HybridRequest<'_> {
             }),
             _ => return Ok(None),
         };
-        config.and_then(|config| bodies::named(&self.call.path[1], config)).map(Some).map_err(RestError::bad_request)
+        config.and_then(|config| bodies::with_name_key(&self.call.path[1], config)).map(Some).map_err(RestError::bad_request)
     }
 
     async fn change_in_java(&self, route: ConnectorRoute, name: &str, connector: &JavaConnector) -> Result<Response<Bytes>> {
@@ -194,7 +194,7 @@ impl HybridRequest<'_> {
             }
             // Java would ignore the body and reset all offsets, so reject it natively.
             ConnectorRoute::ResetOffsets if !bodies::is_blank(self.call.request.body()) => return self.native().one(route).await,
-            ConnectorRoute::AlterOffsets => body = offsets_body(bodies::offsets(self.call.body()?).map_err(RestError::bad_request)?),
+            ConnectorRoute::AlterOffsets => body = offsets_body(bodies::parse_offsets(self.call.body()?).map_err(RestError::bad_request)?),
             ConnectorRoute::Restart => {
                 let (include_tasks, only_failed) = (self.call.flag("includeTasks")?, self.call.flag("onlyFailed")?);
                 target += &format!("?includeTasks={}&onlyFailed={}", include_tasks == Some(true), only_failed == Some(true));
@@ -213,15 +213,15 @@ impl HybridRequest<'_> {
         // Wait for a starting worker, so that its password keys can be fetched.
         self.java.send(&Method::GET, "/", &Value::Null).await?;
         let secrets = self.secrets(stored).await;
-        let mut config = self.edited(route, &secrets.hide(stored))?.unwrap_or_default();
+        let mut config = self.requested_config(route, &secrets.hide(stored))?.unwrap_or_default();
         secrets.restore(&mut config, stored);
-        refuse_hidden(&config)?;
-        self.refuse_ignored(&config, stored).await?;
-        self.store(name, &config, Method::PUT, &path_of(name, "/config"), &json!(config)).await
+        reject_masked_values(&config)?;
+        self.reject_ignored_keys(&config, stored).await?;
+        self.store(name, &config, Method::PUT, &connector_path(name, "/config"), &json!(config)).await
     }
 
     pub(super) async fn validate(&self) -> Result<Option<Response<Bytes>>> {
-        let mut config = bodies::config(self.call.body()?).map_err(RestError::bad_request)?;
+        let mut config = bodies::parse_config(self.call.body()?).map_err(RestError::bad_request)?;
         let name = config.get("name").cloned().unwrap_or_default();
         let stored = match self.java.known(&name) {
             Some(stored) if self.native_connector(&name).await?.is_none() => Some(stored.config),
@@ -230,12 +230,12 @@ impl HybridRequest<'_> {
         if stored.is_none() && !self.needs_java(&config).await? {
             return Ok(None);
         }
-        self.require_host()?;
+        self.require_java_host()?;
         if let Some(stored) = &stored {
             self.java.send(&Method::GET, "/", &Value::Null).await?;
             self.secrets(stored).await.restore(&mut config, stored);
         }
-        refuse_hidden(&config)?;
+        reject_masked_values(&config)?;
         self.keep_out_of_log(&config).await?;
         let (status, mut infos) = self.java.send(&Method::PUT, &self.path(), &json!(config)).await?;
         self.sanitize_validation(&config, &mut infos).await?;
@@ -248,7 +248,7 @@ pub(super) fn offsets_body(changes: OffsetChanges) -> Value {
 }
 
 /// Rejects masked values, which Java would use as the actual password.
-fn refuse_hidden(config: &Properties) -> Result<()> {
+fn reject_masked_values(config: &Properties) -> Result<()> {
     let Some((key, _)) = config.iter().find(|(_, value)| value.contains(HIDDEN)) else { return Ok(()) };
     Err(RestError::bad_request(format!(
         "{key} has the text {HIDDEN} in place of its value. Write the value, or a reference to it: a stored secret is kept only while \

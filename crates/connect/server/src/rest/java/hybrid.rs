@@ -4,14 +4,14 @@ use bytes::Bytes;
 use hyper::{Response, StatusCode};
 use ottla_connect_core::config::WorkerConfig;
 use ottla_connect_core::plugins::Plugins;
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use serde_json::Value;
 
 use crate::herder::{ConnectorInfo, Herder, HerderError};
 use crate::java::{JavaWorkers, Unavailable};
 use crate::rest::call::Call;
 use crate::rest::connectors::Connectors;
-use crate::rest::error::{RestError, Result, empty, with_json};
+use crate::rest::error::{RestError, Result, empty, json_response};
 use crate::rest::forward::Peers;
 
 pub(in crate::rest) struct HybridRequest<'a> {
@@ -45,28 +45,28 @@ impl HybridRequest<'_> {
 
     /// Returns the URL of the leader, if Java's worker is the child of that other worker.
     pub(super) fn host(&self) -> Option<String> {
-        self.herder.other_leader().filter(|_| self.java.is_child())
+        self.herder.remote_leader_url().filter(|_| self.java.is_child())
     }
 
     /// Returns a forward error unless this worker can reach the Java worker.
-    pub(super) fn require_host(&self) -> Result<()> {
+    pub(super) fn require_java_host(&self) -> Result<()> {
         self.host().map_or(Ok(()), |url| Err(RestError::Forward(url)))
     }
 
     /// Re-encodes the request path for Java, because Jetty treats `;` as the end of a name.
     pub(super) fn path(&self) -> String {
-        self.call.path.iter().map(|segment| format!("/{}", encoded(segment))).collect()
+        self.call.path.iter().map(|segment| format!("/{}", encode_segment(segment))).collect()
     }
 }
 
-pub(super) fn path_of(name: &str, below: &str) -> String {
-    format!("/connectors/{}{below}", encoded(name))
+pub(super) fn connector_path(name: &str, below: &str) -> String {
+    format!("/connectors/{}{below}", encode_segment(name))
 }
 
-pub(super) fn json_of(response: &Response<Bytes>) -> Value {
+pub(super) fn parse_json_body(response: &Response<Bytes>) -> Value {
     serde_json::from_slice(response.body()).unwrap_or_default()
 }
 
 pub(super) fn response(status: StatusCode, body: &Value) -> Response<Bytes> {
-    if body.is_null() { empty(status) } else { with_json(status, body) }
+    if body.is_null() { empty(status) } else { json_response(status, body) }
 }

@@ -4,20 +4,20 @@
 
 use ottla_service::exposition::{Exposition, Format, Labels};
 
-use super::sanitize::{correct_state, parts_of};
+use super::sanitize::{fix_stale_state, status_objects};
 use crate::herder::Herder;
 use crate::java::JavaWorkers;
 
 /// Returns metric lines to prepend to the worker's own.
 pub(in crate::rest) async fn metrics(herder: &Herder, java: &JavaWorkers, format: Format) -> String {
-    if herder.other_leader().is_some() {
+    if herder.remote_leader_url().is_some() {
         return String::new();
     }
     let mut answer = java.read("/connectors?expand=status").await.ok().filter(|(status, _)| status.is_success());
     let (mut connectors, mut tasks) = (Vec::new(), Vec::new());
     for (name, expanded) in answer.as_mut().and_then(|(_, all)| all.as_object_mut()).into_iter().flatten() {
-        for part in expanded.get_mut("status").map(parts_of).unwrap_or_default() {
-            correct_state(java, part);
+        for part in expanded.get_mut("status").map(status_objects).unwrap_or_default() {
+            fix_stale_state(java, part);
             let state = part["state"].as_str().unwrap_or_default().to_ascii_lowercase();
             match part["id"].as_u64().map(|task| task.to_string()) {
                 None => connectors.push((Labels::new([("connector", name.as_str()), ("status", &state)]), 1.0)),

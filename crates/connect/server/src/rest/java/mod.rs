@@ -19,13 +19,13 @@ pub(super) use self::hybrid::HybridRequest;
 pub(super) use self::metrics::metrics;
 use super::error::{RestError, Result};
 use super::routes::{ConnectorRoute, Route};
-use crate::java::FROM_OTTLA;
+use crate::java::FORWARDED_HEADER;
 
 impl HybridRequest<'_> {
     /// Returns `None` for a request that does not concern Java's workers.
     pub(super) async fn answer(&self, route: Route) -> Result<Option<Response<Bytes>>> {
-        if self.call.header(FROM_OTTLA).is_some() {
-            return Err(RestError::plain(StatusCode::LOOP_DETECTED));
+        if self.call.header(FORWARDED_HEADER).is_some() {
+            return Err(RestError::from_status(StatusCode::LOOP_DETECTED));
         }
         match route {
             Route::List => self.list().await.map(Some),

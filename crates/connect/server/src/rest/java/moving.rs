@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_api::{JsonMap, Properties};
-use ottla_connect_core::config::{RUNTIME, missing_plugins, validate};
+use ottla_connect_core::config::{RUNTIME_KEY, missing_plugins, validate};
 use ottla_connect_core::plugins::PluginType;
 use ottla_connect_rest::bodies::{NewConnector, TargetState};
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_connect_worker::OffsetChanges;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::Collect;
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::info;
 
-use super::hybrid::{HybridRequest, path_of};
+use super::hybrid::{HybridRequest, connector_path};
 use super::changes::offsets_body;
 use crate::herder::HerderError;
 use crate::java::exclude_old_tasks;
@@ -31,12 +31,12 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(80);
 const STATE_TIMEOUT: Duration = Duration::from_secs(20);
 /// More than Java gives a task to stop, by default.
 const STOP_PAUSE: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 type Offsets = Vec<(JsonMap, JsonMap)>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Side {
+enum WorkerRuntime {
     Native,
     Java,
 }
@@ -48,11 +48,11 @@ struct ExistingConnector {
     state: TargetState,
 }
 
-struct Move<'a> {
+struct ConnectorMove<'a> {
     both: &'a HybridRequest<'a>,
     name: &'a str,
-    from: Side,
-    to: Side,
+    from: WorkerRuntime,
+    to: WorkerRuntime,
     config: Properties,
 }
 
@@ -61,13 +61,13 @@ impl HybridRequest<'_> {
         let (name, deadline) = (self.call.path[1].as_str(), Instant::now() + MOVE_TIMEOUT);
         let body: Value = serde_json::from_slice(self.call.body()?).unwrap_or_default();
         let (from, to) = match body["to"].as_str() {
-            Some("native") => (Side::Java, Side::Native),
-            Some("java") => (Side::Native, Side::Java),
+            Some("native") => (WorkerRuntime::Java, WorkerRuntime::Native),
+            Some("java") => (WorkerRuntime::Native, WorkerRuntime::Java),
             _ => return Err(RestError::bad_request(r#"The body must be {"to":"native"} or {"to":"java"}"#)),
         };
         let _turn = self.java.turn(name).await;
         self.herder.require_leader().await?;
-        let mut moving = Move { both: self, name, from, to, config: Properties::new() };
+        let mut moving = ConnectorMove { both: self, name, from, to, config: Properties::new() };
         let answer = |is_moved: bool, state: TargetState| {
             ok(&json!({"name": name, "runtime": body["to"], "moved": is_moved, "state": state.name()}))
         };
@@ -93,13 +93,13 @@ impl HybridRequest<'_> {
 
 fn without_runtime(config: &Properties) -> Properties {
     let mut config = config.clone();
-    config.remove(RUNTIME);
+    config.remove(RUNTIME_KEY);
     config
 }
 
-impl Move<'_> {
+impl ConnectorMove<'_> {
     /// Sends a request to Java, retrying during rebalances. Fails on an error status.
-    async fn ask(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
+    async fn call_java(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
         loop {
             let (status, mut answer) = self.both.java.send(&method, path, body).await?;
             if status.is_success() {
@@ -110,23 +110,23 @@ impl Move<'_> {
             if status != StatusCode::CONFLICT || message.contains("already exists") {
                 return Err(RestError::Status(status, format!("Java's worker says: {message}")));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn tell(&self, method: Method, below: &str) -> Result<Value> {
-        self.ask(method, &path_of(self.name, below), &Value::Null).await
+    async fn call_java_no_body(&self, method: Method, below: &str) -> Result<Value> {
+        self.call_java(method, &connector_path(self.name, below), &Value::Null).await
     }
 
     /// Returns `Null` before the connector has a status.
     async fn status_in_java(&self) -> Result<Value> {
-        let (status, body) = self.both.java.send(&Method::GET, &path_of(self.name, "/status"), &Value::Null).await?;
+        let (status, body) = self.both.java.send(&Method::GET, &connector_path(self.name, "/status"), &Value::Null).await?;
         Ok(if status.is_success() { body } else { Value::Null })
     }
 
-    async fn find(&self, side: Side) -> Result<Option<ExistingConnector>> {
+    async fn find(&self, side: WorkerRuntime) -> Result<Option<ExistingConnector>> {
         let (both, name) = (self.both, self.name);
-        if side == Side::Native {
+        if side == WorkerRuntime::Native {
             let state = both.herder.target_state(name).await?;
             return Ok(both.native_connector(name).await?.map(|it| ExistingConnector { config: it.config, task_count: it.task_count, state }));
         }
@@ -146,7 +146,7 @@ impl Move<'_> {
                 Some("RUNNING" | "FAILED") => return Ok(TargetState::Started),
                 Some("PAUSED") => return Ok(TargetState::Paused),
                 Some("STOPPED") => return Ok(TargetState::Stopped),
-                _ => sleep(PAUSE).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
         let reason = "The connector is unassigned in Java, so its state is unknown; retry once it is assigned.";
@@ -177,22 +177,22 @@ impl Move<'_> {
         if self.old_group().is_none() && both.worker.exactly_once() && !is_sink {
             return refuse("The Java tasks cannot be fenced without their group id; set java.group.id in this worker.".to_owned());
         }
-        if self.ask(Method::GET, "/", &Value::Null).await?["kafka_cluster_id"].as_str() != both.cluster_id.as_deref() {
+        if self.call_java(Method::GET, "/", &Value::Null).await?["kafka_cluster_id"].as_str() != both.cluster_id.as_deref() {
             return refuse("Java's workers use another Kafka cluster.".to_owned());
         }
-        if self.to == Side::Native && both.has_javas_provider(&self.config) {
+        if self.to == WorkerRuntime::Native && both.uses_java_provider(&self.config) {
             return refuse("The config uses a config provider that only Java's worker has.".to_owned());
         }
-        both.check_name(name, self.to == Side::Java).await?;
-        if self.are_offsets_in_doubt(old, new).await? {
+        both.check_name(name, self.to == WorkerRuntime::Java).await?;
+        if self.has_conflicting_offsets(old, new).await? {
             return refuse(format!(
                 "Both sides have it stopped, at different offsets, as after an interrupted move to Java. Resume the one whose offsets \
                  count, and move it again; 'ottla connect resume {}' on this worker resumes ottla's.",
                 shell_word(name)
             ));
         }
-        let mut errors = if self.to == Side::Java { self.errors_in_java().await? } else { self.native_errors().await };
-        errors.extend(both.ignored_in_java(&self.config, &Properties::new()).await?);
+        let mut errors = if self.to == WorkerRuntime::Java { self.errors_in_java().await? } else { self.native_errors().await };
+        errors.extend(both.ignored_key_errors(&self.config, &Properties::new()).await?);
         if errors.is_empty() {
             return Ok(());
         }
@@ -202,9 +202,9 @@ impl Move<'_> {
     }
 
     /// A move to Java creates the copy before its offsets, which must not replace the real ones.
-    async fn are_offsets_in_doubt(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<bool> {
+    async fn has_conflicting_offsets(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<bool> {
         let are_stopped = old.state == TargetState::Stopped && new.is_some_and(|new| new.state == TargetState::Stopped);
-        Ok(are_stopped && self.to == Side::Native && !self.changes_from_java().await?.is_empty())
+        Ok(are_stopped && self.to == WorkerRuntime::Native && !self.offset_changes_from_java().await?.is_empty())
     }
 
     async fn native_errors(&self) -> Vec<String> {
@@ -228,8 +228,8 @@ impl Move<'_> {
         if !self.both.java.has_plugin(class).await? {
             return Ok(vec![format!("Java's worker lacks the class {class}; add its jar to plugin.path.")]);
         }
-        let path = format!("/connector-plugins/{}/config/validate", encoded(class));
-        let infos = self.ask(Method::PUT, &path, &json!(self.config)).await?;
+        let path = format!("/connector-plugins/{}/config/validate", encode_segment(class));
+        let infos = self.call_java(Method::PUT, &path, &json!(self.config)).await?;
         let errors = infos["configs"].as_array().into_iter().flatten().filter_map(|key| key["value"]["errors"].as_array()).flatten();
         Ok(errors.filter_map(Value::as_str).map(str::to_owned).collect())
     }
@@ -237,38 +237,38 @@ impl Move<'_> {
     /// Returns the group id that prefixes the old tasks' transactional ids.
     fn old_group(&self) -> Option<&str> {
         match self.from {
-            Side::Java => self.both.java.group(),
-            Side::Native => self.both.worker.values().originals().get("group.id").map(|group| group.trim()),
+            WorkerRuntime::Java => self.both.java.group(),
+            WorkerRuntime::Native => self.both.worker.values().originals().get("group.id").map(|group| group.trim()),
         }
     }
 
     /// Performs the move, and returns the connector's resulting state.
     async fn run(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<TargetState> {
         let both = self.both;
-        self.stop_old().await?;
+        self.stop_old_connector().await?;
         // A resumed copy is ahead of the old connector, and keeps a sink's group non-empty.
         if let Some(new) = new.filter(|new| new.state != TargetState::Stopped) {
-            return self.delete_old().await.map(|()| new.state);
+            return self.delete_old_connector().await.map(|()| new.state);
         }
         let excluded = exclude_old_tasks(both.worker, both.plugins, &self.config, self.old_group().unwrap_or_default(), old.task_count);
         excluded.await.map_err(HerderError::from)?;
         match self.to {
-            Side::Native => self.create_native(new.is_some()).await?,
-            Side::Java => self.create_in_java(new.is_some()).await?,
+            WorkerRuntime::Native => self.create_native(new.is_some()).await?,
+            WorkerRuntime::Java => self.create_in_java(new.is_some()).await?,
         }
-        self.delete_old().await?;
+        self.delete_old_connector().await?;
         match (self.to, old.state) {
             (_, TargetState::Stopped) => {}
-            (Side::Native, state) => both.herder.set_target_state(self.name, state).await?,
-            (Side::Java, TargetState::Paused) => _ = self.tell(Method::PUT, "/pause").await?,
-            (Side::Java, TargetState::Started) => _ = self.tell(Method::PUT, "/resume").await?,
+            (WorkerRuntime::Native, state) => both.herder.set_target_state(self.name, state).await?,
+            (WorkerRuntime::Java, TargetState::Paused) => _ = self.call_java_no_body(Method::PUT, "/pause").await?,
+            (WorkerRuntime::Java, TargetState::Started) => _ = self.call_java_no_body(Method::PUT, "/resume").await?,
         }
-        info!("moved the connector {} {} Java's workers", self.name, if self.to == Side::Java { "to" } else { "from" });
+        info!("moved the connector {} {} Java's workers", self.name, if self.to == WorkerRuntime::Java { "to" } else { "from" });
         Ok(old.state)
     }
 
-    async fn stop_old(&self) -> Result<()> {
-        if self.from == Side::Native {
+    async fn stop_old_connector(&self) -> Result<()> {
+        if self.from == WorkerRuntime::Native {
             return Ok(self.both.herder.stop_everywhere(self.name).await?);
         }
         // Java removes the statuses of tasks after the rebalance, which waits for their end. A task
@@ -277,22 +277,22 @@ impl Move<'_> {
         let mut next_stop = Instant::now();
         loop {
             if Instant::now() >= next_stop {
-                self.tell(Method::PUT, "/stop").await?;
+                self.call_java_no_body(Method::PUT, "/stop").await?;
                 next_stop = Instant::now() + STOP_PAUSE;
             }
             let status = self.status_in_java().await?;
             if status["tasks"] == json!([]) && matches!(status["connector"]["state"].as_str(), Some("STOPPED" | "FAILED")) {
                 return Ok(());
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn delete_old(&self) -> Result<()> {
-        if self.from == Side::Native {
+    async fn delete_old_connector(&self) -> Result<()> {
+        if self.from == WorkerRuntime::Native {
             return Ok(self.both.herder.delete_connector(self.name).await?);
         }
-        self.tell(Method::DELETE, "").await?;
+        self.call_java_no_body(Method::DELETE, "").await?;
         self.both.java.remember(self.name, None);
         // Refresh the cache, so that the next status shows no duplicate.
         Ok(self.both.java.find(self.name).await.map(drop)?)
@@ -301,7 +301,7 @@ impl Move<'_> {
     /// The offsets come first, so that nobody can resume the connector without them.
     async fn create_native(&self, exists: bool) -> Result<()> {
         let (herder, name) = (self.both.herder, self.name);
-        let changes = self.changes_from_java().await?;
+        let changes = self.offset_changes_from_java().await?;
         if !changes.is_empty() {
             herder.set_offsets_for(name, &self.config, changes).await?;
         }
@@ -315,42 +315,42 @@ impl Move<'_> {
         let (java, name) = (self.both.java, self.name);
         if !exists {
             let new = NewConnector { name: name.to_owned(), config: self.config.clone(), initial_state: Some(TargetState::Stopped) };
-            java.remember(name, Some(&self.ask(Method::POST, "/connectors", &new.to_json()).await?));
+            java.remember(name, Some(&self.call_java(Method::POST, "/connectors", &new.to_json()).await?));
         }
-        let changes = self.changes_for_java().await?;
+        let changes = self.offset_changes_for_java().await?;
         if !changes.is_empty() {
-            self.ask(Method::PATCH, &path_of(name, "/offsets"), &offsets_body(changes)).await?;
+            self.call_java(Method::PATCH, &connector_path(name, "/offsets"), &offsets_body(changes)).await?;
         }
         Ok(())
     }
 
     /// Returns the changes that import Java's offsets. A child worker already shares them.
-    async fn changes_from_java(&self) -> Result<OffsetChanges> {
+    async fn offset_changes_from_java(&self) -> Result<OffsetChanges> {
         if self.both.java.is_child() {
             return Ok(Vec::new());
         }
-        Ok(difference(self.offsets_in_java().await?, self.both.herder.offsets_for(self.name, &self.config).await?))
+        Ok(diff_offsets(self.offsets_in_java().await?, self.both.herder.offsets_for(self.name, &self.config).await?))
     }
 
-    async fn changes_for_java(&self) -> Result<OffsetChanges> {
+    async fn offset_changes_for_java(&self) -> Result<OffsetChanges> {
         if self.both.java.is_child() {
             return Ok(Vec::new());
         }
         let (herder, present) = (self.both.herder, self.offsets_in_java().await?);
-        if herder.can_read(&self.config).await? {
-            return Ok(difference(herder.offsets_for(self.name, &self.config).await?, present));
+        if herder.can_load_config(&self.config).await? {
+            return Ok(diff_offsets(herder.offsets_for(self.name, &self.config).await?, present));
         }
         // This group has taken it over from Java's. A sink's offsets are those of its consumer group,
         // and a source's own topic overrules the worker's, so Java has these already.
         let stored = herder.offsets_by_name(self.name).await?;
         let has_own = stored.is_empty() || self.config.contains_key("offsets.storage.topic");
-        let mut changes = difference(stored, present.clone());
+        let mut changes = diff_offsets(stored, present.clone());
         changes.retain(|(partition, _)| !(has_own && present.iter().any(|(other, _)| other == partition)));
         Ok(changes)
     }
 
     async fn offsets_in_java(&self) -> Result<Offsets> {
-        let answer = self.tell(Method::GET, "/offsets").await?;
+        let answer = self.call_java_no_body(Method::GET, "/offsets").await?;
         let entry = |it: &Value| Some((it["partition"].as_object()?.clone(), it["offset"].as_object()?.clone()));
         let offsets = answer["offsets"].as_array().and_then(|all| all.iter().filter(|it| !it["offset"].is_null()).map(entry).collect());
         offsets.ok_or_else(|| RestError::bad_request("Java's worker has offsets without a partition, which cannot be copied."))
@@ -358,7 +358,7 @@ impl Move<'_> {
 }
 
 /// Returns the offset changes that turn `present` into `wanted`.
-fn difference(wanted: Offsets, present: Offsets) -> OffsetChanges {
+fn diff_offsets(wanted: Offsets, present: Offsets) -> OffsetChanges {
     let key = |partition: &JsonMap| json!(partition.iter().collect_map()).to_string();
     let mut present: BTreeMap<String, _> = present.into_iter().map(|entry| (key(&entry.0), entry)).collect_map();
     let is_changed = |(partition, offset): &(JsonMap, JsonMap)| present.remove(&key(partition)).is_none_or(|(_, other)| other != *offset);
@@ -377,7 +377,7 @@ mod tests {
         let entry = |partition: Value, at: i64| (map(partition), map(json!({"at": at})));
         let wanted = vec![entry(json!({"a": 1, "b": 1}), 1), entry(json!({"a": 2}), 5), entry(json!({"a": 3}), 7)];
         let present = vec![entry(json!({"b": 1, "a": 1}), 1), entry(json!({"a": 2}), 4), entry(json!({"a": 9}), 9)];
-        let changes = offsets_body(difference(wanted, present));
+        let changes = offsets_body(diff_offsets(wanted, present));
         let expected = [(2, json!({"at": 5})), (3, json!({"at": 7})), (9, Value::Null)];
         assert_eq!(changes["offsets"], json!(expected.map(|(a, offset)| json!({"partition": {"a": a}, "offset": offset}))));
     }

@@ -8,24 +8,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_core::config::JavaSecrets;
-use ottla_connect_rest::encoded;
+use ottla_connect_rest::encode_segment;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::hybrid::{HybridRequest, json_of, response};
+use super::hybrid::{HybridRequest, parse_json_body, response};
 use crate::java::{JavaConnector, Unavailable};
-use crate::rest::error::{RestError, Result, message_of, ok};
+use crate::rest::error::{RestError, Result, error_message, ok};
 use crate::rest::routes::ConnectorRoute;
 use crate::rest::{entities, plugins};
 
 /// Longer than the leader's own timeout for the Java worker.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(25);
-const NO_STATUS: &str = "No Java worker has reported a status";
+const NO_STATUS_MESSAGE: &str = "No Java worker has reported a status";
 
 impl HybridRequest<'_> {
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
-        let (mut all, connectors) = (json_of(&self.native().list().await?), self.java.connectors().await?);
+        let (mut all, connectors) = (parse_json_body(&self.native().list().await?), self.java.connectors().await?);
         if let Some(native) = all.as_array() {
             let names: BTreeSet<&str> = native.iter().filter_map(Value::as_str).chain(connectors.keys().map(String::as_str)).collect_set();
             return Ok(ok(&json!(names)));
@@ -51,7 +51,7 @@ impl HybridRequest<'_> {
                     Some(answer) if host.is_some() => answer,
                     Some(mut answer) => self.sanitize(&connector.config, &mut answer).await.map(|()| answer)?,
                     None if part == "info" => self.last_info(name, connector),
-                    None => self.unassigned(name, connector, live.as_ref().map_or_else(|reason| reason.0.as_str(), |_| NO_STATUS)),
+                    None => self.unassigned_status(name, connector, live.as_ref().map_or_else(|reason| reason.0.as_str(), |_| NO_STATUS_MESSAGE)),
                 };
             }
             all[name] = expanded;
@@ -62,8 +62,8 @@ impl HybridRequest<'_> {
     /// Forwards this request to the leader and returns its response.
     async fn ask_leader(&self, url: &str) -> std::result::Result<Value, Unavailable> {
         let reason = match timeout(LEADER_TIMEOUT, self.peers.forward(url, self.call)).await {
-            Ok(Ok(answer)) if answer.status().is_success() => return Ok(json_of(&answer)),
-            Ok(Ok(answer)) => message_of(&answer),
+            Ok(Ok(answer)) if answer.status().is_success() => return Ok(parse_json_body(&answer)),
+            Ok(Ok(answer)) => error_message(&answer),
             Ok(Err(RestError::Status(_, message) | RestError::Forward(message))) => message,
             Err(_) => format!("no answer within {} seconds", LEADER_TIMEOUT.as_secs()),
         };
@@ -78,7 +78,7 @@ impl HybridRequest<'_> {
             if route != ConnectorRoute::Status || known.is_none() {
                 return Ok(answer);
             }
-            let mut status = json_of(&answer);
+            let mut status = parse_json_body(&answer);
             self.warn_of_duplicate(name, &mut status);
             return Ok(ok(&status));
         }
@@ -93,7 +93,7 @@ impl HybridRequest<'_> {
             (Ok(answer), _) => Ok(answer),
             (Err(reason), _) if self.is_deleted(name).await => Err(RestError::not_found(format!("Connector {name} not found: {reason}"))),
             (Err(_), ConnectorRoute::Info) => Ok(ok(&self.last_info(name, &connector))),
-            (Err(reason), ConnectorRoute::Status) => Ok(ok(&self.unassigned(name, &connector, &reason.0))),
+            (Err(reason), ConnectorRoute::Status) => Ok(ok(&self.unassigned_status(name, &connector, &reason.0))),
             (Err(reason), _) => Err(reason.into()),
         }
     }
@@ -128,7 +128,7 @@ impl HybridRequest<'_> {
         json!({"name": name, "config": config, "tasks": tasks, "type": connector.kind})
     }
 
-    fn unassigned(&self, name: &str, connector: &JavaConnector, reason: &str) -> Value {
+    fn unassigned_status(&self, name: &str, connector: &JavaConnector, reason: &str) -> Value {
         let task = |id| json!({"id": id, "state": "UNASSIGNED", "worker_id": self.worker_id, "trace": reason});
         let tasks: Vec<Value> = (0..connector.task_count).map(task).collect();
         let mut own = json!({"state": "UNASSIGNED", "worker_id": self.worker_id, "trace": reason});
@@ -146,9 +146,9 @@ impl HybridRequest<'_> {
     }
 
     pub(super) async fn list_plugins(&self) -> Result<Response<Bytes>> {
-        self.require_host()?;
+        self.require_java_host()?;
         let has_all = self.call.flag("connectorsOnly")? == Some(false);
-        let (mut all, of_java) = (json_of(&plugins::list(self.plugins, self.call)?), self.java.plugins().await?);
+        let (mut all, of_java) = (parse_json_body(&plugins::list(self.plugins, self.call)?), self.java.plugins().await?);
         let is_wanted = |plugin: &&Value| {
             let is_native = self.plugins.any(plugin["class"].as_str().unwrap_or_default()).is_some();
             !is_native && (has_all || plugin["type"] == "source" || plugin["type"] == "sink")
@@ -163,8 +163,8 @@ impl HybridRequest<'_> {
         if self.plugins.any(&self.call.path[1]).is_some() {
             return Ok(None);
         }
-        self.require_host()?;
-        let version = self.call.parameter("version").map(|it| format!("?version={}", encoded(it))).unwrap_or_default();
+        self.require_java_host()?;
+        let version = self.call.parameter("version").map(|it| format!("?version={}", encode_segment(it))).unwrap_or_default();
         let (status, keys) = self.java.send(&Method::GET, &(self.path() + &version), &Value::Null).await?;
         Ok(Some(response(status, &keys)))
     }

@@ -41,8 +41,8 @@ impl HybridRequest<'_> {
             answer["connector"]["runtime"] = json!("java");
         }
         let mut texts = Vec::new();
-        for part in parts_of(answer) {
-            correct_state(self.java, part);
+        for part in status_objects(answer) {
+            fix_stale_state(self.java, part);
             if self.java.is_child() && part["worker_id"].is_string() {
                 // The child's own port is of no use to anybody else.
                 part["worker_id"] = json!(self.worker_id);
@@ -89,7 +89,7 @@ impl HybridRequest<'_> {
 }
 
 /// Returns the statuses of a connector and of its tasks, or else the answer itself.
-pub(super) fn parts_of(answer: &mut Value) -> Vec<&mut Value> {
+pub(super) fn status_objects(answer: &mut Value) -> Vec<&mut Value> {
     if !answer["connector"].is_object() {
         return vec![answer];
     }
@@ -105,7 +105,7 @@ pub(super) fn parts_of(answer: &mut Value) -> Vec<&mut Value> {
 }
 
 /// The status topic keeps a killed child's last state until the next child takes the job.
-pub(super) fn correct_state(java: &JavaWorkers, part: &mut Value) {
+pub(super) fn fix_stale_state(java: &JavaWorkers, part: &mut Value) {
     if java.is_child() && part["state"] == "RUNNING" && part["worker_id"].as_str() != java.child_id().as_deref() {
         part["state"] = json!("UNASSIGNED");
     }

@@ -2,18 +2,18 @@
 
 use ottla_connector_datum::Datum;
 
-use super::{FitError, exact, nearest_float};
+use super::{ConvertError, to_exact_decimal, nearest_float};
 use crate::sink::loss::Loss;
 
-const TOO_LONG: FitError = FitError::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");
+const NUMBER_ROUNDED: ConvertError = ConvertError::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");
 
 /// Rejects a number that no float represents. One that MySQL merely parses imprecisely is reported
 /// as a loss, because ordinary arithmetic results are affected.
-pub(super) fn check(json: &str) -> Result<Option<Loss>, FitError> {
+pub(super) fn check(json: &str) -> Result<Option<Loss>, ConvertError> {
     let mut loss = None;
     for text in numbers(json).filter(|text| text.parse::<i64>().is_err() && text.parse::<u64>().is_err()) {
-        let float = exact(&Datum::Text(text)).and_then(|number| nearest_float(&number, false)).map_err(|_| TOO_LONG)?;
-        if as_mysql_reads(text) != Some(float.abs()) {
+        let float = to_exact_decimal(&Datum::Text(text)).and_then(|number| nearest_float(&number, false)).map_err(|_| NUMBER_ROUNDED)?;
+        if parse_like_mysql(text) != Some(float.abs()) {
             loss = Some(Loss::JsonFraction);
         }
     }
@@ -43,7 +43,7 @@ fn numbers(json: &str) -> impl Iterator<Item = &str> {
 
 /// Emulates MySQL's parser, which converts the digits to a float and then scales it, rounding at
 /// each step. Returns the magnitude, or `None` if there are too many digits.
-fn as_mysql_reads(text: &str) -> Option<f64> {
+fn parse_like_mysql(text: &str) -> Option<f64> {
     let (digits, exponent) = text.trim_start_matches('-').split_once(['e', 'E']).unwrap_or((text.trim_start_matches('-'), "0"));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let (mut significand, mut exponent) = (whole.parse::<u64>().ok()?, exponent.parse::<i16>().map(i32::from).ok()?);
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn only_numbers_that_change_are_reported() {
         assert_eq!(check(r#"{"1.00000000000000000001\"":[18446744073709551615,-0.1,1.50,1.0E20,true],"\\":0.0}"#), Ok(None));
-        assert_eq!(check(r#"{"\\": 123456789012345678901}"#), Err(TOO_LONG));
+        assert_eq!(check(r#"{"\\": 123456789012345678901}"#), Err(NUMBER_ROUNDED));
         assert_eq!(check("[0.9999999999999999]"), Ok(Some(Loss::JsonFraction)));
     }
 

@@ -3,21 +3,21 @@
 use bigdecimal::{BigDecimal, ToPrimitive};
 use ottla_connect_api::{Schema, Value};
 use ottla_connector_datum::{Datum, bit_text, hex};
+use ottla_connector_datum::time::format_time;
 
-use super::{Fitter, FitError, NOT_A_NUMBER, OUT_OF_RANGE, TOO_EXACT, TOO_FINE, check_digits, exact};
+use super::{ValueConverter, ConvertError, NOT_A_NUMBER, OUT_OF_RANGE, TOO_MANY_DIGITS, SUBSECONDS_LOST, check_digits, to_exact_decimal};
 use crate::dialect::Dialect;
 use crate::driver::{Cell, Unit};
-use crate::time::clock;
 
-const TOO_SHORT_A_UNIT: FitError = FitError::Value("has a smaller unit than the column keeps");
-const NOT_WKB: FitError = FitError::Value("is not a WKB geometry");
+const INTERVAL_UNIT_LOST: ConvertError = ConvertError::Value("has a smaller unit than the column keeps");
+const NOT_WKB: ConvertError = ConvertError::Value("is not a WKB geometry");
 /// The EWKB type flag that indicates an SRID.
 const HAS_SRID: u32 = 0x2000_0000;
 
-impl Fitter<'_> {
+impl ValueConverter<'_> {
     /// With `include.unknown.datatypes`, an unknown type's text arrives encoded as bytes. A known
     /// type is recognized by its named schema, or by a character that no such encoding uses.
-    pub(super) fn other(&self, schema: Option<&Schema>, datum: &Datum) -> Result<Cell, FitError> {
+    pub(super) fn other(&self, schema: Option<&Schema>, datum: &Datum) -> Result<Cell, ConvertError> {
         let text = self.text(schema, datum)?;
         let is_plain = matches!(datum, Datum::Text(_)) && schema.is_some_and(|schema| schema.name.is_none());
         let decoded = self.encoding.filter(|_| is_plain).and_then(|encoding| String::from_utf8(encoding.decode(&text)?).ok());
@@ -25,7 +25,7 @@ impl Fitter<'_> {
     }
 
     /// Passes currency strings through, and gives numbers the server's decimal separator.
-    pub(super) fn money(&self, datum: &Datum, scale: i32, point: &str) -> Result<Cell, FitError> {
+    pub(super) fn money(&self, datum: &Datum, scale: i32, point: &str) -> Result<Cell, ConvertError> {
         match (self.decimal(datum, Some((0, scale))), datum) {
             (Ok(Cell::Text(number)), _) => Ok(Cell::Text(number.replace('.', point))),
             (Err(NOT_A_NUMBER), Datum::Text(text)) => Ok(Cell::Text((*text).to_owned())),
@@ -33,7 +33,7 @@ impl Fitter<'_> {
         }
     }
 
-    pub(super) fn bits(&self, schema: Option<&Schema>, datum: &Datum, is_varying: bool) -> Result<Cell, FitError> {
+    pub(super) fn bits(&self, schema: Option<&Schema>, datum: &Datum, is_varying: bool) -> Result<Cell, ConvertError> {
         if self.dialect == Dialect::Mysql {
             // The JDBC source emits a negative number for 64 bits with the top bit set.
             return Ok(match self.integer(datum)? {
@@ -49,12 +49,12 @@ impl Fitter<'_> {
     }
 
     /// MySQL would add a century to a year of two digits.
-    pub(super) fn year(&self, datum: &Datum) -> Result<Cell, FitError> {
+    pub(super) fn year(&self, datum: &Datum) -> Result<Cell, ConvertError> {
         self.integer(datum).and_then(|cell| if matches!(cell, Cell::Integer(1..100)) { Err(OUT_OF_RANGE) } else { Ok(cell) })
     }
 
     /// A column without hours would drop them, and Debezium counts 30.4375 days as a month.
-    pub(super) fn interval(&self, schema: Option<&Schema>, datum: &Datum, unit: Unit) -> Result<Cell, FitError> {
+    pub(super) fn interval(&self, schema: Option<&Schema>, datum: &Datum, unit: Unit) -> Result<Cell, ConvertError> {
         const MONTH_SECONDS: i64 = 2_629_800;
         let (unit_seconds, zeros) = match unit {
             Unit::Year => (12 * MONTH_SECONDS, "Y0M0DT0H0M0S"),
@@ -68,24 +68,24 @@ impl Fitter<'_> {
         let Datum::Time(time) = datum else {
             let text = self.text(schema, datum)?;
             let has_all_units = text.starts_with('P') && text.ends_with('S') && text.contains("DT") && text.contains('Y');
-            return if has_all_units && !text.ends_with(zeros) { Err(TOO_SHORT_A_UNIT) } else { with_fraction(text, digits) };
+            return if has_all_units && !text.ends_with(zeros) { Err(INTERVAL_UNIT_LOST) } else { check_fraction_digits(text, digits) };
         };
         check_digits(time.subsec_nanos(), digits)?;
         Ok(Cell::Text(match unit {
-            _ if time.as_secs() % unit_seconds != 0 => return Err(TOO_SHORT_A_UNIT),
+            _ if time.as_secs() % unit_seconds != 0 => return Err(INTERVAL_UNIT_LOST),
             Unit::Year | Unit::Month => format!("{} months", time.as_secs() / MONTH_SECONDS),
             Unit::Day => format!("{} days", time.as_secs() / unit_seconds),
-            _ => clock(*time),
+            _ => format_time(*time),
         }))
     }
 
     /// PostGIS embeds the SRID in EWKB, while MySQL puts it before plain WKB.
-    pub(super) fn geometry(&self, datum: &Datum) -> Result<Cell, FitError> {
+    pub(super) fn geometry(&self, datum: &Datum) -> Result<Cell, ConvertError> {
         let shape = match datum {
             Datum::Nested(shape) => shape,
             Datum::Text(text) => return Ok(Cell::Text((*text).to_owned())),
             Datum::Bytes(bytes) => return Ok(Cell::Bytes(bytes.to_vec())),
-            _ => return Err(FitError::Type(datum.noun())),
+            _ => return Err(ConvertError::Type(datum.noun())),
         };
         let Some(Value::Bytes(wkb)) = shape.get("wkb") else { return Err(NOT_WKB) };
         let (order, rest) = wkb.split_first().ok_or(NOT_WKB)?;
@@ -103,14 +103,14 @@ impl Fitter<'_> {
         })
     }
 
-    pub(super) fn vector(&self, datum: &Datum) -> Result<Cell, FitError> {
+    pub(super) fn vector(&self, datum: &Datum) -> Result<Cell, ConvertError> {
         let items = match datum {
             Datum::Nested(Value::Array(items)) => items,
             Datum::Text(text) => return Ok(Cell::Text((*text).to_owned())),
             Datum::Bytes(bytes) => return Ok(Cell::Bytes(bytes.to_vec())),
-            _ => return Err(FitError::Type(datum.noun())),
+            _ => return Err(ConvertError::Type(datum.noun())),
         };
-        let single = |item| match self.float(&Datum::of(None, item).ok_or(NOT_A_NUMBER)?, true)? {
+        let single = |item| match self.float(&Datum::from_value(None, item).ok_or(NOT_A_NUMBER)?, true)? {
             Cell::Float(number) => Ok(number as f32),
             _ => Err(NOT_A_NUMBER),
         };
@@ -123,8 +123,8 @@ impl Fitter<'_> {
 }
 
 /// Accepts a number only if it equals the stored float or that float's printed form.
-pub(super) fn scaled_float(datum: &Datum, is_single: bool, scale: u8) -> Result<Cell, FitError> {
-    let number = exact(datum)?;
+pub(super) fn scaled_float(datum: &Datum, is_single: bool, scale: u8) -> Result<Cell, ConvertError> {
+    let number = to_exact_decimal(datum)?;
     let given: f64 = number.to_scientific_notation().parse().map_err(|_| NOT_A_NUMBER)?;
     // The server rounds in these steps, so its -0.1 is not the float that is nearest to -0.1.
     let (whole, factor) = (given.floor(), BigDecimal::new(1.into(), -i64::from(scale)).to_f64().unwrap_or(1.0));
@@ -133,32 +133,32 @@ pub(super) fn scaled_float(datum: &Datum, is_single: bool, scale: u8) -> Result<
     let is_number = |text: String| text.parse::<BigDecimal>().is_ok_and(|printed| printed == *number);
     let is_kept =
         stored == given || is_number(format!("{stored:.*}", usize::from(scale))) || is_single && is_number((stored as f32).to_string());
-    if is_kept { Ok(Cell::Float(stored)) } else { Err(TOO_EXACT) }
+    if is_kept { Ok(Cell::Float(stored)) } else { Err(TOO_MANY_DIGITS) }
 }
 
 /// MySQL would treat a number that is not a label as a label's index.
-pub(super) fn label(text: String, labels: &[String]) -> Result<Cell, FitError> {
+pub(super) fn convert_enum_label(text: String, labels: &[String]) -> Result<Cell, ConvertError> {
     let is_position = text.trim().parse::<u64>().is_ok() && !labels.contains(&text);
-    if is_position { Err(FitError::Value("is not among the column's labels")) } else { Ok(Cell::Text(text)) }
+    if is_position { Err(ConvertError::Value("is not among the column's labels")) } else { Ok(Cell::Text(text)) }
 }
 
 /// Accepts a time or interval string with at most `digits` fractional digits.
-pub(super) fn with_fraction(text: String, digits: u8) -> Result<Cell, FitError> {
+pub(super) fn check_fraction_digits(text: String, digits: u8) -> Result<Cell, ConvertError> {
     let (before, fraction) = text.rsplit_once('.').unwrap_or_default();
     let is_of_second = before.contains(':') || text.ends_with('S');
     let fraction = fraction.split(|it: char| !it.is_ascii_digit()).next().unwrap_or_default().trim_end_matches('0');
-    if is_of_second && fraction.len() > digits.into() { Err(TOO_FINE) } else { Ok(Cell::Text(text)) }
+    if is_of_second && fraction.len() > digits.into() { Err(SUBSECONDS_LOST) } else { Ok(Cell::Text(text)) }
 }
 
 /// Events carry an `hstore` as a map or a JSON string. Other strings are in native syntax.
-pub(super) fn hstore(datum: &Datum) -> Result<Cell, FitError> {
-    const NOT_TEXTS: FitError = FitError::Value("has a key or a value that is not a string");
+pub(super) fn hstore(datum: &Datum) -> Result<Cell, ConvertError> {
+    const NON_STRING_ENTRY: ConvertError = ConvertError::Value("has a key or a value that is not a string");
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
     let pair = |key: Option<&str>, value: Option<&str>, is_null: bool| {
-        let value = if is_null { "NULL".to_owned() } else { quoted(value.ok_or(NOT_TEXTS)?) };
-        Ok(format!("{}=>{value}", quoted(key.ok_or(NOT_TEXTS)?)))
+        let value = if is_null { "NULL".to_owned() } else { quoted(value.ok_or(NON_STRING_ENTRY)?) };
+        Ok(format!("{}=>{value}", quoted(key.ok_or(NON_STRING_ENTRY)?)))
     };
-    let pairs: Result<Vec<String>, FitError> = match datum {
+    let pairs: Result<Vec<String>, ConvertError> = match datum {
         Datum::Nested(Value::Map(entries)) => {
             entries.iter().map(|(key, value)| pair(key.as_str(), value.as_str(), value.is_null())).collect()
         }
@@ -166,19 +166,19 @@ pub(super) fn hstore(datum: &Datum) -> Result<Cell, FitError> {
             Ok(entries) => entries.iter().map(|(key, value)| pair(Some(key), value.as_str(), value.is_null())).collect(),
             Err(_) => return Ok(Cell::Text((*text).to_owned())),
         },
-        _ => return Err(FitError::Type(datum.noun())),
+        _ => return Err(ConvertError::Type(datum.noun())),
     };
     Ok(Cell::Text(pairs?.join(",")))
 }
 
-pub(super) fn point(datum: &Datum) -> Result<Cell, FitError> {
+pub(super) fn point(datum: &Datum) -> Result<Cell, ConvertError> {
     match datum {
         Datum::Nested(point) => match (point.get("x"), point.get("y"), point.get("srid").and_then(Value::as_i64)) {
-            (_, _, Some(1..)) => Err(FitError::Value("has a coordinate system, which the column does not keep")),
+            (_, _, Some(1..)) => Err(ConvertError::Value("has a coordinate system, which the column does not keep")),
             (Some(Value::Float64(x)), Some(Value::Float64(y)), _) => Ok(Cell::Text(format!("({x:?},{y:?})"))),
-            _ => Err(FitError::Value("is not a point with x and y")),
+            _ => Err(ConvertError::Value("is not a point with x and y")),
         },
         Datum::Text(text) => Ok(Cell::Text((*text).to_owned())),
-        _ => Err(FitError::Type(datum.noun())),
+        _ => Err(ConvertError::Type(datum.noun())),
     }
 }

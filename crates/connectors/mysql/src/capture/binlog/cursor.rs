@@ -5,42 +5,42 @@ use std::io::Read;
 /// A decoded value, or an error phrased to follow "the event".
 pub(in crate::capture) type Decoded<T> = Result<T, &'static str>;
 
-pub(super) const DAMAGED: &str = "is damaged";
+pub(super) const CORRUPT_EVENT: &str = "is damaged";
 /// No event is larger than the largest packet.
-const MAX_INFLATED: u64 = 1 << 30;
+const MAX_INFLATED_BYTES: u64 = 1 << 30;
 
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
 
 impl<'a> Cursor<'a> {
     pub(super) fn take(&mut self, length: usize) -> Decoded<&'a [u8]> {
-        self.0.split_off(..length).ok_or(DAMAGED)
+        self.0.split_off(..length).ok_or(CORRUPT_EVENT)
     }
 
     pub(super) fn byte(&mut self) -> Decoded<u8> {
-        self.0.split_off_first().copied().ok_or(DAMAGED)
+        self.0.split_off_first().copied().ok_or(CORRUPT_EVENT)
     }
 
-    pub(super) fn little(&mut self, length: usize) -> Decoded<u64> {
+    pub(super) fn uint_le(&mut self, length: usize) -> Decoded<u64> {
         Ok(self.take(length)?.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
-    pub(super) fn big(&mut self, length: usize) -> Decoded<u64> {
+    pub(super) fn uint_be(&mut self, length: usize) -> Decoded<u64> {
         Ok(self.take(length)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
     /// Reads a little-endian number of 1 to 8 bytes with its sign.
     pub(super) fn signed(&mut self, length: usize) -> Decoded<i64> {
         let unused = 64 - 8 * length;
-        Ok((self.little(length)? << unused) as i64 >> unused)
+        Ok((self.uint_le(length)? << unused) as i64 >> unused)
     }
 
     /// Reads a length-encoded integer.
     pub(super) fn packed(&mut self) -> Decoded<usize> {
         Ok(match self.byte()? {
-            252 => self.little(2)?,
-            253 => self.little(3)?,
-            254 => self.little(8)?,
+            252 => self.uint_le(2)?,
+            253 => self.uint_le(3)?,
+            254 => self.uint_le(8)?,
             small => small.into(),
         } as usize)
     }
@@ -51,17 +51,17 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads bytes with a length prefix of `width` bytes.
-    pub(super) fn counted(&mut self, width: usize) -> Decoded<&'a [u8]> {
-        let length = self.little(width)?;
+    pub(super) fn length_prefixed(&mut self, width: usize) -> Decoded<&'a [u8]> {
+        let length = self.uint_le(width)?;
         self.take(length as usize)
     }
 
     /// Inflates the rest, which MariaDB has compressed: a part of an event, or a column's value.
     pub(super) fn inflate(mut self) -> Decoded<Vec<u8>> {
-        const WITHOUT_WRAPPER: u8 = 8;
+        const RAW_DEFLATE_FLAG: u8 = 8;
         let (header, mut bytes) = (self.byte()?, Vec::new());
-        let length = self.big(usize::from(header & 7))?.min(MAX_INFLATED);
-        let read = match header & WITHOUT_WRAPPER {
+        let length = self.uint_be(usize::from(header & 7))?.min(MAX_INFLATED_BYTES);
+        let read = match header & RAW_DEFLATE_FLAG {
             0 => flate2::bufread::ZlibDecoder::new(self.0).take(length).read_to_end(&mut bytes),
             _ => flate2::bufread::DeflateDecoder::new(self.0).take(length).read_to_end(&mut bytes),
         };

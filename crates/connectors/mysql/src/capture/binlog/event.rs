@@ -66,7 +66,7 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
             Content::Query(Query { is_thread_specific: header.flags_raw() & THREAD_SPECIFIC != 0, ..query(code, cursor)? })
         }
         4 => {
-            let (position, name) = (cursor.little(8)?, cursor.0);
+            let (position, name) = (cursor.uint_le(8)?, cursor.0);
             // The first rotate event arrives before the driver knows whether there are checksums.
             let is_whole = name.rsplit(|byte| *byte == b'.').next().is_some_and(|it| it.len() >= 6 && it.iter().all(u8::is_ascii_digit));
             Content::Rotate(
@@ -88,7 +88,7 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
         }
         34 => Content::Opening(GroupStart::default()),
         38 => Content::XaPrepare(cursor.byte()? != 0),
-        162 => Content::Opening(mariadb_opening(cursor, header.server_id())?),
+        162 => Content::Opening(decode_mariadb_gtid(cursor, header.server_id())?),
         // Stop, statement context, GTID list and group replication events.
         3 | 5 | 9 | 11 | 13 | 14 | 17 | 28 | 35..=37 | 160 | 161 | 163 | 164 => Content::Other,
         _ if header.flags_raw() & IGNORABLE != 0 => Content::Other,
@@ -101,13 +101,13 @@ pub(in crate::capture) fn uuid(bytes: &[u8; 16]) -> String {
     [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
 }
 
-fn mariadb_opening(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStart> {
+fn decode_mariadb_gtid(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStart> {
     const STANDALONE: u8 = 1;
     const HAS_COMMIT_ID: u8 = 2;
     const PREPARED_XA: u8 = 64;
     const COMPLETED_XA: u8 = 128;
     const START_OR_ROLLBACK_OF_ALTER: u8 = 2 | 8;
-    let (sequence, domain, flags) = (cursor.little(8)?, cursor.little(4)? as u32, cursor.byte()?);
+    let (sequence, domain, flags) = (cursor.uint_le(8)?, cursor.uint_le(4)? as u32, cursor.byte()?);
     cursor.take(if flags & HAS_COMMIT_ID != 0 { 8 } else { 0 })?;
     Ok(GroupStart {
         gtid: Some(Gtid::MariaDb { domain, server, sequence }),
@@ -121,8 +121,8 @@ fn mariadb_opening(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStart> {
 fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
     const LOAD_DATA: u8 = 18;
     const COMPRESSED: u8 = 165;
-    let (thread, _seconds, name_length, _error) = (cursor.little(4)? as u32, cursor.take(4)?, cursor.byte()?, cursor.take(2)?);
-    let status_length = cursor.little(2)? as usize;
+    let (thread, _seconds, name_length, _error) = (cursor.uint_le(4)? as u32, cursor.take(4)?, cursor.byte()?, cursor.take(2)?);
+    let status_length = cursor.uint_le(2)? as usize;
     cursor.take(if code == LOAD_DATA { 13 } else { 0 })?;
     let mut status = Cursor(cursor.take(status_length)?);
     let database = String::from_utf8_lossy(cursor.take(name_length.into())?).into_owned();
@@ -138,8 +138,8 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
             Ok(13) => _ = status.take(3)?,
             Ok(0 | 3 | 10) => _ = status.take(4)?,
             Ok(9) => _ = status.take(8)?,
-            Ok(6) => _ = status.counted(1)?,
-            Ok(11) => _ = (status.counted(1)?, status.counted(1)?),
+            Ok(6) => _ = status.length_prefixed(1)?,
+            Ok(11) => _ = (status.length_prefixed(1)?, status.length_prefixed(1)?),
             // The databases that it changes, unless they are too many.
             Ok(12) => {
                 for _ in 0..Some(status.byte()?).filter(|count| *count <= 16).unwrap_or(0) {
@@ -147,10 +147,10 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
                 }
             }
             Ok(17) => return Ok(Query { has_xid: true, ..query }),
-            Ok(5) => query.time_zone = Some(String::from_utf8_lossy(status.counted(1)?).into_owned()),
-            Ok(1) => query.sql_mode = status.little(8)?,
+            Ok(5) => query.time_zone = Some(String::from_utf8_lossy(status.length_prefixed(1)?).into_owned()),
+            Ok(1) => query.sql_mode = status.uint_le(8)?,
             Ok(4) => {
-                let (client, _connection, server) = (status.little(2)?, status.take(2)?, status.little(2)?);
+                let (client, _connection, server) = (status.uint_le(2)?, status.take(2)?, status.uint_le(2)?);
                 query.collations = Some([client as usize, server as usize]);
             }
             _ => return Ok(query),

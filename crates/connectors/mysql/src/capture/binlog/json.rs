@@ -8,12 +8,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_wire::internal::java::number::double;
 
-use super::cursor::{Cursor, DAMAGED, Decoded};
+use super::cursor::{Cursor, CORRUPT_EVENT, Decoded};
 use super::numbers;
 
 /// The server's own nesting limit is 100.
 const MAX_DEPTH: usize = 128;
-const MISFIT: &str = "has a partial JSON update that does not apply to the old value";
+const BAD_PARTIAL_UPDATE: &str = "has a partial JSON update that does not apply to the old value";
 
 pub(super) enum Json {
     /// The scalar's JSON text.
@@ -62,61 +62,61 @@ impl Json {
         const REMOVE: u8 = 2;
         while !changes.0.is_empty() {
             let operation = changes.byte()?;
-            let mut legs = legs(str::from_utf8(changes.packed_bytes()?).map_err(|_| DAMAGED)?).ok_or(MISFIT)?;
+            let mut legs = parse_json_path(str::from_utf8(changes.packed_bytes()?).map_err(|_| CORRUPT_EVENT)?).ok_or(BAD_PARTIAL_UPDATE)?;
             let value = match operation {
                 REMOVE => None,
                 _ => Some(Reader::nested(changes.packed_bytes()?, legs.len())?),
             };
             let Some(last) = legs.pop() else {
-                *self = value.ok_or(MISFIT)?;
+                *self = value.ok_or(BAD_PARTIAL_UPDATE)?;
                 continue;
             };
-            match (legs.iter().try_fold(&mut *self, Json::child).ok_or(MISFIT)?, last, value) {
-                (Json::Array(items), Leg::Index(index), Some(value)) if operation == INSERT => items.insert(index.min(items.len()), value),
-                (Json::Array(items), Leg::Index(index), None) if index < items.len() => drop(items.remove(index)),
-                (Json::Object(members), Leg::Key(key), value) => {
+            match (legs.iter().try_fold(&mut *self, Json::child).ok_or(BAD_PARTIAL_UPDATE)?, last, value) {
+                (Json::Array(items), PathSegment::Index(index), Some(value)) if operation == INSERT => items.insert(index.min(items.len()), value),
+                (Json::Array(items), PathSegment::Index(index), None) if index < items.len() => drop(items.remove(index)),
+                (Json::Object(members), PathSegment::Key(key), value) => {
                     match (members.binary_search_by(|(other, _)| (other.len(), other).cmp(&(key.len(), &key))), value) {
                         (Ok(place), Some(value)) => members[place].1 = value,
                         (Ok(place), None) => drop(members.remove(place)),
                         (Err(place), Some(value)) => members.insert(place, (key, value)),
-                        (Err(_), None) => return Err(MISFIT),
+                        (Err(_), None) => return Err(BAD_PARTIAL_UPDATE),
                     }
                 }
-                (parent, last, Some(value)) if operation != INSERT => *parent.child(&last).ok_or(MISFIT)? = value,
-                _ => return Err(MISFIT),
+                (parent, last, Some(value)) if operation != INSERT => *parent.child(&last).ok_or(BAD_PARTIAL_UPDATE)? = value,
+                _ => return Err(BAD_PARTIAL_UPDATE),
             }
         }
         Ok(())
     }
 
-    fn child(&mut self, leg: &Leg) -> Option<&mut Json> {
+    fn child(&mut self, leg: &PathSegment) -> Option<&mut Json> {
         match (self, leg) {
-            (Json::Array(items), Leg::Index(index)) => items.get_mut(*index),
-            (Json::Array(items), Leg::FromEnd(back)) => items.iter_mut().nth_back(*back),
-            (Json::Object(members), Leg::Key(key)) => members.iter_mut().find(|(other, _)| other == key).map(|(_, value)| value),
+            (Json::Array(items), PathSegment::Index(index)) => items.get_mut(*index),
+            (Json::Array(items), PathSegment::FromEnd(back)) => items.iter_mut().nth_back(*back),
+            (Json::Object(members), PathSegment::Key(key)) => members.iter_mut().find(|(other, _)| other == key).map(|(_, value)| value),
             // In a JSON path, a non-array value acts as a one-element array.
-            (other, Leg::Index(0) | Leg::FromEnd(0)) => Some(other),
+            (other, PathSegment::Index(0) | PathSegment::FromEnd(0)) => Some(other),
             _ => None,
         }
     }
 }
 
-enum Leg {
+enum PathSegment {
     Key(String),
     Index(usize),
     FromEnd(usize),
 }
 
 /// Reads a path such as `$.a[2]."b c"`.
-fn legs(path: &str) -> Option<Vec<Leg>> {
+fn parse_json_path(path: &str) -> Option<Vec<PathSegment>> {
     let (mut rest, mut legs) = (path.strip_prefix('$')?, Vec::new());
     while !rest.is_empty() {
         if let Some(inside) = rest.strip_prefix('[') {
             let (index, after) = inside.split_once(']')?;
             legs.push(match index.strip_prefix("last") {
-                Some("") => Leg::FromEnd(0),
-                Some(back) => Leg::FromEnd(back.strip_prefix('-')?.parse().ok()?),
-                None => Leg::Index(index.parse().ok()?),
+                Some("") => PathSegment::FromEnd(0),
+                Some(back) => PathSegment::FromEnd(back.strip_prefix('-')?.parse().ok()?),
+                None => PathSegment::Index(index.parse().ok()?),
             });
             rest = after;
             continue;
@@ -129,7 +129,7 @@ fn legs(path: &str) -> Option<Vec<Leg>> {
             let length = rest.find(['.', '[']).unwrap_or(rest.len());
             (rest[..length].to_owned(), length)
         };
-        legs.push(Leg::Key(key));
+        legs.push(PathSegment::Key(key));
         rest = &rest[length..];
     }
     Some(legs)
@@ -142,17 +142,17 @@ struct Reader {
 
 impl Reader {
     fn nested(bytes: &[u8], depth: usize) -> Decoded<Json> {
-        let (kind, rest) = bytes.split_first().ok_or(DAMAGED)?;
+        let (kind, rest) = bytes.split_first().ok_or(CORRUPT_EVENT)?;
         Reader { budget: bytes.len() }.value(*kind, rest, depth)
     }
 
-    fn spend<'a>(&mut self, bytes: &'a [u8]) -> Decoded<&'a [u8]> {
-        self.budget = self.budget.checked_sub(bytes.len()).ok_or(DAMAGED)?;
+    fn charge_budget<'a>(&mut self, bytes: &'a [u8]) -> Decoded<&'a [u8]> {
+        self.budget = self.budget.checked_sub(bytes.len()).ok_or(CORRUPT_EVENT)?;
         Ok(bytes)
     }
 
     /// Reads bytes with a varint length prefix.
-    fn counted<'a>(&mut self, cursor: &mut Cursor<'a>) -> Decoded<&'a [u8]> {
+    fn length_prefixed<'a>(&mut self, cursor: &mut Cursor<'a>) -> Decoded<&'a [u8]> {
         let mut length = 0;
         for shift in [0, 7, 14, 21, 28] {
             let byte = cursor.byte()?;
@@ -161,36 +161,36 @@ impl Reader {
                 break;
             }
         }
-        self.spend(cursor.take(length)?)
+        self.charge_budget(cursor.take(length)?)
     }
 
     fn value(&mut self, kind: u8, bytes: &[u8], depth: usize) -> Decoded<Json> {
         let mut cursor = Cursor(bytes);
         Ok(Json::Scalar(match kind {
             0..=3 if depth < MAX_DEPTH => return self.container(kind, bytes, depth),
-            4 => (*["null", "true", "false"].get(usize::from(cursor.byte()?)).ok_or(DAMAGED)?).to_owned(),
+            4 => (*["null", "true", "false"].get(usize::from(cursor.byte()?)).ok_or(CORRUPT_EVENT)?).to_owned(),
             5 | 7 | 9 => cursor.signed(1 << ((kind - 3) / 2))?.to_string(),
-            6 | 8 | 10 => cursor.little(1 << ((kind - 4) / 2))?.to_string(),
-            11 => number(f64::from_bits(cursor.little(8)?)),
-            12 => quoted(&String::from_utf8_lossy(self.counted(&mut cursor)?)),
-            15 => opaque(cursor.byte()?, Cursor(self.counted(&mut cursor)?))?,
-            _ => return Err(DAMAGED),
+            6 | 8 | 10 => cursor.uint_le(1 << ((kind - 4) / 2))?.to_string(),
+            11 => format_double(f64::from_bits(cursor.uint_le(8)?)),
+            12 => quoted(&String::from_utf8_lossy(self.length_prefixed(&mut cursor)?)),
+            15 => format_opaque(cursor.byte()?, Cursor(self.length_prefixed(&mut cursor)?))?,
+            _ => return Err(CORRUPT_EVENT),
         }))
     }
 
     fn container(&mut self, kind: u8, bytes: &[u8], depth: usize) -> Decoded<Json> {
         let (is_object, width, mut entries) = (kind < 2, if kind & 1 == 1 { 4 } else { 2 }, Cursor(bytes));
-        let at = |offset: u64| bytes.get(offset as usize..).ok_or(DAMAGED);
-        let (count, _size) = (entries.little(width)?, entries.take(width)?);
+        let at = |offset: u64| bytes.get(offset as usize..).ok_or(CORRUPT_EVENT);
+        let (count, _size) = (entries.uint_le(width)?, entries.take(width)?);
         let (mut keys, mut values) = (Vec::new(), Vec::new());
         for _ in 0..if is_object { count } else { 0 } {
-            let key = Cursor(at(entries.little(width)?)?).take(entries.little(2)? as usize)?;
-            keys.push(String::from_utf8_lossy(self.spend(key)?).into_owned());
+            let key = Cursor(at(entries.uint_le(width)?)?).take(entries.uint_le(2)? as usize)?;
+            keys.push(String::from_utf8_lossy(self.charge_budget(key)?).into_owned());
         }
         for _ in 0..count {
-            let (kind, entry) = (entries.byte()?, self.spend(entries.take(width)?)?);
+            let (kind, entry) = (entries.byte()?, self.charge_budget(entries.take(width)?)?);
             let is_inline = matches!(kind, 4..=6) || width == 4 && matches!(kind, 7 | 8);
-            values.push(self.value(kind, if is_inline { entry } else { at(Cursor(entry).little(width)?)? }, depth + 1)?);
+            values.push(self.value(kind, if is_inline { entry } else { at(Cursor(entry).uint_le(width)?)? }, depth + 1)?);
         }
         Ok(if is_object { Json::Object(keys.into_iter().zip(values).collect()) } else { Json::Array(values) })
     }
@@ -198,7 +198,7 @@ impl Reader {
 
 /// Formats a double. Debezium instead prints the exact value where Java would use an exponent,
 /// including digits that the server does not show.
-fn number(value: f64) -> String {
+fn format_double(value: f64) -> String {
     let text = double(value);
     match value.abs() {
         _ if !text.contains('E') => text,
@@ -208,7 +208,7 @@ fn number(value: f64) -> String {
 }
 
 /// Formats an opaque value, which has a SQL column type.
-fn opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
+fn format_opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
     let clock = |micros: i64| {
         let (seconds, fraction) = (micros.abs() / 1_000_000, micros.abs() % 1_000_000);
         let sign = if micros < 0 { "-" } else { "" };
@@ -219,9 +219,9 @@ fn opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
             let (precision, scale) = (bytes.byte()?, bytes.byte()?);
             return numbers::decimal(&mut bytes, precision.into(), scale.into());
         }
-        11 => clock(numbers::time(bytes.signed(8)?)),
+        11 => clock(numbers::unpack_time(bytes.signed(8)?)),
         7 | 10 | 12 => {
-            let moment = numbers::moment(bytes.signed(8)?);
+            let moment = numbers::unpack_datetime(bytes.signed(8)?);
             let date = format!("{:04}-{:02}-{:02}", moment.year, moment.month, moment.day);
             if column_type == 10 { date } else { format!("{date} {}", clock(moment.micros)) }
         }
@@ -241,15 +241,15 @@ mod tests {
 
     #[test]
     fn decoded_values_match_query_results() {
-        assert_eq!([12_345_678.9, 1e20, 1e23, 1e-7, 1e-4].map(number), ["12345678.9", "100000000000000000000", "1E23", "1E-7", "0.0001"]);
-        assert_eq!(opaque(15, Cursor(&[0, 0xff])).unwrap(), r#""base64:type15:AP8=""#);
-        assert_eq!(opaque(11, Cursor(&(1_i64 << 24 | 500_000).to_le_bytes())).unwrap(), r#""00:00:01.500000""#);
+        assert_eq!([12_345_678.9, 1e20, 1e23, 1e-7, 1e-4].map(format_double), ["12345678.9", "100000000000000000000", "1E23", "1E-7", "0.0001"]);
+        assert_eq!(format_opaque(15, Cursor(&[0, 0xff])).unwrap(), r#""base64:type15:AP8=""#);
+        assert_eq!(format_opaque(11, Cursor(&(1_i64 << 24 | 500_000).to_le_bytes())).unwrap(), r#""00:00:01.500000""#);
     }
 
     proptest! {
         #[test]
         fn a_double_keeps_its_value_in_few_digits(value in prop::num::f64::NORMAL) {
-            let text = number(value);
+            let text = format_double(value);
             prop_assert!(text.parse() == Ok(value) && text.len() <= 25, "{text}");
         }
     }

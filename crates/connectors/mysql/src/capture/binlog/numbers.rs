@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::cursor::{Cursor, DAMAGED, Decoded};
+use super::cursor::{Cursor, CORRUPT_EVENT, Decoded};
 
 /// A date and a time of day. The month and the day may be zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,27 +18,27 @@ pub(in crate::capture) fn micros(hours: i64, minutes: i64, seconds: i64, fractio
 }
 
 /// Unpacks a time, whose low 24 bits are microseconds.
-pub(super) fn time(packed: i64) -> i64 {
+pub(super) fn unpack_time(packed: i64) -> i64 {
     let (whole, fraction) = ((packed.unsigned_abs() >> 24) as i64, (packed.unsigned_abs() & 0xff_ffff) as i64);
     packed.signum() * micros(whole >> 12 & 0x3ff, whole >> 6 & 63, whole & 63, fraction)
 }
 
-pub(super) fn moment(packed: i64) -> Moment {
+pub(super) fn unpack_datetime(packed: i64) -> Moment {
     let (date, months) = (packed >> 41, packed >> 46);
-    Moment { year: (months / 13) as u16, month: (months % 13) as u8, day: (date & 31) as u8, micros: time(packed & ((1 << 41) - 1)) }
+    Moment { year: (months / 13) as u16, month: (months % 13) as u8, day: (date & 31) as u8, micros: unpack_time(packed & ((1 << 41) - 1)) }
 }
 
 /// Decodes a packed decimal: nine digits per four bytes, with all bits inverted if negative.
 pub(super) fn decimal(cursor: &mut Cursor<'_>, precision: usize, scale: usize) -> Decoded<String> {
-    const BYTES: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
-    let whole = precision.checked_sub(scale).ok_or(DAMAGED)?;
-    let is_negative = cursor.0.first().ok_or(DAMAGED)? & 0x80 == 0;
+    const BYTES_PER_DIGIT_COUNT: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
+    let whole = precision.checked_sub(scale).ok_or(CORRUPT_EVENT)?;
+    let is_negative = cursor.0.first().ok_or(CORRUPT_EVENT)? & 0x80 == 0;
     let mut digits = String::with_capacity(precision);
     let groups = [whole % 9].into_iter().chain(std::iter::repeat_n(9, whole / 9 + scale / 9)).chain([scale % 9]);
     for count in groups.filter(|count| *count > 0) {
-        let bits = 8 * BYTES[count];
+        let bits = 8 * BYTES_PER_DIGIT_COUNT[count];
         let sign = if digits.is_empty() { 1 << (bits - 1) } else { 0 };
-        let group = cursor.big(BYTES[count])? ^ sign ^ if is_negative { (1 << bits) - 1 } else { 0 };
+        let group = cursor.uint_be(BYTES_PER_DIGIT_COUNT[count])? ^ sign ^ if is_negative { (1 << bits) - 1 } else { 0 };
         let _ = write!(digits, "{group:0count$}");
     }
     let (whole, fraction) = digits.split_at(whole);

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use super::cursor::{Cursor, DAMAGED, Decoded, has_bit};
+use super::cursor::{Cursor, CORRUPT_EVENT, Decoded, has_bit};
 use super::json::Json;
 use super::numbers::{self, Moment, micros};
 use super::table_map::{MapColumn, StorageType, TableMap};
@@ -54,10 +54,10 @@ pub(in crate::capture) fn row_bytes<'a>(event_type: u8, event: &'a [u8], map: &T
     let mut cursor = Cursor(event);
     cursor.take(8)?;
     if matches!(event_type, 30..=39 | 169..=171) {
-        let extra = cursor.little(2)? as usize;
+        let extra = cursor.uint_le(2)? as usize;
         cursor.take(extra.saturating_sub(2))?;
     }
-    let count = Some(cursor.packed()?).filter(|count| *count == map.columns.len()).ok_or(DAMAGED)?;
+    let count = Some(cursor.packed()?).filter(|count| *count == map.columns.len()).ok_or(CORRUPT_EVENT)?;
     for _ in 0..if operation(event_type) == Some(Operation::Update) { 2 } else { 1 } {
         let present = cursor.take(count.div_ceil(8))?;
         if !(0..count).all(|place| has_bit(present, place)) {
@@ -98,12 +98,12 @@ impl<'a> Images<'a> {
         for (place, column) in columns.iter().enumerate() {
             let is_null = has_bit(nulls, place);
             let StorageType::Json(width) = column.stored else {
-                cells.push(if is_null { Cell::Null } else { cell(&mut self.cursor, column)? });
+                cells.push(if is_null { Cell::Null } else { decode_cell(&mut self.cursor, column)? });
                 continue;
             };
-            let (bytes, mut text) = (if is_null { &[] } else { self.cursor.counted(width.into())? }, String::new());
+            let (bytes, mut text) = (if is_null { &[] } else { self.cursor.length_prefixed(width.into())? }, String::new());
             if has_bit(partial, json.len()) {
-                let mut value = Json::parse(self.old_json.get(json.len()).ok_or(DAMAGED)?)?;
+                let mut value = Json::parse(self.old_json.get(json.len()).ok_or(CORRUPT_EVENT)?)?;
                 value.update(Cursor(bytes))?;
                 value.write(&mut text);
             } else {
@@ -117,35 +117,35 @@ impl<'a> Images<'a> {
     }
 }
 
-fn cell<'a>(cursor: &mut Cursor<'a>, column: &MapColumn) -> Decoded<Cell<'a>> {
+fn decode_cell<'a>(cursor: &mut Cursor<'a>, column: &MapColumn) -> Decoded<Cell<'a>> {
     Ok(match column.stored {
         StorageType::Integer(length) => Cell::Integer(cursor.signed(length.into())?),
-        StorageType::Float => Cell::Float(f32::from_bits(cursor.little(4)? as u32)),
-        StorageType::Double => Cell::Double(f64::from_bits(cursor.little(8)?)),
+        StorageType::Float => Cell::Float(f32::from_bits(cursor.uint_le(4)? as u32)),
+        StorageType::Double => Cell::Double(f64::from_bits(cursor.uint_le(8)?)),
         StorageType::Decimal(precision, scale) => Cell::Text(numbers::decimal(cursor, precision.into(), scale.into())?),
-        StorageType::Bit(bits) => Cell::Integer(cursor.big(usize::from(bits).div_ceil(8))? as i64),
-        StorageType::Enum(length) | StorageType::Set(length) => Cell::Integer(cursor.little(length.into())? as i64),
+        StorageType::Bit(bits) => Cell::Integer(cursor.uint_be(usize::from(bits).div_ceil(8))? as i64),
+        StorageType::Enum(length) | StorageType::Set(length) => Cell::Integer(cursor.uint_le(length.into())? as i64),
         StorageType::Year => Cell::Integer(cursor.byte().map(|year| if year == 0 { 0 } else { 1900 + i64::from(year) })?),
         StorageType::Date => {
-            let date = cursor.little(3)?;
+            let date = cursor.uint_le(3)?;
             Cell::Moment(Moment { year: (date >> 9) as u16, month: (date >> 5 & 15) as u8, day: (date & 31) as u8, micros: 0 })
         }
-        StorageType::Time(Some(digits)) => Cell::Micros(numbers::time(packed(cursor, 3, digits)?)),
-        StorageType::DateTime(Some(digits)) => Cell::Moment(numbers::moment(packed(cursor, 5, digits)?)),
+        StorageType::Time(Some(digits)) => Cell::Micros(numbers::unpack_time(read_packed_time(cursor, 3, digits)?)),
+        StorageType::DateTime(Some(digits)) => Cell::Moment(numbers::unpack_datetime(read_packed_time(cursor, 5, digits)?)),
         StorageType::Timestamp(Some(digits)) => {
-            let (seconds, length) = (cursor.big(4)? as i64, digits.div_ceil(2));
-            Cell::Micros(seconds * 1_000_000 + cursor.big(length.into())? as i64 * 100_i64.pow(3 - u32::from(length)))
+            let (seconds, length) = (cursor.uint_be(4)? as i64, digits.div_ceil(2));
+            Cell::Micros(seconds * 1_000_000 + cursor.uint_be(length.into())? as i64 * 100_i64.pow(3 - u32::from(length)))
         }
-        StorageType::Time(None) => Cell::Micros(decimal_time(cursor.signed(3)?)),
+        StorageType::Time(None) => Cell::Micros(decode_hhmmss(cursor.signed(3)?)),
         StorageType::DateTime(None) => {
             let digits = cursor.signed(8)?;
-            let (date, micros) = (digits / 1_000_000, decimal_time(digits % 1_000_000));
+            let (date, micros) = (digits / 1_000_000, decode_hhmmss(digits % 1_000_000));
             Cell::Moment(Moment { year: (date / 10_000) as u16, month: (date / 100 % 100) as u8, day: (date % 100) as u8, micros })
         }
-        StorageType::Timestamp(None) => Cell::Micros(cursor.little(4)? as i64 * 1_000_000),
-        StorageType::Char(most) | StorageType::VarChar(most) => bytes(cursor.counted(if most > 255 { 2 } else { 1 })?, column)?,
+        StorageType::Timestamp(None) => Cell::Micros(cursor.uint_le(4)? as i64 * 1_000_000),
+        StorageType::Char(most) | StorageType::VarChar(most) => bytes(cursor.length_prefixed(if most > 255 { 2 } else { 1 })?, column)?,
         StorageType::Blob(width) | StorageType::Json(width) | StorageType::Geometry(width) | StorageType::Vector(width) => {
-            bytes(cursor.counted(width.into())?, column)?
+            bytes(cursor.length_prefixed(width.into())?, column)?
         }
     })
 }
@@ -159,15 +159,15 @@ fn bytes<'a>(bytes: &'a [u8], column: &MapColumn) -> Decoded<Cell<'a>> {
 }
 
 /// Reads the whole seconds and their fraction as one number, which is stored with a bias.
-fn packed(cursor: &mut Cursor<'_>, whole_length: u8, digits: u8) -> Decoded<i64> {
+fn read_packed_time(cursor: &mut Cursor<'_>, whole_length: u8, digits: u8) -> Decoded<i64> {
     let (fraction_length, length) = (digits.div_ceil(2), whole_length + digits.div_ceil(2));
-    let number = cursor.big(length.into())?.wrapping_sub(1 << (8 * length - 1)) as i64;
+    let number = cursor.uint_be(length.into())?.wrapping_sub(1 << (8 * length - 1)) as i64;
     let (whole, fraction) = (number.unsigned_abs() >> (8 * fraction_length), number.unsigned_abs() & ((1 << (8 * fraction_length)) - 1));
     Ok((((whole << 24) | (fraction * 100_u64.pow(3 - u32::from(fraction_length)))) as i64).wrapping_mul(number.signum()))
 }
 
 /// Reads the digits HHMMSS.
-fn decimal_time(digits: i64) -> i64 {
+fn decode_hhmmss(digits: i64) -> i64 {
     micros(digits / 10_000, digits / 100 % 100, digits % 100, 0)
 }
 

@@ -1,6 +1,6 @@
 //! The table map event: column types, and with `binlog_row_metadata=FULL` column names.
 
-use super::cursor::{Cursor, DAMAGED, Decoded, has_bit};
+use super::cursor::{Cursor, CORRUPT_EVENT, Decoded, has_bit};
 
 /// How a column's values are stored in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,38 +49,38 @@ pub(in crate::capture) struct MapColumn {
 #[derive(Debug, Default)]
 pub(in crate::capture) struct TableMap {
     pub(in crate::capture) columns: Vec<MapColumn>,
-    pub(in crate::capture) has_names: bool,
+    pub(in crate::capture) has_text_fields: bool,
     pub(in crate::capture) primary_key: Vec<usize>,
 }
 
 /// Returns the table id that row events refer to.
 pub(in crate::capture) fn table_number(event: &[u8]) -> Decoded<u64> {
-    Cursor(event).little(6)
+    Cursor(event).uint_le(6)
 }
 
-fn names(cursor: &mut Cursor<'_>) -> Decoded<[String; 2]> {
+fn read_qualified_name(cursor: &mut Cursor<'_>) -> Decoded<[String; 2]> {
     cursor.take(8)?;
     let mut name = || -> Decoded<String> {
-        let name = String::from_utf8_lossy(cursor.counted(1)?).into_owned();
+        let name = String::from_utf8_lossy(cursor.length_prefixed(1)?).into_owned();
         cursor.byte().map(|_| name)
     };
     Ok([name()?, name()?])
 }
 
 pub(in crate::capture) fn table_name(event: &[u8]) -> Decoded<[String; 2]> {
-    names(&mut Cursor(event))
+    read_qualified_name(&mut Cursor(event))
 }
 
 impl TableMap {
     pub(in crate::capture) fn parse(event: &[u8], is_mariadb: bool) -> Decoded<TableMap> {
         let mut cursor = Cursor(event);
-        names(&mut cursor)?;
+        read_qualified_name(&mut cursor)?;
         let (types, mut details) = (cursor.packed_bytes()?, Cursor(cursor.packed_bytes()?));
         let nullable = cursor.take(types.len().div_ceil(8))?;
-        let mut map = TableMap { columns: Vec::new(), has_names: false, primary_key: Vec::new() };
+        let mut map = TableMap { columns: Vec::new(), has_text_fields: false, primary_key: Vec::new() };
         for (place, code) in types.iter().enumerate() {
             map.columns.push(MapColumn {
-                stored: stored(*code, &mut details)?,
+                stored: decode_storage_type(*code, &mut details)?,
                 is_compressed: matches!(code, 140 | 141),
                 is_optional: has_bit(nullable, place),
                 name: String::new(),
@@ -93,7 +93,7 @@ impl TableMap {
         while !cursor.0.is_empty() {
             map.add_metadata(cursor.byte()?, Cursor(cursor.packed_bytes()?), is_mariadb)?;
         }
-        if map.columns.is_empty() || map.primary_key.iter().any(|place| *place >= types.len()) { Err(DAMAGED) } else { Ok(map) }
+        if map.columns.is_empty() || map.primary_key.iter().any(|place| *place >= types.len()) { Err(CORRUPT_EVENT) } else { Ok(map) }
     }
 
     /// Each field of the metadata lists only the columns of some types.
@@ -108,14 +108,14 @@ impl TableMap {
             _ => false,
         };
         let mut listed: Vec<_> = self.columns.iter_mut().filter(is_listed).collect();
-        self.has_names |= field == 4;
+        self.has_text_fields |= field == 4;
         match field {
             // A default collation, and then those that differ.
             2 | 10 => {
                 let default = values.packed()?;
                 listed.iter_mut().for_each(|column| column.collation = Some(default));
                 while !values.0.is_empty() {
-                    let column = listed.get_mut(values.packed()?).ok_or(DAMAGED)?;
+                    let column = listed.get_mut(values.packed()?).ok_or(CORRUPT_EVENT)?;
                     column.collation = Some(values.packed()?);
                 }
             }
@@ -146,8 +146,8 @@ impl TableMap {
     }
 }
 
-fn stored(code: u8, details: &mut Cursor<'_>) -> Decoded<StorageType> {
-    let mut up_to = |limit: u8| details.byte().and_then(|byte| if byte <= limit { Ok(byte) } else { Err(DAMAGED) });
+fn decode_storage_type(code: u8, details: &mut Cursor<'_>) -> Decoded<StorageType> {
+    let mut up_to = |limit: u8| details.byte().and_then(|byte| if byte <= limit { Ok(byte) } else { Err(CORRUPT_EVENT) });
     Ok(match code {
         1 => StorageType::Integer(1),
         2 => StorageType::Integer(2),
@@ -166,7 +166,7 @@ fn stored(code: u8, details: &mut Cursor<'_>) -> Decoded<StorageType> {
         19 => StorageType::Time(Some(up_to(6)?)),
         18 => StorageType::DateTime(Some(up_to(6)?)),
         17 => StorageType::Timestamp(Some(up_to(6)?)),
-        15 | 141 => StorageType::VarChar(details.little(2)? as u16),
+        15 | 141 => StorageType::VarChar(details.uint_le(2)? as u16),
         252 | 140 => StorageType::Blob(up_to(4)?),
         245 => StorageType::Json(up_to(4)?),
         255 => StorageType::Geometry(up_to(4)?),

@@ -21,12 +21,12 @@ fn catalog(statements: &str) -> Catalog {
     catalog
 }
 
-fn after(statements: &str) -> MaybeDefinition {
+fn definition_after(statements: &str) -> MaybeDefinition {
     catalog(statements).table(&TableId::new("d", "t"))
 }
 
 fn names(statements: &str) -> String {
-    let table = after(statements).unwrap();
+    let table = definition_after(statements).unwrap();
     let name = |place: usize| table.columns[place].name.clone();
     format!(
         "{} / {}",
@@ -36,7 +36,7 @@ fn names(statements: &str) -> String {
 }
 
 #[test]
-fn the_clauses_of_a_statement_name_the_old_columns() {
+fn alter_clauses_refer_to_columns_by_their_old_names() {
     let create = "CREATE TABLE t (a INT PRIMARY KEY, b INT, c INT);";
     for (alter, expected) in [
         ("CHANGE a b INT, CHANGE b a INT", "b a c / b"),
@@ -61,7 +61,7 @@ fn the_clauses_of_a_statement_name_the_old_columns() {
 }
 
 #[test]
-fn a_result_that_depends_on_the_server_is_unknown() {
+fn server_dependent_ddl_makes_the_definition_unknown() {
     for (statements, is_known) in [
         ("(my_row_id SERIAL, a INT); ALTER TABLE t ADD b BIGINT FIRST", false),
         ("(my_row_id SERIAL, a INT); ALTER TABLE t MODIFY a BIGINT FIRST", false),
@@ -70,7 +70,7 @@ fn a_result_that_depends_on_the_server_is_unknown() {
         ("(a ENUM('e')); ALTER TABLE t CONVERT TO CHARSET utf8mb4", true),
         ("(a ENUM('é')) CHARSET utf8; ALTER TABLE t CONVERT TO CHARSET utf8mb4", true),
     ] {
-        assert_eq!(after(&format!("CREATE TABLE t {statements}")).is_ok(), is_known, "{statements}");
+        assert_eq!(definition_after(&format!("CREATE TABLE t {statements}")).is_ok(), is_known, "{statements}");
     }
 }
 
@@ -102,13 +102,13 @@ fn renamed_tables_keep_their_definition() {
 #[test]
 fn inconsistent_ddl_makes_a_table_unknown() {
     for statement in ["ALTER TABLE t DROP b", "ALTER TABLE t ADD a INT", "ALTER TABLE t ADD b NUMBER", "RENAME TABLE t TO o, x TO t"] {
-        assert!(after(&format!("CREATE TABLE t (a INT); {statement}")).is_err(), "{statement}");
+        assert!(definition_after(&format!("CREATE TABLE t (a INT); {statement}")).is_err(), "{statement}");
     }
 }
 
 #[test]
 fn a_column_keeps_the_character_set_that_it_was_made_with() {
-    let table = after(
+    let table = definition_after(
         "CREATE TABLE t (a TEXT, b TEXT COLLATE utf8mb4_bin, c INT NOT NULL DEFAULT -1.5e+3 REFERENCES o (x) ON DELETE SET NULL);\
          ALTER TABLE t DEFAULT CHARSET = koi8r, ADD d TEXT",
     )
@@ -131,11 +131,11 @@ fn a_conditional_create_defines_only_a_table_that_was_not_there() {
         "ALTER TABLE x CONVERT PARTITION p TO TABLE t",
         "ALTER TABLE x EXCHANGE PARTITION p WITH TABLE t",
     ] {
-        assert!(after(&format!("{shown}; ?{create}")).is_err(), "{shown}");
-        assert_eq!(after(&format!("{shown}; {create}")), Err(MISREAD.to_owned()), "{shown}");
+        assert!(definition_after(&format!("{shown}; ?{create}")).is_err(), "{shown}");
+        assert_eq!(definition_after(&format!("{shown}; {create}")), Err(NOOP_CREATE_REASON.to_owned()), "{shown}");
         assert_eq!(names(&format!("{shown}; DROP TABLE t; {create}")), "a / ", "{shown}");
     }
-    assert!(after(&format!("?{create}")).is_err() && after(&format!("CREATE TABLE t (b INT); !{create}")).is_err());
+    assert!(definition_after(&format!("?{create}")).is_err() && definition_after(&format!("CREATE TABLE t (b INT); !{create}")).is_err());
     assert_eq!(names(&format!("CREATE TABLE t (b INT); ?{create}")), "b / ");
     assert_eq!(names(&format!("RENAME TABLE IF EXISTS x TO t; !{create}")), "a / ");
     assert_eq!(names(&format!("ALTER TABLE IF EXISTS t ADD b INT; {create}")), "a / ");
@@ -169,7 +169,7 @@ fn foreign_keys_track_renames() {
         ("CREATE TABLE t LIKE c", ""),
     ] {
         let show = |key: &ForeignKey| format!("{} {} {}.{}", key.name, key.columns.concat(), key.parent, key.parent_columns.concat());
-        let keys: Vec<_> = after(&format!("{made}; {statements}")).unwrap().foreign_keys.iter().map(show).collect();
+        let keys: Vec<_> = definition_after(&format!("{made}; {statements}")).unwrap().foreign_keys.iter().map(show).collect();
         assert_eq!(keys.join(", "), expected, "{statements}");
     }
 }
@@ -253,7 +253,7 @@ const OPTIONS: &[&str] = &[
 ];
 
 /// Writes the names in a clause in the forms that `forms` has, in which `%` stands for the name.
-fn spelled(clause: &str, forms: &[&str]) -> String {
+fn substitute_names(clause: &str, forms: &[&str]) -> String {
     let mut parts = clause.split('@');
     let first = parts.next().unwrap().to_owned();
     parts.zip(forms.iter().cycle()).fold(first, |text, (part, form)| text + &form.replace('%', &part[..1]) + &part[1..])
@@ -264,7 +264,7 @@ proptest! {
     fn arbitrary_statements_never_panic(
         text in "(ALTER TABLE t |CREATE TABLE t \\()((ADD|DROP|CHANGE|MODIFY|RENAME|UNIQUE|KEY|AFTER|DEFAULT|ENUM|INT|FOREIGN KEY|REFERENCES|CASE|PARTITION|TO TABLE|a|b|t\\.|_é|0xé|[-(),.'`@{=\\\\]|/\\*!?|\\*/) ?){0,14}"
     ) {
-        let _ = after(&format!("CREATE TABLE t (a INT KEY, b TEXT);{text}"));
+        let _ = definition_after(&format!("CREATE TABLE t (a INT KEY, b TEXT);{text}"));
     }
 
     #[test]
@@ -275,9 +275,9 @@ proptest! {
     ) {
         // After another name a dot joins the two, so `CHANGE b .x` has only one.
         prop_assume!(!clause.starts_with("CHANGE") || forms.last() != Some(&".%"));
-        let plain = after(&format!("{TABLE}; ALTER TABLE t {}", spelled(clause, &["%"])));
-        prop_assert!(plain.is_ok() && plain != after(TABLE));
-        prop_assert_eq!(after(&format!("{TABLE}; ALTER TABLE {table} {}", spelled(clause, &forms))), plain);
+        let plain = definition_after(&format!("{TABLE}; ALTER TABLE t {}", substitute_names(clause, &["%"])));
+        prop_assert!(plain.is_ok() && plain != definition_after(TABLE));
+        prop_assert_eq!(definition_after(&format!("{TABLE}; ALTER TABLE {table} {}", substitute_names(clause, &forms))), plain);
     }
 
     #[test]
@@ -288,8 +288,8 @@ proptest! {
 
     #[test]
     fn unknown_trailing_tokens_make_the_table_unknown(clause in select(CLAUSES), rest in select(vec!["NOVEL", "'text'", "(a)", ", NOVEL b", "+", ")"])) {
-        let statements = format!("{TABLE}; ALTER TABLE t {} {rest}", spelled(clause, &["%"]));
-        prop_assert!(after(&statements).is_err());
+        let statements = format!("{TABLE}; ALTER TABLE t {} {rest}", substitute_names(clause, &["%"]));
+        prop_assert!(definition_after(&statements).is_err());
     }
 
     #[test]
@@ -301,13 +301,13 @@ proptest! {
         let attributes = attributes.join(" ");
         let long = format!("{TABLE}; ALTER TABLE t ADD x INT {attributes} DEFAULT {expression} NOT NULL {attributes} FIRST, {option}");
         let plain = format!("{TABLE}; ALTER TABLE t ADD x INT DEFAULT (a) NOT NULL FIRST");
-        prop_assert_eq!(after(&long), Ok(after(&plain).unwrap()));
+        prop_assert_eq!(definition_after(&long), Ok(definition_after(&plain).unwrap()));
     }
 }
 
 #[test]
 fn charset_conversion_affects_json_but_not_binary_columns() {
-    let table = after("CREATE TABLE t (j JSON); ALTER TABLE t ADD b TEXT CHARSET binary, CONVERT TO CHARSET koi8r").unwrap();
+    let table = definition_after("CREATE TABLE t (j JSON); ALTER TABLE t ADD b TEXT CHARSET binary, CONVERT TO CHARSET koi8r").unwrap();
     assert_eq!((table.columns[0].charset.as_deref(), table.columns[1].kind), (Some("koi8r"), Kind::Blob));
 }
 
@@ -318,7 +318,7 @@ fn a_default_that_names_a_column_ends_at_the_comma() {
 
 #[test]
 fn a_hexadecimal_label_is_in_the_character_set_of_its_column() {
-    assert_eq!(after("CREATE TABLE t (e ENUM('a', x'E9'))").unwrap().columns[0].labels, ["a", "é"]);
+    assert_eq!(definition_after("CREATE TABLE t (e ENUM('a', x'E9'))").unwrap().columns[0].labels, ["a", "é"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Reads the definition of a column.
 
-use super::foreign_key::reference;
+use super::foreign_key::parse_references;
 use super::literal::literal;
 use super::tokens::{MAXDB, ORACLE, Parsed, REAL_AS_FLOAT, Tokens};
 use crate::capture::definition::{ColumnDefinition, ForeignKey, Kind, Literal, PRIMARY};
@@ -52,7 +52,7 @@ pub(super) struct ColumnDecl {
 
 /// Reads up to the end of the item, or to what may follow a column in ALTER TABLE.
 pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
-    let column = typed(tokens.last_name()?, tokens)?;
+    let column = parse_column_type(tokens.unqualified_name()?, tokens)?;
     let mut declared = ColumnDecl { column, index: None, foreign_key: None, is_versioned: false };
     let mut is_serial = declared.column.type_name == "SERIAL";
     if is_serial {
@@ -106,9 +106,9 @@ impl ColumnDecl {
             self.is_versioned = true;
         } else if tokens.is_any("CONSTRAINT REFERENCES") {
             let has_name = tokens.eat("CONSTRAINT") && !tokens.is_any("CHECK REFERENCES");
-            let name = if has_name { tokens.last_name()? } else { String::new() };
+            let name = if has_name { tokens.unqualified_name()? } else { String::new() };
             if tokens.eat("REFERENCES") {
-                let key = reference(tokens, name, vec![column.name.clone()])?;
+                let key = parse_references(tokens, name, vec![column.name.clone()])?;
                 self.foreign_key = Some(ForeignKey { may_be_ignored: !tokens.is_mariadb, ..key });
             }
         } else {
@@ -131,7 +131,7 @@ fn skip_attribute(tokens: &mut Tokens<'_>) -> bool {
         || ["NOT ENFORCED", "NOT SECONDARY", "WITHOUT SYSTEM VERSIONING"].iter().any(|phrase| tokens.eat(phrase))
 }
 
-fn typed(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefinition> {
+fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefinition> {
     let mut spellings = TYPES.iter().flat_map(|(kind, spellings)| spellings.split(',').map(|spelling| (*kind, spelling)));
     let (kind, spelling) = spellings.find(|(_, spelling)| tokens.eat(spelling)).ok_or_else(|| format!("the type of {name} is unknown"))?;
     let (kind, spelling) = match kind {
@@ -141,9 +141,9 @@ fn typed(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefinition> {
         _ => (kind, spelling),
     };
     let mut column = ColumnDefinition::new(name, kind, spelling);
-    if tokens.eat_sign('(') {
+    if tokens.eat_symbol('(') {
         if matches!(kind, Kind::Enum | Kind::Set) {
-            while column.labels.is_empty() || tokens.eat_sign(',') {
+            while column.labels.is_empty() || tokens.eat_symbol(',') {
                 let label = match literal(tokens) {
                     Some(Literal::Text(text)) => text.trim_end_matches(' ').to_owned(),
                     Some(Literal::Bytes(bytes)) => {
@@ -157,9 +157,9 @@ fn typed(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefinition> {
             column.length = Some(if kind == Kind::Set { column.labels.len() as u32 * 2 - 1 } else { 1 });
         } else {
             column.length = tokens.name()?.parse().ok();
-            column.scale = if tokens.eat_sign(',') { tokens.name()?.parse().ok() } else { None };
+            column.scale = if tokens.eat_symbol(',') { tokens.name()?.parse().ok() } else { None };
         }
-        tokens.expect_sign(')')?;
+        tokens.expect_symbol(')')?;
     }
     let mut suffix = "";
     while tokens.is_any("SIGNED UNSIGNED ZEROFILL") {

@@ -8,8 +8,8 @@ use crate::capture::definition::{ForeignKey, FkAction};
 /// Reads what follows FOREIGN KEY. `name` is that of its CONSTRAINT, or empty.
 pub(super) fn foreign_key(tokens: &mut Tokens<'_>, mut name: String) -> Parsed<ForeignKey> {
     tokens.eat("IF NOT EXISTS");
-    if !tokens.is_sign('(') {
-        let index = tokens.last_name()?;
+    if !tokens.is_symbol('(') {
+        let index = tokens.unqualified_name()?;
         // MySQL gives this name only to the key's index.
         if name.is_empty() && tokens.is_mariadb {
             name = index;
@@ -19,17 +19,17 @@ pub(super) fn foreign_key(tokens: &mut Tokens<'_>, mut name: String) -> Parsed<F
     if !tokens.eat("REFERENCES") {
         return Err("a foreign key has no parent".to_owned());
     }
-    reference(tokens, name, columns)
+    parse_references(tokens, name, columns)
 }
 
 /// Reads what follows REFERENCES. A parent whose database is not named gets an empty one.
-pub(super) fn reference(tokens: &mut Tokens<'_>, name: String, own_columns: Vec<String>) -> Parsed<ForeignKey> {
+pub(super) fn parse_references(tokens: &mut Tokens<'_>, name: String, own_columns: Vec<String>) -> Parsed<ForeignKey> {
     let (database, table) = tokens.qualified()?;
     let mut key = ForeignKey {
         name,
         columns: own_columns,
         parent: TableId::new(database.unwrap_or_default(), table),
-        parent_columns: if tokens.is_sign('(') { columns(tokens)? } else { Vec::new() },
+        parent_columns: if tokens.is_symbol('(') { columns(tokens)? } else { Vec::new() },
         on_delete: FkAction::Nothing,
         on_update: FkAction::Nothing,
         may_be_ignored: false,
@@ -38,9 +38,9 @@ pub(super) fn reference(tokens: &mut Tokens<'_>, name: String, own_columns: Vec<
         if tokens.eat("MATCH") {
             tokens.skip();
         } else if tokens.eat("ON DELETE") {
-            key.on_delete = reaction(tokens);
+            key.on_delete = parse_fk_action(tokens);
         } else if tokens.eat("ON UPDATE") {
-            key.on_update = reaction(tokens);
+            key.on_update = parse_fk_action(tokens);
         } else {
             return Ok(key);
         }
@@ -48,17 +48,17 @@ pub(super) fn reference(tokens: &mut Tokens<'_>, name: String, own_columns: Vec<
 }
 
 fn columns(tokens: &mut Tokens<'_>) -> Parsed<Vec<String>> {
-    tokens.expect_sign('(')?;
+    tokens.expect_symbol('(')?;
     let mut columns = Vec::new();
-    while columns.is_empty() || tokens.eat_sign(',') {
+    while columns.is_empty() || tokens.eat_symbol(',') {
         columns.push(tokens.name()?);
         tokens.skip_item();
     }
-    tokens.expect_sign(')').map(|()| columns)
+    tokens.expect_symbol(')').map(|()| columns)
 }
 
 /// InnoDB treats SET DEFAULT as RESTRICT.
-fn reaction(tokens: &mut Tokens<'_>) -> FkAction {
+fn parse_fk_action(tokens: &mut Tokens<'_>) -> FkAction {
     if tokens.eat("CASCADE") {
         return FkAction::Cascade;
     }

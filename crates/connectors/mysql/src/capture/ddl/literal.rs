@@ -23,17 +23,17 @@ pub(super) fn literal(tokens: &mut Tokens<'_>) -> Option<Literal> {
 }
 
 fn constant(tokens: &mut Tokens<'_>) -> Option<Literal> {
-    if tokens.eat_sign('-') {
+    if tokens.eat_symbol('-') {
         return number(tokens, "-");
     }
-    if tokens.eat_sign('+') {
+    if tokens.eat_symbol('+') {
         return number(tokens, "");
     }
     match tokens.peek()? {
         Token::Word(word) if word.starts_with('_') => {
             let charset = word[1..].to_ascii_lowercase();
             tokens.skip();
-            Some(introduced(string(tokens)?, &charset))
+            Some(apply_charset_introducer(string(tokens)?, &charset))
         }
         _ if tokens.is_any("N DATE TIME TIMESTAMP") => {
             tokens.skip();
@@ -52,8 +52,8 @@ fn constant(tokens: &mut Tokens<'_>) -> Option<Literal> {
 }
 
 /// Applies a character set introducer, such as `_utf8mb4`, to a string literal.
-fn introduced(string: Literal, charset: &str) -> Literal {
-    match (string, Charset::named(charset)) {
+fn apply_charset_introducer(string: Literal, charset: &str) -> Literal {
+    match (string, Charset::from_name(charset)) {
         (string, _) if charset == "binary" => string,
         (Literal::Bytes(bytes), Some(known)) => Literal::Text(known.decode(&bytes)),
         (Literal::Text(text), Some(Charset::Utf8)) => Literal::Text(text),
@@ -108,11 +108,11 @@ fn bytes(digits: &str, bits_per_digit: u32) -> Option<Vec<u8>> {
 
 /// MySQL parenthesizes every default expression, and MariaDB only those with an operator.
 fn skip_expression(tokens: &mut Tokens<'_>) {
-    while tokens.eat_sign('-') || tokens.eat_sign('@') {}
-    if tokens.is_any("CASE") || tokens.is_sign('{') {
+    while tokens.eat_symbol('-') || tokens.eat_symbol('@') {}
+    if tokens.is_any("CASE") || tokens.is_symbol('{') {
         let mut depth = 0;
         while !tokens.is_at_end_of_item() {
-            depth += i32::from(tokens.is_any("CASE") || tokens.is_sign('{')) - i32::from(tokens.is_any("END") || tokens.is_sign('}'));
+            depth += i32::from(tokens.is_any("CASE") || tokens.is_symbol('{')) - i32::from(tokens.is_any("END") || tokens.is_symbol('}'));
             tokens.skip();
             if depth == 0 {
                 return;
@@ -122,7 +122,7 @@ fn skip_expression(tokens: &mut Tokens<'_>) {
     }
     let _ = tokens.eat("NEXT VALUE FOR") || tokens.eat("PREVIOUS VALUE FOR");
     if !matches!(tokens.peek(), Some(Token::Sign(_))) {
-        let _ = tokens.last_name();
+        let _ = tokens.unqualified_name();
     }
     tokens.skip_group();
 }

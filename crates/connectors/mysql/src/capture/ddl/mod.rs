@@ -62,7 +62,7 @@ impl Sql {
     }
 }
 
-pub(super) enum Body {
+pub(super) enum CreateTableBody {
     Changes(Parsed<Box<Changes>>),
     Like(TableId),
     /// CREATE TABLE … SELECT, whose rows are not in the binlog.
@@ -85,7 +85,7 @@ pub(super) enum Statement {
     DropDatabase(String),
     CreateTable {
         table: TableId,
-        body: Body,
+        body: CreateTableBody,
         condition: Option<CreateOutcome>,
     },
     AlterTable {
@@ -139,7 +139,7 @@ impl Statement {
 }
 
 /// Normalizes a table or database name. `folds` is `lower_case_table_names`.
-pub(super) fn folded(name: &str, folds: bool) -> String {
+pub(super) fn fold_case(name: &str, folds: bool) -> String {
     if folds { name.to_lowercase() } else { name.to_owned() }
 }
 
@@ -148,7 +148,7 @@ pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statemen
     let mut tokens = Tokens::new(&sql.text, sql.sql_mode, is_mariadb);
     tokens.is_shown = sql.is_shown;
     let mut statement = Parser { tokens, sql, folds, is_strict: sql.sql_mode & STRICT != 0 }.statement()?;
-    if let Statement::CreateTable { body: Body::Changes(changes), .. } = &mut statement {
+    if let Statement::CreateTable { body: CreateTableBody::Changes(changes), .. } = &mut statement {
         let lacks_charset = |new: &NewColumn| new.column.kind.has_charset() && new.column.charset.is_none();
         if sql.may_copy_temporary && changes.as_ref().is_ok_and(|it| it.charset.is_none() && it.columns.iter().any(lacks_charset)) {
             *changes = Err("it copies a temporary table, whose character set it leaves out".to_owned());
@@ -158,7 +158,7 @@ pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statemen
 }
 
 /// Returns the UTC offset in seconds of a zone such as `+05:30`, or `None` for a named one.
-fn zone_seconds(zone: &str) -> Option<i64> {
+fn zone_offset_seconds(zone: &str) -> Option<i64> {
     let (hours, minutes) = zone.strip_prefix(['+', '-'])?.split_once(':')?;
     let seconds = i64::from(hours.parse::<u8>().ok()?) * 3600 + i64::from(minutes.parse::<u8>().ok()?) * 60;
     Some(if zone.starts_with('-') { -seconds } else { seconds })
@@ -173,7 +173,7 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn id(&self, (database, name): (Option<String>, String)) -> TableId {
-        TableId::new(folded(database.as_deref().unwrap_or(&self.sql.database), self.folds), folded(&name, self.folds))
+        TableId::new(fold_case(database.as_deref().unwrap_or(&self.sql.database), self.folds), fold_case(&name, self.folds))
     }
 
     fn table(&mut self) -> Parsed<TableId> {
@@ -190,8 +190,8 @@ impl Parser<'_> {
     }
 
     /// Adds to the changes of `table` what depends on the session.
-    fn in_session(&self, table: &TableId, mut changes: Changes) -> Box<Changes> {
-        (changes.zone, changes.is_strict) = (self.sql.time_zone.as_deref().map_or(Some(0), zone_seconds), self.is_strict);
+    fn apply_session_state(&self, table: &TableId, mut changes: Changes) -> Box<Changes> {
+        (changes.zone, changes.is_strict) = (self.sql.time_zone.as_deref().map_or(Some(0), zone_offset_seconds), self.is_strict);
         for key in &mut changes.foreign_keys {
             let database = Some(&key.parent.namespace).filter(|name| !name.is_empty()).unwrap_or(&table.namespace);
             key.parent = self.id((Some(database.clone()), key.parent.name.clone()));
@@ -219,7 +219,7 @@ impl Parser<'_> {
             "RENAME" if self.tokens.eat_any("TABLE TABLES") => {
                 self.tokens.eat("IF EXISTS");
                 let mut pairs = Vec::new();
-                while pairs.is_empty() || self.tokens.eat_sign(',') {
+                while pairs.is_empty() || self.tokens.eat_symbol(',') {
                     let old = self.table()?;
                     self.tokens.eat("TO");
                     pairs.push((old, self.table()?));
@@ -230,7 +230,7 @@ impl Parser<'_> {
                 self.tokens.eat("TABLE");
                 Statement::Truncate(self.table()?)
             }
-            "SET" if self.tokens.eat("character_set_server") && self.tokens.eat_sign('=') => Statement::SetCharset(self.tokens.name()?),
+            "SET" if self.tokens.eat("character_set_server") && self.tokens.eat_symbol('=') => Statement::SetCharset(self.tokens.name()?),
             "USE" => Statement::Remark,
             "SAVEPOINT" => Statement::Savepoint(self.tokens.name()?.to_lowercase()),
             "ROLLBACK" if self.tokens.eat("TO") => Statement::RollbackTo(self.tokens.name()?.to_lowercase()),
@@ -253,7 +253,7 @@ impl Parser<'_> {
     fn names_before(&mut self, keywords: &str) -> Vec<TableId> {
         let mut tables = Vec::new();
         while self.tokens.peek().is_some() && !self.tokens.is_any(keywords) {
-            if self.tokens.is_sign('(') {
+            if self.tokens.is_symbol('(') {
                 self.tokens.skip();
             } else {
                 tables.extend(self.table().ok());
@@ -263,7 +263,7 @@ impl Parser<'_> {
     }
 
     fn database_name(&mut self) -> Parsed<String> {
-        Ok(folded(&self.tokens.name()?, self.folds))
+        Ok(fold_case(&self.tokens.name()?, self.folds))
     }
 
     fn database_charset(&mut self) -> Parsed<Option<String>> {
@@ -291,15 +291,15 @@ impl Parser<'_> {
         if self.tokens.eat_any("TABLE SEQUENCE") {
             let (condition, table) = (self.condition(), self.table()?);
             let mut ahead = self.tokens.clone();
-            ahead.eat_sign('(');
+            ahead.eat_symbol('(');
             let body = if is_sequence {
-                Body::Sequence
+                CreateTableBody::Sequence
             } else if ahead.eat("LIKE") {
-                Body::Like(self.id(ahead.qualified()?))
+                CreateTableBody::Like(self.id(ahead.qualified()?))
             } else if has_query(ahead) {
-                Body::Query
+                CreateTableBody::Query
             } else {
-                Body::Changes(Changes::of_create(&mut self.tokens).map(|changes| self.in_session(&table, changes)))
+                CreateTableBody::Changes(Changes::parse_create(&mut self.tokens).map(|changes| self.apply_session_state(&table, changes)))
             };
             return Ok(Statement::CreateTable { table, body, condition });
         }
@@ -309,17 +309,17 @@ impl Parser<'_> {
             return Ok(self.view_or_other());
         }
         let mut changes = Box::new(Changes { has_conditional_index: self.tokens.eat("IF NOT EXISTS"), ..Changes::default() });
-        let name = self.tokens.last_name()?;
+        let name = self.tokens.unqualified_name()?;
         self.skip_to("ON");
         let table = self.table()?;
         changes.dropped_indexes.extend(replaces.then(|| name.clone()));
-        Ok(of_index(table, changes.index(&mut self.tokens, name, is_unique).map(|()| changes)))
+        Ok(index_statement(table, changes.index(&mut self.tokens, name, is_unique).map(|()| changes)))
     }
 
     fn alter(&mut self) -> Parsed<Statement> {
         if self.tokens.eat_any("DATABASE SCHEMA") {
             let has_no_name = self.tokens.is_any("DEFAULT CHARACTER CHARSET CHAR COLLATE");
-            let name = if has_no_name { folded(&self.sql.database, self.folds) } else { self.database_name()? };
+            let name = if has_no_name { fold_case(&self.sql.database, self.folds) } else { self.database_name()? };
             return Ok(Statement::AlterDatabase { name, charset: self.database_charset()? });
         }
         while self.tokens.eat_any("ONLINE OFFLINE") {}
@@ -330,16 +330,16 @@ impl Parser<'_> {
         }
         self.is_strict &= !ignores;
         let (is_conditional, table) = (self.tokens.eat("IF EXISTS"), self.table()?);
-        let changes = Changes::of_alter(&mut self.tokens.clone()).map(|changes| {
+        let changes = Changes::parse_alter(&mut self.tokens.clone()).map(|changes| {
             // With IGNORE, MariaDB drops each row that breaks a new key or check.
             let moves_rows = changes.moves_rows.or(ignores.then_some("ALTER IGNORE"));
-            self.in_session(&table, Changes { moves_rows, ..changes })
+            self.apply_session_state(&table, Changes { moves_rows, ..changes })
         });
         // The other tables must be known even if a clause before them is not understood.
         let (mut new_name, mut partner) = (None, None);
         let trades = [("WITH TABLE", PartitionMove::Exchanged), ("TO TABLE", PartitionMove::Made), ("CONVERT TABLE", PartitionMove::Absorbed)];
         while self.tokens.peek().is_some() {
-            if self.tokens.eat_sign('.') {
+            if self.tokens.eat_symbol('.') {
                 self.tokens.skip();
             } else if self.tokens.eat("RENAME") && !self.tokens.is_any("COLUMN INDEX KEY") {
                 let name = table::new_name(&mut self.tokens)?;
@@ -361,7 +361,7 @@ impl Parser<'_> {
         if self.tokens.eat_any("TABLE TABLES SEQUENCE") {
             self.tokens.eat("IF EXISTS");
             let mut tables = vec![self.table()?];
-            while self.tokens.eat_sign(',') {
+            while self.tokens.eat_symbol(',') {
                 tables.push(self.table()?);
             }
             return Ok(Statement::DropTables(tables));
@@ -370,13 +370,13 @@ impl Parser<'_> {
             return Ok(self.view_or_other());
         }
         self.tokens.eat("IF EXISTS");
-        let changes = Changes { dropped_indexes: vec![self.tokens.last_name()?], ..Changes::default() };
+        let changes = Changes { dropped_indexes: vec![self.tokens.unqualified_name()?], ..Changes::default() };
         self.tokens.eat("ON");
-        Ok(of_index(self.table()?, Ok(Box::new(changes))))
+        Ok(index_statement(self.table()?, Ok(Box::new(changes))))
     }
 }
 
-fn of_index(table: TableId, changes: Parsed<Box<Changes>>) -> Statement {
+fn index_statement(table: TableId, changes: Parsed<Box<Changes>>) -> Statement {
     Statement::AlterTable { table, changes, new_name: None, partner: None, is_conditional: false }
 }
 
@@ -384,7 +384,7 @@ fn of_index(table: TableId, changes: Parsed<Box<Changes>>) -> Statement {
 fn has_query(mut tokens: Tokens<'_>) -> bool {
     while !tokens.is_any("SELECT TABLE") {
         // A reserved word is a name after a dot.
-        tokens.eat_sign('.');
+        tokens.eat_symbol('.');
         if tokens.take().is_none() {
             return false;
         }

@@ -12,7 +12,7 @@ const OPTIONS: &str = "ALGORITHM LOCK ENGINE SECONDARY_ENGINE ENGINE_ATTRIBUTE S
     DELAY_KEY_WRITE INSERT_METHOD KEY_BLOCK_SIZE PACK_KEYS ROW_FORMAT STATS_AUTO_RECALC STATS_PERSISTENT STATS_SAMPLE_PAGES \
     TABLESPACE STORAGE UNION TRANSACTIONAL SEQUENCE";
 /// The clauses that add or remove rows.
-const MOVING_CLAUSES: &[&str] = &[
+const ROW_MOVING_CLAUSES: &[&str] = &[
     "DROP PARTITION",
     "TRUNCATE PARTITION",
     "EXCHANGE PARTITION",
@@ -75,29 +75,29 @@ pub(in crate::capture) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn of_create(tokens: &mut Tokens<'_>) -> Parsed<Changes> {
+    pub(super) fn parse_create(tokens: &mut Tokens<'_>) -> Parsed<Changes> {
         let mut changes = Changes::default();
-        tokens.expect_sign('(')?;
+        tokens.expect_symbol('(')?;
         changes.items(tokens, false)?;
         while tokens.peek().is_some() {
-            if !tokens.eat_sign(',') && !tokens.eat_sign(';') {
+            if !tokens.eat_symbol(',') && !tokens.eat_symbol(';') {
                 changes.option(tokens)?;
             }
         }
         Ok(changes)
     }
 
-    pub(super) fn of_alter(tokens: &mut Tokens<'_>) -> Parsed<Changes> {
+    pub(super) fn parse_alter(tokens: &mut Tokens<'_>) -> Parsed<Changes> {
         let mut changes = Changes::default();
         for _ in 0..MAX_ITEMS {
-            changes.alteration(tokens)?;
+            changes.parse_alter_clause(tokens)?;
             while !tokens.is_at_end_of_item() {
                 changes.option(tokens)?;
             }
-            if tokens.is_sign(')') {
+            if tokens.is_symbol(')') {
                 tokens.unknown()?;
             }
-            if !tokens.eat_sign(',') {
+            if !tokens.eat_symbol(',') {
                 return Ok(changes);
             }
         }
@@ -110,8 +110,8 @@ impl Changes {
             if !self.constraint(tokens)? {
                 self.column(tokens, None, is_conditional)?;
             }
-            if !tokens.eat_sign(',') {
-                return tokens.expect_sign(')');
+            if !tokens.eat_symbol(',') {
+                return tokens.expect_symbol(')');
             }
         }
         Err("the statement has too many items".to_owned())
@@ -139,7 +139,7 @@ impl Changes {
         if tokens.eat("CONSTRAINT") {
             tokens.eat("IF NOT EXISTS");
             if !tokens.is_any("PRIMARY UNIQUE FOREIGN CHECK") {
-                name = tokens.last_name()?;
+                name = tokens.unqualified_name()?;
             }
         }
         if tokens.eat("FOREIGN KEY") {
@@ -157,12 +157,12 @@ impl Changes {
             tokens.eat_any("KEY INDEX");
             let is_conditional = tokens.eat("IF NOT EXISTS");
             self.has_conditional_index |= is_conditional;
-            if !tokens.is_sign('(') && !tokens.is_any("USING") {
-                name = tokens.last_name()?;
+            if !tokens.is_symbol('(') && !tokens.is_any("USING") {
+                name = tokens.unqualified_name()?;
             } else if is_conditional && name.is_empty() {
                 // MariaDB then checks for an index named after the first column.
                 let mut ahead = tokens.clone();
-                name = if ahead.eat_sign('(') { ahead.name()? } else { name };
+                name = if ahead.eat_symbol('(') { ahead.name()? } else { name };
             }
             self.index(tokens, if is_primary { PRIMARY.to_owned() } else { name }, is_unique)?;
         } else if !(tokens.is_any("CHECK") || tokens.eat("PERIOD FOR") || tokens.eat("PERIOD IF")) {
@@ -175,17 +175,17 @@ impl Changes {
 
     /// Reads the columns of an index. One with an expression cannot be a key, and is left out.
     pub(super) fn index(&mut self, tokens: &mut Tokens<'_>, name: String, is_unique: bool) -> Parsed<()> {
-        while !tokens.is_sign('(') && !tokens.is_at_end_of_item() {
+        while !tokens.is_symbol('(') && !tokens.is_at_end_of_item() {
             tokens.skip();
         }
-        tokens.expect_sign('(')?;
+        tokens.expect_symbol('(')?;
         let mut columns = Vec::new();
-        while columns.is_empty() || tokens.eat_sign(',') {
-            columns.push(if tokens.is_sign('(') { None } else { Some(tokens.name()?) });
+        while columns.is_empty() || tokens.eat_symbol(',') {
+            columns.push(if tokens.is_symbol('(') { None } else { Some(tokens.name()?) });
             tokens.skip_item();
         }
         self.indexes.extend(columns.into_iter().collect::<Option<_>>().map(|columns| Index { name, columns, is_unique }));
-        tokens.expect_sign(')')
+        tokens.expect_symbol(')')
     }
 
     fn option(&mut self, tokens: &mut Tokens<'_>) -> Parsed<()> {
@@ -195,12 +195,12 @@ impl Changes {
             // The list has commas of its own, and ends the statement.
             while tokens.take().is_some() {}
         } else if tokens.eat("ENGINE") {
-            tokens.eat_sign('=');
+            tokens.eat_symbol('=');
             let engine = tokens.name()?;
             self.has_other_engine = !engine.eq_ignore_ascii_case("InnoDB");
             self.moves_rows = self.moves_rows.or(engine.eq_ignore_ascii_case("BLACKHOLE").then_some("ENGINE=BLACKHOLE"));
         } else if tokens.eat_any(OPTIONS) || tokens.eat("DATA DIRECTORY") || tokens.eat("INDEX DIRECTORY") {
-            tokens.eat_sign('=');
+            tokens.eat_symbol('=');
             tokens.skip();
         } else {
             let phrases =
@@ -218,7 +218,7 @@ impl Changes {
 
     /// Reads a clause about partitions or tablespaces, if one is next. It ends the statement.
     fn partitions(&mut self, tokens: &mut Tokens<'_>) -> bool {
-        let moving = MOVING_CLAUSES.iter().find(|clause| tokens.eat(clause));
+        let moving = ROW_MOVING_CLAUSES.iter().find(|clause| tokens.eat(clause));
         let mut ahead = tokens.clone();
         if moving.is_none() && !(ahead.eat_any(PARTITION_VERBS) && ahead.is_any("PARTITION")) {
             return false;
@@ -236,7 +236,7 @@ impl Changes {
     }
 
     /// Reads a clause of ALTER TABLE. Only those that begin with these words can change a column.
-    fn alteration(&mut self, tokens: &mut Tokens<'_>) -> Parsed<()> {
+    fn parse_alter_clause(&mut self, tokens: &mut Tokens<'_>) -> Parsed<()> {
         if self.partitions(tokens) {
             return Ok(());
         }
@@ -248,14 +248,14 @@ impl Changes {
             if !self.constraint(tokens)? {
                 tokens.eat("COLUMN");
                 let is_conditional = tokens.eat("IF NOT EXISTS");
-                if tokens.eat_sign('(') { self.items(tokens, is_conditional)? } else { self.column(tokens, None, is_conditional)? }
+                if tokens.eat_symbol('(') { self.items(tokens, is_conditional)? } else { self.column(tokens, None, is_conditional)? }
             }
         } else if tokens.is_any("CHANGE MODIFY") {
             let has_two_names = tokens.is_any("CHANGE");
             tokens.skip();
             tokens.eat("COLUMN");
             let is_conditional = tokens.eat("IF EXISTS");
-            let old = if has_two_names { tokens.last_name()? } else { tokens.clone().last_name()? };
+            let old = if has_two_names { tokens.unqualified_name()? } else { tokens.clone().unqualified_name()? };
             self.column(tokens, Some(old), is_conditional)?;
         } else if tokens.eat("DROP") {
             self.drop(tokens)?;
@@ -276,7 +276,7 @@ impl Changes {
         }
         tokens.eat("COLUMN");
         tokens.eat("IF EXISTS");
-        let name = tokens.last_name()?;
+        let name = tokens.unqualified_name()?;
         if tokens.eat("SET DEFAULT") {
             self.defaults.push((name, literal(tokens)));
         } else if tokens.eat("DROP DEFAULT") {
@@ -296,7 +296,7 @@ impl Changes {
                 tokens.skip();
             }
             tokens.eat("IF EXISTS");
-            let name = tokens.last_name()?;
+            let name = tokens.unqualified_name()?;
             self.dropped_indexes.extend(may_be_index.then(|| name.clone()));
             self.dropped_foreign_keys.extend(may_be_foreign.then_some(name));
         } else if tokens.eat("PERIOD FOR") || tokens.eat("PERIOD IF") {
@@ -304,7 +304,7 @@ impl Changes {
         } else {
             tokens.eat("COLUMN");
             let is_conditional = tokens.eat("IF EXISTS");
-            self.dropped.push((tokens.last_name()?, is_conditional));
+            self.dropped.push((tokens.unqualified_name()?, is_conditional));
             tokens.eat_any("RESTRICT CASCADE");
         }
         Ok(())
@@ -317,9 +317,9 @@ impl Changes {
         let list = if tokens.is_any("COLUMN") { &mut self.renamed } else { &mut self.renamed_indexes };
         tokens.skip();
         tokens.eat("IF EXISTS");
-        let old = tokens.last_name()?;
+        let old = tokens.unqualified_name()?;
         tokens.eat("TO");
-        list.push((old, tokens.last_name()?));
+        list.push((old, tokens.unqualified_name()?));
         Ok(())
     }
 }
@@ -327,6 +327,6 @@ impl Changes {
 /// Reads what follows the RENAME of a table.
 pub(super) fn new_name(tokens: &mut Tokens<'_>) -> Parsed<(Option<String>, String)> {
     tokens.eat_any("TO AS");
-    tokens.eat_sign('=');
+    tokens.eat_symbol('=');
     tokens.qualified()
 }

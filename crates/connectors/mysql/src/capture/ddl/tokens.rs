@@ -147,16 +147,16 @@ impl<'a> Tokens<'a> {
         is_there
     }
 
-    pub(super) fn is_sign(&self, sign: char) -> bool {
+    pub(super) fn is_symbol(&self, sign: char) -> bool {
         self.next == Some(Token::Sign(sign))
     }
 
-    pub(super) fn eat_sign(&mut self, sign: char) -> bool {
-        self.is_sign(sign) && self.take().is_some()
+    pub(super) fn eat_symbol(&mut self, sign: char) -> bool {
+        self.is_symbol(sign) && self.take().is_some()
     }
 
-    pub(super) fn expect_sign(&mut self, sign: char) -> Parsed<()> {
-        if self.eat_sign(sign) { Ok(()) } else { Err(format!("{sign} is missing")) }
+    pub(super) fn expect_symbol(&mut self, sign: char) -> Parsed<()> {
+        if self.eat_symbol(sign) { Ok(()) } else { Err(format!("{sign} is missing")) }
     }
 
     /// Also accepts a string: charset names may be quoted, and Debezium stores no `sql_mode`.
@@ -170,20 +170,20 @@ impl<'a> Tokens<'a> {
 
     /// Reads the name of a table, with its database if that is named. A leading dot means nothing.
     pub(super) fn qualified(&mut self) -> Parsed<(Option<String>, String)> {
-        self.eat_sign('.');
+        self.eat_symbol('.');
         let first = self.name()?;
-        Ok(if self.eat_sign('.') { (Some(first), self.name()?) } else { (None, first) })
+        Ok(if self.eat_symbol('.') { (Some(first), self.name()?) } else { (None, first) })
     }
 
     /// Parses a column, index or constraint name, which MariaDB and MySQL 5 let be qualified.
-    pub(super) fn last_name(&mut self) -> Parsed<String> {
+    pub(super) fn unqualified_name(&mut self) -> Parsed<String> {
         let (_, name) = self.qualified()?;
-        if self.eat_sign('.') { self.name() } else { Ok(name) }
+        if self.eat_symbol('.') { self.name() } else { Ok(name) }
     }
 
     /// Skips a group in parentheses, if one is next.
     pub(super) fn skip_group(&mut self) {
-        if self.is_sign('(') {
+        if self.is_symbol('(') {
             self.skip();
         }
     }
@@ -191,7 +191,7 @@ impl<'a> Tokens<'a> {
     /// Reads an option such as `ENGINE=InnoDB`, if one is next. MariaDB's engines define their own.
     pub(super) fn eat_assignment(&mut self) -> bool {
         let mut ahead = self.clone();
-        let is_there = ahead.name().is_ok() && ahead.eat_sign('=');
+        let is_there = ahead.name().is_ok() && ahead.eat_symbol('=');
         if is_there {
             ahead.skip();
             *self = ahead;
@@ -242,7 +242,7 @@ impl<'a> Tokens<'a> {
         if !is_collation && !self.eat("CHARSET") && !self.eat("CHARACTER SET") && !self.eat("CHAR SET") {
             return Ok(false);
         }
-        self.eat_sign('=');
+        self.eat_symbol('=');
         let name = self.name()?.to_ascii_lowercase();
         // MariaDB's newer collations fit any character set.
         if !is_collation || !(name == "default" || name.starts_with("uca1400")) {

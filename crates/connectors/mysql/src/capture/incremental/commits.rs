@@ -39,8 +39,8 @@ pub(super) async fn wait(server: &mut Server, facts: &ServerInfo, sent: Option<G
     loop {
         let is_visible = match (end, &sent) {
             (Some(end), _) => committed_position(server).await? >= end,
-            (None, Some(sent)) => executed(server).await?.is_some_and(|executed| sent.is_within(&executed)),
-            (None, None) => matches!(facts.variable("gtid_mode"), "OFF" | "") && is_quiet(server).await?,
+            (None, Some(sent)) => executed_gtids(server).await?.is_some_and(|executed| sent.is_within(&executed)),
+            (None, None) => matches!(facts.variable("gtid_mode"), "OFF" | "") && has_no_pending_commits(server).await?,
         };
         if is_visible {
             return Ok(Visibility::Visible);
@@ -61,10 +61,10 @@ async fn committed_position(server: &mut Server) -> Result<(u64, u64)> {
     Ok((file_number(value("file")), value("position").parse().unwrap_or(0)))
 }
 
-async fn executed(server: &mut Server) -> Result<Option<GtidSet>> {
+async fn executed_gtids(server: &mut Server) -> Result<Option<GtidSet>> {
     Ok(server.query("SELECT @@global.gtid_executed").await?.concat().pop().and_then(|text| GtidSet::parse(&text)))
 }
 
-async fn is_quiet(server: &mut Server) -> Result<bool> {
+async fn has_no_pending_commits(server: &mut Server) -> Result<bool> {
     Ok(server.pairs("SHOW GLOBAL STATUS LIKE 'Ongoing_anonymous_transaction_count'").await?.pop().is_some_and(|(_, count)| count == "0"))
 }

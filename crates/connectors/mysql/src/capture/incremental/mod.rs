@@ -9,25 +9,25 @@ use std::time::Instant;
 
 use mysql_async::Value as Raw;
 use ottla_connect_api::Result;
-use ottla_connector_capture::incremental::{Chunks, Converted, Log};
+use ottla_connector_capture::incremental::{Chunks, ConvertedRows, Log};
 use ottla_connector_capture::{Events, Snapshot, TableId, now_nanos};
 
-use self::queries::Queries;
+use self::queries::ChunkReader;
 use super::binlog::Cell;
 use super::catalog::Catalog;
 use super::config::Settings;
 use super::definition::{ColumnDefinition, Kind, TableDefinition, same_name};
-use super::dump::{Dump, Next};
+use super::dump::{Dump, NextEvent};
 use super::gtid::GtidSet;
 use super::layout::Layout;
 use super::offset::Offset;
 use super::output::{Output, Provenance};
 use super::server::ServerInfo;
-use super::snapshot::as_in_binlog;
+use super::snapshot::to_binlog_cell;
 use super::transactions::{Action, Step};
 
 pub(super) struct Incremental {
-    chunks: Chunks<Queries>,
+    chunks: Chunks<ChunkReader>,
     settings: Arc<Settings>,
     facts: Arc<ServerInfo>,
 }
@@ -55,16 +55,16 @@ impl Incremental {
     }
 
     /// Returns the stream's next step, but does not wait long for it while a query is under way.
-    pub(super) async fn next(&mut self, dump: &mut Dump, output: &mut Output) -> Result<Next> {
+    pub(super) async fn next(&mut self, dump: &mut Dump, output: &mut Output) -> Result<NextEvent> {
         let waits = output.records.is_empty();
         let next = match dump.next(false).await? {
-            Next::Idle if waits => match self.chunks.longest_wait(Instant::now()) {
-                Some(limit) => tokio::time::timeout(limit, dump.next(true)).await.unwrap_or(Ok(Next::Idle))?,
+            NextEvent::Idle if waits => match self.chunks.longest_wait(Instant::now()) {
+                Some(limit) => tokio::time::timeout(limit, dump.next(true)).await.unwrap_or(Ok(NextEvent::Idle))?,
                 None => dump.next(true).await?,
             },
             next => next,
         };
-        if let Next::Step(Step { action: Action::Statement(statement), .. }) = &next {
+        if let NextEvent::Step(Step { action: Action::Statement(statement), .. }) = &next {
             statement.1.iter().flat_map(|statement| statement.tables()).for_each(|table| output.events.redefine(table));
         }
         Ok(next)
@@ -92,10 +92,10 @@ struct Stream<'a> {
 }
 
 impl Log for Stream<'_> {
-    type Reader = Queries;
+    type Reader = ChunkReader;
 
-    fn reader(&self) -> Queries {
-        Queries::new(self.settings.clone(), self.facts.clone())
+    fn reader(&self) -> ChunkReader {
+        ChunkReader::new(self.settings.clone(), self.facts.clone())
     }
 
     fn floor(&self) -> Option<GtidSet> {
@@ -110,28 +110,28 @@ impl Log for Stream<'_> {
         &mut self.output.events
     }
 
-    fn convert(&mut self, id: &TableId, present: Arc<TableDefinition>, columns: &[usize], rows: Vec<Vec<Raw>>) -> Result<Converted> {
+    fn convert(&mut self, id: &TableId, present: Arc<TableDefinition>, columns: &[usize], rows: Vec<Vec<Raw>>) -> Result<ConvertedRows> {
         // Prefer the history, as the stream does: it keeps details such as BOOLEAN.
         let known = self.catalog.table(id).ok().filter(|known| {
-            known.columns.len() == present.columns.len() && known.columns.iter().zip(&present.columns).all(|(one, other)| agree(one, other))
+            known.columns.len() == present.columns.len() && known.columns.iter().zip(&present.columns).all(|(one, other)| columns_match(one, other))
         });
         let layout = Layout::new(id, known.as_ref().unwrap_or(&present), self.output.forms, &mut self.output.events)?;
         let mut converted = Vec::with_capacity(rows.len());
         for row in rows {
             let mut cells: Vec<Cell<'_>> = present.columns.iter().map(|_| Cell::Null).collect();
             for (&column, value) in columns.iter().zip(row) {
-                cells[column] = as_in_binlog(value, present.columns[column].kind);
+                cells[column] = to_binlog_cell(value, present.columns[column].kind);
             }
             converted.push(layout.row(cells, &mut self.output.events)?);
         }
         let (Offset { file, pos, .. }, micros, snapshot) = (self.progress.offset, now_nanos() / 1000, Snapshot::Incremental);
         let at = Provenance { micros, snapshot, server_id: 0, gtid: None, file, pos: *pos, row: 0, thread: None, query: None };
-        Ok(Converted { table: layout.table, rows: converted, source: self.output.source(&id.namespace, Some(&id.name), at) })
+        Ok(ConvertedRows { table: layout.table, rows: converted, source: self.output.source(&id.namespace, Some(&id.name), at) })
     }
 }
 
 /// Returns whether the history's column is the one that the server shows.
-fn agree(known: &ColumnDefinition, shown: &ColumnDefinition) -> bool {
+fn columns_match(known: &ColumnDefinition, shown: &ColumnDefinition) -> bool {
     let is_alias = matches!(
         (known.kind, shown.kind),
         (Kind::Boolean, Kind::TinyInt) | (Kind::Real, Kind::Double | Kind::Float) | (Kind::Json, Kind::Text)

@@ -13,14 +13,14 @@ use crate::capture::config::Settings;
 use crate::capture::definition::{ColumnDefinition, Kind, TableDefinition, same_name};
 use crate::capture::gtid::GtidSet;
 use crate::capture::offset::Offset;
-use crate::capture::schemas::defined;
+use crate::capture::schemas::parse_show_create;
 use crate::capture::server::{ServerInfo, Server, quoted};
-use crate::connection::{quote, within};
+use crate::connection::{quote, with_timeout};
 
 /// The suffix of the server's error for a NOWAIT query that hit a lock.
-const LOCKED: &str = "(error 3572)";
+const NOWAIT_ERROR_SUFFIX: &str = "(error 3572)";
 
-pub(super) struct Queries {
+pub(super) struct ChunkReader {
     settings: Arc<Settings>,
     facts: Arc<ServerInfo>,
     server: Option<Server>,
@@ -43,7 +43,7 @@ enum KeyEncoding {
 }
 
 impl KeyEncoding {
-    fn of(column: &ColumnDefinition) -> Result<KeyEncoding> {
+    fn from_column(column: &ColumnDefinition) -> Result<KeyEncoding> {
         Ok(match column.kind {
             Kind::TinyInt | Kind::SmallInt | Kind::MediumInt | Kind::Int | Kind::BigInt | Kind::Boolean | Kind::Decimal | Kind::Year => {
                 KeyEncoding::Number
@@ -63,7 +63,7 @@ impl KeyEncoding {
 /// Returns the expression that selects a column's part of a key.
 fn key_expression(column: &ColumnDefinition) -> Result<String> {
     let name = quote(&column.name);
-    Ok(match KeyEncoding::of(column)? {
+    Ok(match KeyEncoding::from_column(column)? {
         KeyEncoding::Number => format!("CAST({name} + 0 AS CHAR)"),
         KeyEncoding::Ordinal => format!("CAST(CAST({name} AS UNSIGNED) AS CHAR)"),
         KeyEncoding::Double => format!("{name} + 0e0"),
@@ -83,7 +83,7 @@ fn key_of(values: &[Raw]) -> Key {
 
 /// Validates the key value, because it comes from an offset that users can edit.
 fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
-    let (form, has_only) = (KeyEncoding::of(column)?, |others: &str| text.chars().all(|it| it.is_ascii_hexdigit() || others.contains(it)));
+    let (form, has_only) = (KeyEncoding::from_column(column)?, |others: &str| text.chars().all(|it| it.is_ascii_hexdigit() || others.contains(it)));
     match (form, &column.charset) {
         (KeyEncoding::Number | KeyEncoding::Ordinal | KeyEncoding::Double, _) if text.parse::<f64>().is_ok() && has_only("-.") => Ok(text.to_owned()),
         (KeyEncoding::Text, _) if has_only("-.: ") => Ok(format!("'{text}'")),
@@ -106,9 +106,9 @@ fn comparison(table: &TableDefinition, order: &[usize], key: &Key, [strict, last
     Ok(rest.unwrap_or_default())
 }
 
-impl Queries {
-    pub(super) fn new(settings: Arc<Settings>, facts: Arc<ServerInfo>) -> Queries {
-        Queries { settings, facts, server: None, from: String::new(), table: Arc::default(), proof: Visibility::NeedsLocks }
+impl ChunkReader {
+    pub(super) fn new(settings: Arc<Settings>, facts: Arc<ServerInfo>) -> ChunkReader {
+        ChunkReader { settings, facts, server: None, from: String::new(), table: Arc::default(), proof: Visibility::NeedsLocks }
     }
 
     async fn server(&mut self) -> Result<&mut Server> {
@@ -159,9 +159,9 @@ impl Queries {
     async fn fetch(&mut self, sql: String) -> Result<ChunkRows<Vec<Raw>>> {
         let (server, mut piece) = (self.server().await?, ChunkRows::default());
         let limit = server.timeout;
-        let statement = within(limit, server.connection().prep(sql)).await?;
-        let mut result = within(limit, server.connection().exec_iter(&statement, ())).await?;
-        while let Some(row) = within(limit, result.next()).await? {
+        let statement = with_timeout(limit, server.connection().prep(sql)).await?;
+        let mut result = with_timeout(limit, server.connection().exec_iter(&statement, ())).await?;
+        while let Some(row) = with_timeout(limit, result.next()).await? {
             let row = Row::unwrap(row);
             let (cells, bytes) = (row.len(), row.iter().map(|value| if let Raw::Bytes(bytes) = value { bytes.len() } else { 8 }).sum());
             if !piece.push(row, cells, bytes) {
@@ -171,7 +171,7 @@ impl Queries {
             }
         }
         drop(result);
-        within(limit, server.connection().close(statement)).await?;
+        with_timeout(limit, server.connection().close(statement)).await?;
         Ok(piece)
     }
 
@@ -182,7 +182,7 @@ impl Queries {
 }
 
 #[async_trait]
-impl Reader for Queries {
+impl Reader for ChunkReader {
     type Floor = Option<GtidSet>;
     type Mark = Offset;
     type Described = Arc<TableDefinition>;
@@ -209,7 +209,7 @@ impl Reader for Queries {
         // From its first query until the commit, the table cannot change its definition.
         server.query(&format!("SELECT 1 FROM {from} LIMIT 0")).await?;
         let sql = server.definition(id).await?.ok_or_else(|| ConnectError::failed(format!("grant the user SELECT on all of {id}")))?;
-        let table = defined(id, &sql, &facts).map_err(ConnectError::failed)?;
+        let table = parse_show_create(id, &sql, &facts).map_err(ConnectError::failed)?;
         if table.is_sequence {
             return Err(ConnectError::failed(format!("{id} is a sequence, which has no events")));
         }
@@ -247,7 +247,7 @@ impl Reader for Queries {
     }
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Vec<Raw>>> {
-        let mut piece = self.fetch(self.select(scan)?).await.map_err(|error| match error.to_string().ends_with(LOCKED) {
+        let mut piece = self.fetch(self.select(scan)?).await.map_err(|error| match error.to_string().ends_with(NOWAIT_ERROR_SUFFIX) {
             true => {
                 ConnectError::retriable("the next rows are locked, and without gtid_mode=ON a pending commit cannot be ruled out")
             }

@@ -11,10 +11,10 @@ use ottla_connector_capture::{Events, TableId};
 use ottla_wire::common::escape;
 use ottla_wire::internal::Collect;
 
-use super::{Schemas, defined, replay};
+use super::{Schemas, parse_show_create, replay};
 use crate::capture::cascades::Cascades;
-use crate::capture::catalog::{Catalog, MISREAD};
-use crate::capture::ddl::{Body, CreateOutcome, Sql, Statement};
+use crate::capture::catalog::{Catalog, NOOP_CREATE_REASON};
+use crate::capture::ddl::{CreateTableBody, CreateOutcome, Sql, Statement};
 use crate::capture::definition::{ColumnDefinition, Kind, TableDefinition, same_encoding, same_name};
 use crate::capture::dump::{DdlChanges, StartPosition};
 use crate::capture::offset::Offset;
@@ -51,14 +51,14 @@ impl LookupState {
 }
 
 /// Why the server's definition should replace the catalog's.
-enum Reason {
+enum ReplaceReason {
     Unknown,
     OtherNames,
     /// Values of these columns may have been read wrongly. None stands for the whole table.
     Misread(Vec<Option<String>>),
 }
 
-fn at(place: &Offset) -> StartPosition {
+fn start_position(place: &Offset) -> StartPosition {
     StartPosition { offset: place.clone(), by_gtids: false }
 }
 
@@ -69,12 +69,12 @@ impl Schemas {
         let (settings, facts) = (self.settings.clone(), self.facts.clone());
         let mut databases = Vec::new();
         for (name, sql) in server.databases(&facts).await? {
-            if settings.follows_database(&name)? && settings.filter.includes_namespace(&name)? {
+            if settings.tracks_database(&name)? && settings.filter.includes_namespace(&name)? {
                 databases.push((name, sql));
             }
         }
         let tables = server.captured_tables(&settings, &facts).await?;
-        if !(self.has_snapshot && settings.follows_all()) {
+        if !(self.has_snapshot && settings.tracks_all_tables()) {
             self.lookups.complete_from = server.end(&facts).await?.place();
         }
         self.compare(server, start, databases, tables, settings.snapshot_mode() == "recovery", events).await
@@ -87,7 +87,7 @@ impl Schemas {
             return Ok(());
         }
         let mut server = Server::connect(&self.settings).await?;
-        self.compare(&mut server, &at(place), Vec::new(), tables, false, events).await?;
+        self.compare(&mut server, &start_position(place), Vec::new(), tables, false, events).await?;
         server.close().await;
         Ok(())
     }
@@ -123,7 +123,7 @@ impl Schemas {
     }
 
     /// Rechecks the tables whose ids changed, if the budget allows. Returns whether it did.
-    pub(in crate::capture) async fn check_suspects(&mut self, place: &Offset, events: &Events) -> Result<bool> {
+    pub(in crate::capture) async fn recheck_suspect_tables(&mut self, place: &Offset, events: &Events) -> Result<bool> {
         if self.lookups.suspects.is_empty() || self.lookups.paid_at > Instant::now() + RECHECK_BUDGET * 10 {
             return Ok(false);
         }
@@ -141,7 +141,7 @@ impl Schemas {
                 return Ok(false);
             }
         };
-        self.compare(&mut server, &at(place), Vec::new(), suspects.into_iter().collect(), false, events).await?;
+        self.compare(&mut server, &start_position(place), Vec::new(), suspects.into_iter().collect(), false, events).await?;
         server.close().await;
         self.lookups.paid_at = self.lookups.paid_at.max(began) + began.elapsed() * 10;
         Ok(true)
@@ -160,16 +160,16 @@ impl Schemas {
         // MySQL 8 gives an XID to each statement that makes a database or a table in InnoDB.
         let would_prove = !self.facts.is_mariadb && self.facts.is_at_least(8);
         let may_have_made = match statement {
-            Statement::CreateDatabase { name, .. } if !self.catalog.has_database(name) && self.settings.follows_database(name)? => {
+            Statement::CreateDatabase { name, .. } if !self.catalog.has_database(name) && self.settings.tracks_database(name)? => {
                 let mut server = Server::connect(&self.settings).await?;
                 let databases = server.databases(&self.facts).await?.into_iter().filter(|(other, _)| other == name).collect();
-                self.compare(&mut server, &at(place), databases, Vec::new(), false, events).await?;
+                self.compare(&mut server, &start_position(place), databases, Vec::new(), false, events).await?;
                 server.close().await;
                 !self.catalog.has_database(name) && !would_prove
             }
             Statement::CreateTable { table, body, .. } if !self.catalog.has_table(table) && self.settings.follows(table)? => {
                 self.ask(vec![table.clone()], place, events).await?;
-                let may_have_other_engine = !matches!(body, Body::Changes(Ok(changes)) if !changes.has_other_engine);
+                let may_have_other_engine = !matches!(body, CreateTableBody::Changes(Ok(changes)) if !changes.has_other_engine);
                 let has_other_default = self.facts.variable("default_storage_engine") != "InnoDB";
                 !self.catalog.has_table(table) && (!would_prove || may_have_other_engine || has_other_default)
             }
@@ -197,7 +197,7 @@ impl Schemas {
         let mut differing = Vec::new();
         for table in tables {
             let sql = server.definition(&table).await?;
-            match sql.and_then(|sql| Some((defined(&table, &sql, &facts).ok()?, sql))) {
+            match sql.and_then(|sql| Some((parse_show_create(&table, &sql, &facts).ok()?, sql))) {
                 Some((present, sql)) => differing.extend(self.reason(&table, &present, recovers).map(|reason| (table, sql, reason))),
                 None => drop(self.lookups.settled.insert(table)),
             }
@@ -214,15 +214,15 @@ impl Schemas {
                     self.lookups.settled.insert(table);
                     continue;
                 }
-                Reason::Unknown => {}
-                Reason::OtherNames => {
+                ReplaceReason::Unknown => {}
+                ReplaceReason::OtherNames => {
                     return Err(ConnectError::failed(escape::line(&format!(
                         "the columns of {table} have other names than the schema history has at {}, and no binlog statement explains \
                          it. If the current names were valid at that position, start once with snapshot.mode=recovery",
                         start.offset
                     ))));
                 }
-                Reason::Misread(columns) => {
+                ReplaceReason::Misread(columns) => {
                     let problem = "the schema history did not have the server's definition, so events may have wrong values";
                     let discrepancy = Discrepancy::new("wrong-definition", &table, problem, events.read_again(&table));
                     columns.into_iter().for_each(|column| events.note(&Discrepancy { column, ..discrepancy.clone() }));
@@ -234,22 +234,22 @@ impl Schemas {
         self.define(&start.offset, &statements).await
     }
 
-    fn reason(&self, table: &TableId, present: &TableDefinition, recovers: bool) -> Option<Reason> {
+    fn reason(&self, table: &TableId, present: &TableDefinition, recovers: bool) -> Option<ReplaceReason> {
         let has_names = self.facts.variable("binlog_row_metadata") == "FULL";
         let known = match self.catalog.table(table) {
-            Err(reason) if reason == MISREAD && !has_names => return Some(Reason::Misread(vec![None])),
-            Err(_) => return Some(Reason::Unknown),
-            Ok(known) if recovers => return (*known != *present).then_some(Reason::Unknown),
+            Err(reason) if reason == NOOP_CREATE_REASON && !has_names => return Some(ReplaceReason::Misread(vec![None])),
+            Err(_) => return Some(ReplaceReason::Unknown),
+            Ok(known) if recovers => return (*known != *present).then_some(ReplaceReason::Unknown),
             // A different column count or type is detected when rows arrive.
             Ok(known) if has_names || known.columns.len() != present.columns.len() => return None,
             Ok(known) => known,
         };
         let pairs = || known.columns.iter().zip(&present.columns);
         if pairs().any(|(one, other)| !same_name(&one.name, &other.name)) {
-            return Some(Reason::OtherNames);
+            return Some(ReplaceReason::OtherNames);
         }
         let misread = pairs().filter(|(one, other)| decodes_differently(one, other, self.facts.is_mariadb));
-        Some(misread.map(|(_, column)| Some(column.name.clone())).collect::<Vec<_>>()).filter(|it| !it.is_empty()).map(Reason::Misread)
+        Some(misread.map(|(_, column)| Some(column.name.clone())).collect::<Vec<_>>()).filter(|it| !it.is_empty()).map(ReplaceReason::Misread)
     }
 }
 

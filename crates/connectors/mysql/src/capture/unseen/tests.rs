@@ -10,7 +10,7 @@ use crate::capture::output::events;
 const TABLE: &str = "CREATE TABLE t (id INT KEY, n INT, v VARCHAR(9), e ENUM('a', 'b'), s SET('a', 'b'), d DECIMAL(5, 2), w DATETIME(3))";
 const STRICT: u64 = 1 << 21;
 
-fn shown(found: &[Discrepancy]) -> String {
+fn format_discrepancies(found: &[Discrepancy]) -> String {
     let show =
         |it: &Discrepancy| format!("{} {}{}", it.kind, &it.table[2..], it.column.as_ref().map_or(String::new(), |name| format!(".{name}")));
     found.iter().map(show).collect::<Vec<_>>().join(", ")
@@ -23,13 +23,13 @@ fn run(statements: &str, sql_mode: u64) -> (Catalog, String) {
         (UnloggedChanges::new(&settings, false), Catalog::default(), events(&settings).unwrap(), Vec::new());
     for text in ["CREATE DATABASE d", "CREATE DATABASE o", TABLE, "ROWS"].into_iter().chain(statements.split("; ")) {
         if text == "ROWS" {
-            unseen.saw_rows(&TableId::new("d", "t"));
+            unseen.mark_has_rows(&TableId::new("d", "t"));
         }
         let statement = parse(&Sql { sql_mode, ..Sql::new("d", text) }, false, true).unwrap();
         found.extend(unseen.statement(&statement, &catalog, &events).unwrap());
         catalog.apply(&statement, Some("utf8"));
     }
-    (catalog, shown(&found))
+    (catalog, format_discrepancies(&found))
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_cascade_reaches_captured_tables_through_others() {
     let found = |event_type: u8, flags: u8, rows: &[u8]| {
         let event = [&[0, 0, 0, 0, 0, 0, flags, 0, 2][..], rows].concat();
         let triggered_by = cascades.triggered_by(&top, &map, event_type, &event);
-        shown(&triggered_by.iter().flat_map(|it| cascades.discrepancies(it, |_| true, &events(&settings).unwrap()).unwrap()).collect::<Vec<_>>())
+        format_discrepancies(&triggered_by.iter().flat_map(|it| cascades.discrepancies(it, |_| true, &events(&settings).unwrap()).unwrap()).collect::<Vec<_>>())
     };
     let (insert, update, delete) = (23, 24, 25);
     assert_eq!(found(delete, 0, &[]), "cascaded-values nulled.middle, cascaded-rows gone, cascaded-rows gone");

@@ -18,9 +18,9 @@ use tokio::time::{Instant, sleep};
 use crate::capture::reader::malformed;
 use crate::capture::session::Session;
 
-const KEPT: usize = 16_384;
+const MAX_TRACKED_XIDS: usize = 16_384;
 /// No running transaction is this far past the last completed one. Such an id has wrapped around.
-const AHEAD: u32 = 1 << 24;
+const MAX_XID_LEAD: u32 = 1 << 24;
 /// After this time the reader fails with the reason, and begins again.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -57,8 +57,8 @@ impl XidSnapshot {
         XidSnapshot::parse(session.query_one("SELECT txid_current_snapshot()").await?.text(0)).ok_or_else(malformed)
     }
 
-    fn lacks(&self, xid: u32) -> bool {
-        xid.wrapping_sub(self.xmax) < AHEAD || !precedes(xid, self.xmin) && self.running.contains(&xid)
+    fn is_invisible(&self, xid: u32) -> bool {
+        xid.wrapping_sub(self.xmax) < MAX_XID_LEAD || !precedes(xid, self.xmin) && self.running.contains(&xid)
     }
 }
 
@@ -73,7 +73,7 @@ impl Commits {
     pub(super) fn add(&self, xid: u32) {
         let mut sent = self.0.lock();
         sent.recent.push_back(xid);
-        if sent.recent.len() > KEPT
+        if sent.recent.len() > MAX_TRACKED_XIDS
             && let Some(oldest) = sent.recent.pop_front().filter(|oldest| !precedes(*oldest, sent.horizon))
         {
             sent.horizon = oldest.wrapping_add(1);
@@ -83,7 +83,7 @@ impl Commits {
     /// Forgets what is visible, and returns the rest with the horizon.
     fn not_yet_visible(&self, visible: &XidSnapshot) -> (Vec<u32>, u32) {
         let mut sent = self.0.lock();
-        sent.recent.retain(|xid| visible.lacks(*xid));
+        sent.recent.retain(|xid| visible.is_invisible(*xid));
         (sent.recent.iter().copied().collect(), sent.horizon)
     }
 
@@ -95,7 +95,7 @@ impl Commits {
             let problem = match hidden.first() {
                 Some(xid) => format!("queries do not see the transaction {xid} yet: check the standbys of synchronous_standby_names"),
                 None if !precedes(visible.xmin, horizon) => return Ok(()),
-                None => match writers(session, tables).await?.into_iter().find(|xid| precedes(*xid, horizon)) {
+                None => match writer_xids(session, tables).await?.into_iter().find(|xid| precedes(*xid, horizon)) {
                     Some(xid) => {
                         format!("it waits for the end of the transaction {xid}, which has changed the table: see pg_stat_activity")
                     }
@@ -107,12 +107,12 @@ impl Commits {
             }
             sleep(began.elapsed().min(Duration::from_millis(250))).await;
             visible = XidSnapshot::now(session).await?;
-            hidden.retain(|xid| visible.lacks(*xid));
+            hidden.retain(|xid| visible.is_invisible(*xid));
         }
     }
 }
 
-async fn writers(session: &mut Session, tables: &str) -> Result<Vec<u32>> {
+async fn writer_xids(session: &mut Session, tables: &str) -> Result<Vec<u32>> {
     let query = format!(
         "WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)
          SELECT own.transactionid FROM locks own JOIN locks held USING (virtualtransaction)
@@ -133,7 +133,7 @@ mod tests {
         [u32::MAX - 5, u32::MAX - 1, u32::MAX, 3, 5].into_iter().for_each(|xid| commits.add(xid));
         let visible = XidSnapshot::parse("4294967294:4294967300:4294967294").unwrap();
         assert_eq!(commits.not_yet_visible(&visible), (vec![u32::MAX - 1, 5], u32::MAX - 9));
-        (6..6 + KEPT as u32).for_each(|xid| commits.add(xid));
+        (6..6 + MAX_TRACKED_XIDS as u32).for_each(|xid| commits.add(xid));
         assert_eq!(commits.not_yet_visible(&XidSnapshot::parse("4295967296:4295967296:").unwrap()), (Vec::new(), 6));
     }
 }

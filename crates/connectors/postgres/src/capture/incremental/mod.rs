@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use ottla_connect_api::{Record, Result, Value};
-use ottla_connector_capture::incremental::{Chunks, Converted, Log, Snapshots};
+use ottla_connector_capture::incremental::{Chunks, ConvertedRows, Log, Snapshots};
 use ottla_connector_capture::{Events, Snapshot, TableId, now_nanos};
 
 use self::commits::Commits;
-use self::queries::Queries;
+use self::queries::ChunkReader;
 use super::catalog::{Attribute, Types};
 use super::changes::Changes;
 use super::config::Settings;
@@ -21,14 +21,14 @@ use super::pgoutput::{Cell, Tuple};
 use super::position::Lsn;
 use super::reader::Reader;
 use super::session::Session;
-use super::tables::{Captured, Provenance};
+use super::tables::{TableVersion, Provenance};
 
 /// How long an idle stream waits before it looks for requests.
 const IDLE_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct Incremental {
     /// `None` for a stream that only catches up before a full snapshot.
-    chunks: Option<Chunks<Queries>>,
+    chunks: Option<Chunks<ChunkReader>>,
     settings: Arc<Settings>,
     commits: Arc<Commits>,
     last_xid: Option<u32>,
@@ -49,7 +49,7 @@ impl Incremental {
             }
             return false;
         }
-        let is_due = |chunks: &Chunks<Queries>| chunks.is_due(Instant::now(), |mark| changes.position.commit >= *mark);
+        let is_due = |chunks: &Chunks<ChunkReader>| chunks.is_due(Instant::now(), |mark| changes.position.commit >= *mark);
         self.chunks.as_ref().is_some_and(is_due)
     }
 
@@ -73,10 +73,10 @@ struct Stream<'a> {
 }
 
 impl Log for Stream<'_> {
-    type Reader = Queries;
+    type Reader = ChunkReader;
 
-    fn reader(&self) -> Queries {
-        Queries::new(self.settings.clone(), self.commits.clone())
+    fn reader(&self) -> ChunkReader {
+        ChunkReader::new(self.settings.clone(), self.commits.clone())
     }
 
     /// The reader asks `commits` itself, a moment later.
@@ -90,9 +90,9 @@ impl Log for Stream<'_> {
         &mut self.changes.events
     }
 
-    fn convert(&mut self, id: &TableId, described: (Vec<Attribute>, Types), columns: &[usize], rows: Vec<BytesMut>) -> Result<Converted> {
+    fn convert(&mut self, id: &TableId, described: (Vec<Attribute>, Types), columns: &[usize], rows: Vec<BytesMut>) -> Result<ConvertedRows> {
         let Changes { events, forms, position, .. } = &mut *self.changes;
-        let mut captured = Captured::new(id.clone(), described.0, described.1, forms, events)?;
+        let mut captured = TableVersion::new(id.clone(), described.0, described.1, forms, events)?;
         let mut tuples = Vec::with_capacity(rows.len());
         for row in &rows {
             let mut cells = vec![Cell::Null; captured.attributes.len()];
@@ -100,7 +100,7 @@ impl Log for Stream<'_> {
                 cells[*column] = text.map_or(Cell::Null, Cell::Text);
             }
             let tuple = Tuple { cells, is_partial: false };
-            if let Some(relaxed) = captured.relaxed_for(&tuple, forms, events)? {
+            if let Some(relaxed) = captured.with_optional_columns(&tuple, forms, events)? {
                 captured = relaxed;
             }
             tuples.push(tuple);
@@ -113,6 +113,6 @@ impl Log for Stream<'_> {
         if let (Some(place), Value::Struct(fields)) = (events.source_schema().index_of("lsn"), &mut source) {
             fields.values_mut()[place] = Value::Null;
         }
-        Ok(Converted { table: captured.table, rows, source })
+        Ok(ConvertedRows { table: captured.table, rows, source })
     }
 }

@@ -26,10 +26,10 @@ use crate::connection::quoted;
 
 /// The commits that queries see, the end of the log unless this is a standby, and
 /// `wal_writer_delay`.
-const SEEN: &str = "SELECT txid_current_snapshot(), CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_insert_lsn() END,
+const VISIBILITY_SQL: &str = "SELECT txid_current_snapshot(), CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_insert_lsn() END,
     (extract(epoch FROM current_setting('wal_writer_delay')::interval) * 1000)::int";
 
-pub(super) struct Queries {
+pub(super) struct ChunkReader {
     settings: Arc<Settings>,
     commits: Arc<Commits>,
     session: Option<Session>,
@@ -38,15 +38,15 @@ pub(super) struct Queries {
     columns: Vec<(String, String)>,
     /// The publication's row filter.
     filter: String,
-    /// The answer to [`SEEN`] after the chunk's query had taken its snapshot.
+    /// The answer to [`VISIBILITY_SQL`] after the chunk's query had taken its snapshot.
     seen: Option<Row>,
     /// The last mark, with the commits that it follows.
     marked: Option<(String, Lsn)>,
 }
 
-impl Queries {
-    pub(super) fn new(settings: Arc<Settings>, commits: Arc<Commits>) -> Queries {
-        Queries {
+impl ChunkReader {
+    pub(super) fn new(settings: Arc<Settings>, commits: Arc<Commits>) -> ChunkReader {
+        ChunkReader {
             settings,
             commits,
             session: None,
@@ -88,7 +88,7 @@ impl Queries {
         // The newline terminates any comment in the condition.
         conditions.extend(scan.condition.map(|condition| format!("({condition}\n)")));
         let order = if scan.order.is_empty() { String::new() } else { format!("ORDER BY {}", self.list(scan.order, "")) };
-        let columns = self.list(&selected(scan), "");
+        let columns = self.list(&selected_columns(scan), "");
         format!("SELECT {columns} FROM {} WHERE {} {order} LIMIT {}", self.from, conditions.join(" AND "), scan.limit)
     }
 
@@ -114,12 +114,12 @@ impl Queries {
 }
 
 /// Returns the columns of a query: those of the events, and then the rest of the order.
-fn selected(scan: &Scan<'_>) -> Vec<usize> {
+fn selected_columns(scan: &Scan<'_>) -> Vec<usize> {
     scan.columns.iter().chain(scan.order.iter().filter(|column| !scan.columns.contains(column))).copied().collect()
 }
 
 /// Uses the extended protocol, so that the user's condition cannot add a second statement.
-async fn run_alone(session: &mut Session, statement: &str) -> Result<()> {
+async fn run_single_statement(session: &mut Session, statement: &str) -> Result<()> {
     let write = |out: &mut BytesMut| {
         frontend::parse("", statement, [], out)?;
         // A Bind message for the unnamed portal, without parameters.
@@ -134,7 +134,7 @@ async fn run_alone(session: &mut Session, statement: &str) -> Result<()> {
 }
 
 #[async_trait]
-impl Reader for Queries {
+impl Reader for ChunkReader {
     type Floor = ();
     type Mark = Lsn;
     type Described = (Vec<Attribute>, Types);
@@ -229,11 +229,11 @@ impl Reader for Queries {
     }
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<BytesMut>> {
-        let (select, columns, mut piece) = (self.select(scan), selected(scan), ChunkRows::<BytesMut>::default());
+        let (select, columns, mut piece) = (self.select(scan), selected_columns(scan), ChunkRows::<BytesMut>::default());
         let session = self.session().await?;
         // A cursor takes its snapshot before reading, which may itself write unflushed WAL.
-        run_alone(session, &format!("DECLARE chunk NO SCROLL CURSOR FOR {select}")).await?;
-        let seen = session.query_one(SEEN).await?;
+        run_single_statement(session, &format!("DECLARE chunk NO SCROLL CURSOR FOR {select}")).await?;
+        let seen = session.query_one(VISIBILITY_SQL).await?;
         session.begin("FETCH ALL FROM chunk").await?;
         loop {
             let frame = session.next().await?;
@@ -259,7 +259,7 @@ impl Reader for Queries {
     async fn mark(&mut self) -> Result<Lsn> {
         let seen = match self.seen.take() {
             Some(seen) => seen,
-            None => self.session().await?.query_one(SEEN).await?,
+            None => self.session().await?.query_one(VISIBILITY_SQL).await?,
         };
         if let Some(session) = &mut self.session {
             session.query("COMMIT").await?;

@@ -4,9 +4,9 @@ use ottla_schema::avro::Fault;
 use ottla_schema::avro::binary::{Input, end_block, write_bytes, write_long};
 use ottla_schema::limits;
 
-use super::ANYTHING_FIELDS;
-use super::node::{Node, Shape};
-use crate::registry::model::{align_fields, deeper, from_bytes, from_integer, map_of, type_mismatch, to_bytes, to_integer, to_real, union_member};
+use super::SCHEMALESS_FIELDS;
+use super::node::{Node, NodeKind};
+use crate::registry::model::{align_fields, increment_depth, from_bytes, from_integer, map_from_entries, type_mismatch, to_bytes, to_integer, to_double, union_member};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Type, Value};
 
@@ -16,29 +16,29 @@ pub(super) struct Reader<'a> {
     pub(super) input: Input<'a>,
 }
 
-fn bad(fault: Fault) -> ConnectError {
+fn to_connect_error(fault: Fault) -> ConnectError {
     ConnectError::data(fault)
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(record: &'a Bytes) -> Reader<'a> {
-        Reader { record, input: Input::new(record, limits::avro_values(record.len())) }
+        Reader { record, input: Input::new(record, limits::max_avro_values(record.len())) }
     }
 
-    fn primitive(&mut self, schema: &Schema) -> Result<Value> {
+    fn read_primitive(&mut self, schema: &Schema) -> Result<Value> {
         match schema.ty {
-            Type::Boolean => self.input.boolean().map(Value::Boolean).map_err(bad),
-            Type::Float32 => self.input.float().map(Value::Float32).map_err(bad),
-            Type::Float64 => self.input.double().map(Value::Float64).map_err(bad),
-            Type::String => self.input.string().map(Value::from).map_err(bad),
-            Type::Bytes => from_bytes(self.record.slice_ref(self.input.bytes().map_err(bad)?), schema),
-            _ => from_integer(self.input.long().map_err(bad)?, schema),
+            Type::Boolean => self.input.boolean().map(Value::Boolean).map_err(to_connect_error),
+            Type::Float32 => self.input.float().map(Value::Float32).map_err(to_connect_error),
+            Type::Float64 => self.input.double().map(Value::Float64).map_err(to_connect_error),
+            Type::String => self.input.string().map(Value::from).map_err(to_connect_error),
+            Type::Bytes => from_bytes(self.record.slice_ref(self.input.bytes().map_err(to_connect_error)?), schema),
+            _ => from_integer(self.input.long().map_err(to_connect_error)?, schema),
         }
     }
 
     fn blocks<T>(&mut self, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let mut items = Vec::new();
-        while let count @ 1.. = self.input.block().map_err(bad)? {
+        while let count @ 1.. = self.input.block().map_err(to_connect_error)? {
             for _ in 0..count {
                 items.push(item(self)?);
             }
@@ -48,33 +48,33 @@ impl<'a> Reader<'a> {
 
     pub(super) fn value(&mut self, node: &Node) -> Result<Value> {
         match &node.shape {
-            Shape::Primitive | Shape::FineTime => self.primitive(&node.schema),
-            Shape::Fixed(size) => from_bytes(self.record.slice_ref(self.input.fixed(*size).map_err(bad)?), &node.schema),
-            Shape::Enum(symbols) => {
-                let symbol = &symbols[self.input.symbol(symbols.len()).map_err(bad)?];
-                self.input.spend(symbol.len() / 64).map(|()| symbol.as_str().into()).map_err(bad)
+            NodeKind::Primitive | NodeKind::FineTime => self.read_primitive(&node.schema),
+            NodeKind::Fixed(size) => from_bytes(self.record.slice_ref(self.input.fixed(*size).map_err(to_connect_error)?), &node.schema),
+            NodeKind::Enum(symbols) => {
+                let symbol = &symbols[self.input.symbol(symbols.len()).map_err(to_connect_error)?];
+                self.input.spend(symbol.len() / 64).map(|()| symbol.as_str().into()).map_err(to_connect_error)
             }
-            Shape::Array(items) => self.blocks(|reader| reader.value(items)).map(Value::Array),
-            Shape::Map(values) => {
+            NodeKind::Array(items) => self.blocks(|reader| reader.value(items)).map(Value::Array),
+            NodeKind::Map(values) => {
                 let key = Schema::new(Type::String);
-                self.blocks(|reader| Ok((reader.primitive(&key)?, reader.value(values)?))).map(map_of)
+                self.blocks(|reader| Ok((reader.read_primitive(&key)?, reader.value(values)?))).map(map_from_entries)
             }
-            Shape::Entries(entry) => self.blocks(|reader| Ok((reader.value(&entry[0])?, reader.value(&entry[1])?))).map(map_of),
-            Shape::Record(fields) => {
-                self.input.spend(fields.len()).map_err(bad)?;
+            NodeKind::Entries(entry) => self.blocks(|reader| Ok((reader.value(&entry[0])?, reader.value(&entry[1])?))).map(map_from_entries),
+            NodeKind::Record(fields) => {
+                self.input.spend(fields.len()).map_err(to_connect_error)?;
                 let mut values = Vec::with_capacity(fields.len());
                 for (name, (field, _)) in fields {
                     values.push(self.value(field).map_err(|error| error.context(name))?);
                 }
                 Ok(Struct::new(node.schema.clone(), values).into())
             }
-            Shape::Nullable(branches) => {
-                branches[self.input.branch(branches.len()).map_err(bad)?].as_ref().map_or(Ok(Value::Null), |it| self.value(it))
+            NodeKind::Nullable(branches) => {
+                branches[self.input.branch(branches.len()).map_err(to_connect_error)?].as_ref().map_or(Ok(Value::Null), |it| self.value(it))
             }
-            Shape::Union(branches) => {
-                let index = self.input.branch(branches.len()).map_err(bad)?;
+            NodeKind::Union(branches) => {
+                let index = self.input.branch(branches.len()).map_err(to_connect_error)?;
                 let Some(branch) = &branches[index] else { return Ok(Value::Null) };
-                self.input.spend(branches.len()).map_err(bad)?;
+                self.input.spend(branches.len()).map_err(to_connect_error)?;
                 let mut values = vec![Value::Null; branches[..index].iter().flatten().count()];
                 values.push(self.value(branch)?);
                 Ok(Struct::new(node.schema.clone(), values).into())
@@ -82,22 +82,22 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) fn anything(&mut self, depth: usize) -> Result<Value> {
-        let (depth, mut found) = (deeper(depth)?, Value::Null);
-        for field in ANYTHING_FIELDS {
-            if self.input.branch(2).map_err(bad)? == 0 {
+    pub(super) fn read_schemaless(&mut self, depth: usize) -> Result<Value> {
+        let (depth, mut found) = (increment_depth(depth)?, Value::Null);
+        for field in SCHEMALESS_FIELDS {
+            if self.input.branch(2).map_err(to_connect_error)? == 0 {
                 continue;
             }
             found = match field {
-                "array" => Value::Array(self.blocks(|reader| reader.anything(depth))?),
-                "map" => map_of(self.blocks(|reader| Ok((reader.anything(depth)?, reader.anything(depth)?)))?),
-                "boolean" => self.primitive(&Schema::new(Type::Boolean))?,
-                "bytes" => self.primitive(&Schema::new(Type::Bytes))?,
-                "double" => self.primitive(&Schema::new(Type::Float64))?,
-                "float" => self.primitive(&Schema::new(Type::Float32))?,
-                "int" => self.primitive(&Schema::new(Type::Int32))?,
-                "long" => self.primitive(&Schema::new(Type::Int64))?,
-                _ => self.primitive(&Schema::new(Type::String))?,
+                "array" => Value::Array(self.blocks(|reader| reader.read_schemaless(depth))?),
+                "map" => map_from_entries(self.blocks(|reader| Ok((reader.read_schemaless(depth)?, reader.read_schemaless(depth)?)))?),
+                "boolean" => self.read_primitive(&Schema::new(Type::Boolean))?,
+                "bytes" => self.read_primitive(&Schema::new(Type::Bytes))?,
+                "double" => self.read_primitive(&Schema::new(Type::Float64))?,
+                "float" => self.read_primitive(&Schema::new(Type::Float32))?,
+                "int" => self.read_primitive(&Schema::new(Type::Int32))?,
+                "long" => self.read_primitive(&Schema::new(Type::Int64))?,
+                _ => self.read_primitive(&Schema::new(Type::String))?,
             };
         }
         Ok(found)
@@ -116,8 +116,8 @@ fn write_primitive(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<
         (Type::Boolean, Value::Boolean(value)) => out.push((*value).into()),
         (Type::String, Value::String(text)) => write_bytes(out, text.as_bytes()),
         (Type::Boolean | Type::String, _) => return Err(type_mismatch(value, schema)),
-        (Type::Float32, _) => out.extend((to_real(value, schema)? as f32).to_le_bytes()),
-        (Type::Float64, _) => out.extend(to_real(value, schema)?.to_le_bytes()),
+        (Type::Float32, _) => out.extend((to_double(value, schema)? as f32).to_le_bytes()),
+        (Type::Float64, _) => out.extend(to_double(value, schema)?.to_le_bytes()),
         (Type::Bytes, _) => write_bytes(out, &to_bytes(value, schema)?),
         _ => write_long(out, to_integer(value, schema)?),
     }
@@ -127,11 +127,11 @@ fn write_primitive(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<
 pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
     let unfit = || type_mismatch(value, &node.schema);
     match (&node.shape, value) {
-        (Shape::FineTime, Value::Date(_) | Value::Time(_) | Value::Timestamp(_)) => {
+        (NodeKind::FineTime, Value::Date(_) | Value::Time(_) | Value::Timestamp(_)) => {
             Err(ConnectError::data("the registered type has a finer unit than this time; convert the time to an integer of that unit"))
         }
-        (Shape::Primitive | Shape::FineTime, _) => write_primitive(&node.schema, value, out),
-        (Shape::Fixed(size), _) => {
+        (NodeKind::Primitive | NodeKind::FineTime, _) => write_primitive(&node.schema, value, out),
+        (NodeKind::Fixed(size), _) => {
             let bytes = to_bytes(value, &node.schema)?;
             let padding =
                 size.checked_sub(bytes.len()).filter(|it| *it == 0 || (*it < 1024 && node.schema.logical() == Some(Logical::Decimal)));
@@ -139,31 +139,31 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
             out.extend_from_slice(&bytes);
             Ok(())
         }
-        (Shape::Enum(symbols), Value::String(text)) => {
+        (NodeKind::Enum(symbols), Value::String(text)) => {
             symbols.iter().position(|symbol| symbol == text).map(|index| write_long(out, index as i64)).ok_or_else(unfit)
         }
-        (Shape::Array(items), Value::Array(values)) => write_block(values, out, |value, out| write(items, value, options, out)),
-        (Shape::Map(values), Value::Map(entries)) => write_block(entries, out, |(key, value), out| {
+        (NodeKind::Array(items), Value::Array(values)) => write_block(values, out, |value, out| write(items, value, options, out)),
+        (NodeKind::Map(values), Value::Map(entries)) => write_block(entries, out, |(key, value), out| {
             write_bytes(out, key.as_str().ok_or_else(unfit)?.as_bytes());
             write(values, value, options, out)
         }),
-        (Shape::Entries(entry), Value::Map(entries)) => write_block(entries, out, |(key, value), out| {
+        (NodeKind::Entries(entry), Value::Map(entries)) => write_block(entries, out, |(key, value), out| {
             write(&entry[0], key, options, out).and_then(|()| write(&entry[1], value, options, out))
         }),
-        (Shape::Record(fields), _) => {
+        (NodeKind::Record(fields), _) => {
             for ((name, (field, default)), member) in fields.iter().zip(align_fields(value, &node.schema, fields, options)?) {
                 write(field, member.or(default.as_ref()).unwrap_or(&Value::Null), options, out).map_err(|error| error.context(name))?;
             }
             Ok(())
         }
-        (Shape::Nullable(branches) | Shape::Union(branches), _) => write_branch(node, branches, value, options, out),
+        (NodeKind::Nullable(branches) | NodeKind::Union(branches), _) => write_branch(node, branches, value, options, out),
         _ => Err(unfit()),
     }
 }
 
 /// Writes a union. The branch is chosen by name or position, or else is the first that fits.
 fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
-    let member = union_member(value).filter(|_| matches!(node.shape, Shape::Union(_)));
+    let member = union_member(value).filter(|_| matches!(node.shape, NodeKind::Union(_)));
     let field = member.and_then(|(name, _)| match value {
         Value::Struct(own) if own.schema().fields().len() == node.schema.fields().len() => {
             node.schema.index_of(name).or_else(|| own.schema().index_of(name))
@@ -199,8 +199,8 @@ fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: 
     Err(failure.unwrap_or_else(|| type_mismatch(value, &node.schema)))
 }
 
-pub(super) fn write_anything(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
-    let depth = deeper(depth)?;
+pub(super) fn write_schemaless(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
+    let depth = increment_depth(depth)?;
     let (own, ty) = match value {
         Value::Null => ("", Type::Bytes),
         Value::Boolean(_) => ("boolean", Type::Boolean),
@@ -214,14 +214,14 @@ pub(super) fn write_anything(value: &Value, depth: usize, out: &mut Vec<u8>) -> 
         Value::Map(_) => ("map", Type::Bytes),
         _ => return Err(ConnectError::data("a struct, a decimal or a time needs a schema")),
     };
-    for field in ANYTHING_FIELDS {
+    for field in SCHEMALESS_FIELDS {
         write_long(out, (field == own).into());
         match value {
             _ if field != own => {}
-            Value::Array(items) => write_block(items, out, |item, out| write_anything(item, depth, out))?,
+            Value::Array(items) => write_block(items, out, |item, out| write_schemaless(item, depth, out))?,
             Value::Map(entries) => {
                 write_block(entries, out, |(key, value), out| {
-                    write_anything(key, depth, out).and_then(|()| write_anything(value, depth, out))
+                    write_schemaless(key, depth, out).and_then(|()| write_schemaless(value, depth, out))
                 })?;
             }
             _ => write_primitive(&Schema::new(ty.clone()), value, out)?,

@@ -10,7 +10,7 @@ pub(super) mod text;
 mod types;
 
 const NAMESPACE: &str = "io.confluent.connect.avro";
-const ANYTHING: &str = "io.confluent.connect.avro.Anything";
+const SCHEMALESS_RECORD: &str = "io.confluent.connect.avro.Anything";
 const DEFAULT_NAME: &str = "io.confluent.connect.avro.ConnectDefault";
 const UNION: &str = "io.confluent.connect.avro.Union";
 const ENUM: &str = "io.confluent.connect.avro.Enum";
@@ -22,4 +22,4 @@ const FIXED_SIZE: &str = "connect.fixed.size";
 const PRECISION: &str = "connect.decimal.precision";
 const DEFAULT_PRECISION: i64 = 64;
 /// The fields of the record that holds a value without a schema.
-const ANYTHING_FIELDS: [&str; 9] = ["boolean", "bytes", "double", "float", "int", "long", "string", "array", "map"];
+const SCHEMALESS_FIELDS: [&str; 9] = ["boolean", "bytes", "double", "float", "int", "long", "string", "array", "map"];

@@ -7,11 +7,11 @@ use crate::{SchemaRef, Value};
 #[derive(Clone)]
 pub(super) struct Node {
     pub(super) schema: SchemaRef,
-    pub(super) shape: Shape,
+    pub(super) shape: NodeKind,
 }
 
 #[derive(Clone)]
-pub(super) enum Shape {
+pub(super) enum NodeKind {
     /// A primitive, identified by the Connect schema's type.
     Primitive,
     /// A time in microseconds or nanoseconds, which is a plain integer in Connect.

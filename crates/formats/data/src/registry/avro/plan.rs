@@ -1,15 +1,15 @@
 //! The reader and writer of one schema's records.
 
-use super::binary::{Reader, write, write_anything};
+use super::binary::{Reader, write, write_schemaless};
 use super::node::Node;
 use super::types;
 use crate::registry::model::{ValueCodec, WarnFn, from_bytes, to_bytes};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
-pub(crate) fn plan(parsed: &dyn ottla_schema::Schema, options: Options) -> Result<Box<dyn ValueCodec>> {
-    let types = types::of(parsed)?;
-    Ok(Box::new(AvroValueCodec { root: types::read(types, options)?, is_bare: types.is_bare(), options }))
+pub(crate) fn build_codec(parsed: &dyn ottla_schema::Schema, options: Options) -> Result<Box<dyn ValueCodec>> {
+    let types = types::avro_types(parsed)?;
+    Ok(Box::new(AvroValueCodec { root: types::map_root_type(types, options)?, is_bare: types.is_bare(), options }))
 }
 
 struct AvroValueCodec {
@@ -28,7 +28,7 @@ impl ValueCodec for AvroValueCodec {
         let data = match &self.root {
             Some(root) if self.is_bare => return Ok(Data::new(root.schema.clone(), from_bytes(bytes, &root.schema)?)),
             Some(root) => Data::new(root.schema.clone(), reader.value(root)?),
-            None => Data::schemaless(reader.anything(0)?),
+            None => Data::schemaless(reader.read_schemaless(0)?),
         };
         if self.options.rejects_trailing_bytes {
             reader.input.finish().map_err(ConnectError::data)?;
@@ -40,7 +40,7 @@ impl ValueCodec for AvroValueCodec {
         match &self.root {
             Some(root) if self.is_bare => to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes)),
             Some(root) => write(root, value, self.options, out),
-            None => write_anything(value, 0, out),
+            None => write_schemaless(value, 0, out),
         }
     }
 }

@@ -18,9 +18,9 @@ impl AvroWriter {
     /// The flags are those of `enhanced.avro.schema.support` and `connect.meta.data`.
     pub fn new(schema: Option<&Schema>, is_enhanced: bool, keeps_meta_data: bool) -> Result<AvroWriter> {
         let options = Options { keeps_nulls: true, is_enhanced, drops_meta_data: !keeps_meta_data, ..Options::default() };
-        let text = text::text(schema, options)?;
+        let text = text::generate_schema(schema, options)?;
         let parsed = ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored).map_err(ConnectError::failed)?;
-        Ok(AvroWriter { root: types::read(types::of(&*parsed)?, options)?, text, options })
+        Ok(AvroWriter { root: types::map_root_type(types::avro_types(&*parsed)?, options)?, text, options })
     }
 
     pub fn text(&self) -> &str {
@@ -30,7 +30,7 @@ impl AvroWriter {
     pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         match &self.root {
             Some(root) => binary::write(root, value, self.options, out),
-            None => binary::write_anything(value, 0, out),
+            None => binary::write_schemaless(value, 0, out),
         }
     }
 }

@@ -6,20 +6,20 @@ use std::collections::HashMap;
 use serde_json::{Value as Json, json};
 
 use super::{
-    ANYTHING_FIELDS, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC,
+    SCHEMALESS_FIELDS, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC,
 };
 use crate::registry::model::{
-    deeper, identifier, is_oneof, is_plain_key, is_union, members, scrubbed, symbols, to_bytes, to_integer, to_real, union_member,
+    increment_depth, to_identifier, is_oneof, is_plain_key, is_union, field_values, scrub_name, enum_symbols, to_bytes, to_integer, to_double, union_member,
 };
 use crate::registry::options::Options;
 use crate::{ConnectError, JsonMap, Logical, Result, Schema, Type, Value};
 
-pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
-    let Some(schema) = schema else { return Ok(anything().to_string()) };
-    Ok(Writer { options, defined: HashMap::new(), nameless: Vec::new(), namespace: String::new() }.nullable(schema, 0)?.to_string())
+pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Result<String> {
+    let Some(schema) = schema else { return Ok(schemaless_record_schema().to_string()) };
+    Ok(SchemaWriter { options, defined: HashMap::new(), nameless: Vec::new(), namespace: String::new() }.nullable_type(schema, 0)?.to_string())
 }
 
-fn anything() -> Json {
+fn schemaless_record_schema() -> Json {
     let entry = json!({"type": "record", "name": "MapEntry", "fields": [{"name": "key", "type": "Anything"}, {"name": "value", "type": "Anything"}]});
     let field = |name: &str| {
         let ty = match name {
@@ -29,10 +29,10 @@ fn anything() -> Json {
         };
         json!({"name": name, "type": ["null", ty], "default": null})
     };
-    json!({"type": "record", "name": "Anything", "namespace": NAMESPACE, "fields": ANYTHING_FIELDS.map(field)})
+    json!({"type": "record", "name": "Anything", "namespace": NAMESPACE, "fields": SCHEMALESS_FIELDS.map(field)})
 }
 
-struct Writer {
+struct SchemaWriter {
     options: Options,
     /// The types that have been written, by their full names. Avro defines each name once.
     defined: HashMap<String, Type>,
@@ -42,9 +42,9 @@ struct Writer {
     namespace: String,
 }
 
-impl Writer {
-    fn nullable(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
-        let depth = deeper(depth)?;
+impl SchemaWriter {
+    fn nullable_type(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
+        let depth = increment_depth(depth)?;
         if self.is_valid_union(schema) {
             let mut branches = Vec::from_iter(schema.optional.then(|| json!("null")));
             for field in schema.fields() {
@@ -69,7 +69,7 @@ impl Writer {
             Type::Map(key, _) if !is_plain_key(key) => ("ARRAY", None, None),
             Type::String => (branch.ty.name(), branch.parameters.get(ENUM).filter(|_| self.options.is_enhanced), None),
             Type::Bytes if branch.logical().is_none() => {
-                (branch.ty.name(), branch.name.as_ref().filter(|_| number(branch, FIXED_SIZE).is_some()), None)
+                (branch.ty.name(), branch.name.as_ref().filter(|_| integer_parameter(branch, FIXED_SIZE).is_some()), None)
             }
             Type::Struct(fields) => (branch.ty.name(), branch.name.as_ref(), Some(fields)),
             ty => (ty.name(), None, None),
@@ -90,27 +90,27 @@ impl Writer {
             Type::Boolean => json!({"type": "boolean"}),
             Type::String => match schema.parameters.get(ENUM).filter(|_| self.options.is_enhanced) {
                 Some(name) => self.named(name, "enum", schema, |_, ty| {
-                    ty["symbols"] = symbols(schema, ENUM).map(|(symbol, _)| symbol).collect();
+                    ty["symbols"] = enum_symbols(schema, ENUM).map(|(symbol, _)| symbol).collect();
                     Ok(())
                 })?,
                 None => json!({"type": "string"}),
             },
             // Decimals of different sizes would all have the name of the logical type.
-            Type::Bytes => match (&schema.name, number(schema, FIXED_SIZE), schema.logical()) {
+            Type::Bytes => match (&schema.name, integer_parameter(schema, FIXED_SIZE), schema.logical()) {
                 (Some(name), Some(size), None) => self.named(name, "fixed", schema, |_, ty| {
                     ty["size"] = size.into();
                     Ok(())
                 })?,
                 _ => json!({"type": "bytes"}),
             },
-            Type::Array(items) => json!({"type": "array", "items": self.nullable(items, depth)?}),
-            Type::Map(key, value) if is_plain_key(key) => json!({"type": "map", "values": self.nullable(value, depth)?}),
+            Type::Array(items) => json!({"type": "array", "items": self.nullable_type(items, depth)?}),
+            Type::Map(key, value) if is_plain_key(key) => json!({"type": "map", "values": self.nullable_type(value, depth)?}),
             Type::Map(key, value) => json!({"type": "array", "items": self.entry(schema, [key, value], depth)?}),
             Type::Struct(_) => self.record(schema, depth)?,
         };
         match ty {
             Json::Object(mut properties) => {
-                self.describe(schema, &mut properties)?;
+                self.add_connect_metadata(schema, &mut properties)?;
                 Ok(if properties.len() == 1 { properties["type"].take() } else { properties.into() })
             }
             reference => Ok(reference),
@@ -118,8 +118,8 @@ impl Writer {
     }
 
     /// Defines a named type, or refers to its definition.
-    fn named(&mut self, name: &str, kind: &str, schema: &Schema, fill: impl FnOnce(&mut Writer, &mut Json) -> Result<()>) -> Result<Json> {
-        let name = name.split('.').map(|part| identifier(part, self.options)).collect::<Result<Vec<_>>>()?.join(".");
+    fn named(&mut self, name: &str, kind: &str, schema: &Schema, fill: impl FnOnce(&mut SchemaWriter, &mut Json) -> Result<()>) -> Result<Json> {
+        let name = name.split('.').map(|part| to_identifier(part, self.options)).collect::<Result<Vec<_>>>()?.join(".");
         let (namespace, simple) = name.rsplit_once('.').unwrap_or(("", &name));
         let rival = format!("{}.{name}", self.namespace);
         match self.defined.get(&name) {
@@ -153,7 +153,7 @@ impl Writer {
                 ty["doc"] = doc.as_str().into();
             }
             let doc = |name: &str| schema.parameters.get(&format!("{FIELD_DOC}{name}"));
-            let name = |name: &str| if is_union(schema) { scrubbed(name) } else { name.to_owned() };
+            let name = |name: &str| if is_union(schema) { scrub_name(name) } else { name.to_owned() };
             let fields = schema.fields().iter().map(|field| writer.field(&name(&field.name), &field.schema, doc(&field.name), depth));
             ty["fields"] = fields.collect::<Result<_>>()?;
             Ok(())
@@ -176,7 +176,7 @@ impl Writer {
     }
 
     fn field(&mut self, name: &str, schema: &Schema, doc: Option<&String>, depth: usize) -> Result<Json> {
-        let mut field = json!({"name": identifier(name, self.options)?, "type": self.nullable(schema, depth)?});
+        let mut field = json!({"name": to_identifier(name, self.options)?, "type": self.nullable_type(schema, depth)?});
         if let Some(doc) = doc {
             field["doc"] = doc.as_str().into();
         }
@@ -193,11 +193,11 @@ impl Writer {
     }
 
     /// Adds properties for the Connect metadata that Avro types cannot express.
-    fn describe(&self, schema: &Schema, properties: &mut JsonMap) -> Result<()> {
+    fn add_connect_metadata(&self, schema: &Schema, properties: &mut JsonMap) -> Result<()> {
         let mut add = |key: &str, value: Option<Json>| properties.extend(value.map(|value| (key.to_owned(), value)));
         if schema.logical() == Some(Logical::Decimal) {
             add("scale", Some(schema.scale().unwrap_or(0).into()));
-            add("precision", Some(number(schema, PRECISION).unwrap_or(DEFAULT_PRECISION).into()));
+            add("precision", Some(integer_parameter(schema, PRECISION).unwrap_or(DEFAULT_PRECISION).into()));
         }
         if !self.options.drops_meta_data {
             add("connect.doc", schema.doc.as_deref().map(Json::from));
@@ -234,16 +234,16 @@ impl Writer {
             (_, Value::Boolean(value)) => Some((*value).into()),
             (_, Value::String(text)) => Some(text.as_str().into()),
             (_, Value::Float32(number)) => number.to_string().parse().ok().and_then(serde_json::Number::from_f64).map(Json::from),
-            (Type::Float32 | Type::Float64, _) => serde_json::Number::from_f64(to_real(value, schema)?).map(Json::from),
+            (Type::Float32 | Type::Float64, _) => serde_json::Number::from_f64(to_double(value, schema)?).map(Json::from),
             (Type::Bytes, _) => Some(to_bytes(value, schema)?.iter().map(|byte| char::from(*byte)).collect::<String>().into()),
             (Type::Array(items), Value::Array(values)) => values.iter().map(|value| self.default(items, value)).collect::<Result<_>>()?,
             (Type::Map(key, values), Value::Map(entries)) if is_plain_key(key) => {
                 object(entries.iter().map(|(key, value)| Ok((key.to_string(), self.default(values, value)?))).collect::<Result<_>>()?)
             }
             (Type::Struct(fields), Value::Struct(own)) if union_member(value).is_none() => {
-                let members = fields.iter().zip(members(own, self.options));
+                let members = fields.iter().zip(field_values(own, self.options));
                 let members =
-                    members.map(|(field, (name, value))| Ok((identifier(name, self.options)?, self.default(&field.schema, value)?)));
+                    members.map(|(field, (name, value))| Ok((to_identifier(name, self.options)?, self.default(&field.schema, value)?)));
                 object(members.collect::<Result<_>>()?)
             }
             (Type::Map(..) | Type::Struct(_), _) => None,
@@ -252,6 +252,6 @@ impl Writer {
     }
 }
 
-fn number(schema: &Schema, parameter: &str) -> Option<i64> {
+fn integer_parameter(schema: &Schema, parameter: &str) -> Option<i64> {
     schema.parameters.get(parameter)?.parse().ok()
 }

@@ -7,44 +7,44 @@ use ottla_schema::avro::types::{Id, Kind, Node as AvroType, Record, Types};
 use ottla_schema::avro::{Json, types_of, write_default};
 
 use super::binary::Reader;
-use super::node::{Node, Shape};
+use super::node::{Node, NodeKind};
 use super::{
-    ANYTHING, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC, UNION,
+    SCHEMALESS_RECORD, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC, UNION,
 };
-use crate::registry::model::{Budget, deeper};
+use crate::registry::model::{ExpansionBudget, increment_depth};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Field, Result, Schema, Type, Value};
 
-pub(super) fn of(schema: &dyn ottla_schema::Schema) -> Result<&Types> {
+pub(super) fn avro_types(schema: &dyn ottla_schema::Schema) -> Result<&Types> {
     types_of(schema).map(|types| &**types).ok_or_else(|| ConnectError::data("the schema is not an Avro schema"))
 }
 
 /// Returns the top node. `None` stands for values without a schema.
-pub(super) fn read(types: &Types, options: Options) -> Result<Option<Node>> {
-    if types[types.root].full_name() == ANYTHING {
+pub(super) fn map_root_type(types: &Types, options: Options) -> Result<Option<Node>> {
+    if types[types.root].full_name() == SCHEMALESS_RECORD {
         return Ok(None);
     }
-    Mapper { types, options, open: Vec::new(), budget: Budget::of_schema() }.node(types.root, 0).map(Some)
+    TypeMapper { types, options, open: Vec::new(), budget: ExpansionBudget::new_for_schema() }.node(types.root, 0).map(Some)
 }
 
-struct Mapper<'a> {
+struct TypeMapper<'a> {
     types: &'a Types,
     options: Options,
     /// The stack of enclosing records, to detect recursion.
     open: Vec<Id>,
-    budget: Budget,
+    budget: ExpansionBudget,
 }
 
-impl Mapper<'_> {
+impl TypeMapper<'_> {
     fn node(&mut self, id: Id, depth: usize) -> Result<Node> {
-        let (depth, types) = (deeper(depth)?, self.types);
+        let (depth, types) = (increment_depth(depth)?, self.types);
         let avro = &types[id];
         let (mut schema, shape) = match &avro.kind {
             Kind::Union(branches) => return self.union(branches, depth),
             Kind::Array(items) => self.array(*items, depth)?,
             Kind::Map(values) => {
                 let values = self.node(*values, depth)?;
-                (Schema::new(Type::Map(Schema::shared(Type::String, false), values.schema.clone())), Shape::Map(values.into()))
+                (Schema::new(Type::Map(Schema::shared(Type::String, false), values.schema.clone())), NodeKind::Map(values.into()))
             }
             Kind::Record(record) => self.record(id, record, depth)?,
             Kind::Enum(enumeration) => {
@@ -52,40 +52,40 @@ impl Mapper<'_> {
                 let schema = Schema::new(Type::String).with_parameter(ENUM, avro.full_name());
                 (
                     symbols.iter().fold(schema, |schema, symbol| schema.with_parameter(format!("{ENUM}.{symbol}"), symbol)),
-                    Shape::Enum(symbols),
+                    NodeKind::Enum(symbols),
                 )
             }
-            Kind::Fixed(size) => (primitive(avro)?.with_parameter(FIXED_SIZE, size.to_string()), Shape::Fixed(*size)),
+            Kind::Fixed(size) => (primitive_schema(avro)?.with_parameter(FIXED_SIZE, size.to_string()), NodeKind::Fixed(*size)),
             Kind::Long if avro.text_property("logicalType").is_some_and(|it| it.ends_with("-micros") || it.ends_with("-nanos")) => {
-                (Schema::new(Type::Int64), Shape::FineTime)
+                (Schema::new(Type::Int64), NodeKind::FineTime)
             }
-            _ => (primitive(avro)?, Shape::Primitive),
+            _ => (primitive_schema(avro)?, NodeKind::Primitive),
         };
-        self.describe(avro, &mut schema);
+        self.copy_metadata(avro, &mut schema);
         let texts = schema.parameters.iter().flat_map(|(key, value)| [key, value]).chain(&schema.doc).chain(&schema.name);
         self.budget.spend(1 + avro.properties.len() / 16 + texts.map(|text| 1 + text.len() / 256).sum::<usize>())?;
         let node = Node { schema: schema.into(), shape };
         Ok(match self.default(id, &node, avro.property("connect.default"))? {
-            Some(default) if !default.is_null() => changed(node, |schema| schema.with_default(default)),
+            Some(default) if !default.is_null() => map_schema(node, |schema| schema.with_default(default)),
             _ => node,
         })
     }
 
-    fn array(&mut self, items: Id, depth: usize) -> Result<(Schema, Shape)> {
+    fn array(&mut self, items: Id, depth: usize) -> Result<(Schema, NodeKind)> {
         let avro = &self.types[items];
         let is_entry =
             avro.full_name() == format!("{NAMESPACE}.MapEntry") || avro.text_property("connect.internal.type") == Some("MapEntry");
         let items = self.node(items, depth)?;
         Ok(match &items.shape {
-            Shape::Record(fields) if is_entry && fields.keys().eq(["key", "value"]) => {
+            NodeKind::Record(fields) if is_entry && fields.keys().eq(["key", "value"]) => {
                 let [key, value] = [0, 1].map(|index| fields[index].0.clone());
-                (Schema::new(Type::Map(key.schema.clone(), value.schema.clone())), Shape::Entries([key, value].into()))
+                (Schema::new(Type::Map(key.schema.clone(), value.schema.clone())), NodeKind::Entries([key, value].into()))
             }
-            _ => (Schema::new(Type::Array(items.schema.clone())), Shape::Array(items.into())),
+            _ => (Schema::new(Type::Array(items.schema.clone())), NodeKind::Array(items.into())),
         })
     }
 
-    fn record(&mut self, id: Id, record: &Record, depth: usize) -> Result<(Schema, Shape)> {
+    fn record(&mut self, id: Id, record: &Record, depth: usize) -> Result<(Schema, NodeKind)> {
         let avro = &self.types[id];
         if self.open.contains(&id) {
             let name = avro.full_name();
@@ -100,7 +100,7 @@ impl Mapper<'_> {
             // As in Confluent's converter, an optional field does not get Avro's default, which
             // would replace its nulls.
             if let Some(default) = default.clone().filter(|_| node.schema.default.is_none() && !node.schema.optional) {
-                node = changed(node, |schema| schema.with_default(default).with_parameter(FIELD_DEFAULT, "true"));
+                node = map_schema(node, |schema| schema.with_default(default).with_parameter(FIELD_DEFAULT, "true"));
             }
             docs.extend(field.doc.as_ref().map(|doc| (format!("{FIELD_DOC}{name}"), doc)));
             self.budget.spend(name.len() / 256)?;
@@ -111,7 +111,7 @@ impl Mapper<'_> {
         if !self.options.drops_meta_data {
             schema.parameters.extend(docs.into_iter().map(|(key, doc)| (key, doc.clone())));
         }
-        Ok((schema, Shape::Record(fields)))
+        Ok((schema, NodeKind::Record(fields)))
     }
 
     /// Returns the value of a default, unless it does not fit its type.
@@ -140,18 +140,18 @@ impl Mapper<'_> {
         let optional = branches.iter().any(Option::is_none);
         let is_single = fields.len() == 1;
         for (node, field) in branches.iter_mut().flatten().zip(&mut fields).filter(|_| optional || !is_single) {
-            *node = changed(node.clone(), |schema| schema.with_optional(true));
+            *node = map_schema(node.clone(), |schema| schema.with_optional(true));
             field.schema = node.schema.clone();
         }
         Ok(match is_single {
-            true => Node { schema: fields[0].schema.clone(), shape: Shape::Nullable(branches) },
+            true => Node { schema: fields[0].schema.clone(), shape: NodeKind::Nullable(branches) },
             false => {
-                Node { schema: Schema::structure(fields).with_name(UNION).with_optional(optional).into(), shape: Shape::Union(branches) }
+                Node { schema: Schema::structure(fields).with_name(UNION).with_optional(optional).into(), shape: NodeKind::Union(branches) }
             }
         })
     }
 
-    fn describe(&self, avro: &AvroType, schema: &mut Schema) {
+    fn copy_metadata(&self, avro: &AvroType, schema: &mut Schema) {
         if let Some(version) = avro.long_property("connect.version") {
             schema.version = version.try_into().ok();
         }
@@ -187,11 +187,11 @@ fn drop_namespaces(members: &mut [Field]) {
     }
 }
 
-fn changed(node: Node, change: impl FnOnce(Schema) -> Schema) -> Node {
+fn map_schema(node: Node, change: impl FnOnce(Schema) -> Schema) -> Node {
     Node { schema: change(Schema::clone(&node.schema)).into(), ..node }
 }
 
-fn primitive(avro: &AvroType) -> Result<Schema> {
+fn primitive_schema(avro: &AvroType) -> Result<Schema> {
     Ok(match (&avro.kind, avro.text_property("logicalType").or(avro.text_property("connect.type"))) {
         (Kind::Boolean, _) => Schema::new(Type::Boolean),
         (Kind::Int, Some("date")) => Schema::date(),

@@ -6,7 +6,7 @@ mod values;
 
 use ottla_schema::{Codec, CodecOptions, Dependency};
 
-use super::model::{Budget, ValueCodec, WarnFn};
+use super::model::{ExpansionBudget, ValueCodec, WarnFn};
 use super::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
@@ -17,10 +17,10 @@ const ONE_OF: &str = "io.confluent.connect.json.OneOf";
 /// Stands for null among the symbols of an enum.
 const NULL_SYMBOL: &str = "<NULL>";
 
-pub(super) fn plan(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], options: Options) -> Result<Box<dyn ValueCodec>> {
+pub(super) fn build_codec(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], options: Options) -> Result<Box<dyn ValueCodec>> {
     let validator = options.validates.then(|| parsed.codec(&CodecOptions { validate: true, ..CodecOptions::default() }));
     let validator = validator.transpose().map_err(ConnectError::data)?;
-    Ok(Box::new(JsonValueCodec { schema: types::read(parsed.canonical(), dependencies, options)?, validator, options }))
+    Ok(Box::new(JsonValueCodec { schema: types::to_connect_schema(parsed.canonical(), dependencies, options)?, validator, options }))
 }
 
 struct JsonValueCodec {
@@ -44,7 +44,7 @@ impl ValueCodec for JsonValueCodec {
     fn read(&self, bytes: Bytes, _tell: WarnFn<'_>) -> Result<Data> {
         self.validate(&bytes)?;
         let json = serde_json::from_slice(&bytes).map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?;
-        let mut reader = values::Reader::new(self.options, Budget::of_record(bytes.len()));
+        let mut reader = values::Reader::new(self.options, ExpansionBudget::from_record_size(bytes.len()));
         Ok(Data { value: reader.value(self.schema.as_ref(), json, 0)?, schema: self.schema.clone() })
     }
 

@@ -3,54 +3,54 @@
 use serde_json::{Value as Json, json};
 
 use super::{ENUM, NAMESPACE, NULL_SYMBOL, values};
-use crate::registry::model::{deeper, is_plain_key, is_union, symbols};
+use crate::registry::model::{increment_depth, is_plain_key, is_union, enum_symbols};
 use crate::registry::options::Options;
 use crate::{ConnectError, JsonMap, Logical, Result, Schema, Type};
 
-pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
-    schema.map_or(Ok(json!({})), |schema| nullable(schema, None, options, 0)).map(|json| json.to_string())
+pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Result<String> {
+    schema.map_or(Ok(json!({})), |schema| nullable_schema(schema, None, options, 0)).map(|json| json.to_string())
 }
 
 /// `index` records the field's position, because JSON properties are unordered.
-fn nullable(schema: &Schema, index: Option<usize>, options: Options, depth: usize) -> Result<Json> {
-    let depth = deeper(depth)?;
+fn nullable_schema(schema: &Schema, index: Option<usize>, options: Options, depth: usize) -> Result<Json> {
+    let depth = increment_depth(depth)?;
     let mut branches = Vec::from_iter(schema.optional.then(|| json!({"type": "null"})));
     if is_union(schema) {
         for (index, field) in schema.fields().iter().enumerate() {
-            branches.push(required(&field.schema, Some(index), options, depth)?);
+            branches.push(non_null_schema(&field.schema, Some(index), options, depth)?);
         }
     } else if schema.optional {
-        branches.push(required(schema, None, options, depth)?);
+        branches.push(non_null_schema(schema, None, options, depth)?);
     } else {
-        return required(schema, index, options, depth);
+        return non_null_schema(schema, index, options, depth);
     }
     Ok(index.map_or_else(|| json!({"oneOf": branches}), |index| json!({"connect.index": index, "oneOf": branches})))
 }
 
-fn required(schema: &Schema, index: Option<usize>, options: Options, depth: usize) -> Result<Json> {
+fn non_null_schema(schema: &Schema, index: Option<usize>, options: Options, depth: usize) -> Result<Json> {
     let own = schema.ty.name().to_lowercase();
     let (mut json, connect_type) = match &schema.ty {
         Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => (json!({"type": "integer"}), Some(own)),
         Type::Float32 | Type::Float64 => (json!({"type": "number"}), Some(own)),
         Type::Boolean => (json!({"type": "boolean"}), None),
         Type::String if schema.parameters.contains_key(ENUM) => {
-            let symbols = symbols(schema, ENUM).map(|(symbol, _)| (symbol != NULL_SYMBOL).then_some(symbol));
+            let symbols = enum_symbols(schema, ENUM).map(|(symbol, _)| (symbol != NULL_SYMBOL).then_some(symbol));
             (json!({"enum": symbols.collect::<Vec<_>>()}), None)
         }
         Type::String => (json!({"type": "string"}), None),
         Type::Bytes if options.numeric_decimals && schema.logical() == Some(Logical::Decimal) => (json!({"type": "number"}), Some(own)),
         Type::Bytes => (json!({"type": "string"}), Some(own)),
-        Type::Array(items) => (json!({"type": "array", "items": nullable(items, None, options, depth)?}), None),
+        Type::Array(items) => (json!({"type": "array", "items": nullable_schema(items, None, options, depth)?}), None),
         Type::Map(key, value) if is_plain_key(key) => {
-            (json!({"type": "object", "additionalProperties": nullable(value, None, options, depth)?}), Some(own))
+            (json!({"type": "object", "additionalProperties": nullable_schema(value, None, options, depth)?}), Some(own))
         }
         Type::Map(key, value) => {
-            let entry = json!({"key": nullable(key, Some(0), options, depth)?, "value": nullable(value, Some(1), options, depth)?});
+            let entry = json!({"key": nullable_schema(key, Some(0), options, depth)?, "value": nullable_schema(value, Some(1), options, depth)?});
             (json!({"type": "array", "items": {"type": "object", "properties": entry}}), Some(own))
         }
         Type::Struct(fields) => {
             let properties =
-                fields.iter().enumerate().map(|(index, it)| Ok((it.name.clone(), nullable(&it.schema, Some(index), options, depth)?)));
+                fields.iter().enumerate().map(|(index, it)| Ok((it.name.clone(), nullable_schema(&it.schema, Some(index), options, depth)?)));
             let mut json = json!({"type": "object", "properties": properties.collect::<Result<JsonMap>>()?});
             if options.closes_objects {
                 json["additionalProperties"] = false.into();

@@ -6,19 +6,19 @@ use ottla_wire::internal::SharedSort;
 use serde_json::Value as Json;
 
 use super::{ENUM, NULL_SYMBOL, ONE_OF, values};
-use crate::registry::model::{Budget, deeper, is_union};
+use crate::registry::model::{ExpansionBudget, increment_depth, is_union};
 use crate::registry::options::Options;
 use crate::{ConnectError, Field, Result, Schema, SchemaRef, Type};
 
 /// Returns `None` for a schema that allows every value.
-pub(super) fn read(text: &str, dependencies: &[Dependency], options: Options) -> Result<Option<SchemaRef>> {
+pub(super) fn to_connect_schema(text: &str, dependencies: &[Dependency], options: Options) -> Result<Option<SchemaRef>> {
     let parse = |text: &str| serde_json::from_str::<Json>(text).map_err(ConnectError::data);
     let root = parse(text)?;
     if !has_type(&root) {
         return Ok(None);
     }
     let others = dependencies.iter().map(|it| Ok((it.name.as_str(), parse(&it.text)?))).collect::<Result<Vec<_>>>()?;
-    let mut reader = Reader { options, others: &others, budget: Budget::of_schema() };
+    let mut reader = Reader { options, others: &others, budget: ExpansionBudget::new_for_schema() };
     reader.schema(Subschema { json: &root, document: &root }, 0).map(|schema| Some(schema.into()))
 }
 
@@ -50,11 +50,11 @@ struct Properties<'a> {
 struct Reader<'a> {
     options: Options,
     others: &'a [(&'a str, Json)],
-    budget: Budget,
+    budget: ExpansionBudget,
 }
 
 impl<'a> Reader<'a> {
-    fn follow(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>> {
+    fn resolve_ref(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>> {
         let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         let document = match self.others.iter().find(|other| other.0 == name || other.1["$id"] == name) {
             Some((_, other)) => Some(other),
@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
 
     fn deeper(&mut self, depth: usize) -> Result<usize> {
         self.budget.spend(1)?;
-        deeper(depth).map_err(|_| ConnectError::data("the schema contains itself or nests too deep; recursive types are not supported"))
+        increment_depth(depth).map_err(|_| ConnectError::data("the schema contains itself or nests too deep; recursive types are not supported"))
     }
 
     fn schema(&mut self, place: Subschema<'a>, depth: usize) -> Result<Schema> {
@@ -76,14 +76,14 @@ impl<'a> Reader<'a> {
         self.collect(place, &mut properties, depth)?;
         let branches: Vec<Subschema<'a>> = place.list("oneOf").chain(place.list("anyOf")).collect();
         let mut schema = if let Some(reference) = json["$ref"].as_str().filter(|_| json.get("properties").is_none()) {
-            self.schema(self.follow(place, reference)?, depth)?
+            self.schema(self.resolve_ref(place, reference)?, depth)?
         } else if !branches.is_empty() && properties.all.is_empty() && branches.iter().any(|branch| has_type(branch.json)) {
             let typed = branches.iter().filter(|branch| branch.json["type"] != "null");
             let typed = typed.map(|branch| self.schema(*branch, depth)).collect::<Result<Vec<_>>>()?;
-            union(branches.len() > typed.len(), typed)?
+            union_schema(branches.len() > typed.len(), typed)?
         } else if !types.is_empty() {
             let typed = types.iter().filter(|ty| **ty != "null").map(|ty| self.typed(ty, place, &properties, depth));
-            union(types.contains(&"null"), typed.collect::<Result<_>>()?)?
+            union_schema(types.contains(&"null"), typed.collect::<Result<_>>()?)?
         } else if !properties.all.is_empty() {
             self.object(&properties, depth)?
         } else if let Some(part) = place.list("allOf").find(|part| has_type(part.json)) {
@@ -96,19 +96,19 @@ impl<'a> Reader<'a> {
             return Err(ConnectError::data("the schema has no type"));
         };
         if json.get("allOf").is_some() {
-            let ty = self.narrowed(&[place], schema.ty.clone(), depth)?;
+            let ty = self.narrow_type(&[place], schema.ty.clone(), depth)?;
             if ty != schema.ty {
                 (schema.ty, schema.default) = (ty, None);
             }
         }
-        self.describe(json, &mut schema)?;
+        self.copy_metadata(json, &mut schema)?;
         Ok(schema)
     }
 
     /// Gathers the properties of an object and of all that it extends.
     fn collect(&mut self, place: Subschema<'a>, properties: &mut Properties<'a>, depth: usize) -> Result<()> {
         let mut parts = Vec::new();
-        self.gather(place, &mut parts, depth)?;
+        self.flatten_all_of(place, &mut parts, depth)?;
         for part in parts {
             for (name, json) in part.json["properties"].as_object().into_iter().flatten() {
                 self.budget.spend(1 + name.len() / 256)?;
@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
         let mut fields = Vec::new();
         for (place_in_text, (name, places)) in (0..).zip(&properties.all) {
             let place = places[places.len() - 1];
-            let mut schema = self.merged(places, depth).map_err(|error| error.context(name))?;
+            let mut schema = self.merge_subschemas(places, depth).map_err(|error| error.context(name))?;
             schema.optional |= self.options.optional_for_nonrequired && !properties.required.contains(name);
             fields.push((place.json["connect.index"].as_i64().unwrap_or(place_in_text), Field::new(*name, schema)));
         }
@@ -166,7 +166,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Merges the other subschemas into the last one, because a value must match them all.
-    fn merged(&mut self, places: &[Subschema<'a>], depth: usize) -> Result<Schema> {
+    fn merge_subschemas(&mut self, places: &[Subschema<'a>], depth: usize) -> Result<Schema> {
         // An array without items only adds assertions, such as `minItems`.
         let complete = places.iter().copied().rfind(|place| place.json["type"] != "array" || has_type(&place.json["items"]));
         let last = complete.unwrap_or(places[places.len() - 1]);
@@ -189,20 +189,20 @@ impl<'a> Reader<'a> {
             }
             other => other.clone(),
         };
-        let ty = self.narrowed(places, ty, depth)?;
+        let ty = self.narrow_type(places, ty, depth)?;
         if ty != schema.ty {
             // The default has to be read again, with the new fields.
             (schema.ty, schema.default) = (ty, None);
-            self.describe(last.json, &mut schema)?;
+            self.copy_metadata(last.json, &mut schema)?;
         }
         Ok(schema)
     }
 
     /// Narrows `ty` by these subschemas' item types, map value types and integer restrictions.
-    fn narrowed(&mut self, places: &[Subschema<'a>], ty: Type, depth: usize) -> Result<Type> {
+    fn narrow_type(&mut self, places: &[Subschema<'a>], ty: Type, depth: usize) -> Result<Type> {
         let mut parts = Vec::new();
         for place in places {
-            self.gather(*place, &mut parts, depth)?;
+            self.flatten_all_of(*place, &mut parts, depth)?;
         }
         let inner = |key: &str| -> Vec<Subschema<'a>> {
             parts.iter().map(|part| part.at(&part.json[key])).filter(|inner| has_type(inner.json)).collect()
@@ -211,9 +211,9 @@ impl<'a> Reader<'a> {
         // The collected parts do not include the items of `oneOf` and `anyOf` branches.
         let has_branches = parts.iter().any(|part| part.list("oneOf").chain(part.list("anyOf")).any(|branch| has_type(branch.json)));
         Ok(match ty {
-            Type::Array(_) if items.len() > 1 && !has_branches => Type::Array(SchemaRef::new(self.merged(&items, depth)?)),
+            Type::Array(_) if items.len() > 1 && !has_branches => Type::Array(SchemaRef::new(self.merge_subschemas(&items, depth)?)),
             Type::Struct(fields) if fields.is_empty() && !values.is_empty() => {
-                Type::Map(Schema::shared(Type::String, false), SchemaRef::new(self.merged(&values, depth)?))
+                Type::Map(Schema::shared(Type::String, false), SchemaRef::new(self.merge_subschemas(&values, depth)?))
             }
             Type::Float64 if parts.iter().any(|part| part.json["type"] == "integer") => Type::Int64,
             other => other,
@@ -221,15 +221,15 @@ impl<'a> Reader<'a> {
     }
 
     /// Adds all that a subschema extends, and then the subschema itself.
-    fn gather(&mut self, place: Subschema<'a>, parts: &mut Vec<Subschema<'a>>, depth: usize) -> Result<()> {
+    fn flatten_all_of(&mut self, place: Subschema<'a>, parts: &mut Vec<Subschema<'a>>, depth: usize) -> Result<()> {
         let depth = self.deeper(depth)?;
-        let referred = place.json["$ref"].as_str().map(|reference| self.follow(place, reference)).transpose()?;
-        referred.into_iter().chain(place.list("allOf")).try_for_each(|part| self.gather(part, parts, depth))?;
+        let referred = place.json["$ref"].as_str().map(|reference| self.resolve_ref(place, reference)).transpose()?;
+        referred.into_iter().chain(place.list("allOf")).try_for_each(|part| self.flatten_all_of(part, parts, depth))?;
         parts.push(place);
         Ok(())
     }
 
-    fn describe(&mut self, json: &Json, schema: &mut Schema) -> Result<()> {
+    fn copy_metadata(&mut self, json: &Json, schema: &mut Schema) -> Result<()> {
         let text = |key: &str| json[key].as_str().map(str::to_owned);
         schema.name = schema.name.take().or_else(|| text("title"));
         schema.doc = text("description").or(schema.doc.take());
@@ -241,7 +241,7 @@ impl<'a> Reader<'a> {
         if let Some(default) = json.get("default").filter(|default| !default.is_null()) {
             let raw = serde_json::value::to_raw_value(default).map_err(ConnectError::data)?;
             self.budget.spend(raw.get().len() / 16)?;
-            let mut reader = values::Reader::new(self.options, Budget::of_record(0));
+            let mut reader = values::Reader::new(self.options, ExpansionBudget::from_record_size(0));
             schema.default = reader.value(Some(&schema.clone().into()), &raw, 0).ok();
         }
         Ok(())
@@ -252,7 +252,7 @@ fn has_type(json: &Json) -> bool {
     ["type", "properties", "$ref", "oneOf", "anyOf", "allOf", "enum", "const"].iter().any(|key| json.get(key).is_some())
 }
 
-fn union(has_null: bool, mut branches: Vec<Schema>) -> Result<Schema> {
+fn union_schema(has_null: bool, mut branches: Vec<Schema>) -> Result<Schema> {
     let mut schema = match branches.len() {
         0 => return Err(ConnectError::data("Connect has no type for a null-only schema")),
         1 => branches.swap_remove(0),

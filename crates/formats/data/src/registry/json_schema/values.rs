@@ -12,7 +12,7 @@ use ottla_wire::internal::SharedSort;
 use serde_json::value::RawValue;
 
 use crate::registry::model::{
-    Budget, deeper, from_bytes, from_integer, is_plain_key, is_union, map_of, members, type_mismatch, to_bytes, to_integer, to_real, union_member,
+    ExpansionBudget, increment_depth, from_bytes, from_integer, is_plain_key, is_union, map_from_entries, field_values, type_mismatch, to_bytes, to_integer, to_double, union_member,
 };
 use crate::registry::options::Options;
 use crate::{ConnectError, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
@@ -24,7 +24,7 @@ fn parse<'a, T: serde::Deserialize<'a>>(json: &'a RawValue, expected: &str) -> R
 }
 
 /// Returns the members of an object in their order.
-fn entries(json: &RawValue) -> Result<IndexMap<String, &RawValue>> {
+fn parse_members(json: &RawValue) -> Result<IndexMap<String, &RawValue>> {
     struct Visitor;
 
     impl<'a> serde::de::Visitor<'a> for Visitor {
@@ -44,19 +44,19 @@ fn entries(json: &RawValue) -> Result<IndexMap<String, &RawValue>> {
 
 pub(super) struct Reader {
     options: Options,
-    budget: Budget,
+    budget: ExpansionBudget,
     /// A data loss score for choosing a union branch: the bytes of unmapped members, plus one for
     /// each integer that a double may have rounded and each string that became a number.
     dropped: usize,
 }
 
 impl Reader {
-    pub(super) fn new(options: Options, budget: Budget) -> Reader {
+    pub(super) fn new(options: Options, budget: ExpansionBudget) -> Reader {
         Reader { options, budget, dropped: 0 }
     }
 
     pub(super) fn value(&mut self, schema: Option<&SchemaRef>, json: &RawValue, depth: usize) -> Result<Value> {
-        let depth = deeper(depth)?;
+        let depth = increment_depth(depth)?;
         self.budget.spend(1)?;
         let Some(schema) = schema else { return self.schemaless(json, depth) };
         if json.get() == "null" {
@@ -71,10 +71,10 @@ impl Reader {
         match &schema.ty {
             Type::Boolean => parse(json, "true or false").map(Value::Boolean),
             Type::String => parse(json, "a string").map(Value::String),
-            Type::Float32 => real(json).map(Value::Float32),
+            Type::Float32 => parse_float(json).map(Value::Float32),
             Type::Float64 => {
                 self.dropped += usize::from(json.get().parse::<i64>().is_ok_and(|number| number.unsigned_abs() > 1 << 53));
-                real(json).map(Value::Float64)
+                parse_float(json).map(Value::Float64)
             }
             Type::Bytes if schema.logical() == Some(Logical::Decimal) && !json.get().starts_with('"') => {
                 ottla_java::decimal::parse(json.get()).map(Value::from).ok_or_else(|| ConnectError::data("expected a decimal"))
@@ -88,7 +88,7 @@ impl Reader {
                     let mut part = |name: &str, schema| self.value(Some(schema), entry.get(name).unwrap_or(&RawValue::NULL), depth);
                     entries.push((part("key", key)?, part("value", values)?));
                 }
-                Ok(map_of(entries))
+                Ok(map_from_entries(entries))
             }
             Type::Struct(_) if is_union(schema) => self.union(schema, json, depth),
             Type::Struct(fields) => {
@@ -102,7 +102,7 @@ impl Reader {
                 self.dropped += members.iter().map(|(name, json)| name.len() + json.get().len()).sum::<usize>();
                 Ok(Struct::new(schema.clone(), values).into())
             }
-            _ => from_integer(integer(json)?, schema),
+            _ => from_integer(parse_integer(json)?, schema),
         }
     }
 
@@ -112,7 +112,7 @@ impl Reader {
     }
 
     fn members(&mut self, schema: Option<&SchemaRef>, json: &RawValue, depth: usize) -> Result<Value> {
-        let members = entries(json)?.into_iter().map(|(key, value)| Ok((key.into(), self.value(schema, value, depth)?)));
+        let members = parse_members(json)?.into_iter().map(|(key, value)| Ok((key.into(), self.value(schema, value, depth)?)));
         members.collect::<Result<_>>().map(Value::Map)
     }
 
@@ -123,7 +123,7 @@ impl Reader {
             [b'"', ..] => parse(json, "a string").map(Value::String),
             [b'[', ..] => self.items(None, json, depth),
             [b'{', ..] => self.members(None, json, depth),
-            _ => json.get().parse().map(Value::Int64).or_else(|_| real(json).map(Value::Float64)),
+            _ => json.get().parse().map(Value::Int64).or_else(|_| parse_float(json).map(Value::Float64)),
         }
     }
 
@@ -164,13 +164,13 @@ impl Reader {
 }
 
 /// JSON Schema counts `1.0` as an integer.
-fn integer(json: &RawValue) -> Result<i64> {
+fn parse_integer(json: &RawValue) -> Result<i64> {
     let whole = json.get().split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
     whole.map_or(json.get(), |(whole, _)| whole).parse().map_err(|_| ConnectError::data("expected an integer of at most 64 bits"))
 }
 
 /// Reads a float. Jackson writes NaN and the infinities as strings.
-fn real<T: std::str::FromStr>(json: &RawValue) -> Result<T> {
+fn parse_float<T: std::str::FromStr>(json: &RawValue) -> Result<T> {
     let text = match json.get() {
         text @ ("\"NaN\"" | "\"Infinity\"" | "\"-Infinity\"") => text.trim_matches('"'),
         text => text,
@@ -185,7 +185,7 @@ fn write_text(text: &str, out: &mut Vec<u8>) -> Result<()> {
 
 /// Writes a value. `schema` is the registered one, as far as it describes this value.
 pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, depth: usize, out: &mut Vec<u8>) -> Result<()> {
-    let depth = deeper(depth)?;
+    let depth = increment_depth(depth)?;
     if let Some((name, member)) = union_member(value) {
         let branches = if let Value::Struct(own) = value { own.schema().fields() } else { &[] };
         let own = branches.iter().find(|branch| branch.name == name).map(|branch| &*branch.schema);
@@ -214,7 +214,7 @@ pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, de
     match value {
         Value::Array(items) => list(out, b"[]", items, |out, item| write(inner, item, options, depth, out)),
         Value::Struct(own) => {
-            let members = members(own, options).enumerate().map(|(index, (name, value))| (name, member(index, name), value));
+            let members = field_values(own, options).enumerate().map(|(index, (name, value))| (name, member(index, name), value));
             list(out, b"{}", members.filter(|(_, schema, value)| !value.is_null() || schema.is_none_or(|it| it.optional)), named)
         }
         Value::Map(entries) if keys.is_none_or(is_plain_key) && entries.iter().all(|(key, _)| key.as_str().is_some()) => {
@@ -236,7 +236,7 @@ fn write_scalar(schema: Option<&Schema>, value: &Value, options: Options, out: &
             (Type::Boolean, Value::Boolean(_)) | (Type::String, Value::String(_)) | (Type::Float32 | Type::Float64, Value::Float64(_)) => {}
             (Type::Bytes, Value::Decimal(_)) if options.numeric_decimals => {}
             (Type::Float32 | Type::Float64, Value::Decimal(number)) => return write!(out, "{number}").map_err(ConnectError::data),
-            (Type::Float32 | Type::Float64, _) => drop(to_real(value, schema)?),
+            (Type::Float32 | Type::Float64, _) => drop(to_double(value, schema)?),
             (Type::Bytes, _) => return write_text(&STANDARD.encode(to_bytes(value, schema)?), out),
             (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, _) => drop(to_integer(value, schema)?),
             _ => return Err(type_mismatch(value, schema)),

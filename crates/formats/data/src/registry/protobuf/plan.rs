@@ -3,7 +3,7 @@
 use std::sync::Once;
 
 use ottla_schema::protobuf::codec::{Kind, Types};
-use ottla_schema::protobuf::outline::types_at;
+use ottla_schema::protobuf::outline::resolve_message_types;
 
 use super::reading;
 use super::types::{self, Node};
@@ -13,8 +13,8 @@ use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
 pub(crate) fn plan(parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<Box<dyn ValueCodec>> {
-    let types = types_at(parsed, path).map_err(ConnectError::data)?;
-    Ok(Box::new(ProtobufValueCodec { root: types::root(&types, options)?, types, options, unknown_notice: Once::new() }))
+    let types = resolve_message_types(parsed, path).map_err(ConnectError::data)?;
+    Ok(Box::new(ProtobufValueCodec { root: types::map_root_message(&types, options)?, types, options, unknown_notice: Once::new() }))
 }
 
 struct ProtobufValueCodec {

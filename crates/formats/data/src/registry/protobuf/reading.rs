@@ -1,16 +1,16 @@
 //! Converts the Protobuf fields that `ottla_schema` parses into Connect values.
 
 use jiff::civil::Date;
-use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Occurrences, ScalarValue, Raw, Run, Scalar, Types};
+use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Occurrences, ScalarValue, WireValue, OccurrenceRange, Scalar, Types};
 
 use super::EPOCH;
-use super::types::{Mapping, Message, Node, Shape, unknown_prefix};
-use crate::registry::model::{Budget, WarnFn, from_bytes, from_integer, map_of};
+use super::types::{FieldMapping, Message, Node, NodeKind, unknown_enum_prefix};
+use crate::registry::model::{ExpansionBudget, WarnFn, from_bytes, from_integer, map_from_entries};
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Value};
 
 /// Returns the record's value, and whether unknown fields were dropped.
 pub(super) fn read(types: &Types, root: &Node, record: &Bytes, tell: WarnFn<'_>) -> Result<(Value, bool)> {
-    let mut reader = Reader { types, record, found: Occurrences::default(), budget: Budget::of_record(record.len()), tell };
+    let mut reader = Reader { types, record, found: Occurrences::default(), budget: ExpansionBudget::from_record_size(record.len()), tell };
     let whole = reader.found.push(record);
     let value = reader.message(root, &types.messages[0], whole)?;
     Ok((value, reader.found.unknown > 0))
@@ -21,25 +21,25 @@ struct Reader<'a> {
     /// The record's buffer. Byte values are zero-copy slices of it.
     record: &'a Bytes,
     found: Occurrences<'a>,
-    budget: Budget,
+    budget: ExpansionBudget,
     tell: WarnFn<'a>,
 }
 
 impl<'a> Reader<'a> {
-    fn message(&mut self, node: &Node, declared: &'a MessageType, parts: Run) -> Result<Value> {
+    fn message(&mut self, node: &Node, declared: &'a MessageType, parts: OccurrenceRange) -> Result<Value> {
         self.budget.spend(1)?;
         let fields = self.found.open(declared, parts).map_err(ConnectError::data)?;
         let value = match &node.shape {
-            Shape::Message(message) => Struct::new(node.schema.clone(), self.slots(node, message, declared, fields.clone())?).into(),
-            Shape::Wrapper(scalar) => self.plain(node, self.found.part(declared, &fields, 1, *scalar).map_err(ConnectError::data)?)?,
-            Shape::Plain => self.logical(node, declared, &fields)?,
+            NodeKind::Message(message) => Struct::new(node.schema.clone(), self.slots(node, message, declared, fields.clone())?).into(),
+            NodeKind::Wrapper(scalar) => self.plain(node, self.found.part(declared, &fields, 1, *scalar).map_err(ConnectError::data)?)?,
+            NodeKind::Plain => self.logical(node, declared, &fields)?,
         };
         self.found.close(fields);
         Ok(value)
     }
 
     /// Returns the values of the fields of Connect's struct.
-    fn slots(&mut self, node: &Node, message: &Message, declared: &'a MessageType, mut fields: Run) -> Result<Vec<Value>> {
+    fn slots(&mut self, node: &Node, message: &Message, declared: &'a MessageType, mut fields: OccurrenceRange) -> Result<Vec<Value>> {
         self.budget.spend(declared.members.len())?;
         self.found.check_required(declared, &fields).map_err(ConnectError::data)?;
         let mut values = vec![Value::Null; message.slots.len()];
@@ -60,12 +60,12 @@ impl<'a> Reader<'a> {
         Ok(values)
     }
 
-    fn field(&mut self, member: &'a Member, mapping: &Mapping, own: Run) -> Result<Value> {
+    fn field(&mut self, member: &'a Member, mapping: &FieldMapping, own: OccurrenceRange) -> Result<Value> {
         let (types, node) = (self.types, &mapping.node);
         match member.kind {
             Kind::Message(index) if mapping.is_map => {
                 let entries = own.map(|at| self.message(node, &types.messages[index], at..at + 1).map(key_and_value));
-                entries.collect::<Result<_>>().map(map_of)
+                entries.collect::<Result<_>>().map(map_from_entries)
             }
             Kind::Message(index) if member.is_list => {
                 own.map(|at| self.message(node, &types.messages[index], at..at + 1)).collect::<Result<_>>().map(Value::Array)
@@ -84,18 +84,18 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn scalar(&mut self, node: &Node, kind: Kind, raw: Raw<'_>) -> Result<Value> {
+    fn scalar(&mut self, node: &Node, kind: Kind, raw: WireValue<'_>) -> Result<Value> {
         self.budget.spend(1)?;
         let types = self.types;
         let scalar = if let Kind::Scalar(scalar) = kind { scalar } else { Scalar::Int32 };
         match (kind, scalar.read(raw).map_err(ConnectError::data)?) {
-            (Kind::Enum(index), ScalarValue::Int(number)) => self.constant(&types.enums[index], number as i32),
+            (Kind::Enum(index), ScalarValue::Int(number)) => self.read_enum_value(&types.enums[index], number as i32),
             (_, plain) => self.plain(node, plain),
         }
     }
 
-    fn constant(&mut self, enumeration: &EnumType, number: i32) -> Result<Value> {
-        let name = enumeration.name_of(number).map_or_else(|| format!("{}{number}", unknown_prefix(enumeration)), str::to_owned);
+    fn read_enum_value(&mut self, enumeration: &EnumType, number: i32) -> Result<Value> {
+        let name = enumeration.name_of(number).map_or_else(|| format!("{}{number}", unknown_enum_prefix(enumeration)), str::to_owned);
         self.budget.spend(name.len() / 64).map(|()| name.into())
     }
 
@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn logical(&self, node: &Node, declared: &'a MessageType, fields: &Run) -> Result<Value> {
+    fn logical(&self, node: &Node, declared: &'a MessageType, fields: &OccurrenceRange) -> Result<Value> {
         let schema = &node.schema;
         let part = |number: u32, scalar: Scalar| self.found.part(declared, fields, number, scalar).map_err(ConnectError::data);
         let integer = |number: u32, scalar: Scalar| {
@@ -144,7 +144,7 @@ impl<'a> Reader<'a> {
                 };
                 return from_bytes(unscaled, &Schema::decimal(int(3)? as i32));
             }
-            Some(Logical::Date) => days_of(int(1)?, int(2)?, int(3)?),
+            Some(Logical::Date) => to_epoch_day(int(1)?, int(2)?, int(3)?),
             Some(Logical::Time) => Some(((int(1)? * 60 + int(2)?) * 60 + int(3)?) * 1000 + milliseconds(4)?),
             _ => {
                 let (seconds, rest) = (integer(1, Scalar::Int64)?, milliseconds(2)?);
@@ -155,7 +155,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn days_of(year: i64, month: i64, day: i64) -> Option<i64> {
+fn to_epoch_day(year: i64, month: i64, day: i64) -> Option<i64> {
     let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
     Some((date - EPOCH).get_days().into())
 }

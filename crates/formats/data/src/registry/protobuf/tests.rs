@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use crate::registry::{Options, ValueCodec};
 use crate::{Bytes, ErrorKind, Result, Value};
 
-const LARGEST: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
+const MAX_U64_VARINT: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
 
 /// A codec and the warnings that it has reported.
 struct Fixture {
@@ -19,7 +19,7 @@ struct Fixture {
 impl Fixture {
     fn new(text: &str) -> Fixture {
         let parsed = ottla_schema::parse(SchemaType::Protobuf, text, &[], Strictness::Stored).expect("a schema");
-        let plan = crate::registry::plan(&*parsed, &[], &[0], Options { unwraps_primitives: true, ..Options::default() });
+        let plan = crate::registry::build_codec(&*parsed, &[], &[0], Options { unwraps_primitives: true, ..Options::default() });
         Fixture { plan: plan.expect("a plan"), told: RefCell::default() }
     }
 
@@ -51,7 +51,7 @@ fn a_schema_may_expand_to_half_a_million_types() {
         let fields: String = (1..=uses).map(|number| format!("E f{number} = {number};")).collect();
         let text = format!("syntax = 'proto3'; message M {{ {fields} }} enum E {{ {constants} }}");
         let parsed = ottla_schema::parse(SchemaType::Protobuf, &text, &[], Strictness::Stored).expect("a schema");
-        crate::registry::plan(&*parsed, &[], &[0], Options::default()).map(drop).map_err(|error| error.to_string())
+        crate::registry::build_codec(&*parsed, &[], &[0], Options::default()).map(drop).map_err(|error| error.to_string())
     };
     assert_eq!(plan(300), Ok(()));
     assert!(plan(320).unwrap_err().contains("too many types"));
@@ -60,11 +60,11 @@ fn a_schema_may_expand_to_half_a_million_types() {
 #[test]
 fn an_unsigned_overflow_warns_once_and_round_trips() {
     let cases: [(&str, &[u8], &[u8], &str); 5] = [
-        ("uint64 n = 1;", b"\x08", LARGEST, "M.n"),
+        ("uint64 n = 1;", b"\x08", MAX_U64_VARINT, "M.n"),
         ("fixed64 n = 1;", b"\x09", b"\0\0\0\0\0\0\0\x80", "M.n"),
-        ("repeated uint64 n = 1;", b"\x0a\x0b\x07", LARGEST, "M.n"),
-        ("google.protobuf.UInt64Value n = 1;", b"\x0a\x0b\x08", LARGEST, "M.n"),
-        ("map<bool, uint64> n = 1;", b"\x0a\x0d\x08\x01\x10", LARGEST, "nEntry.value"),
+        ("repeated uint64 n = 1;", b"\x0a\x0b\x07", MAX_U64_VARINT, "M.n"),
+        ("google.protobuf.UInt64Value n = 1;", b"\x0a\x0b\x08", MAX_U64_VARINT, "M.n"),
+        ("map<bool, uint64> n = 1;", b"\x0a\x0d\x08\x01\x10", MAX_U64_VARINT, "nEntry.value"),
     ];
     for (field, head, number, name) in cases {
         let (rig, record) = (Fixture::new(&format!("syntax = 'proto3'; message M {{ {field} }}")), [head, number].concat());
@@ -114,7 +114,7 @@ fn unknown_fields_and_extensions_warn_once() {
 }
 
 #[test]
-fn records_that_the_cli_decoder_rejects_get_no_invented_value() {
+fn malformed_records_do_not_decode_to_made_up_values() {
     let cases: [(&str, &[u8], &str); 3] = [
         ("required int32 a = 1;", &[], "a: the required field is missing"),
         ("optional google.protobuf.Timestamp a = 1;", &[0x0a, 2, 0x0a, 0], "a: seconds: the record has bytes with a length here"),

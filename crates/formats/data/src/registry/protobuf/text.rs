@@ -1,19 +1,19 @@
 //! Generates `.proto` text from a Connect schema. Each type is nested in the message that uses it.
 //!
-//! Invariant: every name in the text has passed `identifier`, and every number has been parsed.
+//! Invariant: every name in the text has passed `to_identifier`, and every number has been parsed.
 
 use std::collections::HashSet;
 
 use indexmap::{IndexMap, IndexSet};
 
 use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, WRAPPERS};
-use crate::registry::model::{deeper, identifier, is_oneof, symbols};
+use crate::registry::model::{increment_depth, to_identifier, is_oneof, enum_symbols};
 use crate::registry::options::Options;
 use crate::{ConnectError, Field, Logical, Result, Schema, Type};
 
-pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> {
+pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Result<String> {
     let schema = schema.ok_or_else(|| ConnectError::data("Protobuf needs records with a schema, or use.latest.version"))?;
-    let mut file = File { options, imports: IndexSet::new(), nameless: 0 };
+    let mut file = ProtoFileBuilder { options, imports: IndexSet::new(), nameless: 0 };
     let (package, body) = match &schema.ty {
         Type::Struct(fields) => {
             let package = schema.name.as_deref().and_then(|name| name.rsplit_once('.'));
@@ -23,7 +23,7 @@ pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> 
             (package, format!("message {name} {{\n{}}}\n", file.message(fields, 0)?))
         }
         _ => {
-            let scalar = scalar(schema).filter(|_| schema.logical().is_none());
+            let scalar = scalar_type_name(schema).filter(|_| schema.logical().is_none());
             let wrapper = WRAPPERS.iter().find(|wrapper| Some(wrapper.0) == scalar);
             let (scalar, name) = wrapper.ok_or_else(|| ConnectError::data("Protobuf needs a struct, a string, a number or bytes"))?;
             ("google.protobuf".to_owned(), format!("message {name} {{ {scalar} value = 1; }}\n"))
@@ -34,7 +34,7 @@ pub(crate) fn text(schema: Option<&Schema>, options: Options) -> Result<String> 
     Ok(format!("syntax = \"proto3\";\n{package}{imports}{body}"))
 }
 
-fn scalar(schema: &Schema) -> Option<&'static str> {
+fn scalar_type_name(schema: &Schema) -> Option<&'static str> {
     let kept = |own: &[&'static str]| own.iter().copied().find(|name| schema.parameters.get(TYPE).is_some_and(|kept| kept == name));
     Some(match schema.ty {
         Type::Int8 | Type::Int16 => "int32",
@@ -49,17 +49,17 @@ fn scalar(schema: &Schema) -> Option<&'static str> {
     })
 }
 
-fn tag(schema: &Schema) -> Option<u32> {
+fn field_tag(schema: &Schema) -> Option<u32> {
     schema.parameters.get(TAG)?.parse().ok()
 }
 
-struct File {
+struct ProtoFileBuilder {
     options: Options,
     imports: IndexSet<&'static str>,
     nameless: usize,
 }
 
-struct Message {
+struct MessageBuilder {
     /// The field numbers that are already assigned or that fields specify explicitly.
     taken: HashSet<u32>,
     last: u32,
@@ -68,9 +68,9 @@ struct Message {
     depth: usize,
 }
 
-impl Message {
+impl MessageBuilder {
     fn number(&mut self, schema: &Schema) -> u32 {
-        tag(schema).unwrap_or_else(|| {
+        field_tag(schema).unwrap_or_else(|| {
             self.last += 1;
             while !self.taken.insert(self.last) {
                 self.last += 1;
@@ -90,9 +90,9 @@ impl Message {
     }
 }
 
-impl File {
+impl ProtoFileBuilder {
     fn identifier(&self, name: &str) -> Result<String> {
-        let valid = identifier(name, self.options)?;
+        let valid = to_identifier(name, self.options)?;
         Ok(if self.options.scrubs_names && valid.starts_with('_') { format!("x{valid}") } else { valid })
     }
 
@@ -111,8 +111,8 @@ impl File {
     fn message(&mut self, fields: &[Field], depth: usize) -> Result<String> {
         let members =
             fields.iter().flat_map(|field| if is_oneof(&field.schema) { field.schema.fields() } else { std::slice::from_ref(field) });
-        let taken = members.filter_map(|field| tag(&field.schema)).collect();
-        let (mut message, mut body) = (Message { taken, last: 0, nested: IndexMap::new(), depth: deeper(depth)? }, String::new());
+        let taken = members.filter_map(|field| field_tag(&field.schema)).collect();
+        let (mut message, mut body) = (MessageBuilder { taken, last: 0, nested: IndexMap::new(), depth: increment_depth(depth)? }, String::new());
         for field in fields {
             if is_oneof(&field.schema) {
                 body += &format!("oneof {} {{\n", self.simple_name(&field.schema)?);
@@ -128,7 +128,7 @@ impl File {
         Ok(body)
     }
 
-    fn field(&mut self, message: &mut Message, field: &Field, is_member: bool) -> Result<String> {
+    fn field(&mut self, message: &mut MessageBuilder, field: &Field, is_member: bool) -> Result<String> {
         let (name, number) = (self.identifier(&field.name)?, message.number(&field.schema));
         let (label, schema) = match &field.schema.ty {
             Type::Array(items) if matches!(items.ty, Type::Array(_) | Type::Map(..)) => {
@@ -154,17 +154,17 @@ impl File {
         Ok(format!("{label}{ty} {name} = {number}{meta};\n"))
     }
 
-    fn type_of(&mut self, message: &mut Message, field: &str, schema: &Schema, is_member: bool) -> Result<String> {
-        let imported = match (schema.logical(), scalar(schema)) {
+    fn type_of(&mut self, message: &mut MessageBuilder, field: &str, schema: &Schema, is_member: bool) -> Result<String> {
+        let imported = match (schema.logical(), scalar_type_name(schema)) {
             (Some(Logical::Decimal), _) => ("confluent/type/decimal", DECIMAL.to_owned()),
             (Some(Logical::Date), _) => ("google/type/date", DATE.to_owned()),
             (Some(Logical::Time), _) => ("google/type/timeofday", TIME.to_owned()),
             (Some(Logical::Timestamp), _) => ("google/protobuf/timestamp", TIMESTAMP.to_owned()),
             (None, Some("string")) if schema.parameters.contains_key(ENUM) => {
                 let constant = |(name, number): (&str, &str)| {
-                    Ok(format!("{} = {};\n", identifier(name, self.options)?, number.parse::<i32>().map_err(ConnectError::data)?))
+                    Ok(format!("{} = {};\n", to_identifier(name, self.options)?, number.parse::<i32>().map_err(ConnectError::data)?))
                 };
-                let body = symbols(schema, ENUM).map(constant).collect::<Result<_>>()?;
+                let body = enum_symbols(schema, ENUM).map(constant).collect::<Result<_>>()?;
                 return Ok(message.declare(self.simple_name(schema)?, "enum", body));
             }
             (None, Some(scalar)) if self.options.wrapper_for_nullables && schema.optional && !is_member => {
@@ -179,7 +179,7 @@ impl File {
         Ok(imported.1)
     }
 
-    fn nested(&mut self, message: &mut Message, field: &str, schema: &Schema) -> Result<String> {
+    fn nested(&mut self, message: &mut MessageBuilder, field: &str, schema: &Schema) -> Result<String> {
         let mut name = self.simple_name(schema)?;
         let body = match &schema.ty {
             Type::Map(key, value) => {

@@ -8,13 +8,13 @@ use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Presenc
 use ottla_wire::internal::SharedSort;
 
 use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, UNION, WRAPPERS};
-use crate::registry::model::Budget;
+use crate::registry::model::ExpansionBudget;
 use crate::registry::options::Options;
 use crate::{ConnectError, Field, Result, Schema, SchemaRef, Type};
 
 pub(super) struct Node {
     pub(super) schema: SchemaRef,
-    pub(super) shape: Shape,
+    pub(super) shape: NodeKind,
     /// The field or root message name used in warnings. Each warning below is reported once.
     pub(super) field: String,
     pub(super) changed_on_read: Once,
@@ -23,13 +23,13 @@ pub(super) struct Node {
 }
 
 impl Node {
-    fn new(schema: SchemaRef, shape: Shape, field: &str) -> Node {
+    fn new(schema: SchemaRef, shape: NodeKind, field: &str) -> Node {
         let field = field.escape_debug().to_string();
         Node { schema, shape, field, changed_on_read: Once::new(), negative_written: Once::new(), group_written: Once::new() }
     }
 }
 
-pub(super) enum Shape {
+pub(super) enum NodeKind {
     /// A scalar, enum, decimal, date, time or timestamp, as given by the Connect schema.
     Plain,
     /// A message whose field 1 has the value.
@@ -39,19 +39,19 @@ pub(super) enum Shape {
 
 pub(super) struct Message {
     /// One for each member of the Protobuf message, in the same order.
-    pub(super) mappings: Vec<Mapping>,
+    pub(super) mappings: Vec<FieldMapping>,
     /// The fields of Connect's struct.
-    pub(super) slots: IndexMap<String, Slot>,
+    pub(super) slots: IndexMap<String, StructSlot>,
 }
 
-pub(super) enum Slot {
+pub(super) enum StructSlot {
     Member(usize),
     /// A struct with a field for each member.
     Oneof(IndexMap<String, usize>),
 }
 
 /// How a Protobuf field maps to Connect.
-pub(super) struct Mapping {
+pub(super) struct FieldMapping {
     /// The field's type: the item type if it is repeated, and the entry type if it is a map.
     pub(super) node: Node,
     pub(super) is_map: bool,
@@ -66,29 +66,29 @@ pub(super) struct Mapping {
 }
 
 /// Returns the node of the root message. Fails if the message is recursive.
-pub(super) fn root(types: &Types, options: Options) -> Result<Node> {
-    let (schema, shape) = match wrapped(&types.messages[0]) {
-        Some(scalar) => (scalar_schema(scalar, None), Shape::Wrapper(scalar)),
-        None => Mapper { types, options, open: Vec::new(), budget: Budget::of_protobuf_schema() }.structure(0)?,
+pub(super) fn map_root_message(types: &Types, options: Options) -> Result<Node> {
+    let (schema, shape) = match wrapped_scalar(&types.messages[0]) {
+        Some(scalar) => (scalar_schema(scalar, None), NodeKind::Wrapper(scalar)),
+        None => TypeMapper { types, options, open: Vec::new(), budget: ExpansionBudget::new_for_protobuf() }.structure(0)?,
     };
     Ok(Node::new(schema.into(), shape, types.messages[0].name()))
 }
 
 /// Returns the prefix of the name that Java gives to an unknown enum constant.
-pub(super) fn unknown_prefix(enumeration: &EnumType) -> String {
+pub(super) fn unknown_enum_prefix(enumeration: &EnumType) -> String {
     format!("UNKNOWN_ENUM_VALUE_{}_", name_of(&enumeration.full_name, Options::default()))
 }
 
-struct Mapper<'a> {
+struct TypeMapper<'a> {
     types: &'a Types,
     options: Options,
     /// The stack of enclosing messages, to detect recursion.
     open: Vec<usize>,
-    budget: Budget,
+    budget: ExpansionBudget,
 }
 
-impl Mapper<'_> {
-    fn structure(&mut self, index: usize) -> Result<(Schema, Shape)> {
+impl TypeMapper<'_> {
+    fn structure(&mut self, index: usize) -> Result<(Schema, NodeKind)> {
         let message = &self.types.messages[index];
         if self.open.contains(&index) {
             return Err(ConnectError::data(format!("the message {} contains itself", message.full_name)));
@@ -100,7 +100,7 @@ impl Mapper<'_> {
         self.open.push(index);
         let (fields, mapped) = self.slots(message)?;
         self.open.pop();
-        Ok((Schema::structure(fields).with_name(name_of(&message.full_name, self.options)), Shape::Message(mapped)))
+        Ok((Schema::structure(fields).with_name(name_of(&message.full_name, self.options)), NodeKind::Message(mapped)))
     }
 
     fn slots(&mut self, message: &MessageType) -> Result<(Vec<Field>, Message)> {
@@ -122,9 +122,9 @@ impl Mapper<'_> {
                     let union = format!("{UNION}{}", name_of(&format!("{}.{name}", message.full_name), self.options));
                     self.budget.spend(union.len() / 64)?;
                     let schema = Schema::structure(own).with_name(union).with_optional(true);
-                    (Field::new(format!("{name}_{slot}"), schema), Slot::Oneof(indexes))
+                    (Field::new(format!("{name}_{slot}"), schema), StructSlot::Oneof(indexes))
                 }
-                None => (own.swap_remove(0), Slot::Member(group[0].0)),
+                None => (own.swap_remove(0), StructSlot::Member(group[0].0)),
             };
             if slots.insert(field.name.clone(), filled).is_some() || has_namesakes {
                 return Err(ConnectError::data(format!("the message {} has two fields named {}", message.full_name, field.name)));
@@ -136,26 +136,26 @@ impl Mapper<'_> {
     }
 
     /// Returns the schema of a singular field, or of one item.
-    fn item(&mut self, member: &Member) -> Result<(Schema, Shape)> {
+    fn item(&mut self, member: &Member) -> Result<(Schema, NodeKind)> {
         let param = |key: &str| member.params.iter().find(|param| param.0 == key).map(|param| param.1.as_str());
         let (types, options) = (self.types, self.options);
         let index = match member.kind {
-            Kind::Scalar(scalar) => return Ok((scalar_schema(scalar, param("connect.type")), Shape::Plain)),
-            Kind::Enum(index) => return Ok((self.enum_schema(&types.enums[index])?, Shape::Plain)),
+            Kind::Scalar(scalar) => return Ok((scalar_schema(scalar, param("connect.type")), NodeKind::Plain)),
+            Kind::Enum(index) => return Ok((self.enum_schema(&types.enums[index])?, NodeKind::Plain)),
             Kind::Message(index) => index,
         };
         let message = &types.messages[index];
-        Ok(match (message.full_name.as_str(), wrapped(message)) {
+        Ok(match (message.full_name.as_str(), wrapped_scalar(message)) {
             (DECIMAL, _) => {
                 let mut schema = Schema::decimal(param("scale").and_then(|scale| scale.parse().ok()).unwrap_or(0));
                 schema.parameters.extend(param("precision").map(|precision| (PRECISION.to_owned(), precision.to_owned())));
-                (schema, Shape::Plain)
+                (schema, NodeKind::Plain)
             }
-            (DATE, _) => (Schema::date(), Shape::Plain),
-            (TIME, _) => (Schema::time(), Shape::Plain),
-            (TIMESTAMP, _) => (Schema::timestamp(), Shape::Plain),
+            (DATE, _) => (Schema::date(), NodeKind::Plain),
+            (TIME, _) => (Schema::time(), NodeKind::Plain),
+            (TIMESTAMP, _) => (Schema::timestamp(), NodeKind::Plain),
             (_, Some(scalar)) if options.wrapper_for_nullables || options.unwraps_primitives => {
-                (scalar_schema(scalar, param("connect.type")), Shape::Wrapper(scalar))
+                (scalar_schema(scalar, param("connect.type")), NodeKind::Wrapper(scalar))
             }
             _ => self.structure(index)?,
         })
@@ -168,11 +168,11 @@ impl Mapper<'_> {
         Ok(numbers.iter().fold(schema, |schema, (name, number)| schema.with_parameter(format!("{ENUM}.{name}"), number.to_string())))
     }
 
-    fn field(&mut self, owner: &MessageType, member: &Member, slot: usize, choice: usize) -> Result<(SchemaRef, Mapping)> {
+    fn field(&mut self, owner: &MessageType, member: &Member, slot: usize, choice: usize) -> Result<(SchemaRef, FieldMapping)> {
         let name = format!("{}.{}", owner.name(), member.name);
         self.budget.spend(member.params.iter().flat_map(|(key, value)| [key, value]).chain([&name]).map(|it| 1 + it.len() / 64).sum())?;
         let (schema, shape) = self.item(member)?;
-        let is_map = member.is_list && matches!(member.kind, Kind::Message(index) if is_entry(&self.types.messages[index]));
+        let is_map = member.is_list && matches!(member.kind, Kind::Message(index) if is_map_entry(&self.types.messages[index]));
         let is_scalar = !matches!(member.kind, Kind::Message(_));
         // A missing map key or value reads as zero. Only proto3 omits zeros when writing.
         let presence = if owner.is_map_entry && member.presence == Presence::Explicit { Presence::Required } else { member.presence };
@@ -193,11 +193,11 @@ impl Mapper<'_> {
             (schema.clone(), schema)
         };
         let node = Node::new(of_node, shape, &name);
-        Ok((own, Mapping { node, is_map, is_nullable, is_required: presence == Presence::Required, slot, choice }))
+        Ok((own, FieldMapping { node, is_map, is_nullable, is_required: presence == Presence::Required, slot, choice }))
     }
 }
 
-fn wrapped(message: &MessageType) -> Option<Scalar> {
+fn wrapped_scalar(message: &MessageType) -> Option<Scalar> {
     let name = message.full_name.strip_prefix("google.protobuf.")?;
     WRAPPERS.iter().find(|wrapper| wrapper.1 == name).and_then(|wrapper| Scalar::from_name(wrapper.0))
 }
@@ -223,7 +223,7 @@ fn scalar_schema(scalar: Scalar, narrow: Option<&str>) -> Schema {
 }
 
 /// Returns whether this is a map entry. A map of arrays or maps has a repeated value.
-fn is_entry(message: &MessageType) -> bool {
+fn is_map_entry(message: &MessageType) -> bool {
     let [first, second] = &message.members[..] else { return false };
     let (key, value) = if first.position < second.position { (first, second) } else { (second, first) };
     let is_plain = key.oneof.is_none() && value.oneof.is_none() && !key.is_list;

@@ -1,16 +1,16 @@
 //! Encodes Connect values as Protobuf field contents. `ottla_schema` does the framing.
 
 use jiff::ToSpan;
-use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Raw, Scalar, Types, WasGroup, groups};
+use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, WireValue, Scalar, Types, GroupLikelihood, groups};
 
 use super::EPOCH;
-use super::types::{Mapping, Message, Node, Shape, Slot, unknown_prefix};
-use crate::registry::model::{WarnFn, align_fields, type_mismatch, to_bytes, to_integer, to_real};
+use super::types::{FieldMapping, Message, Node, NodeKind, StructSlot, unknown_enum_prefix};
+use crate::registry::model::{WarnFn, align_fields, type_mismatch, to_bytes, to_integer, to_double};
 use crate::registry::options::Options;
 use crate::{ConnectError, Logical, Result, Schema, Struct, Value};
 
 /// Connect and SQL get all schemas from the registry, which keeps the groups of `.proto` sources.
-const GROUP_ADVICE: &str = "register the text of the original .proto file, and write with that schema";
+const GROUP_FIELD_HINT: &str = "register the text of the original .proto file, and write with that schema";
 
 pub(super) struct Writer<'a> {
     pub(super) types: &'a Types,
@@ -24,17 +24,17 @@ impl Writer<'_> {
         let declared = match kind {
             Kind::Scalar(scalar) => return self.scalar(node, scalar, value, out),
             Kind::Enum(index) => {
-                return constant(&self.types.enums[index], value).map(|raw| raw.write(out)).ok_or_else(|| type_mismatch(value, &node.schema));
+                return encode_enum_value(&self.types.enums[index], value).map(|raw| raw.write(out)).ok_or_else(|| type_mismatch(value, &node.schema));
             }
             Kind::Message(index) => &self.types.messages[index],
         };
         match &node.shape {
-            Shape::Message(message) => self.fields(&node.schema, message, declared, value, out),
-            Shape::Wrapper(scalar) => {
-                let member = declared.standard_scalar(1, *scalar, false).map_err(ConnectError::data)?;
+            NodeKind::Message(message) => self.fields(&node.schema, message, declared, value, out),
+            NodeKind::Wrapper(scalar) => {
+                let member = declared.well_known_scalar(1, *scalar, false).map_err(ConnectError::data)?;
                 member.write(out, |out| self.scalar(node, *scalar, value, out))
             }
-            Shape::Plain => logical(&node.schema, value, out),
+            NodeKind::Plain => write_logical(&node.schema, value, out),
         }
     }
 
@@ -44,8 +44,8 @@ impl Writer<'_> {
         for ((name, slot), own) in message.slots.iter().zip(align_fields(value, schema, &message.slots, self.options)?) {
             match (slot, own.filter(|own| !own.is_null())) {
                 (_, None) => {}
-                (Slot::Member(index), own) => given[*index] = own,
-                (Slot::Oneof(indexes), Some(own)) => {
+                (StructSlot::Member(index), own) => given[*index] = own,
+                (StructSlot::Oneof(indexes), Some(own)) => {
                     let choices = indexes.values().zip(align_fields(own, schema, indexes, self.options)?);
                     let mut set = choices.filter(|(_, choice)| choice.is_some_and(|choice| !choice.is_null()));
                     if let Some((index, choice)) = set.next() {
@@ -67,14 +67,14 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn field(&self, member: &Member, mapping: &Mapping, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+    fn field(&self, member: &Member, mapping: &FieldMapping, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         let node = &mapping.node;
         let content = |value: &Value, out: &mut Vec<u8>| {
             match member.was_group {
-                WasGroup::No => {}
-                WasGroup::Possibly => node.group_written.call_once(|| (self.tell)(&groups::warning(&node.field, GROUP_ADVICE))),
+                GroupLikelihood::No => {}
+                GroupLikelihood::Possibly => node.group_written.call_once(|| (self.tell)(&groups::warning(&node.field, GROUP_FIELD_HINT))),
                 // The record is good, so a worker must not skip it.
-                WasGroup::Probably => return Err(ConnectError::failed(groups::refusal(GROUP_ADVICE))),
+                GroupLikelihood::Probably => return Err(ConnectError::failed(groups::rejection_message(GROUP_FIELD_HINT))),
             }
             self.content(node, member.kind, value, out)
         };
@@ -91,12 +91,12 @@ impl Writer<'_> {
     fn scalar(&self, node: &Node, scalar: Scalar, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         let schema = &node.schema;
         match (scalar, value) {
-            (Scalar::Bool, Value::Boolean(value)) => Raw::Varint((*value).into()).write(out),
-            (Scalar::String, Value::String(text)) => Raw::Sized(text.as_bytes()).write(out),
+            (Scalar::Bool, Value::Boolean(value)) => WireValue::Varint((*value).into()).write(out),
+            (Scalar::String, Value::String(text)) => WireValue::Sized(text.as_bytes()).write(out),
             (Scalar::Bool | Scalar::String, _) => return Err(type_mismatch(value, schema)),
-            (Scalar::Bytes, _) => Raw::Sized(&to_bytes(value, schema)?).write(out),
-            (Scalar::Float, _) => Raw::Four((to_real(value, schema)? as f32).to_bits()).write(out),
-            (Scalar::Double, _) => Raw::Eight(to_real(value, schema)?.to_bits()).write(out),
+            (Scalar::Bytes, _) => WireValue::Sized(&to_bytes(value, schema)?).write(out),
+            (Scalar::Float, _) => WireValue::Four((to_double(value, schema)? as f32).to_bits()).write(out),
+            (Scalar::Double, _) => WireValue::Eight(to_double(value, schema)?.to_bits()).write(out),
             _ => scalar.integer(self.integer(node, scalar, value)?).ok_or_else(|| type_mismatch(value, schema))?.write(out),
         }
         Ok(())
@@ -115,30 +115,30 @@ impl Writer<'_> {
     }
 }
 
-fn constant(enumeration: &EnumType, value: &Value) -> Option<Raw<'static>> {
+fn encode_enum_value(enumeration: &EnumType, value: &Value) -> Option<WireValue<'static>> {
     let name = value.as_str()?;
-    enumeration.numbers.get(name).copied().or_else(|| name.strip_prefix(&unknown_prefix(enumeration))?.parse().ok()).map(Raw::int32)
+    enumeration.numbers.get(name).copied().or_else(|| name.strip_prefix(&unknown_enum_prefix(enumeration))?.parse().ok()).map(WireValue::int32)
 }
 
-fn logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {
-    let varint = |number: i64| Raw::Varint(number as u64);
+fn write_logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+    let varint = |number: i64| WireValue::Varint(number as u64);
     match (schema.logical(), value) {
         (Some(Logical::Decimal), Value::Decimal(number)) => {
             let (unscaled, scale) = number.as_bigint_and_scale();
-            well_known([Raw::Sized(&unscaled.to_signed_bytes_be()), Raw::Varint(number.digits()), varint(scale)], out);
+            write_well_known([WireValue::Sized(&unscaled.to_signed_bytes_be()), WireValue::Varint(number.digits()), varint(scale)], out);
         }
         (Some(Logical::Date), _) => {
             let days = Some(to_integer(value, schema)?).filter(|days| days.abs() < 7_000_000);
             let day = days.and_then(|days| EPOCH.checked_add(days.days()).ok()).ok_or_else(|| type_mismatch(value, schema))?;
-            well_known([day.year().into(), day.month().into(), day.day().into()].map(varint), out);
+            write_well_known([day.year().into(), day.month().into(), day.day().into()].map(varint), out);
         }
         (Some(Logical::Time), _) => {
             let ms = to_integer(value, schema)?;
-            well_known([ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000 * 1_000_000].map(varint), out);
+            write_well_known([ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000 * 1_000_000].map(varint), out);
         }
         (Some(Logical::Timestamp), _) => {
             let ms = to_integer(value, schema)?;
-            well_known([ms.div_euclid(1000), ms.rem_euclid(1000) * 1_000_000].map(varint), out);
+            write_well_known([ms.div_euclid(1000), ms.rem_euclid(1000) * 1_000_000].map(varint), out);
         }
         _ => return Err(type_mismatch(value, schema)),
     }
@@ -146,6 +146,6 @@ fn logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {
 }
 
 /// Writes the fields of a well-known message, which are numbered from 1.
-fn well_known<const N: usize>(fields: [Raw<'_>; N], out: &mut Vec<u8>) {
+fn write_well_known<const N: usize>(fields: [WireValue<'_>; N], out: &mut Vec<u8>) {
     (1..).zip(fields).filter(|(_, raw)| !raw.is_zero()).for_each(|(number, raw)| raw.write_field(number, out));
 }

@@ -3,12 +3,12 @@
 mod joda;
 mod parse;
 
-pub use parse::Parsed;
+pub use parse::ParsedFields;
 
-use super::field::{Field, Style};
-use super::part::{NumberStyle, Number, Part};
+use super::field::{Field, NameStyle};
+use super::part::{NumberStyle, NumberField, Part};
 use super::print::Temporal;
-use super::text::{OffsetFormat, Token, tokens};
+use super::text::{OffsetFormat, Token, tokenize};
 
 const MAX_NESTING: usize = 50;
 const MAX_PATTERN_BYTES: usize = 10_000;
@@ -17,11 +17,11 @@ const MAX_PATTERN_BYTES: usize = 10_000;
 pub struct DateTimeFormatter(Vec<Part>);
 
 impl DateTimeFormatter {
-    pub fn of_pattern(pattern: &str) -> Result<DateTimeFormatter, String> {
+    pub fn from_pattern(pattern: &str) -> Result<DateTimeFormatter, String> {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(format!("The pattern is longer than {MAX_PATTERN_BYTES} bytes"));
         }
-        section(&mut tokens(pattern), 0).map(DateTimeFormatter)
+        compile_section(&mut tokenize(pattern), 0).map(DateTimeFormatter)
     }
 
     pub fn format(&self, temporal: Temporal) -> Result<String, String> {
@@ -29,7 +29,7 @@ impl DateTimeFormatter {
     }
 }
 
-fn section(tokens: &mut dyn Iterator<Item = Token>, depth: usize) -> Result<Vec<Part>, String> {
+fn compile_section(tokens: &mut dyn Iterator<Item = Token>, depth: usize) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     while let Some(token) = tokens.next() {
         match token {
@@ -40,7 +40,7 @@ fn section(tokens: &mut dyn Iterator<Item = Token>, depth: usize) -> Result<Vec<
             }
             Token::Unterminated => return Err("Pattern ends with an incomplete string literal".to_owned()),
             Token::Other('[') if depth == MAX_NESTING => return Err(format!("Optional sections are nested more than {MAX_NESTING} deep")),
-            Token::Other('[') => parts.push(Part::Optional(section(tokens, depth + 1)?)),
+            Token::Other('[') => parts.push(Part::Optional(compile_section(tokens, depth + 1)?)),
             Token::Other(']') if depth == 0 => return Err("Pattern invalid as it contains ] without previous [".to_owned()),
             Token::Other(']') => break,
             Token::Other(reserved @ ('{' | '}' | '#')) => return Err(format!("Pattern includes reserved character: '{reserved}'")),
@@ -49,15 +49,15 @@ fn section(tokens: &mut dyn Iterator<Item = Token>, depth: usize) -> Result<Vec<
                 let Some(Token::Letter(letter, count)) = tokens.next() else {
                     return Err("Pad letter 'p' must be followed by valid pad pattern".to_owned());
                 };
-                parts.push(Part::Padded(width, Box::new(part(letter, count)?)));
+                parts.push(Part::Padded(width, Box::new(compile_letter(letter, count)?)));
             }
-            Token::Letter(letter, count) => parts.push(part(letter, count)?),
+            Token::Letter(letter, count) => parts.push(compile_letter(letter, count)?),
         }
     }
     Ok(parts)
 }
 
-fn part(letter: char, count: usize) -> Result<Part, String> {
+fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
     let field = match letter {
         'u' => Field::Year,
         'Q' | 'q' => Field::Quarter,
@@ -68,11 +68,11 @@ fn part(letter: char, count: usize) -> Result<Part, String> {
         'S' | 'n' => Field::Nano,
         'A' => Field::MilliOfDay,
         'N' => Field::NanoOfDay,
-        'V' | 'z' | 'O' | 'X' | 'x' | 'Z' => return zone_part(letter, count),
-        _ => Field::of_letter(letter).ok_or_else(|| format!("Unknown pattern letter: {letter}"))?,
+        'V' | 'z' | 'O' | 'X' | 'x' | 'Z' => return compile_zone_letter(letter, count),
+        _ => Field::from_letter(letter).ok_or_else(|| format!("Unknown pattern letter: {letter}"))?,
     };
-    let number = |least, most, form| Part::Number(Number { field, least, most, form });
-    let name = Part::Name(field, [Style::Short, Style::Long, Style::Narrow][count.clamp(3, 5) - 3]);
+    let number = |least, most, form| Part::Number(NumberField { field, least, most, form });
+    let name = Part::Name(field, [NameStyle::Short, NameStyle::Long, NameStyle::Narrow][count.clamp(3, 5) - 3]);
     Ok(match (letter, count) {
         ('u' | 'y' | 'Y', 2) => number(2, 2, NumberStyle::ShortYear),
         ('u' | 'y' | 'Y', 1 | 3) | ('g', ..=19) => number(count, 19, NumberStyle::Signed),
@@ -89,14 +89,14 @@ fn part(letter: char, count: usize) -> Result<Part, String> {
     })
 }
 
-fn zone_part(letter: char, count: usize) -> Result<Part, String> {
+fn compile_zone_letter(letter: char, count: usize) -> Result<Part, String> {
     Ok(match (letter, count) {
         ('V', 2) => Part::ZoneId,
         ('z', ..=4) => Part::ZoneName { is_long: count == 4 },
         ('O', 1) => Part::GmtOffset(OffsetFormat::new(":", 1, 3).unpadded()),
         ('O' | 'Z', 4) => Part::GmtOffset(OffsetFormat::ID),
-        ('Z', ..=3) => zone_part('x', 2)?,
-        ('Z', 5) => zone_part('X', 5)?,
+        ('Z', ..=3) => compile_zone_letter('x', 2)?,
+        ('Z', 5) => compile_zone_letter('X', 5)?,
         ('X' | 'x', ..=5) => {
             let (separator, zero) = [("", "+00"), ("", "+0000"), (":", "+00:00"), ("", "+0000"), (":", "+00:00")][count - 1];
             let form = OffsetFormat::new(separator, count.min(2), if count > 3 { 3 } else { 2 });

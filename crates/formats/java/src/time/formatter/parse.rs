@@ -5,23 +5,23 @@
 use std::collections::BTreeMap;
 
 use super::DateTimeFormatter;
-use crate::time::calendar::{Calendar, DAY_MS, epoch_day, last_sunday, month_length};
+use crate::time::calendar::{Calendar, DAY_MS, epoch_day, week_start, month_length};
 use crate::time::field::{DAY_NANOS, Date, Field, JULIAN_DAY_OF_EPOCH};
-use crate::time::part::{NumberStyle, Number, Part};
-use crate::time::text::{OffsetFormat, leading_digits, take};
-use crate::time::zone::{MAX_OFFSET, ZoneId};
+use crate::time::part::{NumberStyle, NumberField, Part};
+use crate::time::text::{OffsetFormat, leading_digits, eat_ignore_case};
+use crate::time::zone::{MAX_OFFSET_SECS, ZoneId};
 
 /// The fields parsed from a date string.
 #[derive(Clone, Default)]
-pub struct Parsed {
+pub struct ParsedFields {
     fields: BTreeMap<Field, i64>,
     offset: Option<i64>,
     zone: Option<ZoneId>,
 }
 
 impl DateTimeFormatter {
-    pub fn parse(&self, text: &str) -> Result<Parsed, String> {
-        let (mut parsed, mut rest) = (Parsed::default(), text);
+    pub fn parse(&self, text: &str) -> Result<ParsedFields, String> {
+        let (mut parsed, mut rest) = (ParsedFields::default(), text);
         let is_read = parsed.read_all(&self.0, &mut rest).is_some();
         if !is_read || !rest.is_empty() {
             let index = text[..text.len() - rest.len()].encode_utf16().count();
@@ -35,7 +35,7 @@ impl DateTimeFormatter {
     }
 }
 
-impl Parsed {
+impl ParsedFields {
     fn read_all(&mut self, parts: &[Part], rest: &mut &str) -> Option<()> {
         for (index, part) in parts.iter().enumerate() {
             let mut after = *rest;
@@ -47,12 +47,12 @@ impl Parsed {
 
     fn read(&mut self, part: &Part, following: &[Part], rest: &mut &str) -> Option<()> {
         match part {
-            Part::Literal(character) => take(rest, character.encode_utf8(&mut [0; 4]))?,
+            Part::Literal(character) => eat_ignore_case(rest, character.encode_utf8(&mut [0; 4]))?,
             Part::Number(number) => self.set(number.field, read_number(number, following, rest)?)?,
             Part::Name(field, style) => self.set(*field, field.read_name(rest, *style)?)?,
-            Part::Offset { form, zero } => self.set_offset(read_offset(rest, *form).or_else(|| take(rest, zero).map(|()| 0))?)?,
+            Part::Offset { form, zero } => self.set_offset(read_offset(rest, *form).or_else(|| eat_ignore_case(rest, zero).map(|()| 0))?)?,
             Part::GmtOffset(form) => {
-                take(rest, "GMT")?;
+                eat_ignore_case(rest, "GMT")?;
                 self.set_offset(read_offset(rest, *form).unwrap_or(0))?;
             }
             Part::ZoneId | Part::ZoneName { .. } => self.zone = Some(read_zone(rest, matches!(part, Part::ZoneName { .. }))?),
@@ -92,7 +92,7 @@ impl Parsed {
     }
 
     pub fn has_date_field(&self) -> bool {
-        self.fields.keys().any(|field| field.is_of_date())
+        self.fields.keys().any(|field| field.is_date_field())
     }
 
     /// Returns the days since 1970 if the fields make a whole date.
@@ -104,7 +104,7 @@ impl Parsed {
             // A day past the end of its month was clamped to the last day.
             Field::Day => date.get(field) == value.min(month_length(date.get(Field::Year), date.get(Field::Month))),
             Field::WeekYear if !has_own_year => true,
-            _ => !field.is_of_date() || date.get(field) == value,
+            _ => !field.is_date_field() || date.get(field) == value,
         })?;
         Ok(Some(days))
     }
@@ -122,7 +122,7 @@ impl Parsed {
         let in_year = |year| match (get(Field::Month), get(Field::Day), get(Field::DayOfYear)) {
             (Some(month), Some(day), _) => Some(epoch_day(year, month, day.min(month_length(year, month)))),
             (.., Some(day)) => Some(epoch_day(year, 1, day)),
-            (Some(month), ..) => in_week(last_sunday(epoch_day(year, month, 1)), Field::WeekOfMonth),
+            (Some(month), ..) => in_week(week_start(epoch_day(year, month, 1)), Field::WeekOfMonth),
             _ => None,
         };
         let by_julian_day = || Some(get(Field::JulianDay)? - JULIAN_DAY_OF_EPOCH);
@@ -141,7 +141,7 @@ impl Parsed {
         let get = |field| self.get(field);
         let or_zero = |field| get(field).unwrap_or(0);
         // AM or PM alone means 06:00 or 18:00.
-        let is_half_day_alone = self.fields.keys().filter(|field| !field.is_of_date()).eq(&[Field::HalfDay]);
+        let is_half_day_alone = self.fields.keys().filter(|field| !field.is_date_field()).eq(&[Field::HalfDay]);
         let in_half_day = if is_half_day_alone { 6 } else { get(Field::HourOfHalfDay).unwrap_or(or_zero(Field::ClockHourOfHalfDay) % 12) };
         let hour = get(Field::Hour).or(get(Field::ClockHour).map(|hour| hour % 24)).unwrap_or(or_zero(Field::HalfDay) * 12 + in_half_day);
         let by_clock = ((hour * 60 + or_zero(Field::Minute)) * 60 + or_zero(Field::Second)) * 1_000_000_000 + or_zero(Field::Nano);
@@ -150,9 +150,9 @@ impl Parsed {
             return Err("Invalid value for Hour: 24".to_owned());
         }
         self.cross_check(|field, value| match field {
-            Field::Hour | Field::ClockHour => (field.of_time(nanos) - value) % 24 == 0,
-            Field::ClockHourOfHalfDay => (field.of_time(nanos) - value) % 12 == 0,
-            _ => field.is_of_date() || field.of_time(nanos % DAY_NANOS) == value,
+            Field::Hour | Field::ClockHour => (field.value_at_nanos(nanos) - value) % 24 == 0,
+            Field::ClockHourOfHalfDay => (field.value_at_nanos(nanos) - value) % 12 == 0,
+            _ => field.is_date_field() || field.value_at_nanos(nanos % DAY_NANOS) == value,
         })?;
         Ok(nanos / 1_000_000)
     }
@@ -187,17 +187,17 @@ impl Parsed {
         if has_any(&[Field::Day, Field::DayOfYear]) || !has_any(&[Field::Weekday, Field::AlignedDay]) {
             return Ok(days);
         }
-        match self.get(Field::Weekday).filter(|_| self.fields.keys().filter(|field| field.is_of_date()).count() == 1) {
+        match self.get(Field::Weekday).filter(|_| self.fields.keys().filter(|field| field.is_date_field()).count() == 1) {
             // A weekday alone moves the date within its week, which begins on Monday.
-            Some(weekday) => Ok(last_sunday(days - 1) + 1 + (weekday + 5) % 7),
+            Some(weekday) => Ok(week_start(days - 1) + 1 + (weekday + 5) % 7),
             None => Err("The pattern has a weekday, but no day of the month: add d".to_owned()),
         }
     }
 }
 
-fn read_number(number: &Number, following: &[Part], rest: &mut &str) -> Option<i64> {
-    let is_negative = matches!(number.form, NumberStyle::Signed | NumberStyle::Year) && take(rest, "-").is_some();
-    let has_plus = !is_negative && number.form == NumberStyle::Year && take(rest, "+").is_some();
+fn read_number(number: &NumberField, following: &[Part], rest: &mut &str) -> Option<i64> {
+    let is_negative = matches!(number.form, NumberStyle::Signed | NumberStyle::Year) && eat_ignore_case(rest, "-").is_some();
+    let has_plus = !is_negative && number.form == NumberStyle::Year && eat_ignore_case(rest, "+").is_some();
     // Reserve digits for the fixed-width numbers that follow directly, as in `yyyyMMdd`.
     let fixed = |part: &Part| if let Part::Number(next) = part { (next.least == next.most).then_some(next.least) } else { None };
     let reserved: usize = following.iter().map_while(fixed).sum();
@@ -218,17 +218,17 @@ fn read_number(number: &Number, following: &[Part], rest: &mut &str) -> Option<i
 
 fn read_offset(rest: &mut &str, form: OffsetFormat) -> Option<i64> {
     let mut after = *rest;
-    form.read(&mut after).filter(|seconds| seconds.abs() <= MAX_OFFSET).inspect(|_| *rest = after)
+    form.read(&mut after).filter(|seconds| seconds.abs() <= MAX_OFFSET_SECS).inspect(|_| *rest = after)
 }
 
 fn read_zone(rest: &mut &str, by_name: bool) -> Option<ZoneId> {
-    let prefix = ["UTC", "GMT", "UT"].into_iter().find(|prefix| take(rest, prefix).is_some());
+    let prefix = ["UTC", "GMT", "UT"].into_iter().find(|prefix| eat_ignore_case(rest, prefix).is_some());
     if let Some(seconds) = read_offset(rest, OffsetFormat::ID).or(prefix.map(|_| 0)) {
         return ZoneId::fixed(prefix.unwrap_or(""), seconds);
     }
     let word = rest.bytes().take(40).take_while(|byte| byte.is_ascii_alphanumeric() || b"/_+-".contains(byte)).count();
-    let region = (1..=word).rev().find_map(|length| Some((ZoneId::of(&rest[..length]).ok()?, length)));
-    let named = if by_name { ZoneId::named(rest) } else { None };
+    let region = (1..=word).rev().find_map(|length| Some((ZoneId::parse(&rest[..length]).ok()?, length)));
+    let named = if by_name { ZoneId::parse_name_prefix(rest) } else { None };
     // The longer match wins. In a tie, the zone name beats the region id.
     let (zone, length) = region.into_iter().chain(named).max_by_key(|(_, length)| *length)?;
     *rest = &rest[length..];

@@ -23,24 +23,24 @@ pub struct SimpleDateFormat(Vec<Part>);
 impl SimpleDateFormat {
     /// Compiles a pattern. The error is Java's message.
     pub fn new(pattern: &str) -> Result<SimpleDateFormat, String> {
-        compile_flat(pattern, part).map(SimpleDateFormat)
+        compile_flat(pattern, compile_letter).map(SimpleDateFormat)
     }
 
     /// Formats milliseconds since 1970 in UTC.
     pub fn format(&self, ms: i64) -> String {
-        self.format_in(ms, &ZoneId::UTC)
+        self.format_in_zone(ms, &ZoneId::UTC)
     }
 
     pub fn format_zoned(&self, moment: &Zoned) -> String {
-        self.format_in(moment.timestamp().as_millisecond(), &moment.time_zone().clone().into())
+        self.format_in_zone(moment.timestamp().as_millisecond(), &moment.time_zone().clone().into())
     }
 
-    pub(super) fn format_in(&self, ms: i64, zone: &ZoneId) -> String {
-        Temporal::in_calendar(Calendar::Historical, ms, zone).print(&self.0).expect("an instant has every field, and no part is padded")
+    pub(super) fn format_in_zone(&self, ms: i64, zone: &ZoneId) -> String {
+        Temporal::from_calendar_instant(Calendar::Historical, ms, zone).print(&self.0).expect("an instant has every field, and no part is padded")
     }
 }
 
-fn part(letter: char, count: usize) -> Result<Part, String> {
+fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
     let field = match letter {
         'z' => return Ok(Part::ZoneName { is_long: count > 3 }),
         'Z' => return Ok(Part::Offset { form: RFC_822, zero: "+0000" }),
@@ -49,8 +49,8 @@ fn part(letter: char, count: usize) -> Result<Part, String> {
         'F' => Field::AlignedWeek,
         'u' => Field::IsoWeekday,
         'S' => Field::Milli,
-        _ => Field::of_letter(letter).ok_or_else(|| format!("Illegal pattern character '{letter}'"))?,
+        _ => Field::from_letter(letter).ok_or_else(|| format!("Illegal pattern character '{letter}'"))?,
     };
     let is_short_year = matches!((letter, count), ('y' | 'Y', 2));
-    Ok(Part::of_field(field, count, if is_short_year { NumberStyle::SignedShortYear } else { NumberStyle::Signed }))
+    Ok(Part::from_field(field, count, if is_short_year { NumberStyle::SignedShortYear } else { NumberStyle::Signed }))
 }

@@ -1,11 +1,11 @@
 //! Parses with a `SimpleDateFormat` and resolves the fields like a lenient `GregorianCalendar`.
 
 use super::{ISO_8601, RFC_822, SimpleDateFormat};
-use crate::string::digit;
-use crate::time::calendar::{CUTOVER, Calendar, DAY_MS, civil, epoch_day, last_sunday};
-use crate::time::field::{Field, Style};
-use crate::time::part::{Number, Part};
-use crate::time::text::{OffsetFormat, take};
+use crate::string::digit_value;
+use crate::time::calendar::{GREGORIAN_START_DAY, Calendar, DAY_MS, civil, epoch_day, week_start};
+use crate::time::field::{Field, NameStyle};
+use crate::time::part::{NumberField, Part};
+use crate::time::text::{OffsetFormat, eat_ignore_case};
 use crate::time::zone::read_named_offset;
 
 impl SimpleDateFormat {
@@ -13,16 +13,16 @@ impl SimpleDateFormat {
     /// rest of the text is ignored, and a field that is out of range carries over: month 13 is
     /// January of the next year.
     pub fn parse(&self, text: &str) -> Option<i64> {
-        let (mut rest, mut fields) = (text, Fields::default());
+        let (mut rest, mut fields) = (text, ParsedFields::default());
         // A year of two digits lies in the century that began 80 years ago. Its first year may also
         // be its last.
         let mut not_before = None;
         for (index, part) in self.0.iter().enumerate() {
             match *part {
                 Part::Literal(character) => rest = rest.strip_prefix(character)?,
-                Part::Name(field, _) => fields.set(field, field.read_name(&mut rest, Style::Long)?),
+                Part::Name(field, _) => fields.set(field, field.read_name(&mut rest, NameStyle::Long)?),
                 Part::Offset { form, zero: "Z" } => fields.offset = read_iso_zone(&mut rest, form)?,
-                Part::Number(Number { field, least: width, .. }) => {
+                Part::Number(NumberField { field, least: width, .. }) => {
                     // A number that is directly followed by another is delimited only by its width.
                     let is_adjacent = matches!(self.0.get(index + 1), Some(Part::Number(..)));
                     let (mut value, length) = read_number(&mut rest, is_adjacent.then_some(width))?;
@@ -51,7 +51,7 @@ fn century_start() -> (i64, i64) {
 
 /// The parsed fields. If they conflict, later fields take precedence.
 #[derive(Default)]
-struct Fields {
+struct ParsedFields {
     values: [i64; Field::COUNT],
     /// The position of each field in the input, or 0 if it is missing.
     places: [usize; Field::COUNT],
@@ -60,7 +60,7 @@ struct Fields {
     offset: i64,
 }
 
-impl Fields {
+impl ParsedFields {
     fn set(&mut self, field: Field, value: i64) {
         let (field, value) = match (field, value) {
             (Field::ClockHour, 24) => (Field::Hour, 0),
@@ -104,7 +104,7 @@ impl Fields {
     /// Differs: rejects an out-of-range weekday, and a BC week year, whose era Java loses.
     fn week_date(&self, added_years: i64) -> Option<i64> {
         let calendar = Calendar::Historical;
-        let days = self.in_week(calendar.first_week(self.or(Field::WeekYear, 0) + added_years), Field::WeekOfYear);
+        let days = self.day_in_week(calendar.first_week(self.or(Field::WeekYear, 0) + added_years), Field::WeekOfYear);
         let is_before_christ = self.or(Field::Era, 1) == 0 || calendar.civil(days).0 < 1;
         (!is_before_christ && Field::Weekday.range().contains(&self.or(Field::Weekday, 1))).then_some(days)
     }
@@ -117,23 +117,23 @@ impl Fields {
         let days_in = |calendar: Calendar| match day_field {
             Field::Day => calendar.epoch_day(year, month, self.or(Field::Day, 1)),
             Field::DayOfYear => calendar.epoch_day(year, 1, self.or(Field::DayOfYear, 1)),
-            Field::WeekOfYear => self.in_week(calendar.first_week(year), day_field),
-            Field::WeekOfMonth => self.in_week(last_sunday(calendar.epoch_day(year, month, 1)), day_field),
+            Field::WeekOfYear => self.day_in_week(calendar.first_week(year), day_field),
+            Field::WeekOfMonth => self.day_in_week(week_start(calendar.epoch_day(year, month, 1)), day_field),
             _ => {
                 // The week -1 is the last of the month.
                 let week = self.or(Field::AlignedWeek, 1);
                 let (month, weeks) = if week < 0 { (month + 1, week) } else { (month, week - 1) };
                 let first = calendar.epoch_day(year, month, 1) + 7 * weeks;
-                first + (last_sunday(first) + self.or(Field::Weekday, 1) - 1 - first).rem_euclid(7)
+                first + (week_start(first) + self.or(Field::Weekday, 1) - 1 - first).rem_euclid(7)
             }
         };
         // Days and weeks of the year 1582 are counted from the Julian 1 January.
         let first_gregorian_year = if matches!(day_field, Field::DayOfYear | Field::WeekOfYear) { 1583 } else { 1582 };
         let gregorian = days_in(Calendar::Iso);
-        if year >= first_gregorian_year && gregorian + carried >= CUTOVER { gregorian } else { days_in(Calendar::Julian) }
+        if year >= first_gregorian_year && gregorian + carried >= GREGORIAN_START_DAY { gregorian } else { days_in(Calendar::Julian) }
     }
 
-    fn in_week(&self, first_sunday: i64, week: Field) -> i64 {
+    fn day_in_week(&self, first_sunday: i64, week: Field) -> i64 {
         first_sunday + (self.or(week, 1) - 1) * 7 + (self.or(Field::Weekday, 1) - 1).rem_euclid(7)
     }
 
@@ -158,14 +158,14 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
     let unsigned = signed.strip_prefix('-').unwrap_or(signed);
     let (mut value, mut length, mut after) = (0_i64, 0, unsigned);
     for character in unsigned.chars() {
-        let Some(digit) = digit(character) else { break };
+        let Some(digit) = digit_value(character) else { break };
         value = value.checked_mul(10)?.checked_add(digit.into())?;
         length += 1;
         after = &after[character.len_utf8()..];
     }
     // Differs: Java reads the day `1E1` as the tenth. Here an exponent is refused.
     let exponent = after.strip_prefix('E').map(|exponent| exponent.strip_prefix('-').unwrap_or(exponent));
-    if length == 0 || exponent.and_then(|exponent| exponent.chars().next()).and_then(digit).is_some() {
+    if length == 0 || exponent.and_then(|exponent| exponent.chars().next()).and_then(digit_value).is_some() {
         return None;
     }
     *rest = &rest[end - after.len()..];
@@ -177,7 +177,7 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
 /// Differs: after a blank that the pattern lacks, Java reads only the `GMT` of `GMT+1:00`.
 fn read_zone(rest: &mut &str) -> Option<i64> {
     *rest = rest.trim_start_matches([' ', '\t']);
-    if take(rest, "GMT").is_some() {
+    if eat_ignore_case(rest, "GMT").is_some() {
         return if rest.starts_with(['+', '-']) { ISO_8601[2].unpadded().read(rest) } else { Some(0) };
     }
     RFC_822.read(rest).or_else(|| read_named_offset(rest))

@@ -1,6 +1,6 @@
 //! Tests of Avro compatibility checks.
 
-use super::{doubling, record, schema};
+use super::{exponential_schema, record, schema};
 use crate::compatibility::Policy;
 use crate::limits::{AVRO_DEPTH, AVRO_INCOMPATIBILITIES};
 use crate::{Incompatibility, SchemaError};
@@ -33,7 +33,7 @@ fn each_incompatibility_has_its_error_type() {
 }
 
 #[test]
-fn the_plain_reason_looks_inside_an_optional_record() {
+fn the_reason_names_the_field_inside_an_optional_record() {
     let order = |fields| record("Order", &format!("{{'name':'customer','type':['null',{}]}}", record("Customer", fields)));
     let found = compare(&order("{'name':'email','type':'string'}"), &order("")).remove(0);
     assert_eq!(found.field, "Order.customer.email");
@@ -46,8 +46,8 @@ fn the_plain_reason_looks_inside_an_optional_record() {
 }
 
 #[test]
-fn shared_types_and_wide_unions_do_not_explode() {
-    assert_eq!(compare(&doubling(60, "{'name':'x','type':'int'}", ""), &doubling(60, "", "")).len(), AVRO_INCOMPATIBILITIES);
+fn shared_types_and_wide_unions_compare_in_bounded_time() {
+    assert_eq!(compare(&exponential_schema(60, "{'name':'x','type':'int'}", ""), &exponential_schema(60, "", "")).len(), AVRO_INCOMPATIBILITIES);
     let union =
         |count| format!("[{}]", Vec::from_iter((0..count).map(|n| record(&format!("R{n}"), "{'name':'x','type':'int'}"))).join(","));
     assert_eq!(compare(&union(3_000), &union(3_001)).len(), 1);

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use crate::{Schema, SchemaError, SchemaType, Strictness};
 
 /// The tests write `'` for the double quotes of JSON.
-fn json(text: &str) -> String {
+fn to_double_quotes(text: &str) -> String {
     text.replace('\'', "\"")
 }
 
 fn try_parse(text: &str, strictness: Strictness) -> Result<Arc<dyn Schema>, SchemaError> {
-    crate::parse(SchemaType::Avro, &json(text), &[], strictness)
+    crate::parse(SchemaType::Avro, &to_double_quotes(text), &[], strictness)
 }
 
 fn schema(text: &str) -> Arc<dyn Schema> {
@@ -27,7 +27,7 @@ fn record(name: &str, fields: &str) -> String {
 }
 
 /// Returns a record that contains `leaf` two to the power of `levels` times. `extra` ends each field.
-fn doubling(levels: usize, leaf: &str, extra: &str) -> String {
+fn exponential_schema(levels: usize, leaf: &str, extra: &str) -> String {
     (1..=levels).fold(record("T0", leaf), |inner, level| {
         record(&format!("T{level}"), &format!("{{'name':'a','type':{inner}{extra}}},{{'name':'b','type':'T{}'{extra}}}", level - 1))
     })

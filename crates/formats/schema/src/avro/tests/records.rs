@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::{doubling, json, record, schema};
+use super::{exponential_schema, to_double_quotes, record, schema};
 use crate::avro::binary::{write_bytes, write_long};
 use crate::{Codec, CodecOptions};
 
@@ -12,7 +12,7 @@ fn codec(text: &str, plain_json: bool) -> Box<dyn Codec> {
 
 fn encode(codec: &dyn Codec, text: &str) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
-    codec.encode(&json(text), &mut out).map(|()| out).map_err(|error| error.0)
+    codec.encode(&to_double_quotes(text), &mut out).map(|()| out).map_err(|error| error.0)
 }
 
 fn decode(codec: &dyn Codec, bytes: &[u8]) -> Result<String, String> {
@@ -20,11 +20,11 @@ fn decode(codec: &dyn Codec, bytes: &[u8]) -> Result<String, String> {
     codec.decode(&[], bytes, &mut out).map(|()| String::from_utf8(out).unwrap()).map_err(|error| error.0)
 }
 
-fn one_field(field_type: &str) -> String {
+fn single_field_schema(field_type: &str) -> String {
     record("R", &format!("{{'name':'v','type':{field_type}}}"))
 }
 
-fn logical(underlying: &str, name: &str) -> String {
+fn logical_type_schema(underlying: &str, name: &str) -> String {
     format!("{{'type':'{underlying}','logicalType':'{name}'}}")
 }
 
@@ -45,10 +45,10 @@ fn a_value_has_one_binary_form_and_two_in_json() {
         (&two_records, b"\x00\x02", "{'A':{'x':1}}", "{'x':1}"),
         (&two_records, b"\x02\x02", "{'B':{'x':1}}", "{'B':{'x':1}}"),
         (DECIMAL, b"\x02\xfb", "'û'", "-0.05"),
-        (&logical("int", "date"), b"\x01", "-1", "'1969-12-31'"),
-        (&logical("int", "time-millis"), b"\x01", "-1", "-1"),
-        (&logical("long", "time-micros"), b"\x02", "1", "'00:00:00.000001'"),
-        (&logical("long", "timestamp-millis"), b"\x01", "-1", "'1969-12-31T23:59:59.999Z'"),
+        (&logical_type_schema("int", "date"), b"\x01", "-1", "'1969-12-31'"),
+        (&logical_type_schema("int", "time-millis"), b"\x01", "-1", "-1"),
+        (&logical_type_schema("long", "time-micros"), b"\x02", "1", "'00:00:00.000001'"),
+        (&logical_type_schema("long", "timestamp-millis"), b"\x01", "-1", "'1969-12-31T23:59:59.999Z'"),
         (
             "{'type':'fixed','name':'U','size':16,'logicalType':'uuid'}",
             &[b'j'; 16],
@@ -57,8 +57,8 @@ fn a_value_has_one_binary_form_and_two_in_json() {
         ),
     ];
     for (field_type, bytes, avro_text, plain_text) in cases {
-        let (avro, plain) = (codec(&one_field(field_type), false), codec(&one_field(field_type), true));
-        let [avro_text, plain_text] = [avro_text, plain_text].map(|text| json(&format!("{{'v':{text}}}")));
+        let (avro, plain) = (codec(&single_field_schema(field_type), false), codec(&single_field_schema(field_type), true));
+        let [avro_text, plain_text] = [avro_text, plain_text].map(|text| to_double_quotes(&format!("{{'v':{text}}}")));
         assert_eq!((decode(&*avro, bytes).unwrap(), decode(&*plain, bytes).unwrap()), (avro_text.clone(), plain_text.clone()));
         for (codec, text) in [(&avro, &avro_text), (&plain, &plain_text)] {
             assert_eq!(encode(&**codec, text).unwrap(), bytes, "{text}");
@@ -78,8 +78,8 @@ fn top_level_bytes_omit_the_length_and_unions_the_branch_name() {
 #[test]
 fn a_map_is_printed_in_the_order_of_java() {
     let (map, bytes) = ("{'type':'map','values':'int'}", b"\x06\x02c\x02\x02b\x04\x02a\x06\x00");
-    assert_eq!(decode(&*codec(map, false), bytes).unwrap(), json("{'a':3,'b':2,'c':1}"));
-    assert_eq!(decode(&*codec(map, true), bytes).unwrap(), json("{'c':1,'b':2,'a':3}"));
+    assert_eq!(decode(&*codec(map, false), bytes).unwrap(), to_double_quotes("{'a':3,'b':2,'c':1}"));
+    assert_eq!(decode(&*codec(map, true), bytes).unwrap(), to_double_quotes("{'c':1,'b':2,'a':3}"));
 }
 
 #[test]
@@ -109,22 +109,22 @@ fn lossy_encoding_is_rejected() {
         ("{'type':'bytes','logicalType':'decimal','precision':2000000000}", "'12,50'"),
         ("{'type':'bytes','logicalType':'decimal','precision':2000000000}", "1e999999999"),
         ("{'type':'bytes','logicalType':'decimal','precision':147455,'scale':16383}", "'12.5'"),
-        (&logical("bytes", "big-decimal"), "'12.5'"),
-        (&logical("bytes", "big-decimal"), "'12,50'"),
-        (&logical("bytes", "big-decimal"), "'N/A'"),
+        (&logical_type_schema("bytes", "big-decimal"), "'12.5'"),
+        (&logical_type_schema("bytes", "big-decimal"), "'12,50'"),
+        (&logical_type_schema("bytes", "big-decimal"), "'N/A'"),
         ("{'type':'fixed','name':'U','size':16,'logicalType':'uuid'}", "'not-a-valid-uuid'"),
-        (&logical("long", "timestamp-millis"), "'2024-05-17T14:30:00'"),
-        (&logical("long", "timestamp-millis"), "'2024-05-17T14:30:00.0001Z'"),
-        (&logical("long", "local-timestamp-millis"), "'2024-05-17T14:30:00+02:00'"),
+        (&logical_type_schema("long", "timestamp-millis"), "'2024-05-17T14:30:00'"),
+        (&logical_type_schema("long", "timestamp-millis"), "'2024-05-17T14:30:00.0001Z'"),
+        (&logical_type_schema("long", "local-timestamp-millis"), "'2024-05-17T14:30:00+02:00'"),
     ] {
-        let error = encode(&*codec(&one_field(field_type), true), &format!("{{'v':{value}}}")).unwrap_err();
+        let error = encode(&*codec(&single_field_schema(field_type), true), &format!("{{'v':{value}}}")).unwrap_err();
         assert!(error.starts_with("R.v: expected "), "{error}");
     }
 }
 
 #[test]
 fn a_big_decimal_takes_its_encoded_bytes() {
-    let codec = codec(&one_field("{'type':'bytes','logicalType':'big-decimal'}"), true);
+    let codec = codec(&single_field_schema("{'type':'bytes','logicalType':'big-decimal'}"), true);
     let mut bytes = Vec::new();
     codec.encode(r#"{"v":"\u0002\u007d\u0002"}"#, &mut bytes).unwrap();
     assert_eq!(bytes, [6, 2, 125, 2]);
@@ -139,7 +139,7 @@ fn a_quoted_number_is_a_decimal_unless_a_branch_accepts_strings() {
     assert_eq!(["'12'", "'5.0000'", "'-1e-2'"].map(|value| again(DECIMAL, value)), ["12.00", "5.00", "-0.01"]);
     assert_eq!(again("{'type':'bytes','logicalType':'decimal','precision':5000,'scale':1}", "'12.5'"), "12.5");
     assert_eq!(again(&format!("['null',{DECIMAL}]"), "'12'"), "12.00");
-    assert_eq!(again(&format!("[{DECIMAL},'string']"), "'12'"), json("'12'"));
+    assert_eq!(again(&format!("[{DECIMAL},'string']"), "'12'"), to_double_quotes("'12'"));
 }
 
 #[test]
@@ -153,17 +153,17 @@ fn a_hostile_record_gets_an_error_that_names_the_field() {
         ("'R'", b"", "R.v.v.v.v.v.v.v.v.(...).v.v.v.v.v.v.v.v: the values nest deeper"),
     ];
     for (field_type, bytes, expected) in cases {
-        let error = decode(&*codec(&one_field(field_type), false), bytes).unwrap_err();
+        let error = decode(&*codec(&single_field_schema(field_type), false), bytes).unwrap_err();
         assert!(error.starts_with(expected), "{error}");
     }
     let wide_leaf = format!("{{'name':'{}','type':'null'}}", "n".repeat(1_000));
-    assert!(decode(&*codec(&doubling(60, &wide_leaf, ""), false), b"").unwrap_err().contains("would grow beyond"));
+    assert!(decode(&*codec(&exponential_schema(60, &wide_leaf, ""), false), b"").unwrap_err().contains("would grow beyond"));
 }
 
 #[test]
 fn a_linked_list_may_have_499_nodes() {
     for plain_json in [false, true] {
-        let codec = codec(&one_field("['null','R']"), plain_json);
+        let codec = codec(&single_field_schema("['null','R']"), plain_json);
         let list = |nodes: usize| [vec![2; nodes - 1], vec![0]].concat();
         assert_eq!(encode(&*codec, &decode(&*codec, &list(499)).unwrap()).unwrap(), list(499));
         assert!(decode(&*codec, &list(500)).unwrap_err().contains("nest deeper"));
@@ -174,18 +174,18 @@ fn a_linked_list_may_have_499_nodes() {
 fn the_deepest_maps_and_arrays_fit_the_stack() {
     for (kind, open, close) in [("'map','values'", "{'k':", "}"), ("'array','items'", "[", "]")] {
         let nested = (0..99).fold("'R'".to_owned(), |inner, _| format!("{{'type':{kind}:{inner}}}"));
-        let codec = codec(&one_field(&nested), false);
+        let codec = codec(&single_field_schema(&nested), false);
         let opens = (0..999).map(|level| if level % 100 == 0 { "{'v':" } else { open });
         let closes = (0..999).rev().map(|level| if level % 100 == 0 { "}" } else { close });
         let text: String = opens.chain([&open[..1], close]).chain(closes).collect();
-        assert_eq!(decode(&*codec, &encode(&*codec, &text).unwrap()).unwrap(), json(&text));
+        assert_eq!(decode(&*codec, &encode(&*codec, &text).unwrap()).unwrap(), to_double_quotes(&text));
     }
 }
 
 proptest! {
     #[test]
     fn plain_json_is_read_back_to_the_same_bytes(long: i64, shift in 0..64_u32, double: f64, unscaled: i128, text: String, branch in 0..4_i64) {
-        let numbers = ["timestamp-millis", "local-timestamp-nanos", "time-micros"].map(|name| logical("long", name));
+        let numbers = ["timestamp-millis", "local-timestamp-nanos", "time-micros"].map(|name| logical_type_schema("long", name));
         let rivals = format!("['float','double','string',{DECIMAL}]");
         let fields = numbers.iter().chain([&rivals]).enumerate().map(|(n, field_type)| format!("{{'name':'f{n}','type':{field_type}}}"));
         let codec = codec(&record("R", &fields.collect::<Vec<_>>().join(",")), true);
@@ -205,7 +205,7 @@ proptest! {
 
     #[test]
     fn any_bytes_give_json_or_an_error(bytes in prop::collection::vec(0..8_u8, 0..12), plain_json: bool) {
-        let codec = codec(&one_field("['boolean','string',{'type':'map','values':'R'},{'type':'array','items':'R'}]"), plain_json);
+        let codec = codec(&single_field_schema("['boolean','string',{'type':'map','values':'R'},{'type':'array','items':'R'}]"), plain_json);
         for end in 0..=bytes.len() {
             if let Ok(text) = decode(&*codec, &bytes[..end]) {
                 prop_assert!(serde_json::from_str::<serde_json::Value>(&text).is_ok(), "{}", text);

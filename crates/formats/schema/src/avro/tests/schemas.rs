@@ -2,11 +2,11 @@
 
 use proptest::prelude::*;
 
-use super::{doubling, json, record, schema, try_parse};
+use super::{exponential_schema, to_double_quotes, record, schema, try_parse};
 use crate::limits::{AVRO_NAME_BYTES, DEPTH};
 use crate::{Dependency, SchemaError, SchemaType, Strictness};
 
-const MESSY: &str = "/* an order */ {'z':{'b':1.50,'a':2e7},'aliases':['x.Old','shop.Bill'],'fields':[ // its fields
+const NON_CANONICAL_SCHEMA: &str = "/* an order */ {'z':{'b':1.50,'a':2e7},'aliases':['x.Old','shop.Bill'],'fields':[ // its fields
     {'default':16777217,'type':{'type':'float'},'name':'f','order':'IGNORE','doc':'a\\u001f\\/'},
     {'name':'next','type':['null','shop.Order'],'default':null}],'name':'shop.Order','type':'record','a':-0}";
 
@@ -15,31 +15,31 @@ fn the_canonical_text_has_the_order_and_the_numbers_of_java() {
     let expected = "{'type':'record','name':'Order','namespace':'shop','fields':[\
         {'name':'f','type':'float','doc':'a\\u001F/','default':16777217,'order':'ignore'},\
         {'name':'next','type':['null','Order'],'default':null}],'z':{'b':1.5,'a':2.0E7},'a':0,'aliases':['x.Old','Bill']}";
-    assert_eq!(schema(MESSY).canonical(), json(expected));
+    assert_eq!(schema(NON_CANONICAL_SCHEMA).canonical(), to_double_quotes(expected));
 }
 
 #[test]
 fn normalizing_sorts_keys_and_converts_defaults() {
-    let normalized = schema(MESSY).normalized().unwrap();
+    let normalized = schema(NON_CANONICAL_SCHEMA).normalized().unwrap();
     assert!(normalized.contains("\"default\":1.6777216E7"), "{normalized}");
-    assert!(normalized.ends_with(&json("'a':0,'z':{'a':2.0E7,'b':1.5},'aliases':['Bill','x.Old']}")), "{normalized}");
+    assert!(normalized.ends_with(&to_double_quotes("'a':0,'z':{'a':2.0E7,'b':1.5},'aliases':['Bill','x.Old']}")), "{normalized}");
 }
 
 #[test]
 fn only_a_valid_logical_type_comes_first_when_normalized() {
     let normalized = |key: &str| schema(&format!("{{'type':'int','logicalType':'date','{key}':'x'}}")).normalized().unwrap();
-    assert_eq!(normalized("a"), json("{'type':'int','logicalType':'date','a':'x'}"));
-    assert_eq!(normalized("java-class"), json("{'type':'int','java-class':'x','logicalType':'date'}"));
+    assert_eq!(normalized("a"), to_double_quotes("{'type':'int','logicalType':'date','a':'x'}"));
+    assert_eq!(normalized("java-class"), to_double_quotes("{'type':'int','java-class':'x','logicalType':'date'}"));
 }
 
 #[test]
 fn a_referenced_type_is_named_unless_the_format_is_resolved() {
     let id = "{'type':'fixed','name':'Id','size':4}";
-    let dependencies = [Dependency { name: "Id".to_owned(), text: json(id).into() }];
-    let text = json(&record("R", "{'name':'id','type':'Id'}"));
+    let dependencies = [Dependency { name: "Id".to_owned(), text: to_double_quotes(id).into() }];
+    let text = to_double_quotes(&record("R", "{'name':'id','type':'Id'}"));
     let parsed = crate::parse(SchemaType::Avro, &text, &dependencies, Strictness::New).unwrap();
     assert_eq!(parsed.canonical(), text);
-    assert_eq!(parsed.formatted("RESOLVED").unwrap(), json(&record("R", &format!("{{'name':'id','type':{id}}}"))));
+    assert_eq!(parsed.formatted("RESOLVED").unwrap(), to_double_quotes(&record("R", &format!("{{'name':'id','type':{id}}}"))));
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn json_is_read_and_printed_as_jackson_does() {
     for line in include_str!("../../../../../../tests/golden/json/cases.jsonl").lines() {
         let [text, needs, _, doubles, streamed]: [String; 5] = serde_json::from_str(line).unwrap();
         let expected = ["", "comments", "digits", "surrogate"].contains(&&*needs).then(|| doubles.replace('\u{fffd}', "?"));
-        assert_eq!(crate::avro::without_comments(&text), expected, "{line}");
+        assert_eq!(crate::avro::strip_comments(&text), expected, "{line}");
         let (mut record, mut printed) = (Vec::new(), Vec::new());
         let outcome = strings.encode(&text, &mut record).and_then(|()| strings.decode(&[], &record, &mut printed));
         assert_eq!(outcome.ok().map(|()| printed), (needs.is_empty() && text.starts_with('"')).then(|| streamed.into_bytes()), "{line}");
@@ -83,7 +83,7 @@ fn types_nest_up_to_the_limit() {
     let nested =
         |levels| (0..levels).fold("'int'".to_owned(), |inner, n| record(&format!("R{n}"), &format!("{{'name':'a','type':[{inner}]}}")));
     assert!(schema(&nested(DEPTH)).normalized().is_ok());
-    for text in [nested(DEPTH + 1), "[".repeat(100_000), doubling(60, "", ",'default':{}")] {
+    for text in [nested(DEPTH + 1), "[".repeat(100_000), exponential_schema(60, "", ",'default':{}")] {
         assert!(matches!(try_parse(&text, Strictness::New), Err(SchemaError::TooLarge(_))));
     }
 }
@@ -103,7 +103,7 @@ fn name_length_is_limited() {
 }
 
 #[test]
-fn a_redefinition_does_not_compare_the_types_that_it_names_again() {
+fn redefinition_checks_do_not_recurse_into_named_types() {
     let list = |item: &dyn Fn(usize) -> String| (0..4_000).map(item).collect::<Vec<_>>().join(",");
     let wide = record("Wide", &list(&|at| format!("{{'name':'f{at}','type':'int'}}")));
     let holder = |name: &str, inner: &str| format!("{{'name':'{name}','type':{}}}", record("H", &format!("{{'name':'w','type':{inner}}}")));
@@ -118,13 +118,13 @@ fn a_redefinition_does_not_compare_the_types_that_it_names_again() {
 #[test]
 fn the_pretty_text_is_indented() {
     let expected = "{\n  'type': 'enum',\n  'name': 'E',\n  'doc': '[\\',',\n  'symbols': []\n}";
-    assert_eq!(schema(expected).pretty(), json(expected));
+    assert_eq!(schema(expected).pretty(), to_double_quotes(expected));
 }
 
 proptest! {
     #[test]
-    fn a_damaged_text_is_refused_or_has_a_stable_canonical_text(at in 0..MESSY.len(), cut in 0..4_usize, insert in "[\\[\\]{}',:/*\\\\a-z0-9é-]{0,2}") {
-        let text = format!("{}{insert}{}", &MESSY[..at], &MESSY[MESSY.len().min(at + cut)..]);
+    fn a_damaged_text_is_refused_or_has_a_stable_canonical_text(at in 0..NON_CANONICAL_SCHEMA.len(), cut in 0..4_usize, insert in "[\\[\\]{}',:/*\\\\a-z0-9é-]{0,2}") {
+        let text = format!("{}{insert}{}", &NON_CANONICAL_SCHEMA[..at], &NON_CANONICAL_SCHEMA[NON_CANONICAL_SCHEMA.len().min(at + cut)..]);
         if let Ok(parsed) = try_parse(&text, Strictness::New) {
             let again = schema(&parsed.pretty());
             prop_assert_eq!(again.canonical(), parsed.canonical());
@@ -136,7 +136,7 @@ proptest! {
 fn an_outline_lists_defined_and_unresolved_names() {
     let twice = record("In", "{'name':'money','type':'Money'}");
     let fields = format!("{{'name':'a','type':{twice}}},{{'name':'b','type':{twice}}},{{'name':'c','type':['R','b.Id','Money']}}");
-    let outline = crate::avro::outline(&json(&format!("/* a comment */ {}", record("a.R", &fields))));
+    let outline = crate::avro::scan_names(&to_double_quotes(&format!("/* a comment */ {}", record("a.R", &fields))));
     assert_eq!(outline.defined, ["a.R", "a.In", "a.In"]);
     assert_eq!(outline.foreign, ["a.Money", "b.Id"]);
 }

@@ -7,9 +7,9 @@ use ottla_wire::internal::java::hash::sort_as_map;
 use super::Comparison;
 use crate::excerpt::excerpt;
 use crate::json::assertions;
-use crate::json::graph::{Additional, Graph, NodeId, Rules, Shape};
-use crate::json::pattern::{states, with_ascii_classes, with_posix_classes};
-use crate::json::report::{Change, Breakage, Outcome, Step};
+use crate::json::graph::{AdditionalRule, Graph, NodeId, Constraints, NodeKind};
+use crate::json::pattern::{estimate_states, make_classes_ascii, expand_posix_classes};
+use crate::json::report::{Change, Breakage, SubschemaDiff, PathStep};
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -61,7 +61,7 @@ static PROPERTIES: ContentModel = content!("Properties", "PROPERTY", "PROPERTIES
 static ITEMS: ContentModel = content!("Items", "ITEM", "ITEMS");
 
 impl<'a> Comparison<'a> {
-    pub(super) fn objects(&mut self, out: &mut Outcome<'a>, old: &'a Rules, new: &'a Rules) -> Result<(), SchemaError> {
+    pub(super) fn compare_objects(&mut self, out: &mut SubschemaDiff<'a>, old: &'a Constraints, new: &'a Constraints) -> Result<(), SchemaError> {
         for name in self.names(&old.properties, None)? {
             let Some(&property) = new.properties.get(name) else { continue };
             let (kind, harm) = match (old.required.contains(name), new.required.contains(name)) {
@@ -70,12 +70,12 @@ impl<'a> Comparison<'a> {
                 (false, true) => ("REQUIRED_ATTRIBUTE_ADDED", Breakage::KeywordAdded),
                 _ => continue,
             };
-            self.note(out, Step::Name("required", name), kind, harm);
+            self.record_change(out, PathStep::Name("required", name), kind, harm);
         }
         for name in self.names(&old.properties, Some(&new.properties))? {
-            let step = Step::Name("properties", name);
+            let step = PathStep::Name("properties", name);
             match (old.properties.get(name), new.properties.get(name)) {
-                (Some(&old), Some(&new)) => _ = self.descend(out, step, old, new)?,
+                (Some(&old), Some(&new)) => _ = self.compare_children(out, step, old, new)?,
                 (Some(&property), None) => self.removed(out, step, property, new, &PROPERTIES)?,
                 (None, Some(&property)) => self.added(out, step, property, old, new, &PROPERTIES)?,
                 (None, None) => {}
@@ -85,18 +85,18 @@ impl<'a> Comparison<'a> {
             let (old, new) = (old.dependent_required.get(name), new.dependent_required.get(name));
             self.spend(old.map_or(0, |names| names.len() / 16))?;
             if let Some(Change(kind, harm)) = assertions::dependency_change(old, new) {
-                self.note(out, Step::Name("dependencies", name), kind, harm);
+                self.record_change(out, PathStep::Name("dependencies", name), kind, harm);
             }
         }
         for name in self.names(&old.dependent_schemas, Some(&new.dependent_schemas))? {
-            let step = Step::Name("dependencies", name);
+            let step = PathStep::Name("dependencies", name);
             match (old.dependent_schemas.get(name), new.dependent_schemas.get(name)) {
-                (Some(&old), Some(&new)) => _ = self.descend(out, step, old, new)?,
-                (Some(_), None) => self.note(out, step, "DEPENDENCY_SCHEMA_REMOVED", Breakage::None),
-                (None, _) => self.note(out, step, "DEPENDENCY_SCHEMA_ADDED", Breakage::KeywordAdded),
+                (Some(&old), Some(&new)) => _ = self.compare_children(out, step, old, new)?,
+                (Some(_), None) => self.record_change(out, step, "DEPENDENCY_SCHEMA_REMOVED", Breakage::None),
+                (None, _) => self.record_change(out, step, "DEPENDENCY_SCHEMA_ADDED", Breakage::KeywordAdded),
             }
         }
-        self.unlisted(out, old, new, &PROPERTIES)
+        self.compare_unlisted(out, old, new, &PROPERTIES)
     }
 
     /// Returns the keys of both maps in Java `HashSet` order, as in the registry's messages.
@@ -108,37 +108,37 @@ impl<'a> Comparison<'a> {
         Ok(names)
     }
 
-    pub(super) fn arrays(&mut self, out: &mut Outcome<'a>, old: &'a Rules, new: &'a Rules) -> Result<(), SchemaError> {
-        let step = Step::Keyword("items");
+    pub(super) fn compare_arrays(&mut self, out: &mut SubschemaDiff<'a>, old: &'a Constraints, new: &'a Constraints) -> Result<(), SchemaError> {
+        let step = PathStep::Keyword("items");
         match (old.items, new.items) {
-            (Some(old), Some(new)) => _ = self.descend(out, step, old, new)?,
-            (Some(_), None) => self.note(out, step, "SCHEMA_REMOVED", Breakage::None),
-            (None, Some(_)) => self.note(out, step, "SCHEMA_ADDED", Breakage::ItemsConstrained),
+            (Some(old), Some(new)) => _ = self.compare_children(out, step, old, new)?,
+            (Some(_), None) => self.record_change(out, step, "SCHEMA_REMOVED", Breakage::None),
+            (None, Some(_)) => self.record_change(out, step, "SCHEMA_ADDED", Breakage::ItemsConstrained),
             (None, None) => {}
         }
         for index in 0..old.tuple.len().max(new.tuple.len()) {
-            let step = Step::Index("items", index);
+            let step = PathStep::Index("items", index);
             match (old.tuple.get(index), new.tuple.get(index)) {
-                (Some(&old), Some(&new)) => _ = self.descend(out, step, old, new)?,
+                (Some(&old), Some(&new)) => _ = self.compare_children(out, step, old, new)?,
                 (Some(&item), None) => self.removed(out, step, item, new, &ITEMS)?,
                 (None, _) => self.added(out, step, new.tuple[index], old, new, &ITEMS)?,
             }
         }
-        self.unlisted(out, old, new, &ITEMS)
+        self.compare_unlisted(out, old, new, &ITEMS)
     }
 
     /// Returns the rule for the undeclared property or item at `step`. For the registry, any
     /// `patternProperties` forbid the names that they do not match.
-    fn rule_for(&mut self, graph: &Graph, rules: &'a Rules, step: Step<'_>) -> Result<Additional, SchemaError> {
+    fn additional_rule(&mut self, graph: &Graph, rules: &'a Constraints, step: PathStep<'_>) -> Result<AdditionalRule, SchemaError> {
         for (pattern, schema) in &rules.pattern_properties {
-            if let Step::Name(_, name) = step
+            if let PathStep::Name(_, name) = step
                 && self.matches(pattern, name)?
             {
-                return Ok(Additional::Matching(*schema));
+                return Ok(AdditionalRule::Matching(*schema));
             }
         }
-        Ok(match if rules.additional == Additional::Allowed { unevaluated(graph, rules) } else { rules.additional } {
-            Additional::Allowed if !rules.pattern_properties.is_empty() => Additional::Forbidden,
+        Ok(match if rules.additional == AdditionalRule::Allowed { unevaluated_rule(graph, rules) } else { rules.additional } {
+            AdditionalRule::Allowed if !rules.pattern_properties.is_empty() => AdditionalRule::Forbidden,
             rule => rule,
         })
     }
@@ -150,8 +150,8 @@ impl<'a> Comparison<'a> {
         };
         self.spend(MATCH_STEPS + pattern.len() + name.len())?;
         if !self.patterns.contains_key(pattern) {
-            let spelled = with_ascii_classes(&with_posix_classes(pattern));
-            self.spend(COMPILE_STEPS + states(&Expr::parse_tree(&spelled).map_err(refusal)?.expr).min(limits::JSON_STEPS))?;
+            let spelled = make_classes_ascii(&expand_posix_classes(pattern));
+            self.spend(COMPILE_STEPS + estimate_states(&Expr::parse_tree(&spelled).map_err(refusal)?.expr).min(limits::JSON_COMPARE_STEPS))?;
             self.patterns.insert(pattern, RegexBuilder::new(&spelled).backtrack_limit(limits::JSON_BACKTRACKS).build().map_err(refusal)?);
         }
         self.patterns[pattern].is_match(name).map_err(refusal)
@@ -159,66 +159,66 @@ impl<'a> Comparison<'a> {
 
     fn removed(
         &mut self,
-        out: &mut Outcome<'a>,
-        step: Step<'a>,
+        out: &mut SubschemaDiff<'a>,
+        step: PathStep<'a>,
         old: NodeId,
-        new: &'a Rules,
+        new: &'a Constraints,
         content: &ContentModel,
     ) -> Result<(), SchemaError> {
         let [from_open, covered, uncovered, impossible, from_closed] = content.removed;
-        let (kind, harm) = match self.rule_for(self.new, new, step)? {
-            Additional::Allowed => (from_open, Breakage::None),
-            Additional::Matching(rule) if self.descend(out, step, old, rule)? => (covered, Breakage::None),
-            Additional::Matching(_) => (uncovered, Breakage::RemovedUncovered),
-            Additional::Forbidden if matches!(self.old.nodes[old].shape, Shape::Nothing) => (impossible, Breakage::None),
-            Additional::Forbidden => (from_closed, Breakage::RemovedFromClosed),
+        let (kind, harm) = match self.additional_rule(self.new, new, step)? {
+            AdditionalRule::Allowed => (from_open, Breakage::None),
+            AdditionalRule::Matching(rule) if self.compare_children(out, step, old, rule)? => (covered, Breakage::None),
+            AdditionalRule::Matching(_) => (uncovered, Breakage::RemovedUncovered),
+            AdditionalRule::Forbidden if matches!(self.old.nodes[old].shape, NodeKind::Nothing) => (impossible, Breakage::None),
+            AdditionalRule::Forbidden => (from_closed, Breakage::RemovedFromClosed),
         };
-        self.note(out, step, kind, harm);
+        self.record_change(out, step, kind, harm);
         Ok(())
     }
 
     fn added(
         &mut self,
-        out: &mut Outcome<'a>,
-        step: Step<'a>,
+        out: &mut SubschemaDiff<'a>,
+        step: PathStep<'a>,
         id: NodeId,
-        old: &'a Rules,
-        new: &Rules,
+        old: &'a Constraints,
+        new: &Constraints,
         content: &ContentModel,
     ) -> Result<(), SchemaError> {
         let [empty, covered, uncovered] = content.added;
-        let rule = self.rule_for(self.old, old, step)?;
-        if let Additional::Matching(rule) = rule {
-            let (kind, harm) = if self.descend(out, step, rule, id)? { (covered, Breakage::None) } else { (uncovered, Breakage::AddedUncovered) };
-            self.note(out, step, kind, harm);
+        let rule = self.additional_rule(self.old, old, step)?;
+        if let AdditionalRule::Matching(rule) = rule {
+            let (kind, harm) = if self.compare_children(out, step, rule, id)? { (covered, Breakage::None) } else { (uncovered, Breakage::AddedUncovered) };
+            self.record_change(out, step, kind, harm);
         }
         let node = &self.new.nodes[id];
-        let is_required = if let Step::Name(_, name) = step { Some(new.required.contains(name)) } else { None };
+        let is_required = if let PathStep::Name(_, name) = step { Some(new.required.contains(name)) } else { None };
         let (kind, harm) = match (rule, is_required, node.default.is_some()) {
-            (Additional::Allowed, ..) if matches!(node.shape, Shape::Anything) => (empty, Breakage::None),
-            (Additional::Allowed, None, _) => ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
-            (Additional::Allowed, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
-            (Additional::Allowed, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
-            (Additional::Allowed, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
-            (Additional::Matching(_), None, _) => return Ok(()),
-            (Additional::Forbidden, None, _) => ("ITEM_ADDED_TO_CLOSED_CONTENT_MODEL", Breakage::None),
+            (AdditionalRule::Allowed, ..) if matches!(node.shape, NodeKind::Anything) => (empty, Breakage::None),
+            (AdditionalRule::Allowed, None, _) => ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (AdditionalRule::Allowed, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (AdditionalRule::Allowed, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (AdditionalRule::Allowed, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (AdditionalRule::Matching(_), None, _) => return Ok(()),
+            (AdditionalRule::Forbidden, None, _) => ("ITEM_ADDED_TO_CLOSED_CONTENT_MODEL", Breakage::None),
             (_, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::None),
             (_, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::None),
             (_, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::RequiredAdded),
         };
-        self.note(out, step, kind, harm);
+        self.record_change(out, step, kind, harm);
         Ok(())
     }
 
     /// Compares the rules for the properties or items that neither schema lists.
-    fn unlisted(&mut self, out: &mut Outcome<'a>, old: &Rules, new: &Rules, content: &ContentModel) -> Result<(), SchemaError> {
+    fn compare_unlisted(&mut self, out: &mut SubschemaDiff<'a>, old: &Constraints, new: &Constraints, content: &ContentModel) -> Result<(), SchemaError> {
         self.additional(out, content.additional, old.additional, new.additional, content.additional_kinds)?;
-        let (old_rule, new_rule) = (unevaluated(self.old, old), unevaluated(self.new, new));
-        let (step, [_, _, narrowed, extended]) = (Step::Keyword(content.unevaluated), content.unevaluated_kinds);
+        let (old_rule, new_rule) = (unevaluated_rule(self.old, old), unevaluated_rule(self.new, new));
+        let (step, [_, _, narrowed, extended]) = (PathStep::Keyword(content.unevaluated), content.unevaluated_kinds);
         match (old.unevaluated, new.unevaluated) {
             // For the registry, `true` differs from a missing keyword.
-            (None, Some(_)) if new_rule == Additional::Allowed => self.note(out, step, narrowed, Breakage::Fewer),
-            (Some(_), None) if old_rule == Additional::Allowed => self.note(out, step, extended, Breakage::None),
+            (None, Some(_)) if new_rule == AdditionalRule::Allowed => self.record_change(out, step, narrowed, Breakage::Fewer),
+            (Some(_), None) if old_rule == AdditionalRule::Allowed => self.record_change(out, step, extended, Breakage::None),
             _ => self.additional(out, content.unevaluated, old_rule, new_rule, content.unevaluated_kinds)?,
         }
         Ok(())
@@ -226,29 +226,29 @@ impl<'a> Comparison<'a> {
 
     fn additional(
         &mut self,
-        out: &mut Outcome<'a>,
+        out: &mut SubschemaDiff<'a>,
         keyword: &'static str,
-        old: Additional,
-        new: Additional,
+        old: AdditionalRule,
+        new: AdditionalRule,
         kinds: [&'static str; 4],
     ) -> Result<(), SchemaError> {
-        let (step, [allowed, forbidden, narrowed, extended]) = (Step::Keyword(keyword), kinds);
+        let (step, [allowed, forbidden, narrowed, extended]) = (PathStep::Keyword(keyword), kinds);
         match (old, new) {
-            (Additional::Matching(old), Additional::Matching(new)) => _ = self.descend(out, step, old, new)?,
+            (AdditionalRule::Matching(old), AdditionalRule::Matching(new)) => _ = self.compare_children(out, step, old, new)?,
             _ if old == new => {}
-            (Additional::Forbidden, _) => self.note(out, step, allowed, Breakage::None),
-            (_, Additional::Forbidden) => self.note(out, step, forbidden, Breakage::KeywordAdded),
-            (Additional::Allowed, _) => self.note(out, step, narrowed, Breakage::Fewer),
-            (Additional::Matching(_), _) => self.note(out, step, extended, Breakage::None),
+            (AdditionalRule::Forbidden, _) => self.record_change(out, step, allowed, Breakage::None),
+            (_, AdditionalRule::Forbidden) => self.record_change(out, step, forbidden, Breakage::KeywordAdded),
+            (AdditionalRule::Allowed, _) => self.record_change(out, step, narrowed, Breakage::Fewer),
+            (AdditionalRule::Matching(_), _) => self.record_change(out, step, extended, Breakage::None),
         }
         Ok(())
     }
 }
 
-fn unevaluated(graph: &Graph, rules: &Rules) -> Additional {
+fn unevaluated_rule(graph: &Graph, rules: &Constraints) -> AdditionalRule {
     match rules.unevaluated.map(|id| (id, &graph.nodes[id].shape)) {
-        None | Some((_, Shape::Anything)) => Additional::Allowed,
-        Some((_, Shape::Nothing)) => Additional::Forbidden,
-        Some((id, _)) => Additional::Matching(id),
+        None | Some((_, NodeKind::Anything)) => AdditionalRule::Allowed,
+        Some((_, NodeKind::Nothing)) => AdditionalRule::Forbidden,
+        Some((id, _)) => AdditionalRule::Matching(id),
     }
 }

@@ -14,8 +14,8 @@ use ottla_wire::internal::SharedSort;
 
 use crate::compatibility::Policy;
 use crate::json::assertions;
-use crate::json::graph::{Combination, Criterion, Graph, Node, NodeId, Shape, Type};
-use crate::json::report::{Change, Finding, Breakage, Outcome, Report, Step};
+use crate::json::graph::{Combination, Combinator, Graph, Node, NodeId, NodeKind, Type};
+use crate::json::report::{Change, Finding, Breakage, SubschemaDiff, Report, PathStep};
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -28,7 +28,7 @@ pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Res
         new,
         is_reversed: false,
         policy,
-        outcomes: vec![Outcome::default()],
+        outcomes: vec![SubschemaDiff::default()],
         known: HashMap::new(),
         broken: HashMap::new(),
         postponed: Vec::new(),
@@ -41,7 +41,7 @@ pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Res
         let root = run.pair(old.root, new.root)?;
         while let Some((is_reversed, old, new)) = run.postponed.pop() {
             run.reverse_if(is_reversed);
-            run.memoized(old, new)?;
+            run.compare_memoized(old, new)?;
             run.reverse_if(is_reversed);
         }
         let before = run.broken.len();
@@ -53,19 +53,19 @@ pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Res
 }
 
 /// Whether old and new are swapped (as under `not`), and a node of each schema.
-type Pair = (bool, NodeId, NodeId);
+type MemoKey = (bool, NodeId, NodeId);
 
 struct Comparison<'a> {
     old: &'a Graph,
     new: &'a Graph,
     is_reversed: bool,
     policy: Policy,
-    outcomes: Vec<Outcome<'a>>,
+    outcomes: Vec<SubschemaDiff<'a>>,
     /// The pairs of this round. One that is still being compared has no outcome yet.
-    known: HashMap<Pair, Option<OutcomeId>>,
+    known: HashMap<MemoKey, Option<OutcomeId>>,
     /// The pairs that earlier rounds found incompatible.
-    broken: HashMap<Pair, OutcomeId>,
-    postponed: Vec<Pair>,
+    broken: HashMap<MemoKey, OutcomeId>,
+    postponed: Vec<MemoKey>,
     has_assumed: bool,
     patterns: HashMap<&'a str, Regex>,
     depth: usize,
@@ -75,8 +75,8 @@ struct Comparison<'a> {
 impl<'a> Comparison<'a> {
     fn spend(&mut self, steps: usize) -> Result<(), SchemaError> {
         self.steps += steps;
-        if self.steps > limits::JSON_STEPS {
-            return Err(SchemaError::TooLarge(format!("comparing the schemas takes more than the limit of {} steps", limits::JSON_STEPS)));
+        if self.steps > limits::JSON_COMPARE_STEPS {
+            return Err(SchemaError::TooLarge(format!("comparing the schemas takes more than the limit of {} steps", limits::JSON_COMPARE_STEPS)));
         }
         Ok(())
     }
@@ -88,12 +88,12 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn note(&self, out: &mut Outcome<'a>, step: Step<'a>, kind: &'static str, harm: Breakage) {
+    fn record_change(&self, out: &mut SubschemaDiff<'a>, step: PathStep<'a>, kind: &'static str, harm: Breakage) {
         out.breaks |= Change(kind, harm).breaks(self.policy);
         out.findings.push((step, Finding::Change(Change(kind, harm))));
     }
 
-    fn include(&self, out: &mut Outcome<'a>, step: Step<'a>, id: OutcomeId) {
+    fn include(&self, out: &mut SubschemaDiff<'a>, step: PathStep<'a>, id: OutcomeId) {
         if id != NO_DIFFERENCE {
             out.breaks |= self.outcomes[id].breaks;
             out.findings.push((step, Finding::Below(id)));
@@ -101,28 +101,28 @@ impl<'a> Comparison<'a> {
     }
 
     /// Adds the differences of two children, and returns whether they are compatible.
-    fn descend(&mut self, out: &mut Outcome<'a>, step: Step<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
+    fn compare_children(&mut self, out: &mut SubschemaDiff<'a>, step: PathStep<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
         let id = self.pair(old, new)?;
         self.include(out, step, id);
         Ok(!self.outcomes[id].breaks)
     }
 
     /// Returns the differences of two nodes if they are compatible.
-    fn attempt(&mut self, old: NodeId, new: NodeId) -> Result<Option<OutcomeId>, SchemaError> {
+    fn try_match(&mut self, old: NodeId, new: NodeId) -> Result<Option<OutcomeId>, SchemaError> {
         Ok(Some(self.pair(old, new)?).filter(|id| !self.outcomes[*id].breaks))
     }
 
     fn pair(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
         self.spend(1)?;
         // The registry follows one reference, and not a second one that the first leads to.
-        let target = |graph: &Graph, id: NodeId| if let Shape::Reference(target) = graph.nodes[id].shape { Some(target) } else { None };
+        let target = |graph: &Graph, id: NodeId| if let NodeKind::Reference(target) = graph.nodes[id].shape { Some(target) } else { None };
         match (target(self.old, old), target(self.new, new)) {
             (None, None) if self.depth < limits::DEPTH => self.outcome(old, new),
-            (old_target, new_target) => self.memoized(old_target.unwrap_or(old), new_target.unwrap_or(new)),
+            (old_target, new_target) => self.compare_memoized(old_target.unwrap_or(old), new_target.unwrap_or(new)),
         }
     }
 
-    fn memoized(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
+    fn compare_memoized(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
         let pair = (self.is_reversed, old, new);
         match self.known.get(&pair) {
             Some(Some(id)) => return Ok(*id),
@@ -141,9 +141,9 @@ impl<'a> Comparison<'a> {
     }
 
     fn outcome(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
-        let mut out = Outcome::default();
+        let mut out = SubschemaDiff::default();
         self.depth += 1;
-        if !self.wrapped(&mut out, old, new)? {
+        if !self.compare_with_member(&mut out, old, new)? {
             self.nodes(&mut out, &self.old.nodes[old], &self.new.nodes[new])?;
         }
         self.depth -= 1;
@@ -157,19 +157,19 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns whether only one side is a combination and one of its members decides the result.
-    fn wrapped(&mut self, out: &mut Outcome<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
+    fn compare_with_member(&mut self, out: &mut SubschemaDiff<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
         let (combination, is_new, kind) = match (&self.old.nodes[old].shape, &self.new.nodes[new].shape) {
-            (Shape::Combined(_), Shape::Combined(_)) => return Ok(false),
-            (_, Shape::Combined(sum)) if sum.is_single || sum.criterion != Criterion::All => (sum, true, "SUM_TYPE_EXTENDED"),
-            (Shape::Combined(all), _) if all.is_single || all.criterion == Criterion::All => (all, false, "PRODUCT_TYPE_NARROWED"),
+            (NodeKind::Combined(_), NodeKind::Combined(_)) => return Ok(false),
+            (_, NodeKind::Combined(sum)) if sum.is_single || sum.criterion != Combinator::All => (sum, true, "SUM_TYPE_EXTENDED"),
+            (NodeKind::Combined(all), _) if all.is_single || all.criterion == Combinator::All => (all, false, "PRODUCT_TYPE_NARROWED"),
             _ => return Ok(false),
         };
         for &member in combination.members.values() {
             let (old, new) = if is_new { (old, member) } else { (member, new) };
-            if let Some(id) = self.attempt(old, new)? {
-                self.include(out, Step::Here, id);
+            if let Some(id) = self.try_match(old, new)? {
+                self.include(out, PathStep::Here, id);
                 if !combination.is_single {
-                    self.note(out, Step::Here, kind, Breakage::None);
+                    self.record_change(out, PathStep::Here, kind, Breakage::None);
                 }
                 return Ok(true);
             }
@@ -177,16 +177,16 @@ impl<'a> Comparison<'a> {
         Ok(false)
     }
 
-    fn nodes(&mut self, out: &mut Outcome<'a>, old: &'a Node, new: &'a Node) -> Result<(), SchemaError> {
+    fn nodes(&mut self, out: &mut SubschemaDiff<'a>, old: &'a Node, new: &'a Node) -> Result<(), SchemaError> {
         let is_alike = match (&old.shape, &new.shape) {
-            (Shape::Typed(old, _), Shape::Typed(new, _)) => old == new,
+            (NodeKind::Typed(old, _), NodeKind::Typed(new, _)) => old == new,
             (old, new) => discriminant(old) == discriminant(new),
         };
         if !is_alike {
             // Kafka Connect has written its decimals both as strings and as numbers.
             let are_bytes = old.is_connect_bytes && new.is_connect_bytes;
-            if !(matches!(old.shape, Shape::Nothing) || matches!(new.shape, Shape::Anything) || are_bytes) {
-                self.note(out, Step::Here, "TYPE_CHANGED", Breakage::TypeChanged);
+            if !(matches!(old.shape, NodeKind::Nothing) || matches!(new.shape, NodeKind::Anything) || are_bytes) {
+                self.record_change(out, PathStep::Here, "TYPE_CHANGED", Breakage::TypeChanged);
             }
             return Ok(());
         }
@@ -196,61 +196,61 @@ impl<'a> Comparison<'a> {
             (old.description != new.description, "DESCRIPTION_CHANGED"),
             (old.default != new.default, "DEFAULT_CHANGED"),
         ];
-        annotations.iter().filter(|(differs, _)| *differs).for_each(|(_, kind)| self.note(out, Step::Here, kind, Breakage::None));
+        annotations.iter().filter(|(differs, _)| *differs).for_each(|(_, kind)| self.record_change(out, PathStep::Here, kind, Breakage::None));
         match (&old.shape, &new.shape) {
-            (Shape::Typed(of, old), Shape::Typed(_, new)) => {
+            (NodeKind::Typed(of, old), NodeKind::Typed(_, new)) => {
                 match of {
-                    Type::Object => self.objects(out, old, new)?,
-                    Type::Array => self.arrays(out, old, new)?,
+                    Type::Object => self.compare_objects(out, old, new)?,
+                    Type::Array => self.compare_arrays(out, old, new)?,
                     _ => self.spend(if old.multiple_of.is_some() { 8 } else { 0 })?,
                 }
-                assertions::changes(old, new).into_iter().for_each(|(step, Change(kind, harm))| self.note(out, step, kind, harm));
+                assertions::diff_assertions(old, new).into_iter().for_each(|(step, Change(kind, harm))| self.record_change(out, step, kind, harm));
             }
-            (Shape::Const(old), Shape::Const(new)) if old != new => {
-                self.note(out, Step::Keyword("const"), "ENUM_ARRAY_CHANGED", Breakage::TypeChanged);
+            (NodeKind::Const(old), NodeKind::Const(new)) if old != new => {
+                self.record_change(out, PathStep::Keyword("const"), "ENUM_ARRAY_CHANGED", Breakage::TypeChanged);
             }
-            (Shape::Enum(old), Shape::Enum(new)) => {
+            (NodeKind::Enum(old), NodeKind::Enum(new)) => {
                 self.spend((old.len() + new.len()) / 32)?;
                 if let Some(Change(kind, harm)) = assertions::enum_change(old, new) {
-                    self.note(out, Step::Keyword("enum"), kind, harm);
+                    self.record_change(out, PathStep::Keyword("enum"), kind, harm);
                 }
             }
-            (Shape::Not(old), Shape::Not(new)) => {
+            (NodeKind::Not(old), NodeKind::Not(new)) => {
                 self.reverse_if(true);
-                let excludes_less = self.attempt(*new, *old)?.is_some();
+                let excludes_less = self.try_match(*new, *old)?.is_some();
                 self.reverse_if(true);
                 let (kind, harm) = if excludes_less { ("NOT_TYPE_NARROWED", Breakage::None) } else { ("NOT_TYPE_EXTENDED", Breakage::More) };
-                self.note(out, Step::Keyword("not"), kind, harm);
+                self.record_change(out, PathStep::Keyword("not"), kind, harm);
             }
-            (Shape::Combined(old), Shape::Combined(new)) => self.combinations(out, old, new)?,
+            (NodeKind::Combined(old), NodeKind::Combined(new)) => self.compare_combinations(out, old, new)?,
             _ => {}
         }
         Ok(())
     }
 
-    fn combinations(&mut self, out: &mut Outcome<'a>, old: &'a Combination, new: &'a Combination) -> Result<(), SchemaError> {
+    fn compare_combinations(&mut self, out: &mut SubschemaDiff<'a>, old: &'a Combination, new: &'a Combination) -> Result<(), SchemaError> {
         if old.criterion != new.criterion {
-            let is_wider = new.criterion == Criterion::Any
-                || (old.is_single && (new.is_single || new.criterion == Criterion::One))
-                || (new.is_single && old.criterion == Criterion::All);
+            let is_wider = new.criterion == Combinator::Any
+                || (old.is_single && (new.is_single || new.criterion == Combinator::One))
+                || (new.is_single && old.criterion == Combinator::All);
             if !is_wider {
-                self.note(out, Step::Here, "COMBINED_TYPE_CHANGED", Breakage::TypeChanged);
+                self.record_change(out, PathStep::Here, "COMBINED_TYPE_CHANGED", Breakage::TypeChanged);
                 return Ok(());
             }
-            self.note(out, Step::Here, "COMBINED_TYPE_EXTENDED", Breakage::None);
+            self.record_change(out, PathStep::Here, "COMBINED_TYPE_EXTENDED", Breakage::None);
         }
         let (old_count, new_count) = (old.members.len(), new.members.len());
         match (old.criterion, new.criterion) {
             _ if old_count == new_count => {}
-            (_, Criterion::All) if old_count < new_count => self.note(out, Step::Here, "PRODUCT_TYPE_EXTENDED", Breakage::More),
-            _ if old_count < new_count => self.note(out, Step::Here, "SUM_TYPE_EXTENDED", Breakage::None),
-            (Criterion::All, _) => self.note(out, Step::Here, "PRODUCT_TYPE_NARROWED", Breakage::None),
-            _ => self.note(out, Step::Here, "SUM_TYPE_NARROWED", Breakage::Fewer),
+            (_, Combinator::All) if old_count < new_count => self.record_change(out, PathStep::Here, "PRODUCT_TYPE_EXTENDED", Breakage::More),
+            _ if old_count < new_count => self.record_change(out, PathStep::Here, "SUM_TYPE_EXTENDED", Breakage::None),
+            (Combinator::All, _) => self.record_change(out, PathStep::Here, "PRODUCT_TYPE_NARROWED", Breakage::None),
+            _ => self.record_change(out, PathStep::Here, "SUM_TYPE_NARROWED", Breakage::Fewer),
         }
         let matched = self.match_members(old, new)?;
-        matched.iter().for_each(|(index, id)| self.include(out, Step::Index(old.criterion.keyword(), *index), *id));
+        matched.iter().for_each(|(index, id)| self.include(out, PathStep::Index(old.criterion.keyword(), *index), *id));
         if matched.len() < old_count.min(new_count) {
-            self.note(out, Step::Here, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", Breakage::TypeChanged);
+            self.record_change(out, PathStep::Here, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", Breakage::TypeChanged);
         }
         Ok(())
     }
@@ -278,7 +278,7 @@ impl<'a> Comparison<'a> {
                     }
                     let edge = match edges.get(&(row, column)) {
                         Some(edge) => *edge,
-                        None => self.attempt(old.members[row], new.members[column])?,
+                        None => self.try_match(old.members[row], new.members[column])?,
                     };
                     edges.insert((row, column), edge);
                     let Some(id) = edge else { continue };

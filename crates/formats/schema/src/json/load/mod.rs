@@ -10,8 +10,8 @@ use indexmap::IndexMap;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use crate::excerpt::excerpt;
-use crate::json::documents::{Documents, Draft, Target};
-use crate::json::graph::{Combination, Criterion, Graph, Node, NodeId, Shape, Type};
+use crate::json::documents::{Documents, Draft, RefTarget};
+use crate::json::graph::{Combination, Combinator, Graph, Node, NodeId, NodeKind, Type};
 use crate::json::text::{Json, Members, fingerprint};
 use crate::limits;
 use crate::model::SchemaError;
@@ -65,7 +65,7 @@ pub(super) fn load(documents: &Documents<'_>) -> Result<Graph, SchemaError> {
 }
 
 /// Splits a subschema into its constraints. Several of them form an implicit `allOf`.
-pub(super) fn parts<'a>(documents: &'a Documents<'a>, schema: &'a Json) -> Result<Vec<Part<'a>>, SchemaError> {
+pub(super) fn split_constraints<'a>(documents: &'a Documents<'a>, schema: &'a Json) -> Result<Vec<Part<'a>>, SchemaError> {
     schema.members().map_or(Ok(Vec::new()), |members| Loader::new(documents).parts(schema, members, documents.draft(schema)))
 }
 
@@ -73,13 +73,13 @@ pub(super) fn parts<'a>(documents: &'a Documents<'a>, schema: &'a Json) -> Resul
 #[derive(Clone)]
 pub(super) enum Part<'a> {
     /// A type with the keywords that apply to it.
-    Typed(Typed<'a>),
-    Types(Vec<Typed<'a>>),
+    Typed(TypedKeywords<'a>),
+    Types(Vec<TypedKeywords<'a>>),
     Keyword(&'a str, &'a Json),
 }
 
 #[derive(Clone)]
-pub(super) struct Typed<'a> {
+pub(super) struct TypedKeywords<'a> {
     pub(super) of: Type,
     is_integer: bool,
     pub(super) keywords: Vec<(&'static str, &'a Json)>,
@@ -189,7 +189,7 @@ impl<'a> Loader<'a> {
 
     fn node(&mut self, schema: &'a Json) -> Result<Node, SchemaError> {
         let members = match schema {
-            Json::Bool(allows) => return Ok(Node { shape: if *allows { Shape::Anything } else { Shape::Nothing }, ..Node::default() }),
+            Json::Bool(allows) => return Ok(Node { shape: if *allows { NodeKind::Anything } else { NodeKind::Nothing }, ..Node::default() }),
             Json::Object(members) => members,
             _ => return Err(self.expected("a schema, which is an object or a boolean,", schema)),
         };
@@ -201,11 +201,11 @@ impl<'a> Loader<'a> {
             shapes.push(match part {
                 Part::Typed(typed) => self.typed(&typed, schema)?,
                 Part::Types(types) => self.types(&types, schema)?,
-                Part::Keyword(keyword, value) => self.untyped(keyword, value, schema)?,
+                Part::Keyword(keyword, value) => self.load_untyped_keyword(keyword, value, schema)?,
             });
         }
-        node.shape = if shapes.len() > 1 { self.combine(Criterion::All, shapes, schema)? } else { shapes.pop().unwrap_or_default() };
-        if draft == Draft::Modern && matches!(node.shape, Shape::Reference(_)) {
+        node.shape = if shapes.len() > 1 { self.combine(Combinator::All, shapes, schema)? } else { shapes.pop().unwrap_or_default() };
+        if draft == Draft::Modern && matches!(node.shape, NodeKind::Reference(_)) {
             node.default = None;
         }
         Ok(node)
@@ -252,10 +252,10 @@ impl<'a> Loader<'a> {
                 "object" => Type::Object,
                 other => return Err(self.invalid(&format!("unknown type '{}'", excerpt(other)))),
             };
-            Ok(Typed { of, is_integer: name.as_str() == Some("integer"), keywords: Vec::new() })
+            Ok(TypedKeywords { of, is_integer: name.as_str() == Some("integer"), keywords: Vec::new() })
         };
         let part = if let Json::Array(names) = value {
-            let mut types: Vec<Typed<'a>> = Vec::new();
+            let mut types: Vec<TypedKeywords<'a>> = Vec::new();
             for name in names {
                 let typed = named(name)?;
                 if !types.iter().any(|known| (known.of, known.is_integer) == (typed.of, typed.is_integer)) {
@@ -271,11 +271,11 @@ impl<'a> Loader<'a> {
     }
 
     fn parts(&mut self, schema: &Json, members: &'a Members, draft: Draft) -> Result<Vec<Part<'a>>, SchemaError> {
-        if draft == Draft::Modern { self.modern_parts(schema, members) } else { self.classic_parts(members, draft) }
+        if draft == Draft::Modern { self.draft2019_parts(schema, members) } else { self.draft7_parts(members, draft) }
     }
 
     /// Up to draft 7, a `$ref` overrides its siblings, and a keyword applies to all matching types.
-    fn classic_parts(&mut self, members: &'a Members, draft: Draft) -> Result<Vec<Part<'a>>, SchemaError> {
+    fn draft7_parts(&mut self, members: &'a Members, draft: Draft) -> Result<Vec<Part<'a>>, SchemaError> {
         let part = |keyword: &'static str| members.get(keyword).map(|value| Part::Keyword(keyword, value));
         if let Some(reference) = part("$ref") {
             return Ok(vec![reference]);
@@ -289,7 +289,7 @@ impl<'a> Loader<'a> {
             let Some((keyword, of)) = typed_keyword(name, draft) else { continue };
             match parts.iter_mut().find(|part| matches!(part, Part::Types(types) if types.iter().any(|typed| typed.of == of))) {
                 Some(Part::Types(types)) => types.iter_mut().filter(|typed| typed.of == of).for_each(|t| t.keywords.push((keyword, value))),
-                _ => merge(&mut parts, Typed { of, is_integer: false, keywords: vec![(keyword, value)] }),
+                _ => merge(&mut parts, TypedKeywords { of, is_integer: false, keywords: vec![(keyword, value)] }),
             }
         }
         parts.extend(["if", "then", "else"].into_iter().find_map(part).filter(|_| draft == Draft::Seven));
@@ -298,7 +298,7 @@ impl<'a> Loader<'a> {
 
     /// Since draft 2019-09, order matters: a keyword attaches to a type in a type list only if no
     /// other constraint came first. Except in dependencies, the order is that of a Java map.
-    fn modern_parts(&mut self, schema: &Json, members: &'a Members) -> Result<Vec<Part<'a>>, SchemaError> {
+    fn draft2019_parts(&mut self, schema: &Json, members: &'a Members) -> Result<Vec<Part<'a>>, SchemaError> {
         const LAST: [&str; 4] = ["properties", "patternProperties", "unevaluatedItems", "unevaluatedProperties"];
         let mut names: Vec<&str> = members.keys().collect();
         if !self.documents.is_in_dependency(schema) {
@@ -310,7 +310,7 @@ impl<'a> Loader<'a> {
         for (_, name, value) in names.into_iter().chain(LAST).filter_map(|name| members.get_full(name)) {
             let part = match (name, typed_keyword(name, Draft::Modern)) {
                 ("properties" | "patternProperties", _) if value.members().is_some_and(|members| members.is_empty()) => continue,
-                (_, Some((keyword, of))) => Part::Typed(Typed { of, is_integer: false, keywords: vec![(keyword, value)] }),
+                (_, Some((keyword, of))) => Part::Typed(TypedKeywords { of, is_integer: false, keywords: vec![(keyword, value)] }),
                 ("type", _) => self.type_part(value)?,
                 ("$ref" | "$dynamicRef" | "enum" | "const" | "allOf" | "anyOf" | "oneOf" | "not" | "if", _) => Part::Keyword(name, value),
                 (other, _) => {
@@ -334,7 +334,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Combines the shapes that `schema` implies.
-    fn combine(&mut self, criterion: Criterion, shapes: Vec<Shape>, schema: &Json) -> Result<Shape, SchemaError> {
+    fn combine(&mut self, criterion: Combinator, shapes: Vec<NodeKind>, schema: &Json) -> Result<NodeKind, SchemaError> {
         let mut members = IndexMap::new();
         let whole = schema.fingerprint(&mut self.fingerprints);
         for (index, shape) in shapes.into_iter().enumerate() {
@@ -342,59 +342,59 @@ impl<'a> Loader<'a> {
             let key = leaf_fingerprint(&shape).unwrap_or_else(|| fingerprint(&format!("{whole}{criterion:?}{index}")));
             members.insert(key, self.add(Node { shape, ..Node::default() })?);
         }
-        Ok(Shape::Combined(Combination { criterion, is_single: members.len() == 1, members, is_implied: criterion == Criterion::All }))
+        Ok(NodeKind::Combined(Combination { criterion, is_single: members.len() == 1, members, is_implied: criterion == Combinator::All }))
     }
 
-    fn types(&mut self, types: &[Typed<'a>], schema: &'a Json) -> Result<Shape, SchemaError> {
+    fn types(&mut self, types: &[TypedKeywords<'a>], schema: &'a Json) -> Result<NodeKind, SchemaError> {
         let mut shapes = Vec::new();
         for typed in types {
             shapes.push(self.typed(typed, schema)?);
         }
-        self.combine(Criterion::Any, shapes, schema)
+        self.combine(Combinator::Any, shapes, schema)
     }
 
-    fn untyped(&mut self, keyword: &'a str, value: &'a Json, schema: &'a Json) -> Result<Shape, SchemaError> {
+    fn load_untyped_keyword(&mut self, keyword: &'a str, value: &'a Json, schema: &'a Json) -> Result<NodeKind, SchemaError> {
         if matches!(keyword, "if" | "then" | "else") {
             for keyword in ["if", "then", "else"] {
                 schema.get(keyword).map(|branch| self.child(keyword, branch)).transpose()?;
             }
-            return Ok(Shape::Opaque);
+            return Ok(NodeKind::Opaque);
         }
         self.place.push(keyword);
         let shape = match keyword {
-            "const" => Shape::Const(value.fingerprint(&mut self.fingerprints)),
-            "enum" => Shape::Enum(self.array(value)?.iter().map(|value| value.fingerprint(&mut self.fingerprints)).collect()),
-            "not" => Shape::Not(self.schema(value)?),
-            "allOf" => self.combination(Criterion::All, value, schema)?,
-            "anyOf" => self.combination(Criterion::Any, value, schema)?,
-            "oneOf" => self.combination(Criterion::One, value, schema)?,
+            "const" => NodeKind::Const(value.fingerprint(&mut self.fingerprints)),
+            "enum" => NodeKind::Enum(self.array(value)?.iter().map(|value| value.fingerprint(&mut self.fingerprints)).collect()),
+            "not" => NodeKind::Not(self.schema(value)?),
+            "allOf" => self.combination(Combinator::All, value, schema)?,
+            "anyOf" => self.combination(Combinator::Any, value, schema)?,
+            "oneOf" => self.combination(Combinator::One, value, schema)?,
             _ => self.reference(value, schema)?,
         };
         self.place.pop();
         Ok(shape)
     }
 
-    fn reference(&mut self, value: &'a Json, schema: &'a Json) -> Result<Shape, SchemaError> {
+    fn reference(&mut self, value: &'a Json, schema: &'a Json) -> Result<NodeKind, SchemaError> {
         let reference = self.string(value)?;
         Ok(match self.documents.resolve(schema, reference).map_err(|reason| self.invalid(&reason))? {
-            Target::Schema(target) => Shape::Reference(self.target(target, vec![reference])?),
-            Target::Meta(_) => Shape::Opaque,
+            RefTarget::Schema(target) => NodeKind::Reference(self.target(target, vec![reference])?),
+            RefTarget::Meta(_) => NodeKind::Opaque,
         })
     }
 
-    fn combination(&mut self, criterion: Criterion, value: &'a Json, schema: &'a Json) -> Result<Shape, SchemaError> {
+    fn combination(&mut self, criterion: Combinator, value: &'a Json, schema: &'a Json) -> Result<NodeKind, SchemaError> {
         let is_modern = self.documents.draft(schema) == Draft::Modern;
         let mut all = Vec::new();
         for member in self.array(value)? {
             let id = self.child("", member)?;
             match &self.nodes[id].shape {
                 // In the modern drafts the registry counts each part of a member as a member.
-                Shape::Combined(parts) if is_modern && parts.is_implied => all.extend(parts.members.iter().map(|(key, id)| (*key, *id))),
+                NodeKind::Combined(parts) if is_modern && parts.is_implied => all.extend(parts.members.iter().map(|(key, id)| (*key, *id))),
                 _ if is_modern => all.push((self.modern_fingerprint(member, id), id)),
                 _ => all.push((member.fingerprint(&mut self.fingerprints), id)),
             }
         }
-        Ok(Shape::Combined(Combination { criterion, is_single: all.len() == 1, members: all.into_iter().collect(), is_implied: false }))
+        Ok(NodeKind::Combined(Combination { criterion, is_single: all.len() == 1, members: all.into_iter().collect(), is_implied: false }))
     }
 
     /// Returns the hash that identifies a combination's member in draft 2019-09 and later.
@@ -415,16 +415,16 @@ impl<'a> Loader<'a> {
 }
 
 /// Returns a hash that equal shapes share, for those that are cheap to describe.
-fn leaf_fingerprint(shape: &Shape) -> Option<u64> {
+fn leaf_fingerprint(shape: &NodeKind) -> Option<u64> {
     match shape {
-        Shape::Typed(_, rules) if !rules.properties.is_empty() => None,
-        Shape::Typed(..) | Shape::Enum(_) | Shape::Const(_) | Shape::Reference(_) => Some(fingerprint(&format!("{shape:?}"))),
+        NodeKind::Typed(_, rules) if !rules.properties.is_empty() => None,
+        NodeKind::Typed(..) | NodeKind::Enum(_) | NodeKind::Const(_) | NodeKind::Reference(_) => Some(fingerprint(&format!("{shape:?}"))),
         _ => None,
     }
 }
 
 /// Adds keywords to the part of their type, or as a new part.
-fn merge<'a>(parts: &mut Vec<Part<'a>>, typed: Typed<'a>) {
+fn merge<'a>(parts: &mut Vec<Part<'a>>, typed: TypedKeywords<'a>) {
     match parts.iter_mut().find(|part| matches!(part, Part::Typed(known) if known.of == typed.of)) {
         Some(Part::Typed(known)) => {
             known.is_integer |= typed.is_integer;

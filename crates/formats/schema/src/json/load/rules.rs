@@ -2,18 +2,18 @@
 
 use fancy_regex::{Error, Expr, ParseError};
 
-use super::{Loader, Typed};
+use super::{Loader, TypedKeywords};
 use crate::excerpt::excerpt;
-use crate::json::decimal::Factor;
+use crate::json::decimal::MultipleOf;
 use crate::json::documents::Draft;
-use crate::json::graph::{Additional, Rules, Shape};
-use crate::json::pattern::calls_group;
+use crate::json::graph::{AdditionalRule, Constraints, NodeKind};
+use crate::json::pattern::has_subroutine_call;
 use crate::json::text::{Json, fingerprint};
 use crate::model::SchemaError;
 
 impl<'a> Loader<'a> {
-    pub(super) fn typed(&mut self, typed: &Typed<'a>, schema: &'a Json) -> Result<Shape, SchemaError> {
-        let mut rules = Box::new(Rules { is_integer: typed.is_integer, ..Rules::default() });
+    pub(super) fn typed(&mut self, typed: &TypedKeywords<'a>, schema: &'a Json) -> Result<NodeKind, SchemaError> {
+        let mut rules = Box::new(Constraints { is_integer: typed.is_integer, ..Constraints::default() });
         for &(keyword, value) in &typed.keywords {
             self.place.push(keyword);
             if !self.subschemas(&mut rules, keyword, value, schema)? {
@@ -21,11 +21,11 @@ impl<'a> Loader<'a> {
             }
             self.place.pop();
         }
-        Ok(Shape::Typed(typed.of, rules))
+        Ok(NodeKind::Typed(typed.of, rules))
     }
 
     /// Reads a keyword whose value holds subschemas. Returns `false` for any other.
-    fn subschemas(&mut self, rules: &mut Rules, keyword: &str, value: &'a Json, schema: &'a Json) -> Result<bool, SchemaError> {
+    fn subschemas(&mut self, rules: &mut Constraints, keyword: &str, value: &'a Json, schema: &'a Json) -> Result<bool, SchemaError> {
         let draft = self.documents.draft(schema);
         let is_modern = draft == Draft::Modern;
         let follows_tuple = is_modern && matches!(schema.get("prefixItems"), Some(Json::Array(tuple)) if !tuple.is_empty());
@@ -40,9 +40,9 @@ impl<'a> Loader<'a> {
             ("items", _) if !is_modern || (!follows_tuple && value.members().is_some()) => rules.items = Some(self.schema(value)?),
             ("items" | "additionalItems" | "additionalProperties", _) => {
                 rules.additional = match value {
-                    Json::Bool(true) => Additional::Allowed,
-                    Json::Bool(false) => Additional::Forbidden,
-                    _ => Additional::Matching(self.schema(value)?),
+                    Json::Bool(true) => AdditionalRule::Allowed,
+                    Json::Bool(false) => AdditionalRule::Forbidden,
+                    _ => AdditionalRule::Matching(self.schema(value)?),
                 };
             }
             ("unevaluatedItems" | "unevaluatedProperties", _) => rules.unevaluated = Some(self.schema(value)?),
@@ -73,14 +73,14 @@ impl<'a> Loader<'a> {
         Ok(true)
     }
 
-    fn dependent_required(&self, rules: &mut Rules, name: &str, others: &'a Json) -> Result<(), SchemaError> {
+    fn dependent_required(&self, rules: &mut Constraints, name: &str, others: &'a Json) -> Result<(), SchemaError> {
         for other in self.array(others)? {
             rules.dependent_required.entry(name.to_owned()).or_default().insert(fingerprint(self.string(other)?));
         }
         Ok(())
     }
 
-    fn assertion(&self, rules: &mut Rules, keyword: &'static str, value: &'a Json, draft: Draft) -> Result<(), SchemaError> {
+    fn assertion(&self, rules: &mut Constraints, keyword: &'static str, value: &'a Json, draft: Draft) -> Result<(), SchemaError> {
         match keyword {
             "format" => _ = self.string(value)?,
             "uniqueItems" => rules.has_unique_items = self.boolean(value)?,
@@ -94,8 +94,8 @@ impl<'a> Loader<'a> {
                 }
             }
             "multipleOf" => {
-                rules.multiple_of = Factor::parse(self.number(value)?);
-                if draft != Draft::Modern && rules.multiple_of.as_ref().is_some_and(Factor::is_zero) {
+                rules.multiple_of = MultipleOf::parse(self.number(value)?);
+                if draft != Draft::Modern && rules.multiple_of.as_ref().is_some_and(MultipleOf::is_zero) {
                     return Err(self.expected("a number other than zero", value));
                 }
             }
@@ -116,7 +116,7 @@ impl<'a> Loader<'a> {
     /// Checks the syntax of a pattern without the cost of compiling it.
     fn pattern(&self, pattern: &str) -> Result<(), SchemaError> {
         match Expr::parse_tree(pattern) {
-            Ok(tree) if calls_group(&tree.expr) => Err(self.invalid(&format!("invalid pattern '{}': it calls a group (subroutine calls are not supported)", excerpt(pattern)))),
+            Ok(tree) if has_subroutine_call(&tree.expr) => Err(self.invalid(&format!("invalid pattern '{}': it calls a group (subroutine calls are not supported)", excerpt(pattern)))),
             Ok(_) => Ok(()),
             // Java also takes `\Q`, halves of surrogate pairs, and a repeated look-ahead.
             Err(Error::ParseError(_, ParseError::InvalidEscape(_) | ParseError::InvalidCodepointValue)) => Ok(()),

@@ -12,28 +12,28 @@ use std::ops::Bound;
 
 use indexmap::IndexSet;
 
-use self::view::{Shape, View, Viewer};
+use self::view::{ViewKind, SubschemaView, ViewBuilder};
 use super::JsonSchema;
 use super::documents::{self, Documents};
 use super::text::Json;
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, TagCollector, PROPERTY, concrete, listed, replace};
+use crate::tags::{Edit, Entity, TagCollector, TAGS_PROPERTY, downcast_schema, parse_tag_list, replace};
 
 const DEFINITIONS: [&str; 2] = ["definitions", "$defs"];
 
-type Outcome<T = ()> = Result<T, SchemaError>;
+type TagResult<T = ()> = Result<T, SchemaError>;
 
-pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Outcome {
+pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> TagResult {
     let root = documents::read(schema.canonical())?;
-    let dependencies = documents::read_all(&concrete::<JsonSchema>(schema)?.dependencies)?;
+    let dependencies = documents::read_all(&downcast_schema::<JsonSchema>(schema)?.dependencies)?;
     let documents = Documents::new(&root, &dependencies)?;
     let mut holders = HashSet::new();
     collect_tagged(&root, &mut holders);
-    Walk {
-        viewer: &Viewer::new(&documents),
+    TagVisitor {
+        viewer: &ViewBuilder::new(&documents),
         path: String::new(),
         enters: &|_, json| holders.contains(&json.address()),
-        meets: &mut |entity, path, json| found.add(entity, || path.to_owned(), listed(json.get(PROPERTY)).unwrap_or_default()),
+        meets: &mut |entity, path, json| found.add(entity, || path.to_owned(), parse_tag_list(json.get(TAGS_PROPERTY)).unwrap_or_default()),
     }
     .subschema(&root, false)
 }
@@ -42,27 +42,27 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Outcome {
 fn collect_tagged(json: &Json, holders: &mut HashSet<usize>) -> bool {
     let holding = match json {
         Json::Array(items) => items.iter().filter(|item| collect_tagged(item, holders)).count(),
-        Json::Object(members) => members.iter().filter(|(name, member)| collect_tagged(member, holders) || *name == PROPERTY).count(),
+        Json::Object(members) => members.iter().filter(|(name, member)| collect_tagged(member, holders) || *name == TAGS_PROPERTY).count(),
         _ => 0,
     };
     holding > 0 && holders.insert(json.address())
 }
 
-pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Outcome<String> {
+pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> TagResult<String> {
     let mut root = documents::read(schema.canonical())?;
-    let dependencies = documents::read_all(&concrete::<JsonSchema>(schema)?.dependencies)?;
+    let dependencies = documents::read_all(&downcast_schema::<JsonSchema>(schema)?.dependencies)?;
     let changed = new_tags(&Documents::new(&root, &dependencies)?, edits)?;
     replace(&mut root, changed);
     Ok(root.to_string())
 }
 
 /// Returns the tags that the edited subschemas get, by their addresses.
-fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> Outcome<HashMap<usize, IndexSet<String>>> {
-    let viewer = Viewer::new(documents);
+fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> TagResult<HashMap<usize, IndexSet<String>>> {
+    let viewer = ViewBuilder::new(documents);
     let mut wanted: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     edits.iter().enumerate().for_each(|(index, edit)| wanted.entry(edit.path).or_default().push(index));
     let mut targets: Vec<Option<&Json>> = vec![None; edits.len()];
-    Walk {
+    TagVisitor {
         viewer: &viewer,
         path: String::new(),
         enters: &|start, _| {
@@ -79,9 +79,9 @@ fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> Outcome<Has
 
     let mut changed = HashMap::new();
     for (edit, target) in edits.iter().zip(targets) {
-        let target = if target.is_some() { target } else { follow_text(&viewer, documents.root, edit)? };
-        let target = target.filter(|json| json.members().is_some()).ok_or_else(|| edit.unmatched("'object.lines.array.object.id'"))?;
-        let mut tags = changed.remove(&target.address()).or_else(|| listed(target.get(PROPERTY))).ok_or_else(|| edit.not_a_list())?;
+        let target = if target.is_some() { target } else { resolve_source_path(&viewer, documents.root, edit)? };
+        let target = target.filter(|json| json.members().is_some()).ok_or_else(|| edit.unmatched_path_error("'object.lines.array.object.id'"))?;
+        let mut tags = changed.remove(&target.address()).or_else(|| parse_tag_list(target.get(TAGS_PROPERTY))).ok_or_else(|| edit.not_a_list_error())?;
         edit.apply(&mut tags);
         changed.insert(target.address(), tags);
     }
@@ -89,32 +89,32 @@ fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> Outcome<Has
 }
 
 /// Visits the records and fields of a schema by the paths of the model. It follows no `$ref`.
-struct Walk<'a, 'w> {
-    viewer: &'w Viewer<'a>,
+struct TagVisitor<'a, 'w> {
+    viewer: &'w ViewBuilder<'a>,
     /// The steps so far, each with a dot after it.
     path: String,
     /// Decides whether to descend into a subschema, given its path prefix.
     enters: &'w dyn Fn(&str, &Json) -> bool,
-    meets: &'w mut dyn FnMut(Entity, &str, &'a Json) -> Outcome,
+    meets: &'w mut dyn FnMut(Entity, &str, &'a Json) -> TagResult,
 }
 
-impl<'a> Walk<'a, '_> {
+impl<'a> TagVisitor<'a, '_> {
     /// Does `work` with one more step in the path.
-    fn below(&mut self, step: &str, work: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+    fn below(&mut self, step: &str, work: impl FnOnce(&mut Self) -> TagResult) -> TagResult {
         let length = self.path.len();
         self.path.extend([step, "."]);
-        self.viewer.spend_on(&self.path)?;
+        self.viewer.charge_for_string(&self.path)?;
         work(self)?;
         self.path.truncate(length);
         Ok(())
     }
 
-    fn meet(&mut self, entity: Entity, json: &'a Json) -> Outcome {
+    fn visit_entity(&mut self, entity: Entity, json: &'a Json) -> TagResult {
         (self.meets)(entity, &self.path[..self.path.len() - 1], json)
     }
 
     /// Visits a subschema. Tags directly on a property belong to the field, not to a record.
-    fn subschema(&mut self, json: &'a Json, is_field: bool) -> Outcome {
+    fn subschema(&mut self, json: &'a Json, is_field: bool) -> TagResult {
         if !(self.enters)(&self.path, json) {
             return Ok(());
         }
@@ -123,10 +123,10 @@ impl<'a> Walk<'a, '_> {
         if has_definitions_left { self.below("object", |walk| walk.definitions(json)) } else { Ok(()) }
     }
 
-    fn view(&mut self, view: View<'a>, is_field: bool, has_definitions_left: &mut bool) -> Outcome {
+    fn view(&mut self, view: SubschemaView<'a>, is_field: bool, has_definitions_left: &mut bool) -> TagResult {
         let json = view.json;
         match self.viewer.shape(view)? {
-            Shape::Combined(criterion, members) => self.below(criterion, |walk| {
+            ViewKind::Combined(criterion, members) => self.below(criterion, |walk| {
                 for (index, member) in walk.viewer.sorted(members)?.into_iter().enumerate() {
                     walk.below(&index.to_string(), |walk| match member.is_whole {
                         true => walk.subschema(member.json, false),
@@ -135,18 +135,18 @@ impl<'a> Walk<'a, '_> {
                 }
                 Ok(())
             }),
-            Shape::Object { properties, .. } => self.below("object", |walk| {
+            ViewKind::Object { properties, .. } => self.below("object", |walk| {
                 if !is_field {
-                    walk.meet(Entity::Record, json)?;
+                    walk.visit_entity(Entity::Record, json)?;
                 }
                 for (name, property) in properties.into_iter().flatten() {
-                    walk.below(name, |walk| walk.meet(Entity::Field, property).and_then(|()| walk.subschema(property, true)))?;
+                    walk.below(name, |walk| walk.visit_entity(Entity::Field, property).and_then(|()| walk.subschema(property, true)))?;
                 }
                 if std::mem::take(has_definitions_left) { walk.definitions(json) } else { Ok(()) }
             }),
-            Shape::Array(Some(items)) => self.below("array", |walk| walk.subschema(items, false)),
-            Shape::Not(inner) => self.below("not", |walk| walk.subschema(inner, false)),
-            Shape::Conditional => self.below("conditional", |walk| {
+            ViewKind::Array(Some(items)) => self.below("array", |walk| walk.subschema(items, false)),
+            ViewKind::Not(inner) => self.below("not", |walk| walk.subschema(inner, false)),
+            ViewKind::Conditional => self.below("conditional", |walk| {
                 let mut branches = view::BRANCHES.into_iter().filter_map(|keyword| Some((keyword, json.get(keyword)?)));
                 branches.try_for_each(|(keyword, branch)| walk.below(keyword, |walk| walk.subschema(branch, false)))
             }),
@@ -154,7 +154,7 @@ impl<'a> Walk<'a, '_> {
         }
     }
 
-    fn definitions(&mut self, json: &'a Json) -> Outcome {
+    fn definitions(&mut self, json: &'a Json) -> TagResult {
         for keyword in DEFINITIONS {
             for (name, definition) in json.get(keyword).and_then(Json::members).into_iter().flatten() {
                 self.below(&format!("{keyword}.{name}"), |walk| walk.subschema(definition, false))?;
@@ -166,7 +166,7 @@ impl<'a> Walk<'a, '_> {
 
 /// Returns the subschema at a path that follows the text. Such a path may leave out the steps of an
 /// implied combination, or have any number in them.
-fn follow_text<'a>(viewer: &Viewer<'a>, mut json: &'a Json, edit: &Edit<'_>) -> Outcome<Option<&'a Json>> {
+fn resolve_source_path<'a>(viewer: &ViewBuilder<'a>, mut json: &'a Json, edit: &Edit<'_>) -> TagResult<Option<&'a Json>> {
     let mut words = edit.path.split('.').peekable();
     while let Some(word) = words.next() {
         let next = match word {
@@ -185,7 +185,7 @@ fn follow_text<'a>(viewer: &Viewer<'a>, mut json: &'a Json, edit: &Edit<'_>) -> 
             "allof" | "anyof" | "oneof" => {
                 let Some(index) = words.next().and_then(|index| index.parse::<usize>().ok()) else { break };
                 match json.get(&word.replace("of", "Of")) {
-                    Some(Json::Array(members)) => viewer.sorted(viewer.wholes(members)?)?.get(index).map(|member| member.json),
+                    Some(Json::Array(members)) => viewer.sorted(viewer.full_views(members)?)?.get(index).map(|member| member.json),
                     _ => Some(json).filter(|_| word != "oneof"),
                 }
             }
@@ -198,11 +198,11 @@ fn follow_text<'a>(viewer: &Viewer<'a>, mut json: &'a Json, edit: &Edit<'_>) -> 
 }
 
 /// Names may contain dots, so this finds the shortest run of segments that names a member.
-fn named_member<'a, 'p>(viewer: &Viewer<'a>, members: &'a Json, words: impl Iterator<Item = &'p str>) -> Outcome<Option<&'a Json>> {
+fn named_member<'a, 'p>(viewer: &ViewBuilder<'a>, members: &'a Json, words: impl Iterator<Item = &'p str>) -> TagResult<Option<&'a Json>> {
     let mut name = String::new();
     for word in words {
         name.push_str(word);
-        viewer.spend_on(&name)?;
+        viewer.charge_for_string(&name)?;
         if let Some(member) = members.get(&name) {
             return Ok(Some(member));
         }

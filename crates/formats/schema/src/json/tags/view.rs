@@ -6,35 +6,35 @@ use std::cell::Cell;
 
 use ottla_wire::internal::SharedSort;
 
-use crate::json::documents::{Documents, Target};
+use crate::json::documents::{Documents, RefTarget};
 use crate::json::graph::Type;
-use crate::json::load::{self, Part, Typed};
+use crate::json::load::{self, Part, TypedKeywords};
 use crate::json::text::{Json, Members};
-use crate::limits::JSON_STEPS;
+use crate::limits::JSON_COMPARE_STEPS;
 use crate::model::SchemaError;
 
 pub(super) const BRANCHES: [&str; 3] = ["if", "then", "else"];
 
 /// The bytes of a path or a name that count as one step.
-const STEP_BYTES: usize = 256;
+const BYTES_PER_STEP: usize = 256;
 /// The maximum length of a `$ref` chain followed when sorting. References can form cycles.
 const MAX_REF_DEPTH: usize = 2;
 
-type Outcome<T> = Result<T, SchemaError>;
+type ViewResult<T> = Result<T, SchemaError>;
 
 /// A subschema, or a subset of its constraints.
 #[derive(Clone)]
-pub(super) struct View<'a> {
+pub(super) struct SubschemaView<'a> {
     pub(super) json: &'a Json,
     pub(super) is_whole: bool,
     parts: Vec<Part<'a>>,
 }
 
-pub(super) enum Shape<'a> {
+pub(super) enum ViewKind<'a> {
     /// An array, with the schema of all its items.
     Array(Option<&'a Json>),
     /// The word for the criterion in a path, and the members in the order of the text.
-    Combined(&'static str, Vec<View<'a>>),
+    Combined(&'static str, Vec<SubschemaView<'a>>),
     Conditional,
     Const(&'a Json),
     Enum(&'a [Json]),
@@ -61,109 +61,109 @@ struct SortKey<'a> {
     inner: Vec<SortKey<'a>>,
 }
 
-pub(super) struct Viewer<'a> {
+pub(super) struct ViewBuilder<'a> {
     documents: &'a Documents<'a>,
     steps: Cell<usize>,
 }
 
-impl<'a> Viewer<'a> {
-    pub(super) fn new(documents: &'a Documents<'a>) -> Viewer<'a> {
-        Viewer { documents, steps: Cell::new(0) }
+impl<'a> ViewBuilder<'a> {
+    pub(super) fn new(documents: &'a Documents<'a>) -> ViewBuilder<'a> {
+        ViewBuilder { documents, steps: Cell::new(0) }
     }
 
-    pub(super) fn spend_on(&self, text: &str) -> Outcome<()> {
-        self.spend(1 + text.len() / STEP_BYTES)
+    pub(super) fn charge_for_string(&self, text: &str) -> ViewResult<()> {
+        self.spend(1 + text.len() / BYTES_PER_STEP)
     }
 
-    fn spend(&self, steps: usize) -> Outcome<()> {
+    fn spend(&self, steps: usize) -> ViewResult<()> {
         self.steps.set(self.steps.get() + steps);
-        if self.steps.get() > JSON_STEPS {
-            return Err(SchemaError::TooLarge(format!("following the paths of the tags takes more than the limit of {JSON_STEPS} steps")));
+        if self.steps.get() > JSON_COMPARE_STEPS {
+            return Err(SchemaError::TooLarge(format!("following the paths of the tags takes more than the limit of {JSON_COMPARE_STEPS} steps")));
         }
         Ok(())
     }
 
-    pub(super) fn whole(&self, json: &'a Json) -> Outcome<View<'a>> {
+    pub(super) fn whole(&self, json: &'a Json) -> ViewResult<SubschemaView<'a>> {
         self.spend(1 + json.members().map_or(0, |members| members.len()) / 8 + json.get("type").map_or(0, |types| items(types).len()) / 8)?;
-        Ok(View { json, is_whole: true, parts: load::parts(self.documents, json)? })
+        Ok(SubschemaView { json, is_whole: true, parts: load::split_constraints(self.documents, json)? })
     }
 
-    pub(super) fn wholes(&self, members: &'a [Json]) -> Outcome<Vec<View<'a>>> {
+    pub(super) fn full_views(&self, members: &'a [Json]) -> ViewResult<Vec<SubschemaView<'a>>> {
         members.iter().map(|member| self.whole(member)).collect()
     }
 
-    pub(super) fn shape(&self, View { json, mut parts, .. }: View<'a>) -> Outcome<Shape<'a>> {
-        let alone = |part| View { json, is_whole: false, parts: vec![part] };
+    pub(super) fn shape(&self, SubschemaView { json, mut parts, .. }: SubschemaView<'a>) -> ViewResult<ViewKind<'a>> {
+        let alone = |part| SubschemaView { json, is_whole: false, parts: vec![part] };
         if parts.len() > 1 {
-            return Ok(Shape::Combined("allof", parts.into_iter().map(alone).collect()));
+            return Ok(ViewKind::Combined("allof", parts.into_iter().map(alone).collect()));
         }
         Ok(match parts.pop() {
-            None => Shape::Plain(if let Json::Bool(allows) = json { if *allows { "true" } else { "false" } } else { "empty" }),
+            None => ViewKind::Plain(if let Json::Bool(allows) = json { if *allows { "true" } else { "false" } } else { "empty" }),
             Some(Part::Typed(typed)) => typed_shape(&typed),
-            Some(Part::Types(types)) => Shape::Combined("anyof", types.into_iter().map(Part::Typed).map(alone).collect()),
+            Some(Part::Types(types)) => ViewKind::Combined("anyof", types.into_iter().map(Part::Typed).map(alone).collect()),
             Some(Part::Keyword(keyword, value)) => match keyword {
-                "allOf" => Shape::Combined("allof", self.wholes(items(value))?),
-                "anyOf" => Shape::Combined("anyof", self.wholes(items(value))?),
-                "oneOf" => Shape::Combined("oneof", self.wholes(items(value))?),
-                "if" | "then" | "else" => Shape::Conditional,
-                "const" => Shape::Const(value),
-                "enum" => Shape::Enum(items(value)),
-                "not" => Shape::Not(value),
-                _ => Shape::Reference(value.as_str().unwrap_or_default()),
+                "allOf" => ViewKind::Combined("allof", self.full_views(items(value))?),
+                "anyOf" => ViewKind::Combined("anyof", self.full_views(items(value))?),
+                "oneOf" => ViewKind::Combined("oneof", self.full_views(items(value))?),
+                "if" | "then" | "else" => ViewKind::Conditional,
+                "const" => ViewKind::Const(value),
+                "enum" => ViewKind::Enum(items(value)),
+                "not" => ViewKind::Not(value),
+                _ => ViewKind::Reference(value.as_str().unwrap_or_default()),
             },
         })
     }
 
     /// Sorts a combination's members in the order in which Confluent numbers them.
-    pub(super) fn sorted(&self, members: Vec<View<'a>>) -> Outcome<Vec<View<'a>>> {
+    pub(super) fn sorted(&self, members: Vec<SubschemaView<'a>>) -> ViewResult<Vec<SubschemaView<'a>>> {
         let mut ranked =
-            members.into_iter().map(|member| Ok((self.rank(member.clone(), MAX_REF_DEPTH)?, member))).collect::<Outcome<Vec<_>>>()?;
+            members.into_iter().map(|member| Ok((self.rank(member.clone(), MAX_REF_DEPTH)?, member))).collect::<ViewResult<Vec<_>>>()?;
         ranked.shared_sort_by(|one, other| one.0.cmp(&other.0));
         Ok(ranked.into_iter().map(|(_, member)| member).collect())
     }
 
-    fn rank(&self, view: View<'a>, references: usize) -> Outcome<SortKey<'a>> {
+    fn rank(&self, view: SubschemaView<'a>, references: usize) -> ViewResult<SortKey<'a>> {
         let (json, mut rank) = (view.json, SortKey::default());
         for (annotation, keyword) in rank.annotations.iter_mut().zip(["title", "description", "default"]).filter(|_| view.is_whole) {
             *annotation = json.get(keyword).map(|value| self.text(value)).transpose()?;
         }
         let mut inner = Vec::new();
         rank.kind = match self.shape(view)? {
-            Shape::Plain(kind) => kind,
-            Shape::Array(items) => {
+            ViewKind::Plain(kind) => kind,
+            ViewKind::Array(items) => {
                 inner.extend(items.map(|items| self.whole(items)).transpose()?);
                 "array"
             }
-            Shape::Combined(criterion, members) => {
+            ViewKind::Combined(criterion, members) => {
                 (rank.criterion, inner) = (criterion, members);
                 "combined"
             }
-            Shape::Conditional => {
+            ViewKind::Conditional => {
                 for keyword in BRANCHES {
                     inner.push(self.whole(json.get(keyword).unwrap_or(&Json::Null))?);
                 }
                 "conditional"
             }
-            Shape::Const(value) => {
+            ViewKind::Const(value) => {
                 rank.sets.push(self.set(std::slice::from_ref(value))?);
                 "const"
             }
-            Shape::Enum(values) => {
+            ViewKind::Enum(values) => {
                 rank.sets.push(self.set(values)?);
                 "enum"
             }
-            Shape::Not(negated) => {
+            ViewKind::Not(negated) => {
                 inner.push(self.whole(negated)?);
                 "not"
             }
-            Shape::Object { properties, required } => {
-                let names = properties.into_iter().flatten().map(|(name, _)| self.spend_on(name).map(|()| Cow::Borrowed(&**name)));
-                rank.sets = vec![sorted_set(names.collect::<Outcome<_>>()?), self.set(required)?];
+            ViewKind::Object { properties, required } => {
+                let names = properties.into_iter().flatten().map(|(name, _)| self.charge_for_string(name).map(|()| Cow::Borrowed(&**name)));
+                rank.sets = vec![sorted_set(names.collect::<ViewResult<_>>()?), self.set(required)?];
                 "object"
             }
-            Shape::Reference(reference) => {
-                self.spend_on(reference)?;
-                if let (Ok(Target::Schema(target)), 1..) = (self.documents.resolve(json, reference), references) {
+            ViewKind::Reference(reference) => {
+                self.charge_for_string(reference)?;
+                if let (Ok(RefTarget::Schema(target)), 1..) = (self.documents.resolve(json, reference), references) {
                     rank.inner.push(self.rank(self.whole(target)?, references - 1)?);
                 }
                 "reference"
@@ -179,29 +179,29 @@ impl<'a> Viewer<'a> {
         Ok(rank)
     }
 
-    fn set(&self, values: &'a [Json]) -> Outcome<(usize, Vec<Cow<'a, str>>)> {
-        values.iter().map(|value| self.text(value)).collect::<Outcome<_>>().map(sorted_set)
+    fn set(&self, values: &'a [Json]) -> ViewResult<(usize, Vec<Cow<'a, str>>)> {
+        values.iter().map(|value| self.text(value)).collect::<ViewResult<_>>().map(sorted_set)
     }
 
-    fn text(&self, value: &'a Json) -> Outcome<Cow<'a, str>> {
+    fn text(&self, value: &'a Json) -> ViewResult<Cow<'a, str>> {
         let text = value.as_str().map_or_else(|| Cow::Owned(value.to_string()), Cow::Borrowed);
         // A printed value takes memory, and more time than a name.
         self.spend(if matches!(text, Cow::Owned(_)) { text.len() / 16 } else { 0 })?;
-        self.spend_on(&text).map(|()| text)
+        self.charge_for_string(&text).map(|()| text)
     }
 }
 
-fn typed_shape<'a>(typed: &Typed<'a>) -> Shape<'a> {
+fn typed_shape<'a>(typed: &TypedKeywords<'a>) -> ViewKind<'a> {
     let keyword = |wanted: &str| typed.keywords.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value);
     match typed.of {
-        Type::Array => Shape::Array(keyword("items").filter(|items| !matches!(items, Json::Array(_)))),
+        Type::Array => ViewKind::Array(keyword("items").filter(|items| !matches!(items, Json::Array(_)))),
         Type::Object => {
-            Shape::Object { properties: keyword("properties").and_then(Json::members), required: keyword("required").map_or(&[], items) }
+            ViewKind::Object { properties: keyword("properties").and_then(Json::members), required: keyword("required").map_or(&[], items) }
         }
-        Type::Boolean => Shape::Plain("boolean"),
-        Type::Null => Shape::Plain("null"),
-        Type::Number => Shape::Plain("number"),
-        Type::String => Shape::Plain("string"),
+        Type::Boolean => ViewKind::Plain("boolean"),
+        Type::Null => ViewKind::Plain("null"),
+        Type::Number => ViewKind::Plain("number"),
+        Type::String => ViewKind::Plain("string"),
     }
 }
 

@@ -10,34 +10,34 @@ use indexmap::{IndexMap, IndexSet};
 use ottla_wire::internal::SharedSort;
 
 use super::scalar::Scalar;
-use super::types::{EnumType, Kind, Member, MessageType, Types, WasGroup, WellKnown};
+use super::types::{EnumType, Kind, Member, MessageType, Types, GroupLikelihood, WellKnown};
 use crate::limits::TOTAL_BYTES;
 use crate::model::SchemaError;
 use crate::protobuf::features::{Features, Presence};
-use crate::protobuf::names::{Definition, Names, Scope};
-use crate::protobuf::tree::{Enum, Field, Group, Label, MAX_NUMBER, Message, Type, Value, camel_case};
-use crate::protobuf::wire::Raw;
+use crate::protobuf::names::{Definition, SymbolTable, Scope};
+use crate::protobuf::tree::{Enum, Field, Group, Label, MAX_FIELD_NUMBER, Message, Type, Value, camel_case};
+use crate::protobuf::wire::WireValue;
 
 /// The maximum size of a default, which the JSON can repeat for every two bytes of a record.
-const DEFAULT_BYTES: usize = 4_096;
+const MAX_DEFAULT_BYTES: usize = 4_096;
 
 type BuildResult<T = ()> = Result<T, SchemaError>;
 
 /// With `as_java`, JSON shows the fields and defaults that Confluent's tools show. Otherwise it shows
 /// all fields that are set, and the defaults of those without presence.
-pub(super) fn build(names: &Names<'_>, as_java: bool) -> BuildResult<Types> {
+pub(super) fn build(names: &SymbolTable<'_>, as_java: bool) -> BuildResult<Types> {
     let mut builder = Builder::new(names, if as_java { OutputFormat::JavaJson } else { OutputFormat::PlainJson });
     names.scopes().try_for_each(|scope| builder.declare(scope).map(drop))?;
-    builder.define_declared()?;
+    builder.define_pending_types()?;
     builder.add_extensions()?;
     Ok(builder.finish())
 }
 
 /// Builds the root message (at index 0) and the types it uses. Errors in other types are ignored.
-pub(in crate::protobuf) fn reachable_types(names: &Names<'_>, root: Scope) -> BuildResult<Types> {
+pub(in crate::protobuf) fn reachable_types(names: &SymbolTable<'_>, root: Scope) -> BuildResult<Types> {
     let mut builder = Builder::new(names, OutputFormat::Values);
     builder.declare(root)?;
-    builder.define_declared()?;
+    builder.define_pending_types()?;
     Ok(builder.finish())
 }
 
@@ -65,7 +65,7 @@ struct FieldScope {
 }
 
 struct Builder<'a> {
-    names: &'a Names<'a>,
+    names: &'a SymbolTable<'a>,
     purpose: OutputFormat,
     types: Types,
     kinds: HashMap<Scope, Kind>,
@@ -76,7 +76,7 @@ struct Builder<'a> {
 }
 
 impl<'a> Builder<'a> {
-    fn new(names: &'a Names<'a>, purpose: OutputFormat) -> Builder<'a> {
+    fn new(names: &'a SymbolTable<'a>, purpose: OutputFormat) -> Builder<'a> {
         Builder { names, purpose, types: Types::default(), kinds: HashMap::new(), undefined: VecDeque::new(), name_bytes: 0 }
     }
 
@@ -93,7 +93,7 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    fn counted(&mut self, full_name: String) -> BuildResult<String> {
+    fn charge_name_bytes(&mut self, full_name: String) -> BuildResult<String> {
         self.count(full_name.len()).map(|()| full_name)
     }
 
@@ -104,7 +104,7 @@ impl<'a> Builder<'a> {
         }
         let node = self.names.node(scope);
         let Some((definition, _)) = node.definition else { return Ok(None) };
-        let full_name = self.counted(self.names.full_name(scope))?;
+        let full_name = self.charge_name_bytes(self.names.full_name(scope))?;
         let kind = match definition {
             _ if node.name.is_empty() => return Err(invalid(format!("the type {full_name:?} has no name"))),
             Definition::Message(message) => {
@@ -122,11 +122,11 @@ impl<'a> Builder<'a> {
     }
 
     fn add_message(&mut self, full_name: String, is_map_entry: bool) -> usize {
-        self.types.messages.push(MessageType { well_known: WellKnown::of(&full_name), full_name, is_map_entry, ..MessageType::default() });
+        self.types.messages.push(MessageType { well_known: WellKnown::from_name(&full_name), full_name, is_map_entry, ..MessageType::default() });
         self.types.messages.len() - 1
     }
 
-    fn define_declared(&mut self) -> BuildResult {
+    fn define_pending_types(&mut self) -> BuildResult {
         while let Some((index, scope, message)) = self.undefined.pop_front() {
             self.define(index, scope, message)?;
         }
@@ -140,7 +140,7 @@ impl<'a> Builder<'a> {
         for oneof in message.oneofs.iter().filter(|oneof| !oneof.fields.is_empty() || !oneof.groups.is_empty()) {
             let (index, _) = oneofs.insert_full(oneof.name.clone());
             self.add_members(
-                FieldScope { features: place.features.of_oneof(oneof), oneof: Some(index), ..place },
+                FieldScope { features: place.features.resolve_for_oneof(oneof), oneof: Some(index), ..place },
                 &oneof.fields,
                 &oneof.groups,
             )?;
@@ -166,7 +166,7 @@ impl<'a> Builder<'a> {
 
     /// Adds the message of a group or of a map's entries.
     fn inner_message(&mut self, outer: FieldScope, name: &str, fields: &[Field], is_map_entry: bool) -> BuildResult<Kind> {
-        let full_name = self.counted(format!("{}.{name}", self.types.messages[outer.owner].full_name))?;
+        let full_name = self.charge_name_bytes(format!("{}.{name}", self.types.messages[outer.owner].full_name))?;
         let owner = self.add_message(full_name, is_map_entry);
         self.add_members(FieldScope { owner, oneof: None, ..outer }, fields, &[])?;
         check_members(&mut self.types.messages[owner], self.purpose, |_| false)?;
@@ -177,7 +177,7 @@ impl<'a> Builder<'a> {
         if let Type::Map(key, value) = &field.kind
             && value.name().is_some()
         {
-            return self.inner_message(place, &format!("{}Entry", field.name), &Field::of_entry(key, value), true);
+            return self.inner_message(place, &format!("{}Entry", field.name), &Field::map_entry_fields(key, value), true);
         }
         let kind = match field.kind.name().map(|name| (Scalar::from_name(name), name)) {
             Some((Some(scalar), _)) => Some(Kind::Scalar(scalar)),
@@ -193,7 +193,7 @@ impl<'a> Builder<'a> {
     fn member(&self, place: FieldScope, field: &Field, kind: Kind) -> BuildResult<Member> {
         let (owner, features) = (&self.types.messages[place.owner], place.features.of_field(field));
         let is_reserved = (19_000..20_000).contains(&field.number) && self.purpose != OutputFormat::Values;
-        if !(1..=MAX_NUMBER).contains(&field.number) || is_reserved {
+        if !(1..=MAX_FIELD_NUMBER).contains(&field.number) || is_reserved {
             return Err(invalid(format!("{}.{} has the invalid field number {}", owner.full_name, field.name, field.number)));
         }
         let is_list = field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
@@ -221,7 +221,7 @@ impl<'a> Builder<'a> {
             // Generated classes give an entry its key and its value even when they are zero.
             writes_default: is_list || owner.is_map_entry || features.presence != Presence::Implicit,
             params,
-            was_group: if may_hide_group { WasGroup::of(field, place.scope, self.names) } else { WasGroup::No },
+            was_group: if may_hide_group { GroupLikelihood::of(field, place.scope, self.names) } else { GroupLikelihood::No },
             is_hidden: false,
             shows_default: is_list || is_single_scalar && (features.presence == Presence::Implicit || is_filled_by_java),
             default: self.default(field, kind)?,
@@ -231,8 +231,8 @@ impl<'a> Builder<'a> {
     fn default(&self, field: &Field, kind: Kind) -> BuildResult<Vec<u8>> {
         let mut bytes = Vec::new();
         let written = match (kind, field.default.as_deref().filter(|_| self.purpose != OutputFormat::Values)) {
-            (_, Some(text)) if text.len() > DEFAULT_BYTES => {
-                return Err(SchemaError::TooLarge(format!("the default of {:?} has more than {DEFAULT_BYTES} bytes", field.name)));
+            (_, Some(text)) if text.len() > MAX_DEFAULT_BYTES => {
+                return Err(SchemaError::TooLarge(format!("the default of {:?} has more than {MAX_DEFAULT_BYTES} bytes", field.name)));
             }
             (Kind::Scalar(scalar), Some(text)) => scalar.write_default(text, &mut bytes),
             (Kind::Scalar(scalar), None) => {
@@ -242,7 +242,7 @@ impl<'a> Builder<'a> {
             (Kind::Enum(index), name) => {
                 let numbers = &self.types.enums[index].numbers;
                 let number = name.map_or(numbers.values().next(), |name| numbers.get(name));
-                number.map(|number| Raw::int32(*number).write(&mut bytes))
+                number.map(|number| WireValue::int32(*number).write(&mut bytes))
             }
             (Kind::Message(_), text) => text.is_none().then_some(()),
         };
@@ -255,7 +255,7 @@ impl<'a> Builder<'a> {
         let mut by_number: HashMap<(usize, u32), Vec<Member>> = HashMap::new();
         for scope in self.names.scopes() {
             if let Some((owner, member)) = self.extension(scope)? {
-                let name = self.counted(format!("[{}]", self.names.full_name(scope)))?;
+                let name = self.charge_name_bytes(format!("[{}]", self.names.full_name(scope)))?;
                 by_number.entry((owner, member.number)).or_default().push(Member { json_name: name.clone(), name, ..member });
             }
         }
@@ -291,7 +291,7 @@ fn check_members(message: &mut MessageType, purpose: OutputFormat, is_type: impl
     if purpose == OutputFormat::Values {
         return Ok(());
     }
-    separate_json_names(members);
+    disambiguate_json_names(members);
     let mut seen = HashSet::new();
     let mut names = members.iter().map(|member| &member.name).chain(oneofs.iter());
     if let Some(name) = names.find(|name| name.is_empty() || is_type(name) || !seen.insert(*name)) {
@@ -305,7 +305,7 @@ fn check_members(message: &mut MessageType, purpose: OutputFormat, is_type: impl
 }
 
 /// Resolves JSON name clashes such as `id` and `id_` by using the declared names.
-fn separate_json_names(members: &mut [Member]) {
+fn disambiguate_json_names(members: &mut [Member]) {
     let mut counts = HashMap::<String, usize>::new();
     for member in &*members {
         *counts.entry(member.json_name.clone()).or_default() += 1;

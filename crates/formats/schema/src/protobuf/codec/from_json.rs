@@ -11,12 +11,12 @@ use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::fault::{CodecResult, check_depth};
 use super::groups;
-use super::json::{DIALECT, Json, Members, integer, with_double_quotes};
+use super::json::{DIALECT, Json, Members, parse_integer, normalize_quotes};
 use super::scalar::Scalar;
-use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WasGroup, WellKnown, check_duration, check_timestamp};
+use super::types::{ANY_BYTES_KEY, Kind, Member, MessageType, Types, GroupLikelihood, WellKnown, check_duration, check_timestamp};
 use crate::excerpt::excerpt;
 use crate::fault::Fault;
-use crate::protobuf::wire::Raw;
+use crate::protobuf::wire::WireValue;
 
 pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> CodecResult {
     let quoted;
@@ -25,7 +25,7 @@ pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut 
         // Report the message depth limit, which is lower than the JSON one.
         Err(error) if error.is_too_deep => return check_depth(DIALECT.max_depth),
         Err(error) => {
-            quoted = with_double_quotes(json);
+            quoted = normalize_quotes(json);
             read(&quoted, DIALECT).map_err(|_| Fault::new(error.to_string()))?
         }
     };
@@ -59,26 +59,26 @@ impl Writer<'_> {
     }
 
     fn fields(&mut self, message: &MessageType, members: Members<'_>, depth: usize) -> CodecResult {
-        let given = self.given(message, members)?;
-        for &(index, json) in &given {
+        let present_fields = self.present_fields(message, members)?;
+        for &(index, json) in &present_fields {
             let member = &message.members[index];
             self.field(member, json, depth).map_err(|fault| fault.in_field(&member.name))?;
         }
-        match message.required.iter().find(|&index| given.binary_search_by_key(index, |given| given.0).is_err()) {
+        match message.required.iter().find(|&index| present_fields.binary_search_by_key(index, |present_fields| present_fields.0).is_err()) {
             Some(&missing) => Err(Fault::missing(&message.members[missing].name)),
             None => Ok(()),
         }
     }
 
     /// Returns the indexes of the fields that an object sets, in order and with their values.
-    fn given<'j>(&self, message: &MessageType, members: Members<'j>) -> CodecResult<Vec<(usize, Json<'j>)>> {
-        let mut given = Vec::with_capacity(members.len());
+    fn present_fields<'j>(&self, message: &MessageType, members: Members<'j>) -> CodecResult<Vec<(usize, Json<'j>)>> {
+        let mut present_fields = Vec::with_capacity(members.len());
         let mut oneofs = HashMap::new();
         for (key, json) in members {
             let unknown = || Fault::new(format!("{} has no field {:?}", message.full_name, excerpt(key)));
             let index = *message.by_key.get(key).ok_or_else(unknown)?;
             let member = &message.members[index];
-            if json.0.is_null() && (member.is_list || !self.takes_null(member.kind)) {
+            if json.0.is_null() && (member.is_list || !self.accepts_null(member.kind)) {
                 continue;
             }
             if let Some(oneof) = member.oneof
@@ -87,17 +87,17 @@ impl Writer<'_> {
                 let (other, oneof) = (&message.members[other].name, &message.oneofs[oneof]);
                 return Err(Fault::new(format!("{other} and {} are both in the oneof {oneof}", member.name)));
             }
-            given.push((index, json));
+            present_fields.push((index, json));
         }
-        given.sort_by_key(|given| given.0);
-        match given.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+        present_fields.sort_by_key(|present_fields| present_fields.0);
+        match present_fields.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some(twice) => Err(Fault::new("the field is set by both its proto and JSON names").in_field(&message.members[twice[0].0].name)),
-            None => Ok(given),
+            None => Ok(present_fields),
         }
     }
 
     /// Returns whether `null` is a value of this type, instead of meaning an unset field.
-    fn takes_null(&self, kind: Kind) -> bool {
+    fn accepts_null(&self, kind: Kind) -> bool {
         match kind {
             Kind::Scalar(_) => false,
             Kind::Enum(index) => self.types.enums[index].is_null,
@@ -138,7 +138,7 @@ impl Writer<'_> {
     fn value(&mut self, member: &Member, json: Json<'_>, depth: usize) -> CodecResult {
         let types = self.types;
         match member.kind {
-            Kind::Message(_) if member.was_group == WasGroup::Probably => Err(Fault::new(groups::refusal(groups::ADVICE))),
+            Kind::Message(_) if member.was_group == GroupLikelihood::Probably => Err(Fault::new(groups::rejection_message(groups::CLI_HINT))),
             Kind::Message(index) => self.message(&types.messages[index], json, depth + 1),
             kind => self.scalar(kind, json),
         }
@@ -146,7 +146,7 @@ impl Writer<'_> {
 
     /// Writes a scalar or an enum without a key.
     fn scalar(&mut self, kind: Kind, json: Json<'_>) -> CodecResult {
-        let text = if json.0.is_null() && self.takes_null(kind) { Some("0") } else { json.text() };
+        let text = if json.0.is_null() && self.accepts_null(kind) { Some("0") } else { json.text() };
         text.and_then(|text| self.text(kind, text)).ok_or_else(|| json.type_error(&self.expected(kind)))
     }
 
@@ -155,20 +155,20 @@ impl Writer<'_> {
         let is_named = matches!(text, "NaN" | "Infinity" | "-Infinity");
         let bytes;
         let raw = match kind {
-            Kind::Scalar(Scalar::Float) => Raw::Four(text.parse::<f32>().ok().filter(|number| number.is_finite() || is_named)?.to_bits()),
-            Kind::Scalar(Scalar::Double) => Raw::Eight(text.parse::<f64>().ok().filter(|number| number.is_finite() || is_named)?.to_bits()),
-            Kind::Scalar(Scalar::Bool) => Raw::Varint(text.parse::<bool>().ok()?.into()),
-            Kind::Scalar(Scalar::String) => Raw::Sized(text.as_bytes()),
+            Kind::Scalar(Scalar::Float) => WireValue::Four(text.parse::<f32>().ok().filter(|number| number.is_finite() || is_named)?.to_bits()),
+            Kind::Scalar(Scalar::Double) => WireValue::Eight(text.parse::<f64>().ok().filter(|number| number.is_finite() || is_named)?.to_bits()),
+            Kind::Scalar(Scalar::Bool) => WireValue::Varint(text.parse::<bool>().ok()?.into()),
+            Kind::Scalar(Scalar::String) => WireValue::Sized(text.as_bytes()),
             Kind::Scalar(Scalar::Bytes) => {
-                bytes = base64(text)?;
-                Raw::Sized(&bytes)
+                bytes = decode_base64(text)?;
+                WireValue::Sized(&bytes)
             }
-            Kind::Scalar(scalar) => scalar.integer(integer(text)?)?,
+            Kind::Scalar(scalar) => scalar.integer(parse_integer(text)?)?,
             Kind::Enum(index) => {
                 let enumeration = &self.types.enums[index];
                 let is_allowed = |number: &i32| enumeration.is_open || enumeration.name_of(*number).is_some();
-                let number = enumeration.numbers.get(text).copied().or_else(|| integer(text)?.try_into().ok().filter(is_allowed))?;
-                Raw::int32(number)
+                let number = enumeration.numbers.get(text).copied().or_else(|| parse_integer(text)?.try_into().ok().filter(is_allowed))?;
+                WireValue::int32(number)
             }
             Kind::Message(_) => return None,
         };
@@ -189,8 +189,8 @@ impl Writer<'_> {
     }
 
     /// Writes a singular field of a well-known type.
-    fn part(&mut self, message: &MessageType, number: u32, scalar: Scalar, raw: Raw<'_>) -> CodecResult {
-        message.standard_scalar(number, scalar, false)?.write(self.out, |out| {
+    fn part(&mut self, message: &MessageType, number: u32, scalar: Scalar, raw: WireValue<'_>) -> CodecResult {
+        message.well_known_scalar(number, scalar, false)?.write(self.out, |out| {
             raw.write(out);
             Ok(())
         })
@@ -208,15 +208,15 @@ impl Writer<'_> {
             let span = check_duration(text.parse::<Duration>().map_err(|_| json.type_error("a duration such as \"1.5s\""))?)?;
             (span.seconds, span.nanos)
         };
-        self.part(message, 1, Scalar::Int64, Raw::Varint(seconds as u64))?;
-        self.part(message, 2, Scalar::Int32, Raw::int32(nanos))
+        self.part(message, 1, Scalar::Int64, WireValue::Varint(seconds as u64))?;
+        self.part(message, 2, Scalar::Int32, WireValue::int32(nanos))
     }
 
     fn field_mask(&mut self, message: &MessageType, json: Json<'_>) -> CodecResult {
         let text = json.text().ok_or_else(|| json.type_error("a string"))?;
-        message.standard_scalar(1, Scalar::String, true)?;
+        message.well_known_scalar(1, Scalar::String, true)?;
         for path in text.split(',').filter(|path| !path.is_empty()) {
-            Raw::Sized(snake_case(path).as_bytes()).write_field(1, self.out);
+            WireValue::Sized(snake_case(path).as_bytes()).write_field(1, self.out);
         }
         Ok(())
     }
@@ -228,20 +228,20 @@ impl Writer<'_> {
         let url = members.iter().position(|(key, _)| *key == "@type").and_then(|place| members.remove(place).1.text());
         let url = url.ok_or_else(|| Fault::new("an Any needs \"@type\""))?;
         let mut content = Vec::new();
-        match members.iter().find(|(key, _)| *key == ANY_BYTES) {
+        match members.iter().find(|(key, _)| *key == ANY_BYTES_KEY) {
             Some((_, json)) if members.len() == 1 => {
-                content = json.text().and_then(base64).ok_or_else(|| json.type_error("bytes in base64"))?;
+                content = json.text().and_then(decode_base64).ok_or_else(|| json.type_error("bytes in base64"))?;
             }
-            Some(_) => return Err(Fault::new(format!("an Any with {ANY_BYTES:?} has nothing else but \"@type\""))),
-            None => Writer { types: self.types, out: &mut content }.content_of_any(url, members, depth)?,
+            Some(_) => return Err(Fault::new(format!("an Any with {ANY_BYTES_KEY:?} has nothing else but \"@type\""))),
+            None => Writer { types: self.types, out: &mut content }.write_any_content(url, members, depth)?,
         }
-        self.part(any, 1, Scalar::String, Raw::Sized(url.as_bytes()))?;
-        self.part(any, 2, Scalar::Bytes, Raw::Sized(&content))
+        self.part(any, 1, Scalar::String, WireValue::Sized(url.as_bytes()))?;
+        self.part(any, 2, Scalar::Bytes, WireValue::Sized(&content))
     }
 
-    fn content_of_any(&mut self, url: &str, members: Members<'_>, depth: usize) -> CodecResult {
+    fn write_any_content(&mut self, url: &str, members: Members<'_>, depth: usize) -> CodecResult {
         let types = self.types;
-        let message = types.message_of_url(url)?;
+        let message = types.resolve_type_url(url)?;
         match (message.well_known, &members[..]) {
             (None, _) => self.fields(message, members, depth),
             (Some(_), &[("value", json)]) => self.message(message, json, depth + 1),
@@ -250,7 +250,7 @@ impl Writer<'_> {
     }
 }
 
-fn base64(text: &str) -> Option<Vec<u8>> {
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
     STANDARD_PAD_INDIFFERENT.decode(text).or_else(|_| URL_SAFE_PAD_INDIFFERENT.decode(text)).ok()
 }
 

@@ -7,31 +7,31 @@
 
 use std::collections::HashSet;
 
-use super::types::{Kind, Types, WasGroup};
+use super::types::{Kind, Types, GroupLikelihood};
 use crate::excerpt::excerpt;
-use crate::protobuf::names::{Names, Scope};
+use crate::protobuf::names::{SymbolTable, Scope};
 use crate::protobuf::tree::Field;
 
 /// The hint for CLI users.
-pub(super) const ADVICE: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
+pub(super) const CLI_HINT: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
 
-impl WasGroup {
+impl GroupLikelihood {
     /// Estimates whether a proto2 message field declared in `scope` was originally a group.
-    pub(super) fn of(field: &Field, scope: Scope, names: &Names<'_>) -> WasGroup {
+    pub(super) fn of(field: &Field, scope: Scope, names: &SymbolTable<'_>) -> GroupLikelihood {
         // A compiler writes every type with its full name.
-        let Some(full_name) = field.kind.name().filter(|name| name.starts_with('.')) else { return WasGroup::No };
+        let Some(full_name) = field.kind.name().filter(|name| name.starts_with('.')) else { return GroupLikelihood::No };
         let name = full_name.rsplit('.').next().unwrap_or_default();
         let has_name_of_group = name.starts_with(|first: char| first.is_ascii_uppercase()) && field.name == name.to_ascii_lowercase();
         if !has_name_of_group || names.below(scope, name) != names.find_type(scope, full_name) {
-            return WasGroup::No;
+            return GroupLikelihood::No;
         }
         let has_several_words = name.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
-        if has_several_words { WasGroup::Probably } else { WasGroup::Possibly }
+        if has_several_words { GroupLikelihood::Probably } else { GroupLikelihood::Possibly }
     }
 }
 
 /// Returns why a field that was probably a group is not written.
-pub fn refusal(advice: &str) -> String {
+pub fn rejection_message(advice: &str) -> String {
     format!("the field looks like a group, which a registry's text does not mark, so readers would lose it; {advice}")
 }
 
@@ -40,11 +40,11 @@ pub fn warning(fields: &str, advice: &str) -> String {
 }
 
 /// Names the fields that were possibly groups, if records of a message can have any.
-pub(super) fn possible(types: &Types, message: usize) -> Option<String> {
+pub(super) fn list_possible_groups(types: &Types, message: usize) -> Option<String> {
     let (mut seen, mut open, mut fields) = (HashSet::from([message]), vec![message], Vec::new());
     while let Some(message) = open.pop().map(|index| &types.messages[index]) {
         for member in &message.members {
-            if member.was_group == WasGroup::Possibly {
+            if member.was_group == GroupLikelihood::Possibly {
                 fields.push(excerpt(&format!("{:.80}.{}", message.name(), member.name)));
             }
             if let Kind::Message(inner) = member.kind

@@ -11,7 +11,7 @@ use crate::fault::Fault;
 pub(super) const DIALECT: Dialect = Dialect { max_digits: usize::MAX, ..Dialect::STANDARD };
 
 /// Turns `{id: 'a', state: NEW}`, which Java's parser takes too, into JSON.
-pub(super) fn with_double_quotes(text: &str) -> String {
+pub(super) fn normalize_quotes(text: &str) -> String {
     let mut json = String::with_capacity(text.len());
     let mut letters = text.chars().peekable();
     while let Some(first) = letters.next() {
@@ -71,7 +71,7 @@ impl<'a> Json<'a> {
 }
 
 /// Parses a number whose value is whole, also if it is written as `5.0` or `1e3`.
-pub(super) fn integer(text: &str) -> Option<i128> {
+pub(super) fn parse_integer(text: &str) -> Option<i128> {
     if let Ok(plain) = text.parse() {
         return Some(plain);
     }

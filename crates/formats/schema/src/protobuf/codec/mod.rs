@@ -23,13 +23,13 @@ mod validate;
 mod writing;
 
 pub(super) use self::builder::reachable_types;
-pub use self::occurrences::{Occurrences, Run};
+pub use self::occurrences::{Occurrences, OccurrenceRange};
 pub use self::scalar::{ScalarValue, Scalar};
-pub use self::types::{EnumType, Kind, Member, MessageType, Types, WasGroup};
+pub use self::types::{EnumType, Kind, Member, MessageType, Types, GroupLikelihood};
 pub use super::features::Presence;
-use super::names::Names;
+use super::names::SymbolTable;
 use super::tree::{File, Message};
-pub use super::wire::{Malformed, Raw};
+pub use super::wire::{Malformed, WireValue};
 use crate::model::{Codec, CodecError, CodecOptions, SchemaError};
 
 pub(super) struct ProtobufCodec {
@@ -49,7 +49,7 @@ struct MessageNode {
 }
 
 impl ProtobufCodec {
-    pub(super) fn new(file: &File, names: &Names<'_>, options: &CodecOptions) -> Result<ProtobufCodec, SchemaError> {
+    pub(super) fn new(file: &File, names: &SymbolTable<'_>, options: &CodecOptions) -> Result<ProtobufCodec, SchemaError> {
         let style = to_json::Style {
             // JSON with both names is used to compare records, so it must not add defaults.
             as_java: !options.plain_json && !options.both_field_names,
@@ -60,13 +60,13 @@ impl ProtobufCodec {
         };
         let mut types = builder::build(names, style.as_java)?;
         for member in types.messages.iter_mut().flat_map(|message| &mut message.members) {
-            member.key = to_json::key(member, style);
+            member.key = to_json::field_prefix(member, style);
         }
-        let messages = index(&types, &file.qualify(""), &file.messages)?;
+        let messages = build_message_tree(&types, &file.qualify(""), &file.messages)?;
         let name_of = |indexed: &MessageNode| types.messages[indexed.message].full_name.as_str();
         let first = messages.first().ok_or_else(|| SchemaError::Invalid("the schema has no message".to_owned()))?;
         let wanted = options.message.as_deref().map_or(name_of(first), |name| name.trim_start_matches('.'));
-        let with_path = |name: &str| types.by_name.get(name).and_then(|&message| Some((message, path_to(&messages, message)?)));
+        let with_path = |name: &str| types.by_name.get(name).and_then(|&message| Some((message, find_message_indexes(&messages, message)?)));
         let (chosen, chosen_path) = with_path(wanted).or_else(|| with_path(&file.qualify(wanted))).ok_or_else(|| {
             let known: Vec<&str> = messages.iter().take(10).map(name_of).collect();
             let more = if messages.len() > known.len() { " and more" } else { "" };
@@ -116,7 +116,7 @@ impl Codec for ProtobufCodec {
     }
 
     fn write_warning(&self) -> Option<String> {
-        groups::possible(&self.types, self.chosen).map(|fields| groups::warning(&fields, groups::ADVICE))
+        groups::list_possible_groups(&self.types, self.chosen).map(|fields| groups::warning(&fields, groups::CLI_HINT))
     }
 
     fn message_path(&self) -> &[i32] {
@@ -124,20 +124,20 @@ impl Codec for ProtobufCodec {
     }
 }
 
-fn index(types: &Types, prefix: &str, messages: &[Message]) -> Result<Vec<MessageNode>, SchemaError> {
+fn build_message_tree(types: &Types, prefix: &str, messages: &[Message]) -> Result<Vec<MessageNode>, SchemaError> {
     let mut indexed = Vec::new();
     for Message { name, messages: nested, .. } in messages {
         let name = format!("{prefix}{name}");
         let message =
             *types.by_name.get(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid message name")))?;
-        indexed.push(MessageNode { message, nested: index(types, &format!("{name}."), nested)? });
+        indexed.push(MessageNode { message, nested: build_message_tree(types, &format!("{name}."), nested)? });
     }
     Ok(indexed)
 }
 
-fn path_to(messages: &[MessageNode], message: usize) -> Option<Vec<i32>> {
+fn find_message_indexes(messages: &[MessageNode], message: usize) -> Option<Vec<i32>> {
     (0..).zip(messages).find_map(|(index, indexed)| {
-        let mut path = if indexed.message == message { Vec::new() } else { path_to(&indexed.nested, message)? };
+        let mut path = if indexed.message == message { Vec::new() } else { find_message_indexes(&indexed.nested, message)? };
         path.insert(0, index);
         Some(path)
     })

@@ -9,17 +9,17 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use super::fault::CodecResult;
-use super::scalar::{ScalarValue, Scalar, other_wire_type};
+use super::scalar::{ScalarValue, Scalar, wire_type_error};
 use super::types::{Member, MessageType};
 use crate::fault::Fault;
-use crate::protobuf::wire::Raw;
+use crate::protobuf::wire::WireValue;
 
 /// A range of adjacent occurrences: those of one field, or of all fields of a message.
-pub type Run = Range<usize>;
+pub type OccurrenceRange = Range<usize>;
 
 /// A stack of values, each with the index of its field in its message.
 pub struct Occurrences<'a> {
-    stack: Vec<(usize, Raw<'a>)>,
+    stack: Vec<(usize, WireValue<'a>)>,
     /// The number of unknown field values.
     pub unknown: usize,
     /// Whether a value stays although a later field of its oneof has replaced it.
@@ -35,39 +35,39 @@ impl Default for Occurrences<'_> {
 impl<'a> Occurrences<'a> {
     /// Pushes a top-level message.
     #[inline]
-    pub fn push(&mut self, bytes: &'a [u8]) -> Run {
-        self.stack.push((0, Raw::Sized(bytes)));
+    pub fn push(&mut self, bytes: &'a [u8]) -> OccurrenceRange {
+        self.stack.push((0, WireValue::Sized(bytes)));
         self.stack.len() - 1..self.stack.len()
     }
 
     /// Pushes a message's fields in field number order, merging its repeated occurrences `parts`.
-    pub fn open(&mut self, message: &MessageType, parts: Run) -> CodecResult<Run> {
+    pub fn open(&mut self, message: &MessageType, parts: OccurrenceRange) -> CodecResult<OccurrenceRange> {
         let (start, mut in_oneofs) = (self.stack.len(), 0_usize);
         for part in parts {
             let mut bytes = self.raw(part).message().unwrap_or_default();
             while !bytes.is_empty() {
-                let (number, raw) = Raw::read_field(&mut bytes)?;
+                let (number, raw) = WireValue::read_field(&mut bytes)?;
                 let Some(index) = message.index_of(number).filter(|&index| !message.members[index].is_hidden) else {
                     self.unknown += 1;
                     continue;
                 };
                 let member = &message.members[index];
-                if !member.takes(raw) {
-                    return Err(other_wire_type(raw).in_field(&member.name));
+                if !member.accepts_wire_type(raw) {
+                    return Err(wire_type_error(raw).in_field(&member.name));
                 }
                 in_oneofs += usize::from(member.oneof.is_some());
                 self.stack.push((index, raw));
             }
         }
         if in_oneofs > 1 && !self.keeps_replaced {
-            self.drop_replaced(message, start);
+            self.drop_overwritten_oneofs(message, start);
         }
         self.stack[start..].sort_by_key(|(index, _)| *index);
         Ok(start..self.stack.len())
     }
 
     /// Removes the values that a later field of the same oneof has replaced.
-    fn drop_replaced(&mut self, message: &MessageType, start: usize) {
+    fn drop_overwritten_oneofs(&mut self, message: &MessageType, start: usize) {
         let mut winners = HashMap::new();
         let mut fields = self.stack.split_off(start);
         fields.reverse();
@@ -82,7 +82,7 @@ impl<'a> Occurrences<'a> {
     }
 
     #[inline]
-    pub fn check_required(&self, message: &MessageType, fields: &Run) -> CodecResult {
+    pub fn check_required(&self, message: &MessageType, fields: &OccurrenceRange) -> CodecResult {
         let mut required = message.required.iter().map(|index| &message.members[*index]);
         match required.find(|member| !member.is_hidden && self.of(message, fields, member).is_empty()) {
             Some(missing) => Err(Fault::missing(&missing.name)),
@@ -92,31 +92,31 @@ impl<'a> Occurrences<'a> {
 
     /// Removes a message's fields, and all that was added after them.
     #[inline]
-    pub fn close(&mut self, fields: Run) {
+    pub fn close(&mut self, fields: OccurrenceRange) {
         self.stack.truncate(fields.start);
     }
 
     #[inline]
-    pub fn raw(&self, at: usize) -> Raw<'a> {
+    pub fn raw(&self, at: usize) -> WireValue<'a> {
         self.stack[at].1
     }
 
     /// Takes the first field from those of a message, and returns its index and its occurrences.
-    pub(super) fn next_field(&self, fields: &mut Run) -> Option<(usize, Run)> {
+    pub(super) fn next_field(&self, fields: &mut OccurrenceRange) -> Option<(usize, OccurrenceRange)> {
         let index = self.stack[fields.clone()].first()?.0;
         Some((index, self.take_field(fields, index)))
     }
 
     /// Removes and returns the occurrences of field `index` from the front of `fields`.
     #[inline]
-    pub fn take_field(&self, fields: &mut Run, index: usize) -> Run {
+    pub fn take_field(&self, fields: &mut OccurrenceRange, index: usize) -> OccurrenceRange {
         let start = fields.start;
         fields.start += self.stack[fields.clone()].iter().take_while(|(other, _)| *other == index).count();
         start..fields.start
     }
 
     /// Returns the occurrences of one field among those of its message.
-    pub(super) fn of(&self, message: &MessageType, fields: &Run, member: &Member) -> Run {
+    pub(super) fn of(&self, message: &MessageType, fields: &OccurrenceRange, member: &Member) -> OccurrenceRange {
         let all = &self.stack[fields.clone()];
         let before = |number: u32| fields.start + all.partition_point(|(index, _)| message.members[*index].number < number);
         before(member.number)..before(member.number + 1)
@@ -124,16 +124,16 @@ impl<'a> Occurrences<'a> {
 
     /// Returns the value of a singular scalar or enum: its last occurrence, or else its default.
     #[inline]
-    pub fn last(&self, member: &'a Member, mut own: Run) -> CodecResult<Raw<'a>> {
+    pub fn last(&self, member: &'a Member, mut own: OccurrenceRange) -> CodecResult<WireValue<'a>> {
         match own.next_back() {
             Some(at) => Ok(self.raw(at)),
-            None => Ok(Raw::read(member.kind.wire_type(), &mut &member.default[..])?),
+            None => Ok(WireValue::read(member.kind.wire_type(), &mut &member.default[..])?),
         }
     }
 
     /// Returns the value of a singular field of a well-known type.
-    pub fn part(&self, message: &'a MessageType, fields: &Run, number: u32, scalar: Scalar) -> CodecResult<ScalarValue<'a>> {
-        let member = message.standard_scalar(number, scalar, false)?;
+    pub fn part(&self, message: &'a MessageType, fields: &OccurrenceRange, number: u32, scalar: Scalar) -> CodecResult<ScalarValue<'a>> {
+        let member = message.well_known_scalar(number, scalar, false)?;
         scalar.read(self.last(member, self.of(message, fields, member))?)
     }
 }

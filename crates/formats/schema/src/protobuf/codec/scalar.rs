@@ -7,7 +7,7 @@ use crate::fault::Fault;
 use crate::protobuf::number;
 use crate::protobuf::scanner::ESCAPES;
 use crate::protobuf::tree::SCALARS;
-use crate::protobuf::wire::Raw;
+use crate::protobuf::wire::WireValue;
 
 /// The variants are in the order of `SCALARS`.
 #[derive(Clone, Copy, PartialEq)]
@@ -53,51 +53,51 @@ impl Scalar {
     }
 
     #[inline]
-    pub(super) fn zero(self) -> Raw<'static> {
+    pub(super) fn zero(self) -> WireValue<'static> {
         match self {
-            Scalar::Double | Scalar::Fixed64 | Scalar::Sfixed64 => Raw::Eight(0),
-            Scalar::Float | Scalar::Fixed32 | Scalar::Sfixed32 => Raw::Four(0),
-            Scalar::String | Scalar::Bytes => Raw::Sized(&[]),
-            _ => Raw::Varint(0),
+            Scalar::Double | Scalar::Fixed64 | Scalar::Sfixed64 => WireValue::Eight(0),
+            Scalar::Float | Scalar::Fixed32 | Scalar::Sfixed32 => WireValue::Four(0),
+            Scalar::String | Scalar::Bytes => WireValue::Sized(&[]),
+            _ => WireValue::Varint(0),
         }
     }
 
     #[inline]
-    pub fn read(self, raw: Raw<'_>) -> CodecResult<ScalarValue<'_>> {
+    pub fn read(self, raw: WireValue<'_>) -> CodecResult<ScalarValue<'_>> {
         let unzigzag = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
         Ok(match (self, raw) {
-            (Scalar::Bool, Raw::Varint(bits)) => ScalarValue::Bool(bits != 0),
-            (Scalar::Int32, Raw::Varint(bits)) => ScalarValue::Int((bits as i32).into()),
-            (Scalar::Uint32, Raw::Varint(bits)) => ScalarValue::Int((bits as u32).into()),
-            (Scalar::Sint32, Raw::Varint(bits)) => ScalarValue::Int(unzigzag((bits as u32).into())),
-            (Scalar::Fixed32, Raw::Four(bits)) => ScalarValue::Int(bits.into()),
-            (Scalar::Sfixed32, Raw::Four(bits)) => ScalarValue::Int((bits as i32).into()),
-            (Scalar::Int64, Raw::Varint(bits)) | (Scalar::Sfixed64, Raw::Eight(bits)) => ScalarValue::Long(bits as i64),
-            (Scalar::Sint64, Raw::Varint(bits)) => ScalarValue::Long(unzigzag(bits)),
-            (Scalar::Uint64, Raw::Varint(bits)) | (Scalar::Fixed64, Raw::Eight(bits)) => ScalarValue::UnsignedLong(bits),
-            (Scalar::Float, Raw::Four(bits)) => ScalarValue::Float(f32::from_bits(bits)),
-            (Scalar::Double, Raw::Eight(bits)) => ScalarValue::Double(f64::from_bits(bits)),
-            (Scalar::String, Raw::Sized(bytes)) => ScalarValue::Text(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?),
-            (Scalar::Bytes, Raw::Sized(bytes)) => ScalarValue::Bytes(bytes),
-            _ => return Err(other_wire_type(raw)),
+            (Scalar::Bool, WireValue::Varint(bits)) => ScalarValue::Bool(bits != 0),
+            (Scalar::Int32, WireValue::Varint(bits)) => ScalarValue::Int((bits as i32).into()),
+            (Scalar::Uint32, WireValue::Varint(bits)) => ScalarValue::Int((bits as u32).into()),
+            (Scalar::Sint32, WireValue::Varint(bits)) => ScalarValue::Int(unzigzag((bits as u32).into())),
+            (Scalar::Fixed32, WireValue::Four(bits)) => ScalarValue::Int(bits.into()),
+            (Scalar::Sfixed32, WireValue::Four(bits)) => ScalarValue::Int((bits as i32).into()),
+            (Scalar::Int64, WireValue::Varint(bits)) | (Scalar::Sfixed64, WireValue::Eight(bits)) => ScalarValue::Long(bits as i64),
+            (Scalar::Sint64, WireValue::Varint(bits)) => ScalarValue::Long(unzigzag(bits)),
+            (Scalar::Uint64, WireValue::Varint(bits)) | (Scalar::Fixed64, WireValue::Eight(bits)) => ScalarValue::UnsignedLong(bits),
+            (Scalar::Float, WireValue::Four(bits)) => ScalarValue::Float(f32::from_bits(bits)),
+            (Scalar::Double, WireValue::Eight(bits)) => ScalarValue::Double(f64::from_bits(bits)),
+            (Scalar::String, WireValue::Sized(bytes)) => ScalarValue::Text(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?),
+            (Scalar::Bytes, WireValue::Sized(bytes)) => ScalarValue::Bytes(bytes),
+            _ => return Err(wire_type_error(raw)),
         })
     }
 
     /// Returns an integer as it is on the wire, if this is a type of integers that can hold it.
     #[inline]
-    pub fn integer(self, value: i128) -> Option<Raw<'static>> {
+    pub fn integer(self, value: i128) -> Option<WireValue<'static>> {
         let zigzag = |value: i64| ((value << 1) ^ (value >> 63)) as u64;
         Some(match self {
-            Scalar::Int32 => Raw::int32(value.try_into().ok()?),
-            Scalar::Int64 => Raw::Varint(i64::try_from(value).ok()? as u64),
-            Scalar::Uint32 => Raw::Varint(u32::try_from(value).ok()?.into()),
-            Scalar::Uint64 => Raw::Varint(value.try_into().ok()?),
-            Scalar::Sint32 => Raw::Varint(zigzag(i32::try_from(value).ok()?.into())),
-            Scalar::Sint64 => Raw::Varint(zigzag(value.try_into().ok()?)),
-            Scalar::Fixed32 => Raw::Four(value.try_into().ok()?),
-            Scalar::Fixed64 => Raw::Eight(value.try_into().ok()?),
-            Scalar::Sfixed32 => Raw::Four(i32::try_from(value).ok()? as u32),
-            Scalar::Sfixed64 => Raw::Eight(i64::try_from(value).ok()? as u64),
+            Scalar::Int32 => WireValue::int32(value.try_into().ok()?),
+            Scalar::Int64 => WireValue::Varint(i64::try_from(value).ok()? as u64),
+            Scalar::Uint32 => WireValue::Varint(u32::try_from(value).ok()?.into()),
+            Scalar::Uint64 => WireValue::Varint(value.try_into().ok()?),
+            Scalar::Sint32 => WireValue::Varint(zigzag(i32::try_from(value).ok()?.into())),
+            Scalar::Sint64 => WireValue::Varint(zigzag(value.try_into().ok()?)),
+            Scalar::Fixed32 => WireValue::Four(value.try_into().ok()?),
+            Scalar::Fixed64 => WireValue::Eight(value.try_into().ok()?),
+            Scalar::Sfixed32 => WireValue::Four(i32::try_from(value).ok()? as u32),
+            Scalar::Sfixed64 => WireValue::Eight(i64::try_from(value).ok()? as u64),
             Scalar::Double | Scalar::Float | Scalar::Bool | Scalar::String | Scalar::Bytes => return None,
         })
     }
@@ -105,18 +105,18 @@ impl Scalar {
     /// Writes the value of a field's option `default`, if it is one of this type.
     pub(super) fn write_default(self, text: &str, out: &mut Vec<u8>) -> Option<()> {
         match self {
-            Scalar::Double => Raw::Eight(text.parse::<f64>().ok()?.to_bits()).write(out),
-            Scalar::Float => Raw::Four(text.parse::<f32>().ok()?.to_bits()).write(out),
-            Scalar::Bool => Raw::Varint(text.parse::<bool>().ok()?.into()).write(out),
-            Scalar::String => Raw::Sized(text.as_bytes()).write(out),
-            Scalar::Bytes => Raw::Sized(&unescaped(text)?).write(out),
-            _ => self.integer(number::integer(text).or_else(|| text.parse().ok())?)?.write(out),
+            Scalar::Double => WireValue::Eight(text.parse::<f64>().ok()?.to_bits()).write(out),
+            Scalar::Float => WireValue::Four(text.parse::<f32>().ok()?.to_bits()).write(out),
+            Scalar::Bool => WireValue::Varint(text.parse::<bool>().ok()?.into()).write(out),
+            Scalar::String => WireValue::Sized(text.as_bytes()).write(out),
+            Scalar::Bytes => WireValue::Sized(&unescape_c(text)?).write(out),
+            _ => self.integer(number::parse_integer(text).or_else(|| text.parse().ok())?)?.write(out),
         }
         Some(())
     }
 }
 
-pub(super) fn other_wire_type(raw: Raw<'_>) -> Fault {
+pub(super) fn wire_type_error(raw: WireValue<'_>) -> Fault {
     let found = match raw.wire_type() {
         WireType::Varint => "a varint",
         WireType::ThirtyTwoBit => "a number of 4 bytes",
@@ -128,7 +128,7 @@ pub(super) fn other_wire_type(raw: Raw<'_>) -> Fault {
 }
 
 /// Returns the bytes of a default, which a descriptor writes with the escapes of C.
-fn unescaped(text: &str) -> Option<Vec<u8>> {
+fn unescape_c(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text;
     while let Some((plain, escape)) = rest.split_once('\\') {

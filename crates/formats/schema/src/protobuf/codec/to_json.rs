@@ -4,17 +4,17 @@ use ottla_wire::internal::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::fault::{CodecResult, check_depth};
-use super::occurrences::{Occurrences, Run};
-use super::scalar::{ScalarValue, Scalar, other_wire_type};
-use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
+use super::occurrences::{Occurrences, OccurrenceRange};
+use super::scalar::{ScalarValue, Scalar, wire_type_error};
+use super::types::{ANY_BYTES_KEY, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
 use crate::fault::Fault;
-use crate::model::NAMES_MARK;
+use crate::model::FIELD_NAME_SEPARATOR;
 use crate::protobuf::features::Presence;
 use crate::protobuf::tree::camel_case;
-use crate::protobuf::wire::Raw;
+use crate::protobuf::wire::WireValue;
 
 /// The maximum size of a record's JSON. Two input bytes can expand to thousands of defaults.
-const JSON_BYTES: usize = 256 << 20;
+const MAX_JSON_BYTES: usize = 256 << 20;
 /// Longer JSON is first measured in a dry run, so that a rejected record uses at most this memory.
 const UNMEASURED_BYTES: usize = 16 << 20;
 
@@ -49,18 +49,18 @@ pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: S
 }
 
 /// Returns the `"name":` prefix of a field, which is the same in every record.
-pub(super) fn key(member: &Member, style: Style) -> Vec<u8> {
+pub(super) fn field_prefix(member: &Member, style: Style) -> Vec<u8> {
     let mut key = Vec::new();
     if style.both_field_names {
-        string(&format!("{}{NAMES_MARK}{}", member.json_name, member.name), style, &mut key);
+        write_string(&format!("{}{FIELD_NAME_SEPARATOR}{}", member.json_name, member.name), style, &mut key);
     } else {
-        string(if style.preserve_field_names { &member.name } else { &member.json_name }, style, &mut key);
+        write_string(if style.preserve_field_names { &member.name } else { &member.json_name }, style, &mut key);
     }
     key.push(b':');
     key
 }
 
-fn string(text: &str, style: Style, out: &mut Vec<u8>) {
+fn write_string(text: &str, style: Style, out: &mut Vec<u8>) {
     let is_escaped = |letter: char| {
         matches!(letter, ..' ' | '"' | '\\') || style.as_java && matches!(letter, '<' | '>' | '&' | '=' | '\'' | '\u{2028}' | '\u{2029}')
     };
@@ -79,7 +79,7 @@ fn string(text: &str, style: Style, out: &mut Vec<u8>) {
 }
 
 fn check_length(len: usize) -> CodecResult {
-    if len > JSON_BYTES { Err(Fault::new(format!("the record's JSON has more than {JSON_BYTES} bytes"))) } else { Ok(()) }
+    if len > MAX_JSON_BYTES { Err(Fault::new(format!("the record's JSON has more than {MAX_JSON_BYTES} bytes"))) } else { Ok(()) }
 }
 
 struct Printer<'a, 'o> {
@@ -105,7 +105,7 @@ impl<'a> Printer<'a, '_> {
     }
 
     /// Prints the comma before each member of an object or an array but the first.
-    fn separate(&mut self) -> CodecResult {
+    fn write_comma(&mut self) -> CodecResult {
         if !matches!(self.out.last(), Some(b'{' | b'[')) {
             self.out.push(b',');
         }
@@ -117,11 +117,11 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn message(&mut self, message: &'a MessageType, parts: Run, depth: usize) -> CodecResult {
+    fn message(&mut self, message: &'a MessageType, parts: OccurrenceRange, depth: usize) -> CodecResult {
         check_depth(depth)?;
         let fields = self.found.open(message, parts)?;
         match message.well_known {
-            Some(WellKnown::Transparent) => self.standard_field(message, &fields, 1, depth)?,
+            Some(WellKnown::Transparent) => self.print_well_known_field(message, &fields, 1, depth)?,
             Some(WellKnown::Value) => self.dynamic_value(message, fields.clone(), depth)?,
             Some(WellKnown::Any) => self.any(message, &fields, depth)?,
             Some(WellKnown::FieldMask) => self.field_mask(message, &fields)?,
@@ -136,7 +136,7 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn fields(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> CodecResult {
+    fn fields(&mut self, message: &'a MessageType, mut fields: OccurrenceRange, depth: usize) -> CodecResult {
         let mut shown = message.shown.iter().copied().peekable();
         while let Some((index, own)) = self.found.next_field(&mut fields) {
             while let Some(earlier) = shown.next_if(|other| *other < index) {
@@ -148,21 +148,21 @@ impl<'a> Printer<'a, '_> {
         shown.try_for_each(|index| self.member(&message.members[index], 0..0, depth))
     }
 
-    fn member(&mut self, member: &'a Member, own: Run, depth: usize) -> CodecResult {
+    fn member(&mut self, member: &'a Member, own: OccurrenceRange, depth: usize) -> CodecResult {
         if own.is_empty() && member.presence == Presence::Required {
             return Err(Fault::missing(&member.name));
         }
-        self.separate()?;
+        self.write_comma()?;
         self.out.extend_from_slice(&member.key);
         self.field(member, own, depth).map_err(|fault| fault.in_field(&member.name))
     }
 
-    fn standard_field(&mut self, message: &'a MessageType, fields: &Run, number: u32, depth: usize) -> CodecResult {
+    fn print_well_known_field(&mut self, message: &'a MessageType, fields: &OccurrenceRange, number: u32, depth: usize) -> CodecResult {
         let member = message.standard(number)?;
         self.field(member, self.found.of(message, fields, member), depth)
     }
 
-    fn field(&mut self, member: &'a Member, own: Run, depth: usize) -> CodecResult {
+    fn field(&mut self, member: &'a Member, own: OccurrenceRange, depth: usize) -> CodecResult {
         let types = self.types;
         match (member.kind, types.map_entry(member)) {
             (_, Some(entry)) => self.map(entry, own, depth),
@@ -172,26 +172,26 @@ impl<'a> Printer<'a, '_> {
         }
     }
 
-    fn list(&mut self, kind: Kind, own: Run, depth: usize) -> CodecResult {
+    fn list(&mut self, kind: Kind, own: OccurrenceRange, depth: usize) -> CodecResult {
         let types = self.types;
         self.put("[");
         for (index, at) in own.enumerate() {
             let printed = match kind {
-                Kind::Message(message) => self.separate().and_then(|()| self.message(&types.messages[message], at..at + 1, depth + 1)),
-                _ => kind.items(self.found.raw(at)).try_for_each(|item| self.separate().and_then(|()| self.scalar(kind, item?))),
+                Kind::Message(message) => self.write_comma().and_then(|()| self.message(&types.messages[message], at..at + 1, depth + 1)),
+                _ => kind.items(self.found.raw(at)).try_for_each(|item| self.write_comma().and_then(|()| self.scalar(kind, item?))),
             };
             printed.map_err(|fault| fault.in_item(index))?;
         }
         self.end("]")
     }
 
-    fn map(&mut self, entry: &'a MessageType, own: Run, depth: usize) -> CodecResult {
+    fn map(&mut self, entry: &'a MessageType, own: OccurrenceRange, depth: usize) -> CodecResult {
         // A schema can declare an entry whose value is a list of entries again.
         let depth = depth + usize::from(entry.standard(2)?.is_list);
         check_depth(depth)?;
         self.put("{");
         for (index, at) in own.enumerate() {
-            self.separate()?;
+            self.write_comma()?;
             self.entry(entry, at, depth).map_err(|fault| fault.in_item(index))?;
         }
         self.end("}")
@@ -211,21 +211,21 @@ impl<'a> Printer<'a, '_> {
             _ => return Err(Fault::new("a map key must be an integer, a bool or a string")),
         }
         self.put(":");
-        self.standard_field(entry, &fields, 2, depth)?;
+        self.print_well_known_field(entry, &fields, 2, depth)?;
         self.found.close(fields);
         Ok(())
     }
 
-    fn scalar(&mut self, kind: Kind, raw: Raw<'_>) -> CodecResult {
+    fn scalar(&mut self, kind: Kind, raw: WireValue<'_>) -> CodecResult {
         let types = self.types;
         match (kind, raw) {
             (Kind::Scalar(scalar), _) => self.plain(scalar.read(raw)?),
             (Kind::Enum(index), _) if types.enums[index].is_null => self.put("null"),
-            (Kind::Enum(index), Raw::Varint(bits)) => match types.enums[index].name_of(bits as i32) {
+            (Kind::Enum(index), WireValue::Varint(bits)) => match types.enums[index].name_of(bits as i32) {
                 Some(name) => self.string(name),
                 None => self.integer(bits as i32, false),
             },
-            _ => return Err(other_wire_type(raw)),
+            _ => return Err(wire_type_error(raw)),
         }
         Ok(())
     }
@@ -239,7 +239,7 @@ impl<'a> Printer<'a, '_> {
             ScalarValue::Float(value) => self.number(&number::float(value), !value.is_finite()),
             ScalarValue::Double(value) => self.number(&number::double(value), !value.is_finite()),
             ScalarValue::Text(text) => self.string(text),
-            ScalarValue::Bytes(bytes) if self.style.marks_bytes => self.string(&crate::model::marked(bytes)),
+            ScalarValue::Bytes(bytes) if self.style.marks_bytes => self.string(&crate::model::to_marked_string(bytes)),
             ScalarValue::Bytes(bytes) => ottla_java::json::base64(self.out, bytes),
         }
     }
@@ -254,14 +254,14 @@ impl<'a> Printer<'a, '_> {
     }
 
     fn string(&mut self, text: &str) {
-        string(text, self.style, self.out);
+        write_string(text, self.style, self.out);
     }
 
     /// Prints a `google.protobuf.Value`.
-    fn dynamic_value(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> CodecResult {
+    fn dynamic_value(&mut self, message: &'a MessageType, mut fields: OccurrenceRange, depth: usize) -> CodecResult {
         let Some((index, own)) = self.found.next_field(&mut fields) else { return self.end("null") };
         let member = &message.members[index];
-        if let (Kind::Scalar(Scalar::Double), Raw::Eight(bits)) = (member.kind, self.found.raw(own.end - 1))
+        if let (Kind::Scalar(Scalar::Double), WireValue::Eight(bits)) = (member.kind, self.found.raw(own.end - 1))
             && !f64::from_bits(bits).is_finite()
         {
             return Err(Fault::new(format!("a Value cannot be {} in JSON", f64::from_bits(bits))));
@@ -269,9 +269,9 @@ impl<'a> Printer<'a, '_> {
         self.field(member, own, depth)
     }
 
-    fn time(&mut self, message: &'a MessageType, fields: &Run) -> CodecResult {
+    fn time(&mut self, message: &'a MessageType, fields: &OccurrenceRange) -> CodecResult {
         let parts = (self.found.part(message, fields, 1, Scalar::Int64)?, self.found.part(message, fields, 2, Scalar::Int32)?);
-        let (ScalarValue::Long(seconds), ScalarValue::Int(nanos)) = parts else { return Err(message.redefined()) };
+        let (ScalarValue::Long(seconds), ScalarValue::Int(nanos)) = parts else { return Err(message.redefinition_error()) };
         let text = match message.well_known {
             Some(WellKnown::Timestamp) => check_timestamp(Timestamp { seconds, nanos: nanos as i32 })?.to_string(),
             _ => check_duration(Duration { seconds, nanos: nanos as i32 })?.to_string(),
@@ -280,9 +280,9 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn field_mask(&mut self, message: &'a MessageType, fields: &Run) -> CodecResult {
+    fn field_mask(&mut self, message: &'a MessageType, fields: &OccurrenceRange) -> CodecResult {
         let mut paths = Vec::new();
-        for at in self.found.of(message, fields, message.standard_scalar(1, Scalar::String, true)?) {
+        for at in self.found.of(message, fields, message.well_known_scalar(1, Scalar::String, true)?) {
             match Scalar::String.read(self.found.raw(at))? {
                 ScalarValue::Text(path) if !path.is_empty() => paths.push(camel_case(path)),
                 _ => {}
@@ -292,16 +292,16 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn any(&mut self, any: &'a MessageType, fields: &Run, depth: usize) -> CodecResult {
+    fn any(&mut self, any: &'a MessageType, fields: &OccurrenceRange, depth: usize) -> CodecResult {
         let parts = (self.found.part(any, fields, 1, Scalar::String)?, self.found.part(any, fields, 2, Scalar::Bytes)?);
-        let (ScalarValue::Text(url), ScalarValue::Bytes(bytes)) = parts else { return Err(any.redefined()) };
+        let (ScalarValue::Text(url), ScalarValue::Bytes(bytes)) = parts else { return Err(any.redefinition_error()) };
         if url.is_empty() && bytes.is_empty() {
             return self.end("{}");
         }
         self.put("{\"@type\":");
         self.string(url);
         let (types, content) = (self.types, self.found.push(bytes));
-        match types.message_of_url(url) {
+        match types.resolve_type_url(url) {
             Ok(message) if message.well_known.is_some() => {
                 self.put(",\"value\":");
                 self.message(message, content, depth + 1)?;
@@ -312,7 +312,7 @@ impl<'a> Printer<'a, '_> {
             }
             Err(unknown) if self.style.as_java => return Err(unknown),
             Err(_) => {
-                self.put(&format!(",\"{ANY_BYTES}\":"));
+                self.put(&format!(",\"{ANY_BYTES_KEY}\":"));
                 self.plain(ScalarValue::Bytes(bytes));
             }
         }

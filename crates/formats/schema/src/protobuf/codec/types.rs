@@ -11,10 +11,10 @@ use super::scalar::Scalar;
 use crate::excerpt::excerpt;
 use crate::fault::Fault;
 use crate::protobuf::features::Presence;
-use crate::protobuf::wire::{Malformed, Raw};
+use crate::protobuf::wire::{Malformed, WireValue};
 
 /// The key under which an `Any` has its content in base64. No field can have this name.
-pub(super) const ANY_BYTES: &str = "@value";
+pub(super) const ANY_BYTES_KEY: &str = "@value";
 
 #[derive(Default)]
 pub struct Types {
@@ -26,7 +26,7 @@ pub struct Types {
 
 impl Types {
     /// Returns the message that the URL in an `Any` names.
-    pub(super) fn message_of_url(&self, url: &str) -> CodecResult<&MessageType> {
+    pub(super) fn resolve_type_url(&self, url: &str) -> CodecResult<&MessageType> {
         let index = url.rsplit_once('/').and_then(|(_, name)| self.by_name.get(name));
         let unknown = || Fault::new(format!("neither the schema nor its references define the type {:?}", excerpt(url)));
         index.map(|index| &self.messages[*index]).ok_or_else(unknown)
@@ -67,16 +67,16 @@ impl MessageType {
 
     /// Returns a field of a well-known type or of a map's entry, which a schema may have redefined.
     pub(super) fn standard(&self, number: u32) -> CodecResult<&Member> {
-        self.index_of(number).map(|index| &self.members[index]).ok_or_else(|| self.redefined())
+        self.index_of(number).map(|index| &self.members[index]).ok_or_else(|| self.redefinition_error())
     }
 
     /// Like `standard`, but also checks the field's type.
-    pub fn standard_scalar(&self, number: u32, scalar: Scalar, is_list: bool) -> CodecResult<&Member> {
+    pub fn well_known_scalar(&self, number: u32, scalar: Scalar, is_list: bool) -> CodecResult<&Member> {
         let member = self.standard(number)?;
-        if member.kind == Kind::Scalar(scalar) && member.is_list == is_list { Ok(member) } else { Err(self.redefined()) }
+        if member.kind == Kind::Scalar(scalar) && member.is_list == is_list { Ok(member) } else { Err(self.redefinition_error()) }
     }
 
-    pub(super) fn redefined(&self) -> Fault {
+    pub(super) fn redefinition_error(&self) -> Fault {
         Fault::new(format!("the schema's definition of {} differs from the standard Protobuf one", self.full_name))
     }
 }
@@ -100,7 +100,7 @@ pub struct Member {
     pub(super) is_delimited: bool,
     /// Whether the value is encoded even if it equals the default.
     pub(super) writes_default: bool,
-    pub was_group: WasGroup,
+    pub was_group: GroupLikelihood,
     /// The `params` of its option `confluent.field_meta`.
     pub params: Vec<(String, String)>,
     /// Whether Confluent's tools leave it out, as they do with extensions and with `group`.
@@ -113,16 +113,16 @@ pub struct Member {
 
 impl Member {
     /// Returns whether a value has a wire type that the field can have.
-    pub(super) fn takes(&self, raw: Raw<'_>) -> bool {
+    pub(super) fn accepts_wire_type(&self, raw: WireValue<'_>) -> bool {
         match self.kind {
             Kind::Message(_) => raw.message().is_some(),
-            kind => raw.wire_type() == kind.wire_type() || self.is_list && matches!(raw, Raw::Sized(_)),
+            kind => raw.wire_type() == kind.wire_type() || self.is_list && matches!(raw, WireValue::Sized(_)),
         }
     }
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum WasGroup {
+pub enum GroupLikelihood {
     No,
     /// The name could also be hand-written, as in `Address address`.
     Possibly,
@@ -156,13 +156,13 @@ impl Kind {
     /// Returns the items in one occurrence of a list. Readers take numbers packed or one by one,
     /// whatever the schema says. The caller must stop at an error.
     #[inline]
-    pub fn items(self, raw: Raw<'_>) -> impl Iterator<Item = Result<Raw<'_>, Malformed>> {
+    pub fn items(self, raw: WireValue<'_>) -> impl Iterator<Item = Result<WireValue<'_>, Malformed>> {
         let (single, mut packed) = match raw {
-            Raw::Sized(items) if self.is_packable() => (None, items),
+            WireValue::Sized(items) if self.is_packable() => (None, items),
             _ => (Some(Ok(raw)), &[][..]),
         };
         let wire_type = self.wire_type();
-        single.into_iter().chain(std::iter::from_fn(move || (!packed.is_empty()).then(|| Raw::read(wire_type, &mut packed))))
+        single.into_iter().chain(std::iter::from_fn(move || (!packed.is_empty()).then(|| WireValue::read(wire_type, &mut packed))))
     }
 }
 
@@ -197,7 +197,7 @@ pub(super) enum WellKnown {
 }
 
 impl WellKnown {
-    pub(super) fn of(full_name: &str) -> Option<WellKnown> {
+    pub(super) fn from_name(full_name: &str) -> Option<WellKnown> {
         Some(match full_name.strip_prefix("google.protobuf.")? {
             "Any" => WellKnown::Any,
             "Duration" => WellKnown::Duration,

@@ -2,25 +2,25 @@
 //! values that have no JSON, such as an `Any` of a foreign type.
 
 use super::fault::{CodecResult, check_depth};
-use super::occurrences::{Occurrences, Run};
+use super::occurrences::{Occurrences, OccurrenceRange};
 use super::types::{Kind, Member, MessageType, Types};
-use crate::protobuf::wire::Raw;
+use crate::protobuf::wire::WireValue;
 
 pub(super) fn validate(types: &Types, message: &MessageType, bytes: &[u8]) -> CodecResult {
-    let mut walk = Walk { types, found: Occurrences::default() };
+    let mut walk = MessageValidator { types, found: Occurrences::default() };
     // A generated parser reads a replaced value too, and fails if that is damaged.
     walk.found.keeps_replaced = true;
     let record = walk.found.push(bytes);
     walk.message(message, record, 1)
 }
 
-struct Walk<'a> {
+struct MessageValidator<'a> {
     types: &'a Types,
     found: Occurrences<'a>,
 }
 
-impl Walk<'_> {
-    fn message(&mut self, message: &MessageType, parts: Run, depth: usize) -> CodecResult {
+impl MessageValidator<'_> {
+    fn message(&mut self, message: &MessageType, parts: OccurrenceRange, depth: usize) -> CodecResult {
         check_depth(depth)?;
         let fields = self.found.open(message, parts)?;
         self.found.check_required(message, &fields)?;
@@ -33,7 +33,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn field(&mut self, member: &Member, mut own: Run, depth: usize) -> CodecResult {
+    fn field(&mut self, member: &Member, mut own: OccurrenceRange, depth: usize) -> CodecResult {
         let types = self.types;
         match member.kind {
             Kind::Message(index) if member.is_list => own.try_for_each(|at| self.message(&types.messages[index], at..at + 1, depth + 1)),
@@ -44,9 +44,9 @@ impl Walk<'_> {
 }
 
 /// Checks one scalar or enum, or the items of a packed field.
-fn check_scalars(kind: Kind, raw: Raw<'_>) -> CodecResult {
+fn check_scalars(kind: Kind, raw: WireValue<'_>) -> CodecResult {
     match (kind, raw) {
-        (_, Raw::Sized(_)) if kind.is_packable() => Ok(kind.items(raw).try_for_each(|item| item.map(drop))?),
+        (_, WireValue::Sized(_)) if kind.is_packable() => Ok(kind.items(raw).try_for_each(|item| item.map(drop))?),
         (Kind::Scalar(scalar), _) => scalar.read(raw).map(drop),
         _ => Ok(()),
     }

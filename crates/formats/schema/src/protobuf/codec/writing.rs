@@ -15,7 +15,7 @@ impl Member {
                 content(out)?;
                 encode_key(self.number, WireType::EndGroup, out);
             }
-            Kind::Message(_) => self.write_sized(out, content)?,
+            Kind::Message(_) => self.write_length_prefixed(out, content)?,
             kind => {
                 let start = out.len();
                 encode_key(self.number, kind.wire_type(), out);
@@ -37,13 +37,13 @@ impl Member {
         mut content: impl FnMut(T, &mut Vec<u8>) -> Result<(), E>,
     ) -> Result<(), E> {
         if self.is_packed && items.len() > 0 {
-            return self.write_sized(out, |out| items.try_for_each(|item| content(item, out)));
+            return self.write_length_prefixed(out, |out| items.try_for_each(|item| content(item, out)));
         }
         items.try_for_each(|item| self.write(out, |out| content(item, out)))
     }
 
     /// Writes length-prefixed content. The length is filled in afterwards.
-    fn write_sized<E>(&self, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<(), E> {
+    fn write_length_prefixed<E>(&self, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<(), E> {
         encode_key(self.number, WireType::LengthDelimited, out);
         let start = out.len();
         content(out)?;

@@ -1,31 +1,31 @@
 //! The fields of an encoded message by their numbers, without a schema.
 
 use crate::model::SchemaError;
-use crate::protobuf::tree::{Budget, MAX_NAME_BYTES};
-use crate::protobuf::wire::Raw;
+use crate::protobuf::tree::{ElementBudget, MAX_NAME_BYTES};
+use crate::protobuf::wire::WireValue;
 
-pub(super) fn malformed(reason: &str) -> SchemaError {
+pub(super) fn malformed_error(reason: &str) -> SchemaError {
     SchemaError::Invalid(format!("the base64 text is not a FileDescriptorProto: {reason}"))
 }
 
 #[derive(Default)]
-pub(super) struct Fields<'a> {
+pub(super) struct RawFields<'a> {
     integers: Vec<(u32, u64)>,
     delimited: Vec<(u32, &'a [u8])>,
 }
 
-impl<'a> Fields<'a> {
-    pub(super) fn parse(bytes: &'a [u8], budget: &mut Budget) -> Result<Fields<'a>, SchemaError> {
-        let mut fields = Fields::default();
+impl<'a> RawFields<'a> {
+    pub(super) fn parse(bytes: &'a [u8], budget: &mut ElementBudget) -> Result<RawFields<'a>, SchemaError> {
+        let mut fields = RawFields::default();
         fields.merge(bytes, budget)?;
         Ok(fields)
     }
 
-    fn merge(&mut self, mut bytes: &'a [u8], budget: &mut Budget) -> Result<(), SchemaError> {
+    fn merge(&mut self, mut bytes: &'a [u8], budget: &mut ElementBudget) -> Result<(), SchemaError> {
         while !bytes.is_empty() {
-            match Raw::read_field(&mut bytes).map_err(|reason| malformed(&reason.to_string()))? {
-                (number, Raw::Varint(value)) => self.integers.push((number, value)),
-                (number, Raw::Sized(content)) => {
+            match WireValue::read_field(&mut bytes).map_err(|reason| malformed_error(&reason.to_string()))? {
+                (number, WireValue::Varint(value)) => self.integers.push((number, value)),
+                (number, WireValue::Sized(content)) => {
                     budget.spend(1)?;
                     self.delimited.push((number, content));
                 }
@@ -70,13 +70,13 @@ impl<'a> Fields<'a> {
         }
     }
 
-    pub(super) fn children(&self, number: u32, budget: &mut Budget) -> Result<Vec<Fields<'a>>, SchemaError> {
-        self.all(number).into_iter().map(|bytes| Fields::parse(bytes, budget)).collect()
+    pub(super) fn children(&self, number: u32, budget: &mut ElementBudget) -> Result<Vec<RawFields<'a>>, SchemaError> {
+        self.all(number).into_iter().map(|bytes| RawFields::parse(bytes, budget)).collect()
     }
 
     /// Returns a singular message field, merging repeated occurrences.
-    pub(super) fn child(&self, number: u32, budget: &mut Budget) -> Result<Fields<'a>, SchemaError> {
-        let mut child = Fields::default();
+    pub(super) fn child(&self, number: u32, budget: &mut ElementBudget) -> Result<RawFields<'a>, SchemaError> {
+        let mut child = RawFields::default();
         self.all(number).into_iter().try_for_each(|bytes| child.merge(bytes, budget))?;
         Ok(child)
     }
@@ -84,22 +84,22 @@ impl<'a> Fields<'a> {
 
 /// An encoded message. The caller adds the fields in the order of their numbers.
 #[derive(Default)]
-pub(super) struct Encoded(pub(super) Vec<u8>);
+pub(super) struct EncodedMessage(pub(super) Vec<u8>);
 
-impl Encoded {
+impl EncodedMessage {
     pub(super) fn integer(&mut self, number: u32, value: i32) {
-        Raw::int32(value).write_field(number, &mut self.0);
+        WireValue::int32(value).write_field(number, &mut self.0);
     }
 
     pub(super) fn text(&mut self, number: u32, text: &str) {
-        Raw::Sized(text.as_bytes()).write_field(number, &mut self.0);
+        WireValue::Sized(text.as_bytes()).write_field(number, &mut self.0);
     }
 
-    pub(super) fn child(&mut self, number: u32, child: &Encoded) {
-        Raw::Sized(&child.0).write_field(number, &mut self.0);
+    pub(super) fn child(&mut self, number: u32, child: &EncodedMessage) {
+        WireValue::Sized(&child.0).write_field(number, &mut self.0);
     }
 
-    pub(super) fn child_unless_empty(&mut self, number: u32, child: &Encoded) {
+    pub(super) fn write_child_if_nonempty(&mut self, number: u32, child: &EncodedMessage) {
         if !child.0.is_empty() {
             self.child(number, child);
         }

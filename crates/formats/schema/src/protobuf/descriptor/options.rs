@@ -4,27 +4,27 @@
 use indexmap::IndexMap;
 use ottla_wire::internal::SharedSort;
 
-use super::fields::{Encoded, Fields};
+use super::fields::{EncodedMessage, RawFields};
 use crate::model::SchemaError;
-use crate::protobuf::normalize::{by_key, distinct_items};
+use crate::protobuf::normalize::{group_by_key, distinct_items};
 use crate::protobuf::number;
-use crate::protobuf::tree::{Budget, ProtoOption, Value};
+use crate::protobuf::tree::{ElementBudget, ProtoOption, Value};
 
 /// The name, the number and the type of an option or of a field in one.
-pub(super) struct OptionDef(&'static str, u32, Kind);
+pub(super) struct OptionDef(&'static str, u32, OptionType);
 
-enum Kind {
+enum OptionType {
     Bool,
     Integer,
     Text,
     Enum(&'static [(i32, &'static str)]),
     Message(&'static [OptionDef]),
-    Repeated(&'static Kind),
+    Repeated(&'static OptionType),
     /// A `confluent.Meta`.
     Meta,
 }
 
-use Kind::{Bool, Integer, Meta, Repeated, Text};
+use OptionType::{Bool, Integer, Meta, Repeated, Text};
 
 pub(super) const FILE: &[OptionDef] = &[
     OptionDef("java_package", 1, Text),
@@ -32,7 +32,7 @@ pub(super) const FILE: &[OptionDef] = &[
     OptionDef("java_multiple_files", 10, Bool),
     OptionDef("java_generate_equals_and_hash", 20, Bool),
     OptionDef("java_string_check_utf8", 27, Bool),
-    OptionDef("optimize_for", 9, Kind::Enum(&[(1, "SPEED"), (2, "CODE_SIZE"), (3, "LITE_RUNTIME")])),
+    OptionDef("optimize_for", 9, OptionType::Enum(&[(1, "SPEED"), (2, "CODE_SIZE"), (3, "LITE_RUNTIME")])),
     OptionDef("go_package", 11, Text),
     OptionDef("cc_generic_services", 16, Bool),
     OptionDef("java_generic_services", 17, Bool),
@@ -59,14 +59,14 @@ pub(super) const MESSAGE: &[OptionDef] = &[
 ];
 
 pub(super) const FIELD: &[OptionDef] = &[
-    OptionDef("ctype", 1, Kind::Enum(&[(0, "STRING"), (1, "CORD"), (2, "STRING_PIECE")])),
+    OptionDef("ctype", 1, OptionType::Enum(&[(0, "STRING"), (1, "CORD"), (2, "STRING_PIECE")])),
     OptionDef("packed", 2, Bool),
-    OptionDef("jstype", 6, Kind::Enum(&[(0, "JS_NORMAL"), (1, "JS_STRING"), (2, "JS_NUMBER")])),
+    OptionDef("jstype", 6, OptionType::Enum(&[(0, "JS_NORMAL"), (1, "JS_STRING"), (2, "JS_NUMBER")])),
     OptionDef("deprecated", 3, Bool),
     OptionDef("debug_redact", 16, Bool),
-    OptionDef("retention", 17, Kind::Enum(&[(0, "RETENTION_UNKNOWN"), (1, "RETENTION_RUNTIME"), (2, "RETENTION_SOURCE")])),
+    OptionDef("retention", 17, OptionType::Enum(&[(0, "RETENTION_UNKNOWN"), (1, "RETENTION_RUNTIME"), (2, "RETENTION_SOURCE")])),
     OptionDef("targets", 19, Repeated(&TARGET)),
-    OptionDef("edition_defaults", 20, Repeated(&Kind::Message(&[OptionDef("edition", 3, EDITION), OptionDef("value", 2, Text)]))),
+    OptionDef("edition_defaults", 20, Repeated(&OptionType::Message(&[OptionDef("edition", 3, EDITION), OptionDef("value", 2, Text)]))),
     OptionDef("features", 21, FEATURES),
     OptionDef("feature_support", 22, FEATURE_SUPPORT),
     OptionDef("confluent.field_meta", 1088, Meta),
@@ -77,7 +77,7 @@ pub(super) const ONEOF: &[OptionDef] = &[OptionDef("features", 1, FEATURES)];
 pub(super) const EXTENSIONS: &[OptionDef] = &[
     OptionDef("declaration", 2, Repeated(&DECLARATION)),
     OptionDef("features", 50, FEATURES),
-    OptionDef("verification", 3, Kind::Enum(&[(0, "DECLARATION"), (1, "UNVERIFIED")])),
+    OptionDef("verification", 3, OptionType::Enum(&[(0, "DECLARATION"), (1, "UNVERIFIED")])),
 ];
 
 pub(super) const ENUM: &[OptionDef] = &[
@@ -99,11 +99,11 @@ pub(super) const SERVICE: &[OptionDef] = &[OptionDef("deprecated", 33, Bool), Op
 
 pub(super) const METHOD: &[OptionDef] = &[
     OptionDef("deprecated", 33, Bool),
-    OptionDef("idempotency_level", 34, Kind::Enum(&[(0, "IDEMPOTENCY_UNKNOWN"), (1, "NO_SIDE_EFFECTS"), (2, "IDEMPOTENT")])),
+    OptionDef("idempotency_level", 34, OptionType::Enum(&[(0, "IDEMPOTENCY_UNKNOWN"), (1, "NO_SIDE_EFFECTS"), (2, "IDEMPOTENT")])),
     OptionDef("features", 35, FEATURES),
 ];
 
-const DECLARATION: Kind = Kind::Message(&[
+const DECLARATION: OptionType = OptionType::Message(&[
     OptionDef("number", 1, Integer),
     OptionDef("full_name", 2, Text),
     OptionDef("type", 3, Text),
@@ -111,23 +111,23 @@ const DECLARATION: Kind = Kind::Message(&[
     OptionDef("repeated", 6, Bool),
 ]);
 
-const FEATURES: Kind = Kind::Message(&[
-    OptionDef("field_presence", 1, Kind::Enum(&[(0, "FIELD_PRESENCE_UNKNOWN"), (1, "EXPLICIT"), (2, "IMPLICIT"), (3, "LEGACY_REQUIRED")])),
-    OptionDef("enum_type", 2, Kind::Enum(&[(0, "ENUM_TYPE_UNKNOWN"), (1, "OPEN"), (2, "CLOSED")])),
-    OptionDef("repeated_field_encoding", 3, Kind::Enum(&[(0, "REPEATED_FIELD_ENCODING_UNKNOWN"), (1, "PACKED"), (2, "EXPANDED")])),
-    OptionDef("utf8_validation", 4, Kind::Enum(&[(0, "UTF8_VALIDATION_UNKNOWN"), (2, "VERIFY"), (3, "NONE")])),
-    OptionDef("message_encoding", 5, Kind::Enum(&[(0, "MESSAGE_ENCODING_UNKNOWN"), (1, "LENGTH_PREFIXED"), (2, "DELIMITED")])),
-    OptionDef("json_format", 6, Kind::Enum(&[(0, "JSON_FORMAT_UNKNOWN"), (1, "ALLOW"), (2, "LEGACY_BEST_EFFORT")])),
+const FEATURES: OptionType = OptionType::Message(&[
+    OptionDef("field_presence", 1, OptionType::Enum(&[(0, "FIELD_PRESENCE_UNKNOWN"), (1, "EXPLICIT"), (2, "IMPLICIT"), (3, "LEGACY_REQUIRED")])),
+    OptionDef("enum_type", 2, OptionType::Enum(&[(0, "ENUM_TYPE_UNKNOWN"), (1, "OPEN"), (2, "CLOSED")])),
+    OptionDef("repeated_field_encoding", 3, OptionType::Enum(&[(0, "REPEATED_FIELD_ENCODING_UNKNOWN"), (1, "PACKED"), (2, "EXPANDED")])),
+    OptionDef("utf8_validation", 4, OptionType::Enum(&[(0, "UTF8_VALIDATION_UNKNOWN"), (2, "VERIFY"), (3, "NONE")])),
+    OptionDef("message_encoding", 5, OptionType::Enum(&[(0, "MESSAGE_ENCODING_UNKNOWN"), (1, "LENGTH_PREFIXED"), (2, "DELIMITED")])),
+    OptionDef("json_format", 6, OptionType::Enum(&[(0, "JSON_FORMAT_UNKNOWN"), (1, "ALLOW"), (2, "LEGACY_BEST_EFFORT")])),
 ]);
 
-const FEATURE_SUPPORT: Kind = Kind::Message(&[
+const FEATURE_SUPPORT: OptionType = OptionType::Message(&[
     OptionDef("edition_introduced", 1, EDITION),
     OptionDef("edition_deprecated", 2, EDITION),
     OptionDef("deprecation_warning", 3, Text),
     OptionDef("edition_removed", 4, EDITION),
 ]);
 
-const EDITION: Kind = Kind::Enum(&[
+const EDITION: OptionType = OptionType::Enum(&[
     (0, "EDITION_UNKNOWN"),
     (900, "EDITION_LEGACY"),
     (998, "EDITION_PROTO2"),
@@ -139,7 +139,7 @@ const EDITION: Kind = Kind::Enum(&[
     (i32::MAX, "EDITION_MAX"),
 ]);
 
-const TARGET: Kind = Kind::Enum(&[
+const TARGET: OptionType = OptionType::Enum(&[
     (0, "TARGET_TYPE_UNKNOWN"),
     (1, "TARGET_TYPE_FILE"),
     (2, "TARGET_TYPE_EXTENSION_RANGE"),
@@ -153,17 +153,17 @@ const TARGET: Kind = Kind::Enum(&[
 ]);
 
 /// The fields of a `confluent.Rule`, numbered from 1.
-const RULE: [&str; 4] = ["name", "doc", "expr", "sql"];
+const RULE_FIELDS: [&str; 4] = ["name", "doc", "expr", "sql"];
 
 /// Reads the options that `owner` has in the field with this number.
-pub(super) fn read(owner: &Fields<'_>, number: u32, table: &[OptionDef], budget: &mut Budget) -> Result<Vec<ProtoOption>, SchemaError> {
-    settings(&owner.child(number, budget)?, table, budget)
+pub(super) fn read(owner: &RawFields<'_>, number: u32, table: &[OptionDef], budget: &mut ElementBudget) -> Result<Vec<ProtoOption>, SchemaError> {
+    read_option_values(&owner.child(number, budget)?, table, budget)
 }
 
-fn settings(fields: &Fields<'_>, table: &[OptionDef], budget: &mut Budget) -> Result<Vec<ProtoOption>, SchemaError> {
+fn read_option_values(fields: &RawFields<'_>, table: &[OptionDef], budget: &mut ElementBudget) -> Result<Vec<ProtoOption>, SchemaError> {
     let mut settings = Vec::new();
     for OptionDef(name, number, kind) in table {
-        let mut values = values(fields, *number, kind, budget)?;
+        let mut values = read_field_values(fields, *number, kind, budget)?;
         budget.spend(values.len())?;
         if !matches!(kind, Repeated(_)) {
             values = values.pop().into_iter().collect();
@@ -173,37 +173,37 @@ fn settings(fields: &Fields<'_>, table: &[OptionDef], budget: &mut Budget) -> Re
     Ok(settings)
 }
 
-fn values(fields: &Fields<'_>, number: u32, kind: &Kind, budget: &mut Budget) -> Result<Vec<Value>, SchemaError> {
+fn read_field_values(fields: &RawFields<'_>, number: u32, kind: &OptionType, budget: &mut ElementBudget) -> Result<Vec<Value>, SchemaError> {
     let integers = fields.integers(number).into_iter();
     Ok(match kind {
         Bool => integers.map(|value| Value::Word((value != 0).to_string())).collect(),
         Integer => integers.map(|value| Value::Number(value.to_string())).collect(),
         Text => fields.texts(number).into_iter().map(Value::Text).collect(),
-        Kind::Enum(constants) => {
+        OptionType::Enum(constants) => {
             let known = integers.filter_map(|value| constants.iter().find(|constant| constant.0 == value));
             known.map(|constant| Value::Word(constant.1.to_owned())).collect()
         }
-        Kind::Message(table) => {
+        OptionType::Message(table) => {
             let mut messages = Vec::new();
             for child in fields.children(number, budget)? {
-                messages.push(Value::Map(settings(&child, table, budget)?.into_iter().map(|field| (field.name, field.value)).collect()));
+                messages.push(Value::Map(read_option_values(&child, table, budget)?.into_iter().map(|field| (field.name, field.value)).collect()));
             }
             messages
         }
-        Repeated(item) => values(fields, number, item, budget)?,
+        Repeated(item) => read_field_values(fields, number, item, budget)?,
         Meta => read_meta(&fields.child(number, budget)?, budget)?.into_iter().collect(),
     })
 }
 
 /// Builds a message from the non-empty entries, if there are any.
-fn filled(entries: Vec<(&str, Value)>) -> Option<Value> {
+fn nonempty_message(entries: Vec<(&str, Value)>) -> Option<Value> {
     let is_empty = |value: &Value| value.literal() == Some("") || matches!(value, Value::List(items) if items.is_empty());
     let map: IndexMap<_, _> = entries.into_iter().filter(|entry| !is_empty(&entry.1)).map(|(key, value)| (key.to_owned(), value)).collect();
     (!map.is_empty()).then_some(Value::Map(map))
 }
 
-fn read_meta(meta: &Fields<'_>, budget: &mut Budget) -> Result<Option<Value>, SchemaError> {
-    let text = |fields: &Fields<'_>, number| fields.text(number).unwrap_or_default();
+fn read_meta(meta: &RawFields<'_>, budget: &mut ElementBudget) -> Result<Option<Value>, SchemaError> {
+    let text = |fields: &RawFields<'_>, number| fields.text(number).unwrap_or_default();
     let params: IndexMap<String, String> = meta.children(2, budget)?.iter().map(|entry| (text(entry, 1), text(entry, 2))).collect();
     let params = params.into_iter().map(|(key, value)| {
         let value_first = key == "precision" || key == "scale";
@@ -215,8 +215,8 @@ fn read_meta(meta: &Fields<'_>, budget: &mut Budget) -> Result<Option<Value>, Sc
     });
     let rules = meta.children(4, budget)?;
     let rules =
-        rules.iter().filter_map(|rule| filled((1..).zip(RULE).map(|(number, key)| (key, Value::Text(text(rule, number)))).collect()));
-    Ok(filled(vec![
+        rules.iter().filter_map(|rule| nonempty_message((1..).zip(RULE_FIELDS).map(|(number, key)| (key, Value::Text(text(rule, number)))).collect()));
+    Ok(nonempty_message(vec![
         ("doc", Value::Text(text(meta, 1))),
         ("params", Value::List(params.collect())),
         ("tags", Value::List(meta.texts(3).into_iter().map(Value::Text).collect())),
@@ -225,7 +225,7 @@ fn read_meta(meta: &Fields<'_>, budget: &mut Budget) -> Result<Option<Value>, Sc
 }
 
 /// Encodes the options that the table knows.
-pub(super) fn write(options: &[ProtoOption], table: &[OptionDef]) -> Encoded {
+pub(super) fn write(options: &[ProtoOption], table: &[OptionDef]) -> EncodedMessage {
     let mut by_name: IndexMap<String, Vec<Value>> = IndexMap::new();
     for option in options {
         let value = option.value.clone().into_aggregate();
@@ -238,28 +238,28 @@ pub(super) fn write(options: &[ProtoOption], table: &[OptionDef]) -> Encoded {
     write_message(by_name, table)
 }
 
-fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[OptionDef]) -> Encoded {
+fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[OptionDef]) -> EncodedMessage {
     let mut present: Vec<_> = table.iter().filter_map(|known| Some((known, by_name.swap_remove(known.0)?))).collect();
     present.shared_sort_by_key(|(known, _)| known.1);
-    let mut out = Encoded::default();
+    let mut out = EncodedMessage::default();
     present.into_iter().for_each(|(known, values)| write_field(&mut out, known.1, &known.2, values));
     out
 }
 
-fn write_field(out: &mut Encoded, number: u32, kind: &Kind, values: Vec<Value>) {
+fn write_field(out: &mut EncodedMessage, number: u32, kind: &OptionType, values: Vec<Value>) {
     let last = values.last().and_then(Value::literal).unwrap_or_default();
     match kind {
         Bool => out.integer(number, values.last().is_some_and(Value::is_true).into()),
-        Integer => out.integer(number, number::integer(last).unwrap_or(0) as i32),
+        Integer => out.integer(number, number::parse_integer(last).unwrap_or(0) as i32),
         Text => out.text(number, last),
-        Kind::Enum(constants) => out.integer(number, constants.iter().find(|constant| constant.1 == last).unwrap_or(&constants[0]).0),
-        Kind::Message(table) => out.child(number, &write_message(by_key(values), table)),
+        OptionType::Enum(constants) => out.integer(number, constants.iter().find(|constant| constant.1 == last).unwrap_or(&constants[0]).0),
+        OptionType::Message(table) => out.child(number, &write_message(group_by_key(values), table)),
         Repeated(item) => values.into_iter().for_each(|value| write_field(out, number, item, vec![value])),
-        Meta => out.child_unless_empty(number, &write_meta(by_key(values))),
+        Meta => out.write_child_if_nonempty(number, &write_meta(group_by_key(values))),
     }
 }
 
-fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> Encoded {
+fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> EncodedMessage {
     fn text<'a>(message: &'a Value, key: &str) -> &'a str {
         match message {
             Value::Map(map) => map.get(key).and_then(Value::literal).unwrap_or_default(),
@@ -270,22 +270,22 @@ fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> Encoded {
         mut values if values.len() == 1 => values.remove(0).into_items(),
         values => distinct_items(values),
     };
-    let mut meta = Encoded::default();
+    let mut meta = EncodedMessage::default();
     if let Some(doc) = items("doc").last().and_then(Value::literal).filter(|doc| !doc.is_empty()) {
         meta.text(1, doc);
     }
     for (key, value) in items("params").iter().map(|entry| (text(entry, "key"), text(entry, "value"))).collect::<IndexMap<_, _>>() {
-        let mut entry = Encoded::default();
+        let mut entry = EncodedMessage::default();
         entry.text(1, key);
         entry.text(2, value);
         meta.child(2, &entry);
     }
     items("tags").iter().filter_map(Value::literal).for_each(|tag| meta.text(3, tag));
     for item in items("rules") {
-        let mut rule = Encoded::default();
-        let texts = (1..).zip(RULE.map(|key| text(&item, key)));
+        let mut rule = EncodedMessage::default();
+        let texts = (1..).zip(RULE_FIELDS.map(|key| text(&item, key)));
         texts.filter(|(_, text)| !text.is_empty()).for_each(|(number, text)| rule.text(number, text));
-        meta.child_unless_empty(4, &rule);
+        meta.write_child_if_nonempty(4, &rule);
     }
     meta
 }

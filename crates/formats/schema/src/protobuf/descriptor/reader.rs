@@ -6,19 +6,19 @@ use std::collections::HashSet;
 
 use indexmap::IndexMap;
 
-use super::fields::{Fields, malformed};
+use super::fields::{RawFields, malformed_error};
 use super::{TYPE_GROUP, options};
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
 use crate::protobuf::tree::{
-    Budget, Constant, Enum, Extend, Extensions, Field, File, Label, Message, Method, Oneof, Payload, SCALARS, Service, Span, Syntax, Type,
+    ElementBudget, Constant, Enum, Extend, Extensions, Field, File, Label, Message, Method, Oneof, RpcMessageType, SCALARS, Service, Span, Syntax, Type,
     camel_case,
 };
 
-type Read<T> = Result<T, SchemaError>;
+type ReadResult<T> = Result<T, SchemaError>;
 
-pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut Budget) -> Read<File> {
-    let proto = Fields::parse(bytes, budget)?;
+pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut ElementBudget) -> ReadResult<File> {
+    let proto = RawFields::parse(bytes, budget)?;
     let mut file = File {
         syntax: proto.text(12).and_then(|name| Syntax::from_name(&name)),
         package: Some(proto.name(2)?).filter(|name| !name.is_empty()),
@@ -35,8 +35,8 @@ pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut Budget) -> Read<File>
     }
     let mut reader = Reader { budget, proto3: file.is_proto3() };
     file.messages = reader.messages(&proto, 4, 1)?;
-    file.enums = reader.each(&proto, 5, Reader::enumeration)?;
-    file.services = reader.each(&proto, 6, Reader::service)?;
+    file.enums = reader.read_repeated(&proto, 5, Reader::enumeration)?;
+    file.services = reader.read_repeated(&proto, 6, Reader::service)?;
     file.extends = reader.extends(&proto, 7)?;
     Ok(file)
 }
@@ -52,16 +52,16 @@ pub(in crate::protobuf) fn drop_default_json_names(messages: &mut [Message], ext
 }
 
 struct Reader<'a> {
-    budget: &'a mut Budget,
+    budget: &'a mut ElementBudget,
     proto3: bool,
 }
 
 impl Reader<'_> {
-    fn each<T>(&mut self, owner: &Fields<'_>, number: u32, read: fn(&mut Self, &Fields<'_>) -> Read<T>) -> Read<Vec<T>> {
+    fn read_repeated<T>(&mut self, owner: &RawFields<'_>, number: u32, read: fn(&mut Self, &RawFields<'_>) -> ReadResult<T>) -> ReadResult<Vec<T>> {
         owner.children(number, self.budget)?.iter().map(|child| read(self, child)).collect()
     }
 
-    fn messages(&mut self, owner: &Fields<'_>, number: u32, depth: usize) -> Read<Vec<Message>> {
+    fn messages(&mut self, owner: &RawFields<'_>, number: u32, depth: usize) -> ReadResult<Vec<Message>> {
         let mut messages = Vec::new();
         for proto in owner.children(number, self.budget)? {
             let mut message = self.members(&proto)?;
@@ -74,19 +74,19 @@ impl Reader<'_> {
         Ok(messages)
     }
 
-    fn members(&mut self, proto: &Fields<'_>) -> Read<Message> {
+    fn members(&mut self, proto: &RawFields<'_>) -> ReadResult<Message> {
         let mut message = Message {
             name: proto.name(1)?,
             reserved: self.reserved(proto, 9, 1)?,
             options: options::read(proto, 7, options::MESSAGE, self.budget)?,
-            oneofs: self.each(proto, 8, |reader, oneof| {
+            oneofs: self.read_repeated(proto, 8, |reader, oneof| {
                 Ok(Oneof { name: oneof.name(1)?, options: options::read(oneof, 2, options::ONEOF, reader.budget)?, ..Oneof::default() })
             })?,
-            extensions: self.each(proto, 5, |reader, range| {
-                Ok(Extensions { spans: vec![span(range, 1)], options: options::read(range, 3, options::EXTENSIONS, reader.budget)? })
+            extensions: self.read_repeated(proto, 5, |reader, range| {
+                Ok(Extensions { spans: vec![read_range(range, 1)], options: options::read(range, 3, options::EXTENSIONS, reader.budget)? })
             })?,
             extends: self.extends(proto, 6)?,
-            enums: self.each(proto, 4, Reader::enumeration)?,
+            enums: self.read_repeated(proto, 4, Reader::enumeration)?,
             ..Message::default()
         };
         for proto in proto.children(2, self.budget)? {
@@ -95,7 +95,7 @@ impl Reader<'_> {
             match proto.integer(9).filter(|_| !proto.flag(17)) {
                 Some(index) => {
                     let oneof = usize::try_from(index).ok().and_then(|index| message.oneofs.get_mut(index));
-                    let oneof = oneof.ok_or_else(|| malformed(&format!("the oneof of the field {:?} does not exist", field.name)))?;
+                    let oneof = oneof.ok_or_else(|| malformed_error(&format!("the oneof of the field {:?} does not exist", field.name)))?;
                     oneof.fields.push(Field { label: None, ..field });
                 }
                 None => message.fields.push(field),
@@ -105,7 +105,7 @@ impl Reader<'_> {
         Ok(message)
     }
 
-    fn field(&mut self, proto: &Fields<'_>) -> Read<Field> {
+    fn field(&mut self, proto: &RawFields<'_>) -> ReadResult<Field> {
         let label = match Label::ALL.into_iter().find(|&label| Some(label as i32) == proto.integer(4)) {
             _ if proto.flag(17) => Some(Label::Optional),
             Some(Label::Repeated) => Some(Label::Repeated),
@@ -116,7 +116,7 @@ impl Reader<'_> {
         let mut kind = proto.name(6)?;
         if kind.is_empty() {
             let scalar = SCALARS.iter().find(|scalar| scalar.1 == proto.integer(5).unwrap_or(1));
-            kind.push_str(scalar.ok_or_else(|| malformed(&format!("the field {name:?} has no type")))?.0);
+            kind.push_str(scalar.ok_or_else(|| malformed_error(&format!("the field {name:?} has no type")))?.0);
         }
         Ok(Field {
             default: proto.text(7).filter(|_| !self.proto3),
@@ -127,7 +127,7 @@ impl Reader<'_> {
         })
     }
 
-    fn extends(&mut self, owner: &Fields<'_>, number: u32) -> Read<Vec<Extend>> {
+    fn extends(&mut self, owner: &RawFields<'_>, number: u32) -> ReadResult<Vec<Extend>> {
         let mut by_message: IndexMap<String, Vec<Field>> = IndexMap::new();
         for proto in owner.children(number, self.budget)? {
             by_message.entry(proto.name(2)?).or_default().push(self.field(&proto)?);
@@ -136,34 +136,34 @@ impl Reader<'_> {
     }
 
     /// Reads the reserved ranges from field `number` and the reserved names from `number + 1`.
-    fn reserved(&mut self, owner: &Fields<'_>, number: u32, overshoot: i32) -> Read<Vec<Vec<Span>>> {
+    fn reserved(&mut self, owner: &RawFields<'_>, number: u32, overshoot: i32) -> ReadResult<Vec<Vec<Span>>> {
         let ranges = owner.children(number, self.budget)?;
         let names = owner.texts(number + 1).into_iter().map(Span::Name);
-        Ok(ranges.iter().map(|range| span(range, overshoot)).chain(names).map(|span| vec![span]).collect())
+        Ok(ranges.iter().map(|range| read_range(range, overshoot)).chain(names).map(|span| vec![span]).collect())
     }
 
-    fn enumeration(&mut self, proto: &Fields<'_>) -> Read<Enum> {
+    fn enumeration(&mut self, proto: &RawFields<'_>) -> ReadResult<Enum> {
         Ok(Enum {
             name: proto.name(1)?,
             visibility: None,
             reserved: self.reserved(proto, 4, 0)?,
             options: options::read(proto, 3, options::ENUM, self.budget)?,
-            constants: self.each(proto, 2, |reader, constant| {
+            constants: self.read_repeated(proto, 2, |reader, constant| {
                 let options = options::read(constant, 3, options::CONSTANT, reader.budget)?;
                 Ok(Constant { name: constant.name(1)?, number: constant.integer(2).unwrap_or(0), options })
             })?,
         })
     }
 
-    fn service(&mut self, proto: &Fields<'_>) -> Read<Service> {
+    fn service(&mut self, proto: &RawFields<'_>) -> ReadResult<Service> {
         Ok(Service {
             name: proto.name(1)?,
             options: options::read(proto, 3, options::SERVICE, self.budget)?,
-            methods: self.each(proto, 2, |reader, method| {
+            methods: self.read_repeated(proto, 2, |reader, method| {
                 Ok(Method {
                     name: method.name(1)?,
-                    request: Payload { stream: method.flag(5), name: method.name(2)? },
-                    response: Payload { stream: method.flag(6), name: method.name(3)? },
+                    request: RpcMessageType { stream: method.flag(5), name: method.name(2)? },
+                    response: RpcMessageType { stream: method.flag(6), name: method.name(3)? },
                     options: options::read(method, 4, options::METHOD, reader.budget)?,
                 })
             })?,
@@ -172,6 +172,6 @@ impl Reader<'_> {
 }
 
 /// Reads a range whose end lies `overshoot` past its last number: 1 in a message, 0 in an enum.
-fn span(range: &Fields<'_>, overshoot: i32) -> Span {
-    Span::between(range.integer(1).unwrap_or(0), range.integer(2).unwrap_or(0).wrapping_sub(overshoot))
+fn read_range(range: &RawFields<'_>, overshoot: i32) -> Span {
+    Span::from_range(range.integer(1).unwrap_or(0), range.integer(2).unwrap_or(0).wrapping_sub(overshoot))
 }

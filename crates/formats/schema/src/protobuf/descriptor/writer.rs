@@ -5,25 +5,25 @@ use std::collections::HashSet;
 
 use indexmap::IndexSet;
 
-use super::fields::Encoded;
+use super::fields::EncodedMessage;
 use super::options::{self, OptionDef};
 use super::{TYPE_ENUM, TYPE_MESSAGE};
-use crate::protobuf::names::{Names, Scope};
+use crate::protobuf::names::{SymbolTable, Scope};
 use crate::protobuf::tree::{
     Enum, Extend, Field, File, Label, Message, Service, ProtoOption, Span, Syntax, Type, Value, camel_case, scalar_number,
 };
 
 /// Returns the descriptor. It lists only those imports that are among the `known` paths.
-pub(in crate::protobuf) fn write(file: &File, names: &Names<'_>, known: &HashSet<&str>) -> Vec<u8> {
+pub(in crate::protobuf) fn write(file: &File, names: &SymbolTable<'_>, known: &HashSet<&str>) -> Vec<u8> {
     let writer = Writer { names, proto3: file.is_proto3() };
     let scope = names.package(file);
     let imports: IndexSet<&String> = file.imports.iter().chain(&file.public_imports).filter(|path| known.contains(path.as_str())).collect();
-    let mut out = named("default");
+    let mut out = encode_name("default");
     file.package.iter().for_each(|package| out.text(2, package));
     imports.iter().for_each(|path| out.text(3, path));
     file.messages.iter().for_each(|message| out.child(4, &writer.message(scope, message)));
-    file.enums.iter().for_each(|item| out.child(5, &enumeration(item)));
-    file.services.iter().for_each(|item| out.child(6, &service(item)));
+    file.enums.iter().for_each(|item| out.child(5, &encode_enum(item)));
+    file.services.iter().for_each(|item| out.child(6, &encode_service(item)));
     writer.extends(&mut out, 7, scope, &file.extends);
     add_options(&mut out, 8, &file.options, options::FILE);
     file.public_imports.iter().filter_map(|path| imports.get_index_of(path)).for_each(|index| out.integer(10, index as i32));
@@ -47,14 +47,14 @@ enum FieldOwner<'a> {
 }
 
 struct Writer<'a> {
-    names: &'a Names<'a>,
+    names: &'a SymbolTable<'a>,
     proto3: bool,
 }
 
 impl Writer<'_> {
-    fn message(&self, outer: Scope, message: &Message) -> Encoded {
+    fn message(&self, outer: Scope, message: &Message) -> EncodedMessage {
         let scope = self.names.enter(outer, &message.name);
-        let mut out = named(&message.name);
+        let mut out = encode_name(&message.name);
         let mut oneofs = Vec::new();
         let mut entries = Vec::new();
         for oneof in &message.oneofs {
@@ -69,7 +69,7 @@ impl Writer<'_> {
                 entries.push(entry);
             } else if self.proto3 && field.label == Some(Label::Optional) {
                 out.child(2, &self.field(scope, field, FieldOwner::OwnOneof(oneofs.len() as i32)));
-                oneofs.push((format!("_{}", field.name), Encoded::default()));
+                oneofs.push((format!("_{}", field.name), EncodedMessage::default()));
             } else {
                 out.child(2, &self.field(scope, field, FieldOwner::Message));
             }
@@ -78,10 +78,10 @@ impl Writer<'_> {
         for nested in message.messages.iter().chain(&entries) {
             out.child(3, &self.message(scope, nested));
         }
-        message.enums.iter().for_each(|item| out.child(4, &enumeration(item)));
+        message.enums.iter().for_each(|item| out.child(4, &encode_enum(item)));
         for extensions in &message.extensions {
             for bounds in extensions.spans.iter().filter_map(Span::bounds) {
-                let mut range = range(bounds, 1);
+                let mut range = encode_range(bounds, 1);
                 range.child(3, &options::write(&extensions.options, options::EXTENSIONS));
                 out.child(5, &range);
             }
@@ -89,7 +89,7 @@ impl Writer<'_> {
         self.extends(&mut out, 6, scope, &message.extends);
         add_options(&mut out, 7, &message.options, options::MESSAGE);
         for (name, options) in oneofs {
-            let mut oneof = named(&name);
+            let mut oneof = encode_name(&name);
             oneof.child(2, &options);
             out.child(8, &oneof);
         }
@@ -98,14 +98,14 @@ impl Writer<'_> {
         out
     }
 
-    fn extends(&self, out: &mut Encoded, number: u32, scope: Scope, extends: &[Extend]) {
+    fn extends(&self, out: &mut EncodedMessage, number: u32, scope: Scope, extends: &[Extend]) {
         for extend in extends {
             extend.fields.iter().for_each(|field| out.child(number, &self.field(scope, field, FieldOwner::Extend(&extend.name))));
         }
     }
 
-    fn field(&self, scope: Scope, field: &Field, place: FieldOwner<'_>) -> Encoded {
-        let mut out = named(&field.name);
+    fn field(&self, scope: Scope, field: &Field, place: FieldOwner<'_>) -> EncodedMessage {
+        let mut out = encode_name(&field.name);
         if let FieldOwner::Extend(message) = place {
             out.text(2, message);
         }
@@ -141,15 +141,15 @@ fn map_entry(field: &str, key: &Type, value: &Type) -> Message {
     Message {
         name: format!("{stem}Entry"),
         options: vec![ProtoOption::standard("map_entry", Value::Word("true".to_owned()))],
-        fields: Field::of_entry(key, value).into(),
+        fields: Field::map_entry_fields(key, value).into(),
         ..Message::default()
     }
 }
 
-fn enumeration(enumeration: &Enum) -> Encoded {
-    let mut out = named(&enumeration.name);
+fn encode_enum(enumeration: &Enum) -> EncodedMessage {
+    let mut out = encode_name(&enumeration.name);
     for constant in &enumeration.constants {
-        let mut value = named(&constant.name);
+        let mut value = encode_name(&constant.name);
         value.integer(2, constant.number);
         add_options(&mut value, 3, &constant.options, options::CONSTANT);
         out.child(2, &value);
@@ -160,10 +160,10 @@ fn enumeration(enumeration: &Enum) -> Encoded {
     out
 }
 
-fn service(service: &Service) -> Encoded {
-    let mut out = named(&service.name);
+fn encode_service(service: &Service) -> EncodedMessage {
+    let mut out = encode_name(&service.name);
     for method in &service.methods {
-        let mut proto = named(&method.name);
+        let mut proto = encode_name(&method.name);
         proto.text(2, &method.request.name);
         proto.text(3, &method.response.name);
         add_options(&mut proto, 4, &method.options, options::METHOD);
@@ -175,19 +175,19 @@ fn service(service: &Service) -> Encoded {
     out
 }
 
-fn named(name: &str) -> Encoded {
-    let mut out = Encoded::default();
+fn encode_name(name: &str) -> EncodedMessage {
+    let mut out = EncodedMessage::default();
     out.text(1, name);
     out
 }
 
-fn add_options(out: &mut Encoded, number: u32, settings: &[ProtoOption], table: &[OptionDef]) {
-    out.child_unless_empty(number, &options::write(settings, table));
+fn add_options(out: &mut EncodedMessage, number: u32, settings: &[ProtoOption], table: &[OptionDef]) {
+    out.write_child_if_nonempty(number, &options::write(settings, table));
 }
 
 /// Writes the reserved ranges as field `number` and the reserved names as `number + 1`.
-fn add_reserved(out: &mut Encoded, number: u32, statements: &[Vec<Span>], overshoot: i32) {
-    statements.iter().flatten().filter_map(Span::bounds).for_each(|bounds| out.child(number, &range(bounds, overshoot)));
+fn add_reserved(out: &mut EncodedMessage, number: u32, statements: &[Vec<Span>], overshoot: i32) {
+    statements.iter().flatten().filter_map(Span::bounds).for_each(|bounds| out.child(number, &encode_range(bounds, overshoot)));
     for span in statements.iter().flatten() {
         if let Span::Name(name) = span {
             out.text(number + 1, name);
@@ -196,8 +196,8 @@ fn add_reserved(out: &mut Encoded, number: u32, statements: &[Vec<Span>], oversh
 }
 
 /// Encodes a range whose end lies `overshoot` past its last number: 1 in a message, 0 in an enum.
-fn range((first, last): (i32, i32), overshoot: i32) -> Encoded {
-    let mut out = Encoded::default();
+fn encode_range((first, last): (i32, i32), overshoot: i32) -> EncodedMessage {
+    let mut out = EncodedMessage::default();
     out.integer(1, first);
     out.integer(2, last.saturating_add(overshoot));
     out

@@ -1,6 +1,6 @@
 //! Editions and their features. The expected bytes are those of Google's library for Python.
 
-use super::{decoded, encoded, parse, plain, try_parse};
+use super::{decode_to_json, encode_json, parse, plain_json_codec, try_parse};
 use crate::compatibility::Policy;
 use crate::protobuf::{imports, is_built_in};
 
@@ -36,9 +36,9 @@ fn features_control_encoding_for_source_and_descriptor() {
         let text = parse(&edition(declarations));
         let compiled = parse(&text.formatted("serialized").unwrap());
         for schema in [parse(text.canonical()), parse(&text.normalized().unwrap()), parse(compiled.canonical())] {
-            let codec = plain(&*schema);
-            assert_eq!(encoded(&*codec, json).as_deref(), Ok(bytes), "{schema:?}");
-            assert_eq!(decoded(&*codec, bytes).as_deref(), Ok(json), "{schema:?}");
+            let codec = plain_json_codec(&*schema);
+            assert_eq!(encode_json(&*codec, json).as_deref(), Ok(bytes), "{schema:?}");
+            assert_eq!(decode_to_json(&*codec, bytes).as_deref(), Ok(json), "{schema:?}");
         }
     }
 }
@@ -51,16 +51,16 @@ fn a_descriptor_of_an_edition_has_the_text_that_confluents_registry_gives_it() {
         text.starts_with("\nmessage M {\n  optional int32 a = 1 [json_name = \"a\"];\n  optional .M.N n = 2 [\n    features = {"),
         "{text}"
     );
-    assert_eq!(encoded(&*plain(&*parse(&text)), r#"{"a":1,"n":{"x":7}}"#).unwrap(), [8, 1, 0x13, 8, 7, 0x14]);
+    assert_eq!(encode_json(&*plain_json_codec(&*parse(&text)), r#"{"a":1,"n":{"x":7}}"#).unwrap(), [8, 1, 0x13, 8, 7, 0x14]);
 }
 
 #[test]
 fn required_fields_and_closed_enums_refuse_values() {
     let message = "message M { int32 a = 1 [features.field_presence = LEGACY_REQUIRED]; E e = 2; }";
-    let codec = plain(&*parse(&edition(&format!("{message} enum E {{ option features.enum_type = CLOSED; A = 1; }}"))));
-    assert_eq!(encoded(&*codec, "{}").unwrap_err(), "M.a: the required field is missing");
-    assert_eq!(decoded(&*codec, &[]).unwrap_err(), "M.a: the required field is missing");
-    assert_eq!(encoded(&*codec, r#"{"a":0,"e":2}"#).unwrap_err(), "M.e: expected one of A but found 2");
+    let codec = plain_json_codec(&*parse(&edition(&format!("{message} enum E {{ option features.enum_type = CLOSED; A = 1; }}"))));
+    assert_eq!(encode_json(&*codec, "{}").unwrap_err(), "M.a: the required field is missing");
+    assert_eq!(decode_to_json(&*codec, &[]).unwrap_err(), "M.a: the required field is missing");
+    assert_eq!(encode_json(&*codec, r#"{"a":0,"e":2}"#).unwrap_err(), "M.e: expected one of A but found 2");
 }
 
 #[test]

@@ -1,43 +1,43 @@
 //! Input at the limits fits the stack of a test's thread, and input beyond them is refused.
 
-use super::{decoded, encoded, parse, plain, proto3, round_trip, try_parse};
+use super::{decode_to_json, encode_json, parse, plain_json_codec, proto3, round_trip, try_parse};
 use crate::compatibility::Policy;
 use crate::limits::DEPTH;
 use crate::{CodecOptions, SchemaError};
 
-fn nested(open: &str, core: &str, close: &str, depth: usize) -> String {
+fn nested_text(open: &str, core: &str, close: &str, depth: usize) -> String {
     format!("{}{core}{}", open.repeat(depth), close.repeat(depth))
 }
 
 /// Returns `inner` as the field with this number of another message.
-fn wrapped(number: u8, inner: &[u8]) -> Vec<u8> {
+fn wrap_in_field(number: u8, inner: &[u8]) -> Vec<u8> {
     let mut bytes = vec![number << 3 | 2];
     prost::encode_length_delimiter(inner.len(), &mut bytes).unwrap();
     [&bytes, inner].concat()
 }
 
 #[test]
-fn the_deepest_schema_works_everywhere() {
-    let option = format!("option (o) = {};", nested("{a:", "1", "}", DEPTH - 1));
-    let schema = parse(&nested("message M { optional M m = 1;", &option, "}", DEPTH));
+fn all_operations_handle_the_maximum_depth() {
+    let option = format!("option (o) = {};", nested_text("{a:", "1", "}", DEPTH - 1));
+    let schema = parse(&nested_text("message M { optional M m = 1;", &option, "}", DEPTH));
     let again = parse(&schema.formatted("serialized").unwrap());
     assert_eq!(schema.incompatibilities(&*again, Policy::Strict).unwrap(), []);
     assert_eq!(round_trip(&*schema, "{}").unwrap(), "{}");
 }
 
 #[test]
-fn what_is_too_deep_or_too_large_is_refused() {
-    let descriptor = wrapped(4, &(0..DEPTH).fold(Vec::new(), |inner, _| wrapped(3, &inner)));
+fn too_deep_or_too_large_input_is_rejected() {
+    let descriptor = wrap_in_field(4, &(0..DEPTH).fold(Vec::new(), |inner, _| wrap_in_field(3, &inner)));
     for text in [
-        nested("message M {", "", "}", DEPTH + 1),
+        nested_text("message M {", "", "}", DEPTH + 1),
         format!("option o = {};", "[".repeat(100_000)),
         format!("option (o){} = 1;", ".a".repeat(2 * DEPTH)),
         format!("message M {{ {} }}", "map<string,".repeat(100_000)),
         format!("message {} {{}}", "M".repeat(2_000)),
         format!("message M {{ extensions 1{} [o = '{}']; }}", ",1".repeat(1_000), "x".repeat(1_000)),
-        format!("option o = {};", nested("[", &"1,".repeat(50_000), "]", DEPTH - 1)),
+        format!("option o = {};", nested_text("[", &"1,".repeat(50_000), "]", DEPTH - 1)),
         format!("package p{}; message M {{}}", ".p".repeat(200)),
-        nested("message a.b {", "", "}", DEPTH),
+        nested_text("message a.b {", "", "}", DEPTH),
         format!("message {0} {{}} extend {0} {{ {1} }}", "M".repeat(1_024), "optional bool a = 1;".repeat(32_000)),
         base64::Engine::encode(&base64::engine::general_purpose::STANDARD, descriptor),
     ] {
@@ -48,15 +48,15 @@ fn what_is_too_deep_or_too_large_is_refused() {
 #[test]
 fn records_nest_up_to_the_limit() {
     let schema = proto3("message M { M m = 1; google.protobuf.Any a = 2; }");
-    let deepest = nested("{\"m\":", "{}", "}", DEPTH - 1);
+    let deepest = nested_text("{\"m\":", "{}", "}", DEPTH - 1);
     assert_eq!(round_trip(&*schema, &deepest).unwrap(), deepest);
-    assert!(round_trip(&*schema, &nested("{\"m\":", "{}", "}", DEPTH)).unwrap_err().contains("nests more than"));
+    assert!(round_trip(&*schema, &nested_text("{\"m\":", "{}", "}", DEPTH)).unwrap_err().contains("nests more than"));
 
     // The content of an `Any` counts on top of the messages that lead to it.
-    let chain = |core: Vec<u8>, depth| (0..depth).fold(core, |inner, _| wrapped(1, &inner));
-    let any = [wrapped(1, b"x/M"), wrapped(2, &chain(Vec::new(), 10 * DEPTH))].concat();
+    let chain = |core: Vec<u8>, depth| (0..depth).fold(core, |inner, _| wrap_in_field(1, &inner));
+    let any = [wrap_in_field(1, b"x/M"), wrap_in_field(2, &chain(Vec::new(), 10 * DEPTH))].concat();
     let codec = schema.codec(&CodecOptions::default()).unwrap();
-    assert!(codec.decode(&[], &chain(wrapped(2, &any), DEPTH - 2), &mut Vec::new()).unwrap_err().0.contains("nests more than"));
+    assert!(codec.decode(&[], &chain(wrap_in_field(2, &any), DEPTH - 2), &mut Vec::new()).unwrap_err().0.contains("nests more than"));
 }
 
 #[test]
@@ -87,10 +87,10 @@ fn fields_that_are_not_set_cost_nothing() {
 #[test]
 fn long_json_is_measured_before_it_is_buffered() {
     let fields: String = (1..=50).map(|number| format!("int32 {}{number:02} = {number};", "f".repeat(1_000))).collect();
-    let codec = plain(&*proto3(&format!("message L {{ repeated M m = 1; }} message M {{ {fields} }}")));
-    let one = decoded(&*codec, &[0x0a, 0]).unwrap();
+    let codec = plain_json_codec(&*proto3(&format!("message L {{ repeated M m = 1; }} message M {{ {fields} }}")));
+    let one = decode_to_json(&*codec, &[0x0a, 0]).unwrap();
     let item = &one[6..one.len() - 2];
-    assert!(decoded(&*codec, &[0x0a, 0].repeat(400)).unwrap() == format!("{{\"m\":[{}]}}", [item; 400].join(",")));
+    assert!(decode_to_json(&*codec, &[0x0a, 0].repeat(400)).unwrap() == format!("{{\"m\":[{}]}}", [item; 400].join(",")));
 
     let mut json = Vec::new();
     assert!(codec.decode(&[], &[0x0a, 0].repeat(400_000), &mut json).unwrap_err().0.contains("JSON has more than"));
@@ -100,10 +100,10 @@ fn long_json_is_measured_before_it_is_buffered() {
 #[test]
 fn nested_map_entries_count_toward_the_depth_limit() {
     let entry = "message E { option map_entry = true; string key = 1; repeated E value = 2; }";
-    let codec = plain(&*proto3(&format!("message M {{ repeated E e = 2; }} {entry}")));
-    let record = (0..10 * DEPTH).fold(Vec::new(), |inner, _| wrapped(2, &inner));
-    assert!(decoded(&*codec, &record).unwrap_err().contains("nests more than"));
-    assert!(encoded(&*codec, &nested("{\"e\":", "{}", "}", 10 * DEPTH)).unwrap_err().contains("nests more than"));
+    let codec = plain_json_codec(&*proto3(&format!("message M {{ repeated E e = 2; }} {entry}")));
+    let record = (0..10 * DEPTH).fold(Vec::new(), |inner, _| wrap_in_field(2, &inner));
+    assert!(decode_to_json(&*codec, &record).unwrap_err().contains("nests more than"));
+    assert!(encode_json(&*codec, &nested_text("{\"e\":", "{}", "}", 10 * DEPTH)).unwrap_err().contains("nests more than"));
 }
 
 #[test]

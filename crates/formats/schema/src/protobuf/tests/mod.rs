@@ -27,16 +27,16 @@ fn proto3(declarations: &str) -> Arc<dyn Schema> {
 }
 
 /// Returns the plain JSON codec, which all but the Confluent-compatible tools use.
-fn plain(schema: &dyn Schema) -> Box<dyn Codec> {
+fn plain_json_codec(schema: &dyn Schema) -> Box<dyn Codec> {
     schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).unwrap()
 }
 
-fn encoded(codec: &dyn Codec, json: &str) -> Result<Vec<u8>, String> {
+fn encode_json(codec: &dyn Codec, json: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     codec.encode(json, &mut bytes).map(|()| bytes).map_err(|error| error.0)
 }
 
-fn decoded(codec: &dyn Codec, bytes: &[u8]) -> Result<String, String> {
+fn decode_to_json(codec: &dyn Codec, bytes: &[u8]) -> Result<String, String> {
     let mut text = Vec::new();
     codec.decode(&[], bytes, &mut text).map(|()| String::from_utf8(text).unwrap()).map_err(|error| error.0)
 }
@@ -44,5 +44,5 @@ fn decoded(codec: &dyn Codec, bytes: &[u8]) -> Result<String, String> {
 /// Encodes JSON and decodes it again, as Confluent's tools do.
 fn round_trip(schema: &dyn Schema, json: &str) -> Result<String, String> {
     let codec = schema.codec(&CodecOptions::default()).unwrap();
-    decoded(&*codec, &encoded(&*codec, json)?)
+    decode_to_json(&*codec, &encode_json(&*codec, json)?)
 }

@@ -11,7 +11,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage};
 use protox::file::{File, FileResolver};
 use serde_json::{Value, json};
 
-use super::{decoded, encoded, parse, plain, proto3};
+use super::{decode_to_json, encode_json, parse, plain_json_codec, proto3};
 use crate::CodecOptions;
 
 struct Source(&'static str);
@@ -43,9 +43,9 @@ fn only_confluent_style_json_adds_defaults_escapes_and_hides_fields() {
         ("message M { oneof o { group Big_One = 1 { optional int32 x = 1; } } }", b"\x0b\x08\x07\x0c", r#"{"bigOne":{"x":7}}"#, "{}"),
     ] {
         let schema = parse(text);
-        assert_eq!(decoded(&*plain(&*schema), bytes).as_deref(), Ok(own));
-        assert_eq!(encoded(&*plain(&*schema), own).as_deref(), Ok(bytes));
-        assert_eq!(decoded(&*schema.codec(&CodecOptions::default()).unwrap(), bytes).as_deref(), Ok(confluents));
+        assert_eq!(decode_to_json(&*plain_json_codec(&*schema), bytes).as_deref(), Ok(own));
+        assert_eq!(encode_json(&*plain_json_codec(&*schema), own).as_deref(), Ok(bytes));
+        assert_eq!(decode_to_json(&*schema.codec(&CodecOptions::default()).unwrap(), bytes).as_deref(), Ok(confluents));
     }
 }
 
@@ -54,7 +54,7 @@ fn unknown_fields_are_counted_at_every_level() {
     // Two extensions with the same number are ambiguous.
     let schema = parse("message M { optional M m = 1; } extend M { optional int32 a = 2; optional bool b = 2; }");
     let (bytes, mut json) = ([0x10, 1, 0x0a, 4, 0x1b, 8, 1, 0x1c], Vec::new());
-    assert_eq!(plain(&*schema).decode_counting(&[], &bytes, &mut json), Ok(2));
+    assert_eq!(plain_json_codec(&*schema).decode_counting(&[], &bytes, &mut json), Ok(2));
     assert_eq!(json, br#"{"m":{}}"#);
 }
 
@@ -62,30 +62,30 @@ fn unknown_fields_are_counted_at_every_level() {
 fn an_any_of_an_unknown_type_keeps_its_bytes() {
     let schema = proto3("message M { string id = 1; google.protobuf.Any data = 2; }");
     let (bytes, json) = (b"\x0a\x01x\x12\x0c\x0a\x06t/a.Bc\x12\x02\x08\x01", r#"{"id":"x","data":{"@type":"t/a.Bc","@value":"CAE="}}"#);
-    assert_eq!(decoded(&*plain(&*schema), bytes).unwrap(), json);
-    assert_eq!(encoded(&*plain(&*schema), json).unwrap(), bytes);
-    assert!(decoded(&*schema.codec(&CodecOptions::default()).unwrap(), bytes).unwrap_err().contains("\"t/a.Bc\""));
-    assert!(encoded(&*plain(&*schema), r#"{"data":{"@type":"t/a.Bc","@value":"","n":1}}"#).unwrap_err().contains("nothing else"));
+    assert_eq!(decode_to_json(&*plain_json_codec(&*schema), bytes).unwrap(), json);
+    assert_eq!(encode_json(&*plain_json_codec(&*schema), json).unwrap(), bytes);
+    assert!(decode_to_json(&*schema.codec(&CodecOptions::default()).unwrap(), bytes).unwrap_err().contains("\"t/a.Bc\""));
+    assert!(encode_json(&*plain_json_codec(&*schema), r#"{"data":{"@type":"t/a.Bc","@value":"","n":1}}"#).unwrap_err().contains("nothing else"));
 }
 
 #[test]
 fn a_group_is_read_with_the_text_of_its_descriptor() {
     let file = compile("message M { optional group G = 1 { optional int32 x = 1; } }").get_file_by_name("m.proto").unwrap();
     let (descriptor, bytes, json) = (parse(&STANDARD.encode(file.encode_to_vec())), [0x0b, 8, 7, 0x0c], r#"{"g":{"x":7}}"#);
-    assert_eq!(encoded(&*plain(&*descriptor), json).unwrap(), bytes);
-    assert_eq!(decoded(&*plain(&*parse(descriptor.canonical())), &bytes).unwrap(), json);
+    assert_eq!(encode_json(&*plain_json_codec(&*descriptor), json).unwrap(), bytes);
+    assert_eq!(decode_to_json(&*plain_json_codec(&*parse(descriptor.canonical())), &bytes).unwrap(), json);
 }
 
 #[test]
-fn the_built_in_files_know_editions() {
-    let codec = plain(&*proto3("message M { google.protobuf.Api api = 1; google.protobuf.FeatureSet set = 2; }"));
-    let json = decoded(&*codec, b"\x0a\x03\x42\x01e\x12\x02\x20\x02").unwrap();
+fn built_in_files_support_editions() {
+    let codec = plain_json_codec(&*proto3("message M { google.protobuf.Api api = 1; google.protobuf.FeatureSet set = 2; }"));
+    let json = decode_to_json(&*codec, b"\x0a\x03\x42\x01e\x12\x02\x20\x02").unwrap();
     assert!(json.ends_with(r#""edition":"e"},"set":{"utf8Validation":"VERIFY"}}"#), "{json}");
 }
 
 #[test]
 fn a_wrong_wire_type_is_reported() {
-    let error = decoded(&*plain(&*proto3("message M { M m = 1; string s = 2; }")), &[0x0a, 2, 0x10, 1]).unwrap_err();
+    let error = decode_to_json(&*plain_json_codec(&*proto3("message M { M m = 1; string s = 2; }")), &[0x0a, 2, 0x10, 1]).unwrap_err();
     assert_eq!(error, "M.m.s: the record has a varint here, which is not the wire type of the field");
 }
 
@@ -141,16 +141,16 @@ proptest! {
         let foreign = compile(PROTO2).get_message_by_name("M").unwrap();
         let rewritten = |bytes: &[u8]| DynamicMessage::decode(foreign.clone(), bytes).unwrap().encode_to_vec();
         for text in [PROTO2, EDITION] {
-            let codec = plain(&*parse(text));
-            let bytes = encoded(&*codec, &first.to_string()).unwrap();
-            let json = decoded(&*codec, &bytes).unwrap();
+            let codec = plain_json_codec(&*parse(text));
+            let bytes = encode_json(&*codec, &first.to_string()).unwrap();
+            let json = decode_to_json(&*codec, &bytes).unwrap();
             prop_assert_eq!(&serde_json::from_str::<Value>(&json).unwrap(), &first);
             prop_assert_eq!(&rewritten(&bytes), &bytes);
 
             // Concatenated records are merged: messages are combined and other values replaced.
-            let other = encoded(&*codec, &second.to_string()).unwrap();
+            let other = encode_json(&*codec, &second.to_string()).unwrap();
             let merged = [&bytes[..], &other, &bytes].concat();
-            prop_assert_eq!(encoded(&*codec, &decoded(&*codec, &merged).unwrap()).unwrap(), rewritten(&merged));
+            prop_assert_eq!(encode_json(&*codec, &decode_to_json(&*codec, &merged).unwrap()).unwrap(), rewritten(&merged));
         }
     }
 }

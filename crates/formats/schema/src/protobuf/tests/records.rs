@@ -3,7 +3,7 @@
 use super::{parse, proto3, round_trip};
 use crate::{CodecOptions, SchemaType, Strictness};
 
-fn with_field(declaration: &str, json: &str) -> Result<String, String> {
+fn round_trip_field(declaration: &str, json: &str) -> Result<String, String> {
     let schema = proto3(&format!("message M {{ {declaration} v = 1; }} enum E {{ A = 0; B = 1; }} enum F {{ A = 0; }}"));
     round_trip(&*schema, &format!("{{\"v\":{json}}}")).map(|text| text[5..text.len() - 1].to_owned())
 }
@@ -34,15 +34,15 @@ fn values_are_printed_as_java_prints_them() {
         ),
         ("google.protobuf.Any", r#"{"value":"1.5","@type":"x/google.type.Decimal"}"#, r#"{"@type":"x/google.type.Decimal","value":"1.5"}"#),
     ] {
-        assert_eq!(with_field(declaration, given).as_deref(), Ok(printed), "{declaration}");
+        assert_eq!(round_trip_field(declaration, given).as_deref(), Ok(printed), "{declaration}");
     }
 }
 
 #[test]
-fn a_string_has_the_characters_that_java_reads() {
+fn strings_are_parsed_like_java() {
     for line in include_str!("../../../../../../tests/golden/json/cases.jsonl").lines().filter(|line| line.starts_with(r#"["\""#)) {
         let [text, needs, exact, ..]: [String; 5] = serde_json::from_str(line).unwrap();
-        let read = with_field("optional string", &text).ok().and_then(|printed| serde_json::from_str::<String>(&printed).ok());
+        let read = round_trip_field("optional string", &text).ok().and_then(|printed| serde_json::from_str::<String>(&printed).ok());
         assert_eq!(read, needs.is_empty().then(|| serde_json::from_str(&exact).unwrap()), "{line}");
     }
 }
@@ -62,7 +62,7 @@ fn an_invalid_value_is_reported() {
         ("E", r#""C""#, r#"M.v: expected one of A, B but found "C""#),
         ("google.protobuf.Any", r#"{"@type":"x/N"}"#, r#"M.v: neither the schema nor its references define the type "x/N""#),
     ] {
-        assert_eq!(with_field(declaration, given), Err(error.to_owned()));
+        assert_eq!(round_trip_field(declaration, given), Err(error.to_owned()));
     }
     let schema = parse("message M { required int32 a = 1; oneof o { int32 b = 2; int32 c = 3; } }");
     assert_eq!(round_trip(&*schema, "{}").unwrap_err(), "M.a: the required field is missing");
@@ -118,7 +118,7 @@ fn an_alias_is_printed_by_the_first_name() {
 }
 
 #[test]
-fn the_syntax_decides_on_zeros_and_packing() {
+fn proto_syntax_controls_zero_values_and_packing() {
     for (syntax, label, expected) in [("proto3", "", &[0x12, 2, 1, 2][..]), ("proto2", "optional", &[8, 0, 0x10, 1, 0x10, 2])] {
         let schema = parse(&format!("syntax = '{syntax}'; message M {{ {label} int32 a = 1; repeated int32 b = 2; }}"));
         let mut bytes = Vec::new();

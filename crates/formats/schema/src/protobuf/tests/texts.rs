@@ -87,7 +87,7 @@ fn the_normal_form_merges_options_and_rounds_numbers() {
 }
 
 /// Returns the normal form of a field with these options, which another package declares.
-fn with_rules(options: &str) -> String {
+fn normalize_field_options(options: &str) -> String {
     let rules = "package v; extend google.protobuf.FieldOptions { optional Rules rules = 50000; }
         message Rules { optional Text text = 1; message Text { optional int32 min = 1; optional int32 max = 2; repeated int32 in = 3; } }
         extend Rules.Text { optional bool iso = 100; optional Rules.Text more = 101; }";
@@ -107,7 +107,7 @@ fn the_parts_of_an_imported_option_become_one_message() {
         ("(v.rules).text.(v.iso) = true", "(v.rules)={text:{[v.iso]:true}}"),
         ("(v.rules).text.(v.more).min = 1, (v.rules).text.(.v.more).max = 3", "(v.rules)={text:{[v.more]:{max:3,min:1}}}"),
     ] {
-        assert_eq!(with_rules(options), expected);
+        assert_eq!(normalize_field_options(options), expected);
     }
 }
 

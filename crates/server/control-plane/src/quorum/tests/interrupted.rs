@@ -10,14 +10,14 @@ use ottla_wire::protocol::messages::TopicRecord;
 use super::*;
 
 /// The directory of a stopped node that has created the topic `kept`, in epoch 2.
-struct Stopped {
+struct StoppedNode {
     dir: tempfile::TempDir,
     /// The only snapshot besides that of the format step. It holds the whole log.
     snapshot: SnapshotId,
 }
 
-impl Stopped {
-    async fn new() -> Stopped {
+impl StoppedNode {
+    async fn new() -> StoppedNode {
         let dir = tempfile::tempdir().expect("temporary directory");
         Node::start(dir.path(), 1, SnapshotPolicy::default(), -1).expect("started").handle.close().await;
         let node = Node::start(dir.path(), 2, SnapshotPolicy { max_new_record_bytes: 1, ..SnapshotPolicy::default() }, -1);
@@ -25,7 +25,7 @@ impl Stopped {
         node.create("kept", 1).await;
         node.handle.close().await;
         let mut snapshots = SnapshotFiles::new(dir.path().join(METADATA_DIR)).list().expect("listed");
-        let stopped = Stopped { dir, snapshot: snapshots.pop().expect("a snapshot").0 };
+        let stopped = StoppedNode { dir, snapshot: snapshots.pop().expect("a snapshot").0 };
         assert_eq!(stopped.snapshot.epoch, 2);
         for (id, _) in snapshots.into_iter().filter(|(id, _)| id.end_offset > 0) {
             std::fs::remove_file(stopped.path(&id.file_name())).expect("removed");
@@ -72,7 +72,7 @@ impl Stopped {
 async fn a_snapshot_replaces_whatever_is_left_of_a_log_of_an_older_epoch() {
     // Each bit keeps one segment: three of the old log, and the first one of the new log.
     for kept in 0..16 {
-        let stopped = Stopped::new().await;
+        let stopped = StoppedNode::new().await;
         let end = stopped.snapshot.end_offset;
         std::fs::remove_file(stopped.segment(0)).expect("removed");
         std::fs::write(stopped.path("leader-epoch-checkpoint"), "0\n1\n1 0\n").expect("written");
@@ -87,8 +87,8 @@ async fn a_snapshot_replaces_whatever_is_left_of_a_log_of_an_older_epoch() {
 }
 
 #[tokio::test]
-async fn a_deleted_segment_that_comes_back_does_not_cut_the_log() {
-    let stopped = Stopped::new().await;
+async fn a_reappearing_deleted_segment_does_not_truncate_the_log() {
+    let stopped = StoppedNode::new().await;
     let end = stopped.snapshot.end_offset;
     stopped.write_segment(0..3, 1);
     stopped.write_segment(end..end + 1, 2);
@@ -97,7 +97,7 @@ async fn a_deleted_segment_that_comes_back_does_not_cut_the_log() {
 
 #[tokio::test]
 async fn a_segment_that_comes_back_after_a_truncation_is_not_a_part_of_the_log() {
-    let stopped = Stopped::new().await;
+    let stopped = StoppedNode::new().await;
     let end = stopped.snapshot.end_offset;
     stopped.write_segment(end + 4..end + 6, 2);
     assert_eq!(stopped.topics().await, ["kept"]);
@@ -106,7 +106,7 @@ async fn a_segment_that_comes_back_after_a_truncation_is_not_a_part_of_the_log()
 #[tokio::test]
 async fn bytes_after_the_last_batch_of_a_rolled_segment_do_not_cut_the_log() {
     for rest in [[0; 100], [7; 100]] {
-        let stopped = Stopped::new().await;
+        let stopped = StoppedNode::new().await;
         let end = stopped.snapshot.end_offset;
         let content = std::fs::read(stopped.segment(0)).expect("read");
         std::fs::write(stopped.segment(0), [&content[..], &rest].concat()).expect("written");

@@ -13,10 +13,10 @@ use ottla_wire::common::random::Random;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::watch;
 
-use super::{QuorumThread, fail};
+use super::{QuorumThread, report_fatal_error};
 use crate::quorum::QuorumError;
 use crate::quorum::active::{ControllerState, Leadership};
-use crate::quorum::feed::{Committed, Feed};
+use crate::quorum::feed::{CommitNotification, MetadataFeed};
 use crate::quorum::recovery::RecoveredMetadata;
 
 /// How long a new leader waits for the feed's image.
@@ -29,14 +29,14 @@ impl QuorumThread {
     }
 
     /// Builds the image on a thread of its own if the feed has not sent it in time.
-    pub(super) fn load_image_if_late(&mut self, now_ms: u64) -> Result<(), QuorumError> {
+    pub(super) fn load_image_on_timeout(&mut self, now_ms: u64) -> Result<(), QuorumError> {
         let is_late = self.image_deadline_ms.take_if(|deadline_ms| now_ms >= *deadline_ms).is_some();
         let (true, &ControllerState::Elected { epoch, .. }, Some(high_watermark)) = (is_late, &self.controlling, self.engine.high_watermark())
         else {
             return Ok(());
         };
         tracing::warn!("this node is slow to apply the metadata, so its controller reads the log itself; check its log directories");
-        let mut feed = Feed {
+        let mut feed = MetadataFeed {
             metadata: RecoveredMetadata::new(),
             log: self.log.reader(),
             publishers: Vec::new(),
@@ -49,9 +49,9 @@ impl QuorumThread {
             last_snapshot_ms: now_ms,
             next_snapshot_ms: now_ms,
         };
-        let committed = Committed { high_watermark, batches: Vec::new(), responses: Vec::new(), awaited_in: Some(epoch) };
+        let committed = CommitNotification { high_watermark, batches: Vec::new(), responses: Vec::new(), awaited_in: Some(epoch) };
         let failure = self.failure.clone();
-        let load = move || feed.publish(committed).unwrap_or_else(|error| fail(&failure, &error));
+        let load = move || feed.publish(committed).unwrap_or_else(|error| report_fatal_error(&failure, &error));
         let spawned = std::thread::Builder::new().name("metadata-load".to_owned()).spawn(load);
         spawned.map_err(|error| RaftLogError::Failed(format!("cannot start the thread that loads the metadata: {error}")))?;
         Ok(())
@@ -68,7 +68,7 @@ impl QuorumThread {
     }
 
     /// Ends the controller. The operations that still wait get `error`.
-    pub(super) fn end_controller(&mut self, error: ErrorCode) {
+    pub(super) fn deactivate_controller(&mut self, error: ErrorCode) {
         self.image_deadline_ms = None;
         if let ControllerState::Active(active) = std::mem::replace(&mut self.controlling, ControllerState::No) {
             active.end(error);

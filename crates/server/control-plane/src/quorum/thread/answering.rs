@@ -7,11 +7,11 @@ use ottla_log::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::QuorumThread;
-use crate::quorum::messages::{Address, Announcement, Answered, LeaderAnswer, PeerRequest, Reply};
+use crate::quorum::messages::{Address, QuorumEpochRequest, ResponseWithLeader, LeaderResponse, PeerRequest, Reply};
 use crate::quorum::{QuorumError, sole_node};
 
 /// The longest that a fetch may wait, whatever it asks for.
-const MAX_WAIT_MS: u64 = 30_000;
+const MAX_FETCH_WAIT_MS: u64 = 30_000;
 
 /// A fetch that waits for new records or a higher high watermark.
 pub(super) struct WaitingFetch {
@@ -36,11 +36,11 @@ impl QuorumThread {
                 self.reply(reply, answer.leader_id, answer);
             }
             PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply } => {
-                let answer = self.read_for(asked)?;
+                let answer = self.read_for_fetch(asked)?;
                 if has_updates(&answer, high_watermark) || max_wait_ms == 0 {
                     self.reply(reply, answer.leader_id, answer);
                 } else {
-                    let deadline_ms = self.clock.monotonic_ms() + max_wait_ms.min(MAX_WAIT_MS);
+                    let deadline_ms = self.clock.monotonic_ms() + max_wait_ms.min(MAX_FETCH_WAIT_MS);
                     self.waiting_fetches.push(WaitingFetch { asked, high_watermark, deadline_ms, answer, reply });
                 }
             }
@@ -49,16 +49,16 @@ impl QuorumThread {
                 self.reply_with_leader(reply, error);
             }
             PeerRequest::LeaderAnnounced { announcement, reply } => {
-                if self.engine.is_asked_by_other_quorum(announcement.voter) {
-                    return self.answer_other_quorum(&announcement, reply);
+                if self.engine.is_from_other_quorum(announcement.voter) {
+                    return self.handle_foreign_quorum(&announcement, reply);
                 }
                 let event = Event::LeaderAnnounced { leader_id: announcement.leader_id, epoch: announcement.epoch };
                 let error = self.on_leader_announced(&announcement, event)?;
                 self.reply_with_leader(reply, error);
             }
             PeerRequest::LeaderResigned { announcement, successors, reply } => {
-                if self.engine.is_asked_by_other_quorum(successors.iter().copied().find(|voter| voter.id == self.node_id)) {
-                    return self.answer_other_quorum(&announcement, reply);
+                if self.engine.is_from_other_quorum(successors.iter().copied().find(|voter| voter.id == self.node_id)) {
+                    return self.handle_foreign_quorum(&announcement, reply);
                 }
                 let event = Event::LeaderResigned { leader_id: announcement.leader_id, epoch: announcement.epoch, successors };
                 let error = self.on_leader_announced(&announcement, event)?;
@@ -99,16 +99,16 @@ impl QuorumThread {
 
     /// Responds to the leader of another quorum with the same cluster id, revealing nothing. If it
     /// lists this node as a voter, this node was bootstrapped by mistake, and stops.
-    fn answer_other_quorum(&self, announcement: &Announcement, reply: Reply<LeaderAnswer>) -> Result<(), QuorumError> {
-        self.reply(reply, None, LeaderAnswer { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None });
+    fn handle_foreign_quorum(&self, announcement: &QuorumEpochRequest, reply: Reply<LeaderResponse>) -> Result<(), QuorumError> {
+        self.reply(reply, None, LeaderResponse { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None });
         let is_meant = announcement.voter.is_some_and(|voter| voter.id == self.node_id);
         match is_meant && announcement.leader_id >= 0 && announcement.leader_id != self.node_id {
-            true => Err(sole_node::note_other_quorum(&self.dir, announcement.leader_id).into()),
+            true => Err(sole_node::write_other_quorum_marker(&self.dir, announcement.leader_id).into()),
             false => Ok(()),
         }
     }
 
-    fn on_leader_announced(&mut self, announcement: &Announcement, event: Event) -> Result<ErrorCode, QuorumError> {
+    fn on_leader_announced(&mut self, announcement: &QuorumEpochRequest, event: Event) -> Result<ErrorCode, QuorumError> {
         if announcement.leader_id < 0 {
             return Ok(ErrorCode::InvalidRequest);
         }
@@ -124,7 +124,7 @@ impl QuorumThread {
     }
 
     /// Reads the records for a replica's fetch.
-    fn read_for(&mut self, asked: FetchAsked) -> Result<FetchAnswer, QuorumError> {
+    fn read_for_fetch(&mut self, asked: FetchAsked) -> Result<FetchAnswer, QuorumError> {
         match self.engine.answer_fetch(asked, &self.log, self.clock.monotonic_ms()) {
             Ok((answer, commands)) => {
                 self.execute_commands(commands)?;
@@ -150,7 +150,7 @@ impl QuorumThread {
                 || self.log.end_offset() > waiting.asked.fetch_offset
                 || self.engine.high_watermark().is_some_and(|offset| offset > waiting.high_watermark);
             if has_changes {
-                let answer = self.read_for(waiting.asked)?;
+                let answer = self.read_for_fetch(waiting.asked)?;
                 self.reply(waiting.reply, answer.leader_id, answer);
             } else if self.clock.monotonic_ms() >= waiting.deadline_ms {
                 self.reply(waiting.reply, waiting.answer.leader_id, waiting.answer);
@@ -161,15 +161,15 @@ impl QuorumThread {
         Ok(())
     }
 
-    fn reply_with_leader(&self, reply: Reply<LeaderAnswer>, error: ErrorCode) {
-        let answer = LeaderAnswer { error, epoch: self.engine.epoch(), leader_id: self.engine.leader_id() };
+    fn reply_with_leader(&self, reply: Reply<LeaderResponse>, error: ErrorCode) {
+        let answer = LeaderResponse { error, epoch: self.engine.epoch(), leader_id: self.engine.leader_id() };
         self.reply(reply, answer.leader_id, answer);
     }
 
     fn reply<T>(&self, reply: Reply<T>, leader_id: Option<i32>, answer: T) {
         let leader_address = leader_id.and_then(|id| self.advertised_address_of(id));
         // The receiver no longer exists if the other node has disconnected.
-        let _ = reply.send(Answered { answer, leader_address });
+        let _ = reply.send(ResponseWithLeader { answer, leader_address });
     }
 
     fn advertised_address_of(&self, id: i32) -> Option<Address> {

@@ -17,7 +17,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::QuorumThread;
 use super::search::LeaderDiscovery;
 use crate::quorum::QuorumError;
-use crate::quorum::messages::{ResponseBody, LeaderAnswer, NoResponse, PeerResponse, SnapshotPart};
+use crate::quorum::messages::{ResponseBody, LeaderResponse, NoResponseReason, PeerResponse, SnapshotChunk};
 use crate::quorum::snapshot_files::PartialSnapshot;
 
 /// The longest pause between two fetches that fail.
@@ -47,12 +47,12 @@ pub(super) struct FetchState {
 
 impl QuorumThread {
     /// Sends the next fetch if it is due.
-    pub(super) fn follow(&mut self) {
+    pub(super) fn fetch_if_due(&mut self) {
         let target = self.engine.fetch_target().map(|target| (target, self.engine.epoch()));
         if target != self.fetching.target {
             // The answer to the last fetch says nothing about the new leader.
             let FetchState { number, search, .. } = self.fetching;
-            self.fetching = FetchState { target, number: number + 1, search: search.restarted(), ..FetchState::default() };
+            self.fetching = FetchState { target, number: number + 1, search: search.restart_search(), ..FetchState::default() };
             self.next_vote_check_ms = 0;
         }
         let Some((target, epoch)) = target else { return };
@@ -89,23 +89,23 @@ impl QuorumThread {
     }
 
     /// Returns when the next fetch is due, in monotonic milliseconds.
-    pub(super) fn next_following_ms(&self) -> u64 {
+    pub(super) fn next_fetch_deadline_ms(&self) -> u64 {
         if self.fetching.target.is_none() || self.fetching.is_under_way { u64::MAX } else { self.fetching.next_ms }
     }
 
-    pub(super) fn take_answer(&mut self, answer: PeerResponse) -> Result<(), QuorumError> {
+    pub(super) fn handle_peer_response(&mut self, answer: PeerResponse) -> Result<(), QuorumError> {
         let PeerResponse { leader, content } = answer;
         if let Some(leader) = leader {
             self.named_leader = Some(leader);
         }
         match content {
             ResponseBody::Vote { from, epoch, pre_vote, answer } => self.handle(Event::VoteAnswered { from, epoch, pre_vote, answer }),
-            ResponseBody::Announcement(answer) => self.hear_from(answer),
+            ResponseBody::Announcement(answer) => self.handle_leader_response(answer),
             ResponseBody::Resignation(answer) => {
                 if let Some(closing) = &mut self.closing {
                     closing.unanswered = closing.unanswered.map(|unanswered| unanswered.saturating_sub(1));
                 }
-                answer.map_or(Ok(()), |answer| self.hear_from(answer))
+                answer.map_or(Ok(()), |answer| self.handle_leader_response(answer))
             }
             ResponseBody::VoterUpdate { epoch } => {
                 self.fetching.has_updated_leader |= epoch == self.engine.epoch();
@@ -113,11 +113,11 @@ impl QuorumThread {
             }
             ResponseBody::Fetch { number, .. } | ResponseBody::SnapshotPart { number, .. } if number != self.fetching.number => Ok(()),
             ResponseBody::Fetch { asked, answer, .. } => self.take_fetched(&asked, answer),
-            ResponseBody::SnapshotPart { part, .. } => self.take_snapshot_part(part),
+            ResponseBody::SnapshotPart { part, .. } => self.handle_snapshot_chunk(part),
         }
     }
 
-    fn hear_from(&mut self, LeaderAnswer { error, epoch, leader_id }: LeaderAnswer) -> Result<(), QuorumError> {
+    fn handle_leader_response(&mut self, LeaderResponse { error, epoch, leader_id }: LeaderResponse) -> Result<(), QuorumError> {
         self.handle(Event::AnnouncementAnswered { error, epoch, leader_id })
     }
 
@@ -129,7 +129,7 @@ impl QuorumThread {
         self.fetching.next_ms = self.clock.monotonic_ms() + backoff_ms;
     }
 
-    fn take_fetched(&mut self, asked: &FetchAsked, answer: Result<FetchAnswer, NoResponse>) -> Result<(), QuorumError> {
+    fn take_fetched(&mut self, asked: &FetchAsked, answer: Result<FetchAnswer, NoResponseReason>) -> Result<(), QuorumError> {
         self.fetching.is_under_way = false;
         let answer = match answer {
             Ok(answer) => answer,
@@ -137,14 +137,14 @@ impl QuorumThread {
                 self.fetching.search.unanswered();
                 self.fetch_failed();
                 return match self.fetching.asked {
-                    Some(leader_id) if reason == NoResponse::Refused => self.handle(Event::LeaderEnded { leader_id, epoch: asked.epoch }),
+                    Some(leader_id) if reason == NoResponseReason::Refused => self.handle(Event::LeaderEnded { leader_id, epoch: asked.epoch }),
                     _ => Ok(()),
                 };
             }
         };
         let update = leader_event(self.fetching.asked, asked.epoch, &answer);
         let (has_failed, high_watermark) = (answer.error.is_error(), answer.high_watermark);
-        self.fetching.search.answered(has_failed);
+        self.fetching.search.record_response(has_failed);
         if has_failed {
             if answer.epoch < 0 && self.fetching.failures == 0 {
                 log_refusal(answer.error);
@@ -160,7 +160,7 @@ impl QuorumThread {
                 } else if !has_failed {
                     self.fetching.failures = 0;
                     self.rounds_without_leader = 0;
-                    self.measuring.leader_answered(high_watermark);
+                    self.measuring.on_leader_response(high_watermark);
                     self.first_image_offset = self.first_image_offset.or(high_watermark);
                     if has_records {
                         self.check_voter_entry();
@@ -193,7 +193,7 @@ impl QuorumThread {
         }
         let correction = match self.engine.voters().kraft_version() {
             0 => (self.is_controller && self.engine.is_voter() && !self.fetching.has_updated_leader).then_some(VoterCorrection::Update),
-            _ => own_vote_correction(self.engine.voters(), self.engine.local(), &self.endpoint, self.auto_join),
+            _ => needed_voter_correction(self.engine.voters(), self.engine.local(), &self.endpoint, self.auto_join),
         };
         let leader = self.engine.leader_id().and_then(|id| self.address_of(id));
         let (Some(peers), Some(leader)) = (&self.peers, leader) else { return };
@@ -212,25 +212,25 @@ impl QuorumThread {
             tracing::info!(end_offset = id.end_offset, epoch = id.epoch, "fetching a metadata snapshot from the leader");
             match self.snapshots.begin(id) {
                 Ok(snapshot) => self.fetching.snapshot = Some(snapshot),
-                Err(error) => return self.give_up_snapshot(error),
+                Err(error) => return self.abort_snapshot_fetch(error),
             }
         }
         Ok(())
     }
 
     /// Tries the snapshot again later if the disk had no space for it. Any other error is fatal.
-    fn give_up_snapshot(&mut self, error: StorageError) -> Result<(), QuorumError> {
+    fn abort_snapshot_fetch(&mut self, error: StorageError) -> Result<(), QuorumError> {
         if !error.is_full() {
             return Err(error.into());
         }
         tracing::error!(%error, "no space for a metadata snapshot, trying again");
-        self.log.note_no_space();
+        self.log.record_disk_full();
         self.fetching.snapshot = None;
         self.fetch_failed();
         Ok(())
     }
 
-    fn take_snapshot_part(&mut self, part: Option<SnapshotPart>) -> Result<(), QuorumError> {
+    fn handle_snapshot_chunk(&mut self, part: Option<SnapshotChunk>) -> Result<(), QuorumError> {
         self.fetching.is_under_way = false;
         let Some(part) = part else {
             self.fetching.search.unanswered();
@@ -242,13 +242,13 @@ impl QuorumThread {
             // The leader may have deleted the snapshot, and names another one with the next fetch.
             self.fetching.snapshot = None;
             self.fetch_failed();
-            return self.hear_from(part.leader);
+            return self.handle_leader_response(part.leader);
         }
         self.fetching.failures = 0;
         self.handle(Event::SnapshotPartFetched { epoch: part.leader.epoch })?;
         let Some(snapshot) = &mut self.fetching.snapshot else { return Ok(()) };
         if let Err(error) = snapshot.append(&part.content) {
-            return self.give_up_snapshot(error);
+            return self.abort_snapshot_fetch(error);
         }
         if snapshot.size_bytes >= part.size_bytes { self.install_snapshot() } else { Ok(()) }
     }
@@ -266,15 +266,15 @@ impl QuorumThread {
                 return Ok(());
             }
         };
-        if self.is_of_other_history(&content)? {
+        if self.is_from_reformatted_cluster(&content)? {
             return self.refuse_leader();
         }
         if let Err(error) = snapshot.finish() {
-            return self.give_up_snapshot(error);
+            return self.abort_snapshot_fetch(error);
         }
         let voters = (content.kraft_version, content.voters.or_else(|| self.static_voters.clone()));
         let commands = self.engine.install_snapshot(id, voters, &mut self.log, self.clock.monotonic_ms())?;
-        self.note_snapshots()?;
+        self.refresh_snapshot_range()?;
         self.execute_commands(commands)
     }
 }
@@ -315,7 +315,7 @@ enum VoterCorrection {
 }
 
 /// Returns what is wrong with the voters for the node `local`, which listens at `endpoint`.
-fn own_vote_correction(voters: &VoterHistory, local: ReplicaKey, endpoint: &VoterEndpoint, auto_join: bool) -> Option<VoterCorrection> {
+fn needed_voter_correction(voters: &VoterHistory, local: ReplicaKey, endpoint: &VoterEndpoint, auto_join: bool) -> Option<VoterCorrection> {
     let set = voters.latest()?;
     match set.get(local.id) {
         Some(voter) if voter.key == local => (!voter.endpoints.contains(endpoint)).then_some(VoterCorrection::Update),

@@ -35,7 +35,7 @@ impl QuorumThread {
     /// Returns whether a snapshot comes from a cluster that was bootstrapped again: it has none of
     /// the voters that this node knows, and none of its topics. The voters alone prove nothing,
     /// because all of them may have been replaced while this node was away.
-    pub(super) fn is_of_other_history(&self, snapshot: &Snapshot) -> Result<bool, QuorumError> {
+    pub(super) fn is_from_reformatted_cluster(&self, snapshot: &Snapshot) -> Result<bool, QuorumError> {
         let (kraft_version, known) = self.engine.voters().at(self.engine.committed_offset() - 1);
         let Some(known) = known.filter(|_| kraft_version > 0) else { return Ok(false) };
         if snapshot.voters.as_ref().is_some_and(|voters| voters.iter().any(|voter| known.contains(voter.key))) {

@@ -7,7 +7,7 @@
 use crate::quorum::messages::Address;
 
 /// A node that can be asked, and its ID if it is a voter.
-pub(super) type Server = (Option<i32>, Address);
+pub(super) type FetchTarget = (Option<i32>, Address);
 
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct LeaderDiscovery {
@@ -20,18 +20,18 @@ pub(super) struct LeaderDiscovery {
 
 impl LeaderDiscovery {
     /// Returns the search for another leader or epoch, which goes on with the next server.
-    pub(super) fn restarted(self) -> LeaderDiscovery {
+    pub(super) fn restart_search(self) -> LeaderDiscovery {
         LeaderDiscovery { turn: self.turn, ..LeaderDiscovery::default() }
     }
 
     /// Returns the server to ask now, and whether it is `leader`.
-    pub(super) fn next(&mut self, leader: Option<Server>, servers: impl Iterator<Item = Server>) -> Option<(Server, bool)> {
+    pub(super) fn next(&mut self, leader: Option<FetchTarget>, servers: impl Iterator<Item = FetchTarget>) -> Option<(FetchTarget, bool)> {
         self.has_asked_leader = leader.is_some();
         if self.unanswered == 0 && self.has_asked_leader {
             return leader.map(|leader| (leader, true));
         }
-        let is_same = |a: &Server, b: &Server| a.1 == b.1 || a.0.is_some() && a.0 == b.0;
-        let mut others: Vec<Server> = Vec::new();
+        let is_same = |a: &FetchTarget, b: &FetchTarget| a.1 == b.1 || a.0.is_some() && a.0 == b.0;
+        let mut others: Vec<FetchTarget> = Vec::new();
         for server in servers {
             if !leader.iter().chain(&others).any(|known| is_same(known, &server)) {
                 others.push(server);
@@ -52,7 +52,7 @@ impl LeaderDiscovery {
     }
 
     /// Records a response. An error from the leader may also mean that it was replaced.
-    pub(super) fn answered(&mut self, is_error: bool) {
+    pub(super) fn record_response(&mut self, is_error: bool) {
         self.unanswered = usize::from(is_error && self.has_asked_leader);
     }
 }
@@ -63,14 +63,14 @@ mod tests {
 
     /// Returns the ports that are asked one after the other. Port 1 is the leader's, and the
     /// bootstrap servers are the three voters again.
-    fn asked(answering: &[u16], count: usize) -> Vec<u16> {
+    fn contacted_ports(answering: &[u16], count: usize) -> Vec<u16> {
         let server = |id: Option<i32>, port: u16| (id, ("host".to_owned(), port));
         let servers = || (1..=3).map(|port| server(Some(port.into()), port)).chain((1..=3).map(|port| server(None, port)));
         let mut search = LeaderDiscovery::default();
         let ask = |_| {
             let ((_, (_, port)), is_leader) = search.next(Some(server(Some(1), 1)), servers()).expect("a server");
             if answering.contains(&port) {
-                search.answered(!is_leader)
+                search.record_response(!is_leader)
             } else {
                 search.unanswered()
             }
@@ -81,9 +81,9 @@ mod tests {
 
     #[test]
     fn a_silent_leader_is_asked_again_only_after_the_others() {
-        assert_eq!(asked(&[1, 2, 3], 3), [1, 1, 1]);
-        assert_eq!(asked(&[2, 3], 6), [1, 3, 1, 2, 1, 3]);
-        assert_eq!(asked(&[2], 6), [1, 3, 2, 1, 3, 2]);
-        assert_eq!(asked(&[], 7), [1, 3, 2, 1, 3, 2, 1]);
+        assert_eq!(contacted_ports(&[1, 2, 3], 3), [1, 1, 1]);
+        assert_eq!(contacted_ports(&[2, 3], 6), [1, 3, 1, 2, 1, 3]);
+        assert_eq!(contacted_ports(&[2], 6), [1, 3, 2, 1, 3, 2]);
+        assert_eq!(contacted_ports(&[], 7), [1, 3, 2, 1, 3, 2, 1]);
     }
 }

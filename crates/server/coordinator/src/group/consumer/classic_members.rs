@@ -14,9 +14,9 @@ use ottla_wire::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
-use super::heartbeat::{MemberUpdate, dynamic_member, known_static_member, static_member};
+use super::heartbeat::{MemberUpdate, resolve_dynamic_member, known_static_member, resolve_static_member};
 use super::member::without_epochs;
-use super::migration::classic_protocol;
+use super::migration::to_classic_protocol;
 use super::{ConsumerGroup, ConsumerGroupMember};
 use crate::group::modern::{MemberState, TopicPartitions};
 use crate::group::{
@@ -36,7 +36,7 @@ impl GroupShard {
     ) -> Effects {
         let mut effects = Effects { replay: true, ..Effects::default() };
         let group_id = request.group_id.clone();
-        let result = self.hold(&group_id).and_then(|mut held| {
+        let result = self.detach_group(&group_id).and_then(|mut held| {
             let result = self.apply_classic_join(now, client, request, waiter, &mut held.group, &mut effects);
             self.release(now, held, result.is_ok(), &mut effects);
             result
@@ -73,8 +73,8 @@ impl GroupShard {
             return Ok(());
         }
         let member = match instance.as_deref() {
-            None => dynamic_member(group, &member_id, None, true)?,
-            Some(instance) => static_member(group, &member_id, None, instance, is_unknown_member, &mut effects.records)?,
+            None => resolve_dynamic_member(group, &member_id, None, true)?,
+            Some(instance) => resolve_static_member(group, &member_id, None, instance, is_unknown_member, &mut effects.records)?,
         };
         let replaced = instance.as_deref().and_then(|instance| group.static_member(instance)).cloned();
         let downgrade = replaced.as_ref().is_some_and(|replaced| self.may_downgrade_replacing(group, replaced));
@@ -99,7 +99,7 @@ impl GroupShard {
         updated.subscribed_topic_regex = Some(String::new());
         updated.client_id.clone_from(&client.client_id);
         updated.client_host.clone_from(&client.client_host);
-        let protocols = request.protocols.into_iter().map(|p| classic_protocol(&MemberProtocol { name: p.name, metadata: p.metadata }));
+        let protocols = request.protocols.into_iter().map(|p| to_classic_protocol(&MemberProtocol { name: p.name, metadata: p.metadata }));
         updated.classic = Some(ClassicMemberMetadata {
             session_timeout_ms: request.session_timeout_ms,
             supported_protocols: protocols.collect(),

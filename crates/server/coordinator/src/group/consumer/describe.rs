@@ -61,15 +61,15 @@ fn describe_member(group: &ConsumerGroup, member: &ConsumerGroupMember, topics: 
         client_host: member.client_host.clone(),
         subscribed_topic_names: member.subscribed_topic_names.iter().cloned().collect(),
         subscribed_topic_regex: member.subscribed_topic_regex.clone(),
-        assignment: assignment(&partitions, topics),
-        target_assignment: assignment(group.common.target().get(&member.member_id).unwrap_or(&BTreeMap::new()), topics),
+        assignment: describe_assignment(&partitions, topics),
+        target_assignment: describe_assignment(group.common.target().get(&member.member_id).unwrap_or(&BTreeMap::new()), topics),
         member_type: if member.uses_classic_protocol() { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
         ..Member::default()
     }
 }
 
 /// Converts partitions to the response format, omitting deleted topics.
-fn assignment(partitions: &TopicPartitions, topics: &Topics) -> Assignment {
+fn describe_assignment(partitions: &TopicPartitions, topics: &Topics) -> Assignment {
     let topic = |(&topic_id, partitions): (&ottla_wire::common::uuid::Uuid, &BTreeSet<i32>)| {
         Some(ResponseTopicPartitions {
             topic_id,

@@ -118,7 +118,7 @@ impl GroupShard {
     ) -> Result<(ConsumerGroupHeartbeatResponse, Effects), GroupError> {
         let mut effects = Effects { replay: true, ..Effects::default() };
         let group_id = request.group_id.clone();
-        let mut held = self.hold_or_create(&group_id, request.member_epoch == 0, &mut effects.records)?;
+        let mut held = self.detach_or_create_group(&group_id, request.member_epoch == 0, &mut effects.records)?;
         let result = self.apply_heartbeat(now, client, request, &mut held.group, &mut effects);
         self.release(now, held, result.is_ok(), &mut effects);
         Ok((result?, effects))
@@ -141,10 +141,10 @@ impl GroupShard {
         let owned: Option<TopicPartitions> =
             request.topic_partitions.map(|topics| topics.into_iter().map(|t| (t.topic_id, t.partitions.into_iter().collect())).collect());
         let member = match request.instance_id.as_deref() {
-            None => dynamic_member(group, &member_id, Some((request.member_epoch, owned.as_ref())), is_joining)?,
+            None => resolve_dynamic_member(group, &member_id, Some((request.member_epoch, owned.as_ref())), is_joining)?,
             Some(instance) => {
                 let epoch = Some((request.member_epoch, owned.as_ref()));
-                static_member(group, &member_id, epoch, instance, is_joining, &mut effects.records)?
+                resolve_static_member(group, &member_id, epoch, instance, is_joining, &mut effects.records)?
             }
         };
         let mut updated = member.clone();
@@ -265,7 +265,7 @@ impl GroupShard {
         let (group_id, new) = (group.group_id(), &update.new);
         let interval_ms = self.consumer_assignment_interval_ms(group_id);
         if !group.common.is_target_assignment_due(group_update.group_epoch, interval_ms, update.now) {
-            return Ok((group.common.assignment_epoch(), target_of(group, new)));
+            return Ok((group.common.assignment_epoch(), member_target_assignment(group, new)));
         }
         let name = group.preferred_assignor_after(update.old, new);
         let name = name.as_deref().or_else(|| self.config.consumer_assignors.first().map(String::as_str)).unwrap_or("uniform");
@@ -365,7 +365,7 @@ impl GroupShard {
     /// Removes members from a group. If only classic members remain, it becomes a classic group.
     pub(super) fn fence_consumer_members(&mut self, now: Now, group_id: &str, member_ids: &[String]) -> Result<Effects, GroupError> {
         let mut effects = Effects { replay: true, ..Effects::default() };
-        let held = self.hold(group_id)?;
+        let held = self.detach_group(group_id)?;
         let result = self.fence_members(now, &held.group, member_ids, &mut effects);
         self.release(now, held, true, &mut effects);
         result.map(|()| effects)
@@ -437,7 +437,7 @@ impl GroupShard {
 }
 
 /// Returns the current target assignment of the member, or of the static member that it replaces.
-fn target_of(group: &ConsumerGroup, member: &ConsumerGroupMember) -> TopicPartitions {
+fn member_target_assignment(group: &ConsumerGroup, member: &ConsumerGroupMember) -> TopicPartitions {
     match member.instance_id.as_deref() {
         None => group.common.target_assignment(&member.member_id),
         Some(instance) => group.static_members.get(instance).map(|id| group.common.target_assignment(id)).unwrap_or_default(),
@@ -448,7 +448,7 @@ fn target_of(group: &ConsumerGroup, member: &ConsumerGroupMember) -> TopicPartit
 /// generation is checked elsewhere.
 type ReportedEpoch<'a> = Option<(i32, Option<&'a TopicPartitions>)>;
 
-pub(super) fn dynamic_member(
+pub(super) fn resolve_dynamic_member(
     group: &ConsumerGroup,
     member_id: &str,
     epoch: ReportedEpoch<'_>,
@@ -462,7 +462,7 @@ pub(super) fn dynamic_member(
     Ok(member)
 }
 
-pub(super) fn static_member(
+pub(super) fn resolve_static_member(
     group: &ConsumerGroup,
     member_id: &str,
     epoch: ReportedEpoch<'_>,

@@ -42,7 +42,7 @@ enum GroupOrigin {
 }
 
 impl GroupShard {
-    pub(super) fn hold(&mut self, group_id: &str) -> Result<DetachedGroup, GroupError> {
+    pub(super) fn detach_group(&mut self, group_id: &str) -> Result<DetachedGroup, GroupError> {
         self.consumer_group(group_id)?;
         match self.groups.remove(group_id) {
             Some(Group::Consumer(group)) => Ok(DetachedGroup { group, origin: GroupOrigin::Shard }),
@@ -53,10 +53,10 @@ impl GroupShard {
 
     /// Returns the group for a member's heartbeat. With `create` the group may be created or
     /// converted from a classic one; `records` gets the records for that.
-    pub(super) fn hold_or_create(&mut self, group_id: &str, create: bool, records: &mut Vec<GroupRecord>) -> Result<DetachedGroup, GroupError> {
+    pub(super) fn detach_or_create_group(&mut self, group_id: &str, create: bool, records: &mut Vec<GroupRecord>) -> Result<DetachedGroup, GroupError> {
         let new = |origin| DetachedGroup { group: Box::new(ConsumerGroup::new(group_id)), origin };
         match self.groups.get(group_id) {
-            Some(Group::Consumer(_)) => self.hold(group_id),
+            Some(Group::Consumer(_)) => self.detach_group(group_id),
             None if create => Ok(new(GroupOrigin::New)),
             None => Err(GroupError::not_found(format!("Consumer group {group_id} not found."))),
             Some(Group::Classic(group)) if create && group.is_in(ClassicGroupState::Empty) => {
@@ -66,17 +66,17 @@ impl GroupShard {
             Some(Group::Classic(group)) if create => {
                 self.check_upgrade(group)?;
                 let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(new(GroupOrigin::New)) };
-                let mut upgraded = consumer_group_of(group, &self.topics)?;
+                let mut upgraded = to_consumer_group(group, &self.topics)?;
                 upgraded.common.metadata_hash = self.topics.group_hash(upgraded.common.subscribed_topics().names());
                 records.push(group_metadata_tombstone(group_id));
-                records::whole_group(&upgraded, records);
+                records::add_group_records(&upgraded, records);
                 Ok(DetachedGroup { group: Box::new(upgraded), origin: GroupOrigin::ClassicGroup })
             }
             Some(_) => Err(GroupError::not_found(format!("Group {group_id} is not a consumer group."))),
         }
     }
 
-    /// Releases a group from [`GroupShard::hold`]. `done` means its records will be written.
+    /// Releases a group from [`GroupShard::detach_group`]. `done` means its records will be written.
     pub(super) fn release(&mut self, now: Now, held: DetachedGroup, done: bool, effects: &mut Effects) {
         let group_id = held.group.group_id().to_owned();
         match held.origin {
@@ -163,7 +163,7 @@ impl GroupShard {
         classic.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.to_owned());
         let is_gone = |member: &ConsumerGroupMember| gone.iter().chain(&replaced).any(|gone| gone.member_id == member.member_id);
         for member in group.members().filter(|member| !is_gone(member)).chain(joining) {
-            classic.add(classic_member(member));
+            classic.add(to_classic_member(member));
         }
         classic.protocol_name = classic.select_protocol();
         let protocol = classic.protocol_name.clone().unwrap_or_default();
@@ -231,7 +231,7 @@ impl GroupShard {
     }
 }
 
-fn classic_member(member: &ConsumerGroupMember) -> ClassicGroupMember {
+fn to_classic_member(member: &ConsumerGroupMember) -> ClassicGroupMember {
     let classic = member.classic.clone().unwrap_or_default();
     let protocol = |protocol: ClassicProtocol| MemberProtocol { name: protocol.name, metadata: protocol.metadata };
     ClassicGroupMember {
@@ -252,7 +252,7 @@ fn classic_member(member: &ConsumerGroupMember) -> ClassicGroupMember {
 
 /// Converts a classic group to a consumer group. The members keep their partitions, and their
 /// generation becomes the epoch.
-fn consumer_group_of(classic: &ClassicGroup, topics: &crate::group::modern::topics::Topics) -> Result<ConsumerGroup, GroupError> {
+fn to_consumer_group(classic: &ClassicGroup, topics: &crate::group::modern::topics::Topics) -> Result<ConsumerGroup, GroupError> {
     let group_id = classic.group_id();
     let malformed = || {
         GroupError::not_found(format!(
@@ -266,7 +266,7 @@ fn consumer_group_of(classic: &ClassicGroup, topics: &crate::group::modern::topi
     for member in classic.members() {
         let mut assigned = TopicPartitions::new();
         if !member.assignment.is_empty() {
-            let assignment = subscription::assignment(&member.assignment).ok_or_else(malformed)?;
+            let assignment = subscription::decode_assignment(&member.assignment).ok_or_else(malformed)?;
             if assignment.user_data.is_some_and(|data| !data.is_empty()) {
                 return Err(GroupError::not_found(format!(
                     "Cannot upgrade classic group {group_id} to consumer group because an unsupported custom assignor is in use. Please \
@@ -294,7 +294,7 @@ fn consumer_group_of(classic: &ClassicGroup, topics: &crate::group::modern::topi
         new.assigned_partitions = with_epoch(&assigned, generation_id);
         new.classic = Some(ClassicMemberMetadata {
             session_timeout_ms: member.session_timeout_ms,
-            supported_protocols: member.protocols.iter().map(classic_protocol).collect(),
+            supported_protocols: member.protocols.iter().map(to_classic_protocol).collect(),
             ..ClassicMemberMetadata::default()
         });
         group.common.put_target_assignment(&member.member_id, assigned);
@@ -303,6 +303,6 @@ fn consumer_group_of(classic: &ClassicGroup, topics: &crate::group::modern::topi
     Ok(group)
 }
 
-pub(super) fn classic_protocol(protocol: &MemberProtocol) -> ClassicProtocol {
+pub(super) fn to_classic_protocol(protocol: &MemberProtocol) -> ClassicProtocol {
     ClassicProtocol { name: protocol.name.clone(), metadata: protocol.metadata.clone(), ..ClassicProtocol::default() }
 }

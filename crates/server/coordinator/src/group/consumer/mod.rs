@@ -158,14 +158,14 @@ impl ConsumerGroup {
     fn put_member(&mut self, member: ConsumerGroupMember) {
         let old = self.common.put_member(member.clone());
         if let Some(old) = &old {
-            self.uncount(old);
+            self.remove_from_counts(old);
         }
         self.count(&member);
     }
 
     fn remove_member(&mut self, member_id: &str) {
         if let Some(old) = self.common.remove_member(member_id) {
-            self.uncount(&old);
+            self.remove_from_counts(&old);
         }
     }
 
@@ -188,7 +188,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn uncount(&mut self, member: &ConsumerGroupMember) {
+    fn remove_from_counts(&mut self, member: &ConsumerGroupMember) {
         if let Some(instance) = &member.instance_id
             && self.static_members.get(instance) == Some(&member.member_id)
         {
@@ -281,11 +281,11 @@ impl ConsumerGroup {
         let mut assignors = self.server_assignors.clone();
         old.server_assignor.iter().for_each(|assignor| decrement(&mut assignors, assignor));
         new.server_assignor.iter().for_each(|assignor| increment(&mut assignors, assignor));
-        most_requested(&assignors)
+        most_requested_assignor(&assignors)
     }
 
     pub fn preferred_assignor(&self) -> Option<String> {
-        most_requested(&self.server_assignors)
+        most_requested_assignor(&self.server_assignors)
     }
 
     fn are_all_classic_except(&self, members: &[&ConsumerGroupMember]) -> bool {
@@ -317,7 +317,7 @@ impl ConsumerGroup {
     }
 }
 
-fn most_requested(assignors: &BTreeMap<String, usize>) -> Option<String> {
+fn most_requested_assignor(assignors: &BTreeMap<String, usize>) -> Option<String> {
     let most = assignors.values().max()?;
     assignors.iter().find(|&(_, count)| count == most).map(|(name, _)| name.clone())
 }

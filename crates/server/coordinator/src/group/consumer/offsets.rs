@@ -30,7 +30,7 @@ impl CommitPermission {
         let (since, member_epoch, error) = match self {
             CommitPermission::Everything => return Ok(()),
             CommitPermission::SinceEpoch { member, member_epoch } => {
-                (member.partition_epoch(topic_id, partition), member_epoch, stale(member))
+                (member.partition_epoch(topic_id, partition), member_epoch, stale_epoch_error(member))
             }
             CommitPermission::SinceTaskEpoch { since, member_epoch } => {
                 let since = since.get(topic).and_then(|partitions| partitions.get(&partition)).copied();
@@ -42,7 +42,7 @@ impl CommitPermission {
 }
 
 /// Returns the error for a member of either protocol with a wrong epoch.
-fn stale(member: &ConsumerGroupMember) -> ErrorCode {
+fn stale_epoch_error(member: &ConsumerGroupMember) -> ErrorCode {
     if member.uses_classic_protocol() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }
 
@@ -70,7 +70,7 @@ impl ConsumerGroup {
         }
         match member_epoch.cmp(&member.member_epoch) {
             std::cmp::Ordering::Equal => Ok(CommitPermission::Everything),
-            std::cmp::Ordering::Greater => Err(stale(member)),
+            std::cmp::Ordering::Greater => Err(stale_epoch_error(member)),
             std::cmp::Ordering::Less => Ok(CommitPermission::SinceEpoch { member: Box::new(member.clone()), member_epoch }),
         }
     }
@@ -81,6 +81,6 @@ impl ConsumerGroup {
             other => other.unwrap_or(""),
         };
         let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        if member.member_epoch == member_epoch { Ok(()) } else { Err(stale(member)) }
+        if member.member_epoch == member_epoch { Ok(()) } else { Err(stale_epoch_error(member)) }
     }
 }

@@ -152,7 +152,7 @@ pub(in crate::group) fn group_tombstones(group: &ConsumerGroup, replaced: Option
 }
 
 /// Adds all records of a group. The batch must already hold the old group's tombstones.
-pub(super) fn whole_group(group: &ConsumerGroup, records: &mut Vec<GroupRecord>) {
+pub(super) fn add_group_records(group: &ConsumerGroup, records: &mut Vec<GroupRecord>) {
     let group_id = group.group_id();
     let common = group.common();
     records.extend(group.members().map(|member| member_metadata(group_id, member)));

@@ -63,7 +63,7 @@ fn compile(regex: &str) -> Result<regex::Regex, regex::Error> {
     regex::RegexBuilder::new(&format!("^(?:{regex})$")).size_limit(SIZE_LIMIT_BYTES).dfa_size_limit(SIZE_LIMIT_BYTES).build()
 }
 
-fn check(regex: &str) -> Result<(), GroupError> {
+fn validate_regex(regex: &str) -> Result<(), GroupError> {
     // Compile it unwrapped first, to reject a regex that is valid only inside `compile`'s group.
     let alone = regex::RegexBuilder::new(regex).size_limit(SIZE_LIMIT_BYTES).build();
     alone.and_then(|_| compile(regex)).map(drop).map_err(|error| {
@@ -120,7 +120,7 @@ impl GroupShard {
             }
             match new.regex() {
                 Some(regex) if group.regex_subscribers(regex) == 0 => {
-                    check(regex)?;
+                    validate_regex(regex)?;
                     due = true;
                 }
                 Some(regex) if group.resolved_regexes.contains_key(regex) => update = RegexUpdate::UpdatedAndResolved,
@@ -159,7 +159,7 @@ impl GroupShard {
         self.resolving.remove(group_id);
         let mut effects = Effects { replay: true, ..Effects::default() };
         let Some(resolved) = resolved else { return effects };
-        let Ok(mut held) = self.hold(group_id) else { return effects };
+        let Ok(mut held) = self.detach_group(group_id) else { return effects };
         let group = &mut held.group;
         let mut topics: SubscribedTopics = group.common.subscribed_topics().clone();
         let mut changed = false;

@@ -163,7 +163,7 @@ mod tests {
     use crate::group::tests::image_with_topics;
 
     #[test]
-    fn the_hash_of_a_groups_topics_is_kafkas() {
+    fn group_topics_hash_matches_kafka() {
         // Kafka 4.3 wrote this hash, and a second Kafka broker loaded it as unchanged.
         let id: Uuid = "NHfjVp5ERsG6-u9JbR2mbQ".parse().expect("an identifier");
         let mut topics = Topics::new(image_with_topics(1, &[("foo", id, 6), ("foobar", Uuid::from_u128(7), 2)]));

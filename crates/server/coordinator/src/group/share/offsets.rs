@@ -13,7 +13,7 @@ use ottla_wire::protocol::messages::alter_share_group_offsets_response::{
 use ottla_wire::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest};
 
-use super::state_partitions::one_record;
+use super::state_partitions::single_record_effects;
 use super::{InitTopic, ShareGroup, StateDeletion, StateInitialization, StatePartitions};
 use crate::group::modern::TopicPartitions;
 use crate::group::{Effects, Group, GroupError, GroupShard};
@@ -27,7 +27,7 @@ pub struct OffsetDeletion {
     pub errors: Vec<DeleteShareGroupOffsetsResponseTopic>,
 }
 
-fn unknown(partition_index: i32) -> AlterShareGroupOffsetsResponsePartition {
+fn unknown_partition_response(partition_index: i32) -> AlterShareGroupOffsetsResponsePartition {
     AlterShareGroupOffsetsResponsePartition {
         partition_index,
         error_code: ErrorCode::UnknownTopicOrPartition.code(),
@@ -59,7 +59,7 @@ impl GroupShard {
         for topic in &request.topics {
             let mut response = AlterShareGroupOffsetsResponseTopic { topic_name: topic.topic_name.clone(), ..Default::default() };
             let Some(image) = self.topics.topic(&topic.topic_name) else {
-                response.partitions = topic.partitions.iter().map(|partition| unknown(partition.partition_index)).collect();
+                response.partitions = topic.partitions.iter().map(|partition| unknown_partition_response(partition.partition_index)).collect();
                 responses.push(response);
                 continue;
             };
@@ -68,7 +68,7 @@ impl GroupShard {
             for partition in &topic.partitions {
                 let partition_index = partition.partition_index;
                 if image.partition(partition_index).is_none() {
-                    response.partitions.push(unknown(partition_index));
+                    response.partitions.push(unknown_partition_response(partition_index));
                     continue;
                 }
                 known.partitions.insert(partition_index);
@@ -123,7 +123,7 @@ impl GroupShard {
             }
         }
         let state = StatePartitions { initializing, initialized, deleting };
-        let effects = one_record(self.state_partitions_record(&request.group_id, &state));
+        let effects = single_record_effects(self.state_partitions_record(&request.group_id, &state));
         let deletion = (!partitions.is_empty()).then(|| StateDeletion { group_id: request.group_id.clone(), partitions });
         Ok((OffsetDeletion { deletion, errors }, effects))
     }
@@ -133,6 +133,6 @@ impl GroupShard {
         let state = self.share_group(group_id).ok().and_then(|group| group.state_partitions.clone());
         let Some(mut state) = state else { return Effects::default() };
         state.deleting.retain(|id| !topics.contains(id));
-        one_record(self.state_partitions_record(group_id, &state))
+        single_record_effects(self.state_partitions_record(group_id, &state))
     }
 }

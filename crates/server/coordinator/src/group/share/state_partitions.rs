@@ -26,13 +26,13 @@ pub struct InitTopic {
     pub partitions: BTreeSet<i32>,
 }
 
-type InitTopics = BTreeMap<Uuid, InitTopic>;
+type PartitionsByTopic = BTreeMap<Uuid, InitTopic>;
 
 /// A group's share partitions by the state of their initialization.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatePartitions {
-    pub initializing: InitTopics,
-    pub initialized: InitTopics,
+    pub initializing: PartitionsByTopic,
+    pub initialized: PartitionsByTopic,
     pub deleting: BTreeSet<Uuid>,
 }
 
@@ -44,7 +44,7 @@ impl StatePartitions {
 }
 
 /// Combines the partitions; names in `added` take precedence.
-fn combine(mut topics: InitTopics, added: &InitTopics) -> InitTopics {
+fn merge_partitions(mut topics: PartitionsByTopic, added: &PartitionsByTopic) -> PartitionsByTopic {
     for (&id, topic) in added {
         let combined = topics.entry(id).or_default();
         combined.name.clone_from(&topic.name);
@@ -53,7 +53,7 @@ fn combine(mut topics: InitTopics, added: &InitTopics) -> InitTopics {
     topics
 }
 
-fn without(topics: &InitTopics, removed: &TopicPartitions) -> InitTopics {
+fn subtract_partitions(topics: &PartitionsByTopic, removed: &TopicPartitions) -> PartitionsByTopic {
     let mut left = topics.clone();
     left.retain(|id, topic| match removed.get(id) {
         Some(removed) => {
@@ -138,7 +138,7 @@ impl GroupShard {
         let since = self.share_initializing.get(group_id);
         let is_recent =
             |id: &Uuid| since.and_then(|since| since.get(id)).is_some_and(|&since_ms| now.monotonic_ms.saturating_sub(since_ms) < retry_ms);
-        let mut added = InitTopics::new();
+        let mut added = PartitionsByTopic::new();
         for name in topics {
             let Some(topic) = self.topics.topic(name) else { continue };
             let state = group.state_partitions.as_ref();
@@ -165,13 +165,13 @@ impl GroupShard {
     }
 
     /// Adds a record which says that these partitions are being initialized.
-    pub(super) fn add_initializing(&mut self, now: Now, group: &ShareGroup, added: &InitTopics, effects: &mut Effects) {
+    pub(super) fn add_initializing(&mut self, now: Now, group: &ShareGroup, added: &PartitionsByTopic, effects: &mut Effects) {
         if added.is_empty() {
             return;
         }
         let group_id = group.group_id();
         let mut state = group.state_partitions.clone().unwrap_or_default();
-        state.initializing = combine(state.initializing, added);
+        state.initializing = merge_partitions(state.initializing, added);
         state.deleting.retain(|id| !state.initializing.contains_key(id));
         effects.records.push(self.state_partitions_record(group_id, &state));
         let since = self.share_initializing.entry(group_id.to_owned()).or_default();
@@ -184,14 +184,14 @@ impl GroupShard {
         if partitions.is_empty() {
             return Effects::default();
         }
-        let added: InitTopics = partitions
+        let added: PartitionsByTopic = partitions
             .iter()
             .map(|(&id, partitions)| (id, InitTopic { name: self.topic_name(id), partitions: partitions.clone() }))
             .collect_map();
         let mut state = group.state_partitions.clone().unwrap_or_default();
-        state.initialized = combine(state.initialized, &added);
-        state.initializing = without(&state.initializing, partitions);
-        one_record(self.state_partitions_record(group_id, &state))
+        state.initialized = merge_partitions(state.initialized, &added);
+        state.initializing = subtract_partitions(&state.initializing, partitions);
+        single_record_effects(self.state_partitions_record(group_id, &state))
     }
 
     /// Records that initializing these share partitions failed. The next heartbeat retries.
@@ -202,8 +202,8 @@ impl GroupShard {
         if state.initializing.is_empty() || partitions.is_empty() {
             return Effects::default();
         }
-        let state = StatePartitions { initializing: without(&state.initializing, partitions), ..state.clone() };
-        one_record(self.state_partitions_record(group_id, &state))
+        let state = StatePartitions { initializing: subtract_partitions(&state.initializing, partitions), ..state.clone() };
+        single_record_effects(self.state_partitions_record(group_id, &state))
     }
 
     /// Returns the states that the share coordinator must delete before the group is deleted.
@@ -223,7 +223,7 @@ impl GroupShard {
             partitions.entry(id).or_default().extend(topic.partitions.keys());
         }
         let state = StatePartitions { deleting: partitions.keys().copied().collect(), ..StatePartitions::default() };
-        let effects = one_record(self.state_partitions_record(group_id, &state));
+        let effects = single_record_effects(self.state_partitions_record(group_id, &state));
         let deletion = (!partitions.is_empty()).then(|| StateDeletion { group_id: group_id.to_owned(), partitions });
         Ok((deletion, effects))
     }
@@ -245,6 +245,6 @@ impl GroupShard {
     }
 }
 
-pub(super) fn one_record(record: GroupRecord) -> Effects {
+pub(super) fn single_record_effects(record: GroupRecord) -> Effects {
     Effects { records: vec![record], replay: true, ..Effects::default() }
 }

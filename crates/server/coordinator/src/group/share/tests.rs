@@ -72,7 +72,7 @@ impl Fixture {
         effects.records
     }
 
-    fn beat(&mut self, member: &str, epoch: i32, topics: Option<&[&str]>) -> (ShareGroupHeartbeatResponse, Option<StateInitialization>) {
+    fn send_heartbeat(&mut self, member: &str, epoch: i32, topics: Option<&[&str]>) -> (ShareGroupHeartbeatResponse, Option<StateInitialization>) {
         let client = ClientContext { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), api_version: 1 };
         let request = ShareGroupHeartbeatRequest {
             group_id: "g".to_owned(),
@@ -88,7 +88,7 @@ impl Fixture {
 
     /// Lets a member join and send heartbeats until it has its part of the target assignment.
     fn settle(&mut self, member: &str, topics: &[&str]) -> (i32, TopicPartitions) {
-        let (mut response, mut initialization) = self.beat(member, 0, Some(topics));
+        let (mut response, mut initialization) = self.send_heartbeat(member, 0, Some(topics));
         let mut assigned = assignment(&response);
         for _ in 0..3 {
             if let Some(initialization) = initialization.take() {
@@ -96,7 +96,7 @@ impl Fixture {
                 self.apply(effects);
             }
             self.now_ms += 10;
-            (response, initialization) = self.beat(member, response.member_epoch, None);
+            (response, initialization) = self.send_heartbeat(member, response.member_epoch, None);
             assert_eq!(response.error_code, 0, "{response:?}");
             if response.assignment.is_some() {
                 assigned = assignment(&response);
@@ -134,16 +134,16 @@ fn code(response: &ShareGroupHeartbeatResponse) -> ErrorCode {
 #[test]
 fn partitions_are_assigned_once_their_states_are_initialized() {
     let mut it = Fixture::new();
-    let (response, initialization) = it.beat("a", 0, Some(&["t"]));
+    let (response, initialization) = it.send_heartbeat("a", 0, Some(&["t"]));
     assert_eq!((response.error_code, assignment(&response)), (0, TopicPartitions::new()));
     let initialization = initialization.expect("an initialization");
     assert_eq!(initialization.partitions, [(T, 0, -1), (T, 1, -1)]);
-    let (_, again) = it.beat("a", response.member_epoch, None);
+    let (_, again) = it.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(again, None, "it is on its way");
 
     let effects = it.shard.share_state_initialized("g", &partitions(T, &[0, 1]));
     it.apply(effects);
-    let (response, _) = it.beat("a", response.member_epoch, None);
+    let (response, _) = it.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(assignment(&response), partitions(T, &[0, 1]));
     let state = it.group().state_partitions().expect("states");
     assert_eq!((state.initializing.len(), state.initialized_partitions()), (0, partitions(T, &[0, 1])));
@@ -152,13 +152,13 @@ fn partitions_are_assigned_once_their_states_are_initialized() {
 #[test]
 fn failed_or_lost_initialization_is_retried() {
     let mut it = Fixture::new();
-    let (response, initialization) = it.beat("a", 0, Some(&["t"]));
+    let (response, initialization) = it.send_heartbeat("a", 0, Some(&["t"]));
     let effects = it.shard.share_state_not_initialized("g", &initialization.expect("one").topic_partitions());
     it.apply(effects);
-    let (_, again) = it.beat("a", response.member_epoch, None);
+    let (_, again) = it.send_heartbeat("a", response.member_epoch, None);
     assert!(again.is_some(), "it failed");
     it.now_ms += 30_000;
-    let (_, again) = it.beat("a", response.member_epoch, None);
+    let (_, again) = it.send_heartbeat("a", response.member_epoch, None);
     assert!(again.is_some(), "it was lost");
 }
 
@@ -167,7 +167,7 @@ fn members_may_outnumber_partitions() {
     let mut it = Fixture::new();
     assert_eq!(it.settle("a", &["u"]).1, partitions(U, &[0]));
     assert_eq!(it.settle("b", &["u"]).1, partitions(U, &[0]));
-    let (response, _) = it.beat("c", 0, Some(&["u"]));
+    let (response, _) = it.send_heartbeat("c", 0, Some(&["u"]));
     assert_eq!(code(&response), ErrorCode::GroupMaxSizeReached);
 }
 
@@ -176,12 +176,12 @@ fn assignment_follows_subscription() {
     let mut it = Fixture::new();
     let (epoch, assigned) = it.settle("a", &["t", "u"]);
     assert_eq!(assigned.len(), 2);
-    let (response, _) = it.beat("a", epoch, Some(&["t"]));
+    let (response, _) = it.send_heartbeat("a", epoch, Some(&["t"]));
     assert_eq!(assignment(&response), partitions(T, &[0, 1]));
 }
 
 #[test]
-fn a_restart_finds_the_group_as_it_was() {
+fn group_state_survives_restart() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
     it.settle("b", &["t", "u"]);
@@ -195,12 +195,12 @@ fn a_restart_finds_the_group_as_it_was() {
 #[test]
 fn wrong_member_epochs_are_fenced() {
     let mut it = Fixture::new();
-    let (response, _) = it.beat("a", 3, None);
+    let (response, _) = it.send_heartbeat("a", 3, None);
     assert_eq!(code(&response), ErrorCode::GroupIdNotFound);
     let (epoch, _) = it.settle("a", &["t"]);
-    let (response, _) = it.beat("a", epoch + 1, None);
+    let (response, _) = it.send_heartbeat("a", epoch + 1, None);
     assert_eq!(code(&response), ErrorCode::FencedMemberEpoch);
-    let (response, _) = it.beat("stranger", epoch, None);
+    let (response, _) = it.send_heartbeat("stranger", epoch, None);
     assert_eq!(code(&response), ErrorCode::UnknownMemberId);
 }
 
@@ -209,7 +209,7 @@ fn a_member_leaves_or_is_fenced_when_it_is_silent() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
     it.settle("b", &["t"]);
-    let (response, _) = it.beat("a", -1, None);
+    let (response, _) = it.send_heartbeat("a", -1, None);
     assert_eq!((response.error_code, response.member_epoch), (0, -1));
     assert_eq!(it.group().members().count(), 1);
     it.now_ms += 60_000;
@@ -221,7 +221,7 @@ fn a_member_leaves_or_is_fenced_when_it_is_silent() {
 }
 
 #[test]
-fn requests_are_checked() {
+fn invalid_requests_are_rejected() {
     let request = |member: &str, epoch: i32, topics: Option<Vec<String>>| ShareGroupHeartbeatRequest {
         group_id: "g".to_owned(),
         member_id: member.to_owned(),
@@ -235,7 +235,7 @@ fn requests_are_checked() {
     }
 }
 
-fn alter(topic: &str, partition_index: i32, start_offset: i64) -> AlterShareGroupOffsetsRequest {
+fn alter_offsets_request(topic: &str, partition_index: i32, start_offset: i64) -> AlterShareGroupOffsetsRequest {
     let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index, start_offset, ..Default::default() }];
     let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: topic.to_owned(), partitions, ..Default::default() }];
     AlterShareGroupOffsetsRequest { group_id: "g".to_owned(), topics, ..Default::default() }
@@ -245,15 +245,15 @@ fn alter(topic: &str, partition_index: i32, start_offset: i64) -> AlterShareGrou
 fn offsets_can_be_altered_only_in_an_empty_group() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
-    let refused = it.shard.alter_share_group_offsets(it.now(), &alter("t", 0, 5)).expect_err("a member");
+    let refused = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5)).expect_err("a member");
     assert_eq!(refused.error, ErrorCode::NonEmptyGroup);
-    it.beat("a", -1, None);
-    let ((responses, initialization), effects) = it.shard.alter_share_group_offsets(it.now(), &alter("t", 0, 5)).expect("altered");
+    it.send_heartbeat("a", -1, None);
+    let ((responses, initialization), effects) = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5)).expect("altered");
     it.apply(effects);
     assert_eq!(responses[0].partitions[0].error_code, 0);
     assert_eq!(initialization.partitions, [(T, 0, 5)]);
     assert_eq!(initialization.state_epoch, it.group().common.group_epoch());
-    let ((responses, initialization), _) = it.shard.alter_share_group_offsets(it.now(), &alter("t", 9, 5)).expect("answered");
+    let ((responses, initialization), _) = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 9, 5)).expect("answered");
     assert_eq!(responses[0].partitions[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
     assert!(initialization.partitions.is_empty());
 }
@@ -261,7 +261,7 @@ fn offsets_can_be_altered_only_in_an_empty_group() {
 #[test]
 fn setting_offsets_creates_the_group() {
     let mut it = Fixture::new();
-    let (_, effects) = it.shard.alter_share_group_offsets(it.now(), &alter("u", 0, 7)).expect("altered");
+    let (_, effects) = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("u", 0, 7)).expect("altered");
     it.apply(effects);
     assert_eq!(it.group().state_name(), "Empty");
     assert!(it.group().state_partitions().expect("states").initializing.contains_key(&U));
@@ -271,7 +271,7 @@ fn setting_offsets_creates_the_group() {
 fn offsets_are_deleted_in_two_steps() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
-    it.beat("a", -1, None);
+    it.send_heartbeat("a", -1, None);
     let topics = ["t", "u", "gone"].map(|name| DeleteShareGroupOffsetsRequestTopic { topic_name: name.to_owned(), ..Default::default() });
     let request = DeleteShareGroupOffsetsRequest { group_id: "g".to_owned(), topics: topics.to_vec(), ..Default::default() };
     let (begun, effects) = it.shard.begin_share_offset_deletion(&request).expect("begun");
@@ -289,7 +289,7 @@ fn a_group_is_deleted_with_its_states() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
     assert_eq!(it.shard.begin_share_group_deletion("g").err(), Some(ErrorCode::NonEmptyGroup));
-    it.beat("a", -1, None);
+    it.send_heartbeat("a", -1, None);
     let (deletion, effects) = it.shard.begin_share_group_deletion("g").expect("begun");
     it.apply(effects);
     assert_eq!(deletion.expect("something to forget").partitions, partitions(T, &[0, 1]));
@@ -317,11 +317,11 @@ fn added_partitions_are_initialized_and_assigned() {
     let (epoch, _) = it.settle("a", &["u"]);
     let image = image(&[("t", T, 2), ("u", U, 3)]);
     it.shard.on_new_metadata_image(image, &TopicsDelta { changed: BTreeSet::from(["u".to_owned()]), created: false });
-    let (response, initialization) = it.beat("a", epoch, None);
+    let (response, initialization) = it.send_heartbeat("a", epoch, None);
     assert_eq!(initialization.map(|it| it.partitions), Some(vec![(U, 1, 0), (U, 2, 0)]));
     let effects = it.shard.share_state_initialized("g", &partitions(U, &[1, 2]));
     it.apply(effects);
-    let (response, _) = it.beat("a", response.member_epoch, None);
+    let (response, _) = it.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(assignment(&response), partitions(U, &[0, 1, 2]));
 }
 

@@ -68,7 +68,7 @@ fn task_ids(subtopologies: &BTreeMap<String, ConfiguredSubtopology>, stateful_on
     ids.collect()
 }
 
-fn by_partition(task: &TaskId) -> (i32, String) {
+fn partition_sort_key(task: &TaskId) -> (i32, String) {
     (task.partition, task.subtopology_id.clone())
 }
 
@@ -126,15 +126,15 @@ struct Member {
 
 /// The per-member task limit: remaining tasks divided by the members that are still below it.
 #[derive(Debug)]
-struct Quota {
+struct TaskQuota {
     tasks: usize,
     members: usize,
     per_member: usize,
 }
 
-impl Quota {
-    fn new(tasks: usize, members: usize) -> Quota {
-        let mut quota = Quota { tasks, members, per_member: 0 };
+impl TaskQuota {
+    fn new(tasks: usize, members: usize) -> TaskQuota {
+        let mut quota = TaskQuota { tasks, members, per_member: 0 };
         quota.recompute();
         quota
     }
@@ -144,7 +144,7 @@ impl Quota {
     }
 
     /// Notes that a member now has `count` tasks.
-    fn given(&mut self, count: usize) {
+    fn record_task_count(&mut self, count: usize) {
         if count == self.per_member {
             self.members = self.members.saturating_sub(1);
             self.tasks = self.tasks.saturating_sub(count);
@@ -164,17 +164,17 @@ struct Assignor {
     members: Vec<Member>,
     processes: Vec<Process>,
     standby_replicas: usize,
-    active_quota: Quota,
-    total_quota: Quota,
+    active_quota: TaskQuota,
+    total_quota: TaskQuota,
     previous_active: HashMap<TaskId, usize>,
     /// The members that have a task's state, the best first.
-    copies: HashMap<TaskId, Vec<StateCopy>>,
+    copies: HashMap<TaskId, Vec<LocalTaskState>>,
     has_racks: bool,
 }
 
 /// The state of a task on a member's disk. Standbys sort first, then the newest state.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct StateCopy {
+struct LocalTaskState {
     is_idle: bool,
     offset: Reverse<i64>,
     member: usize,
@@ -194,8 +194,8 @@ impl Assignor {
             members: Vec::with_capacity(specs.len()),
             processes: Vec::new(),
             standby_replicas,
-            active_quota: Quota::new(active, specs.len()),
-            total_quota: Quota::new(active + stateful * standby_replicas, specs.len()),
+            active_quota: TaskQuota::new(active, specs.len()),
+            total_quota: TaskQuota::new(active + stateful * standby_replicas, specs.len()),
             previous_active: HashMap::new(),
             copies: HashMap::new(),
             has_racks: hints.values().any(|hints| !hints.racks.is_empty()),
@@ -215,21 +215,21 @@ impl Assignor {
             for task in ids(&spec.previous.active) {
                 assignor.previous_active.insert(task, place);
             }
-            assignor.note_copies(place, &spec.previous.standby, hints.and_then(|hints| hints.offsets));
+            assignor.record_local_states(place, &spec.previous.standby, hints.and_then(|hints| hints.offsets));
         }
         assignor.copies.values_mut().for_each(|copies| copies.shared_sort());
         assignor
     }
 
-    fn note_copies(&mut self, member: usize, standby: &TaskSets, offsets: Option<&OffsetSums>) {
+    fn record_local_states(&mut self, member: usize, standby: &TaskSets, offsets: Option<&OffsetSums>) {
         for task in ids(standby) {
             let offset = offsets.and_then(|sums| sums.get(&task.subtopology_id)?.get(&task.partition)).copied().unwrap_or(0);
-            self.copies.entry(task).or_default().push(StateCopy { is_idle: false, offset: Reverse(offset), member });
+            self.copies.entry(task).or_default().push(LocalTaskState { is_idle: false, offset: Reverse(offset), member });
         }
         for (id, sums) in offsets.into_iter().flatten() {
             for (&partition, &offset) in sums.iter().filter(|(partition, _)| !contains(standby, id, **partition)) {
                 let task = TaskId { subtopology_id: id.clone(), partition };
-                self.copies.entry(task).or_default().push(StateCopy { is_idle: true, offset: Reverse(offset), member });
+                self.copies.entry(task).or_default().push(LocalTaskState { is_idle: true, offset: Reverse(offset), member });
             }
         }
     }
@@ -251,7 +251,7 @@ impl Assignor {
     fn sticky_standby(&self, task: &TaskId) -> Option<usize> {
         let allowed = self.standby_filter(task);
         let fits = |&member: &usize| allowed(self.process_of(member)) && self.is_below_quota(member, &self.total_quota);
-        self.previous_active.get(task).copied().filter(fits).or_else(|| self.least_loaded_copy(task, &allowed).filter(fits))
+        self.previous_active.get(task).copied().filter(fits).or_else(|| self.least_loaded_with_state(task, &allowed).filter(fits))
     }
 
     fn least_loaded_for_standby(&self, queue: &LoadQueue, task: &TaskId) -> Option<usize> {
@@ -263,7 +263,7 @@ impl Assignor {
         &self.processes[self.members[member].process]
     }
 
-    fn give(&mut self, member: usize, task: &TaskId, active: bool) {
+    fn assign_task(&mut self, member: usize, task: &TaskId, active: bool) {
         let Member { process, task_count, active: active_tasks, standby, .. } = &mut self.members[member];
         let tasks = if active { active_tasks } else { standby };
         tasks.entry(task.subtopology_id.clone()).or_default().insert(task.partition);
@@ -273,32 +273,32 @@ impl Assignor {
         process.task_count += 1;
         process.assigned.insert(task.clone());
         if active {
-            self.active_quota.given(count);
+            self.active_quota.record_task_count(count);
         }
-        self.total_quota.given(count);
+        self.total_quota.record_task_count(count);
     }
 
-    fn is_below_quota(&self, member: usize, quota: &Quota) -> bool {
+    fn is_below_quota(&self, member: usize, quota: &TaskQuota) -> bool {
         self.members[member].task_count < quota.per_member
     }
 
     fn assign_active(&mut self, mut tasks: Vec<TaskId>) -> Option<()> {
         // Assignments are made in ranges. With the tasks sorted by partition, each member can keep
         // a part of its range.
-        tasks.shared_sort_by_cached_key(by_partition);
+        tasks.shared_sort_by_cached_key(partition_sort_key);
         tasks.retain(|task| {
             let previous = self.previous_active.get(task).copied().filter(|&member| self.is_below_quota(member, &self.active_quota));
-            previous.inspect(|&member| self.give(member, task, true)).is_none()
+            previous.inspect(|&member| self.assign_task(member, task, true)).is_none()
         });
         tasks.retain(|task| {
-            let previous = self.least_loaded_copy(task, &|_| true).filter(|&member| self.is_below_quota(member, &self.active_quota));
-            previous.inspect(|&member| self.give(member, task, true)).is_none()
+            let previous = self.least_loaded_with_state(task, &|_| true).filter(|&member| self.is_below_quota(member, &self.active_quota));
+            previous.inspect(|&member| self.assign_task(member, task, true)).is_none()
         });
         tasks.shared_sort();
         let mut queue = self.queue();
         for task in tasks {
             let process = queue.processes.first()?.1;
-            self.give_to_least_loaded(&mut queue, process, &task, true);
+            self.assign_to_least_loaded(&mut queue, process, &task, true);
         }
         Some(())
     }
@@ -306,33 +306,33 @@ impl Assignor {
     /// Assigns standby tasks. Returns how many could not be placed.
     fn assign_standby(&mut self, mut tasks: Vec<TaskId>) -> usize {
         let mut rest: Vec<(TaskId, usize)> = Vec::new();
-        tasks.shared_sort_by_cached_key(by_partition);
+        tasks.shared_sort_by_cached_key(partition_sort_key);
         for task in tasks.into_iter().rev() {
-            for given in 0..self.standby_replicas {
+            for record_task_count in 0..self.standby_replicas {
                 let Some(member) = self.sticky_standby(&task) else {
-                    rest.push((task, self.standby_replicas - given));
+                    rest.push((task, self.standby_replicas - record_task_count));
                     break;
                 };
-                self.give(member, &task, false);
+                self.assign_task(member, &task, false);
             }
         }
         rest.shared_sort();
         let mut queue = self.queue();
         let mut unplaced = 0;
         for (task, copies) in rest.into_iter().rev() {
-            for given in 0..copies {
+            for record_task_count in 0..copies {
                 let Some(process) = self.least_loaded_for_standby(&queue, &task) else {
-                    unplaced += copies - given;
+                    unplaced += copies - record_task_count;
                     break;
                 };
-                self.give_to_least_loaded(&mut queue, process, &task, false);
+                self.assign_to_least_loaded(&mut queue, process, &task, false);
             }
         }
         unplaced
     }
 
     /// Returns the least loaded member that has the task's state, among the allowed processes.
-    fn least_loaded_copy(&self, task: &TaskId, allowed: &dyn Fn(&Process) -> bool) -> Option<usize> {
+    fn least_loaded_with_state(&self, task: &TaskId, allowed: &dyn Fn(&Process) -> bool) -> Option<usize> {
         let members = self.copies.get(task)?.iter().map(|copy| copy.member).filter(|&member| allowed(self.process_of(member)));
         members.reduce(|best, member| {
             let is_lower = self.process_of(member).load() < self.process_of(best).load();
@@ -345,7 +345,7 @@ impl Assignor {
         LoadQueue { processes, members: HashMap::new() }
     }
 
-    fn give_to_least_loaded(&mut self, queue: &mut LoadQueue, process: usize, task: &TaskId, active: bool) {
+    fn assign_to_least_loaded(&mut self, queue: &mut LoadQueue, process: usize, task: &TaskId, active: bool) {
         queue.processes.remove(&(self.processes[process].load(), process));
         let members = queue.members.entry(process).or_insert_with(|| {
             let members = self.processes[process].members.iter();
@@ -354,7 +354,7 @@ impl Assignor {
         // Every process has at least one member.
         if let Some((count, member)) = members.pop_first() {
             members.insert((count + 1, member));
-            self.give(member, task, active);
+            self.assign_task(member, task, active);
         }
         queue.processes.insert((self.processes[process].load(), process));
     }
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_assignment_is_in_ranges() {
+    fn initial_assignment_uses_contiguous_ranges() {
         let (assignment, _) =
             assign(&members(&[("a", "p"), ("b", "q")]), &subtopologies(&[("0", 2, false), ("1", 2, false)]), 0).expect("members");
         assert_eq!(assignment["a"].active, sets(&[("0", &[0]), ("1", &[0])]));
@@ -470,9 +470,9 @@ mod tests {
     }
 
     fn each_active_task_has_one_owner(topology: &BTreeMap<String, ConfiguredSubtopology>, assignment: &BTreeMap<String, Tasks>) {
-        let mut given: Vec<TaskId> = assignment.values().flat_map(|tasks| ids(&tasks.active)).collect();
-        given.shared_sort();
-        assert_eq!(given, task_ids(topology, false));
+        let mut record_task_count: Vec<TaskId> = assignment.values().flat_map(|tasks| ids(&tasks.active)).collect();
+        record_task_count.shared_sort();
+        assert_eq!(record_task_count, task_ids(topology, false));
     }
 
     fn no_process_has_a_task_twice(members: &BTreeMap<String, AssignmentMember>, assignment: &BTreeMap<String, Tasks>) {

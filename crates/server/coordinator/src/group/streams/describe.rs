@@ -12,22 +12,22 @@ use crate::group::GroupShard;
 use crate::runtime::reads::View;
 
 // The statuses of a topology's description.
-const NOT_STORED: i8 = 1;
-const AVAILABLE: i8 = 3;
+const DESCRIPTION_NOT_STORED: i8 = 1;
+const DESCRIPTION_AVAILABLE: i8 = 3;
 
 impl GroupShard {
     /// Describes one group for StreamsGroupDescribe.
     pub fn describe_streams_group(&self, group_id: &str) -> DescribedGroup {
-        described(self, self, group_id, false)
+        describe_by_id(self, self, group_id, false)
     }
 }
 
 /// Describes a group's committed state, plus the in-memory state that its members have reported.
 pub fn describe_streams_group(view: &View<'_, GroupShard>, group_id: &str, with_description: bool) -> DescribedGroup {
-    described(view.committed, view.latest, group_id, with_description)
+    describe_by_id(view.committed, view.latest, group_id, with_description)
 }
 
-pub(super) fn described(committed: &GroupShard, latest: &GroupShard, group_id: &str, with_description: bool) -> DescribedGroup {
+pub(super) fn describe_by_id(committed: &GroupShard, latest: &GroupShard, group_id: &str, with_description: bool) -> DescribedGroup {
     let mut described = match committed.streams_group(group_id).and_then(describe) {
         Ok(described) => described,
         Err(StreamsError { code, message }) => {
@@ -42,7 +42,7 @@ pub(super) fn described(committed: &GroupShard, latest: &GroupShard, group_id: &
     }
     if with_description {
         described.topology_description = latest.and_then(|group| group.description.stored.clone());
-        described.topology_description_status = if described.topology_description.is_some() { AVAILABLE } else { NOT_STORED };
+        described.topology_description_status = if described.topology_description.is_some() { DESCRIPTION_AVAILABLE } else { DESCRIPTION_NOT_STORED };
     }
     described
 }

@@ -30,7 +30,7 @@ pub(super) fn partitions_by_endpoint(
             ..Default::default()
         })
     };
-    group.members_with(Some(updated)).filter_map(endpoint).collect()
+    group.members_after_update(Some(updated)).filter_map(endpoint).collect()
 }
 
 fn topic_partitions(group: &StreamsGroup, tasks: &TaskSets, partitions: &dyn Fn(&str) -> Option<i32>) -> Vec<TopicPartition> {

@@ -154,7 +154,7 @@ impl StreamsGroup {
     }
 
     /// Returns the members once `updated` has replaced the one with its member id or instance id.
-    pub(super) fn members_with<'a>(&'a self, updated: Option<&'a StreamsGroupMember>) -> impl Iterator<Item = &'a StreamsGroupMember> {
+    pub(super) fn members_after_update<'a>(&'a self, updated: Option<&'a StreamsGroupMember>) -> impl Iterator<Item = &'a StreamsGroupMember> {
         self.members.values().filter(move |old| updated.is_none_or(|new| !new.replaces(old))).chain(updated)
     }
 

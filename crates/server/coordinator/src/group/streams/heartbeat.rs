@@ -113,7 +113,7 @@ struct DetachedGroup {
 }
 
 /// The epoch of a target assignment, and the member's part of it.
-struct Target {
+struct MemberTargetAssignment {
     epoch: i32,
     tasks: Tasks,
 }
@@ -143,15 +143,15 @@ impl GroupShard {
         request: StreamsGroupHeartbeatRequest,
     ) -> Result<(StreamsHeartbeatAnswer, Vec<GroupRecord>), StreamsError> {
         let mut records = Vec::new();
-        let mut held = self.hold_streams_group(&request.group_id, (request.member_epoch == 0).then_some(&mut records))?;
+        let mut held = self.detach_streams_group(&request.group_id, (request.member_epoch == 0).then_some(&mut records))?;
         let answer = self.heartbeat_in_streams_group(now, client, request, &mut held, &mut records);
-        self.release_streams_group(held);
+        self.reattach_streams_group(held);
         Ok((answer?, records))
     }
 
     /// Takes the group out of the shard. With `create` a missing group is created; the records then
     /// also remove an empty classic group of the same name.
-    fn hold_streams_group(&mut self, group_id: &str, create: Option<&mut Vec<GroupRecord>>) -> Result<DetachedGroup, StreamsError> {
+    fn detach_streams_group(&mut self, group_id: &str, create: Option<&mut Vec<GroupRecord>>) -> Result<DetachedGroup, StreamsError> {
         let new = || DetachedGroup { group: Box::new(StreamsGroup::new(group_id)), is_persisted: false };
         let not_found = |message: String| Err(StreamsError::new(ErrorCode::GroupIdNotFound, &message));
         match (self.groups.get(group_id), create) {
@@ -170,7 +170,7 @@ impl GroupShard {
         }
     }
 
-    fn release_streams_group(&mut self, held: DetachedGroup) {
+    fn reattach_streams_group(&mut self, held: DetachedGroup) {
         if held.is_persisted {
             self.groups.insert(held.group.group_id.clone(), Group::Streams(held.group));
         }
@@ -206,7 +206,7 @@ impl GroupShard {
 
         // Check the topology.
         let mut status = Vec::new();
-        let topology = topology_after(group, request.topology.as_ref(), records)?;
+        let topology = get_or_init_topology(group, request.topology.as_ref(), records)?;
         if let Some(known) = group.topology().filter(|known| updated.topology_epoch < known.epoch) {
             status.push(StatusCode::StaleTopology.with(format!(
                 "The member's topology epoch {} is behind the group's topology epoch {}.",
@@ -237,7 +237,7 @@ impl GroupShard {
         };
         let validated_topology_epoch = if configured.ready().is_some() { topology.epoch } else { -1 };
         check_tasks(&configured, &request)?;
-        note_task_offsets(group, &request, &topology)?;
+        record_task_offsets(group, &request, &topology)?;
         bump |= validated_topology_epoch != group.validated_topology_epoch;
 
         // Update the group's epoch.
@@ -258,7 +258,7 @@ impl GroupShard {
 
         // Update the group's assignment, then the member's.
         let target =
-            self.streams_target(now, group, group_epoch, Some(&updated), &configured, &assignment_configs, records, &mut status)?;
+            self.update_streams_target(now, group, group_epoch, Some(&updated), &configured, &assignment_configs, records, &mut status)?;
         updated = self.reconcile_streams_member(now, group, updated, &target, owned.as_ref(), records)?;
         let session_timeout_ms = self.streams_session_timeout_ms(group_id);
         let session = TimerKey::Session { group_id: group_id.to_owned(), member_id: updated.member_id.clone() };
@@ -304,7 +304,7 @@ impl GroupShard {
             status.extend(missing_tags(&updated, &assignment_configs));
             response.acceptable_recovery_lag_v1 = self.streams_acceptable_recovery_lag(group_id);
             let can_describe = self.streams_settings.keeps_descriptions && updated.topology_epoch >= topology.epoch;
-            response.topology_description_required = can_describe && held.group.description.ask(now);
+            response.topology_description_required = can_describe && held.group.description.should_request(now);
         }
         response.status = Some(status);
         Ok(StreamsHeartbeatAnswer { response, topics_to_create: configured.topics_to_create })
@@ -326,7 +326,7 @@ impl GroupShard {
 
     /// Returns the target assignment, recomputed if the group changed and no delay applies.
     #[allow(clippy::too_many_arguments, reason = "the assignment needs the group, its next epoch and all assignor inputs")]
-    fn streams_target(
+    fn update_streams_target(
         &self,
         now: Now,
         group: &StreamsGroup,
@@ -336,14 +336,14 @@ impl GroupShard {
         assignment_configs: &BTreeMap<String, String>,
         records: &mut Vec<GroupRecord>,
         status: &mut Vec<Status>,
-    ) -> Result<Target, StreamsError> {
+    ) -> Result<MemberTargetAssignment, StreamsError> {
         let group_id = group.group_id.as_str();
         if self.timers.is_set(&TimerKey::InitialRebalance { group_id: group_id.to_owned() }) {
             let detail = "Assignment delayed due to the configured initial rebalance delay.".to_owned();
             status.push(StatusCode::AssignmentDelayed.with(detail));
-            return Ok(Target { epoch: group.assignment_epoch, tasks: Tasks::default() });
+            return Ok(MemberTargetAssignment { epoch: group.assignment_epoch, tasks: Tasks::default() });
         }
-        let last = || Target {
+        let last = || MemberTargetAssignment {
             epoch: group.assignment_epoch,
             tasks: updated.and_then(|member| group.target_of(member)).cloned().unwrap_or_default(),
         };
@@ -370,7 +370,7 @@ impl GroupShard {
         }
         records.push(records::target_assignment_metadata(group_id, group_epoch, now.wall_ms));
         let tasks = updated.and_then(|member| all.remove(&member.member_id)).unwrap_or_default();
-        Ok(Target { epoch: group_epoch, tasks })
+        Ok(MemberTargetAssignment { epoch: group_epoch, tasks })
     }
 
     /// Runs the first rebalance of a group, after its members had time to arrive.
@@ -382,7 +382,7 @@ impl GroupShard {
         }
         let mut records = Vec::new();
         let configs = &group.last_assignment_configs;
-        match self.streams_target(now, group, group.group_epoch, None, configured, configs, &mut records, &mut Vec::new()) {
+        match self.update_streams_target(now, group, group.group_epoch, None, configured, configs, &mut records, &mut Vec::new()) {
             Ok(_) => effects(records),
             Err(error) => {
                 tracing::error!(group = group_id, %error, "the first assignment of a streams group failed");
@@ -397,7 +397,7 @@ impl GroupShard {
         now: Now,
         group: &StreamsGroup,
         member: StreamsGroupMember,
-        target: &Target,
+        target: &MemberTargetAssignment,
         owned: Option<&Tasks>,
         records: &mut Vec<GroupRecord>,
     ) -> Result<StreamsGroupMember, StreamsError> {
@@ -440,7 +440,7 @@ impl GroupShard {
             ..Default::default()
         };
         let records = if request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
-            vec![records::current_assignment(&request.group_id, &identity::temporarily_left(member))]
+            vec![records::current_assignment(&request.group_id, &identity::mark_temporarily_left(member))]
         } else {
             self.remove_streams_member(&request.group_id, &request.member_id)
         };
@@ -570,7 +570,7 @@ fn updated_member(member: &StreamsGroupMember, client: &ClientContext, request: 
     updated
 }
 
-fn note_task_offsets(
+fn record_task_offsets(
     group: &mut StreamsGroup,
     request: &StreamsGroupHeartbeatRequest,
     topology: &StreamsTopology,
@@ -605,7 +605,7 @@ fn missing_tags(member: &StreamsGroupMember, assignment_configs: &BTreeMap<Strin
 
 /// Returns the group's topology. The first member sets it, and it cannot be changed. An older
 /// topology in a request is ignored.
-fn topology_after(
+fn get_or_init_topology(
     group: &StreamsGroup,
     brought: Option<&Topology>,
     records: &mut Vec<GroupRecord>,
@@ -649,7 +649,7 @@ fn compute_target(
     assignment_configs: &BTreeMap<String, String>,
 ) -> Option<BTreeMap<String, Tasks>> {
     let (mut members, mut hints) = (BTreeMap::new(), BTreeMap::new());
-    for member in group.members_with(updated) {
+    for member in group.members_after_update(updated) {
         let id = &member.member_id;
         members.insert(id.clone(), AssignmentMember { process_id: member.process_id.clone(), previous: member.assigned.without_epochs() });
         let racks = rack_tags(assignment_configs).map(|tag| member.client_tags.get(tag).cloned()).collect();

@@ -65,7 +65,7 @@ pub(super) fn joining_member(
 }
 
 /// Returns a static member that has stopped. It keeps its tasks until its session expires.
-pub(super) fn temporarily_left(member: &StreamsGroupMember) -> StreamsGroupMember {
+pub(super) fn mark_temporarily_left(member: &StreamsGroupMember) -> StreamsGroupMember {
     let mut away = member.clone();
     away.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
     away.pending_revocation = AssignedTasks::default();

@@ -83,15 +83,15 @@ impl ConfiguredTopology {
             subtopology_id: id.clone(),
             source_topics: subtopology.source_topics.iter().cloned().collect(),
             repartition_sink_topics: subtopology.repartition_sink_topics.iter().cloned().collect(),
-            state_changelog_topics: subtopology.state_changelog_topics.values().map(described).collect(),
-            repartition_source_topics: subtopology.repartition_source_topics.values().map(described).collect(),
+            state_changelog_topics: subtopology.state_changelog_topics.values().map(describe_topic).collect(),
+            repartition_source_topics: subtopology.repartition_source_topics.values().map(describe_topic).collect(),
             ..Default::default()
         });
         describe_response::Topology { epoch: self.epoch, subtopologies: Some(subtopologies.collect()), ..Default::default() }
     }
 }
 
-fn described(topic: &ConfiguredInternalTopic) -> describe_response::TopicInfo {
+fn describe_topic(topic: &ConfiguredInternalTopic) -> describe_response::TopicInfo {
     let config =
         |(key, value): (&String, &String)| describe_response::KeyValue { key: key.clone(), value: value.clone(), ..Default::default() };
     describe_response::TopicInfo {
@@ -123,7 +123,7 @@ pub fn configure(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> Option
     let copartition_groups = copartition_groups(topology)?;
     match subtopologies_and_missing_topics(topology, partitions, &copartition_groups) {
         Ok((subtopologies, topics_to_create)) => {
-            let missing = summarize(topics_to_create.iter().map(|topic| topic.name.as_str()));
+            let missing = summarize_names(topics_to_create.iter().map(|topic| topic.name.as_str()));
             let problem = (!topics_to_create.is_empty())
                 .then(|| StatusCode::MissingInternalTopics.with(format!("Internal topics are missing: {missing}")));
             Ok(ConfiguredTopology { epoch: topology.epoch, subtopologies: Some(subtopologies), topics_to_create, problem })
@@ -145,7 +145,7 @@ fn subtopologies_and_missing_topics(
     let external = topology.subtopologies.values().flat_map(|subtopology| &subtopology.source_topics);
     let missing: BTreeSet<&str> = external.map(String::as_str).filter(|topic| partitions(topic).is_none()).collect_set();
     if !missing.is_empty() {
-        let detail = format!("Source topics {} are missing.", summarize(missing.into_iter()));
+        let detail = format!("Source topics {} are missing.", summarize_names(missing.into_iter()));
         return Err(ConfigureError::Topics(StatusCode::MissingSourceTopics.with(detail)));
     }
     let mut counts = PartitionCounts { existing: partitions, decided: repartition_counts(topology, partitions)? };
@@ -251,7 +251,7 @@ fn enforce_copartitioning(topology: &StreamsTopology, groups: &[BTreeSet<&str>],
         }
         let count = if let Some(&count) = external.values().next() {
             if external.values().any(|&other| other != count) {
-                return Err(incorrectly_partitioned(different_counts(&external)));
+                return Err(incorrectly_partitioned(count_mismatch_message(&external)));
             }
             count
         } else if let Some(first) = fixed.first() {
@@ -259,7 +259,7 @@ fn enforce_copartitioning(topology: &StreamsTopology, groups: &[BTreeSet<&str>],
             let count = counts.expect(first)?;
             for topic in &fixed {
                 if counts.expect(topic)? != count {
-                    return Err(incorrectly_partitioned(different_counts(&internal)));
+                    return Err(incorrectly_partitioned(count_mismatch_message(&internal)));
                 }
             }
             count
@@ -282,7 +282,7 @@ fn incorrectly_partitioned(detail: String) -> ConfigureError {
     ConfigureError::Topics(StatusCode::IncorrectlyPartitionedTopics.with(detail))
 }
 
-fn different_counts(counts: &BTreeMap<&str, i32>) -> String {
+fn count_mismatch_message(counts: &BTreeMap<&str, i32>) -> String {
     let counts: Vec<String> = counts.iter().map(|(topic, count)| format!("{topic}={count}")).collect();
     format!("Following topics do not have the same number of partitions: [{{{}}}]", counts.join(", "))
 }
@@ -346,7 +346,7 @@ fn missing_topics(
     let mut missing = Vec::new();
     for topic in internal.into_values() {
         match partitions(&topic.name) {
-            None => missing.push(creatable(topic)),
+            None => missing.push(to_creatable_topic(topic)),
             Some(found) if found != topic.partitions => {
                 return Err(incorrectly_partitioned(format!(
                     "Existing topic {} has different number of partitions: expected {}, found {found}",
@@ -359,7 +359,7 @@ fn missing_topics(
     Ok(missing)
 }
 
-fn creatable(topic: &ConfiguredInternalTopic) -> CreatableTopic {
+fn to_creatable_topic(topic: &ConfiguredInternalTopic) -> CreatableTopic {
     let config =
         |(name, value): (&String, &String)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()), ..Default::default() };
     CreatableTopic {
@@ -372,11 +372,11 @@ fn creatable(topic: &ConfiguredInternalTopic) -> CreatableTopic {
 }
 
 /// Returns the first three names and the number of the others.
-fn summarize<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    const SHOWN: usize = 3;
+fn summarize_names<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    const MAX_NAMES_SHOWN: usize = 3;
     let names: Vec<&str> = names.collect();
-    let shown = names.iter().take(SHOWN).copied().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(SHOWN) {
+    let shown = names.iter().take(MAX_NAMES_SHOWN).copied().collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(MAX_NAMES_SHOWN) {
         0 => shown,
         more => format!("{shown} and {more} additional topics"),
     }
@@ -397,29 +397,29 @@ mod tests {
         names.iter().map(|name| (*name).to_owned()).collect()
     }
 
-    struct Sub(Subtopology);
+    struct SubBuilder(Subtopology);
 
-    impl Sub {
-        fn new(id: &str, sources: &[&str]) -> Sub {
-            Sub(Subtopology { subtopology_id: id.to_owned(), source_topics: names(sources), ..Default::default() })
+    impl SubBuilder {
+        fn new(id: &str, sources: &[&str]) -> SubBuilder {
+            SubBuilder(Subtopology { subtopology_id: id.to_owned(), source_topics: names(sources), ..Default::default() })
         }
 
-        fn repartition_sources(mut self, topics: &[(&str, i32)]) -> Sub {
+        fn repartition_sources(mut self, topics: &[(&str, i32)]) -> SubBuilder {
             self.0.repartition_source_topics = topics.iter().map(|(name, partitions)| topic(name, *partitions)).collect();
             self
         }
 
-        fn sinks(mut self, topics: &[&str]) -> Sub {
+        fn sinks(mut self, topics: &[&str]) -> SubBuilder {
             self.0.repartition_sink_topics = names(topics);
             self
         }
 
-        fn changelogs(mut self, topics: &[&str]) -> Sub {
+        fn changelogs(mut self, topics: &[&str]) -> SubBuilder {
             self.0.state_changelog_topics = topics.iter().map(|name| topic(name, 0)).collect();
             self
         }
 
-        fn copartition(mut self, sources: &[i16], repartition: &[i16]) -> Sub {
+        fn copartition(mut self, sources: &[i16], repartition: &[i16]) -> SubBuilder {
             self.0.copartition_groups.push(CopartitionGroup {
                 source_topics: sources.to_vec(),
                 repartition_source_topics: repartition.to_vec(),
@@ -429,12 +429,12 @@ mod tests {
         }
     }
 
-    fn topology(subtopologies: Vec<Sub>) -> StreamsTopology {
-        let subtopologies = subtopologies.into_iter().map(|Sub(subtopology)| subtopology).collect();
+    fn topology(subtopologies: Vec<SubBuilder>) -> StreamsTopology {
+        let subtopologies = subtopologies.into_iter().map(|SubBuilder(subtopology)| subtopology).collect();
         StreamsTopology::from_record(StreamsGroupTopologyValue { epoch: 3, subtopologies, ..Default::default() }).expect("valid")
     }
 
-    fn configured(subtopologies: Vec<Sub>, topics: &[(&str, i32)]) -> ConfiguredTopology {
+    fn configured(subtopologies: Vec<SubBuilder>, topics: &[(&str, i32)]) -> ConfiguredTopology {
         configure(&topology(subtopologies), &lookup(topics)).expect("a topology without fault")
     }
 
@@ -457,9 +457,9 @@ mod tests {
         let subtopologies = || {
             vec![
                 // The later stage comes first, so that one pass is not enough.
-                Sub::new("0", &[]).repartition_sources(&[("r2", 0)]).changelogs(&["c0"]),
-                Sub::new("1", &[]).repartition_sources(&[("r1", 0)]).sinks(&["r2"]).changelogs(&["c1"]),
-                Sub::new("2", &["a", "b"]).sinks(&["r1"]),
+                SubBuilder::new("0", &[]).repartition_sources(&[("r2", 0)]).changelogs(&["c0"]),
+                SubBuilder::new("1", &[]).repartition_sources(&[("r1", 0)]).sinks(&["r2"]).changelogs(&["c1"]),
+                SubBuilder::new("2", &["a", "b"]).sinks(&["r1"]),
             ]
         };
         let before = configured(subtopologies(), &[("a", 2), ("b", 5)]);
@@ -473,14 +473,14 @@ mod tests {
 
     #[test]
     fn missing_source_topics_are_named() {
-        let configured = configured(vec![Sub::new("0", &["d", "c", "b", "a", "x"])], &[("x", 1)]);
+        let configured = configured(vec![SubBuilder::new("0", &["d", "c", "b", "a", "x"])], &[("x", 1)]);
         assert_eq!(problem(&configured), (1, "Source topics a, b, c and 1 additional topics are missing."));
         assert_eq!(configured.subtopologies, None);
     }
 
     #[test]
     fn topics_that_are_joined_must_have_equally_many_partitions() {
-        let join = |topics: &[(&str, i32)]| configured(vec![Sub::new("0", &["a", "b"]).copartition(&[0, 1], &[])], topics);
+        let join = |topics: &[(&str, i32)]| configured(vec![SubBuilder::new("0", &["a", "b"]).copartition(&[0, 1], &[])], topics);
         assert_eq!(join(&[("a", 2), ("b", 2)]).problem, None);
         let text = "Following topics do not have the same number of partitions: [{a=2, b=3}]";
         assert_eq!(problem(&join(&[("a", 2), ("b", 3)])), (2, text));
@@ -489,7 +489,7 @@ mod tests {
     #[test]
     fn a_repartition_topic_takes_the_count_of_the_topic_it_is_joined_with() {
         let subtopologies = |count| {
-            vec![Sub::new("0", &["big"]).sinks(&["r"]), Sub::new("1", &["a"]).repartition_sources(&[("r", count)]).copartition(&[0], &[0])]
+            vec![SubBuilder::new("0", &["big"]).sinks(&["r"]), SubBuilder::new("1", &["a"]).repartition_sources(&[("r", count)]).copartition(&[0], &[0])]
         };
         assert_eq!(to_create(&configured(subtopologies(0), &[("a", 2), ("big", 9)])), [("r", 2)]);
         assert_eq!(
@@ -502,9 +502,9 @@ mod tests {
     fn repartition_topics_that_are_joined_take_the_largest_count_or_the_one_that_is_fixed() {
         let subtopologies = |first, second| {
             vec![
-                Sub::new("0", &["a"]).sinks(&["r1"]),
-                Sub::new("1", &["b"]).sinks(&["r2"]),
-                Sub::new("2", &[]).repartition_sources(&[("r1", first), ("r2", second)]).copartition(&[], &[0, 1]),
+                SubBuilder::new("0", &["a"]).sinks(&["r1"]),
+                SubBuilder::new("1", &["b"]).sinks(&["r2"]),
+                SubBuilder::new("2", &[]).repartition_sources(&[("r1", first), ("r2", second)]).copartition(&[], &[0, 1]),
             ]
         };
         let topics = [("a", 2), ("b", 6)];
@@ -516,25 +516,25 @@ mod tests {
 
     #[test]
     fn an_internal_topic_that_exists_must_have_the_right_count() {
-        let configured = configured(vec![Sub::new("0", &["a"]).changelogs(&["c"])], &[("a", 2), ("c", 1)]);
+        let configured = configured(vec![SubBuilder::new("0", &["a"]).changelogs(&["c"])], &[("a", 2), ("c", 1)]);
         assert_eq!(problem(&configured), (2, "Existing topic c has different number of partitions: expected 2, found 1"));
     }
 
     #[test]
     fn invalid_topology_fails_the_request() {
         let code = |subtopologies| configure(&topology(subtopologies), &lookup(&[("a", 1)])).expect_err("a fault").code;
-        let looping = Sub::new("0", &[]).repartition_sources(&[("r", 0)]).sinks(&["r"]);
+        let looping = SubBuilder::new("0", &[]).repartition_sources(&[("r", 0)]).sinks(&["r"]);
         assert_eq!(code(vec![looping]), ErrorCode::StreamsInvalidTopology);
-        assert_eq!(code(vec![Sub::new("0", &["a"]).repartition_sources(&[("r", 0)])]), ErrorCode::StreamsInvalidTopology);
-        assert_eq!(code(vec![Sub::new("0", &[])]), ErrorCode::StreamsInvalidTopology);
-        assert_eq!(code(vec![Sub::new("0", &["a"]).copartition(&[1], &[])]), ErrorCode::UnknownServerError);
-        assert_eq!(code(vec![Sub::new("0", &["a"]).copartition(&[-1], &[])]), ErrorCode::UnknownServerError);
-        assert_eq!(code(vec![Sub::new("0", &["a"]).repartition_sources(&[("r", -1)])]), ErrorCode::UnknownServerError);
+        assert_eq!(code(vec![SubBuilder::new("0", &["a"]).repartition_sources(&[("r", 0)])]), ErrorCode::StreamsInvalidTopology);
+        assert_eq!(code(vec![SubBuilder::new("0", &[])]), ErrorCode::StreamsInvalidTopology);
+        assert_eq!(code(vec![SubBuilder::new("0", &["a"]).copartition(&[1], &[])]), ErrorCode::UnknownServerError);
+        assert_eq!(code(vec![SubBuilder::new("0", &["a"]).copartition(&[-1], &[])]), ErrorCode::UnknownServerError);
+        assert_eq!(code(vec![SubBuilder::new("0", &["a"]).repartition_sources(&[("r", -1)])]), ErrorCode::UnknownServerError);
     }
 
     #[test]
     fn internal_topic_is_created_with_requested_settings() {
-        let mut subtopology = Sub::new("0", &["a"]).changelogs(&["c", "d"]);
+        let mut subtopology = SubBuilder::new("0", &["a"]).changelogs(&["c", "d"]);
         subtopology.0.state_changelog_topics[0].replication_factor = 3;
         let config = TopicConfig { key: "cleanup.policy".to_owned(), value: "compact".to_owned(), ..Default::default() };
         subtopology.0.state_changelog_topics[0].topic_configs = vec![config];

@@ -108,7 +108,7 @@ impl StreamsGroupMember {
     }
 
     /// Returns the member with another state, epoch and tasks.
-    pub(super) fn moved_to(
+    pub(super) fn with_new_assignment(
         &self,
         state: MemberState,
         member_epoch: i32,

@@ -37,7 +37,7 @@ pub fn reconcile(
         MemberState::Stable if member.member_epoch == target_epoch => member.clone(),
         MemberState::Stable | MemberState::UnreleasedTasks => next(member.member_epoch),
         // A task counts as revoked once the member's heartbeat no longer lists it.
-        MemberState::UnrevokedTasks if still_holds(owned, &member.pending_revocation, &member.assigned) => member.clone(),
+        MemberState::UnrevokedTasks if may_own_revoked_tasks(owned, &member.pending_revocation, &member.assigned) => member.clone(),
         MemberState::UnrevokedTasks => next(member.member_epoch.saturating_add(1)),
         // A newer Kafka wrote this state. Only a member without tasks can recover from it.
         MemberState::Unknown if owned.is_none_or(|owned| !owned.is_empty()) => {
@@ -53,7 +53,7 @@ pub fn reconcile(
 ///
 /// Differs: a member that has missed a promotion still reports the standby. Kafka counts that task
 /// as returned, and may give it to another thread with the same state directory.
-fn still_holds(owned: Option<&Tasks>, revoked: &AssignedTasks, kept: &AssignedTasks) -> bool {
+fn may_own_revoked_tasks(owned: Option<&Tasks>, revoked: &AssignedTasks, kept: &AssignedTasks) -> bool {
     let Some(owned) = owned else { return true };
     let must_go = |id: &str, partition| revoked.active_epoch(id, partition).is_some() && !contains(&kept.standby, id, partition);
     owned.contains_any(revoked) || ids(&owned.standby).any(|task| must_go(&task.subtopology_id, task.partition))
@@ -85,9 +85,9 @@ fn next_assignment(
     let has_unreleased = active.unreleased || standby.unreleased || warmup.unreleased;
 
     // A demoted task stays revoked as well, because its next owner must wait for the last commit.
-    standby.give_now(&has_active);
-    take(&mut warmup.revoked, &standby.give_now(&has.warmup));
-    take(&mut standby.revoked, &warmup.give_now(&has.standby));
+    standby.assign_role_changes(&has_active);
+    take(&mut warmup.revoked, &standby.assign_role_changes(&has.warmup));
+    take(&mut standby.revoked, &warmup.assign_role_changes(&has.standby));
     for copies in [&mut standby, &mut warmup] {
         let promoted = take(&mut copies.revoked, &target.active);
         ids(&promoted).for_each(|task| insert(&mut copies.kept, task));
@@ -110,14 +110,14 @@ fn next_assignment(
     let revoked = AssignedTasks { active: with_epochs(active.revoked, false), standby: standby.revoked, warmup: warmup.revoked };
     let given = AssignedTasks { active: with_epochs(active.given, true), standby: standby.given, warmup: warmup.given };
 
-    if !revoked.is_empty() && still_holds(owned, &revoked, &kept) {
-        return member.moved_to(MemberState::UnrevokedTasks, member_epoch, kept, revoked);
+    if !revoked.is_empty() && may_own_revoked_tasks(owned, &revoked, &kept) {
+        return member.with_new_assignment(MemberState::UnrevokedTasks, member_epoch, kept, revoked);
     }
     let promoted = given.active_sets();
     take(&mut kept.standby, &promoted);
     take(&mut kept.warmup, &promoted);
     let state = if has_unreleased { MemberState::UnreleasedTasks } else { MemberState::Stable };
-    member.moved_to(state, target_epoch, kept.merged(given), AssignedTasks::default())
+    member.with_new_assignment(state, target_epoch, kept.merged(given), AssignedTasks::default())
 }
 
 /// The changes to the tasks of one role.
@@ -132,7 +132,7 @@ struct TaskDiff {
 
 impl TaskDiff {
     /// Assigns and returns the tasks that only change their role, without waiting for revocations.
-    fn give_now(&mut self, other_role: &TaskSets) -> TaskSets {
+    fn assign_role_changes(&mut self, other_role: &TaskSets) -> TaskSets {
         let converted = take(&mut self.given, other_role);
         ids(&converted).for_each(|task| insert(&mut self.kept, task));
         converted

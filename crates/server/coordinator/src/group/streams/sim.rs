@@ -11,15 +11,15 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::tasks::{AssignedTasks, TaskId, ids, take};
-use super::tests::{CHANGELOG, Client, SESSION_TIMEOUT_MS, TASKS, durable, group, send, set_topics};
+use super::tests::{CHANGELOG, Client, SESSION_TIMEOUT_MS, TASKS, without_soft_state, group, send, set_topics};
 use super::*;
 use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::tests::Harness;
 
-const HISTORIES: u64 = 120;
+const RUN_COUNT: u64 = 120;
 /// One in this many random runs is long. Many short runs find more bugs than a few long ones.
-const LONG_EVERY: u64 = 20;
-const STEPS: [usize; 2] = [50, 200];
+const LONG_RUN_INTERVAL: u64 = 20;
+const STEPS_PER_RUN: [usize; 2] = [50, 200];
 
 struct Sim {
     seed: u64,
@@ -43,7 +43,7 @@ impl Sim {
             ..GroupCoordinatorConfig::default()
         };
         let topics = BTreeMap::from([("in", TASKS)]);
-        let mut sim = Sim { seed, random, h: Harness::with(config), clients: Vec::new(), topics, group_epoch: 0, started: 0, checks: 0 };
+        let mut sim = Sim { seed, random, h: Harness::with_config(config), clients: Vec::new(), topics, group_epoch: 0, started: 0, checks: 0 };
         sim.publish_topics();
         sim
     }
@@ -201,11 +201,11 @@ impl Sim {
 
     fn replay_equals_live(&self, live: &StreamsGroup) {
         let again = self.h.restarted();
-        assert_eq!(durable(group(&again.shard)), durable(live), "seed {}", self.seed);
+        assert_eq!(without_soft_state(group(&again.shard)), without_soft_state(live), "seed {}", self.seed);
     }
 }
 
-fn has(member: &member::StreamsGroupMember) -> AssignedTasks {
+fn owned_tasks(member: &member::StreamsGroupMember) -> AssignedTasks {
     member.assigned.clone().merged(member.pending_revocation.clone())
 }
 
@@ -213,7 +213,7 @@ fn has(member: &member::StreamsGroupMember) -> AssignedTasks {
 fn each_active_task_has_one_owner(group: &StreamsGroup, seed: u64) {
     let mut owners: BTreeMap<TaskId, &str> = BTreeMap::new();
     for member in group.members().values() {
-        for task in ids(&has(member).active_sets()) {
+        for task in ids(&owned_tasks(member).active_sets()) {
             let other = owners.insert(task.clone(), &member.member_id);
             assert_eq!(other, None, "seed {seed}: {task:?} is {}'s too", member.member_id);
         }
@@ -224,7 +224,7 @@ fn each_active_task_has_one_owner(group: &StreamsGroup, seed: u64) {
 fn no_process_has_a_task_twice(group: &StreamsGroup, seed: u64) {
     let mut seen = BTreeSet::new();
     for member in group.members().values() {
-        let mut has = has(member);
+        let mut has = owned_tasks(member);
         // A demoted task has both roles until its member reports the change.
         take(&mut has.standby, &member.pending_revocation.active_sets());
         for task in ids(&has.active_sets()).chain(ids(&has.standby)) {
@@ -247,7 +247,7 @@ fn no_member_is_ahead_of_its_group(group: &StreamsGroup, seed: u64) {
 }
 
 /// Checks that, without faults, each task gets one active owner and as many standbys as fit.
-fn converges(sim: &mut Sim) {
+fn assert_converges(sim: &mut Sim) {
     let seed = sim.seed;
     if sim.clients.is_empty() {
         sim.start_thread();
@@ -276,12 +276,12 @@ fn converges(sim: &mut Sim) {
 #[test]
 fn histories_of_applications_keep_every_invariant_and_converge() {
     let test = "coordinator::group::streams::sim::histories_of_applications_keep_every_invariant_and_converge";
-    histories::play(test, HISTORIES, |seed| {
+    histories::play(test, RUN_COUNT, |seed| {
         let mut sim = Sim::new(seed);
-        let is_long = seed.is_multiple_of(LONG_EVERY);
-        (0..STEPS[usize::from(is_long)]).for_each(|_| sim.step());
+        let is_long = seed.is_multiple_of(LONG_RUN_INTERVAL);
+        (0..STEPS_PER_RUN[usize::from(is_long)]).for_each(|_| sim.step());
         if seed.is_multiple_of(4) {
-            converges(&mut sim);
+            assert_converges(&mut sim);
         }
     });
 }

@@ -28,7 +28,7 @@ impl TaskOffsets {
     /// Returns the offsets after a heartbeat, which leaves out a list that has not changed.
     pub(super) fn after(&self, request: &StreamsGroupHeartbeatRequest, topology: &StreamsTopology) -> Result<TaskOffsets, StreamsError> {
         let newest = |reported: Option<&[TaskOffset]>, known: &OffsetSums| match reported {
-            Some(reported) => sums(reported, topology),
+            Some(reported) => to_offset_sums(reported, topology),
             None => Ok(known.clone()),
         };
         Ok(TaskOffsets {
@@ -48,7 +48,7 @@ impl TaskOffsets {
     }
 }
 
-fn sums(reported: &[TaskOffset], topology: &StreamsTopology) -> Result<OffsetSums, StreamsError> {
+fn to_offset_sums(reported: &[TaskOffset], topology: &StreamsTopology) -> Result<OffsetSums, StreamsError> {
     let mut sums = OffsetSums::new();
     for TaskOffset { subtopology_id, partition, offset, .. } in reported.iter().take(MAX_TASKS) {
         if sums.entry(subtopology_id.clone()).or_default().insert(*partition, *offset).is_some() {

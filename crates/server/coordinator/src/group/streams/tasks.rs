@@ -85,7 +85,7 @@ impl Tasks {
     pub(super) fn to_record(&self) -> target_value::StreamsGroupTargetAssignmentMemberValue {
         let ids = |tasks: &TaskSets| {
             let id = |(subtopology_id, partitions)| target_value::TaskIds { subtopology_id, partitions, ..Default::default() };
-            lists(tasks).map(id).collect()
+            to_partition_lists(tasks).map(id).collect()
         };
         target_value::StreamsGroupTargetAssignmentMemberValue {
             active_tasks: ids(&self.active),
@@ -97,9 +97,9 @@ impl Tasks {
 
     pub(super) fn describe(&self) -> describe_response::Assignment {
         describe_response::Assignment {
-            active_tasks: described(&self.active),
-            standby_tasks: described(&self.standby),
-            warmup_tasks: described(&self.warmup),
+            active_tasks: describe_tasks(&self.active),
+            standby_tasks: describe_tasks(&self.standby),
+            warmup_tasks: describe_tasks(&self.warmup),
             ..Default::default()
         }
     }
@@ -189,16 +189,16 @@ impl AssignedTasks {
                 assignment_epochs: None,
                 ..Default::default()
             };
-            lists(tasks).map(id).collect()
+            to_partition_lists(tasks).map(id).collect()
         };
         [active.collect(), ids(&self.standby), ids(&self.warmup)]
     }
 
     pub(super) fn describe(&self) -> describe_response::Assignment {
         describe_response::Assignment {
-            active_tasks: described(&self.active_sets()),
-            standby_tasks: described(&self.standby),
-            warmup_tasks: described(&self.warmup),
+            active_tasks: describe_tasks(&self.active_sets()),
+            standby_tasks: describe_tasks(&self.standby),
+            warmup_tasks: describe_tasks(&self.warmup),
             ..Default::default()
         }
     }
@@ -207,15 +207,15 @@ impl AssignedTasks {
 /// Converts tasks for the response to a heartbeat.
 pub(super) fn to_response(tasks: &TaskSets) -> Vec<heartbeat_response::TaskIds> {
     let id = |(subtopology_id, partitions)| heartbeat_response::TaskIds { subtopology_id, partitions, ..Default::default() };
-    lists(tasks).map(id).collect()
+    to_partition_lists(tasks).map(id).collect()
 }
 
-fn described(tasks: &TaskSets) -> Vec<describe_response::TaskIds> {
+fn describe_tasks(tasks: &TaskSets) -> Vec<describe_response::TaskIds> {
     let id = |(subtopology_id, partitions)| describe_response::TaskIds { subtopology_id, partitions, ..Default::default() };
-    lists(tasks).map(id).collect()
+    to_partition_lists(tasks).map(id).collect()
 }
 
-fn lists(tasks: &TaskSets) -> impl Iterator<Item = (String, Vec<i32>)> {
+fn to_partition_lists(tasks: &TaskSets) -> impl Iterator<Item = (String, Vec<i32>)> {
     tasks.iter().map(|(subtopology, partitions)| (subtopology.clone(), partitions.iter().copied().collect()))
 }
 
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_without_epochs_takes_those_of_its_member() {
+    fn missing_task_epochs_default_to_the_member_epoch() {
         let task = |epochs| current_value::TaskIds {
             subtopology_id: "0".to_owned(),
             partitions: vec![1, 2],

@@ -36,7 +36,7 @@ pub(super) struct Description {
 
 impl Description {
     /// Returns whether to request the description now. Backs off, as members may never send it.
-    pub(super) fn ask(&mut self, now: Now) -> bool {
+    pub(super) fn should_request(&mut self, now: Now) -> bool {
         let is_due = self.stored.is_none() && now.monotonic_ms >= self.ask_at_ms;
         if is_due {
             self.pause_ms = (self.pause_ms * 2).clamp(INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
@@ -51,11 +51,11 @@ impl Description {
         }
         let mut stored = TopologyDescription::default();
         for part in description.subtopologies {
-            let nodes = part.nodes.into_iter().map(node).collect::<Result<_, _>>()?;
+            let nodes = part.nodes.into_iter().map(normalize_node).collect::<Result<_, _>>()?;
             stored.subtopologies.push(TopologyDescriptionSubtopology { subtopology_id: part.subtopology_id, nodes, ..Default::default() });
         }
         for store in description.global_stores {
-            let (source, processor) = (node(store.source)?, node(store.processor)?);
+            let (source, processor) = (normalize_node(store.source)?, normalize_node(store.processor)?);
             if (source.node_type, processor.node_type) != (SOURCE, PROCESSOR) {
                 return Err(invalid("Global store must be composed of a source and a processor node."));
             }
@@ -71,7 +71,7 @@ fn invalid(message: &str) -> StreamsError {
 }
 
 /// Keeps the fields that belong to the node's type.
-fn node(sent: sent::TopologyDescriptionNode) -> Result<TopologyDescriptionNode, StreamsError> {
+fn normalize_node(sent: sent::TopologyDescriptionNode) -> Result<TopologyDescriptionNode, StreamsError> {
     let successors = distinct(&sent.successors);
     let mut node = TopologyDescriptionNode { name: sent.name, node_type: sent.node_type, successors, ..Default::default() };
     match sent.node_type {

@@ -13,7 +13,7 @@ fn a_new_member_is_given_an_id_first() {
 }
 
 #[test]
-fn before_version_4_a_new_member_is_a_member_at_once() {
+fn join_before_v4_skips_member_id_required() {
     let mut h = Harness::new();
     h.api_version = 3;
     let waiter = h.send_join(h.join_request(""));
@@ -43,7 +43,7 @@ fn an_unknown_member_is_rejected() {
 }
 
 #[test]
-fn a_group_that_is_created_is_in_the_log_before_anything_else() {
+fn new_group_is_persisted_first() {
     let mut h = Harness::new();
     h.member_id();
     assert_eq!(h.log.len(), 1);
@@ -181,7 +181,7 @@ fn each_newcomer_extends_the_initial_delay() {
 
 #[test]
 fn the_initial_delay_never_exceeds_the_rebalance_timeout() {
-    let mut h = Harness::with(GroupCoordinatorConfig { initial_rebalance_delay_ms: 3_000, ..GroupCoordinatorConfig::default() });
+    let mut h = Harness::with_config(GroupCoordinatorConfig { initial_rebalance_delay_ms: 3_000, ..GroupCoordinatorConfig::default() });
     h.api_version = 3;
     let short = |h: &Harness| JoinGroupRequest { rebalance_timeout_ms: 7_000, ..h.join_request("") };
     let mut waiters = Vec::new();
@@ -198,7 +198,7 @@ fn the_initial_delay_never_exceeds_the_rebalance_timeout() {
 
 #[test]
 fn without_a_delay_the_first_member_is_alone_in_its_generation() {
-    let mut h = Harness::with(GroupCoordinatorConfig { initial_rebalance_delay_ms: 0, ..GroupCoordinatorConfig::default() });
+    let mut h = Harness::with_config(GroupCoordinatorConfig { initial_rebalance_delay_ms: 0, ..GroupCoordinatorConfig::default() });
     let id = h.member_id();
     let waiter = h.send_join(h.join_request(&id));
     h.advance(0);
@@ -319,7 +319,7 @@ fn a_new_member_whose_client_is_gone_does_not_stay_for_ever() {
 
 #[test]
 fn the_group_size_is_limited() {
-    let mut h = Harness::with(GroupCoordinatorConfig { max_size: 2, ..GroupCoordinatorConfig::default() });
+    let mut h = Harness::with_config(GroupCoordinatorConfig { max_size: 2, ..GroupCoordinatorConfig::default() });
     let ids = h.stable_group(2);
     let waiter = h.send_join(h.join_request(""));
     let response = h.joined(waiter);
@@ -416,7 +416,7 @@ fn an_assignment_of_an_earlier_generation_is_not_given_out() {
 }
 
 #[test]
-fn sync_errors_come_in_kafkas_order() {
+fn sync_error_precedence_matches_kafka() {
     let mut h = Harness::new();
     let waiter = h.send_sync("x", 1, &[]);
     assert_eq!(h.synced(waiter).error_code, ErrorCode::UnknownMemberId.code(), "no such group");
@@ -494,7 +494,7 @@ fn the_last_member_to_fail_leaves_the_group_empty() {
 }
 
 #[test]
-fn heartbeat_errors_come_in_kafkas_order() {
+fn heartbeat_error_precedence_matches_kafka() {
     let mut h = Harness::new();
     assert_eq!(h.heartbeat("x", 1), Err(ErrorCode::UnknownMemberId));
     let ids = h.stable_group(1);

@@ -82,14 +82,14 @@ pub(super) struct Harness {
 
 impl Harness {
     fn new() -> Harness {
-        Harness::with(GroupCoordinatorConfig::default())
+        Harness::with_config(GroupCoordinatorConfig::default())
     }
 
-    pub(super) fn with(config: GroupCoordinatorConfig) -> Harness {
-        Harness::at(config, Arc::default())
+    pub(super) fn with_config(config: GroupCoordinatorConfig) -> Harness {
+        Harness::with_image(config, Arc::default())
     }
 
-    pub(super) fn at(config: GroupCoordinatorConfig, image: Arc<MetadataImage>) -> Harness {
+    pub(super) fn with_image(config: GroupCoordinatorConfig, image: Arc<MetadataImage>) -> Harness {
         Harness {
             shard: GroupShard::new(config, image, Random::new(1)),
             now: Now { wall_ms: 1_000_000, monotonic_ms: 0 },
@@ -125,11 +125,11 @@ impl Harness {
     }
 
     pub(super) fn apply(&mut self, effects: Effects) {
-        self.apply_in(None, effects);
+        self.apply_in_transaction(None, effects);
     }
 
     /// Appends the records, within this producer's transaction if there is one.
-    pub(super) fn apply_in(&mut self, producer_id: Option<i64>, effects: Effects) {
+    pub(super) fn apply_in_transaction(&mut self, producer_id: Option<i64>, effects: Effects) {
         let is_batch = !effects.records.is_empty();
         for completed in effects.completed {
             let twice = self.answers.insert(completed.waiter, completed.response);
@@ -176,7 +176,7 @@ impl Harness {
     }
 
     /// Removes the log after `len` records, which were never committed.
-    pub(super) fn lose(&mut self, len: usize) {
+    pub(super) fn truncate_log(&mut self, len: usize) {
         self.log.truncate(len);
         self.batch_ends.retain(|end| *end <= len);
         self.producers.split_off(&len);
@@ -419,7 +419,7 @@ impl Harness {
 
     /// Returns a new shard that was loaded from the log.
     pub(super) fn restarted(&self) -> Harness {
-        let mut next = Harness::at(self.shard.config().clone(), Arc::clone(self.shard.topics().image()));
+        let mut next = Harness::with_image(self.shard.config().clone(), Arc::clone(self.shard.topics().image()));
         next.now = self.now;
         let mut ends = self.transaction_ends.iter().peekable();
         for at in 0..=self.log.len() {
@@ -441,7 +441,7 @@ impl Harness {
     }
 }
 
-fn instance(request: JoinGroupRequest, instance: &str) -> JoinGroupRequest {
+fn with_instance_id(request: JoinGroupRequest, instance: &str) -> JoinGroupRequest {
     JoinGroupRequest { group_instance_id: Some(instance.to_owned()), ..request }
 }
 

@@ -26,7 +26,7 @@ fn a_commit_renews_the_session() {
 }
 
 #[test]
-fn commit_errors_come_in_kafkas_order() {
+fn commit_error_precedence_matches_kafka() {
     let mut h = Harness::new();
     let request = h.commit_request("x", 3, "t", 0, 1);
     assert_eq!(h.commit(&request), Err(ErrorCode::GroupIdNotFound));
@@ -191,19 +191,19 @@ fn offsets_of_a_live_group_of_another_kind_are_not_deleted() {
 
 // Expiry.
 
-const WEEK: u64 = 7 * 24 * 60 * 60 * 1000;
+const WEEK_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
 #[test]
 fn offsets_of_a_simple_group_expire_a_week_after_their_commit() {
     let mut h = Harness::new().restarted();
     let request = h.commit_request("", -1, "t", 0, 5);
     h.commit(&request).expect("accepted");
-    h.advance(WEEK / 2);
+    h.advance(WEEK_MS / 2);
     let request = h.commit_request("", -1, "u", 0, 5);
     h.commit(&request).expect("accepted");
-    h.advance(WEEK / 2 + 600_000);
+    h.advance(WEEK_MS / 2 + 600_000);
     assert_eq!((h.fetch("t", 0), h.fetch("u", 0)), (-1, 5));
-    h.advance(WEEK / 2 + 600_000);
+    h.advance(WEEK_MS / 2 + 600_000);
     assert!(h.shard.group("g").is_none(), "a group without offsets or members goes");
     assert!(h.restarted().shard.group("g").is_none());
 }
@@ -214,13 +214,13 @@ fn offsets_of_an_empty_group_expire_a_week_after_the_last_member_left() {
     let ids = h.stable_group(1);
     let request = h.commit_request(&ids[0], 1, "t", 0, 5);
     h.commit(&request).expect("accepted");
-    for _ in 0..(WEEK / 9_000 + 100) {
+    for _ in 0..(WEEK_MS / 9_000 + 100) {
         h.advance(9_000);
         h.heartbeat(&ids[0], 1).expect("alive");
     }
     assert_eq!(h.fetch("t", 0), 5, "the topic is being read");
     h.leave(&[(&ids[0], None)]);
-    h.advance(WEEK - 1_000);
+    h.advance(WEEK_MS - 1_000);
     assert_eq!(h.fetch("t", 0), 5);
     h.advance(600_000 + 1_000);
     assert!(h.shard.group("g").is_none());
@@ -232,7 +232,7 @@ fn topics_a_stable_group_no_longer_reads_expire() {
     let request = h.commit_request("", -1, "old", 0, 5);
     h.commit(&request).expect("accepted");
     let ids = h.stable_group(1);
-    for _ in 0..(WEEK / 9_000 + 100) {
+    for _ in 0..(WEEK_MS / 9_000 + 100) {
         h.advance(9_000);
         h.heartbeat(&ids[0], 1).expect("alive");
     }

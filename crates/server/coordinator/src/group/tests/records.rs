@@ -12,7 +12,7 @@ fn unhex(text: &str) -> Bytes {
 }
 
 #[test]
-fn records_are_byte_for_byte_kafkas() {
+fn record_encoding_matches_kafka() {
     // Both records come from a directory that Apache Kafka wrote.
     let offset = OffsetAndMetadata {
         record_offset: -1,

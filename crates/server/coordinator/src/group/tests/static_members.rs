@@ -3,7 +3,7 @@
 use super::*;
 
 fn stable_static_group(h: &mut Harness) -> Vec<String> {
-    let waiters = [h.send_join(instance(h.join_request(""), "i1")), h.send_join(instance(h.join_request(""), "i2"))];
+    let waiters = [h.send_join(with_instance_id(h.join_request(""), "i1")), h.send_join(with_instance_id(h.join_request(""), "i2"))];
     h.advance(10_000);
     let responses = waiters.map(|w| h.joined(w));
     h.sync_all(&responses)
@@ -20,7 +20,7 @@ fn static_member_skips_member_id_required() {
 fn a_static_member_that_returns_keeps_its_assignment_without_a_rebalance() {
     let mut h = Harness::new();
     let ids = stable_static_group(&mut h);
-    let waiter = h.send_join(instance(h.join_request(""), "i2"));
+    let waiter = h.send_join(with_instance_id(h.join_request(""), "i2"));
     let response = h.joined(waiter);
     assert_eq!((response.error_code, response.generation_id), (0, 1));
     assert_ne!(response.member_id, ids[1]);
@@ -39,14 +39,14 @@ fn a_static_member_that_returns_keeps_its_assignment_without_a_rebalance() {
 fn a_static_leader_that_returns_is_told_to_skip_the_assignment() {
     let mut h = Harness::new();
     let ids = stable_static_group(&mut h);
-    let waiter = h.send_join(instance(h.join_request(""), "i1"));
+    let waiter = h.send_join(with_instance_id(h.join_request(""), "i1"));
     let response = h.joined(waiter);
     assert_eq!(response.leader, response.member_id);
     assert!(response.skip_assignment);
     assert_eq!(response.members.len(), 2);
     // Older clients cannot skip the assignment, so they get the id of the former leader.
     h.api_version = 8;
-    let waiter = h.send_join(instance(h.join_request(""), "i1"));
+    let waiter = h.send_join(with_instance_id(h.join_request(""), "i1"));
     let older = h.joined(waiter);
     assert_eq!(older.leader, response.member_id);
     assert_ne!(older.member_id, older.leader);
@@ -58,7 +58,7 @@ fn a_static_leader_that_returns_is_told_to_skip_the_assignment() {
 fn the_old_id_of_a_static_member_is_fenced() {
     let mut h = Harness::new();
     let ids = stable_static_group(&mut h);
-    let waiter = h.send_join(instance(h.join_request(""), "i2"));
+    let waiter = h.send_join(with_instance_id(h.join_request(""), "i2"));
     h.joined(waiter);
     let heartbeat = HeartbeatRequest {
         group_id: "g".to_owned(),
@@ -68,7 +68,7 @@ fn the_old_id_of_a_static_member_is_fenced() {
         ..HeartbeatRequest::default()
     };
     assert_eq!(h.shard.heartbeat(h.now, &heartbeat), Err(ErrorCode::FencedInstanceId));
-    let waiter = h.send_join(instance(h.join_request(&ids[1]), "i2"));
+    let waiter = h.send_join(with_instance_id(h.join_request(&ids[1]), "i2"));
     assert_eq!(h.joined(waiter).error_code, ErrorCode::FencedInstanceId.code());
     let mut commit = h.commit_request(&ids[1], 1, "t", 0, 1);
     commit.group_instance_id = Some("i2".to_owned());
@@ -81,11 +81,11 @@ fn the_old_id_of_a_static_member_is_fenced() {
 fn a_static_member_that_waits_is_fenced_by_its_successor() {
     let mut h = Harness::new();
     let ids = stable_static_group(&mut h);
-    let leader = h.send_join(instance(h.join_request(&ids[0]), "i1"));
-    let successor = h.send_join(instance(h.join_request(""), "i1"));
+    let leader = h.send_join(with_instance_id(h.join_request(&ids[0]), "i1"));
+    let successor = h.send_join(with_instance_id(h.join_request(""), "i1"));
     let fenced = h.joined(leader);
     assert_eq!((fenced.error_code, fenced.member_id.as_str()), (ErrorCode::FencedInstanceId.code(), ids[0].as_str()));
-    let other = h.send_join(instance(h.join_request(&ids[1]), "i2"));
+    let other = h.send_join(with_instance_id(h.join_request(&ids[1]), "i2"));
     assert_eq!(h.joined(successor).generation_id, 2);
     assert_eq!(h.joined(other).generation_id, 2);
 }
@@ -93,12 +93,12 @@ fn a_static_member_that_waits_is_fenced_by_its_successor() {
 #[test]
 fn a_static_member_that_changes_the_protocol_makes_the_group_rebalance() {
     let mut h = Harness::new();
-    let both = |h: &Harness, i| with_protocols(instance(h.join_request(""), i), &["range", "sticky"]);
+    let both = |h: &Harness, i| with_protocols(with_instance_id(h.join_request(""), i), &["range", "sticky"]);
     let waiters = [h.send_join(both(&h, "i1")), h.send_join(both(&h, "i2"))];
     h.advance(10_000);
     let responses = waiters.map(|w| h.joined(w));
     h.sync_all(&responses);
-    let waiter = h.send_join(with_protocols(instance(h.join_request(""), "i2"), &["sticky"]));
+    let waiter = h.send_join(with_protocols(with_instance_id(h.join_request(""), "i2"), &["sticky"]));
     assert!(h.is_parked(waiter));
     assert_eq!(h.state(), ClassicGroupState::PreparingRebalance);
 }
@@ -106,11 +106,11 @@ fn a_static_member_that_changes_the_protocol_makes_the_group_rebalance() {
 #[test]
 fn a_static_member_that_returns_before_the_assignment_makes_the_group_rebalance() {
     let mut h = Harness::new();
-    let waiters = [h.send_join(instance(h.join_request(""), "i1")), h.send_join(instance(h.join_request(""), "i2"))];
+    let waiters = [h.send_join(with_instance_id(h.join_request(""), "i1")), h.send_join(with_instance_id(h.join_request(""), "i2"))];
     h.advance(10_000);
     let responses = waiters.map(|w| h.joined(w));
     let parked = h.send_sync(&responses[1].member_id, 1, &[]);
-    let waiter = h.send_join(instance(h.join_request(""), "i2"));
+    let waiter = h.send_join(with_instance_id(h.join_request(""), "i2"));
     assert_eq!(h.synced(parked).error_code, ErrorCode::FencedInstanceId.code());
     assert!(h.is_parked(waiter));
     assert_eq!(h.state(), ClassicGroupState::PreparingRebalance);
@@ -121,7 +121,7 @@ fn new_member_id_is_reverted_if_the_write_fails() {
     let mut h = Harness::new();
     let ids = stable_static_group(&mut h);
     h.held = Some(Vec::new());
-    let waiter = h.send_join(instance(h.join_request(""), "i1"));
+    let waiter = h.send_join(with_instance_id(h.join_request(""), "i1"));
     h.release(Err(ErrorCode::RequestTimedOut));
     let response = h.joined(waiter);
     assert_eq!(response.error_code, ErrorCode::CoordinatorNotAvailable.code());
@@ -136,8 +136,8 @@ fn new_member_id_is_kept_once_a_rebalance_has_returned_it() {
     let ids = stable_static_group(&mut h);
     let dynamic = h.member_id();
     h.held = Some(Vec::new());
-    let returns = h.send_join(instance(h.join_request(""), "i1"));
-    let others = [h.send_join(h.join_request(&dynamic)), h.send_join(instance(h.join_request(&ids[1]), "i2"))];
+    let returns = h.send_join(with_instance_id(h.join_request(""), "i1"));
+    let others = [h.send_join(h.join_request(&dynamic)), h.send_join(with_instance_id(h.join_request(&ids[1]), "i2"))];
     let response = h.joined(returns);
     assert_eq!((response.error_code, response.generation_id), (0, 2));
     h.release(Err(ErrorCode::RequestTimedOut));

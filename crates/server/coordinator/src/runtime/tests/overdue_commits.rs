@@ -32,7 +32,7 @@ impl Fixture {
 
 /// Returns a log in which `g` and `idle` have committed 1. A later offset of `g` and the first one
 /// of `new` are not committed.
-async fn stalled() -> Fixture {
+async fn stalled_fixture() -> Fixture {
     let fixture = Fixture::loaded().await;
     for (group_id, offset) in [("g", 1), ("idle", 1), ("g", 2), ("new", 1)] {
         fixture.append(group_id, offset).await;
@@ -43,7 +43,7 @@ async fn stalled() -> Fixture {
 
 #[tokio::test]
 async fn reads_follow_the_high_watermark() {
-    let fixture = stalled().await;
+    let fixture = stalled_fixture().await;
     assert_eq!((fixture.acknowledged("g").await, fixture.acknowledged("new").await), (Ok(Some(1)), Ok(None)));
     assert_eq!(fixture.listed().await.expect("listed"), ["g", "idle"]);
     fixture.log.committed.send_replace(3);
@@ -54,7 +54,7 @@ async fn reads_follow_the_high_watermark() {
 
 #[tokio::test]
 async fn a_stable_read_waits_only_for_records_that_change_its_answer() {
-    let fixture = stalled().await;
+    let fixture = stalled_fixture().await;
     let (changed, ()) = tokio::join!(biased; fixture.stable("g"), async {
         assert_eq!(fixture.stable("idle").await, Ok(Some(1)));
         fixture.log.commit_everything();
@@ -64,7 +64,7 @@ async fn a_stable_read_waits_only_for_records_that_change_its_answer() {
 
 #[tokio::test]
 async fn reads_after_failover_never_miss_acknowledged_writes() {
-    let fixture = stalled().await;
+    let fixture = stalled_fixture().await;
     fixture.runtime.unload(0);
     fixture.runtime.load(0, 5);
     fixture.load.send(()).expect("somebody loads");
@@ -80,7 +80,7 @@ async fn reads_after_failover_never_miss_acknowledged_writes() {
 
 #[tokio::test]
 async fn a_classic_group_is_shown_with_the_members_that_it_has_now() {
-    let fixture = stalled().await;
+    let fixture = stalled_fixture().await;
     let joined = fixture.runtime.park(0, |shard, now, waiter| shard.join_group(now, &client(), join_request(), waiter)).await;
     assert!(joined.is_ok());
     let described = fixture.runtime.read_committed(0, |view| Some(describe_group(view, "g", 5))).await.expect("described");

@@ -11,7 +11,7 @@ use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::records::Records;
 use tokio::time::{Instant, timeout_at};
 
-use super::{PartitionLookup, Limits, ReadPass, find, params_of, read, with_records};
+use super::{PartitionLookup, FetchLimits, ReadPass, look_up_partitions, fetch_params, read_partitions, to_partition_data};
 use crate::context::Broker;
 use crate::fetch_session::FetchContext;
 use crate::remote_reads::RequestReads;
@@ -21,16 +21,16 @@ fn is_remote(data: &PartitionData) -> bool {
 }
 
 #[cold]
-pub(super) fn is_needed(pass: &ReadPass) -> bool {
+pub(super) fn needs_remote_read(pass: &ReadPass) -> bool {
     pass.results.iter().any(|(_, data)| is_remote(data))
 }
 
 /// Finishes a fetch in which at least one offset is only in remote storage.
-pub(super) async fn complete(
+pub(super) async fn complete_fetch(
     broker: &Broker,
     ctx: &RequestContext,
     context: &mut FetchContext,
-    limits: &Limits,
+    limits: &FetchLimits,
     pass: &mut ReadPass,
     partitions: &mut Vec<PartitionLookup>,
 ) {
@@ -42,29 +42,29 @@ pub(super) async fn complete(
     let mut round = RequestReads::new(reads, &waiter, limits.max_bytes);
     round.skips_cache = limits.is_peer;
     let deadline = Instant::now() + round.max_wait;
-    if fill(&mut round, context, partitions, limits, pass) && round.held_until().is_none() {
-        return give_way(&round, ctx).await;
+    if add_remote_records(&mut round, context, partitions, limits, pass) && round.wait_deadline().is_none() {
+        return yield_to_other_requests(&round, ctx).await;
     }
     context.wake_on_change(&waiter);
     let (mut registrations, mut registered, mut is_over) = (Vec::new(), 0, false);
     loop {
         registrations.extend(partitions[registered..].iter().flatten().map(|partition| partition.register(&waiter)));
         registered = partitions.len();
-        *pass = read(broker, context, partitions, limits, false);
-        let is_due = fill(&mut round, context, partitions, limits, pass);
-        let held_until = round.held_until().filter(|_| is_due);
-        if (is_due && held_until.is_none()) || is_over {
-            return give_way(&round, ctx).await;
+        *pass = read_partitions(broker, context, partitions, limits, false);
+        let is_due = add_remote_records(&mut round, context, partitions, limits, pass);
+        let wait_deadline = round.wait_deadline().filter(|_| is_due);
+        if (is_due && wait_deadline.is_none()) || is_over {
+            return yield_to_other_requests(&round, ctx).await;
         }
         let (asleep, _waiting) = (Instant::now(), broker.metrics.requests.waits(ctx.api));
-        is_over = timeout_at(held_until.unwrap_or(deadline).min(deadline), waiter.woken()).await.is_err() || Instant::now() >= deadline;
+        is_over = timeout_at(wait_deadline.unwrap_or(deadline).min(deadline), waiter.woken()).await.is_err() || Instant::now() >= deadline;
         ctx.waited.add(asleep.elapsed());
         context.take_changed();
-        partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
+        partitions.extend(look_up_partitions(broker, broker.access(ctx), &context.wanted[registered..], limits));
     }
 }
 
-async fn give_way(round: &RequestReads, ctx: &RequestContext) {
+async fn yield_to_other_requests(round: &RequestReads, ctx: &RequestContext) {
     let asleep = Instant::now();
     round.give_way().await;
     ctx.waited.add(asleep.elapsed());
@@ -83,20 +83,20 @@ fn add_offsets(pass: &mut ReadPass, partitions: &[PartitionLookup]) {
 /// limit in the order of the request, so neither starves the other.
 ///
 /// A failed remote read does not end the wait, because the consumer would ask again at once.
-fn fill(round: &mut RequestReads, context: &FetchContext, partitions: &[PartitionLookup], limits: &Limits, pass: &mut ReadPass) -> bool {
+fn add_remote_records(round: &mut RequestReads, context: &FetchContext, partitions: &[PartitionLookup], limits: &FetchLimits, pass: &mut ReadPass) -> bool {
     let mut is_due = pass.bytes >= limits.min_bytes.max(1);
     let (mut bytes, mut has_remote_records) = (0, false);
     for (at, (_, data)) in pass.results.iter_mut().enumerate() {
         let size = |data: &PartitionData| data.records.as_ref().map_or(0, Records::len);
         match &partitions[at] {
             Ok(partition) if is_remote(data) => {
-                match round.fetch(at, partition, &params_of(&context.wanted[at], limits, bytes)) {
-                    Ok(info) => *data = with_records(data.partition_index, info, &mut bytes),
+                match round.fetch(at, partition, &fetch_params(&context.wanted[at], limits, bytes)) {
+                    Ok(info) => *data = to_partition_data(data.partition_index, info, &mut bytes),
                     Err(error) => data.error_code = error.code(),
                 }
                 has_remote_records |= size(data) > 0;
             }
-            _ if has_remote_records && size(data) > params_of(&context.wanted[at], limits, bytes).max_bytes => {
+            _ if has_remote_records && size(data) > fetch_params(&context.wanted[at], limits, bytes).max_bytes => {
                 data.records = Some(Records::default());
             }
             _ => {

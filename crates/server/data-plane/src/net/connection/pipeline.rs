@@ -17,20 +17,20 @@ use ottla_wire::protocol::api_key::Api;
 
 use super::{respond, reject_connection};
 use crate::context::Role;
-use crate::dispatch::{self, DispatchError, Handled};
+use crate::dispatch::{self, DispatchError, ThrottledReply};
 use crate::net::login::Session;
 use crate::net::socket::Socket;
 
 /// The maximum number of pipelined requests per connection. Kafka's producers send five.
-const MAX_WAITING: usize = 8;
+const MAX_PIPELINED_REQUESTS: usize = 8;
 
-type Outcome = Result<Handled, DispatchError>;
+type RequestOutcome = Result<ThrottledReply, DispatchError>;
 /// A request in progress.
-pub(super) type RequestFuture<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
+pub(super) type RequestFuture<'a> = Pin<Box<dyn Future<Output = RequestOutcome> + Send + 'a>>;
 
 /// Runs a request until it has its outcome. Returns `None` earlier if it is a produce request that
 /// has appended its records and waits.
-pub(super) fn run_until<F: Future<Output = Outcome> + ?Sized>(mut work: Pin<&mut F>, peer: &Peer) -> impl Future<Output = Option<Outcome>> {
+pub(super) fn run_until_done_or_waiting<F: Future<Output = RequestOutcome> + ?Sized>(mut work: Pin<&mut F>, peer: &Peer) -> impl Future<Output = Option<RequestOutcome>> {
     peer.connection.set_produce_waits(false);
     poll_fn(move |context| match work.as_mut().poll(context) {
         Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
@@ -51,7 +51,7 @@ pub(super) async fn serve<'a>(
     let mut waiting = VecDeque::from([first]);
     let (mut reads_ahead, mut is_admitted, mut throttle_ms) = (true, true, 0);
     loop {
-        let has_room = waiting.len() < MAX_WAITING;
+        let has_room = waiting.len() < MAX_PIPELINED_REQUESTS;
         let Some((oldest, arrived)) = waiting.front_mut() else { return is_admitted.then_some(throttle_ms) };
         let frame = tokio::select! {
             biased;
@@ -60,7 +60,7 @@ pub(super) async fn serve<'a>(
                 waiting.pop_front();
                 continue;
             }
-            frame = socket.read_frame_of(Api::Produce), if reads_ahead && has_room && throttle_ms == 0 => frame,
+            frame = socket.read_frame_if_api(Api::Produce), if reads_ahead && has_room && throttle_ms == 0 => frame,
         };
         let Some(mut frame) = frame else {
             reads_ahead = false;
@@ -80,10 +80,10 @@ pub(super) async fn serve<'a>(
         let mut work: RequestFuture<'a> = Box::pin(dispatch::handle(role, peer, frame));
         // No response is written meanwhile. A client that does not read could otherwise stall a
         // request that holds a permit in the append queue.
-        let outcome = run_until(work.as_mut(), peer).await;
+        let outcome = run_until_done_or_waiting(work.as_mut(), peer).await;
         if let Some(outcome) = outcome {
             // The next requests must not be appended if this one ends the connection.
-            reads_ahead = outcome.as_ref().is_ok_and(Handled::allows_pipelining);
+            reads_ahead = outcome.as_ref().is_ok_and(ThrottledReply::allows_pipelining);
             work = Box::pin(std::future::ready(outcome));
         }
         waiting.push_back((work, arrived));

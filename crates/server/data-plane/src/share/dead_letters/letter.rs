@@ -9,7 +9,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, Batches, DecompressionLimits, RecordHeader};
 use ottla_wire::protocol::compression::Compression;
 
-use crate::share::in_flight::Cause;
+use crate::share::in_flight::DeadLetterCause;
 use crate::share::share_partition::DeadRecord;
 
 /// The bytes that are read, copied and sent at once, unless one batch or record is larger.
@@ -17,7 +17,7 @@ pub(super) const CHUNK_BYTES: usize = 1 << 20;
 const NO_RECORD: &str = "the topic has no record at this offset";
 
 /// How much of the original record a dead-letter record carries.
-pub(super) enum Content {
+pub(super) enum CopiedContent {
     /// The group does not ask for copies.
     HeadersOnly,
     Copied {
@@ -30,19 +30,19 @@ pub(super) enum Content {
 
 pub(super) struct DeadLetter {
     pub(super) record: DeadRecord,
-    pub(super) content: Content,
+    pub(super) content: CopiedContent,
 }
 
 impl DeadLetter {
-    fn uncopied(record: DeadRecord, reason: &str) -> DeadLetter {
-        DeadLetter { record, content: Content::Uncopied(reason.to_owned()) }
+    fn headers_only(record: DeadRecord, reason: &str) -> DeadLetter {
+        DeadLetter { record, content: CopiedContent::Uncopied(reason.to_owned()) }
     }
 
     fn headers(&self, group_id: &str, source: &TopicPartition) -> Vec<RecordHeader> {
         let header = |key: &'static str, value: String| RecordHeader { key: key.into(), value: Some(value.into()) };
         let message = match self.record.cause {
-            Cause::Rejected => "Offset rejected by client.",
-            Cause::DeliveryCountExceeded => "Offset delivery count exceeded the threshold.",
+            DeadLetterCause::Rejected => "Offset rejected by client.",
+            DeadLetterCause::DeliveryCountExceeded => "Offset delivery count exceeded the threshold.",
         };
         let mut headers = vec![
             header("__dlq.errors.topic", source.topic.clone()),
@@ -52,7 +52,7 @@ impl DeadLetter {
             header("__dlq.errors.delivery.count", self.record.delivery_count.to_string()),
             header("__dlq.errors.message", message.to_owned()),
         ];
-        if let Content::Uncopied(reason) = &self.content {
+        if let CopiedContent::Uncopied(reason) = &self.content {
             headers.push(header("ottla.dlq.copy.error", reason.clone()));
         }
         headers
@@ -60,7 +60,7 @@ impl DeadLetter {
 }
 
 /// Batches as many dead-letter records as fit `max_bytes`, at least one. Also returns their count.
-pub(super) fn batch(
+pub(super) fn build_batch(
     letters: &[DeadLetter],
     group_id: &str,
     source: &TopicPartition,
@@ -70,8 +70,8 @@ pub(super) fn batch(
     let (mut builder, mut count) = (BatchBuilder::new(Compression::None), 0);
     for letter in letters {
         let (key, value) = match &letter.content {
-            Content::Copied { key, value } => (key.as_deref(), value.as_deref()),
-            Content::HeadersOnly | Content::Uncopied(_) => (None, None),
+            CopiedContent::Copied { key, value } => (key.as_deref(), value.as_deref()),
+            CopiedContent::HeadersOnly | CopiedContent::Uncopied(_) => (None, None),
         };
         let headers = letter.headers(group_id, source);
         if !builder.has_room_for(max_bytes.min(CHUNK_BYTES), now_ms, key, value, &headers) {
@@ -85,7 +85,7 @@ pub(super) fn batch(
 
 /// Builds dead-letter records for a non-empty prefix of the sorted `records`, with one log read.
 /// Records above `max_bytes` are not copied. `remote` holds batches that are not on disk.
-pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], max_bytes: usize) -> Result<Vec<DeadLetter>, String> {
+pub(super) fn copy_records(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], max_bytes: usize) -> Result<Vec<DeadLetter>, String> {
     let mut copier = Copier { records, letters: Vec::new(), copied_bytes: 0, max_bytes };
     copier.skip_to(log.log_start_offset(), "the record was deleted from its topic");
     let Some(first) = copier.wanted() else { return Ok(copier.letters) };
@@ -135,7 +135,7 @@ impl Copier<'_> {
     /// Adds headers-only dead-letter records for the offsets before `offset`.
     fn skip_to(&mut self, offset: i64, reason: &str) {
         while let Some(record) = self.wanted().filter(|record| record.offset < offset) {
-            self.letters.push(DeadLetter::uncopied(record, reason));
+            self.letters.push(DeadLetter::headers_only(record, reason));
         }
     }
 
@@ -144,10 +144,10 @@ impl Copier<'_> {
         let Some(record) = self.wanted().filter(|record| record.offset == offset) else { return };
         let size_bytes = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
         if size_bytes > self.max_bytes {
-            self.letters.push(DeadLetter::uncopied(record, &format!("its {size_bytes} bytes exceed the queue's max.message.bytes")));
+            self.letters.push(DeadLetter::headers_only(record, &format!("its {size_bytes} bytes exceed the queue's max.message.bytes")));
         } else {
             self.copied_bytes += size_bytes;
-            let content = Content::Copied { key: key.map(Bytes::copy_from_slice), value: value.map(Bytes::copy_from_slice) };
+            let content = CopiedContent::Copied { key: key.map(Bytes::copy_from_slice), value: value.map(Bytes::copy_from_slice) };
             self.letters.push(DeadLetter { record, content });
         }
     }

@@ -35,12 +35,12 @@ fn queue_name<'a>(image: &'a MetadataImage, group: &ConfigResource) -> Option<&'
     image.configs.value(group, "errors.deadletterqueue.topic.name").map(str::trim).filter(|name| !name.is_empty())
 }
 
-fn is_true(image: &MetadataImage, resource: &ConfigResource, name: &str) -> bool {
+fn is_config_true(image: &MetadataImage, resource: &ConfigResource, name: &str) -> bool {
     image.configs.value(resource, name).is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
 /// A group's dead-letter write permits and counters on this broker.
-struct Group {
+struct GroupDlqState {
     permits: Semaphore,
     records: AtomicU64,
     uncopied_records: AtomicU64,
@@ -50,17 +50,17 @@ struct Group {
 
 /// The groups that name a queue and have had a dead letter on this broker.
 #[derive(Default)]
-pub(super) struct Groups(Mutex<BTreeMap<String, Arc<Group>>>);
+pub(super) struct GroupDlqStates(Mutex<BTreeMap<String, Arc<GroupDlqState>>>);
 
-impl Groups {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Group>>> {
+impl GroupDlqStates {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<GroupDlqState>>> {
         self.0.lock()
     }
 
-    fn of(&self, group_id: &str) -> Arc<Group> {
+    fn of(&self, group_id: &str) -> Arc<GroupDlqState> {
         Arc::clone(self.lock().entry(group_id.to_owned()).or_insert_with(|| {
             let [records, uncopied_records, requests, failed_requests] = [0; 4].map(AtomicU64::new);
-            Arc::new(Group { permits: Semaphore::new(MAX_WRITES_PER_GROUP), records, uncopied_records, requests, failed_requests })
+            Arc::new(GroupDlqState { permits: Semaphore::new(MAX_WRITES_PER_GROUP), records, uncopied_records, requests, failed_requests })
         }))
     }
 
@@ -91,7 +91,7 @@ impl Groups {
         if groups.is_empty() {
             return;
         }
-        let each = |counter: fn(&Group) -> &AtomicU64| {
+        let each = |counter: fn(&GroupDlqState) -> &AtomicU64| {
             groups.iter().map(move |(id, group)| (Labels::one("group", id), counter(group).load(Ordering::Relaxed) as f64))
         };
         let help = "Records that were written to a share group's dead letter queue.";

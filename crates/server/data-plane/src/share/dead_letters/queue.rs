@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_log::metadata::image::ConfigResource;
-use ottla_log::storage::inflate::Content;
+use ottla_log::storage::inflate::BatchInspection;
 use ottla_log::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
 use ottla_replication::partition::PartitionAppendError;
 use ottla_replication::partition::leader_wait::LeaderWaitBudget;
@@ -22,15 +22,15 @@ use ottla_wire::protocol::messages::ProduceRequest;
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_wire::protocol::records::Records;
 
-use super::is_true;
+use super::is_config_true;
 use crate::context::Broker;
 use crate::coordinators::auto_topic_creation;
-use crate::inter_broker::Leader;
+use crate::inter_broker::LeaderLocation;
 use crate::schema_validation::topic::{ProducedBatch, Rejection};
 use crate::share::ShareError;
 
-const GROUP_ENABLE: &str = "errors.deadletterqueue.group.enable";
-const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const DLQ_ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
+const NAME_PREFIX_CONFIG: &str = "errors.deadletterqueue.topic.name.prefix";
 const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 /// How long an append waits for the replicas.
 const TIMEOUT_MS: u16 = 30_000;
@@ -47,18 +47,18 @@ impl<'a> Queue<'a> {
     /// Returns the queue, or why it cannot be used.
     pub(super) async fn open(broker: &Arc<Broker>, name: &'a str, source_partition: i32) -> Result<Queue<'a>, String> {
         let config = broker.config();
-        let prefix = config.value(PREFIX).as_str().unwrap_or_default();
+        let prefix = config.value(NAME_PREFIX_CONFIG).as_str().unwrap_or_default();
         if name.starts_with("__") || !name.starts_with(prefix) {
-            return Err(format!("the name of queue {name} must begin with '{prefix}' ({PREFIX}), and not with '__'"));
+            return Err(format!("the name of queue {name} must begin with '{prefix}' ({NAME_PREFIX_CONFIG}), and not with '__'"));
         }
         if broker.image().topics.topic(name).is_none() && config.value(AUTO_CREATE).as_bool() == Some(true) {
-            let configs = [(GROUP_ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
-            auto_topic_creation::create_with(broker, None, &[name], &configs).await;
+            let configs = [(DLQ_ENABLE_CONFIG, "true"), ("message.timestamp.type", "CreateTime")];
+            auto_topic_creation::create_with_configs(broker, None, &[name], &configs).await;
         }
         let image = broker.image();
-        let topic = image.topics.topic(name).ok_or_else(|| format!("topic {name} does not exist; create it with {GROUP_ENABLE}=true"))?;
-        if !is_true(&image, &ConfigResource::topic(name), GROUP_ENABLE) {
-            return Err(format!("topic {name} is not a dead letter queue; set {GROUP_ENABLE}=true on it"));
+        let topic = image.topics.topic(name).ok_or_else(|| format!("topic {name} does not exist; create it with {DLQ_ENABLE_CONFIG}=true"))?;
+        if !is_config_true(&image, &ConfigResource::topic(name), DLQ_ENABLE_CONFIG) {
+            return Err(format!("topic {name} is not a dead letter queue; set {DLQ_ENABLE_CONFIG}=true on it"));
         }
         Ok(Queue {
             name,
@@ -71,8 +71,8 @@ impl<'a> Queue<'a> {
     /// Appends a batch, and returns when all replicas in sync have it.
     pub(super) async fn append(&self, broker: &Broker, batch: Bytes) -> Result<(), ShareError> {
         match broker.inter_broker.leader(self.name, self.partition).ok_or(ErrorCode::LeaderNotAvailable)? {
-            Leader::ThisBroker => self.append_local(broker, &batch).await,
-            Leader::Other(leader) => self.produce(broker, leader, batch).await,
+            LeaderLocation::ThisBroker => self.append_local(broker, &batch).await,
+            LeaderLocation::Other(leader) => self.produce(broker, leader, batch).await,
         }
     }
 
@@ -95,7 +95,7 @@ impl<'a> Queue<'a> {
             })?;
         }
         let append = LeaderAppend { origin: AppendOrigin::Client, transaction: AppendTransaction::default() };
-        let info = partition.append_inspected(bytes, Content::Unknown, append, -1).map_err(|error| error.error_code())?;
+        let info = partition.append_inspected(bytes, BatchInspection::Unknown, append, -1).map_err(|error| error.error_code())?;
         broker.metrics.topics.of(self.name).produced(bytes.len(), usize::try_from(info.record_count).ok());
         let waiter = Waiter::new();
         let _registration = partition.register(&waiter);

@@ -21,19 +21,19 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::letter::{self, Content, DeadLetter};
+use super::letter::{self, CopiedContent, DeadLetter};
 use super::queue::Queue;
-use super::{Group, is_true, queue_name};
+use super::{GroupDlqState, is_config_true, queue_name};
 use crate::context::Broker;
 use crate::share::share_partition::DeadRecord;
-use crate::share::{LoadedShare, ShareError, State, Write, log_batches};
+use crate::share::{LoadedShare, ShareError, State, StateWrite, log_batches};
 
 /// The maximum number of share partitions that write concurrently.
 const MAX_CONCURRENT_WRITES: usize = 16;
 const RECORDS_PER_WRITE: usize = 1000;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The number of initial failures that are not logged, as a new topic or leader causes a few.
-const QUIET_FAILURES: u32 = 3;
+const MAX_UNLOGGED_FAILURES: u32 = 3;
 /// The interval at which a persistent failure is logged again.
 const LOG_INTERVAL_MS: u64 = 60_000;
 
@@ -72,7 +72,7 @@ impl Writer {
                 return;
             }
             let now_ms = self.broker.clock.monotonic_ms();
-            if failures >= QUIET_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS) {
+            if failures >= MAX_UNLOGGED_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS) {
                 tracing::error!("dead letters of share group {group_id} from {source} cannot be written, which blocks the group: {reason}");
                 told = Some((reason, now_ms));
             }
@@ -130,10 +130,10 @@ impl Writer {
         let mut records = self.dead_records(loaded);
         let log = loaded.partition.leader_log(-1).map_err(|code| format!("the records cannot be read: {}", code.name()))?;
         let remote = self.read_remote(loaded, &log, &mut records).await?;
-        let mut letters = if is_true(&image, &resource, "errors.deadletterqueue.copy.record.enable") {
-            broker.append_queue.run_heavy(|| letter::copy(&log, remote.as_ref(), &records, queue.max_message_bytes)).await?
+        let mut letters = if is_config_true(&image, &resource, "errors.deadletterqueue.copy.record.enable") {
+            broker.append_queue.run_heavy(|| letter::copy_records(&log, remote.as_ref(), &records, queue.max_message_bytes)).await?
         } else {
-            records.into_iter().map(|record| DeadLetter { record, content: Content::HeadersOnly }).collect()
+            records.into_iter().map(|record| DeadLetter { record, content: CopiedContent::HeadersOnly }).collect()
         };
         // Members acquire markers like records, and one that crashes never reports them as gaps.
         let markers = broker.append_queue.run_heavy(|| {
@@ -143,7 +143,7 @@ impl Writer {
                 }
                 None => log_batches::is_marker(&log, offset),
             };
-            let uncopied = letters.iter().filter(|it| !matches!(it.content, Content::Copied { .. }));
+            let uncopied = letters.iter().filter(|it| !matches!(it.content, CopiedContent::Copied { .. }));
             uncopied.map(|it| it.record).filter(|it| is_marker(it.offset)).collect::<Vec<_>>()
         });
         let markers = markers.await;
@@ -169,13 +169,13 @@ impl Writer {
 
     /// Sends dead-letter records in order. A rejected batch is bisected to find the offending
     /// record, which is then sent with headers only.
-    async fn send(&self, loaded: &Arc<LoadedShare>, group: &Group, queue: &Queue<'_>, mut letters: &mut [DeadLetter]) -> Result<(), String> {
+    async fn send(&self, loaded: &Arc<LoadedShare>, group: &GroupDlqState, queue: &Queue<'_>, mut letters: &mut [DeadLetter]) -> Result<(), String> {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let mut at_once = letters.len();
         while !letters.is_empty() && matches!(loaded.lock().state, State::Active(_)) {
             let (first, now_ms) = (&letters[..at_once.min(letters.len())], self.broker.clock.now_ms());
             let (batch, count) =
-                letter::batch(first, group_id, source, now_ms, queue.max_message_bytes).map_err(|error| error.to_string())?;
+                letter::build_batch(first, group_id, source, now_ms, queue.max_message_bytes).map_err(|error| error.to_string())?;
             group.requests.fetch_add(1, Ordering::Relaxed);
             let Err(error) = queue.append(&self.broker, batch).await else {
                 self.written(loaded, group, &letters[..count]).await?;
@@ -185,11 +185,11 @@ impl Writer {
             };
             group.failed_requests.fetch_add(1, Ordering::Relaxed);
             let is_refusal = matches!(error.code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord);
-            if !is_refusal || (count == 1 && !matches!(letters[0].content, Content::Copied { .. })) {
+            if !is_refusal || (count == 1 && !matches!(letters[0].content, CopiedContent::Copied { .. })) {
                 return Err(format!("writing to topic {} fails with {}: {error}", queue.name, error.code.name()));
             }
             if count == 1 {
-                letters[0].content = Content::Uncopied(format!("the queue refused the copy with {}", error.code.name()));
+                letters[0].content = CopiedContent::Uncopied(format!("the queue refused the copy with {}", error.code.name()));
             }
             at_once = count.div_ceil(2);
         }
@@ -197,10 +197,10 @@ impl Writer {
     }
 
     /// Counts the written dead-letter records, and archives the originals.
-    async fn written(&self, loaded: &Arc<LoadedShare>, group: &Group, letters: &[DeadLetter]) -> Result<(), String> {
+    async fn written(&self, loaded: &Arc<LoadedShare>, group: &GroupDlqState, letters: &[DeadLetter]) -> Result<(), String> {
         group.records.fetch_add(letters.len() as u64, Ordering::Relaxed);
         for letter in letters {
-            let Content::Uncopied(reason) = &letter.content else { continue };
+            let CopiedContent::Uncopied(reason) = &letter.content else { continue };
             group.uncopied_records.fetch_add(1, Ordering::Relaxed);
             if self.uncopied.admit(self.broker.clock.monotonic_ms()).is_some() {
                 let (group_id, source, offset) = (&loaded.key.group_id, loaded.partition.topic_partition(), letter.record.offset);
@@ -227,7 +227,7 @@ impl Writer {
         let mut inner = loaded.lock();
         let State::Active(partition) = &mut inner.state else { return Ok(()) };
         let state_batches = partition.archive_dead(records);
-        self.broker.shares.queue(loaded, &mut inner, Write { transition: None, state_batches, answer: None });
+        self.broker.shares.queue(loaded, &mut inner, StateWrite { transition: None, state_batches, answer: None });
         Ok(())
     }
 }

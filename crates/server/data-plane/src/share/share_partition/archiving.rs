@@ -3,13 +3,13 @@
 use ottla_coordinator::share::batches::StateBatch;
 
 use super::{SharePartition, ShareSettings, archive, state_batch};
-use crate::share::in_flight::{Cause, RecordState, Run};
+use crate::share::in_flight::{DeadLetterCause, RecordState, RecordRange};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeadRecord {
     pub(crate) offset: i64,
     pub(crate) delivery_count: i16,
-    pub(crate) cause: Cause,
+    pub(crate) cause: DeadLetterCause,
 }
 
 impl SharePartition {
@@ -23,8 +23,8 @@ impl SharePartition {
             let delivery_count = run.delivery_count;
             let cause = match run.state {
                 RecordState::Archiving(Some(cause)) => cause,
-                _ if delivery_count >= settings.max_delivery_count => Cause::DeliveryCountExceeded,
-                _ => Cause::Rejected,
+                _ if delivery_count >= settings.max_delivery_count => DeadLetterCause::DeliveryCountExceeded,
+                _ => DeadLetterCause::Rejected,
             };
             (first..=run.last_offset).map(move |offset| DeadRecord { offset, delivery_count, cause })
         });
@@ -54,7 +54,7 @@ impl SharePartition {
             }
         });
         if self.end_offset < last_offset {
-            let deleted = Run { last_offset, state: RecordState::Archived, delivery_count: 0, lock: None, transition: None };
+            let deleted = RecordRange { last_offset, state: RecordState::Archived, delivery_count: 0, lock: None, transition: None };
             self.in_flight.insert(self.end_offset + 1, deleted);
             self.end_offset = last_offset;
         }

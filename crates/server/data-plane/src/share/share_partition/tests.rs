@@ -17,11 +17,11 @@ fn member(name: &str) -> Arc<str> {
     Arc::from(name)
 }
 
-fn fresh(start_offset: i64) -> SharePartition {
-    loaded(start_offset, vec![])
+fn new_partition(start_offset: i64) -> SharePartition {
+    loaded_partition(start_offset, vec![])
 }
 
-fn loaded(start_offset: i64, state_batches: Vec<StateBatch>) -> SharePartition {
+fn loaded_partition(start_offset: i64, state_batches: Vec<StateBatch>) -> SharePartition {
     let read = ReadState { state_epoch: 3, start_offset, state_batches };
     SharePartition::new(7, start_offset, &read).expect("a valid state")
 }
@@ -57,7 +57,7 @@ fn fetch(it: &mut SharePartition, now_ms: u64, name: &str, fetch: &Fetch, batche
     acquired.into_iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
 }
 
-fn acknowledge(it: &mut SharePartition, now_ms: u64, name: &str, first: i64, last: i64, types: &[i8]) -> Result<Option<Change>, ErrorCode> {
+fn acknowledge(it: &mut SharePartition, now_ms: u64, name: &str, first: i64, last: i64, types: &[i8]) -> Result<Option<StateChange>, ErrorCode> {
     let batch = AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types: types.to_vec() };
     it.acknowledge(now_ms, &SETTINGS, name, &[batch]).map_err(|error| error.code)
 }
@@ -69,12 +69,12 @@ fn accept(it: &mut SharePartition, now_ms: u64, name: &str, first: i64, last: i6
 
 #[test]
 fn batch_mode_acquires_whole_batches_and_record_limit_mode_is_exact() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     let five = Fetch { max_records: 5, ..LARGE_FETCH };
     assert_eq!(fetch(&mut it, 0, "a", &five, &[(0, 2), (3, 9), (10, 12)]), [(0, 9, 1)]);
     assert_eq!(it.next_fetch_offset(), 10);
 
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     let five = Fetch { mode: AcquireMode::RecordLimit, ..five };
     assert_eq!(fetch(&mut it, 0, "a", &five, &[(0, 2), (3, 9), (10, 12)]), [(0, 4, 1)]);
     assert_eq!(it.next_fetch_offset(), 5);
@@ -84,14 +84,14 @@ fn batch_mode_acquires_whole_batches_and_record_limit_mode_is_exact() {
 
 #[test]
 fn large_acquisitions_split_at_log_batch_boundaries() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     let small = Fetch { batch_size: 4, ..LARGE_FETCH };
     assert_eq!(fetch(&mut it, 0, "a", &small, &[(0, 2), (3, 4), (5, 9), (10, 10)]), [(0, 4, 1), (5, 9, 1), (10, 10, 1)]);
 }
 
 #[test]
 fn acquired_records_are_not_delivered_to_other_members() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     assert_eq!(fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]), [(0, 9, 1)]);
     assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(0, 9)]), []);
     assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(10, 14)]), [(10, 14, 1)]);
@@ -99,7 +99,7 @@ fn acquired_records_are_not_delivered_to_other_members() {
 
 #[test]
 fn accepted_records_advance_the_start_offset_once_persisted() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9), (10, 14)]);
     let change = acknowledge(&mut it, 0, "a", 0, 4, &[ACCEPT]).expect("accepted").expect("a change");
     assert_eq!(change.state_batches, [state(0, 4, delivery_state::ACKNOWLEDGED, 1)]);
@@ -114,7 +114,7 @@ fn accepted_records_advance_the_start_offset_once_persisted() {
 
 #[test]
 fn records_stay_acquired_if_the_state_write_fails() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     let change = acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]).expect("accepted").expect("a change");
     assert_eq!(acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]), Err(ErrorCode::InvalidRecordState), "on its way already");
@@ -126,7 +126,7 @@ fn records_stay_acquired_if_the_state_write_fails() {
 
 #[test]
 fn a_lock_that_expired_during_a_failed_write_is_gone() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     let change = acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]).expect("accepted").expect("a change");
     assert!(it.expire_locks(2000, &SETTINGS).is_empty(), "not while it is being written");
@@ -136,7 +136,7 @@ fn a_lock_that_expired_during_a_failed_write_is_gone() {
 
 #[test]
 fn released_and_expired_records_are_redelivered() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     let change = acknowledge(&mut it, 0, "a", 2, 3, &[RELEASE]).expect("released").expect("a change");
     assert_eq!(it.next_fetch_offset(), 10, "not before it is persisted");
@@ -152,7 +152,7 @@ fn released_and_expired_records_are_redelivered() {
 
 #[test]
 fn each_offset_may_have_its_own_acknowledge_type() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
     let change = acknowledge(&mut it, 10, "a", 0, 4, &[ACCEPT, RELEASE, REJECT, GAP, RENEW]).expect("taken").expect("a change");
     assert_eq!(
@@ -171,7 +171,7 @@ fn each_offset_may_have_its_own_acknowledge_type() {
 
 #[test]
 fn renewing_can_be_forbidden() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
     let settings = ShareSettings { renew_enabled: false, ..SETTINGS };
     let batch = AcknowledgementBatch { first_offset: 0, last_offset: 4, acknowledge_types: vec![ACCEPT, ACCEPT, RENEW, ACCEPT, ACCEPT] };
@@ -182,7 +182,7 @@ fn renewing_can_be_forbidden() {
 
 #[test]
 fn acknowledging_unacquired_records_fails_atomically() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
     fetch(&mut it, 0, "b", &LARGE_FETCH, &[(5, 9)]);
     assert_eq!(acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]), Err(ErrorCode::InvalidRecordState));
@@ -199,7 +199,7 @@ fn acknowledging_unacquired_records_fails_atomically() {
 
 #[test]
 fn a_leaving_member_releases_its_records() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
     fetch(&mut it, 0, "b", &LARGE_FETCH, &[(5, 9)]);
     let change = it.release_acquired(&SETTINGS, "a").expect("a change");
@@ -211,7 +211,7 @@ fn a_leaving_member_releases_its_records() {
 
 #[test]
 fn failing_records_are_throttled_then_delivered_singly_then_archived() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     let mut sizes = Vec::new();
     for round in 0.. {
         let now = round * 1000;
@@ -229,7 +229,7 @@ fn failing_records_are_throttled_then_delivered_singly_then_archived() {
 
 #[test]
 fn in_flight_records_are_limited() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     assert_eq!(fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 99), (100, 249), (250, 260)]), [(0, 249, 1)]);
     assert!(!it.can_acquire(&SETTINGS));
     assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(250, 260)]), []);
@@ -241,7 +241,7 @@ fn in_flight_records_are_limited() {
 
 #[test]
 fn gaps_between_persisted_states_are_given_out_first() {
-    let mut it = loaded(0, vec![state(3, 4, delivery_state::ACKNOWLEDGED, 1), state(7, 8, delivery_state::AVAILABLE, 2)]);
+    let mut it = loaded_partition(0, vec![state(3, 4, delivery_state::ACKNOWLEDGED, 1), state(7, 8, delivery_state::AVAILABLE, 2)]);
     assert_eq!((it.start_offset(), it.end_offset(), it.next_fetch_offset()), (0, 8, 0));
     let got = fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     assert_eq!(got, [(0, 2, 1), (5, 6, 1), (7, 8, 3), (9, 9, 1)]);
@@ -251,7 +251,7 @@ fn gaps_between_persisted_states_are_given_out_first() {
 
 #[test]
 fn loading_advances_the_start_offset_past_completed_records() {
-    let it = loaded(0, vec![state(0, 4, delivery_state::ACKNOWLEDGED, 1), state(5, 8, delivery_state::AVAILABLE, 2)]);
+    let it = loaded_partition(0, vec![state(0, 4, delivery_state::ACKNOWLEDGED, 1), state(5, 8, delivery_state::AVAILABLE, 2)]);
     assert_eq!((it.start_offset(), it.delivery_complete_count()), (5, 0));
     for broken in [state(5, 4, 0, 1), state(0, 9, 1, 1), state(0, 9, 7, 1), state(0, i64::MAX, 0, 1)] {
         let read = ReadState { state_epoch: 0, start_offset: 2, state_batches: vec![broken] };
@@ -261,7 +261,7 @@ fn loading_advances_the_start_offset_past_completed_records() {
 
 #[test]
 fn compacted_offsets_are_archived() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     it.expire_locks(1000, &SETTINGS);
     assert_eq!(fetch(&mut it, 1000, "a", &LARGE_FETCH, &[(6, 9)]), [(6, 9, 2)]);
@@ -270,7 +270,7 @@ fn compacted_offsets_are_archived() {
 
 #[test]
 fn records_deleted_by_retention_are_dropped_even_if_acquired() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     it.advance_log_start_offset(&SETTINGS, 6);
     assert_eq!((it.start_offset(), it.end_offset()), (6, 9));
@@ -284,7 +284,7 @@ fn records_deleted_by_retention_are_dropped_even_if_acquired() {
 
 #[test]
 fn records_of_aborted_transactions_are_taken_out() {
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     let member_id = member("a");
     let mut batches = log(&[(0, 4), (5, 9), (10, 10), (11, 14)]);
     batches[1].aborted = true;
@@ -298,7 +298,7 @@ fn records_of_aborted_transactions_are_taken_out() {
 
 #[test]
 fn the_written_state_reflects_the_partitions_progress() {
-    let mut it = fresh(4);
+    let mut it = new_partition(4);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(4, 9)]);
     let change = acknowledge(&mut it, 0, "a", 6, 6, &[REJECT]).expect("rejected").expect("a change");
     let write = it.write_state(change.state_batches);
@@ -308,7 +308,7 @@ fn the_written_state_reflects_the_partitions_progress() {
 #[test]
 fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
     let settings = ShareSettings { has_dead_letter_queue: true, max_delivery_count: 1, ..SETTINGS };
-    let mut it = fresh(0);
+    let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 3)]);
     let batch = AcknowledgementBatch { first_offset: 0, last_offset: 2, acknowledge_types: vec![GAP, REJECT, RELEASE] };
     let change = it.acknowledge(0, &settings, "a", &[batch]).expect("taken").expect("a change");
@@ -320,7 +320,7 @@ fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
     assert_eq!((it.start_offset(), it.next_fetch_offset()), (1, 10));
     let dead = it.dead_records(&settings, 10);
     let causes: Vec<_> = dead.iter().map(|record| (record.offset, record.cause)).collect();
-    assert_eq!(causes, [(1, Cause::Rejected), (2, Cause::DeliveryCountExceeded), (3, Cause::DeliveryCountExceeded)]);
+    assert_eq!(causes, [(1, DeadLetterCause::Rejected), (2, DeadLetterCause::DeliveryCountExceeded), (3, DeadLetterCause::DeliveryCountExceeded)]);
     it.archive_dead(&dead);
     assert_eq!(it.start_offset(), 10);
 }

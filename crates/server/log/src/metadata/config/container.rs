@@ -8,13 +8,13 @@ use std::path::Path;
 use crate::storage::fs;
 
 /// The variable that tells `ottla serve` that its properties already include the environment.
-pub const IN_CONTAINER: &str = "OTTLA_CONTAINER";
+pub const IN_CONTAINER_ENV: &str = "OTTLA_CONTAINER";
 /// The voters of a new dynamic quorum, as `kafka-storage format --initial-controllers` takes them.
-pub const INITIAL_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
+pub const INITIAL_CONTROLLERS_ENV: &str = "KAFKA_INITIAL_CONTROLLERS";
 /// Forbids formatting.
-pub const SKIP_FORMAT: &str = "KAFKA_SKIP_KRAFT_STORAGE_INIT";
+pub const SKIP_FORMAT_ENV: &str = "KAFKA_SKIP_KRAFT_STORAGE_INIT";
 /// The variables of [`Accounts`].
-pub const ACCOUNTS: [&str; 6] = [
+pub const ACCOUNT_ENV_VARS: [&str; 6] = [
     "KAFKA_CLIENT_USERS",
     "KAFKA_CLIENT_PASSWORDS",
     "KAFKA_INTER_BROKER_USER",
@@ -25,9 +25,9 @@ pub const ACCOUNTS: [&str; 6] = [
 
 /// The environment of a container.
 #[derive(Clone, Copy)]
-pub struct Variables<'a>(pub &'a BTreeMap<String, String>);
+pub struct ContainerEnv<'a>(pub &'a BTreeMap<String, String>);
 
-impl Variables<'_> {
+impl ContainerEnv<'_> {
     /// Returns the contents of the file that `NAME_FILE` names, or else the value of `NAME`. An empty
     /// variable counts as not set.
     pub fn get(self, name: &str) -> Result<Option<String>, String> {
@@ -53,7 +53,7 @@ impl Variables<'_> {
 }
 
 /// Returns the number of brokers that the replication factors in `properties` imply, if any.
-pub fn brokers_asked_for(properties: &BTreeMap<String, String>) -> Option<usize> {
+pub fn requested_broker_count(properties: &BTreeMap<String, String>) -> Option<usize> {
     let number = |name: &str| properties.get(name)?.trim().parse::<usize>().ok();
     // One replica for new topics is Kafka's default, so it says nothing about the cluster.
     number("offsets.topic.replication.factor").or_else(|| number("default.replication.factor").filter(|&replicas| replicas > 1))
@@ -74,8 +74,8 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    pub fn read(variables: Variables<'_>) -> Result<Accounts, String> {
-        let [users, passwords, inter_broker_user, inter_broker_password, controller_user, controller_password] = ACCOUNTS;
+    pub fn read(variables: ContainerEnv<'_>) -> Result<Accounts, String> {
+        let [users, passwords, inter_broker_user, inter_broker_password, controller_user, controller_password] = ACCOUNT_ENV_VARS;
         let list = |name: &str| -> Result<Vec<String>, String> {
             let text = variables.get(name)?.unwrap_or_default();
             Ok(text.split([',', ';', ' ', '\n']).filter(|item| !item.is_empty()).map(str::to_owned).collect())
@@ -90,10 +90,10 @@ impl Accounts {
         let single = |user: &str, password: &str, default: &str| match (variables.get(user)?, variables.get(password)?) {
             (None, None) => Ok(None),
             (Some(_), None) => Err(format!("{user} is set, and {password} is not; this image has no default password")),
-            (name, Some(password)) => account(user, name.unwrap_or_else(|| default.to_owned()), password).map(Some),
+            (name, Some(password)) => parse_account(user, name.unwrap_or_else(|| default.to_owned()), password).map(Some),
         };
         Ok(Accounts {
-            clients: names.into_iter().zip(secrets).map(|(name, password)| account(users, name, password)).collect::<Result<_, _>>()?,
+            clients: names.into_iter().zip(secrets).map(|(name, password)| parse_account(users, name, password)).collect::<Result<_, _>>()?,
             inter_broker: single(inter_broker_user, inter_broker_password, "user")?,
             controller: single(controller_user, controller_password, "controller_user")?,
         })
@@ -104,7 +104,7 @@ impl Accounts {
     }
 }
 
-fn account(variable: &str, name: String, password: String) -> Result<Account, String> {
+fn parse_account(variable: &str, name: String, password: String) -> Result<Account, String> {
     if !name.chars().all(|c| c.is_alphanumeric() || "-_.@".contains(c)) {
         return Err(format!("{variable}: the name {name:?} may have only letters, digits and the characters -_.@"));
     }

@@ -12,11 +12,11 @@ use super::ConfigError;
 use crate::storage::fs;
 
 /// The configs that name a node's directories.
-pub const CONFIGS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
+pub const DIRECTORY_CONFIGS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
 
 /// Returns the directories that the properties name, each with its config.
 pub fn named(properties: &BTreeMap<String, String>) -> Vec<(&'static str, &str)> {
-    let [dirs, dir, metadata] = CONFIGS;
+    let [dirs, dir, metadata] = DIRECTORY_CONFIGS;
     let data = if properties.contains_key(dirs) { dirs } else { dir };
     let listed = properties.get(data).into_iter().flat_map(|list| list.split(',')).map(|name| (data, name.trim()));
     listed.chain(properties.get(metadata).map(|name| (metadata, name.trim()))).collect()

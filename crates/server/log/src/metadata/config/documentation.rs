@@ -156,7 +156,7 @@ mod tests {
     use crate::metadata::config::{broker, client_metrics, group, topic};
 
     #[test]
-    fn what_is_documented_exists() {
+    fn every_documented_config_is_defined() {
         for (name, _) in DOCUMENTATION {
             assert!([broker(), topic(), group(), client_metrics()].iter().any(|def| def.get(name).is_some()), "{name}");
         }

@@ -24,7 +24,7 @@ impl Definition {
     /// Rejects a value that needs an unsupported feature.
     pub fn check_effect(&self, text: &str) -> Result<(), ConfigError> {
         let Effect::Refused { accepted, reason } = self.effect else { return Ok(()) };
-        if self.is_default(text) || items(text).all(|item| accepted.contains(&item) || self.default_items().any(|known| known == item)) {
+        if self.is_default(text) || split_list_items(text).all(|item| accepted.contains(&item) || self.default_items().any(|known| known == item)) {
             return Ok(());
         }
         Err(ConfigError::Config(format!("{}={}: {reason}; remove the setting to go on without it", self.name, text.trim())))
@@ -47,14 +47,14 @@ impl Definition {
 
     fn default_items(&self) -> impl Iterator<Item = &'static str> {
         match self.default {
-            DefaultValue::Text(text) => items(text),
-            DefaultValue::Required | DefaultValue::Null => items(""),
+            DefaultValue::Text(text) => split_list_items(text),
+            DefaultValue::Required | DefaultValue::Null => split_list_items(""),
         }
     }
 }
 
 /// Returns the values of a list, or the single value of any other type.
-fn items(text: &str) -> impl Iterator<Item = &str> {
+fn split_list_items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
@@ -76,28 +76,28 @@ mod tests {
     use super::super::{broker, client_metrics, dynamic_broker, group, synonyms, topic};
     use super::*;
 
-    fn refusal(name: &str, text: &str) -> Option<String> {
+    fn rejection_message(name: &str, text: &str) -> Option<String> {
         broker().get(name).expect(name).check_effect(text).err().map(|error| error.to_string())
     }
 
     #[test]
     fn plugins_are_rejected_unless_built_in() {
         assert_eq!(
-            refusal("create.topic.policy.class.name", "com.example.Policy").as_deref(),
+            rejection_message("create.topic.policy.class.name", "com.example.Policy").as_deref(),
             Some(
                 "create.topic.policy.class.name=com.example.Policy: topic creation would bypass this policy, since ottla loads no Java \
                  classes (its topic.policy.* settings have the usual rules); remove the setting to go on without it"
             )
         );
         for name in ["alter.config.policy.class.name", "client.quota.callback.class"] {
-            assert!(refusal(name, "com.example.X").is_some(), "{name}");
-            assert_eq!(refusal(name, ""), None, "{name}");
+            assert!(rejection_message(name, "com.example.X").is_some(), "{name}");
+            assert_eq!(rejection_message(name, ""), None, "{name}");
         }
         for (name, value) in [
             ("group.consumer.assignors", "range, org.apache.kafka.coordinator.group.assignor.UniformAssignor"),
             ("remote.log.storage.system.enable", "FALSE"),
         ] {
-            assert_eq!(refusal(name, value), None, "{name}");
+            assert_eq!(rejection_message(name, value), None, "{name}");
         }
     }
 
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn non_enforcing_plugins_only_cause_a_warning() {
         let no_effect = |name: &str, text: &str| {
-            assert_eq!(refusal(name, text), None, "{name}={text}");
+            assert_eq!(rejection_message(name, text), None, "{name}={text}");
             broker().get(name).expect(name).no_effect(text).is_some()
         };
         for name in ["metric.reporters", "kafka.metrics.reporters", "principal.builder.class"] {
@@ -138,11 +138,11 @@ mod tests {
         assert_eq!(suggestion("zookeeper.connect", broker()), None);
     }
 
-    fn sources(folder: &Path, found: &mut Vec<(PathBuf, String)>) {
+    fn collect_source_files(folder: &Path, found: &mut Vec<(PathBuf, String)>) {
         for entry in std::fs::read_dir(folder).expect("the sources") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
-                sources(&path, found);
+                collect_source_files(&path, found);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = std::fs::read_to_string(&path).expect("a readable file");
                 // Code that only tests read does not count.
@@ -154,7 +154,7 @@ mod tests {
 
     /// The files that define, explain and parse configs. A config whose name occurs only here has
     /// no effect.
-    const DEFINING: [&str; 7] = [
+    const DEFINITION_FILES: [&str; 7] = [
         "metadata/config/broker.rs",
         "metadata/config/topic.rs",
         "metadata/config/group.rs",
@@ -173,9 +173,9 @@ mod tests {
         let mut files = Vec::new();
         let other_crates = ["../base/wire/src/common", "log/src/metadata", "../base/security/src", "coordinator/src"];
         for module in other_crates.into_iter().chain(["control-plane", "controller", "data-plane", "node", "replication", "tiering"]) {
-            sources(&root.join(module), &mut files);
+            collect_source_files(&root.join(module), &mut files);
         }
-        files.retain(|(path, _)| !DEFINING.iter().any(|defining| path.ends_with(defining)));
+        files.retain(|(path, _)| !DEFINITION_FILES.iter().any(|defining| path.ends_with(defining)));
         let code: String = files.iter().map(|(_, text)| text.as_str()).collect();
         let quoted: std::collections::HashSet<&str> = code.split('"').collect();
         let is_quoted = |text: &str| quoted.contains(text);
@@ -209,7 +209,7 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let definitions = std::fs::read_to_string(root.join("controller/src/quotas.rs")).expect("the names of quotas");
         let mut enforcing = Vec::new();
-        sources(&root.join("data-plane/src/quota"), &mut enforcing);
+        collect_source_files(&root.join("data-plane/src/quota"), &mut enforcing);
         let quota = Regex::new(r#"pub const (\w+): &str = "[a-z]+_\w+";"#).expect("a pattern");
         let quotas: Vec<String> = quota.captures_iter(&definitions).map(|found| found[1].to_owned()).collect();
         assert_eq!(quotas.len(), 5, "{quotas:?}");

@@ -5,11 +5,11 @@
 use super::ConfigType::{Boolean, Int, List, Long, String};
 use super::Importance::{Low, Medium};
 use super::Validator::{Any, AnyDistinct, AtLeast, OneOf, ShareOffsetReset};
-use super::broker::WARMUP;
+use super::broker::REASON_WARMUP;
 use super::{Definition, define, no_default};
 
 #[rustfmt::skip]
-pub(super) const GROUP: &[Definition] = &[
+pub(super) const GROUP_CONFIGS: &[Definition] = &[
     define("consumer.session.timeout.ms", Int, "45000", AtLeast(1), Medium).synonym("group.consumer.session.timeout.ms"),
     define("consumer.heartbeat.interval.ms", Int, "5000", AtLeast(1), Medium).synonym("group.consumer.heartbeat.interval.ms"),
     define("consumer.assignment.interval.ms", Int, "1000", AtLeast(0), Medium).synonym("group.consumer.assignment.interval.ms"),
@@ -33,7 +33,7 @@ pub(super) const GROUP: &[Definition] = &[
     define("streams.assignment.interval.ms", Int, "1000", AtLeast(0), Medium).synonym("group.streams.assignment.interval.ms"),
     define("streams.assignor.offload.enable", Boolean, "true", Any, Medium).internal().synonym("group.streams.assignor.offload.enable").harmless("this setting only selects which thread does the work"),
     define("streams.task.offset.interval.ms", Int, "60000", AtLeast(1), Medium).internal().synonym("group.streams.task.offset.interval.ms"),
-    define("streams.num.warmup.replicas", Int, "2", AtLeast(0), Medium).internal().synonym("group.streams.num.warmup.replicas").ignored(WARMUP),
+    define("streams.num.warmup.replicas", Int, "2", AtLeast(0), Medium).internal().synonym("group.streams.num.warmup.replicas").ignored(REASON_WARMUP),
     define("streams.rack.aware.assignment.tags", List, "", AnyDistinct, Low).synonym("group.streams.rack.aware.assignment.tags"),
     define("streams.acceptable.recovery.lag", Long, "10000", AtLeast(0), Medium).internal().synonym("group.streams.acceptable.recovery.lag"),
     no_default("streams.assignor.name", String, Any, Medium).synonym("group.streams.assignors"),

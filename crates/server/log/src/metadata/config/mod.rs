@@ -280,19 +280,19 @@ impl ConfigDef {
 
 /// Returns the configs of a node (`server.properties`).
 pub fn broker() -> &'static ConfigDef {
-    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(broker::BROKER));
+    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(broker::BROKER_CONFIGS));
     &DEF
 }
 
 /// Returns the configs of a topic.
 pub fn topic() -> &'static ConfigDef {
-    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(topic::TOPIC));
+    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(topic::TOPIC_CONFIGS));
     &DEF
 }
 
 /// Returns the configs of a group.
 pub fn group() -> &'static ConfigDef {
-    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(group::GROUP));
+    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(group::GROUP_CONFIGS));
     &DEF
 }
 
@@ -306,7 +306,7 @@ pub fn client_metrics() -> &'static ConfigDef {
 /// quotas, which exist only there.
 pub fn dynamic_broker() -> &'static ConfigDef {
     static DEF: LazyLock<ConfigDef> = LazyLock::new(|| {
-        let dynamic = broker::BROKER.iter().filter(|definition| definition.update_mode != UpdateMode::ReadOnly);
+        let dynamic = broker::BROKER_CONFIGS.iter().filter(|definition| definition.update_mode != UpdateMode::ReadOnly);
         ConfigDef::new(broker::REPLICATION_QUOTAS.iter().chain(dynamic))
     });
     &DEF

@@ -31,7 +31,7 @@ pub fn validate_topic(
     compaction_lags(&values)?;
     let flag = |name: &str| values.get(name).and_then(|value| value.as_bool()).unwrap_or(false);
     if flag("remote.storage.enable") {
-        remote_storage(&values, remote_storage_system, flag("remote.log.copy.disable"))?;
+        validate_remote_storage(&values, remote_storage_system, flag("remote.log.copy.disable"))?;
     } else {
         let was_enabled = existing.get("remote.storage.enable").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
         if was_enabled && !flag("remote.log.delete.on.disable") {
@@ -48,7 +48,7 @@ pub fn validate_topic(
 
 /// Checks that a record does not become due for compaction before it may be compacted.
 pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
-    let (min, max) = (long(values, "min.compaction.lag.ms"), long(values, "max.compaction.lag.ms"));
+    let (min, max) = (get_long(values, "min.compaction.lag.ms"), get_long(values, "max.compaction.lag.ms"));
     if min > max {
         return Err(ConfigError::InvalidConfiguration(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
@@ -60,7 +60,7 @@ pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
 /// Checks that a segment is due for remote storage before local retention would delete it.
 ///
 /// `prefix` is `log.` for a broker's configs, `unit` is `ms` or `bytes`, and `value` reads a config.
-pub(crate) fn remote_copy_lag(prefix: &str, unit: &str, retention: i64, value: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
+pub(crate) fn validate_remote_copy_lag(prefix: &str, unit: &str, retention: i64, value: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
     let (lag, local) = (format!("{prefix}remote.copy.lag.{unit}"), format!("{prefix}local.retention.{unit}"));
     let kept = if value(&local) == -2 { retention } else { value(&local) };
     if kept >= 0 && value(&lag) > kept {
@@ -69,7 +69,7 @@ pub(crate) fn remote_copy_lag(prefix: &str, unit: &str, retention: i64, value: &
     Ok(())
 }
 
-fn remote_storage(values: &ConfigValues, remote_storage_system: bool, copy_disabled: bool) -> Result<(), ConfigError> {
+fn validate_remote_storage(values: &ConfigValues, remote_storage_system: bool, copy_disabled: bool) -> Result<(), ConfigError> {
     if !remote_storage_system {
         return Err(ConfigError::Config(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.".to_owned(),
@@ -82,7 +82,7 @@ fn remote_storage(values: &ConfigValues, remote_storage_system: bool, copy_disab
         ));
     }
     for (whole, local) in [("retention.bytes", "local.retention.bytes"), ("retention.ms", "local.retention.ms")] {
-        let (retention, local_retention) = (long(values, whole), long(values, local));
+        let (retention, local_retention) = (get_long(values, whole), get_long(values, local));
         if retention > -1 && local_retention == -1 {
             return Err(ConfigError::invalid_value(
                 local,
@@ -99,10 +99,10 @@ fn remote_storage(values: &ConfigValues, remote_storage_system: bool, copy_disab
         }
     }
     for unit in ["bytes", "ms"] {
-        remote_copy_lag("", unit, long(values, &format!("retention.{unit}")), &|name| long(values, name))?;
+        validate_remote_copy_lag("", unit, get_long(values, &format!("retention.{unit}")), &|name| get_long(values, name))?;
     }
     for (whole, local) in [("retention.bytes", "local.retention.bytes"), ("retention.ms", "local.retention.ms")] {
-        if copy_disabled && long(values, local) != -2 && long(values, local) != long(values, whole) {
+        if copy_disabled && get_long(values, local) != -2 && get_long(values, local) != get_long(values, whole) {
             return Err(ConfigError::InvalidConfiguration(format!(
                 "When `remote.log.copy.disable` is set to true, the `{local}` and `{whole}` must be set to the identical value because \
                  there will be no more logs copied to the remote storage."
@@ -143,20 +143,20 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
         if only_if_set && !configs.contains_key(name) {
             continue;
         }
-        if long(&values, name) < long(broker, min) {
+        if get_long(&values, name) < get_long(broker, min) {
             return refuse(format!("{name} must be greater than or equal to {min}"));
         }
-        if long(&values, name) > long(broker, max) {
+        if get_long(&values, name) > get_long(broker, max) {
             return refuse(format!("{name} must be less than or equal to {max}"));
         }
     }
-    if long(&values, "streams.num.standby.replicas") > long(broker, "group.streams.max.standby.replicas") {
+    if get_long(&values, "streams.num.standby.replicas") > get_long(broker, "group.streams.max.standby.replicas") {
         return refuse("streams.num.standby.replicas must be less than or equal to group.streams.max.standby.replicas".to_owned());
     }
-    streams_group(configs, &values, broker).map_err(ConfigError::InvalidConfiguration)?;
+    validate_streams_group(configs, &values, broker).map_err(ConfigError::InvalidConfiguration)?;
     for kind in ["consumer", "share", "streams"] {
         let (session, heartbeat) = (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
-        if long(&values, &session) <= long(&values, &heartbeat) {
+        if get_long(&values, &session) <= get_long(&values, &heartbeat) {
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }
     }
@@ -166,12 +166,12 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
     Ok(())
 }
 
-fn streams_group(configs: &Properties, values: &ConfigValues, broker: &ConfigValues) -> Result<(), String> {
-    let (min, max) = (long(broker, "group.streams.min.task.offset.interval.ms"), long(broker, "group.streams.max.warmup.replicas"));
-    if long(values, "streams.task.offset.interval.ms") < min {
+fn validate_streams_group(configs: &Properties, values: &ConfigValues, broker: &ConfigValues) -> Result<(), String> {
+    let (min, max) = (get_long(broker, "group.streams.min.task.offset.interval.ms"), get_long(broker, "group.streams.max.warmup.replicas"));
+    if get_long(values, "streams.task.offset.interval.ms") < min {
         return Err(format!("streams.task.offset.interval.ms must be greater than or equal to {min}"));
     }
-    if long(values, "streams.num.warmup.replicas") > max {
+    if get_long(values, "streams.num.warmup.replicas") > max {
         return Err(format!("streams.num.warmup.replicas must be less than or equal to {max}"));
     }
     if let Some(name) = configs.get("streams.assignor.name").map(|name| name.trim()).filter(|name| *name != "sticky") {
@@ -199,7 +199,7 @@ pub fn validate_client_metrics(subscription: &str, configs: &Properties) -> Resu
         return Err(ConfigError::InvalidRequest(format!("Unknown client metrics configuration: {unknown}")));
     }
     let values = client_metrics().parse(configs)?;
-    let interval_ms = long(&values, "interval.ms");
+    let interval_ms = get_long(&values, "interval.ms");
     if configs.contains_key("interval.ms") && !(100..=3_600_000).contains(&interval_ms) {
         return Err(ConfigError::InvalidRequest(format!(
             "Invalid value {interval_ms} for interval.ms, interval must be between 100 and 3600000 (1 hour)"
@@ -219,7 +219,7 @@ pub fn validate_client_metrics(subscription: &str, configs: &Properties) -> Resu
     Ok(())
 }
 
-fn long(values: &ConfigValues, name: &str) -> i64 {
+fn get_long(values: &ConfigValues, name: &str) -> i64 {
     values.get(name).and_then(|value| value.as_i64()).unwrap_or_default()
 }
 
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_lags_must_agree() {
+    fn min_compaction_lag_must_not_exceed_max() {
         assert_eq!(
             topic_error(&[("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "5")]),
             "conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)"
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_own_configs_come_before_the_brokers() {
+    fn topic_configs_override_broker_defaults() {
         let values = validate_topic(
             &Properties::new(),
             &properties(&[("retention.ms", "5")]),
@@ -270,11 +270,11 @@ mod tests {
             false,
         )
         .expect("valid");
-        assert_eq!((long(&values, "retention.ms"), long(&values, "segment.ms")), (5, 9));
+        assert_eq!((get_long(&values, "retention.ms"), get_long(&values, "segment.ms")), (5, 9));
     }
 
     #[test]
-    fn groups_stay_in_the_brokers_bounds() {
+    fn group_configs_must_be_within_broker_limits() {
         let node = properties(&[("process.roles", "broker"), ("node.id", "1"), ("controller.listener.names", "C")]);
         let node = broker().parse(&node).expect("valid");
         validate_group(&properties(&[("consumer.session.timeout.ms", "50000")]), &node).expect("in bounds");

@@ -3,14 +3,14 @@
 //! Sources: `DynamicBrokerConfig.brokerConfigSynonyms`, `ServerTopicConfigSynonyms`.
 
 /// Broker configs with the same meaning in different units, the smallest unit first.
-const UNITS: [&[&str]; 3] = [
+const TIME_UNIT_SYNONYMS: [&[&str]; 3] = [
     &["log.roll.ms", "log.roll.hours"],
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
 ];
 
 /// Configs of a SASL mechanism. Their full name contains the mechanism after the listener's prefix.
-const LISTENER_MECHANISM: [&str; 5] = [
+const PER_MECHANISM_CONFIGS: [&str; 5] = [
     "sasl.jaas.config",
     "sasl.login.callback.handler.class",
     "sasl.login.class",
@@ -24,12 +24,12 @@ pub fn of_broker_config(name: &str) -> Vec<&str> {
     if name == "log.flush.interval.ms" {
         return vec![name, "log.flush.scheduler.interval.ms"];
     }
-    if let Some(unit) = UNITS.iter().find(|unit| unit.contains(&name)) {
+    if let Some(unit) = TIME_UNIT_SYNONYMS.iter().find(|unit| unit.contains(&name)) {
         return unit.to_vec();
     }
     match without_listener_prefix(name) {
         Some(base) => {
-            let mechanism = LISTENER_MECHANISM.iter().find(|mechanism| base.ends_with(**mechanism));
+            let mechanism = PER_MECHANISM_CONFIGS.iter().find(|mechanism| base.ends_with(**mechanism));
             vec![name, mechanism.copied().unwrap_or(base)]
         }
         None => vec![name],

@@ -8,13 +8,13 @@
 use super::ConfigType::{Boolean, Double, Int, List, Long, String};
 use super::Importance::Medium;
 use super::Validator::{Any, AtLeast, Between, BetweenDoubles, GzipLevel, OneOf, SubsetOf, ThrottledReplicas};
-use super::broker::{LZ4_LEVEL, PREALLOCATE};
+use super::broker::{REASON_LZ4_LEVEL, REASON_PREALLOCATE};
 use super::{Definition, define, no_default};
 
 const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 
 #[rustfmt::skip]
-pub(super) const TOPIC: &[Definition] = &[
+pub(super) const TOPIC_CONFIGS: &[Definition] = &[
     define("segment.bytes", Int, "1073741824", AtLeast(1048576), Medium).synonym("log.segment.bytes"),
     define("segment.ms", Long, "604800000", AtLeast(1), Medium).synonym("log.roll.ms"),
     define("segment.jitter.ms", Long, "0", AtLeast(0), Medium).synonym("log.roll.jitter.ms"),
@@ -36,9 +36,9 @@ pub(super) const TOPIC: &[Definition] = &[
     define("min.insync.replicas", Int, "1", AtLeast(1), Medium).synonym("min.insync.replicas"),
     define("compression.type", String, "producer", OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), Medium).synonym("compression.type"),
     define("compression.gzip.level", Int, "-1", GzipLevel, Medium).synonym("compression.gzip.level"),
-    define("compression.lz4.level", Int, "9", Between(1, 17), Medium).synonym("compression.lz4.level").ignored(LZ4_LEVEL),
+    define("compression.lz4.level", Int, "9", Between(1, 17), Medium).synonym("compression.lz4.level").ignored(REASON_LZ4_LEVEL),
     define("compression.zstd.level", Int, "3", Between(-131072, 22), Medium).synonym("compression.zstd.level"),
-    define("preallocate", Boolean, "false", Any, Medium).synonym("log.preallocate").ignored(PREALLOCATE),
+    define("preallocate", Boolean, "false", Any, Medium).synonym("log.preallocate").ignored(REASON_PREALLOCATE),
     define("message.timestamp.type", String, "CreateTime", OneOf(&["CreateTime", "LogAppendTime"]), Medium).synonym("log.message.timestamp.type"),
     define("message.timestamp.before.max.ms", Long, "9223372036854775807", AtLeast(0), Medium).synonym("log.message.timestamp.before.max.ms"),
     define("message.timestamp.after.max.ms", Long, "3600000", AtLeast(0), Medium).synonym("log.message.timestamp.after.max.ms"),

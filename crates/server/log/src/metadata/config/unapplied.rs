@@ -11,33 +11,33 @@ use super::lookup::broker_definition;
 pub const PROVIDERS: &str = "config.providers";
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
-pub const FALL_BACK: &str = "and then drop other dynamic configs too, such as a retention";
+pub const DROPPED_CONFIGS_WARNING: &str = "and then drop other dynamic configs too, such as a retention";
 
 /// Returns whether the value of a config that takes no free text is like `${env:NAME}`.
-pub fn is_reference(text: &str) -> bool {
+pub fn is_provider_reference(text: &str) -> bool {
     text.contains("${")
 }
 
 /// Returns the id of the broker that applies this resource's configs. No broker reads `01`.
-pub fn applying_broker(name: &str) -> Option<i32> {
+pub fn target_broker_id(name: &str) -> Option<i32> {
     name.parse().ok().filter(|id: &i32| *id >= 0 && id.to_string() == name)
 }
 
 /// Returns the warnings for a config of `broker`, which is empty for all brokers.
 pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
-    if let Some(id) = broker.parse::<i32>().ok().filter(|id| *id >= 0 && applying_broker(broker).is_none()) {
+    if let Some(id) = broker.parse::<i32>().ok().filter(|id| *id >= 0 && target_broker_id(broker).is_none()) {
         return vec![format!("{name} has no effect, because no broker reads the configs of '{broker}'; set it for broker {id}")];
     }
-    controller_warning(broker, name, text).into_iter().chain(apache_warning(name, text)).collect()
+    controller_warning(broker, name, text).into_iter().chain(kafka_compatibility_warning(name, text)).collect()
 }
 
 /// Returns the warning for free text, such as a password, that uses a provider in a node's `properties`. That
 /// is common and mostly works, so only the node mentions it.
-pub fn warning_of_secret(name: &str, text: &str, properties: &BTreeMap<String, String>) -> Option<String> {
+pub fn secret_reference_warning(name: &str, text: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let is_used = |provider: &str| text.contains(&format!("${{{}:", provider.trim()));
-    (properties.get(PROVIDERS)?.split(',').any(is_used) && apache_warning(name, text).is_none()).then(|| {
+    (properties.get(PROVIDERS)?.split(',').any(is_used) && kafka_compatibility_warning(name, text).is_none()).then(|| {
         format!(
-            "Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; before one of them runs, move it to the nodes' \
+            "Apache Kafka's brokers may fail on the reference in {name}, {DROPPED_CONFIGS_WARNING}; before one of them runs, move it to the nodes' \
              files, with the configs that belong to it such as a keystore's location"
         )
     })
@@ -51,22 +51,22 @@ fn controller_warning(broker: &str, name: &str, text: &str) -> Option<String> {
         UNCLEAN_ELECTION if !broker.is_empty() => {
             Some(format!("{name} applies only while node {broker} is the active controller; set it for all brokers, or on the topics"))
         }
-        UNCLEAN_ELECTION if is_reference(text) => unresolved("treats this config as false"),
-        MIN_ISR if is_reference(text) => unresolved("keeps no eligible leader replicas, and an Apache Kafka controller does not replace failed leaders"),
+        UNCLEAN_ELECTION if is_provider_reference(text) => unresolved("treats this config as false"),
+        MIN_ISR if is_provider_reference(text) => unresolved("keeps no eligible leader replicas, and an Apache Kafka controller does not replace failed leaders"),
         _ => None,
     }
 }
 
-/// A reference in free text is left to [`warning_of_secret`].
-fn apache_warning(name: &str, text: &str) -> Option<String> {
+/// A reference in free text is left to [`secret_reference_warning`].
+fn kafka_compatibility_warning(name: &str, text: &str) -> Option<String> {
     if name.starts_with(PROVIDERS) {
         return Some(format!(
-            "Apache Kafka's brokers may fail on a dynamic {PROVIDERS}, {FALL_BACK}; before one of them runs, move the providers to the \
+            "Apache Kafka's brokers may fail on a dynamic {PROVIDERS}, {DROPPED_CONFIGS_WARNING}; before one of them runs, move the providers to the \
              nodes' files"
         ));
     }
     let definition = broker_definition(name)?;
-    (is_reference(text) && definition.parse(text).is_err()).then(|| {
-        format!("Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; before one of them runs, set a plain value")
+    (is_provider_reference(text) && definition.parse(text).is_err()).then(|| {
+        format!("Apache Kafka's brokers may fail on the reference in {name}, {DROPPED_CONFIGS_WARNING}; before one of them runs, set a plain value")
     })
 }

@@ -1,7 +1,7 @@
 //! The validators of config values, with the error texts of Kafka's validators. Those for numbers
 //! and strings are shared with the client; those for lists and addresses are here.
 
-use ottla_wire::internal::address::{Brackets, has_host_characters, split_host_port};
+use ottla_wire::internal::address::{BracketMode, has_host_characters, split_host_port};
 use ottla_wire::internal::config_def::{Scalar, Validator as Shared};
 
 use super::{ConfigError, ConfigValue};
@@ -84,10 +84,10 @@ impl Validator {
             Validator::NonEmptyString => shared(Shared::NonEmpty),
             Validator::NonNull if value.is_null() => invalid("entry must be non null"),
             Validator::NonNull => Ok(()),
-            Validator::ThrottledReplicas => throttled_replicas(name, value),
-            Validator::QuorumVoters => value.as_list().unwrap_or_default().iter().try_for_each(|voter| quorum_voter(name, voter)),
-            Validator::BootstrapServers => value.as_list().unwrap_or_default().iter().try_for_each(|server| bootstrap_server(name, server)),
-            Validator::ShareOffsetReset => share_offset_reset(name, value),
+            Validator::ThrottledReplicas => validate_throttled_replicas(name, value),
+            Validator::QuorumVoters => value.as_list().unwrap_or_default().iter().try_for_each(|voter| validate_quorum_voter(name, voter)),
+            Validator::BootstrapServers => value.as_list().unwrap_or_default().iter().try_for_each(|server| validate_bootstrap_server(name, server)),
+            Validator::ShareOffsetReset => validate_share_offset_reset(name, value),
             Validator::SubsetOf(_)
             | Validator::NonEmptySubsetOf(_)
             | Validator::AnyDistinct
@@ -118,7 +118,7 @@ impl Validator {
     }
 }
 
-fn throttled_replicas(name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
+fn validate_throttled_replicas(name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
     let values = value.as_list().unwrap_or_default();
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_replica =
@@ -137,7 +137,7 @@ fn throttled_replicas(name: &str, value: &ConfigValue) -> Result<(), ConfigError
     ))
 }
 
-fn quorum_voter(name: &str, voter: &str) -> Result<(), ConfigError> {
+fn validate_quorum_voter(name: &str, voter: &str) -> Result<(), ConfigError> {
     let form = "Each entry should be in the form `{id}@{host}:{port}`.";
     let Some((id, address)) = voter.split_once('@').filter(|(_, address)| !address.is_empty() && !address.contains('@')) else {
         return Err(ConfigError::Config(format!("Invalid configuration value for {name}. {form}")));
@@ -145,7 +145,7 @@ fn quorum_voter(name: &str, voter: &str) -> Result<(), ConfigError> {
     if id.parse::<i32>().is_err() {
         return Err(ConfigError::Config(format!("Failed to parse voter ID as an integer from {id}")));
     }
-    match host_and_port(address) {
+    match split_host_and_port(address) {
         Some((host, _)) if !is_host(host) => {
             Err(ConfigError::Config(format!("Failed to parse host name from entry {voter} for the configuration {name}. {form}")))
         }
@@ -155,21 +155,21 @@ fn quorum_voter(name: &str, voter: &str) -> Result<(), ConfigError> {
     }
 }
 
-fn bootstrap_server(name: &str, server: &str) -> Result<(), ConfigError> {
+fn validate_bootstrap_server(name: &str, server: &str) -> Result<(), ConfigError> {
     let error = |part: &str| {
         Err(ConfigError::Config(format!(
             "Failed to parse host {part} from {server} for the configuration {name}. Each entry should be in the form \"{{host}}:{{port}}\""
         )))
     };
-    match host_and_port(server) {
+    match split_host_and_port(server) {
         Some((host, port)) if is_host(host) => port.parse::<u16>().map_or_else(|_| error("port"), |_| Ok(())),
         _ => error("name"),
     }
 }
 
 /// Splits `host:port` or `[v6]:port`.
-fn host_and_port(address: &str) -> Option<(&str, &str)> {
-    let (host, port) = split_host_port(address, Brackets::Paired)?;
+fn split_host_and_port(address: &str) -> Option<(&str, &str)> {
+    let (host, port) = split_host_port(address, BracketMode::Paired)?;
     (!port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit())).then_some((host, port))
 }
 
@@ -177,7 +177,7 @@ fn is_host(host: &str) -> bool {
     !host.is_empty() && has_host_characters(host)
 }
 
-fn share_offset_reset(name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
+fn validate_share_offset_reset(name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
     let text = value.as_str().unwrap_or_default();
     let fits = match text.split_once(':') {
         None => matches!(text, "earliest" | "latest"),
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_and_lists_have_their_values() {
+    fn strings_and_lists_accept_only_allowed_values() {
         assert_eq!(
             topic_error("message.timestamp.type", "Now"),
             "Invalid value Now for configuration message.timestamp.type: String must be one of: CreateTime, LogAppendTime"

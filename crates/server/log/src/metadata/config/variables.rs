@@ -4,12 +4,12 @@
 //!
 //! Source: Kafka's `KafkaDockerWrapper`.
 
-use ottla_wire::common::properties::BEYOND_KAFKA;
+use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 
 use super::{broker, dynamic_broker, synonyms};
 
 /// Variables with the same prefix that set no property: those of Apache's scripts, then our own.
-const OTHERS: [&str; 25] = [
+const NON_PROPERTY_VARIABLES: [&str; 25] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -45,7 +45,7 @@ pub const CLUSTER_ID: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAF
 
 /// Returns the property that images set from this variable, known to Kafka or not.
 pub fn property(variable: &str) -> Option<String> {
-    if OTHERS.contains(&variable) {
+    if NON_PROPERTY_VARIABLES.contains(&variable) {
         return None;
     }
     let name = variable.strip_prefix("KAFKA_CFG_").or_else(|| variable.strip_prefix("KAFKA_"))?;
@@ -59,25 +59,25 @@ pub fn property(variable: &str) -> Option<String> {
 pub fn property_from_file(variable: &str) -> Option<String> {
     let whole = property(variable)?;
     let name = whole.strip_suffix(".file")?;
-    let is_setting = |name: &str| is_known(name) || guards_metrics(name);
+    let is_setting = |name: &str| is_known(name) || is_metrics_security_config(name);
     (is_setting(name) && !is_setting(&whole)).then(|| name.to_owned())
 }
 
 /// Returns whether a property configures authentication or TLS for the metrics endpoint.
-fn guards_metrics(property: &str) -> bool {
+fn is_metrics_security_config(property: &str) -> bool {
     let Some(name) = property.strip_prefix("metrics.") else { return false };
     matches!(name, "username" | "password") || (name.starts_with("ssl.") && is_known(name))
 }
 
 /// Returns whether this is a property of a node or of one of its listeners.
 pub fn is_known(property: &str) -> bool {
-    let name = without_prefixes(property);
-    broker().get(name).or_else(|| dynamic_broker().get(name)).is_some() || BEYOND_KAFKA.iter().any(|(known, _)| *known == name)
+    let name = strip_prefixes(property);
+    broker().get(name).or_else(|| dynamic_broker().get(name)).is_some() || EXTRA_SECURITY_PROPERTIES.iter().any(|(known, _)| *known == name)
 }
 
 /// Returns `sasl.jaas.config` for `listener.name.client.scram-sha-256.sasl.jaas.config`.
 #[doc(hidden)]
-pub fn without_prefixes(property: &str) -> &str {
+pub fn strip_prefixes(property: &str) -> &str {
     let Some(name) = synonyms::without_listener_prefix(property) else { return property };
     let is_of_mechanism = |rest: &str| rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
     name.split_once('.').filter(|(mechanism, rest)| MECHANISMS.contains(mechanism) && is_of_mechanism(rest)).map_or(name, |(_, rest)| rest)

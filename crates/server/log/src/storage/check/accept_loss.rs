@@ -16,7 +16,7 @@ use ottla_wire::common::clock::SystemClock;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecord, empty_batch};
 use ottla_wire::protocol::compression::Compression;
 
-use self::markers::{Marker, lost_markers};
+use self::markers::{TxnMarker, infer_lost_markers};
 use super::CheckedLog;
 use crate::storage::config::LogConfig;
 use crate::storage::damage::{self, Damage};
@@ -49,13 +49,13 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         }
         segments.push((segment, damage));
     }
-    let (markers, mut lost) = (lost_markers(&log.dir, &segments)?, Vec::new());
+    let (markers, mut lost) = (infer_lost_markers(&log.dir, &segments)?, Vec::new());
     for (segment, damage) in segments.into_iter().filter(|(_, damage)| !damage.is_empty()) {
         let base_offset = segment.base_offset();
         let aside = damage::create_quarantine_dir(&log.dir, &log.topic_partition)?;
         damage.iter().try_for_each(|damage| damage::quarantine(segment.path(), damage.bytes.clone(), &aside))?;
         let new = fs::with_suffix(segment.path(), CLEANED_SUFFIX);
-        write_without(&segment, &damage, &markers, &epochs, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
+        write_without_damage(&segment, &damage, &markers, &epochs, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
         // Their positions are wrong for the new file, and the next start rebuilds them.
         [INDEX_SUFFIX, TIME_INDEX_SUFFIX]
             .iter()
@@ -75,17 +75,17 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
     Ok(lost)
 }
 
-fn write_without(
+fn write_without_damage(
     segment: &Segment,
     damage: &[Damage],
-    markers: &BTreeMap<i64, Marker>,
+    markers: &BTreeMap<i64, TxnMarker>,
     epochs: &LeaderEpochs,
     path: &Path,
 ) -> Result<(), StorageError> {
     fs::remove_file(path)?;
     let (file, mut written, mut from) = (fs::open_or_create(path)?, 0, 0);
     let mut write = |bytes: Result<&[u8], &BatchError>| {
-        let bytes = bytes.map_err(|error| invalid(segment.path(), error))?;
+        let bytes = bytes.map_err(|error| invalid_data_error(segment.path(), error))?;
         fs::write_at(&file, path, bytes, written).map(|()| written += bytes.len() as u64)
     };
     let begin =
@@ -97,7 +97,7 @@ fn write_without(
         let mut next = offsets.start;
         for (end, marker) in markers.range(offsets.clone()).map(|(offset, marker)| (*offset, Some(marker))).chain([(offsets.end, None)]) {
             if next < end {
-                write(without_records(begin(next), end - 1).as_deref())?;
+                write(build_empty_batch(begin(next), end - 1).as_deref())?;
             }
             if let Some(marker) = marker {
                 write(marker_batch(begin(end), marker).as_deref())?;
@@ -109,18 +109,18 @@ fn write_without(
     fs::sync(&file, path)
 }
 
-fn without_records(mut builder: BatchBuilder, last_offset: i64) -> Result<Bytes, BatchError> {
+fn build_empty_batch(mut builder: BatchBuilder, last_offset: i64) -> Result<Bytes, BatchError> {
     builder.append(-1, None, None, &[])?;
     builder.override_last_offset(last_offset);
     Ok(empty_batch(BatchView::parse(&builder.finish()?)?.header()))
 }
 
-fn marker_batch(builder: BatchBuilder, marker: &Marker) -> Result<Bytes, BatchError> {
+fn marker_batch(builder: BatchBuilder, marker: &TxnMarker) -> Result<Bytes, BatchError> {
     let mut builder = builder.producer(marker.producer_id, marker.producer_epoch, -1).transactional(true).control(true);
     builder.append_control(-1, &ControlRecord::end_transaction(marker.commits, 0))?;
     builder.finish()
 }
 
-fn invalid(path: &Path, error: impl std::fmt::Display) -> StorageError {
+fn invalid_data_error(path: &Path, error: impl std::fmt::Display) -> StorageError {
     StorageError::new(path, std::io::Error::other(error.to_string()))
 }

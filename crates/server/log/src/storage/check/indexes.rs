@@ -23,12 +23,12 @@ impl IndexChecker {
         IndexChecker { index, next: 0, wrong: None, wrong_entries: 0 }
     }
 
-    fn note(&mut self, entry: u64, problem: String) {
+    fn record_problem(&mut self, entry: u64, problem: String) {
         self.wrong_entries += 1;
         self.wrong.get_or_insert((entry, problem));
     }
 
-    pub(super) fn pass(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
+    pub(super) fn check_against_batch(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
         let Ok(index) = &mut self.index else { return Ok(()) };
         let mut problems = Vec::new();
         while self.next < index.len() {
@@ -55,7 +55,7 @@ impl IndexChecker {
                 problems.push((self.next - 1, problem));
             }
         }
-        problems.into_iter().for_each(|(entry, problem)| self.note(entry, problem));
+        problems.into_iter().for_each(|(entry, problem)| self.record_problem(entry, problem));
         Ok(())
     }
 
@@ -67,7 +67,7 @@ impl IndexChecker {
             Ok(_) => None,
         };
         if let Some(entry) = left {
-            self.note(self.next, format!("entry {} points to byte {} of {size}", self.next, entry.position));
+            self.record_problem(self.next, format!("entry {} points to byte {} of {size}", self.next, entry.position));
         }
         summarize_problems(self.wrong, self.wrong_entries, 8)
     }
@@ -89,7 +89,7 @@ impl TimeIndexChecker {
         TimeIndexChecker { index, next: 0, last_timestamp: i64::MIN, wrong: None, wrong_entries: 0 }
     }
 
-    pub(super) fn pass(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
+    pub(super) fn check_against_batch(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
         let Ok(index) = &mut self.index else { return Ok(()) };
         while self.next < index.len() {
             let entry = match index.entry(self.next) {

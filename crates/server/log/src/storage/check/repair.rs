@@ -9,7 +9,7 @@ use super::CheckedLog;
 use crate::storage::checkpoint;
 use crate::storage::config::LogConfig;
 use crate::storage::dir_checkpoints::DirCheckpoints;
-use crate::storage::dir_names::stray_name;
+use crate::storage::dir_names::stray_dir_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
@@ -45,7 +45,7 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
 /// Renames a replica that the cluster does not have, as a broker does at its start. Returns the new
 /// path.
 pub fn set_aside(log: &CheckedLog) -> Result<PathBuf, StorageError> {
-    let aside = log.dir.with_file_name(stray_name(&log.topic_partition));
+    let aside = log.dir.with_file_name(stray_dir_name(&log.topic_partition));
     fs::rename(&log.dir, &aside)?;
     Ok(aside)
 }

@@ -43,7 +43,7 @@ pub struct Replica<'a> {
 pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError> {
     let is_metadata = replicas.iter().any(|replica| replica.log.dir.ends_with(CLUSTER_METADATA_DIR));
     let was_compacted = !is_metadata && replicas.iter().any(|replica| replica.log.was_compacted);
-    let mut comparison = Comparison { rest: Vec::new(), differences: Vec::new() };
+    let mut comparison = ReplicaComparison { rest: Vec::new(), differences: Vec::new() };
     for replica in replicas {
         let compacted_to = if was_compacted { replica.log.compacted_to } else { 0 };
         comparison.rest.push(ReplicaBatches::open(*replica, compacted_to)?);
@@ -56,13 +56,13 @@ pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError
     Ok(comparison.differences)
 }
 
-struct Comparison<'a> {
+struct ReplicaComparison<'a> {
     /// The replicas without a difference so far.
     rest: Vec<ReplicaBatches<'a>>,
     differences: Vec<Difference>,
 }
 
-impl Comparison<'_> {
+impl ReplicaComparison<'_> {
     /// Compares the batches at the next offset. Returns false at the end of all replicas.
     fn step(&mut self) -> Result<bool, StorageError> {
         let first = self.rest[0].header().copied();
@@ -86,13 +86,13 @@ impl Comparison<'_> {
         let winners = groups.remove(0);
         let mut differing = Vec::new();
         for group in groups {
-            self.differences.push(Difference::of_batches(&self.all(&group), &self.all(&winners)));
+            self.differences.push(Difference::from_differing_batches(&self.all(&group), &self.all(&winners)));
             differing.extend(group);
         }
         for n in 0..self.rest.len() {
             let has_batch = winners.contains(&n) || differing.contains(&n);
-            if !has_batch && self.rest[n].must_have(offset, last) {
-                self.differences.push(Difference::missing(&self.rest[n], offset, &self.all(&winners)));
+            if !has_batch && self.rest[n].must_have_offsets(offset, last) {
+                self.differences.push(Difference::from_missing_batch(&self.rest[n], offset, &self.all(&winners)));
                 differing.push(n);
             }
         }
@@ -114,7 +114,7 @@ impl Comparison<'_> {
             let mut found = None;
             for (at, group) in groups.iter().enumerate() {
                 // Compacted batches may agree with a third one but not with each other.
-                let mut others = group.iter().map(|&other| replica.agrees_with(&self.rest[other]));
+                let mut others = group.iter().map(|&other| replica.is_consistent_with(&self.rest[other]));
                 if others.try_fold(true, |all, agrees| agrees.map(|agrees| all && agrees))? {
                     found = Some(at);
                     break;
@@ -133,7 +133,7 @@ impl Comparison<'_> {
         let end = |replica: &ReplicaBatches<'_>| replica.log().end_offset;
         let Some(last) = self.rest.iter().map(end).max() else { return };
         let (longest, shorter): (Vec<_>, Vec<_>) = self.rest.iter().partition(|replica| end(replica) == last);
-        self.differences.extend(shorter.into_iter().map(|replica| Difference::of_ends(replica, &longest)));
+        self.differences.extend(shorter.into_iter().map(|replica| Difference::from_log_ends(replica, &longest)));
     }
 
     fn all(&self, replicas: &[usize]) -> Vec<&ReplicaBatches<'_>> {

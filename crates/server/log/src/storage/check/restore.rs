@@ -38,7 +38,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
         let (dir, offset) = (checked.dir.display(), checked.end_offset);
         return Err(refusal(format!("{dir} is damaged at offset {offset}; check without --restore to see what --repair would lose")));
     }
-    each_batch(stray, &mut |_| Ok(()))?;
+    for_each_batch(stray, &mut |_| Ok(()))?;
 
     let (topic_partition, first_offset) = (&checked.topic_partition, cut.first_offset);
     let options = LogOptions::new(&checked.dir, topic_partition.clone(), Arc::default(), SystemClock::shared());
@@ -71,8 +71,8 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
         change(name, &|known| known.map(|offset| offset.min(first_offset)))?;
     }
     log.update_high_watermark(log.log_end_offset());
-    log.truncate_keeping_committed(first_offset)?;
-    each_batch(stray, &mut |batch| log.append_as_follower(batch).map(drop).map_err(|error| refusal(error.to_string())))?;
+    log.quarantine_and_truncate(first_offset)?;
+    for_each_batch(stray, &mut |batch| log.append_as_follower(batch).map(drop).map_err(|error| refusal(error.to_string())))?;
     log.flush()?;
     log.close()?;
     change(HIGH_WATERMARK_CHECKPOINT, &|_| Some(cut.high_watermark.min(log.log_end_offset())))?;
@@ -80,7 +80,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
 }
 
 /// Passes the truncated batches to `visit` in order. Fails at a corrupt one.
-fn each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>) -> Result<(), StorageError> {
+fn for_each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>) -> Result<(), StorageError> {
     for path in fs::list(&TruncatedRecords::segments_dir(stray))?.iter().filter(|path| path.to_string_lossy().ends_with(LOG_SUFFIX)) {
         let file = LogFile::open(path)?;
         let mut batches = file.batches(0, u64::MAX);
@@ -128,7 +128,7 @@ mod tests {
         log.update_high_watermark(log.log_end_offset());
     }
 
-    fn letters(dir: &Path) -> String {
+    fn read_record_values(dir: &Path) -> String {
         let records = records_from(&open(dir), 0, 1000, FetchIsolation::LogEnd);
         records.iter().map(|record| char::from(record.value.as_ref().expect("a value")[0])).collect()
     }
@@ -151,19 +151,19 @@ mod tests {
         let log = open(dir.path());
         append(&log, 1, "abc def gh ij");
         for offset in [4, 1] {
-            log.truncate_keeping_committed(offset).expect("cut");
+            log.quarantine_and_truncate(offset).expect("cut");
         }
         append(&log, 2, "VWXYZ");
         drop(log);
         let (logs, strays) = check(dir.path());
         assert!(restore(&strays[1], &logs).is_err_and(|error| error.to_string().contains("before offset 4")));
-        assert_eq!(letters(dir.path()), "aVWXYZ");
+        assert_eq!(read_record_values(dir.path()), "aVWXYZ");
         assert_eq!(strays.iter().map(|stray| restore(stray, &logs).expect("restored")).collect::<Vec<_>>(), [4, 10]);
-        assert_eq!(letters(dir.path()), "abcdefghij");
+        assert_eq!(read_record_values(dir.path()), "abcdefghij");
         // The replaced records are kept too.
         let (logs, all) = check(dir.path());
         restore(all.iter().find(|stray| !strays.contains(stray)).expect("a third"), &logs).expect("restored");
-        assert_eq!(letters(dir.path()), "aVWXYZ");
+        assert_eq!(read_record_values(dir.path()), "aVWXYZ");
     }
 
     #[test]
@@ -171,7 +171,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let log = open(dir.path());
         append(&log, 1, "ab cd ef");
-        log.truncate_keeping_committed(5).expect("cut");
+        log.quarantine_and_truncate(5).expect("cut");
         let paths = log.segment_paths();
         drop(log);
         let mut first = fs::read(&paths[0]).expect("read");
@@ -190,9 +190,9 @@ mod tests {
         let log = open(dir.path());
         append(&log, 1, "abcd");
         log.update_high_watermark(2);
-        log.truncate_keeping_committed(2).expect("cut");
+        log.quarantine_and_truncate(2).expect("cut");
         log.delete_records_before(2).expect("deleted");
-        log.truncate_keeping_committed(0).expect("cut");
+        log.quarantine_and_truncate(0).expect("cut");
         assert_eq!(fs::list_dirs(dir.path()).expect("listed"), [dir.path().join("t-0")]);
     }
 
@@ -203,14 +203,14 @@ mod tests {
             let log = open(dir.path());
             append(&log, 1, "ab cd ef");
             fs::faults::fail_after(operations);
-            let cut = log.truncate_keeping_committed(1);
+            let cut = log.quarantine_and_truncate(1);
             fs::faults::clear();
             drop(log);
             let (logs, strays) = check(dir.path());
             if let Some(stray) = strays.first() {
                 restore(stray, &logs).expect("restored");
             }
-            assert_eq!(letters(dir.path()), "abcdef", "after {operations} operations");
+            assert_eq!(read_record_values(dir.path()), "abcdef", "after {operations} operations");
             if cut.is_ok() {
                 return;
             }

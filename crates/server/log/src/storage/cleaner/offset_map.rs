@@ -8,20 +8,20 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-const PARTS: usize = 256;
+const SHARD_COUNT: usize = 256;
 const ENTRY_BYTES: u64 = 24;
-const SMALLEST_PART: usize = 8;
+const MIN_SHARD_SLOTS: usize = 8;
 
 /// The key's hash, and the offset plus one (0 if the slot is free).
 type Slot = [u64; 3];
 
 #[derive(Default)]
-struct Part {
+struct Shard {
     slots: Vec<Slot>,
     len: usize,
 }
 
-impl Part {
+impl Shard {
     /// Returns the index of the entry, or of the free slot for it. The part must have a free slot.
     fn place(&self, hash: (u64, u64)) -> usize {
         let mut n = ((u128::from(hash.1) * self.slots.len() as u128) >> 64) as usize;
@@ -46,7 +46,7 @@ impl Part {
 
     fn grow(&mut self, limit: usize) {
         let now = self.slots.len();
-        let half_more = (now + now / 2).max(SMALLEST_PART);
+        let half_more = (now + now / 2).max(MIN_SHARD_SLOTS);
         // A shard exceeds its share of keys only by chance, so it then grows in small steps.
         let wanted = if half_more <= limit { half_more } else { limit.max(now + now / 8 + 1) };
         let old = std::mem::replace(&mut self.slots, vec![[0; 3]; wanted]);
@@ -67,7 +67,7 @@ impl Part {
 
 pub(super) struct OffsetMap {
     hashers: (RandomState, RandomState),
-    parts: Vec<Part>,
+    parts: Vec<Shard>,
     part_limit: usize,
     len: usize,
     max_len: usize,
@@ -82,8 +82,8 @@ impl OffsetMap {
         let slots = (memory_bytes / ENTRY_BYTES).max(1);
         OffsetMap {
             hashers: (RandomState::new(), RandomState::new()),
-            parts: (0..PARTS).map(|_| Part::default()).collect(),
-            part_limit: (slots as usize / PARTS).max(SMALLEST_PART),
+            parts: (0..SHARD_COUNT).map(|_| Shard::default()).collect(),
+            part_limit: (slots as usize / SHARD_COUNT).max(MIN_SHARD_SLOTS),
             len: 0,
             max_len: ((slots as f64 * load_factor.clamp(0.01, 1.0)) as usize).max(1),
             latest_offset: -1,
@@ -109,7 +109,7 @@ impl OffsetMap {
     }
 
     /// Returns whether `more` new keys could exceed the limit.
-    pub(super) fn is_full_with(&self, more: usize) -> bool {
+    pub(super) fn would_overflow(&self, more: usize) -> bool {
         self.len + more > self.max_len
     }
 
@@ -161,7 +161,7 @@ mod tests {
         for budget in [40_000, 1 << 20, 5 << 20] {
             let mut map = OffsetMap::new(budget, 0.9);
             let mut n = 0i64;
-            while !map.is_full_with(1) {
+            while !map.would_overflow(1) {
                 map.put(&n.to_be_bytes(), n);
                 n += 1;
             }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use ottla_wire::internal::sync::Mutex;
 
 #[derive(Default)]
-struct State {
+struct CleaningState {
     is_running: bool,
     abort: bool,
     pauses: usize,
@@ -29,7 +29,7 @@ struct State {
 /// The compaction state of a log, which owns it.
 #[derive(Default)]
 pub(in crate::storage) struct Cleaning {
-    state: Mutex<State>,
+    state: Mutex<CleaningState>,
     changed: Condvar,
 }
 
@@ -40,7 +40,7 @@ pub(in crate::storage) struct Running<'a>(&'a Cleaning);
 pub(in crate::storage) struct Paused<'a>(&'a Cleaning);
 
 impl Cleaning {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CleaningState> {
         self.state.lock()
     }
 

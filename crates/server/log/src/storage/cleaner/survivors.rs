@@ -17,11 +17,11 @@ use std::collections::BTreeMap;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchHeader, BatchView, DecompressionLimits, RecordRef, empty_batch};
 
 use super::offset_map::OffsetMap;
-use super::transactions::Transactions;
+use super::transactions::AbortedTxnTracker;
 
 /// The last record of a producer in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LastRecord {
+pub(super) struct LastProducerRecord {
     pub(super) producer_epoch: i16,
     /// None if the producer wrote only a marker.
     pub(super) data_offset: Option<i64>,
@@ -39,10 +39,10 @@ pub(in crate::storage) struct Counts {
 }
 
 /// The state that decides which records one compaction round retains.
-pub(super) struct Survivors<'a> {
+pub(super) struct CompactionFilter<'a> {
     pub(super) map: &'a OffsetMap,
-    pub(super) transactions: Transactions,
-    pub(super) last_records: BTreeMap<i64, LastRecord>,
+    pub(super) transactions: AbortedTxnTracker,
+    pub(super) last_records: BTreeMap<i64, LastProducerRecord>,
     /// The offset of the oldest batch that each producer may retry.
     pub(super) repeatable_from: BTreeMap<i64, i64>,
     pub(super) now_ms: i64,
@@ -61,7 +61,7 @@ struct RetainedRecords {
     has_tombstones: bool,
 }
 
-impl Survivors<'_> {
+impl CompactionFilter<'_> {
     /// Appends the remaining part of a batch to `out`. Batches must come in the order of the log.
     /// Fails if the batch is unreadable, in which case nothing may be removed from it.
     pub(super) fn filter(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) -> Result<(), BatchError> {
@@ -81,7 +81,7 @@ impl Survivors<'_> {
             if header.is_control() { self.transactions.is_discardable_marker(batch) } else { self.transactions.is_aborted(header) };
         if header.base_offset > self.map.latest_offset() {
             // The round does not reach this far.
-            self.keep_whole(batch, out);
+            self.retain_whole_batch(batch, out);
             return Ok(());
         }
         if header.is_control() {
@@ -96,7 +96,7 @@ impl Survivors<'_> {
         if verdict.kept_count == 0 {
             self.keep_header_if_needed(header, out);
         } else if verdict.kept_count == verdict.kept.len() && !needs_horizon {
-            self.keep_whole(batch, out);
+            self.retain_whole_batch(batch, out);
         } else {
             self.counts.records_kept += verdict.kept_count as u64;
             self.rebuild(batch, &verdict.kept, needs_horizon, out)?;
@@ -113,12 +113,12 @@ impl Survivors<'_> {
                 self.counts.records_kept += header.record_count as u64;
                 self.rebuild(batch, &vec![true; header.record_count as usize], true, out)?;
             }
-            _ => self.keep_whole(batch, out),
+            _ => self.retain_whole_batch(batch, out),
         }
         Ok(())
     }
 
-    fn keep_whole(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) {
+    fn retain_whole_batch(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) {
         self.counts.records_kept += u64::try_from(batch.header().record_count).unwrap_or(0);
         out.extend_from_slice(batch.bytes());
     }
@@ -147,7 +147,7 @@ impl Survivors<'_> {
         let horizon = batch.header().delete_horizon_ms();
         let mut verdict = RetainedRecords { kept: Vec::new(), kept_count: 0, has_tombstones: false };
         batch.visit_records::<BatchError>(DecompressionLimits::default(), |record| {
-            let kept = self.keeps(&record, horizon);
+            let kept = self.should_retain_record(&record, horizon);
             verdict.kept.push(kept);
             verdict.kept_count += usize::from(kept);
             verdict.has_tombstones |= kept && record.value.is_none();
@@ -156,7 +156,7 @@ impl Survivors<'_> {
         Ok(verdict)
     }
 
-    fn keeps(&mut self, record: &RecordRef<'_>, delete_horizon_ms: Option<i64>) -> bool {
+    fn should_retain_record(&mut self, record: &RecordRef<'_>, delete_horizon_ms: Option<i64>) -> bool {
         if record.offset > self.map.latest_offset() {
             return true;
         }

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_kept() {
+    fn the_rate_limit_is_enforced() {
         let throttle = Throttle::new();
         let mut now_ms = 1000;
         for _ in 0..1000 {

@@ -11,7 +11,7 @@ use ottla_wire::protocol::batch::{BatchHeader, BatchView, ControlRecordType};
 
 use crate::storage::txn_index::AbortedTxn;
 
-struct Ongoing {
+struct OngoingAbortedTxn {
     txn: AbortedTxn,
     /// The log still has a data batch of the transaction.
     has_data: bool,
@@ -19,11 +19,11 @@ struct Ongoing {
 
 /// The transactions around the current position.
 #[derive(Default)]
-pub(super) struct Transactions {
+pub(super) struct AbortedTxnTracker {
     /// Producers whose current transaction is not among the aborted ones.
     committed: HashSet<i64>,
     /// Aborted transactions that have begun and whose marker has not been reached, by producer.
-    aborted: HashMap<i64, Ongoing>,
+    aborted: HashMap<i64, OngoingAbortedTxn>,
     /// Aborted transactions that have not begun yet, by first offset.
     upcoming: BTreeMap<(i64, i64), AbortedTxn>,
     /// Aborted transactions whose marker was reached and that still have data. They are the entries
@@ -31,26 +31,26 @@ pub(super) struct Transactions {
     retained: Vec<AbortedTxn>,
 }
 
-impl Transactions {
+impl AbortedTxnTracker {
     /// Returns the state before the first batch. `aborted` must hold every aborted transaction that
     /// overlaps the batches to come.
-    pub(super) fn new(aborted: Vec<AbortedTxn>) -> Transactions {
+    pub(super) fn new(aborted: Vec<AbortedTxn>) -> AbortedTxnTracker {
         let upcoming = aborted.into_iter().map(|txn| ((txn.first_offset, txn.producer_id), txn)).collect();
-        Transactions { upcoming, ..Transactions::default() }
+        AbortedTxnTracker { upcoming, ..AbortedTxnTracker::default() }
     }
 
-    fn begin_up_to(&mut self, offset: i64) {
+    fn open_txns_up_to(&mut self, offset: i64) {
         while let Some(entry) = self.upcoming.first_entry().filter(|entry| entry.key().0 <= offset) {
             let txn = entry.remove();
             // If the producer still has an entry, that transaction's data and later its marker were
             // removed earlier.
-            self.aborted.insert(txn.producer_id, Ongoing { txn, has_data: false });
+            self.aborted.insert(txn.producer_id, OngoingAbortedTxn { txn, has_data: false });
         }
     }
 
     /// Notes a data batch. Returns whether it belongs to an aborted transaction.
     pub(super) fn is_aborted(&mut self, header: &BatchHeader) -> bool {
-        self.begin_up_to(header.last_offset());
+        self.open_txns_up_to(header.last_offset());
         if !header.is_transactional() {
             return false;
         }
@@ -71,11 +71,11 @@ impl Transactions {
     /// useless.
     pub(super) fn is_discardable_marker(&mut self, batch: &BatchView<'_>) -> bool {
         let header = batch.header();
-        self.begin_up_to(header.last_offset());
+        self.open_txns_up_to(header.last_offset());
         let Some(Ok(record)) = batch.records().next() else { return true };
         match record.key.as_deref().and_then(ControlRecordType::parse) {
             Some(ControlRecordType::Abort) => match self.aborted.remove(&header.producer_id) {
-                Some(Ongoing { txn, has_data: true }) => {
+                Some(OngoingAbortedTxn { txn, has_data: true }) => {
                     self.retained.push(txn);
                     false
                 }
@@ -99,7 +99,7 @@ mod tests {
     use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
     use ottla_wire::protocol::compression::Compression;
 
-    fn data(producer_id: i64, base_offset: i64) -> Vec<u8> {
+    fn data_batch(producer_id: i64, base_offset: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::None).base_offset(base_offset).producer(producer_id, 0, 0).transactional(true);
         builder.append(0, Some(b"k"), Some(b"v"), &[]).expect("appended");
         builder.finish_vec().expect("finished")
@@ -122,20 +122,20 @@ mod tests {
 
     #[test]
     fn only_batches_of_aborted_transactions_are_aborted() {
-        let mut transactions = Transactions::new(vec![aborted(1, 0, 2)]);
-        assert!(transactions.is_aborted(view(&data(1, 0)).header()));
-        assert!(!transactions.is_aborted(view(&data(2, 1)).header()));
+        let mut transactions = AbortedTxnTracker::new(vec![aborted(1, 0, 2)]);
+        assert!(transactions.is_aborted(view(&data_batch(1, 0)).header()));
+        assert!(!transactions.is_aborted(view(&data_batch(2, 1)).header()));
         assert!(!transactions.is_discardable_marker(&view(&marker(1, 2, false))));
         assert_eq!(transactions.take_retained(), [aborted(1, 0, 2)]);
         // The next transaction of the same producer commits.
-        assert!(!transactions.is_aborted(view(&data(1, 3)).header()));
+        assert!(!transactions.is_aborted(view(&data_batch(1, 3)).header()));
         assert!(!transactions.is_discardable_marker(&view(&marker(1, 4, true))));
         assert!(!transactions.is_discardable_marker(&view(&marker(2, 5, true))));
     }
 
     #[test]
     fn a_marker_without_data_is_discardable() {
-        let mut transactions = Transactions::new(vec![aborted(1, 0, 5)]);
+        let mut transactions = AbortedTxnTracker::new(vec![aborted(1, 0, 5)]);
         assert!(transactions.is_discardable_marker(&view(&marker(1, 5, false))));
         assert!(transactions.is_discardable_marker(&view(&marker(2, 6, true))));
         assert_eq!(transactions.take_retained(), []);
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_batch_after_an_aborted_transaction_is_not_aborted() {
-        let mut transactions = Transactions::new(vec![aborted(1, 0, 5)]);
-        assert!(!transactions.is_aborted(view(&data(1, 7)).header()));
+        let mut transactions = AbortedTxnTracker::new(vec![aborted(1, 0, 5)]);
+        assert!(!transactions.is_aborted(view(&data_batch(1, 7)).header()));
     }
 }

@@ -1,7 +1,7 @@
 //! A broker's corruption report for `ottla health` and `ottla cluster scrub`. It is sent in a
 //! tagged field, which Apache Kafka ignores.
 //!
-//! | Request with [`TAG`] | Asks for | The response's [`TAG`] |
+//! | Request with [`REPORT_TAG`] | Asks for | The response's [`REPORT_TAG`] |
 //! |---|---|---|
 //! | DescribeLogDirs | the report | the report, as JSON |
 //! | AlterReplicaLogDirs | a scrub, now | the report before that scrub |
@@ -11,7 +11,7 @@ use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 use serde_json::{Value, json};
 
 /// The report's tag, far above those that Kafka assigns from 0.
-pub const TAG: u32 = 10_000;
+pub const REPORT_TAG: u32 = 10_000;
 
 /// The corruption on one broker. Counters reset at a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,21 +42,21 @@ pub struct DamagedRange {
 
 /// Returns the tagged fields of a request for the report, or for a scrub.
 pub fn request() -> TaggedFields {
-    tagged(Bytes::new())
+    to_tagged_fields(Bytes::new())
 }
 
 pub fn is_requested(fields: &TaggedFields) -> bool {
-    data(fields).is_some()
+    find_report_bytes(fields).is_some()
 }
 
-fn tagged(data: Bytes) -> TaggedFields {
+fn to_tagged_fields(data: Bytes) -> TaggedFields {
     let mut fields = TaggedFields::default();
-    fields.push(TaggedField { tag: TAG, data });
+    fields.push(TaggedField { tag: REPORT_TAG, data });
     fields
 }
 
-fn data(fields: &TaggedFields) -> Option<&Bytes> {
-    fields.as_slice().iter().find(|field| field.tag == TAG).map(|field| &field.data)
+fn find_report_bytes(fields: &TaggedFields) -> Option<&Bytes> {
+    fields.as_slice().iter().find(|field| field.tag == REPORT_TAG).map(|field| &field.data)
 }
 
 impl DamageReport {
@@ -72,12 +72,12 @@ impl DamageReport {
             "scrubsAnswered": self.scrubs_answered,
             "scrubbedBytes": self.scrubbed_bytes,
         });
-        tagged(report.to_string().into())
+        to_tagged_fields(report.to_string().into())
     }
 
     /// Returns `None` for the response of a broker that makes no such report.
     pub fn from_fields(fields: &TaggedFields) -> Option<DamageReport> {
-        let report: Value = serde_json::from_slice(data(fields)?).ok()?;
+        let report: Value = serde_json::from_slice(find_report_bytes(fields)?).ok()?;
         let text = |of: &Value, name| of.get(name)?.as_str().map(str::to_owned);
         let range = |it: &Value| {
             Some(DamagedRange { partition: text(it, "partition")?, description: text(it, "description")?, advice: text(it, "advice") })

@@ -35,12 +35,12 @@ thread_local! {
 pub(in crate::storage) struct Thread {
     pub(in crate::storage) calls: Counter,
     pub(in crate::storage) steps: Counter,
-    target: Mutex<Target>,
+    target: Mutex<CallTarget>,
 }
 
 /// The file of a thread's last call.
 #[derive(Default)]
-struct Target {
+struct CallTarget {
     path: Vec<u8>,
     /// Replaces `path` if the caller has none.
     descriptor: Option<RawFd>,
@@ -116,28 +116,28 @@ pub struct Call(PhantomData<*const ()>);
 
 impl Call {
     /// Begins a call that a healthy disk completes quickly.
-    pub(super) fn on(path: &Path) -> Result<Call, StorageError> {
+    pub(super) fn begin_fast(path: &Path) -> Result<Call, StorageError> {
         Call::begin(path, false)
     }
 
     /// Begins a call whose duration grows with the amount of data: a sync or a removal.
-    pub(super) fn bulk(path: &Path) -> Result<Call, StorageError> {
+    pub(super) fn begin_bulk(path: &Path) -> Result<Call, StorageError> {
         Call::begin(path, true)
     }
 
-    /// As [`Call::on`], for a call that changes nothing and has no way to fail.
-    pub(super) fn unbarred(path: &Path) -> Call {
-        Call::named(path, false)
+    /// As [`Call::begin_fast`], for a call that changes nothing and has no way to fail.
+    pub(super) fn begin_infallible(path: &Path) -> Call {
+        Call::track_path(path, false)
     }
 
     /// Begins a read of a file whose name the caller does not know.
-    pub fn reading(file: &File) -> Call {
+    pub fn begin_read(file: &File) -> Call {
         // Without `/proc`, safe code in another thread cannot find the name by the descriptor.
         #[cfg(target_os = "macos")]
         if let Ok(path) = rustix::fs::getpath(file) {
-            return Call::named(Path::new(OsStr::from_bytes(path.as_bytes())), false);
+            return Call::track_path(Path::new(OsStr::from_bytes(path.as_bytes())), false);
         }
-        Call::with(|target| (target.descriptor, target.is_bulk) = (Some(file.as_raw_fd()), false))
+        Call::track_target(|target| (target.descriptor, target.is_bulk) = (Some(file.as_raw_fd()), false))
     }
 
     fn begin(path: &Path, is_bulk: bool) -> Result<Call, StorageError> {
@@ -146,18 +146,18 @@ impl Call {
         {
             return Err(barred.error.clone());
         }
-        Ok(Call::named(path, is_bulk))
+        Ok(Call::track_path(path, is_bulk))
     }
 
-    fn named(path: &Path, is_bulk: bool) -> Call {
-        Call::with(|target| {
+    fn track_path(path: &Path, is_bulk: bool) -> Call {
+        Call::track_target(|target| {
             target.path.clear();
             target.path.extend_from_slice(path.as_os_str().as_bytes());
             (target.descriptor, target.is_bulk) = (None, is_bulk);
         })
     }
 
-    fn with(aim: impl FnOnce(&mut Target)) -> Call {
+    fn track_target(aim: impl FnOnce(&mut CallTarget)) -> Call {
         // This fails only while the thread ends.
         let _ = THREAD.try_with(|thread| {
             aim(&mut thread.target.lock());
@@ -176,9 +176,9 @@ impl Drop for Call {
 /// Runs latency-critical work. A disk that blocks it counts as stalled.
 #[inline]
 pub fn step<T>(work: impl FnOnce() -> T) -> T {
-    struct Step<'a>(&'a Counter);
+    struct StepGuard<'a>(&'a Counter);
 
-    impl Drop for Step<'_> {
+    impl Drop for StepGuard<'_> {
         #[inline]
         fn drop(&mut self) {
             self.0.end();
@@ -187,7 +187,7 @@ pub fn step<T>(work: impl FnOnce() -> T) -> T {
 
     THREAD.with(|thread| {
         thread.steps.begin();
-        let _step = Step(&thread.steps);
+        let _step = StepGuard(&thread.steps);
         work()
     })
 }

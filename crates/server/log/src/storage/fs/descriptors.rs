@@ -11,7 +11,7 @@ use std::sync::{LazyLock, OnceLock};
 use rustix::io::Errno;
 
 /// Closes unused files, and returns whether there were any.
-static CLOSE_IDLE: OnceLock<fn() -> bool> = OnceLock::new();
+static CLOSE_IDLE_FILES_HOOK: OnceLock<fn() -> bool> = OnceLock::new();
 
 pub(in crate::storage) fn limit() -> u64 {
     static LIMIT: LazyLock<u64> =
@@ -27,23 +27,23 @@ pub fn is_reserved(descriptor: &impl AsRawFd) -> bool {
 }
 
 pub(in crate::storage) fn set_close_idle(close_idle: fn() -> bool) {
-    CLOSE_IDLE.get_or_init(|| close_idle);
+    CLOSE_IDLE_FILES_HOOK.get_or_init(|| close_idle);
 }
 
 /// Closes the files of logs that are not in use. Returns whether there were any.
 #[doc(hidden)]
 pub fn close_idle_files() -> bool {
-    CLOSE_IDLE.get().is_some_and(|close_idle| close_idle())
+    CLOSE_IDLE_FILES_HOOK.get().is_some_and(|close_idle| close_idle())
 }
 
 /// Runs an operation that opens a file, and retries it while descriptors are exhausted.
-pub(super) fn with_descriptor<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub(super) fn retry_on_fd_exhaustion<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     /// Other threads may hold the last descriptors for the length of a sync.
-    const PAUSES: u32 = 100;
+    const MAX_RETRY_PAUSES: u32 = 100;
     let mut pauses = 0;
     loop {
         match operation() {
-            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) && pauses < PAUSES => {
+            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) && pauses < MAX_RETRY_PAUSES => {
                 if !close_idle_files() {
                     pauses += 1;
                     std::thread::sleep(std::time::Duration::from_millis(50));

@@ -1,9 +1,9 @@
 //! A failing disk for tests: operations that return an error, a disk that fills up during a write,
 //! short reads, flipped bits, bad sectors, and a power cut that loses unsynced data.
 //!
-//! The files are real. For each file with unsynced changes [`Disk`] remembers its content at the
+//! The files are real. For each file with unsynced changes [`SimulatedDisk`] remembers its content at the
 //! last sync, and for each directory the names that were created, renamed and removed since its
-//! last sync. [`Disk::cut_power`] keeps a random part of both. Of a file's changes it keeps all,
+//! last sync. [`SimulatedDisk::cut_power`] keeps a random part of both. Of a file's changes it keeps all,
 //! none, the part before some position, or some sectors. It may keep names out of order, but never
 //! one that depends on a lost one.
 //!
@@ -27,10 +27,10 @@ use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
 
 use super::StorageError;
-use crate::storage::bad_blocks::{block_at, overlap};
+use crate::storage::bad_blocks::{block_at, ranges_overlap};
 
 /// The number of bytes that reach a disk together.
-const SECTOR: usize = 512;
+const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fault {
@@ -55,35 +55,35 @@ impl Fault {
 
 thread_local! {
     /// The number of operations that still succeed, and the error of all later ones.
-    static COUNTDOWN: Cell<Option<(u64, ErrorKind)>> = const { Cell::new(None) };
-    static AT_MOST: Cell<usize> = const { Cell::new(usize::MAX) };
-    static SPACE: Cell<u64> = const { Cell::new(u64::MAX) };
-    static INJECTED: Cell<[u64; Fault::ALL.len()]> = const { Cell::new([0; Fault::ALL.len()]) };
+    static FAILURE_COUNTDOWN: Cell<Option<(u64, ErrorKind)>> = const { Cell::new(None) };
+    static MAX_READ_BYTES: Cell<usize> = const { Cell::new(usize::MAX) };
+    static FREE_BYTES: Cell<u64> = const { Cell::new(u64::MAX) };
+    static INJECTED_COUNTS: Cell<[u64; Fault::ALL.len()]> = const { Cell::new([0; Fault::ALL.len()]) };
 }
 
 /// Returns how often this fault was injected on this thread.
-pub(crate) fn injected(fault: Fault) -> u64 {
-    INJECTED.get()[fault as usize]
+pub(crate) fn injection_count(fault: Fault) -> u64 {
+    INJECTED_COUNTS.get()[fault as usize]
 }
 
 fn inject(fault: Fault) {
-    let mut injected = INJECTED.get();
+    let mut injected = INJECTED_COUNTS.get();
     injected[fault as usize] += 1;
-    INJECTED.set(injected);
+    INJECTED_COUNTS.set(injected);
 }
 
 /// Limits this thread to `bytes` more bytes. After that the disk is full, and everything that needs
 /// no space succeeds.
-pub(crate) fn leave_space(bytes: u64) {
-    SPACE.set(bytes);
+pub(crate) fn set_free_space(bytes: u64) {
+    FREE_BYTES.set(bytes);
 }
 
 /// Returns how many of these bytes still fit on the disk.
 pub(super) fn grant(bytes: usize) -> usize {
-    let space = SPACE.get();
+    let space = FREE_BYTES.get();
     let granted = usize::try_from(space).map_or(bytes, |space| space.min(bytes));
     if space != u64::MAX {
-        SPACE.set(space - granted as u64);
+        FREE_BYTES.set(space - granted as u64);
     }
     if granted < bytes {
         inject(Fault::NoSpace);
@@ -99,18 +99,18 @@ pub(crate) fn fail_after(operations: u64) {
 
 /// As [`fail_after`], with another error.
 pub(crate) fn fail_with(operations: u64, error: ErrorKind) {
-    COUNTDOWN.set(Some((operations, error)));
+    FAILURE_COUNTDOWN.set(Some((operations, error)));
 }
 
 /// Limits each read system call of this thread to `bytes`.
 pub(crate) fn read_at_most(bytes: usize) {
-    AT_MOST.set(bytes);
+    MAX_READ_BYTES.set(bytes);
 }
 
 pub(crate) fn clear() {
-    COUNTDOWN.set(None);
-    AT_MOST.set(usize::MAX);
-    SPACE.set(u64::MAX);
+    FAILURE_COUNTDOWN.set(None);
+    MAX_READ_BYTES.set(usize::MAX);
+    FREE_BYTES.set(u64::MAX);
 }
 
 /// Inverts a bit in a closed file.
@@ -122,13 +122,13 @@ pub(crate) fn flip_bit(path: &Path, byte: usize, bit: u32) {
 }
 
 pub(super) fn check(path: &Path) -> Result<(), StorageError> {
-    match COUNTDOWN.get() {
+    match FAILURE_COUNTDOWN.get() {
         Some((0, error)) => {
             inject(if error == ErrorKind::StorageFull { Fault::NoSpace } else { Fault::IoError });
             Err(StorageError::new(path, error.into()))
         }
         Some((left, error)) => {
-            COUNTDOWN.set(Some((left - 1, error)));
+            FAILURE_COUNTDOWN.set(Some((left - 1, error)));
             Ok(())
         }
         None => Ok(()),
@@ -181,7 +181,7 @@ impl Drop for BadSector {
 /// Fails a read that touches the block of a bad sector.
 pub(super) fn check_read(path: &Path, position: u64, len: usize) -> Result<(), StorageError> {
     let fails = |sector: &Arc<Sector>| {
-        overlap(&block_at(sector.position), &(position..position.saturating_add(len as u64)))
+        ranges_overlap(&block_at(sector.position), &(position..position.saturating_add(len as u64)))
             && sector.failures_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     };
     if bad_sectors_of(path).iter().any(fails) { Err(StorageError::new(path, rustix::io::Errno::IO.into())) } else { Ok(()) }
@@ -194,7 +194,7 @@ pub(super) fn will_truncate(path: &Path, len: u64) {
 }
 
 pub(super) fn at_most(wanted: usize) -> usize {
-    let most = AT_MOST.get();
+    let most = MAX_READ_BYTES.get();
     if wanted > most {
         inject(Fault::ShortRead);
     }
@@ -205,25 +205,25 @@ pub(super) fn will_create(path: &Path) {
     if let Some(disk) = disk_of(path)
         && !path.exists()
     {
-        disk.lock().creates(path);
+        disk.lock().record_create(path);
     }
 }
 
 pub(super) fn will_write(path: &Path) {
     if let Some(disk) = disk_of(path) {
-        disk.lock().writes(path);
+        disk.lock().record_write(path);
     }
 }
 
 pub(super) fn will_rename(from: &Path, to: &Path) {
     if let Some(disk) = disk_of(to) {
-        disk.lock().renames(from, to);
+        disk.lock().record_rename(from, to);
     }
 }
 
 pub(super) fn will_remove(path: &Path) {
     if let Some(disk) = disk_of(path) {
-        disk.lock().removes(path);
+        disk.lock().record_remove(path);
     }
 }
 
@@ -234,23 +234,23 @@ pub(super) fn has_synced(path: &Path) {
 }
 
 /// The existing disks, by their directories. They are global because a log may use its own threads.
-static DISKS: Mutex<Vec<(PathBuf, Arc<Mutex<Unsynced>>)>> = Mutex::new(Vec::new());
-static COUNT: AtomicUsize = AtomicUsize::new(0);
+static DISKS: Mutex<Vec<(PathBuf, Arc<Mutex<UnsyncedChanges>>)>> = Mutex::new(Vec::new());
+static DISK_COUNT: AtomicUsize = AtomicUsize::new(0);
 
-fn disks() -> MutexGuard<'static, Vec<(PathBuf, Arc<Mutex<Unsynced>>)>> {
+fn disks() -> MutexGuard<'static, Vec<(PathBuf, Arc<Mutex<UnsyncedChanges>>)>> {
     DISKS.lock()
 }
 
-struct DiskHandle(Arc<Mutex<Unsynced>>);
+struct DiskHandle(Arc<Mutex<UnsyncedChanges>>);
 
 impl DiskHandle {
-    fn lock(&self) -> MutexGuard<'_, Unsynced> {
+    fn lock(&self) -> MutexGuard<'_, UnsyncedChanges> {
         self.0.lock()
     }
 }
 
 fn disk_of(path: &Path) -> Option<DiskHandle> {
-    if COUNT.load(Ordering::Acquire) == 0 {
+    if DISK_COUNT.load(Ordering::Acquire) == 0 {
         return None;
     }
     disks().iter().find(|(root, _)| path.starts_with(root)).map(|(_, disk)| DiskHandle(Arc::clone(disk)))
@@ -262,23 +262,23 @@ pub(crate) fn dir_in_memory() -> tempfile::TempDir {
 }
 
 /// A directory that can lose its power.
-pub(crate) struct Disk {
+pub(crate) struct SimulatedDisk {
     root: tempfile::TempDir,
-    unsynced: Arc<Mutex<Unsynced>>,
+    unsynced: Arc<Mutex<UnsyncedChanges>>,
 }
 
-impl Disk {
+impl SimulatedDisk {
     /// Returns a new disk, in memory if the system supports it, because the real cost of a sync
     /// does not matter here.
-    pub(crate) fn new() -> Disk {
+    pub(crate) fn new() -> SimulatedDisk {
         let root = dir_in_memory();
-        let unsynced = Unsynced { aside: root.path().join("aside"), ..Unsynced::default() };
+        let unsynced = UnsyncedChanges { aside: root.path().join("aside"), ..UnsyncedChanges::default() };
         fs::create_dir(&unsynced.aside).expect("created");
         let unsynced = Arc::new(Mutex::new(unsynced));
-        let disk = Disk { root, unsynced };
+        let disk = SimulatedDisk { root, unsynced };
         fs::create_dir(disk.dir()).expect("created");
         disks().push((disk.dir(), Arc::clone(&disk.unsynced)));
-        COUNT.fetch_add(1, Ordering::Release);
+        DISK_COUNT.fetch_add(1, Ordering::Release);
         disk
     }
 
@@ -296,19 +296,19 @@ impl Disk {
 
     /// Loses a random part of the unsynced changes. No file here may stay open across this call.
     pub(crate) fn cut_power(&self, random: &mut Random) {
-        DiskHandle(Arc::clone(&self.unsynced)).lock().cut(random);
+        DiskHandle(Arc::clone(&self.unsynced)).lock().apply_power_cut(random);
     }
 }
 
-impl Drop for Disk {
+impl Drop for SimulatedDisk {
     fn drop(&mut self) {
         disks().retain(|(root, _)| *root != self.dir());
-        COUNT.fetch_sub(1, Ordering::Release);
+        DISK_COUNT.fetch_sub(1, Ordering::Release);
     }
 }
 
 /// An unsynced change of a directory.
-enum Change {
+enum DirChange {
     Created(PathBuf),
     /// The file that was called `to` before is kept aside.
     Renamed {
@@ -322,69 +322,69 @@ enum Change {
     },
 }
 
-impl Change {
+impl DirChange {
     fn is_inside(&self, dir: &Path) -> bool {
         self.names().iter().all(|name| name.parent() == Some(dir))
     }
 
     fn names_mut(&mut self) -> Vec<&mut PathBuf> {
         match self {
-            Change::Created(path) | Change::Removed { path, .. } => vec![path],
-            Change::Renamed { from, to, .. } => vec![from, to],
+            DirChange::Created(path) | DirChange::Removed { path, .. } => vec![path],
+            DirChange::Renamed { from, to, .. } => vec![from, to],
         }
     }
 
     fn names(&self) -> Vec<&Path> {
         match self {
-            Change::Created(path) | Change::Removed { path, .. } => vec![path],
-            Change::Renamed { from, to, .. } => vec![from, to],
+            DirChange::Created(path) | DirChange::Removed { path, .. } => vec![path],
+            DirChange::Renamed { from, to, .. } => vec![from, to],
         }
     }
 }
 
 #[derive(Default)]
-struct Unsynced {
+struct UnsyncedChanges {
     /// The inode, the file, and its content at the last sync. The order follows from the
     /// operations, so that a seed reproduces a run.
     files: Vec<(u64, File, Vec<u8>)>,
     /// The known names of such files. Most writes go to files that are already in `files`.
     known: HashSet<PathBuf>,
-    changes: Vec<Change>,
+    changes: Vec<DirChange>,
     /// Holds removed files that a power cut may restore.
     aside: PathBuf,
     numbers: u64,
 }
 
-impl Unsynced {
-    fn creates(&mut self, path: &Path) {
+impl UnsyncedChanges {
+    fn record_create(&mut self, path: &Path) {
         if let Ok(file) = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path) {
-            self.changes.push(Change::Created(path.to_owned()));
-            self.remember(file, Vec::new());
+            self.changes.push(DirChange::Created(path.to_owned()));
+            self.save_synced_content(file, Vec::new());
             self.known.insert(path.to_owned());
         }
     }
 
-    fn writes(&mut self, path: &Path) {
+    fn record_write(&mut self, path: &Path) {
         if self.known.contains(path) {
             return;
         }
-        let Ok(file) = OpenOptions::new().read(true).write(true).open(path) else { return self.creates(path) };
+        let Ok(file) = OpenOptions::new().read(true).write(true).open(path) else { return self.record_create(path) };
         if self.files.iter().all(|(known, ..)| *known != inode(&file)) {
-            self.remember(file, fs::read(path).expect("read"));
+            self.save_synced_content(file, fs::read(path).expect("read"));
         }
         self.known.insert(path.to_owned());
     }
 
-    fn remember(&mut self, file: File, synced: Vec<u8>) {
+    fn save_synced_content(&mut self, file: File, synced: Vec<u8>) {
         self.files.push((inode(&file), file, synced));
     }
 
-    fn next_aside(&mut self) -> PathBuf {
+    fn next_stash_path(&mut self) -> PathBuf {
         self.numbers += 1;
         self.aside.join(self.numbers.to_string())
     }
 
-    fn renames(&mut self, from: &Path, to: &Path) {
+    fn record_rename(&mut self, from: &Path, to: &Path) {
         if !from.exists() {
             return;
         }
@@ -395,27 +395,27 @@ impl Unsynced {
             // The files of a directory move with it.
             self.known.retain(|known| !known.starts_with(from) && known != to);
         }
-        let replaced = to.is_file().then(|| self.next_aside());
+        let replaced = to.is_file().then(|| self.next_stash_path());
         if let Some(aside) = &replaced {
             fs::hard_link(to, aside).expect("linked");
         }
         // Unsynced changes inside a directory move with it.
-        let mut inside: Vec<Change> = self.changes.extract_if(.., |change| change.is_inside(from)).collect();
-        for name in inside.iter_mut().flat_map(Change::names_mut) {
+        let mut inside: Vec<DirChange> = self.changes.extract_if(.., |change| change.is_inside(from)).collect();
+        for name in inside.iter_mut().flat_map(DirChange::names_mut) {
             *name = to.join(name.strip_prefix(from).expect("inside"));
         }
-        self.changes.push(Change::Renamed { from: from.to_owned(), to: to.to_owned(), replaced });
+        self.changes.push(DirChange::Renamed { from: from.to_owned(), to: to.to_owned(), replaced });
         self.changes.append(&mut inside);
     }
 
     /// Removes a file by a rename. The caller then finds the file gone, which counts as success.
-    fn removes(&mut self, path: &Path) {
+    fn record_remove(&mut self, path: &Path) {
         if path.exists() {
             self.known.retain(|known| !known.starts_with(path));
             self.changes.retain(|change| !change.is_inside(path));
-            let aside = self.next_aside();
+            let aside = self.next_stash_path();
             fs::rename(path, &aside).expect("renamed");
-            self.changes.push(Change::Removed { path: path.to_owned(), aside });
+            self.changes.push(DirChange::Removed { path: path.to_owned(), aside });
         }
     }
 
@@ -429,7 +429,7 @@ impl Unsynced {
         }
     }
 
-    fn cut(&mut self, random: &mut Random) {
+    fn apply_power_cut(&mut self, random: &mut Random) {
         let nothing_survives_unsynced = random.one_in(4);
         let mut kept: BTreeSet<PathBuf> = BTreeSet::new();
         for change in std::mem::take(&mut self.changes).into_iter().rev() {
@@ -446,7 +446,7 @@ impl Unsynced {
         }
         self.known.clear();
         for (_, file, synced) in self.files.drain(..) {
-            tear(&file, &synced, if nothing_survives_unsynced { 0 } else { random.below(4) }, random);
+            simulate_torn_write(&file, &synced, if nothing_survives_unsynced { 0 } else { random.below(4) }, random);
         }
         fs::remove_dir_all(&self.aside).and_then(|()| fs::create_dir(&self.aside)).expect("emptied");
     }
@@ -456,20 +456,20 @@ fn inode(file: &File) -> u64 {
     file.metadata().expect("an open file").ino()
 }
 
-fn undo(change: Change) {
+fn undo(change: DirChange) {
     match change {
-        Change::Created(path) => fs::remove_file(path),
-        Change::Renamed { from, to, replaced } => {
+        DirChange::Created(path) => fs::remove_file(path),
+        DirChange::Renamed { from, to, replaced } => {
             fs::rename(&to, from).and_then(|()| replaced.map_or(Ok(()), |aside| fs::rename(aside, to)))
         }
-        Change::Removed { path, aside } => fs::rename(aside, path),
+        DirChange::Removed { path, aside } => fs::rename(aside, path),
     }
     .expect("undone");
 }
 
 /// Changes a file to a content that a power cut may leave, between its current content and that of
 /// its last sync.
-fn tear(file: &File, synced: &[u8], how: u64, random: &mut Random) {
+fn simulate_torn_write(file: &File, synced: &[u8], how: u64, random: &mut Random) {
     use std::os::unix::fs::FileExt;
 
     let mut now = vec![0; file.metadata().expect("an open file").len() as usize];
@@ -489,7 +489,7 @@ fn tear(file: &File, synced: &[u8], how: u64, random: &mut Random) {
         _ => {
             let mut left = synced.to_vec();
             left.resize(now.len(), 0);
-            for (sector, new) in left.chunks_mut(SECTOR).zip(now.chunks(SECTOR)) {
+            for (sector, new) in left.chunks_mut(SECTOR_BYTES).zip(now.chunks(SECTOR_BYTES)) {
                 if random.one_in(2) {
                     sector.copy_from_slice(new);
                 }
@@ -510,10 +510,10 @@ mod tests {
 
     /// Returns the different results of `run` followed by a power cut, over many seeds. `look`
     /// describes a result.
-    fn outcomes(run: impl Fn(&Path), look: impl Fn(&Path) -> String) -> BTreeSet<String> {
+    fn power_cut_outcomes(run: impl Fn(&Path), look: impl Fn(&Path) -> String) -> BTreeSet<String> {
         (0..60)
             .map(|seed| {
-                let disk = Disk::new();
+                let disk = SimulatedDisk::new();
                 run(&disk.dir());
                 disk.cut_power(&mut Random::new(seed));
                 look(&disk.dir())
@@ -526,12 +526,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_synced_under_a_synced_name_survives() {
+    fn a_synced_file_in_a_synced_directory_survives_a_power_cut() {
         let run = |dir: &Path| {
             write_synced(&dir.join("file"), b"synced").expect("written");
             sync_dir(dir).expect("synced");
         };
-        assert_eq!(outcomes(run, content), ["synced".to_owned()].into());
+        assert_eq!(power_cut_outcomes(run, content), ["synced".to_owned()].into());
     }
 
     #[test]
@@ -542,7 +542,7 @@ mod tests {
             let file = open_or_create(&dir.join("file")).expect("opened");
             write_at(&file, &dir.join("file"), b"cd", 2).expect("written");
         };
-        let found = outcomes(run, content);
+        let found = power_cut_outcomes(run, content);
         assert!(["ab", "abc", "abcd", "ab\0\0"].iter().all(|text| found.contains(*text)), "{found:?}");
     }
 
@@ -553,7 +553,7 @@ mod tests {
             write_synced(&dir.join("file.tmp"), b"new").expect("written");
             rename_unsynced(&dir.join("file.tmp"), &dir.join("file")).expect("renamed");
         };
-        assert_eq!(outcomes(run, content), ["old".to_owned(), "new".to_owned()].into());
+        assert_eq!(power_cut_outcomes(run, content), ["old".to_owned(), "new".to_owned()].into());
     }
 
     #[test]
@@ -564,28 +564,28 @@ mod tests {
             write_synced(&dir.join("new"), b"").expect("written");
         };
         let look = |dir: &Path| format!("{} {}", exists(&dir.join("old")), exists(&dir.join("new")));
-        assert_eq!(outcomes(run, look).len(), 4);
+        assert_eq!(power_cut_outcomes(run, look).len(), 4);
     }
 
     #[test]
     fn a_full_disk_writes_partially_and_stays_readable() {
-        let disk = Disk::new();
+        let disk = SimulatedDisk::new();
         let path = disk.dir().join("file");
         write(&path, b"old").expect("written");
         let file = open_or_create(&path).expect("opened");
-        leave_space(4);
+        set_free_space(4);
         write_at(&file, &path, b"one", 3).expect("there is space");
         write_at(&file, &path, b"two", 6).expect_err("full");
         write_at(&file, &path, b"three", 7).expect_err("full");
         open_or_create(&disk.dir().join("new")).expect_err("full");
         assert_eq!(read(&path).expect("read"), b"oldonet");
         clear();
-        assert_eq!((injected(Fault::NoSpace), injected(Fault::IoError)), (3, 0));
+        assert_eq!((injection_count(Fault::NoSpace), injection_count(Fault::IoError)), (3, 0));
     }
 
     #[test]
     fn short_reads_are_reassembled() {
-        let disk = Disk::new();
+        let disk = SimulatedDisk::new();
         let path = disk.dir().join("file");
         write(&path, b"0123456789").expect("written");
         let file = open(&path).expect("opened");

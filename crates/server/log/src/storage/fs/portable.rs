@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use ottla_wire::internal::SharedSort;
 use rustix::fs::FileType;
 
-use super::{Call, LOCK_FILE, StorageError, failed, faults, sync_dir, unsynced, with_descriptor};
+use super::{Call, LOCK_FILE, StorageError, to_storage_error, faults, sync_dir, to_sync_error, retry_on_fd_exhaustion};
 
 /// Syncs a directory and all files and directories below it.
 ///
@@ -30,16 +30,16 @@ fn fsync_entries(dir: &Path) -> Result<(), StorageError> {
 }
 
 fn fsync_path(path: &Path) -> Result<(), StorageError> {
-    let found = Call::on(path).and_then(|_call| fs::metadata(path).map_err(failed(path)))?;
+    let found = Call::begin_fast(path).and_then(|_call| fs::metadata(path).map_err(to_storage_error(path)))?;
     if found.is_dir() {
         fsync_entries(path)?;
     } else if !found.is_file() {
         // Opening a named pipe would wait for its writer.
         return Ok(());
     }
-    let _call = Call::bulk(path)?;
-    let file = with_descriptor(|| File::open(path)).map_err(failed(path))?;
-    rustix::io::retry_on_intr(|| rustix::fs::fsync(&file)).map_err(|error| unsynced(path)(error.into()))?;
+    let _call = Call::begin_bulk(path)?;
+    let file = retry_on_fd_exhaustion(|| File::open(path)).map_err(to_storage_error(path))?;
+    rustix::io::retry_on_intr(|| rustix::fs::fsync(&file)).map_err(|error| to_sync_error(path)(error.into()))?;
     faults::has_synced(path);
     Ok(())
 }
@@ -47,12 +47,12 @@ fn fsync_path(path: &Path) -> Result<(), StorageError> {
 /// Returns the wanted paths in a directory, sorted by name.
 pub(super) fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {
     faults::check(dir)?;
-    let _call = Call::on(dir)?;
+    let _call = Call::begin_fast(dir)?;
     let mut paths = Vec::new();
-    for entry in with_descriptor(|| fs::read_dir(dir)).map_err(failed(dir))? {
-        let entry = entry.map_err(failed(dir))?;
+    for entry in retry_on_fd_exhaustion(|| fs::read_dir(dir)).map_err(to_storage_error(dir))? {
+        let entry = entry.map_err(to_storage_error(dir))?;
         let path = entry.path();
-        if wanted(&path, type_of(entry.file_type())) {
+        if wanted(&path, to_file_type(entry.file_type())) {
             paths.push(path);
         }
     }
@@ -60,7 +60,7 @@ pub(super) fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) ->
     Ok(paths)
 }
 
-fn type_of(found: io::Result<fs::FileType>) -> FileType {
+fn to_file_type(found: io::Result<fs::FileType>) -> FileType {
     match found {
         Ok(found) if found.is_dir() => FileType::Directory,
         Ok(found) if found.is_file() => FileType::RegularFile,
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn what_is_below_a_synced_directory_survives_a_power_cut() {
         for seed in 0..20 {
-            let disk = faults::Disk::new();
+            let disk = faults::SimulatedDisk::new();
             let (folder, lock) = (disk.dir().join("t-0"), disk.dir().join(LOCK_FILE));
             create_dir(&folder).expect("created");
             let files = [disk.dir().join("checkpoint"), folder.join("segment")];

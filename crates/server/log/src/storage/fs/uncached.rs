@@ -5,16 +5,16 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::{Call, StorageError, failed, faults, with_descriptor};
+use super::{Call, StorageError, to_storage_error, faults, retry_on_fd_exhaustion};
 use crate::storage::bad_blocks::BLOCK_BYTES;
 
 /// Opens a file for direct reads. Returns `None` if the file system does not support them.
 pub(in crate::storage) fn open(path: &Path) -> Result<Option<File>, StorageError> {
     faults::check(path)?;
-    let _call = Call::on(path)?;
-    match with_descriptor(|| open_uncached(path)) {
+    let _call = Call::begin_fast(path)?;
+    match retry_on_fd_exhaustion(|| open_uncached(path)) {
         Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(None),
-        opened => opened.map(Some).map_err(failed(path)),
+        opened => opened.map(Some).map_err(to_storage_error(path)),
     }
 }
 
@@ -37,7 +37,7 @@ fn open_uncached(path: &Path) -> io::Result<File> {
 pub(in crate::storage) fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Result<usize, StorageError> {
     faults::check(path)?;
     faults::check_read(path, position, buffer.len())?;
-    let _call = Call::on(path)?;
+    let _call = Call::begin_fast(path)?;
     let mut done = 0;
     // Only the end of the file leaves a part of a block.
     while done < buffer.len() && done % BLOCK_BYTES == 0 {

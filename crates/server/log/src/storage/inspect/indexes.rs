@@ -9,7 +9,7 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 
 /// A file of fixed-size entries, for sequential and random reads.
-struct Entries<const SIZE: usize> {
+struct EntryReader<const SIZE: usize> {
     path: PathBuf,
     file: File,
     size: u64,
@@ -18,10 +18,10 @@ struct Entries<const SIZE: usize> {
     buffer: Vec<u8>,
 }
 
-impl<const SIZE: usize> Entries<SIZE> {
-    fn open(path: &Path) -> Result<Entries<SIZE>, StorageError> {
+impl<const SIZE: usize> EntryReader<SIZE> {
+    fn open(path: &Path) -> Result<EntryReader<SIZE>, StorageError> {
         let LogFile { path, file, size } = LogFile::open(path)?;
-        Ok(Entries { path, file, size, first: 0, buffer: Vec::new() })
+        Ok(EntryReader { path, file, size, first: 0, buffer: Vec::new() })
     }
 
     fn len(&self) -> u64 {
@@ -75,7 +75,7 @@ fn i64_at(bytes: &[u8], at: usize) -> i64 {
     i64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
-fn absolute(path: &Path) -> String {
+fn absolute_path(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
 
@@ -88,7 +88,7 @@ pub type TimeIndexFile = IndexFile<TimestampOffset, 12>;
 /// An index whose entries contain offsets relative to the base offset of its segment.
 pub struct IndexFile<E, const SIZE: usize> {
     base_offset: i64,
-    entries: Entries<SIZE>,
+    entries: EntryReader<SIZE>,
     entry: PhantomData<E>,
 }
 
@@ -105,7 +105,7 @@ pub trait IndexEntry<const SIZE: usize>: Sized {
 
 impl<E: IndexEntry<SIZE>, const SIZE: usize> IndexFile<E, SIZE> {
     pub fn open(path: &Path, base_offset: i64) -> Result<IndexFile<E, SIZE>, StorageError> {
-        Ok(IndexFile { base_offset, entries: Entries::open(path)?, entry: PhantomData })
+        Ok(IndexFile { base_offset, entries: EntryReader::open(path)?, entry: PhantomData })
     }
 
     /// Excludes the zeroes that Kafka keeps after the last entry while it writes an index. They
@@ -130,7 +130,7 @@ impl<E: IndexEntry<SIZE>, const SIZE: usize> IndexFile<E, SIZE> {
     /// Makes the checks that a broker makes before it uses an index. Fails with
     /// [`InspectError::Corrupt`].
     pub fn sanity_check(&mut self) -> Result<(), InspectError> {
-        let path = absolute(&self.entries.path);
+        let path = absolute_path(&self.entries.path);
         if let Some(last) = self.len().checked_sub(1) {
             E::check(&self.entry(0)?, &self.entry(last)?, self.base_offset, &path).map_err(InspectError::Corrupt)?;
         }
@@ -215,7 +215,7 @@ impl IndexEntry<12> for TimestampOffset {
 
 /// A `.txnindex` file.
 pub struct TxnIndexFile {
-    entries: Entries<34>,
+    entries: EntryReader<34>,
 }
 
 /// An aborted transaction.
@@ -232,7 +232,7 @@ pub struct AbortedTransaction {
 
 impl TxnIndexFile {
     pub fn open(path: &Path) -> Result<TxnIndexFile, StorageError> {
-        Ok(TxnIndexFile { entries: Entries::open(path)? })
+        Ok(TxnIndexFile { entries: EntryReader::open(path)? })
     }
 
     pub fn len(&self) -> u64 {
@@ -255,7 +255,7 @@ impl TxnIndexFile {
         if version > 0 {
             return Err(InspectError::Corrupt(format!(
                 "Unexpected aborted transaction version {version} in transaction index {}, current version is 0",
-                absolute(&self.entries.path)
+                absolute_path(&self.entries.path)
             )));
         }
         Ok(AbortedTransaction {

@@ -12,13 +12,13 @@ use ottla_wire::protocol::batch::BatchHeader;
 use ottla_wire::protocol::compression::Compression;
 
 use super::flush_settings::requires_syncs;
-use super::{Log, OffsetMetadata, Writer};
+use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::{AppendError, StorageError};
-use crate::storage::inflate::Content;
+use crate::storage::inflate::BatchInspection;
 use crate::storage::producer_state::{BatchKind, BatchMetadata, CompletedTxn, ProducerAppend};
 use crate::storage::segment::{RollParams, Segment, StampedBatch, end_txn_marker_of, producer_batch};
-use crate::storage::validator::{Validator, check_replicated};
+use crate::storage::validator::{Validator, check_replicated_batches};
 pub use crate::storage::verification::VerificationGuard;
 
 /// The source of an append, which decides how much is checked. Source: `AppendOrigin`.
@@ -80,14 +80,14 @@ pub struct AppendInfo {
 }
 
 impl AppendInfo {
-    fn of_duplicate(self, known: BatchMetadata) -> AppendInfo {
+    fn with_duplicate_metadata(self, known: BatchMetadata) -> AppendInfo {
         let (first_offset, last_offset) = (known.first_offset(), known.last_offset);
         AppendInfo { first_offset, last_offset, log_append_time_ms: known.timestamp, duplicate: true, ..self }
     }
 }
 
 impl Log {
-    fn validator<'a>(&'a self, config: &'a LogConfig, origin: AppendOrigin, leader_epoch: i32, content: Content) -> Validator<'a> {
+    fn validator<'a>(&'a self, config: &'a LogConfig, origin: AppendOrigin, leader_epoch: i32, content: BatchInspection) -> Validator<'a> {
         Validator {
             topic_partition: &self.topic_partition,
             config,
@@ -105,16 +105,16 @@ impl Log {
         header.compression().is_ok_and(|codec| codec != Compression::None)
     }
 
-    /// Returns whether [`Content::Trusted`] saves decompressing a batch with this header.
+    /// Returns whether [`BatchInspection::Trusted`] saves decompressing a batch with this header.
     #[doc(hidden)]
-    pub fn can_trust(&self, header: &BatchHeader) -> bool {
-        self.validator(&self.config(), AppendOrigin::Client, -1, Content::Trusted).can_trust(header)
+    pub fn can_skip_decompression(&self, header: &BatchHeader) -> bool {
+        self.validator(&self.config(), AppendOrigin::Client, -1, BatchInspection::Trusted).can_skip_decompression(header)
     }
 
     /// Validates `records` (magic 2 batches), assigns offsets and `leader_epoch`, and appends.
     /// `records` itself does not change and is copied only if it must be rewritten (recompression).
     pub fn append_as_leader(&self, records: &[u8], leader_epoch: i32, append: impl Into<LeaderAppend>) -> Result<AppendInfo, AppendError> {
-        self.append_inspected(records, Content::Unknown, None, leader_epoch, append.into())
+        self.append_inspected(records, BatchInspection::Unknown, None, leader_epoch, append.into())
     }
 
     /// As [`Log::append_as_leader`], for a client's batch whose content the caller knows.
@@ -122,7 +122,7 @@ impl Log {
     pub fn append_inspected(
         &self,
         records: &[u8],
-        content: Content,
+        content: BatchInspection,
         max_decompressed_message_bytes: Option<NonZeroU32>,
         leader_epoch: i32,
         append: LeaderAppend,
@@ -131,7 +131,7 @@ impl Log {
         let config = self.config();
         let validator = Validator { max_decompressed_message_bytes, ..self.validator(&config, origin, leader_epoch, content) };
         let mut validated = validator.validate(records)?;
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         let mut next_offset = self.log_end_offset();
         for batch in &mut validated.batches {
             batch.set_offset_and_epoch(next_offset, leader_epoch);
@@ -162,7 +162,7 @@ impl Log {
         sequence: i32,
         supports_epoch_bump: bool,
     ) -> Result<Option<VerificationGuard>, AppendError> {
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         check_epoch_is_current(&writer, producer_id, producer_epoch)?;
         if writer.producers.has_ongoing_transaction(producer_id, producer_epoch) {
             return Ok(None);
@@ -173,8 +173,8 @@ impl Log {
 
     /// Appends batches that already carry their offsets and epochs.
     pub fn append_as_follower(&self, records: &[u8]) -> Result<AppendInfo, AppendError> {
-        let batches = check_replicated(records, &self.topic_partition)?;
-        let mut writer = self.open_writer()?;
+        let batches = check_replicated_batches(records, &self.topic_partition)?;
+        let mut writer = self.lock_writer_if_open()?;
         let log_end_offset = self.log_end_offset();
         let Some(first) = batches.first() else {
             return Ok(AppendInfo {
@@ -187,7 +187,7 @@ impl Log {
         };
         let (base_offset, last_offset) = (first.header.base_offset, first.header.last_offset());
         let end = batches.last().map_or(last_offset, |last| last.header.last_offset());
-        if !Segment::can_span(base_offset, end) {
+        if !Segment::can_hold_offset(base_offset, end) {
             return Err(AppendError::UnexpectedAppendOffset(format!(
                 "Unexpected offsets in append to {}. One segment cannot hold the offsets from {base_offset} to {end}.",
                 self.topic_partition
@@ -212,7 +212,7 @@ impl Log {
 
     pub(super) fn append(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterState,
         config: &LogConfig,
         batches: &[StampedBatch<'_>],
         origin: AppendOrigin,
@@ -246,7 +246,7 @@ impl Log {
             if origin == AppendOrigin::Client
                 && let Some(known) = writer.producers.find_duplicate(&producer_batch)
             {
-                return Ok(info.of_duplicate(known));
+                return Ok(info.with_duplicate_metadata(known));
             }
             let (producer_id, producers) = (producer_batch.producer_id, &writer.producers);
             if producer_batch.is_transactional
@@ -265,7 +265,7 @@ impl Log {
             match update.append(&producer_batch, origin, &self.topic_partition) {
                 Ok(completed) => completed_txns.extend(completed),
                 Err(error @ AppendError::OutOfOrderSequence(_)) if origin == AppendOrigin::Client => {
-                    return self.search_duplicate(writer, &producer_batch)?.map(|known| info.of_duplicate(known)).ok_or(error);
+                    return self.search_duplicate(writer, &producer_batch)?.map(|known| info.with_duplicate_metadata(known)).ok_or(error);
                 }
                 Err(error) => return Err(error),
             }
@@ -278,7 +278,7 @@ impl Log {
 
     pub(super) fn write(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterState,
         config: &LogConfig,
         batches: &[StampedBatch<'_>],
         info: &AppendInfo,
@@ -292,7 +292,7 @@ impl Log {
             }
         }
         if !self.records_count_when_flushed {
-            self.write_identity()?;
+            self.sync_topic_id_and_epochs()?;
         }
         let mut segment = self.active();
         let roll = RollParams {
@@ -304,12 +304,12 @@ impl Log {
             now_ms: self.clock.now_ms(),
         };
         if segment.should_roll(&roll)? {
-            self.roll_for(writer, config, (info.first_offset, info.last_offset))?;
+            self.roll_for_offsets(writer, config, (info.first_offset, info.last_offset))?;
             segment = self.active();
         }
         let position = segment.append(batches, !self.records_count_when_flushed)?;
         if segment.has_padding() {
-            self.chores.note_padding();
+            self.chores.mark_padded();
         }
         let next_offset = info.last_offset + 1;
         for update in updates.into_values() {
@@ -341,7 +341,7 @@ impl Log {
 }
 
 /// Rejects a producer that a newer epoch has fenced.
-fn check_epoch_is_current(writer: &Writer, producer_id: i64, producer_epoch: i16) -> Result<(), AppendError> {
+fn check_epoch_is_current(writer: &WriterState, producer_id: i64, producer_epoch: i16) -> Result<(), AppendError> {
     match writer.producers.producer_epoch(producer_id) {
         Some(known) if producer_epoch < known => Err(AppendError::InvalidProducerEpoch(format!(
             "Epoch of producer {producer_id} is {producer_epoch}, which is smaller than the last seen epoch {known}"

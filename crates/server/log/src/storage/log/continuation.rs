@@ -10,7 +10,7 @@ use std::io;
 
 use bytes::Bytes;
 
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::checkpoint::{self, LOG_START_OFFSET_CHECKPOINT};
 use crate::storage::errors::StorageError;
 use crate::storage::producer_state::snapshot_producers;
@@ -18,19 +18,19 @@ use crate::storage::{dir_checkpoints, fs};
 
 /// The state of a log at the end of a remote segment, in the files that were uploaded with it.
 #[derive(Clone, Debug)]
-pub struct RemoteEnd {
+pub struct RemoteEndState {
     /// The offset after the segment.
     pub next_offset: i64,
     pub leader_epoch_checkpoint: Bytes,
     pub producer_snapshot: Bytes,
 }
 
-impl RemoteEnd {
+impl RemoteEndState {
     /// Checks both files, and returns the epochs that have records, or what is wrong.
     pub fn epochs(&self) -> Result<Vec<(i32, i64)>, String> {
         let wrong = |file: &str, problem: &str| format!("the remote {file} for offset {} is unusable: {problem}", self.next_offset);
         snapshot_producers(&self.producer_snapshot).map_err(|problem| wrong("producer snapshot", &problem.to_string()))?;
-        let mut epochs = remote_epochs(&self.leader_epoch_checkpoint).map_err(|problem| wrong("epoch file", &problem))?;
+        let mut epochs = parse_remote_epochs(&self.leader_epoch_checkpoint).map_err(|problem| wrong("epoch file", &problem))?;
         epochs.retain(|&(_, start)| start < self.next_offset);
         if epochs.first().is_none_or(|&(epoch, start)| epoch < 0 || start < 0) {
             return Err(wrong("epoch file", "leader epochs are missing or negative"));
@@ -43,7 +43,7 @@ impl RemoteEnd {
 }
 
 /// Parses a remote leader epoch checkpoint, more strictly than a local one.
-pub fn remote_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
+pub fn parse_remote_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
     let epochs = checkpoint::parse_epochs(content)?;
     if !content.ends_with(b"\n") || content.split_inclusive(|byte| *byte == b'\n').count() < 2 {
         return Err("it is truncated".to_owned());
@@ -60,28 +60,28 @@ impl Log {
     /// Empties the log, which then starts at `log_start_offset` and continues after `end`, durably.
     /// Changes nothing if the files in `end` are unusable.
     #[doc(hidden)]
-    pub fn continue_after(&self, log_start_offset: i64, end: &RemoteEnd) -> Result<(), StorageError> {
+    pub fn continue_after(&self, log_start_offset: i64, end: &RemoteEndState) -> Result<(), StorageError> {
         let epochs = end.epochs().map_err(|problem| StorageError::new(self.dir(), io::Error::new(io::ErrorKind::InvalidData, problem)))?;
         self.check_not_negative(log_start_offset)?;
-        let mut writer = self.open_writer()?;
-        self.note(self.continue_at(&mut writer, log_start_offset, end.next_offset, &epochs, &end.producer_snapshot))
+        let mut writer = self.lock_writer_if_open()?;
+        self.note(self.reset_with_remote_state(&mut writer, log_start_offset, end.next_offset, &epochs, &end.producer_snapshot))
     }
 
     /// Empties this copy and restarts it at the local log start offset of `source`.
     pub(in crate::storage) fn begin_as_copy_of(&self, source: &Log) -> Result<(), StorageError> {
         let (start, local_start, epochs, snapshot) = {
-            let mut writer = source.open_writer()?;
+            let mut writer = source.lock_writer_if_open()?;
             let (start, local_start) = (source.log_start_offset(), source.local_log_start_offset());
             let snapshot = if start < local_start { source.note(source.snapshot_at(&mut writer, local_start))? } else { Vec::new() };
             (start, local_start, source.epochs().before(local_start), snapshot)
         };
-        let mut writer = self.open_writer()?;
-        self.note(self.continue_at(&mut writer, start, local_start, &epochs, &snapshot))
+        let mut writer = self.lock_writer_if_open()?;
+        self.note(self.reset_with_remote_state(&mut writer, start, local_start, &epochs, &snapshot))
     }
 
-    fn continue_at(
+    fn reset_with_remote_state(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterState,
         start: i64,
         offset: i64,
         epochs: &[(i32, i64)],
@@ -94,21 +94,21 @@ impl Log {
         let (checkpoints, dir) = (&self.dir_health.checkpoints, self.dir());
         // Readers must not look for remote records by the old epochs.
         self.epochs().replace(&[]);
-        let (segment, old) = self.empty_in_memory(start, offset);
-        checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, start)?;
+        let (segment, old) = self.reset_segments_in_memory(start, offset);
+        checkpoints.lower_offsets(&dir_checkpoints::CHECKPOINT_FILES, &self.topic_partition, start)?;
         self.delete_files(writer, old.into_values().rev())?;
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, start)?;
         writer.producers.store_snapshot(offset, snapshot)?;
-        writer.producers.begin_with(offset, snapshot)?;
+        writer.producers.load_snapshot_bytes(offset, snapshot)?;
         self.update_first_unstable(writer)?;
         {
             let mut own = self.epochs();
             own.replace(epochs);
             own.truncate_from_start(start)?;
         }
-        self.write_identity()?;
+        self.sync_topic_id_and_epochs()?;
         segment.create_files()?;
         self.list_txn_indexes()?;
         self.wake_tier();
@@ -119,7 +119,7 @@ impl Log {
     /// remote segment that reaches the first epoch here.
     #[doc(hidden)]
     pub fn complete_epochs(&self, earlier: &[(i32, i64)]) -> Result<(), StorageError> {
-        let (_writer, start) = (self.open_writer()?, self.log_start_offset());
+        let (_writer, start) = (self.lock_writer_if_open()?, self.log_start_offset());
         let mut epochs = self.epochs();
         // The log may have been emptied meanwhile.
         if epochs.earliest().is_none() {

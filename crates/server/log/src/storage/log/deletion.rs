@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use ottla_wire::internal::SharedSort;
 
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::{DELETED_SUFFIX, INDEX_SUFFIX, Segment, segment_path};
@@ -27,9 +27,9 @@ pub(super) struct DeletedFiles {
 
 impl DeletedFiles {
     /// Notes that the log's directory is now called `dir`. The files go with that directory.
-    pub(super) fn follow_dir(self, dir: &Path) {
+    pub(super) fn on_dir_renamed(self, dir: &Path) {
         if let Some(segment) = self.segment.upgrade() {
-            segment.follow_dir(dir);
+            segment.on_dir_renamed(dir);
         }
     }
 }
@@ -37,7 +37,7 @@ impl DeletedFiles {
 impl Log {
     /// Renames the files of segments that were removed from the map, in this order, and schedules
     /// them for unlinking.
-    pub(super) fn delete_files(&self, writer: &mut Writer, segments: impl IntoIterator<Item = Arc<Segment>>) -> Result<(), StorageError> {
+    pub(super) fn delete_files(&self, writer: &mut WriterState, segments: impl IntoIterator<Item = Arc<Segment>>) -> Result<(), StorageError> {
         for segment in segments {
             self.mark_deleted(writer, &segment, || fs::sync_dir(&self.dir()))?;
             self.delete_snapshot(writer, segment.base_offset())?;
@@ -48,7 +48,7 @@ impl Log {
     /// Renames the files of a segment, and calls `between` after the `.log` file.
     pub(super) fn mark_deleted(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterState,
         segment: &Arc<Segment>,
         between: impl FnOnce() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
@@ -65,22 +65,22 @@ impl Log {
         paths.extend(segment.mark_indexes_deleted()?);
         paths.shared_sort();
         paths.dedup();
-        self.schedule(writer, base_offset, Arc::downgrade(segment), paths);
+        self.schedule_unlink(writer, base_offset, Arc::downgrade(segment), paths);
         Ok(())
     }
 
     /// Renames the producer snapshot at `offset`, if there is one, and schedules it for unlinking.
-    pub(super) fn delete_snapshot(&self, writer: &mut Writer, offset: i64) -> Result<(), StorageError> {
+    pub(super) fn delete_snapshot(&self, writer: &mut WriterState, offset: i64) -> Result<(), StorageError> {
         if let Some(path) = writer.producers.mark_snapshot_deleted(offset)? {
-            self.schedule(writer, offset, Weak::new(), vec![path]);
+            self.schedule_unlink(writer, offset, Weak::new(), vec![path]);
         }
         Ok(())
     }
 
-    fn schedule(&self, writer: &mut Writer, base_offset: i64, segment: Weak<Segment>, paths: Vec<PathBuf>) {
+    fn schedule_unlink(&self, writer: &mut WriterState, base_offset: i64, segment: Weak<Segment>, paths: Vec<PathBuf>) {
         let due_ms = self.clock.monotonic_ms().saturating_add_signed(self.config().file_delete_delay_ms.max(0));
         writer.deleted.push(DeletedFiles { due_ms, base_offset, segment, paths });
-        self.chores.note_deletion(due_ms);
+        self.chores.schedule_file_deletion(due_ms);
     }
 
     /// Unlinks deleted files whose `file.delete.delay.ms` has passed, unless they are still read.
@@ -88,13 +88,13 @@ impl Log {
         let now_ms = self.clock.monotonic_ms();
         if self.writer().deleted.iter().any(|deleted| deleted.due_ms <= now_ms) {
             // After a crash, an index without its `.log` file would look like a lost segment.
-            fs::sync_path(&self.dir()).inspect_err(|_| self.chores.note_deletion(now_ms))?;
+            fs::sync_path(&self.dir()).inspect_err(|_| self.chores.schedule_file_deletion(now_ms))?;
         }
         loop {
             let mut writer = self.writer();
             let is_due = |deleted: &DeletedFiles| deleted.due_ms <= now_ms && deleted.segment.strong_count() == 0;
             if let Some(due_ms) = writer.deleted.iter().filter(|deleted| !is_due(deleted)).map(|deleted| deleted.due_ms).min() {
-                self.chores.note_deletion(due_ms);
+                self.chores.schedule_file_deletion(due_ms);
             }
             let Some(at) = writer.deleted.iter().position(is_due) else { return Ok(()) };
             let paths = writer.deleted.swap_remove(at).paths;
@@ -104,7 +104,7 @@ impl Log {
             let removed = paths.iter().try_for_each(|path| fs::remove_file(path));
             drop((writer, open));
             if removed.is_err() {
-                self.chores.note_deletion(now_ms);
+                self.chores.schedule_file_deletion(now_ms);
                 return removed;
             }
         }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::producer_state::{BatchMetadata, ProducerBatch};
 use crate::storage::segment::Segment;
@@ -42,8 +42,8 @@ impl Log {
 
     /// Searches the log for a duplicate of a batch that the producer state rejects.
     #[cold]
-    pub(super) fn search_duplicate(&self, writer: &Writer, batch: &ProducerBatch) -> Result<Option<BatchMetadata>, StorageError> {
-        let Some(mut end) = writer.producers.forgotten_before(batch) else { return Ok(None) };
+    pub(super) fn search_duplicate(&self, writer: &WriterState, batch: &ProducerBatch) -> Result<Option<BatchMetadata>, StorageError> {
+        let Some(mut end) = writer.producers.uncached_batches_end_offset(batch) else { return Ok(None) };
         let (mut offsets, mut searched_bytes) = (64, 0);
         while end > self.log_start_offset() && searched_bytes < MAX_SEARCHED_BYTES {
             let Some(segment) = self.segments().range(..end).next_back().map(|(_, segment)| segment.clone()) else { break };

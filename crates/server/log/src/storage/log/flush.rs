@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::partition_metadata;
@@ -17,27 +17,27 @@ impl Log {
     /// Makes `partition.metadata` and the leader epochs durable if they have changed. Both must be
     /// durable before a record counts: the id so that records are never attributed to another
     /// topic, the epoch so that a follower finds where it diverged.
-    pub(super) fn write_identity(&self) -> Result<(), StorageError> {
+    pub(super) fn sync_topic_id_and_epochs(&self) -> Result<(), StorageError> {
         let mut epochs = self.epochs();
         let mut id_is_unsynced = self.topic_id_is_unsynced();
-        let unwritten: Option<(PathBuf, Vec<u8>)> = epochs.unwritten();
+        let pending_checkpoint: Option<(PathBuf, Vec<u8>)> = epochs.pending_checkpoint();
         // A process that was killed before the log's first epoch may have left the id unsynced.
-        let is_first = unwritten.is_some() && epochs.earliest() == epochs.latest();
+        let is_first = pending_checkpoint.is_some() && epochs.earliest() == epochs.latest();
         let unsynced = (*id_is_unsynced || is_first).then(|| self.topic_id_path());
-        if unwritten.is_none() && unsynced.is_none() {
+        if pending_checkpoint.is_none() && unsynced.is_none() {
             return Ok(());
         }
-        fs::write_all_atomically(unwritten.as_slice(), unsynced.as_slice())?;
+        fs::write_all_atomically(pending_checkpoint.as_slice(), unsynced.as_slice())?;
         epochs.written();
         *id_is_unsynced = false;
         Ok(())
     }
 
     /// Returns whether `partition.metadata`, or an epoch with records, is not durable yet.
-    pub(super) fn identity_is_unwritten(&self) -> bool {
+    pub(super) fn has_unsynced_id_or_epochs(&self) -> bool {
         let epochs = self.epochs();
         let has_records = || epochs.latest().is_some_and(|(_, start_offset)| start_offset < self.log_end_offset());
-        *self.topic_id_is_unsynced() || (epochs.unwritten().is_some() && has_records())
+        *self.topic_id_is_unsynced() || (epochs.pending_checkpoint().is_some() && has_records())
     }
 
     fn topic_id_path(&self) -> PathBuf {
@@ -62,7 +62,7 @@ impl Log {
     /// Syncs the segments before the active one; a roll leaves this work to another thread.
     pub fn flush_rolled(&self) -> Result<(), StorageError> {
         let active_base_offset = {
-            let _writer = self.open_writer()?;
+            let _writer = self.lock_writer_if_open()?;
             self.active().base_offset()
         };
         if self.recovery_point() >= active_base_offset { Ok(()) } else { self.flush_below(active_base_offset) }
@@ -75,7 +75,7 @@ impl Log {
         self.note_unless_full(flushed)
     }
 
-    pub(super) fn flush_segments(&self, writer: &mut Writer) -> Result<(), StorageError> {
+    pub(super) fn flush_segments(&self, writer: &mut WriterState) -> Result<(), StorageError> {
         let snapshots = std::mem::take(&mut writer.producers.unsynced_snapshots);
         self.sync(i64::MAX, &snapshots)
     }
@@ -84,15 +84,15 @@ impl Log {
     pub(super) fn sync(&self, limit: i64, snapshots: &[PathBuf]) -> Result<(), StorageError> {
         snapshots.iter().try_for_each(|path| fs::sync_path(path))?;
         let has_new_names = !snapshots.is_empty();
-        if self.closed.load(Ordering::Acquire) || !self.identity_is_unwritten() {
+        if self.closed.load(Ordering::Acquire) || !self.has_unsynced_id_or_epochs() {
             return self.sync_segments(limit, has_new_names);
         }
         std::thread::scope(|scope| {
-            let identity = std::thread::Builder::new().spawn_scoped(scope, || self.write_identity());
+            let identity = std::thread::Builder::new().spawn_scoped(scope, || self.sync_topic_id_and_epochs());
             let synced = self.sync_segments(limit, has_new_names);
             let written = match identity {
                 Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-                Err(_) => self.write_identity(),
+                Err(_) => self.sync_topic_id_and_epochs(),
             };
             written.and(synced)
         })
@@ -113,7 +113,7 @@ impl Log {
         let mut indexes_are_complete = true;
         for segment in &unflushed {
             // The transaction index is created late, with the first aborted transaction.
-            has_new_names |= segment.base_offset() >= before.recovery_point || segment.take_has_new_name();
+            has_new_names |= segment.base_offset() >= before.recovery_point || segment.take_needs_dir_sync();
             let flush = || if self.records_count_when_flushed { segment.flush_records() } else { segment.flush() };
             let flushed = self.dir_health.flushes.time(flush);
             match flushed {
@@ -165,7 +165,7 @@ impl Log {
 
     /// Trims the padding if the log was idle since the last call. Returns whether any remains.
     pub(in crate::storage) fn remove_idle_padding(&self) -> Result<bool, StorageError> {
-        let _writer = self.open_writer()?;
+        let _writer = self.lock_writer_if_open()?;
         self.note(self.active().remove_idle_padding())
     }
 
@@ -178,14 +178,14 @@ impl Log {
     /// As flush and close, but without syncs: the caller syncs the whole file system and then calls
     /// [`Log::is_synced`].
     pub(in crate::storage) fn close_unsynced(&self) -> Result<(), StorageError> {
-        if self.identity_is_unwritten() {
-            self.dir_health.note(self.write_identity())?;
+        if self.has_unsynced_id_or_epochs() {
+            self.dir_health.note(self.sync_topic_id_and_epochs())?;
         }
         self.close_files(false)
     }
 
     fn close_files(&self, sync: bool) -> Result<(), StorageError> {
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         self.closed.store(true, Ordering::Release);
         let closed = writer.producers.take_snapshot(sync).and_then(|_| {
             let active = self.active();

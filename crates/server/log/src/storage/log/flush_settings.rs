@@ -16,7 +16,7 @@ use std::sync::{Arc, MutexGuard};
 
 use ottla_wire::internal::sync::Mutex;
 
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -24,7 +24,7 @@ use crate::storage::partition_metadata::PARTITION_METADATA;
 use crate::storage::segment::Segment;
 
 /// The value of `flush.messages` and `flush.ms` that stands for never.
-const NEVER: i64 = i64::MAX;
+const NEVER_FLUSH: i64 = i64::MAX;
 
 /// Syncs a log on another thread. The log calls it while it holds locks, so it must not wait.
 pub trait Syncer: Send + Sync {
@@ -36,14 +36,14 @@ pub trait Syncer: Send + Sync {
 }
 
 /// A log's synced offset and its background syncer.
-pub(super) struct Syncs {
+pub(super) struct SyncTracker {
     /// A copy of the config, which every move of the high watermark reads.
     flush_messages: AtomicI64,
-    state: Mutex<State>,
+    state: Mutex<SyncState>,
 }
 
 #[derive(Clone)]
-struct State {
+struct SyncState {
     syncer: Option<Arc<dyn Syncer>>,
     /// The truncation count at which the following fields are valid.
     truncations: u64,
@@ -53,13 +53,13 @@ struct State {
     named_to: Option<i64>,
 }
 
-impl Syncs {
-    pub(super) fn new(config: &LogConfig, recovery_point: i64) -> Syncs {
-        let state = State { syncer: None, truncations: 0, end_offset: recovery_point, named_to: None };
-        Syncs { flush_messages: AtomicI64::new(config.flush_messages), state: Mutex::new(state) }
+impl SyncTracker {
+    pub(super) fn new(config: &LogConfig, recovery_point: i64) -> SyncTracker {
+        let state = SyncState { syncer: None, truncations: 0, end_offset: recovery_point, named_to: None };
+        SyncTracker { flush_messages: AtomicI64::new(config.flush_messages), state: Mutex::new(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SyncState> {
         self.state.lock()
     }
 
@@ -69,7 +69,7 @@ impl Syncs {
 }
 
 pub(super) fn requires_syncs(config: &LogConfig) -> bool {
-    config.flush_messages != NEVER || config.flush_ms != NEVER
+    config.flush_messages != NEVER_FLUSH || config.flush_ms != NEVER_FLUSH
 }
 
 impl Log {
@@ -81,37 +81,37 @@ impl Log {
 
     /// Leaves the syncs that the flush settings ask for to `syncer`.
     #[doc(hidden)]
-    pub fn sync_by(&self, syncer: Arc<dyn Syncer>) {
+    pub fn set_syncer(&self, syncer: Arc<dyn Syncer>) {
         // The lock excludes appends that are syncing inline.
         let _writer = self.writer();
         self.syncs.state().syncer = Some(Arc::clone(&syncer));
-        self.ask(&*syncer, &self.config());
+        self.request_sync(&*syncer, &self.config());
     }
 
     /// Applies new settings to the records that are there already.
     pub(super) fn update_flush_settings(&self, config: &LogConfig) {
         self.syncs.flush_messages.store(config.flush_messages, Ordering::Release);
         if let Some(syncer) = self.syncs.syncer() {
-            self.ask(&*syncer, config);
+            self.request_sync(&*syncer, config);
         }
     }
 
     /// Called at the end of an append to a log with flush settings.
-    pub(super) fn apply_flush_settings(&self, writer: &mut Writer, config: &LogConfig) -> Result<(), StorageError> {
+    pub(super) fn apply_flush_settings(&self, writer: &mut WriterState, config: &LogConfig) -> Result<(), StorageError> {
         match self.syncs.syncer() {
-            Some(syncer) => self.ask(&*syncer, config),
+            Some(syncer) => self.request_sync(&*syncer, config),
             None if self.log_end_offset() - self.recovery_point() >= config.flush_messages => self.flush_segments(writer)?,
             None => {}
         }
         Ok(())
     }
 
-    fn ask(&self, syncer: &dyn Syncer, config: &LogConfig) {
+    fn request_sync(&self, syncer: &dyn Syncer, config: &LogConfig) {
         if self.is_sync_due() {
             syncer.sync_soon();
         }
         // With `flush.messages=1`, the `flush.ms` timer is unnecessary.
-        if config.flush_ms != NEVER && config.flush_messages > 1 && self.is_dirty() {
+        if config.flush_ms != NEVER_FLUSH && config.flush_messages > 1 && self.is_dirty() {
             syncer.flush_within(config.flush_ms.max(0).cast_unsigned());
         }
     }
@@ -142,11 +142,11 @@ impl Log {
     #[doc(hidden)]
     #[inline]
     pub fn maybe_commit(&self, offset: i64) -> bool {
-        let waits = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER;
-        self.maybe_increment_high_watermark(if waits { self.committable(offset) } else { offset })
+        let waits = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER_FLUSH;
+        self.maybe_increment_high_watermark(if waits { self.committable_offset(offset) } else { offset })
     }
 
-    fn committable(&self, offset: i64) -> i64 {
+    fn committable_offset(&self, offset: i64) -> i64 {
         match (self.synced_end_if_due(), self.syncs.syncer()) {
             (Some(synced_end), Some(syncer)) if synced_end < offset => {
                 // An append has usually requested the sync already, except after a truncation.
@@ -168,7 +168,7 @@ impl Log {
     pub(super) fn sync_records(&self) -> Result<(), StorageError> {
         let (known, segments, end_offset) = {
             // Under this lock no truncation and no roll is half done.
-            let _writer = self.open_writer()?;
+            let _writer = self.lock_writer_if_open()?;
             let offsets = *self.offsets();
             let mut known = self.syncs.state().clone();
             if known.truncations != offsets.truncations {

@@ -22,10 +22,10 @@ impl Log {
             return false;
         }
         let Some((segment, next)) = self.floor_segment(offset).zip(self.higher_segment(offset)) else { return false };
-        next.base_offset() > self.explained_to() && segment.read_next_offset().is_ok_and(|end| end <= offset)
+        next.base_offset() > self.gaps_allowed_below() && segment.read_next_offset().is_ok_and(|end| end <= offset)
     }
 
-    fn explained_to(&self) -> i64 {
+    fn gaps_allowed_below(&self) -> i64 {
         self.cleaning.cleaned_to().unwrap_or(0).max(self.log_start_offset())
     }
 
@@ -40,9 +40,9 @@ impl Log {
         if self.config().cleanup_policy.compact {
             return Ok(Vec::new());
         }
-        let explained_to = self.explained_to();
+        let gaps_allowed_below = self.gaps_allowed_below();
         let mut gaps = Vec::new();
-        for pair in self.all_segments().windows(2).filter(|pair| pair[1].base_offset() > explained_to) {
+        for pair in self.all_segments().windows(2).filter(|pair| pair[1].base_offset() > gaps_allowed_below) {
             let end = self.note(pair[0].read_next_offset().and_then(|end| pair[0].release_files().map(|()| end)))?;
             gaps.extend(Some(end..pair[1].base_offset()).filter(|gap| !gap.is_empty()));
         }

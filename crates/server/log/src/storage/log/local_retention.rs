@@ -7,16 +7,16 @@
 use std::sync::Arc;
 
 use super::tier::TierConfig;
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::Segment;
 
 impl Log {
     /// Applies `local.retention.*`, and returns the number of deleted segments.
-    pub(super) fn delete_uploaded(&self, writer: &mut Writer, tier: &TierConfig) -> Result<usize, StorageError> {
+    pub(super) fn delete_uploaded(&self, writer: &mut WriterState, tier: &TierConfig) -> Result<usize, StorageError> {
         let segments = self.all_segments();
-        let due = self.count_due(&segments, tier)?;
+        let due = self.count_expired_segments(&segments, tier)?;
         let count = due.min(self.count_uploaded(&segments, self.confirmed_offset()));
         self.delete_locally(writer, &segments, count)?;
         if due == segments.len() && self.active().size_bytes() > 0 && self.high_watermark() == self.log_end_offset() {
@@ -28,21 +28,21 @@ impl Log {
 
     /// Returns the last offset whose local deletion only awaits [`Log::confirm_remote`].
     #[doc(hidden)]
-    pub fn unconfirmed_due(&self) -> Option<i64> {
+    pub fn offset_awaiting_confirmation(&self) -> Option<i64> {
         let (tier, segments) = (self.tier_config()?, self.all_segments());
         // The next deletion meets the same error, and reports it.
-        let count = self.count_due(&segments, &tier).ok()?.min(self.count_uploaded(&segments, i64::MAX));
+        let count = self.count_expired_segments(&segments, &tier).ok()?.min(self.count_uploaded(&segments, i64::MAX));
         Some(segments[count].base_offset() - 1).filter(|&last| count > 0 && last > self.confirmed_offset())
     }
 
     /// Deletes local segments through the last corrupt one that is uploaded, so that reads use
     /// remote storage. Returns whether there is such a segment.
     #[doc(hidden)]
-    pub fn shed_uploaded_damage(&self) -> bool {
+    pub fn delete_damaged_if_uploaded(&self) -> bool {
         let segments = self.all_segments();
         let is_uploaded = segments[..self.count_uploaded(&segments, i64::MAX)].iter().any(|segment| segment.is_damaged());
         if is_uploaded {
-            self.tier.set_sheds_damage(true);
+            self.tier.set_deletes_damaged_segments(true);
             // A failure has taken the directory offline.
             let _ = self.delete_old_segments();
             self.wake_tier();
@@ -52,15 +52,15 @@ impl Log {
 
     /// Deletes the local segments that end by `offset`. They must be uploaded.
     #[doc(hidden)]
-    pub fn shed_before(&self, offset: i64) -> Result<(), StorageError> {
-        let mut writer = self.open_writer()?;
+    pub fn delete_local_before(&self, offset: i64) -> Result<(), StorageError> {
+        let mut writer = self.lock_writer_if_open()?;
         let segments = self.all_segments();
         let count = segments.iter().skip(1).take_while(|next| self.is_tiered() && next.base_offset() <= offset).count();
         self.note_unless_full(self.delete_locally(&mut writer, &segments, count))
     }
 
     /// Counts the leading segments past local retention, among the uploaded ones plus one.
-    fn count_due(&self, segments: &[Arc<Segment>], tier: &TierConfig) -> Result<usize, StorageError> {
+    fn count_expired_segments(&self, segments: &[Arc<Segment>], tier: &TierConfig) -> Result<usize, StorageError> {
         let uploaded = self.count_uploaded(segments, i64::MAX);
         let mut surplus = u64::try_from(tier.local_retention_bytes).map_or(0, |limit| self.size_bytes().saturating_sub(limit));
         let mut due = 0;
@@ -93,7 +93,7 @@ impl Log {
     }
 
     /// Deletes the first `count` of all `segments`.
-    fn delete_locally(&self, writer: &mut Writer, segments: &[Arc<Segment>], count: usize) -> Result<(), StorageError> {
+    fn delete_locally(&self, writer: &mut WriterState, segments: &[Arc<Segment>], count: usize) -> Result<(), StorageError> {
         if count == 0 {
             return Ok(());
         }
@@ -105,7 +105,7 @@ impl Log {
         fs::sync_dir(&self.dir())?;
         let local_start = segments[count].base_offset();
         tracing::info!(topic_partition = %self.topic_partition, count, local_start, "deleting local copies of uploaded segments");
-        self.tier.set_sheds_damage(false);
+        self.tier.set_deletes_damaged_segments(false);
         self.remove_oldest(writer, segments[..count].to_vec())
     }
 }

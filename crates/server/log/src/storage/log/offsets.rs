@@ -1,7 +1,7 @@
 //! The four offsets of a log: start, last stable, high watermark, end. Sources: `UnifiedLog`,
 //! `LogOffsetMetadata`.
 
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 
 /// An offset with its segment and byte position.
@@ -97,7 +97,7 @@ impl Log {
         self.set_high_watermark(&mut writer, offset.max(self.first_segment_base_offset()));
     }
 
-    pub(super) fn set_high_watermark(&self, writer: &mut Writer, offset: i64) -> bool {
+    pub(super) fn set_high_watermark(&self, writer: &mut WriterState, offset: i64) -> bool {
         let before = self.high_watermark();
         let offset = offset.max(self.log_start_offset());
         // If the position cannot be read now, a later read finds it or fails.
@@ -111,7 +111,7 @@ impl Log {
         high_watermark.offset != before
     }
 
-    pub(super) fn update_first_unstable(&self, writer: &Writer) -> Result<(), StorageError> {
+    pub(super) fn update_first_unstable(&self, writer: &WriterState) -> Result<(), StorageError> {
         let log_start_offset = self.log_start_offset();
         let offset = writer.producers.first_unstable_offset().map(|offset| offset.max(log_start_offset));
         if self.offsets().first_unstable.map(|known| known.offset) != offset {

@@ -19,7 +19,7 @@ use super::{Log, OffsetMetadata, Offsets};
 use crate::storage::damage;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
-use crate::storage::segment::{Boundary, Position, Segment};
+use crate::storage::segment::{Boundary, BatchPosition, Segment};
 use crate::storage::txn_index::AbortedTxn;
 
 /// Which records a reader may see.
@@ -83,7 +83,7 @@ struct ReadParams {
 }
 
 /// Verifies `len` bytes from `start`. Returns the intact length, or fails if that is 0.
-fn intact_len(segment: &Segment, start: Position, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
+fn verified_length(segment: &Segment, start: BatchPosition, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
     let from = Boundary { position: start.position, offset: start.base_offset.min(fetch_offset).max(segment.base_offset()) };
     let until = start.position + len as u64;
     let verified = segment.verify(from, until)?;
@@ -108,7 +108,7 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_with_params(ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::trusts_fresh_bytes() }, isolation)
+        self.read_with_params(ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::skips_verifying_recent_writes() }, isolation)
     }
 
     /// Returns the whole, verified batches from the one that holds `offset` on: at least one, and else
@@ -221,9 +221,9 @@ impl Log {
                 return Ok(true);
             }
             info.first_entry_incomplete = wanted < start.size_bytes;
-            let is_trusted = trusts_fresh && base_offset == active_base_offset && segment.is_fresh(start.position) && !segment.is_damaged();
+            let is_trusted = trusts_fresh && base_offset == active_base_offset && segment.is_recently_written(start.position) && !segment.is_damaged();
             if !is_trusted && !info.first_entry_incomplete {
-                len = intact_len(&segment, start, fetch_offset, len)?;
+                len = verified_length(&segment, start, fetch_offset, len)?;
             }
             info.records = segment.records(start.position, len)?;
             if let Some(aborted) = &mut info.aborted_transactions {

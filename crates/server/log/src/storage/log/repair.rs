@@ -152,7 +152,7 @@ impl Log {
     /// gone already.
     #[doc(hidden)]
     pub fn repair(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<Damage>, RepairError> {
-        let segment = self.segments().get(&damage.segment_base_offset).cloned().ok_or_else(has_changed)?;
+        let segment = self.segments().get(&damage.segment_base_offset).cloned().ok_or_else(log_changed_error)?;
         if !segment.damage().contains(damage) {
             return Ok(Vec::new());
         }
@@ -160,11 +160,11 @@ impl Log {
             let path = fs::with_suffix(segment.path(), NEW_FILE_SUFFIX);
             self.repair_in_new_file(&segment, sources, &path).inspect_err(|_| drop(fs::remove_file(&path)))?
         } else {
-            let batches = self.replacement(damage, sources)?;
+            let batches = self.fetch_replacement(damage, sources)?;
             self.quarantine_damage(damage)?;
-            let writer = self.open_writer()?;
+            let writer = self.lock_writer_if_open()?;
             if !self.note_unless_full(segment.overwrite(damage, &batches))? {
-                return Err(has_changed());
+                return Err(log_changed_error());
             }
             drop(writer);
             self.note(segment.flush_records())?;
@@ -179,7 +179,7 @@ impl Log {
     /// transient.
     fn repair_in_new_file(&self, segment: &Arc<Segment>, sources: &[&dyn Source], path: &Path) -> Result<Vec<Damage>, RepairError> {
         let replacements = |damage: &[Damage]| match damage.iter().map(Damage::len).sum::<u64>() {
-            ..=MAX_REPAIR_BYTES => damage.iter().map(|damage| self.replacement(damage, sources)).collect::<Result<Vec<_>, _>>(),
+            ..=MAX_REPAIR_BYTES => damage.iter().map(|damage| self.fetch_replacement(damage, sources)).collect::<Result<Vec<_>, _>>(),
             _ => Err(RepairError::NeedsRebuild),
         };
         // The whole segment is read only once the repair is likely to succeed.
@@ -205,10 +205,10 @@ impl Log {
         fs::sync(&file, path)?;
         damage.iter().try_for_each(|damage| self.quarantine_damage(damage))?;
 
-        let _writer = self.open_writer()?;
+        let _writer = self.lock_writer_if_open()?;
         let is_listed = self.segments().get(&segment.base_offset()).is_some_and(|listed| Arc::ptr_eq(listed, segment));
         if !is_listed || self.truncations() != truncations || segment.damage() != damage {
-            return Err(has_changed());
+            return Err(log_changed_error());
         }
         if segment.size_bytes() > size {
             segment.copy_to(size..segment.size_bytes(), &file, path)?;
@@ -224,7 +224,7 @@ impl Log {
     }
 
     /// Returns the batches of `sources` that fill the damaged bytes exactly.
-    fn replacement(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<u8>, RepairError> {
+    fn fetch_replacement(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<u8>, RepairError> {
         let offsets = &damage.offsets;
         if damage.taints != TaintedState::Nothing || damage.len() > MAX_REPAIR_BYTES || offsets.is_empty() || offsets.start < self.log_start_offset() {
             return Err(RepairError::NeedsRebuild);
@@ -250,6 +250,6 @@ impl Log {
     }
 }
 
-fn has_changed() -> RepairError {
+fn log_changed_error() -> RepairError {
     RepairError::Failed("the log changed during the repair".to_owned())
 }

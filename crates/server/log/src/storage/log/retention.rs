@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -12,12 +12,12 @@ impl Log {
     /// Applies retention: always by log start offset, and by time and size if the policy includes
     /// delete. Returns the number of deleted segments.
     pub fn delete_old_segments(&self) -> Result<usize, StorageError> {
-        let mut writer = self.open_writer()?;
-        let deleted = self.delete_breached(&mut writer);
+        let mut writer = self.lock_writer_if_open()?;
+        let deleted = self.delete_past_retention(&mut writer);
         self.note_unless_full(deleted)
     }
 
-    fn delete_breached(&self, writer: &mut Writer) -> Result<usize, StorageError> {
+    fn delete_past_retention(&self, writer: &mut WriterState) -> Result<usize, StorageError> {
         if self.is_frozen() {
             return Ok(0);
         }
@@ -59,7 +59,7 @@ impl Log {
     /// beyond the high watermark. `breached` also gets the base offset of the next segment.
     fn delete_while(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterState,
         config: &LogConfig,
         reason: &str,
         mut breached: impl FnMut(&Segment, Option<i64>) -> Result<bool, StorageError>,
@@ -90,13 +90,13 @@ impl Log {
         let new_start = self.higher_segment(last.base_offset()).map_or(self.log_end_offset(), |next| next.base_offset());
         tracing::info!(topic_partition = %self.topic_partition, count, reason, new_start, "deleting old segments");
         if self.increment_log_start_offset(writer, new_start)? {
-            self.chores.note_shortened(&self.topic_partition);
+            self.chores.mark_log_start_advanced(&self.topic_partition);
         }
         self.remove_oldest(writer, deletable).map(|()| count)
     }
 
     /// Takes the first segments out of the log and deletes their files.
-    pub(super) fn remove_oldest(&self, writer: &mut Writer, deletable: Vec<Arc<Segment>>) -> Result<(), StorageError> {
+    pub(super) fn remove_oldest(&self, writer: &mut WriterState, deletable: Vec<Arc<Segment>>) -> Result<(), StorageError> {
         {
             let mut map = self.segments_mut();
             for segment in &deletable {

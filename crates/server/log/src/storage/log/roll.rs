@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use super::{Log, OffsetMetadata, Writer};
+use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
 use crate::storage::segment::Segment;
@@ -16,23 +16,23 @@ use crate::storage::segment::Segment;
 impl Log {
     /// Begins a new segment at the log end offset, unless the active one is empty.
     pub fn roll(&self) -> Result<(), StorageError> {
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         let rolled = self.roll_at(&mut writer, &self.config(), self.log_end_offset());
         self.note_unless_full(rolled)
     }
 
     /// Begins a new segment that can hold the offsets from `first_offset` to `last_offset`.
-    pub(super) fn roll_for(
+    pub(super) fn roll_for_offsets(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterState,
         config: &LogConfig,
         (first_offset, last_offset): (i64, i64),
     ) -> Result<(), StorageError> {
         let log_end_offset = self.log_end_offset();
-        self.roll_at(writer, config, if Segment::can_span(log_end_offset, last_offset) { log_end_offset } else { first_offset })
+        self.roll_at(writer, config, if Segment::can_hold_offset(log_end_offset, last_offset) { log_end_offset } else { first_offset })
     }
 
-    pub(super) fn roll_at(&self, writer: &mut Writer, config: &LogConfig, base_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn roll_at(&self, writer: &mut WriterState, config: &LogConfig, base_offset: i64) -> Result<(), StorageError> {
         let (log_end_offset, active, dir) = (self.log_end_offset(), self.active(), self.dir());
         if active.base_offset() == base_offset {
             return Ok(());
@@ -46,7 +46,7 @@ impl Log {
             active.flush()?;
         }
         if active.read_next_offset()? == base_offset {
-            self.unsynced_tail().cover_after(&dir, active.base_offset())?;
+            self.unsynced_tail().mark_segments_after(&dir, active.base_offset())?;
         } else {
             // This gap (wider than a segment, or left by a truncation) would look like lost data to
             // recovery, so sync everything before it.
@@ -68,7 +68,7 @@ impl Log {
             }
             offsets.recovery_point >= log_end_offset
         };
-        self.chores.note_roll(&self.topic_partition);
+        self.chores.mark_rolled(&self.topic_partition);
         if !is_synced {
             return Ok(());
         }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Log, OffsetMetadata, Writer};
+use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::loader::{CLEANED_SUFFIX, SWAP_SUFFIX, finish_swap, segment_files};
@@ -32,7 +32,7 @@ impl Log {
     /// if the log was truncated since the caller read `truncations`, or if a segment of `old` is
     /// gone.
     pub(in crate::storage) fn replace_segments(&self, old: &[Arc<Segment>], new: &Segment, truncations: u64) -> Result<bool, StorageError> {
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         let is_untouched = {
             let segments = self.segments();
             let is_known = |segment: &Arc<Segment>| segments.get(&segment.base_offset()).is_some_and(|known| Arc::ptr_eq(known, segment));
@@ -45,7 +45,7 @@ impl Log {
         self.note(replaced).map(|()| true)
     }
 
-    fn replace(&self, writer: &mut Writer, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
+    fn replace(&self, writer: &mut WriterState, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
         let (dir, base_offset) = (self.dir(), new.base_offset());
         // While one file still ends with `.cleaned`, loading undoes the swap. So all of these names
         // must be durable before the first one changes.

@@ -57,7 +57,7 @@ impl Default for TierConfig {
 
 /// The epochs and offsets of a replica at one moment.
 #[derive(Clone, Debug)]
-pub struct History {
+pub struct ReplicaHistory {
     /// Each leader epoch with its first offset. The last may have no record yet.
     pub epochs: Vec<(i32, i64)>,
     pub log_start_offset: i64,
@@ -68,7 +68,7 @@ pub struct History {
     truncations: u64,
 }
 
-impl History {
+impl ReplicaHistory {
     /// Returns whether the epochs cover all remote-only records. If not, a remote segment before
     /// the first epoch may still belong to this log.
     pub fn is_complete(&self) -> bool {
@@ -78,10 +78,10 @@ impl History {
 
 /// The tiering state, allocated on demand. No other lock is taken while it is held.
 #[derive(Default)]
-pub(super) struct Tier(OnceLock<Box<Mutex<State>>>);
+pub(super) struct LazyTierState(OnceLock<Box<Mutex<TierState>>>);
 
 #[derive(Clone, Copy, Default)]
-struct State {
+struct TierState {
     config: Option<TierConfig>,
     /// Where a loaded log starts if it turns out to be tiered.
     earlier_start: Option<i64>,
@@ -97,20 +97,20 @@ struct State {
     has_checked_gaps: bool,
 }
 
-impl Tier {
-    pub(super) fn loaded(earlier_start: Option<i64>, signs: TierMarkers) -> Tier {
-        let tier = Tier::default();
+impl LazyTierState {
+    pub(super) fn from_markers(earlier_start: Option<i64>, signs: TierMarkers) -> LazyTierState {
+        let tier = LazyTierState::default();
         if earlier_start.is_some() || signs != TierMarkers::default() {
-            *tier.lock() = State { earlier_start, signs, ..State::default() };
+            *tier.lock() = TierState { earlier_start, signs, ..TierState::default() };
         }
         tier
     }
 
-    fn get(&self) -> State {
-        self.0.get().map_or_else(State::default, |_| *self.lock())
+    fn get(&self) -> TierState {
+        self.0.get().map_or_else(TierState::default, |_| *self.lock())
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, TierState> {
         self.0.get_or_init(Box::default).lock()
     }
 
@@ -118,7 +118,7 @@ impl Tier {
         self.get().sheds_damage
     }
 
-    pub(super) fn set_sheds_damage(&self, sheds_damage: bool) {
+    pub(super) fn set_deletes_damaged_segments(&self, sheds_damage: bool) {
         self.lock().sheds_damage = sheds_damage;
     }
 
@@ -152,10 +152,10 @@ impl Log {
         if known.config == config && known.earlier_start.is_none() && known.signs.was_tiered == config.is_some() {
             return Ok(());
         }
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         if config.is_some() {
             if !known.signs.was_tiered {
-                self.note(tier_markers::write_tiered(&self.dir(), true))?;
+                self.note(tier_markers::write_tiered_marker(&self.dir(), true))?;
             }
             self.cleaning.abort();
             let (mut offsets, mut tier) = (self.offsets(), self.tier.lock());
@@ -168,14 +168,14 @@ impl Log {
             let start = self.local_log_start_offset();
             if self.note(self.increment_log_start_offset_durably(&mut writer, start))? {
                 tracing::warn!("{} is no longer tiered, so it now starts at offset {start}", self.topic_partition);
-                self.chores.note_shortened(&self.topic_partition);
+                self.chores.mark_log_start_advanced(&self.topic_partition);
             }
             // Older epochs would make the next load assume that remote records exist.
             self.note(self.epochs().truncate_from_start(start))?;
             if known.signs.was_tiered {
-                self.note(tier_markers::write_tiered(&self.dir(), false))?;
+                self.note(tier_markers::write_tiered_marker(&self.dir(), false))?;
             }
-            *self.tier.lock() = State::default();
+            *self.tier.lock() = TierState::default();
         }
         self.dir_health.checkpoints.starts_are_due.store(true, Ordering::Release);
         Ok(())
@@ -207,8 +207,8 @@ impl Log {
     #[doc(hidden)]
     pub fn set_lost_end(&self, has_lost_end: bool) -> Result<(), StorageError> {
         if self.has_lost_end() != has_lost_end {
-            let _writer = self.open_writer()?;
-            self.note(tier_markers::write_lost_end(&self.dir(), has_lost_end))?;
+            let _writer = self.lock_writer_if_open()?;
+            self.note(tier_markers::write_missing_tail_marker(&self.dir(), has_lost_end))?;
             self.tier.lock().signs.has_lost_end = has_lost_end;
         }
         Ok(())
@@ -238,7 +238,7 @@ impl Log {
     }
 
     #[doc(hidden)]
-    pub fn note_checked_gaps(&self) {
+    pub fn mark_gaps_checked(&self) {
         self.tier.lock().has_checked_gaps = true;
     }
 
@@ -249,9 +249,9 @@ impl Log {
     }
 
     #[doc(hidden)]
-    pub fn history(&self) -> History {
+    pub fn history(&self) -> ReplicaHistory {
         let (segments, epochs, offsets) = (self.segments(), self.epochs(), self.offsets());
-        History {
+        ReplicaHistory {
             // A truncation removes its epochs a moment after it has moved the end.
             epochs: epochs.entries().iter().copied().take_while(|&(_, start)| start <= offsets.log_end.offset).collect(),
             log_start_offset: offsets.log_start_offset,
@@ -272,7 +272,7 @@ impl Log {
     /// Notes that every record of this history from the local start up to `offset` is uploaded.
     /// Returns false if the log was truncated since, or is not tiered.
     #[doc(hidden)]
-    pub fn set_highest_remote_offset(&self, of: &History, offset: Option<i64>) -> bool {
+    pub fn set_highest_remote_offset(&self, of: &ReplicaHistory, offset: Option<i64>) -> bool {
         let (offsets, mut tier) = (self.offsets(), self.tier.lock());
         let holds = tier.config.is_some() && of.truncations == offsets.truncations;
         if holds {
@@ -286,7 +286,7 @@ impl Log {
     /// lets local retention delete them. Returns false if the log was truncated since, or is not
     /// tiered.
     #[doc(hidden)]
-    pub fn confirm_remote(&self, of: &History, through: i64) -> bool {
+    pub fn confirm_remote(&self, of: &ReplicaHistory, through: i64) -> bool {
         let (offsets, mut tier) = (self.offsets(), self.tier.lock());
         let holds = tier.config.is_some() && of.truncations == offsets.truncations;
         if holds {
@@ -302,7 +302,7 @@ impl Log {
     /// Wakes the tiering task for this log, as a roll does.
     pub(in crate::storage) fn wake_tier(&self) {
         if self.is_tiered() {
-            self.chores.note_roll(&self.topic_partition);
+            self.chores.mark_rolled(&self.topic_partition);
         }
     }
 

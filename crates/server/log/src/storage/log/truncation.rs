@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use std::sync::Arc;
 
-use super::{Log, OffsetMetadata, Writer};
+use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::checkpoint::LOG_START_OFFSET_CHECKPOINT;
 use crate::storage::dir_checkpoints;
 use crate::storage::errors::{ReadError, StorageError};
@@ -18,7 +18,7 @@ impl Log {
     /// For DeleteRecords: moves the log start offset to `offset`, durably, and returns it. Fails with
     /// OFFSET_OUT_OF_RANGE if `offset` lies above the high watermark.
     pub fn delete_records_before(&self, offset: i64) -> Result<i64, ReadError> {
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         let offsets = *self.offsets();
         if offset < 0 || offset > offsets.high_watermark.offset {
             let log_end_offset = offsets.log_end.offset;
@@ -32,7 +32,7 @@ impl Log {
     /// Moves the log start offset forward, at most to the high watermark, for a follower whose
     /// leader did so or after a Raft snapshot. Returns whether it moved.
     pub fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError> {
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         let offset = offset.min(self.high_watermark());
         let moved = self.increment_log_start_offset(&mut writer, offset);
         if matches!(moved, Ok(true)) {
@@ -43,7 +43,7 @@ impl Log {
     }
 
     /// Differs: Kafka leaves the entry to the next checkpoint, so a crash brings the records back.
-    pub(super) fn increment_log_start_offset_durably(&self, writer: &mut Writer, offset: i64) -> Result<bool, StorageError> {
+    pub(super) fn increment_log_start_offset_durably(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
         if !self.increment_log_start_offset(writer, offset)? {
             return Ok(false);
         }
@@ -54,7 +54,7 @@ impl Log {
         }
     }
 
-    pub(super) fn increment_log_start_offset(&self, writer: &mut Writer, offset: i64) -> Result<bool, StorageError> {
+    pub(super) fn increment_log_start_offset(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
         if offset <= self.log_start_offset() {
             return Ok(false);
         }
@@ -69,7 +69,7 @@ impl Log {
 
     /// Truncates the log to end at or before `offset`. Returns whether anything was removed.
     pub fn truncate_to(&self, offset: i64) -> Result<bool, StorageError> {
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         self.check_not_negative(offset)?;
         let cut = self.truncate(&mut writer, offset);
         self.wake_tier();
@@ -81,7 +81,7 @@ impl Log {
         if offset < 0 { Err(StorageError::new(self.dir(), negative())) } else { Ok(()) }
     }
 
-    pub(super) fn truncate(&self, writer: &mut Writer, offset: i64) -> Result<bool, StorageError> {
+    pub(super) fn truncate(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
         let log_end_offset = self.log_end_offset();
         if offset >= log_end_offset {
             // An epoch may have begun at the log's end without a record.
@@ -95,7 +95,7 @@ impl Log {
             self.start_at(writer, offset.min(self.log_start_offset()))?;
             return Ok(true);
         }
-        let offset = self.before_damage(offset)?;
+        let offset = self.damage_start_offset(offset)?;
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log");
         self.cleaning.on_truncated(offset);
         let active = self.floor_segment(offset).expect("the first segment does not begin after the offset");
@@ -116,7 +116,7 @@ impl Log {
             }
         }
         let later = self.segments_mut().split_off(&(offset + 1));
-        self.dir_health.checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, offset)?;
+        self.dir_health.checkpoints.lower_offsets(&dir_checkpoints::CHECKPOINT_FILES, &self.topic_partition, offset)?;
         self.delete_files(writer, later.into_values().rev())?;
         active.truncate_to(offset, self.clock.now_ms())?;
         // Sync now: a later flush may be a no-op, and a crash could undo the truncation.
@@ -136,24 +136,24 @@ impl Log {
     }
 
     /// Rounds `offset` down to the start of its corrupt range, which can only be removed whole.
-    fn before_damage(&self, offset: i64) -> Result<i64, StorageError> {
+    fn damage_start_offset(&self, offset: i64) -> Result<i64, StorageError> {
         let found = self.floor_segment(offset).map(|segment| segment.find(offset, segment.size_bytes())).transpose()?;
         Ok(if let Some(OffsetLookup::Damage(damage)) = found { damage.offsets.start.min(offset) } else { offset })
     }
 
     /// Empties the log, which continues at `offset`.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError> {
-        let mut writer = self.open_writer()?;
+        let mut writer = self.lock_writer_if_open()?;
         self.check_not_negative(offset)?;
         let emptied = self.start_at(&mut writer, offset);
         self.wake_tier();
         self.note(emptied)
     }
 
-    pub(super) fn start_at(&self, writer: &mut Writer, offset: i64) -> Result<(), StorageError> {
+    pub(super) fn start_at(&self, writer: &mut WriterState, offset: i64) -> Result<(), StorageError> {
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log fully");
-        let (segment, old) = self.empty_in_memory(offset, offset);
-        self.dir_health.checkpoints.lower(&dir_checkpoints::ALL, &self.topic_partition, offset)?;
+        let (segment, old) = self.reset_segments_in_memory(offset, offset);
+        self.dir_health.checkpoints.lower_offsets(&dir_checkpoints::CHECKPOINT_FILES, &self.topic_partition, offset)?;
         self.delete_files(writer, old.into_values().rev())?;
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
@@ -167,10 +167,10 @@ impl Log {
 
     /// Replaces the segments by an empty one at `offset`, and returns that and the old ones. Remote
     /// records before it are unstable until the caller knows the producers.
-    pub(super) fn empty_in_memory(&self, log_start_offset: i64, offset: i64) -> (Arc<Segment>, loader::Segments) {
+    pub(super) fn reset_segments_in_memory(&self, log_start_offset: i64, offset: i64) -> (Arc<Segment>, loader::Segments) {
         self.tier.forget_earlier_start();
         self.cleaning.on_truncated(offset);
-        let segment = Arc::new(Segment::begin(&self.dir(), offset, &self.config(), self.clock.now_ms()));
+        let segment = Arc::new(Segment::new_empty(&self.dir(), offset, &self.config(), self.clock.now_ms()));
         let old = {
             let start = OffsetMetadata { offset, segment_base_offset: offset, position: 0 };
             let (mut segments, mut offsets) = (self.segments_mut(), self.offsets());

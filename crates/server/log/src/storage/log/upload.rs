@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Log, Writer};
+use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::producer_state::ProducerState;
 use crate::storage::segment::Segment;
@@ -76,7 +76,7 @@ impl Log {
     #[doc(hidden)]
     pub fn prepare_upload(&self, base_offset: i64) -> Result<Option<SegmentUpload>, StorageError> {
         let (segment, next_offset, snapshot, truncations) = {
-            let mut writer = self.open_writer()?;
+            let mut writer = self.lock_writer_if_open()?;
             let segment = self.segments().get(&base_offset).cloned();
             let next = self.higher_segment(base_offset).map(|next| next.base_offset()).filter(|next| *next <= self.last_stable_offset());
             let Some((segment, next_offset)) = segment.zip(next) else { return Ok(None) };
@@ -126,7 +126,7 @@ impl Log {
 
     /// Returns the producer snapshot at the base offset of a segment. One that is missing or damaged
     /// is made again from the batches before it.
-    pub(super) fn snapshot_at(&self, writer: &mut Writer, offset: i64) -> Result<Vec<u8>, StorageError> {
+    pub(super) fn snapshot_at(&self, writer: &mut WriterState, offset: i64) -> Result<Vec<u8>, StorageError> {
         if let Some(snapshot) = writer.producers.read_snapshot(offset)? {
             return Ok(snapshot);
         }
@@ -135,7 +135,7 @@ impl Log {
         let mut state = ProducerState::new(&self.dir(), self.topic_partition.clone(), i64::MAX);
         for (&base_offset, _) in segments.range(..offset).rev() {
             if let Some(earlier) = writer.producers.read_snapshot(base_offset)? {
-                state.begin_with(base_offset, &earlier)?;
+                state.load_snapshot_bytes(base_offset, &earlier)?;
                 break;
             }
         }

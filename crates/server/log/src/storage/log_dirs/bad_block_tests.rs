@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use bytes::Bytes;
 use ottla_wire::protocol::batch::Batches;
 
-use super::damage_tests::{Replica, overwrite, take_ranges_out, transactional, unreadable};
+use super::damage_tests::{Replica, overwrite, accept_loss_of_ranges, transactional_replica, find_unreadable_offsets};
 use super::tests::tp;
 use super::*;
 use crate::internal::{RepairError, Scrub, Source};
@@ -14,10 +14,10 @@ use crate::storage::cleaner::tests::{clean_within, committed};
 use crate::storage::fs::faults::{self, BadSector};
 use crate::storage::log::tests::{START_MS, plain_batch, produce, records_from};
 use crate::storage::log::{AppendOrigin, FetchIsolation};
-use crate::storage::padding::PIECE_BYTES;
+use crate::storage::padding::ALIGNMENT_BYTES;
 
-const BLOCK: u64 = 4096;
-const BATCHES: i64 = 150;
+const BLOCK_BYTES: u64 = 4096;
+const BATCH_COUNT: i64 = 150;
 
 fn append(replica: &Replica, n: i64, value: &str) {
     produce(&replica.log(), &plain_batch(START_MS + n, &[value]));
@@ -25,11 +25,11 @@ fn append(replica: &Replica, n: i64, value: &str) {
 
 /// Returns a replica with three segments of 13 blocks. The values are zeroes, so that a reader that took
 /// a bad block for zeroes would find the checksum right.
-fn filled() -> Replica {
+fn filled_replica() -> Replica {
     let replica = Replica::empty(false);
     replica.log().update_config(Arc::new(LogConfig { index_interval_bytes: 100, ..LogConfig::default() }));
     replica.log().truncate_fully_and_start_at(0).expect("begun with that config");
-    for n in 0..BATCHES {
+    for n in 0..BATCH_COUNT {
         if n > 0 && n % 50 == 0 {
             replica.log().roll().expect("rolled");
         }
@@ -43,7 +43,7 @@ fn is_online(replica: &Replica) -> bool {
 }
 
 fn failing_offsets(replica: &Replica, sound: &Replica) -> BTreeSet<i64> {
-    unreadable(&replica.log(), &sound.log(), &mut Random::new(0))
+    find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0))
 }
 
 fn damaged_offsets(replica: &Replica) -> BTreeSet<i64> {
@@ -51,21 +51,21 @@ fn damaged_offsets(replica: &Replica) -> BTreeSet<i64> {
 }
 
 /// Returns the offsets of the batches that have a byte in these blocks of a segment.
-fn offsets_in(sound: &Replica, segment: usize, blocks: &[u64]) -> BTreeSet<i64> {
+fn offsets_in_blocks(sound: &Replica, segment: usize, blocks: &[u64]) -> BTreeSet<i64> {
     let segment = sound.log().all_segments().swap_remove(segment);
     let is_hit = |offset: &i64| {
         let batch = segment.translate_offset(*offset, segment.size_bytes()).expect("read").expect("there");
-        blocks.iter().any(|block| (batch.position / BLOCK..=(batch.position + batch.size_bytes as u64 - 1) / BLOCK).contains(block))
+        blocks.iter().any(|block| (batch.position / BLOCK_BYTES..=(batch.position + batch.size_bytes as u64 - 1) / BLOCK_BYTES).contains(block))
     };
     (segment.base_offset()..segment.end().offset).filter(is_hit).collect()
 }
 
-fn bad_blocks(path: &Path, blocks: &[u64]) -> Vec<BadSector> {
-    blocks.iter().map(|block| BadSector::new(path, block * BLOCK)).collect()
+fn inject_bad_blocks(path: &Path, blocks: &[u64]) -> Vec<BadSector> {
+    blocks.iter().map(|block| BadSector::new(path, block * BLOCK_BYTES)).collect()
 }
 
 fn last_block(replica: &Replica, segment: usize) -> u64 {
-    (replica.log().all_segments()[segment].size_bytes() - 1) / BLOCK
+    (replica.log().all_segments()[segment].size_bytes() - 1) / BLOCK_BYTES
 }
 
 fn kill(replica: Replica) -> Replica {
@@ -74,7 +74,7 @@ fn kill(replica: Replica) -> Replica {
     Replica { dirs: Arc::new(node.start()), node }
 }
 
-fn findings(dir: &Path) -> (check::CheckedLog, Vec<Finding>) {
+fn run_check(dir: &Path) -> (check::CheckedLog, Vec<Finding>) {
     let mut findings = Vec::new();
     let mut report = |finding| findings.push(finding);
     let mut checker = Checker::new(&mut report, &|_| {});
@@ -84,7 +84,7 @@ fn findings(dir: &Path) -> (check::CheckedLog, Vec<Finding>) {
 
 #[test]
 fn bad_blocks_cost_only_their_batches_and_another_replica_repairs_them() {
-    let sound = filled();
+    let sound = filled_replica();
     let last = last_block(&sound, 1);
     // Block 6 lies within one value. Segment 2 is the active one.
     let places: [(usize, &[u64]); 7] =
@@ -92,37 +92,37 @@ fn bad_blocks_cost_only_their_batches_and_another_replica_repairs_them() {
     for (segment, blocks) in places {
         for finder in ["the scrub", "a consumer", "a start"] {
             let case = format!("{finder} and blocks {blocks:?} of segment {segment}");
-            let mut replica = filled().restart(|_| {});
-            let _bad = bad_blocks(&replica.segment(segment), blocks);
+            let mut replica = filled_replica().restart(|_| {});
+            let _bad = inject_bad_blocks(&replica.segment(segment), blocks);
             match finder {
                 "the scrub" => replica.scrub(),
                 "a start" => replica = replica.restart(|_| {}),
                 _ => {}
             }
-            let expected = offsets_in(&sound, segment, blocks);
+            let expected = offsets_in_blocks(&sound, segment, blocks);
             assert!(finder != "the scrub" || damaged_offsets(&replica) == expected, "{case}: {:?}", replica.log().damage());
             assert_eq!(failing_offsets(&replica, &sound), expected, "{case}");
             assert!(!replica.repair_from(&sound).expect("repaired"), "{case}: the rest of the log is not copied");
             assert!(is_online(&replica) && !replica.log().has_damage() && replica.content() == sound.content(), "{case}");
             assert!(failing_offsets(&replica, &sound).is_empty() && !replica.set_aside().is_empty(), "{case}");
-            append(&replica, BATCHES, "later");
-            assert_eq!(replica.restart(|dir| assert_eq!(findings(dir).1, [], "{case}")).log().log_end_offset(), BATCHES + 1);
+            append(&replica, BATCH_COUNT, "later");
+            assert_eq!(replica.restart(|dir| assert_eq!(run_check(dir).1, [], "{case}")).log().log_end_offset(), BATCH_COUNT + 1);
         }
     }
 }
 
 #[test]
 fn a_response_never_ends_inside_a_bad_block() {
-    let replica = filled();
-    let _bad = BadSector::new(&replica.segment(0), 6 * BLOCK);
-    let read = replica.log().read(0, 6 * BLOCK as usize + 100, true, FetchIsolation::HighWatermark).expect("read");
+    let replica = filled_replica();
+    let _bad = BadSector::new(&replica.segment(0), 6 * BLOCK_BYTES);
+    let read = replica.log().read(0, 6 * BLOCK_BYTES as usize + 100, true, FetchIsolation::HighWatermark).expect("read");
     assert_eq!(Some(read.records.len() as u64), replica.log().all_segments()[0].position_of(25).expect("read"));
 }
 
 #[test]
-fn a_scrub_passes_bad_blocks_and_records_its_end() {
-    let replica = filled();
-    let _bad = [0, 2].map(|segment| BadSector::new(&replica.segment(segment), BLOCK));
+fn a_scrub_skips_bad_blocks_and_records_its_completion() {
+    let replica = filled_replica();
+    let _bad = [0, 2].map(|segment| BadSector::new(&replica.segment(segment), BLOCK_BYTES));
     let mut scrub = Scrub::resume(Arc::clone(&replica.dirs), 0);
     scrub.begin();
     let mut bytes = 0;
@@ -140,21 +140,21 @@ fn a_scrub_passes_bad_blocks_and_records_its_end() {
 
 #[test]
 fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
-    let sound = filled();
+    let sound = filled_replica();
     for segment in [1, 2] {
-        let (mut replica, twin) = (filled(), filled());
+        let (mut replica, twin) = (filled_replica(), filled_replica());
         let (path, before) = (replica.segment(segment), sound.content());
-        let bad = [&replica, &twin].map(|it| BadSector::new(&it.segment(segment), 3 * BLOCK));
+        let bad = [&replica, &twin].map(|it| BadSector::new(&it.segment(segment), 3 * BLOCK_BYTES));
         for is_clean in [true, false] {
             replica.scrub();
             replica.log().retry_bad_blocks();
             assert!(matches!(replica.repair_from(&twin), Err(RepairError::NoSource(_))));
-            append(&replica, BATCHES, "later");
+            append(&replica, BATCH_COUNT, "later");
             assert_ne!(replica.log().segment_paths().last(), Some(&path), "appends leave a file with a bad block");
             replica.log().flush().expect("flushed");
             replica.dirs.checkpoint_offsets();
             replica = if is_clean { replica.restart(|_| {}) } else { kill(replica) };
-            assert_eq!(failing_offsets(&replica, &sound), offsets_in(&sound, segment, &[3]));
+            assert_eq!(failing_offsets(&replica, &sound), offsets_in_blocks(&sound, segment, &[3]));
         }
         drop(bad);
         assert!(is_online(&replica) && replica.content().starts_with(&before));
@@ -163,19 +163,19 @@ fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
 
 #[test]
 fn replicas_with_different_bad_blocks_repair_each_other() {
-    let (sound, first, second) = (filled(), filled(), filled());
-    let _bad = (bad_blocks(&first.segment(1), &[1, 9]), bad_blocks(&second.segment(1), &[3]));
-    overwrite(&first.segment(1), 11 * BLOCK as usize, b"corrupt too");
+    let (sound, first, second) = (filled_replica(), filled_replica(), filled_replica());
+    let _bad = (inject_bad_blocks(&first.segment(1), &[1, 9]), inject_bad_blocks(&second.segment(1), &[3]));
+    overwrite(&first.segment(1), 11 * BLOCK_BYTES as usize, b"corrupt too");
     for (replica, source) in [(&first, &second), (&second, &first)] {
         // This finds only the first damage.
-        replica.log().read_verified(50, 5 * BLOCK as usize).expect("read");
+        replica.log().read_verified(50, 5 * BLOCK_BYTES as usize).expect("read");
         assert!(!replica.repair_from(source).expect("repaired") && replica.content() == sound.content());
     }
 }
 
 #[test]
 fn a_differently_compacted_log_is_rebuilt_despite_a_bad_block() {
-    let [replica, source] = [true; 2].map(transactional);
+    let [replica, source] = [true; 2].map(transactional_replica);
     clean_within(&source.log(), &source.node.clock, 1 << 20).expect("compacted");
     let _bad = BadSector::new(&replica.segment(0), 0);
     let replica = replica.restart(|_| {});
@@ -187,15 +187,15 @@ fn a_differently_compacted_log_is_rebuilt_despite_a_bad_block() {
 
 #[test]
 fn a_transient_error_leaves_no_damage() {
-    let sound = filled();
+    let sound = filled_replica();
     for reads in 1..=6 {
         for is_scrub in [true, false] {
-            let replica = filled();
-            let bad = BadSector::failing(&replica.segment(1), 3 * BLOCK, reads);
+            let replica = filled_replica();
+            let bad = BadSector::failing(&replica.segment(1), 3 * BLOCK_BYTES, reads);
             if is_scrub {
                 replica.scrub();
             }
-            assert!(failing_offsets(&replica, &sound).is_subset(&offsets_in(&sound, 1, &[3])));
+            assert!(failing_offsets(&replica, &sound).is_subset(&offsets_in_blocks(&sound, 1, &[3])));
             assert!(reads > 1 || !replica.log().has_damage(), "a single error is retried at once");
             drop(bad);
             if is_scrub {
@@ -211,10 +211,10 @@ fn a_transient_error_leaves_no_damage() {
 
 #[test]
 fn a_block_that_is_readable_again_but_corrupt_stays_damaged() {
-    let replica = filled();
-    let bad = BadSector::new(&replica.segment(1), 6 * BLOCK);
+    let replica = filled_replica();
+    let bad = BadSector::new(&replica.segment(1), 6 * BLOCK_BYTES);
     replica.scrub();
-    overwrite(&replica.segment(1), 6 * BLOCK as usize, b"corrupt");
+    overwrite(&replica.segment(1), 6 * BLOCK_BYTES as usize, b"corrupt");
     drop(bad);
     replica.log().retry_bad_blocks();
     assert_eq!(damaged_offsets(&replica), [75].into());
@@ -222,14 +222,14 @@ fn a_block_that_is_readable_again_but_corrupt_stays_damaged() {
 
 #[test]
 fn a_disk_that_fails_writes_too_goes_offline() {
-    type Finder = fn(&Replica);
-    let finders: [Finder; 3] = [
+    type DamageDetector = fn(&Replica);
+    let finders: [DamageDetector; 3] = [
         Replica::scrub,
         |replica| replica.log().retry_bad_blocks(),
         |replica| drop(replica.log().append_as_leader(&plain_batch(START_MS, &["a"]), 0, AppendOrigin::Client)),
     ];
     for find in finders {
-        let replica = filled();
+        let replica = filled_replica();
         let _bad = BadSector::new(&replica.segment(0), 0);
         assert!(replica.log().read_verified(0, 100).is_err() && is_online(&replica));
         faults::fail_with(0, ErrorKind::Other);
@@ -241,10 +241,10 @@ fn a_disk_that_fails_writes_too_goes_offline() {
 
 #[test]
 fn a_repair_that_fails_at_any_step_loses_nothing() {
-    let sound = filled();
+    let sound = filled_replica();
     for operations in (0..).step_by(3) {
-        let replica = filled();
-        let bad = BadSector::new(&replica.segment(1), 3 * BLOCK);
+        let replica = filled_replica();
+        let bad = BadSector::new(&replica.segment(1), 3 * BLOCK_BYTES);
         replica.scrub();
         replica.log().flush().expect("flushed");
         replica.dirs.checkpoint_offsets();
@@ -296,8 +296,8 @@ fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
         (0..RECORDS).for_each(|n| append(&replica, n, "value"));
         replica.log().roll().expect("rolled");
         let (path, mut replica) = (replica.segment(0).with_extension(suffix), replica.restart(|_| {}));
-        let _bad = BadSector::new(&path, block * BLOCK);
-        assert!(fs::read(&path).is_err() && fs::size(&path).expect("read") > Some(block * BLOCK));
+        let _bad = BadSector::new(&path, block * BLOCK_BYTES);
+        assert!(fs::read(&path).is_err() && fs::size(&path).expect("read") > Some(block * BLOCK_BYTES));
         let lookups = |replica: &Replica| {
             for n in (0..RECORDS).step_by(97).chain([RECORDS - 1]) {
                 let batch = replica.log().read_verified(n, 1).expect("read");
@@ -307,85 +307,85 @@ fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
         };
         lookups(&replica);
         replica = replica.restart(|dir| {
-            let found = findings(dir).1;
+            let found = run_check(dir).1;
             assert!(matches!(&found[..], [Finding { path: of, repair: Repair::Lossless(_), .. }] if *of == path), "{found:?}");
         });
         lookups(&replica);
         replica.scrub();
         assert!(is_online(&replica) && !replica.log().has_damage() && fs::read(&path).is_ok(), "{suffix} {block}");
         lookups(&replica);
-        replica.restart(|dir| assert_eq!(findings(dir).1, []));
+        replica.restart(|dir| assert_eq!(run_check(dir).1, []));
     }
 }
 
 #[test]
 fn a_start_rebuilds_the_other_files_of_a_log_that_it_cannot_read() {
     for suffix in [".txnindex", ".snapshot", "transaction-index-checkpoint"] {
-        let replica = transactional(false);
+        let replica = transactional_replica(false);
         let before = committed(&replica.log(), 1000);
         let replica = replica.restart(|_| {});
         let files = fs::list(&replica.log().dir()).expect("listed");
         let bad: Vec<_> = files.iter().filter(|path| path.to_string_lossy().ends_with(suffix)).map(|it| BadSector::new(it, 0)).collect();
         replica.scrub();
         assert!(!bad.is_empty() && is_online(&replica), "{suffix}");
-        assert_eq!(committed(&replica.restart(|dir| drop(findings(dir))).log(), 1000), before, "{suffix}");
+        assert_eq!(committed(&replica.restart(|dir| drop(run_check(dir))).log(), 1000), before, "{suffix}");
     }
 }
 
 #[test]
 fn a_follower_can_truncate_committed_records_with_a_bad_block() {
-    let replica = filled();
-    let _bad = BadSector::new(&replica.segment(2), 9 * BLOCK);
-    assert!(replica.log().truncate_keeping_committed(110).expect("cut") && is_online(&replica));
-    (110..BATCHES).for_each(|n| append(&replica, n, &"x".repeat(1000)));
+    let replica = filled_replica();
+    let _bad = BadSector::new(&replica.segment(2), 9 * BLOCK_BYTES);
+    assert!(replica.log().quarantine_and_truncate(110).expect("cut") && is_online(&replica));
+    (110..BATCH_COUNT).for_each(|n| append(&replica, n, &"x".repeat(1000)));
     replica.scrub();
     assert!(!replica.log().has_damage());
 }
 
 #[test]
-fn the_check_names_a_bad_block_and_its_loss_can_be_accepted() {
-    let sound = filled();
+fn check_reports_a_bad_block_and_accept_loss_removes_it() {
+    let sound = filled_replica();
     for (segment, block) in [(1, 3), (2, 3), (2, last_block(&sound, 2))] {
-        let replica = filled();
+        let replica = filled_replica();
         let path = replica.segment(segment);
-        let _bad = BadSector::new(&path, block * BLOCK);
+        let _bad = BadSector::new(&path, block * BLOCK_BYTES);
         let replica = replica.restart(|dir| {
-            let (log, found) = findings(dir);
+            let (log, found) = run_check(dir);
             let named: Vec<_> = found.iter().map(|it| (&it.path, it.position, &it.repair)).collect();
-            assert_eq!((named, log.repairable), (vec![(&path, Some(block * BLOCK), &Repair::None)], 0));
-            take_ranges_out(dir, 1);
+            assert_eq!((named, log.repairable), (vec![(&path, Some(block * BLOCK_BYTES), &Repair::None)], 0));
+            accept_loss_of_ranges(dir, 1);
         });
-        let (lost, records) = (offsets_in(&sound, segment, &[block]), records_from(&replica.log(), 0, 9999, FetchIsolation::LogEnd));
-        assert!(records.iter().map(|record| record.offset).eq((0..BATCHES).filter(|offset| !lost.contains(offset))));
-        assert_eq!(replica.dirs.log(&tp(0)).map(|log| log.log_end_offset()), Some(BATCHES));
+        let (lost, records) = (offsets_in_blocks(&sound, segment, &[block]), records_from(&replica.log(), 0, 9999, FetchIsolation::LogEnd));
+        assert!(records.iter().map(|record| record.offset).eq((0..BATCH_COUNT).filter(|offset| !lost.contains(offset))));
+        assert_eq!(replica.dirs.log(&tp(0)).map(|log| log.log_end_offset()), Some(BATCH_COUNT));
     }
 }
 
 #[test]
 fn accepting_a_bad_block_that_stops_recovery_keeps_the_batches_after_it() {
-    let sound = filled();
+    let sound = filled_replica();
     let size = sound.log().all_segments()[2].size_bytes();
     for (has_index, is_torn, is_padded) in (0..8).map(|case| (case & 1 > 0, case & 2 > 0, case & 4 > 0)) {
         let case = format!("index {has_index}, torn {is_torn}, padded {is_padded}");
-        let replica = filled();
+        let replica = filled_replica();
         let (path, dir) = (replica.segment(2), replica.log().dir());
         let Replica { dirs, node } = replica;
         drop(dirs);
         let (file, written) = (fs::open_for_writing(&path).expect("opened"), if is_torn { size - 850 } else { size });
         file.set_len(written).expect("cut");
-        file.set_len(if is_padded { size.next_multiple_of(PIECE_BYTES) } else { written }).expect("padded");
-        let _bad = BadSector::new(&path, 3 * BLOCK);
+        file.set_len(if is_padded { size.next_multiple_of(ALIGNMENT_BYTES) } else { written }).expect("padded");
+        let _bad = BadSector::new(&path, 3 * BLOCK_BYTES);
         let advice = format!("wait until it is the leader, then delete {} and start", dir.display());
         if !has_index {
             // The failed recovery empties the indexes.
             let error = Log::load(LogOptions::new(&dir, tp(0), sound.log().config(), node.clock.clone()), false).expect_err("failed");
             assert!(error.to_string().contains(&advice), "{error}");
         }
-        assert!(findings(&dir).1.iter().any(|finding| finding.problem.contains(&advice)), "{case}");
-        assert_eq!(check::accept_loss::accept_loss(&findings(&dir).0).expect("accepted").len(), 1 + usize::from(is_torn), "{case}");
+        assert!(run_check(&dir).1.iter().any(|finding| finding.problem.contains(&advice)), "{case}");
+        assert_eq!(check::accept_loss::accept_loss(&run_check(&dir).0).expect("accepted").len(), 1 + usize::from(is_torn), "{case}");
         let dirs = node.start();
-        let (log, lost) = (dirs.log(&tp(0)).expect("online"), offsets_in(&sound, 2, &[3]));
+        let (log, lost) = (dirs.log(&tp(0)).expect("online"), offsets_in_blocks(&sound, 2, &[3]));
         let kept: Vec<i64> = records_from(&log, 0, 9999, FetchIsolation::LogEnd).iter().map(|record| record.offset).collect();
-        assert_eq!(kept, (0..BATCHES - i64::from(is_torn)).filter(|offset| !lost.contains(offset)).collect::<Vec<_>>(), "{case}");
+        assert_eq!(kept, (0..BATCH_COUNT - i64::from(is_torn)).filter(|offset| !lost.contains(offset)).collect::<Vec<_>>(), "{case}");
     }
 }

@@ -6,7 +6,7 @@ use crate::storage::log::tests::{START_MS, plain_batch, produce};
 
 /// Returns a node whose four checkpoints name partition 0: it starts at 5, and is synced, replicated
 /// and compacted up to 10.
-fn checkpointed() -> (Node, LogDirs) {
+fn node_with_checkpoints() -> (Node, LogDirs) {
     let node = Node::new(1);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
@@ -17,50 +17,50 @@ fn checkpointed() -> (Node, LogDirs) {
     log.cleaning().set_cleaned_to(Some(10));
     log.flush().expect("flushed");
     dirs.checkpoint_dir(0).expect("written");
-    assert_eq!(entries(&node), [10, 5, 10, 10]);
+    assert_eq!(checkpointed_offsets(&node), [10, 5, 10, 10]);
     (node, dirs)
 }
 
-fn entries(node: &Node) -> [i64; 4] {
+fn checkpointed_offsets(node: &Node) -> [i64; 4] {
     [RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT]
         .map(|name| checkpoint::read_offsets(&node.dirs[0].path().join(name)).expect("read").get(&tp(0)).copied().unwrap_or(0))
 }
 
 #[test]
 fn a_truncation_lowers_the_checkpoints_before_it_returns() {
-    let (node, dirs) = checkpointed();
+    let (node, dirs) = node_with_checkpoints();
     let log = dirs.log(&tp(0)).expect("there");
     log.truncate_to(7).expect("cut");
-    assert_eq!(entries(&node), [7, 5, 7, 7]);
+    assert_eq!(checkpointed_offsets(&node), [7, 5, 7, 7]);
     log.truncate_fully_and_start_at(2).expect("emptied");
-    assert_eq!(entries(&node), [2; 4]);
+    assert_eq!(checkpointed_offsets(&node), [2; 4]);
 }
 
 #[test]
 fn a_recovery_that_cuts_the_log_lowers_the_checkpoints() {
-    let (node, dirs) = checkpointed();
+    let (node, dirs) = node_with_checkpoints();
     let log = dirs.log(&tp(0)).expect("there");
     let (path, size) = (log.segment_paths().remove(0), log.size_bytes());
     drop((dirs, log));
     fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, size / 10 * 8).expect("cut");
     let dirs = node.start();
     assert_eq!(dirs.log(&tp(0)).expect("there").log_end_offset(), 8);
-    let [recovery_point, start, _, cleaned_to] = entries(&node);
+    let [recovery_point, start, _, cleaned_to] = checkpointed_offsets(&node);
     assert_eq!((recovery_point, start, cleaned_to), (8, 5, 8));
 }
 
 #[test]
-fn a_partition_whose_directory_was_removed_inherits_nothing() {
-    let (node, dirs) = checkpointed();
+fn a_removed_partition_directory_leaves_no_stale_checkpoints() {
+    let (node, dirs) = node_with_checkpoints();
     drop(dirs);
     fs::remove_dir_all(&node.dirs[0].path().join("t-0")).expect("removed");
     node.create(&node.start(), 0);
-    assert_eq!(entries(&node), [0; 4]);
+    assert_eq!(checkpointed_offsets(&node), [0; 4]);
 }
 
 #[test]
 fn a_partition_whose_segments_were_removed_keeps_its_start() {
-    let (node, dirs) = checkpointed();
+    let (node, dirs) = node_with_checkpoints();
     fs::remove_file(&dirs.log(&tp(0)).expect("there").segment_paths()[0]).expect("removed");
     drop(dirs);
     node.start().shutdown(1);
@@ -69,12 +69,12 @@ fn a_partition_whose_segments_were_removed_keeps_its_start() {
 
 #[test]
 fn deleted_records_stay_deleted_after_a_kill() {
-    let (node, dirs) = checkpointed();
+    let (node, dirs) = node_with_checkpoints();
     let log = dirs.log(&tp(0)).expect("there");
     log.delete_records_before(6).expect("deleted");
-    assert_eq!(entries(&node)[1], 6);
+    assert_eq!(checkpointed_offsets(&node)[1], 6);
     log.maybe_increment_log_start_offset(7).expect("followed");
-    assert_eq!(entries(&node)[1], 6, "a follower's logs share one write");
+    assert_eq!(checkpointed_offsets(&node)[1], 6, "a follower's logs share one write");
     dirs.remove_deleted();
     drop((dirs, log));
     assert_eq!(node.start().log(&tp(0)).expect("there").log_start_offset(), 7);

@@ -16,13 +16,13 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 
 pub(super) const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
-const WHILE_LOADING: &str = ".kafka_cleanshutdown.loading";
+const LOADING_MARKER_FILE: &str = ".kafka_cleanshutdown.loading";
 
 /// Returns whether the logs in `dir` need no recovery, and the broker's epoch or -1.
 pub(super) fn read(dir: &Path) -> Result<(bool, i64), StorageError> {
     let (is_clean, content) = match fs::read_if_exists(&dir.join(CLEAN_SHUTDOWN_FILE))? {
         Some(content) => (true, Some(content)),
-        None => (false, fs::read_if_exists(&dir.join(WHILE_LOADING))?),
+        None => (false, fs::read_if_exists(&dir.join(LOADING_MARKER_FILE))?),
     };
     // Older releases leave an empty file, which means a clean stop with an unknown epoch.
     let json: Option<serde_json::Value> = content.and_then(|content| serde_json::from_slice(&content).ok());
@@ -36,7 +36,7 @@ pub(super) fn write(dir: &Path, broker_epoch: i64) -> Result<(), StorageError> {
 
 /// Removes the file under both names, durably.
 pub(in crate::storage) fn remove(dir: &Path) -> Result<(), StorageError> {
-    let paths = [CLEAN_SHUTDOWN_FILE, WHILE_LOADING].map(|name| dir.join(name));
+    let paths = [CLEAN_SHUTDOWN_FILE, LOADING_MARKER_FILE].map(|name| dir.join(name));
     if paths.iter().all(|path| matches!(fs::size(path), Ok(None))) {
         return Ok(());
     }
@@ -46,7 +46,7 @@ pub(in crate::storage) fn remove(dir: &Path) -> Result<(), StorageError> {
 
 /// Makes the next start recover the logs if this one ends while it loads them (KAFKA-10471).
 pub(super) fn begin_loading(dir: &Dir) -> Result<(), StorageError> {
-    if dir.had_clean_shutdown { fs::rename(&dir.path.join(CLEAN_SHUTDOWN_FILE), &dir.path.join(WHILE_LOADING)) } else { Ok(()) }
+    if dir.had_clean_shutdown { fs::rename(&dir.path.join(CLEAN_SHUTDOWN_FILE), &dir.path.join(LOADING_MARKER_FILE)) } else { Ok(()) }
 }
 
 impl LogDirs {
@@ -57,7 +57,7 @@ impl LogDirs {
         }
         for dir in self.dirs.iter().filter(|dir| dir.had_clean_shutdown && dir.health.is_online()) {
             // Either name is safe if the rename fails or is lost in a power failure.
-            let _ = fs::rename_unsynced(&dir.path.join(WHILE_LOADING), &dir.path.join(CLEAN_SHUTDOWN_FILE));
+            let _ = fs::rename_unsynced(&dir.path.join(LOADING_MARKER_FILE), &dir.path.join(CLEAN_SHUTDOWN_FILE));
         }
     }
 

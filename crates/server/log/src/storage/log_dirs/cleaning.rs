@@ -40,14 +40,14 @@ pub(super) struct SharedCleanerState {
     throttle: Throttle,
     choosing: Mutex<()>,
     /// Locked after the map of logs.
-    compacted: Mutex<Compacted>,
+    compacted: Mutex<CompactedPartitions>,
     stopping: AtomicBool,
     metrics: Mutex<CleanerMetrics>,
 }
 
 /// The partitions with compaction, so that the cleaners need not ask every log in every round.
 #[derive(Default)]
-struct Compacted {
+struct CompactedPartitions {
     /// The log insertion count and config change count at which the list was built.
     as_of: (u64, u64),
     partitions: Vec<TopicPartition>,
@@ -98,7 +98,7 @@ impl LogDirs {
 
     fn clean_filthiest(&self) -> bool {
         // A thread that is selecting a log may be stuck on a hung disk.
-        let is_abandoned = self.dirs.iter().any(|dir| dir.health.is_given_up());
+        let is_abandoned = self.dirs.iter().any(|dir| dir.health.is_offline_after_hang());
         let choosing = (!is_abandoned).then(|| self.cleaners.choosing.lock());
         let Some((hosted, cleanable)) = self.filthiest() else { return false };
         let Some(running) = hosted.log.cleaning().begin() else { return false };
@@ -106,7 +106,7 @@ impl LogDirs {
         let gets_ahead = self.clean_log(&hosted, &cleanable);
         drop(running);
         // If the write fails, the part missing from the checkpoint is compacted again.
-        let _ = self.checkpoint_dir_cleaned(hosted.dir);
+        let _ = self.write_cleaner_checkpoint(hosted.dir);
         gets_ahead
     }
 
@@ -117,7 +117,7 @@ impl LogDirs {
         let as_of = (logs.insertions, self.chores.config_changes());
         if known.as_of != as_of {
             let compacted = logs.iter().filter(|(_, hosted)| hosted.log.config().cleanup_policy.compact);
-            *known = Compacted { as_of, partitions: compacted.map(|(topic_partition, _)| topic_partition.clone()).collect() };
+            *known = CompactedPartitions { as_of, partitions: compacted.map(|(topic_partition, _)| topic_partition.clone()).collect() };
         }
         let found = known.partitions.iter().filter_map(|topic_partition| logs.get(topic_partition));
         found.filter(|hosted| self.is_online(hosted)).cloned().collect()
@@ -209,7 +209,7 @@ impl LogDirs {
         let cleaner_deletes = self.cleaner_config().enable;
         let mine = |log: &&Arc<Log>| !(cleaner_deletes && log.config().cleanup_policy.compact) || log.is_tiered();
         let delete = |log: &Arc<Log>| {
-            if log.unconfirmed_due().is_some() {
+            if log.offset_awaiting_confirmation().is_some() {
                 log.wake_tier();
             }
             log.delete_old_segments().ok()
@@ -232,7 +232,7 @@ impl LogDirs {
         }
     }
 
-    pub(super) fn checkpoint_dir_cleaned(&self, index: usize) -> Result<(), StorageError> {
+    pub(super) fn write_cleaner_checkpoint(&self, index: usize) -> Result<(), StorageError> {
         self.write_checkpoint(index, CLEANER_OFFSET_CHECKPOINT, |log| log.cleaning().cleaned_to())
     }
 

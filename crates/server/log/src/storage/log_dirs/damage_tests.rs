@@ -17,7 +17,7 @@ use crate::storage::log::FetchIsolation;
 use crate::storage::log::tests::{START_MS, bytes_of, plain_batch, produce};
 use crate::storage::segment::Segment;
 
-const BATCHES: i64 = 60;
+const BATCH_COUNT: i64 = 60;
 
 fn config(compact: bool) -> Arc<LogConfig> {
     let cleanup_policy = CleanupPolicy { compact, delete: !compact };
@@ -39,9 +39,9 @@ impl Replica {
     }
 
     /// Returns a replica with batches of two records, in several segments.
-    fn filled() -> Replica {
+    fn with_records() -> Replica {
         let replica = Replica::empty(false);
-        for n in 0..BATCHES {
+        for n in 0..BATCH_COUNT {
             produce(&replica.log(), &plain_batch(START_MS + n, &[&format!("a{n:02}"), &format!("b{n:02}")]));
         }
         replica
@@ -127,7 +127,7 @@ fn is_damage<T>(result: &Result<T, ReadError>) -> bool {
 
 /// Reads at every offset, in an order of its own. Each read must fail, or return the sound replica's
 /// batches but for their leader epochs, which nothing covers. Returns the offsets that failed.
-pub(super) fn unreadable(log: &Log, sound: &Log, random: &mut Random) -> BTreeSet<i64> {
+pub(super) fn find_unreadable_offsets(log: &Log, sound: &Log, random: &mut Random) -> BTreeSet<i64> {
     let batches = |bytes: Vec<u8>| -> Vec<Vec<u8>> {
         Batches::new(&bytes).map_while(Result::ok).map(|batch| [&batch.bytes()[..12], &batch.bytes()[16..]].concat()).collect()
     };
@@ -148,13 +148,13 @@ pub(super) fn unreadable(log: &Log, sound: &Log, random: &mut Random) -> BTreeSe
 }
 
 #[test]
-fn histories_of_damage_in_an_old_segment() {
-    let sound = Replica::filled();
-    histories::play("histories_of_damage_in_an_old_segment", 40, |seed| {
-        let (mut random, mut replica) = (Random::new(seed), Replica::filled());
+fn random_histories_with_a_corrupt_old_segment() {
+    let sound = Replica::with_records();
+    histories::play("random_histories_with_a_corrupt_old_segment", 40, |seed| {
+        let (mut random, mut replica) = (Random::new(seed), Replica::with_records());
         let path = replica.segment(random.below(3) as usize);
         let (all, content) = (replica.content(), fs::read(&path).expect("read"));
-        let batch_bytes = replica.log().size_bytes() as usize / BATCHES as usize;
+        let batch_bytes = replica.log().size_bytes() as usize / BATCH_COUNT as usize;
         let batch = random.below((content.len() / batch_bytes) as u64) as usize * batch_bytes;
         let (position, bytes) = match seed % 4 {
             0 => {
@@ -163,7 +163,7 @@ fn histories_of_damage_in_an_old_segment() {
             }
             1 => (random.below(content.len() as u64) as usize, vec![0; 100 + random.below(400) as usize]),
             // Valid batches from a different position.
-            2 => (batch, all[random.below(BATCHES as u64 - 3) as usize * batch_bytes..][..batch_bytes * (1 + seed as usize % 3)].to_vec()),
+            2 => (batch, all[random.below(BATCH_COUNT as u64 - 3) as usize * batch_bytes..][..batch_bytes * (1 + seed as usize % 3)].to_vec()),
             // A block from a different position, starting inside a batch.
             _ => (batch + 30 + random.below(40) as usize, all[random.below(1000) as usize..][..512].to_vec()),
         };
@@ -183,21 +183,21 @@ fn histories_of_damage_in_an_old_segment() {
         if random.one_in(2) {
             replica.scrub();
         }
-        let failed = unreadable(&log, &sound.log(), &mut random);
+        let failed = find_unreadable_offsets(&log, &sound.log(), &mut random);
         let named: BTreeSet<i64> = log.damage().into_iter().flat_map(|damage| damage.offsets).collect();
         // The read that finds the damage can fail for an offset that a damaged header claims.
         assert!(failed.difference(&named).count() <= 1 && named.len() <= 24, "{failed:?} {:?}", log.damage());
-        assert_eq!(unreadable(&log, &sound.log(), &mut random), named);
+        assert_eq!(find_unreadable_offsets(&log, &sound.log(), &mut random), named);
         replica.repair_from(&sound).expect("repaired");
-        assert!(unreadable(&replica.log(), &sound.log(), &mut random).is_empty());
+        assert!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut random).is_empty());
         assert_eq!(replica.set_aside().is_empty(), named.is_empty());
         assert!(replica.content() == all || named.is_empty(), "{:?}", log.damage());
     });
 }
 
 /// Returns a replica whose second segment begins with zeroes, and the first offset there.
-fn zeroed() -> (Replica, i64) {
-    let replica = Replica::filled();
+fn replica_with_zeroed_segment() -> (Replica, i64) {
+    let replica = Replica::with_records();
     overwrite(&replica.segment(1), 0, &[0; 100]);
     let offset = replica.log().all_segments()[1].base_offset();
     (replica, offset)
@@ -225,7 +225,7 @@ fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
         }),
     ];
     for (name, stops) in readers {
-        let (replica, offset) = zeroed();
+        let (replica, offset) = replica_with_zeroed_segment();
         let before = replica.content();
         assert!(stops(&replica, offset), "{name}");
         let found: Vec<_> = replica.log().damage().into_iter().map(|it| (it.path, it.bytes.start, it.offsets)).collect();
@@ -238,25 +238,25 @@ fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
 #[test]
 fn the_active_segment_is_verified_for_a_copy_and_once_it_has_aged() {
     for is_aged in [false, true] {
-        let replica = Replica::filled();
-        let (log, offset) = (replica.log(), BATCHES * 2 - 1);
+        let replica = Replica::with_records();
+        let (log, offset) = (replica.log(), BATCH_COUNT * 2 - 1);
         let active = log.all_segments().pop().expect("a segment");
         overwrite(active.path(), active.size_bytes() as usize - 3, b"x");
         assert!(log.read(offset, 100, true, FetchIsolation::HighWatermark).is_ok());
         (0..2).filter(|_| is_aged).for_each(|_| log.age());
         assert!(is_damage(&log.read(offset, 100, true, if is_aged { FetchIsolation::HighWatermark } else { FetchIsolation::LogEnd })));
-        assert!(!replica.repair_from(&Replica::filled()).expect("repaired"));
+        assert!(!replica.repair_from(&Replica::with_records()).expect("repaired"));
         assert!(log.read_verified(offset, 100).is_ok());
     }
 }
 
 #[test]
 fn a_segment_with_a_lost_tail_is_reported_as_corrupt() {
-    let (sound, replica) = (Replica::filled(), Replica::filled());
-    let (path, batch_bytes) = (replica.segment(1), replica.log().size_bytes() / BATCHES as u64);
+    let (sound, replica) = (Replica::with_records(), Replica::with_records());
+    let (path, batch_bytes) = (replica.segment(1), replica.log().size_bytes() / BATCH_COUNT as u64);
     let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, batch_bytes * 2).expect("cut"));
     let lost = replica.log().all_segments()[1].base_offset() + 4..replica.log().all_segments()[2].base_offset();
-    assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect());
+    assert_eq!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect());
     assert!(replica.repair_from(&sound).expect("repaired"));
     assert!(replica.content() == sound.content());
 }
@@ -264,7 +264,7 @@ fn a_segment_with_a_lost_tail_is_reported_as_corrupt() {
 #[test]
 fn the_time_index_shows_that_a_segment_has_lost_its_last_batch() {
     for (is_clean, scrubs) in [(true, false), (true, true), (false, false)] {
-        let (sound, replica) = (Replica::filled(), Replica::filled());
+        let (sound, replica) = (Replica::with_records(), Replica::with_records());
         let (path, next) = (replica.segment(1), sound.log().all_segments()[2].base_offset());
         let position = sound.log().all_segments()[1].position_of(next - 1).expect("read").expect("there");
         replica.log().flush().expect("flushed");
@@ -275,22 +275,22 @@ fn the_time_index_shows_that_a_segment_has_lost_its_last_batch() {
         // The offset index has no entry for the last batch.
         fs::write(&path.with_extension("index"), &[]).expect("emptied");
         let replica = Replica { dirs: Arc::new(node.start()), node };
-        replica.log().update_high_watermark(BATCHES * 2);
+        replica.log().update_high_watermark(BATCH_COUNT * 2);
         if scrubs {
             replica.scrub();
             assert!(replica.log().has_damage());
         }
-        assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), (next - 2..next).collect(), "{is_clean}");
+        assert_eq!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)), (next - 2..next).collect(), "{is_clean}");
         assert!(replica.repair_from(&sound).expect("repaired") && replica.content() == sound.content());
     }
 }
 
 #[test]
 fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
-    let ((replica, offset), (twin, _)) = (zeroed(), zeroed());
+    let ((replica, offset), (twin, _)) = (replica_with_zeroed_segment(), replica_with_zeroed_segment());
     replica.scrub();
     let with_hole = Replica::empty(false);
-    for batch in Batches::new(&Replica::filled().content()).flatten().filter(|batch| batch.header().base_offset != offset) {
+    for batch in Batches::new(&Replica::with_records().content()).flatten().filter(|batch| batch.header().base_offset != offset) {
         with_hole.log().append_as_follower(batch.bytes()).expect("appended");
     }
     let before = replica.content();
@@ -303,7 +303,7 @@ fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
 
 #[test]
 fn a_differently_compacted_log_is_rebuilt_entirely() {
-    let [replica, source] = [true; 2].map(transactional);
+    let [replica, source] = [true; 2].map(transactional_replica);
     clean_within(&source.log(), &source.node.clock, 1 << 20).expect("compacted");
     overwrite(&replica.segment(0), 0, &[0; 300]);
     replica.scrub();
@@ -316,14 +316,14 @@ fn a_differently_compacted_log_is_rebuilt_entirely() {
 
 #[test]
 fn a_truncation_into_damage_leaves_no_hole() {
-    let (replica, offset) = zeroed();
+    let (replica, offset) = replica_with_zeroed_segment();
     replica.log().truncate_to(offset + 2).expect("cut");
     assert_eq!((replica.log().log_end_offset(), replica.log().has_damage()), (offset, false));
 }
 
 #[test]
 fn recovery_keeps_the_segments_after_a_damaged_end_and_the_synced_bytes_that_it_cuts() {
-    let replica = Replica::filled();
+    let replica = Replica::with_records();
     let (log, count) = (replica.log(), replica.log().segment_count());
     log.flush().expect("flushed");
     replica.dirs.checkpoint_offsets();
@@ -341,7 +341,7 @@ fn recovery_keeps_the_segments_after_a_damaged_end_and_the_synced_bytes_that_it_
 
 #[test]
 fn a_scrub_resumes_after_a_restart() {
-    let (replica, _) = zeroed();
+    let (replica, _) = replica_with_zeroed_segment();
     let total = replica.content().len() as u64;
     let mut scrub = Scrub::resume(Arc::clone(&replica.dirs), 0);
     scrub.begin();
@@ -356,11 +356,11 @@ fn a_scrub_resumes_after_a_restart() {
     assert!(first > 0 && first + rest == total && replica.log().has_damage());
 }
 
-fn take_damage_out(dir: &Path) {
-    take_ranges_out(dir, 1);
+fn run_accept_loss(dir: &Path) {
+    accept_loss_of_ranges(dir, 1);
 }
 
-pub(super) fn take_ranges_out(dir: &Path, count: usize) {
+pub(super) fn accept_loss_of_ranges(dir: &Path, count: usize) {
     let check = || {
         let mut findings: Vec<Finding> = Vec::new();
         let mut report = |finding| findings.push(finding);
@@ -373,7 +373,7 @@ pub(super) fn take_ranges_out(dir: &Path, count: usize) {
 }
 
 /// Returns a replica with transactions of one record, of which every third is aborted.
-pub(super) fn transactional(compact: bool) -> Replica {
+pub(super) fn transactional_replica(compact: bool) -> Replica {
     let replica = Replica::empty(compact);
     for n in 0..40 {
         produce(&replica.log(), &batch(7, n, true, &[(&format!("k{}", n % 9), Some(&n.to_string()))]));
@@ -383,13 +383,13 @@ pub(super) fn transactional(compact: bool) -> Replica {
 }
 
 #[test]
-fn an_accepted_loss_of_a_marker_leaves_its_transaction_as_it_ended() {
+fn accept_loss_of_a_marker_preserves_the_transaction_outcome() {
     // An abort before a commit, a commit before a commit, and a commit before an abort.
     for marker in [1, 3, 5] {
-        let replica = transactional(false);
+        let replica = transactional_replica(false);
         let (before, segment) = (committed(&replica.log(), 1000), replica.log().all_segments().remove(0));
         overwrite(segment.path(), segment.position_of(marker).expect("read").expect("there") as usize + 30, b"x");
-        assert_eq!(committed(&replica.restart(take_damage_out).log(), 1000), before, "{marker}");
+        assert_eq!(committed(&replica.restart(run_accept_loss).log(), 1000), before, "{marker}");
     }
 }
 
@@ -417,7 +417,7 @@ fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
         let places: Vec<_> = damaged.iter().map(place).collect();
         let replica = replica.restart(|dir| {
             places.iter().for_each(|(path, position)| overwrite(path, *position, b"x"));
-            take_ranges_out(dir, damaged.len());
+            accept_loss_of_ranges(dir, damaged.len());
         });
         if next_is_open {
             end_transaction(&replica.log(), 7, false);
@@ -434,7 +434,7 @@ fn an_accepted_loss_keeps_a_commit_before_an_abort_without_records() {
     [true, false].into_iter().for_each(|commits| end_transaction(&replica.log(), 7, commits));
     let (before, segment) = (committed(&replica.log(), 1000), replica.log().all_segments().remove(0));
     overwrite(segment.path(), segment.position_of(1).expect("read").expect("there") as usize + 30, b"x");
-    assert_eq!(committed(&replica.restart(take_damage_out).log(), 1000), before);
+    assert_eq!(committed(&replica.restart(run_accept_loss).log(), 1000), before);
 }
 
 #[test]
@@ -459,7 +459,7 @@ fn a_damaged_abort_marker_does_not_cut_the_active_segment() {
 
 #[test]
 fn a_base_offset_that_is_too_low_is_found_by_a_read_that_begins_there() {
-    let replica = Replica::filled();
+    let replica = Replica::with_records();
     let position = replica.log().all_segments()[0].position_of(34).expect("read").expect("there");
     for (position, offset) in [(position, 34), (position - 162, 30)] {
         overwrite(&replica.segment(0), position as usize + 7, &[offset as u8 - 1]);
@@ -469,7 +469,7 @@ fn a_base_offset_that_is_too_low_is_found_by_a_read_that_begins_there() {
 
 #[test]
 fn differently_compacted_corrupt_replicas_repair_each_other() {
-    let [first, second] = [true; 2].map(transactional);
+    let [first, second] = [true; 2].map(transactional_replica);
     clean_within(&second.log(), &second.node.clock, 1 << 20).expect("compacted");
     let last_values = |replica: &Replica| last_values(committed(&replica.log(), 1000));
     let (before, old) = (last_values(&second), second.log().segment_count() - 2);
@@ -484,15 +484,15 @@ fn differently_compacted_corrupt_replicas_repair_each_other() {
 
 #[test]
 fn accept_loss_removes_only_the_corrupt_offsets() {
-    let (replica, offset) = zeroed();
-    let replica = replica.restart(take_damage_out);
+    let (replica, offset) = replica_with_zeroed_segment();
+    let replica = replica.restart(run_accept_loss);
     let records = crate::storage::log::tests::records_from(&replica.log(), 0, 1000, FetchIsolation::HighWatermark);
-    assert!(records.iter().map(|record| record.offset).eq((0..offset).chain(offset + 4..BATCHES * 2)));
+    assert!(records.iter().map(|record| record.offset).eq((0..offset).chain(offset + 4..BATCH_COUNT * 2)));
     assert_eq!(replica.set_aside().len(), 1);
 }
 
 #[test]
-fn a_copy_that_was_cut_in_a_gap_gets_the_records_that_fill_it() {
+fn a_replica_truncated_in_an_offset_gap_refetches_the_gap() {
     let replica = Replica::empty(true);
     let append = |offset: i64, epoch: i32| {
         let mut batch = plain_batch(START_MS, &["value"]);
@@ -517,11 +517,11 @@ fn a_copy_that_was_cut_in_a_gap_gets_the_records_that_fill_it() {
 #[test]
 fn an_orphan_index_reveals_a_lost_segment() {
     for n in [0, 1] {
-        let (sound, replica) = (Replica::filled(), Replica::filled());
+        let (sound, replica) = (Replica::with_records(), Replica::with_records());
         let (path, segments) = (replica.segment(n), sound.log().all_segments());
         let replica = replica.restart(|_| fs::remove_file(&path).expect("removed")).restart(|_| {});
         let lost = segments[n].base_offset()..segments[n + 1].base_offset();
-        assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect());
+        assert_eq!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect());
         replica.repair_from(&sound).expect("repaired");
         assert!(replica.content() == sound.content());
     }
@@ -530,7 +530,7 @@ fn an_orphan_index_reveals_a_lost_segment() {
 #[test]
 fn a_lost_or_short_segment_is_detected_before_the_next_checkpoint() {
     for (n, batches_left) in [(0, Some(0)), (1, Some(0)), (1, Some(3)), (1, None)] {
-        let (sound, mut replica) = (Replica::filled(), Replica::filled());
+        let (sound, mut replica) = (Replica::with_records(), Replica::with_records());
         let (path, segments) = (replica.segment(n), sound.log().all_segments());
         replica.log().flush().expect("flushed");
         // Two kills in a row.
@@ -538,20 +538,20 @@ fn a_lost_or_short_segment_is_detected_before_the_next_checkpoint() {
             let Replica { dirs, node } = replica;
             drop(dirs);
             if is_first {
-                let shorten = |batches: usize| fs::write(&path, &fs::read(&path)?[..batches * sound.content().len() / BATCHES as usize]);
+                let shorten = |batches: usize| fs::write(&path, &fs::read(&path)?[..batches * sound.content().len() / BATCH_COUNT as usize]);
                 batches_left.map_or_else(|| fs::remove_file(&path), shorten).expect("lost");
             }
             replica = Replica { dirs: Arc::new(node.start()), node };
-            replica.log().update_high_watermark(BATCHES * 2);
+            replica.log().update_high_watermark(BATCH_COUNT * 2);
             let lost = segments[n].base_offset() + 2 * batches_left.unwrap_or(0) as i64..segments[n + 1].base_offset();
-            assert_eq!(unreadable(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect(), "{n} {batches_left:?} {is_first}");
+            assert_eq!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect(), "{n} {batches_left:?} {is_first}");
         }
     }
 }
 
 #[test]
 fn a_lost_segment_is_detected_despite_compaction_leftovers() {
-    let replica = transactional(true);
+    let replica = transactional_replica(true);
     clean_within(&replica.log(), &replica.node.clock, 1 << 20).expect("compacted");
     let path = replica.segment(1);
     assert!(fs::exists(&path.with_extension("log.deleted")));
@@ -561,9 +561,9 @@ fn a_lost_segment_is_detected_despite_compaction_leftovers() {
 #[test]
 fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
     for is_clean in [true, false] {
-        let (sound, replica) = (Replica::filled(), Replica::filled());
+        let (sound, replica) = (Replica::with_records(), Replica::with_records());
         let active = replica.log().all_segments().pop().expect("a segment");
-        let position = active.position_of(BATCHES * 2 - 1).expect("read").expect("there") as usize;
+        let position = active.position_of(BATCH_COUNT * 2 - 1).expect("read").expect("there") as usize;
         let replica = replica.restart(|dir| {
             overwrite(active.path(), position + 6, &[1]);
             if !is_clean {
@@ -573,20 +573,20 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
         if is_clean {
             assert!(replica.log().has_damage() && replica.repair_from(&sound).is_ok() && replica.content() == sound.content());
         } else {
-            assert_eq!(replica.log().gap_before_last_batch().map(|gap| gap.start), Some(BATCHES * 2 - 2));
+            assert_eq!(replica.log().gap_before_last_batch().map(|gap| gap.start), Some(BATCH_COUNT * 2 - 2));
             replica.log().update_config(config(true));
             assert_eq!(replica.log().gap_before_last_batch(), None, "compaction can have left it");
             replica.log().update_config(config(false));
             // The leader says where its log ends.
-            replica.log().truncate_keeping_committed(BATCHES * 2).expect("cut");
-            assert_eq!(replica.log().log_end_offset(), BATCHES * 2 - 2);
+            replica.log().quarantine_and_truncate(BATCH_COUNT * 2).expect("cut");
+            assert_eq!(replica.log().log_end_offset(), BATCH_COUNT * 2 - 2);
         }
     }
 }
 
 #[test]
-fn a_time_index_that_has_lost_its_end_hides_no_record() {
-    let replica = Replica::filled();
+fn a_truncated_time_index_hides_no_record() {
+    let replica = Replica::with_records();
     let path = replica.segment(0).with_extension("timeindex");
     let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 24).expect("cut"));
     assert_eq!(replica.log().offset_for_timestamp(START_MS + 15).expect("read").map(|found| found.offset), Some(30));
@@ -608,7 +608,7 @@ fn a_lost_single_batch_first_segment_is_detected_after_a_kill() {
 }
 
 #[test]
-fn an_accepted_loss_of_a_whole_segment_keeps_the_abort_that_ended_there() {
+fn accept_loss_of_a_whole_segment_preserves_its_abort_marker() {
     let replica = Replica::empty(false);
     produce(&replica.log(), &batch(7, 0, true, &[("aborted", Some("value"))]));
     replica.log().roll().expect("rolled");
@@ -617,12 +617,12 @@ fn an_accepted_loss_of_a_whole_segment_keeps_the_abort_that_ended_there() {
     produce(&replica.log(), &batch(7, 1, true, &[("committed", Some("value"))]));
     end_transaction(&replica.log(), 7, true);
     let (before, path) = (committed(&replica.log(), 1000), replica.segment(1));
-    let replica = replica.restart(|_| fs::remove_file(&path).expect("removed")).restart(take_damage_out);
+    let replica = replica.restart(|_| fs::remove_file(&path).expect("removed")).restart(run_accept_loss);
     assert_eq!(committed(&replica.log(), 1000), before);
 }
 
 #[test]
-fn retention_looks_at_the_batches_that_a_time_index_has_lost() {
+fn retention_considers_batches_missing_from_the_time_index() {
     let replica = Replica::empty(false);
     for n in 0..30 {
         produce(&replica.log(), &plain_batch(START_MS - DAY_MS * if n == 10 { 2 } else { 8 }, &["aaa", "bbb"]));

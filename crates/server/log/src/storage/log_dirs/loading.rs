@@ -28,7 +28,7 @@ use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
 const PROGRESS_INTERVAL_MS: u64 = 1000;
 
 /// Returns the config of a topic.
-pub(super) type Configs<'a> = &'a (dyn Fn(&str) -> Arc<LogConfig> + Sync);
+pub(super) type TopicConfigLookup<'a> = &'a (dyn Fn(&str) -> Arc<LogConfig> + Sync);
 
 struct Checkpoints {
     recovery_points: BTreeMap<TopicPartition, i64>,
@@ -54,7 +54,7 @@ type LogPaths = Vec<(PathBuf, TopicPartition)>;
 impl LogDirs {
     /// Loads every partition's log, in parallel. `config` returns a topic's config. A directory
     /// that fails goes offline.
-    pub fn load(&self, config: Configs<'_>) {
+    pub fn load(&self, config: TopicConfigLookup<'_>) {
         self.load_before_metadata(config);
         self.forget_clean_shutdown();
         self.resolve_duplicates(&|_| true);
@@ -64,7 +64,7 @@ impl LogDirs {
     /// As [`LogDirs::load`], for a broker that does not know yet which logs the cluster expects here.
     /// It calls [`LogDirs::settle`] when it does.
     #[doc(hidden)]
-    pub fn load_before_metadata(&self, config: Configs<'_>) {
+    pub fn load_before_metadata(&self, config: TopicConfigLookup<'_>) {
         let recovery_points = Mutex::new(Vec::new());
         std::thread::scope(|scope| {
             for index in 0..self.dirs.len() {
@@ -90,7 +90,7 @@ impl LogDirs {
         }
     }
 
-    fn load_dir(&self, index: usize, config: Configs<'_>) -> Result<Checkpoints, StorageError> {
+    fn load_dir(&self, index: usize, config: TopicConfigLookup<'_>) -> Result<Checkpoints, StorageError> {
         let dir = &self.dirs[index];
         let began_ms = self.options.clock.monotonic_ms();
         clean_shutdown::begin_loading(dir)?;
@@ -155,7 +155,7 @@ impl LogDirs {
                     "{} contains committed records that were truncated from their log; ottla check says how to restore them",
                     path.display()
                 );
-                dir.health.cut_records().push(path);
+                dir.health.truncated_record_dirs().push(path);
             } else if name.ends_with(STRAY_DIR_SUFFIX) || name.ends_with(FUTURE_DIR_SUFFIX) {
                 tracing::warn!(path = %path.display(), "skipping a stray or unfinished replica directory");
             } else if let Some(topic_partition) = parse_topic_partition_name(&path) {
@@ -173,7 +173,7 @@ impl LogDirs {
         path: &std::path::Path,
         topic_partition: &TopicPartition,
         checkpoints: &Checkpoints,
-        config: Configs<'_>,
+        config: TopicConfigLookup<'_>,
     ) -> Result<(), StorageError> {
         let dir = &self.dirs[index];
         let options = LogOptions {
@@ -186,7 +186,7 @@ impl LogDirs {
         let log = Log::load(options, checkpoints.log_start_offsets.contains_key(topic_partition))?;
         log.update_high_watermark(checkpoints.high_watermarks.get(topic_partition).copied().unwrap_or(0));
         log.cleaning().set_cleaned_to(checkpoints.cleaned_to.get(topic_partition).map(|offset| log.log_end_offset().min(*offset)));
-        self.add_loaded(topic_partition, HostedLog { dir: index, log: Arc::new(log) });
+        self.add_loaded_log(topic_partition, HostedLog { dir: index, log: Arc::new(log) });
         Ok(())
     }
 

@@ -116,10 +116,10 @@ impl LogDirs {
     /// replica does not exist here yet, it will be created in that directory when it is assigned;
     /// the function then fails, because there is no replica to move.
     pub fn begin_move(&self, topic_partition: &TopicPartition, path: &Path) -> Result<bool, MoveError> {
-        const LONGEST_UNIQUE: usize = 1 + 32;
+        const MAX_UNIQUE_SUFFIX_LEN: usize = 1 + 32;
         // A limit, because these replicas may never be assigned here.
-        const MAX_PREFERRED: usize = 100_000;
-        let name_len = topic_partition.to_string().len() + LONGEST_UNIQUE + FUTURE_DIR_SUFFIX.len();
+        const MAX_PREFERRED_DIR_ENTRIES: usize = 100_000;
+        let name_len = topic_partition.to_string().len() + MAX_UNIQUE_SUFFIX_LEN + FUTURE_DIR_SUFFIX.len();
         if name_len > 255 {
             return Err(MoveError::NameTooLong);
         }
@@ -138,7 +138,7 @@ impl LogDirs {
             let logs = self.hosted();
             let Some(current) = logs.get(topic_partition) else {
                 let mut preferred = self.preferred();
-                if preferred.len() < MAX_PREFERRED {
+                if preferred.len() < MAX_PREFERRED_DIR_ENTRIES {
                     preferred.insert(topic_partition.clone(), wanted);
                 }
                 return Err(MoveError::NoReplica);
@@ -166,12 +166,12 @@ impl LogDirs {
         let future_path = dir.path.join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
         let options = self.log_options(dir, future_path, topic_partition, current.log.config());
         let log = Arc::new(Log::open(LogOptions { topic_id: current.log.topic_id(), had_clean_shutdown: true, ..options })?);
-        self.adopt_future(topic_partition, HostedLog { dir: wanted, log });
+        self.register_future_log(topic_partition, HostedLog { dir: wanted, log });
         Ok(true)
     }
 
     /// Registers `future` and pauses compaction of its source log.
-    pub(super) fn adopt_future(&self, topic_partition: &TopicPartition, future: HostedLog) {
+    pub(super) fn register_future_log(&self, topic_partition: &TopicPartition, future: HostedLog) {
         if let Some(current) = self.log(topic_partition) {
             current.cleaning().pause();
         }
@@ -210,7 +210,7 @@ impl LogDirs {
 
     /// Marks future logs without a current log as stray, unless `is_assigned` accepts them.
     #[doc(hidden)]
-    pub fn set_abandoned_futures_aside(&self, is_assigned: impl Fn(&TopicPartition, Uuid) -> bool) {
+    pub fn mark_abandoned_futures_stray(&self, is_assigned: impl Fn(&TopicPartition, Uuid) -> bool) {
         let _turn = self.moves.turn();
         for FutureReplica { topic_partition, log, .. } in self.future_replicas() {
             if self.directory_of(&topic_partition).is_none() && !log.topic_id().is_some_and(|id| is_assigned(&topic_partition, id)) {
@@ -241,7 +241,7 @@ impl LogDirs {
     }
 
     /// Returns the current log and its copy, if the move can continue. Ends a move that never can.
-    fn moving(&self, topic_partition: &TopicPartition) -> Result<Option<(HostedLog, HostedLog)>, StorageError> {
+    fn current_and_future_logs(&self, topic_partition: &TopicPartition) -> Result<Option<(HostedLog, HostedLog)>, StorageError> {
         let Some(future) = self.future(topic_partition) else { return Ok(None) };
         let Some(current) = self.hosted().get(topic_partition).filter(|hosted| self.is_online(hosted)).cloned() else { return Ok(None) };
         if current.log.is_frozen() {
@@ -273,7 +273,7 @@ impl LogDirs {
     /// bytes copied, 0 if nothing is left.
     pub fn copy_to_future(&self, topic_partition: &TopicPartition, max_bytes: usize) -> Result<usize, MoveError> {
         let _turn = self.moves.turn();
-        let Some((HostedLog { log: current, .. }, HostedLog { log: future, .. })) = self.moving(topic_partition)? else { return Ok(0) };
+        let Some((HostedLog { log: current, .. }, HostedLog { log: future, .. })) = self.current_and_future_logs(topic_partition)? else { return Ok(0) };
         let truncations = current.truncations();
         future.set_tier_config(current.tier_config())?;
         let (start, local_start, end) = (current.log_start_offset(), current.local_log_start_offset(), current.log_end_offset());
@@ -311,9 +311,9 @@ impl LogDirs {
     /// Syncs a copy that has nearly caught up, and returns the id of its directory. The caller
     /// tells the controller before it calls [`LogDirs::promote_future`].
     #[doc(hidden)]
-    pub fn announce_future(&self, topic_partition: &TopicPartition) -> Result<Option<Uuid>, MoveError> {
+    pub fn prepare_future_promotion(&self, topic_partition: &TopicPartition) -> Result<Option<Uuid>, MoveError> {
         let _turn = self.moves.turn();
-        let Some((_, future)) = self.moving(topic_partition)? else { return Ok(None) };
+        let Some((_, future)) = self.current_and_future_logs(topic_partition)? else { return Ok(None) };
         future.log.flush()?;
         self.moves.announced().insert(topic_partition.clone());
         Ok(Some(self.dirs[future.dir].id))
@@ -333,7 +333,7 @@ impl LogDirs {
     /// current log. The caller prevents appends meanwhile.
     pub fn promote_future(&self, topic_partition: &TopicPartition) -> Result<Option<Arc<Log>>, MoveError> {
         let _turn = self.moves.turn();
-        let Some((current, future)) = self.moving(topic_partition)? else { return Ok(None) };
+        let Some((current, future)) = self.current_and_future_logs(topic_partition)? else { return Ok(None) };
         truncate_diverged(&current.log, &future.log)?;
         if future.log.log_end_offset() != current.log.log_end_offset() {
             return Ok(None);
@@ -351,7 +351,7 @@ impl LogDirs {
     /// Gives a copy the partition's name, and makes it the partition's log in place of `current`.
     fn install(&self, topic_partition: &TopicPartition, future: &HostedLog, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
         let source: &Log = current.unwrap_or(&future.log);
-        let log = self.install_copy(topic_partition, future, source.earliest_start(), source, current, |copy| Ok(copy.to_owned()))?;
+        let log = self.promote_copy(topic_partition, future, source.earliest_start(), source, current, |copy| Ok(copy.to_owned()))?;
         self.futures().remove(topic_partition);
         self.moves.announced().remove(topic_partition);
         Ok(log)
@@ -360,7 +360,7 @@ impl LogDirs {
     /// As `install`. The copy gets the high watermark of `source`, and the producers of `current`.
     /// `make_room` gets the closed copy's directory, frees the partition's name and returns where the
     /// copy is then.
-    pub(super) fn install_copy(
+    pub(super) fn promote_copy(
         &self,
         topic_partition: &TopicPartition,
         future: &HostedLog,
@@ -375,7 +375,7 @@ impl LogDirs {
         for (name, offset) in [(LOG_START_OFFSET_CHECKPOINT, log_start_offset), (HIGH_WATERMARK_CHECKPOINT, high_watermark)] {
             dir.health.note_unless_full(dir.health.checkpoints.set(name, topic_partition, offset))?;
         }
-        let continue_producers = |log: &Log| current.map_or(Ok(()), |current| log.continue_producers_of(current));
+        let continue_producers = |log: &Log| current.map_or(Ok(()), |current| log.copy_producer_state_from(current));
         // Once for the snapshot, and once more below for what a snapshot does not hold.
         continue_producers(&future.log)?;
         future.log.close()?;
@@ -395,7 +395,7 @@ impl LogDirs {
         // After a failure the current log stays in use, so the copy must not compete with it.
         let log = Arc::new(dir.health.note(opened).inspect_err(|_| drop(fs::rename(&path, &from)))?);
         log.cleaning().set_cleaned_to(source.cleaning().cleaned_to());
-        self.hosted_mut().insert(topic_partition.clone(), HostedLog { dir: future.dir, log: log.clone() });
+        self.hosted_logs_mut().insert(topic_partition.clone(), HostedLog { dir: future.dir, log: log.clone() });
         log.wake_tier();
         // Listed so that the next checkpoints of this directory, which name the partition, are
         // written soon.

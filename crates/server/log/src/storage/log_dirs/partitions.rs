@@ -19,7 +19,7 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-use super::{DELETE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, MANY_FILES, STRAY_DIR_SUFFIX};
+use super::{DELETE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, SYNCFS_FILE_THRESHOLD, STRAY_DIR_SUFFIX};
 use crate::storage::config::LogConfig;
 use crate::storage::dir_names::unique_dir_name;
 use crate::storage::errors::StorageError;
@@ -47,7 +47,7 @@ impl<'a> CreationGuard<'a> {
         }
     }
 
-    fn choose(&self, dir: usize) {
+    fn set_dir_index(&self, dir: usize) {
         self.dir.set(Some(dir));
         self.dirs.claims().insert(self.topic_partition.clone(), Some(dir));
     }
@@ -109,7 +109,7 @@ impl LogDirs {
         };
         let index = preferred.or_else(wanted).or_else(emptiest).ok_or(LogDirsError::AllOffline)?;
         let dir = &self.dirs[index];
-        claim.choose(index);
+        claim.set_dir_index(index);
         let _name = dir.reserve_name(topic_partition)?;
         if dir.gone().contains(topic_partition) {
             self.checkpoint_dir(index)?;
@@ -120,7 +120,7 @@ impl LogDirs {
         let options = LogOptions { topic_id: Some(topic_id), ..self.log_options(dir, path, topic_partition, config) };
         let log = Arc::new(Log::open(options)?);
         {
-            let mut logs = self.hosted_mut();
+            let mut logs = self.hosted_logs_mut();
             // If the disk has hung meanwhile, the partition may have a log in another directory.
             dir.health.check()?;
             logs.insert(topic_partition.clone(), HostedLog { dir: index, log: log.clone() });
@@ -171,13 +171,13 @@ impl LogDirs {
         if let Err(error) = self.cancel_move(topic_partition) {
             tracing::warn!(%topic_partition, %error, "could not remove a future replica");
         }
-        let Some(hosted) = self.hosted_mut().remove(topic_partition) else { return Ok(None) };
-        let path = self.rename_aside(&hosted, suffix)?;
+        let Some(hosted) = self.hosted_logs_mut().remove(topic_partition) else { return Ok(None) };
+        let path = self.close_and_rename(&hosted, suffix)?;
         Ok(Some((hosted, path)))
     }
 
     /// Closes a log that is no longer listed and renames its directory. Returns the new path.
-    pub(super) fn rename_aside(&self, hosted: &HostedLog, suffix: &str) -> Result<PathBuf, StorageError> {
+    pub(super) fn close_and_rename(&self, hosted: &HostedLog, suffix: &str) -> Result<PathBuf, StorageError> {
         let (dir, topic_partition) = (&self.dirs[hosted.dir], hosted.log.topic_partition());
         dir.health.check()?;
         dir.gone().insert(topic_partition.clone());
@@ -194,7 +194,7 @@ impl LogDirs {
     /// deleted partitions left unsynced. Called about once a second.
     pub fn remove_deleted(&self) {
         let now_ms = self.options.clock.monotonic_ms();
-        if self.chores.take_deletion(now_ms) {
+        if self.chores.take_due_deletion(now_ms) {
             for log in self.logs() {
                 if let Err(error) = log.remove_deleted_files() {
                     tracing::warn!(%error, "cannot remove a deleted segment");
@@ -207,9 +207,9 @@ impl LogDirs {
                 tracing::warn!(%error, "cannot remove a deleted partition");
             }
         }
-        self.forget_deleted_cut_records();
+        self.prune_truncated_record_dirs();
         for (index, dir) in self.dirs.iter().enumerate() {
-            self.sync_new(index);
+            self.sync_new_partitions(index);
             if dir.health.checkpoints.starts_are_due.swap(false, Ordering::AcqRel) || !dir.gone().is_empty() {
                 // If the disk is full, the next call or the periodic checkpoint tries again.
                 let _ = self.checkpoint_dir(index);
@@ -218,7 +218,7 @@ impl LogDirs {
     }
 
     /// Syncs the topic ids of new partitions and the renames of deleted ones.
-    pub(super) fn sync_new(&self, index: usize) {
+    pub(super) fn sync_new_partitions(&self, index: usize) {
         let dir = &self.dirs[index];
         let new_logs: Vec<Arc<Log>> = self.new_logs.lock().extract_if(.., |log| log.dir().parent() == Some(&*dir.path)).collect();
         if !dir.health.is_online() {
@@ -229,7 +229,7 @@ impl LogDirs {
             paths.push(dir.path.clone());
         }
         // A failure takes the directory offline.
-        let sync = || if paths.len() > MANY_FILES { fs::sync_file_system(&dir.path) } else { fs::sync_together(&paths) };
+        let sync = || if paths.len() > SYNCFS_FILE_THRESHOLD { fs::sync_file_system(&dir.path) } else { fs::sync_together(&paths) };
         if !paths.is_empty() && dir.health.note(sync()).is_ok() {
             logs.iter().for_each(|log| log.topic_id_is_synced());
         }

@@ -28,14 +28,14 @@ use crate::storage::fs;
 use crate::storage::log::repair::{RepairError, Source, intact_batches};
 use crate::storage::log::{Log, LogOptions};
 
-const STEP_BYTES: usize = 1 << 20;
+const COPY_STEP_BYTES: usize = 1 << 20;
 /// The maximum number of copy steps between syncing the copy and blocking appends.
-const CATCH_UP_STEPS: usize = 64;
+const MAX_CATCH_UP_STEPS: usize = 64;
 /// The minimum free space during a backfill, whose size is not known in advance.
 const MIN_FREE_BYTES: u64 = 256 << 20;
 
 /// A rebuild of a log in progress. Dropping it early deletes the copy.
-pub struct Rebuild<'a> {
+pub struct LogRebuild<'a> {
     dirs: &'a LogDirs,
     sources: &'a [&'a dyn Source],
     current: HostedLog,
@@ -49,17 +49,17 @@ pub struct Rebuild<'a> {
     pub mixes: bool,
 }
 
-fn failed(reason: impl std::fmt::Display) -> RepairError {
+fn repair_error(reason: impl std::fmt::Display) -> RepairError {
     RepairError::Failed(reason.to_string())
 }
 
 impl LogDirs {
     /// Begins rebuilding `log`. A compacted log uses only the first of `sources`.
     #[doc(hidden)]
-    pub fn begin_rebuild<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source]) -> Result<Rebuild<'a>, RepairError> {
+    pub fn begin_rebuild<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source]) -> Result<LogRebuild<'a>, RepairError> {
         let topic_partition = log.topic_partition();
         let current = self.hosted().get(topic_partition).filter(|hosted| Arc::ptr_eq(&hosted.log, log)).cloned();
-        let current = current.ok_or_else(|| failed("the log was moved or deleted"))?;
+        let current = current.ok_or_else(|| repair_error("the log was moved or deleted"))?;
         let (truncations, damage, start) = (log.truncations(), log.damage(), log.log_start_offset());
         let is_compacted =
             log.config().cleanup_policy.compact || log.cleaning().cleaned_to().is_some_and(|offset| offset > log.local_log_start_offset());
@@ -77,19 +77,19 @@ impl LogDirs {
         // The copy must not take the last space from the other logs.
         let (needed, available) = (log.size_bytes() + log.size_bytes() / 4, fs::space(dir)?.1);
         if needed > available {
-            return Err(failed(format_args!("rebuilding the log needs {needed} bytes in {}, but only {available} are free", dir.display())));
+            return Err(repair_error(format_args!("rebuilding the log needs {needed} bytes in {}, but only {available} are free", dir.display())));
         }
         // It does not get the directory's checkpoints, whose entries for the partition are the log's.
         let path = dir.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
         let options = LogOptions::new(&path, topic_partition.clone(), log.config(), self.options.clock.clone());
         let copy = Log::open(LogOptions { topic_id: log.topic_id(), log_start_offset: start, had_clean_shutdown: true, ..options });
         let copy = HostedLog { dir: current.dir, log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?) };
-        Ok(Rebuild { dirs: self, sources, current, copy, truncations, own_from: Cell::new(own_from), backfill: None, mixes: false })
+        Ok(LogRebuild { dirs: self, sources, current, copy, truncations, own_from: Cell::new(own_from), backfill: None, mixes: false })
     }
 
     /// As [`LogDirs::begin_rebuild`], for a copy that begins at `start`, before the log.
     #[doc(hidden)]
-    pub fn begin_backfill<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source], start: i64) -> Result<Rebuild<'a>, RepairError> {
+    pub fn begin_backfill<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source], start: i64) -> Result<LogRebuild<'a>, RepairError> {
         let (mut rebuild, own_start) = (self.begin_rebuild(log, sources)?, log.local_log_start_offset());
         rebuild.copy.log.truncate_fully_and_start_at(start)?;
         rebuild.own_from.set(rebuild.own_from.get().or(Some(own_start)));
@@ -98,7 +98,7 @@ impl LogDirs {
     }
 }
 
-impl Rebuild<'_> {
+impl LogRebuild<'_> {
     /// Copies the next batches. Returns false if there were none.
     pub fn step(&self) -> Result<bool, RepairError> {
         let (current, copy) = (&self.current.log, &self.copy.log);
@@ -106,10 +106,10 @@ impl Rebuild<'_> {
             if current.local_log_start_offset() != backfill.end
                 || current.config().cleanup_policy.compact != copy.config().cleanup_policy.compact
             {
-                return Err(failed("the log changed during the rebuild"));
+                return Err(repair_error("the log changed during the rebuild"));
             }
             if fs::space(&copy.dir())?.1 < MIN_FREE_BYTES {
-                return Err(failed("the disk has too little space for a new copy of the log"));
+                return Err(repair_error("the disk has too little space for a new copy of the log"));
             }
         } else if copy.log_end_offset() < current.local_log_start_offset() {
             copy.begin_as_copy_of(current)?;
@@ -120,18 +120,18 @@ impl Rebuild<'_> {
             return match self.fetch(own_from, |header| header.next_offset() <= end) {
                 Ok(true) => Ok(true),
                 // The source has compacted the rest away, and this log's own batches there must go too.
-                Ok(false) => self.copy_own(own_from),
+                Ok(false) => self.copy_local_batches(own_from),
                 Err(error @ RepairError::NoSource(_)) if self.mixes && self.sources.iter().any(|it| it.is_damaged()) => {
-                    if self.take_over()? { Ok(true) } else { Err(error) }
+                    if self.switch_to_local_log()? { Ok(true) } else { Err(error) }
                 }
                 Err(error) => Err(error),
             };
         }
-        self.copy_own(offset)
+        self.copy_local_batches(offset)
     }
 
     /// Switches to copying the log's own batches. Returns false if corruption is still ahead.
-    fn take_over(&self) -> Result<bool, RepairError> {
+    fn switch_to_local_log(&self) -> Result<bool, RepairError> {
         let (current, copy) = (&self.current.log, &self.copy.log);
         // This log may have dropped the marker of a transaction that is open in the copy.
         let first_open = || copy.active_producers().iter().map(|it| it.current_txn_start_offset).filter(|offset| *offset >= 0).min();
@@ -149,15 +149,15 @@ impl Rebuild<'_> {
         Ok(true)
     }
 
-    fn copy_own(&self, offset: i64) -> Result<bool, RepairError> {
+    fn copy_local_batches(&self, offset: i64) -> Result<bool, RepairError> {
         let (current, copy) = (&self.current.log, &self.copy.log);
-        match current.read_verified(offset, STEP_BYTES.min(copy.config().segment_bytes.max(0) as usize)) {
-            Ok(batches) => copy.append_as_follower(&batches).map(|_| !batches.is_empty()).map_err(failed),
+        match current.read_verified(offset, COPY_STEP_BYTES.min(copy.config().segment_bytes.max(0) as usize)) {
+            Ok(batches) => copy.append_as_follower(&batches).map(|_| !batches.is_empty()).map_err(repair_error),
             Err(ReadError::Storage(error)) if error.is_damage() => {
                 let damage = current.damage().into_iter().find(|damage| damage.offsets.end > offset).ok_or(error)?;
                 if self.fetch(damage.offsets.end, |_| true)? { Ok(true) } else { Err(missing_offset_error(offset)) }
             }
-            Err(error) => Err(failed(error)),
+            Err(error) => Err(repair_error(error)),
         }
     }
 
@@ -169,17 +169,17 @@ impl Rebuild<'_> {
             if self.own_from.get().is_none() && header.base_offset > copy.log_end_offset() {
                 return Err(missing_offset_error(copy.log_end_offset()));
             }
-            copy.append_as_follower(bytes).map_err(failed)?;
+            copy.append_as_follower(bytes).map_err(repair_error)?;
         }
         Ok(!batches.is_empty())
     }
 
-    /// Copies and syncs until little is left for [`Rebuild::finish`].
+    /// Copies and syncs until little is left for [`LogRebuild::finish`].
     pub fn catch_up(&self, is_stopping: impl Fn() -> bool) -> Result<(), RepairError> {
-        let step = || if is_stopping() { Err(failed("the broker stops")) } else { self.step() };
+        let step = || if is_stopping() { Err(repair_error("the broker stops")) } else { self.step() };
         while step()? {}
         self.flush()?;
-        for _ in 0..CATCH_UP_STEPS {
+        for _ in 0..MAX_CATCH_UP_STEPS {
             if !step()? {
                 break;
             }
@@ -187,7 +187,7 @@ impl Rebuild<'_> {
         Ok(())
     }
 
-    /// Syncs the copy, so that [`Rebuild::finish`] has little to wait for.
+    /// Syncs the copy, so that [`LogRebuild::finish`] has little to wait for.
     pub fn flush(&self) -> Result<(), RepairError> {
         Ok(self.copy.log.flush()?)
     }
@@ -202,7 +202,7 @@ impl Rebuild<'_> {
         let _turn = dirs.moves.turn();
         let is_current = dirs.log(topic_partition).is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
         if !is_current || current.truncations() != self.truncations || self.copy.log.log_end_offset() != current.log_end_offset() {
-            return Err(failed("the log changed during the rebuild"));
+            return Err(repair_error("the log changed during the rebuild"));
         }
         self.flush()?;
         let _paused = current.cleaning().abort_and_pause();
@@ -231,7 +231,7 @@ impl Rebuild<'_> {
             Some(backfill) => backfill.start,
             None => current.earliest_start(),
         };
-        let installed = dirs.install_copy(topic_partition, &self.copy, start, current, knows_producers.then_some(current), make_room);
+        let installed = dirs.promote_copy(topic_partition, &self.copy, start, current, knows_producers.then_some(current), make_room);
         if let (Err(error), true) = (&installed, has_made_room.get()) {
             // The log may be closed now, so only a restart can recover.
             dir.health.fail(&error.to_fatal());
@@ -253,7 +253,7 @@ fn missing_offset_error(offset: i64) -> RepairError {
     RepairError::NoSource(format!("the other replicas lack offset {offset}"))
 }
 
-impl Drop for Rebuild<'_> {
+impl Drop for LogRebuild<'_> {
     fn drop(&mut self) {
         // A finished copy has another name. If this fails, the next start deletes the copy.
         let _ = fs::remove_dir_all(&self.copy.log.dir());

@@ -109,10 +109,10 @@ impl Scrub {
         let is_listed = |log: &Arc<Log>| log.is_open() && log.all_segments().iter().any(|it| Arc::ptr_eq(it, &segment));
         // The files of a log that was moved or deleted meanwhile are gone, and nothing is wrong. A swap
         // holds the writer lock until the list has changed.
-        let in_use = || log.as_ref().filter(|log| log.is_settled() && is_listed(log));
+        let in_use = || log.as_ref().filter(|log| log.is_open_after_pending_write() && is_listed(log));
         if from.position == 0 {
             if !fs::exists(segment.path()) && in_use().is_some() && !fs::exists(segment.path()) {
-                damage::announce(segment.path(), 0, format_args!("(the file was deleted): its records are readable only while it stays open"));
+                damage::report_damage(segment.path(), 0, format_args!("(the file was deleted): its records are readable only while it stays open"));
             }
             log.iter().for_each(|log| log.retry_bad_blocks_of(&segment));
         }
@@ -126,7 +126,7 @@ impl Scrub {
             // No client has asked for these bytes, so only a failing write takes the directory offline.
             if let Some(log) = in_use() {
                 let position = if error.path == segment.path() { from.position } else { 0 };
-                damage::announce(&error.path, position, format_args!("or later ({}): the scrub skips the rest of this file", error.reason));
+                damage::report_damage(&error.path, position, format_args!("or later ({}): the scrub skips the rest of this file", error.reason));
                 log.test_write();
             }
             end

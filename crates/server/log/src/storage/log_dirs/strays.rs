@@ -17,8 +17,8 @@ impl LogDirs {
     }
 
     /// Adds a log that was found on disk. Another directory may have the same partition.
-    pub(super) fn add_loaded(&self, topic_partition: &TopicPartition, loaded: HostedLog) {
-        let mut logs = self.hosted_mut();
+    pub(super) fn add_loaded_log(&self, topic_partition: &TopicPartition, loaded: HostedLog) {
+        let mut logs = self.hosted_logs_mut();
         if logs.contains_key(topic_partition) {
             self.duplicates().push(loaded);
         } else {
@@ -37,7 +37,7 @@ impl LogDirs {
         self.resolve_duplicates(&is_expected);
         let strays: Vec<HostedLog> = self.hosted().values().filter(|hosted| !is_expected(&hosted.log)).cloned().collect();
         for stray in strays {
-            self.hosted_mut().remove(stray.log.topic_partition());
+            self.hosted_logs_mut().remove(stray.log.topic_partition());
             self.rename_as_stray(&stray, "no replica of the topic is assigned to this broker");
         }
         self.pause_cleaning_of_moves();
@@ -54,7 +54,7 @@ impl LogDirs {
         let duplicates = std::mem::take(&mut *self.duplicates());
         for duplicate in duplicates {
             let topic_partition = duplicate.log.topic_partition().clone();
-            let mut logs = self.hosted_mut();
+            let mut logs = self.hosted_logs_mut();
             let worse = match logs.get(&topic_partition).cloned() {
                 Some(known) if rank(&duplicate.log) > rank(&known.log) => {
                     logs.insert(topic_partition, duplicate);
@@ -78,16 +78,16 @@ impl LogDirs {
 
     /// Returns the number of directories with committed records that followers truncated.
     #[doc(hidden)]
-    pub fn cut_records_count(&self) -> usize {
-        self.dirs.iter().map(|dir| dir.health.cut_records().len()).sum()
+    pub fn truncated_record_dir_count(&self) -> usize {
+        self.dirs.iter().map(|dir| dir.health.truncated_record_dirs().len()).sum()
     }
 
     /// Stops counting the quarantined records that an operator has deleted.
-    pub(super) fn forget_deleted_cut_records(&self) {
+    pub(super) fn prune_truncated_record_dirs(&self) {
         for dir in &self.dirs {
-            let known = dir.health.cut_records().clone();
+            let known = dir.health.truncated_record_dirs().clone();
             for deleted in known.iter().filter(|path| matches!(fs::size(path), Ok(None))) {
-                dir.health.cut_records().retain(|path| path != deleted);
+                dir.health.truncated_record_dirs().retain(|path| path != deleted);
             }
         }
     }
@@ -95,7 +95,7 @@ impl LogDirs {
     fn rename_as_stray(&self, stray: &HostedLog, reason: &str) {
         let from = stray.log.dir();
         // If this fails, the directory is offline, and the next start finds the log again.
-        if let Ok(to) = self.rename_aside(stray, STRAY_DIR_SUFFIX) {
+        if let Ok(to) = self.close_and_rename(stray, STRAY_DIR_SUFFIX) {
             tracing::warn!("renamed stray log {} to {}, because {reason}", from.display(), to.display());
         }
     }

@@ -105,8 +105,8 @@ fn malformed_checkpoints_are_reset() {
 fn a_roll_asks_for_the_sync_of_its_segment_and_does_not_wait_for_it() {
     use std::task::{Context, Poll, Wake, Waker};
 
-    struct Woken(AtomicBool);
-    impl Wake for Woken {
+    struct WakeFlag(AtomicBool);
+    impl Wake for WakeFlag {
         fn wake(self: Arc<Self>) {
             self.0.store(true, Ordering::Release);
         }
@@ -114,7 +114,7 @@ fn a_roll_asks_for_the_sync_of_its_segment_and_does_not_wait_for_it() {
     let node = Node::new(1);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
-    let woken = Arc::new(Woken(AtomicBool::new(false)));
+    let woken = Arc::new(WakeFlag(AtomicBool::new(false)));
     let waker = Waker::from(woken.clone());
     produce(&log, &plain_batch(START_MS, &["a", "b"]));
     assert!(dirs.poll_rolled(&Context::from_waker(&waker)).is_pending());
@@ -129,7 +129,7 @@ fn a_roll_asks_for_the_sync_of_its_segment_and_does_not_wait_for_it() {
 fn many_logs_are_closed_with_one_sync() {
     let node = Node::new(1);
     let dirs = node.start();
-    let count = 2 * MANY_FILES as i32;
+    let count = 2 * SYNCFS_FILE_THRESHOLD as i32;
     for partition in 0..count {
         produce(&node.create(&dirs, partition), &plain_batch(START_MS, &["a", "b"]));
     }
@@ -275,7 +275,7 @@ fn a_deleted_partition_can_be_recreated_immediately() {
 }
 
 #[test]
-fn a_clock_that_is_set_back_holds_up_no_flush_and_no_deletion() {
+fn a_backward_clock_jump_delays_no_flush_or_deletion() {
     let node = Node::new(1);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
@@ -324,7 +324,7 @@ fn foreign_directories_are_rejected() {
     assert!(matches!(LogDirs::open(node.options()), Err(OpenError::NotFormatted { .. })));
 }
 
-pub(super) fn move_all(dirs: &LogDirs, partition: i32) -> Arc<Log> {
+pub(super) fn complete_move(dirs: &LogDirs, partition: i32) -> Arc<Log> {
     while dirs.copy_to_future(&tp(partition), 300).expect("copied") > 0 {}
     dirs.promote_future(&tp(partition)).expect("promoted").expect("it has caught up")
 }
@@ -346,7 +346,7 @@ fn a_replica_moves_to_another_directory_with_everything_it_has() {
     assert!(dirs.promote_future(&tp(0)).expect("looked at").is_none());
     // New records are copied too, and readers of the old log are not disturbed.
     produce(&log, &plain_batch(START_MS, &["the last"]));
-    let moved = move_all(&dirs, 0);
+    let moved = complete_move(&dirs, 0);
     assert_eq!((moved.log_start_offset(), moved.log_end_offset(), moved.high_watermark()), (3, 21, 21));
     assert_eq!((moved.dir(), moved.topic_id()), (to.join("t-0"), Some(Uuid::from_u128(5))));
     let read = |log: &Log| crate::storage::log::tests::records_from(log, 3, 500, crate::storage::log::FetchIsolation::LogEnd).len();
@@ -375,7 +375,7 @@ fn a_move_leaves_out_what_was_truncated_meanwhile() {
     log.truncate_to(3).expect("truncated");
     (0..5).for_each(|_| append(4, "new"));
     let expected = std::fs::read(&log.segment_paths()[0]).expect("a file")[..log.size_bytes() as usize].to_vec();
-    let moved = move_all(&dirs, 0);
+    let moved = complete_move(&dirs, 0);
     assert_eq!(std::fs::read(&moved.segment_paths()[0]).expect("a file")[..moved.size_bytes() as usize], expected);
     assert_eq!((moved.end_offset_for_epoch(2), moved.log_end_offset()), (Some((1, 3)), 8));
 }
@@ -395,7 +395,7 @@ fn a_move_resumes_after_a_restart_and_can_be_cancelled() {
     let dirs = node.start();
     dirs.log(&tp(0)).expect("there").update_high_watermark(20);
     assert_eq!(dirs.future_replicas()[0].log.log_end_offset(), copied);
-    assert_eq!(move_all(&dirs, 0).log_end_offset(), 20);
+    assert_eq!(complete_move(&dirs, 0).log_end_offset(), 20);
     // Begin to move it back, then cancel.
     assert!(dirs.begin_move(&tp(0), node.dirs[0].path()).expect("begun"));
     assert!(!dirs.begin_move(&tp(0), node.dirs[1].path()).expect("it is there"));
@@ -431,7 +431,7 @@ fn suffixed_directory_names_fit_the_length_limit() {
 }
 
 #[test]
-fn a_start_that_never_uses_the_logs_keeps_the_clean_stop() {
+fn an_aborted_startup_keeps_the_clean_shutdown_marker() {
     let node = Node::new(1);
     let dirs = node.start();
     produce(&node.create(&dirs, 0), &plain_batch(START_MS, &["a", "b"]));

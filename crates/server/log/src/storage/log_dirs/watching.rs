@@ -21,17 +21,17 @@ impl LogDirs {
 
     /// Returns every directory with its health, also one that holds only the metadata log.
     #[doc(hidden)]
-    pub fn healths(&self) -> Vec<(PathBuf, Arc<DirHealth>)> {
+    pub fn health_by_dir(&self) -> Vec<(PathBuf, Arc<DirHealth>)> {
         self.all_dirs().map(|dir| (dir.path.clone(), dir.health.clone())).collect()
     }
 
     /// Takes the directories offline that were removed or unmounted. Files that are open would go on
     /// taking records, which no later start finds.
     #[doc(hidden)]
-    pub fn fail_vanished(&self) {
+    pub fn fail_missing_dirs(&self) {
         for dir in self.all_dirs().filter(|dir| dir.health.is_online()) {
             // `note` takes the directory offline on failure.
-            let _ = dir.health.note(check_presence(&dir.path));
+            let _ = dir.health.note(check_dir_exists(&dir.path));
         }
     }
 
@@ -61,7 +61,7 @@ impl Dir {
     }
 }
 
-fn check_presence(dir: &Path) -> Result<(), StorageError> {
+fn check_dir_exists(dir: &Path) -> Result<(), StorageError> {
     let path = dir.join(META_PROPERTIES);
     match fs::size(&path)? {
         Some(_) => Ok(()),

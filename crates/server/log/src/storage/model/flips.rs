@@ -27,8 +27,8 @@ use ottla_wire::common::histories;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches};
 
-use super::invariants::{findings, records};
-use super::{HISTORIES, Model, assert_injected};
+use super::invariants::{check_findings, records};
+use super::{SIMULATION_RUNS, Model, assert_injected};
 use crate::storage::check::{Checker, Finding};
 use crate::storage::checkpoint;
 use crate::storage::fs::faults::Fault;
@@ -36,25 +36,25 @@ use crate::storage::fs::{self, faults};
 use crate::storage::log::tests::bytes_of;
 use crate::storage::log::{FetchIsolation, Log};
 
-struct Flip {
+struct BitFlip {
     path: PathBuf,
     byte: usize,
 }
 
-impl Flip {
-    fn is_in(&self, extension: &str) -> bool {
+impl BitFlip {
+    fn is_in_file_type(&self, extension: &str) -> bool {
         self.path.extension().is_some_and(|it| it == extension)
     }
 
     /// Returns whether a finding names the file and a position at or before the bit.
-    fn is_named_by(&self, findings: &[Finding]) -> bool {
+    fn is_reported_in(&self, findings: &[Finding]) -> bool {
         findings.iter().any(|finding| finding.path == self.path && finding.position.is_none_or(|position| position <= self.byte as u64))
     }
 }
 
 impl Model {
     /// Writes, stops cleanly or as after a kill, and flips a bit of some file.
-    fn flip(&mut self) -> Option<Flip> {
+    fn flip(&mut self) -> Option<BitFlip> {
         for _ in 0..12 {
             self.step().expect("done");
         }
@@ -81,7 +81,7 @@ impl Model {
         let path = paths.swap_remove(self.random.below(paths.len() as u64) as usize);
         let content = fs::read(&path).expect("read");
         let byte = if path.extension().is_some_and(|it| it == "log") && self.random.one_in(2) {
-            let batches: Vec<usize> = Located::all(&content).iter().map(|batch| batch.position).collect();
+            let batches: Vec<usize> = LocatedBatch::parse_all(&content).iter().map(|batch| batch.position).collect();
             batches[self.random.below(batches.len() as u64) as usize] + self.random.below(61) as usize
         } else {
             self.random.below(content.len() as u64) as usize
@@ -89,31 +89,31 @@ impl Model {
         let bit = self.random.below(8) as u32;
         self.event_log.push(format!("bit {bit} of byte {byte} of {}, {} bytes", path.display(), content.len()));
         faults::flip_bit(&path, byte, bit);
-        Some(Flip { path, byte })
+        Some(BitFlip { path, byte })
     }
 
-    fn play_flip(&mut self) {
+    fn run_bit_flip(&mut self) {
         let Some(flip) = self.flip() else { return };
-        if flip.is_in("log") {
+        if flip.is_in_file_type("log") {
             let flipped = fs::read(&flip.path).expect("read");
-            let original = self.unflipped(&flip, &flipped);
-            self.flip_in_a_log(&flip, &original);
+            let original = self.batches_before_flip(&flip, &flipped);
+            self.check_flip_in_segment(&flip, &original);
         } else {
-            self.flip_beside_a_log(&flip);
+            self.check_flip_in_other_file(&flip);
         }
     }
 
     /// Returns the batches before the flip, found by comparing the log with the list of written
     /// records.
-    fn unflipped(&self, flip: &Flip, flipped: &[u8]) -> Vec<Located> {
+    fn batches_before_flip(&self, flip: &BitFlip, flipped: &[u8]) -> Vec<LocatedBatch> {
         for bit in 0..8 {
             let mut content = flipped.to_vec();
             content[flip.byte] ^= 1 << bit;
-            let batches = Located::all(&content);
+            let batches = LocatedBatch::parse_all(&content);
             let is_whole = batches.last().is_some_and(|last| last.position + last.header.size_bytes() == content.len());
-            let is_written = |batch: &Located| {
+            let is_written = |batch: &LocatedBatch| {
                 let view = BatchView::parse(&content[batch.position..]).expect("a batch");
-                view.verify_crc().is_ok() && records(&view).all(|record| self.written.was_ever(&record))
+                view.verify_crc().is_ok() && records(&view).all(|record| self.written.was_ever_written(&record))
             };
             let epochs_grow = batches.is_sorted_by_key(|batch| batch.header.partition_leader_epoch);
             let are_known = batches.iter().all(|batch| batch.header.partition_leader_epoch <= self.leader_epoch);
@@ -124,12 +124,12 @@ impl Model {
         panic!("the file differed from the written data even before the bit flip");
     }
 
-    fn flip_in_a_log(&mut self, flip: &Flip, batches: &[Located]) {
+    fn check_flip_in_segment(&mut self, flip: &BitFlip, batches: &[LocatedBatch]) {
         let at = batches.iter().rposition(|batch| batch.position <= flip.byte).expect("a batch");
         let batch = &batches[at];
         let field = flip.byte - batch.position;
         let base_offset = batch.header.base_offset;
-        let found = findings(self);
+        let found = check_findings(self);
         match field {
             0..8 => {
                 let is_last = batch.header.next_offset() == self.expected.log_end_offset;
@@ -146,7 +146,7 @@ impl Model {
                 // after it.
                 if self.random.one_in(2) {
                     let log = self.open(self.expected.log_end_offset, true).expect("opened");
-                    return only_this_batch_is_corrupt(self, &log, field, &batch.header);
+                    return assert_only_this_batch_is_corrupt(self, &log, field, &batch.header);
                 }
             }
         }
@@ -176,10 +176,10 @@ impl Model {
     }
 
     /// Flips a bit in a file that can be rebuilt from the log. No answer may be wrong.
-    fn flip_beside_a_log(&mut self, flip: &Flip) {
-        let found = findings(self);
+    fn check_flip_in_other_file(&mut self, flip: &BitFlip) {
+        let found = check_findings(self);
         let is_epochs = flip.path.ends_with(checkpoint::LEADER_EPOCH_CHECKPOINT);
-        let is_named = flip.is_named_by(&found);
+        let is_named = flip.is_reported_in(&found);
         let is_clean = self.random.one_in(2);
         let end = self.expected.log_end_offset;
         self.expected.synced_end = end;
@@ -197,10 +197,10 @@ impl Model {
             return;
         }
         let may_be_harmless =
-            flip.is_in("timeindex") && flip.byte % 12 >= 8 || flip.is_in("txnindex") && (self.is_compacted() || !log_holds(&log, 0));
+            flip.is_in_file_type("timeindex") && flip.byte % 12 >= 8 || flip.is_in_file_type("txnindex") && (self.is_compacted() || !log_holds_offset(&log, 0));
         assert!(is_named || may_be_harmless, "{found:?}");
         // If a transaction begins in an earlier segment, its first offset is not verified.
-        let is_believed = flip.is_in("txnindex") && (10..18).contains(&(flip.byte % 34));
+        let is_believed = flip.is_in_file_type("txnindex") && (10..18).contains(&(flip.byte % 34));
         if !is_believed {
             self.check(&log, self.expected);
         }
@@ -212,7 +212,7 @@ impl Model {
         logs.filter_map(|path| {
             let content = fs::read(&path).expect("read");
             let found =
-                Located::all(&content).into_iter().find(|batch| (batch.header.base_offset..batch.header.next_offset()).contains(&offset));
+                LocatedBatch::parse_all(&content).into_iter().find(|batch| (batch.header.base_offset..batch.header.next_offset()).contains(&offset));
             found.map(|batch| batch.header.partition_leader_epoch)
         })
         .next()
@@ -220,24 +220,24 @@ impl Model {
 }
 
 /// Returns whether nothing was deleted from `offset` on.
-fn log_holds(log: &Log, offset: i64) -> bool {
+fn log_holds_offset(log: &Log, offset: i64) -> bool {
     log.first_segment_base_offset() <= offset
 }
 
-struct Located {
+struct LocatedBatch {
     position: usize,
     header: BatchHeader,
 }
 
-impl Located {
-    fn all(content: &[u8]) -> Vec<Located> {
+impl LocatedBatch {
+    fn parse_all(content: &[u8]) -> Vec<LocatedBatch> {
         let mut position = 0;
         let batches = Batches::new(content).map_while(Result::ok);
         batches
             .map(|batch| {
                 let at = position;
                 position += batch.header().size_bytes();
-                Located { position: at, header: *batch.header() }
+                LocatedBatch { position: at, header: *batch.header() }
             })
             .collect()
     }
@@ -245,7 +245,7 @@ impl Located {
 
 /// Checks a client's view before anything is repaired: every other batch is unchanged, and the
 /// damaged one has a wrong checksum or, if its length or magic is wrong, is missing.
-fn only_this_batch_is_corrupt(model: &Model, log: &Log, field: usize, corrupt: &BatchHeader) {
+fn assert_only_this_batch_is_corrupt(model: &Model, log: &Log, field: usize, corrupt: &BatchHeader) {
     log.update_high_watermark(log.log_end_offset());
     let mut offset = log.log_start_offset();
     while offset < log.log_end_offset() {
@@ -258,7 +258,7 @@ fn only_this_batch_is_corrupt(model: &Model, log: &Log, field: usize, corrupt: &
                 offset = offset.max(corrupt.next_offset());
                 break;
             }
-            let written = records(&batch).all(|record| model.written.was_ever(&record));
+            let written = records(&batch).all(|record| model.written.was_ever_written(&record));
             assert!(written, "a read returned data that was never written");
             offset = batch.header().next_offset();
         }
@@ -270,7 +270,7 @@ fn only_this_batch_is_corrupt(model: &Model, log: &Log, field: usize, corrupt: &
 
 #[test]
 fn histories_with_a_flipped_bit() {
-    let is_usual = histories::play("histories_with_a_flipped_bit", HISTORIES / 2, |seed| Model::new(seed, seed % 4 == 0).play_flip());
+    let is_usual = histories::play("histories_with_a_flipped_bit", SIMULATION_RUNS / 2, |seed| Model::new(seed, seed % 4 == 0).run_bit_flip());
     if is_usual {
         assert_injected(&[Fault::FlippedBit]);
     }
@@ -279,7 +279,7 @@ fn histories_with_a_flipped_bit() {
 /// The checkpoints of a log directory are plain text as well.
 #[test]
 fn histories_of_a_flipped_checkpoint() {
-    histories::play("histories_of_a_flipped_checkpoint", HISTORIES / 20, |seed| {
+    histories::play("histories_of_a_flipped_checkpoint", SIMULATION_RUNS / 20, |seed| {
         let mut model = Model::new(seed, false);
         for _ in 0..4 {
             model.append(false).expect("appended");

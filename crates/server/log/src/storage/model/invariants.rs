@@ -7,14 +7,14 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, ControlRecordType, Record};
 
 use super::written::{FoundRecord, Transactions, RecordKind};
-use super::{Expected, Model};
+use super::{ExpectedBounds, Model};
 use crate::storage::check::{Checker, Finding};
 use crate::storage::checkpoint::LEADER_EPOCH_CHECKPOINT;
 use crate::storage::cleaner::tests::committed;
 use crate::storage::fs;
 use crate::storage::log::tests::bytes_of;
 use crate::storage::log::{FetchIsolation, Log};
-use crate::storage::padding::PIECE_BYTES;
+use crate::storage::padding::ALIGNMENT_BYTES;
 use crate::storage::partition_metadata::PARTITION_METADATA;
 
 /// The content of the log from its start on.
@@ -68,10 +68,10 @@ pub(super) fn records(batch: &BatchView<'_>) -> impl Iterator<Item = FoundRecord
 
 impl Model {
     /// Checks the log against all invariants. Returns its content.
-    pub(super) fn check(&mut self, log: &Log, expected: Expected) -> LogContent {
+    pub(super) fn check(&mut self, log: &Log, expected: ExpectedBounds) -> LogContent {
         offsets_are_between_what_was_synced_and_what_was_written(&expected, log);
         let found = LogContent::read(log, if self.random.one_in(4) { 700 } else { 4000 });
-        nothing_never_written_appears(self, &found);
+        assert_no_phantom_records(self, &found);
         nothing_synced_is_lost(self, &expected, &found);
         if self.is_compacted() {
             offsets_grow(&found);
@@ -92,14 +92,14 @@ impl Model {
         if self.is_compacted() {
             the_latest_value_of_each_key_is_there(self, log, &found, &transactions);
             a_deleted_key_stays_deleted(self, log, &transactions, &read_committed);
-            a_young_tombstone_is_there(self, log, &found, &transactions);
-            an_open_transaction_is_whole(log, &found, &transactions);
+            assert_recent_tombstones_retained(self, log, &found, &transactions);
+            assert_open_transactions_intact(log, &found, &transactions);
         }
         found
     }
 }
 
-fn offsets_are_between_what_was_synced_and_what_was_written(expected: &Expected, log: &Log) {
+fn offsets_are_between_what_was_synced_and_what_was_written(expected: &ExpectedBounds, log: &Log) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     assert!(start <= end);
     // If the log starts too late, nothing may have been synced before its start.
@@ -110,13 +110,13 @@ fn offsets_are_between_what_was_synced_and_what_was_written(expected: &Expected,
     assert!((start..=end).contains(&log.high_watermark()) && log.recovery_point() <= end);
 }
 
-fn nothing_never_written_appears(model: &Model, found: &LogContent) {
+fn assert_no_phantom_records(model: &Model, found: &LogContent) {
     for record in &found.records {
-        assert!(model.written.was_ever(record), "{record:?} was never written");
+        assert!(model.written.was_ever_written(record), "{record:?} was never written");
     }
 }
 
-fn nothing_synced_is_lost(model: &Model, expected: &Expected, found: &LogContent) {
+fn nothing_synced_is_lost(model: &Model, expected: &ExpectedBounds, found: &LogContent) {
     for record in found.records.iter().filter(|record| record.offset < expected.synced_end) {
         let last = model.written.last(record.offset).expect("written");
         assert!(record.is(last), "offset {}: expected synced record {last:?}, found {record:?}", record.offset);
@@ -162,7 +162,7 @@ fn segments_are_whole_and_in_order(log: &Log) {
         let mut content = fs::read_if_exists(path).expect("read").unwrap_or_default();
         if n + 1 == paths.len() {
             let padding = content.split_off((log.size_bytes() - all_bytes) as usize);
-            assert!(padding.len() as u64 <= PIECE_BYTES && padding.iter().all(|&byte| byte == 0), "{}", path.display());
+            assert!(padding.len() as u64 <= ALIGNMENT_BYTES && padding.iter().all(|&byte| byte == 0), "{}", path.display());
         }
         let mut bytes = 0;
         for batch in Batches::new(&content) {
@@ -254,13 +254,13 @@ fn only_what_was_committed_is_read_committed(model: &Model, log: &Log, found: &L
 }
 
 /// Returns the last valid record of each key in `[log start, end)`.
-fn latest<'a>(model: &'a Model, log: &Log, end: i64, transactions: &Transactions) -> BTreeMap<&'a str, (i64, Option<&'a str>, i64)> {
+fn latest_value_by_key<'a>(model: &'a Model, log: &Log, end: i64, transactions: &Transactions) -> BTreeMap<&'a str, (i64, Option<&'a str>, i64)> {
     let counting = model.written.range(log.log_start_offset(), end).filter(|(offset, _)| transactions.is_committed(*offset));
     counting.filter_map(|(offset, record)| record.key_and_value().map(|(key, value)| (key, (offset, value, record.at_ms)))).collect()
 }
 
 fn the_latest_value_of_each_key_is_there(model: &Model, log: &Log, found: &LogContent, transactions: &Transactions) {
-    for (key, (offset, value, _)) in latest(model, log, log.log_end_offset(), transactions) {
+    for (key, (offset, value, _)) in latest_value_by_key(model, log, log.log_end_offset(), transactions) {
         assert!(value.is_none() || found.has(offset), "the last value of {key}, at {offset}, is gone");
     }
 }
@@ -270,23 +270,23 @@ fn a_deleted_key_stays_deleted(model: &Model, log: &Log, transactions: &Transact
     for (_, key, value) in read {
         values.insert(key, value.as_deref());
     }
-    let expected = latest(model, log, log.last_stable_offset(), transactions);
+    let expected = latest_value_by_key(model, log, log.last_stable_offset(), transactions);
     let expected = expected.into_iter().filter_map(|(key, (_, value, _))| Some((key, value?)));
     let values = values.into_iter().filter_map(|(key, value)| Some((key, value?)));
     assert_eq!(values.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
 }
 
 /// A consumer that reads within `delete.retention.ms` must learn of a deletion.
-fn a_young_tombstone_is_there(model: &Model, log: &Log, found: &LogContent, transactions: &Transactions) {
+fn assert_recent_tombstones_retained(model: &Model, log: &Log, found: &LogContent, transactions: &Transactions) {
     let since_ms = model.now_ms() - model.config.delete_retention_ms;
-    for (key, (offset, value, at_ms)) in latest(model, log, log.log_end_offset(), transactions) {
+    for (key, (offset, value, at_ms)) in latest_value_by_key(model, log, log.log_end_offset(), transactions) {
         if value.is_none() && at_ms > since_ms {
             assert!(found.has(offset), "the tombstone of {key}, at {offset}, is gone too soon");
         }
     }
 }
 
-fn an_open_transaction_is_whole(log: &Log, found: &LogContent, transactions: &Transactions) {
+fn assert_open_transactions_intact(log: &Log, found: &LogContent, transactions: &Transactions) {
     for transaction in transactions.all.iter().filter(|transaction| transaction.marker.is_none()) {
         for offset in transaction.offsets.iter().filter(|offset| **offset >= log.log_start_offset()) {
             assert!(found.has(*offset), "offset {offset} of an open transaction is missing");
@@ -320,7 +320,7 @@ pub(super) fn check_retention(model: &Model, start: i64, size_bytes: u64) {
     }
 }
 
-pub(super) fn nothing_is_left_over(log: &Log) {
+pub(super) fn assert_no_leftover_files(log: &Log) {
     for path in fs::list(&log.dir()).expect("listed") {
         let is_left_over = path.extension().is_some_and(|it| it == "swap" || it == "cleaned" || it == "deleted");
         assert!(!is_left_over || path.to_string_lossy().contains(".unsynced."), "{}", path.display());
@@ -328,7 +328,7 @@ pub(super) fn nothing_is_left_over(log: &Log) {
 }
 
 /// Returns what `ottla check` reports for the log's directory. The model's log has no topic id.
-pub(super) fn findings(model: &Model) -> Vec<Finding> {
+pub(super) fn check_findings(model: &Model) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut report = |finding: Finding| {
         if !finding.path.ends_with(PARTITION_METADATA) {
@@ -340,8 +340,8 @@ pub(super) fn findings(model: &Model) -> Vec<Finding> {
     found
 }
 
-pub(super) fn a_log_that_was_closed_is_sound(model: &Model) {
-    let mut found = findings(model);
+pub(super) fn assert_closed_log_passes_check(model: &Model) {
+    let mut found = check_findings(model);
     // If a crash brings deleted records back, their epochs are unknown.
     let knows_all_epochs = model.expected.log_start_offset >= model.began_at;
     found.retain(|finding| knows_all_epochs || !finding.path.ends_with(LEADER_EPOCH_CHECKPOINT));

@@ -45,7 +45,7 @@ use super::cleaner::CleanError;
 use super::cleaner::tests::{DAY_MS, clean_within};
 use super::config::{CleanupPolicy, LogConfig};
 use super::errors::{AppendError, ReadError, StorageError};
-use super::fs::faults::{Disk, Fault, injected};
+use super::fs::faults::{SimulatedDisk, Fault, injection_count};
 use super::log::tests::START_MS;
 use super::log::{AppendOrigin, Log, LogOptions};
 
@@ -58,16 +58,16 @@ mod replica;
 mod stops;
 mod written;
 
-use written::{RecordKind, Written, WrittenRecord};
+use written::{RecordKind, WriteHistory, WrittenRecord};
 
 /// The number of histories of each kind of log in a normal run.
-const HISTORIES: u64 = 1_000;
-const COMPACTED_HISTORIES: u64 = 800;
-const STEPS: usize = 14;
+const SIMULATION_RUNS: u64 = 1_000;
+const COMPACTED_RUNS: u64 = 800;
+const STEPS_PER_RUN: usize = 14;
 
 /// The limits within which the log must be when it is opened.
 #[derive(Clone, Copy, Debug)]
-struct Expected {
+struct ExpectedBounds {
     /// Everything below this offset was synced, so it must be there as it was last written.
     synced_end: i64,
     /// Nothing was written from this offset on.
@@ -79,12 +79,12 @@ struct Expected {
 
 struct Model {
     random: Random,
-    disk: Disk,
+    disk: SimulatedDisk,
     clock: Arc<ManualClock>,
     config: Arc<LogConfig>,
     log: Option<Log>,
-    written: Written,
-    expected: Expected,
+    written: WriteHistory,
+    expected: ExpectedBounds,
     /// Every replica has the records below this offset, and a compacted log is never truncated
     /// below it.
     high_watermark: i64,
@@ -142,12 +142,12 @@ impl Model {
         };
         let mut model = Model {
             random,
-            disk: Disk::new(),
+            disk: SimulatedDisk::new(),
             clock: Arc::new(ManualClock::new(START_MS)),
             config: Arc::new(config),
             log: None,
-            written: Written::default(),
-            expected: Expected { synced_end: 0, log_end_offset: 0, checkpointed_start: 0, log_start_offset: 0 },
+            written: WriteHistory::default(),
+            expected: ExpectedBounds { synced_end: 0, log_end_offset: 0, checkpointed_start: 0, log_start_offset: 0 },
             high_watermark: 0,
             leader_epoch: 0,
             sequences: BTreeMap::new(),
@@ -186,8 +186,8 @@ impl Model {
         self.log.as_ref().expect("the log is open between steps")
     }
 
-    fn play(&mut self) {
-        for _ in 0..STEPS {
+    fn run_steps(&mut self) {
+        for _ in 0..STEPS_PER_RUN {
             match self.random.below(21) {
                 0..=14 => {
                     self.step().expect("done");
@@ -199,7 +199,7 @@ impl Model {
                 16 => self.kill(),
                 17 | 18 => self.lose_power(),
                 19 => self.fail(),
-                _ => self.fill_up(),
+                _ => self.run_on_full_disk(),
             }
         }
         self.lose_power();
@@ -208,8 +208,8 @@ impl Model {
     fn step(&mut self) -> Result<(), StorageError> {
         let action = self.random.below(20);
         let before = self.expected;
-        let done = self.act(action);
-        let Expected { synced_end, log_end_offset, log_start_offset, .. } = self.expected;
+        let done = self.run_action(action);
+        let ExpectedBounds { synced_end, log_end_offset, log_start_offset, .. } = self.expected;
         self.began_at = self.began_at.max(log_start_offset);
         let (from, hw, epoch) = (before.log_end_offset, self.high_watermark, self.leader_epoch);
         self.event_log.push(format!(
@@ -219,7 +219,7 @@ impl Model {
         done
     }
 
-    fn act(&mut self, action: u64) -> Result<(), StorageError> {
+    fn run_action(&mut self, action: u64) -> Result<(), StorageError> {
         let is_compacted = self.is_compacted();
         match action {
             0..=5 => self.append(false),
@@ -309,7 +309,7 @@ impl Model {
     fn replicate(&mut self) {
         let (from, end) = (self.high_watermark, self.expected.log_end_offset);
         let wanted = from + self.random.below((end - from) as u64 + 1) as i64;
-        let reached = if self.random.one_in(2) { Some(end) } else { self.written.batch_begin(from, wanted) };
+        let reached = if self.random.one_in(2) { Some(end) } else { self.written.batch_start_offset(from, wanted) };
         self.high_watermark = from.max(reached.unwrap_or(from));
         self.log().maybe_increment_high_watermark(self.high_watermark);
     }
@@ -327,7 +327,7 @@ impl Model {
         let end = self.expected.log_end_offset;
         let lowest = if self.is_compacted() { self.high_watermark } else { self.expected.log_start_offset };
         let wanted = end - self.random.below((end - lowest).min(12) as u64 + 1) as i64;
-        let Some(offset) = self.written.batch_begin(lowest, wanted) else { return Ok(()) };
+        let Some(offset) = self.written.batch_start_offset(lowest, wanted) else { return Ok(()) };
         if self.is_compacted() && self.written.has_marker(offset, self.reloaded_to) {
             return Ok(());
         }
@@ -338,12 +338,12 @@ impl Model {
         self.expected.log_end_offset = offset;
         self.high_watermark = self.high_watermark.min(offset);
         self.reloaded_to = offset;
-        self.continue_sequences();
+        self.resume_producer_sequences();
         Ok(())
     }
 
     /// The producers continue from the state that the log remembers.
-    fn continue_sequences(&mut self) {
+    fn resume_producer_sequences(&mut self) {
         let producers = self.log().active_producers();
         self.sequences = producers.iter().map(|producer| (producer.producer_id, producer.last_sequence + 1)).collect();
     }
@@ -393,7 +393,7 @@ impl Model {
 /// Fails if a fault never happened, because the test then shows nothing about it.
 fn assert_injected(faults: &[Fault]) {
     for fault in faults {
-        assert!(injected(*fault) > 0, "{fault:?} was never injected");
+        assert!(injection_count(*fault) > 0, "{fault:?} was never injected");
     }
 }
 
@@ -402,14 +402,14 @@ const FAULTS: [Fault; 6] = [Fault::IoError, Fault::NoSpace, Fault::ShortRead, Fa
 #[test]
 fn histories_on_a_failing_disk() {
     let mut refused = 0;
-    let is_usual = histories::play("histories_on_a_failing_disk", HISTORIES, |seed| {
+    let is_usual = histories::play("histories_on_a_failing_disk", SIMULATION_RUNS, |seed| {
         let mut model = Model::new(seed, false);
-        model.play();
+        model.run_steps();
         refused += model.refused;
     });
     if is_usual {
         assert_injected(&FAULTS);
-        assert!(refused > HISTORIES / 10, "only {refused} steps hit a full disk");
+        assert!(refused > SIMULATION_RUNS / 10, "only {refused} steps hit a full disk");
     }
 }
 
@@ -417,9 +417,9 @@ fn histories_on_a_failing_disk() {
 fn histories_of_a_compacted_log_on_a_failing_disk() {
     let mut pruned = 0;
     let test = "histories_of_a_compacted_log_on_a_failing_disk";
-    let is_usual = histories::play(test, COMPACTED_HISTORIES, |seed| {
+    let is_usual = histories::play(test, COMPACTED_RUNS, |seed| {
         let mut model = Model::new(seed, true);
-        model.play();
+        model.run_steps();
         pruned += model.gone.len();
     });
     if is_usual {
@@ -434,7 +434,7 @@ fn runs_are_deterministic_per_seed() {
     for seed in 0..20 {
         let end = |seed| {
             let mut model = Model::new(seed, seed % 2 == 0);
-            model.play();
+            model.run_steps();
             (model.random.next_u64(), model.expected.log_end_offset, model.log().size_bytes())
         };
         assert_eq!(end(seed), end(seed), "seed {seed}");

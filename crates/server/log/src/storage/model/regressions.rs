@@ -5,12 +5,12 @@ use ottla_wire::common::random::Random;
 use crate::storage::cleaner::tests::{batch, committed, compacted, end_transaction};
 use crate::storage::config::LogConfig;
 use crate::storage::fs;
-use crate::storage::fs::faults::{self, Disk};
+use crate::storage::fs::faults::{self, SimulatedDisk};
 use crate::storage::log::tests::{Fixture, produce};
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, segment_path};
 
-fn numbered(producer_id: i64, sequence: i32, count: usize) -> Vec<u8> {
+fn numbered_batch(producer_id: i64, sequence: i32, count: usize) -> Vec<u8> {
     let records: Vec<(&str, Option<&str>)> = vec![("key", Some("value")); count];
     batch(producer_id, sequence, false, &records)
 }
@@ -19,15 +19,15 @@ fn numbered(producer_id: i64, sequence: i32, count: usize) -> Vec<u8> {
 #[test]
 fn a_truncated_producer_snapshot_does_not_reappear() {
     for seed in 0..20 {
-        let (disk, fixture) = (Disk::new(), Fixture::new(LogConfig::default()));
+        let (disk, fixture) = (SimulatedDisk::new(), Fixture::new(LogConfig::default()));
         let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
         let log = Log::open(options()).expect("opened");
-        produce(&log, &numbered(1, 0, 2));
-        produce(&log, &numbered(1, 2, 1));
+        produce(&log, &numbered_batch(1, 0, 2));
+        produce(&log, &numbered_batch(1, 2, 1));
         log.flush().and_then(|()| log.close()).expect("closed, with a snapshot at 3");
         let log = Log::open(LogOptions { recovery_point: 3, had_clean_shutdown: true, ..options() }).expect("opened");
         log.truncate_to(2).expect("cut");
-        produce(&log, &numbered(2, 0, 1));
+        produce(&log, &numbered_batch(2, 0, 1));
         log.roll().and_then(|()| log.flush()).expect("flushed, with another snapshot at 3");
         let recovery_point = log.recovery_point();
         drop(log);
@@ -43,7 +43,7 @@ fn a_truncated_producer_snapshot_does_not_reappear() {
 #[test]
 fn a_transaction_that_was_aborted_before_a_power_cut_stays_aborted() {
     for seed in 0..20 {
-        let (disk, fixture) = (Disk::new(), Fixture::new(LogConfig::default()));
+        let (disk, fixture) = (SimulatedDisk::new(), Fixture::new(LogConfig::default()));
         let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
         let log = Log::open(options()).expect("opened");
         produce(&log, &batch(1, 0, true, &[("key", Some("aborted"))]));
@@ -64,9 +64,9 @@ fn a_transaction_that_was_aborted_before_a_power_cut_stays_aborted() {
 fn producer_state_survives_an_index_rebuild() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
-    produce(&log, &numbered(1, 0, 2));
+    produce(&log, &numbered_batch(1, 0, 2));
     log.roll().expect("rolled");
-    produce(&log, &numbered(2, 0, 3));
+    produce(&log, &numbered_batch(2, 0, 3));
     log.delete_records_before(3).expect("deleted");
     log.flush().and_then(|()| log.close()).expect("closed");
     fs::remove_file(&segment_path(&log.dir(), 0, TIME_INDEX_SUFFIX, "")).expect("removed");
@@ -82,9 +82,9 @@ fn producer_state_survives_an_index_rebuild() {
 fn recovery_truncates_at_corruption_after_an_index_rebuild() {
     let fixture = compacted(1 << 20);
     let log = fixture.open();
-    produce(&log, &numbered(1, 0, 2));
+    produce(&log, &numbered_batch(1, 0, 2));
     log.roll().expect("rolled");
-    produce(&log, &numbered(1, 2, 2));
+    produce(&log, &numbered_batch(1, 2, 2));
     log.flush().and_then(|()| log.close()).expect("closed");
     let path = segment_path(&log.dir(), 0, LOG_SUFFIX, "");
     faults::flip_bit(&path, 70, 3);
@@ -98,14 +98,14 @@ fn recovery_truncates_at_corruption_after_an_index_rebuild() {
 fn trailing_garbage_is_truncated_after_a_clean_stop() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
-    produce(&log, &numbered(1, 0, 2));
+    produce(&log, &numbered_batch(1, 0, 2));
     log.flush().and_then(|()| log.close()).expect("closed");
     let path = segment_path(&log.dir(), 0, LOG_SUFFIX, "");
     let mut content = fs::read(&path).expect("read");
     content.extend([7; 80]);
     fs::write(&path, &content).expect("written");
     let log = Log::open(LogOptions { recovery_point: 2, had_clean_shutdown: true, ..fixture.options() }).expect("opened");
-    produce(&log, &numbered(1, 2, 1));
+    produce(&log, &numbered_batch(1, 2, 1));
     assert_eq!(committed(&log, 1000).len(), 3);
 }
 
@@ -114,7 +114,7 @@ fn a_corrupt_index_entry_does_not_affect_reads() {
     let fixture = Fixture::new(LogConfig { index_interval_bytes: 0, ..LogConfig::default() });
     let log = fixture.open();
     for sequence in 0..5 {
-        produce(&log, &numbered(1, sequence, 1));
+        produce(&log, &numbered_batch(1, sequence, 1));
     }
     log.flush().and_then(|()| log.close()).expect("closed");
     let path = segment_path(&log.dir(), 0, INDEX_SUFFIX, "");

@@ -16,24 +16,24 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-use super::gaps::replicated;
+use super::gaps::replicated_batch;
 use crate::storage::checkpoint::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::storage::config::{CleanupPolicy, LogConfig};
 use crate::storage::fs;
-use crate::storage::fs::faults::{self, Disk};
+use crate::storage::fs::faults::{self, SimulatedDisk};
 use crate::storage::log::tests::{START_MS, records_from};
 use crate::storage::log::{FetchIsolation, Log};
 use crate::storage::log_dirs::{LogDirs, LogDirsOptions, java_date};
 use crate::storage::meta_properties::MetaProperties;
 
-const HISTORIES: u64 = 100;
-const STEPS: usize = 40;
+const SIMULATION_RUNS: u64 = 100;
+const STEPS_PER_RUN: usize = 40;
 
-type Done = Result<(), Box<dyn std::error::Error>>;
+type StepResult = Result<(), Box<dyn std::error::Error>>;
 
 /// What the log must hold.
 #[derive(Clone, Debug, Default)]
-struct Expected {
+struct ExpectedLog {
     /// The offsets and values of the records.
     records: Vec<(i64, String)>,
     start: i64,
@@ -41,9 +41,9 @@ struct Expected {
     synced_end: i64,
 }
 
-impl Expected {
+impl ExpectedLog {
     /// Returns whether the log is a prefix of the records, and begins between the two offsets.
-    fn allows(&self, found: &Expected, end: i64, starts: (i64, i64)) -> bool {
+    fn allows(&self, found: &ExpectedLog, end: i64, starts: (i64, i64)) -> bool {
         let from = |records: &[(i64, String)]| -> Vec<(i64, String)> {
             records.iter().filter(|(offset, _)| *offset >= found.start.max(self.start)).cloned().collect()
         };
@@ -56,12 +56,12 @@ impl Expected {
 
 struct Replica {
     random: Random,
-    disks: [Disk; 2],
+    disks: [SimulatedDisk; 2],
     config: Arc<LogConfig>,
     dirs: Option<LogDirs>,
     topic_id: u128,
     leader_epoch: i32,
-    expected: Expected,
+    expected: ExpectedLog,
     event_log: Vec<String>,
 }
 
@@ -71,14 +71,14 @@ fn topic_partition() -> TopicPartition {
 
 impl Replica {
     fn new(seed: u64) -> Replica {
-        let disks = [Disk::new(), Disk::new()];
+        let disks = [SimulatedDisk::new(), SimulatedDisk::new()];
         for (id, disk) in (1000..).zip(&disks) {
             let properties = MetaProperties { cluster_id: "cluster".to_owned(), node_id: 1, directory_id: Some(Uuid::from_u128(id)) };
             properties.write(&disk.dir(), &java_date(0)).expect("written");
         }
         let cleanup_policy = CleanupPolicy { compact: seed.is_multiple_of(2), delete: true };
         let config = Arc::new(LogConfig { segment_bytes: 250, cleanup_policy, file_delete_delay_ms: 0, ..LogConfig::default() });
-        let (random, expected) = (Random::new(seed), Expected::default());
+        let (random, expected) = (Random::new(seed), ExpectedLog::default());
         let mut replica = Replica { random, disks, config, dirs: None, topic_id: 5, leader_epoch: 0, expected, event_log: Vec::new() };
         replica.start();
         replica
@@ -94,7 +94,7 @@ impl Replica {
 
     fn start(&mut self) {
         let options = LogDirsOptions {
-            dirs: self.disks.iter().map(Disk::dir).collect(),
+            dirs: self.disks.iter().map(SimulatedDisk::dir).collect(),
             metadata_only_dir: None,
             node_id: 1,
             clock: Arc::new(ManualClock::new(START_MS)),
@@ -113,8 +113,8 @@ impl Replica {
         self.dirs = Some(dirs);
     }
 
-    fn play(&mut self) {
-        for _ in 0..STEPS {
+    fn run_steps(&mut self) {
+        for _ in 0..STEPS_PER_RUN {
             let before = self.expected.clone();
             let (log, action) = (self.log(), self.random.below(24));
             let fails = action < 22 && self.random.one_in(10);
@@ -122,7 +122,7 @@ impl Replica {
             if fails {
                 faults::fail_with(self.random.below(40), ErrorKind::Other);
             }
-            let done = self.act(&log, action);
+            let done = self.run_action(&log, action);
             faults::clear();
             drop(log);
             assert!(fails || done.is_ok(), "{done:?}\n{}", self.event_log.join("\n"));
@@ -135,7 +135,7 @@ impl Replica {
         }
     }
 
-    fn act(&mut self, log: &Log, action: u64) -> Done {
+    fn run_action(&mut self, log: &Log, action: u64) -> StepResult {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         match action {
             0..=9 => return (0..=self.random.below(4)).try_for_each(|_| self.append(log)),
@@ -154,7 +154,7 @@ impl Replica {
             16 => {
                 let offset = if self.random.one_in(2) { end + 5 } else { start / 2 };
                 self.leader_epoch += 1;
-                self.expected = Expected { start: offset, ..Expected::default() };
+                self.expected = ExpectedLog { start: offset, ..ExpectedLog::default() };
                 log.truncate_fully_and_start_at(offset)?;
             }
             17 => {
@@ -169,22 +169,22 @@ impl Replica {
             22 => {
                 self.dirs().delete(&topic_partition())?;
                 self.topic_id += 1;
-                self.expected = Expected::default();
+                self.expected = ExpectedLog::default();
                 // The node would find the old topic id and mark the log as stray again.
                 self.dirs().remove_deleted();
             }
             _ => {
                 self.dirs.take().expect("running").shutdown(1);
                 fs::remove_dir_all(&log.dir())?;
-                self.disks.iter().for_each(Disk::sync);
-                self.expected = Expected::default();
+                self.disks.iter().for_each(SimulatedDisk::sync);
+                self.expected = ExpectedLog::default();
                 self.start();
             }
         }
         Ok(())
     }
 
-    fn append(&mut self, log: &Log) -> Done {
+    fn append(&mut self, log: &Log) -> StepResult {
         let gap = match self.random.below(40) {
             // Leader epochs cannot reveal a divergence inside a gap.
             _ if log.latest_epoch() != Some(self.leader_epoch) => 0,
@@ -194,13 +194,13 @@ impl Replica {
         };
         let (offset, value) = (log.log_end_offset() + gap, self.random.below(1 << 30).to_string());
         self.expected.records.push((offset, value.clone()));
-        log.append_as_follower(&replicated(offset, self.leader_epoch, &value))?;
+        log.append_as_follower(&replicated_batch(offset, self.leader_epoch, &value))?;
         log.maybe_increment_high_watermark(offset + 1);
         Ok(())
     }
 
-    fn continue_move(&mut self, log: &Log) -> Done {
-        let other = self.disks.iter().map(Disk::dir).find(|dir| !log.dir().starts_with(dir)).expect("two disks");
+    fn continue_move(&mut self, log: &Log) -> StepResult {
+        let other = self.disks.iter().map(SimulatedDisk::dir).find(|dir| !log.dir().starts_with(dir)).expect("two disks");
         self.dirs().begin_move(&topic_partition(), &other)?;
         if self.random.one_in(2) {
             self.dirs().copy_to_future(&topic_partition(), 200)?;
@@ -222,29 +222,29 @@ impl Replica {
         if how != 1 {
             self.disks.iter().for_each(|disk| disk.cut_power(&mut self.random));
         }
-        let expected = Expected { synced_end: if how <= 1 { i64::MAX } else { synced_end }, ..self.expected.clone() };
+        let expected = ExpectedLog { synced_end: if how <= 1 { i64::MAX } else { synced_end }, ..self.expected.clone() };
         self.start_and_check(&[&expected], (expected.start, expected.start));
     }
 
     /// The step may have taken effect, or not, or in part.
-    fn restart_after_a_failure(&mut self, before: Expected) {
+    fn restart_after_a_failure(&mut self, before: ExpectedLog) {
         self.dirs = None;
         match self.random.one_in(3) {
-            true => self.disks.iter().for_each(Disk::sync),
+            true => self.disks.iter().for_each(SimulatedDisk::sync),
             false => self.disks.iter().for_each(|disk| disk.cut_power(&mut self.random)),
         }
         let after = self.expected.clone();
-        let before = Expected { synced_end: before.synced_end.min(after.synced_end), ..before };
+        let before = ExpectedLog { synced_end: before.synced_end.min(after.synced_end), ..before };
         self.start_and_check(&[&before, &after], (before.start.min(after.start), before.start.max(after.start)));
     }
 
-    fn start_and_check(&mut self, allowed: &[&Expected], starts: (i64, i64)) {
+    fn start_and_check(&mut self, allowed: &[&ExpectedLog], starts: (i64, i64)) {
         self.start();
         let log = self.log();
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         let records = records_from(&log, start, 1000, FetchIsolation::LogEnd).into_iter();
         let records = records.map(|record| (record.offset, String::from_utf8_lossy(&record.value.expect("a value")).into_owned()));
-        let found = Expected { records: records.collect(), start, synced_end: log.recovery_point() };
+        let found = ExpectedLog { records: records.collect(), start, synced_end: log.recovery_point() };
         let is_allowed = allowed.iter().any(|expected| expected.allows(&found, end, starts));
         assert!(is_allowed, "{}\nfound {found:?} up to {end}\nallowed {allowed:?}", self.event_log.join("\n"));
         // Another leader may write other records in the place of those that were lost.
@@ -262,5 +262,5 @@ impl Replica {
 
 #[test]
 fn histories_of_a_replica_on_two_disks() {
-    histories::play("histories_of_a_replica_on_two_disks", HISTORIES, |seed| Replica::new(seed).play());
+    histories::play("histories_of_a_replica_on_two_disks", SIMULATION_RUNS, |seed| Replica::new(seed).run_steps());
 }

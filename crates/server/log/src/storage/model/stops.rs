@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use super::invariants::{self, LogContent};
-use super::{Expected, Model};
+use super::{ExpectedBounds, Model};
 use crate::storage::fs;
 use crate::storage::fs::faults;
 use crate::storage::log::Log;
@@ -18,7 +18,7 @@ impl Model {
         let (recovery_point, cleaned_to) = (log.recovery_point(), log.cleaning().cleaned_to());
         drop(log);
         if self.random.one_in(4) {
-            invariants::a_log_that_was_closed_is_sound(self);
+            invariants::assert_closed_log_passes_check(self);
         }
         if self.random.one_in(2) {
             self.cut_power();
@@ -52,20 +52,20 @@ impl Model {
         let done = self.step();
         faults::clear();
         if done.is_err() {
-            self.expect_half_of_a_step(before);
+            self.allow_partial_step(before);
         }
         self.restart_after_a_failure();
     }
 
     /// Runs some steps on a nearly full disk. A step that fails leaves the log unchanged and in
     /// use.
-    pub(super) fn fill_up(&mut self) {
-        faults::leave_space(self.random.below(1200));
+    pub(super) fn run_on_full_disk(&mut self) {
+        faults::set_free_space(self.random.below(1200));
         for _ in 0..=self.random.below(4) {
             let (before, end) = (self.expected, self.log().log_end_offset());
             let Err(error) = self.step() else { continue };
             self.refused += 1;
-            self.expect_half_of_a_step(before);
+            self.allow_partial_step(before);
             if !self.log().is_online() {
                 // A truncation must finish, or the log goes offline.
                 faults::clear();
@@ -84,8 +84,8 @@ impl Model {
         }
     }
 
-    fn expect_half_of_a_step(&mut self, before: Expected) {
-        self.expected = Expected {
+    fn allow_partial_step(&mut self, before: ExpectedBounds) {
+        self.expected = ExpectedBounds {
             synced_end: before.synced_end.min(self.expected.synced_end),
             log_end_offset: before.log_end_offset.max(self.expected.log_end_offset),
             checkpointed_start: before.checkpointed_start,
@@ -169,7 +169,7 @@ impl Model {
         log.update_high_watermark(self.high_watermark);
         log.cleaning().set_cleaned_to(cleaned_to);
         self.reloaded_to = log.log_end_offset();
-        invariants::nothing_is_left_over(&log);
+        invariants::assert_no_leftover_files(&log);
         let found = self.check(&log, self.expected);
         faults::clear();
         self.resume_from(log, &found);
@@ -178,7 +178,7 @@ impl Model {
     /// Continues from the records that the log still holds.
     fn resume_from(&mut self, log: Log, found: &LogContent) {
         found.records.iter().for_each(|record| self.written.settle(record));
-        self.expected = Expected {
+        self.expected = ExpectedBounds {
             synced_end: log.recovery_point().min(log.log_end_offset()),
             log_end_offset: log.log_end_offset(),
             checkpointed_start: self.expected.checkpointed_start,
@@ -186,14 +186,14 @@ impl Model {
         };
         self.leader_epoch = self.leader_epoch.max(log.latest_epoch().unwrap_or(0));
         self.log = Some(log);
-        self.continue_sequences();
+        self.resume_producer_sequences();
     }
 
     /// Checks a log that was not stopped.
     pub(super) fn look(&mut self) {
         let log = self.log.take().expect("open");
         let expected =
-            Expected { synced_end: self.expected.log_end_offset, checkpointed_start: self.expected.log_start_offset, ..self.expected };
+            ExpectedBounds { synced_end: self.expected.log_end_offset, checkpointed_start: self.expected.log_start_offset, ..self.expected };
         self.check(&log, expected);
         self.log = Some(log);
     }

@@ -49,12 +49,12 @@ impl FoundRecord {
 }
 
 #[derive(Default)]
-pub(super) struct Written {
+pub(super) struct WriteHistory {
     /// All records ever written at an offset, oldest first. The last one is valid.
     records: BTreeMap<i64, Vec<WrittenRecord>>,
 }
 
-impl Written {
+impl WriteHistory {
     pub(super) fn add(&mut self, offset: i64, record: WrittenRecord) {
         self.records.entry(offset).or_default().push(record);
     }
@@ -73,7 +73,7 @@ impl Written {
         self.records.range(offset + 1..).flat_map(|(_, all)| all).any(|record| record.producer_id == producer_id && record.sequence >= 0)
     }
 
-    pub(super) fn was_ever(&self, found: &FoundRecord) -> bool {
+    pub(super) fn was_ever_written(&self, found: &FoundRecord) -> bool {
         self.records.get(&found.offset).is_some_and(|all| all.iter().any(|written| found.is(written)))
     }
 
@@ -87,7 +87,7 @@ impl Written {
         }
     }
 
-    pub(super) fn batch_begin(&self, from: i64, to: i64) -> Option<i64> {
+    pub(super) fn batch_start_offset(&self, from: i64, to: i64) -> Option<i64> {
         self.range(from, to + 1).rfind(|(_, record)| record.begins_batch).map(|(offset, _)| offset)
     }
 

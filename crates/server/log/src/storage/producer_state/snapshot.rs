@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{BatchMetadata, ProducerEntry};
 
 const SNAPSHOT_VERSION: i16 = 1;
-const SNAPSHOT_HEADER: usize = 10;
-const SNAPSHOT_ENTRY: usize = 46;
+const SNAPSHOT_HEADER_BYTES: usize = 10;
+const SNAPSHOT_ENTRY_BYTES: usize = 46;
 
 pub(super) fn snapshot_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER + producers.len() * SNAPSHOT_ENTRY);
+    let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + producers.len() * SNAPSHOT_ENTRY_BYTES);
     bytes.extend_from_slice(&SNAPSHOT_VERSION.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&(producers.len() as i32).to_be_bytes());
@@ -57,7 +57,7 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
     }
     let stored = u32::from_be_bytes(*take(&mut rest)?);
     let count = usize::try_from(i32::from_be_bytes(*take(&mut rest)?)).map_err(|_| SnapshotProblem::Truncated)?;
-    let size = count.checked_mul(SNAPSHOT_ENTRY).filter(|size| *size <= rest.len()).ok_or(SnapshotProblem::Truncated)?;
+    let size = count.checked_mul(SNAPSHOT_ENTRY_BYTES).filter(|size| *size <= rest.len()).ok_or(SnapshotProblem::Truncated)?;
     let computed = crc32c::crc32c(&bytes[6..]);
     if stored != computed {
         return Err(SnapshotProblem::Crc { stored, computed });

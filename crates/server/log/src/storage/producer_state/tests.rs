@@ -36,7 +36,7 @@ fn append(state: &mut ProducerState, batch: ProducerBatch, origin: AppendOrigin)
 }
 
 #[test]
-fn sequences_must_follow_and_wrap() {
+fn sequences_must_be_consecutive_and_wrap_around() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut state = state(dir.path());
     // Nothing is known of the producer, so any sequence will do.

@@ -3,19 +3,19 @@
 
 use std::collections::VecDeque;
 
-use super::Position;
+use super::BatchPosition;
 
 /// The cache size, enough for the batches that arrive during one fetch round trip.
-const BATCHES: usize = 8;
+const MAX_CACHED_BATCHES: usize = 8;
 
 /// Invariant: the batches are adjacent, and the last of them is the last of the segment.
 #[derive(Default)]
-pub(super) struct LatestBatches(VecDeque<(Position, i64)>);
+pub(super) struct LatestBatches(VecDeque<(BatchPosition, i64)>);
 
 impl LatestBatches {
     /// Adds an appended batch, whose last offset is `last_offset`.
-    pub(super) fn push(&mut self, batch: Position, last_offset: i64) {
-        if self.0.len() == BATCHES {
+    pub(super) fn push(&mut self, batch: BatchPosition, last_offset: i64) {
+        if self.0.len() == MAX_CACHED_BATCHES {
             self.0.pop_front();
         }
         self.0.push_back((batch, last_offset));
@@ -32,7 +32,7 @@ impl LatestBatches {
 
     /// Returns the segment's first batch whose last offset is at least `offset`, if it is
     /// remembered.
-    pub(super) fn reaching(&self, offset: i64) -> Option<Position> {
+    pub(super) fn find_batch_position(&self, offset: i64) -> Option<BatchPosition> {
         let (first, _) = self.0.front()?;
         if offset < first.base_offset {
             return None;
@@ -48,17 +48,17 @@ mod tests {
     #[test]
     fn the_last_batches_are_found_and_older_ones_are_not() {
         let mut latest = LatestBatches::default();
-        assert_eq!(latest.reaching(0), None);
+        assert_eq!(latest.find_batch_position(0), None);
         // Each batch covers ten offsets without the last: 0 to 8, 10 to 18 and so on.
-        let batch = |n: i64| Position { base_offset: n * 10, position: n as u64 * 100, size_bytes: 100 };
+        let batch = |n: i64| BatchPosition { base_offset: n * 10, position: n as u64 * 100, size_bytes: 100 };
         (0..12).for_each(|n| latest.push(batch(n), n * 10 + 8));
-        assert_eq!(latest.reaching(39), None, "perhaps an older one reaches it");
-        assert_eq!(latest.reaching(40), Some(batch(4)));
-        assert_eq!(latest.reaching(48), Some(batch(4)));
-        assert_eq!(latest.reaching(49), Some(batch(5)));
-        assert_eq!(latest.reaching(118), Some(batch(11)));
-        assert_eq!(latest.reaching(119), None);
+        assert_eq!(latest.find_batch_position(39), None, "perhaps an older one reaches it");
+        assert_eq!(latest.find_batch_position(40), Some(batch(4)));
+        assert_eq!(latest.find_batch_position(48), Some(batch(4)));
+        assert_eq!(latest.find_batch_position(49), Some(batch(5)));
+        assert_eq!(latest.find_batch_position(118), Some(batch(11)));
+        assert_eq!(latest.find_batch_position(119), None);
         latest.clear();
-        assert_eq!(latest.reaching(118), None);
+        assert_eq!(latest.find_batch_position(118), None);
     }
 }

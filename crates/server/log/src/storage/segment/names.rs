@@ -25,9 +25,9 @@ impl Segment {
     }
 
     /// Notes that the segment's directory is now called `dir`.
-    pub(in crate::storage) fn follow_dir(&self, dir: &Path) {
-        self.file.follow_dir(dir);
-        self.inner().files().iter().for_each(|file| file.follow_dir(dir));
+    pub(in crate::storage) fn on_dir_renamed(&self, dir: &Path) {
+        self.file.on_dir_renamed(dir);
+        self.inner().files().iter().for_each(|file| file.on_dir_renamed(dir));
     }
 
     /// Opens the files and keeps them open, because other files are about to take their names.

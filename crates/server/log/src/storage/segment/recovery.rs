@@ -13,7 +13,7 @@ use crate::storage::fs;
 use crate::storage::inspect::{InspectError, LogEntry, LogFile};
 use crate::storage::log::AppendOrigin;
 use crate::storage::producer_state::{CompletedTxn, ProducerState};
-use crate::storage::scan::{NextHeader, WholeBatches};
+use crate::storage::scan::{NextHeader, BatchScanner};
 use crate::storage::txn_index::AbortedTxn;
 
 pub(in crate::storage) struct RecoveryResult {
@@ -51,7 +51,7 @@ impl Segment {
         inner.first_batch_timestamp = None;
         inner.gap_before_last = None;
         inner.bytes_since_last_index_entry = 0;
-        let mut batches = WholeBatches::new(&file, self.path(), 0, size);
+        let mut batches = BatchScanner::new(&file, self.path(), 0, size);
         let mut next_offset = self.base_offset;
         // The position of the previous batch, if offsets are missing before it.
         let mut late = None;
@@ -76,7 +76,7 @@ impl Segment {
             let header = batch.header();
             inner.gap_before_last = (header.base_offset > next_offset).then(|| Box::new(next_offset..header.base_offset));
             late = (header.base_offset > next_offset).then_some(position);
-            inner.note_batch(header, position, self.index_interval_bytes)?;
+            inner.index_batch(header, position, self.index_interval_bytes)?;
             epochs.assign_if_later(header.partition_leader_epoch, header.base_offset);
             if let Some(producer_batch) = producer_batch(header, || end_txn_marker(&batch)) {
                 let mut append = producers.prepare_update(producer_batch.producer_id);
@@ -206,7 +206,7 @@ impl Segment {
         }
         self.load_max_timestamp(&mut inner)?;
         let max = inner.max_timestamp()?;
-        inner.max_timestamp = Some(self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+        inner.max_timestamp = Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         Ok(true)
     }
 
@@ -224,7 +224,7 @@ impl Segment {
             let txn = inner.txn_index.entry(n)?;
             let mut batch_at = |offset| {
                 let from = inner.offset_index.lookup(offset)?;
-                let found = self.first_reaching(self.headers_from(&file, from, size)?, offset)?;
+                let found = self.find_batch_at_or_after(self.headers_from(&file, from, size)?, offset)?;
                 Ok::<_, StorageError>(if let NextHeader::Batch(located) = found { Some(located.header) } else { None })
             };
             let is_of_it = |header: &BatchHeader| header.producer_id == txn.producer_id && header.is_transactional();

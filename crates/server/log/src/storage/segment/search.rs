@@ -4,33 +4,33 @@ use std::fs::File;
 
 use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView};
 
-use super::survey::{end_of, start_of};
-use super::walk::resume;
-use super::{Boundary, Inner, Position, Segment};
+use super::survey::{end_boundary, start_boundary};
+use super::walk::find_next_valid_boundary;
+use super::{Boundary, Inner, BatchPosition, Segment};
 use crate::storage::damage::Damage;
 use crate::storage::epochs::LeaderEpochs;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::scan::{Headers, LocatedHeader, NextHeader, WholeBatches};
+use crate::storage::scan::{HeaderScanner, LocatedHeader, NextHeader, BatchScanner};
 use crate::storage::time_index::TimestampOffset;
 
 /// The result of searching a segment for an offset.
 pub(in crate::storage) enum OffsetLookup {
-    Batch(Position),
+    Batch(BatchPosition),
     Damage(Box<Damage>),
     Nothing,
 }
 
 impl From<LocatedHeader> for OffsetLookup {
     fn from(LocatedHeader { header, position }: LocatedHeader) -> OffsetLookup {
-        OffsetLookup::Batch(Position { base_offset: header.base_offset, position, size_bytes: header.size_bytes() })
+        OffsetLookup::Batch(BatchPosition { base_offset: header.base_offset, position, size_bytes: header.size_bytes() })
     }
 }
 
 impl Segment {
     /// Returns the first batch whose last offset is at least `offset`, or None if it does not lie
     /// below byte `end`. Fails if it may be among damaged bytes.
-    pub(in crate::storage) fn translate_offset(&self, offset: i64, end: u64) -> Result<Option<Position>, StorageError> {
+    pub(in crate::storage) fn translate_offset(&self, offset: i64, end: u64) -> Result<Option<BatchPosition>, StorageError> {
         match self.find(offset, end)? {
             OffsetLookup::Batch(batch) => Ok(Some(batch)),
             OffsetLookup::Damage(damage) => Err((*damage).into()),
@@ -56,12 +56,12 @@ impl Segment {
         }
         let entry = {
             let mut inner = self.inner();
-            if let Some(batch) = inner.latest.reaching(offset) {
+            if let Some(batch) = inner.latest.find_batch_position(offset) {
                 return Ok(if batch.position + batch.size_bytes as u64 <= end { OffsetLookup::Batch(batch) } else { OffsetLookup::Nothing });
             }
             inner.offset_index.lookup(offset)?
         };
-        match self.first_reaching(self.headers_from(&*self.file()?, entry, end)?, offset)? {
+        match self.find_batch_at_or_after(self.headers_from(&*self.file()?, entry, end)?, offset)? {
             NextHeader::Batch(located) if located.header.base_offset <= offset => Ok(located.into()),
             _ => self.find_verified(offset, end),
         }
@@ -74,7 +74,7 @@ impl Segment {
         let (mut is_surveyed, mut trusts_index) = (false, true);
         loop {
             let known = self.damage();
-            let floor = known.iter().rfind(|damage| damage.offsets.end <= offset).map_or(self.start(), end_of);
+            let floor = known.iter().rfind(|damage| damage.offsets.end <= offset).map_or(self.start(), end_boundary);
             // A file with a lost tail has an empty corrupt range at its end.
             let is_below_end = |damage: &Damage| damage.bytes.start < end || damage.bytes.end == end;
             let ahead = known.into_iter().find(|damage| damage.offsets.end > offset).filter(is_below_end);
@@ -85,7 +85,7 @@ impl Segment {
             } else {
                 let (file, entry) = (self.file()?, self.inner().offset_index.lookup(offset)?);
                 let indexed = if trusts_index && entry.1 > floor.position { self.headers_at(&file, entry, stop)? } else { None };
-                self.first_reaching(indexed.unwrap_or_else(|| self.headers(&file, floor.position, stop)), offset)?
+                self.find_batch_at_or_after(indexed.unwrap_or_else(|| self.headers(&file, floor.position, stop)), offset)?
             };
             let until = match next {
                 NextHeader::Batch(located) if is_surveyed || located.header.base_offset <= offset => return Ok(located.into()),
@@ -102,11 +102,11 @@ impl Segment {
 
     /// Returns the headers from an offset index entry up to byte `end`, or from the beginning of
     /// the segment if the entry does not point to a batch at or before its offset.
-    pub(super) fn headers_from<'a>(&'a self, file: &'a File, entry: (i64, u64), end: u64) -> Result<Headers<'a>, StorageError> {
+    pub(super) fn headers_from<'a>(&'a self, file: &'a File, entry: (i64, u64), end: u64) -> Result<HeaderScanner<'a>, StorageError> {
         Ok(self.headers_at(file, entry, end)?.unwrap_or_else(|| self.headers(file, 0, end)))
     }
 
-    fn headers_at<'a>(&'a self, file: &'a File, (offset, position): (i64, u64), end: u64) -> Result<Option<Headers<'a>>, StorageError> {
+    fn headers_at<'a>(&'a self, file: &'a File, (offset, position): (i64, u64), end: u64) -> Result<Option<HeaderScanner<'a>>, StorageError> {
         if position > 0 {
             let mut headers = self.headers(file, position, end);
             let is_right = |header: &BatchHeader| header.base_offset >= self.base_offset && header.last_offset() <= offset;
@@ -119,7 +119,7 @@ impl Segment {
     }
 
     /// Returns the first batch whose last offset is at least `offset`, or what comes instead.
-    pub(super) fn first_reaching(&self, mut headers: Headers<'_>, offset: i64) -> Result<NextHeader, StorageError> {
+    pub(super) fn find_batch_at_or_after(&self, mut headers: HeaderScanner<'_>, offset: i64) -> Result<NextHeader, StorageError> {
         loop {
             match headers.next()? {
                 NextHeader::Batch(located) if located.header.last_offset() < offset => {}
@@ -130,14 +130,14 @@ impl Segment {
 
     /// Calls `visit` with every header from an index entry on that can be read. It is for callers
     /// that hold `inner` or load a torn log, and so cannot call [`Segment::survey`].
-    fn visit_readable(&self, entry: (i64, u64), mut visit: impl FnMut(&BatchHeader)) -> Result<(), StorageError> {
-        self.visit_located(entry, |located| {
+    fn visit_readable_headers(&self, entry: (i64, u64), mut visit: impl FnMut(&BatchHeader)) -> Result<(), StorageError> {
+        self.visit_located_headers(entry, |located| {
             visit(&located.header);
             Ok(())
         })
     }
 
-    pub(super) fn visit_located(
+    pub(super) fn visit_located_headers(
         &self,
         entry: (i64, u64),
         mut visit: impl FnMut(&LocatedHeader) -> Result<(), StorageError>,
@@ -154,7 +154,7 @@ impl Segment {
                 NextHeader::End => return Ok(()),
                 NextHeader::Unreadable(position) => headers.seek_with(|window, end| {
                     let (at, end) = (Boundary { position, ..self.start() }, Boundary { position: end, offset: i64::MAX });
-                    Ok(resume(window, at, end, |_, _| Ok(false))?.position)
+                    Ok(find_next_valid_boundary(window, at, end, |_, _| Ok(false))?.position)
                 })?,
             }
         }
@@ -162,8 +162,8 @@ impl Segment {
 
     /// Returns `max`, or the largest timestamp from an index entry on if it is larger, with the first
     /// batch that has it.
-    pub(super) fn later_timestamp(&self, mut max: TimestampOffset, entry: (i64, u64)) -> Result<TimestampOffset, StorageError> {
-        self.visit_readable(entry, |header| {
+    pub(super) fn scan_max_timestamp(&self, mut max: TimestampOffset, entry: (i64, u64)) -> Result<TimestampOffset, StorageError> {
+        self.visit_readable_headers(entry, |header| {
             if header.max_timestamp > max.timestamp {
                 max = TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() };
             }
@@ -174,7 +174,7 @@ impl Segment {
     /// Returns whether a time index entry matches its batch, or `None` if that is unreadable.
     fn entry_is_valid(&self, inner: &mut Inner, entry: TimestampOffset) -> Result<Option<bool>, StorageError> {
         let (file, from) = (self.file()?, inner.offset_index.lookup(entry.offset)?);
-        Ok(match self.first_reaching(self.headers_from(&file, from, self.size_bytes())?, entry.offset)? {
+        Ok(match self.find_batch_at_or_after(self.headers_from(&file, from, self.size_bytes())?, entry.offset)? {
             NextHeader::Batch(LocatedHeader { header, .. }) => Some(header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp),
             NextHeader::End => Some(false),
             NextHeader::Unreadable(_) => None,
@@ -192,11 +192,11 @@ impl Segment {
         // Trust the entry if its batch is unreadable, or retention could delete too early.
         if !is_empty && size > 0 && self.entry_is_valid(inner, max)? == Some(false) {
             tracing::warn!(path = %inner.time_index.file.path().display(), "the last time index entry is wrong; looking for the largest timestamp");
-            max = self.later_timestamp(TimestampOffset { timestamp: -1, offset: self.base_offset }, (self.base_offset, 0))?;
+            max = self.scan_max_timestamp(TimestampOffset { timestamp: -1, offset: self.base_offset }, (self.base_offset, 0))?;
         }
         // A truncated index has valid entries, but lacks the latest timestamps.
-        if inner.latest.next_offset().is_none() && self.later_timestamp(max, inner.offset_index.last()?)?.timestamp > max.timestamp {
-            max = self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?;
+        if inner.latest.next_offset().is_none() && self.scan_max_timestamp(max, inner.offset_index.last()?)?.timestamp > max.timestamp {
+            max = self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?;
         }
         inner.max_timestamp = Some(max);
         Ok(())
@@ -213,7 +213,7 @@ impl Segment {
         if inner.latest.next_offset().is_none() {
             self.load_max_timestamp(&mut inner)?;
             let max = inner.max_timestamp()?;
-            inner.max_timestamp = Some(self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+            inner.max_timestamp = Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         }
         Ok(())
     }
@@ -226,7 +226,7 @@ impl Segment {
             inner.offset_index.lookup(last - 1)?
         };
         let (mut next_offset, mut would_end) = (self.base_offset, None);
-        self.visit_readable(entry, |header| {
+        self.visit_readable_headers(entry, |header| {
             would_end = next_offset.checked_add(i64::from(header.last_offset_delta) + 1);
             next_offset = header.next_offset();
         })?;
@@ -240,7 +240,7 @@ impl Segment {
             return Ok(offset);
         }
         let (entry, mut end) = (self.inner().offset_index.lookup(offset - 1)?, self.base_offset);
-        self.visit_readable(entry, |header| end = if header.next_offset() <= offset { end.max(header.next_offset()) } else { end })?;
+        self.visit_readable_headers(entry, |header| end = if header.next_offset() <= offset { end.max(header.next_offset()) } else { end })?;
         Ok(end)
     }
 
@@ -387,8 +387,8 @@ impl Segment {
                 goes_on = batch.map_or(Ok(false), |batch| visit(batch.header(), batch.header().is_control().then_some(&batch)))?;
                 Ok::<_, StorageError>(goes_on)
             })?;
-            if let Some(damage) = self.damage_from(next.position).filter(|damage| goes_on && start_of(damage).position <= next.position) {
-                (has_passed_damage, next) = (true, end_of(&damage));
+            if let Some(damage) = self.damage_from(next.position).filter(|damage| goes_on && start_boundary(damage).position <= next.position) {
+                (has_passed_damage, next) = (true, end_boundary(&damage));
             }
             goes_on &= next.position > from;
             (from, offset) = (next.position, next.offset);
@@ -408,7 +408,7 @@ impl Segment {
             return Ok(());
         }
         let file = self.file()?;
-        let mut batches = WholeBatches::new(&file, self.path(), from, to);
+        let mut batches = BatchScanner::new(&file, self.path(), from, to);
         loop {
             let position = batches.position();
             let Some(batch) = batches.next()? else { return Ok(()) };
@@ -421,6 +421,6 @@ impl Segment {
 
     /// Adds to `epochs` where each leader epoch in this segment begins.
     pub(in crate::storage) fn collect_epochs(&self, epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
-        self.visit_readable((self.base_offset, 0), |header| epochs.assign_if_later(header.partition_leader_epoch, header.base_offset))
+        self.visit_readable_headers((self.base_offset, 0), |header| epochs.assign_if_later(header.partition_leader_epoch, header.base_offset))
     }
 }

@@ -13,42 +13,42 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_wire::internal::sync::Mutex;
 
 use super::Segment;
-use super::walk::{Boundary, BatchWalker, last_batches, resume};
+use super::walk::{Boundary, BatchWalker, find_trailing_batches, find_next_valid_boundary};
 use crate::storage::damage::{self, Damage, TaintedState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::scan::Window;
+use crate::storage::scan::ReadWindow;
 use crate::storage::time_index::TimestampOffset;
 
 /// The known corrupt ranges of a segment, sorted by position.
 #[derive(Default)]
 pub(super) struct KnownDamage {
     /// Lets reads of an intact segment skip the lock.
-    is_there: AtomicBool,
+    is_present: AtomicBool,
     list: Mutex<Vec<Damage>>,
 }
 
 impl KnownDamage {
-    pub(super) fn is_there(&self) -> bool {
-        self.is_there.load(Ordering::Acquire)
+    pub(super) fn is_present(&self) -> bool {
+        self.is_present.load(Ordering::Acquire)
     }
 
     pub(super) fn list(&self) -> MutexGuard<'_, Vec<Damage>> {
         self.list.lock()
     }
 
-    /// Removes the ranges that match `is_gone` from the locked `list`.
-    pub(super) fn forget(&self, list: &mut Vec<Damage>, is_gone: impl Fn(&Damage) -> bool) {
-        list.retain(|damage| !is_gone(damage));
-        self.is_there.store(!list.is_empty(), Ordering::Release);
+    /// Removes the ranges that match `mark_removed` from the locked `list`.
+    pub(super) fn forget(&self, list: &mut Vec<Damage>, mark_removed: impl Fn(&Damage) -> bool) {
+        list.retain(|damage| !mark_removed(damage));
+        self.is_present.store(!list.is_empty(), Ordering::Release);
     }
 }
 
-pub(super) fn start_of(damage: &Damage) -> Boundary {
+pub(super) fn start_boundary(damage: &Damage) -> Boundary {
     Boundary { position: damage.bytes.start, offset: damage.offsets.start }
 }
 
-pub(super) fn end_of(damage: &Damage) -> Boundary {
+pub(super) fn end_boundary(damage: &Damage) -> Boundary {
     Boundary { position: damage.bytes.end, offset: damage.offsets.end }
 }
 
@@ -68,7 +68,7 @@ impl Segment {
     }
 
     pub(in crate::storage) fn damage(&self) -> Vec<Damage> {
-        if self.damage.is_there() { self.damage.list().clone() } else { Vec::new() }
+        if self.damage.is_present() { self.damage.list().clone() } else { Vec::new() }
     }
 
     /// Returns the first known damage that does not end at or before `position`.
@@ -88,14 +88,14 @@ impl Segment {
     pub(in crate::storage) fn verify(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
         let (file, end) = (self.file()?, self.end());
         let mut window = self.window(&file, end.position, until.saturating_sub(from.position));
-        let stop = self.damage_from(from.position).map_or(end, |damage| start_of(&damage));
+        let stop = self.damage_from(from.position).map_or(end, |damage| start_boundary(&damage));
         let mut walk = BatchWalker::new(&mut window, from, stop);
         let fault = match walk.verify(until)? {
-            Ok(verified) if !walk.first_unverified || from.position == 0 => return self.survey_if_short(verified, end),
+            Ok(verified) if !walk.first_unverified || from.position == 0 => return self.check_for_missing_tail(verified, end),
             Ok(verified) => {
                 self.survey(from.offset, from.position + 1)?;
                 let damage = self.damage_from(from.position).filter(|damage| damage.bytes.start < verified.position);
-                return damage.map_or_else(|| self.survey_if_short(verified, end), |damage| Ok(start_of(&damage)));
+                return damage.map_or_else(|| self.check_for_missing_tail(verified, end), |damage| Ok(start_boundary(&damage)));
             }
             Err(fault) => fault,
         };
@@ -106,22 +106,22 @@ impl Segment {
             self.survey(self.base_offset, reached + 1)?;
         }
         // Without damage, the segment was truncated meanwhile, or the caller's boundary was wrong.
-        Ok(self.damage_from(from.position).map_or(fault.at, |damage| start_of(&damage)))
+        Ok(self.damage_from(from.position).map_or(fault.at, |damage| start_boundary(&damage)))
     }
 
     /// Like [`Segment::verify`], but uncached and past corruption. Returns where to resume.
     pub(in crate::storage) fn scrub(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
         let (path, end, next) = (self.file.current_path(), self.end(), self.damage_from(from.position));
         if let Some(damage) = next.as_ref().filter(|damage| damage.bytes.start <= from.position) {
-            return Ok(end_of(damage));
+            return Ok(end_boundary(damage));
         }
         let on_disk = |file: File| {
-            let mut window = Window::uncached(&file, &path, end.position);
-            BatchWalker::new(&mut window, from, next.as_ref().map_or(end, start_of)).verify(until)
+            let mut window = ReadWindow::uncached(&file, &path, end.position);
+            BatchWalker::new(&mut window, from, next.as_ref().map_or(end, start_boundary)).verify(until)
         };
         // Direct reads may be unsupported. The ordinary read below reports real errors.
         let fault = match fs::uncached::open(&path).and_then(|file| file.map(on_disk).transpose()) {
-            Ok(Some(Ok(verified))) => return self.survey_if_short(verified, end),
+            Ok(Some(Ok(verified))) => return self.check_for_missing_tail(verified, end),
             Ok(Some(Err(fault))) => Some(fault),
             Ok(None) | Err(_) => None,
         };
@@ -129,16 +129,16 @@ impl Segment {
         if let Some(fault) = fault.filter(|fault| fault.at.position < verified.position) {
             let (path, position, problem) = (path.display(), fault.at.position, fault.problem);
             if fault.is_unreadable {
-                damage::announce(self.path(), position, format_args!("({problem}); writing it again from memory"));
+                damage::report_damage(self.path(), position, format_args!("({problem}); writing it again from memory"));
             } else {
                 tracing::warn!("{path} is corrupt on disk at byte {position} ({problem}); writing it again from memory");
             }
-            self.write_again(position..verified.position)?;
+            self.rewrite_from_page_cache(position..verified.position)?;
         }
-        Ok(self.damage_from(verified.position).filter(|damage| damage.bytes.start <= verified.position).map_or(verified, |it| end_of(&it)))
+        Ok(self.damage_from(verified.position).filter(|damage| damage.bytes.start <= verified.position).map_or(verified, |it| end_boundary(&it)))
     }
 
-    fn write_again(&self, bytes: Range<u64>) -> Result<(), StorageError> {
+    fn rewrite_from_page_cache(&self, bytes: Range<u64>) -> Result<(), StorageError> {
         {
             let (_untruncated, file) = (self.damage.list(), self.file()?);
             let mut content = vec![0; bytes.end.min(self.size_bytes()).saturating_sub(bytes.start) as usize];
@@ -159,13 +159,13 @@ impl Segment {
         }
         let file = self.file()?;
         let mut window = self.window(&file, end.position, 16 << 10);
-        let floor = known.iter().rfind(|damage| damage.offsets.start <= offset).map_or(self.start(), end_of);
+        let floor = known.iter().rfind(|damage| damage.offsets.start <= offset).map_or(self.start(), end_boundary);
         let mut at = self.confirmed_boundary(&mut window, floor, offset, end)?;
         while at.position < until.min(end.position) {
             let next = known.partition_point(|damage| damage.bytes.start < at.position);
-            let stop = known.get(next).map_or(end, start_of);
+            let stop = known.get(next).map_or(end, start_boundary);
             if stop.position == at.position {
-                at = known.get(next).map_or(end, end_of);
+                at = known.get(next).map_or(end, end_boundary);
                 continue;
             }
             let mut walk = BatchWalker::new(&mut window, at, stop);
@@ -178,14 +178,14 @@ impl Segment {
             };
             let is_indexed = |offset, position| Ok(self.inner().offset_index.lookup(offset)? == (offset, position));
             let gap = walk.gap.unwrap_or(fault.at);
-            at = resume(&mut window, Boundary { offset: gap.offset, ..fault.at }, stop, is_indexed)?;
+            at = find_next_valid_boundary(&mut window, Boundary { offset: gap.offset, ..fault.at }, stop, is_indexed)?;
             // If no offsets remain for these bytes, the batches after the gap are misplaced.
             let begins = if at.offset <= fault.at.offset { gap } else { fault.at };
             self.add_damage(&mut known, begins..at, fault.problem);
         }
         let ends_soundly = at.position == end.position && known.last().is_none_or(|damage| damage.bytes.end < end.position);
         if ends_soundly && self.lacks_latest_timestamp(at.offset)? {
-            self.add_lost_end(&mut known, at..end);
+            self.record_missing_tail(&mut known, at..end);
         }
         Ok(())
     }
@@ -199,10 +199,10 @@ impl Segment {
         };
         let file = self.file()?;
         let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
-        let Some((sound, is_padded)) = last_batches(&mut windows, start_of(&last), end)? else { return Ok(()) };
+        let Some((sound, is_padded)) = find_trailing_batches(&mut windows, start_boundary(&last), end)? else { return Ok(()) };
         self.damage.forget(&mut known, |damage| *damage == last);
         if last.bytes.start < sound.start.position {
-            self.add_damage(&mut known, start_of(&last)..sound.start, last.problem);
+            self.add_damage(&mut known, start_boundary(&last)..sound.start, last.problem);
         }
         if is_padded {
             self.size.store(sound.end.position, Ordering::Release);
@@ -212,7 +212,7 @@ impl Segment {
         Ok(())
     }
 
-    fn add_lost_end(&self, known: &mut Vec<Damage>, between: Range<Boundary>) {
+    fn record_missing_tail(&self, known: &mut Vec<Damage>, between: Range<Boundary>) {
         self.add_damage(known, between, "the file is shorter than its index says".to_owned());
         // An empty byte range cannot be repaired in place.
         known.last_mut().into_iter().for_each(|damage| damage.taints = TaintedState::State);
@@ -228,13 +228,13 @@ impl Segment {
             taints: TaintedState::Nothing,
         };
         known.insert(known.partition_point(|it| it.bytes.start < damage.bytes.start), damage.clone());
-        self.damage.is_there.store(true, Ordering::Release);
+        self.damage.is_present.store(true, Ordering::Release);
         damage.announce();
     }
 
     /// Returns the latest boundary at or below `offset` on which the index and the batches agree, or
     /// `floor`.
-    fn confirmed_boundary(&self, window: &mut Window<'_>, floor: Boundary, offset: i64, end: Boundary) -> Result<Boundary, StorageError> {
+    fn confirmed_boundary(&self, window: &mut ReadWindow<'_>, floor: Boundary, offset: i64, end: Boundary) -> Result<Boundary, StorageError> {
         let mut below = offset;
         loop {
             let (last_offset, position) = self.inner().offset_index.lookup(below.saturating_sub(1))?;
@@ -262,12 +262,12 @@ impl Segment {
     fn lacks_latest_timestamp(&self, next_offset: i64) -> Result<bool, StorageError> {
         let (last, none) = (self.inner().time_index.last()?, TimestampOffset { timestamp: -1, offset: self.base_offset });
         let is_beyond = last.timestamp > 0 && (next_offset..self.end().offset).contains(&last.offset);
-        Ok(is_beyond && self.later_timestamp(none, (self.base_offset, 0))?.timestamp < last.timestamp)
+        Ok(is_beyond && self.scan_max_timestamp(none, (self.base_offset, 0))?.timestamp < last.timestamp)
     }
 
     /// Looks for lost batches if a walk has reached the end of the file before the end of the offsets,
     /// and returns `verified`. Mostly compaction has left that gap.
-    fn survey_if_short(&self, verified: Boundary, end: Boundary) -> Result<Boundary, StorageError> {
+    fn check_for_missing_tail(&self, verified: Boundary, end: Boundary) -> Result<Boundary, StorageError> {
         let is_short = verified.position == end.position && verified.offset < end.offset;
         let is_indexed = is_short && self.inner().time_index.last()?.offset >= verified.offset;
         if is_indexed {
@@ -297,7 +297,7 @@ impl Segment {
         if is_short && known.last().is_none_or(|damage| damage.bytes.end < end.position) {
             let (offset, position) = self.read_end()?;
             if position == end.position && (offset..end.offset).contains(&indexed_offset) {
-                self.add_lost_end(&mut known, Boundary { position, offset }..end);
+                self.record_missing_tail(&mut known, Boundary { position, offset }..end);
             }
         }
         Ok(known.iter().any(|damage| !damage.offsets.is_empty()))

@@ -8,17 +8,17 @@ use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, HEADER_SIZE_UP_TO
 use crate::storage::bad_blocks::block_at;
 use crate::storage::errors::StorageError;
 use crate::storage::padding::may_be_padding;
-use crate::storage::scan::Window;
+use crate::storage::scan::ReadWindow;
 
 /// A batch's checksum covers everything from this byte on.
-const CHECKSUM_BEGINS: u64 = 21;
+const CRC_START_POSITION: u64 = 21;
 /// The most bytes that are looked at in one piece.
-const PIECE_BYTES: usize = 64 << 10;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 /// After a gap in the offsets, this many more bytes must be in order. Valid batches from a later
 /// place look like a gap until the right ones follow.
 const LOOK_AHEAD_BYTES: u64 = 128 << 10;
 /// A run of batches this long is assumed not to be embedded in a record's value.
-const MIN_RUN_BYTES: u64 = 4 << 20;
+const MIN_VALID_RUN_BYTES: u64 = 4 << 20;
 
 /// The boundary between two batches. The one before it ends below `offset`, and the one after it does
 /// not begin below.
@@ -29,14 +29,14 @@ pub(in crate::storage) struct Boundary {
 }
 
 /// The first position that does not hold a valid batch.
-pub(super) struct Fault {
+pub(super) struct InvalidBatch {
     pub(super) at: Boundary,
     pub(super) problem: String,
     pub(super) is_unreadable: bool,
 }
 
 pub(super) struct BatchWalker<'w, 'f> {
-    window: &'w mut Window<'f>,
+    window: &'w mut ReadWindow<'f>,
     pub(super) at: Boundary,
     end: Boundary,
     /// Where the latest gap in the offsets is.
@@ -47,21 +47,21 @@ pub(super) struct BatchWalker<'w, 'f> {
 }
 
 impl<'w, 'f> BatchWalker<'w, 'f> {
-    pub(super) fn new(window: &'w mut Window<'f>, at: Boundary, end: Boundary) -> BatchWalker<'w, 'f> {
+    pub(super) fn new(window: &'w mut ReadWindow<'f>, at: Boundary, end: Boundary) -> BatchWalker<'w, 'f> {
         BatchWalker { window, at, end, gap: None, first_unverified: false }
     }
 
     /// Passes one batch, and verifies its checksum if it does not reach beyond byte `verified_to`.
-    pub(super) fn step(&mut self, verified_to: u64) -> Result<Result<BatchHeader, Fault>, StorageError> {
+    pub(super) fn step(&mut self, verified_to: u64) -> Result<Result<BatchHeader, InvalidBatch>, StorageError> {
         match self.step_readable(verified_to) {
-            Err(error) if error.is_unreadable() => Ok(Err(Fault { at: self.at, problem: error.reason.to_string(), is_unreadable: true })),
+            Err(error) if error.is_unreadable() => Ok(Err(InvalidBatch { at: self.at, problem: error.reason.to_string(), is_unreadable: true })),
             stepped => stepped,
         }
     }
 
-    fn step_readable(&mut self, verified_to: u64) -> Result<Result<BatchHeader, Fault>, StorageError> {
+    fn step_readable(&mut self, verified_to: u64) -> Result<Result<BatchHeader, InvalidBatch>, StorageError> {
         let at = self.at;
-        let fault = |at, problem: &str| Ok(Err(Fault { at, problem: problem.to_owned(), is_unreadable: false }));
+        let fault = |at, problem: &str| Ok(Err(InvalidBatch { at, problem: problem.to_owned(), is_unreadable: false }));
         let bytes = self.window.bytes(at.position, BATCH_OVERHEAD)?;
         let header = match BatchHeader::parse(bytes) {
             Ok(header) => header,
@@ -73,7 +73,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
         if batch_end > self.end.position {
             return fault(at, "the batch length is invalid");
         }
-        if batch_end <= verified_to && self.checksum(at.position + CHECKSUM_BEGINS, batch_end)? != Some(header.crc) {
+        if batch_end <= verified_to && self.checksum(at.position + CRC_START_POSITION, batch_end)? != Some(header.crc) {
             return fault(at, "the batch's checksum is wrong");
         }
         if header.base_offset < at.offset {
@@ -95,7 +95,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
     fn checksum(&mut self, mut from: u64, to: u64) -> Result<Option<u32>, StorageError> {
         let mut crc = 0;
         while from < to {
-            let piece = self.window.bytes(from, usize::try_from(to - from).unwrap_or(PIECE_BYTES).min(PIECE_BYTES))?;
+            let piece = self.window.bytes(from, usize::try_from(to - from).unwrap_or(READ_CHUNK_BYTES).min(READ_CHUNK_BYTES))?;
             if piece.is_empty() {
                 return Ok(None);
             }
@@ -107,7 +107,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
 
     /// Verifies the next batch, those that end by byte `until`, and the following header, which
     /// confirms their offsets. Returns the boundary after the last fully verified batch.
-    pub(super) fn verify(&mut self, until: u64) -> Result<Result<Boundary, Fault>, StorageError> {
+    pub(super) fn verify(&mut self, until: u64) -> Result<Result<Boundary, InvalidBatch>, StorageError> {
         let (first, mut first_end, mut verified) = (self.at.position, None, self.at);
         while self.at.position < self.end.position.min(until.saturating_add(self.gap.map_or(1, |_| LOOK_AHEAD_BYTES))) {
             let verified_to = if self.at.position == first { u64::MAX } else { until };
@@ -127,8 +127,8 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
 
 /// Returns the intact batches after `at` that end an unclosed file, and whether zeroes (not a
 /// partial batch) follow them. Both windows are on the same file.
-pub(super) fn last_batches(
-    [window, ahead]: &mut [Window<'_>; 2],
+pub(super) fn find_trailing_batches(
+    [window, ahead]: &mut [ReadWindow<'_>; 2],
     at: Boundary,
     end: Boundary,
 ) -> Result<Option<(Range<Boundary>, bool)>, StorageError> {
@@ -145,7 +145,7 @@ pub(super) fn last_batches(
         return Ok(Some((at..at, true)));
     }
     let mut found = None;
-    let first = resume(window, at, end, |_, position| {
+    let first = find_next_valid_boundary(window, at, end, |_, position| {
         let mut walk = BatchWalker::new(ahead, Boundary { position, ..at }, end);
         let (is_passed, next) = (walk.step(0)?.is_ok(), walk.at);
         if !is_passed || walk.step(u64::MAX)?.is_ok() {
@@ -165,8 +165,8 @@ pub(super) fn last_batches(
 
 /// Returns the first boundary after a fault `at` from which intact batches resume, or `end`.
 /// `is_indexed` says whether the offset index has a batch's last offset and position.
-pub(super) fn resume(
-    window: &mut Window<'_>,
+pub(super) fn find_next_valid_boundary(
+    window: &mut ReadWindow<'_>,
     at: Boundary,
     end: Boundary,
     mut is_indexed: impl FnMut(i64, u64) -> Result<bool, StorageError>,
@@ -177,7 +177,7 @@ pub(super) fn resume(
     };
     let mut position = at.position + 1;
     while position + BATCH_OVERHEAD as u64 <= end.position {
-        let (bytes, bad) = window.readable_bytes(position, PIECE_BYTES)?;
+        let (bytes, bad) = window.readable_bytes(position, READ_CHUNK_BYTES)?;
         if bytes.len() < BATCH_OVERHEAD {
             position = bad.map_or(end.position, |bad| bad.end);
             continue;
@@ -195,7 +195,7 @@ pub(super) fn resume(
             if candidate.offset == at.offset && walk.gap.is_some_and(|gap| gap.position == before) {
                 break before;
             }
-            let is_long = walk.at.position == end.position || walk.at.position - candidate.position >= MIN_RUN_BYTES;
+            let is_long = walk.at.position == end.position || walk.at.position - candidate.position >= MIN_VALID_RUN_BYTES;
             if is_long || is_indexed(header.last_offset(), before)? {
                 return Ok(candidate);
             }

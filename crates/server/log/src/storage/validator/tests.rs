@@ -2,7 +2,7 @@ use ottla_wire::protocol::batch::BatchViewMut;
 
 use super::*;
 use crate::storage::config::{CleanupPolicy, CompressionType};
-use crate::storage::inflate::Inflaters;
+use crate::storage::inflate::InflaterPool;
 
 const NOW_MS: i64 = 1_000_000_000;
 
@@ -14,7 +14,7 @@ fn batch(compression: Compression, records: &[(i64, Option<&str>)]) -> Vec<u8> {
     builder.finish_vec().expect("finished")
 }
 
-fn validate_as<'a>(records: &'a [u8], config: &LogConfig, content: Content) -> Result<Validated<'a>, AppendError> {
+fn validate_as<'a>(records: &'a [u8], config: &LogConfig, content: BatchInspection) -> Result<ValidatedBatches<'a>, AppendError> {
     let topic_partition = &TopicPartition::new("t", 0);
     Validator {
         topic_partition,
@@ -30,18 +30,18 @@ fn validate_as<'a>(records: &'a [u8], config: &LogConfig, content: Content) -> R
 
 /// Validates as a stream. A compressed batch is also validated as a broker does it, after an
 /// inspection, which must have the same result.
-fn validate<'a>(records: &'a [u8], config: &LogConfig) -> Result<Validated<'a>, AppendError> {
-    let streamed = validate_as(records, config, Content::Unknown);
+fn validate<'a>(records: &'a [u8], config: &LogConfig) -> Result<ValidatedBatches<'a>, AppendError> {
+    let streamed = validate_as(records, config, BatchInspection::Unknown);
     if let Some(view) = BatchView::parse(records).ok().filter(|view| view.header().compression() != Ok(Compression::None)) {
-        let inspected = validate_as(records, config, Inflaters::default().inspect(&view));
+        let inspected = validate_as(records, config, InflaterPool::default().inspect(&view));
         let outcome =
-            |result: &Result<Validated<'_>, AppendError>| result.as_ref().map(|it| whole(&it.batches[0])).map_err(|it| format!("{it:?}"));
+            |result: &Result<ValidatedBatches<'_>, AppendError>| result.as_ref().map(|it| to_batch_bytes(&it.batches[0])).map_err(|it| format!("{it:?}"));
         assert_eq!(outcome(&inspected), outcome(&streamed));
     }
     streamed
 }
 
-fn whole(batch: &StampedBatch<'_>) -> Vec<u8> {
+fn to_batch_bytes(batch: &StampedBatch<'_>) -> Vec<u8> {
     [&batch.header_bytes[..], &batch.payload].concat()
 }
 
@@ -51,7 +51,7 @@ fn a_good_batch_is_borrowed_not_copied() {
         let bytes = batch(compression, &[(NOW_MS, None), (NOW_MS + 5, Some("k"))]);
         let validated = validate(&bytes, &LogConfig::default()).expect("valid");
         assert!(matches!(validated.batches[0].payload, Cow::Borrowed(_)));
-        assert_eq!(whole(&validated.batches[0]), bytes);
+        assert_eq!(to_batch_bytes(&validated.batches[0]), bytes);
         assert_eq!(validated.log_append_time_ms, -1);
     }
 }
@@ -110,7 +110,7 @@ fn timestamps_out_of_bounds_are_named_record_by_record() {
 #[test]
 fn a_compacted_topic_needs_keys() {
     let bytes = batch(Compression::Gzip, &[(NOW_MS, Some("k")), (NOW_MS, None)]);
-    let Err(AppendError::InvalidRecord { record_errors, message }) = validate(&bytes, &compacted()) else { panic!("accepted") };
+    let Err(AppendError::InvalidRecord { record_errors, message }) = validate(&bytes, &compacted_config()) else { panic!("accepted") };
     assert_eq!(record_errors.len(), 1);
     assert_eq!(
         message,
@@ -125,7 +125,7 @@ fn the_time_of_the_append_is_stamped_with_a_new_checksum() {
     let bytes = batch(Compression::Lz4, &[(5, None), (6, None)]);
     let validated = validate(&bytes, &config).expect("valid");
     assert_eq!(validated.log_append_time_ms, NOW_MS);
-    let stamped = whole(&validated.batches[0]);
+    let stamped = to_batch_bytes(&validated.batches[0]);
     let view = BatchView::parse(&stamped).expect("a batch");
     view.verify_crc().expect("whole");
     assert!(view.records().all(|record| record.expect("readable").timestamp == NOW_MS));
@@ -138,12 +138,12 @@ fn a_wrong_max_timestamp_is_corrected() {
         BatchViewMut::parse(&mut bytes).expect("a batch").set_max_timestamp(TimestampType::CreateTime, NOW_MS + 9);
         let validated = validate(&bytes, &LogConfig::default()).expect("valid");
         assert_eq!(validated.batches[0].header.max_timestamp, NOW_MS, "{compression}");
-        BatchView::parse(&whole(&validated.batches[0])).expect("a batch").verify_crc().expect("whole");
+        BatchView::parse(&to_batch_bytes(&validated.batches[0])).expect("a batch").verify_crc().expect("whole");
     }
 }
 
 #[test]
-fn a_timestamp_that_the_header_hides_is_found() {
+fn record_timestamps_are_checked_despite_a_valid_header() {
     let config = LogConfig { message_timestamp_before_max_ms: 1000, ..LogConfig::default() };
     for compression in Compression::ALL {
         let bytes = batch(compression, &[(NOW_MS, None), (NOW_MS - 1001, None)]);
@@ -159,7 +159,7 @@ fn a_batch_is_recompressed_with_the_topics_codec() {
             let config = LogConfig { compression_type: target, ..LogConfig::default() };
             let bytes = batch(source, &[(NOW_MS, Some("a")), (NOW_MS + 1, None)]);
             let validated = validate(&bytes, &config).expect("valid");
-            let stored = whole(&validated.batches[0]);
+            let stored = to_batch_bytes(&validated.batches[0]);
             let view = BatchView::parse(&stored).expect("a batch");
             view.verify_crc().expect("whole");
             assert_eq!(view.header().compression().expect("known"), codec);
@@ -171,7 +171,7 @@ fn a_batch_is_recompressed_with_the_topics_codec() {
 }
 
 /// A batch whose payload is `records` in this codec, with a count and a whole checksum.
-fn forged(compression: Compression, records: &[u8], count: i32) -> Vec<u8> {
+fn forge_batch(compression: Compression, records: &[u8], count: i32) -> Vec<u8> {
     let mut bytes = batch(compression, &[(NOW_MS, None)]);
     bytes.truncate(BATCH_OVERHEAD);
     compression.compress_into(None, records, &mut bytes).expect("compressed");
@@ -184,7 +184,7 @@ fn forged(compression: Compression, records: &[u8], count: i32) -> Vec<u8> {
     bytes
 }
 
-fn compacted() -> LogConfig {
+fn compacted_config() -> LogConfig {
     LogConfig { cleanup_policy: CleanupPolicy { compact: true, delete: false }, ..LogConfig::default() }
 }
 
@@ -197,7 +197,7 @@ fn empty_records(offsets: &[u8]) -> Vec<u8> {
 fn no_batch_is_stored_with_wrong_offsets_in_it() {
     for source in Compression::ALL {
         for offsets in [[0, 0], [0, 50], [1, 0], [1, 2]] {
-            let bytes = forged(source, &empty_records(&offsets), 2);
+            let bytes = forge_batch(source, &empty_records(&offsets), 2);
             for compression_type in [CompressionType::Producer, CompressionType::Uncompressed] {
                 let validated = validate(&bytes, &LogConfig { compression_type, ..LogConfig::default() });
                 if source != Compression::None && compression_type == CompressionType::Producer {
@@ -205,7 +205,7 @@ fn no_batch_is_stored_with_wrong_offsets_in_it() {
                     assert_eq!(record_errors.last().map(|error| error.batch_index), Some(1));
                     continue;
                 }
-                let stored = whole(&validated.expect("renumbered").batches[0]);
+                let stored = to_batch_bytes(&validated.expect("renumbered").batches[0]);
                 assert!(BatchView::parse(&stored).expect("a batch").records().map(|record| record.expect("readable").offset).eq(0..2));
             }
         }
@@ -217,7 +217,7 @@ fn the_records_must_be_what_the_header_says() {
     let two = empty_records(&[0, 1]);
     let append_time = LogConfig { message_timestamp_type: TimestampType::LogAppendTime, ..LogConfig::default() };
     for (compression, config) in Compression::ALL.into_iter().flat_map(|it| [(it, LogConfig::default()), (it, append_time.clone())]) {
-        assert!(validate(&forged(compression, &two, 2), &config).is_ok());
+        assert!(validate(&forge_batch(compression, &two, 2), &config).is_ok());
         for (what, records, count) in [
             ("more records", two.clone(), 1),
             ("fewer records", two.clone(), 3),
@@ -227,7 +227,7 @@ fn the_records_must_be_what_the_header_says() {
             ("a header without a key", vec![16, 0, 0, 0, 1, 1, 2, 1, 1], 1),
             ("nonsense", b"nonsense".to_vec(), 3),
         ] {
-            let error = validate(&forged(compression, &records, count), &config).err();
+            let error = validate(&forge_batch(compression, &records, count), &config).err();
             assert!(matches!(error, Some(AppendError::InvalidRecord { .. })), "{compression}, {what}: {error:?}");
         }
     }
@@ -235,15 +235,15 @@ fn the_records_must_be_what_the_header_says() {
 
 #[test]
 fn a_trusted_batch_is_decompressed_only_if_its_header_is_insufficient() {
-    let error = |bytes: &[u8], config: &LogConfig| validate_as(bytes, config, Content::Trusted).err();
-    let nonsense = forged(Compression::Zstd, b"nonsense", 3);
+    let error = |bytes: &[u8], config: &LogConfig| validate_as(bytes, config, BatchInspection::Trusted).err();
+    let nonsense = forge_batch(Compression::Zstd, b"nonsense", 3);
     assert!(error(&nonsense, &LogConfig::default()).is_none());
-    assert!(error(&forged(Compression::None, b"nonsense", 3), &LogConfig::default()).is_some());
+    assert!(error(&forge_batch(Compression::None, b"nonsense", 3), &LogConfig::default()).is_some());
     let append_time = LogConfig { message_timestamp_type: TimestampType::LogAppendTime, ..LogConfig::default() };
     assert!(error(&nonsense, &append_time).is_none());
     let recompressed = LogConfig { compression_type: CompressionType::Uncompressed, ..LogConfig::default() };
     let too_new = LogConfig { message_timestamp_after_max_ms: -1, ..LogConfig::default() };
-    for config in [compacted(), recompressed, too_new] {
+    for config in [compacted_config(), recompressed, too_new] {
         assert!(matches!(error(&nonsense, &config), Some(AppendError::InvalidRecord { .. })));
     }
     let mut contradiction = nonsense;
@@ -273,12 +273,12 @@ fn a_decompression_bomb_is_rejected_as_too_large() {
     }
     records.push(zigzag as u8);
     records.resize(records.len() + (body - 4 - 5) as usize, 0);
-    let bytes = forged(Compression::Zstd, &records, 1);
+    let bytes = forge_batch(Compression::Zstd, &records, 1);
     drop(records);
     assert!(bytes.len() < 100_000);
-    let error = validate(&bytes, &compacted()).err();
+    let error = validate(&bytes, &compacted_config()).err();
     assert!(matches!(error, Some(AppendError::MessageTooLarge(_))), "{error:?}");
-    let config = LogConfig { max_message_bytes: 8 << 20, ..compacted() };
+    let config = LogConfig { max_message_bytes: 8 << 20, ..compacted_config() };
     assert!(validate(&bytes, &config).is_ok(), "a larger max.message.bytes allows more");
     let config = LogConfig { compression_type: CompressionType::Uncompressed, ..config };
     let error = validate(&bytes, &config).err();
@@ -294,8 +294,8 @@ fn record_errors_are_capped() {
         let zigzag = offset * 2;
         records.extend_from_slice(&[16, 0, 0, zigzag as u8 | 0x80, (zigzag >> 7) as u8 | 0x80, (zigzag >> 14) as u8, 1, 1, 0]);
     }
-    let bytes = forged(Compression::Zstd, &records, count);
-    let Err(AppendError::InvalidRecord { record_errors, message }) = validate(&bytes, &compacted()) else { panic!("accepted") };
+    let bytes = forge_batch(Compression::Zstd, &records, count);
+    let Err(AppendError::InvalidRecord { record_errors, message }) = validate(&bytes, &compacted_config()) else { panic!("accepted") };
     assert_eq!(record_errors.len(), MAX_RECORD_ERRORS);
     assert!(message.contains("due to 50000 record errors in total"), "{message}");
 }

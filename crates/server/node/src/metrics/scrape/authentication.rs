@@ -1,6 +1,6 @@
 //! Metrics about logins and certificates. Sources: `Selector.SelectorMetrics`, `SocketServer`.
 
-use ottla_control_plane::authentication::Outcome;
+use ottla_control_plane::authentication::AuthOutcome;
 use ottla_control_plane::config::METRICS_LISTENER;
 use ottla_data_plane::context::Node;
 use ottla_security::tls::ServerTls;
@@ -8,15 +8,15 @@ use ottla_service::exposition::{Exposition, Labels};
 
 const DAY_MS: f64 = 86_400_000.0;
 
-const COUNTERS: [(Outcome, &str, &str); 5] = [
-    (Outcome::Authenticated, "successful_authentication", "Successfully authenticated connections."),
-    (Outcome::Refused, "failed_authentication", "Connections whose TLS handshake or login failed."),
-    (Outcome::Reauthenticated, "successful_reauthentication", "Sessions that were renewed."),
-    (Outcome::RefusedAgain, "failed_reauthentication", "Sessions whose renewal failed."),
-    (Outcome::Expired, "expired_connections_killed_count", "Connections that were closed because their session had ended."),
+const COUNTERS: [(AuthOutcome, &str, &str); 5] = [
+    (AuthOutcome::Authenticated, "successful_authentication", "Successfully authenticated connections."),
+    (AuthOutcome::Refused, "failed_authentication", "Connections whose TLS handshake or login failed."),
+    (AuthOutcome::Reauthenticated, "successful_reauthentication", "Sessions that were renewed."),
+    (AuthOutcome::RefusedAgain, "failed_reauthentication", "Sessions whose renewal failed."),
+    (AuthOutcome::Expired, "expired_connections_killed_count", "Connections that were closed because their session had ended."),
 ];
 
-pub(super) fn logins(out: &mut Exposition, node: &Node) {
+pub(super) fn write_logins(out: &mut Exposition, node: &Node) {
     let gates = node.authentication.gates();
     if gates.is_empty() {
         return;
@@ -33,7 +33,7 @@ pub(super) fn logins(out: &mut Exposition, node: &Node) {
 }
 
 /// Writes certificate expiry metrics. `own` is the metrics endpoint's TLS config.
-pub(super) fn certificates(out: &mut Exposition, node: &Node, own: Option<&ServerTls>) {
+pub(super) fn write_certificate_expiry(out: &mut Exposition, node: &Node, own: Option<&ServerTls>) {
     let (now_ms, gates, mut samples) = (node.clock.now_ms(), node.authentication.gates(), Vec::new());
     let listeners = gates.iter().map(|gate| (gate.listener.as_str(), gate.tls.as_ref())).chain([(METRICS_LISTENER, own)]);
     for (listener, tls) in listeners {

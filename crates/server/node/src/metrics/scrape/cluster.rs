@@ -4,11 +4,11 @@
 
 use ottla_control_plane::quorum::QuorumDescription;
 use ottla_data_plane::context::Node;
-use ottla_data_plane::metrics::recent::Readings;
+use ottla_data_plane::metrics::recent::CounterSnapshot;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_service::exposition::{Exposition, Labels};
 
-use super::flag;
+use super::bool_to_gauge;
 
 /// Kafka's numbers for the states of a broker. Source: `BrokerState`.
 const STARTING: f64 = 1.0;
@@ -35,12 +35,12 @@ pub(super) fn broker_state(out: &mut Exposition, node: &Node, image: &MetadataIm
     out.value("kafka_server_kafkaserver_brokerstate", help, state);
 }
 
-pub(super) fn errors(out: &mut Exposition, node: &Node) {
+pub(super) fn write_error_counts(out: &mut Exposition, node: &Node) {
     let refused_leaders = node.controller.refused_leaders() as f64;
     out.value(
         "kafka_controller_kafkacontroller_metadataerrorcount",
         "Failures of the controller, and leaders of the quorum that this node has refused.",
-        flag(node.controller.has_failed()) + refused_leaders,
+        bool_to_gauge(node.controller.has_failed()) + refused_leaders,
     );
     out.count(
         "kafka_server_raftmetrics_refused_leaders",
@@ -50,7 +50,7 @@ pub(super) fn errors(out: &mut Exposition, node: &Node) {
 }
 
 /// Writes the cluster metrics from the image, which must not be empty.
-pub(super) fn cluster(out: &mut Exposition, node: &Node, image: &MetadataImage) {
+pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataImage) {
     let partitions = || image.topics.iter().flat_map(|topic| topic.partitions.values());
     let (active, fenced): (Vec<_>, Vec<_>) = image.cluster.brokers.values().partition(|broker| !broker.fenced);
     let mut gauge =
@@ -82,12 +82,12 @@ pub(super) fn cluster(out: &mut Exposition, node: &Node, image: &MetadataImage) 
     out.count(
         "kafka_controller_controllerstats_electionfromeligibleleaderreplicas",
         "Elections of an eligible leader replica, when no replica was in sync.",
-        elections.of_eligible() as f64,
+        elections.elr_elections() as f64,
     );
 }
 
 /// Writes the metadata offset and lag metrics. The image must not be empty.
-pub(super) fn applied(out: &mut Exposition, node: &Node, image: &MetadataImage, quorum: Option<&QuorumDescription>) {
+pub(super) fn write_metadata_lag(out: &mut Exposition, node: &Node, image: &MetadataImage, quorum: Option<&QuorumDescription>) {
     let applied = image.provenance;
     // A leader writes an empty record twice a second, but only while others follow it. So the age of
     // the last record tells of a node that is cut off, and says nothing about the leader itself.
@@ -107,16 +107,16 @@ pub(super) fn applied(out: &mut Exposition, node: &Node, image: &MetadataImage, 
         gauge("last_applied_record_offset", "The offset of the last metadata record that the broker has applied.", applied.offset as f64);
         gauge("last_applied_record_timestamp", "The time of the broker's last applied metadata record, in milliseconds.", applied.timestamp_ms as f64);
         gauge("last_applied_record_lag_ms", lag_help, lag_ms);
-        let errors = flag(node.controller.has_failed());
+        let errors = bool_to_gauge(node.controller.has_failed());
         gauge("metadata_load_error_count", "1 once metadata could not be read.", errors);
         gauge("metadata_apply_error_count", "1 once metadata could not be applied.", errors);
     }
 }
 
-pub(super) fn quorum(out: &mut Exposition, quorum: &QuorumDescription, now: &Readings, earlier: &Readings) {
+pub(super) fn write_quorum(out: &mut Exposition, quorum: &QuorumDescription, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     // A leader that has resigned stays the leader of its epoch, but serves nobody.
     let leads = quorum.state == "leader";
-    out.value("kafka_controller_kafkacontroller_activecontrollercount", "1 on the node that is the active controller.", flag(leads));
+    out.value("kafka_controller_kafkacontroller_activecontrollercount", "1 on the node that is the active controller.", bool_to_gauge(leads));
     if quorum.high_watermark >= 0 {
         let help = "The offset of the last committed metadata record.";
         out.value("kafka_controller_kafkacontroller_lastcommittedrecordoffset", help, (quorum.high_watermark - 1) as f64);

@@ -30,18 +30,18 @@ const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 4] = [
 ];
 
 /// The positions of each group in each topic.
-type Readers<'a> = BTreeMap<(&'a str, &'a str), Vec<(TopicPartition, Position)>>;
+type GroupPositions<'a> = BTreeMap<(&'a str, &'a str), Vec<(TopicPartition, Position)>>;
 
 /// Writes the group metrics, with per-partition series if `per_partition` is set.
-pub(super) async fn groups(out: &mut Exposition, broker: &Broker, per_partition: bool) {
+pub(super) async fn write_groups(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     let groups = broker.groups.group_sizes().await;
-    by_type_and_state(out, &groups);
+    write_group_counts(out, &groups);
     let sizes = groups.iter().map(|group| (Labels::one("consumergroup", &group.group_id), group.members as f64));
     out.gauge("kafka_consumergroup_members", "Members of a group.", sizes);
-    offsets(out, broker, per_partition).await;
+    write_offsets(out, broker, per_partition).await;
 }
 
-fn by_type_and_state(out: &mut Exposition, groups: &[GroupSize]) {
+fn write_group_counts(out: &mut Exposition, groups: &[GroupSize]) {
     let count = |group_type: GroupType, state: Option<&str>| {
         let counts = |group: &&GroupSize| group.group_type == group_type && state.is_none_or(|state| group.state == state);
         groups.iter().filter(counts).count() as f64
@@ -63,7 +63,7 @@ fn by_type_and_state(out: &mut Exposition, groups: &[GroupSize]) {
     }
 }
 
-async fn offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
+async fn write_offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     let offsets = broker.groups.committed_offsets().await;
     out.value("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Offsets committed by groups.", offsets.len() as f64);
     out.value("kafka_server_group_coordinator_metrics_offset_count", "Offsets committed by groups.", offsets.len() as f64);
@@ -72,8 +72,8 @@ async fn offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
         .filter(|_| per_partition)
         .map(|it| Labels::new([("consumergroup", it.group_id.as_str()), ("topic", &it.topic), ("partition", &it.partition.to_string())]))
         .collect();
-    let logs = log_offsets::of(broker, &offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect()).await;
-    let (mut readers, mut lags) = (Readers::new(), Vec::new());
+    let logs = log_offsets::fetch_log_offsets(broker, &offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect()).await;
+    let (mut readers, mut lags) = (GroupPositions::new(), Vec::new());
     for it in &offsets {
         let log = logs.get(&(it.topic.as_str(), it.partition)).copied().unwrap_or_default();
         let position = Position { committed: Some(it.offset), log, ..Position::default() };
@@ -91,14 +91,14 @@ async fn offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
         labels.iter().zip(&lags).filter_map(|(labels, lag)| Some((labels, (*lag)? as f64))),
     );
     next_records::look_up(broker, readers.values_mut().collect()).await;
-    by_topic(out, &readers, broker.clock.now_ms());
+    write_topic_lag(out, &readers, broker.clock.now_ms());
 }
 
 fn offset_lag(position: &Position) -> Option<i64> {
     Some(position.offset_lag()?.max(0))
 }
 
-fn by_topic(out: &mut Exposition, readers: &Readers<'_>, now_ms: i64) {
+fn write_topic_lag(out: &mut Exposition, readers: &GroupPositions<'_>, now_ms: i64) {
     let labels: Vec<Labels> = readers.keys().map(|&(group, topic)| Labels::new([("consumergroup", group), ("topic", topic)])).collect();
     let mut sum = |name: &str, help: &str, figure: fn(&Position) -> Option<i64>| {
         // Omit a sum with an unknown term, which would look as if the group had caught up.

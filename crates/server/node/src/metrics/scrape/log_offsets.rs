@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::lag::LogOffsets;
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::inter_broker::Leader;
+use ottla_data_plane::inter_broker::LeaderLocation;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::ListOffsetsRequest;
@@ -25,7 +25,7 @@ const LOOKUPS: [(i64, IsolationLevel); 3] =
 
 /// Returns the offsets of those partitions for which they are known. If a leader does not respond, or
 /// does not let this broker describe the topic, they come from an in-sync replica on this broker.
-pub(super) async fn of<'a>(broker: &Broker, wanted: &BTreeSet<(&'a str, i32)>) -> BTreeMap<(&'a str, i32), LogOffsets> {
+pub(super) async fn fetch_log_offsets<'a>(broker: &Broker, wanted: &BTreeSet<(&'a str, i32)>) -> BTreeMap<(&'a str, i32), LogOffsets> {
     let listed = ask_other_leaders(broker, wanted).await;
     let image = broker.image();
     let local = |topic: &str, partition: i32| {
@@ -46,7 +46,7 @@ pub(super) async fn of<'a>(broker: &Broker, wanted: &BTreeSet<(&'a str, i32)>) -
 async fn ask_other_leaders(broker: &Broker, wanted: &BTreeSet<(&str, i32)>) -> BTreeMap<String, BTreeMap<i32, [Option<i64>; 3]>> {
     let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
     for &(topic, partition_index) in wanted {
-        if let Some(Leader::Other(leader)) = broker.inter_broker.leader(topic, partition_index) {
+        if let Some(LeaderLocation::Other(leader)) = broker.inter_broker.leader(topic, partition_index) {
             let asked = ListOffsetsPartition { partition_index, current_leader_epoch: -1, ..Default::default() };
             by_leader.entry(leader).or_default().entry(topic).or_default().push(asked);
         }

@@ -11,7 +11,7 @@ use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::BoxFuture;
 use ottla_client::internal::lag::{Fetcher, Fetches, PartitionFetches, Position, Scanner, fetch_request, join_until};
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::inter_broker::Leader;
+use ottla_data_plane::inter_broker::LeaderLocation;
 use ottla_log::storage::log::FetchIsolation;
 use ottla_replication::replicas::Replicas;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -59,8 +59,8 @@ impl Fetcher for LeaderFetcher<'_> {
         let (mut local, mut by_leader) = (Vec::new(), BTreeMap::<i32, PartitionFetches>::new());
         for (topic, fetch) in wanted {
             match self.0.inter_broker.leader(&topic, fetch.partition) {
-                Some(Leader::ThisBroker) => local.push((topic, fetch)),
-                Some(Leader::Other(leader)) => by_leader.entry(leader).or_default().push((topic, fetch)),
+                Some(LeaderLocation::ThisBroker) => local.push((topic, fetch)),
+                Some(LeaderLocation::Other(leader)) => by_leader.entry(leader).or_default().push((topic, fetch)),
                 None => {}
             }
         }

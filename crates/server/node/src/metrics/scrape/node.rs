@@ -5,7 +5,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_data_plane::context::{Broker, Node};
-use ottla_data_plane::metrics::recent::Readings;
+use ottla_data_plane::metrics::recent::CounterSnapshot;
 use ottla_data_plane::metrics::telemetry::TelemetryCounters;
 use ottla_service::exposition::{Exposition, Labels};
 
@@ -24,8 +24,8 @@ pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
     counter("unknown_subscription_request", "Telemetry pushes with an unknown subscription id.", unknown_subscriptions);
 }
 
-pub(super) fn damage(out: &mut Exposition) {
-    let found = ottla_log::internal::damage::discoveries().borrow().count;
+pub(super) fn write_corruption_count(out: &mut Exposition) {
+    let found = ottla_log::internal::damage::subscribe_to_damage().borrow().count;
     out.count("kafka_log_logmanager_damagedranges", "Damaged ranges of segments and metadata snapshots that were found.", found as f64);
 }
 
@@ -56,7 +56,7 @@ pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
 
 /// Kafka has separate threads for the network and for requests. Here the same threads do both, so
 /// all the names have one value.
-pub(super) fn idleness(out: &mut Exposition, now: &Readings, earlier: &Readings) {
+pub(super) fn write_idle_ratio(out: &mut Exposition, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     let spare = usize::from(ottla_log::internal::Workers::current().is_some());
     let threads = (tokio::runtime::Handle::current().metrics().num_workers() - spare) as f64;
     let busy = now.busy.saturating_sub(earlier.busy).as_secs_f64() / (now.seconds_since(earlier) * threads);
@@ -71,7 +71,7 @@ pub(super) fn idleness(out: &mut Exposition, now: &Readings, earlier: &Readings)
 }
 
 /// Writes metrics about the process, if the system has `/proc`.
-pub(super) fn process(out: &mut Exposition) {
+pub(super) fn write_process_stats(out: &mut Exposition) {
     let Ok(status) = std::fs::read_to_string("/proc/self/stat") else { return };
     // The program's name is in parentheses and may contain any character.
     let Some((_, after)) = status.rsplit_once(')') else { return };

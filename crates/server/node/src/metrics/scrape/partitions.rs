@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::metrics::recent::Readings;
+use ottla_data_plane::metrics::recent::CounterSnapshot;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_log::storage::log::{ActiveProducer, Log};
 use ottla_service::exposition::{Distribution, Exposition, Labels};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 
-use super::flag;
+use super::bool_to_gauge;
 
 /// How much longer than `transaction.max.timeout.ms` a transaction may be open before it counts as
 /// late. Source: `ProducerStateManager.LATE_TRANSACTION_BUFFER_MS`.
@@ -93,13 +93,13 @@ fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
 /// Writes the partition metrics, with per-partition series if `per_partition` is set.
 pub(super) fn partitions(out: &mut Exposition, broker: &Broker, image: &MetadataImage, per_partition: bool) {
     let replicas = replicas(broker, per_partition);
-    counts(out, broker, &replicas);
+    write_replica_counts(out, broker, &replicas);
     if per_partition {
-        logs(out, &replicas);
+        write_log_metrics(out, &replicas);
         // Only the leader reports on a partition as a whole, so that sums over the brokers are right.
         let led: Vec<&Replica> = replicas.iter().filter(|replica| replica.is_led()).collect();
-        states(out, &led);
-        for_kafka_exporter(out, &led, &leaderless(image, broker));
+        write_partition_states(out, &led);
+        write_kafka_exporter_metrics(out, &led, &leaderless(image, broker));
     }
     let topics = image.topics.iter().map(|topic| (Labels::one("topic", &topic.name), topic.partition_count() as f64));
     out.gauge("kafka_topic_partitions", "Partitions of a topic.", topics);
@@ -122,7 +122,7 @@ fn leaderless<'a>(image: &'a MetadataImage, broker: &Broker) -> Vec<(Labels, &'a
 }
 
 /// Writes numbers of replicas, which alerts use.
-fn counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
+fn write_replica_counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
     let (now_ms, max_timeout_ms) = (broker.clock.now_ms(), i64::from(broker.config().transaction_max_timeout_ms));
     let mut count = |name: &str, help: &str, counts: &dyn Fn(&Replica) -> bool| {
         let count = replicas.iter().filter(|replica| counts(replica)).count();
@@ -151,7 +151,7 @@ fn counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
     out.value("kafka_log_logmanager_size_bytes", "Bytes of all partitions' logs on this broker.", bytes);
 }
 
-fn logs(out: &mut Exposition, replicas: &[Replica]) {
+fn write_log_metrics(out: &mut Exposition, replicas: &[Replica]) {
     let mut gauge = |name: &str, help: &str, value: fn(&Log) -> f64| {
         out.gauge(name, help, replicas.iter().filter_map(|replica| Some((&replica.labels, value(replica.log.as_deref()?)))));
     };
@@ -165,25 +165,25 @@ fn logs(out: &mut Exposition, replicas: &[Replica]) {
 }
 
 /// Writes the state of each led partition under Kafka's names.
-fn states(out: &mut Exposition, led: &[&Replica]) {
+fn write_partition_states(out: &mut Exposition, led: &[&Replica]) {
     let mut gauge = |name: &str, help: &str, value: fn(&Replica) -> f64| {
         out.gauge(&format!("kafka_cluster_partition_{name}"), help, led.iter().map(|&replica| (&replica.labels, value(replica))));
     };
     gauge("replicascount", "Replicas of a partition.", |replica| replica.registration.replicas.len() as f64);
     gauge("insyncreplicascount", "Replicas of a partition that are in sync.", |replica| replica.isr() as f64);
     gauge("underreplicated", "1 for a partition with fewer in-sync replicas than replicas.", |replica| {
-        flag(is_under_replicated(&replica.registration))
+        bool_to_gauge(is_under_replicated(&replica.registration))
     });
     gauge("underminisr", "1 for a partition with fewer in-sync replicas than min.insync.replicas asks for.", |replica| {
-        flag(replica.is_under_min_isr())
+        bool_to_gauge(replica.is_under_min_isr())
     });
     gauge("atminisr", "1 for a partition with just as many in-sync replicas as min.insync.replicas asks for.", |replica| {
-        flag(replica.is_at_min_isr())
+        bool_to_gauge(replica.is_at_min_isr())
     });
 }
 
 /// Writes the offsets and the state of partitions under the names of kafka_exporter.
-fn for_kafka_exporter(out: &mut Exposition, led: &[&Replica], leaderless: &[(Labels, &PartitionRegistration)]) {
+fn write_kafka_exporter_metrics(out: &mut Exposition, led: &[&Replica], leaderless: &[(Labels, &PartitionRegistration)]) {
     let mut offset = |name: &str, help: &str, value: fn(&Log) -> i64| {
         out.gauge(name, help, led.iter().filter_map(|replica| Some((&replica.labels, value(replica.log.as_deref()?) as f64))));
     };
@@ -196,28 +196,28 @@ fn for_kafka_exporter(out: &mut Exposition, led: &[&Replica], leaderless: &[(Lab
     };
     gauge("replicas", "Replicas of a partition.", |it| it.replicas.len() as f64);
     gauge("in_sync_replica", "Replicas of a partition that are in sync.", |it| it.isr.len() as f64);
-    gauge("under_replicated_partition", "1 for a partition with fewer in-sync replicas than replicas.", |it| flag(is_under_replicated(it)));
+    gauge("under_replicated_partition", "1 for a partition with fewer in-sync replicas than replicas.", |it| bool_to_gauge(is_under_replicated(it)));
     gauge("leader", "The broker that leads a partition; -1 without a leader.", |it| f64::from(it.leader));
-    gauge("leader_is_preferred", "1 for a partition that its first replica leads.", |it| flag(it.leader == it.preferred_replica()));
+    gauge("leader_is_preferred", "1 for a partition that its first replica leads.", |it| bool_to_gauge(it.leader == it.preferred_replica()));
 }
 
-pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings, earlier: &Readings) {
+pub(super) fn write_log_dirs(out: &mut Exposition, broker: &Broker, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     let directories = broker.replicas.log_dirs().directories();
     let offline = directories.iter().filter(|dir| !dir.online).count();
     out.value("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that have failed.", offline as f64);
     out.gauge(
         "kafka_log_logmanager_logdirectoryoffline",
         "1 for a log directory that has failed.",
-        directories.iter().map(|dir| (Labels::one("logDirectory", &dir.path.display().to_string()), flag(!dir.online))),
+        directories.iter().map(|dir| (Labels::one("logDirectory", &dir.path.display().to_string()), bool_to_gauge(!dir.online))),
     );
-    let healths = broker.replicas.log_dirs().healths();
+    let health_by_dir = broker.replicas.log_dirs().health_by_dir();
     out.gauge(
         "kafka_log_logmanager_logdirectorystalled",
         "1 for a log directory whose disk has held up a request for a second or more.",
-        healths.iter().map(|(path, health)| (Labels::one("logDirectory", &path.display().to_string()), flag(health.is_stalled()))),
+        health_by_dir.iter().map(|(path, health)| (Labels::one("logDirectory", &path.display().to_string()), bool_to_gauge(health.is_stalled()))),
     );
     let help = "Directories with committed records that a follower truncated because the leader lacks them; see ottla check.";
-    out.value("kafka_log_logmanager_cutcommittedrecordsdirectorycount", help, broker.replicas.log_dirs().cut_records_count() as f64);
+    out.value("kafka_log_logmanager_cutcommittedrecordsdirectorycount", help, broker.replicas.log_dirs().truncated_record_dir_count() as f64);
     let repairs = &broker.replicas.host().repairs;
     out.value(
         "kafka_log_logmanager_damagedlogcount",
@@ -238,7 +238,7 @@ pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings,
     );
 }
 
-pub(super) fn cleaner(out: &mut Exposition, broker: &Broker) {
+pub(super) fn write_cleaner(out: &mut Exposition, broker: &Broker) {
     let metrics = broker.replicas.log_dirs().cleaner_metrics();
     let since_ms = if metrics.last_run_ms == 0 { -1 } else { broker.clock.now_ms() - metrics.last_run_ms };
     let mut gauge = |name: &str, help: &str, value: f64| out.value(&format!("kafka_log_{name}"), help, value);

@@ -2,16 +2,16 @@
 //! `RequestMetrics`, `BrokerTopicMetrics`.
 
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::metrics::recent::Readings;
-use ottla_data_plane::metrics::requests::ApiReading;
+use ottla_data_plane::metrics::recent::CounterSnapshot;
+use ottla_data_plane::metrics::requests::ApiSnapshot;
 use ottla_data_plane::metrics::topics;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_service::exposition::{Distribution, Exposition, Labels};
 use ottla_wire::common::histogram::Observations;
 use ottla_wire::protocol::api_key::Api;
 
-pub(super) fn requests(out: &mut Exposition, now: &Readings, earlier: &Readings) {
-    let labels = |api: &ApiReading| Labels::one("request", api.name);
+pub(super) fn requests(out: &mut Exposition, now: &CounterSnapshot, earlier: &CounterSnapshot) {
+    let labels = |api: &ApiSnapshot| Labels::one("request", api.name);
     let by_version = now.requests.iter().flat_map(|api| {
         let labels = move |version: usize| Labels::new([("request", api.name), ("version", &version.to_string())]);
         api.requests.iter().map(move |&(version, count)| (labels(version), count as f64))
@@ -24,7 +24,7 @@ pub(super) fn requests(out: &mut Exposition, now: &Readings, earlier: &Readings)
     let bytes = now.requests.iter().map(|api| (labels(api), api.request_bytes as f64));
     out.counter("kafka_network_requestmetrics_requestbytes", "Bytes of requests, by API.", bytes);
 
-    let durations = |of: fn(&ApiReading) -> &Observations| -> Vec<(Labels, Distribution)> {
+    let durations = |of: fn(&ApiSnapshot) -> &Observations| -> Vec<(Labels, Distribution)> {
         now.requests.iter().map(|api| (labels(api), now.durations(earlier, api, of))).collect()
     };
     out.durations(
@@ -50,7 +50,7 @@ pub(super) fn requests(out: &mut Exposition, now: &Readings, earlier: &Readings)
     );
 }
 
-pub(super) fn waiting(out: &mut Exposition, broker: &Broker) {
+pub(super) fn write_waiting_requests(out: &mut Exposition, broker: &Broker) {
     let waiting = [Api::Produce, Api::Fetch, Api::ShareFetch]
         .map(|key| (Labels::one("delayedOperation", key.name()), broker.metrics.requests.waiting(key) as f64));
     for name in ["kafka_server_delayedoperationpurgatory_purgatorysize", "kafka_server_delayedoperationpurgatory_numdelayedoperations"] {

@@ -3,34 +3,34 @@
 use std::collections::BTreeMap;
 
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::remote_reads::{Fetches, RemoteReads};
+use ottla_data_plane::remote_reads::{TopicFetchCounts, RemoteReads};
 use ottla_log::metadata::image::MetadataImage;
 use ottla_service::exposition::{Exposition, Labels};
 use ottla_tiered_storage::report::PartitionReport;
 use ottla_tiering::{PartitionStatus, Status, TopicCounters};
 
-use super::flag;
+use super::bool_to_gauge;
 use crate::tier_report;
 
-const TOPICS: &str = "kafka_server_brokertopicmetrics_";
-const MANAGER: &str = "kafka_log_remote_remotelogmanager_";
+const TOPIC_METRIC_PREFIX: &str = "kafka_server_brokertopicmetrics_";
+const MANAGER_METRIC_PREFIX: &str = "kafka_log_remote_remotelogmanager_";
 
 pub(super) fn tiering(out: &mut Exposition, broker: &Broker, image: &MetadataImage, per_partition: bool) {
     let refused = broker.replicas.refused_partitions() as f64;
     out.value("ottla_remote_refused_partitions", "Tiered partitions that the broker refuses, because it has no store.", refused);
     let (Some(tiering), Some(reads)) = (&broker.tiering, &broker.remote_reads) else { return };
     let status = tiering.status();
-    let reports: Vec<PartitionReport> = status.partitions.iter().map(|it| tier_report::of_partition(broker, it)).collect();
-    writes(out, &status);
-    sizes(out, &status);
-    fetches(out, reads, &status, image);
+    let reports: Vec<PartitionReport> = status.partitions.iter().map(|it| tier_report::partition_report(broker, it)).collect();
+    write_upload_counters(out, &status);
+    write_sizes(out, &status);
+    write_fetch_counters(out, reads, &status, image);
     if per_partition {
         retention(out, broker, &status, &reports);
     }
     let count = |counts: fn(&&PartitionReport) -> bool| reports.iter().filter(counts).count() as f64;
     let (stalled_ms, cache) = (reports.iter().map(|it| it.stalled_ms).max().unwrap_or(0), tiering.storage().stats());
     for (name, help, value) in [
-        ("unusable", "1 while the broker cannot use its bucket or the list of segments.", flag(status.problem.is_some())),
+        ("unusable", "1 while the broker cannot use its bucket or the list of segments.", bool_to_gauge(status.problem.is_some())),
         ("failing_partitions", "Partitions whose uploads or deletions fail.", count(|it| it.problem.is_some())),
         ("unreadable_partitions", "Partitions of which a recent remote read has failed.", count(|it| it.unreadable.is_some())),
         ("upload_stalled_seconds", "The longest time that a partition's uploads have stood still.", stalled_ms as f64 / 1000.0),
@@ -52,7 +52,7 @@ pub(super) fn tiering(out: &mut Exposition, broker: &Broker, image: &MetadataIma
     }
 }
 
-fn writes(out: &mut Exposition, status: &Status) {
+fn write_upload_counters(out: &mut Exposition, status: &Status) {
     let mut counter = |prefix: &str, name: &str, help: &str, count: fn(&TopicCounters) -> u64| {
         out.counter(
             &format!("{prefix}{name}"),
@@ -60,24 +60,24 @@ fn writes(out: &mut Exposition, status: &Status) {
             status.topics.iter().map(|(topic, it)| (Labels::one("topic", topic), count(it) as f64)),
         );
     };
-    counter(TOPICS, "remotecopyrequests", "Uploads of segments.", |it| it.copy_requests);
-    counter(TOPICS, "remotecopybytes", "Bytes of uploaded segments.", |it| it.copy_bytes);
-    counter(TOPICS, "remotecopyerrors", "Uploads that failed.", |it| it.copy_errors);
-    counter(TOPICS, "remotedeleterequests", "Deletions of remote segments.", |it| it.delete_requests);
-    counter(TOPICS, "remotedeleteerrors", "Deletions of remote segments that failed.", |it| it.delete_errors);
-    counter(TOPICS, "buildremotelogauxstaterequests", "Rebuilds of a replica from the bucket.", |it| it.rebuild_requests);
-    counter(TOPICS, "buildremotelogauxstateerrors", "Rebuilds that failed.", |it| it.rebuild_errors);
+    counter(TOPIC_METRIC_PREFIX, "remotecopyrequests", "Uploads of segments.", |it| it.copy_requests);
+    counter(TOPIC_METRIC_PREFIX, "remotecopybytes", "Bytes of uploaded segments.", |it| it.copy_bytes);
+    counter(TOPIC_METRIC_PREFIX, "remotecopyerrors", "Uploads that failed.", |it| it.copy_errors);
+    counter(TOPIC_METRIC_PREFIX, "remotedeleterequests", "Deletions of remote segments.", |it| it.delete_requests);
+    counter(TOPIC_METRIC_PREFIX, "remotedeleteerrors", "Deletions of remote segments that failed.", |it| it.delete_errors);
+    counter(TOPIC_METRIC_PREFIX, "buildremotelogauxstaterequests", "Rebuilds of a replica from the bucket.", |it| it.rebuild_requests);
+    counter(TOPIC_METRIC_PREFIX, "buildremotelogauxstateerrors", "Rebuilds that failed.", |it| it.rebuild_errors);
     counter("ottla_remote_", "copy_throttle_ms", "The time that uploads have waited for the quota.", |it| it.copy_throttle_ms);
 }
 
 /// Only the leader counts a partition, so that sums over the brokers are right.
-fn sizes(out: &mut Exposition, status: &Status) {
+fn write_sizes(out: &mut Exposition, status: &Status) {
     let mut gauge = |name: &str, help: &str, value: fn(&PartitionStatus) -> u64| {
         let mut sums = BTreeMap::<&str, u64>::new();
         for it in status.partitions.iter().filter(|it| it.is_leader && it.is_ready) {
             *sums.entry(&it.topic_partition.topic).or_default() += value(it);
         }
-        out.gauge(&format!("{TOPICS}{name}"), help, sums.into_iter().map(|(topic, sum)| (Labels::one("topic", topic), sum as f64)));
+        out.gauge(&format!("{TOPIC_METRIC_PREFIX}{name}"), help, sums.into_iter().map(|(topic, sum)| (Labels::one("topic", topic), sum as f64)));
     };
     gauge("remotelogsizebytes", "Bytes in the bucket.", |it| it.remote_bytes);
     gauge("remotelogmetadatacount", "Segments in the bucket.", |it| it.remote_segments);
@@ -87,18 +87,18 @@ fn sizes(out: &mut Exposition, status: &Status) {
     gauge("remotedeletelagsegments", "Expired segments that the bucket still has.", |it| it.delete_lag_segments);
 }
 
-fn fetches(out: &mut Exposition, reads: &RemoteReads, status: &Status, image: &MetadataImage) {
+fn write_fetch_counters(out: &mut Exposition, reads: &RemoteReads, status: &Status, image: &MetadataImage) {
     let mut topics = reads.account.topics(image);
     // A series must begin at 0, or `increase` misses its first error.
     for it in &status.partitions {
         topics.entry(it.topic_partition.topic.clone()).or_default();
     }
-    let mut counter = |prefix: &str, name: &str, help: &str, count: fn(&Fetches) -> f64| {
+    let mut counter = |prefix: &str, name: &str, help: &str, count: fn(&TopicFetchCounts) -> f64| {
         out.counter(&format!("{prefix}{name}"), help, topics.iter().map(|(topic, it)| (Labels::one("topic", topic), count(it))));
     };
-    counter(TOPICS, "remotefetchrequests", "Remote reads.", |it| it.requests as f64);
-    counter(TOPICS, "remotefetchbytes", "Bytes of remote reads.", |it| it.bytes as f64);
-    counter(TOPICS, "remotefetcherrors", "Remote reads that failed.", |it| it.errors as f64);
+    counter(TOPIC_METRIC_PREFIX, "remotefetchrequests", "Remote reads.", |it| it.requests as f64);
+    counter(TOPIC_METRIC_PREFIX, "remotefetchbytes", "Bytes of remote reads.", |it| it.bytes as f64);
+    counter(TOPIC_METRIC_PREFIX, "remotefetcherrors", "Remote reads that failed.", |it| it.errors as f64);
     counter("ottla_remote_", "fetch_seconds", "The time that successful remote reads have taken.", |it| it.time.as_secs_f64());
     let name = "kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize";
     out.value(name, "Remote reads that run or wait.", reads.pending() as f64);
@@ -122,6 +122,6 @@ fn retention(out: &mut Exposition, broker: &Broker, status: &Status, reports: &[
         }
     }
     let (whole, local) = (rows.iter().map(|row| (&row.0, row.1)), rows.iter().map(|row| (&row.0, row.2)));
-    out.gauge(&format!("{MANAGER}retentionsizeinpercent"), "The size of both tiers against retention.bytes.", whole);
-    out.gauge(&format!("{MANAGER}localretentionsizeinpercent"), "The size on disk against local.retention.bytes.", local);
+    out.gauge(&format!("{MANAGER_METRIC_PREFIX}retentionsizeinpercent"), "The size of both tiers against retention.bytes.", whole);
+    out.gauge(&format!("{MANAGER_METRIC_PREFIX}localretentionsizeinpercent"), "The size on disk against local.retention.bytes.", local);
 }

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
 use ottla_control_plane::config::BrokerConfig;
-use ottla_log::metadata::config::container::{Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
+use ottla_log::metadata::config::container::{Account, Accounts, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV, ContainerEnv};
 use ottla_log::metadata::config::directory_names;
 use ottla_log::metadata::config::variables::CLUSTER_ID;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
@@ -19,7 +19,7 @@ use ottla_wire::common::config_providers;
 use ottla_wire::internal::Collect;
 use tempfile::NamedTempFile;
 
-use super::say;
+use super::print_notice;
 use crate::node::{bootstrap_check, missing_disk};
 
 /// The default cluster id of the `apache/kafka` image.
@@ -30,24 +30,24 @@ const ROLES_OF_SOLE_NODE: &str = "process.roles=broker,controller\ncontroller.li
     listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
 
 /// Returns the setting or the variable that names other nodes, if there is one.
-pub(super) fn other_nodes(config: &BrokerConfig, variables: Variables<'_>) -> anyhow::Result<Option<String>> {
-    let initial = variables.get(INITIAL_CONTROLLERS).map_err(Error::msg)?.unwrap_or_default();
+pub(super) fn find_multi_node_setting(config: &BrokerConfig, variables: ContainerEnv<'_>) -> anyhow::Result<Option<String>> {
+    let initial = variables.get(INITIAL_CONTROLLERS_ENV).map_err(Error::msg)?.unwrap_or_default();
     let own = format!("{}@", config.node_id);
     if let Some(other) = initial.split(',').map(str::trim).find(|voter| !voter.is_empty() && !voter.starts_with(&own)) {
-        return Ok(Some(format!("{INITIAL_CONTROLLERS} names {other}")));
+        return Ok(Some(format!("{INITIAL_CONTROLLERS_ENV} names {other}")));
     }
     // The first controller of a cluster begins without brokers.
     let found =
-        if config.is_broker() { bootstrap_check::other_nodes(config).map(|(found, _)| found) } else { bootstrap_check::other_controllers(config) };
+        if config.is_broker() { bootstrap_check::find_multi_node_setting(config).map(|(found, _)| found) } else { bootstrap_check::other_controllers(config) };
     Ok(found)
 }
 
-/// Formats the directories unless one of them is formatted. `others` is from [`other_nodes`].
-pub(super) fn if_new(
+/// Formats the directories unless one of them is formatted. `others` is from [`find_multi_node_setting`].
+pub(super) fn format_if_new(
     program: &Path,
     file: &Path,
     config: &BrokerConfig,
-    variables: Variables<'_>,
+    variables: ContainerEnv<'_>,
     others: Option<&str>,
 ) -> anyhow::Result<()> {
     // A directory that cannot be read may be formatted. The node says what is wrong with it.
@@ -57,8 +57,8 @@ pub(super) fn if_new(
     directory_names::check(config.originals())?;
     // A restarted container keeps its recorded disk locations; a recreated one has none.
     missing_disk::check(&missing_disk::directories(config), "create the container again to start with an empty volume")?;
-    if variables.flag(SKIP_FORMAT).map_err(Error::msg)? == Some(true) {
-        bail!("{} is not formatted, and {SKIP_FORMAT} forbids it; run kafka-storage format first", config.metadata_log_dir.display());
+    if variables.flag(SKIP_FORMAT_ENV).map_err(Error::msg)? == Some(true) {
+        bail!("{} is not formatted, and {SKIP_FORMAT_ENV} forbids it; run kafka-storage format first", config.metadata_log_dir.display());
     }
     let ids: Result<Vec<Option<String>>, String> = CLUSTER_ID.iter().map(|name| variables.get(name)).collect();
     let cluster_id = ids.map_err(Error::msg)?.into_iter().flatten().next().unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
@@ -84,7 +84,7 @@ pub(super) fn if_new(
     if config.roles_are_given() {
         storage.arg("--config").arg(file);
     } else {
-        let own = config.originals().iter().filter(|(name, _)| *name == "node.id" || directory_names::CONFIGS.contains(&name.as_str()));
+        let own = config.originals().iter().filter(|(name, _)| *name == "node.id" || directory_names::DIRECTORY_CONFIGS.contains(&name.as_str()));
         let own: Vec<String> = own.map(|(name, value)| format!("{name}={}\n", value.trim().replace('\\', r"\\"))).collect();
         storage.arg("--config").arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
     }
@@ -106,8 +106,8 @@ fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::R
 }
 
 /// Returns the option of `kafka-storage format` that says where the first voters come from.
-fn quorum_option(config: &BrokerConfig, variables: Variables<'_>, others: Option<&str>) -> anyhow::Result<Option<String>> {
-    let initial = variables.get(INITIAL_CONTROLLERS).map_err(Error::msg)?;
+fn quorum_option(config: &BrokerConfig, variables: ContainerEnv<'_>, others: Option<&str>) -> anyhow::Result<Option<String>> {
+    let initial = variables.get(INITIAL_CONTROLLERS_ENV).map_err(Error::msg)?;
     let voters: Vec<i32> = config.quorum_voters().map(|(id, _)| id).collect();
     if !config.roles_are_given() {
         let Some(found) = others else { return Ok(Some("--standalone".to_owned())) };
@@ -121,7 +121,7 @@ fn quorum_option(config: &BrokerConfig, variables: Variables<'_>, others: Option
     }
     if !config.is_controller() || !voters.is_empty() {
         if initial.is_some() && config.is_controller() {
-            say(&format!("{INITIAL_CONTROLLERS} has no effect, because controller.quorum.voters names the voters"));
+            print_notice(&format!("{INITIAL_CONTROLLERS_ENV} has no effect, because controller.quorum.voters names the voters"));
         }
         return Ok(None);
     }
@@ -129,8 +129,8 @@ fn quorum_option(config: &BrokerConfig, variables: Variables<'_>, others: Option
         (Some(voters), _) => format!("--initial-controllers={voters}"),
         (None, None) => "--standalone".to_owned(),
         (None, Some(found)) => {
-            say(&format!(
-                "{found}, so this node joins a quorum that exists; the nodes of a new one need {INITIAL_CONTROLLERS} and empty volumes"
+            print_notice(&format!(
+                "{found}, so this node joins a quorum that exists; the nodes of a new one need {INITIAL_CONTROLLERS_ENV} and empty volumes"
             ));
             "--no-initial-controllers".to_owned()
         }

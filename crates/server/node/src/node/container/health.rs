@@ -16,7 +16,7 @@ use ottla_control_plane::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use ottla_wire::common::config_providers;
 
 /// The properties that say where a node listens.
-const ADDRESSES: [&str; 11] = [
+const ADDRESS_PROPERTIES: [&str; 11] = [
     "advertised.listeners",
     "broker.id",
     "controller.listener.names",
@@ -45,8 +45,8 @@ fn addresses_file(file: &Path) -> PathBuf {
 
 /// Writes the resolved addresses beside the node's file. The check does not get the variables that
 /// a script has set for the node, so it could not resolve them itself.
-pub(super) fn note_addresses(file: &Path, config: &BrokerConfig) -> io::Result<()> {
-    let is_address = |name: &str| ADDRESSES.contains(&name) && (name != "process.roles" || config.roles_are_given());
+pub(super) fn write_addresses_file(file: &Path, config: &BrokerConfig) -> io::Result<()> {
+    let is_address = |name: &str| ADDRESS_PROPERTIES.contains(&name) && (name != "process.roles" || config.roles_are_given());
     let addresses = config.originals().iter().filter(|(name, _)| is_address(name));
     let lines: Vec<String> = addresses.map(|(name, value)| format!("{name}={}\n", value.replace(['\r', '\n'], " "))).collect();
     std::fs::write(addresses_file(file), lines.concat())
@@ -59,7 +59,7 @@ pub(super) fn properties_file(file: &Path) -> PathBuf {
 
 /// Succeeds if the node serves clients, or if it is a controller that waits for the others.
 pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<()> {
-    properties.retain(|name, _| ADDRESSES.contains(&name.as_str()) || name.starts_with("config.providers"));
+    properties.retain(|name, _| ADDRESS_PROPERTIES.contains(&name.as_str()) || name.starts_with("config.providers"));
     config_providers::resolve(&mut properties)?;
     let config = BrokerConfig::from_properties(&properties)?;
     let failure = |endpoint: &Endpoint| format!("listener {} does not answer on port {}", endpoint.listener, endpoint.port);

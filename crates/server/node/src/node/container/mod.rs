@@ -13,9 +13,9 @@ use std::process::{self, ExitCode};
 
 use anyhow::{Context, anyhow};
 use clap::{Arg, Command, value_parser};
-use ottla_control_plane::config::{BrokerConfig, ONE_REPLICA};
+use ottla_control_plane::config::{BrokerConfig, SINGLE_NODE_REPLICA_CONFIGS};
 use ottla_control_plane::loggers::AUTHORIZER;
-use ottla_log::metadata::config::container::{IN_CONTAINER, INITIAL_CONTROLLERS, Variables, brokers_asked_for};
+use ottla_log::metadata::config::container::{IN_CONTAINER_ENV, INITIAL_CONTROLLERS_ENV, ContainerEnv, requested_broker_count};
 use ottla_wire::common::errors::one_line;
 use ottla_wire::common::loggers::checked_filter;
 use ottla_wire::common::properties;
@@ -41,13 +41,13 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(&one_line(&error));
+            print_notice(&one_line(&error));
             ExitCode::FAILURE
         }
     }
 }
 
-fn say(text: &str) {
+fn print_notice(text: &str) {
     let _ = writeln!(std::io::stderr(), "ottla container: {text}");
 }
 
@@ -61,28 +61,28 @@ fn read(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
 fn launch(file: &Path) -> anyhow::Result<()> {
     let environment: BTreeMap<String, String> =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect_map();
-    let variables = Variables(&environment);
+    let variables = ContainerEnv(&environment);
     let filter = log_filter(variables).map_err(anyhow::Error::msg)?;
     let written = read(file)?;
-    let config = BrokerConfig::from_properties(&written).map_err(|error| match advice::for_config(&error, &written) {
+    let config = BrokerConfig::from_properties(&written).map_err(|error| match advice::config_error_hint(&error, &written) {
         Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
         None => error.into(),
     })?;
-    let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
-    let others = format::other_nodes(&config, variables)?;
-    format::if_new(&program, file, &config, variables, others.as_deref())?;
-    if let Err(error) = health::note_addresses(file, &config) {
-        say(&format!("the health check may not find this node: {error}"));
+    let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
+    let others = format::find_multi_node_setting(&config, variables)?;
+    format::format_if_new(&program, file, &config, variables, others.as_deref())?;
+    if let Err(error) = health::write_addresses_file(file, &config) {
+        print_notice(&format!("the health check may not find this node: {error}"));
     }
     let mut node = process::Command::new(program);
-    node.arg0("ottla").args(["serve", "--config"]).arg(file).env(IN_CONTAINER, "1").env("KAFKA_LOG", filter);
+    node.arg0("ottla").args(["serve", "--config"]).arg(file).env(IN_CONTAINER_ENV, "1").env("KAFKA_LOG", filter);
     for (variable, option) in [("OTTLA_WITH", "--with"), ("OTTLA_REMOTE", "--remote"), ("OTTLA_TOPICS", "--topics")] {
         if let Some(value) = environment.get(variable).filter(|value| !value.is_empty()) {
             node.arg(option).arg(value);
         }
     }
     if config.is_broker() {
-        for (name, value) in small_cluster(&config, variables, others.is_none()).map_err(anyhow::Error::msg)? {
+        for (name, value) in small_cluster_defaults(&config, variables, others.is_none()).map_err(anyhow::Error::msg)? {
             if !config.originals().contains_key(name) {
                 node.arg("--override").arg(format!("{name}={value}"));
             }
@@ -93,22 +93,22 @@ fn launch(file: &Path) -> anyhow::Result<()> {
 
 /// Returns the defaults for a cluster whose settings show fewer than three brokers. With Kafka's three
 /// replicas, no group and no transaction could work there.
-fn small_cluster(config: &BrokerConfig, variables: Variables<'_>, is_alone: bool) -> Result<Vec<(&'static str, usize)>, String> {
-    let initial = variables.get(INITIAL_CONTROLLERS)?.map_or(0, |list| list.split(',').filter(|voter| !voter.trim().is_empty()).count());
+fn small_cluster_defaults(config: &BrokerConfig, variables: ContainerEnv<'_>, is_alone: bool) -> Result<Vec<(&'static str, usize)>, String> {
+    let initial = variables.get(INITIAL_CONTROLLERS_ENV)?.map_or(0, |list| list.split(',').filter(|voter| !voter.trim().is_empty()).count());
     let voters = config.quorum_voters().count().max(initial);
     // If this node has both roles, assume that the other voters are brokers too.
     let counted = if is_alone { Some(1) } else { Some(voters).filter(|&voters| voters > 1 && config.is_controller()) };
-    let brokers = counted.max(brokers_asked_for(config.originals()));
+    let brokers = counted.max(requested_broker_count(config.originals()));
     if brokers.is_none() && voters < 3 {
-        say("groups and transactions need three brokers; with fewer, set KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR to their number");
+        print_notice("groups and transactions need three brokers; with fewer, set KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR to their number");
     }
     let Some(brokers) = brokers.filter(|brokers| (1..3).contains(brokers)) else { return Ok(Vec::new()) };
-    let replicas = ONE_REPLICA.into_iter().map(|name| (name, if name.ends_with(".min.isr") { 1 } else { brokers }));
+    let replicas = SINGLE_NODE_REPLICA_CONFIGS.into_iter().map(|name| (name, if name.ends_with(".min.isr") { 1 } else { brokers }));
     Ok(replicas.chain((is_alone && brokers == 1).then_some(("group.initial.rebalance.delay.ms", 0))).collect())
 }
 
 /// Returns the value for `KAFKA_LOG`: its own, or else what the variables for log4j say.
-fn log_filter(variables: Variables<'_>) -> Result<String, String> {
+fn log_filter(variables: ContainerEnv<'_>) -> Result<String, String> {
     // In a list of a compose file, quotes become a part of the value.
     let text = |name: &str| variables.0.get(name).map_or("", |text| text.trim().trim_matches(['"', '\'']));
     let checked = |name: &str, text: &str| checked_filter(text).map_err(|problem| format!("{name}: {problem}"));
@@ -121,7 +121,7 @@ fn log_filter(variables: Variables<'_>) -> Result<String, String> {
     let loggers = text("KAFKA_LOG4J_LOGGERS").split(',').map(str::trim).filter(|logger| !logger.is_empty());
     let (ours, of_java): (Vec<&str>, Vec<&str>) = loggers.partition(exists);
     if !of_java.is_empty() {
-        say(&format!("KAFKA_LOG4J_LOGGERS: these loggers of Java do not exist here: {}", of_java.join(", ")));
+        print_notice(&format!("KAFKA_LOG4J_LOGGERS: these loggers of Java do not exist here: {}", of_java.join(", ")));
     }
     checked("KAFKA_LOG4J_LOGGERS", &format!("{},{}", if root.is_empty() { "info" } else { &root }, ours.join(",")))
 }

@@ -27,7 +27,7 @@ pub(super) const NEW_CLUSTER_HINT: &str = "run 'ottla serve' once with --new-clu
 /// Fails if the directories are unformatted and a disk appears to be missing. Changes no files.
 pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
     let advice =
-        if bootstrap_check::other_nodes(config).is_some() { "format it with kafka-storage if it is meant to be empty" } else { NEW_CLUSTER_HINT };
+        if bootstrap_check::find_multi_node_setting(config).is_some() { "format it with kafka-storage if it is meant to be empty" } else { NEW_CLUSTER_HINT };
     check(&directories(config), advice)
 }
 
@@ -37,7 +37,7 @@ pub(super) fn check(dirs: &[PathBuf], on_purpose: &str) -> anyhow::Result<()> {
     if dirs.iter().any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {
         return Ok(());
     }
-    let (mounts, notes) = (Mounts::read(), LocationNotes::of_user(dirs));
+    let (mounts, notes) = (Mounts::read(), LocationNotes::in_user_state_dir(dirs));
     for dir in dirs {
         let noted = || notes.as_ref()?.read(dir)?.evidence(dir, &mounts);
         if let Some(evidence) = unmounted(dir, &mounts).or_else(noted) {
@@ -48,19 +48,19 @@ pub(super) fn check(dirs: &[PathBuf], on_purpose: &str) -> anyhow::Result<()> {
 }
 
 /// Returns the evidence that `path`, which need not exist, belongs on a disk that is not mounted.
-pub(super) fn lacks_mount(path: &Path) -> Option<String> {
+pub(super) fn missing_mount_evidence(path: &Path) -> Option<String> {
     unmounted(path, &Mounts::read())
 }
 
 fn unmounted(path: &Path, mounts: &Mounts) -> Option<String> {
-    Some(format!("{} of {} is not mounted", mounts.missing_above(path)?.display(), mounts::FSTAB))
+    Some(format!("{} of {} is not mounted", mounts.find_unmounted_ancestor(path)?.display(), mounts::FSTAB))
 }
 
 /// Records the file system location of a node's directories. They are already formatted, perhaps by
 /// a script before each start, so signs of a missing disk only cause a warning.
-pub(super) fn note(config: &BrokerConfig) {
+pub(super) fn record_locations(config: &BrokerConfig) {
     let dirs = directories(config);
-    let (mounts, notes) = (Mounts::read(), LocationNotes::of_user(&dirs));
+    let (mounts, notes) = (Mounts::read(), LocationNotes::in_user_state_dir(&dirs));
     for dir in &dirs {
         // Keep the recorded location of a failed directory.
         let Ok(Some(MetaProperties { cluster_id, .. })) = MetaProperties::read(dir) else { continue };

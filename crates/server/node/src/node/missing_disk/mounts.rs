@@ -62,7 +62,7 @@ impl Mounts {
     }
 
     /// Returns a mount point of [`FSTAB`] that is not mounted, and that `path` is or leads through.
-    pub(super) fn missing_above(&self, path: &Path) -> Option<&Path> {
+    pub(super) fn find_unmounted_ancestor(&self, path: &Path) -> Option<&Path> {
         if self.present.is_empty() {
             return None;
         }
@@ -174,17 +174,17 @@ pub(super) mod tests {
             ("/disks/a", "/disks/a", false),
         ] {
             let mounts = machine(&format!("# a comment\n\nproc /proc proc\n{line}"), &[]);
-            assert_eq!(mounts.missing_above(Path::new(dir)).is_some(), is_missing, "{dir} with {line}");
+            assert_eq!(mounts.find_unmounted_ancestor(Path::new(dir)).is_some(), is_missing, "{dir} with {line}");
         }
     }
 
     #[test]
     fn only_the_mount_that_would_hold_the_data_counts() {
         let fstab = "a /disks ext4\nb /disks/my\\040disk/ ext4";
-        let missing = |point| machine(fstab, &[("/", point, "xfs")]).missing_above(Path::new("/disks/my disk/data")).map(Path::to_owned);
+        let missing = |point| machine(fstab, &[("/", point, "xfs")]).find_unmounted_ancestor(Path::new("/disks/my disk/data")).map(Path::to_owned);
         assert_eq!(missing("/disks"), Some("/disks/my disk".into()));
         assert_eq!(missing(r"/disks/my\040disk"), None);
-        assert_eq!(Mounts::parse(fstab.as_bytes(), b"").missing_above(Path::new("/disks")), None, "the system does not tell");
+        assert_eq!(Mounts::parse(fstab.as_bytes(), b"").find_unmounted_ancestor(Path::new("/disks")), None, "the system does not tell");
     }
 
     #[test]
@@ -197,9 +197,9 @@ pub(super) mod tests {
         let disk = root.join("disk").display().to_string();
         for (point, dir) in [("disk", "data"), ("alias", "disk/kafka"), ("alias", "data/1")] {
             let fstab = format!("/dev/sdb {} ext4", root.join(point).display());
-            assert!(machine(&fstab, &[]).missing_above(&root.join(dir)).is_some(), "{point} {dir}");
-            assert_eq!(machine(&fstab, &[("/", &disk, "xfs")]).missing_above(&root.join(dir)), None, "{point} {dir}");
-            assert_eq!(machine(&fstab, &[]).missing_above(&root.join("circle")), None);
+            assert!(machine(&fstab, &[]).find_unmounted_ancestor(&root.join(dir)).is_some(), "{point} {dir}");
+            assert_eq!(machine(&fstab, &[("/", &disk, "xfs")]).find_unmounted_ancestor(&root.join(dir)), None, "{point} {dir}");
+            assert_eq!(machine(&fstab, &[]).find_unmounted_ancestor(&root.join("circle")), None);
         }
     }
 }

@@ -16,12 +16,12 @@ use ottla_wire::common::escape::shell_word;
 use super::mounts::{Mounts, DiskLocation, resolve};
 
 /// The file extension of the hard link.
-const LINK: &str = "link";
+const LINK_EXTENSION: &str = "link";
 
 /// The folder with the notes of all of a user's directories.
 pub(super) struct LocationNotes(PathBuf);
 
-pub(super) struct Note {
+pub(super) struct LocationNote {
     pub(super) cluster_id: String,
     place: DiskLocation,
     link: PathBuf,
@@ -29,7 +29,7 @@ pub(super) struct Note {
 
 impl LocationNotes {
     /// Returns the notes directory for a node with these data directories, if one is suitable.
-    pub(super) fn of_user(dirs: &[PathBuf]) -> Option<LocationNotes> {
+    pub(super) fn in_user_state_dir(dirs: &[PathBuf]) -> Option<LocationNotes> {
         LocationNotes::choose(dirs, |name| std::env::var_os(name).map(PathBuf::from))
     }
 
@@ -58,18 +58,18 @@ impl LocationNotes {
         (self.0.join(format!("{:08x}", crc32c::crc32c(dir.as_os_str().as_bytes()))), dir.to_string_lossy().escape_debug().to_string())
     }
 
-    pub(super) fn read(&self, dir: &Path) -> Option<Note> {
+    pub(super) fn read(&self, dir: &Path) -> Option<LocationNote> {
         let (file, name) = self.file(dir);
         let text = std::fs::read_to_string(&file).ok()?;
         let [noted, cluster_id, file_system, inside] = text.lines().collect::<Vec<_>>()[..] else { return None };
         let place = DiskLocation { file_system: file_system.to_owned(), inside: inside.to_owned() };
-        (noted == name).then(|| Note { cluster_id: cluster_id.to_owned(), place, link: file.with_extension(LINK) })
+        (noted == name).then(|| LocationNote { cluster_id: cluster_id.to_owned(), place, link: file.with_extension(LINK_EXTENSION) })
     }
 
     /// Records a formatted directory's location, if it has changed.
     pub(super) fn write(&self, dir: &Path, cluster_id: &str, mounts: &Mounts) -> Result<(), StorageError> {
         let (file, name) = self.file(dir);
-        let (link, meta) = (file.with_extension(LINK), dir.join(META_PROPERTIES));
+        let (link, meta) = (file.with_extension(LINK_EXTENSION), dir.join(META_PROPERTIES));
         let DiskLocation { file_system, inside } = mounts.place(dir).unwrap_or_default();
         let text = format!("{name}\n{cluster_id}\n{file_system}\n{inside}\n");
         let mut has_changed = !std::fs::read(&file).is_ok_and(|found| found == text.as_bytes());
@@ -85,14 +85,14 @@ impl LocationNotes {
 
     /// Removes the notes of deleted directories, and notes of `meta`'s directory under an old path.
     fn remove_outdated(&self, meta: &Path) {
-        let links = fs::list(&self.0).unwrap_or_default().into_iter().filter(|path| path.extension().is_some_and(|end| end == LINK));
+        let links = fs::list(&self.0).unwrap_or_default().into_iter().filter(|path| path.extension().is_some_and(|end| end == LINK_EXTENSION));
         for link in links.filter(|link| is_last_link(link) == Some(true) || is_same_file(link, meta)) {
             let _ = std::fs::remove_file(link.with_extension("")).and_then(|()| std::fs::remove_file(&link));
         }
     }
 }
 
-impl Note {
+impl LocationNote {
     /// Returns evidence that the recorded data of `dir` is elsewhere rather than deleted.
     pub(super) fn evidence(&self, dir: &Path, mounts: &Mounts) -> Option<String> {
         if let Some(is_deleted) = is_last_link(&self.link) {

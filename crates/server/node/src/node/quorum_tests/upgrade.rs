@@ -109,7 +109,7 @@ async fn upgraded_voters_that_all_move_find_each_other_by_the_configuration() {
     let mut old_ports = Vec::new();
     for index in 0..4 {
         cluster.drop_node(index).await;
-        old_ports.push(std::mem::replace(&mut cluster.ports[index], Port::open().await));
+        old_ports.push(std::mem::replace(&mut cluster.ports[index], ForwardingPort::open().await));
     }
     (0..4).for_each(|index| cluster.start_node(index));
     cluster.write("moved").await;

@@ -18,12 +18,12 @@ pub(in crate::node) fn run(broker: &Broker) {
     broker.replicas.backfill_with(|partition| backfill(broker, partition).map_err(|error| error.to_string()));
 }
 
-fn failed(reason: &str) -> RepairError {
+fn repair_error(reason: &str) -> RepairError {
     RepairError::Failed(reason.to_owned())
 }
 
 fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairError> {
-    let log = partition.check_disk().and_then(|()| partition.log()).map_err(|_| failed("it is offline"))?;
+    let log = partition.check_disk().and_then(|()| partition.log()).map_err(|_| repair_error("it is offline"))?;
     let (name, own_start, leads) = (partition.topic_partition(), log.local_log_start_offset(), partition.is_leader());
     let drains = broker.replicas.is_draining(name);
     let may_lack = !leads || (drains && log.relies_on_store());
@@ -32,12 +32,12 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     }
     let (peers, followed) = (Peer::all(broker, partition), partition.leader_to_follow());
     let source = match leads {
-        true => longest(peers, own_start)?,
-        false => Some(peers.into_iter().find(|it| followed.is_some_and(|(id, _)| id == it.id)).ok_or_else(|| failed("the partition has no leader"))?),
+        true => peer_with_oldest_records(peers, own_start)?,
+        false => Some(peers.into_iter().find(|it| followed.is_some_and(|(id, _)| id == it.id)).ok_or_else(|| repair_error("the partition has no leader"))?),
     };
     let Some(source) = source else { return Ok(()) };
     let local_start = || match source.offsets().map_err(RepairError::NoSource)? {
-        offsets if offsets.relies_on_store && !leads => Err(failed("its leader is still tiered")),
+        offsets if offsets.relies_on_store && !leads => Err(repair_error("its leader is still tiered")),
         offsets => Ok(offsets.local_log_start_offset),
     };
     if drains && local_start()? >= own_start {
@@ -58,11 +58,11 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     rebuild.catch_up(|| broker.is_stopping())?;
     // A non-tiered leader has already reported a later log start to its clients.
     if !drains && partition.leader_to_follow().is_none() {
-        return Err(failed("this replica is no longer a follower"));
+        return Err(repair_error("this replica is no longer a follower"));
     }
     partition.replace_log(|| rebuild.finish().map(Some))?;
-    broker.replicas.share_syncs(partition);
-    let Ok(log) = partition.log() else { return Err(failed("it is offline")) };
+    broker.replicas.register_group_commit(partition);
+    let Ok(log) = partition.log() else { return Err(repair_error("it is offline")) };
     if !drains {
         // The old log has ignored a deletion of records before its own start.
         let has_none = source.read(own_start - 1).is_err() && source.is_out_of_range();
@@ -74,10 +74,10 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
 
 /// Returns the follower whose disk goes furthest back from `own_start`, if any does. All must answer,
 /// because the one that is down may be the leader whose records were meant to stay.
-fn longest(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Option<Peer<'_>>, RepairError> {
+fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Option<Peer<'_>>, RepairError> {
     let (mut best, mut best_start) = (None, own_start);
     for peer in peers {
-        let advice = |problem| failed(&format!("{problem}; bring it back, or switch tiering on again while you replace it"));
+        let advice = |problem| repair_error(&format!("{problem}; bring it back, or switch tiering on again while you replace it"));
         let offsets = peer.offsets().map_err(advice)?;
         if offsets.local_log_start_offset < best_start && offsets.log_end_offset >= own_start {
             (best, best_start) = (Some(peer), offsets.local_log_start_offset);
@@ -85,7 +85,7 @@ fn longest(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Option<Peer<'_>>, Rep
     }
     match best {
         // It may still have records that an unclean election has replaced.
-        Some(peer) if !peer.is_in_sync() => Err(failed(&format!("{peer} is not in sync yet"))),
+        Some(peer) if !peer.is_in_sync() => Err(repair_error(&format!("{peer} is not in sync yet"))),
         best => Ok(best),
     }
 }

@@ -55,7 +55,7 @@ impl<'a> Peer<'a> {
 
     /// Queries the replica's offsets. The error names the broker.
     pub(super) fn offsets(&self) -> Result<PeerOffsets, String> {
-        let asked = self.unless_stopping(self.broker.replicas.offsets_on(self.id, self.partition.topic_partition()));
+        let asked = self.unless_stopping(self.broker.replicas.fetch_peer_offsets(self.id, self.partition.topic_partition()));
         asked.unwrap_or_else(|| Err("the broker stops".to_owned()))
     }
 
@@ -83,7 +83,7 @@ impl Source for Peer<'_> {
         self.last_answer.set(None);
         let is_running = self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced);
         let fetchers = self.broker.replicas.fetchers().filter(|_| is_running).ok_or("is down")?;
-        let request = self.broker.replicas.debugging_fetch(
+        let request = self.broker.replicas.debug_replica_request(
             self.partition.topic_id(),
             self.partition.topic_partition().partition,
             offset,

@@ -144,7 +144,7 @@ impl Cluster {
     async fn replicas_are_equal(&self, leader: i32) {
         let end = self.log(leader).log_end_offset();
         for broker in 1..=self.servers.len() as i32 {
-            until(&format!("broker {broker} has all {end} records"), || {
+            wait_until(&format!("broker {broker} has all {end} records"), || {
                 let log = self.log(broker);
                 (log.log_end_offset(), log.high_watermark()) == (end, end)
             })
@@ -180,7 +180,7 @@ fn bytes(log: &Log) -> Vec<u8> {
     all
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
+async fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let wait = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -194,7 +194,7 @@ async fn followers_copy_the_leader_byte_for_byte() {
     let cluster = Cluster::start(2, &[1, 2], &[1, 2], &[("min.insync.replicas", "2")]).await;
     let last_offset = cluster.append(1, 100, -1).expect("appended");
     let epoch = cluster.partition(1).leader_epoch();
-    until("the records are replicated", || cluster.partition(1).is_replicated(last_offset, epoch) == Ok(true)).await;
+    wait_until("the records are replicated", || cluster.partition(1).is_replicated(last_offset, epoch) == Ok(true)).await;
     cluster.replicas_are_equal(1).await;
 }
 
@@ -202,7 +202,7 @@ async fn followers_copy_the_leader_byte_for_byte() {
 async fn a_follower_that_has_caught_up_joins_the_isr() {
     let cluster = Cluster::start(3, &[1, 2, 3], &[1], &[]).await;
     cluster.append(1, 10, 1).expect("appended");
-    until("all are in sync", || cluster.registration().isr.len() == 3).await;
+    wait_until("all are in sync", || cluster.registration().isr.len() == 3).await;
     cluster.replicas_are_equal(1).await;
 }
 
@@ -226,7 +226,7 @@ async fn a_new_replica_begins_where_the_leaders_log_starts() {
     cluster.append(1, 10, 1).expect("appended");
     cluster.partition(1).delete_records(7).expect("deleted");
     cluster.assign(&[1, 2]);
-    until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+    wait_until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
     let log = cluster.log(2);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (7, 10));
 }
@@ -236,10 +236,10 @@ async fn too_few_replicas_in_sync_refuse_acks_all() {
     let cluster = Cluster::start(2, &[1, 2], &[1, 2], &[("min.insync.replicas", "2"), ("replica.lag.time.max.ms", "600")]).await;
     let last_offset = cluster.append(1, 1, -1).expect("appended");
     let leader = cluster.partition(1);
-    until("replicated", || leader.is_replicated(last_offset, leader.leader_epoch()) == Ok(true)).await;
+    wait_until("replicated", || leader.is_replicated(last_offset, leader.leader_epoch()) == Ok(true)).await;
     cluster.servers[1].broker().replicas.stop_fetching().await;
     let behind = cluster.append(1, 1, -1).expect("appended");
-    until("broker 2 left the ISR", || cluster.registration().isr == [1]).await;
+    wait_until("broker 2 left the ISR", || cluster.registration().isr == [1]).await;
     assert_eq!(cluster.append(1, 1, -1), Err(ErrorCode::NotEnoughReplicas));
     cluster.append(1, 1, 1).expect("acks=1 goes on");
     // Under min ISR the high watermark is frozen, as broker 2 may have to lead (KAFKA-15583).
@@ -252,12 +252,12 @@ async fn a_fenced_follower_does_not_join_the_isr() {
     cluster.publish(&[BrokerRegistrationChangeRecord { broker_id: 2, broker_epoch: 2, fenced: 1, ..Default::default() }.into()]);
     cluster.append(1, 5, 1).expect("appended");
     cluster.assign(&[1, 2]);
-    until("broker 2 has the records", || cluster.log(2).log_end_offset() == 5).await;
+    wait_until("broker 2 has the records", || cluster.log(2).log_end_offset() == 5).await;
     cluster.append(1, 1, 1).expect("appended");
-    until("broker 2 fetches on", || cluster.log(2).high_watermark() == 6).await;
+    wait_until("broker 2 fetches on", || cluster.log(2).high_watermark() == 6).await;
     assert_eq!(cluster.registration().isr, [1]);
     cluster.publish(&[BrokerRegistrationChangeRecord { broker_id: 2, broker_epoch: 2, fenced: -1, ..Default::default() }.into()]);
-    until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+    wait_until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -267,9 +267,9 @@ async fn a_replaced_process_does_not_bring_its_successor_into_the_isr() {
     cluster.publish(&[RegisterBrokerRecord { incarnation_id: Uuid::from_u128(1 << 100), broker_epoch: 20, ..old }.into()]);
     cluster.append(1, 5, 1).expect("appended");
     cluster.assign(&[1, 2, 3]);
-    until("broker 3 is in sync", || cluster.registration().isr.contains(&3)).await;
+    wait_until("broker 3 is in sync", || cluster.registration().isr.contains(&3)).await;
     cluster.append(1, 1, 1).expect("appended");
-    until("broker 3 fetches on", || cluster.log(3).high_watermark() == 6).await;
+    wait_until("broker 3 fetches on", || cluster.log(3).high_watermark() == 6).await;
     assert_eq!((cluster.registration().isr.as_slice(), cluster.log(2).log_end_offset()), (&[1, 3][..], 0));
     // A consumer that still has its connection to the old process must look elsewhere, not reset.
     let isolation = FetchIsolation::HighWatermark;
@@ -302,16 +302,16 @@ async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
     }
     .into()]);
     cluster.append(2, 2, 1).expect("appended");
-    until("broker 1 is in sync", || cluster.registration().isr.len() == 2).await;
+    wait_until("broker 1 is in sync", || cluster.registration().isr.len() == 2).await;
     cluster.replicas_are_equal(2).await;
     let log_dirs = cluster.servers[0].broker().replicas.log_dirs();
-    assert_eq!(log_dirs.cut_records_count(), 1);
+    assert_eq!(log_dirs.truncated_record_dir_count(), 1);
     let dirs = ottla_log::storage::fs::list_dirs(&log_dirs.directories()[0].path).expect("listed");
     let stray = dirs.iter().find(|dir| dir.to_string_lossy().ends_with("-stray")).expect("set aside");
     assert_eq!(std::fs::read(stray.join(format!("cut/{:020}.log", 0))).expect("read"), committed);
     std::fs::remove_dir_all(stray).expect("removed");
     log_dirs.remove_deleted();
-    assert_eq!(log_dirs.cut_records_count(), 0);
+    assert_eq!(log_dirs.truncated_record_dir_count(), 0);
 }
 
 /// Appends a record at each offset to a log that no fetcher changes.
@@ -348,8 +348,8 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
         append_at(&own, &[5, 6]);
         own.update_high_watermark(7);
         cluster.assign(&[1, 2]);
-        until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
-        assert_eq!((own.size_bytes(), log_dirs.cut_records_count()), (cluster.log(1).size_bytes(), cuts));
+        wait_until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+        assert_eq!((own.size_bytes(), log_dirs.truncated_record_dir_count()), (cluster.log(1).size_bytes(), cuts));
     }
 }
 
@@ -370,7 +370,7 @@ async fn an_empty_log_replicates_from_the_leaders_log_start() {
         append_at(&own, &[end + 1]);
         own.truncate_to(end).expect("cut");
         cluster.assign(&[1, 2]);
-        until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+        wait_until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
         assert_eq!((own.log_start_offset(), bytes(&own)), (0, bytes(&cluster.log(1))), "from {start} to {end}");
     }
 }
@@ -383,7 +383,7 @@ async fn a_fully_truncated_log_replicates_from_the_leaders_log_start() {
     let own = log_that_starts_at(&cluster, 3);
     append_at(&own, &[3]);
     cluster.assign(&[1, 2]);
-    until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
+    wait_until("broker 2 is in sync", || cluster.registration().isr == [1, 2]).await;
     assert_eq!((own.log_start_offset(), bytes(&own)), (0, bytes(&cluster.log(1))));
 }
 
@@ -398,7 +398,7 @@ async fn a_replica_that_can_be_elected_never_moves_back_to_the_leaders_start() {
         let change = PartitionChangeRecord { topic_id: TOPIC, replicas, directories, isr, eligible_leader_replicas, ..Default::default() };
         cluster.publish(&[PartitionChangeRecord { partition_id: 0, ..change }.into()]);
         cluster.append(1, 1, 1).expect("appended");
-        until("broker 2 has the new record", || own.log_end_offset() == 4).await;
+        wait_until("broker 2 has the new record", || own.log_end_offset() == 4).await;
         assert_eq!(own.log_start_offset(), 3);
     }
 }

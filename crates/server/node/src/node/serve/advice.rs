@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use ottla_control_plane::controller_link::lifecycle::NOT_RESTORED;
+use ottla_control_plane::controller_link::lifecycle::NOT_RESTORED_MESSAGE;
 use ottla_control_plane::quorum::{QuorumError, SnapshotFileError};
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::format::FormatError;
@@ -19,7 +19,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use crate::node::server::StartError;
 
 /// Returns what to change in invalid `properties`.
-pub(crate) fn for_config(error: &ConfigError, properties: &BTreeMap<String, String>) -> Option<String> {
+pub(crate) fn config_error_hint(error: &ConfigError, properties: &BTreeMap<String, String>) -> Option<String> {
     let text = error.to_string();
     let refused = properties.iter().find(|(key, _)| text.contains(&format!("for configuration {key}:")));
     match refused {
@@ -42,7 +42,7 @@ pub(crate) fn for_config(error: &ConfigError, properties: &BTreeMap<String, Stri
 /// Returns what to do if the data is in a directory whose real name is, for example, `${env:DIR}`,
 /// because former releases did not resolve references. A start with a new, empty directory would
 /// look as if all data were lost.
-pub(super) fn for_unresolved_data_dir(properties: &BTreeMap<String, String>, log_dirs: &[PathBuf]) -> Option<String> {
+pub(super) fn data_dir_hint(properties: &BTreeMap<String, String>, log_dirs: &[PathBuf]) -> Option<String> {
     let written = properties.get("log.dirs").or_else(|| properties.get("log.dir"))?;
     let is_formatted = |dir: &Path| dir.join(META_PROPERTIES).exists();
     let mut moved = written.split(',').map(|dir| PathBuf::from(dir.trim())).zip(log_dirs);
@@ -62,7 +62,7 @@ pub(super) fn with_advice(error: StartError) -> anyhow::Error {
             );
         }
         StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::BrokerIdNotRegistered }) => {
-            return anyhow::anyhow!("the broker is refused: {NOT_RESTORED}");
+            return anyhow::anyhow!("the broker is refused: {NOT_RESTORED_MESSAGE}");
         }
         StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::RequestTimedOut | ErrorCode::NotController }) => {
             return anyhow::anyhow!(
@@ -93,13 +93,13 @@ pub(super) fn with_advice(error: StartError) -> anyhow::Error {
         | StartError::Quorum(QuorumError::Storage(storage)) => storage,
         _ => return error.into(),
     };
-    match for_storage(storage) {
+    match storage_error_hint(storage) {
         Some(text) => anyhow::anyhow!(text),
         None => error.into(),
     }
 }
 
-fn for_storage(error: &StorageError) -> Option<String> {
+fn storage_error_hint(error: &StorageError) -> Option<String> {
     let path = error.path.display();
     match error.reason.kind() {
         ErrorKind::AlreadyExists | ErrorKind::NotADirectory => {
@@ -122,7 +122,7 @@ mod tests {
 
     fn advice(pairs: &[(&str, &str)]) -> Option<String> {
         let properties = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        for_config(&BrokerConfig::from_properties(&properties).expect_err("invalid"), &properties)
+        config_error_hint(&BrokerConfig::from_properties(&properties).expect_err("invalid"), &properties)
     }
 
     #[test]
@@ -160,7 +160,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary directory");
         let [old, new] = ["${env:DIR}", "real"].map(|name| root.path().join(name));
         let properties = [("log.dirs".to_owned(), old.display().to_string())].into();
-        let advice = || for_unresolved_data_dir(&properties, std::slice::from_ref(&new));
+        let advice = || data_dir_hint(&properties, std::slice::from_ref(&new));
         assert_eq!(advice(), None, "nothing is there");
         let format = |dir: &Path| {
             std::fs::create_dir(dir).expect("created");
@@ -168,7 +168,7 @@ mod tests {
         };
         format(&old);
         assert!(advice().is_some_and(|text| text.ends_with(&format!("mv '{}' '{}'", old.display(), new.display()))));
-        assert_eq!(for_unresolved_data_dir(&properties, std::slice::from_ref(&old)), None, "nothing resolves it");
+        assert_eq!(data_dir_hint(&properties, std::slice::from_ref(&old)), None, "nothing resolves it");
         format(&new);
         assert_eq!(advice(), None, "both are in use");
     }

@@ -16,7 +16,7 @@ use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_control_plane::quorum::refusal::Refusal;
 use ottla_control_plane::quorum::{Quorum, StoredMetadata};
 use ottla_control_plane::schema_validation::registry;
-use ottla_control_plane::schema_validation::validator::OpenValidator;
+use ottla_control_plane::schema_validation::validator::ValidatorFactory;
 use ottla_data_plane::access::warn_of_unmatchable_hosts;
 use ottla_data_plane::schema_validation::warn_of_missing_registry;
 use ottla_log::internal::{StartCheck, StartFinding, is_in_use, needs_formatting};
@@ -25,7 +25,7 @@ use ottla_log::metadata::image::{self, MetadataImage};
 use ottla_log::storage::log_dirs::{LogDirs, OpenError};
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_replication::tier::is_tiered;
-use ottla_service::loggers::warnings_of;
+use ottla_service::loggers::capture_warnings;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::errors::one_line;
 use ottla_wire::common::random::Random;
@@ -47,36 +47,36 @@ const READ_ATTEMPTS: usize = 5;
 
 /// A part of the node that is checked.
 #[derive(Clone, Copy)]
-struct Area {
+struct CheckCategory {
     name: &'static str,
     /// The default advice for errors and warnings whose message has none.
     after_problem: &'static str,
     after_warning: &'static str,
 }
 
-const SETTINGS: Area = Area {
+const SETTINGS: CheckCategory = CheckCategory {
     name: "settings",
     after_problem: "correct the properties, and check again",
     after_warning: "make sure that nothing relies on this",
 };
-const DIRECTORIES: Area = Area {
+const DIRECTORIES: CheckCategory = CheckCategory {
     name: "directories",
     after_problem: "check node.id and log.dirs, and that the node's own disks are mounted",
     after_warning: "repair or replace the disk first",
 };
-const METADATA: Area = Area {
+const METADATA: CheckCategory = CheckCategory {
     name: "metadata",
     after_problem: "keep the node on Apache Kafka until this is resolved",
     after_warning: "make sure that nothing relies on this, or change it with kafka-configs",
 };
-const LISTENERS: Area = Area {
+const LISTENERS: CheckCategory = CheckCategory {
     name: "listeners",
     after_problem: "correct the listener's settings or files, and run this with the node's user and KAFKA_OPTS",
     after_warning: "make sure that this is intended",
 };
 
 /// Checks the start of `ottla serve --config FILE` with these values of `--override`.
-pub fn check_start(file: &str, overrides: &[&str], open_validator: OpenValidator) -> StartCheck {
+pub fn check_start(file: &str, overrides: &[&str], open_validator: ValidatorFactory) -> StartCheck {
     let mut check = Check::default();
     check.node(file, overrides, open_validator);
     check.found
@@ -88,11 +88,11 @@ struct Check {
 }
 
 impl Check {
-    fn node(&mut self, file: &str, overrides: &[&str], open_validator: OpenValidator) {
+    fn node(&mut self, file: &str, overrides: &[&str], open_validator: ValidatorFactory) {
         let Some((options, config)) = self.settings(file, overrides) else { return };
         self.found.node_id = Some(config.node_id);
         self.step(SETTINGS, || {
-            registry::check(open_validator, config.originals());
+            registry::log_config_warnings(open_validator, config.originals());
             Ok(())
         });
         let clock: Arc<dyn Clock> = SystemClock::shared();
@@ -101,7 +101,7 @@ impl Check {
             .is_some();
         let is_running = config.log_dirs.iter().chain(metadata_only_dir(&config)).any(|dir| is_in_use(dir).unwrap_or(false));
         self.found.is_running = is_running;
-        let has_directories = is_valid && self.step(DIRECTORIES, || directories(&config, &clock)).is_some();
+        let has_directories = is_valid && self.step(DIRECTORIES, || check_directories(&config, &clock)).is_some();
 
         let mut startable = config.clone();
         if is_running {
@@ -113,12 +113,12 @@ impl Check {
         let _inside = runtime.enter();
         let configs = Arc::new(DynamicConfig::new(Arc::new(startable)));
         let Some(parts) = self.step(LISTENERS, || Ok(NodeParts::new(Arc::clone(&configs), Arc::clone(&clock)))) else { return };
-        let stored = if has_directories { self.step(METADATA, || metadata(&options, &config, &parts, is_running)) } else { None };
-        self.step(LISTENERS, || runtime.block_on(listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::with_advice));
+        let stored = if has_directories { self.step(METADATA, || check_metadata(&options, &config, &parts, is_running)) } else { None };
+        self.step(LISTENERS, || runtime.block_on(check_listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::with_advice));
         if let Some(stored) = &stored {
-            self.step(DIRECTORIES, || no_directory_is_left_out(&config, &stored.image));
-            self.step(SETTINGS, || no_replica_is_abandoned(&config, &stored.image));
-            self.step(METADATA, || no_topic_is_refused(&config, &stored.image));
+            self.step(DIRECTORIES, || check_all_dirs_listed(&config, &stored.image));
+            self.step(SETTINGS, || check_broker_role_kept(&config, &stored.image));
+            self.step(METADATA, || check_tiered_topics(&config, &stored.image));
         }
     }
 
@@ -143,15 +143,15 @@ impl Check {
     }
 
     /// Runs a step of the start, and notes its warnings and its error.
-    fn step<T>(&mut self, area: Area, mut work: impl FnMut() -> anyhow::Result<T>) -> Option<T> {
+    fn step<T>(&mut self, area: CheckCategory, mut work: impl FnMut() -> anyhow::Result<T>) -> Option<T> {
         let mut result = None;
-        for warning in warnings_of(&mut || result = Some(work())) {
+        for warning in capture_warnings(&mut || result = Some(work())) {
             self.add(area, false, warning);
         }
         result?.map_err(|error| self.add(area, true, one_line(&error))).ok()
     }
 
-    fn add(&mut self, area: Area, is_problem: bool, text: String) {
+    fn add(&mut self, area: CheckCategory, is_problem: bool, text: String) {
         let next_step = if is_problem { area.after_problem } else { area.after_warning };
         // A message with a semicolon already includes its advice.
         let message = if text.contains("; ") { text } else { format!("{}; {next_step}", text.trim_end_matches('.')) };
@@ -162,13 +162,13 @@ impl Check {
 /// Returns the setting that `message` refuses, if the rest of the node can be checked without it.
 fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let (name, _) = message.split_once('=')?;
-    (properties.contains_key(name) && !directory_names::CONFIGS.contains(&name)).then(|| name.to_owned())
+    (properties.contains_key(name) && !directory_names::DIRECTORY_CONFIGS.contains(&name)).then(|| name.to_owned())
 }
 
 /// Fails if the broker would start with its replicas of tiered topics offline.
-fn no_topic_is_refused(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+fn check_tiered_topics(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
     match image.topics.iter().find(|topic| is_tiered(image, &topic.name)) {
-        Some(topic) if config.is_broker() && !config.can_tier() => {
+        Some(topic) if config.is_broker() && !config.is_remote_storage_enabled() => {
             let refusal = Refusal::TieredTopic { topic: topic.name.clone() };
             bail!("{refusal}, so its replicas would be offline; set remote.log.storage.system.enable=true and the cluster's store")
         }
@@ -176,7 +176,7 @@ fn no_topic_is_refused(config: &BrokerConfig, image: &MetadataImage) -> anyhow::
     }
 }
 
-fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<()> {
+fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<()> {
     let format = format_options(config, clock);
     if needs_formatting(&format).map_err(|error| advice::with_advice(error.into()))? {
         missing_disk::check_node(config)?;
@@ -202,7 +202,7 @@ fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<
 
 /// Fails if the broker has registered a directory that may have replicas and is not in `log.dirs`.
 /// A start does not refuse this, because that is how a disk is given up, but it creates them empty.
-fn no_directory_is_left_out(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
     let Some(broker) = image.cluster.broker(config.node_id) else { return Ok(()) };
     let mut present = Vec::new();
     for dir in &config.log_dirs {
@@ -225,7 +225,7 @@ fn no_directory_is_left_out(config: &BrokerConfig, image: &MetadataImage) -> any
 
 /// Fails if the node has replicas and would no longer be a broker. A start does not refuse this,
 /// because the quorum may need the controller.
-fn no_replica_is_abandoned(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+fn check_broker_role_kept(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
     if !config.is_broker() && partitions.any(|partition| partition.replicas.contains(&config.node_id)) {
         bail!("process.roles lacks broker, so the node's replicas would be offline; add the role, or run 'ottla cluster drain' first");
@@ -233,20 +233,20 @@ fn no_replica_is_abandoned(config: &BrokerConfig, image: &MetadataImage) -> anyh
     Ok(())
 }
 
-fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_running: bool) -> anyhow::Result<StoredMetadata> {
+fn check_metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_running: bool) -> anyhow::Result<StoredMetadata> {
     let quorum = parts.quorum_options(Random::from_entropy());
-    let mut stored = Quorum::read_beside(&quorum, &config.log_dirs);
+    let mut stored = Quorum::read_with_log_dirs(&quorum, &config.log_dirs);
     for _ in 1..READ_ATTEMPTS {
         if is_running && stored.is_err() {
-            stored = Quorum::read_beside(&quorum, &config.log_dirs);
+            stored = Quorum::read_with_log_dirs(&quorum, &config.log_dirs);
         }
     }
     let stored = stored.map_err(|error| advice::with_advice(error.into()))?;
     // Without `--secure` and `--insecure` this only reads.
-    stays_secure::note_node(options, config, &stored.image, None)?;
+    stays_secure::check_and_mark_node(options, config, &stored.image, None)?;
     parts.dynamic_config().update(&stored.image);
-    parts.dynamic_config().mention_all(&stored.image);
-    config.topic_policy.warn_of_idle_protection(&stored.image);
+    parts.dynamic_config().log_config_warnings(&stored.image);
+    config.topic_policy.warn_of_unmatched_patterns(&stored.image);
     if config.is_broker() {
         warn_of_missing_registry(&stored.image, config.originals());
     }
@@ -256,7 +256,7 @@ fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_runn
     Ok(stored)
 }
 
-async fn listeners(config: &BrokerConfig, parts: &NodeParts, stored: Option<&StoredMetadata>, is_running: bool) -> Result<(), StartError> {
+async fn check_listeners(config: &BrokerConfig, parts: &NodeParts, stored: Option<&StoredMetadata>, is_running: bool) -> Result<(), StartError> {
     MetricsSources::new(config).map_err(StartError::Config)?;
     let is_of_listener = |address: &str| config.listeners.iter().any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)));
     let _metrics = match endpoints::open_metrics(config).await {

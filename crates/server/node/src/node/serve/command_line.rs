@@ -14,7 +14,7 @@ use ottla_service::colocated::ColocatedService;
 use ottla_service::rest_config::listeners::default_host;
 use ottla_wire::common::properties::{self, PropertiesFile};
 use ottla_wire::internal::Collect;
-use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 use super::services::{self, ChosenService};
 use super::remote;
@@ -200,7 +200,7 @@ impl Options {
                 options.services = services::choose(known, &with, listen, &mut options.overrides).map_err(EarlyExit::Mistake)?;
                 Ok(options)
             }
-            Err(error) if error.use_stderr() => Err(EarlyExit::Mistake(mistake(&error))),
+            Err(error) if error.use_stderr() => Err(EarlyExit::Mistake(format_usage_error(&error))),
             Err(error) => Err(EarlyExit::Help(error)),
         }
     }
@@ -305,7 +305,7 @@ impl Options {
             Some(listen) => {
                 // The file's advertised addresses belong to the replaced listeners.
                 all.remove("advertised.listeners");
-                let listeners = listeners_with(all, self.listener_name(), &listen_address(listen)?);
+                let listeners = replace_client_listeners(all, self.listener_name(), &listen_address(listen)?);
                 let drops_some = all.get("listeners").is_some_and(|old| old.split(',').count() > listeners.split(',').count());
                 if drops_some && all.keys().any(|key| key.contains("ssl.") || key.contains("sasl.")) {
                     file.warnings.push(format!(
@@ -349,13 +349,13 @@ impl Options {
         let own = advertised.find(|(name, _)| name.eq_ignore_ascii_case(self.listener_name()));
         // A reference is not resolved yet, and may stand for localhost.
         let own = own.filter(|(_, address)| !address.contains("${"));
-        let (host, port) = own.and_then(|(_, address)| split_host_port(address, Brackets::Any)).unzip();
+        let (host, port) = own.and_then(|(_, address)| split_host_port(address, BracketMode::Any)).unzip();
         format!("{}:{PORT}", default_host(KEY, host, port == Some(PORT)))
     }
 }
 
 /// Formats a usage error like all other tools: what is wrong, then what to type instead.
-fn mistake(error: &clap::Error) -> String {
+fn format_usage_error(error: &clap::Error) -> String {
     let context = |kind| error.get(kind).map(ToString::to_string);
     match (error.kind(), context(ContextKind::InvalidArg)) {
         // kafka-server-start.sh has this option.
@@ -376,7 +376,7 @@ fn mistake(error: &clap::Error) -> String {
 /// Returns the file's listeners with those for clients replaced by a single one at `address`. It
 /// gets the name of the listener between brokers, or else that of the first replaced one. The
 /// listeners for controllers do not change.
-fn listeners_with(properties: &BTreeMap<String, String>, default_name: &str, address: &str) -> String {
+fn replace_client_listeners(properties: &BTreeMap<String, String>, default_name: &str, address: &str) -> String {
     let list = |key: &str| {
         let text = properties.get(key).map_or("", String::as_str);
         text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect::<Vec<_>>()
@@ -394,7 +394,7 @@ fn listeners_with(properties: &BTreeMap<String, String>, default_name: &str, add
 /// Checks an address in the form `HOST:PORT`, `:PORT` or `[IPv6]:PORT`. If the host means all
 /// addresses, it is removed, because clients cannot connect to such a host.
 fn listen_address(text: &str) -> anyhow::Result<String> {
-    match split_host_port(text, Brackets::Any) {
+    match split_host_port(text, BracketMode::Any) {
         Some((host, port)) if port.parse::<u16>().is_ok() && !text.contains("://") => {
             Ok(if host == "*" || is_wildcard(host) { format!(":{port}") } else { text.to_owned() })
         }
@@ -447,7 +447,7 @@ mod tests {
         }
     }
 
-    fn refused(words: &[&str]) -> String {
+    fn parse_error(words: &[&str]) -> String {
         match Options::parse(words.iter().map(OsString::from)) {
             Err(EarlyExit::Mistake(text)) => text,
             _ => panic!("not refused: {words:?}"),
@@ -540,8 +540,8 @@ mod tests {
 
     #[test]
     fn a_usage_error_is_one_line_with_a_suggestion() {
-        assert_eq!(refused(&["--lissen", ":1"]), "unexpected argument '--lissen'; did you mean --listen?");
-        assert_eq!(refused(&["--override", "x"]), "invalid value 'x' for '--override <KEY=VALUE>': expected KEY=VALUE");
-        assert!(refused(&["-daemon", "server.properties"]).contains("foreground"));
+        assert_eq!(parse_error(&["--lissen", ":1"]), "unexpected argument '--lissen'; did you mean --listen?");
+        assert_eq!(parse_error(&["--override", "x"]), "invalid value 'x' for '--override <KEY=VALUE>': expected KEY=VALUE");
+        assert!(parse_error(&["-daemon", "server.properties"]).contains("foreground"));
     }
 }

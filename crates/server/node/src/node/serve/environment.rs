@@ -4,7 +4,7 @@
 //! The names are those of the images `apache/kafka` and `confluentinc/cp-kafka` (`KAFKA_LOG_DIRS`
 //! means `log.dirs`) and `bitnami/kafka` (`KAFKA_CFG_LOG_DIRS`).
 
-use ottla_log::metadata::config::container::IN_CONTAINER;
+use ottla_log::metadata::config::container::IN_CONTAINER_ENV;
 use ottla_log::metadata::config::variables;
 use ottla_wire::internal::SharedSort;
 
@@ -12,7 +12,7 @@ use ottla_wire::internal::SharedSort;
 /// image, whose properties have them all.
 pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String> {
     let names: Vec<String> = names.into_iter().collect();
-    if names.iter().any(|name| name == IN_CONTAINER) {
+    if names.iter().any(|name| name == IN_CONTAINER_ENV) {
         return None;
     }
     let mut unread: Vec<(String, Option<String>)> = names
@@ -41,24 +41,24 @@ fn property(variable: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn warned(names: &[&str]) -> Option<String> {
+    fn warning_for(names: &[&str]) -> Option<String> {
         warning(names.iter().map(|name| (*name).to_owned()))
     }
 
     #[test]
     fn container_variables_cause_a_warning_with_the_alternative() {
         assert_eq!(
-            warned(&["PATH", "KAFKA_LISTENERS", "KAFKA_CFG_NODE_ID", "CLUSTER_ID"]).as_deref(),
+            warning_for(&["PATH", "KAFKA_LISTENERS", "KAFKA_CFG_NODE_ID", "CLUSTER_ID"]).as_deref(),
             Some(
                 "ottla serve does not read the environment for CLUSTER_ID, KAFKA_CFG_NODE_ID, KAFKA_LISTENERS; use \
                  --override node.id=VALUE or --config FILE"
             )
         );
-        assert!(warned(&["CLUSTER_ID"]).is_some_and(|text| text.ends_with("use kafka-storage format --cluster-id ID")));
+        assert!(warning_for(&["CLUSTER_ID"]).is_some_and(|text| text.ends_with("use kafka-storage format --cluster-id ID")));
     }
 
     #[test]
     fn unrelated_variables_are_ignored() {
-        assert_eq!(warned(&["HOME", "KAFKA_LOG", "KAFKA_HEAP_OPTS", "KAFKA_BOOTSTRAP_SERVERS", "KAFKA_CLI_COMPAT", "LISTENERS"]), None);
+        assert_eq!(warning_for(&["HOME", "KAFKA_LOG", "KAFKA_HEAP_OPTS", "KAFKA_BOOTSTRAP_SERVERS", "KAFKA_CLI_COMPAT", "LISTENERS"]), None);
     }
 }

@@ -15,7 +15,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use ottla_control_plane::config::schema_validation::URL;
+use ottla_control_plane::config::schema_validation::REGISTRY_URL;
 use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_service::signals::StopSignals;
@@ -30,7 +30,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::{MAX_NODES, Options};
 use super::services::{RunningServices, Host, has_registry};
-use super::secure::{Secured, node_security};
+use super::secure::{SecureSetup, node_security};
 use super::{own_registry, remote, stays_secure};
 use crate::node::missing_disk;
 use crate::service_states;
@@ -100,11 +100,11 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         .collect();
     nodes.iter().try_for_each(|node| stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file()))?;
     let tiering = prepare_remote(options, &dir, &data, found == 0)?;
-    let secured = options.secure.then(|| Secured::cluster(options, &dir, &host, &data)).transpose()?;
+    let secured = options.secure.then(|| SecureSetup::cluster(options, &dir, &host, &data)).transpose()?;
     let security = secured.as_ref().map(|secured| node_security(options, &secured.directory));
     format(&nodes)?;
     for node in &nodes {
-        stays_secure::note(options, &node.data(), secured.as_ref().map(Secured::path).as_deref())?;
+        stays_secure::update_marker(options, &node.data(), secured.as_ref().map(SecureSetup::path).as_deref())?;
         let lines = node_properties(node, &nodes, options.listener_name(), &host)
             .into_iter()
             .map(|(key, value)| (key.to_owned(), value))
@@ -125,20 +125,20 @@ fn prepare_remote(options: &Options, dir: &Path, data: &[PathBuf], is_new: bool)
     }
     let mut properties = added.clone();
     properties.extend(options.overridden());
-    let start = remote::Start { url, properties: &properties, dir };
+    let start = remote::RemoteStartup { url, properties: &properties, dir };
     if start.check()? {
         // The settings of the store may refer to secrets in files or variables.
         let mut of_store = properties.clone();
         of_store.retain(|key, _| key.starts_with("rsm.config.") || key.starts_with("config.providers"));
         let resolved = super::parse_config(&of_store)?;
-        remote::Start { properties: resolved.originals(), ..start }.try_store(data, is_new).context("--remote")?;
+        remote::RemoteStartup { properties: resolved.originals(), ..start }.check_store_access(data, is_new).context("--remote")?;
     }
     start.note()?;
     Ok(added)
 }
 
 /// Starts the processes, says when all are ready, and stops them in turn.
-async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured: Option<&Secured>) -> anyhow::Result<()> {
+async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured: Option<&SecureSetup>) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(options.until_stdin_ends)?;
     let (events, mut happened) = mpsc::unbounded_channel();
     let mut running = BTreeMap::new();
@@ -198,10 +198,10 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
 
 /// Lets the nodes validate schemas against the cluster's own registry, unless the user names another.
 fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()> {
-    if options.overrides(URL) {
+    if options.overrides(REGISTRY_URL) {
         return Ok(());
     }
-    service_states::repeat();
+    service_states::notify_subscribers();
     let add = |file: PathBuf| own_registry::add_to_file(&file).with_context(|| format!("cannot write {}", file.display()));
     nodes.iter().map(PlannedNode::properties_file).try_for_each(add)
 }
@@ -229,15 +229,15 @@ async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, happened: &mut Unbou
 /// Starts a node's process in a process group of its own, because Ctrl-C would stop all nodes at
 /// once otherwise. It ends with this process, whose end closes its standard input.
 fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>) -> anyhow::Result<Pid> {
-    let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
+    let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
     let mut command = Command::new(program);
     command.arg("serve").arg("--config").arg(node.properties_file()).arg("--until-stdin-ends").args(options.args_for_nodes());
     if let Some(topics) = &options.topics {
         command.arg("--topics").arg(topics);
     }
-    command.env(service_states::ON_STDIN, "1");
+    command.env(service_states::READ_STDIN_ENV, "1");
     if has_registry(&options.services) {
-        command.env(own_registry::ON_STDIN, "1");
+        command.env(own_registry::READ_STDIN_ENV, "1");
     }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
     let mut child = command.spawn().with_context(|| format!("cannot start node {}", node.id))?;
@@ -252,7 +252,7 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
         tokio::spawn(send_service_states(ChildStdin::from_std(input)?));
     }
     let (id, events) = (node.id, events.clone());
-    thread::spawn(move || follow(id, child, &events));
+    thread::spawn(move || monitor_child(id, child, &events));
     Ok(pid)
 }
 
@@ -261,13 +261,13 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
 async fn send_service_states(mut input: ChildStdin) {
     let mut states = service_states::subscribe();
     while states.changed().await.is_ok() {
-        let lines = service_report::to_json(&states.borrow_and_update()) + "\n" + &own_registry::line().unwrap_or_default();
+        let lines = service_report::to_json(&states.borrow_and_update()) + "\n" + &own_registry::settings_line().unwrap_or_default();
         let _ = input.write_all(lines.as_bytes()).await;
     }
 }
 
 /// Sends events for a node's ready line and its exit.
-fn follow(id: u16, mut child: Child, events: &UnboundedSender<Event>) {
+fn monitor_child(id: u16, mut child: Child, events: &UnboundedSender<Event>) {
     if let Some(out) = child.stdout.take() {
         for line in BufReader::new(out).lines().map_while(Result::ok) {
             let _ = events.send(Event::Ready { id, line });

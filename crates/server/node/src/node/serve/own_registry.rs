@@ -8,14 +8,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::OnceLock;
 
-use ottla_control_plane::config::schema_validation::URL;
+use ottla_control_plane::config::schema_validation::REGISTRY_URL;
 use ottla_control_plane::schema_validation::registry;
 use ottla_service::colocated::Security;
 use ottla_wire::common::properties;
 
 pub(super) const SERVICE: &str = "schema-registry";
 /// The environment variable that tells a node to expect the settings on standard input.
-pub(super) const ON_STDIN: &str = "OTTLA_REGISTRY_ON_STDIN";
+pub(super) const READ_STDIN_ENV: &str = "OTTLA_REGISTRY_ON_STDIN";
 /// Starts the settings line, and replaces the line breaks within it.
 const SEPARATOR: &str = "\0";
 
@@ -23,28 +23,28 @@ const SEPARATOR: &str = "\0";
 static SETTINGS: OnceLock<String> = OnceLock::new();
 
 /// Notes that the registry is ready. Like the services, a node acts as the administrator there.
-pub(super) fn announce(url: String, security: Option<&Security>) {
-    let mut settings = BTreeMap::from([(URL.to_owned(), url)]);
+pub(super) fn publish_settings(url: String, security: Option<&Security>) {
+    let mut settings = BTreeMap::from([(REGISTRY_URL.to_owned(), url)]);
     if let Some(Security { client, user, password, .. }) = security {
         let trust = client.iter().filter(|(name, _)| name.starts_with("ssl.truststore."));
         settings.extend(trust.map(|(name, value)| (format!("confluent.{name}"), value.clone())));
         settings.insert("confluent.basic.auth.user.info".to_owned(), format!("{user}:{}", password.expose()));
     }
-    registry::use_own(&settings);
+    registry::use_colocated_registry(&settings);
     let line = |(name, value): (&String, &String)| format!("{name}={}\n", value.replace('\\', r"\\").replace('\n', r"\n"));
     SETTINGS.get_or_init(|| settings.iter().map(line).collect());
 }
 
 /// Returns the line for a node, once the registry is ready.
-pub(super) fn line() -> Option<String> {
+pub(super) fn settings_line() -> Option<String> {
     SETTINGS.get().map(|text| format!("{SEPARATOR}{}\n", text.replace('\n', SEPARATOR)))
 }
 
-/// Parses a line of standard input if it was produced by [`line`].
-pub(super) fn take_line(line: &[u8]) {
+/// Parses a line of standard input if it was produced by [`settings_line`].
+pub(super) fn parse_settings_line(line: &[u8]) {
     let text = str::from_utf8(line).ok().and_then(|line| line.strip_prefix(SEPARATOR));
     if let Some(settings) = text.and_then(|text| properties::parse(&text.replace(SEPARATOR, "\n")).ok()) {
-        registry::use_own(&settings);
+        registry::use_colocated_registry(&settings);
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) fn add_properties(url: &str, properties: &mut Properties) {
 }
 
 /// A start of a node, or of all nodes of `--nodes`.
-pub(super) struct Start<'a> {
+pub(super) struct RemoteStartup<'a> {
     /// The value of `--remote`.
     pub(super) url: Option<&'a str>,
     pub(super) properties: &'a Properties,
@@ -44,7 +44,7 @@ pub(super) struct Start<'a> {
     pub(super) dir: &'a Path,
 }
 
-impl Start<'_> {
+impl RemoteStartup<'_> {
     /// Fails if the store was removed or changed. Returns whether this is the first start with one.
     pub(super) fn check(&self) -> anyhow::Result<bool> {
         if let Some(url) = self.url {
@@ -73,7 +73,7 @@ impl Start<'_> {
     }
 
     /// Checks the store's address, credentials and permissions, and its owner for a new cluster.
-    pub(super) fn try_store(&self, log_dirs: &[PathBuf], is_new_cluster: bool) -> anyhow::Result<()> {
+    pub(super) fn check_store_access(&self, log_dirs: &[PathBuf], is_new_cluster: bool) -> anyhow::Result<()> {
         let settings = self.properties.iter().filter_map(|(key, value)| Some((key.strip_prefix("rsm.config.")?.to_owned(), value.clone())));
         let storage = RemoteStorage::from_config(AIVEN_CLASS, &settings.collect())?;
         let (bucket, url) = (storage.bucket(), self.url.unwrap_or_default());

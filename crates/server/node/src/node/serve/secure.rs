@@ -20,15 +20,15 @@ use crate::net::host_name;
 use crate::node::missing_disk;
 
 /// The certificates of a running node or cluster.
-pub(super) struct Secured {
+pub(super) struct SecureSetup {
     pub(super) directory: Directory,
     /// Removes the certificates of `--ephemeral` at the end.
     _temporary: Option<TempDir>,
 }
 
-impl Secured {
+impl SecureSetup {
     /// Secures a single node. What `node` already has takes precedence, as it comes from `--override`.
-    pub(super) fn node(options: &Options, node: &mut BTreeMap<String, String>) -> anyhow::Result<Secured> {
+    pub(super) fn node(options: &Options, node: &mut BTreeMap<String, String>) -> anyhow::Result<SecureSetup> {
         let list = |keys: &[&str]| {
             keys.iter().filter_map(|key| node.get(*key)).flat_map(|list| list.split(',')).map(str::trim).collect::<Vec<_>>()
         };
@@ -47,18 +47,18 @@ impl Secured {
         if !options.expects_no_data() {
             missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
         }
-        let directory = update(options, &path, hosts.collect(), &data)?;
+        let directory = ensure_certificates(options, &path, hosts.collect(), &data)?;
         let inter_broker = ("inter.broker.listener.name".to_owned(), options.listener_name().to_owned());
         for (key, value) in properties::parse(&node_security(options, &directory))?.into_iter().chain([inter_broker]) {
             node.entry(key).or_insert(value);
         }
-        Ok(Secured { directory, _temporary: temporary })
+        Ok(SecureSetup { directory, _temporary: temporary })
     }
 
     /// Makes the certificates for a cluster whose nodes have their folders in `dir`.
-    pub(super) fn cluster(options: &Options, dir: &Path, host: &str, data: &[PathBuf]) -> anyhow::Result<Secured> {
+    pub(super) fn cluster(options: &Options, dir: &Path, host: &str, data: &[PathBuf]) -> anyhow::Result<SecureSetup> {
         let path = options.certificates.clone().unwrap_or_else(|| dir.join("certificates"));
-        Ok(Secured { directory: update(options, &path, vec![host], data)?, _temporary: None })
+        Ok(SecureSetup { directory: ensure_certificates(options, &path, vec![host], data)?, _temporary: None })
     }
 
     pub(super) fn path(&self) -> PathBuf {
@@ -84,18 +84,18 @@ pub(super) fn node_security(options: &Options, directory: &Directory) -> String 
 }
 
 /// Makes or renews the certificates in `path` for the nodes with the directories `data`.
-fn update(options: &Options, path: &Path, hosts: Vec<&str>, data: &[PathBuf]) -> anyhow::Result<Directory> {
+fn ensure_certificates(options: &Options, path: &Path, hosts: Vec<&str>, data: &[PathBuf]) -> anyhow::Result<Directory> {
     let is_meant = options.expects_no_data() && data.iter().all(|dir| !is_marked(dir));
     if !is_meant
         && !path.join("server").exists()
-        && let Some(evidence) = missing_disk::lacks_mount(path)
+        && let Some(evidence) = missing_disk::missing_mount_evidence(path)
     {
         let path = shell_word(&path.to_string_lossy());
         bail!("{path} has no certificates, and {evidence}; mount its disk, or make a new authority with: ottla certificates {path}");
     }
-    let mut own_names = vec![host_name::of_machine()];
+    let mut own_names = vec![host_name::local_host_name()];
     if hosts.iter().any(|host| host.is_empty() || is_wildcard(host)) {
-        own_names.push(tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(host_name::canonical()));
+        own_names.push(tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(host_name::fully_qualified_name()));
     }
     let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
     let advice = if options.certificates.is_none() { "; --secure DIR keeps the certificates elsewhere" } else { "" };

@@ -27,14 +27,14 @@ pub(super) fn is_marked(dir: &Path) -> bool {
 /// Rejects a start that would serve secured data without security. Changes no files.
 pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Result<()> {
     match directories(config).find(|dir| is_marked(dir)) {
-        Some(dir) if is_unsecured(options, config) => bail!(refusal(dir, &certificates_of(dir))),
+        Some(dir) if is_unsecured(options, config) => bail!(unsecured_error_message(dir, &secure_flag_argument(dir))),
         _ => Ok(()),
     }
 }
 
 /// Checks data without a marker file, and writes or removes the marker. The node calls it when it
 /// has read its metadata, before it opens a port.
-pub(super) fn note_node(
+pub(super) fn check_and_mark_node(
     options: &Options,
     config: &BrokerConfig,
     image: &MetadataImage,
@@ -46,15 +46,15 @@ pub(super) fn note_node(
         let was_secured = registered.any(|listener| listener.security_protocol == SecurityProtocol::SaslSsl.code());
         // A properties file may change a node's security, unless `--secure` has evidently set it.
         match (was_secured, certificates_dir(&first).exists()) {
-            (true, true) => bail!(refusal(&first, "")),
-            (true, false) if !options.has_file() => bail!(refusal(&first, " DIR or its properties file")),
+            (true, true) => bail!(unsecured_error_message(&first, "")),
+            (true, false) if !options.has_file() => bail!(unsecured_error_message(&first, " DIR or its properties file")),
             (false, true) => warn!("{} exists, but without --secure this node lets everybody in", certificates_dir(&first).display()),
             _ => {}
         }
     }
     // Another directory may be on a disk that has failed.
-    config.log_dirs.iter().for_each(|dir| drop(note(options, dir, certificates)));
-    note(options, &config.metadata_log_dir, certificates)
+    config.log_dirs.iter().for_each(|dir| drop(update_marker(options, dir, certificates)));
+    update_marker(options, &config.metadata_log_dir, certificates)
 }
 
 /// Rejects an unsecured start of a previously secured node of `--nodes`.
@@ -62,13 +62,13 @@ pub(super) fn check_cluster_node(options: &Options, cluster: &Path, data: &Path,
     let had_tls = std::fs::read_to_string(properties).is_ok_and(|text| text.contains("\nlisteners=SASL_SSL://"));
     if !options.secure && !options.insecure && data.exists() && (had_tls || is_marked(data)) {
         let unknown = if cluster.join("certificates").exists() { "" } else { " DIR" };
-        bail!(refusal(cluster, &if is_marked(data) { certificates_of(data) } else { unknown.to_owned() }));
+        bail!(unsecured_error_message(cluster, &if is_marked(data) { secure_flag_argument(data) } else { unknown.to_owned() }));
     }
     Ok(())
 }
 
 /// Marks `dir` if the node runs with `certificates`, and removes the mark for `--insecure`.
-pub(super) fn note(options: &Options, dir: &Path, certificates: Option<&Path>) -> anyhow::Result<()> {
+pub(super) fn update_marker(options: &Options, dir: &Path, certificates: Option<&Path>) -> anyhow::Result<()> {
     let mark = dir.join(MARKER_FILE);
     let done = match certificates.map(|path| format!("{}\n", path.display())) {
         Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => fs::write_atomically(&mark, text.as_bytes()),
@@ -90,10 +90,10 @@ fn directories(config: &BrokerConfig) -> impl Iterator<Item = &PathBuf> {
 }
 
 /// Returns the argument that `--secure` needs, with a space in front.
-fn certificates_of(dir: &Path) -> String {
+fn secure_flag_argument(dir: &Path) -> String {
     std::fs::read_to_string(dir.join(MARKER_FILE)).map(|path| format!(" {}", path.trim_end())).unwrap_or_default()
 }
 
-fn refusal(dir: &Path, argument: &str) -> String {
+fn unsecured_error_message(dir: &Path, argument: &str) -> String {
     format!("{} was secured, and would now let everybody in: start it with --secure{argument}, or open it with --insecure", dir.display())
 }

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use super::*;
 
-const FIRST: Uuid = Uuid::from_u128(777);
-const SECOND: Uuid = Uuid::from_u128(778);
+const FIRST_DIR_ID: Uuid = Uuid::from_u128(777);
+const SECOND_DIR_ID: Uuid = Uuid::from_u128(778);
 
 /// Two formatted directories.
 struct Disks {
@@ -21,7 +21,7 @@ impl Disks {
         let [first, second] = ["a", "b"].map(|name| root.path().join(name));
         [&first, &second].iter().for_each(|dir| std::fs::create_dir(dir).expect("created"));
         let disks = Disks { first, second, _root: root };
-        let it = disks.start(TOPIC, SECOND);
+        let it = disks.start(TOPIC, SECOND_DIR_ID);
         (0..3).for_each(|_| drop(it.append()));
         it.replicas.log_dirs().shutdown(1);
         disks
@@ -52,7 +52,7 @@ fn replica(topic_id: Uuid, directory: Uuid, leader: i32) -> MetadataRecord {
 #[test]
 fn no_empty_log_replaces_one_on_a_disk_that_cannot_be_opened() {
     // The assigned directory is correct, not reported yet, or stale after a move.
-    for (assigned, reported) in [(SECOND, None), (directory::UNASSIGNED, Some(directory::LOST)), (FIRST, Some(directory::LOST))] {
+    for (assigned, reported) in [(SECOND_DIR_ID, None), (directory::UNASSIGNED, Some(directory::LOST)), (FIRST_DIR_ID, Some(directory::LOST))] {
         let disks = Disks::with_records();
         disks.set_broken(true);
         let it = disks.start(TOPIC, assigned);
@@ -84,7 +84,7 @@ fn new_replicas_are_created_while_another_disk_is_offline() {
     assert_eq!(it.append().expect("appended"), 0);
 }
 
-fn strays(dir: &Path) -> usize {
+fn count_strays(dir: &Path) -> usize {
     let names = std::fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").file_name());
     names.filter(|name| name.to_string_lossy().ends_with("-stray")).count()
 }
@@ -93,22 +93,22 @@ fn strays(dir: &Path) -> usize {
 fn a_disk_that_returns_does_not_displace_the_topic_that_was_made_again() {
     let (disks, again) = (Disks::with_records(), Uuid::from_u128(2000));
     let mut without = open(&disks.first);
-    without.publish(&[topic(again), replica(again, FIRST, BROKER)]);
+    without.publish(&[topic(again), replica(again, FIRST_DIR_ID, BROKER)]);
     without.append().expect("appended");
     drop(without);
-    assert_eq!(disks.start(again, FIRST).append().expect("appended"), 1);
-    assert_eq!((strays(&disks.first), strays(&disks.second)), (0, 1));
+    assert_eq!(disks.start(again, FIRST_DIR_ID).append().expect("appended"), 1);
+    assert_eq!((count_strays(&disks.first), count_strays(&disks.second)), (0, 1));
 }
 
 #[test]
 fn a_disk_that_returns_does_not_displace_the_records_of_a_later_leader() {
     let disks = Disks::with_records();
     let mut without = open(&disks.first);
-    without.publish(&[topic(TOPIC), replica(TOPIC, FIRST, BROKER)]);
+    without.publish(&[topic(TOPIC), replica(TOPIC, FIRST_DIR_ID, BROKER)]);
     without.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader: BROKER, ..Default::default() }.into()]);
     without.append().expect("appended");
     drop(without);
-    let it = disks.start(TOPIC, FIRST);
-    assert_eq!(it.replicas.log_dirs().directory_of(&TopicPartition::new("t", 0)), Some(FIRST));
-    assert_eq!((strays(&disks.first), strays(&disks.second)), (0, 1));
+    let it = disks.start(TOPIC, FIRST_DIR_ID);
+    assert_eq!(it.replicas.log_dirs().directory_of(&TopicPartition::new("t", 0)), Some(FIRST_DIR_ID));
+    assert_eq!((count_strays(&disks.first), count_strays(&disks.second)), (0, 1));
 }

@@ -19,12 +19,12 @@ fn removal() -> MetadataRecord {
 }
 
 /// Leaves this broker alone in the ISR, while a move adds the replica of `id`.
-fn adding(id: i32) -> MetadataRecord {
+fn add_replica_record(id: i32) -> MetadataRecord {
     PartitionChangeRecord { adding_replicas: Some(vec![id]), ..change(BROKER, &[BROKER]) }.into()
 }
 
 /// Leads in epoch 3 and writes a record. Returns whether the log is a stray after `history`.
-fn is_kept(history: impl FnOnce(&mut Fixture)) -> bool {
+fn is_kept_as_stray(history: impl FnOnce(&mut Fixture)) -> bool {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
     it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
@@ -35,21 +35,21 @@ fn is_kept(history: impl FnOnce(&mut Fixture)) -> bool {
     it.replicas.stray_bytes(dir.path(), false) > 0
 }
 
-/// As [`is_kept`], with the records applied in one delta and one by one.
+/// As [`is_kept_as_stray`], with the records applied in one delta and one by one.
 fn is_kept_after(history: &[MetadataRecord]) -> [bool; 2] {
-    [history.len(), 1].map(|size| is_kept(|it| history.chunks(size).for_each(|records| it.publish(records))))
+    [history.len(), 1].map(|size| is_kept_as_stray(|it| history.chunks(size).for_each(|records| it.publish(records))))
 }
 
 #[test]
 fn a_replica_that_missed_a_possibly_unclean_election_is_quarantined() {
     assert_eq!(is_kept_after(&[unclean_election(), removal()]), [true; 2]);
     assert_eq!(is_kept_after(&[election(-1, &[2]), election(2, &[2]), removal()]), [true; 2], "a leader that may have lost its tail");
-    assert_eq!(is_kept_after(&[adding(BROKER), removal()]), [true; 2], "a cancellation that drops the whole ISR");
+    assert_eq!(is_kept_after(&[add_replica_record(BROKER), removal()]), [true; 2], "a cancellation that drops the whole ISR");
 }
 
 #[test]
 fn an_election_hidden_by_a_snapshot_counts_as_possibly_unclean() {
-    assert!(is_kept(|it| {
+    assert!(is_kept_as_stray(|it| {
         let mut skipped = MetadataDelta::new(Arc::clone(&it.image));
         [unclean_election(), removal()].iter().for_each(|record| skipped.replay(record).expect("a valid record"));
         let image = skipped.apply(Provenance::default());
@@ -59,7 +59,7 @@ fn an_election_hidden_by_a_snapshot_counts_as_possibly_unclean() {
 
 #[test]
 fn an_offline_replica_on_a_healthy_disk_is_quarantined() {
-    assert!(is_kept(|it| {
+    assert!(is_kept_as_stray(|it| {
         it.replicas.partition("t", 0).expect("the partition").set_offline();
         it.publish(&[unclean_election(), removal()]);
     }));
@@ -69,9 +69,9 @@ fn an_offline_replica_on_a_healthy_disk_is_quarantined() {
 fn any_other_replica_is_deleted_as_in_kafka() {
     assert_eq!(is_kept_after(&[removal()]), [false; 2]);
     assert_eq!(is_kept_after(&[election(2, &[2]), election(2, &[2]), removal()]), [false; 2], "clean elections");
-    assert_eq!(is_kept_after(&[adding(2), removal()]), [false; 2], "the move of a single replica");
-    assert!(!is_kept(|it| [election(-1, &[BROKER]), election(BROKER, &[BROKER]), removal()].chunks(1).for_each(|one| it.publish(one))));
-    assert!(!is_kept(|it| {
+    assert_eq!(is_kept_after(&[add_replica_record(2), removal()]), [false; 2], "the move of a single replica");
+    assert!(!is_kept_as_stray(|it| [election(-1, &[BROKER]), election(BROKER, &[BROKER]), removal()].chunks(1).for_each(|one| it.publish(one))));
+    assert!(!is_kept_as_stray(|it| {
         it.publish(&[unclean_election()]);
         let fetched = FetchedRecords { fetch_offset: 1, records: &[], high_watermark: 1, log_start_offset: 0 };
         it.replicas.partition("t", 0).expect("the partition").append_as_follower(4, &fetched).expect("accepted");

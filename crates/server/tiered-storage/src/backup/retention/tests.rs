@@ -5,8 +5,8 @@ use ottla_log::metadata::image::BrokerRegistration;
 use ottla_log::metadata::record::MetadataRecord;
 
 use super::*;
-use crate::backup::cluster::{DeletedTopic, Metadata};
-use crate::backup::logs::Index;
+use crate::backup::cluster::{DeletedTopic, MetadataBackup};
+use crate::backup::logs::BackupIndex;
 
 fn properties(text: &str) -> Properties {
     text.split_whitespace().filter_map(|pair| pair.split_once('=')).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
@@ -37,20 +37,20 @@ impl OldCluster {
         let (mut image, mut configs) = (delta.next().clone(), BTreeMap::new());
         for (id, own) in (1..).zip(brokers) {
             image.cluster.brokers.insert(id, Arc::new(BrokerRegistration { id, fenced: false, ..Default::default() }));
-            configs.insert(id, own.map(|text| configs_of(&properties(text))).unwrap_or_default());
+            configs.insert(id, own.map(|text| configs_to_back_up(&properties(text))).unwrap_or_default());
         }
-        let (cluster_id, metadata) = (String::new(), Metadata::default());
+        let (cluster_id, metadata) = (String::new(), MetadataBackup::default());
         let backup = Backup { cluster_id, metadata, positions: BTreeMap::new(), configs, is_final: false, warnings: Vec::new() };
         OldCluster { backup, image, partition: RestoredPartition { topic: "t".to_owned(), end_offset: 1, ..Default::default() } }
     }
 
-    fn restore(&self, new_brokers: &[i32], has_properties: bool) -> Restored {
-        restore(&self.backup, &self.image, std::slice::from_ref(&self.partition), new_brokers, has_properties)
+    fn restore(&self, new_brokers: &[i32], has_properties: bool) -> RestoredConfigs {
+        restore_configs(&self.backup, &self.image, std::slice::from_ref(&self.partition), new_brokers, has_properties)
     }
 }
 
 /// Returns the dynamic configs that a restore adds, each as `BROKER/NAME=VALUE`.
-fn added(restored: &Restored) -> String {
+fn added_configs(restored: &RestoredConfigs) -> String {
     let configs = restored.records.iter().map(|record| match &record.record {
         MetadataRecord::Config(it) => format!("{}/{}={}", it.resource_name, it.name, it.value.as_deref().expect("a value")),
         other => panic!("{other:?}"),
@@ -70,13 +70,13 @@ fn defaults_and_original_properties_change_nothing() {
     let tuned = "log.retention.minutes=20000 log.cleanup.policy=delete,compact log.local.retention.ms=5 log.cleaner.enable=false";
     for (own, has_properties) in [("", false), ("", true), ("log.retention.hours=168", false), (tuned, true)] {
         let restored = OldCluster::new(&[Some(own), Some(own)], &[]).restore(&[1, 2], has_properties);
-        assert_eq!((added(&restored), &restored.warnings), (String::new(), &Vec::new()), "{own}");
-        assert_eq!(restored.retention.missing_in(&properties(own)), [""; 0], "{own}");
+        assert_eq!((added_configs(&restored), &restored.warnings), (String::new(), &Vec::new()), "{own}");
+        assert_eq!(restored.retention.unmet_settings(&properties(own)), [""; 0], "{own}");
     }
 }
 
 #[test]
-fn a_value_that_keeps_more_is_set_or_required() {
+fn a_longer_retention_is_restored_or_required() {
     for (own, stored) in [
         ("log.retention.hours=-1", "log.retention.ms=-1"),
         ("log.retention.hours=1 log.retention.minutes=20000", "log.retention.ms=1200000000"),
@@ -89,24 +89,24 @@ fn a_value_that_keeps_more_is_set_or_required() {
     ] {
         let old = OldCluster::new(&[Some(own)], &[]);
         let (alone, configured) = (old.restore(&[1], false), old.restore(&[1], true));
-        assert_eq!((added(&alone), alone.retention.missing_in(&Properties::new())), (format!("/{stored}"), Vec::new()));
-        assert_eq!((added(&configured), configured.retention.missing_in(&Properties::new())), (String::new(), vec![stored.to_owned()]));
-        assert_eq!(configured.retention.missing_in(&properties(stored)), [""; 0]);
+        assert_eq!((added_configs(&alone), alone.retention.unmet_settings(&Properties::new())), (format!("/{stored}"), Vec::new()));
+        assert_eq!((added_configs(&configured), configured.retention.unmet_settings(&Properties::new())), (String::new(), vec![stored.to_owned()]));
+        assert_eq!(configured.retention.unmet_settings(&properties(stored)), [""; 0]);
     }
 }
 
 #[test]
 fn a_static_config_must_be_set_at_startup() {
     let restored = OldCluster::new(&[Some("offsets.retention.minutes=99999 log.cleaner.enable=FALSE")], &[]).restore(&[1], false);
-    assert_eq!(added(&restored), "");
-    assert_eq!(restored.retention.missing_in(&Properties::new()), ["log.cleaner.enable=false", "offsets.retention.minutes=99999"]);
+    assert_eq!(added_configs(&restored), "");
+    assert_eq!(restored.retention.unmet_settings(&Properties::new()), ["log.cleaner.enable=false", "offsets.retention.minutes=99999"]);
     assert!(restored.warnings[0].contains("at every start"), "{:?}", restored.warnings);
 }
 
 #[test]
-fn a_lower_limit_is_only_reported_unless_it_is_local() {
+fn a_shorter_retention_only_warns_except_for_local_retention() {
     let restored = OldCluster::new(&[Some("log.retention.hours=1 log.retention.bytes=9 log.local.retention.ms=5")], &[]).restore(&[1], false);
-    assert_eq!(added(&restored), "/log.local.retention.ms=5");
+    assert_eq!(added_configs(&restored), "/log.local.retention.ms=5");
     assert!(restored.warnings[1].contains("had log.retention.ms=3600000 log.retention.bytes=9;"), "{:?}", restored.warnings);
 }
 
@@ -114,32 +114,32 @@ fn a_lower_limit_is_only_reported_unless_it_is_local() {
 fn properties_that_delete_more_than_the_defaults_are_found() {
     let retention = OldCluster::new(&[Some("")], &[]).restore(&[1], true).retention;
     let new = properties("log.retention.hours=1 log.retention.bytes=9 log.cleanup.policy=compact,delete log.local.retention.ms=5");
-    assert_eq!(retention.missing_in(&new), ["log.retention.ms=604800000", "log.retention.bytes=-1", "log.cleanup.policy=delete"]);
+    assert_eq!(retention.unmet_settings(&new), ["log.retention.ms=604800000", "log.retention.bytes=-1", "log.cleanup.policy=delete"]);
 }
 
 #[test]
 fn the_longest_retention_among_brokers_wins() {
     let brokers = [Some("log.retention.hours=1 log.cleanup.policy=compact log.local.retention.ms=5"), Some("log.retention.hours=200")];
-    assert_eq!(added(&OldCluster::new(&brokers, &[]).restore(&[1, 2], false)), "/log.retention.ms=720000000 /log.cleanup.policy=");
+    assert_eq!(added_configs(&OldCluster::new(&brokers, &[]).restore(&[1, 2], false)), "/log.retention.ms=720000000 /log.cleanup.policy=");
     let old = OldCluster::new(&[Some("log.retention.hours=-1"), Some("")], &[("2", "log.retention.ms=5")]);
-    assert_eq!(added(&old.restore(&[1, 2], false)), "2/log.retention.ms=-1 /log.retention.ms=-1");
+    assert_eq!(added_configs(&old.restore(&[1, 2], false)), "2/log.retention.ms=-1 /log.retention.ms=-1");
 }
 
 #[test]
 fn a_dynamic_config_hides_the_properties_and_outlasts_its_broker() {
     let hidden = OldCluster::new(&[Some("log.retention.hours=-1")], &[("", "log.retention.ms=5")]).restore(&[1], true);
-    assert_eq!((added(&hidden), hidden.retention.missing_in(&Properties::new())), (String::new(), Vec::new()));
+    assert_eq!((added_configs(&hidden), hidden.retention.unmet_settings(&Properties::new())), (String::new(), Vec::new()));
     for value in ["-1", "${file:/retention:ms}"] {
         let old = OldCluster::new(&[Some("")], &[("1", &format!("log.retention.ms={value}"))]);
         assert_eq!(
-            (added(&old.restore(&[1], false)), added(&old.restore(&[7], false))),
+            (added_configs(&old.restore(&[1], false)), added_configs(&old.restore(&[7], false))),
             (String::new(), "/log.retention.ms=-1".to_owned())
         );
     }
 }
 
 #[test]
-fn an_unknown_value_protects_only_the_records_that_depend_on_it() {
+fn unknown_retention_is_overridden_only_if_records_depend_on_it() {
     let (unlimited, lag) = ("/log.retention.ms=-1 /log.retention.bytes=-1", "/log.cleaner.min.compaction.lag.ms=9223372036854775807");
     for (dynamic, is_compacted, expected) in [
         (("t", ""), false, unlimited.to_owned()),
@@ -150,26 +150,26 @@ fn an_unknown_value_protects_only_the_records_that_depend_on_it() {
     ] {
         for has_properties in [false, true] {
             let mut old = OldCluster::new(&[None], &[dynamic]);
-            old.partition.index = is_compacted.then(Index::default);
+            old.partition.index = is_compacted.then(BackupIndex::default);
             let restored = old.restore(&[1], has_properties);
-            assert_eq!(added(&restored), expected, "{dynamic:?}");
+            assert_eq!(added_configs(&restored), expected, "{dynamic:?}");
             assert!(restored.warnings[0].contains("lacks the retention settings of broker 1,"), "{:?}", restored.warnings);
         }
     }
 }
 
 #[test]
-fn one_broker_of_an_earlier_release_makes_the_value_unknown() {
+fn retention_is_unknown_if_any_broker_ran_an_older_release() {
     let restored = OldCluster::new(&[Some(""), None], &[]).restore(&[1, 2], true);
-    assert_eq!(added(&restored), "/log.retention.ms=-1 /log.retention.bytes=-1");
+    assert_eq!(added_configs(&restored), "/log.retention.ms=-1 /log.retention.bytes=-1");
     assert!(restored.warnings[0].contains("of broker 2,"), "{:?}", restored.warnings);
 }
 
 #[test]
-fn a_deleted_topic_is_protected_too() {
+fn restored_retention_also_protects_deleted_topics() {
     let mut old = OldCluster::new(&[None], &[("t", "retention.ms=5 retention.bytes=5")]);
     old.backup.metadata.deleted.push(DeletedTopic { deleted_ms: 1, kept_until_ms: 90_000_001, ..Default::default() });
-    assert_eq!(added(&old.restore(&[1], false)), format!("/log.retention.ms=-1 /log.retention.bytes=-1 /{DELETED_TOPICS}=90000000"));
+    assert_eq!(added_configs(&old.restore(&[1], false)), format!("/log.retention.ms=-1 /log.retention.bytes=-1 /{DELETED_TOPIC_RETENTION}=90000000"));
 }
 
 #[test]
@@ -177,5 +177,5 @@ fn a_restored_cluster_that_never_ran_passes_its_requirements_on() {
     let mut old = OldCluster::new(&[Some("log.retention.hours=-1")], &[]);
     old.backup.configs = [(NO_BROKER, old.restore(&[1], true).retention.required)].into();
     let again = old.restore(&[1], false);
-    assert_eq!((added(&again).as_str(), again.warnings.len()), ("/log.retention.ms=-1", 1));
+    assert_eq!((added_configs(&again).as_str(), again.warnings.len()), ("/log.retention.ms=-1", 1));
 }

@@ -39,13 +39,13 @@ impl Json {
 
     /// Takes one value from the front of a text without white space.
     pub(super) fn parse(rest: &mut &str) -> Option<Json> {
-        if take(rest, '[') {
-            return items(rest, ']', Json::parse).map(Json::Array);
-        } else if take(rest, '{') {
-            let member = |rest: &mut &str| Some((string(rest).filter(|_| take(rest, ':'))?, Json::parse(rest)?));
-            return items(rest, '}', member).map(Json::Object);
+        if consume_char(rest, '[') {
+            return parse_items(rest, ']', Json::parse).map(Json::Array);
+        } else if consume_char(rest, '{') {
+            let member = |rest: &mut &str| Some((parse_string(rest).filter(|_| consume_char(rest, ':'))?, Json::parse(rest)?));
+            return parse_items(rest, '}', member).map(Json::Object);
         } else if rest.starts_with('"') {
-            return string(rest).map(Json::Text);
+            return parse_string(rest).map(Json::Text);
         }
         let word;
         (word, *rest) = rest.split_at(rest.find([',', ']', '}'])?);
@@ -53,14 +53,14 @@ impl Json {
     }
 }
 
-fn take(rest: &mut &str, wanted: char) -> bool {
+fn consume_char(rest: &mut &str, wanted: char) -> bool {
     rest.strip_prefix(wanted).map(|after| *rest = after).is_some()
 }
 
-fn items<T>(rest: &mut &str, end: char, item: impl Fn(&mut &str) -> Option<T>) -> Option<Vec<T>> {
+fn parse_items<T>(rest: &mut &str, end: char, item: impl Fn(&mut &str) -> Option<T>) -> Option<Vec<T>> {
     let mut items = Vec::new();
-    while !take(rest, end) {
-        if !items.is_empty() && !take(rest, ',') {
+    while !consume_char(rest, end) {
+        if !items.is_empty() && !consume_char(rest, ',') {
             return None;
         }
         items.push(item(rest)?);
@@ -68,7 +68,7 @@ fn items<T>(rest: &mut &str, end: char, item: impl Fn(&mut &str) -> Option<T>) -
     Some(items)
 }
 
-fn string(rest: &mut &str) -> Option<String> {
+fn parse_string(rest: &mut &str) -> Option<String> {
     let (mut letters, mut units) = (rest.strip_prefix('"')?.chars(), Vec::new());
     loop {
         match letters.next().filter(|letter| *letter >= ' ')? {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use self::generator::{FIELD_PREFIX, Generator};
 use self::model::{Case, Datum, Dialect};
-use self::parts::{Discrepancy, Parts};
+use self::parts::{Discrepancy, SerdesUnderTest};
 
 const VALUES_PER_SCHEMA: usize = 8;
 
@@ -35,7 +35,7 @@ struct Results {
 
 impl Results {
     /// Records one implementation's outcome, and returns its value on success.
-    fn judge<T>(&mut self, part: &str, outcome: Result<T, Discrepancy>, describe: impl Fn() -> String) -> Option<T> {
+    fn record_outcome<T>(&mut self, part: &str, outcome: Result<T, Discrepancy>, describe: impl Fn() -> String) -> Option<T> {
         let tally = self.tallies.entry(part.to_owned()).or_default();
         tally.attempts += 1;
         let (fault, detail) = match outcome {
@@ -56,30 +56,30 @@ impl Results {
         None
     }
 
-    fn exchange(&mut self, case: &Case, parts: &Parts, datum: &Datum) {
+    fn cross_check(&mut self, case: &Case, parts: &SerdesUnderTest, datum: &Datum) {
         let describe = || format!("value: {datum:?}\nschema: {}", case.text);
         let mut records = BTreeMap::<Vec<u8>, Vec<&str>>::new();
         for (name, writer) in &parts.writers {
-            if let Some(bytes) = self.judge(&format!("writing by {name}"), writer.write(case, datum), describe) {
+            if let Some(bytes) = self.record_outcome(&format!("writing by {name}"), writer.write(case, datum), describe) {
                 records.entry(bytes).or_default().push(name);
             }
         }
         for (bytes, writers) in &records {
             let describe = || format!("written by {writers:?} as \"{}\"\n{}", bytes.escape_ascii(), describe());
             for (name, reader) in &parts.readers {
-                self.judge(&format!("reading by {name}"), reader.read(case, bytes, datum), describe);
+                self.record_outcome(&format!("reading by {name}"), reader.read(case, bytes, datum), describe);
             }
         }
     }
 }
 
-fn assert_that_all_parts_agree(dialect: Dialect) {
+fn assert_serdes_agree(dialect: Dialect) {
     let (mut generator, mut results) = (Generator::new(dialect), Results::default());
     for _ in 0..generator.cases() {
         let case = Case::new(dialect, generator.root());
-        let parts = Parts::new(&case).unwrap_or_else(|error| panic!("{error}\nschema: {}", case.text));
+        let parts = SerdesUnderTest::new(&case).unwrap_or_else(|error| panic!("{error}\nschema: {}", case.text));
         for _ in 0..VALUES_PER_SCHEMA {
-            results.exchange(&case, &parts, &generator.datum(&case.root));
+            results.cross_check(&case, &parts, &generator.datum(&case.root));
         }
     }
     assert!(results.failures.is_empty(), "{}", Vec::from_iter(results.failures.into_values()).join("\n\n"));
@@ -89,21 +89,21 @@ fn assert_that_all_parts_agree(dialect: Dialect) {
 }
 
 #[test]
-fn all_parts_agree_on_avro() {
-    assert_that_all_parts_agree(Dialect::Avro);
+fn all_serdes_agree_on_avro() {
+    assert_serdes_agree(Dialect::Avro);
 }
 
 #[test]
-fn all_parts_agree_on_proto2() {
-    assert_that_all_parts_agree(Dialect::Proto2);
+fn all_serdes_agree_on_proto2() {
+    assert_serdes_agree(Dialect::Proto2);
 }
 
 #[test]
-fn all_parts_agree_on_proto3() {
-    assert_that_all_parts_agree(Dialect::Proto3);
+fn all_serdes_agree_on_proto3() {
+    assert_serdes_agree(Dialect::Proto3);
 }
 
 #[test]
-fn all_parts_agree_on_json_schema() {
-    assert_that_all_parts_agree(Dialect::Json);
+fn all_serdes_agree_on_json_schema() {
+    assert_serdes_agree(Dialect::Json);
 }

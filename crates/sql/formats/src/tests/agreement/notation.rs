@@ -91,7 +91,7 @@ impl Notation {
     fn number(self, ty: &Type, number: i128) -> Json {
         let is_readable = self.dialect == Dialect::Avro && self.is_plain;
         let readable = match ty {
-            Type::Decimal { scale, .. } if is_readable || self.dialect == Dialect::Json => return Json::Number(scaled(number, *scale)),
+            Type::Decimal { scale, .. } if is_readable || self.dialect == Dialect::Json => return Json::Number(format_decimal(number, *scale)),
             Type::Decimal { name, .. } => return self.json(&Type::Bytes, &Datum::Bytes(decimal_bytes(number, name.is_some()))),
             Type::Date => date_text(number),
             Type::Time { digits } => Some(time_text(number, *digits)),
@@ -123,7 +123,7 @@ fn zero(ty: &Type) -> Datum {
     }
 }
 
-fn scaled(unscaled: i128, scale: u32) -> String {
+fn format_decimal(unscaled: i128, scale: u32) -> String {
     let (sign, unit, width) = (if unscaled < 0 { "-" } else { "" }, 10_i128.pow(scale), scale as usize);
     if scale == 0 { unscaled.to_string() } else { format!("{sign}{}.{:0width$}", unscaled.abs() / unit, unscaled.abs() % unit) }
 }

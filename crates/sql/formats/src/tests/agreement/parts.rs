@@ -42,19 +42,19 @@ pub(super) trait Reader {
 }
 
 #[derive(Default)]
-pub(super) struct Parts {
+pub(super) struct SerdesUnderTest {
     pub(super) writers: Vec<(&'static str, Rc<dyn Writer>)>,
     pub(super) readers: Vec<(&'static str, Rc<dyn Reader>)>,
 }
 
-impl Parts {
-    pub(super) fn new(case: &Case) -> Result<Parts, Box<dyn Error>> {
+impl SerdesUnderTest {
+    pub(super) fn new(case: &Case) -> Result<SerdesUnderTest, Box<dyn Error>> {
         let schema = ottla_schema::parse(case.dialect.schema_type(), &case.text, &[], Strictness::New)?;
-        let mut parts = Parts::default();
-        let tools = parts.add("the tools", Tools::new(&*schema, true)?);
-        parts.add("Confluent's tools", Tools::new(&*schema, false)?);
-        parts.writers.push(("the tools from their own output", Rc::new(Pipe(tools))));
-        parts.readers.push(("the broker", Rc::new(Broker(schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })?))));
+        let mut parts = SerdesUnderTest::default();
+        let tools = parts.add("the tools", CliCodec::new(&*schema, true)?);
+        parts.add("Confluent's tools", CliCodec::new(&*schema, false)?);
+        parts.writers.push(("the tools from their own output", Rc::new(ConsumerToProducer(tools))));
+        parts.readers.push(("the broker", Rc::new(BrokerValidator(schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })?))));
         parts.add("Connect", Connect::new(case, &*schema, false)?);
         parts.add("SQL with a schema id", Sql::new(case, true)?);
         // Without an id, SQL would write with a schema of its own.
@@ -85,14 +85,14 @@ pub(super) fn message_path(case: &Case) -> &'static [i32] {
 }
 
 /// The codec of the producers, the consumers and the web console.
-struct Tools {
+struct CliCodec {
     codec: Box<dyn Codec>,
     is_plain: bool,
 }
 
-impl Tools {
-    fn new(schema: &dyn Schema, is_plain: bool) -> Result<Tools, Box<dyn Error>> {
-        Ok(Tools { codec: schema.codec(&CodecOptions { plain_json: is_plain, ..CodecOptions::default() })?, is_plain })
+impl CliCodec {
+    fn new(schema: &dyn Schema, is_plain: bool) -> Result<CliCodec, Box<dyn Error>> {
+        Ok(CliCodec { codec: schema.codec(&CodecOptions { plain_json: is_plain, ..CodecOptions::default() })?, is_plain })
     }
 
     fn json(&self, case: &Case, datum: &Datum, is_input: bool) -> Json {
@@ -112,13 +112,13 @@ impl Tools {
     }
 }
 
-impl Writer for Tools {
+impl Writer for CliCodec {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         self.encode(&self.json(case, datum, true).to_string())
     }
 }
 
-impl Reader for Tools {
+impl Reader for CliCodec {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
         let (text, expected) = (self.decode(case, bytes)?, self.json(case, expected, false));
         let mut rest = text.as_str();
@@ -128,18 +128,18 @@ impl Reader for Tools {
 }
 
 /// Pipes consumer output into the producer, to check that untagged unions keep their branch.
-struct Pipe(Rc<Tools>);
+struct ConsumerToProducer(Rc<CliCodec>);
 
-impl Writer for Pipe {
+impl Writer for ConsumerToProducer {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         self.0.encode(&self.0.decode(case, &self.0.write(case, datum)?)?)
     }
 }
 
 /// The check of a topic with `value.schema.validation.mode=full`.
-struct Broker(Box<dyn Codec>);
+struct BrokerValidator(Box<dyn Codec>);
 
-impl Reader for Broker {
+impl Reader for BrokerValidator {
     fn read(&self, case: &Case, bytes: &[u8], _: &Datum) -> Result<(), Discrepancy> {
         self.0.validate(message_path(case), bytes, &mut Vec::new()).map_err(Discrepancy::failed)
     }

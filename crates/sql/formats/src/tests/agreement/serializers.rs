@@ -20,7 +20,7 @@ pub(super) struct AvroEncoding;
 
 impl Writer for AvroEncoding {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
-        Ok(avro(&case.root, datum, true))
+        Ok(encode_avro(&case.root, datum, true))
     }
 }
 
@@ -29,18 +29,18 @@ pub(super) struct AvroResolution;
 
 impl Writer for AvroResolution {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
-        resolve_avro(&case.text, &case.text, &avro(&case.root, datum, false)).map_err(Discrepancy::failed)
+        resolve_avro(&case.text, &case.text, &encode_avro(&case.root, datum, false)).map_err(Discrepancy::failed)
     }
 }
 
 impl Reader for AvroResolution {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
         let found = resolve_avro(&case.text, &case.text, bytes).map_err(Discrepancy::failed)?;
-        if found == avro(&case.root, expected, false) { Ok(()) } else { Err(Discrepancy::Changed(found.escape_ascii().to_string())) }
+        if found == encode_avro(&case.root, expected, false) { Ok(()) } else { Err(Discrepancy::Changed(found.escape_ascii().to_string())) }
     }
 }
 
-fn long(number: i128) -> Vec<u8> {
+fn encode_long(number: i128) -> Vec<u8> {
     let (mut rest, mut bytes) = (if number < 0 { -2 * number - 1 } else { 2 * number }, Vec::new());
     while rest >= 0x80 {
         bytes.push(rest as u8 | 0x80);
@@ -50,45 +50,45 @@ fn long(number: i128) -> Vec<u8> {
     bytes
 }
 
-fn sized(bytes: &[u8]) -> Vec<u8> {
-    [&long(bytes.len() as i128)[..], bytes].concat()
+fn length_prefixed(bytes: &[u8]) -> Vec<u8> {
+    [&encode_long(bytes.len() as i128)[..], bytes].concat()
 }
 
-fn avro(ty: &Type, datum: &Datum, has_sizes: bool) -> Vec<u8> {
-    let below = |ty: &Type, datum: &Datum| avro(ty, datum, has_sizes);
+fn encode_avro(ty: &Type, datum: &Datum, has_sizes: bool) -> Vec<u8> {
+    let below = |ty: &Type, datum: &Datum| encode_avro(ty, datum, has_sizes);
     let block = |items: Vec<Vec<u8>>| match items.len() as i128 {
         0 => vec![0],
-        count if has_sizes => [long(-count), sized(&items.concat()), vec![0]].concat(),
-        count => [long(count), items.concat(), vec![0]].concat(),
+        count if has_sizes => [encode_long(-count), length_prefixed(&items.concat()), vec![0]].concat(),
+        count => [encode_long(count), items.concat(), vec![0]].concat(),
     };
     match (ty, datum) {
-        (Type::Optional(..) | Type::Union(_), Datum::Null) => long(branches(ty).iter().position(Option::is_none).unwrap() as i128),
+        (Type::Optional(..) | Type::Union(_), Datum::Null) => encode_long(branches(ty).iter().position(Option::is_none).unwrap() as i128),
         (Type::Optional(..) | Type::Union(_), _) => {
             let (index, datum) = if let Datum::Branch(index, datum) = datum { (*index, &**datum) } else { (0, datum) };
             let (position, ty) = (0..).zip(branches(ty)).filter_map(|(position, ty)| Some((position, ty?))).nth(index).unwrap();
-            [long(position), below(ty, datum)].concat()
+            [encode_long(position), below(ty, datum)].concat()
         }
         (Type::Array(ty), Datum::List(items)) => block(items.iter().map(|item| below(ty, item)).collect()),
         (Type::Map(keys, values), Datum::Map(entries)) => {
             block(entries.iter().map(|(key, value)| [below(keys, key), below(values, value)].concat()).collect())
         }
         (Type::Record(_, fields), Datum::List(values)) => fields.iter().zip(values).flat_map(|(field, it)| below(&field.ty, it)).collect(),
-        (Type::Enum(_), Datum::Text(symbol)) => long(SYMBOLS.iter().position(|known| known.0 == symbol).unwrap() as i128),
+        (Type::Enum(_), Datum::Text(symbol)) => encode_long(SYMBOLS.iter().position(|known| known.0 == symbol).unwrap() as i128),
         (Type::Decimal { name: Some(_), .. }, Datum::Integer(unscaled)) => decimal_bytes(*unscaled, true),
-        (Type::Decimal { .. }, Datum::Integer(unscaled)) => sized(&decimal_bytes(*unscaled, false)),
+        (Type::Decimal { .. }, Datum::Integer(unscaled)) => length_prefixed(&decimal_bytes(*unscaled, false)),
         (Type::Float, Datum::Real(number)) => (*number as f32).to_le_bytes().to_vec(),
-        (Type::Bytes, Datum::Bytes(bytes)) => sized(bytes),
+        (Type::Bytes, Datum::Bytes(bytes)) => length_prefixed(bytes),
         (_, Datum::Bytes(bytes)) => bytes.clone(),
         (_, Datum::Boolean(value)) => vec![u8::from(*value)],
-        (_, Datum::Integer(number)) => long(*number),
+        (_, Datum::Integer(number)) => encode_long(*number),
         (_, Datum::Real(number)) => number.to_le_bytes().to_vec(),
-        (_, Datum::Text(text)) => sized(text.as_bytes()),
+        (_, Datum::Text(text)) => length_prefixed(text.as_bytes()),
         _ => unreachable!("the value is of another type"),
     }
 }
 
 /// The imports that prost-reflect lacks.
-const DECLARED: [(&str, &str); 4] = [
+const EXTRA_IMPORTS: [(&str, &str); 4] = [
     ("confluent/meta.proto", "package confluent; message Meta {}"),
     ("confluent/type/decimal.proto", "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"),
     ("google/type/date.proto", "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }"),
@@ -103,7 +103,7 @@ static IMPORTS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     for path in ["google/protobuf/timestamp.proto", "google/protobuf/wrappers.proto"] {
         pool.add_file_descriptor_proto(DescriptorPool::global().get_file_by_name(path).unwrap().file_descriptor_proto().clone()).unwrap();
     }
-    for (path, text) in DECLARED {
+    for (path, text) in EXTRA_IMPORTS {
         let schema = ottla_schema::parse(SchemaType::Protobuf, &format!("syntax = \"proto3\"; {text}"), &[], Strictness::New).unwrap();
         add_file(&mut pool, path, &*schema).unwrap();
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bigdecimal::BigDecimal;
 use bytes::Bytes;
-use ottla_data::registry::{Options, ValueCodec, plan};
+use ottla_data::registry::{Options, ValueCodec, build_codec};
 use ottla_data::{SchemaRef, Struct, Type as ConnectType, Value as ConnectValue};
 use ottla_schema::{Schema, Strictness};
 use ottla_sql_language::Value;
@@ -28,7 +28,7 @@ impl Connect {
     /// It has `ignore.default.for.nullables=true` and `decimal.format=NUMERIC`.
     pub(super) fn new(case: &Case, schema: &dyn Schema, unwraps_primitives: bool) -> Result<Connect, Box<dyn Error>> {
         let options = Options { keeps_nulls: true, numeric_decimals: true, unwraps_primitives, ..Options::default() };
-        Ok(Connect { plan: plan(schema, &[], message_path(case), options)?, warnings: RefCell::default() })
+        Ok(Connect { plan: build_codec(schema, &[], message_path(case), options)?, warnings: RefCell::default() })
     }
 
     fn value(&self, case: &Case, datum: &Datum) -> Option<ConnectValue> {

@@ -1,8 +1,8 @@
 //! Calls of functions, and the standard's functions that have keywords between their arguments.
 
 use super::errors::{invalid, unsupported};
-use super::expression::{Level, Parsed, boxed_expression, call_node, expression, implied, node, operand, plain_call};
-use super::over::over;
+use super::expression::{Precedence, ExprResult, boxed_expression, call_node, expression, implicit_literal, node, operand, plain_call};
+use super::over::parse_over;
 use super::query::order_by;
 use super::words::unit;
 use crate::ast::Identifier;
@@ -14,7 +14,7 @@ use crate::value::Value;
 
 /// The functions whose first argument may be a unit without quotes, with the number of their arguments.
 /// In any other call, `days` is a column.
-const TAKE_A_UNIT: [(&str, usize); 13] = [
+const FUNCTIONS_WITH_UNIT_ARG: [(&str, usize); 13] = [
     ("DATEADD", 3),
     ("DATESUB", 3),
     ("DATEDIFF", 3),
@@ -30,17 +30,17 @@ const TAKE_A_UNIT: [(&str, usize); 13] = [
     ("DATE_TRUNC", 2),
 ];
 
-pub(super) fn call(parser: &mut Parser<'_>, start: Span) -> Parsed {
+pub(super) fn call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let name = parser.identifier()?.name.to_ascii_uppercase();
     if name == "ARRAY" && parser.is_at_subquery() {
         return Err(unsupported(start, "ARRAY before a subquery", "Write (SELECT ARRAY_AGG(value) FROM ...)."));
     }
     parser.advance();
     let with_keywords = match name.as_str() {
-        "EXTRACT" if parser.ahead(1).is("FROM") => extract,
-        "SUBSTRING" | "SUBSTR" if has_keyword(parser, &["FROM", "FOR"]) => substring,
-        "POSITION" if has_keyword(parser, &["IN"]) => position,
-        "TRIM" if has_keyword(parser, &["FROM"]) => trim,
+        "EXTRACT" if parser.ahead(1).is("FROM") => parse_extract,
+        "SUBSTRING" | "SUBSTR" if has_keyword(parser, &["FROM", "FOR"]) => parse_substring,
+        "POSITION" if has_keyword(parser, &["IN"]) => parse_position,
+        "TRIM" if has_keyword(parser, &["FROM"]) => parse_trim,
         _ => return ordinary_call(parser, plain_call(&name, start, Vec::new()), start),
     };
     let (name, arguments) = with_keywords(parser)?;
@@ -56,18 +56,18 @@ fn has_keyword(parser: &Parser<'_>, keywords: &[&str]) -> bool {
 }
 
 /// The function name and arguments that special syntax desugars to.
-type Rewritten = SqlResult<(&'static str, Vec<Expr>)>;
+type DesugaredCall = SqlResult<(&'static str, Vec<Expr>)>;
 
-fn extract(parser: &mut Parser<'_>) -> Rewritten {
+fn parse_extract(parser: &mut Parser<'_>) -> DesugaredCall {
     if !matches!(parser.peek().kind, TokenKind::Word | TokenKind::String | TokenKind::QuotedName) {
         return Err(parser.expected("a date or time field, such as YEAR"));
     }
     let part = parser.advance();
     parser.advance();
-    Ok(("DATE_PART", vec![implied(part.unquoted().to_ascii_uppercase(), part.place), expression(parser)?]))
+    Ok(("DATE_PART", vec![implicit_literal(part.unquoted().to_ascii_uppercase(), part.place), expression(parser)?]))
 }
 
-fn substring(parser: &mut Parser<'_>) -> Rewritten {
+fn parse_substring(parser: &mut Parser<'_>) -> DesugaredCall {
     let mut arguments = vec![expression(parser)?];
     let after = |parser: &mut Parser<'_>, keyword| parser.eat(keyword).then(|| boxed_expression(parser)).transpose();
     let place = parser.peek().place;
@@ -77,18 +77,18 @@ fn substring(parser: &mut Parser<'_>) -> Rewritten {
     }
     // SUBSTR would treat an all-digit pattern as a position.
     let is_pattern = length.is_none() && first.as_ref().is_some_and(|first| matches!(first.kind, ExprKind::Literal(Value::String(_))));
-    arguments.push(first.map_or_else(|| implied(1, place), |first| *first));
+    arguments.push(first.map_or_else(|| implicit_literal(1, place), |first| *first));
     arguments.extend(length.map(|length| *length));
     Ok((if is_pattern { "SUBSTRING" } else { "SUBSTR" }, arguments))
 }
 
-fn position(parser: &mut Parser<'_>) -> Rewritten {
-    let sought = operand(parser, Level::Text)?;
+fn parse_position(parser: &mut Parser<'_>) -> DesugaredCall {
+    let sought = operand(parser, Precedence::Text)?;
     parser.expect("IN")?;
     Ok(("STRPOS", vec![expression(parser)?, *sought]))
 }
 
-fn trim(parser: &mut Parser<'_>) -> Rewritten {
+fn parse_trim(parser: &mut Parser<'_>) -> DesugaredCall {
     let sides = [("LEADING", "LTRIM"), ("TRAILING", "RTRIM"), ("BOTH", "BTRIM")];
     let name = sides.into_iter().find(|(side, _)| parser.eat(side)).map_or("BTRIM", |(_, name)| name);
     let characters = (!parser.peek().is("FROM")).then(|| boxed_expression(parser)).transpose()?;
@@ -98,33 +98,33 @@ fn trim(parser: &mut Parser<'_>) -> Rewritten {
     Ok((name, arguments))
 }
 
-fn ordinary_call(parser: &mut Parser<'_>, mut call: Box<Call>, start: Span) -> Parsed {
+fn ordinary_call(parser: &mut Parser<'_>, mut call: Box<Call>, start: Span) -> ExprResult {
     if !parser.eat_all(&["*", ")"]) && !parser.eat(")") {
-        arguments(parser, &mut call)?;
+        parse_arguments(parser, &mut call)?;
     }
-    clauses(parser, &mut call)?;
+    parse_clauses(parser, &mut call)?;
     node(parser, ExprKind::Call(call), start)
 }
 
-fn arguments(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
+fn parse_arguments(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
     call.is_distinct = parser.eat("DISTINCT");
     if !call.is_distinct {
         parser.eat_quantifier_all();
     }
     let bare_unit = Some(*parser.peek()).filter(|first| unit(first).is_some() && parser.ahead(1).is(","));
-    call.arguments = parser.list(argument)?;
-    if let Some(unit) = bare_unit.filter(|_| TAKE_A_UNIT.contains(&(&call.name.name, call.arguments.len()))) {
-        call.arguments[0] = implied(unit.text.to_ascii_uppercase(), unit.place);
+    call.arguments = parser.list(parse_argument)?;
+    if let Some(unit) = bare_unit.filter(|_| FUNCTIONS_WITH_UNIT_ARG.contains(&(&call.name.name, call.arguments.len()))) {
+        call.arguments[0] = implicit_literal(unit.text.to_ascii_uppercase(), unit.place);
     }
     call.order_by = order_by(parser)?;
     parser.close_list(")")
 }
 
-fn argument(parser: &mut Parser<'_>) -> SqlResult<Expr> {
-    if is_at_lambda(parser) { lambda(parser).map(|boxed| *boxed) } else { expression(parser) }
+fn parse_argument(parser: &mut Parser<'_>) -> SqlResult<Expr> {
+    if is_at_lambda(parser) { parse_lambda(parser).map(|boxed| *boxed) } else { expression(parser) }
 }
 
-fn lambda(parser: &mut Parser<'_>) -> Parsed {
+fn parse_lambda(parser: &mut Parser<'_>) -> ExprResult {
     let (siblings, start) = (parser.begin_subtree(), parser.peek().place);
     let parameters = lambda_parameters(parser)?;
     parser.descend()?;
@@ -145,7 +145,7 @@ fn lambda_parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
 }
 
 /// Parses `WITHIN GROUP`, `FILTER` and `OVER`. The last two words can also be aliases.
-fn clauses(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
+fn parse_clauses(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
     if parser.eat_all(&["WITHIN", "GROUP", "("]) {
         if !parser.peek().is("ORDER") {
             return Err(parser.expected("ORDER BY"));
@@ -160,7 +160,7 @@ fn clauses(parser: &mut Parser<'_>, call: &mut Call) -> SqlResult<()> {
         parser.expect(")")?;
     }
     if (parser.ahead(1).is("(") || parser.is_name(1)) && parser.eat("OVER") {
-        call.over = Some(*over(parser)?);
+        call.over = Some(*parse_over(parser)?);
     }
     Ok(())
 }

@@ -1,41 +1,41 @@
 //! Syntax errors of ad-hoc queries: what was expected, what was found, and the likely cause.
 
 use crate::error::{Span, SqlError};
-use crate::lexer::{Token, TokenKind, lookalike};
+use crate::lexer::{Token, TokenKind, describe_confusable};
 use crate::name::quoted;
-use crate::parser::{MAX_DEPTH, Parser, distance};
+use crate::parser::{MAX_DEPTH, Parser, edit_distance};
 
-pub(super) const TEXT_IN_SINGLE_QUOTES: &str = "Double quotes enclose a name. Write a text in single quotes.";
-const RANK_INSTEAD: &str = "Write QUALIFY RANK() OVER (ORDER BY ...) <= n.";
-const SAMPLE_INSTEAD: &str = "Write WHERE RANDOM() < 0.1, or LIMIT.";
-const PATTERN_INSTEAD: &str = "Write LIKE, or ~ with a regular expression.";
-const LEAVE_OUT: &str = "Leave it out.";
-const EXCLUDE_INSTEAD: &str = "Use two frames, one before the row and one after it.";
+pub(super) const SINGLE_QUOTES_HINT: &str = "Double quotes enclose a name. Write a text in single quotes.";
+const USE_RANK_HINT: &str = "Write QUALIFY RANK() OVER (ORDER BY ...) <= n.";
+const SAMPLING_HINT: &str = "Write WHERE RANDOM() < 0.1, or LIMIT.";
+const USE_LIKE_HINT: &str = "Write LIKE, or ~ with a regular expression.";
+const OMIT_HINT: &str = "Leave it out.";
+const FRAME_EXCLUDE_HINT: &str = "Use two frames, one before the row and one after it.";
 
 /// The syntax of other databases: its tokens, its name, and what to write instead.
 ///
 /// The parser looks here only after it has failed, so these words remain names.
 const UNSUPPORTED: &[(&[&str], &str, &str)] = &[
-    (&["WITH", "TIES"], "WITH TIES", RANK_INSTEAD),
+    (&["WITH", "TIES"], "WITH TIES", USE_RANK_HINT),
     (&["IGNORE", "NULLS"], "IGNORE NULLS", "Remove the rows with NULL in a subquery first."),
     (&["RESPECT", "NULLS"], "RESPECT NULLS", "Leave it out, because it is the default."),
-    (&["EXCLUDE", "CURRENT"], "EXCLUDE in a frame", EXCLUDE_INSTEAD),
-    (&["EXCLUDE", "GROUP"], "EXCLUDE in a frame", EXCLUDE_INSTEAD),
-    (&["EXCLUDE", "TIES"], "EXCLUDE in a frame", EXCLUDE_INSTEAD),
-    (&["EXCLUDE", "NO"], "EXCLUDE in a frame", LEAVE_OUT),
-    (&["SIMILAR", "TO"], "SIMILAR TO", PATTERN_INSTEAD),
-    (&["NOT", "SIMILAR"], "SIMILAR TO", PATTERN_INSTEAD),
-    (&["REGEXP"], "REGEXP", PATTERN_INSTEAD),
-    (&["NOT", "REGEXP"], "REGEXP", PATTERN_INSTEAD),
-    (&["RLIKE"], "RLIKE", PATTERN_INSTEAD),
-    (&["GLOB"], "GLOB", PATTERN_INSTEAD),
+    (&["EXCLUDE", "CURRENT"], "EXCLUDE in a frame", FRAME_EXCLUDE_HINT),
+    (&["EXCLUDE", "GROUP"], "EXCLUDE in a frame", FRAME_EXCLUDE_HINT),
+    (&["EXCLUDE", "TIES"], "EXCLUDE in a frame", FRAME_EXCLUDE_HINT),
+    (&["EXCLUDE", "NO"], "EXCLUDE in a frame", OMIT_HINT),
+    (&["SIMILAR", "TO"], "SIMILAR TO", USE_LIKE_HINT),
+    (&["NOT", "SIMILAR"], "SIMILAR TO", USE_LIKE_HINT),
+    (&["REGEXP"], "REGEXP", USE_LIKE_HINT),
+    (&["NOT", "REGEXP"], "REGEXP", USE_LIKE_HINT),
+    (&["RLIKE"], "RLIKE", USE_LIKE_HINT),
+    (&["GLOB"], "GLOB", USE_LIKE_HINT),
     (&["->>"], "The operator ->>", "Write column.field, or EXTRACTJSONFIELD(text, '$.field') for JSON in a text."),
     (&["COLLATE"], "COLLATE", "To ignore case, compare or sort by LOWER(text)."),
     (&["FOR", "UPDATE"], "FOR UPDATE", "Remove the locking clause: queries take no locks."),
     (&["FOR", "SHARE"], "FOR SHARE", "Remove the locking clause: queries take no locks."),
     (&["INTO"], "SELECT INTO", "To store a result, write CREATE STREAM name AS SELECT."),
-    (&["TABLESAMPLE"], "TABLESAMPLE", SAMPLE_INSTEAD),
-    (&["USING", "SAMPLE"], "USING SAMPLE", SAMPLE_INSTEAD),
+    (&["TABLESAMPLE"], "TABLESAMPLE", SAMPLING_HINT),
+    (&["USING", "SAMPLE"], "USING SAMPLE", SAMPLING_HINT),
     (&["PIVOT", "("], "PIVOT", "Write an aggregate with FILTER (WHERE ...) for each column."),
     (&["UNPIVOT", "("], "UNPIVOT", "Write a query for each column, with UNION ALL between them."),
     (&["UNION", "BY"], "UNION BY NAME", "Select the columns in the same order on both sides."),
@@ -60,7 +60,7 @@ const UNSUPPORTED: &[(&[&str], &str, &str)] = &[
 
 /// The candidates for "Did you mean" suggestions.
 #[rustfmt::skip]
-const SUGGESTED: &[&str] = &[
+const SUGGESTED_KEYWORDS: &[&str] = &[
     "SELECT", "FROM", "WHERE", "GROUP", "ORDER", "HAVING", "LIMIT", "OFFSET", "JOIN", "INNER", "OUTER", "LEFT", "RIGHT", "FULL", "CROSS",
     "NATURAL", "USING", "UNION", "INTERSECT", "EXCEPT", "DISTINCT", "BETWEEN", "LIKE", "ILIKE", "AND", "NOT", "NULL", "NULLS", "WHEN", "THEN",
     "ELSE", "END", "DESC", "ASC", "OVER", "PARTITION", "FILTER", "WINDOW", "QUALIFY", "WITH", "WITHIN", "VALUES", "EMIT", "CHANGES",
@@ -69,9 +69,9 @@ const SUGGESTED: &[&str] = &[
 
 /// Returns the error "expected `what`" at the next token.
 pub(crate) fn unexpected(parser: &Parser<'_>, what: &str) -> SqlError {
-    let cause = odd_character(parser).or_else(|| unclosed_quote(parser));
+    let cause = confusable_char_hint(parser).or_else(|| unclosed_quote(parser));
     if cause.is_none()
-        && let Some(error) = foreign_syntax(parser)
+        && let Some(error) = other_dialect_error(parser)
     {
         return error;
     }
@@ -114,10 +114,10 @@ fn line_and_column(place: Span) -> String {
     format!("line {}:{}", place.line, place.column)
 }
 
-fn odd_character(parser: &Parser<'_>) -> Option<String> {
+fn confusable_char_hint(parser: &Parser<'_>) -> Option<String> {
     // The character can make a keyword before it unrecognizable, as in GROUP BY.
     parser.tokens[parser.position..].iter().take(3).find_map(|token| {
-        let (what, suggested_fix) = lookalike(token)?;
+        let (what, suggested_fix) = describe_confusable(token)?;
         Some(format!("The character at {} is {what}. {suggested_fix}", line_and_column(token.place)))
     })
 }
@@ -131,7 +131,7 @@ fn unclosed_quote(parser: &Parser<'_>) -> Option<String> {
     })
 }
 
-fn foreign_syntax(parser: &Parser<'_>) -> Option<SqlError> {
+fn other_dialect_error(parser: &Parser<'_>) -> Option<SqlError> {
     UNSUPPORTED.iter().find_map(|(texts, name, suggested_fix)| {
         // The first words may already have been consumed as identifiers.
         let first = parser.position.saturating_sub(texts.len());
@@ -154,7 +154,7 @@ fn misspelling(parser: &Parser<'_>) -> Option<String> {
 
 /// Returns the keyword that differs from the word by one letter, or by two that are swapped.
 fn similar_keyword(token: &Token<'_>) -> Option<&'static str> {
-    if token.kind != TokenKind::Word || !(3..=12).contains(&token.text.len()) || SUGGESTED.iter().any(|keyword| token.is(keyword)) {
+    if token.kind != TokenKind::Word || !(3..=12).contains(&token.text.len()) || SUGGESTED_KEYWORDS.iter().any(|keyword| token.is(keyword)) {
         return None;
     }
     let word = token.text.to_ascii_uppercase();
@@ -168,7 +168,7 @@ fn similar_keyword(token: &Token<'_>) -> Option<&'static str> {
     let without_space = [("GROUPBY", "GROUP BY"), ("ORDERBY", "ORDER BY")].into_iter().find(|(joined, _)| *joined == word);
     without_space
         .map(|(_, words)| words)
-        .or_else(|| SUGGESTED.iter().copied().find(|known| distance(known, &word) == 1 || is_swapped(known)))
+        .or_else(|| SUGGESTED_KEYWORDS.iter().copied().find(|known| edit_distance(known, &word) == 1 || is_swapped(known)))
 }
 
 fn unpaired_bracket(parser: &Parser<'_>) -> Option<String> {
@@ -187,7 +187,7 @@ fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
     let cause = match token.kind {
         _ if follows(&[";"]) => "Give one query at a time.",
         TokenKind::QuotedName if token.text.starts_with('"') && follows(&["DATE", "TIME", "TIMESTAMP", "INTERVAL"]) => {
-            TEXT_IN_SINGLE_QUOTES
+            SINGLE_QUOTES_HINT
         }
         TokenKind::String if follows(&["AS", ".", "->"]) => "Single quotes enclose a text. Write a name without quotes, or in backquotes.",
         TokenKind::Unknown if token.text.starts_with(char::is_alphabetic) => "Put names with special characters in backquotes.",

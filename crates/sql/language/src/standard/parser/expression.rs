@@ -1,7 +1,7 @@
 //! Operators, with PostgreSQL's precedence.
 #![expect(clippy::boxed_local, reason = "all rules have one signature, and most keep their operand in its box")]
 
-use super::errors::{TEXT_IN_SINGLE_QUOTES, unexpected_because, unsupported};
+use super::errors::{SINGLE_QUOTES_HINT, unexpected_because, unsupported};
 use super::primary::primary;
 use super::query::subquery;
 use super::types::cast_to;
@@ -12,14 +12,14 @@ use crate::parser::{Parser, is_at_number};
 use crate::standard::ast::{Call, Expr, ExprKind};
 use crate::value::Value;
 
-pub(super) type Parsed = SqlResult<Box<Expr>>;
+pub(super) type ExprResult = SqlResult<Box<Expr>>;
 
 /// Parses an operator and what follows it, given its left operand and where that begins.
-type Rule = fn(&mut Parser<'_>, Box<Expr>, Span) -> Parsed;
+type OperatorParser = fn(&mut Parser<'_>, Box<Expr>, Span) -> ExprResult;
 
 /// Operator precedence, from lowest to highest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Level {
+pub(super) enum Precedence {
     Or,
     And,
     Not,
@@ -39,19 +39,19 @@ pub(super) enum Level {
 }
 
 pub(super) fn expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
-    operand(parser, Level::Or).map(|boxed| *boxed)
+    operand(parser, Precedence::Or).map(|boxed| *boxed)
 }
 
-pub(super) fn boxed_expression(parser: &mut Parser<'_>) -> Parsed {
-    operand(parser, Level::Or)
+pub(super) fn boxed_expression(parser: &mut Parser<'_>) -> ExprResult {
+    operand(parser, Precedence::Or)
 }
 
 /// Parses an expression up to the first operator that binds more loosely than `lowest`.
-pub(super) fn operand(parser: &mut Parser<'_>, lowest: Level) -> Parsed {
+pub(super) fn operand(parser: &mut Parser<'_>, lowest: Precedence) -> ExprResult {
     parser.descend()?;
     let (siblings, start) = (parser.begin_subtree(), parser.peek().place);
     let has_prefix = parser.is_any(0, &["NOT", "+", "-"]) && !is_at_number(parser);
-    let mut left = if has_prefix { prefixed(parser, start) } else { primary(parser, start) }?;
+    let mut left = if has_prefix { parse_prefix_expr(parser, start) } else { primary(parser, start) }?;
     while let Some((_, rule)) = next_operator(parser).filter(|(level, _)| *level >= lowest) {
         left = rule(parser, left, start)?;
     }
@@ -61,13 +61,13 @@ pub(super) fn operand(parser: &mut Parser<'_>, lowest: Level) -> Parsed {
 }
 
 /// Creates a node that spans from `start`, and adds a level to the current subtree.
-pub(super) fn node(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> Parsed {
+pub(super) fn node(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> ExprResult {
     let place = parser.since(start);
     parser.grow(place).map(|()| Box::new(Expr { kind, place }))
 }
 
 /// Returns a literal that the syntax implies.
-pub(super) fn implied(value: impl Into<Value>, place: Span) -> Expr {
+pub(super) fn implicit_literal(value: impl Into<Value>, place: Span) -> Expr {
     Expr { kind: ExprKind::Literal(value.into()), place }
 }
 
@@ -77,48 +77,48 @@ pub(super) fn plain_call(name: &str, place: Span, arguments: Vec<Expr>) -> Box<C
 }
 
 /// Desugars the keyword or operator at `place` into a function call.
-pub(super) fn call_node(parser: &mut Parser<'_>, name: &str, place: Span, arguments: Vec<Expr>, start: Span) -> Parsed {
+pub(super) fn call_node(parser: &mut Parser<'_>, name: &str, place: Span, arguments: Vec<Expr>, start: Span) -> ExprResult {
     node(parser, ExprKind::Call(plain_call(name, place, arguments)), start)
 }
 
-fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Span) -> Parsed {
+fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Span) -> ExprResult {
     if is_negated { node(parser, ExprKind::Not(inner), start) } else { Ok(inner) }
 }
 
-fn prefixed(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_prefix_expr(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let operator = parser.advance();
-    let value = operand(parser, if operator.is("NOT") { Level::Not } else { Level::Sign })?;
+    let value = operand(parser, if operator.is("NOT") { Precedence::Not } else { Precedence::Sign })?;
     let kind = if operator.is("NOT") { ExprKind::Not(value) } else { ExprKind::Sign { is_negative: operator.is("-"), value } };
     node(parser, kind, start)
 }
 
-fn next_operator(parser: &Parser<'_>) -> Option<(Level, Rule)> {
+fn next_operator(parser: &Parser<'_>) -> Option<(Precedence, OperatorParser)> {
     let token = parser.peek();
     let after_not = usize::from(token.is("NOT"));
     // ILIKE can also be an alias.
     let is_ilike = parser.ahead(after_not).is("ILIKE") && !parser.is_end_of_item(after_not + 1);
     Some(match token.text {
-        "+" | "-" => (Level::Sum, arithmetic),
-        "*" | "/" | "%" => (Level::Product, arithmetic),
-        "^" => (Level::Power, power),
-        "||" => (Level::Text, concatenation),
-        "~" | "~*" | "!~" | "!~*" => (Level::Text, regular_expression),
-        "::" => (Level::Suffix, cast),
-        "[" => (Level::Suffix, subscript),
-        "." | "->" if !parser.ahead(1).is("*") => (Level::Suffix, field),
-        _ if comparison_operator(token).is_some() => (Level::Comparison, comparison),
-        _ if token.is("OR") => (Level::Or, logical),
-        _ if token.is("AND") => (Level::And, logical),
-        _ if token.is("IS") => (Level::Is, is_test),
-        _ if is_ilike || parser.is_any(after_not, &["BETWEEN", "IN", "LIKE"]) => (Level::Predicate, predicate),
-        _ if parser.is_at(0, &["AT", "TIME", "ZONE"]) => (Level::TimeZone, time_zone),
+        "+" | "-" => (Precedence::Sum, parse_arithmetic),
+        "*" | "/" | "%" => (Precedence::Product, parse_arithmetic),
+        "^" => (Precedence::Power, parse_power),
+        "||" => (Precedence::Text, parse_concatenation),
+        "~" | "~*" | "!~" | "!~*" => (Precedence::Text, regular_expression),
+        "::" => (Precedence::Suffix, parse_cast),
+        "[" => (Precedence::Suffix, parse_subscript),
+        "." | "->" if !parser.ahead(1).is("*") => (Precedence::Suffix, field),
+        _ if comparison_operator(token).is_some() => (Precedence::Comparison, comparison),
+        _ if token.is("OR") => (Precedence::Or, parse_logical),
+        _ if token.is("AND") => (Precedence::And, parse_logical),
+        _ if token.is("IS") => (Precedence::Is, parse_is_test),
+        _ if is_ilike || parser.is_any(after_not, &["BETWEEN", "IN", "LIKE"]) => (Precedence::Predicate, predicate),
+        _ if parser.is_at(0, &["AT", "TIME", "ZONE"]) => (Precedence::TimeZone, parse_time_zone),
         _ => return None,
     })
 }
 
-fn logical(parser: &mut Parser<'_>, first: Box<Expr>, start: Span) -> Parsed {
+fn parse_logical(parser: &mut Parser<'_>, first: Box<Expr>, start: Span) -> ExprResult {
     let (word, operator, tighter) =
-        if parser.peek().is("OR") { ("OR", LogicalOperator::Or, Level::And) } else { ("AND", LogicalOperator::And, Level::Not) };
+        if parser.peek().is("OR") { ("OR", LogicalOperator::Or, Precedence::And) } else { ("AND", LogicalOperator::And, Precedence::Not) };
     let mut operands = vec![*first];
     while parser.eat(word) {
         operands.push(*operand(parser, tighter)?);
@@ -126,51 +126,51 @@ fn logical(parser: &mut Parser<'_>, first: Box<Expr>, start: Span) -> Parsed {
     node(parser, ExprKind::Logical { operator, operands }, start)
 }
 
-fn arithmetic(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
+fn parse_arithmetic(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     let (operator, tighter) = match parser.advance().text {
-        "+" => (ArithmeticOperator::Add, Level::Product),
-        "-" => (ArithmeticOperator::Subtract, Level::Product),
-        "*" => (ArithmeticOperator::Multiply, Level::Power),
-        "/" => (ArithmeticOperator::Divide, Level::Power),
-        _ => (ArithmeticOperator::Modulus, Level::Power),
+        "+" => (ArithmeticOperator::Add, Precedence::Product),
+        "-" => (ArithmeticOperator::Subtract, Precedence::Product),
+        "*" => (ArithmeticOperator::Multiply, Precedence::Power),
+        "/" => (ArithmeticOperator::Divide, Precedence::Power),
+        _ => (ArithmeticOperator::Modulus, Precedence::Power),
     };
     let right = operand(parser, tighter)?;
     node(parser, ExprKind::Arithmetic { operator, left, right }, start)
 }
 
-fn power(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
+fn parse_power(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> ExprResult {
     let place = parser.advance().place;
-    let exponent = operand(parser, Level::TimeZone)?;
+    let exponent = operand(parser, Precedence::TimeZone)?;
     call_node(parser, "POWER", place, vec![*base, *exponent], start)
 }
 
-fn concatenation(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
+fn parse_concatenation(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     let place = parser.advance().place;
-    let right = operand(parser, Level::Sum)?;
+    let right = operand(parser, Precedence::Sum)?;
     call_node(parser, "||", place, vec![*left, *right], start)
 }
 
-fn regular_expression(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
+fn regular_expression(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
     let Token { text, place, .. } = parser.advance();
-    let mut arguments = vec![*value, *operand(parser, Level::Sum)?];
-    arguments.extend(text.ends_with('*').then(|| implied("i", place)));
+    let mut arguments = vec![*value, *operand(parser, Precedence::Sum)?];
+    arguments.extend(text.ends_with('*').then(|| implicit_literal("i", place)));
     let test = call_node(parser, "REGEXP_LIKE", place, arguments, start)?;
     negated_if(parser, text.starts_with('!'), test, start)
 }
 
-fn time_zone(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
+fn parse_time_zone(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
     let place = parser.peek().place.through(parser.ahead(2).place);
     parser.eat_all(&["AT", "TIME", "ZONE"]);
-    let zone = operand(parser, Level::Sign)?;
+    let zone = operand(parser, Precedence::Sign)?;
     call_node(parser, "TIMEZONE", place, vec![*zone, *value], start)
 }
 
-fn cast(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
+fn parse_cast(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
     parser.advance();
     cast_to(parser, value, false, start)
 }
 
-fn subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
+fn parse_subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> ExprResult {
     parser.advance();
     let index = (parser.peek().text != ":").then(|| boxed_expression(parser)).transpose()?;
     let Some(index) = index.filter(|_| parser.peek().text != ":") else {
@@ -180,7 +180,7 @@ fn subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
     node(parser, ExprKind::Subscript { base, index }, start)
 }
 
-fn field(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
+fn field(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> ExprResult {
     parser.advance();
     let field = parser.identifier()?;
     node(parser, ExprKind::Field { base, field }, start)
@@ -202,12 +202,12 @@ fn is_at_quantifier(parser: &Parser<'_>) -> bool {
     parser.is_any(0, &["ANY", "SOME", "ALL"]) && parser.ahead(1).is("(")
 }
 
-fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
+fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     let operator = comparison_operator(&parser.advance()).expect("the rule is chosen for such a token");
     if is_at_quantifier(parser) {
-        return quantified(parser, operator, left, start);
+        return parse_quantified(parser, operator, left, start);
     }
-    let right = operand(parser, Level::Predicate)?;
+    let right = operand(parser, Precedence::Predicate)?;
     if comparison_operator(parser.peek()).is_some() {
         return Err(unexpected_because(
             parser,
@@ -218,7 +218,7 @@ fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     node(parser, ExprKind::Comparison { operator, left, right }, start)
 }
 
-fn quantified(parser: &mut Parser<'_>, operator: ComparisonOperator, value: Box<Expr>, start: Span) -> Parsed {
+fn parse_quantified(parser: &mut Parser<'_>, operator: ComparisonOperator, value: Box<Expr>, start: Span) -> ExprResult {
     let quantifier = parser.advance();
     let is_all = quantifier.is("ALL");
     if parser.is_at_subquery() {
@@ -236,7 +236,7 @@ fn quantified(parser: &mut Parser<'_>, operator: ComparisonOperator, value: Box<
     negated_if(parser, is_all, test, start)
 }
 
-fn is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
+fn parse_is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResult {
     parser.advance();
     let is_negated = parser.eat("NOT");
     if parser.eat("NULL") || parser.eat("UNKNOWN") {
@@ -245,9 +245,9 @@ fn is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     }
     let (right, is_distinct) = if parser.is_any(0, &["TRUE", "FALSE"]) {
         let truth = parser.advance();
-        (Box::new(implied(truth.is("TRUE"), truth.place)), is_negated)
+        (Box::new(implicit_literal(truth.is("TRUE"), truth.place)), is_negated)
     } else if parser.eat_all(&["DISTINCT", "FROM"]) {
-        (operand(parser, Level::Comparison)?, !is_negated)
+        (operand(parser, Precedence::Comparison)?, !is_negated)
     } else {
         return Err(parser.expected("NULL, TRUE, FALSE or DISTINCT FROM"));
     };
@@ -255,25 +255,25 @@ fn is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     node(parser, ExprKind::Comparison { operator, left, right }, start)
 }
 
-fn predicate(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
+fn predicate(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
     let is_negated = parser.eat("NOT");
     let rule = match () {
-        () if parser.eat("BETWEEN") => between,
-        () if parser.eat("IN") => membership,
-        () => like,
+        () if parser.eat("BETWEEN") => parse_between,
+        () if parser.eat("IN") => parse_in,
+        () => parse_like,
     };
     let test = rule(parser, value, start)?;
     negated_if(parser, is_negated, test, start)
 }
 
-fn between(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
-    let min = operand(parser, Level::Text)?;
+fn parse_between(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
+    let min = operand(parser, Precedence::Text)?;
     parser.expect("AND")?;
-    let max = operand(parser, Level::Text)?;
+    let max = operand(parser, Precedence::Text)?;
     node(parser, ExprKind::Between { value, min, max }, start)
 }
 
-fn membership(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
+fn parse_in(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
     let kind = if parser.is_at_subquery() {
         ExprKind::Quantified { operator: ComparisonOperator::Equal, is_all: false, value, query: subquery(parser)? }
     } else {
@@ -282,12 +282,12 @@ fn membership(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed 
     node(parser, kind, start)
 }
 
-fn like(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
+fn parse_like(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprResult {
     let keyword = parser.advance();
     check_pattern(parser)?;
-    let mut arguments = vec![*value, *operand(parser, Level::Text)?];
+    let mut arguments = vec![*value, *operand(parser, Precedence::Text)?];
     if !parser.is_end_of_item(1) && parser.eat("ESCAPE") {
-        arguments.push(*operand(parser, Level::Text)?);
+        arguments.push(*operand(parser, Precedence::Text)?);
     }
     call_node(parser, if keyword.is("LIKE") { "LIKE" } else { "ILIKE" }, keyword.place, arguments, start)
 }
@@ -295,7 +295,7 @@ fn like(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
 fn check_pattern(parser: &Parser<'_>) -> SqlResult<()> {
     let token = parser.peek();
     if token.kind == TokenKind::QuotedName && token.text.starts_with('"') && token.text.contains('%') {
-        return Err(unexpected_because(parser, "a pattern", TEXT_IN_SINGLE_QUOTES));
+        return Err(unexpected_because(parser, "a pattern", SINGLE_QUOTES_HINT));
     }
     if is_at_quantifier(parser) {
         return Err(unsupported(token.place, "LIKE with ANY or ALL", "Write a LIKE for each pattern, with OR or AND between them."));

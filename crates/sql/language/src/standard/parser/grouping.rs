@@ -27,7 +27,7 @@ pub(super) fn group_by(parser: &mut Parser<'_>) -> SqlResult<GroupBy> {
         () if is_plain && parser.eat_all(&["WITH", "ROLLUP"]) => rollup(parser, &elements.concat())?,
         () if is_plain && parser.eat_all(&["WITH", "CUBE"]) => cube(parser, elements.concat())?,
         () if is_plain => return Ok(GroupBy::Keys(keys)),
-        () => product(parser, elements)?,
+        () => cross_product(parser, elements)?,
     };
     Ok(GroupBy::Sets { keys, sets })
 }
@@ -68,11 +68,11 @@ fn rollup(parser: &Parser<'_>, parts: &[Set]) -> SqlResult<Vec<Set>> {
 }
 
 fn cube(parser: &Parser<'_>, parts: Vec<Set>) -> SqlResult<Vec<Set>> {
-    product(parser, parts.into_iter().map(|part| vec![part, Set::new()]).collect())
+    cross_product(parser, parts.into_iter().map(|part| vec![part, Set::new()]).collect())
 }
 
 /// Returns the cross product of the elements' grouping sets.
-fn product(parser: &Parser<'_>, elements: Vec<Vec<Set>>) -> SqlResult<Vec<Set>> {
+fn cross_product(parser: &Parser<'_>, elements: Vec<Vec<Set>>) -> SqlResult<Vec<Set>> {
     let mut sets = vec![Set::new()];
     for choices in elements {
         check_count(parser, sets.len() * choices.len())?;

@@ -4,7 +4,7 @@
 //! reparses one at every reference.
 
 use super::errors::{invalid, unexpected_because};
-use super::expression::{Level, expression, operand};
+use super::expression::{Precedence, expression, operand};
 use super::query::order_by;
 use crate::error::SqlResult;
 use crate::lexer::{Token, TokenKind};
@@ -38,13 +38,13 @@ pub(super) fn window_clause(parser: &mut Parser<'_>) -> SqlResult<bool> {
         if parser.standard.windows.get(&name.name).is_some_and(|last| *last > parser.position) {
             return Err(invalid(name.place, &format!("WINDOW defines {} twice. Give each window a name of its own.", name.name)));
         }
-        definition(parser).map(drop)
+        parse_definition(parser).map(drop)
     })?;
     Ok(true)
 }
 
-pub(super) fn over(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
-    if parser.peek().is("(") { definition(parser) } else { named_window(parser) }
+pub(super) fn parse_over(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
+    if parser.peek().is("(") { parse_definition(parser) } else { named_window(parser) }
 }
 
 fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
@@ -56,7 +56,7 @@ fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
         return Err(invalid(place, "A window definition cannot reference itself."));
     }
     parser.position = opening;
-    let over = definition(parser)?;
+    let over = parse_definition(parser)?;
     let copied = parser.since(parser.tokens[opening].place);
     parser.position = next;
     parser.standard.copied_bytes += (copied.end - copied.start) as usize;
@@ -67,7 +67,7 @@ fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     Ok(over)
 }
 
-fn definition(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
+fn parse_definition(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     parser.descend()?;
     parser.expect("(")?;
     let is_known = parser.is_name(0) && parser.standard.windows.contains_key(&name_of(parser.peek()));
@@ -75,7 +75,7 @@ fn definition(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     let mut over =
         if has_base { named_window(parser)? } else { Box::new(Over { partition_by: Vec::new(), order_by: Vec::new(), frame: None }) };
     if has_base {
-        check_extension(parser, &over)?;
+        check_window_inheritance(parser, &over)?;
     }
     if parser.eat("PARTITION") {
         parser.expect("BY")?;
@@ -83,7 +83,7 @@ fn definition(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     }
     over.order_by.extend(order_by(parser)?);
     if let Some((_, unit)) = FRAME_UNITS.into_iter().find(|(word, _)| parser.eat(word)) {
-        frame(parser, unit, &mut over)?;
+        parse_frame(parser, unit, &mut over)?;
     }
     if !parser.eat(")") {
         return Err(parser.expected("PARTITION BY, ORDER BY, a frame or ')', in this order"));
@@ -93,7 +93,7 @@ fn definition(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
 }
 
 /// Checks that a definition only adds to the window that it begins with.
-fn check_extension(parser: &Parser<'_>, base: &Over) -> SqlResult<()> {
+fn check_window_inheritance(parser: &Parser<'_>, base: &Over) -> SqlResult<()> {
     let cause = match () {
         () if parser.peek().is("PARTITION") => "A window takes its PARTITION BY from the window that it extends.",
         () if parser.peek().is("ORDER") && !base.order_by.is_empty() => "The window that this one extends has an ORDER BY already.",
@@ -103,12 +103,12 @@ fn check_extension(parser: &Parser<'_>, base: &Over) -> SqlResult<()> {
     Err(unexpected_because(parser, "')'", cause))
 }
 
-fn frame(parser: &mut Parser<'_>, unit: FrameUnit, over: &mut Over) -> SqlResult<()> {
+fn parse_frame(parser: &mut Parser<'_>, unit: FrameUnit, over: &mut Over) -> SqlResult<()> {
     let first = parser.peek().place;
     let has_end = parser.eat("BETWEEN");
-    let start = bound(parser)?;
-    let end = if has_end { parser.expect("AND").and_then(|()| bound(parser))? } else { FrameBound::CurrentRow };
-    if matches!(start, FrameBound::UnboundedFollowing) || matches!(end, FrameBound::UnboundedPreceding) || rank(&start) > rank(&end) {
+    let start = parse_bound(parser)?;
+    let end = if has_end { parser.expect("AND").and_then(|()| parse_bound(parser))? } else { FrameBound::CurrentRow };
+    if matches!(start, FrameBound::UnboundedFollowing) || matches!(end, FrameBound::UnboundedPreceding) || bound_order(&start) > bound_order(&end) {
         return Err(invalid(
             parser.since(first),
             "The frame ends before it starts. Write BETWEEN, the earlier bound, AND and the later one.",
@@ -118,7 +118,7 @@ fn frame(parser: &mut Parser<'_>, unit: FrameUnit, over: &mut Over) -> SqlResult
     Ok(())
 }
 
-fn rank(bound: &FrameBound<Expr>) -> u8 {
+fn bound_order(bound: &FrameBound<Expr>) -> u8 {
     match bound {
         FrameBound::UnboundedPreceding | FrameBound::Preceding(_) => 0,
         FrameBound::CurrentRow => 1,
@@ -126,11 +126,11 @@ fn rank(bound: &FrameBound<Expr>) -> u8 {
     }
 }
 
-fn bound(parser: &mut Parser<'_>) -> SqlResult<FrameBound<Expr>> {
+fn parse_bound(parser: &mut Parser<'_>) -> SqlResult<FrameBound<Expr>> {
     if parser.eat_all(&["CURRENT", "ROW"]) {
         return Ok(FrameBound::CurrentRow);
     }
-    let distance = (!parser.eat("UNBOUNDED")).then(|| operand(parser, Level::Text)).transpose()?;
+    let distance = (!parser.eat("UNBOUNDED")).then(|| operand(parser, Precedence::Text)).transpose()?;
     match () {
         () if parser.eat("PRECEDING") => Ok(distance.map_or(FrameBound::UnboundedPreceding, |distance| FrameBound::Preceding(*distance))),
         () if parser.eat("FOLLOWING") => Ok(distance.map_or(FrameBound::UnboundedFollowing, |distance| FrameBound::Following(*distance))),

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::call::call;
-use super::errors::{TEXT_IN_SINGLE_QUOTES, invalid, unexpected_because, unsupported};
-use super::expression::{Level, Parsed, boxed_expression, call_node, expression, implied, node, operand};
+use super::errors::{SINGLE_QUOTES_HINT, invalid, unexpected_because, unsupported};
+use super::expression::{Precedence, ExprResult, boxed_expression, call_node, expression, implicit_literal, node, operand};
 use super::query::subquery;
 use super::types::{cast_to, cast_type, is_at_typed_literal};
 use super::words::unit;
@@ -13,48 +13,48 @@ use crate::lexer::TokenKind;
 use crate::parser::{Parser, optional_literal};
 use crate::standard::ast::{Expr, ExprKind};
 
-type Rule = fn(&mut Parser<'_>, Span) -> Parsed;
+type Rule = fn(&mut Parser<'_>, Span) -> ExprResult;
 
-pub(super) fn primary(parser: &mut Parser<'_>, start: Span) -> Parsed {
-    rule(parser)(parser, start)
+pub(super) fn primary(parser: &mut Parser<'_>, start: Span) -> ExprResult {
+    choose_rule(parser)(parser, start)
 }
 
 /// Chooses the next grammar rule, and consumes the leading tokens that it does not need.
-fn rule(parser: &mut Parser<'_>) -> Rule {
+fn choose_rule(parser: &mut Parser<'_>) -> Rule {
     let has_parentheses = parser.ahead(1).is("(");
     let has_prefix = parser.ahead(1).kind == TokenKind::String && parser.ahead(1).place.start == parser.peek().place.end;
     match () {
         () if parser.is_at_subquery() => scalar_subquery,
         () if parser.eat("(") => parenthesized,
-        () if parser.eat("[") || parser.eat_all(&["ARRAY", "["]) => array,
-        () if !parser.is_end_of_item(1) && parser.eat("CASE") => case,
+        () if parser.eat("[") || parser.eat_all(&["ARRAY", "["]) => parse_array,
+        () if !parser.is_end_of_item(1) && parser.eat("CASE") => parse_case,
         () if !parser.is_name(0) => literal,
-        () if has_parentheses && parser.is_any(0, &["CAST", "TRY_CAST"]) => cast,
-        () if has_parentheses && parser.eat("EXISTS") => exists,
-        () if parser.eat_all(&["MAP", "("]) => map,
-        () if parser.eat_all(&["STRUCT", "("]) => structure,
+        () if has_parentheses && parser.is_any(0, &["CAST", "TRY_CAST"]) => parse_cast,
+        () if has_parentheses && parser.eat("EXISTS") => parse_exists,
+        () if parser.eat_all(&["MAP", "("]) => parse_map,
+        () if parser.eat_all(&["STRUCT", "("]) => parse_structure,
         () if is_at_interval(parser) => interval,
         () if has_parentheses => call,
-        () if has_prefix && parser.is_any(0, &["X", "E"]) => prefixed_text,
-        () if is_at_typed_literal(parser) => typed_literal,
-        () if parser.is_any(0, &["CURRENT_DATE", "CURRENT_TIMESTAMP"]) && !parser.is_any(1, &[".", "->"]) => current_time,
+        () if has_prefix && parser.is_any(0, &["X", "E"]) => parse_prefixed_string,
+        () if is_at_typed_literal(parser) => parse_typed_literal,
+        () if parser.is_any(0, &["CURRENT_DATE", "CURRENT_TIMESTAMP"]) && !parser.is_any(1, &[".", "->"]) => parse_current_time,
         () => path,
     }
 }
 
-fn literal(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn literal(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     match optional_literal(parser)? {
         Some(value) => node(parser, ExprKind::Literal(value), start),
         None => Err(parser.expected("an expression")),
     }
 }
 
-fn path(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn path(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     // No name is empty or has spaces at its ends.
     if let Some(inner) = parser.peek().text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
         && (inner.is_empty() || inner.trim_matches(' ') != inner)
     {
-        return Err(unexpected_because(parser, "an expression", TEXT_IN_SINGLE_QUOTES));
+        return Err(unexpected_because(parser, "an expression", SINGLE_QUOTES_HINT));
     }
     let mut parts = vec![parser.identifier()?];
     while !parser.ahead(1).is("*") && parser.eat(".") {
@@ -67,19 +67,19 @@ fn path(parser: &mut Parser<'_>, start: Span) -> Parsed {
     node(parser, ExprKind::Path(parts), start)
 }
 
-fn current_time(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_current_time(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let name = parser.identifier()?.name;
     call_node(parser, &name, start, Vec::new(), start)
 }
 
-fn typed_literal(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_typed_literal(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let to = cast_type(parser)?;
     let value = literal(parser, parser.peek().place)?;
     node(parser, ExprKind::Cast { value, to, is_try: false }, start)
 }
 
 /// Parses `X'CAFE'`, and refuses `E'\n'`.
-fn prefixed_text(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_prefixed_string(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let (prefix, text) = (parser.advance(), parser.advance().unquoted());
     if prefix.is("E") {
         return Err(unsupported(
@@ -111,14 +111,14 @@ fn is_at_interval(parser: &Parser<'_>) -> bool {
     }
 }
 
-fn interval(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn interval(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     parser.advance();
     let is_text = parser.peek().kind == TokenKind::String;
-    let amount = if is_text { literal(parser, parser.peek().place) } else { operand(parser, Level::Suffix) }?;
+    let amount = if is_text { literal(parser, parser.peek().place) } else { operand(parser, Precedence::Suffix) }?;
     let mut arguments = vec![*amount];
     match unit(parser.peek()) {
         Some(unit) => {
-            arguments.push(implied(unit, parser.advance().place));
+            arguments.push(implicit_literal(unit, parser.advance().place));
             interval_qualifier(parser, start)?;
         }
         None if is_text => {}
@@ -139,34 +139,34 @@ fn interval_qualifier(parser: &mut Parser<'_>, start: Span) -> SqlResult<()> {
     Ok(())
 }
 
-fn scalar_subquery(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn scalar_subquery(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let query = subquery(parser)?;
     node(parser, ExprKind::Subquery(query), start)
 }
 
-fn exists(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_exists(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let query = subquery(parser)?;
     node(parser, ExprKind::Exists(query), start)
 }
 
-fn parenthesized(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parenthesized(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let first = parser.grouped(boxed_expression)?;
-    if parser.eat(",") { row(parser, *first, start) } else { parser.expect(")").map(|()| first) }
+    if parser.eat(",") { parse_row(parser, *first, start) } else { parser.expect(")").map(|()| first) }
 }
 
-fn row(parser: &mut Parser<'_>, first: Expr, start: Span) -> Parsed {
+fn parse_row(parser: &mut Parser<'_>, first: Expr, start: Span) -> ExprResult {
     let mut values = parser.list(expression)?;
     values.insert(0, first);
     parser.close_list(")")?;
     node(parser, ExprKind::Row(values), start)
 }
 
-fn case(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let operand = (!parser.peek().is("WHEN")).then(|| boxed_expression(parser)).transpose()?;
     let mut whens = Vec::new();
     while whens.is_empty() || parser.peek().is("WHEN") {
         parser.expect("WHEN")?;
-        whens.push(pair(parser, "THEN")?);
+        whens.push(parse_pair(parser, "THEN")?);
     }
     let default = parser.eat("ELSE").then(|| boxed_expression(parser)).transpose()?;
     if !parser.eat("END") {
@@ -176,13 +176,13 @@ fn case(parser: &mut Parser<'_>, start: Span) -> Parsed {
 }
 
 /// Parses two expressions with `separator` between them.
-fn pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
+fn parse_pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
     let first = boxed_expression(parser)?;
     parser.expect(separator)?;
     boxed_expression(parser).map(|second| (*first, *second))
 }
 
-fn cast(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_cast(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let is_try = parser.advance().is("TRY_CAST");
     parser.advance();
     let value = boxed_expression(parser)?;
@@ -193,17 +193,17 @@ fn cast(parser: &mut Parser<'_>, start: Span) -> Parsed {
     Ok(cast)
 }
 
-fn array(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_array(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let items = parser.list_until("]", expression)?;
     node(parser, ExprKind::Array(items), start)
 }
 
-fn map(parser: &mut Parser<'_>, start: Span) -> Parsed {
-    let entries = parser.list_until(")", |parser| pair(parser, ":="))?;
+fn parse_map(parser: &mut Parser<'_>, start: Span) -> ExprResult {
+    let entries = parser.list_until(")", |parser| parse_pair(parser, ":="))?;
     node(parser, ExprKind::Map(entries), start)
 }
 
-fn structure(parser: &mut Parser<'_>, start: Span) -> Parsed {
+fn parse_structure(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let fields = parser.list_until(")", |parser| {
         let name = parser.identifier()?;
         parser.expect(":=")?;

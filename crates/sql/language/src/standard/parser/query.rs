@@ -2,7 +2,7 @@
 
 use super::errors::{invalid, unexpected_because, unsupported};
 use super::expression::expression;
-use super::relation::{column_names, without_dots};
+use super::relation::{column_names, dots_to_underscores};
 use super::select::select;
 use crate::ast::Emit;
 use crate::error::{Span, SqlResult};
@@ -11,14 +11,14 @@ use crate::parser::{Parser, first_repeated};
 use crate::standard::ast::{Body, CommonTable, OrderItem, Query, SetOperator};
 
 /// A query needs more stack than an expression, in the parser and in each later pass.
-const LEVELS_OF_A_QUERY: usize = 2;
+const DEPTH_PER_QUERY: usize = 2;
 
 pub(super) fn query(parser: &mut Parser<'_>, is_outermost: bool) -> SqlResult<Box<Query>> {
     let outer_windows = std::mem::take(&mut parser.standard.windows);
-    let (with, is_recursive) = with_clause(parser)?;
-    let body = unions(parser)?;
+    let (with, is_recursive) = parse_with_clause(parser)?;
+    let body = parse_unions(parser)?;
     let mut query = Box::new(Query { with, is_recursive, body, order_by: Vec::new(), limit: None, offset: 0, emit: None });
-    last_clauses(parser, &mut query, is_outermost)?;
+    parse_trailing_clauses(parser, &mut query, is_outermost)?;
     parser.standard.windows = outer_windows;
     Ok(query)
 }
@@ -27,14 +27,14 @@ pub(super) fn subquery(parser: &mut Parser<'_>) -> SqlResult<Box<Query>> {
     let start = parser.peek().place;
     parser.expect("(")?;
     let siblings = parser.begin_subtree();
-    for _ in 0..LEVELS_OF_A_QUERY {
+    for _ in 0..DEPTH_PER_QUERY {
         parser.descend()?;
     }
     let query = query(parser, false)?;
     if !parser.eat(")") {
         return Err(parser.expected("the next clause or ')'"));
     }
-    for _ in 0..LEVELS_OF_A_QUERY {
+    for _ in 0..DEPTH_PER_QUERY {
         parser.leave();
         parser.grow(start)?;
     }
@@ -42,7 +42,7 @@ pub(super) fn subquery(parser: &mut Parser<'_>) -> SqlResult<Box<Query>> {
     Ok(query)
 }
 
-fn with_clause(parser: &mut Parser<'_>) -> SqlResult<(Vec<CommonTable>, bool)> {
+fn parse_with_clause(parser: &mut Parser<'_>) -> SqlResult<(Vec<CommonTable>, bool)> {
     if !parser.eat("WITH") {
         return Ok((Vec::new(), false));
     }
@@ -60,7 +60,7 @@ fn common_table(parser: &mut Parser<'_>) -> SqlResult<CommonTable> {
     if !parser.is_name(0) {
         return Err(parser.expected("a name for the query after WITH"));
     }
-    let name = without_dots(parser.identifier()?);
+    let name = dots_to_underscores(parser.identifier()?);
     if parser.is_at_subquery() {
         return Err(parser.expected("'AS'"));
     }
@@ -73,12 +73,12 @@ fn common_table(parser: &mut Parser<'_>) -> SqlResult<CommonTable> {
     subquery(parser).map(|query| CommonTable { name, columns, query: *query })
 }
 
-fn unions(parser: &mut Parser<'_>) -> SqlResult<Body> {
-    set_operations(parser, &[("UNION", SetOperator::Union), ("EXCEPT", SetOperator::Except)], intersections)
+fn parse_unions(parser: &mut Parser<'_>) -> SqlResult<Body> {
+    set_operations(parser, &[("UNION", SetOperator::Union), ("EXCEPT", SetOperator::Except)], parse_intersections)
 }
 
-fn intersections(parser: &mut Parser<'_>) -> SqlResult<Body> {
-    set_operations(parser, &[("INTERSECT", SetOperator::Intersect)], term)
+fn parse_intersections(parser: &mut Parser<'_>) -> SqlResult<Body> {
+    set_operations(parser, &[("INTERSECT", SetOperator::Intersect)], parse_term)
 }
 
 fn set_operations(
@@ -101,16 +101,16 @@ fn set_operations(
     Ok(left)
 }
 
-fn term(parser: &mut Parser<'_>) -> SqlResult<Body> {
+fn parse_term(parser: &mut Parser<'_>) -> SqlResult<Body> {
     match () {
         () if parser.peek().is("SELECT") => select(parser).map(Body::Select),
         () if parser.peek().is("(") => subquery(parser).map(Body::Nested),
-        () if parser.eat("VALUES") => values(parser),
+        () if parser.eat("VALUES") => parse_values(parser),
         () => Err(parser.expected("SELECT, VALUES or a query in parentheses")),
     }
 }
 
-fn values(parser: &mut Parser<'_>) -> SqlResult<Body> {
+fn parse_values(parser: &mut Parser<'_>) -> SqlResult<Body> {
     let mut first_width = None;
     let rows = parser.list(|parser| {
         let start = parser.peek().place;
@@ -125,7 +125,7 @@ fn values(parser: &mut Parser<'_>) -> SqlResult<Body> {
     rows.map(Body::Values)
 }
 
-fn last_clauses(parser: &mut Parser<'_>, query: &mut Query, is_outermost: bool) -> SqlResult<()> {
+fn parse_trailing_clauses(parser: &mut Parser<'_>, query: &mut Query, is_outermost: bool) -> SqlResult<()> {
     if parser.is_at(0, &["ORDER", "BY", "ALL"]) {
         let place = parser.peek().place.through(parser.ahead(2).place);
         return Err(unsupported(place, "ORDER BY ALL", "List the columns or their numbers. For a column of that name, write `ALL`."));
@@ -179,7 +179,7 @@ fn offset(parser: &mut Parser<'_>) -> SqlResult<Option<u64>> {
 fn limit(parser: &mut Parser<'_>) -> SqlResult<Option<u64>> {
     let start = parser.peek().place;
     if parser.eat("FETCH") {
-        return fetch(parser, start).map(Some);
+        return parse_fetch(parser, start).map(Some);
     }
     if !parser.eat("LIMIT") || parser.eat("ALL") || parser.eat("NULL") {
         return Ok(None);
@@ -191,7 +191,7 @@ fn limit(parser: &mut Parser<'_>) -> SqlResult<Option<u64>> {
     refuse_percent(parser, start).map(|()| Some(count))
 }
 
-fn fetch(parser: &mut Parser<'_>, start: Span) -> SqlResult<u64> {
+fn parse_fetch(parser: &mut Parser<'_>, start: Span) -> SqlResult<u64> {
     if !parser.eat("FIRST") && !parser.eat("NEXT") {
         return Err(parser.expected("FIRST or NEXT"));
     }
@@ -215,7 +215,7 @@ fn eat_rows(parser: &mut Parser<'_>) -> bool {
 }
 
 fn row_count(parser: &mut Parser<'_>) -> SqlResult<u64> {
-    const WHAT: &str = "a number of rows";
+    const EXPECTED: &str = "a number of rows";
     let token = *parser.peek();
     match token.text.parse::<i64>() {
         _ if token.kind == TokenKind::Variable => parser.identifier().map(|_| 0),
@@ -223,8 +223,8 @@ fn row_count(parser: &mut Parser<'_>) -> SqlResult<u64> {
             parser.advance();
             Ok(count.unsigned_abs())
         }
-        Err(_) if token.is("-") => Err(unexpected_because(parser, WHAT, "The row count must not be negative.")),
-        Err(_) if token.kind == TokenKind::Integer => Err(unexpected_because(parser, WHAT, "The row count must fit into a BIGINT.")),
-        Err(_) => Err(parser.expected(WHAT)),
+        Err(_) if token.is("-") => Err(unexpected_because(parser, EXPECTED, "The row count must not be negative.")),
+        Err(_) if token.kind == TokenKind::Integer => Err(unexpected_because(parser, EXPECTED, "The row count must fit into a BIGINT.")),
+        Err(_) => Err(parser.expected(EXPECTED)),
     }
 }

@@ -3,11 +3,11 @@
 use super::errors::{invalid, unsupported};
 use super::expression::expression;
 use super::query::subquery;
-use super::words::{JOIN_WORDS, OTHER_JOINS};
+use super::words::{JOIN_WORDS, DUCKDB_JOIN_WORDS};
 use crate::ast::Identifier;
 use crate::error::{Span, SqlResult};
 use crate::lexer::TokenKind;
-use crate::parser::{Parser, within};
+use crate::parser::{Parser, parse_within};
 use crate::standard::ast::{Alias, Join, JoinCondition, JoinKind, Relation};
 
 pub(super) fn from_clause(parser: &mut Parser<'_>) -> SqlResult<Relation> {
@@ -16,7 +16,7 @@ pub(super) fn from_clause(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     while parser.peek().is(",") {
         let start = parser.advance().place;
         let right = joined_tables(parser)?;
-        left = finished(parser, unconditional_join(JoinKind::Inner, left, right, start))?;
+        left = finish_join(parser, unconditional_join(JoinKind::Inner, left, right, start))?;
     }
     parser.end_subtree(siblings);
     Ok(left)
@@ -45,7 +45,7 @@ fn joins(parser: &mut Parser<'_>, awaits_condition: bool) -> SqlResult<Relation>
 }
 
 fn is_at_join(parser: &Parser<'_>) -> bool {
-    parser.is_any(0, &JOIN_WORDS) || parser.is_any(0, &["CROSS", "NATURAL"]) || parser.is_any(0, &OTHER_JOINS)
+    parser.is_any(0, &JOIN_WORDS) || parser.is_any(0, &["CROSS", "NATURAL"]) || parser.is_any(0, &DUCKDB_JOIN_WORDS)
 }
 
 fn join(parser: &mut Parser<'_>, left: Relation, awaits_condition: bool) -> SqlResult<Relation> {
@@ -62,10 +62,10 @@ fn join(parser: &mut Parser<'_>, left: Relation, awaits_condition: bool) -> SqlR
     } else if has_condition {
         condition(parser, &mut join)?;
     }
-    finished(parser, join)
+    finish_join(parser, join)
 }
 
-fn finished(parser: &mut Parser<'_>, mut join: Box<Join>) -> SqlResult<Relation> {
+fn finish_join(parser: &mut Parser<'_>, mut join: Box<Join>) -> SqlResult<Relation> {
     join.place = parser.since(join.place);
     parser.grow(join.place).map(|()| Relation::Join(join))
 }
@@ -89,7 +89,7 @@ fn join_kind(parser: &mut Parser<'_>) -> SqlResult<JoinKind> {
         () => JoinKind::Inner,
     };
     parser.eat(if kind == JoinKind::Inner { "INNER" } else { "OUTER" });
-    if let Some(name) = OTHER_JOINS.into_iter().find(|name| parser.peek().is(name)) {
+    if let Some(name) = DUCKDB_JOIN_WORDS.into_iter().find(|name| parser.peek().is(name)) {
         let suggested_fix = match name {
             "SEMI" => "Write WHERE EXISTS (SELECT ...).",
             "ANTI" => "Write WHERE NOT EXISTS (SELECT ...).",
@@ -102,7 +102,7 @@ fn join_kind(parser: &mut Parser<'_>) -> SqlResult<JoinKind> {
 
 fn condition(parser: &mut Parser<'_>, join: &mut Join) -> SqlResult<()> {
     if parser.eat("WITHIN") {
-        join.within = Some(within(parser)?);
+        join.within = Some(parse_within(parser)?);
     }
     join.condition = match () {
         () if parser.eat("ON") => JoinCondition::On(expression(parser)?),
@@ -114,16 +114,16 @@ fn condition(parser: &mut Parser<'_>, join: &mut Join) -> SqlResult<()> {
 
 fn table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let rest = match () {
-        () if parser.is_at_subquery() => derived,
+        () if parser.is_at_subquery() => parse_derived_table,
         () if parser.peek().is("(") => parenthesized,
         () if parser.is_name(0) && parser.ahead(1).is("(") => function,
         () if parser.is_name(1) && parser.ahead(2).is("(") && parser.eat("LATERAL") => function,
-        () => named,
+        () => parse_named_table,
     };
     rest(parser)
 }
 
-fn derived(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+fn parse_derived_table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let start = parser.peek().place;
     let query = subquery(parser)?;
     let place = parser.since(start);
@@ -158,8 +158,8 @@ fn function(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     Ok(Relation::Function { name, arguments, has_ordinality, alias: alias(parser)? })
 }
 
-fn named(parser: &mut Parser<'_>) -> SqlResult<Relation> {
-    Ok(Relation::Named { name: without_dots(topic(parser)?), alias: alias(parser)? })
+fn parse_named_table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
+    Ok(Relation::Named { name: dots_to_underscores(topic(parser)?), alias: alias(parser)? })
 }
 
 /// Parses the name of a topic, which the lexer may have cut into words, numbers and operators.
@@ -193,7 +193,7 @@ fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
 }
 
 /// Source names cannot contain dots. Underscores are safe: Kafka treats the two as colliding.
-pub(super) fn without_dots(Identifier { name, place }: Identifier) -> Identifier {
+pub(super) fn dots_to_underscores(Identifier { name, place }: Identifier) -> Identifier {
     Identifier { name: name.replace('.', "_").into(), place }
 }
 

@@ -8,22 +8,22 @@ use super::relation::from_clause;
 use crate::ast::Identifier;
 use crate::error::SqlResult;
 use crate::lexer::TokenKind;
-use crate::parser::{Parser, window};
+use crate::parser::{Parser, parse_window};
 use crate::standard::ast::{Distinct, Expr, GroupBy, Select, SelectItem};
 
 pub(super) fn select(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
-    let mut select = head(parser)?;
-    select.items = items(parser)?;
+    let mut select = parse_head(parser)?;
+    select.items = parse_items(parser)?;
     if parser.eat("FROM") {
         select.from = Some(from_clause(parser)?);
     }
-    clauses(parser, &mut select)?;
+    parse_clauses(parser, &mut select)?;
     select.place = parser.since(select.place);
     Ok(select)
 }
 
 /// Parses the part of a SELECT before its column list.
-fn head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
+fn parse_head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
     let place = parser.advance().place;
     find_windows(parser);
     let distinct = match () {
@@ -51,10 +51,10 @@ fn head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
     }))
 }
 
-fn items(parser: &mut Parser<'_>) -> SqlResult<Vec<SelectItem>> {
-    let mut items = vec![item(parser)?];
+fn parse_items(parser: &mut Parser<'_>) -> SqlResult<Vec<SelectItem>> {
+    let mut items = vec![parse_item(parser)?];
     while parser.eat(",") && !is_after_last_item(parser) {
-        items.push(item(parser)?);
+        items.push(parse_item(parser)?);
     }
     #[rustfmt::skip]
     let clauses = [
@@ -70,7 +70,7 @@ fn is_after_last_item(parser: &Parser<'_>) -> bool {
     is_from || parser.is_at_end() || parser.is_any(0, &[")", ";"]) || parser.is_clause(0)
 }
 
-fn item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
+fn parse_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
     if parser.peek().is("*") || (parser.is_name(0) && parser.is_at(1, &[".", "*"])) {
         return all_columns(parser);
     }
@@ -87,12 +87,12 @@ fn all_columns(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
     if source.is_some() {
         parser.eat_all(&[".", "*"]);
     }
-    let except = excluded(parser)?;
+    let except = parse_excluded(parser)?;
     Ok(SelectItem::All { source, except, place: parser.since(start) })
 }
 
 /// Parses DuckDB's `EXCLUDE`, which BigQuery calls `EXCEPT`.
-fn excluded(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
+fn parse_excluded(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
     let is_except = parser.is_at(0, &["EXCEPT", "("]) && parser.is_any(3, &[",", ")"]);
     if !is_except && !parser.peek().is("EXCLUDE") {
         return Ok(Vec::new());
@@ -105,9 +105,9 @@ fn excluded(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
     }
 }
 
-fn clauses(parser: &mut Parser<'_>, select: &mut Select) -> SqlResult<()> {
+fn parse_clauses(parser: &mut Parser<'_>, select: &mut Select) -> SqlResult<()> {
     if select.from.is_some() && !parser.ahead(2).is("AS") && parser.eat("WINDOW") {
-        select.window = Some(window(parser)?);
+        select.window = Some(parse_window(parser)?);
     }
     select.filter = condition(parser, "WHERE")?;
     select.group_by = group_by(parser)?;

@@ -6,7 +6,7 @@ use super::errors::too_deep;
 use crate::error::{Span, SqlResult};
 use crate::lexer::{Token, TokenKind};
 use crate::name::Name;
-use crate::parser::{BEGINNING, MAX_DEPTH, MAX_NESTING, Parser, TypeRegistry};
+use crate::parser::{START_SPAN, MAX_DEPTH, MAX_NESTING, Parser, TypeRegistry};
 
 /// The operators that ksqlDB's lexer does not read as one token, longest first.
 const OPERATORS: [&str; 8] = ["!~*", "->>", "!~", "~*", "::", "==", "~", "^"];
@@ -29,10 +29,10 @@ pub(crate) struct State {
 
 impl<'a> Parser<'a> {
     pub(super) fn for_query(text: &'a str, types: &'a dyn TypeRegistry) -> SqlResult<Self> {
-        let mut parser = Self::new(text, BEGINNING, types)?;
+        let mut parser = Self::new(text, START_SPAN, types)?;
         parser.is_standard = true;
-        parser.tokens = with_operators(text, &parser.tokens);
-        parser.standard.partners = partners(&parser.tokens);
+        parser.tokens = merge_operator_tokens(text, &parser.tokens);
+        parser.standard.partners = match_brackets(&parser.tokens);
         let qualifiers = parser.tokens.windows(3).filter(|tokens| !tokens[0].is(".") && tokens[2].is("."));
         parser.standard.qualifiers = qualifiers.map(|tokens| tokens[1].unquoted().to_ascii_uppercase()).collect();
         Ok(parser)
@@ -99,7 +99,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-fn with_operators<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'a>> {
+fn merge_operator_tokens<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'a>> {
     let (mut joined, mut index) = (Vec::with_capacity(tokens.len()), 0);
     while let Some(first) = tokens.get(index) {
         let start = first.place.start as usize;
@@ -116,7 +116,7 @@ fn with_operators<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'a>> {
     joined
 }
 
-fn partners(tokens: &[Token<'_>]) -> Vec<Option<usize>> {
+fn match_brackets(tokens: &[Token<'_>]) -> Vec<Option<usize>> {
     let (mut partners, mut open) = (vec![None; tokens.len()], Vec::new());
     for (position, token) in tokens.iter().enumerate() {
         match token.text {

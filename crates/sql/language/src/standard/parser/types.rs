@@ -8,7 +8,7 @@ use crate::parser::{Parser, integer, sql_type};
 use crate::standard::ast::{CastType, Expr, ExprKind};
 use crate::types::SqlType;
 
-const DECIMALS: [&str; 3] = ["DECIMAL", "NUMERIC", "DEC"];
+const DECIMAL_TYPE_NAMES: [&str; 3] = ["DECIMAL", "NUMERIC", "DEC"];
 
 /// The digits of the largest integer of 128 bits.
 const HUGEINT_DIGITS: u32 = 39;
@@ -31,7 +31,7 @@ fn built_in(name: &str) -> Option<SqlType> {
 }
 
 /// Looks up a `CREATE TYPE` type. It shadows built-in type names that ksqlDB lacks.
-fn registered(parser: &Parser<'_>, name: &str) -> Option<SqlType> {
+fn find_custom_type(parser: &Parser<'_>, name: &str) -> Option<SqlType> {
     parser.types.resolve(name).filter(|_| name != "DECIMAL" && SqlType::primitive(name).is_none())
 }
 
@@ -43,7 +43,7 @@ pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
         () => 1,
     };
     parser.ahead(words).kind == TokenKind::String
-        && (parser.is_any(0, &DECIMALS) || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
+        && (parser.is_any(0, &DECIMAL_TYPE_NAMES) || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
 }
 
 /// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` truncates.
@@ -62,11 +62,11 @@ pub(super) fn cast_to(parser: &mut Parser<'_>, value: Box<Expr>, is_try: bool, s
 pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
     let to = match () {
         () if parser.is_any(1, &["(", "ARRAY"]) || parser.is_at(1, &["[", "]"]) => None,
-        () if parser.is_any(0, &DECIMALS) => Some(CastType::AnyDecimal),
+        () if parser.is_any(0, &DECIMAL_TYPE_NAMES) => Some(CastType::AnyDecimal),
         () if parser.peek().is("INTERVAL") => Some(CastType::Interval),
         () => None,
     };
-    match to.filter(|_| registered(parser, &parser.peek().text.to_ascii_uppercase()).is_none()) {
+    match to.filter(|_| find_custom_type(parser, &parser.peek().text.to_ascii_uppercase()).is_none()) {
         Some(to) => {
             parser.advance();
             Ok(to)
@@ -86,17 +86,17 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
         parser.eat("PRECISION");
     }
     let parameters = parameters(parser)?;
-    if let Some(registered) = registered(parser, &name) {
+    if let Some(registered) = find_custom_type(parser, &name) {
         return Ok(registered);
     }
     let place = parser.since(start);
-    if DECIMALS.contains(&&*name) {
+    if DECIMAL_TYPE_NAMES.contains(&&*name) {
         return decimal(&parameters, place);
     }
     match (built_in(&name), parameters.first()) {
         (None, None) if matches!(&*name, "CHAR" | "CHARACTER") => Err(unsupported(place, &name, "Write TEXT.")),
-        (Some(SqlType::String), Some(length)) => Err(text_with_length(place, *length)),
-        (None, Some(length)) if matches!(&*name, "CHAR" | "CHARACTER") => Err(text_with_length(place, *length)),
+        (Some(SqlType::String), Some(length)) => Err(varchar_length_error(place, *length)),
+        (None, Some(length)) if matches!(&*name, "CHAR" | "CHARACTER") => Err(varchar_length_error(place, *length)),
         (None, _) => {
             let types =
                 "TEXT, BOOLEAN, INTEGER, BIGINT, DOUBLE, DECIMAL, DATE, TIME, TIMESTAMP, BYTES, ARRAY<...>, MAP<...> and STRUCT<...>";
@@ -107,12 +107,12 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
             "A time precision of fewer than 3 fractional digits",
             "Leave out the number, and use DATE_TRUNC('second', time).",
         )),
-        (Some(time @ (SqlType::Time | SqlType::Timestamp)), _) => with_zone(parser, time, start),
+        (Some(time @ (SqlType::Time | SqlType::Timestamp)), _) => parse_time_zone_suffix(parser, time, start),
         (Some(other), _) => Ok(other),
     }
 }
 
-fn text_with_length(place: Span, length: i64) -> SqlError {
+fn varchar_length_error(place: Span, length: i64) -> SqlError {
     unsupported(place, "A text type with a length", &format!("Use TEXT, and LEFT(text, {length}) to truncate."))
 }
 
@@ -133,7 +133,7 @@ fn decimal(parameters: &[i64], place: Span) -> SqlResult<SqlType> {
     decimal.map_err(|error| invalid(place, &error.message))
 }
 
-fn with_zone(parser: &mut Parser<'_>, time: SqlType, start: Span) -> SqlResult<SqlType> {
+fn parse_time_zone_suffix(parser: &mut Parser<'_>, time: SqlType, start: Span) -> SqlResult<SqlType> {
     let has_zone = !parser.eat_all(&["WITHOUT", "TIME", "ZONE"]) && parser.eat_all(&["WITH", "TIME", "ZONE"]);
     if has_zone && time == SqlType::Time {
         return Err(unsupported(parser.since(start), "TIME WITH TIME ZONE", "Write TIME or TIMESTAMP."));

@@ -13,10 +13,10 @@ const RESERVED: [&str; 23] = [
 ];
 
 /// The words that need `AS` to be the alias of a table. ksqlDB reserves them.
-const NO_ALIASES: [&str; 11] = ["BY", "FULL", "GROUP", "INNER", "LEFT", "LIMIT", "OUTER", "RIGHT", "WINDOW", "WITH", "WITHIN"];
+const ALIASES_REQUIRING_AS: [&str; 11] = ["BY", "FULL", "GROUP", "INNER", "LEFT", "LIMIT", "OUTER", "RIGHT", "WINDOW", "WITH", "WITHIN"];
 
 /// DuckDB's kinds of join, which would otherwise be the alias of the left table in an inner join.
-pub(super) const OTHER_JOINS: [&str; 4] = ["ANTI", "ASOF", "POSITIONAL", "SEMI"];
+pub(super) const DUCKDB_JOIN_WORDS: [&str; 4] = ["ANTI", "ASOF", "POSITIONAL", "SEMI"];
 
 pub(super) const JOIN_WORDS: [&str; 6] = ["JOIN", "INNER", "LEFT", "RIGHT", "FULL", "OUTER"];
 
@@ -79,13 +79,13 @@ impl Parser<'_> {
     /// Returns whether the next word, which follows a table or a selected column, is its alias.
     fn is_at_bare_alias(&self) -> bool {
         let word = self.peek();
-        let is_join = self.is_any(0, &["CROSS", "NATURAL"]) || self.is_any(0, &OTHER_JOINS);
+        let is_join = self.is_any(0, &["CROSS", "NATURAL"]) || self.is_any(0, &DUCKDB_JOIN_WORDS);
         let is_keyword = match () {
             () if is_join => self.is_any(1, &JOIN_WORDS) && !self.standard.qualifiers.contains(&word.text.to_ascii_uppercase()),
             () if word.is("USING") => self.ahead(1).is("("),
             () if word.is("EMIT") => self.is_any(1, &["CHANGES", "FINAL"]),
             () if word.is("QUALIFY") => !self.can_follow_alias(1),
-            () => self.is_any(0, &NO_ALIASES) || self.continues_query(0),
+            () => self.is_any(0, &ALIASES_REQUIRING_AS) || self.continues_query(0),
         };
         self.is_name(0) && !is_keyword
     }

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_balance::marks::{self, LISTS};
-use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, StoredReplica};
-use ottla_cli::brokers::Registered;
+use ottla_balance::throttle_markers::{self, REPLICA_LIST_CONFIGS};
+use ottla_balance::{Broker, Cause, Cluster, Directory, ProduceRateMeter, PartitionName, Partition, StoredReplica};
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
 use ottla_wire::common::pattern::Pattern;
@@ -21,19 +21,19 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Request;
 use crate::cluster::throttles::Throttles;
-use crate::moves::disks::counted_size;
+use crate::moves::disks::clamp_size;
 use crate::moves::guard;
 use crate::moves::stalls::MIN_ISR;
 
 /// The default timeout for a broker's sizes or offsets. `--timeout` overrides it.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the configs of topics and the offsets are read again.
-const REFRESH: Duration = Duration::from_secs(10);
-/// A one-shot run samples offsets for this long, or longer if writes reach `BUSY_RATE` bytes a second.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+/// A one-shot run samples offsets for this long, or longer if writes reach `BUSY_BYTES_PER_SEC` bytes a second.
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
-const BUSY_RATE: u64 = 64 << 10;
+const BUSY_BYTES_PER_SEC: u64 = 64 << 10;
 
-const TIERED: &str = "remote.storage.enable";
+const TIERED_CONFIG: &str = "remote.storage.enable";
 
 type Directories = BTreeMap<String, LogDirDescription>;
 
@@ -45,7 +45,7 @@ struct TopicRules {
     unthrottled: Option<Cause>,
 }
 
-const UNREADABLE: TopicRules = TopicRules { min_isr: 0, is_tiered: false, unthrottled: Some(Cause::Unreadable) };
+const FALLBACK_RULES: TopicRules = TopicRules { min_isr: 0, is_tiered: false, unthrottled: Some(Cause::Unreadable) };
 
 pub(super) struct StateCollector {
     began: Instant,
@@ -53,13 +53,13 @@ pub(super) struct StateCollector {
     excluded: Vec<Pattern>,
     broker_timeout: Duration,
     rules: BTreeMap<String, TopicRules>,
-    meter: Meter,
+    meter: ProduceRateMeter,
     refreshed: Option<Instant>,
     /// The live brokers in the last snapshot.
     pub(super) running: BTreeSet<i32>,
 }
 
-pub(super) fn topic_partition(name: &Name) -> TopicPartition {
+pub(super) fn topic_partition(name: &PartitionName) -> TopicPartition {
     TopicPartition::new(&*name.topic, name.partition)
 }
 
@@ -72,7 +72,7 @@ impl StateCollector {
             excluded: request.excluded.iter().map(|(_, pattern)| pattern.clone()).collect(),
             broker_timeout,
             rules: BTreeMap::new(),
-            meter: Meter::default(),
+            meter: ProduceRateMeter::default(),
             refreshed: None,
             running: BTreeSet::new(),
         }
@@ -93,18 +93,18 @@ impl StateCollector {
             return Ok(cluster);
         }
         sleep(SAMPLE_TIME).await;
-        self.measure(admin, &cluster).await;
-        if cluster.partitions().iter().map(|it| self.meter.rate(&it.name)).fold(0, u64::saturating_add) < BUSY_RATE {
+        self.measure_traffic(admin, &cluster).await;
+        if cluster.partitions().iter().map(|it| self.meter.rate(&it.name)).fold(0, u64::saturating_add) < BUSY_BYTES_PER_SEC {
             return Ok(cluster);
         }
         drop(cluster);
-        sleep(REFRESH - SAMPLE_TIME).await;
+        sleep(REFRESH_INTERVAL - SAMPLE_TIME).await;
         self.refreshed = None;
         self.look(admin, throttles).await
     }
 
     pub(super) async fn look(&mut self, admin: &Admin, throttles: &Throttles) -> anyhow::Result<Cluster> {
-        let registered = Registered::of(admin).await?;
+        let registered = RegisteredBrokers::fetch(admin).await?;
         self.running = registered.running();
         let mut directories = self.directories(admin).await;
         // The metadata does not say which replicas a move adds, and a move may begin or end meanwhile.
@@ -112,9 +112,9 @@ impl StateCollector {
         let placements = guard::placements(admin).await?;
         let metadata = admin.cluster().metadata();
         under_way.append(&mut admin.list_partition_reassignments(None).await?);
-        guard::check_listed(&registered, &placements, &[])?;
+        guard::check_brokers_listed(&registered, &placements, &[])?;
 
-        let is_due = self.refreshed.is_none_or(|at| at.elapsed() >= REFRESH);
+        let is_due = self.refreshed.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
         let topics = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
         self.read_rules(admin, topics, is_due).await?;
         let mut shifts: BTreeMap<&TopicPartition, Vec<i32>> = BTreeMap::new();
@@ -131,10 +131,10 @@ impl StateCollector {
             if *topic != *key.topic {
                 (topic, is_excluded) = (key.topic.as_str().into(), self.excludes(&key.topic));
             }
-            let TopicRules { min_isr, unthrottled, .. } = self.rules.get(&key.topic).copied().unwrap_or(UNREADABLE);
+            let TopicRules { min_isr, unthrottled, .. } = self.rules.get(&key.topic).copied().unwrap_or(FALLBACK_RULES);
             let described = metadata.topic(&key.topic).and_then(|it| it.partitions.get(usize::try_from(key.partition).ok()?));
             let mut partition = Partition {
-                name: Name { topic: Arc::clone(&topic), partition: key.partition },
+                name: PartitionName { topic: Arc::clone(&topic), partition: key.partition },
                 replicas: placement.replicas,
                 leader: placement.leader,
                 isr: placement.isr,
@@ -144,11 +144,11 @@ impl StateCollector {
                 is_excluded,
                 ..Partition::default()
             };
-            partition.is_marked = shifts.get(key).is_some_and(|brokers| brokers.iter().all(|id| throttles.has_marked(key, *id)));
+            partition.is_marked = shifts.get(key).is_some_and(|brokers| brokers.iter().all(|id| throttles.owns_throttle(key, *id)));
             if let Some(it) = under_way.get(key) {
                 let without = |left_out: &[i32]| it.replicas.iter().copied().filter(|id| !left_out.contains(id)).collect::<Vec<_>>();
                 (partition.replicas, partition.target) = (without(&it.adding_replicas), Some(without(&it.removing_replicas)));
-                partition.is_marked = !it.adding_replicas.is_empty() && it.adding_replicas.iter().all(|id| throttles.has_marked(key, *id));
+                partition.is_marked = !it.adding_replicas.is_empty() && it.adding_replicas.iter().all(|id| throttles.owns_throttle(key, *id));
             }
             partitions.push(partition);
         }
@@ -160,7 +160,7 @@ impl StateCollector {
             cluster.add(broker.id, Broker { rack, is_running: !broker.is_fenced, is_cordoned: false, directories });
         }
         if is_due {
-            self.measure(admin, &cluster).await;
+            self.measure_traffic(admin, &cluster).await;
             self.refreshed = Some(Instant::now());
         }
         cluster.set_rates(&|name| self.meter.rate(name));
@@ -183,7 +183,7 @@ impl StateCollector {
         self.rules.retain(|topic, _| !is_due && topics.contains(topic.as_str()));
         let unread: Vec<ConfigResource> =
             topics.into_iter().filter(|it| !self.rules.contains_key(*it)).map(ConfigResource::topic).collect();
-        let names = [MIN_ISR, TIERED, LISTS[0], LISTS[1]].map(str::to_owned);
+        let names = [MIN_ISR, TIERED_CONFIG, REPLICA_LIST_CONFIGS[0], REPLICA_LIST_CONFIGS[1]].map(str::to_owned);
         for (topic, configs) in admin.describe_configs(&unread, Some(names.as_slice()), false, false).await {
             let configs = match configs {
                 Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::TopicAuthorizationFailed) => continue,
@@ -191,17 +191,17 @@ impl StateCollector {
             };
             let value =
                 |name: &str| configs.iter().find(|it| it.name == name).and_then(|it| it.value.as_deref()).unwrap_or_default().trim();
-            let unthrottled = LISTS.into_iter().any(|list| marks::is_all(value(list))).then_some(Cause::ThrottlesAll);
+            let unthrottled = REPLICA_LIST_CONFIGS.into_iter().any(|list| throttle_markers::is_wildcard(value(list))).then_some(Cause::ThrottlesAll);
             self.rules.insert(
                 topic.name,
-                TopicRules { min_isr: value(MIN_ISR).parse().unwrap_or(0), is_tiered: value(TIERED) == "true", unthrottled },
+                TopicRules { min_isr: value(MIN_ISR).parse().unwrap_or(0), is_tiered: value(TIERED_CONFIG) == "true", unthrottled },
             );
         }
         Ok(())
     }
 
     /// Feeds the leaders' log end offsets to the traffic meter.
-    async fn measure(&mut self, admin: &Admin, cluster: &Cluster) {
+    async fn measure_traffic(&mut self, admin: &Admin, cluster: &Cluster) {
         let written = || cluster.partitions().iter().filter(|it| it.size > 0 && it.leader.is_some_and(|id| cluster.is_running(id)));
         let start = |it: &Partition| match self.rules.get(&*it.name.topic) {
             Some(TopicRules { is_tiered: true, .. }) => OffsetSpec::EarliestLocal,
@@ -225,7 +225,7 @@ impl StateCollector {
 
 fn directory(cluster: &Cluster, path: String, it: LogDirDescription) -> Directory {
     let replicas = it.replicas.into_iter().filter_map(|(key, it)| {
-        Some(StoredReplica { partition: cluster.position(&key.topic, key.partition)?, size: counted_size(it.size), is_future: it.is_future })
+        Some(StoredReplica { partition: cluster.position(&key.topic, key.partition)?, size: clamp_size(it.size), is_future: it.is_future })
     });
     let space = it.total_bytes.zip(it.usable_bytes).map(|(total, usable)| (total.unsigned_abs(), usable.unsigned_abs()));
     Directory { path, space, is_offline: it.error.is_some(), is_cordoned: it.is_cordoned, replicas: replicas.collect() }

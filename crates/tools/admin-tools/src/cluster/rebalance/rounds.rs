@@ -7,9 +7,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
-use ottla_balance::json::of_move;
-use ottla_balance::{Balancer, Cause, Event, Move, Round, Timers};
-use ottla_cli::brokers::Registered;
+use ottla_balance::json::move_to_json;
+use ottla_balance::{Balancer, Cause, Event, Move, RoundOutput, ActionDelays};
+use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, printable};
 use ottla_cli::session::Session;
@@ -27,16 +27,16 @@ use super::show;
 use super::collector::{StateCollector, topic_partition};
 use crate::cluster::resize::RESUME_HINT;
 use crate::cluster::throttles::Throttles;
-use crate::counts::counted;
-use crate::moves::progress::{Copied, Progress};
-use crate::moves::start::{PAUSE, start};
+use crate::counts::pluralize;
+use crate::moves::progress::{CopyProgress, Progress};
+use crate::moves::start::{RETRY_DELAY, start};
 use crate::moves::summary;
 
-const BUSY_INTERVAL: Duration = Timers::BUSY_PAUSE;
+const BUSY_INTERVAL: Duration = ActionDelays::BUSY_ROUND_INTERVAL;
 
 /// How often a one-shot run retries a round once moves have started. A broker failure fails the
 /// round, and the next one must cancel the moves to that broker.
-const RETRIES: usize = 2;
+const MAX_ROUND_RETRIES: usize = 2;
 
 pub(super) struct BalancerLoop {
     survey: StateCollector,
@@ -69,7 +69,7 @@ fn is_permanent(error: &anyhow::Error) -> bool {
 
 impl BalancerLoop {
     pub(super) fn new(survey: StateCollector, balancer: Balancer, throttles: Throttles, moves: usize) -> BalancerLoop {
-        let (progress, given_up) = (Progress::of(moves), Vec::new());
+        let (progress, given_up) = (Progress::new(moves), Vec::new());
         BalancerLoop {
             survey,
             balancer,
@@ -87,12 +87,12 @@ impl BalancerLoop {
     }
 
     /// Runs rounds until the plan of a one-shot run is complete.
-    pub(super) async fn until_done(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<()> {
+    pub(super) async fn run_until_done(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<()> {
         let (mut failures, mut has_told) = (0, session.quiet());
         loop {
             let pause = match self.round(session, admin).await.inspect_err(|_| self.progress.hide()) {
                 Ok(pause) => pause,
-                Err(error) if is_permanent(&error) || failures == RETRIES || !self.has_set_rates => return Err(error),
+                Err(error) if is_permanent(&error) || failures == MAX_ROUND_RETRIES || !self.has_set_rates => return Err(error),
                 Err(error) => {
                     session.warn(format_args!("a rebalance round failed and will be retried: {}", one_line(&error)));
                     failures += 1;
@@ -119,9 +119,9 @@ impl BalancerLoop {
     }
 
     /// Runs rounds until one fails with a non-retriable error.
-    pub(super) async fn run_forever(&mut self, session: &mut Session, admin: &Admin, timers: Timers) -> anyhow::Error {
+    pub(super) async fn run_forever(&mut self, session: &mut Session, admin: &Admin, timers: ActionDelays) -> anyhow::Error {
         self.is_logging = true;
-        let (idle_pause, mut told) = (timers.idle_pause(), None);
+        let (idle_interval, mut told) = (timers.idle_interval(), None);
         loop {
             match self.round(session, admin).await {
                 Ok(pause) => {
@@ -130,7 +130,7 @@ impl BalancerLoop {
                     }
                     sleep(pause).await;
                     if self.balancer.is_idle() {
-                        self.rest(admin, idle_pause.saturating_sub(pause)).await;
+                        self.sleep_until_due(admin, idle_interval.saturating_sub(pause)).await;
                     }
                 }
                 Err(error) if is_permanent(&error) => return error,
@@ -148,10 +148,10 @@ impl BalancerLoop {
     }
 
     /// Sleeps for `time`, or until a balancer timer expires or a broker starts or stops.
-    async fn rest(&self, admin: &Admin, time: Duration) {
+    async fn sleep_until_due(&self, admin: &Admin, time: Duration) {
         let now = self.survey.now();
         let end = self.balancer.next_timer(self.last_round_at).map_or(now + time, |at| at.min(now + time));
-        while self.survey.now() < end && Registered::of(admin).await.is_ok_and(|it| it.running() == self.survey.running) {
+        while self.survey.now() < end && RegisteredBrokers::fetch(admin).await.is_ok_and(|it| it.running() == self.survey.running) {
             sleep(end.saturating_sub(self.survey.now()).min(2 * BUSY_INTERVAL)).await;
         }
     }
@@ -169,10 +169,10 @@ impl BalancerLoop {
         let began = Instant::now();
         let cluster = self.survey.look(admin, &self.throttles).await.inspect_err(|_| self.balancer.reset_timers())?;
         self.last_round_at = self.survey.now();
-        let Round { cancel, take_back, begin, elect, events, has_other_moves } = self.balancer.round(self.last_round_at, &cluster);
+        let RoundOutput { cancel, take_back, begin, elect, events, has_other_moves } = self.balancer.round(self.last_round_at, &cluster);
         drop(cluster);
         // A large cluster responds more slowly, so poll it less often.
-        let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_INTERVAL } else { PAUSE }.max(began.elapsed());
+        let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_INTERVAL } else { RETRY_DELAY }.max(began.elapsed());
         self.has_other_moves = has_other_moves;
         self.report_event(session, events)?;
         // A timed-out request may have started its move, so keep the markers for the next round.
@@ -185,7 +185,7 @@ impl BalancerLoop {
             let order = |(name, broker_id, path)| (TopicPartitionReplica { topic_partition: topic_partition(&name), broker_id }, path);
             admin.alter_replica_log_dirs(&take_back.into_iter().map(order).collect_map()).await;
         }
-        self.begin(session, admin, &begin).await?;
+        self.start_moves(session, admin, &begin).await?;
         if !elect.is_empty() {
             let partitions: Vec<TopicPartition> = elect.iter().map(topic_partition).collect();
             admin.elect_leaders(ElectionType::Preferred, Some(partitions.as_slice())).await?;
@@ -196,10 +196,10 @@ impl BalancerLoop {
         Ok(pause)
     }
 
-    async fn begin(&mut self, session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
+    async fn start_moves(&mut self, session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
         let reassigned = moves.iter().filter(|it| it.from != it.to);
         let mut reassigned: Vec<summary::Move> =
-            reassigned.map(|it| summary::Move::of_unknown_size(topic_partition(&it.name), it.from.clone(), it.to.clone())).collect();
+            reassigned.map(|it| summary::Move::with_unknown_size(topic_partition(&it.name), it.from.clone(), it.to.clone())).collect();
         let (mut directories, mut shifts) = (BTreeMap::new(), Vec::new());
         for (one, copy) in moves.iter().flat_map(|one| one.copies.iter().map(move |copy| (one, copy))) {
             directories.extend(copy.directory.clone().map(|path| (replica(one, copy.broker), path)));
@@ -236,7 +236,7 @@ impl BalancerLoop {
         }
         for one in moves {
             match refusals.get(&topic_partition(&one.name)) {
-                None => self.log(session, "begun", of_move(one), &format!("{} begins: {}", one.name, show::words(one)))?,
+                None => self.log(session, "begun", move_to_json(one), &format!("{} begins: {}", one.name, show::describe_move(one)))?,
                 Some(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => return Err(error.clone().into()),
                 Some(error) => {
                     self.balancer.refused(self.survey.now(), &one.name);
@@ -262,13 +262,13 @@ impl BalancerLoop {
                 Event::GivenUp(..) => {}
                 Event::Planned { moves, bytes } => {
                     self.progress.hide();
-                    self.progress = Progress::of(self.balancer.running().count() + self.balancer.waiting().len());
-                    let text = format!("a plan changes {}, and copies {}", counted(*moves, "partition"), HumanBytes(*bytes));
+                    self.progress = Progress::new(self.balancer.running().count() + self.balancer.waiting().len());
+                    let text = format!("a plan changes {}, and copies {}", pluralize(*moves, "partition"), HumanBytes(*bytes));
                     self.log(session, "planned", json!({"moves": moves, "bytes": bytes}), &text)?;
                 }
                 Event::Done(one) => {
                     self.done += 1;
-                    self.log(session, "done", of_move(one), &format!("{} is done", one.name))?;
+                    self.log(session, "done", move_to_json(one), &format!("{} is done", one.name))?;
                 }
                 Event::Hindered(it) => self.log(session, "unmended", show::blocker_json(it), &show::with_advice(it, it.cause))?,
                 Event::Stalled { name, needs } => {
@@ -329,7 +329,7 @@ impl BalancerLoop {
             moving += 1;
             for (at, copy) in one.copies.iter().enumerate() {
                 let done = copied.get(at).copied().unwrap_or(0);
-                copies.insert(replica(one, copy.broker), Copied { done, total: one.size.max(done) });
+                copies.insert(replica(one, copy.broker), CopyProgress { done, total: one.size.max(done) });
             }
         }
         // The event log already has a line per move, so it needs no periodic progress lines.

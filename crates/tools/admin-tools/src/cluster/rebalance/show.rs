@@ -5,19 +5,19 @@ use std::fmt::Display;
 use std::io::Write;
 
 use indicatif::HumanBytes;
-use ottla_balance::json::{of_hindrance, of_move};
-use ottla_balance::{Cause, Cluster, PlanProblem, Measure, Move, Plan, BrokerLoad};
+use ottla_balance::json::{problem_to_json, move_to_json};
+use ottla_balance::{Cause, Cluster, PlanProblem, LoadMetric, Move, Plan, BrokerLoad};
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
 use serde_json::{Value, json};
 
-use crate::moves::ids;
+use crate::moves::format_ids;
 use crate::moves::summary::Cost;
 
 /// The maximum number of moves listed before the confirmation prompt.
-const MAX_LISTED: usize = 20;
+const MAX_MOVES_LISTED: usize = 20;
 
-pub(super) fn cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Cost {
+pub(super) fn estimate_cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Cost {
     // Bytes to transfer, keyed by (broker, is sender).
     let mut sums: BTreeMap<(i32, bool), u64> = BTreeMap::new();
     for one in &plan.moves {
@@ -35,8 +35,8 @@ pub(super) fn with_advice(message: &dyn Display, cause: Cause) -> String {
     cause.advice().map_or_else(|| message.to_string(), |advice| format!("{message}; {advice}"))
 }
 
-pub(super) fn words(one: &Move) -> String {
-    format!("from {} to {}, {} to copy ({})", ids(&one.from), one.destinations(), HumanBytes(one.bytes()), one.reason)
+pub(super) fn describe_move(one: &Move) -> String {
+    format!("from {} to {}, {} to copy ({})", format_ids(&one.from), one.destinations(), HumanBytes(one.bytes()), one.reason)
 }
 
 fn moves_table(moves: &[Move]) -> Table {
@@ -50,25 +50,25 @@ fn moves_table(moves: &[Move]) -> Table {
     ]);
     for it in moves {
         let (topic, bytes) = (TableCell::from(&it.name.topic), HumanBytes(it.bytes()));
-        table.row([topic, it.name.partition.into(), ids(&it.from).into(), it.destinations().into(), bytes.into(), it.reason.into()]);
+        table.row([topic, it.name.partition.into(), format_ids(&it.from).into(), it.destinations().into(), bytes.into(), it.reason.into()]);
     }
     table
 }
 
 fn brokers_table(shares: &[BrokerLoad]) -> Table {
-    let has_traffic = shares.iter().any(|it| it.load(Measure::Traffic) != [0, 0]);
+    let has_traffic = shares.iter().any(|it| it.load(LoadMetric::Traffic) != [0, 0]);
     let mut columns = vec![number("BROKER"), number("SIZE"), number("REPLICAS"), number("LEADERS")];
     columns.extend(has_traffic.then(|| number("WRITES/S").optional()));
     let mut table = Table::new(columns);
     for it in shares {
-        let both = |measure: Measure| {
-            let is_count = matches!(measure, Measure::Replicas | Measure::Leaders);
+        let both = |measure: LoadMetric| {
+            let is_count = matches!(measure, LoadMetric::Replicas | LoadMetric::Leaders);
             TableCell::from(
                 it.load(measure).map(|load| if is_count { load.to_string() } else { HumanBytes(load).to_string() }).join(" -> "),
             )
         };
-        let mut row = vec![TableCell::from(it.broker), both(Measure::Bytes), both(Measure::Replicas), both(Measure::Leaders)];
-        row.extend(has_traffic.then(|| both(Measure::Traffic)));
+        let mut row = vec![TableCell::from(it.broker), both(LoadMetric::Bytes), both(LoadMetric::Replicas), both(LoadMetric::Leaders)];
+        row.extend(has_traffic.then(|| both(LoadMetric::Traffic)));
         table.row(row);
     }
     table
@@ -92,9 +92,9 @@ pub(super) fn preview(session: &mut Session, plan: &Plan, cost: &Cost, resumes: 
 }
 
 /// Prints the plan on standard error before the confirmation prompt.
-pub(super) fn announce(session: &mut Session, plan: &Plan, cost: &Cost) -> anyhow::Result<()> {
+pub(super) fn print_plan(session: &mut Session, plan: &Plan, cost: &Cost) -> anyhow::Result<()> {
     if !plan.moves.is_empty() && !session.quiet() {
-        let (shown, others) = plan.moves.split_at(plan.moves.len().min(MAX_LISTED));
+        let (shown, others) = plan.moves.split_at(plan.moves.len().min(MAX_MOVES_LISTED));
         let [moves, brokers] = [moves_table(shown), brokers_table(&plan.shares)].map(|table| table.render(session.width(), false));
         let more = if others.is_empty() { String::new() } else { format!("and {} more, which --dry-run lists\n", others.len()) };
         writeln!(session.err, "{moves}{more}\n{brokers}{}", cost.line())?;
@@ -104,20 +104,20 @@ pub(super) fn announce(session: &mut Session, plan: &Plan, cost: &Cost) -> anyho
 }
 
 pub(super) fn blocker_json(it: &PlanProblem) -> Value {
-    of_hindrance(it, it.cause.advice().as_deref())
+    problem_to_json(it, it.cause.advice().as_deref())
 }
 
 /// Returns the result as JSON. Its `plan` key has a superset of the fields of `add-broker`'s.
 pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
     let broker = |it: &BrokerLoad| {
         let [before, after] = [0, 1].map(|at| {
-            let load = |measure: Measure| it.load(measure)[at];
+            let load = |measure: LoadMetric| it.load(measure)[at];
             json!({
-                "bytes": load(Measure::Bytes),
-                "replicas": load(Measure::Replicas),
-                "leaders": load(Measure::Leaders),
-                "bytesPerSecond": load(Measure::Traffic),
-                "leaderBytesPerSecond": load(Measure::LeaderTraffic),
+                "bytes": load(LoadMetric::Bytes),
+                "replicas": load(LoadMetric::Replicas),
+                "leaders": load(LoadMetric::Leaders),
+                "bytesPerSecond": load(LoadMetric::Traffic),
+                "leaderBytesPerSecond": load(LoadMetric::LeaderTraffic),
             })
         });
         json!({"nodeId": it.broker, "before": before, "after": after})
@@ -128,7 +128,7 @@ pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
             "bytes": cost.bytes,
             "estimatedSeconds": cost.estimated_seconds(),
             "brokers": plan.shares.iter().map(broker).collect::<Vec<Value>>(),
-            "moves": plan.moves.iter().map(of_move).collect::<Vec<Value>>(),
+            "moves": plan.moves.iter().map(move_to_json).collect::<Vec<Value>>(),
         },
         "unmended": plan.problems.iter().map(blocker_json).collect::<Vec<Value>>(),
     })

@@ -2,7 +2,7 @@
 //!
 //! Source: `ConsumerGroupCommand.printMembers`.
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, number, or_missing, pad, text, widest};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, number, or_dash, pad, text, max_width};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
@@ -38,15 +38,15 @@ pub(crate) struct GroupMembers {
 /// Formats a group's members as Kafka's tool does. The heading is printed even if there are none.
 pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
     let members = &group.members;
-    let group_width = if members.is_empty() { 15 } else { widest([group.group.as_str()], 15) };
-    let consumer_width = widest(members.iter().map(|it| it.consumer_id.as_str()), 15);
-    let instance_width = widest(members.iter().filter_map(|it| it.group_instance_id.as_deref()), 17);
-    let host_width = widest(members.iter().map(|it| it.host.as_str()), 15);
-    let client_width = widest(members.iter().map(|it| it.client_id.as_str()), 15);
+    let group_width = if members.is_empty() { 15 } else { max_width([group.group.as_str()], 15) };
+    let consumer_width = max_width(members.iter().map(|it| it.consumer_id.as_str()), 15);
+    let instance_width = max_width(members.iter().filter_map(|it| it.group_instance_id.as_deref()), 17);
+    let host_width = max_width(members.iter().map(|it| it.host.as_str()), 15);
+    let client_width = max_width(members.iter().map(|it| it.client_id.as_str()), 15);
     let assignments: Vec<(String, String)> =
         members.iter().map(|it| (assignment_text(&it.assignment), assignment_text(&it.target_assignment))).collect();
-    let current_width = widest(assignments.iter().map(|(current, _)| current.as_str()), 20);
-    let target_width = widest(assignments.iter().map(|(_, target)| target.as_str()), 20);
+    let current_width = max_width(assignments.iter().map(|(current, _)| current.as_str()), 20);
+    let target_width = max_width(assignments.iter().map(|(_, target)| target.as_str()), 20);
     let with_instance = members.iter().any(|it| it.group_instance_id.as_deref().is_some_and(|id| !id.is_empty()));
     let migrating = members.iter().any(|it| it.upgraded == Some(true)) && members.iter().any(|it| it.upgraded == Some(false));
     let line = |cells: [&str; 11]| {
@@ -96,11 +96,11 @@ pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
             &member.host,
             &member.client_id,
             &member.assignment.len().to_string(),
-            &or_missing(&member.current_epoch),
+            &or_dash(&member.current_epoch),
             current,
-            &or_missing(&member.target_epoch),
+            &or_dash(&member.target_epoch),
             target,
-            &or_missing(&member.upgraded),
+            &or_dash(&member.upgraded),
         ]));
     }
     lines

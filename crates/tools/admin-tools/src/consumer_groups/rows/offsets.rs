@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, number, or_missing, pad, paint, pieces, printable, text, widest, wrapped};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, number, or_dash, pad, paint, split_by_width, printable, text, max_width, wrap_words};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 use serde::Serialize;
@@ -83,9 +83,9 @@ pub(crate) fn partitions(group: &GroupStatus, kafkas_order: bool) -> Vec<&(Topic
 /// Formats a group's offsets as Kafka's tool does: a line break precedes each line, and another one
 /// ends the block.
 pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> String {
-    let group_width = widest([group.group], 15);
+    let group_width = max_width([group.group], 15);
     let column =
-        |value: fn(&PartitionOffsets<'a>) -> Option<&'a str>| widest(group.partitions.iter().map(|row| value(row).unwrap_or(MISSING)), 15);
+        |value: fn(&PartitionOffsets<'a>) -> Option<&'a str>| max_width(group.partitions.iter().map(|row| value(row).unwrap_or(MISSING)), 15);
     let (topic_width, consumer_width, host_width) = (column(|row| Some(row.topic)), column(|row| row.consumer_id), column(|row| row.host));
     let line = |cells: [&str; 10]| {
         let widths = [group_width, topic_width, 10, 15, 15, 15, 15, consumer_width, host_width, 0];
@@ -110,10 +110,10 @@ pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> Stri
             group.group,
             row.topic,
             &row.partition.to_string(),
-            &or_missing(&row.leader_epoch),
-            &or_missing(&row.current_offset),
-            &or_missing(&row.log_end_offset),
-            &or_missing(&row.lag),
+            &or_dash(&row.leader_epoch),
+            &or_dash(&row.current_offset),
+            &or_dash(&row.log_end_offset),
+            &or_dash(&row.lag),
             row.consumer_id.unwrap_or(MISSING),
             row.host.unwrap_or(MISSING),
             row.client_id.unwrap_or(MISSING),
@@ -133,8 +133,8 @@ pub(crate) fn status_text(group: &GroupStatus, width: Option<usize>, color: bool
             "warning" => Tone::Warning,
             _ => Tone::Quiet,
         };
-        let lines = wrapped(printable(&format!("{} {}", note.message, note.advice)).trim_end(), width);
-        text.extend(lines.iter().flat_map(|line| pieces(line, width)).map(|line| format!("  {}\n", paint(&line, tone, color))));
+        let lines = wrap_words(printable(&format!("{} {}", note.message, note.advice)).trim_end(), width);
+        text.extend(lines.iter().flat_map(|line| split_by_width(line, width)).map(|line| format!("  {}\n", paint(&line, tone, color))));
     }
     text
 }
@@ -166,20 +166,20 @@ pub(crate) fn offsets_table(group: &GroupStatus, rows: &[&(TopicPartition, Parti
         add([
             (&partition.topic).into(),
             partition.partition.into(),
-            or_missing(&it.position.committed).into(),
-            or_missing(&it.position.log.end).into(),
-            TableCell::toned(or_missing(&lag), lag_tone(lag)),
-            or_missing(&lag.and(it.position.lag_ms(group.sampled_ms)).map(duration_text)).into(),
+            or_dash(&it.position.committed).into(),
+            or_dash(&it.position.log.end).into(),
+            TableCell::with_tone(or_dash(&lag), lag_tone(lag)),
+            or_dash(&lag.and(it.position.lag_ms(group.sampled_ms)).map(duration_text)).into(),
             it.position.deleted().into(),
-            or_missing(&member.map(|member| &member.id)).into(),
-            or_missing(&member.map(|member| &member.host)).into(),
-            or_missing(&member.map(|member| &member.client_id)).into(),
+            or_dash(&member.map(|member| &member.id)).into(),
+            or_dash(&member.map(|member| &member.host)).into(),
+            or_dash(&member.map(|member| &member.client_id)).into(),
         ]);
     }
     if rows.len() > 1 {
         let mut total: [TableCell; 10] = Default::default();
-        total[0] = TableCell::toned("TOTAL", Tone::Quiet);
-        total[4] = TableCell::toned(group.lag().text(), lag_tone(group.lag().total));
+        total[0] = TableCell::with_tone("TOTAL", Tone::Quiet);
+        total[4] = TableCell::with_tone(group.lag().text(), lag_tone(group.lag().total));
         total[6] = group.deleted().into();
         add(total);
     }

@@ -2,7 +2,7 @@
 //!
 //! Source: `ConsumerGroupCommand.printStates`, `printGroupInfo`.
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, number, or_missing, pad, text, widest};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, number, or_dash, pad, text, max_width};
 use serde::Serialize;
 
 use crate::group_tools::list::GroupListing;
@@ -23,7 +23,7 @@ pub(crate) struct GroupState {
 
 /// Formats the list of groups as Kafka's tool does, with their types or states if requested.
 pub(crate) fn list_plain(groups: &[GroupListing], with_type: bool, with_state: bool) -> String {
-    let group_width = widest(groups.iter().map(|group| group.group.as_str()), 15) + 10;
+    let group_width = max_width(groups.iter().map(|group| group.group.as_str()), 15) + 10;
     let line = |group: &str, group_type: &str, state: &str| {
         let mut cells = vec![(group, group_width)];
         if with_type {
@@ -45,7 +45,7 @@ pub(crate) fn list_plain(groups: &[GroupListing], with_type: bool, with_state: b
 pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
     let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
     let line = |cells: [&str; 7]| {
-        let widths = [widest([group.group.as_str()], 15), widest([coordinator.as_str()], 25), 20, 20, 15, 25, 0];
+        let widths = [max_width([group.group.as_str()], 15), max_width([coordinator.as_str()], 25), 20, 20, 15, 25, 0];
         let shown: Vec<(&str, usize)> =
             cells.into_iter().zip(widths).enumerate().filter(|&(at, _)| verbose || !(4..6).contains(&at)).map(|(_, cell)| cell).collect();
         format!("\n{}", pad(&shown))
@@ -57,8 +57,8 @@ pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
         &coordinator,
         group.assignment_strategy.as_deref().filter(|name| !name.is_empty()).unwrap_or(MISSING),
         &group.state,
-        &or_missing(&group.group_epoch),
-        &or_missing(&group.target_assignment_epoch),
+        &or_dash(&group.group_epoch),
+        &or_dash(&group.target_assignment_epoch),
         &group.member_count.to_string(),
     ]));
     lines.push('\n');
@@ -78,8 +78,8 @@ pub(crate) fn state_table(groups: &[GroupState]) -> Table {
         table.row([
             TableCell::from(&group.group),
             format!("{} ({})", group.coordinator, group.coordinator_id).into(),
-            or_missing(&group.assignment_strategy).into(),
-            TableCell::toned(&group.state, tone),
+            or_dash(&group.assignment_strategy).into(),
+            TableCell::with_tone(&group.state, tone),
             group.member_count.into(),
         ]);
     }

@@ -17,22 +17,22 @@ use ottla_cli::exit::{Exit, Usage, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
-use ottla_cli::terminal::trusted_bytes;
+use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_cli::time::utc_text;
 use ottla_client::admin::Admin;
 use ottla_wire::common::clock::{Clock, SystemClock};
 
-use super::selection::Selection;
+use super::selection::GroupSelection;
 use crate::screen::{Event, Screen};
 use view::View;
 
 /// How long a refresh may take before it is reported as slow. The client keeps retrying.
-const SLOW_AFTER: Duration = Duration::from_secs(3);
+const SLOW_REFRESH_TIME: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
-    let interval = interval(options)?;
+    let interval = parse_interval(options)?;
     let live = session.terminals.stdout && session.format() == Format::Table;
-    let mut selection = Selection::new(session, options, admin);
+    let mut selection = GroupSelection::new(session, options, admin);
     let clock = SystemClock::new();
     let mut signals = Signals::listen()?;
     let mut ticks = tokio::time::interval(interval);
@@ -46,13 +46,13 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
             selection.sample().await
         };
         let mut next_tick = std::pin::pin!(next_tick);
-        let mut slow_timer = std::pin::pin!(tokio::time::sleep(interval + SLOW_AFTER));
+        let mut slow_timer = std::pin::pin!(tokio::time::sleep(interval + SLOW_REFRESH_TIME));
         let mut is_late = false;
         let collected = loop {
             tokio::select! {
                 biased;
                 exit = signals.next() => return Ok(exit),
-                event = event(&mut screen) => match event {
+                next_event = next_event(&mut screen) => match next_event {
                     Event::Key(key) if matches!(key.code, KeyCode::Char('q' | 'Q')) => return Ok(Exit::SUCCESS),
                     Event::Key(_) | Event::Pasted(_) => {}
                     Event::Redraw => draw(session, screen.as_ref(), &view, interval)?,
@@ -61,7 +61,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
                 collected = &mut next_tick => break collected,
                 () = &mut slow_timer, if !is_late => {
                     is_late = true;
-                    let problem = format!("no answer for {} s; still trying", SLOW_AFTER.as_secs());
+                    let problem = format!("no answer for {} s; still trying", SLOW_REFRESH_TIME.as_secs());
                     if screen.is_some() {
                         view.problem = Some(problem);
                         draw(session, screen.as_ref(), &view, interval)?;
@@ -100,7 +100,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
 }
 
 /// Waits for an event from the user. Never returns if no screen is open.
-async fn event(screen: &mut Option<Screen>) -> Event {
+async fn next_event(screen: &mut Option<Screen>) -> Event {
     match screen {
         Some(screen) => screen.event().await,
         None => std::future::pending().await,
@@ -119,14 +119,14 @@ fn draw(session: &mut Session, screen: Option<&Screen>, view: &View, interval: D
         // there.
         let mut codes = Vec::new();
         queue!(codes, cursor::MoveTo(0, row as u16), terminal::Clear(terminal::ClearType::CurrentLine))?;
-        session.out.write_all(&trusted_bytes(&codes))?;
+        session.out.write_all(&mark_trusted_bytes(&codes))?;
         let line = if row < shown { lines.get(row) } else { rest.as_ref().filter(|_| row == shown) };
         session.out.write_all(line.map_or("", String::as_str).as_bytes())?;
     }
     session.out.flush()
 }
 
-fn interval(options: &Options) -> Result<Duration, Usage> {
+fn parse_interval(options: &Options) -> Result<Duration, Usage> {
     let text = options.value("watch")?.filter(|text| !text.is_empty()).unwrap_or("2");
     match text.trim_end_matches('s').parse::<f64>() {
         Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, cut, number, or_missing, paint, text};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, cut, number, or_dash, paint, text};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde::Serialize;
 
@@ -26,13 +26,13 @@ pub(super) struct View {
 
 /// One line of `--output json`, for one tick.
 #[derive(Serialize)]
-pub(super) struct Tick<'a> {
+pub(super) struct RefreshJson<'a> {
     time: &'a str,
-    groups: Vec<TickGroup<'a>>,
+    groups: Vec<GroupJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct TickGroup<'a> {
+struct GroupJson<'a> {
     #[serde(flatten)]
     offsets: GroupOffsets<'a>,
     #[serde(flatten)]
@@ -54,9 +54,9 @@ impl View {
         self.time.is_empty()
     }
 
-    pub(super) fn tick(&self) -> Tick<'_> {
-        let groups = self.groups.iter().map(|it| TickGroup { offsets: GroupOffsets::new(it, self.kafkas_order), rates: it.rates() });
-        Tick { time: &self.time, groups: groups.collect() }
+    pub(super) fn tick(&self) -> RefreshJson<'_> {
+        let groups = self.groups.iter().map(|it| GroupJson { offsets: GroupOffsets::new(it, self.kafkas_order), rates: it.rates() });
+        RefreshJson { time: &self.time, groups: groups.collect() }
     }
 
     /// Returns the block for one tick in a pipe: comments with the rates, then Kafka's lines.
@@ -71,7 +71,7 @@ impl View {
                 group.lag().text(),
                 rate_text(rates.consumed_per_second),
                 rate_text(rates.produced_per_second),
-                or_missing(&rates.seconds_to_catch_up.map(|seconds| duration_text((seconds * 1000.0) as i64)))
+                or_dash(&rates.seconds_to_catch_up.map(|seconds| duration_text((seconds * 1000.0) as i64)))
             );
         }
         for group in self.groups.iter().filter(|group| !group.partitions.is_empty()) {
@@ -130,8 +130,8 @@ impl View {
             table.row([
                 TableCell::from(&group.name),
                 group.label().into(),
-                TableCell::toned(group.lag().text(), group.tone()),
-                or_missing(&group.lag_ms().map(duration_text)).into(),
+                TableCell::with_tone(group.lag().text(), group.tone()),
+                or_dash(&group.lag_ms().map(duration_text)).into(),
                 rate_text(rates.consumed_per_second).into(),
                 rate_text(rates.produced_per_second).into(),
                 group.eta_text().into(),
@@ -147,7 +147,7 @@ impl View {
             };
             let consumed: Vec<f64> = self.groups.iter().filter_map(|group| group.rates().consumed_per_second).collect();
             table.row([
-                TableCell::toned("TOTAL", Tone::Quiet),
+                TableCell::with_tone("TOTAL", Tone::Quiet),
                 "".into(),
                 lag.into(),
                 "".into(),
@@ -169,7 +169,7 @@ fn rate_text(rate: Option<f64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group_status::tests::{self as samples, sampled};
+    use crate::group_status::tests::{self as samples, finish_sample};
     use ottla_client::admin::GroupState;
 
     /// Returns a group that reads the topic `t`, in which each partition ends at `end`.
@@ -182,7 +182,7 @@ mod tests {
     fn screen(ticks: &[Vec<GroupStatus>]) -> String {
         let mut view = View::default();
         for (second, groups) in (0..).zip(ticks) {
-            let groups = groups.iter().enumerate().map(|(at, group)| sampled(group.clone(), view.groups.get(at), second)).collect();
+            let groups = groups.iter().enumerate().map(|(at, group)| finish_sample(group.clone(), view.groups.get(at), second)).collect();
             view.update("NOW".to_owned(), second as u64 * 1000, groups);
         }
         view.screen(Duration::from_secs(2), None, false).join("\n")

@@ -20,13 +20,13 @@ use serde_json::json;
 use super::file::{self, TopicSpec};
 use super::plan::{self, Action, TopicChange};
 use super::{cluster, requests};
-use crate::counts::counted;
+use crate::counts::pluralize;
 use crate::topics::explain::similar_config;
 
 pub const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
 
 /// The exit code of `--check` when it cannot compare, as in `ottla health`.
-const UNKNOWN: Exit = Exit(3);
+const EXIT_UNKNOWN: Exit = Exit(3);
 
 fn command() -> Command {
     let command = args::command("apply", "Apply a topics file").args([
@@ -52,7 +52,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     match result {
         Err(error) if options.has("check") => {
             session.report(&error);
-            Ok(UNKNOWN)
+            Ok(EXIT_UNKNOWN)
         }
         result => result,
     }
@@ -61,7 +61,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 async fn apply(session: &mut Session, options: &Options, admin: &Admin, path: &str, specs: &[TopicSpec]) -> anyhow::Result<Exit> {
     let names: Vec<String> = specs.iter().map(|spec| spec.name.clone()).collect();
     let states = session.with_progress("Describing topics", cluster::topics(admin, &names)).await?;
-    let removes = |spec: &TopicSpec| states.get(&spec.name).is_some_and(|state| plan::unlisted(spec, state).next().is_some());
+    let removes = |spec: &TopicSpec| states.get(&spec.name).is_some_and(|state| plan::unlisted_overrides(spec, state).next().is_some());
     let defaults = if specs.iter().any(removes) { cluster::defaults(admin).await } else { BTreeMap::new() };
     let mut plan: Vec<TopicChange> = specs.iter().filter_map(|spec| TopicChange::new(spec, states.get(&spec.name), &defaults)).collect();
     let unchanged = specs.len() - plan.len();
@@ -86,11 +86,11 @@ async fn apply(session: &mut Session, options: &Options, admin: &Admin, path: &s
         let errors = session.with_progress("Applying", requests::send(admin, &plan, false)).await?;
         let failed = record_errors(session, path, &mut plan, &errors);
         if failed > 0 {
-            let failure = Failure::new(format!("{failed} of {} failed", counted(plan.len(), "topic")));
+            let failure = Failure::new(format!("{failed} of {} failed", pluralize(plan.len(), "topic")));
             return Err(failure.advise("the other changes were applied; run it again to retry").into());
         }
         executed = true;
-        print_text(session, &format!("Created {} and altered {altered}.", counted(created, "topic")))?;
+        print_text(session, &format!("Created {} and altered {altered}.", pluralize(created, "topic")))?;
         Ok(true)
     }
     .await;
@@ -132,7 +132,7 @@ fn record_errors(session: &mut Session, path: &str, plan: &mut [TopicChange], er
             (config.map_or(spec.line, |(_, config)| config.line), Failure { advice, ..Failure::new(message) })
         });
         for (line, failure) in change.unsupported().into_iter().map(|failure| (spec.line, failure)).chain(rejected) {
-            session.warn(file::at_line(path, line, Failure::new(format!("topic '{}': {failure}", spec.name))));
+            session.warn(file::with_location(path, line, Failure::new(format!("topic '{}': {failure}", spec.name))));
             change.errors.push(failure.to_string());
         }
     }

@@ -9,7 +9,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 
-use crate::config_values::{Configs, own_values, values};
+use crate::config_values::{Configs, topic_overrides, values};
 use crate::topics::{description, reassignments};
 
 /// Limits the size of a response, which has about 40 configs for each topic.
@@ -56,7 +56,7 @@ pub(super) async fn topics(admin: &Admin, names: &[String]) -> anyhow::Result<BT
                 name: topic.topic,
                 partitions: topic.partition_count.try_into()?,
                 replication_factor: topic.replication_factor.try_into()?,
-                overrides: own_values(&entries),
+                overrides: topic_overrides(&entries),
                 effective: values(&entries),
             };
             states.insert(resource.name, state);
@@ -74,14 +74,14 @@ pub(super) async fn defaults(admin: &Admin) -> Configs {
     let described = admin.describe_configs(&brokers, None, false, false).await;
     let brokers: Vec<Configs> = described.into_values().map(|entries| values(&entries.unwrap_or_default())).collect();
     let agreed = config::topic().iter().filter_map(|definition| {
-        let first = inherited(brokers.first()?, definition.name)?;
-        let is_agreed = brokers.iter().all(|broker| inherited(broker, definition.name).as_ref() == Some(&first));
+        let first = inherited_value(brokers.first()?, definition.name)?;
+        let is_agreed = brokers.iter().all(|broker| inherited_value(broker, definition.name).as_ref() == Some(&first));
         is_agreed.then(|| (definition.name.to_owned(), first))
     });
     agreed.collect_map()
 }
 
-fn inherited(broker: &Configs, name: &str) -> Option<String> {
+fn inherited_value(broker: &Configs, name: &str) -> Option<String> {
     synonyms::of_topic_config(name).into_iter().find_map(|(synonym, factor)| {
         let value = broker.get(synonym)?;
         Some(if factor == 1 { value.clone() } else { value.parse::<i64>().ok()?.saturating_mul(factor).max(-1).to_string() })

@@ -29,10 +29,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let exists = |name: &str| metadata.topic(name).is_some();
         let mut names: Vec<String> = options.values("topic").into_iter().map(str::to_owned).collect();
         if let Some(missing) = names.iter().find(|name| !exists(name)) {
-            return Err(select::not_listed(admin, missing, &all, false).await.into());
+            return Err(select::unlisted_topic_error(admin, missing, &all, false).await.into());
         }
         if names.is_empty() {
-            let own = all.into_iter().filter(|topic| !topic.internal && TopicOwner::by_name(&topic.name, &exists).is_none());
+            let own = all.into_iter().filter(|topic| !topic.internal && TopicOwner::from_name(&topic.name, &exists).is_none());
             names.extend(own.map(|topic| topic.name));
         }
         let topics = session.with_progress("Describing topics", cluster::topics(admin, &names)).await?;

@@ -66,7 +66,7 @@ fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> R
 }
 
 /// Prefixes an error with its location.
-pub(super) fn at_line(path: &str, line: u64, failure: Failure) -> Failure {
+pub(super) fn with_location(path: &str, line: u64, failure: Failure) -> Failure {
     Failure { message: format!("{path}: line {line}: {}", failure.message), ..failure }
 }
 
@@ -106,14 +106,14 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
             "expected string scalar" => "expected a single value, such as 7d or \"compact,delete\"",
             other => other,
         });
-        at_line(path, error.location().map_or(1, |location| location.line()), Failure::new(message).advise(SEE_HELP))
+        with_location(path, error.location().map_or(1, |location| location.line()), Failure::new(message).advise(SEE_HELP))
     })?;
     let mut lines = HashMap::new();
     let mut topics = Vec::new();
     for raw in file.topics {
         let topic = validate(path, raw)?;
         if let Some(first) = lines.insert(topic.name.clone(), topic.line) {
-            return Err(at_line(path, topic.line, Failure::new(format!("topic '{}' is already defined on line {first}", topic.name))));
+            return Err(with_location(path, topic.line, Failure::new(format!("topic '{}' is already defined on line {first}", topic.name))));
         }
         topics.push(topic);
     }
@@ -124,30 +124,30 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
     let (name, line) = (raw.name.value, raw.name.referenced.line());
     if topic_name::validate(&name).is_err() {
         let failure = Failure::new(format!("invalid topic name '{}'", excerpt(&name)));
-        return Err(at_line(path, line, failure.advise("use 1 to 249 letters, digits, '.', '_' or '-'")));
+        return Err(with_location(path, line, failure.advise("use 1 to 249 letters, digits, '.', '_' or '-'")));
     }
     if matches!(raw.configs, Some(None)) {
         let failure = Failure::new(format!("'configs' of topic '{name}' has no value"));
-        return Err(at_line(path, line, failure.advise("write 'configs: {}' to remove all overrides, or omit the key to keep them")));
+        return Err(with_location(path, line, failure.advise("write 'configs: {}' to remove all overrides, or omit the key to keep them")));
     }
     let config = |(name, value): (String, Spanned<Option<String>>)| {
         let line = value.defined.line();
         let missing = || Failure::new(format!("{} has no value", excerpt(&name))).advise("set a value, or remove the key");
         let value = value.value.ok_or_else(missing).and_then(|value| units::resolve(&name, value.trim()));
-        value.map(|value| (name, ConfigSpec { value, line })).map_err(|failure| at_line(path, line, failure))
+        value.map(|value| (name, ConfigSpec { value, line })).map_err(|failure| with_location(path, line, failure))
     };
     Ok(TopicSpec {
         name,
         line,
-        partitions: raw.partitions.map(|text| positive(path, "partitions", &text, i32::MAX)).transpose()?,
-        replication_factor: raw.replication_factor.map(|text| positive(path, "replicationFactor", &text, i16::MAX)).transpose()?,
+        partitions: raw.partitions.map(|text| parse_positive(path, "partitions", &text, i32::MAX)).transpose()?,
+        replication_factor: raw.replication_factor.map(|text| parse_positive(path, "replicationFactor", &text, i16::MAX)).transpose()?,
         configs: raw.configs.flatten().map(|configs| configs.into_iter().map(config).collect()).transpose()?,
     })
 }
 
-fn positive<T: FromStr + Copy + Into<i32>>(path: &str, key: &str, text: &Spanned<String>, max: T) -> Result<T, Failure> {
+fn parse_positive<T: FromStr + Copy + Into<i32>>(path: &str, key: &str, text: &Spanned<String>, max: T) -> Result<T, Failure> {
     text.value.trim().parse().ok().filter(|&number: &T| number.into() > 0).ok_or_else(|| {
         let message = format!("{key} must be an integer from 1 to {}, not '{}'", max.into(), excerpt(&text.value));
-        at_line(path, text.defined.line(), Failure::new(message))
+        with_location(path, text.defined.line(), Failure::new(message))
     })
 }

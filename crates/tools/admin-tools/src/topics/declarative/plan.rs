@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::cluster::{TopicState, is_throttle};
 use super::file::TopicSpec;
 use crate::config_values::Configs;
-use crate::data_loss::config_loss;
+use crate::data_loss::data_loss_warning;
 use crate::units;
 
 /// How one topic differs from the file. It serializes as an entry of `--output json`.
@@ -54,7 +54,7 @@ pub(super) struct ConfigChange<'a> {
 
 /// Returns the overrides to remove because the file does not list them. The cluster sets some
 /// itself: throttles for a reassignment, and tiered storage for new topics.
-pub(super) fn unlisted<'a>(spec: &'a TopicSpec, state: &'a TopicState) -> impl Iterator<Item = &'a String> {
+pub(super) fn unlisted_overrides<'a>(spec: &'a TopicSpec, state: &'a TopicState) -> impl Iterator<Item = &'a String> {
     state.overrides.iter().filter_map(|(name, value)| {
         let is_automatic = is_throttle(name) || name == "remote.storage.enable" || (name.starts_with("local.retention.") && value == "-2");
         (!is_automatic && !spec.configs.as_ref()?.contains_key(name)).then_some(name)
@@ -62,13 +62,13 @@ pub(super) fn unlisted<'a>(spec: &'a TopicSpec, state: &'a TopicState) -> impl I
 }
 
 /// Compares values as the broker parses them, because it reports `0.50` as `0.5`.
-fn is_same(name: &str, left: &str, right: &str) -> bool {
+fn is_same_value(name: &str, left: &str, right: &str) -> bool {
     let canonical = |value| config::topic().get(name)?.parse(value).ok()?.to_text();
     left == right || canonical(left).is_some_and(|left| Some(left) == canonical(right))
 }
 
 /// Returns whether a config has any effect under a cleanup policy.
-fn applies(name: &str, policy: &str) -> bool {
+fn applies_to_policy(name: &str, policy: &str) -> bool {
     match name {
         "retention.ms" | "retention.bytes" => policy.contains("delete"),
         "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => policy.contains("compact"),
@@ -79,23 +79,23 @@ fn applies(name: &str, policy: &str) -> bool {
 fn config_changes<'a>(spec: &'a TopicSpec, state: Option<&'a TopicState>, defaults: &'a Configs) -> BTreeMap<&'a str, ConfigChange<'a>> {
     let effective = |name: &str| state?.effective.get(name).map(String::as_str);
     let listed = spec.configs().map(|(name, config)| (name, Some(config.value.as_str())));
-    let removed = state.into_iter().flat_map(|state| unlisted(spec, state)).map(|name| (name, None));
+    let removed = state.into_iter().flat_map(|state| unlisted_overrides(spec, state)).map(|name| (name, None));
     let mut changes = BTreeMap::new();
     for (name, to) in listed.chain(removed) {
         let from = state.and_then(|state| state.overrides.get(name)).map(String::as_str);
         let default = match (from, to) {
-            (Some(from), Some(to)) if is_same(name, from, to) => continue,
+            (Some(from), Some(to)) if is_same_value(name, from, to) => continue,
             (Some(_), Some(_)) => None,
             (Some(_), None) => defaults.get(name).map(String::as_str),
             (None, _) => effective(name),
         };
         let (old, new) = (from.or(default), to.or(default));
-        let drops_records = state.is_some() && old != new && config_loss(name, old, new).is_some();
+        let drops_records = state.is_some() && old != new && data_loss_warning(name, old, new).is_some();
         changes.insert(name.as_str(), ConfigChange { from, to, default, drops_records });
     }
     let policy = changes.get("cleanup.policy").map_or(effective("cleanup.policy"), |change| change.to.or(change.default));
     for (name, change) in &mut changes {
-        change.drops_records &= policy.is_none_or(|policy| applies(name, policy));
+        change.drops_records &= policy.is_none_or(|policy| applies_to_policy(name, policy));
     }
     changes
 }
@@ -156,7 +156,7 @@ impl<'a> TopicChange<'a> {
         }
         lines.extend(self.replication_factor.map(|change| change.line("replicationFactor")));
         for (name, change) in &self.configs {
-            let readable = |value: &str| units::readable(name, value).unwrap_or_else(|| value.to_owned());
+            let readable = |value: &str| units::format_with_unit(name, value).unwrap_or_else(|| value.to_owned());
             let default = || change.default.map_or_else(|| "default".to_owned(), |value| format!("default ({})", readable(value)));
             let [from, to] = [change.from, change.to].map(|value| value.map_or_else(default, readable));
             let line = if self.action == Action::Create { format!("{name}: {to}") } else { format!("{name}: {from} -> {to}") };

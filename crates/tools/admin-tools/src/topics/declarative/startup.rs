@@ -19,7 +19,7 @@ pub fn read_topics_file(path: &Path, default_partitions: i32) -> Result<Vec<Vec<
     let specs = file::read(&name, File::open(path)).and_then(|specs| check_configs(&name, &specs).map(|()| specs));
     let specs = specs.map_err(|failure| escape::line(&failure.to_string()).into_owned())?;
     let batches = batches(specs, |spec| records_to_create(spec, default_partitions));
-    Ok(batches.iter().map(|batch| batch.iter().map(creatable).collect()).collect())
+    Ok(batches.iter().map(|batch| batch.iter().map(to_creatable_topic).collect()).collect())
 }
 
 /// Validates configs locally. `apply` leaves this to the cluster, which may know newer configs.
@@ -30,12 +30,12 @@ fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
             Some(Err(error)) => Failure::new(excerpt(error.to_string())),
             None => Failure { advice: similar_config(name), ..Failure::new(format!("Unknown topic config name: {}", excerpt(name))) },
         };
-        return Err(file::at_line(path, spec.line, failure));
+        return Err(file::with_location(path, spec.line, failure));
     }
     Ok(())
 }
 
-fn creatable(spec: &TopicSpec) -> CreatableTopic {
+fn to_creatable_topic(spec: &TopicSpec) -> CreatableTopic {
     let configs =
         spec.configs().map(|(name, it)| CreatableTopicConfig { name: name.clone(), value: Some(it.value.clone()), ..Default::default() });
     CreatableTopic {

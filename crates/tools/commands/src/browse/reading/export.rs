@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use ottla_client::ErrorCode;
-use ottla_client::internal::Peek;
+use ottla_client::internal::PeekRequest;
 use ottla_record_tools::record_json::write_line;
 use tempfile::TempPath;
 
@@ -104,7 +104,7 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
         if unread.is_empty() {
             return file.write_all(&lines).and_then(|()| file.sync_all()).map_err(|error| error.to_string());
         }
-        let wanted = unread.iter().map(|(&partition, range)| Peek { partition, offset: range.start, max_bytes: FETCH_BYTES });
+        let wanted = unread.iter().map(|(&partition, range)| PeekRequest { partition, offset: range.start, max_bytes: FETCH_BYTES });
         let fetched = match source.fetch(&wanted.take(PARTITIONS_PER_FETCH).collect::<Vec<_>>()).await {
             Ok(fetched) => fetched,
             Err(error) if error.is(ErrorCode::OffsetOutOfRange) => return Err("records were deleted before they were read".to_owned()),
@@ -125,7 +125,7 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
                     continue;
                 }
                 // The export keeps the raw bytes, so only a search needs the schemas.
-                if source.scope.search.is_none() || source.finds(&record).await {
+                if source.scope.search.is_none() || source.matches_search(&record).await {
                     write_line(&mut lines, &(&record).into());
                     tally.written += 1;
                 }

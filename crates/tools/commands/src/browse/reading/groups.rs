@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use ottla_admin_tools::group_status::{Detail, GroupStatus, Tracker, load};
+use ottla_admin_tools::group_status::{DetailLevel, GroupStatus, GroupSampler, load};
 use ottla_admin_tools::group_tools::Kind;
 use ottla_client::admin::Admin;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::browse::job::{Context, Reporter, TICK, NeededNames, next_wanted};
+use crate::browse::job::{Context, Reporter, REFRESH_INTERVAL, NeededNames, wait_for_needed_names};
 
 pub(in crate::browse) enum Report {
     Names(Vec<String>),
@@ -17,15 +17,15 @@ pub(in crate::browse) enum Report {
 
 pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<NeededNames>, reporter: Reporter<Report>) {
     let (mut list_at, mut pause) = (Instant::now(), Duration::ZERO);
-    let (mut unlisted, mut tracker) = (None, Tracker::new(Detail::Status));
+    let (mut unlisted, mut tracker) = (None, GroupSampler::new(DetailLevel::Status));
     loop {
-        let names = next_wanted(&mut wanted, pause).await;
+        let names = wait_for_needed_names(&mut wanted, pause).await;
         let round = Instant::now();
         if round >= list_at {
             match reporter.await_response(context.admin.list_groups(&Kind::Consumer.filter())).await {
                 Ok(listed) => {
                     // Poll a larger cluster less often.
-                    list_at = round + TICK + Duration::from_millis(2 * listed.groups.len() as u64);
+                    list_at = round + REFRESH_INTERVAL + Duration::from_millis(2 * listed.groups.len() as u64);
                     unlisted = listed.errors.first().map(|(broker, error)| format!("the groups of broker {broker} are missing: {error}"));
                     reporter.report(Report::Names(listed.groups.into_iter().map(|group| group.group_id).collect()));
                 }
@@ -40,12 +40,12 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
         if let Some(trouble) = trouble.as_ref().or(unlisted.as_ref()) {
             reporter.report_error(trouble);
         }
-        pause = round.elapsed().saturating_mul(4).clamp(TICK, 5 * TICK);
+        pause = round.elapsed().saturating_mul(4).clamp(REFRESH_INTERVAL, 5 * REFRESH_INTERVAL);
     }
 }
 
 /// Reports the groups that can be described, and returns what is wrong with the others.
-async fn describe(admin: &Admin, tracker: &mut Tracker, names: &[String], reporter: &Reporter<Report>) -> Option<String> {
+async fn describe(admin: &Admin, tracker: &mut GroupSampler, names: &[String], reporter: &Reporter<Report>) -> Option<String> {
     let (mut groups, mut trouble) = (Vec::new(), None);
     for (name, described) in admin.describe_consumer_groups(names).await {
         match described {

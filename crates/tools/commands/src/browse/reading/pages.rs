@@ -9,23 +9,23 @@ use super::row::Row;
 pub(in crate::browse) use super::scan::Direction;
 use ottla_admin_tools::rate_meter::Meter;
 use ottla_client::admin::OffsetSpec;
-use ottla_client::internal::Peek;
+use ottla_client::internal::PeekRequest;
 use ottla_client::{ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
-use super::scan::{PAGE, Scan};
+use super::scan::{MAX_PAGE_ROWS, Scan};
 use super::source::{Offsets, Ranges, Scope, Source};
 use crate::browse::job::{Context, Reporter};
 
 /// The interval between progress reports of a long scan, and between polls of a growing topic.
-const FRAME: Duration = Duration::from_millis(100);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 /// The poll interval for an idle topic.
-const IDLE: Duration = Duration::from_millis(500);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often follow mode checks for new partitions.
 const PARTITIONS_TTL: Duration = Duration::from_secs(10);
 /// Without a search, a page that has read this many bytes ends after a screenful of rows.
-const HEAVY_BYTES: usize = 16 << 20;
-const SCREENFUL: usize = 25;
+const LARGE_PAGE_BYTES: usize = 16 << 20;
+const ROWS_PER_SCREEN: usize = 25;
 
 /// Where a page begins.
 pub(in crate::browse) enum Origin {
@@ -53,12 +53,12 @@ fn extent(topic_id: Uuid, bounds: &Ranges) -> Extent {
 pub(in crate::browse) struct Progress {
     /// In the order of reading.
     pub(in crate::browse) rows: Vec<Row>,
-    pub(in crate::browse) edge: Offsets,
+    pub(in crate::browse) boundary_offsets: Offsets,
     pub(in crate::browse) extent: Extent,
     /// The number of offsets that remain to be scanned.
     pub(in crate::browse) left: i64,
     pub(in crate::browse) is_last: bool,
-    pub(in crate::browse) omission: Option<String>,
+    pub(in crate::browse) incomplete_reason: Option<String>,
     /// Hints on why a search condition matched nothing.
     pub(in crate::browse) remarks: Vec<String>,
 }
@@ -67,7 +67,7 @@ pub(in crate::browse) struct Progress {
 pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Origin, direction: Direction, reporter: Reporter<Progress>) {
     let mut source = Source::new(context, scope);
     let (mut scan, extent) = loop {
-        match begin(&source, &origin, direction).await {
+        match start_scan(&source, &origin, direction).await {
             Ok(begun) => break begun,
             Err(trouble) => reporter.report_and_wait(trouble).await,
         }
@@ -75,9 +75,9 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
     let (mut rows, mut taken, mut reported) = (Vec::new(), 0, None::<Instant>);
     loop {
         let is_last = is_full(&scan, &source, taken);
-        if is_last || reported.is_none_or(|at| at.elapsed() >= FRAME) {
-            let (rows, omission, remarks) = (std::mem::take(&mut rows), source.omission(), source.lens.remarks());
-            reporter.report(Progress { rows, edge: scan.edge(), extent, left: scan.left(), is_last, omission, remarks });
+        if is_last || reported.is_none_or(|at| at.elapsed() >= UPDATE_INTERVAL) {
+            let (rows, incomplete_reason, remarks) = (std::mem::take(&mut rows), source.incomplete_reason(), source.lens.remarks());
+            reporter.report(Progress { rows, boundary_offsets: scan.boundary_offsets(), extent, left: scan.left(), is_last, incomplete_reason, remarks });
             reported = Some(Instant::now());
         }
         if is_last {
@@ -94,16 +94,16 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
             return reporter.give_up(failure);
         }
         let before = rows.len();
-        rows.extend(std::iter::from_fn(|| scan.take()).take(PAGE - taken));
+        rows.extend(std::iter::from_fn(|| scan.take()).take(MAX_PAGE_ROWS - taken));
         taken += rows.len() - before;
     }
 }
 
 fn is_full(scan: &Scan, source: &Source, rows: usize) -> bool {
-    scan.left() == 0 || rows >= PAGE || (rows >= SCREENFUL && source.scope.search.is_none() && scan.bytes_read > HEAVY_BYTES)
+    scan.left() == 0 || rows >= MAX_PAGE_ROWS || (rows >= ROWS_PER_SCREEN && source.scope.search.is_none() && scan.bytes_read > LARGE_PAGE_BYTES)
 }
 
-async fn begin(source: &Source, origin: &Origin, direction: Direction) -> Result<(Scan, Extent), String> {
+async fn start_scan(source: &Source, origin: &Origin, direction: Direction) -> Result<(Scan, Extent), String> {
     source.forget_partitions();
     let bounds = source.bounds().await?;
     let topic_id = source.topic_id().await?;
@@ -118,7 +118,7 @@ async fn begin(source: &Source, origin: &Origin, direction: Direction) -> Result
             Origin::Time(_) => by_time.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(bounds.end),
             Origin::Offset(offset) => *offset,
             // All records of a partition that was added since are new.
-            Origin::Edge(edge) => edge.get(partition).copied().unwrap_or(bounds.start),
+            Origin::Edge(boundary_offsets) => boundary_offsets.get(partition).copied().unwrap_or(bounds.start),
         };
         let at = at.clamp(bounds.start, bounds.end);
         (*partition, if direction == Direction::Older { bounds.start..at } else { at..bounds.end })
@@ -137,7 +137,7 @@ pub(in crate::browse) struct NewRows {
     /// `None` if nothing has changed.
     pub(in crate::browse) extent: Option<Extent>,
     pub(in crate::browse) per_second: Option<f64>,
-    pub(in crate::browse) omission: Option<String>,
+    pub(in crate::browse) incomplete_reason: Option<String>,
 }
 
 /// Reports the records after `seen` as they arrive. Each poll reads at most a page backward from
@@ -166,10 +166,10 @@ pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: 
         if now >= meter_at {
             let ends = fresh.ends.iter().map(|(partition, end)| (TopicPartition::new("", *partition), *end));
             meter.add((now - began).as_millis() as u64, ends.collect_map());
-            meter_at = now + IDLE;
+            meter_at = now + IDLE_POLL_INTERVAL;
         }
         fresh.per_second = meter.per_second();
-        let pause = if fresh.ends == seen { IDLE } else { FRAME };
+        let pause = if fresh.ends == seen { IDLE_POLL_INTERVAL } else { UPDATE_INTERVAL };
         seen.clone_from(&fresh.ends);
         reporter.report(fresh);
         sleep(pause).await;
@@ -179,7 +179,7 @@ pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: 
 async fn poll_new(source: &mut Source, seen: &Offsets, reporter: &Reporter<NewRows>) -> Result<NewRows, String> {
     let ends = reporter.await_response(source.offsets(OffsetSpec::Latest)).await?;
     let topic_id = source.topic_id().await?;
-    let mut fresh = NewRows { topic_id, rows: Vec::new(), ends, gap: None, extent: None, per_second: None, omission: None };
+    let mut fresh = NewRows { topic_id, rows: Vec::new(), ends, gap: None, extent: None, per_second: None, incomplete_reason: None };
     if fresh.ends == *seen {
         return Ok(fresh);
     }
@@ -193,11 +193,11 @@ async fn poll_new(source: &mut Source, seen: &Offsets, reporter: &Reporter<NewRo
     let mut scan = Scan::new(Direction::Older, ranges);
     while !is_full(&scan, source, fresh.rows.len()) {
         scan.read(source).await?;
-        let room = PAGE - fresh.rows.len();
+        let room = MAX_PAGE_ROWS - fresh.rows.len();
         fresh.rows.extend(std::iter::from_fn(|| scan.take()).take(room));
     }
-    fresh.gap = (has_shrunk || scan.left() > 0).then(|| scan.edge());
-    fresh.omission = source.omission();
+    fresh.gap = (has_shrunk || scan.left() > 0).then(|| scan.boundary_offsets());
+    fresh.incomplete_reason = source.incomplete_reason();
     Ok(fresh)
 }
 
@@ -205,7 +205,7 @@ async fn poll_new(source: &mut Source, seen: &Offsets, reporter: &Reporter<NewRo
 pub(in crate::browse) async fn record(context: Context, topic: String, partition: i32, offset: i64, reporter: Reporter<Option<Row>>) {
     let mut source = Source::new(context, Scope { topic, partition: Some(partition), search: None });
     loop {
-        let mut peeked = match source.fetch(&[Peek { partition, offset, max_bytes: 1 }]).await {
+        let mut peeked = match source.fetch(&[PeekRequest { partition, offset, max_bytes: 1 }]).await {
             Ok(peeked) => peeked,
             Err(error) if error.is(ErrorCode::OffsetOutOfRange) => Vec::new(),
             Err(error) => {
@@ -214,8 +214,8 @@ pub(in crate::browse) async fn record(context: Context, topic: String, partition
             }
         };
         while let Some(Ok(Some(record))) = peeked.first_mut().map(|peeked| source.next(peeked)) {
-            if record.offset == offset && source.finds(&record).await {
-                return reporter.report(Some(Row::whole(&record, &source.lens)));
+            if record.offset == offset && source.matches_search(&record).await {
+                return reporter.report(Some(Row::new_full(&record, &source.lens)));
             }
         }
         return reporter.report(None);

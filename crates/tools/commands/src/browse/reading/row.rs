@@ -7,11 +7,11 @@ use bytes::Bytes;
 use ottla_cli::exit::excerpt;
 use ottla_client::consumer::TimestampType;
 use ottla_client::{ConsumerRecord, RecordHeader};
-use ottla_record_tools::lens::Lens;
+use ottla_record_tools::lens::RecordInspector;
 
 /// The maximum bytes that a list row keeps of a key, a value, and a header's name or value.
-const KEPT: [usize; 3] = [256, 1024, 96];
-const KEPT_HEADERS: usize = 8;
+const MAX_KEPT_BYTES: [usize; 3] = [256, 1024, 96];
+const MAX_KEPT_HEADERS: usize = 8;
 
 /// A key or a value.
 #[derive(Clone)]
@@ -47,12 +47,12 @@ pub(in crate::browse) struct Row {
 
 impl Row {
     /// Returns a truncated copy of the record that was just decoded.
-    pub(super) fn short(record: &ConsumerRecord, lens: &Lens) -> Row {
+    pub(super) fn new_truncated(record: &ConsumerRecord, lens: &RecordInspector) -> Row {
         let mut is_truncated = false;
-        let mut row = Row::new(record, lens, KEPT_HEADERS, &mut |bytes, kind| {
-            let mut end = bytes.len().min(KEPT[kind]);
+        let mut row = Row::new(record, lens, MAX_KEPT_HEADERS, &mut |bytes, kind| {
+            let mut end = bytes.len().min(MAX_KEPT_BYTES[kind]);
             // Do not truncate inside a UTF-8 character.
-            while end < bytes.len() && end + 3 > KEPT[kind] && bytes[end] & 0xc0 == 0x80 {
+            while end < bytes.len() && end + 3 > MAX_KEPT_BYTES[kind] && bytes[end] & 0xc0 == 0x80 {
                 end -= 1;
             }
             is_truncated |= end < bytes.len();
@@ -63,11 +63,11 @@ impl Row {
     }
 
     /// Returns a full copy of the record that was just decoded.
-    pub(super) fn whole(record: &ConsumerRecord, lens: &Lens) -> Row {
+    pub(super) fn new_full(record: &ConsumerRecord, lens: &RecordInspector) -> Row {
         Row::new(record, lens, usize::MAX, &mut |bytes, _| Bytes::copy_from_slice(bytes))
     }
 
-    fn new(record: &ConsumerRecord, lens: &Lens, headers: usize, keep: &mut dyn FnMut(&[u8], usize) -> Bytes) -> Row {
+    fn new(record: &ConsumerRecord, lens: &RecordInspector, headers: usize, keep: &mut dyn FnMut(&[u8], usize) -> Bytes) -> Row {
         let decoded = lens.decoded(record);
         let [key, value] = [(0, &record.key), (1, &record.value)].map(|(at, bytes)| {
             let bytes = bytes.as_ref()?;

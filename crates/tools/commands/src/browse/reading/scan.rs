@@ -3,27 +3,27 @@
 //! Kafka only fetches forward, so a backward scan reads chunks, sized by the bytes per offset.
 //!
 //! Invariant: the rows of a partition keep the order of their offsets, even if their timestamps do
-//! not, and [`Scan::edge`] is exactly where the rows that were taken end. So a scan that starts at
+//! not, and [`Scan::boundary_offsets`] is exactly where the rows that were taken end. So a scan that starts at
 //! the edge of another one neither repeats nor skips a record.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use ottla_client::internal::{Peek, Peeked};
+use ottla_client::internal::{PeekRequest, PeekedBatches};
 use ottla_wire::internal::{Collect, SharedSort};
 
 use super::row::Row;
 use super::source::{FETCH_BYTES, Offsets, Ranges, Source};
 
 /// The maximum number of rows in a page.
-pub(super) const PAGE: usize = 200;
+pub(super) const MAX_PAGE_ROWS: usize = 200;
 /// The number of rows that all partitions together read ahead at first.
-const READ_AHEAD: usize = 1000;
+const READ_AHEAD_ROWS: usize = 1000;
 /// The size of a partition's first chunk. The next two are the maximums with and without a search.
-const FIRST_CHUNK: usize = 8 << 10;
-const SEARCH_CHUNK: usize = 1 << 20;
-const PLAIN_CHUNK: usize = 64 << 10;
+const FIRST_CHUNK_SIZE: usize = 8 << 10;
+const MAX_SEARCH_CHUNK_SIZE: usize = 1 << 20;
+const MAX_CHUNK_SIZE: usize = 64 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::browse) enum Direction {
@@ -76,14 +76,14 @@ pub(super) struct Scan {
 
 impl Scan {
     pub(super) fn new(direction: Direction, ranges: Ranges) -> Scan {
-        let keep = (READ_AHEAD / ranges.values().filter(|range| !range.is_empty()).count().max(1)).clamp(1, PAGE);
+        let keep = (READ_AHEAD_ROWS / ranges.values().filter(|range| !range.is_empty()).count().max(1)).clamp(1, MAX_PAGE_ROWS);
         let lane = |(partition, unread)| PartitionScan {
             partition,
             unread,
             rows: VecDeque::new(),
             frontier: i64::MAX,
             keep,
-            chunk_bytes: FIRST_CHUNK,
+            chunk_bytes: FIRST_CHUNK_SIZE,
             span: 1,
             chunk: None,
         };
@@ -96,12 +96,12 @@ impl Scan {
     }
 
     /// Returns each partition's boundary offset between the returned rows and the rest.
-    pub(super) fn edge(&self) -> Offsets {
-        let edge = |lane: &PartitionScan| match self.direction {
+    pub(super) fn boundary_offsets(&self) -> Offsets {
+        let boundary_offsets = |lane: &PartitionScan| match self.direction {
             Direction::Older => lane.rows.front().map_or(lane.unread.end, |row| row.offset + 1),
             Direction::Newer => lane.rows.front().map_or(lane.unread.start, |row| row.offset),
         };
-        self.lanes.iter().map(|lane| (lane.partition, edge(lane))).collect_map()
+        self.lanes.iter().map(|lane| (lane.partition, boundary_offsets(lane))).collect_map()
     }
 
     /// Returns the next row, unless a partition has to be read first.
@@ -136,13 +136,13 @@ impl Scan {
                 (Direction::Older, None) => lane.chunk_start(),
             };
             let max_bytes = lane.chunk_bytes + lane.chunk_bytes / 4 + self.batch_bytes;
-            wanted.push(Peek { partition: lane.partition, offset, max_bytes });
+            wanted.push(PeekRequest { partition: lane.partition, offset, max_bytes });
             asked += max_bytes;
             if asked >= FETCH_BYTES {
                 break;
             }
         }
-        let largest_chunk = if source.scope.search.is_some() { SEARCH_CHUNK } else { PLAIN_CHUNK };
+        let largest_chunk = if source.scope.search.is_some() { MAX_SEARCH_CHUNK_SIZE } else { MAX_CHUNK_SIZE };
         let fetched = source.fetch(&wanted).await.map_err(|error| source.explain(&error))?;
         for mut peeked in fetched {
             let Some(lane) = hungry.iter_mut().find(|lane| lane.partition == peeked.partition()) else { continue };
@@ -163,7 +163,7 @@ impl PartitionScan {
         self.unread.end.saturating_sub(self.span).max(self.unread.start)
     }
 
-    async fn read_forward(&mut self, source: &mut Source, peeked: &mut Peeked) -> Result<(), String> {
+    async fn read_forward(&mut self, source: &mut Source, peeked: &mut PeekedBatches) -> Result<(), String> {
         while !self.unread.is_empty() {
             let Some(record) = source.next(peeked)?.filter(|record| record.offset < self.unread.end) else {
                 self.unread.start = peeked.position().clamp(self.unread.start, self.unread.end);
@@ -173,18 +173,18 @@ impl PartitionScan {
                 continue;
             }
             (self.unread.start, self.frontier) = (record.offset + 1, Direction::Newer.rank(record.timestamp));
-            if source.finds(&record).await {
-                self.rows.push_back(Row::short(&record, &source.lens));
+            if source.matches_search(&record).await {
+                self.rows.push_back(Row::new_truncated(&record, &source.lens));
             }
             if self.rows.len() >= self.keep {
-                self.keep = (self.keep * 4).min(PAGE);
+                self.keep = (self.keep * 4).min(MAX_PAGE_ROWS);
                 break;
             }
         }
         Ok(())
     }
 
-    async fn read_backward(&mut self, source: &mut Source, peeked: &mut Peeked) -> Result<(), String> {
+    async fn read_backward(&mut self, source: &mut Source, peeked: &mut PeekedBatches) -> Result<(), String> {
         let (from, end) = (self.chunk_start(), self.unread.end);
         // A new chunk also takes the beginning of its first batch, which has been fetched anyway.
         let floor = self.chunk.as_ref().map_or(self.unread.start, |chunk| chunk.at);
@@ -198,10 +198,10 @@ impl PartitionScan {
             }
             chunk.from = chunk.from.min(record.offset);
             chunk.first_timestamp.get_or_insert(record.timestamp);
-            if source.finds(&record).await {
+            if source.matches_search(&record).await {
                 chunk.has_dropped_rows |= chunk.rows.len() >= self.keep;
                 chunk.rows.truncate(self.keep - 1);
-                chunk.rows.push_front(Row::short(&record, &source.lens));
+                chunk.rows.push_front(Row::new_truncated(&record, &source.lens));
             }
         }
         let (advanced, remaining) = (peeked.position() - chunk.at, end - peeked.position());
@@ -221,7 +221,7 @@ impl PartitionScan {
         let covered = (self.unread.end - chunk.from) as f64;
         self.span = ((covered * (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0)) as i64).max(1);
         match chunk.rows.back().filter(|_| chunk.has_dropped_rows) {
-            Some(oldest) => (self.unread.end, self.frontier, self.keep) = (oldest.offset, oldest.timestamp, (self.keep * 4).min(PAGE)),
+            Some(oldest) => (self.unread.end, self.frontier, self.keep) = (oldest.offset, oldest.timestamp, (self.keep * 4).min(MAX_PAGE_ROWS)),
             None => (self.unread.end, self.frontier) = (chunk.from, chunk.first_timestamp.unwrap_or(self.frontier)),
         }
         self.rows = chunk.rows;

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use ottla_client::admin::OffsetSpec;
 use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::{Peek, Peeked, peek};
+use ottla_client::internal::{PeekRequest, PeekedBatches, peek};
 use ottla_client::{ClientError, ConsumerRecord, TopicPartition};
-use ottla_record_tools::lens::{Lens, Search};
+use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -34,14 +34,14 @@ pub(in crate::browse) struct Scope {
 pub(super) struct Source {
     context: Context,
     pub(super) scope: Scope,
-    pub(super) lens: Lens,
+    pub(super) lens: RecordInspector,
     /// Says which batch was left out because it is damaged.
     pub(super) damage: Option<String>,
 }
 
 impl Source {
     pub(super) fn new(context: Context, scope: Scope) -> Source {
-        let lens = Lens::new(context.registry.as_ref(), scope.search.as_ref());
+        let lens = RecordInspector::new(context.registry.as_ref(), scope.search.as_ref());
         Source { context, scope, lens, damage: None }
     }
 
@@ -98,12 +98,12 @@ impl Source {
     }
 
     /// Fetches from the leader of the first partition, as [`peek`] does.
-    pub(super) async fn fetch(&self, wanted: &[Peek]) -> Result<Vec<Peeked>, ClientError> {
+    pub(super) async fn fetch(&self, wanted: &[PeekRequest]) -> Result<Vec<PeekedBatches>, ClientError> {
         peek(self.context.admin.cluster(), &self.scope.topic, wanted, FETCH_BYTES, self.context.isolation).await
     }
 
     /// Returns the next record of a response. Skips a damaged batch if its end can be found.
-    pub(super) fn next(&mut self, peeked: &mut Peeked) -> Result<Option<ConsumerRecord>, String> {
+    pub(super) fn next(&mut self, peeked: &mut PeekedBatches) -> Result<Option<ConsumerRecord>, String> {
         loop {
             let error = match peeked.next_record() {
                 Ok(record) => return Ok(record),
@@ -118,18 +118,18 @@ impl Source {
     }
 
     /// Returns why the rows so far may be incomplete or misleading.
-    pub(super) fn omission(&self) -> Option<String> {
+    pub(super) fn incomplete_reason(&self) -> Option<String> {
         let outage = self.lens.outage().map(|why| format!("records are not decoded: {why}"));
         self.damage.clone().or(outage).or_else(|| Some(self.lens.notices().join("; ")).filter(|notices| !notices.is_empty()))
     }
 
     /// Decodes a record, and returns whether the search finds it.
-    pub(super) async fn finds(&mut self, record: &ConsumerRecord) -> bool {
+    pub(super) async fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
         // A slow condition must not keep a cancelled job busy with the rest of its response.
         tokio::task::coop::consume_budget().await;
         if !self.lens.decode(record) {
-            self.lens.decode_waiting(record).await;
+            self.lens.fetch_and_decode(record).await;
         }
-        self.lens.finds(record)
+        self.lens.matches_search(record)
     }
 }

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::MetadataRequest;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::browse::job::{Context, Reporter, TICK, NeededNames, next_wanted};
+use crate::browse::job::{Context, Reporter, REFRESH_INTERVAL, NeededNames, wait_for_needed_names};
 
 /// How long sizes are cached. Apache Kafka iterates over all its logs to report them.
 const SIZES_TTL: Duration = Duration::from_secs(10);
@@ -58,13 +58,13 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
     let began = Instant::now();
     let (mut list_at, mut pause) = (began, Duration::ZERO);
     loop {
-        let names = next_wanted(&mut wanted, pause).await;
+        let names = wait_for_needed_names(&mut wanted, pause).await;
         let round = Instant::now();
         if round >= list_at {
             match reporter.await_response(list(&context.admin)).await {
                 Ok((names, listed)) => {
                     // Poll a larger cluster less often.
-                    list_at = round + TICK + Duration::from_millis(2 * names.len() as u64);
+                    list_at = round + REFRESH_INTERVAL + Duration::from_millis(2 * names.len() as u64);
                     listing = listed;
                     reporter.report(Report::Names(names));
                 }
@@ -78,7 +78,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
             let figures = reporter.await_response(measure(&context.admin, &names, &listing, &mut measured, began)).await;
             reporter.report(Report::Figures(figures));
         }
-        pause = round.elapsed().saturating_mul(4).clamp(TICK, 5 * TICK);
+        pause = round.elapsed().saturating_mul(4).clamp(REFRESH_INTERVAL, 5 * REFRESH_INTERVAL);
     }
 }
 
@@ -131,7 +131,7 @@ async fn measure(
         let partitions: Vec<TopicPartition> = listed.leaders.iter().map(|&(number, _)| TopicPartition::new(name, number)).collect();
         let end = |partition: &TopicPartition| Some(ends.get(partition)?.as_ref().ok()?.offset);
         // Scrolling triggers polls that are too close together to compute a rate.
-        if measured.metered.is_none_or(|at| now - at >= TICK / 2) {
+        if measured.metered.is_none_or(|at| now - at >= REFRESH_INTERVAL / 2) {
             measured
                 .meter
                 .add((now - began).as_millis() as u64, partitions.iter().filter_map(|it| Some((it.clone(), end(it)?))).collect_map());

@@ -5,16 +5,16 @@ use std::fmt;
 use std::io::Write;
 
 use ottla_cli::exit::{Failure, Usage};
-use ottla_cli::terminal::trusted_bytes;
+use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_cli::time::TimeFormat;
 use ottla_wire::common::suggest;
 
-use super::{FormatError, KEYS};
+use super::{FormatError, PROPERTY_NAMES};
 use crate::console_consumer::deserializer::{self, Deserializer};
 use crate::console_consumer::terminal_style::TerminalStyle;
 use crate::readable::Layout;
 use crate::template::Field;
-use crate::to_print::{Shown, ToPrint};
+use crate::to_print::{DataFormat, PrintableRecord};
 
 /// The default formatter, which prints the chosen columns in a fixed order.
 #[derive(Clone, Debug)]
@@ -52,13 +52,13 @@ impl Columns {
         let [key_deserializer, value_deserializer, headers_deserializer] = named_deserializers(properties, compat, warn)?;
         if !compat {
             let known = |key: &str| {
-                KEYS.contains(&key)
+                PROPERTY_NAMES.contains(&key)
                     || ["key.deserializer", "value.deserializer", "headers.deserializer", "header.deserializer"]
                         .iter()
                         .any(|it| key.starts_with(it))
             };
             for key in properties.keys().filter(|key| !known(key)) {
-                let near = suggest::closest(key, KEYS.iter().copied()).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                let near = suggest::closest(key, PROPERTY_NAMES.iter().copied()).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
                 warn(format!("the formatter has no property '{key}'{near}"));
             }
         }
@@ -75,8 +75,8 @@ impl Columns {
             headers: shown("print.headers", false),
             key: shown("print.key", false),
             value: shown("print.value", true),
-            key_separator: trusted_bytes(&bytes("key.separator", "\t")),
-            line_separator: trusted_bytes(&bytes("line.separator", "\n")),
+            key_separator: mark_trusted_bytes(&bytes("key.separator", "\t")),
+            line_separator: mark_trusted_bytes(&bytes("line.separator", "\n")),
             headers_separator: bytes("headers.separator", ","),
             null_literal: bytes("null.literal", "null"),
             null_header: Vec::new(),
@@ -91,7 +91,7 @@ impl Columns {
         })
     }
 
-    pub(super) fn write(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(super) fn write(&self, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         // The number of columns that are still to come decides which separator follows a column.
         let mut left = [self.timestamp, self.partition, self.offset, self.delivery, self.epoch, self.headers, self.key, self.value]
             .into_iter()
@@ -163,7 +163,7 @@ impl Columns {
     }
 
     /// Appends a line for the position and time, the key and each header, and then the value.
-    pub(super) fn write_verbose(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(super) fn write_verbose(&self, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         let plain = TerminalStyle::default();
         let look = self.look.as_ref().unwrap_or(&plain);
         // Keys and headers are escaped in a pipe too, so that each stays on its line.
@@ -174,7 +174,7 @@ impl Columns {
             out.push(b'\n');
             Ok::<(), FormatError>(())
         };
-        let ToPrint { topic, partition, offset, timestamp, .. } = *record;
+        let PrintableRecord { topic, partition, offset, timestamp, .. } = *record;
         let tombstone = if record.value.is_none() { "  tombstone" } else { "" };
         look.label(&format!("{topic}  partition {partition}  offset {offset}  {}{tombstone}", self.time_format.text(timestamp)), out);
         out.push(b'\n');
@@ -197,12 +197,12 @@ impl Columns {
         Ok(())
     }
 
-    fn schema_id(&self, shown: Shown, missing: &[u8], out: &mut Vec<u8>) {
+    fn schema_id(&self, shown: DataFormat, missing: &[u8], out: &mut Vec<u8>) {
         let Some(separator) = &self.id_separator else { return };
         out.extend_from_slice(separator);
         match shown {
-            Shown::Json(Some(id)) => append(out, format_args!("{id}")),
-            Shown::Json(None) | Shown::Bytes => out.extend_from_slice(missing),
+            DataFormat::Json(Some(id)) => append(out, format_args!("{id}")),
+            DataFormat::Json(None) | DataFormat::Bytes => out.extend_from_slice(missing),
         }
     }
 
@@ -214,7 +214,7 @@ impl Columns {
     }
 
     /// Appends a field of a template.
-    pub(super) fn field(&self, field: Field, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(super) fn field(&self, field: Field, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
         match field {
             Field::Topic => out.extend_from_slice(record.topic.as_bytes()),

@@ -8,11 +8,11 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
-use super::{EndReason, ReadLoop, not_read, notices, now_ms};
+use super::{EndReason, ReadLoop, leaderless_error, notices, now_ms};
 use crate::console_consumer::waiting::IdleMember;
 
 /// After this time without a record, a search has probably read all that there is.
-const CAUGHT_UP: Duration = Duration::from_secs(2);
+const CAUGHT_UP_IDLE_TIME: Duration = Duration::from_secs(2);
 /// How often to compare positions with the end offsets, as the last offset may be a marker.
 const END_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How often to look for new topics and partitions.
@@ -31,18 +31,18 @@ impl ReadLoop<'_> {
             idle_member.look(session, self.consumer).await;
         }
         self.report_while_idle(session).await;
-        if self.needs_search_hint() && self.idle_since.elapsed() >= CAUGHT_UP {
+        if self.needs_search_hint() && self.idle_since.elapsed() >= CAUGHT_UP_IDLE_TIME {
             self.has_explained = true;
-            self.explain_search(session, true);
+            self.print_search_hints(session, true);
         }
         if self.ends.is_none() && self.request.to.is_some_and(|to| to <= now_ms()) {
             let all = self.finder.find(self.consumer).await?.unwrap_or_default().all;
-            self.find_ends(&all).await?;
+            self.resolve_end_offsets(&all).await?;
         } else if !self.unknown_ends.is_empty() && self.asked.elapsed() >= RETRY_INTERVAL {
             let unknown_ends = std::mem::take(&mut self.unknown_ends);
-            self.find_ends(&unknown_ends).await?;
+            self.resolve_end_offsets(&unknown_ends).await?;
         }
-        self.check_ends().await?;
+        self.check_end_offsets().await?;
         if !self.request.by_group && self.ends.is_none() && self.discovered.elapsed() >= DISCOVERY_INTERVAL {
             self.discovered = Instant::now();
             // Errors are ignored, because the cluster may work again at the next check.
@@ -60,7 +60,7 @@ impl ReadLoop<'_> {
     }
 
     /// Ends reading if every partition was read up to its end.
-    async fn check_ends(&mut self) -> Result<(), EndReason> {
+    async fn check_end_offsets(&mut self) -> Result<(), EndReason> {
         let Some(ends) = &self.ends else { return Ok(()) };
         let assigned = self.consumer.assignment();
         for partition in &assigned {
@@ -90,19 +90,19 @@ impl ReadLoop<'_> {
         if missing.is_empty() {
             Err(EndReason::Done)
         } else if self.began.elapsed() >= ELECTION_TIMEOUT {
-            Err(EndReason::Failed(not_read(&missing)))
+            Err(EndReason::Failed(leaderless_error(&missing)))
         } else {
             Ok(())
         }
     }
 
     /// Returns the timeout for the next poll, or ends reading if the idle timeout has expired.
-    pub(super) fn longest_wait(&self) -> Result<Duration, EndReason> {
+    pub(super) fn next_poll_timeout(&self) -> Result<Duration, EndReason> {
         let mut wait = MAX_POLL_WAIT;
         if let Some(timeout) = self.request.timeout {
             let left = timeout.saturating_sub(self.idle_since.elapsed());
             if left.is_zero() {
-                return Err(if self.unknown_ends.is_empty() { EndReason::Idle } else { EndReason::Failed(not_read(&self.unknown_ends)) });
+                return Err(if self.unknown_ends.is_empty() { EndReason::Idle } else { EndReason::Failed(leaderless_error(&self.unknown_ends)) });
             }
             wait = wait.min(left);
         }
@@ -112,7 +112,7 @@ impl ReadLoop<'_> {
             wait = wait.min(Duration::from_millis(u64::try_from(to - now_ms()).unwrap_or(0).max(1)));
         }
         if self.needs_search_hint() {
-            wait = wait.min(CAUGHT_UP);
+            wait = wait.min(CAUGHT_UP_IDLE_TIME);
         }
         if self.request.wants_notices {
             wait = wait.min(notices::INTERVAL);

@@ -7,7 +7,7 @@ use ottla_client::consumer::ConsumerRecord;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{EndReason, ReadLoop};
-use crate::to_print::ToPrint;
+use crate::to_print::PrintableRecord;
 
 impl ReadLoop<'_> {
     /// Formats records. In a group, it also resets the positions to records that it did not print.
@@ -16,7 +16,7 @@ impl ReadLoop<'_> {
         let mut result = Ok(());
         let mut at = 0;
         for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
-            result = self.take_run(session, run, &records[at..]).await;
+            result = self.process_partition_records(session, run, &records[at..]).await;
             at += run.len();
             if result.is_err() {
                 break;
@@ -28,7 +28,7 @@ impl ReadLoop<'_> {
 
     /// Formats the records of one partition. `rest` starts with them and contains all records that
     /// [`ReadLoop::take`] has not formatted yet.
-    async fn take_run(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), EndReason> {
+    async fn process_partition_records(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), EndReason> {
         let limited = self.request.by_group || self.ends.is_some();
         let partition = limited.then(|| TopicPartition::new(&*run[0].topic, run[0].partition));
         if let Some(partition) = partition.as_ref().filter(|_| self.request.by_group) {
@@ -39,23 +39,23 @@ impl ReadLoop<'_> {
         let too_new = self.request.to.filter(|_| self.request.by_group).and_then(|to| run.iter().find(|record| record.timestamp >= to));
         let end = too_new.map_or(end, |record| record.offset.min(end));
         for (at, record) in run.iter().enumerate() {
-            if self.printer.is_enough() {
-                self.give_back(&rest[at..]);
+            if self.printer.has_reached_limit() {
+                self.seek_back(&rest[at..]);
                 return Err(EndReason::Done);
             }
             if record.offset >= end {
-                self.give_back(&run[at..]);
+                self.seek_back(&run[at..]);
                 break;
             }
-            let record = ToPrint::from(record);
+            let record = PrintableRecord::from(record);
             loop {
                 let printed = self.printer.print_one(session, &record);
                 let is_skipped = self.compat && matches!(printed, Err(EndReason::Failed(_)));
-                if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(is_skipped)..]))? {
+                if printed.inspect_err(|_| self.seek_back(&rest[at + usize::from(is_skipped)..]))? {
                     break;
                 }
                 let fetched = self.printer.fetch_schemas(&record).await;
-                fetched.inspect_err(|_| self.give_back(&rest[at..]))?;
+                fetched.inspect_err(|_| self.seek_back(&rest[at..]))?;
             }
         }
         if let (Some(partition), Some(last)) = (partition, run.last())
@@ -69,7 +69,7 @@ impl ReadLoop<'_> {
     }
 
     /// Seeks each partition back to the first of these records, so that the group rereads them.
-    fn give_back(&self, records: &[ConsumerRecord]) {
+    fn seek_back(&self, records: &[ConsumerRecord]) {
         if !self.request.by_group {
             return;
         }

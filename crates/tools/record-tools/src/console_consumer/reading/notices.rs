@@ -16,7 +16,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;
 
 use super::{EndReason, ReadLoop};
-use crate::console_consumer::options::Start;
+use crate::console_consumer::options::StartPosition;
 use crate::console_consumer::partitions;
 use crate::console_consumer::progress::record_count;
 use crate::console_consumer::transactions::Counts;
@@ -38,7 +38,7 @@ pub(super) struct Notices {
 
 impl ReadLoop<'_> {
     /// Starts to collect what the notices need. It must run before the first fetch.
-    pub(super) async fn prepare_notices(&mut self, session: &Session, partitions: &BTreeSet<TopicPartition>) {
+    pub(super) async fn init_notices(&mut self, session: &Session, partitions: &BTreeSet<TopicPartition>) {
         if !self.request.wants_notices {
             return;
         }
@@ -54,7 +54,7 @@ impl ReadLoop<'_> {
             }
         });
         self.notices.out_of_range = Some(out_of_range);
-        self.notices.is_screen_empty = session.terminals.stdout && session.terminals.stderr && !matches!(self.start, Start::Tail(_));
+        self.notices.is_screen_empty = session.terminals.stdout && session.terminals.stderr && !matches!(self.start, StartPosition::Tail(_));
         if self.notices.is_screen_empty && self.request.by_group {
             let committed = timeout(LOOKUP_TIMEOUT, self.consumer.committed(&Vec::from_iter(partitions.iter().cloned()))).await;
             self.notices.had_offsets = committed.ok().and_then(Result::ok).map(|offsets| !offsets.is_empty());
@@ -71,7 +71,7 @@ impl ReadLoop<'_> {
             self.report_transactions(session, Counts { aborted, open: 0 });
         }
         if self.idle_since.elapsed() >= INTERVAL {
-            self.explain_empty_screen(session, "waiting for new records: ").await;
+            self.explain_empty_output(session, "waiting for new records: ").await;
         }
     }
 
@@ -80,7 +80,7 @@ impl ReadLoop<'_> {
         self.report_resets(session).await;
         let is_complete = matches!(end, EndReason::Done | EndReason::Idle);
         if is_complete {
-            self.explain_empty_screen(session, "").await;
+            self.explain_empty_output(session, "").await;
         }
         if self.printer.transactions.exist() {
             let (mut counts, limit) = (Counts::default(), if is_complete { LOOKUP_TIMEOUT } else { Duration::ZERO });
@@ -115,7 +115,7 @@ impl ReadLoop<'_> {
                     truncated.insert(partition);
                 }
                 // A range applies to all partitions, including those that end before it.
-                Some(_) if matches!(self.start, Start::AtLeast(_)) => {}
+                Some(_) if matches!(self.start, StartPosition::AtLeast(_)) => {}
                 _ => _ = others.insert(partition),
             }
         }
@@ -128,16 +128,16 @@ impl ReadLoop<'_> {
         if lost > 0 {
             let (were, them) = if lost == 1 { ("was", "it") } else { ("were", "them") };
             let reader = if self.request.by_group { "group" } else { "consumer" };
-            let (count, names) = (record_count(lost), partitions::named(&truncated));
+            let (count, names) = (record_count(lost), partitions::format_partitions(&truncated));
             session.warn(format_args!("{count} {were} deleted before this {reader} read {them} ({names}); {next}"));
         }
         if !others.is_empty() {
-            session.warn(format_args!("the offset to read is out of range in {}; {next}", partitions::named(&others)));
+            session.warn(format_args!("the offset to read is out of range in {}; {next}", partitions::format_partitions(&others)));
         }
         self.notices.is_screen_empty &= lost == 0 && others.is_empty();
     }
 
-    async fn explain_empty_screen(&mut self, session: &mut Session, prefix: &str) {
+    async fn explain_empty_output(&mut self, session: &mut Session, prefix: &str) {
         if !self.notices.is_screen_empty || self.printer.count > 0 {
             return;
         }
@@ -156,17 +156,17 @@ impl ReadLoop<'_> {
         self.notices.is_screen_empty = false;
         let config = &self.request.config;
         let group = config.string("group.id").unwrap_or_default();
-        let resets_to_end = self.start == Start::Configured && !config.is_set("auto.offset.reset");
+        let resets_to_end = self.start == StartPosition::Configured && !config.is_set("auto.offset.reset");
         let reason = if self.log_start_offsets(&assigned).await == positions {
             let committed = if config.string("isolation.level") == Some("read_committed") { "committed " } else { "" };
-            format!("there are no {committed}records in {}", partitions::named(&positions.into_keys().collect()))
+            format!("there are no {committed}records in {}", partitions::format_partitions(&positions.into_keys().collect()))
         } else if self.notices.had_offsets == Some(true) {
             format!(
                 "group '{group}' has no records after its committed offsets; to read from the beginning, omit the group or reset its offsets"
             )
         } else if self.notices.had_offsets == Some(false) && resets_to_end {
             format!("the new group '{group}' starts at the end; to see older records, use --from-beginning without this group")
-        } else if !self.request.by_group && (resets_to_end || self.start == Start::Latest) {
+        } else if !self.request.by_group && (resets_to_end || self.start == StartPosition::Latest) {
             "reading starts at the end; to see older records, use --from-beginning".to_owned()
         } else {
             "there are no records after the start position".to_owned()
@@ -177,7 +177,7 @@ impl ReadLoop<'_> {
 
     /// Returns those offsets that can be looked up in time.
     async fn log_start_offsets(&self, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, i64> {
-        let found = timeout(LOOKUP_TIMEOUT, partitions::offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
+        let found = timeout(LOOKUP_TIMEOUT, partitions::list_offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
         found.ok().and_then(Result::ok).unwrap_or_default().known
     }
 }

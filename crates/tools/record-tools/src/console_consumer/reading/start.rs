@@ -10,10 +10,10 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
-use super::{EndReason, ReadLoop, not_read, now_ms};
-use crate::console_consumer::options::Start;
+use super::{EndReason, ReadLoop, leaderless_error, now_ms};
+use crate::console_consumer::options::StartPosition;
 use crate::console_consumer::partitions::{self, PartitionChoice, FoundPartitions, Source};
-use crate::console_consumer::tail::{self, Extent, TailFilter};
+use crate::console_consumer::tail::{self, OffsetBounds, TailFilter};
 
 /// The poll interval while waiting for a topic in Kafka compatibility mode.
 const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -21,23 +21,23 @@ const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 impl ReadLoop<'_> {
     /// Finds the partitions and their ends, then subscribes to the topic or assigns the partitions.
     pub(super) async fn begin(&mut self, session: &mut Session) -> Result<(), EndReason> {
-        let ends_now = self.request.ends_now();
+        let has_fixed_end = self.request.has_fixed_end();
         // Kafka's tool joins the group before the topic exists.
-        let found = if self.request.by_group && self.compat && !ends_now { FoundPartitions::default() } else { self.find(session).await? };
+        let found = if self.request.by_group && self.compat && !has_fixed_end { FoundPartitions::default() } else { self.find(session).await? };
         if found.has_others && matches!(self.request.partitions, PartitionChoice::OfKey(_)) && !session.quiet() {
             session.warn(format_args!(
                 "reading only {}; add --all-partitions if partitions were added, or another partitioner has placed this key",
-                partitions::named(&found.all)
+                partitions::format_partitions(&found.all)
             ));
         }
-        self.prepare_notices(session, &found.all).await;
-        if let (Start::Tail(count), false) = (self.start, self.request.by_group) {
-            return self.print_last(session, &found.all, count).await;
+        self.init_notices(session, &found.all).await;
+        if let (StartPosition::Tail(count), false) = (self.start, self.request.by_group) {
+            return self.print_tail(session, &found.all, count).await;
         }
-        if ends_now {
-            self.find_ends(&found.all).await?;
-        } else if self.request.is_search && self.printer.progress.is_wanted() && !self.request.by_group {
-            let ends = partitions::offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
+        if has_fixed_end {
+            self.resolve_end_offsets(&found.all).await?;
+        } else if self.request.is_search && self.printer.progress.is_visible() && !self.request.by_group {
+            let ends = partitions::list_offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
             self.expect(&ends.known).await?;
         }
         if self.request.by_group {
@@ -51,18 +51,18 @@ impl ReadLoop<'_> {
         self.consumer.assign(all.iter().cloned());
         // The consumer resolves each partition's offset as soon as it has a leader.
         match self.start {
-            Start::Earliest => self.consumer.seek_to_beginning(&all)?,
-            Start::Latest => self.consumer.seek_to_end(&all)?,
-            Start::Time(time) => self.consumer.seek_to_time(&all, time)?,
-            Start::Offset(offset) => all.iter().try_for_each(|partition| self.consumer.seek(partition, offset))?,
-            Start::AtLeast(offset) => {
+            StartPosition::Earliest => self.consumer.seek_to_beginning(&all)?,
+            StartPosition::Latest => self.consumer.seek_to_end(&all)?,
+            StartPosition::Time(time) => self.consumer.seek_to_time(&all, time)?,
+            StartPosition::Offset(offset) => all.iter().try_for_each(|partition| self.consumer.seek(partition, offset))?,
+            StartPosition::AtLeast(offset) => {
                 // Seeking to a deleted offset would reset the consumer to the end.
-                let firsts = partitions::offsets(self.consumer, &all, OffsetSpec::Earliest).await?.known;
+                let firsts = partitions::list_offsets(self.consumer, &all, OffsetSpec::Earliest).await?.known;
                 let shortened = firsts.iter().filter(|(_, first)| **first > offset).map(|(partition, _)| partition.clone()).collect_set();
                 if !shortened.is_empty() {
                     session.warn(format_args!(
                         "offset {offset} is deleted in {}; starting at the oldest remaining record",
-                        partitions::named(&shortened)
+                        partitions::format_partitions(&shortened)
                     ));
                 }
                 for partition in &all {
@@ -72,7 +72,7 @@ impl ReadLoop<'_> {
                     }
                 }
             }
-            Start::Configured | Start::Tail(_) => {}
+            StartPosition::Configured | StartPosition::Tail(_) => {}
         }
         Ok(())
     }
@@ -89,7 +89,7 @@ impl ReadLoop<'_> {
                 }
                 (_, Some(found)) if !found.all.is_empty() => {
                     if !found.leaderless.is_empty() {
-                        let names = partitions::named(&found.leaderless);
+                        let names = partitions::format_partitions(&found.leaderless);
                         let (have, it, they) = match found.leaderless.len() {
                             1 => ("has", "its", "it is"),
                             _ => ("have", "their", "they are"),
@@ -106,7 +106,7 @@ impl ReadLoop<'_> {
                     session.warn(format_args!("no topic matches '{pattern}' yet, waiting for one"));
                     return Ok(FoundPartitions::default());
                 }
-                (Source::Topics(_), None) if !self.compat => return Err(EndReason::Failed(self.finder.does_not_exist(self.consumer).await)),
+                (Source::Topics(_), None) if !self.compat => return Err(EndReason::Failed(self.finder.missing_topic_error(self.consumer).await)),
                 (Source::Topics(_), _) => {}
             }
             if self.request.timeout.is_some_and(|timeout| waiting_since.elapsed() >= timeout) {
@@ -118,11 +118,11 @@ impl ReadLoop<'_> {
 
     /// Finds the end offsets of partitions. Those without an answer are asked again later. The first
     /// record that is too new for `--to` ends a partition earlier.
-    pub(super) async fn find_ends(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), EndReason> {
+    pub(super) async fn resolve_end_offsets(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), EndReason> {
         self.asked = Instant::now();
-        let found = partitions::ends(self.consumer, partitions, self.request.end_offset).await?;
-        if self.printer.progress.is_wanted() {
-            let likely_ends = partitions::known_older(self.consumer, &found.known, self.request.to).await?;
+        let found = partitions::fetch_end_offsets(self.consumer, partitions, self.request.end_offset).await?;
+        if self.printer.progress.is_visible() {
+            let likely_ends = partitions::offsets_known_before_time(self.consumer, &found.known, self.request.to).await?;
             self.expect(&likely_ends).await?;
         }
         self.unknown_ends = found.unknown;
@@ -133,29 +133,29 @@ impl ReadLoop<'_> {
     /// Tells the progress line how many offsets lie between the start and these ends.
     async fn expect(&mut self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), EndReason> {
         let (place, least) = match self.start {
-            Start::Earliest => (OffsetSpec::Earliest, 0),
-            Start::Offset(offset) | Start::AtLeast(offset) => (OffsetSpec::Earliest, offset),
-            Start::Time(time) => (OffsetSpec::Timestamp(time), 0),
-            Start::Configured | Start::Latest | Start::Tail(_) => return Ok(()),
+            StartPosition::Earliest => (OffsetSpec::Earliest, 0),
+            StartPosition::Offset(offset) | StartPosition::AtLeast(offset) => (OffsetSpec::Earliest, offset),
+            StartPosition::Time(time) => (OffsetSpec::Timestamp(time), 0),
+            StartPosition::Configured | StartPosition::Latest | StartPosition::Tail(_) => return Ok(()),
         };
-        let starts = partitions::offsets(self.consumer, ends.keys(), place).await?.known;
+        let starts = partitions::list_offsets(self.consumer, ends.keys(), place).await?.known;
         let length = |(partition, end): (&TopicPartition, &i64)| {
             starts.get(partition).filter(|start| **start >= 0).map_or(0, |start| (end - least.max(*start)).max(0).unsigned_abs())
         };
-        self.printer.progress.expect_more(ends.iter().map(length).sum());
+        self.printer.progress.add_to_total(ends.iter().map(length).sum());
         Ok(())
     }
 
     /// Prints the last records of all partitions together, then sets the positions after them.
-    async fn print_last(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), EndReason> {
-        let mut ends = partitions::ends(self.consumer, all, self.request.end_offset).await?;
+    async fn print_tail(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), EndReason> {
+        let mut ends = partitions::fetch_end_offsets(self.consumer, all, self.request.end_offset).await?;
         if let Some(to) = self.request.to.filter(|to| *to <= now_ms()) {
-            tail::end_at_time(self.consumer, &mut ends.known, to).await?;
+            tail::clamp_ends_to_time(self.consumer, &mut ends.known, to).await?;
         }
-        let beginnings = partitions::offsets(self.consumer, ends.known.keys(), OffsetSpec::Earliest).await?;
+        let beginnings = partitions::list_offsets(self.consumer, ends.known.keys(), OffsetSpec::Earliest).await?;
         let extent = |(partition, beginning): (TopicPartition, i64)| {
             let end = ends.known.get(&partition).copied().unwrap_or(beginning);
-            (partition, Extent { beginning, end })
+            (partition, OffsetBounds { beginning, end })
         };
         let extents = beginnings.known.into_iter().map(extent).collect_map();
         let count = usize::try_from(count).unwrap_or_default();
@@ -163,13 +163,13 @@ impl ReadLoop<'_> {
         let sieve = TailFilter { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
         let last = tail::last_records(self.consumer, &extents, count, sieve).await?;
         // Printing tests these records again, which must not count them twice.
-        self.explain_search(session, false);
+        self.print_search_hints(session, false);
         let printed = self.printer.print_all(session, &last).await;
         self.printer.search.restart();
         printed?;
         let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
-        if self.request.ends_now() {
-            return Err(if missing.is_empty() { EndReason::Done } else { EndReason::Failed(not_read(&missing)) });
+        if self.request.has_fixed_end() {
+            return Err(if missing.is_empty() { EndReason::Done } else { EndReason::Failed(leaderless_error(&missing)) });
         }
         self.consumer.assign(all.iter().cloned());
         extents.iter().try_for_each(|(partition, extent)| self.consumer.seek(partition, extent.end))?;

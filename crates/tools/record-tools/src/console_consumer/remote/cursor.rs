@@ -12,7 +12,7 @@ use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches};
 const READ_SIZE: usize = 1 << 20;
 
 /// A contiguous series of remote segments, and its readable offsets.
-pub(super) struct Run {
+pub(super) struct SegmentRun {
     pub(super) history: History,
     pub(super) offsets: Range<i64>,
 }
@@ -20,7 +20,7 @@ pub(super) struct Run {
 pub(super) struct Cursor<'a> {
     storage: &'a RemoteStorage,
     /// The runs that are left, and the number of the current segment in the first.
-    runs: &'a [Run],
+    runs: &'a [SegmentRun],
     segment: usize,
     offsets: Range<i64>,
     only_committed: bool,
@@ -37,7 +37,7 @@ pub(super) struct Batch<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    pub(super) fn new(storage: &'a RemoteStorage, runs: &'a [Run], offsets: Range<i64>, only_committed: bool) -> Cursor<'a> {
+    pub(super) fn new(storage: &'a RemoteStorage, runs: &'a [SegmentRun], offsets: Range<i64>, only_committed: bool) -> Cursor<'a> {
         Cursor { storage, runs, segment: 0, offsets, only_committed, aborted: None, batches: VecDeque::new() }
     }
 
@@ -55,7 +55,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads on in the current segment. Returns false at its end.
-    async fn read(&mut self, run: &'a Run) -> Result<bool, RemoteError> {
+    async fn read(&mut self, run: &'a SegmentRun) -> Result<bool, RemoteError> {
         let (history, segment) = (&run.history, &run.history.segments[self.segment]);
         let usable = history.offsets_of(segment);
         let wanted = self.offsets.start.max(usable.start)..self.offsets.end.min(usable.end).min(run.offsets.end);
@@ -81,7 +81,7 @@ impl<'a> Cursor<'a> {
             return Ok(false);
         }
         if self.aborted.is_none() {
-            self.aborted = Some(self.storage.aborted_in(history, self.segment).await?);
+            self.aborted = Some(self.storage.aborted_txns_in(history, self.segment).await?);
         }
         let aborted = self.aborted.as_deref().unwrap_or_default();
         let begun =

@@ -9,38 +9,38 @@ use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
-use crate::console_consumer::options::Request;
-use crate::console_consumer::partitions::{PartitionChoice, Finder, Source};
-use crate::remote_options::{explained, no_segments};
+use crate::console_consumer::options::ConsumerArgs;
+use crate::console_consumer::partitions::{PartitionChoice, PartitionFinder, Source};
+use crate::remote_options::{to_user_error, no_segments_error};
 
-pub(super) async fn histories(session: &mut Session, request: &Request, storage: &RemoteStorage) -> anyhow::Result<Vec<History>> {
-    let finder = Finder::new(&request.source, PartitionChoice::All, false)?;
+pub(super) async fn load_partition_histories(session: &mut Session, request: &ConsumerArgs, storage: &RemoteStorage) -> anyhow::Result<Vec<History>> {
+    let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
         Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),
         Source::Include(pattern) => vec![(None, format!("a topic that matches '{pattern}'"))],
     };
     let mut chosen = Vec::new();
     for (topic, name) in searches {
-        let mut listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(explained)?;
+        let mut listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(to_user_error)?;
         listed.retain(|segment| finder.matches(&segment.topic) && request.topic_id.is_none_or(|id| id == segment.topic_id));
         if !listed.iter().any(|segment| segment.is_whole) {
             let id = request.topic_id.map(|id| format!(" with the id {id}")).unwrap_or_default();
-            return Err(no_segments(storage, &format!(" of {name}{id}")));
+            return Err(no_segments_error(storage, &format!(" of {name}{id}")));
         }
         for of_topic in listed.chunk_by(|one, other| one.topic == other.topic) {
-            require_one_id(of_topic)?;
+            require_unique_topic_id(of_topic)?;
             chosen.extend(choose_partitions(session, &request.partitions, of_topic));
         }
     }
     if chosen.is_empty() {
-        return Err(no_segments(storage, " of these partitions"));
+        return Err(no_segments_error(storage, " of these partitions"));
     }
-    let histories = session.with_progress("Reading the manifests", storage.histories(&chosen)).await.map_err(explained)?;
-    session.with_progress("Reading the log starts", storage.without_deleted(histories)).await.map_err(explained)
+    let histories = session.with_progress("Reading the manifests", storage.histories(&chosen)).await.map_err(to_user_error)?;
+    session.with_progress("Reading the log starts", storage.without_deleted_records(histories)).await.map_err(to_user_error)
 }
 
 /// Fails if several topic ids share the name, because the user may want the deleted topic.
-fn require_one_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
+fn require_unique_topic_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
     let mut uploads: BTreeMap<Uuid, i64> = BTreeMap::new();
     for segment in of_topic {
         let latest = uploads.entry(segment.topic_id).or_default();
@@ -55,7 +55,7 @@ fn require_one_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
 }
 
 fn choose_partitions(session: &mut Session, choice: &PartitionChoice, of_topic: &[ListedSegment]) -> Vec<ListedSegment> {
-    const NAMED: usize = 10;
+    const MAX_NAMES_SHOWN: usize = 10;
     let present: BTreeSet<i32> = of_topic.iter().filter(|segment| segment.is_whole).map(|segment| segment.partition).collect_set();
     // The bucket does not say how many partitions a topic has, so a key can be in any.
     let wanted = match choice {
@@ -63,7 +63,7 @@ fn choose_partitions(session: &mut Session, choice: &PartitionChoice, of_topic: 
         PartitionChoice::All | PartitionChoice::OfKey(_) => vec![0..=present.last().copied().unwrap_or(0)],
     };
     let mut absent = wanted.iter().cloned().flatten().filter(|partition| !present.contains(partition));
-    let names: Vec<String> = absent.by_ref().take(NAMED).map(|partition| format!("{}-{partition}", of_topic[0].topic)).collect();
+    let names: Vec<String> = absent.by_ref().take(MAX_NAMES_SHOWN).map(|partition| format!("{}-{partition}", of_topic[0].topic)).collect();
     if !names.is_empty() {
         let more = if absent.next().is_some() { " and others" } else { "" };
         session.warn(format_args!("the bucket has no segment of {}{more}", names.join(", ")));

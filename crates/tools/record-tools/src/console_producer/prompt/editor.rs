@@ -16,7 +16,7 @@ use super::keys::{self, Key, Motion};
 const HISTORY_LINES: usize = 100;
 const UNDO_STEPS: usize = 100;
 /// How many bytes around the cursor are scanned for a grapheme boundary.
-const CHARACTER_BYTES: usize = 1024;
+const GRAPHEME_SCAN_BYTES: usize = 1024;
 
 /// A key that the editor cannot handle by itself.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(super) enum Event {
 
 /// The previous key, where it changes the meaning of the next one.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Previous {
+enum PreviousKey {
     #[default]
     Other,
     CarriageReturn,
@@ -43,7 +43,7 @@ pub(super) struct Editor {
     /// Bytes from the terminal, of which the first `consumed` are handled.
     input: Vec<u8>,
     consumed: usize,
-    previous: Previous,
+    previous: PreviousKey,
     line: Vec<u8>,
     cursor: usize,
     max_length: usize,
@@ -92,10 +92,10 @@ impl Editor {
         }
         match key {
             Key::Text(text) => self.insert(text),
-            Key::Enter if first_byte == b'\n' && previous == Previous::CarriageReturn => {}
+            Key::Enter if first_byte == b'\n' && previous == PreviousKey::CarriageReturn => {}
             Key::Enter => {
                 if first_byte == b'\r' {
-                    self.previous = Previous::CarriageReturn;
+                    self.previous = PreviousKey::CarriageReturn;
                 }
                 return Some(Event::Typed(self.finish_line()));
             }
@@ -104,20 +104,20 @@ impl Editor {
             Key::Yank => self.insert(&self.deleted.clone()),
             Key::Transpose => self.transpose(),
             Key::Undo => self.undo(),
-            Key::Older => self.recall(self.next_older(), b""),
+            Key::Older => self.recall(self.older_history_index(), b""),
             Key::Search => self.search = Some(Vec::new()),
             Key::Newer => self.recall_newer(),
             Key::EndOfInput if self.line.is_empty() => return Some(Event::Typed(PromptInput::End)),
-            Key::EndOfInput if self.cursor < self.line.len() || previous == Previous::Deletion => {
+            Key::EndOfInput if self.cursor < self.line.len() || previous == PreviousKey::Deletion => {
                 self.delete(Motion::Right);
-                self.previous = Previous::Deletion;
+                self.previous = PreviousKey::Deletion;
             }
             // As with Kafka's tool, a second Ctrl-D sends an unfinished line and ends the input.
-            Key::EndOfInput if previous == Previous::EndOfInput => {
+            Key::EndOfInput if previous == PreviousKey::EndOfInput => {
                 self.consumed -= 1;
                 return Some(Event::Typed(self.finish_line()));
             }
-            Key::EndOfInput => self.previous = Previous::EndOfInput,
+            Key::EndOfInput => self.previous = PreviousKey::EndOfInput,
             Key::Interrupt => return Some(Event::Typed(PromptInput::Interrupted)),
             Key::ClearScreen => return Some(Event::ClearScreen),
             Key::Suspend => return Some(Event::Suspend),
@@ -168,14 +168,14 @@ impl Editor {
     /// Returns the start of the character that ends at `position`. An emoji or a letter with its
     /// accents is one character, and so is each byte that is not UTF-8.
     fn character_before(&self, position: usize) -> usize {
-        let text = self.line[position.saturating_sub(CHARACTER_BYTES)..position].utf8_chunks().last();
+        let text = self.line[position.saturating_sub(GRAPHEME_SCAN_BYTES)..position].utf8_chunks().last();
         let character = text.filter(|text| text.invalid().is_empty()).and_then(|text| text.valid().graphemes(true).next_back());
         position.saturating_sub(character.map_or(1, str::len))
     }
 
     /// Returns the end of the character that starts at `position`.
     fn character_after(&self, position: usize) -> usize {
-        let text = self.line[position..self.line.len().min(position + CHARACTER_BYTES)].utf8_chunks().next();
+        let text = self.line[position..self.line.len().min(position + GRAPHEME_SCAN_BYTES)].utf8_chunks().next();
         position + text.map_or(0, |text| text.valid().graphemes(true).next().map_or(1, str::len))
     }
 
@@ -229,11 +229,11 @@ impl Editor {
 
     /// Handles a key in history search. Returns false if it ends the search and acts as usual.
     fn continue_search(&mut self, mut query: Vec<u8>, key: Key<'_>) -> bool {
-        let mut start = self.next_older().saturating_sub(1);
+        let mut start = self.older_history_index().saturating_sub(1);
         match key {
             Key::Text(text) => query.extend(text.iter().take(self.max_length.saturating_sub(query.len()))),
             Key::Delete(Motion::Left) => query.truncate(query.iter().rposition(|byte| !(0x80..0xc0).contains(byte)).unwrap_or(0)),
-            Key::Search => start = self.next_older(),
+            Key::Search => start = self.older_history_index(),
             Key::Cancel => {
                 if let Some((_, typed)) = self.recalled.take() {
                     self.replace_line(typed);
@@ -248,7 +248,7 @@ impl Editor {
     }
 
     /// Returns the index of the newest line that is older than the one shown.
-    fn next_older(&self) -> usize {
+    fn older_history_index(&self) -> usize {
         self.recalled.as_ref().map_or(0, |(index, _)| index + 1)
     }
 
@@ -287,8 +287,8 @@ impl Editor {
         let (before, after) = searching.as_ref().map_or(self.line.split_at(self.cursor), |(before, after)| (&before[..], &after[..]));
         // A character has at most four bytes, so this fills the row.
         let bytes = 4 * (columns + 2);
-        let before = displayed(&before[before.len().saturating_sub(bytes)..]);
-        let after = displayed(&after[..after.len().min(bytes)]);
+        let before = escape_for_terminal(&before[before.len().saturating_sub(bytes)..]);
+        let after = escape_for_terminal(&after[..after.len().min(bytes)]);
         let before = cut(&before, columns - after.width().min(columns / 3), Elide::Front);
         let after = cut(&after, columns.saturating_sub(before.width()), Elide::End);
         (before, after)
@@ -296,7 +296,7 @@ impl Editor {
 }
 
 /// Makes text safe to print on a terminal.
-pub(super) fn displayed(text: &[u8]) -> String {
+pub(super) fn escape_for_terminal(text: &[u8]) -> String {
     printable(&String::from_utf8_lossy(text).replace('\t', "    "))
 }
 

@@ -19,7 +19,7 @@ use rustix::process::{Signal, kill_current_process_group};
 use rustix::termios::{InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::sync::mpsc;
 
-use editor::{Editor, Event, displayed};
+use editor::{Editor, Event, escape_for_terminal};
 
 const CLEAR_ROW: &str = "\r\x1b[K";
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
@@ -126,7 +126,7 @@ impl Prompt {
             self.set_raw_mode(true)?;
         }
         match &typed {
-            PromptInput::Line(line) => self.draw(&format!("{CLEAR_ROW}>{}\n", displayed(line)))?,
+            PromptInput::Line(line) => self.draw(&format!("{CLEAR_ROW}>{}\n", escape_for_terminal(line)))?,
             PromptInput::TooLong => self.draw(&format!("{CLEAR_ROW}>…\n"))?,
             PromptInput::End | PromptInput::Interrupted => return Ok(typed),
         }

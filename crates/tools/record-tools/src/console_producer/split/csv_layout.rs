@@ -59,7 +59,7 @@ pub(super) fn detect(stream: &mut Stream, settings: Settings, key_field: Option<
     let may_be_title = |row: &ByteRecord| {
         settings.header_line.is_none() && filled_cells(row) == 1 && row.iter().all(|cell| Some(cell) != key_field.map(str::as_bytes))
     };
-    let mut layouts: Vec<_> = candidates.iter().filter_map(|separator| score(sample, *separator, &may_be_title)).collect();
+    let mut layouts: Vec<_> = candidates.iter().filter_map(|separator| score_separator(sample, *separator, &may_be_title)).collect();
     layouts.shared_sort_by_key(|(score, _)| Reverse(*score));
     match layouts[..] {
         [(best, one), (second, other), ..] if best.0 == second.0 => {
@@ -94,7 +94,7 @@ fn sample(stream: &mut Stream) -> anyhow::Result<&[u8]> {
 
 /// Rates a separator by the number of rows that are as wide as the header, and then by that width.
 /// Returns `None` if it does not produce a table.
-fn score(sample: &[u8], separator: u8, may_be_title: &dyn Fn(&ByteRecord) -> bool) -> Option<((usize, usize), Layout)> {
+fn score_separator(sample: &[u8], separator: u8, may_be_title: &dyn Fn(&ByteRecord) -> bool) -> Option<((usize, usize), Layout)> {
     let rows: Vec<ByteRecord> = reader(sample, separator).into_byte_records().flatten().filter(|row| filled_cells(row) > 0).collect();
     let title_rows = rows.iter().position(|row| !may_be_title(row)).unwrap_or(0);
     let table = &rows[title_rows..];

@@ -92,7 +92,7 @@ impl Rows<'_> {
             for (column, cell) in (1_usize..).zip(&self.parsed) {
                 let is_quoted = raw.starts_with(b"\"");
                 let invalid = || format!("line {line}, column {column}: unclosed or misplaced quote; write a quote inside a cell as \"\"");
-                let cell = text::decode(checked(cell, &mut raw).with_context(invalid)?);
+                let cell = text::decode(check_cell_quotes(cell, &mut raw).with_context(invalid)?);
                 if !self.is_past_header {
                     self.trimmed_columns.push(!is_quoted && cell.trim().len() < cell.len());
                 }
@@ -112,7 +112,7 @@ impl Rows<'_> {
 
 /// Checks the quotes of a parsed cell in its source text, and advances `raw` to the next cell. The
 /// csv crate accepts any quoting, so an unclosed quote would silently swallow the rows after it.
-fn checked<'a>(cell: &'a [u8], raw: &mut &[u8]) -> Option<&'a [u8]> {
+fn check_cell_quotes<'a>(cell: &'a [u8], raw: &mut &[u8]) -> Option<&'a [u8]> {
     let (mut length, mut quotes) = (cell.len(), 0);
     if let Some(mut rest) = raw.strip_prefix(b"\"") {
         (length, quotes) = (0, 2);
@@ -160,8 +160,8 @@ impl Header {
             let all = || excerpt(names.iter().collect::<Vec<_>>().join(", "));
             names.iter().position(|name| name == field).with_context(|| format!("line {line} has no column '{field}'; found: {}", all()))
         };
-        let types = FieldTypes::of(schema);
-        let types = names.iter().map(|name| types.of_column(name)).collect();
+        let types = FieldTypes::from_schema(schema);
+        let types = names.iter().map(|name| types.column_type(name)).collect();
         Ok(Header { line, names: names.clone(), types, min_width, key_column: key_field.map(find).transpose()? })
     }
 

@@ -10,7 +10,7 @@ use crate::json_tokens::is_json;
 use crate::record_json::write_text;
 
 /// How many branches and references of a field's type are followed. References can form a cycle.
-const MAX_STEPS: usize = 256;
+const MAX_TYPE_RESOLUTION_STEPS: usize = 256;
 
 /// The column types that the value schema prescribes.
 pub(super) enum FieldTypes {
@@ -22,7 +22,7 @@ pub(super) enum FieldTypes {
 }
 
 impl FieldTypes {
-    pub(super) fn of(schema: Option<&dyn Schema>) -> FieldTypes {
+    pub(super) fn from_schema(schema: Option<&dyn Schema>) -> FieldTypes {
         match schema {
             None => FieldTypes::Strings,
             Some(schema) if schema.schema_type() == SchemaType::Protobuf => FieldTypes::Protobuf,
@@ -30,13 +30,13 @@ impl FieldTypes {
         }
     }
 
-    pub(super) fn of_column(&self, name: &str) -> CellType {
+    pub(super) fn column_type(&self, name: &str) -> CellType {
         let mut found = CellType { string: matches!(self, FieldTypes::Strings), ..CellType::default() };
         let FieldTypes::Declared(root) = self else { return found };
         let referenced = |node: &Value| root.pointer(node["$ref"].as_str()?.strip_prefix('#')?);
         let avro_field = root["fields"].as_array().and_then(|fields| fields.iter().find(|field| field["name"] == name));
         let mut pending = vec![avro_field.unwrap_or(&referenced(root).unwrap_or(root)["properties"][name])];
-        for _ in 0..MAX_STEPS {
+        for _ in 0..MAX_TYPE_RESOLUTION_STEPS {
             match pending.pop() {
                 Some(Value::String(name)) => match name.as_str() {
                     "string" => found.string = true,

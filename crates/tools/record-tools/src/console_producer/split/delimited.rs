@@ -64,7 +64,7 @@ impl Delimiter {
 fn push(stream: &mut Stream, length: usize, key_field: Option<&str>) -> anyhow::Result<()> {
     let (number, value) = (stream.line, stream.pending()[..length].to_vec());
     if key_field.is_none() || !value.trim_ascii().is_empty() {
-        let key = key_field.map(|field| json_values::key(&text::decode(&value), field)).transpose();
+        let key = key_field.map(|field| json_values::extract_key(&text::decode(&value), field)).transpose();
         stream.push(Item::Record { number, key: key.map_err(|reason| anyhow!("line {number}: {reason}"))?, value });
     }
     Ok(())

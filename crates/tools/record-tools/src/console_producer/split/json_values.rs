@@ -17,7 +17,7 @@ use crate::json_tokens::Tokens;
 
 pub(super) fn split(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
     while let Some(first) = next_token(stream)? {
-        if first == b'[' { array(stream, key_field) } else { value(stream, key_field) }?;
+        if first == b'[' { split_array(stream, key_field) } else { read_value(stream, key_field) }?;
     }
     Ok(())
 }
@@ -30,7 +30,7 @@ fn next_token(stream: &mut Stream) -> io::Result<Option<u8>> {
     stream.peek(0)
 }
 
-fn array(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
+fn split_array(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
     let (first_line, mut needs_comma) = (stream.line, false);
     stream.consume(1);
     loop {
@@ -39,7 +39,7 @@ fn array(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
             Some(b']') => break,
             Some(b',') if needs_comma => stream.consume(1),
             Some(_) if needs_comma => bail!("line {} is not valid JSON: expected `,` or `]`", stream.line),
-            Some(_) => value(stream, key_field)?,
+            Some(_) => read_value(stream, key_field)?,
         }
         needs_comma = !needs_comma;
     }
@@ -47,7 +47,7 @@ fn array(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
+fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
     let number = stream.line;
     let (parsed, length) = if matches!(stream.peek(0)?, Some(b'{' | b'[' | b'"')) {
         (IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut *stream)), stream.cursor)
@@ -77,7 +77,7 @@ fn value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
     }
     let mut json = String::with_capacity(length);
     json.extend(Tokens::new(&stream.text(length)));
-    let key = key_field.map(|field| key(&json, field)).transpose().map_err(|reason| anyhow!("line {number}: {reason}"))?;
+    let key = key_field.map(|field| extract_key(&json, field)).transpose().map_err(|reason| anyhow!("line {number}: {reason}"))?;
     stream.consume(length);
     stream.push(Item::Record { number, key, value: json.into_bytes() });
     Ok(())
@@ -85,7 +85,7 @@ fn value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
 
 /// Returns a field of a JSON object as a key: a string without its quotes, anything else as compact
 /// JSON. Dots in `field` lead into nested objects, unless a field has that very name.
-pub(super) fn key(json: &str, field: &str) -> Result<Vec<u8>, String> {
+pub(super) fn extract_key(json: &str, field: &str) -> Result<Vec<u8>, String> {
     let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(json)
         .map_err(|_| "--key-field needs a JSON object; arrays of objects and indented JSON need --input values, and CSV --input csv")?;
     let mut path = field;

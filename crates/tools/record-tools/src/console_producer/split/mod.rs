@@ -38,14 +38,14 @@ enum Format {
 
 /// How to split the input.
 #[derive(Clone, Debug)]
-pub(super) struct Split {
+pub(super) struct InputSplitter {
     format: Format,
     key_field: Option<String>,
 }
 
-impl Split {
+impl InputSplitter {
     /// Checks the flags about the input. Returns `None` if it is read line by line.
-    pub(super) fn read(options: &Options) -> Result<Option<Split>, Usage> {
+    pub(super) fn read(options: &Options) -> Result<Option<InputSplitter>, Usage> {
         let (input, key_field) = (options.last("input"), options.value("key-field")?.map(str::to_owned));
         let delimiter = options.value("delimiter")?.map(unescape).transpose()?;
         options.conflict("generate", &["file", "delimiter", "key-field"])?;
@@ -81,7 +81,7 @@ impl Split {
             _ if key_field.is_some() => Format::Delimited(Delimiter::new(b"\n")?),
             _ => return Ok(None),
         };
-        Ok(Some(Split { format, key_field }))
+        Ok(Some(InputSplitter { format, key_field }))
     }
 
     /// Returns the flag that makes each piece a complete value. Without one, pieces are parsed like
@@ -95,7 +95,7 @@ impl Split {
         }
     }
 
-    pub(super) fn is_by_file(&self) -> bool {
+    pub(super) fn is_one_record_per_file(&self) -> bool {
         matches!(self.format, Format::WholeFiles)
     }
 
@@ -119,7 +119,7 @@ impl Split {
                 let mut stream = Stream::new(input, max_record_bytes, sender.clone());
                 let key_field = self.key_field.as_deref();
                 let result = match &self.format {
-                    Format::WholeFiles => whole_file(&mut stream, number, key_field, schema.is_some()),
+                    Format::WholeFiles => queue_whole_file(&mut stream, number, key_field, schema.is_some()),
                     Format::Delimited(delimiter) => delimiter.split(&mut stream, key_field),
                     Format::JsonValues => json_values::split(&mut stream, key_field),
                     Format::Csv(settings) => csv_rows::split(&mut stream, *settings, key_field, schema.as_deref()),
@@ -142,9 +142,9 @@ fn unescape(text: &str) -> Result<Vec<u8>, Usage> {
 }
 
 /// Queues a file as one record. Its bytes stay unchanged, unless a schema needs them as text.
-fn whole_file(stream: &mut Stream, number: u64, key_field: Option<&str>, has_schema: bool) -> anyhow::Result<()> {
+fn queue_whole_file(stream: &mut Stream, number: u64, key_field: Option<&str>, has_schema: bool) -> anyhow::Result<()> {
     while stream.fill()? {}
-    let key = key_field.map(|field| json_values::key(&text::decode(stream.pending()), field)).transpose().map_err(Failure::new)?;
+    let key = key_field.map(|field| json_values::extract_key(&text::decode(stream.pending()), field)).transpose().map_err(Failure::new)?;
     let value = if has_schema { text::decode(stream.pending()).into_owned().into_bytes() } else { stream.pending().to_vec() };
     stream.push(Item::Record { number, key, value });
     Ok(())

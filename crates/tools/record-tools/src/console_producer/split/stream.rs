@@ -10,7 +10,7 @@ use ottla_wire::common::text;
 use tokio::sync::mpsc;
 
 /// The size of one read, and the approximate maximum size of a batch, in bytes.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) enum Item {
     /// `number` is the record's first line, or the position of its file, counted from 1.
@@ -83,7 +83,7 @@ impl Stream {
         self.buffer.drain(..std::mem::take(&mut self.start));
         let length = self.buffer.len();
         while !self.is_at_end && self.buffer.len() == length {
-            self.buffer.resize(length + CHUNK, 0);
+            self.buffer.resize(length + CHUNK_BYTES, 0);
             let read = self.input.read(&mut self.buffer[length..]);
             self.buffer.truncate(length + read.as_ref().unwrap_or(&0));
             match read {
@@ -124,7 +124,7 @@ impl Stream {
             self.batch_bytes += value.len();
         }
         self.batch.push(item);
-        if self.batch_bytes > CHUNK {
+        if self.batch_bytes > CHUNK_BYTES {
             self.flush();
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Java's exact semantics need look-around, and so backtracking. The engine's anchors agree on
 //! nearly all inputs and match in linear time. The quick translation uses them and records its
-//! [`BlindSpots`]; only such inputs need the exact translation.
+//! [`FastPathLimitations`]; only such inputs need the exact translation.
 
 use std::sync::LazyLock;
 
@@ -29,7 +29,7 @@ pub(super) enum Precision {
 
 /// The kinds of text in which a quick translation can be wrong.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct BlindSpots {
+pub(super) struct FastPathLimitations {
     /// The text is empty or ends with a line terminator.
     pub(super) empty_last_line: bool,
     rare_terminator: bool,
@@ -37,11 +37,11 @@ pub(super) struct BlindSpots {
     disputed_word_character: bool,
 }
 
-impl BlindSpots {
+impl FastPathLimitations {
     pub(super) fn cover(self, text: &[u8]) -> bool {
         static RARE: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(RARE_TERMINATOR).ok());
         static DISPUTED: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"[\w--\p{L}\p{Nd}_]").ok());
-        let has = |set: &LazyLock<Option<Regex>>| beyond_ascii(text).is_some_and(|part| set.as_ref().is_none_or(|set| set.is_match(part)));
+        let has = |set: &LazyLock<Option<Regex>>| non_ascii_span(text).is_some_and(|part| set.as_ref().is_none_or(|set| set.is_match(part)));
         let has_empty_last_line = matches!(text, [] | [.., b'\n' | b'\r'] | [.., 0xc2, 0x85] | [.., 0xe2, 0x80, 0xa8 | 0xa9]);
         (self.empty_last_line && has_empty_last_line)
             || (self.rare_terminator && has(&RARE))
@@ -95,7 +95,7 @@ impl BlindSpots {
 
 /// Returns a part of a text outside which it is all ASCII, or `None` if all of it is. Skipping
 /// ASCII is many times faster than searching it.
-fn beyond_ascii(text: &[u8]) -> Option<&[u8]> {
+fn non_ascii_span(text: &[u8]) -> Option<&[u8]> {
     const CHUNK_BYTES: usize = 32;
     let first = text.chunks(CHUNK_BYTES).position(|chunk| !chunk.is_ascii())?;
     let last = text.chunks(CHUNK_BYTES).rposition(|chunk| !chunk.is_ascii())?;

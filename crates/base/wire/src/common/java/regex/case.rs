@@ -14,7 +14,7 @@ pub(super) enum Case {
 }
 
 /// A character that has another case.
-struct Letter {
+struct CasedLetter {
     itself: char,
     upper: char,
     folded: char,
@@ -40,14 +40,14 @@ impl Case {
     /// Returns the characters outside a range that it matches.
     pub(super) fn variants_of_range(self, range: RangeInclusive<u32>) -> impl Iterator<Item = char> {
         let has = move |character: char| range.contains(&u32::from(character));
-        let is_variant = move |letter: &&Letter| !has(letter.itself) && (has(letter.upper) || has(letter.folded));
+        let is_variant = move |letter: &&CasedLetter| !has(letter.itself) && (has(letter.upper) || has(letter.folded));
         self.letters().iter().filter(is_variant).map(|letter| letter.itself)
     }
 
-    fn letters(self) -> &'static [Letter] {
-        static ASCII: LazyLock<Vec<Letter>> = LazyLock::new(|| letters_to('z'));
+    fn letters(self) -> &'static [CasedLetter] {
+        static ASCII: LazyLock<Vec<CasedLetter>> = LazyLock::new(|| cased_letters_up_to('z'));
         // Only the first two planes have letters with a case.
-        static UNICODE: LazyLock<Vec<Letter>> = LazyLock::new(|| letters_to('\u{1ffff}'));
+        static UNICODE: LazyLock<Vec<CasedLetter>> = LazyLock::new(|| cased_letters_up_to('\u{1ffff}'));
         match self {
             Case::Ascii => &ASCII,
             Case::Unicode => &UNICODE,
@@ -56,10 +56,10 @@ impl Case {
 }
 
 /// Returns the cased letters up to `last`, sorted by folded form.
-fn letters_to(last: char) -> Vec<Letter> {
+fn cased_letters_up_to(last: char) -> Vec<CasedLetter> {
     let has_case = |character: &char| character.is_lowercase() || lower(*character) != *character;
-    let letter = |itself| Letter { itself, upper: upper(itself), folded: lower(upper(itself)) };
-    let mut letters: Vec<Letter> = ('A'..=last).filter(has_case).map(letter).collect();
+    let letter = |itself| CasedLetter { itself, upper: upper(itself), folded: lower(upper(itself)) };
+    let mut letters: Vec<CasedLetter> = ('A'..=last).filter(has_case).map(letter).collect();
     letters.shared_sort_by_key(|letter| letter.folded);
     letters
 }

@@ -1,15 +1,15 @@
 //! Translates a class in brackets, with its ranges, nested classes and intersections.
 
-use super::error::{InvalidRegex, refuse};
+use super::error::{InvalidRegex, syntax_error};
 use super::escape::{Escaped, escape};
-use super::literal::{literal, range};
+use super::literal::{literal, translate_range};
 use super::reader::{Reader, append};
 
-const UNCLOSED: &str = "unclosed character class";
+const UNCLOSED_CLASS_ERROR: &str = "unclosed character class";
 const POSIX_NAMES: &str = "ASCII Alnum Alpha Blank Cntrl Digit Graph Lower Print Punct Space Upper XDigit";
 
 /// Reads what follows a `[`.
-pub(super) fn class(reader: &mut Reader) -> Result<String, InvalidRegex> {
+pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
     reader.descend()?;
     let is_negated = reader.peek_raw(0) == Some('^') && reader.eat("^");
     let mut translation = String::from(if is_negated { "[^" } else { "[" });
@@ -17,11 +17,11 @@ pub(super) fn class(reader: &mut Reader) -> Result<String, InvalidRegex> {
     // After `&&` and only nested classes, Java treats a single `&` as the end of the operand.
     let mut has_plain_member = false;
     loop {
-        let Some(next) = reader.peek() else { return refuse(UNCLOSED) };
+        let Some(next) = reader.peek() else { return syntax_error(UNCLOSED_CLASS_ERROR) };
         let is_operator = reader.eat("&&");
         let is_open_operand = is_intersection && !has_plain_member;
         if (is_empty && (is_operator || (next == ']' && is_intersection))) || (next == '&' && !is_operator && is_open_operand) {
-            return refuse("&& in a character class needs a set on each side");
+            return syntax_error("&& in a character class needs a set on each side");
         }
         if is_operator {
             translation.push_str("&&");
@@ -34,7 +34,7 @@ pub(super) fn class(reader: &mut Reader) -> Result<String, InvalidRegex> {
             return Ok(translation + "]");
         }
         refuse_posix_name(reader)?;
-        let members = if reader.eat("[") { class(reader)? } else { member(reader)? };
+        let members = if reader.eat("[") { parse_class(reader)? } else { parse_member(reader)? };
         append(&mut translation, &members)?;
         is_empty = false;
         has_plain_member |= next != '[';
@@ -56,28 +56,28 @@ fn refuse_posix_name(reader: &Reader) -> Result<(), InvalidRegex> {
         None if name == "word" => (if is_negated { r"\W" } else { r"\w" }).to_owned(),
         None => return Ok(()),
     };
-    refuse(format!("Java has no class [:{name}:]; write {escape}"))
+    syntax_error(format!("Java has no class [:{name}:]; write {escape}"))
 }
 
 /// Reads a character, a range, or an escape for a set.
-fn member(reader: &mut Reader) -> Result<String, InvalidRegex> {
+fn parse_member(reader: &mut Reader) -> Result<String, InvalidRegex> {
     let begins_range = reader.peek_raw(2) == Some('-');
-    let first = match element(reader, begins_range)? {
+    let first = match parse_element(reader, begins_range)? {
         Escaped::Set(set) => return Ok(set),
         Escaped::CodePoint(first) => first,
     };
     if reader.peek() != Some('-') || matches!(reader.peek_raw(1), Some('[' | ']')) {
         // The engine would find the names of POSIX in `[[\:digit\:]]` too.
-        return Ok(if first == u32::from(':') { range(first, first, reader.flags) } else { literal(first, reader.flags) });
+        return Ok(if first == u32::from(':') { translate_range(first, first, reader.flags) } else { literal(first, reader.flags) });
     }
     reader.next();
-    match element(reader, true)? {
-        Escaped::CodePoint(last) if first <= last => Ok(range(first, last, reader.flags)),
-        _ => refuse("invalid range in a character class"),
+    match parse_element(reader, true)? {
+        Escaped::CodePoint(last) if first <= last => Ok(translate_range(first, last, reader.flags)),
+        _ => syntax_error("invalid range in a character class"),
     }
 }
 
-fn element(reader: &mut Reader, is_in_range: bool) -> Result<Escaped, InvalidRegex> {
+fn parse_element(reader: &mut Reader, is_in_range: bool) -> Result<Escaped, InvalidRegex> {
     // As a bound of a range, `\v` has its older meaning, the vertical tab.
     if is_in_range && reader.peek() == Some('\\') && reader.peek_raw(1) == Some('v') && reader.eat(r"\v") {
         return Ok(Escaped::CodePoint(0x0b));
@@ -85,6 +85,6 @@ fn element(reader: &mut Reader, is_in_range: bool) -> Result<Escaped, InvalidReg
     match reader.next() {
         Some('\\') => escape(reader),
         Some(character) => Ok(Escaped::CodePoint(character.into())),
-        None => refuse(UNCLOSED),
+        None => syntax_error(UNCLOSED_CLASS_ERROR),
     }
 }

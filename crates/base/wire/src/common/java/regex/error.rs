@@ -13,6 +13,6 @@ pub struct InvalidRegex(pub(super) String);
 #[error("takes too long to match")]
 pub struct TooSlow;
 
-pub(super) fn refuse<T>(reason: impl Into<String>) -> Result<T, InvalidRegex> {
+pub(super) fn syntax_error<T>(reason: impl Into<String>) -> Result<T, InvalidRegex> {
     Err(InvalidRegex(reason.into()))
 }

@@ -1,6 +1,6 @@
 //! The escapes that stand for one character or for a set, inside brackets and outside.
 
-use super::error::{InvalidRegex, refuse};
+use super::error::{InvalidRegex, syntax_error};
 use super::properties::property;
 use super::reader::Reader;
 
@@ -16,7 +16,7 @@ pub(super) enum Escaped {
 
 /// Reads what follows a backslash.
 pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
-    let Some(letter) = reader.next_raw() else { return refuse("the expression ends with a backslash") };
+    let Some(letter) = reader.next_raw() else { return syntax_error("the expression ends with a backslash") };
     let is_unicode = reader.flags.unicode_character_class;
     let set = |members: &str| Ok(Escaped::Set(format!("[{}{members}]", if letter.is_ascii_uppercase() { "^" } else { "" })));
     let code_point = match letter {
@@ -27,7 +27,7 @@ pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
         'v' | 'V' => return set(VERTICAL_SPACE),
         'p' | 'P' => return set(&property(reader)?),
         'N' if reader.peek() != Some('{') => return set(r"\n"),
-        'N' => return refuse(r"\N{…} is not supported: write the character or its \x{…}"),
+        'N' => return syntax_error(r"\N{…} is not supported: write the character or its \x{…}"),
         'a' => Some(0x07),
         'e' => Some(0x1b),
         'f' => Some(0x0c),
@@ -35,23 +35,23 @@ pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
         'r' => Some(0x0d),
         't' => Some(0x09),
         'c' => reader.next().map(|character| u32::from(character) ^ 0x40),
-        '0' => octal(reader),
-        'x' => hexadecimal(reader, 2),
-        'u' => utf16(reader),
+        '0' => parse_octal(reader),
+        'x' => parse_hex(reader, 2),
+        'u' => parse_utf16_escape(reader),
         // Extensions to Java: `\U`, and `\b` as a backspace inside brackets.
-        'U' => hexadecimal(reader, 8),
+        'U' => parse_hex(reader, 8),
         'b' => Some(0x08),
         _ if letter.is_ascii_alphanumeric() => None,
         _ => Some(u32::from(letter)),
     };
     match code_point.filter(|code_point| *code_point <= u32::from(char::MAX)) {
         Some(code_point) => Ok(Escaped::CodePoint(code_point)),
-        None => refuse(format!(r"invalid escape sequence \{letter}")),
+        None => syntax_error(format!(r"invalid escape sequence \{letter}")),
     }
 }
 
 /// Reads up to three digits, as long as they fit a byte.
-fn octal(reader: &mut Reader) -> Option<u32> {
+fn parse_octal(reader: &mut Reader) -> Option<u32> {
     let mut number = reader.digit(8)?;
     for _ in 0..2 {
         let longer = reader.attempt(|reader| Some(number * 8 + reader.digit(8)?).filter(|longer| *longer <= 0xff));
@@ -61,7 +61,7 @@ fn octal(reader: &mut Reader) -> Option<u32> {
 }
 
 /// Parses exactly `digits` hex digits, or any number of them in braces.
-fn hexadecimal(reader: &mut Reader, digits: usize) -> Option<u32> {
+fn parse_hex(reader: &mut Reader, digits: usize) -> Option<u32> {
     if reader.eat("{") {
         return reader.number(16).filter(|_| reader.eat("}"));
     }
@@ -69,11 +69,11 @@ fn hexadecimal(reader: &mut Reader, digits: usize) -> Option<u32> {
 }
 
 /// Reads one code unit, or two escapes that make a surrogate pair.
-fn utf16(reader: &mut Reader) -> Option<u32> {
-    let first = hexadecimal(reader, 4)?;
+fn parse_utf16_escape(reader: &mut Reader) -> Option<u32> {
+    let first = parse_hex(reader, 4)?;
     let pair = reader.attempt(|reader| {
         let is_high = (0xd800..0xdc00).contains(&first);
-        let low = (is_high && reader.eat(r"\u")).then(|| hexadecimal(reader, 4))?.filter(|low| (0xdc00..0xe000).contains(low))?;
+        let low = (is_high && reader.eat(r"\u")).then(|| parse_hex(reader, 4))?.filter(|low| (0xdc00..0xe000).contains(low))?;
         Some(0x10000 + ((first - 0xd800) << 10) + (low - 0xdc00))
     });
     Some(pair.unwrap_or(first))

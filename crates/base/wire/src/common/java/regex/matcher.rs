@@ -21,7 +21,7 @@ pub struct Regex {
 
 /// How much of a text a match must cover.
 #[derive(Clone, Copy, PartialEq)]
-enum Extent {
+enum MatchMode {
     Part,
     /// A substring that starts after the search position, where `\G` matches.
     LaterPart,
@@ -38,7 +38,7 @@ pub struct RegexMatch<'a> {
 
 impl Regex {
     pub fn new(expression: &str) -> Result<Regex, InvalidRegex> {
-        let (program, facts) = compile(expression, Extent::Part, Precision::Quick)?;
+        let (program, facts) = compile(expression, MatchMode::Part, Precision::Quick)?;
         let part = [OnceLock::from(Some(program)), OnceLock::new()];
         Ok(Regex { expression: expression.to_owned(), facts, programs: Box::new([part, Default::default(), Default::default()]) })
     }
@@ -54,12 +54,12 @@ impl Regex {
 
     /// Returns whether all of `text` matches, as `Matcher.matches` does. It need not be UTF-8.
     pub fn matches(&self, text: impl AsRef<[u8]>) -> Result<bool, TooSlow> {
-        self.is_match(Extent::Whole, text.as_ref())
+        self.is_match(MatchMode::Whole, text.as_ref())
     }
 
     /// Returns whether a part of `text` matches, as `Matcher.find` does. It need not be UTF-8.
     pub fn is_found_in(&self, text: impl AsRef<[u8]>) -> Result<bool, TooSlow> {
-        self.is_match(Extent::Part, text.as_ref())
+        self.is_match(MatchMode::Part, text.as_ref())
     }
 
     /// Returns the byte ranges of the matches from left to right. Java also finds an empty match
@@ -80,7 +80,7 @@ impl Regex {
         })
     }
 
-    fn is_match(&self, extent: Extent, text: &[u8]) -> Result<bool, TooSlow> {
+    fn is_match(&self, extent: MatchMode, text: &[u8]) -> Result<bool, TooSlow> {
         self.program(extent, self.facts.precision_for(text))?.is_match(text).map_err(|_| TooSlow)
     }
 
@@ -91,7 +91,7 @@ impl Regex {
         find: impl Fn(&fancy_regex::Regex, RegexInput<'a, [u8]>) -> Result<Option<(Range<usize>, T)>, TooSlow>,
     ) -> impl Iterator<Item = Result<T, TooSlow>> {
         let precision = self.facts.precision_for(text);
-        let find_from = move |(start, extent): (usize, Extent)| {
+        let find_from = move |(start, extent): (usize, MatchMode)| {
             let input = RegexInput::new(text).from_pos(start);
             let program = self.program(extent, precision)?;
             // Both programs agree on whether there is a match, and the quick one fails faster.
@@ -100,7 +100,7 @@ impl Regex {
             }
             find(program, input)
         };
-        let mut next = Some((0, Extent::Part));
+        let mut next = Some((0, MatchMode::Part));
         std::iter::from_fn(move || {
             let found = find_from(next.take()?).transpose()?;
             Some(found.map(|(place, found)| {
@@ -111,43 +111,43 @@ impl Regex {
     }
 
     /// Returns where to resume after a match. After an empty match it skips a character.
-    fn resume_after(&self, text: &[u8], place: &Range<usize>) -> Option<(usize, Extent)> {
+    fn resume_after(&self, text: &[u8], place: &Range<usize>) -> Option<(usize, MatchMode)> {
         if !place.is_empty() {
-            return Some((place.end, Extent::Part));
+            return Some((place.end, MatchMode::Part));
         }
         if self.facts.continues_last_match {
-            return Some((place.end, Extent::LaterPart));
+            return Some((place.end, MatchMode::LaterPart));
         }
         let ahead = &text[place.end..text.len().min(place.end + 4)];
         let width = ahead.utf8_chunks().next()?.valid().chars().next().map_or(1, char::len_utf8);
-        Some((place.end + width, Extent::Part))
+        Some((place.end + width, MatchMode::Part))
     }
 
-    fn program(&self, extent: Extent, precision: Precision) -> Result<&fancy_regex::Regex, TooSlow> {
+    fn program(&self, extent: MatchMode, precision: Precision) -> Result<&fancy_regex::Regex, TooSlow> {
         // The first program has compiled, so another one can only fail at a limit.
         let compiled = || compile(&self.expression, extent, precision).ok().map(|(program, _)| program);
         self.programs[extent as usize][precision as usize].get_or_init(compiled).as_ref().ok_or(TooSlow)
     }
 }
 
-fn compile(expression: &str, extent: Extent, precision: Precision) -> Result<(fancy_regex::Regex, PatternInfo), InvalidRegex> {
+fn compile(expression: &str, extent: MatchMode, precision: Precision) -> Result<(fancy_regex::Regex, PatternInfo), InvalidRegex> {
     let (translation, facts) = translate(expression, precision)?;
     let translation = match extent {
-        Extent::Part => translation,
-        Extent::LaterPart => format!(r"(?!\G)(?:{translation})"),
-        Extent::Whole => format!(r"\A(?:{translation})\z"),
+        MatchMode::Part => translation,
+        MatchMode::LaterPart => format!(r"(?!\G)(?:{translation})"),
+        MatchMode::Whole => format!(r"\A(?:{translation})\z"),
     };
     let program = RegexBuilder::new(&translation)
         .bytes_mode(BytesMode::UnicodeBytes)
         .backref_fold(facts.reference_case.map(Case::fold))
         // Without this, each place at which no match begins would count as backtracking.
-        .seek(precision == Precision::Exact && extent == Extent::Part && !facts.continues_last_match)
+        .seek(precision == Precision::Exact && extent == MatchMode::Part && !facts.continues_last_match)
         .build();
-    Ok((program.map_err(|error| InvalidRegex(reason(&error)))?, facts))
+    Ok((program.map_err(|error| InvalidRegex(error_message(&error)))?, facts))
 }
 
 /// Formats an error without its position, which refers to the translated pattern.
-fn reason(error: &Error) -> String {
+fn error_message(error: &Error) -> String {
     match error {
         Error::ParseError(_, ParseError::RecursionExceeded) => TOO_DEEP.to_owned(),
         Error::ParseError(_, error) => error.to_string(),

@@ -1,7 +1,7 @@
 //! The named sets of `\p{…}`. Each function returns the members of a class, without its brackets.
 
-use super::error::{InvalidRegex, refuse};
-use super::literal::{NOTHING, range};
+use super::error::{InvalidRegex, syntax_error};
+use super::literal::{EMPTY_CLASS, translate_range};
 use super::reader::{Flags, Reader};
 
 /// `Character.UnicodeBlock`: the first and the last code point of each block, and its names.
@@ -15,14 +15,14 @@ const IGNORABLE: &str = r"\x00-\x08\x0e-\x1b\x7f-\x{9f}\p{Cf}";
 /// Reads what follows a `\p`: one letter, or a name in braces.
 pub(super) fn property(reader: &mut Reader) -> Result<String, InvalidRegex> {
     let name = if reader.eat("{") { reader.until('}') } else { reader.next().map(String::from) };
-    let Some(name) = name else { return refuse(r"unclosed \p{…}") };
-    match known_to_java(&name, reader.flags).or_else(|| non_java_property(&name, reader.flags)) {
+    let Some(name) = name else { return syntax_error(r"unclosed \p{…}") };
+    match java_property(&name, reader.flags).or_else(|| non_java_property(&name, reader.flags)) {
         Some(members) => Ok(members),
-        None => refuse(format!("unknown character property {}", name.escape_debug())),
+        None => syntax_error(format!("unknown character property {}", name.escape_debug())),
     }
 }
 
-fn known_to_java(name: &str, flags: Flags) -> Option<String> {
+fn java_property(name: &str, flags: Flags) -> Option<String> {
     let any_case = flags.case_insensitive;
     if let Some((key, value)) = name.split_once('=') {
         return match key.to_ascii_lowercase().as_str() {
@@ -36,7 +36,7 @@ fn known_to_java(name: &str, flags: Flags) -> Option<String> {
         return block(name);
     }
     if let Some(name) = name.strip_prefix("Is") {
-        return binary(name, any_case).or_else(|| category(name, any_case)).or_else(|| script(name));
+        return binary_property(name, any_case).or_else(|| category(name, any_case)).or_else(|| script(name));
     }
     unicode_posix(name, any_case).filter(|_| flags.unicode_character_class).or_else(|| category(name, any_case))
 }
@@ -44,7 +44,7 @@ fn known_to_java(name: &str, flags: Flags) -> Option<String> {
 /// Resolves unambiguous Unicode property names that Java rejects, such as `Greek` and `Letter`.
 fn non_java_property(name: &str, flags: Flags) -> Option<String> {
     let (name, negation) = name.strip_prefix('^').map_or((name, ""), |name| (name, "^"));
-    Some(format!("[{negation}{}]", binary(name, flags.case_insensitive).or_else(|| of_engine(name))?))
+    Some(format!("[{negation}{}]", binary_property(name, flags.case_insensitive).or_else(|| engine_property(name))?))
 }
 
 /// The names that need no prefix. Their case matters.
@@ -54,7 +54,7 @@ fn category(name: &str, any_case: bool) -> Option<String> {
         "Lower" | "Upper" if any_case => "A-Za-z",
         "javaLowerCase" | "javaUpperCase" | "javaTitleCase" if any_case => ANY_CASE,
         _ if CATEGORIES.split(' ').any(|category| category == name) => return Some(format!(r"\p{{gc={name}}}")),
-        "Cs" => NOTHING,
+        "Cs" => EMPTY_CLASS,
         "LD" | "javaLetterOrDigit" => r"\p{L}\p{Nd}",
         "L1" => r"\x00-\x{ff}",
         "all" => r"\x00-\x{10ffff}",
@@ -83,7 +83,7 @@ fn category(name: &str, any_case: bool) -> Option<String> {
 }
 
 /// The names that follow `Is`, in any case.
-fn binary(name: &str, any_case: bool) -> Option<String> {
+fn binary_property(name: &str, any_case: bool) -> Option<String> {
     let posix = |name| unicode_posix(name, any_case);
     match name.to_ascii_lowercase().as_str() {
         "alphabetic" => posix("alpha"),
@@ -96,7 +96,7 @@ fn binary(name: &str, any_case: bool) -> Option<String> {
         "titlecase" => category("javaTitleCase", any_case),
         "word" => Some(r"\w".to_owned()),
         "assigned" | "ideographic" | "joincontrol" | "join_control" | "letter" | "noncharactercodepoint" | "noncharacter_code_point" => {
-            of_engine(name)
+            engine_property(name)
         }
         _ => posix(name),
     }
@@ -127,7 +127,7 @@ fn script(name: &str) -> Option<String> {
     if ["unknown", "zzzz"].contains(&name.to_ascii_lowercase().as_str()) {
         return Some(r"\p{Cn}\p{Co}".to_owned());
     }
-    of_engine(&format!("sc={name}"))
+    engine_property(&format!("sc={name}"))
 }
 
 fn block(name: &str) -> Option<String> {
@@ -136,12 +136,12 @@ fn block(name: &str) -> Option<String> {
         let mut words = line.split(' ');
         let mut bound = || u32::from_str_radix(words.next()?, 16).ok();
         let (first, last) = (bound()?, bound()?);
-        words.any(|known| known.eq_ignore_ascii_case(&name)).then(|| range(first, last, Flags::default()))
+        words.any(|known| known.eq_ignore_ascii_case(&name)).then(|| translate_range(first, last, Flags::default()))
     })
 }
 
 /// Returns the engine's set of this name, if it has one.
-fn of_engine(name: &str) -> Option<String> {
+fn engine_property(name: &str) -> Option<String> {
     let is_name = name.chars().all(|character| character.is_ascii_alphanumeric() || " _-=:.!".contains(character));
     let members = format!(r"\p{{{name}}}");
     // The set is looked up even if it is repeated zero times, and then it is not compiled.

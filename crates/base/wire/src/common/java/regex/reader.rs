@@ -1,7 +1,7 @@
 //! A cursor over a pattern. It expands `\Q…\E` first, and skips spaces and comments under `(?x)`.
 
 use super::case::Case;
-use super::error::{InvalidRegex, TOO_DEEP, TOO_LARGE, refuse};
+use super::error::{InvalidRegex, TOO_DEEP, TOO_LARGE, syntax_error};
 
 const MAX_DEPTH: usize = 64;
 const MAX_TRANSLATION_BYTES: usize = 8 << 20;
@@ -34,7 +34,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(expression: &str) -> Reader {
-        Reader { characters: without_quotes(expression), at: 0, depth: 0, flags: Flags::default() }
+        Reader { characters: expand_quoted_literals(expression), at: 0, depth: 0, flags: Flags::default() }
     }
 
     /// Returns the character that is `ahead` of the next one, even if `(?x)` would hide it.
@@ -99,7 +99,7 @@ impl Reader {
     /// Enters a group or class. The depth is limited, because parsing recurses.
     pub(super) fn descend(&mut self) -> Result<(), InvalidRegex> {
         self.depth += 1;
-        if self.depth > MAX_DEPTH { refuse(TOO_DEEP) } else { Ok(()) }
+        if self.depth > MAX_DEPTH { syntax_error(TOO_DEEP) } else { Ok(()) }
     }
 
     pub(super) fn ascend(&mut self) {
@@ -119,11 +119,11 @@ impl Reader {
 /// Adds to a translation, which can be a thousand times as long as its source.
 pub(super) fn append(translation: &mut String, more: &str) -> Result<(), InvalidRegex> {
     translation.push_str(more);
-    if translation.len() > MAX_TRANSLATION_BYTES { refuse(TOO_LARGE) } else { Ok(()) }
+    if translation.len() > MAX_TRANSLATION_BYTES { syntax_error(TOO_LARGE) } else { Ok(()) }
 }
 
 /// Replaces `\Q…\E` by escapes. Without `\E` the whole rest is quoted.
-fn without_quotes(expression: &str) -> Vec<char> {
+fn expand_quoted_literals(expression: &str) -> Vec<char> {
     let (mut plain, mut characters) = (Vec::new(), expression.chars());
     while let Some(character) = characters.next() {
         match (character, characters.as_str().strip_prefix('Q')) {

@@ -1,6 +1,6 @@
 use super::{MissingGroup, Regex, TooSlow};
 
-fn found<'a>(regex: &'a Regex, text: &'a str) -> Vec<&'a str> {
+fn find_matches<'a>(regex: &'a Regex, text: &'a str) -> Vec<&'a str> {
     regex.places(text.as_bytes()).map(|place| &text[place.unwrap()]).collect()
 }
 
@@ -76,7 +76,7 @@ fn unambiguous_non_java_syntax_is_accepted() {
         (r"\b{start}a.\b{end}", "bab ac", "ac"),
         ("(?<=(?:ab)+)c", "ababc", "c"),
     ] {
-        assert_eq!(found(&Regex::new(expression).unwrap(), text), [expected], "{expression}");
+        assert_eq!(find_matches(&Regex::new(expression).unwrap(), text), [expected], "{expression}");
     }
 }
 
@@ -93,7 +93,7 @@ fn anchors_need_no_backtracking() {
         ("(a*)*b", word.clone()),
     ] {
         let regex = Regex::new(expression).unwrap();
-        assert_eq!((regex.is_found_in(&text), found(&regex, &text)), (Ok(false), Vec::new()), "{expression}");
+        assert_eq!((regex.is_found_in(&text), find_matches(&regex, &text)), (Ok(false), Vec::new()), "{expression}");
     }
     assert_eq!(Regex::new(r"(a|aa)+\1b").unwrap().matches(&word), Err(TooSlow));
 }

@@ -3,12 +3,12 @@
 
 use std::collections::HashMap;
 
-use super::anchors::{BlindSpots, Precision};
+use super::anchors::{FastPathLimitations, Precision};
 use super::case::Case;
-use super::class::class;
-use super::error::{InvalidRegex, TOO_LARGE, refuse};
+use super::class::parse_class;
+use super::error::{InvalidRegex, TOO_LARGE, syntax_error};
 use super::escape::{Escaped, escape};
-use super::literal::{NOTHING, literal};
+use super::literal::{EMPTY_CLASS, literal};
 use super::reader::{Reader, append};
 
 const UNCLOSED_GROUP: &str = "unclosed group";
@@ -43,7 +43,7 @@ pub(super) struct PatternInfo {
     /// Whether it repeats a possibly empty part, like `(a*)+`. Java keeps an empty iteration and
     /// then stops, so only the exact translation finds the same ranges and groups.
     pub(super) repeats_empty_text: bool,
-    blind_spots: BlindSpots,
+    blind_spots: FastPathLimitations,
 }
 
 impl PatternInfo {
@@ -57,37 +57,37 @@ pub(super) fn translate(expression: &str, precision: Precision) -> Result<(Strin
     let mut translator = Translator { reader, precision, facts: PatternInfo::default(), highest_reference: 0, costly_escapes: 0 };
     let whole = translator.alternatives()?;
     if translator.reader.peek().is_some() {
-        return refuse("unopened group");
+        return syntax_error("unopened group");
     }
     if translator.costly_escapes > MAX_COSTLY_ESCAPES {
-        return refuse(TOO_LARGE);
+        return syntax_error(TOO_LARGE);
     }
     if translator.highest_reference > translator.facts.group_count {
-        return refuse(format!("there is no group {} to refer to", translator.highest_reference));
+        return syntax_error(format!("there is no group {} to refer to", translator.highest_reference));
     }
     Ok((whole.text, translator.facts))
 }
 
 /// A translated part of an expression.
-struct Part {
+struct Fragment {
     text: String,
     can_be_empty: bool,
     /// Whether it has alternatives, or a repetition without a fixed count.
     has_choices: bool,
 }
 
-impl Part {
-    fn consuming(text: impl Into<String>) -> Part {
-        Part { text: text.into(), can_be_empty: false, has_choices: false }
+impl Fragment {
+    fn consuming(text: impl Into<String>) -> Fragment {
+        Fragment { text: text.into(), can_be_empty: false, has_choices: false }
     }
 
-    fn maybe_empty(text: impl Into<String>) -> Part {
-        Part { text: text.into(), can_be_empty: true, has_choices: false }
+    fn maybe_empty(text: impl Into<String>) -> Fragment {
+        Fragment { text: text.into(), can_be_empty: true, has_choices: false }
     }
 }
 
 /// The minimum and maximum number of repetitions.
-type Bounds = (u32, Option<u32>);
+type RepeatBounds = (u32, Option<u32>);
 
 struct Translator {
     reader: Reader,
@@ -98,7 +98,7 @@ struct Translator {
 }
 
 impl Translator {
-    fn alternatives(&mut self) -> Result<Part, InvalidRegex> {
+    fn alternatives(&mut self) -> Result<Fragment, InvalidRegex> {
         let mut all = self.sequence()?;
         while self.reader.eat("|") {
             let next = self.sequence()?;
@@ -110,8 +110,8 @@ impl Translator {
         Ok(all)
     }
 
-    fn sequence(&mut self) -> Result<Part, InvalidRegex> {
-        let mut all = Part::maybe_empty("");
+    fn sequence(&mut self) -> Result<Fragment, InvalidRegex> {
+        let mut all = Fragment::maybe_empty("");
         let mut can_end_at_line_start = false;
         while let Some(next) = self.reader.peek().filter(|next| !matches!(next, '|' | ')')) {
             can_end_at_line_start |= next == '^' && self.reader.flags.multiline;
@@ -127,38 +127,38 @@ impl Translator {
     }
 
     /// Returns `None` for a group that only sets flags.
-    fn atom(&mut self) -> Result<Option<Part>, InvalidRegex> {
+    fn atom(&mut self) -> Result<Option<Fragment>, InvalidRegex> {
         // Java lets a count repeat nothing, so the `{3}` of `a{2}{3}` has no effect.
-        if self.reader.peek_raw(1) != Some(',') && self.reader.attempt(counted).is_some() {
+        if self.reader.peek_raw(1) != Some(',') && self.reader.attempt(parse_counted_repeat).is_some() {
             let _ = self.reader.eat("?") || self.reader.eat("+");
             return Ok(None);
         }
         if let Some(assertion) = FOREIGN_ASSERTIONS.into_iter().find(|assertion| self.reader.eat(assertion)) {
-            return Ok(Some(Part::maybe_empty(assertion)));
+            return Ok(Some(Fragment::maybe_empty(assertion)));
         }
         let (flags, precision, anchors) = (self.reader.flags, self.precision, &mut self.facts.blind_spots);
         Ok(Some(match self.reader.next().unwrap_or_default() {
             '(' => return self.group(),
-            '[' => Part::consuming(class(&mut self.reader)?),
+            '[' => Fragment::consuming(parse_class(&mut self.reader)?),
             '\\' => self.escape()?,
-            '.' if flags.dotall => Part::consuming("(?s:.)"),
-            '.' if flags.unix_lines => Part::consuming("."),
-            '.' => Part::consuming(r"[^\n\r\x{85}\x{2028}\x{2029}]"),
-            '^' if flags.multiline => Part::maybe_empty(anchors.line_start(flags, precision)),
-            '^' => Part::maybe_empty(r"\A"),
-            '$' if flags.multiline => Part::maybe_empty(anchors.line_end(flags, precision)),
-            '$' => Part::maybe_empty(anchors.last_line_end(flags, precision)),
-            operator @ ('*' | '+' | '?') => return refuse(format!("{operator} has nothing to repeat")),
+            '.' if flags.dotall => Fragment::consuming("(?s:.)"),
+            '.' if flags.unix_lines => Fragment::consuming("."),
+            '.' => Fragment::consuming(r"[^\n\r\x{85}\x{2028}\x{2029}]"),
+            '^' if flags.multiline => Fragment::maybe_empty(anchors.line_start(flags, precision)),
+            '^' => Fragment::maybe_empty(r"\A"),
+            '$' if flags.multiline => Fragment::maybe_empty(anchors.line_end(flags, precision)),
+            '$' => Fragment::maybe_empty(anchors.last_line_end(flags, precision)),
+            operator @ ('*' | '+' | '?') => return syntax_error(format!("{operator} has nothing to repeat")),
             // Java rejects a `{` that starts no quantifier. Here it is a literal, to match JSON.
-            character => Part::consuming(literal(character.into(), flags)),
+            character => Fragment::consuming(literal(character.into(), flags)),
         }))
     }
 
     /// Reads the quantifier behind an atom, if it has one.
-    fn repeated(&mut self, atom: Part) -> Result<Part, InvalidRegex> {
+    fn repeated(&mut self, atom: Fragment) -> Result<Fragment, InvalidRegex> {
         let Some((min, max)) = self.reader.attempt(quantifier) else { return Ok(atom) };
         if max.is_some_and(|max| max < min) || max.unwrap_or(min) > i32::MAX.unsigned_abs() {
-            return refuse("invalid repetition count");
+            return syntax_error("invalid repetition count");
         }
         let is_loop = max.is_none_or(|max| max > 1);
         let is_empty_loop = is_loop && atom.can_be_empty;
@@ -169,22 +169,22 @@ impl Translator {
             // Java does not backtrack into a deterministic loop body, and treats `\R` as one.
             text if is_loop && !atom.has_choices && text.contains(LINE_BREAK) => format!("(?>{text})"),
             // Any look-around makes the engine run the loop by backtracking.
-            text if is_empty_loop && self.precision == Precision::Exact => format!("(?:{text}(?!{NOTHING})|{NOTHING})"),
+            text if is_empty_loop && self.precision == Precision::Exact => format!("(?:{text}(?!{EMPTY_CLASS})|{EMPTY_CLASS})"),
             // The engine refuses to repeat a bare assertion, but repeats a choice.
-            text if atom.can_be_empty => format!("(?:{text}|{NOTHING})"),
+            text if atom.can_be_empty => format!("(?:{text}|{EMPTY_CLASS})"),
             _ => atom.text,
         };
         let mode = ["?", "+"].into_iter().find(|mode| self.reader.eat(mode)).unwrap_or_default();
         if max == Some(0) {
             // The engine can misnumber the groups behind one that is repeated zero times.
-            return Ok(Part::maybe_empty(format!("(?:{NOTHING}{body})?")));
+            return Ok(Fragment::maybe_empty(format!("(?:{EMPTY_CLASS}{body})?")));
         }
         let max = max.map(|max| max.to_string()).unwrap_or_default();
-        Ok(Part { text: format!("{body}{{{min},{max}}}{mode}"), can_be_empty: atom.can_be_empty || min == 0, has_choices })
+        Ok(Fragment { text: format!("{body}{{{min},{max}}}{mode}"), can_be_empty: atom.can_be_empty || min == 0, has_choices })
     }
 
     /// Reads what follows a `(`.
-    fn group(&mut self) -> Result<Option<Part>, InvalidRegex> {
+    fn group(&mut self) -> Result<Option<Fragment>, InvalidRegex> {
         let outer_flags = self.reader.flags;
         let look_around = ["?=", "?!", "?<=", "?<!"].into_iter().find(|opening| self.reader.eat(opening));
         let opening = if let Some(opening) = look_around {
@@ -200,7 +200,7 @@ impl Translator {
         } else if self.reader.eat("?(") {
             &self.condition()?
         } else if !self.reader.flags.comments && self.reader.eat("?#") {
-            return self.reader.until(')').map_or_else(|| refuse(UNCLOSED_GROUP), |_| Ok(None));
+            return self.reader.until(')').map_or_else(|| syntax_error(UNCLOSED_GROUP), |_| Ok(None));
         } else if self.reader.eat("?") {
             if self.flags()? == ')' {
                 return Ok(None);
@@ -213,18 +213,18 @@ impl Translator {
         self.reader.descend()?;
         let inner = self.alternatives()?;
         if !self.reader.eat(")") {
-            return refuse(UNCLOSED_GROUP);
+            return syntax_error(UNCLOSED_GROUP);
         }
         self.reader.ascend();
         self.reader.flags = outer_flags;
         let can_be_empty = inner.can_be_empty || look_around.is_some() || opening.starts_with("?(");
-        Ok(Some(Part { text: format!("({opening}{})", inner.text), can_be_empty, ..inner }))
+        Ok(Some(Fragment { text: format!("({opening}{})", inner.text), can_be_empty, ..inner }))
     }
 
     /// Reads the number in `(?(1)yes|no)`, which Java refuses, and returns the group's opening.
     fn condition(&mut self) -> Result<String, InvalidRegex> {
         let Some(number) = self.reader.number(10).filter(|_| self.reader.eat(")")) else {
-            return refuse("a condition must be the number of a group");
+            return syntax_error("a condition must be the number of a group");
         };
         self.highest_reference = self.highest_reference.max(number as usize);
         Ok(format!("?({number})"))
@@ -234,7 +234,7 @@ impl Translator {
     fn flags(&mut self) -> Result<char, InvalidRegex> {
         let mut is_on = true;
         loop {
-            let Some(letter) = self.reader.next() else { return refuse(UNCLOSED_GROUP) };
+            let Some(letter) = self.reader.next() else { return syntax_error(UNCLOSED_GROUP) };
             let flags = &mut self.reader.flags;
             match letter {
                 ')' | ':' => return Ok(letter),
@@ -248,7 +248,7 @@ impl Translator {
                 'U' => (flags.unicode_character_class, flags.unicode_case) = (is_on, is_on),
                 // Rust's `(?mR)` ends lines at `\r\n` too, as Java's `(?m)` does anyway.
                 'R' if flags.multiline || self.reader.peek() == Some('m') => {}
-                _ => return refuse(format!("(?{} is not supported", letter.escape_debug())),
+                _ => return syntax_error(format!("(?{} is not supported", letter.escape_debug())),
             }
         }
     }
@@ -258,7 +258,7 @@ impl Translator {
         let name = self.name(end)?;
         self.facts.group_count += 1;
         if self.facts.group_names.insert(name.clone(), self.facts.group_count).is_some() {
-            return refuse(format!("two groups have the name {name}"));
+            return syntax_error(format!("two groups have the name {name}"));
         }
         Ok("")
     }
@@ -266,14 +266,14 @@ impl Translator {
     /// Parses a group name. This is more lenient than Java's ASCII letters and digits.
     fn name(&mut self, end: char) -> Result<String, InvalidRegex> {
         let is_name = |name: &String| !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "_-.".contains(letter));
-        self.reader.until(end).filter(is_name).map_or_else(|| refuse("invalid group name"), Ok)
+        self.reader.until(end).filter(is_name).map_or_else(|| syntax_error("invalid group name"), Ok)
     }
 
     /// Reads what follows a backslash outside brackets.
-    fn escape(&mut self) -> Result<Part, InvalidRegex> {
+    fn escape(&mut self) -> Result<Fragment, InvalidRegex> {
         let (flags, precision) = (self.reader.flags, self.precision);
         let Some(letter @ ('1'..='9' | 'A' | 'B' | 'G' | 'R' | 'X' | 'Z' | 'b' | 'k' | 'z')) = self.reader.peek_raw(0) else {
-            return Ok(Part::consuming(match escape(&mut self.reader)? {
+            return Ok(Fragment::consuming(match escape(&mut self.reader)? {
                 Escaped::CodePoint(code_point) => literal(code_point, flags),
                 Escaped::Set(set) => set,
             }));
@@ -283,22 +283,22 @@ impl Translator {
         self.costly_escapes += usize::from(letter == 'X' || (matches!(letter, 'b' | 'B') && precision == Precision::Exact));
         Ok(match letter {
             // The engine ends a search at a `\G` that fails in a group, even in an optional one.
-            'G' if self.reader.is_nested() => Part::maybe_empty(r"(?!(?!\G))"),
-            'A' | 'G' | 'z' => Part::maybe_empty(format!(r"\{letter}")),
-            'Z' => Part::maybe_empty(self.facts.blind_spots.last_line_end(flags, precision)),
-            'b' if self.reader.eat("{g}") => return refuse(r"\b{g} is not supported"),
-            'b' | 'B' => Part::maybe_empty(self.facts.blind_spots.word_boundary(letter == 'B', flags, precision)),
-            'R' => Part::consuming(LINE_BREAK),
-            'X' => Part::consuming(GRAPHEME),
+            'G' if self.reader.is_nested() => Fragment::maybe_empty(r"(?!(?!\G))"),
+            'A' | 'G' | 'z' => Fragment::maybe_empty(format!(r"\{letter}")),
+            'Z' => Fragment::maybe_empty(self.facts.blind_spots.last_line_end(flags, precision)),
+            'b' if self.reader.eat("{g}") => return syntax_error(r"\b{g} is not supported"),
+            'b' | 'B' => Fragment::maybe_empty(self.facts.blind_spots.word_boundary(letter == 'B', flags, precision)),
+            'R' => Fragment::consuming(LINE_BREAK),
+            'X' => Fragment::consuming(GRAPHEME),
             'k' if self.reader.eat("<") => self.named_reference('>')?,
             'k' if self.reader.eat("'") => self.named_reference('\'')?,
-            'k' => return refuse(r"\k needs the name of a group, as in \k<name>"),
+            'k' => return syntax_error(r"\k needs the name of a group, as in \k<name>"),
             digit => self.numbered_reference(digit as usize - '0' as usize)?,
         })
     }
 
     /// Takes more digits as long as they give the number of a group that has begun.
-    fn numbered_reference(&mut self, mut number: usize) -> Result<Part, InvalidRegex> {
+    fn numbered_reference(&mut self, mut number: usize) -> Result<Fragment, InvalidRegex> {
         let groups = self.facts.group_count;
         while let Some(longer) = self.reader.attempt(|reader| Some(number * 10 + reader.digit(10)? as usize).filter(|it| *it <= groups)) {
             number = longer;
@@ -306,26 +306,26 @@ impl Translator {
         self.reference(number)
     }
 
-    fn named_reference(&mut self, end: char) -> Result<Part, InvalidRegex> {
+    fn named_reference(&mut self, end: char) -> Result<Fragment, InvalidRegex> {
         let name = self.name(end)?;
         match self.facts.group_names.get(&name).copied().or(name.parse().ok().filter(|number| *number > 0)) {
             Some(number) => self.reference(number),
-            None => refuse(format!("there is no group {name} to refer to")),
+            None => syntax_error(format!("there is no group {name} to refer to")),
         }
     }
 
-    fn reference(&mut self, number: usize) -> Result<Part, InvalidRegex> {
+    fn reference(&mut self, number: usize) -> Result<Fragment, InvalidRegex> {
         self.highest_reference = self.highest_reference.max(number);
-        let Some(case) = self.reader.flags.ignored_case() else { return Ok(Part::maybe_empty(format!(r"\k<{number}>"))) };
+        let Some(case) = self.reader.flags.ignored_case() else { return Ok(Fragment::maybe_empty(format!(r"\k<{number}>"))) };
         if *self.facts.reference_case.get_or_insert(case) != case {
-            return refuse("back-references under both (?i) and (?iu) are not supported");
+            return syntax_error("back-references under both (?i) and (?iu) are not supported");
         }
-        Ok(Part::maybe_empty(format!(r"(?i:\k<{number}>)")))
+        Ok(Fragment::maybe_empty(format!(r"(?i:\k<{number}>)")))
     }
 }
 
-fn quantifier(reader: &mut Reader) -> Option<Bounds> {
-    reader.attempt(counted).or_else(|| match reader.next()? {
+fn quantifier(reader: &mut Reader) -> Option<RepeatBounds> {
+    reader.attempt(parse_counted_repeat).or_else(|| match reader.next()? {
         '?' => Some((0, Some(1))),
         '*' => Some((0, None)),
         '+' => Some((1, None)),
@@ -334,7 +334,7 @@ fn quantifier(reader: &mut Reader) -> Option<Bounds> {
 }
 
 /// Reads `{2}`, `{2,}` or `{2,5}`, or `{,5}`, which Java refuses.
-fn counted(reader: &mut Reader) -> Option<Bounds> {
+fn parse_counted_repeat(reader: &mut Reader) -> Option<RepeatBounds> {
     reader.eat("{").then_some(())?;
     let min = reader.number(10);
     let max = if reader.eat(",") { reader.number(10) } else { Some(min?) };

@@ -15,34 +15,34 @@ fn error(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
 #[test]
 fn first_member_gets_all_partitions_immediately() {
     let mut h = harness();
-    let response = h.beat_ok(joining("a", &["foo", "bar"]));
+    let response = h.heartbeat_ok(join_heartbeat("a", &["foo", "bar"]));
     assert_eq!((response.member_epoch, response.heartbeat_interval_ms), (2, 5_000));
-    assert_eq!(count(&assigned(response.assignment.expect("an assignment"))), 9);
+    assert_eq!(count_partitions(&to_topic_partitions(response.assignment.expect("an assignment"))), 9);
     assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
     // Nothing has changed, so no record is written and the assignment is not repeated.
     let written = h.log.len();
-    let response = h.beat_ok(ConsumerGroupHeartbeatRequest { topic_partitions: None, ..leaving("a", 2) });
+    let response = h.heartbeat_ok(ConsumerGroupHeartbeatRequest { topic_partitions: None, ..leave_heartbeat("a", 2) });
     assert_eq!((response.assignment, h.log.len()), (None, written));
 }
 
 #[test]
 fn a_partition_moves_only_after_its_owner_has_given_it_up() {
     let mut h = harness();
-    let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
     h.advance(1_000);
     // The new member waits, because the first one still has all partitions.
-    let response = h.beat_ok(joining("b", &["foo"]));
-    assert_eq!(count(&assigned(response.assignment.expect("an assignment"))), 0);
+    let response = h.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    assert_eq!(count_partitions(&to_topic_partitions(response.assignment.expect("an assignment"))), 0);
     assert_eq!(h.consumer_group().member("b").expect("a member").state, MemberState::UnreleasedPartitions);
-    let response = h.beat_ok(alive("a", 2, &all));
-    let kept = assigned(response.assignment.expect("an assignment"));
-    assert_eq!((response.member_epoch, count(&kept)), (2, 3));
+    let response = h.heartbeat_ok(member_heartbeat("a", 2, &all));
+    let kept = to_topic_partitions(response.assignment.expect("an assignment"));
+    assert_eq!((response.member_epoch, count_partitions(&kept)), (2, 3));
     assert_eq!(
-        count(&assigned(
-            h.beat_ok(ConsumerGroupHeartbeatRequest {
+        count_partitions(&to_topic_partitions(
+            h.heartbeat_ok(ConsumerGroupHeartbeatRequest {
                 rebalance_timeout_ms: 30_000,
                 subscribed_topic_names: Some(vec!["foo".to_owned()]),
-                ..alive("b", 3, &TopicPartitions::new())
+                ..member_heartbeat("b", 3, &TopicPartitions::new())
             })
             .assignment
             .expect("asked for")
@@ -51,21 +51,21 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
     );
     // The member reports only the partitions that it keeps. It moves to the new epoch, and the
     // other member gets the rest.
-    let response = h.beat_ok(alive("a", 2, &kept));
+    let response = h.heartbeat_ok(member_heartbeat("a", 2, &kept));
     assert_eq!((response.member_epoch, response.assignment), (3, None));
-    let response = h.beat_ok(alive("b", 3, &TopicPartitions::new()));
-    assert_eq!(count(&assigned(response.assignment.expect("an assignment"))), 3);
+    let response = h.heartbeat_ok(member_heartbeat("b", 3, &TopicPartitions::new()));
+    assert_eq!(count_partitions(&to_topic_partitions(response.assignment.expect("an assignment"))), 3);
     assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
 }
 
 #[test]
 fn member_without_subscription_gets_no_partitions() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     // It is too early for another target assignment, which becomes due while the next member joins.
-    h.beat_ok(joining("b", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     h.advance(2_000);
-    h.beat_ok(joining("c", &[]));
+    h.heartbeat_ok(join_heartbeat("c", &[]));
     let target = h.consumer_group().common().target();
     assert_eq!(h.consumer_group().common().assignment_epoch(), 3);
     assert_eq!(target.get("c").map_or(0, BTreeMap::len), 0, "{target:?}");
@@ -75,49 +75,49 @@ fn member_without_subscription_gets_no_partitions() {
 #[test]
 fn assignments_are_not_computed_more_often_than_the_interval_allows() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
-    h.beat_ok(joining("b", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     assert_eq!(h.consumer_group().common().assignment_epoch(), 2, "the interval is a second");
     assert_eq!(h.consumer_group().state(), ConsumerGroupState::Assigning);
     h.advance(1_000);
-    h.beat_ok(alive("b", 2, &TopicPartitions::new()));
+    h.heartbeat_ok(member_heartbeat("b", 2, &TopicPartitions::new()));
     assert_eq!(h.consumer_group().common().assignment_epoch(), 3);
 }
 
 #[test]
 fn assignments_do_not_wait_for_a_clock_that_was_set_back() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     h.now.wall_ms -= 6 * 60 * 60 * 1000;
-    h.beat_ok(joining("b", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     assert_eq!(h.consumer_group().common().assignment_epoch(), 3);
-    h.beat_ok(joining("c", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("c", &["foo"]));
     assert_eq!(h.consumer_group().common().assignment_epoch(), 3, "the interval is a second by the new time");
     h.advance(1_000);
-    h.beat_ok(alive("c", 3, &TopicPartitions::new()));
+    h.heartbeat_ok(member_heartbeat("c", 3, &TopicPartitions::new()));
     assert_eq!(h.consumer_group().common().assignment_epoch(), 4);
 }
 
 #[test]
 fn a_member_that_leaves_frees_its_partitions() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     h.advance(1_000);
-    h.beat_ok(joining("b", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     let members = h.settle(&["a", "b"]);
-    assert_eq!((count(&members["a"].1), count(&members["b"].1)), (3, 3));
-    let response = h.beat_ok(leaving("b", -1));
+    assert_eq!((count_partitions(&members["a"].1), count_partitions(&members["b"].1)), (3, 3));
+    let response = h.heartbeat_ok(leave_heartbeat("b", -1));
     assert_eq!(response.member_epoch, -1);
-    assert_eq!(count(&h.settle(&["a"])["a"].1), 6);
+    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 6);
 }
 
 #[test]
 fn unknown_member_and_wrong_epoch_are_rejected() {
     let mut h = harness();
-    assert_eq!(error(&h.beat(alive("a", 1, &TopicPartitions::new()))), ErrorCode::GroupIdNotFound);
-    h.beat_ok(joining("a", &["foo"]));
-    assert_eq!(error(&h.beat(alive("b", 1, &TopicPartitions::new()))), ErrorCode::UnknownMemberId);
-    let response = h.beat(alive("a", 7, &TopicPartitions::new()));
+    assert_eq!(error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))), ErrorCode::GroupIdNotFound);
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    assert_eq!(error(&h.beat(member_heartbeat("b", 1, &TopicPartitions::new()))), ErrorCode::UnknownMemberId);
+    let response = h.beat(member_heartbeat("a", 7, &TopicPartitions::new()));
     assert_eq!(error(&response), ErrorCode::FencedMemberEpoch);
     assert_eq!(
         response.error_message.as_deref(),
@@ -126,26 +126,26 @@ fn unknown_member_and_wrong_epoch_are_rejected() {
              abandon all its partitions and rejoin."
         )
     );
-    assert_eq!(error(&h.beat(alive("a", 1, &TopicPartitions::new()))), ErrorCode::FencedMemberEpoch);
+    assert_eq!(error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))), ErrorCode::FencedMemberEpoch);
 }
 
 #[test]
 fn previous_epoch_is_accepted_after_a_lost_response() {
     let mut h = harness();
-    let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
     h.advance(1_000);
     let more =
-        ConsumerGroupHeartbeatRequest { subscribed_topic_names: Some(vec!["foo".to_owned(), "bar".to_owned()]), ..alive("a", 2, &all) };
-    assert_eq!(h.beat_ok(more.clone()).member_epoch, 3);
-    assert_eq!(h.beat_ok(more).member_epoch, 3, "epoch 2 is its previous one");
+        ConsumerGroupHeartbeatRequest { subscribed_topic_names: Some(vec!["foo".to_owned(), "bar".to_owned()]), ..member_heartbeat("a", 2, &all) };
+    assert_eq!(h.heartbeat_ok(more.clone()).member_epoch, 3);
+    assert_eq!(h.heartbeat_ok(more).member_epoch, 3, "epoch 2 is its previous one");
     let foreign = TopicPartitions::from([(Uuid::from_u128(99), [0].into())]);
-    assert_eq!(error(&h.beat(alive("a", 2, &foreign))), ErrorCode::FencedMemberEpoch, "it owns what it was not given");
+    assert_eq!(error(&h.beat(member_heartbeat("a", 2, &foreign))), ErrorCode::FencedMemberEpoch, "it owns what it was not given");
 }
 
 #[test]
 fn member_is_fenced_on_session_timeout() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     h.advance(44_999);
     assert!(h.consumer_group().member("a").is_some());
     h.advance(1);
@@ -156,16 +156,16 @@ fn member_is_fenced_on_session_timeout() {
 #[test]
 fn a_member_that_does_not_give_up_its_partitions_is_fenced() {
     let mut h = harness();
-    let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
     h.advance(1_000);
-    h.beat_ok(joining("b", &["foo"]));
-    h.beat_ok(alive("a", 2, &all));
+    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    h.heartbeat_ok(member_heartbeat("a", 2, &all));
     for _ in 0..29 {
         h.advance(1_000);
-        h.beat_ok(alive("a", 2, &all));
+        h.heartbeat_ok(member_heartbeat("a", 2, &all));
     }
     h.advance(1_000);
-    assert_eq!(error(&h.beat(alive("a", 2, &all))), ErrorCode::UnknownMemberId);
+    assert_eq!(error(&h.beat(member_heartbeat("a", 2, &all))), ErrorCode::UnknownMemberId);
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn session_timeout_override_is_clamped_to_broker_limits() {
     set("consumer.heartbeat.interval.ms", "99000");
     let image = delta.apply(h.shard.topics().image().provenance);
     h.shard.on_new_metadata_image(std::sync::Arc::new(image), &Default::default());
-    assert_eq!(h.beat_ok(joining("a", &["foo"])).heartbeat_interval_ms, 15_000);
+    assert_eq!(h.heartbeat_ok(join_heartbeat("a", &["foo"])).heartbeat_interval_ms, 15_000);
     h.advance(49_999);
     assert!(!h.consumer_group().is_empty());
     h.advance(1);
@@ -194,26 +194,26 @@ fn session_timeout_override_is_clamped_to_broker_limits() {
 }
 
 #[test]
-fn a_static_member_that_comes_back_has_its_partitions_again() {
+fn rejoining_static_member_keeps_its_partitions() {
     let mut h = harness();
-    h.beat_ok(with_instance(joining("a", &["foo"]), "i"));
+    h.heartbeat_ok(with_instance(join_heartbeat("a", &["foo"]), "i"));
     h.advance(1_000);
-    assert_eq!(error(&h.beat(with_instance(joining("b", &["foo"]), "i"))), ErrorCode::UnreleasedInstanceId);
-    let left = h.beat_ok(with_instance(leaving("a", -2), "i"));
+    assert_eq!(error(&h.beat(with_instance(join_heartbeat("b", &["foo"]), "i"))), ErrorCode::UnreleasedInstanceId);
+    let left = h.heartbeat_ok(with_instance(leave_heartbeat("a", -2), "i"));
     assert_eq!(left.member_epoch, -2);
     let epoch = h.consumer_group().common().group_epoch();
-    let response = h.beat_ok(with_instance(joining("b", &["foo"]), "i"));
-    assert_eq!(count(&assigned(response.assignment.expect("an assignment"))), 6);
+    let response = h.heartbeat_ok(with_instance(join_heartbeat("b", &["foo"]), "i"));
+    assert_eq!(count_partitions(&to_topic_partitions(response.assignment.expect("an assignment"))), 6);
     assert_eq!(h.consumer_group().common().group_epoch(), epoch, "nobody else notices");
-    assert_eq!(error(&h.beat(with_instance(alive("a", 2, &TopicPartitions::new()), "i"))), ErrorCode::FencedInstanceId);
+    assert_eq!(error(&h.beat(with_instance(member_heartbeat("a", 2, &TopicPartitions::new()), "i"))), ErrorCode::FencedInstanceId);
     assert_eq!(h.restarted().consumer_group().members().count(), 1);
 }
 
 #[test]
 fn a_static_member_that_does_not_come_back_is_fenced_after_its_session() {
     let mut h = harness();
-    h.beat_ok(with_instance(joining("a", &["foo"]), "i"));
-    h.beat_ok(with_instance(leaving("a", -2), "i"));
+    h.heartbeat_ok(with_instance(join_heartbeat("a", &["foo"]), "i"));
+    h.heartbeat_ok(with_instance(leave_heartbeat("a", -2), "i"));
     h.advance(45_000);
     assert!(h.consumer_group().is_empty());
 }
@@ -221,11 +221,11 @@ fn a_static_member_that_does_not_come_back_is_fenced_after_its_session() {
 #[test]
 fn added_partitions_and_deleted_topics_change_the_assignment() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo", "bar"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo", "bar"]));
     h.set_topics(2, &[("foo", FOO, 8), ("bar", BAR, 3)]);
-    assert_eq!(count(&h.settle(&["a"])["a"].1), 11);
+    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 11);
     h.set_topics(3, &[("foo", FOO, 8)]);
-    assert_eq!(count(&h.settle(&["a"])["a"].1), 8);
+    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 8);
     // A metadata update with unchanged topics does not bump the epoch.
     let epoch = h.consumer_group().common().group_epoch();
     h.set_topics(4, &[("foo", FOO, 8), ("other", Uuid::from_u128(5), 1)]);
@@ -237,20 +237,20 @@ fn added_partitions_and_deleted_topics_change_the_assignment() {
 fn most_requested_assignor_is_used() {
     let mut h = harness();
     let with =
-        |id: &str, assignor: &str| ConsumerGroupHeartbeatRequest { server_assignor: Some(assignor.to_owned()), ..joining(id, &["foo"]) };
-    h.beat_ok(with("a", "range"));
+        |id: &str, assignor: &str| ConsumerGroupHeartbeatRequest { server_assignor: Some(assignor.to_owned()), ..join_heartbeat(id, &["foo"]) };
+    h.heartbeat_ok(with("a", "range"));
     assert_eq!(h.shard.describe_consumer_group("g").assignor_name, "range");
-    h.beat_ok(with("b", "uniform"));
-    h.beat_ok(with("c", "uniform"));
+    h.heartbeat_ok(with("b", "uniform"));
+    h.heartbeat_ok(with("c", "uniform"));
     assert_eq!(h.shard.describe_consumer_group("g").assignor_name, "uniform");
 }
 
 #[test]
 fn a_full_group_takes_no_more_members() {
     let mut h = harness_with(GroupCoordinatorConfig { consumer_max_size: 1, ..GroupCoordinatorConfig::default() });
-    h.beat_ok(joining("a", &["foo"]));
-    assert_eq!(error(&h.beat(joining("b", &["foo"]))), ErrorCode::GroupMaxSizeReached);
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    assert_eq!(error(&h.beat(join_heartbeat("b", &["foo"]))), ErrorCode::GroupMaxSizeReached);
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
 }
 
 #[test]
@@ -259,14 +259,14 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
     let by_regex = |id: &str, regex: &str| ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: None,
         subscribed_topic_regex: Some(regex.to_owned()),
-        ..joining(id, &[])
+        ..join_heartbeat(id, &[])
     };
-    h.beat_ok(by_regex("a", "fo+"));
+    h.heartbeat_ok(by_regex("a", "fo+"));
     let members = h.settle(&["a"]);
     assert_eq!(members["a"].1.keys().collect::<Vec<_>>(), [&FOO]);
     h.set_topics(2, &[("foo", FOO, 6), ("bar", BAR, 3), ("fooo", Uuid::from_u128(3), 2), ("foobar", Uuid::from_u128(4), 2)]);
     h.advance(11_000);
-    assert_eq!(count(&h.settle(&["a"])["a"].1), 8, "the whole name has to match");
+    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 8, "the whole name has to match");
     let restarted = h.restarted();
     assert_eq!(restarted.consumer_group().resolved_regexes, h.consumer_group().resolved_regexes);
     let response = h.beat(by_regex("b", "foo("));
@@ -276,7 +276,7 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
             .error_message
             .is_some_and(|message| message.starts_with("SubscribedTopicRegex `foo(` is not a valid regular expression: "))
     );
-    h.beat_ok(leaving("a", -1));
+    h.heartbeat_ok(leave_heartbeat("a", -1));
     assert!(h.consumer_group().resolved_regexes.is_empty());
     assert!(h.consumer_group().common().subscribed_topics().is_empty());
 }
@@ -284,8 +284,8 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
 #[test]
 fn name_and_regex_subscriptions_are_combined() {
     let mut h = harness();
-    h.beat_ok(ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some("ba.".to_owned()), ..joining("a", &["foo"]) });
-    assert_eq!(count(&h.settle(&["a"])["a"].1), 9);
+    h.heartbeat_ok(ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some("ba.".to_owned()), ..join_heartbeat("a", &["foo"]) });
+    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 9);
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn invalid_heartbeats_are_rejected() {
     let check = |request: ConsumerGroupHeartbeatRequest, version: i16| {
         validate_consumer_group_heartbeat(&config, &request, version).map_err(|error| error.error)
     };
-    let join = || joining("a", &["foo"]);
+    let join = || join_heartbeat("a", &["foo"]);
     assert_eq!(check(join(), 1), Ok(()));
     assert_eq!(check(ConsumerGroupHeartbeatRequest { member_id: String::new(), ..join() }, 0), Ok(()));
     let invalid = [
@@ -305,8 +305,8 @@ fn invalid_heartbeats_are_rejected() {
         ConsumerGroupHeartbeatRequest { rebalance_timeout_ms: -1, ..join() },
         ConsumerGroupHeartbeatRequest { topic_partitions: None, ..join() },
         ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, ..join() },
-        leaving("a", -2),
-        leaving("a", -3),
+        leave_heartbeat("a", -2),
+        leave_heartbeat("a", -3),
     ];
     for request in invalid {
         assert_eq!(check(request.clone(), 1), Err(ErrorCode::InvalidRequest), "{request:?}");
@@ -318,7 +318,7 @@ fn invalid_heartbeats_are_rejected() {
 #[test]
 fn commits_are_validated_by_member_and_assignment_epoch() {
     let mut h = harness();
-    let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
     let commit = |h: &mut Harness, member: &str, epoch: i32, partition: i32| {
         let mut request = h.commit_request(member, epoch, "foo", partition, 5);
         request.topics[0].topic_id = FOO;
@@ -329,8 +329,8 @@ fn commits_are_validated_by_member_and_assignment_epoch() {
     assert_eq!(commit(&mut h, "a", 3, 0), Err(ErrorCode::StaleMemberEpoch));
     assert_eq!(commit(&mut h, "", -1, 0), Err(ErrorCode::UnknownMemberId), "the group has members");
     h.advance(1_000);
-    h.beat_ok(joining("b", &["foo"]));
-    h.beat_ok(alive("a", 2, &all));
+    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    h.heartbeat_ok(member_heartbeat("a", 2, &all));
     let members = h.settle(&["a", "b"]);
     let (of_a, of_b) = (*members["a"].1[&FOO].first().expect("some"), *members["b"].1[&FOO].first().expect("some"));
     assert_eq!(members["a"].0, 3);
@@ -344,7 +344,7 @@ fn commits_are_validated_by_member_and_assignment_epoch() {
 #[test]
 fn offset_fetch_validates_member_id_and_epoch() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     let fetch = |h: &Harness, member: Option<&str>, epoch: i32| {
         let request = OffsetFetchRequestGroup {
             group_id: "g".to_owned(),
@@ -364,14 +364,14 @@ fn offset_fetch_validates_member_id_and_epoch() {
 #[test]
 fn only_empty_groups_can_be_deleted() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     let delete = |h: &mut Harness| {
         let (results, effects) = h.shard.delete_groups(&["g".to_owned()]);
         h.apply(effects);
         ErrorCode::from_code(results[0].error_code)
     };
     assert_eq!(delete(&mut h), ErrorCode::NonEmptyGroup);
-    h.beat_ok(leaving("a", -1));
+    h.heartbeat_ok(leave_heartbeat("a", -1));
     assert_eq!(delete(&mut h), ErrorCode::None);
     assert!(h.shard.group("g").is_none());
     assert!(h.restarted().shard.group("g").is_none());
@@ -381,7 +381,7 @@ fn only_empty_groups_can_be_deleted() {
 #[test]
 fn list_and_describe_report_a_consumer_group() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     let listed = |states: &[&str], types: &[&str]| {
         let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         h.shard.list_groups(&owned(states), &owned(types)).len()
@@ -400,7 +400,7 @@ fn list_and_describe_report_a_consumer_group() {
 #[test]
 fn offsets_of_a_group_without_members_expire_and_the_group_with_them() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     let mut request = h.commit_request("a", 2, "foo", 0, 5);
     request.topics[0].topic_id = FOO;
     assert_eq!(h.commit(&request), Ok(0));
@@ -414,22 +414,22 @@ fn offsets_of_a_group_without_members_expire_and_the_group_with_them() {
 #[test]
 fn group_state_survives_coordinator_restart() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     h.advance(1_000);
-    h.beat_ok(joining("b", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     let mut restarted = h.restarted();
     let members = restarted.settle(&["a", "b"]);
-    assert_eq!((count(&members["a"].1), count(&members["b"].1)), (3, 3));
+    assert_eq!((count_partitions(&members["a"].1), count_partitions(&members["b"].1)), (3, 3));
     assert_eq!(restarted.consumer_group().common().group_epoch(), 3, "the metadata hash is the same");
     restarted.advance(45_000);
     assert!(restarted.consumer_group().is_empty(), "loaded members have sessions");
 }
 
 #[test]
-fn a_group_begins_with_an_assignment_of_its_first_epoch() {
+fn new_group_has_an_assignment_at_the_initial_epoch() {
     let mut h = harness();
     let expression =
-        ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some("f.*".to_owned()), ..joining("a", &[]) };
+        ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some("f.*".to_owned()), ..join_heartbeat("a", &[]) };
     let (response, effects) = h.shard.consumer_group_heartbeat(h.now, &h.client(), expression);
     assert_eq!((response.error_code, response.member_epoch), (0, 1));
     // Until the expression is resolved nothing is new, so no assignment is computed.
@@ -439,33 +439,33 @@ fn a_group_begins_with_an_assignment_of_its_first_epoch() {
     assert_eq!(effects.records.iter().filter(is_target).count(), 0);
     h.apply(effects);
     assert_eq!((h.consumer_group().common.group_epoch(), h.consumer_group().common.assignment_epoch()), (1, 1));
-    h.resolve_all();
+    h.resolve_all_regexes();
     let members = h.settle(&["a"]);
-    assert_eq!((members["a"].0, count(&members["a"].1)), (2, 6));
+    assert_eq!((members["a"].0, count_partitions(&members["a"].1)), (2, 6));
 }
 
 #[test]
 fn assignor_change_triggers_a_new_assignment() {
     let mut h = harness();
-    let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
     h.advance(1_000);
-    let wanting = |name: &str| ConsumerGroupHeartbeatRequest { server_assignor: Some(name.to_owned()), ..alive("a", 2, &all) };
-    assert_eq!(h.beat_ok(wanting("uniform")).member_epoch, 2, "it is the default");
-    assert_eq!(h.beat_ok(wanting("range")).member_epoch, 3);
+    let wanting = |name: &str| ConsumerGroupHeartbeatRequest { server_assignor: Some(name.to_owned()), ..member_heartbeat("a", 2, &all) };
+    assert_eq!(h.heartbeat_ok(wanting("uniform")).member_epoch, 2, "it is the default");
+    assert_eq!(h.heartbeat_ok(wanting("range")).member_epoch, 3);
 }
 
 #[test]
-fn the_first_member_of_an_emptied_group_does_not_wait_for_the_interval() {
+fn first_member_of_an_empty_group_skips_the_assignment_interval() {
     let mut h = harness();
-    h.beat_ok(joining("a", &["foo"]));
-    h.beat_ok(leaving("a", -1));
-    assert_eq!(count(&assigned(h.beat_ok(joining("b", &["foo"])).assignment.expect("an assignment"))), 6);
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    h.heartbeat_ok(leave_heartbeat("a", -1));
+    assert_eq!(count_partitions(&to_topic_partitions(h.heartbeat_ok(join_heartbeat("b", &["foo"])).assignment.expect("an assignment"))), 6);
 }
 
 #[test]
 fn a_member_that_takes_another_instance_id_frees_its_old_one() {
     let mut h = harness();
     for (member, instance) in [("a", "old"), ("a", "new"), ("b", "old")] {
-        h.beat_ok(ConsumerGroupHeartbeatRequest { instance_id: Some(instance.to_owned()), ..joining(member, &["foo"]) });
+        h.heartbeat_ok(ConsumerGroupHeartbeatRequest { instance_id: Some(instance.to_owned()), ..join_heartbeat(member, &["foo"]) });
     }
 }

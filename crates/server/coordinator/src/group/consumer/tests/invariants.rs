@@ -45,7 +45,7 @@ pub(super) fn derived_state_matches_members(group: &ConsumerGroup, seed: u64) {
     }
 }
 
-pub(super) fn epochs_are_in_order(group: &ConsumerGroup, seed: u64) {
+pub(super) fn assert_epochs_ordered(group: &ConsumerGroup, seed: u64) {
     let common = group.common();
     assert!(common.assignment_epoch() <= common.group_epoch(), "seed {seed}: a target of an epoch that never was");
     for member in group.members() {

@@ -11,7 +11,7 @@ use crate::group::config::MigrationPolicy;
 use crate::group::{ClassicGroupState, GroupType};
 
 impl Harness {
-    fn answered_join(&mut self, waiter: WaiterId) -> JoinGroupResponse {
+    fn take_join_response(&mut self, waiter: WaiterId) -> JoinGroupResponse {
         match self.answers.remove(&waiter) {
             Some(ParkedResponse::Join(response)) => response,
             other => panic!("a JoinGroup response wanted, got {other:?}"),
@@ -42,7 +42,7 @@ impl Harness {
         }
     }
 
-    fn beat_classic(&mut self, member_id: &str, generation_id: i32) -> ErrorCode {
+    fn classic_heartbeat(&mut self, member_id: &str, generation_id: i32) -> ErrorCode {
         let request = HeartbeatRequest { group_id: "g".to_owned(), member_id: member_id.to_owned(), generation_id, ..Default::default() };
         self.shard.heartbeat(self.now, &request).err().unwrap_or(ErrorCode::None)
     }
@@ -50,10 +50,10 @@ impl Harness {
     /// Creates a classic group with one member, which has all of `foo`. Returns the member's id.
     fn classic_member(&mut self) -> String {
         let waiter = self.send_join(classic_join("", &["foo"]));
-        let id = self.answered_join(waiter).member_id;
+        let id = self.take_join_response(waiter).member_id;
         let waiter = self.send_join(classic_join(&id, &["foo"]));
         self.advance(3_000);
-        let joined = self.answered_join(waiter);
+        let joined = self.take_join_response(waiter);
         assert_eq!(joined.error_code, 0);
         let response = self.sync_classic(&id, joined.generation_id, vec![(&id, foo_assignment(&[0, 1, 2, 3, 4, 5]))]);
         assert_eq!(response.error_code, 0);
@@ -74,8 +74,8 @@ fn foo_assignment(partitions: &[i32]) -> Bytes {
     subscription::encode_assignment(&ConsumerProtocolAssignment { assigned_partitions: vec![topic], ..Default::default() }, 1)
 }
 
-fn partitions_of(assignment: &Bytes) -> Vec<i32> {
-    let mut topics = subscription::assignment(assignment).expect("an assignment").assigned_partitions;
+fn decode_partitions(assignment: &Bytes) -> Vec<i32> {
+    let mut topics = subscription::decode_assignment(assignment).expect("an assignment").assigned_partitions;
     topics.pop().map(|topic| topic.partitions).unwrap_or_default()
 }
 
@@ -84,7 +84,7 @@ fn first_consumer_protocol_member_upgrades_the_group() {
     let mut h = harness();
     let old = h.classic_member();
     let epoch = h.shard.classic_group("g").expect("a classic group").generation_id();
-    let new_epoch = h.beat_ok(joining("new", &["foo"])).member_epoch;
+    let new_epoch = h.heartbeat_ok(join_heartbeat("new", &["foo"])).member_epoch;
     assert_eq!(h.group_type(), GroupType::Consumer);
     assert_eq!((h.consumer_group().common().group_epoch(), new_epoch), (epoch + 1, epoch + 1));
     let member = h.consumer_group().member(&old).expect("it is still there");
@@ -92,15 +92,15 @@ fn first_consumer_protocol_member_upgrades_the_group() {
     assert_eq!(h.restarted().consumer_group().members().count(), 2);
 
     // The old member gets its new assignment through the classic protocol.
-    assert_eq!(h.beat_classic(&old, epoch), ErrorCode::RebalanceInProgress);
+    assert_eq!(h.classic_heartbeat(&old, epoch), ErrorCode::RebalanceInProgress);
     let waiter = h.send_join(classic_join(&old, &["foo"]));
-    let joined = h.answered_join(waiter);
+    let joined = h.take_join_response(waiter);
     assert_eq!((joined.error_code, joined.leader.as_str(), joined.protocol_name.as_deref()), (0, "", Some("range")));
     let synced = h.sync_classic(&old, joined.generation_id, Vec::new());
-    assert_eq!(partitions_of(&synced.assignment).len(), 3);
-    assert_eq!(h.beat_classic(&old, joined.generation_id), ErrorCode::None);
-    let new = h.beat_ok(alive("new", new_epoch, &TopicPartitions::new()));
-    assert_eq!(count(&assigned(new.assignment.expect("an assignment"))), 3);
+    assert_eq!(decode_partitions(&synced.assignment).len(), 3);
+    assert_eq!(h.classic_heartbeat(&old, joined.generation_id), ErrorCode::None);
+    let new = h.heartbeat_ok(member_heartbeat("new", new_epoch, &TopicPartitions::new()));
+    assert_eq!(count_partitions(&to_topic_partitions(new.assignment.expect("an assignment"))), 3);
     assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
 }
 
@@ -109,11 +109,11 @@ fn a_join_that_waits_is_answered_when_the_group_becomes_a_consumer_group() {
     let mut h = harness();
     let old = h.classic_member();
     let second = h.send_join(classic_join("", &["foo"]));
-    let second = h.answered_join(second).member_id;
+    let second = h.take_join_response(second).member_id;
     let waiter = h.send_join(classic_join(&second, &["foo"]));
     assert!(!h.answers.contains_key(&waiter));
-    h.beat_ok(joining("new", &["foo"]));
-    assert_eq!(ErrorCode::from_code(h.answered_join(waiter).error_code), ErrorCode::RebalanceInProgress);
+    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    assert_eq!(ErrorCode::from_code(h.take_join_response(waiter).error_code), ErrorCode::RebalanceInProgress);
     assert!(h.consumer_group().member(&old).is_some());
 }
 
@@ -121,14 +121,14 @@ fn a_join_that_waits_is_answered_when_the_group_becomes_a_consumer_group() {
 fn group_downgrades_when_last_consumer_protocol_member_leaves() {
     let mut h = harness();
     let old = h.classic_member();
-    h.beat_ok(joining("new", &["foo"]));
-    h.beat_ok(leaving("new", -1));
+    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    h.heartbeat_ok(leave_heartbeat("new", -1));
     assert_eq!(h.group_type(), GroupType::Classic);
     let group = h.shard.classic_group("g").expect("a classic group");
     assert_eq!(group.state(), ClassicGroupState::PreparingRebalance);
     assert!(group.has_member(&old) && group.is_leader(&old));
     let waiter = h.send_join(classic_join(&old, &["foo"]));
-    assert_eq!(h.answered_join(waiter).error_code, 0);
+    assert_eq!(h.take_join_response(waiter).error_code, 0);
     let restarted = h.restarted();
     assert_eq!(restarted.group_type(), GroupType::Classic);
     assert!(restarted.shard.classic_group("g").expect("a classic group").has_member(&old));
@@ -138,28 +138,28 @@ fn group_downgrades_when_last_consumer_protocol_member_leaves() {
 fn group_downgrades_when_last_consumer_protocol_member_expires() {
     let mut h = harness();
     let old = h.classic_member();
-    h.beat_ok(joining("new", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
     let waiter = h.send_join(classic_join(&old, &["foo"]));
-    let generation_id = h.answered_join(waiter).generation_id;
+    let generation_id = h.take_join_response(waiter).generation_id;
     assert_eq!(h.sync_classic(&old, generation_id, Vec::new()).error_code, 0);
     for _ in 0..11 {
         h.advance(4_000);
-        assert_eq!(h.beat_classic(&old, generation_id), ErrorCode::None);
+        assert_eq!(h.classic_heartbeat(&old, generation_id), ErrorCode::None);
     }
     h.advance(1_000);
     assert_eq!(h.group_type(), GroupType::Classic);
 }
 
 #[test]
-fn the_policy_decides_on_migration() {
+fn migration_policy_is_enforced() {
     for (policy, upgrades) in [(MigrationPolicy::Disabled, false), (MigrationPolicy::Downgrade, false), (MigrationPolicy::Upgrade, true)] {
         let mut h = harness_with(GroupCoordinatorConfig { consumer_migration_policy: policy, ..GroupCoordinatorConfig::default() });
         h.classic_member();
-        let response = h.beat(joining("new", &["foo"]));
+        let response = h.beat(join_heartbeat("new", &["foo"]));
         let expected = if upgrades { ErrorCode::None } else { ErrorCode::GroupIdNotFound };
         assert_eq!(ErrorCode::from_code(response.error_code), expected, "{policy:?}");
         if upgrades {
-            h.beat_ok(leaving("new", -1));
+            h.heartbeat_ok(leave_heartbeat("new", -1));
             assert_eq!(h.group_type(), GroupType::Consumer, "it may not go back");
         }
     }
@@ -171,10 +171,10 @@ fn an_empty_group_changes_its_protocol_whatever_the_policy() {
     let mut h = harness_with(config);
     assert_eq!(h.commit(&h.commit_request("", -1, "foo", 0, 7)), Ok(0));
     assert_eq!(h.group_type(), GroupType::Classic);
-    h.beat_ok(joining("new", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
     assert_eq!(h.group_type(), GroupType::Consumer);
     assert_eq!(h.shard.offsets().get("g", "foo", 0).map(|offset| offset.committed_offset), Some(7), "offsets stay");
-    h.beat_ok(leaving("new", -1));
+    h.heartbeat_ok(leave_heartbeat("new", -1));
     h.classic_member();
     assert_eq!(h.group_type(), GroupType::Classic);
     let restarted = h.restarted();
@@ -185,11 +185,11 @@ fn an_empty_group_changes_its_protocol_whatever_the_policy() {
 #[test]
 fn classic_member_is_fenced_when_it_times_out() {
     let mut h = harness();
-    h.beat_ok(joining("new", &["foo"]));
+    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
     let waiter = h.send_join(classic_join("", &["foo"]));
-    let id = h.answered_join(waiter).member_id;
+    let id = h.take_join_response(waiter).member_id;
     let waiter = h.send_join(classic_join(&id, &["foo"]));
-    assert_eq!(h.answered_join(waiter).error_code, 0);
+    assert_eq!(h.take_join_response(waiter).error_code, 0);
     h.advance(10_000);
     assert!(h.consumer_group().member(&id).is_none(), "its own session timeout is ten seconds");
 }
@@ -197,16 +197,16 @@ fn classic_member_is_fenced_when_it_times_out() {
 #[test]
 fn invalid_requests_of_classic_members_get_specific_errors() {
     let mut h = harness();
-    h.beat_ok(joining("new", &["foo"]));
-    assert_eq!(h.beat_classic("new", 2), ErrorCode::UnknownMemberId, "it is not a classic member");
-    assert_eq!(h.beat_classic("nobody", 2), ErrorCode::UnknownMemberId);
+    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    assert_eq!(h.classic_heartbeat("new", 2), ErrorCode::UnknownMemberId, "it is not a classic member");
+    assert_eq!(h.classic_heartbeat("nobody", 2), ErrorCode::UnknownMemberId);
     let waiter = h.send_join(classic_join("", &["foo"]));
-    let id = h.answered_join(waiter).member_id;
+    let id = h.take_join_response(waiter).member_id;
     let waiter = h.send_join(JoinGroupRequest { protocol_type: "connect".to_owned(), ..classic_join(&id, &["foo"]) });
-    assert_eq!(ErrorCode::from_code(h.answered_join(waiter).error_code), ErrorCode::InconsistentGroupProtocol);
+    assert_eq!(ErrorCode::from_code(h.take_join_response(waiter).error_code), ErrorCode::InconsistentGroupProtocol);
     let waiter = h.send_join(classic_join(&id, &["foo"]));
-    let joined = h.answered_join(waiter);
-    assert_eq!(h.beat_classic(&id, joined.generation_id + 1), ErrorCode::IllegalGeneration);
+    let joined = h.take_join_response(waiter);
+    assert_eq!(h.classic_heartbeat(&id, joined.generation_id + 1), ErrorCode::IllegalGeneration);
     assert_eq!(ErrorCode::from_code(h.sync_classic(&id, 99, Vec::new()).error_code), ErrorCode::IllegalGeneration);
     let mut request = LeaveGroupRequest { group_id: "g".to_owned(), ..LeaveGroupRequest::default() };
     for member_id in ["nobody", &id] {
@@ -222,27 +222,27 @@ fn invalid_requests_of_classic_members_get_specific_errors() {
 #[test]
 fn group_downgrades_when_last_consumer_protocol_member_is_replaced() {
     let mut h = harness();
-    h.beat_ok(with_instance(joining("new", &["foo"]), "i"));
+    h.heartbeat_ok(with_instance(join_heartbeat("new", &["foo"]), "i"));
     let waiter = h.send_join(JoinGroupRequest { group_instance_id: Some("i".to_owned()), ..classic_join("", &["foo"]) });
-    let joined = h.answered_join(waiter);
+    let joined = h.take_join_response(waiter);
     assert_eq!(joined.error_code, 0);
     assert_eq!(h.group_type(), GroupType::Classic);
     let synced = h.sync_classic(&joined.member_id, joined.generation_id, Vec::new());
-    assert_eq!((synced.error_code, partitions_of(&synced.assignment).len()), (0, 6), "it has the other's partitions");
+    assert_eq!((synced.error_code, decode_partitions(&synced.assignment).len()), (0, 6), "it has the other's partitions");
 }
 
 #[test]
 fn classic_join_can_trigger_a_regex_refresh() {
     let mut h = harness();
     let expression =
-        ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some("fo.".to_owned()), ..joining("a", &[]) };
-    h.beat_ok(expression);
+        ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some("fo.".to_owned()), ..join_heartbeat("a", &[]) };
+    h.heartbeat_ok(expression);
     let waiter = h.send_join(classic_join("", &["bar"]));
-    let id = h.answered_join(waiter).member_id;
+    let id = h.take_join_response(waiter).member_id;
     h.advance(11_000);
     h.set_topics(2, &[("foo", FOO, 6), ("bar", BAR, 3), ("fox", Uuid::from_u128(0xf0), 1)]);
     let waiter = h.send_join(classic_join(&id, &["bar"]));
-    assert_eq!(h.answered_join(waiter).error_code, 0);
+    assert_eq!(h.take_join_response(waiter).error_code, 0);
     let resolution = h.shard.take_regex_resolution().expect("there is a new topic");
     assert!(resolve_regexes(&resolution)["fo."].topics.contains("fox"));
 }

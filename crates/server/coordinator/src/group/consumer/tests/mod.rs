@@ -29,13 +29,13 @@ fn harness() -> Harness {
 }
 
 fn harness_with(config: GroupCoordinatorConfig) -> Harness {
-    let mut h = Harness::with(config);
+    let mut h = Harness::with_config(config);
     h.set_topics(1, &[("foo", FOO, 6), ("bar", BAR, 3)]);
     h
 }
 
 /// Returns a member's first heartbeat.
-fn joining(member_id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
+fn join_heartbeat(member_id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: "g".to_owned(),
         member_id: member_id.to_owned(),
@@ -48,7 +48,7 @@ fn joining(member_id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
 }
 
 /// Returns the heartbeat of a member that owns these partitions.
-fn alive(member_id: &str, member_epoch: i32, owned: &TopicPartitions) -> ConsumerGroupHeartbeatRequest {
+fn member_heartbeat(member_id: &str, member_epoch: i32, owned: &TopicPartitions) -> ConsumerGroupHeartbeatRequest {
     let topic = |(&topic_id, partitions): (&Uuid, &BTreeSet<i32>)| RequestTopicPartitions {
         topic_id,
         partitions: partitions.iter().copied().collect(),
@@ -64,8 +64,8 @@ fn alive(member_id: &str, member_epoch: i32, owned: &TopicPartitions) -> Consume
     }
 }
 
-fn leaving(member_id: &str, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
-    ConsumerGroupHeartbeatRequest { topic_partitions: None, ..alive(member_id, member_epoch, &TopicPartitions::new()) }
+fn leave_heartbeat(member_id: &str, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest { topic_partitions: None, ..member_heartbeat(member_id, member_epoch, &TopicPartitions::new()) }
 }
 
 fn with_instance(request: ConsumerGroupHeartbeatRequest, instance: &str) -> ConsumerGroupHeartbeatRequest {
@@ -76,18 +76,18 @@ impl Harness {
     fn beat(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         let (response, effects) = self.shard.consumer_group_heartbeat(self.now, &self.client(), request);
         self.apply(effects);
-        self.resolve_all();
+        self.resolve_all_regexes();
         response
     }
 
     /// As [`Harness::beat`], for a heartbeat that must succeed.
-    fn beat_ok(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+    fn heartbeat_ok(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         let response = self.beat(request);
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
         response
     }
 
-    fn resolve_all(&mut self) {
+    fn resolve_all_regexes(&mut self) {
         while let Some(resolution) = self.shard.take_regex_resolution() {
             let resolved = resolve_regexes(&resolution);
             let effects = self.shard.regexes_resolved(self.now, &resolution.group_id, Some(resolved));
@@ -111,11 +111,11 @@ impl Harness {
             self.advance(1_000);
             let mut changed = false;
             for (id, (epoch, owned)) in &mut known {
-                let response = self.beat_ok(alive(id, *epoch, owned));
+                let response = self.heartbeat_ok(member_heartbeat(id, *epoch, owned));
                 changed |= response.member_epoch != *epoch || response.assignment.is_some();
                 *epoch = response.member_epoch;
                 if let Some(assignment) = response.assignment {
-                    *owned = assigned(assignment);
+                    *owned = to_topic_partitions(assignment);
                 }
             }
             // The next heartbeat sees the expressions that this one has resolved.
@@ -127,11 +127,11 @@ impl Harness {
     }
 }
 
-fn assigned(assignment: ottla_wire::protocol::messages::consumer_group_heartbeat_response::Assignment) -> TopicPartitions {
+fn to_topic_partitions(assignment: ottla_wire::protocol::messages::consumer_group_heartbeat_response::Assignment) -> TopicPartitions {
     assignment.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect()
 }
 
-fn count(partitions: &TopicPartitions) -> usize {
+fn count_partitions(partitions: &TopicPartitions) -> usize {
     partitions.values().map(BTreeSet::len).sum()
 }
 

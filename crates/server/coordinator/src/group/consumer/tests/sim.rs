@@ -11,7 +11,7 @@ use ottla_wire::protocol::messages::{
     ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
 };
 
-use super::invariants::{epochs_are_in_order, every_member_has_a_session, one_owner_per_partition, derived_state_matches_members};
+use super::invariants::{assert_epochs_ordered, every_member_has_a_session, one_owner_per_partition, derived_state_matches_members};
 use super::*;
 use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::tests::acknowledged::Acknowledged;
@@ -19,11 +19,11 @@ use crate::group::{AfterCommit, ClassicGroupState};
 use crate::runtime::Shard;
 
 const TOPICS: [&str; 4] = ["t0", "t1", "t2", "t3"];
-const HISTORIES: u64 = 1_000;
+const RUN_COUNT: u64 = 1_000;
 /// One in this many random runs is long and must converge. The others are short, because many short
 /// runs find more bugs.
-const LONG_EVERY: u64 = 100;
-const STEPS: [usize; 2] = [16, 80];
+const LONG_RUN_INTERVAL: u64 = 100;
+const STEPS_PER_RUN: [usize; 2] = [16, 80];
 /// The producers with offset commits in their transactions.
 const PRODUCERS: [i64; 2] = [900, 901];
 
@@ -114,7 +114,7 @@ impl Sim {
         };
         let mut sim = Sim {
             seed,
-            h: Harness::with(config),
+            h: Harness::with_config(config),
             clients: Vec::new(),
             topics: BTreeMap::new(),
             version: 0,
@@ -136,20 +136,20 @@ impl Sim {
         sim.change_topics();
         // A history begins when all clients are members or about to join.
         for at in 0..sim.clients.len() {
-            sim.act(at);
-            sim.deliver();
+            sim.step_client(at);
+            sim.deliver_responses();
         }
         sim
     }
 
     fn is_long(seed: u64) -> bool {
-        seed.is_multiple_of(LONG_EVERY)
+        seed.is_multiple_of(LONG_RUN_INTERVAL)
     }
 
     fn new_client(&mut self) -> Client {
         self.ids += 1;
         let protocol = if self.random.one_in(3) { Protocol::Classic } else { Protocol::Consumer };
-        let topics = if self.random.one_in(3) { self.some_topics() } else { TOPICS.iter().map(|&topic| topic.to_owned()).collect() };
+        let topics = if self.random.one_in(3) { self.random_topics() } else { TOPICS.iter().map(|&topic| topic.to_owned()).collect() };
         Client {
             protocol,
             instance: self.random.one_in(4).then(|| format!("i{}", self.ids % 3)),
@@ -166,7 +166,7 @@ impl Sim {
         }
     }
 
-    fn some_topics(&mut self) -> Vec<String> {
+    fn random_topics(&mut self) -> Vec<String> {
         TOPICS.iter().filter(|_| self.random.one_in(2)).map(|&topic| topic.to_owned()).collect()
     }
 
@@ -195,10 +195,10 @@ impl Sim {
             }
             _ => {
                 let at = self.random.below(self.clients.len() as u64) as usize;
-                self.act(at);
+                self.step_client(at);
             }
         }
-        self.deliver();
+        self.deliver_responses();
         self.check();
         match self.h.shard.group("g") {
             Some(Group::Consumer(group)) if group.classic_members > 0 => self.seen.mixed += 1,
@@ -216,12 +216,12 @@ impl Sim {
             self.h.advance(12_000);
             self.check();
             for other in (0..self.clients.len()).filter(|other| *other != at) {
-                self.deliver();
-                self.act(other);
+                self.deliver_responses();
+                self.step_client(other);
                 self.check();
             }
         }
-        self.deliver();
+        self.deliver_responses();
         for other in (0..self.clients.len()).filter(|other| *other != at) {
             self.commit_everything(other);
         }
@@ -248,33 +248,33 @@ impl Sim {
         for round in 0..60 {
             self.resolve();
             for at in 0..self.clients.len() {
-                self.act(at);
-                self.deliver();
+                self.step_client(at);
+                self.deliver_responses();
             }
             self.check();
             if round > 12 && self.is_converged() {
                 return;
             }
             self.h.advance(5_000);
-            self.deliver();
+            self.deliver_responses();
         }
         let states: Vec<_> = self.clients.iter().map(|c| (&c.member_id, c.protocol, c.epoch, c.doing, c.owned.clone())).collect();
         panic!("seed {}: the group never comes to rest: {:?}\n{states:#?}", self.seed, self.h.shard.group("g"));
     }
 
-    fn act(&mut self, at: usize) {
+    fn step_client(&mut self, at: usize) {
         if self.clients[at].has_crashed {
             return;
         }
         match self.clients[at].protocol {
-            Protocol::Consumer => self.act_consumer(at),
-            Protocol::Classic => self.act_classic(at),
+            Protocol::Consumer => self.step_consumer_client(at),
+            Protocol::Classic => self.step_classic_client(at),
         }
     }
 
     // Clients with the consumer protocol.
 
-    fn act_consumer(&mut self, at: usize) {
+    fn step_consumer_client(&mut self, at: usize) {
         if self.clients[at].doing == ClientState::Nothing {
             return self.heartbeat(at, true);
         }
@@ -282,7 +282,7 @@ impl Sim {
             match self.random.below(14) {
                 0 => return self.leave_consumer(at),
                 1 => {
-                    self.clients[at].topics = self.some_topics();
+                    self.clients[at].topics = self.random_topics();
                     self.clients[at].subscription_changed = true;
                 }
                 2 => {
@@ -316,7 +316,7 @@ impl Sim {
 
     fn heartbeat(&mut self, at: usize, join: bool) {
         let client = self.clients[at].clone();
-        let mut request = alive(&client.member_id, client.epoch, &client.owned);
+        let mut request = member_heartbeat(&client.member_id, client.epoch, &client.owned);
         request.instance_id.clone_from(&client.instance);
         if join {
             request.member_epoch = 0;
@@ -344,7 +344,7 @@ impl Sim {
                 client.doing = ClientState::Working;
                 client.subscription_changed = false;
                 if let Some(assignment) = response.assignment {
-                    client.told = Some(assigned(assignment));
+                    client.told = Some(to_topic_partitions(assignment));
                 }
             }
             ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound | ErrorCode::UnreleasedInstanceId => {
@@ -364,7 +364,7 @@ impl Sim {
     fn leave_consumer(&mut self, at: usize) {
         let client = self.clients[at].clone();
         let epoch = if client.instance.is_some() && self.random.one_in(2) { LEAVE_GROUP_STATIC_MEMBER_EPOCH } else { -1 };
-        let mut request = leaving(&client.member_id, epoch);
+        let mut request = leave_heartbeat(&client.member_id, epoch);
         request.instance_id.clone_from(&client.instance);
         let (_, effects) = self.h.shard.consumer_group_heartbeat(self.h.now, &self.h.client(), request);
         self.apply_or_fail(effects);
@@ -383,7 +383,7 @@ impl Sim {
         if self.random.one_in(2) {
             self.heartbeat(at, true);
         }
-        let late = alive(&left.member_id, left.epoch, &left.owned);
+        let late = member_heartbeat(&left.member_id, left.epoch, &left.owned);
         let request = ConsumerGroupHeartbeatRequest { instance_id: left.instance.clone(), ..late };
         let (response, effects) = self.h.shard.consumer_group_heartbeat(self.h.now, &self.h.client(), request);
         let is_refused = response.error_code != ErrorCode::None.code();
@@ -395,7 +395,7 @@ impl Sim {
 
     // Clients with the classic protocol.
 
-    fn act_classic(&mut self, at: usize) {
+    fn step_classic_client(&mut self, at: usize) {
         let client = self.clients[at].clone();
         match client.doing {
             ClientState::Nothing => self.join(at),
@@ -407,7 +407,7 @@ impl Sim {
                     self.clients[at] = self.new_client();
                 }
                 1 => {
-                    self.clients[at].topics = self.some_topics();
+                    self.clients[at].topics = self.random_topics();
                     self.join(at);
                 }
                 2..=5 => self.commit(at),
@@ -450,7 +450,7 @@ impl Sim {
         self.clients[at].doing = ClientState::Joining(self.h.send_join(request));
     }
 
-    fn deliver(&mut self) {
+    fn deliver_responses(&mut self) {
         if self.uncommitted_from.is_some() {
             return;
         }
@@ -491,17 +491,17 @@ impl Sim {
         self.h.apply(effects);
         // If the leader has not sent the assignment yet, the client retries instead of waiting.
         match self.h.answers.remove(&waiter) {
-            Some(ParkedResponse::Sync(response)) if self.uncommitted_from.is_none() => self.synced(at, &response),
+            Some(ParkedResponse::Sync(response)) if self.uncommitted_from.is_none() => self.on_sync_response(at, &response),
             _ => {}
         }
     }
 
-    fn synced(&mut self, at: usize, response: &SyncGroupResponse) {
+    fn on_sync_response(&mut self, at: usize, response: &SyncGroupResponse) {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 let mut owned = TopicPartitions::new();
                 if !response.assignment.is_empty() {
-                    let assignment = subscription::assignment(&response.assignment).expect("an assignment");
+                    let assignment = subscription::decode_assignment(&response.assignment).expect("an assignment");
                     for topic in assignment.assigned_partitions {
                         if let Some(known) = self.h.shard.topics().topic(&topic.topic) {
                             owned.insert(known.id, topic.partitions.into_iter().collect());
@@ -521,7 +521,7 @@ impl Sim {
     fn assign(&self, members: &[(String, Bytes)]) -> Vec<SyncGroupRequestAssignment> {
         let mut given: BTreeMap<&str, BTreeMap<&str, Vec<i32>>> = members.iter().map(|(id, _)| (id.as_str(), BTreeMap::new())).collect();
         for (&topic, &(_, partitions)) in &self.topics {
-            let reads = |metadata: &Bytes| subscription::topics(metadata).is_some_and(|topics| topics.iter().any(|t| t == topic));
+            let reads = |metadata: &Bytes| subscription::decode_topics(metadata).is_some_and(|topics| topics.iter().any(|t| t == topic));
             let readers: Vec<&str> = members.iter().filter(|(_, metadata)| reads(metadata)).map(|(id, _)| id.as_str()).collect();
             for partition in 0..partitions {
                 if let Some(reader) = readers.get(partition as usize % readers.len().max(1)) {
@@ -610,7 +610,7 @@ impl Sim {
             ..TxnOffsetCommitRequest::default()
         };
         let Ok((response, effects)) = self.h.shard.commit_transactional_offsets(self.h.now, 5, &request) else { return false };
-        self.h.apply_in(Some(producer_id), effects);
+        self.h.apply_in_transaction(Some(producer_id), effects);
         let is_accepted = response.topics[0].partitions[0].error_code == 0;
         if is_accepted {
             self.acknowledged.in_transaction(producer_id, topic, partition, self.next_offset);
@@ -688,7 +688,7 @@ impl Sim {
             let ends: Vec<usize> = self.h.batch_ends.iter().copied().filter(|end| *end > committed).collect();
             let kept = self.random.below(ends.len() as u64 + 1) as usize;
             self.seen.losses += usize::from(kept < ends.len());
-            self.h.lose(if kept == 0 { committed } else { ends[kept - 1] });
+            self.h.truncate_log(if kept == 0 { committed } else { ends[kept - 1] });
         }
         let waiters = self.h.waiters;
         self.h = self.h.restarted();
@@ -721,7 +721,7 @@ impl Sim {
             if self.steps.is_multiple_of(4) {
                 derived_state_matches_members(group, self.seed);
             }
-            epochs_are_in_order(group, self.seed);
+            assert_epochs_ordered(group, self.seed);
             // A classic member gets its session when the record of its join is committed.
             if self.uncommitted_from.is_none() {
                 every_member_has_a_session(&self.h, group, self.seed);
@@ -808,10 +808,10 @@ impl Sim {
 fn mixed_protocol_histories_keep_invariants_and_converge() {
     let mut seen = Coverage::default();
     let test = "coordinator::group::consumer::tests::sim::mixed_protocol_histories_keep_invariants_and_converge";
-    let is_usual = histories::play(test, HISTORIES, |seed| {
+    let is_usual = histories::play(test, RUN_COUNT, |seed| {
         let mut sim = Sim::new(seed);
         let is_long = Sim::is_long(seed);
-        for _ in 0..STEPS[usize::from(is_long)] {
+        for _ in 0..STEPS_PER_RUN[usize::from(is_long)] {
             sim.step();
         }
         if seed.is_multiple_of(4) {

@@ -14,7 +14,7 @@ use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, TopicPartition
 pub struct RangeAssignor;
 
 /// Splits a topic's partitions into one contiguous range per subscriber.
-struct Ranges {
+struct RangeSplitter {
     partitions: i32,
     subscribers: i32,
     next: i32,
@@ -22,7 +22,7 @@ struct Ranges {
     larger: i32,
 }
 
-impl Ranges {
+impl RangeSplitter {
     fn take(&mut self) -> std::ops::Range<i32> {
         let mut quota = self.partitions / self.subscribers;
         if self.larger < self.partitions % self.subscribers {
@@ -41,14 +41,14 @@ impl PartitionAssignor for RangeAssignor {
     }
 
     fn assign(&self, group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
-        let mut topics: BTreeMap<Uuid, Ranges> = BTreeMap::new();
+        let mut topics: BTreeMap<Uuid, RangeSplitter> = BTreeMap::new();
         for member in group.members.values() {
             for &topic in member.subscribed_topics.iter() {
                 if let Some(ranges) = topics.get_mut(&topic) {
                     ranges.subscribers += 1;
                 } else {
                     let partitions = group.partition_count(topic)?;
-                    topics.insert(topic, Ranges { partitions, subscribers: 1, next: 0, larger: 0 });
+                    topics.insert(topic, RangeSplitter { partitions, subscribers: 1, next: 0, larger: 0 });
                 }
             }
         }

@@ -6,17 +6,17 @@ use crate::group::tests::image_with_topics;
 const A: Uuid = Uuid::from_u128(0xa);
 const B: Uuid = Uuid::from_u128(0xb);
 
-struct Case {
+struct TestGroup {
     image: Arc<MetadataImage>,
     members: BTreeMap<String, MemberSpec>,
     inverted: BTreeMap<Uuid, BTreeMap<i32, String>>,
 }
 
-impl Case {
-    fn new(topics: &[(Uuid, i32)]) -> Case {
+impl TestGroup {
+    fn new(topics: &[(Uuid, i32)]) -> TestGroup {
         let named: Vec<(String, Uuid, i32)> = topics.iter().map(|&(id, count)| (format!("t{id}"), id, count)).collect();
         let named: Vec<(&str, Uuid, i32)> = named.iter().map(|(name, id, count)| (name.as_str(), *id, *count)).collect();
-        Case { image: image_with_topics(0, &named), members: BTreeMap::new(), inverted: BTreeMap::new() }
+        TestGroup { image: image_with_topics(0, &named), members: BTreeMap::new(), inverted: BTreeMap::new() }
     }
 
     fn member(&mut self, id: &str, topics: &[Uuid]) {
@@ -66,11 +66,11 @@ impl Case {
     }
 }
 
-fn sizes(assignment: &BTreeMap<String, TopicPartitions>) -> Vec<usize> {
+fn assignment_sizes(assignment: &BTreeMap<String, TopicPartitions>) -> Vec<usize> {
     assignment.values().map(|topics| topics.values().map(BTreeSet::len).sum()).collect()
 }
 
-fn moved(before: &BTreeMap<String, TopicPartitions>, after: &BTreeMap<String, TopicPartitions>) -> usize {
+fn count_moved(before: &BTreeMap<String, TopicPartitions>, after: &BTreeMap<String, TopicPartitions>) -> usize {
     let had = |id: &str, topic: &Uuid, partition: &i32| {
         before.get(id).and_then(|topics| topics.get(topic)).is_some_and(|partitions| partitions.contains(partition))
     };
@@ -82,7 +82,7 @@ fn moved(before: &BTreeMap<String, TopicPartitions>, after: &BTreeMap<String, To
 
 #[test]
 fn range_gives_neighbouring_partitions_in_the_same_order_for_every_topic() {
-    let mut case = Case::new(&[(A, 3), (B, 3)]);
+    let mut case = TestGroup::new(&[(A, 3), (B, 3)]);
     case.member("m1", &[A, B]);
     case.member("m2", &[A, B]);
     let assignment = case.assign(&RangeAssignor);
@@ -92,7 +92,7 @@ fn range_gives_neighbouring_partitions_in_the_same_order_for_every_topic() {
 
 #[test]
 fn range_puts_static_members_first_by_instance() {
-    let mut case = Case::new(&[(A, 2)]);
+    let mut case = TestGroup::new(&[(A, 2)]);
     case.member("a", &[A]);
     case.member("z", &[A]);
     case.members.get_mut("z").expect("it was added").instance_id = Some("i".to_owned());
@@ -102,47 +102,47 @@ fn range_puts_static_members_first_by_instance() {
 
 #[test]
 fn uniform_loads_differ_by_one_at_most() {
-    let mut case = Case::new(&[(A, 7), (B, 4)]);
+    let mut case = TestGroup::new(&[(A, 7), (B, 4)]);
     for id in ["m1", "m2", "m3"] {
         case.member(id, &[A, B]);
     }
-    let mut loads = sizes(&case.assign(&UniformAssignor));
+    let mut loads = assignment_sizes(&case.assign(&UniformAssignor));
     loads.sort_unstable();
     assert_eq!(loads, [3, 4, 4]);
 }
 
 #[test]
 fn uniform_moves_no_more_than_it_has_to() {
-    let mut case = Case::new(&[(A, 12)]);
+    let mut case = TestGroup::new(&[(A, 12)]);
     for id in ["m1", "m2"] {
         case.member(id, &[A]);
     }
     let before = case.assign(&UniformAssignor);
     case.member("m3", &[A]);
     let after = case.assign(&UniformAssignor);
-    assert_eq!(sizes(&after), [4, 4, 4]);
-    assert_eq!(moved(&before, &after), 4, "only what the newcomer gets");
+    assert_eq!(assignment_sizes(&after), [4, 4, 4]);
+    assert_eq!(count_moved(&before, &after), 4, "only what the newcomer gets");
     case.remove("m2");
     let last = case.assign(&UniformAssignor);
-    assert_eq!(moved(&after, &last), 4, "only what the member that left had");
+    assert_eq!(count_moved(&after, &last), 4, "only what the member that left had");
 }
 
 #[test]
 fn uniform_with_different_subscriptions_balances_where_it_may() {
-    let mut case = Case::new(&[(A, 6), (B, 6)]);
+    let mut case = TestGroup::new(&[(A, 6), (B, 6)]);
     case.member("a", &[A]);
     case.member("b", &[B]);
     case.member("both", &[A, B]);
-    let loads = sizes(&case.assign(&UniformAssignor));
+    let loads = assignment_sizes(&case.assign(&UniformAssignor));
     assert!(loads[0].abs_diff(loads[2]) <= 1 && loads[1].abs_diff(loads[2]) <= 1, "subscribers of a topic are balanced: {loads:?}");
     case.remove("b");
     // Only one member still reads the second topic.
-    assert_eq!(sizes(&case.assign(&UniformAssignor)), [6, 6]);
+    assert_eq!(assignment_sizes(&case.assign(&UniformAssignor)), [6, 6]);
 }
 
 #[test]
 fn a_topic_that_is_not_there_is_an_error_not_a_panic() {
-    let case = Case::new(&[]);
+    let case = TestGroup::new(&[]);
     let member = MemberSpec { subscribed_topics: Arc::new([A].into()), ..MemberSpec::default() };
     let group = GroupSpec {
         members: [("m".to_owned(), member)].into(),
@@ -161,7 +161,7 @@ fn every_assignor_assigns_all_partitions_of_random_groups() {
         let mut random = Random::new(seed);
         let topics: Vec<(Uuid, i32)> =
             (0..1 + random.below(5)).map(|n| (Uuid::from_u128(0x100 + u128::from(n)), random.below(9) as i32)).collect();
-        let mut case = Case::new(&topics);
+        let mut case = TestGroup::new(&topics);
         let assignor: &dyn PartitionAssignor = if random.one_in(3) { &RangeAssignor } else { &UniformAssignor };
         let same = random.one_in(2);
         for _ in 0..6 {
@@ -173,7 +173,7 @@ fn every_assignor_assigns_all_partitions_of_random_groups() {
                 case.member(&id, &read);
             }
             if !case.members.is_empty() {
-                let loads = sizes(&case.assign(assignor));
+                let loads = assignment_sizes(&case.assign(assignor));
                 if same && assignor.name() == "uniform" {
                     let (most, least) = (loads.iter().max().copied().unwrap_or(0), loads.iter().min().copied().unwrap_or(0));
                     assert!(most - least <= 1, "seed {seed}: {loads:?}");

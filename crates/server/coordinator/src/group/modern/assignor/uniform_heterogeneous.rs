@@ -60,7 +60,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPart
         place_unassigned(topic, &mut loads);
     }
     balance(&mut topics, &mut loads);
-    Ok(collect(group, &topics))
+    Ok(build_assignment(group, &topics))
 }
 
 /// Sorts topics with more partitions per subscriber first, then those with fewer subscribers.
@@ -126,7 +126,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
     moved
 }
 
-fn collect(group: &GroupSpec<'_>, topics: &[Topic]) -> BTreeMap<String, TopicPartitions> {
+fn build_assignment(group: &GroupSpec<'_>, topics: &[Topic]) -> BTreeMap<String, TopicPartitions> {
     let ids: Vec<&String> = group.members.keys().collect();
     let mut assignment: BTreeMap<String, TopicPartitions> = ids.iter().map(|&id| (id.clone(), TopicPartitions::new())).collect_map();
     for topic in topics {

@@ -15,7 +15,7 @@ fn update(name: &str, node_type: i8) -> Update {
 }
 
 fn status(h: &Harness) -> i8 {
-    describe::described(&h.shard, &h.shard, "g", true).topology_description_status
+    describe::describe_by_id(&h.shard, &h.shard, "g", true).topology_description_status
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn each_coordinator_requests_the_description_with_backoff() {
     let (mut h, mut a) = (harness(0), Client::new("a", "p"));
     let mut asks = |h: &mut Harness| {
         h.advance(30_000);
-        beat(h, &mut a).topology_description_required
+        heartbeat_once(h, &mut a).topology_description_required
     };
     assert!(!asks(&mut h), "no plug-in");
     (h.shard.streams_settings.keeps_descriptions, h.api_version) = (true, 0);
@@ -40,7 +40,7 @@ fn each_coordinator_requests_the_description_with_backoff() {
 #[test]
 fn invalid_description_is_not_stored() {
     let mut h = harness(0);
-    beat(&mut h, &mut Client::new("a", "p"));
+    heartbeat_once(&mut h, &mut Client::new("a", "p"));
     for (request, code) in [
         (Update { group_id: "other".to_owned(), ..update("n", 1) }, ErrorCode::GroupIdNotFound),
         (Update { member_id: "other".to_owned(), ..update("n", 1) }, ErrorCode::UnknownMemberId),
@@ -59,7 +59,7 @@ fn description_epochs_written_by_kafka_are_preserved() {
     let mut apache = StreamsGroup::new("g");
     (apache.stored_description_epoch, apache.failed_description_epoch) = (-2, 1);
     h.shard.replay_record(0, None, records::group_metadata(&apache, 1, 0, -1, &BTreeMap::new()));
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     send(&mut h, a.leaving(-1));
     let h = h.restarted();
     let loaded = group(&h.shard);

@@ -113,16 +113,16 @@ pub(super) fn send(h: &mut Harness, request: StreamsGroupHeartbeatRequest) -> St
     answer
 }
 
-fn beat(h: &mut Harness, client: &mut Client) -> StreamsGroupHeartbeatResponse {
+fn heartbeat_once(h: &mut Harness, client: &mut Client) -> StreamsGroupHeartbeatResponse {
     let answer = send(h, client.request());
     client.follow(&answer.response);
     answer.response
 }
 
-fn settle(h: &mut Harness, clients: &mut [Client]) {
+fn run_until_stable(h: &mut Harness, clients: &mut [Client]) {
     for _ in 0..5 {
         for client in &mut *clients {
-            assert_eq!(beat(h, client).error_code, 0);
+            assert_eq!(heartbeat_once(h, client).error_code, 0);
         }
     }
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
@@ -143,7 +143,7 @@ fn harness(initial_delay_ms: i32) -> Harness {
         streams_assignment_interval_ms: Bounded { default: 0, min: 0, max: 0 },
         ..GroupCoordinatorConfig::default()
     };
-    let mut h = Harness::with(config);
+    let mut h = Harness::with_config(config);
     set_topics(&mut h, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
     h
 }
@@ -182,13 +182,13 @@ fn a_new_group_waits_for_its_topics_and_for_its_members() {
     assert_eq!((topic.name.as_str(), topic.num_partitions, topic.replication_factor), (CHANGELOG, TASKS, -1));
 
     set_topics(&mut h, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
-    assert_eq!(statuses(&beat(&mut h, &mut a)), [5]);
-    assert_eq!(statuses(&beat(&mut h, &mut b)), [5]);
+    assert_eq!(statuses(&heartbeat_once(&mut h, &mut a)), [5]);
+    assert_eq!(statuses(&heartbeat_once(&mut h, &mut b)), [5]);
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Assigning);
     h.advance(3_000);
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Reconciling);
     for client in [&mut a, &mut b] {
-        assert_eq!(statuses(&beat(&mut h, client)), [0i8; 0]);
+        assert_eq!(statuses(&heartbeat_once(&mut h, client)), [0i8; 0]);
     }
     assert_eq!((a.owned.active.clone(), b.owned.active.clone()), (tasks(&[0, 2]), tasks(&[1, 3])));
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
@@ -198,22 +198,22 @@ fn a_new_group_waits_for_its_topics_and_for_its_members() {
 fn new_member_gets_tasks_after_revocation() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     assert_eq!(a.owned.active, tasks(&[0, 1, 2, 3]));
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     assert!(b.owned.active.is_empty());
     let before = a.epoch;
-    let revoking = beat(&mut h, &mut a);
+    let revoking = heartbeat_once(&mut h, &mut a);
     assert_eq!((revoking.member_epoch, a.owned.active.clone()), (before, tasks(&[0, 1])));
     // The coordinator does not know yet that the tasks were returned.
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     assert!(b.owned.active.is_empty());
-    beat(&mut h, &mut a);
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut b);
     assert_eq!((b.owned.active.clone(), a.epoch, b.epoch), (tasks(&[2, 3]), 3, 3));
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
     // Nothing has changed, so the response contains nothing.
-    let quiet = beat(&mut h, &mut a);
+    let quiet = heartbeat_once(&mut h, &mut a);
     assert_eq!((quiet.active_tasks, quiet.status), (None, Some(Vec::new())));
 }
 
@@ -221,13 +221,13 @@ fn new_member_gets_tasks_after_revocation() {
 fn member_that_does_not_revoke_in_time_is_fenced() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut b);
     send(&mut h, a.request());
     h.advance(REBALANCE_TIMEOUT_MS as u64);
-    let fenced = beat(&mut h, &mut a);
+    let fenced = heartbeat_once(&mut h, &mut a);
     assert_eq!(error(&fenced), (ErrorCode::UnknownMemberId, "Member a is not a member of group g."));
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     assert_eq!(b.owned.active, tasks(&[0, 1, 2, 3]));
 }
 
@@ -235,10 +235,10 @@ fn member_that_does_not_revoke_in_time_is_fenced() {
 fn members_are_removed_on_session_timeout_or_leave() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut b);
     h.advance(SESSION_TIMEOUT_MS - 1);
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     h.advance(1);
     assert_eq!(group(&h.shard).members().keys().collect::<Vec<_>>(), ["b"]);
     let leave = StreamsGroupHeartbeatRequest { member_epoch: -1, topology: None, process_id: None, ..b.request() };
@@ -252,15 +252,15 @@ fn members_are_removed_on_session_timeout_or_leave() {
 fn wrong_member_epochs_are_fenced() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     let old = a.request();
     let ahead = StreamsGroupHeartbeatRequest { member_epoch: a.epoch + 1, ..a.request() };
     let text = "The streams group member has a greater member epoch (3) than the one known by the group coordinator (2). The member must \
                 abandon all its partitions and rejoin.";
     assert_eq!(error(&send(&mut h, ahead).response), (ErrorCode::FencedMemberEpoch, text));
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     for _ in 0..2 {
-        beat(&mut h, &mut a);
+        heartbeat_once(&mut h, &mut a);
     }
     assert_eq!(a.epoch, 3);
     // The member claims tasks of the previous epoch.
@@ -278,16 +278,16 @@ fn lost_assignment_is_resent() {
     let mut a = Client::new("a", "p");
     let lost = send(&mut h, a.request()).response;
     a.epoch = lost.member_epoch;
-    let told = beat(&mut h, &mut a);
+    let told = heartbeat_once(&mut h, &mut a);
     assert_eq!((told.member_epoch, a.owned.active.clone()), (lost.member_epoch, tasks(&[0, 1, 2, 3])));
-    assert_eq!(beat(&mut h, &mut a).active_tasks, None);
+    assert_eq!(heartbeat_once(&mut h, &mut a).active_tasks, None);
 }
 
 #[test]
 fn topology_cannot_be_changed() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     let joining = |epoch| StreamsGroupHeartbeatRequest { topology: Some(topology(epoch)), ..Client::new("b", "q").request() };
     let updated = send(&mut h, joining(2)).response;
     assert_eq!(error(&updated), (ErrorCode::InvalidRequest, "Topology updates are not supported yet."));
@@ -298,20 +298,20 @@ fn topology_cannot_be_changed() {
 }
 
 #[test]
-fn topics_that_come_and_go_are_noticed() {
+fn topic_creation_and_deletion_are_detected() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     assert_eq!(a.owned.active, tasks(&[0, 1, 2, 3]));
     set_topics(&mut h, &[(CHANGELOG, TASKS)]);
-    assert_eq!(statuses(&beat(&mut h, &mut a)), [1]);
+    assert_eq!(statuses(&heartbeat_once(&mut h, &mut a)), [1]);
     assert_eq!(group(&h.shard).state(), StreamsGroupState::NotReady);
     assert!(a.owned.active.is_empty());
     set_topics(&mut h, &[(SOURCE, TASKS + 1), (CHANGELOG, TASKS)]);
-    assert_eq!(statuses(&beat(&mut h, &mut a)), [2]);
+    assert_eq!(statuses(&heartbeat_once(&mut h, &mut a)), [2]);
     set_topics(&mut h, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
-    beat(&mut h, &mut a);
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     assert_eq!((a.owned.active.clone(), group(&h.shard).state()), (tasks(&[0, 1, 2, 3]), StreamsGroupState::Stable));
 }
 
@@ -320,14 +320,14 @@ fn standby_replicas_are_given_when_the_group_asks_for_them() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     for _ in 0..2 {
-        beat(&mut h, &mut a);
-        beat(&mut h, &mut b);
+        heartbeat_once(&mut h, &mut a);
+        heartbeat_once(&mut h, &mut b);
     }
     assert!(a.owned.standby.is_empty() && b.owned.standby.is_empty());
     h.shard.config.streams_num_standby_replicas.default = 1;
     for _ in 0..3 {
-        beat(&mut h, &mut a);
-        beat(&mut h, &mut b);
+        heartbeat_once(&mut h, &mut a);
+        heartbeat_once(&mut h, &mut b);
     }
     assert_eq!((a.owned.standby.clone(), b.owned.standby.clone()), (b.owned.active.clone(), a.owned.active.clone()));
     let configs = &group(&h.shard).last_assignment_configs;
@@ -339,16 +339,16 @@ fn assignment_interval_is_respected() {
     let mut h = harness(0);
     h.shard.config.streams_assignment_interval_ms = Bounded { default: 1_000, min: 0, max: 1_000 };
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
-    let delayed = beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut a);
+    let delayed = heartbeat_once(&mut h, &mut b);
     assert_eq!(statuses(&delayed), [5]);
     assert_eq!(delayed.status.unwrap_or_default()[0].status_detail, "Assignment delayed due to the configured assignment interval.");
     h.advance(1_000);
-    assert_eq!(statuses(&beat(&mut h, &mut b)), [0i8; 0]);
+    assert_eq!(statuses(&heartbeat_once(&mut h, &mut b)), [0i8; 0]);
     assert_eq!(group(&h.shard).assignment_epoch, group(&h.shard).group_epoch);
     // A clock that was set back delays nothing.
     h.now.wall_ms -= 3_600_000;
-    assert_eq!(statuses(&beat(&mut h, &mut Client::new("c", "r"))), [0i8; 0]);
+    assert_eq!(statuses(&heartbeat_once(&mut h, &mut Client::new("c", "r"))), [0i8; 0]);
     assert_eq!(group(&h.shard).assignment_epoch, group(&h.shard).group_epoch);
 }
 
@@ -356,29 +356,29 @@ fn assignment_interval_is_respected() {
 fn a_shutdown_reaches_every_member_until_all_are_gone() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut b);
     let leave = |client: &Client| StreamsGroupHeartbeatRequest { member_epoch: -1, topology: None, process_id: None, ..client.request() };
     send(&mut h, StreamsGroupHeartbeatRequest { shutdown_application: true, ..leave(&a) });
-    let told = beat(&mut h, &mut b);
+    let told = heartbeat_once(&mut h, &mut b);
     assert_eq!(statuses(&told), [4]);
     let detail = "Streams group member a encountered a fatal error and requested a shutdown for the entire application.";
     assert_eq!(told.status.unwrap_or_default()[0].status_detail, detail);
     send(&mut h, leave(&b));
-    assert_eq!(statuses(&beat(&mut h, &mut Client::new("c", "p"))), [0i8; 0]);
+    assert_eq!(statuses(&heartbeat_once(&mut h, &mut Client::new("c", "p"))), [0i8; 0]);
 }
 
 #[test]
 fn response_lists_partitions_by_endpoint() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     let endpoint = Some(Endpoint { host: "host".to_owned(), port: 7, ..Default::default() });
     let joined = send(&mut h, StreamsGroupHeartbeatRequest { user_endpoint: endpoint, ..a.request() }).response;
     a.follow(&joined);
-    beat(&mut h, &mut b);
-    beat(&mut h, &mut b);
-    let given = beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
+    let given = heartbeat_once(&mut h, &mut a);
     assert_eq!(given.endpoint_information_epoch, 2);
     let told = send(&mut h, b.request()).response.partitions_by_user_endpoint.unwrap_or_default();
     let [by_endpoint] = told.as_slice() else { panic!("one endpoint: {told:?}") };
@@ -393,7 +393,7 @@ fn response_lists_partitions_by_endpoint() {
 fn tasks_that_do_not_exist_cannot_be_owned() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     a.owned.active = tasks(&[4]);
     let text = "Task 4 for subtopology 0 is invalid. Number of tasks for this subtopology: 4";
     assert_eq!(error(&send(&mut h, a.request()).response), (ErrorCode::InvalidRequest, text));
@@ -406,10 +406,10 @@ fn a_full_group_takes_no_new_member() {
     let mut h = harness(0);
     h.shard.config.streams_max_size = 1;
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     let text = "The streams group has reached its maximum capacity of 1 members.";
-    assert_eq!(error(&beat(&mut h, &mut b)), (ErrorCode::GroupMaxSizeReached, text));
-    assert_eq!(beat(&mut h, &mut Client::new("a", "p")).error_code, 0, "a member may join again");
+    assert_eq!(error(&heartbeat_once(&mut h, &mut b)), (ErrorCode::GroupMaxSizeReached, text));
+    assert_eq!(heartbeat_once(&mut h, &mut Client::new("a", "p")).error_code, 0, "a member may join again");
 }
 
 #[test]
@@ -465,7 +465,7 @@ fn only_empty_groups_change_their_type() {
     // The offsets of a simple consumer create an empty classic group.
     commit(&mut h, "", -1, 0).expect("nobody is there");
     assert!(matches!(h.shard.group("g"), Some(Group::Classic(_))));
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     assert!(matches!(h.shard.group("g"), Some(Group::Streams(_))));
     assert_eq!(h.shard.offsets().get("g", SOURCE, 0).map(|offset| offset.committed_offset), Some(5));
 
@@ -473,7 +473,7 @@ fn only_empty_groups_change_their_type() {
     let waiter = h.send_join(h.join_request(""));
     let _ = h.answers.remove(&waiter);
     h.send_join(ottla_wire::protocol::messages::JoinGroupRequest { group_instance_id: Some("i".to_owned()), ..h.join_request("") });
-    let refused = beat(&mut h, &mut Client::new("a", "p"));
+    let refused = heartbeat_once(&mut h, &mut Client::new("a", "p"));
     assert_eq!(error(&refused), (ErrorCode::GroupIdNotFound, "Group g is not a streams group."));
 }
 
@@ -486,11 +486,11 @@ fn commit(h: &mut Harness, member_id: &str, epoch: i32, partition: i32) -> Resul
 fn commits_are_validated_by_task_assignment_epoch() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut b);
     for _ in 0..2 {
-        beat(&mut h, &mut a);
-        beat(&mut h, &mut b);
+        heartbeat_once(&mut h, &mut a);
+        heartbeat_once(&mut h, &mut b);
     }
     assert_eq!((a.epoch, b.epoch), (3, 3));
     // Member a has had task 0 since epoch 2, and member b task 2 since epoch 3.
@@ -519,7 +519,7 @@ fn group_can_be_described_and_deleted_when_empty() {
     let joined = send(&mut h, StreamsGroupHeartbeatRequest { client_tags: tags, ..a.request() }).response;
     a.follow(&joined);
     // As in Kafka, a new group is not configured before its next heartbeat.
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     commit(&mut h, "a", a.epoch, 0).expect("a member");
     let described = h.shard.describe_streams_group("g");
     assert_eq!((described.group_state.as_str(), described.group_epoch, described.assignment_epoch), ("Stable", 2, 2));
@@ -555,15 +555,15 @@ fn group_can_be_described_and_deleted_when_empty() {
 fn replay_restores_the_group() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
-    beat(&mut h, &mut b);
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut a);
     let types: Vec<i16> = h.log.iter().map(|(key, _)| i16::from_be_bytes([key[0], key[1]])).collect();
     // When a joins: member, topology, group, target of a, the target's epoch, tasks of a. The same
     // for b, and a is asked to return tasks.
     assert_eq!(types, [19, 23, 17, 21, 20, 22, 19, 17, 21, 21, 20, 22, 22]);
     let again = h.restarted();
-    assert_eq!(durable(group(&again.shard)), durable(group(&h.shard)));
+    assert_eq!(without_soft_state(group(&again.shard)), without_soft_state(group(&h.shard)));
     // A compacted log may have records in any order, and tombstones for unknown keys.
     let mut shard = GroupShard::new(GroupCoordinatorConfig::default(), Arc::default(), ottla_wire::common::random::Random::new(1));
     let mut latest = BTreeMap::new();
@@ -574,15 +574,15 @@ fn replay_restores_the_group() {
         let record = GroupRecord::decode(key, value).expect("readable").expect("known");
         shard.replay_record(0, None, record);
     }
-    assert_eq!(durable(group(&shard)), durable(group(&h.shard)));
+    assert_eq!(without_soft_state(group(&shard)), without_soft_state(group(&h.shard)));
     for record in records::remove_group(&StreamsGroup::new("nowhere")).into_iter().chain(records::remove_member("g", "nobody")) {
         shard.replay_record(0, None, record);
     }
-    assert_eq!(durable(group(&shard)), durable(group(&h.shard)));
+    assert_eq!(without_soft_state(group(&shard)), without_soft_state(group(&h.shard)));
 }
 
 /// Returns the group without the state that a new coordinator must determine again.
-pub(super) fn durable(group: &StreamsGroup) -> StreamsGroup {
+pub(super) fn without_soft_state(group: &StreamsGroup) -> StreamsGroup {
     let mut group = group.clone();
     group.configured = None;
     group.task_offsets.clear();

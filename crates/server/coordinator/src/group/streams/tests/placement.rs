@@ -12,18 +12,18 @@ fn tasks_go_to_the_newest_state_on_disk() {
     let mut h = harness(3_000);
     let mut clients = [Client::new("a", "p"), Client::new("b", "q")];
     for (client, on_disk) in clients.iter_mut().zip([[(0, 5), (2, 9), (3, 9)].as_slice(), &[(0, 9), (1, 9)]]) {
-        beat(&mut h, client);
+        heartbeat_once(&mut h, client);
         send(&mut h, StreamsGroupHeartbeatRequest { task_offsets: offsets(on_disk), ..client.request() });
     }
     h.advance(3_000);
-    settle(&mut h, &mut clients);
+    run_until_stable(&mut h, &mut clients);
     assert_eq!(clients.map(|client| client.owned.active), [tasks(&[2, 3]), tasks(&[0, 1])]);
 }
 
 #[test]
 fn offsets_are_described_until_their_member_leaves() {
     let (mut h, mut a) = (harness(0), Client::new("a", "p"));
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     send(&mut h, StreamsGroupHeartbeatRequest { task_offsets: offsets(&[(1, 5)]), ..a.request() });
     send(&mut h, StreamsGroupHeartbeatRequest { task_end_offsets: offsets(&[(1, 8)]), ..a.request() });
     let twice = send(&mut h, StreamsGroupHeartbeatRequest { task_offsets: offsets(&[(1, 6), (1, 7)]), ..a.request() }).response;
@@ -41,9 +41,9 @@ fn standbys_move_to_another_rack() {
         h.shard.config.streams_num_standby_replicas.default = 1;
         let client = |(id, zone)| Client { zone: Some(zone), ..Client::new(id, id) };
         let mut clients: Vec<Client> = ["a", "b", "c", "d"].into_iter().zip(zones).map(client).collect();
-        settle(&mut h, &mut clients);
+        run_until_stable(&mut h, &mut clients);
         h.shard.streams_settings.rack_tags = vec!["zone".to_owned()];
-        settle(&mut h, &mut clients);
+        run_until_stable(&mut h, &mut clients);
         for task in 0..TASKS {
             let holds = |client: &&Client| client.owned.active.values().chain(client.owned.standby.values()).any(|it| it.contains(&task));
             assert_eq!(clients.iter().filter(holds).map(|client| client.zone).collect::<BTreeSet<_>>().len(), 2, "{clients:?}");
@@ -57,11 +57,11 @@ fn missing_tags_status_requires_version_1() {
     h.shard.streams_settings.rack_tags = ["row", "zone", "hall"].map(str::to_owned).into();
     let mut a = Client { zone: Some("x"), ..Client::new("a", "p") };
     h.api_version = 1;
-    let told = beat(&mut h, &mut a);
+    let told = heartbeat_once(&mut h, &mut a);
     assert_eq!((statuses(&told), &a.owned.active), (vec![6], &tasks(&[0, 1, 2, 3])));
     assert!(told.status.unwrap_or_default()[0].status_detail.contains("[row, hall]"));
     h.api_version = 0;
-    assert_eq!(statuses(&beat(&mut h, &mut a)), [0i8; 0]);
+    assert_eq!(statuses(&heartbeat_once(&mut h, &mut a)), [0i8; 0]);
 }
 
 #[test]
@@ -69,14 +69,14 @@ fn a_task_changes_its_role_in_one_response() {
     let mut h = harness(0);
     h.shard.config.streams_num_standby_replicas.default = 1;
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
-    beat(&mut h, &mut b);
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut a);
     assert_eq!((&a.owned.active, &a.owned.standby), (&tasks(&[0, 1]), &tasks(&[2, 3])));
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     assert!(b.owned.active.is_empty(), "a has not reported its demotion yet");
     send(&mut h, a.leaving(-1));
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     assert_eq!((b.owned.active, b.owned.standby), (tasks(&[0, 1, 2, 3]), tasks(&[])));
 }
 
@@ -85,9 +85,9 @@ fn the_first_member_of_an_emptied_group_does_not_wait_for_the_interval() {
     let mut h = harness(0);
     h.shard.config.streams_assignment_interval_ms = Bounded { default: 1_000, min: 0, max: 1_000 };
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
-    beat(&mut h, &mut a);
+    heartbeat_once(&mut h, &mut a);
     send(&mut h, a.leaving(-1));
     assert_eq!(group(&h.shard).assignment_epoch, group(&h.shard).group_epoch);
-    beat(&mut h, &mut b);
+    heartbeat_once(&mut h, &mut b);
     assert_eq!(b.owned.active, tasks(&[0, 1, 2, 3]));
 }

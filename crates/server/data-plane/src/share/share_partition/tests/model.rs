@@ -19,7 +19,7 @@ const STEPS: u64 = 120;
 
 type Entry = (bytes::Bytes, Option<bytes::Bytes>);
 
-struct World {
+struct Simulation {
     random: Random,
     seed: u64,
     now_ms: u64,
@@ -30,7 +30,7 @@ struct World {
     shard: ShareShard,
     shard_log: Vec<Entry>,
     /// Writes that are not answered yet, in their order.
-    writes: Vec<Change>,
+    writes: Vec<StateChange>,
     /// Each record's owner and lock expiry, as the members see them.
     held: BTreeMap<i64, (&'static str, u64)>,
     /// Records whose acceptance was reported to their member as persisted.
@@ -56,8 +56,8 @@ fn new_shard() -> ShareShard {
     ShareShard::new(ShareCoordinatorConfig { update_records_per_snapshot: 4, cold_partition_snapshot_interval_ms: 300_000 })
 }
 
-impl World {
-    fn new(seed: u64) -> World {
+impl Simulation {
+    fn new(seed: u64) -> Simulation {
         let mut random = Random::new(seed);
         let settings = ShareSettings {
             lock_duration_ms: 50,
@@ -66,13 +66,13 @@ impl World {
             renew_enabled: true,
             has_dead_letter_queue: random.below(2) == 0,
         };
-        let mut world = World {
+        let mut world = Simulation {
             random,
             seed,
             now_ms: 0,
             log: Vec::new(),
             settings,
-            partition: fresh(0),
+            partition: new_partition(0),
             leader_epoch: 0,
             shard: new_shard(),
             shard_log: Vec::new(),
@@ -226,7 +226,7 @@ impl World {
         if together == 0 {
             return;
         }
-        let changes: Vec<Change> = self.writes.drain(..together).collect();
+        let changes: Vec<StateChange> = self.writes.drain(..together).collect();
         let outcome = self.random.below(10);
         if outcome != 0 {
             self.write(changes.iter().flat_map(|change| change.state_batches.iter().copied()).collect());
@@ -314,7 +314,7 @@ impl World {
         assert!(holder.is_none(), "seed {}: {offset} for {name} is {holder:?}'s", self.seed);
     }
 
-    fn delivery_count_is_bounded(&self, it: Acquired) {
+    fn delivery_count_is_bounded(&self, it: AcquiredRange) {
         assert!((1..=self.settings.max_delivery_count).contains(&it.delivery_count), "seed {}: {it:?}", self.seed);
     }
 
@@ -376,7 +376,7 @@ impl World {
 fn random_histories_preserve_share_partition_invariants() {
     let test = "broker::share::share_partition::tests::model::random_histories_preserve_share_partition_invariants";
     histories::play(test, HISTORIES, |seed| {
-        let mut world = World::new(seed);
+        let mut world = Simulation::new(seed);
         for _ in 0..STEPS {
             world.step();
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 
-use super::invalid;
+use super::invalid_data_error;
 use crate::storage::damage::Damage;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -16,7 +16,7 @@ use crate::storage::segment::{Segment, end_txn_marker};
 use crate::storage::txn_index_list::TxnIndexList;
 
 /// The end of a transaction.
-pub(super) struct Marker {
+pub(super) struct TxnMarker {
     pub(super) producer_id: i64,
     pub(super) producer_epoch: i16,
     pub(super) commits: bool,
@@ -37,12 +37,12 @@ enum TxnEvidence {
 }
 
 /// Returns the lost markers that consumers need, by offset.
-pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, Marker>, StorageError> {
+pub(super) fn infer_lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, TxnMarker>, StorageError> {
     let lost: Vec<&Range<i64>> = segments.iter().flat_map(|(_, damage)| damage).map(|damage| &damage.offsets).collect();
     let (mut markers, mut open, mut commits) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for (offset, fact) in collect_evidence(dir, segments)? {
         let mut commit = |(producer_id, (after, producer_epoch)): (i64, (i64, i16))| {
-            commits.push((after + 1..offset, Marker { producer_id, producer_epoch, commits: true }));
+            commits.push((after + 1..offset, TxnMarker { producer_id, producer_epoch, commits: true }));
         };
         match fact {
             TxnEvidence::Snapshot(others) => open.extract_if(.., |producer_id, _| !others.contains(producer_id)).for_each(commit),
@@ -51,7 +51,7 @@ pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> R
             TxnEvidence::Ends(producer_id) => drop(open.remove(&producer_id)),
             TxnEvidence::Aborts(producer_id) => {
                 if let Some((_, producer_epoch)) = open.remove(&producer_id).filter(|_| lost.iter().any(|it| it.contains(&offset))) {
-                    markers.insert(offset, Marker { producer_id, producer_epoch, commits: false });
+                    markers.insert(offset, TxnMarker { producer_id, producer_epoch, commits: false });
                 }
             }
         }
@@ -70,8 +70,8 @@ pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> R
 fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, TxnEvidence)>, StorageError> {
     let (listed, mut aborted, mut facts) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
     for (segment, _) in segments {
-        if listed.had_more(segment.base_offset(), segment.aborted_count()) {
-            return Err(invalid(segment.path(), "the segment's .txnindex is lost too, so aborted transactions cannot be determined"));
+        if listed.had_more_entries(segment.base_offset(), segment.aborted_count()) {
+            return Err(invalid_data_error(segment.path(), "the segment's .txnindex is lost too, so aborted transactions cannot be determined"));
         }
         segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
         segment.visit_headers(0, |header, control_batch| {

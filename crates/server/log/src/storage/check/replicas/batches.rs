@@ -10,11 +10,11 @@ use super::super::CheckedLog;
 use super::{Replica, records};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::scan::{Headers, LocatedHeader, NextHeader};
+use crate::storage::scan::{HeaderScanner, LocatedHeader, NextHeader};
 use crate::storage::segment::{LOG_SUFFIX, segment_path};
 
 /// The number of headers that are read at a time.
-const READ_AHEAD: usize = 1024;
+const READ_AHEAD_HEADERS: usize = 1024;
 
 /// The batches of a replica from its log start offset to its last valid batch.
 pub(super) struct ReplicaBatches<'a> {
@@ -105,9 +105,9 @@ impl<'a> ReplicaBatches<'a> {
     /// end of the log.
     fn read_ahead(&mut self) -> Result<bool, StorageError> {
         if let Some(segment) = &mut self.open {
-            let mut headers = Headers::new(&segment.file, &segment.path, segment.position, segment.size);
+            let mut headers = HeaderScanner::new(&segment.file, &segment.path, segment.position, segment.size);
             // The check of this log has reported unreadable bytes, and its end lies before them.
-            while self.ahead.len() < READ_AHEAD
+            while self.ahead.len() < READ_AHEAD_HEADERS
                 && let NextHeader::Batch(batch) = headers.next()?
             {
                 segment.position = batch.position + batch.header.size_bytes() as u64;
@@ -142,7 +142,7 @@ impl<'a> ReplicaBatches<'a> {
     }
 
     /// Returns whether it is an error that this replica lacks offsets that another one has.
-    pub(super) fn must_have(&self, first_offset: i64, last_offset: i64) -> bool {
+    pub(super) fn must_have_offsets(&self, first_offset: i64, last_offset: i64) -> bool {
         let was_deleted = last_offset < self.log().log_start_offset;
         let is_due = match self.header() {
             Some(_) => first_offset >= self.compacted_to,
@@ -152,14 +152,14 @@ impl<'a> ReplicaBatches<'a> {
     }
 
     /// Returns whether the current batches of two replicas can both be right.
-    pub(super) fn agrees_with(&self, other: &ReplicaBatches<'_>) -> Result<bool, StorageError> {
+    pub(super) fn is_consistent_with(&self, other: &ReplicaBatches<'_>) -> Result<bool, StorageError> {
         let (Some(mine), Some(theirs)) = (self.header(), other.header()) else { return Ok(false) };
         let is_compacted = mine.base_offset < self.compacted_to || theirs.base_offset < other.compacted_to;
         if mine == theirs || !is_compacted {
             return Ok(mine == theirs);
         }
         match (BatchView::parse(&self.bytes()?), BatchView::parse(&other.bytes()?)) {
-            (Ok(mine), Ok(theirs)) => Ok(records::agree(&mine, &theirs)),
+            (Ok(mine), Ok(theirs)) => Ok(records::are_consistent(&mine, &theirs)),
             _ => Ok(false),
         }
     }

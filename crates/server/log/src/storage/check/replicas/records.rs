@@ -4,8 +4,8 @@ use ottla_wire::protocol::batch::{BatchHeader, BatchView};
 
 /// Returns whether the batches are of the same offsets, and every record that is in both is the
 /// same. A record that cannot be read agrees with everything; the check of its log reports it.
-pub(super) fn agree(one: &BatchView<'_>, other: &BatchView<'_>) -> bool {
-    if origin(one.header()) != origin(other.header()) {
+pub(super) fn are_consistent(one: &BatchView<'_>, other: &BatchView<'_>) -> bool {
+    if immutable_header_fields(one.header()) != immutable_header_fields(other.header()) {
         return false;
     }
     let (mut ours, mut theirs) = (one.records().map_while(Result::ok).peekable(), other.records().map_while(Result::ok).peekable());
@@ -21,7 +21,7 @@ pub(super) fn agree(one: &BatchView<'_>, other: &BatchView<'_>) -> bool {
 }
 
 /// Returns the fields that compaction never changes.
-fn origin(header: &BatchHeader) -> (i64, i64, i32, i64, i16, bool, bool) {
+fn immutable_header_fields(header: &BatchHeader) -> (i64, i64, i32, i64, i16, bool, bool) {
     (
         header.base_offset,
         header.last_offset(),

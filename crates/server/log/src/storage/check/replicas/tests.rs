@@ -21,7 +21,7 @@ struct Node {
 impl Node {
     /// Returns a node that wrote a batch of two records for each leader epoch and text, all of them
     /// committed.
-    fn with(batches: &[(i32, &str)]) -> Node {
+    fn with_batches(batches: &[(i32, &str)]) -> Node {
         Node::with_config(LogConfig::default(), batches)
     }
 
@@ -32,16 +32,16 @@ impl Node {
             let batch = plain_batch(START_MS, &[text, "second"]);
             log.append_as_leader(&batch, *epoch, AppendOrigin::Client).expect("appended");
         }
-        Node::stopped(fixture, &log)
+        Node::from_stopped_log(fixture, &log)
     }
 
-    fn stopped(fixture: Fixture, log: &Log) -> Node {
+    fn from_stopped_log(fixture: Fixture, log: &Log) -> Node {
         log.flush().expect("flushed");
         log.close().expect("closed");
         Node { fixture, high_watermark: log.log_end_offset(), cleaned_to: None }
     }
 
-    fn committed_to(self, high_watermark: i64) -> Node {
+    fn with_high_watermark(self, high_watermark: i64) -> Node {
         Node { high_watermark, ..self }
     }
 
@@ -67,108 +67,108 @@ impl Node {
 }
 
 /// Compares the replicas of nodes 1, 2 and so on.
-fn compared(nodes: &[&Node]) -> Vec<Difference> {
+fn compare_nodes(nodes: &[&Node]) -> Vec<Difference> {
     let logs: Vec<CheckedLog> = nodes.iter().map(|node| node.check()).collect();
     let replicas: Vec<Replica<'_>> = (1..).zip(&logs).map(|(node_id, log)| Replica { node_id, log }).collect();
     compare(&replicas).expect("compared")
 }
 
 /// Returns the only difference: whether it is a fault, and what it says.
-fn only(nodes: &[&Node]) -> (bool, String) {
-    let mut found = compared(nodes);
+fn single_difference(nodes: &[&Node]) -> (bool, String) {
+    let mut found = compare_nodes(nodes);
     assert_eq!(found.len(), 1, "{found:#?}");
     let found = found.remove(0);
     (found.is_fault, found.problem)
 }
 
-fn fault(problem: &str) -> (bool, String) {
+fn expected_fault(problem: &str) -> (bool, String) {
     (true, problem.to_owned())
 }
 
-fn note(problem: &str) -> (bool, String) {
+fn expected_note(problem: &str) -> (bool, String) {
     (false, problem.to_owned())
 }
 
-const WHOLE: &[(i32, &str)] = &[(0, "a"), (0, "b"), (1, "c"), (1, "d"), (1, "e")];
+const FULL_LOG: &[(i32, &str)] = &[(0, "a"), (0, "b"), (1, "c"), (1, "d"), (1, "e")];
 
 #[test]
 fn equal_replicas_may_have_different_segments_and_beginnings() {
     let small = LogConfig { segment_bytes: 100, ..LogConfig::default() };
-    let (one, two, late) = (Node::with(WHOLE), Node::with_config(small.clone(), WHOLE), Node::with_config(small, WHOLE));
+    let (one, two, late) = (Node::with_batches(FULL_LOG), Node::with_config(small.clone(), FULL_LOG), Node::with_config(small, FULL_LOG));
     let dir = late.fixture.options().dir;
     for segment in [0, 2] {
         fs::remove_file(&segment_path(&dir, segment, LOG_SUFFIX, "")).expect("removed");
     }
     assert_eq!(late.check().log_start_offset, 4);
-    assert_eq!(compared(&[&one, &two, &late]), []);
-    assert_eq!(compared(&[&late, &two, &one]), []);
+    assert_eq!(compare_nodes(&[&one, &two, &late]), []);
+    assert_eq!(compare_nodes(&[&late, &two, &one]), []);
 }
 
 #[test]
 fn a_differing_record_is_reported_with_its_position() {
-    let (one, two) = (Node::with(WHOLE), Node::with(WHOLE));
-    let other = Node::with(&[(0, "a"), (0, "b"), (1, "x"), (1, "d"), (1, "e")]);
-    let found = compared(&[&one, &other, &two]);
+    let (one, two) = (Node::with_batches(FULL_LOG), Node::with_batches(FULL_LOG));
+    let other = Node::with_batches(&[(0, "a"), (0, "b"), (1, "x"), (1, "d"), (1, "e")]);
+    let found = compare_nodes(&[&one, &other, &two]);
     let size = plain_batch(START_MS, &["a", "second"]).len() as u64;
     assert_eq!(found.len(), 1, "{found:#?}");
     assert_eq!((found[0].is_fault, found[0].offset, found[0].position), (true, 4, Some(2 * size)));
     assert_eq!((&found[0].nodes[..], &found[0].others[..]), (&[2][..], &[1, 3][..]));
     assert_eq!(found[0].path, segment_path(&other.fixture.options().dir, 0, LOG_SUFFIX, ""));
     assert_eq!(found[0].problem, "t-0 on node 2 differs from nodes 1 and 3 at offsets 4 to 5");
-    assert_eq!(compared(&[&other, &one, &two])[0].nodes, [1], "two equal replicas are more likely to be right");
-    let third = Node::with(&[(0, "a"), (0, "b"), (1, "y")]);
-    assert_eq!(compared(&[&one, &other, &third]).len(), 2, "each replica that differs is named");
+    assert_eq!(compare_nodes(&[&other, &one, &two])[0].nodes, [1], "two equal replicas are more likely to be right");
+    let third = Node::with_batches(&[(0, "a"), (0, "b"), (1, "y")]);
+    assert_eq!(compare_nodes(&[&one, &other, &third]).len(), 2, "each replica that differs is named");
 }
 
 #[test]
 fn a_difference_above_the_high_watermark_is_a_fault_in_the_same_epoch() {
-    let (one, other) = (Node::with(&[(0, "a"), (0, "b")]).committed_to(2), Node::with(&[(0, "a"), (0, "x")]).committed_to(2));
-    assert_eq!(only(&[&one, &other]), fault("t-0 on node 2 differs from node 1 at offsets 2 to 3"));
+    let (one, other) = (Node::with_batches(&[(0, "a"), (0, "b")]).with_high_watermark(2), Node::with_batches(&[(0, "a"), (0, "x")]).with_high_watermark(2));
+    assert_eq!(single_difference(&[&one, &other]), expected_fault("t-0 on node 2 differs from node 1 at offsets 2 to 3"));
 }
 
 #[test]
 fn a_deposed_leaders_tail_is_a_fault_only_if_committed() {
-    let leader = Node::with(&[(0, "a"), (2, "b"), (2, "c")]);
-    let follower = Node::with(&[(0, "a"), (2, "b"), (2, "c")]);
-    let deposed = Node::with(&[(0, "a"), (1, "x"), (1, "y"), (1, "z")]).committed_to(2);
+    let leader = Node::with_batches(&[(0, "a"), (2, "b"), (2, "c")]);
+    let follower = Node::with_batches(&[(0, "a"), (2, "b"), (2, "c")]);
+    let deposed = Node::with_batches(&[(0, "a"), (1, "x"), (1, "y"), (1, "z")]).with_high_watermark(2);
     let expected = "t-0 on node 1 has records that nodes 2 and 3 replaced, offsets 2 to 7, none known as committed: \
                     they are truncated when the nodes run";
-    assert_eq!(only(&[&deposed, &leader, &follower]), note(expected));
+    assert_eq!(single_difference(&[&deposed, &leader, &follower]), expected_note(expected));
     let expected = "t-0 on node 2 differs from node 1 from offset 2 on: \
                     its committed records of leader epoch 1 were replaced by others of epoch 2";
-    assert_eq!(only(&[&leader, &deposed.committed_to(3)]), fault(expected));
+    assert_eq!(single_difference(&[&leader, &deposed.with_high_watermark(3)]), expected_fault(expected));
 }
 
 #[test]
 fn a_batch_whose_epoch_was_changed_is_found() {
-    let (one, two, damaged) = (Node::with(WHOLE), Node::with(WHOLE), Node::with(WHOLE));
+    let (one, two, damaged) = (Node::with_batches(FULL_LOG), Node::with_batches(FULL_LOG), Node::with_batches(FULL_LOG));
     damaged.damage(0, |content| BatchViewMut::parse(content).expect("a batch").set_partition_leader_epoch(1));
-    assert_eq!(only(&[&damaged, &one, &two]), fault("t-0 on node 1 differs from nodes 2 and 3 at offsets 0 to 1"));
+    assert_eq!(single_difference(&[&damaged, &one, &two]), expected_fault("t-0 on node 1 differs from nodes 2 and 3 at offsets 0 to 1"));
 }
 
 #[test]
-fn committed_records_behind_damage_are_on_the_other_nodes() {
-    let (one, two, damaged) = (Node::with(WHOLE), Node::with(WHOLE), Node::with(WHOLE));
+fn records_after_corruption_are_located_on_other_replicas() {
+    let (one, two, damaged) = (Node::with_batches(FULL_LOG), Node::with_batches(FULL_LOG), Node::with_batches(FULL_LOG));
     let size = plain_batch(START_MS, &["a", "second"]).len();
     damaged.damage(0, |content| content[size + 70] ^= 1);
     assert_eq!(damaged.check().end_offset, 2);
-    assert_eq!(only(&[&one, &two, &damaged]), fault("t-0 on node 3 lacks offsets 2 to 9, unlike nodes 1 and 2"));
+    assert_eq!(single_difference(&[&one, &two, &damaged]), expected_fault("t-0 on node 3 lacks offsets 2 to 9, unlike nodes 1 and 2"));
 }
 
 #[test]
-fn a_missing_segment_is_on_the_other_nodes() {
-    let (one, two) = (Node::with(WHOLE), Node::with_config(LogConfig { segment_bytes: 100, ..LogConfig::default() }, WHOLE));
+fn a_missing_segment_is_located_on_other_replicas() {
+    let (one, two) = (Node::with_batches(FULL_LOG), Node::with_config(LogConfig { segment_bytes: 100, ..LogConfig::default() }, FULL_LOG));
     fs::remove_file(&segment_path(&two.fixture.options().dir, 4, LOG_SUFFIX, "")).expect("removed");
-    assert_eq!(only(&[&one, &two]), fault("t-0 on node 2 lacks offsets 4 to 5, unlike node 1"));
+    assert_eq!(single_difference(&[&one, &two]), expected_fault("t-0 on node 2 lacks offsets 4 to 5, unlike node 1"));
 }
 
 #[test]
 fn a_shorter_replica_is_not_a_fault() {
-    let (whole, short) = (Node::with(WHOLE), Node::with(&WHOLE[..3]));
+    let (whole, short) = (Node::with_batches(FULL_LOG), Node::with_batches(&FULL_LOG[..3]));
     let expected = "t-0 on node 3 ends at offset 6, and on nodes 1 and 2 at 10: it fetches the rest when the nodes run";
-    assert_eq!(only(&[&whole, &whole, &short]), note(expected));
+    assert_eq!(single_difference(&[&whole, &whole, &short]), expected_note(expected));
     let expected = "t-0 on node 2 ends at offset 6, and on node 1 at 10: the next leader decides whether the rest stays";
-    assert_eq!(only(&[&whole.committed_to(6), &short]), note(expected));
+    assert_eq!(single_difference(&[&whole.with_high_watermark(6), &short]), expected_note(expected));
 }
 
 /// Returns a node with twelve batches of a compacted topic, two in each segment. The seventh has
@@ -181,10 +181,10 @@ fn compacted_node(value: &str) -> Node {
         let records = [(key.as_str(), Some(value)), ("same", Some("value"))];
         log.append_as_leader(&batch(1, 2 * n, false, &records), 0, AppendOrigin::Client).expect("appended");
     }
-    Node::stopped(fixture, &log)
+    Node::from_stopped_log(fixture, &log)
 }
 
-fn cleaned(node: Node) -> Node {
+fn run_compaction(node: Node) -> Node {
     let log = node.fixture.open();
     log.update_high_watermark(log.log_end_offset());
     let end = clean_within(&log, &node.fixture.clock, 1 << 20).expect("cleaned").end_offset;
@@ -194,14 +194,14 @@ fn cleaned(node: Node) -> Node {
 
 #[test]
 fn compaction_on_only_one_node_is_not_reported() {
-    let (whole, cleaned) = (compacted_node("value"), cleaned(compacted_node("value")));
+    let (whole, cleaned) = (compacted_node("value"), run_compaction(compacted_node("value")));
     let size = |node: &Node| {
         let paths = fs::list(&node.fixture.options().dir).expect("listed");
         paths.iter().filter(|path| path.extension().is_some_and(|it| it == "log")).map(|path| fs::size(path).expect("a size")).sum()
     };
     let sizes: [Option<u64>; 2] = [size(&whole), size(&cleaned)];
     assert!(sizes[1] < sizes[0], "records were removed: {sizes:?}");
-    assert_eq!(compared(&[&whole, &cleaned, &whole]), []);
+    assert_eq!(compare_nodes(&[&whole, &cleaned, &whole]), []);
 }
 
 #[test]
@@ -213,10 +213,10 @@ fn a_copy_of_a_compacted_log_is_not_reported() {
         while log.log_end_offset() < source.log_end_offset() {
             log.append_as_follower(&source.read_verified(log.log_end_offset(), 1 << 20).expect("read")).expect("appended");
         }
-        Node::stopped(fixture, &log)
+        Node::from_stopped_log(fixture, &log)
     };
-    let (whole, cleaned) = (copy_of(&compacted_node("value")), cleaned(compacted_node("value")));
-    assert_eq!(compared(&[&cleaned, &whole, &copy_of(&cleaned)]), []);
+    let (whole, cleaned) = (copy_of(&compacted_node("value")), run_compaction(compacted_node("value")));
+    assert_eq!(compare_nodes(&[&cleaned, &whole, &copy_of(&cleaned)]), []);
     // A batch that the compaction has kept must be there.
     let lacking = copy_of(&cleaned);
     lacking.damage(0, |content| {
@@ -225,22 +225,22 @@ fn a_copy_of_a_compacted_log_is_not_reported() {
         let size = BatchViewMut::parse(&mut content[position..]).expect("a batch").header().size_bytes();
         content.drain(position..position + size);
     });
-    assert_eq!(only(&[&cleaned, &whole, &lacking]), fault("t-0 on node 3 lacks offsets 12 to 13, unlike nodes 1 and 2"));
+    assert_eq!(single_difference(&[&cleaned, &whole, &lacking]), expected_fault("t-0 on node 3 lacks offsets 12 to 13, unlike nodes 1 and 2"));
 }
 
 #[test]
 fn records_that_compaction_left_must_be_the_same() {
-    let (whole, other) = (compacted_node("value"), cleaned(compacted_node("other")));
-    assert_eq!(only(&[&whole, &other, &whole]), fault("t-0 on node 2 differs from nodes 1 and 3 at offsets 12 to 13"));
+    let (whole, other) = (compacted_node("value"), run_compaction(compacted_node("other")));
+    assert_eq!(single_difference(&[&whole, &other, &whole]), expected_fault("t-0 on node 2 differs from nodes 1 and 3 at offsets 12 to 13"));
 }
 
 #[test]
 fn a_gap_after_the_cleaned_offset_is_reported() {
-    let (whole, lacking) = (cleaned(compacted_node("value")), cleaned(compacted_node("value")));
+    let (whole, lacking) = (run_compaction(compacted_node("value")), run_compaction(compacted_node("value")));
     assert_eq!(lacking.check().compacted_to, 20);
     lacking.damage(20, |content| {
         let size = BatchViewMut::parse(content).expect("a batch").header().size_bytes();
         content.drain(..size);
     });
-    assert_eq!(only(&[&whole, &lacking]), fault("t-0 on node 2 lacks offsets 20 to 21, unlike node 1"));
+    assert_eq!(single_difference(&[&whole, &lacking]), expected_fault("t-0 on node 2 lacks offsets 20 to 21, unlike node 1"));
 }

@@ -10,7 +10,7 @@ use crate::storage::log::{Log, LogOptions};
 
 /// Returns a log with replaced values, a tombstone past its horizon, an aborted transaction, and a
 /// segment whose last batches all disappear.
-fn history() -> (Fixture, Log) {
+fn build_dirty_log() -> (Fixture, Log) {
     let fixture = compacted(420);
     let log = fixture.open();
     produce(&log, &batch(1, 0, false, &[("a", Some("1")), ("b", Some("1")), ("gone", Some("1"))]));
@@ -42,7 +42,7 @@ fn reopen(fixture: &Fixture) -> Log {
 }
 
 /// Returns whether `found` is `before` with some segments replaced by their records in `after`.
-fn is_between(found: &[i64], before: &[i64], after: &[i64]) -> bool {
+fn is_partially_compacted(found: &[i64], before: &[i64], after: &[i64]) -> bool {
     found.iter().all(|offset| before.contains(offset)) && after.iter().all(|offset| found.contains(offset))
 }
 
@@ -53,7 +53,7 @@ fn offsets(log: &Log) -> Vec<i64> {
 #[test]
 fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
     let (before, after, values) = {
-        let (fixture, log) = history();
+        let (fixture, log) = build_dirty_log();
         let before = offsets(&log);
         let values = super::last_values(committed(&log, 1000));
         clean(&log, &fixture.clock);
@@ -62,7 +62,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
     assert!(after.len() < before.len());
     let expected: Vec<(String, String)> = values.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
     for operations in 0.. {
-        let (fixture, log) = history();
+        let (fixture, log) = build_dirty_log();
         let end = log.log_end_offset();
         fs::faults::fail_after(operations);
         let done = clean_within(&log, &fixture.clock, 1 << 20).is_ok();
@@ -76,7 +76,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
         }
         let log = reopen(&fixture);
         let found = offsets(&log);
-        assert!(is_between(&found, &before, &after), "{operations} operations: {found:?}");
+        assert!(is_partially_compacted(&found, &before, &after), "{operations} operations: {found:?}");
         assert_eq!(log.log_end_offset(), end, "{operations} operations");
         assert_eq!(log.last_stable_offset(), end, "{operations} operations");
         let now: Vec<(String, String)> =
@@ -98,7 +98,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
 #[test]
 fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
     for seed in 0..40 {
-        let disk = fs::faults::Disk::new();
+        let disk = fs::faults::SimulatedDisk::new();
         // Each segment is its own group.
         let fixture = compacted(200);
         let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
@@ -124,7 +124,7 @@ fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
 }
 
 /// Returns another log with the same files.
-fn copy(of: &Fixture) -> Fixture {
+fn copy_fixture(of: &Fixture) -> Fixture {
     let mut copy = compacted(0);
     copy.config = of.config.clone();
     let (from, to) = (of.options().dir, copy.options().dir);
@@ -139,7 +139,7 @@ fn copy(of: &Fixture) -> Fixture {
 fn an_interrupted_recovery_is_finished_by_the_next() {
     let mut seen = 0;
     for operations in 0.. {
-        let (fixture, log) = history();
+        let (fixture, log) = build_dirty_log();
         fs::faults::fail_after(operations);
         let done = clean_within(&log, &fixture.clock, 1 << 20).is_ok();
         fs::faults::clear();
@@ -154,7 +154,7 @@ fn an_interrupted_recovery_is_finished_by_the_next() {
         }
         seen += 1;
         for recovery_operations in (operations % 7..).step_by(7) {
-            let fixture = copy(&fixture);
+            let fixture = copy_fixture(&fixture);
             fs::faults::fail_after(recovery_operations);
             let opened = Log::open(LogOptions { had_clean_shutdown: false, ..fixture.options() }).is_ok();
             fs::faults::clear();

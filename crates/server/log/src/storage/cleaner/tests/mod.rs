@@ -28,7 +28,7 @@ pub(in crate::storage) fn compacted(segment_bytes: i32) -> Fixture {
 }
 
 /// Runs one round with a map of `memory_bytes`, as a broker's thread does.
-pub(in crate::storage) fn clean_within(log: &Log, clock: &ManualClock, memory_bytes: u64) -> Result<RoundResult, CleanError> {
+pub(in crate::storage) fn clean_within(log: &Log, clock: &ManualClock, memory_bytes: u64) -> Result<CompactionResult, CleanError> {
     let config = CleanerConfig { dedupe_buffer_size_bytes: memory_bytes, ..CleanerConfig::default() };
     let cleaner = Cleaner { config: &config, throttle: &Throttle::new(), clock, stopping: &AtomicBool::new(false) };
     let found = cleanable(log, clock.now_ms())?;
@@ -46,10 +46,10 @@ pub(super) fn clean(log: &Log, clock: &ManualClock) -> i64 {
 /// Returns records of one producer. `sequence` is the offset that they would have if it were the
 /// only producer.
 pub(in crate::storage) fn batch(producer_id: i64, sequence: i32, transactional: bool, records: &[(&str, Option<&str>)]) -> Vec<u8> {
-    batch_with(Compression::None, producer_id, sequence, transactional, START_MS, records)
+    build_batch(Compression::None, producer_id, sequence, transactional, START_MS, records)
 }
 
-pub(super) fn batch_with(
+pub(super) fn build_batch(
     compression: Compression,
     producer_id: i64,
     sequence: i32,
@@ -64,7 +64,7 @@ pub(super) fn batch_with(
     builder.finish_vec().expect("finished")
 }
 
-fn put(log: &Log, sequence: i32, records: &[(&str, Option<&str>)]) {
+fn append_keyed(log: &Log, sequence: i32, records: &[(&str, Option<&str>)]) {
     produce(log, &batch(1, sequence, false, records));
 }
 
@@ -104,7 +104,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).expect("text")
 }
 
-fn plain(record: &Record) -> (i64, String, Option<String>) {
+fn to_offset_key_value(record: &Record) -> (i64, String, Option<String>) {
     (record.offset, text(record.key.as_ref().expect("a key")), record.value.as_deref().map(text))
 }
 
@@ -114,7 +114,7 @@ pub(super) fn contents(log: &Log) -> Content {
     for bytes in batches(log) {
         let batch = BatchView::parse(&bytes).expect("a batch");
         if !batch.header().is_control() {
-            found.extend(batch.records().map(|record| plain(&record.expect("readable"))));
+            found.extend(batch.records().map(|record| to_offset_key_value(&record.expect("readable"))));
         }
     }
     found
@@ -142,7 +142,7 @@ pub(in crate::storage) fn committed(log: &Log, max_bytes: usize) -> Content {
                     producers.remove(&header.producer_id);
                 }
             } else if !(header.is_transactional() && producers.contains(&header.producer_id)) {
-                let records = batch.records().map(|record| plain(&record.expect("readable")));
+                let records = batch.records().map(|record| to_offset_key_value(&record.expect("readable")));
                 found.extend(records.filter(|(at, ..)| *at >= offset));
             }
             offset = header.next_offset();
@@ -176,7 +176,7 @@ fn the_last_record_of_each_key_stays_at_its_offset() {
     let log = fixture.open();
     for n in 0..40 {
         let long_value = format!("v{n} {}", "x".repeat(60));
-        put(&log, n * 2, &[(&format!("k{}", n % 3), Some(&long_value)), (&format!("unique{n}"), Some("u"))]);
+        append_keyed(&log, n * 2, &[(&format!("k{}", n % 3), Some(&long_value)), (&format!("unique{n}"), Some("u"))]);
     }
     let before = last_values(contents(&log));
     let segments_before = log.segment_paths().len();
@@ -206,22 +206,22 @@ fn the_last_record_of_each_key_stays_at_its_offset() {
 fn tombstones_are_removed_after_delete_retention() {
     let fixture = compacted(400);
     let log = fixture.open();
-    put(&log, 0, &[("gone", Some("value")), ("kept", Some("value"))]);
-    put(&log, 2, &[("gone", None)]);
+    append_keyed(&log, 0, &[("gone", Some("value")), ("kept", Some("value"))]);
+    append_keyed(&log, 2, &[("gone", None)]);
     log.roll().expect("rolled");
-    put(&log, 3, &[("other", Some("value"))]);
+    append_keyed(&log, 3, &[("other", Some("value"))]);
     clean(&log, &fixture.clock);
     assert_eq!(offsets(&log), [1, 2, 3]);
     let horizon = BatchView::parse(&batches(&log)[1]).expect("a batch").header().delete_horizon_ms();
     assert_eq!(horizon, Some(START_MS + DAY_MS));
     fixture.clock.advance(DAY_MS - 1);
     log.roll().expect("rolled");
-    put(&log, 4, &[("more", Some("value"))]);
+    append_keyed(&log, 4, &[("more", Some("value"))]);
     clean(&log, &fixture.clock);
     assert!(last_values(contents(&log)).contains_key("gone"));
     fixture.clock.advance(1);
     log.roll().expect("rolled");
-    put(&log, 5, &[("yet more", Some("value"))]);
+    append_keyed(&log, 5, &[("yet more", Some("value"))]);
     clean(&log, &fixture.clock);
     assert!(!last_values(contents(&log)).contains_key("gone"));
     assert_eq!(last_values(contents(&log)).len(), 4);
@@ -232,9 +232,9 @@ fn a_delete_horizon_leaves_the_timestamps_as_they_are() {
     for compression in Compression::ALL {
         let fixture = compacted(4000);
         let log = fixture.open();
-        produce(&log, &batch_with(compression, 1, 0, false, START_MS + 7, &[("a", None), ("b", Some("value")), ("a", None)]));
+        produce(&log, &build_batch(compression, 1, 0, false, START_MS + 7, &[("a", None), ("b", Some("value")), ("a", None)]));
         log.roll().expect("rolled");
-        put(&log, 3, &[("other", Some("value"))]);
+        append_keyed(&log, 3, &[("other", Some("value"))]);
         clean(&log, &fixture.clock);
         let records = records_from(&log, 0, 1000, FetchIsolation::LogEnd);
         let found: Vec<(i64, i64)> = records.iter().map(|record| (record.offset, record.timestamp)).collect();
@@ -255,9 +255,9 @@ fn an_emptied_last_batch_still_remembers_its_producer() {
     let fixture = compacted(400);
     let log = fixture.open();
     produce(&log, &batch(9, 0, false, &[("k", Some("old"))]));
-    put(&log, 0, &[("k", Some("new"))]);
+    append_keyed(&log, 0, &[("k", Some("new"))]);
     log.roll().expect("rolled");
-    put(&log, 1, &[("x", Some("y"))]);
+    append_keyed(&log, 1, &[("x", Some("y"))]);
     clean(&log, &fixture.clock);
     assert_eq!(contents(&log).len(), 2);
     remove_snapshots(&log);
@@ -271,7 +271,7 @@ fn duplicates_are_detected_after_compaction_and_restart() {
     for restarts_first in [false, true] {
         let fixture = compacted(400);
         let mut log = fixture.open();
-        (0..12).for_each(|sequence| put(&log, sequence, &[("k", Some("v"))]));
+        (0..12).for_each(|sequence| append_keyed(&log, sequence, &[("k", Some("v"))]));
         log.roll().expect("rolled");
         for restarts in [restarts_first, !restarts_first] {
             if restarts {
@@ -284,7 +284,7 @@ fn duplicates_are_detected_after_compaction_and_restart() {
             }
         }
         assert_eq!(contents(&log).len(), 1);
-        (7..12).for_each(|sequence| put(&log, sequence, &[("k", Some("v"))]));
+        (7..12).for_each(|sequence| append_keyed(&log, sequence, &[("k", Some("v"))]));
         assert_eq!(log.log_end_offset(), 12);
         assert!(log.append_as_leader(&batch(1, 6, false, &[("k", Some("v"))]), 0, AppendOrigin::Client).is_err());
     }
@@ -294,12 +294,12 @@ fn duplicates_are_detected_after_compaction_and_restart() {
 fn the_active_segment_and_young_segments_are_left_alone() {
     let fixture = compacted(400);
     let log = fixture.open();
-    put(&log, 0, &[("k", Some("1"))]);
-    put(&log, 1, &[("k", Some("2"))]);
+    append_keyed(&log, 0, &[("k", Some("1"))]);
+    append_keyed(&log, 1, &[("k", Some("2"))]);
     assert_eq!(clean(&log, &fixture.clock), 0);
     assert_eq!(contents(&log).len(), 2);
     log.roll().expect("rolled");
-    put(&log, 2, &[("k", Some("3"))]);
+    append_keyed(&log, 2, &[("k", Some("3"))]);
     log.update_config(Arc::new(LogConfig { min_compaction_lag_ms: 1000, ..fixture.config.clone() }));
     clean(&log, &fixture.clock);
     assert_eq!(contents(&log).len(), 3);
@@ -312,9 +312,9 @@ fn the_active_segment_and_young_segments_are_left_alone() {
 fn a_log_is_overdue_when_its_oldest_dirty_record_has_waited_too_long() {
     let fixture = compacted(400);
     let log = fixture.open();
-    put(&log, 0, &[("k", Some("1"))]);
+    append_keyed(&log, 0, &[("k", Some("1"))]);
     log.roll().expect("rolled");
-    put(&log, 1, &[("k", Some("2"))]);
+    append_keyed(&log, 1, &[("k", Some("2"))]);
     log.update_config(Arc::new(LogConfig { max_compaction_lag_ms: 1000, ..fixture.config.clone() }));
     let found = |now_ms| cleanable(&log, now_ms).expect("looked at");
     assert_eq!(found(START_MS + 1000).overdue_ms, 0);
@@ -326,11 +326,11 @@ fn a_log_is_overdue_when_its_oldest_dirty_record_has_waited_too_long() {
 }
 
 #[test]
-fn the_dirty_ratio_is_that_of_the_bytes() {
+fn the_dirty_ratio_is_measured_in_bytes() {
     let fixture = compacted(400);
     let log = fixture.open();
     for n in 0..4 {
-        put(&log, n, &[("k", Some("1"))]);
+        append_keyed(&log, n, &[("k", Some("1"))]);
         log.roll().expect("rolled");
     }
     log.cleaning().set_cleaned_to(Some(3));
@@ -346,28 +346,28 @@ fn the_dirty_ratio_is_that_of_the_bytes() {
 fn nothing_in_a_segment_with_an_open_transaction_is_touched() {
     let fixture = compacted(4000);
     let log = fixture.open();
-    put(&log, 0, &[("k", Some("0"))]);
-    put(&log, 1, &[("k", Some("1"))]);
+    append_keyed(&log, 0, &[("k", Some("0"))]);
+    append_keyed(&log, 1, &[("k", Some("1"))]);
     log.roll().expect("rolled");
-    put(&log, 2, &[("k", Some("2"))]);
+    append_keyed(&log, 2, &[("k", Some("2"))]);
     produce(&log, &batch(7, 0, true, &[("t", Some("open"))]));
-    put(&log, 3, &[("k", Some("3"))]);
+    append_keyed(&log, 3, &[("k", Some("3"))]);
     log.roll().expect("rolled");
-    put(&log, 4, &[("k", Some("4"))]);
+    append_keyed(&log, 4, &[("k", Some("4"))]);
     assert_eq!(clean(&log, &fixture.clock), 2);
     assert_eq!(offsets(&log), [1, 2, 3, 4, 5]);
     end_transaction(&log, 7, true);
     log.roll().expect("rolled");
-    put(&log, 5, &[("k", Some("5"))]);
+    append_keyed(&log, 5, &[("k", Some("5"))]);
     clean(&log, &fixture.clock);
     assert_eq!(offsets(&log), [3, 5, 7]);
 }
 
 #[test]
-fn aborted_records_go_at_once_and_their_marker_after_two_rounds_and_its_horizon() {
+fn aborted_records_are_removed_first_and_their_marker_after_the_delete_horizon() {
     let fixture = compacted(4000);
     let log = fixture.open();
-    put(&log, 0, &[("k", Some("committed"))]);
+    append_keyed(&log, 0, &[("k", Some("committed"))]);
     produce(&log, &batch(7, 0, true, &[("k", Some("aborted")), ("only", Some("aborted"))]));
     end_transaction(&log, 7, false);
     // Another transaction, so that the cleaned batch is not its producer's last.
@@ -376,7 +376,7 @@ fn aborted_records_go_at_once_and_their_marker_after_two_rounds_and_its_horizon(
     let mut sequence = 1;
     let mut next_round = || {
         log.roll().expect("rolled");
-        put(&log, sequence, &[("more", Some("value"))]);
+        append_keyed(&log, sequence, &[("more", Some("value"))]);
         sequence += 1;
         clean(&log, &fixture.clock);
     };
@@ -415,7 +415,7 @@ fn a_map_that_is_too_small_takes_several_rounds() {
     let fixture = compacted(1000);
     let log = fixture.open();
     for n in 0..400 {
-        put(&log, n, &[(&format!("k{}", n % 200), Some(&format!("v{n}")))]);
+        append_keyed(&log, n, &[(&format!("k{}", n % 200), Some(&format!("v{n}")))]);
     }
     let before = last_values(contents(&log));
     // There is room for 36 keys.
@@ -439,7 +439,7 @@ fn a_batch_with_more_keys_than_the_map_does_not_stop_the_cleaner() {
     let log = fixture.open();
     let keys: Vec<String> = (0..30).map(|n| format!("key{n}")).collect();
     for n in 0..2 {
-        put(&log, n * 30, &keys.iter().map(|key| (key.as_str(), Some("v"))).collect::<Vec<_>>());
+        append_keyed(&log, n * 30, &keys.iter().map(|key| (key.as_str(), Some("v"))).collect::<Vec<_>>());
         log.roll().expect("rolled");
     }
     let first = clean_within(&log, &fixture.clock, 10 * 24).expect("cleaned").end_offset;
@@ -451,10 +451,10 @@ fn a_batch_with_more_keys_than_the_map_does_not_stop_the_cleaner() {
 fn an_unreadable_batch_is_never_rewritten() {
     let fixture = compacted(4000);
     let log = fixture.open();
-    put(&log, 0, &[("k", Some("0")), ("a", Some("0"))]);
-    put(&log, 2, &[("k", Some("1"))]);
+    append_keyed(&log, 0, &[("k", Some("0")), ("a", Some("0"))]);
+    append_keyed(&log, 2, &[("k", Some("1"))]);
     log.roll().expect("rolled");
-    put(&log, 3, &[("k", Some("2"))]);
+    append_keyed(&log, 3, &[("k", Some("2"))]);
     let path = log.segment_paths()[0].clone();
     let mut content = fs::read(&path).expect("read");
     let last = content.len() - 2;
@@ -471,10 +471,10 @@ fn an_unreadable_batch_is_never_rewritten() {
 fn a_truncation_during_a_round_leaves_the_segments_alone() {
     let fixture = compacted(4000);
     let log = fixture.open();
-    put(&log, 0, &[("k", Some("0"))]);
-    put(&log, 1, &[("k", Some("1"))]);
+    append_keyed(&log, 0, &[("k", Some("0"))]);
+    append_keyed(&log, 1, &[("k", Some("1"))]);
     log.roll().expect("rolled");
-    put(&log, 2, &[("k", Some("2"))]);
+    append_keyed(&log, 2, &[("k", Some("2"))]);
     let before = log.truncations();
     let first = log.all_segments()[0].clone();
     let cleaned = Segment::open(&log.dir(), 0, &log.config(), START_MS, true, CLEANED_SUFFIX).expect("opened");
@@ -492,27 +492,27 @@ fn each_group_fits_into_one_segment() {
     let fixture = compacted(1000);
     let log = fixture.open();
     for n in 0..20 {
-        put(&log, n, &[("k", Some("some value or other"))]);
+        append_keyed(&log, n, &[("k", Some("some value or other"))]);
         log.roll().expect("rolled");
     }
     let segments = log.all_segments();
     let inactive = &segments[..segments.len() - 1];
-    for group in groups(inactive, 300, u64::MAX, 20) {
+    for group in group_segments(inactive, 300, u64::MAX, 20) {
         assert!(group.iter().map(|segment| segment.size_bytes()).sum::<u64>() <= 300 && group.len() > 1);
     }
-    assert_eq!(groups(inactive, u64::MAX, u64::MAX, 20).len(), 1);
+    assert_eq!(group_segments(inactive, u64::MAX, u64::MAX, 20).len(), 1);
     // Two index entries of eight bytes are too many.
-    assert!(groups(inactive, u64::MAX, 0, 20).len() <= 20);
-    assert_eq!(groups(inactive, u64::MAX, u64::MAX, i64::from(i32::MAX) + 2).len(), 2);
+    assert!(group_segments(inactive, u64::MAX, 0, 20).len() <= 20);
+    assert_eq!(group_segments(inactive, u64::MAX, u64::MAX, i64::from(i32::MAX) + 2).len(), 2);
 }
 
 #[test]
 fn compaction_preserves_the_modification_time() {
     let fixture = compacted(4000);
     let log = fixture.open();
-    put(&log, 0, &[("k", Some("0"))]);
+    append_keyed(&log, 0, &[("k", Some("0"))]);
     log.roll().expect("rolled");
-    put(&log, 1, &[("k", Some("1"))]);
+    append_keyed(&log, 1, &[("k", Some("1"))]);
     let path = log.segment_paths()[0].clone();
     fs::set_modified_ms(&path, 1_600_000_000_000).expect("set");
     clean(&log, &fixture.clock);
@@ -523,9 +523,9 @@ fn compaction_preserves_the_modification_time() {
 fn throttling_does_not_delay_an_abort() {
     let fixture = compacted(4000);
     let log = fixture.open();
-    put(&log, 0, &[("k", Some("0"))]);
+    append_keyed(&log, 0, &[("k", Some("0"))]);
     log.roll().expect("rolled");
-    put(&log, 1, &[("k", Some("1"))]);
+    append_keyed(&log, 1, &[("k", Some("1"))]);
     let config = CleanerConfig { io_max_bytes_per_second: 0.001, ..CleanerConfig::default() };
     let stopping = AtomicBool::new(false);
     let cleaner = Cleaner { config: &config, throttle: &Throttle::new(), clock: &*fixture.clock, stopping: &stopping };

@@ -4,7 +4,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
 use super::*;
-use crate::storage::fs::faults::{self, Disk};
+use crate::storage::fs::faults::{self, SimulatedDisk};
 use crate::storage::log::tests::{Fixture, START_MS, plain_batch, records_from};
 use crate::storage::log::{AppendOrigin, FetchIsolation, LogOptions};
 
@@ -27,17 +27,17 @@ impl Syncer for CountingSyncer {
     }
 }
 
-fn every(flush_messages: i64) -> LogConfig {
+fn flush_every(flush_messages: i64) -> LogConfig {
     LogConfig { flush_messages, segment_bytes: 400, ..LogConfig::default() }
 }
 
-fn open_on(disk: &Disk, config: LogConfig) -> Log {
+fn open_log_on(disk: &SimulatedDisk, config: LogConfig) -> Log {
     Log::open(LogOptions { dir: disk.dir().join("t-0"), topic_id: Some(TOPIC_ID), ..Fixture::new(config).options() }).expect("opened")
 }
 
 fn with_syncer(log: Log) -> (Log, Arc<CountingSyncer>) {
     let asked = Arc::<CountingSyncer>::default();
-    log.sync_by(Arc::clone(&asked) as _);
+    log.set_syncer(Arc::clone(&asked) as _);
     (log, asked)
 }
 
@@ -53,15 +53,15 @@ fn commit(log: &Log) -> i64 {
 }
 
 /// Cuts the power, and returns the number of records that are left.
-fn survivors(disk: &Disk, log: Log, random: &mut Random) -> i64 {
+fn count_after_power_cut(disk: &SimulatedDisk, log: Log, random: &mut Random) -> i64 {
     drop(log);
     disk.cut_power(random);
-    records_from(&open_on(disk, LogConfig::default()), 0, 1000, FetchIsolation::LogEnd).len() as i64
+    records_from(&open_log_on(disk, LogConfig::default()), 0, 1000, FetchIsolation::LogEnd).len() as i64
 }
 
 #[test]
 fn appends_share_a_sync_and_commit_only_after_it() {
-    let fixture = Fixture::new(every(1));
+    let fixture = Fixture::new(flush_every(1));
     let (log, asked) = with_syncer(fixture.open());
     assert_eq!([append(&log), append(&log), append(&log), log.settled_end_offset()], [0; 4]);
     assert!(asked.syncs.load(Ordering::Relaxed) >= 3);
@@ -75,7 +75,7 @@ fn appends_share_a_sync_and_commit_only_after_it() {
 
 #[test]
 fn fewer_records_than_flush_messages_commit_without_a_sync() {
-    let fixture = Fixture::new(every(3));
+    let fixture = Fixture::new(flush_every(3));
     let (log, _) = with_syncer(fixture.open());
     assert_eq!([append(&log), append(&log), append(&log), append(&log)], [1, 2, 2, 2]);
     log.sync_if_due().expect("synced");
@@ -86,8 +86,8 @@ fn fewer_records_than_flush_messages_commit_without_a_sync() {
 fn a_power_cut_loses_no_committed_record() {
     let mut lost_others = 0;
     for seed in 0..100 {
-        let (disk, mut random) = (Disk::new(), Random::new(seed));
-        let (log, _) = with_syncer(open_on(&disk, every(1)));
+        let (disk, mut random) = (SimulatedDisk::new(), Random::new(seed));
+        let (log, _) = with_syncer(open_log_on(&disk, flush_every(1)));
         append(&log);
         for _ in 0..random.below(40) {
             match random.below(10) {
@@ -97,7 +97,7 @@ fn a_power_cut_loses_no_committed_record() {
             }
         }
         let (committed, written) = (commit(&log), log.log_end_offset());
-        let left = survivors(&disk, log, &mut random);
+        let left = count_after_power_cut(&disk, log, &mut random);
         assert!(left >= committed, "seed {seed}: {left} of {committed}");
         lost_others += u32::from(left < written);
     }
@@ -107,13 +107,13 @@ fn a_power_cut_loses_no_committed_record() {
 #[test]
 fn records_that_a_killed_process_left_unsynced_are_synced_by_the_next_start() {
     for seed in 0..20 {
-        let disk = Disk::new();
-        let (log, _) = with_syncer(open_on(&disk, every(1)));
+        let disk = SimulatedDisk::new();
+        let (log, _) = with_syncer(open_log_on(&disk, flush_every(1)));
         (0..8).for_each(|_| assert_eq!(append(&log), 0));
         drop(log);
-        let log = open_on(&disk, every(1));
+        let log = open_log_on(&disk, flush_every(1));
         assert_eq!(commit(&log), 8);
-        assert_eq!(survivors(&disk, log, &mut Random::new(seed)), 8, "seed {seed}");
+        assert_eq!(count_after_power_cut(&disk, log, &mut Random::new(seed)), 8, "seed {seed}");
     }
 }
 
@@ -121,7 +121,7 @@ fn records_that_a_killed_process_left_unsynced_are_synced_by_the_next_start() {
 fn a_sync_that_fails_at_any_step_commits_nothing() {
     let mut failures = 0;
     loop {
-        let fixture = Fixture::new(every(1));
+        let fixture = Fixture::new(flush_every(1));
         let (log, _) = with_syncer(fixture.open());
         append(&log);
         faults::fail_after(failures);
@@ -139,7 +139,7 @@ fn a_sync_that_fails_at_any_step_commits_nothing() {
 
 #[test]
 fn a_sync_fails_after_another_threads_sync_failed() {
-    let fixture = Fixture::new(every(1));
+    let fixture = Fixture::new(flush_every(1));
     let (log, _) = with_syncer(fixture.open());
     append(&log);
     // This thread has not taken the directory offline yet.
@@ -152,14 +152,14 @@ fn a_sync_fails_after_another_threads_sync_failed() {
 }
 
 #[test]
-fn new_settings_apply_to_the_records_that_are_there() {
+fn new_flush_settings_apply_to_existing_records() {
     let fixture = Fixture::new(LogConfig::default());
     let (log, asked) = with_syncer(fixture.open());
     let so_far = || (asked.syncs.load(Ordering::Relaxed), asked.delays_ms.lock().clone());
     assert_eq!((append(&log), so_far()), (1, (0, vec![])));
     log.update_config(Arc::new(LogConfig { flush_ms: 50, ..LogConfig::default() }));
     assert_eq!((append(&log), so_far()), (2, (0, vec![50, 50])));
-    log.update_config(Arc::new(every(1)));
+    log.update_config(Arc::new(flush_every(1)));
     assert_eq!(so_far().0, 1);
     assert_eq!(append(&log), 2);
     log.update_config(Arc::default());

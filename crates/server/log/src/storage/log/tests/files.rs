@@ -7,7 +7,7 @@ use crate::storage::txn_index_list::TXN_INDEX_LIST;
 
 /// Returns the number of this process's descriptors that belong to files below `dir`.
 #[cfg(target_os = "linux")]
-fn descriptors_below(dir: &Path) -> usize {
+fn count_open_fds_in(dir: &Path) -> usize {
     let links = std::fs::read_dir("/proc/self/fd").expect("listed").filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
     links.filter(|target| target.starts_with(dir)).count()
 }
@@ -28,7 +28,7 @@ fn deleted_segments_stay_readable_without_holding_descriptors() {
     }
     #[cfg(target_os = "linux")]
     {
-        let open = descriptors_below(fixture.dir.path());
+        let open = count_open_fds_in(fixture.dir.path());
         assert!(open < 15, "{open} files are open");
     }
     drop(held);
@@ -68,7 +68,7 @@ fn a_lost_transaction_index_is_rebuilt() {
 }
 
 #[test]
-fn a_stale_list_of_transaction_indexes_opens_no_transaction_again() {
+fn a_stale_txn_index_list_does_not_reopen_transactions() {
     let fixture = compacted(1000);
     let log = fixture.open();
     let large = "x".repeat(600);

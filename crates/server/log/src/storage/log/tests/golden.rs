@@ -15,15 +15,15 @@ use crate::storage::log::{EARLIEST_TIMESTAMP, FetchIsolation, LATEST_TIMESTAMP, 
 
 const END_OFFSET: i64 = 815;
 
-fn golden() -> PathBuf {
+fn golden_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden/log/golden-0")
 }
 
 /// Copies the files whose names `wanted` accepts.
-fn copy(wanted: impl Fn(&str) -> bool) -> tempfile::TempDir {
+fn copy_golden_files(wanted: impl Fn(&str) -> bool) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("temporary directory");
     fs::create_dir_all(&dir.path().join("golden-0")).expect("created");
-    for path in fs::list(&golden()).expect("listed") {
+    for path in fs::list(&golden_dir()).expect("listed") {
         let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
         if wanted(name) {
             fs::write(&dir.path().join("golden-0").join(name), &fs::read(&path).expect("read")).expect("written");
@@ -35,7 +35,7 @@ fn copy(wanted: impl Fn(&str) -> bool) -> tempfile::TempDir {
 fn open(dir: &tempfile::TempDir, had_clean_shutdown: bool) -> Log {
     let config = LogConfig { segment_bytes: 20_000, index_interval_bytes: 1000, ..LogConfig::default() };
     // Shortly after the records were written, so that their producers have not expired.
-    let last = fs::read(&golden().join("00000000000000000541.timeindex")).expect("read");
+    let last = fs::read(&golden_dir().join("00000000000000000541.timeindex")).expect("read");
     let timestamp = i64::from_be_bytes(last[last.len() - 12..][..8].try_into().expect("eight bytes"));
     let clock = Arc::new(ManualClock::new(timestamp + 1000));
     let options = LogOptions::new(dir.path().join("golden-0"), TopicPartition::new("golden", 0), Arc::new(config), clock);
@@ -47,12 +47,12 @@ fn content(dir: &tempfile::TempDir, name: &str) -> Vec<u8> {
 }
 
 fn golden_content(name: &str) -> Vec<u8> {
-    fs::read(&golden().join(name)).expect("read")
+    fs::read(&golden_dir().join(name)).expect("read")
 }
 
 #[test]
 fn kafkas_partition_is_served() {
-    let dir = copy(|_| true);
+    let dir = copy_golden_files(|_| true);
     let log = open(&dir, true);
     assert_eq!((log.log_start_offset(), log.log_end_offset(), log.recovery_point()), (0, END_OFFSET, END_OFFSET));
     log.update_high_watermark(END_OFFSET);
@@ -81,11 +81,11 @@ fn kafkas_partition_is_served() {
 
 #[test]
 fn a_clean_open_and_stop_changes_no_file() {
-    let dir = copy(|_| true);
+    let dir = copy_golden_files(|_| true);
     let log = open(&dir, true);
     log.flush().expect("flushed");
     log.close().expect("closed");
-    for path in fs::list(&golden()).expect("listed") {
+    for path in fs::list(&golden_dir()).expect("listed") {
         let name = path.file_name().and_then(|name| name.to_str()).expect("a name").to_owned();
         // Like Kafka, this removes the snapshot of a stop that is neither the newest nor at the
         // beginning of a segment.
@@ -96,8 +96,8 @@ fn a_clean_open_and_stop_changes_no_file() {
 }
 
 #[test]
-fn what_is_rebuilt_from_the_log_alone_equals_kafkas_files() {
-    let dir = copy(|name| name.ends_with(".log") || name == "partition.metadata");
+fn rebuilt_files_match_kafkas_files() {
+    let dir = copy_golden_files(|name| name.ends_with(".log") || name == "partition.metadata");
     let log = open(&dir, false);
     assert_eq!(log.log_end_offset(), END_OFFSET);
     log.flush().expect("flushed");

@@ -161,7 +161,7 @@ fn only_the_first_batch_may_exceed_max_bytes() {
 }
 
 #[test]
-fn a_retried_batch_gets_its_first_offsets() {
+fn a_retried_batch_gets_its_original_offsets() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
     let first = produce(&log, &idempotent_batch(9, 0, false, &["a", "b"]));
@@ -339,7 +339,7 @@ fn retention_by_size_and_never_above_the_high_watermark() {
 }
 
 #[test]
-fn delete_records_moves_the_start_and_survives_by_checkpoint() {
+fn delete_records_advances_and_checkpoints_the_log_start() {
     let fixture = Fixture::new(small_segments());
     let log = fixture.open();
     for n in 0..20 {
@@ -358,7 +358,7 @@ fn delete_records_moves_the_start_and_survives_by_checkpoint() {
 }
 
 #[test]
-fn truncation_cuts_data_epochs_and_producers() {
+fn truncation_removes_records_epochs_and_producer_state() {
     let fixture = Fixture::new(small_segments());
     let log = fixture.open();
     for n in 0..20 {
@@ -657,7 +657,7 @@ fn malformed_leader_epochs_are_rebuilt_from_the_log() {
 }
 
 #[test]
-fn deleted_records_that_come_back_get_their_epochs_again() {
+fn leader_epochs_are_restored_when_deleted_records_reappear() {
     for (had_clean_shutdown, deleted_below) in [(true, 4), (false, 4), (true, 3), (false, 1)] {
         let fixture = Fixture::new(LogConfig::default());
         let log = fixture.open();

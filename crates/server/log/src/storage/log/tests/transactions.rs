@@ -12,7 +12,7 @@ use crate::storage::config::LogConfig;
 use crate::storage::errors::AppendError;
 use crate::storage::log::{AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, Log, LogOptions, VerificationGuard};
 
-fn data(producer_id: i64, epoch: i16, sequence: i32, value: &str) -> Vec<u8> {
+fn txn_batch(producer_id: i64, epoch: i16, sequence: i32, value: &str) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None).producer(producer_id, epoch, sequence).transactional(true);
     builder.append(START_MS, None, Some(value.as_bytes()), &[]).expect("appended");
     builder.finish_vec().expect("finished")
@@ -33,7 +33,7 @@ fn produce(log: &Log, records: &[u8], guard: Option<VerificationGuard>) -> Resul
     appended
 }
 
-fn end(log: &Log, records: &[u8], version: i16) -> Result<i64, AppendError> {
+fn append_end_marker(log: &Log, records: &[u8], version: i16) -> Result<i64, AppendError> {
     let transaction = AppendTransaction { version, ..AppendTransaction::default() };
     let appended =
         log.append_as_leader(records, 0, LeaderAppend { origin: AppendOrigin::Coordinator, transaction }).map(|info| info.first_offset);
@@ -77,25 +77,25 @@ pub(super) fn read_committed(log: &Log) -> Vec<String> {
 }
 
 #[test]
-fn a_transaction_begins_only_with_the_guard_of_its_verification() {
+fn starting_a_transaction_requires_its_verification_guard() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
-    assert!(matches!(produce(&log, &data(1, 0, 0, "a"), None), Err(AppendError::InvalidTxnState(_))));
+    assert!(matches!(produce(&log, &txn_batch(1, 0, 0, "a"), None), Err(AppendError::InvalidTxnState(_))));
     let guard = log.maybe_begin_verification(1, 0, 0, false).expect("begun");
     assert!(guard.is_some());
-    assert!(matches!(produce(&log, &data(1, 0, 0, "a"), Some(VerificationGuard(77))), Err(AppendError::InvalidTxnState(_))));
-    assert_eq!(produce(&log, &data(1, 0, 0, "a"), guard).expect("appended"), 0);
+    assert!(matches!(produce(&log, &txn_batch(1, 0, 0, "a"), Some(VerificationGuard(77))), Err(AppendError::InvalidTxnState(_))));
+    assert_eq!(produce(&log, &txn_batch(1, 0, 0, "a"), guard).expect("appended"), 0);
     // The transaction is open now, and its guard is used up.
     assert_eq!(log.maybe_begin_verification(1, 0, 1, false).expect("open"), None);
-    assert_eq!(produce(&log, &data(1, 0, 1, "b"), None).expect("appended"), 1);
-    assert_eq!(produce(&log, &data(1, 0, 1, "b"), None).expect("a duplicate"), 1);
+    assert_eq!(produce(&log, &txn_batch(1, 0, 1, "b"), None).expect("appended"), 1);
+    assert_eq!(produce(&log, &txn_batch(1, 0, 1, "b"), None).expect("a duplicate"), 1);
     // A marker arrives during the verification.
     let guard = log.maybe_begin_verification(2, 0, 0, false).expect("begun");
-    end(&log, &marker(2, 0, 1, false), 0).expect("a marker without data");
-    assert!(matches!(produce(&log, &data(2, 0, 0, "c"), guard), Err(AppendError::InvalidTxnState(_))));
+    append_end_marker(&log, &marker(2, 0, 1, false), 0).expect("a marker without data");
+    assert!(matches!(produce(&log, &txn_batch(2, 0, 0, "c"), guard), Err(AppendError::InvalidTxnState(_))));
     // Its own marker ends the open transaction.
-    end(&log, &marker(1, 0, 1, true), 0).expect("marker");
-    assert!(matches!(produce(&log, &data(1, 0, 2, "late"), None), Err(AppendError::InvalidTxnState(_))));
+    append_end_marker(&log, &marker(1, 0, 1, true), 0).expect("marker");
+    assert!(matches!(produce(&log, &txn_batch(1, 0, 2, "late"), None), Err(AppendError::InvalidTxnState(_))));
     assert_eq!(read_committed(&log), ["a", "b"]);
 }
 
@@ -105,21 +105,21 @@ fn a_batch_waits_for_those_before_it_to_be_verified() {
     let log = fixture.open();
     log.maybe_begin_verification(1, 0, 3, false).expect("begun");
     let guard = log.maybe_begin_verification(1, 0, 0, false).expect("begun");
-    assert!(matches!(produce(&log, &data(1, 0, 3, "second"), guard), Err(AppendError::OutOfOrderSequence(_))));
-    produce(&log, &data(1, 0, 0, "first"), guard).expect("appended");
+    assert!(matches!(produce(&log, &txn_batch(1, 0, 3, "second"), guard), Err(AppendError::OutOfOrderSequence(_))));
+    produce(&log, &txn_batch(1, 0, 0, "first"), guard).expect("appended");
     // If the epoch changes with each transaction, the first batch has sequence 0.
     let guard = log.maybe_begin_verification(2, 5, 4, true).expect("begun");
-    assert!(matches!(produce(&log, &data(2, 5, 4, "x"), guard), Err(AppendError::OutOfOrderSequence(_))));
+    assert!(matches!(produce(&log, &txn_batch(2, 5, 4, "x"), guard), Err(AppendError::OutOfOrderSequence(_))));
 }
 
 #[test]
 fn zombies_are_fenced_before_verification() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
-    end(&log, &marker(1, 4, 1, false), 2).expect("marker");
+    append_end_marker(&log, &marker(1, 4, 1, false), 2).expect("marker");
     assert!(matches!(log.maybe_begin_verification(1, 3, 0, true), Err(AppendError::InvalidProducerEpoch(_))));
-    assert!(matches!(produce(&log, &data(1, 3, 0, "x"), None), Err(AppendError::InvalidProducerEpoch(_))));
-    assert!(matches!(end(&log, &marker(1, 4, 0, true), 2), Err(AppendError::TransactionCoordinatorFenced(_))));
+    assert!(matches!(produce(&log, &txn_batch(1, 3, 0, "x"), None), Err(AppendError::InvalidProducerEpoch(_))));
+    assert!(matches!(append_end_marker(&log, &marker(1, 4, 0, true), 2), Err(AppendError::TransactionCoordinatorFenced(_))));
 }
 
 #[test]
@@ -127,34 +127,34 @@ fn a_late_marker_is_distinguished_from_a_retried_one() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
     let guard = log.maybe_begin_verification(1, 4, 0, true).expect("begun");
-    produce(&log, &data(1, 4, 0, "a"), guard).expect("appended");
-    assert!(matches!(end(&log, &marker(1, 4, 1, true), 2), Err(AppendError::InvalidProducerEpoch(_))), "of the transaction before");
-    end(&log, &marker(1, 5, 1, true), 2).expect("marker");
-    end(&log, &marker(1, 5, 1, true), 2).expect("nobody heard of the first");
+    produce(&log, &txn_batch(1, 4, 0, "a"), guard).expect("appended");
+    assert!(matches!(append_end_marker(&log, &marker(1, 4, 1, true), 2), Err(AppendError::InvalidProducerEpoch(_))), "of the transaction before");
+    append_end_marker(&log, &marker(1, 5, 1, true), 2).expect("marker");
+    append_end_marker(&log, &marker(1, 5, 1, true), 2).expect("nobody heard of the first");
     let guard = log.maybe_begin_verification(1, 5, 0, true).expect("begun");
-    end(&log, &marker(1, 5, 1, true), 2).expect("once more");
-    produce(&log, &data(1, 5, 0, "b"), guard).expect("the next transaction has been verified all the same");
+    append_end_marker(&log, &marker(1, 5, 1, true), 2).expect("once more");
+    produce(&log, &txn_batch(1, 5, 0, "b"), guard).expect("the next transaction has been verified all the same");
     assert_eq!(read_committed(&log), ["a"]);
     // Before transaction.version 2 the marker has the epoch of the data.
-    end(&log, &marker(1, 5, 1, true), 0).expect("marker");
+    append_end_marker(&log, &marker(1, 5, 1, true), 0).expect("marker");
     assert_eq!(read_committed(&log), ["a", "b"]);
 }
 
 /// A batch or a marker in the log.
 #[derive(Clone, Debug)]
-enum Written {
+enum WrittenBatch {
     Data { producer_id: i64, value: String },
     Marker { producer_id: i64, commit: bool },
 }
 
 /// Returns the values that read_committed readers see, and the last stable offset.
-fn expected(written: &[Written]) -> (Vec<String>, i64) {
+fn expected_committed_view(written: &[WrittenBatch]) -> (Vec<String>, i64) {
     let mut outcomes: Vec<Option<bool>> = vec![None; written.len()];
     let mut open: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
     for (at, entry) in written.iter().enumerate() {
         match entry {
-            Written::Data { producer_id, .. } => open.entry(*producer_id).or_default().push(at),
-            Written::Marker { producer_id, commit } => {
+            WrittenBatch::Data { producer_id, .. } => open.entry(*producer_id).or_default().push(at),
+            WrittenBatch::Marker { producer_id, commit } => {
                 for data in open.remove(producer_id).unwrap_or_default() {
                     outcomes[data] = Some(*commit);
                 }
@@ -163,7 +163,7 @@ fn expected(written: &[Written]) -> (Vec<String>, i64) {
     }
     let last_stable = open.values().flatten().min().copied().unwrap_or(written.len());
     let visible = written[..last_stable].iter().zip(&outcomes).filter_map(|(entry, outcome)| match entry {
-        Written::Data { value, .. } if *outcome == Some(true) => Some(value.clone()),
+        WrittenBatch::Data { value, .. } if *outcome == Some(true) => Some(value.clone()),
         _ => None,
     });
     (visible.collect(), last_stable as i64)
@@ -175,7 +175,7 @@ fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() 
         let mut random = Random::new(seed);
         let fixture = Fixture::new(LogConfig { segment_bytes: 400, index_interval_bytes: 0, ..LogConfig::default() });
         let mut log = fixture.open();
-        let mut written: Vec<Written> = Vec::new();
+        let mut written: Vec<WrittenBatch> = Vec::new();
         // The sequence numbers of each producer continue where the log ends.
         let next_sequence = |log: &Log, producer_id: i64| {
             let active = log.active_producers();
@@ -198,19 +198,19 @@ fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() 
                 }
                 3..=8 => {
                     let commit = random.one_in(2);
-                    end(&log, &marker(producer_id, 0, 1, commit), 0).expect("marker");
-                    written.push(Written::Marker { producer_id, commit });
+                    append_end_marker(&log, &marker(producer_id, 0, 1, commit), 0).expect("marker");
+                    written.push(WrittenBatch::Marker { producer_id, commit });
                 }
                 _ => {
                     let sequence = next_sequence(&log, producer_id);
                     let value = format!("{seed}-{step}");
                     let guard = log.maybe_begin_verification(producer_id, 0, sequence, false).expect("begun");
-                    produce(&log, &data(producer_id, 0, sequence, &value), guard).expect("appended");
-                    written.push(Written::Data { producer_id, value });
+                    produce(&log, &txn_batch(producer_id, 0, sequence, &value), guard).expect("appended");
+                    written.push(WrittenBatch::Data { producer_id, value });
                 }
             }
             log.maybe_increment_high_watermark(log.log_end_offset());
-            let (values, last_stable_offset) = expected(&written);
+            let (values, last_stable_offset) = expected_committed_view(&written);
             assert_eq!(log.last_stable_offset(), last_stable_offset, "seed {seed}, step {step}");
             assert_eq!(read_committed(&log), values, "seed {seed}, step {step}");
         }

@@ -28,7 +28,7 @@ fn names(known: &[ColocatedService]) -> String {
     known.iter().map(|colocated| colocated.name).collect::<Vec<_>>().join(", ")
 }
 
-fn of_all(known: &[ColocatedService]) -> Vec<ColocatedService> {
+fn services_in_all(known: &[ColocatedService]) -> Vec<ColocatedService> {
     known.iter().filter(|colocated| colocated.is_in_all).copied().collect()
 }
 
@@ -56,7 +56,7 @@ pub(in crate::node::serve) fn choose(
     let mut places: BTreeMap<&str, &str> = BTreeMap::new();
     for word in words {
         match word.split_once('=').unwrap_or((word.as_str(), "")) {
-            ("all", "") => of_all(known).iter().for_each(|colocated| _ = places.entry(colocated.name).or_default()),
+            ("all", "") => services_in_all(known).iter().for_each(|colocated| _ = places.entry(colocated.name).or_default()),
             (name, place) if known.iter().any(|colocated| colocated.name == name) => _ = places.insert(name, place),
             _ => return Err(format!("--with takes {} or all, not '{word}'", names(known))),
         }
@@ -112,7 +112,7 @@ pub(in crate::node::serve) fn take_from_file(chosen: &mut [ChosenService], file:
         let (mut own, mut idle) = (BTreeMap::new(), Vec::new());
         for (key, value) in file.properties.extract_if(.., |key, _| key.starts_with(&prefix)) {
             match &key[prefix.len()..] {
-                short if securing::secures(short) || short.starts_with("config.providers") => drop(own.insert(short.to_owned(), value)),
+                short if securing::is_security_key(short) || short.starts_with("config.providers") => drop(own.insert(short.to_owned(), value)),
                 _ => idle.push(key),
             }
         }
@@ -145,19 +145,19 @@ mod tests {
         start: |_| Box::pin(async { Err(String::new()) }),
     }];
 
-    fn listens(words: &[&str], listen: &str) -> Result<Vec<String>, String> {
+    fn listen_addresses(words: &[&str], listen: &str) -> Result<Vec<String>, String> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
         Ok(choose(&KNOWN, &words, listen, &mut Vec::new())?.into_iter().map(|chosen| chosen.listen).collect())
     }
 
     #[test]
     fn a_service_listens_on_the_nodes_host_by_default() {
-        assert_eq!(listens(&["all"], "localhost:9092"), Ok(vec!["localhost:81".to_owned()]));
-        assert_eq!(listens(&["one"], "[::1]:0"), Ok(vec!["[::1]:0".to_owned()]));
-        assert_eq!(listens(&["one=7", "all"], ":9092"), Ok(vec![":7".to_owned()]));
-        assert_eq!(listens(&["one=a:7"], ":0"), Ok(vec!["a:7".to_owned()]));
-        assert_eq!(listens(&["two"], ":0"), Err("--with takes one or all, not 'two'".to_owned()));
-        assert!(listens(&["one=x"], ":0").is_err());
+        assert_eq!(listen_addresses(&["all"], "localhost:9092"), Ok(vec!["localhost:81".to_owned()]));
+        assert_eq!(listen_addresses(&["one"], "[::1]:0"), Ok(vec!["[::1]:0".to_owned()]));
+        assert_eq!(listen_addresses(&["one=7", "all"], ":9092"), Ok(vec![":7".to_owned()]));
+        assert_eq!(listen_addresses(&["one=a:7"], ":0"), Ok(vec!["a:7".to_owned()]));
+        assert_eq!(listen_addresses(&["two"], ":0"), Err("--with takes one or all, not 'two'".to_owned()));
+        assert!(listen_addresses(&["one=x"], ":0").is_err());
     }
 
     #[test]

@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant};
 
 pub(super) use self::choice::{ChosenService, add_option, choose, has_registry, take_from_file};
-use ottla_log::metadata::config::container::IN_CONTAINER;
+use ottla_log::metadata::config::container::IN_CONTAINER_ENV;
 use ottla_wire::common::properties;
 
 use self::supervisor::Supervisor;
@@ -41,7 +41,7 @@ pub(super) struct Host<'a> {
     pub(super) json_log: bool,
 }
 
-struct Supervised {
+struct SupervisedService {
     /// Requests a stop, with the deadline at which the process is killed.
     stop: oneshot::Sender<Instant>,
     supervisor: JoinHandle<()>,
@@ -50,7 +50,7 @@ struct Supervised {
 /// The running co-located services.
 #[derive(Default)]
 pub(super) struct RunningServices {
-    services: Vec<Supervised>,
+    services: Vec<SupervisedService>,
     ready_lines: Vec<String>,
     /// The supervisors' runtime, and its shutdown signal.
     thread: Option<(Handle, oneshot::Sender<()>)>,
@@ -61,7 +61,7 @@ impl RunningServices {
     pub(super) async fn start(&mut self, chosen: &[ChosenService], host: Host<'_>) -> anyhow::Result<()> {
         let mut shared = ServiceContext {
             bootstrap_servers: host.bootstrap_servers.to_owned(),
-            in_container: std::env::var_os(IN_CONTAINER).is_some(),
+            in_container: std::env::var_os(IN_CONTAINER_ENV).is_some(),
             ..ServiceContext::default()
         };
         let format = if host.json_log { LogFormat::Json } else { LogFormat::Text };
@@ -70,7 +70,7 @@ impl RunningServices {
         for service in chosen {
             let ((begin, begun), (told, ready), (stop, stopped)) = (oneshot::channel(), oneshot::channel(), oneshot::channel());
             let supervisor = self.runtime()?.spawn(Supervisor::new(service.colocated.name, format).run(begun, told, stopped));
-            self.services.push(Supervised { stop, supervisor });
+            self.services.push(SupervisedService { stop, supervisor });
             turns.push((service, begin, ready));
         }
         for (service, begin, ready) in turns {
@@ -84,7 +84,7 @@ impl RunningServices {
             shared.siblings.insert(name.to_owned(), ready.url);
             shared.sibling_topics.extend(ready.topics);
             if let Some(url) = shared.sibling(name).filter(|_| name == own_registry::SERVICE) {
-                own_registry::announce(url, security.as_ref());
+                own_registry::publish_settings(url, security.as_ref());
             }
         }
         Ok(())
@@ -110,7 +110,7 @@ impl RunningServices {
 
     pub(super) async fn stop(self) {
         let latest = Instant::now() + TOTAL_STOP_TIMEOUT;
-        for Supervised { stop, supervisor } in self.services.into_iter().rev() {
+        for SupervisedService { stop, supervisor } in self.services.into_iter().rev() {
             let _ = stop.send(latest.min(Instant::now() + STOP_TIMEOUT));
             let _ = supervisor.await;
         }

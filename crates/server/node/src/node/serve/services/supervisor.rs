@@ -8,7 +8,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use ottla_service::colocated::messages::{ServiceCommand, Report};
-use ottla_service::colocated::{Ready, ServiceContext, child};
+use ottla_service::colocated::{ReadyInfo, ServiceContext, child};
 use ottla_service::loggers::{LogFormat, loggers};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::internal::Backoff;
@@ -27,7 +27,7 @@ use crate::service_states;
 
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 /// The uptime after which the restart backoff is reset.
-const STEADY_AFTER: Duration = Duration::from_secs(60);
+const BACKOFF_RESET_UPTIME: Duration = Duration::from_secs(60);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// Missed pings are counted, not timed, because the node may have been frozen with the service.
 const SILENT_AFTER_PINGS: u32 = 3;
@@ -107,7 +107,7 @@ pub(super) struct Supervisor {
     /// When the process became ready.
     ready_at: Option<Instant>,
     /// Set until the first start has succeeded or failed.
-    first: Option<oneshot::Sender<Result<Ready, String>>>,
+    first: Option<oneshot::Sender<Result<ReadyInfo, String>>>,
 }
 
 impl Supervisor {
@@ -119,7 +119,7 @@ impl Supervisor {
     pub(super) async fn run(
         mut self,
         context: oneshot::Receiver<ServiceContext>,
-        first: oneshot::Sender<Result<Ready, String>>,
+        first: oneshot::Sender<Result<ReadyInfo, String>>,
         stop: oneshot::Receiver<Instant>,
     ) {
         (self.first, self.process) = (Some(first), Process::start(self.name, self.format).ok());
@@ -149,12 +149,12 @@ impl Supervisor {
             if let Some(first) = self.first.take() {
                 return drop(first.send(Err(cause)));
             }
-            if self.ready_at.take().is_some_and(|at| at.elapsed() > STEADY_AFTER) {
+            if self.ready_at.take().is_some_and(|at| at.elapsed() > BACKOFF_RESET_UPTIME) {
                 failures = 0;
             }
             let pause = RESTART_BACKOFF.exact(failures);
             error!("the service {name} has stopped, and starts again in {} ms: {cause}", pause.as_millis());
-            service_states::note_end(name, SystemClock::shared().now_ms(), cause);
+            service_states::record_exit(name, SystemClock::shared().now_ms(), cause);
             sleep(pause).await;
             failures += 1;
         }
@@ -187,7 +187,7 @@ impl Supervisor {
                     }
                     if unanswered == SILENT_AFTER_PINGS && self.ready_at.is_some() {
                         warn!("the service {name} does not answer");
-                        service_states::note(name, State::Silent);
+                        service_states::set_state(name, State::Silent);
                     }
                     unanswered += 1;
                     process.tell(ServiceCommand::Ping);
@@ -196,14 +196,14 @@ impl Supervisor {
             };
             if std::mem::take(&mut unanswered) > SILENT_AFTER_PINGS && report.is_some() && self.ready_at.is_some() {
                 info!("the service {name} answers again");
-                service_states::note(name, State::Running);
+                service_states::set_state(name, State::Running);
             }
             match report {
                 Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
                 Some(Report::Ready(ready)) => {
                     keep_address(context, &ready);
                     self.ready_at = Some(Instant::now());
-                    service_states::note(name, State::Running);
+                    service_states::set_state(name, State::Running);
                     process.tell(ServiceCommand::Ping);
                     match self.first.take() {
                         Some(first) => drop(first.send(Ok(ready))),
@@ -226,7 +226,7 @@ impl Supervisor {
 }
 
 /// Makes a restarted process reuse this one's port and link.
-fn keep_address(context: &mut ServiceContext, ready: &Ready) {
+fn keep_address(context: &mut ServiceContext, ready: &ReadyInfo) {
     let is_own = ["listeners", "port"].iter().all(|key| !context.properties.contains_key(*key));
     if let Some((host, (_, port))) = context.listen.strip_suffix(":0").zip(ready.url.rsplit_once(':')).filter(|_| is_own) {
         context.listen = format!("{host}:{port}");

@@ -21,13 +21,13 @@ pub(super) struct LoggedWarnings {
 }
 
 impl LoggedWarnings {
-    pub(super) fn tell<'a>(&self, image: &MetadataImage, node: &BrokerConfig, changed: impl IntoIterator<Item = &'a ConfigResource>) {
+    pub(super) fn log_warnings<'a>(&self, image: &MetadataImage, node: &BrokerConfig, changed: impl IntoIterator<Item = &'a ConfigResource>) {
         for resource in changed {
             let configs = || image.configs.resource(resource).into_iter().flat_map(|set| set.iter());
             configs().for_each(|(name, text)| self.warn_if_ignored(resource, name, text));
             if resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource) {
                 let warnings = configs().flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
-                let of_secrets = configs().filter_map(|(name, text)| unapplied::warning_of_secret(name, text, node.originals()));
+                let of_secrets = configs().filter_map(|(name, text)| unapplied::secret_reference_warning(name, text, node.originals()));
                 self.warn_new(&resource.name, warnings.chain(of_secrets).collect_set());
             }
         }
@@ -54,11 +54,11 @@ impl LoggedWarnings {
         // The warning does not contain the value of an unknown config, which may be a secret.
         let said = match definition {
             Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
-                Some(format!("{name}={text} is invalid and is ignored{}", fallbacks::remark(fallbacks::of_topic_config(name))))
+                Some(format!("{name}={text} is invalid and is ignored{}", fallbacks::warning_suffix(fallbacks::topic_config_fallback(name))))
             }
             Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
             None if super::is_known(name) => None,
-            None => Some(super::unknown_config(name)),
+            None => Some(super::unknown_config_warning(name)),
         };
         let Some(said) = said else { return };
         if self.ignored.lock().insert(name.to_owned()) {

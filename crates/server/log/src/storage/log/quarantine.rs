@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Log;
 use crate::storage::truncated_records::TruncatedRecords;
-use crate::storage::dir_names::stray_name;
+use crate::storage::dir_names::stray_dir_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::{LOG_SUFFIX, Segment, segment_path};
@@ -22,8 +22,8 @@ struct SegmentTail {
 impl Log {
     /// Like [`Log::truncate_to`], but first quarantines the tail if it has committed records.
     #[doc(hidden)]
-    pub fn truncate_keeping_committed(&self, offset: i64) -> Result<bool, StorageError> {
-        let offset = self.note(self.before_gap(offset))?;
+    pub fn quarantine_and_truncate(&self, offset: i64) -> Result<bool, StorageError> {
+        let offset = self.note(self.gap_start_offset(offset))?;
         match self.quarantine_committed(offset) {
             Ok(()) => self.truncate_to(offset),
             // The disk may well have space for appends, so it does not count as full.
@@ -34,13 +34,13 @@ impl Log {
 
     /// Returns where the gap begins that `offset` lies in, unless compaction can have left it. A last
     /// batch whose base offset is damaged makes such a gap, and its records must be fetched again.
-    fn before_gap(&self, offset: i64) -> Result<i64, StorageError> {
+    fn gap_start_offset(&self, offset: i64) -> Result<i64, StorageError> {
         let segment = self.floor_segment(offset).filter(|_| !self.may_be_compacted() && offset < self.log_end_offset());
         Ok(segment.map_or(Ok(offset), |segment| segment.end_below(offset))?.max(self.log_start_offset().min(offset)))
     }
 
     fn quarantine_committed(&self, offset: i64) -> Result<(), StorageError> {
-        let _writer = self.open_writer()?;
+        let _writer = self.lock_writer_if_open()?;
         let (first_offset, high_watermark) = (offset.max(self.local_log_start_offset()), self.high_watermark());
         if first_offset >= high_watermark {
             return Ok(());
@@ -53,14 +53,14 @@ impl Log {
             (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(SegmentTail { segment, position, is_linked })
         };
         let pieces: Vec<SegmentTail> = self.all_segments().into_iter().filter_map(piece).collect();
-        let stray = self.dir().with_file_name(stray_name(&self.topic_partition));
+        let stray = self.dir().with_file_name(stray_dir_name(&self.topic_partition));
         let copied = pieces.iter().filter(|piece| !piece.is_linked).map(|piece| piece.segment.size_bytes() - piece.position);
         if copied.sum::<u64>() > fs::space(&self.dir())?.1 {
             return Err(StorageError::new(stray, std::io::ErrorKind::StorageFull.into()));
         }
         let previous_epoch = self.epoch_of(first_offset - 1).unwrap_or(-1);
         let cut = TruncatedRecords { topic_id: self.topic_id(), first_offset, previous_epoch, high_watermark };
-        write(&stray, &pieces, &cut).inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
+        write_quarantine_dir(&stray, &pieces, &cut).inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
         tracing::error!(
             "{}: truncating committed offsets {first_offset} to {}; the records are kept in {}, and ottla check says how to restore \
              them",
@@ -68,12 +68,12 @@ impl Log {
             high_watermark - 1,
             stray.display()
         );
-        self.dir_health.cut_records().push(stray);
+        self.dir_health.truncated_record_dirs().push(stray);
         Ok(())
     }
 }
 
-fn write(stray: &Path, pieces: &[SegmentTail], cut: &TruncatedRecords) -> Result<(), StorageError> {
+fn write_quarantine_dir(stray: &Path, pieces: &[SegmentTail], cut: &TruncatedRecords) -> Result<(), StorageError> {
     let dir = TruncatedRecords::segments_dir(stray);
     fs::create_dir(stray)?;
     fs::create_dir(&dir)?;

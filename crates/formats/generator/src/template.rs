@@ -1,4 +1,4 @@
-//! Templates for random values (`Shape`), compiled from a schema or from samples.
+//! Templates for random values (`Template`), compiled from a schema or from samples.
 
 use std::ops::Index;
 
@@ -7,26 +7,26 @@ use ottla_java::json::Json;
 
 use crate::pattern::Pattern;
 
-/// The position of a shape in [`Shapes`]. Shapes name each other by it, so they can form cycles.
+/// The position of a shape in [`Templates`]. Shapes name each other by it, so they can form cycles.
 pub(crate) type Id = usize;
 
 pub(crate) const ROOT: Id = 0;
 /// How many numbers there are to choose from if a bound is missing.
-pub(crate) const SPAN: i64 = 100_000;
+pub(crate) const DEFAULT_RANGE_WIDTH: i64 = 100_000;
 /// Dates and times without a range lie in 2024 and 2025. These are seconds since the epoch.
-pub(crate) const DEFAULT_TIMES: (i64, i64) = (1_704_067_200, 1_767_225_599);
+pub(crate) const DEFAULT_TIME_RANGE_SECS: (i64, i64) = (1_704_067_200, 1_767_225_599);
 pub(crate) const DAY_SECONDS: i64 = 86_400;
 pub(crate) const LETTERS: &str = "[a-z]*";
 pub(crate) const UUID: &str = "[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}";
 /// The digits and the exponent of a number in a schema or a sample. Every double fits.
 const MAX_DIGITS: usize = 400;
 
-pub(crate) enum Shape {
+pub(crate) enum Template {
     /// One of these JSON texts.
     Literals(Vec<String>),
     /// The odds of `true`.
     Boolean(f64),
-    Number(Multiples),
+    Number(SteppedRange),
     /// A number from `min` to below `max`.
     Real {
         min: f64,
@@ -36,7 +36,7 @@ pub(crate) enum Shape {
     /// Alternating booleans, starting with this one.
     Alternating(bool),
     Counter(Box<Counter>),
-    Text(Box<Text>),
+    Text(Box<StringTemplate>),
     /// A time within a range of epoch seconds, in a `strftime` format.
     Timestamp {
         between: (i64, i64),
@@ -46,34 +46,34 @@ pub(crate) enum Shape {
     List {
         first: Vec<Id>,
         items: Id,
-        size: Size,
+        size: LengthRange,
     },
     Map {
         keys: Id,
         values: Id,
-        size: Size,
+        size: LengthRange,
     },
     Object(Vec<Member>),
     OneOf(Vec<Id>),
 }
 
-impl Shape {
-    pub(crate) fn null() -> Shape {
-        Shape::Literals(vec!["null".to_owned()])
+impl Template {
+    pub(crate) fn null() -> Template {
+        Template::Literals(vec!["null".to_owned()])
     }
 
-    pub(crate) fn text(regex: &str, length: Option<Size>) -> Result<Shape, String> {
-        Ok(Shape::Text(Box::new(Text::new(regex, length)?)))
+    pub(crate) fn text(regex: &str, length: Option<LengthRange>) -> Result<Template, String> {
+        Ok(Template::Text(Box::new(StringTemplate::new(regex, length)?)))
     }
 
     /// Returns whether a value of this shape can hold others.
-    pub(crate) fn nests(&self) -> bool {
-        matches!(self, Shape::List { .. } | Shape::Map { .. } | Shape::Object(_) | Shape::OneOf(_))
+    pub(crate) fn is_container(&self) -> bool {
+        matches!(self, Template::List { .. } | Template::Map { .. } | Template::Object(_) | Template::OneOf(_))
     }
 }
 
 /// The numbers from `min` times the unit to `max` times the unit.
-pub(crate) struct Multiples {
+pub(crate) struct SteppedRange {
     pub(crate) unit: BigDecimal,
     pub(crate) min: i64,
     pub(crate) max: i64,
@@ -84,9 +84,9 @@ pub(crate) struct RangeBound {
     pub(crate) is_exclusive: bool,
 }
 
-impl Multiples {
+impl SteppedRange {
     /// Returns the multiples of a positive unit within all these limits, if there are any.
-    pub(crate) fn within(unit: BigDecimal, lower: &[RangeBound], upper: &[RangeBound]) -> Option<Multiples> {
+    pub(crate) fn from_bounds(unit: BigDecimal, lower: &[RangeBound], upper: &[RangeBound]) -> Option<SteppedRange> {
         let factor = |limit: &RangeBound, rounding, inwards: i64| {
             let exact = &limit.value / &unit;
             let whole = exact.with_scale_round(0, rounding);
@@ -95,10 +95,10 @@ impl Multiples {
         };
         let min = lower.iter().map(|limit| factor(limit, RoundingMode::Ceiling, 1)).max();
         let max = upper.iter().map(|limit| factor(limit, RoundingMode::Floor, -1)).min();
-        let min = min.unwrap_or(max.filter(|max| *max <= 0).map_or(0, |max| max.saturating_sub(SPAN.into())));
-        let max = max.unwrap_or(min.max(0).saturating_add(SPAN.into()));
+        let min = min.unwrap_or(max.filter(|max| *max <= 0).map_or(0, |max| max.saturating_sub(DEFAULT_RANGE_WIDTH.into())));
+        let max = max.unwrap_or(min.max(0).saturating_add(DEFAULT_RANGE_WIDTH.into()));
         let (min, max) = (min.max(i64::MIN.into()).try_into().ok()?, max.min(i64::MAX.into()).try_into().ok()?);
-        (min <= max).then_some(Multiples { unit, min, max })
+        (min <= max).then_some(SteppedRange { unit, min, max })
     }
 }
 
@@ -125,34 +125,34 @@ impl Counter {
     }
 }
 
-pub(crate) struct Text {
+pub(crate) struct StringTemplate {
     pub(crate) pattern: Pattern,
     /// The length in characters, without prefix and suffix.
-    pub(crate) length: Option<Size>,
+    pub(crate) length: Option<LengthRange>,
     pub(crate) affixes: [String; 2],
 }
 
-impl Text {
-    pub(crate) fn new(regex: &str, length: Option<Size>) -> Result<Text, String> {
-        Ok(Text { pattern: Pattern::new(regex)?, length, affixes: Default::default() })
+impl StringTemplate {
+    pub(crate) fn new(regex: &str, length: Option<LengthRange>) -> Result<StringTemplate, String> {
+        Ok(StringTemplate { pattern: Pattern::new(regex)?, length, affixes: Default::default() })
     }
 }
 
 /// A number of items or characters, with both ends included.
 #[derive(Clone, Copy)]
-pub(crate) struct Size {
+pub(crate) struct LengthRange {
     pub(crate) min: usize,
     pub(crate) max: usize,
     /// The hard minimum, used to terminate a recursive value.
     pub(crate) least: usize,
 }
 
-impl Size {
-    pub(crate) const OF_TEXT: Size = Size { min: 8, max: 15, least: 0 };
-    pub(crate) const OF_LIST: Size = Size { min: 1, max: 4, least: 0 };
+impl LengthRange {
+    pub(crate) const OF_TEXT: LengthRange = LengthRange { min: 8, max: 15, least: 0 };
+    pub(crate) const OF_LIST: LengthRange = LengthRange { min: 1, max: 4, least: 0 };
 
-    pub(crate) fn between(min: usize, max: usize) -> Size {
-        Size { min, max, least: min }
+    pub(crate) fn between(min: usize, max: usize) -> LengthRange {
+        LengthRange { min, max, least: min }
     }
 }
 
@@ -163,51 +163,51 @@ pub(crate) struct Member {
 }
 
 #[derive(Default)]
-pub(crate) struct Shapes {
-    all: Vec<Shape>,
+pub(crate) struct Templates {
+    all: Vec<Template>,
     pub(crate) warnings: Vec<String>,
 }
 
-impl Shapes {
+impl Templates {
     pub(crate) fn len(&self) -> usize {
         self.all.len()
     }
 
-    pub(crate) fn add(&mut self, shape: Shape) -> Id {
+    pub(crate) fn add(&mut self, shape: Template) -> Id {
         self.all.push(shape);
         self.all.len() - 1
     }
 
     /// Returns the id for a shape that is set later.
     pub(crate) fn reserve(&mut self) -> Id {
-        self.add(Shape::Boolean(0.0))
+        self.add(Template::Boolean(0.0))
     }
 
-    pub(crate) fn set(&mut self, id: Id, shape: Shape) {
+    pub(crate) fn set(&mut self, id: Id, shape: Template) {
         self.all[id] = shape;
     }
 }
 
-impl Index<Id> for Shapes {
-    type Output = Shape;
+impl Index<Id> for Templates {
+    type Output = Template;
 
-    fn index(&self, id: Id) -> &Shape {
+    fn index(&self, id: Id) -> &Template {
         &self.all[id]
     }
 }
 
 /// Returns a JSON number with all its digits.
-pub(crate) fn decimal(json: &Json<'_>) -> Option<BigDecimal> {
+pub(crate) fn parse_decimal(json: &Json<'_>) -> Option<BigDecimal> {
     let is_number = matches!(json, Json::Number(_) | Json::Double(_));
-    is_number.then(|| ottla_java::decimal::parse_within(&json.to_string(), MAX_DIGITS, MAX_DIGITS as u64))?
+    is_number.then(|| ottla_java::decimal::parse_with_limits(&json.to_string(), MAX_DIGITS, MAX_DIGITS as u64))?
 }
 
 /// Returns 10 to the power of `-places`.
-pub(crate) fn unit_of(places: i64) -> BigDecimal {
+pub(crate) fn unit_for_scale(places: i64) -> BigDecimal {
     BigDecimal::new(1.into(), places)
 }
 
 /// Returns the items of an array, and none for any other value.
-pub(crate) fn items<'j, 't>(json: &'j Json<'t>) -> &'j [Json<'t>] {
+pub(crate) fn array_items<'j, 't>(json: &'j Json<'t>) -> &'j [Json<'t>] {
     if let Json::Array(items) = json { items } else { &[] }
 }

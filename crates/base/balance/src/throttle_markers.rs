@@ -11,22 +11,22 @@
 
 /// The throttle config names for one side of a move, such as leader or follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Side {
+pub struct ThrottleSide {
     pub replicas: &'static str,
     pub rate: &'static str,
     /// The prefix of a broker id that marks the broker's throttle rate as set by a tool.
     pub mark: &'static str,
 }
 
-pub const LEADER: Side = Side { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
-pub const FOLLOWER: Side =
-    Side { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
+pub const LEADER: ThrottleSide = ThrottleSide { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
+pub const FOLLOWER: ThrottleSide =
+    ThrottleSide { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
 /// This rate applies to all log directory moves, so the replica list only stores the markers.
-pub const DIRECTORY: Side = Side { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
-pub const SIDES: [Side; 3] = [LEADER, FOLLOWER, DIRECTORY];
+pub const DIRECTORY: ThrottleSide = ThrottleSide { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
+pub const SIDES: [ThrottleSide; 3] = [LEADER, FOLLOWER, DIRECTORY];
 
 /// The configs of a topic that list its throttled replicas.
-pub const LISTS: [&str; 2] = [LEADER.replicas, FOLLOWER.replicas];
+pub const REPLICA_LIST_CONFIGS: [&str; 2] = [LEADER.replicas, FOLLOWER.replicas];
 
 /// The prefix of the partition number that marks each owner's throttled-replica entries.
 pub const RESIZE_MARK: &str = "0";
@@ -34,16 +34,16 @@ pub const REBALANCE_MARK: &str = "00";
 pub const CONTROLLER_MARK: &str = "000";
 
 /// Returns the leading zeros of a number.
-pub fn mark(number: &str) -> &str {
+pub fn owner_marker(number: &str) -> &str {
     &number[..number.len().saturating_sub(number.trim_start_matches('0').len().max(1))]
 }
 
-pub fn is_own(owner: &str, entry: &str) -> bool {
-    entry.split_once(':').is_some_and(|(partition, _)| mark(partition) == owner)
+pub fn has_marker(owner: &str, entry: &str) -> bool {
+    entry.split_once(':').is_some_and(|(partition, _)| owner_marker(partition) == owner)
 }
 
 /// Returns the partition and the broker of an entry.
-pub fn numbers(entry: &str) -> Option<(i32, i32)> {
+pub fn parse_entry(entry: &str) -> Option<(i32, i32)> {
     let (partition, broker) = entry.split_once(':')?;
     partition.parse().ok().zip(broker.parse().ok())
 }
@@ -53,12 +53,12 @@ pub fn entries(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns whether the throttled replica list is `*`, which cannot be combined with marked entries.
-pub fn is_all(list: &str) -> bool {
+pub fn is_wildcard(list: &str) -> bool {
     entries(list).any(|entry| entry == "*")
 }
 
 /// Returns each broker that sends or receives a copy when a partition's replicas change.
-pub fn senders_and_receivers(from: &[i32], to: &[i32]) -> Vec<(i32, Side)> {
-    let receivers: Vec<(i32, Side)> = to.iter().filter(|id| !from.contains(id)).map(|id| (*id, FOLLOWER)).collect();
+pub fn senders_and_receivers(from: &[i32], to: &[i32]) -> Vec<(i32, ThrottleSide)> {
+    let receivers: Vec<(i32, ThrottleSide)> = to.iter().filter(|id| !from.contains(id)).map(|id| (*id, FOLLOWER)).collect();
     if receivers.is_empty() { receivers } else { from.iter().map(|id| (*id, LEADER)).chain(receivers).collect() }
 }

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use ottla_log::storage::fs;
-use ottla_security::internal::{ListedAuthorities, listed_authorities, lost_list};
+use ottla_security::internal::{CrlIssuers, crl_issuers, find_removed_crl};
 use ottla_security::settings::SettingError;
 
-use super::{Authentication, Gate};
+use super::{Authentication, ListenerSecurity};
 use crate::config::BrokerConfig;
 
 /// Each line has a listener, `trusted` or `other` for whether its truststore has the authority, and
@@ -22,10 +22,10 @@ fn path(config: &BrokerConfig) -> PathBuf {
     config.metadata_log_dir.join(FILE)
 }
 
-fn read(config: &BrokerConfig) -> Result<BTreeMap<String, ListedAuthorities>, SettingError> {
+fn read(config: &BrokerConfig) -> Result<BTreeMap<String, CrlIssuers>, SettingError> {
     let path = path(config);
     let bytes = fs::read_if_exists(&path).map_err(|error| SettingError(error.to_string()))?.unwrap_or_default();
-    let mut noted: BTreeMap<String, ListedAuthorities> = BTreeMap::new();
+    let mut noted: BTreeMap<String, CrlIssuers> = BTreeMap::new();
     for line in String::from_utf8_lossy(&bytes).lines().filter(|line| !line.is_empty()) {
         let [listener, kind @ ("trusted" | "other"), name] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
             return Err(SettingError(format!("{} is damaged; check that ssl.crl.location has all revocation lists, then delete the damaged file", path.display())));
@@ -36,9 +36,9 @@ fn read(config: &BrokerConfig) -> Result<BTreeMap<String, ListedAuthorities>, Se
 }
 
 /// Fails if a listener would open without a CRL that it had before.
-pub(super) fn check(gate: &Gate, config: &BrokerConfig) -> Result<(), SettingError> {
-    let Some(tls) = gate.tls.as_ref().filter(|tls| listed_authorities(tls).is_some()) else { return Ok(()) };
-    match read(config)?.get(&gate.listener).and_then(|before| lost_list(tls, before)) {
+pub(super) fn check_no_crl_removed(gate: &ListenerSecurity, config: &BrokerConfig) -> Result<(), SettingError> {
+    let Some(tls) = gate.tls.as_ref().filter(|tls| crl_issuers(tls).is_some()) else { return Ok(()) };
+    match read(config)?.get(&gate.listener).and_then(|before| find_removed_crl(tls, before)) {
         Some(name) => Err(SettingError(format!(
             "ssl.crl.location no longer has the list of {name}, so revoked certificates would be accepted; add the CRL, or delete the \
              issuer's lines from {}",
@@ -50,8 +50,8 @@ pub(super) fn check(gate: &Gate, config: &BrokerConfig) -> Result<(), SettingErr
 
 impl Authentication {
     /// Persists which CRLs the open listeners have.
-    pub fn note_listed_authorities(&self, config: &BrokerConfig) -> Result<(), SettingError> {
-        let of_gate = |gate: &Gate| Some((gate.listener.clone(), listed_authorities(gate.tls.as_ref()?)?));
+    pub fn save_crl_issuers(&self, config: &BrokerConfig) -> Result<(), SettingError> {
+        let of_gate = |gate: &ListenerSecurity| Some((gate.listener.clone(), crl_issuers(gate.tls.as_ref()?)?));
         let current: Vec<_> = self.gates().iter().filter_map(|gate| of_gate(gate)).collect();
         if current.is_empty() {
             return Ok(());

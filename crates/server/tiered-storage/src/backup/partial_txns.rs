@@ -8,8 +8,8 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{TransactionLogKey, TransactionLogValue};
 
 use super::format::stored;
-use super::groups::{message, split};
-use super::logs::{Index, Producer};
+use super::groups::{decode_message, split_i16_prefix};
+use super::logs::{BackupIndex, TxnProducerState};
 use super::partition::RestoredPartition;
 use super::store::{Result, Store, run_concurrently};
 
@@ -27,15 +27,15 @@ pub struct PartialTxn {
 stored!(PartialTxn: producer_id, transactional_id, cut, undecided, behind);
 
 /// By producer id: the transactional id, and the partitions that its transactions have had.
-type Coordinated = BTreeMap<i64, (String, BTreeSet<(String, i32)>)>;
+type TxnsByProducer = BTreeMap<i64, (String, BTreeSet<(String, i32)>)>;
 
-async fn read(store: &Store, index: &Index) -> Result<Coordinated> {
-    let mut known = Coordinated::new();
+async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProducer> {
+    let mut known = TxnsByProducer::new();
     index
-        .each_record(store, &mut |record| {
-            let (Some((0, key)), Some(value)) = (record.key.map(split).transpose()?, record.value) else { return Ok(()) };
-            let (version, value) = split(value)?;
-            let (key, value): (TransactionLogKey, TransactionLogValue) = (message(0, key)?, message(version, value)?);
+        .for_each_record(store, &mut |record| {
+            let (Some((0, key)), Some(value)) = (record.key.map(split_i16_prefix).transpose()?, record.value) else { return Ok(()) };
+            let (version, value) = split_i16_prefix(value)?;
+            let (key, value): (TransactionLogKey, TransactionLogValue) = (decode_message(0, key)?, decode_message(version, value)?);
             let (_, partitions) = known.entry(value.producer_id).or_insert_with(|| (key.transactional_id, BTreeSet::new()));
             for topic in value.transaction_partitions.unwrap_or_default() {
                 partitions.extend(topic.partition_ids.iter().map(|&index| (topic.topic.clone(), index)));
@@ -47,11 +47,11 @@ async fn read(store: &Store, index: &Index) -> Result<Coordinated> {
 }
 
 /// `states` are the partitions of `__transaction_state`.
-pub(super) async fn find(store: &Store, partitions: &[RestoredPartition], states: &[RestoredPartition]) -> Result<Vec<PartialTxn>> {
-    let parts = states.iter().filter_map(|state| state.index.as_ref()).map(|index| read(store, index).boxed()).collect();
-    let coordinated: Coordinated = run_concurrently(16, parts).await?.into_iter().flatten().collect();
+pub(super) async fn find_partial_txns(store: &Store, partitions: &[RestoredPartition], states: &[RestoredPartition]) -> Result<Vec<PartialTxn>> {
+    let parts = states.iter().filter_map(|state| state.index.as_ref()).map(|index| read_txn_state(store, index).boxed()).collect();
+    let coordinated: TxnsByProducer = run_concurrently(16, parts).await?.into_iter().flatten().collect();
     let places: BTreeMap<_, usize> = partitions.iter().enumerate().map(|(at, it)| ((it.topic.as_str(), it.partition), at)).collect_map();
-    let mut producers: BTreeMap<i64, BTreeMap<usize, Producer>> = BTreeMap::new();
+    let mut producers: BTreeMap<i64, BTreeMap<usize, TxnProducerState>> = BTreeMap::new();
     for (at, partition) in partitions.iter().enumerate() {
         for producer in &partition.producers {
             producers.entry(producer.id).or_default().insert(at, *producer);

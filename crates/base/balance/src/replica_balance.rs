@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::SharedSort;
 
-use crate::band::{Band, TINY_BYTES, best_exchange, max_transfer};
+use crate::band::{BalancedRange, TINY_BYTES, find_best_swap, max_transfer};
 use crate::layout::Layout;
-use crate::reasons::{Cause, Measure, Reason};
+use crate::reasons::{Cause, LoadMetric, Reason};
 
 /// The maximum number of swap candidates per broker, and of replicas scanned to find them.
-const CANDIDATES: usize = 24;
-const MAX_SCANNED: usize = 256;
+const MAX_SWAP_CANDIDATES: usize = 24;
+const MAX_SCANNED_REPLICAS: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MoveRule {
@@ -36,10 +36,10 @@ struct Candidate {
 }
 
 struct BalancePass {
-    measure: Measure,
-    band: Band,
-    bytes: Band,
-    traffic: Band,
+    measure: LoadMetric,
+    band: BalancedRange,
+    bytes: BalancedRange,
+    traffic: BalancedRange,
     /// Each broker's candidate replicas, in the order in which they are tried.
     shelves: Vec<Vec<Candidate>>,
     /// Whether a broker has any replica that may go to a rack.
@@ -47,57 +47,57 @@ struct BalancePass {
 }
 
 /// Returns whether moving this partition can help to balance the metric.
-fn counts(layout: &Layout<'_>, at: usize, measure: Measure) -> bool {
+fn affects_metric(layout: &Layout<'_>, at: usize, measure: LoadMetric) -> bool {
     match measure {
-        Measure::Traffic => layout.parts[at].rate > 0,
-        Measure::Replicas => layout.parts[at].size <= layout.small,
+        LoadMetric::Traffic => layout.parts[at].rate > 0,
+        LoadMetric::Replicas => layout.parts[at].size <= layout.small,
         _ => layout.parts[at].size > layout.small,
     }
 }
 
-fn bars(layout: &Layout<'_>, at: usize) -> Option<Cause> {
+fn find_move_blocker(layout: &Layout<'_>, at: usize) -> Option<Cause> {
     layout.move_blocker(at).or(layout.parts[at].exemption)
 }
 
-fn shelves(layout: &Layout<'_>, measure: Measure, is_wanted: impl Fn(usize) -> bool) -> Vec<Vec<Candidate>> {
+fn candidates_by_broker(layout: &Layout<'_>, measure: LoadMetric, is_wanted: impl Fn(usize) -> bool) -> Vec<Vec<Candidate>> {
     let mut shelves = vec![Vec::new(); layout.nodes.len()];
-    for at in (0..layout.parts.len()).filter(|at| is_wanted(*at) && bars(layout, *at).is_none()) {
+    for at in (0..layout.parts.len()).filter(|at| is_wanted(*at) && find_move_blocker(layout, *at).is_none()) {
         let item = Candidate { at, weight: layout.weight(at, measure), size: layout.parts[at].size };
-        layout.holders(at).for_each(|node| shelves[node].push(item));
+        layout.replica_brokers(at).for_each(|node| shelves[node].push(item));
     }
     shelves
 }
 
-pub(crate) fn even(layout: &mut Layout<'_>, measure: Measure) {
+pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
     let band = layout.band(measure);
     let loads = || layout.peers().map(|node| layout.load_of(node, measure));
     if !band.is_uneven(loads().max().unwrap_or(0), loads().min().unwrap_or(0)) {
         return;
     }
-    let mut shelves = shelves(layout, measure, |at| counts(layout, at, measure));
+    let mut shelves = candidates_by_broker(layout, measure, |at| affects_metric(layout, at, measure));
     for (node, shelf) in shelves.iter_mut().enumerate() {
         // A replica that the plan copies anyway goes elsewhere for free. The others are shuffled, so
         // that a new broker gets some of every topic. Each broker has its own order, or new brokers
         // would share partitions only with each other, and could not trade leaders with the old ones.
         let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
         shelf.shared_sort_by_cached_key(|it| {
-            let is_old = layout.places_before(it.at).iter().any(|volume| layout.spaces[*volume].node == node);
-            (is_old, if measure == Measure::Traffic { -it.weight } else { 0 }, (it.at as u64).wrapping_mul(stride))
+            let is_old = layout.volumes_before(it.at).iter().any(|volume| layout.spaces[*volume].node == node);
+            (is_old, if measure == LoadMetric::Traffic { -it.weight } else { 0 }, (it.at as u64).wrapping_mul(stride))
         });
     }
-    let (bytes, traffic) = (layout.band(Measure::Bytes), layout.band(Measure::Traffic));
+    let (bytes, traffic) = (layout.band(LoadMetric::Bytes), layout.band(LoadMetric::Traffic));
     let mut evening = BalancePass { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new() };
     for step in [MoveRule::Both, MoveRule::One, MoveRule::Beyond] {
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors = BTreeMap::new();
-        by_pairs(layout, measure, |layout, from, to| evening.give(layout, from, to, step, cursors.entry((from, to)).or_default()));
+        balance_broker_pairs(layout, measure, |layout, from, to| evening.move_one_replica(layout, from, to, step, cursors.entry((from, to)).or_default()));
     }
-    if measure == Measure::Traffic {
-        exchange(layout, bytes);
+    if measure == LoadMetric::Traffic {
+        swap_replicas(layout, bytes);
     }
 }
 
-fn by_pairs(layout: &mut Layout<'_>, measure: Measure, mut act: impl FnMut(&mut Layout<'_>, usize, usize) -> Option<i64>) {
+fn balance_broker_pairs(layout: &mut Layout<'_>, measure: LoadMetric, mut act: impl FnMut(&mut Layout<'_>, usize, usize) -> Option<i64>) {
     let (band, loads) = (layout.band(measure), layout.peers().map(|node| (layout.load_of(node, measure), node)).collect());
     band.balance_pairs(loads, |from, to, _| act(layout, from, to));
 }
@@ -115,26 +115,26 @@ impl BalancePass {
     }
 
     fn keeps_earlier_goals(&self, layout: &Layout<'_>, item: &Candidate, from: usize, to: usize) -> bool {
-        let stays_balanced = |band: &Band, measure, weight| band.stays_balanced(layout.load_of(from, measure), layout.load_of(to, measure), weight);
+        let stays_balanced = |band: &BalancedRange, measure, weight| band.stays_balanced(layout.load_of(from, measure), layout.load_of(to, measure), weight);
         match self.measure {
-            Measure::Traffic => stays_balanced(&self.bytes, Measure::Bytes, item.size),
-            Measure::Replicas => {
-                (item.size <= TINY_BYTES || stays_balanced(&self.bytes, Measure::Bytes, item.size))
-                    && stays_balanced(&self.traffic, Measure::Traffic, layout.parts[item.at].rate)
+            LoadMetric::Traffic => stays_balanced(&self.bytes, LoadMetric::Bytes, item.size),
+            LoadMetric::Replicas => {
+                (item.size <= TINY_BYTES || stays_balanced(&self.bytes, LoadMetric::Bytes, item.size))
+                    && stays_balanced(&self.traffic, LoadMetric::Traffic, layout.parts[item.at].rate)
             }
             _ => true,
         }
     }
 
     /// Moves one replica, and returns its weight.
-    fn give(&mut self, layout: &mut Layout<'_>, from: usize, to: usize, step: MoveRule, cursor: &mut usize) -> Option<i64> {
+    fn move_one_replica(&mut self, layout: &mut Layout<'_>, from: usize, to: usize, step: MoveRule, cursor: &mut usize) -> Option<i64> {
         let mut limit = self.limit(step, layout.load_of(from, self.measure), layout.load_of(to, self.measure));
         let room = layout.nodes[to].volumes.iter().map(|volume| layout.spaces[*volume].room(layout.disk_limit.target_percent())).max()?;
         let (shelf, rack) = (&self.shelves[from], layout.nodes[to].rack);
         if limit <= 0 || room < 0 || *cursor == shelf.len() {
             return None;
         }
-        if !*self.reaches.entry((from, rack)).or_insert_with(|| shelf.iter().any(|it| layout.keeps_racks(it.at, from, rack))) {
+        if !*self.reaches.entry((from, rack)).or_insert_with(|| shelf.iter().any(|it| layout.keeps_rack_spread(it.at, from, rack))) {
             return None;
         }
         let mut found = None;
@@ -158,26 +158,26 @@ impl BalancePass {
 }
 
 /// Swaps busy replicas with quiet ones of similar size, where one move would unbalance bytes.
-fn exchange(layout: &mut Layout<'_>, bytes: Band) {
-    let mut shelves = shelves(layout, Measure::Traffic, |at| layout.parts[at].rate > 0 || layout.parts[at].size > layout.small);
+fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
+    let mut shelves = candidates_by_broker(layout, LoadMetric::Traffic, |at| layout.parts[at].rate > 0 || layout.parts[at].size > layout.small);
     shelves.iter_mut().for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
     let mut hopeless = BTreeSet::new();
-    by_pairs(layout, Measure::Traffic, |layout, from, to| {
+    balance_broker_pairs(layout, LoadMetric::Traffic, |layout, from, to| {
         if hopeless.contains(&(from, to)) {
             return None;
         }
-        let gap = layout.load_of(from, Measure::Traffic) - layout.load_of(to, Measure::Traffic);
+        let gap = layout.load_of(from, LoadMetric::Traffic) - layout.load_of(to, LoadMetric::Traffic);
         let offer = |it: &Candidate, from, to| Some((it.weight, (*it, layout.target_volume(it.at, from, to)?)));
-        let busy: Vec<_> = shelves[from].iter().rev().take(MAX_SCANNED).filter_map(|it| offer(it, from, to)).take(CANDIDATES).collect();
-        let quiet: Vec<_> = shelves[to].iter().take(MAX_SCANNED).filter_map(|it| offer(it, to, from)).take(CANDIDATES).collect();
-        let (fuller, emptier) = (layout.load_of(from, Measure::Bytes), layout.load_of(to, Measure::Bytes));
-        let found = best_exchange(&busy, &quiet, gap, |(one, _), (other, _)| bytes.stays_balanced(fuller, emptier, one.size - other.size));
+        let busy: Vec<_> = shelves[from].iter().rev().take(MAX_SCANNED_REPLICAS).filter_map(|it| offer(it, from, to)).take(MAX_SWAP_CANDIDATES).collect();
+        let quiet: Vec<_> = shelves[to].iter().take(MAX_SCANNED_REPLICAS).filter_map(|it| offer(it, to, from)).take(MAX_SWAP_CANDIDATES).collect();
+        let (fuller, emptier) = (layout.load_of(from, LoadMetric::Bytes), layout.load_of(to, LoadMetric::Bytes));
+        let found = find_best_swap(&busy, &quiet, gap, |(one, _), (other, _)| bytes.stays_balanced(fuller, emptier, one.size - other.size));
         let Some((gain, one, other)) = found else {
             hopeless.insert((from, to));
             return None;
         };
         for ((item, volume), node) in [(one, from), (other, to)] {
-            layout.relocate(item.at, node, volume, Reason::Skew(Measure::Traffic));
+            layout.relocate(item.at, node, volume, Reason::Skew(LoadMetric::Traffic));
             shelves[node].retain(|it| it.at != item.at);
         }
         Some(gain)
@@ -186,15 +186,15 @@ fn exchange(layout: &mut Layout<'_>, bytes: Band) {
 
 /// Returns the main cause that blocks moves from the most to the least loaded broker, and the
 /// affected partitions.
-pub(crate) fn obstacle(layout: &Layout<'_>, measure: Measure) -> Option<(Cause, Vec<usize>)> {
+pub(crate) fn find_main_blocker(layout: &Layout<'_>, measure: LoadMetric) -> Option<(Cause, Vec<usize>)> {
     let load = |node: &usize| layout.load_of(*node, measure);
     let (from, to) = (layout.peers().max_by_key(load)?, layout.peers().min_by_key(load)?);
     let limit = max_transfer(load(&from) - load(&to));
     let mut causes: BTreeMap<Cause, (i64, Vec<usize>)> = BTreeMap::new();
     for at in (0..layout.parts.len()).filter(|at| layout.holds(*at, from) && !layout.holds(*at, to)) {
-        let cause = (!layout.keeps_racks(at, from, layout.nodes[to].rack)).then_some(Cause::Racks).or(bars(layout, at));
+        let cause = (!layout.keeps_rack_spread(at, from, layout.nodes[to].rack)).then_some(Cause::Racks).or(find_move_blocker(layout, at));
         let cause = cause.or_else(|| layout.volume_for(at, to, layout.disk_limit.target_percent()).is_none().then_some(Cause::NoRoom));
-        if let Some(cause) = cause.filter(|_| counts(layout, at, measure) && layout.weight(at, measure) <= limit) {
+        if let Some(cause) = cause.filter(|_| affects_metric(layout, at, measure) && layout.weight(at, measure) <= limit) {
             let (weight, partitions) = causes.entry(cause).or_default();
             *weight += layout.weight(at, measure);
             partitions.push(at);

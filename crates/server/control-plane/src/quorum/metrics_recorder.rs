@@ -12,7 +12,7 @@ use ottla_wire::internal::sync::Mutex;
 
 /// The quorum metrics since the node started.
 #[derive(Clone, Debug, Default)]
-pub struct QuorumMeasures {
+pub struct QuorumMetrics {
     /// The node that this one has voted for in the current epoch.
     pub vote: Option<i32>,
     /// The records that this node has appended as the leader.
@@ -53,13 +53,13 @@ impl MetricsRecorder {
     }
 
     /// Notes the high watermark with which a leader has answered a fetch.
-    pub(super) fn leader_answered(&self, high_watermark: Option<i64>) {
+    pub(super) fn on_leader_response(&self, high_watermark: Option<i64>) {
         // A new leader has none until a majority follows it.
         self.state().leader_high_watermark = high_watermark.unwrap_or(i64::MAX);
     }
 
     /// Samples the engine and updates the metrics.
-    pub(super) fn look_at(&self, engine: &Engine) {
+    pub(super) fn sample_engine(&self, engine: &Engine) {
         let mut state = self.state();
         let (end_offset, high_watermark) = (engine.log_end().end_offset, engine.high_watermark());
         let grown = state.end_offset.replace(end_offset).map_or(0, |before| (end_offset - before).max(0));
@@ -108,9 +108,9 @@ impl MetricsRecorder {
         monotonic_ms < self.state().caught_up_until_ms
     }
 
-    pub(super) fn read(&self) -> QuorumMeasures {
+    pub(super) fn read(&self) -> QuorumMetrics {
         let state = self.state();
         let State { vote, appended, fetched, .. } = *state;
-        QuorumMeasures { vote, appended, fetched, commits: state.commits.read(), elections: state.elections.read() }
+        QuorumMetrics { vote, appended, fetched, commits: state.commits.read(), elections: state.elections.read() }
     }
 }

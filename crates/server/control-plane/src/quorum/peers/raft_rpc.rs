@@ -13,7 +13,7 @@ use ottla_wire::protocol::messages::*;
 use ottla_wire::protocol::records::Records;
 
 use super::PeerOptions;
-use crate::quorum::messages::{Address, LeaderAnswer, SnapshotPart};
+use crate::quorum::messages::{Address, LeaderResponse, SnapshotChunk};
 use crate::quorum::metadata_log::METADATA_TOPIC_ID;
 
 /// The `max_wait_ms` of a metadata fetch.
@@ -23,14 +23,14 @@ const FETCH_MAX_WAIT_MS: i32 = 500;
 type Leader = Option<(i32, Address)>;
 
 /// Converts a node id, which is negative if absent, to an option.
-fn id(id: i32) -> Option<i32> {
+fn optional_node_id(id: i32) -> Option<i32> {
     (id >= 0).then_some(id)
 }
 
 /// Returns the leader's address from the endpoints in a response.
 macro_rules! leader {
     ($id:expr, $endpoints:expr) => {
-        id($id).and_then(|id| {
+        optional_node_id($id).and_then(|id| {
             let endpoint = $endpoints.iter().find(|endpoint| endpoint.node_id == id)?;
             Some((id, (endpoint.host.clone(), u16::try_from(endpoint.port).ok()?)))
         })
@@ -56,7 +56,7 @@ macro_rules! leader_answer {
         let endpoints = $response.node_endpoints;
         let partition = partition!($response, topics);
         let (error, epoch) = (ErrorCode::from_code(partition.error_code), partition.leader_epoch);
-        let answer = LeaderAnswer { error, epoch, leader_id: id(partition.leader_id) };
+        let answer = LeaderResponse { error, epoch, leader_id: optional_node_id(partition.leader_id) };
         Some((leader!(partition.leader_id, endpoints), answer))
     }};
 }
@@ -84,13 +84,13 @@ pub(super) fn vote_request(options: &PeerOptions, to: ReplicaKey, asked: &VoteAs
     VoteRequest { cluster_id: Some(options.cluster_id.clone()), voter_id: to.id, topics: vec![topic], ..Default::default() }
 }
 
-pub(super) fn vote_answer(response: VoteResponse) -> Option<(Leader, VoteAnswer)> {
+pub(super) fn parse_vote_response(response: VoteResponse) -> Option<(Leader, VoteAnswer)> {
     let endpoints = response.node_endpoints;
     let partition = partition!(response, topics);
     let answer = VoteAnswer {
         error: ErrorCode::from_code(partition.error_code),
         epoch: partition.leader_epoch,
-        leader_id: id(partition.leader_id),
+        leader_id: optional_node_id(partition.leader_id),
         granted: partition.vote_granted,
     };
     Some((leader!(partition.leader_id, endpoints), answer))
@@ -118,7 +118,7 @@ pub(super) fn begin_quorum_epoch_request(options: &PeerOptions, to: ReplicaKey, 
     }
 }
 
-pub(super) fn begin_quorum_epoch_answer(response: BeginQuorumEpochResponse) -> Option<(Leader, LeaderAnswer)> {
+pub(super) fn parse_begin_epoch_response(response: BeginQuorumEpochResponse) -> Option<(Leader, LeaderResponse)> {
     leader_answer!(response)
 }
 
@@ -146,7 +146,7 @@ pub(super) fn end_quorum_epoch_request(options: &PeerOptions, epoch: i32, succes
     }
 }
 
-pub(super) fn end_quorum_epoch_answer(response: EndQuorumEpochResponse) -> Option<(Leader, LeaderAnswer)> {
+pub(super) fn parse_end_epoch_response(response: EndQuorumEpochResponse) -> Option<(Leader, LeaderResponse)> {
     leader_answer!(response)
 }
 
@@ -175,7 +175,7 @@ pub(super) fn fetch_request(options: &PeerOptions, asked: &FetchAsked, high_wate
     }
 }
 
-pub(super) fn fetch_answer(response: FetchResponse) -> Option<(Leader, FetchAnswer)> {
+pub(super) fn parse_fetch_response(response: FetchResponse) -> Option<(Leader, FetchAnswer)> {
     let endpoints = response.node_endpoints;
     let error = ErrorCode::from_code(response.error_code);
     if error.is_error() {
@@ -196,7 +196,7 @@ pub(super) fn fetch_answer(response: FetchResponse) -> Option<(Leader, FetchAnsw
     let answer = FetchAnswer {
         error: ErrorCode::from_code(partition.error_code),
         epoch: current.leader_epoch,
-        leader_id: id(current.leader_id),
+        leader_id: optional_node_id(current.leader_id),
         high_watermark: (partition.high_watermark >= 0).then_some(partition.high_watermark),
         content,
     };
@@ -222,15 +222,15 @@ pub(super) fn fetch_snapshot_request(options: &PeerOptions, epoch: i32, id: Snap
     }
 }
 
-pub(super) fn snapshot_part(response: FetchSnapshotResponse) -> Option<(Leader, SnapshotPart)> {
+pub(super) fn parse_snapshot_response(response: FetchSnapshotResponse) -> Option<(Leader, SnapshotChunk)> {
     let endpoints = response.node_endpoints;
     let partition = partition!(response, topics);
     let current = &partition.current_leader;
-    let part = SnapshotPart {
-        leader: LeaderAnswer {
+    let part = SnapshotChunk {
+        leader: LeaderResponse {
             error: ErrorCode::from_code(partition.error_code),
             epoch: current.leader_epoch,
-            leader_id: id(current.leader_id),
+            leader_id: optional_node_id(current.leader_id),
         },
         id: SnapshotId { end_offset: partition.snapshot_id.end_offset, epoch: partition.snapshot_id.epoch },
         size_bytes: u64::try_from(partition.size).ok()?,
